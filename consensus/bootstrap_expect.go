@@ -174,8 +174,7 @@ func (c *Consensus) broadcastBallot(ctx context.Context, b paxosBallot, addrs []
 	// Observers follow the log by sending a watch request, to which a node responds with watchFrame messages. A ballot is
 	// carried by such a request, and each node responds with one frame.
 	req := newWatchRequest(c.State())
-	// Brief asks for the peer's status without any log entries. An older release ignores the ballot, and still reports
-	// whether it has a log.
+	// Brief asks for the peer's status without any log entries.
 	req.Brief = true
 	// Paxos messages of all phases have the same type. An empty ballot only queries the peer's promise.
 	req.Ballot = &b

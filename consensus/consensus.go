@@ -101,8 +101,6 @@ type Config struct {
 	// Others returns the live peers that have a Raft log. The node may open watch streams to them even if they are missing
 	// from its roster. May be nil.
 	Others func() []topology.NodeID
-	// FirstRelease returns the nodes in a State's roster that still run weir's first release, 0.1.0. May be nil.
-	FirstRelease func(context.Context, *state.State) []topology.NodeID
 	// Progress returns a counter that advances while the leader's other work, the orchestrator, makes progress. If the
 	// counter stalls, the leader steps down. Nil disables this check.
 	Progress func() uint64
@@ -134,7 +132,6 @@ type Consensus struct {
 	clusterEnding func() bool                         // Config.ClusterEnds, may be nil
 	isLeaving     func() bool                         // Config.Leaving, may be nil
 
-	firstReleaseNodes func(context.Context, *state.State) []topology.NodeID // Config.FirstRelease, may be nil
 	// electionWon wakes stepDownLoop, since an election changes the State only once its winner can commit.
 	electionWon chan struct{}
 	// applyLock is held while entries are applied or the State is replaced. It is acquired before mu.
@@ -223,7 +220,7 @@ func New(c Config) (*Consensus, error) {
 	return &Consensus{
 		id: c.ID, bootstrap: c.Bootstrap && !c.AwaitsRestore, seeds: c.Seeds, net: c.Net, store: store, stagedBackup: staged,
 		log: c.Log, hooks: c.Hooks, slack: c.Slack, peerSlack: c.PeerSlack,
-		livePeers: c.Others, firstReleaseNodes: c.FirstRelease, progressCount: c.Progress,
+		livePeers: c.Others, progressCount: c.Progress,
 		clusterEnding:    c.ClusterEnds,
 		isLeaving:        c.Leaving,
 		latencies:        raftnode.NewLatencies(store, roundTripsOf(c.Net)),

@@ -408,7 +408,7 @@ func TestEntryFromNewerReleaseStopsNode(t *testing.T) {
 	for _, command := range []string{`{"version":1,"kind":"shuffle"}`, `{"version":2,"kind":"admit"}`, `what`} {
 		withTestNetwork(t, func(t *testing.T, net *testNetwork) {
 			ms := net.startCluster(3, 2)
-			if err := ms[0].proposeForPeer(t.Context(), []byte(command)); err == nil {
+			if err := ms[0].proposeForPeer([]byte(command)); err == nil {
 				t.Errorf("%s is taken from a peer", command)
 			}
 			before := ms[2].State().Index

@@ -71,10 +71,6 @@ func (c *Consensus) Propose(ctx context.Context, cmd state.Command) error {
 }
 
 func (c *Consensus) proposeWithRetry(ctx context.Context, cmd state.Command) error {
-	cmd, err := c.adaptForLegacyNodes(ctx, cmd)
-	if err != nil {
-		return fmt.Errorf("propose %s: %w", cmd.Kind, err)
-	}
 	b, err := json.Marshal(cmd)
 	if err != nil {
 		return fmt.Errorf("propose %s: %w", cmd.Kind, err)
@@ -222,6 +218,14 @@ func (c *Consensus) proposeLocally(encoded []byte) error {
 	if v == nil || !c.IsLeader() || c.handingOver.Load() {
 		return ErrNotLeader
 	}
+	// A log that was stored by release 0.1.0 or 0.2.0 is migrated before its first new command. Only the replay of stored
+	// entries thus happens at feature version 0.
+	if c.State().Rules < state.RulesNow {
+		raise, _ := json.Marshal(state.Raise(state.RulesNow)) // cannot fail: the command has only numbers and strings
+		if err := v.Apply(raise); err != nil {
+			return err
+		}
+	}
 	err := v.Apply(encoded)
 	// Raft would tell the followers of the commit only with the next entry, or after a delay. A client may be waiting to see
 	// the command on another node, so wake the loop that tells them immediately.
@@ -245,7 +249,7 @@ func (c *Consensus) HandlePropose(ctx context.Context, from topology.NodeID, con
 		return
 	}
 	var resp proposeResponse
-	err := c.proposeForPeer(ctx, req.Command)
+	err := c.proposeForPeer(req.Command)
 	if rejection, isRejected := errors.AsType[state.Refusal](err); isRejected {
 		resp.Refused = string(rejection)
 	} else if err != nil { // This node does not lead, or has failed, as when its disk does.
@@ -260,7 +264,7 @@ func (c *Consensus) HandlePropose(ctx context.Context, from topology.NodeID, con
 
 // proposeForPeer validates a command from a peer and appends it. The validation is essential, because a log entry that
 // cannot be applied stops every node. The error is a Refusal if, and only if, the command is at fault.
-func (c *Consensus) proposeForPeer(ctx context.Context, encoded []byte) error {
+func (c *Consensus) proposeForPeer(encoded []byte) error {
 	var cmd state.Command
 	if err := json.Unmarshal(encoded, &cmd); err != nil {
 		return state.Refusal(fmt.Sprintf("decode proposal: %v", err))
@@ -271,26 +275,5 @@ func (c *Consensus) proposeForPeer(ctx context.Context, encoded []byte) error {
 	if err := state.CheckProposal(cmd); err != nil {
 		return state.Refusal(err.Error())
 	}
-	if !c.IsLeader() {
-		return ErrNotLeader
-	}
-	adapted, err := c.adaptForLegacyNodes(ctx, cmd) // A peer that runs an older release has not done this.
-	if err == nil && adapted.Pipeline != cmd.Pipeline {
-		encoded, err = json.Marshal(adapted)
-	}
-	if err != nil {
-		return err
-	}
 	return c.proposeLocally(encoded)
-}
-
-// adaptForLegacyNodes protects a cluster that still includes nodes of release 0.1.0, which supports fewer commands and
-// fields. It returns the command to propose instead of cmd, or a Refusal if those nodes would apply it differently.
-func (c *Consensus) adaptForLegacyNodes(ctx context.Context, cmd state.Command) (state.Command, error) {
-	s := c.State()
-	if s.Rules > 0 || c.firstReleaseNodes == nil { // A raised feature version proves that no node runs 0.1.0.
-		return cmd, nil
-	}
-	// Screen does the work. It calls the function only if it needs to know which nodes run release 0.1.0.
-	return state.Screen(s, cmd, func() []topology.NodeID { return c.firstReleaseNodes(ctx, s) })
 }

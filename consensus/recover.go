@@ -52,8 +52,7 @@ func (c *Consensus) Newest() (*state.State, error) {
 	return v.WithUnappliedEntries(s)
 }
 
-// NewestOf returns the result of Newest on another node, however large it is. That node must run release 0.4.0 or
-// later.
+// NewestOf returns the result of Newest on another node, however large it is.
 func (c *Consensus) NewestOf(ctx context.Context, id topology.NodeID) (*state.State, error) {
 	s := c.State()
 	// A watch request normally subscribes to a node's stream of log entries. Setting its field Ask turns it into a query

@@ -11,8 +11,8 @@ import (
 	"weir/internal/base/wait"
 )
 
-// State repair detects and fixes nodes whose State has diverged from the leader's. That can happen in a cluster of
-// mixed releases, because release 0.1.0 applies some entries differently (see DESIGN.md).
+// State repair detects and fixes nodes whose State has diverged from the leader's. Stored replicas may differ,
+// because release 0.1.0 applied some entries differently (see DESIGN.md).
 //
 //  1. After its State has changed, a node requests the leader's hashes for the same log index.
 //  2. If a hash differs, the node pauses applying entries, and replaces its State with the leader's.
@@ -39,7 +39,7 @@ const (
 	queryNewest = "newest" // the newest State that the peer has, for a recovery; the peer need not be the leader
 )
 
-var errNotComparable = errors.New("it does not lead, has another index, or runs an older program")
+var errNotComparable = errors.New("it does not lead, or has another index")
 
 // handleLeaderQuery responds to queryHashes and queryState. There are two hashes: JobsHash covers the jobs, and Hash
 // the rest of the State. The response includes a hash only if the part that it covers has not changed since the
@@ -53,9 +53,8 @@ func (c *Consensus) handleLeaderQuery(r watchRequest) watchFrame {
 	c.mu.Unlock()
 	f := watchFrame{LogID: s.LogID, Index: s.Index}
 	switch {
-	// Respond without a hash or State if this node does not lead, has a different log, or is behind the requester. Do the
-	// same if the requester does not support the cluster's feature version. Rules is that version.
-	case !isLeader || r.LogID != s.LogID || r.Rules < s.Rules || r.Index > s.Index:
+	// Respond without a hash or State if this node does not lead, has a different log, or is behind the requester.
+	case !isLeader || r.LogID != s.LogID || r.Index > s.Index:
 	case r.Ask == queryState:
 		f.State, f.Recent = s, s.Recent // Recent lists the latest elections. Encoding the State omits it, so it is sent separately.
 	case r.Index >= lastChange:

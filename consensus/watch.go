@@ -94,7 +94,7 @@ type watchFrame struct {
 	Recent  []state.Election `json:"recent,omitempty"` // the recent leader elections; sent with State or Entries
 	Rests   bool             `json:"rests,omitempty"`  // idle mode: the next heartbeat may take idleTickInterval
 
-	// Write is the slowest write among the voters and the sender, or 0 if all are quick. Releases before 0.9.0 send none.
+	// Write is the slowest write among the voters and the sender, or 0 if all are quick.
 	Write time.Duration `json:"write,omitempty"`
 
 	Began      uint64 `json:"began,omitempty"`       // first log index after the sender's last recovery; 0 if none
@@ -210,10 +210,6 @@ func (c *Consensus) nextWatchFrame(r watchRequest, index uint64) watchFrame {
 			f.Making = highestInitNonce
 		}
 		return f
-	case r.Rules < s.Rules:
-		// The observer's release is too old. Send an entry that makes it exit with a request to upgrade.
-		f.Entries = []*state.Entry{state.StopEntry(s, r.Index)}
-		return f
 	case index >= s.Index || r.Brief:
 		return f
 	}
@@ -248,7 +244,7 @@ func (c *Consensus) CanVote(ctx context.Context, n topology.NodeID) bool {
 	return err == nil && isVoter && f.Server == server
 }
 
-// fetchStatus returns a frame with the status of p. Only releases before 0.4.0 also include entries or the State.
+// fetchStatus returns a frame with the status of p.
 func (c *Consensus) fetchStatus(ctx context.Context, p watchTarget) (watchFrame, error) {
 	r := newWatchRequest(c.State())
 	r.Brief = true

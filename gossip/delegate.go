@@ -40,8 +40,8 @@ func (d *memberlistDelegate) NodeMeta(int) []byte {
 }
 
 // NotifyAlive decides whether memberlist accepts a member. It rejects one that has invalid metadata, belongs to another
-// cluster, or would exceed maxMembers. The LogID in the metadata identifies a cluster's Raft log, and is 0 if the member
-// has none yet.
+// cluster, runs too old a release, or would exceed maxMembers. The LogID in the metadata identifies a cluster's Raft log,
+// and is 0 if the member has none yet.
 func (d *memberlistDelegate) NotifyAlive(n *memberlist.Node) error {
 	id := nodeIDFromName(n.Name)
 	if id == "" || len(id) > maxIDBytes || strings.Contains(n.Name, "/") {
@@ -58,6 +58,9 @@ func (d *memberlistDelegate) NotifyAlive(n *memberlist.Node) error {
 	defer d.g.mu.Unlock()
 	if own := d.g.self.LogID; own != 0 && m.LogID != 0 && m.LogID != own {
 		return fmt.Errorf("it belongs to another cluster of the same secret: log %x, ours is %x", m.LogID, own)
+	}
+	if isTooOld(m.Version) {
+		return d.g.rejectOldReleaseLocked(n.Name)
 	}
 	if _, known := d.g.members[id]; !known && len(d.g.members) >= maxMembers {
 		return fmt.Errorf("there are %d members, the most we keep", maxMembers)

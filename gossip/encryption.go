@@ -30,7 +30,7 @@ const (
 type cipherVersion byte
 
 const (
-	// cipherAESGCM is AES-256-GCM, the only cipher of releases before 0.7.0. Its 96-bit nonces limit a key to 2^32 packets.
+	// cipherAESGCM is AES-256-GCM. It is only received: release 0.11.0 uses it for peers that it does not know yet.
 	cipherAESGCM cipherVersion = 1
 	// cipherXChaCha is XChaCha20-Poly1305, whose 192-bit nonces impose no practical limit.
 	cipherXChaCha cipherVersion = 2
@@ -80,20 +80,6 @@ func newPacketCipher(secret []byte) (packetCipher, error) {
 		return packetCipher{}, fmt.Errorf("gossip cipher: %w", err)
 	}
 	return packetCipher{cipherAESGCM: gcm, cipherXChaCha: xchacha}, nil
-}
-
-// cipherFor returns the best cipher that the member with the given memberlist name is known to support.
-func (g *Gossip) cipherFor(name string) cipherVersion {
-	g.mu.Lock()
-	m := g.members[nodeIDFromName(name)]
-	g.mu.Unlock()
-	var major, minor int
-	_, _ = fmt.Sscanf(m.Version, "%d.%d", &major, &minor) // An unknown release counts as 0.0.
-	supportsXChaCha := major > 0 || minor >= 7
-	if supportsXChaCha && name == memberlistName(m.ID, m.Boot) { // Another incarnation may run another release.
-		return cipherXChaCha
-	}
-	return cipherAESGCM
 }
 
 // keyring holds a cipher for each secret that the node accepts, oldest first. There are several while the secret is

@@ -6,8 +6,6 @@ import (
 	"errors"
 	"reflect"
 	"testing"
-
-	"weir/topology"
 )
 
 func testCipher(t testing.TB, secret byte) packetCipher {
@@ -69,21 +67,6 @@ func TestDecryptRejectsInvalidPackets(t *testing.T) {
 	}
 	if got, _ := ours.decrypt(sealed); !bytes.Equal(got, ping) {
 		t.Errorf("opened %v, want %v", got, ping)
-	}
-}
-
-func TestCipherDependsOnRelease(t *testing.T) {
-	for _, c := range []struct {
-		release, name string
-		want          cipherVersion
-	}{
-		{"0.6.0", "a@2", cipherAESGCM}, {"0.7.0", "a@2", cipherXChaCha}, {"0.10.0", "a@2", cipherXChaCha}, {"1.0.0", "a@2", cipherXChaCha},
-		{"0.7.0", "a@3", cipherAESGCM}, {"0.7.0", "unknown@2", cipherAESGCM},
-	} {
-		g := Gossip{members: map[topology.NodeID]Member{"a": {ID: "a", Boot: 2, Version: c.release}}}
-		if got := g.cipherFor(c.name); got != c.want {
-			t.Errorf("%+v: got cipher %d", c, got)
-		}
 	}
 }
 

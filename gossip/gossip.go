@@ -148,6 +148,7 @@ type Gossip struct {
 	isClusterStopping func() bool
 	selfChanged       chan struct{} // capacity 1; wakes Run to broadcast new metadata
 	rolesNeeded       chan struct{} // capacity 1; wakes Run to fetch a member's roles and tags
+	oldReleaseFound   chan struct{} // capacity 1; see OldReleaseFound
 	// oversizedRolesAndTags encodes this node's roles and tags if they are too large for its metadata, and is nil otherwise.
 	oversizedRolesAndTags []byte
 
@@ -159,9 +160,10 @@ type Gossip struct {
 	rosterAddrs []string // addresses of the nodes that the replicated log lists
 	leaving     bool
 	members     map[topology.NodeID]Member
-	sorted      []Member      // cached result of Members; nil after a change
-	changedAt   time.Time     // when members last changed
-	changed     chan struct{} // closed and replaced on each change
+	tooOld      map[string]bool // the memberlist names of the incarnations whose release is rejected
+	sorted      []Member        // cached result of Members; nil after a change
+	changedAt   time.Time       // when members last changed
+	changed     chan struct{}   // closed and replaced on each change
 }
 
 // New validates the config. Nothing is sent until Run is called.
@@ -192,6 +194,8 @@ func New(c Config) (*Gossip, error) {
 		transport:             newTransport(c.Net, cipher, addr),
 		selfChanged:           make(chan struct{}, 1),
 		rolesNeeded:           make(chan struct{}, 1),
+		oldReleaseFound:       make(chan struct{}, 1),
+		tooOld:                make(map[string]bool),
 		oversizedRolesAndTags: oversized,
 		self:                  c.Self,
 		members:               make(map[topology.NodeID]Member),
@@ -205,7 +209,7 @@ func (g *Gossip) Run(ctx context.Context) error {
 	defer g.transport.close()
 	defer context.AfterFunc(ctx, g.transport.closeStreams)()
 	g.transport.setDialContext(ctx)
-	g.transport.cipherFor = g.cipherFor
+	g.transport.isRejected = g.hasOldRelease
 	list, err := memberlist.Create(g.memberlistConfig())
 	if err != nil {
 		return fmt.Errorf("gossip as %s: %w", g.self.ID, err)

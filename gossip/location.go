@@ -35,7 +35,7 @@ func Places(members []Member, simulated bool) map[topology.NodeID]topology.Place
 	places := make(map[topology.NodeID]topology.Place, len(members))
 	for _, m := range members {
 		ip, machine := ipOf(m), m.Host
-		if machine == "" && !simulated { // Older releases and containers with a published port gossip no host name.
+		if machine == "" && !simulated { // A container with a published port gossips no host name.
 			machine = hostByIP[ip]
 		}
 		// A member on a loopback address takes the IP address of another member with the same host name, if there is one.

@@ -15,14 +15,13 @@ import (
 //
 // The log ID identifies the Raft log of the cluster that the member has joined. A string is its length as a uvarint,
 // followed by its bytes. roles and tags are lists: a uvarint count, followed by the strings. info is the string
-// "VERSION ZONE HOST", without trailing empty parts, where VERSION is the member's release of weir. Zone and host were
-// put into this string because older releases ignore its contents, but would reject a new field.
+// "VERSION ZONE HOST", without trailing empty parts, where VERSION is the member's release of weir.
 //
-// Format 2 is the usual one, and format 1 lacks the tags. Format 3, the overflow format, is for a member whose roles and
-// tags do not fit into maxMetaBytes. Both lists are then empty, and other nodes fetch them from the member directly.
+// Format 2 is the usual one. Format 1 lacks the tags, and is decoded only to reject its release. Format 3, the
+// overflow format, is for a member whose roles and tags do not fit into maxMetaBytes. Both lists are then empty, and
+// other nodes fetch them from the member directly.
 const (
-	metaFormat = 2
-	// metaFormatOverflow is used only when necessary, because older nodes reject a member that uses it.
+	metaFormat         = 2
 	metaFormatOverflow = 3
 	// maxMetaBytes is the maximum size of the encoded metadata. It equals memberlist.MetaMaxSize.
 	maxMetaBytes = 512
@@ -43,8 +42,7 @@ type memberMeta struct {
 	leaving bool
 }
 
-// encode encodes the metadata. If it exceeds maxMetaBytes, encode drops the host name if that suffices and there is no
-// zone. Otherwise it drops the roles and tags.
+// encode encodes the metadata. If it exceeds maxMetaBytes, encode drops the roles and tags.
 func (m memberMeta) encode() ([]byte, error) {
 	b := []byte{metaFormat, byte(m.Rules << featureVersionShift)}
 	if m.rolesPending { // Other nodes will have to fetch the roles and tags, because they did not fit.
@@ -68,12 +66,6 @@ func (m memberMeta) encode() ([]byte, error) {
 	}
 	if m.rolesPending {
 		return nil, fmt.Errorf("a version of %d bytes does not fit into %d bytes of gossip", len(m.Version), maxMetaBytes)
-	}
-	if m.Host != "" && m.Zone == "" && len(b)-len(m.infoString())+len(m.Version) <= maxMetaBytes {
-		// Giving up the host name is better than switching to the overflow format, which older nodes reject. Other nodes can
-		// still tell the member's machine from its address.
-		m.Host = ""
-		return m.encode()
 	}
 	m.rolesPending = true
 	m.Roles = nil

@@ -55,8 +55,8 @@ type memberlistTransport struct {
 	inboundSem chan struct{} // semaphore that limits inbound streams to maxInboundStreams
 	done       chan struct{} // closed by close
 
-	// cipherFor selects the cipher for the member with a given name. It is set before memberlist starts.
-	cipherFor func(name string) cipherVersion
+	// isRejected reports whether the node with a given memberlist name gets no packets. It is set before memberlist starts.
+	isRejected func(name string) bool
 	// dialContext supplies a context for each dial, since memberlist passes none. It is set before memberlist starts.
 	dialContext func(time.Duration) (context.Context, context.CancelFunc)
 
@@ -70,7 +70,7 @@ var _ memberlist.NodeAwareTransport = (*memberlistTransport)(nil)
 func newTransport(n Net, cipher packetCipher, self netip.AddrPort) *memberlistTransport {
 	t := &memberlistTransport{
 		net: n, self: self,
-		cipherFor:  func(string) cipherVersion { return cipherAESGCM },
+		isRejected: func(string) bool { return false },
 		packets:    make(chan *memberlist.Packet, maxQueuedPackets),
 		streams:    make(chan net.Conn),
 		inboundSem: make(chan struct{}, maxInboundStreams),
@@ -164,9 +164,12 @@ func (t *memberlistTransport) FinalAdvertiseAddr(string, int) (net.IP, int, erro
 }
 
 func (t *memberlistTransport) WriteToAddress(b []byte, a memberlist.Address) (time.Time, error) {
+	if t.isRejected(a.Name) {
+		return time.Now(), nil // as if the packet were lost
+	}
 	// While the cluster's secret is being rotated, the keyring has a key for both the old and the new secret. Encrypt with
 	// the old one, which comes first, because some nodes may not have the new one yet.
-	packet := (*t.keyring.Load())[0].encrypt(b, t.cipherFor(a.Name))
+	packet := (*t.keyring.Load())[0].encrypt(b, cipherXChaCha)
 	var err error
 	if byID, ok := t.net.(nodeSender); ok && a.Name != "" {
 		err = byID.SendTo(packet, nodeIDFromName(a.Name), a.Addr)

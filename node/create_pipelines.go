@@ -12,9 +12,6 @@ import (
 // createPipelines proposes each of Config.Pipelines until the Raft log contains it.
 func (n *Node) createPipelines(ctx context.Context) error {
 	for _, p := range n.cfg.Pipelines {
-		if err := n.waitForFeatureSupport(ctx, p); err != nil {
-			return err
-		}
 		has := func(s *state.State) bool { _, ok := s.Pipeline(p.Name); return ok }
 		if has(n.consensus.State()) {
 			continue

@@ -55,8 +55,7 @@ func (n *Node) watchForNewerBoot(ctx context.Context) error {
 	return nil
 }
 
-// queryLastBoot sends lastBootCall for this node's ID to the leader. It returns 0 if the call fails, as it does with a
-// leader of a release before 0.5.0.
+// queryLastBoot sends lastBootCall for this node's ID to the leader. It returns 0 if the call fails.
 func (n *Node) queryLastBoot(ctx context.Context) uint64 {
 	leader := n.consensus.State().Leader
 	if leader == "" || leader == n.self.ID {

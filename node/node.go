@@ -194,19 +194,19 @@ func (n *Node) buildComponents() error {
 		Epoch: func() uint64 { return n.consensus.State().Epoch }, Reached: n.cfg.Hooks.rarePathHook(),
 		Slack: n.slack.extraWait, PeerSlack: n.peerSlack.lookup, ResetSecret: n.dir.statelessResetSecret(), Doubts: n.isSuspectLeader,
 		Directory: muxDirectory{n}, NoRelay: n.cfg.NoRelay,
+		CheckRelease: func(id topology.NodeID, boot uint64) error { return n.gossip.CheckRelease(id, boot) },
 	})
 	if err != nil {
 		return err
 	}
-	// Others lists the live nodes that have a Raft log, and FirstRelease those that run weir 0.1.0. Progress is a watchdog
-	// counter: a leader whose orchestrator stalls steps down. ClusterEnds reports that all nodes are shutting down. Leaving
-	// reports that this node may soon be gone, and so must not become a voter. UntilTick aligns the timers of Raft with those
-	// of gossip, so that they share wake-ups.
+	// Others lists the live nodes that have a Raft log. Progress is a watchdog counter: a leader whose orchestrator stalls
+	// steps down. ClusterEnds reports that all nodes are shutting down. Leaving reports that this node may soon be gone, and
+	// so must not become a voter. UntilTick aligns the timers of Raft with those of gossip, so that they share wake-ups.
 	n.consensus, err = consensus.New(consensus.Config{
 		ID: n.self.ID, Bootstrap: len(n.cfg.Join) == 0, Seeds: n.cfg.Join, Net: consensusTransport{n}, Store: n.dir.raftStore, Log: n.log,
 		Hooks: n.cfg.Hooks.consensusHooks(func() *state.State { return n.consensus.State() }),
 		Slack: n.slack.extraWait, PeerSlack: n.peerSlack.lookup,
-		Others: n.membersWithRaftLog, FirstRelease: n.newFirstReleaseFinder(), AwaitsRestore: fullbackup.IsStaged(n.cfg.DataDir),
+		Others: n.membersWithRaftLog, AwaitsRestore: fullbackup.IsStaged(n.cfg.DataDir),
 		Progress: func() uint64 { return n.orchestrator.Steps() }, ClusterEnds: n.isClusterStopping,
 		Leaving:   func() bool { return n.cfg.Ephemeral || n.runner.Leaving() },
 		UntilTick: func(period time.Duration) time.Duration { return n.gossip.UntilTick(period) },
@@ -238,21 +238,18 @@ func (n *Node) buildComponents() error {
 		// Process builds the roles that registered HTTP workers serve. Stores hosts the shards, and Answers is the response cache.
 		// AskLoads asks peers how many more jobs their roles could start.
 		Process: n.buildProcessorRole, Stores: n.shards, Answers: n.responseCache, AskLoads: n.queryJobCapacity, Files: n.shipping.files,
-		// Older and Upgraded detect nodes of releases before 0.4.0 during a rolling upgrade. Expected is the number of nodes, by
-		// role, that start together with this one.
-		Older: n.isOlderThanV040, Upgraded: n.allSupportV040, Expected: n.cfg.Expected, DataDir: cmp.Or(n.cfg.DataDir, n.cfg.Caller.Path),
+		// Expected is the number of nodes, by role, that start together with this one.
+		Expected: n.cfg.Expected, DataDir: cmp.Or(n.cfg.DataDir, n.cfg.Caller.Path),
 		// weir run --join starts a temporary node, called the caller, which submits one pipeline to the cluster. n.cfg.Caller is
 		// the data directory of such a node, and is empty on any other. Its field Pass is the name under which the cluster runs
-		// that pipeline. DeadOfCaller stores a dead letter on the caller of its pipeline. KnowNewestRules reports whether all
-		// nodes support the feature version RulesCache.
-		PositionsFile: positions.PositionsFile(), OwnPipeline: positions.Pass, KnowNewestRules: n.allSupportCacheFeatures,
+		// that pipeline. DeadOfCaller stores a dead letter on the caller of its pipeline.
+		PositionsFile: positions.PositionsFile(), OwnPipeline: positions.Pass,
 		DeadOfCaller: func(ctx context.Context, l stream.Letter) error { return n.deadLetters.Write(ctx, l) },
 		// Owner is the prefix for the names of the partitions that only this node can read, such as local files.
 		Self: n.self, Owner: n.cfg.partitionOwner(n.self.ID), Roles: n.cfg.Roles, Consensus: n.consensus, Budget: n.budget, Slack: n.slack.extraWait,
 		Links: links.New(links.Config{
 			Resting: n.idle.idleEndedChan, // tells the links that the node is in idle mode, so that they send no heartbeats
 			Self:    n.self, Mux: n.mux, AddrOf: n.peerAddr, State: n.consensus.State, Members: n.gossip.Members, Hooks: n.cfg.Hooks.streamHooks(), Log: n.log,
-			FirstRelease: n.runsFirstRelease,
 		}),
 		// Dead stores a dead letter, and DeadWaits explains why one cannot be stored yet. DeadBefore gives a role that restarts
 		// the dead letters that it produced before the restart.
@@ -421,7 +418,7 @@ func (n *Node) startComponents(ctx context.Context, g *errgroup.Group, initial *
 	g.Go(func() error { return n.watchForDuplicate(ctx) })
 	g.Go(func() error { return n.watchForNewerBoot(ctx) })
 	g.Go(func() error { return n.watchForRetiredSecret(ctx) })
-	g.Go(func() error { return n.checkEphemeralSupport(ctx) })
+	g.Go(func() error { n.disconnectOldReleases(ctx); return nil })
 	g.Go(func() error { return n.watchForReplacement(ctx) })
 	for _, role := range n.cfg.Roles {
 		if role.FileTable != nil && role.Sink == nil {

@@ -42,18 +42,7 @@ func isForwardedPrivateAddr(addr string) bool {
 
 // voterLocations returns the failure domains (zone and machine) of each node, across which the orchestrator spreads
 // the voters.
-//
-// It returns nil, which turns that spreading off, while a node of a release before 0.4.0 could become leader. Those
-// releases choose voters without regard to location, so an old and a new leader could undo each other's choices forever.
 func (n *Node) voterLocations() map[topology.NodeID]topology.Place {
-	members := n.gossip.Members()
-	for _, m := range members {
-		// All releases before 0.4.0 report their version as 0.1.0. TagCaller marks the temporary node of a command that runs a
-		// pipeline on the cluster. Such a node never becomes leader, so its release does not matter.
-		if m.Version == "0.1.0" && m.State == gossip.StateAlive && !slices.Contains(m.Tags, topology.TagCaller) {
-			return nil
-		}
-	}
 	// Places tells machines apart by IP address, or by host name if the network is simulated.
-	return gossip.Places(members, n.isSimulated())
+	return gossip.Places(n.gossip.Members(), n.isSimulated())
 }

@@ -3,10 +3,7 @@ package node
 import (
 	"cmp"
 	"context"
-	"slices"
 
-	"weir/consensus"
-	"weir/gossip"
 	"weir/internal/state/cachestore"
 	"weir/stream/mux"
 	"weir/topology"
@@ -24,18 +21,11 @@ func (n *Node) newResponseCache() *cachestore.Service {
 		Self: n.self.ID, Dir: cmp.Or(n.cfg.AnswersDir, cachestore.DirPath(n.cfg.DataDir)), OfRun: n.cfg.AnswersDir != "", NoSync: n.dir.noSync,
 		// Ledger gives the service access to the Raft log, and Stores hosts the cache's replicated shards.
 		Ledger: n.consensus, Stores: n.shards, Log: n.log,
-		// Upgraded reports whether all nodes support the cache's feature version. Nodes announce their versions by gossip, and a
-		// node that gossip has not seen is assumed to lack that support.
-		Upgraded: func() bool { return n.allSupportCacheFeatures(n.consensus.State()) },
-		Dial:     n.dialer(mux.KindAnswers),
+		Dial: n.dialer(mux.KindAnswers),
 		// Beat exchanges heartbeats with a peer to detect its death. None are needed while this node is idle, which means that
 		// it holds no records. BeatUnless then pauses them, until the channel from idleEndedChan is closed.
 		Beat: func(ctx context.Context, id topology.NodeID) error {
 			return n.mux.BeatUnless(ctx, id, n.peerAddr(id), n.idle.idleEndedChan)
-		},
-		// Older reports whether a peer has an earlier feature version.
-		Older: func(id topology.NodeID) bool {
-			return slices.ContainsFunc(n.gossip.Members(), func(m gossip.Member) bool { return m.ID == id && m.Rules < consensus.RulesCache })
 		},
 	})
 	n.mux.Handle(mux.KindAnswers, withPeerID(s.Serve))

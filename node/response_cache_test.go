@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"weir/consensus"
 	"weir/consensus/state"
 	"weir/internal/base/wait"
 	"weir/internal/responsecache"
@@ -87,8 +86,8 @@ func TestCachedResponsesSurviveNodeLoss(t *testing.T) {
 			c.start(id)
 		}
 		c.awaitShard("all nodes", func(s *state.State, _ state.Shard) bool { return len(s.Roster) == 4 })
-		if c.caller.consensus.State().Rules >= consensus.RulesCache {
-			t.Error("older nodes are locked out before any answer is remembered")
+		if c.caller.consensus.State().Rules >= state.RulesCache {
+			t.Error("the feature version is raised before any response is stored")
 		}
 		c.checkResponses("at first")
 		c.caller.runner.StopReading() // It declines replicas from now on.

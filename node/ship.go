@@ -155,7 +155,7 @@ func newShipManager(n *Node) *shipManager {
 	sh.store = ship.New(cfg)
 	sh.offerUV = newUVOffer(sh.store)
 	sh.files = largefile.NewService(largefile.Config{
-		Self: n.self.ID, Store: sh.store, Roster: n.peers.Roster, OlderNode: n.nodeWithoutFileRefs, DeadLetterPath: n.deadLetterFilePath,
+		Self: n.self.ID, Store: sh.store, Roster: n.peers.Roster, DeadLetterPath: n.deadLetterFilePath,
 	})
 	return sh
 }

@@ -19,7 +19,7 @@ import (
 //  2. These add it to their timeouts for that node alone: for heartbeats, silent links, elections and eviction.
 //  3. A report expires unless it is renewed.
 //
-// A healthy cluster sends no reports, and keeps its short timeouts. Nodes of release 0.5.0 and earlier reject the call.
+// A healthy cluster sends no reports, and keeps its short timeouts.
 
 const (
 	// slackReportCall is the name of the peer call that carries a slackReport.

@@ -10,6 +10,7 @@ import (
 	"weir/consensus"
 	clusterstate "weir/consensus/state"
 	"weir/gossip"
+	"weir/internal/base/wait"
 	"weir/internal/jobs/admit"
 	"weir/internal/state"
 	"weir/node/peers"
@@ -73,6 +74,13 @@ func (n *Node) membersWithRaftLog() (ids []topology.NodeID) {
 		}
 	}
 	return ids
+}
+
+// disconnectOldReleases closes the connections to each node that gossip finds to be too old, until ctx is done.
+func (n *Node) disconnectOldReleases(ctx context.Context) {
+	for wait.For(ctx, n.gossip.OldReleaseFound()) == nil {
+		n.mux.DisconnectOldReleases()
+	}
 }
 
 // registerHandlers routes each kind of incoming packet, stream and peer call to the component that serves it.

@@ -135,9 +135,6 @@ func (in *Inlet) holdReceived(rb *receivedBatch) {
 	if mapped != nil {
 		in.cfg.Budget.buffers.Put(rb.buffer)
 		rb.buffer, rb.decoder = &memory.Buffer{Data: mapped}, batch
-		if rb.receiver.firstRelease {
-			rb.decoder.FromFirstRelease() // the sender runs weir's first version, 0.1.0, whose batch format differs
-		}
 	}
 	if rb.buffer.Held = held; held != nil {
 		overhead := int64(mergePartOverhead)

@@ -186,7 +186,7 @@ func TestCancelledBatchIsFreed(t *testing.T) {
 	o.Revise([]topology.Edge{{From: "a", To: "b"}}, "")
 	conn, _ := net.Pipe()
 	conn.Close()
-	s := &Sender{outlet: o, edge: o.edges[0], conn: conn, writer: linkio.NewFrameWriter(conn, wire.VersionLineage, false, nil)}
+	s := &Sender{outlet: o, edge: o.edges[0], conn: conn, writer: linkio.NewFrameWriter(conn, nil)}
 	o.addSender(s, 1)
 	s.appendRecord(&wire.Record{Attempt: 1}, ackParent{tracker: new(acktrack.Tracker)}, 0)
 	s.cancelRecord(0)

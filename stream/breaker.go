@@ -26,7 +26,7 @@ import (
 
 // As the exit code of a nack with CodeRetry, exitHeld and exitHeldTried say that a breaker has chosen the delay. The shared
 // backoff does not apply then: it would keep the records away long after the outage. exitHeldTried adds that nothing of
-// the record is left to try. Older senders ignore a code that they do not know.
+// the record is left to try.
 const (
 	exitHeld      = exitcode.Unreachable
 	exitHeldTried = exitHeld + 1

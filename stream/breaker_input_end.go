@@ -21,7 +21,7 @@ import (
 //     knows that. Any other role uses the latest responses of its own senders, and asks them again.
 //  3. The inlet adds what it knows of the keyed records that wait in its own queues.
 //
-// Healthy pipelines send no such frames. Older nodes never respond, so their records wait until the run times out.
+// Healthy pipelines send no such frames.
 
 // inputEndPollInterval is how often an inlet asks. The response takes one interval for each upstream role.
 const inputEndPollInterval = 100 * time.Millisecond

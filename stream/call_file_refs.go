@@ -12,7 +12,6 @@ import (
 	"weir/internal/base/wait"
 	"weir/internal/record/fileref"
 	"weir/stream/wire"
-	"weir/topology"
 )
 
 // A file above record-max travels as a reference: a small record from which a handler fetches the content. This package
@@ -24,8 +23,6 @@ const (
 	maxFileRefsPerWrite = 8
 	// fileRefPollInterval is how often a call with references checks its links, and looks for a file to prefetch.
 	fileRefPollInterval = 50 * time.Millisecond
-	// exhaustedAttempt exceeds the attempts of any role, so a node of any release makes a dead letter of the record.
-	exhaustedAttempt = 1 << 20
 )
 
 // refersToOutputFile reports whether the record refers to a file that is deleted once the record is acked.
@@ -40,16 +37,6 @@ func (o *Out) countedBytes() uint64 {
 		return uint64(fileref.Size(o.Header, o.Body))
 	}
 	return uint64(len(o.Body)) + 1
-}
-
-// checkFileRefSupport rejects a new link whose peer could not read the references that the edge may still have in flight.
-func (e *outboundEdge) checkFileRefSupport(peer topology.NodeID, version uint64) error {
-	e.outlet.mu.Lock()
-	defer e.outlet.mu.Unlock()
-	if e.health.carriesFileRefs && version < wire.VersionFileRefs {
-		return fmt.Errorf("node %s runs a release before 0.6.0, and this edge carries files above record-max: upgrade the node", peer)
-	}
-	return nil
 }
 
 // isolatesFileRef reports whether r is a reference that must start a batch of its own. Only a sink gets several, since it

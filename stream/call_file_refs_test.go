@@ -9,7 +9,6 @@ import (
 	"testing/synctest"
 
 	"weir/internal/record/fileref"
-	"weir/stream/wire"
 	"weir/topology"
 )
 
@@ -28,12 +27,10 @@ func (r *oneFileRefReader) Next(ctx context.Context) (Out, Position, error) {
 func TestFileRefReachesOnlyConsumers(t *testing.T) {
 	for name, tc := range map[string]struct {
 		consumes        bool
-		version         uint64
 		wantDeadLetters int32
 	}{
-		"consumer":      {true, wire.VersionFileRefs, 0},
-		"another role":  {false, wire.VersionFileRefs, 1},
-		"older release": {true, wire.VersionRepeats, 1},
+		"consumer":     {true, 0},
+		"another role": {false, 1},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			r, budget, sink := newTestRig(t), NewBudget(0), newMemorySink()
@@ -44,27 +41,17 @@ func TestFileRefReachesOnlyConsumers(t *testing.T) {
 				Dead: func(context.Context, Letter) error { deadLetters.Add(1); return nil },
 			})
 			tap := r.outlet("tap", budget, "", "sink")
-			connect := func(peer topology.NodeID, version uint64) <-chan error {
-				near, far := net.Pipe()
-				hello := Hello{Link: topology.Link{Pipeline: "p", Edge: topology.Edge{From: "tap", To: "sink"}, To: peer}}
-				closed := make(chan error, 1)
-				r.group.Go(func() { closed <- tap.Serve(r.ctx, near, hello, nil) })
-				link, err := Accept(far)
-				if err != nil {
-					t.Fatal(err)
-				}
-				link.Max = version
-				r.group.Go(func() { _ = in.Serve(r.ctx, link, "sender-to-"+peer) })
-				return closed
+			near, far := net.Pipe()
+			hello := Hello{Link: topology.Link{Pipeline: "p", Edge: topology.Edge{From: "tap", To: "sink"}, To: "n1"}}
+			r.group.Go(func() { _ = tap.Serve(r.ctx, near, hello, nil) })
+			link, err := Accept(far)
+			if err != nil {
+				t.Fatal(err)
 			}
-			connect("n1", tc.version)
+			r.group.Go(func() { _ = in.Serve(r.ctx, link, "sender") })
 			_, done := r.source(tap, budget, &oneFileRefReader{numberedReader{n: 3}})
 			if err := <-done; err != nil || deadLetters.Load() != tc.wantDeadLetters || len(sink.bodies) != 3-int(tc.wantDeadLetters) {
 				t.Errorf("%s: %d dead letters, and the sink has %v: %v", name, deadLetters.Load(), sink.bodies, err)
-			}
-			closed := connect("late", wire.VersionRepeats)
-			if synctest.Wait(); len(closed) == 0 || !strings.Contains((<-closed).Error(), "node late runs a release before") {
-				t.Errorf("%s: an older node gets a link after a reference was sent", name)
 			}
 		})
 	}

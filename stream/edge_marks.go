@@ -132,9 +132,8 @@ func (ms *markSender) queueLowWater(m wire.LowWater) {
 	}
 }
 
-// queueHighWater does nothing if the peer's protocol version has no HIGH-WATER frames.
 func (ms *markSender) queueHighWater(id watermark.GenerationID) {
-	if ms.sender.version >= wire.VersionRepeats && !slices.Contains(ms.highWaters, id) {
+	if !slices.Contains(ms.highWaters, id) {
 		ms.highWaters = append(ms.highWaters, id)
 	}
 }

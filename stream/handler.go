@@ -211,9 +211,6 @@ func appendRecord(records []Record, rec *wire.Record, t *acktrack.Tracker) []Rec
 	if r.Body, r.Key = rec.Body, rec.Key; rec.Header != nil {
 		r.Header = rec.Header
 	}
-	if receiver.version < wire.VersionDocuments {
-		r.Header = r.markedHeader()
-	}
 	return records
 }
 

@@ -38,8 +38,6 @@ type edgeHealth struct {
 	nodes map[topology.NodeID]*nodeHealth
 	peers []*health.NodeState // scratch space for evaluateNodes
 
-	// carriesFileRefs is set once the edge has sent a file reference. Nodes before release 0.6.0 then get no new link.
-	carriesFileRefs bool
 }
 
 // nodeHealth is the health history of one node. It outlives the node's links.

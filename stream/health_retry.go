@@ -88,7 +88,7 @@ func (f *deliveryFailure) historyOn(s *Sender) (failed, hadLocalError bool) {
 func (h *linkHealth) recordSuccessElsewhere(f *deliveryFailure, now time.Time) {
 	// A node also acks a record that fails its last attempt, after it has stored it as a dead letter. The ack of a last
 	// attempt therefore proves success only if the node's recent failure rate, Rate, is 0. Passed must be positive too,
-	// because a node of an older release sends no statistics, and would seem never to fail.
+	// because a node that has sent no statistics yet would seem never to fail.
 	if f.nextIsLast && (h.Rate > 0 || h.Passed == 0) {
 		return
 	}

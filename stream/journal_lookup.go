@@ -45,9 +45,6 @@ func (in *Inlet) looksUpEarly() bool {
 func (in *Inlet) prepareLookup(rb *receivedBatch) *earlyLookup {
 	in.mu.Lock()
 	journal, isWanted, mayHaveSideEffects := in.journal.store, in.looksUpEarly(), in.callCost.AlwaysSlow
-	if mayHaveSideEffects && !rb.receiver.steal.senderMarksReturns {
-		isWanted = false
-	}
 	in.mu.Unlock()
 	if !isWanted {
 		return nil
@@ -65,17 +62,6 @@ func (in *Inlet) prepareLookup(rb *receivedBatch) *earlyLookup {
 		return nil
 	}
 	return &earlyLookup{journal: journal, keys: keys}
-}
-
-// markIfUnflushed marks a record as redelivered if a node before release 0.11.0 has returned it with the nack n. Such a node may
-// have halted after the call, and an early lookup could overtake its write to the journal. A role with side effects looks up
-// early only on links whose sender does this. The caller must hold Outlet.mu.
-func (s *Sender) markIfUnflushed(n wire.Nack, r *wire.Record) {
-	mayHaveHalted := n.Code == wire.CodeRetry && n.Exit != exitLoading && !isHeld(n)
-	hasAnnounced := s.outlet.hasInput && s.edge.spec.Port == ""
-	if mayHaveHalted && hasAnnounced && !s.balancer.flushesBeforeReturn {
-		r.Lineage.Redelivered = true
-	}
 }
 
 // attachLookups gives a batch that uses the journal the lookups of its frames. The caller must hold in.mu.

@@ -33,7 +33,6 @@ type Hello struct {
 	Generation uint64 // orders the links within one Boot
 	Epoch      uint64 // version of the cluster state from which the sender computed the link
 
-	FirstRelease bool // the receiver runs weir 0.1.0, which needs an older batch format
 }
 
 // Refused is the error for a link that the receiver has rejected in the handshake.

@@ -60,7 +60,7 @@ const (
 	flushForAcks
 )
 
-// inputEndFlush is the FLUSH frame for flushForInputEnd. It differs by having a body, which older nodes ignore.
+// inputEndFlush is the FLUSH frame for flushForInputEnd. It differs by having a body.
 var inputEndFlush = []byte{byte(wire.TypeFlush), 0, 0, 0, 1, 1}
 
 // sourceCounts counts the sources that emit into an outlet, by state. A source reads one partition of a tap. Protected

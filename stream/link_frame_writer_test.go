@@ -22,7 +22,7 @@ func TestCompressesAheadInOrder(t *testing.T) {
 		b, text := NewBudget(0), newSampleData(0, 0, true).data
 		near, far := net.Pipe()
 		defer far.Close()
-		f := linkio.NewFrameWriter(wanConn{Conn: near}, wire.VersionLineage, false, &b.codecs)
+		f := linkio.NewFrameWriter(wanConn{Conn: near}, &b.codecs)
 		go func() { _ = f.Run(t.Context()) }() // exits when the test ends, like the next goroutine
 		taken := make(chan error, batches)
 		go func() {
@@ -73,7 +73,7 @@ func TestFailedPartClosesLink(t *testing.T) {
 		near, far := net.Pipe()
 		go func() { // exits when Serve closes the pipe
 			_, _ = Accept(far)
-			_, _ = far.Write(wire.HelloOK{Version: wire.VersionFar, Limit: 1}.Append(nil))
+			_, _ = far.Write(wire.HelloOK{Version: wire.Version, Limit: 1}.Append(nil))
 			_, _ = io.Copy(io.Discard, far)
 		}()
 		hello := Hello{Link: topology.Link{Edge: topology.Edge{From: "tap", To: "sink"}, To: "n1"}}

@@ -35,7 +35,6 @@ const largeBatchBytes = memory.MinReceiveWindow / 2
 // Incoming is a link that a sender has opened, and that has not been accepted or rejected yet.
 type Incoming struct {
 	wire.Hello
-	FirstRelease bool // set by the caller if the sender runs release 0.1.0
 
 	conn    net.Conn
 	counter *linkio.CountingReader
@@ -93,9 +92,6 @@ type Receiver struct {
 	wakeWriter    chan struct{} // signaled when writeAckLoop has something to send
 	urgentWrite   chan struct{} // signaled to end a writeDelay
 	stop          context.CancelCauseFunc
-	firstRelease  bool // the sender runs release 0.1.0
-
-	version uint64 // negotiated protocol version
 
 	// attachments has this end of all linkMechanisms. Those that other code must reach also have a field.
 	attachments link.Attachments
@@ -121,7 +117,7 @@ type Receiver struct {
 func newReceiver(in *Inlet, l *Incoming, from topology.NodeID, stop context.CancelCauseFunc) *Receiver {
 	r := &Receiver{
 		inlet: in, conn: l.conn, counter: l.counter, reader: l.reader, hello: l.Hello, key: linkKey{l.Edge(), from}, stop: stop,
-		tapIDPath: idpath.Root(l.Pipeline, l.From), firstRelease: l.FirstRelease, version: link.CommonVersion(l.Hello),
+		tapIDPath:     idpath.Root(l.Pipeline, l.From),
 		capacityFreed: make(chan struct{}, 1), wakeWriter: make(chan struct{}, 1), urgentWrite: make(chan struct{}, 1),
 	}
 	for _, m := range slices.Backward(linkMechanisms) {
@@ -133,7 +129,7 @@ func newReceiver(in *Inlet, l *Incoming, from topology.NodeID, stop context.Canc
 // run completes the handshake, and serves the link until it closes or ctx is done.
 func (r *Receiver) run(ctx context.Context) error {
 	r.inlet.mu.Lock()
-	ok := wire.HelloOK{Version: r.version, Limit: r.link.CreditLimit(), Capacity: uint64(r.inlet.cfg.Capacity),
+	ok := wire.HelloOK{Version: wire.Version, Limit: r.link.CreditLimit(), Capacity: uint64(r.inlet.cfg.Capacity),
 		Attempts: uint64(r.inlet.cfg.Attempts), Incarnation: r.inlet.incarnation, LowWater: r.inlet.marks.Latest()}
 	r.inlet.mu.Unlock()
 	// Also send the known high-water marks, which say how far each tap has read. A restarted sender has lost them.
@@ -228,9 +224,6 @@ func (r *Receiver) handleBatch(buf *memory.Buffer) error {
 	if err != nil {
 		return err
 	}
-	if r.firstRelease {
-		batch.FromFirstRelease()
-	}
 	in := r.inlet
 	in.mu.Lock()
 	err = r.link.CheckBatch(batch.First, uint64(batch.Count))
@@ -285,9 +278,6 @@ func (r *Receiver) reportHandled(lo, hi uint64) {
 
 // nack makes the ack writer return a record to the sender.
 func (r *Receiver) nack(n wire.Nack) {
-	if r.version < wire.VersionRepeats { // older versions lack this field
-		n.OutputsSent = 0
-	}
 	r.mu.Lock()
 	r.acks.Nacks = append(r.acks.Nacks, n)
 	r.mu.Unlock()
@@ -308,11 +298,10 @@ func (r *Receiver) writeAckLoop(ctx context.Context) error {
 	_, remote := r.conn.(linkio.NetworkConn)
 	window := linkio.NewReceiveWindow(memory.ReceiveWindows{Budget: &r.inlet.cfg.Budget.memory}, remote, time.Now())
 	defer window.Close()
-	sendsWindows := r.version >= wire.VersionFar // the version that added WINDOW frames
 	for readAtLastTick, idle, overBudget := uint64(0), false, false; ; {
 		if idle {
 			r.counter.SetThreshold(readAtLastTick + 1)
-		} else if sendsWindows && remote {
+		} else if remote {
 			r.counter.SetThreshold(window.UpdateThreshold())
 		} else {
 			r.counter.SetThreshold(math.MaxUint64)
@@ -338,10 +327,10 @@ func (r *Receiver) writeAckLoop(ctx context.Context) error {
 		}
 		// WINDOW precedes ACK, so that the sender cannot spend new credit on a window that has shrunk.
 		frames = frames[:0]
-		if read := r.counter.Count.Load(); sendsWindows && remote && (sendAck || read >= window.UpdateThreshold()) {
+		if read := r.counter.Count.Load(); remote && (sendAck || read >= window.UpdateThreshold()) {
 			window.Resize(linkio.ReadSample{TakenAt: time.Now(), Read: read}, linkio.RoundTripOf(r.conn), r.hasBacklog)
 			frames = window.AppendUpdate(frames, read, r.inlet.cfg.downstreamRTT())
-		} else if sendsWindows && !remote {
+		} else if !remote {
 			frames = window.AppendUpdate(frames, 0, r.inlet.cfg.downstreamRTT())
 		}
 		if sendAck {
@@ -364,7 +353,7 @@ func (r *Receiver) appendAcks(frames []byte, overBudget bool) []byte {
 	if r.inlet.cfg.dropAcks {
 		r.acks.Handled, r.acks.Acked = r.acks.Handled[:0], r.acks.Acked[:0]
 	}
-	return r.acks.AppendFrames(frames, overBudget && !r.firstRelease)
+	return r.acks.AppendFrames(frames, overBudget)
 }
 
 // isActive reports whether bytes have arrived since the count was lastRead, or the link has a backlog.

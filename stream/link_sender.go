@@ -43,7 +43,6 @@ type Sender struct {
 	peer        topology.NodeID
 	incarnation uint64 // identifies one start of the role on the peer
 	capacity    uint64 // the most records that the peer's handlers can process concurrently
-	version     uint64 // the negotiated version of the link protocol
 	conn        net.Conn
 	writer      *linkio.FrameWriter
 	hello       Hello         // what this sender sent in the handshake
@@ -98,14 +97,11 @@ func (o *Outlet) Serve(ctx context.Context, conn net.Conn, h Hello, drain <-chan
 	if !stop() || err != nil {
 		return errors.Join(context.Cause(ctx), err)
 	}
-	if err := e.checkFileRefSupport(h.Link.To, helloOK.Version); err != nil {
-		return err
-	}
 	s := &Sender{outlet: o, edge: e, peer: h.Link.To, conn: conn, hello: h, wakeWriter: make(chan struct{}, 1), wakeMonitor: make(chan struct{}, 1),
-		writer:      linkio.NewFrameWriter(conn, helloOK.Version, h.FirstRelease, &o.cfg.Budget.codecs),
+		writer:      linkio.NewFrameWriter(conn, &o.cfg.Budget.codecs),
 		urgentWrite: make(chan struct{}, 1),
 		ejected:     make(chan struct{}, 1),
-		incarnation: helloOK.Incarnation, capacity: helloOK.Capacity, version: helloOK.Version,
+		incarnation: helloOK.Incarnation, capacity: helloOK.Capacity,
 		link: link.NewSendState[windowEntry](helloOK.Limit)}
 	o.addSender(s, max(helloOK.Attempts, 1))
 	parentCtx := ctx
@@ -154,7 +150,7 @@ func (o *Outlet) handshake(conn net.Conn, r *bufio.Reader, h Hello) (ok wire.Hel
 		return ok, err
 	}
 	hello := wire.Hello{
-		Min: link.MinVersion, Max: link.MaxVersion,
+		Min: wire.Version, Max: wire.Version,
 		Pipeline: h.Link.Pipeline, From: h.Link.Edge.From, Port: h.Link.Edge.Port, To: h.Link.Edge.To,
 		Boot: h.Boot, Generation: h.Generation, Epoch: h.Epoch, RecordMax: uint64(o.cfg.RecordMax),
 	}

@@ -2,7 +2,6 @@ package stream
 
 import (
 	"weir/internal/base/wait"
-	"weir/internal/record/fileref"
 	"weir/stream/internal/link"
 	"weir/stream/internal/linkio"
 	"weir/stream/internal/memory"
@@ -96,19 +95,7 @@ func (s *Sender) appendRecord(r *wire.Record, parent ackParent, size int) {
 	if s.health.probeDue {
 		s.health.startProbe()
 	}
-	// Older protocol versions lack the redelivery flags.
-	if s.version < wire.VersionRepeats {
-		r.Lineage.Redelivered, r.Lineage.OutputsRedelivered = false, 0
-	}
-	attempt := r.Attempt
-	if fileref.In(r.Header) {
-		s.edge.health.carriesFileRefs = true
-		if s.version < wire.VersionFileRefs { // The peer would take the reference for the file's content.
-			r.Attempt = exhaustedAttempt
-		}
-	}
 	bytes := s.pending.AppendRecord(s.link.Next(), r)
-	r.Attempt = attempt
 	entry := s.link.Add()
 	entry.ackParent = parent
 	// Trail is the record's sequence path.

@@ -120,7 +120,6 @@ func (s *Sender) requeueNacked(n wire.Nack) (stop bool) {
 		requeued.isPostponed, requeued.neverSent = true, !entry.redelivered
 	}
 	requeued.rec.Lineage.OutputsRedelivered = max(requeued.rec.Lineage.OutputsRedelivered, n.OutputsSent)
-	s.markIfUnflushed(n, &requeued.rec)
 	isLoading := n.Code == wire.CodeRetry && n.Exit == exitLoading
 	if !isLoading {
 		requeued.failure = s.health.recordFailure(n, requeued.failure)

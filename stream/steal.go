@@ -104,8 +104,7 @@ type linkStealState struct {
 	executions    map[uint64]context.CancelFunc // tasks that this node runs as a helper, by task ID
 	speed         speedSample
 
-	reportedBatchSize  int  // the Count of the last wire.ShareBatchSize
-	senderMarksReturns bool // the sender is known to call markIfUnflushed
+	reportedBatchSize int // the Count of the last wire.ShareBatchSize
 }
 
 // speedSample accumulates the handlers' work since the last speed report on a link.
@@ -378,7 +377,6 @@ func (l *linkStealState) HandleFrame(_ wire.Type, body []byte) error {
 		ws.returnQueued(r, m.Count)
 	case wire.ShareInputStarted:
 		r.inlet.inputStart.mark()
-		l.senderMarksReturns = true
 		r.sendShare(m)
 	case wire.ShareBorrow: // a helper wants some of this node's work
 		ws.handleStealRequest(r, m)

@@ -27,8 +27,7 @@ import (
 //  3. It throttles a node, which means that it sends the node no new records for a while. That happens after a recall,
 //     and during the cool-down period of a lagging node, one that is much slower than its peers.
 //
-// The sender acts only on messages from its receivers, so it needs no timer of its own, and older nodes simply do not
-// participate. All state is protected by Outlet.mu.
+// The sender acts only on messages from its receivers, so it needs no timer of its own. All state is protected by Outlet.mu.
 
 const (
 	// recallAfterRecordsPerHandler is how many records each handler of the role must finish, while one node takes none,
@@ -105,8 +104,7 @@ type linkBalancer struct {
 	recallTarget      *linkBalancer // gets the first of the recalled records; may be nil
 	recallTargetLimit uint64        // maximum number of records for recallTarget
 
-	batch               linkBatch
-	flushesBeforeReturn bool // the node is known to flush its output journal before it returns a halted record
+	batch linkBatch
 
 	maybeThrottled      bool      // recallThrottleUntil or coolDownUntil may be in the future
 	recallThrottleUntil time.Time // after a recall, the node gets no new records until this time
@@ -140,7 +138,6 @@ func (b *linkBalancer) HandleFrame(_ wire.Type, body []byte) error {
 	e := b.sender.edge
 	e.outlet.mu.Lock()
 	defer e.outlet.mu.Unlock()
-	b.flushesBeforeReturn = b.flushesBeforeReturn || m.Kind == wire.ShareInputStarted
 	if e.outlet.closed || e.keyed != nil || e.lossy != nil {
 		return nil
 	}

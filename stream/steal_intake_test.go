@@ -13,7 +13,6 @@ import (
 
 	"weir/internal/base/wait"
 	"weir/internal/record/takeover"
-	"weir/stream/wire"
 	"weir/topology"
 )
 
@@ -229,24 +228,6 @@ func TestOriginalOfRetriedOutputIsLookedUpAtItsCall(t *testing.T) {
 			t.Errorf("got %v after %d mails, want one", err, mails.Load())
 		}
 	})
-}
-
-func TestRecordFromOlderHaltedNodeIsMarked(t *testing.T) {
-	halted := wire.Nack{Code: wire.CodeRetry, Exit: uint64(ExitCode(errHalted))}
-	for name, c := range map[string]struct {
-		nack            wire.Nack
-		isCurrent, want bool
-	}{
-		"an older node halts":  {nack: halted, want: true},
-		"a current node halts": {nack: halted, isCurrent: true},
-		"an older node loads":  {nack: wire.Nack{Code: wire.CodeRetry, Exit: exitLoading}},
-	} {
-		s := &Sender{outlet: &Outlet{hasInput: true}, edge: new(outboundEdge), balancer: linkBalancer{flushesBeforeReturn: c.isCurrent}}
-		var r wire.Record
-		if s.markIfUnflushed(c.nack, &r); r.Lineage.Redelivered != c.want {
-			t.Errorf("%s: the record is marked: %t, want %t", name, r.Lineage.Redelivered, c.want)
-		}
-	}
 }
 
 // An early lookup has missed, but the call of a lost link's node ends while the redelivered record waits in the queue.

@@ -1,7 +1,6 @@
 package state
 
 import (
-	"encoding/json"
 	"fmt"
 	"slices"
 
@@ -63,17 +62,6 @@ func (s *State) stripUnsupported(p topology.Pipeline) topology.Pipeline {
 	return p
 }
 
-// CheckRules returns an error of type Refusal if the current feature version would silently drop an important setting
-// of p. That applies to compression, which a user may have turned off with `compress: off` because the lengths of
-// compressed data can reveal secrets.
-func (s *State) CheckRules(p topology.Pipeline) error {
-	if s.Rules < 1 && len(p.Compress) > 0 {
-		return Refusal(fmt.Sprintf("pipeline %s: the edge %s has compress, which older releases lack: upgrade all nodes first",
-			p.Name, p.Compress[0].Edge))
-	}
-	return nil
-}
-
 // NeedsBacklog reports whether a tap's job limits are too high for releases before 0.4.0, which have no backlog. Those
 // releases allow 10,000 jobs and maxAcceptBytes (4 MiB) in total. The constant for 10,000 is named JobsMaxUnset, because
 // they stored that number if the user had set no limit.
@@ -83,13 +71,4 @@ func (s *State) CheckRules(p topology.Pipeline) error {
 func NeedsBacklog(limits topology.Jobs) bool {
 	hasDefaultLimits := limits.Max == JobsMaxUnset && limits.Bytes == BacklogBytesDefault
 	return limits.Max > JobsMaxUnset || limits.Bytes > maxAcceptBytes && !hasDefaultLimits
-}
-
-// StopEntry returns the entry to send to an observer (a non-voting node that follows the log) whose release does not
-// support the feature version of s. The entry makes the observer exit with a message that it needs an upgrade. If the
-// observer were sent an error instead, it would retry forever. If it were sent a snapshot, it would store a State that
-// it could not open again.
-func StopEntry(s *State, observerIndex uint64) *Entry {
-	command, _ := json.Marshal(Raise(s.Rules)) // cannot fail: the command has only numbers and strings
-	return &Entry{Index: max(s.Index, observerIndex+1), Term: s.Term, Command: command}
 }

@@ -30,10 +30,7 @@ func TestCompressRequiresFeatureVersion1(t *testing.T) {
 		Roles: []topology.Role{{Name: "a", Kind: topology.KindTap}, {Name: "b", Kind: topology.KindSink}, {Name: "c", Kind: topology.KindSink}}}
 	s, _ := applyAll(t, Lead("n1", 7), Create(p))
 	if got := s.Pipelines[0].Compress; got != nil {
-		t.Errorf("under the old rules the State has %v, which older nodes drop", got)
-	}
-	if _, err := Screen(s, Apply(p, 1), func() []topology.NodeID { return nil }); err == nil {
-		t.Error("under the old rules compress is proposed")
+		t.Errorf("under the old rules the State has %v", got)
 	}
 
 	s, _ = applyAll(t, Lead("n1", 7), Raise(RulesNow), Create(p))

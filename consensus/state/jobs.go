@@ -21,8 +21,8 @@ import (
 // A job may have a callback, an HTTP POST that announces its end. If the job is dropped from the history before that
 // POST is made, it waits in a fourth collection, Calling.
 //
-// The commands Submit and Retry, which this file implements, skip the Backlog and open jobs immediately. They are used
-// while some node of the cluster runs an older release that has no Backlog. job_queue.go has the commands that use it.
+// The commands Submit and Retry, which this file implements, skip the Backlog and open jobs immediately. They occur
+// only in stored logs, apart from Probe. job_queue.go has the commands that use the Backlog.
 
 const (
 	// JobBytesMax is the maximum size of a job's document, and also of all its results together.
@@ -164,12 +164,6 @@ func Probe(pipeline string, ids ...string) Command {
 // Tell returns a command that applies job updates.
 func Tell(pipeline string, updates ...News) Command {
 	return Command{Version: commandVersion, Kind: kindJobUpdates, Name: pipeline, News: updates}
-}
-
-// Retry returns a command that opens a new attempt of an ended job. number is the Number of the ended attempt. Each
-// attempt is retried at most once, so the command is idempotent.
-func Retry(pipeline, id string, number uint64, atMS int64) Command {
-	return Command{Version: commandVersion, Kind: kindRetryJob, Name: pipeline, Jobs: []Job{{ID: id, Number: number, AcceptedMS: atMS}}}
 }
 
 // Find returns the current attempt of the job with this ID, or nil if the job is unknown or has left the history.
@@ -320,17 +314,6 @@ func (s *State) applyProbe(name string, jobs []Job) error {
 		}
 	}
 	return ErrBusy
-}
-
-// Accepts is a dry run of Submit. It returns for each job why the pipeline would reject it, or nil if the pipeline
-// would accept the job or already has it.
-func (s *State) Accepts(pipeline string, submitted []Job) ([]error, error) {
-	next := *s
-	jobs, limits, err := next.prepareSubmit(pipeline)
-	if err != nil {
-		return nil, err
-	}
-	return jobs.acceptAll(submitted, limits), nil
 }
 
 // acceptAll opens those of the submitted jobs that do not exist yet, and returns an error or nil for each.

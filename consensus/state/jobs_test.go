@@ -121,3 +121,8 @@ func TestDelayedSubmitIsFenced(t *testing.T) {
 	s = applyExpecting(t, s, submit("a"), nil)
 	applyExpecting(t, s, late, nil) // the job exists by now, so this is a harmless duplicate
 }
+
+// Retry returns the command with which releases before 0.4.0 opened a new attempt of an ended job. Stored logs have it.
+func Retry(pipeline, id string, number uint64, atMS int64) Command {
+	return Command{Version: commandVersion, Kind: kindRetryJob, Name: pipeline, Jobs: []Job{{ID: id, Number: number, AcceptedMS: atMS}}}
+}

@@ -55,7 +55,7 @@ uploaded to those nodes. Apply again to roll out a changed script; no record is 
 			// plan.Lacks has a message for each thing that the nodes are missing. Drop those about the shipped files, because
 			// uploadBundle has already reported on them.
 			plan.Lacks = slices.DeleteFunc(plan.Lacks, func(message string) bool {
-				return reasoncode.OfIdleRole(plan.LackCodes[message], message) == reasoncode.FilesUnavailable
+				return plan.LackCodes[message] == reasoncode.FilesUnavailable
 			})
 		}
 		if err := clearResponseCaches(cmd, addr, f, forget); err != nil {
@@ -75,9 +75,6 @@ uploaded to those nodes. Apply again to roll out a changed script; no record is 
 
 // setUpRevisionCommand adds the arguments, flags and RunE that "weir apply" and "weir plan" share. RunE loads the
 // pipeline file, passes it to send as a revision, and prints the plan that send returns.
-//
-// A node of an older release rejects fields that it does not know. RunE retries without the fields that are optional,
-// and otherwise tells the user to upgrade.
 func setUpRevisionCommand(cmd *cobra.Command, request *rerun.Request,
 	send func(*cobra.Command, string, *pipefile.File, api.Revision, *ship.Bundle) (api.Plan, error)) *cobra.Command {
 	cmd.Args, cmd.ValidArgsFunction = oneFileArg, completeFile
@@ -120,29 +117,6 @@ func setUpRevisionCommand(cmd *cobra.Command, request *rerun.Request,
 		// stores it, and compares later edits with it.
 		rev.Pipeline.Basis = rerun.EncodedFingerprint(f)
 		response, sendErr := send(cmd, client.addr, f, rev, files)
-		if reasoncode.RejectsField(sendErr, "basis") { // The node's release stores no fingerprints.
-			if usesResponseCache(f) {
-				return exitcode.Errorf(exitcode.Config, "the node runs a release that does not support remember: upgrade all nodes first")
-			}
-			rev.Pipeline.Basis = ""
-			response, sendErr = send(cmd, client.addr, f, rev, files)
-		}
-		// The node's release does not store the settings of roles, such as "attempts". Each node then uses its own file.
-		if reasoncode.RejectsField(sendErr, "settings") {
-			for i := range rev.Pipeline.Roles {
-				rev.Pipeline.Roles[i].Settings = nil
-			}
-			response, sendErr = send(cmd, client.addr, f, rev, files)
-		}
-		if reasoncode.RejectsField(sendErr, "compress") {
-			return exitcode.Errorf(exitcode.Failed, "the node runs a release that does not support compress: upgrade all nodes first")
-		}
-		if reasoncode.RejectsField(sendErr, "schedule") {
-			return exitcode.Errorf(exitcode.Failed, "the node runs a release that does not support schedule: upgrade all nodes first")
-		}
-		if *shipFiles && reasoncode.RejectsField(sendErr, "") {
-			return exitcode.Errorf(exitcode.Failed, "the node runs a release that does not support --ship: upgrade all nodes first")
-		}
 		// A plan from the cluster always names its pipeline. If no plan has arrived, there is nothing to print.
 		if response.Pipeline == "" {
 			return sendErr
@@ -158,14 +132,4 @@ func setUpRevisionCommand(cmd *cobra.Command, request *rerun.Request,
 		return sendErr
 	})
 	return cmd
-}
-
-// usesResponseCache reports whether any role in f sets `remember`.
-func usesResponseCache(f *pipefile.File) bool {
-	for _, r := range f.Roles {
-		if r.Remember != nil {
-			return true
-		}
-	}
-	return false
 }

@@ -12,8 +12,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"weir/internal/base/terminal"
-	"weir/internal/failure/exitcode"
-	"weir/internal/failure/reasoncode"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
 	"weir/internal/plan/rerun"
@@ -113,10 +111,8 @@ func decideReset(ctx context.Context, nodeAddr string, p *plan.Plan, request rer
 	response, err := postReset(ctx, nodeAddr, p, resetBody{Check: true, Programs: session.NewRevision(p.File()).Programs,
 		Basis: string(basis), AllowDuplicates: request.AllowDuplicates, AllowPartial: request.AllowPartial})
 	switch {
-	case reasoncode.RejectsField(err, ""):
-		return rerun.Verdict{}, exitcode.Errorf(exitcode.Failed, "the node runs a release that cannot check what --from-start would lose: upgrade all nodes first")
 	case err != nil:
-		return rerun.Verdict{}, explainUnknownRoute(err, "start over") // A 404 means that the node's release is too old for this operation.
+		return rerun.Verdict{}, err
 	case response.Refused != "":
 		return rerun.Verdict{Action: rerun.Reject, Refusal: response.Refused}, nil
 	}

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
 	"net/url"
 	"os/signal"
 	"path/filepath"
@@ -205,15 +204,6 @@ func httpStatusOf(err error) int {
 		return apiErr.Status
 	}
 	return 0
-}
-
-// explainUnknownRoute turns a 404 response into an error that tells the user to upgrade: the node's release does not
-// have the route that action needs. Other errors are returned unchanged.
-func explainUnknownRoute(err error, action string) error {
-	if httpStatusOf(err) == http.StatusNotFound {
-		return exitcode.Errorf(exitcode.Failed, "the node runs an older release, which cannot %s: upgrade all nodes first", action)
-	}
-	return err
 }
 
 // errLimitReached is returned by the handler of followStream when it has printed as much as the user requested.

@@ -50,13 +50,12 @@ the files of sinks.`,
 			return err
 		}
 		var b api.Backup
-		// If the error is a 404 response, the node's release lacks the API route, and the user is told to upgrade.
 		err = saveBackup(cmd, args[0], func(w io.Writer) (err error) {
 			if *full {
-				return explainUnknownRoute(api.CopyFullBackup(cmd.Context(), addr, *timeout, w), "make a full backup")
+				return api.CopyFullBackup(cmd.Context(), addr, *timeout, w)
 			}
 			b, err = api.CopyBackup(cmd.Context(), addr, w)
-			return explainUnknownRoute(err, "make a backup")
+			return err
 		})
 		if err != nil {
 			return err
@@ -80,7 +79,7 @@ the files of sinks.`,
 }
 
 // warnAboutOmissions prints a warning that lists the state which a backup does not contain. If the node cannot provide
-// the list, for example because it runs an older release, the warning is generic.
+// the list, the warning is generic.
 func warnAboutOmissions(cmd *cobra.Command, addr string, full bool) {
 	var omissions []string
 	route := "GET /v1/cluster/backup/omissions"
@@ -149,7 +148,7 @@ If restore is interrupted, run it again.`,
 		}
 		restored, err := restoreFile(cmd, args[0], client.addr, dir)
 		if err != nil {
-			return explainUnknownRoute(err, "restore a backup")
+			return err
 		}
 		nextStep := "the other nodes follow within seconds"
 		if dir != "" {

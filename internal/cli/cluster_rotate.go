@@ -91,7 +91,7 @@ func newClusterRotateCommand() *cobra.Command {
 			return err
 		}
 		if err := api.Do(cmd.Context(), r.nodeAddr, "GET /v1/cluster/rotation", nil, &current); err != nil {
-			return explainUnknownRoute(err, "change the secret")
+			return err
 		}
 		if *statusOnly {
 			return r.printProgress(current)

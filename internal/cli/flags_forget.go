@@ -85,7 +85,7 @@ func clearResponseCaches(cmd *cobra.Command, addr string, f *pipefile.File, role
 		query := url.Values{"role": {role}, "decider": {hex.EncodeToString(fingerprint[:])}}
 		route := api.Path("DELETE /v1/pipelines/%s/answers", f.Pipeline.Name) + "?" + query.Encode()
 		if err := callNode(cmd.Context(), addr, route, nil, new(struct{})); err != nil {
-			return explainUnknownRoute(err, "store responses") // a node of an older release lacks the route, so name the missing feature
+			return err
 		}
 		fmt.Fprintf(cmd.ErrOrStderr(), "weir: deleted the stored responses of role %s\n", role)
 	}

@@ -3,7 +3,6 @@ package cli
 import (
 	"context"
 	"errors"
-	"regexp"
 	"sync"
 	"time"
 
@@ -91,23 +90,4 @@ func (c *jobClient) waitForJob(ctx context.Context, job api.Job) (api.Job, error
 		job = latest
 	}
 	return job, nil
-}
-
-// olderReleasePattern matches the errors with which older releases reject an unknown parameter, job state or route.
-var olderReleasePattern = regexp.MustCompile(`^query\.\w+: unknown query parameter|^query\.state: expected|^there is no POST /`)
-
-// isOlderReleaseError reports whether a node has rejected a request because its release lacks a feature.
-func isOlderReleaseError(err error) bool {
-	apiErr, _ := errors.AsType[*api.Error](err)
-	return apiErr != nil && olderReleasePattern.MatchString(apiErr.Text)
-}
-
-// explainOlderRelease replaces an error that satisfies isOlderReleaseError with one that names the missing features and
-// tells the user to upgrade. Other errors are returned unchanged.
-func explainOlderRelease(err error, features string) error {
-	if isOlderReleaseError(err) {
-		// NotYet is the kind of API error for a request that may succeed later.
-		return api.NotYet.Errorf("%s need release 0.4.0 on all nodes: upgrade them first", features)
-	}
-	return err
 }

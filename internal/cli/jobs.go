@@ -58,8 +58,7 @@ Name a job by its id, or as PIPELINE/ID.`,
 		filter.Pipeline = strings.Join(args, "")
 		var list api.Jobs
 		if err := client.call(jobListRoute(filter), nil, &list); err != nil {
-			// If the node's release is too old for this request, the error names the features that it lacks.
-			return explainOlderRelease(err, "pages and scheduled jobs")
+			return err
 		}
 		// Silent lists the nodes that did not respond. Only a node knows which jobs it is running, so those cannot be shown as
 		// running.

@@ -78,7 +78,7 @@ func (a bulkJobAction) run(cmd *cobra.Command, client *nodeClient, pipeline, sta
 		err = exitcode.Errorf(exitcode.Unreachable, "the node left before the operation finished: run the command again")
 	}
 	if err != nil && progress.Changed == 0 {
-		return explainOlderRelease(err, "retry and cancel by state") // If the node is too old for this request, tell the user to upgrade.
+		return err
 	}
 	return cmp.Or(err, client.printResponse(progress, summary()+"\n"))
 }

@@ -201,7 +201,7 @@ func runMapReduce(cmd *cobra.Command, cfg mapReduceConfig, f *pipefile.File) err
 			return run.Run(ctx, runCfg, run.InProcess{})
 		}
 		// Fit is the callback that may adjust the pipeline to the cluster before it is submitted.
-		cluster.Fit = func(p *topology.Pipeline, st api.Status) error { return cfg.adaptToCluster(f, p, st) }
+		cluster.Fit = cfg.checkReducers
 		return run.Run(ctx, runCfg, *cluster)
 	})
 	console.SetProgress("")
@@ -217,17 +217,9 @@ func runMapReduce(cmd *cobra.Command, cfg mapReduceConfig, f *pipefile.File) err
 	return err
 }
 
-// adaptToCluster adjusts p to the cluster that will run it. If the cluster may have nodes of older releases, and no
-// files are shipped, each role gets a plain shell command (Sh) instead of its full definition (Spec).
-//
-// adaptToCluster fails if -j explicitly requests more reducers than the cluster has nodes. Without -j, the run uses as
+// checkReducers fails if -j explicitly requests more reducers than the cluster has nodes. Without -j, the run uses as
 // many as there are.
-func (cfg mapReduceConfig) adaptToCluster(f *pipefile.File, p *topology.Pipeline, st api.Status) error {
-	for i, r := range p.Roles {
-		if st.Rules == 0 && p.Bundle == "" { // The feature version (Rules) is 0 while older releases may take part.
-			p.Roles[i].Spec, p.Roles[i].Sh = "", f.Roles[r.Name].Sh
-		}
-	}
+func (cfg mapReduceConfig) checkReducers(p *topology.Pipeline, st api.Status) error {
 	reduce, _ := p.Role("reduce")
 	// In a remote run, procs is positive only if -j was given.
 	if available := len(run.EligibleNodes(reduce, st)); cfg.procs > 0 && available < reduce.Nodes {

@@ -132,8 +132,7 @@ func (cfg *submitConfig) setStartTime(text string) (err error) {
 	return errors.New("write a date as 2030-01-31T03:00:00Z, or as '2030-01-31 03:00' in local time")
 }
 
-// encodeOptions returns the job's options as a URL query. Options that are not set are omitted, because a node of an
-// older release rejects parameters that it does not know.
+// encodeOptions returns the job's options as a URL query. Options that are not set are omitted.
 func (cfg submitConfig) encodeOptions() string {
 	params := map[string]string{"id": cfg.ID, "timeout": cfg.Timeout.String(), "callback": cfg.Callback}
 	if cfg.AllowPartial {
@@ -186,11 +185,7 @@ func (cfg submitConfig) submitJob(ctx context.Context, send jobRequestFunc) (job
 		route += "&wait=1ms" // Return promptly, to confirm that the job is accepted.
 	}
 	err = send(ctx, route, cfg.Doc, &job)
-	if cfg.Replace && isOlderReleaseError(err) {
-		// NotYet is the kind of API error for a request that may succeed later.
-		return job, api.NotYet.Errorf("replacing a job needs release 0.5.0 on all nodes: upgrade them first")
-	}
-	return job, explainOlderRelease(err, "delays and priorities")
+	return job, err
 }
 
 // awaitAndPrintResult waits for job to finish and prints its result. If the job has none, the error says why.

@@ -63,9 +63,6 @@ func (b *jobBatcher) run(ctx context.Context) {
 			stalledFor = 0
 		}
 		switch {
-		case isOlderReleaseError(err):
-			b.runUnbatched(ctx)
-			return
 		case err != nil:
 			b.pending[0].finish(api.Job{}, err)
 			return
@@ -173,24 +170,4 @@ func (b *jobBatcher) handleAccepted(ctx context.Context, line *lineJob, job api.
 		b.cfg.Delay, b.cfg.At = 0, time.UnixMilli(job.AtMS)
 	}
 	go func() { line.finish(b.client.waitForJob(ctx, job)) }() // exits when the job ends or ctx is done
-}
-
-// runUnbatched replaces run for a node of an older release, which does not accept batches. It sends one request per
-// line, many of them concurrently.
-func (b *jobBatcher) runUnbatched(ctx context.Context) {
-	sem := make(chan struct{}, maxConcurrentJobCalls)
-	for ; b.fillPending(1); b.pending = b.pending[1:] {
-		line, cfg := b.pending[0], b.cfg
-		cfg.ID, cfg.Doc = line.id, line.doc
-		cfg.RandomID = true // The ID will not be reused, so the cluster need not retain it.
-		sem <- struct{}{}
-		go func() { // exits when the job ends or ctx is done
-			job, err := cfg.submitJob(ctx, b.client.callWithRetry)
-			if err == nil && cfg.wait {
-				job, err = b.client.waitForJob(ctx, job)
-			}
-			line.finish(job, err)
-			<-sem
-		}()
-	}
 }

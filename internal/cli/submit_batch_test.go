@@ -67,27 +67,6 @@ func TestBatchesKeepTheirOrder(t *testing.T) {
 	}
 }
 
-// TestSubmitFileToAnOlderNode uses a server that rejects requests with the messages of release 0.3.0.
-func TestSubmitFileToAnOlderNode(t *testing.T) {
-	older := func(w http.ResponseWriter, r *http.Request) {
-		doc, _ := io.ReadAll(r.Body)
-		switch {
-		case r.URL.Path != "/v1/pipelines/p/jobs":
-			api.Refuse(w, api.NotFound.Errorf("there is no POST %s: GET /openapi.json lists the routes", r.URL.Path))
-		case r.URL.Query().Has("priority"):
-			api.Refuse(w, api.Invalid.Errorf("query.priority: unknown query parameter"))
-		default:
-			fmt.Fprintf(w, `{"state":"done","result":%s}`, doc)
-		}
-	}
-	if out, err := submitToFakeNode(t, api.Submit{}, "1\n2\n", older); err != nil || out != "1\n2\n" {
-		t.Errorf("%v: %q", err, out)
-	}
-	if out, err := submitToFakeNode(t, api.Submit{Priority: 1}, "1\n2\n", older); out != "" || !strings.Contains(fmt.Sprint(err), "need release 0.4.0") {
-		t.Errorf("%v: %q", err, out)
-	}
-}
-
 func TestJobIDsStayUniqueAfterWraparound(t *testing.T) {
 	var ids jobIDGenerator
 	seen := make(map[string]bool)

@@ -12,14 +12,9 @@ import (
 type jobRequestFunc func(ctx context.Context, route string, body, out any) error
 
 // withRandomIDs sends a request that declares its job IDs to be random. A cluster normally retains the IDs of finished
-// jobs, to detect that a user submits the same ID again. A random ID never recurs, so it need not be retained. An older
-// node retains no IDs and rejects the parameter, so the request is then repeated without it.
+// jobs, to detect that a user submits the same ID again. A random ID never recurs, so it need not be retained.
 func (send jobRequestFunc) withRandomIDs(ctx context.Context, route string, body, out any) error {
-	err := send(ctx, route+"&random_id=true", body, out)
-	if isOlderReleaseError(err) {
-		return send(ctx, route, body, out)
-	}
-	return err
+	return send(ctx, route+"&random_id=true", body, out)
 }
 
 // describeExistingJob explains what "weir submit" did, given that a job with the same ID already existed.

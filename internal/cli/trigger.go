@@ -36,7 +36,7 @@ func triggerRun(c *nodeClient, pipeline string, wait bool) error {
 	ctx, apiClient := c.cmd.Context(), &jobClient{addr: c.addr}
 	var run api.Run
 	if err := apiClient.call(ctx, api.Path("POST /v1/pipelines/%s/runs", pipeline), nil, &run); err != nil {
-		return explainOlderRelease(err, "schedules") // If the node is too old for schedules, advise an upgrade.
+		return err
 	}
 	// This route is a long poll: the node responds when the run ends, or after jobPollTimeout.
 	route := api.Path("GET /v1/pipelines/%s/runs/%s?wait=%s", pipeline, strconv.FormatUint(run.Number, 10), jobPollTimeout.String())

@@ -2,10 +2,8 @@ package compat
 
 import (
 	"fmt"
-	"strings"
 	"testing"
 
-	"weir/consensus/state"
 	"weir/internal/tier"
 )
 
@@ -43,18 +41,6 @@ func (c *testCluster) checkJobsFinish(m *member, jobs ...int) {
 	}
 }
 
-// checkNeedsUpgrade checks that a command of the current binary fails with a one-sentence error.
-func (c *testCluster) checkNeedsUpgrade(m *member, args ...string) {
-	c.t.Helper()
-	var stderr strings.Builder
-	cmd := c.command(currentBinary, append(args, "--addr", "unix:"+c.socket(m))...)
-	cmd.Stderr = &stderr
-	err := cmd.Run()
-	if text := stderr.String(); err == nil || strings.Count(text, "\n") != 1 || !strings.Contains(text, ": upgrade ") {
-		c.t.Errorf("%s at %s: %v: %s", args, m.id, err, text)
-	}
-}
-
 func (c *testCluster) kill(m *member) {
 	m.process.exitExpected = true
 	must(c.t, m.process.cmd.Process.Kill())
@@ -75,7 +61,7 @@ func TestOpenJobsSurviveAnUpgrade(t *testing.T) {
 			c.kill(m)
 			m.program = currentBinary
 			c.join(m)
-			c.await("the newest rules", func() bool { return c.statusOf(m).Rules == state.RulesQueue })
+			c.await("a leader", func() bool { return c.statusOf(m).Quorum })
 			c.submit(m, 3, "--delay", "1ms")
 			c.runAt(m, "apply", "p.yaml")
 			if version := c.statusOf(m).Pipelines[0].Version; version > 1 != needsApply {
@@ -89,58 +75,21 @@ func TestOpenJobsSurviveAnUpgrade(t *testing.T) {
 
 func TestJobsOnMixedReleases(t *testing.T) {
 	tier.In(t, tier.Soak)
-	old := releaseBinary(t, "0.3.0")
-	c := startCluster(t, old, jobsPipeline("jobs"), jobRoles, jobRoles, jobRoles)
+	c := startCluster(t, releaseBinary(t, previousRelease), jobsPipeline("jobs"), jobRoles, jobRoles, jobRoles)
 	c.write("go", "")
 	n1, n2, n3 := c.members[0], c.members[1], c.members[2]
 	c.replace(n1, currentBinary)
 	c.replace(n2, currentBinary)
 	for job, m := range c.members {
-		c.submit(m, job)
+		c.submit(m, job, "--delay", "1ms", "--priority", "1")
 	}
 	c.checkJobsFinish(n1, 0, 1, 2)
 	c.runAt(n1, "jobs", "retry", "0")
 	c.checkJobsFinish(n3, 0, 1, 2)
-	for _, m := range []*member{n1, n3} {
-		c.checkNeedsUpgrade(m, "submit", "p", "9", "--delay", "1h")
-		c.checkNeedsUpgrade(m, "submit", "p", "9", "--priority", "1")
-	}
-	for _, tap := range []string{"{jobs: {bytes: 4MiB}}", "{jobs: {max: 10000}}"} {
-		c.write("next.yaml", jobsPipeline(tap))
-		c.runAt(n1, "apply", "next.yaml")
-	}
-	for _, tap := range []string{"{jobs: {max: 10, bytes: 5MiB}}", "{jobs: {max: 10001}}"} {
-		c.write("next.yaml", jobsPipeline(tap))
-		c.checkNeedsUpgrade(n1, "apply", "next.yaml")
-	}
-	c.write("next.yaml", "pipeline: nightly\nschedule: '0 3 * * *'\ngraph: in -> out\nroles: {in: {tap: {file: in.txt}}, out: {sink: discard}}\n")
-	c.checkNeedsUpgrade(n1, "apply", "next.yaml")
-	c.checkNeedsUpgrade(n3, "apply", "next.yaml")
-	c.await("equal states under the old rules", c.statesEqual)
 
 	c.runAt(n1, "pause", "p")
 	c.submit(n3, 3)
 	c.replace(n3, currentBinary)
-	c.submit(n3, 4, "--delay", "1ms", "--priority", "1")
-	c.write("next.yaml", jobsPipeline("{jobs: {max: 10001}}"))
-	c.runAt(n3, "apply", "next.yaml")
 	c.runAt(n3, "resume", "p")
-	c.checkJobsFinish(n2, 3, 4)
-	c.checkOldNodeRejected(old)
-}
-
-// After a restart, no live node has seen the dead voter's release in gossip.
-func TestFirstDelayWithADeadVoter(t *testing.T) {
-	tier.In(t, tier.E2E, tier.Soak)
-	c := startCluster(t, currentBinary, jobsPipeline("jobs"), jobRoles, jobRoles, jobRoles)
-	c.write("go", "")
-	for _, m := range c.members {
-		c.kill(m)
-	}
-	n1, n2 := c.members[0], c.members[1]
-	c.join(n1)
-	c.join(n2)
-	c.await("a leader", func() bool { return c.statusOf(n1).Quorum })
-	c.submit(n1, 0, "--delay", "100ms")
-	c.checkJobsFinish(n1, 0)
+	c.checkJobsFinish(n2, 3)
 }

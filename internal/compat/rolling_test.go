@@ -35,54 +35,109 @@ roles:
 
 const rollingCompressed = rollingPipeline + "edges: {in -> work: {compress: zstd}, work -> out: {compress: s2}}\n"
 
+// previousRelease is the only one from which a rolling upgrade works, and tooOldRelease is the one before it.
+var previousRelease, tooOldRelease = releases[len(releases)-1], releases[len(releases)-2]
+
 // TestRollingUpgrade upgrades three voters one at a time, as the manual describes, while lines are appended to the
-// input. Meanwhile an edge is removed and added again, and an old node is frozen for a while. The lines arrive in
-// bursts that are large enough to trigger `compress: auto`. Upgraded nodes may therefore compress for each other, but
-// must not do so for nodes before 0.3.0.
+// input. Meanwhile an edge is removed and added again, an old node is frozen for a while, and one node rolls back. The
+// lines arrive in bursts that are large enough to trigger `compress: auto`.
 func TestRollingUpgrade(t *testing.T) {
+	tier.In(t, tier.Soak)
+	old := releaseBinary(t, previousRelease)
+	c := newCluster(t, old)
+	stop := c.startLoad()
+	c.waitForProgress()
+	n1, n2, n3 := c.members[0], c.members[1], c.members[2]
+	c.restart(n1, currentBinary)
+	c.apply(n1, strings.NewReplacer(", spare", "", "  spare: {sink: discard}\n", "").Replace(rollingPipeline))
+	c.freeze(n2)
+	c.restart(n2, currentBinary)
+	c.apply(n3, rollingCompressed) // using the old binary
+	c.await("equal states on both releases", c.statesEqual)
+	c.await("compressed batches", func() bool {
+		return slices.ContainsFunc(c.statusOf(n1).Edges, func(e api.Edge) bool { return e.CompressionRatio > 1.1 })
+	})
+	c.restart(n3, currentBinary)
+	c.restart(n2, old)
+	c.checkAllLinesArrive(stop())
+}
+
+// TestMixedNodesStartTogether has three nodes of two releases form a cluster at the same moment. All are then killed, and
+// start at the same moment with the other release. A rolling upgrade follows.
+func TestMixedNodesStartTogether(t *testing.T) {
+	tier.In(t, tier.Soak)
+	old := releaseBinary(t, previousRelease)
+	c := prepareCluster(t, old, rollingPipeline, rollingRoles...)
+	c.flags = []string{"--expect", "3"}
+	c.startTogether(old, currentBinary, old)
+	stop := c.startLoad()
+	c.waitForProgress()
+	for _, m := range c.members {
+		c.kill(m)
+	}
+	c.startTogether(currentBinary, old, currentBinary)
+	c.waitForProgress()
+	c.restart(c.members[1], currentBinary)
+	c.checkAllLinesArrive(stop())
+}
+
+// TestUpgradeWithAllNodesStopped stops a cluster of each release, and starts its nodes together with the current one.
+func TestUpgradeWithAllNodesStopped(t *testing.T) {
 	tier.In(t, tier.Soak)
 	for _, release := range releases {
 		t.Run(release, func(t *testing.T) {
-			old := releaseBinary(t, release)
-			c := newCluster(t, old)
-			sameFeatures := slices.Contains(releases[2:], release)
+			c := newCluster(t, releaseBinary(t, release))
 			stop := c.startLoad()
 			c.waitForProgress()
-			n1, n2, n3 := c.members[0], c.members[1], c.members[2]
-			c.restart(n1, currentBinary)
-			c.apply(n1, strings.NewReplacer(", spare", "", "  spare: {sink: discard}\n", "").Replace(rollingPipeline))
-			c.freeze(n2)
-			c.restart(n2, currentBinary)
-			c.awaitFinalLeader(n3, release)
-			c.apply(n3, rollingPipeline) // using the old binary
-			if sameFeatures {
-				c.await("equal states on both releases", c.statesEqual)
-			} else {
-				c.checkCompressRejected(n1)
-			}
-			c.restart(n3, currentBinary)
-			c.await("the new rules", c.statesEqual)
-			c.apply(n1, rollingCompressed)
-			c.await("compressed batches", func() bool {
-				return slices.ContainsFunc(c.statusOf(n1).Edges, func(e api.Edge) bool { return e.CompressionRatio > 1.1 })
-			})
-			if sameFeatures {
-				c.restart(n2, old) // A node can roll back.
-			}
-			lines := stop()
-			c.await("the last line, and equal states under the new rules", func() bool {
-				return strings.Contains(c.read("out.txt"), rollingLine(lines)) && c.epochsAgree() && c.statesEqual()
-			})
-			if !sameFeatures {
-				c.checkOldNodeRejected(old)
-			}
 			for _, m := range c.members { // the tap first, so that nothing is in flight
 				c.stop(m.process)
 			}
-			checkEachLineOnce(t, c.read("out.txt"), lines, rollingLine)
-			t.Logf("%d lines", lines)
+			c.startTogether(currentBinary, currentBinary, currentBinary)
+			c.apply(c.members[0], rollingCompressed)
+			c.checkAllLinesArrive(stop())
 		})
 	}
+}
+
+// TestTooOldNodeIsRejected has a node join a cluster whose release is two apart from its own, in both directions. Both
+// sides log how to upgrade, and the cluster goes on without the node.
+func TestTooOldNodeIsRejected(t *testing.T) {
+	tier.In(t, tier.Soak)
+	tooOld := releaseBinary(t, tooOldRelease)
+	advice := fmt.Sprintf("runs a release before %s: upgrade all nodes to %[1]s first, or stop all nodes", previousRelease)
+	for name, programs := range map[string]struct{ cluster, late string }{
+		"an old node joins": {currentBinary, tooOld},
+		"a new node joins":  {tooOld, currentBinary},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := newCluster(t, programs.cluster)
+			stop := c.startLoad()
+			c.waitForProgress()
+			late := &member{id: "late", addr: servertest.FreeAddr(), roles: []string{"work"}, program: programs.late}
+			c.join(late)
+			hasAdvice := func(m *member) bool { return strings.Contains(c.read(m.process.log), advice) }
+			c.await("the advice on both sides", func() bool { return hasAdvice(late) && slices.ContainsFunc(c.members, hasAdvice) })
+			c.waitForProgress()
+			c.await("a cluster without the node", func() bool {
+				return !slices.ContainsFunc(c.statusOf(c.members[0]).Nodes, func(n api.Node) bool { return n.ID == late.id && n.State == "alive" })
+			})
+			lines := stop()
+			c.await("all lines", func() bool { return strings.Count(c.read("out.txt"), "\n") >= lines })
+			checkEachLineOnce(t, c.read("out.txt"), lines, rollingLine)
+		})
+	}
+}
+
+// checkAllLinesArrive waits for the last line and for equal states, stops the cluster, and checks the output.
+func (c *testCluster) checkAllLinesArrive(lines int) {
+	c.await("the last line, and equal states", func() bool {
+		return strings.Contains(c.read("out.txt"), rollingLine(lines)) && c.epochsAgree() && c.statesEqual()
+	})
+	for _, m := range c.members { // the tap first, so that nothing is in flight
+		c.stop(m.process)
+	}
+	checkEachLineOnce(c.t, c.read("out.txt"), lines, rollingLine)
+	c.t.Logf("%d lines", lines)
 }
 
 func rollingLine(i int) string {
@@ -116,35 +171,54 @@ func releaseBinary(t *testing.T, release string) string {
 type testCluster struct {
 	*sandbox
 	members []*member
+	flags   []string // further flags of weir start
 }
 
 type member struct {
-	id, addr string
-	roles    []string
-	program  string // the binary that it runs, which is also used to query it
-	process  *process
+	id, addr   string
+	roles      []string
+	program    string // the binary that it runs, which is also used to query it
+	process    *process
+	bootstraps bool // it gets no --join, and so creates the cluster
 }
+
+var rollingRoles = [][]string{{"in", "work"}, {"work"}, {"work", "out", "spare"}}
 
 func newCluster(t *testing.T, program string) *testCluster {
-	return startCluster(t, program, rollingPipeline, []string{"in", "work"}, []string{"work"}, []string{"work", "out", "spare"})
+	return startCluster(t, program, rollingPipeline, rollingRoles...)
 }
 
-// startCluster starts one node for each list of roles.
-func startCluster(t *testing.T, program, pipeline string, nodes ...[]string) *testCluster {
+// prepareCluster returns a cluster with one member for each list of roles. None is started.
+func prepareCluster(t *testing.T, program, pipeline string, nodes ...[]string) *testCluster {
 	c := &testCluster{sandbox: newSandbox(t)}
 	c.write("p.yaml", pipeline)
 	c.write("in.txt", "")
 	c.write("secret", c.run(program, "cluster", "secret"))
 	for i, roles := range nodes {
-		m := &member{id: fmt.Sprintf("n%d", i+1), addr: servertest.FreeAddr(), roles: roles, program: program}
-		c.members = append(c.members, m)
-		c.join(m)
+		c.members = append(c.members, &member{id: fmt.Sprintf("n%d", i+1), addr: servertest.FreeAddr(), roles: roles})
 	}
-	c.await("all voters and the pipeline", func() bool { return c.seesAllVoters(c.members[0]) && len(c.statusOf(c.members[0]).Pipelines) == 1 })
 	return c
 }
 
-// join starts a node. The first one bootstraps the cluster.
+// startCluster starts one node for each list of roles.
+func startCluster(t *testing.T, program, pipeline string, nodes ...[]string) *testCluster {
+	c := prepareCluster(t, program, pipeline, nodes...)
+	c.members[0].bootstraps = true
+	c.startTogether(slices.Repeat([]string{program}, len(nodes))...)
+	c.members[0].bootstraps = false
+	return c
+}
+
+// startTogether starts all members at the same moment, each with its program, and waits until they are voters.
+func (c *testCluster) startTogether(programs ...string) {
+	for i, m := range c.members {
+		m.program = programs[i]
+		c.join(m)
+	}
+	c.await("all voters and the pipeline", func() bool { return c.seesAllVoters(c.members[0]) && len(c.statusOf(c.members[0]).Pipelines) == 1 })
+}
+
+// join starts a node.
 func (c *testCluster) join(m *member) {
 	args := []string{
 		"start", "--id", m.id, "--listen", m.addr, "--socket", c.socket(m), "--secret-file", "secret", "--data-dir", m.id, "--file", "p.yaml",
@@ -153,11 +227,11 @@ func (c *testCluster) join(m *member) {
 		args = append(args, "--role", role)
 	}
 	for _, other := range c.members {
-		if other != m {
+		if other != m && !m.bootstraps {
 			args = append(args, "--join", other.addr)
 		}
 	}
-	m.process = c.start(m.program, args...)
+	m.process = c.start(m.program, append(args, c.flags...)...)
 }
 
 func (c *testCluster) socket(m *member) string { return filepath.Join(c.sockets, m.id+".sock") }
@@ -180,17 +254,6 @@ func (c *testCluster) replace(m *member, program string) {
 	m.program = program
 	c.join(m)
 	c.await("three voters with the new "+m.id, func() bool { return c.seesAllVoters(m) })
-}
-
-// awaitFinalLeader waits until m follows a leader that will not hand over. On a busy machine, weir apply of release 0.7.0
-// or earlier exits with code 75 during a handover. From release 0.6.0 on, a leader hands over to n2, the only node without a
-// tap or a sink.
-func (c *testCluster) awaitFinalLeader(m *member, release string) {
-	c.await("a leader that stays", func() bool {
-		leader := c.statusOf(m).Leader
-		isOldLeader := func(other *member) bool { return other.id == leader && other.program != currentBinary }
-		return leader == "n2" || slices.Contains(releases[:5], release) && slices.ContainsFunc(c.members, isOldLeader)
-	})
 }
 
 // apply changes the pipeline through m, and waits until all nodes run only the new version.
@@ -240,25 +303,6 @@ func (c *testCluster) statesEqual() bool {
 	st := c.statusOf(c.members[0])
 	return st.Rules == state.RulesNow && len(st.Nodes) == len(c.members) &&
 		!slices.ContainsFunc(st.Nodes, func(n api.Node) bool { return n.StateHash == "" || n.StateHash != st.Nodes[0].StateHash })
-}
-
-// checkOldNodeRejected checks that a joining node with an older binary exits, and reports why.
-func (c *testCluster) checkOldNodeRejected(program string) {
-	p := c.start(program, "start", "--id", "late", "--listen", servertest.FreeAddr(), "--secret-file", "secret", "--join", c.members[0].addr)
-	p.exitExpected = true
-	c.await("the end of an old node that joins", p.hasExited)
-	if p.cmd.ProcessState.Success() || !strings.Contains(c.read(p.log), "run a newer program") {
-		c.t.Errorf("an old node that joins after the upgrade ends with %v", p.cmd.ProcessState)
-	}
-}
-
-// checkCompressRejected checks that an upgraded node rejects the compress setting while an old node would drop it.
-func (c *testCluster) checkCompressRejected(m *member) {
-	c.write("next.yaml", rollingCompressed)
-	out, err := exec.Command(m.program, "apply", c.path("next.yaml"), "--addr", "unix:"+c.socket(m)).CombinedOutput()
-	if err == nil || !strings.Contains(string(out), "upgrade all nodes first") {
-		c.t.Errorf("apply of compress in a mixed cluster: %v: %s", err, out)
-	}
 }
 
 // startLoad appends about 2,000 lines a second to the input. stop ends that, and returns the number of lines written.

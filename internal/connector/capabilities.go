@@ -45,9 +45,8 @@ type TapCapabilities struct {
 	Heir PositionMigrator
 
 	// Conform makes a tap with Shared divide its input into the same partitions as the other nodes of its role. It is called
-	// before the tap lists its partitions. storedPartitions are those that the Raft log has for the role, and hasOldNodes
-	// says whether a node of a release before 0.4.0 also serves that role.
-	Conform func(storedPartitions []string, hasOldNodes bool)
+	// before the tap lists its partitions. storedPartitions are those that the Raft log has for the role.
+	Conform func(storedPartitions []string)
 	// Deleted returns those partitions of a growing tap whose input was deleted on the server. It returns none if the
 	// server is unreachable.
 	Deleted func(ctx context.Context, partitions []string) []string
@@ -97,7 +96,7 @@ func TapCapabilitiesOf(tap stream.Tap) TapCapabilities {
 	caps.Comparer, _ = tap.(stream.Comparer)
 	caps.Rereads, _ = tap.(stream.RereadTap)
 	caps.Lags, _ = tap.(stream.LagTap)
-	if t, ok := tap.(interface{ Conform([]string, bool) }); ok && caps.Shared {
+	if t, ok := tap.(interface{ Conform([]string) }); ok && caps.Shared {
 		caps.Conform = t.Conform
 	}
 	if t, ok := tap.(interface {

@@ -69,8 +69,7 @@ func (reader *jobReader) runReleaser(ctx context.Context) {
 }
 
 // runLoop calls iterate whenever the State changes, or when the delay that iterate returned has passed. It stays idle
-// until the first job has entered the backlog, because before that the cluster may have older nodes that do not know the
-// Release command.
+// until the first job has entered the backlog.
 func (r *releaser) runLoop(ctx context.Context, iterate func(context.Context, state.Pipeline) time.Duration) {
 	for ctx.Err() == nil {
 		changed := r.tap.log.Moved() // a channel that is closed on the next change of the State

@@ -111,9 +111,6 @@ func decodeSpec(spec string) (s shippedSpec, _ error) {
 // so a node of release 0.4.0 rejects the role. That release would otherwise ignore the key and repeat the calls.
 const rememberPrefix = "remember "
 
-// IsShippedWithCache reports whether a role in the Raft log is shipped and has the key remember.
-func IsShippedWithCache(r topology.Role) bool { return strings.HasPrefix(r.Spec, rememberPrefix) }
-
 // IsShippable reports whether other nodes can build a role from its spec. Taps, sinks and Go functions cannot be
 // shipped, and neither can an endpoint of a File built in Go.
 func (f *File) IsShippable(name string) bool {

@@ -70,7 +70,7 @@ const (
 // Replacer is implemented by a Memory that can replace a cached response.
 type Replacer interface {
 	// RecallOther is like Memory.Recall, but treats the response rejected as a miss, which the caller's Store then replaces. The
-	// old response stays in the cache until that succeeds. A store of release 0.5.0 returns rejected as found.
+	// old response stays in the cache until that succeeds.
 	RecallOther(ctx context.Context, key Key, rejected []byte) (response []byte, found bool, err error)
 }
 

@@ -42,7 +42,7 @@ func TestRunFailsWhenLastInputCopyIsLost(t *testing.T) {
 func TestRunFailsOnlyOnPermanentStartError(t *testing.T) {
 	p := topology.Pipeline{Name: "p", Roles: []topology.Role{{Name: "reduce", Kind: topology.KindWhole, Nodes: 1, Spec: "x"}}}
 	for reason, want := range map[reasoncode.Code]bool{
-		reasoncode.AwaitingFiles: false, reasoncode.AwaitingPlacement: false, reasoncode.NeedsUpgrade: true, reasoncode.Other: true,
+		reasoncode.AwaitingFiles: false, reasoncode.AwaitingPlacement: false, reasoncode.Other: true,
 	} {
 		n := api.Node{ID: "a", State: "alive", Tags: []string{topology.TagExec},
 			NotRunning: map[string]string{"p/reduce": "any text"}, NotRunningCodes: map[string]reasoncode.Code{"p/reduce": reason}}

@@ -47,9 +47,6 @@ const (
 	maxNamePrefixBytes = 32
 )
 
-// errClusterTooOld rejects a run that must ship roles or files to a cluster that does not support this.
-var errClusterTooOld = errors.New("the cluster has nodes of a release that cannot run shipped programs: upgrade all nodes first")
-
 // UniquePipelineName returns the name of a pipeline with a random suffix, so that several runs of the same pipeline
 // can share a cluster.
 func UniquePipelineName(pipeline string) string {
@@ -204,12 +201,7 @@ func (r *clusterRun) joinAndApply(ctx, nodeCtx context.Context) error {
 		return err
 	}
 	plan.CapNodeCounts(&r.pipeline, func(role topology.Role) int { return len(EligibleNodes(role, st)) })
-	// Rules is the cluster's feature version. Version 0 supports neither pipeline owners nor shipped roles.
-	if st.Rules > 0 {
-		r.pipeline.Owner = self
-	} else if r.pipeline.Ships() { // Some role would have to be shipped.
-		return errClusterTooOld
-	}
+	r.pipeline.Owner = self
 	r.updateWorkerCount(st)
 	r.applyAttempted = true
 	if r.Applying != nil {

@@ -7,7 +7,7 @@ import "time"
 // A windowing step needs it when no lines arrive from a partition. If the partition is idle, the watermark may advance
 // without it. If its records are merely delayed on their way to the step, the watermark must wait for them.
 //
-// The snapshot has no data from nodes that did not respond, or that run release 0.4.0, which does not report progress.
+// The snapshot has no data from nodes that did not respond.
 type Flow struct {
 	// Asked is when the nodes were polled for this snapshot, so the data is at least that recent. It is zero until a poll
 	// has had a response.

@@ -42,7 +42,7 @@ func (a *Admin) Audit(ctx context.Context, pipeline string) (sum api.Audit) {
 		}
 		group.Go(func() { // bounded by the timeout
 			result, err := peers.AskOne[api.Audit](ctx, a.cfg.Peers, m.ID, "audit", api.Place{Pipeline: pipeline})
-			result.Pending = result.Pending || err != nil && !peers.Unknown(err) // Releases before 0.7.0 have no audit.
+			result.Pending = result.Pending || err != nil
 			results[i] = result
 		})
 	}

@@ -16,7 +16,6 @@ import (
 
 	"weir/consensus"
 	"weir/consensus/state"
-	"weir/gossip"
 	"weir/internal/backupfile"
 	"weir/internal/base/atomicfile"
 	"weir/internal/base/glob"
@@ -146,12 +145,6 @@ func (a *Admin) restoreBackup(ctx context.Context, body *api.Feed, keepAlive fun
 	_, scanErr := api.ScanBackup(body, "the request", func(state io.Reader) { s, r, err = decodeBackup(state) })
 	if err = cmp.Or(scanErr, err); err != nil {
 		return r, err
-	}
-	// Every live node must support the feature version (Rules) of the restored state.
-	for _, m := range a.cfg.Gossip.Members() {
-		if m.State == gossip.StateAlive && m.Rules < s.Rules {
-			return r, api.Conflict.Errorf("node %s runs a release that does not support restore: upgrade all nodes first", m.ID)
-		}
 	}
 	// The restore is slow if the backup has large job backlogs to write. It can only proceed if the cluster is empty.
 	if consensus.StoreTime(s) > 0 && a.cfg.Consensus.State().Empty() {

@@ -105,7 +105,7 @@ func (a *Admin) Evict(ctx context.Context, req api.Evict) (api.Evicted, error) {
 				out.Notes = append(out.Notes, fmt.Sprintf("pipeline %s fails: %s", p.Name, failures[p.Name]))
 			// Unlike the owner of a shard, p.Owner is the temporary node of a command such as weir run. A pipeline that has none is
 			// long-running.
-			case p.Owner == "" && a.allNodesUpgraded(s):
+			case p.Owner == "":
 				out.Notes = append(out.Notes, fmt.Sprintf("only node %s sees %s of role %s in pipeline %s: it is retired, and nothing waits for its "+
 					"further lines; if that node returns soon it resumes reading, otherwise it starts as a new node", id, c.Partition, c.Role, p.Name))
 			default:
@@ -156,14 +156,6 @@ func rolesLosingState(s *state.State, p state.Pipeline, id topology.NodeID) (rol
 		}
 	}
 	return slices.Compact(roles)
-}
-
-// allNodesUpgraded reports whether every node supports the feature version RulesCache.
-func (a *Admin) allNodesUpgraded(s *state.State) bool {
-	// s.Rules is the cluster's feature version, which is raised only after all nodes support the new one. Until then, AllKnow
-	// checks the versions that the nodes announce by gossip. With false as its last argument, it counts a node that gossip
-	// has not seen as not upgraded.
-	return s.Rules >= consensus.RulesCache || orchestrator.AllKnow(consensus.RulesCache, s, a.cfg.Gossip.Members(), false)
 }
 
 // isAlive probes a node directly, and reports whether it responds in time.

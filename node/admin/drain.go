@@ -9,7 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"weir/consensus"
 	"weir/consensus/state"
 	"weir/gossip"
 	"weir/node/api"
@@ -97,15 +96,14 @@ func (a *Admin) checkSafeToDrain(ctx context.Context, s *state.State, id topolog
 		len(liveVoters), len(s.Voters), id, strings.Join(effects, ", "))
 }
 
-// hasSuccessor reports whether another node can take over the dead letters of n. The successor must be alive, have a
-// data directory, and support the cache's feature version. It must not be the temporary node of a CLI command, and it
-// may be ephemeral only if n is.
+// hasSuccessor reports whether another node can take over the dead letters of n. The successor must be alive and have a
+// data directory. It must not be the temporary node of a CLI command, and it may be ephemeral only if n is.
 func (a *Admin) hasSuccessor(s *state.State, n topology.Node) bool {
 	return slices.ContainsFunc(a.cfg.Gossip.Members(), func(m gossip.Member) bool {
 		peer, inRoster := s.Node(m.ID)
 		// A successor needs a data directory (Disk), and must lack TagCaller, the tag of a CLI command's node.
 		canStore := inRoster && peer.Disk && !slices.Contains(peer.Tags, topology.TagCaller) && (n.Ephemeral() || !peer.Ephemeral())
-		return canStore && m.ID != n.ID && m.State == gossip.StateAlive && m.Rules >= consensus.RulesCache // Rules is the feature version.
+		return canStore && m.ID != n.ID && m.State == gossip.StateAlive
 	})
 }
 
@@ -114,7 +112,7 @@ func (a *Admin) deadLetterWarnings(s *state.State, n topology.Node) []string {
 	if !a.cfg.Letters.Keeps(n.ID) || a.hasSuccessor(s, n) { // Keeps reports whether a node stores dead letters.
 		return nil
 	}
-	return []string{fmt.Sprintf("no other permanent node of this release has a data directory: the dead letters of node %s stay on its disk", n.ID)}
+	return []string{fmt.Sprintf("no other permanent node has a data directory: the dead letters of node %s stay on its disk", n.ID)}
 }
 
 // unservedRoleWarnings returns a warning for each role that no node will serve once n has left.

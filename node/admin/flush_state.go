@@ -109,7 +109,7 @@ func flushRole(ctx context.Context, cfg *Config, key runner.Key) error {
 			last, progressAt = sum, time.Now()
 		case time.Since(progressAt) < flushStallTimeout:
 		case len(silent) > 0:
-			return fmt.Errorf("role %s cannot finish: node %s does not respond, or runs an older release", key.Role, silent[0])
+			return fmt.Errorf("role %s cannot finish: node %s does not respond", key.Role, silent[0])
 		default:
 			return fmt.Errorf("role %s cannot finish, because it or a role after it is not running or is stuck", key.Role)
 		}

@@ -159,7 +159,7 @@ func (a *Admin) decideReset(ctx context.Context, s *state.State, in *forgetReque
 	facts.Request = rerun.Request{FromStart: true, AllowDuplicates: in.Body.AllowDuplicates, AllowPartial: in.Body.AllowPartial}
 	var silent []topology.NodeID
 	if facts.Inspections, silent = a.inspectRoles(ctx, s, facts); len(silent) > 0 {
-		return forgotten{}, api.Conflict.Errorf("node %s cannot check what --from-start would lose: upgrade it if it runs an older release, and try again", silent[0])
+		return forgotten{}, api.Conflict.Errorf("node %s cannot check what --from-start would lose: check that it is running, and try again", silent[0])
 	}
 	if facts.Old.Roles == nil { // Without a stored fingerprint, any dead letter may be one that was kept.
 		facts.Old.LettersKeptMS = math.MaxInt64
@@ -201,8 +201,6 @@ func explainResetError(id topology.NodeID, req resetRequest, err error) error {
 	switch failure, hasResponded := errors.AsType[*api.Error](err); {
 	case err == nil:
 		return nil
-	case peers.Unknown(err): // the peer does not support this RPC
-		return api.Conflict.Errorf("node %s runs an older release, which cannot start over: upgrade it first", id)
 	case hasResponded:
 		return api.Errorf(api.Conflict.Status, failure.Exit, "node %s: %v", id, err)
 	case req.Pipeline == "":

@@ -56,7 +56,7 @@ type monitor struct {
 	recovering *atomic.Bool       // true while this node runs a quorum recovery
 }
 
-// reportRequest is the "status" request to a peer. Older releases ignore its content.
+// reportRequest is the "status" request to a peer.
 type reportRequest struct {
 	Lag bool `json:"lag,omitempty"` // a client is watching, so taps should measure their lag
 }
@@ -81,14 +81,7 @@ func (m *monitor) fetchReports(ctx context.Context, ids []topology.NodeID, req r
 	own, others := m.reportFor(req), slices.DeleteFunc(slices.Clone(ids), func(id topology.NodeID) bool { return id == m.cfg.Self.ID })
 	reports, _ := peers.AskAll[report.Node](ctx, m.cfg.Peers, others, "status", req, reportTimeout)
 	maps.DeleteFunc(reports, func(id topology.NodeID, r report.Node) bool { return r.ID != id }) // a different node took over the address
-	for id, r := range reports {
-		// Release 0.1.0 reports neither its boot number nor its Raft server ID. Take the latter from the replicated state.
-		if r.Boot == 0 {
-			r.Server, _ = m.cfg.Consensus.State().Server(id)
-			reports[id] = r
-		}
-	}
-	if len(others) < len(ids) { // ids includes this node
+	if len(others) < len(ids) {                                                                  // ids includes this node
 		reports[m.cfg.Self.ID] = own
 	}
 	return reports

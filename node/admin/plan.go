@@ -17,7 +17,6 @@ import (
 	"weir/internal/pipefile"
 	"weir/internal/step"
 	"weir/node/api"
-	"weir/node/orchestrator"
 	"weir/node/report"
 	"weir/node/runner"
 	"weir/topology"
@@ -52,11 +51,8 @@ func (a *Admin) planRevision(ctx context.Context, r api.Revision, isPreview bool
 		return api.Plan{}, api.BadConfig.Errorf("only POST /action makes pipelines with processors or a home")
 	}
 	s := a.cfg.Consensus.State()
-	if s.LogID == 0 { // This node has no Raft log yet.
+	if s.Rules < state.RulesNow { // This node has no Raft log yet, or a stored one that no leader has migrated yet.
 		return api.Plan{}, proposal.NoLeaderError(a.cfg.Consensus, a.cfg.Gossip)
-	}
-	if err := checkRememberSupported(r.Pipeline, s, a.cfg.Gossip.Members()); err != nil {
-		return api.Plan{}, err
 	}
 	old, _ := s.Pipeline(r.Pipeline.Name)
 	var shardNotes []string
@@ -71,12 +67,7 @@ func (a *Admin) planRevision(ctx context.Context, r api.Revision, isPreview bool
 	}
 	plan.Notes = append(result.Notes, shardNotes...)
 	next, err := s.Revise(r.Pipeline) // the pipeline as it would be after the edit
-	// Some features require that all nodes run a release which supports them.
-	if err == nil && orchestrator.NewFeature(r.Pipeline) != "" {
-		err = orchestrator.CheckRelease(r.Pipeline, s, a.cfg.Gossip.Members())
-	}
-	// CheckRules rejects settings that the cluster would silently ignore, because its feature version is too old.
-	if err = cmp.Or(err, s.CheckRules(r.Pipeline), checkStatefulSteps(old, r.Pipeline, s.Roster)); err != nil {
+	if err = cmp.Or(err, checkStatefulSteps(old, r.Pipeline, s.Roster)); err != nil {
 		plan.Next, plan.Refused = old.Version+1, err.Error()
 		_, plan.Unsafe = errors.AsType[state.UnsafeError](err)
 		plan.NeedsFromStart = reasoncode.Of(err) == reasoncode.NeedsFromStart

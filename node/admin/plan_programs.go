@@ -45,7 +45,7 @@ func (a *Admin) fileMismatches(ctx context.Context, s *state.State, revision api
 			ids = append(ids, n.ID)
 		}
 	}
-	// Errors are ignored, because older releases do not support this request.
+	// A node that does not respond is not compared.
 	byNode, _ := peers.AskAll[map[string]map[string]string](ctx, a.cfg.Peers, ids, "digests", revision.Pipeline.Name, digestsTimeout)
 	for _, role := range revision.Pipeline.Roles {
 		for _, n := range s.Roster {

@@ -23,8 +23,6 @@ const (
 	quiesceRPCTimeout = time.Second
 	// maxQuiesceWait is the longest that an HTTP request may wait. Waiting for a job has the same limit.
 	maxQuiesceWait = 10 * time.Minute
-	// minQuiesceVersion is the feature version of the first release that supports the "quiesce" request.
-	minQuiesceVersion = 4
 )
 
 // Quiesce waits until a paused "pipeline" or "pipeline/role" has no records in flight. Pausing only stops new records,
@@ -68,10 +66,7 @@ func (a *Admin) awaitIdle(ctx context.Context, target string) (inFlight string, 
 		if err != nil {
 			return "", err
 		}
-		others, err := a.activePeers()
-		if err != nil {
-			return "", err
-		}
+		others := a.activePeers()
 		// Send the request to all other nodes. A node that fails to respond is missing from replies, and the detector then does
 		// not count it as idle. Slack returns extra time to allow while this machine is overloaded.
 		replies, _ := peers.AskAll[quiesce.InFlightResponse](rpcCtx, a.cfg.Peers, others, "quiesce", req, quiesceRPCTimeout+a.cfg.Slack())
@@ -90,20 +85,14 @@ func (a *Admin) awaitIdle(ctx context.Context, target string) (inFlight string, 
 
 // activePeers returns the other nodes that may hold records. These include draining nodes, which are alive but no
 // longer in the roster.
-func (a *Admin) activePeers() ([]topology.NodeID, error) {
+func (a *Admin) activePeers() []topology.NodeID {
 	ids := a.cfg.Peers.Roster()
 	for _, m := range a.cfg.Gossip.Members() {
-		switch {
-		case m.State != gossip.StateAlive:
-		// Rules is a feature version. A node that supports only an older one than the cluster's cannot join, so it is skipped.
-		case m.Rules < a.cfg.Consensus.State().Rules:
-		case m.Rules < minQuiesceVersion:
-			return nil, api.NotYet.Errorf("the pause is in effect, but node %s is too old to report what is in flight: upgrade all nodes first", m.ID)
-		case !slices.Contains(ids, m.ID):
+		if m.State == gossip.StateAlive && !slices.Contains(ids, m.ID) {
 			ids = append(ids, m.ID)
 		}
 	}
-	return slices.DeleteFunc(ids, func(id topology.NodeID) bool { return id == a.cfg.Self.ID }), nil
+	return slices.DeleteFunc(ids, func(id topology.NodeID) bool { return id == a.cfg.Self.ID })
 }
 
 // handleQuiesce handles a peer's "quiesce" request.

@@ -42,8 +42,7 @@ type Status struct {
 	Edges       []Edge     `json:"edges"`
 	Roles       []Role     `json:"roles"`
 	Pipelines   []Pipeline `json:"pipelines"`
-	// Rules is the cluster's feature version. It increases once all nodes are upgraded, and older releases can then no
-	// longer join.
+	// Rules is the cluster's feature version. It increases when the cluster first uses a newer feature.
 	Rules int `json:"rules,omitempty"`
 	// LogID identifies the cluster's Raft log, and so tells apart two clusters with one secret. It is empty until there is a log.
 	LogID string `json:"log_id,omitempty"`
@@ -79,10 +78,9 @@ type Node struct {
 	MemoryBytes int64    `json:"memory_bytes"` // the limit on HeldBytes
 
 	NotRunning map[string]string `json:"not_running,omitempty"` // "pipeline/role" -> why that assigned role does not run here
-	// NotRunningCodes classifies each entry of NotRunning, unless the node runs release 0.6.0 or older.
+	// NotRunningCodes classifies each entry of NotRunning.
 	NotRunningCodes map[string]reasoncode.Code `json:"not_running_codes,omitempty"`
-	// StateHash is equal on all nodes that have the same replicated state. It is empty if the node did not respond, or
-	// runs an older release.
+	// StateHash is equal on all nodes that have the same replicated state. It is empty if the node did not respond.
 	StateHash string `json:"state_hash,omitempty"`
 	Machine   string `json:"machine,omitempty"` // host name and IP address, as far as they are known
 	Zone      string `json:"zone,omitempty"`
@@ -93,7 +91,7 @@ type Node struct {
 
 // NotRunningCode classifies the reason why "pipeline/role" does not run on the node. It returns "" if there is none.
 func (n Node) NotRunningCode(name string) reasoncode.Code {
-	return reasoncode.OfIdleRole(n.NotRunningCodes[name], n.NotRunning[name])
+	return n.NotRunningCodes[name]
 }
 
 // Role is the status of one role on one node. Totals count from the start of the role on that node. Together, the busy,

@@ -124,9 +124,7 @@ func (ls *Letters) listOnAllNodes(ctx context.Context, f dead.Filter) (lists map
 	unreachable = slices.DeleteFunc(unreachable, func(id topology.NodeID) bool {
 		_, responded := lists[id]
 		node, inRoster := s.Node(id)
-		// Trust Disk only if the cluster's feature version (Rules) is above 0. At version 0 a node may run release 0.1.0, which
-		// does not report whether it has a disk.
-		diskless := inRoster && !node.Disk && s.Rules > 0
+		diskless := inRoster && !node.Disk
 		storesNone := node.Ephemeral() && !ls.Keeps(id)            // Keeps reports whether the node has announced that it stores dead letters.
 		return responded || diskless || storesNone || s.GaveUp(id) // GaveUp: the node was declared lost
 	})
@@ -160,10 +158,7 @@ func (ls *Letters) Drop(ctx context.Context, p api.Pick) (out api.Dropped, err e
 
 // dropNewer is Drop with dead.Filter.KeptUntilMS.
 func (ls *Letters) dropNewer(ctx context.Context, p api.Pick, keptUntilMS int64) (out api.Dropped, err error) {
-	call, filter := "dead/drop", dead.Filter{Name: p.Name, KeptUntilMS: keptUntilMS}
-	if keptUntilMS != 0 {
-		call = "dead/drop-newer" // Release 0.7.0 rejects this name. It would ignore the field, and drop all.
-	}
+	filter := dead.Filter{Name: p.Name, KeptUntilMS: keptUntilMS}
 	owners, unreachable, err := ls.findOwners(ctx, p)
 	if err != nil {
 		return out, err
@@ -171,7 +166,7 @@ func (ls *Letters) dropNewer(ctx context.Context, p api.Pick, keptUntilMS int64)
 	out.Silent = unreachable
 	for _, owner := range slices.Sorted(maps.Keys(owners)) {
 		ctx, cancel := context.WithTimeout(ctx, requestTimeout)
-		d, err := peers.AskOne[api.Dropped](ctx, ls.Peers, owner, call, letterSelector{filter, owners[owner]})
+		d, err := peers.AskOne[api.Dropped](ctx, ls.Peers, owner, "dead/drop", letterSelector{filter, owners[owner]})
 		cancel()
 		if err != nil {
 			ls.Log.Info("dead letters not dropped", "peer", owner, "err", err)

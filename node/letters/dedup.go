@@ -211,11 +211,6 @@ func (ls *Letters) compareWith(ctx context.Context, node topology.NodeID, ids []
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	theirs, err = peers.AskOne[inventory](ctx, ls.Peers, node, "dead/compare", ours)
-	// The node runs an older release, which does not know this RPC. Its upgrade will change the roster, and so trigger
-	// a round.
-	if peers.Unknown(err) {
-		return theirs, nil
-	}
 	if err == nil {
 		_, err = ls.applyInventory(theirs)
 	}

@@ -72,7 +72,7 @@ func (t *ownerTracker) recordHandover(id topology.NodeID, seq handoverSeq) {
 
 // predatesHandover reports whether another node's inventory, its list of the dead letters that it stores, is outdated.
 // That is so if the node has since handed dead letters over to this one. Stamp is the sequence number of its last
-// handover when it made the list. An inventory from an older release has no Stamp, and never counts as outdated.
+// handover when it made the list. An inventory without a Stamp never counts as outdated.
 func (t *ownerTracker) predatesHandover(theirs inventory) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -27,7 +27,7 @@ import (
 // replayPollInterval is how often a tap checks whether a replay of the replaced input has ended.
 const replayPollInterval = 250 * time.Millisecond
 
-// markResponse is the response to "dead/mark-replaced". It is empty from releases up to 0.10.0.
+// markResponse is the response to "dead/mark-replaced".
 type markResponse struct {
 	IsReplaying bool `json:"replaying,omitempty"` // a replay has claimed a marked dead letter of the pipeline
 }
@@ -58,7 +58,7 @@ func (ls *Letters) MarkReplaced(ctx context.Context, r dead.Replacement) error {
 	}
 	_, failed := peers.AskAll[struct{}](ctx, ls.Peers, ls.otherNodesWithDisk(), "dead/record-missed", r, requestTimeout)
 	if failed = append(failed, ls.Absent(r.Pipeline)...); len(failed) > 0 && ctx.Err() == nil {
-		ls.Log.Warn("cannot mark the dead letters of replaced input on some nodes: replay only while all nodes are up and upgraded",
+		ls.Log.Warn("cannot mark the dead letters of replaced input on some nodes: replay only while all nodes are up",
 			"pipeline", r.Pipeline, "input", r.Input, "nodes", failed)
 	}
 	return nil
@@ -77,12 +77,10 @@ func (ls *Letters) markOnAllNodes(ctx context.Context, r dead.Replacement) (isRe
 	return isReplaying || own.IsReplaying, nil
 }
 
-// otherNodesWithDisk returns the other nodes in the roster that may have a store of dead letters. At feature version 0, a
-// node may not report its disk.
+// otherNodesWithDisk returns the other nodes in the roster that may have a store of dead letters.
 func (ls *Letters) otherNodesWithDisk() (ids []topology.NodeID) {
-	s := ls.State()
-	for _, n := range s.Roster {
-		if n.ID != ls.Self && (n.Disk || s.Rules == 0 || ls.Keeps(n.ID)) {
+	for _, n := range ls.State().Roster {
+		if n.ID != ls.Self && (n.Disk || ls.Keeps(n.ID)) {
 			ids = append(ids, n.ID)
 		}
 	}
@@ -161,7 +159,7 @@ func (ls *Letters) syncReplacements(ctx context.Context) error {
 			switch {
 			case err == nil:
 				errs[i] = ls.Store.RecordAllMissed(theirs)
-			case !peers.Unknown(err) && slices.Contains(required, id):
+			case slices.Contains(required, id):
 				errs[i] = api.Unavailable.Errorf("node %s does not respond, and may know of replaced input: replay again", id)
 			}
 		})

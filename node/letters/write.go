@@ -136,29 +136,14 @@ func (ls *Letters) storeAnywhere(ctx context.Context, letters []wireLetter) (ids
 	return nil, err
 }
 
-// storeOnPeer has another node store dead letters. A node with an older release accepts only one per request.
+// storeOnPeer has another node store dead letters.
 func (ls *Letters) storeOnPeer(ctx context.Context, to topology.NodeID, letters []wireLetter) (ids []string, err error) {
-	if len(letters) > 1 {
-		reqCtx, cancel := context.WithTimeout(ctx, storeTimeoutFor(letters...))
-		defer cancel()
-		// peers.Unknown reports that the peer's release lacks this RPC.
-		if ids, err = peers.AskOne[[]string](reqCtx, ls.Peers, to, "dead/keep-all", letters); !peers.Unknown(err) {
-			return ids, err
-		}
-	}
-	for _, letter := range letters {
-		reqCtx, cancel := context.WithTimeout(ctx, storeTimeoutFor(letter))
-		id, err := peers.AskOne[string](reqCtx, ls.Peers, to, "dead/keep", letter)
-		cancel()
-		if err != nil {
-			return nil, err
-		}
-		ids = append(ids, id)
-	}
-	return ids, nil
+	ctx, cancel := context.WithTimeout(ctx, storeTimeoutFor(letters...))
+	defer cancel()
+	return peers.AskOne[[]string](ctx, ls.Peers, to, "dead/keep-all", letters)
 }
 
-// handleStore serves the RPC "dead/keep", which stores one dead letter on this node.
+// handleStore serves the RPC "dead/keep", with which release 0.11.0 stores one dead letter on this node.
 func (ls *Letters) handleStore(ctx context.Context, letter wireLetter) (id string, err error) {
 	ids, err := ls.handleStoreBatch(ctx, []wireLetter{letter})
 	if err != nil {

@@ -44,10 +44,6 @@ type Config struct {
 	// nil while the node is active. In idle mode, it returns a channel that is closed when that mode ends. If the field
 	// itself is nil, the node has no idle mode.
 	Resting func() <-chan struct{}
-
-	// FirstRelease reports whether a node runs weir's first release, 0.1.0, which encodes records differently. A nil function
-	// means that none does.
-	FirstRelease func(context.Context, topology.NodeID) (bool, error)
 }
 
 // BugDeaf is a planted bug that the simulator must find: the node is deaf to the death of its peers, because it
@@ -230,10 +226,6 @@ func (op *Opener) connectAndServe(ctx context.Context, o *stream.Outlet, l topol
 	if _, ok := s.Node(l.To); !ok {
 		return errors.New("the peer is not a cluster member")
 	}
-	isFirstRelease, err := op.FirstRelease(ctx, l.To)
-	if err != nil {
-		return err
-	}
 	conn, err := op.cfg.Mux.Open(ctx, l.To, op.cfg.AddrOf(l.To), mux.KindLink)
 	if err != nil {
 		return err
@@ -250,20 +242,12 @@ func (op *Opener) connectAndServe(ctx context.Context, o *stream.Outlet, l topol
 		}
 	})
 	// Hello is the link's first message. The receiver uses Boot and Generation to reject an outdated attempt.
-	hello := stream.Hello{Link: l, Boot: op.cfg.Self.Boot, Generation: op.generation.Add(1), Epoch: s.Epoch, FirstRelease: isFirstRelease}
+	hello := stream.Hello{Link: l, Boot: op.cfg.Self.Boot, Generation: op.generation.Add(1), Epoch: s.Epoch}
 	err = o.Serve(ctx, conn, hello, drain)
 	if remote, ok := conn.(interface{ RetireConn() }); ok && errors.Is(err, stream.ErrSilent) {
 		remote.RetireConn()
 	}
 	return err
-}
-
-// FirstRelease reports whether a peer runs release 0.1.0, using Config.FirstRelease.
-func (op *Opener) FirstRelease(ctx context.Context, peer topology.NodeID) (bool, error) {
-	if op.cfg.FirstRelease == nil {
-		return false, nil
-	}
-	return op.cfg.FirstRelease(ctx, peer)
 }
 
 // Beat exchanges heartbeats with a peer until ctx is done. It retries a dead peer with backoff, because attempts can be

@@ -145,11 +145,6 @@ func (o *Orchestrator) choosePlacementStep(s *state.State, members map[topology.
 	}
 	voters, nonVoters := betterLeaders(s, o.cfg.Self, available)
 	for _, id := range nonVoters[:min(len(nonVoters), maxNewVoterCandidates)] {
-		// Skip a node that still runs release 0.4.0, whose feature version is RulesQueue. As the leader it would select voters
-		// by other criteria, and could undo the change.
-		if members[id].featureVersion <= state.RulesQueue {
-			continue
-		}
 		// Adding the node makes one voter too many, so predict which one voter selection removes next. It removes the new
 		// voter again if the quorum would otherwise tolerate the loss of fewer disks, zones or machines. Add the node only if
 		// the selection instead removes another voter, or offers the node the leadership.

@@ -179,10 +179,9 @@ func New(cfg Config) *Orchestrator {
 
 // memberInfo is the part of a gossip.Member that the orchestrator needs.
 type memberInfo struct {
-	node           topology.Node
-	state          gossip.State
-	featureVersion int       // the newest one that the node supports
-	since          time.Time // when the node entered state, by this node's clock
+	node  topology.Node
+	state gossip.State
+	since time.Time // when the node entered state, by this node's clock
 }
 
 // Run reconciles the cluster whenever this node is the leader, until ctx is done.
@@ -262,7 +261,7 @@ func (o *Orchestrator) reconcile(ctx context.Context, now time.Time) {
 		o.recordEvictions(s, dead)
 	}
 	o.expireEphemeralNodes(ctx, members, now)
-	o.raiseFeatureVersion(ctx, members)
+	o.raiseFeatureVersion(ctx)
 	o.reconcileShards(ctx, now)
 	o.assignPartitions(ctx, members, now)
 	o.checkOwnedPipelines(ctx, members, now)
@@ -428,7 +427,7 @@ func clusterMembers(all []gossip.Member, logID uint64) map[topology.NodeID]membe
 	for _, m := range all {
 		if m.LogID == 0 || m.LogID == logID {
 			node := topology.Node{ID: m.ID, Boot: m.Boot, Addr: m.Addr, Roles: m.Roles, Tags: m.Tags, Disk: m.Disk}
-			members[m.ID] = memberInfo{node, m.State, m.Rules, m.Since}
+			members[m.ID] = memberInfo{node, m.State, m.Since}
 		}
 	}
 	return members
@@ -436,17 +435,12 @@ func clusterMembers(all []gossip.Member, logID uint64) map[topology.NodeID]membe
 
 // nodesToAdmit returns the live members that are missing from the roster, or whose roster entry is outdated. A member
 // other than self must be unchanged since prev, the previous round, so that nodes that join together share one log
-// entry. A node that does not support the cluster's feature version is not admitted.
+// entry.
 func nodesToAdmit(s *state.State, members, prev map[topology.NodeID]memberInfo, self topology.NodeID) (nodes []topology.Node) {
 	for id, m := range members {
 		known, ok := s.Node(id)
-		if s.Rules == 0 { // The feature version is 0, so nodes of release 0.1.0 may be present.
-			// Release 0.1.0 lacks the field Disk. If an entry changed only that field, newer nodes would raise the epoch and
-			// such nodes would not, so their States would diverge. Therefore ignore a difference in Disk alone.
-			known.Disk = m.node.Disk
-		}
 		switch {
-		case m.state != gossip.StateAlive || s.HasLeft(id, m.node.Boot) || m.featureVersion < s.Rules:
+		case m.state != gossip.StateAlive || s.HasLeft(id, m.node.Boot):
 		case ok && (m.node.Boot < known.Boot || m.node.Equal(known)):
 		case id == self || sameMember(m, prev[id]):
 			nodes = append(nodes, m.node)
@@ -496,7 +490,7 @@ func nodesToEvict(s *state.State, members map[topology.NodeID]memberInfo, self t
 }
 
 func sameMember(a, b memberInfo) bool {
-	return a.state == b.state && a.featureVersion == b.featureVersion && a.node.Equal(b.node)
+	return a.state == b.state && a.node.Equal(b.node)
 }
 
 func nodeIDs(nodes []topology.Node) (ids []topology.NodeID) {

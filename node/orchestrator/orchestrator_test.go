@@ -288,7 +288,7 @@ func TestVotersChangeOnceMembershipIsStable(t *testing.T) {
 func TestEvictionWaitsForGossip(t *testing.T) {
 	s := &state.State{Roster: []topology.Node{{ID: "a", Boot: 1}, {ID: "b", Boot: 2}, {ID: "c", Boot: 1}}}
 	members := map[topology.NodeID]memberInfo{
-		"b": {topology.Node{ID: "b", Boot: 1}, gossip.StateLeft, 0, time.Time{}}, // its previous incarnation
+		"b": {topology.Node{ID: "b", Boot: 1}, gossip.StateLeft, time.Time{}}, // its previous incarnation
 	}
 	s.Pipelines = []state.Pipeline{{Shards: []state.Shard{{Owner: state.Replica{Node: "c"}, Backup: state.Replica{Node: "a"}}}}}
 	for led, want := range map[time.Duration]string{restartGrace: "[]", unseenNodeGrace: "[c]", time.Minute: "[b c]"} {

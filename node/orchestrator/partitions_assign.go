@@ -27,7 +27,7 @@ const jobsTakeoverDelay = time.Second
 func (o *Orchestrator) assignPartitions(ctx context.Context, members map[topology.NodeID]memberInfo, now time.Time) {
 	// First deal with the partitions that were local to a node which has been declared lost. No other node can read them, so
 	// they are retired, which means that their pipelines stop waiting for them.
-	o.retirePartitions(ctx, members)
+	o.retirePartitions(ctx)
 	s := o.cfg.Ledger.State() // cfg.Ledger is the Raft log.
 	// A node is alive if gossip says so, or if it has recently responded to a direct ping from the orchestrator.
 	alive := func(id topology.NodeID) bool {

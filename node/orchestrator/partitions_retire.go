@@ -4,7 +4,6 @@ import (
 	"context"
 	"slices"
 
-	"weir/consensus"
 	"weir/consensus/state"
 	"weir/topology"
 )
@@ -12,16 +11,11 @@ import (
 // retirePartitions stops pipelines from waiting for input that was local to a node that has been declared lost, such as
 // files on its disk. No other node can read those partitions. To retire one is to move its claim from the pipeline's
 // Claims to its Retired list, so that the pipeline can finish without that partition.
-func (o *Orchestrator) retirePartitions(ctx context.Context, members map[topology.NodeID]memberInfo) {
+func (o *Orchestrator) retirePartitions(ctx context.Context) {
 	s := o.cfg.Ledger.State() // Ledger is the Raft log.
 	for _, p := range s.Pipelines {
-		claims := claimsToRetire(s, p)
-		// Retiring needs the feature version RulesCache. If the cluster's version, s.Rules, is lower, the command raises
-		// it, so nothing is retired until all nodes support the newest one.
-		if len(claims) == 0 || s.Rules < consensus.RulesCache && !allSupport(consensus.RulesCache, s, members) {
-			continue
-		}
-		for batch := range slices.Chunk(claims, state.CheckpointsMax) { // The limit for checkpoints in one command applies to claims too.
+		// The limit for checkpoints in one command applies to claims too.
+		for batch := range slices.Chunk(claimsToRetire(s, p), state.CheckpointsMax) {
 			if err := o.cfg.Ledger.Propose(ctx, state.Retire(p.Name, batch...)); err != nil {
 				o.cfg.Log.Info("partitions not retired, trying again", "pipeline", p.Name, "err", err)
 				return

@@ -5,8 +5,6 @@ import (
 	"time"
 
 	"weir/consensus/state"
-	"weir/gossip"
-	"weir/topology"
 )
 
 func TestDueCommand(t *testing.T) {
@@ -27,16 +25,6 @@ func TestDueCommand(t *testing.T) {
 		c, due := dueCommand(tt.p, time.UnixMilli(10*minute-1))
 		if due != (tt.next != 0) || due && (c.Run.DueMS != tt.due || c.Run.NextMS != tt.next) {
 			t.Errorf("%s: the command has %+v", name, c.Run)
-		}
-	}
-}
-
-func TestScheduleRequiresUpgradedNodes(t *testing.T) {
-	p := topology.Pipeline{Schedule: topology.Schedule{Cron: "@daily"}}
-	s := &state.State{Rules: 1, Roster: []topology.Node{{ID: "a"}}}
-	for rules, refused := range map[int]bool{1: true, state.RulesQueue: false} {
-		if err := CheckRelease(p, s, []gossip.Member{{ID: "a", State: gossip.StateAlive, Rules: rules}}); (err != nil) != refused {
-			t.Errorf("beside a node with rules %d: %v", rules, err)
 		}
 	}
 }

@@ -132,7 +132,7 @@ func (ps *Peers) Handle(handlers map[string]Answer) func(context.Context, mux.Pe
 					return send(callResponse{Out: b})
 				})
 			} else { // the caller runs a newer release
-				err = reasoncode.Errorf(reasoncode.UnknownCall, "node %s knows no call %.40q", ps.cfg.Self, req.Name)
+				err = fmt.Errorf("node %s knows no call %.40q", ps.cfg.Self, req.Name)
 			}
 		default:
 			err = tooManyCallsError(ps.cfg.Self)
@@ -149,9 +149,6 @@ func (ps *Peers) Handle(handlers map[string]Answer) func(context.Context, mux.Pe
 		}
 	}
 }
-
-// Unknown reports whether err says that the call is unknown to the peer, because the peer runs an older release.
-func Unknown(err error) bool { return reasoncode.Of(err) == reasoncode.UnknownCall }
 
 // Ask makes the named call to a node, which may be this one, and passes every response to each. An *api.Error means
 // that the node rejected the call or that its handler failed. After any other error, the call may or may not have
@@ -188,8 +185,8 @@ func (ps *Peers) Ask(ctx context.Context, to topology.NodeID, name string, in an
 			return wrapErr(err)
 		case resp.Error != nil:
 			resp.Error.Status = http.StatusBadGateway
-			if code := reasoncode.OfPeerError(resp.Code, resp.Error.Text); code != reasoncode.Other {
-				return reasoncode.Wrap(code, resp.Error)
+			if resp.Code != "" && resp.Code != reasoncode.Other {
+				return reasoncode.Wrap(resp.Code, resp.Error)
 			}
 			return resp.Error
 		}

@@ -44,7 +44,7 @@ type Node struct {
 	Heard    time.Duration `json:"heard"`              // time since its last contact with a leader; negative if there was none
 	Quorum   bool          `json:"quorum,omitempty"`   // the node was in contact with a leader within the last seconds
 	Recovers bool          `json:"recovers,omitempty"` // the node is running a recovery from the loss of the quorum
-	ClockMS  int64         `json:"clock_ms,omitempty"` // its time, in Unix milliseconds; releases before 0.8.0 send none
+	ClockMS  int64         `json:"clock_ms,omitempty"` // its time, in Unix milliseconds
 
 	LogWrite time.Duration `json:"log_write,omitempty"` // how long a voter takes to write a Raft entry to disk
 	SickDisk api.SickDisk  `json:"sick_disk,omitzero"`  // set if its disk is unhealthy, so that roles may not store their state there
@@ -56,7 +56,7 @@ type Node struct {
 	Dead     map[string]int    `json:"dead,omitempty"`     // "pipeline/role" -> number of dead letters stored here
 
 	// IdleCodes classifies each entry of Idle. IdleRuns has the number of the scheduled run, if any, for which the role
-	// failed to start. Nodes up to release 0.6.0 send neither.
+	// failed to start.
 	IdleCodes map[string]reasoncode.Code `json:"idle_codes,omitempty"`
 	IdleRuns  map[string]uint64          `json:"idle_runs,omitempty"`
 	// Outdated says, by "pipeline/role", why a shipped role keeps an earlier version than the pipeline has.
@@ -67,17 +67,11 @@ type Node struct {
 }
 
 // IdleCode classifies the reason why "pipeline/role" does not run on the node. It returns "" if there is none.
-func (n Node) IdleCode(name string) reasoncode.Code {
-	return reasoncode.OfIdleRole(n.IdleCodes[name], n.Idle[name])
-}
+func (n Node) IdleCode(name string) reasoncode.Code { return n.IdleCodes[name] }
 
 // failedToStart reports whether the node could not start "pipeline/role" for the given scheduled run.
 func (n Node) failedToStart(name string, run uint64) bool {
-	failedRun := n.IdleRuns[name]
-	if n.IdleCodes[name] == "" {
-		failedRun = reasoncode.FailedRun(n.Idle[name])
-	}
-	return failedRun != 0 && failedRun == run
+	return run != 0 && n.IdleRuns[name] == run
 }
 
 // Path holds the stats of the network path between two nodes, such as round-trip time and packet loss.

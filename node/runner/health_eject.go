@@ -49,22 +49,7 @@ func (b *ejectionBackoff) extend(now time.Time) {
 	b.retryAt = now.Add(b.delay)
 }
 
-// allUpgraded reports whether all nodes run a release that supports ejections and shards.
-func (env *nodeEnv) allUpgraded(s *state.State) bool {
-	// The second argument of Upgraded says whether to skip the nodes that gossip has not seen yet, whose release is unknown.
-	// Here they count as not upgraded.
-	return env.Upgraded != nil && env.Upgraded(s, false)
-}
-
-// canEject reports whether slots may move away from an unhealthy node, which requires that all nodes support ejections.
-// Unlike allUpgraded, it skips the nodes that gossip has not seen yet. Otherwise each joining node would briefly prevent
-// all slots from moving.
-func (env *nodeEnv) canEject(s *state.State) bool {
-	return hasSlots(s) && env.Upgraded != nil && env.Upgraded(s, true)
-}
-
-// hasSlots reports whether any role has slots from which a node could be ejected. Callers check it first, so that a
-// cluster without slots does not check the release of every node on each change of the state.
+// hasSlots reports whether any role has slots from which a node could be ejected.
 func hasSlots(s *state.State) bool {
 	return slices.ContainsFunc(s.Pipelines, func(p state.Pipeline) bool {
 		full := p.Whole() // including the removed roles and edges that are still draining
@@ -75,13 +60,13 @@ func hasSlots(s *state.State) bool {
 
 // pinRoutes sets Pinned on the routes whose slots must stay with their owners, because no node can be ejected from the
 // downstream role. A route describes how an edge distributes its records. pinRoutes modifies routes and returns it.
-func pinRoutes(routes map[topology.Edge]topology.Route, s *state.State, p state.Pipeline, canEject bool) map[topology.Edge]topology.Route {
+func pinRoutes(routes map[topology.Edge]topology.Route, s *state.State, p state.Pipeline) map[topology.Edge]topology.Route {
 	full := p.Whole()
 	for e, route := range routes {
 		to, _ := full.Role(e.To)
-		// The slots of a whole-input role never move. Those of any other keyed edge can move only if ejection is possible and at
-		// least two nodes serve the role. route.Owners is nil if the edge is not keyed.
-		route.Pinned = to.Kind == topology.KindWhole || route.Owners != nil && (!canEject || countServingNodes(full, e.To, s.Roster) < 2)
+		// The slots of a whole-input role never move. Those of any other keyed edge can move only if at least two nodes serve
+		// the role. route.Owners is nil if the edge is not keyed.
+		route.Pinned = to.Kind == topology.KindWhole || route.Owners != nil && countServingNodes(full, e.To, s.Roster) < 2
 		routes[e] = route
 	}
 	return routes
@@ -91,7 +76,6 @@ func pinRoutes(routes map[topology.Edge]topology.Route, s *state.State, p state.
 // even if the cluster state does not change.
 func (rn *Runner) reviewEjections(ctx context.Context, s *state.State) (pollAgain bool) {
 	maps.DeleteFunc(rn.backoffs, func(_ Key, b ejectionBackoff) bool { return time.Since(b.retryAt) > backoffResetDelay })
-	upgraded := hasSlots(s) && rn.allUpgraded(s)
 	unreachable := rn.Links.Unreachable()
 	var due []state.Command
 	for _, p := range s.Pipelines {
@@ -113,16 +97,14 @@ func (rn *Runner) reviewEjections(ctx context.Context, s *state.State) (pollAgai
 				pollAgain = true
 			case ejected && !missing.lacksKeyedPath && rn.canRejoin(key, e.Index):
 				due = append(due, state.Reinstate(p.Name, e))
-			// Check again later if this node must stay ejected for now, or if some node does not count as upgraded. In the latter
-			// case, gossip may just not have reported a new node's release yet.
-			case ejected, keyed && !upgraded:
+			case ejected: // This node must stay ejected for now.
 				pollAgain = true
 			case keyed && rn.startFailed[key] && s.MayEject(p.Name, r.Name, rn.Self.ID):
 				due = append(due, state.Withdraw(p.Name, r.Name, rn.Self)) // a withdrawal after a failed start
 			}
 		}
 	}
-	if upgraded {
+	if hasSlots(s) {
 		due = append(due, rn.peerEjections(s)...)
 	}
 	if len(due) > 0 && rn.proposingEjections.CompareAndSwap(false, true) {

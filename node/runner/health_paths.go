@@ -79,9 +79,6 @@ func (rn *Runner) pathEjections(s *state.State, key Key, missing missingPaths) (
 			}
 		}
 	}
-	if len(ejections) > 0 && !rn.allUpgraded(s) {
-		return nil
-	}
 	return ejections
 }
 

@@ -47,12 +47,11 @@ func (rr *roleRunner) tryWithdraw(err error) {
 		s := rr.Consensus.State()
 		return isStateCurrent(s, rr.Self) || s.HasLeft(rr.Self.ID, rr.Self.Boot)
 	})
-	// Propose the ejection until it is committed, the state machine would reject it, or some node's release is too old to
-	// support ejections.
+	// Propose the ejection until it is committed, or the state machine would reject it.
 	_ = rr.Consensus.ProposeUntil(rr.ctx, state.Withdraw(rr.key.Pipeline, rr.key.Role, rr.Self), func(s *state.State) bool {
 		p, _ := s.Pipeline(rr.key.Pipeline)
 		_, ejected = p.Ejection(rr.key.Role, rr.Self.ID)
-		return ejected || !s.MayEject(p.Name, rr.key.Role, rr.Self.ID) || !rr.allUpgraded(s)
+		return ejected || !s.MayEject(p.Name, rr.key.Role, rr.Self.ID)
 	}) // fails only if the role has stopped
 	// The role stops only if the log has accepted the ejection.
 	if ejected {

@@ -8,7 +8,6 @@ import (
 	"weir/topology"
 )
 
-// Older nodes classify a reason by its text, so the text must agree with the code.
 func TestIdleReasonsAreClassifiedCorrectly(t *testing.T) {
 	whole := topology.Role{Name: "r", Kind: topology.KindWhole, Nodes: 1}
 	ordered := topology.Role{Name: "r", Gather: topology.GatherOrder}
@@ -24,13 +23,9 @@ func TestIdleReasonsAreClassifiedCorrectly(t *testing.T) {
 		{sharded.MayServe(whole, "self"), false, false},
 		{kept.MayServe(ordered, "self"), false, false},
 		{claimed.MayServe(whole, "self"), true, false},
-		{errOldRelease, true, false},
 		{errStorageMismatch, true, true},
 	} {
 		why := reasoncode.Of(c.why)
-		if decoded := reasoncode.OfIdleRole("", c.why.Error()); decoded != why {
-			t.Errorf("%v: its text means %q, want %q", c.why, decoded, why)
-		}
 		if reasoncode.IsPermanent(why) != c.final || reasoncode.IsNodeFault(why) != c.rejection {
 			t.Errorf("%s: final %t, a refusal %t; want %t, %t", why, reasoncode.IsPermanent(why), reasoncode.IsNodeFault(why), c.final, c.rejection)
 		}

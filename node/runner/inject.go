@@ -339,7 +339,7 @@ func (reg *injectionRegistry) syncLoop(linksCtx, syncCtx context.Context, in *In
 		if err := in.validate(p, known); err != nil {
 			return err
 		}
-		if !in.updateEdges(s, p, reg.canEject(s)) {
+		if !in.updateEdges(s, p) {
 			return api.Unavailable.Errorf("%v: send them again", errUndeliverable)
 		}
 		held, holdsChanged := reg.holds.watch(Key{in.Pipeline, in.Tap})
@@ -356,11 +356,11 @@ func (reg *injectionRegistry) syncLoop(linksCtx, syncCtx context.Context, in *In
 
 // updateEdges gives the outlet the pipeline's current edges. It reports false if records remain on an edge that was
 // removed or changed.
-func (in *Injection) updateEdges(s *state.State, p state.Pipeline, canEject bool) bool {
+func (in *Injection) updateEdges(s *state.State, p state.Pipeline) bool {
 	from, _ := p.Role(in.Tap)
 	// Tell the outlet which node owns each slot of a keyed edge. If unhealthy nodes cannot be ejected from the downstream
 	// role, pinRoutes marks the route so that its slots never move to another node.
-	in.outlet.Route(pinRoutes(in.routes(s, p), s, p, canEject))
+	in.outlet.Route(pinRoutes(in.routes(s, p), s, p))
 	if !in.outlet.Revise(in.edges(p), from.Send) { // replaces the outlet's edges
 		return false
 	}

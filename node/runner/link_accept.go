@@ -29,12 +29,6 @@ func (rn *Runner) HandleLink(ctx context.Context, p mux.Peer, c net.Conn) {
 		rn.Log.Debug("link not accepted", "peer", p.ID, "err", err)
 		return
 	}
-	// Find out whether the peer runs weir's first release, 0.1.0, which encodes records differently.
-	if l.FirstRelease, err = rn.Links.FirstRelease(ctx, p.ID); err != nil {
-		// Reject the link with CodeStale, which asks the peer to retry. It does so even if the rejection is lost.
-		_ = l.Refuse(wire.CodeStale, err.Error())
-		return
-	}
 	rr, err := rn.awaitLinkTarget(ctx, l, p.ID)
 	if err != nil {
 		rn.Log.Debug("link rejected", "peer", p.ID, "role", l.To, "err", err)

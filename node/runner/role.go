@@ -109,8 +109,7 @@ type Role struct {
 
 	readsLines bool // see stream.SourceConfig.ReadsLines; set by applyFraming
 	// Shard opens a stateful role on one shard, a key-value store that may be replicated. If Shard is set, Tap and Sink are
-	// optional. They are used only if the role started without shards, or runs alongside nodes of older releases. Shard is
-	// set by weir.
+	// optional. They are used only if the role started without shards. Shard is set by weir.
 	Shard shardhost.Open
 }
 

@@ -69,11 +69,10 @@ func hasUndeliverable(closingEdges []topology.Edge, p state.Pipeline) bool {
 
 // storageFacts is what a node knows about the state storage of a role that it has built.
 type storageFacts struct {
-	canShard        bool // the role can store its state in replicated shards
-	canSpool        bool // the role can store its state in local spool files
-	hasShards       bool // the Raft log lists shards for the role
-	hasSpool        bool // the Raft log says that the role started with spool files
-	hasPreShardNode bool // the cluster has a node whose release may not support shards
+	canShard  bool // the role can store its state in replicated shards
+	canSpool  bool // the role can store its state in local spool files
+	hasShards bool // the Raft log lists shards for the role
+	hasSpool  bool // the Raft log says that the role started with spool files
 }
 
 // storageKind is where a role stores its state.
@@ -89,9 +88,7 @@ const (
 
 // These errors explain why a role with shards is not running.
 var (
-	errShardsUnplaced = reasoncode.Errorf(reasoncode.AwaitingPlacement, "it waits for the leader to place its state")
-	errOldRelease     = reasoncode.Errorf(reasoncode.NeedsUpgrade,
-		"it keeps state, which needs all nodes to run release 0.4.0 or later: upgrade the others")
+	errShardsUnplaced  = reasoncode.Errorf(reasoncode.AwaitingPlacement, "it waits for the leader to place its state")
 	errStorageMismatch = errors.New("it was started with a different kind of state: start this node with the earlier file, or start over with --from-start")
 )
 
@@ -102,10 +99,8 @@ func decideStorage(f storageFacts) (storageKind, error) {
 		return storageNotChosen, nil
 	case !f.canShard, f.hasSpool && !f.canSpool:
 		return storageNotChosen, errStorageMismatch
-	case f.hasSpool, f.hasPreShardNode && f.canSpool:
+	case f.hasSpool:
 		return storageSpool, nil
-	case f.hasPreShardNode:
-		return storageShards, errOldRelease
 	case !f.hasShards:
 		return storageShards, errShardsUnplaced
 	}

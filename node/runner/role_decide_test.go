@@ -42,8 +42,6 @@ func TestDecideStorage(t *testing.T) {
 		"the log has shards":          {storageFacts{canSpool: true, hasShards: true}, storageNotChosen, errStorageMismatch},
 		"a step where files were":     {storageFacts{canShard: true, hasSpool: true}, storageNotChosen, errStorageMismatch},
 		"it has begun with files":     {storageFacts{canShard: true, canSpool: true, hasSpool: true}, storageSpool, nil},
-		"a total beside older nodes":  {storageFacts{canShard: true, canSpool: true, hasPreShardNode: true}, storageSpool, nil},
-		"a step beside older nodes":   {storageFacts{canShard: true, hasPreShardNode: true}, storageShards, errOldRelease},
 		"the leader has yet to place": {storageFacts{canShard: true, canSpool: true}, storageShards, errShardsUnplaced},
 		"it is placed":                {storageFacts{canShard: true, canSpool: true, hasShards: true}, storageShards, nil},
 	} {

@@ -10,8 +10,8 @@ import (
 )
 
 // errNoCacheNode explains why a role with `remember` cannot start. Its response cache needs at least one node with a data
-// directory, and no node may run a release that lacks the cache.
-var errNoCacheNode = errors.New("it has remember, which needs a node with --data-dir, and none of an older release")
+// directory.
+var errNoCacheNode = errors.New("it has remember, which needs a node with --data-dir")
 
 // attachResponseCache gives the handler of a role with `remember` access to its response cache, which lets it reuse the
 // response to an earlier, identical request. The handler of a function also gets the reporter for its modules.

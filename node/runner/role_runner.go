@@ -28,8 +28,7 @@ import (
 // which node owns each slot. The routes are recomputed only when these inputs change.
 type routeInputs struct {
 	epoch     uint64
-	numClaims int  // the number of claims, which matters because claims decide the nodes of a whole-input role
-	canEject  bool // whether unhealthy nodes may be ejected from roles
+	numClaims int // the number of claims, which matters because claims decide the nodes of a whole-input role
 }
 
 // roleRunner is one incarnation of a role on this node. It connects the role's tap, handler or sink to the data path:
@@ -216,9 +215,9 @@ func (rr *roleRunner) applyPipeline(s *clusterstate.State, p clusterstate.Pipeli
 	if rr.createdIndex != p.Created {
 		return false
 	}
-	if routes := (routeInputs{s.Epoch, len(p.Claims), rr.ejectionEnabled.Load()}); rr.outlet != nil && rr.appliedRoutes != routes {
+	if routes := (routeInputs{s.Epoch, len(p.Claims)}); rr.outlet != nil && rr.appliedRoutes != routes {
 		// pinRoutes marks the routes whose slots must stay with their owners, because the target role cannot eject a node.
-		rr.outlet.Route(pinRoutes(p.Routes(r.Name, s.Roster), s, p, routes.canEject))
+		rr.outlet.Route(pinRoutes(p.Routes(r.Name, s.Roster), s, p))
 		rr.appliedRoutes = routes
 	}
 	if rr.outlet != nil && rr.appliedVersion != p.Version {

@@ -112,7 +112,7 @@ func (rn *Runner) prepareRole(build Maker, s *state.State, p state.Pipeline, r t
 	}
 	if err == nil {
 		rn.checkedVersions[key] = p.Version
-		err = cmp.Or(rn.chooseStorage(s, p, r, &built), rejection)
+		err = cmp.Or(rn.chooseStorage(p, r, &built), rejection)
 	}
 	return built, err
 }

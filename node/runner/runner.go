@@ -87,13 +87,6 @@ type Config struct {
 	Answers *cachestore.Service
 	// Expected has, by role, the number of nodes that are launched together with this one. Taps wait for them to join.
 	Expected map[string]int
-	// Older reports whether a node runs a release before 0.4.0. A nil function means that none does.
-	Older func(topology.NodeID) bool
-	// Upgraded reports whether all nodes run a release that supports shards, ejections, job backlogs and schedules. With
-	// skipUnseen, it ignores nodes that gossip has not seen yet. A nil function means false.
-	Upgraded func(s *state.State, skipUnseen bool) bool
-	// KnowNewestRules reports whether all nodes support the feature version RulesCache. A nil function means false.
-	KnowNewestRules func(*state.State) bool
 	// InputEnded reports whether a role has received all of its input.
 	InputEnded func(ctx context.Context, pipeline, role string) bool
 	// AskLoads asks other nodes how busy the roles of a pipeline are there. It omits the nodes that take longer than wait to
@@ -127,7 +120,6 @@ type nodeEnv struct {
 	positionFile     *positionFile                     // nil if only the Raft log stores positions
 	group            sync.WaitGroup                    // goroutines of roles and their proposals
 	claimNumbers     atomic.Pointer[map[uint64]uint64] // the current claim number of each partition, by source ID
-	ejectionEnabled  atomic.Bool                       // whether, in the last state, slots may move away from an unhealthy node
 	findings         chan healthFinding                // changes in how this node rates the health of downstream nodes, queued for reporting
 	reconcileDue     chan struct{}                     // wakes Runner.Run for a change that is not in the cluster state
 }
@@ -146,10 +138,7 @@ type Runner struct {
 
 	proposingEjections atomic.Bool   // a Raft proposal that ejects nodes from roles or readmits them is in flight
 	offersChanged      chan struct{} // wakes offerLoop, which sends the leader this node's offer: the roles whose shards it can host
-	// offerOverdue is set if this node has waited too long to send its offer. It may send one only when it knows that the
-	// releases of all nodes support shards.
-	offerOverdue  atomic.Bool
-	diskUnhealthy atomic.Bool // the disk is full or hung, or was a moment ago
+	diskUnhealthy      atomic.Bool   // the disk is full or hung, or was a moment ago
 
 	// mu protects the fields in this group.
 	mu sync.Mutex
@@ -254,7 +243,6 @@ func (rn *Runner) reconcile(ctx context.Context, s *state.State) {
 	defer rn.reconciledEpoch.Store(s.Epoch)
 	defer rn.reconciledIndex.Store(s.Index)
 	rn.claimNumbers.Store(claimNumbersOf(s))
-	rn.ejectionEnabled.Store(rn.canEject(s))
 	clear(rn.startFailed)
 	var live []topology.Pipeline
 	for _, p := range s.Pipelines {

@@ -21,13 +21,9 @@ import (
 // then redeliver what was not acked, as they do after a crash.
 
 const (
-	// minOfferRetryDelay and maxOfferRetryDelay bound the backoff between attempts to make an offer. A node holds its offers
-	// back until gossip shows that all nodes support shards. The cluster state does not change then, so the node must poll.
+	// minOfferRetryDelay and maxOfferRetryDelay bound the backoff between attempts to make an offer.
 	minOfferRetryDelay = 20 * time.Millisecond
 	maxOfferRetryDelay = 500 * time.Millisecond
-	// releaseDiscoveryTimeout is how long an offer waits to learn which release of weir each node runs, since old releases
-	// do not support shards. A voter that is down may never report its release.
-	releaseDiscoveryTimeout = 15 * time.Second
 	// shardMoveTimeout is how long a draining node waits for the leader to start the next step of moving its shards.
 	shardMoveTimeout = 2 * LeaveTimeout
 )
@@ -35,16 +31,12 @@ const (
 // chooseStorage decides whether a newly built role uses shards or local spool files. For shards, it has offerLoop make an
 // offer. For spool files, it clears cfg.Shard, the function that opens the role on a shard. It returns an error if the
 // role cannot run at present.
-func (rn *Runner) chooseStorage(s *clusterstate.State, p clusterstate.Pipeline, r topology.Role, cfg *Role) error {
+func (rn *Runner) chooseStorage(p clusterstate.Pipeline, r topology.Role, cfg *Role) error {
 	// A role that can use spool files has a Tap, through which it emits its results.
 	facts := storageFacts{canShard: cfg.Shard != nil, canSpool: cfg.Tap != nil, hasShards: len(p.ShardsOf(r.Name)) > 0, hasSpool: p.Spooled(r.Name)}
-	facts.hasPreShardNode = facts.canShard && !facts.hasShards && rn.hasPreShardNode(s)
 	kind, err := decideStorage(facts)
 	switch kind {
 	case storageSpool:
-		if !facts.hasSpool {
-			rn.Log.Warn("role keeps its input without a copy: not all nodes are known to run release 0.4.0", "pipeline", p.Name, "role", r.Name)
-		}
 		cfg.Shard = nil
 	case storageShards:
 		rn.mu.Lock()
@@ -53,16 +45,6 @@ func (rn *Runner) chooseStorage(s *clusterstate.State, p clusterstate.Pipeline, 
 		wait.Notify(rn.offersChanged)
 	}
 	return err
-}
-
-// hasPreShardNode reports whether the cluster has a node whose release may not support shards. Such a node makes a role
-// start with spool files, and the role's state is then never replicated. To avoid that needlessly, a node whose release
-// is merely unknown counts only after releaseDiscoveryTimeout, when offerLoop sets offerOverdue.
-func (rn *Runner) hasPreShardNode(s *clusterstate.State) bool {
-	predatesShards := func(n topology.Node) bool { return rn.Older != nil && rn.Older(n.ID) }
-	// isStateCurrent is false if s does not list this incarnation of the node, and so may be far behind the log.
-	// allUpgraded is true if all nodes are known to support shards.
-	return isStateCurrent(s, rn.Self) && !rn.allUpgraded(s) && (slices.ContainsFunc(s.Roster, predatesShards) || rn.offerOverdue.Load())
 }
 
 // needsOfferCheck reports whether this node has yet to find out if it can run a sharded role in this version of its
@@ -75,27 +57,19 @@ func (rn *Runner) needsOfferCheck(p clusterstate.Pipeline, role string) bool {
 
 // offerLoop keeps this node's offers in the log up to date, until ctx is done.
 func (rn *Runner) offerLoop(ctx context.Context) {
-	pendingSince := time.Now()
 	for backoff := (wait.Backoff{Min: minOfferRetryDelay, Max: maxOfferRetryDelay}); ctx.Err() == nil; {
 		changed, storesChanged := rn.Consensus.Changed(), rn.Stores.Changed() // Stores hosts this node's shards.
 		s := rn.Consensus.State()
 		pending := rn.pendingOffers(s)
 		if len(pending) == 0 {
 			backoff.Reset()
-			rn.offerOverdue.Store(false)
 			select {
 			case <-changed:
 			case <-storesChanged:
 			case <-rn.offersChanged:
 			case <-ctx.Done():
 			}
-			pendingSince = time.Now()
 			continue
-		}
-		if !rn.allUpgraded(s) {
-			pending = nil
-			rn.offerOverdue.Store(time.Since(pendingSince) > releaseDiscoveryTimeout+rn.Slack())
-			wait.Notify(rn.reconcileDue) // Gossip may have revealed a node with an older release.
 		}
 		for _, cmd := range pending {
 			if rn.Consensus.Propose(ctx, cmd) != nil {

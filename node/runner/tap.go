@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"strings"
 	"sync"
@@ -121,10 +120,6 @@ func (t *tapRunner) run(ctx context.Context) error {
 	backoff, readingStopped := wait.Backoff{Min: minRetryDelay, Max: maxRetryDelay}, t.role.readCtx.Done() // readCtx ends when the node drains
 	for {
 		changed := t.role.Consensus.Changed()
-		if err := t.checkPartitionScheme(t.role.Consensus.State()); err != nil {
-			t.role.failOnError(ctx, err)
-			return err
-		}
 		t.reconcile(ctx)
 		select {
 		case <-changed:
@@ -159,8 +154,7 @@ func (t *tapRunner) run(ctx context.Context) error {
 // the claims that show that scheme.
 func (t *tapRunner) syncPartitionScheme(ctx context.Context) error {
 	rr := t.role
-	// Conform makes a tap adopt the partitions in the log. It is nil unless the tap can divide its input in several ways. Its
-	// second argument says whether the role has a node with an old release, which cannot adapt to the others.
+	// Conform makes a tap adopt the partitions in the log. It is nil unless the tap can divide its input in several ways.
 	if rr.caps.Conform == nil {
 		return nil
 	}
@@ -171,44 +165,8 @@ func (t *tapRunner) syncPartitionScheme(ctx context.Context) error {
 			return err
 		}
 	}
-	s := rr.Consensus.State()
-	p, _ := s.Pipeline(rr.key.Pipeline)
-	rr.caps.Conform(p.Partitions(rr.key.Role), t.findOldReleaseNode(s, p) != "")
-	return nil
-}
-
-// findOldReleaseNode returns a node of the role that runs a release before 0.4.0, or "" if there is none.
-func (t *tapRunner) findOldReleaseNode(s *state.State, p state.Pipeline) topology.NodeID {
-	for _, n := range s.Roster {
-		// Older reports whether a node runs such a release.
-		if t.role.Older != nil && p.ServedBy(n, t.role.key.Role) && t.role.Older(n.ID) {
-			return n.ID
-		}
-	}
-	return ""
-}
-
-// checkPartitionScheme returns an error if this node reads the input as one partition, while a node with an old release
-// has divided it into several. The old node cannot adapt, so the input would be read twice.
-func (t *tapRunner) checkPartitionScheme(s *state.State) error {
-	rr := t.role
-	if rr.caps.Conform == nil {
-		return nil
-	}
-	p, _ := s.Pipeline(rr.key.Pipeline)
-	rr.mu.Lock()
-	// A partition that is split into parts appears in the log as NAME#PART.
-	isSplit := len(rr.partitions) == 1 && slices.ContainsFunc(p.Partitions(rr.key.Role), func(name string) bool {
-		return strings.HasPrefix(name, rr.partitions[0].name+"#")
-	})
-	rr.mu.Unlock()
-	if !isSplit {
-		return nil
-	}
-	if id := t.findOldReleaseNode(s, p); id != "" {
-		return &stream.ConfigError{Err: fmt.Errorf("node %s runs a release before 0.4.0, and reads the input a second time: "+
-			"upgrade it, and start over with weir apply --from-start", id)}
-	}
+	p, _ := rr.Consensus.State().Pipeline(rr.key.Pipeline)
+	rr.caps.Conform(p.Partitions(rr.key.Role))
 	return nil
 }
 

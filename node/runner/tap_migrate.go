@@ -134,8 +134,7 @@ func (t *tapRunner) selectTap(run *partitionRun, from wire.LowWater) (stream.Tap
 // A history that is not empty already includes the claims that are older than run.claim, so only newer ones are merged.
 func (t *tapRunner) migrateHistory(run *partitionRun, history []byte) ([]byte, error) {
 	migrator, s := t.role.caps.Heir, t.role.Consensus.State()
-	// The cluster's feature version may be too old to store read histories.
-	if migrator == nil || !s.KeepsLedgers() {
+	if migrator == nil {
 		return history, nil
 	}
 	p, _ := s.Pipeline(t.role.key.Pipeline)

@@ -327,16 +327,8 @@ func (t *tapRunner) handleInputReset(run *partitionRun, gen uint64, cause error)
 	role.Hooks.Sometimes("a partition begins again")
 	// A routine reset is part of the tap's normal operation, rather than a sign that the input has changed.
 	routine := role.caps.Rereads != nil && connector.IsRoutineReset(cause)
-	// Without a read history, the partition would be read from its start and hit the same reset again. So wait until the log
-	// can store one.
-	if routine {
-		if err := t.awaitHistorySupport(run); err != nil {
-			return err
-		}
-	}
-	// Without a read history, the partition must be read again from its start. Either the tap keeps no history, or the
-	// cluster's feature version is too old to store one.
-	if role.caps.Rereads == nil || !role.Consensus.State().KeepsLedgers() {
+	// Without a read history, the partition must be read again from its start.
+	if role.caps.Rereads == nil {
 		if run.acked.Next > 0 && role.feedsPendingResult() {
 			// An aggregate downstream would count the acked lines twice. Fail instead, with an error that says so.
 			return role.cfg.Counted.Twice(cause.Error())

@@ -26,9 +26,6 @@ import (
 // watchInterval is how often a watched partition is polled for more input.
 const watchInterval = 250 * time.Millisecond
 
-// reasonAwaitingUpgrade is the status text of a tap that cannot read new input until the log supports read histories.
-const reasonAwaitingUpgrade = "it reads new input when all nodes run this release"
-
 // inputStats returns the number of a partition's files, and whether it is watched. It returns the zero value if the tap
 // is no stream.RereadTap.
 func (t *tapRunner) inputStats(part *tapPartition) stream.Input {
@@ -118,10 +115,10 @@ func (t *tapRunner) checkForNewInput(run *partitionRun) (err error) {
 
 // finishGeneration ends a generation whose records are all acked. It starts the next one if the partition is watched,
 // or if checkUnread is set and there is unread input. It also sets run.history, the read history that is to be written to
-// the log, provided that the cluster's feature version supports read histories (KeepsLedgers).
+// the log.
 func (t *tapRunner) finishGeneration(run *partitionRun, history []byte, checkUnread bool) (err error) {
 	history = history[:min(len(history), state.LedgerBytesMax)]
-	if !bytes.Equal(history, run.claim.Ledger) && t.role.Consensus.State().KeepsLedgers() {
+	if !bytes.Equal(history, run.claim.Ledger) {
 		run.history = history
 	}
 	more := t.inputStats(run.part).Watched // A watched partition is unbounded, and waits for more files.
@@ -132,34 +129,19 @@ func (t *tapRunner) finishGeneration(run *partitionRun, history []byte, checkUnr
 		run.done = err == nil
 		return err
 	}
-	if err := t.awaitHistorySupport(run); err != nil {
-		return err
-	}
 	// Sometimes is a coverage marker, by which the simulator checks that its scenarios reach this case.
 	t.role.Hooks.Sometimes("a finished partition has more input")
 	return t.startGeneration(run, t.nextGenerationID(), history)
-}
-
-// awaitHistorySupport waits until the cluster's feature version allows the log to store read histories.
-func (t *tapRunner) awaitHistorySupport(run *partitionRun) error {
-	for !t.role.Consensus.State().KeepsLedgers() {
-		t.setBlockedReason(reasonAwaitingUpgrade)
-		err := t.sleep(run.ctx, minRetryDelay)
-		if t.setBlockedReason(""); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // tapAfterHistory returns a tap that reads the claim's generation, skipping what its read history covers. For a watched
 // partition whose generation has not started, it first waits until there is something to read.
 func (t *tapRunner) tapAfterHistory(run *partitionRun, started bool) (stream.Tap, error) {
 	watched := t.inputStats(run.part).Watched
-	if !watched && (t.role.caps.Rereads == nil || !t.role.Consensus.State().KeepsLedgers()) {
+	if !watched && t.role.caps.Rereads == nil {
 		return t.role.cfg.Tap, nil
 	}
-	err := t.awaitHistorySupport(run)
+	var err error
 	for unread := started || !watched; err == nil && !unread; {
 		if unread, err = t.role.caps.Rereads.Unread(run.ctx, run.part.localName, run.claim.Ledger); err == nil && !unread {
 			err = t.sleep(run.ctx, watchInterval)

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"weir/consensus"
 	"weir/consensus/state"
 	"weir/internal/base/wait"
 )
@@ -38,7 +37,7 @@ func (t *tapRunner) retireDeleted(ctx context.Context, listed []string) {
 	if slices.Equal(names, t.lastDeletionCheck.names) && time.Since(t.lastDeletionCheck.checkedAt) < deletionCheckInterval {
 		return
 	}
-	if len(names) == 0 || !t.canRetire() {
+	if len(names) == 0 {
 		t.lastDeletionCheck = deletionCheck{}
 		return
 	}
@@ -55,14 +54,6 @@ func (t *tapRunner) retireDeleted(ctx context.Context, listed []string) {
 	if len(deleted) > 0 {
 		role.Log.Warn("partitions are retired, since their input was deleted", "role", role.key.Role, "partitions", len(deleted), "first", deleted[0])
 	}
-}
-
-// canRetire reports whether all nodes run a release that supports retired partitions.
-func (t *tapRunner) canRetire() bool {
-	s := t.role.Consensus.State()
-	// Retiring needs the feature version RulesCache. Either the cluster has it already (s.Rules), or all nodes support it, which
-	// KnowNewestRules checks.
-	return s.Rules >= consensus.RulesCache || t.role.KnowNewestRules != nil && t.role.KnowNewestRules(s)
 }
 
 // retirableClaims returns the claims that this node may retire, and the names of their partitions. Only partitions that

@@ -288,7 +288,7 @@ func checkReportedWait(r *roleLoad) *api.Limit {
 			return r.blame(api.CauseRetry, logs, "On %s it pauses and tries again: %s.", inst.nodeID(), retryReason)
 		case inst.after.Stuck > 0:
 			return r.blame(api.CauseSlowProgram, logs, "On %s its handlers hang, past their deadline.", inst.nodeID())
-		// Paced is the time spent waiting for the rate limit. Nodes before 0.5.0 do not report it, but only the flag RateLimited.
+		// Paced is the time spent waiting for the rate limit. It is 0 until the first wait has ended.
 		case inst.throttledFraction() >= minThrottled, inst.sinceStart().Paced == 0 && inst.after.RateLimited:
 			return r.rateBottleneck()
 		}

@@ -366,7 +366,7 @@ func (h *cachingHandler) callAndStore(ctx context.Context, l *lineRequest, rejec
 	v.RecordReply()
 	l.record.Calls.Take(responsecache.AllCalls) // no longer pending: a retry finds the cached response
 	if rejected != nil && bytes.Equal(stored, rejected) {
-		return nil // The store has lost the lock, or runs release 0.5.0, which cannot replace a response.
+		return nil // The store has lost the lock.
 	}
 	return h.decodeInto(l, stored) // another node may have stored its response first
 }

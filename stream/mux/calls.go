@@ -30,8 +30,6 @@ const KindAnswers Kind = 19
 //   - Connection 0, the primary, carries up to maxCallsOnPrimary short calls.
 //   - Connection 1 carries the remaining short calls, which block while it is full.
 //   - Connections 2 to 4 carry long-running ("lasting") calls, which fail when all three are full.
-//
-// This works with peers of older releases too, because all releases serve calls on a control connection of any index.
 const (
 	// maxCallsOnPrimary is how many streams of the primary control connection may be calls.
 	maxCallsOnPrimary = maxStreams / 2

@@ -359,6 +359,9 @@ func newPeerConn(q *quic.Conn, remote helloMsg, class connClass, dialSeq uint64)
 // peer. If there are now two connections for the same purpose, the table keeps one, and the other is closed once its
 // streams have ended.
 func (m *Mux) register(ctx context.Context, c *peerConn) error {
+	if err := m.checkRelease(c.peer); err != nil {
+		return err
+	}
 	obsolete, duplicate, err := m.conns.add(c)
 	if err != nil {
 		return err

@@ -23,7 +23,7 @@ var (
 	// ErrOtherLog means that the peer has a different Raft log.
 	ErrOtherLog = errors.New("the peer has the same secret but another log, since its cluster was initialised apart: " +
 		"keep one of the two, and start the nodes of the other anew, with --join and without their data dirs")
-	ErrVersion = errors.New("the peer speaks no protocol version that we speak: upgrade the older one")
+	ErrVersion = errors.New("the two nodes run releases that cannot work together")
 	ErrNotWeir = errors.New("what answers there is no weir node: is the address right?")
 	// ErrNotPeer means that the address belongs to a different node than the requested one.
 	ErrNotPeer = errors.New("the node at this address has another id")
@@ -135,7 +135,7 @@ func translateDialError(err error) error {
 		case alertExpired:
 			return fmt.Errorf("%w (the peer says so)", ErrClock)
 		case alertNoALPN:
-			return ErrVersion
+			return fmt.Errorf("%w: upgrade the older one", ErrVersion)
 		case quic.ConnectionRefused:
 			return ErrCrowded
 		}

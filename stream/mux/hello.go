@@ -131,7 +131,7 @@ func validateHello(local, remote helloMsg, certID topology.NodeID) error {
 	case remote.clusterID != local.clusterID:
 		return fmt.Errorf("%w: %x here, %x there", ErrOtherCluster, local.clusterID, remote.clusterID)
 	case remote.minVersion > local.maxVersion || remote.maxVersion < local.minVersion:
-		return fmt.Errorf("%w: %d to %d here, %d to %d there", ErrVersion,
+		return fmt.Errorf("%w: protocol versions %d to %d here, %d to %d there: upgrade the older one", ErrVersion,
 			local.minVersion, local.maxVersion, remote.minVersion, remote.maxVersion)
 	case local.logID != 0 && remote.logID != 0 && remote.logID != local.logID:
 		return fmt.Errorf("%w: log %016x here, %016x there", ErrOtherLog, local.logID, remote.logID)
@@ -143,6 +143,28 @@ func validateHello(local, remote helloMsg, certID topology.NodeID) error {
 		return fmt.Errorf("%w: connection %d was answered as %d", ErrProtocol, local.connIndex, remote.connIndex)
 	}
 	return nil
+}
+
+// checkRelease returns an ErrVersion if Config.CheckRelease rejects the peer.
+func (m *Mux) checkRelease(p Peer) error {
+	if m.cfg.CheckRelease == nil {
+		return nil
+	}
+	if err := m.cfg.CheckRelease(p.ID, p.Boot); err != nil {
+		return fmt.Errorf("%w: %w", ErrVersion, err)
+	}
+	return nil
+}
+
+// DisconnectOldReleases closes the connections to the peers that Config.CheckRelease has come to reject since their
+// handshakes.
+func (m *Mux) DisconnectOldReleases() {
+	for _, c := range m.conns.allConns() {
+		if err := m.checkRelease(c.peer); err != nil {
+			m.logRejection(c.peer.Addr, err)
+			c.close(rejectionCode(err), err.Error())
+		}
+	}
 }
 
 // translateHelloError turns a timeout or an early EOF while reading a HELLO into an ErrProtocol.

@@ -86,6 +86,9 @@ type Config struct {
 	// Doubts reports whether a peer is suspected to have died, on evidence other than heartbeats. Such a peer is declared
 	// dead after fewer missed heartbeats. nil means that there is never such evidence.
 	Doubts func(topology.NodeID) bool
+	// CheckRelease returns an error if an incarnation of a peer is known to run a release that is too old. The handshake
+	// then fails with ErrVersion, and the peer is sent the error's text. nil accepts all peers.
+	CheckRelease func(id topology.NodeID, boot uint64) error
 	// Reached is the simulator's coverage hook, and is called when a rare branch is taken. It may be nil.
 	Reached func(branch string)
 	// Directory describes the cluster. If it is nil, the Mux looks for no relays.

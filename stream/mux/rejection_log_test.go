@@ -11,6 +11,7 @@ import (
 	"math/big"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -18,6 +19,7 @@ import (
 	"github.com/quic-go/quic-go"
 
 	"weir/internal/tier"
+	"weir/topology"
 )
 
 // warningLog captures the log lines at warning level and above.
@@ -119,6 +121,33 @@ func TestOtherClusterIsNamed(t *testing.T) {
 		want := "cluster " + n1.ClusterID() + " there, cluster " + n2.ClusterID() + " here"
 		if !errors.Is(err, ErrOtherCluster) || !strings.HasSuffix(err.Error(), want) {
 			t.Errorf("%v, want one that ends %q", err, want)
+		}
+	})
+}
+
+func TestOldReleaseIsDisconnectedAndToldWhy(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var isKnown atomic.Bool
+		wire := newMemNetwork()
+		current := startNode(t, wire.listen("10.0.0.1:1"), "n1", func(c *Config) {
+			c.CheckRelease = func(topology.NodeID, uint64) error {
+				if isKnown.Load() {
+					return errors.New("upgrade n2")
+				}
+				return nil
+			}
+		})
+		old := startNode(t, wire.listen("10.0.0.2:1"), "n2")
+		if _, err := old.Resolve(timeoutCtx(t, time.Minute), current.addr); err != nil {
+			t.Fatal(err)
+		}
+		isKnown.Store(true)
+		current.DisconnectOldReleases()
+		time.Sleep(time.Second) // virtual time, for the close to arrive
+		for dialer, addr := range map[*testNode]string{old: current.addr, current: old.addr} {
+			if _, err := dialer.Resolve(timeoutCtx(t, time.Minute), addr); !errors.Is(err, ErrVersion) || !strings.Contains(err.Error(), "upgrade n2") {
+				t.Errorf("dial to %s: got %v, want ErrVersion with the advice", addr, err)
+			}
 		}
 	})
 }

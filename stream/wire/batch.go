@@ -204,8 +204,6 @@ type Batch struct {
 	maxSeqPathBytes int  // limit for a record's sequence path
 	dec             decoder
 	prev            Coder
-
-	legacyFormat bool // the records were encoded by release 0.1.0
 }
 
 // ParseBatch decodes the header of a BATCH frame's body. Every record takes at least two bytes, so ParseBatch
@@ -243,11 +241,7 @@ func (b *Batch) Next(r *Record) error {
 	flags := d.readByte()
 	var ext byte
 	var seqPath []byte
-	switch {
-	case flags&flagExtended == 0:
-	case b.legacyFormat: // in release 0.1.0, this flag itself meant suspect, and no second byte followed
-		ext = extSuspect
-	default:
+	if flags&flagExtended != 0 {
 		if ext = d.readByte(); ext&extSequencePath != 0 {
 			if seqPath = d.readBytes(b.maxSeqPathBytes); len(seqPath) == 0 {
 				seqPath = nil // a valid sequence path has at least one byte

@@ -23,23 +23,8 @@ import (
 	"fmt"
 )
 
-// The protocol versions. A HELLO offers a range of versions, and the response selects the highest that both nodes
-// support.
-const (
-	// Version is the base version, which all nodes support.
-	Version = 1
-	// VersionFar adds what a long-distance link needs: compression (PART frames) and flow control in bytes (WINDOW frames).
-	VersionFar = 2
-	// VersionLineage adds the [Lineage] of a record.
-	VersionLineage = 3
-	// VersionRepeats adds flags to [Lineage] and [Nack] which say that a record or its outputs may have been delivered before.
-	// They serve only to count repeated handler calls.
-	VersionRepeats = 4
-	// VersionFileRefs changes no frame. It says that the node recognizes records that refer to files.
-	VersionFileRefs = 5
-	// VersionDocuments changes no frame. It says that the node marks documents. A receiver marks those of an older sender.
-	VersionDocuments = 6
-)
+// Version is the version of the link protocol. A HELLO offers a range of versions, and the response selects one.
+const Version = 6
 
 // Type is the first byte of a frame.
 type Type byte
@@ -369,7 +354,7 @@ type Nack struct {
 	After  uint64
 	Reason string
 
-	// OutputsSent is the number of outputs that the failed attempt has already sent downstream. It requires VersionRepeats.
+	// OutputsSent is the number of outputs that the failed attempt has already sent downstream.
 	OutputsSent uint32
 }
 

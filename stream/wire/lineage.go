@@ -1,9 +1,6 @@
 package wire
 
-import (
-	"encoding/binary"
-	"slices"
-)
+import "encoding/binary"
 
 // Lineage describes which source record (a record that a tap read) a record was derived from, and by which path through
 // the pipeline's forks. A retry may produce different outputs than the first attempt, but their source record and fork
@@ -25,8 +22,8 @@ type Lineage struct {
 	// example because its node crashed. Outputs inherit the flag. OutputsRedelivered is the number of outputs that earlier
 	// attempts have sent before they failed. That many outputs get the flag, but the record itself does not.
 	//
-	// Both serve only to count repeated handler calls, and are sent only from protocol version VersionRepeats on. Sinks
-	// ignore them. A record of unknown lineage, such as a dead letter, may have them too.
+	// Both serve only to count repeated handler calls. Sinks ignore them. A record of unknown lineage, such as a dead
+	// letter, may have them too.
 	Redelivered        bool
 	OutputsRedelivered uint32
 }
@@ -105,26 +102,4 @@ func (d *decoder) readLineage(l *Lineage) (numHeaders uint64) {
 		l.Share = d.readUint64()
 	}
 	return count &^ lineageFlags
-}
-
-// WithoutLineage re-encodes a complete BATCH frame without lineages, for a node that does not support
-// [VersionLineage].
-func WithoutLineage(frame []byte) ([]byte, error) {
-	batch, err := ParseBatch(frame[HeaderBytes:])
-	if err != nil {
-		return nil, err
-	}
-	// Keep the frame header and the batch header, which take BatchPrefix bytes, and encode the records again after them.
-	out := slices.Grow(slices.Clone(frame[:BatchPrefix]), len(frame))
-	var encoder Coder
-	var r Record
-	for batch.Left() > 0 { // Left is the number of unread records
-		if err := batch.Next(&r); err != nil {
-			return nil, err
-		}
-		r.Lineage = Lineage{}
-		out = encoder.Append(out, &r)
-	}
-	PutHeader(out, TypeBatch, len(out)-HeaderBytes)
-	return out, nil
 }

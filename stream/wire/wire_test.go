@@ -84,22 +84,6 @@ func TestBatchRoundTrip(t *testing.T) {
 	})
 }
 
-// An older node receives exactly the bytes that it would have encoded itself.
-func TestWithoutLineage(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
-		r := genRecord(t)
-		delete(r.Header, "x") // Several headers would be encoded in random order.
-		with := new(Coder).Append(make([]byte, BatchPrefix), &r)
-		r.Lineage = Lineage{}
-		want := new(Coder).Append(make([]byte, BatchPrefix), &r)
-		FinishBatch(with, 7, 1, true)
-		FinishBatch(want, 7, 1, true)
-		if got, err := WithoutLineage(with); err != nil || string(got) != string(want) {
-			t.Fatalf("got %x, %v; want %x", got, err, want)
-		}
-	})
-}
-
 // Dead letters and lines of stderr have no lineage, but their redelivery must still be counted.
 func TestRedeliveryFlagsWithoutLineage(t *testing.T) {
 	for _, want := range []Lineage{{Redelivered: true}, {OutputsRedelivered: 300}, {Origin: 1, Share: 2, OutputsRedelivered: 3}} {

@@ -40,14 +40,13 @@ const (
 const (
 	// ShareAsk requests one ShareIdle, as soon as the receiver has idle handlers.
 	ShareAsk ShareKind = 5
-	// ShareRecall requests the return of Count queued records that no handler has started, or of all if Count is 0. A
-	// receiver before release 0.11.0 always returns all.
+	// ShareRecall requests the return of Count queued records that no handler has started, or of all if Count is 0.
 	ShareRecall ShareKind = 6
 	// ShareBorrow is a steal request: it asks the backlogged receiver for a task, and assigns that task an ID. Count is a
 	// bit mask of the acceptable types of work, and Mean is the time per record of the helper that will run the task.
 	ShareBorrow ShareKind = 7
 	// ShareInputStarted reports that a tap upstream has read a record, so that the receiver's role will probably have work.
-	// The receiver echoes it, so that each end knows that the other runs release 0.11.0 or later.
+	// The receiver echoes it, because a sender of release 0.11.0 would otherwise mark returned records as redelivered.
 	ShareInputStarted ShareKind = 12
 )
 

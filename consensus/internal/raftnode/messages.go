@@ -15,7 +15,7 @@ import (
 
 // The errors with which a node rejects an RPC. Their texts are for users, and say "vote" for the node's Raft server,
 // which consists of its identity as a voter and its log on disk. The text of errUnknownServer is wire format: by it, leaders
-// of all releases recognize a voter that has lost its store.
+// recognize a voter that has lost its store.
 var (
 	errClosed        = errors.New("this node has stopped")
 	errUnknownServer = errors.New("this node does not have that vote")
@@ -40,12 +40,12 @@ type Request struct {
 	Began uint64 `json:"began,omitempty"`
 
 	// TestDisk asks the node to respond after a test write to its disk. A leader whose own disk hangs sends it, to find a
-	// healthy successor. Releases before 0.4.0 respond to TestDisk and to Resigns with an error.
+	// healthy successor.
 	TestDisk bool `json:"test_disk,omitempty"`
 	// Resigns announces that the leader is about to step down, and holds the reason.
 	Resigns string `json:"resigns,omitempty"`
 
-	// Write is the sender's Latencies.OwnWrite. Releases before 0.9.0 send none.
+	// Write is the sender's Latencies.OwnWrite.
 	Write time.Duration `json:"write,omitempty"`
 
 	state *state.State // with Snapshot, on the receiver: the decoded State

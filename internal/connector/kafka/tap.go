@@ -67,7 +67,6 @@ type Tap struct {
 	// once is shared in the same way, so that a tap does not repeat a warning for each topic.
 	once *tapOnce
 
-	hasOldReleaseNodes  atomic.Bool // nodes of a release before 0.4.0 may read the positions
 	compactionCheck     sync.Once   // runs detectCompaction
 	missingStateWarning sync.Once   // warns that downstream state lacks the records before the group's offsets
 	isUncompacted       atomic.Bool // the brokers have reported that the topic is not compacted
@@ -121,11 +120,6 @@ func (t *Tap) cloneForTopic(cfg TapConfig) *Tap {
 
 // Shared implements stream.SharedTap. All nodes see the same partitions, and divide them among themselves.
 func (t *Tap) Shared() bool { return true }
-
-// Conform makes the tap compatible with the other nodes that serve its role. If some of them run a release before 0.4.0,
-// the tap writes positions in the format that they can parse. The first argument, the partitions that the Raft log has
-// for the role, is unused.
-func (t *Tap) Conform(_ []string, hasOldNodes bool) { t.hasOldReleaseNodes.Store(hasOldNodes) }
 
 // Partitions returns the names of the topic's partitions, and waits for the brokers if necessary. A topic that was
 // deleted while the tap was running has no partitions.

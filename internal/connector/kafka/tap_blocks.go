@@ -54,7 +54,7 @@ func (t *Tap) currentFraming() uint8 {
 
 // choosesFraming reports whether the tap decides between blocks and single values, by the topic's compaction.
 func (t *Tap) choosesFraming() bool {
-	return t.cfg.Blocks && t.cfg.AnyRecords && !t.hasOldReleaseNodes.Load()
+	return t.cfg.Blocks && t.cfg.AnyRecords
 }
 
 // canResumeFraming reports whether the tap can continue a generation that was read with the given framing code. That is

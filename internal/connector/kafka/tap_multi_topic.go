@@ -119,9 +119,8 @@ func (t *multiTopicTap) activeTaps() (taps []*Tap) {
 }
 
 // Conform is called by weir to pass the tap the partitions that the Raft log already has for its role. Conform adds their
-// topics to initialTopics. The second argument says whether nodes of an older release serve the role. It is ignored,
-// because no older release can read several topics.
-func (t *multiTopicTap) Conform(knownPartitions []string, _ bool) {
+// topics to initialTopics.
+func (t *multiTopicTap) Conform(knownPartitions []string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, partition := range knownPartitions {

@@ -37,7 +37,7 @@ func TestMultiTopicTapReadsNamedAndMatchingTopics(t *testing.T) {
 	equal(t, "a later topic is read from its start", readToEnd(t, tap, "log.b/0", nil).String(), "_ log.b")
 
 	tap = open("^.{5}$")
-	tap.Conform([]string{"log.a/0", "log.x/0"}, false)
+	tap.Conform([]string{"log.a/0", "log.x/0"})
 	equal(t, "a regular expression", must(tap.Partitions(testContext(t))), []string{"log.a/0", "log.b/0"})
 	equal(t, "a topic that came between two runs", readToEnd(t, tap, "log.b/0", nil).String(), "_ log.b")
 	equal(t, "a deleted topic", tap.Input("log.x/0"), stream.Input{})

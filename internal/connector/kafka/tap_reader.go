@@ -186,9 +186,6 @@ func (r *partitionReader) decodeNextBatch(ctx context.Context) (err error) {
 		r.refetches = 0
 		r.pos.epochPlusOne = batchEpochPlusOne(batch) // the batch's Kafka leader epoch plus one, so that 0 means unknown
 	}
-	if r.tap.hasOldReleaseNodes.Load() { // Nodes of releases before 0.4.0 cannot parse a position with a leader epoch.
-		r.pos.epochPlusOne = 0
-	}
 	if err != nil {
 		r.decodedUpTo = nextOffset
 		return r.skipBadInput(ctx, err)

@@ -86,8 +86,6 @@ func TestTruncationByNewLeaderStartsNewGeneration(t *testing.T) {
 	equal(t, "the next generation", readToEnd(t, tap.Beyond(end.lastPosition()), "t/0", nil).String(), "_ x y")
 	f.log.assertContains(t, "has truncated")
 
-	tap.Conform(nil, true)
-	equal(t, "a position for older nodes", len(readToEnd(t, tap, "t/0", nil).lastPosition()), positionBytes)
 }
 
 func TestCompactedTopicKeepsItsNumbers(t *testing.T) {

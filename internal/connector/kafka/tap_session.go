@@ -169,7 +169,7 @@ func (s *tapSession) initialPosition(ctx context.Context, partition int32, topic
 	// seen so far. Partitions beyond that were added later.
 	initialPartitions := s.tap.observePartitionCount(len(topic.leaders))
 	pos.initialPartitions = uint16(initialPartitions)
-	if pos.offset < 0 || s.tap.hasOldReleaseNodes.Load() { // Nodes of older releases cannot parse a position with an epoch.
+	if pos.offset < 0 {
 		pos.epochPlusOne = 0
 	}
 	// Starting at the group's offset skips the earlier messages, so a downstream role with state would compute its results

@@ -1,7 +1,7 @@
 // Package reasoncode classifies errors and status messages, so that no decision depends on their wording.
 //
 // An error gets its Code where it is created, and the code travels next to the message in reports and responses.
-// legacy.go recovers the code of a message that an older node has sent, or that is stored without one.
+// stored.go recovers the code of a message that is stored without one.
 package reasoncode
 
 import (
@@ -10,7 +10,7 @@ import (
 )
 
 // Code identifies a reason. Its values are part of the protocol between nodes. The zero value means that there is no
-// reason, or that its sender provides no codes.
+// reason.
 type Code string
 
 // Other is the code of every reason that needs no special treatment.
@@ -23,7 +23,6 @@ const (
 	AwaitingPlacement Code = "awaiting_placement" // The leader has not chosen the nodes for the role's state yet.
 	Standby           Code = "standby"            // The role runs elsewhere, and the node may take it over later.
 	FixedNodeSet      Code = "fixed_node_set"     // The role keeps the nodes that it started with.
-	NeedsUpgrade      Code = "needs_upgrade"      // Other nodes run a release that cannot support the role.
 	FilesUnavailable  Code = "files_unavailable"  // No peer provides the pipeline's shipped files.
 )
 
@@ -31,7 +30,6 @@ const (
 const (
 	NeedsFromStart Code = "needs_from_start" // The message names --from-start as a remedy.
 	InferredSchema Code = "inferred_schema"  // A line does not fit the columns that a sink has inferred.
-	UnknownCall    Code = "unknown_call"     // The peer's release lacks the remote procedure.
 	NoStorageNode  Code = "no_storage_node"  // The peer does not store dead letters.
 )
 
@@ -42,7 +40,7 @@ func IsPermanent(c Code) bool {
 }
 
 // IsNodeFault reports whether somebody has to fix the node that reports c before a role can run there.
-func IsNodeFault(c Code) bool { return IsPermanent(c) && c != NeedsUpgrade && c != FixedNodeSet }
+func IsNodeFault(c Code) bool { return IsPermanent(c) && c != FixedNodeSet }
 
 type codedError struct {
 	error

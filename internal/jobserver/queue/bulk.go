@@ -118,8 +118,6 @@ func (m *Manager) selectJobs(ctx context.Context, op bulkOp, pipeline, jobState 
 		return nil, api.Invalid.Errorf("cannot %s jobs in the state %.40q: choose %s", op.name, jobState, strings.Join(op.states, ", "))
 	case err != nil:
 		return nil, err
-	case !m.supportsBacklog(s):
-		return nil, api.NotYet.Errorf("retry and cancel by state need release 0.4.0 on all nodes: upgrade them first")
 	case p.Jobs == nil:
 		return nil, nil
 	}

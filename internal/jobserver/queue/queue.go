@@ -22,7 +22,6 @@ import (
 	"net/http"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"weir/consensus"
@@ -65,10 +64,6 @@ type Manager struct {
 	// searchSemaphore allows only one request at a time to list jobs by ID. Such a search scans entire backlogs, and any
 	// client may start one without an access token, so searches could otherwise occupy all CPU cores.
 	searchSemaphore chan struct{}
-
-	// gossipTimedOut is set once a submission has waited in vain for gossip to report the feature versions of the other
-	// nodes. Later submissions then do not wait for that again.
-	gossipTimedOut atomic.Bool
 }
 
 // New returns the Manager of a node.
@@ -200,12 +195,7 @@ func (m *Manager) Retry(ctx context.Context, name string) (api.Job, error) {
 	if job.State == state.JobAccepted { // the job is ready to be opened, or is open
 		return api.Job{}, api.Conflict.Errorf("job %s has not ended: weir jobs cancel %s first", job.ID, name)
 	}
-	nowMS := time.Now().UnixMilli()
-	// While some nodes run a release without backlogs, the job is opened again directly. Otherwise it goes to the backlog.
-	c := state.Retry(pipeline, job.ID, job.Number, nowMS)
-	if m.supportsBacklog(m.log.State()) {
-		c = state.Requeue(pipeline, nowMS, *job)
-	}
+	c := state.Requeue(pipeline, time.Now().UnixMilli(), *job)
 	return m.proposeJobChange(ctx, c, job.ID, func(cur *state.Job) bool { return cur.Attempt > job.Attempt || cur.State != job.State })
 }
 

@@ -14,12 +14,9 @@ import (
 	"unicode/utf8"
 
 	"weir/consensus/state"
-	"weir/gossip"
 	"weir/internal/base/jsonl"
-	"weir/internal/base/wait"
 	"weir/internal/cluster/proposal"
 	"weir/node/api"
-	"weir/node/orchestrator"
 )
 
 const (
@@ -248,8 +245,7 @@ func (m *Manager) submitBatch(ctx context.Context, subs []*submission) {
 		return
 	}
 	if slices.ContainsFunc(subs, (*submission).needsIDRetention) {
-		_, err := m.enableIDRetention(ctx) // with nodes of older releases, an ID is retained only while its job is in the state
-		if err != nil {
+		if err := m.enableIDRetention(ctx); err != nil {
 			finishSubmissions(err, subs...)
 			return
 		}
@@ -258,26 +254,15 @@ func (m *Manager) submitBatch(ctx context.Context, subs []*submission) {
 	for i, sub := range subs {
 		jobs[i] = sub.job
 	}
-	if slices.ContainsFunc(jobs, needsBacklog) {
-		m.awaitBacklogSupport(ctx)
-	}
 	s := m.log.State()
-	useBacklog := m.supportsBacklog(s)
-	// The Raft command Submit passes jobs straight to the tap, and Enqueue puts them into the backlog. s.Accepts is the dry
-	// run of the first, and s.Enqueues that of the second. Both return the rejection of each job, if any.
-	dryRun, command := s.Accepts, state.Submit(pipeline)
-	if useBacklog {
-		dryRun, command = s.Enqueues, state.Enqueue(pipeline)
-	}
-	rejections, err := dryRun(pipeline, jobs) // the log would reject the same jobs, but at the cost of an entry
+	command := state.Enqueue(pipeline)
+	rejections, err := s.Enqueues(pipeline, jobs) // a dry run: the log would reject the same jobs, but at the cost of an entry
 	var accepted, busy []*submission
 	for i, sub := range subs {
 		sub.rejectedBusy = err == nil && (errors.Is(rejections[i], state.ErrBusy) || sub.previous != nil && sub.previous.rejectedBusy)
 		switch {
 		case err != nil:
 			finishSubmissions(api.NotYet.Errorf("%v", err), sub) // the pipeline accepts no jobs at present
-		case !useBacklog && needsBacklog(sub.job):
-			finishSubmissions(api.NotYet.Errorf("delays and priorities need release 0.4.0 on all nodes: upgrade them first"), sub)
 		// A job with a generated ID is certainly new, so it needs capacity. A job with a client's ID may repeat one that is in
 		// the log without this node knowing yet, so the next case saves it for a check with the leader.
 		case sub.rejectedBusy && !sub.hasClientID:
@@ -346,30 +331,4 @@ func (m *Manager) rejectUnlessKnown(ctx context.Context, command state.Command, 
 		return
 	}
 	finishSubmissions(err, subs...)
-}
-
-// featureWaitTimeout is how long a submission waits for this node to learn which feature versions the others support.
-const featureWaitTimeout = 3 * time.Second
-
-// supportsBacklog reports whether all nodes support job backlogs. Until they do, jobs go straight to the tap, as older
-// releases expect.
-func (m *Manager) supportsBacklog(s *state.State) bool {
-	// s.Rules is the cluster's feature version, and RulesQueue is the version that introduced backlogs. If the cluster has
-	// not reached that version yet, it suffices that all nodes support it, which AllKnow checks. Its last argument is false,
-	// so a node that gossip has not seen counts as lacking support.
-	return s.Rules >= state.RulesQueue || orchestrator.AllKnow(state.RulesQueue, s, m.members.Members(), false)
-}
-
-// needsBacklog reports whether a job has a delay or a priority, which releases without a backlog would ignore.
-func needsBacklog(j state.Job) bool { return j.AtMS != 0 || j.Priority != 0 }
-
-// awaitBacklogSupport waits until the cluster supports backlogs, or until gossip shows a live node that does not. The
-// leader may need time to raise the feature version, and a node that has just started may not know all the others yet.
-func (m *Manager) awaitBacklogSupport(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, featureWaitTimeout)
-	defer cancel()
-	isOutdated := func(n gossip.Member) bool { return n.State == gossip.StateAlive && n.Rules < state.RulesQueue }
-	_ = wait.Until(ctx, m.log.Changed, func() bool { // the caller checks the State again
-		return m.supportsBacklog(m.log.State()) || slices.ContainsFunc(m.members.Members(), isOutdated)
-	})
 }

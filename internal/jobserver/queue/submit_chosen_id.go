@@ -4,15 +4,11 @@ import (
 	"context"
 	"errors"
 	"net/http"
-	"slices"
 	"time"
 
-	"weir/consensus"
 	"weir/consensus/state"
-	"weir/gossip"
 	"weir/internal/base/wait"
 	"weir/node/api"
-	"weir/node/orchestrator"
 )
 
 // This file handles submissions whose job ID was chosen by the client. Such an ID is an idempotency key: a job with the
@@ -91,49 +87,20 @@ func docConflictError(rejection error, existing *state.Job) error {
 	return api.Errorf(http.StatusConflict, 65, "%v, and was %s: choose another id, or use --replace", rejection, describeState(existing))
 }
 
-// enableIDRetention raises the cluster's feature version, if all nodes support it, so that IDs are remembered after
-// their jobs leave the history. It reports whether the cluster has that version.
-func (m *Manager) enableIDRetention(ctx context.Context) (bool, error) {
+// enableIDRetention raises the cluster's feature version, so that IDs are remembered after their jobs leave the history.
+func (m *Manager) enableIDRetention(ctx context.Context) error {
 	if m.log.State().RemembersIDs() {
-		return true, nil
+		return nil
 	}
-	if !m.awaitJobIDSupport(ctx) {
-		return false, nil
-	}
-	err := m.proposer.Propose(ctx, state.RememberIDs(), (*state.State).RemembersIDs)
-	return err == nil, err
-}
-
-// awaitJobIDSupport reports whether all nodes support the feature version RulesCache. Nodes announce their version
-// by gossip, and a node that has just started may not have heard from all the others, so it waits for a while. If one of
-// the others is dead, its announcement never comes. After one timeout, later calls therefore do not wait.
-func (m *Manager) awaitJobIDSupport(ctx context.Context) (supported bool) {
-	ctx, cancel := context.WithTimeout(ctx, featureWaitTimeout)
-	defer cancel()
-	// Rules is the feature version that a node supports.
-	isOutdated := func(n gossip.Member) bool { return n.State == gossip.StateAlive && n.Rules < consensus.RulesCache }
-	err := wait.Until(ctx, m.members.Changed, func() bool {
-		members := m.members.Members()
-		// AllKnow reports whether all nodes support the version. The argument false means that a node whose version gossip has
-		// not reported yet counts as not supporting it.
-		supported = orchestrator.AllKnow(consensus.RulesCache, m.log.State(), members, false)
-		return supported || m.gossipTimedOut.Load() || slices.ContainsFunc(members, isOutdated)
-	})
-	if err != nil {
-		m.gossipTimedOut.Store(true)
-	}
-	return supported
+	return m.proposer.Propose(ctx, state.RememberIDs(), (*state.State).RemembersIDs)
 }
 
 // replaceJob submits a job in place of the existing one with the same ID, which it stores in sub.replaced. It retries
 // if the existing job changes concurrently, and fails if that job has been released to the tap and has not ended.
 func (m *Manager) replaceJob(ctx context.Context, sub *submission) error {
-	upgraded, err := m.enableIDRetention(ctx)
+	err := m.enableIDRetention(ctx)
 	if err != nil {
 		return err
-	}
-	if !upgraded {
-		return api.NotYet.Errorf("replacing a job needs release 0.5.0 on all nodes: upgrade them first")
 	}
 	for range maxReplaceAttempts {
 		s := m.log.State()

@@ -126,10 +126,9 @@ func (s *tapSample) add(out stream.Out, cfg Config) (err error) {
 // run shows the same sample.
 func (s *tapSample) readAll(ctx context.Context, dst chan<- stream.Out) error {
 	// Some taps must divide their input into the same partitions as the other nodes of their role. They learn about those
-	// through Conform, before they list their partitions. The arguments say that the Raft log has no partitions yet, and that
-	// no node runs an old release.
+	// through Conform, before they list their partitions. Here, the Raft log has no partitions yet.
 	if conform := connector.TapCapabilitiesOf(s.tap).Conform; conform != nil {
-		conform(nil, false)
+		conform(nil)
 	}
 	partitions, err := s.tap.Partitions(ctx)
 	if err != nil {

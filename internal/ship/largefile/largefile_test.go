@@ -31,7 +31,6 @@ type nodePair struct {
 	isRemote    bool  // the consumer cannot see the owner's files
 	isDown      bool  // the owner does not respond
 	streamBytes int64 // each stream breaks after this much content
-	olderNode   topology.NodeID
 	sentBytes   atomic.Int64
 }
 
@@ -81,7 +80,7 @@ func (p *nodePair) newScope(id topology.NodeID) *Scope {
 	})
 	return NewService(Config{
 		Self: id, Store: store, Roster: func() []topology.NodeID { return []topology.NodeID{"owner"} },
-		OlderNode: func() topology.NodeID { return p.olderNode }, DeadLetterPath: func(string) string { return "" },
+		DeadLetterPath: func(string) string { return "" },
 	}).NewScope("p")
 }
 
@@ -224,15 +223,6 @@ func TestPrefetchIsUsedOrExpires(t *testing.T) {
 		time.Sleep(prefetchLifetime) // virtual time
 		if got, _ := io.ReadAll(f); string(got) != testContent || f.Close() != nil || p.scratchEntries() != 0 {
 			t.Errorf("read %d bytes, and %d files are left", len(got), p.scratchEntries())
-		}
-	})
-}
-
-func TestOlderNodePreventsReferences(t *testing.T) {
-	withNodePair(t, func(t *testing.T, p *nodePair) {
-		p.olderNode = "old"
-		if _, _, err := p.publish(testContent); !stream.IsPoison(err) || !strings.Contains(err.Error(), "node old") || p.scratchEntries() != 0 {
-			t.Errorf("got %v", err)
 		}
 	})
 }

@@ -64,7 +64,7 @@ func ScopeOf(ctx context.Context) *Scope {
 
 // SamplingContext lets a tap create references before the node that will serve them exists, as in a dry run.
 func SamplingContext(ctx context.Context, node topology.NodeID) context.Context {
-	return NewService(Config{Self: node, OlderNode: func() topology.NodeID { return "" }}).NewScope("").NewContext(ctx)
+	return NewService(Config{Self: node}).NewScope("").NewContext(ctx)
 }
 
 // Close deletes all scratch files. The role's context must be done, and its handlers must have returned.
@@ -100,11 +100,11 @@ func (s *Scope) InputRef(ctx context.Context, content io.Reader, info fs.FileInf
 	if err != nil {
 		return fileref.Ref{}, err
 	}
-	return s.service.newRef(fileref.Input, info.Size(), digest, versionOf(info))
+	return s.service.newRef(fileref.Input, info.Size(), digest, versionOf(info)), nil
 }
 
 // ObjectRef returns the reference to one version of a tap's object.
-func (s *Scope) ObjectRef(size int64, version string) (fileref.Ref, error) {
+func (s *Scope) ObjectRef(size int64, version string) fileref.Ref {
 	return s.service.newRef(fileref.Object, size, formatDigest(xxh3.HashString128(version)), version)
 }
 

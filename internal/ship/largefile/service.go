@@ -9,7 +9,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io"
 	"io/fs"
 	"os"
@@ -27,8 +26,6 @@ type Config struct {
 	Self   topology.NodeID
 	Store  *ship.Store // whose Config.OpenFile must call Service.OpenForPeer
 	Roster func() []topology.NodeID
-	// OlderNode returns a live node whose release cannot read references, or "".
-	OlderNode func() topology.NodeID
 	// DeadLetterPath returns where this node would keep a file for its dead letters, or "" if it keeps none.
 	DeadLetterPath func(digest string) string
 }
@@ -150,17 +147,7 @@ func (s *Service) openOutput(digest string) (*os.File, error) {
 	return nil, ship.ErrNotServed
 }
 
-// newRef returns a reference to a file of this node, unless some node could not read it.
-func (s *Service) newRef(kind fileref.Kind, size int64, digest, version string) (fileref.Ref, error) {
-	if id := s.cfg.OlderNode(); id != "" {
-		return fileref.Ref{}, &OlderNodeError{id}
-	}
-	return fileref.Ref{Kind: kind, Size: size, Digest: digest, Owner: string(s.cfg.Self), Version: version}, nil
-}
-
-// OlderNodeError means that no file can exceed a record, because of a node's release.
-type OlderNodeError struct{ Node topology.NodeID }
-
-func (e *OlderNodeError) Error() string {
-	return fmt.Sprintf("node %s runs a release before 0.6.0, which takes no file above record-max: upgrade it", e.Node)
+// newRef returns a reference to a file of this node.
+func (s *Service) newRef(kind fileref.Kind, size int64, digest, version string) fileref.Ref {
+	return fileref.Ref{Kind: kind, Size: size, Digest: digest, Owner: string(s.cfg.Self), Version: version}
 }

@@ -3,7 +3,6 @@ package largefile
 import (
 	"cmp"
 	"context"
-	"errors"
 	"io"
 	"os"
 	"path/filepath"
@@ -92,9 +91,7 @@ func (w *Workspace) Publish(ctx context.Context, em fileref.Retainer, outputs []
 	for i := range outputs {
 		var err error
 		refs[i], err = w.outputRef(ctx, &outputs[i])
-		if _, isOlder := errors.AsType[*OlderNodeError](err); isOlder {
-			return nil, stream.Poison(err)
-		} else if err != nil {
+		if err != nil {
 			return nil, scope.scratchError(err)
 		}
 	}
@@ -130,7 +127,7 @@ func (w *Workspace) outputRef(ctx context.Context, out *Output) (fileref.Ref, er
 	if err != nil {
 		return fileref.Ref{}, err
 	}
-	return w.scope.service.newRef(fileref.Output, info.Size(), out.Digest, versionOf(info))
+	return w.scope.service.newRef(fileref.Output, info.Size(), out.Digest, versionOf(info)), nil
 }
 
 // releaseOutputs is called at the ack. It works in the background, since deleting a large file takes long.

@@ -46,10 +46,8 @@ func (s *Service) OpenCache(pipeline, role string, fingerprint responsecache.Dec
 // returns the prefix that separates a long-running pipeline's entries from those of others, and "" for a single run.
 func (s *Service) cacheRoute(pipeline string) func() storeLocation {
 	roster := s.cfg.Ledger.State().Roster // cfg.Ledger is the Raft log
-	// cfg.Older reports whether a node runs a release that has no response cache.
-	predatesCache := func(n topology.Node) bool { return s.cfg.Older(n.ID) }
 	switch longRunning := s.scope(pipeline) != ""; {
-	case longRunning && slices.ContainsFunc(roster, hasDisk) && !slices.ContainsFunc(roster, predatesCache):
+	case longRunning && slices.ContainsFunc(roster, hasDisk):
 		return s.shardStore.locate
 	// cfg.OfRun is set if this node has the run's directory. Otherwise look for a node with the run's store, without
 	// creating one.
@@ -69,7 +67,7 @@ func (s *Service) Forget(ctx context.Context, pipeline, role string, fingerprint
 	return s.sendDelete(ctx, pipeline, message{op: opDeleteRole, role: scopedRoleName(s.scope(pipeline), role), value: concatFingerprints(fingerprints)})
 }
 
-// ForgetEntry deletes one cached response. A store of release 0.5.0 ignores the request.
+// ForgetEntry deletes one cached response.
 func (s *Service) ForgetEntry(ctx context.Context, pipeline string, e responsecache.Entry) error {
 	return s.sendDelete(ctx, pipeline, message{op: opDeleteRole, key: slices.Concat(e.Fingerprint[:], e.Key[:])})
 }

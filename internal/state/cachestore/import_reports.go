@@ -16,7 +16,7 @@ import (
 	"weir/internal/state/store"
 )
 
-// importsKey is the key of a message with a report. No journal key starts with it, so a store of release 0.9.0 finds nothing.
+// importsKey is the key of a message with a report. No journal key starts with it.
 const importsKey = "\xffimports"
 
 // ImportReporter returns the reporter for a function, or nil unless its pipeline is a single run with a data directory.

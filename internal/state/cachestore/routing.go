@@ -97,16 +97,10 @@ type sourceIndex struct {
 }
 
 func (s *Service) buildSourceIndex(state *state.State) *sourceIndex {
-	predatesJournal := make(map[topology.NodeID]bool)
-	for _, n := range state.Roster {
-		predatesJournal[n.ID] = s.cfg.Older(n.ID) // Older reports whether the node's release has no journal
-	}
 	readers := make(map[uint64]topology.NodeID)
 	for _, p := range state.Pipelines {
 		for _, c := range p.Claims {
-			if !predatesJournal[c.Holder] {
-				readers[stream.SourceID(p.Name, c.Role, c.Partition)] = c.Holder
-			}
+			readers[stream.SourceID(p.Name, c.Role, c.Partition)] = c.Holder
 		}
 	}
 	return &sourceIndex{state.Index, readers}

@@ -43,11 +43,7 @@ type Config struct {
 	// Beat monitors a node by exchanging heartbeats with it. It blocks while the node responds. When the node has died, it
 	// closes the streams to that node.
 	Beat func(context.Context, topology.NodeID) error
-	// Older reports whether a node runs a release that predates this package.
-	Older func(topology.NodeID) bool
-	// Upgraded reports whether all nodes are known to support the cache's feature version.
-	Upgraded func() bool
-	Log      *slog.Logger
+	Log  *slog.Logger
 }
 
 // Service gives a node access to the response caches and output journals of its cluster. It is both the client for the

@@ -57,7 +57,6 @@ func (c *testCluster) startWith(cfg Config) *testNode {
 	cfg.NoSync = true
 	cfg.Ledger = c
 	cfg.Log = slog.New(slog.DiscardHandler)
-	cfg.Older = func(id topology.NodeID) bool { return id == "old" }
 	cfg.Beat = func(ctx context.Context, _ topology.NodeID) error {
 		<-ctx.Done()
 		return nil
@@ -379,22 +378,19 @@ func TestJournal(t *testing.T) {
 
 func TestJournalOfLongRunningPipeline(t *testing.T) {
 	runInVirtualTime(t, func(t *testing.T, c *testCluster) {
-		c.state.Roster = []topology.Node{{ID: "old", Disk: true}, {ID: "tap", Disk: true}, {ID: "worker"}}
+		c.state.Roster = []topology.Node{{ID: "tap", Disk: true}, {ID: "worker"}}
 		c.state.Pipelines = []state.Pipeline{{
 			Pipeline: topology.Pipeline{Name: "p"},
-			Claims:   []state.Claim{{Role: "in", Partition: "1", Holder: "tap"}, {Role: "in", Partition: "2", Holder: "old"}},
+			Claims:   []state.Claim{{Role: "in", Partition: "1", Holder: "tap"}},
 		}}
 		tap, worker := c.startWith(Config{Self: "tap", Dir: c.dir}), c.startWith(Config{Self: "worker"})
-		expect(t, "a memory beside an older node", worker.cache("model", 1), nil)
 		j := worker.Journal("p", "model", [16]byte{})
-		kept, old := responsecache.Record{Source: stream.SourceID("p", "in", "1")}, responsecache.Record{Source: stream.SourceID("p", "in", "2")}
+		kept := responsecache.Record{Source: stream.SourceID("p", "in", "1")}
 		piece := responsecache.Piece{Outputs: []byte("a")}
 		began := time.Now()
 		j.Add(kept, piece)
-		j.Add(old, piece)
 		expect(t, "Flush", j.Flush(t.Context()), nil)
 		expect(t, "a piece", j.Find(t.Context(), kept), []responsecache.Piece{piece})
-		expect(t, "a piece of an older node's source", j.Find(t.Context(), old), nil)
 		expect(t, "the wait", time.Since(began), 0)
 		tap.Removed("p")
 		expect(t, "pieces of a removed pipeline", countKeys(t, tap, prefixJournal), 0)

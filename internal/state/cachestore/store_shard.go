@@ -49,7 +49,7 @@ func (sh *shardStore) locate() storeLocation {
 // creationNeeded again.
 func (sh *shardStore) proposeCreation(ctx context.Context) {
 	cfg := &sh.service.cfg
-	if cfg.Ledger.State().Answers == nil && cfg.Upgraded() { // Upgraded: all nodes support the cache's feature version
+	if cfg.Ledger.State().Answers == nil {
 		err := cfg.Ledger.Propose(ctx, state.KeepAnswers()) // the log entry that creates the cache's shard
 		cfg.Log.Debug("a shard for responses was proposed", "err", err)
 	}

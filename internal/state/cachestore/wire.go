@@ -41,8 +41,7 @@ const (
 	opEnd                            // one past the last valid opcode
 )
 
-// Three requests have a variant, which needs no opcode of its own, because a store of release 0.5.0 would close the stream
-// at an unknown one. That release ignores the additional field:
+// Three requests have variants, which an additional field selects:
 //
 //   - An opLookup with a value treats the response with that digest as a miss, and the opStore that follows replaces it.
 //     A value of only digestBytes is the role's family instead (server_family.go), which matches no response.

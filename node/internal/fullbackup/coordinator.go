@@ -32,12 +32,11 @@ const (
 // attempt is one try to take the snapshots of a backup. Its streams stay open until they are exported.
 type attempt struct {
 	*Service
-	part                     // the current one
-	saved       *state.State // what belongs to the current part, and in the end the entire backup
-	takenAt     time.Time
-	nodes       []topology.NodeID
-	conns       []net.Conn // parallel to nodes
-	copiesFiles map[topology.NodeID]bool
+	part                 // the current one
+	saved   *state.State // what belongs to the current part, and in the end the entire backup
+	takenAt time.Time
+	nodes   []topology.NodeID
+	conns   []net.Conn // parallel to nodes
 }
 
 // backUp writes a full backup to w. Nothing is written unless all snapshots succeed. timeout limits the pause of each
@@ -47,7 +46,7 @@ func (s *Service) backUp(ctx context.Context, timeout time.Duration, w io.Writer
 		return api.Conflict.Errorf(proposal.NoClusterMessage)
 	}
 	for deadline := time.Now().Add(timeout); ; {
-		a := &attempt{Service: s, takenAt: time.Now(), copiesFiles: make(map[topology.NodeID]bool)}
+		a := &attempt{Service: s, takenAt: time.Now()}
 		attemptCtx, closeStreams := context.WithCancel(ctx)
 		err := a.takeSnapshots(attemptCtx, time.Until(deadline))
 		if err == nil {
@@ -99,10 +98,7 @@ func (a *attempt) snapshotNextPart(ctx context.Context, earlier []string, deadli
 	}
 	a.saved = a.selectFrom(settled)
 	// The dead letters are listed last, so that they include those of all input that the state or the files count as done.
-	_, err = a.callAll(func(id topology.NodeID) request {
-		if !a.copiesFiles[id] {
-			return request{Op: opSettle}
-		}
+	_, err = a.callAll(func(topology.NodeID) request {
 		return request{Op: opCopyFiles, Pipelines: namesOf(a.saved.Pipelines)}
 	})
 	if err != nil {
@@ -158,9 +154,7 @@ func (a *attempt) connect(ctx context.Context, s *state.State) error {
 		add(n.ID, n.Tags)
 	}
 	for _, m := range a.liveMembers() {
-		if m.Rules >= s.Rules { // A node with an older feature version cannot join.
-			add(m.ID, m.Tags)
-		}
+		add(m.ID, m.Tags)
 	}
 	for _, id := range a.cfg.Letters.Absent("") {
 		if a.cfg.Letters.Keeps(id) && !slices.Contains(a.nodes, id) {
@@ -176,14 +170,8 @@ func (a *attempt) connect(ctx context.Context, s *state.State) error {
 		a.conns = append(a.conns, conn)
 	}
 	// An empty request finds an unresponsive node before any tap is held.
-	responses, err := a.callAll(func(topology.NodeID) request { return request{Op: opSettle} })
-	if err != nil {
-		return fmt.Errorf("%w, or runs a release without full backups", err)
-	}
-	for i, resp := range responses {
-		a.copiesFiles[a.nodes[i]] = resp.CopiesFiles
-	}
-	return nil
+	_, err := a.callAll(func(topology.NodeID) request { return request{Op: opSettle} })
+	return err
 }
 
 // settle holds the sources of a pipeline with shards, from the taps downstream, and waits until no record is in flight.

@@ -67,7 +67,7 @@ type shardRequest struct {
 type response struct {
 	InFlight quiesce.InFlightResponse // by the labels of roleLabel
 	Error    string
-	// CopiesFiles means that the participant knows opCopyFiles, which release 0.7.0 does not.
+	// CopiesFiles is always set. A coordinator of release 0.11.0 sends no opCopyFiles without it.
 	CopiesFiles bool
 }
 

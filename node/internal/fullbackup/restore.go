@@ -233,9 +233,6 @@ type loader struct {
 func (l *loader) run(ctx context.Context, f io.ReaderAt, beforeCommit func() error) error {
 	var peerAddrs []string
 	for _, m := range l.liveMembers() {
-		if m.Rules < l.saved.Rules {
-			return api.Conflict.Errorf("node %s runs a release that does not support restore: upgrade all nodes first", m.ID)
-		}
 		if m.ID != l.cfg.Self {
 			peerAddrs = append(peerAddrs, m.Addr)
 		}

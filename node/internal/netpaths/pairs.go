@@ -88,7 +88,7 @@ func describePair(a, b topology.Node, reports map[topology.NodeID]Report) api.Ne
 	openPort := fmt.Sprintf("let UDP from %s reach %s at %s, or give %[2]s a reachable address with --advertise", a.ID, b.ID, path.PeerAddr)
 	switch relay := cmp.Or(toB.Relay, toA.Relay); {
 	case !aKnows && !bKnows:
-		path.Path, path.Remedy = "unknown", "check that both nodes are running, with weir 0.7.0 or later"
+		path.Path, path.Remedy = "unknown", "check that both nodes are running"
 	case toA.Missing || toB.Missing:
 		path.Path, path.Remedy, path.RTTMS = "missing", openPort, 0
 	case relay != "":

@@ -52,12 +52,11 @@ type pollResult struct {
 	responses map[topology.NodeID]confirmResponse
 }
 
-// pollLiveNodes sends confirmCall to all live nodes, and offers them secret unless it is nil. Gossip members with
-// feature version 0 are skipped, because they do not support rotation.
+// pollLiveNodes sends confirmCall to all live nodes, and offers them secret unless it is nil.
 func (r *Rotator) pollLiveNodes(ctx context.Context, s *state.State, secret []byte) pollResult {
 	ids := append(r.cfg.Peers.Roster(), r.cfg.Self)
 	for _, m := range r.cfg.Gossip.Members() {
-		if m.State == gossip.StateAlive && m.Rules >= 1 && !s.HasLeft(m.ID, m.Boot) { // Rules is the feature version.
+		if m.State == gossip.StateAlive && !s.HasLeft(m.ID, m.Boot) {
 			ids = append(ids, m.ID)
 		}
 	}

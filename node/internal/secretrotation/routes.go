@@ -63,8 +63,6 @@ func (r *Rotator) Status(ctx context.Context) api.Rotation {
 	}
 	if s.LogID == 0 { // the node has no Raft log yet
 		status.Obstacle = proposal.NoClusterMessage
-	} else if s.Rules < 1 { // Rules is the cluster's feature version, and rotations need at least version 1.
-		status.Obstacle = "the cluster has nodes of an older release, which cannot change the secret: upgrade all nodes first"
 	}
 	return status
 }

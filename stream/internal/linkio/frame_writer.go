@@ -34,13 +34,10 @@ const (
 // goroutine, in the method Run, writes one compressed part while the link's writer compresses the next. Only Run and
 // UpdateWindow may be called from a goroutine other than the link's writer.
 type FrameWriter struct {
-	conn         net.Conn
-	codecs       *CodecPool
-	firstRelease bool // the receiver runs weir 0.1.0, which needs an older batch format
-	omitLineage  bool // the receiver's protocol version has no lineage fields in records
-	// FlowControlled is set if the link crosses a network, and the receiver's protocol version is at least
-	// wire.VersionFar. That version added WINDOW frames for flow control, and PART frames for compression. Otherwise frames
-	// are written directly.
+	conn   net.Conn
+	codecs *CodecPool
+	// FlowControlled is set if the link crosses a network. Otherwise frames are written directly, without WINDOW frames for
+	// flow control or PART frames for compression.
 	FlowControlled bool
 
 	writeLimit   atomic.Uint64 // the total number of bytes that may be written
@@ -65,11 +62,10 @@ type queuedPart struct {
 	compressor *PartCodec
 }
 
-func NewFrameWriter(conn net.Conn, version uint64, firstRelease bool, codecs *CodecPool) *FrameWriter {
+func NewFrameWriter(conn net.Conn, codecs *CodecPool) *FrameWriter {
 	_, remote := conn.(NetworkConn)
 	fw := &FrameWriter{
-		conn: conn, codecs: codecs, firstRelease: firstRelease,
-		omitLineage: version < wire.VersionLineage, FlowControlled: remote && version >= wire.VersionFar,
+		conn: conn, codecs: codecs, FlowControlled: remote,
 		limitChanged: make(chan struct{}, 1), partQueue: make(chan queuedPart, MaxQueuedParts+1), partWritten: make(chan struct{}, 1),
 	}
 	fw.writeLimit.Store(wire.WindowBytes)           // the initial window
@@ -133,18 +129,8 @@ func (fw *FrameWriter) nanosPerByte() float64 {
 	return math.Float64frombits(fw.nanosPerByteBits.Load())
 }
 
-// WriteBatch writes a BATCH frame in a format that the receiver supports, compressed if worthwhile. It returns the size
-// on the wire. It does not retain frame.
+// WriteBatch writes a BATCH frame, compressed if worthwhile. It returns the size on the wire, and does not retain frame.
 func (fw *FrameWriter) WriteBatch(ctx context.Context, frame []byte, mode topology.Compression) (written int, err error) {
-	switch {
-	case fw.firstRelease:
-		frame, err = wire.ForFirstRelease(frame)
-	case fw.omitLineage:
-		frame, err = wire.WithoutLineage(frame)
-	}
-	if err != nil {
-		return 0, err
-	}
 	if fw.FlowControlled {
 		if codec := fw.compression.chooseCodec(mode, len(frame), fw.nanosPerByte()); codec != 0 {
 			written, err = fw.writeCompressed(ctx, frame, codec)

@@ -9,12 +9,11 @@ import (
 
 // ForkSize is the number of lines that a block had at its fork, and the number of those that were not blank. The
 // merge that joins the fork's branches needs it, for example to apply memory limits per line. The zero value stands
-// for a single line, or for a fork on a node of an older release.
+// for a single line.
 //
 // The size travels in the record's sequence path, which is encoded as a list of varint elements. The low two bits of
-// an element give its type: the index of an output, a fork, or a digest, which is a hash. Older releases know no other
-// type, but forward digests unchanged. The element with the size therefore has the type of a digest. In place of a hash
-// it holds the two counts, and forkSizeFlag to tell it from a real digest.
+// an element give its type: the index of an output, a fork, or a digest, which is a hash. The element with the size has
+// the type of a digest. In place of a hash it holds the two counts, and forkSizeFlag to tell it from a real digest.
 type ForkSize struct{ Lines, NonBlank int }
 
 const (

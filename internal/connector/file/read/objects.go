@@ -145,13 +145,12 @@ type objectsTap struct{ incrementalTap }
 
 // Conform makes the tap divide its input as the role has done so far: into one partition, or into 64. Stored positions are
 // valid only for that division. knownPartitions are the role's partitions in the Raft log. The names of hash buckets end in
-// "#" and a number. hasOldNodes is set if the role has a node of a release before 0.4.0, which always uses 64 partitions
-// with cfg.Shared. Conform is one of the optional methods in connector.TapCapabilities.
-func (t objectsTap) Conform(knownPartitions []string, hasOldNodes bool) {
+// "#" and a number. Conform is one of the optional methods in connector.TapCapabilities.
+func (t objectsTap) Conform(knownPartitions []string) {
 	switch {
 	case slices.Contains(knownPartitions, t.partition):
 		t.objects.singlePartition.Store(true)
-	case hasOldNodes, slices.ContainsFunc(knownPartitions, func(name string) bool { return strings.HasPrefix(name, t.partition+"#") }):
+	case slices.ContainsFunc(knownPartitions, func(name string) bool { return strings.HasPrefix(name, t.partition+"#") }):
 		t.objects.singlePartition.Store(false)
 	}
 }

@@ -334,22 +334,20 @@ func TestOrderedObjectsKeepStoredPartitioning(t *testing.T) {
 	s := &memoryStore{texts: map[string]string{"a": "1\n", "b": "2\n", "c": "3\n"}}
 	for name, tc := range map[string]struct {
 		logged     []string
-		older      bool
 		partitions int
 	}{
-		"a first run":                 {nil, false, 1},
-		"another pattern was divided": {[]string{"s3://b/x*#7"}, false, 1},
-		"it was divided":              {[]string{"s3://b/*#7"}, false, 3},
-		"an older node reads too":     {nil, true, 3},
+		"a first run":                 {nil, 1},
+		"another pattern was divided": {[]string{"s3://b/x*#7"}, 1},
+		"it was divided":              {[]string{"s3://b/*#7"}, 3},
 	} {
 		tap := taptest.Must(NewOrderedObjectsTap(s, []string{"s3://b/*"}, text.Config{Shared: true})).(objectsTap)
-		tap.Conform(tc.logged, tc.older)
+		tap.Conform(tc.logged)
 		if got := taptest.Must(tap.Partitions(t.Context())); len(got) != tc.partitions || !tap.Shared() {
 			t.Errorf("%s: partitions %q, shared %v", name, got, tap.Shared())
 		}
 	}
 	divided := s.newTap(text.Config{Shared: true}, "*")
-	divided.Conform([]string{"s3://b/*"}, false)
+	divided.Conform([]string{"s3://b/*"})
 	readPartition(t, divided, "s3://b/*", nil).expectBodies(t, "1 2 3")
 }
 

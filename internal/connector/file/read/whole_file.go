@@ -16,7 +16,6 @@ import (
 	"weir/internal/connector/filetable"
 	"weir/internal/connector/text"
 	"weir/internal/record/fileref"
-	"weir/internal/ship/largefile"
 	"weir/stream"
 )
 
@@ -101,8 +100,7 @@ func (r *wholeFileReader) readNextFile(ctx context.Context) (stream.Out, error) 
 	}
 	out, content, err := r.readRecord(ctx, path)
 	_, isTooLarge := errors.AsType[*FileSizeError](err)
-	_, needsUpgrade := errors.AsType[*largefile.OlderNodeError](err)
-	isBadInput := (isTooLarge || needsUpgrade) && r.tap.cfg.Watch
+	isBadInput := isTooLarge && r.tap.cfg.Watch
 	switch {
 	case isBadInput:
 		badinput.Report(ctx, err)

@@ -15,7 +15,6 @@ import (
 	"time"
 
 	"weir/internal/base/glob"
-	"weir/internal/failure/exitcode"
 	"weir/internal/record/fileref"
 	"weir/internal/ship/largefile"
 )
@@ -62,13 +61,11 @@ func (r *wholeFileReader) referTo(ctx context.Context, path string, tooLarge *Fi
 	inputs, _ := r.tap.FileInputs()
 	scope.ServeInputs(inputs) // The runner has not seen this tap if it is wrapped, or has the settings before an edit.
 	if r.storeView != nil {
-		ref, err = scope.ObjectRef(tooLarge.Size, r.storeView.findExtent(path).Version)
+		ref = scope.ObjectRef(tooLarge.Size, r.storeView.findExtent(path).Version)
 	} else {
 		ref, crc, err = referToLocalFile(ctx, scope, path)
 	}
-	if _, isOlder := errors.AsType[*largefile.OlderNodeError](err); isOlder {
-		return ref, 0, exitcode.Errorf(exitcode.Data, "%s has %d bytes, and %w", path, tooLarge.Size, err)
-	} else if err != nil {
+	if err != nil {
 		return ref, 0, fmt.Errorf("read the input: %w", err)
 	}
 	return ref, crc, nil
