@@ -8,6 +8,7 @@ import (
 	"weir/consensus/internal/logstore"
 	"weir/consensus/internal/wire"
 	"weir/consensus/state"
+	"weir/internal/formatversion"
 )
 
 // This file sends and receives complete copies of the State, the result of applying the Raft log. A State's backlogs, its
@@ -32,13 +33,13 @@ func (c *Consensus) Receiving() bool { return c.incomingStates.Load() > 0 }
 
 // sendWatchFrame writes a frame to a watch stream, by which an observer follows the log. If the frame's State could
 // exceed the frame size limit, the State is streamed after the frame instead. That applies if the State has backlogs.
-// It also applies if its feature version, the field Rules, is newer than RulesQueue, the version that introduced backlogs,
+// It also applies if its feature version, the field Rules, is newer than the one that introduced backlogs,
 // because newer versions store large amounts of job data outside the backlogs too.
 func sendWatchFrame(conn net.Conn, f watchFrame) error {
 	if err := conn.SetWriteDeadline(time.Now().Add(watchWriteTimeout)); err != nil {
 		return err
 	}
-	if f.State == nil || f.State.BacklogBytes() == 0 && f.State.Rules <= state.RulesQueue {
+	if f.State == nil || f.State.BacklogBytes() == 0 && f.State.Rules <= formatversion.Backlogs {
 		return wire.WriteFrame(conn, f)
 	}
 	encoded, err := state.Encode(f.State)

@@ -22,14 +22,13 @@ import (
 	"weir/internal/base/filelock"
 	"weir/internal/base/wait"
 	"weir/internal/cluster/callerdir"
+	"weir/internal/formatversion"
 	"weir/node/dead"
 	"weir/node/internal/secretrotation"
 	"weir/topology"
 )
 
 const (
-	// dataDirVersion is the format version of the data directory.
-	dataDirVersion = 1
 	// maxIdentityBytes limits how much of node.json is read. The file normally has about 200 bytes.
 	maxIdentityBytes = 4 << 10
 	// dataDirCheckInterval is how often a node checks that its data directory still exists. A check costs two stat calls.
@@ -124,7 +123,7 @@ func (d *dataDir) generateIdentity(cfg Config, clusterName string) error {
 	}
 	// Without a configured ID, name the node after its first role, or "node" if it has no roles.
 	id := cmp.Or(cfg.ID, NewID(append(roleNames(cfg.Roles), "node")[0]))
-	d.nodeIdentity = nodeIdentity{Version: dataDirVersion, ID: id, Seed: key.Seed(), Cluster: clusterName, Boot: cfg.firstBoot()}
+	d.nodeIdentity = nodeIdentity{Version: formatversion.DataDir, ID: id, Seed: key.Seed(), Cluster: clusterName, Boot: cfg.firstBoot()}
 	return nil
 }
 
@@ -301,8 +300,8 @@ func (d *dataDir) readIdentity() (exists bool, err error) {
 	}
 	text, sum, _ := strings.Cut(string(b), "\n")
 	var id nodeIdentity
-	if err := json.Unmarshal([]byte(text), &id); err == nil && id.Version > dataDirVersion {
-		return false, &DirError{d.path, fmt.Errorf("it was written by a newer weir: its format is %d, this one reads %d", id.Version, dataDirVersion), 78}
+	if err := json.Unmarshal([]byte(text), &id); err == nil && id.Version > formatversion.DataDir {
+		return false, &DirError{d.path, fmt.Errorf("it was written by a newer weir: its format is %d, this one reads %d", id.Version, formatversion.DataDir), 78}
 	}
 	if err := json.Unmarshal([]byte(text), &id); err != nil || sum != checksumLine(text) || len(id.Seed) != ed25519.SeedSize {
 		return false, &DirError{d.path, fmt.Errorf("node.json is damaged: %s", d.recoveryHint()), 74}

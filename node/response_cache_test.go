@@ -10,6 +10,7 @@ import (
 
 	"weir/consensus/state"
 	"weir/internal/base/wait"
+	"weir/internal/formatversion"
 	"weir/internal/responsecache"
 	"weir/topology"
 )
@@ -86,7 +87,7 @@ func TestCachedResponsesSurviveNodeLoss(t *testing.T) {
 			c.start(id)
 		}
 		c.awaitShard("all nodes", func(s *state.State, _ state.Shard) bool { return len(s.Roster) == 4 })
-		if c.caller.consensus.State().Rules >= state.RulesCache {
+		if c.caller.consensus.State().Rules >= formatversion.ResponseCache {
 			t.Error("the feature version is raised before any response is stored")
 		}
 		c.checkResponses("at first")

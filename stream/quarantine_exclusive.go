@@ -21,8 +21,7 @@ import (
 // A keyed record may be taken into its slot's queue, and returns there for a retry. The inlet reports the former as an end too,
 // and repeats steps 2 to 4 for each call. The sender counts no crash between an end and the next start.
 //
-// Earlier runs are not exclusive, because emptying a node for every suspect would stall a slow role after any crash. A receiver
-// of release 0.6.0 or earlier skips the frame, and handles the record like any suspect.
+// Earlier runs are not exclusive, because emptying a node for every suspect would stall a slow role after any crash.
 
 // exclusiveRun is the exclusive run that an inlet has in progress. Protected by Inlet.mu.
 type exclusiveRun struct {

@@ -10,8 +10,7 @@ import (
 const passSeparator = "~"
 
 // PassName returns the name under which one pass of a pipeline is known to the cluster, such as "etl~7". The number
-// distinguishes the passes. It is at least 2, because the base name stands for the first pass. Release 0.3.0 gives its
-// repeated runs names of the same form.
+// distinguishes the passes. It is at least 2, because the base name stands for the first pass.
 //
 // The cluster treats each pass as a separate pipeline, so that no link of one pass leads into another. Roles and record
 // IDs use the base name, however. A node that serves a role therefore serves it in every pass, and a record has the same

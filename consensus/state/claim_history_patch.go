@@ -7,6 +7,7 @@ import (
 
 	"weir/internal/base/delta"
 	"weir/internal/base/varint"
+	"weir/internal/formatversion"
 )
 
 // The read history of a glob has an entry for each file, and changes with each new one. Once histories are large, only
@@ -17,9 +18,6 @@ import (
 //   - A State is stored without its histories, which go to a delta.File.
 
 const (
-	// RulesHistoryPatches is the feature version that introduced both. A cluster adopts it when HasLargeHistories.
-	RulesHistoryPatches = 6
-
 	// These kinds are like kindCheckpoints and kindResetPartition, but have a patch in place of each history.
 	kindPatchedCheckpoints Kind = "patch_marks"
 	kindPatchedReset       Kind = "patch_reset"
@@ -46,7 +44,7 @@ func HistoryBytes(claims []Claim) (total int) {
 // result is rejected, the caller must propose c itself.
 func (s *State) WithPatches(c Command) (_ Command, ok bool) {
 	switch {
-	case s.Rules < RulesHistoryPatches:
+	case s.Rules < formatversion.HistoryPatches:
 		return c, false
 	case c.Kind == kindCheckpoints:
 		c.Kind = kindPatchedCheckpoints

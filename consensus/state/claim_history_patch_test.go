@@ -8,6 +8,7 @@ import (
 	"slices"
 	"testing"
 
+	"weir/internal/formatversion"
 	"weir/topology"
 )
 
@@ -19,7 +20,7 @@ func stateWithHistories(sizes ...int) *State {
 		_, _ = rand.NewChaCha8([32]byte{}).Read(c.Ledger)
 		p.Claims = append(p.Claims, c)
 	}
-	return &State{Rules: RulesHistoryPatches, Pipelines: []Pipeline{p}}
+	return &State{Rules: formatversion.HistoryPatches, Pipelines: []Pipeline{p}}
 }
 
 func TestPatchedCommandsEqualPlainOnes(t *testing.T) {

@@ -3,6 +3,8 @@ package state
 import (
 	"cmp"
 	"slices"
+
+	"weir/internal/formatversion"
 )
 
 // This file retires partitions whose input no longer exists: the node-local partitions of a node that was declared
@@ -17,9 +19,6 @@ import (
 
 const (
 	kindRetirePartitions Kind = "retire"
-
-	// featureRetirement is the feature version that introduced Pipeline.Retired.
-	featureRetirement = 5
 
 	// maxRetiredBytes limits the retired claims of all pipelines together. It is enough for about 3,000 followed files, or
 	// for one claim whose read history, the field Ledger, has the maximum size.
@@ -41,8 +40,7 @@ func (r Retired) IsZero() bool { return len(r.Claims) == 0 && r.Forgotten == 0 }
 // because the log entry will carry a checkpoint for each. The command skips a partition that has been claimed anew in
 // the meantime, and a node-local partition whose holder has not been declared lost.
 //
-// The command also raises the cluster's feature version to featureRetirement. The caller must first check that all
-// nodes support RulesCache.
+// The command also raises the cluster's feature version to formatversion.RetiredPartitions.
 func Retire(pipeline string, claims ...Claim) Command {
 	c := Command{Version: commandVersion, Kind: kindRetirePartitions, Name: pipeline}
 	for _, claim := range claims {
@@ -71,7 +69,7 @@ func (s *State) applyRetire(e *Entry, cmd Command) error {
 		}
 		s.trimRetired()
 	}
-	return s.raiseFeatureVersion(featureRetirement)
+	return s.raiseFeatureVersion(formatversion.RetiredPartitions)
 }
 
 // Orphaned reports whether c has lost its holder for good. That requires two things: the node was declared lost (GaveUp),

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"testing"
 
+	"weir/internal/formatversion"
 	"weir/internal/tier"
 	"weir/topology"
 )
@@ -27,7 +28,7 @@ func stateWithRetiredClaim(t *testing.T) *State {
 	}
 	s = applyExpecting(t, s, GiveUp("n", 1), nil)
 	s = applyExpecting(t, s, Retire("p", c), nil)
-	if p := s.Pipelines[0]; len(p.Claims) != 0 || len(p.Retired.Claims) != 1 || s.Rules != featureRetirement {
+	if p := s.Pipelines[0]; len(p.Claims) != 0 || len(p.Retired.Claims) != 1 || s.Rules != formatversion.RetiredPartitions {
 		t.Fatalf("claims %+v, retired %+v, rules %d", p.Claims, p.Retired, s.Rules)
 	}
 	return s

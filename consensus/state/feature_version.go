@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"weir/internal/formatversion"
 	"weir/topology"
 )
 
@@ -12,24 +13,16 @@ import (
 //
 // A log entry must mean the same to every release that ever applies it, or the nodes' States would diverge. A new kind
 // of command, a new meaning of a command or a new field of the State therefore takes effect only from a certain
-// feature version on, and is not proposed before all nodes support that version. TestRecordedLogs pins the behavior of
-// each version.
+// feature version on. Package formatversion lists the versions, and TestRecordedLogs pins the behavior of each.
+//
+// The previous release supports all present versions. A new one must not be proposed before every node has announced
+// it in gossip.
 
-const (
-	// RulesNow is the feature version that a cluster adopts as soon as all its nodes support it. Higher versions are adopted
-	// only on demand; see NewestRules.
-	RulesNow = 1
-	// RulesQueue is the feature version that nodes must support for shards, ejections, job backlogs and schedules.
-	RulesQueue = featureBacklog
-	// RulesCache is the feature version that nodes must support for the response cache, retired partitions, the IDs of past
-	// jobs, and the space that is reserved for each pipeline's jobs.
-	RulesCache = featureResponseCache
-)
+// RulesNow is the feature version of a new cluster. Higher versions are adopted only on demand.
+const RulesNow = formatversion.Baseline
 
-// NewestRules returns the newest feature version that this release supports. A cluster adopts it only when it first
-// needs one of its features, so that nodes of older releases can join until then. A feature must check for its own
-// version, and not for this one.
-func NewestRules() int { return RulesHistoryPatches }
+// NewestRules returns the newest feature version that this release supports.
+func NewestRules() int { return formatversion.NewestFeature }
 
 // NewestVersion returns the highest storage format version (State.Version) that this release can read.
 func NewestVersion() int { return VersionFirst + NewestRules() }

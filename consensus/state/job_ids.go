@@ -5,6 +5,8 @@ import (
 	"slices"
 
 	"github.com/zeebo/xxh3"
+
+	"weir/internal/formatversion"
 )
 
 // This file deduplicates job submissions for longer than the jobs themselves are stored. A pipeline retains only its
@@ -16,11 +18,7 @@ import (
 // commands in the Raft log, so that all nodes expire the same IDs.
 
 const (
-	// featureJobIDs is the feature version (State.Rules) that introduced remembered IDs, and the command Replace, which
-	// submits a job in place of an existing one with the same ID.
-	featureJobIDs = 5
-
-	// kindRememberIDs is the kind of the command that raises the feature version to featureJobIDs.
+	// kindRememberIDs is the kind of the command that raises the feature version to formatversion.JobIDs.
 	kindRememberIDs Kind = "remember_ids"
 
 	// idRetentionMS is how long an ID is remembered after its job has ended: one day.
@@ -32,11 +30,11 @@ const (
 )
 
 // RememberIDs returns the command that switches on the remembering of IDs, and the command Replace, by raising the
-// cluster's feature version. All nodes must support RulesCache.
+// cluster's feature version.
 func RememberIDs() Command { return Command{Version: commandVersion, Kind: kindRememberIDs} }
 
 // RemembersIDs reports whether the cluster has the feature version that RememberIDs enables.
-func (s *State) RemembersIDs() bool { return s.Rules >= featureJobIDs }
+func (s *State) RemembersIDs() bool { return s.Rules >= formatversion.JobIDs }
 
 // finalStates lists the states that a pastJob can have. The indexes are stored, so the order must not change.
 var finalStates = []JobState{JobDone, JobFailed, JobTimedOut, JobCancelled}

@@ -24,9 +24,6 @@ import (
 // Applying any command of this file raises the cluster's feature version to at least 4, so all nodes must support it.
 
 const (
-	// featureBacklog is the feature version that introduced backlogs and schedules.
-	featureBacklog = 4
-
 	kindEnqueueJobs Kind = "enqueue"
 	kindRequeueJobs Kind = "requeue"
 	kindCancelJobs  Kind = "cancel"

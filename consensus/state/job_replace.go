@@ -34,9 +34,7 @@ func (j *Job) Version() JobVersion {
 //
 // The command is a compare-and-swap: it is rejected if the existing job is open, or is not at the expected version.
 // The proposer therefore knows what it has replaced, and a delayed duplicate of the command has no effect.
-//
-// Older releases do not know the command, and applying it raises the cluster's feature version. The caller must therefore
-// make sure that all nodes support RulesCache.
+// Applying the command raises the cluster's feature version.
 func Replace(pipeline string, job Job, expected JobVersion) Command {
 	return Command{Version: commandVersion, Kind: kindReplaceJob, Name: pipeline, Jobs: []Job{job}, Seen: expected}
 }

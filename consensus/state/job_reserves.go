@@ -1,9 +1,11 @@
 package state
 
+import "weir/internal/formatversion"
+
 // All pipelines share the limited space for jobs in the State. Without isolation, stalled pipelines could fill that
 // space and stop a healthy one.
 //
-// From the feature version featureReserves on, each pipeline therefore has reserves, which are amounts of space that no
+// From formatversion.JobReserves on, each pipeline therefore has reserves, which are amounts of space that no
 // other pipeline can use. Only its bytes beyond them count against the shared limits. Stalled pipelines can then slow a
 // healthy one down, but cannot stop it.
 //
@@ -12,8 +14,6 @@ package state
 // holds the jobs of one pipeline.
 
 const (
-	// featureReserves is the feature version (State.Rules) that introduced reserves.
-	featureReserves = 5
 	// openReserveBytes is the reserve for open jobs. One half is for the submitted documents, and fits one of the maximum
 	// size. The other half is for the results that are stored for those jobs.
 	openReserveBytes = 256 << 10
@@ -24,7 +24,7 @@ const (
 
 // openReserve returns each pipeline's reserve for open jobs at the current feature version, in bytes.
 func (s *State) openReserve() int {
-	if s.Rules < featureReserves {
+	if s.Rules < formatversion.JobReserves {
 		return 0
 	}
 	return openReserveBytes
@@ -61,7 +61,7 @@ func (s *State) backlogCapacity(jobs *Jobs) int64 {
 			free -= other.Backlog.accountedBytes()
 		}
 	}
-	if s.Rules < featureReserves {
+	if s.Rules < formatversion.JobReserves {
 		return free
 	}
 	// Set aside a reserve for as many pipelines as a cluster can have. That is the sum of two limits, because pipelines that
@@ -73,7 +73,7 @@ func (s *State) backlogCapacity(jobs *Jobs) int64 {
 // NeedsReserves reports whether pipelines are crowding each other out at the current feature version, and would not
 // with reserves. The leader then raises the version.
 func (s *State) NeedsReserves() bool {
-	if s.Rules >= featureReserves {
+	if s.Rules >= formatversion.JobReserves {
 		return false
 	}
 	for i := range s.Pipelines {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"testing"
 
+	"weir/internal/formatversion"
 	"weir/internal/tier"
 	"weir/topology"
 )
@@ -45,7 +46,7 @@ func TestStalledPipelinesCannotStarveOthers(t *testing.T) {
 		for i := range maxPipelines - 1 {
 			name := fmt.Sprint("stalled", i)
 			start(name, large[:docBytes], max(maxAcceptBytes>>i, openReserveBytes)/docBytes)
-			if i == 0 && s.Rules != featureBacklog {
+			if i == 0 && s.Rules != formatversion.Backlogs {
 				t.Fatal("one pipeline has raised the rules")
 			}
 		}
@@ -77,7 +78,7 @@ func TestReservesFitAState(t *testing.T) {
 }
 
 func TestFullBacklogsLeaveAReserve(t *testing.T) {
-	s := &State{Rules: featureReserves}
+	s := &State{Rules: formatversion.JobReserves}
 	for range maxPipelines + maxProcessorPipelines {
 		jobs := &Jobs{Backlog: new(Backlog)}
 		s.Pipelines = append(s.Pipelines, Pipeline{Jobs: jobs})

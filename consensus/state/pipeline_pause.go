@@ -9,7 +9,7 @@ import (
 // pipeline. Pausing a pipeline pauses all its taps. Resuming it resumes them, and also every role that was paused by name.
 //
 // seenIndex is the index of the last Raft log entry that the proposing node had applied. If another pause or resume was
-// applied after that index, the command is stale, and is rejected unless it changes nothing. Older releases send 0,
+// applied after that index, the command is stale, and is rejected unless it changes nothing. Stored entries may have 0,
 // which skips the check.
 func (s *State) applyPause(pipeline, role string, paused bool, seenIndex uint64) error {
 	current := s.mutablePipeline(pipeline)

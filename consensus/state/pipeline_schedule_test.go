@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"weir/internal/formatversion"
 	"weir/topology"
 )
 
@@ -12,7 +13,7 @@ func withSchedule(t *testing.T, s *State, document string) *State {
 	p := s.Pipelines[0].Pipeline
 	p.Schedule = topology.Schedule{Cron: "@daily", Document: document}
 	s = applyExpecting(t, s, Apply(p, p.Version), nil)
-	if s.Rules != featureBacklog {
+	if s.Rules != formatversion.Backlogs {
 		t.Fatalf("a schedule leaves the rules at %d", s.Rules)
 	}
 	return applyExpecting(t, s, Arm(s.Pipelines[0], 100), nil)

@@ -3,6 +3,7 @@ package state
 import (
 	"slices"
 
+	"weir/internal/formatversion"
 	"weir/topology"
 )
 
@@ -19,13 +20,10 @@ const (
 	AnswersName = "@answers"
 
 	kindCreateResponseCache Kind = "keep_answers"
-
-	// featureResponseCache is the feature version (State.Rules) that introduced State.Answers.
-	featureResponseCache = 5
 )
 
 // KeepAnswers returns a command that creates the response cache, State.Answers, if it does not exist. The command
-// raises the cluster's feature version to featureResponseCache, so all nodes must support that version.
+// raises the cluster's feature version to formatversion.ResponseCache.
 func KeepAnswers() Command { return Command{Version: commandVersion, Kind: kindCreateResponseCache} }
 
 // Sharded returns all pipelines that can have shards: the regular ones, and the response cache if it exists.
@@ -53,7 +51,7 @@ func (s *State) createResponseCache() error {
 		s.Answers = &Pipeline{Pipeline: topology.Pipeline{Name: AnswersName, Roles: []topology.Role{role}}}
 		s.syncCacheHosts()
 	}
-	return s.raiseFeatureVersion(featureResponseCache)
+	return s.raiseFeatureVersion(formatversion.ResponseCache)
 }
 
 // syncCacheHosts updates the hosts of the response cache to be exactly the roster's nodes that have a data directory.

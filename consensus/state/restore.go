@@ -8,6 +8,7 @@ import (
 
 	"github.com/zeebo/xxh3"
 
+	"weir/internal/formatversion"
 	"weir/topology"
 )
 
@@ -77,9 +78,9 @@ func (sh Shard) HasContent() bool { return sh.Owner.Store != 0 && !sh.Lost }
 func restored(backup *State, generationOffset uint64, isFull bool) (s *State, warnings []string) {
 	s = backup.Lasting()
 	// Use the lowest feature version (Rules) that the backup needs, starting from the baseline, RulesNow. The versions
-	// between the baseline and featureBacklog add only node ejections and shards. Ejections are not restored, and if there are
+	// between the baseline and formatversion.Backlogs add only node ejections and shards. Ejections are not restored, and if there are
 	// shards, the loop below raises the version again.
-	if s.Rules < featureBacklog {
+	if s.Rules < formatversion.Backlogs {
 		s.Rules = RulesNow
 	}
 	for i := range s.Pipelines {
@@ -101,7 +102,7 @@ func restored(backup *State, generationOffset uint64, isFull bool) (s *State, wa
 			}
 		}
 		if len(p.Shards) > 0 {
-			s.Rules = max(s.Rules, featureShards)
+			s.Rules = max(s.Rules, formatversion.Shards)
 		}
 		for _, r := range p.Roles {
 			if nodes := p.unassignClaims(r, generationOffset); len(nodes) > 1 {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 
+	"weir/internal/formatversion"
 	"weir/topology"
 )
 
@@ -41,7 +42,7 @@ func TestRestoreWithStatefulRole(t *testing.T) {
 		for _, edit := range tc.edits {
 			edit(&p)
 		}
-		s, warnings := Restored(&State{Rules: featureBacklog, Pipelines: []Pipeline{p}}, 1)
+		s, warnings := Restored(&State{Rules: formatversion.Backlogs, Pipelines: []Pipeline{p}}, 1)
 		p = s.Pipelines[0]
 		var got string
 		switch {

@@ -3,6 +3,7 @@ package state
 import (
 	"slices"
 
+	"weir/internal/formatversion"
 	"weir/topology"
 )
 
@@ -19,9 +20,6 @@ const (
 	kindEjectNode Kind = "eject"
 	// kindReinstateNode uses Command.Name for the pipeline, and Command.At for the log index of the ejection to end.
 	kindReinstateNode Kind = "reinstate"
-
-	// featureEjections is the feature version that introduced ejections.
-	featureEjections = 2
 )
 
 // Ejection records that a node's slots in a role have moved to the role's other nodes. It ends at the latest when the
@@ -36,8 +34,8 @@ type Ejection struct {
 	Withdrawn bool `json:"withdrawn,omitempty"`
 }
 
-// Eject returns a command that ejects a node from a role, if State.MayEject allows it. Propose it only if all nodes
-// support ejections, because applying it raises the cluster's feature version, which older releases then reject.
+// Eject returns a command that ejects a node from a role, if State.MayEject allows it. Applying it raises the
+// cluster's feature version.
 func Eject(pipeline, role string, n topology.Node) Command {
 	return Command{Version: commandVersion, Kind: kindEjectNode, Name: pipeline, Role: role, Nodes: []topology.Node{{ID: n.ID, Boot: n.Boot}}}
 }
@@ -114,7 +112,7 @@ func (s *State) applyEject(c Command) error {
 	}
 	// Raise the feature version even if nothing was ejected. The log contains this entry in either case, so nodes of
 	// older releases, which could not apply it, must be kept out of the cluster.
-	return s.raiseFeatureVersion(featureEjections)
+	return s.raiseFeatureVersion(formatversion.Ejections)
 }
 
 func (s *State) applyReinstate(c Command) {

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"testing"
 
+	"weir/internal/formatversion"
 	"weir/topology"
 )
 
@@ -38,7 +39,7 @@ func TestEjectionMovesSlots(t *testing.T) {
 			if got := fmt.Sprint(slices.Compact(owners)); got != want {
 				t.Errorf("%s, gather %q: the owners are %s, want %s", name, mode, got, want)
 			}
-			if raised := s.Version == VersionFirst+featureEjections; raised != (c.log != nil) {
+			if raised := s.Version == VersionFirst+formatversion.Ejections; raised != (c.log != nil) {
 				t.Errorf("%s: the State has version %d", name, s.Version)
 			}
 		}

@@ -24,9 +24,6 @@ import (
 const (
 	// kindChangeReplicas uses Command.Name (the pipeline), Role and Changes.
 	kindChangeReplicas Kind = "regroup"
-
-	// featureShards is the feature version (State.Rules) that introduced shards.
-	featureShards = 3
 )
 
 // Replica identifies a copy of a shard. A node that loses its disk gets a new Store ID, and so ceases to be that replica.

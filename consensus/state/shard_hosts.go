@@ -3,6 +3,7 @@ package state
 import (
 	"slices"
 
+	"weir/internal/formatversion"
 	"weir/topology"
 )
 
@@ -93,7 +94,7 @@ func (s *State) applyHostOffer(c Command) error {
 		}
 	}
 	// Raise the version even if the offer was ignored, because an older release could not apply this entry.
-	return s.raiseFeatureVersion(featureShards)
+	return s.raiseFeatureVersion(formatversion.Shards)
 }
 
 // addHost adds or replaces a host, and creates the shards of its role if there are none yet. index is that of the

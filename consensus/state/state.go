@@ -26,6 +26,7 @@ import (
 	"slices"
 	"strings"
 
+	"weir/internal/formatversion"
 	"weir/topology"
 )
 
@@ -69,8 +70,8 @@ type State struct {
 	RestoredOn   topology.NodeID `json:"restored_on,omitempty"`
 	RestoredUpTo uint64          `json:"restored_up_to,omitempty"`
 
-	// Rules is the cluster's feature version, which determines how entries are applied. It is raised to RulesNow as soon as
-	// all nodes support that version. It is raised further only when a newer feature is used.
+	// Rules is the cluster's feature version, which determines how entries are applied. It is raised above RulesNow
+	// only when a newer feature is used.
 	Rules int `json:"rules,omitempty"`
 
 	Leader    topology.NodeID `json:"leader"` // the leader of Term, which may have died since
@@ -240,7 +241,7 @@ func (s *State) applyCommand(e *Entry, c Command) (rejection, err error) {
 	// Schedules reports whether the command involves a cron schedule. Schedules were introduced in the same feature version
 	// as the job backlog.
 	if c.Schedules() {
-		err = s.raiseFeatureVersion(featureBacklog)
+		err = s.raiseFeatureVersion(formatversion.Backlogs)
 	}
 	switch c.Kind {
 	case kindNewLeader:
@@ -300,7 +301,7 @@ func (s *State) applyCommand(e *Entry, c Command) (rejection, err error) {
 	case kindResetPartition:
 		rejection = s.applyReset(c.Name, c.Claims, c.Gen)
 	case kindPatchedCheckpoints, kindPatchedReset:
-		err = s.raiseFeatureVersion(RulesHistoryPatches)
+		err = s.raiseFeatureVersion(formatversion.HistoryPatches)
 		rejection = s.applyPatched(e, c)
 	case kindRetirePartitions:
 		err = s.applyRetire(e, c)
@@ -312,11 +313,11 @@ func (s *State) applyCommand(e *Entry, c Command) (rejection, err error) {
 		e.endedJobs, rejection = s.applyJobUpdates(c.Name, c.News)
 	case kindEnqueueJobs, kindRequeueJobs, kindCancelJobs, kindReleaseJobs:
 		e.endedJobs, rejection = s.applyQueueCommand(c)
-		err = s.raiseFeatureVersion(featureBacklog)
+		err = s.raiseFeatureVersion(formatversion.Backlogs)
 	case kindRememberIDs: // From this version on, the IDs of ended jobs are retained to detect resubmissions.
-		err = s.raiseFeatureVersion(featureJobIDs)
+		err = s.raiseFeatureVersion(formatversion.JobIDs)
 	case kindReplaceJob:
-		err = s.raiseFeatureVersion(featureJobIDs)
+		err = s.raiseFeatureVersion(formatversion.JobIDs)
 		e.endedJobs, rejection = s.applyQueueCommand(c)
 	case kindSetFirstDueTime, kindStartDueRun, kindStartRunNow,
 		kindDeferRunFailure, kindEndRun:

@@ -12,14 +12,12 @@ func (s *State) Hash() string {
 	hashed := s.Agreed() // a copy of s without the checkpoints, which observers do not receive
 	// JobsHash covers Fences, the list of rejected job submissions that serves to reject their delayed copies too.
 	hashed.Index, hashed.Fences = 0, nil
-	// A node of an older release drops the fields that it does not know, and must still compute the same hash. That rules
-	// out Gaps, the ranges of log entries that recoveries may have lost, and Vanished, the ephemeral nodes that recently
-	// left the roster.
+	// Stored replicas may lack the following fields, which no command reads, and which came without a feature version.
 	hashed.Gaps, hashed.Vanished = nil, nil
 	hashed.RestoredOn, hashed.RestoredUpTo, hashed.AbsentSinks = "", 0, nil
 	for i := range hashed.Pipelines {
 		hashed.Pipelines[i].Jobs = nil
-		hashed.Pipelines[i].Basis = "" // the pipeline's stored plan, which older releases drop too
+		hashed.Pipelines[i].Basis = "" // the pipeline's stored plan
 	}
 	return hashJSON(hashed)
 }

@@ -17,12 +17,14 @@ import (
 	"io"
 
 	"github.com/klauspost/compress/zstd"
+
+	"weir/internal/formatversion"
 )
 
 const (
 	// magicPrefix starts the files of all format versions, and magic those of the current one.
 	magicPrefix = "weir full backup "
-	magic       = magicPrefix + "1\n"
+	magic       = magicPrefix + formatversion.FullBackup + "\n"
 	// windowBytes is zstd's window, which determines the memory for writing and for reading.
 	windowBytes = 1 << 20
 	// verifyBufferBytes is how much Verify reads at a time.

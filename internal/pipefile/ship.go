@@ -107,8 +107,7 @@ func decodeSpec(spec string) (s shippedSpec, _ error) {
 	return s, nil
 }
 
-// rememberPrefix precedes the spec of a role with a response cache (the key remember). It makes the spec invalid JSON,
-// so a node of release 0.4.0 rejects the role. That release would otherwise ignore the key and repeat the calls.
+// rememberPrefix precedes the spec of a role with a response cache (the key remember). Stored specs have it.
 const rememberPrefix = "remember "
 
 // IsShippable reports whether other nodes can build a role from its spec. Taps, sinks and Go functions cannot be

@@ -27,8 +27,8 @@ const (
 	healthDedupWindow = time.Minute
 )
 
-// broadcastHealth sends this node's findings to all nodes in the roster, until ctx is done. A node that does not respond,
-// or that runs an older release, misses these events.
+// broadcastHealth sends this node's findings to all nodes in the roster, until ctx is done. A node that does not respond
+// misses these events.
 func (a *Admin) broadcastHealth(ctx context.Context) {
 	for {
 		findings := a.cfg.Runner.NextFindings(ctx)

@@ -5,11 +5,11 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+
+	"weir/internal/formatversion"
 )
 
 const (
-	// backupFormat is the version of a backup file's format, apart from Backup.State, which has a version of its own.
-	backupFormat = 1
 	// maxBufferedBackupBytes limits a backup that is read into memory as a whole. It fits 16 MiB of state in base64,
 	// plus the other fields.
 	maxBufferedBackupBytes = 24 << 20
@@ -37,7 +37,7 @@ type Restored struct {
 
 // Sealed returns a copy of b that is ready to be written: Format and the SHA256 checksum are filled in.
 func (b Backup) Sealed() Backup {
-	b.Format = backupFormat
+	b.Format = formatversion.Backup
 	checksum := b.newChecksum() // already covers the fields other than State and SHA256
 	checksum.Write(b.State)
 	b.SHA256 = fmt.Sprintf("%x", checksum.Sum(nil))
@@ -63,12 +63,12 @@ func readBufferedBackup(r io.Reader, name string) (b Backup, err error) {
 	}
 	err = json.Unmarshal(text, &b)
 	switch {
-	case b.Format > backupFormat:
+	case b.Format > formatversion.Backup:
 		// BadData is the error class for invalid input: status 422, and exit code 65.
-		return b, BadData.Errorf("%s is a backup of a newer weir: its format is %d, and this one reads %d", name, b.Format, backupFormat)
+		return b, BadData.Errorf("%s is a backup of a newer weir: its format is %d, and this one reads %d", name, b.Format, formatversion.Backup)
 	case b.Format == 0 && !bytes.HasPrefix(text, []byte(`{"weir_backup"`)):
 		return b, BadData.Errorf("%s is not a file of weir cluster backup: nothing is changed", name)
-	case err != nil || b.Format != backupFormat || b.SHA256 != b.Sealed().SHA256:
+	case err != nil || b.Format != formatversion.Backup || b.SHA256 != b.Sealed().SHA256:
 		return b, errCorruptBackup(name)
 	}
 	return b, nil

@@ -18,6 +18,8 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 	"github.com/danielgtaylor/huma/v2/adapters/humago"
+
+	"weir/internal/formatversion"
 )
 
 // A Backup is a snapshot of the cluster's replicated state. It is stored as a JSON object with a few metadata fields, the
@@ -52,7 +54,7 @@ func (b Backup) newChecksum() hash.Hash {
 // Stream writes b to w as JSON, including its format version and checksum. The state comes from writeState, and b.State
 // is ignored.
 func (b Backup) Stream(w io.Writer, writeState func(io.Writer) error) error {
-	b.Format = backupFormat
+	b.Format = formatversion.Backup
 	sum, out := b.newChecksum(), bufio.NewWriterSize(w, backupBufferBytes)
 	cluster, _ := json.Marshal(b.Cluster) // marshaling a string cannot fail
 	fmt.Fprintf(out, `{"weir_backup":%d,"cluster":%s,"taken_ms":%d,"stale":%t,"state":"`, b.Format, cluster, b.TakenMS, b.Stale)

@@ -23,12 +23,11 @@ import (
 
 	"weir/internal/base/atomicfile"
 	"weir/internal/base/simdisk"
+	"weir/internal/formatversion"
 	"weir/internal/record/fileref"
 )
 
 const (
-	// storeVersion is the version of the file format.
-	storeVersion = 1
 	// fileLockTimeout is how long Open waits for the file's lock, which an exiting process may still hold.
 	fileLockTimeout = time.Second
 	// groupCommitDelay is how long a Put waits for others to share its fsync, which itself takes longer than this.
@@ -128,7 +127,7 @@ func createFile(path string, options *bbolt.Options) error {
 				return err
 			}
 		}
-		return tx.Bucket(bucketMeta).Put(keyVersion, []byte{storeVersion})
+		return tx.Bucket(bucketMeta).Put(keyVersion, []byte{formatversion.DeadLetters})
 	})
 	if err = errors.Join(err, db.Close()); err != nil {
 		return err
@@ -147,8 +146,8 @@ func (s *Store) loadCounts() error {
 		switch v := tx.Bucket(bucketMeta).Get(keyVersion); {
 		case len(v) != 1:
 			return fmt.Errorf("%w: its version", ErrDamaged)
-		case v[0] > storeVersion:
-			return fmt.Errorf("%w: its format is %d, this one reads %d", ErrNewer, v[0], storeVersion)
+		case v[0] > formatversion.DeadLetters:
+			return fmt.Errorf("%w: its format is %d, this one reads %d", ErrNewer, v[0], formatversion.DeadLetters)
 		}
 		return tx.Bucket(bucketLetters).ForEach(func(id, _ []byte) error {
 			l, err := readLetter(tx, id)

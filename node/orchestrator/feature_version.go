@@ -4,16 +4,17 @@ import (
 	"context"
 
 	"weir/consensus/state"
+	"weir/internal/formatversion"
 )
 
 // targetFeatureVersion returns the feature version that the cluster should have. Most features raise the version with
 // their first command. These two have no such command, and change how the State is limited and stored.
 func targetFeatureVersion(s *state.State) int {
 	switch {
-	case s.Rules < state.RulesHistoryPatches && s.HasLargeHistories():
-		return state.RulesHistoryPatches
+	case s.Rules < formatversion.HistoryPatches && s.HasLargeHistories():
+		return formatversion.HistoryPatches
 	case s.NeedsReserves(): // The jobs of one pipeline use up the space that others need.
-		return state.RulesCache
+		return formatversion.JobReserves
 	}
 	return s.Rules
 }

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"weir/consensus/state"
+	"weir/internal/formatversion"
 	"weir/topology"
 )
 
@@ -28,7 +29,7 @@ func TestAdmissionFitsIntoOneEntry(t *testing.T) {
 }
 
 func TestOnlyLargeHistoriesRaiseFeatureVersion(t *testing.T) {
-	for historyBytes, want := range map[int]int{30 << 10: state.RulesNow, 32 << 10: state.RulesHistoryPatches} {
+	for historyBytes, want := range map[int]int{30 << 10: state.RulesNow, 32 << 10: formatversion.HistoryPatches} {
 		p := state.Pipeline{Claims: []state.Claim{{Ledger: make([]byte, historyBytes)}}}
 		s := &state.State{Rules: state.RulesNow, Pipelines: []state.Pipeline{p}}
 		if got := targetFeatureVersion(s); got != want {

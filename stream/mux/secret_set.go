@@ -71,7 +71,7 @@ func RetiredMark(secret []byte) (string, error) {
 }
 
 // serverConfigFor returns the TLS configuration for the newest secret that the dialer advertises. It falls back to
-// the oldest secret, because dialers of older releases advertise none.
+// the oldest secret, so that a dialer with an unknown one learns which cluster it has reached.
 func (s *secretSet) serverConfigFor(hello *tls.ClientHelloInfo) *tls.Config {
 	for i, k := range slices.Backward(s.keys) {
 		if slices.Contains(hello.SupportedProtos, secretProtoPrefix+k.clusterIDHex()) {

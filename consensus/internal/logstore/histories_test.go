@@ -9,12 +9,13 @@ import (
 
 	"weir/consensus/state"
 	"weir/internal/base/delta"
+	"weir/internal/formatversion"
 )
 
 // stateWithHistory returns a State with one large read history, which differs for each n.
 func stateWithHistory(n byte) *state.State {
 	p := state.Pipeline{Claims: []state.Claim{{Ledger: append(make([]byte, delta.MinValueBytes), n)}}}
-	return &state.State{Version: state.NewestVersion(), Rules: state.RulesHistoryPatches, Pipelines: []state.Pipeline{p}}
+	return &state.State{Version: state.NewestVersion(), Rules: formatversion.HistoryPatches, Pipelines: []state.Pipeline{p}}
 }
 
 func checkHistory(t *testing.T, got *state.State, want byte) {

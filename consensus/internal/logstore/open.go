@@ -17,6 +17,7 @@ import (
 	"weir/internal/base/atomicfile"
 	"weir/internal/base/simdisk"
 	"weir/internal/base/wait"
+	"weir/internal/formatversion"
 )
 
 // Opening a Store verifies the checksum of every value, and copies the values into a new bbolt file that replaces the
@@ -89,7 +90,7 @@ func createBuckets(tx *bbolt.Tx) error {
 	if err := (storeDigest{}).write(tx); err != nil {
 		return err
 	}
-	return putValue(tx, bucketNode, keyVersion, encodeUint64(storeVersion))
+	return putValue(tx, bucketNode, keyVersion, encodeUint64(formatversion.RaftStore))
 }
 
 var errNewerFormat = errors.New("it was written by a newer weir")
@@ -160,8 +161,8 @@ func checkVersion(tx *bbolt.Tx) error {
 		return fmt.Errorf("%w: version: %w", ErrDamaged, err)
 	case len(b) != 8:
 		return fmt.Errorf("%w: its version has %d bytes", ErrDamaged, len(b))
-	case binary.BigEndian.Uint64(b) > storeVersion:
-		return fmt.Errorf("%w: its format is %d, this one reads %d", errNewerFormat, binary.BigEndian.Uint64(b), storeVersion)
+	case binary.BigEndian.Uint64(b) > formatversion.RaftStore:
+		return fmt.Errorf("%w: its format is %d, this one reads %d", errNewerFormat, binary.BigEndian.Uint64(b), formatversion.RaftStore)
 	}
 	return nil
 }

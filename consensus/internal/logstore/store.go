@@ -27,8 +27,6 @@ const (
 	// suspended during a write, by SIGSTOP or a paused VM, only one of them expires. A long suspension is therefore not
 	// mistaken for a disk that hangs.
 	storeTimeoutTick = time.Second
-	// storeVersion is the version of the file format.
-	storeVersion = 1
 )
 
 // The bbolt buckets and their keys. Every value carries a checksum (see checksum.go).

@@ -20,6 +20,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"weir/consensus/state"
+	"weir/internal/formatversion"
 	"weir/internal/tier"
 	"weir/topology"
 )
@@ -193,7 +194,9 @@ func TestStoreDetectsCorruption(t *testing.T) {
 func TestStoreFromNewerRelease(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "log")
 	s := openTestStore(t, path)
-	if err := s.update("test", func(tx *bbolt.Tx) error { return putValue(tx, bucketNode, keyVersion, encodeUint64(storeVersion+1)) }); err != nil {
+	if err := s.update("test", func(tx *bbolt.Tx) error {
+		return putValue(tx, bucketNode, keyVersion, encodeUint64(formatversion.RaftStore+1))
+	}); err != nil {
 		t.Fatal(err)
 	}
 	if err := s.Close(); err != nil {

@@ -15,15 +15,11 @@ import (
 	"weir/internal/base/delta"
 	"weir/internal/failure/exitcode"
 	"weir/internal/failure/reasoncode"
+	"weir/internal/formatversion"
 )
 
-// The versions of the file format.
-const (
-	versionInline = 1 // the claims include their read histories
-	// versionDetached is for large read histories. They are in a delta.File, whose name has historiesSuffix added.
-	versionDetached = 2
-	historiesSuffix = ".histories"
-)
+// historiesSuffix is added to the file's name for the delta.File that has large read histories.
+const historiesSuffix = ".histories"
 
 // Positions is the content of the file. A claim gets a new number when it is restored, so the saved numbers only
 // determine the order in which the claims are restored.
@@ -44,7 +40,7 @@ func Read(path string) (p Positions, _ error) {
 	if err == nil {
 		err = json.Unmarshal(text, &p)
 	}
-	if err == nil && p.Version == versionDetached {
+	if err == nil && p.Version == formatversion.PositionsDetached {
 		if text, err = delta.ReadVersion(path+historiesSuffix, p.HistoriesID); err == nil {
 			err = state.ClaimLists{&p.Claims}.AttachHistories(text)
 		}
@@ -53,7 +49,7 @@ func Read(path string) (p Positions, _ error) {
 		return p, reasoncode.Wrap(reasoncode.NeedsFromStart,
 			exitcode.Errorf(exitcode.Disk, "read %s: %w: put it back, or start over with --from-start", path, err))
 	}
-	if p.Version > versionDetached {
+	if p.Version > formatversion.PositionsDetached {
 		return p, exitcode.Errorf(exitcode.Config, "%s was written by a newer weir", path)
 	}
 	return p, nil
@@ -67,9 +63,9 @@ func (p Positions) Write(path string) error {
 	}
 	var old Positions
 	_ = json.Unmarshal(oldText, &old) // A missing or damaged file refers to no histories.
-	p.Version, p.HistoriesID = versionInline, 0
+	p.Version, p.HistoriesID = formatversion.PositionsInline, 0
 	if state.HistoryBytes(p.Claims) >= delta.MinValueBytes {
-		p.Version = versionDetached
+		p.Version = formatversion.PositionsDetached
 		p.HistoriesID, err = delta.Store(path+historiesSuffix, state.ClaimLists{&p.Claims}.DetachHistories(), true, old.HistoriesID)
 		if err != nil {
 			return err
@@ -84,7 +80,7 @@ func (p Positions) Write(path string) error {
 
 // Encode returns the text of a file that includes the read histories.
 func (p Positions) Encode() []byte {
-	p.Version, p.HistoriesID = versionInline, 0
+	p.Version, p.HistoriesID = formatversion.PositionsInline, 0
 	text, _ := json.Marshal(p) // cannot fail: only strings and numbers
 	return text
 }

@@ -9,6 +9,7 @@ import (
 
 	"weir/consensus/state"
 	"weir/internal/base/delta"
+	"weir/internal/formatversion"
 )
 
 func TestOnlyLargeHistoriesAreDetached(t *testing.T) {
@@ -19,7 +20,7 @@ func TestOnlyLargeHistoriesAreDetached(t *testing.T) {
 			t.Fatal(err)
 		}
 		got, err := Read(path)
-		if err != nil || !reflect.DeepEqual(got.Claims, want) || (got.Version == versionInline) != (size == 10) {
+		if err != nil || !reflect.DeepEqual(got.Claims, want) || (got.Version == formatversion.PositionsInline) != (size == 10) {
 			t.Fatalf("a history of %d bytes: got version %d, %d claims and %v", size, got.Version, len(got.Claims), err)
 		}
 	}

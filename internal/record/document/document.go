@@ -4,7 +4,7 @@
 // multipart form. Whoever makes such a record calls Mark. Code that would divide a record into lines checks the mark,
 // and not the body.
 //
-// The mark is a header, so it passes through links, journals, dead letters and older nodes without a change of format.
+// The mark is a header, so it passes through links, journals and dead letters without a change of format.
 // However, outputs inherit the headers of their input, and the rows that a parser prints for a page are no document. The
 // header therefore holds a hash of the body, and is void on any other body.
 package document

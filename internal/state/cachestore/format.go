@@ -7,6 +7,7 @@ import (
 
 	"weir/internal/base/varint"
 	"weir/internal/failure/exitcode"
+	"weir/internal/formatversion"
 	"weir/internal/responsecache"
 	"weir/internal/state/store"
 )
@@ -15,8 +16,6 @@ import (
 // store. DESIGN.md has a table of them.
 
 const (
-	formatVersion = "1"
-
 	// digestBytes is the length of a role's digest, which is also called its fingerprint. That is a hash of everything
 	// besides the input line that determines the role's response.
 	digestBytes = 16
@@ -31,7 +30,7 @@ const (
 	prefixResponses keyPrefix = 'a' // cached responses
 	prefixJournal   keyPrefix = 'j' // chunks of output journals
 	prefixRoles     keyPrefix = 'r' // the digests that each role has had
-	prefixVersion   keyPrefix = 'v' // formatVersion
+	prefixVersion   keyPrefix = 'v' // formatversion.ResponseStore
 )
 
 func (p keyPrefix) key(rest []byte) []byte { return slices.Concat([]byte{byte(p)}, rest) }
@@ -39,7 +38,7 @@ func (p keyPrefix) key(rest []byte) []byte { return slices.Concat([]byte{byte(p)
 // checkFormat returns an error if the store was written in the format of a later release.
 func checkFormat(s store.Store) error {
 	version, found, err := s.Get(prefixVersion.key(nil))
-	if found && string(version) != formatVersion {
+	if found && string(version) != formatversion.ResponseStore {
 		return exitcode.Errorf(exitcode.Config, "the stored responses have format %.8q, which this release cannot read: upgrade weir", version)
 	}
 	return err

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"weir/internal/base/wait"
+	"weir/internal/formatversion"
 	"weir/internal/state/store"
 )
 
@@ -139,7 +140,7 @@ func (s *storeServer) commit(b *store.Batch) error {
 	if b.Size() == 0 {
 		return nil
 	}
-	b.Set(prefixVersion.key(nil), []byte(formatVersion))
+	b.Set(prefixVersion.key(nil), []byte(formatversion.ResponseStore))
 	s.mu.Lock()
 	s.commitStartedAt = time.Now()
 	s.mu.Unlock()

@@ -395,7 +395,8 @@ func TestJournalOfLongRunningPipeline(t *testing.T) {
 		tap.Removed("p")
 		expect(t, "pieces of a removed pipeline", countKeys(t, tap, prefixJournal), 0)
 		_ = tap.stop()
-		expect(t, "missing without a store", responsecache.Missing(t.Context(), j, []responsecache.Record{old})[old], false)
+		unclaimed := responsecache.Record{Source: stream.SourceID("p", "in", "2")}
+		expect(t, "missing without a store", responsecache.Missing(t.Context(), j, []responsecache.Record{unclaimed})[unclaimed], false)
 		expect(t, "missing from a dead node", responsecache.Missing(t.Context(), j, []responsecache.Record{kept})[kept], false)
 		began = time.Now()
 		j.Find(t.Context(), kept)

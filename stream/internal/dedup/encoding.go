@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"math/bits"
 	"slices"
+
+	"weir/internal/formatversion"
 )
 
 // A sink stores its dedup set as a concatenation of segments, each of which is a snapshot or a delta:
@@ -17,8 +19,7 @@ import (
 //
 // Each alternate body is encoded as an additional page. Fixed-width integers are big endian.
 const (
-	dedupFormatVersion = 1
-	dedupHeaderBytes   = 1 + 4
+	dedupHeaderBytes = 1 + 4
 	// maxEncodedPageBytes is the size of a full page without alternate bodies.
 	maxEncodedPageBytes = 8 + binary.MaxVarintLen64 + 8 + 4*seqsPerPage
 	// minObsoleteBytes is how much of the stored segments must be obsolete for an early snapshot.
@@ -29,7 +30,7 @@ const (
 // are larger than that snapshot, Encode appends a new snapshot of the entire set.
 func (s *Set) Encode(b []byte) (_ []byte, isSnapshot bool) {
 	start := len(b)
-	b = append(b, dedupFormatVersion, 0, 0, 0, 0)
+	b = append(b, formatversion.DedupSet, 0, 0, 0, 0)
 	if isSnapshot = s.deltaBytes > s.snapshotBytes || s.isSnapshotDue; isSnapshot {
 		b = s.encodeSnapshot(b)
 		s.snapshotBytes, s.deltaBytes, s.isSnapshotDue = len(b)-start, 0, false
@@ -135,7 +136,7 @@ func (s *Set) Load(b []byte) error {
 	existing, storedBytes := s.generations, len(b)
 	s.generations, s.lastGen = nil, nil
 	for len(b) > 0 {
-		if b[0] != dedupFormatVersion {
+		if b[0] != formatversion.DedupSet {
 			return errDedupVersion
 		}
 		if len(b) < dedupHeaderBytes || uint64(len(b)-dedupHeaderBytes) < uint64(binary.BigEndian.Uint32(b[1:])) {

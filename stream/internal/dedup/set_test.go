@@ -8,6 +8,7 @@ import (
 	"slices"
 	"testing"
 
+	"weir/internal/formatversion"
 	"weir/internal/tier"
 )
 
@@ -188,8 +189,8 @@ func FuzzSeen(f *testing.F) {
 	f.Add(delta)
 	f.Add(all)
 	f.Add(slices.Concat(delta, all, delta))
-	f.Add([]byte{dedupFormatVersion + 1})
-	f.Add([]byte{dedupFormatVersion, 0, 0, 0, 18, 0, 0, 0, 0, 0, 0, 0, 1, 0, 255, 255, 255, 255, 255, 255, 255, 255, 255, 1})
+	f.Add([]byte{formatversion.DedupSet + 1})
+	f.Add([]byte{formatversion.DedupSet, 0, 0, 0, 18, 0, 0, 0, 0, 0, 0, 0, 1, 0, 255, 255, 255, 255, 255, 255, 255, 255, 255, 1})
 	f.Fuzz(func(t *testing.T, b []byte) {
 		s := new(Set)
 		if s.Load(b) != nil {
