@@ -65,9 +65,9 @@ type watchRequest struct {
 	Version int    `json:"version"`
 	LogID   uint64 `json:"log_id"`
 	Index   uint64 `json:"index"`
-	Rules   int    `json:"rules,omitempty"` // the newest feature version that the observer supports
+	Rules   int    `json:"rules,omitempty"` // the newest feature version that the observer supports; read by release 0.11.0
 	Ask     string `json:"ask,omitempty"`   // the kind of query, if any: queryHashes, queryState or queryNewest
-	Rests   bool   `json:"rests,omitempty"` // the observer accepts the less frequent heartbeats of idle mode
+	Rests   bool   `json:"rests,omitempty"` // always set, since release 0.11.0 needs it to use idle mode
 	Brief   bool   `json:"brief,omitempty"` // status only: send neither entries nor the State
 
 	// Ballot is a Paxos message. The nodes of a new cluster use Paxos to agree on its first voters.
@@ -162,7 +162,7 @@ func (c *Consensus) serveWatch(ctx context.Context, conn net.Conn) error {
 		f.Write = c.voterLatency().Write
 		// Only voters use the slow heartbeats of idle mode. If observers did too, the pauses along a chain of observers would
 		// add up. The last one would hear of the leader so late that it would conclude that there is none.
-		f.Rests = r.Rests && c.HasVote() && c.isLogIdle()
+		f.Rests = c.HasVote() && c.isLogIdle()
 		// The observer is catching up if it needs more entries, or is about to receive a State with a large backlog of jobs.
 		if next := f.hasMore || f.State != nil && logstore.HasLargeBacklog(f.State); next != catchingUp {
 			setCatchingUp(next)

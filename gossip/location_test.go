@@ -37,14 +37,13 @@ func TestPlaces(t *testing.T) {
 	}
 }
 
-// The zone is always transmitted. The host name is dropped if it alone would require a metadata version that older
-// nodes reject.
+// The zone and the host name are always transmitted.
 func TestLocationInMetadata(t *testing.T) {
 	for _, c := range []struct {
 		roleBytes  int
 		zone, host string
 		apart      bool
-	}{{1, "", "my host", false}, {1, "z", "my host", false}, {490, "", "", false}, {490, "z", "my host", true}, {600, "", "my host", true}} {
+	}{{1, "", "my host", false}, {1, "z", "my host", false}, {490, "", "my host", true}, {490, "z", "my host", true}, {600, "", "my host", true}} {
 		b, err := memberMeta{Member: Member{Version: "0.4.0", Zone: c.zone, Host: "my host", Roles: []string{strings.Repeat("r", c.roleBytes)}}}.encode()
 		if err != nil {
 			t.Fatal(err)

@@ -2,12 +2,11 @@ package gossip
 
 import (
 	"fmt"
-	"strings"
 	"testing"
-	"testing/synctest"
-	"time"
 
-	"weir/topology"
+	"github.com/hashicorp/memberlist"
+
+	"weir/internal/base/wait"
 )
 
 func TestOnlyReleasesBeforeThePreviousAreTooOld(t *testing.T) {
@@ -19,25 +18,37 @@ func TestOnlyReleasesBeforeThePreviousAreTooOld(t *testing.T) {
 }
 
 func TestOldReleaseIsCutOffUntilItIsUpgraded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		l := newTestNetwork(t)
-		current := l.start(1, func(c *Config) { c.Self.Version = "0.12.0" })
-		old := l.start(2, func(c *Config) { c.Self.Version = "0.10.0" })
-		<-current.OldReleaseFound()
-		if err := current.CheckRelease("n2", 1); !strings.Contains(fmt.Sprint(err), "node n2 runs a release before 0.11.0: upgrade all nodes to 0.11.0") {
-			t.Errorf("got %v, want the advice to upgrade", err)
+	sent := new(countingNet)
+	g, err := New(Config{Self: Member{ID: "n1", Addr: testAddr(1), Boot: 1}, Net: sent, Secret: make([]byte, secretBytes)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	g.transport.isRejected = g.hasOldRelease // as Run does
+	const advice = "node n2 runs a release before 0.11.0: upgrade all nodes to 0.11.0 first, or stop all nodes before you upgrade"
+	for _, c := range []struct {
+		n2       Member
+		rejected bool
+	}{{Member{Boot: 1, Version: "0.10.0"}, true}, {Member{Boot: 2, Version: "0.11.0"}, false}} {
+		name := memberlistName("n2", c.n2.Boot)
+		meta, _ := memberMeta{Member: c.n2}.encode()
+		for _, err := range []error{(&memberlistDelegate{g}).NotifyAlive(&memberlist.Node{Name: name, Meta: meta}), g.CheckRelease("n2", c.n2.Boot)} {
+			if c.rejected && fmt.Sprint(err) != advice || !c.rejected && err != nil {
+				t.Errorf("%s: got %v, want a rejection: %t", c.n2.Version, err, c.rejected)
+			}
 		}
-		if members := current.Members(); len(members) != 1 {
-			t.Errorf("got the members %v, want only n1", members)
+		_, _ = g.transport.WriteToAddress([]byte("ack"), memberlist.Address{Name: name})
+		if isReported := wait.Poll(g.OldReleaseFound()); isReported != c.rejected || (sent.packets == 0) != c.rejected {
+			t.Errorf("%s: reported: %t, with %d packets sent; want a rejection: %t", c.n2.Version, isReported, sent.packets, c.rejected)
 		}
-		old.stop()
+	}
+}
 
-		upgraded := l.start(2, func(c *Config) { c.Self.Version, c.Self.Boot = "0.11.0", 2 })
-		both := []*testNode{current, upgraded}
-		awaitMembers(t, 5*time.Second, both, "both alive", func(ms map[topology.NodeID]Member) bool { return countAlive(ms) == 2 })
-		if err := current.CheckRelease("n2", 2); err != nil {
-			t.Errorf("after its upgrade: %v", err)
-		}
-		stopAll(l, both)
-	})
+type countingNet struct {
+	Net
+	packets int
+}
+
+func (n *countingNet) Send([]byte, string) error {
+	n.packets++
+	return nil
 }

@@ -81,7 +81,8 @@ func (m *monitor) fetchReports(ctx context.Context, ids []topology.NodeID, req r
 	own, others := m.reportFor(req), slices.DeleteFunc(slices.Clone(ids), func(id topology.NodeID) bool { return id == m.cfg.Self.ID })
 	reports, _ := peers.AskAll[report.Node](ctx, m.cfg.Peers, others, "status", req, reportTimeout)
 	maps.DeleteFunc(reports, func(id topology.NodeID, r report.Node) bool { return r.ID != id }) // a different node took over the address
-	if len(others) < len(ids) {                                                                  // ids includes this node
+
+	if len(others) < len(ids) { // ids includes this node
 		reports[m.cfg.Self.ID] = own
 	}
 	return reports

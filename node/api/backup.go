@@ -9,11 +9,9 @@ import (
 	"weir/internal/formatversion"
 )
 
-const (
-	// maxBufferedBackupBytes limits a backup that is read into memory as a whole. It fits 16 MiB of state in base64,
-	// plus the other fields.
-	maxBufferedBackupBytes = 24 << 20
-)
+// maxBufferedBackupBytes limits a backup that is read into memory as a whole. It fits 16 MiB of state in base64,
+// plus the other fields.
+const maxBufferedBackupBytes = 24 << 20
 
 // Backup is a snapshot of a cluster's replicated state, such as its pipelines, API access tokens and waiting jobs. Its
 // JSON encoding is the file that `weir cluster backup` writes.

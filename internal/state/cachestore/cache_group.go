@@ -1,7 +1,7 @@
 package cachestore
 
 // A group is a run of ordinary requests that share one write and one wake-up of their caller. The wire protocol does not
-// know about groups, so they work with the store of any release.
+// know about groups.
 
 import (
 	"context"
