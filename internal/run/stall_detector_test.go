@@ -30,7 +30,8 @@ func TestRunFailsWhenLastInputCopyIsLost(t *testing.T) {
 		}}}
 		for _, state := range []string{"alive", "dead", "left"} {
 			standby := map[string]string{"p/reduce": "it stands by"}
-			st.Nodes = append(st.Nodes, api.Node{ID: state, State: state, Tags: []string{topology.TagExec}, NotRunning: standby})
+			st.Nodes = append(st.Nodes, api.Node{ID: state, State: state, Tags: []string{topology.TagExec}, NotRunning: standby,
+				NotRunningCodes: map[string]reasoncode.Code{"p/reduce": reasoncode.Other}})
 		}
 		d, now := new(stallDetector), time.Now()
 		if first, later := d.check(p, st, now), d.check(p, st, now.Add(stallGracePeriod)); first != nil || (later != nil) != c.wantErr {

@@ -279,8 +279,11 @@ func baseEventID(s *state.State) uint64 { return eventIDRange + s.LogID%(1<<52) 
 // lastSeenIndex returns the Raft index up to which the client has already received events. It returns 0 if the client's
 // Last-Event-ID does not belong to this log.
 func (in *eventsParams) lastSeenIndex(s *state.State) uint64 {
-	if base := baseEventID(s); in.After >= base && in.After < base+eventIDRange {
+	switch base := baseEventID(s); {
+	case in.After >= base && in.After < base+eventIDRange:
 		return in.After - base
+	case in.After <= s.Index: // the index of an event serves too
+		return in.After
 	}
 	return 0
 }

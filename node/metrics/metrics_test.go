@@ -7,6 +7,7 @@ import (
 
 	"weir/consensus/state"
 	"weir/gossip"
+	"weir/internal/failure/reasoncode"
 	"weir/internal/responsecache"
 	"weir/node/api"
 	"weir/node/report"
@@ -71,7 +72,8 @@ func TestFailureMetrics(t *testing.T) {
 	edge := report.Edge{Sick: []api.SickNode{{Role: "work", Node: "spot", Cause: "hung", State: api.SickOut}}}
 	a := report.Node{
 		ID: "a", Idle: map[string]string{"p/work": "it has another mode"}, SickDisk: api.SickDisk{Cause: "full"},
-		Roles: []report.Role{{Pipeline: "p", Role: "in", Edges: []report.Edge{edge}}},
+		IdleCodes: map[string]reasoncode.Code{"p/work": reasoncode.Other},
+		Roles:     []report.Role{{Pipeline: "p", Role: "in", Edges: []report.Edge{edge}}},
 	}
 	text, err := Scrape{
 		State: s, Reports: map[topology.NodeID]report.Node{"a": a}, Pipelines: []api.Pipeline{{Name: "p", State: "waiting"}},

@@ -7,6 +7,7 @@ import (
 
 	"weir/consensus/state"
 	"weir/gossip"
+	"weir/internal/failure/reasoncode"
 	"weir/topology"
 )
 
@@ -18,10 +19,13 @@ func TestRefusedListsOnlyAssignedRoles(t *testing.T) {
 		{Pipeline: topology.Pipeline{Name: "run", Roles: roles, Owner: "caller"}},
 		{Pipeline: topology.Pipeline{Name: "failed", Roles: roles}, Failed: new(state.Failure)},
 	}}
-	const reason = "a fault"
-	n := Node{ID: "a", Idle: map[string]string{
-		"p/given": reason, "p/shipped": reason, "p/unplaced": "it waits for the leader to place its state", "p/other": reason, "run/shipped": reason, "failed/given": reason,
+	const fault = reasoncode.Other
+	n := Node{ID: "a", Idle: make(map[string]string), IdleCodes: map[string]reasoncode.Code{
+		"p/given": fault, "p/shipped": fault, "p/unplaced": reasoncode.AwaitingPlacement, "p/other": fault, "run/shipped": fault, "failed/given": fault,
 	}}
+	for name := range n.IdleCodes {
+		n.Idle[name] = "any text"
+	}
 	got, want := slices.Sorted(maps.Keys(Refused(s, n))), []string{"p/given", "p/shipped"}
 	if !slices.Equal(got, want) {
 		t.Errorf("it refuses %v, want %v", got, want)
@@ -35,7 +39,7 @@ func TestReplacedNodeDoesNotHideRejection(t *testing.T) {
 	s := &state.State{Roster: []topology.Node{{ID: "new", Roles: []string{"work"}}}}
 	v := Survey{Answered: map[topology.NodeID]bool{"new": true}, Last: map[topology.NodeID]Node{
 		"old": {Roles: []Role{{Pipeline: "p", Role: "work"}}},
-		"new": {Idle: map[string]string{"p/work": "it has another mode"}},
+		"new": {Idle: map[string]string{"p/work": "it has another mode"}, IdleCodes: map[string]reasoncode.Code{"p/work": reasoncode.Other}},
 	}}
 	got := v.Pipeline(s, p, nil)
 	if got.State != "waiting" {

@@ -17,15 +17,19 @@ func TestOnlyLastingRejectionFailsRun(t *testing.T) {
 		t.Fatal(err)
 	}
 	p := plan.New(f, plan.RunMode{Place: plan.LocalProcesses})
+	idle := func(id, role, text string, code reasoncode.Code) api.Status {
+		n := api.Node{ID: id, NotRunning: map[string]string{role: text}, NotRunningCodes: map[string]reasoncode.Code{role: code}}
+		return api.Status{Quorum: true, Nodes: []api.Node{n}}
+	}
 	rejectedBy := func(id string, quorum bool) api.Status {
-		return api.Status{Quorum: quorum, Nodes: []api.Node{{ID: id, NotRunning: map[string]string{"p/b": "it needs gpu"}}}}
+		st := idle(id, "p/b", "it needs gpu", reasoncode.Other)
+		st.Quorum = quorum
+		return st
 	}
 	rejected, running := rejectedBy("b-1", true), api.Status{Quorum: true}
-	other := api.Status{Quorum: true, Nodes: []api.Node{{ID: "a-1", NotRunning: map[string]string{"p/a": "it needs lines"}}}}
-	waiting := api.Status{Quorum: true, Nodes: []api.Node{{ID: "b-1", NotRunning: map[string]string{"p/b": "any text"},
-		NotRunningCodes: map[string]reasoncode.Code{"p/b": reasoncode.AwaitingPlacement}}}}
-	const noShard = "this node owns no shard of role b, and stands by"
-	unowned := api.Status{Quorum: true, Nodes: []api.Node{{ID: "b-1", NotRunning: map[string]string{"p/b": noShard}}}}
+	other := idle("a-1", "p/a", "it needs lines", reasoncode.Other)
+	waiting := idle("b-1", "p/b", "any text", reasoncode.AwaitingPlacement)
+	unowned := idle("b-1", "p/b", "any text", reasoncode.Standby)
 	for _, tt := range []struct {
 		name     string
 		statuses []api.Status // half of rejectionGracePeriod apart
