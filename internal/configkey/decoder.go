@@ -25,6 +25,9 @@ type Decoder struct {
 	// HasDefaults is set once a variable has a default, as in ${NAME:-text}.
 	HasDefaults bool
 	Warnings    []Error // text that YAML interprets differently from how it looks, and similar hazards
+
+	// enclosing has the mappings that DecodeMapping is in, from the outermost on.
+	enclosing []openMapping
 }
 
 // Parse parses text as YAML, and returns the result of calling decode on its document.

@@ -1,6 +1,7 @@
 package configkey
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 )
@@ -51,6 +52,50 @@ func foreignKeyHint(key string, allowedKeys Set) string {
 		}
 	}
 	return ""
+}
+
+// An openMapping is a mapping of which the Decoder is reading one value.
+type openMapping struct {
+	subject string
+	known   Set
+	key     string // of that value
+}
+
+// levelHint says where a key belongs that the mapping n lacks: within one of its values, or in one of the mappings that
+// enclose it. It returns "" if none of those has the key.
+func levelHint(key string, n Node, known Set, enclosing []openMapping) string {
+	for sibling, value := range Pairs(n) {
+		if path := known[sibling.Value].Schema.pathTo(key, value); path != nil {
+			return "within " + strings.Join(append(path, sibling.Value), " within ")
+		}
+	}
+	for _, m := range slices.Backward(enclosing) {
+		if _, ok := m.known[key]; ok && key != m.key {
+			return fmt.Sprintf("to %s, beside %s", m.subject, m.key)
+		}
+	}
+	return ""
+}
+
+// pathTo returns the keys that lead from the value n to a mapping that may have key, from the innermost on. It follows only
+// the keys that n has. The result is empty if n is that mapping, and nil if there is none.
+func (s Schema) pathTo(key string, n Node) []string {
+	forms, _ := s["anyOf"].([]Schema)
+	for _, form := range append(slices.Clip(forms), s) {
+		properties, _ := form["properties"].(map[string]Schema)
+		if properties[key] != nil {
+			return []string{}
+		}
+		if properties == nil || !IsMapping(n) {
+			continue
+		}
+		for child, value := range Pairs(n) {
+			if path := properties[child.Value].pathTo(key, value); path != nil {
+				return append(path, child.Value)
+			}
+		}
+	}
+	return nil
 }
 
 // notMappingError returns the error for a value n that should have been a YAML mapping. The error shows an example. If

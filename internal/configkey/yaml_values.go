@@ -102,8 +102,11 @@ var misplacedKeyHints = map[string]string{
 // and stores the key's value. DecodeMapping rejects the keys in unimplemented as not yet available, and any other
 // unknown key with the most specific hint that it can find.
 func (d *Decoder) DecodeMapping(n Node, subject string, known Set, unimplemented ...string) error {
+	outer := slices.Clip(d.enclosing)
+	defer func() { d.enclosing = outer }()
 	return d.ForEachPair(n, subject, func(key string, keyNode, value Node) error {
 		if k, ok := known[key]; ok {
+			d.enclosing = append(outer, openMapping{subject, known, key})
 			return k.Read(d, value, key)
 		}
 		if slices.Contains(unimplemented, key) {
@@ -120,6 +123,9 @@ func (d *Decoder) DecodeMapping(n Node, subject string, known Set, unimplemented
 		// Users also write keys that they know from other tools, such as "cron" instead of "schedule".
 		if hint := foreignKeyHint(key, known); hint != "" {
 			return d.Errorf(keyNode, "%s has no setting %q: %s", subject, key, hint)
+		}
+		if hint := levelHint(key, n, known, outer); hint != "" {
+			return d.Errorf(keyNode, "%s has no setting %q: it belongs %s", subject, key, hint)
 		}
 		names := slices.Sorted(maps.Keys(known))
 		if matches := spellcheck.Corrections(key, names); len(matches) > 0 {
