@@ -40,7 +40,9 @@ func TestAgainstServer(t *testing.T) {
 		{"letter case", testLetterCaseOfColumns}, {"inexact numbers", testInexactNumbersAreReported},
 		{"variables", testQueryVariables}, {"copies", testTapToSinkRoundTrip}, {"nulls", testSinkStoresJSONNull}, {"swaps", testReplacedTableIsReported}, {"acked blocks", testAckedBlocksAreNotRefreshed},
 		{"changed ties", testChangedTiesCauseReset}, {"locked partition", testLockedPartition}, {"totals", testTotalsGetEachRowOnce},
-		{"upserted fields", testMissingUpsertedFieldIsRejected}, {"outages", testReaderSurvivesOutages},
+		{"upserted fields", testMissingUpsertedFieldIsRejected},
+		{"row security", testRowSecurity}, {"positions ahead", testPositionAhead}, {"advisory lock", testIdleAdvisoryLock},
+		{"outages", testReaderSurvivesOutages},
 	} {
 		t.Run(test.name, func(t *testing.T) { test.run(connectAsOwner(t, server)) })
 	}

@@ -126,6 +126,9 @@ func (s *session) classifyError(err error) error {
 		return describeConnectionError(err)
 	}
 	err = fmt.Errorf("%s (SQLSTATE %s)", pe.Message, pe.Code)
+	if pe.Routine == rowSecurityRoutine {
+		err = fmt.Errorf("%w: %s", err, rowSecurityRemedy)
+	}
 	switch class := ClassifyError(pe); {
 	// Transient errors may go away on a retry, except for a statement that tries to write, since the transaction is always
 	// read-only. A statement timeout is retried if the tap reads a table, because it then selects fewer rows. If it runs the

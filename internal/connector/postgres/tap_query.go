@@ -144,6 +144,15 @@ func (r *queryReader) runQuery(ctx context.Context) error {
 	defer s.close()
 	var fingerprint resultFingerprint
 	err := s.runTxWithRetry(ctx, func(ctx context.Context) (err error) {
+		var table string
+		if s.Table != "" {
+			if table, err = s.resolveTable(ctx); err != nil {
+				return err
+			}
+		}
+		if err = s.rejectHiddenRows(ctx, table); err != nil {
+			return err
+		}
 		fingerprint, err = r.fetchResult(ctx, s)
 		return err
 	})

@@ -129,12 +129,13 @@ func (t openTransaction) sameAs(other openTransaction) bool { return t.id == oth
 // holds a cursor value up to the bound. The query combines two sources. Postgres's current snapshot lists the
 // transactions that have written, of which those with an ID below bound.xmax began before the bound was taken.
 // Transactions that have not written appear only in pg_locks, but may already have taken a cursor value from now() or
-// nextval. Every user may read pg_locks and the columns of pg_stat_activity that are used here.
+// nextval. Each has a lock on its own virtual ID, whereas an advisory lock may outlive all transactions of its session.
+// Every user may read pg_locks and the columns of pg_stat_activity that are used here.
 func (ts *tableSession) listOpenTransactions(ctx context.Context, bound roundBound) (open []openTransaction, err error) {
 	sql := `SELECT id, coalesce('the transaction of process ' || pid, 'a prepared transaction') FROM (
 		SELECT virtualtransaction, pid FROM pg_locks l LEFT JOIN pg_stat_activity a USING (pid), pg_database d
 			WHERE d.datname = current_database() AND d.oid = coalesce(a.datid, l.database) AND mode <> 'SIReadLock'
-				AND (pid IS NULL OR pid <> pg_backend_pid() AND usesysid IS NOT NULL)
+				AND (pid IS NULL OR locktype = 'virtualxid' AND pid <> pg_backend_pid() AND usesysid IS NOT NULL)
 		UNION SELECT x::text, pid FROM txid_snapshot_xip(txid_current_snapshot()) x
 			JOIN pg_stat_activity ON backend_xid::text::int8 = x & 4294967295 WHERE x < $1 AND datname = current_database()) t (id, pid)`
 	if ts.isStandby {

@@ -20,11 +20,10 @@ import (
 // starts with checkTable, which verifies that the tap's position still applies.
 type tableSession struct {
 	session
-	info                 *tableInfo // nil until the table's definition has been loaded
-	filenodeHash         int64      // hash of the table's data files when info was loaded; changes on a truncate or rewrite
-	snapshotXmax         int64      // xmax of the current transaction's snapshot
-	isStandby            bool
-	warnedOfFutureCursor bool
+	info         *tableInfo // nil until the table's definition has been loaded
+	filenodeHash int64      // hash of the table's data files when info was loaded; changes on a truncate or rewrite
+	snapshotXmax int64      // xmax of the current transaction's snapshot
+	isStandby    bool
 }
 
 func newTableSession(src *dataSource) *tableSession {
@@ -66,6 +65,9 @@ func (ts *tableSession) checkTable(ctx context.Context, pos *tablePosition) (res
 		return ts.checkTable(ctx, pos)
 	}
 	ts.filenodeHash = parseInt(state[2])
+	if err := ts.rejectHiddenRows(ctx, ts.info.quotedName); err != nil {
+		return "", err
+	}
 	switch lastXmax := max(pos.lower.xmax, pos.upper.xmax); {
 	case lastXmax == 0: // pos has not started any round, so it fits every table
 	case pos.keyColumnsHash != ts.info.keyHash():
@@ -98,22 +100,19 @@ func (ts *tableSession) nextBound(ctx context.Context, pos tablePosition) (round
 		return roundBound{}, err
 	}
 	filter, columns := ts.newFilter().afterBound(pos.lower, ""), ts.info.upperBoundColumns()
-	inFutureExpr := "false"
-	if columns[0].baseTypeName == "timestamp with time zone" {
-		inFutureExpr = qualifiedName(columns[0].name) + " > now() + '1 minute'"
-	}
 	order := joinColumnNames(columns, func(name string) string { return qualifiedName(name) + " DESC" })
-	rows, err := ts.queryRows(ctx, "SELECT "+inFutureExpr+", "+joinColumnNames(columns, qualifiedName)+
-		filter.fromClause()+" ORDER BY "+order+" LIMIT 1", filter.args...)
-	if err != nil || len(rows) == 0 {
+	rows, err := ts.queryRows(ctx, "SELECT "+joinColumnNames(columns, qualifiedName)+filter.fromClause()+" ORDER BY "+order+" LIMIT 1", filter.args...)
+	if err != nil {
 		return roundBound{}, err
 	}
-	if rows[0][0] == "t" && !ts.warnedOfFutureCursor {
-		ts.warnedOfFutureCursor = true
-		ts.Log.Warn("a cursor value is in the future: rows that are written before that time will not be read", "tap", ts.displayName, "value", rows[0][1])
+	var bound roundBound
+	if len(rows) > 0 {
+		bound = roundBound{newRowKey(rows[0]), ts.snapshotXmax}
 	}
-	bound := roundBound{newRowKey(rows[0][1:]), ts.snapshotXmax}
-	return bound, ts.checkKeySize(len(bound.key))
+	if err := ts.checkKeySize(len(bound.key)); err != nil {
+		return roundBound{}, err
+	}
+	return bound, ts.checkPositionAhead(ctx, pos.lower, bound)
 }
 
 func (ts *tableSession) checkKeySize(size int) error {
