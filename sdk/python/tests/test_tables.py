@@ -7,9 +7,9 @@ import array
 import asyncio
 import dataclasses
 import io
+import itertools
 import json
 import os
-import re
 import subprocess
 import sys
 import threading
@@ -131,7 +131,7 @@ def merge(table, made):
     for field, column in zip(made.schema, made.columns):
         index = table.schema.get_field_index(field.name)
         table = table.set_column(index, field, column) if index >= 0 else table.append_column(field, column)
-    return table
+    return table.replace_schema_metadata(made.schema.metadata)
 
 
 def same(value):
@@ -296,6 +296,62 @@ def count_by_parity(frame):
     return frame.groupby((frame["id"] % 2).rename("parity")).count()
 
 
+def renumber(frame):
+    return keep_even(frame).reset_index(drop=True)
+
+
+def keep_last(frame):
+    return frame[-1:]
+
+
+def keep_none(frame):
+    return {"alert": ids_of(frame)[:0] > 0}
+
+
+def assign_series(frame):
+    import pandas
+
+    if 5 in ids_of(frame):
+        raise BadDocument("five")
+    return frame.assign(twice=pandas.Series(ids_of(frame) * 2))
+
+
+def retype_in_pandas(frame):
+    import pandas
+
+    return frame.assign(
+        id=frame["id"].astype("category"),
+        at=frame["at"].dt.tz_convert("Asia/Tokyo"),
+        float=frame["float"].astype("float64"),
+        parent=pandas.array([2**60 + 1, None, 1], "Int64"),
+        next=frame["big"] + 1,
+    )
+
+
+def add_enum(frame):
+    import polars
+
+    return frame.with_columns(level=polars.lit("low", polars.Enum(["low", "high"])))
+
+
+def take_year(frame):
+    return {"year": frame["at"].dt.year()}
+
+
+def mix_types_in_pandas(frame):
+    return frame.assign(when=[mix_types({"id": number})["when"] for number in frame["id"]])
+
+
+def to_tokyo(row):
+    return {"at": row["at"] and row["at"].astimezone(timezone(timedelta(hours=9)))}
+
+
+def tag_some(frame):
+    if 2 in ids_of(frame):
+        raise BadDocument("two")
+    return {"tag": pa.array([2**60 + 1] * len(frame)) if 0 in ids_of(frame) else pa.nulls(len(frame), pa.float64())}
+
+
 class ValuesTest(unittest.TestCase):
     def assert_same_columns(self, got, want, names):
         want = from_parquet(to_parquet(want))
@@ -304,7 +360,7 @@ class ValuesTest(unittest.TestCase):
             self.assertTrue(canonical(got.select([name])) == canonical(want.select([name])), (got[name], want[name]))
 
     def test_unchanged_columns_stay_exact(self):
-        for form, merges in [*((form, True) for form in FORMS), ("", False), ("arrow", False)]:
+        for form, merges in itertools.product(FORMS, [True, False]):
             with self.subTest(form=form, merges=merges):
                 response = run(same, hard_table(), input=form, merges=merges)
                 got = response.table
@@ -314,10 +370,10 @@ class ValuesTest(unittest.TestCase):
                 self.assert_same_columns(got, hard_table(), got.column_names)
 
     def test_rows_have_own_values_of_python(self):
-        names = ["float", "bytes", "price", "local", "waited", "counts", "absent"]
+        names = ["float", "bytes", "price", "local", "counts", "absent"]
         got = run(describe, hard_table(), picked=[{"name": name, "column": name} for name in names]).table
         values = [NAN, b"\xff\x00", Decimal("1.234567890123456789"), datetime(1970, 1, 1, 0, 0, 0, 1000)]
-        values += [timedelta(hours=1), {"a": 1, "b": None}, None]
+        values += [{"a": 1, "b": None}, None]
         self.assertEqual(got["text"].to_pylist()[:2], [repr(dict(zip(names, values))), repr(dict.fromkeys(names))])
 
     def test_conversion_agrees_with_pyarrow(self):
@@ -329,9 +385,7 @@ class ValuesTest(unittest.TestCase):
                 self.assertEqual(repr(to_python(column)), repr(column.to_pylist()))
 
     def test_other_cells_of_a_changed_column_stay_exact(self):
-        response = run(change_first_row, hard_table())
-        self.assertEqual(response.stderr.count("the rows have nanoseconds"), 1)
-        got = response.table
+        got = run(change_first_row, hard_table()).table
         self.assert_same_columns(got.slice(1), hard_table().slice(1), got.column_names)
         first = got.select(["at", "size", "counts", "tags"]).to_pylist()[0]
         want = [datetime(2030, 1, 1, tzinfo=timezone.utc), "l", [("z", 2)], [2**62 + 1, None, 7]]
@@ -340,15 +394,31 @@ class ValuesTest(unittest.TestCase):
     def test_replaced_column_keeps_its_type_only_if_all_values_fit(self):
         schema = run(retype, hard_table()).table.schema
         got = [str(schema.field(name).type) for name in ("id", "big", "float", "price", "flag")]
-        self.assertEqual(got, ["int32", "string", "double", "decimal128(38, 18)", "int64"])
+        self.assertEqual(got, ["double", "string", "double", "decimal128(38, 18)", "int64"])
 
     def test_changes_in_pandas_do_not_round_other_cells(self):
-        response = run(edit_in_pandas, hard_table(), input="pandas")
-        self.assertEqual(re.findall(r"pandas rounds .* '(\w+)'", response.stderr), ["big", "unsigned", "tags", "point"])
-        got = response.table
+        got = run(edit_in_pandas, hard_table(), input="pandas").table
         self.assertEqual(got["big"].to_pylist(), [2**62 + 1, 0, 3])
         self.assertEqual(repr(got["float"].to_pylist()), "[nan, None, 5.0]")
         self.assertEqual(got["point"][0]["x"].as_py(), 1)
+        self.assert_same_columns(got.slice(1), hard_table().slice(1), ["point"])
+
+    def test_rows_keep_nanoseconds(self):
+        picked = [{"name": "copy", "column": "at"}]
+        self.assertEqual(run(same, hard_table(), picked=picked).table["copy"], hard_table()["at"])
+        self.assertIn(
+            "'clock' has nanoseconds", run(same, pa.table({"clock": pa.array([1], pa.time64("ns"))})).unusable
+        )
+
+    def test_returned_types_are_written(self):
+        for merges in True, False:
+            got = run(retype_in_pandas, hard_table(), input="pandas", merges=merges).results[0]
+            self.assertEqual((got["at"].type.tz, got["float"].type), ("Asia/Tokyo", pa.float64()))
+            self.assertEqual(got["next"].to_pylist(), [2**62 + 2, None, 4])
+            self.assertEqual(got.select(["parent"]).to_pandas()["parent"].dtype, "Int64")
+            level = run(add_enum, numbers(2), input="polars", merges=merges).table.schema.field("level")
+            self.assertIn(b"high", b"".join(level.metadata.values()))
+            self.assertEqual(run(to_tokyo, hard_table(), merges=merges).table["at"].type, pa.timestamp("ns", "+09:00"))
 
     def test_types_of_new_columns(self):
         got = run(make_values, numbers(2), merges=False).table
@@ -370,9 +440,12 @@ class ValuesTest(unittest.TestCase):
         file, late = io.BytesIO(), datetime(9999, 12, 31)
         pq.write_table(pa.table({"at": [late]}), file, use_deprecated_int96_timestamps=True, store_schema=False)
         self.assertEqual(run(describe, file.getvalue()).table["text"].to_pylist(), [repr({"at": late})])
+        self.assertEqual(run(take_year, file.getvalue(), input="polars").table["year"].to_pylist(), [9999])
 
     def test_mixed_types_name_the_column(self):
         self.assertRegex(run(mix_types, numbers(2)).unusable, "'when'.*date and datetime: make the function return")
+        for merges in True, False:
+            self.assertIn("'when'", run(mix_types_in_pandas, numbers(2), input="pandas", merges=merges).unusable)
 
     def test_large_result_is_divided(self):
         response = run(same, numbers(20_000), max_slice_bytes=20_000)
@@ -452,14 +525,44 @@ class FramesTest(unittest.TestCase):
         self.assertIn("2 rows for 4", run(keep_even, numbers(4), input="pandas").unusable)
 
     def test_new_index_is_accepted_only_without_changed_columns(self):
-        later = pa.Table.from_pandas(numbers(8).to_pandas()[4:])  # Its index counts from 4.
-        self.assertEqual(run(make_new_frame, later, input="pandas").table["twice"].to_pylist(), [8, 10, 12, 14])
-        self.assertIn("another pandas index", run(sort_down, later, input="pandas").unusable)
+        named = pa.Table.from_pandas(numbers(8).to_pandas()[4:].rename_axis("key"), preserve_index=True)
+        self.assertEqual(run(make_new_frame, named, input="pandas").table["twice"].to_pylist(), [8, 10, 12, 14])
+        self.assertIn("another pandas index", run(sort_down, named, input="pandas").unusable)
+
+    def test_each_index_counts_from_zero(self):
+        for is_stored, merges in itertools.product([None, True], [True, False]):
+            later = pa.Table.from_pandas(numbers(12).to_pandas()[4:], preserve_index=is_stored)
+            got = run(assign_series, later, input="pandas", merges=merges).table.to_pydict()
+            good = [4, *range(6, 12)]
+            self.assertEqual(got["twice"], [2 * number for number in good])
+            self.assertEqual(got.get("__index_level_0__"), good if is_stored else None)
+
+    def test_unnamed_labels_follow_their_rows(self):
+        table = pa.Table.from_pandas(numbers(4).to_pandas().set_axis([9, 7, 5, 1]), preserve_index=True)
+        for function, want in (keep_even, [9, 5]), (renumber, [0, 1]):
+            got = run(function, table, input="pandas", merges=False).table
+            self.assertEqual(got["__index_level_0__"].to_pylist(), want)
 
     def test_filter_in_pandas_keeps_exact_values(self):
-        table = hard_table().select(["id", "big", "float", "at", "size", "tags"])
-        got = run(keep_even, table, input="pandas", merges=False).table
-        self.assertTrue(canonical(got) == canonical(from_parquet(to_parquet(table)).take([0, 2])), got)
+        for function, table in (keep_even, hard_table()), (renumber, hard_table().drop_columns("float")):
+            got, want = run(function, table, input="pandas", merges=False).table, from_parquet(to_parquet(table))
+            self.assertTrue(canonical(got) == canonical(want.take([0, 2])), got)
+
+    def test_filter_in_polars_keeps_the_order_of_categories(self):
+        got = run(keep_last, hard_table(), input="polars", merges=False).table
+        self.assertTrue(canonical(got) == canonical(from_parquet(to_parquet(hard_table()))[2:]), got)
+        self.assertEqual(got["size"].chunk(0).dictionary.to_pylist(), ["s", "m", "l"])
+
+    def test_result_without_rows_states_its_columns(self):
+        for form, rows in itertools.product(FORMS[1:], [3, 0]):
+            got = run(keep_none, numbers(rows), input=form, merges=False).table
+            self.assertEqual((len(got), got.schema.names, got.schema.types), (0, ["alert"], [pa.bool_()]))
+        response = run(fail_always, numbers(0), input="arrow", merges=False)
+        self.assertEqual((response.final["done"], response.results), (True, []))
+
+    def test_half_without_values_has_no_type(self):
+        got = run(tag_some, numbers(4), input="arrow").table
+        self.assertEqual(got["tag"].to_pylist(), [2**60 + 1, 2**60 + 1, None])
 
     def test_only_a_named_index_becomes_a_column(self):
         got = run(keep_even, numbers(9).take([0, 2, 8, 1]), input="pandas", merges=False).table

@@ -136,6 +136,11 @@ class Attempts:
                 await self._sleep(min(self._settings["min_backoff"] * 2**failed_rounds, self._settings["max_backoff"]))
                 failed_rounds += 1
 
+    async def call_once(self, part: Part) -> None:
+        """Call the function for a part without rows, and raise its error."""
+        self._part, rows = part, range(0)
+        await self._resolve(rows, self._call(rows))
+
     def _describe_last_error(self) -> str:
         return format_error(self._last_error) if self._last_error else ""
 

@@ -7,6 +7,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from concurrent.futures import Executor, ThreadPoolExecutor
+from contextlib import suppress
+
+import pyarrow as pa
 
 from ._calls import require_event_loop
 from ._failures import format_error, shorten
@@ -15,7 +18,7 @@ from ._loader import Target
 from ._settings import Settings, TableSettings
 from ._table_attempts import Attempts, Part, SliceFailed
 from ._table_columns import UnusableResult
-from ._table_results import ResultSender
+from ._table_results import Result, ResultSender
 from ._table_slices import Slice
 
 
@@ -61,6 +64,8 @@ class SliceServer:
         attempts = Attempts(self._target, self._channel, frame, settings, self._threads)
         sender = ResultSender(self._channel, frame, source, settings)
         with attempts.heartbeat:
+            if not source.row_count:
+                return await self._handle_empty(source, attempts, sender)
             for part in _parts_of(source, settings):
                 bad_rows = await attempts.settle(part)
                 for result in part.results(bad_rows):
@@ -68,6 +73,18 @@ class SliceServer:
                 for row in sorted(bad_rows):
                     error, attempt = format_error(bad_rows[row], self._hint), attempts.attempt_of(row)
                     self._channel.queue_report("bad", id=frame["id"], row=row, error=error, attempts=attempt)
+            sender.flush()
+
+    async def _handle_empty(self, source: Slice, attempts: Attempts, sender: ResultSender) -> None:
+        """Pass on the columns of a slice without rows, which are the output's if no other slice has any rows."""
+        results = []
+        if self._settings["input"]:
+            (part,) = _parts_of(source, self._settings)
+            with suppress(Exception):  # Many functions need a row, and none is lost if they fail.
+                await attempts.call_once(part)
+                results = part.results({})
+        if results or self._settings["merges"]:
+            sender.add(Result(results[0].table[:0] if results else pa.table({}), None))
             sender.flush()
 
 

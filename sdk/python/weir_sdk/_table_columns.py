@@ -3,22 +3,51 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from itertools import count
+from typing import NamedTuple
 
 import pyarrow as pa
 from pyarrow import types
 
 from ._table_values import CONVERSION_ERRORS, as_list, is_list
 
-# Other programs store a copy of the schema under these keys, and would believe it instead of the real one.
-_FOREIGN_SCHEMA_KEYS = (b"org.apache.spark.sql.parquet.row.metadata", b"parquet.avro.schema", b"avro.schema")
 _TEXT_TYPES = ("string", "large_string", "string_view")
 _BINARY_TYPES = ("binary", "large_binary", "binary_view", "fixed_size_binary")
 
 
 class UnusableResult(Exception):
     """The function returns what no table can hold, and no single row is at fault. This stops the run."""
+
+
+def no_common_type(name: object, error: Exception) -> UnusableResult:
+    """Return the error for a column whose values a table could hold only separately."""
+    return UnusableResult(
+        f"no type fits the column {name!r} of the results: {error}: "
+        "make the function return one type, such as str, which columns on the sink can then convert"
+    )
+
+
+class Column(NamedTuple):
+    """A column with its field, whose metadata can be a part of its type, as the categories of polars' Enum are."""
+
+    field: pa.Field
+    values: pa.Array | pa.ChunkedArray
+
+
+def columns_of(table: pa.Table | pa.RecordBatch) -> list[Column]:
+    """Return the columns of a table."""
+    return list(map(Column, table.schema, table.columns))
+
+
+def table_of(columns: Iterable[Column], metadata: dict[bytes, bytes] | None) -> pa.Table:
+    """Return a table of columns. Each field takes the type of its values, and is nullable if they need that."""
+    fields, arrays = [], []
+    for field, values in columns:
+        field = field if field.type == values.type else pa.field(field.name, values.type)
+        fields.append(field.with_nullable(field.nullable or values.null_count > 0))
+        arrays.append(values)
+    return pa.Table.from_arrays(arrays, schema=pa.schema(fields, metadata))
 
 
 def single_array(column: pa.Array | pa.ChunkedArray) -> pa.Array:
@@ -110,15 +139,22 @@ def _kind_of(arrow_type: pa.DataType) -> str:
     return "text" if name in _TEXT_TYPES else "binary" if name in _BINARY_TYPES else name.rstrip("0123456789")
 
 
+def like(values: pa.Array | pa.ChunkedArray, old: pa.ChunkedArray) -> pa.Array | None:
+    """Return values with the type of old, and its categories if those have an order, or None if they do not fit."""
+    values = single_array(values)
+    if types.is_dictionary(old.type) and old.type.ordered and values.null_count < len(values):
+        categories = single_array(old).dictionary
+        if (indexes := _find_categories(values, categories)) is None:
+            return None
+        values = pa.DictionaryArray.from_arrays(indexes, categories, ordered=True)
+    return fitted if (fitted := fit(values, old.type)).type == old.type else None
+
+
 def replace_cells(old: pa.ChunkedArray, is_changed: Sequence[bool], changed: pa.Array) -> pa.ChunkedArray | None:
     """Return old with its changed cells replaced, in order, or None if the new values do not fit its type."""
     if not len(changed):
         return old
-    is_ordered = types.is_dictionary(old.type) and old.type.ordered
-    if is_ordered and (indexes := _find_categories(changed, single_array(old).dictionary)) is not None:
-        changed = pa.DictionaryArray.from_arrays(indexes, single_array(old).dictionary, ordered=True)
-    changed = fit(changed, old.type)
-    if changed.type != old.type:
+    if (changed := like(changed, old)) is None:
         return None
     if len(changed) == len(old):
         return pa.chunked_array([changed])
@@ -138,38 +174,34 @@ def _find_categories(values: pa.Array, categories: pa.Array) -> pa.Array | None:
         return None
 
 
-def with_columns(table: pa.Table, columns: Mapping[str, pa.Array | pa.ChunkedArray]) -> pa.Table:
-    """Return the table with columns added or replaced, and without the metadata that this outdates."""
-    retyped = set()
-    for name, column in columns.items():
-        if name not in table.column_names:
-            table = table.append_column(name, column)
-            continue
-        index = table.column_names.index(name)
-        field = table.field(index)
-        if column.type != field.type:
-            field = pa.field(name, column.type)
-            retyped.add(name)
-        table = table.set_column(index, field.with_nullable(field.nullable or column.null_count > 0), column)
-    metadata = {key: value for key, value in (table.schema.metadata or {}).items() if key not in _FOREIGN_SCHEMA_KEYS}
-    if retyped and b"pandas" in metadata:
-        described = json.loads(metadata[b"pandas"])
-        described["columns"] = [each for each in described["columns"] if each.get("field_name") not in retyped]
-        metadata[b"pandas"] = json.dumps(described).encode()
-    return table.replace_schema_metadata(metadata)
-
-
 def concatenate(tables: list[pa.Table]) -> pa.Table | None:
     """Return the rows of all tables, or None if no schema holds them exactly. A missing column is null."""
-    if all(table.schema == tables[0].schema for table in tables):
+    if all(table.schema.equals(tables[0].schema, check_metadata=True) for table in tables):
         return pa.concat_tables(tables)
+    if any(map(_has_metadata, tables)):  # Only weir knows how to merge that.
+        return None
+    with_values = {field.name for table in tables for field, values in columns_of(table) if _has_values(values)}
     try:
-        schema = pa.unify_schemas([table.schema for table in tables], promote_options="permissive")
+        typed = [
+            pa.schema(
+                field for field, values in columns_of(table) if _has_values(values) or field.name not in with_values
+            )
+            for table in tables
+        ]
+        schema = pa.unify_schemas(typed, promote_options="permissive")
         return pa.concat_tables([_conform(table, schema) for table in tables], promote_options="default")
     except CONVERSION_ERRORS:
         return None
 
 
+def _has_metadata(table: pa.Table) -> bool:
+    return bool(table.schema.metadata) or any(field.metadata for field in table.schema)
+
+
+def _has_values(values: pa.ChunkedArray) -> bool:
+    return bool(values.null_count < len(values))
+
+
 def _conform(table: pa.Table, schema: pa.Schema) -> pa.Table:
-    fitted = {name: fit(table[name], schema.field(name).type) for name in table.column_names}
-    return with_columns(table, fitted)
+    fitted = [Column(field, fit(values, schema.field(field.name).type)) for field, values in columns_of(table)]
+    return table_of(fitted, None)

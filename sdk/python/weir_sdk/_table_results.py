@@ -10,7 +10,7 @@ import pyarrow as pa
 
 from ._frames import Channel, Frame
 from ._settings import TableSettings
-from ._table_columns import UnusableResult, concatenate, with_columns
+from ._table_columns import UnusableResult, columns_of, concatenate, table_of
 from ._table_slices import Slice, select_rows, write_slice
 
 # The index of the input row costs this much for each row of a result.
@@ -58,7 +58,8 @@ class ResultSender:
         table, sources = result.table, result.sources or ()
         if replaced := self._source.column_names.intersection(names):
             original = select_rows(self._source.read(replaced), sources)
-            table = with_columns(original, dict(zip(table.column_names, table.columns)))
+            columns = {column.field.name: column for column in columns_of(original) + columns_of(table)}
+            table = table_of(columns.values(), table.schema.metadata)
         elif names and not table.num_columns:
             table = pa.table({names[0]: pa.nulls(len(sources))})
         return Result(table, sources)

@@ -13,10 +13,10 @@ from pyarrow import types
 
 from ._calls import batch_items
 from ._settings import TableSettings
-from ._table_columns import UnusableResult, replace_cells
+from ._table_columns import Column, UnusableResult, no_common_type, replace_cells, table_of
 from ._table_results import Result
 from ._table_slices import Slice, select_rows
-from ._table_values import CONVERSION_ERRORS, SIMPLE_TYPES, from_python, snapshot, to_dicts, to_python
+from ._table_values import CONVERSION_ERRORS, SIMPLE_TYPES, NanosecondsError, from_python, snapshot, to_dicts, to_python
 from .worker import BadDocument
 
 # Python's values take many times the memory of Arrow's, so only a part of a slice is converted at a time. A part
@@ -74,6 +74,8 @@ class RowPart:
         for name, column in zip(table.column_names, table.columns):
             try:
                 columns.append(to_python(column))
+            except NanosecondsError as error:
+                raise UnusableResult(f"the column {name!r} {error}, or omit it with body") from None
             except CONVERSION_ERRORS as error:
                 if len(table) == 1:
                     return [BadDocument(f"Python cannot hold the value of {name!r} ({error}): omit it with body")]
@@ -138,22 +140,22 @@ class RowPart:
         sources, outputs = self._flatten_outputs()
         if not outputs:
             return []
-        columns = {}
+        columns = []
         for name in dict.fromkeys(chain.from_iterable(outputs)):
             values = [output.get(name, _ABSENT) for output in outputs]
             try:
                 if (column := self._build_column(name, values, sources)) is not None:
-                    columns[name] = column
+                    columns.append(Column(self._field_for(name, column.type), column))
             except CONVERSION_ERRORS as error:
                 if not self._reject_unencodable(name, sources, values, bad_rows):
-                    raise UnusableResult(
-                        f"no type fits the column {name!r} of the results: {error}: "
-                        "make the function return one type, such as str, which columns on the sink can then convert"
-                    ) from None
+                    raise no_common_type(name, error) from None
                 return self.results(bad_rows)
         if not columns and not self._settings["merges"]:
             raise UnusableResult("the results have no columns: return None for a row that has no output")
-        return [Result(pa.table(columns), sources)]
+        return [Result(table_of(columns, None), sources)]
+
+    def _field_for(self, name: str, arrow_type: pa.DataType) -> pa.Field:
+        return self._source.schema.field(name) if name in self._source.column_names else pa.field(name, arrow_type)
 
     def _flatten_outputs(self) -> tuple[Sequence[int], list[Row]]:
         """Return all outputs, and the index of the row from which each one comes."""
@@ -183,8 +185,11 @@ class RowPart:
         is_changed = _find_changes(values, old_values, old.type)
         if merges and not any(is_changed):
             return None
-        column = replace_cells(old, is_changed, from_python(list(compress(values, is_changed)), old.type))
-        if column is not None:
+        changed = from_python(list(compress(values, is_changed)), old.type)
+        if _has_zone(old.type) and _has_zone(changed.type) and set(compress(is_changed, old_values)) == {True}:
+            old = old.cast(pa.timestamp(old.type.unit, changed.type.tz))  # Each value in the old zone was replaced.
+        is_retyped = types.is_floating(changed.type) and types.is_integer(old.type)  # even if the floats are whole
+        if not is_retyped and (column := replace_cells(old, is_changed, changed)) is not None:
             return column
         return from_python([was if value is _ABSENT else value for value, was in zip(values, old_values)], old.type)
 
@@ -222,7 +227,17 @@ def _fill_absent(values: list[Any]) -> list[Any]:
 def _find_changes(values: list[Any], old_values: list[Any], arrow_type: pa.DataType) -> list[bool]:
     if types.is_floating(arrow_type):  # == overlooks the sign of zero, and a float loses nothing on its way back.
         return [value is not _ABSENT for value in values]
-    return [value is not _ABSENT and not _is_same(value, old) for value, old in zip(values, old_values)]
+    is_same = _is_same_instant if _has_zone(arrow_type) else _is_same
+    return [value is not _ABSENT and not is_same(value, old) for value, old in zip(values, old_values)]
+
+
+def _has_zone(arrow_type: pa.DataType) -> bool:
+    return bool(types.is_timestamp(arrow_type) and arrow_type.tz)
+
+
+def _is_same_instant(value: Any, old: Any) -> bool:
+    """== overlooks the time zone."""
+    return value is old or _is_same(value, old) and (value.tzinfo is old.tzinfo or str(value.tzinfo) == str(old.tzinfo))
 
 
 def _is_same(value: object, old: object) -> bool:

@@ -25,12 +25,13 @@ class Slice:
             raise UnusableResult(f"pyarrow cannot read them: {error}") from None
         self.row_count: int = self._file.metadata.num_rows
         self.column_names = set(self.schema.names)
+        self.has_int96 = any(column.physical_type == "INT96" for column in self._file.schema)
         self._columns: dict[str, pa.ChunkedArray] = {}
 
     def read(self, names: Iterable[str]) -> pa.Table:
         """Return those of the named columns that exist, in the order of the file and with its metadata."""
-        wanted = set(names)
-        fields = [field for field in self.schema if field.name in wanted]
+        indexes = sorted(map(self.schema.get_field_index, self.column_names.intersection(names)))
+        fields = list(map(self.schema.field, indexes))
         if missing := [field.name for field in fields if field.name not in self._columns]:
             try:
                 table = self._decode(missing)
@@ -43,16 +44,12 @@ class Slice:
 
     def _decode(self, names: list[str]) -> pa.Table:
         table = self._file.read(names, use_threads=False)  # Each core has a process.
-        if not any(column.physical_type == "INT96" for column in self._file.schema):
+        if not self.has_int96:
             return table
         # pyarrow reads such timestamps as nanoseconds, which overflow silently beyond the years 1678 to 2261.
         file = pq.ParquetFile(pa.BufferReader(self.data), pre_buffer=False, coerce_int96_timestamp_unit="us")
-        for index, column in enumerate(file.read(names, use_threads=False).columns):
-            try:
-                column.cast(table.field(index).type)
-            except pa.ArrowInvalid:
-                table = table.set_column(index, table.field(index).with_type(column.type), column)
-        return table
+        columns = map(_choose_unit, table.column_names, table.columns, file.read(names, use_threads=False).columns)
+        return pa.table(list(columns), names=table.column_names)
 
     def column(self, name: str) -> pa.ChunkedArray:
         """Return a column that exists."""
@@ -75,6 +72,20 @@ class Slice:
         return [name for name in described.get("index_columns", []) if isinstance(name, str)]
 
 
+def _choose_unit(name: str, nanoseconds: pa.ChunkedArray, microseconds: pa.ChunkedArray) -> pa.ChunkedArray:
+    """Return the reading of a column that has its exact values."""
+    try:
+        microseconds.cast(nanoseconds.type)
+        return nanoseconds
+    except pa.ArrowInvalid:  # Without its check, the cast overflows as the reader does.
+        if pa.types.is_timestamp(nanoseconds.type) and microseconds.cast(nanoseconds.type, safe=False) != nanoseconds:
+            raise UnusableResult(
+                f"Arrow cannot hold the column {name!r}, which has both nanoseconds and years beyond 1678 to 2261: "
+                "omit it with body"
+            ) from None
+        return microseconds
+
+
 def select_rows(table: pa.Table | pa.ChunkedArray, indexes: Sequence[int]) -> pa.Table | pa.ChunkedArray:
     """Return some rows of a table or a column."""
     if isinstance(indexes, range):
@@ -86,7 +97,7 @@ def write_slice(table: pa.Table) -> pa.Buffer:
     """Return a table as a Parquet file. A sink copies its pages, so they are compressed as the output should be."""
     output = pa.BufferOutputStream()
     try:
-        pq.write_table(table, output, row_group_size=len(table), compression="zstd")
+        pq.write_table(table, output, row_group_size=max(len(table), 1), compression="zstd")
     except (ValueError, NotImplementedError) as error:
         raise UnusableResult(f"Parquet cannot hold the results: {error}") from None
     return output.getvalue()

@@ -12,7 +12,7 @@ from collections.abc import Callable, Mapping, Sequence
 from datetime import date, datetime, time, timedelta, timezone
 from decimal import Decimal
 from enum import Enum
-from functools import cache
+from importlib.util import find_spec
 from itertools import accumulate, chain, repeat
 from typing import Any
 from uuid import UUID
@@ -31,6 +31,10 @@ _ARROW_TYPES = {bool: pa.bool_(), float: pa.float64(), str: pa.string(), bytes: 
 CONVERSION_ERRORS = (ValueError, TypeError, OverflowError, NotImplementedError)
 
 
+class NanosecondsError(ValueError):
+    """No type at hand holds the nanoseconds of a column. The message follows the column's name."""
+
+
 def is_list(arrow_type: pa.DataType) -> bool:
     """Report whether a type is a list of any layout."""
     return bool(types.is_list(arrow_type) or types.is_large_list(arrow_type) or types.is_fixed_size_list(arrow_type))
@@ -44,7 +48,7 @@ def as_list(array: pa.Array) -> pa.Array:
 
 
 def to_python(array: pa.Array | pa.ChunkedArray) -> list[Any]:
-    """Return the values of an array. A map is a dict, and nanoseconds are rounded down to microseconds."""
+    """Return the values of an array. A map is a dict, and a column with nanoseconds has the values of pandas."""
     if isinstance(array, pa.ChunkedArray):
         return list(chain.from_iterable(map(to_python, array.chunks)))
     arrow_type = array.type
@@ -108,7 +112,7 @@ def _scalars_to_python(array: pa.Array) -> list[Any]:
     counts = array.view(pa.int64() if arrow_type.bit_width == 64 else pa.int32()).to_pylist()
     if arrow_type.unit == "ns":
         if any(count % 1000 for count in counts):
-            _warn_of_nanoseconds()
+            return _nanoseconds_to_python(array)
         counts = [count // 1000 for count in counts]
     elif (factor := _MICROSECONDS_PER_UNIT[arrow_type.unit]) > 1:
         counts = [count * factor for count in counts]
@@ -125,13 +129,13 @@ def _scalars_to_python(array: pa.Array) -> list[Any]:
     return list(map(datetime.astimezone, instants, repeat(pa.lib.string_to_tzinfo(arrow_type.tz))))
 
 
-@cache
-def _warn_of_nanoseconds() -> None:
-    print(
-        "the rows have nanoseconds, which Python's values lack: only a column's unchanged cells keep them; "
-        "to compute with them, set input: arrow",
-        file=sys.stderr,
-    )
+def _nanoseconds_to_python(array: pa.Array) -> list[Any]:
+    """pandas' Timestamp and Timedelta are subclasses of Python's types."""
+    if types.is_time(array.type):
+        raise NanosecondsError("has nanoseconds, which Python's time lacks: set input: arrow")
+    if not find_spec("pandas"):
+        raise NanosecondsError("has nanoseconds, which Python's values lack: install pandas, set input: arrow")
+    return list(array.to_pylist())
 
 
 def snapshot(value: Any, path: str = "") -> Any:
