@@ -23,15 +23,18 @@ func AsLines(r stream.Out) (stream.Out, error) {
 	return r, err
 }
 
-// RecordsAsLines applies AsLines to copies of records.
+// RecordsAsLines applies AsLines to copies of records. It omits the slices without rows.
 func RecordsAsLines(records []stream.Record) ([]stream.Record, error) {
-	converted := make([]stream.Record, len(records))
-	for i, r := range records {
+	converted := make([]stream.Record, 0, len(records))
+	for _, r := range records {
+		if info, isSlice := tableslice.Of(r.Body, r.Header); isSlice && info.Rows == 0 {
+			continue
+		}
 		var err error
 		if r.Out, err = AsLines(r.Out); err != nil {
 			return nil, badSliceError(err)
 		}
-		converted[i] = r
+		converted = append(converted, r)
 	}
 	return converted, nil
 }

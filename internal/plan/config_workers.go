@@ -58,7 +58,7 @@ func (p *Plan) ProgramConfig(name string) worker.Config {
 	cfg.Attempts = r.Attempts
 	cfg.Document, cfg.Body = r.Document, r.Body
 	cfg.InputPath, cfg.OutputFiles = r.InputPath, r.OutputFiles
-	cfg.Batch, cfg.Slices = r.Batch, r.sliceSettings()
+	cfg.Batch, cfg.Slices = r.Batch, p.sliceSettings(name)
 	cfg.NonIdempotent, cfg.WarnsOfReruns, cfg.SplitsOutput = r.NonIdempotent(), r.warnsOfReruns(), p.splitsOutput(name)
 	cfg.Remember = p.responseCacheConfig(name)
 	cfg.Procs, cfg.Capacity = p.processCount(name), r.Capacity

@@ -4,6 +4,8 @@ package plan
 
 import (
 	"fmt"
+	"slices"
+	"strings"
 
 	"weir/internal/connector/parquet"
 	"weir/internal/record/tableslice"
@@ -11,6 +13,7 @@ import (
 	"weir/internal/worker/function"
 	"weir/node/worker"
 	"weir/stream"
+	"weir/topology"
 )
 
 // slicesPerProcess is the capacity of such a function: one slice in the process, and one that waits for it.
@@ -24,13 +27,24 @@ func (r *roleInfo) callsFunctionOnSlices() bool {
 }
 
 // sliceSettings returns the worker.Config.Slices of a role.
-func (r *roleInfo) sliceSettings() *worker.Slices {
+func (p *Plan) sliceSettings(name string) *worker.Slices {
+	r := p.role(name)
 	if !r.callsFunctionOnSlices() {
 		return nil
 	}
 	backoff := stream.Backoff(r.Backoff)
 	backoff.Max = max(backoff.Min, backoff.Max)
-	return &worker.Slices{Backoff: backoff, IgnoresOutages: r.Outage.IsOff, Open: parquet.OpenSlice}
+	return &worker.Slices{Backoff: backoff, IgnoresOutages: r.Outage.IsOff, DropsEmpty: p.dropsEmptySlices(name), Open: parquet.OpenSlice}
+}
+
+// dropsEmptySlices reports whether a role's slices may reach a node of release 0.11.0 that fails on one without rows. There, a
+// function does, and so does a sink that has fields in its name.
+func (p *Plan) dropsEmptySlices(name string) bool {
+	mayHaveOlderNodes := p.runMode.Place == LongRunning || p.runMode.Place == RemoteCluster
+	return mayHaveOlderNodes && slices.ContainsFunc(p.index.Out(name), func(e topology.Edge) bool {
+		to := p.role(e.To)
+		return IsResultEdge(e) && (to.Function != nil || strings.Contains(to.sinkTraits.File+to.sinkTraits.Objects, "{"))
+	})
 }
 
 // lintTableFunction returns an error message if a function has a setting that does not work with the records that it gets.

@@ -39,6 +39,8 @@ type Slices struct {
 	Backoff stream.Backoff
 	// IgnoresOutages makes dead letters of failing rows, however many follow one another.
 	IgnoresOutages bool
+	// DropsEmpty withholds the results that have no rows, and only state their columns.
+	DropsEmpty bool
 	// Open parses a slice. Package plan supplies it, because this package knows no file formats.
 	Open func(body []byte, info tableslice.Info) (tableslice.Source, error)
 }
@@ -79,7 +81,7 @@ func tableSettings(cfg Config, attempts int, deadline time.Duration) *function.T
 // sliceFunctionHandler is the handler of a function that takes slices.
 type sliceFunctionHandler struct {
 	*poolHandler
-	open   func([]byte, tableslice.Info) (tableslice.Source, error)
+	slices *Slices
 	merges bool
 }
 
@@ -87,7 +89,7 @@ func newSliceFunctionHandler(p *program, cfg Config) *sliceFunctionHandler {
 	sequential := *cfg.Function
 	sequential.Threads = 0
 	cfg.Function, cfg.Batch, cfg.Capacity = &sequential, nil, 0
-	return &sliceFunctionHandler{newFrameHandler(p, cfg).poolHandler, cfg.Slices.Open, cfg.Document != nil && cfg.Document.Merge}
+	return &sliceFunctionHandler{newFrameHandler(p, cfg).poolHandler, cfg.Slices, cfg.Document != nil && cfg.Document.Merge}
 }
 
 // CalledService keeps the breaker from probing with a line of a slice, which has none.
@@ -106,6 +108,11 @@ func (h *sliceFunctionHandler) handleSlice(ctx context.Context, r stream.Record,
 	if !isSlice {
 		return stream.Poison(fmt.Errorf("role %s takes slices of a table, and this record is none", h.role))
 	}
+	source, err := h.slices.Open(r.Body, input)
+	if err != nil {
+		return h.stopRun(input, err)
+	}
+	r.Body, r.Header = source.Body(), tableslice.Mark(source.Body(), r.Header, input)
 	// A report of each call costs more than a small function, so only a slice that has failed before gets them.
 	call := &frame.SliceCall{Request: frame.SliceRequest{ReportsCalls: r.Attempt > 1}}
 	for range maxCrashesPerSlice {
@@ -114,7 +121,7 @@ func (h *sliceFunctionHandler) handleSlice(ctx context.Context, r stream.Record,
 		case err == nil && call.Unusable != "":
 			return h.stopRun(input, errors.New(call.Unusable))
 		case err == nil:
-			return h.emitSlices(ctx, &r, input, &call.SliceResponse, em)
+			return h.emitSlices(ctx, &r, input, source, &call.SliceResponse, em)
 		case call.IsAnswered || !h.isPermanentFailure(ctx, err, r.Attempt) || !h.narrowDownCrash(call, err):
 			return fmt.Errorf("%s: %w", input, err)
 		}
@@ -147,13 +154,9 @@ func (h *sliceFunctionHandler) narrowDownCrash(call *frame.SliceCall, err error)
 }
 
 // emitSlices emits the results of a slice, and then its bad rows on port dead.
-func (h *sliceFunctionHandler) emitSlices(ctx context.Context, r *stream.Record, input tableslice.Info, response *frame.SliceResponse,
-	em stream.Emitter,
-) error {
-	source, err := h.open(r.Body, input)
-	if err != nil {
-		return h.stopRun(input, err)
-	}
+func (h *sliceFunctionHandler) emitSlices(ctx context.Context, r *stream.Record, input tableslice.Info, source tableslice.Source,
+	response *frame.SliceResponse, em stream.Emitter,
+) (err error) {
 	for _, result := range response.Results {
 		result.Merges = h.merges
 		outputs, err := source.Derive(result)
@@ -161,6 +164,9 @@ func (h *sliceFunctionHandler) emitSlices(ctx context.Context, r *stream.Record,
 			return h.stopRun(input, err)
 		}
 		for _, o := range outputs {
+			if o.Info.Rows == 0 && h.slices.DropsEmpty {
+				continue
+			}
 			if err := em.Emit(ctx, stream.Out{Body: o.Body, Key: r.Key, Header: tableslice.Mark(o.Body, r.Header, o.Info)}); err != nil {
 				return err
 			}

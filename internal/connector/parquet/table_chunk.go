@@ -88,6 +88,9 @@ func (b *chunkBuilder) addEntries(c *chunkCursor, defs, reps []uint8, values int
 	if slices.Max(defs) > c.maxLevels.def || slices.Max(reps) > c.maxLevels.rep {
 		return errInconsistentLevels
 	}
+	if !c.hasValues && c.field.hasNoValues && values > 0 {
+		return errors.New("a column has values, although its statistics count only nulls")
+	}
 	if c.keepsLevels(b.leaf) {
 		b.defs, b.reps = append(b.defs, defs...), append(b.reps, reps...)
 	} else {

@@ -7,6 +7,7 @@ package parquet
 
 import (
 	"bytes"
+	"cmp"
 	"compress/flate"
 	"encoding/base64"
 	"encoding/binary"
@@ -20,6 +21,7 @@ import (
 
 // sliceSource implements tableslice.Source.
 type sliceSource struct {
+	body       []byte
 	part       tablePart
 	info       tableslice.Info
 	rowNumbers []int64 // nil if they are unknown
@@ -31,7 +33,14 @@ func OpenSlice(body []byte, info tableslice.Info) (tableslice.Source, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &sliceSource{part: part, info: info}
+	index, _ := part.schema.pandas.rangeIndex()
+	part.schema.pandas = part.schema.pandas.withoutRangeIndex()
+	if part.storeNamedIndex(index) {
+		if body, err = encodeTable(part.schema, part); err != nil {
+			return nil, err
+		}
+	}
+	s := &sliceSource{body: body, part: part, info: info}
 	if i := slices.IndexFunc(metadata, func(p keyValue) bool { return p.Key == inputRowsKey }); i >= 0 {
 		s.rowNumbers = decodeRowNumbers(metadata[i].Value, part.rows)
 		return s, nil
@@ -43,22 +52,27 @@ func OpenSlice(body []byte, info tableslice.Info) (tableslice.Source, error) {
 	return s, nil
 }
 
+func (s *sliceSource) Body() []byte { return s.body }
+
 // maxSliceRows limits the memory for the numbers of a slice's rows.
 const maxSliceRows = 1 << 26
 
-// openOnlyPart returns the rows of a slice, and all keys of its footer.
+// openOnlyPart returns the rows of a slice, and all keys of its footer. A part without rows has no chunks.
 func openOnlyPart(body []byte) (tablePart, []keyValue, error) {
 	file := sectionOf(body)
 	footer, _, err := readFooter[tableFooter](file, file.Size())
 	if err != nil {
 		return tablePart{}, nil, err
 	}
-	_, parts, err := openParts(file, footer, "")
+	schema, parts, err := openParts(file, footer, "")
 	if err != nil {
 		return tablePart{}, nil, err
 	}
-	if len(parts) != 1 || parts[0].rows == 0 || parts[0].rows > maxSliceRows {
-		return tablePart{}, nil, fmt.Errorf("a slice must have one row group, with 1 to %d rows", maxSliceRows)
+	if schema != nil && !slices.ContainsFunc(parts, func(p tablePart) bool { return p.rows > 0 }) {
+		return tablePart{schema: schema}, footer.KeyValues, nil
+	}
+	if len(parts) != 1 || parts[0].rows > maxSliceRows {
+		return tablePart{}, nil, fmt.Errorf("a slice must have one row group, with at most %d rows", maxSliceRows)
 	}
 	return parts[0], footer.KeyValues, nil
 }
@@ -70,6 +84,16 @@ func (s *sliceSource) Derive(result tableslice.Result) ([]tableslice.Output, err
 		if made, _, err = openOnlyPart(result.File); err != nil {
 			return nil, err
 		}
+		if made, err = s.restoreTypes(made); err != nil {
+			return nil, err
+		}
+	}
+	if made.rows == 0 && len(result.Sources) == 0 {
+		if result.Merges {
+			made.schema = s.mergedSchema(made.schema, made.schema.root.children)
+		}
+		output, err := s.encode(made, nil)
+		return []tableslice.Output{output}, err
 	}
 	hasSources := result.Sources != nil || result.Merges
 	if hasSources && (int64(len(result.Sources)) != made.rows || !s.hasRows(result.Sources)) {
@@ -128,42 +152,40 @@ func rowRange(from, to int64) (rows []int32) {
 
 // mergeInto returns the given rows of the source, with the columns of made added or in place of their namesakes.
 func (s *sliceSource) mergeInto(made tablePart, sources []int32) (tablePart, error) {
-	input := s.part.schema.root.children
 	isMade := make(map[string]bool)
 	for _, column := range made.schema.root.children {
 		isMade[column.name] = true
 	}
 	kept := s.part
-	kept.schema = kept.schema.withColumns(slices.DeleteFunc(slices.Clone(input), func(f *tableField) bool { return isMade[f.name] }))
+	kept.schema = kept.schema.withColumns(slices.DeleteFunc(slices.Clone(kept.schema.root.children), func(f *tableField) bool { return isMade[f.name] }))
 	merged, err := kept.takeRows(sources)
 	if err != nil {
 		return made, err
 	}
-	columns, indexByName := slices.Clone(input), make(map[string]int, len(input))
-	for i, column := range input {
+	merged.schema = s.mergedSchema(made.schema, merged.adoptColumns(made))
+	return merged, nil
+}
+
+// mergedSchema returns the source's schema with madeColumns, which have the schema made, added or in place of their namesakes.
+func (s *sliceSource) mergedSchema(made *tableSchema, madeColumns []*tableField) *tableSchema {
+	columns := slices.Clone(s.part.schema.root.children)
+	indexByName := make(map[string]int, len(columns))
+	for i, column := range columns {
 		indexByName[column.name] = i
 	}
-	for _, column := range merged.adoptColumns(made) {
+	for _, column := range madeColumns {
 		if i, isReplaced := indexByName[column.name]; isReplaced {
 			columns[i] = column
 		} else {
 			columns = append(columns, column)
 		}
 	}
-	merged.schema = s.schemaFor(sources).withColumns(columns)
-	merged.schema.hasArrow = merged.schema.hasArrow || made.schema.hasArrow
-	return merged, nil
-}
-
-// schemaFor returns the source's schema, with the index of pandas that is true of some of its rows.
-func (s *sliceSource) schemaFor(rows []int32) *tableSchema {
-	schema := *s.part.schema
-	if areConsecutive(rows) {
-		schema.pandas = schema.pandas.forRows(int64(rows[0]), int64(len(rows)), s.part.rows)
-	} else {
-		schema.pandas = schema.pandas.withoutRangeIndex()
+	merged := s.part.schema.withColumns(columns)
+	merged.hasArrow, merged.geo = merged.hasArrow || made.hasArrow, cmp.Or(merged.geo, made.geo)
+	if merged.pandas == nil {
+		merged.pandas = mergePandasMetadata(nil, made.pandas)
 	}
-	return &schema
+	return merged
 }
 
 func areConsecutive[T int32 | int64](numbers []T) bool {
@@ -208,7 +230,6 @@ func (s *sliceSource) Separate(rows []int32) ([]tableslice.Output, error) {
 	}
 	outputs := make([]tableslice.Output, len(rows))
 	for i, part := range parts {
-		part.schema = s.schemaFor(rows[i : i+1])
 		if outputs[i], err = s.encode(part, rows[i:i+1]); err != nil {
 			return nil, err
 		}

@@ -23,12 +23,13 @@ func (e *sliceEncoding) Divide(slice []byte, name string, rows connector.RowRout
 		return nil, wrapReadError(name, err)
 	}
 	hashCategories(parts)
+	markFieldsWithoutValues(parts)
 	index, _ := schema.pandas.rangeIndex()
 	schema.pandas = schema.pandas.withoutRangeIndex()
 	if len(parts) == 1 {
 		parts[0].storeNamedIndex(index)
 	}
-	if len(parts) == 0 {
+	if len(parts) == 0 && rows.NameOf == nil { // The columns are those of the output if no slice has rows.
 		parts = []tablePart{{schema: schema, name: name}}
 	}
 	firstRow := 0
@@ -173,7 +174,7 @@ func declaredSchema(columns []connector.Column) (*tableSchema, error) {
 
 // fitsDeclaration reports whether a column, which may be nil, can stay as it is.
 func (f *tableField) fitsDeclaration(declared *tableField) bool {
-	return f != nil && f.hasTypeOf(declared) && mergeFields(f, declared) != nil
+	return f != nil && f.hasTypeOf(declared) && mergeFields(f.withFinalType(), declared) != nil
 }
 
 // hasDeclaredTypes reports whether convertPart would leave the columns of a schema as they are.

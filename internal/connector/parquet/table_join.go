@@ -10,6 +10,7 @@ import (
 	"io"
 	"io/fs"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -176,6 +177,7 @@ func (e *sliceEncoding) openFiles(schema *tableSchema, files []*io.SectionReader
 			return nil, nil, errForeignFile
 		}
 		hashCategories(parts)
+		markFieldsWithoutValues(parts)
 		for _, p := range parts {
 			if p, err = e.convertStoredPart(p); err != nil {
 				return nil, nil, err
@@ -209,9 +211,17 @@ func (e *sliceEncoding) AppendableSuffix(file *io.SectionReader, newFiles []*io.
 	if !e.hasDeclaredTypes(stored) {
 		return nil, nil
 	}
+	mayLackValues := markFieldsWithoutValues(lastParts)
 	schema, parts, err := e.openFiles(stored, newFiles)
 	if err != nil || !schema.hasLayoutOf(stored) {
 		return nil, err
+	}
+	// Earlier row groups may have the values that the last ones lack, so only Join can let such a field give way.
+	if mayLackValues && !slices.Equal(schema.newFooter().KeyValues, stored.newFooter().KeyValues) {
+		return nil, nil
+	}
+	if len(parts) == 0 { // A footer without row groups would hide from the next flush which fields lack values.
+		return []byte{}, nil
 	}
 	suffix := bytes.NewBuffer(make([]byte, 0, fileBytesFor(parts)))
 	t := newTableWriter(suffix, file.Size(), schema)

@@ -114,11 +114,12 @@ func (m pandasMetadata) withoutRangeIndex() pandasMetadata {
 }
 
 // storeNamedIndex adds a column for a range that has a name, such as consecutive IDs. pandas stores those only in its metadata,
-// which cannot describe the rows of several slices.
-func (p *tablePart) storeNamedIndex(index rangeIndex) {
+// which cannot describe the rows of several slices, or what a filter leaves. The result reports whether it has added one.
+func (p *tablePart) storeNamedIndex(index rangeIndex) bool {
 	var name string
-	if json.Unmarshal(index.Name, &name) != nil || name == "" || index.length() != p.rows || p.schema.root.child(name, 0) != nil {
-		return
+	isNamed := json.Unmarshal(index.Name, &name) == nil && name != ""
+	if !isNamed || p.rows == 0 || index.length() != p.rows || p.schema.root.child(name, 0) != nil {
+		return false
 	}
 	column := newPrimitiveField(name, valueType{kind: kindBigint})
 	column.pandasEntry = fmt.Sprintf(`{"name":%s,"field_name":%[1]s,"pandas_type":"int64","numpy_type":"int64","metadata":null}`, index.Name)
@@ -132,11 +133,12 @@ func (p *tablePart) storeNamedIndex(index rangeIndex) {
 	column.chunkIndex, p.chunks = len(p.chunks), append(slices.Clip(p.chunks), b.finish())
 	p.schema = p.schema.withColumns(append(slices.Clip(p.schema.root.children), column))
 	p.schema.pandas = p.schema.pandas.with("index_columns", marshalVerbatim([]string{name}))
+	return true
 }
 
 // mergePandasMetadata returns the members that are true of both frames.
 func mergePandasMetadata(a, b pandasMetadata) pandasMetadata {
-	if a == nil || b == nil {
+	if a == nil && b == nil {
 		return nil
 	}
 	merged := pandasMetadata{"index_columns": emptyJSONList, "column_indexes": emptyJSONList}

@@ -119,7 +119,7 @@ func (p *tablePart) sourceOf(leaf tableLeaf) (s leafSource) {
 		if f == nil && i == 0 {
 			return s
 		}
-		if f == nil || f.isNull() && !target.isNull() {
+		if f == nil || f.isNull() && !target.isNull() || f.hasNoValues && !f.hasTypeOf(target) {
 			s.newDefs = append(s.newDefs, def)
 			s.findTemplate(common, f)
 			return s

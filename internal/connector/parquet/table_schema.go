@@ -26,7 +26,10 @@ type tableSchema struct {
 	root     *tableField
 	hasArrow bool           // the footer has Arrow's schema, which the tree holds in tableField.arrow
 	pandas   pandasMetadata // nil if the footer has none
-	metadata []keyValue     // all other keys, sorted
+	geo      geoHeader
+	metadata []keyValue // all other keys, sorted; currentMetadata corrects them
+	// isOfTap turns off those corrections, because the bytes of a tap's slices must never change. Their readers make them.
+	isOfTap bool
 }
 
 // A tableField is a column, or a part of a nested one.
@@ -39,9 +42,12 @@ type tableField struct {
 	// a repetition nor children.
 	element tableElement
 	// valueType classifies the element of a primitive field. Equal types have equal classes, however they are annotated.
-	valueType   valueType
-	arrow       arrowType
-	pandasEntry string // how pandas' metadata describes a top-level field, as JSON; may be ""
+	valueType valueType
+	arrow     arrowType
+	// These say as JSON how pandas, GeoParquet and Hugging Face describe a top-level field. Each may be "".
+	pandasEntry, geoEntry, featuresEntry string
+	// hasNoValues marks a primitive field whose type gives way to any other in a merge. Only a sink sets it.
+	hasNoValues bool
 
 	// position is the highest index that the field has had among its siblings, in any of the merged schemas. Siblings are
 	// sorted by it, and so do not depend on the order in which the schemas were merged.
@@ -230,6 +236,7 @@ func (s *tableSchema) adoptMetadata(footerKeys []keyValue) {
 			s.metadata = append(s.metadata, p)
 		}
 	}
+	s.adoptColumnEntries()
 }
 
 // sortedByKey returns a sorted copy of pairs, with only the first pair of each key.
@@ -238,9 +245,6 @@ func sortedByKey(pairs []keyValue) []keyValue {
 	slices.SortStableFunc(pairs, func(a, b keyValue) int { return strings.Compare(a.Key, b.Key) })
 	return slices.CompactFunc(pairs, func(a, b keyValue) bool { return a.Key == b.Key })
 }
-
-// sparkSchemaKey names the metadata in which Spark repeats the schema. Spark trusts that copy more than the footer.
-const sparkSchemaKey = "org.apache.spark.sql.parquet.row.metadata"
 
 // withColumns returns a schema that has other top-level fields.
 func (s *tableSchema) withColumns(columns []*tableField) *tableSchema {
@@ -252,7 +256,9 @@ func (s *tableSchema) withColumns(columns []*tableField) *tableSchema {
 		changed.root.children = append(changed.root.children, &column)
 	}
 	if !changed.hasLayoutOf(s) {
-		changed.metadata = slices.DeleteFunc(slices.Clone(s.metadata), func(p keyValue) bool { return p.Key == sparkSchemaKey })
+		changed.metadata = slices.DeleteFunc(slices.Clone(s.metadata), func(p keyValue) bool {
+			return p.Key == sparkSchemaKey || isSchemaCopy(p.Key) && !s.isOfTap
+		})
 	}
 	return &changed
 }
@@ -265,6 +271,9 @@ func (s *tableSchema) hasLayoutOf(other *tableSchema) bool {
 // newFooter returns a footer with the schema, and without row groups.
 func (s *tableSchema) newFooter() *tableFooter {
 	footer := &tableFooter{Version: 1, Schema: s.elements(), KeyValues: slices.Clone(s.metadata), CreatedBy: tablesCreatedBy}
+	if !s.isOfTap {
+		footer.KeyValues = s.currentMetadata()
+	}
 	if s.pandas != nil {
 		footer.KeyValues = append(footer.KeyValues, keyValue{pandasKey, s.encodePandasMetadata()})
 	}

@@ -50,7 +50,10 @@ type splitter struct {
 }
 
 func newSplitter(in Input, selection *schemaNode) (*splitter, error) {
-	_, parts, err := openTable(io.NewSectionReader(in.File, 0, in.Size), "")
+	schema, parts, err := openTable(io.NewSectionReader(in.File, 0, in.Size), "")
+	if schema != nil {
+		schema.isOfTap = true
+	}
 	s := &splitter{maxRows: int64(in.SliceRows), selection: selection, parts: parts, firstRows: []int64{0}}
 	for i, p := range parts {
 		s.firstRows = append(s.firstRows, s.firstRows[i]+p.rows)
@@ -158,7 +161,30 @@ func (s *splitter) appendSlice(dst []byte) ([]byte, tableslice.Info, error) {
 	if file.Len()-len(dst) > tableslice.MaxBytes {
 		return nil, info, rejectionError("has so much metadata that it does not fit into a slice: name fewer columns, or remove records: table")
 	}
-	return file.Bytes(), info, nil
+	if s.cursors == nil { // No page was decoded. The copy is checked, which saves reading the file twice.
+		err = verifyChecksums(file.Bytes()[len(dst):])
+	}
+	return file.Bytes(), info, err
+}
+
+// verifyChecksums reads all pages of a slice, without decompressing them.
+func verifyChecksums(slice []byte) error {
+	footer, _, err := readFooter[tableFooter](sectionOf(slice), int64(len(slice)))
+	if err != nil {
+		return err
+	}
+	for _, chunk := range footer.RowGroups[0].Columns {
+		m := chunk.MetaData.location()
+		pages := chunkReader{buf: slice[firstPageOffset(&m):][:m.TotalCompressedSize]}
+		for entries := int64(0); entries < m.NumValues; {
+			h, _, err := pages.nextPage()
+			if err != nil {
+				return fmt.Errorf("column %q: %w", chunk.MetaData.Path[0], err)
+			}
+			entries += int64(h.DataPageHeader.V.NumValues) + int64(h.DataPageHeaderV2.V.NumValues) // At most one is set.
+		}
+	}
+	return nil
 }
 
 // nextPart returns the rows of the next slice. If the next rows are much larger than the average, it tries half as many.

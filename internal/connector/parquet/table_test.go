@@ -158,7 +158,7 @@ func TestUnknownLogicalTypeSurvives(t *testing.T) {
 	if got, want := footerOf(joined).Schema[1], footerOf(file).Schema[1]; got != want {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
-	if _, err := flush(newSliceSink(), file, declaredFile(t, "v blob", "{}")); err == nil {
+	if _, err := flush(newSliceSink(), file, declaredFile(t, "v blob", `{"v":"c"}`)); err == nil {
 		t.Error("the type was merged with plain bytes")
 	}
 }
@@ -246,13 +246,16 @@ func TestTypesDoNotDependOnOrder(t *testing.T) {
 			"v struct(a integer[], b text)[]", `{"v":[null,null]} {"v":[{"a":[1,2],"b":null},null]} {"v":[{"a":null,"b":"x"}]}`},
 		{[]string{`v timestamp(3)={"v":"2026-01-02T03:04:05.5"}`, `v timestamp={}`, `v int96={"v":"1970-01-01T00:00:01"}`}, "v timestamp(9)",
 			`{"v":"1970-01-01 00:00:01"} {"v":"2026-01-02 03:04:05.5"} {"v":null}`},
-		{[]string{`v time(3)={"v":"03:04:05.5"}`, `v time={}`}, "v time", `{"v":"03:04:05.5"} {"v":null}`},
-		{[]string{`v timestamp={"v":"2500-01-01T00:00:00"}`, `v timestamp(9)={}`}, "cannot hold", ""},
-		{[]string{`v bigint={"v":9007199254740993}`, `v double={}`}, "cannot hold 9007199254740993 exactly: declare its type with columns", ""},
-		{[]string{`v decimal(2,1)={"v":0.1}`, `v real={}`}, "cannot hold 0.1 exactly", ""},
-		{[]string{`v bigint[]={}`, `v text[]={}`}, `the column "v" is`, ""},
-		{[]string{`v timestamp={}`, `v timestamptz={}`}, "timestamptz", ""},
-		{[]string{`v decimal(76,0)={}`, `v decimal(2,1)={}`}, "decimal(76,0)", ""},
+		{[]string{`v time(3)={"v":"03:04:05.5"}`, `v time={"v":"04:00:00"}`}, "v time", `{"v":"03:04:05.5"} {"v":"04:00:00"}`},
+		{[]string{`v timestamp={"v":"2500-01-01T00:00:00"}`, `v timestamp(9)={"v":"2026-01-01T00:00:00"}`}, "cannot hold", ""},
+		{[]string{`v bigint={"v":9007199254740993}`, `v double={"v":1}`}, "cannot hold 9007199254740993 exactly: declare its type with columns", ""},
+		{[]string{`v decimal(2,1)={"v":0.1}`, `v real={"v":1}`}, "cannot hold 0.1 exactly", ""},
+		{[]string{`v bigint[]={"v":[1]}`, `v text[]={"v":["a"]}`}, `the column "v" is`, ""},
+		{[]string{`v timestamp={"v":"2026-01-01T00:00:00"}`, `v timestamptz={"v":"2026-01-01T00:00:00Z"}`}, "timestamptz", ""},
+		{[]string{`v double={}`, `v bigint={"v":9007199254740993}`, `v text={}`}, "v bigint", `{"v":9007199254740993} {"v":null} {"v":null}`},
+		{[]string{`v double={}`, `v double[]={"v":[]}`, `v text[]={"v":["a"]}`}, "v text[]", `{"v":["a"]} {"v":[]} {"v":null}`},
+		{[]string{`v double={}`, `v text={}`, `v null={}`}, "v text", `{"v":null} {"v":null} {"v":null}`},
+		{[]string{`v decimal(76,0)={"v":1}`, `v decimal(2,1)={"v":1}`}, "decimal(76,0)", ""},
 	} {
 		var files [][]byte
 		for _, slice := range c.slices {
@@ -296,6 +299,10 @@ func TestMergingIsCommutativeAndAssociative(t *testing.T) {
 			f.arrow, fields = arrow, append(fields, f)
 		}
 	}
+	for _, typ := range strings.Fields("double text timestamp") {
+		f := schemaOf(declaredFile(t, "v "+typ)).root.children[0]
+		f.hasNoValues, fields = true, append(fields, f)
+	}
 	merge := func(a, b, c *tableField) string {
 		if a = mergeFields(a, b); a != nil {
 			a = mergeFields(a, c)
@@ -318,8 +325,8 @@ func TestMergingIsCommutativeAndAssociative(t *testing.T) {
 
 func TestPublishedTypesAreFinal(t *testing.T) {
 	first := declaredFile(t, "v bigint; w text", `{"v":1}`)
-	for columns, wantErr := range map[string]bool{"v integer": false, "w null": false, "v double": true, "x text": true} {
-		next := declaredFile(t, columns, "{}")
+	for columns, wantErr := range map[string]bool{"v integer": false, "w null": false, "v double": true, "v bigint; w date": false, "x text": true} {
+		next := declaredFile(t, columns, `{"v":2}`)
 		series, restored := NewSliceEncoding(SliceOptions{IsSeries: true}), NewSliceEncoding(SliceOptions{IsSeries: true})
 		taptest.Must(flush(series, first))
 		if err := restored.RestoreSchema(series.Schema()); err != nil {

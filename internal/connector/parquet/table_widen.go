@@ -5,6 +5,7 @@ package parquet
 // file's types do not depend on the order of its slices:
 //
 //	null or missing, with any type    that type, optional
+//	no values, with any type          that type; of two types without values, the one whose name sorts last
 //	integers                          the smallest integer that has both ranges, or else decimal(20,0)
 //	decimals, or one with an integer  the decimal with enough digits on both sides of the point; an integer has 20
 //	floats                            the wider one
@@ -12,7 +13,7 @@ package parquet
 //	times or timestamps               the finer unit, whose range each value must then fit
 //	structs, lists or maps            the same, with merged children
 //
-// Any other pair is a conflict.
+// Any other pair is a conflict, and so are two fields whose metadata gives their values different meanings.
 
 import (
 	"cmp"
@@ -70,11 +71,14 @@ func mergeSchemas(a, b *tableSchema, isPublished bool) (*tableSchema, error) {
 	}
 	root := &tableField{form: formObject}
 	for before, after := range pairChildren(a.root, b.root) {
+		if isPublished && before != nil {
+			before = before.withFinalType()
+		}
 		column := mergeFields(before, after)
 		if column == nil || isPublished && (before == nil || !column.hasTypeOf(before)) {
-			conflict := &typeConflict{column: cmp.Or(before, after).name, before: "missing", after: after.typeName()}
+			conflict := &typeConflict{column: cmp.Or(before, after).name, before: "missing", after: after.typeName() + after.meaning()}
 			if before != nil {
-				conflict.before = before.typeName()
+				conflict.before = before.typeName() + before.meaning()
 			}
 			if column != nil {
 				conflict.reason = ", and a published file cannot be widened"
@@ -87,7 +91,41 @@ func mergeSchemas(a, b *tableSchema, isPublished bool) (*tableSchema, error) {
 		root.sortChildren()
 	}
 	return &tableSchema{root: root, hasArrow: a.hasArrow || b.hasArrow, pandas: mergePandasMetadata(a.pandas, b.pandas),
-		metadata: commonPairs(a.metadata, b.metadata)}, nil
+		geo: mergeGeoHeaders(a.geo, b.geo), metadata: commonPairs(a.metadata, b.metadata)}, nil
+}
+
+// markFieldsWithoutValues sets tableField.hasNoValues in the schema of parts, and reports whether it has marked any field.
+// The type of such a field is often only what a library assumes for no values, such as pandas' float64.
+func markFieldsWithoutValues(parts []tablePart) (hasMarked bool) {
+	if len(parts) == 0 {
+		return false
+	}
+	parts[0].schema.root.walk(func(f *tableField) {
+		f.hasNoValues = f.form == formPrimitive && !slices.ContainsFunc(parts, func(p tablePart) bool {
+			m := &p.chunks[f.chunkIndex].MetaData
+			return m.Statistics.NullCount != thrift.New(m.NumValues)
+		})
+		hasMarked = hasMarked || f.hasNoValues
+	})
+	return hasMarked
+}
+
+// withFinalType returns a copy of f in which no type gives way for a lack of values.
+func (f *tableField) withFinalType() *tableField {
+	final := *f
+	final.hasNoValues, final.children = false, nil
+	for _, child := range f.children {
+		final.children = append(final.children, child.withFinalType())
+	}
+	return &final
+}
+
+// givesWayTo reports whether the merge of two fields has the type of other, whatever that of f is.
+func (f *tableField) givesWayTo(other *tableField) bool {
+	if f.isNull() || other.isNull() {
+		return f.isNull()
+	}
+	return f.hasNoValues && (!other.hasNoValues || f.typeName()+f.meaning() < other.typeName()+other.meaning())
 }
 
 // pairChildren yields the corresponding children of two fields of the same form, in the order of a. One of the two is nil
@@ -136,7 +174,7 @@ func (f *tableField) hasTypeOf(other *tableField) bool {
 
 // mergeFields returns the field for the values of a and b, or nil if there is none. A nil argument is a missing field.
 func mergeFields(a, b *tableField) *tableField {
-	if a == nil || a.isNull() && b != nil {
+	if a == nil || b != nil && a.givesWayTo(b) {
 		a, b = b, a
 	}
 	merged := *a
@@ -146,13 +184,14 @@ func mergeFields(a, b *tableField) *tableField {
 	}
 	merged.name, merged.position = min(a.name, b.name), max(a.position, b.position) // Writers differ in the name of a list's element.
 	merged.isOptional = a.isOptional || b.isOptional || b.isNull()
-	if b.isNull() {
+	if b.givesWayTo(a) {
 		if a.isNull() && a.pandasEntry != b.pandasEntry {
 			merged.pandasEntry = ""
 		}
 		return &merged
 	}
-	if a.form != b.form || a.valueType.annotation != b.valueType.annotation || !merged.mergeContents(a, b) {
+	meanTheSame := a.valueType.annotation == b.valueType.annotation && a.meaning() == b.meaning()
+	if a.form != b.form || !meanTheSame || !merged.mergeContents(a, b) {
 		return nil
 	}
 	if a.element.FieldID != b.element.FieldID {
@@ -160,6 +199,11 @@ func mergeFields(a, b *tableField) *tableField {
 	}
 	if a.pandasEntry != b.pandasEntry {
 		merged.pandasEntry = ""
+	}
+	// The features have the same labels, if any. datasets ignores an entry whose type is not that of the column.
+	merged.geoEntry, merged.featuresEntry = mergeGeoEntries(a.geoEntry, b.geoEntry), min(a.featuresEntry, b.featuresEntry)
+	if a.featuresEntry != b.featuresEntry && a.meaning() == "" {
+		merged.featuresEntry = ""
 	}
 	var ok bool
 	if merged.arrow, ok = mergeArrowTypes(a.arrow, b.arrow, merged.impliedArrowType()); !ok {
@@ -269,12 +313,17 @@ func powerOfTen(exponent int) *big.Int {
 type valueConverter func(dst, value []byte) (_ []byte, ok bool)
 
 // converterFor returns the converter between two primitive fields, or nil if they store values alike. to must be the result
-// of merging from with other fields.
+// of merging from with other fields, or a field that from stands for.
 func converterFor(from, to *tableField) valueConverter {
 	source, target := from.valueType, to.valueType
 	hasSameUnit := source.scale == target.scale && source.secondDigits == target.secondDigits
 	if from.element.Type == to.element.Type && from.valueBytes() == to.valueBytes() && hasSameUnit {
 		return nil
+	}
+	if target.kind == kindInt96 {
+		return func(dst, value []byte) ([]byte, bool) {
+			return appendTicksAsInt96(dst, decodeInt(value), source.tick()), true
+		}
 	}
 	if source.isTime() {
 		factor := int64(source.tick() / target.tick())
@@ -349,6 +398,16 @@ func appendFloatBits(dst []byte, f float64, kind typeKind) []byte {
 		return binary.LittleEndian.AppendUint32(dst, math.Float32bits(float32(f)))
 	}
 	return binary.LittleEndian.AppendUint64(dst, math.Float64bits(f))
+}
+
+// appendTicksAsInt96 appends a timestamp, which counts ticks since 1970, as the nanoseconds of a day and the number of that day.
+func appendTicksAsInt96(dst []byte, ticks int64, tick time.Duration) []byte {
+	ticksPerDay := int64(24 * time.Hour / tick)
+	day, rest := ticks/ticksPerDay, ticks%ticksPerDay
+	if rest < 0 {
+		day, rest = day-1, rest+ticksPerDay
+	}
+	return binary.LittleEndian.AppendUint32(binary.LittleEndian.AppendUint64(dst, uint64(rest*int64(tick))), uint32(day+julianEpoch))
 }
 
 // appendInt96AsNanos converts the nanoseconds of a day and the number of that day. Only the years 1678 to 2261 fit.

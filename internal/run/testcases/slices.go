@@ -72,11 +72,15 @@ func adaptStubToSlices(stub *pipefile.Role, realRole pipefile.Role, dir string) 
 type linesMock struct{ stream.Handler }
 
 func (m linesMock) Handle(ctx context.Context, b *stream.Batch) error {
-	records, err := assemble.RecordsAsLines(b.Records)
-	if err != nil {
-		return err
+	for i := range b.Records {
+		records, err := assemble.RecordsAsLines(b.Records[i : i+1])
+		if err != nil {
+			return err
+		}
+		if copy(b.Records[i:], records) == 0 { // The slice has no rows.
+			b.Records[i].Body = nil
+		}
 	}
-	copy(b.Records, records)
 	return m.Handler.Handle(ctx, b)
 }
 
