@@ -41,7 +41,7 @@ func TestAgainstServer(t *testing.T) {
 		{"variables", testQueryVariables}, {"copies", testTapToSinkRoundTrip}, {"nulls", testSinkStoresJSONNull}, {"swaps", testReplacedTableIsReported}, {"acked blocks", testAckedBlocksAreNotRefreshed},
 		{"changed ties", testChangedTiesCauseReset}, {"locked partition", testLockedPartition}, {"totals", testTotalsGetEachRowOnce},
 		{"upserted fields", testMissingUpsertedFieldIsRejected},
-		{"row security", testRowSecurity}, {"positions ahead", testPositionAhead}, {"advisory lock", testIdleAdvisoryLock},
+		{"row security", testRowSecurity}, {"positions ahead", testPositionAhead}, {"imported IDs", testImportedIDs}, {"advisory lock", testIdleAdvisoryLock},
 		{"outages", testReaderSurvivesOutages},
 	} {
 		t.Run(test.name, func(t *testing.T) { test.run(connectAsOwner(t, server)) })

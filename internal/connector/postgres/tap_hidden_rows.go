@@ -88,8 +88,8 @@ func (ts *tableSession) describeExcess(ctx context.Context, bound roundBound) (e
 	return value + ", which is in the future", "correct the clock or the row", nil
 }
 
-// sequenceBehind returns the name of the sequence that fills the cursor's first column, if its next value is not above the
-// given one. It returns "" otherwise, and if the user may not see that sequence. Replication does not advance a sequence.
+// sequenceBehind returns the name of the sequence that fills the cursor's first column, if it may still give a row a
+// value up to the given one. It returns "" otherwise, and if the user may not see that sequence. A subscriber uses none.
 func (ts *tableSession) sequenceBehind(ctx context.Context, value string) (string, error) {
 	if ts.info.isSubscriber {
 		return "", nil
@@ -108,9 +108,17 @@ func (ts *tableSession) sequenceBehind(ctx context.Context, value string) (strin
 		return "", err
 	}
 	name, increment := rows[0][0], rows[0][1]
-	row, err := ts.queryRow(ctx, "SELECT last_value + is_called::int * $1::numeric <= $2::numeric FROM "+name, []byte(increment), []byte(value))
-	if err != nil || row[0] != "t" {
+	row, err := ts.queryRow(ctx, "SELECT next, next <= $2::numeric FROM (SELECT last_value + is_called::int * $1::numeric FROM "+name+") s (next)",
+		[]byte(increment), []byte(value))
+	if err != nil || row[1] != "t" {
 		return "", err
+	}
+	if ts.info.keyIsUnique && len(ts.info.sortKey) == 1 { // No row can get a value that is taken, as after an import of all IDs.
+		filter := ts.newFilter().where("%s BETWEEN $1::int8 AND $2::numeric", qualifiedName(ts.info.sortKey[0].name))
+		row, err = ts.queryRow(ctx, "SELECT count(*) > $2::numeric - $1::int8"+filter.fromClause(), []byte(row[0]), []byte(value))
+		if err != nil || row[0] == "t" {
+			return "", err
+		}
 	}
 	return name, nil
 }

@@ -67,6 +67,14 @@ func testPositionAhead(d *testDatabase) {
 	}
 }
 
+// A sequence that is behind does no harm while all values up to the position are taken.
+func testImportedIDs(d *testDatabase) {
+	d.exec(`CREATE TABLE imported (n serial PRIMARY KEY); INSERT INTO imported VALUES (1), (2), (3); GRANT SELECT ON imported_n_seq TO reader`)
+	d.expectStop(Config{Table: "imported"}, nil, 0, "")
+	d.exec(`DELETE FROM imported WHERE n = 2`)
+	d.expectStop(Config{Table: "imported"}, nil, 65, "setval")
+}
+
 func testIdleAdvisoryLock(d *testDatabase) {
 	d.exec(`CREATE TABLE queue (n int PRIMARY KEY); INSERT INTO queue VALUES (1)`, `SELECT pg_advisory_lock(42)`)
 	lines, _ := d.openAndRead(Config{Table: "queue"}, nil, -1)
