@@ -172,7 +172,7 @@ func testLag(d *testDatabase) {
 
 func testOversizedRowIsSkipped(d *testDatabase) {
 	d.exec(`CREATE TABLE large (n int PRIMARY KEY, v text); INSERT INTO large VALUES (1, ''), (2, repeat('x', 2000)), (3, '')`)
-	r := d.openReader(d.newTap(Config{Table: "large", Poll: time.Hour, Block: true, RecordMax: 1000}), nil)
+	r := d.openReader(d.newTap(Config{Table: "large", Cursor: []string{"n"}, Poll: time.Hour, Block: true, RecordMax: 1000}), nil)
 	var tally badinput.Counter
 	bodies, _ := d.readRecords(tally.NewContext(d.Context(), slog.New(slog.DiscardHandler)), r, 3)
 	d.expectRows([]string{bodies[0], bodies[2]}, "1", "3")
