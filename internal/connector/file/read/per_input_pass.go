@@ -320,11 +320,15 @@ func ackInputsBefore(log *filetable.InputLog, checkpoint filePosition) (first in
 	return first, nil
 }
 
-// planLoggedFiles adds a task for each of the inputs, which must be unchanged.
+// planLoggedFiles adds a task for each of the inputs, which must be unchanged. The last ones may be gone instead, since the
+// record IDs of the others do not depend on them. The end of the generation abandons those.
 func (p *pass) planLoggedFiles(inputs []*filetable.LoggedInput) error {
 	listed := make(map[string]listedFile, len(p.files))
 	for _, f := range p.files {
 		listed[f.path] = f
+	}
+	for len(inputs) > 1 && listed[inputs[len(inputs)-1].Path].path == "" {
+		inputs = inputs[:len(inputs)-1]
 	}
 	for _, in := range inputs {
 		f := listed[in.Path]

@@ -1,0 +1,25 @@
+package read
+
+import (
+	"errors"
+	"testing"
+
+	"weir/internal/connector/filetable"
+	"weir/internal/connector/taptest"
+	"weir/stream"
+)
+
+func TestLoggedFilesContinueWithoutTheLastOnes(t *testing.T) {
+	kept, _, err := statFile(taptest.WriteFile(t, t.TempDir(), "kept", "1\n"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	present, gone := &filetable.LoggedInput{Path: kept.path, Fingerprint: kept.hash()}, &filetable.LoggedInput{Path: "/gone"}
+	p := &pass{files: []listedFile{kept}}
+	if err := p.planLoggedFiles([]*filetable.LoggedInput{present, gone, gone}); err != nil || len(p.tasks) != 1 {
+		t.Errorf("after the last files are gone, got %d tasks and %v, want one task", len(p.tasks), err)
+	}
+	if err := p.planLoggedFiles([]*filetable.LoggedInput{gone, present}); !errors.Is(err, stream.ErrReset) {
+		t.Errorf("after the first file is gone, got %v, want a reset, since the record IDs of the other would change", err)
+	}
+}
