@@ -61,6 +61,9 @@ func (f Facts) decideUpdate() Verdict {
 	if v.Summary = "starting over, because " + reason; stale > 0 {
 		v.Summary += "; " + countStaleResponses(stale)
 	}
+	if role := f.paidRole(); role != "" && !f.New.Roles[role].NonIdempotent {
+		v.Notes = append(v.Notes, "with remember: true, role "+role+" would repeat only the calls whose input has changed")
+	}
 	v.UpsertTables = slices.DeleteFunc(p.Roles(), func(name string) bool {
 		return p.Endless() || !p.Traits(name).Sink.Upserts || !f.Inspections[name].HasRows
 	})

@@ -52,13 +52,11 @@ func (f Facts) checkPlainStartOver() string {
 	if isEdited && f.hasUnfinishedResults() {
 		return "discard the results of the unfinished run" + confirm
 	}
+	if role := f.paidRole(); role != "" {
+		return "repeat all calls of role " + role + confirm + ", or give that role remember: true, so that it repeats them only this once"
+	}
 	for _, name := range p.Roles() {
-		r := p.File().Roles[name]
-		mayBePaid := (p.Kind(name) == plan.KindEndpoint || r.Rate > 0) && r.Remember == nil
-		hasResponded := slices.ContainsFunc(d.successors(name), func(next string) bool { return slices.Contains(f.Progress.Used, next) })
 		switch {
-		case mayBePaid && hasResponded && d.mayHaveCalled(name):
-			return "repeat all calls of role " + name + confirm + ", or give that role remember: true, so that it repeats them only this once"
 		case f.hasMovedFiles(name):
 			return "make the numbered files of role " + name + " again, which were moved away or deleted" + confirm
 		// The file table knows who has written an output with {input}, and a fingerprint without roles knows no output.
@@ -68,6 +66,19 @@ func (f Facts) checkPlainStartOver() string {
 	}
 	if tap := f.uncheckedTap(d); tap != "" {
 		return "replace the output, and weir cannot check that role " + tap + " still has all its input" + confirm
+	}
+	return ""
+}
+
+// paidRole returns an endpoint, or a role with `rate`, all of whose calls a start over would repeat, or "".
+func (f Facts) paidRole() string {
+	p, d := f.Results.Plan, f.diff()
+	for _, name := range p.Roles() {
+		r := p.File().Roles[name]
+		mayBePaid := (p.Kind(name) == plan.KindEndpoint || r.Rate > 0) && r.Remember == nil
+		if hasResponded := slices.ContainsFunc(d.successors(name), d.hasProgress); mayBePaid && hasResponded && d.mayHaveCalled(name) {
+			return name
+		}
 	}
 	return ""
 }
