@@ -33,9 +33,8 @@ func rejectionError(message string) error {
 	return &stream.ConfigError{Err: errors.New(message)}
 }
 
-// openUnlessHarmful is openReader, but fails if the reader would repeat side effects, or double rows on a schedule.
-// If the reader brings a new version
-// of a file to an upsert table, it first marks the dead letters of the earlier versions.
+// openUnlessHarmful is openReader, but fails if the reader would repeat side effects, or double rows on a schedule. If the
+// reader brings a new version of a file to an upsert table, it first marks the dead letters of the earlier versions.
 func (t *tapRunner) openUnlessHarmful(run *partitionRun, tap stream.Tap, cfg *stream.SourceConfig, harm connector.RepeatHarm) error {
 	rr, partition := t.role, run.part.localName
 	p, _ := rr.Consensus.State().Pipeline(rr.key.Pipeline)
