@@ -2,11 +2,11 @@ package text
 
 import (
 	"fmt"
-	"regexp"
 	"time"
 
 	"weir/internal/base/jsonl"
 	"weir/internal/configkey"
+	"weir/internal/expr/pattern"
 )
 
 const (
@@ -68,8 +68,8 @@ func EventKeys(dst **Events) configkey.Set {
 	}
 }
 
-func checkPattern(d *configkey.Decoder, n configkey.Node, pattern string) error {
-	if _, err := regexp.Compile(pattern); err != nil {
+func checkPattern(d *configkey.Decoder, n configkey.Node, text string) error {
+	if _, err := pattern.Compile(text); err != nil {
 		return d.Errorf(n, "multiline: %v", err)
 	}
 	return nil

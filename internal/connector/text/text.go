@@ -19,12 +19,12 @@ import (
 	"cmp"
 	"fmt"
 	"log/slog"
-	"regexp"
 	"sync"
 
 	"weir/internal/base/glob"
 	"weir/internal/base/jsonl"
 	"weir/internal/connector/csv"
+	"weir/internal/expr/pattern"
 	"weir/internal/record/fieldprune"
 	"weir/stream"
 )
@@ -145,7 +145,7 @@ func (c Config) Validate() error {
 		return fmt.Errorf("field Encoding: %q is not known", c.Encoding)
 	}
 	if c.Events != nil {
-		if _, err := regexp.Compile(cmp.Or(c.Events.Start, c.Events.Continue)); err != nil {
+		if _, err := pattern.Compile(cmp.Or(c.Events.Start, c.Events.Continue)); err != nil {
 			return fmt.Errorf("field Events: %w", err)
 		}
 	}

@@ -26,8 +26,7 @@ const maxDynamicPatterns, maxDynamicPatternBytes, referenceTextBytes = 64, 256, 
 // A compiledRegex is a regular expression for the jq builtins test, match, capture, scan, split, splits, sub and gsub.
 type compiledRegex struct {
 	*pattern.Pattern
-	groupNames   []Value      // by group number, null for an unnamed group; group 0 is the entire match
-	posixClasses []posixClass // classes such as [:alpha:], which need a warning because they match only ASCII
+	groupNames []Value // by group number, null for an unnamed group; group 0 is the entire match
 }
 
 // A regexCache holds the state that a Machine reuses between searches.
@@ -45,7 +44,7 @@ func newRegex(text string) *compiledRegex {
 	if err != nil || strings.LastIndex(text, `\Q`) > strings.LastIndex(text, `\E`) {
 		return nil
 	}
-	r := &compiledRegex{Pattern: p, posixClasses: findPOSIXClasses(text)}
+	r := &compiledRegex{Pattern: p}
 	for i, name := range p.SubexpNames() {
 		switch {
 		case name == "":
@@ -106,9 +105,6 @@ func (m *Machine) findMatches(r *compiledRegex, v Value, global bool) (found reg
 		m.regexCache.matchers[r] = matcher
 	}
 	found = regexMatches{compiledRegex: r, text: m.stringContent(v)}
-	if r.posixClasses != nil {
-		m.warnAboutPOSIXClasses(r.posixClasses, found.text)
-	}
 	if global {
 		found.offsets, ok = matcher.TryFindAll(found.text, maxStackValues)
 		return found, ok

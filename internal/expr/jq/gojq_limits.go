@@ -111,6 +111,8 @@ var internalFuncs = map[string]gojqFunc{
 	"_over":   checkedOperator(gojq.OpDiv, checkSplitCost),                                           // /
 	"_search": checkAndPassThrough(regexCostCheck(false)),                                            // precedes a regex search
 	"_sized":  checkAndPassThrough(func(m *Machine, v any, _ []any) any { return m.deepSize(v, 0) }), // limits the size of its input
+	// _classes converts the pattern that a regex builtin gets.
+	"_classes": func(m *Machine, v any, _ []any) any { return m.withUnicodeClasses(v) },
 	// _written checks a path that is about to be assigned.
 	"_written": checkAndPassThrough(func(m *Machine, v any, _ []any) any { return m.checkPathCost(v) }),
 	// _subscript checks the index in .[index].
@@ -290,10 +292,6 @@ func regexCostCheck(global bool) gojqFunc {
 		if len(args) > 1 {
 			flags, _ = args[1].(string)
 		}
-		// Classes such as [[:alpha:]] match non-ASCII characters in jq, but not in Go. Warn if that matters for this input.
-		if classes := findPOSIXClasses(expr); classes != nil {
-			m.warnAboutPOSIXClasses(classes, []byte(s))
-		}
 		findAll, worstCaseBytes := global || strings.Contains(flags, "g"), int64(len(s))
 		if findAll {
 			worstCaseBytes *= worstCaseBytes / 2 // The search for each match may read all the remaining text.
@@ -349,4 +347,22 @@ func (m *Machine) cachedPattern(expr, flags string) *pattern.Pattern {
 	}
 	m.patternCache[key] = p
 	return p
+}
+
+// withUnicodeClasses applies pattern.WithUnicodeClasses to a pattern, or to the array of a pattern and its flags.
+func (m *Machine) withUnicodeClasses(v any) any {
+	switch v := v.(type) {
+	case []any:
+		if len(v) > 0 {
+			return append([]any{m.withUnicodeClasses(v[0])}, v[1:]...)
+		}
+	case string:
+		if !strings.ContainsAny(v, `\[`) {
+			return v
+		}
+		if p := m.cachedPattern(v, ""); p != nil {
+			return p.String()
+		}
+	}
+	return v
 }

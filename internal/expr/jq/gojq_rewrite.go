@@ -17,6 +17,8 @@ import (
 	"sync"
 
 	"github.com/itchyny/gojq"
+
+	"weir/internal/expr/pattern"
 )
 
 // builtinRedefinitions holds the builtins that gojq defines in jq, in terms of other builtins. Its own definitions do
@@ -65,7 +67,14 @@ var checkedDefinitions = sync.OnceValues(func() (defs []*gojq.Query, options []g
 	for name, f := range internalFuncs {
 		register(name, f)
 	}
-	var texts []string
+	// These come first, so that the checks see a pattern as it was written.
+	texts := []string{`def _raw_(r; s; f): sub(r; s; f); def sub(r; s; f): _raw_(r | _classes($_machine); s; f);`}
+	for _, name := range []string{"test", "match", "capture", "scan", "splits", "split"} {
+		texts = append(texts, fmt.Sprintf("def _raw_(r; f): %[1]s(r; f); def %[1]s(r; f): _raw_(r | _classes($_machine); f);", name))
+		if name != "split" {
+			texts = append(texts, fmt.Sprintf("def _raw_(r): %[1]s(r); def %[1]s(r): _raw_(r | _classes($_machine));", name))
+		}
+	}
 	for i, l := range builtinLimits {
 		register(fmt.Sprint("_limit", i), l.check)
 		for builtin := range strings.FieldsSeq(l.builtins) {
@@ -152,8 +161,8 @@ func copyWithLimits(v reflect.Value) reflect.Value {
 	return node
 }
 
-// constantRegexCheck returns the check for a call of a regex builtin whose arguments are all constant, and nil for
-// any other call. Running that check before the call is faster than shadowing the builtin.
+// constantRegexCheck returns the check for a call of a regex builtin whose arguments are all constant and have no class
+// to convert, and nil for any other call. Running that check before the call is faster than shadowing the builtin.
 func constantRegexCheck(f *gojq.Func) *gojq.Query {
 	if f == nil || !takesRegex(f) {
 		return nil
@@ -164,6 +173,9 @@ func constantRegexCheck(f *gojq.Func) *gojq.Query {
 		// The check assumes that each group of a match takes bytesPerMatchGroup bytes of memory. A replacement string that is
 		// longer than that would make its estimate too low.
 		if !isConstant || i > 0 && len(text) > bytesPerMatchGroup {
+			return nil
+		}
+		if converted, _ := pattern.WithUnicodeClasses(text); i == 0 && converted != text {
 			return nil
 		}
 		if i == 2 || i == 1 && !strings.HasSuffix(f.Name, "sub") {

@@ -14,7 +14,6 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"sync/atomic"
 )
 
 const (
@@ -31,10 +30,6 @@ const (
 // A warningLog logs the warnings of a Program, and ensures that each field is reported only once.
 type warningLog struct {
 	log *slog.Logger // nil disables warnings
-
-	// warnedAboutPOSIXClass belongs to the only other warning of a Program: that a class such as [:alpha:] in a regular
-	// expression matches only ASCII. It is set once that warning has been logged.
-	warnedAboutPOSIXClass atomic.Bool
 
 	mu           sync.Mutex
 	warnedFields []string // protected by mu

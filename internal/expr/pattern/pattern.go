@@ -36,8 +36,12 @@ type Pattern struct {
 	getProgram   func() *program // compiles the pattern for the backtracking engine on first use; returns nil if it is unsuitable
 }
 
-// Compile compiles a pattern in the syntax of package regexp. Any error is ErrLarge or a *syntax.Error.
+// Compile compiles a pattern in the syntax of package regexp, WithUnicodeClasses. Any error is ErrLarge or a *syntax.Error.
 func Compile(text string) (*Pattern, error) {
+	text, err := WithUnicodeClasses(text)
+	if err != nil {
+		return nil, err
+	}
 	tree, err := syntax.Parse(text, syntax.Perl)
 	if err != nil {
 		return nil, err
