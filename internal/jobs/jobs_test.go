@@ -104,7 +104,7 @@ func TestEachJSONValueIsAResult(t *testing.T) {
 		"\ufeff{\"n\":1}\r\n\r\n[\n2]\n1234567890123456789": "{\"n\":1}|[\n2]|1234567890123456789|",
 		"\r":          "",
 		"3 14":        `the result is not JSON: "3 14"`,
-		"\"Jos\xe9\"": "the result is not JSON, since it is not UTF-8: convert it to UTF-8, as with iconv -f WINDOWS-1252 -t UTF-8",
+		"\"Jos\xe9\"": "the result is not JSON, since it is not UTF-8: convert it, as with encoding: windows-1252 on a tap, or with iconv",
 	} {
 		log, got, ids := new(fullLog), "", map[uint64]bool{}
 		r := stream.Record{Out: stream.Out{Body: []byte(body), Header: map[string]string{headerNumber: "1"}}}

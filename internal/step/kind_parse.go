@@ -1,15 +1,12 @@
 package step
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"regexp"
 	"strings"
-	"sync/atomic"
-	"unicode/utf8"
 
 	"weir/internal/base/jsonl"
 	"weir/internal/configkey"
@@ -34,7 +31,7 @@ var parseKind = Kind{
 	// compile returns a function that creates the lineProcessor for each goroutine that runs the step.
 	compile: func(cfg *Config) (func() lineProcessor, error) {
 		p, err := parse.Compile(*cfg.Parse)
-		shared := parseProcessor{p, new(atomic.Bool)}
+		shared := parseProcessor{p}
 		if err != nil || cfg.Parse.From == "" {
 			return func() lineProcessor { return shared }, err
 		}
@@ -95,7 +92,6 @@ func checkParseSpec(d *configkey.Decoder, n configkey.Node, f *parse.Spec) error
 // goroutine that runs the step. All workers share one parseProcessor.
 type parseProcessor struct {
 	*parse.Parser
-	warned *atomic.Bool // the warning about invalid UTF-8 has been logged
 }
 
 func (p parseProcessor) processLine(ctx context.Context, w *worker, line []byte) error {
@@ -107,28 +103,7 @@ func (p parseProcessor) processLine(ctx context.Context, w *worker, line []byte)
 	if err != nil {
 		return err
 	}
-	p.warnOfInvalidUTF8(w, text[len(w.defaultOutput.text):], line)
 	return w.extendDefaultOutput(text)
-}
-
-// warnOfInvalidUTF8 logs a one-time warning if the parser replaced invalid bytes with U+FFFD while it converted inputText
-// to outputJSON.
-func (p parseProcessor) warnOfInvalidUTF8(w *worker, outputJSON, inputText []byte) {
-	replacement := []byte("\ufffd")
-	if bytes.IndexByte(outputJSON, replacement[0]) < 0 || p.warned.Load() || !bytes.Contains(outputJSON, replacement) {
-		return
-	}
-	remedy := "set encoding on the tap, as in encoding: gbk"
-	if utf8.Valid(inputText) {
-		// The input is valid. Either it had U+FFFD itself, which needs no warning, or it had the invalid bytes as escapes.
-		if bytes.Contains(inputText, replacement) || !bytes.Contains(inputText, []byte(`\x`)) {
-			return
-		}
-		remedy = `the line has them as escapes such as \xe4, which the encoding of a tap does not decode: parse it by regex to keep these`
-	}
-	if !p.warned.Swap(true) {
-		w.cfg.Log.Warn("bytes that are not UTF-8 become U+FFFD", "role", w.cfg.Role, "remedy", remedy)
-	}
 }
 
 // fieldParseProcessor is the lineProcessor of a parse step with the key "from". It parses one field of a JSON line, and
@@ -176,6 +151,5 @@ func (p *fieldParseProcessor) parseField(ctx context.Context, w *worker) error {
 	// Unlike Append, AppendEvent accepts a text of several lines. The field may hold one, such as a log message with a stack
 	// trace.
 	p.parsed, err = p.lineParser.AppendEvent(ctx, p.parsed[:0], p.text)
-	p.lineParser.warnOfInvalidUTF8(w, p.parsed, p.text)
 	return err
 }

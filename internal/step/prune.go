@@ -70,9 +70,8 @@ func (c *Config) withPruning(newProcessor func() lineProcessor) func() lineProce
 		p := &pruningProcessor{full: newProcessor(), maxLineBytes: maxLineBytes}
 		switch full := p.full.(type) {
 		case parseProcessor:
-			// SelectMembers returns a parser that omits all other fields. Both parsers share the flag warned, so that the warning
-			// about invalid UTF-8 is logged only once.
-			p.pruned = parseProcessor{full.SelectMembers(c.Pruning.Fields), full.warned}
+			// SelectMembers returns a parser that omits all other fields.
+			p.pruned = parseProcessor{full.SelectMembers(c.Pruning.Fields)}
 		case jqProcessor:
 			p.pruned = projectingProcessor{full, projection}
 		}

@@ -66,6 +66,12 @@ func detectUTF16(text []byte) string {
 	return ""
 }
 
+// EncodingRemedy is the advice for a line that is not UTF-8.
+const EncodingRemedy = "convert it, as with encoding: windows-1252 on a tap, or with iconv"
+
+// ErrNotUTF8 is the reason why a role that reads text rejects a line with other bytes.
+var ErrNotUTF8 = errors.New("the line is not UTF-8: " + EncodingRemedy)
+
 // ErrorHint returns a suffix for the error about a text that was not the expected JSON. The suffix gives the likely
 // cause and the fix. It is "" if no cause is recognized.
 func ErrorHint(text []byte) string {
@@ -76,7 +82,7 @@ func ErrorHint(text []byte) string {
 		return ": it is compressed: decompress it first, as a tap of files does without records: file"
 	}
 	if !utf8.Valid(text) {
-		return ": convert it to UTF-8, as with iconv -f WINDOWS-1252 -t UTF-8"
+		return ": " + EncodingRemedy
 	}
 	text = Trim(text)
 	if len(text) == 0 || text[0] != '{' && text[0] != '[' {

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"unicode/utf8"
 
 	"weir/internal/base/fieldpath"
 	"weir/internal/base/jsonl"
@@ -60,6 +61,9 @@ func (b *rowBuffer) initColumns() {
 
 // Add appends a JSON line as a row. If it returns an error, the buffer is unchanged.
 func (b *rowBuffer) Add(line []byte) error {
+	if !utf8.Valid(line) {
+		return jsonl.ErrNotUTF8
+	}
 	if b.root == nil { // The columns are not known, because no row has provided any.
 		return errNotRow
 	}

@@ -3,11 +3,11 @@ package text
 import (
 	"bytes"
 	"cmp"
-	"regexp"
 	"time"
 
 	"weir/internal/base/jsonl"
 	"weir/internal/base/rawjson"
+	"weir/internal/expr/pattern"
 	"weir/stream"
 )
 
@@ -42,10 +42,10 @@ const (
 // Events are therefore emitted in the order of their first lines. The joiner keeps no state between calls, so one
 // goroutine may use it for many logs.
 type EventJoiner struct {
-	format              string         // "cri" or "docker" for a container log; "" for plain lines
-	pattern             *regexp.Regexp // nil if every line is an event
-	matchesContinuation bool           // pattern matches continuation lines instead of first lines.
-	timeout             time.Duration  // how long an event waits for its next line
+	format              string           // "cri" or "docker" for a container log; "" for plain lines
+	pattern             *pattern.Pattern // nil if every line is an event
+	matchesContinuation bool             // pattern matches continuation lines instead of first lines.
+	timeout             time.Duration    // how long an event waits for its next line
 	maxRecordBytes      int
 
 	unquoted, joined, escaped []byte // scratch space
@@ -56,8 +56,8 @@ type EventJoiner struct {
 func NewEventJoiner(c Config) *EventJoiner {
 	e := c.Events
 	j := &EventJoiner{format: e.Format, matchesContinuation: e.Start == "", timeout: cmp.Or(e.Wait, defaultEventTimeout), maxRecordBytes: MaxRecordBytes(c)}
-	if pattern := cmp.Or(e.Start, e.Continue); pattern != "" {
-		j.pattern = regexp.MustCompile(pattern)
+	if text := cmp.Or(e.Start, e.Continue); text != "" {
+		j.pattern, _ = pattern.Compile(text) // Config.Validate has done the same.
 	}
 	return j
 }
@@ -101,6 +101,8 @@ const (
 	// DefectLineTooLong means that the first line is too long and yields no event. If JoinResult.Size is 0, the line
 	// does not end within MaxScanBytes.
 	DefectLineTooLong
+	// DefectNotUTF8 means that the event has bytes which JSON cannot hold. The result has U+FFFD in their place.
+	DefectNotUTF8
 )
 
 // A JoinResult describes what one call to EventJoiner.Next did.
@@ -176,6 +178,8 @@ func (j *EventJoiner) DefectError(f EventDefect, file string, offset int64) erro
 	switch f {
 	case DefectWrongFormat:
 		return BadDataErrorf("%s: the line at byte %d is not in the format %s: correct the format setting", file, offset, j.format)
+	case DefectNotUTF8:
+		return BadDataErrorf("%s: the event at byte %d is not UTF-8: %s", file, offset, jsonl.EncodingRemedy)
 	case DefectSplit:
 		remedy := "raise record-max"
 		if j.pattern != nil {

@@ -20,11 +20,12 @@ const minReadTimeout = 20 * time.Millisecond
 // An EventJoiner decides which lines form an event. The EventReader buffers the input for it, collects the events into
 // records, and ends an event whose next line does not arrive in time. An event never spans two files.
 //
-// An event may have one of three defects, which the joiner reports in the field Flaw of its result:
+// An event may have one of these defects, which is in the field Flaw of the joiner's result:
 //
 //   - A line does not match the log format.
 //   - The first line is too long (DefectLineTooLong).
 //   - The event is so long that it must be split (DefectSplit).
+//   - The text of bounded input is not UTF-8 (DefectNotUTF8).
 type EventReader struct {
 	// The embedded Reader buffers the input. Its unconsumed text is buf[head:], and bytesBefore counts the bytes before it.
 	Reader
@@ -137,6 +138,9 @@ func (r *EventReader) collectEvents(maxEvents int) (complete bool, defective Joi
 		}
 		body, result := r.joiner.Next(prefix, text, r.consumedAhead, r.inputState())
 		r.warnOfCRLineEnds(text, result)
+		if !r.unbounded && result.Flaw == 0 && result.Size > 0 && hasReplacedBytes(text[:result.Reach], body[len(prefix):]) {
+			result.Flaw = DefectNotUTF8
+		}
 		switch {
 		case r.textBytes > 0 && (result.Flaw != 0 || result.Size > 0 && len(body) > r.rule.RecordMax):
 			return true, JoinResult{} // This event starts the next record.
@@ -185,7 +189,7 @@ func (r *EventReader) inputState() InputState {
 // file, such as one torn by a crash, which no setting can fix.
 func (r *EventReader) tolerateDefect(defect EventDefect) bool {
 	name, offset := r.src.Location()
-	if defect == DefectLineTooLong || !r.unbounded && (defect == DefectSplit || offset == 0) {
+	if defect == DefectLineTooLong || !r.unbounded && (defect != DefectWrongFormat || offset == 0) {
 		return false
 	}
 	if r.lastWarnedFile[defect] != name {

@@ -52,11 +52,16 @@ type multilineStats struct {
 	sawIndentedEvent  bool // An event began with a space or tab, as the lines of a stack trace do.
 }
 
+// hasReplacedBytes reports whether an event has U+FFFD in place of bytes of its text.
+func hasReplacedBytes(text, eventJSON []byte) bool {
+	return bytes.Contains(eventJSON, replacementChar) && !utf8.Valid(text)
+}
+
 // checkEvent updates the statistics for an event that is being added to the record, and warns if needed. text is the
 // input from the event's first line on. result is what the joiner found out about the event: Reach is the offset in text
 // at which it ends, and Flaw is its defect, or 0 if it has none.
 func (r *EventReader) checkEvent(text, eventJSON []byte, result JoinResult) {
-	if bytes.Contains(eventJSON, replacementChar) && !utf8.Valid(text[:result.Reach]) {
+	if hasReplacedBytes(text[:result.Reach], eventJSON) { // Nothing can read an unbounded log again, so the event is kept.
 		name, _ := r.src.Location()
 		r.cfg.warnOnce("bytes that are not UTF-8 become U+FFFD", "file", name, "remedy", "set encoding on the tap, as in encoding: gbk")
 	}

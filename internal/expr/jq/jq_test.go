@@ -193,7 +193,7 @@ func TestLoadRejectsInvalidJSON(t *testing.T) {
 		`"\x"`:                           `not JSON: unexpected "x" at column 3`,
 		"\"a\tb\"":                       `not JSON: unexpected "\t" at column 3`,
 		"\ufeff{}":                       `not JSON: unexpected "\ufeff" at column 1`,
-		"\"caf\xe9\"":                    `not JSON: byte 0xe9 at column 5 is not UTF-8`,
+		"\"caf\xe9\"":                    `not JSON: byte 0xe9 at column 5 is not UTF-8: convert it, as with encoding: windows-1252 on a tap, or with iconv`,
 		`{"a":"b`:                        `not JSON: the line ends too early, after column 7`,
 		" \r":                            `not JSON: the line is empty`,
 		strings.Repeat("[", 100_000):     `JSON nested more than 10000 deep`,

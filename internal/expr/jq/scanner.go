@@ -8,6 +8,7 @@ import (
 	"math/bits"
 	"unicode/utf8"
 
+	"weir/internal/base/jsonl"
 	"weir/internal/base/rawjson"
 )
 
@@ -114,7 +115,7 @@ func (s *scanner) syntaxError(line []byte, i int) error {
 	column := utf8.RuneCount(line[:i]) + 1
 	r, size := utf8.DecodeRune(line[i:])
 	if r == utf8.RuneError && size == 1 {
-		return fmt.Errorf("not JSON: byte 0x%02x at column %d is not UTF-8", line[i], column)
+		return fmt.Errorf("not JSON: byte 0x%02x at column %d is not UTF-8: %s", line[i], column, jsonl.EncodingRemedy)
 	}
 	return fmt.Errorf("not JSON: unexpected %q at column %d", string(r), column)
 }

@@ -5,18 +5,13 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"unicode/utf8"
 )
 
-// jsonFormat parses a line that already is a JSON object. It validates and compacts the object, and replaces
-// invalid UTF-8 with U+FFFD.
+// jsonFormat parses a line that already is a JSON object. It validates and compacts the object.
 type jsonFormat struct{}
 
 // appendMembers appends the members of the object in line to dst. The caller turns them into an object again.
 func (jsonFormat) appendMembers(_ context.Context, dst, line []byte) ([]byte, error) {
-	if !utf8.Valid(line) {
-		line = bytes.ToValidUTF8(line, []byte("\uFFFD"))
-	}
 	out := bytes.NewBuffer(dst)
 	if err := json.Compact(out, line); err != nil {
 		return nil, fmt.Errorf("not JSON: %w", err)

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"unicode/utf8"
 
 	"weir/internal/base/rawjson"
 )
@@ -101,12 +100,12 @@ func cutPair(s []byte) (p logfmtPair, rest []byte, err error) {
 	p.key, rest = s[:i], s[i:]
 	if i == 0 { // The key may be quoted, as Go's log/slog does with one that is empty or has a space or special character.
 		if key, after := cutQuoted(s); hasPrefix(after, "=") {
-			p.key, rest = bytes.ToValidUTF8(key, []byte("\uFFFD")), after
+			p.key, rest = key, after
 		}
 	}
 	switch {
-	// The key is followed by something other than a blank or "=", or there is no key, or it is not valid UTF-8.
-	case len(rest) > 0 && !isBlank(rest[0]) && rest[0] != '=', len(rest) == len(s), !utf8.Valid(p.key):
+	// The key is followed by something other than a blank or "=", or there is no key.
+	case len(rest) > 0 && !isBlank(rest[0]) && rest[0] != '=', len(rest) == len(s):
 		return p, nil, fmt.Errorf("not logfmt: expected a key at %s", quoteExcerpt(s))
 	case len(rest) == 0 || rest[0] != '=':
 		p.isKeyOnly = true

@@ -12,7 +12,9 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"unicode/utf8"
 
+	"weir/internal/base/jsonl"
 	"weir/internal/base/rawjson"
 )
 
@@ -93,6 +95,9 @@ func (p *Parser) Append(ctx context.Context, dst, line []byte) ([]byte, error) {
 	}
 	if n := len(line) - 1; n >= 0 && line[n] == '\r' {
 		line = line[:n]
+	}
+	if !utf8.Valid(line) {
+		return dst, jsonl.ErrNotUTF8
 	}
 	out, err := p.format.appendMembers(ctx, dst, line)
 	if err != nil {

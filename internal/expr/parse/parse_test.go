@@ -57,7 +57,7 @@ var parseCases = []struct {
 		{`<1>1 - h a`, "ends before structured data"},
 		{`<1>1 - - - - - [x a="1`, `expected name="value"`},
 	}},
-	{Spec{Format: "json"}, [][2]string{{" {\"a\": [1.0, \"\xff\"]} ", `{"a":[1.0,"�"]}`}, {`{}`, `{}`}, {`[1]`, "not a JSON object"}, {``, "not JSON"}}},
+	{Spec{Format: "json"}, [][2]string{{` {"a": [1.0, "é"]} `, `{"a":[1.0,"é"]}`}, {"{\"a\":\"\xff\"}", "not UTF-8"}, {`{}`, `{}`}, {`[1]`, "not a JSON object"}, {``, "not JSON"}}},
 	{Spec{Format: "combined"}, [][2]string{
 		{`1.2.3.4 id frank [10/Dec/2000:13:55:36 -0730] "POST /a?b=c HTTP/2.0" 200 2326 "http://x/" "curl/8 (é)"` + "\r\n",
 			`{"ip":"1.2.3.4","ident":"id","remote_user":"frank","time":"2000-12-10T13:55:36-07:30","method":"POST","url":"/a?b=c",` +
@@ -67,7 +67,8 @@ var parseCases = []struct {
 		{"\ufeff" + getRequest + `400 -`, getRequestJSON + commonTailJSON},
 		{getRequest + `000 0 "" "-" "1.1.1.1" 0.2`, getRequestJSON + `"status":0,"bytes":0,"referer":"","agent":null,"rest":"\"1.1.1.1\" 0.2"}`},
 		{getRequest + `- 5 17`, getRequestJSON + `"status":null,"bytes":5,"referer":null,"agent":null,"rest":"17"}`},
-		{getRequest + `200 1 "a\"b\\" "\x22\xC3\xa9\xff\t\q"`, getRequestJSON + `"status":200,"bytes":1,"referer":"a\"b\\","agent":"\"é�\t\\q"}`},
+		{getRequest + `200 1 "a\"b\\" "\x22\xC3\xa9\t\q"`, getRequestJSON + `"status":200,"bytes":1,"referer":"a\"b\\","agent":"\"é\t\\q"}`},
+		{getRequest + `200 1 "-" "\x16\xff\t"`, getRequestJSON + `"status":200,"bytes":1,"referer":null,"agent":"\\x16\\xff\t"}`},
 		{accessPrefix + `"GET /a b\" HTTP/1.0" 400 0`, accessPrefixJSON + `"method":"GET","url":"/a b\"","protocol":"HTTP/1.0",` + commonTailJSON},
 		{accessPrefix + `"GET /" 400 0`, accessPrefixJSON + `"method":"GET","url":"/","protocol":null,` + commonTailJSON},
 		{accessPrefix + `"\x16\x03" 400 0`, nonHTTPJSON + `"request":"\u0016\u0003",` + commonTailJSON},
@@ -102,7 +103,8 @@ var parseCases = []struct {
 		{strings.Repeat("a=1 ", maxPairs+1), "more than 1000 keys"},
 	}},
 	{Spec{Regex: `(?P<a>\w+)(?: (?P<n>\d+))?(?::(?P<b>.*)|;(?P<b>.))$`, Numbers: []string{"n"}}, [][2]string{
-		{"> x 01:\xff\x00\r", `{"a":"x","n":1,"b":"�\u0000"}`},
+		{"> x 01:é\x00\r", `{"a":"x","n":1,"b":"é\u0000"}`},
+		{"> x 01:\xff", "not UTF-8"},
 		{"x;y", `{"a":"x","n":null,"b":"y"}`},
 		{"x", "does not match"},
 	}},

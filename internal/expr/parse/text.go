@@ -128,8 +128,16 @@ func cutQuoted(s []byte) (text, rest []byte) {
 	return nil, nil
 }
 
-// unescape decodes the escape sequences that Apache, nginx, Go and JSON write. Any other backslash is literal.
+// unescape decodes the escape sequences that Apache, nginx, Go and JSON write. Any other backslash is literal. So are those of
+// \xNN if their bytes are not UTF-8, as when a TLS handshake is logged as a request.
 func unescape(s []byte) []byte {
+	if text := decodeEscapes(s, true); utf8.Valid(text) {
+		return text
+	}
+	return decodeEscapes(s, false)
+}
+
+func decodeEscapes(s []byte, decodesBytes bool) []byte {
 	out := make([]byte, 0, len(s))
 	for len(s) > 0 {
 		size := 1
@@ -137,7 +145,7 @@ func unescape(s []byte) []byte {
 			out = append(out, s[0])
 		} else if i := strings.IndexByte(`"\/abfnrtv`, s[1]); i >= 0 {
 			out, size = append(out, "\"\\/\a\b\f\n\r\t\v"[i]), 2
-		} else if r, ok := hexEscape(s, 'x', 2); ok {
+		} else if r, ok := hexEscape(s, 'x', 2); ok && decodesBytes {
 			out, size = append(out, byte(r)), 4
 		} else if r, ok := hexEscape(s, 'U', 8); ok {
 			out, size = utf8.AppendRune(out, r), 10

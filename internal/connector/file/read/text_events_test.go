@@ -31,7 +31,8 @@ var conversions = []struct {
 	cfg             text.Config
 	text, want, err string
 }{
-	{text.Config{Events: traceEvents}, "\ufeff lost\r\na\r\n\n\tb\xff\nc", `< lost> <a\n\n\tb�> <c>`, ""},
+	{text.Config{Events: traceEvents}, "\ufeff lost\r\na\r\n\n\tb\ufffd\nc", `< lost> <a\n\n\tb�> <c>`, ""},
+	{text.Config{Events: traceEvents}, "a\nb\n \xff\nc", "<a>", "the event at byte 2 is not UTF-8"},
 	{text.Config{Events: &text.Events{Continue: "^ "}}, "a\n b\nc\n", `<a\n b> <c>`, ""},
 	{text.Config{Events: criTraceEvents}, "1 stdout P \xc3\n2 stderr F x\n3 stdout F:y \xa9\n\ntorn\n4 stderr F\n5 stdout F  b\n6 stdout P c", `<1 out é\n b> <2 err x\n> <torn> <6 out c>`, ""},
 	{text.Config{Events: &text.Events{Format: "docker"}, JSON: true}, `{"log":"\"\u0061","stream":"stdout","time":"1"}

@@ -16,7 +16,6 @@ func TestWarningsOfText(t *testing.T) {
 		cfg        text.Config
 		text, want string
 	}{
-		{dated, "2026 \xb4\xed\n2026 \xce\n", "set encoding"},
 		{dated, "2026 \ufffd é\n", ""},
 		{text.Config{Events: criTraceEvents}, "1 stdout P \xc3\n2 stdout F \xa9\n", ""},
 		{text.Config{}, "\xb4\xed\n", ""},

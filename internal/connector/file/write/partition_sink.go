@@ -250,7 +250,6 @@ func (s *partitionedSink) addLines(records []stream.Record, now time.Time) {
 	if s.fatalErr = cmp.Or(s.fatalErr, rejectSlices(records)); s.fatalErr != nil {
 		return
 	}
-	s.warnInvalidUTF8(records)
 	for ; s.inferringColumns && len(records) > 0; records = records[1:] {
 		s.addSequentially(records[:1], now)
 	}

@@ -30,16 +30,3 @@ func TestCSVFormulasAreEscapedWithOneWarning(t *testing.T) {
 		}
 	}
 }
-
-func TestParquetWarnsOnceAboutInvalidUTF8(t *testing.T) {
-	var logs bytes.Buffer
-	cfg := PartitionedConfig{Encoding: func() connector.FileEncoding { return nil }}
-	cfg.Log = slog.New(slog.NewTextHandler(&logs, nil))
-	s := newPartitionedSink(cfg, "out.parquet")
-	for i, line := range []string{`{"a":"é"}`, "{\"a\":\"\xe9\"}", "{\"a\":\"\xe9\"}"} {
-		s.warnInvalidUTF8([]stream.Record{{Out: stream.Out{Body: []byte(line)}}})
-		if got := strings.Count(logs.String(), "set encoding"); got != min(i, 1) {
-			t.Errorf("after %q it has warned %d times", line, got)
-		}
-	}
-}
