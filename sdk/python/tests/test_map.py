@@ -9,7 +9,6 @@ import sys
 import textwrap
 import time
 import unittest
-import warnings
 from decimal import Decimal
 from functools import partial
 from pathlib import Path
@@ -20,6 +19,10 @@ from weir_sdk import DROP, WeirError
 
 def identity(item):
     return item
+
+
+def change_item(item):
+    item["b"] = 2
 
 
 def slow_first(n):
@@ -105,7 +108,7 @@ class MapTest(unittest.TestCase):
         self.assertEqual([next(results), next(results)], [1, 0.5])
         with self.assertRaisesRegex(WeirError, r"(?s)item 2 failed: .*in invert\n.*ZeroDivisionError"):
             next(results)
-        results = weir_sdk.map(identity, [1, object()])
+        results = weir_sdk.map(identity, [1, (n for n in [])])
         self.assertEqual(next(results), 1)
         self.assertRaises(TypeError, next, results)
 
@@ -170,17 +173,18 @@ class MapTest(unittest.TestCase):
         failed, result = weir_sdk.map(lambda n: n or Local(), [0, 1], pickle=True, return_exceptions=True)
         self.assertEqual((type(failed), result), (WeirError, 1))
 
-    def test_changed_values_warn_once(self):
-        for function, items, want in (
-            (identity, [[1.5, {"a": None}]], []),
-            (identity, [{7: 1}, Decimal(1)], ["an item, which had a key of type int"]),
-            (describe, [1, 2, 3], ["a result, which had a value of type tuple"]),
-        ):
-            with warnings.catch_warnings(record=True) as caught:
-                warnings.simplefilter("always")
-                list(weir_sdk.map(function, items, procs=2))
-            advice = "pass pickle=True to weir_sdk.map to keep such values"
-            self.assertEqual([str(each.message) for each in caught], [f"JSON has changed {w}: {advice}" for w in want])
+    def test_results_equal_those_of_a_loop(self):
+        items = [[1.5, {"a": None}], {7: 1}, Decimal("1.5"), float("inf"), (1, 2), Point(1), [{"weir_sdk.pickle": ""}]]
+        for function in identity, describe:
+            self.assertEqual(repr(list(weir_sdk.map(function, items))), repr([function(item) for item in items]))
+        self.assertEqual(list(weir_sdk.map(stack, [b"a"], batch={"lines": 2})), [(b"a", 1)])
+        self.assertEqual(list(weir_sdk.map(change_item, [{"a": 1}])), [None])
+
+    def test_changed_value_is_an_error_where_pickles_are_not_allowed(self):
+        with self.assertRaisesRegex(TypeError, "an item, which has a key of type int: pass pickle=True"):
+            list(weir_sdk.map(identity, [{7: 1}], accept="true"))
+        with self.assertRaisesRegex(WeirError, "the result, which has a value of type tuple: pass pickle=True"):
+            list(weir_sdk.map(describe, [1], accept="true"))
 
     def test_return_exceptions(self):
         failed, result = weir_sdk.map(invert, [0, 2], attempts=1, return_exceptions=True)

@@ -19,7 +19,17 @@ from ._imports import ARGV_VARIABLE
 from ._map_pickle import StablePickler
 from ._map_results import ScriptArguments, claim_directory
 from ._map_source import FunctionPickler, PathText, locate
-from ._map_values import CHANGE_WARNING, PICKLE_FIELD, PICKLE_VARIABLE, find_json_change, to_text, unpickle
+from ._map_values import (
+    CHANGE_ERROR,
+    LOCAL_PICKLE_VARIABLE,
+    MARK_FIELD,
+    PICKLE_FIELD,
+    PICKLE_VARIABLE,
+    find_json_change,
+    is_marked,
+    to_text,
+    unpickle,
+)
 from .errors import WeirError
 
 _PIPELINE_NAME = "weir-sdk-map"
@@ -38,14 +48,12 @@ _PICKLE_RECORD_MAX = "64MiB"
 _NEEDLESS_NOTICE = re.compile(
     r"weir: (deleted the read positions|--from-start repeats the calls|the last run was stopped)"
 )
-_WORKER_WARNING = re.compile(re.escape(CHANGE_WARNING).replace(r"\{\}", ".*?"))
 # weir's advice, in the terms of map.
 _ADVICE = {
     "raise deadline if it is slow": "if it is slow, pass a longer one, as in deadline='10m'",
     "raise record-max": "pass a larger limit, as in record_max='64MiB'",
     "--keep map": "keep=True",
     "--forget map": "forget=True",
-    "the result cannot be encoded": "the result cannot be encoded without pickle=True",
 }
 
 
@@ -63,8 +71,9 @@ def map(
     return_exceptions: bool = False,
     **settings: object,
 ) -> Generator[Any, None, None]:
-    """Yield the result of function for each item, in order. Items and results travel as JSON, unless pickle is set.
+    """Yield the result of function for each item, in order.
 
+    Items and results travel as JSON, unless that would change them. With on, such a value needs pickle=True.
     on names ssh hosts, and data_dir remembers results. forget deletes those first, and keep uses them despite an edit.
     project and all other keywords are those of a pipeline file.
     record_max, as in "16MiB", is its key record-max, which limits an item together with its result.
@@ -116,10 +125,13 @@ def map(
     if getattr(function, "__module__", "") == "__main__" and len(argv) <= _MAX_ARGV_BYTES:
         environment[ARGV_VARIABLE] = argv  # The workers import the script, which may read its arguments then.
         role["env"] = {**role.get("env", {}), ARGV_VARIABLE: "${" + ARGV_VARIABLE + "}"}
+    mode, pickles_locally = "script" if is_script else "module", not on and "accept" not in settings
     if pickle:
-        role["env"] = {**role.get("env", {}), PICKLE_VARIABLE: "script" if is_script else "module"}
+        role["env"] = {**role.get("env", {}), PICKLE_VARIABLE: mode}
+    elif pickles_locally:
+        environment[LOCAL_PICKLE_VARIABLE] = mode
     pipeline = _build_pipeline(role, project_keys, record_max or (_PICKLE_RECORD_MAX if pickle else None))
-    codec = _Codec(pickler.for_items(is_script) if pickle else None, warn)
+    codec = _Codec(pickler.for_items(is_script) if pickle or pickles_locally else None, pickles_all=pickle)
 
     def run() -> Generator[Any, None, None]:
         with ExitStack() as cleanup:
@@ -148,34 +160,28 @@ class _Warner:
 
 
 class _Codec:
-    """Converts items and results. Without a pickler, it warns of the first one that JSON changes."""
+    """Converts items and results. Without a pickler, a value that JSON would change is an error."""
 
-    def __init__(self, pickler: StablePickler | None, warn: _Warner) -> None:
-        self._pickler, self._warn = pickler, warn
-        self._has_warned = False
+    def __init__(self, pickler: StablePickler | None, pickles_all: bool) -> None:
+        self._pickler, self._pickles_all = pickler, pickles_all
 
     def encode_item(self, item: object) -> str:
-        if self._pickler:
-            return f'"{to_text(self._pickler.dumps(item))}"'
-        try:
-            text = encode(item)
-        except TypeError as error:
-            raise TypeError(f"{error}: pass pickle=True to send such an item") from None
-        if not self._has_warned and (change := find_json_change(item)):
-            self.warn_of_change(CHANGE_WARNING.format("an item", change))
-        return text
+        change = "" if self._pickles_all else find_json_change(item)
+        if not change and not self._pickles_all:
+            return encode(item)
+        if not self._pickler:
+            raise TypeError(CHANGE_ERROR.format("an item", change))
+        text = f'"{to_text(self._pickler.dumps(item))}"'
+        return text if self._pickles_all else f'{{"{MARK_FIELD}":{text}}}'
 
-    def decode_result(self, result: object) -> object:
-        if not self._pickler or result is None:
+    def decode_result(self, result: Any) -> object:
+        if self._pickles_all and result is not None:
+            return unpickle(result[PICKLE_FIELD])
+        if not is_marked(result):
             return result
-        if not isinstance(result, dict) or PICKLE_FIELD not in result:
-            raise WeirError("pickle=True needs weir 0.11.0 or later on each node")
-        return unpickle(result[PICKLE_FIELD])
-
-    def warn_of_change(self, message: str) -> None:
-        if not self._has_warned:
-            self._has_warned = True
-            self._warn(message)
+        if not self._pickler:  # Only a local run can have stored it, unless a host sends what it should not.
+            raise WeirError("a result is pickled, which needs pickle=True")
+        return unpickle(result[MARK_FIELD])
 
 
 def _reword(message: str) -> str:
@@ -294,9 +300,7 @@ class _Exchange:
         *lines, self._partial_message = (self._partial_message + chunk).split(b"\n")
         for line in lines:
             message = _reword(line.decode(errors="replace")) + "\n"
-            if change := _WORKER_WARNING.search(message):
-                self._codec.warn_of_change(change[0])
-            elif not _NEEDLESS_NOTICE.match(message):
+            if not _NEEDLESS_NOTICE.match(message):
                 sys.stderr.write(message)
                 self._stderr_tail = (self._stderr_tail + message)[-8192:]
 

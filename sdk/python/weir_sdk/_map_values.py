@@ -10,25 +10,43 @@ import pkgutil
 from types import FunctionType
 from typing import Any
 
-# map sets this variable for its workers if items and results are pickled.
+# map sets this variable for its workers if all items and results are pickled.
 PICKLE_VARIABLE = "MAP_PICKLES"
+# map sets this one instead if only those that JSON would change are. It is no part of the role, so hosts lack it.
+LOCAL_PICKLE_VARIABLE = "MAP_PICKLES_LOCALLY"
 # A pickled result is an object with this field.
 PICKLE_FIELD = "pickle"
+# Among values that travel as JSON, a pickled one is an object with this field.
+MARK_FIELD = "weir_sdk.pickle"
 # Every supported Python reads this protocol.
 PICKLE_PROTOCOL = 4
-# A worker reports a changed result on stderr, where map looks for this text. The fields are what and how.
-CHANGE_WARNING = "JSON has changed {}, which had {}: pass pickle=True to weir_sdk.map to keep such values"
+# The fields of this error are what and how.
+CHANGE_ERROR = "JSON would change {}, which has {}: pass pickle=True to weir_sdk.map to keep such values"
 
 _EXACT_TYPES = {type(None), bool, int, str}
 
 
-def find_json_change(value: Any) -> str:
+def is_marked(value: object) -> bool:
+    """Report whether a decoded value stands for a pickled one."""
+    return type(value) is dict and MARK_FIELD in value
+
+
+def find_json_change(value: object) -> str:
     """Describe a part of value that comes out of JSON as something else, or return ""."""
+    try:
+        return _find_change(value)
+    except RecursionError:
+        return "a cycle or too many levels"
+
+
+def _find_change(value: Any) -> str:
     kind = type(value)
     if kind is float:
         return "" if math.isfinite(value) else f"the float {value}"
     if kind is not dict and kind is not list:
         return "" if kind in _EXACT_TYPES else f"a value of type {kind.__name__}"
+    if is_marked(value):
+        return f"the key {MARK_FIELD}"
     if kind is dict:
         for key in value:
             if type(key) is not str:
@@ -38,7 +56,7 @@ def find_json_change(value: Any) -> str:
         # Most parts are plain, and a call for each would cost more than a small function.
         kind = type(part)
         is_plain = kind in _EXACT_TYPES or (kind is float and math.isfinite(part))
-        if not is_plain and (change := find_json_change(part)):
+        if not is_plain and (change := _find_change(part)):
             return change
     return ""
 
