@@ -78,6 +78,8 @@ type Settings struct {
 	// then has a line for each value: its first result, NoResult or DroppedResult. Each further result follows on a line that
 	// starts with FurtherResult.
 	AlignsResults bool `json:"aligns_results"`
+	// Merges means that a function which returns nothing has the changes of its argument as its result.
+	Merges bool `json:"merges"`
 	// Table, if not nil, means that each request is followed by a slice of a table. Only Python can take those.
 	Table *TableSettings `json:"table"`
 }

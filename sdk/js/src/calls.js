@@ -2,6 +2,8 @@
 //
 // A record gets no output until all of its calls have succeeded, so that weir can retry it, or split it into lines.
 
+import { isDeepStrictEqual } from "node:util";
+
 import { decode, encode, isTypedArray } from "./codec.js";
 import { formatError, hasErrorName } from "./failures.js";
 import { announceConcurrency, Call, respond } from "./frames.js";
@@ -34,6 +36,7 @@ const FURTHER_RESULT = "+";
  * @property {boolean} has_result_port
  * @property {boolean} reports_imports
  * @property {boolean} aligns_results
+ * @property {boolean} merges
  */
 
 /** Handles the requests of one process. */
@@ -87,7 +90,9 @@ export class Caller {
       /** @type {Output[]} */
       const outputs = [];
       const isAligned = this.#settings.aligns_results && documents.length > 1;
-      for (const document of documents) {
+      /** @type {unknown[] | undefined} */
+      let originals;
+      for (const [index, document] of documents.entries()) {
         const firstOutput = outputs.length;
         let result = this.#call(document, context, frame.directory);
         if (!hasSuspended && (isThenable(result) || isAsyncIterable(result))) {
@@ -106,6 +111,9 @@ export class Caller {
         } else if (isIterator(result)) {
           const add = this.#collector(outputs, call);
           for (const item of result) add(item);
+        } else if (this.#settings.merges && (result === undefined || result === null)) {
+          originals ??= parseRecord(frame);
+          outputs.push(this.#changesOf(document, originals[index]));
         } else {
           outputs.push(this.#toOutput(result));
         }
@@ -126,6 +134,7 @@ export class Caller {
   async #handleBatch(received) {
     /** @type {Frame[]} */
     const frames = [];
+    /** @type {unknown[]} */
     const documents = [];
     for (const frame of received) {
       try {
@@ -140,7 +149,10 @@ export class Caller {
     }
     if (frames.length === 0) return;
     try {
-      const outputs = await this.#callBatch(frames, documents);
+      const outputs = await this.#callBatch(frames, [...documents]); // The function may change its list.
+      for (const [index, frame] of this.#settings.merges ? frames.entries() : []) {
+        outputs[index] ??= this.#changesOf(documents[index], parseRecord(frame)[0]);
+      }
       frames.forEach((frame, index) => this.#complete(frame, [outputs[index]], 1));
     } catch (error) {
       this.#fail(frames, error);
@@ -225,6 +237,26 @@ export class Caller {
     return text;
   }
 
+  /**
+   * Returns what `output: merge` takes for the output of a function that has returned nothing, given its argument.
+   * @param {unknown} argument
+   * @param {unknown} original
+   * @returns {Output}
+   */
+  #changesOf(argument, original) {
+    if (isDeepStrictEqual(argument, original)) return undefined;
+    if (Array.isArray(argument)) return this.#toOutput(argument);
+    const before = new Map(Object.entries(Object(original)));
+    const after = new Map(Object.entries(Object(argument)));
+    for (const name of before.keys()) {
+      if (after.get(name) !== undefined) continue;
+      const advice = "use output: replace, and return the document";
+      throw new BadDocument(`output: merge cannot remove the field '${name}': ${advice}`);
+    }
+    const changes = [...after].filter(([name, value]) => !isDeepStrictEqual(value, before.get(name)));
+    return this.#toOutput(Object.fromEntries(changes));
+  }
+
   /** @param {string} text */
   #checkSize(text) {
     if (Buffer.byteLength(text) > this.#settings.record_max) {
@@ -272,7 +304,8 @@ export class Caller {
  */
 function parseRecord({ body, path }) {
   if (path !== undefined) return [path];
-  if (body === undefined) throw new BadDocument("not a JSON document: the record is not UTF-8");
+  if (body === undefined)
+    throw new BadDocument("not a JSON document: the record is not UTF-8: set encoding on the tap");
   try {
     return [decode(body)];
   } catch {

@@ -98,7 +98,7 @@ def run(function, table, *, request=(), attempt=1, threads=0, **table_settings):
     defaults |= {"merges": True, "picked": None, "picks_value": False, "concurrency": threads or 8, "attempts": 3}
     defaults |= {"deadline": 30, "detects_outages": True, "max_slice_bytes": 64 << 20}
     settings = dict.fromkeys(["project_dir", "missing_file_hint", "args"], "")
-    settings |= dict.fromkeys(["stdout_pipe", "output_files", "reports_imports", "variable_args"], False)
+    settings |= dict.fromkeys(["stdout_pipe", "output_files", "reports_imports", "variable_args", "merges"], False)
     settings |= {"file": __file__, "name": function.__name__, "threads": threads, "record_max": 1024}
     settings["table"] = defaults | table_settings
     data = table if isinstance(table, bytes) else to_parquet(table)
@@ -346,6 +346,19 @@ def to_tokyo(row):
     return {"at": row["at"] and row["at"].astimezone(timezone(timedelta(hours=9)))}
 
 
+def add_in_place(rows):
+    if isinstance(rows, dict):
+        rows["twice"] = 2 * rows["id"]
+    elif hasattr(rows, "insert_column"):
+        rows.insert_column(0, (2 * rows["id"]).rename("twice"))
+    else:
+        rows["twice"] = 2 * rows["id"]
+
+
+def remove_in_place(rows):
+    del rows["id"]
+
+
 def tag_some(frame):
     if 2 in ids_of(frame):
         raise BadDocument("two")
@@ -519,6 +532,12 @@ class FramesTest(unittest.TestCase):
     def test_hundred_bad_rows_stop_the_run(self):
         self.assertEqual(len(run(fail_always, numbers(99), input="arrow", attempt=3).bad), 99)
         self.assertRegex(run(fail_always, numbers(5000), input="arrow", attempt=3).unusable, "(?s)100 rows.*always")
+
+    def test_change_in_place_is_merged(self):
+        for form in "", "pandas", "polars":
+            response = run(add_in_place, numbers(3), input=form)
+            self.assertEqual((response.sent_columns, response.table["twice"].to_pylist()), ({"twice"}, [0, 2, 4]), form)
+        self.assertIn("cannot remove the column 'id'", run(remove_in_place, numbers(3), input="pandas").unusable)
 
     def test_merge_needs_the_same_rows(self):
         self.assertIn("another pandas index", run(reverse, numbers(4), input="pandas").unusable)

@@ -8,7 +8,7 @@ from __future__ import annotations
 import inspect
 import os
 import types
-from collections.abc import AsyncIterator, Coroutine, Generator, Iterator
+from collections.abc import AsyncIterator, Callable, Coroutine, Generator, Iterator
 from time import monotonic
 from typing import NamedTuple
 
@@ -62,6 +62,7 @@ class Caller:
         self._channel = channel
         self._settings = settings
         self._always_fitting_chars = settings["record_max"] // _MAX_BYTES_PER_CHAR
+        self._merges_changes = settings["merges"]
 
     def begin(self, frames: list[Frame], decode: Decoder) -> Coroutine[object, None, None] | None:
         """Start a request, and return what is left to do.
@@ -78,16 +79,18 @@ class Caller:
         try:
             result = self._target.function(document)
             if type(result) is not dict:
-                return self._finish_call(frame, result)
+                return self._finish_call(frame, result, document, decode)
             self._channel.complete(frame, self._encode(result))
         except BaseException as error:
             self._fail(frames, error)
         return None
 
-    async def _finish_call(self, frame: Frame, result: object) -> None:
+    async def _finish_call(self, frame: Frame, result: object, document: object, decode: Decoder) -> None:
         try:
             with Heartbeat(self._channel, frame) as heartbeat:
                 outputs = await self._collect_outputs(result, heartbeat)
+            if self._merges_changes and outputs == [_NOTHING]:
+                outputs = [self._to_output(changes_of(document, decode(frame["body"])))]
             self._complete(frame, outputs, 1)
         except BaseException as error:
             self._fail([frame], error)
@@ -99,25 +102,35 @@ class Caller:
             return await self._handle_batch(frames, decode)
         try:
             is_aligned = self._settings["aligns_results"] and _is_block(frame)
-            documents = _parse_valid_lines(frame["body"], decode) if is_aligned else _parse_record(frame, decode)
-            self._complete(frame, await self._call_each(frame, documents, is_aligned), len(documents))
+
+            def parse() -> list[object]:
+                return _parse_valid_lines(frame["body"], decode) if is_aligned else _parse_record(frame, decode)
+
+            documents = parse()
+            self._complete(frame, await self._call_each(frame, documents, is_aligned, parse), len(documents))
         except BaseException as error:
             self._fail(frames, error)
 
-    async def _call_each(self, frame: Frame, documents: list[object], is_aligned: bool) -> list[str]:
+    async def _call_each(
+        self, frame: Frame, documents: list[object], is_aligned: bool, parse_again: Callable[[], list[object]]
+    ) -> list[str]:
         if len(documents) > 1 and self._settings["one_call"]:
             raise BadDocument("the record has several documents, and idempotent: false allows only one call for it")
         function, outputs = self._target.function, []
+        originals: list[object] = []
         with Heartbeat(self._channel, frame) as heartbeat:
             further: list[object] = [to_os_path(frame["directory"])] if "directory" in frame else []
             if self._target.takes_context:
                 further.append(context_of(frame, heartbeat))
-            for document in documents:
+            for index, document in enumerate(documents):
                 result = function(document, *further) if further else function(document)
                 if type(result) is dict:
                     outputs.append(self._encode(result))
-                elif result is not None:
-                    collected = await self._collect_outputs(result, heartbeat)
+                elif result is not None or self._merges_changes:
+                    collected = [_NOTHING] if result is None else await self._collect_outputs(result, heartbeat)
+                    if self._merges_changes and collected == [_NOTHING]:
+                        originals = originals or parse_again()
+                        collected = [self._to_output(changes_of(document, originals[index]))]
                     outputs += _align(collected) if is_aligned else collected
                     if "is_cancelled" in frame:
                         break
@@ -145,7 +158,10 @@ class Caller:
         if not frames:
             return
         try:
-            outputs = await self._call_batch(frames, documents)
+            outputs = await self._call_batch(frames, documents.copy())  # The function may change its list.
+            for index, frame in enumerate(frames):
+                if self._merges_changes and outputs[index] == _NOTHING:
+                    outputs[index] = self._to_output(changes_of(documents[index], _parse_record(frame, decode)[0]))
         except BaseException as error:
             return self._fail(frames, error)
         for frame, output in zip(frames, outputs):
@@ -262,7 +278,7 @@ def _parse_record(frame: Frame, decode: Decoder) -> list[object]:
     if "path" in frame:
         return [to_os_path(frame["path"])]
     if "body" not in frame:
-        raise BadDocument("not a JSON document: the record is not UTF-8")
+        raise BadDocument("not a JSON document: the record is not UTF-8: set encoding on the tap")
     try:
         try:
             return [decode(frame["body"])]
@@ -295,6 +311,21 @@ def _align(outputs: list[str]) -> list[str]:
     if not bodies:
         return [_DROPPED_RESULT if _DROPPED in outputs else _NO_RESULT]
     return [bodies[0], *(_FURTHER_RESULT + body for body in bodies[1:])]
+
+
+def changes_of(argument: object, original: object) -> object:
+    """Return what `output: merge` takes for the result of a function that has returned None, given its argument."""
+    if repr(argument) == repr(original):  # Unlike ==, this tells True from 1, and equates NaN with itself.
+        return None
+    if not isinstance(argument, dict) or not isinstance(original, dict):
+        return argument
+    if removed := original.keys() - argument.keys():
+        advice = "use output: replace, and return the document"
+        raise BadDocument(f"output: merge cannot remove the field {min(removed)!r}: {advice}")
+    changes = {
+        key: value for key, value in argument.items() if key not in original or repr(value) != repr(original[key])
+    }
+    return changes or None
 
 
 def context_of(frame: Frame, heartbeat: Heartbeat) -> Context:

@@ -48,4 +48,5 @@ class Settings(TypedDict):
     has_result_port: bool
     reports_imports: bool
     aligns_results: bool
+    merges: bool
     table: TableSettings | None

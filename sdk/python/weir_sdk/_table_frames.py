@@ -27,6 +27,7 @@ class FramePart:
         self._results: dict[int, Result] = {}  # By the first row of the call.
         self._frame: Any = None  # The slice in pandas or polars. The function gets only copies of it.
         self._given: Given  # Describes the current call. Calls for one slice never overlap.
+        self._argument: Any = None  # The copy that the current call has got, unless its table cannot be changed.
         self._has_unconvertible_rows = False
 
     def calls(self) -> list[range]:
@@ -50,7 +51,8 @@ class FramePart:
         if self._settings["input"] == "polars":
             frame = self._read_polars().slice(rows.start, len(rows))
             self._given = Given(frame, original)
-            return frame.clone()
+            self._argument = frame.clone()
+            return self._argument
         frame = self._read_pandas(rows)
         labels = frame.index if self._source.stored_index() and is_row_count(frame.index) else None
         if is_row_count(frame.index):  # A new Series counts from 0, and pandas aligns it by its index.
@@ -58,7 +60,8 @@ class FramePart:
         if labels is not None:  # A RangeIndex in the result then shows that the function has discarded the labels.
             frame = frame.set_axis(frame.index.to_numpy())
         self._given = Given(frame, original, labels)
-        return self._given.copy_of_pandas()
+        self._argument = self._given.copy_of_pandas()
+        return self._argument
 
     def _read_polars(self) -> Any:
         import polars
@@ -127,13 +130,22 @@ class FramePart:
             result = result.collect()
         if type(result).__name__ == "WeirDrop":
             return
-        if self._settings["merges"]:
+        if self._settings["merges"] and result is None and self._argument is not None:
+            self._results[rows.start] = Result(self._changes_in_place(), rows)
+        elif self._settings["merges"]:
             # weir copies a column that is unchanged, but only under its own name.
             renamed = {name for name, column in self._picked.items() if name != column}
             table = to_table({} if result is None else result, self._given, self._source.column_names - renamed)
             self._results[rows.start] = Result(table, rows)
         elif result is not None and (table := to_table(result, self._given, None)).num_columns:
             self._results[rows.start] = Result(table, None)
+
+    def _changes_in_place(self) -> Any:
+        """Return the columns that the function has changed in its argument."""
+        if removed := [name for name in self._given.frame.columns if name not in self._argument.columns]:
+            advice = "use output: replace, and return the frame"
+            raise UnusableResult(f"output: merge cannot remove the column {removed[0]!r}: {advice}")
+        return to_table(self._argument, self._given, self._source.column_names.union(self._picked))
 
     def results(self, bad_rows: dict[int, BaseException]) -> list[Result]:
         results = [self._results[start] for start in sorted(self._results)]

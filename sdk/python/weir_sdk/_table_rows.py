@@ -11,7 +11,7 @@ from typing import Any
 import pyarrow as pa
 from pyarrow import types
 
-from ._calls import batch_items
+from ._calls import batch_items, changes_of
 from ._settings import TableSettings
 from ._table_columns import Column, UnusableResult, no_common_type, replace_cells, table_of
 from ._table_results import Result
@@ -53,6 +53,9 @@ class RowPart:
         self._start, self._is_batched, self._under = rows.start, settings["batch"] > 0, settings["under"]
         # The argument for each row, or the error of its conversion. A function may change it, so it is used only once.
         self._documents: list[Any] = [_ABSENT] * len(rows)
+        # The arguments after their use, and as they were before it, which only a merge of their changes needs.
+        self._arguments: list[Any] = [_ABSENT] * len(rows)
+        self._originals: list[Any] = []
         # For each row: None if it has no output, or else a Row, or a list of them.
         self._outputs: list[Any] = [None] * len(rows)
 
@@ -64,10 +67,11 @@ class RowPart:
         if sum(map(len, calls)) == len(self._rows):
             with _without_collections():
                 self._documents = self._convert(self._visible)
+            self._arguments = self._documents.copy()
             return
         indexes = [row - self._start for rows in calls for row in rows]
         for index, document in zip(indexes, self._convert(select_rows(self._visible, indexes))):
-            self._documents[index] = document
+            self._documents[index] = self._arguments[index] = document
 
     def _convert(self, table: pa.Table) -> list[Any]:
         columns = []
@@ -118,23 +122,24 @@ class RowPart:
         elif type(result) is dict and not self._under and SIMPLE_TYPES.issuperset(map(type, result.values())):
             self._outputs[rows.start - self._start] = result.copy()  # What the next case does, without its calls.
         else:
-            self._outputs[rows.start - self._start] = self._outputs_of(self.capture(result))
+            self._outputs[rows.start - self._start] = self._outputs_of(self.capture(result), rows.start - self._start)
 
     def accept_generated(self, rows: range, results: list[object]) -> None:
         index = rows.start - self._start
         if self._is_batched:
             if len(results) != len(rows):
                 raise ValueError(f"the function returned {len(results)} results for a batch of {len(rows)}")
-            self._outputs[index : index + len(rows)] = map(self._outputs_of, results)
+            self._outputs[index : index + len(rows)] = map(self._outputs_of, results, range(index, index + len(rows)))
         elif outputs := [result for result in results if type(result) is dict]:
             self._outputs[index] = outputs
         elif all(result is None for result in results):
-            self._outputs[index] = self._outputs_of(None)
+            self._outputs[index] = self._outputs_of(None, index)
 
-    def _outputs_of(self, result: object) -> Row | None:
-        if type(result) is dict:
-            return result
-        return {} if result is None and self._settings["merges"] else None
+    def _outputs_of(self, result: object, index: int) -> Row | None:
+        if result is None and self._settings["merges"]:
+            self._originals = self._originals or self._convert(self._visible)
+            result = self.capture(changes_of(self._arguments[index], self._originals[index])) or {}
+        return result if type(result) is dict else None
 
     def results(self, bad_rows: dict[int, BaseException]) -> list[Result]:
         sources, outputs = self._flatten_outputs()
