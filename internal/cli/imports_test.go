@@ -54,13 +54,14 @@ internal/worker/calls              <- stream
 internal/worker/proc               <- stream, node/pipes
 internal/worker/pool               <- stream, node/pipes, internal/worker/blame, internal/worker/calls, internal/worker/proc
 internal/worker/line               <- stream, internal/worker/calls, internal/worker/proc, internal/worker/pool
-internal/worker/frame              <- stream, internal/worker/calls, internal/worker/proc, internal/worker/pool
+internal/worker/frame              <- stream, internal/worker/readwatch, internal/worker/calls, internal/worker/proc, internal/worker/pool
 internal/worker/endpoint           <- stream, node/post, internal/worker/calls
 internal/worker/callfilter         <- stream, internal/expr/jq
 sdk                                <-
 internal/worker/function           <- sdk
 internal/worker/docmerge           <- stream
 internal/worker/remember           <- stream
+internal/worker/readwatch          <-
 node/worker                        <- internal/worker/*, internal/ship/largefile, stream, node/post, node/pipes
 internal/connector                 <- topology, stream, internal/connector/text, internal/connector/csv, internal/connector/filetable
 internal/connector/*               <- internal/ship/largefile, topology, stream, stream/wire, internal/connector, internal/connector/*, internal/expr/*, internal/worker/endpoint, node/post, node/pipes, node/worker, internal/jobs, consensus/state
@@ -100,7 +101,7 @@ node/peers                         <- topology, consensus/state, stream/mux, nod
 node/orchestrator                  <- node/internal/netpaths, topology, gossip, consensus, node/report, consensus/state, internal/jobs
 node/names                         <- topology, consensus/state, node/api
 node/links                         <- topology, stream, stream/mux, gossip, consensus/state
-node/runner                        <- internal/project, internal/worker/frame, node/dead, internal/connector/filetable, internal/ship/largefile, internal/cluster/positionfile, internal/state/cachestore, internal/record/sendsplit, node/internal/quiesce, internal/jobs/admit, node/internal/healthreport, topology, stream, stream/mux, stream/wire, consensus, consensus/state, node/api, node/report, node/worker, node/links, internal/jobs, internal/connector, internal/state, internal/state/shardhost, internal/state/store, internal/step
+node/runner                        <- internal/project, internal/worker/readwatch, internal/worker/frame, node/dead, internal/connector/filetable, internal/ship/largefile, internal/cluster/positionfile, internal/state/cachestore, internal/record/sendsplit, node/internal/quiesce, internal/jobs/admit, node/internal/healthreport, topology, stream, stream/mux, stream/wire, consensus, consensus/state, node/api, node/report, node/worker, node/links, internal/jobs, internal/connector, internal/state, internal/state/shardhost, internal/state/store, internal/step
 internal/cluster/proposal          <- gossip, consensus, consensus/state, node/api
 node/internal/secretrotation       <- topology, gossip, consensus, consensus/state, stream/mux, node/api, node/peers, internal/cluster/proposal
 internal/jobserver/processor       <- internal/cluster/proposal, topology, stream, consensus/state, node/api, internal/jobs, node/peers, internal/worker/endpoint
@@ -109,12 +110,12 @@ internal/connector/deadrow         <- internal/connector/parquet, node/dead
 node/letters                       <- internal/connector/deadrow, internal/ship/largefile, internal/step, topology, stream, consensus/state, node/api, node/dead, internal/jobs, node/names, node/peers, node/runner
 node/internal/fullbackup           <- internal/connector, internal/connector/filetable, topology, stream, stream/wire, gossip, consensus, consensus/state, node/api, node/dead, node/letters, node/runner, node/internal/quiesce, internal/cluster/proposal, internal/ship, internal/state/*
 node/admin                         <- node/internal/fullbackup, internal/connector/text, internal/connector, internal/pipefile, internal/plan, internal/plan/rerun, node/internal/quiesce, node/internal/healthreport, internal/jobserver/queue, internal/cluster/proposal, topology, stream, gossip, consensus, consensus/state, node/api, internal/jobs, node/dead, node/letters, node/names, node/orchestrator, node/peers, node/report, node/runner, node/tap, node/host, node/why, node/metrics, internal/step
-internal/assemble                  <- internal/project, internal/project/environment, internal/ship, topology, stream, consensus/state, internal/pipefile, internal/plan, internal/plan/rerun, internal/connector, internal/connector/*, internal/state/*, internal/step, internal/step/window, internal/jobs, node/runner, node/sink, node/tap, node/whole, node/worker
+internal/assemble                  <- internal/worker/function, internal/worker/readwatch, internal/project, internal/project/environment, internal/ship, topology, stream, consensus/state, internal/pipefile, internal/plan, internal/plan/rerun, internal/connector, internal/connector/*, internal/state/*, internal/step, internal/step/window, internal/jobs, node/runner, node/sink, node/tap, node/whole, node/worker
 node                               <- all of the above
 internal/run/ssh                   <- topology, node
 internal/run/supervisor            <- internal/state/cachestore, node, node/api, internal/plan, internal/connector/kinds, internal/cluster/runmonitor
 internal/run                       <- topology, node, node/api, node/report, node/spec, node/tap, internal/plan, internal/assemble, internal/connector/kinds, internal/cluster/runmonitor, internal/run/ssh, internal/run/supervisor
-internal/run/datadir               <- internal/connector/file/write, internal/connector/deadrow, internal/connector/filetable, internal/assemble, internal/cluster/positionfile, internal/state/cachestore, topology, consensus, consensus/state, internal/state/upsertcheck, node, node/api, node/dead, internal/pipefile, internal/plan, internal/plan/rerun, internal/connector, internal/connector/kinds, internal/cluster/runmonitor
+internal/run/datadir               <- stream, internal/pipefile/roleversion, internal/connector/file/write, internal/connector/deadrow, internal/connector/filetable, internal/assemble, internal/cluster/positionfile, internal/state/cachestore, topology, consensus, consensus/state, internal/state/upsertcheck, node, node/api, node/dead, internal/pipefile, internal/plan, internal/plan/rerun, internal/connector, internal/connector/kinds, internal/cluster/runmonitor
 internal/run/session               <- internal/connector/file/write, internal/worker/function, internal/worker/callfilter, node/admin, internal/connector/filetable, internal/state/cachestore, topology, node, node/api, node/dead, node/letters, internal/pipefile, internal/plan, internal/plan/rerun, internal/assemble, stream, internal/state/upsertcheck, internal/connector, internal/connector/kinds, internal/cluster/runmonitor, internal/run, internal/run/datadir, internal/run/supervisor
 internal/run/testcases             <- internal/ship/largefile, topology, stream, node, node/api, node/job, node/spec, node/worker, internal/worker/callfilter, internal/worker/endpoint, internal/connector/*, internal/step, internal/expr/jq, internal/pipefile/casefile, internal/run, internal/pipefile, internal/plan, internal/assemble
 internal/run/dryrun                <- internal/ship/largefile, topology, stream, node, node/api, node/spec, internal/connector, internal/connector/kinds, internal/run, internal/pipefile, internal/plan, internal/assemble, internal/worker/callfilter
@@ -151,7 +152,7 @@ internal/connector/badinput, internal/cli/benchharness, internal/failure/breaker
 internal/configkey, internal/connector/fileseries, internal/failure/exitcode, internal/record/fieldprune, internal/record/fileref, internal/failure/health
 internal/backupfile, internal/failure/reasoncode, internal/record/linelimit, internal/record/outputsplit, internal/responsecache, internal/cluster/secretfile
 internal/failure/deadreason, internal/expr/urltemplate, internal/record/document, internal/record/takeover, internal/responsecache/importlist
-internal/record/tableslice, internal/formatversion
+internal/record/tableslice, internal/formatversion, internal/responsecache/readlist
 `
 
 // matchesPackage reports whether list includes pkg. The entry DIR/* matches all packages below DIR.

@@ -139,8 +139,7 @@ while (<STDIN>) { while (-e "$ENV{CONTROL_TOKEN}/hold") { mkdir "$ENV{CONTROL_TO
 `
 )
 
-// files returns the project's files besides its input, by name. Each script has a directory of its own, since a change beside a
-// program's script counts as an edit.
+// files returns the project's files besides its input, by name.
 func (d updateDesign) files() map[string]string {
 	files := map[string]string{
 		".env":           fmt.Sprintf("MINIMUM=%d\n", d.minimum),
@@ -153,6 +152,9 @@ func (d updateDesign) files() map[string]string {
 		"py/unused.py":   fmt.Sprintf("NUMBER = %d\n", d.unusedModule),
 	}
 	files["py/sign.py"] += d.fault
+	if !d.remember && !d.isOnCluster { // The version is in a file that the function reads, and nothing names.
+		files["py/version.py"], files["py/number"] = "NUMBER = int(open('py/number').read())\n", fmt.Sprintln(d.module)
+	}
 	if d.minimum == 0 { // The pipeline file has that default.
 		files[".env"] = ""
 	}

@@ -40,13 +40,12 @@ update() { weir run p.yaml --data-dir ../d --update "$@" 2>../log; }
 
 		{name: "file in args", role: "function: 'm.py:f', args: {path: [prompt.txt]}, remember: true",
 			script: "echo 1 >prompt.txt; update; echo 2 >prompt.txt; update", want: "prompt.txt of role mid has changed; 5 stored"},
-		{name: "new data file", role: "function: 'm.py:f'", script: "update; echo 1 >words.txt; update", want: "words.txt of role mid"},
 		{name: "lock file", top: project, role: "exec: [cat]",
 			script: "echo 1 >env.txt; update; echo 2 >env.txt; update", want: "env.txt of role mid"},
 		{name: "script of a sink", sink: "exec: [sh, s.sh]",
 			script: "echo cat >s.sh; update; echo sort >s.sh; ! update", want: "s.sh of role out"},
 		{name: "named like a credential", role: "exec: [cat], env: {SORT_KEY: '${X}'}",
-			script: "update; X=b; update --log-level error", want: "different SORT_KEY"},
+			script: "update; X=b; update", want: "variable SORT_KEY of role mid"},
 
 		{name: "overwritten at the same size", role: variable, script: "update; X=b weir run p.yaml; update", want: "another run"},
 		{name: "overwritten Parquet", role: `jq: '{x: "${X}"}'`, sink: "file: o.parquet",

@@ -13,46 +13,8 @@ import (
 )
 
 // IsModuleFile reports whether a function could import the named file.
-func IsModuleFile(name string) bool { return moduleLanguage(name) != "" }
-
-// moduleLanguage returns the language of the functions that could import the named file, or "".
-func moduleLanguage(name string) string {
-	switch {
-	case filepath.Ext(name) == ".py":
-		return "Python"
-	case function.IsJavaScript(name):
-		return "JavaScript"
-	}
-	return ""
-}
-
-// functionLanguage returns the moduleLanguage of the modules that a role's function imports.
-func (r Role) functionLanguage() string {
-	if len(r.Exec) > 0 && function.IsJavaScript(r.Exec[0]) {
-		return "JavaScript"
-	}
-	return "Python"
-}
-
-// functionScript returns the path of the file that defines a role's function. It is "" for another role, and for a module that
-// only the interpreter can find.
-func (f *File) functionScript(role string) string {
-	r := f.Roles[role]
-	if r.Function == nil || len(r.Exec) == 0 {
-		return ""
-	}
-	if !r.namesModule() {
-		return resolvePath(f.Dir, r.Exec[0])
-	}
-	for _, root := range f.moduleRoots() {
-		module := filepath.Join(root, strings.ReplaceAll(r.Exec[0], ".", "/"))
-		for _, name := range []string{module + "/__init__.py", module + ".py"} {
-			if f.hasFile(name) {
-				return filepath.Join(f.Dir, name)
-			}
-		}
-	}
-	return ""
+func IsModuleFile(name string) bool {
+	return filepath.Ext(name) == ".py" || function.IsJavaScript(name)
 }
 
 // ModuleDigests returns the present digests of the listed modules, including those that are missing. It omits temporary

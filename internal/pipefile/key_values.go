@@ -20,6 +20,8 @@ type KeyValue struct {
 	// both contain only the host and the path, and so no credentials. Nothing is removed from other values, which may
 	// therefore contain secrets.
 	Written, Value string
+	// requestQuery is the query that Written lacks, with its question mark, if the key is the URL of an endpoint.
+	requestQuery string
 }
 
 // roleKeys returns the declarations of a role's keys. They share one Role, so the caller must not call their Read.
@@ -59,6 +61,9 @@ func (f *File) KeyValues(role string) (result []KeyValue) {
 			}
 			return values[name]
 		})
+		if i := strings.Index(kv.Written, "?"); i >= 0 && key.Path == "http.url" {
+			kv.requestQuery = kv.Written[i:]
+		}
 		if strings.HasSuffix(key.Path, ".url") {
 			kv.Written = urlAccessPattern.ReplaceAllString(kv.Written, "")
 			kv.Value = urlAccessPattern.ReplaceAllString(kv.Value, "")

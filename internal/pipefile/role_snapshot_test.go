@@ -11,7 +11,7 @@ import (
 )
 
 func TestRoleSnapshotClassifiesEdits(t *testing.T) {
-	for _, c := range []struct{ role, edited, invalidates, warns string }{
+	for _, c := range []struct{ role, edited, invalidates string }{
 		{role: "exec: [python3, -m, m]", edited: "m.py", invalidates: "m.py"},
 		{role: "exec: [python3, -m, src.m]", edited: "src/m.py", invalidates: "src/m.py"},
 		{role: "sh: cd src && python3 m.py", edited: "src/m.py", invalidates: "src/m.py"},
@@ -19,9 +19,7 @@ func TestRoleSnapshotClassifiesEdits(t *testing.T) {
 		{role: "exec: [a, --model=best]", edited: "best/w.bin", invalidates: "best/"},
 		{role: "exec: [a], env: {MODEL: DIR/best}", edited: "best/w.bin", invalidates: "best/"},
 		{role: "exec: [a, DIR/w.bin]", edited: "w.bin", invalidates: "w.bin"},
-		{role: "exec: [python3, m.py]", edited: "helper.py", warns: "helper.py"},
-		{role: "exec: [python3, m.py]", edited: "prompt.txt", warns: "prompt.txt"},
-		{role: "exec: [python3, m.py]", edited: "lib/x.py", warns: "lib/x.py"},
+		{role: "exec: [python3, m.py]", edited: "prompt.txt"},
 		{role: "exec: [python3, m.py]", edited: "notes.txt"},
 		{role: "exec: [a, best]", edited: "best/train.log"},
 		{role: "exec: [a, ., DIR]", edited: "notes.txt"},
@@ -48,9 +46,8 @@ func TestRoleSnapshotClassifiesEdits(t *testing.T) {
 		before := f.RoleSnapshot("m")
 		write(c.edited, "new")
 		after := f.RoleSnapshot("m")
-		invalidates, warns := strings.Join(before.Edits(after, nil), " "), strings.Join(before.Neighbors.ChangedIn(after.Neighbors), " ")
-		if invalidates != c.invalidates || warns != c.warns {
-			t.Errorf("%+v: got the edits %q and a warning about %q", c, invalidates, warns)
+		if edits := strings.Join(before.Edits(after, nil, nil), " "); edits != c.invalidates {
+			t.Errorf("%+v: got the edits %q", c, edits)
 		}
 
 		f.ShipCallerView()

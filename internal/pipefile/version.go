@@ -20,7 +20,6 @@ func (f *File) Version(role string, kinds roleversion.Kind) (list roleversion.Li
 	}{
 		{roleversion.Definition, f.definition},
 		{roleversion.Setting, f.resultSettings},
-		{roleversion.Credential, f.credentials},
 		{roleversion.Request, f.responseSettings},
 		{roleversion.FileGroup, f.fileGroups},
 		{roleversion.LockFile, f.lockFiles},
@@ -28,7 +27,6 @@ func (f *File) Version(role string, kinds roleversion.Kind) (list roleversion.Li
 		{roleversion.Fingerprinted | roleversion.PackageSource | roleversion.ExecutableOnNode, f.fingerprintedFiles},
 		{roleversion.Listed, f.listedFiles},
 		{roleversion.Script | roleversion.Argument, f.commandFiles},
-		{roleversion.Neighbor | roleversion.Mentioned, f.neighborFiles},
 		{roleversion.Table | roleversion.SinkScript, f.tableAndSinkFiles},
 	} {
 		if kinds&source.kinds != 0 {

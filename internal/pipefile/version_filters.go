@@ -35,7 +35,7 @@ func (f *File) VersionValues(role string, kind roleversion.Kind) map[string]stri
 
 // RoleSnapshot returns what currently determines the responses of a program or an endpoint.
 func (f *File) RoleSnapshot(role string) responsecache.Snapshot {
-	list := f.Version(role, roleversion.Request|roleversion.Program|roleversion.Surroundings)
+	list := f.Version(role, roleversion.Request|roleversion.Program|roleversion.Argument)
 	s := responsecache.Snapshot{Settings: list.Values(roleversion.Request), Program: make(responsecache.Digests), Surroundings: f.surroundings(list)}
 	delete(s.Settings, SettingInterpreter)
 	for name, text := range s.Settings {
@@ -49,14 +49,11 @@ func (f *File) RoleSnapshot(role string) responsecache.Snapshot {
 
 // RoleSurroundings returns that part of a RoleSnapshot.
 func (f *File) RoleSurroundings(role string) responsecache.Surroundings {
-	return f.surroundings(f.Version(role, roleversion.Program|roleversion.Surroundings))
+	return f.surroundings(f.Version(role, roleversion.Program|roleversion.Argument))
 }
 
 func (f *File) surroundings(list roleversion.List) responsecache.Surroundings {
-	return responsecache.Surroundings{
-		Named:     list.Hash(roleversion.Argument, roleversion.Program, f.sampledDigest),
-		Neighbors: list.Hash(roleversion.Neighbor, roleversion.Program|roleversion.Argument, f.sampledDigest),
-	}
+	return responsecache.Surroundings{Named: list.Hash(roleversion.Argument, roleversion.Program, f.sampledDigest)}
 }
 
 // programFiles leaves out interpreters, because they differ between machines.
@@ -72,9 +69,9 @@ func (f *File) LacksProgramFile(role string) bool {
 
 // UntrackedFiles returns the files and directories of a role's snapshot that RoleFingerprint does not cover.
 func (f *File) UntrackedFiles(role string) []string {
-	list := f.Version(role, roleversion.Program|roleversion.Surroundings)
+	list := f.Version(role, roleversion.Program|roleversion.Argument)
 	tracked := list.Names(roleversion.Fingerprinted, 0)
-	return slices.DeleteFunc(list.Names(roleversion.Script|roleversion.Surroundings, 0), func(name string) bool {
+	return slices.DeleteFunc(list.Names(roleversion.Script|roleversion.Argument, 0), func(name string) bool {
 		i, found := slices.BinarySearch(tracked, name)
 		return found || strings.HasSuffix(name, "/") && i < len(tracked) && strings.HasPrefix(tracked[i], name)
 	})
@@ -113,22 +110,21 @@ func (f *File) digestScripts(role string, included, except roleversion.Kind) map
 	return digests
 }
 
-// ResultSnapshot returns what a role's results may depend on, except for the modules of a function. It covers more than
+// ResultSnapshot returns what a role's results may depend on, except for what it has read or imported. It covers more than
 // RoleSnapshot does for responses: every kind of role, and every key that is not for tuning. Program has the files that the
 // role certainly does not write: its source files, its lookup table, the project's lock files, and the files that it lists.
 func (f *File) ResultSnapshot(role string, rule roleversion.Rule) responsecache.Snapshot {
-	lockFiles, mentioned := roleversion.Environment, roleversion.Mentioned
+	lockFiles := roleversion.Environment
 	if rule == roleversion.RuleOf010 {
-		lockFiles, mentioned = roleversion.LockFile, 0
+		lockFiles = roleversion.LockFile
 	}
 	r, kinds := f.Roles[role], roleversion.Setting|lockFiles|roleversion.Table|roleversion.SinkScript
 	if r.runsProgram() {
-		kinds |= roleversion.Program | roleversion.Listed | roleversion.Surroundings
+		kinds |= roleversion.Program | roleversion.Listed | roleversion.Argument
 	}
 	list := f.Version(role, kinds)
 	s := responsecache.Snapshot{Settings: list.Values(roleversion.Setting), Program: list.Values(lockFiles), Surroundings: f.surroundings(list)}
 	maps.Copy(s.Program, list.Hash(roleversion.Table|roleversion.SinkScript, 0, f.versionDigest))
-	maps.Copy(s.Named, list.Hash(mentioned, roleversion.Program, f.versionDigest)) // The function may write them.
 	listed := list.Values(roleversion.Listed)
 	for _, name := range programFiles(list, roleversion.PackageSource) {
 		if _, isListed := listed[name]; isListed || IsSourceFile(name) {
@@ -137,7 +133,6 @@ func (f *File) ResultSnapshot(role string, rule roleversion.Rule) responsecache.
 			s.Named[name] = f.versionDigest(name)
 		}
 	}
-	maps.DeleteFunc(s.Neighbors, func(name, _ string) bool { return r.Function != nil && IsSourceFile(name) })
 	return s
 }
 

@@ -3,8 +3,6 @@ package pipefile
 // This file collects the settings in the version of a role.
 
 import (
-	"crypto/sha256"
-	"fmt"
 	"slices"
 	"strings"
 
@@ -13,7 +11,8 @@ import (
 	"weir/internal/pipefile/roleversion"
 )
 
-// resultSettings names each setting by the key's path or by a description. The values of variables count, except for credentials.
+// resultSettings names each setting by the key's path or by a description. The values of variables count, unless they are
+// named like credentials: see ParameterFacts.
 func (f *File) resultSettings(role string) (list roleversion.List) {
 	r, values := f.Roles[role], f.Variables(role)
 	add := func(name, value string) {
@@ -47,21 +46,6 @@ func (f *File) resultSettings(role string) (list roleversion.List) {
 	}
 	if f.NeedsEnvironment(role) && f.project.Setup != "" {
 		add("project.setup", f.project.Setup)
-	}
-	return list
-}
-
-// credentials has digests that are too short to identify a secret.
-func (f *File) credentials(role string) (list roleversion.List) {
-	r, values := f.Roles[role], f.Variables(role)
-	for name, value := range r.Env {
-		values[name] = string(value)
-	}
-	for name, value := range values {
-		if (r.runsProgram() || r.HTTP != nil) && urltemplate.IsCredentialName(name) {
-			sum := sha256.Sum256([]byte(value))
-			list = append(list, roleversion.Item{Kind: roleversion.Credential, Name: name, Value: fmt.Sprintf("%x", sum[:2])})
-		}
 	}
 	return list
 }

@@ -29,27 +29,28 @@ type Snapshot struct {
 type Surroundings struct {
 	// Named has the other files and directories that the command names. A change invalidates responses.
 	Named Digests `json:"named,omitempty"`
-	// Neighbors has the files beside the scripts. A change only causes a warning.
+	// Neighbors has the files beside the scripts, in a snapshot of a release up to 0.11.0.
 	Neighbors Digests `json:"neighbors,omitempty"`
 }
 
 // Edits returns the names of the settings and files whose change keeps the responses of s from applying to next. outputs
-// lists the files that the program is known to write.
-func (s Snapshot) Edits(next Snapshot, outputs []string) []string {
+// lists the files that the program is known to write, and read has those that it has read or imported.
+func (s Snapshot) Edits(next Snapshot, outputs []string, read Digests) []string {
 	// A run on a cluster needs modules and models listed under the key files. Listing an unchanged file is no edit.
 	program := slices.DeleteFunc(s.Program.ChangedIn(next.Program), func(name string) bool {
 		if isWithin(name, outputs) { // Earlier changes of an output file have not invalidated anything.
 			return false
 		}
-		return s.Program[name] == "" && s.covers(name, next.Program[name]) || next.Program[name] == "" && next.covers(name, s.Program[name])
+		return s.Program[name] == "" && s.covers(name, next.Program[name], read) ||
+			next.Program[name] == "" && next.covers(name, s.Program[name], read)
 	})
 	named := slices.DeleteFunc(s.Named.ChangedIn(next.Named), func(name string) bool { return slices.Contains(outputs, name) })
 	return slices.Concat(s.Settings.ChangedIn(next.Settings), program, named)
 }
 
-// covers reports whether a file is a neighbor with the given digest, or is compared as part of Named.
-func (s Surroundings) covers(name, digest string) bool {
-	return s.Neighbors[name] == digest || isWithin(name, slices.Collect(maps.Keys(s.Named)))
+// covers reports whether a file was read with the given digest, or is compared as part of Named.
+func (s Surroundings) covers(name, digest string, read Digests) bool {
+	return read[name] == digest || isWithin(name, slices.Collect(maps.Keys(s.Named)))
 }
 
 // isWithin reports whether paths has the named file, or a directory that contains it.

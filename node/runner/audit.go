@@ -16,11 +16,10 @@ type auditor interface{ Audit(context.Context) error }
 // Audit audits the roles of a pipeline on this node, and waits for the result until ctx is done.
 func (rn *Runner) Audit(ctx context.Context, pipeline string) (result api.Audit) {
 	for _, rr := range rn.allRoles() {
-		h, ok := rr.cfg.Handler.(auditor)
-		if !ok || rr.key.Pipeline != pipeline {
+		if rr.key.Pipeline != pipeline {
 			continue
 		}
-		switch err := h.Audit(ctx); {
+		switch err := rr.audit(ctx); {
 		case err == nil:
 		case errors.Is(err, context.Cause(ctx)):
 			result.Pending = true
@@ -31,6 +30,19 @@ func (rn *Runner) Audit(ctx context.Context, pipeline string) (result api.Audit)
 		}
 	}
 	return result
+}
+
+// audit ends the processes of a role, and waits until the data directory of its run knows what they have read.
+func (rr *roleRunner) audit(ctx context.Context) error {
+	if h, ok := rr.cfg.Handler.(auditor); ok {
+		if err := h.Audit(ctx); err != nil {
+			return err
+		}
+	}
+	if err := rr.cfg.Reads.Flush(ctx); err != nil && ctx.Err() != nil { // Any other error stops the node of that directory.
+		return context.Cause(ctx)
+	}
+	return nil
 }
 
 // Audit forwards to the running handler.

@@ -11,6 +11,7 @@ import (
 	"weir/internal/record/fieldprune"
 	"weir/internal/record/linelimit"
 	"weir/internal/state/shardhost"
+	"weir/internal/worker/readwatch"
 	"weir/stream"
 	"weir/topology"
 )
@@ -63,6 +64,8 @@ type Role struct {
 	Inspect func(context.Context, []state.Claim) connector.Inspection
 	// Remembers means that the role has the setting `remember`, so its Handler needs a response cache. It is set by weir.
 	Remembers bool
+	// Reads records what the role's processes read, in a run with a data directory. It may be nil, and is set by weir.
+	Reads *readwatch.Recorder
 	// NonIdempotent means that the role has `idempotent: false`, so it has an output journal even if it is quick. It is set by weir.
 	NonIdempotent bool
 	// Version returns a hash of everything that determines the Handler's outputs, so that stored outputs are reused only by

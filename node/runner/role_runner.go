@@ -309,6 +309,10 @@ func (rr *roleRunner) run() {
 	if rr.fileScope != nil {
 		defer rr.fileScope.Close()
 	}
+	if rr.cfg.Reads != nil && rr.Answers != nil {
+		stop := rr.cfg.Reads.Attach(rr.Answers.ImportReporter(rr.key.Pipeline, rr.key.Role))
+		defer stop()
+	}
 	defer rr.cancel(nil)
 	// If earlier runs saved their taps' positions in a file, wait until the Raft log has those positions.
 	err := rr.positionFile.restore(rr.ctx)

@@ -10,8 +10,10 @@ import (
 
 	"weir/internal/base/shellcmd"
 	"weir/internal/responsecache/importlist"
+	"weir/internal/responsecache/readlist"
 	"weir/internal/worker/frame"
 	"weir/internal/worker/function"
+	"weir/internal/worker/readwatch"
 	"weir/internal/worker/remember"
 )
 
@@ -36,6 +38,8 @@ type Function struct {
 	CallerExplains bool `json:"-"`
 	// ProjectDir, if not "", is the absolute path of a further folder whose Python modules come before installed ones.
 	ProjectDir string `json:"-"`
+	// Reads, if not nil, gets what a Python function reports to have read. It is set by weir.
+	Reads *readwatch.Recorder `json:"-"`
 }
 
 // DescribeFunction reports whether the role calls a function for JSON documents, and whether it has the key body.
@@ -106,7 +110,7 @@ func importHook(cfg Config, tracker *remember.ImportTracker) func([]frame.Module
 				m.Path = filepath.Join(dir, m.Path)
 			}
 			sum, _ := hex.DecodeString(m.SHA256) // A malformed hash matches no file.
-			tracker.Add(importlist.Module{Path: m.Path, Digest: importlist.DigestOf(sum)})
+			tracker.Add(importlist.Module{Path: m.Path, Digest: readlist.DigestOf(sum)})
 		}
 	}
 }

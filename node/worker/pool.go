@@ -172,7 +172,7 @@ func newFrameHandler(p *program, cfg Config) *frameHandler {
 			Node: cfg.Node, LoadTimeout: function.LoadTimeout, UsesFiles: cfg.usesFiles(), TakesSlices: cfg.Slices != nil,
 			Threads: cfg.Function.Threads, AllowsThreads: !function.IsJavaScript(cfg.Exec[0]),
 			PrintLog:  &proc.OutputLog{Log: p.StderrLog.Log, Name: "stdout", Level: plainlog.LevelPrint},
-			OnImports: importHook(cfg, imports),
+			OnImports: importHook(cfg, imports), Reads: cfg.Function.Reads,
 		}
 	}
 	protocol := frame.New(settings)

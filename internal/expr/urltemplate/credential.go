@@ -14,6 +14,13 @@ var credentialNamePattern = regexp.MustCompile(`(?i)(token|secret|passw(or)?d|au
 // IsCredentialName reports whether a header, a query parameter or a variable of that name only authenticates the caller.
 func IsCredentialName(name string) bool { return credentialNamePattern.MatchString(name) }
 
+// certainCredentialPattern leaves out the names that only end in key, auth, sig or pass, as SORT_KEY and SECOND_PASS do.
+var certainCredentialPattern = regexp.MustCompile(`(?i)(token|secret|passw(or)?d|authorization|cookie|credentials?|signature|` +
+	`(api|access|secret|private|license|subscription)[-_]?key([-_]?id)?)$`)
+
+// IsCertainCredentialName is IsCredentialName for the names that cannot mean anything else.
+func IsCertainCredentialName(name string) bool { return certainCredentialPattern.MatchString(name) }
+
 // IsCredentialParameter reports whether NAME=VALUE in a query is a credential. A value with a placeholder is record data.
 func IsCredentialParameter(parameter string) bool {
 	name, value, _ := strings.Cut(parameter, "=")

@@ -4,26 +4,25 @@
 // digest, has appeared or has gone. For `weir run --update`, these count:
 //
 //  1. Its keys, with the values of their variables, and its edges. Keys that are declared configkey.TuningOnly do not count,
-//     and neither do variables that are named like credentials.
+//     and neither do variables that are certainly credentials.
 //  2. The files that the pipeline file names for it: its program or scripts, what `files` lists, a lookup table, and the
 //     files and directories in its command, env or args.
-//  3. The files beside its scripts that those mention by name. Beside a program's script, all source files count.
-//     A function's script may also mention source files of another language, such as query.sql, in the pipeline's directory.
-//  4. The modules that a function has imported, which its processes report, and the data files of its package.
-//  5. The lock files of its project, without what only serves Python's dev group.
+//  3. The modules that a function has imported, which its processes report, and the data files of its package.
+//  4. The lock files of its project, without what only serves Python's dev group.
+//  5. What it has read: the files, packages and variables of package readlist. Those of item 1 that are only named like
+//     credentials belong here too. Such a thing can change without the user's knowledge, so weir asks before it acts.
 //
-// Nothing else counts: weir does not guess what a program reads, and an update instead warns of other files that have changed.
-// Input, output and logs are never part of a version. Neither is a data file that has changed while the role ran, unless `files`
-// lists it. Upgrading weir is no change, even if it changes this list: see Rule.
+// Nothing else counts: weir does not guess what a program reads. Input, output and logs are never part of a version. Neither is
+// a data file that the role writes, unless `files` lists it. Upgrading weir is no change, even if it changes this list: see Rule.
 //
-// Less outdates the responses that `remember` has stored: the keys that make a call, and items 2 and 4. Item 3 causes a warning.
+// Less outdates the responses that `remember` has stored: the keys that make a call, and items 2 and 3. For item 5, the user decides.
 //
-// pipefile.File.Version collects the list. Each other answer to "has this role changed?" selects some kinds from it:
+// pipefile.File.Version collects what needs no run. Each other answer to "has this role changed?" selects some kinds from it:
 //
 //	ProgramHash        Definition                      do two nodes have the same role?
 //	FileDigests        FileGroup                       do they have the same files?
 //	RoleFingerprint    Request, Fingerprinted          which stored responses apply?
-//	RoleSnapshot       Request, Program, Surroundings  which edit has outdated them?
+//	RoleSnapshot       Request, Program, Argument      which edit has outdated them?
 //	rerun.Fingerprint  the scripts in Program          what must a resumed run warn of?
 //	rerun.Provenance   all in the numbered list        would a fresh run give other results?
 package roleversion
@@ -34,8 +33,10 @@ import "slices"
 type Rule int
 
 const (
-	// RuleOf010 is that of release 0.10.0. It has LockFile instead of Environment, and lacks Mentioned.
+	// RuleOf010 is that of release 0.10.0. It has LockFile instead of Environment.
 	RuleOf010 Rule = iota
+	// RuleOf011 is that of release 0.11.0. Like the one before, it has the files that a script mentions instead of those it reads.
+	RuleOf011
 	// PresentRule is the one that the package comment describes.
 	PresentRule
 )
@@ -47,7 +48,6 @@ type Kind uint32
 const (
 	Definition  Kind = 1 << iota // the role as written, without the values of variables
 	Setting                      // a key that affects results
-	Credential                   // a variable that is named like a credential, which only causes a warning
 	Request                      // a setting that each call depends on; the Value is its text, since fingerprints hash that
 	FileGroup                    // the files of one pattern that is shipped
 	LockFile                     // a file from which release 0.10.0 built the project's environment
@@ -63,8 +63,6 @@ const (
 	ExecutableOnNode // the same as a node of a cluster sees it, for which that path lies outside the project
 	Script           // a source file in the command, env or args
 	Argument         // any other file or directory in those
-	Neighbor         // a file beside a Script that is source code, or that the script mentions
-	Mentioned        // a source file of another language that a function's script mentions
 	Table            // the table of a lookup step
 	SinkScript       // a Script of a sink's program; any other file that it names may be its output
 )
@@ -73,7 +71,6 @@ const (
 const (
 	Fingerprinted = Shipped | Package | Executable
 	Program       = Fingerprinted | Script
-	Surroundings  = Argument | Neighbor
 )
 
 // An Item is a setting or a file that a role's results depend on.

@@ -159,12 +159,15 @@ func Decide(f Facts) Verdict {
 	if f.Responses == nil {
 		f.Responses = f.responsesFromEdits()
 	}
+	if rejection := f.Responses.checkReads(); rejection != "" {
+		return Verdict{Action: Reject, Refusal: rejection}
+	}
 	var v Verdict
 	switch {
 	case f.FromStart:
 		v = f.decideStartOver()
 	case f.Update:
-		v = f.warnOfUncounted(f.withAssumedProvenance().withoutPastDefects().decideKeepingResults())
+		v = f.withAssumedProvenance().withoutPastDefects().decideKeepingResults()
 	default:
 		f, _ = f.acceptEdits(f.KeepResults)
 		v = f.decideResume()
@@ -207,6 +210,7 @@ func (f Facts) decideResume() Verdict {
 	}
 	v.Notes = append(v.Notes, f.Responses.Notes()...)
 	v.Findings = f.findings()
+	v.Notes = append(v.Notes, f.notesOnReads(v.Findings)...)
 	v.Provenance = f.Results.provenanceAfter(v.Findings)
 	return v
 }

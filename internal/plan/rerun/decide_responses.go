@@ -6,6 +6,7 @@ import (
 
 	"weir/internal/connector"
 	"weir/internal/pipefile"
+	"weir/internal/responsecache/readlist"
 )
 
 // StoredResponses holds the facts about the response cache of each role with `remember`.
@@ -22,7 +23,11 @@ type RoleResponses struct {
 	HasNewBody bool
 	// Older counts the responses that only still earlier versions have.
 	Older int
-	// Suspects names the changed files on which the responses may or may not depend.
+	// ChangedReads has the things that the role has read for its stored responses, and that have changed since. It is empty if a flag
+	// says what to do. AcceptsReads is set if that flag is --keep.
+	ChangedReads []readlist.Key
+	AcceptsReads bool
+	// Suspects names the changed files in the role's command that it has also written, and so may or may not depend on.
 	Suspects []string
 	// Uncounted is set if the role has changed, but a run or a cluster has the store open. The other facts are then unknown.
 	Uncounted bool

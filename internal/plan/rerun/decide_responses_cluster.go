@@ -44,7 +44,11 @@ func UntrackedFilesWarning(p *plan.Plan, name string) string {
 	if p.File().Roles[name].Remember == nil {
 		return ""
 	}
-	files := p.File().UntrackedFiles(name)
+	f := p.File()
+	files := f.UntrackedFiles(name)
+	if len(f.ScriptDigests(name)) > 0 && len(f.Files)+len(f.Roles[name].Files) == 0 { // Only a run records what a script reads.
+		files = append(files, "any file that its script reads")
+	}
 	if len(files) == 0 {
 		return ""
 	}

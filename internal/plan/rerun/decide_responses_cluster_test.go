@@ -30,7 +30,7 @@ func TestUntrackedFilesWarning(t *testing.T) {
 	}
 	for role, want := range map[string]string{
 		"exec: [python3, main.py]":                                      "",
-		"exec: [python3, main.py], remember: true":                      "of helper.py:",
+		"exec: [python3, main.py], remember: true":                      "of any file that its script reads:",
 		"exec: [python3, -m, main], remember: true, files: [helper.py]": "of main.py:",
 		"exec: [python3, -m, main], remember: true, files: ['*.py']":    "",
 	} {

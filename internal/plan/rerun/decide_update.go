@@ -10,7 +10,6 @@ package rerun
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
@@ -122,7 +121,6 @@ func (f Facts) resumeForUpdate(v Verdict) Verdict {
 	var reasons []string
 	hasUnread := f.Directory.isReplaying()
 	for _, name := range p.Roles() {
-		v.warnOfCredentials(name, r.Versions[name])
 		behavior, changes := kinds.TapUpdate(p.File().Roles[name].Tap), r.Inputs[name]
 		hasUnread = hasUnread || changes.HasUnread || behavior == connector.InputContinued || behavior == connector.InputStreamed
 		if len(changes.Revised) > 0 && !f.addsReplacedFiles(name) { // decideResume has checked the side effects.
@@ -160,21 +158,6 @@ func (f Facts) resumeForUpdate(v Verdict) Verdict {
 		v.Summary, v.IsIdle = idleSummary, true
 	}
 	return v
-}
-
-// warnOfCredentials covers a variable such as SORT_KEY. A real credential may change for every run, so each name is reported once.
-func (v *Verdict) warnOfCredentials(role string, now RoleVersion) {
-	recorded := v.Provenance.Roles[role]
-	for _, name := range recorded.Credentials.ChangedIn(now.Credentials) {
-		if recorded.Credentials[name] == "" {
-			continue
-		}
-		v.Notes = append(v.Notes, fmt.Sprintf("warning: role %s has a different %s, which is named like a credential, "+
-			"so updates ignore it; if it affects the results, rename it", role, name))
-		recorded.Credentials = maps.Clone(recorded.Credentials)
-		delete(recorded.Credentials, name)
-		v.Provenance.Roles[role] = recorded
-	}
 }
 
 const duplicatesConfirmation = ": confirm with --allow-duplicates, or use --from-start"

@@ -12,6 +12,7 @@ import (
 	"weir/internal/pipefile/roleversion"
 	"weir/internal/plan"
 	"weir/internal/responsecache"
+	"weir/internal/responsecache/readlist"
 )
 
 // cursorKey is no edit when it is added, because it may only name the key by which the table was read before. The tap checks that.
@@ -34,19 +35,18 @@ func (f Facts) withoutTriedCursors() Fingerprint {
 
 // edit describes the first difference between v and now, or returns "".
 func (v RoleVersion) edit(role string, now RoleVersion) string {
+	return cmp.Or(v.editOfCode(role, now), v.changedReads(role, now))
+}
+
+// editOfCode is edit without what the role has read.
+func (v RoleVersion) editOfCode(role string, now RoleVersion) string {
 	isFirstCursor := func(key string) bool { return key == cursorKey && v.Settings[key] == "" }
 	if keys := slices.DeleteFunc(v.Settings.ChangedIn(now.Settings), isFirstCursor); len(keys) > 0 {
 		return fmt.Sprintf("role %s has a different %s", role, keys[len(keys)-1]) // the most specific of nested keys
 	}
 	// A file that the role was taken to write counts again once `files` lists it.
 	isOutput := func(name string) bool { return slices.Contains(v.Outputs, name) && now.Program[name] == "" }
-	files := slices.DeleteFunc(v.Edits(now.Snapshot, v.Outputs), isOutput)
-	for _, name := range v.Neighbors.ChangedIn(now.Neighbors) {
-		isNewSource := v.Neighbors[name] == "" && pipefile.IsSourceFile(name) // The recorded code cannot have needed it.
-		if !isNewSource && now.Program[name] == "" && !isOutput(name) {
-			files = append(files, name)
-		}
-	}
+	files := slices.DeleteFunc(v.Edits(now.Snapshot, v.Outputs, nil), isOutput)
 	changed, addedOrRemoved := v.Modules.ChangedIn(now.Modules), ""
 	for _, name := range slices.Backward(files) {
 		switch before, after := v.fileDigest(name), now.fileDigest(name); {
@@ -73,7 +73,21 @@ func EditDuringRun(role, module string) Finding {
 }
 
 func (v RoleVersion) fileDigest(name string) string {
-	return cmp.Or(v.Program[name], v.Named[name], v.Neighbors[name], v.Modules[name])
+	return cmp.Or(v.Program[name], v.Named[name], v.Modules[name], v.Reads[readlist.KeyOf(readlist.File, name)].Digest)
+}
+
+// convertMentionedFiles takes the files that an earlier release has found by their names for files that the role has read, until
+// a start over shows which those are. now is the present version.
+func (v *RoleVersion) convertMentionedFiles(now RoleVersion) {
+	files := make(responsecache.Digests)
+	maps.Copy(files, v.Neighbors)
+	for name, digest := range v.Named {
+		if pipefile.IsSourceFile(name) && now.Named[name] == "" {
+			files[name] = digest
+			delete(v.Named, name)
+		}
+	}
+	v.Reads, v.Neighbors = readlist.OfFiles(files, func(name string) bool { return slices.Contains(v.Outputs, name) }), nil
 }
 
 // AdoptPresentRule converts the versions that an earlier release has recorded, so that upgrading weir is no edit. It reads the
@@ -87,6 +101,7 @@ func (p *Provenance) AdoptPresentRule(current *plan.Plan, now map[string]RoleVer
 		}
 		former := versionOf(current, current.File().Pipeline.Index(), role, v.Rule)
 		v.Rule = present.Rule
+		v.convertMentionedFiles(present)
 		convert := func(recorded, before, after responsecache.Digests) responsecache.Digests {
 			converted := make(responsecache.Digests)
 			maps.Copy(converted, recorded)

@@ -5,12 +5,12 @@ import (
 	"encoding/json"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 
 	"weir/internal/connector"
 	"weir/internal/pipefile/roleversion"
+	"weir/internal/responsecache/readlist"
 )
 
 // workPipeline returns a pipeline whose role work has the given keys.
@@ -43,38 +43,52 @@ func changeFiles(t *testing.T, dir string, files map[string]string) {
 	}
 }
 
+func digestsOf(t *testing.T, dir string, names ...string) map[string]string {
+	t.Helper()
+	digests := make(map[string]string)
+	for _, name := range names {
+		info, err := os.Stat(filepath.Join(dir, name))
+		if err != nil {
+			t.Fatal(err)
+		}
+		digests[name] = readlist.HashFile(filepath.Join(dir, name), info).Digest
+	}
+	return digests
+}
+
 func TestEditGivesTrueReason(t *testing.T) {
 	type files = map[string]string
 	for _, c := range []struct {
 		name, before, now string
-		outputs           []string
+		read, outputs     []string
 		change            files
 		want              string
 	}{
 		{name: "script", change: files{"f.py": workFiles["f.py"] + "\n"}, want: "f.py of role work has changed"},
-		{name: "mentioned query", change: files{"query.sql": "2"}, want: "query.sql of role work has changed"},
-		{name: "mentioned script below", change: files{"sub/step.sh": "2"}, want: "sub/step.sh of role work has changed"},
-		{name: "query of a module", before: "function: 'shop.g:g'", change: files{"query.sql": "2"}, want: "query.sql of role work has changed"},
-		{name: "other query", change: files{"unused.sql": "2"}},
+		{name: "query that was read", read: []string{"query.sql"}, change: files{"query.sql": "2"}, want: "query.sql of role work has changed"},
+		{name: "query that was written again", read: []string{"query.sql"}, change: files{"query.sql": "1"}},
+		{name: "query that is only mentioned", change: files{"query.sql": "2"}},
 		{name: "module that was not imported", change: files{"helper.py": "2"}},
-		{name: "deleted query", change: files{"query.sql": ""}, want: "query.sql of role work is gone, or no longer counts"},
-		{name: "query that the role writes", outputs: []string{"query.sql"}, change: files{"query.sql": "2"}},
+		{name: "deleted query", read: []string{"query.sql"}, change: files{"query.sql": ""}},
 		{name: "dev group", change: files{"pyproject.toml": withDevGroup}},
 		{name: "listed dev group", before: workFunction + ", files: [pyproject.toml]", change: files{"pyproject.toml": withDevGroup},
 			want: "pyproject.toml of role work has changed"},
 		{name: "newly listed", now: workFunction + ", files: [models]", want: "models/m.json of role work is new, or counts for the first time"},
-		{name: "newly listed, and an edit", now: workFunction + ", files: [models]", change: files{"words.txt": "2"}, want: "words.txt of role work has changed"},
+		{name: "newly listed, and an edit", now: workFunction + ", files: [models]", change: files{"f.py": "2"}, want: "f.py of role work has changed"},
 		{name: "no longer listed", before: workFunction + ", files: [models]", now: workFunction, want: "models/m.json of role work is gone, or no longer counts"},
-		{name: "listed, and counted before", now: workFunction + ", files: [query.sql, words.txt]"},
-		{name: "listed, and taken for output before", now: workFunction + ", files: [words.txt]", outputs: []string{"words.txt"},
+		{name: "listed, and read before", now: workFunction + ", files: [query.sql, words.txt]", read: []string{"query.sql", "words.txt"}},
+		{name: "listed, and taken for output before", before: workFunction + ", args: {w: words.txt}",
+			now: workFunction + ", args: {w: words.txt}, files: [words.txt]", outputs: []string{"words.txt"},
 			change: files{"words.txt": "2"}, want: "words.txt of role work has changed"},
 	} {
 		dir, keys := t.TempDir(), cmp.Or(c.before, workFunction)
 		writeFiles(t, dir, workFiles)
 		recorded := VersionsOf(planIn(t, dir, workPipeline(keys)))["work"]
-		recorded.Outputs = c.outputs
+		recorded.Outputs, recorded.Reads = c.outputs, readlist.OfFiles(digestsOf(t, dir, c.read...), func(string) bool { return false })
 		changeFiles(t, dir, c.change)
-		if got := recorded.edit("work", VersionsOf(planIn(t, dir, workPipeline(cmp.Or(c.now, keys))))["work"]); got != c.want {
+		now := VersionsOf(planIn(t, dir, workPipeline(cmp.Or(c.now, keys))))["work"]
+		now.Reads = readlist.Source{Dir: dir}.Compare(recorded.Reads)
+		if got := recorded.edit("work", now); got != c.want {
 			t.Errorf("%s: got %q, want %q", c.name, got, c.want)
 		}
 	}
@@ -85,7 +99,7 @@ func TestUpgradeIsNoEdit(t *testing.T) {
 	type step struct{ file, text, want string }
 	const changed = "pyproject.toml of role work has changed"
 	for name, steps := range map[string][]step{
-		"later edits count by the new rule": {{}, {"pyproject.toml", withDevGroup, ""}, {"query.sql", "2", "query.sql of role work has changed"}},
+		"later edits count by the new rule": {{}, {"pyproject.toml", withDevGroup, ""}},
 		"edit that did not count":           {{"query.sql", "2", ""}},
 		"edit that counted, and is undone":  {{"pyproject.toml", "[project]\nname = 'b'\n", changed}, {want: changed}, {"pyproject.toml", workFiles["pyproject.toml"], ""}},
 	} {
@@ -107,6 +121,26 @@ func TestUpgradeIsNoEdit(t *testing.T) {
 	}
 }
 
+// Release 0.11.0 has found files by the names in a script. Those still count for its results, and so does no other.
+func TestMentionedFilesBecomeReads(t *testing.T) {
+	for edited, want := range map[string]string{"unused.sql": "", "sub/step.sh": "",
+		"words.txt": "words.txt of role work has changed", "query.sql": "query.sql of role work has changed"} {
+		dir := t.TempDir()
+		writeFiles(t, dir, workFiles)
+		p := planIn(t, dir, workPipeline(workFunction))
+		old := VersionsOf(p)["work"]
+		old.Rule, old.Outputs = roleversion.RuleOf011, []string{"sub/step.sh"}
+		old.Neighbors, old.Named = digestsOf(t, dir, "words.txt"), digestsOf(t, dir, "query.sql", "sub/step.sh")
+		writeFiles(t, dir, map[string]string{edited: "2"})
+		recorded, now := Provenance{Roles: map[string]RoleVersion{"work": old}}, VersionsOf(p)["work"]
+		recorded.AdoptPresentRule(p, VersionsOf(p))
+		now.Reads = readlist.Source{Dir: dir}.Compare(recorded.Roles["work"].Reads)
+		if got := recorded.Roles["work"].edit("work", now); got != want {
+			t.Errorf("%s: got %q, want %q", edited, got, want)
+		}
+	}
+}
+
 func storedAndLoaded(t *testing.T, p Provenance) (loaded Provenance) {
 	t.Helper()
 	text, err := json.Marshal(p)
@@ -114,58 +148,6 @@ func storedAndLoaded(t *testing.T, p Provenance) (loaded Provenance) {
 		t.Fatal(err)
 	}
 	return loaded
-}
-
-func TestUncountedFiles(t *testing.T) {
-	unseen := map[string]string{"in/b": "22", "in/a": "", "out.txt": "22", "out.txt.1": "22", "p.yaml": "22", ".env": "22", ".git/index": "22",
-		"run.log": "22", "venv/pyvenv.cfg": "22", "node_modules/a/data": "22", "conda/conda-meta/a": "22", "__pycache__/f.pyc": "22",
-		"state/pipeline.json": "22", "state/secret": "22", "words.txt": "22", "pyproject.toml": withDevGroup, "lib/unused.py": "22"}
-	for _, c := range []struct {
-		name, keys string
-		edit       []string
-		change     map[string]string
-		want       []string
-	}{
-		{name: "nothing"},
-		{name: "what is left out", change: unseen},
-		{name: "changed, new and deleted", change: map[string]string{"models/m.json": "22", "models/n.json": "1", "unused.sql": "", ".gitignore": "models"},
-			want: []string{"models/m.json", "models/n.json", "unused.sql"}},
-		{name: "listed", keys: workFunction + ", files: [models]", change: map[string]string{"models/m.json": "22"}},
-		{name: "directory in args", keys: workFunction + ", args: {d: models}", change: map[string]string{"models/m.json": "22"}},
-		{name: "module of a program", keys: "exec: [python3, f.py]", change: map[string]string{"lib/unused.py": "22"}, want: []string{"lib/unused.py"}},
-		{name: "earlier input and output", edit: []string{"in/*", "models/*", "out.txt", "words.txt"}},
-		{name: "no program", keys: "jq: .", change: map[string]string{"models/m.json": "22"}},
-	} {
-		dir := t.TempDir()
-		writeFiles(t, dir, workFiles)
-		p := planIn(t, dir, workPipeline(cmp.Or(c.keys, workFunction)))
-		r := &ResultFacts{Plan: p, Versions: VersionsOf(p)}
-		r.FindUncounted()
-		recorded := storedAndLoaded(t, r.freshProvenance())
-		changeFiles(t, dir, c.change)
-		p = planIn(t, dir, applyEdits(t, workPipeline(cmp.Or(c.keys, workFunction)), c.edit...))
-		r = &ResultFacts{Plan: p, Versions: VersionsOf(p), Recorded: &recorded}
-		if r.FindUncounted(); !slices.Equal(r.Uncounted.Changed, c.want) {
-			t.Errorf("%s: got %q, want %q", c.name, r.Uncounted.Changed, c.want)
-		}
-	}
-}
-
-func TestUpdateWarnsOfUncountedOnce(t *testing.T) {
-	f := factsAfterRun(t, copyPipeline, copyPipeline)
-	f.Results.Uncounted.Changed, f.Results.Uncounted.Scan.Unread = []string{"m.json"}, []string{"big"}
-	if v := Decide(f); len(v.Warnings) > 0 || len(v.Provenance.Uncounted.Changed) != 1 {
-		t.Errorf("a plain run: got the warnings %q and %+v, want the file passed on", v.Warnings, v.Provenance.Uncounted)
-	}
-	f.Update = true
-	v := Decide(f)
-	if len(v.Warnings) != 2 || !strings.HasPrefix(v.Warnings[0], "m.json changed") || !strings.Contains(v.Warnings[1], "cut short at directory big") {
-		t.Errorf("an update: got the warnings %q", v.Warnings)
-	}
-	f.Results.Uncounted = v.Provenance.Uncounted
-	if v = Decide(f); len(v.Warnings) > 0 {
-		t.Errorf("the next update: got the warnings %q, want none", v.Warnings)
-	}
 }
 
 func TestKeepResults(t *testing.T) {

@@ -71,8 +71,9 @@ func (f Facts) findEdit(role string) []Finding {
 		return nil
 	}
 	isStateless := slices.Contains([]plan.Kind{plan.KindProgram, plan.KindEndpoint, plan.KindStep}, p.Kind(role))
-	return []Finding{{Reason: reason, ID: shortDigest(reason, fmt.Sprint(now.Settings, now.Program, now.Modules)), EditedRole: role,
-		IsUndoable: isStateless && old.Settings[edgesSetting] == now.Settings[edgesSetting], IsRedone: f.isRedoneForNewOutputs(role)}}
+	return []Finding{{Reason: reason, ID: shortDigest(reason, fmt.Sprint(now.Settings, now.Program, now.Modules, now.Reads)), EditedRole: role,
+		IsChangedRead: old.editOfCode(role, now) == "",
+		IsUndoable:    isStateless && old.Settings[edgesSetting] == now.Settings[edgesSetting], IsRedone: f.isRedoneForNewOutputs(role)}}
 }
 
 // SelectionChanged reports whether the pattern of some tap was edited. The verdict then depends on Facts.Inspections.

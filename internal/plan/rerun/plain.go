@@ -67,6 +67,9 @@ func (f Facts) checkPlainStartOver() string {
 	if tap := f.uncheckedTap(d); tap != "" {
 		return "replace the output, and weir cannot check that role " + tap + " still has all its input" + confirm
 	}
+	if f.onlyReadsChanged() {
+		return "make all results again" + confirm
+	}
 	return ""
 }
 

@@ -20,10 +20,10 @@ import (
 	"weir/internal/configkey"
 	"weir/internal/connector"
 	"weir/internal/connector/kinds"
-	"weir/internal/pipefile"
 	"weir/internal/pipefile/roleversion"
 	"weir/internal/plan"
 	"weir/internal/responsecache"
+	"weir/internal/responsecache/readlist"
 	"weir/topology"
 )
 
@@ -59,8 +59,6 @@ type Provenance struct {
 	Filled []string `json:"filled,omitempty"`
 	// Listing describes the input files at the start of the last run.
 	Listing Listing `json:"listing,omitzero"`
-	// Uncounted describes the files that are part of no version.
-	Uncounted Uncounted `json:"uncounted,omitzero"`
 }
 
 // A RoleVersion has digests of what the results of a role depend on.
@@ -72,9 +70,9 @@ type RoleVersion struct {
 	Modules responsecache.Digests `json:"modules,omitempty"`
 	// Selection is a digest of a tap's selectionKeys, which are then not among the Settings.
 	Selection string `json:"selection,omitempty"`
-	// Credentials has the values that the Settings leave out because of their names. An update warns of the first change
-	// of each, and then forgets it.
-	Credentials responsecache.Digests `json:"credentials,omitempty"`
+	// Reads has what the role has read for its results. The present version has those of them that still exist. The data directory
+	// stores them in a file to which nodes can add.
+	Reads readlist.Set `json:"-"`
 	// Outputs lists the Surroundings that have changed during a run, which the role is therefore taken to write.
 	Outputs []string `json:"outputs,omitempty"`
 	// InputSchemas has a digest of each distinct schema from which a sink with `types: input` takes its columns. The present
@@ -115,7 +113,7 @@ func VersionsOf(p *plan.Plan) map[string]RoleVersion {
 }
 
 func versionOf(p *plan.Plan, index *topology.Index, name string, rule roleversion.Rule) RoleVersion {
-	v := RoleVersion{Snapshot: p.File().ResultSnapshot(name, rule), Rule: rule, Credentials: p.File().VersionValues(name, roleversion.Credential)}
+	v := RoleVersion{Snapshot: p.File().ResultSnapshot(name, rule), Rule: rule}
 	var stored StoredRole
 	addEdgeInfo(p, index, name, &stored)
 	v.Settings[edgesSetting] = stored.Edges
@@ -157,8 +155,6 @@ type ResultFacts struct {
 	Emitting []string
 	// PendingFilters has the filters of --redo-where whose redo was interrupted.
 	PendingFilters []string
-	// Uncounted is the result of FindUncounted.
-	Uncounted Uncounted
 }
 
 // OutputFacts describes what has become of the output of a sink.
@@ -181,6 +177,8 @@ type Finding struct {
 	ID     string // differs for each change that deserves a warning
 	// EditedRole is set if the finding is that this role is edited or new, which --keep-results can accept.
 	EditedRole string
+	// IsChangedRead is set if that role is unchanged but for something that it has read.
+	IsChangedRead bool
 	// IsDoubt is set if the output may differ, but is not known to be stale, doubled or incomplete.
 	IsDoubt bool
 	// IsOrderOnly is set if appended or replayed lines merely come later than in a fresh run.
@@ -211,8 +209,12 @@ func (r *ResultFacts) freshProvenance() Provenance {
 	if r == nil {
 		return Provenance{}
 	}
-	return Provenance{Pipeline: r.Plan.File().Pipeline.Name, Roles: maps.Clone(r.Versions), Listing: ListingOf(r.Paths),
-		Uncounted: r.Uncounted}
+	roles := make(map[string]RoleVersion)
+	for name, v := range r.Versions {
+		v.Reads = nil // The new run shows what the role still reads.
+		roles[name] = v
+	}
+	return Provenance{Pipeline: r.Plan.File().Pipeline.Name, Roles: roles, Listing: ListingOf(r.Paths)}
 }
 
 // provenanceAfter returns what a run must store if it continues in spite of findings. r may be nil.
@@ -221,7 +223,7 @@ func (r *ResultFacts) provenanceAfter(findings []Finding) Provenance {
 	if r != nil && r.Recorded != nil {
 		next = *r.Recorded
 		next.Defect, next.DefectIfRead, next.Listing = cmp.Or(next.Defect, next.DefectIfRead), "", ListingOf(r.Paths)
-		next.Roles, next.Uncounted = make(map[string]RoleVersion), r.Uncounted
+		next.Roles = make(map[string]RoleVersion)
 		for name, now := range r.Versions { // A role that is left out misses input, and so is new if it returns.
 			if v, isRecorded := r.Recorded.Roles[name]; isRecorded {
 				v.Selection = now.Selection
@@ -307,30 +309,16 @@ func (p *Provenance) EndRun(findings []Finding, readers []string, reports bool) 
 	return defect, isNew
 }
 
-// AdoptNewNeighbors stands in for LearnOutputs after a kill: it takes the data files that have appeared beside a role's scripts
-// for its output.
-func (p *Provenance) AdoptNewNeighbors(now map[string]RoleVersion) {
-	for role, v := range p.Roles {
-		for name := range now[role].Neighbors {
-			if v.Neighbors[name] == "" && !pipefile.IsSourceFile(name) {
-				v.Outputs = configkey.SortedUnique(append(v.Outputs, name))
-			}
-		}
-		p.Roles[role] = v
-	}
-}
-
-// LearnOutputs adds the data files that differ between two versions from the same run to the Outputs of their roles. It returns
+// LearnOutputs adds the named files that differ between two versions from the same run to the Outputs of their roles. It returns
 // a warning for each that has existed before, and so may have been edited by the user.
 func (p *Provenance) LearnOutputs(atStart, atEnd map[string]RoleVersion) (warnings []string) {
 	for _, role := range slices.Sorted(maps.Keys(p.Roles)) {
 		v, start, end := p.Roles[role], atStart[role], atEnd[role]
-		for _, name := range configkey.SortedUnique(append(start.Named.ChangedIn(end.Named), start.Neighbors.ChangedIn(end.Neighbors)...)) {
-			isCode := pipefile.IsSourceFile(name) && start.Named[name]+end.Named[name] == "" // A function may write dump.sql.
-			if isCode || slices.Contains(v.Outputs, name) {
+		for _, name := range start.Named.ChangedIn(end.Named) {
+			if slices.Contains(v.Outputs, name) {
 				continue
 			}
-			if v.Outputs = append(slices.Clip(v.Outputs), name); start.Named[name]+start.Neighbors[name] != "" {
+			if v.Outputs = append(slices.Clip(v.Outputs), name); start.Named[name] != "" {
 				warnings = append(warnings, fmt.Sprintf("%s changed during the run, so --update takes it for output of role %s; "+
 					"if the role only reads it, list it under files", name, role))
 			}

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -108,7 +109,6 @@ func TestVersionsMatchRelease010(t *testing.T) {
 			continue
 		}
 		add(role, "snapshot", f.RoleSnapshot(role))
-		add(role, "untracked", f.UntrackedFiles(role))
 		add(role, "lacks a file", f.LacksProgramFile(role))
 		if role == "absolute" { // The other digests of this role cover the name of the temporary directory.
 			add(role, "run", []any{inRun.Roles[role].Scripts, len(f.RunFingerprints(role))})
@@ -122,6 +122,8 @@ func TestVersionsMatchRelease010(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	// Later releases record what a role reads, in place of the files beside its scripts and the short digests of its credentials.
+	text = regexp.MustCompile(`,"(neighbors|credentials)":\{[^}]*\}|(?m:^\w+ untracked .*\n)`).ReplaceAll(text, nil)
 	want := strings.Split(strings.TrimSuffix(string(text), "\n"), "\n")
 	if len(got) != len(want) {
 		t.Fatalf("got %d lines, want %d", len(got), len(want))

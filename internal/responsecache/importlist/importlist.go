@@ -4,8 +4,8 @@ package importlist
 
 import (
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
+
+	"weir/internal/responsecache/readlist"
 )
 
 // A Module is one of the user's own source files, as a process has loaded it.
@@ -13,13 +13,7 @@ type Module struct {
 	// Path is relative to the directory of the pipeline file. It is absolute if a shipped role has imported a file that was
 	// not shipped with it.
 	Path   string `json:"path"`
-	Digest string `json:"digest"` // see DigestOf
-}
-
-// DigestOf converts the SHA-256 of a file to the form in which package pipefile stores the digests of files.
-func DigestOf(contentSum []byte) string {
-	sum := sha256.Sum256(contentSum)
-	return hex.EncodeToString(sum[:16])
+	Digest string `json:"digest"` // see readlist.DigestOf
 }
 
 // A Report lists modules that the processes of a role have loaded on one node. It may safely be repeated.
@@ -33,6 +27,8 @@ type Report struct {
 	Fingerprint [16]byte `json:"fingerprint,omitzero"`
 	// Namespace is where the node stores responses since an edit during the run. It is zero if there was none.
 	Namespace [16]byte `json:"namespace,omitzero"`
+	// Reads, if not nil, is all that the report has. Any role with a program sends those.
+	Reads *readlist.Report `json:"reads,omitempty"`
 }
 
 // A Reply confirms that a Report is on disk.

@@ -47,6 +47,7 @@ type Dir struct {
 	provenance *rerun.Provenance
 	findings   []rerun.Finding
 	versions   map[string]rerun.RoleVersion
+	listsReads bool // some role has facts about what it reads, or can get them; set by BeginRun
 	// restorable replaces provenance if the nodes reject the file. It is nil if even such a run could hide a finding.
 	restorable *rerun.Provenance
 	// listedByKeepingTaps has the files that the taps with `deleted: keep` find at present. Decide sets it for an update.

@@ -48,8 +48,12 @@ func (d *Dir) addListedModules(facts rerun.Facts) error {
 }
 
 // beginImportLists prepares the list of each function for a run. An edit empties it, because the new code may import other
-// modules.
+// modules. The lists of what the roles have read come first, since those of a run that was killed need its modules.
 func (d *Dir) beginImportLists() error {
+	lacksReads, err := d.beginReadLists()
+	if err != nil {
+		return err
+	}
 	previous, err := d.loadRoleImports()
 	if err != nil || len(previous)+len(d.functionRoles()) == 0 {
 		return err
@@ -70,7 +74,7 @@ func (d *Dir) beginImportLists() error {
 			list = cachestore.ImportList{Modules: now, NeedsLoad: old.NeedsLoad}
 		}
 		list.Expected = f.RunScriptDigests(role)
-		next[role] = cachestore.RoleImports{ImportList: list, Function: function}
+		next[role] = cachestore.RoleImports{ImportList: list, Function: function, NeedsReads: isListed && (lacksReads[role] || old.NeedsReads)}
 	}
 	return cachestore.UpdateImportLists(dir, func(lists *cachestore.ImportLists) { lists.Roles = next })
 }

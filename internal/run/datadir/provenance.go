@@ -32,19 +32,15 @@ func (d *Dir) resultFacts(facts rerun.Facts, prev resumeState, paths []string) (
 		d.addInputSchemas(facts, r.Versions)
 	}
 	if r.IsFirstRun || facts.FromStart {
-		r.FindUncounted()
 		return r, nil
 	}
 	r.Recorded, r.Failure = prev.Provenance, prev.failure()
 	if r.Recorded != nil {
 		r.Recorded.AdoptPresentRule(d.plan, r.Versions)
 	}
-	if prev.Open && r.Recorded != nil {
-		r.Recorded.AdoptNewNeighbors(r.Versions)
-	}
 	pending, err := d.PendingUpdate()
 	if r.PendingFilters = pending.Redo.Filters; err == nil {
-		err = d.addModules(r)
+		err = cmp.Or(d.addModules(r), d.addReads(r))
 	}
 	if err != nil {
 		return nil, err
@@ -52,7 +48,6 @@ func (d *Dir) resultFacts(facts rerun.Facts, prev resumeState, paths []string) (
 	if pending.Rebuild != nil && pending.Rebuild.HasAllFailed && len(facts.Directory.ReplayedRoles) == 0 {
 		r.Failure = cmp.Or(r.Failure, "every line of the last update has failed")
 	}
-	r.FindUncounted()
 	stored, hasProgress, progressErr := d.loadProgress(cmp.Or(facts.Old.Pipeline, facts.New.Pipeline))
 	r.Emitting = d.emittingRoles(stored.Claims)
 	var inputs sync.WaitGroup // Both parts mostly wait for the file system.
@@ -207,9 +202,10 @@ func (d *Dir) writtenFiles(role string) (connector.WrittenFiles, error) {
 
 // A ResultReport is what EndResults has to tell the user.
 type ResultReport struct {
-	Defect   string // why the output is stale, doubled or incomplete; "" if that is not known
-	IsNew    bool   // no earlier run has reported Defect
-	Warnings []string
+	Defect string // why the output is stale, doubled or incomplete; "" if that is not known
+	IsNew  bool   // no earlier run has reported Defect
+	// Warnings concern only updates. ReadWarnings concern stored responses too.
+	Warnings, ReadWarnings []string
 }
 
 // EndResults updates the provenance after the nodes have stopped, and must precede EndRun, which stores it. isSuspect means that
@@ -235,7 +231,7 @@ func (d *Dir) EndResults(outcome RunOutcome, isSuspect, reports bool) (report Re
 	if len(readers) > 0 {
 		report.Warnings = d.provenance.LearnOutputs(d.versions, rerun.VersionsOf(d.plan))
 	}
-	d.provenance.Uncounted.Scan = d.plan.File().ScanFolder()
+	report.ReadWarnings = d.endReadLists()
 	d.RecordFilled(outcome.Status)
 	sizes, journals := make(map[string]int64), make(map[string]uint64)
 	for _, role := range d.plan.Roles() {

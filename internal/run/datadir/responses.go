@@ -4,6 +4,7 @@ package datadir
 // internal/state/cachestore/DESIGN.md has the rules.
 
 import (
+	"cmp"
 	"crypto/rand"
 	"errors"
 	"fmt"
@@ -39,6 +40,7 @@ type Responses struct {
 	copies  []pendingCopy // the responses that --keep or mergeEqualVersions has yet to copy
 	busyErr error         // set if a node has the store open, which prevents a run, but not weir plan
 
+	reads         *cachestore.ReadLists
 	imports       *cachestore.ImportLists
 	moduleDigests responsecache.Digests         // the present digests of all modules in imports
 	catalogued    map[cachestore.Namespace]bool // the namespaces that the catalog had before this run's changes
@@ -60,6 +62,9 @@ func InspectResponses(path string, p *plan.Plan, options ResponseOptions) (r *Re
 		return nil, err
 	}
 	if err := r.loadImports(); err != nil {
+		return nil, err
+	}
+	if err := r.loadReads(); err != nil {
 		return nil, err
 	}
 	for _, role := range roles {
@@ -89,33 +94,29 @@ func (r *Responses) inspectRole(role string) error {
 	versions := r.catalog.Roles[role]
 	current := &versions[0]
 	facts.Suspects = append(facts.Suspects, changedSurroundings(current.Surroundings, now)...)
-	facts.Suspects = r.withoutModules(facts.Suspects, current.Namespace)
+	r.inheritReads(role)
+	changedReads := r.changedReads(role, current.Namespace)
 	if edited { // The role's other versions have written to its outputs in the meantime.
 		facts.Suspects = slices.DeleteFunc(facts.Suspects, func(name string) bool { return slices.Contains(current.Outputs, name) })
 	}
 	facts.Announced = !edited && !r.options.FromStart
 	facts.HasNewBody = edited && len(versions) > 1 && differsOnlyInBody(versions[1].Snapshot, now)
 	keep := slices.Contains(r.options.Keep, role)
-	// A --keep that responds to the warning about suspects must not revive the responses from before an old edit.
-	facts.Keep = keep && (edited || len(facts.Suspects) == 0)
+	// A --keep that responds to a message about changed files must not revive the responses from before an old edit.
+	facts.Keep = keep && (edited || len(facts.Suspects)+len(changedReads) == 0)
 	if err := r.countStale(&facts, versions); err != nil {
+		return err
+	}
+	if err := r.settleReads(&facts, current.Namespace, changedReads); err != nil {
 		return err
 	}
 	if keep || facts.Forget {
 		facts.Suspects = nil
 	}
-	// A changed neighbor retains its old digest, so that the warning is repeated until the user has decided.
-	neighbors := maps.Clone(now.Neighbors)
-	for _, name := range facts.Suspects {
-		if digest, known := current.Neighbors[name]; known {
-			neighbors[name] = digest
-		}
-	}
 	if facts.Forget {
 		current.Outputs = nil
 	}
 	current.Snapshot, current.Running, current.Superseded = now, &now.Surroundings, false
-	current.Neighbors = neighbors
 	for _, fingerprint := range fingerprints {
 		r.catalog.Aliases[fingerprint] = current.Namespace
 	}
@@ -131,10 +132,10 @@ func (r *Responses) selectVersion(role string, now responsecache.Snapshot, finge
 		current.Outputs = versions[0].Outputs
 	}
 	matches := func(v cachestore.RoleVersion) bool {
-		return len(v.Edits(now, slices.Concat(v.Outputs, current.Outputs))) == 0 && len(r.editedModules(v.Namespace)) == 0
+		return len(r.edits(role, v, now, slices.Concat(v.Outputs, current.Outputs))) == 0
 	}
 	if r.isFunction(role) {
-		r.mergeEqualVersions(role, now, matches)
+		r.mergeEqualVersions(role, matches)
 		versions = r.catalog.Roles[role]
 	}
 	candidates := slices.Clone(versions)
@@ -155,6 +156,7 @@ func (r *Responses) selectVersion(role string, now responsecache.Snapshot, finge
 		current.Namespace = versions[otherBody].Namespace
 	case ofLastEdit != cachestore.Namespace{}:
 		current.Namespace = ofLastEdit
+		r.reads.AddToNamespace(role, ofLastEdit, r.reads.Roles[role].Results)
 	case aliased: // The fingerprint does not cover what has changed.
 		_, _ = rand.Read(current.Namespace[:]) // never fails
 	default: // Any responses under the fingerprint itself, such as those of release 0.5.0, now belong to this version.
@@ -179,7 +181,7 @@ func (r *Responses) selectVersion(role string, now responsecache.Snapshot, finge
 // differsOnlyInBody reports whether two versions of an endpoint both have the key body, and differ in nothing else.
 func differsOnlyInBody(a, b responsecache.Snapshot) bool {
 	bothHaveBody := a.Settings[pipefile.SettingBody] != "" && b.Settings[pipefile.SettingBody] != ""
-	return bothHaveBody && slices.Equal(a.Edits(b, nil), []string{pipefile.SettingBody})
+	return bothHaveBody && slices.Equal(a.Edits(b, nil, nil), []string{pipefile.SettingBody})
 }
 
 // versionsOfRemovedRole returns the versions of the only role that has left the pipeline, if there is exactly one. A new role
@@ -221,9 +223,7 @@ func (r *Responses) countStale(facts *rerun.RoleResponses, versions []cachestore
 		case counts[i] > 0:
 			pastPrevious, facts.Stale, v.Superseded = true, counts[i], facts.Keep
 			if v.Settings != nil {
-				facts.Edits = v.Edits(current.Snapshot, current.Outputs)
-				isNamed := func(name string) bool { return slices.Contains(facts.Edits, name) }
-				facts.Edits = append(facts.Edits, slices.DeleteFunc(r.editedModules(v.Namespace), isNamed)...)
+				facts.Edits = r.edits(facts.Role, *v, current.Snapshot, current.Outputs)
 			}
 			if facts.Keep && counts[0] == 0 && !r.isFunction(facts.Role) { // A namespace has only one list of modules.
 				current.Namespace = v.Namespace
@@ -237,32 +237,26 @@ func (r *Responses) countStale(facts *rerun.RoleResponses, versions []cachestore
 
 // changedSurroundings returns the files of before that now has with other content, or no longer has.
 func changedSurroundings(before responsecache.Surroundings, now responsecache.Snapshot) []string {
-	names := append(before.Named.ChangedIn(now.Named), before.Neighbors.ChangedIn(now.Neighbors)...)
-	return slices.DeleteFunc(names, func(name string) bool {
-		return before.Named[name]+before.Neighbors[name] == "" || now.Program[name] != ""
+	return slices.DeleteFunc(before.Named.ChangedIn(now.Named), func(name string) bool {
+		return before.Named[name] == "" || now.Program[name] != ""
 	})
 }
 
 // recordOutputs ends the run of a version. The data files that have changed since its start count as written by the program.
 // It returns those of them that existed before, and were not known as outputs.
 func recordOutputs(v *cachestore.RoleVersion, now responsecache.Surroundings) (unexpected []string) {
-	record := func(atStart, atEnd, stored responsecache.Digests) responsecache.Digests {
-		updated := make(responsecache.Digests)
-		maps.Copy(updated, stored)
-		for _, name := range slices.DeleteFunc(atStart.ChangedIn(atEnd), pipefile.IsSourceFile) {
-			updated[name] = atEnd[name]
-			if slices.Contains(v.Outputs, name) {
-				continue
-			}
-			if v.Outputs = append(slices.Clip(v.Outputs), name); atStart[name] != "" {
-				unexpected = append(unexpected, name)
-			}
+	atStart, updated := v.Running.Named, make(responsecache.Digests)
+	maps.Copy(updated, v.Named)
+	for _, name := range atStart.ChangedIn(now.Named) {
+		updated[name] = now.Named[name]
+		if slices.Contains(v.Outputs, name) {
+			continue
 		}
-		return updated
+		if v.Outputs = append(slices.Clip(v.Outputs), name); atStart[name] != "" {
+			unexpected = append(unexpected, name)
+		}
 	}
-	v.Named = record(v.Running.Named, now.Named, v.Named)
-	v.Neighbors = record(v.Running.Neighbors, now.Neighbors, v.Neighbors)
-	v.Running = nil
+	v.Named, v.Running = updated, nil
 	return unexpected
 }
 
@@ -285,7 +279,7 @@ func (r *Responses) BeginRun() error {
 			return err
 		}
 	}
-	if err := r.beginImportLists(); err != nil {
+	if err := cmp.Or(r.beginReadLists(), r.beginImportLists()); err != nil {
 		return err
 	}
 	for _, c := range r.copies {

@@ -42,7 +42,7 @@ func (r *Responses) editedModules(namespace cachestore.Namespace) []string {
 
 // mergeEqualVersions leaves only one of a function's versions that match now, with the responses of all. There are several if
 // release 0.9.0 has seen two interpreters, or if the edit of a module is undone that the newer version has not imported.
-func (r *Responses) mergeEqualVersions(role string, now responsecache.Snapshot, matches func(cachestore.RoleVersion) bool) {
+func (r *Responses) mergeEqualVersions(role string, matches func(cachestore.RoleVersion) bool) {
 	versions := r.catalog.Roles[role]
 	first := slices.IndexFunc(versions, matches)
 	if first < 0 {
@@ -51,7 +51,7 @@ func (r *Responses) mergeEqualVersions(role string, now responsecache.Snapshot, 
 	kept := slices.Clone(versions[:first+1])
 	for _, v := range versions[first+1:] {
 		_, isListed := r.imports.Namespaces[v.Namespace]
-		if mayHaveOtherModules := !isListed && !maps.Equal(v.Neighbors, now.Neighbors); mayHaveOtherModules || !matches(v) {
+		if mayHaveOtherModules := !isListed && len(r.changedReads(role, v.Namespace)) > 0; mayHaveOtherModules || !matches(v) {
 			kept = append(kept, v)
 		} else if v.Namespace != kept[first].Namespace { // The older version usually has more responses.
 			r.copies = append(r.copies, pendingCopy{role, kept[first].Namespace, v.Namespace})
@@ -74,14 +74,6 @@ func (r *Responses) namespaceOfLastEdit(role string, now responsecache.Snapshot,
 		}
 	}
 	return cachestore.Namespace{}
-}
-
-// withoutModules removes the modules from a version's changed neighbors, if its list settles which of them matter.
-func (r *Responses) withoutModules(suspects []string, namespace cachestore.Namespace) []string {
-	if list := r.imports.Namespaces[namespace]; len(list.Modules) == 0 || list.IsPartial {
-		return suspects
-	}
-	return slices.DeleteFunc(suspects, pipefile.IsModuleFile)
 }
 
 // beginImportLists prepares the list of the namespace that each function will use. It must precede the pending copies.
@@ -120,7 +112,7 @@ func (r *Responses) beginImportLists() error {
 func (r *Responses) beginImportList(lists *cachestore.ImportLists, facts rerun.RoleResponses, hasUnlistedResponses bool) {
 	f, version := r.plan.File(), r.catalog.Roles[facts.Role][0]
 	list := lists.Namespaces[version.Namespace]
-	list.Modules, list.Expected = withoutTemporary(list.Modules, f), make(responsecache.Digests)
+	list.Modules, list.Expected = withoutTemporary(list.Modules, f), nil
 	if hasUnlistedResponses {
 		list.NeedsLoad, list.IsPartial = true, true
 	}
@@ -128,12 +120,6 @@ func (r *Responses) beginImportList(lists *cachestore.ImportLists, facts rerun.R
 		if source, isListed := lists.Namespaces[c.from]; c.role == facts.Role {
 			maps.Copy(list.Modules, f.ModuleDigests(source.Modules))
 			list.NeedsLoad, list.IsPartial = true, list.IsPartial || source.IsPartial || !isListed
-		}
-	}
-	// If the load shows that a changed neighbor is a module, the responses from before the list do not apply.
-	for _, name := range facts.Suspects {
-		if list.NeedsLoad && list.IsPartial && pipefile.IsModuleFile(name) {
-			list.Expected[name] = version.Neighbors[name]
 		}
 	}
 	role := lists.Roles[facts.Role]

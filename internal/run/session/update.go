@@ -203,6 +203,9 @@ func (s *Session) removeOutdatedOutputs(sink string, check datadir.NamedOutputs)
 func (s *Session) endResults(stats RunStats) error {
 	s.outcome.HasReplayed = s.replay.hasWork()
 	report := s.Dir.EndResults(s.outcome, stats.Nondeterministic > 0, s.outcome.Complete || s.limit.reached)
+	for _, warning := range report.ReadWarnings {
+		s.Verb.Warn(warning)
+	}
 	for _, warning := range report.Warnings {
 		if s.Update {
 			s.Verb.Warn(warning)

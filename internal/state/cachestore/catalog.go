@@ -3,8 +3,6 @@ package cachestore
 import (
 	"encoding/hex"
 	"encoding/json"
-	"errors"
-	"io/fs"
 	"os"
 	"path/filepath"
 
@@ -55,13 +53,8 @@ type RoleVersion struct {
 
 // LoadCatalog reads the catalog of the store in dir, which is empty if there is none.
 func LoadCatalog(dir string) (c Catalog, _ error) {
-	path := filepath.Join(dir, catalogFileName)
-	text, err := os.ReadFile(path)
-	if err == nil {
-		err = json.Unmarshal(text, &c)
-	}
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return c, exitcode.Errorf(exitcode.Disk, "cannot read %s: %w: restore it, or delete %s with all stored responses", path, err, dir)
+	if err := loadJSON(dir, catalogFileName, &c); err != nil {
+		return c, err
 	}
 	if c.Aliases == nil || c.Roles == nil {
 		c = Catalog{Aliases: make(map[Namespace]Namespace), Roles: make(map[string][]RoleVersion)}

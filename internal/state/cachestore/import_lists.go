@@ -20,7 +20,7 @@ import (
 	"weir/internal/responsecache/importlist"
 )
 
-// The file of the ImportLists is replaced by a rename, so its writers lock another one.
+// The files of the ImportLists and the ReadLists are replaced by a rename, so their writers lock another one.
 const (
 	importsFileName = "imports.json"
 	importsLockName = "imports.lock"
@@ -35,7 +35,7 @@ type ImportLists struct {
 // An ImportList has the digests of modules, by importlist.Module.Path.
 type ImportList struct {
 	Modules responsecache.Digests `json:"modules,omitempty"`
-	// Expected has the digests that some other files must have, if they turn out to be modules.
+	// Expected has the digests that some other files must have, if they turn out to be modules. A namespace has none.
 	Expected responsecache.Digests `json:"expected,omitempty"`
 	// NeedsLoad is set if there are results, but no process has reported their modules.
 	NeedsLoad bool `json:"needs_load,omitempty"`
@@ -45,6 +45,8 @@ type ImportList struct {
 type RoleImports struct {
 	ImportList
 	Function string `json:"function"` // a digest of the role's key function
+	// NeedsReads asks for a load too. It is set if there are results, but the ReadLists are newer than those.
+	NeedsReads bool `json:"needs_reads,omitempty"`
 	// Changed lists the modules of which a process of that run has loaded another version.
 	Changed []string `json:"changed,omitempty"`
 	// Namespace has the responses of that run, whose nodes must have one of the Fingerprints. It is zero without remember.
@@ -78,11 +80,6 @@ func (l *ImportList) add(modules []importlist.Module) (conflicts []string) {
 	return conflicts
 }
 
-// listsExpectedFile reports whether one of the Expected files has turned out to be a module.
-func (l *ImportList) listsExpectedFile() bool {
-	return slices.ContainsFunc(slices.Collect(maps.Keys(l.Expected)), func(path string) bool { return l.Modules[path] != "" })
-}
-
 // apply adds the report of a node. It performs no I/O.
 func (lists *ImportLists) apply(roleName string, report importlist.Report) (reply importlist.Reply) {
 	role, isTracked := lists.Roles[roleName]
@@ -90,7 +87,7 @@ func (lists *ImportLists) apply(roleName string, report importlist.Report) (repl
 		return reply
 	}
 	role.Changed = slices.Compact(slices.Sorted(slices.Values(append(role.Changed, role.add(report.Modules)...))))
-	role.NeedsLoad = role.NeedsLoad && !report.IsLoaded
+	role.NeedsLoad, role.NeedsReads = role.NeedsLoad && !report.IsLoaded, role.NeedsReads && !report.IsLoaded
 	if role.IsLoadCheck && report.LoadError != "" {
 		role.LoadErrors = append(role.LoadErrors, report.LoadError)
 	}
@@ -109,7 +106,7 @@ func (lists *ImportLists) apply(roleName string, report importlist.Report) (repl
 	default:
 		reply = lists.applyToNamespace(role.Namespace, report)
 	}
-	reply.NeedsLoad = reply.NeedsLoad || role.NeedsLoad
+	reply.NeedsLoad = reply.NeedsLoad || role.NeedsLoad || role.NeedsReads
 	return reply
 }
 
@@ -123,8 +120,8 @@ func (lists *ImportLists) applyToNamespace(namespace Namespace, report importlis
 		// What else the other code imports says nothing about these responses.
 		maps.DeleteFunc(list.Modules, func(path, _ string) bool { return before[path] == "" && !slices.Contains(conflicts, path) })
 		reply.Conflict = conflicts[0]
-	} else if report.IsLoaded && !list.listsExpectedFile() { // Otherwise each node must load, and get the conflict.
-		list.NeedsLoad, list.Expected = false, nil
+	} else if report.IsLoaded {
+		list.NeedsLoad = false
 	}
 	lists.Namespaces[namespace], reply.NeedsLoad = list, list.NeedsLoad
 	return reply
@@ -132,24 +129,36 @@ func (lists *ImportLists) applyToNamespace(namespace Namespace, report importlis
 
 // LoadImportLists reads the lists of the store in dir, which are empty if there are none. It needs no lock.
 func LoadImportLists(dir string) (*ImportLists, error) {
-	lists, path := new(ImportLists), filepath.Join(dir, importsFileName)
-	text, err := os.ReadFile(path)
-	if err == nil {
-		err = json.Unmarshal(text, lists)
-	}
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, exitcode.Errorf(exitcode.Disk, "cannot read %s: %w: restore it, or delete %s with all stored responses", path, err, dir)
-	}
+	lists := new(ImportLists)
+	err := loadJSON(dir, importsFileName, lists)
 	if lists.Roles == nil || lists.Namespaces == nil {
 		lists.Roles, lists.Namespaces = make(map[string]RoleImports), make(map[Namespace]NamespaceImports)
 	}
-	return lists, nil
+	return lists, err
+}
+
+// loadJSON decodes a file of the store in dir into value, unless there is no such file.
+func loadJSON(dir, name string, value any) error {
+	path := filepath.Join(dir, name)
+	text, err := os.ReadFile(path)
+	if err == nil {
+		err = json.Unmarshal(text, value)
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return exitcode.Errorf(exitcode.Disk, "cannot read %s: %w: restore it, or delete %s with all stored responses", path, err, dir)
+	}
+	return nil
 }
 
 // UpdateImportLists durably applies a change to the lists of the store in dir. Several processes may call it concurrently.
 func UpdateImportLists(dir string, change func(*ImportLists)) error {
+	return updateLists(dir, importsFileName, LoadImportLists, change)
+}
+
+// updateLists loads the lists in a file of the store in dir, and replaces the file if change has an effect.
+func updateLists[T any](dir, name string, load func(dir string) (*T, error), change func(*T)) error {
 	diskError := func(err error) error {
-		return exitcode.Errorf(exitcode.Disk, "store the modules of a function: %w", err)
+		return exitcode.Errorf(exitcode.Disk, "store what a role has read: %w", err)
 	}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return diskError(err)
@@ -162,14 +171,14 @@ func UpdateImportLists(dir string, change func(*ImportLists)) error {
 	if err := syscall.Flock(int(lock.Fd()), syscall.LOCK_EX); err != nil {
 		return diskError(err)
 	}
-	lists, err := LoadImportLists(dir)
+	lists, err := load(dir)
 	if err != nil {
 		return err
 	}
 	before, _ := json.Marshal(lists) // cannot fail for these types
 	change(lists)
 	if after, _ := json.Marshal(lists); !bytes.Equal(before, after) {
-		if err := atomicfile.Replace(filepath.Join(dir, importsFileName), after, true); err != nil {
+		if err := atomicfile.Replace(filepath.Join(dir, name), after, true); err != nil {
 			return diskError(err)
 		}
 	}

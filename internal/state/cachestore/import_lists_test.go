@@ -11,9 +11,9 @@ import (
 	"weir/internal/responsecache/importlist"
 )
 
-// listsOfRun returns the lists of a run whose role work has imported a.py, and has old responses that may depend on b.py.
+// listsOfRun returns the lists of a run whose role work has imported a.py, and has older responses too.
 func listsOfRun() *ImportLists {
-	list := ImportList{Modules: responsecache.Digests{"a.py": "1"}, Expected: responsecache.Digests{"b.py": "1"}, NeedsLoad: true}
+	list := ImportList{Modules: responsecache.Digests{"a.py": "1"}, NeedsLoad: true}
 	return &ImportLists{
 		Roles:      map[string]RoleImports{"work": {Namespace: Namespace{1}, Fingerprints: []Namespace{{2}}}},
 		Namespaces: map[Namespace]NamespaceImports{{1}: {ImportList: list}},
@@ -36,10 +36,6 @@ func TestReportsExtendOnlyTheListOfTheirCode(t *testing.T) {
 			importlist.Report{Modules: []importlist.Module{module("a.py", "2"), late}},
 			importlist.Reply{Conflict: "a.py", NeedsLoad: true}, responsecache.Digests{"a.py": "1"},
 		},
-		"a neighbor that was edited before there was a list": {
-			importlist.Report{Modules: []importlist.Module{module("b.py", "2")}, IsLoaded: true},
-			importlist.Reply{Conflict: "b.py", NeedsLoad: true}, responsecache.Digests{"a.py": "1", "b.py": "1"},
-		},
 		"another fingerprint": {
 			importlist.Report{Modules: []importlist.Module{late}, Fingerprint: [16]byte{3}},
 			importlist.Reply{Conflict: "its script or files"}, responsecache.Digests{"a.py": "1"},
@@ -55,13 +51,6 @@ func TestReportsExtendOnlyTheListOfTheirCode(t *testing.T) {
 			t.Errorf("%s: the list is %v, want %v", name, got, tc.wantModules)
 		}
 	}
-}
-
-func TestEachNodeMustLoadAfterAConflict(t *testing.T) {
-	lists := listsOfRun()
-	lists.apply("work", importlist.Report{Modules: []importlist.Module{{Path: "b.py", Digest: "2"}}})
-	lists.apply("work", importlist.Report{IsLoaded: true})
-	expect(t, "the reply to another node", lists.apply("work", importlist.Report{}), importlist.Reply{NeedsLoad: true})
 }
 
 func TestConcurrentUpdatesLoseNoModule(t *testing.T) {

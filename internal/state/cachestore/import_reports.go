@@ -4,22 +4,21 @@ package cachestore
 
 import (
 	"context"
-	"crypto/sha256"
 	"encoding/json"
-	"io"
-	"os"
+	"maps"
 	"path/filepath"
 	"slices"
 
 	"weir/internal/base/wait"
 	"weir/internal/responsecache/importlist"
+	"weir/internal/responsecache/readlist"
 	"weir/internal/state/store"
 )
 
 // importsKey is the key of a message with a report. No journal key starts with it.
 const importsKey = "\xffimports"
 
-// ImportReporter returns the reporter for a function, or nil unless its pipeline is a single run with a data directory.
+// ImportReporter returns the reporter for a role, or nil unless its pipeline is a single run with a data directory.
 func (s *Service) ImportReporter(pipeline, role string) importlist.Reporter {
 	if s.cfg.OfRun {
 		return func(ctx context.Context, report importlist.Report) (importlist.Reply, error) {
@@ -51,8 +50,11 @@ func (s *Service) serveImports(ctx context.Context, r request) error {
 	}
 	// A module that was not shipped counts as installed on that machine, unless this one has the same file.
 	report.Modules = slices.DeleteFunc(report.Modules, func(m importlist.Module) bool {
-		return filepath.IsAbs(m.Path) && !hasDigest(m.Path, m.Digest)
+		return isForeignFact(readlist.KeyOf(readlist.File, m.Path), readlist.Fact{Digest: m.Digest})
 	})
+	if report.Reads != nil {
+		maps.DeleteFunc(report.Reads.Facts, isForeignFact)
+	}
 	reply, err := s.storeImports(ctx, r.role, report)
 	if err == nil {
 		text, _ := json.Marshal(reply) // cannot fail for these types
@@ -61,25 +63,26 @@ func (s *Service) serveImports(ctx context.Context, r request) error {
 	return err
 }
 
-func hasDigest(path, digest string) bool {
-	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() {
+// isForeignFact reports whether a fact is about something that was not shipped, and that is different on this machine. The next
+// run could not compare that.
+func isForeignFact(key readlist.Key, fact readlist.Fact) bool {
+	if kind, name := key.Split(); kind != readlist.Variable && !filepath.IsAbs(name) {
 		return false
 	}
-	file, err := os.Open(path)
-	if err != nil {
-		return false
-	}
-	defer file.Close()
-	sum := sha256.New()
-	_, err = io.Copy(sum, file)
-	return err == nil && importlist.DigestOf(sum.Sum(nil)) == digest
+	here := readlist.Source{LookUp: readlist.InheritedValue}
+	return here.Compare(readlist.Set{key: fact})[key].Digest != fact.Digest
 }
 
 // storeImports adds a report to the lists in this node's directory. Like a commit, it waits while the disk is full, and any
 // other error stops the node.
 func (s *Service) storeImports(ctx context.Context, role string, report importlist.Report) (reply importlist.Reply, _ error) {
 	for {
-		err := UpdateImportLists(s.cfg.Dir, func(lists *ImportLists) { reply = lists.apply(role, report) })
+		var err error
+		if report.Reads != nil {
+			err = UpdateReadLists(s.cfg.Dir, func(lists *ReadLists) { lists.apply(role, *report.Reads) })
+		} else {
+			err = UpdateImportLists(s.cfg.Dir, func(lists *ImportLists) { reply = lists.apply(role, report) })
+		}
 		if !store.IsDiskFull(err) {
 			if err != nil {
 				s.cancel(err)

@@ -4,6 +4,7 @@ package frame
 //
 //	{"runner":"started","interpreter":PATH,"version":TEXT}  before it loads anything
 //	{"runner":"imported","modules":[MODULE...]}             before ready, or before the response of the importing call
+//	{"runner":"read","read":NOTICE}                         likewise, for a file, a package or a variable
 //	{"runner":"ready"}                                      the function is loaded; no record is sent before
 //	{"runner":"closed"}                                     after the end of the input, every close has succeeded
 //	{"runner":"failed","error":TRACEBACK}                   instead of ready or closed
@@ -19,8 +20,10 @@ import (
 	"time"
 
 	"weir/internal/failure/exitcode"
+	"weir/internal/responsecache/readlist"
 	"weir/internal/worker/pool"
 	"weir/internal/worker/proc"
+	"weir/internal/worker/readwatch"
 	"weir/stream"
 )
 
@@ -36,6 +39,7 @@ type Runner struct {
 	TakesSlices   bool // likewise, with a context from WithSliceCall
 	// OnImports, if not nil, gets the modules that a process has loaded, before any later response of that process is handled.
 	OnImports func([]Module)
+	Reads     *readwatch.Recorder // gets what else a process has read; may be nil
 }
 
 // A Module is a source file of the user that a runner has imported.
@@ -51,11 +55,12 @@ var runnerPrefix = []byte(`{"runner":`)
 
 // runnerReport has the fields of a runner's messages. A session keeps the latest value of each.
 type runnerReport struct {
-	Event       string   `json:"runner"`
-	Interpreter string   `json:"interpreter"`
-	Version     string   `json:"version"`
-	Error       string   `json:"error"`
-	Modules     []Module `json:"modules"`
+	Event       string          `json:"runner"`
+	Interpreter string          `json:"interpreter"`
+	Version     string          `json:"version"`
+	Error       string          `json:"error"`
+	Modules     []Module        `json:"modules"`
+	Read        readlist.Notice `json:"read"`
 }
 
 // The reasons to kill a process that is loading.
@@ -75,10 +80,15 @@ func (s *session) handleRunnerMessage(line []byte) error {
 		}
 		return nil
 	}
+	if report.Event == "read" {
+		s.cfg.Runner.Reads.Add(report.Read)
+		return nil
+	}
 	s.reader.runner = report
 	switch event := report.Event; event {
 	case "started":
 	case "ready":
+		s.cfg.Runner.Reads.FlushBriefly() // No result precedes the facts about a model, even in a run that is killed.
 		s.conn.MarkReady()
 		s.conn.WakeWriter()
 	case "closed", "failed":

@@ -199,10 +199,29 @@ class MapTest(unittest.TestCase):
         """
         self.assertEqual(run_script(script % (1, ""), "2"), ("2", ""))
         self.assertEqual(run_script(script % (1, ""), "2"), ("2", ""))
-        result, messages = run_script(script % (1, ""), "3")
-        self.assertRegex(result + messages, "^2.*Warning: .*arguments.*forget=True")
         self.assertEqual(run_script(script % (10, "'keep': True"), "2")[0], "2")
-        self.assertEqual(run_script(script % (10, "'forget': True"), "3")[0], "30")
+        self.assertEqual(run_script(script % (10, "'forget': True"), "2")[0], "20")
+
+    def test_arguments_count_if_a_worker_reads_them(self):
+        script = """
+            import os
+            def f(n): return [os.getpid(), %s]
+            if __name__ == "__main__": print(*weir_sdk.map(f, [1], data_dir="arguments"))
+        """
+        for expression, results in (("sys.argv[0]", 1), ("sys.argv[1:]", 2)):
+            outputs = [run_script(script % expression, argument)[0] for argument in "aba"]
+            self.assertEqual((len(set(outputs)), outputs[2]), (results, outputs[0]), outputs)
+
+    def test_changed_file_needs_a_decision(self):
+        script = """
+            def f(n): return open("prompt.txt").read()
+            if __name__ == "__main__": print(*weir_sdk.map(f, [1], data_dir="prompted", **{%s}))
+        """
+        Path("prompt.txt").write_text("old")
+        self.assertEqual(run_script(script % "")[0], "old")
+        Path("prompt.txt").write_text("new")
+        self.assertRegex(run_script(script % "")[1], "WeirError: .*prompt.txt changed.*keep=True.*forget=True")
+        self.assertEqual(run_script(script % "'forget': True")[0], "new")
 
     @unittest.skipUnless(importlib.util.find_spec("cloudpickle"), "needs cloudpickle")
     def test_closure_keeps_its_results(self):

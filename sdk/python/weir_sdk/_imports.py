@@ -15,11 +15,11 @@ from ._frames import Channel
 
 _STANDARD_LIBRARY = os.path.dirname(os.__file__) + os.sep
 _PACKAGE_DIRECTORIES = {"site-packages", "dist-packages"}
-# map passes the arguments of a script in this variable, as JSON. Its name makes weir treat them as a credential.
+# map passes the arguments of a script in this variable, as JSON. Its name keeps them out of the role's settings.
 ARGV_VARIABLE = "MAP_ARGV_SECRET"
 
 
-def _is_installed(path: str) -> bool:
+def is_installed(path: str) -> bool:
     """Report whether a file belongs to the standard library or to an installed package."""
     return path.startswith(_STANDARD_LIBRARY) or not _PACKAGE_DIRECTORIES.isdisjoint(path.split(os.sep))
 
@@ -34,7 +34,7 @@ def compile_own_modules_from_source(on_load: Callable[[str, bytes], None] | None
 
     def get_code(self: SourceFileLoader, fullname: str) -> CodeType | None:
         path = os.path.abspath(self.get_filename(fullname))
-        if _is_installed(path):
+        if is_installed(path):
             return get_cached_code(self, fullname)
         source = self.get_data(path)
         if on_load:
@@ -51,7 +51,7 @@ def watch_own_extensions(on_load: Callable[[str, bytes], None], project_dir: str
 
     def create_module(self: ExtensionFileLoader, spec: ModuleSpec) -> ModuleType | None:
         path = os.path.abspath(self.path)
-        if not _is_installed(path) and os.path.realpath(path) not in built:
+        if not is_installed(path) and os.path.realpath(path) not in built:
             with open(path, "rb") as file:
                 on_load(path, file.read())
         return create_unwatched(self, spec)
@@ -92,7 +92,6 @@ def import_reporter(channel: Channel) -> Callable[[str, bytes], None]:
 
 def import_reference(reference: str, project_dir: str) -> ModuleType:
     """Import a file, or a module by its name. The working directory is that of the pipeline. project_dir may be ""."""
-    sys.argv = [reference, *json.loads(os.environ.pop(ARGV_VARIABLE, "[]"))]
     is_file = reference.endswith(".py")
     folders = ([] if is_file else [os.getcwd()]) + ([os.path.realpath(project_dir)] if project_dir else [])
     candidates = [root for folder in folders for root in (folder, os.path.join(folder, "src"))]

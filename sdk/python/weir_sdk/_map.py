@@ -17,7 +17,7 @@ from typing import Any
 from ._codec import decode_exactly, encode
 from ._imports import ARGV_VARIABLE
 from ._map_pickle import StablePickler
-from ._map_results import ScriptArguments, claim_directory
+from ._map_results import claim_directory
 from ._map_source import FunctionPickler, PathText, locate
 from ._map_values import (
     CHANGE_ERROR,
@@ -109,17 +109,12 @@ def map(
     elif not project_keys:
         role["interpreter"] = sys.executable
         environment["PYTHONPATH"] = os.pathsep.join(os.path.abspath(path) for path in sys.path)
-    arguments = None
     if data_dir is not None:
         role["remember"] = True
         command += ["--from-start", "--data-dir=" + os.path.join(data_dir, source.name)]
         command += ["--forget=map"] * forget + ["--keep=map"] * keep
         if source.module_text:
             claim_directory(data_dir, source, function, inherits=keep)
-        if is_script:
-            arguments = ScriptArguments(data_dir, source, starts_over=forget, keeps_results=keep)
-    if arguments and arguments.have_changed():
-        warn("the stored results come from other arguments of this script: if those affect them, pass forget=True")
     role = _escape_variables({**role, **settings})
     argv = json.dumps(sys.argv[1:])
     if getattr(function, "__module__", "") == "__main__" and len(argv) <= _MAX_ARGV_BYTES:
@@ -138,11 +133,7 @@ def map(
             cleanup.enter_context(source.written())
             process = _start(command, pipeline, source.directory, environment)
             cleanup.callback(_stop, process)
-            exchange = _Exchange(process, iter(items), codec, return_exceptions)
-            for result in exchange.results():
-                if arguments:
-                    arguments.record()
-                yield result
+            yield from _Exchange(process, iter(items), codec, return_exceptions).results()
 
     return run()
 

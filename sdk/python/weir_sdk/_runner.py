@@ -8,6 +8,7 @@ moves the process into an event loop. Calls then run concurrently, and weir limi
 from __future__ import annotations
 
 import inspect
+import json
 import os
 import sys
 from functools import partial
@@ -17,7 +18,7 @@ from typing import NoReturn
 from ._calls import Call, Caller, FileCaller, require_event_loop, run_until_suspended
 from ._failures import format_error, shorten
 from ._frames import Channel, to_os_path
-from ._imports import compile_own_modules_from_source, import_reporter, watch_own_extensions
+from ._imports import ARGV_VARIABLE, compile_own_modules_from_source, import_reporter, watch_own_extensions
 from ._loader import Target
 from ._settings import Settings
 from ._shutdown import Shutdown
@@ -28,6 +29,8 @@ _EXIT_NOT_LOADABLE = 78
 _EXIT_TRY_LATER = 75
 # The first release that reads and writes Parquet's types UUID and JSON, and the last one for Python 3.9.
 _MIN_PYARROW_VERSION = 21
+# weir sets this variable in a run with a data directory.
+_READS_VARIABLE = "WEIR_RUNNER_READS"
 
 
 def main(settings: Settings) -> NoReturn:
@@ -64,6 +67,11 @@ async def _serve(channel: Channel, shutdown: Shutdown, settings: Settings) -> No
     compile_own_modules_from_source(report_import)
     if report_import:
         watch_own_extensions(report_import, to_os_path(settings["project_dir"]))
+    sys.argv = [to_os_path(settings["file"]), *json.loads(os.environ.pop(ARGV_VARIABLE, "[]"))]
+    if os.environ.pop(_READS_VARIABLE, ""):
+        from ._reads import ReadReporter
+
+        ReadReporter(channel)
     try:
         target = Target(settings)
         if table_settings := settings["table"]:

@@ -1,0 +1,158 @@
+package datadir
+
+// This file connects the facts about what roles have read to the provenance of the results. responses_reads.go does the same for
+// stored responses, and internal/worker/readwatch/DESIGN.md has the rules.
+
+import (
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"weir/internal/pipefile"
+	"weir/internal/pipefile/roleversion"
+	"weir/internal/plan/rerun"
+	"weir/internal/responsecache/readlist"
+	"weir/internal/state/cachestore"
+)
+
+// A readJudge implements cachestore.ReadJudge for the pipeline file of a run.
+type readJudge struct {
+	file   *pipefile.File
+	dir    string // that of the store
+	source readlist.Source
+	// code and named have, by role, the set of its scripts and modules, and of the other files and directories that it names. They
+	// are nil until a run has reported something.
+	code, named map[string]map[string]bool
+}
+
+func newReadJudge(f *pipefile.File, dir string) *readJudge {
+	return &readJudge{file: f, dir: dir, source: f.ReadSource("")}
+}
+
+// IsDeclared is true for a role's own code. It is also true for the files of other roles, which those roles and weir open, unless
+// the role has itself reported the file.
+func (j *readJudge) IsDeclared(role string, key readlist.Key, fact readlist.Fact) bool {
+	kind, name := key.Split()
+	if kind != readlist.File {
+		return false
+	}
+	j.listDeclared()
+	if j.code[role][name] || fact.IsCertain {
+		return j.code[role][name]
+	}
+	return !containsFile(j.named[role], name) && slices.ContainsFunc(slices.Collect(maps.Keys(j.code)), func(other string) bool {
+		return j.code[other][name] || containsFile(j.named[other], name)
+	})
+}
+
+func (j *readJudge) listDeclared() {
+	if j.code != nil {
+		return
+	}
+	j.code, j.named = make(map[string]map[string]bool), make(map[string]map[string]bool)
+	imports, _ := cachestore.LoadImportLists(j.dir) // Each run reports that error elsewhere. The lists are then empty.
+	for role := range j.file.Roles {
+		const code = roleversion.Program | roleversion.Table | roleversion.SinkScript
+		list := j.file.Version(role, code|roleversion.Argument)
+		j.code[role] = setOf(slices.AppendSeq(list.Names(code, 0), maps.Keys(imports.Roles[role].Modules)))
+		j.named[role] = setOf(list.Names(roleversion.Argument, 0))
+	}
+}
+
+// containsFile reports whether a set has a file, or a directory above it.
+func containsFile(set map[string]bool, name string) bool {
+	for dir := filepath.Dir(name); dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
+		if set[dir+"/"] {
+			return true
+		}
+	}
+	return set[name]
+}
+
+func (j *readJudge) HasChanged(key readlist.Key, fact readlist.Fact) bool {
+	facts := readlist.Set{key: fact}
+	return len(facts.ChangedIn(j.source.Compare(facts))) > 0
+}
+
+func (j *readJudge) Exists(key readlist.Key) bool {
+	_, name := key.Split()
+	_, err := os.Stat(j.source.Path(name))
+	return err == nil
+}
+
+// loadReads returns the lists of the store in dir, as they are once a run that was killed is settled.
+func loadReads(f *pipefile.File, dir string) (*cachestore.ReadLists, error) {
+	lists, err := cachestore.LoadReadLists(dir)
+	if err == nil {
+		lists.Settle(newReadJudge(f, dir))
+	}
+	return lists, err
+}
+
+// addReads adds the facts of each role to its recorded version, and their present state to its present one.
+func (d *Dir) addReads(r *rerun.ResultFacts) error {
+	f := d.plan.File()
+	lists, err := loadReads(f, cachestore.DirPath(d.Path))
+	if err != nil || r.Recorded == nil {
+		return err
+	}
+	for role, recorded := range r.Recorded.Roles {
+		if now, exists := r.Versions[role]; exists {
+			reads := lists.Roles[role].Results
+			reads.Add(recorded.Reads) // from the version of an earlier release
+			recorded.Reads, now.Reads = reads, f.ReadSource(role).Compare(reads)
+			r.Recorded.Roles[role], r.Versions[role] = recorded, now
+		}
+	}
+	return nil
+}
+
+// beginReadLists stores the facts of the provenance, and prepares the lists for the reports of a run. It returns the set of the
+// roles that the lists did not have, as after an upgrade.
+func (d *Dir) beginReadLists() (isNew map[string]bool, _ error) {
+	f, dir, next := d.plan.File(), cachestore.DirPath(d.Path), make(map[string]cachestore.RoleReads)
+	for _, role := range d.plan.Roles() {
+		reads := d.provenance.Roles[role].Reads
+		if reads.Add(f.ParameterFacts(role)); len(reads) > 0 || f.RunsProgram(role) {
+			next[role] = cachestore.RoleReads{Results: reads}
+		}
+	}
+	if d.listsReads = len(next) > 0; !d.listsReads {
+		return nil, nil
+	}
+	isNew = make(map[string]bool)
+	err := cachestore.UpdateReadLists(dir, func(lists *cachestore.ReadLists) {
+		lists.Settle(newReadJudge(f, dir))
+		for role, reads := range next {
+			old, isListed := lists.Roles[role]
+			reads.Namespace = old.Namespace // Unless Responses.BeginRun changes that, an idle run then writes nothing.
+			if !d.plan.CachesResponses(role) {
+				reads.Namespace = cachestore.Namespace{}
+			}
+			next[role], isNew[role] = reads, !isListed
+		}
+		lists.Roles = next
+	})
+	return isNew, err
+}
+
+// endReadLists settles the reports of a run whose nodes have stopped, and returns what the user must know about them.
+func (d *Dir) endReadLists() (warnings []string) {
+	if !d.listsReads {
+		return nil
+	}
+	dir := cachestore.DirPath(d.Path)
+	_ = cachestore.UpdateReadLists(dir, func(lists *cachestore.ReadLists) { // After an error, the next run settles them.
+		if keys := lists.Settle(newReadJudge(d.plan.File(), dir)); len(keys) > 0 {
+			warnings = append(warnings, fmt.Sprintf("%s changed during the run, which weir takes for the work of a program; "+
+				"if a role only reads such a file, list it under files", rerun.FormatReads(keys)))
+		}
+		if lists.Gap != "" && !lists.IsGapReported {
+			warnings = append(warnings, "weir cannot record all files that "+lists.Gap+": list those that affect the results under files")
+			lists.IsGapReported = true
+		}
+	})
+	return warnings
+}
