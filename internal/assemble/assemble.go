@@ -160,6 +160,7 @@ func (b *roleBuilder) programConfig() worker.Config {
 	cfg.Node = string(b.Node)
 	cfg.Log = b.Log
 	cfg.Env, cfg.BeforeStart = b.project.Apply(cfg.Env), b.beforeStart()
+	b.chooseVirtualenv(&cfg)
 	b.recordReads(&cfg)
 	return cfg
 }

@@ -7,6 +7,7 @@ import (
 	"context"
 	"log/slog"
 	"os/exec"
+	"path/filepath"
 	"sync"
 
 	"weir/internal/pipefile"
@@ -14,6 +15,8 @@ import (
 	"weir/internal/project"
 	"weir/internal/project/environment"
 	"weir/internal/ship"
+	"weir/internal/worker/function"
+	"weir/node/worker"
 	"weir/stream"
 )
 
@@ -35,17 +38,13 @@ func PackBundle(f *pipefile.File, patterns []string) (*ship.Bundle, error) {
 type ProjectOptions struct {
 	OnBuild func()       // is called before a build
 	Warn    func(string) // gets each warning about the environment
-	// IsShipped means that the command also ships the project, and so warns of the lock files that no step uses.
-	IsShipped bool
 }
 
 // OpenProject returns the environment of the project of f, which must have one. Unless the environment is open already,
 // OpenProject builds it if necessary, and reports as options say.
 func OpenProject(ctx context.Context, f *pipefile.File, options ProjectOptions) (*project.Environment, error) {
 	env, err := f.ProjectEnvironment(func() (*project.Environment, error) {
-		cfg := localEnvironmentConfig(f)
-		cfg.WarnsOfGaps = !options.IsShipped
-		env, err := environment.Open(project.WithBuildListener(ctx, options.OnBuild), cfg)
+		env, err := environment.Open(project.WithBuildListener(ctx, options.OnBuild), localEnvironmentConfig(f))
 		if err != nil {
 			return nil, err
 		}
@@ -68,7 +67,7 @@ func OpenProject(ctx context.Context, f *pipefile.File, options ProjectOptions) 
 
 // localEnvironmentConfig describes the project of f in the user's folder. The result packs the files at most once.
 func localEnvironmentConfig(f *pipefile.File) environment.Config {
-	cfg := environment.Config{Cache: ship.New(ship.Config{}), IsUsersFolder: true}
+	cfg := environment.Config{Cache: ship.New(ship.Config{}), IsUsersFolder: true, CheckGap: f.CheckGap}
 	cfg.Settings, cfg.Dir = f.ProjectSettings()
 	pack := sync.OnceValues(func() (*ship.Bundle, error) { return packBuildFiles(f) })
 	cfg.CopyFiles = func(dest string) error {
@@ -110,6 +109,19 @@ func (b *roleBuilder) openProject() (err error) {
 		})
 	}
 	return err
+}
+
+// chooseVirtualenv makes a Python function use the .venv beside the pipeline file, as uv does, unless the user has chosen otherwise.
+func (b *roleBuilder) chooseVirtualenv(cfg *worker.Config) {
+	f := b.plan.File()
+	if cfg.Function == nil || function.IsJavaScript(cfg.Exec[0]) || f.IsShipped() {
+		return
+	}
+	_, setsPath := f.Roles[b.name].Env["PATH"]
+	isChosen := f.HasProject() || len(cfg.Function.Interpreter) > 0 || setsPath || project.HasActiveEnvironment()
+	if python, err := exec.LookPath(filepath.Join(f.Dir, ".venv", "bin", "python")); err == nil && !isChosen {
+		cfg.Function.Interpreter = []string{python}
+	}
 }
 
 // beforeStart returns the worker.Config.BeforeStart of the role, or nil. Only a long-running node needs one: a run keeps the

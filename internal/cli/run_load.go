@@ -86,9 +86,8 @@ func (r *pipelineRunner) openProject(ctx context.Context, f *pipefile.File) erro
 	for role := range f.Roles {
 		if runsHere := !r.onCluster || !f.IsShippable(role); runsHere && f.NeedsEnvironment(role) {
 			_, err := assemble.OpenProject(ctx, f, assemble.ProjectOptions{
-				OnBuild:   func() { r.Notify("building the project's environment") },
-				Warn:      func(warning string) { r.Notify("warning: " + warning) },
-				IsShipped: r.onCluster,
+				OnBuild: func() { r.Notify("building the project's environment") },
+				Warn:    func(warning string) { r.Notify("warning: " + warning) },
 			})
 			return err
 		}

@@ -48,6 +48,12 @@ func (f *File) BundleFiles(patterns []string) (files BundleFiles, err error) {
 	if !f.HasProject() {
 		return files, nil
 	}
+	settings, folder := f.ProjectSettings()
+	for _, gap := range project.GapsOf(os.DirFS(folder), settings) { // Other nodes get no environment of this machine.
+		if err := f.CheckGap(gap); err != nil {
+			return files, fmt.Errorf("project: %w", err)
+		}
+	}
 	names, warnings, err := f.projectFiles()
 	for _, name := range append(names, ".") {
 		files.Names = append(files.Names, filepath.Join(workDir, f.project.Dir, name))
@@ -129,9 +135,6 @@ func (f *File) projectFiles() (names, warnings []string, err error) {
 		names = append(names, entry.Name)
 	}
 	gaps := project.GapsOf(os.DirFS(folder), settings)
-	for _, gap := range gaps {
-		warnings = append(warnings, gap.Warning)
-	}
 	if len(recipe)+len(gaps) == 0 && f.hasFile(filepath.Join(f.project.Dir, "pyproject.toml")) {
 		warnings = append(warnings, "the project has neither uv.lock nor requirements.txt, so the nodes install nothing: run uv lock, or set setup")
 	}

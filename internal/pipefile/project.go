@@ -3,6 +3,7 @@ package pipefile
 // This file parses the key project, and holds the environment that the project has on this machine.
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -12,6 +13,7 @@ import (
 
 	"weir/internal/configkey"
 	"weir/internal/project"
+	"weir/internal/worker/function"
 )
 
 // maxSetupBytes limits the key setup, which the Raft log stores with each role.
@@ -152,6 +154,18 @@ func (f *File) CheckProject() *configkey.Error {
 	}
 	if _, err := f.projectRecipe(); err != nil {
 		return &configkey.Error{Pos: f.project.position, Text: "project: " + err.Error()}
+	}
+	return nil
+}
+
+// CheckGap returns an error if some role may need the packages that nothing installs. A function does not if it is written in the
+// other language, or has an interpreter of its own.
+func (f *File) CheckGap(gap project.Gap) error {
+	for _, r := range f.Roles {
+		needsNone := r.Function != nil && (len(r.Function.Interpreter) > 0 || function.IsJavaScript(r.Exec[0]) == gap.IsPython)
+		if r.runsProgram() && !needsNone {
+			return errors.New(gap.Message)
+		}
 	}
 	return nil
 }

@@ -82,7 +82,7 @@ func checkProjectLayout(t *testing.T, l layout, dir string) {
 }
 
 func checkSetupIsSuggested(t *testing.T, dir, setup string) {
-	if gaps := project.GapsOf(os.DirFS(dir), project.Settings{Dir: "."}); len(gaps) != 1 || !strings.Contains(gaps[0].Warning, "'"+setup+"'") {
+	if gaps := project.GapsOf(os.DirFS(dir), project.Settings{Dir: "."}); len(gaps) != 1 || !strings.Contains(gaps[0].Message, "'"+setup+"'") {
 		t.Errorf("weir suggests %v, want %s", gaps, setup)
 	}
 	if manual, err := os.ReadFile("../../docs/reference/project.md"); !bytes.Contains(manual, []byte(setup)) {

@@ -63,7 +63,7 @@ func (r *recipeReader) addOtherTools(step *Step) {
 // A Gap is a language whose packages a project declares, but no step installs.
 type Gap struct {
 	IsPython bool
-	Warning  string
+	Message  string // has the setting that fills the gap
 }
 
 // GapsOf returns at most one Gap for each language of the project whose folder is files.

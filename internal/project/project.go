@@ -75,6 +75,12 @@ func takeVariable(variables []string, name string) (value string, others []strin
 	return strings.TrimPrefix(variables[i], name+"="), slices.Delete(others, i, i+1)
 }
 
+// HasActiveEnvironment reports whether the user has activated a virtualenv, or another environment of conda than the one that every
+// login has.
+func HasActiveEnvironment() bool {
+	return os.Getenv("VIRTUAL_ENV") != "" || os.Getenv("CONDA_PREFIX") != "" && os.Getenv("CONDA_DEFAULT_ENV") != "base"
+}
+
 // A BuildError means that a project has no environment, although its files are there.
 type BuildError struct{ Err error }
 

@@ -43,7 +43,8 @@ const (
 type Step struct {
 	Tool    Tool
 	Command string // for /bin/sh
-	// Fallback, if set, runs when Command has failed, and installs less. Check, if set, runs last, and warns if it fails.
+	// Fallback, if set, runs when Command has failed, and installs less. Check, if set, fails the build if it fails. It runs last, so
+	// that a missing interpreter or network is reported as such.
 	Fallback, Check Attempt
 	// Interpreters names the programs whose versions the result depends on.
 	Interpreters []string
@@ -60,8 +61,8 @@ type Step struct {
 	furtherLockFiles []string // those of FurtherInputs that are shipped in spite of ignore rules
 }
 
-// An Attempt is a further command of a Step, and the warning that it may cause.
-type Attempt struct{ Command, Warning string }
+// An Attempt is a further command of a Step, and what the user is told if it decides the result.
+type Attempt struct{ Command, Message string }
 
 // A Recipe has the steps that build an environment. It is empty for a project without one.
 type Recipe []Step
@@ -275,7 +276,7 @@ func (r Recipe) RequiredFiles() (names []string) {
 func (r Recipe) Key(describe func(interpreter string) string) string {
 	sum := sha256.New()
 	for _, step := range r {
-		fmt.Fprintf(sum, "%q %q %q\n", step.Command, step.LockFiles, step.FurtherInputs) // fmt sorts a map.
+		fmt.Fprintf(sum, "%q %q %q\n", step.Check.Command+step.Command, step.LockFiles, step.FurtherInputs) // fmt sorts a map.
 		for _, interpreter := range step.Interpreters {
 			fmt.Fprintf(sum, "%q\n", describe(interpreter))
 		}

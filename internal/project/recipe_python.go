@@ -55,7 +55,7 @@ func pythonSettingsFiles() []string { return append(pythonManifests("."), python
 
 func (r *recipeReader) uvStep() Step {
 	step := newStep(UV, uvCommand, "python3")
-	step.Check = Attempt{uvLockCheck, "uv.lock is out of date, but its versions are installed: run uv lock"}
+	step.Check = Attempt{uvLockCheck, "uv.lock does not match the project: run uv lock"}
 	if len(r.readPyproject().Tool.UV.Workspace.Members) > 0 {
 		step.Command += " --all-packages"
 		step.Fallback = Attempt{uvCommand, "only the root of the workspace is installed, and not all its members"}

@@ -111,14 +111,16 @@ func (b *builder) runStep(ctx context.Context, step project.Step) error {
 	}
 	err := b.runCommand(ctx, step.Tool, step.Command)
 	if err != nil && step.Fallback.Command != "" && b.runCommand(ctx, step.Tool, step.Fallback.Command) == nil {
-		b.warnings = append(b.warnings, fmt.Sprintf("%s; the next edit tries again: %v", step.Fallback.Warning, err))
+		b.warnings = append(b.warnings, fmt.Sprintf("%s; the next edit tries again: %v", step.Fallback.Message, err))
 		b.mayHaveReadCode, err = true, nil
 	}
 	if err != nil {
 		return err
 	}
-	if step.Check.Command != "" && b.runCommand(ctx, step.Tool, step.Check.Command) != nil {
-		b.warnings = append(b.warnings, step.Check.Warning)
+	if step.Check.Command != "" {
+		if err := b.runCommand(ctx, step.Tool, step.Check.Command); err != nil {
+			return fmt.Errorf("%s; %w", step.Check.Message, err)
+		}
 	}
 	hasInstalledModules := exists(filepath.Join(b.source, project.NodeModules)) // A setup command may serve only Python.
 	b.mayHaveReadCode = b.mayHaveReadCode || hasInstalledModules && (step.CopiesCode || step.HasInstallScripts)

@@ -40,8 +40,9 @@ type Config struct {
 
 	// IsUsersFolder means that Dir is not a working copy, so that its .venv and node_modules are used if they exist.
 	IsUsersFolder bool
-	// WarnsOfGaps adds the warnings of project.GapsOf. A command that ships the project has printed those already.
-	WarnsOfGaps bool
+	// CheckGap, if not nil, says whether a lock file that nothing installs is an error. A command that ships the project has
+	// checked that already.
+	CheckGap func(project.Gap) error
 	// CopyFiles fills a new directory with the project's shipped files. Only a build calls it.
 	CopyFiles func(dest string) error
 	// HashFiles identifies the contents of those files. The result is "" if CopyFiles would fail.
@@ -74,9 +75,12 @@ func open(ctx context.Context, cfg Config) (*project.Environment, error) {
 		recipe = recipe.Without(project.NPM) // A setup command may fill $WEIR_ENV too.
 	}
 	for _, gap := range project.GapsOf(os.DirFS(cfg.Dir), cfg.Settings) {
-		isFilled := gap.IsPython && env.Dir != "" || !gap.IsPython && usesOwnModules
-		if cfg.WarnsOfGaps && !isFilled {
-			env.Warnings = append(env.Warnings, gap.Warning)
+		isFilled := gap.IsPython && (env.Dir != "" || project.HasActiveEnvironment()) || !gap.IsPython && usesOwnModules
+		if isFilled || cfg.CheckGap == nil {
+			continue
+		}
+		if err := cfg.CheckGap(gap); err != nil {
+			return nil, fmt.Errorf("project: %w", err)
 		}
 	}
 	if len(recipe) == 0 {
