@@ -37,8 +37,7 @@ type Env struct {
 	RunDir string
 	// AllowDuplicates is the flag --allow-duplicates of that run.
 	AllowDuplicates bool
-	// HeldSinks lists the file sinks whose output that run publishes itself. With a data directory, they write to hidden
-	// directories. Without one, they leave earlier Parquet files in place.
+	// HeldSinks lists the file sinks whose output that run publishes itself. They write to hidden directories.
 	HeldSinks []string
 	// HidesCopies is connector.SinkEnv.HidesCopies.
 	HidesCopies bool

@@ -156,8 +156,8 @@ func (b *roleBuilder) openSink() (stream.Sink, error) {
 	env.FileTable, env.FileTaps = b.fileTable(), b.plan.FileTaps()
 	b.result.FileTable = env.FileTable
 	env.InputTables = b.inputTablesFunc()
-	env.IsHeld, env.HidesCopies = slices.Contains(b.HeldSinks, b.name), b.HidesCopies
-	env.IsStaged = env.IsHeld && b.plan.RunMode().DataDir
+	env.IsStaged, env.HidesCopies = slices.Contains(b.HeldSinks, b.name), b.HidesCopies
+	env.RunHasDataDir = b.plan.RunMode().DataDir
 	env.Stdout = cmp.Or[io.Writer](b.Stdout, os.Stdout)
 	if err := b.connectToInputTap(&env); err != nil {
 		return nil, err

@@ -69,7 +69,7 @@ func (b *roleBuilder) connectToInputTap(env *connector.SinkEnv) error {
 	}
 	env.InputTap = b.plan.InputTapOf(b.name)
 	if sinks := perInputSinks(b.plan, env.InputTap); sinks != nil {
-		env.InputSettingsDigest, env.WithholdsEmptyResults = sinks.SettingsDigest, b.plan.RunMode().DataDir
+		env.InputSettingsDigest = sinks.SettingsDigest
 	}
 	return nil
 }

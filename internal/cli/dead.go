@@ -199,7 +199,7 @@ func newDeadDropCommand() *cobra.Command {
 	dir := addDataDirFlag(cmd)
 	cmd.RunE = wrapRunE(func(cmd *cobra.Command, args []string) error {
 		filter := deadLetterFilter(*all, args)
-		dropped, err := queryDeadLetters(client, *dir, "DELETE /v1/dead"+encodeFilterQuery(filter), filter, (*datadir.DeadLetters).Drop)
+		dropped, err := queryDeadLetters(client, *dir, "DELETE /v1/dead"+encodeFilterQuery(filter), filter, (*datadir.DeadLetters).DropForUser)
 		if err != nil {
 			return err
 		}

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/base/glob"
 	"weir/internal/tier"
 )
 
@@ -219,10 +220,12 @@ func (j *nightlyJob) runAndKill(heldDay string, otherDays ...string) {
 	j.write(filepath.Join(control, "hold-"+heldDay), nil)
 	cmd := j.newRun("--update")
 	j.must(cmd.Start())
+	// The outputs of the days that already have some are withheld until the end of the next run.
+	newDays := slices.DeleteFunc(slices.Clone(otherDays), func(day string) bool { return before[j.outputPath("project", "text", day)] != "" })
 	isReady := func() bool {
-		now := j.outputVersions()
+		now, withheld := j.outputVersions(), glob.FindIn(j.root, "project/*/eu/.weir.*.withheld")
 		_, err := os.Stat(filepath.Join(control, "held"))
-		return err == nil && !slices.ContainsFunc(otherDays, func(day string) bool {
+		return err == nil && len(withheld) == 2*(len(otherDays)-len(newDays)) && !slices.ContainsFunc(newDays, func(day string) bool {
 			text, table := j.outputPath("project", "text", day), j.outputPath("project", "table", day)
 			return now[text] == before[text] || now[table] == before[table]
 		})
@@ -238,15 +241,16 @@ func (j *nightlyJob) runAndKill(heldDay string, otherDays ...string) {
 	j.must(awaitTaggedExit(j.root, time.Minute))
 	j.must(os.RemoveAll(filepath.Join(control, "held")))
 	j.takeCalledDays()
-	j.setMade(otherDays)
+	j.setMade(newDays)
 	j.checkOutputs(0)
+	j.setMade(otherDays)
 }
 
 // outputVersions returns the size and the modification time of each output, by path.
 func (j *nightlyJob) outputVersions() map[string]string {
 	versions := make(map[string]string)
 	for _, sink := range []string{"text", "table"} {
-		paths, _ := filepath.Glob(filepath.Join(j.root, "project", sink, "eu/*")) // The pattern is valid.
+		paths, _ := filepath.Glob(filepath.Join(j.root, "project", sink, "eu/[^.]*")) // The pattern is valid.
 		for _, path := range paths {
 			if info, err := os.Stat(path); err == nil {
 				versions[path] = fmt.Sprint(info.Size(), info.ModTime())

@@ -23,7 +23,9 @@ type upgradeEdit struct {
 }
 
 // upgradeEdits lists the only exceptions that TestPreviousManual allows. Empty it after each release.
-var upgradeEdits = []upgradeEdit{}
+var upgradeEdits = []upgradeEdit{
+	{"allow them with `--max-dead N`", "docs/tasks/dead-letters.md", "--data-dir state   # writes 4", "--data-dir state --max-dead 1   # writes 4"},
+}
 
 // manualGoPrograms has the patterns of the Go programs that the manual shows or links to. Each directory is one package.
 var manualGoPrograms = []string{

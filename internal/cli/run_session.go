@@ -323,7 +323,9 @@ func (r *pipelineRunner) Summary(stats session.RunStats, st api.Status, kill sup
 		writeRunSummary(&r.notices, stats, st, kill, r)
 		writeFewSlices(&r.notices, s.Plan, st, stats.Pipeline)
 		writePendingWork(&r.notices, s.Plan, findPipeline(st, stats.Pipeline))
-		writeOutputPaths(&r.notices, s.Plan.File(), s.Nodes)
+		if !s.HasUnpublishedOutput() {
+			writeOutputPaths(&r.notices, s.Plan.File(), s.Nodes)
+		}
 	}
 	warnUnhealthyNodes(&r.notices, stats.Sick)
 	warnMissingFields(&r.notices, stats.Missing)

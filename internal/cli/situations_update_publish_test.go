@@ -10,13 +10,14 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/base/glob"
 	"weir/internal/failure/exitcode"
 	"weir/internal/tier"
 )
 
 // This file has the steps of an updateScenario that withdraw input, or stop an update before it has published its output.
 
-// TestUpdateScenariosFindOutputWrittenInPlace adds --limit to the updates that are stopped, which makes them write in place.
+// TestUpdateScenariosFindOutputWrittenInPlace empties an output after each update that has failed, as writing in place would.
 func TestUpdateScenariosFindOutputWrittenInPlace(t *testing.T) {
 	tier.In(t, tier.E2E)
 	tier.Need(t, "perl")
@@ -25,7 +26,11 @@ func TestUpdateScenariosFindOutputWrittenInPlace(t *testing.T) {
 	const firstSeed, maxSeeds = 2, 40 // The first seed finds the bug, until the generator changes.
 	for _, seed := range tier.Range(firstSeed, maxSeeds) {
 		s := newUpdateScenario(t, "weir", seed)
-		s.failingFlags = []string{"--limit=1000000"}
+		s.afterFailedUpdate = func() {
+			for _, path := range glob.FindIn(s.path("project/out"), "*.jsonl") {
+				s.must(os.Truncate(path, 0))
+			}
+		}
 		if violation := s.play(); strings.HasPrefix(violation, "after a start over that was stopped") {
 			t.Logf("seed %d: %.200s", seed, violation)
 			return
@@ -64,7 +69,7 @@ func (s *updateScenario) updateWithBrokenSigner() string {
 	s.logf("append %q to the function", s.design.fault)
 	s.writeProject("project", nil)
 	stateBefore, _ := os.ReadFile(s.path("state/unfinished.json")) // There may have been no run.
-	flags := append([]string{"--update", "--max-dead=0"}, s.failingFlags...)
+	flags := []string{"--update", "--max-dead=0"}
 	cmd := s.newCommand(s.t.Context(), "project", s.projectArgs(flags...)...)
 	output, _ := cmd.CombinedOutput() // The exit code has the error.
 	code, startsOver := cmd.ProcessState.ExitCode(), strings.Contains(string(output), "update: starting over")
@@ -72,6 +77,9 @@ func (s *updateScenario) updateWithBrokenSigner() string {
 	stateAfter, _ := os.ReadFile(s.path("state/unfinished.json"))
 	if s.design.fault == loadFault && startsOver && (code != exitcode.Config || string(stateAfter) != string(stateBefore)) {
 		s.violate("an update whose function does not load has exited with %d, or has changed the state:\n%s", code, output)
+	}
+	if s.afterFailedUpdate != nil && code != exitcode.OK {
+		s.afterFailedUpdate()
 	}
 	s.takeCalls() // Another version has made them.
 	s.design.fault = ""

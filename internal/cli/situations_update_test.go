@@ -35,10 +35,9 @@ type updateScenario struct {
 	env     []string
 	// isPerInput puts {input} into the name of each sink.
 	isPerInput bool
-	// afterResume may plant a bug in the data directory.
-	afterResume func(dataDir string)
-	// failingFlags are added to the updates that fail or are killed, and may plant a bug.
-	failingFlags []string
+	// afterResume may plant a bug in the data directory, and afterFailedUpdate in the output.
+	afterResume       func(dataDir string)
+	afterFailedUpdate func()
 
 	design  updateDesign
 	lines   int               // how many input lines were generated
@@ -277,7 +276,7 @@ func (s *updateScenario) takeCalls() []string {
 // runAndKill kills a run at its gate, or a few moments after its start, unless it ends first.
 func (s *updateScenario) runAndKill(flag string) (output string) {
 	s.write("project-control/hold", "")
-	cmd, polls := s.newCommand(s.t.Context(), "project", s.projectArgs(append(s.failingFlags, flag)...)...), []int{s.rng.IntN(40), -1, -1}[s.rng.IntN(3)]
+	cmd, polls := s.newCommand(s.t.Context(), "project", s.projectArgs(flag)...), []int{s.rng.IntN(40), -1, -1}[s.rng.IntN(3)]
 	s.logf("weir %s %s, killed after %d polls or at the gate", s.command[0], flag, polls)
 	var stderr strings.Builder
 	cmd.Stderr = &stderr

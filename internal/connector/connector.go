@@ -126,15 +126,12 @@ type SinkEnv struct {
 	// InputTap is the tap of a sink with {input}, and InputSettingsDigest is that tap's text.PerInputSinks.SettingsDigest.
 	InputTap            string
 	InputSettingsDigest uint64
-	// WithholdsEmptyResults makes such a sink leave it to the run whether a result without rows replaces an output with rows.
-	WithholdsEmptyResults bool
 
 	// IsStaged makes a file sink write to a hidden directory, from which its run publishes the files. PublishedName is then the
 	// name that the sink has in the pipeline file, which the connector fills in.
 	IsStaged      bool
 	PublishedName string
-	// IsHeld makes a sink that IsRepeatable leave it to its run to replace the Parquet files of an earlier one.
-	IsHeld bool
+	RunHasDataDir bool // The sink belongs to "weir run" or "weir up" with --data-dir.
 	// HidesCopies makes a start over keep the output of lost input as .NAME.1, and not as NAME.1.
 	HidesCopies bool
 

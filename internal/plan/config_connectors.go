@@ -116,7 +116,7 @@ func (p *Plan) SinkConfig(name string) connector.SinkEnv {
 		Feed:         p.upstreamTaps(name), // where the upstream taps start in a second run
 		Keep:         p.runMode.Keep,       // Rename the file of an earlier run instead of replacing it.
 		Endless:      p.Endless(),
-		IsRepeatable: p.runMode.Place != LongRunning && !p.runMode.DataDir && !p.anyRole(p.Upstream(name), (*roleInfo).readsOnce),
+		IsRepeatable: p.runMode.Place != LongRunning && !p.runMode.DataDir && !p.ReadsOnce(name),
 		Ordered:      r.Order,
 		GetsSlices:   p.GetsSlices(name),
 		Attempts:     cmp.Or(r.Attempts, stream.AttemptsDefault),

@@ -268,6 +268,9 @@ func (p *Plan) HasUnrepeatableInput(role string) bool {
 	})
 }
 
+// ReadsOnce reports whether a run without a data directory may be unable to read some input of a role again.
+func (p *Plan) ReadsOnce(role string) bool { return p.anyRole(p.Upstream(role), (*roleInfo).readsOnce) }
+
 // readsOnce reports whether the role is a tap that a run without a data directory may be unable to read again.
 func (r *roleInfo) readsOnce() bool {
 	return r.kind == KindTap && (!r.tapTraits.Resumes || r.tapTraits.Endless || r.tapTraits.Commits || r.hasTransientInput())

@@ -45,7 +45,7 @@ var SinkKind = connector.Sink[string]{
 		}
 		if env.IsStaged {
 			env.PublishedName = env.ExpandNode(path)
-			path = write.Output{Template: env.PublishedName, Options: env.SinkOptions, PipelineDir: env.Dir}.StagedTemplate()
+			path = write.Output{Template: env.PublishedName, Options: env.SinkOptions, PipelineDir: env.Dir, IsScratch: !env.RunHasDataDir}.StagedTemplate()
 		}
 		// A sink that chooses a file for each line, or encodes lines as CSV or Parquet, cannot copy blocks unchanged. It is
 		// called a partitioned sink, and NewPartitionedConfig returns its configuration.
@@ -55,6 +55,9 @@ var SinkKind = connector.Sink[string]{
 		path = env.ExpandNode(path)
 		if env.Series(path).Rotates() {
 			return write.OpenSeries(write.SeriesConfigFor(path, env))
+		}
+		if err := write.CreateParent(path); err != nil {
+			return nil, err
 		}
 		return write.OpenFile(write.FileConfigFor(path, env))
 	},

@@ -96,12 +96,28 @@ type Output struct {
 	IsPerInput, HasNoFile bool
 	// HasNoRows is set if such an output is known to be empty.
 	HasNoRows bool
-	// IsWithheld is set if this Version has yielded no rows, and the file at Location still has those of an earlier one.
+	// IsWithheld is set if the file at Location still has the rows of an earlier Version. HasNoFile then describes Result.
 	IsWithheld bool
-	// AwaitsCheck is set with IsWithheld until the run has looked for dead letters of the input. Without any, it replaces the
-	// file by EmptyContent, such as a header, or removes it if HasNoFile is set.
-	AwaitsCheck  bool
+	// AwaitsCheck is set with IsWithheld until a run has compared the dead letters of the input with DeadLines.
+	AwaitsCheck bool
+	Result      Result
+	// DeadLines is the number of lines that the file at Location lacks, because they have become dead letters.
+	DeadLines uint64
+	// EmptyContent is the result that release 0.11.0 has withheld, with AwaitsCheck and without Result.
 	EmptyContent string
+}
+
+// A Result is what a withheld Output would become.
+type Result struct {
+	IsStored  bool // false once it was discarded
+	HasNoRows bool
+	Stamp     Stamp
+}
+
+// A Stamp tells a new file from the one that it replaces, also after it has been renamed.
+type Stamp struct {
+	Size    int64 `json:"size"`
+	ModTime int64 `json:"mod_time"` // in Unix nanoseconds
 }
 
 // FoldName returns the same string for all names that a disk may take for one, because it ignores letter case or the
@@ -239,33 +255,22 @@ const (
 	flagNoRows
 	flagWithheld
 	flagAwaitsCheck
+	flagResult
+	flagResultNoRows
+	flagDeadLines
 )
 
 // encodeOutputs returns, for each output, ReadAt, Digest, ContentDigest and the flags as uvarints, and then Location and
-// Source with their lengths. With AwaitsCheck, EmptyContent follows likewise.
+// Source with their lengths. With AwaitsCheck, EmptyContent follows likewise. The stamp of a stored Result and any DeadLines
+// come last, as uvarints.
 func (t *Table) encodeOutputs(outputs []Output) (b []byte) {
 	for _, out := range outputs {
 		var flags uint64
-		if out.IsFromFile {
-			flags |= flagFromFile
-		}
-		if out.IsObsolete {
-			flags |= flagObsolete
-		}
-		if out.IsPerInput {
-			flags |= flagPerInput
-		}
-		if out.HasNoFile {
-			flags |= flagNoFile
-		}
-		if out.HasNoRows {
-			flags |= flagNoRows
-		}
-		if out.IsWithheld {
-			flags |= flagWithheld
-		}
-		if out.AwaitsCheck {
-			flags |= flagAwaitsCheck
+		for bit, isSet := range [...]bool{out.IsFromFile, out.IsObsolete, out.IsPerInput, out.HasNoFile, out.HasNoRows, out.IsWithheld,
+			out.AwaitsCheck, out.Result.IsStored, out.Result.HasNoRows, out.DeadLines > 0} {
+			if isSet {
+				flags |= 1 << bit
+			}
 		}
 		for _, n := range [...]uint64{uint64(out.ReadAt), out.Digest, out.ContentDigest, flags} {
 			b = binary.AppendUvarint(b, n)
@@ -273,6 +278,12 @@ func (t *Table) encodeOutputs(outputs []Output) (b []byte) {
 		b = varint.AppendBytes(varint.AppendBytes(b, t.storedPath(out.Location)), t.storedPath(out.Source))
 		if out.AwaitsCheck {
 			b = varint.AppendBytes(b, out.EmptyContent)
+		}
+		if out.Result.IsStored {
+			b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(out.Result.Stamp.Size)), uint64(out.Result.Stamp.ModTime))
+		}
+		if out.DeadLines > 0 {
+			b = binary.AppendUvarint(b, out.DeadLines)
 		}
 	}
 	return b
@@ -289,6 +300,12 @@ func (t *Table) decodeOutputs(b []byte) (outputs []Output) {
 		out.Source = t.loadedPath(string(r.Bytes()))
 		if out.AwaitsCheck = flags&flagAwaitsCheck != 0; out.AwaitsCheck {
 			out.EmptyContent = string(r.Bytes())
+		}
+		if flags&flagResult != 0 {
+			out.Result = Result{true, flags&flagResultNoRows != 0, Stamp{int64(r.Uvarint()), int64(r.Uvarint())}}
+		}
+		if flags&flagDeadLines != 0 {
+			out.DeadLines = r.Uvarint()
 		}
 		if !r.Short {
 			outputs = append(outputs, out)

@@ -20,6 +20,7 @@ import (
 // `weir up` has exited. Each node has its own store, and DeadLetters presents their union. It supports the same
 // requests as a running node, except for replay.
 type DeadLetters struct {
+	dir    string   // the argument of OpenDeadLetters
 	nodes  []string // nodes[i] is the name of the directory of stores[i]
 	stores []*dead.Store
 }
@@ -33,7 +34,11 @@ func OpenDeadLetters(dir string) (*DeadLetters, error) {
 	if len(paths) == 0 {
 		return nil, exitcode.Errorf(exitcode.Usage, "--data-dir %s: %w", dir, ErrNoDeadLetters)
 	}
-	return openDeadLetterFiles(paths)
+	dl, err := openDeadLetterFiles(paths)
+	if err == nil {
+		dl.dir = dir
+	}
+	return dl, err
 }
 
 func openDeadLetterFiles(paths []string) (*DeadLetters, error) {
@@ -126,20 +131,28 @@ func (dl *DeadLetters) All(f dead.Filter) (all []dead.Letter, _ error) {
 	return all, err
 }
 
-// Count returns the number of dead letters that match f, and of their lines. A file or a document counts as one line.
-func (dl *DeadLetters) Count(f dead.Filter) (letters int, lines uint64, _ error) {
+// A CountedLetter is a dead letter with the number of its lines. A file or a document counts as one.
+type CountedLetter struct {
+	dead.Letter
+	Lines uint64
+}
+
+// Counted is All with the number of lines.
+func (dl *DeadLetters) Counted(f dead.Filter) (all []CountedLetter, _ error) {
 	storeOf, err := dl.IDs(f)
 	for id, i := range storeOf {
-		_, content, err := dl.stores[i].Get(id)
+		l, content, err := dl.stores[i].Get(id)
 		if err != nil {
-			return 0, 0, err
+			return nil, err
 		}
-		lines++
+		l.Reason, l.Stderr = "", ""
+		counted := CountedLetter{l, 1}
 		if record := (stream.Out{Header: content.Header, Body: content.Body}); !record.IsIndivisible() {
-			lines += max(stream.Lines(record.Body), 1) - 1
+			counted.Lines = max(stream.Lines(record.Body), 1)
 		}
+		all = append(all, counted)
 	}
-	return len(storeOf), lines, err
+	return all, err
 }
 
 // List returns the dead letters of the pipeline or role that filter names, newest first. If filter.Limit is positive,

@@ -22,7 +22,7 @@ type PendingUpdate struct {
 	Redo responsecache.Redo `json:"redo,omitzero"`
 	// Tables lists the sinks with upsert whose tables had rows when the update started over, and may keep some of those.
 	Tables []string `json:"tables,omitempty"`
-	// Rebuild is nil unless the update has started over, and has yet to publish its output.
+	// Rebuild is nil unless a run has begun to replace an output, and has yet to publish it.
 	Rebuild *Rebuild `json:"rebuild,omitempty"`
 }
 
@@ -61,7 +61,9 @@ func (d *Dir) PendingUpdate() (u PendingUpdate, _ error) {
 
 // SavePendingUpdate durably replaces the work that an update has left.
 func (d *Dir) SavePendingUpdate(u PendingUpdate) (err error) {
-	if u.isEmpty() {
+	if d.Path == "" {
+		return nil
+	} else if u.isEmpty() {
 		err = removeMatching(d.Path, []string{pendingUpdateFile})
 	} else {
 		err = atomicfile.Replace(filepath.Join(d.Path, pendingUpdateFile), u.encode(), true)

@@ -179,7 +179,8 @@ func (d *Dir) RedoPerInputFiles(matches func(path string) bool, sinceNS int64) e
 
 // A LetterInput is the file from which a dead letter descends, in a pipeline with {input}.
 type LetterInput struct {
-	Path string
+	Path   string
+	ReadAt int64 // the filetable.Version.ReadAt of the attempt that made the dead letter
 	// IsSuperseded is set if the file has an output that is not from the attempt which made the dead letter.
 	IsSuperseded bool
 }
@@ -207,7 +208,7 @@ func (d *Dir) LetterInputs(all []dead.Letter) (_ map[string]LetterInput, err err
 			}
 		}
 		if log := logs[gen]; log != nil && slices.Contains(log.Sources, source) && log.InputOf(seq) != nil {
-			if inputs[l.ID] = (LetterInput{Path: log.InputOf(seq).Path}); !isCurrent[gen] {
+			if inputs[l.ID] = (LetterInput{Path: log.InputOf(seq).Path, ReadAt: log.StartedAt}); !isCurrent[gen] {
 				attemptedAt[l.ID] = log.StartedAt
 			}
 		}
@@ -221,7 +222,7 @@ func (d *Dir) LetterInputs(all []dead.Letter) (_ map[string]LetterInput, err err
 		})
 		for id, at := range attemptedAt {
 			path := inputs[id].Path
-			inputs[id] = LetterInput{path, publishedAt[path] != nil && !slices.Contains(publishedAt[path], at)}
+			inputs[id] = LetterInput{path, at, publishedAt[path] != nil && !slices.Contains(publishedAt[path], at)}
 		}
 	}
 	return inputs, cmp.Or(err, table.RemoveRetiredLogs(func(gen uint64) bool { return logs[gen] != nil }))

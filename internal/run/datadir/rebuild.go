@@ -1,18 +1,16 @@
 package datadir
 
-// This file stores what an update needs from when it starts over until it has published its output. The session carries out the
-// steps, which internal/run/session/rebuild.go lists.
+// This file stores what a run needs from when it begins to replace an output until it has published it. The session carries out
+// the steps, which internal/run/session/rebuild.go lists.
 
 import (
 	"cmp"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 
 	"weir/consensus/state"
 	"weir/internal/assemble"
@@ -37,8 +35,21 @@ const (
 	LoadCheckDir = "weir-load-check"
 )
 
-// A Rebuild is an update that has started over, and has not published its output yet.
+// A RebuildCause says why a run replaces an output. The values are stored.
+type RebuildCause string
+
+const (
+	UpdateStartsOver RebuildCause = ""
+	FromStart        RebuildCause = "from-start"
+	// FirstRun also stands for a run without a data directory. Nothing is known about how the old output was made.
+	FirstRun RebuildCause = "first-run"
+)
+
+// A Rebuild is the replacement of an output that has not been published yet.
 type Rebuild struct {
+	Cause RebuildCause `json:"cause,omitempty"`
+	// DeadLines has the number of lines that the published output lacks, by the role in which they have failed.
+	DeadLines map[string]uint64 `json:"dead_lines,omitempty"`
 	// Folder is the directory of the pipeline file when the Rebuild was stored.
 	Folder string `json:"folder,omitempty"`
 	// Staged has the name templates of the file sinks that write to hidden directories. KeepsCopies has those among them whose published files must be kept.
@@ -104,6 +115,9 @@ func (d *Dir) hasFinishedWell() bool {
 
 // SavePublishedProgress copies what the taps have read, before a reset deletes it.
 func (d *Dir) SavePublishedProgress() error {
+	if d.Path == "" {
+		return nil
+	}
 	prev, _ := d.loadResumeState() // Without it, the verdict has already found the input unverified.
 	basis := *cmp.Or(prev.Basis, new(rerun.Fingerprint))
 	stored, _, _ := d.loadProgress(cmp.Or(basis.Pipeline, d.plan.File().Pipeline.Name))
@@ -122,10 +136,10 @@ func (d *Dir) SavePublishedProgress() error {
 }
 
 // InspectPublishedInput compares the input from which the published output was made with the present, by tap. The result is nil
-// unless a Rebuild is pending.
+// unless a start over is pending.
 func (d *Dir) InspectPublishedInput() (map[string]connector.Inspection, error) {
 	pending, err := d.PendingUpdate()
-	if err != nil || pending.Rebuild == nil {
+	if err != nil || pending.Rebuild == nil || pending.Rebuild.Cause == FirstRun {
 		return nil, err
 	}
 	var progress publishedProgress
@@ -148,46 +162,54 @@ func (d *Dir) InspectPublishedInput() (map[string]connector.Inspection, error) {
 
 // Publish stores p, applies it, and ends the Rebuild.
 func (d *Dir) Publish(p write.Publication) error {
-	text, _ := json.Marshal(p.MapPaths(func(path string) string { // cannot fail for these types
-		return strconv.Quote(relativeToFolder(d.plan.File().Dir, path)) // JSON would replace invalid UTF-8.
-	}))
-	if err := atomicfile.Replace(filepath.Join(d.Path, publicationFile), text, true); err != nil {
-		return exitcode.Errorf(exitcode.Disk, "--data-dir: %w", err)
+	if err := p.Store(filepath.Join(d.Path, publicationFile), d.plan.File().Dir); err != nil {
+		return PublishError(err)
 	}
 	return d.FinishPublication()
 }
 
 // FinishPublication applies the stored publication, if there is one, and ends the Rebuild. The directory must be locked.
 func (d *Dir) FinishPublication() error {
-	var p write.Publication
-	text, err := os.ReadFile(filepath.Join(d.Path, publicationFile))
+	p, err := write.LoadPublication(filepath.Join(d.Path, publicationFile), d.plan.File().Dir)
 	if d.Path == "" || errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	err = cmp.Or(err, json.Unmarshal(text, &p))
-	p = p.MapPaths(func(quoted string) string {
-		path, quoteErr := strconv.Unquote(quoted)
-		if err = cmp.Or(err, quoteErr); filepath.IsAbs(path) {
-			return path
+	pending, pendingErr := d.PendingUpdate()
+	if pendingErr != nil {
+		return pendingErr
+	}
+	if pending.Rebuild != nil { // Otherwise all steps are done.
+		if err == nil {
+			err = p.Apply()
 		}
-		return filepath.Join(d.plan.File().Dir, path)
-	})
-	if err != nil {
-		return reasoncode.Wrap(reasoncode.NeedsFromStart,
-			exitcode.Errorf(exitcode.Disk, "--data-dir: read %s: %w: delete it, and start over with --from-start", publicationFile, err))
-	}
-	if err := p.Apply(); err != nil {
-		return exitcode.Wrap(exitcode.Disk, fmt.Errorf("cannot move the new output into place: %w: fix that, and run again", err))
-	}
-	pending, err := d.PendingUpdate()
-	if err != nil {
-		return err
+		if err != nil {
+			return PublishError(err)
+		}
 	}
 	pending.Rebuild = nil
 	if err := d.SavePendingUpdate(pending); err != nil {
 		return err
 	}
-	return d.RemoveRebuildFiles()
+	return cmp.Or(d.RemoveRebuildFiles(), PublishError(p.RemoveStaging()))
+}
+
+// AbandonPublication forgets the stored publication, and removes its new files. The Rebuild must then begin again.
+func (d *Dir) AbandonPublication() error {
+	p, _ := write.LoadPublication(filepath.Join(d.Path, publicationFile), d.plan.File().Dir) // A damaged one names no files.
+	if err := p.RemoveStaging(); err != nil {
+		return PublishError(err)
+	}
+	return removeMatching(d.Path, []string{publicationFile})
+}
+
+// PublishError adds the exit code and the remedy to an error of the disk during a publication. err may be nil.
+func PublishError(err error) error {
+	if _, isDiskErr := errors.AsType[*fs.PathError](err); !isDiskErr {
+		return err
+	} else if errors.Is(err, write.ErrLost) {
+		return exitcode.Errorf(exitcode.Disk, "%w: run again", err)
+	}
+	return exitcode.Errorf(exitcode.Disk, "%w: fix that, and run again", err)
 }
 
 // RemoveRebuildFiles deletes the files of a Rebuild that has ended.

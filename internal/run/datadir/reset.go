@@ -41,7 +41,7 @@ const deadLettersFile = "dead.db"
 var (
 	// topFilesToDelete holds the glob patterns of what a reset deletes at the top level of the data directory.
 	topFilesToDelete = []string{"unfinished.json", "unfinished.json.new", inputFilesName, inputFilesName + ".new",
-		storesFile, storesFile + ".new",
+		storesFile, storesFile + ".new", droppedLinesFile, droppedLinesFile + ".new",
 		upsertcheck.DirName, limitBlocksFile, limitBlocksFile + ".new"}
 	// nodeFilesToDelete holds the glob patterns of what a reset deletes in each node's subdirectory, besides the directories
 	// of taps and sinks. node.json comes last, because it is what identifies a directory as that of a node.

@@ -1,73 +1,72 @@
 package datadir
 
-// A sink with {input} does not replace an output that has rows by one that has none, because it cannot tell whether the lines were
-// filtered out or have failed. It stores the empty result in the file table, and this file settles it once the dead letters are
-// known. No node may use the table meanwhile.
+// This file publishes or discards the results that a sink with {input} has withheld (write/input_withheld.go). No node may use
+// the file table meanwhile.
 
 import (
+	"cmp"
 	"errors"
-	"fmt"
-	"os"
-	"path/filepath"
+	"slices"
 
-	"weir/internal/base/atomicfile"
+	"weir/internal/connector/file/write"
 	"weir/internal/connector/filetable"
 )
 
-// WithheldOutputs returns the outputs that still have the rows of an earlier attempt, because their input has since yielded none.
-func (d *Dir) WithheldOutputs() (outputs []filetable.Output, _ error) {
+// PerInputOutputs returns the outputs of the sinks with {input} that satisfy keep, unless they are obsolete.
+func (d *Dir) PerInputOutputs(keep func(filetable.Output) bool) (outputs []filetable.Output, _ error) {
 	err := d.FileTable().View(func(tx *filetable.Tx) {
-		outputs = tx.AllOutputs(func(out filetable.Output) bool { return out.IsWithheld && !out.IsObsolete })
+		outputs = tx.AllOutputs(func(out filetable.Output) bool { return out.IsPerInput && !out.IsObsolete && keep(out) })
 	})
+	for i := 0; i < len(outputs) && err == nil; i++ {
+		if outputs[i].AwaitsCheck && !outputs[i].Result.IsStored {
+			if outputs[i], err = write.MigrateWithheld(outputs[i]); err == nil {
+				err = d.PutOutputs(outputs[i : i+1])
+			}
+		}
+	}
 	return outputs, err
 }
 
-// PublishEmptyResults replaces withheld outputs by their empty results. After a crash, it can be repeated.
-func (d *Dir) PublishEmptyResults(outputs []filetable.Output) error {
+// PutOutputs stores outputs in the file table.
+func (d *Dir) PutOutputs(outputs []filetable.Output) error {
 	if len(outputs) == 0 {
 		return nil
 	}
+	return d.FileTable().Update(func(tx *filetable.Tx) {
+		for _, out := range outputs {
+			tx.PutOutput(out)
+		}
+	})
+}
+
+// PublishWithheld replaces outputs by their withheld results. It discards the results that are lost, so that an update makes them
+// again, and returns their outputs. After a crash or an error, it can be repeated.
+func (d *Dir) PublishWithheld(outputs []filetable.Output) (lost []filetable.Output, _ error) {
+	var all write.Publication
+	var published []filetable.Output
 	for _, out := range outputs {
-		if err := publishEmptyResult(out); err != nil && !errors.Is(err, os.ErrNotExist) { // An update redoes a missing output.
-			return fmt.Errorf("empty the output %s: %w", out.Location, err)
+		step := write.WithheldStep(out)
+		if errors.Is(write.Publication{Steps: []write.Step{step}}.Check(), write.ErrLost) {
+			lost = append(lost, out)
+			continue
 		}
+		out.HasNoRows, out.IsWithheld, out.AwaitsCheck, out.Result = out.Result.HasNoRows, false, false, filetable.Result{}
+		all.Steps, published = append(all.Steps, step), append(published, out)
 	}
-	return d.FileTable().Update(func(tx *filetable.Tx) {
-		for _, out := range outputs {
-			out.HasNoRows, out.IsWithheld, out.AwaitsCheck = true, false, false
-			tx.PutOutput(out)
-		}
-	})
+	if err := all.Apply(); err != nil {
+		return nil, PublishError(err)
+	}
+	return lost, cmp.Or(d.PutOutputs(published), d.DiscardWithheld(lost))
 }
 
-func publishEmptyResult(out filetable.Output) error {
-	dir := filepath.Dir(out.Location)
-	if out.HasNoFile {
-		if err := os.Remove(out.Location); err != nil {
-			return err
+// DiscardWithheld leaves withheld outputs as they are until their inputs are redone.
+func (d *Dir) DiscardWithheld(outputs []filetable.Output) error {
+	outputs = slices.Clone(outputs)
+	for i, out := range outputs {
+		if err := write.DiscardWithheld(out.Location); err != nil {
+			return PublishError(err)
 		}
-		return atomicfile.SyncDir(dir)
+		outputs[i].AwaitsCheck, outputs[i].HasNoFile, outputs[i].Result = false, false, filetable.Result{}
 	}
-	// atomicfile.Write would make the output unreadable to other users.
-	f, err := os.OpenFile(filepath.Join(dir, fmt.Sprintf(".weir.%x.empty", out.ReadAt)), os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o666)
-	if err != nil {
-		return err
-	}
-	if err := atomicfile.WriteAndClose(f, []byte(out.EmptyContent), true); err != nil {
-		return err
-	}
-	return atomicfile.Rename(f.Name(), out.Location, true)
-}
-
-// DiscardEmptyResults leaves withheld outputs as they are until their inputs are redone.
-func (d *Dir) DiscardEmptyResults(outputs []filetable.Output) error {
-	if len(outputs) == 0 {
-		return nil
-	}
-	return d.FileTable().Update(func(tx *filetable.Tx) {
-		for _, out := range outputs {
-			out.AwaitsCheck, out.HasNoFile = false, false
-			tx.PutOutput(out)
-		}
-	})
+	return d.PutOutputs(outputs)
 }

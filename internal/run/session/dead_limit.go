@@ -28,18 +28,42 @@ import (
 type deadTotal struct {
 	letters int    // stored dead letters
 	lines   uint64 // their lines, and those that count of a port "dead"
+	// sinceResetByRole has the lines of the dead letters, apart from those that a start over has kept from an earlier output.
+	sinceResetByRole map[string]uint64
 }
 
 // countDead must be called while no node runs.
 func (s *Session) countDead() (total deadTotal, err error) {
+	total.lines, total.sinceResetByRole = s.deadPortLines.Load(), make(map[string]uint64)
+	letters, err := s.countedLetters()
+	keptAt := s.Dir.LettersKeptAt()
+	for _, l := range letters {
+		total.letters, total.lines = total.letters+1, total.lines+l.Lines
+		if l.TimeMS >= keptAt.UnixMilli() {
+			total.sinceResetByRole[l.Role] += l.Lines
+		}
+	}
+	return total, err
+}
+
+func (s *Session) countedLetters() (letters []datadir.CountedLetter, err error) {
 	if s.DataDir != "" {
 		err = withDeadLetters(s.DataDir, func(store *datadir.DeadLetters) (err error) {
-			total.letters, total.lines, err = store.Count(dead.Filter{Name: s.Name})
+			letters, err = store.Counted(dead.Filter{Name: s.Name})
 			return err
 		})
 	}
-	total.lines += s.deadPortLines.Load()
-	return total, err
+	return letters, err
+}
+
+// linesLackingIn sums the failed lines of the roles on the paths to a sink. A role that an edit has removed may have been on one.
+func (s *Session) linesLackingIn(sink string, linesByRole map[string]uint64) (lines uint64) {
+	for role, n := range linesByRole {
+		if _, exists := s.Plan.File().Roles[role]; !exists || role == sink || s.Plan.Upstream(sink)[role] {
+			lines += n
+		}
+	}
+	return lines
 }
 
 // allowsDead reports whether the user has accepted an output that lacks so many lines.

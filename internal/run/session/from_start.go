@@ -119,7 +119,7 @@ func (s *Session) startOver(verdict rerun.Verdict) error {
 	if err := s.lockPublishedOutputs(); err != nil {
 		return err
 	}
-	env := assemble.Env{HeldSinks: s.Dir.StagedSinks(s.pending.Rebuild), HidesCopies: s.Update || s.pending.Rebuild != nil}
+	env := assemble.Env{HeldSinks: s.Dir.StagedSinks(s.pending.Rebuild), HidesCopies: s.Update || s.isRebuildingUpdate()}
 	external, err := assemble.OpenExternalState(s.Plan, env, func(role string) []string { return s.nodesOfOutput(role, s.previousRebuild) })
 	if err != nil {
 		return err
@@ -148,7 +148,7 @@ func (s *Session) startOver(verdict rerun.Verdict) error {
 	if err := external.ResetFiles(ctx, verdict.KeepOutput, notify); err != nil {
 		return err
 	}
-	if err := cmp.Or(s.discardStaging(), s.discardEmptyResults()); err != nil {
+	if err := cmp.Or(s.discardStaging(), s.discardWithheldOutputs()); err != nil {
 		return err
 	}
 	if !verdict.LacksInput {

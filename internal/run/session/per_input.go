@@ -25,23 +25,23 @@ import (
 // letterOfFile is a dead letter with its input. The input is the zero value unless the tap has a sink with {input}.
 type letterOfFile struct {
 	id, role string
+	lines    uint64
 	datadir.LetterInput
 }
 
 // lettersWithInputs returns all dead letters of the pipeline.
 func (s *Session) lettersWithInputs() (letters []letterOfFile, _ error) {
-	var all []dead.Letter
-	err := withDeadLetters(s.DataDir, func(store *datadir.DeadLetters) error {
-		return store.Each(dead.Filter{Name: s.Name}, func(l dead.Letter) {
-			all = append(all, dead.Letter{ID: l.ID, Role: l.Role, Record: l.Record})
-		})
-	})
+	counted, err := s.countedLetters()
 	if err != nil {
 		return nil, err
 	}
+	var all []dead.Letter
+	for _, l := range counted {
+		all = append(all, l.Letter)
+	}
 	inputs, err := s.Dir.LetterInputs(all)
-	for _, l := range all {
-		letters = append(letters, letterOfFile{l.ID, l.Role, inputs[l.ID]})
+	for _, l := range counted {
+		letters = append(letters, letterOfFile{l.ID, l.Role, l.Lines, inputs[l.ID]})
 	}
 	return letters, err
 }

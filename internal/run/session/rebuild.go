@@ -1,26 +1,27 @@
 package session
 
-// An update that starts over on finite input is a rebuild, which leaves the published output alone until it has finished:
+// A finite run that replaces an output is a rebuild, which leaves the published output alone until it has finished:
 //
-//  1. Load each function (load_check.go).
+//  1. For an update, load each function (load_check.go).
 //  2. Save the read histories, against which later runs check whether the published output has lost some of its input.
 //  3. Reset the data directory, and store the datadir.Rebuild with that. The file sinks are not reset. They are staged, which
 //     means that they write to hidden directories.
 //  4. Run. Until some run has read all input, every run in the data directory continues in the hidden directories.
-//  5. Publish: list the renames and removals for all sinks, store that list, and apply it. A run that finds a stored list applies
+//  5. Publish (publish.go): list the steps for all sinks, store that list, and apply it. A run that finds a stored list applies
 //     it before anything else.
 //
+// A first run has nothing to reset. Without a data directory, the Rebuild is only in memory, and its list in the hidden directories.
 // A directory sink replaces each file atomically in step 4, and loses its outdated files after step 5.
-//
-// A run without a data directory cannot be continued, so it only holds back the Parquet files that would replace earlier ones.
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"os"
 	"slices"
+	"strings"
+	"syscall"
 
-	"weir/internal/assemble"
 	"weir/internal/configkey"
 	"weir/internal/connector"
 	"weir/internal/connector/file/write"
@@ -40,22 +41,43 @@ func (s *Session) fileSinks() []string {
 	})
 }
 
+func (s *Session) isRebuildingUpdate() bool {
+	return s.pending.Rebuild != nil && s.pending.Rebuild.Cause == datadir.UpdateStartsOver
+}
+
+// hasOutput reports whether a file or directory sink has published anything.
+func (s *Session) hasOutput(sink string) bool {
+	traits := s.Plan.Traits(sink).Sink
+	return slices.ContainsFunc(append(sinkOutputPaths(traits), traits.File), func(path string) bool {
+		info, err := os.Stat(path)
+		return err == nil && info.Mode().IsRegular() && info.Size() > 0 && !s.Plan.ReadsFile(path)
+	})
+}
+
 // planRebuild returns the Rebuild for a verdict that starts over, or nil if the sinks write in place. previous may be nil.
 func (s *Session) planRebuild(verdict rerun.Verdict, previous *datadir.Rebuild) *datadir.Rebuild {
+	isFromStart := s.FromStart && !s.Update
 	switch {
-	case !s.Update && s.FromStart:
-		return nil
-	case s.Dir.ResetPending():
+	case s.Dir.ResetPending() && !isFromStart:
 		return previous
-	case s.Limit > 0 || s.Plan.Endless():
+	case s.Plan.Endless():
 		return nil
 	}
 	r := &datadir.Rebuild{Folder: s.Plan.File().Dir, Pipeline: s.Dir.PreviousPipelineName(), Nodes: make(map[string][]string)}
 	if previous != nil {
-		r.Pipeline, r.KeepsCopies = previous.Pipeline, previous.KeepsCopies
+		r.Cause, r.Pipeline, r.KeepsCopies, r.DeadLines = previous.Cause, previous.Pipeline, previous.KeepsCopies, previous.DeadLines
+	} else if s.DataDir != "" {
+		r.DeadLines = s.Dir.DroppedLines()
+		total, _ := s.countDead() // A start over deletes a store that is damaged.
+		for role, lines := range total.sinceResetByRole {
+			r.DeadLines[role] += lines
+		}
+	}
+	if isFromStart {
+		r.Cause = datadir.FromStart
 	}
 	for _, name := range s.fileSinks() {
-		if s.Plan.File().Roles[name].Sink.Append {
+		if s.Plan.File().Roles[name].Sink.Append || isFromStart && s.Plan.SinkConfig(name).Feed.Continues {
 			continue
 		}
 		r.Staged = append(r.Staged, s.Dir.OutputName(name))
@@ -65,6 +87,32 @@ func (s *Session) planRebuild(verdict rerun.Verdict, previous *datadir.Rebuild) 
 			r.KeepsCopies = configkey.SortedUnique(append(r.KeepsCopies, s.Dir.OutputName(name)))
 		}
 	}
+	replacesOutput := func(sink string) bool {
+		return (s.Plan.Traits(sink).Sink.PerInput || slices.Contains(r.Staged, s.Dir.OutputName(sink))) && s.hasOutput(sink)
+	}
+	if isFromStart && !slices.ContainsFunc(s.Plan.Roles(), replacesOutput) {
+		return nil
+	}
+	return r
+}
+
+// planFirstRebuild returns the Rebuild for a run without an earlier one, or nil if it would replace nothing. Without a data directory,
+// a Parquet file is staged in any case, since only the run knows whether it is complete.
+func (s *Session) planFirstRebuild() *datadir.Rebuild {
+	sinks := slices.DeleteFunc(s.fileSinks(), func(name string) bool {
+		return s.Plan.File().Roles[name].Sink.Append || s.Plan.Traits(name).Sink.Rotates || s.Plan.SinkConfig(name).Feed.Continues
+	})
+	if !slices.ContainsFunc(sinks, s.hasOutput) {
+		sinks = slices.DeleteFunc(sinks, func(name string) bool { return s.DataDir != "" || !s.Plan.Traits(name).Sink.HoldsAcks })
+	}
+	if len(sinks) == 0 || s.Plan.Endless() {
+		return nil
+	}
+	r := &datadir.Rebuild{Cause: datadir.FirstRun, Folder: s.Plan.File().Dir, Nodes: make(map[string][]string)}
+	for _, name := range sinks {
+		r.Staged = append(r.Staged, s.Dir.OutputName(name))
+		r.Nodes[s.Dir.OutputName(name)] = s.nodesOfOutput(name, nil)
+	}
 	return r
 }
 
@@ -73,27 +121,29 @@ func (s *Session) nodesOfOutput(sink string, r *datadir.Rebuild) []string {
 	return configkey.SortedUnique(append(s.nodeIDsForRole(sink), cmp.Or(r, new(datadir.Rebuild)).Nodes[s.Dir.OutputName(sink)]...))
 }
 
-// outputsOf returns the published output of a file sink on each of its nodes.
-func (s *Session) outputsOf(sink string) []write.Output {
-	outputs := assemble.FileOutputs(s.Plan, sink, s.nodesOfOutput(sink, s.pending.Rebuild))
-	for i := range outputs {
-		outputs[i].PreviousPipeline = cmp.Or(s.pending.Rebuild, new(datadir.Rebuild)).Pipeline
+// eachOutput calls f with the published output of each of some file sinks on each of its nodes, until it returns an error.
+func (s *Session) eachOutput(sinks []string, f func(sink string, output write.Output) error) error {
+	file, r := s.Plan.File(), cmp.Or(s.pending.Rebuild, new(datadir.Rebuild))
+	for _, sink := range sinks {
+		for _, output := range kinds.FileOutputs(file.Roles[sink].Sink, file.Pipeline.Name, file.Dir, s.nodesOfOutput(sink, r)) {
+			output.PreviousPipeline, output.IsScratch = r.Pipeline, s.DataDir == ""
+			if err := f(sink, output); err != nil {
+				return fmt.Errorf("role %s: %w", sink, err)
+			}
+		}
 	}
-	return outputs
+	return nil
 }
 
 // lockPublishedOutputs keeps other runs from the output that this one will replace.
 func (s *Session) lockPublishedOutputs() error {
-	for _, sink := range s.Dir.StagedSinks(s.pending.Rebuild) {
-		for _, output := range s.outputsOf(sink) {
-			lock, err := output.Lock()
-			if err != nil {
-				return fmt.Errorf("role %s: %w", sink, err)
-			}
+	return s.eachOutput(s.Dir.StagedSinks(s.pending.Rebuild), func(_ string, output write.Output) error {
+		lock, err := output.Lock()
+		if err == nil {
 			s.outputLocks = append(s.outputLocks, lock)
 		}
-	}
-	return nil
+		return err
+	})
 }
 
 // unlock releases the published output and the data directory.
@@ -104,116 +154,93 @@ func (s *Session) unlock() {
 	s.Dir.Unlock()
 }
 
-// discardStaging removes what earlier updates have built and not published.
+// discardStaging precedes a start over, and removes what earlier runs have built and not published.
 func (s *Session) discardStaging() error {
-	for _, sink := range s.fileSinks() {
-		for _, output := range s.outputsOf(sink) {
-			if err := output.DiscardStaging(); err != nil {
-				return fmt.Errorf("role %s: %w", sink, write.ClassifyDiskError(output.Template, err))
-			}
-		}
-	}
-	return nil
+	return cmp.Or(s.eachOutput(s.fileSinks(), s.dropStaging), s.discardStagingOfRemovedSinks(s.previousRebuild))
 }
 
-// prepareStaging creates the hidden directories that a staged sink lacks. An update has started over if one had any output.
-func (s *Session) prepareStaging(sink string) error {
-	for _, output := range s.outputsOf(sink) {
-		if output.IsStaged() {
-			continue
-		}
-		if !s.Update && s.Dir.HasProgress() {
-			return exitcode.Errorf(exitcode.Config, "the hidden directory in which an unfinished update builds %s is missing: "+
-				"add --update to build it again", output.Template)
-		}
-		if err := output.PrepareStaging(); err != nil {
-			return fmt.Errorf("role %s: %w", sink, write.ClassifyDiskError(output.Template, err))
+// dropStaging removes the hidden directory of an output. It first sets the rows aside if their input cannot be read again.
+func (s *Session) dropStaging(sink string, output write.Output) error {
+	if !output.IsStaged() {
+		return nil
+	}
+	if s.Plan.HasUnrepeatableInput(sink) || output.IsScratch && s.Plan.ReadsOnce(sink) {
+		path, err := output.SetStagingAside()
+		if err != nil {
+			return diskError(output, err)
+		} else if path != "" {
+			s.Verb.Warn(s.relativePaths(fmt.Sprintf("role %s keeps the rows of the unfinished run in %s, since their input cannot be read again", sink, path)))
 		}
 	}
-	return nil
+	return diskError(output, output.DiscardStaging())
+}
+
+// discardStagingOfRemovedSinks removes what r has built for the outputs that the pipeline no longer has. r may be nil.
+func (s *Session) discardStagingOfRemovedSinks(r *datadir.Rebuild) (err error) {
+	for template, nodes := range cmp.Or(r, new(datadir.Rebuild)).Nodes {
+		if slices.ContainsFunc(s.fileSinks(), func(sink string) bool { return s.Dir.OutputName(sink) == template }) {
+			continue
+		}
+		for _, node := range nodes {
+			err = cmp.Or(err, write.DiscardStagingOf(strings.ReplaceAll(template, "{node}", node), s.Plan.File().Dir))
+		}
+	}
+	return datadir.PublishError(err)
+}
+
+// discardAbandonedStaging follows a run whose output is complete, and removes the hidden directories of other runs.
+func (s *Session) discardAbandonedStaging() {
+	for _, isScratch := range []bool{true, false} {
+		_ = s.eachOutput(s.fileSinks(), func(sink string, output write.Output) error {
+			output.IsScratch = isScratch
+			_ = s.dropStaging(sink, output) // A directory that stays is hidden, or belongs to a run that is still going.
+			return nil
+		})
+	}
+}
+
+// diskError gives an error of the disk its exit code. err may be nil.
+func diskError(output write.Output, err error) error {
+	if _, isDiskErr := errors.AsType[syscall.Errno](err); isDiskErr {
+		return write.ClassifyDiskError(output.Template, err)
+	}
+	return err
+}
+
+// prepareStaging creates the hidden directory of an output, unless the run continues there. An update has started over if one that is
+// missing had any output.
+func (s *Session) prepareStaging(sink string, output write.Output) error {
+	switch {
+	case output.IsScratch:
+		if err := s.dropStaging(sink, output); err != nil {
+			return err
+		}
+	case output.IsStaged() && s.Dir.Again && (s.Update || output.CheckStagingIntact() == nil):
+		return nil
+	case !s.Update && s.Dir.HasProgress():
+		return reasoncode.Wrap(reasoncode.NeedsFromStart, exitcode.Errorf(exitcode.Config,
+			"the hidden files in which an unfinished run builds %s are missing: start over with --from-start", output.Template))
+	}
+	return diskError(output, output.PrepareStaging())
 }
 
 // holdOutputs chooses the sinks whose output the session publishes, once the verdict has been carried out.
 func (s *Session) holdOutputs() error {
+	if s.pending.Rebuild == nil && !s.Dir.Again {
+		if s.pending.Rebuild = s.planFirstRebuild(); s.pending.Rebuild != nil {
+			if err := s.lockPublishedOutputs(); err != nil {
+				return err
+			}
+			if err := cmp.Or(s.Dir.SavePublishedProgress(), s.Dir.SavePendingUpdate(s.pending)); err != nil {
+				return err
+			}
+		}
+	}
 	s.heldSinks = s.Dir.StagedSinks(s.pending.Rebuild)
 	if len(s.heldSinks) > 0 && s.Plan.Endless() {
 		return reasoncode.Wrap(reasoncode.NeedsFromStart, exitcode.Errorf(exitcode.Config,
-			"an unfinished update publishes its output at the end of the input, which now has no end: "+
+			"an unfinished run publishes its output at the end of the input, which now has no end: "+
 				"first finish it with the earlier file, or start over with --from-start"))
 	}
-	for _, sink := range s.heldSinks {
-		if err := s.prepareStaging(sink); err != nil {
-			return err
-		}
-	}
-	for _, sink := range s.fileSinks() {
-		if traits := s.Plan.Traits(sink).Sink; traits.HoldsAcks && s.Plan.SinkConfig(sink).IsRepeatable && len(sinkOutputPaths(traits)) > 0 {
-			s.heldSinks = append(s.heldSinks, sink)
-		}
-	}
-	return nil
-}
-
-// settleHeldOutputs ends a run without a data directory, whose nodes have stopped.
-func (s *Session) settleHeldOutputs(hasSucceeded bool) error {
-	for _, sink := range s.heldSinks {
-		if err := assemble.SettleHeldOutput(s.Plan, sink, s.nodeIDsForRole(sink), hasSucceeded); err != nil {
-			return fmt.Errorf("role %s: %w", sink, err)
-		}
-	}
-	return nil
-}
-
-// endRebuild follows a run whose nodes have stopped. isGood means that it has read all input, and that nothing casts doubt on its
-// output as a whole.
-func (s *Session) endRebuild(isGood bool) error {
-	switch {
-	case s.pending.Rebuild == nil:
-		return nil
-	case isGood && (!s.pending.Rebuild.HasAllFailed || s.replay.hasWork()):
-		return s.publish()
-	case len(s.heldSinks) > 0:
-		s.Verb.Notify("the files of the last good run are unchanged, since the update has not finished")
-	}
-	if s.outcome.Complete && s.outcome.AllFailed {
-		s.pending.Rebuild.HasAllFailed = true
-		return s.Dir.SavePendingUpdate(s.pending)
-	}
-	if isGood {
-		return exitcode.Errorf(exitcode.Data, "the new output is not published, because every line of its update has failed: add --update")
-	}
-	return nil
-}
-
-// publish replaces the published output of all staged sinks. If one cannot be replaced, none is.
-func (s *Session) publish() error {
-	inspections, err := s.Dir.InspectPublishedInput()
-	if err != nil {
-		return err
-	}
-	var all write.Publication
-	for _, sink := range s.heldSinks {
-		keepsCopies := slices.Contains(s.pending.Rebuild.KeepsCopies, s.Dir.OutputName(sink))
-		for tap := range s.Plan.Upstream(sink) {
-			keepsCopies = keepsCopies || len(inspections[tap].Missing) > 0
-		}
-		for _, output := range s.outputsOf(sink) {
-			p, err := output.PlanPublication(keepsCopies)
-			if err != nil {
-				return fmt.Errorf("the new output of role %s is not published, so the files of the last good run are unchanged: %w", sink, err)
-			}
-			all.Add(p)
-			for _, note := range p.Notes {
-				all.Notes = append(all.Notes, "role "+sink+" "+note)
-			}
-		}
-	}
-	for _, note := range all.Notes {
-		s.notifyRelative(note)
-	}
-	if err := s.Dir.Publish(all); err != nil {
-		return err
-	}
-	s.pending.Rebuild, s.hasPublished = nil, true
-	return nil
+	return s.eachOutput(s.heldSinks, s.prepareStaging)
 }

@@ -101,10 +101,12 @@ type Session struct {
 	pending datadir.PendingUpdate // what an update has left to the end of the input
 	// previousRebuild is the pending.Rebuild that the last run has left.
 	previousRebuild *datadir.Rebuild
-	// heldSinks is assemble.Env.HeldSinks, and outputLocks are the locks on the published output of those that are staged.
+	// heldSinks is assemble.Env.HeldSinks, and outputLocks are the locks on their published output.
 	heldSinks    []string
 	outputLocks  []io.Closer
-	hasPublished bool // this run has ended a rebuild
+	hasPublished bool // this run has ended the rebuild of an update
+	// hasStoredPublication is set once this run may have changed the published output.
+	hasStoredPublication bool
 	// keepsDeletedOutputs is set if the update leaves the outputs of deleted files in place, as `deleted: keep` demands.
 	keepsDeletedOutputs bool
 	// replayedByFile has the dead letters for which --replay-dead redoes a file, by ID.
@@ -142,7 +144,7 @@ func Open(cfg Config) (s *Session, err error) {
 	if err := s.Dir.Lock(); err != nil {
 		return nil, err
 	}
-	if err := s.Dir.FinishPublication(); err != nil {
+	if err := s.finishPublications(); err != nil {
 		s.Dir.Unlock()
 		return nil, err
 	}
@@ -282,9 +284,6 @@ func (s *Session) checkStatus(st api.Status, procs supervisor.ProcessInfo) error
 
 // finishRun prints the summary and the warnings of a run whose nodes have all stopped, and returns the run's error.
 func (s *Session) finishRun(out supervisor.Outcome) error {
-	if s.DataDir == "" {
-		out.Err = cmp.Or(out.Err, s.settleHeldOutputs(out.Err == nil))
-	}
 	out.Err = cmp.Or(out.Err, s.checkSinksDelivered())
 	if out.Last != nil {
 		s.outcome.Status = *out.Last
@@ -299,8 +298,8 @@ func (s *Session) finishRun(out supervisor.Outcome) error {
 	unreadErr := node.Unreadable(p)
 	s.outcome.AllFailed = s.hasAllFailed(st, stats) && !s.hasAllowedDead()
 	publishErr := s.endRebuild(s.outcome.Complete && unreadErr == nil && !s.outcome.AllFailed && !s.Dir.HasSuspectResults())
-	withheldErr := s.endWithheldOutputs()
 	fileTableErr := s.applyFileTable(&stats)
+	withheldErr := s.endWithheldOutputs()
 	replayErr = cmp.Or(s.finishReplayByFile(&stats), replayErr)
 	var importsErr error
 	if s.DataDir != "" { // The directory also knows of different versions on different nodes.
@@ -321,6 +320,7 @@ func (s *Session) finishRun(out supervisor.Outcome) error {
 	var staleRowsErr, updateErr error
 	if s.outcome.Complete && s.pending.Rebuild == nil {
 		s.warnStaleOutputs(s.prevOutputs)
+		s.discardAbandonedStaging()
 	}
 	if s.outcome.Complete {
 		staleRowsErr = s.checkStaleRows(st)
@@ -364,7 +364,7 @@ func (s *Session) finalStats(out supervisor.Outcome) RunStats {
 func (s *Session) checkSinksDelivered() error {
 	for _, name := range s.Plan.Roles() {
 		check := kinds.SinkTraits(s.Plan.File().Roles[name].Sink).Delivered
-		if check == nil || s.DataDir != "" && slices.Contains(s.heldSinks, name) { // Publishing checks the staged files.
+		if check == nil || slices.Contains(s.heldSinks, name) { // Publishing checks the staged files.
 			continue
 		}
 		for _, n := range s.Nodes {

@@ -1,7 +1,8 @@
 package session
 
-// With {input}, a result without rows never replaces an output that has rows if dead letters explain it. A bad edit would otherwise
-// empty the history, and the input may expire before the fix. datadir.Dir.WithheldOutputs lists the outputs in question.
+// With {input}, a result does not replace an output if it has more dead letters than that had, or no rows and any dead letter. A
+// bad edit would otherwise damage the history, and the input may expire before the fix. The sinks withhold each result that would
+// replace rows, and this file settles those while no node runs.
 
 import (
 	"cmp"
@@ -11,56 +12,147 @@ import (
 
 	"weir/internal/configkey"
 	"weir/internal/connector"
+	"weir/internal/connector/file/write"
 	"weir/internal/connector/fileseries"
 	"weir/internal/connector/filetable"
 	"weir/internal/failure/exitcode"
 	"weir/internal/plan/rerun"
 )
 
-// withheldOutputs is empty unless the run has a data directory and a sink with {input}.
+func (s *Session) withholdsOutputs() bool { return s.DataDir != "" && len(s.Plan.PerInputTaps()) > 0 }
+
+// withheldOutputs returns the outputs that still have the rows of an earlier attempt.
 func (s *Session) withheldOutputs() ([]filetable.Output, error) {
-	if s.DataDir == "" || len(s.Plan.PerInputTaps()) == 0 {
+	if !s.withholdsOutputs() {
 		return nil, nil
 	}
-	return s.Dir.WithheldOutputs()
+	return s.Dir.PerInputOutputs(func(out filetable.Output) bool { return out.IsWithheld })
 }
 
-// settleEmptyResults publishes each withheld result whose input has no dead letter on the way to its sink. It discards the others,
-// and returns the locations of their outputs.
-func (s *Session) settleEmptyResults() (kept []string, _ error) {
-	outputs, err := s.withheldOutputs()
-	if outputs = slices.DeleteFunc(outputs, func(out filetable.Output) bool { return !out.AwaitsCheck }); len(outputs) == 0 {
-		return nil, err
-	}
+// checkedOutput is an output with the number of lines that its latest attempt lacks.
+type checkedOutput struct {
+	filetable.Output
+	deadLines uint64
+}
+
+// checkOutputs returns the outputs that have a withheld result. For the others, it records their dead letters in the table, since
+// those are gone by the time that their successors are checked.
+func (s *Session) checkOutputs() (withheld []checkedOutput, _ error) {
 	letters, err := s.lettersWithInputs()
 	if err != nil {
 		return nil, err
 	}
-	var empty, failed []filetable.Output
+	byInput := make(map[string][]letterOfFile)
+	for _, l := range letters {
+		byInput[l.Path] = append(byInput[l.Path], l)
+	}
+	fitsTemplate := make(map[string]func(location string) bool) // by sink
 	for _, tap := range s.Plan.PerInputTaps() {
 		for _, sink := range s.Plan.PerInputSinksOf(tap) {
-			upstream, hasFailed := s.Plan.Upstream(sink), make(map[string]bool) // by input
-			for _, l := range letters {
-				if !l.IsSuperseded && (l.role == sink || upstream[l.role]) {
-					hasFailed[l.Path] = true
-				}
-			}
-			fitsTemplate := fileseries.Matcher(s.Plan.Traits(sink).Sink.File)
-			for _, out := range outputs {
-				switch {
-				case !fitsTemplate(out.Location):
-				case hasFailed[out.Source]:
-					failed, kept = append(failed, out), append(kept, out.Location)
-				default:
-					empty = append(empty, out)
-				}
-			}
+			fitsTemplate[sink] = fileseries.Matcher(s.Plan.Traits(sink).Sink.File)
 		}
 	}
-	// A location can fit the templates of two sinks.
-	kept = configkey.SortedUnique(kept)
-	empty = slices.DeleteFunc(empty, func(out filetable.Output) bool { return containsSorted(kept, out.Location) })
-	return kept, cmp.Or(s.Dir.DiscardEmptyResults(failed), s.Dir.PublishEmptyResults(empty))
+	outputs, err := s.Dir.PerInputOutputs(func(out filetable.Output) bool { return out.IsWithheld || byInput[out.Source] != nil })
+	var recorded []filetable.Output
+	for _, out := range outputs {
+		byRole := make(map[string]uint64)
+		for _, l := range byInput[out.Source] {
+			if l.ReadAt == out.ReadAt {
+				byRole[l.role] += l.lines
+			}
+		}
+		var lines uint64
+		for sink, fits := range fitsTemplate { // A location can fit the templates of two sinks.
+			if fits(out.Location) {
+				lines = max(lines, s.linesLackingIn(sink, byRole))
+			}
+		}
+		if out.Result.IsStored {
+			withheld = append(withheld, checkedOutput{out, lines})
+		} else if !out.IsWithheld && lines > out.DeadLines {
+			out.DeadLines = lines
+			recorded = append(recorded, out)
+		}
+	}
+	return withheld, cmp.Or(err, s.Dir.PutOutputs(recorded))
+}
+
+// publishWithheld publishes the withheld results that isAllowed selects. It returns the others.
+func (s *Session) publishWithheld(isAllowed func(out checkedOutput, total deadTotal) bool) (kept []filetable.Output, _ error) {
+	if !s.withholdsOutputs() {
+		return nil, nil
+	}
+	withheld, err := s.checkOutputs()
+	if err != nil || len(withheld) == 0 {
+		return nil, err
+	}
+	total, err := s.countDead()
+	if err != nil {
+		return nil, err
+	}
+	var allowed []filetable.Output
+	for _, out := range withheld {
+		if isAllowed(out, total) || filetable.IsGone(out.Location) {
+			out.DeadLines = out.deadLines
+			allowed = append(allowed, out.Output)
+		} else {
+			kept = append(kept, out.Output)
+		}
+	}
+	lost, err := s.Dir.PublishWithheld(allowed)
+	if len(lost) > 0 && err == nil {
+		err = exitcode.Errorf(exitcode.Disk, "%s", s.relativePaths("the new version of "+connector.FormatNames(locationsOf(lost))+
+			" was deleted before it was published: run again without --resume"))
+	}
+	return kept, err
+}
+
+func locationsOf(outputs []filetable.Output) (locations []string) {
+	for _, out := range outputs {
+		locations = append(locations, out.Location)
+	}
+	return configkey.SortedUnique(locations)
+}
+
+// beginWithheldOutputs publishes the results that an earlier run has rejected, if the user has since allowed their dead letters.
+// It returns no error, since this run may replace those results, and otherwise meets the error again at its end.
+func (s *Session) beginWithheldOutputs() {
+	_, _ = s.publishWithheld(func(out checkedOutput, total deadTotal) bool { return !out.AwaitsCheck && s.allowsDead(total) })
+}
+
+// endWithheldOutputs follows a run whose nodes have stopped. It returns an error if some output keeps its earlier rows.
+func (s *Session) endWithheldOutputs() error {
+	isTrial := s.limit.reached && s.pending.Rebuild != nil
+	kept, err := s.publishWithheld(func(out checkedOutput, total deadTotal) bool {
+		isNoWorse := out.deadLines == 0 || out.deadLines <= out.DeadLines && !out.Result.HasNoRows
+		return !isTrial && (isNoWorse && out.AwaitsCheck || s.allowsDead(total))
+	})
+	kept = slices.DeleteFunc(kept, func(out filetable.Output) bool { return !out.AwaitsCheck })
+	switch {
+	case err != nil, len(kept) == 0 && !s.skipsFailedInputs:
+		return err
+	case isTrial && len(kept) > 0:
+		s.notifyRelative(fmt.Sprintf("the trial for %s is in %s, and is published by a run without --limit", kept[0].Location, write.WithheldStep(kept[0]).From))
+		return nil
+	}
+	for i := range kept {
+		kept[i].AwaitsCheck = false
+	}
+	total, err := s.countDead()
+	if err = cmp.Or(err, s.Dir.PutOutputs(kept)); err != nil {
+		return err
+	}
+	if len(kept) > 0 {
+		s.Verb.Warn(s.relativePaths("the earlier rows stay in " + connector.FormatNames(locationsOf(kept)) +
+			", because the input has now yielded more dead letters, or nothing else"))
+	}
+	return exitcode.Errorf(exitcode.Data, "not every output was replaced: %s", s.adviceToPublish(total))
+}
+
+// discardWithheldOutputs precedes a start over, which drops the dead letters that checkOutputs would look for.
+func (s *Session) discardWithheldOutputs() error {
+	outputs, _ := s.withheldOutputs() // A start over deletes a table that is damaged.
+	return s.Dir.DiscardWithheld(outputs)
 }
 
 func containsSorted(sorted []string, text string) bool {
@@ -68,26 +160,7 @@ func containsSorted(sorted []string, text string) bool {
 	return found
 }
 
-// endWithheldOutputs follows a run whose nodes have stopped. It returns an error if some output keeps its earlier rows.
-func (s *Session) endWithheldOutputs() error {
-	kept, err := s.settleEmptyResults()
-	if err != nil || len(kept) == 0 && !s.skipsFailedInputs {
-		return err
-	}
-	if len(kept) > 0 {
-		s.Verb.Warn(s.relativePaths("the earlier rows stay in " + connector.FormatNames(kept) + ", because the input has now yielded " +
-			"only dead letters: fix the cause and use --update, or delete the output to accept an empty one"))
-	}
-	return exitcode.Errorf(exitcode.Data, "not every output was replaced: weir dead list --data-dir %s shows why", s.DataDir)
-}
-
-// discardEmptyResults precedes a start over, which drops the dead letters that settleEmptyResults would look for.
-func (s *Session) discardEmptyResults() error {
-	outputs, _ := s.withheldOutputs() // A start over deletes a table that is damaged.
-	return s.Dir.DiscardEmptyResults(outputs)
-}
-
-// inputsToRetry returns the sorted inputs whose empty results were discarded, if the run is an update that resumes.
+// inputsToRetry returns the sorted inputs whose results were rejected or discarded, if the run is an update that resumes.
 func (s *Session) inputsToRetry(verdict rerun.Verdict) (inputs []string, _ error) {
 	if !s.Update || verdict.Action != rerun.Continue {
 		return nil, nil
@@ -107,7 +180,7 @@ func (s *Session) retryFailedInputs() error {
 	if len(s.failedInputs) == 0 {
 		return nil
 	}
-	subject := "the last attempt at " + connector.FormatNames(s.failedInputs) + " has yielded only dead letters"
+	subject := "the last attempt at " + connector.FormatNames(s.failedInputs) + " was not published"
 	for _, tap := range s.Plan.PerInputTaps() {
 		if role := rerun.RoleHarmedByRepeats(s.Plan, tap); role != "" {
 			s.Verb.Warn(s.relativePaths(fmt.Sprintf("%s, and is not repeated, because role %s would get lines twice: "+

@@ -44,6 +44,14 @@ func (d osDisk) MkdirAll(dir string) error {
 	return d.SyncDir(parent)
 }
 
+// CreateParent creates the directory of a sink's file, if that is missing.
+func CreateParent(path string) error {
+	if err := (osDisk{}).MkdirAll(filepath.Dir(path)); err != nil {
+		return newDiskError(path, err)
+	}
+	return nil
+}
+
 func (osDisk) ListSeries(dir string, s fileseries.Series) (names []string) {
 	literals := strings.Split(s.Shown(), "*") // Shown returns the template with a * in place of each placeholder.
 	for _, path := range glob.FindIn(dir, glob.JoinByWildcards(literals)) {

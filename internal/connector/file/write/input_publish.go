@@ -2,8 +2,8 @@ package write
 
 // This file publishes the outputs of a perInputSink whose inputs are acked, many at a time:
 //
-//  1. Complete each staged file, and commit it as final.
-//  2. Rename the files into place. An empty one that would replace rows is withheld instead, since all its lines may have failed.
+//  1. Complete each staged file, and commit it as final. The manifest then has the step of a Publication for it.
+//  2. Apply those steps. A file that would replace rows is withheld instead (input_withheld.go).
 //  3. Store the outputs in the table, and their inputs as done.
 //  4. Append Finish to the log, and drop the outputs from the manifest.
 //
@@ -13,11 +13,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"io/fs"
 	"log/slog"
-	"maps"
-	"os"
-	"path/filepath"
 	"slices"
 	"sync"
 	"syscall"
@@ -92,26 +88,39 @@ func (s *perInputSink) publish(ctx context.Context, outputs []*stagedOutput) err
 	if err != nil {
 		return err
 	}
-	// Rows that cannot be encoded would fail every later run, even after their input was corrected. They count as lost instead.
-	var encodingErr error
+	// Rows that cannot be encoded, or a name that cannot be created, would fail every later run, even after the input was corrected.
+	// Such an output counts as lost instead.
+	var outputErr error
 	var once sync.Once
 	err = s.commit(outputs, func(o *stagedOutput) error {
 		err := o.finalize(ctx, previous[o.location])
-		if _, isDiskErr := errors.AsType[syscall.Errno](err); err == nil || isDiskErr || ctx.Err() != nil {
+		if _, isDiskErr := errors.AsType[syscall.Errno](err); isDiskErr || err != nil && ctx.Err() != nil {
+			return err
+		} else if err == nil {
+			err = o.publication().Check()
+		}
+		if err == nil || errors.Is(err, syscall.ENOSPC) {
 			return err
 		}
-		once.Do(func() { encodingErr = err })
-		o.state.IsLost = true
+		if o.state.IsLost = true; !errors.Is(err, ErrLost) { // The tap reports or repairs a loss.
+			once.Do(func() { outputErr = err })
+		}
 		return nil
 	}, nil)
-	if err = cmp.Or(err, encodingErr); err != nil {
+	if err != nil {
 		return err
 	}
-	complete := slices.DeleteFunc(slices.Clone(outputs), func(o *stagedOutput) bool { return o.state.IsLost })
-	if err := s.moveIntoPlace(complete); err != nil {
+	var all Publication
+	for _, o := range outputs {
+		if o.state.IsWithheld {
+			inheritAttributes(o.path(), o.location)
+		}
+		all.Add(o.publication())
+	}
+	if err := all.Apply(); err != nil {
 		return err
 	}
-	if err := s.cfg.FileTable.Update(func(tx *filetable.Tx) { s.storeResults(tx, complete) }); err != nil {
+	if err := s.cfg.FileTable.Update(func(tx *filetable.Tx) { s.storeResults(tx, outputs) }); err != nil {
 		return err
 	}
 	for _, o := range outputs {
@@ -124,7 +133,11 @@ func (s *perInputSink) publish(ctx context.Context, outputs []*stagedOutput) err
 	}
 	for _, o := range outputs {
 		s.compareSchema(o)
-		if o.state.IsLost || o.state.HasNoFile || o.state.IsWithheld {
+		hasWithheldFile := o.state.IsWithheld && !o.state.HasNoFile
+		if previous[o.location].IsWithheld && !hasWithheldFile && !o.state.IsLost {
+			_ = DiscardWithheld(o.location) // A file that stays is hidden, and the table no longer refers to it.
+		}
+		if o.state.IsLost || o.state.HasNoFile {
 			o.replacedPaths = append(o.replacedPaths, o.path())
 			o.removeReplacedFiles()
 		}
@@ -132,42 +145,7 @@ func (s *perInputSink) publish(ctx context.Context, outputs []*stagedOutput) err
 		delete(s.dirty, o.input.Index)
 		delete(s.manifest.Staged, o.input.Index)
 	}
-	return s.saveManifest(s.manifest)
-}
-
-// moveIntoPlace durably gives each final output its name, or removes the earlier file of an output that has none.
-func (s *perInputSink) moveIntoPlace(outputs []*stagedOutput) error {
-	root, dirs := filepath.Dir(s.stagingDir), make(map[string]bool)
-	for _, o := range outputs {
-		if o.state.IsWithheld {
-			if err := o.readEmptyContent(); err != nil {
-				return err
-			}
-			continue
-		}
-		dir := filepath.Dir(o.location)
-		var err error
-		if o.state.HasNoFile {
-			if err = os.Remove(o.location); errors.Is(err, fs.ErrNotExist) {
-				continue
-			}
-		} else if err = (osDisk{skipSync: true}).MkdirAll(dir); err == nil {
-			if err = os.Rename(o.path(), o.location); errors.Is(err, fs.ErrNotExist) && !(osDisk{}).Exists(o.path()) {
-				// Either the file was renamed before a crash, or the directory was removed.
-				published, statErr := os.Lstat(o.location)
-				err, o.state.IsLost = nil, statErr != nil || published.Size() != o.state.Size
-			}
-		}
-		if linkErr, ok := errors.AsType[*os.LinkError](err); ok {
-			return &fs.PathError{Op: linkErr.Op, Path: o.location, Err: linkErr.Err}
-		} else if err != nil {
-			return err
-		}
-		for ; !dirs[dir] && len(dir) >= len(root); dir = filepath.Dir(dir) { // A new directory needs its parent synced too.
-			dirs[dir] = true
-		}
-	}
-	return s.syncPaths(nil, slices.Collect(maps.Keys(dirs)))
+	return cmp.Or(s.saveManifest(s.manifest), outputErr)
 }
 
 // storeResults records the outputs as those of the present version of their inputs.
@@ -178,9 +156,14 @@ func (s *perInputSink) storeResults(tx *filetable.Tx, outputs []*stagedOutput) {
 			continue
 		}
 		in, version := o.input, filetable.Version{ReadAt: s.log.StartedAt, Digest: xxh3.Hash(o.input.Schema)}
-		tx.PutOutput(filetable.Output{Location: o.location, Source: in.Path, IsFromFile: true, Version: version,
-			IsPerInput: true, HasNoFile: o.state.HasNoFile, HasNoRows: o.state.HasNoRows && !o.state.IsWithheld,
-			IsWithheld: o.state.IsWithheld, AwaitsCheck: o.state.IsWithheld, EmptyContent: o.emptyContent})
+		out := filetable.Output{Location: o.location, Source: in.Path, IsFromFile: true, Version: version, IsPerInput: true,
+			HasNoFile: o.state.HasNoFile, HasNoRows: o.state.HasNoRows}
+		if o.state.IsWithheld {
+			published, _ := tx.Output(o.location)
+			out.IsWithheld, out.AwaitsCheck, out.HasNoRows, out.DeadLines = true, true, false, published.DeadLines
+			out.Result = filetable.Result{IsStored: true, HasNoRows: o.state.HasNoRows, Stamp: o.state.Stamp}
+		}
+		tx.PutOutput(out)
 		tx.PutInput(s.cfg.InputTap, in.Path, filetable.Input{Version: version, Status: filetable.Done, Fingerprint: in.Fingerprint,
 			Size: in.Size, CRC: in.CRC})
 	}

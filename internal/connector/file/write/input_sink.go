@@ -226,6 +226,9 @@ func (s *perInputSink) outputOf(input *filetable.LoggedInput) *stagedOutput {
 		s.outputs[input.Index] = &stagedOutput{sink: s, input: input, state: s.manifest.Staged[input.Index],
 			location:   fileseries.WithInput(s.cfg.Template, input.Name),
 			stagedPath: filepath.Join(s.stagingDir, fmt.Sprintf("%x-%d", s.log.StartedAt, input.Index))}
+		if o := s.outputs[input.Index]; o.state.IsFinal && o.state.Stamp == (filetable.Stamp{}) {
+			o.state.Stamp = legacyStamp(o.path(), o.location, isDirectory(s.stagingDir))
+		}
 	}
 	return s.outputs[input.Index]
 }

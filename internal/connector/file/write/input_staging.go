@@ -45,13 +45,14 @@ type stagedState struct {
 	Size    int64
 	IsSpool bool   `json:",omitempty"` // the file holds records (see appendSpooled), and not the start of the output
 	Schema  []byte `json:",omitempty"` // the columns, unless IsSpool is set
-	// IsFinal is set once the staged file is the complete output. If the file is missing then, it has been renamed.
-	IsFinal bool `json:",omitempty"`
+	// IsFinal is set once the staged file is the complete output. Stamp is then that of its move, which may be done.
+	IsFinal bool            `json:",omitempty"`
+	Stamp   filetable.Stamp `json:",omitzero"`
 	// HasNoRows is set with IsFinal for an input without results.
 	HasNoRows bool `json:",omitempty"`
 	// HasNoFile is set with IsFinal for a Parquet output without columns.
 	HasNoFile bool `json:",omitempty"`
-	// IsWithheld is set with HasNoRows if the earlier output has rows. See filetable.Output.AwaitsCheck.
+	// IsWithheld is set with IsFinal if the earlier output has rows. See input_withheld.go.
 	IsWithheld bool `json:",omitempty"`
 	// IsLost is set if some acked rows cannot be published, so that the input must be read again.
 	IsLost bool `json:",omitempty"`
@@ -70,8 +71,6 @@ type stagedOutput struct {
 	replacedPaths []string
 	// typesDigest is a hash of the columns of a final output. It is 0 if they are unknown.
 	typesDigest uint64
-	// emptyContent is the content of a final output that is withheld.
-	emptyContent string
 
 	isLoaded bool
 	encoder  *partitionedSink // nil for text that is copied unchanged
@@ -348,8 +347,13 @@ func (o *stagedOutput) finalize(ctx context.Context, previous filetable.Output) 
 	default: // The encoder has had no rows.
 		err = o.writeFile(false, stagedState{}, writeBytes(o.compress(o.encoder.format.header)))
 	}
-	o.state.IsFinal, o.state.HasNoRows = err == nil, hasNoRows
-	o.state.IsWithheld = hasNoRows && o.sink.cfg.WithholdsEmptyResults && o.replacesRows(previous)
+	o.state.HasNoRows, o.state.IsWithheld = hasNoRows, o.sink.cfg.RunHasDataDir && o.replacesRows(previous)
+	if err == nil && !o.state.IsLost && !o.state.HasNoFile {
+		var move Step
+		move, err = NewMove(o.path(), o.location)
+		o.state.Stamp = move.Stamp
+	}
+	o.state.IsFinal = err == nil
 	return err
 }
 
@@ -362,16 +366,18 @@ func (o *stagedOutput) replacesRows(previous filetable.Output) bool {
 	return err == nil && info.Mode().IsRegular() && info.Size() > 0
 }
 
-// readEmptyContent sets o.emptyContent, or marks the output as lost.
-func (o *stagedOutput) readEmptyContent() error {
-	if o.state.HasNoFile {
-		return nil
+// publication returns the steps that give a final output its name, or its hidden one if it is withheld.
+func (o *stagedOutput) publication() (p Publication) {
+	switch {
+	case o.state.IsLost, o.state.HasNoFile && o.state.IsWithheld:
+	case o.state.HasNoFile:
+		p.Steps = []Step{{From: o.location}}
+	case o.state.IsWithheld:
+		p.Steps = []Step{{From: o.path(), To: withheldPath(o.location), Stamp: o.state.Stamp}}
+	default:
+		p.Steps = []Step{{From: o.path(), To: o.location, Stamp: o.state.Stamp}}
 	}
-	return o.readFile(func(staged *io.SectionReader) error {
-		content, err := io.ReadAll(staged)
-		o.emptyContent = string(content)
-		return err
-	})
+	return p
 }
 
 // sealParquet appends what a Parquet file needs before it is published.

@@ -39,12 +39,6 @@ func (s *partitionedFileSink) keepsPreviousFiles() bool {
 // AbandonOutput tells the sink before Close that its pipeline has failed.
 func (s *partitionedFileSink) AbandonOutput() { s.hasFailed = true }
 
-// hasPreviousFile reports whether a file of an earlier run has a name that this run writes.
-func (s *partitionedFileSink) hasPreviousFile() bool {
-	exists := func(name string) bool { return name != "" && s.manifest.disk.Exists(s.pathOf(name)) }
-	return exists(s.singleName) || slices.ContainsFunc(slices.Collect(maps.Keys(s.manifest.Hidden)), exists)
-}
-
 // discardHidden deletes the hidden files. The caller must first have called recoverOutputs.
 func (s *partitionedFileSink) discardHidden() error {
 	m := &s.manifest
@@ -111,8 +105,7 @@ func (s *partitionedFileSink) publishHidden() error {
 	return m.save()
 }
 
-// Close publishes the hidden files. It does so even after a failure, because their rows have been acked, unless
-// keepsPreviousFiles applies.
+// Close publishes the hidden files. After a failure, it does so only if their rows would otherwise be lost.
 func (s *partitionedFileSink) Close() (err error) {
 	// The sink holds its lock file only while it is open, so a second Close skips this step.
 	if m := &s.manifest; s.lock != nil && s.immutableFiles && !s.hasRunningNumber && m.disk.Exists(m.path) {
@@ -130,10 +123,10 @@ func (s *partitionedFileSink) finalizeOutputs(ctx context.Context) error {
 	if err := s.recoverOutputs(ctx); err != nil {
 		return err
 	}
-	switch isReplacing := s.keepsPreviousFiles() && s.hasPreviousFile(); {
-	case isReplacing && s.hasFailed:
+	switch {
+	case s.hasFailed && s.keepsPreviousFiles():
 		return s.discardHidden()
-	case isReplacing && s.cfg.IsHeld: // Only the run knows whether it was interrupted, and it closes the sink once more.
+	case s.hasFailed && s.hidesUntilClose() && s.cfg.RunHasDataDir: // The next run continues the hidden files.
 		return nil
 	}
 	if err := s.publishHidden(); err != nil {

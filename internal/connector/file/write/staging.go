@@ -1,6 +1,6 @@
 package write
 
-// An update that starts over must not harm the output of the last good run, so it builds the new output beside the old:
+// A run that replaces an output must not harm the output of the last good run, so it builds the new output beside the old:
 //
 //  1. PrepareStaging creates a hidden directory next to the directory of the sink's files, or else in it.
 //  2. The unchanged sink writes there, under StagedTemplate, in as many runs as it takes.
@@ -16,19 +16,19 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"maps"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 
 	"github.com/zeebo/xxh3"
+	"golang.org/x/sys/unix"
 
 	"weir/internal/base/atomicfile"
 	"weir/internal/base/glob"
 	"weir/internal/connector"
 	"weir/internal/connector/fileseries"
-	"weir/stream"
 )
 
 // maxSymlinks is the longest chain of symbolic links that is followed, as in the kernel.
@@ -41,6 +41,8 @@ type Output struct {
 	// Pipeline is the name of the pipeline, and PreviousPipeline the one under which it has written the files.
 	Pipeline, PreviousPipeline string
 	PipelineDir                string // the directory of the pipeline file
+	// IsScratch selects the hidden directory of a run without a data directory, which no other run continues.
+	IsScratch bool
 }
 
 // outputLayout says where the files of an Output are.
@@ -59,15 +61,24 @@ func (o Output) isRotating() bool {
 	return !o.isPartitioned() && o.Options.Series(o.Template).Rotates()
 }
 
-func (o Output) layout() (l outputLayout) {
+func (o Output) layout() outputLayout { return o.layoutFor(!o.isPartitioned() && !o.isRotating()) }
+
+// layoutFor returns the layout of a sink that takes its placeholders for plain text, or of one that does not.
+func (o Output) layoutFor(isPlainText bool) (l outputLayout) {
 	full := fileseries.Series{Name: o.Template}
-	if l.hasFixedName = full.Prefix() == o.Template || !o.isPartitioned() && !o.isRotating(); l.hasFixedName {
+	if l.hasFixedName = full.Prefix() == o.Template || isPlainText; l.hasFixedName {
 		path := followLinks(o.Template)
 		l.dir, l.series.Name = filepath.Dir(path), filepath.Base(path)
 	} else {
 		l.dir, l.series = full.Split()
 	}
-	hiddenName := func(template string) string { return fmt.Sprintf(".weir.%016x.next", xxh3.HashString(template)) }
+	extension := ".next"
+	if o.IsScratch {
+		extension = ".once.next"
+	}
+	hiddenName := func(template string) string {
+		return fmt.Sprintf(".weir.%016x%s", xxh3.HashString(template), extension)
+	}
 	l.hiddenDir = filepath.Join(l.dir, hiddenName(l.series.Name))
 	l.stagingDir = l.hiddenDir
 	// Some readers, such as DuckDB with out/**/*.parquet, enter hidden directories. So prefer a place outside the table's root,
@@ -108,6 +119,12 @@ func (o Output) StagedTemplate() string {
 	return filepath.Join(l.stagingDir, l.series.Name)
 }
 
+// staged returns the output that the sink writes while it is staged.
+func (o Output) staged() Output {
+	o.Template = o.StagedTemplate()
+	return o
+}
+
 // lockName returns the name of the file by which a sink locks its output.
 func (o Output) lockName(l outputLayout) string {
 	switch {
@@ -140,9 +157,6 @@ func (o Output) Lock() (io.Closer, error) {
 	return file, nil
 }
 
-// DiscardStaging removes what an update has built and not published.
-func (o Output) DiscardStaging() error { return os.RemoveAll(o.layout().hiddenDir) }
-
 // IsStaged reports whether the hidden directory exists.
 func (o Output) IsStaged() bool { return isDirectory(o.layout().stagingDir) }
 
@@ -153,10 +167,12 @@ func (o Output) PrepareStaging() error {
 		return err
 	}
 	l := o.layout()
-	if o.isPartitioned() || o.isRotating() { // The sink of a single file fails if its directory is missing.
-		if err := (osDisk{}).MkdirAll(l.dir); err != nil {
-			return err
-		}
+	if err := (osDisk{}).MkdirAll(l.dir); err != nil {
+		return err
+	}
+	// A rename would get past the protection of a file that its owner has made read-only.
+	if path := filepath.Join(l.dir, l.series.Name); l.hasFixedName && unix.Access(path, unix.W_OK) == syscall.EACCES {
+		return &fs.PathError{Op: "open", Path: path, Err: syscall.EACCES}
 	}
 	// Made among the files, the directory inherits their group and default ACL. It can leave only if files can be moved back.
 	if err := os.Mkdir(l.hiddenDir, 0o700); err != nil {
@@ -268,7 +284,7 @@ func (o Output) stateFiles(l outputLayout, dir string) (names []string) {
 
 // stagedFiles returns the sorted names of the regular files in the hidden directory, apart from the sink's own records.
 func (o Output) stagedFiles(l outputLayout) (names []string, _ error) {
-	records := append(o.stateFiles(l, l.stagingDir), o.lockName(l), writtenFileListName(l.series.Name))
+	records := append(o.stateFiles(l, l.stagingDir), o.lockName(l), writtenFileListName(l.series.Name), filepath.Base(l.storedPublicationPath()))
 	err := filepath.WalkDir(l.stagingDir, func(path string, entry fs.DirEntry, err error) error {
 		if err != nil || !entry.Type().IsRegular() {
 			return err
@@ -283,92 +299,7 @@ func (o Output) stagedFiles(l outputLayout) (names []string, _ error) {
 	return names, err
 }
 
-// PlanPublication returns what replaces the published output by the staged one. It changes no published file. If keepsCopies is
-// set, the old files are renamed to .NAME.1 instead of being removed, as are in any case those that may have others' lines.
-func (o Output) PlanPublication(keepsCopies bool) (p Publication, _ error) {
-	l := o.layout()
-	own, others, err := o.publishedFiles(l)
-	staged, listErr := o.stagedFiles(l)
-	if err = cmp.Or(err, listErr); err != nil {
-		return p, ClassifyDiskError(o.Template, err)
-	}
-	if err := CheckNoHiddenOutput(o.StagedTemplate()); err != nil {
-		return p, err
-	}
-	for _, name := range staged {
-		path := filepath.Join(l.dir, name)
-		if _, isOwn := own[name]; !isOwn && (osDisk{}).Exists(path) || isDirectory(path) {
-			return p, &stream.ConfigError{Err: fmt.Errorf("%s exists, and this sink has not written it: move it away, and run again", path)}
-		}
-		if blocking := nonDirectoryParent(path, l.dir); blocking != "" {
-			return p, &stream.ConfigError{Err: fmt.Errorf("%s is not a directory, so it cannot hold %s: move it away, and run again", blocking, name)}
-		}
-	}
-	// Within each list, no step may undo an earlier one, because Apply may start again after any of them.
-	var removals []Step
-	for _, name := range slices.Sorted(maps.Keys(own)) {
-		path := filepath.Join(l.dir, name)
-		info, err := os.Stat(path)
-		if err != nil || !info.Mode().IsRegular() {
-			continue
-		}
-		_, isReplaced := slices.BinarySearch(staged, name)
-		if isReplaced {
-			_ = os.Chmod(filepath.Join(l.stagingDir, name), info.Mode().Perm()) // Some file systems have no permissions.
-		}
-		switch {
-		case keepsCopies && info.Size() > 0:
-			p.keepCopy(path, path, reasonInputMissing)
-		case own[name] != 0:
-			p.keepCopy(path, path, reasonMixedOwnership)
-		case !isReplaced:
-			removals = append(removals, Step{From: path, Root: l.dir})
-		}
-	}
-	if o.isPartitioned() && keepsCopies { // A killed run has left acked rows in hidden files.
-		s := partitionedFileSink{partitionedSink: &partitionedSink{manifest: publishedManifest(l)}}
-		for _, name := range slices.Sorted(maps.Keys(s.manifest.Hidden)) {
-			p.keepCopy(filepath.Join(l.dir, s.hiddenName(name)), filepath.Join(l.dir, name), reasonInputMissing)
-		}
-	}
-	if len(removals) > 0 {
-		p.Notes = append(p.Notes, fmt.Sprintf("removes the files that only earlier runs have written as %s, %d in all",
-			filepath.Join(l.dir, l.series.Shown()), len(removals)))
-	}
-	records := o.stateFiles(l, l.stagingDir)
-	for _, name := range o.stateFiles(l, l.dir) {
-		if !slices.Contains(records, name) {
-			removals = append(removals, Step{From: filepath.Join(l.dir, name), Root: l.dir})
-		}
-	}
-	if o.isPartitioned() || o.isRotating() {
-		list := newWrittenFileList(osDisk{}, l.stagingDir, l.series.Name, sinkRemovalInfo{})
-		for _, name := range staged {
-			others[name] = fileOwnership{pipeline: o.Pipeline}
-		}
-		if err := cmp.Or(list.save(others), withFile(osDisk{}, list.path, func(f File, _ int64) error { return f.Sync() })); err != nil {
-			return p, ClassifyDiskError(o.Template, err)
-		}
-		records = append(records, filepath.Base(list.path))
-	}
-	for _, name := range slices.Concat(staged, records) {
-		p.Steps = append(p.Steps, Step{From: filepath.Join(l.stagingDir, name), To: filepath.Join(l.dir, name)})
-	}
-	p.Steps, p.StagingDirs = append(p.Steps, removals...), []string{l.hiddenDir}
-	return p, atomicfile.SyncDir(l.stagingDir)
-}
-
 func isDirectory(path string) bool {
 	info, err := os.Stat(path)
 	return err == nil && info.IsDir()
-}
-
-// nonDirectoryParent returns the ancestor of path below root that exists and is not a directory, or "".
-func nonDirectoryParent(path, root string) string {
-	for dir := filepath.Dir(path); len(dir) > len(root); dir = filepath.Dir(dir) {
-		if (osDisk{}).Exists(dir) && !isDirectory(dir) {
-			return dir
-		}
-	}
-	return ""
 }
