@@ -18,7 +18,6 @@ import (
 	"weir/internal/assemble/cmdchain"
 	"weir/internal/base/bytesize"
 	"weir/internal/base/platform"
-	"weir/internal/base/shellcmd"
 	"weir/internal/base/terminal"
 	"weir/internal/failure/exitcode"
 	"weir/internal/run"
@@ -65,8 +64,8 @@ func newPipeCommand() *cobra.Command {
 
 A command that treats each line independently, such as grep, cut and most uses of sed, awk and jq, runs in parallel
 on blocks of lines. A command that needs the whole stream, such as sort, uniq, head or wc, runs once. A program that
-weir does not know runs in parallel, so use --whole if it must see all lines. --explain shows how each command will
-run, and numbers the commands for --whole and --each.
+weir does not know runs once too, unless -j, --on, --join or --each asks for more. --explain shows how each command
+will run, and numbers the commands for --whole and --each.
 
 If a command fails, pipe reports its exit code and exits 1. A grep without a match is not a failure, except with -q.
 
@@ -121,12 +120,16 @@ by relative paths are sent along. Commands that run once stay on this machine.`,
 		if cfg.RecordMax > topology.RecordBytesCeiling {
 			return exitcode.Errorf(exitcode.Config, "record-max is %d bytes, but must be at most %d", cfg.RecordMax, topology.RecordBytesCeiling)
 		}
+		cfg.IsParallel = flags.Changed("procs") && cfg.Procs > 1 || cfg.remoteFlagName() != ""
 		parts, err := pipe.SplitIntoParts(cfg.CommandLine)
 		if err != nil {
 			return exitcode.Wrap(exitcode.Usage, err)
 		}
 		if cfg.Explain {
-			return explainPipe(cmd.OutOrStdout(), cfg, parts)
+			return explainPipe(cmd.OutOrStdout(), parts)
+		}
+		if isTerminal(os.Stderr) {
+			reportUnknownPrograms(cmd.ErrOrStderr(), parts)
 		}
 		if flags.Changed("procs") {
 			cfg.nodeProcs = cfg.Procs
@@ -150,8 +153,7 @@ func runPipe(ctx context.Context, stderr io.Writer, cfg pipeConfig, cluster *run
 	var steps []cmdchain.Step // the runnable form of each part, in order from stdin to stdout
 	// Commands run in their own process groups, where they cannot read from a terminal. A first part that runs once would
 	// inherit stdin. If stdin is a terminal, this process therefore reads it, and copies the data to that part.
-	// WrapIfTerminal serves as the test, since it returns a SafeWriter only for a terminal.
-	if _, isTerminal := terminal.WrapIfTerminal(os.Stdin).(terminal.SafeWriter); isTerminal && parts[0].RunsOnce() {
+	if isTerminal(os.Stdin) && parts[0].RunsOnce() {
 		steps = append(steps, cmdchain.CopyStep())
 	}
 	for _, part := range parts {
@@ -175,8 +177,35 @@ func runPipe(ctx context.Context, stderr io.Writer, cfg pipeConfig, cluster *run
 	return context.Cause(ctx)
 }
 
+// isTerminal reports whether f is a terminal. WrapIfTerminal returns a SafeWriter only for one.
+func isTerminal(f *os.File) bool {
+	_, isWrapped := terminal.WrapIfTerminal(f).(terminal.SafeWriter)
+	return isWrapped
+}
+
+// reportUnknownPrograms names the commands that run once only because weir does not know them.
+func reportUnknownPrograms(w io.Writer, parts []pipe.Part) {
+	for _, part := range parts {
+		if stage := part.Stages[0]; stage.IsUnknown && part.RunsOnce() {
+			fmt.Fprintf(w, "weir: command %d runs once: %s\n", stage.Number, terminal.Sanitize(reasonForMode(part, stage)))
+		}
+	}
+}
+
+// reasonForMode says why a stage runs once or in parallel. For an unknown program, it adds how to choose the other mode.
+func reasonForMode(part pipe.Part, stage pipe.Stage) string {
+	if !stage.IsUnknown {
+		return cmp.Or(stage.Why, "it treats each line alone")
+	}
+	reason := cmp.Or(stage.Why, "weir does not know it")
+	if part.RunsOnce() {
+		return fmt.Sprintf("%s; give -j or --each %d if it treats each line alone", reason, stage.Number)
+	}
+	return fmt.Sprintf("%s; give --whole %d if it needs all lines", reason, stage.Number)
+}
+
 // explainPipe implements --explain. For each command, it writes a line that says how the command would run, and why.
-func explainPipe(w io.Writer, cfg pipeConfig, parts []pipe.Part) error {
+func explainPipe(w io.Writer, parts []pipe.Part) error {
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	for _, part := range parts {
 		mode := "parallel"
@@ -186,14 +215,8 @@ func explainPipe(w io.Writer, cfg pipeConfig, parts []pipe.Part) error {
 			mode = "parallel, unordered"
 		}
 		for _, stage := range part.Stages {
-			reason := cmp.Or(stage.Why, "it treats each line alone") // stage.Why is the reason for the stage's mode, and may be empty
-			// Scope says how much input the command needs to see. If weir does not know, suggest --whole, unless the user has already
-			// chosen with --each to run the command in parallel.
-			if stage.Scope == shellcmd.Unknown && stage.LineScript == "" && !slices.Contains(cfg.Each, stage.Number) {
-				reason = fmt.Sprintf("%s; give --whole %d if it needs all lines", cmp.Or(stage.Why, "weir does not know it"), stage.Number)
-			}
 			fmt.Fprintf(table, "%d\t%s\t%s\t# %s\n", stage.Number, mode,
-				terminal.Sanitize(strings.Join(strings.Fields(stage.Text), " ")), terminal.Sanitize(reason))
+				terminal.Sanitize(strings.Join(strings.Fields(stage.Text), " ")), terminal.Sanitize(reasonForMode(part, stage)))
 		}
 	}
 	return table.Flush()

@@ -25,6 +25,7 @@ type upgradeEdit struct {
 // upgradeEdits lists the only exceptions that TestPreviousManual allows. Empty it after each release.
 var upgradeEdits = []upgradeEdit{
 	{"allow them with `--max-dead N`", "docs/tasks/dead-letters.md", "--data-dir state   # writes 4", "--data-dir state --max-dead 1   # writes 4"},
+	{"add `-j` or `--each`", "docs/tasks/pipe.md", "weir pipe --explain", "weir pipe -j 2 --explain"},
 }
 
 // manualGoPrograms has the patterns of the Go programs that the manual shows or links to. Each directory is one package.

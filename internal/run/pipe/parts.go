@@ -19,6 +19,8 @@ type CommandLine struct {
 	Each      []int    // --each: numbers of the commands that must run in parallel
 	Arg       []int    // --arg: numbers of the commands that run once for each line
 	Unordered bool     // output may be written in any order
+	// IsParallel is set if -j, --on or --join asks for several processes. Otherwise an unknown program runs once.
+	IsParallel bool
 }
 
 // Stage is one stage of the shell pipeline, together with the number, from 1, of the command that it came from.
@@ -29,6 +31,8 @@ type Stage struct {
 	Number int
 	// LineScript is set for a command with --arg. It runs in place of Text, and reads the one line that it gets.
 	LineScript string
+	// IsUnknown marks a program that weir does not know, and for which no --whole, --each or --arg decides.
+	IsUnknown bool
 }
 
 // Part is a group of consecutive stages that `weir pipe` runs as a unit. It is either a single stage that runs once
@@ -121,7 +125,13 @@ func parseStages(line CommandLine) (stages []Stage, err error) {
 			forced.Scope, forced.Why = shellcmd.Unknown, fmt.Sprintf("--each %d", i+1)
 			commandStages = []shellcmd.Stage{forced}
 		}
-		parsed, stages = append(parsed, commandStages...), append(stages, slices.Repeat([]Stage{stage}, len(commandStages))...)
+		for _, s := range commandStages {
+			stage.IsUnknown = s.Scope == shellcmd.Unknown && stage.LineScript == "" && !slices.Contains(line.Each, i+1)
+			if stage.IsUnknown && !line.IsParallel {
+				s.Scope = shellcmd.WholeInput
+			}
+			parsed, stages = append(parsed, s), append(stages, stage)
+		}
 	}
 	// Some stages that are line-by-line on their own must run once over all input because of their neighbors. An example is
 	// a compressor whose output another command reads.
