@@ -42,6 +42,8 @@ type ageingCase struct {
 	oneAtATime bool
 	// runEach means that each unit of history has a run of its own.
 	runEach bool
+	// onlyAdds means that the runs have --resume, since a plain one would start over.
+	onlyAdds bool
 	// delaysHistory means that the tap stores its read history only at intervals of 30 s or more.
 	delaysHistory bool
 }
@@ -69,7 +71,7 @@ func ageingCases(t *testing.T) map[string]ageingCase {
 		"sink file, rotated by size": {tap: fromFile, sink: filesSink("{file: 'files/{n}', rotate: {size: 1KiB}}"), history: 300},
 	}
 	cases["step aggregate of finite input"] = ageingCase{
-		tap: timedTap("{tap: {file: in.txt}}"), sink: toFile, history: 4000,
+		tap: timedTap("{tap: {file: in.txt}}"), sink: toFile, history: 4000, onlyAdds: true,
 		branch: "{aggregate: {by: {n: .n}, into: {c: count}, window: {gap: 1m, time: .t}}}",
 	}
 	taps := allTapCases(t)
@@ -177,7 +179,8 @@ func newAgeingRig(t *testing.T, c ageingCase) *ageingRig {
 
 // command returns a shell whose script gets the command line of the run as its arguments.
 func (r *ageingRig) command(script string) *exec.Cmd {
-	cmd := exec.Command("sh", "-c", script, "sh", *ageingProgram, "run", "weir.yaml", "--data-dir", "data")
+	cmd := exec.Command("sh", "-c", script, "sh", *ageingProgram, "run", "weir.yaml", "--data-dir", "data",
+		fmt.Sprint("--resume=", r.onlyAdds))
 	cmd.Dir, cmd.Env = r.dir, append(os.Environ(), r.env...)
 	return cmd
 }

@@ -84,7 +84,7 @@ func (r *connectorRig) checkFirstWins(read func() []storedLine, lines, version i
 	r.must(os.Remove(r.path("brake")))
 	r.must(os.Remove(r.path("calls")))
 	r.writeFile("work.pl", fmt.Sprintf(versionedScript, version)+" # edited")
-	output, code := r.runWeir("run", "weir.yaml", "--data-dir", "d")
+	output, code := r.runWeir("run", "weir.yaml", "--data-dir", "d", "--resume")
 	if code != 0 || strings.Contains(output, "twice") {
 		r.t.Errorf("the second run has exit code %d:\n%s", code, output)
 	}

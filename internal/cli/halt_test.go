@@ -351,7 +351,7 @@ func TestEditAfterHalt(t *testing.T) {
 			parallelWithNodes(t, 2)
 			r := newMeteredRun(t, "retry")
 			r.defersFirst = throttles
-			args := []string{"run", "p.yaml", "--data-dir", "d"}
+			args := []string{"run", "p.yaml", "--data-dir", "d", "--resume"}
 			r.runAndStop(t, "interrupt", args...)
 			earlier := r.file
 			edited := strings.Replace(earlier, "in -> a", "in -> ask -> a", 1) + "  ask: {jq: '{id}', records: line}\n"

@@ -20,7 +20,7 @@ graph: |
   in -> killer -> rest
 roles:
   in: %s
-  killer: {exec: [sh, -c, 'test -e kill || exec cat >/dev/null; until [ $(wc -l <out.txt) -gt 7 ]; do sleep 0.02; done; rm kill; kill -9 $PPID'], procs: 1}
+  killer: {exec: [sh, -c, 'test -n "$KILL" || exec cat >/dev/null; until [ $(wc -l <out.txt) -gt 7 ]; do sleep 0.02; done; kill -9 $PPID'], procs: 1}
   out: {sink: {file: out.txt}}
   rest: {sink: discard}
 `
@@ -44,8 +44,9 @@ roles:
 				}
 			}
 			runLimited(7, 7, 7)
-			r.writeFile("kill", "")
+			r.env = append(r.env, "KILL=1")
 			r.runWeir("run", "weir.yaml", "--data-dir", "state", "--limit", "11")
+			r.env = r.env[:len(r.env)-1]
 			runLimited(20, 27, 27+11) // The killed run may have read different partitions than this one.
 			runLimited(13, 40, 40)
 		})

@@ -44,8 +44,8 @@ func TestS3FilesAboveRecordMax(t *testing.T) {
 	run("read   3 ")
 	run("read   0 ")
 	r.must(server.S3().RemoveObject(t.Context(), "bucket", "plain/sub/medium", minio.RemoveObjectOptions{}))
-	run("missing 1 output of earlier runs: s3://bucket/plain/sub/medium\n")
-	run("read   1 ", "--redo-missing")
+	run("missing 1 output of earlier runs: s3://bucket/plain/sub/medium\n", "--resume")
+	run("read   1 ")
 	open := func(key string) io.Reader {
 		object, err := server.S3().GetObject(t.Context(), "bucket", key, minio.GetObjectOptions{})
 		r.must(err)
