@@ -54,7 +54,7 @@ func (s *Session) decide() (verdict rerun.Verdict, err error) {
 	mayBeStale := s.Update && (verdict.Action == rerun.Continue || s.responses.Facts.HasSuspects())
 	for _, note := range verdict.Notes {
 		if warning, isWarning := strings.CutPrefix(note, "warning: "); isWarning && mayBeStale {
-			s.Verb.Warn(s.relativePaths(warning))
+			s.Verb.Warn(relativeToWorkDir(warning))
 		} else {
 			s.notifyRelative(note)
 		}
@@ -68,7 +68,8 @@ func (s *Session) decide() (verdict rerun.Verdict, err error) {
 
 // RejectionError returns the error for a verdict that rejects a run in dataDir.
 func RejectionError(dataDir string, request rerun.Request, verdict rerun.Verdict) error {
-	if verdict.Refusal = relativeToWorkDir(verdict.Refusal); request.Update {
+	verdict.Refusal = relativeToWorkDir(verdict.Refusal)
+	if request.Update {
 		return exitcode.Errorf(exitcode.Config, "cannot update, so nothing was changed: %s", verdict.Refusal)
 	}
 	if request.FromStart {
@@ -195,9 +196,7 @@ func (s *Session) startOver(verdict rerun.Verdict) error {
 }
 
 // notifyRelative prints a message in which paths below the current directory are made relative.
-func (s *Session) notifyRelative(msg string) { s.Verb.Notify(s.relativePaths(msg)) }
-
-func (s *Session) relativePaths(msg string) string { return relativeToWorkDir(msg) }
+func (s *Session) notifyRelative(msg string) { s.Verb.Notify(relativeToWorkDir(msg)) }
 
 func relativeToWorkDir(msg string) string {
 	if cwd, err := os.Getwd(); err == nil {

@@ -144,10 +144,10 @@ func (s *Session) beginReplayByFile(verdict rerun.Verdict) error {
 		tap := s.perInputTapOf(role)
 		switch harmed := rerun.RoleHarmedByRepeats(s.Plan, tap); {
 		case !rerun.RedoesFiles(s.Plan, tap):
-			return exitcode.Errorf(exitcode.Config, "%s", s.relativePaths(fmt.Sprintf("--replay-dead must redo %s, and role %s has a sink "+
+			return exitcode.Errorf(exitcode.Config, "%s", relativeToWorkDir(fmt.Sprintf("--replay-dead must redo %s, and role %s has a sink "+
 				"without {input}, which would get those lines twice: start over with --update --redo-file and that name", files, tap)))
 		case harmed != "" && !s.AllowDuplicates:
-			return exitcode.Errorf(exitcode.Config, "%s", s.relativePaths(fmt.Sprintf("--replay-dead must redo %s, which would repeat "+
+			return exitcode.Errorf(exitcode.Config, "%s", relativeToWorkDir(fmt.Sprintf("--replay-dead must redo %s, which would repeat "+
 				"the side effects of role %s: confirm with --allow-duplicates", files, harmed)))
 		}
 	}
@@ -188,7 +188,7 @@ func (s *Session) finishReplayByFile(stats *RunStats) error {
 	list := "weir dead list --data-dir " + s.DataDir
 	switch inputs := slices.DeleteFunc(configkey.SortedUnique(slices.Clone(remaining)), func(path string) bool { return path == "" }); {
 	case len(inputs) > 0:
-		return exitcode.Errorf(exitcode.Failed, "%s", s.relativePaths(fmt.Sprintf("%s could not be replayed, because the tap no longer reads %s: %s",
+		return exitcode.Errorf(exitcode.Failed, "%s", relativeToWorkDir(fmt.Sprintf("%s could not be replayed, because the tap no longer reads %s: %s",
 			api.Plural(len(remaining), "dead letter"), connector.FormatNames(inputs), list)))
 	case len(remaining) > 0:
 		return exitcode.Errorf(exitcode.Failed, "%s could not be replayed, because their input file is unknown: %s",

@@ -169,7 +169,7 @@ func (s *Session) dropStaging(sink string, output write.Output) error {
 		if err != nil {
 			return diskError(output, err)
 		} else if path != "" {
-			s.Verb.Warn(s.relativePaths(fmt.Sprintf("role %s keeps the rows of the unfinished run in %s, since their input cannot be read again", sink, path)))
+			s.Verb.Warn(relativeToWorkDir(fmt.Sprintf("role %s keeps the rows of the unfinished run in %s, since their input cannot be read again", sink, path)))
 		}
 	}
 	return diskError(output, output.DiscardStaging())

@@ -49,7 +49,7 @@ func (s *Session) checkLeftoverFiles(sink string, paths []string) error {
 	if len(paths) == 0 || s.DataDir != "" || s.Resume || s.FromStart || !rerun.RewritesFromFiles(s.Plan, sink) {
 		return nil
 	}
-	return exitcode.Errorf(exitcode.Config, "%s", s.relativePaths(fmt.Sprintf("nothing was changed, because %s of an earlier run would stay "+
+	return exitcode.Errorf(exitcode.Config, "%s", relativeToWorkDir(fmt.Sprintf("nothing was changed, because %s of an earlier run would stay "+
 		"beside the new files of role %s: add --from-start to replace that output, or --resume to add to it",
 		connector.FormatNames(slices.Sorted(slices.Values(paths))), sink)))
 }

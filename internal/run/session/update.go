@@ -217,7 +217,7 @@ func (s *Session) endResults(stats RunStats) error {
 		return exitcode.Errorf(exitcode.Failed, "%s: run the same command again", message)
 	case s.Resume, !rerun.WarnsOfDefects(s.Plan, report.IsNew):
 	case report.IsNew:
-		s.Verb.Warn(s.relativePaths(message) + "; to fix that, add --update")
+		s.Verb.Warn(relativeToWorkDir(message) + "; to fix that, add --update")
 	default:
 		s.notifyRelative("warning: " + message + "; to fix that, add --update")
 	}

@@ -101,7 +101,7 @@ func (s *Session) publishWithheld(isAllowed func(out checkedOutput, total deadTo
 	}
 	lost, err := s.Dir.PublishWithheld(allowed)
 	if len(lost) > 0 && err == nil {
-		err = exitcode.Errorf(exitcode.Disk, "%s", s.relativePaths("the new version of "+connector.FormatNames(locationsOf(lost))+
+		err = exitcode.Errorf(exitcode.Disk, "%s", relativeToWorkDir("the new version of "+connector.FormatNames(locationsOf(lost))+
 			" was deleted before it was published: run again without --resume"))
 	}
 	return kept, err
@@ -143,7 +143,7 @@ func (s *Session) endWithheldOutputs() error {
 		return err
 	}
 	if len(kept) > 0 {
-		s.Verb.Warn(s.relativePaths("the earlier rows stay in " + connector.FormatNames(locationsOf(kept)) +
+		s.Verb.Warn(relativeToWorkDir("the earlier rows stay in " + connector.FormatNames(locationsOf(kept)) +
 			", because the input has now yielded more dead letters, or nothing else"))
 	}
 	return exitcode.Errorf(exitcode.Data, "not every output was replaced: %s", s.adviceToPublish(total))
@@ -183,7 +183,7 @@ func (s *Session) retryFailedInputs() error {
 	subject := "the last attempt at " + connector.FormatNames(s.failedInputs) + " was not published"
 	for _, tap := range s.Plan.PerInputTaps() {
 		if role := rerun.RoleHarmedByRepeats(s.Plan, tap); role != "" {
-			s.Verb.Warn(s.relativePaths(fmt.Sprintf("%s, and is not repeated, because role %s would get lines twice: "+
+			s.Verb.Warn(relativeToWorkDir(fmt.Sprintf("%s, and is not repeated, because role %s would get lines twice: "+
 				"use --redo-file to replace the earlier rows", subject, role)))
 			s.skipsFailedInputs = true
 			return nil
