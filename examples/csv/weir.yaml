@@ -2,7 +2,7 @@
 pipeline: orders
 graph: rows -> table
 roles:
-  rows: {tap: {file: orders.csv, csv: true}}
+  rows: {tap: {file: orders.csv}}
   table:
     sink:
       sqlite:

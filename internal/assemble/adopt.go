@@ -3,6 +3,8 @@ package assemble
 import (
 	"cmp"
 	"log/slog"
+	"strings"
+	"sync"
 
 	"weir/internal/connector/kinds"
 	"weir/internal/pipefile"
@@ -32,6 +34,7 @@ func BuildAdoptingRole(p *plan.Plan, role string, env Env) (runner.Role, error) 
 	fromFile.Digests = fileDigestsFunc(p.File(), name)
 	// The hook Premises lists the role's startup dependencies: what it reads from the Raft log only at startup.
 	fromFile.Premises = StartupDependencies(p, name)
+	former := &formerRole{plan: p, name: role, env: env, present: fromFile}
 	logger := cmp.Or(env.Log, slog.New(slog.DiscardHandler))
 	declared, declaredInFile := p.File().Pipeline.Role(name)
 	result := fromFile
@@ -44,6 +47,9 @@ func BuildAdoptingRole(p *plan.Plan, role string, env Env) (runner.Role, error) 
 		result.With = append(result.With, companion)
 	}
 	result.Adopt = func(clusterPipeline topology.Pipeline, r topology.Role) (runner.Role, error) {
+		if withheld := rerun.DefaultsToWithhold(p.File(), clusterPipeline.Basis); len(withheld) > 0 {
+			return former.adopt(withheld, clusterPipeline, r)
+		}
 		// The Raft log has only a hash of the settings of a tap or sink, so those cannot be adopted. They can only be checked.
 		if err := rerun.CheckLocalFile(p, clusterPipeline, r.Name); err != nil {
 			return fromFile, err
@@ -83,6 +89,38 @@ func BuildAdoptingRole(p *plan.Plan, role string, env Env) (runner.Role, error) 
 	return result, nil
 }
 
+// A formerRole is a role without the defaults that its cluster, which an earlier release has set up, takes at the next apply.
+type formerRole struct {
+	plan    *plan.Plan
+	name    string
+	env     Env
+	present runner.Role // the role with all defaults
+
+	once  sync.Once
+	built runner.Role
+	err   error
+}
+
+// adopt is runner.Role.Adopt. The result has the hash of the present role, which that apply expects.
+func (f *formerRole) adopt(withheld []string, clusterPipeline topology.Pipeline, r topology.Role) (runner.Role, error) {
+	f.once.Do(func() {
+		var file *pipefile.File
+		file, f.err = f.plan.File().WithoutDefaults(withheld)
+		if f.err == nil && kinds.SinkTraits(file.Roles[r.Name].Sink).Locks {
+			f.err = f.present.Sink.Close() // That sink has not run yet, and locks its files again when it does.
+		}
+		if f.err == nil {
+			f.built, f.err = BuildAdoptingRole(plan.New(file, f.plan.RunMode()), f.name, f.env)
+		}
+	})
+	if f.err != nil {
+		return f.present, f.err
+	}
+	adopted, err := f.built.Adopt(clusterPipeline, r)
+	adopted.Program, adopted.Premises = f.present.Program, f.present.Premises
+	return adopted, err
+}
+
 // isEditOf reports whether "weir plan" would show that a file's role has other settings than the cluster's. A role that
 // can use either framing keeps the one that it runs with, so that is no difference.
 func isEditOf(inFile, logged topology.Role) bool {
@@ -93,7 +131,10 @@ func isEditOf(inFile, logged topology.Role) bool {
 // StartupDependencies returns the hook runner.Role.Premises for a role that the node rebuilds at each start. The hook
 // encodes what the role reads from the Raft log only at startup, and the node restarts the role when that changes.
 func StartupDependencies(p *plan.Plan, name string) func(topology.Pipeline) string {
-	return func(clusterPipeline topology.Pipeline) string { return p.StartupDependencies(clusterPipeline, name) }
+	return func(clusterPipeline topology.Pipeline) string {
+		withheld := rerun.DefaultsToWithhold(p.File(), clusterPipeline.Basis)
+		return p.StartupDependencies(clusterPipeline, name) + strings.Join(withheld, ",")
+	}
 }
 
 // fileDigestsFunc returns the hook runner.Role.Digests, which hashes the files of a role's program. A program with

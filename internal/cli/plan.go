@@ -89,6 +89,9 @@ func planAgainstDataDir(cmd *cobra.Command, path, dataDir string, variables map[
 	if err != nil {
 		return err
 	}
+	if f, err = datadir.ChooseDefaults(dataDir, f, request, func(note string) { fmt.Fprintln(cmd.ErrOrStderr(), "weir:", note) }); err != nil {
+		return err
+	}
 	if err := cmp.Or(checkKeepFlag(f, keep, nil), session.CheckUpdate(plan.New(f, plan.RunMode{DataDir: true}), request)); err != nil {
 		return err
 	}

@@ -119,6 +119,9 @@ func (r *pipelineRunner) run(ctx context.Context, remote remoteFlags) error {
 	if err != nil {
 		return err
 	}
+	if f, err = datadir.ChooseDefaults(r.DataDir, f, r.Request, r.Notify); err != nil {
+		return err
+	}
 	// Start with the mode of a local run. Because a single node serves all roles, they may prune records, which means to
 	// omit the fields that no later step reads.
 	mode := plan.RunMode{Place: plan.SingleNode, Machine: assemble.ThisMachine(), DataDir: r.DataDir != "", Memory: int64(r.Memory), Prune: true}

@@ -69,6 +69,7 @@ type startConfig struct {
 	TapLimit        int64    // the --limit of "weir up", or 0
 	AllowDuplicates bool     // the --allow-duplicates of "weir up"
 	HeldSinks       []string // the sinks whose output "weir up" publishes itself
+	WithoutDefaults []string // the IDs of the defaults that "weir up" withholds from an unfinished run
 	RecordsInFlight bool     // an earlier run of "weir up" has left records in flight
 
 	// serviceManager is the notification socket of the service manager, such as systemd. It is empty if there is none.
@@ -177,11 +178,12 @@ func (cfg *startConfig) addFlags(cmd *cobra.Command) {
 	flags.BoolVar(&cfg.AllowDuplicates, "allow-duplicates", false, "a tap may repeat input that has had side effects")
 	flags.BoolVar(&cfg.RecordsInFlight, "records-in-flight", false, "a tap must form the same blocks as in the last run")
 	flags.StringSliceVar(&cfg.HeldSinks, "held-sinks", nil, "these file sinks leave it to their run to publish their output")
+	flags.StringSliceVar(&cfg.WithoutDefaults, "without-defaults", nil, "these roles continue without a new default, each as ROLE:KEY")
 	addLogFlags(cmd, &cfg.LogLevel)
 	// Only "weir up" passes these flags.
 	for _, name := range []string{
 		"allow-duplicates", "answers-dir", "dead-letters", "held-sinks", "hello-fd", "max-dead", "records-in-flight",
-		"secret-fd", "tap-limit", "together",
+		"secret-fd", "tap-limit", "together", "without-defaults",
 	} {
 		flags.Lookup(name).Hidden = true
 	}
@@ -495,6 +497,9 @@ func exitOnDiskFailure(stderr io.Writer, err error) {
 func (cfg *startConfig) loadPipelineFile() (*pipefile.File, error) {
 	if cfg.File != "" {
 		f, err := pipefile.Load(cfg.File, cfg.Set, plan.Resolve)
+		if err == nil {
+			f, err = f.WithoutDefaults(cfg.WithoutDefaults)
+		}
 		if err != nil {
 			return nil, exitcode.Wrap(exitcode.Config, err)
 		}

@@ -26,9 +26,8 @@ import (
 // cluster's Raft log. It stops the node if f changes a tap or sink of this node in such a way that the pipeline could not
 // continue.
 func (cfg *startConfig) stopIfFileIncompatible(f *pipefile.File, pipelines []topology.Pipeline) {
-	// Plan the file in the run mode of `weir start`.
-	p := plan.New(f, cfg.longRunningMode())
 	for _, current := range pipelines {
+		p := plan.New(withDefaultsOf(current, f), cfg.longRunningMode())
 		for _, role := range cfg.Roles {
 			// The qualified name has the form PIPELINE/ROLE. Remove the prefix to get the name that the file uses.
 			name := strings.TrimPrefix(cfg.qualifiedRoleName(f, role), current.Name+"/")
@@ -41,6 +40,15 @@ func (cfg *startConfig) stopIfFileIncompatible(f *pipefile.File, pipelines []top
 			}
 		}
 	}
+}
+
+// withDefaultsOf returns f without the defaults that a cluster's pipeline takes only at its next apply.
+func withDefaultsOf(logged topology.Pipeline, f *pipefile.File) *pipefile.File {
+	former, err := f.WithoutDefaults(rerun.DefaultsToWithhold(f, logged.Basis))
+	if err != nil { // The role reports that when it starts.
+		return f
+	}
+	return former
 }
 
 // resumeFailedPipeline handles a pipeline that had already failed before this node was restarted. It polls the status

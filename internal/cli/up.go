@@ -17,6 +17,7 @@ import (
 	"weir/internal/pipefile"
 	"weir/internal/plan"
 	"weir/internal/run"
+	"weir/internal/run/datadir"
 	"weir/internal/run/session"
 	"weir/internal/run/supervisor"
 	"weir/node"
@@ -68,6 +69,9 @@ func (r *pipelineRunner) up(ctx context.Context) error {
 	}
 	f, err := loadForRun(r.File, r.Set, &r.notices) // r.Set holds the variables given with --set
 	if err != nil {
+		return err
+	}
+	if f, err = datadir.ChooseDefaults(r.DataDir, f, r.Request, r.Notify); err != nil {
 		return err
 	}
 	if err := r.openProject(ctx, f); err != nil { // The nodes then find the environment in the cache.

@@ -51,7 +51,8 @@ func (o *TapOptions) Keys() configkey.Set {
 		"until": configkey.EnumBool("end", "end").Bind(&o.UntilEnd, configkey.TuningOnly,
 			"With follow, stops at the current end of the input. Unfinished lines and windows wait in the data directory for the next run."),
 		"watch": configkey.Flag.Bind(&o.Watch, configkey.TuningOnly, "Keeps the tap running, and reads each new file or object that appears."),
-		"csv":   csv.DialectType.Bind(&o.Dialect, configkey.ChangesRecordIDs, "Reads each row of CSV as a JSON object.").OnPresent(func() { o.CSV = true }),
+		"csv": csv.SwitchType(&o.CSV).Bind(&o.Dialect, configkey.ChangesRecordIDs,
+			"Reads each row of CSV as a JSON object (default: true for files named .csv or .tsv, if the next role needs documents)."),
 		"encoding": csv.EncodingType.Bind(&o.Encoding, configkey.ChangesRecordIDs,
 			"The encoding of text without a byte order mark, as in gbk or utf-16le. The tap converts it to UTF-8."),
 		"json": text.JSONPathType.Bind(&o.JSON, configkey.ChangesRecordIDs,
@@ -104,7 +105,9 @@ func (o *TapOptions) CheckText(d *configkey.Decoder, n configkey.Node) error {
 		return nil
 	}
 	keyNodes := configkey.KeyNodes(n)
-	formatKeys := slices.DeleteFunc(TextOptions(), func(key string) bool { return keyNodes[key] == nil || key == "encoding" })
+	formatKeys := slices.DeleteFunc(TextOptions(), func(key string) bool {
+		return keyNodes[key] == nil || key == "encoding" || key == "csv" && !o.CSV
+	})
 	switch {
 	case o.expectsParquet() && len(formatKeys) > 0:
 		return d.Errorf(keyNodes["columns"], "tap has columns, which is for Parquet or csv, and %s, which is for text: remove one of them", formatKeys[0])
@@ -157,6 +160,8 @@ type SinkOptions struct {
 	Time         string // the path of the JSON field whose timestamp fills the time placeholders in file names
 	Zone         string // the time zone for dates in file names; "" means UTC
 	CSV          bool
+	KeepsLines   bool // With `csv: auto`, a line that is no JSON object is written as it is.
+	Tabs         bool // With `csv: auto` and a name that ends in .tsv, tabs separate the cells.
 	KeepFormulas bool // Do not escape CSV cells that a spreadsheet would treat as formulas.
 	Columns      []Column
 	InputTypes   bool // Take the columns from the taps upstream. Columns then overrides single ones.
@@ -176,7 +181,9 @@ func (o *SinkOptions) Keys() configkey.Set {
 			"The field whose timestamp fills {date} and the other time placeholders, as in 'json:time' (default: the current time)."),
 		"zone": configkey.Zone.Bind(&o.Zone, configkey.ChangesResults,
 			"The time zone of the time placeholders, of timestamps without an offset, and of rotate.every (default: UTC)."),
-		"csv": configkey.Flag.Bind(&o.CSV, configkey.ChangesFormat, "Writes JSON lines as CSV with a header."),
+		"csv": o.csvType().Bind(&o.CSV, configkey.ChangesFormat,
+			"Writes JSON objects as CSV with a header. With auto, other lines are written as they are, and a .tsv file has tabs "+
+				"(default: auto for a name that ends in .csv or .tsv)."),
 		"formulas": configkey.EnumBool("keep", "guard", "keep").Bind(&o.KeepFormulas, configkey.ChangesResults,
 			"With guard, a cell of CSV that a spreadsheet would take for a formula gets a leading apostrophe (default: guard)."),
 		"columns": columnsType().Bind(&o.Columns, configkey.ChangesFormat,
@@ -187,9 +194,19 @@ func (o *SinkOptions) Keys() configkey.Set {
 	}
 }
 
-// CheckFormulas rejects the key "formulas" unless the sink writes CSV. n is the sink's YAML mapping.
-func (o SinkOptions) CheckFormulas(d *configkey.Decoder, n configkey.Node) error {
-	if !configkey.IsMapping(n) || o.CSV || configkey.KeyNodes(n)["formulas"] == nil {
+// csvType parses the key "csv" to CSV, and sets KeepsLines.
+func (o *SinkOptions) csvType() configkey.Type[bool] {
+	schema := configkey.AnyOf(configkey.Bool.Schema, configkey.Enum("auto").Schema)
+	return configkey.NewType(schema, func(d *configkey.Decoder, n configkey.Node, key string) (bool, error) {
+		word, err := d.Enum(n, key, []string{"true", "false", "auto"})
+		o.KeepsLines = word == "auto"
+		return word != "false", err
+	})
+}
+
+// CheckFormulas rejects the key "formulas" unless the sink may write CSV. n is the sink's YAML mapping, and name its output's.
+func (o SinkOptions) CheckFormulas(d *configkey.Decoder, n configkey.Node, name string) error {
+	if !configkey.IsMapping(n) || o.CSV || IsNamedAsCSV(name) || configkey.KeyNodes(n)["formulas"] == nil {
 		return nil
 	}
 	return d.Errorf(configkey.KeyNodes(n)["formulas"], "sink has formulas, which is valid only with csv: true")

@@ -3,6 +3,7 @@ package connector
 import (
 	"encoding/csv"
 	"fmt"
+	"path"
 	"slices"
 	"strings"
 
@@ -20,6 +21,16 @@ const MaxColumns = 16384
 
 // IsParquet reports whether a file or object with this name is written as Parquet.
 func IsParquet(name string) bool { return strings.HasSuffix(strings.ToLower(name), ".parquet") }
+
+// FormatExtension returns the extension of a name in lower case, after that of its compression is removed.
+func FormatExtension(name string) string {
+	return path.Ext(strings.TrimSuffix(strings.TrimSuffix(strings.ToLower(name), ".gz"), ".zst"))
+}
+
+// IsNamedAsCSV reports whether a name ends in .csv or .tsv, apart from its compression.
+func IsNamedAsCSV(name string) bool {
+	return FormatExtension(name) == ".csv" || FormatExtension(name) == ".tsv"
+}
 
 // ReadsJSON reports whether a file or object sink with this name template must parse its lines as JSON. It must do so
 // to encode them as CSV or Parquet, or to fill the template from their fields, including the timestamp field that o.Time
@@ -42,6 +53,9 @@ func (o SinkOptions) HeaderNames() ([]string, error) {
 	}
 	r := csv.NewReader(strings.NewReader(o.Header))
 	r.TrimLeadingSpace = true
+	if o.Tabs && strings.Contains(o.Header, "\t") {
+		r.Comma = '\t'
+	}
 	names, err := r.Read()
 	if err != nil || len(names) > MaxColumns || len(configkey.SortedUnique(slices.Clone(names))) < len(names) ||
 		len(names) == 1 && strings.ContainsAny(o.Header, ";\t|") {

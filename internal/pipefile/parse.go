@@ -23,6 +23,9 @@ type fileDecoder struct {
 
 	edgesNode      configkey.Node               // the section "edges", which is parsed last because it refers to the graph
 	settingsByRole map[string]map[string]string // each role's keys and values as written, which go into the Raft log with the pipeline
+	nameNodes      map[string]configkey.Node    // the name of each role
+
+	withheldDefaults []string // see File.WithoutDefaults
 }
 
 // A Resolver completes a parsed File and returns its topology.Problems, to which Parse adds positions in the text.
@@ -33,9 +36,17 @@ type Resolver func(*File) error
 // value of ${NAME} comes from overrides, the variables given with --set, from the environment, or else from the file .env
 // in that directory. A missing value is no error here. File.CheckVariables reports it.
 func Parse(name string, text []byte, overrides map[string]string, resolve Resolver) (*File, error) {
-	return configkey.Parse(name, text, func(d *configkey.Decoder, doc configkey.Node) (*File, error) {
-		return parseDocument(d, doc, overrides, resolve)
-	})
+	var parse func(withheldDefaults []string) (*File, error)
+	parse = func(withheldDefaults []string) (*File, error) {
+		f, err := configkey.Parse(name, text, func(d *configkey.Decoder, doc configkey.Node) (*File, error) {
+			return (&fileDecoder{Decoder: d, withheldDefaults: withheldDefaults}).parseDocument(doc, overrides, resolve)
+		})
+		if err == nil && len(f.defaults) > 0 {
+			f.parseAgain = parse
+		}
+		return f, err
+	}
+	return parse(nil)
 }
 
 // EditEffects returns the effect of editing each key of a pipeline file, indexed by the key's dotted path.
@@ -60,13 +71,13 @@ func Schema() []byte {
 
 // parseDocument converts a YAML document to a File. It rejects a variable in overrides that the document does not use,
 // because that is probably a typo.
-func parseDocument(d *configkey.Decoder, doc configkey.Node, overrides map[string]string, resolve Resolver) (*File, error) {
+func (d *fileDecoder) parseDocument(doc configkey.Node, overrides map[string]string, resolve Resolver) (*File, error) {
 	unused, variables := maps.Clone(overrides), newVariableSources(d.Dir, overrides)
 	d.Lookup = func(name string) (string, bool) {
 		delete(unused, name)
 		return variables.lookup(name)
 	}
-	f, err := (&fileDecoder{Decoder: d}).decodeFile(withoutExtensionKeys(doc), resolve)
+	f, err := d.decodeFile(withoutExtensionKeys(doc), resolve)
 	if err != nil {
 		return nil, err
 	}
@@ -126,34 +137,38 @@ func (d *fileDecoder) topLevelKeys() configkey.Set {
 	}
 }
 
-// readRoles parses the section "roles". It parses each role twice. The first pass expands its variables. The second
+// readRoles parses the section "roles".
+func (d *fileDecoder) readRoles(_ *configkey.Decoder, n configkey.Node, key string) error {
+	return d.ForEachPair(n, key, d.addRole)
+}
+
+// addRole parses a role twice, and adds it to the file unless it is invalid. The first pass expands its variables. The second
 // yields the role as written, with a fixed placeholder in place of each variable's value and of the file's directory.
 // File.ProgramHash hashes that second form, which is the same on every machine.
-func (d *fileDecoder) readRoles(_ *configkey.Decoder, n configkey.Node, key string) error {
+func (d *fileDecoder) addRole(name string, nameNode, value configkey.Node) error {
+	// Collect the variables that are unset, and all that are used, for each role separately.
+	d.Unset = nil
+	d.Used, d.HasDefaults = nil, false
 	asWritten := d.WithPlaceholders()
-	return d.ForEachPair(n, key, func(name string, nameNode, value configkey.Node) error {
-		// Collect the variables that are unset, and all that are used, for each role separately.
-		d.Unset = nil
-		d.Used, d.HasDefaults = nil, false
-		r, err := readRole(d.Decoder, name, nameNode, value)
-		if err != nil {
-			return err
-		}
-		d.file.Roles[name] = r
-		d.file.positions[name] = d.Pos(nameNode)
-		d.file.unsetVarErrors[name] = d.Unset
-		d.file.sources[name] = roleSource{value, configkey.SortedUnique(d.Used), d.HasDefaults, len(d.Unset) > 0}
-		d.file.asWritten[name], _ = readRole(asWritten, name, nameNode, value) // A placeholder may fail a check, which is not an error in the file.
-		d.settingsByRole[name] = extractSettings(value)
-		return nil
-	})
+	asWritten.Warnings = nil // Appending must not touch those of d.
+	r, err := readRole(d.Decoder, name, nameNode, value)
+	if err != nil {
+		return err
+	}
+	d.file.Roles[name] = r
+	d.file.positions[name], d.nameNodes[name] = d.Pos(nameNode), nameNode
+	d.file.unsetVarErrors[name] = d.Unset
+	d.file.sources[name] = roleSource{value, configkey.SortedUnique(d.Used), d.HasDefaults, len(d.Unset) > 0}
+	d.file.asWritten[name], _ = readRole(asWritten, name, nameNode, value) // A placeholder may fail a check, which is not an error in the file.
+	d.settingsByRole[name] = extractSettings(value)
+	return nil
 }
 
 // decodeFile parses the top-level mapping, resolves the result, and attaches each role's settings to the pipeline.
 func (d *fileDecoder) decodeFile(doc configkey.Node, resolve Resolver) (*File, error) {
 	f := &File{Roles: make(map[string]Role), Dir: d.Dir, positions: make(map[string]configkey.Pos), asWritten: make(map[string]Role),
 		unsetVarErrors: make(map[string][]error), sources: make(map[string]roleSource)}
-	d.file = f
+	d.file, d.nameNodes = f, make(map[string]configkey.Node)
 	d.settingsByRole = make(map[string]map[string]string)
 	p := &f.Pipeline
 	err := d.DecodeMapping(doc, "the file", d.topLevelKeys())
@@ -175,7 +190,9 @@ func (d *fileDecoder) decodeFile(doc configkey.Node, resolve Resolver) (*File, e
 	if err := cmp.Or(d.checkSchedule(doc), d.checkFilePatterns(doc)); err != nil {
 		return nil, err
 	}
-	if err := resolve(f); err != nil {
+	f.decoder, f.withheldDefaults = d, d.withheldDefaults
+	err = resolve(f)
+	if f.decoder = nil; err != nil {
 		return nil, d.addPositions(doc, err)
 	}
 	for name := range f.Roles {

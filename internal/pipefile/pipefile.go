@@ -60,6 +60,11 @@ type File struct {
 	warnings       []configkey.Error        // text that YAML interprets differently from how it looks
 	overrides      map[string]string        // variable values from --set and .env
 	dotEnvErr      error                    // why the file .env could not be used
+
+	defaults         []Default
+	withheldDefaults []string                               // IDs
+	decoder          *fileDecoder                           // set only while the Resolver runs
+	parseAgain       func(withheld []string) (*File, error) // nil without defaults
 }
 
 // A Role is the configuration of one vertex of the pipeline's graph. Exactly one of Exec, Sh, HTTP, Step, Tap, Sink and
@@ -130,6 +135,9 @@ type Role struct {
 	Local   bool `json:"-"`          // all nodes are in one process, so a replica would protect nothing; not settable in YAML
 	Expires bool `json:",omitempty"` // the input is unbounded, so a dedupe's keys may expire while lines arrive; set by plan.Resolve
 	Endless bool `json:",omitempty"` // the pipeline has an unbounded tap; set under --join and --on, whose nodes do not know the taps
+
+	// GetsTextColumns is set by plan.Resolve for a step downstream of CSV or parse, whose values have no types.
+	GetsTextColumns bool `json:",omitempty"`
 
 	// Feeds describes, for a stateful step, how event time advances in each upstream role. plan.Resolve sets it.
 	Feeds map[string]window.Feed `json:",omitempty"`

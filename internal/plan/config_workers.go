@@ -26,6 +26,7 @@ func (p *Plan) StepConfig(name string) step.Config {
 		// Interleaves emits outputs in line order, not port by port. Endless tells a dedupe that its input is unbounded, which
 		// is when its keys may expire (r.Expires). Pruning lets the step omit the fields that no later step reads.
 		Interleaves: p.interleavesPorts(name), Endless: r.Expires, Pruning: p.stepPruning(name),
+		GetsTextColumns: r.GetsTextColumns,
 	}
 }
 

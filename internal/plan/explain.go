@@ -39,6 +39,7 @@ func (p *Plan) Explain() string {
 		}
 		fmt.Fprintln(table, strings.Join(cells, "\t"))
 
+		reasons.WriteString(p.explainDefaults(name))
 		// Explain the framing of the role's output. Emits is "" if the role does not choose one. A stateless step has made a
 		// choice only if it emits lines, because otherwise it just keeps the framing of its input.
 		if r.Emits == Lines || r.Emits != "" && r.Kind != KindStep {

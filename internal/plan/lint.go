@@ -15,6 +15,7 @@ import (
 	"weir/internal/base/glob"
 	"weir/internal/base/shellcmd"
 	"weir/internal/configkey"
+	"weir/internal/connector"
 	"weir/topology"
 )
 
@@ -284,12 +285,9 @@ func (p *Plan) lintInput(name string) (messages []string) {
 	if r.Tap == nil {
 		return messages
 	}
-	messages = append(messages, p.lintCSVComparisons(name)...)
-	for _, path := range append(r.inputPatterns(), r.tapTraits.File) {
-		if !r.Tap.CSV && r.Records != Files && strings.HasSuffix(strings.TrimSuffix(strings.TrimSuffix(path, ".gz"), ".zst"), ".csv") {
-			warn("reads a CSV file as plain lines, including its header and multi-line fields: write csv: true beside the path")
-			break
-		}
+	isCSV := func(path string) bool { return connector.FormatExtension(path) == ".csv" }
+	if slices.ContainsFunc(r.inputNames(), isCSV) && r.Records != Files && !p.file.HasKey(name, "tap.csv") && !r.Tap.CSV {
+		warn("reads a CSV file as plain lines, including its header and multi-line fields: write csv: true beside the path, or csv: false")
 	}
 	excluded := glob.NewSubtrees(r.tapTraits.Exclude)
 	for _, sink := range p.fileSinksMatching(r.tapTraits.Globs) {

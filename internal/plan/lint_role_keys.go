@@ -4,14 +4,11 @@ package plan
 // "order". Each check returns messages that complete the sentence "role NAME ...".
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 
-	"weir/internal/connector/csv"
 	"weir/topology"
 )
 
@@ -160,39 +157,6 @@ func (p *Plan) lintDedupe(name string) (messages []string) {
 	case len(sources) == 1 && p.file.PartitionsInput(sources[0]) && p.Kind(sources[0]) != KindOperator:
 		messages = append(messages, fmt.Sprintf("gets the parts of role %s concurrently, %s: if these lines differ, choose one with min_by in an aggregate",
 			sources[0], timingWarning))
-	}
-	return messages
-}
-
-// numericComparisonPattern matches a comparison of an input field with a number in a jq filter. The field name is in
-// group 1 if it is on the left, and in group 2 if it is on the right.
-var numericComparisonPattern = regexp.MustCompile(`(?:^|[\s(,|])\.(\w+)\s*(?:[<>]=?|[=!]=)\s*-?\d|(?:^|[\s(,|])-?\d[\d.]*\s*(?:[<>]=?|[=!]=)\s*\.(\w+)\s*(?:$|[)\s,])`)
-
-// lintCSVComparisons warns about each field that a CSV tap reads as a string, but that a step directly downstream
-// compares with a number.
-func (p *Plan) lintCSVComparisons(name string) (messages []string) {
-	t := p.role(name).Tap
-	if t == nil || !t.CSV {
-		return nil
-	}
-	// The dialect holds the tap's CSV options. Its list Numbers has the fields that the tap does read as numbers.
-	dialect := *cmp.Or(t.Dialect, new(csv.Dialect))
-	stepByField := make(map[string]string)
-	for _, e := range p.index.Out(name) {
-		filters := p.role(e.To).stepTraits.Filters
-		for _, match := range numericComparisonPattern.FindAllStringSubmatchIndex(filters, -1) {
-			field, prefix := filters[max(match[2], match[4]):max(match[3], match[5])], filters[:match[0]]
-			// Do not warn if the text before the comparison may have converted the field to a number.
-			converts := strings.Contains(prefix, "tonumber") || strings.Contains(prefix, "fromjson") || strings.Contains(prefix, "length")
-			if !slices.Contains(dialect.Numbers, field) && !(converts && strings.Count(prefix, field) > 0) {
-				stepByField[field] = e.To
-			}
-		}
-	}
-	fields := slices.Sorted(maps.Keys(stepByField))
-	dialect.Numbers = slices.Concat(dialect.Numbers, fields)
-	for _, field := range fields {
-		messages = append(messages, fmt.Sprintf("reads %s as a string, and role %s compares it with a number: write %s", field, stepByField[field], dialect))
 	}
 	return messages
 }

@@ -11,7 +11,8 @@ import (
 // Resolve completes a parsed pipeline file in place. It makes the decisions that must be identical on all nodes and in
 // all run modes, because the cluster's Raft log stores them and record IDs depend on them:
 //
-//  1. Windowed aggregates over unbounded input, called live windows, become stateful steps.
+//  1. Roles get the keys that their neighbors imply (defaults.go). Windowed aggregates over unbounded input, called live
+//     windows, become stateful steps.
 //  2. Every other aggregate is split into two roles, one for partial sums and one for the total.
 //  3. Each role gets its defaults, including its framing: one record per line, blocks of lines, or slices of tables. A role
 //     that cannot take slices gets a converter before it.
@@ -20,6 +21,7 @@ import (
 //
 // A non-nil error is of type topology.Problems.
 func Resolve(f *pipefile.File) error {
+	applyDefaults(f)
 	for _, name := range buildPlan(f, RunMode{}).findLiveWindows() {
 		f.MakeStateful(name)
 	}
@@ -38,12 +40,14 @@ func Resolve(f *pipefile.File) error {
 		// If each record is an entire file, the edge computes one key for the whole record, instead of one for each line.
 		f.Pipeline.Keys[i].Key.Whole = p.role(k.From).Records == Files || p.role(k.From).OutputFiles || p.getsOnlyWholeFiles(k.From)
 	}
+	textFeeds := p.downstreamOfTextColumns()
 	for _, name := range p.names {
 		r := p.role(name)
 		r.Expires = p.keysExpire(name) // whether a dedupe may forget the values that it has seen while input still arrives
 		if r.kind == KindOperator {    // a stateful step
 			r.Feeds = p.upstreamFeeds(name) // for each upstream role that feeds the step, how its event time advances
 		}
+		r.GetsTextColumns = r.Step != nil && textFeeds[name]
 		if r.tapTraits.Schedule.Cron != "" {
 			f.Pipeline.Schedule = r.tapTraits.Schedule
 		}

@@ -63,8 +63,8 @@ var aggregateKind = Kind{
 		if err != nil {
 			return nil, err
 		}
-		a.SetWarningLogger(cfg.Log.With("role", cfg.Role)) // for warnings about strings that look like numbers
-		cfg.fieldCounter = a                               // a counts, for each input field, the lines in which it is null or missing
+		cfg.guardNumbers(a.Program())
+		cfg.fieldCounter = a // a counts, for each input field, the lines in which it is null or missing
 		// This node also reduces the partial results, in a hash table that may make up most of the heap. Keep the garbage
 		// collector from letting such a heap double.
 		gctune.LimitHeapGrowth()

@@ -39,7 +39,7 @@ func newWindowOperator(cfg *Config) (operator.Operator, error) {
 	if err != nil {
 		return nil, err
 	}
-	a.SetWarningLogger(cfg.Log.With("role", cfg.Role)) // for warnings about strings that look like numbers
+	cfg.guardNumbers(a.Program())
 	windows := window.New(window.Config{Aggregate: a, Window: *cfg.Aggregate.Window, Inputs: cfg.Inputs, Hooks: cfg.Hooks})
 	op := &windowOperator{Windows: windows, MissingCounter: a, cfg: cfg}
 	op.worker = newWorker(cfg, op)

@@ -21,7 +21,7 @@ var jqKind = Kind{
 	// Refuses lists the keys that a role in the pipeline file must not have together with "jq", and the reason to show.
 	Refuses: []RejectedKeys{{Keys: []string{"output", "under"}, Why: "a filter adds fields by itself, as in '. + {n: (.items | length)}'"}},
 	isSet:   func(s *Settings) bool { return s.JQ != "" },
-	traits:  func(s *Settings) Traits { return Traits{ReadsJSON: true, Filters: s.JQ} },
+	traits:  func(s *Settings) Traits { return Traits{ReadsJSON: true} },
 	// sourceUsage reports whether the filter asks where a line came from. It can do so with input_filename, or with $meta,
 	// which holds metadata such as the offset of a Kafka message.
 	sourceUsage: func(s *Settings) jq.SourceUsage { return sourceUsageOf(s.JQ) },
@@ -45,7 +45,7 @@ func (c *Config) compileFilters(filters ...string) (*jq.Program, error) {
 	if err != nil {
 		return nil, err
 	}
-	p.SetWarningLogger(c.Log.With("role", c.Role))
+	c.guardNumbers(p)
 	// Have p count the lines that lack a field which a filter reads. The step reports those counts through fieldCounter.
 	p.WatchFields()
 	c.fieldCounter = p

@@ -28,7 +28,6 @@ var routeKind = Kind{
 		// Passes declares that every output line is an unchanged input line.
 		t := Traits{ReadsJSON: true, Passes: true}
 		for _, r := range s.Routes {
-			t.Filters += "," + r.Filter // Lint only searches this text, so the filters are simply concatenated.
 			t.Routes = append(t.Routes, r.Port)
 			// A route with the filter "true" catches all remaining lines, so that none is left for the default port.
 			t.RoutesAll = t.RoutesAll || strings.TrimSpace(r.Filter) == "true"

@@ -19,7 +19,7 @@ func TestCSVDialectRoundTrips(t *testing.T) {
 		"{sep: '''', encoding: cp850, names: [a, 'b c'], numbers: [a], decimal: ',', quotes: none, ragged: fill}": "",
 		"{sep: ab}":           "sep must be tab, or one ASCII character",
 		"{encoding: klingon}": `encoding is "klingon"`,
-		"{decimal: ','}":      "is valid only with numbers",
+		"{decimal: ','}":      "",
 	} {
 		f, err := parseCSV(dialect, ".")
 		if err != nil || wantErr != "" {
@@ -32,8 +32,8 @@ func TestCSVDialectRoundTrips(t *testing.T) {
 	}
 }
 
-func TestLintWarnsOfCSVStringComparedWithNumber(t *testing.T) {
-	for filter, warns := range map[string]bool{
+func TestColumnComparedWithNumberIsNumeric(t *testing.T) {
+	for filter, isNumeric := range map[string]bool{
 		"select(.a >= 500)":               true,
 		"select(0.5 < .a)":                true,
 		"select(.n > 1 and .a == -1)":     true,
@@ -46,8 +46,9 @@ func TestLintWarnsOfCSVStringComparedWithNumber(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := fmt.Sprint(f.Lint()); strings.Contains(got, "write csv: {numbers: [n, a]}") != warns || !warns && got != "[]" {
-			t.Errorf("%s: %s", filter, got)
+		numbers := f.Roles["a"].Tap.Dialect.Numbers
+		if (fmt.Sprint(numbers) == "[n a]") != isNumeric || len(f.Lint()) > 0 {
+			t.Errorf("%s: got the numbers %v and %v", filter, numbers, f.Lint())
 		}
 	}
 }

@@ -14,6 +14,19 @@ const maxSkipLines = 10_000
 // *Dialect. configkey.Flag parses that form, and accepts no other scalar.
 var DialectType = configkey.NewType(configkey.AnyOf(configkey.Flag.Schema, new(Dialect).keys().Schema()), readDialect)
 
+// SwitchType is like DialectType, but also accepts false. It sets *isCSV to whether the value is any other.
+func SwitchType(isCSV *bool) configkey.Type[*Dialect] {
+	schema := configkey.AnyOf(configkey.Bool.Schema, new(Dialect).keys().Schema())
+	return configkey.NewType(schema, func(d *configkey.Decoder, n configkey.Node, key string) (_ *Dialect, err error) {
+		if _, isScalar := configkey.Scalar(n); isScalar {
+			*isCSV, err = configkey.Bool.Read(d, n, key)
+			return nil, err
+		}
+		*isCSV = true
+		return readDialect(d, n, key)
+	})
+}
+
 // EncodingType parses and validates the name of a character encoding.
 var EncodingType = configkey.Text.WithCheck(checkEncoding)
 
@@ -29,7 +42,7 @@ func (dialect *Dialect) keys() configkey.Set {
 		"encoding": EncodingType.Bind(&dialect.Encoding, configkey.ChangesRecordIDs,
 			"The encoding of a file without a byte order mark, as in windows-1252 (default: UTF-8)."),
 		"names":   configkey.FieldNames.Bind(&dialect.Names, configkey.ChangesRecordIDs, "The names of the columns, for a file without a header row."),
-		"numbers": configkey.FieldNames.Bind(&dialect.Numbers, configkey.ChangesRecordIDs, "The columns that are numbers instead of strings."),
+		"numbers": configkey.FieldNames.Bind(&dialect.Numbers, configkey.ChangesRecordIDs, "The columns that are numbers instead of strings, besides those that later steps use as numbers."),
 		"decimal": configkey.OneOf(",", ".").Bind(&dialect.Decimal, configkey.ChangesRecordIDs, "The decimal mark of the numeric columns (default: a point)."),
 		"quotes": configkey.OneOf("backslash", "none").Bind(&dialect.Quotes, configkey.ChangesRecordIDs,
 			"With backslash, a backslash escapes a quote. With none, quotes are plain text (default: a quote is escaped by doubling it)."),
@@ -45,9 +58,6 @@ func readDialect(d *configkey.Decoder, n configkey.Node, key string) (*Dialect, 
 	}
 	var dialect Dialect
 	err := d.DecodeMapping(n, key, dialect.keys())
-	if err == nil && dialect.Decimal != "" && dialect.Numbers == nil {
-		err = d.Errorf(n, "csv has decimal, which is valid only with numbers: name the columns, as in numbers: [price]")
-	}
 	return &dialect, err
 }
 

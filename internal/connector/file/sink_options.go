@@ -54,6 +54,7 @@ func CheckPartitionedOptions(d *configkey.Decoder, n configkey.Node, name string
 			return d.Errorf(configkey.ValueOf(configkey.ValueOf(n, "columns"), c.Name), "column %s: %v", configkey.Truncate(c.Name), err)
 		}
 	}
+	o.Tabs = o.KeepsLines && connector.FormatExtension(name) == ".tsv"
 	keyNodes := configkey.KeyNodes(n)
 	switch csvKey := cmp.Or(keyNodes["csv"], keyNodes["header"]); {
 	case connector.IsParquet(name) && csvKey != nil:

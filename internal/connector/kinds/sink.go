@@ -1,6 +1,8 @@
 package kinds
 
 import (
+	"cmp"
+
 	"weir/internal/base/cron"
 	"weir/internal/configkey"
 	"weir/internal/connector"
@@ -51,6 +53,8 @@ type Sink struct {
 	Hive         bool               `json:",omitempty"` // for File or S3: omit the columns that key=value directories hold
 	KeepFormulas bool               `json:",omitempty"` // for CSV: do not escape cells that spreadsheets treat as formulas
 	InputTypes   bool               `json:",omitempty"` // for Parquet: take the column types from the taps upstream
+	KeepsLines   bool               `json:",omitempty"` // for CSV: write a line that is no JSON object as it is
+	Tabs         bool               `json:",omitempty"` // for CSV: separate cells by tabs
 	// ByLine is set for a sink that chooses a file for each line, or encodes each line. Its only purpose is to change the
 	// program hash, so that releases before 0.4.0 do not run such a sink. They would take its name template literally.
 	ByLine bool `json:",omitempty"`
@@ -67,7 +71,7 @@ func (s *Sink) Series() fileseries.Series {
 func (s *Sink) options() connector.SinkOptions {
 	return connector.SinkOptions{
 		Append: s.Append, Header: s.Header, Rotate: s.Rotate, Name: s.Name, Time: s.Time, Zone: s.Zone, CSV: s.CSV,
-		KeepFormulas: s.KeepFormulas, Columns: s.Columns, Hive: s.Hive, InputTypes: s.InputTypes,
+		KeepFormulas: s.KeepFormulas, Columns: s.Columns, Hive: s.Hive, InputTypes: s.InputTypes, KeepsLines: s.KeepsLines, Tabs: s.Tabs,
 	}
 }
 
@@ -95,14 +99,15 @@ func SinkType() configkey.Type[*Sink] {
 		s.Name = o.Name
 		s.Time = o.Time
 		s.Zone = o.Zone
-		s.CSV = o.CSV
+		s.CSV, s.KeepsLines, s.Tabs = o.CSV, o.KeepsLines, o.Tabs
 		s.KeepFormulas = o.KeepFormulas
 		s.Columns = o.Columns
 		s.Hive = o.Hive
 		s.InputTypes = o.InputTypes
 		if err == nil {
 			// Reject the key "formulas", which sets KeepFormulas, unless the sink writes CSV.
-			err = o.CheckFormulas(d, n)
+			t := SinkTraits(&s)
+			err = o.CheckFormulas(d, n, cmp.Or(t.File, t.Objects))
 		}
 		s.ByLine = err == nil && SinkTraits(&s).ByLine
 		return &s, err

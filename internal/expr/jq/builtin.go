@@ -423,6 +423,7 @@ func minOrMax(wantMin bool) func(*Machine, []Value) Value {
 	return func(m *Machine, items []Value) Value {
 		best := nullValue
 		for i, item := range items {
+			m.checkRankedValue(item)
 			if i == 0 || m.canContinue() && m.compareForOrder(best, item) > 0 == wantMin {
 				best = item
 			}

@@ -169,6 +169,7 @@ func minOrMaxByKey(wantMin bool) byKeyFunc {
 	return func(m *Machine, items []sortItem) Value {
 		best := sortItem{item: nullValue}
 		for i, next := range items {
+			m.checkRankedValue(next.key)
 			if i == 0 || m.compareSortKeys(best.key, next.key) > 0 == wantMin {
 				best = next
 			}

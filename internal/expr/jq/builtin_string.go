@@ -207,6 +207,7 @@ func stringArithmetic(m *Machine, op gojq.Operator, s, operand Value) Value {
 	if op != gojq.OpMul || !ok || times != math.Trunc(times) || times*float64(len(s.text)) > largeValueBytes {
 		return m.fallBack()
 	}
+	m.checkRepeated(string(s.innerText()))
 	if times < 0 {
 		return nullValue
 	}

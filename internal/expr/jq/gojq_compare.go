@@ -54,6 +54,9 @@ func (m *Machine) compareAndWarn(l, r any, needsOrder bool) int {
 			warnIfNumeric(m, s)
 		}
 	case leftIsString && gojq.TypeOf(r) == "number", rightIsString && gojq.TypeOf(l) == "number":
+		if needsOrder {
+			m.rejectText(actionOrdered, cmp.Or(s, t))
+		}
 		warnIfNumeric(m, cmp.Or(s, t))
 	}
 	return m.compareDecoded(l, r, 0)
@@ -141,6 +144,15 @@ func gojqByKeyBuiltin(f func(*Machine, []decodedSortItem) any) gojqFunc {
 // max the last.
 func gojqMinOrMax(wantMin bool) func(*Machine, []decodedSortItem) any {
 	return func(m *Machine, items []decodedSortItem) any {
+		for _, next := range items {
+			key := next.key
+			if keys, _ := key.([]any); len(keys) == 1 { // from min_by or max_by
+				key = keys[0]
+			}
+			if text, isString := key.(string); isString {
+				checkRanked(m, text)
+			}
+		}
 		best := items[0]
 		for _, next := range items[1:] {
 			if m.compareDecodedKeys(best.key, next.key) > 0 == wantMin {

@@ -219,8 +219,9 @@ func checkMultiplyCost(m *Machine, l any, args []any) any {
 	if _, ok := r.(string); ok {
 		l, r = r, l
 	}
-	switch l.(type) {
+	switch text := l.(type) {
 	case string:
+		m.checkRepeated(text)
 		times, _ := gojq.ToFloat64(r)
 		m.guard.checkAllocation(shallowSize(l) * times)
 	case map[string]any:

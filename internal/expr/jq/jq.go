@@ -51,6 +51,8 @@ type Program struct {
 
 	watchedFields []*watchedField // fields whose absence from the lines is counted, to warn about misspelled names
 	warnings      warningLog
+
+	rejectsTextAsNumber bool // see RejectTextAsNumber
 }
 
 // A compiledFilter is one filter of a Program, in both of its executable forms.

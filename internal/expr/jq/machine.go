@@ -38,6 +38,7 @@ type Machine struct {
 	currentFilter     int             // the index of the filter of the latest Run
 	numericTextCount  uint            // how often a string that looks like a number was compared
 	orderedMixedTypes bool            // the latest Run compared a number with a value of another type, as in 1 < "a"
+	textAsNumberErr   error           // why the latest Run fails, if the program rejects text that is used as a number
 	unseenFields      []*watchedField // fields that a filter reads but that no line has had so far, so they may be misspelled
 	// pathWasMissing records the constant paths, such as .a.b, that compiled code has looked up and not found. The Program
 	// numbers these paths, and the slice is indexed by that number.
@@ -94,7 +95,7 @@ func (m *Machine) Load(line []byte) (err error) {
 func (m *Machine) Run(ctx context.Context, filter int) ([]Value, error) {
 	f := &m.program.filters[filter]
 	m.currentFilter = filter
-	m.orderedMixedTypes = false
+	m.orderedMixedTypes, m.textAsNumberErr = false, nil
 	m.guard.reset(ctx, len(m.document.text))
 	m.stack, m.members, m.needsFallback = m.stack[:0], m.members[:0], f.compiled == nil
 	if !m.needsFallback {
@@ -116,6 +117,9 @@ func (m *Machine) Run(ctx context.Context, filter int) ([]Value, error) {
 		if err := f.fallback.run(m, m.document, false); err != nil { // false: the entire filter, not a subexpression
 			return nil, err
 		}
+	}
+	if m.textAsNumberErr != nil {
+		return nil, m.textAsNumberErr
 	}
 	// The size includes the newlines between outputs.
 	size := -1

@@ -228,9 +228,9 @@ func (m *Machine) compare(l, r Value) int {
 	switch {
 	case kind != r.Kind() || kind < Number: // For different kinds, and for null and booleans, the kinds alone decide.
 		if kind == String && r.Kind() == Number {
-			m.WarnIfNumeric(l)
+			m.warnIfNumericValue(l)
 		} else if kind == Number && r.Kind() == String {
-			m.WarnIfNumeric(r)
+			m.warnIfNumericValue(r)
 		}
 		return cmp.Compare(kind, r.Kind())
 	case kind == Number && len(l.text)+len(r.text) > maxNumberDigits:

@@ -76,8 +76,13 @@ func (m *Machine) compareForOrder(l, r Value) int {
 	switch left, right := l.Kind(), r.Kind(); {
 	case left != right:
 		m.orderedMixedTypes = m.orderedMixedTypes || left == Number || right == Number
+		if left == String && right == Number {
+			m.rejectText(actionOrdered, string(l.innerText()))
+		} else if left == Number && right == String {
+			m.rejectText(actionOrdered, string(r.innerText()))
+		}
 	case left == String && textOrderDiffers(l.innerText(), r.innerText()): // innerText is a string without its quotes.
-		m.WarnIfNumeric(l)
+		m.warnIfNumericValue(l)
 	}
 	return m.compare(l, r)
 }
@@ -86,12 +91,11 @@ func (m *Machine) compareForOrder(l, r Value) int {
 // such a comparison depends only on the types.
 func (m *Machine) OrderedMixedTypes() bool { return m.orderedMixedTypes }
 
-// WarnIfNumeric may log a warning if the string v looks like a number. Call it for an output of the latest Run that
-// is used where a number is expected.
-func (m *Machine) WarnIfNumeric(v Value) { warnIfNumeric(m, v.innerText()) }
+// warnIfNumericValue may log a warning if the string v, which is used where a number is expected, looks like one.
+func (m *Machine) warnIfNumericValue(v Value) { warnIfNumeric(m, v.innerText()) }
 
 func warnIfNumeric[T string | []byte](m *Machine, text T) {
-	if _, ok := parseNumericText(text); !ok || m.program.warnings.log == nil {
+	if _, ok := parseNumericText(text); !ok || m.program.warnings.log == nil || m.textAsNumberErr != nil {
 		return
 	}
 	m.numericTextCount++

@@ -83,6 +83,17 @@ func Compile(s Spec) (*Parser, error) {
 	return &Parser{f}, nil
 }
 
+// CanMakeNumber reports whether adding a name to Numbers is valid, and turns a string into a number.
+func (s *Spec) CanMakeNumber(name string) bool {
+	if s.Format == "combined" && (name == "status" || name == "bytes") {
+		return false
+	}
+	with := *s
+	with.Numbers = []string{name}
+	_, err := Compile(with)
+	return err == nil
+}
+
 // Append parses line and appends its JSON object, without a newline. It ignores a byte order mark and the line
 // ending (LF or CRLF). On an error it returns dst unchanged. ctx cancels a long regex search.
 func (p *Parser) Append(ctx context.Context, dst, line []byte) ([]byte, error) {

@@ -114,8 +114,8 @@ func (d *planDiff) resumes(name string) bool { return d.inBothPlans(name) && d.h
 func (d *planDiff) changedKey(name string, effects ...configkey.EditEffect) string {
 	oldKeys, newKeys := d.oldPlan.Roles[name].Keys, d.newPlan.Roles[name].Keys
 	for _, path := range slices.Sorted(slices.Values(slices.Concat(slices.Collect(maps.Keys(oldKeys)), slices.Collect(maps.Keys(newKeys))))) {
-		isFirstCursor := path == cursorKey && oldKeys[path] == ""
-		if oldKeys[path] != newKeys[path] && !isFirstCursor && slices.Contains(effects, pipefile.RoleEditEffects()[path]) {
+		isNoEdit := path == cursorKey && oldKeys[path] == "" || addsFormerValue(path, oldKeys[path], newKeys[path])
+		if oldKeys[path] != newKeys[path] && !isNoEdit && slices.Contains(effects, pipefile.RoleEditEffects()[path]) {
 			return path
 		}
 	}

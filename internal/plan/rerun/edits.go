@@ -40,8 +40,10 @@ func (v RoleVersion) edit(role string, now RoleVersion) string {
 
 // editOfCode is edit without what the role has read.
 func (v RoleVersion) editOfCode(role string, now RoleVersion) string {
-	isFirstCursor := func(key string) bool { return key == cursorKey && v.Settings[key] == "" }
-	if keys := slices.DeleteFunc(v.Settings.ChangedIn(now.Settings), isFirstCursor); len(keys) > 0 {
+	isNoEdit := func(key string) bool {
+		return v.Settings[key] == "" && (key == cursorKey || slices.Contains(now.formerKeys, key))
+	}
+	if keys := slices.DeleteFunc(v.Settings.ChangedIn(now.Settings), isNoEdit); len(keys) > 0 {
 		return fmt.Sprintf("role %s has a different %s", role, keys[len(keys)-1]) // the most specific of nested keys
 	}
 	// A file that the role was taken to write counts again once `files` lists it.

@@ -13,6 +13,7 @@ import (
 	"weir/internal/connector"
 	"weir/internal/connector/kinds"
 	"weir/internal/connector/text"
+	"weir/internal/formatversion"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
 	"weir/internal/step"
@@ -26,6 +27,8 @@ import (
 type Fingerprint struct {
 	Pipeline string                `json:"pipeline"`
 	Roles    map[string]StoredRole `json:"roles"`
+	// Defaults is formatversion.Defaults, unless the roles run without some of those.
+	Defaults int `json:"defaults,omitempty"`
 	// LockFiles maps each lock file of the project to a digest of its content.
 	LockFiles map[string]string `json:"lock_files,omitempty"`
 	// Environment replaces LockFiles if both fingerprints have it. Release 0.10.0 stored none.
@@ -155,6 +158,9 @@ const (
 // those values.
 func FingerprintOf(p *plan.Plan) Fingerprint {
 	fingerprint := Fingerprint{Pipeline: p.File().Pipeline.Name, Roles: make(map[string]StoredRole)}
+	if len(p.File().WithheldDefaults()) == 0 {
+		fingerprint.Defaults = formatversion.Defaults
+	}
 	index := p.File().Pipeline.Index()
 	for name := range p.File().Roles {
 		fingerprint.Roles[name] = storedRole(p, index, name)

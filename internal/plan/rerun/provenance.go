@@ -78,6 +78,8 @@ type RoleVersion struct {
 	// InputSchemas has a digest of each distinct schema from which a sink with `types: input` takes its columns. The present
 	// version has none in a plain rerun.
 	InputSchemas []string `json:"input_schemas,omitempty"`
+
+	formerKeys []string // the Settings that have one of pipefile.FormerValues; only the present version has them
 }
 
 // WithInputSchemas returns v with the digests of schemas.
@@ -114,6 +116,7 @@ func VersionsOf(p *plan.Plan) map[string]RoleVersion {
 
 func versionOf(p *plan.Plan, index *topology.Index, name string, rule roleversion.Rule) RoleVersion {
 	v := RoleVersion{Snapshot: p.File().ResultSnapshot(name, rule), Rule: rule}
+	v.formerKeys = p.File().FormerKeys(name)
 	var stored StoredRole
 	addEdgeInfo(p, index, name, &stored)
 	v.Settings[edgesSetting] = stored.Edges

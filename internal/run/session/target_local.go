@@ -142,6 +142,9 @@ func (s *Session) RunInChildProcesses(ctx context.Context, target run.LocalProce
 	for _, sink := range s.heldSinks {
 		target.Args = append(target.Args, "--held-sinks="+sink)
 	}
+	for _, id := range s.Plan.File().WithheldDefaults() {
+		target.Args = append(target.Args, "--without-defaults="+id)
+	}
 	target.Secret = hex.EncodeToString(s.secret)
 	target.Socket, target.DataDir = s.Socket, s.DataDir
 	target.Task = s.jobWithFinalCount() // runs the job of --submit, if there is one

@@ -20,7 +20,6 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
-	"log/slog"
 	"slices"
 	"strings"
 	"sync"
@@ -224,8 +223,18 @@ func (a *Aggregate) Reads() jq.FieldUsage {
 	return jq.FieldUsage{}
 }
 
-// SetWarningLogger sets the logger for warnings about strings that look like numbers. Call it before creating a Combiner.
-func (a *Aggregate) SetWarningLogger(log *slog.Logger) { a.program.SetWarningLogger(log) }
+// Program returns the compiled filters, which may be configured before a Combiner is created.
+func (a *Aggregate) Program() *jq.Program { return a.program }
+
+// NumberUse returns the fields of a line that the aggregate uses as numbers.
+func (a *Aggregate) NumberUse() (use jq.NumberUse) {
+	for _, c := range slices.Concat(a.by, a.into) {
+		if c.filterText != "" {
+			use.Add(c.filterText, c.function == funcSum || c.function == funcMean || c.function == funcQuantile)
+		}
+	}
+	return use
+}
 
 // SetMaxRowBytes makes rows longer than limit fail with a *LimitError. Call it before any row is built.
 func (a *Aggregate) SetMaxRowBytes(limit int) { a.maxRowBytes = limit }

@@ -353,8 +353,8 @@ func (c *Combiner) stagePairs(ctx context.Context, i int, keys []jq.Value) error
 	}
 	maxPairBytes := min(maxValueBytes, maxArrayBytes/column.maxPairs-1)
 	for _, key := range c.pairKeys {
-		if key.Kind() == jq.String {
-			c.machine.WarnIfNumeric(key) // A string such as "10" is ranked as text, which the user may not intend.
+		if key.Kind() == jq.String && !c.machine.CheckRanked(key) {
+			return fmt.Errorf("%s got %s, %s", column.displayExpr(), excerpt(key), rankedTextProblem)
 		}
 		c.jsonBuf = key.AppendCompact(c.jsonBuf[:0])
 		keyBytes := len(c.jsonBuf)
@@ -422,7 +422,9 @@ func (c *Combiner) initState(s *funcState, f aggregateFunc, v jq.Value) (problem
 			s.number = decimal{small: bucket}
 		}
 	case kind == jq.String && isMinOrMax:
-		c.machine.WarnIfNumeric(v)
+		if !c.machine.CheckRanked(v) {
+			return rankedTextProblem
+		}
 		c.updateTexts = v.AppendKey(c.updateTexts)
 		if s.text = c.updateTexts[start:]; len(s.text) > maxValueBytes {
 			return fmt.Sprintf("which is longer than %d KiB", maxValueBytes>>10)
@@ -435,6 +437,8 @@ func (c *Combiner) initState(s *funcState, f aggregateFunc, v jq.Value) (problem
 	s.count = 1
 	return ""
 }
+
+const rankedTextProblem = "which would be ranked as text: " + jq.TextAsNumberRemedy
 
 // excerpt returns the start of a value's JSON, for an error message.
 func excerpt(v jq.Value) string {

@@ -13,9 +13,6 @@ type Traits struct {
 	MakesJSON bool
 	// Passes marks a pass-through step: every output line is an unchanged input line.
 	Passes bool
-	// Filters is the source text of the step's jq filters, joined by commas. Lint searches it for places where a field that
-	// holds a string is compared with a number.
-	Filters string
 	// Func is the name of the Go function that the step runs. The function is compiled into the user's program, so it
 	// cannot be shipped to other nodes.
 	Func string

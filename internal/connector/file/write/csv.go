@@ -27,6 +27,10 @@ type csvEncoding struct {
 	paths           []fieldpath.Path // the names of declared columns, parsed as field paths such as user.id
 	jsonKeys        []string         // each name as a JSON key with its colon, or "" if the name is not valid UTF-8
 
+	separator byte
+	// keepsLines makes a line that is no JSON object a row as it is. If the first lines have no objects, there are no columns.
+	keepsLines bool
+
 	// A cell that a spreadsheet would evaluate as a formula is normally escaped with a leading apostrophe. keepFormulas turns
 	// that off.
 	keepFormulas bool
@@ -40,7 +44,7 @@ type csvEncoding struct {
 
 // newCSVEncoding returns an encoding with the given columns. If names is nil, the columns are inferred later.
 func newCSVEncoding(names []string) *csvEncoding {
-	e := &csvEncoding{indexByName: make(map[string]int), columnsDeclared: names != nil}
+	e := &csvEncoding{indexByName: make(map[string]int), columnsDeclared: names != nil, separator: ','}
 	e.valuesPool.New = func() any { return new([][]byte) }
 	for _, name := range names {
 		e.addColumn(name)
@@ -77,6 +81,9 @@ func (e *csvEncoding) Schema() []byte {
 
 // InferSchema adds a column for each top-level field of the lines, in order of first appearance.
 func (e *csvEncoding) InferSchema(lines [][]byte) {
+	if e.keepsLines && e.columnNames == nil && !hasJSONObject(lines) {
+		e.columnNames = []string{}
+	}
 	var row []byte
 	for _, line := range lines {
 		line = jsonl.Trim(line)
@@ -93,6 +100,9 @@ func (e *csvEncoding) InferSchema(lines [][]byte) {
 func (e *csvEncoding) RestoreSchema(schema []byte) error {
 	var names []string
 	err := json.Unmarshal(schema, &names)
+	if e.keepsLines && err == nil && len(names) == 0 {
+		e.columnNames = []string{}
+	}
 	for _, name := range names {
 		e.addColumn(name)
 	}
@@ -105,12 +115,16 @@ func (e *csvEncoding) headerLine() string {
 	for i, name := range e.columnNames {
 		cells[i] = string(e.appendTextCell(nil, []byte(name)))
 	}
-	return strings.Join(cells, ",")
+	return strings.Join(cells, string(e.separator))
 }
 
 func (e *csvEncoding) NewRowBuffer() connector.RowBuffer { return &csvRowBuffer{encoding: e} }
 
 func isJSONObject(line []byte) bool { return len(line) > 0 && line[0] == '{' && json.Valid(line) }
+
+func hasJSONObject(lines [][]byte) bool {
+	return slices.ContainsFunc(lines, func(line []byte) bool { return isJSONObject(jsonl.Trim(line)) })
+}
 
 // extractValues sets values[i] to the JSON value that line has for column i, or to nil if it has none. If the columns
 // were inferred, it rejects a line with an additional non-null field, because that value would be lost.
@@ -120,6 +134,9 @@ func (e *csvEncoding) extractValues(values [][]byte, line []byte) error {
 	}
 	if e.columnNames == nil {
 		return errors.New("it has no fields that could be columns: name them in header")
+	}
+	if len(e.columnNames) == 0 {
+		return errors.New("it is a JSON object, but the first lines were text, so the file has no columns: name them in header")
 	}
 	clear(values)
 	for name, value := range fieldpath.Members(line) {
@@ -162,7 +179,7 @@ func (e *csvEncoding) appendRowFast(dst, line []byte) (_ []byte, ok bool) {
 			}
 		}
 		if i > 0 {
-			dst = append(dst, ',')
+			dst = append(dst, e.separator)
 		}
 		dst = e.appendJSONValue(dst, value)
 		line = line[len(value):]
@@ -188,8 +205,14 @@ type csvRowBuffer struct {
 }
 
 func (r *csvRowBuffer) Add(line []byte) error {
-	line = jsonl.Trim(line)
+	original, line := line, jsonl.Trim(line)
 	row, matched := r.encoding.appendRowFast(r.row[:0], line)
+	if !matched && r.encoding.keepsLines && !isJSONObject(line) {
+		if isBetweenObjects := len(r.encoding.columnNames) > 0 && !r.encoding.columnsDeclared; isBetweenObjects && len(line) == 0 {
+			return nil
+		}
+		return r.textRowBuffer.Add(original)
+	}
 	if !matched {
 		values := r.encoding.valuesPool.Get().(*[][]byte)
 		defer r.encoding.valuesPool.Put(values)
@@ -200,7 +223,7 @@ func (r *csvRowBuffer) Add(line []byte) error {
 		row = row[:0]
 		for i, value := range *values {
 			if i > 0 {
-				row = append(row, ',')
+				row = append(row, r.encoding.separator)
 			}
 			row = r.encoding.appendJSONValue(row, value)
 		}

@@ -47,7 +47,10 @@ func (s *partitionedSink) newEncoding() connector.Encoding {
 		names, _ := s.cfg.HeaderNames() // the CSV columns from the sink's "header" key, which was validated when the sink started
 		e := newCSVEncoding(names)
 		e.keepFormulas = s.cfg.KeepFormulas // Unless this is set, values that a spreadsheet would run as formulas are escaped.
-		e.onFormulaEscaped = s.warnFormulaEscaped
+		e.onFormulaEscaped, e.keepsLines = s.warnFormulaEscaped, s.cfg.KeepsLines
+		if s.cfg.Tabs {
+			e.separator = '\t'
+		}
 		return e
 	}
 	return nil
@@ -154,7 +157,10 @@ func (s *partitionedSink) inferAndDrainSample() {
 	if len(sample.lines) == 0 {
 		return
 	}
-	if s.needsSampleToChooseSchema() {
+	// The first line of an existing file need not be a header if the sink writes lines of text.
+	if isText := s.cfg.KeepsLines && !hasJSONObject(sample.lines); isText {
+		s.matchesExistingSchema = true
+	} else if s.needsSampleToChooseSchema() {
 		s.fatalErr = cmp.Or(s.fatalErr, s.adoptExistingSchema(context.Background())) // The call only reads a local file.
 	}
 	s.sample = rowSample{}
@@ -188,10 +194,11 @@ func (badRowError) ExitCode() int   { return 65 }
 
 // needsSampleToChooseSchema reports whether the sink must see the sample before it can adopt the columns of an existing
 // file. The sink prefers that to inferring the columns, but the file must not be one that this run overwrites. Some runs
-// overwrite exactly those files for which they have rows, and only the sample shows which files those are.
+// overwrite exactly those files for which they have rows, and only the sample shows which files those are. With
+// `csv: auto`, only the sample shows whether there are columns at all.
 func (s *partitionedSink) needsSampleToChooseSchema() bool {
 	files, isLocal := s.target.(*partitionedFileSink)
-	return isLocal && files.replacesExistingFiles()
+	return s.cfg.KeepsLines || isLocal && files.replacesExistingFiles()
 }
 
 // explainSampleMismatch explains why a sampled row does not fit the columns that were finally chosen.

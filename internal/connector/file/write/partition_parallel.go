@@ -17,7 +17,6 @@ import (
 	"time"
 
 	"weir/internal/base/gctune"
-	"weir/internal/base/jsonl"
 	"weir/internal/base/platform"
 	"weir/internal/connector"
 	"weir/internal/connector/fileseries"
@@ -60,7 +59,7 @@ func (s *partitionedSink) addInParallel(records []stream.Record, now time.Time) 
 		s.rejectedLines[records[i].ID] = nil // Every record of the batch needs an entry, even if none of its lines is rejected.
 		index := int32(0)
 		for line, text := range linesOf(&records[i], true) { // true: only sinks that read JSON work in parallel
-			if !jsonl.IsBlank(line) {
+			if !s.skipsLine(line) {
 				s.routedLines = append(s.routedLines, routedLine{body: line, text: text, row: text, recordIndex: int32(i), lineIndex: index})
 			}
 			if len(s.routedLines) == maxRoutedLines {

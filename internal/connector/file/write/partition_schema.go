@@ -223,7 +223,9 @@ func (e *csvEncoding) SchemaOf(name string, file *io.SectionReader) (_ []byte, e
 			return nil, err
 		}
 	}
-	names, err := csv.NewReader(io.LimitReader(text, maxCSVHeaderBytes)).Read()
+	reader := csv.NewReader(io.LimitReader(text, maxCSVHeaderBytes))
+	reader.Comma = rune(e.separator)
+	names, err := reader.Read()
 	if err == io.EOF {
 		return nil, nil
 	}

@@ -306,7 +306,7 @@ func (s *partitionedSink) forEachRow(r *stream.Record, now time.Time, add func(n
 	index := -1
 	for line, text := range linesOf(r, readsJSON || s.format.compacts(r)) {
 		index++
-		if readsJSON && jsonl.IsBlank(line) {
+		if readsJSON && s.skipsLine(line) {
 			continue
 		}
 		name, row, err := s.routeLine(s.nameExpander, text, now)
@@ -318,6 +318,11 @@ func (s *partitionedSink) forEachRow(r *stream.Record, now time.Time, add func(n
 		}
 	}
 	return failed
+}
+
+// skipsLine reports whether a sink that reads JSON ignores a line. With `csv: auto`, a blank one may be part of a quoted cell.
+func (s *partitionedSink) skipsLine(line []byte) bool {
+	return jsonl.IsBlank(line) && (!s.cfg.KeepsLines || s.readsFields())
 }
 
 // linesOf yields each line of a record twice: as it arrived, for a dead letter, and as the text to store. A document is

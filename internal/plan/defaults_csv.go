@@ -1,0 +1,157 @@
+package plan
+
+// This file has the defaults for CSV: which taps parse it, which sinks write it, and which of its columns are numbers.
+
+import (
+	"cmp"
+	"encoding/json"
+	"maps"
+	"slices"
+	"strings"
+
+	"weir/internal/connector"
+	"weir/internal/connector/csv"
+	"weir/internal/pipefile"
+	"weir/internal/step"
+	"weir/topology"
+)
+
+// inputNames returns the paths and patterns of the files or objects that a tap reads.
+func (r *roleInfo) inputNames() []string {
+	if r.tapTraits.File != "" {
+		return []string{r.tapTraits.File}
+	}
+	return pipefile.ExpandBraces(r.inputPatterns())
+}
+
+// readsOnly reports whether a role is a tap all of whose files are named with one of the extensions.
+func (r *roleInfo) readsOnly(extensions ...string) bool {
+	return r.readsFiles() && !slices.ContainsFunc(r.inputNames(), func(name string) bool {
+		return !slices.Contains(extensions, connector.FormatExtension(name))
+	})
+}
+
+// defaultCSVTap parses the files of a tap that are named as CSV, if each role after it needs documents.
+func (p *Plan) defaultCSVTap(name string) []pipefile.Default {
+	r, needsDocuments := p.role(name), false
+	if !r.readsOnly(".csv", ".tsv") || p.file.HasKey(name, "tap.csv") {
+		return nil
+	}
+	for _, e := range p.index.Out(name) {
+		switch to := p.role(e.To); {
+		case !IsResultEdge(e), to.Sink != nil && to.Sink.Discard:
+		case p.needsDocuments(e):
+			needsDocuments = true
+		case !p.acceptsRowsAndLines(e.To):
+			return nil
+		}
+	}
+	if !needsDocuments {
+		return nil
+	}
+	d := pipefile.Default{Role: name, Key: "tap.csv", Value: "true", Reason: "its files are named as CSV, and the next role needs documents"}
+	if r.readsOnly(".tsv") {
+		d.Value = "{sep: tab}"
+	}
+	return []pipefile.Default{d}
+}
+
+// needsDocuments reports whether an edge or the role at its end makes sense only with JSON.
+func (p *Plan) needsDocuments(e topology.Edge) bool {
+	to := p.role(e.To)
+	key, _ := p.index.Key(e)
+	isNamedAsJSON := slices.Contains([]string{".jsonl", ".ndjson"}, connector.FormatExtension(to.outputName()))
+	takesFields := slices.ContainsFunc(slices.Collect(maps.Values(to.sinkTraits.Columns)), isFieldSource)
+	return to.readsJSON() || to.Function != nil || to.Body != "" || key.Kind == topology.KeyJSON || isNamedAsJSON || takesFields
+}
+
+// isFieldSource reports whether the value of a table's column is taken from the JSON of a line.
+func isFieldSource(source string) bool { return strings.HasPrefix(source, "json:") }
+
+// outputName returns the template for the names of a sink's files or objects, or "".
+func (r *roleInfo) outputName() string { return cmp.Or(r.sinkTraits.File, r.sinkTraits.Objects) }
+
+// acceptsRowsAndLines reports whether a role is a sink that is named as CSV, and leaves its format to the default.
+func (p *Plan) acceptsRowsAndLines(name string) bool {
+	r := p.role(name)
+	return connector.IsNamedAsCSV(r.outputName()) && r.sinkTraits.RecordName == "" && !p.file.HasKey(name, "sink.csv")
+}
+
+// defaultCSVSink makes a sink that is named as CSV write objects as rows, unless it is known to get only text.
+func (p *Plan) defaultCSVSink(name string) []pipefile.Default {
+	mayCarryObjects := func(e topology.Edge) bool {
+		from := p.role(e.From)
+		isUnparsed := from.readsOnly(".csv", ".tsv") && !from.Tap.CSV
+		return !isUnparsed && (from.Step == nil || !from.Step.Raw)
+	}
+	if !p.acceptsRowsAndLines(name) || !slices.ContainsFunc(p.index.In(name), mayCarryObjects) {
+		return nil
+	}
+	return []pipefile.Default{{Role: name, Key: "sink.csv", Value: "auto", Reason: "its files are named as CSV"}}
+}
+
+// makesTextColumns reports whether a role turns text into objects whose values are strings, unless `numbers` lists them.
+func (r *roleInfo) makesTextColumns() bool {
+	return r.Tap != nil && r.Tap.CSV || r.Step != nil && r.Step.Parse != nil && r.Step.Parse.Format != "json"
+}
+
+// downstreamOfTextColumns returns the roles that may get such objects. There are none in a run that continues without its
+// defaults, because that run must treat the rest of its input like the first part.
+func (p *Plan) downstreamOfTextColumns() map[string]bool {
+	if len(p.file.WithheldDefaults()) > 0 {
+		return nil
+	}
+	return p.Downstream(slices.DeleteFunc(slices.Clone(p.names), func(name string) bool { return !p.role(name).makesTextColumns() })...)
+}
+
+// defaultNumbers adds to `numbers` the columns that later steps use as numbers.
+func (p *Plan) defaultNumbers(name string) (defaults []pipefile.Default) {
+	r := p.role(name)
+	if !r.makesTextColumns() {
+		return nil
+	}
+	key, listed, canAdd := "parse.numbers", []string(nil), func(string) bool { return true }
+	if r.Tap != nil {
+		key, listed = "tap.csv.numbers", cmp.Or(r.Tap.Dialect, new(csv.Dialect)).Numbers
+		canAdd = func(column string) bool { return r.Tap.Columns == nil || slices.Contains(r.Tap.Columns, column) }
+	} else {
+		listed, canAdd = r.Step.Parse.Numbers, r.Step.Parse.CanMakeNumber
+	}
+	numbers := slices.Clone(listed)
+	for _, column := range p.numericColumns(name) {
+		if !slices.Contains(numbers, column) && canAdd(column) {
+			numbers = append(numbers, column)
+		}
+	}
+	if len(numbers) == len(listed) {
+		return nil
+	}
+	list, _ := json.Marshal(numbers) // Strings always encode, and the result is valid YAML.
+	return []pipefile.Default{{Role: name, Key: key, Value: string(list), Reason: "later steps compare or compute with them"}}
+}
+
+// numericColumns returns the fields of a role's rows that the steps after it use as numbers, and never compare with text.
+func (p *Plan) numericColumns(role string) []string {
+	var numbers, texts []string
+	visited := make(map[string]bool)
+	var visit func(from string, replaced []string)
+	visit = func(from string, replaced []string) {
+		isReplaced := func(field string) bool { return slices.Contains(replaced, field) }
+		for _, e := range p.index.Out(from) {
+			to := p.role(e.To)
+			if visited[e.To] || !IsResultEdge(e) || to.Step == nil {
+				continue
+			}
+			visited[e.To] = true
+			use := step.NumberUse(to.Step)
+			numbers = append(numbers, slices.DeleteFunc(use.Numbers, isReplaced)...)
+			texts = append(texts, slices.DeleteFunc(use.Texts, isReplaced)...)
+			if use.KeepsFields {
+				visit(e.To, slices.Concat(replaced, use.Replaced))
+			}
+		}
+	}
+	visit(role, nil)
+	slices.Sort(numbers)
+	return slices.DeleteFunc(slices.Compact(numbers), func(field string) bool { return slices.Contains(texts, field) })
+}

@@ -1,0 +1,87 @@
+package rerun
+
+// A release may give a key a new default, which would change the results of a file that nobody has edited. An upgrade must not
+// start anything over by itself, and must not strand unfinished work. So while the stored fingerprint predates a default:
+//
+//   - A cluster, and a run that is unfinished, continue without that default.
+//   - Any other run with results is rejected, and the user chooses between --update and the key for the former default.
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"weir/internal/formatversion"
+	"weir/internal/pipefile"
+)
+
+// ChangedDefaults returns the defaults of f that the roles in old have run without, because their release lacked them. A
+// fingerprint without roles is from a release that stored none.
+func ChangedDefaults(f *pipefile.File, old Fingerprint) []pipefile.Default {
+	if old.Defaults >= formatversion.Defaults {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Clone(f.Defaults()), func(d pipefile.Default) bool {
+		role, isStored := old.Roles[d.Role]
+		isNew := old.Roles != nil && (!isStored || old.Pipeline != f.Pipeline.Name)
+		return isNew || role.Keys[d.Key] == shortDigest(d.Value)
+	})
+}
+
+// DefaultsToWithhold returns the IDs of the defaults of f that a cluster does not have yet. basis is its encoded fingerprint.
+func DefaultsToWithhold(f *pipefile.File, basis string) []string {
+	if len(f.Defaults()) == 0 {
+		return nil
+	}
+	if old, isStored := ParseFingerprint(basis); isStored {
+		return defaultIDs(ChangedDefaults(f, old))
+	}
+	return nil
+}
+
+func defaultIDs(defaults []pipefile.Default) (ids []string) {
+	for _, d := range defaults {
+		ids = append(ids, d.ID())
+	}
+	return ids
+}
+
+// A DefaultsVerdict says how a run in a data directory treats the defaults that its results were made without.
+type DefaultsVerdict struct {
+	Withheld      []string // for pipefile.File.WithoutDefaults
+	Note, Refusal string
+}
+
+// DecideDefaults returns the verdict on a run of f. r has the flags as the user has given them.
+func DecideDefaults(f *pipefile.File, r Request, old Fingerprint, progress Progress, isUnfinished bool) DefaultsVerdict {
+	changed := ChangedDefaults(f, old)
+	if len(changed) == 0 || r.Update || r.FromStart {
+		return DefaultsVerdict{}
+	}
+	var changes, formerKeys []string
+	for _, d := range changed {
+		changes = append(changes, fmt.Sprintf("role %s now has %s by default", d.Role, d.Setting()))
+		if d.Value = pipefile.FormerValues[d.Key]; d.Value != "" {
+			formerKeys = append(formerKeys, fmt.Sprintf("%s in role %s", d.Setting(), d.Role))
+		}
+	}
+	change := strings.Join(changes, ", and ")
+	switch {
+	case isUnfinished:
+		return DefaultsVerdict{Withheld: defaultIDs(changed), Note: "warning: " + change + ", but the unfinished run continues without that: " +
+			"to start over with it, " + r.AdviceToUpdate()}
+	case (Facts{Old: old, Progress: progress}).hasNoResults():
+		return DefaultsVerdict{}
+	}
+	refusal := "an earlier release has made the results, and " + change + ": to make them again, " + r.AdviceToUpdate()
+	if len(formerKeys) > 0 {
+		refusal += "; to keep them, write " + strings.Join(formerKeys, ", and ")
+	}
+	return DefaultsVerdict{Refusal: refusal}
+}
+
+// addsFormerValue reports whether the edit of a key from one digest in StoredRole.Keys to another only spells out its former default.
+func addsFormerValue(path, before, after string) bool {
+	former, exists := pipefile.FormerValues[path]
+	return exists && before == "" && after == shortDigest(former)
+}
