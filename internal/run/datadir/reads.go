@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"weir/internal/pipefile"
 	"weir/internal/pipefile/roleversion"
@@ -16,6 +17,9 @@ import (
 	"weir/internal/responsecache/readlist"
 	"weir/internal/state/cachestore"
 )
+
+// inputListVariable names the file in which weir_sdk.map lists what its caller has opened, such as the files with its items.
+const inputListVariable = "MAP_INPUT_LIST"
 
 // A readJudge implements cachestore.ReadJudge for the pipeline file of a run.
 type readJudge struct {
@@ -25,14 +29,16 @@ type readJudge struct {
 	// code and named have, by role, the set of its scripts and modules, and of the other files and directories that it names. They
 	// are nil until a run has reported something.
 	code, named map[string]map[string]bool
+	// callerInputs is the set of the files in the list of inputListVariable.
+	callerInputs map[string]bool
 }
 
 func newReadJudge(f *pipefile.File, dir string) *readJudge {
 	return &readJudge{file: f, dir: dir, source: f.ReadSource("")}
 }
 
-// IsDeclared is true for a role's own code. It is also true for the files of other roles, which those roles and weir open, unless
-// the role has itself reported the file.
+// IsDeclared is true for a role's own code. It is also true for the files of other roles, which those roles and weir open, and for
+// those of the caller of map, unless the role has itself reported the file.
 func (j *readJudge) IsDeclared(role string, key readlist.Key, fact readlist.Fact) bool {
 	kind, name := key.Split()
 	if kind != readlist.File {
@@ -41,6 +47,9 @@ func (j *readJudge) IsDeclared(role string, key readlist.Key, fact readlist.Fact
 	j.listDeclared()
 	if j.code[role][name] || fact.IsCertain {
 		return j.code[role][name]
+	}
+	if j.callerInputs[name] {
+		return true
 	}
 	return !containsFile(j.named[role], name) && slices.ContainsFunc(slices.Collect(maps.Keys(j.code)), func(other string) bool {
 		return j.code[other][name] || containsFile(j.named[other], name)
@@ -52,6 +61,8 @@ func (j *readJudge) listDeclared() {
 		return
 	}
 	j.code, j.named = make(map[string]map[string]bool), make(map[string]map[string]bool)
+	inputs, _ := os.ReadFile(os.Getenv(inputListVariable)) // Without the list, more files count.
+	j.callerInputs = setOf(strings.Split(string(inputs), "\x00"))
 	imports, _ := cachestore.LoadImportLists(j.dir) // Each run reports that error elsewhere. The lists are then empty.
 	for role := range j.file.Roles {
 		const code = roleversion.Program | roleversion.Table | roleversion.SinkScript

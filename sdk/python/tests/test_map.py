@@ -212,6 +212,21 @@ class MapTest(unittest.TestCase):
             outputs = [run_script(script % expression, argument)[0] for argument in "aba"]
             self.assertEqual((len(set(outputs)), outputs[2]), (results, outputs[0]), outputs)
 
+    def test_files_with_items_are_not_code(self):
+        script = """
+            import itertools, os
+            def f(n): return [os.getpid(), n]
+            if __name__ == "__main__":
+                results = weir_sdk.map(f, itertools.count(), data_dir="items")
+                print(next(results), open("more.txt").read())  # The workers run, as for a generator's later items.
+                results.close()
+        """
+        outputs = []
+        for text in ("old", "new"):
+            Path("more.txt").write_text(text)
+            outputs.append(run_script(script)[0])
+        self.assertEqual(outputs[1], outputs[0].replace("old", "new"))
+
     def test_changed_file_needs_a_decision(self):
         script = """
             def f(n): return open("prompt.txt").read()

@@ -9,13 +9,13 @@ import selectors
 import shutil
 import subprocess
 import sys
-import warnings
 from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from contextlib import ExitStack, suppress
 from typing import Any
 
 from ._codec import decode_exactly, encode
 from ._imports import ARGV_VARIABLE
+from ._map_inputs import INPUT_LIST_VARIABLE, listing_opened_files
 from ._map_pickle import StablePickler
 from ._map_results import claim_directory
 from ._map_source import FunctionPickler, PathText, locate
@@ -98,7 +98,6 @@ def map(
     pickler = FunctionPickler(data_dir, pickles_items=pickle)
     source = locate(function, project_dir, bool(on), "batch" in settings, pickler)
     is_script = getattr(function, "__module__", "") == "__main__" and not source.module_text
-    warn = _Warner()
 
     role: dict[str, Any] = {"function": source.reference, "outage": "off"}
     command = [os.path.abspath(executable), "run"]
@@ -113,6 +112,7 @@ def map(
         role["remember"] = True
         command += ["--from-start", "--data-dir=" + os.path.join(data_dir, source.name)]
         command += ["--forget=map"] * forget + ["--keep=map"] * keep
+        environment[INPUT_LIST_VARIABLE] = os.path.join(data_dir, f".{source.name}.inputs")
         if source.module_text:
             claim_directory(data_dir, source, function, inherits=keep)
     role = _escape_variables({**role, **settings})
@@ -131,23 +131,13 @@ def map(
     def run() -> Generator[Any, None, None]:
         with ExitStack() as cleanup:
             cleanup.enter_context(source.written())
+            if data_dir is not None:
+                cleanup.enter_context(listing_opened_files(environment[INPUT_LIST_VARIABLE], source.directory))
             process = _start(command, pipeline, source.directory, environment)
             cleanup.callback(_stop, process)
             yield from _Exchange(process, iter(items), codec, return_exceptions).results()
 
     return run()
-
-
-class _Warner:
-    """Issues warnings that point at the line which has called map."""
-
-    def __init__(self) -> None:
-        caller = sys._getframe(2)
-        self._file, self._line = caller.f_code.co_filename, caller.f_lineno
-        self._registry = caller.f_globals.setdefault("__warningregistry__", {})
-
-    def __call__(self, message: str) -> None:
-        warnings.warn_explicit(message, UserWarning, self._file, self._line, registry=self._registry)
 
 
 class _Codec:
