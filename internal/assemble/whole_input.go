@@ -12,11 +12,11 @@ import (
 	"time"
 
 	"weir/internal/base/atomicfile"
+	"weir/internal/connector/file/write"
 	"weir/internal/plan"
 	"weir/internal/state/shardhost"
 	"weir/internal/state/store"
 	"weir/internal/step"
-	"weir/node/sink"
 	"weir/node/tap"
 	"weir/node/whole"
 	"weir/node/worker"
@@ -127,7 +127,7 @@ func (b *roleBuilder) configureTotal(cfg *whole.Config, settings *step.Settings)
 	cfg.Print = func(ctx context.Context, partials io.Reader, rows io.Writer) error {
 		err := total.AddUp(ctx, partials, rows, dir)
 		if spillErr, ok := errors.AsType[*fs.PathError](err); ok {
-			return sink.DiskFailed(spillErr.Path, err) // This makes the role wait if the disk is full.
+			return write.ClassifyDiskError(spillErr.Path, err) // This makes the role wait if the disk is full.
 		}
 		return err
 	}

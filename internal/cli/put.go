@@ -18,9 +18,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"weir/internal/base/terminal"
+	"weir/internal/connector/text"
 	"weir/internal/failure/exitcode"
 	"weir/node/api"
-	"weir/node/tap"
 )
 
 // newPutCommand returns "weir put", which sends lines to a running pipeline that has a role with `tap: put`.
@@ -196,7 +196,7 @@ func (p *putSession) reportResult(w io.Writer, asJSON bool, err error) error {
 func concatFiles(dst io.Writer, files []*os.File) error {
 	for i, f := range files {
 		tracker := &lastByteWriter{Writer: dst, last: '\n'}
-		_, err := io.Copy(tracker, tap.Text(f)) // tap.Text decompresses .gz and .zst files.
+		_, err := io.Copy(tracker, text.Decompress(f)) // text.Decompress decompresses .gz and .zst files.
 		f.Close()
 		if err == nil && tracker.last != '\n' && i < len(files)-1 {
 			_, err = dst.Write([]byte{'\n'})

@@ -13,6 +13,7 @@ import (
 	"weir/internal/cluster/callerdir"
 	"weir/internal/cluster/runmonitor"
 	"weir/internal/connector/kinds"
+	"weir/internal/connector/text"
 	"weir/internal/failure/exitcode"
 	"weir/internal/plan"
 	"weir/node"
@@ -123,9 +124,9 @@ func (cfg Config) newNode(number int) (n *node.Node, sizeLimiters []*tap.Spread,
 		if onCluster && r.Tap != nil && cfg.Plan.RunMode().Spread {
 			size := tap.Size(r.Tap)
 			if kinds.TapTraits(r.Tap).Stdin {
-				size = tap.Unread(os.Stdin)
+				size = text.RemainingBytes(os.Stdin)
 			}
-			env.Spread = tap.NewSpread(size)
+			env.Spread = text.NewBlockSizeLimiter(size)
 			sizeLimiters = append(sizeLimiters, env.Spread)
 		}
 		role, err := assemble.BuildRole(cfg.Plan, f.Pipeline.Name+"/"+name, env)

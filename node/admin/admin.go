@@ -134,12 +134,6 @@ func (a *Admin) SubmitAll(ctx context.Context, batch []api.Submit) ([]api.Job, [
 	return a.jobs.SubmitAll(ctx, batch)
 }
 
-// ListJobs returns one page of jobs, newest first. To get the next page, pass the result's Next as filter.After. A
-// Limit of 0 means 100.
-func (a *Admin) ListJobs(ctx context.Context, filter api.PickJobs) (api.Jobs, error) {
-	return a.jobs.List(ctx, filter)
-}
-
 // RetryAll retries the jobs of a pipeline that are currently in the given state, such as "failed". It returns the
 // number of retried jobs, even with an error.
 func (a *Admin) RetryAll(ctx context.Context, pipeline, state string) (int, error) {

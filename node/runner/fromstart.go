@@ -10,16 +10,10 @@ import (
 	"weir/internal/connector"
 )
 
-// ForgetOutput deletes the earlier output of a pipeline on this node, for weir apply --from-start. That command removes
-// the pipeline first, so ForgetOutput waits until the pipeline's roles have exited. It then has the taps and sinks of
+// ResetOutput deletes the earlier output of a pipeline on this node, for weir apply --from-start. That command removes
+// the pipeline first, so ResetOutput waits until the pipeline's roles have exited. It then has the taps and sinks of
 // the given roles delete what they have stored outside the data directory, and returns their messages for the user.
-//
-// The method is exported for the node's HTTP API. Programs that use weir do not need it.
-func (rn *Runner) ForgetOutput(ctx context.Context, pipeline string, roles []string) (messages []string, _ error) {
-	return rn.ResetOutput(ctx, pipeline, roles, nil)
-}
-
-// ResetOutput is like ForgetOutput, but the sinks in keepOutput rename their files instead of deleting them.
+// The sinks in keepOutput rename their files instead of deleting them.
 func (rn *Runner) ResetOutput(ctx context.Context, pipeline string, roles, keepOutput []string) (messages []string, _ error) {
 	for rn.hasPipeline(pipeline) {
 		if err := wait.Sleep(ctx, minRetryDelay); err != nil {

@@ -11,7 +11,6 @@ package sink
 import (
 	"context"
 	"io"
-	"log/slog"
 
 	"weir/internal/connector/file/write"
 	"weir/internal/connector/http"
@@ -83,14 +82,6 @@ type (
 	ReaderGone = write.BrokenPipeError
 )
 
-// HeaderUnended is the header that marks a record whose body is not a complete line. File sinks and Writer do not
-// append a newline to such a record.
-const HeaderUnended = write.HeaderNoNewline
-
-// Unended returns the headers to set on a record to which sinks must not append a newline. The map holds only
-// HeaderUnended.
-func Unended() map[string]string { return write.NoNewlineHeader() }
-
 // OpenFile opens or creates a file, and locks it until Close. A record that is delivered twice is written once.
 func OpenFile(cfg FileConfig) (stream.Sink, error) { return write.OpenFile(cfg) }
 
@@ -105,10 +96,6 @@ func Writer(w io.Writer, name string) stream.Sink { return write.Writer(w, name)
 
 // Discard returns a sink that drops all records.
 func Discard() stream.Sink { return write.Discard() }
-
-// DiskFailed classifies an error from writing to path. It returns a stream.Retry if the disk is full, and otherwise a
-// *DiskError, which stops the run.
-func DiskFailed(path string, err error) error { return write.ClassifyDiskError(path, err) }
 
 // Postgres returns a sink that inserts each line as a row of a table, and acks it when it is committed.
 func Postgres(url, table string, columns ...Column) (stream.Sink, error) {
@@ -127,12 +114,6 @@ func SQLite(path, table string, columns ...Column) stream.Sink {
 
 // OpenSQLite is like SQLite, but accepts all settings. It opens the file when the first record arrives.
 func OpenSQLite(path string, cfg TableConfig) stream.Sink { return sqlite.NewSink(path, cfg) }
-
-// WarnMissing wraps the database sink s, and warns about columns that are NULL in most rows, which suggests a misspelled
-// field name. The log may be nil.
-func WarnMissing(s stream.Sink, columns []Column, log *slog.Logger) stream.Sink {
-	return table.WarnOfNullColumns(s, columns, log)
-}
 
 // Redis returns a sink that appends each line to a Redis stream, exactly once.
 func Redis(cfg RedisConfig) (stream.Sink, error) { return redis.NewSink(cfg) }

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"strings"
 	"testing"
+
+	"weir/internal/plan"
 )
 
 func TestCopiesDecideSharding(t *testing.T) {
@@ -22,12 +24,12 @@ func TestCopiesDecideSharding(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		name := cmp.Or(f.Total("r"), "r")
+		name := cmp.Or(f.internalFile().TotalOf("r"), "r")
 		logged, _ := f.Pipeline.Role(name)
 		if f.Roles[name].Sharded() != want || (logged.Settings["copies"] != "") != strings.Contains(role, "copies") {
 			t.Errorf("%s: sharded is %v, and the log gets %v", role, !want, logged.Settings)
 		}
-		f.OnOneNode(1)
+		plan.AdaptToSingleNode(f.internalFile(), 1)
 		if f.Roles[name].Sharded() {
 			t.Errorf("%s is sharded on one node", role)
 		}

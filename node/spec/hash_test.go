@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"weir/internal/pipefile"
 	"weir/node/spec"
 )
 
@@ -27,7 +28,7 @@ func TestProgramHashesMatchEarlierRelease(t *testing.T) {
 		f, err := spec.Parse("f.yaml", []byte("{pipeline: p, "+rest+", r: {"+role+"}}}"), nil)
 		if err != nil {
 			t.Errorf("%s: %v", role, err)
-		} else if got := f.Program("r"); got != want {
+		} else if got := (*pipefile.File)(f).ProgramHash("r"); got != want {
 			t.Errorf("want %s, got %s %s", want, got, role)
 		}
 	}

@@ -6,6 +6,8 @@ import (
 	"reflect"
 	"strings"
 	"testing"
+
+	"weir/internal/pipefile"
 )
 
 // fileWithRole parses a pipeline whose role a has the given keys.
@@ -32,14 +34,14 @@ func TestCommandAdoptsAllSettings(t *testing.T) {
 		"backoff: 1s..10m", "mode: whole, every: 24h, zone: America/Port-au-Prince",
 	} {
 		f := fileWithRole(t, "exec: [./x, -n], "+keys)
-		got, err := Command("", "a", []string{"./x", "-n"}, 0).Adopt(f.Pipeline, "a")
+		got, err := (*File)(pipefile.FromCommand("", "a", []string{"./x", "-n"}, 0)).Adopt(f.Pipeline, "a")
 		if err != nil {
 			t.Fatalf("%s: %v", keys, err)
 		}
 		r, want := got.Roles["a"], f.Roles["a"]
 		r.Exec, r.Nodes, r.AnyRecords = want.Exec, want.Nodes, want.AnyRecords
-		if !reflect.DeepEqual(r, want) || got.Program("a") != f.Program("a") {
-			t.Errorf("%s: got %+v with hash %s, want %+v with %s", keys, r, got.Program("a"), want, f.Program("a"))
+		if !reflect.DeepEqual(r, want) || got.internalFile().ProgramHash("a") != f.internalFile().ProgramHash("a") {
+			t.Errorf("%s: got %+v with hash %s, want %+v with %s", keys, r, got.internalFile().ProgramHash("a"), want, f.internalFile().ProgramHash("a"))
 		}
 	}
 }
@@ -71,7 +73,7 @@ func TestFileAdoptsOnlyCompatibleSettings(t *testing.T) {
 			got.Roles["a"] = r
 		}
 		if c.wantErr != "" && (err == nil || !strings.Contains(err.Error(), c.wantErr)) ||
-			c.wantErr == "" && (err != nil || !reflect.DeepEqual(got.Roles["a"], cluster.Roles["a"]) || got.Program("a") != cluster.Program("a")) {
+			c.wantErr == "" && (err != nil || !reflect.DeepEqual(got.Roles["a"], cluster.Roles["a"]) || got.internalFile().ProgramHash("a") != cluster.internalFile().ProgramHash("a")) {
 			t.Errorf("%+v: %+v, %v", c, got, err)
 		}
 	}
@@ -101,7 +103,7 @@ func TestAdoptWithMissingOrUnknownSettings(t *testing.T) {
 	if got, err := local.Adopt(p, "a"); got != local {
 		t.Errorf("a file does not decide where the cluster has no settings: %v", err)
 	}
-	if got, err := Command("", "a", []string{"cat"}, 0).Adopt(p, "a"); err != nil || got.Roles["a"].Mode != "line" {
+	if got, err := (*File)(pipefile.FromCommand("", "a", []string{"cat"}, 0)).Adopt(p, "a"); err != nil || got.Roles["a"].Mode != "line" {
 		t.Errorf("the mode is not adopted: %v", err)
 	}
 	for _, key := range []string{"later", "exec"} {
@@ -137,7 +139,7 @@ func TestVariablesAreValidatedOnlyWhenSet(t *testing.T) {
 		if err != nil || errUnset != nil {
 			t.Fatalf("%+v: %v; without a value: %v", c, err, errUnset)
 		}
-		if unset.Unset() == nil || set.Program("a")+set.Program("b") != unset.Program("a")+unset.Program("b") {
+		if unset.Unset() == nil || set.internalFile().ProgramHash("a")+set.internalFile().ProgramHash("b") != unset.internalFile().ProgramHash("a")+unset.internalFile().ProgramHash("b") {
 			t.Errorf("%+v: the variable is not missed, or changes the hash", c)
 		}
 		if _, err := Parse("f.yaml", text, map[string]string{"v": c.bad}); err == nil || !strings.Contains(err.Error(), c.bad) && !strings.Contains(err.Error(), "bracket") {

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"weir/internal/pipefile"
 )
 
 func TestShippedRolesRoundTrip(t *testing.T) {
@@ -38,7 +40,7 @@ roles:
 		} else if isLocal {
 			continue
 		}
-		remote, err := Shipped(f.Pipeline, r.Name, "/node", func([]string) (map[string]string, error) { return f.Variables(r.Name), nil })
+		remote, err := toPublicFile(pipefile.FromShippedRole(f.Pipeline, r.Name, "/node", func([]string) (map[string]string, error) { return f.Variables(r.Name), nil }))
 		if err != nil {
 			t.Fatalf("role %s: %v", r.Name, err)
 		}
@@ -46,7 +48,7 @@ roles:
 		if len(got.Env) == 0 {
 			got.Env = nil
 		}
-		if !reflect.DeepEqual(got, want) || remote.Numbers(r.Name) != f.Numbers(r.Name) || remote.MergesLines(r.Name) != f.MergesLines(r.Name) {
+		if !reflect.DeepEqual(got, want) || remote.Numbers(r.Name) != f.Numbers(r.Name) || remote.newPlan().MergeReceivesBlocks(r.Name) != f.newPlan().MergeReceivesBlocks(r.Name) {
 			t.Errorf("role %s arrives as\n%+v, want\n%+v", r.Name, got, want)
 		}
 	}

@@ -5,8 +5,8 @@
 //	                         └── Roles ──> taps, workers and sinks of this node
 //
 // Parsing reads only the pipeline file and environment variables. The package never runs a program that the file names,
-// starts no goroutine and has no mutable global state. Only File.Needs, File.Ship and File.Digests access other files,
-// in order to list or hash the files that a program uses.
+// starts no goroutine and has no mutable global state. Only File.Ship accesses other files, in order to list those
+// that a program uses.
 //
 // An invalid file is rejected with an *Error, which has the file name, line and column. A feature that is planned but
 // not yet implemented causes a *NotYetError.
@@ -96,18 +96,6 @@ func Parse(name string, text []byte, overrides map[string]string) (*File, error)
 // it.
 func Schema() []byte { return pipefile.Schema() }
 
-// Command returns a File with a single role that runs argv. The role has no settings of its own, and gets them from the
-// cluster through File.Adopt.
-func Command(pipeline, role string, argv []string, procs int) *File {
-	return (*File)(pipefile.FromCommand(pipeline, role, argv, procs))
-}
-
-// Shipped returns a File from which a shipped role can be assembled, on a node that lacks the pipeline file; see
-// File.Ship. If the role uses variables, values is called once to get them.
-func Shipped(p topology.Pipeline, role, dir string, values func(names []string) (map[string]string, error)) (*File, error) {
-	return toPublicFile(pipefile.FromShippedRole(p, role, dir, values))
-}
-
 func toPublicFile(f *pipefile.File, err error) (*File, error) { return (*File)(f), err }
 
 func (f *File) internalFile() *pipefile.File { return (*pipefile.File)(f) }
@@ -125,9 +113,6 @@ func (f *File) Lint() []Problem { return f.newPlan().Lint() }
 
 // Unset returns an error for each variable without a value in the named roles, or in all roles if none is named.
 func (f *File) Unset(roles ...string) error { return f.internalFile().CheckVariables(roles...) }
-
-// OnOneNode modifies the file so that one node with the given number of CPUs can serve all roles.
-func (f *File) OnOneNode(cpus int) { plan.AdaptToSingleNode(f.internalFile(), cpus) }
 
 // Adopt returns a copy of f in which the role uses the settings of the cluster's pipeline p, or f itself if the role
 // needs no change. It fails if p differs in a setting that determines how the role's program must respond to its input,
@@ -148,67 +133,21 @@ func (f *File) Adopt(p topology.Pipeline, role string) (*File, error) {
 }
 
 // Ship prepares f to run on nodes that were started with --allow-exec and lack the pipeline file, by serializing its
-// roles into f.Pipeline. It returns the patterns of the files that those nodes need; see Needs.
+// roles into f.Pipeline. It returns the patterns of the files that those nodes need.
 func (f *File) Ship() (patterns []string, err error) {
 	for name := range f.Roles {
 		if f.internalFile().IsShippable(name) {
-			patterns = append(patterns, f.Needs(name)...)
+			patterns = append(patterns, f.internalFile().RequiredFiles(name)...)
 		}
 	}
 	return configkey.SortedUnique(patterns), plan.Ship(f.internalFile())
 }
 
-// Needs returns the patterns, relative to Dir, of the files that a role's program or lookup step requires.
-func (f *File) Needs(role string) []string { return f.internalFile().RequiredFiles(role) }
-
-// Digests returns a content hash for each entry of Needs, and for any program or script of the user that the role names
-// by another path.
-func (f *File) Digests(role string) map[string]string { return f.internalFile().FileDigests(role) }
-
-// Program returns the program hash of a role: 16 hex digits that identify what it runs, computed from the file as
-// written. It returns "" if the file has no such role.
-func (f *File) Program(role string) string { return f.internalFile().ProgramHash(role) }
-
 // Variables returns the values that this process has for the variables of a role. They may be secret.
 func (f *File) Variables(role string) map[string]string { return f.internalFile().Variables(role) }
-
-// Place returns the position at which the file declares a role, or the zero value if the File has no source text.
-func (f *File) Place(role string) Pos { return f.internalFile().Position(role) }
-
-// Total returns the name of the generated role that adds up the partial sums of an aggregate, or "" if role is not an
-// aggregate.
-func (f *File) Total(role string) string { return f.internalFile().TotalOf(role) }
-
-// Written returns the graph and the routing keys of its edges as the user declared them, with each aggregate as a
-// single role.
-func (f *File) Written() (topology.Graph, []topology.EdgeKey) { return f.newPlan().DeclaredGraph() }
 
 // GoRoles returns the roles that run user-supplied Go code, which are those with the key "go".
 func (f *File) GoRoles() []string { return f.newPlan().GoRoles() }
 
-// Divides reports whether the file requests that the nodes of a tap partition its input. It does so if the tap has the
-// key "shared", or if its key "nodes" is above 1.
-func (f *File) Divides(role string) bool { return f.internalFile().PartitionsInput(role) }
-
-// Endless reports whether the pipeline is unbounded, which means that at least one of its taps never ends.
-func (f *File) Endless() bool { return f.newPlan().Endless() }
-
-// FeedsWhole reports whether an aggregate or a program in `mode: whole` is downstream of a role.
-func (f *File) FeedsWhole(role string) bool { return f.newPlan().FeedsWholeInputRole(role) }
-
-// MergesLines reports whether a merge receives blocks, which are records of many lines.
-func (f *File) MergesLines(merge string) bool { return f.newPlan().MergeReceivesBlocks(merge) }
-
 // Numbers reports whether the records of a tap or a step carry the number of their first line in the input.
 func (f *File) Numbers(role string) bool { return f.newPlan().EmitsLineNumbers(role) }
-
-// ReadsJSON reports whether a role directly downstream of role parses each line as a JSON document.
-func (f *File) ReadsJSON(role string) bool { return f.newPlan().FeedsJSONReader(role) }
-
-// SkipsBlanks reports whether a tap drops its blank lines. It does so if they would reach a merge of JSON, where some
-// branches would have output for a blank line and others would not, and no other role treats them as data.
-func (f *File) SkipsBlanks(role string) bool { return f.newPlan().SkipsBlankLines(role) }
-
-// S3Series returns the addresses of the sinks that write a numbered series of S3 objects. The pipeline's taps skip these
-// objects, so that it does not read its own output.
-func (f *File) S3Series() []string { return f.newPlan().NumberedObjectOutputs() }

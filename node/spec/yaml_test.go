@@ -29,7 +29,7 @@ func mustParse(t *testing.T, text string) *File {
 // assertEquivalent fails the test unless two files yield the same roles, settings and program hashes.
 func assertEquivalent(t *testing.T, text, clean string) {
 	t.Helper()
-	meaning := func(f *File) []any { return []any{f.Pipeline, f.Roles, f.Program("b")} }
+	meaning := func(f *File) []any { return []any{f.Pipeline, f.Roles, f.internalFile().ProgramHash("b")} }
 	if diff := cmp.Diff(meaning(mustParse(t, clean)), meaning(mustParse(t, text))); diff != "" {
 		t.Errorf("%q: -want +got\n%s", text, diff)
 	}
@@ -142,14 +142,14 @@ func TestEnvKeyIsParsedAndRedacted(t *testing.T) {
 		t.Errorf("a value is shown: %s", shown)
 	}
 	t.Setenv("KEY", "other")
-	if mustParse(t, withRole(role)).Program("b") != f.Program("b") {
+	if mustParse(t, withRole(role)).internalFile().ProgramHash("b") != f.internalFile().ProgramHash("b") {
 		t.Error("the value of a variable is in the program hash")
 	}
-	if mustParse(t, withRole(strings.Replace(role, "007", "7", 1))).Program("b") == f.Program("b") {
+	if mustParse(t, withRole(strings.Replace(role, "007", "7", 1))).internalFile().ProgramHash("b") == f.internalFile().ProgramHash("b") {
 		t.Error("another env is the same program")
 	}
 	adopted, err := f.Adopt(mustParse(t, withRole(" {sh: cat, attempts: 9}")).Pipeline, "b")
-	if err != nil || len(adopted.Roles["b"].Env) != 3 || adopted.Program("b") != f.Program("b") {
+	if err != nil || len(adopted.Roles["b"].Env) != 3 || adopted.internalFile().ProgramHash("b") != f.internalFile().ProgramHash("b") {
 		t.Errorf("the cluster's settings take env away: %v", err)
 	}
 	for text, want := range map[string]string{

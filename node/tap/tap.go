@@ -6,9 +6,7 @@
 package tap
 
 import (
-	"context"
 	"io"
-	"os"
 
 	"weir/internal/connector/csv"
 	"weir/internal/connector/file/read"
@@ -52,8 +50,7 @@ type (
 	// Origin adds two headers to each record, which say where it was read: the machine, Host, and the file, Path. If Path is
 	// empty, the actual name of the file or other input is used.
 	Origin = text.Origin
-	// Spread is a limit on the block size, which keeps blocks small enough that all workers of a cluster get some. Create
-	// one with NewSpread.
+	// Spread is a limit on the block size, which keeps blocks small enough that all workers of a cluster get some.
 	Spread = text.BlockSizeLimiter
 	// Store is the object store that Objects reads from. Its methods List, Stat and Open access the objects. A fourth, Away,
 	// reports an outage: while the store is unavailable, it returns the error that is being retried.
@@ -92,16 +89,6 @@ type (
 	EntryError = redis.EntryError
 )
 
-// Cutter is a block splitter: it splits a file or a pipe into blocks of lines. Unlike a tap, it neither adds nor drops
-// any byte. If its field Binary is set, it accepts NUL bytes.
-type Cutter = text.BlockSplitter
-
-// BlockBytesMax is the upper limit for Config.BlockMax, in bytes.
-const BlockBytesMax = text.MaxPlannedBlockBytes
-
-// ErrNoLines reports that a Cutter cannot split its input, which has a NUL byte or a line that is too long.
-var ErrNoLines = text.ErrNoLines
-
 // File returns a tap that reads one file to its end.
 func File(path string, cfg Config) (stream.Tap, error) { return read.NewFileTap(path, cfg) }
 
@@ -115,11 +102,6 @@ func Glob(patterns []string, cfg Config) (stream.Tap, error) { return read.NewGl
 // Objects is like Glob, but reads objects from a store.
 func Objects(store Store, patterns []string, cfg Config) (stream.Tap, error) {
 	return read.NewObjectsTap(store, patterns, cfg)
-}
-
-// Versions returns the current version of each object that Objects would read, by path.
-func Versions(ctx context.Context, store Store, patterns []string, cfg Config) (map[string]string, error) {
-	return read.ObjectVersions(ctx, store, patterns, cfg)
 }
 
 // Stdin returns a tap that reads r once, and never closes it. Records that are not acked when the process exits are
@@ -139,18 +121,6 @@ func HTTP(in HTTPListen, cfg Config) (stream.Tap, error) { return http.NewTap(in
 
 // Redis returns a tap that turns each entry of a Redis stream into a record.
 func Redis(in RedisStream, cfg Config) (stream.Tap, error) { return redis.NewTap(in, cfg) }
-
-// NewCutter returns a Cutter that reads f, and never closes it.
-func NewCutter(f *os.File, cfg Config) *Cutter { return text.NewBlockSplitter(f, cfg) }
-
-// NewSpread returns a Spread for an input of size bytes. Pass 0 if the size is unknown.
-func NewSpread(size int64) *Spread { return text.NewBlockSizeLimiter(size) }
-
-// Text returns a reader of the contents of f, decompressed if its name ends in .gz or .zst.
-func Text(f *os.File) io.Reader { return text.Decompress(f) }
-
-// Unread returns how many bytes of f remain to be read, or 0 if f is not a regular file.
-func Unread(f *os.File) int64 { return text.RemainingBytes(f) }
 
 // Size returns how many bytes a tap will read. It returns 0 if the tap is unbounded or the size is unknown, as for
 // compressed files and CSV.

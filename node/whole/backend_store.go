@@ -16,7 +16,6 @@ import (
 	"weir/internal/base/tempdir"
 	"weir/internal/connector/file/write"
 	"weir/internal/state/store"
-	"weir/node/sink"
 	"weir/stream"
 )
 
@@ -102,7 +101,7 @@ func Over(cfg Config, st store.Store, durable func() bool) (stream.SpoolTap, str
 		err = errors.Join(os.RemoveAll(cfg.Dir), os.MkdirAll(cfg.Dir, 0o700))
 	}
 	if err != nil {
-		return nil, nil, sink.DiskFailed(cfg.Dir, err) // The error is retryable if the disk is full, and otherwise fatal.
+		return nil, nil, write.ClassifyDiskError(cfg.Dir, err) // The error is retryable if the disk is full, and otherwise fatal.
 	}
 	ctx, stop := context.WithCancel(context.Background())
 	s.cancelCommits = stop
@@ -286,7 +285,7 @@ func (s *storeBackend) inputBytes() (bytes int64) {
 func (s *storeBackend) commitResult(ctx context.Context, n int, res *resultWriter) error {
 	file, err := os.Open(res.path + ".new")
 	if err != nil {
-		return sink.DiskFailed(res.path, err)
+		return write.ClassifyDiskError(res.path, err)
 	}
 	defer file.Close() // The file is only read.
 	var b store.Batch
@@ -333,7 +332,7 @@ func (s *storeBackend) ensureResultFile(ctx context.Context, n int) (bool, error
 	res := &resultWriter{role: r, path: r.resultPath(n)}
 	res.file, err = r.createFile(res.path + ".new")
 	if err != nil {
-		return false, sink.DiskFailed(res.path, err)
+		return false, write.ClassifyDiskError(res.path, err)
 	}
 	defer res.discard()
 	src := &chunkedValueReader{store: s.store, prefix: numberedKey(keyResultData, n)}

@@ -10,7 +10,7 @@ import (
 	"os"
 	"slices"
 
-	"weir/node/sink"
+	"weir/internal/connector/file/write"
 	"weir/node/tap"
 	"weir/stream"
 )
@@ -114,8 +114,8 @@ func (e *exactReader) Next(ctx context.Context) (stream.Out, stream.Position, er
 	if e.chunkOffset >= e.size {
 		return stream.Out{}, nil, io.EOF
 	}
-	// A sink normally appends a newline to each record. The header from sink.Unended tells it not to.
-	out := stream.Out{Body: e.chunk[:min(int64(len(e.chunk)), e.size-e.chunkOffset)], Header: sink.Unended()}
+	// A sink normally appends a newline to each record. The header from write.NoNewlineHeader tells it not to.
+	out := stream.Out{Body: e.chunk[:min(int64(len(e.chunk)), e.size-e.chunkOffset)], Header: write.NoNewlineHeader()}
 	if _, err := e.file.ReadAt(out.Body, e.chunkOffset); err != nil {
 		return stream.Out{}, nil, damagedError(e.file.Name(), err)
 	}
@@ -141,7 +141,7 @@ func (e *exactReader) nextFromFileTap(ctx context.Context) (stream.Out, stream.P
 	}
 	if e.prefetched = nil; current.err == nil {
 		if e.prefetched = read(); errors.Is(e.prefetched.err, io.EOF) {
-			current.out.Header = sink.Unended()
+			current.out.Header = write.NoNewlineHeader()
 		}
 	}
 	return current.out, current.pos, current.err

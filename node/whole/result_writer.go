@@ -10,6 +10,7 @@ import (
 
 	"weir/internal/base/atomicfile"
 	"weir/internal/base/wait"
+	"weir/internal/connector/file/write"
 	"weir/node/pipes"
 	"weir/node/sink"
 	"weir/stream"
@@ -137,7 +138,7 @@ func (w *resultWriter) write(ctx context.Context, p []byte) error {
 			continue
 		}
 		// DiskFailed returns a retryable error if the disk is full, and otherwise a permanent one.
-		err = sink.DiskFailed(w.path, err)
+		err = write.ClassifyDiskError(w.path, err)
 		if _, full := stream.RetryAfter(err); !full {
 			return err
 		}
@@ -170,7 +171,7 @@ func (w *resultWriter) commit(durable bool) error {
 		// The rename may have succeeded, and only the sync of the directory failed. If the file stayed at path, the result would
 		// count as committed although it is not durable, and the role would remove its input.
 		_ = os.Remove(w.path)
-		return sink.DiskFailed(w.path, err)
+		return write.ClassifyDiskError(w.path, err)
 	}
 	return nil
 }

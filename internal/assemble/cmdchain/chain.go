@@ -17,6 +17,7 @@ import (
 	"syscall"
 
 	"weir/internal/base/wait"
+	"weir/internal/connector/text"
 	"weir/node/pipes"
 	"weir/node/tap"
 	"weir/node/worker"
@@ -153,8 +154,8 @@ func withoutRetries(step Step) Step {
 func CopyStep() Step {
 	return Step{Pure: true, Run: func(ctx context.Context, in, out *os.File) error {
 		// io.Copy would not stop reading when ctx is done, so this borrows the reader with which taps split input into blocks,
-		// tap.Cutter. Its method Rest copies all remaining input without splitting it.
-		return tap.NewCutter(in, tap.Config{}).Rest(ctx, out)
+		// text.BlockSplitter. Its method Rest copies all remaining input without splitting it.
+		return text.NewBlockSplitter(in, tap.Config{}).Rest(ctx, out)
 	}}
 }
 

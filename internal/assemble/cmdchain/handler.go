@@ -12,8 +12,8 @@ import (
 	"sync"
 	"time"
 
+	"weir/internal/connector/text"
 	"weir/node/pipes"
-	"weir/node/tap"
 	"weir/stream"
 )
 
@@ -83,7 +83,7 @@ func FreeChunk(chunk []byte) {
 }
 
 // MaxBlockBytes returns the maximum size of a block, including its final newline.
-func MaxBlockBytes(maxRecordBytes int) int { return max(tap.BlockBytesMax, maxRecordBytes) + 1 }
+func MaxBlockBytes(maxRecordBytes int) int { return max(text.MaxPlannedBlockBytes, maxRecordBytes) + 1 }
 
 // BlockMax returns the maximum size, in bytes, of a block that the handler accepts.
 func (h *Handler) BlockMax() int { return MaxBlockBytes(h.RecordMax) }

@@ -102,7 +102,7 @@ type Config struct {
 	// quickly reach a size that gives each worker at least 16 blocks. If it is 0, blocks grow slowly, to 1/64 of the
 	// bytes before them.
 	Workers int
-	// BlockMax is the size in bytes to which blocks may grow if Workers is set. It may be up to 4 MiB (tap.BlockBytesMax),
+	// BlockMax is the size in bytes to which blocks may grow if Workers is set. It may be up to 4 MiB (MaxPlannedBlockBytes),
 	// and values below 512 KiB count as 512 KiB. It has no effect on CSV or Events, or if RecordMax is below its default.
 	//
 	// With BlockMax, a block may exceed RecordMax, which then only limits each line. So set it only if every role that reads

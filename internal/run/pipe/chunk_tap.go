@@ -7,14 +7,15 @@ import (
 
 	"weir/internal/assemble/cmdchain"
 
-	"weir/node/sink"
+	"weir/internal/connector/file/write"
+	"weir/internal/connector/text"
 	"weir/node/tap"
 	"weir/stream"
 )
 
 // NewChunkTap returns a tap that reads f once, as raw bytes, in records of at most maxRecordBytes.
 func NewChunkTap(f *os.File, maxRecordBytes int) *ChunkTap {
-	return &ChunkTap{input: tap.NewCutter(f, tap.Config{}), buf: make([]byte, min(maxRecordBytes, cmdchain.ChunkBytes))}
+	return &ChunkTap{input: text.NewBlockSplitter(f, tap.Config{}), buf: make([]byte, min(maxRecordBytes, cmdchain.ChunkBytes))}
 }
 
 // ChunkTap is a tap (source) that passes a file through as raw bytes. Each record holds the bytes of one read, so it may
@@ -22,9 +23,9 @@ func NewChunkTap(f *os.File, maxRecordBytes int) *ChunkTap {
 // records in order therefore sees exactly the bytes of the file.
 type ChunkTap struct {
 	nonReplayableTap
-	// input reads the file. A tap.Cutter can also split text into blocks, but is used here only because its Read takes a
+	// input reads the file. A text.BlockSplitter can also split text into blocks, but is used here only because its Read takes a
 	// context.
-	input *tap.Cutter
+	input *text.BlockSplitter
 	buf   []byte
 }
 
@@ -35,8 +36,8 @@ func (t *ChunkTap) Open(context.Context, string, stream.Position) (stream.Reader
 func (t *ChunkTap) Next(ctx context.Context) (stream.Out, stream.Position, error) {
 	n, err := t.input.Read(ctx, t.buf)
 	t.started = true
-	// sink.Unended returns the header that tells a sink to append no newline to this record.
-	return stream.Out{Body: t.buf[:n], Header: sink.Unended()}, nil, err
+	// write.NoNewlineHeader returns the header that tells a sink to append no newline to this record.
+	return stream.Out{Body: t.buf[:n], Header: write.NoNewlineHeader()}, nil, err
 }
 
 // nonReplayableTap implements the methods that are common to taps whose input, such as stdin, can be read only once.

@@ -9,8 +9,8 @@ import (
 	"fmt"
 
 	"weir/internal/assemble/cmdchain"
+	"weir/internal/connector/text"
 	"weir/internal/failure/exitcode"
-	"weir/node/tap"
 )
 
 // reportFailedLine logs and counts a line on which the command has failed.
@@ -24,7 +24,7 @@ func (r *parallelRun) reportFailedLine(seq uint64, failure *cmdchain.CommandErro
 // resultOfLines returns the result of a step with Config.LineArgument, whose blocks have ended with err.
 func (r *parallelRun) resultOfLines(err error) error {
 	switch failed := r.failedLines.Load(); {
-	case errors.Is(err, tap.ErrNoLines):
+	case errors.Is(err, text.ErrNoLines):
 		return exitcode.Errorf(exitcode.Data, "--arg stopped after %d lines, since the rest of the input has a zero byte or a line above --record-max: "+
 			"give one argument on each line, as find does without -print0", r.linesRead)
 	case err == nil && failed > 0:

@@ -68,15 +68,15 @@ const (
 func NewParallelStep(cfg Config) cmdchain.Step {
 	return cmdchain.Step{Pure: cfg.Pure, Run: func(ctx context.Context, in, out *os.File) error {
 		// Choose the block size so that one block per process and one more fit into a quarter of the memory, with 1/32 to spare.
-		maxBlockBytes := min(max(cfg.Memory/4/int64(cfg.Procs+1)*31/32, 1), tap.BlockBytesMax)
+		maxBlockBytes := min(max(cfg.Memory/4/int64(cfg.Procs+1)*31/32, 1), text.MaxPlannedBlockBytes)
 		splitCfg := tap.Config{RecordMax: cfg.RecordMax, Workers: cfg.Procs, BlockMax: int(maxBlockBytes)}
 		if cfg.deployment != nil {
 			// On a cluster, Procs is not the number of workers, so the block size cannot be derived from it. A block size limiter
-			// (tap.Spread) instead makes blocks small enough that every worker gets some. tap.Unread tells it how many bytes of input
+			// (tap.Spread) instead makes blocks small enough that every worker gets some. text.RemainingBytes tells it how many bytes of input
 			// remain.
-			splitCfg.Workers, splitCfg.Spread = 0, tap.NewSpread(tap.Unread(in))
+			splitCfg.Workers, splitCfg.Spread = 0, text.NewBlockSizeLimiter(text.RemainingBytes(in))
 		}
-		splitter := tap.NewCutter(in, splitCfg)
+		splitter := text.NewBlockSplitter(in, splitCfg)
 		splitter.Binary = cfg.Binary
 		r := &parallelRun{cfg: cfg, splitter: splitter, blockSizeCap: splitCfg.Spread, spill: newSpillLimiter(cfg.Memory),
 			blockCompleted: make(chan struct{}, 1), inflight: make(map[uint64]inflightBlock)}
@@ -91,13 +91,13 @@ func NewParallelStep(cfg Config) cmdchain.Step {
 		} else if errors.Is(err, io.EOF) && cfg.LineArgument {
 			return nil
 		} else if errors.Is(err, io.EOF) {
-			err = tap.ErrNoLines // Run once anyway, since commands such as gzip print something for empty input.
+			err = text.ErrNoLines // Run once anyway, since commands such as gzip print something for empty input.
 		}
 		if cfg.LineArgument {
 			return r.resultOfLines(err)
 		}
-		// Despite its name, tap.ErrNoLines has the general meaning that the remaining input cannot be processed in blocks.
-		if !errors.Is(err, tap.ErrNoLines) {
+		// Despite its name, text.ErrNoLines has the general meaning that the remaining input cannot be processed in blocks.
+		if !errors.Is(err, text.ErrNoLines) {
 			return err
 		}
 		if len(r.inflight) > 0 {
@@ -121,7 +121,7 @@ func NewParallelStep(cfg Config) cmdchain.Step {
 type parallelRun struct {
 	nonReplayableTap // tracks whether reading has started, because the input cannot be read a second time
 	cfg              Config
-	splitter         *tap.Cutter
+	splitter         *text.BlockSplitter
 	blockSizeCap     *tap.Spread   // keeps blocks small enough that all workers of a cluster get some; nil without a cluster
 	spill            *spillLimiter // tracks the out-of-order output that is buffered in files
 	pendingInput     []byte        // lines that were read but not returned by Next yet; initially the first block
@@ -149,7 +149,7 @@ type inflightBlock struct {
 	body                       []byte // retained only for a second run (Config.Spans), or a report (Config.LineArgument)
 }
 
-// runBlocks processes blocks until all their output is written to out. It returns tap.ErrNoLines if input remains that
+// runBlocks processes blocks until all their output is written to out. It returns text.ErrNoLines if input remains that
 // must be processed by runRemainderOnce.
 func (r *parallelRun) runBlocks(ctx context.Context, in, out *os.File) error {
 	w := &orderedWriter{parallelRun: r, out: out, outputs: make(map[uint64]*bufferedOutput)}
@@ -320,7 +320,7 @@ func (r *parallelRun) lookUpInflight(seq uint64) (info inflightBlock, ok bool) {
 }
 
 // completeBlock records that the sink has written all output of a block. If the commands failed on the block, it
-// returns an error that stops the run at that point, as a shell would. With Config.Spans that error is tap.ErrNoLines,
+// returns an error that stops the run at that point, as a shell would. With Config.Spans that error is text.ErrNoLines,
 // and the block stays in flight for runRemainderOnce.
 func (r *parallelRun) completeBlock(seq uint64, failure *cmdchain.CommandError) error {
 	if failure != nil && r.cfg.LineArgument {
@@ -331,7 +331,7 @@ func (r *parallelRun) completeBlock(seq uint64, failure *cmdchain.CommandError) 
 	defer r.mu.Unlock()
 	info := r.inflight[seq]
 	if failure != nil && r.cfg.Spans {
-		return tap.ErrNoLines
+		return text.ErrNoLines
 	} else if failure != nil {
 		return failure.WithLineRange(info.firstLine, info.lastLine)
 	}

@@ -12,7 +12,6 @@ import (
 	"weir/internal/base/wait"
 	"weir/internal/connector/text"
 	"weir/internal/record/chunksize"
-	"weir/node/tap"
 	"weir/stream"
 )
 
@@ -130,7 +129,7 @@ func (l *localExecutor) nextBlockBytes() int {
 	// Leave room in the buffer, because the splitter may read up to DefaultMaxBlockBytes past the end of a block.
 	size := min(l.targetBlockBytes.Load(), l.blockBytesLimit()-text.DefaultMaxBlockBytes)
 	// The number of unread bytes is known only for a regular file.
-	if remaining := tap.Unread(l.in); remaining > 0 {
+	if remaining := text.RemainingBytes(l.in); remaining > 0 {
 		size = min(size, max(remaining/int64(l.cfg.Procs), size/maxShrinkNearEOF))
 	}
 	return int(size)

@@ -102,20 +102,6 @@ func NewOrderedObjectsTap(store Store, patterns []string, cfg text.Config) (stre
 	return t, err
 }
 
-// ObjectVersions returns the version of each object that NewObjectsTap would read now, by path.
-func ObjectVersions(ctx context.Context, store Store, patterns []string, cfg text.Config) (map[string]string, error) {
-	t, err := NewObjectsTap(store, patterns, cfg)
-	if err != nil {
-		return nil, err
-	}
-	all, err := t.(objectsTap).matchPatterns(ctx, new(fileListing), false)
-	versions := make(map[string]string, len(all))
-	for path, m := range all {
-		versions[path] = m.Version
-	}
-	return versions, err
-}
-
 // objectStoreState is the additional state of a filesTap whose files are objects in a store.
 type objectStoreState struct {
 	store      Store
