@@ -152,6 +152,7 @@ type ageingRig struct {
 
 func newAgeingRig(t *testing.T, c ageingCase) *ageingRig {
 	r := &ageingRig{connectorRig: newConnectorRig(t, "run"), ageingCase: c}
+	r.env = append(r.env, "XDG_RUNTIME_DIR="+shortTempDir(t)) // A backup must find only this node.
 	var tap, sink string
 	tap, r.add = c.tap(r.connectorRig)
 	sink, r.read = c.sink(r.connectorRig)
