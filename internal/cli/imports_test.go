@@ -75,7 +75,7 @@ internal/plan/rerun                <- topology, internal/plan, internal/pipefile
 node/spec                          <- topology, internal/pipefile, internal/plan
 node/tap, node/sink                <- stream, internal/connector/*
 node/bench                         <- stream
-internal/assemble/cmdchain         <- stream, node/pipes, node/tap, node/worker
+internal/assemble/cmdchain         <- stream, node/pipes, node/tap, node/worker, internal/connector/text
 internal/ship                      <- topology, stream/mux
 internal/ship/largefile            <- topology, stream, internal/ship
 node/servertest                    <- internal/tier
@@ -114,12 +114,12 @@ internal/assemble                  <- internal/worker/function, internal/worker/
 node                               <- all of the above
 internal/run/ssh                   <- topology, node
 internal/run/supervisor            <- internal/state/cachestore, node, node/api, internal/plan, internal/connector/kinds, internal/cluster/runmonitor
-internal/run                       <- topology, node, node/api, node/report, node/spec, node/tap, internal/plan, internal/assemble, internal/connector/kinds, internal/cluster/runmonitor, internal/run/ssh, internal/run/supervisor
+internal/run                       <- topology, node, node/api, node/report, node/spec, node/tap, internal/plan, internal/assemble, internal/connector/kinds, internal/cluster/runmonitor, internal/run/ssh, internal/run/supervisor, internal/connector/text
 internal/run/datadir               <- stream, internal/pipefile/roleversion, internal/connector/file/write, internal/connector/deadrow, internal/connector/filetable, internal/assemble, internal/cluster/positionfile, internal/state/cachestore, topology, consensus, consensus/state, internal/state/upsertcheck, node, node/api, node/dead, internal/pipefile, internal/plan, internal/plan/rerun, internal/connector, internal/connector/kinds, internal/cluster/runmonitor
 internal/run/session               <- internal/connector/file/write, internal/worker/function, internal/worker/callfilter, node/admin, internal/connector/filetable, internal/state/cachestore, topology, node, node/api, node/dead, node/letters, internal/pipefile, internal/plan, internal/plan/rerun, internal/assemble, stream, internal/state/upsertcheck, internal/connector, internal/connector/kinds, internal/cluster/runmonitor, internal/run, internal/run/datadir, internal/run/supervisor
 internal/run/testcases             <- internal/ship/largefile, topology, stream, node, node/api, node/job, node/spec, node/worker, internal/worker/callfilter, internal/worker/endpoint, internal/connector/*, internal/step, internal/expr/jq, internal/pipefile/casefile, internal/run, internal/pipefile, internal/plan, internal/assemble
 internal/run/dryrun                <- internal/ship/largefile, topology, stream, node, node/api, node/spec, internal/connector, internal/connector/kinds, internal/run, internal/pipefile, internal/plan, internal/assemble, internal/worker/callfilter
-internal/run/pipe                  <- topology, stream, node, node/spec, internal/run, internal/assemble/cmdchain, node/pipes, node/sink, node/tap, node/worker, internal/connector/text, internal/connector/kinds
+internal/run/pipe                  <- topology, stream, node, node/spec, internal/run, internal/assemble/cmdchain, node/pipes, node/sink, node/tap, node/worker, internal/connector/text, internal/connector/kinds, internal/connector/file/write
 mapreduce                          <- topology, stream, node, node/sink, node/tap, internal/run
 sim/draw                           <-
 sim/fault                          <- stream, node/sink, sim/draw
@@ -132,7 +132,7 @@ sim                                <- internal/simmodel, internal/connector/kind
 internal/cli/simpage               <- internal/simmodel, node/api, node/page, sim, sim/check
 internal/cli/simcmd                <- topology, node, node/api, node/spec, sim, sim/check, internal/simmodel, internal/simmodel/*, internal/cli/simpage, internal/pipefile, internal/plan, internal/run/testcases
 internal/cli/benchmark             <- topology, node, node/api, node/bench
-internal/cli                       <- topology, internal/cli/*, internal/run, internal/run/*, internal/cluster/runmonitor, internal/assemble/cmdchain, internal/ship, internal/pipefile/casefile, internal/connector, internal/connector/file, internal/connector/kinds, node, node/*, internal/pipefile, internal/plan, internal/plan/rerun, internal/assemble
+internal/cli                       <- topology, internal/cli/*, internal/run, internal/run/*, internal/cluster/runmonitor, internal/assemble/cmdchain, internal/ship, internal/pipefile/casefile, internal/connector, internal/connector/file, internal/connector/kinds, node, node/*, internal/pipefile, internal/plan, internal/plan/rerun, internal/assemble, internal/connector/text
 cmd/weir, cmd/node, cmd/weir-sim   <- internal/cli
 internal/compat                    <-
 .                                  <- topology, stream, node, node/spec, internal/cli, internal/run, internal/pipefile, internal/plan, internal/plan/rerun, internal/assemble

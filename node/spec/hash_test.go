@@ -5,7 +5,6 @@ import (
 	"strings"
 	"testing"
 
-	"weir/internal/pipefile"
 	"weir/node/spec"
 )
 
@@ -28,7 +27,7 @@ func TestProgramHashesMatchEarlierRelease(t *testing.T) {
 		f, err := spec.Parse("f.yaml", []byte("{pipeline: p, "+rest+", r: {"+role+"}}}"), nil)
 		if err != nil {
 			t.Errorf("%s: %v", role, err)
-		} else if got := (*pipefile.File)(f).ProgramHash("r"); got != want {
+		} else if got := fileOf(f).ProgramHash("r"); got != want {
 			t.Errorf("want %s, got %s %s", want, got, role)
 		}
 	}

@@ -39,7 +39,7 @@ func TestKafkaKeys(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			got = string(tap) + map[bool]string{true: " endless", false: " ends"}[f.newPlan().Endless()]
+			got = string(tap) + map[bool]string{true: " endless", false: " ends"}[planOf(f).Endless()]
 		}
 		if !strings.Contains(got, c.want) || strings.Contains(got, "hunter") {
 			t.Errorf("%s: got %s, want %s and no credential", c.tap, got, c.want)
@@ -85,7 +85,7 @@ func TestFeedsWhole(t *testing.T) {
 			last + "\n  out: {sink: stdout}\n"
 		if f, err := spec.Parse("weir.yaml", []byte(text), nil); err != nil {
 			t.Errorf("%s: %v", last, err)
-		} else if f.newPlan().FeedsWholeInputRole("in") != want {
+		} else if planOf(f).FeedsWholeInputRole("in") != want {
 			t.Errorf("%s: FeedsWhole is %v", last, !want)
 		}
 	}

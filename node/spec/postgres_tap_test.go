@@ -26,8 +26,8 @@ func TestPostgresTapKeyValidation(t *testing.T) {
 		switch f, err := spec.Parse("weir.yaml", []byte(text), nil); {
 		case err != nil && (c.wantErr == "" || !strings.Contains(err.Error(), c.wantErr)), err == nil && c.wantErr != "":
 			t.Errorf("%s: got %v, want %q", c.keys, err, c.wantErr)
-		case err == nil && f.newPlan().Endless() != c.endless:
-			t.Errorf("%s: Endless is %v", c.keys, f.newPlan().Endless())
+		case err == nil && planOf(f).Endless() != c.endless:
+			t.Errorf("%s: Endless is %v", c.keys, planOf(f).Endless())
 		}
 	}
 }

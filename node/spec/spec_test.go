@@ -384,7 +384,7 @@ func TestProgramHashIdentifiesBehavior(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		return f.internalFile().ProgramHash("a")
+		return fileOf(f).ProgramHash("a")
 	}
 	seen := make(map[string]string)
 	for _, same := range [][]string{ // Each entry is a group of equivalent roles.
@@ -427,10 +427,10 @@ func TestProgramHashIdentifiesBehavior(t *testing.T) {
 		}
 	}
 	builtInGo := &spec.File{Roles: map[string]spec.Role{"a": {Sh: "grep x"}}}
-	if got, want := builtInGo.internalFile().ProgramHash("a"), program("/a", "sh: grep x", nil); got != want {
+	if got, want := fileOf(builtInGo).ProgramHash("a"), program("/a", "sh: grep x", nil); got != want {
 		t.Errorf("of a File made in Go: %s, of the text %s", got, want)
 	}
-	if got := builtInGo.internalFile().ProgramHash("b"); got != "" {
+	if got := fileOf(builtInGo).ProgramHash("b"); got != "" {
 		t.Errorf("of no role: %s", got)
 	}
 	if got := program("/", "exec: [./f.sh, '${X}'], ok: [1]", map[string]string{"X": ""}); got != "cea8643cd044f11f" {

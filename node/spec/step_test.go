@@ -111,7 +111,7 @@ roles:
 		if err != nil {
 			t.Fatal(err)
 		}
-		total, _ := f.Pipeline.Role(f.internalFile().TotalOf("a"))
+		total, _ := f.Pipeline.Role(fileOf(f).TotalOf("a"))
 		aggregate := "{" + by + `into: {z: count, y: "sum(.y)"}}`
 		if got, want := fmt.Sprint(total.Kind, total.Nodes, total.Needs, total.Settings),
 			fmt.Sprint(topology.KindWhole, nodes, []string{"big"}, map[string]string{"aggregate": aggregate, "every": "1m"}); got != want {
@@ -125,7 +125,7 @@ roles:
 		if got := f.Pipeline.Graph.String(); got != "in -> a -> a-total -> out\na.dead -> bad" || keyed != (nodes > 1) || !moved {
 			t.Errorf("it runs as %s with the keys %v", got, f.Pipeline.Keys)
 		}
-		if g, keys := f.newPlan().DeclaredGraph(); g.String() != "in -> a -> out\na.dead -> bad" || len(keys) != 1 || keys[0].From != "a" {
+		if g, keys := planOf(f).DeclaredGraph(); g.String() != "in -> a -> out\na.dead -> bad" || len(keys) != 1 || keys[0].From != "a" {
 			t.Errorf("it is written as %s with the keys %v", g, keys)
 		}
 	}
@@ -150,8 +150,8 @@ func TestRouteOrderIsSignificant(t *testing.T) {
 	if routes := got.Roles["r"].Step.Routes; !slices.Equal(routes, []step.Route{{Port: "b", Filter: ".y"}, {Port: "a", Filter: ".x"}}) {
 		t.Errorf("the node has the routes %v", routes)
 	}
-	if local.internalFile().ProgramHash("r") == cluster.internalFile().ProgramHash("r") || got.internalFile().ProgramHash("r") != cluster.internalFile().ProgramHash("r") {
-		t.Errorf("the hashes are %s, then %s; the cluster's is %s", local.internalFile().ProgramHash("r"), got.internalFile().ProgramHash("r"), cluster.internalFile().ProgramHash("r"))
+	if fileOf(local).ProgramHash("r") == fileOf(cluster).ProgramHash("r") || fileOf(got).ProgramHash("r") != fileOf(cluster).ProgramHash("r") {
+		t.Errorf("the hashes are %s, then %s; the cluster's is %s", fileOf(local).ProgramHash("r"), fileOf(got).ProgramHash("r"), fileOf(cluster).ProgramHash("r"))
 	}
 }
 
