@@ -90,7 +90,7 @@ func (p *Plan) Lint() (problems []Problem) {
 		}
 		for _, text := range slices.Concat(p.lintWholeInput(name), p.lintFiles(name), p.lintMergeAndOrder(name), p.lintDocuments(name), p.lintSpeculate(name),
 			p.lintMeta(name), p.lintWindow(name), p.lintBatch(name), p.lintRejoin(name), p.lintIdempotent(name), p.lintFunctionPorts(name),
-			p.lintInputTypes(name), p.lintTableFunction(name), p.lintPerInput(name)) {
+			p.lintInputTypes(name), p.lintTableFunction(name), p.lintPerInput(name), r.lintOverwritingSink()) {
 			add(SeverityError, "%s", text)
 		}
 		for _, text := range slices.Concat(p.lintCrossLineCommands(name), r.lintProgram(), p.lintInput(name),
@@ -133,14 +133,23 @@ func (p *Plan) lintWholeInput(name string) (messages []string) {
 	return messages
 }
 
+// lintOverwritingSink rejects a sink whose program would keep only the last batch of its lines.
+func (r *roleInfo) lintOverwritingSink() []string {
+	program := r.sinkTraits.Program
+	if file := shellcmd.OverwrittenFile(program.Exec, program.Sh); file != "" {
+		return []string{fmt.Sprintf("overwrites %s for each batch of lines, so only the last batch stays: append, as >> and "+
+			"tee -a do, or write sink: {file: %s}", file, file)}
+	}
+	return nil
+}
+
 // lintCrossLineCommands warns about each command, such as sort or wc, whose output depends on several lines, if the
 // role gives it only some of the lines at a time.
 func (p *Plan) lintCrossLineCommands(name string) (messages []string) {
 	r := p.role(name)
 	if program := r.sinkTraits.Program; program.IsSet() {
-		if file := shellcmd.OverwrittenFile(program.Exec, program.Sh); file != "" {
-			return []string{fmt.Sprintf("overwrites %s for each batch of lines, so only the last batch stays: append, as >> and "+
-				"tee -a do, or write sink: {file: %s}", file, file)}
+		if r.lintOverwritingSink() != nil {
+			return nil
 		}
 		for _, c := range shellcmd.Commands(program.Exec, program.Sh) {
 			// Across marks a command whose output depends on several lines, and Doubt means that this is only suspected. dd is
