@@ -153,7 +153,7 @@ roles:
   d:   {exec: [cat], mode: line, procs: 2}
   e:   {exec: [cat], mode: frame, procs: 2}
   f:   {http: 'http://127.0.0.1/', attempts: 5, capacity: 7}
-  b:   {sh: 'grep x | sort', procs: 3}
+  b:   {sh: 'grep x | sort', procs: 3, mode: each}
   c:   {exec: [cat], procs: 3, capacity: 9}
   out: {sink: stdout}
 `)

@@ -32,7 +32,7 @@ func (d Default) Setting() string { return d.Key[strings.LastIndex(d.Key, ".")+1
 // FormerValues has, by the path of a key, the value that selects what a role did before that key had a Default. Such a value
 // means the same as a key that is neither written nor added, so adding it is no edit.
 var FormerValues = map[string]string{
-	"tap.csv": "false", "sink.csv": "false", "mode": "each",
+	"tap.csv": "false", "sink.csv": "false", "mode": "each", "order": "any",
 }
 
 // shorthandKeys names the inner key for which a scalar stands, as in `parse: logfmt`. Any other scalar, such as that of

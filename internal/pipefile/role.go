@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"weir/internal/base/shellcmd"
 	"weir/internal/configkey"
 	"weir/internal/connector"
 	"weir/internal/connector/http"
@@ -131,6 +132,9 @@ func readRole(d *configkey.Decoder, name string, nameNode, n configkey.Node) (Ro
 		return r, err
 	}
 	keyNodes := configkey.KeyNodes(n)
+	if r.Mode == "" && r.Every > 0 && slices.ContainsFunc(shellcmd.Commands(r.Exec, r.Sh), shellcmd.Command.NeedsAllLines) {
+		r.Mode = topology.KindWhole
+	}
 	return r, cmp.Or(checkKeyCombination(d, subject, nameNode, keyNodes), checkFunctionKeys(d, subject, r, keyNodes),
 		checkMergeAndOrderKeys(d, subject, r, keyNodes), checkResourceKeys(d, subject, r, keyNodes),
 		checkDocumentKeys(d, subject, r, keyNodes), checkEnvKey(d, subject, r, keyNodes), checkFileKeys(d, subject, r, keyNodes),

@@ -40,9 +40,9 @@ func (r *Role) mergeAndOrderKeys() configkey.Set {
 		return d.Text(n, key) // n is no scalar, so Text returns the usual error for that.
 	})
 	return configkey.Set{
-		// EnumBool(trueWord, allowedWords...) stores a word as a bool. The only allowed value of "order" is "source".
-		"order": configkey.EnumBool("source", "source").Bind(&r.Order, configkey.ChangesResults,
-			"The role gets records in the order in which the tap read them.").Unlogged(),
+		// EnumBool(trueWord, allowedWords...) stores a word as a bool.
+		"order": configkey.EnumBool("source", "source", "any").Bind(&r.Order, configkey.ChangesResults,
+			"With source, the role gets records in the order in which the tap read them (default: any, but see mode: whole).").Unlogged(),
 		"merge": resultForms.Bind(&m.As, configkey.ChangesResults,
 			"How the parts of a record from several branches are combined.").OnPresent(func() { r.Merge = m }),
 		"conflict": configkey.EnumBool("fail", "last", "fail").Bind(&m.Conflict, configkey.ChangesResults,

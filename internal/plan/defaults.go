@@ -17,7 +17,9 @@ type defaultRule func(p *Plan, name string) []pipefile.Default
 // applyDefaults writes the defaults into f. Each rule sees those of the rules before it.
 func applyDefaults(f *pipefile.File) {
 	p := buildPlan(f, RunMode{})
-	for _, rule := range []defaultRule{(*Plan).defaultCSVTap, (*Plan).defaultCSVSink, (*Plan).defaultNumbers} {
+	for _, rule := range []defaultRule{
+		(*Plan).defaultWholeMode, (*Plan).defaultWholeOrder, (*Plan).defaultCSVTap, (*Plan).defaultCSVSink, (*Plan).defaultNumbers,
+	} {
 		hasChanged := false
 		for _, name := range slices.Sorted(maps.Keys(f.Roles)) {
 			for _, d := range rule(p, name) {

@@ -83,9 +83,7 @@ func (p *Plan) canSplitBlocks(name string) bool {
 		return false
 	}
 	commands := shellcmd.Commands(r.Exec, r.Sh)
-	// Across is set if a command's output for one line may depend on other lines, as with sort. Doubt is set if weir only
-	// assumes so, because it cannot prove otherwise.
-	needsAllLines := slices.ContainsFunc(commands, func(c shellcmd.Command) bool { return c.Across && !c.Doubt })
+	needsAllLines := slices.ContainsFunc(commands, shellcmd.Command.NeedsAllLines)
 	return !needsAllLines && slices.ContainsFunc(commands, func(c shellcmd.Command) bool { return c.Scope != shellcmd.PerLine })
 }
 

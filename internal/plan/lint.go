@@ -91,7 +91,7 @@ func (p *Plan) Lint() (problems []Problem) {
 		for _, text := range slices.Concat(p.lintWholeInput(name), p.lintFiles(name), p.lintMergeAndOrder(name), p.lintDocuments(name), p.lintSpeculate(name),
 			p.lintMeta(name), p.lintWindow(name), p.lintBatch(name), p.lintRejoin(name), p.lintIdempotent(name), p.lintFunctionPorts(name),
 			p.lintInputTypes(name), p.lintTableFunction(name), p.lintPerInput(name), r.lintOverwritingSink()) {
-			add(SeverityError, "%s", text)
+			add(SeverityError, "%s%s", text, p.wholeModeHint(name))
 		}
 		for _, text := range slices.Concat(p.lintCrossLineCommands(name), r.lintProgram(), p.lintInput(name),
 			p.lintDedupe(name), r.lintIdleTimeout(), p.lintStateBypass(name), p.lintHeaderCase(name),
@@ -152,9 +152,8 @@ func (p *Plan) lintCrossLineCommands(name string) (messages []string) {
 			return nil
 		}
 		for _, c := range shellcmd.Commands(program.Exec, program.Sh) {
-			// Across marks a command whose output depends on several lines, and Doubt means that this is only suspected. dd is
-			// exempt, because it appends here: one that overwrites its file was reported above.
-			if c.Across && !c.Doubt && c.Name != "dd" {
+			// dd is exempt, because it appends here: one that overwrites its file is an error.
+			if c.NeedsAllLines() && c.Name != "dd" {
 				return []string{fmt.Sprintf("runs %s for each batch of lines, not for all of them (%s): move it to a role of "+
 					"mode: whole upstream", c.Name, c.Why)}
 			}
@@ -175,9 +174,8 @@ func (p *Plan) lintCrossLineCommands(name string) (messages []string) {
 			if !c.Doubt && (c.Always || r.Procs != 1 || r.Nodes > 1) { // A single long-running process sees all lines.
 				text = fmt.Sprintf("runs %s, which in mode: %s must respond to each line separately, but does not%s: %s", c.Name, r.Mode, reason, wholeModeRemedy)
 			}
-		case !c.Doubt:
-			text = fmt.Sprintf("runs %s, which sees one block of lines at a time, not all of them%s: %s", c.Name, reason, wholeModeRemedy)
-		case p.file.AsWritten(name).Mode == "" && p.blockSourceOf(name) != "":
+		// defaultWholeMode has left the role alone, since the tool is in doubt, or the role may be meant for single records.
+		case p.file.AsWritten(name).Mode == "" && (!c.Doubt || p.blockSourceOf(name) != ""):
 			text = fmt.Sprintf("runs %s, which sees one block of lines at a time and may need all of them%s: %s, and mode: each "+
 				"confirms that blocks are intended", c.Name, reason, wholeModeRemedy)
 		}

@@ -85,7 +85,7 @@ func (p *Plan) validate() error {
 	var problems topology.Problems
 	for _, problem := range slices.Concat(graphProblems, p.checkPorts(), p.checkTables()) {
 		// Report the problem under the role names that the user wrote, and not those that splitting an aggregate has generated.
-		problem = topology.Problem{Role: p.file.DeclaredName(problem.Role), Text: p.withDeclaredNames(problem.Text)}
+		problem = topology.Problem{Role: p.file.DeclaredName(problem.Role), Text: p.withDeclaredNames(problem.Text) + p.wholeModeHint(problem.Role)}
 		if !slices.Contains(problems, problem) {
 			problems = append(problems, problem)
 		}

@@ -53,6 +53,22 @@ func Commands(argv []string, text string) []Command {
 	return cs
 }
 
+// NeedsAllLines reports whether c is a known tool whose output depends on several lines of its input.
+func (c Command) NeedsAllLines() bool { return c.Across && !c.Doubt }
+
+// orderedSortFlag matches the flags with which the result of sort depends on the order of its input.
+var orderedSortFlag = regexp.MustCompile(`^(-[a-zA-Z]*[sumcC]|--(st|u|m|ch))`)
+
+// IgnoresOrder reports whether a command starts by sorting or counting its lines.
+func IgnoresOrder(argv []string, text string) bool {
+	commands := Commands(argv, text)
+	if len(commands) == 0 || !commands[0].NeedsAllLines() {
+		return false
+	}
+	first := commands[0]
+	return first.Name == "wc" || first.Name == "sort" && !slices.ContainsFunc(first.args, orderedSortFlag.MatchString)
+}
+
 // flatten returns the commands of the script if c is sh -c, and otherwise c itself. It returns nothing if c runs no
 // program, as with the variable assignment A=1.
 func (c Command) flatten() []Command {
