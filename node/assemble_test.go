@@ -180,14 +180,14 @@ roles:
   in:  {tap: stdin}
   a:   {exec: [no-such-program]}
   b:   {exec: [./no.sh]}
-  out: {sink: {file: no/out.txt}}
+  out: {sink: {file: /dev/null/out.txt}}
 `)
 	for role, want := range map[string]string{
 		"other": "pipeline p has no role other: it has a, b, in, out",
 		"q/a":   "pipeline p has no role q/a: it has a, b, in, out",
 		"a":     "role a: run no-such-program: no program of that name on PATH",
 		"p/b":   "role b: run no.sh: there is no file DIR/no.sh",
-		"out":   "role out: write DIR/no/out.txt: no such file or directory",
+		"out":   "role out: write /dev/null/out.txt: not a directory",
 	} {
 		_, err := Assemble(f, role, AssembleOptions{})
 		if want = strings.ReplaceAll(want, "DIR", dir); err == nil || err.Error() != want {
