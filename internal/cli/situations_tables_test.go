@@ -228,7 +228,7 @@ graph: in -> work -> out
 roles:
   in:   {tap: {%s}, %s}
   work: {%s, output: merge, attempts: 10, backoff: 10ms, deadline: 2h, procs: 2}
-  out:  {sink: {file: out.parquet, types: input}%s}
+  out:  {sink: {file: out.parquet}%s}
 `, g.pick("file: in/a.parquet", "glob: 'in/*'"), tap, work, g.pick("", ", order: source"))
 }
 

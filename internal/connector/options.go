@@ -26,6 +26,7 @@ type TapOptions struct {
 	JSON              string       // the jq path given by the key "json"
 	Columns           []string     // the Parquet or CSV columns to read; nil means all
 	Hive              bool         // Add the key=value directories of a file's path to its rows, as columns.
+	HiveBelowPattern  bool         // With Hive, only the directories below the fixed part of the tap's pattern count.
 	Rows              int          // the most rows in a slice, with `records: table`; 0 if it is not set here
 	Exclude           []string     // the patterns of the paths that a glob leaves out
 	Deleted           string       // DropDeleted, KeepDeleted or ""
@@ -58,7 +59,9 @@ func (o *TapOptions) Keys() configkey.Set {
 		"json": text.JSONPathType.Bind(&o.JSON, configkey.ChangesRecordIDs,
 			"A jq path. The tap reads JSON in any layout, and makes a line of each value at that path, as in '.Records[]'."),
 		"columns": configkey.FieldNames.Bind(&o.Columns, configkey.ChangesRecordIDs, "The columns to read from CSV or Parquet, in this order (default: all)."),
-		"hive":    configkey.Bool.Bind(&o.Hive, configkey.ResetsPosition, "Adds a field to each row for each key=value directory in the path of its file."),
+		"hive": switchType(&o.HiveBelowPattern).Bind(&o.Hive, configkey.ResetsPosition,
+			"Adds a field to each row for each key=value directory in the path of its file. With auto, only those below the fixed part of the "+
+				"pattern count (default: auto for files named .parquet)."),
 		"exclude": configkey.NewType(configkey.TextOrListSchema, readExclude).Bind(&o.Exclude, configkey.ChangesResults,
 			"The patterns of the files and directories that a glob or directory tap leaves out, as in '*.tmp'."),
 		"deleted": configkey.Enum(DropDeleted, KeepDeleted).Bind(&o.Deleted, configkey.TuningOnly,
@@ -181,25 +184,26 @@ func (o *SinkOptions) Keys() configkey.Set {
 			"The field whose timestamp fills {date} and the other time placeholders, as in 'json:time' (default: the current time)."),
 		"zone": configkey.Zone.Bind(&o.Zone, configkey.ChangesResults,
 			"The time zone of the time placeholders, of timestamps without an offset, and of rotate.every (default: UTC)."),
-		"csv": o.csvType().Bind(&o.CSV, configkey.ChangesFormat,
+		"csv": switchType(&o.KeepsLines).Bind(&o.CSV, configkey.ChangesFormat,
 			"Writes JSON objects as CSV with a header. With auto, other lines are written as they are, and a .tsv file has tabs "+
 				"(default: auto for a name that ends in .csv or .tsv)."),
 		"formulas": configkey.EnumBool("keep", "guard", "keep").Bind(&o.KeepFormulas, configkey.ChangesResults,
 			"With guard, a cell of CSV that a spreadsheet would take for a formula gets a leading apostrophe (default: guard)."),
 		"columns": columnsType().Bind(&o.Columns, configkey.ChangesFormat,
 			"The columns of a Parquet file and their types (default: inferred from the first rows)."),
-		"types": configkey.EnumBool("input", "input").Bind(&o.InputTypes, configkey.ChangesFormat,
-			"With input, a Parquet file gets the column types of the Parquet or Postgres taps upstream, and columns overrides single ones."),
+		"types": configkey.EnumBool("input", "input", "infer").Bind(&o.InputTypes, configkey.ChangesFormat,
+			"With input, a Parquet file gets the column types of the Parquet or Postgres taps upstream, and columns overrides single ones. "+
+				"With infer, only the values count (default: input, unless columns is set)."),
 		"hive": configkey.Bool.Bind(&o.Hive, configkey.ChangesFormat, "Omits from the files the fields that already appear in key=value directories of the name."),
 	}
 }
 
-// csvType parses the key "csv" to CSV, and sets KeepsLines.
-func (o *SinkOptions) csvType() configkey.Type[bool] {
+// switchType parses true, false or auto. That last value counts as true, and sets *isAuto.
+func switchType(isAuto *bool) configkey.Type[bool] {
 	schema := configkey.AnyOf(configkey.Bool.Schema, configkey.Enum("auto").Schema)
 	return configkey.NewType(schema, func(d *configkey.Decoder, n configkey.Node, key string) (bool, error) {
 		word, err := d.Enum(n, key, []string{"true", "false", "auto"})
-		o.KeepsLines = word == "auto"
+		*isAuto = word == "auto"
 		return word != "false", err
 	})
 }

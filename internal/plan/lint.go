@@ -95,7 +95,7 @@ func (p *Plan) Lint() (problems []Problem) {
 		}
 		for _, text := range slices.Concat(p.lintCrossLineCommands(name), r.lintProgram(), p.lintInput(name),
 			p.lintDedupe(name), r.lintIdleTimeout(), p.lintStateBypass(name), p.lintHeaderCase(name),
-			r.lintFileVariables(), r.lintURL(), p.lintWildcardInPath(name), p.lintInferredColumns(name), r.lintCapacity(), p.lintRoundedDecimals(name),
+			r.lintFileVariables(), r.lintURL(), p.lintWildcardInPath(name), p.lintInferredColumns(name), r.lintCapacity(),
 			p.lintPerInputNeighbors(name)) {
 			add(SeverityWarning, "%s", text)
 		}

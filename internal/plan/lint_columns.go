@@ -56,17 +56,3 @@ func (p *Plan) lintInputTypes(name string) []string {
 	}
 	return nil
 }
-
-// lintRoundedDecimals warns about each function that writes entire rows for a sink with `types: input`.
-func (p *Plan) lintRoundedDecimals(name string) (messages []string) {
-	if s := p.role(name).Sink; s == nil || !s.InputTypes {
-		return nil
-	}
-	for _, from := range p.upstreamRoles(name) {
-		if r := p.role(from); r.Function != nil && !r.callsFunctionOnSlices() && (r.Document == nil || !r.Document.Merge) {
-			messages = append(messages, fmt.Sprintf("has types: input, but the function of role %s gets decimals as doubles, which keep only 15 digits: "+
-				"set output: merge there", from))
-		}
-	}
-	return messages
-}

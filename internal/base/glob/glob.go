@@ -77,6 +77,13 @@ func LiteralPrefix(word string) (text string, isLiteral bool) {
 	return string(b), true
 }
 
+// FixedDir returns the directory above the first wildcard or brace of a pattern, without a final slash.
+func FixedDir(pattern string) string {
+	beforeBraces, _, _ := strings.Cut(pattern, "{")
+	prefix, _ := LiteralPrefix(beforeBraces)
+	return prefix[:max(strings.LastIndexByte(prefix, '/'), 0)]
+}
+
 // Match reports whether a word matches a path. Hidden names get no special treatment, and no file is accessed.
 func Match(word, path string) bool {
 	compiled, ok := compileWord(word)

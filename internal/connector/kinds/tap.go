@@ -1,6 +1,10 @@
 package kinds
 
 import (
+	"path/filepath"
+	"slices"
+
+	"weir/internal/base/glob"
 	"weir/internal/configkey"
 	"weir/internal/connector"
 	"weir/internal/connector/csv"
@@ -46,8 +50,10 @@ type Tap struct {
 	JSON     string                `json:",omitempty"` // for text: parse JSON, and emit the values at this path
 	Columns  []string              `json:",omitempty"` // for Parquet or CSV: read only these columns
 	Hive     bool                  `json:",omitempty"` // for File, Glob or S3: add key=value directories as columns
-	Rows     int                   `json:",omitempty"` // for Parquet: the most rows in a slice, unless the role says so
-	Exclude  []string              `json:",omitempty"` // for Glob: leave out the paths that match, and those below them
+	// HiveBelowPattern limits Hive to the directories below the fixed part of a pattern.
+	HiveBelowPattern bool     `json:",omitempty"`
+	Rows             int      `json:",omitempty"` // for Parquet: the most rows in a slice, unless the role says so
+	Exclude          []string `json:",omitempty"` // for Glob: leave out the paths that match, and those below them
 	// Deleted is "drop" or "keep", for File, Glob or S3: what an update does with the results of deleted input. Nodes need not
 	// agree on it.
 	Deleted string `json:"-"`
@@ -91,7 +97,7 @@ func TapType() configkey.Type[*Tap] {
 		t.Encoding = o.Encoding
 		t.JSON = o.JSON
 		t.Columns = o.Columns
-		t.Hive = o.Hive
+		t.Hive, t.HiveBelowPattern = o.Hive, o.HiveBelowPattern
 		t.Rows = o.Rows
 		t.Exclude = o.Exclude
 		t.Deleted = o.Deleted
@@ -128,10 +134,23 @@ func OpenTap(t *Tap, env connector.TapEnv) (stream.Tap, error) {
 	// Both apply only to the kinds of tap that read files, which have the trait WholeFiles. The tap must also split its
 	// files into rows, instead of making each file one record (Text.Files).
 	if TapTraits(t).WholeFiles && !env.Text.Files && t.Events == nil && (t.Hive || t.Columns == nil) {
-		env.Text = text.WithHive(env.Text, t.Hive, env.Dir)
+		env.Text = text.WithHive(env.Text, t.Hive, t.hiveBaseDirs(env.Dir)...)
 	}
 	if env.VolatilePositions {
 		env.Text = text.WithSliceShortener(env.Text, parquet.FirstRows)
 	}
 	return Taps.open(t, "tap", env)
+}
+
+// hiveBaseDirs returns the directories below which key=value directories are columns. dir is that of the pipeline file.
+func (t *Tap) hiveBaseDirs(dir string) (dirs []string) {
+	if !t.HiveBelowPattern {
+		return []string{dir}
+	}
+	traits := TapTraits(t)
+	for _, pattern := range slices.Concat(traits.Globs, traits.Objects) {
+		dirs = append(dirs, glob.FixedDir(pattern))
+	}
+	slices.Sort(dirs) // A directory comes before those within it.
+	return append(dirs, filepath.Dir(traits.File), dir)
 }

@@ -5,11 +5,11 @@ package parquet
 // that has one:
 //
 //  1. the key `columns`,
-//  2. the inputs, which must agree,
+//  2. the inputs, which must agree, unless a value in the sample does not fit their type,
 //  3. an existing output of the sink,
 //  4. the sample.
 //
-// A type never changes a value: one that does not fit exactly is rejected. The file does no I/O.
+// A type never changes a value: a later one that does not fit exactly is rejected. The file does no I/O.
 
 import (
 	"cmp"
@@ -18,8 +18,9 @@ import (
 	"io"
 	"log/slog"
 	"slices"
-	"strings"
 
+	"weir/internal/base/fieldpath"
+	"weir/internal/base/jsonl"
 	"weir/internal/connector"
 )
 
@@ -66,15 +67,55 @@ func (e *fileEncoding) ChooseSchema(lines [][]byte, inputs []connector.InputTabl
 		if err != nil {
 			return err
 		}
+		e.inferChangedColumns(root, lines)
 		e.setSchema(e.withOverrides(root))
 		e.warnOfLostTypes(inputs, log)
-	} else if e.InferSchema(lines); e.root != nil {
-		e.warnOfChangedTypes(tables, log)
+	} else {
+		e.InferSchema(lines)
 	}
 	if e.root != nil {
 		e.root.warnOfFallbacks(log, 0)
 	}
 	return nil
+}
+
+// inferChangedColumns infers the columns of root that some value in the sample does not fit, because a role has changed their type.
+func (e *fileEncoding) inferChangedColumns(root *fieldSchema, lines [][]byte) {
+	if fitsAll(root.Fields, lines) {
+		return
+	}
+	linesByField := make(map[string][][]byte) // Each of these lines has only that field.
+	for _, line := range lines {
+		for name, value := range fieldpath.Members(jsonl.FixUnicode(jsonl.Trim(line))) {
+			linesByField[string(name)] = append(linesByField[string(name)], fmt.Appendf(nil, "{%s:%s}", appendString(nil, name), value))
+		}
+	}
+	for i, f := range root.Fields {
+		if own := linesByField[f.Name]; !fitsAll([]*fieldSchema{f}, own) {
+			root.Fields[i] = combineField(new(fieldSchema), e.observeLines(own).field(f.Name), e.earlier.field(f.Name))
+		}
+	}
+}
+
+// fitsAll reports whether each line is a valid row of the columns.
+func fitsAll(columns []*fieldSchema, lines [][]byte) bool {
+	if len(columns) == 0 {
+		return true
+	}
+	trial := &fileEncoding{usesInputTypes: true}
+	trial.setSchema(&fieldSchema{Kind: kindStruct, Origin: originInput, Fields: columns})
+	rows := trial.NewRowBuffer()
+	return !slices.ContainsFunc(lines, func(line []byte) bool { return rows.Add(line) != nil })
+}
+
+// ColumnsOf returns the top-level columns of an input, with their types as the key `columns` spells them.
+func ColumnsOf(input connector.InputTable) (columns []connector.Column) {
+	root := parseInputTable(input)
+	root.resolveLegacyTimestamps(nil)
+	for _, f := range root.Fields {
+		columns = append(columns, connector.Column{Name: f.Name, Type: f.typeName()})
+	}
+	return columns
 }
 
 // parseInputTable returns the columns of an input. One that weir cannot write has an empty Kind.
@@ -200,21 +241,4 @@ func (e *fileEncoding) withOverrides(root *fieldSchema) *fieldSchema {
 		}
 	}
 	return root
-}
-
-// warnOfChangedTypes tells the user of a sink without `types: input` which columns of the input have got another type.
-func (e *fileEncoding) warnOfChangedTypes(tables []*fieldSchema, log *slog.Logger) {
-	var changes []string
-	for _, f := range e.root.Fields {
-		for _, table := range tables {
-			if before := table.field(f.Name); before != nil && !before.unify(f) {
-				changes = append(changes, fmt.Sprintf("%s from %s to %s", f.Name, before.typeName(), f.typeName()))
-				break
-			}
-		}
-	}
-	if len(changes) > 0 {
-		log.Warn("the types of some columns differ from those in the input: to keep them, set types: input on the sink",
-			"changes", fmt.Sprintf("%.500s", strings.Join(changes, ", ")))
-	}
 }

@@ -210,8 +210,7 @@ func TestInferenceWarnings(t *testing.T) {
 		{`{"a":"NaN"} {"a":true}`, "", "struct(a json)", `column=.a reason="it has both true and \"NaN\""`},
 		{`{"a":{"b":1}} {"a":{"b":[2]}} {"a":{"b":3}}`, "", "struct(a struct(b json))", `column=.a.b reason="it has both 1 and [2]"`},
 		{`{"a":null}`, "", "struct(a json)", "null or empty in all of the first rows"},
-		{`{"a":"2026-01-02","b":1,"c":1}`, "a date; b integer; c bigint", "struct(a text, b bigint, c bigint)",
-			`set types: input on the sink" changes="a from date to text, b from integer to bigint"`},
+		{`{"a":"2026-01-02","b":1,"c":1}`, "a date; b integer; c bigint", "struct(a text, b bigint, c bigint)", ""},
 	} {
 		got, log := chooseSchema(NewEncoding(nil), c.lines, c.input)
 		if got != c.want || !strings.Contains(log, c.warning) || strings.Count(log, "\n") != min(len(c.warning), 1) {

@@ -40,7 +40,7 @@ func TestAgainstServer(t *testing.T) {
 		{"letter case", testLetterCaseOfColumns}, {"inexact numbers", testInexactNumbersAreReported},
 		{"variables", testQueryVariables}, {"copies", testTapToSinkRoundTrip}, {"nulls", testSinkStoresJSONNull}, {"swaps", testReplacedTableIsReported}, {"acked blocks", testAckedBlocksAreNotRefreshed},
 		{"changed ties", testChangedTiesCauseReset}, {"locked partition", testLockedPartition}, {"totals", testTotalsGetEachRowOnce},
-		{"upserted fields", testMissingUpsertedFieldIsRejected},
+		{"upserted fields", testMissingUpsertedFieldIsRejected}, {"new table", testSinkChoosesColumnTypes},
 		{"row security", testRowSecurity}, {"positions ahead", testPositionAhead}, {"imported IDs", testImportedIDs}, {"advisory lock", testIdleAdvisoryLock},
 		{"outages", testReaderSurvivesOutages},
 	} {

@@ -14,6 +14,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"weir/internal/connector"
 	"weir/internal/connector/store"
 	"weir/internal/connector/table"
 	"weir/internal/expr/jq"
@@ -52,7 +53,7 @@ func NewSink(url string, tableCfg table.Config) (stream.Sink, error) {
 	}
 	s := &sink{
 		connConfig: cfg, log: cmp.Or(tableCfg.Log, slog.New(slog.DiscardHandler)),
-		configuredTable: tableCfg.Table, maxStatementRows: table.MaxBatchRows,
+		configuredTable: tableCfg.Table, maxStatementRows: table.MaxBatchRows, inputTables: tableCfg.InputTables,
 		displayName: fmt.Sprintf("postgres at %s, table %s", net.JoinHostPort(cfg.Host, strconv.Itoa(int(cfg.Port))), tableCfg.Table),
 	}
 	s.Writer = table.NewWriter(s, tableCfg)
@@ -72,6 +73,9 @@ type sink struct {
 	displayName     string // identifies the sink in errors and logs
 
 	log *slog.Logger
+
+	inputTables func(context.Context, int) ([]connector.InputTable, error) // see connector.SinkEnv; may be nil
+	writing     []stream.Record                                            // those of the Write in progress, or nil
 
 	maxStatementRows int // halved after a timeout, and grows back with each commit
 
@@ -258,7 +262,9 @@ func (s *sink) ensureConnected(ctx context.Context) error {
 	if err := s.prepareDedupTable(ctx); err != nil {
 		return err
 	}
-	s.stmts, err = s.buildStatements(ctx)
+	if s.stmts, err = s.buildStatements(ctx); errors.Is(err, errAwaitsRows) { // Only Write needs the statements.
+		return nil
+	}
 	return err
 }
 

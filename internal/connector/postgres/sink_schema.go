@@ -180,7 +180,11 @@ func (s *sink) ensureTable(ctx context.Context) (map[string]columnType, error) {
 	}
 	types, err := s.loadColumnTypes(ctx)
 	if pe, ok := errors.AsType[*pgconn.PgError](err); ok && pe.Code == "42P01" { // undefined_table
-		_, createErr := s.conn.Exec(ctx, s.CreateTableSQL(s.quotedTable, "bytea", "TEXT"))
+		fieldTypes, chooseErr := s.chooseFieldTypes(ctx)
+		if chooseErr != nil {
+			return nil, chooseErr
+		}
+		_, createErr := s.conn.Exec(ctx, s.CreateTableSQL(s.quotedTable, "bytea", fieldTypes))
 		types, err = s.loadColumnTypes(ctx)
 		if err != nil && createErr != nil { // If the table exists now, another node has created it, and our error does not matter.
 			return nil, createErr

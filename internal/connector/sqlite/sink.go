@@ -131,7 +131,7 @@ func (s *sink) ensureOpen(ctx context.Context) error {
 	}
 	db.SetMaxOpenConns(1)
 	// Record IDs are BLOBs. Columns for JSON fields get no type, so numbers stay numbers and strings stay text.
-	_, err = db.ExecContext(ctx, s.CreateTableSQL(s.quotedTable, "BLOB", ""))
+	_, err = db.ExecContext(ctx, s.CreateTableSQL(s.quotedTable, "BLOB", nil))
 	// Prepare a one-row INSERT. An unsuitable table then fails here, and its error is not mistaken for that of a bad line.
 	if err == nil {
 		var insert *sql.Stmt

@@ -102,7 +102,7 @@ func DecodeUpsert(d *configkey.Decoder, sinkNode configkey.Node, columns map[str
 // NewConfig converts the decoded settings of a sink to a Config. The columns are sorted by name.
 func NewConfig(name string, columns map[string]string, upsert []string, env connector.SinkEnv) Config {
 	// Endless is true if the sink's input is unbounded.
-	cfg := Config{Table: name, Upsert: upsert, Role: env.QualifiedRole(), Endless: env.Endless, Log: env.Log}
+	cfg := Config{Table: name, Upsert: upsert, Role: env.QualifiedRole(), Endless: env.Endless, Log: env.Log, InputTables: env.InputTables}
 	for _, name := range slices.Sorted(maps.Keys(columns)) {
 		c := Column{Name: name}
 		switch source, rest, _ := strings.Cut(columns[name], ":"); source {

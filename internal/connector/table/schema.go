@@ -6,6 +6,8 @@ import (
 	"log/slog"
 	"slices"
 	"strings"
+
+	"weir/internal/connector"
 )
 
 // Config specifies the table that a Postgres or SQLite sink fills, and how lines map to its columns. Each line becomes a
@@ -27,6 +29,9 @@ type Config struct {
 	// weir_seen.
 	Role string
 	Log  *slog.Logger // nil discards the log
+
+	// InputTables is that of connector.SinkEnv, from which the Postgres sink takes the types of a new table.
+	InputTables func(ctx context.Context, maxFiles int) ([]connector.InputTable, error)
 }
 
 // Schema describes the columns and the unique key of a sink's table, and generates the SQL that Postgres and SQLite
@@ -97,8 +102,8 @@ func (s Schema) ColumnListSQL() string {
 }
 
 // CreateTableSQL returns the statement that creates the table if it is missing. idType is the SQL type of the record
-// ID, and jsonFieldType that of the columns that hold JSON fields.
-func (s Schema) CreateTableSQL(table, idType, jsonFieldType string) string {
+// ID, and fieldTypes has those of the columns that hold JSON fields, by name.
+func (s Schema) CreateTableSQL(table, idType string, fieldTypes map[string]string) string {
 	var columns []string
 	if id, line := s.IDColumns(); !s.IsUpsert() {
 		columns = append(columns, id+" "+idType+" NOT NULL", line+" INTEGER NOT NULL")
@@ -108,7 +113,7 @@ func (s Schema) CreateTableSQL(table, idType, jsonFieldType string) string {
 		case c.IsLine(): // the column holds the entire line, and not a header or a field
 			columns = append(columns, c.Quoted()+" TEXT NOT NULL")
 		case c.JSON != "":
-			columns = append(columns, c.Quoted()+" "+jsonFieldType)
+			columns = append(columns, c.Quoted()+" "+fieldTypes[c.Name])
 		default:
 			columns = append(columns, c.Quoted()+" TEXT")
 		}

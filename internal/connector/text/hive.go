@@ -19,16 +19,16 @@ import (
 // ignores such directories.
 type hivePartitioning struct {
 	addsColumns    bool
-	baseDir        string // the directory of the pipeline file
+	baseDirs       []string // a path counts from the first of these that contains it
 	log            *slog.Logger
 	warned         atomic.Bool // the tap has logged a warning about these columns; it logs at most one
 	isStringColumn sync.Map    // maps a column name to whether the first value seen for it was a string
 }
 
-// WithHive returns c configured for the key=value directories below baseDir, the directory of the pipeline file. With
+// WithHive returns c configured for the key=value directories below baseDirs, such as that of the pipeline file. With
 // addColumns, the tap adds their columns to each row. Otherwise it warns once if rows lack such a column.
-func WithHive(c Config, addColumns bool, baseDir string) Config {
-	c.hive = &hivePartitioning{addsColumns: addColumns, baseDir: baseDir, log: Logger(c)}
+func WithHive(c Config, addColumns bool, baseDirs ...string) Config {
+	c.hive = &hivePartitioning{addsColumns: addColumns, baseDirs: baseDirs, log: Logger(c)}
 	return c
 }
 
@@ -37,11 +37,20 @@ func HiveColumns(c Config, path string) []hivepath.Column {
 	if c.hive == nil || !c.hive.addsColumns {
 		return nil
 	}
-	columns := hivepath.ParseColumns(hivepath.TrimBaseDir(c.hive.baseDir, path))
+	columns := c.hive.columnsOf(path)
 	for _, column := range columns {
 		c.hive.warnIfMixedTypes(column, path)
 	}
 	return columns
+}
+
+func (h *hivePartitioning) columnsOf(path string) []hivepath.Column {
+	for _, dir := range h.baseDirs {
+		if below := hivepath.TrimBaseDir(dir, path); below != path {
+			return hivepath.ParseColumns(below)
+		}
+	}
+	return hivepath.ParseColumns(path)
 }
 
 // warnIfMixedTypes warns once if a column is a number in some directories and a string in others.
@@ -67,7 +76,7 @@ func (r *Reader) warnIfHiveColumnMissing(lines []byte) {
 		return
 	}
 	path, _ := r.src.Location()
-	for _, c := range hivepath.ParseColumns(hivepath.TrimBaseDir(h.baseDir, path)) {
+	for _, c := range h.columnsOf(path) {
 		if !c.IsPresentIn(jsonl.Trim(line)) && !h.warned.Swap(true) {
 			h.log.Warn("the rows lack a column that the name of their directory has", "file", path, "column", c.Name, "remedy",
 				"set hive: true on the tap, and with a data directory run --from-start")

@@ -39,7 +39,7 @@ import (
 func SampleTap(t *kinds.Tap, path string) *kinds.Tap {
 	// Events joins the lines of a multi-line event, such as a stack trace. With Hive, key=value directories in the path
 	// become columns.
-	sample := &kinds.Tap{File: path, CSV: t.CSV, Dialect: t.Dialect, Events: t.Events, JSON: t.JSON, Hive: t.Hive}
+	sample := &kinds.Tap{File: path, CSV: t.CSV, Dialect: t.Dialect, Events: t.Events, JSON: t.JSON, Hive: t.Hive && (!t.HiveBelowPattern || read.IsParquet(path))}
 	if path != "" { // Inline text is always UTF-8.
 		sample.Encoding = t.Encoding
 	}

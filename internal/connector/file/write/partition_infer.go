@@ -27,8 +27,6 @@ const (
 	boundedSampleTimeout = 100 * 365 * 24 * time.Hour
 	// maxValidatorBytes is the size up to which a validator serves further records. A new one costs more than a row does.
 	maxValidatorBytes = 4 << 20
-	// typeWarningTimeout limits how long a sink without that key waits for the input's types, which only serve a warning.
-	typeWarningTimeout = 5 * time.Second
 )
 
 // rowSample holds the lines that wait for the columns to be inferred, and the partition name of each.
@@ -59,14 +57,7 @@ func (s *partitionedSink) newEncoding() connector.Encoding {
 // loadInputTables finds out the types of the input, if a Parquet sink has yet to choose its columns. The manifest stores
 // the chosen columns, so a resumed run does not need the input for that.
 func (s *partitionedSink) loadInputTables(ctx context.Context) (err error) {
-	if !s.inferringColumns || s.hasInputTables || s.cfg.Encoding == nil || s.cfg.InputTables == nil {
-		return nil
-	}
-	if !s.cfg.InputTypes {
-		ctx, cancel := context.WithTimeout(ctx, typeWarningTimeout)
-		defer cancel()
-		s.inputTables, _ = s.cfg.InputTables(ctx, 1) // This node need not be able to see the input.
-		s.hasInputTables = true
+	if !s.inferringColumns || s.hasInputTables || !s.cfg.InputTypes || s.cfg.InputTables == nil {
 		return nil
 	}
 	s.inputTables, err = s.cfg.InputTables(ctx, connector.MaxDescribedFiles)
@@ -75,9 +66,7 @@ func (s *partitionedSink) loadInputTables(ctx context.Context) (err error) {
 		return context.Cause(ctx)
 	case err != nil:
 		return &stream.ConfigError{Err: fmt.Errorf("types: input needs to see the input from the sink's node (%v): "+
-			"run the sink on a node that can, or replace types with columns", err)}
-	case len(s.inputTables) == 0:
-		return &stream.ConfigError{Err: errors.New("types: input finds no Parquet file among the input: remove types, or replace it with columns")}
+			"run the sink on a node that can, or set types: infer", err)}
 	}
 	s.hasInputTables = true
 	return nil

@@ -188,9 +188,12 @@ func (s *partitionedFileSink) emptyFile(ctx context.Context) ([]byte, error) {
 	if !s.cfg.GetsSlices || s.cfg.InputTables == nil || len(s.cfg.Columns) > 0 && !s.cfg.InputTypes {
 		return s.newRowBuffer().Finish()
 	}
-	ctx, cancel := context.WithTimeout(ctx, typeWarningTimeout)
+	ctx, cancel := context.WithTimeout(ctx, describeTimeout)
 	defer cancel()
 	tables, _ := s.cfg.InputTables(ctx, 1)                                       // This node need not be able to see the input.
 	_ = s.encoding.(connector.FileEncoding).ChooseSchema(nil, tables, s.cfg.Log) // Without rows, inputs that disagree do no harm.
 	return s.newRowBuffer().Finish()
 }
+
+// describeTimeout limits how long a sink that can do without the input's types waits for them.
+const describeTimeout = 5 * time.Second

@@ -1,0 +1,70 @@
+package plan
+
+// This file has the defaults with which the rows of Parquet and Postgres keep their columns and their types.
+
+import (
+	"path"
+	"slices"
+	"strings"
+
+	"weir/internal/base/glob"
+	"weir/internal/connector"
+	"weir/internal/pipefile"
+	"weir/topology"
+)
+
+// textExtensions are those of files that are not Parquet.
+var textExtensions = []string{".json", ".jsonl", ".ndjson", ".csv", ".tsv", ".txt", ".log", ".gz", ".zst"}
+
+// mayHaveTypes reports whether a tap reads a database, or files whose names do not say that they are text.
+func (r *roleInfo) mayHaveTypes() bool {
+	mayBeParquet := func(name string) bool { return !slices.Contains(textExtensions, strings.ToLower(path.Ext(name))) }
+	return r.tapTraits.HasTypes && (!r.readsFiles() || slices.ContainsFunc(r.inputNames(), mayBeParquet))
+}
+
+// defaultInputTypes gives a Parquet sink without declared columns the types of its taps.
+func (p *Plan) defaultInputTypes(name string) []pipefile.Default {
+	r := p.role(name)
+	if !connector.IsParquet(r.outputName()) || r.Sink.Columns != nil || p.file.HasKey(name, "sink.types") || p.willGetSlices(name) {
+		return nil
+	}
+	if !slices.ContainsFunc(p.TypedTapsOf(name), func(tap string) bool { return p.role(tap).mayHaveTypes() }) {
+		return nil
+	}
+	return []pipefile.Default{{Role: name, Key: "sink.types", Value: "input", Reason: "its input may state the types of its columns"}}
+}
+
+// willGetSlices is takesSlices for a file that resolveTables has yet to see. Slices carry their own types.
+func (p *Plan) willGetSlices(name string) bool {
+	upstream := p.upstreamRoles(name)
+	hasOtherPort := func(role string) bool {
+		return slices.ContainsFunc(p.index.In(role), func(e topology.Edge) bool { return !IsResultEdge(e) })
+	}
+	emitsLines := func(role string) bool {
+		r := p.role(role)
+		return r.Records != Tables && (r.Function == nil || r.Records != "")
+	}
+	return p.role(name).canTakeSlices() && !slices.ContainsFunc(upstream, emitsLines) && !slices.ContainsFunc(append(upstream, name), hasOtherPort)
+}
+
+// defaultHiveTap reads the key=value directories that the pattern of a Parquet tap leaves open.
+func (p *Plan) defaultHiveTap(name string) []pipefile.Default {
+	r := p.role(name)
+	hasOpenDirectories := func(pattern string) bool {
+		return strings.Count(pattern, "/") > strings.Count(glob.FixedDir(pattern), "/")+1
+	}
+	if !r.readsOnly(".parquet") || p.file.HasKey(name, "tap.hive") || !slices.ContainsFunc(r.inputPatterns(), hasOpenDirectories) {
+		return nil
+	}
+	return []pipefile.Default{{Role: name, Key: "tap.hive", Value: "auto", Reason: "its pattern may match key=value directories of Parquet files"}}
+}
+
+// defaultHiveSink keeps those columns out of outputs whose names repeat the directories, because readers reject having both.
+func (p *Plan) defaultHiveSink(name string) []pipefile.Default {
+	r := p.role(name)
+	addsColumns := func(tap *roleInfo) bool { return tap.Tap != nil && tap.Tap.HiveBelowPattern }
+	if !r.sinkTraits.PerInput || !connector.IsParquet(r.outputName()) || p.file.HasKey(name, "sink.hive") || !p.anyRole(p.Upstream(name), addsColumns) {
+		return nil
+	}
+	return []pipefile.Default{{Role: name, Key: "sink.hive", Value: "true", Reason: "its names have the key=value directories of its input"}}
+}
