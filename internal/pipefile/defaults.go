@@ -10,8 +10,6 @@ import (
 	"slices"
 	"strings"
 
-	"go.yaml.in/yaml/v4"
-
 	"weir/internal/configkey"
 )
 
@@ -69,37 +67,13 @@ func (f *File) SetDefault(d Default) bool {
 		return false
 	}
 	original, warnings := f.sources[d.Role].node, f.decoder.Warnings
-	err = f.decoder.addRole(d.Role, f.decoder.nameNodes[d.Role], withKey(original, "", strings.Split(d.Key, "."), value))
+	err = f.decoder.addRole(d.Role, f.decoder.nameNodes[d.Role], configkey.WithKey(original, strings.Split(d.Key, "."), value, shorthandKeys))
 	if f.decoder.Warnings = warnings; err != nil { // The first reading has made the same warnings.
 		return false
 	}
 	d.Value = toFlowYAML("", value)
 	f.defaults = append(f.defaults, d)
 	return true
-}
-
-// withKey returns a copy of n, the value of the key name, that has value at path. n is not modified, since an alias may share it.
-func withKey(n configkey.Node, name string, path []string, value configkey.Node) configkey.Node {
-	if len(path) == 0 {
-		return value
-	}
-	keyNode := func(key string) configkey.Node {
-		return &yaml.Node{Kind: yaml.ScalarNode, Value: key, Line: n.Line, Column: n.Column}
-	}
-	mapping := &yaml.Node{Kind: yaml.MappingNode, Line: n.Line, Column: n.Column}
-	if configkey.IsMapping(n) {
-		mapping.Content = slices.Clone(n.Content)
-	} else if key := shorthandKeys[name]; key != "" {
-		mapping.Content = append(mapping.Content, keyNode(key), n)
-	}
-	for i := 0; i < len(mapping.Content); i += 2 {
-		if mapping.Content[i].Value == path[0] {
-			mapping.Content[i+1] = withKey(mapping.Content[i+1], path[0], path[1:], value)
-			return mapping
-		}
-	}
-	mapping.Content = append(mapping.Content, keyNode(path[0]), value)
-	return mapping
 }
 
 // WithoutDefaults parses the text of f again, and withholds the defaults with the given IDs. Without any, it returns f.
