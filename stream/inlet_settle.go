@@ -47,11 +47,15 @@ func (b *Batch) rejectionReason() error {
 
 // forbidRepeatedCalls keeps the promise of `idempotent: false`: once a record's call has been carried out, any failure
 // makes it a dead letter. The new error drops the old one's class, so that neither the breaker nor node health retries it.
+// A ConfigError still stops the run, and the next run finds the dead letter in the journal.
 func (b *Batch) forbidRepeatedCalls() {
 	for i, e := range b.emitters[:b.Len()] {
 		if e.nackErr != nil && b.Records[i].Calls.IsUnrepeatable() {
-			e.nackErr = Poison(fmt.Errorf("%v (the call was made, and a replay would repeat it)", e.nackErr))
-			b.addFailureToJournal(i, e.nackErr)
+			failure := Poison(fmt.Errorf("%v (the call was made, and a replay would repeat it)", e.nackErr))
+			b.addFailureToJournal(i, failure)
+			if _, stopsRun := errors.AsType[*ConfigError](e.nackErr); !stopsRun {
+				e.nackErr = failure
+			}
 		} else if errors.Is(e.nackErr, breaker.ErrUncertain) && b.Records[i].Attempt >= b.inlet.cfg.Attempts {
 			b.addFailureToJournal(i, e.nackErr) // A resumed run must not give the record further attempts.
 		}

@@ -36,7 +36,7 @@ type NotYetError struct {
 func (e *NotYetError) Error() string { return fmt.Sprintf("%s: %q does not exist yet", e.Pos, e.What) }
 
 // maxMessageBytes limits the length of an error message, which may quote a long text from the file.
-const maxMessageBytes = 500
+const maxMessageBytes = 600
 
 // Truncate returns s if it has at most maxMessageBytes. Otherwise it cuts s to that length, removes any invalid UTF-8,
 // and appends an ellipsis.

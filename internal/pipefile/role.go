@@ -203,7 +203,7 @@ var restrictedKeys = []struct{ keys, allowedWith []string }{
 	{[]string{"order"}, []string{"exec", "sh", "function", "http", "sink", anyBuiltInStep}},
 	{[]string{"deadline"}, []string{"exec", "sh", "function", "sink", anyBuiltInStep}},
 	{[]string{"rate"}, []string{"exec", "sh", "function", "http", anyBuiltInStep}},
-	{[]string{"output", "under", "requires", "speculate", "idempotent", "batch", "remember", "body", "accept"}, []string{"exec", "sh", "function", "http"}},
+	{[]string{"output", "under", "overwrite", "requires", "speculate", "idempotent", "batch", "remember", "body", "accept"}, []string{"exec", "sh", "function", "http"}},
 	{[]string{"attempts", "backoff"}, []string{"exec", "sh", "function", "http", "go", "sink"}},
 	{[]string{"outage"}, []string{"exec", "sh", "function", "http", "sink"}},
 	{[]string{"origin", "shared", "takeover", "rows"}, []string{"tap"}},

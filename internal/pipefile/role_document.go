@@ -12,6 +12,7 @@ import (
 func (r *Role) documentKeys() configkey.Set {
 	var doc worker.Document
 	var output string
+	var overwrites bool
 	// r.Document stays nil, so that records are treated as arbitrary text, unless a key needs them to be documents.
 	enableDocumentsIfNeeded := func() {
 		doc.Merge, r.OutputFiles = output == "merge", output == "files"
@@ -23,6 +24,9 @@ func (r *Role) documentKeys() configkey.Set {
 		"output": configkey.OneOf("replace", "merge", "files").Bind(&output, configkey.ChangesResults,
 			"Whether a response replaces the document, goes into it, or is the files in $WEIR_OUTPUT (default: replace).").OnPresent(enableDocumentsIfNeeded),
 		"under": configkey.Text.Bind(&doc.Under, configkey.ChangesResults, "The field that receives the response, with output: merge."),
+		"overwrite": configkey.Bool.Bind(&overwrites, configkey.TuningOnly,
+			"Whether an endpoint's response may change a field of the document, with output: merge (default: the run stops).").
+			OnPresent(func() { doc.ProtectsFields = !overwrites }),
 		"requires": configkey.FieldNames.Bind(&doc.Requires, configkey.ChangesResults,
 			"Required fields. A document that lacks one becomes a dead letter.").OnPresent(enableDocumentsIfNeeded),
 	}
@@ -33,6 +37,9 @@ func (r *Role) documentKeys() configkey.Set {
 func checkDocumentKeys(d *configkey.Decoder, subject string, r Role, keyNodes map[string]configkey.Node) error {
 	if n := keyNodes["under"]; n != nil && (r.Document == nil || !r.Document.Merge) {
 		return d.Errorf(n, "%s has under, which is valid only with output: merge", subject)
+	}
+	if n := keyNodes["overwrite"]; n != nil && (r.HTTP == nil || r.Document == nil || !r.Document.Merge || r.Document.Under != "") {
+		return d.Errorf(n, "%s has overwrite, which is valid only for an endpoint with output: merge and without under", subject)
 	}
 	for _, key := range []string{"output", "requires"} {
 		// r.Merge, unlike r.Document.Merge, marks a role that joins the parts of a fork.

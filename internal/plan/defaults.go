@@ -19,7 +19,7 @@ func applyDefaults(f *pipefile.File) {
 	p := buildPlan(f, RunMode{})
 	for _, rule := range []defaultRule{
 		(*Plan).defaultWholeMode, (*Plan).defaultWholeOrder, (*Plan).defaultCSVTap, (*Plan).defaultCSVSink, (*Plan).defaultNumbers,
-		(*Plan).defaultInputTypes, (*Plan).defaultHiveTap, (*Plan).defaultHiveSink,
+		(*Plan).defaultInputTypes, (*Plan).defaultHiveTap, (*Plan).defaultHiveSink, (*Plan).defaultOverwrite,
 	} {
 		hasChanged := false
 		for _, name := range slices.Sorted(maps.Keys(f.Roles)) {

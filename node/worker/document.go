@@ -25,12 +25,13 @@ type Document struct {
 	// object, whose fields are added to the document.
 	Under    string   `json:",omitempty"`
 	Requires []string `json:",omitempty"` // fields that an object must have to be sent to the program
+	// ProtectsFields makes a response that would change a field of the object a *stream.ConfigError.
+	ProtectsFields bool `json:",omitempty"`
 
-	onePerRecord     bool              // a record with several objects is bad
-	acceptsNonFinite bool              // an object may have NaN and Infinity
-	takesBlocks      bool              // the lines of a record are independent documents
-	body             *requestBuilder   // nil if a program gets the entire document, and for an endpoint
-	overwrites       *overwriteWarning // nil unless the role is an endpoint
+	onePerRecord     bool            // a record with several objects is bad
+	acceptsNonFinite bool            // an object may have NaN and Infinity
+	takesBlocks      bool            // the lines of a record are independent documents
+	body             *requestBuilder // nil if a program gets the entire document, and for an endpoint
 }
 
 // recordFunc processes one record and emits its outputs.
@@ -107,7 +108,7 @@ type documentMerger struct {
 
 	// The fields from here to awaitsResponse are set by emitterForResponses.
 	stream.Emitter
-	overwrites          *overwriteWarning
+	protectsFields      bool
 	responseField, role string     // responseField is Document.Under
 	original            []byte     // the document as it arrived
 	input               stream.Out // the output if there is no response: the document on one line
@@ -184,7 +185,7 @@ func (doc *documentMerger) emitterForResponses(d *Document, role string, input s
 		return em
 	}
 	doc.Emitter, doc.responseField, doc.role = em, d.Under, role
-	doc.overwrites = d.overwrites
+	doc.protectsFields = d.ProtectsFields
 	if input.Body = doc.text; doc.mayBeNonFinite {
 		input.Body = nonFiniteToNull(input.Body)
 	}
@@ -290,7 +291,11 @@ func parseResponses(output *stream.Record, responseField string) ([][]byte, erro
 // of record metadata that tell the merge role which fields have changed.
 func (doc *documentMerger) emitAnnotated(ctx context.Context, o stream.Out, fields *docmerge.Object) error {
 	doc.awaitsResponse = false
-	doc.overwrites.check(&doc.fields, fields)
+	if doc.protectsFields {
+		if err := checkNoOverwrite(&doc.fields, fields); err != nil {
+			return err
+		}
+	}
 	annotator, _ := doc.Emitter.(stream.Noter)
 	capacity, feedsMerge := docmerge.AnnotationCapacity(annotator)
 	if !feedsMerge {

@@ -98,7 +98,6 @@ func HTTP(cfg HTTPConfig) (stream.Handler, error) {
 	if cfg.NonIdempotent {
 		cfg.Document = cfg.Document.forNonIdempotentRole()
 	}
-	cfg.Document = cfg.Document.withOverwriteWarning(cfg.Log.With("role", cfg.Role))
 	h := &httpHandler{cfg: cfg, readsJSON: strings.Contains(cfg.URL, "{json:")}
 	h.limits = &program{role: cfg.Role, Program: proc.Program{Name: cfg.Role, MaxOutput: cfg.RecordMax + 1, Attempts: cfg.Attempts}}
 	h.limits.calls.NonIdempotent = cfg.NonIdempotent

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	"weir/internal/configkey"
 	"weir/internal/formatversion"
 	"weir/internal/pipefile"
 )
@@ -60,6 +61,9 @@ func DecideDefaults(f *pipefile.File, r Request, old Fingerprint, progress Progr
 	}
 	var changes, formerKeys []string
 	for _, d := range changed {
+		if pipefile.RoleEditEffects()[d.Key] == configkey.TuningOnly && !isUnfinished { // No result depends on it.
+			continue
+		}
 		changes = append(changes, fmt.Sprintf("role %s now has %s by default", d.Role, d.Setting()))
 		if d.Value = pipefile.FormerValues[d.Key]; d.Value != "" {
 			formerKeys = append(formerKeys, fmt.Sprintf("%s in role %s", d.Setting(), d.Role))
@@ -70,7 +74,7 @@ func DecideDefaults(f *pipefile.File, r Request, old Fingerprint, progress Progr
 	case isUnfinished:
 		return DefaultsVerdict{Withheld: defaultIDs(changed), Note: "warning: " + change + ", but the unfinished run continues without that: " +
 			"to start over with it, " + r.AdviceToUpdate()}
-	case (Facts{Old: old, Progress: progress}).hasNoResults():
+	case len(changes) == 0, (Facts{Old: old, Progress: progress}).hasNoResults():
 		return DefaultsVerdict{}
 	}
 	refusal := "an earlier release has made the results, and " + change + ": to make them again, " + r.AdviceToUpdate()
