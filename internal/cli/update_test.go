@@ -29,7 +29,7 @@ update() { weir run p.yaml --data-dir ../d --update "$@" 2>../log; }
 		project  = "project: {setup: 'true', lock: [env.txt]}"
 	)
 	for _, c := range []struct{ name, top, tap, role, sink, script, want string }{
-		{name: "cumulative export", tap: "tap: {file: 'in/${X}'}", script: "update; X=b; update", want: "reads other files"},
+		{name: "cumulative export", tap: "tap: {file: 'in/${X}', deleted: drop}", script: "update; X=b; update", want: "reads other files"},
 		{name: "followed cumulative export", tap: "tap: {file: 'in/${X}', follow: true, until: end}",
 			script: "update; X=b; update", want: "reads other files"},
 		{name: "rename over an input", script: "update; mv in/b in/a; update", want: "in/a have changed"},

@@ -177,7 +177,7 @@ func TestUnprintableInputErrors(t *testing.T) {
 		"pipeline: p\r\nx: 1\r\n":        "f.yaml:2:1: the file has no setting \"x\": the valid settings are edges, files, graph, pipeline, project, record-max, roles, schedule, tests or zone",
 		"a: " + strings.Repeat("[", 5e4): "f.yaml:1:1: lists and mappings are nested more than 100 deep",
 		"\n" + strings.Repeat("- ", 5e4): "f.yaml:2:1: lists and mappings are nested more than 100 deep",
-		strings.Repeat("x", 1e5):         "f.yaml:1:1: the file must be a mapping, as in key: value, not \"" + strings.Repeat("x", 449) + "…",
+		strings.Repeat("x", 1e5):         "f.yaml:1:1: the file must be a mapping, as in key: value, not \"" + strings.Repeat("x", 549) + "…",
 		strings.Repeat("#", 1<<18+1):     "f.yaml:1:1: the file is larger than 262144 bytes",
 	} {
 		_, err := spec.Parse("f.yaml", []byte(text), nil)
