@@ -3,6 +3,7 @@ package cli
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"syscall"
@@ -151,8 +152,8 @@ func (s *promiseScenario) trigger() {
 	s.expectExit(s.startCommand("trigger p --wait"), exitcode.OK, exitcode.Data, exitcode.Config)
 }
 
-// triggerTwice makes two scheduled runs, and replaces any files in between. If weir must reject those, a third run gets the
-// earlier files back.
+// triggerTwice makes two scheduled runs, and replaces any files in between. If those would repeat side effects or double rows,
+// the second run must fail without any output, and a third gets the earlier files back.
 func (s *promiseScenario) triggerTwice() {
 	s.launch("")
 	s.trigger()
@@ -161,11 +162,15 @@ func (s *promiseScenario) triggerTwice() {
 	case s.tap.feedsAgain():
 		s.exemptAll(asNewInput)
 	case !s.tap.hasFiles():
-	case s.hasSideEffects() || s.upsertsTotals():
+	case s.hasSideEffects() || s.upsertsTotals() || s.storesRepeatedRows():
+		before := countItems(s.storedTexts()...)
 		s.replaceInput()
 		s.trigger()
 		s.checkPromises()
 		s.awaitFailure()
+		if after := countItems(s.storedTexts()...); !maps.Equal(before, after) {
+			s.t.Fatalf("the failed run has changed the sink's items from %v to %v", before, after)
+		}
 		s.replaceInput()
 	default:
 		s.replaceInput()

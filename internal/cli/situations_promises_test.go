@@ -107,6 +107,13 @@ func (p promisePipeline) upsertsTotals() bool {
 	return p.hasTotal() && p.sink.Upserts && !p.tap.Endless
 }
 
+// storesRepeatedRows reports whether the sink would have a row twice if it got the row's line again.
+func (p promisePipeline) storesRepeatedRows() bool {
+	overwritesByName := p.sink.RecordName != "" && !strings.Contains(p.sink.RecordName, "{id}")
+	keepsNothing := p.sink.Stdout || p.sink.Results || p.sink.name == "discard"
+	return !p.sink.Upserts && !overwritesByName && !keepsNothing
+}
+
 // faultTap exits with the code in the file exit-code, once that exists.
 const faultTap = "fault: {tap: {sh: 'until [ -s exit-code ]; do sleep 0.1; done; exit $(cat exit-code)'}, attempts: 1}"
 
@@ -340,6 +347,10 @@ func (f *promiseFeatures) cover(seed uint64) *coveringArray {
 			a.addRowWith(named(tapDimension, tap.name), restore, stateful, lines,
 				named(roleDimension, "each"), named(settingsDimension, "default"), named(sinkDimension, "file"))
 		}
+	}
+	for _, sink := range []string{"file", "upsert"} { // A scheduled run may read a changed file only if no row is doubled.
+		a.addRowWith(file, named(operationDimension, "schedule"), named(sinkDimension, sink), lines,
+			named(roleDimension, "each"), named(settingsDimension, "default"))
 	}
 	return a
 }
