@@ -137,7 +137,6 @@ func (w *resultWriter) write(ctx context.Context, p []byte) error {
 		if p = p[n:]; err == nil {
 			continue
 		}
-		// DiskFailed returns a retryable error if the disk is full, and otherwise a permanent one.
 		err = write.ClassifyDiskError(w.path, err)
 		if _, full := stream.RetryAfter(err); !full {
 			return err
