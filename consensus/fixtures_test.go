@@ -1,7 +1,6 @@
 package consensus
 
 import (
-	"encoding/json"
 	"fmt"
 	"strings"
 	"testing"
@@ -13,22 +12,6 @@ import (
 	"weir/consensus/state"
 	"weir/topology"
 )
-
-// stateAfter applies cmds to an empty State, and returns the result.
-func stateAfter(t testing.TB, cmds ...state.Command) *state.State {
-	t.Helper()
-	s := &state.State{}
-	for i, c := range cmds {
-		b, err := json.Marshal(c)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if s, _, err = state.Next(s, &state.Entry{Index: uint64(10 + i), Term: 3, Command: b}); err != nil {
-			t.Fatal(err)
-		}
-	}
-	return s
-}
 
 // matchesRejection reports whether err contains want. An empty want matches only a nil error.
 func matchesRejection(err error, want string) bool {

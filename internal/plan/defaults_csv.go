@@ -110,12 +110,15 @@ func (p *Plan) defaultNumbers(name string) (defaults []pipefile.Default) {
 	if !r.makesTextColumns() {
 		return nil
 	}
-	key, listed, canAdd := "parse.numbers", []string(nil), func(string) bool { return true }
+	var key string
+	var listed []string
+	var canAdd func(column string) bool
 	if r.Tap != nil {
 		key, listed = "tap.csv.numbers", cmp.Or(r.Tap.Dialect, new(csv.Dialect)).Numbers
 		canAdd = func(column string) bool { return r.Tap.Columns == nil || slices.Contains(r.Tap.Columns, column) }
 	} else {
-		listed, canAdd = r.Step.Parse.Numbers, r.Step.Parse.CanMakeNumber
+		key, listed = "parse.numbers", r.Step.Parse.Numbers
+		canAdd = r.Step.Parse.CanMakeNumber
 	}
 	numbers := slices.Clone(listed)
 	for _, column := range p.numericColumns(name) {

@@ -19,7 +19,7 @@ func TestClassesFollowUnicode(t *testing.T) {
 	} {
 		for _, filter := range []string{filter, forceGojq + filter} {
 			if got := mustRun(t, newTestMachine(t, filter), line); len(got) != 1 || string(got[0].text) != want {
-				t.Errorf("%s: got %s, want %s", filter, got, want)
+				t.Errorf("%s: got %v, want %s", filter, got, want)
 			}
 		}
 	}
