@@ -59,6 +59,7 @@ type Shipment struct {
 // Pack prepares f to run on the nodes with AllowExec. It stores the roles' definitions in f.Pipeline, and reads and
 // hashes the files that the roles need.
 func Pack(f *spec.File) (*Shipment, error) {
+	assemble.ShipColumnTypes((*pipefile.File)(f))
 	patterns, err := f.Ship()
 	s := &Shipment{file: f}
 	if err != nil {

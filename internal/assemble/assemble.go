@@ -161,6 +161,7 @@ func (b *roleBuilder) programConfig() worker.Config {
 	cfg.Env, cfg.BeforeStart = b.project.Apply(cfg.Env), b.beforeStart()
 	b.chooseVirtualenv(&cfg)
 	b.recordReads(&cfg)
+	b.passColumnTypes(&cfg)
 	return cfg
 }
 

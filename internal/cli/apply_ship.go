@@ -27,6 +27,7 @@ const maxHashesPerRequest = 4096
 func packBundle(f *pipefile.File) (*ship.Bundle, error) {
 	// Ship sends nothing yet. It embeds the role definitions in f.Pipeline, and returns the glob patterns of the files that
 	// the roles need.
+	assemble.ShipColumnTypes(f)
 	patterns, err := (*spec.File)(f).Ship()
 	if err != nil {
 		return nil, err

@@ -229,7 +229,18 @@ roles:
   in:   {tap: {%s}, %s}
   work: {%s, output: merge, attempts: 10, backoff: 10ms, deadline: 2h, procs: 2}
   out:  {sink: {file: out.parquet}%s}
-`, g.pick("file: in/a.parquet", "glob: 'in/*'"), tap, work, g.pick("", ", order: source"))
+`, g.pick("file: in/a.parquet", "glob: 'in/*'", "glob: 'in/*.parquet'"), tap, work, g.pick("", ", order: source"))
+}
+
+// newDefaultPipeline returns a pipeline file with no key but the paths. Every other seed adds remember.
+func (g tableGenerator) newDefaultPipeline(seed uint64) string {
+	return fmt.Sprintf(`pipeline: p
+graph: in -> work -> out
+roles:
+  in:   {tap: {%s}}
+  work: {function: 'work.py:one'%s}
+  out:  {sink: {file: out.parquet}}
+`, g.pick("file: in/a.parquet", "glob: 'in/*.parquet'"), []string{"", ", remember: true"}[seed&1])
 }
 
 func runTableScenarios(t *testing.T, binary string, count uint64) {
@@ -237,7 +248,11 @@ func runTableScenarios(t *testing.T, binary string, count uint64) {
 	for _, seed := range tier.Range(*situationSeed, count) {
 		t.Run(fmt.Sprint(seed, ",tables"), func(t *testing.T) {
 			parallelWithNodes(t, nodesPerSituation)
-			runTableScenario(t, seed, binary)
+			runTableScenario(t, seed, binary, tableGenerator.newPipeline)
+		})
+		t.Run(fmt.Sprint(seed, ",defaults"), func(t *testing.T) {
+			parallelWithNodes(t, nodesPerSituation)
+			runTableScenario(t, seed, binary, tableGenerator.newDefaultPipeline)
 		})
 		if *situationPyarrow != "" {
 			t.Run(fmt.Sprint(seed, ",slices"), func(t *testing.T) {
@@ -248,10 +263,10 @@ func runTableScenarios(t *testing.T, binary string, count uint64) {
 	}
 }
 
-func runTableScenario(t *testing.T, seed uint64, binary string) {
+func runTableScenario(t *testing.T, seed uint64, binary string, newPipeline func(tableGenerator, uint64) string) {
 	g, p := tableGenerator{Rand: rand.New(rand.NewPCG(seed, 0))}, newProjectDir(t, binary)
 	p.must(os.WriteFile(p.path("in/a.parquet"), g.newTable(p), 0o600))
-	pipeline := g.newPipeline(seed)
+	pipeline := newPipeline(g, seed)
 	command := g.pick("run", "run", "run", "up --voters 1") + " weir.yaml --data-dir data --fail-on-dead"
 	t.Logf("weir %s\n%s", command, pipeline)
 	p.write("weir.yaml", pipeline)

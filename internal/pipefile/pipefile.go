@@ -33,6 +33,7 @@ import (
 	"weir/internal/pipefile/roleversion"
 	"weir/internal/step"
 	"weir/internal/step/window"
+	"weir/internal/worker/function"
 	"weir/node/worker"
 	"weir/topology"
 )
@@ -51,6 +52,8 @@ type File struct {
 	sources         map[string]roleSource // the YAML of each role; nil for a File built in Go
 	shippedFrom     *shippedSpec          // the spec from which FromShippedRole built the File; otherwise nil
 	shipsCallerView bool                  // set by ShipCallerView
+	// shippedColumns has, by role, what ShipColumns has got.
+	shippedColumns map[string]*function.Columns
 
 	implicitlyShared []string // taps whose Role.Shared was set by default, because any node can read their input
 

@@ -67,7 +67,7 @@ func (r *Role) keySet() configkey.Set {
 		"mode": modes.Bind(&r.Mode, configkey.ChangesResults,
 			"How the program runs: once per record (each), long-running (line, frame), or once over all input (whole).").Unlogged(),
 		"input": r.inputType().Bind(&r.InputPath, configkey.ChangesResults,
-			"How a record arrives: on stdin (default), as the file $WEIR_INPUT, or for a function as a table of that library."),
+			"How a record arrives: on stdin (default), as the file $WEIR_INPUT, or for a function as Python's values, JSON or a library's table."),
 		"every": configkey.Duration(maxPeriod).Bind(&r.Every, configkey.ChangesResults, "The period of mode: whole or of an aggregate, as in 1m."),
 		"zone": configkey.NewType(text, readZone).Bind(&r.Zone, configkey.ChangesResults,
 			"The time zone to which the periods of every are aligned (default: UTC)."),

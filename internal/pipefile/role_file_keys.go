@@ -4,30 +4,41 @@ import (
 	"cmp"
 
 	"weir/internal/configkey"
+	"weir/internal/worker/function"
 	"weir/node/worker"
 	"weir/topology"
 )
 
-// inputType parses the key input to Role.InputPath. The name of a library goes into Role.Function.
+// inputType parses the key input to Role.InputPath. What only a function can take goes into Role.Function.
 func (r *Role) inputType() configkey.Type[bool] {
-	words := []string{"stdin", "path", "arrow", "pandas", "polars"}
+	words := []string{"stdin", "path", "python", "json", "arrow", "pandas", "polars"}
 	return configkey.NewType(configkey.Schema{"enum": words}, func(d *configkey.Decoder, n configkey.Node, key string) (bool, error) {
 		word, err := d.Enum(n, key, words)
-		if err == nil && word != "stdin" && word != "path" {
-			r.Function = cmp.Or(r.Function, new(worker.Function))
+		if err != nil || word == "stdin" || word == "path" {
+			return word == "path", err
+		}
+		switch r.Function = cmp.Or(r.Function, new(worker.Function)); word {
+		case "python":
+			r.Function.TakesValues = true
+		case "json":
+			r.Function.TakesJSON = true
+		default:
 			r.Function.Input = word
 		}
-		return word == "path", err
+		return false, nil
 	})
 }
 
 // takesFrames reports whether the key input names a library.
 func (r Role) takesFrames() bool { return r.Function != nil && r.Function.Input != "" }
 
-// usesFileKey reports whether the role has the given key as an input other than stdin, or as `output: files`. Such a key is
-// shipped as text, so that a release without it rejects the role.
+// TakesValues reports whether the role has `input: python`.
+func (r Role) TakesValues() bool { return r.Function != nil && r.Function.TakesValues }
+
+// usesFileKey reports whether the role has the given key as an input other than stdin or json, or as `output: files`. Such a
+// key is shipped as text, so that a release without it rejects the role.
 func (r Role) usesFileKey(key string) bool {
-	return key == "input" && (r.InputPath || r.takesFrames()) || key == "output" && r.OutputFiles
+	return key == "input" && (r.InputPath || r.takesFrames() || r.TakesValues()) || key == "output" && r.OutputFiles
 }
 
 // checkFileKeys verifies that a role with `input: path` or `output: files` starts a program or calls a function for
@@ -41,6 +52,10 @@ func checkFileKeys(d *configkey.Decoder, subject string, r Role, keyNodes map[st
 	switch {
 	case r.takesFrames() && keyNodes["function"] == nil:
 		return d.Errorf(keyNodes["input"], "%s has input: %s, which needs a Python function", subject, r.Function.Input)
+	case r.TakesValues() && (keyNodes["function"] == nil || function.IsJavaScript(r.Exec[0])):
+		return d.Errorf(keyNodes["input"], "%s has input: python, which needs a Python function", subject)
+	case r.Function != nil && r.Function.TakesJSON && keyNodes["function"] == nil:
+		return d.Errorf(keyNodes["input"], "%s has input: json, which needs a function", subject)
 	case !r.InputPath && !r.OutputFiles:
 		return nil
 	case r.Function == nil && !runsOncePerRecord:

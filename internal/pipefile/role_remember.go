@@ -110,6 +110,9 @@ func (f *File) responseSettings(role string) (settings roleversion.List) {
 		if r.Function.Args != "" {
 			add("its args", "args %q %q\n", r.Function.Args, r.Function.VariableArgs)
 		}
+		if r.Function.TakesValues {
+			add("its input", "input python\n")
+		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(r.Env)) {
 		if !urltemplate.IsCredentialName(name) {

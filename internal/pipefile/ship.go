@@ -15,6 +15,7 @@ import (
 	"weir/internal/connector/kinds"
 	"weir/internal/project"
 	"weir/internal/step"
+	"weir/internal/worker/function"
 	"weir/topology"
 )
 
@@ -35,6 +36,8 @@ type shippedSpec struct {
 	Writers   []string `json:",omitempty"` // the sinks directly downstream that store the role's output byte for byte, in one file or on stdout
 
 	Caller callerView `json:",omitzero"`
+	// Columns has the types for `input: python`, since only the machine with the pipeline file knows the taps.
+	Columns *function.Columns `json:",omitempty"`
 
 	Project *project.Settings `json:",omitempty"`
 	WorkDir string            `json:",omitempty"` // the directory of the pipeline file within the bundle; "" for its root
@@ -51,6 +54,19 @@ type callerView struct {
 // ShipCallerView makes EncodeSpec include this machine's view of each role with remember.
 func (f *File) ShipCallerView() { f.shipsCallerView = true }
 
+// ShipColumns makes EncodeSpec include the types of the columns that a function gets.
+func (f *File) ShipColumns(role string, columns function.Columns) {
+	if f.shippedColumns == nil {
+		f.shippedColumns = make(map[string]*function.Columns)
+	}
+	f.shippedColumns[role] = &columns
+}
+
+// ShippedColumns returns what ShipColumns has got for the role of a shipped File.
+func (f *File) ShippedColumns() function.Columns {
+	return *cmp.Or(f.shippedFrom.Columns, new(function.Columns))
+}
+
 // ProjectDir returns the directory of the pipeline file on the machine that reads the input, or "" if that is unknown.
 func (f *File) ProjectDir() string {
 	if f.shippedFrom != nil {
@@ -63,7 +79,7 @@ func (f *File) ProjectDir() string {
 // may store the role's output byte for byte.
 func (f *File) EncodeSpec(name string, verbatimSinks []string) (string, error) {
 	s := f.toShippedSpec(name)
-	s.Writers = verbatimSinks
+	s.Writers, s.Columns = verbatimSinks, f.shippedColumns[name]
 	if f.shipsCallerView && s.Role.Remember != nil {
 		s.Caller.Dir = f.Dir
 		if !f.LacksProgramFile(name) {

@@ -34,6 +34,18 @@ func (p *Plan) defaultInputTypes(name string) []pipefile.Default {
 	return []pipefile.Default{{Role: name, Key: "sink.types", Value: "input", Reason: "its input may state the types of its columns"}}
 }
 
+// defaultPythonValues gives a Python function the rows of files that are named as Parquet as Python's own values.
+func (p *Plan) defaultPythonValues(name string) []pipefile.Default {
+	r := p.role(name)
+	if r.Function == nil || p.file.HasKey(name, "input") || p.willGetSlices(name) { // SetDefault rejects JavaScript.
+		return nil
+	}
+	if !slices.ContainsFunc(p.FileTapsWithTypes(name), func(tap string) bool { return p.role(tap).readsOnly(".parquet") }) {
+		return nil
+	}
+	return []pipefile.Default{{Role: name, Key: "input", Value: "python", Reason: "it gets the rows of Parquet files"}}
+}
+
 // willGetSlices is takesSlices for a file that resolveTables has yet to see. Slices carry their own types.
 func (p *Plan) willGetSlices(name string) bool {
 	upstream := p.upstreamRoles(name)

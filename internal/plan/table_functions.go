@@ -75,6 +75,8 @@ func (p *Plan) tableConflictOf(name string) (conflict, remedy string) {
 	switch {
 	case function.IsJavaScript(r.Exec[0]):
 		return "a JavaScript function", "use Python, or " + useBlocks
+	case r.Function.TakesJSON:
+		return "input: json", useBlocks
 	case r.Remember != nil:
 		return "remember", useBlocks
 	case r.NonIdempotent():

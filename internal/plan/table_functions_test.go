@@ -14,6 +14,7 @@ func TestSettingsThatSlicesExcludeAreRejected(t *testing.T) {
 		{"table", python + ", input: pandas, output: merge, body: '{text}'", ""},
 		{"block", python + ", input: polars", "input: polars, which needs slices"},
 		{"table", "function: f.mjs", "JavaScript function: use Python"},
+		{"table", python + ", input: json", "input: json: set records: block"},
 		{"table", python + ", remember: true", "remember: set records: block"},
 		{"table", python + ", idempotent: false", "idempotent: false: set records: line"},
 		{"table", python + ", accept: .ok", "accept: raise"},

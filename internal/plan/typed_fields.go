@@ -7,13 +7,37 @@ import (
 
 	"weir/internal/connector/text"
 	"weir/internal/step"
+	"weir/internal/worker/callfilter"
+	"weir/internal/worker/function"
 )
 
-// functionFieldsOf returns the fields of a role's rows that may reach a function. It errs towards more fields, since a program
-// or a filter that cannot be analyzed may pass on any.
+// ConvertsValues reports whether the runner of a function converts the JSON of Parquet's rows to Python's own values.
+func (p *Plan) ConvertsValues(name string) bool {
+	r := p.role(name)
+	return r.TakesValues() && !r.callsFunctionOnSlices()
+}
+
+// PickedColumns returns the columns that the key body of a role copies into an object, or the single one that it selects. Both
+// are empty for any other body.
+func (p *Plan) PickedColumns(name string) (picked []function.PickedColumn, single string) {
+	body := p.role(name).Body
+	for _, f := range callfilter.PickedFields(body) {
+		picked = append(picked, function.PickedColumn{Name: f.Name, Column: f.Field})
+	}
+	return picked, callfilter.SingleField(body)
+}
+
+// FileTapsWithTypes returns the taps upstream of a role that may read rows of Parquet, sorted by name.
+func (p *Plan) FileTapsWithTypes(name string) []string {
+	return slices.DeleteFunc(p.TypedTapsOf(name), func(tap string) bool { return !p.role(tap).readsFiles() || !p.role(tap).mayHaveTypes() })
+}
+
+// functionFieldsOf returns the fields of a role's rows that may reach a function as plain JSON. It errs towards more fields,
+// since a program or a filter that cannot be analyzed may pass on any, also under another name.
 func (p *Plan) functionFieldsOf(role string) (fields text.FunctionFields) {
 	functions := slices.DeleteFunc(slices.Clone(p.names), func(name string) bool { return p.role(name).Function == nil })
 	leadsToFunction, visited := p.index.Upstream(nil, functions...), make(map[string]bool)
+	readsParquet := p.role(role).Tap == nil || p.role(role).readsFiles() // A role that is no tap converts slices.
 	for queue := []string{role}; len(queue) > 0; queue = queue[1:] {
 		for _, e := range p.index.Out(queue[0]) {
 			to := p.role(e.To)
@@ -21,6 +45,10 @@ func (p *Plan) functionFieldsOf(role string) (fields text.FunctionFields) {
 				continue
 			}
 			visited[e.To] = true
+			if readsParquet && to.keepsValues() {
+				queue = append(queue, e.To)
+				continue
+			}
 			names, isKnown := to.usedFields()
 			fields.Names = append(fields.Names, names...)
 			fields.All = fields.All || !isKnown && !to.forwardsFields()
@@ -30,6 +58,11 @@ func (p *Plan) functionFieldsOf(role string) (fields text.FunctionFields) {
 		}
 	}
 	return fields
+}
+
+// keepsValues reports whether a role is a function that gets each column of Parquet with its type.
+func (r *roleInfo) keepsValues() bool {
+	return r.TakesValues() && (r.Body == "" || callfilter.PickedFields(r.Body) != nil || callfilter.SingleField(r.Body) != "")
 }
 
 // ConverterTextConfig returns the configuration with which a converter of slices reads their rows.

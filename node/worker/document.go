@@ -32,7 +32,11 @@ type Document struct {
 	acceptsNonFinite bool            // an object may have NaN and Infinity
 	takesBlocks      bool            // the lines of a record are independent documents
 	body             *requestBuilder // nil if a program gets the entire document, and for an endpoint
+	keepsDigits      func() bool     // Config.KeepsDigits
 }
+
+// restoresNumbers reports whether a merge must undo the rounding of numbers to doubles.
+func (d *Document) restoresNumbers() bool { return d.keepsDigits == nil || !d.keepsDigits() }
 
 // recordFunc processes one record and emits its outputs.
 type recordFunc func(context.Context, stream.Record, stream.Emitter) error
@@ -109,6 +113,7 @@ type documentMerger struct {
 	// The fields from here to awaitsResponse are set by emitterForResponses.
 	stream.Emitter
 	protectsFields      bool
+	restoresNumbers     bool
 	responseField, role string     // responseField is Document.Under
 	original            []byte     // the document as it arrived
 	input               stream.Out // the output if there is no response: the document on one line
@@ -181,6 +186,7 @@ func releaseDocuments(docs []*documentMerger) {
 // emitterForResponses returns the emitter to which the responses to the document must go. The caller must call finish once the
 // program has responded.
 func (doc *documentMerger) emitterForResponses(d *Document, role string, input stream.Out, original []byte, em stream.Emitter) stream.Emitter {
+	doc.restoresNumbers = d.Merge && d.restoresNumbers()
 	if !d.Merge {
 		return em
 	}
@@ -237,6 +243,12 @@ func (e *multiDocumentEmitter) flush(ctx context.Context) error {
 	return e.Emitter.EmitBatch(ctx, e.stderr)
 }
 
+func (doc *documentMerger) restoreNumbers() {
+	if doc.restoresNumbers {
+		doc.merged.RestoreNumbers(&doc.fields)
+	}
+}
+
 // Emit merges an output of the program into the document. Each JSON value in the output is a separate response, and
 // produces one merged document.
 func (doc *documentMerger) Emit(ctx context.Context, o stream.Out) error {
@@ -246,7 +258,7 @@ func (doc *documentMerger) Emit(ctx context.Context, o stream.Out) error {
 	}
 	// Fast path: the output is exactly one JSON object, whose fields are added to a copy of the document.
 	if doc.merged.CopyFrom(&doc.fields); doc.responseField == "" && doc.merged.TryAddMembers(o.Body) {
-		doc.merged.RestoreNumbers(&doc.fields)
+		doc.restoreNumbers()
 		doc.mergedText = doc.merged.AppendEncoded(doc.mergedText[:0])
 		o.Body = doc.mergedText
 		return doc.emitAnnotated(ctx, o, &doc.merged)
@@ -262,7 +274,7 @@ func (doc *documentMerger) Emit(ctx context.Context, o stream.Out) error {
 		} else {
 			doc.merged.SetField(doc.responseField, text)
 		}
-		doc.merged.RestoreNumbers(&doc.fields)
+		doc.restoreNumbers()
 		doc.mergedText = doc.merged.AppendEncoded(doc.mergedText[:0])
 		o.Body = doc.mergedText
 		if len(texts) > 1 && o.Header[stream.HeaderRecord] == stream.RecordFile { // the results for a file remain one file

@@ -230,6 +230,7 @@ func (h frameBlockHandler) mergeResponse(ctx context.Context, b *documentBlock, 
 			return err
 		}
 	}
+	b.documents.KeepsResponseDigits = d.Merge && !d.restoresNumbers()
 	switch b.response.Reset(); {
 	case !d.Merge && response == nil:
 		return nil

@@ -13,13 +13,13 @@ import (
 // nonFinitePattern also matches strings, so that it finds nothing inside them.
 var nonFinitePattern = regexp.MustCompile(`"(?:[^"\\]|\\.)*"|NaN|-?Infinity`)
 
-// forPythonFunction returns a copy of d that accepts NaN and Infinity. d may be nil.
-func (d *Document) forPythonFunction() *Document {
+// forPythonFunction returns a copy of d that accepts NaN and Infinity, and has Config.KeepsDigits. d may be nil.
+func (d *Document) forPythonFunction(keepsDigits func() bool) *Document {
 	if d == nil {
 		return nil
 	}
 	lenient := *d
-	lenient.acceptsNonFinite = true
+	lenient.acceptsNonFinite, lenient.keepsDigits = true, keepsDigits
 	return &lenient
 }
 

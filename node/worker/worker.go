@@ -74,6 +74,8 @@ type Config struct {
 	Env []string
 	// BeforeStart, if not nil, may adapt the command of each process. If it fails, the record waits and uses no attempt.
 	BeforeStart func(*exec.Cmd) error
+	// KeepsDigits, if not nil, reports whether a function rounds no number, so that a merge has no digits to restore.
+	KeepsDigits func() bool
 
 	Line  bool // mode line: a long-running program prints one line for each line that it reads
 	Frame bool // mode frame: a long-running program reads and prints JSON Lines
@@ -257,7 +259,7 @@ func New(cfg Config) (stream.Handler, error) {
 		cfg.Document = cfg.Document.forNonIdempotentRole()
 	}
 	if cfg.Function != nil && !function.IsJavaScript(cfg.Exec[0]) {
-		cfg.Document = cfg.Document.forPythonFunction()
+		cfg.Document = cfg.Document.forPythonFunction(cfg.KeepsDigits)
 	}
 	switch {
 	case cfg.Slices != nil:

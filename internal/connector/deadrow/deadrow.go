@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"weir/internal/connector/parquet"
+	"weir/internal/connector/text"
 	"weir/internal/record/tableslice"
 	"weir/node/dead"
 )
@@ -44,7 +45,8 @@ func rowsAsJSON(c dead.Content, limit int64) (rows []byte, ok bool) {
 	if !isSlice {
 		return nil, false
 	}
-	reader := parquet.NewReader(parquet.Input{File: bytes.NewReader(c.Body), Size: int64(len(c.Body)), Name: slice.File})
+	lenient := text.Config{Encoding: "utf-8"} // A row may be dead because its text is not UTF-8.
+	reader := parquet.NewReader(parquet.Input{File: bytes.NewReader(c.Body), Size: int64(len(c.Body)), Name: slice.File, Text: lenient})
 	rows, err := io.ReadAll(io.LimitReader(reader, limit))
 	return bytes.TrimSuffix(rows, []byte("\n")), err == nil
 }

@@ -1,10 +1,18 @@
 package parquet
 
-import "weir/internal/connector/text"
+// This file finds the values that JSON cannot carry exactly.
 
-const tableRemedy = "for a Python function, set records: table on the tap, and have only such functions before it"
+import (
+	"fmt"
+	"unicode/utf8"
 
-// watchInexactValues makes the selected columns warn of the numbers that JSON cannot bring to a function exactly.
+	"weir/internal/connector/text"
+)
+
+const valuesRemedy = "use a Python function with input: python, and keep the name of the column on the way to it"
+
+// watchInexactValues makes the selected columns reject text that is not UTF-8, and warn of the numbers that JSON cannot bring
+// to a function exactly.
 func (r *Reader) watchInexactValues() {
 	for _, column := range r.root.children {
 		r.watchLeaves(column, column.name)
@@ -18,15 +26,37 @@ func (r *Reader) watchLeaves(n *schemaNode, column string) {
 	if n.form != formPrimitive || n.element == nil {
 		return
 	}
-	t := schemaFromLeaf(n.element)
-	isFloat := t.Kind == kindDouble || t.Kind == kindReal || t.Kind == kindFloat16
-	isLongDecimal := t.Kind == kindDecimal && t.Precision > doublePrecision
-	if !isFloat && !isLongDecimal {
+	switch t := schemaFromLeaf(n.element); t.Kind {
+	case kindText, kindEnum, kindJSON:
+		r.watchText(n.columns[0], column)
+	case kindDouble, kindReal, kindFloat16:
+		r.watchNumbers(n.columns[0], column, false)
+	case kindDecimal:
+		if t.Precision > doublePrecision {
+			r.watchNumbers(n.columns[0], column, true)
+		}
+	}
+}
+
+// watchText sets r.textErr, unless the tap has `encoding: utf-8`, which asks for the replacement of invalid bytes.
+func (r *Reader) watchText(c *columnReader, column string) {
+	if r.in.Text.Encoding != "" {
 		return
 	}
-	if check := text.NewNumberCheck(r.in.Text, column, isLongDecimal, tableRemedy); check != nil {
-		render := n.columns[0].renderJSON
-		n.columns[0].renderJSON = func(dst, raw []byte) []byte {
+	render := c.renderJSON
+	c.renderJSON = func(dst, raw []byte) []byte {
+		if !utf8.Valid(raw) && r.textErr == nil {
+			r.textErr = rejectionError(fmt.Sprintf("has text that is not UTF-8 in the column %.60q: name the others in columns, "+
+				"or to replace the invalid bytes, set encoding: utf-8 on a tap without records: table", column))
+		}
+		return render(dst, raw)
+	}
+}
+
+func (r *Reader) watchNumbers(c *columnReader, column string, isDecimal bool) {
+	if check := text.NewNumberCheck(r.in.Text, column, isDecimal, valuesRemedy); check != nil {
+		render := c.renderJSON
+		c.renderJSON = func(dst, raw []byte) []byte {
 			rendered := render(dst, raw)
 			check.Check(rendered[len(dst):])
 			return rendered

@@ -59,6 +59,7 @@ type Reader struct {
 	recheckPruningAt     int64 // the output offset at which to choose again between fullRoot and prunedRoot
 
 	splitter *splitter // nil unless the output is slices
+	textErr  error     // set once a column has decoded text that is not UTF-8
 
 	lines         []byte // buffered output
 	returnedBytes int    // bytes of lines that Read has already returned
@@ -201,6 +202,9 @@ func (r *Reader) appendNextRow() error {
 	lines, err := r.root.appendObject(r.lines)
 	if err != nil {
 		return fmt.Errorf("row %d: %w", r.pos.Row+1, err)
+	}
+	if r.textErr != nil {
+		return r.textErr
 	}
 	r.rowsLeft--
 	r.pos.Row++

@@ -1,7 +1,7 @@
 package text
 
-// JSON has neither NaN nor decimals. A function therefore gets NaN and infinity as text, and a decimal as a double. A tap
-// with typed columns warns of the first such value in each column that may reach a function.
+// JSON has neither NaN nor decimals. Unless its runner converts Parquet's values, a function therefore gets NaN and infinity
+// as text, and a decimal as a double. A tap with typed columns warns of the first such value in each column that may reach one.
 
 import (
 	"bytes"
@@ -47,9 +47,9 @@ func (n *NumberCheck) Check(value []byte) {
 	switch {
 	case n == nil || n.hasWarned:
 	case value[0] == '"':
-		n.warn("a function gets NaN or infinity as text", value)
+		n.warn("a function may get NaN or infinity as text", value)
 	case n.isDecimal && exceedsDouble(value):
-		n.warn("a function gets a decimal that a double cannot hold", value)
+		n.warn("a function may get a decimal that a double cannot hold", value)
 	}
 }
 

@@ -3,6 +3,7 @@ package text
 import (
 	"bytes"
 	"io"
+	"strings"
 
 	"weir/internal/record/fieldprune"
 )
@@ -43,7 +44,7 @@ func CheckParquet(c Config, name string, isParquet bool) error {
 	// c.Events is set if the tap joins or parses log lines, with the key "multiline" or "format".
 	case isParquet && (c.CSV || c.Events != nil || c.JSONPath != ""):
 		return BadDataErrorf("%s is Parquet, whose rows become JSON by themselves: leave csv, json, format and multiline out", name)
-	case isParquet && c.Encoding != "":
+	case isParquet && c.Encoding != "" && !strings.EqualFold(c.Encoding, "utf-8"):
 		return BadDataErrorf("%s is Parquet, whose text is always UTF-8: remove encoding", name)
 	case !isParquet && c.sliceRows > 0:
 		return BadDataErrorf("%s is not a Parquet file, and its tap has records: table: convert the file to Parquet, or remove that key", name)

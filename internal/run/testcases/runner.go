@@ -203,7 +203,7 @@ func (g *testGraph) buildRole(testPlan *plan.Plan, r topology.Role, dir string, 
 	case mocked:
 		return BuildMockRole(testPlan, r.Name, m, env)
 	}
-	role, err := assemble.BuildRole(testPlan, r.Name, env)
+	role, err := assemble.BuildRole(g.withSampleTypes(testPlan, r.Name), r.Name, env)
 	if len(g.testCase.Mocks) > 0 {
 		role = withSlicesForLines(testPlan, role)
 	}

@@ -108,6 +108,22 @@ func (g *testGraph) buildStubTap(testPlan *plan.Plan, name, dir string, env asse
 	return role, err
 }
 
+// withSampleTypes returns the plan in which a function takes the types of its columns from the Parquet files of the case,
+// and not from the real input.
+func (g *testGraph) withSampleTypes(p *plan.Plan, function string) *plan.Plan {
+	if !p.ConvertsValues(function) {
+		return p
+	}
+	for _, name := range p.FileTapsWithTypes(function) {
+		r, sample := g.file.Roles[name], g.inputsByTap[name].File
+		if r.Tap = SampleTap(r.Tap, sample); !read.IsParquet(sample) {
+			r.Tap = new(kinds.Tap)
+		}
+		p = p.WithRole(name, r)
+	}
+	return p
+}
+
 // jobIDTap wraps a tap and gives each record a job ID (test-1, test-2 and so on), because programs may use that ID.
 type jobIDTap struct{ stream.Tap }
 

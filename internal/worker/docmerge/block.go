@@ -6,6 +6,9 @@ import "weir/internal/base/jsonl"
 // less memory than an Object for each. A response that has only new fields is appended to that text, without parsing the
 // document again. The zero value is empty.
 type Block struct {
+	// KeepsResponseDigits is set if the program rounds no number, so that any difference is a change.
+	KeepsResponseDigits bool
+
 	texts [][]byte // the documents as Encode returns them
 
 	keys     map[string]struct{} // the keys of all documents
@@ -48,7 +51,9 @@ func (b *Block) AppendMerged(dst []byte, i int, response *Object) []byte {
 	for _, m := range response.members {
 		b.merged.put(m)
 	}
-	b.merged.RestoreNumbers(&b.document)
+	if !b.KeepsResponseDigits {
+		b.merged.RestoreNumbers(&b.document)
+	}
 	b.encoded = b.merged.AppendEncoded(b.encoded[:0])
 	return append(dst, b.encoded...)
 }

@@ -14,7 +14,7 @@ from unittest import mock
 import numpy
 import pydantic
 
-from weir_sdk import _codec
+from weir_sdk import _codec, _parquet_values
 
 
 @dataclasses.dataclass
@@ -91,6 +91,31 @@ class CodecTest(unittest.TestCase):
             text = "".join(generator.choices(tokens, k=generator.randint(1, 6)))
             fast = _codec.decoder_for(text.encode())
             self.assertEqual(outcome(fast, text), outcome(_codec.decode_exactly, text), text)
+
+
+class ParquetValuesTest(unittest.TestCase):
+    def test_no_text_changes(self):
+        """Whether or not a text is taken for a value, it comes back as the same value of the same column."""
+        generator = random.Random(1)
+        tokens = ["2026-01-02", "0000-13-40", " ", "03:04:00", "24:00:00", ".5", ".000001", ".123456789", "+00", "NaN"]
+        tokens += ["\\", "\\x", "\\x5C", "\\x41", "\\xFF", "\\n", "a", "é", "'", str(uuid.UUID(int=1))]
+        for kind in "float", "bytes", "uuid", "date", "time", "timestamp":
+            columns = {"type": ["list", kind], "keeps_digits": False}
+            decode, converted = _parquet_values.make_decoder_adapter(columns)(_codec.decode_exactly), 0
+            texts = ["".join(generator.choices(tokens, k=generator.randint(1, 4))) for _ in range(5000)]
+            for text in [*texts, "2026-01-02 03:04:00", "2026-01-02 03:04:10.5+00"]:
+                values = decode(json.dumps([text]))
+                converted += not isinstance(values[0], str)
+                self.assertEqual(json.loads(_parquet_values.encode_row(values)), [text], kind)
+            self.assertGreater(converted, 0, kind)
+
+    def test_maps_have_typed_keys(self):
+        types = {"a": ["map", "integer", "date"], "b": ["map", "date", None], "c": ["map", ["decimal", 1], "float"]}
+        decode = _parquet_values.make_decoder_adapter({"type": types, "keeps_digits": True})(_codec.decode_exactly)
+        text = '{"a":{"1":"2026-01-02"},"b":{"2026-01-02":"x"},"c":{"1.5":"-Infinity"}}'
+        day = datetime.date(2026, 1, 2)
+        self.assertEqual(decode(text), {"a": {1: day}, "b": {day: "x"}, "c": {decimal.Decimal("1.5"): -numpy.inf}})
+        self.assertEqual(_parquet_values.encode_row(decode(text)), text)
 
 
 if __name__ == "__main__":

@@ -63,6 +63,7 @@ class Caller:
         self._settings = settings
         self._always_fitting_chars = settings["record_max"] // _MAX_BYTES_PER_CHAR
         self._merges_changes = settings["merges"]
+        self.encode_result: Callable[[object], str] = encode
 
     def begin(self, frames: list[Frame], decode: Decoder) -> Coroutine[object, None, None] | None:
         """Start a request, and return what is left to do.
@@ -102,9 +103,10 @@ class Caller:
             return await self._handle_batch(frames, decode)
         try:
             is_aligned = self._settings["aligns_results"] and _is_block(frame)
+            is_one_array = is_aligned and not self._channel.adapt_decoder  # A decoder of rows takes only one.
 
             def parse() -> list[object]:
-                return _parse_valid_lines(frame["body"], decode) if is_aligned else _parse_record(frame, decode)
+                return _parse_valid_lines(frame["body"], decode) if is_one_array else _parse_record(frame, decode)
 
             documents = parse()
             self._complete(frame, await self._call_each(frame, documents, is_aligned, parse), len(documents))
@@ -215,7 +217,7 @@ class Caller:
 
     def _encode(self, result: object) -> str:
         try:
-            text = encode(result)
+            text = self.encode_result(result)
         except MemoryError:
             raise
         except Exception as error:  # The call has been carried out, so a retry would only repeat its effects.

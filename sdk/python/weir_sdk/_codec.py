@@ -16,7 +16,7 @@ from typing import Any
 try:
     import orjson
 
-    # orjson's own formats for these types, and for numpy's, differ from those of _convert.
+    # orjson's own formats for these types, and for numpy's, differ from those of convert.
     _ORJSON_OPTIONS = (
         orjson.OPT_PASSTHROUGH_DATETIME | orjson.OPT_PASSTHROUGH_DATACLASS | orjson.OPT_PASSTHROUGH_SUBCLASS
     )
@@ -78,15 +78,27 @@ def encode(value: object) -> str:
     """Return value as one line of JSON. Raise a TypeError that names the field which has no JSON form."""
     if _HAS_ORJSON:
         try:
-            return orjson.dumps(value, _convert, _ORJSON_OPTIONS).decode()
+            return orjson.dumps(value, convert, _ORJSON_OPTIONS).decode()
         except TypeError:
             pass
     try:
         text = "".join(_encode_chunks(value, 0))
     except (TypeError, ValueError):
         text = "".join(_encode_chunks(_normalize(value, ""), 0))
-    # An unpaired surrogate is not valid UTF-8, but its escape is valid JSON.
-    return text if text.isascii() else text.encode(errors="backslashreplace").decode()
+    return text if text.isascii() else escape_surrogates(text)
+
+
+def encode_with_orjson(value: object, default: Callable[[Any], object]) -> str | None:
+    """Return the JSON of value, or None if orjson is missing or rejects it. default is like convert."""
+    try:
+        return orjson.dumps(value, default, _ORJSON_OPTIONS).decode() if _HAS_ORJSON else None
+    except TypeError:
+        return None
+
+
+def escape_surrogates(text: str) -> str:
+    """An unpaired surrogate is not valid UTF-8, but its escape is valid JSON."""
+    return text.encode(errors="backslashreplace").decode()
 
 
 def is_instance(value: object, module: str, *class_names: str) -> bool:
@@ -94,7 +106,7 @@ def is_instance(value: object, module: str, *class_names: str) -> bool:
     return any(isinstance(value, getattr(sys.modules.get(module), name, ())) for name in class_names)
 
 
-def _convert(value: Any) -> object:
+def convert(value: Any) -> object:
     """Return a value that is one step closer to the types of JSON."""
     if is_instance(value, "numpy", "ndarray", "generic"):
         return _convert_numpy(value)
@@ -169,19 +181,19 @@ def _normalize(value: object, path: str) -> object:
     if isinstance(value, (list, tuple)):
         return [_normalize(item, f"{path}[{index}]") for index, item in enumerate(value)]
     try:
-        converted = _convert(value)
+        converted = convert(value)
     except (TypeError, ValueError) as error:  # pydantic raises the latter.
         raise TypeError(f"{error}, at {path or '.'}") from None
     return _normalize(converted, path)
 
 
-def _make_encoder() -> Callable[[object, int], list[str]]:
+def make_encoder(default: Callable[[Any], object]) -> Callable[[object, int], list[str]]:
     """Return a function that gives the chunks of a value's JSON. json.dumps builds a new one for each call."""
     try:
         make: Callable[..., Callable[[object, int], list[str]]] = vars(json.encoder)["c_make_encoder"]
         return make(
             markers=None,
-            default=_convert,
+            default=default,
             encoder=json.encoder.encode_basestring,
             indent=None,
             key_separator=":",
@@ -191,8 +203,8 @@ def _make_encoder() -> Callable[[object, int], list[str]]:
             allow_nan=False,
         )
     except (KeyError, TypeError):  # c_make_encoder is internal to CPython.
-        encoder = json.JSONEncoder(separators=(",", ":"), ensure_ascii=False, allow_nan=False, default=_convert)
+        encoder = json.JSONEncoder(separators=(",", ":"), ensure_ascii=False, allow_nan=False, default=default)
         return lambda value, _level: [encoder.encode(value)]
 
 
-_encode_chunks = _make_encoder()
+_encode_chunks = make_encoder(convert)

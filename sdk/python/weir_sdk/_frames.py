@@ -10,7 +10,7 @@ import sys
 import threading
 from array import array
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from json.encoder import encode_basestring as quote
 from time import monotonic
@@ -100,6 +100,7 @@ class Channel:
 
         # Each request is one frame or the frames of a batch, with a decoder that is exact for their bodies.
         self.requests: deque[tuple[list[Frame], Decoder]] = deque()
+        self.adapt_decoder: Callable[[Decoder], Decoder] | None = None  # Makes the decoder of their bodies.
         self._batch: list[Frame] = []  # The frames of an incomplete batch.
         self._unparsed = bytearray()
         self._slice_input: BinaryIO | None = None
@@ -117,10 +118,11 @@ class Channel:
         lines = bytes(self._unparsed[:end])
         del self._unparsed[: end + 1]
         decode: Decoder = decode_exactly if self._batch else decoder_for(lines)
+        decode_body = self.adapt_decoder(decode) if self.adapt_decoder else decode
         for frame in decode("[" + lines.decode().replace("\n", ",") + "]"):
             self._batch.append(frame)
             if frame.get("last", True):
-                self.requests.append((self._batch, decode))
+                self.requests.append((self._batch, decode_body))
                 self._batch = []
         self._write_at = monotonic() + _MAX_UNWRITTEN_SECONDS
         return True

@@ -31,6 +31,8 @@ _EXIT_TRY_LATER = 75
 _MIN_PYARROW_VERSION = 21
 # weir sets this variable in a run with a data directory.
 _READS_VARIABLE = "WEIR_RUNNER_READS"
+# weir sets this variable if the function gets Parquet's rows, and some of their values need a conversion.
+_COLUMNS_VARIABLE = b"WEIR_RUNNER_COLUMNS"
 
 
 def main(settings: Settings) -> NoReturn:
@@ -68,6 +70,10 @@ async def _serve(channel: Channel, shutdown: Shutdown, settings: Settings) -> No
     if report_import:
         watch_own_extensions(report_import, to_os_path(settings["project_dir"]))
     sys.argv = [to_os_path(settings["file"]), *json.loads(os.environ.pop(ARGV_VARIABLE, "[]"))]
+    columns = json.loads(os.environb.pop(_COLUMNS_VARIABLE, b"null"))
+    if columns and columns["problem"]:
+        channel.report("failed", error=columns["problem"])
+        os._exit(_EXIT_NOT_LOADABLE)
     if os.environ.pop(_READS_VARIABLE, ""):
         from ._reads import ReadReporter
 
@@ -88,6 +94,10 @@ async def _serve(channel: Channel, shutdown: Shutdown, settings: Settings) -> No
         from ._map_calls import make_caller
 
         caller = make_caller(target, channel, settings)
+    if columns:
+        from ._parquet_values import encode_row, make_decoder_adapter
+
+        channel.adapt_decoder, caller.encode_result = make_decoder_adapter(columns), encode_row
     if table_settings:
         from ._table_calls import SliceServer
 

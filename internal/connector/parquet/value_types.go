@@ -1,0 +1,112 @@
+package parquet
+
+// Rows travel as JSON, which cannot tell a date from a text. This file describes the columns of a tap's files to the Python
+// runner, which converts that JSON to Python's own values (sdk/python/weir_sdk/_parquet_values.py). It does no I/O.
+
+import (
+	"fmt"
+	"slices"
+
+	"weir/internal/connector"
+)
+
+// valueClasses names the scalar kinds that are not text in Python. Kinds of one class have the same conversion.
+var valueClasses = map[typeKind]string{
+	kindBoolean: "boolean", kindTinyint: "integer", kindSmallint: "integer", kindInteger: "integer", kindBigint: "integer",
+	kindUTinyint: "integer", kindUSmallint: "integer", kindUInteger: "integer", kindUBigint: "integer",
+	kindFloat16: "float", kindReal: "float", kindDouble: "float", kindBlob: "bytes", kindUUID: "uuid", kindDate: "date",
+	kindTime: "time", kindTimeTZ: "time", kindTimestamp: "timestamp", kindTimestampTZ: "timestamp", kindInt96: "timestamp",
+	kindJSON: "json",
+}
+
+// ValueTypes returns the type of each wanted column whose JSON is not yet its value in Python. A type is one of valueClasses,
+// ["decimal", SCALE], ["list", TYPE], ["map", TYPE, TYPE], or for a struct a map like the result. Within a list, nil stands
+// for a type without a conversion. hasLongNumbers reports whether a double may round some number of those columns.
+func ValueTypes(inputs []connector.InputTable, isWanted func(column string) bool) (types map[string]any, hasLongNumbers bool, _ error) {
+	union, firstInput := &fieldSchema{Kind: kindStruct}, make(map[string]string)
+	for _, input := range inputs {
+		for _, f := range parseInputTable(input).Fields {
+			switch known := union.field(f.Name); {
+			case !isWanted(f.Name):
+			case known == nil:
+				union.addField(f.Name, f)
+				firstInput[f.Name] = input.Name
+			case !known.unifyValues(f):
+				return nil, false, fmt.Errorf("the column %.60q is %.100s in %s, but %.100s in %s",
+					f.Name, known.typeName(), firstInput[f.Name], f.typeName(), input.Name)
+			}
+		}
+	}
+	return union.fieldValueTypes(), union.hasLongNumbers(), nil
+}
+
+// unifyValues widens s so that its conversion also suits the values of other, and reports whether that is possible.
+func (s *fieldSchema) unifyValues(other *fieldSchema) bool {
+	isUntyped := func(f *fieldSchema) bool { return f.Kind == "" || f.Kind == kindNull }
+	widens := func(narrow, wide *fieldSchema) bool {
+		isFractional := valueClasses[wide.Kind] == "float" || wide.Kind == kindDecimal
+		return isUntyped(narrow) || valueClasses[narrow.Kind] == "integer" && isFractional
+	}
+	switch {
+	case widens(other, s):
+		return true
+	case widens(s, other):
+		*s = *other
+		return true
+	case s.Kind != other.Kind:
+		class := valueClasses[s.Kind]
+		return class != "" && class == valueClasses[other.Kind] || s.valueType() == nil && other.valueType() == nil
+	}
+	s.Scale = max(s.Scale, other.Scale)
+	for _, f := range other.Fields {
+		if known := s.field(f.Name); known == nil {
+			s.addField(f.Name, f)
+		} else if !known.unifyValues(f) {
+			return false
+		}
+	}
+	return true
+}
+
+// valueType returns the type of s in the form of ValueTypes, or nil if its values need no conversion.
+func (s *fieldSchema) valueType() any {
+	switch class := valueClasses[s.Kind]; s.Kind {
+	case kindDecimal:
+		return []any{"decimal", s.Scale}
+	case kindStruct:
+		if fields := s.fieldValueTypes(); len(fields) > 0 {
+			return fields
+		}
+	case kindList:
+		if element := s.Fields[0].valueType(); element != nil {
+			return []any{"list", element}
+		}
+	case kindMap:
+		key, value := s.Fields[0].valueType(), s.Fields[1].valueType()
+		if keyClass := valueClasses[s.Fields[0].Kind]; keyClass != "" { // As a key, even an integer is text in JSON.
+			key = keyClass
+		}
+		if key != nil || value != nil {
+			return []any{"map", key, value}
+		}
+	default:
+		if class != "" && class != "integer" && class != "boolean" {
+			return class
+		}
+	}
+	return nil
+}
+
+func (s *fieldSchema) fieldValueTypes() map[string]any {
+	types := make(map[string]any)
+	for _, f := range s.Fields {
+		if t := f.valueType(); t != nil {
+			types[f.Name] = t
+		}
+	}
+	return types
+}
+
+func (s *fieldSchema) hasLongNumbers() bool {
+	return s.Kind == kindDecimal || s.Kind == kindJSON || slices.ContainsFunc(s.Fields, (*fieldSchema).hasLongNumbers)
+}

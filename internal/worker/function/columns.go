@@ -1,0 +1,42 @@
+package function
+
+import (
+	"encoding/json"
+	"fmt"
+)
+
+// maxColumnsBytes limits the JSON of Columns. Linux allows 128 KiB for a variable.
+const maxColumnsBytes = 120 << 10
+
+// Columns tells a Python runner how to convert the JSON of Parquet rows to Python's own values. The zero value converts nothing.
+type Columns struct {
+	// Type is that of the function's argument, in the form of parquet.ValueTypes.
+	Type any `json:"type"`
+	// KeepsDigits makes the runner decode a number that a double would round as a Decimal.
+	KeepsDigits bool `json:"keeps_digits"`
+	// Problem says why the types are unknown. The runner then fails to load.
+	Problem string `json:"problem"`
+}
+
+// UnknownColumns returns the Columns of a function whose types cannot be found.
+func UnknownColumns(cause error) Columns {
+	return Columns{Problem: fmt.Sprintf("the types of the Parquet columns are unknown (%v): "+
+		"to pass the rows as plain JSON, set input: json on the function", cause)}
+}
+
+// Limited returns c, or UnknownColumns if c is too large for a runner.
+func (c Columns) Limited() Columns {
+	if text, _ := json.Marshal(c); len(text) > maxColumnsBytes { // These types cannot cause an error.
+		return UnknownColumns(fmt.Errorf("their names and types exceed %d KiB; columns on the tap reads fewer", maxColumnsBytes>>10))
+	}
+	return c
+}
+
+// Environ returns the variables that pass c to a runner.
+func (c Columns) Environ() []string {
+	if c.Type == nil && c.Problem == "" {
+		return nil
+	}
+	text, _ := json.Marshal(c) // These types cannot cause an error.
+	return []string{"WEIR_RUNNER_COLUMNS=" + string(text)}
+}
