@@ -23,7 +23,7 @@ func TestUpdateScenariosFindOutputWrittenInPlace(t *testing.T) {
 	tier.Need(t, "perl")
 	tier.Need(t, "python3")
 	parallelUnlessMeasuring(t)
-	const firstSeed, maxSeeds = 2, 40 // The first seed finds the bug, until the generator changes.
+	const firstSeed, maxSeeds = 10, 40 // The first seed finds the bug, until the generator changes.
 	for _, seed := range tier.Range(firstSeed, maxSeeds) {
 		s := newUpdateScenario(t, "weir", seed)
 		s.afterFailedUpdate = func() {

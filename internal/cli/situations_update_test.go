@@ -83,7 +83,7 @@ func TestUpdateScenariosFindPlantedBug(t *testing.T) {
 	tier.Need(t, "perl")
 	tier.Need(t, "python3")
 	parallelUnlessMeasuring(t)
-	const firstSeed, maxSeeds = 45, 40 // The first seed finds the bug, until the generator changes.
+	const firstSeed, maxSeeds = 53, 40 // The first seed finds the bug, until the generator changes.
 	for _, seed := range tier.Range(firstSeed, maxSeeds) {
 		s := newUpdateScenario(t, "weir", seed)
 		s.afterResume = func(dataDir string) {
