@@ -41,8 +41,13 @@ type modelOp struct {
 
 // perlRole returns the keys of a role that runs the Perl code for each line, with the line's number in $n.
 func perlRole(mode, code string) string {
-	return fmt.Sprintf(`mode: %s, deadline: 1h, exec: [perl, -ne, 'BEGIN { $| = 1 } ($n) = /(\d+)/; %s']`, mode, code)
+	return fmt.Sprintf(`mode: %s, deadline: 1h, exec: [perl, -ne, '%s']`, mode, perlPrologue+code)
 }
+
+const (
+	perlPrologue = `BEGIN { $| = 1 } ($n) = /(\d+)/; `
+	sumCode      = `$sum{$n % 7} += $n + 1; END { print qq({"n":$_,"pad":$sum{$_}}\n) for sort keys %sum }`
+)
 
 var (
 	filterOp = modelOp{
@@ -91,7 +96,7 @@ var (
 		name: "sum",
 		variants: []string{
 			`aggregate: {by: {n: '.n % 7'}, into: {pad: 'sum(.n + 1)'}}`,
-			perlRole("whole", `$sum{$n % 7} += $n + 1; END { print qq({"n":$_,"pad":$sum{$_}}\n) for sort keys %sum }`),
+			perlRole("whole", sumCode),
 		},
 		apply: func(in []modelRow) (out []modelRow) {
 			sums := make(map[int]int)

@@ -209,8 +209,9 @@ type faultScenario struct {
 	sink      connector.SinkTraits
 	add       func(first, end int)
 	read      func() []storedLine
-	snapshot  bool // the tap reads nothing more once a run in its data directory has finished
-	hasServer bool // the scenario needs more than local files
+	snapshot  bool      // the tap reads nothing more once a run in its data directory has finished
+	hasServer bool      // the scenario needs more than local files
+	csvOps    []modelOp // the roles that must follow a tap which is parsed because of its name
 	job       []modelOp
 	totals    bool   // the job ends with sumOp, or with windows over bounded input
 	runMode   string // "run", "up" or "join"
@@ -253,7 +254,13 @@ func (s *faultScenario) generate(tap tapCase, sink sinkCase) {
 	s.generateRounds()
 	s.generateJob()
 	s.addStatefulOps()
+	if s.reliesOnDefaults() {
+		in, out = s.useCSVByName(in, out)
+	}
 	text := s.generateFile(in, out)
+	if s.reliesOnDefaults() {
+		text = useWholeModeByTool(text)
+	}
 	if s.sink.Upserts && strings.Contains(text, "by: key") { // Lint rejects blocks that a keyed edge splits upstream of an ordered role.
 		text = strings.ReplaceAll(text, "records: block", "records: line")
 	}
@@ -337,7 +344,7 @@ func (s *faultScenario) generateFile(in, out string) string {
 	}
 	graph := []string{"in"}
 	var text, edges string
-	for _, op := range roles {
+	for _, op := range slices.Concat(s.csvOps, roles) {
 		keys := s.pickOne(op.variants...)
 		if s.oneIn(4) && !strings.Contains(keys, "mode: whole") {
 			keys += ", nodes: 2"

@@ -121,7 +121,7 @@ func (d updateDesign) dependsOnOrder() bool {
 const (
 	updateGate = `$| = 1; while (<STDIN>) { while (/"k":0/ && -e "$ENV{CONTROL_TOKEN}/hold") { mkdir "$ENV{CONTROL_TOKEN}/held"; select undef, undef, undef, 0.02 } print }`
 
-	updateProgram = `$| = 1; $by = "v%d.%d";
+	updateProgram = `$| = 1; $by = "v%d.%v";
 while (<STDIN>) { open CALLS, ">>", "$ENV{CONTROL_TOKEN}/calls"; ($label) = /"label":"(\w+)"/; /"n":(\d+)/; print CALLS "$by $label $1\n"; close CALLS; s/}$/,"by":"$by"}/; print }
 `
 	updateFunction = `import os
@@ -152,8 +152,9 @@ func (d updateDesign) files() map[string]string {
 		"py/unused.py":   fmt.Sprintf("NUMBER = %d\n", d.unusedModule),
 	}
 	files["py/sign.py"] += d.fault
-	if !d.remember && !d.isOnCluster { // The version is in a file that the function reads, and nothing names.
+	if !d.remember && !d.isOnCluster { // The version is in a file that the signer reads, and the pipeline file does not name.
 		files["py/version.py"], files["py/number"] = "NUMBER = int(open('py/number').read())\n", fmt.Sprintln(d.module)
+		files["perl/sign.pl"] = `open NUMBER, "py/number" or die; chomp($number = <NUMBER>); ` + fmt.Sprintf(updateProgram, d.script, "$number")
 	}
 	if d.minimum == 0 { // The pipeline file has that default.
 		files[".env"] = ""
