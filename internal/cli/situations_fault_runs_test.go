@@ -17,7 +17,7 @@ import (
 
 func (s *faultScenario) runRounds() {
 	for _, round := range s.rounds {
-		if len(s.batches) == 0 || s.resumes() {
+		if len(s.batches) == 0 || s.resumes() || s.dedupesBeforeTotals() {
 			s.batches = append(s.batches, nil)
 		}
 		line := s.addInput(s.randomInputSize())
@@ -192,7 +192,25 @@ func (s *faultScenario) awaitLines(flags ...string) bool {
 	return false
 }
 
-func (s *faultScenario) expectedLines() []string { return modelLines(s.job, s.batches, s.sink.Upserts) }
+// recomputesTotals reports whether the plain command replaces the sink's totals by those of all input. A start over with a new dead
+// letter would leave the earlier ones in place.
+func (s *faultScenario) recomputesTotals() bool {
+	isCompared := s.tap.File != "" || s.tap.Globs != nil || s.tap.Objects != nil
+	hasDeadLetter := slices.Contains(slices.Concat(s.rounds...), badLine)
+	return s.totals && s.dataDir && isCompared && s.sink.File != "" && !hasDeadLetter
+}
+
+// addsTotals reports whether the next run must add the totals of its own input to earlier ones, which takes --resume.
+func (s *faultScenario) addsTotals() bool {
+	return s.totals && s.dataDir && len(s.batches) > 1 && !s.sink.Upserts && !s.recomputesTotals()
+}
+
+func (s *faultScenario) expectedLines() []string {
+	if s.recomputesTotals() {
+		return modelLines(s.job, [][]modelRow{slices.Concat(s.batches...)}, false)
+	}
+	return modelLines(s.job, s.batches, s.sink.Upserts)
+}
 
 func (s *faultScenario) storedLines() (lines []string) {
 	for _, a := range s.read() {

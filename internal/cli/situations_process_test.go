@@ -64,6 +64,9 @@ func (s *faultScenario) startRun(stdinLines int, flags ...string) *weirProcess {
 	if s.dataDir {
 		args = append(args, "--data-dir data")
 	}
+	if s.addsTotals() {
+		args = append(args, "--resume")
+	}
 	args = append(args, flags...)
 	if s.sink.Stdout {
 		args = append(args, ">>out.txt")

@@ -20,6 +20,11 @@ func dedupeOps(key string) []modelOp {
 	}
 }
 
+// dedupesBeforeTotals reports whether the totals of a run lack the lines of earlier runs, even if the tap delivers those again.
+func (s *faultScenario) dedupesBeforeTotals() bool {
+	return s.totals && s.dataDir && slices.ContainsFunc(s.job, func(op modelOp) bool { return op.name == "dedupe" })
+}
+
 // lookupOps drops the lines whose last digit has a row in the lookup table.
 var lookupOps = []modelOp{
 	{name: "lookup", apply: passThrough, variants: []string{
