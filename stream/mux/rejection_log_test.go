@@ -144,7 +144,9 @@ func TestOldReleaseIsDisconnectedAndToldWhy(t *testing.T) {
 		isKnown.Store(true)
 		current.DisconnectOldReleases()
 		time.Sleep(time.Second) // virtual time, for the close to arrive
-		for dialer, addr := range map[*testNode]string{old: current.addr, current: old.addr} {
+		// The old node dials first. In the other order, it would reuse the connection that it has accepted until the close arrives.
+		for _, pair := range [][2]*testNode{{old, current}, {current, old}} {
+			dialer, addr := pair[0], pair[1].addr
 			if _, err := dialer.Resolve(timeoutCtx(t, time.Minute), addr); !errors.Is(err, ErrVersion) || !strings.Contains(err.Error(), "upgrade n2") {
 				t.Errorf("dial to %s: got %v, want ErrVersion with the advice", addr, err)
 			}
