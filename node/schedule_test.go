@@ -204,7 +204,7 @@ func TestScheduledRolesWithState(t *testing.T) {
 			stop := c.start("b", "work")
 			c.triggerRun("")
 			c.triggerRun("")
-			c.write("in", "{\"k\":3}\n{\"k\":2}\n{\"k\":4}\n")
+			c.write("in", "{\"k\":3}\n{\"k\": 2}\n{\"k\":4}\n") // The space makes it another line with the same key.
 			c.start("c", "work")
 			c.triggerRun("")
 			if stop(nil); name == "whole" { // Its state is not replicated.

@@ -149,7 +149,7 @@ type ReaderCapabilities struct {
 	Files FileCounter
 	// RereadFiles returns the replaced files that the reader is going to read from their start.
 	RereadFiles func() []string
-	// RepeatsLines reports whether some of those files may share lines with the text that they have replaced.
+	// RepeatsLines reports whether some of those files are known to share lines with the text that they have replaced.
 	RepeatsLines func(context.Context) bool
 	// Browse switches the reader to preview mode, in which it must not wait for acks. It is called before the first Next if
 	// no record will ever be acked, as in a dry run.

@@ -81,13 +81,13 @@ func (t *tapRunner) openUnlessHarmful(run *partitionRun, tap stream.Tap, cfg *st
 }
 
 // checkScheduledReread rejects the scheduled run of a reader that would add the rows of replaced files to their earlier ones. As in
-// weir run, `deleted: keep` makes a file with other lines new input.
+// weir run, `deleted: keep` makes a file new input, unless it is known to repeat lines.
 func checkScheduledReread(ctx context.Context, tap, files string, reader stream.Reader, harm connector.RepeatHarm) string {
 	repeatsLines := connector.ReaderCapabilitiesOf(reader).RepeatsLines
 	switch {
 	case harm.Deleted == "":
 		return connector.RejectReplacedInput(tap, files) + "; on a cluster, only weir apply --from-start replaces it"
-	case harm.Deleted == connector.KeepDeleted && repeatsLines != nil && !repeatsLines(ctx):
+	case harm.Deleted == connector.KeepDeleted && (repeatsLines == nil || !repeatsLines(ctx)):
 		return ""
 	}
 	return harm.RejectDoubling("lines of " + files + " have changed since they were read")

@@ -36,11 +36,12 @@ type File pipefile.File
 //
 // Resources is what one process of a program needs: CPUs and GPUs in thousandths, and Memory in bytes.
 //
-// File.Resolve sets three more fields:
+// File.Resolve sets four more fields:
 //
 //   - AnyRecords is true if the role's framing, the field Records, could be either lines or blocks.
 //   - Expires is true for a dedupe step with unbounded input, whose keys may therefore expire.
 //   - Feeds describes, for a stateful step, how event time advances in each upstream role.
+//   - GetsTextColumns is true for a step downstream of CSV or parse, whose values have no types.
 type Role = pipefile.Role
 
 // Merge configures how the results that several branches produced from one record are combined. The field As is the form

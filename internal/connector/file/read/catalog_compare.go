@@ -66,22 +66,30 @@ func isMostlyDistinct(sample []uint32) bool {
 
 // isNewInput reports whether f is a rotated log, and has other lines than the completely read file of e, which it has replaced.
 func (p *pass) isNewInput(ctx context.Context, f listedFile, e historyEntry) bool {
-	return p.rotations.wasRotated(ctx, p.tap, f, e.asDeparted()) && p.hasOtherLines(ctx, f, e)
+	if !p.rotations.wasRotated(ctx, p.tap, f, e.asDeparted()) {
+		return false
+	}
+	overlaps, isKnown := p.overlapsEarlierText(ctx, f, e)
+	return isKnown && !overlaps
 }
 
-// RepeatsLines reports whether some of RereadFiles may share lines with the text that they have replaced.
+// RepeatsLines reports whether some of RereadFiles are known to share lines with the text that they have replaced.
 func (p *pass) RepeatsLines(ctx context.Context) bool {
 	return slices.ContainsFunc(p.tasks, func(t fileTask) bool {
-		return t.isRepeated || t.replaced && !t.isNewInput && !p.hasOtherLines(ctx, t.listedFile, t.earlier)
+		if t.isRepeated || !t.replaced || t.isNewInput {
+			return t.isRepeated
+		}
+		overlaps, isKnown := p.overlapsEarlierText(ctx, t.listedFile, t.earlier)
+		return isKnown && overlaps
 	})
 }
 
-// hasOtherLines reports whether f is known not to overlap the completely read file of e.
-func (p *pass) hasOtherLines(ctx context.Context, f listedFile, e historyEntry) bool {
+// overlapsEarlierText compares f with the completely read file of e. Only the node that has read that file has its sample.
+func (p *pass) overlapsEarlierText(ctx context.Context, f listedFile, e historyEntry) (overlaps, isKnown bool) {
 	if p.catalog.byText == nil && p.tap.cfg.LedgerDir != "" {
 		p.catalog = loadCatalog([]string{p.tap.cfg.LedgerDir})
 	}
-	old, isSameText := p.catalog.find(e.asDeparted())
-	overlaps, _ := p.tap.compareLines(ctx, p.storeView, f, old)
-	return isSameText && !overlaps
+	old, isKnown := p.catalog.find(e.asDeparted())
+	overlaps, _ = p.tap.compareLines(ctx, p.storeView, f, old)
+	return overlaps, isKnown
 }
