@@ -68,8 +68,10 @@ func (e *fileEncoding) ChooseSchema(lines [][]byte, inputs []connector.InputTabl
 			return err
 		}
 		e.inferChangedColumns(root, lines)
+		if err := e.checkLostTypes(root, inputs, log); err != nil {
+			return err
+		}
 		e.setSchema(e.withOverrides(root))
-		e.warnOfLostTypes(inputs, log)
 	} else {
 		e.InferSchema(lines)
 	}

@@ -1,7 +1,7 @@
 package parquet
 
 // A sink with `types: input` writes Parquet's own types. What only the metadata of Arrow or pandas says about a column is
-// lost, as is a logical type that weir has no name for. This file finds those columns, so that the sink can warn of them.
+// lost, as is a logical type that weir has no name for. This file finds those columns, so that the sink can report them.
 
 import (
 	"cmp"
@@ -76,20 +76,31 @@ func (f *tableField) lostType() string {
 	return ""
 }
 
-// warnOfLostTypes logs each lost type of a column that the sink writes, unless the user has declared that column.
-func (e *fileEncoding) warnOfLostTypes(inputs []connector.InputTable, log *slog.Logger) {
+// typesWithUnit are the lost types whose values would become bare integers, which mean something else.
+var typesWithUnit = []string{"duration", "pandas.period"}
+
+const slicesRemedy = "set records: table on the tap, and have only Python functions before the sink"
+
+// checkLostTypes reports each lost type of a column that the sink writes, unless the user has declared that column. It returns an
+// error for one of typesWithUnit, and logs the others, whose values survive.
+func (e *fileEncoding) checkLostTypes(root *fieldSchema, inputs []connector.InputTable, log *slog.Logger) error {
 	lost := make(map[string]string)
 	for _, input := range slices.Backward(inputs) {
 		maps.Copy(lost, input.LostTypes)
 	}
 	for _, column := range slices.Sorted(maps.Keys(lost)) {
-		switch isWritten := e.root.field(column) != nil; {
+		switch isWritten := root.field(column) != nil; {
 		case lost[column] == lostRangeIndex && !isWritten:
 			log.Warn("types: input cannot keep a named index that pandas has stored only as a range", "column", column,
 				"remedy", "write the input with index=True, and set records: table on the tap")
-		case lost[column] != lostRangeIndex && isWritten && e.overrides.field(column) == nil:
+		case lost[column] == lostRangeIndex || !isWritten || e.overrides.field(column) != nil:
+		case slices.Contains(typesWithUnit, lost[column]):
+			return fmt.Errorf("the column %.60q has a %s, which would become a number without its unit: %s, "+
+				"or choose its type with columns on the sink", column, lost[column], slicesRemedy)
+		default:
 			log.Warn("types: input cannot keep the type of a column", "column", column, "type", fmt.Sprintf("%.100s", lost[column]),
-				"remedy", "set records: table on the tap, and have only Python functions before the sink")
+				"remedy", slicesRemedy)
 		}
 	}
+	return nil
 }

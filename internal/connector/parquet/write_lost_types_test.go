@@ -2,9 +2,11 @@ package parquet
 
 import (
 	"bytes"
+	"fmt"
 	"log/slog"
 	"regexp"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/parquet-go/parquet-go/format"
@@ -45,17 +47,20 @@ func TestLostTypesAreReportedOncePerColumn(t *testing.T) {
 		selected        []string
 		overrides, line string
 		want            []string
+		rejected        string
 	}{
-		{nil, "", "{}", []string{"column=kind type=categorical", "column=nested type=duration", "column=period type=pandas.period",
-			"column=row", "column=waited type=duration", `column=zoned type="timestamp in Europe/Berlin"`}},
-		{nil, "zoned timestamptz", `{"row":0,"zoned":null,"waited":1}`, []string{"column=waited type=duration"}},
-		{[]string{"WAITED"}, "", "{}", []string{"column=WAITED type=duration", "column=row"}},
+		{nil, "", `{"row":0,"waited":1}`, nil, `"waited" has a duration`},
+		{[]string{"nested"}, "", "{}", nil, `"nested" has a duration`},
+		{[]string{"period"}, "", "{}", nil, `"period" has a pandas.period`},
+		{[]string{"kind", "zoned"}, "", "{}", []string{"column=kind type=categorical", "column=row", `column=zoned type="timestamp in Europe/Berlin"`}, ""},
+		{nil, "zoned timestamptz; waited bigint", `{"row":0,"zoned":null,"waited":1}`, nil, ""},
+		{[]string{"WAITED"}, "", "{}", nil, `"WAITED" has a duration`},
 	} {
 		inputs := taptest.Must(NewReader(Input{File: bytes.NewReader(file), Size: int64(len(file)), Columns: c.selected}).Describe())
 		var log bytes.Buffer
 		err := NewInputEncoding(columnsOf(c.overrides)).ChooseSchema([][]byte{[]byte(c.line)}, append(inputs, inputs...), slog.New(slog.NewTextHandler(&log, nil)))
 		got := regexp.MustCompile(`column=\w+( type=("[^"]*"|\S+))?`).FindAllString(log.String(), -1)
-		if err != nil || !slices.Equal(got, c.want) {
+		if (err == nil) != (c.rejected == "") || !strings.Contains(fmt.Sprint(err), c.rejected) || !slices.Equal(got, c.want) {
 			t.Errorf("%+v: got %q and %v", c, got, err)
 		}
 	}
