@@ -352,6 +352,12 @@ func buildNode(
 	if err == nil {
 		err = cfg.rejectOrchestratorRole(f.Roles)
 	}
+	// A node that restarts keeps the modes of its cluster's pipeline until the next apply.
+	if err == nil && cfg.File != "" && storedID == "" {
+		if err = plan.New(f, cfg.longRunningMode()).CheckDefaultModes(); err != nil {
+			err = exitcode.Wrap(exitcode.Config, err)
+		}
+	}
 	if err != nil {
 		return nil, nil, err
 	}

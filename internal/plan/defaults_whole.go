@@ -3,6 +3,7 @@ package plan
 // This file has the defaults by which a program sees what it would see in a shell pipe: all lines, and in their order.
 
 import (
+	"fmt"
 	"regexp"
 	"slices"
 	"strings"
@@ -27,8 +28,9 @@ func (p *Plan) defaultWholeMode(name string) []pipefile.Default {
 	if tool < 0 || p.worksOnSingleItems(name) {
 		return nil
 	}
-	followsScript := slices.ContainsFunc(commands[:tool], func(c shellcmd.Command) bool { return c.Scope != shellcmd.PerLine && !c.Across })
-	if followsScript && !slices.Equal(p.withDefaultFramings().InputFramings(name), []string{Blocks}) {
+	isScript := shellcmd.HasSubstitution(r.Exec, r.Sh) ||
+		slices.ContainsFunc(commands[:tool], func(c shellcmd.Command) bool { return c.Scope != shellcmd.PerLine && !c.Across })
+	if isScript && !slices.Equal(p.withDefaultFramings().InputFramings(name), []string{Blocks}) {
 		return nil
 	}
 	return []pipefile.Default{{Role: name, Key: "mode", Value: string(topology.KindWhole), Reason: commands[tool].Why}}
@@ -93,4 +95,15 @@ func (p *Plan) wholeModeHint(name string) string {
 		}
 	}
 	return ""
+}
+
+// CheckDefaultModes returns an error if a role cannot have the mode: whole that it gets by default. A node does not lint its
+// file, and such a role would never have any output, or a wrong one.
+func (p *Plan) CheckDefaultModes() error {
+	for _, name := range p.names {
+		if problems, hint := p.lintWholeInput(name), p.wholeModeHint(name); len(problems) > 0 && hint != "" {
+			return fmt.Errorf("role %s %s%s", name, problems[0], hint)
+		}
+	}
+	return nil
 }

@@ -56,6 +56,23 @@ func Commands(argv []string, text string) []Command {
 // NeedsAllLines reports whether c is a known tool whose output depends on several lines of its input.
 func (c Command) NeedsAllLines() bool { return c.Across && !c.Doubt }
 
+// HasSubstitution reports whether a command, which is given as for Commands, has a $(…). That may consume its input.
+func HasSubstitution(argv []string, text string) (found bool) {
+	if len(argv) > 0 {
+		text = classifyWords(literalWords(argv)).script
+	}
+	file, _, err := parseShell(text)
+	if err != nil {
+		return false
+	}
+	syntax.Walk(file, func(node syntax.Node) bool {
+		_, isSubstitution := node.(*syntax.CmdSubst)
+		found = found || isSubstitution
+		return !found
+	})
+	return found
+}
+
 // orderedSortFlag matches the flags with which the result of sort depends on the order of its input.
 var orderedSortFlag = regexp.MustCompile(`^(-[a-zA-Z]*[sumcC]|--(st|u|m|ch))`)
 

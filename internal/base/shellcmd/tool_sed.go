@@ -101,6 +101,11 @@ func (s *sedAnalyzer) checkCommand() {
 	case '$', '=', '0', '1', '2', '3', '4', '5', '6', '7', '8', '9':
 		s.cmd.markCrossLine("counts lines")
 	case 'n', 'N', 'D', 'h', 'H', 'x', 'q', 'Q':
+		// With an exit code, as in q65, the script may only reject a line.
+		if code := strings.TrimLeft(s.rest, " 0"); (b == 'q' || b == 'Q') && strings.IndexAny(code, "123456789") == 0 {
+			s.cmd.markUncertain("has the command " + string(b))
+			return
+		}
 		s.cmd.markCrossLine("has the command " + string(b) + ", which works across lines")
 	default:
 		s.cmd.markUncertain("has the command " + string(rune(b)))
