@@ -47,7 +47,7 @@ func FuzzUnicodeClassesKeepASCII(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text, input string) {
 		expanded, err := WithUnicodeClasses(text)
 		if err != nil || len(text) > 100 || strings.ContainsFunc(input, func(r rune) bool { return r >= utf8.RuneSelf || r == '\v' }) {
-			t.Skip()
+			t.Skip("only short patterns over ASCII must agree, and only the Unicode \\s matches a vertical tab")
 		}
 		before, beforeErr := regexp.Compile(text)
 		after, afterErr := regexp.Compile(expanded)
