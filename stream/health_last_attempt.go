@@ -148,6 +148,19 @@ func (h *healthTracker) awaitRefundDecision(ctx context.Context, b *Batch, isLin
 	}
 }
 
+// statusOfDelivery returns this node's health status for the purpose of settling a record that arrived on receiver.
+//
+// A sender closes a keyed link when it ejects the node, and its assessment then no longer counts in the inlet's status. A
+// call that was running meanwhile has still failed on an unhealthy node. This does not apply to a merge or an ordered role,
+// whose records outlive their links, and would be retried for ever.
+func (in *Inlet) statusOfDelivery(receiver *Receiver) health.Standing {
+	wasUnhealthy := health.Standing(receiver.health.status.Load()) >= health.Suspect
+	if wasUnhealthy && in.assembly == nil && receiver.isClosed() {
+		return health.Ejected
+	}
+	return in.health.status()
+}
+
 // isClosed acquires Inlet.mu.
 func (r *Receiver) isClosed() bool {
 	r.inlet.mu.Lock()

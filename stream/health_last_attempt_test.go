@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"strconv"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -223,4 +224,40 @@ func TestStreakSurvivesLateSuccesses(t *testing.T) {
 			t.Errorf("with successes after failure %d, the streak is %d, want %d", lateAfter, got, health.MinFailedKeys)
 		}
 	}
+}
+
+// A sender closes a keyed link when it ejects the node, and the inlet then no longer has that sender's assessment. A last
+// attempt that was running at that moment must not make a dead letter.
+func TestLastAttemptThatOutlastsItsLink(t *testing.T) {
+	const records = 800
+	synctest.Test(t, func(t *testing.T) {
+		hr := newHealthRig(t, 3, true)
+		began := time.Now()
+		var slowRecord atomic.Int64 // the first record that reaches node 0 after one second
+		var isBroken atomic.Bool
+		for node := range hr.size {
+			work := Each(func(ctx context.Context, r Record, _ Emitter) error {
+				if node != 0 || time.Since(began) < time.Second {
+					return nil
+				}
+				number := int64(numberOf(string(r.Body)))
+				slowRecord.CompareAndSwap(0, number)
+				if number != slowRecord.Load() { // The node breaks once the last attempt of that record has begun.
+					return errIf(isBroken.Load(), errNoModel)
+				}
+				if r.Attempt == 3 {
+					isBroken.Store(true)
+					for hr.inlets[0].health.status() != health.Unrated && wait.Sleep(ctx, time.Millisecond) == nil {
+					}
+				}
+				return errNoModel
+			})
+			hr.linkNode(node, hr.inlet(InletConfig{Role: "work", Handler: work, Capacity: 4, Attempts: 3, Backoff: Backoff{}.OrDefault(),
+				Dead: hr.dead.Dead}))
+		}
+		hr.run(&intervalReader{numberedReader{n: records}, 50 * time.Millisecond})
+		if hr.ejectedNodes() != "w0" || len(hr.dead.stored) > 0 {
+			t.Errorf("ejected %q with the dead letters %q, want w0 and none", hr.ejectedNodes(), hr.dead.all())
+		}
+	})
 }

@@ -144,12 +144,12 @@ func (in *Inlet) handleFailedRecord(ctx context.Context, b *Batch, i int, err er
 	if ctx.Err() != nil { // the record is redelivered when its link closes
 		return false
 	}
+	receiver, seq := inboundLink(t)
 	step := retry.Decide(retry.Facts{
 		Err: err, Class: classOf(err), Attempt: rec.Attempt, MaxAttempts: in.cfg.Attempts, SharedCall: b.Len() > 1,
 		KeepsOrder: b.emitters[i].keyed || in.assembly != nil, HasDeadLetters: in.deadLetters.hasDestination(),
-		Node: in.health.status(), Breaker: decision,
+		Node: in.statusOfDelivery(receiver), Breaker: decision,
 	})
-	receiver, seq := inboundLink(t)
 	// CodeRetry uses no attempt, which is right for retry.ActionWait.
 	n := wire.Nack{Seq: seq, Code: wire.CodeRetry, Exit: uint64(ExitCode(err)), Reason: err.Error(), After: uint64(step.Delay.Milliseconds())}
 	if errors.Is(err, takeover.ErrLoading) {
