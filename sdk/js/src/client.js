@@ -13,7 +13,7 @@ const STATUS_GONE = 410;
 
 /** @typedef {{state: string, result?: unknown, failure?: {role?: string, reason?: string}, gone?: boolean}} JobStatus */
 
-/** A submitted job. Get one from Client.submit. */
+/** A submitted job. Get one from Client.submit or Client.job. */
 export class Job {
   #transport;
   #status;
@@ -83,7 +83,7 @@ export class Job {
    * @param {Record<string, string>} [query]
    */
   async #update(request, query) {
-    const path = `/v1/jobs/${escapeName(this.id)}?${new URLSearchParams({ pipeline: this.pipeline, ...query })}`;
+    const path = jobPath(this.pipeline, this.id, query);
     const status = await requestStatus(this.#transport, this.id, { ...request, path });
     if (!this.#hasEnded()) this.#status = status; // A concurrent request may have brought the end.
   }
@@ -117,6 +117,18 @@ export class Client {
   async submit(pipeline, doc, { id = "", delay = 0, priority = 0 } = {}) {
     const query = { id: String(id ?? "") || newJobId(), delay: formatDuration(delay), priority: String(priority) };
     return this.#submit(pipeline, encode(doc), query);
+  }
+
+  /**
+   * Fetches the job with that ID, which another process may have submitted. Rejects with RequestRejected, with the
+   * status 404, if the pipeline has no such job.
+   * @param {string} pipeline
+   * @param {string} id
+   */
+  async job(pipeline, id) {
+    id = String(id);
+    const status = await requestStatus(this.#transport, id, { method: "GET", path: jobPath(pipeline, id) });
+    return new Job(this.#transport, pipeline, id, status);
   }
 
   /**
@@ -188,6 +200,15 @@ async function requestStatus(transport, id, request) {
  */
 function hasStatus(error, status) {
   return error instanceof RequestRejected && error.status === status;
+}
+
+/**
+ * @param {string} pipeline
+ * @param {string} id
+ * @param {Record<string, string>} [query]
+ */
+function jobPath(pipeline, id, query) {
+  return `/v1/jobs/${escapeName(id)}?${new URLSearchParams({ pipeline, ...query })}`;
 }
 
 function newJobId() {

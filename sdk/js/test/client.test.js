@@ -32,6 +32,13 @@ test("timeout and cancel", async () => {
   await assert.rejects(job.result(), { state: "cancelled" });
 });
 
+test("a job is fetched by its ID", async () => {
+  await client.submit("echo", 7, { id: "fetched-1.js" });
+  assert.equal(await (await client.job("echo", "fetched-1.js")).result(), 7);
+  await assert.rejects(client.job("echo", "never-submitted"), { status: 404 });
+  await assert.rejects(client.job("echo", ""), { name: "RequestRejected" });
+});
+
 test("map outlasts the history", async () => {
   const early = await client.submit("echo", 1, { delay: 3_600_000 });
   await (await client.submit("echo", 1, { id: early.id })).cancel();

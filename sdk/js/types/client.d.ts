@@ -9,7 +9,7 @@ export type JobStatus = {
     gone?: boolean;
 };
 /** @typedef {{state: string, result?: unknown, failure?: {role?: string, reason?: string}, gone?: boolean}} JobStatus */
-/** A submitted job. Get one from Client.submit. */
+/** A submitted job. Get one from Client.submit or Client.job. */
 export declare class Job {
     #private;
     pipeline: string;
@@ -64,6 +64,13 @@ export declare class Client {
         delay?: number;
         priority?: number;
     }): Promise<Job>;
+    /**
+     * Fetches the job with that ID, which another process may have submitted. Rejects with RequestRejected, with the
+     * status 404, if the pipeline has no such job.
+     * @param {string} pipeline
+     * @param {string} id
+     */
+    job(pipeline: string, id: string): Promise<Job>;
     /**
      * Yields the result of a job for each document, in order, with at most bufferSize jobs open. The first failure throws
      * JobFailed. When the iteration ends early, the open jobs continue in the cluster.

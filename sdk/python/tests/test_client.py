@@ -35,6 +35,15 @@ class ClientTest(unittest.TestCase):
         self.assertEqual((job.done(), job.cancel()), (False, True))
         self.assertRaisesRegex(JobFailed, "cancelled", job.result)
 
+    def test_job_is_fetched_by_its_id(self):
+        self.connect().submit("echo", 7, id="fetched-1.py")
+        client = self.connect()
+        self.assertEqual(client.job("echo", "fetched-1.py").result(), 7)
+        for unknown in ("never-submitted", ""):
+            with self.assertRaises(RequestRejected) as caught:
+                client.job("echo", unknown)
+            self.assertEqual(caught.exception.status, 404)
+
     def test_map_outlasts_the_history(self):
         client = self.connect()
         early = client.submit("echo", 1, delay=3600)

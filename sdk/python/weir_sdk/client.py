@@ -33,7 +33,7 @@ class _JobStatus(TypedDict, total=False):
 
 
 class Job:
-    """A submitted job, which `pipeline` and `id` identify. Get one from Client.submit."""
+    """A submitted job, which `pipeline` and `id` identify. Get one from Client.submit or Client.job."""
 
     def __init__(self, transport: Transport, pipeline: str, job_id: str) -> None:
         self.pipeline = pipeline
@@ -134,6 +134,15 @@ class Client:
         seconds = delay.total_seconds() if isinstance(delay, timedelta) else delay
         job = Job(self._transport, pipeline, _new_job_id() if id is None or id == "" else str(id))
         job._submit(encode(doc).encode(), delay=_format_duration(seconds), priority=priority)
+        return job
+
+    def job(self, pipeline: str, id: str) -> Job:
+        """Fetch the job with that ID, which another process may have submitted.
+
+        Raise RequestRejected, with the status 404, if the pipeline has no such job.
+        """
+        job = Job(self._transport, pipeline, str(id))
+        job._update("GET", job._path())
         return job
 
     def map(self, pipeline: str, docs: Iterable[object], *, buffersize: int = 32) -> Iterator[Any]:
