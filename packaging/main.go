@@ -1,6 +1,6 @@
-// Command packaging implements make dist. It writes to dist/ an archive for each target, a Debian package for each
-// Linux target, one OCI image for all Linux targets, and their checksums. Run it in its own directory, with targets
-// such as linux/amd64 as arguments.
+// Command packaging implements make dist. It writes to dist/ an archive and a Python wheel for each target, a Debian
+// package for each Linux target, one OCI image for all Linux targets, and their checksums. Run it in its own directory,
+// with targets such as linux/amd64 as arguments.
 //
 // The output is reproducible. It depends only on the sources, the Go release and SOURCE_DATE_EPOCH, and not on git,
 // the directory, the clock or the umask. The command is a separate module, so that the libraries for Debian packages
@@ -121,8 +121,8 @@ func newRelease(workDir string) (*release, error) {
 	return r, err
 }
 
-// packageTarget builds weir for target, and adds its archive and, on Linux, its Debian package to artifacts. It
-// returns the files of the archive.
+// packageTarget builds weir for target, and adds its archive, its wheel and, on Linux, its Debian package to artifacts.
+// It returns the files of the archive.
 func (r *release) packageTarget(target string, artifacts fileTree) (fileTree, error) {
 	weirPath, err := r.buildBinary(target)
 	if err != nil {
@@ -142,6 +142,11 @@ func (r *release) packageTarget(target string, artifacts fileTree) (fileTree, er
 			return nil, err
 		}
 	}
+	wheelName, wheel, err := r.buildWheel(target, files)
+	if err != nil {
+		return nil, err
+	}
+	artifacts[wheelName] = wheel
 	name := fmt.Sprintf("weir_%s_%s_%s", r.version, system, arch)
 	artifacts[name+".tar.gz"], err = r.buildArchive(name, files)
 	return files, err

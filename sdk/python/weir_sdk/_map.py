@@ -6,7 +6,6 @@ import json
 import os
 import re
 import selectors
-import shutil
 import subprocess
 import sys
 from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
@@ -14,6 +13,7 @@ from contextlib import ExitStack, suppress
 from typing import Any
 
 from ._codec import decode_exactly, encode
+from ._executable import find_weir
 from ._imports import ARGV_VARIABLE
 from ._map_inputs import INPUT_LIST_VARIABLE, listing_opened_files
 from ._map_pickle import StablePickler
@@ -89,9 +89,7 @@ def map(
         raise TypeError("accept cannot read a pickled result: raise an exception in the function instead")
     if keep and (forget or data_dir is None):
         raise ValueError("keep needs data_dir, and cannot be combined with forget")
-    executable = shutil.which("weir")
-    if executable is None:
-        raise WeirError("weir_sdk.map needs the program weir, which is not on the PATH")
+    executable = find_weir()
     project_keys = dict(project) if isinstance(project, dict) else {"dir": project} if project else {}
     project_dir = os.fspath(project_keys.get("dir", ".")) if project_keys else None
     data_dir = None if data_dir is None else os.path.abspath(data_dir)
@@ -100,7 +98,7 @@ def map(
     is_script = getattr(function, "__module__", "") == "__main__" and not source.module_text
 
     role: dict[str, Any] = {"function": source.reference, "outage": "off"}
-    command = [os.path.abspath(executable), "run"]
+    command = [executable, "run"]
     # Variables such as WEIR_LIMIT would set flags.
     environment = {name: value for name, value in os.environ.items() if not name.startswith("WEIR_")}
     if on:
