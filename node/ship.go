@@ -200,12 +200,16 @@ func (sh *shipManager) prepareRole(ctx context.Context, p topology.Pipeline, r t
 		release()
 		return nil, nil, unwrapConfigError(err)
 	}
-	forgetVersion := sh.recordReadyVersion(p, r)
+	version := &roleVersion{p, r}
+	forgetVersion := sh.recordReadyVersion(version)
 	return func(topology.Pipeline, topology.Role) (Role, error) {
 		role, err := assemble.BuildRole(rolePlan, p.Name+"/"+r.Name, env)
 		// Premises returns the role's start-up dependencies: an encoding of what it reads from the pipeline in the Raft log only
 		// when it starts. The runner restarts the role when they change.
 		role.Premises = assemble.StartupDependencies(rolePlan, r.Name)
+		if kind := rolePlan.Kind(r.Name); p.Owner == "" && (kind == plan.KindProgram || kind == plan.KindWhole) {
+			role.CodeVersion = func() string { return sh.runningCode(version) }
+		}
 		return role, err
 	}, func() { forgetVersion(); release() }, nil
 }

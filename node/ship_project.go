@@ -13,11 +13,13 @@ import (
 	"sync"
 	"time"
 
+	"weir/internal/assemble"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
 	"weir/internal/project"
 	"weir/internal/project/environment"
 	"weir/internal/ship"
+	"weir/node/api"
 	"weir/node/peers"
 	"weir/node/runner"
 	"weir/node/spec"
@@ -75,11 +77,21 @@ type roleVersion struct {
 	role     topology.Role
 }
 
-// recordReadyVersion makes r the version that loadBuiltPlan falls back on, until another is recorded or forget is called.
-func (sh *shipManager) recordReadyVersion(p topology.Pipeline, r topology.Role) (forget func()) {
-	key, version := runner.Key{Pipeline: p.Name, Role: r.Name}, &roleVersion{p, r}
+// recordReadyVersion makes version the one that loadBuiltPlan falls back on, until another is recorded or forget is called.
+func (sh *shipManager) recordReadyVersion(version *roleVersion) (forget func()) {
+	key := runner.Key{Pipeline: version.pipeline.Name, Role: version.role.Name}
 	sh.readyVersions.Store(key, version)
 	return func() { sh.readyVersions.CompareAndDelete(key, version) }
+}
+
+// runningCode returns the version of the code of a role that was built from version. A role in `mode: whole` is not built again
+// for a new one, and runs the last that is ready.
+func (sh *shipManager) runningCode(version *roleVersion) string {
+	ready, hasReady := sh.readyVersions.Load(runner.Key{Pipeline: version.pipeline.Name, Role: version.role.Name})
+	if hasReady && version.role.Kind == topology.KindWhole {
+		version = ready.(*roleVersion)
+	}
+	return api.ShippedCodePrefix + assemble.CodeHash(version.role.Spec, version.pipeline.BundleOf(version.role))
 }
 
 // loadBuiltPlan is like loadShippedPlan, but loads the role's last ready version while the environment of r is not built. It

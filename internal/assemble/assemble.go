@@ -10,6 +10,7 @@ import (
 	"io"
 	"log/slog"
 	"strings"
+	"sync/atomic"
 
 	"weir/internal/base/platform"
 	"weir/internal/base/resources"
@@ -78,6 +79,8 @@ type roleBuilder struct {
 	result runner.Role
 
 	project *project.Environment // nil unless the role runs a program of a project
+
+	codeVersion atomic.Pointer[string] // nil unless trackCodeVersion applies to the role
 }
 
 // BuildRole builds one role of a plan. role has the form "role" or "pipeline/role". If a program cannot be run, the
@@ -110,6 +113,9 @@ func BuildRole(p *plan.Plan, role string, env Env) (runner.Role, error) {
 	b.result.Inspect = b.inspect
 	if err := b.build(); err != nil {
 		return runner.Role{}, fmt.Errorf("role %s: %w", name, err)
+	}
+	if b.codeVersion.Load() != nil {
+		b.result.CodeVersion = func() string { return *b.codeVersion.Load() }
 	}
 	if err := b.addConverters(); err != nil {
 		return runner.Role{}, err
@@ -162,6 +168,7 @@ func (b *roleBuilder) programConfig() worker.Config {
 	b.chooseVirtualenv(&cfg)
 	b.recordReads(&cfg)
 	b.passColumnTypes(&cfg)
+	b.trackCodeVersion(&cfg)
 	return cfg
 }
 

@@ -248,6 +248,7 @@ func writePipelines(b *strings.Builder, pipelines []api.Pipeline) {
 		}
 		writeCounterResetNotice(b, p)
 		writeIdleReasons(b, p)
+		writeCodeVersions(b, p)
 		for _, d := range p.Dead {
 			name := p.Name + "/" + d.Role
 			fmt.Fprintf(b, "%s: dead letters: %s: weir dead list %s\n", name, formatCount(uint64(d.Letters)), name)

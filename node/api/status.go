@@ -233,6 +233,8 @@ type Pipeline struct {
 	// EditedModules has no entry for most roles.
 	EditedModules map[string][]string `json:"edited_modules,omitempty" doc:"by role, the modules of which a node has loaded different versions"`
 
+	Code []RoleCode `json:"code,omitempty" doc:"on long-running nodes, one for each role that runs a program or a function"`
+
 	Shards []Shard `json:"shards,omitempty" doc:"where the state of its roles is"`
 	// NoCopy has the warnings about under-replicated state.
 	NoCopy []string `json:"no_copy,omitempty" doc:"a sentence for each role whose state lacks its second copy"`

@@ -45,6 +45,7 @@ func (v Survey) Pipeline(s *state.State, p state.Pipeline, unreachable []string)
 	out.Watermarks = v.roleWatermarks(p)
 	out.Calls, out.NodeCalls = v.roleCalls(p.Pipeline), v.nodeCalls(p.Pipeline)
 	out.EditedModules = v.editedModules(p.Name)
+	out.Code = v.roleCode(s, p)
 	out.Shards = Shards(s, p)
 	out.NoCopy = describeUnderReplicated(p, out.Shards) // the shards that lack a backup
 	// The pipeline has finished once every tap, sink and whole-input role is in confirmed, and nothing has set unfinished.

@@ -130,6 +130,9 @@ type Role struct {
 	IsFunction bool `json:"is_function,omitempty"`
 	HasBody    bool `json:"has_body,omitempty"`
 
+	// Code is the version of the code of a role that runs a program.
+	Code string `json:"code,omitempty"`
+
 	// RejectedRequests counts the requests that an HTTP tap has rejected, by status.
 	RejectedRequests map[int]uint64 `json:"rejected_requests,omitempty"`
 	// EmptyGets counts the GET requests that an HTTP tap has taken for health checks.

@@ -123,6 +123,9 @@ func (rr *roleRunner) report() report.Role {
 	}
 	out.LongestFile, out.LongestFileTime = rr.fileScope.LongestRunning()
 	out.Calls = callStats(rr.cfg.Handler)
+	if version, _ := rr.codeVersion.Load().(func() string); version != nil {
+		out.Code = version()
+	}
 	if c, ok := rr.cfg.Handler.(fieldpath.MissingCounter); ok {
 		out.Fields = c.Missing() // field paths that lines have lacked
 	}

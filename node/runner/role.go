@@ -59,6 +59,8 @@ type Role struct {
 	// Digests returns the hashes of the program's files by name, for "weir plan". It is nil if there are no such files.
 	// Any goroutine may call it.
 	Digests func() map[string]string
+	// CodeVersion returns the version of the role's code for "weir status". It may be nil, and is set by weir. Any goroutine may call it.
+	CodeVersion func() string
 	// Inspect compares the input of a Tap with what was read under the claims, or examines the table of a Sink. Any
 	// goroutine may call it. It is set by weir.
 	Inspect func(context.Context, []state.Claim) connector.Inspection

@@ -66,6 +66,8 @@ type roleRunner struct {
 
 	ready chan struct{} // closed when the role can accept records
 
+	codeVersion atomic.Value // the CodeVersion of cfg, or of the role that has replaced its handler
+
 	failedLines atomic.Uint64 // lines in the dead letters that the role has stored
 	deadLimit   deadLimit
 
@@ -125,6 +127,7 @@ func maxSliceBytes(roles ...topology.Role) int {
 func newRoleRunner(ctx context.Context, env *nodeEnv, s *clusterstate.State, p clusterstate.Pipeline, r topology.Role, cfg Role) *roleRunner {
 	rr := &roleRunner{nodeEnv: env, key: Key{p.Name, r.Name}, cfg: cfg, createdIndex: p.Created, exited: make(chan struct{}), ready: make(chan struct{})}
 	rr.scheduledRunID = p.Round()
+	rr.codeVersion.Store(cfg.CodeVersion)
 	rr.startedAt = time.Now()
 	// A claim with Next > 0 has a checkpoint, so some input was acked. A pipeline whose taps read on a schedule never counts
 	// as resumed.

@@ -277,6 +277,7 @@ func (rr *roleRunner) tryHotSwap(sh *shipment, p state.Pipeline, r topology.Role
 		return false
 	}
 	rr.retainShipment(sh, sw.swap(cfg.Handler))
+	rr.codeVersion.Store(cfg.CodeVersion)
 	// A slow role journals its outputs under a fingerprint of its program, which cfg.Version computes. Switch to the new one.
 	rr.slowCalls = slowCallConfig{fingerprint: cfg.Version}
 	rr.configureSlowCalls()
