@@ -205,7 +205,7 @@ github.com/itchyny/timefmt-go      <- internal/expr/jq
 github.com/robfig/cron             <- internal/base/cron
 mvdan.cc/sh                        <- internal/base/glob, internal/base/shellcmd
 github.com/bmatcuk/doublestar      <- internal/base/glob
-github.com/pelletier/go-toml       <- internal/project packaging
+github.com/pelletier/go-toml       <- internal/project, packaging
 golang.org/x/text                  <- internal/project, internal/configkey, internal/connector/csv, internal/connector/text, internal/connector/filetable
 github.com/spf13/cobra             <- internal/cli, internal/cli/simcmd
 github.com/spf13/pflag             <- internal/cli
