@@ -101,6 +101,9 @@ type Config struct {
 	// Others returns the live peers that have a Raft log. The node may open watch streams to them even if they are missing
 	// from its roster. May be nil.
 	Others func() []topology.NodeID
+	// AnnouncedVoters returns the live nodes of this cluster that claim to be voters. After a recovery, some of them may
+	// vote in another log. May be nil.
+	AnnouncedVoters func() []topology.NodeID
 	// Progress returns a counter that advances while the leader's other work, the orchestrator, makes progress. If the
 	// counter stalls, the leader steps down. Nil disables this check.
 	Progress func() uint64
@@ -131,6 +134,9 @@ type Consensus struct {
 	progressCount func() uint64                       // Config.Progress, may be nil
 	clusterEnding func() bool                         // Config.ClusterEnds, may be nil
 	isLeaving     func() bool                         // Config.Leaving, may be nil
+
+	announcedVoters func() []topology.NodeID       // Config.AnnouncedVoters, may be nil
+	newerLog        atomic.Pointer[newerLogSource] // where watchLoop can fetch a newer log; nil if none is known
 
 	// electionWon wakes stepDownLoop, since an election changes the State only once its winner can commit.
 	electionWon chan struct{}
@@ -220,7 +226,7 @@ func New(c Config) (*Consensus, error) {
 	return &Consensus{
 		id: c.ID, bootstrap: c.Bootstrap && !c.AwaitsRestore, seeds: c.Seeds, net: c.Net, store: store, stagedBackup: staged,
 		log: c.Log, hooks: c.Hooks, slack: c.Slack, peerSlack: c.PeerSlack,
-		livePeers: c.Others, progressCount: c.Progress,
+		livePeers: c.Others, announcedVoters: c.AnnouncedVoters, progressCount: c.Progress,
 		clusterEnding:    c.ClusterEnds,
 		isLeaving:        c.Leaving,
 		latencies:        raftnode.NewLatencies(store, roundTripsOf(c.Net)),

@@ -50,6 +50,8 @@ type testMember struct {
 	stuck       atomic.Bool            // its orchestrator makes no progress
 	leaving     atomic.Bool
 	diskFull    atomic.Bool
+
+	gossipedVoters atomic.Pointer[[]topology.NodeID] // the result of Config.AnnouncedVoters; nil means none
 }
 
 // commit runs a transaction of the member's store.
@@ -106,6 +108,12 @@ func (f *testNetwork) start(i int) *testMember {
 		return 0
 	}
 	c.Leaving = m.leaving.Load
+	c.AnnouncedVoters = func() []topology.NodeID {
+		if ids := m.gossipedVoters.Load(); ids != nil {
+			return *ids
+		}
+		return nil
+	}
 	m.enableFaultInjection(&c)
 	if i > 1 {
 		c.Seeds = []string{testNode(1).Addr}

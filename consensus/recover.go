@@ -19,10 +19,15 @@ import (
 //  1. The caller collects the newest State, the result of applying the log, from each surviving node (Newest, NewestOf).
 //  2. Recover starts a new raft log from the newest of them, with this node as the only voter. The new log starts at a
 //     far higher index, so that it never reuses the index of a lost entry. State.Began records that index.
-//  3. Other nodes adopt the new log when they see it. Voters of the old log keep checking their peers for a newer log,
-//     and discard their raft state when they find one.
+//  3. Other nodes adopt the new log when they see it. Voters of the old log then discard their raft state.
 //
 // The voters of the old log cannot undo a recovery, because every node prefers the log that began at the higher index.
+// But if they return while they cannot reach the new log, they elect a leader, and their observers stop looking for
+// another. Two rules end that as soon as the two sides are connected, however many nodes there are:
+//
+//   - Each voter queries the nodes that announce a vote in gossip which its own log does not list. The new log never lists
+//     a node that still votes in the old one, so its voters query all of those.
+//   - A query and its response both say where the sender's log began. Whichever node has the older log fetches the newer.
 
 const (
 	// newerLogCheckInterval is how often a voter that has a leader checks another node for a newer log. The cluster may
@@ -120,6 +125,40 @@ func (c *Consensus) handleRecoverRequest(ctx context.Context, s *state.State) er
 	}
 	c.setVoter(v)
 	return nil
+}
+
+// checkUnlistedVoters compares logs with each node that announces a vote which this node's log does not list. Except
+// briefly during a change of the voters, such a node votes in another log.
+func (c *Consensus) checkUnlistedVoters(ctx context.Context) {
+	if c.announcedVoters == nil {
+		return
+	}
+	for _, id := range c.announcedVoters() {
+		if id != c.id && !c.State().Votes(id) {
+			c.checkForNewerLog(ctx, watchTarget{id: id})
+		}
+	}
+}
+
+// newerLogSource is a node whose request has shown that its log began later than this node's.
+type newerLogSource struct {
+	id    topology.NodeID
+	began uint64
+}
+
+// recordNewerLog remembers the sender of r if it has a newer log. The log is fetched by watchLoop, so that many such
+// requests cause only one transfer.
+func (c *Consensus) recordNewerLog(from topology.NodeID, r watchRequest) {
+	if s := c.State(); r.LogID == s.LogID && r.Began > s.Began {
+		c.newerLog.Store(&newerLogSource{from, r.Began})
+	}
+}
+
+// fetchRecordedLog adopts the log that recordNewerLog has found, unless this node has received it in the meantime.
+func (c *Consensus) fetchRecordedLog(ctx context.Context) {
+	if source := c.newerLog.Swap(nil); source != nil && source.began > c.State().Began {
+		c.checkForNewerLog(ctx, watchTarget{id: source.id})
+	}
 }
 
 // checkForNewerLog adopts the State of peer if it belongs to a log that was started by a later recovery. It first

@@ -86,6 +86,47 @@ func TestRecoverAfterQuorumLoss(t *testing.T) {
 	}
 }
 
+// The old voters have a leader while a recovered log runs beside them. Neither side has the other in its roster or among
+// its seeds, so no node finds the other log by chance. It is enough that one side's gossip shows the other's voters.
+func TestOldLogEndsOnceItsVotersMeetTheNewOne(t *testing.T) {
+	for _, observant := range []string{"old", "new"} {
+		t.Run("gossip reaches the "+observant+" side", func(t *testing.T) {
+			withTestNetwork(t, func(t *testing.T, net *testNetwork) {
+				ms := net.startCluster(5, 3)
+				old, seed := ms[:4], ms[4]
+				net.seeds = []string{seed.node.Addr}
+				recovered := net.start(6)
+				awaitState(t, recovered, 5*time.Second, "with the log", func(s *state.State) bool { return len(s.Voters) == 3 })
+				net.crash(seed)
+				net.isolate(recovered, true)
+				awaitState(t, recovered, 2*quorumTimeout, "without a quorum", func(*state.State) bool { return !recovered.Quorum() })
+				recoverAt(t, recovered)
+				if err := recovered.Propose(recovered.ctx, state.Evict(false, "n1", "n2", "n3", "n4", "n5")); err != nil {
+					t.Fatal(err)
+				}
+				// The recovered node may still query the nodes that it had chosen before their eviction.
+				time.Sleep(time.Minute)
+				net.isolate(recovered, false)
+				time.Sleep(time.Minute)
+				if !old[0].IsLeader() || old[0].State().Began != 0 {
+					t.Fatal("the old log has ended without gossip, so the test shows nothing")
+				}
+
+				voters := []topology.NodeID{"n1", "n2", "n3", "n6"}
+				for _, m := range map[string][]*testMember{"old": old, "new": {recovered}}[observant] {
+					m.gossipedVoters.Store(&voters)
+				}
+				deadline := time.Now().Add(2 * idleLogCheckInterval)
+				for _, m := range old {
+					awaitState(t, m, time.Until(deadline), "an observer of the new log", func(s *state.State) bool {
+						return s.Began == recovered.State().Began && !m.HasVote()
+					})
+				}
+			})
+		})
+	}
+}
+
 // After two concurrent recoveries, a single log remains.
 func TestConcurrentRecoveriesConverge(t *testing.T) {
 	withTestNetwork(t, func(t *testing.T, net *testNetwork) {

@@ -65,6 +65,7 @@ type watchRequest struct {
 	Version int    `json:"version"`
 	LogID   uint64 `json:"log_id"`
 	Index   uint64 `json:"index"`
+	Began   uint64 `json:"began,omitempty"` // first log index after the sender's last recovery; ignored by release 0.11.0
 	Rules   int    `json:"rules,omitempty"` // the newest feature version that the observer supports; read by release 0.11.0
 	Ask     string `json:"ask,omitempty"`   // the kind of query, if any: queryHashes, queryState or queryNewest
 	Rests   bool   `json:"rests,omitempty"` // always set, since release 0.11.0 needs it to use idle mode
@@ -76,7 +77,7 @@ type watchRequest struct {
 
 // newWatchRequest returns the request of a node whose current State is s.
 func newWatchRequest(s *state.State) watchRequest {
-	return watchRequest{Version: watchVersion, LogID: s.LogID, Index: s.Index, Rules: state.NewestRules(), Rests: true}
+	return watchRequest{Version: watchVersion, LogID: s.LogID, Index: s.Index, Began: s.Began, Rules: state.NewestRules(), Rests: true}
 }
 
 // watchFrame is a message from the watched node: its status, plus any new entries.
@@ -122,12 +123,12 @@ type watchTarget struct {
 func (c *Consensus) HandleWatch(ctx context.Context, from topology.NodeID, conn net.Conn) {
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
-	if err := c.serveWatch(ctx, conn); err != nil && ctx.Err() == nil {
+	if err := c.serveWatch(ctx, from, conn); err != nil && ctx.Err() == nil {
 		c.log.Debug("watch by a node ends", "peer", from, "err", err)
 	}
 }
 
-func (c *Consensus) serveWatch(ctx context.Context, conn net.Conn) error {
+func (c *Consensus) serveWatch(ctx context.Context, from topology.NodeID, conn net.Conn) error {
 	var r watchRequest
 	if err := conn.SetReadDeadline(time.Now().Add(watchWriteTimeout)); err != nil {
 		return err
@@ -135,6 +136,7 @@ func (c *Consensus) serveWatch(ctx context.Context, conn net.Conn) error {
 	if err := wire.ReadFrame(conn, maxWatchRequestBytes, &r); err != nil {
 		return fmt.Errorf("read request: %w", err)
 	}
+	c.recordNewerLog(from, r)
 	if r.Ballot != nil {
 		f := c.handleBallot(*r.Ballot)
 		f.Write = c.latencies.OwnWrite()
@@ -282,6 +284,7 @@ func (c *Consensus) watchLoop(ctx context.Context) {
 	var last watchTarget
 	var checkedAt time.Time
 	for ctx.Err() == nil {
+		c.fetchRecordedLog(ctx)
 		replicating, interval := c.isReplicating(), newerLogCheckInterval
 		idle := replicating && c.isLogIdle()
 		if idle {
@@ -299,10 +302,13 @@ func (c *Consensus) watchLoop(ctx context.Context) {
 				last, queue = queue[0], queue[1:]
 				if replicating {
 					c.checkForNewerLog(ctx, last)
-					checkedAt = time.Now()
 				} else {
 					pause = c.watchPeer(ctx, last)
 				}
+			}
+			if replicating {
+				c.checkUnlistedVoters(ctx)
+				checkedAt = time.Now()
 			}
 		}
 		_ = wait.Sleep(ctx, c.tickInterval(pause, idle)) // The loop condition checks ctx.

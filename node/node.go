@@ -206,7 +206,7 @@ func (n *Node) buildComponents() error {
 		ID: n.self.ID, Bootstrap: len(n.cfg.Join) == 0, Seeds: n.cfg.Join, Net: consensusTransport{n}, Store: n.dir.raftStore, Log: n.log,
 		Hooks: n.cfg.Hooks.consensusHooks(func() *state.State { return n.consensus.State() }),
 		Slack: n.slack.extraWait, PeerSlack: n.peerSlack.lookup,
-		Others: n.membersWithRaftLog, AwaitsRestore: fullbackup.IsStaged(n.cfg.DataDir),
+		Others: n.membersWithRaftLog, AnnouncedVoters: n.announcedVoters, AwaitsRestore: fullbackup.IsStaged(n.cfg.DataDir),
 		Progress: func() uint64 { return n.orchestrator.Steps() }, ClusterEnds: n.isClusterStopping,
 		Leaving:   func() bool { return n.cfg.Ephemeral || n.runner.Leaving() },
 		UntilTick: func(period time.Duration) time.Duration { return n.gossip.UntilTick(period) },

@@ -76,6 +76,17 @@ func (n *Node) membersWithRaftLog() (ids []topology.NodeID) {
 	return ids
 }
 
+// announcedVoters returns the live gossip members of this node's cluster that claim to be voters.
+func (n *Node) announcedVoters() (ids []topology.NodeID) {
+	logID := n.consensus.State().LogID // A recovery keeps the ID.
+	for _, m := range n.gossip.Members() {
+		if m.State == gossip.StateAlive && m.LogID == logID && m.Voter {
+			ids = append(ids, m.ID)
+		}
+	}
+	return ids
+}
+
 // disconnectOldReleases closes the connections to each node that gossip finds to be too old, until ctx is done.
 func (n *Node) disconnectOldReleases(ctx context.Context) {
 	for wait.For(ctx, n.gossip.OldReleaseFound()) == nil {

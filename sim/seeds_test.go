@@ -61,6 +61,7 @@ func TestShrunkScenarios(t *testing.T) {
 		"one-way-voter-connection.txt":         {8900774, true},
 		"loss-during-path-probe.txt":           {1, false},
 		"recovery-without-response.txt":        {8900387, false},
+		"old-log-beside-recovered.txt":         {1, false},
 		"recovered-partition-is-done.txt":      {1, false},
 		"credit-beyond-maximum.txt":            {8900745, false},
 	} {
