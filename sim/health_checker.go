@@ -87,11 +87,11 @@ func (c *healthChecker) checkFormation(s clusterSample) {
 
 // findLack returns the leader's term if the cluster is complete, or else 0 and what it lacks.
 func findLack(s clusterSample) (term uint64, lack string) {
-	i := slices.IndexFunc(s.views, func(v node.View) bool { return v.Leads })
-	if i < 0 {
+	leaderIndex := slices.IndexFunc(s.views, func(v node.View) bool { return v.Leads })
+	if leaderIndex < 0 {
 		return 0, "it has no leader"
 	}
-	leader, candidates, voters := s.views[i], 0, 0
+	leader, candidates, voters := s.views[leaderIndex], 0, 0
 	for i, m := range s.running {
 		switch id := m.current.id; {
 		case m.current.secretRejected.Load(): // The process has exited.
@@ -99,6 +99,8 @@ func findLack(s clusterSample) (term uint64, lack string) {
 			return 0, fmt.Sprintf("%s has not joined", id)
 		case s.views[i].Term != leader.Term:
 			return 0, fmt.Sprintf("%s does not follow the leader", id)
+		case s.views[i].Leads && i != leaderIndex: // After a recovery, two logs may be in the same term.
+			return 0, fmt.Sprintf("%s leads too", id)
 		case slices.Contains(leader.Voters, id):
 			voters++
 		case !m.ephemeral:

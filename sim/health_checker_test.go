@@ -16,6 +16,7 @@ func TestHealthChecker(t *testing.T) {
 		"healthy":                        func(clusterSample) {},
 		"it has no leader":               func(s clusterSample) { s.views[0].Leads = false },
 		"it has 1 of 3 voters":           func(s clusterSample) { s.views[0].Voters = ids[:1] },
+		"b leads too":                    func(s clusterSample) { s.views[1].Leads = true },
 		"c has not joined":               func(s clusterSample) { s.views[0].Roster = ids[:2] },
 		"c does not follow":              func(s clusterSample) { s.views[2].Term = 1 },
 		"all proposals of b have failed": func(s clusterSample) { s.running[1].current.proposals.failed.Store(true) },
