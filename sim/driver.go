@@ -128,10 +128,10 @@ func (d *scenarioDriver) startStep(i int, st scenarioStep) error {
 	if len(groups) > 0 {
 		targets = groups[0]
 	}
-	if len(targets) == 0 && st.action.groups != nil { // the step has targets, but they select no node
+	if lacksTargets(st.action, groups) || st.action.verb == verbReplay && len(d.cluster.runningMembers()) == 0 {
 		// A "wipe" or "reinstall" step destroys a node with its disk. If its target is random, it is tried again later.
 		if !d.postponeWipe(i, st) {
-			d.addToTimeline(st, ": there is no such node now", true)
+			d.skipStep(st, "there is no such node now")
 		}
 		return nil
 	}
@@ -204,12 +204,30 @@ func (d *scenarioDriver) startStep(i int, st scenarioStep) error {
 	return nil
 }
 
+// lacksTargets reports whether a step can have no effect, because its groups of targets select too few nodes.
+func lacksTargets(a stepAction, groups [][]*member) bool {
+	isEmpty := func(group []*member) bool { return len(group) == 0 }
+	switch {
+	case a.verb == verbPartition:
+		return len(slices.DeleteFunc(slices.Clone(groups), isEmpty)) < 2
+	case a.verb == verbCut, slices.Contains(networkVerbs, a.verb):
+		return slices.ContainsFunc(groups, isEmpty)
+	}
+	return len(groups) > 0 && isEmpty(groups[0])
+}
+
+// skipStep lists a step in the timeline that does not happen, with the reason.
+func (d *scenarioDriver) skipStep(st scenarioStep, reason string) {
+	span := &d.timeline.Faults[d.addToTimeline(st, ": "+reason, true)]
+	span.Text, span.Harmless = "skipped "+span.Text, true
+}
+
 // addToTimeline adds a step to the timeline, and returns its index in Timeline.Faults. Unless the step is instant, its
 // end time is set later.
 func (d *scenarioDriver) addToTimeline(st scenarioStep, suffix string, instant bool) (faultIndex int) {
 	text, _, _ := strings.Cut(st.text, " for ") // the bar in the timeline shows the duration
 	// To stays -1 until the step ends.
-	span := Span{Step: st.text, Text: text + suffix, From: d.net.Now(), To: -1}
+	span := Span{Step: st.text, Text: text + suffix, From: d.net.Now(), To: -1, Harmless: st.action.verb == verbExpect}
 	if instant {
 		span.To = span.From
 	}

@@ -257,7 +257,7 @@ func (r *simRun) publishClock(d *scenarioDriver) {
 	}
 }
 
-// sampleProgress adds a sample, and any new leader, to the timeline, every sampleInterval until the run is finished.
+// sampleProgress adds a sample to the timeline, every sampleInterval until the run is finished.
 func (d *scenarioDriver) sampleProgress(acked func() uint64) error {
 	t := d.timeline
 	now := d.net.Now()
@@ -269,9 +269,6 @@ func (d *scenarioDriver) sampleProgress(acked func() uint64) error {
 		views = append(views, v)
 		sample.Held += v.Held              // bytes of unacked records
 		sample.Led = sample.Led || v.Leads // whether any node is the leader
-		if n := len(t.Elections); v.Leads && (n == 0 || t.Elections[n-1].Term < v.Term) {
-			t.Elections = append(t.Elections, Election{now, m.name, v.Term})
-		}
 	}
 	d.schedule.observe(views, d.maybePaused, d.conditions.worst)
 	snapshot := clusterSample{now, running, views, d.conditions.worst}
@@ -313,7 +310,8 @@ func (r *simRun) finishResult(d *scenarioDriver, h *check.History) {
 	res.Virtual = d.net.Now()
 	res.Nodes, res.Packets = len(d.cluster.members), d.net.Packets()
 	res.packetsBySample = d.packetsBySample
-	res.LeaderChanges = max(len(res.Timeline.Elections)-1, 0)
+	res.Timeline.recordElections(h)
+	res.LeaderChanges = res.Timeline.countLeaderChanges()
 	res.Timeline.End = res.Virtual
 	for i := range res.Timeline.Faults {
 		if f := &res.Timeline.Faults[i]; f.To < f.From {

@@ -130,7 +130,7 @@ func TestUniformSlownessEjectsNoNode(t *testing.T) {
 			s := mustParse(t, name, cluster+text, Shape{})
 			r := Run(Config{Scenario: s, Seed: 1})
 			checkAllAcked(t, r)
-			if ejections := r.History.Reached()[nodeEjectedBranch]; ejections > 0 || r.LeaderChanges > 0 {
+			if ejections := r.History.Reached()[nodeEjectedBranch]; ejections > 0 || len(r.Timeline.Elections) > 1 {
 				t.Errorf("nodes were taken out %d times, and the leaders were %v", ejections, r.Timeline.Elections)
 			}
 			if backlog := r.Read - r.Timeline.Samples[s.Length/sampleInterval].Acked; backlog < r.Read/20 {

@@ -27,7 +27,7 @@ func (p *scenarioParser) validateReplay(words []string) error {
 
 // startReplay executes step i of the scenario, which is a "replay". It asks a random running node, once, to send all dead
 // letters to their roles again, as "weir dead replay --all" does. The run does not end until the node has responded or
-// exited.
+// exited. At least one node must be running.
 //
 // New dead letters may appear at any time, so the checkers need to know which ones existed when. startReplay therefore
 // scans the dead-letter stores three times. The first scan precedes the request's event in the history, and the checkers
@@ -35,9 +35,6 @@ func (p *scenarioParser) validateReplay(words []string) error {
 // only they find, a replay is allowed but not required.
 func (d *scenarioDriver) startReplay(i int, st scenarioStep) {
 	running, h := d.cluster.runningMembers(), d.cluster.history
-	if len(running) == 0 {
-		return
-	}
 	// Pick one of the simulated machines, which this package calls members, by a hash of the seed and the step.
 	machine := running[st.randomBits(d.cluster.seed)%uint64(len(running))]
 	process := machine.current // the node process that runs on the machine

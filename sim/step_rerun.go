@@ -35,9 +35,7 @@ func (s *Scenario) hasRerun() bool {
 // its way. Then it calls restartPipeline.
 func (d *scenarioDriver) startRerun(st scenarioStep) {
 	if d.rerunPending {
-		// Skip this step, and say why in the timeline, the list of steps in the simulator's report. The last argument marks a
-		// step that has no duration.
-		d.addToTimeline(st, ": the last run has not ended yet", true)
+		d.skipStep(st, "the last run has not ended yet")
 		return
 	}
 	d.rerunPending = true

@@ -7,6 +7,9 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"weir/node/api"
+	"weir/sim/check"
 )
 
 // Timeline records the faults, the leader elections and the flow of records during a simulated run. "weir sim" prints it
@@ -34,11 +37,43 @@ type Election struct {
 	Term   uint64
 }
 
-// Span is the period of one fault. From and To are equal if the fault had no duration.
+// Span is the period of one step, which is usually a fault. From and To are equal if it had no duration.
 type Span struct {
 	Step     string // the step of the scenario that caused the fault, as written there
 	Text     string // the label in the chart: that step, with the nodes that it affected
 	From, To time.Duration
+	// Harmless marks a step that is listed, but is no fault: it was skipped, or it only states an expectation.
+	Harmless bool
+}
+
+// CountFaults returns how many of the spans are faults that happened.
+func CountFaults(spans []Span) (n int) {
+	for _, s := range spans {
+		if !s.Harmless {
+			n++
+		}
+	}
+	return n
+}
+
+// recordElections fills in the elections from a history. Samples would miss a leader that lasts for less than
+// sampleInterval.
+func (t *Timeline) recordElections(h *check.History) {
+	for _, e := range h.All {
+		if e.Kind == check.EventElected {
+			t.Elections = append(t.Elections, Election{e.At, check.NameOf(e.Node), e.N})
+		}
+	}
+}
+
+// countLeaderChanges counts the elections that a different node won than the one before.
+func (t *Timeline) countLeaderChanges() (changes int) {
+	for i := 1; i < len(t.Elections); i++ {
+		if t.Elections[i].Leader != t.Elections[i-1].Leader {
+			changes++
+		}
+	}
+	return changes
 }
 
 // sampleInterval is the time between samples. A run of one minute has 120 samples, which is enough to give each column
@@ -63,13 +98,13 @@ func (t *Timeline) Write(w io.Writer, width int) error {
 	rates, held := t.columnValues(a)
 	a.writeRow(b, fmt.Sprintf("records/s, at most %.0f", slices.Max(rates)), sparkline(rates, fullBarMedianMultiple*positiveMedian(rates)))
 	a.writeRow(b, "buffered, at most "+formatBytes(slices.Max(held)), sparkline(held, slices.Max(held)))
-	a.writeRow(b, fmt.Sprintf("leaders, %d", len(t.Elections)), a.formatElections(t.Elections))
-	for i, s := range t.Faults {
-		if i == maxFaultRows {
-			fmt.Fprintf(b, "and %d more faults\n", len(t.Faults)-i)
-			break
-		}
+	a.writeRow(b, fmt.Sprintf("elections, %d", len(t.Elections)), a.formatElections(t.Elections))
+	shown := t.Faults[:min(len(t.Faults), maxFaultRows)]
+	for _, s := range shown {
 		a.writeRow(b, s.Text, a.formatSpan(s))
+	}
+	if hidden := CountFaults(t.Faults[len(shown):]); hidden > 0 {
+		fmt.Fprintf(b, "and %s, %d in all\n", api.Plural(hidden, "more fault"), CountFaults(t.Faults))
 	}
 	_, err := io.WriteString(w, b.String())
 	return err

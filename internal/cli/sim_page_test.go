@@ -15,6 +15,7 @@ import (
 	"weir/internal/cli/simpage"
 	"weir/internal/simmodel"
 	"weir/internal/tier"
+	"weir/node/api"
 	"weir/sim"
 	"weir/sim/check"
 	"weir/topology"
@@ -35,7 +36,7 @@ func TestPageOfSimulation(t *testing.T) {
 		}
 		return "file://" + path
 	}
-	s, err := sim.ParseScenario("short", "nodes 6\nrate 100\nlength 10s\nat 5s kill leader for 2s\n", sim.Shape{})
+	s, err := sim.ParseScenario("short", "nodes 6\nrate 100\nlength 10s\nat 5s kill leader for 2s\nat 6s cut all -> rest for 1s\n", sim.Shape{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -48,6 +49,10 @@ func TestPageOfSimulation(t *testing.T) {
 	page.waitForText(".verdict", "held")
 	page.waitForText(".headline", "All guarantees held")
 	page.waitForText(".faults .span", "kill leader")
+	page.waitForText(".faults .harmless", "skipped cut all -> rest")
+	page.waitForText(".faults h3", "1 fault")
+	page.waitForText(".leaders h3", api.Plural(res.LeaderChanges, "change")+" of leader")
+	expectCount(".leaders .span", len(res.Timeline.Elections))
 	page.waitForText(".leaders .span", res.Timeline.Elections[1].Leader)
 	page.waitForText(".properties", formatCount(res.Acked)+" acks")
 	expectCount(".chart path", 4)
@@ -64,7 +69,7 @@ func TestPageOfSimulation(t *testing.T) {
 		chromedp.MouseEvent(chromedp.MouseReleased, x+100, y+40, chromedp.ButtonLeft, chromedp.ClickCount(1)))
 	expectCount(".faults .span, .lane .down", 0)
 	page.click("button", "Whole run")
-	expectCount(".faults .span, .lane .down", 2)
+	expectCount(".faults .span, .lane .down", 3)
 
 	page.do(chromedp.Navigate(urlOf(newViolatedRun(1))))
 	page.waitForText("h1", hostileMarkup)
@@ -80,6 +85,9 @@ func TestPageOfSimulation(t *testing.T) {
 	page.click("button", "Expand all")
 	expectCount(".lane:not(.thin)", 300)
 	page.waitUntil(`performance.getEntriesByType("resource").length === 0`)
+
+	page.do(chromedp.Navigate(urlOf(&sim.Result{Tally: check.Tally{Read: 10, Acked: 7, Abandoned: 3}})))
+	page.waitForText(".unacked", "3 not acked: in flight when a tap restarted")
 
 	finding := simmodel.Finding{Counts: simmodel.Counts{Lost: 3}, Text: "role in reads stdin", Example: hostileMarkup, Remedy: "read a file"}
 	page.do(chromedp.Navigate(urlOf(&sim.Result{Outcome: &simmodel.Outcome{Findings: []simmodel.Finding{finding}}})))

@@ -318,12 +318,8 @@ func (s *summary) writeRecordCounts(b *strings.Builder) {
 
 // writeUnacked accounts for the difference between the records that were read and those that were acked.
 func (s *summary) writeUnacked(w io.Writer) {
-	if s.Abandoned > 0 {
-		fmt.Fprintf(w, "  %s not acked: in flight when a tap restarted that could not read them again (live or replaced input)\n",
-			api.Count(s.Abandoned))
-	}
-	if accounted := s.RecordsAcked + s.Abandoned; s.RecordsRead > accounted {
-		fmt.Fprintf(w, "  %s not acked: still waiting when the run ended\n", api.Count(s.RecordsRead-accounted))
+	for _, line := range simpage.ExplainUnacked(check.Tally{Read: s.RecordsRead, Acked: s.RecordsAcked, Abandoned: s.Abandoned}) {
+		fmt.Fprintf(w, "  %s\n", line)
 	}
 }
 

@@ -39,6 +39,19 @@ func Headline(res *sim.Result) string {
 	return fmt.Sprintf("No guarantee was violated, but this pipeline's settings allowed a different result: %v.", total)
 }
 
+// ExplainUnacked accounts for the difference between the records that were read and those that were acked, with a line
+// for each cause.
+func ExplainUnacked(t check.Tally) (lines []string) {
+	if t.Abandoned > 0 {
+		lines = append(lines, api.Count(t.Abandoned)+
+			" not acked: in flight when a tap restarted that could not read them again (live or replaced input)")
+	}
+	if accounted := t.Acked + t.Abandoned; t.Read > accounted {
+		lines = append(lines, api.Count(t.Read-accounted)+" not acked: still waiting when the run ended")
+	}
+	return lines
+}
+
 // Guarantee describes the guarantee that v violates: in words, followed by the short code that identifies it (Rule).
 func Guarantee(res *sim.Result, v *check.Violation) string {
 	for _, p := range res.Properties {

@@ -14,7 +14,7 @@ import (
 type span struct {
 	From float64 `json:"from"`
 	To   float64 `json:"to"`
-	Kind string  `json:"kind"` // the CSS class: "fault", "down" or "leads"
+	Kind string  `json:"kind"` // the CSS class: "fault", "harmless", "down" or "leads"
 	Text string  `json:"text"`
 	Of   string  `json:"of,omitempty"` // what the span belongs to: the scenario line that caused a fault, or the name of the leader
 }
@@ -105,7 +105,7 @@ func buildLanes(a timeAxis, events []*check.Event, faults []sim.Span) (lanes []*
 	for _, f := range faults {
 		words := strings.Fields(f.Text)
 		for _, word := range words {
-			if l := byName[strings.Trim(word, "()")]; l != nil && networkFaults[f.Step] {
+			if l := byName[strings.Trim(word, "()")]; l != nil && networkFaults[f.Step] && !f.Harmless {
 				l.Spans = append(l.Spans, &span{From: f.From.Seconds(), To: f.To.Seconds(), Kind: "fault", Text: words[0]})
 			}
 		}

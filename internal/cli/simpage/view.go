@@ -30,6 +30,10 @@ type pageData struct {
 	Properties []check.Property  `json:"properties,omitempty"`
 	Violations []violation       `json:"violations,omitempty"`
 
+	Unacked       []string `json:"unacked"`     // why records were read but not acked
+	FaultCount    int      `json:"fault_count"` // of those in Faults that happened
+	LeaderChanges int      `json:"leader_changes"`
+
 	End     float64     `json:"end"`               // the length of the run
 	Step    float64     `json:"step"`              // the length of a time step
 	Rate    []float64   `json:"rate"`              // records acked per second
@@ -53,7 +57,8 @@ type violation struct {
 func newPageData(run Run) *pageData {
 	res := run.Result
 	page := &pageData{Run: run, Seed: res.Seed, Verdict: res.Verdict(), Outcome: res.Outcome, Tally: res.Tally, Properties: res.Properties}
-	page.Headline = Headline(res)
+	page.Headline, page.Unacked = Headline(res), ExplainUnacked(res.Tally)
+	page.FaultCount, page.LeaderChanges = sim.CountFaults(res.Timeline.Faults), res.LeaderChanges
 	if res.Outcome == nil && res.Held() { // The simulator generated the workload, and all guarantees held.
 		page.Verdict = "held"
 	}
@@ -74,8 +79,12 @@ func newPageData(run Run) *pageData {
 	page.Lanes = buildLanes(axis, events, res.Timeline.Faults)
 	page.Roles = parsePlacement(run.Placement)
 	for _, f := range res.Timeline.Faults {
+		kind := "fault"
+		if f.Harmless {
+			kind = "harmless"
+		}
 		// f.Step is no time step, but the statement of the scenario that caused the fault.
-		page.Faults = append(page.Faults, &span{From: f.From.Seconds(), To: f.To.Seconds(), Kind: "fault", Text: f.Text, Of: f.Step})
+		page.Faults = append(page.Faults, &span{From: f.From.Seconds(), To: f.To.Seconds(), Kind: kind, Text: f.Text, Of: f.Step})
 	}
 	for i := range res.Violations {
 		viol := &res.Violations[i]

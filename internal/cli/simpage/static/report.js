@@ -70,6 +70,7 @@ function Report() {
     </header>
     <main>
       <section aria-label="Summary"><h2 class="headline">${run.headline}</h2><p>${run.about}</p>${checked.length > 0 && html`<${Totals} />`}
+        ${run.unacked?.map((line) => html`<p class="unacked">${line}</p>`)}
         ${run.outcome?.Findings?.map((f) => html`<${Finding} ...${f} />`)}
         ${run.notes?.length > 0 && html`<p class="why">${run.notes.map((note) => html`<span>${note}</span>`)}</p>`}
         ${run.error && html`<h2 class="bad">The simulation failed</h2><pre tabindex="0">${run.error}</pre>`}

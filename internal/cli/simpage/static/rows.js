@@ -66,7 +66,7 @@ function Spans({ spans }) {
 // Faults has a row for each step of the scenario.
 export function Faults() {
   const steps = [...new Set(run.faults.map((f) => f.of))];
-  return html`<div class="group faults"><h3>${plural(run.faults.length, "fault")}</h3>
+  return html`<div class="group faults"><h3>${plural(run.fault_count, "fault")}</h3>
     ${steps.map((step) => html`<div class="row"><span title=${step}>${step}</span>
       <div class="track"><${Spans} spans=${run.faults.filter((f) => f.of === step)} /></div>
     </div>`)}
@@ -74,7 +74,9 @@ export function Faults() {
 }
 
 export function Leaders() {
-  return html`<div class="group row leaders"><h3>Leader</h3><div class="track"><${Spans} spans=${run.leaders} /></div></div>`;
+  return html`<div class="group row leaders"><h3>${plural(run.leader_changes, "change")} of leader</h3>
+    <div class="track"><${Spans} spans=${run.leaders} /></div>
+  </div>`;
 }
 
 // laneOf drops the count of starts from the ID of an event's node.
