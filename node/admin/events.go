@@ -65,11 +65,21 @@ func (l *eventLog) watchState(ctx context.Context, prev *state.State) error {
 	return nil
 }
 
+// quotedError marks the part of an event's text that needs a token.
+type quotedError string
+
 // eventsBetween returns the events that describe the changes from old to cur, without timestamps. It is a pure
 // function.
 func eventsBetween(old, cur *state.State) (events []api.Event) {
 	add := func(kind, name, text string, args ...any) {
-		events = append(events, api.Event{Index: cur.Index, Kind: kind, Name: name, Text: fmt.Sprintf(text, args...)})
+		event := api.Event{Index: cur.Index, Kind: kind, Name: name, Text: fmt.Sprintf(text, args...)}
+		for i, arg := range args {
+			if _, isQuoted := arg.(quotedError); isQuoted {
+				args[i] = api.Withheld
+			}
+		}
+		event.PublicText = fmt.Sprintf(text, args...)
+		events = append(events, event)
 	}
 	// Began is the first Raft index after the latest recovery from quorum loss, so it changes with each recovery.
 	if cur.Began != old.Began {
@@ -183,14 +193,18 @@ func addPipelineEvents(old, cur state.Pipeline, add func(name, text string, args
 	}
 	switch {
 	case old.Failed == nil && cur.Failed != nil:
-		add(cur.Name, "failed: %s", cur.Failed.Reason)
+		add(cur.Name, "failed: %s", quotedError(cur.Failed.Reason))
 	case old.Failed != nil && cur.Failed == nil:
 		add(cur.Name, "runs again")
 	}
 	// Runs.Last lists the most recent runs of a pipeline that runs on a schedule.
 	for _, run := range cur.Runs.Last {
-		if !slices.Contains(old.Runs.Last, run) {
-			add(cur.Name, "run %d: %s", run.Number, strings.TrimSuffix(string(run.State)+": "+run.Reason, ": "))
+		switch {
+		case slices.Contains(old.Runs.Last, run):
+		case run.Reason == "":
+			add(cur.Name, "run %d: %s", run.Number, run.State)
+		default:
+			add(cur.Name, "run %d: %s: %s", run.Number, run.State, quotedError(run.Reason))
 		}
 	}
 	if old.Paused != cur.Paused {

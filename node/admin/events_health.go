@@ -79,7 +79,7 @@ func (h *healthDeduper) newEvents(pipeline string, findings []api.SickNode, inde
 		}
 		if key := (roleOnNode{pipeline, finding.Role, finding.Node}); h.last[key].state != finding.State {
 			h.last[key] = lastFinding{finding.State, now}
-			events = append(events, api.Event{Index: index, Time: now, Kind: kindHealth, Name: pipeline, Text: finding.Text})
+			events = append(events, api.Event{Index: index, Time: now, Kind: kindHealth, Name: pipeline, Text: finding.Text, PublicText: finding.PublicText()})
 		}
 	}
 	return events

@@ -73,7 +73,12 @@ func (p *readinessProbe) serveReady(_ context.Context, in *readyParams) (text []
 		}
 	}
 	if len(failures) > 0 {
-		return nil, api.Unavailable.Errorf("node %s is not ready: %s", localReport.ID, strings.Join(failures, ", "))
+		detail := fmt.Sprintf("node %s is not ready: %s", localReport.ID, strings.Join(failures, ", "))
+		publicDetail := detail
+		if rejected := slices.Sorted(maps.Keys(report.Refused(s, localReport))); len(rejected) > 0 {
+			publicDetail = fmt.Sprintf("node %s is not ready: role %s does not run: %s", localReport.ID, strings.Join(rejected, ", "), api.Withheld)
+		}
+		return nil, &api.Error{Status: api.Unavailable.Status, Exit: api.Unavailable.Exit, Text: detail, PublicText: publicDetail}
 	}
 	return append(text, "ok\n"...), nil
 }

@@ -216,9 +216,13 @@ func TestOversizedHeaderIsRejected(t *testing.T) {
 }
 
 func TestGetReturnsSourceError(t *testing.T) {
-	l := listenTCP(t)
+	path := socketPath(t)
+	l, err := Listen(path)
+	if err != nil {
+		t.Fatal(err)
+	}
 	serveSource(t, l, fixedSource{err: errors.New("the node is stopping")})
-	_, err := Get(t.Context(), "http://"+l.Addr().String())
+	_, err = Get(t.Context(), "unix:"+path)
 	if err == nil || !strings.Contains(err.Error(), "the node is stopping") {
 		t.Errorf("Get: %v", err)
 	}

@@ -35,6 +35,8 @@ type Error struct {
 	Status int    `json:"-"`     // HTTP status code
 	Exit   int    `json:"exit"`  // exit code for the command that sent the request
 	Text   string `json:"error"` // one self-contained sentence for the user, including the remedy
+	// PublicText replaces Text for a client without a token. An open route must set it if Text quotes another error.
+	PublicText string `json:"-"`
 }
 
 // Refusal is a class of Error, such as "not found". It pairs an HTTP status code with an exit code.

@@ -73,7 +73,6 @@ func Serve(ctx context.Context, l net.Listener, t *Table) error {
 // addStatusRoutes registers the routes for the current and the final status. ctx is done when the node stops, which
 // also cancels the contexts of all requests.
 func (t *Table) addStatusRoutes(ctx context.Context, src Source) {
-	// The current status holds only names and statistics, so its permission level is RightLook, which needs no token.
 	Add(t, RightLook, "GET /v1/status", "Show the cluster", func(ctx context.Context, _ *struct{}) (*Answer[Status], error) {
 		return Reply(src.Status(ctx))
 	})

@@ -42,7 +42,7 @@ const (
 // because the socket's file mode protects them. Its methods may be called concurrently.
 //
 // Every route requires a Right, which is a permission level. The lowest is RightLook, the permission to see status.
-// Its routes show only names and stats, and are open to GET requests without a token. All other routes need a bearer
+// Its routes are open to GET requests without a token, which get only names and stats (see withhold.go). All other routes need a bearer
 // token whose own right, Token.Can, includes theirs. A request that is not allowed gets an error response, which the
 // function Refuse writes.
 //
@@ -98,6 +98,9 @@ func (a *routeAuthorizer) authorize(w http.ResponseWriter, r *http.Request, pipe
 		return
 	}
 	ctx, cancel := context.WithCancelCause(r.Context())
+	if a.right == RightLook && t.Pipeline != "" {
+		ctx = context.WithValue(ctx, tokenScopeKey{}, t.Pipeline)
+	}
 	var rechecks sync.WaitGroup
 	defer rechecks.Wait()
 	defer cancel(nil)
@@ -129,7 +132,7 @@ func (a *routeAuthorizer) serveAnonymous(w http.ResponseWriter, r *http.Request,
 		// the latter.
 		Refuse(w, ErrLeft)
 	default:
-		next(r.Context())
+		next(context.WithValue(r.Context(), tokenScopeKey{}, ""))
 	}
 }
 

@@ -173,6 +173,8 @@ type Pipeline struct {
 	State    string   `json:"state"`            // waiting, running, scheduled (between runs), paused, ending, finished or failed
 	Reason   string   `json:"reason,omitempty"` // why it is waiting or has failed, or a remark on how it is running
 	ExitCode int      `json:"exit_code,omitempty"`
+	// PublicReason replaces Reason for a client without a token.
+	PublicReason string `json:"-"`
 	// Retrying is set while a role waits to repeat a failed operation.
 	Retrying bool `json:"retrying,omitempty"`
 	// Stranded lists the partitions, as "role/partition", that wait for a node which has left the roster.

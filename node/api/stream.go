@@ -84,7 +84,7 @@ func AddStream[In, Out any](
 					}
 				}
 				for _, v := range values {
-					if err := writeJSON(w, v); err != nil {
+					if err := writeJSON(w, withholdText(ctx.Context(), v)); err != nil {
 						return err
 					}
 				}
@@ -97,7 +97,7 @@ func AddStream[In, Out any](
 			}
 			switch {
 			case err != nil && started:
-				_ = writeJSON(w, asError(err).asProblem()) // an RFC 9457 error object; a write error means that the client has disconnected
+				_ = writeJSON(w, withholdText(ctx.Context(), asError(err))) // an RFC 9457 error object; a write error means that the client has disconnected
 			case err != nil:
 				Refuse(w, err) // writes a normal error response
 			}
@@ -123,7 +123,7 @@ func AddEvents[In, E any](t *Table, permission Right, route, summary string, han
 			_ = handler(ctx.Context(), in, func(id string, e *E) error {
 				text := ": nothing new\n\n"
 				if e != nil {
-					b, err := json.Marshal(e)
+					b, err := json.Marshal(withholdText(ctx.Context(), e))
 					if err != nil {
 						return err
 					}

@@ -55,8 +55,9 @@ func NewTable(ctx context.Context, deps Config) *Table {
 	format := huma.Format{Marshal: huma.DefaultJSONFormat.Marshal, Unmarshal: decodeBody}
 	cfg.Formats = map[string]huma.Format{"application/json": format, "json": format}
 	cfg.RejectUnknownQueryParameters = true
-	// Convert each error to a "problem", the standard JSON body of an error response (RFC 9457).
-	cfg.Transformers = []huma.Transformer{func(_ huma.Context, _ string, v any) (any, error) { return errorToProblem(v), nil }}
+	// Convert each error to a "problem", the standard JSON body of an error response (RFC 9457), and remove the text
+	// that the client may not read.
+	cfg.Transformers = []huma.Transformer{func(ctx huma.Context, _ string, v any) (any, error) { return withholdText(ctx.Context(), v), nil }}
 	t := &Table{mux: http.NewServeMux(), auth: newAuthorizer(deps)}
 	t.api = humago.New(t.mux, cfg)
 	// Plain registers an ordinary http.Handler. This one catches all paths that no other route matches.

@@ -35,4 +35,6 @@ type Event struct {
 	Kind  string    `json:"kind"`          // node, leader, voters, log, secret, pipeline, claim, health, processor or job
 	Name  string    `json:"name"`          // the subject: a node, pipeline, pipeline/role or pipeline/job
 	Text  string    `json:"text"`
+	// PublicText replaces Text for a client without a token.
+	PublicText string `json:"-"`
 }

@@ -33,6 +33,10 @@ type Limit struct {
 	// Lags repeats the part of Text that says how far the taps are behind their input, and how far the watermarks have
 	// advanced.
 	Lags string `json:"lags,omitempty" doc:"the part of text about lags and watermarks, which the status has too"`
+
+	// These fields serve to word Text for a client without a token.
+	PublicReason string `json:"-"` // that of the pipeline
+	FilterHint   string `json:"-"` // the part of Text that quotes a filter
 }
 
 // Cause classifies a Limit.

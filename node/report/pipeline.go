@@ -122,6 +122,7 @@ func (v Survey) Pipeline(s *state.State, p state.Pipeline, unreachable []string)
 		out.Reason = strings.TrimPrefix(out.Reason+"; "+outdated, "; ")
 	}
 	out.InSinceMS, out.OutSinceMS = v.countedSince(p)
+	out.PublicReason = v.publicReason(s, p, out, unreachable)
 	addLags(&out)
 	v.refineProgress(&out, p.Pipeline)
 	return out

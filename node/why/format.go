@@ -43,7 +43,8 @@ func (p *pipelineLoad) withSlowJQHint(diagnosis api.Limit) api.Limit {
 	}
 	// An instance is the role on one node. before and after are its reports at the start and the end of the sample.
 	if inst, ok := find(r.instances, func(inst roleInstance) bool { return len(inst.after.Interpreted) > 0 }); ok {
-		diagnosis.Text += fmt.Sprintf(" Its filter interprets `%s`, which is slower than compiled jq.", strings.Join(inst.after.Interpreted, "` and `"))
+		diagnosis.FilterHint = fmt.Sprintf(" Its filter interprets `%s`, which is slower than compiled jq.", strings.Join(inst.after.Interpreted, "` and `"))
+		diagnosis.Text += diagnosis.FilterHint
 	}
 	return diagnosis
 }

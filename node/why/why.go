@@ -89,7 +89,7 @@ func Explain(s *state.State, samples map[topology.NodeID]Sample, pipelineName st
 		for _, r := range status.RejectedRequests {
 			diagnosis.Text += " Tap " + r.Role + " has " + r.Text + "."
 		}
-		diagnosis.Pipeline = p.Name
+		diagnosis.Pipeline, diagnosis.PublicReason = p.Name, status.PublicReason
 		out.Limits = append(out.Limits, diagnosis)
 		// List the bottleneck first, and then the other roles from the busiest down.
 		for _, r := range load.rankedRoles(diagnosis.Role) {

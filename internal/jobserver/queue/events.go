@@ -30,7 +30,9 @@ func Events(old, current *state.State) (events []api.Event) {
 		}
 		prev := cmp.Or(before.Jobs, &state.Jobs{})
 		add := func(job *state.Job, atMS int64, text string) {
-			events = append(events, api.Event{Index: current.Index, Time: time.UnixMilli(atMS), Kind: "job", Name: p.Name + "/" + job.ID, Text: text})
+			events = append(events, api.Event{
+				Index: current.Index, Time: time.UnixMilli(atMS), Kind: "job", Name: p.Name + "/" + job.ID, Text: text, PublicText: text,
+			})
 		}
 		for _, job := range acceptedSince(prev, p.Jobs) {
 			text := "accepted"
