@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 
+	"weir/internal/failure/breaker"
 	"weir/internal/pipefile"
 	"weir/internal/step"
 	"weir/node/worker"
@@ -44,6 +45,7 @@ func (p *Plan) ProgramConfig(name string) worker.Config {
 		cfg.Function = new(*r.Function)
 		cfg.Function.Threads, cfg.Function.Shipped = r.Threads, p.file.IsShipped()
 		cfg.Function.HasResultPort = slices.ContainsFunc(p.index.Out(name), p.isResultPort)
+		cfg.Function.StopsAtBug = p.OutagePolicy() == breaker.StopWhenStalled
 		cfg.Function.CallerExplains = p.file.Pipeline.Owner != ""
 		if p.file.HasProject() {
 			_, cfg.Function.ProjectDir = p.file.ProjectSettings()

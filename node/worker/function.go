@@ -39,6 +39,8 @@ type Function struct {
 	HasResultPort bool `json:"-"`
 	// CallerExplains is set if the command that has shipped the role says why a file is missing, so that no hint is needed.
 	CallerExplains bool `json:"-"`
+	// StopsAtBug makes a NameError or ReferenceError stop the run. It is set in a batch.
+	StopsAtBug bool `json:"-"`
 	// ProjectDir, if not "", is the absolute path of a further folder whose Python modules come before installed ones.
 	ProjectDir string `json:"-"`
 	// Reads, if not nil, gets what a Python function reports to have read. It is set by weir.
@@ -93,7 +95,7 @@ func (p *program) resolveFunction(cfg Config) error {
 		Args: cfg.Function.Args, VariableArgs: cfg.Function.VariableArgs, Threads: cfg.Function.Threads,
 		OutputFiles: cfg.OutputFiles, StdoutPipe: true, ReportsImports: true, ProjectDir: cfg.Function.ProjectDir,
 		HasResultPort: cfg.Function.HasResultPort, AlignsResults: cfg.getsDocumentBlocks(), Table: tableSettings(cfg, p.Attempts, p.Deadline),
-		Merges: cfg.Document != nil && cfg.Document.Merge,
+		Merges: cfg.Document != nil && cfg.Document.Merge, StopsAtBug: cfg.Function.StopsAtBug,
 	}
 	if cfg.Function.Shipped && !cfg.Function.CallerExplains {
 		settings.MissingFileHint = function.ShippedFileHint

@@ -165,6 +165,10 @@ func (s *session) endCall(ctx context.Context, c *call, resp *response, isOldest
 	err := emitErr
 	switch {
 	case err != nil:
+	case resp.Error != nil && resp.Bug && s.cfg.Runner != nil:
+		s.health.RecordInconclusive()
+		c.Nack(0, &stream.ConfigError{Err: resp.toError(s.cfg.Name)})
+		return
 	case resp.Error != nil && c.overdueAt != 0 && s.cancelsCalls():
 		s.health.RecordOverdue(&c.Task)
 		s.health.Fail(ctx, c.Slice(0, 1), c.hasOutput, s.cancelledError())

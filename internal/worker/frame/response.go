@@ -31,6 +31,8 @@ type response struct {
 	Retry  bool              `json:"retry"`  // with Error: retry later, without counting an attempt
 	Poison bool              `json:"poison"` // with Error: make the record a dead letter immediately
 	Split  bool              `json:"split"`  // with Error: any record of the batch may be the cause, so bisect it
+	// Bug is sent with Error by the runner of a function whose code has an undefined name. It stops the run.
+	Bug bool `json:"bug"`
 	// Concurrent is sent by the runner of a function that has turned out to be async. See Protocol.IsSequential.
 	Concurrent bool `json:"concurrent"`
 

@@ -61,5 +61,5 @@ func checkStrictJSON(text []byte) error {
 
 // responseKeys lists the JSON field names of response.
 var responseKeys = []string{
-	"id", "body", "body64", "key", "header", "port", "done", "drop", "error", "retry", "poison", "split", "concurrent",
+	"id", "body", "body64", "key", "header", "port", "done", "drop", "error", "retry", "poison", "split", "concurrent", "bug",
 }

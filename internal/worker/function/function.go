@@ -81,6 +81,8 @@ type Settings struct {
 	AlignsResults bool `json:"aligns_results"`
 	// Merges means that a function which returns nothing has the changes of its argument as its result.
 	Merges bool `json:"merges"`
+	// StopsAtBug means that an undefined name stops the run: the response has the field bug, or a slice is unusable.
+	StopsAtBug bool `json:"stops_at_bug"`
 	// Table, if not nil, means that each request is followed by a slice of a table. Only Python can take those.
 	Table *TableSettings `json:"table"`
 }

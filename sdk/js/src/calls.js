@@ -5,7 +5,7 @@
 import { isDeepStrictEqual } from "node:util";
 
 import { decode, encode, isTypedArray } from "./codec.js";
-import { formatError, hasErrorName } from "./failures.js";
+import { formatError, hasErrorName, isBug } from "./failures.js";
 import { announceConcurrency, Call, respond } from "./frames.js";
 import { BadDocument, DROP } from "./worker.js";
 
@@ -32,6 +32,7 @@ const FURTHER_RESULT = "+";
  * @property {boolean} tombstones
  * @property {string} missing_file_hint
  * @property {string} args
+ * @property {boolean} stops_at_bug
  * @property {boolean} output_files
  * @property {boolean} has_result_port
  * @property {boolean} reports_imports
@@ -292,6 +293,7 @@ export class Caller {
     /** @type {Record<string, string | boolean>} */
     const fields = { error: formatError(error, this.#settings.missing_file_hint) };
     if (hasErrorName(error, "Retry")) fields.retry = true;
+    else if (isBug(error) && this.#settings.stops_at_bug) fields.bug = true;
     else if (frames.length > 1) fields.split = true;
     else if (hasErrorName(error, "BadDocument")) fields.poison = true;
     for (const frame of frames) respond(frame, fields);

@@ -26,6 +26,15 @@ export function hasErrorName(error, name) {
 }
 
 /**
+ * Reports whether the code uses an undefined name. A subclass of ReferenceError is the user's own kind of error.
+ * @param {unknown} error
+ * @returns {boolean}
+ */
+export function isBug(error) {
+  return Object(error).constructor === ReferenceError || membersOf(error).some(isBug);
+}
+
+/**
  * @param {unknown} error
  * @returns {unknown[]}
  */

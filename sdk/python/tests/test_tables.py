@@ -92,7 +92,7 @@ class Response:
         return pa.concat_tables(self.results)
 
 
-def run(function, table, *, request=(), attempt=1, threads=0, **table_settings):
+def run(function, table, *, request=(), attempt=1, threads=0, stops_at_bug=False, **table_settings):
     """Pass a table, or a Parquet file, through a function of this module."""
     defaults = dict.fromkeys(["input", "under"], "") | dict.fromkeys(["batch", "min_backoff", "max_backoff"], 0)
     defaults |= {"merges": True, "picked": None, "picks_value": False, "concurrency": threads or 8, "attempts": 3}
@@ -100,6 +100,7 @@ def run(function, table, *, request=(), attempt=1, threads=0, **table_settings):
     settings = dict.fromkeys(["project_dir", "missing_file_hint", "args"], "")
     settings |= dict.fromkeys(["stdout_pipe", "output_files", "reports_imports", "variable_args", "merges"], False)
     settings |= {"file": __file__, "name": function.__name__, "threads": threads, "record_max": 1024}
+    settings["stops_at_bug"] = stops_at_bug
     settings["table"] = defaults | table_settings
     data = table if isinstance(table, bytes) else to_parquet(table)
     fields = {"bytes": len(data), "reports_calls": False, "crashes": None, "suspects": None}
@@ -214,6 +215,10 @@ def fail_in_batch(rows):
 
 def fail_from_ten(row):
     return {"ratio": 1 / (row["id"] < 10)}
+
+
+def misspell(row):
+    return eval("flaot") if row["id"] == 1 else row
 
 
 def fail_always(_):
@@ -528,6 +533,10 @@ class FramesTest(unittest.TestCase):
             want = {"id": good, "twice": [2 * number for number in good], "matrix": [[number] * 2 for number in good]}
             self.assertEqual(response.table.to_pydict(), want)
             self.assertEqual(list(response.bad), [5, 77])
+
+    def test_undefined_name_stops_only_a_batch(self):
+        self.assertRegex(run(misspell, numbers(3), stops_at_bug=True).unusable, "(?s)Traceback.*NameError")
+        self.assertEqual(list(run(misspell, numbers(3)).bad), [1])
 
     def test_hundred_bad_rows_stop_the_run(self):
         self.assertEqual(len(run(fail_always, numbers(99), input="arrow", attempt=3).bad), 99)

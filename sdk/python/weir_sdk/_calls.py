@@ -13,7 +13,7 @@ from time import monotonic
 from typing import NamedTuple
 
 from ._codec import Decoder, decode_lines, encode, frame_hint, to_list
-from ._failures import format_error, has_class_name
+from ._failures import format_error, has_class_name, is_bug
 from ._frames import Channel, Frame, Heartbeat, to_os_path
 from ._loader import Target
 from ._settings import Settings
@@ -257,6 +257,8 @@ class Caller:
         fields: dict[str, str | bool] = {"error": format_error(error, self._settings["missing_file_hint"])}
         if has_class_name(error, "Retry"):
             fields["retry"] = True
+        elif is_bug(error) and self._settings["stops_at_bug"]:
+            fields["bug"] = True
         elif len(frames) > 1:
             fields["split"] = True
         elif has_class_name(error, "BadDocument"):

@@ -14,6 +14,11 @@ def has_class_name(error: BaseException, name: str) -> bool:
     return all(_is_a(member, name) for member in _ungroup(error))
 
 
+def is_bug(error: BaseException) -> bool:
+    """Report whether the code uses an undefined name. The subclass UnboundLocalError may depend on the record."""
+    return any(type(member) is NameError for member in _ungroup(error))
+
+
 def _is_a(error: BaseException, class_name: str) -> bool:
     return any(base.__name__ == class_name for base in type(error).__mro__)
 

@@ -48,5 +48,6 @@ class Settings(TypedDict):
     has_result_port: bool
     reports_imports: bool
     aligns_results: bool
+    stops_at_bug: bool
     merges: bool
     table: TableSettings | None

@@ -22,7 +22,7 @@ from time import monotonic
 from typing import TYPE_CHECKING, Protocol
 
 from ._calls import context_of, require_event_loop, run_until_suspended
-from ._failures import format_error, has_class_name
+from ._failures import format_error, has_class_name, is_bug
 from ._frames import Channel, Frame, Heartbeat
 from ._loader import Target
 from ._settings import TableSettings
@@ -90,7 +90,13 @@ class Attempts:
     """The calls for one slice."""
 
     def __init__(
-        self, target: Target, channel: Channel, frame: Frame, settings: TableSettings, threads: Executor | None
+        self,
+        target: Target,
+        channel: Channel,
+        frame: Frame,
+        settings: TableSettings,
+        threads: Executor | None,
+        stops_at_bug: bool,
     ) -> None:
         self.heartbeat = Heartbeat(channel, frame)
         self._target = target
@@ -98,6 +104,7 @@ class Attempts:
         self._frame = frame
         self._settings = settings
         self._threads = threads
+        self._stops_at_bug = stops_at_bug
         request = frame["table"]
         self._reports_calls = request["reports_calls"]
         self._crashes = {range(*crash["rows"]): crash["error"] for crash in request["crashes"] or []}
@@ -291,6 +298,9 @@ class Attempts:
             raise error
         if isinstance(error, (*_ENDS_PROCESS, UnusableResult)):
             self._abort = error
+            return
+        if is_bug(error) and self._stops_at_bug:
+            self._abort = UnusableResult(format_error(error))
             return
         if type(error).__name__ == "CancelledError":
             seconds = self._settings["deadline"]

@@ -29,6 +29,7 @@ class SliceServer:
         self._target = target
         self._channel = channel
         self._hint = settings["missing_file_hint"]
+        self._stops_at_bug = settings["stops_at_bug"]
         self._settings = table_settings
         self._threads: Executor | None = None
         if settings["threads"] > 1:
@@ -61,7 +62,7 @@ class SliceServer:
 
     async def _handle(self, frame: Frame, source: Slice) -> None:
         settings = self._settings
-        attempts = Attempts(self._target, self._channel, frame, settings, self._threads)
+        attempts = Attempts(self._target, self._channel, frame, settings, self._threads, self._stops_at_bug)
         sender = ResultSender(self._channel, frame, source, settings)
         with attempts.heartbeat:
             if not source.row_count:
