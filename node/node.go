@@ -42,6 +42,7 @@ import (
 	"weir/gossip"
 	"weir/internal/base/wait"
 	"weir/internal/jobserver/processor"
+	"weir/internal/record/replayorder"
 	"weir/internal/state/cachestore"
 	"weir/internal/state/shardhost"
 	"weir/node/admin"
@@ -256,9 +257,10 @@ func (n *Node) buildComponents() error {
 		Dead: writeDeadLetter, DeadWaits: func(pipeline, role string) string { return n.deadLetters.WaitsOf(pipeline, role) },
 		DeadBefore: func(pipeline, role string) []stream.Letter { return n.deadLetters.Recent(pipeline, role) },
 		MaxDead:    n.cfg.MaxDead, DeadExists: func(l stream.Letter) bool { return n.deadLetters.Has(l) },
-		MarkReplaced: func(ctx context.Context, r dead.Replacement) error { return n.deadLetters.MarkReplaced(ctx, r) },
-		InputEnded:   func(ctx context.Context, pipeline, role string) bool { return n.Admin.InputEnded(ctx, pipeline, role) },
-		Layout:       n.cfg.Hooks.observeLayout, Hooks: n.cfg.Hooks.streamHooks(), Log: n.log,
+		DeadLettersForSink: func(pipeline string) replayorder.DeadLetters { return n.deadLetters.ForSink(pipeline) },
+		MarkReplaced:       func(ctx context.Context, r dead.Replacement) error { return n.deadLetters.MarkReplaced(ctx, r) },
+		InputEnded:         func(ctx context.Context, pipeline, role string) bool { return n.Admin.InputEnded(ctx, pipeline, role) },
+		Layout:             n.cfg.Hooks.observeLayout, Hooks: n.cfg.Hooks.streamHooks(), Log: n.log,
 	}))
 	// Kept notifies the simulator of each stored dead letter.
 	n.deadLetters = letters.New(letters.Config{

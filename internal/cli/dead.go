@@ -132,13 +132,16 @@ If no node is running, add --replay-dead to the weir run or weir up that left th
 		ValidArgsFunction: newNameCompleter(pipelineAndRoleNames),
 	}
 	all := addAllFlag(cmd)
+	overwritesRows := cmd.Flags().Bool("overwrite-rows", false, "overwrite the rows of an upsert table that may be newer")
 	client := newNodeClient(cmd, "print JSON at the end")
 	cmd.RunE = wrapRunE(func(cmd *cobra.Command, args []string) error {
 		console := terminal.NewConsole(cmd.ErrOrStderr())
 		var progress api.Replayed
 		ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGINT, syscall.SIGTERM)
 		defer stop()
-		err := streamFromNode(ctx, client.addr, "POST /v1/dead/replay"+encodeFilterQuery(deadLetterFilter(*all, args)), nil, func(update api.Replayed) error {
+		filter := deadLetterFilter(*all, args)
+		filter.OverwritesRows = *overwritesRows
+		err := streamFromNode(ctx, client.addr, "POST /v1/dead/replay"+encodeFilterQuery(filter), nil, func(update api.Replayed) error {
 			progress = update
 			// The update says that progress.Letters dead letters have been replayed, out of a total of progress.Of.
 			console.SetProgress(fmt.Sprintf("%d of %d replayed", progress.Letters, progress.Of))
@@ -166,6 +169,9 @@ func reportReplayResult(w io.Writer, console *terminal.Console, progress api.Rep
 		if _, err := fmt.Fprintf(w, "%d of %s replayed\n", progress.Letters, formatDeadLetterCount(progress.Of)); err != nil {
 			return err
 		}
+	}
+	if progress.Skipped > 0 {
+		console.PrintLine("weir: skipped " + api.Plural(progress.Skipped, "line") + " whose key a later line has written")
 	}
 	// Notes are messages from the node for the user.
 	for _, msg := range progress.Notes {
@@ -345,6 +351,9 @@ func encodeFilterQuery(filter api.Pick) string {
 	params := map[string]string{"pipeline": pipeline, "role": role}
 	if filter.Limit > 0 {
 		params["limit"] = strconv.Itoa(filter.Limit)
+	}
+	if filter.OverwritesRows {
+		params["overwrite_rows"] = "true"
 	}
 	q := encodeQuery(params)
 	for _, id := range filter.IDs {

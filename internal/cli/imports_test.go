@@ -152,7 +152,7 @@ internal/connector/badinput, internal/cli/benchharness, internal/failure/breaker
 internal/configkey, internal/connector/fileseries, internal/failure/exitcode, internal/record/fieldprune, internal/record/fileref, internal/failure/health
 internal/backupfile, internal/failure/reasoncode, internal/record/linelimit, internal/record/outputsplit, internal/responsecache, internal/cluster/secretfile
 internal/failure/deadreason, internal/expr/urltemplate, internal/record/document, internal/record/takeover, internal/responsecache/importlist
-internal/record/tableslice, internal/formatversion, internal/responsecache/readlist
+internal/record/tableslice, internal/formatversion, internal/responsecache/readlist, internal/record/replayorder
 `
 
 // matchesPackage reports whether list includes pkg. The entry DIR/* matches all packages below DIR.

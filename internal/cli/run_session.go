@@ -83,6 +83,7 @@ func (r *pipelineRunner) addFlags(cmd *cobra.Command) {
 	flags.StringVar(&r.Submit, "submit", "", "run a job with the document `JSON`, print its result, and exit when no job is left")
 	flags.VarPF(replayFlag{&r.Options}, "replay-dead", "",
 		"also replay the dead letters that earlier runs have left in --data-dir, or with =ID,... only those").NoOptDefVal = "true"
+	flags.BoolVar(&r.OverwriteRows, "overwrite-rows", false, "let --replay-dead overwrite the rows of an upsert table that may be newer")
 	flags.BoolVar(&r.RedoMissing, "redo-missing", false, "also process the files whose outputs have gone missing since an earlier run in --data-dir")
 	flags.Var(optionalCountFlag{&r.MaxDead}, "max-dead", "exit 0 with up to `NUMBER` lines in stored dead letters, and stop a run that makes more")
 	flags.BoolVar(&r.FailOnDead, "fail-on-dead", false, "count the lines that go to a dead port as dead letters")

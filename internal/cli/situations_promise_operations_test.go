@@ -440,9 +440,9 @@ func (s *promiseScenario) replayAfterCorrection() {
 	}
 	s.exempt(onRequest, s.badItems(), false)
 	if s.runMode == "cluster" {
-		s.expectExit(s.startCommand("dead replay "+strings.Join(ids, " ")), exitcode.OK)
+		s.expectExit(s.startCommand("dead replay --overwrite-rows "+strings.Join(ids, " ")), exitcode.OK)
 	} else {
-		s.launch("--replay-dead=" + strings.Join(ids, ","))
+		s.launch("--overwrite-rows --replay-dead=" + strings.Join(ids, ","))
 	}
 }
 

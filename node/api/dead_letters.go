@@ -11,6 +11,8 @@ type Pick struct {
 	// Name selects the dead letters of one pipeline or role, as "PIPELINE" or "PIPELINE/ROLE". If it is empty, it selects all.
 	Name  string
 	Limit int // maximum number of results when listing
+	// OverwritesRows lets a replay overwrite the rows of an upsert table that may be newer.
+	OverwritesRows bool
 }
 
 // Letters is a list of dead letters, newest first.
@@ -45,6 +47,8 @@ type Replayed struct {
 	Notes   []string `json:"notes,omitempty"`   // why some were not replayed
 	Silent  []string `json:"silent,omitempty"`  // nodes that did not respond
 	Partial bool     `json:"partial,omitempty"` // a node stopped or failed during the replay; Notes names it
+	// Skipped counts the lines that upsert sinks have not written, since later lines had written their keys.
+	Skipped int `json:"skipped,omitempty"`
 	// MissingParts means that some records of a merge were not replayed, because no node provided their other parts.
 	MissingParts bool `json:"missing_parts,omitempty"`
 }

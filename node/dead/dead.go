@@ -51,7 +51,7 @@ type Letter struct {
 	Excerpt  string            `json:"excerpt,omitempty"` // the start of the body; set only in lists
 
 	// Replaced names the input that was read in a newer version after the record had failed on its way to an upsert table.
-	// Only a replay by ID sends such a record.
+	// Only a replay with --overwrite-rows sends such a record.
 	Replaced string `json:"replaced,omitempty"`
 
 	// Fork is the name of the fork, for a record that failed between a fork and its merge.

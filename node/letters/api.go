@@ -61,10 +61,11 @@ func (ls *Letters) Routes(t *api.Table) {
 	api.AddStream(t, api.RightAdmin, "POST /v1/dead/replay", "Replay dead letters",
 		func(ctx context.Context, in *struct {
 			api.Place
-			IDs      []string `query:"id,explode" doc:"only dead letters whose ids have this prefix; may be repeated"`
-			BeforeMS int64    `query:"before_ms" minimum:"0" doc:"without id: only dead letters that are older than this time, in Unix milliseconds"`
+			IDs       []string `query:"id,explode" doc:"only dead letters whose ids have this prefix; may be repeated"`
+			BeforeMS  int64    `query:"before_ms" minimum:"0" doc:"without id: only dead letters that are older than this time, in Unix milliseconds"`
+			Overwrite bool     `query:"overwrite_rows" doc:"overwrite the rows of an upsert table that may be newer"`
 		}, send func(...api.Replayed) error) error {
-			return ls.replayBefore(ctx, api.Pick{IDs: in.IDs, Name: in.Name()}, in.BeforeMS, send)
+			return ls.replayBefore(ctx, api.Pick{IDs: in.IDs, Name: in.Name(), OverwritesRows: in.Overwrite}, in.BeforeMS, send)
 		})
 }
 
@@ -166,7 +167,7 @@ func (ls *Letters) dropNewer(ctx context.Context, p api.Pick, keptUntilMS int64)
 	out.Silent = unreachable
 	for _, owner := range slices.Sorted(maps.Keys(owners)) {
 		ctx, cancel := context.WithTimeout(ctx, requestTimeout)
-		d, err := peers.AskOne[api.Dropped](ctx, ls.Peers, owner, "dead/drop", letterSelector{filter, owners[owner]})
+		d, err := peers.AskOne[api.Dropped](ctx, ls.Peers, owner, "dead/drop", letterSelector{Filter: filter, IDs: owners[owner]})
 		cancel()
 		if err != nil {
 			ls.Log.Info("dead letters not dropped", "peer", owner, "err", err)
@@ -286,7 +287,7 @@ func (ls *Letters) replayBefore(ctx context.Context, p api.Pick, beforeMS int64,
 			out.Letters, out.Again, out.Of = out.Letters+r.Letters, out.Again+r.Again, out.Of+r.Of
 			// Notes says why some were not replayed. Partial is set if a node stopped or failed during the replay.
 			out.Notes, out.Partial = append(out.Notes, r.Notes...), out.Partial || r.Partial
-			out.MissingParts = out.MissingParts || r.MissingParts
+			out.MissingParts, out.Skipped = out.MissingParts || r.MissingParts, out.Skipped+r.Skipped
 		}
 		return out
 	}
@@ -295,7 +296,8 @@ func (ls *Letters) replayBefore(ctx context.Context, p api.Pick, beforeMS int64,
 	var group sync.WaitGroup
 	for owner, ids := range owners {
 		group.Go(func() { // runs until the owner's last response, or until ctx is done
-			err := ls.Peers.Ask(ctx, owner, "dead/replay", letterSelector{dead.Filter{Name: p.Name, BeforeMS: beforeMS}, ids}, func(b json.RawMessage) error {
+			sel := letterSelector{Filter: dead.Filter{Name: p.Name, BeforeMS: beforeMS}, IDs: ids, OverwritesRows: p.OverwritesRows}
+			err := ls.Peers.Ask(ctx, owner, "dead/replay", sel, func(b json.RawMessage) error {
 				var r api.Replayed
 				if err := json.Unmarshal(b, &r); err != nil {
 					return err

@@ -80,6 +80,9 @@ type Letters struct {
 	handoverLock  chan struct{}                     // capacity 1; held during a handover to another node
 	activeReplays atomic.Int64                      // replays that this node coordinates, wherever their dead letters are stored
 
+	noticeLock   chan struct{}        // capacity 1; held while a notice is sent, and protects noticeSentAt
+	noticeSentAt map[string]time.Time // by pipeline
+
 	handoverExpected atomic.Bool   // a client is waiting for this node's drain, and relies on the handover
 	handoverFailed   chan struct{} // closed when that handover has failed
 
@@ -92,6 +95,9 @@ type Letters struct {
 
 	replaying  map[string]bool // the subset of locked that a replay has claimed
 	changedIDs []string        // IDs added or removed since deduplication last compared them
+
+	noticedAt    map[string]time.Time // by pipeline, when a node was last about to store a dead letter
+	skippedLines map[uint64]int       // by the source of a replay, the lines that this node's sinks have skipped
 
 	writesClosed bool        // the node is leaving, and stores no more dead letters
 	activeWrites int         // batches that are being stored
@@ -107,6 +113,8 @@ func New(cfg Config) *Letters {
 		Config: cfg, uncompared: pendingComparisons{idsChanged: make(chan struct{}, 1), lock: make(chan struct{}, 1)}, dedupLock: make(chan struct{}, 1),
 		writeQueue: groupcommit.NewQueue(newBatchLimiter), waitReasons: make(map[*stream.Letter]string), locked: make(map[string]bool),
 		replaying: make(map[string]bool), handoverLock: make(chan struct{}, 1), handoverSeq: handoverSeq{Boot: cfg.Boot}, handoverFailed: make(chan struct{}),
+		noticeLock: make(chan struct{}, 1), noticeSentAt: make(map[string]time.Time), noticedAt: make(map[string]time.Time),
+		skippedLines: make(map[uint64]int),
 		owners: ownerTracker{
 			ownerBoots: make(map[topology.NodeID]uint64), announcedRoles: make(map[topology.NodeID][]string),
 			lastHandover: make(map[topology.NodeID]handoverSeq), handedOverInBoot: make(map[topology.NodeID]uint64),
@@ -139,6 +147,7 @@ func (ls *Letters) Write(ctx context.Context, l stream.Letter) error {
 	if w.Letter.Port == stream.PortDead { // The role rejected part of its input, so a replay enters at the same role.
 		w.Letter.Port = ""
 	}
+	ls.sendNotice(ctx, l.Pipeline)
 	ls.forgetResponsesIfReplayed(ctx, &l)
 	defer ls.clearWaitReason(&l)
 	for backoff := (wait.Backoff{Min: minRetryDelay, Max: maxRetryDelay}); ; {

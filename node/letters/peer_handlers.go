@@ -18,6 +18,8 @@ import (
 type letterSelector struct {
 	Filter dead.Filter `json:"filter"`
 	IDs    []string    `json:"ids,omitempty"`
+	// OverwritesRows lets a replay overwrite the rows of an upsert table that may be newer.
+	OverwritesRows bool `json:"overwrites_rows,omitempty"`
 }
 
 // listResponse is one node's response to a request to list dead letters.
@@ -51,6 +53,8 @@ func (ls *Letters) Answers() map[string]peers.Answer {
 		"dead/mark-replaced": peers.Once(ls.handleMarkReplaced),
 		// Store such a replacement for a node that is down, or list those stored.
 		"dead/record-missed": peers.Once(ls.handleRecordMissed), "dead/list-missed": peers.Once(ls.handleListMissed),
+		// Learn that a dead letter is about to be stored, or count the lines that upsert sinks have skipped in a replay.
+		"dead/notice": peers.Once(ls.handleNotice), "dead/take-skipped": peers.Once(ls.handleTakeSkipped),
 	}
 }
 

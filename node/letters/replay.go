@@ -45,6 +45,8 @@ type localReplay struct {
 	letters     *Letters               // this node's service for dead letters, with their store
 	tickets     map[string]dead.Ticket // left by interrupted replays, by dead letter ID
 	ackReceived chan struct{}          // signals that acked is not empty
+	// overwritesRows is the flag --overwrite-rows.
+	overwritesRows bool
 
 	mu         sync.Mutex // protects the fields below
 	stats      api.Replayed
@@ -79,7 +81,7 @@ func (ls *Letters) handleReplay(ctx context.Context, in json.RawMessage, send fu
 	if err != nil {
 		return err
 	}
-	r := &localReplay{letters: ls, tickets: tickets, ackReceived: make(chan struct{}, 1)}
+	r := &localReplay{letters: ls, tickets: tickets, ackReceived: make(chan struct{}, 1), overwritesRows: sel.OverwritesRows}
 	inUse += elsewhere
 	r.stats.Of = inUse // Of is the total, as in "3 of 10 replayed".
 	for _, l := range claimed {
@@ -88,7 +90,7 @@ func (ls *Letters) handleReplay(ctx context.Context, in json.RawMessage, send fu
 	if inUse > 0 {
 		r.warnf("%d are being replayed or dropped already", inUse)
 	}
-	if sel.IDs == nil {
+	if !sel.OverwritesRows {
 		if claimed, err = r.skipReplaced(ctx, claimed); err != nil {
 			return err
 		}
@@ -187,8 +189,10 @@ func (r *localReplay) inject(ctx context.Context, key runner.Key, ids []string, 
 		// A record that failed again is now a dead letter with this injection's source and generation. letters.Of counts the
 		// dead letters of that generation on all nodes.
 		failedAgain := r.letters.Of(context.WithoutCancel(ctx), id)
+		skipped := r.letters.takeSkipped(context.WithoutCancel(ctx), key.Pipeline, id.Source)
 		r.mu.Lock()
 		r.stats.Again += failedAgain
+		r.stats.Skipped += skipped
 		r.mu.Unlock()
 	}
 }
@@ -312,21 +316,21 @@ func (lr *letterReader) Next(ctx context.Context) (stream.Out, stream.Position, 
 		lr.replay.letters.forgetResponse(ctx, lr.injection.Pipeline, l.From, c.Header[brokermsg.HeaderResponsePrefix+l.From])
 		c, _ = upstreamInput(l, c)
 	}
-	return stream.Out{Body: c.Body, Key: c.Key, Header: withLetterID(c.Header, l.ID), Port: lr.injection.Port}, position, err
+	return stream.Out{Body: c.Body, Key: c.Key, Header: lr.replay.replayHeader(l, c.Header), Port: lr.injection.Port}, position, err
 }
 
-// withLetterID returns the headers with the dead letter's ID added, or unchanged if that would exceed their limits.
-func withLetterID(h map[string]string, id string) map[string]string {
-	bytes := len(brokermsg.HeaderDeadLetterID) + len(id)
+// withHeader returns the headers with one added, or unchanged if that would exceed their limits.
+func withHeader(h map[string]string, name, value string) map[string]string {
+	bytes := len(name) + len(value)
 	for k, v := range h {
 		bytes += len(k) + len(v)
 	}
-	if _, has := h[brokermsg.HeaderDeadLetterID]; !has && (len(h) >= maxHeaders || bytes > maxHeaderBytes) {
+	if _, has := h[name]; !has && (len(h) >= maxHeaders || bytes > maxHeaderBytes) {
 		return h
 	}
 	extended := make(map[string]string, len(h)+1)
 	maps.Copy(extended, h)
-	extended[brokermsg.HeaderDeadLetterID] = id
+	extended[name] = value
 	return extended
 }
 

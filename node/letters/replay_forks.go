@@ -188,8 +188,8 @@ func (fr *forkReader) Next(ctx context.Context) (stream.Out, stream.Position, er
 		if err != nil {
 			return out, position, err
 		}
-		if !l.Part {
-			c.Header = withLetterID(c.Header, l.ID) // adds a header with the ID of the dead letter
+		if !l.Part || fr.replay.letters.hasOrderedSink(l.Pipeline) { // A merge may keep only the headers of its first part.
+			c.Header = fr.replay.replayHeader(l, c.Header)
 		}
 		record := stream.Record{From: l.From, Out: stream.Out{Body: c.Body, Key: c.Key, Header: c.Header}}
 		fr.fragments = append(fr.fragments, stream.Letter{Role: l.Role, Record: record, Trail: l.Trail, Part: l.Part})

@@ -1,12 +1,12 @@
 package letters
 
-// This file keeps a bulk replay from overwriting the rows of a corrected file with the dead letters of its earlier version.
+// This file keeps a replay from overwriting the rows of a corrected file with the dead letters of its earlier version.
 // A tap cannot know that all owners are present: after a restart, it may be the only node in the roster. So:
 //
 //  1. Before the tap sends the new version, all nodes in the roster mark their dead letters, and store the replacement.
 //     The tap waits for a replay that had claimed such a dead letter before, so that the new rows arrive last.
 //  2. An owner or a voter that joins the roster copies the replacements that the others have stored, and applies them.
-//  3. An owner does that again before a bulk replay, which then skips the marked dead letters.
+//  3. An owner does that again before a replay, which then skips the marked dead letters.
 
 import (
 	"cmp"
@@ -199,8 +199,8 @@ func (r *localReplay) skipReplaced(ctx context.Context, claimed []lockedLetter) 
 		}
 	}
 	if len(markedIDs) > 0 {
-		r.warnf("skipped %s from before %s was replaced, which could overwrite newer rows: drop them, or replay them by ID, such as %s",
-			api.Plural(len(markedIDs), "dead letter"), replacedInput[markedIDs[0]], markedIDs[0])
+		r.warnf("skipped %s from before %s was replaced, which could overwrite newer rows: drop them, or add --overwrite-rows",
+			api.Plural(len(markedIDs), "dead letter"), replacedInput[markedIDs[0]])
 	}
 	ls.mu.Lock()
 	defer ls.mu.Unlock()

@@ -16,6 +16,7 @@ import (
 
 	clusterstate "weir/consensus/state"
 	"weir/internal/connector"
+	"weir/internal/record/replayorder"
 	"weir/internal/record/sendsplit"
 	"weir/internal/record/tableslice"
 	"weir/internal/ship/largefile"
@@ -371,6 +372,9 @@ func (rr *roleRunner) runInlet() error {
 		g.Go(func() { _ = h.Run(rr.ctx) }) // runs until rr.ctx is done, and only returns its cause
 	}
 	g.Go(rr.preloadOnInput) // runs at most until rr.ctx is done
+	if rr.DeadLettersForSink != nil {
+		return rr.inlet.Run(replayorder.WithDeadLetters(rr.ctx, rr.DeadLettersForSink(rr.key.Pipeline)))
+	}
 	return rr.inlet.Run(rr.ctx)
 }
 

@@ -38,6 +38,7 @@ import (
 	"weir/internal/base/wait"
 	"weir/internal/jobs"
 	"weir/internal/jobs/admit"
+	"weir/internal/record/replayorder"
 	"weir/internal/ship/largefile"
 	"weir/internal/state/cachestore"
 	"weir/internal/state/shardhost"
@@ -71,6 +72,8 @@ type Config struct {
 	Layout func(epoch uint64, layout topology.Layout)
 	// DeadBefore returns the dead letters that a role produced before it was restarted, oldest first. It may be nil.
 	DeadBefore func(pipeline, role string) []stream.Letter
+	// DeadLettersForSink returns the view that the sinks of a pipeline have of its dead letters. It may be nil.
+	DeadLettersForSink func(pipeline string) replayorder.DeadLetters
 	// MarkReplaced marks the dead letters of replaced input on all nodes. It may be nil.
 	MarkReplaced func(context.Context, dead.Replacement) error
 	// MaxDead is the limit of --max-dead, or nil. DeadExists reports whether a dead letter is stored already, and is

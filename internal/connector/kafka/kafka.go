@@ -37,6 +37,7 @@ import (
 	"weir/internal/connector/filetable"
 	"weir/internal/record/brokermsg"
 	"weir/internal/record/fileref"
+	"weir/internal/record/replayorder"
 	"weir/stream"
 )
 
@@ -64,7 +65,7 @@ func isControlHeader(name string) bool {
 	// record that is an entire file, and HeaderAt gives the file name and line number at which a record starts. "weir-job"
 	// names the record's job, and "weir-unended" marks a record that has no final newline.
 	case brokermsg.HeaderValue, brokermsg.HeaderSingle, brokermsg.HeaderMessages, stream.HeaderRecord, stream.HeaderAt, fileref.Header,
-		fileref.HeaderAttributes, "weir-job", "weir-unended":
+		fileref.HeaderAttributes, "weir-job", "weir-unended", replayorder.HeaderPosition, replayorder.HeaderOverwrite:
 		return true
 	}
 	// The remaining ones say where the record came from, such as the name and the version of its file.

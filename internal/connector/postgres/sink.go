@@ -135,6 +135,16 @@ func (s *sink) runTx(ctx context.Context, useSavepoints bool, fn func(table.Tran
 				}
 				return value, err
 			},
+			HasRow: func(condition string, key []table.Value) (found bool, err error) {
+				// The server converts each text to the type of its column.
+				texts := make([][]byte, len(key))
+				for i, v := range key {
+					texts[i] = v.Text
+				}
+				sql := "SELECT FROM " + s.quotedTable + " WHERE " + condition
+				result := s.conn.PgConn().ExecParams(ctx, sql, texts, nil, s.KeyFormats(), nil).Read()
+				return result.CommandTag.RowsAffected() > 0, result.Err
+			},
 		})
 	})
 }
@@ -339,6 +349,7 @@ func (s *sink) disconnect() {
 
 // Close closes the connection. Everything that was acked is already committed.
 func (s *sink) Close() error {
+	s.Finish()
 	s.disconnect()
 	return nil
 }

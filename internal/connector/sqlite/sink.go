@@ -110,7 +110,7 @@ func (s *sink) checkFilesUnmoved() error {
 	if err == nil && os.SameFile(current, s.fileInfo) {
 		return nil
 	}
-	_ = s.Close() // the next attempt recreates the missing files
+	_ = s.closeDB() // the next attempt recreates the missing files
 	return stream.Retry(0, fmt.Errorf("%s: the file was moved or removed while the sink had it open: creating it again", s.displayName))
 }
 
@@ -181,6 +181,14 @@ func (s *sink) runTx(ctx context.Context, useSavepoints bool, fn func(table.Tran
 			}
 			return value, err
 		},
+		HasRow: func(condition string, key []table.Value) (found bool, err error) {
+			var args []any
+			for _, v := range key {
+				args = append(args, driverValue(v))
+			}
+			err = tx.QueryRowContext(ctx, "SELECT EXISTS (SELECT 1 FROM "+s.quotedTable+" WHERE "+condition+")", args...).Scan(&found)
+			return found, err
+		},
 	})
 	if err != nil {
 		_ = tx.Rollback() // SQLite may have rolled back already.
@@ -230,13 +238,18 @@ func (s *sink) classifyError(err error) error {
 	case code == sqlite3.SQLITE_FULL:
 		err = fmt.Errorf("%w: free some disk space, and the sink continues", err)
 	case class == store.Permanent:
-		_ = s.Close() // the next attempt inspects the table again
+		_ = s.closeDB() // the next attempt inspects the table again
 	}
 	return class.Wrap(err)
 }
 
 // Close closes the database. Everything that was acked is already in the file.
 func (s *sink) Close() error {
+	s.Finish()
+	return s.closeDB()
+}
+
+func (s *sink) closeDB() error {
 	db := s.db
 	s.db = nil
 	if db == nil {

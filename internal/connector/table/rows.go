@@ -9,6 +9,7 @@ import (
 	"weir/internal/base/fieldpath"
 	"weir/internal/connector"
 	"weir/internal/connector/store"
+	"weir/internal/record/replayorder"
 	"weir/stream"
 )
 
@@ -128,6 +129,8 @@ type Transaction struct {
 	validate func(*Row) error // set by the sink, not by the Database; returns a stream.Poison if a row does not fit the columns
 	Insert   func([]Row) error
 	Query    func(sql string, args ...any) ([]byte, error) // returns the single selected value, or nil if there is none
+	// HasRow reports whether the table has a row that meets an SQL condition, whose parameters are key.
+	HasRow func(condition string, key []Value) (bool, error)
 }
 
 // isBlock reports whether a record yields more than one row.
@@ -143,8 +146,8 @@ func (r rejectedLines) add(line int32, reason error) {
 }
 
 // poisonError returns the error that turns each rejected line of a block into a dead letter. If the record is a single
-// row instead, the error applies to the entire record.
-func (r rejectedLines) poisonError(record *stream.Record) error {
+// row instead, the error applies to the entire record. addsPositions gives each line its position, for a replay.
+func (r rejectedLines) poisonError(record *stream.Record, addsPositions bool) error {
 	reasons := make(map[int]error)
 	for text, lines := range r {
 		reason := errors.New(text)
@@ -158,7 +161,11 @@ func (r rejectedLines) poisonError(record *stream.Record) error {
 	failed, index := make(stream.FailedLines, 0, len(reasons)), 0
 	for line := range bytes.SplitSeq(record.Body, newline) {
 		if reason := reasons[index]; reason != nil {
-			failed = append(failed, stream.FailedLine{Index: index, Body: line, Err: reason})
+			l := stream.FailedLine{Index: index, Body: line, Err: reason}
+			if addsPositions && record.Header[replayorder.HeaderPosition] == "" {
+				l.Header = map[string]string{replayorder.HeaderPosition: linePosition(record.ID, index).String()}
+			}
+			failed = append(failed, l)
 		}
 		index++
 	}

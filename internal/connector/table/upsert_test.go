@@ -157,6 +157,7 @@ func TestSQLiteUpsert(t *testing.T) {
 	testUpsert(t, db, open)
 	testRejectedBlockRedelivery(t, db, open)
 	testLargeDedupSet(t, db, open)
+	testReplayOrder(t, db, open)
 }
 
 func TestPostgresUpsert(t *testing.T) {
@@ -174,6 +175,7 @@ func TestPostgresUpsert(t *testing.T) {
 	testUpsert(t, db, func(cfg sink.TableConfig) stream.Sink { return open(url, cfg) })
 	testRejectedBlockRedelivery(t, db, func(cfg sink.TableConfig) stream.Sink { return open(url, cfg) })
 	testLargeDedupSet(t, db, func(cfg sink.TableConfig) stream.Sink { return open(url, cfg) })
+	testReplayOrder(t, db, func(cfg sink.TableConfig) stream.Sink { return open(url, cfg) })
 
 	// A user who has privileges only on the table itself can still load it, and is warned of the risk.
 	execSQL(t, db, `CREATE ROLE loader; GRANT SELECT, INSERT, UPDATE ON users TO loader`)

@@ -62,6 +62,7 @@ type Writer struct {
 	Schema
 	db          Database
 	dedup       dedupStore
+	guard       *replayGuard      // nil unless the sink upserts lines that are no totals
 	retryBudget store.RetryBudget // limits how long unclassified errors are retried
 	log         *slog.Logger
 
@@ -83,7 +84,12 @@ type Writer struct {
 
 // NewWriter returns a Writer for the table that cfg describes.
 func NewWriter(db Database, cfg Config) *Writer {
+	var guard *replayGuard
+	if len(cfg.Upsert) > 0 && !cfg.HasTotals {
+		guard = new(replayGuard)
+	}
 	return &Writer{
+		guard:  guard,
 		Schema: newSchema(cfg), db: db, retryBudget: store.RetryBudget{Endless: cfg.Endless}, // Endless: unbounded input, so retry forever
 		dedup: dedupStore{role: cfg.Role, enabled: true, isUpsert: len(cfg.Upsert) > 0, fullRowCounts: make(map[uint64]int)},
 		log:   cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)),
@@ -137,7 +143,7 @@ func (w *Writer) Write(ctx context.Context, records []stream.Record, dedupUpdate
 		return errSplitBatch
 	}
 	var rejected rejectedLines
-	err := w.transact(ctx, false, func(tx Transaction) (err error) {
+	err := w.transactInOrder(ctx, false, records, func(tx Transaction) (err error) {
 		// An earlier delivery may have stored a block except for some bad lines. It then only remains to report those again.
 		if rejected, err = w.dedup.loadRejectedLines(tx, records); err != nil || len(rejected) > 0 {
 			return err
@@ -162,7 +168,7 @@ func (w *Writer) Write(ctx context.Context, records []stream.Record, dedupUpdate
 	case len(records) > 1:
 		return errSplitBatch
 	}
-	return rejected.poisonError(&records[0])
+	return rejected.poisonError(&records[0], w.guard != nil)
 }
 
 // recordCommit records a successful commit, and saves its row r as knownGoodRow. r is nil if the commit had only blank
@@ -197,7 +203,7 @@ func (w *Writer) isolateBadRows(ctx context.Context, records []stream.Record, de
 	startedAt, failedBeforeSuccess := time.Now(), make(map[rowID]bool)
 	for range maxBisectionsPerWrite {
 		var bisector rowBisector
-		err := w.transact(ctx, true, func(tx Transaction) error { // true: each insert has a savepoint
+		err := w.transactInOrder(ctx, true, records, func(tx Transaction) error { // true: each insert has a savepoint
 			bisector = rowBisector{writer: w, tx: tx, rejected: make(rejectedLines), failedBeforeSuccess: failedBeforeSuccess}
 			return bisector.run(records, dedupUpdate)
 		})

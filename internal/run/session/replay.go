@@ -29,6 +29,7 @@ type deadLetterReplay struct {
 	pipelineInCluster string         // the pipeline's name in the cluster, which may differ from that in its file
 	toReplay          map[string]int // the IDs of the dead letters to replay; the values are not used
 	ids               []string       // the prefixes that the user has named; empty in a bulk replay
+	overwritesRows    bool           // --overwrite-rows
 	// createdBeforeMS is a Unix time in milliseconds. The dead letters to replay were all created before it, and those that
 	// this run creates are not.
 	createdBeforeMS int64
@@ -53,6 +54,8 @@ func (s *Session) checkReplay() error {
 	// Every run stores the cluster's secret, so that file shows whether there was an earlier run.
 	_, err := os.Stat(s.Dir.SecretFile())
 	switch {
+	case !s.ReplayDead && s.OverwriteRows:
+		return exitcode.Errorf(exitcode.Usage, "--overwrite-rows needs --replay-dead")
 	case !s.ReplayDead:
 	case s.DataDir == "":
 		return exitcode.Errorf(exitcode.Usage, "--replay-dead needs --data-dir: use the directory that has the dead letters")
@@ -150,6 +153,9 @@ func (r *deadLetterReplay) startOrPoll(socket string, nodesReady bool) bool {
 		route := api.Path("POST /v1/dead/replay?pipeline=%s&before_ms=%s", r.pipelineInCluster, strconv.FormatInt(r.createdBeforeMS, 10))
 		for _, id := range r.ids {
 			route += "&id=" + id // selectLetters has checked that it is hexadecimal.
+		}
+		if r.overwritesRows {
+			route += "&overwrite_rows=true"
 		}
 		go func() { // exits after the last dead letter, or when the node that serves the request stops
 			defer close(r.done)

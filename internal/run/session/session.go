@@ -50,16 +50,18 @@ type Reporter interface {
 type Options struct {
 	rerun.Request // --from-start, --update or --resume, and their confirmations
 
-	DataDir     string     // if "", nothing is persisted
-	ReplayDead  bool       // --replay-dead: also replay the dead letters of earlier runs
-	ReplayIDs   []string   // --replay-dead=ID,...: only the dead letters whose IDs have these prefixes
-	RedoMissing bool       // --redo-missing: also process the files whose outputs have gone missing
-	Limit       int64      // number of lines to read from each tap; 0 means all input
-	MaxDead     *uint64    // most lines that the dead letters may have; nil allows none, but does not stop the run
-	FailOnDead  bool       // lines that go to a port "dead" count as dead letters
-	Forget      []string   // roles whose cached responses are deleted first
-	Keep        []string   // roles whose cached responses outlive their last edit
-	Funcs       node.Funcs // the code of the roles with the key go
+	DataDir    string   // if "", nothing is persisted
+	ReplayDead bool     // --replay-dead: also replay the dead letters of earlier runs
+	ReplayIDs  []string // --replay-dead=ID,...: only the dead letters whose IDs have these prefixes
+	// OverwriteRows is the flag --overwrite-rows of a replay.
+	OverwriteRows bool
+	RedoMissing   bool       // --redo-missing: also process the files whose outputs have gone missing
+	Limit         int64      // number of lines to read from each tap; 0 means all input
+	MaxDead       *uint64    // most lines that the dead letters may have; nil allows none, but does not stop the run
+	FailOnDead    bool       // lines that go to a port "dead" count as dead letters
+	Forget        []string   // roles whose cached responses are deleted first
+	Keep          []string   // roles whose cached responses outlive their last edit
+	Funcs         node.Funcs // the code of the roles with the key go
 }
 
 // Config describes the run, and connects it to the subcommand.
@@ -186,6 +188,9 @@ func Open(cfg Config) (s *Session, err error) {
 	}
 	if err == nil && s.ReplayDead {
 		s.replay, err = newDeadLetterReplay(cfg.DataDir, cfg.Name, cfg.Nodes, cfg.ReplayIDs)
+		if s.replay != nil {
+			s.replay.overwritesRows = s.OverwriteRows
+		}
 	}
 	if err == nil {
 		s.secret, err = cfg.FindSecret(s.Dir)

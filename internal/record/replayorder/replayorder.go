@@ -1,0 +1,67 @@
+// Package replayorder has what the replay of dead letters and an upsert sink exchange, so that a replayed line does not
+// overwrite the row of a later one. internal/connector/table/DESIGN.md describes the mechanism.
+package replayorder
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+)
+
+const (
+	// HeaderPosition holds the Position that a replayed record had before it first became a dead letter.
+	HeaderPosition = "weir-dead-position"
+	// HeaderOverwrite is set on a replayed record that may overwrite a row of unknown age.
+	HeaderOverwrite = "weir-dead-overwrite"
+)
+
+// Position locates a line in its input. Source, Gen and Seq are those of its record's ID. The lines of one source record
+// share these, so Block identifies the record in which a line has reached the sink, and Line is its index there. Block is 0
+// for a line that has failed before the sink.
+type Position struct{ Source, Gen, Seq, Block, Line uint64 }
+
+const positionFormat = "%x-%x-%d-%x-%d"
+
+func (p Position) String() string {
+	return fmt.Sprintf(positionFormat, p.Source, p.Gen, p.Seq, p.Block, p.Line)
+}
+
+// Parse is the inverse of Position.String.
+func Parse(text string) (p Position, ok bool) {
+	if _, err := fmt.Sscanf(text, positionFormat, &p.Source, &p.Gen, &p.Seq, &p.Block, &p.Line); err != nil {
+		return Position{}, false
+	}
+	return p, true
+}
+
+// Compare returns a positive number if p comes after other in their input. isKnown is false if they have no known order.
+func (p Position) Compare(other Position) (order int, isKnown bool) {
+	switch {
+	case p.Source != other.Source || p.Gen != other.Gen:
+		return 0, false
+	case p.Seq != other.Seq:
+		return cmp.Compare(p.Seq, other.Seq), true
+	}
+	return cmp.Compare(p.Line, other.Line), p.Block != 0 && p.Block == other.Block
+}
+
+// DeadLetters is a sink's view of the dead letters of its pipeline. Its methods may be called concurrently.
+type DeadLetters interface {
+	// MayExist reports whether some node stores a dead letter, or is about to.
+	MayExist() bool
+	// AddSkipped counts lines that the sink has skipped in the replay whose records have the given source.
+	AddSkipped(source uint64, lines int)
+}
+
+type contextKey struct{}
+
+// WithDeadLetters returns the context for a sink's writes. Sinks are built before their node, and so cannot get d earlier.
+func WithDeadLetters(ctx context.Context, d DeadLetters) context.Context {
+	return context.WithValue(ctx, contextKey{}, d)
+}
+
+// DeadLettersOf returns the argument of WithDeadLetters, or nil.
+func DeadLettersOf(ctx context.Context) DeadLetters {
+	d, _ := ctx.Value(contextKey{}).(DeadLetters)
+	return d
+}
