@@ -435,6 +435,7 @@ func (n *Node) startComponents(ctx context.Context, g *errgroup.Group, initial *
 	g.Go(func() error { return wrapComponentError("events", n.WatchEvents(ctx, initial)) })
 	g.Go(func() error { return wrapComponentError("callbacks", n.CallBack(ctx)) }) // posts finished jobs to their callback URLs
 	g.Go(func() error { return wrapComponentError("letters", n.deadLetters.Run(ctx, n.consensus.Changed)) })
+	g.Go(func() error { n.deadLetters.DropAfterRetries(ctx, n.consensus.Moved); return nil })
 	g.Go(func() error { return wrapComponentError("files", n.shipping.pinBundles(ctx)) })
 	g.Go(func() error { // A backup in the data directory comes first, because it needs an empty cluster.
 		if err := n.backups.RestoreStaged(ctx); err != nil {

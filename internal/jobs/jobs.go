@@ -30,6 +30,7 @@ import (
 const (
 	HeaderJob          = "weir-job"                    // the job's ID
 	headerNumber       = HeaderJob + "-number"         // the job's number; a job that is retried keeps its ID, but gets a new number
+	headerNonce        = HeaderJob + "-nonce"          // only in a dead letter: tells its job from a later one that reuses the ID
 	headerTimingPrefix = brokermsg.HeaderJobStepPrefix // prefix of the headers that record per-role timings
 )
 
@@ -64,6 +65,16 @@ func NumberOf(r *stream.Record) uint64 {
 	n, _ := strconv.ParseUint(r.Header[headerNumber], 10, 64)
 	return n
 }
+
+// IsEarlierAttempt reports whether the headers of a dead letter belong to an earlier attempt of job. The dead letters of
+// releases before 0.12.0 have no nonce, so their ID decides.
+func IsEarlierAttempt(header map[string]string, job *state.Job) bool {
+	nonce, hasNonce := header[headerNonce]
+	isSameJob := header[HeaderJob] == job.ID && (!hasNonce || nonce == formatNonce(job))
+	return isSameJob && NumberOf(&stream.Record{Out: stream.Out{Header: header}}) < job.Number
+}
+
+func formatNonce(job *state.Job) string { return strconv.FormatUint(uint64(job.Nonce), 10) }
 
 // hasEnded reports whether the job with this number has ended. It returns false for a number that this node has not
 // seen yet, because the node's State may lag.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"unicode/utf8"
 
@@ -118,6 +119,10 @@ func WithJobFailures(log Log, node string, next func(context.Context, stream.Let
 		// Disk is set on a node that has a data directory.
 		if next == nil || number > 0 && !slices.ContainsFunc(log.State().Roster, func(n topology.Node) bool { return n.Disk }) {
 			return nil
+		}
+		if job := p.Jobs.OpenAt(number); job != nil && job.Nonce != 0 && letter.Record.Header[HeaderJob] != "" {
+			letter.Record.Header = maps.Clone(letter.Record.Header) // The record shares its headers.
+			letter.Record.Header[headerNonce] = formatNonce(job)
 		}
 		return next(ctx, letter)
 	}

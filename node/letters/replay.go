@@ -221,7 +221,7 @@ func (r *localReplay) checkReplayable(id string, p topology.Pipeline) bool {
 	case l.Port != "":
 		r.warnf("dead letter %s was emitted by role %s on port %s, which has no edge: there is no role to replay it into", id, l.Role, l.Port)
 	case c.Header[jobs.HeaderJob] != "": // Roles drop the records of a job that has finished.
-		r.warnf("dead letter %s belongs to a job: run weir jobs retry %s, and drop the dead letter", id, c.Header[jobs.HeaderJob])
+		r.warnf("dead letter %s belongs to a job: run weir jobs retry %s", id, c.Header[jobs.HeaderJob])
 	case isSlice && getsLines(p, l.Role):
 		r.warnf("dead letter %s has %v as a slice, but role %s now gets lines: restore records: table to replay it", id, slice, l.Role)
 	case len(c.Body) > cmp.Or(max(p.RecordMax, 0), stream.RecordBytesMax) && !isSlice:
