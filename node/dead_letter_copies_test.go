@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -264,5 +265,36 @@ func TestReplacementWaitsForAReplay(t *testing.T) {
 			t.Fatal(err)
 		}
 		dc.checkArrivedOnce(numDeadLetters)
+	})
+}
+
+// The pages of a list have each dead letter once, although all have the same time and are on two nodes.
+func TestDeadLetterPages(t *testing.T) {
+	withDeadLetterCluster(t, func(dc *deadLetterCluster) {
+		var want, got []string
+		for i := range numDeadLetters {
+			store := dc.nodes[fmt.Sprint("k", 1+i%2)].deadLetters.Store
+			id, err := store.Put(dead.Letter{Pipeline: "p", Role: "work", Record: fmt.Sprint(i), TimeMS: 1}, dead.Content{})
+			if err != nil {
+				dc.t.Fatal(err)
+			}
+			want = append(want, id)
+		}
+		for pick := (api.Pick{Limit: 3}); len(got) <= len(want); {
+			list, err := dc.testCluster.nodes[0].deadLetters.List(context.Background(), pick)
+			if err != nil {
+				dc.t.Fatal(err)
+			}
+			for _, l := range list.Letters {
+				got = append(got, l.ID)
+			}
+			if pick.After = list.Next; list.Next == "" {
+				break
+			}
+		}
+		slices.Sort(want)
+		if slices.Sort(got); !slices.Equal(got, want) {
+			dc.t.Errorf("the pages have %v, want %v", got, want)
+		}
 	})
 }

@@ -276,6 +276,8 @@ func (c *contractClient) checkNodeRoutes() {
 	c.expect("GET /debug/pprof/goroutine?debug=1", "", 200, "^goroutine profile")
 	c.expect("GET /v1/status", "", 200, `"quorum":true`)
 	c.expect("POST /v1/tokens", `{"name":"other","can":"read"}`, 200, `"secret":"weir_`)
+	c.expect("GET /v1/token", "", 200, `^\{"name":"test","can":"admin","created_ms":\d+\}`)
+	c.checkResponse(c.send("GET /v1/token", "", ""), 401, "has no token")
 	c.expect("GET /v1/tokens", "", 200, `"name":"test"`)
 	c.expect("DELETE /v1/tokens/other", "", 204, "")
 	c.expect("GET /v1/cluster/backup", "", 200, `^{"weir_backup":1,`)

@@ -32,6 +32,7 @@ var openRouteRequests = map[string][]string{
 	"/v1/network":            {"/v1/network"},
 	"/v1/nodes/{node}":       {"/v1/nodes/n1"},
 	"/v1/status":             {"/v1/status"},
+	"/v1/token":              {"/v1/token"},
 	"/v1/why":                {"/v1/why"},
 	"":                       {"/", "/openapi.json", "/page/graph/p"},
 }

@@ -25,8 +25,9 @@ const secretPrefix = "weir_"
 // Raft, and proposer.Log.State returns this node's copy of the state.
 type tokenStore struct{ proposer proposal.Proposer }
 
-// addRoutes registers the token routes. Each requires the permission level api.RightAdmin.
+// addRoutes registers the token routes.
 func (ts tokenStore) addRoutes(t *api.Table) {
+	api.Add(t, api.RightLook, "GET /v1/token", "Show the token of this request", ts.showOwn)
 	api.Add(t, api.RightAdmin, "POST /v1/tokens", "Create a token", ts.create)
 	api.Add(t, api.RightAdmin, "GET /v1/tokens", "List tokens", ts.list)
 	api.Add(t, api.RightAdmin, "DELETE /v1/tokens/{name}", "Revoke a token", ts.revoke)
@@ -42,6 +43,21 @@ func (ts tokenStore) findBySecret(secret string) (found api.Token, ok bool) {
 		}
 	}
 	return found, ok
+}
+
+type ownTokenParams struct {
+	Authorization string `header:"Authorization" hidden:"true"`
+}
+
+// showOwn serves GET /v1/token, from which a client such as the web page learns what its token permits. The route has
+// the lowest permission level, because the others reject a token for one pipeline.
+func (ts tokenStore) showOwn(_ context.Context, in *ownTokenParams) (*api.Answer[api.Token], error) {
+	_, secret, _ := strings.Cut(in.Authorization, " ")
+	t, known := ts.findBySecret(secret)
+	if !known {
+		return nil, api.Unauthorized.Errorf("this request has no token: send one as Authorization: Bearer TOKEN")
+	}
+	return api.Reply(t, nil)
 }
 
 // create serves POST /v1/tokens. Its response is the only place where the secret ever appears.

@@ -10,7 +10,8 @@ type Pick struct {
 	IDs []string
 	// Name selects the dead letters of one pipeline or role, as "PIPELINE" or "PIPELINE/ROLE". If it is empty, it selects all.
 	Name  string
-	Limit int // maximum number of results when listing
+	Limit int    // maximum number of results when listing
+	After string // when listing, the Letters.Next of the previous page
 	// OverwritesRows lets a replay overwrite the rows of an upsert table that may be newer.
 	OverwritesRows bool
 }
@@ -20,6 +21,7 @@ type Letters struct {
 	Letters []dead.Letter `json:"letters"`
 	More    int           `json:"more"`             // how many more there are beyond the limit
 	Silent  []string      `json:"silent,omitempty"` // nodes that did not respond, whose dead letters are not listed
+	Next    string        `json:"next,omitempty" doc:"if there are more: the parameter after for the next page"`
 }
 
 // Letter is a single dead letter together with the body of its record.

@@ -74,12 +74,16 @@ type Content struct {
 // Of returns the qualified name of the role that failed, as pipeline/role.
 func (l Letter) Of() string { return l.Pipeline + "/" + l.Role }
 
+// Cursor returns the dead letter's position in a list, for Filter.After. Lists are in descending order of cursors.
+func (l Letter) Cursor() string { return fmt.Sprintf("%016x%s", l.TimeMS, l.ID) }
+
 // Filter selects dead letters. The zero value selects all.
 type Filter struct {
 	Name   string `json:"name,omitempty"`   // PIPELINE, or PIPELINE/ROLE
 	Prefix string `json:"prefix,omitempty"` // a prefix of the dead letter's ID
 	Record string `json:"record,omitempty"` // a prefix of the record's ID, which starts with the ID of the partition that it comes from
 	Limit  int    `json:"limit,omitempty"`  // return only this many, the newest; 0 means no limit
+	After  string `json:"after,omitempty"`  // only those that a list has after the one with this Cursor
 
 	BeforeMS int64 `json:"before_ms,omitempty"` // only those older than this Unix time in milliseconds; 0 means no limit
 	Parts    bool  `json:"parts,omitempty"`     // include the parts that merges have stored
@@ -91,6 +95,9 @@ type Filter struct {
 
 func (f Filter) matches(l *Letter) bool {
 	if f.KeptUntilMS != 0 && (l.TimeMS <= f.KeptUntilMS || l.Header[brokermsg.HeaderDeadLetterID] != "") {
+		return false
+	}
+	if f.After != "" && l.Cursor() >= f.After {
 		return false
 	}
 	return (f.Parts || !l.Part) && (f.Name == "" || f.Name == l.Pipeline || f.Name == l.Of()) && (f.BeforeMS == 0 || l.TimeMS < f.BeforeMS) &&

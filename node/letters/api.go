@@ -45,9 +45,10 @@ type selectionParams struct {
 func (ls *Letters) Routes(t *api.Table) {
 	api.Add(t, api.RightRead, "GET /v1/dead", "List dead letters", func(ctx context.Context, in *struct {
 		api.Place
-		Limit int `query:"limit" default:"100" minimum:"1" maximum:"1000" doc:"how many at most"`
+		Limit int    `query:"limit" default:"100" minimum:"1" maximum:"1000" doc:"how many at most"`
+		After string `query:"after" pattern:"^[0-9a-f]{32}$" doc:"the field next of the previous page"`
 	}) (*api.Answer[api.Letters], error) {
-		return api.Reply(ls.List(ctx, api.Pick{Name: in.Name(), Limit: in.Limit}))
+		return api.Reply(ls.List(ctx, api.Pick{Name: in.Name(), Limit: in.Limit, After: in.After}))
 	})
 	api.Add(t, api.RightRead, "GET /v1/dead/{letter}", "Show a dead letter", func(ctx context.Context, in *struct {
 		api.Place
@@ -74,7 +75,7 @@ func (ls *Letters) Routes(t *api.Table) {
 func (ls *Letters) List(ctx context.Context, p api.Pick) (api.Letters, error) {
 	out := api.Letters{Letters: []dead.Letter{}}
 	limit := min(cmp.Or(p.Limit, maxListedLetters), maxListedLetters)
-	lists, unreachable := ls.listOnAllNodes(ctx, dead.Filter{Name: p.Name, Limit: limit})
+	lists, unreachable := ls.listOnAllNodes(ctx, dead.Filter{Name: p.Name, Limit: limit, After: p.After})
 	out.Silent = nodeNames(unreachable) // the nodes that did not respond
 	seen := make(map[string]bool)
 	for _, id := range slices.Sorted(maps.Keys(lists)) {
@@ -86,10 +87,13 @@ func (ls *Letters) List(ctx context.Context, p api.Pick) (api.Letters, error) {
 			}
 		}
 	}
-	slices.SortStableFunc(out.Letters, func(a, b dead.Letter) int { return cmp.Compare(b.TimeMS, a.TimeMS) })
+	slices.SortFunc(out.Letters, func(a, b dead.Letter) int { return cmp.Or(cmp.Compare(b.TimeMS, a.TimeMS), cmp.Compare(b.ID, a.ID)) })
 	if excess := len(out.Letters) - limit; excess > 0 {
 		out.Letters = out.Letters[:limit]
 		out.More += excess
+	}
+	if out.More > 0 {
+		out.Next = out.Letters[len(out.Letters)-1].Cursor()
 	}
 	if len(out.Letters) == 0 && p.Name != "" { // Check the name only now, because dead letters may outlive their role.
 		if err := names.Check(ls.State(), p.Name); err != nil {
