@@ -31,7 +31,7 @@ type browserTab struct {
 }
 
 // openPage starts a browser and loads url.
-func openPage(t *testing.T, url string) browserTab {
+func openPage(t *testing.T, url string, more ...chromedp.ExecAllocatorOption) browserTab {
 	t.Helper()
 	tier.Need(t, "chromium")
 	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath("chromium"), chromedp.WSURLReadTimeout(time.Minute))
@@ -40,13 +40,19 @@ func openPage(t *testing.T, url string) browserTab {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	t.Cleanup(cancel)
-	ctx, cancel = chromedp.NewExecAllocator(ctx, options...)
+	ctx, cancel = chromedp.NewExecAllocator(ctx, append(options, more...)...)
 	t.Cleanup(cancel)
-	ctx, cancel = chromedp.NewContext(ctx)
-	t.Cleanup(cancel)
-	b := browserTab{t, ctx}
-	b.do(chromedp.Navigate(url))
-	return b
+	return browserTab{t, ctx}.openTab(url)
+}
+
+// openTab loads url in another window of the same browser.
+func (b browserTab) openTab(url string) browserTab {
+	b.t.Helper()
+	ctx, cancel := chromedp.NewContext(b.ctx)
+	b.t.Cleanup(cancel)
+	tab := browserTab{b.t, ctx}
+	tab.do(chromedp.Navigate(url))
+	return tab
 }
 
 func (b browserTab) do(steps ...chromedp.Action[chromedp.Void]) {
@@ -92,8 +98,8 @@ func (b browserTab) useToken(token string) {
 	b.evaluate(fmt.Sprintf(`document.querySelector("#token").value = %q; document.querySelector("form").requestSubmit(); ""`, token))
 }
 
-// checkAccessibility runs axe-core on the page in wide and narrow layouts and in light and dark mode. The page must not
-// overflow horizontally.
+// checkAccessibility runs axe-core on the page in wide and narrow layouts and in light and dark mode. Neither the page
+// nor a text in it may overflow horizontally. With -artifacts, go test keeps a screenshot of each layout.
 func (b browserTab) checkAccessibility() {
 	b.t.Helper()
 	axe, err := os.ReadFile(filepath.Join(repoRoot, "node", "page", "testdata", "axe.min.js"))
@@ -109,12 +115,25 @@ func (b browserTab) checkAccessibility() {
 				b.t.Fatal(err)
 			}
 			b.waitUntil(`document.querySelector(".role, .lane") !== null && document.documentElement.scrollWidth <= innerWidth`)
+			b.waitUntil(`[...document.querySelectorAll("pre")].every((e) => e.scrollWidth <= innerWidth)`)
+			b.saveScreenshot(fmt.Sprintf("%d-%s.png", width, scheme))
 			found := b.evaluate(`axe.run().then((r) =>
 				r.passes.length > 10 ? r.violations.map((v) => v.help + ": " + v.nodes[0].html).join("\n") : "nothing to check")`)
 			if found != "" {
 				b.t.Errorf("%d pixels wide and %s, axe finds %s", width, scheme, found)
 			}
 		}
+	}
+}
+
+func (b browserTab) saveScreenshot(name string) {
+	b.t.Helper()
+	image, err := chromedp.Run(b.ctx, chromedp.FullScreenshot(100)) // 100 selects PNG
+	if err == nil {
+		err = os.WriteFile(filepath.Join(b.t.ArtifactDir(), name), image, 0o600)
+	}
+	if err != nil {
+		b.t.Fatal(err)
 	}
 }
 
@@ -146,12 +165,10 @@ func TestPageActionsWithToken(t *testing.T) {
 	page.waitForText("pre", "xxxxxxx")
 	page.click(".role", "work")
 	page.waitForText(".role", "2 dead letters")
-	page.waitForText(".letters", "2 dead letters:")
-	page.waitForText(".letters code", `"bad"`)
+	page.waitForText(".letters", "2 dead letters with this error")
+	page.waitForText(".record", `"bad"`)
 	page.click("summary", "Log")
 	page.waitForText("pre", "n2 ")
-	page.click("button", "Replay all")
-	page.waitForText(".said", "dead letters replayed")
 	page.click("button", "Pause")
 	page.waitForText(".why", "it is paused")
 	page.waitForText(".events", "is paused")
@@ -161,9 +178,10 @@ func TestPageActionsWithToken(t *testing.T) {
 
 	c.kill(c.nodes[1:]...)
 	page.waitForText(".banner", "with a standby pause")
+	page.waitUntil(`!document.querySelector("[aria-label=Nodes]").innerText.includes("leader")`)
 	page.evaluate(`window.confirm = () => true; ""`)
 	page.click("[aria-label='Drain n1']", "Drain")
-	page.waitForText(".said", "--force")
+	page.waitForResult("--force")
 }
 
 // checkJobSearch submits more jobs than the page lists, and finds the older ones by state and by ID.

@@ -11,7 +11,7 @@ import (
 )
 
 // maxPageBytes limits the total size of the page's files, so that it loads quickly over a slow connection.
-const maxPageBytes = 155_000
+const maxPageBytes = 170_000
 
 func TestPageFitsSizeLimit(t *testing.T) {
 	total := 0

@@ -1,20 +1,30 @@
 // What the node says of the cluster, and how it is asked.
+//
+// A browser has six connections to a node for all its tabs together. The page therefore polls, with one request at a time
+// for each route. Only a sample of records needs a stream, which gives up its connection when others are waiting for one.
 import { useEffect, useState } from "./lib/hooks.js";
-import { computed, signal } from "./lib/signals.js";
-import { authorization, refused, token } from "./token.js";
+import { computed, effect, signal } from "./lib/signals.js";
+import { authorization, granted, refused, token } from "./token.js";
 
 const everyMS = 1000;
-const patienceMS = 5000;
+export const patienceMS = 5000;
+const actionPatienceMS = 60000; // A change may wait for an election.
+const congestedMS = 1500; // A status that takes longer is probably waiting for a connection.
 const recentMax = 4; // answers over which rates are taken: three seconds
 
 const recent = signal([]); // answers of GET v1/status, the newest first
 export const status = computed(() => recent.value[0]);
 export const silent = signal(""); // why the node does not answer; "": it does
 
+export const sleep = (ms) => new Promise((done) => setTimeout(done, ms));
+
+// queryOf writes the parameters that have a value as the query of a URL.
+export const queryOf = (parameters) => new URLSearchParams(Object.entries(parameters).filter(([, value]) => value));
+
 // send asks the node, and throws an Error that says why not.
-async function send(route, method, signal) {
+async function send(route, method, signal, headers) {
   const sent = token.peek();
-  const answer = await fetch(route, { method, headers: authorization(), signal });
+  const answer = await fetch(route, { method, headers: { ...headers, ...authorization() }, signal });
   if (answer.ok) return answer;
   let why = `${answer.status} ${answer.statusText}`;
   try {
@@ -35,9 +45,14 @@ function parse(text) {
   return { ...answer, doc, result };
 }
 
+// read returns the text that the node answers.
+export async function read(route, method, headers) {
+  return (await send(route, method, AbortSignal.timeout(method === "GET" ? patienceMS : actionPatienceMS), headers)).text();
+}
+
 // ask returns the JSON that the node answers.
 export async function ask(route, method = "GET") {
-  const text = await (await send(route, method, AbortSignal.timeout(patienceMS))).text();
+  const text = await read(route, method);
   return text && parse(text);
 }
 
@@ -57,10 +72,46 @@ export async function listen(route, method, signal, each) {
   }
 }
 
-// watch asks for the status each second, for ever.
+let streams = new AbortController(); // ends the calls of follow
+
+function releaseStreams() {
+  streams.abort();
+  streams = new AbortController();
+}
+
+// follow is listen for an answer without an end. It returns when the tab is hidden, or other requests need the connection.
+export async function follow(route, stopped, each) {
+  const ended = AbortSignal.any([stopped, streams.signal]);
+  try {
+    await listen(route, "GET", ended, each);
+  } catch (err) {
+    if (!ended.aborted) throw err;
+  }
+  await sleep(everyMS * (1 + Math.random())); // The streams of all tabs take turns.
+}
+
+// poll calls look at intervals while the tab is visible, and returns a function that stops it. look gets a signal of that stop.
+export function poll(look, pauseMS = everyMS) {
+  const stop = new AbortController();
+  (async () => {
+    while (!stop.signal.aborted) {
+      const looked = !document.hidden && look(stop.signal).catch(() => {}); // The next look may do better.
+      await Promise.all([looked, sleep(looked ? pauseMS : everyMS)]);
+    }
+  })();
+  return () => stop.abort();
+}
+
+// watch asks for the status each second, for ever, and once for what each token permits.
 export async function watch() {
+  document.addEventListener("visibilitychange", releaseStreams);
+  effect(() => token.value && !granted.value && poll(async (stopped) => {
+    const rights = await ask("v1/token");
+    if (!stopped.aborted) granted.value = rights;
+  }));
   for (;;) {
     const began = performance.now();
+    const congested = setTimeout(releaseStreams, congestedMS);
     try {
       const now = await ask("v1/status");
       now.seconds = began / 1000;
@@ -69,9 +120,16 @@ export async function watch() {
     } catch (err) {
       silent.value = err.message;
     }
-    await new Promise((done) => setTimeout(done, Math.max(0, began + everyMS - performance.now())));
+    clearTimeout(congested);
+    await sleep(began + everyMS - performance.now());
   }
 }
+
+// leader is the ID of the node that leads, or undefined. A status without a quorum, or an old one, only names the last leader.
+export const leader = computed(() => {
+  if (silent.value || !status.value?.quorum) return undefined;
+  return status.value.nodes.find((n) => n.leader && n.state !== "dead" && n.state !== "left")?.id;
+});
 
 // growth returns how much a total has grown in the last seconds. total finds it in a status.
 function growth(total) {
@@ -100,14 +158,10 @@ export function useAnswer(route, pauseMS = everyMS) {
   const [answer, setAnswer] = useState();
   useEffect(() => {
     if (!route) return undefined;
-    let wanted = true; // a late answer must not replace that of the next route
-    const look = () => ask(route).then((got) => wanted && setAnswer(got), () => {}); // the next look may do better
-    look();
-    const timer = setInterval(look, pauseMS);
-    return () => {
-      wanted = false;
-      clearInterval(timer);
-    };
+    return poll(async (stopped) => {
+      const got = await ask(route);
+      if (!stopped.aborted) setAnswer(got); // A late answer must not replace that of the next route.
+    }, pauseMS);
   }, [route]);
   return answer;
 }

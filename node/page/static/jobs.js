@@ -1,9 +1,10 @@
 // The jobs: how many are in each state, the newest or those that are searched for, and one of them with its steps.
 import { useRef, useState } from "./lib/hooks.js";
-import { Act, said } from "./act.js";
-import { listen, useAnswer } from "./cluster.js";
+import { Act } from "./act.js";
+import { listen, queryOf, useAnswer } from "./cluster.js";
 import { duration, exact, html, plural, when } from "./html.js";
-import { token } from "./token.js";
+import { Pages } from "./lists.js";
+import { can } from "./token.js";
 
 const jobsMin = 10;
 const jobsMax = 100;
@@ -15,9 +16,8 @@ export function Jobs() {
   const setState = (state) => pick((old) => ({ ...old, state, cursors: [] }));
   const setID = (id) => pick((old) => ({ ...old, id, cursors: [] }));
   const turn = (cursors) => pick({ state, id, cursors });
-  const after = cursors.at(-1);
   const [limit, setLimit] = useState(jobsMin);
-  const list = useAnswer(`v1/jobs?${new URLSearchParams(Object.entries({ state, id, limit, after }).filter(([, value]) => value))}`);
+  const list = useAnswer(`v1/jobs?${queryOf({ state, id, limit, after: cursors.at(-1) })}`);
   const shown = useRef(false); // it stays, so that the search field does not vanish while somebody types
   shown.current ||= list?.jobs.length > 0;
   if (!shown.current) return null;
@@ -35,12 +35,11 @@ export function Jobs() {
         onInput=${(event) => setID(event.target.value.trim())} />
     </header>
     ${list.jobs.length > 0 && html`<${Table} jobs=${list.jobs} />`}
-    <p class="quiet">
+    <p class="pages quiet">
       ${list.jobs.length ? `${exact(list.jobs.length)} of ${plural(state ? counts[state] ?? 0 : all, "job")} ` : "No job matches. "}
       ${list.more > 0 && limit < jobsMax && html`<button onClick=${() => setLimit(jobsMax)}>Show more</button> `}
       ${limit > jobsMin && html`<button onClick=${() => setLimit(jobsMin)}>Show fewer</button>`}
-      ${after && html`<button onClick=${() => turn(cursors.slice(0, -1))}>Newer</button>`}
-      ${list.next && html`<button onClick=${() => list.next !== after && turn([...cursors, list.next])}>Older</button>`}
+      <${Pages} cursors=${cursors} next=${list.next} turn=${turn} />
       ${state && !id && [...new Set(list.jobs.map((job) => job.pipeline))].map((name) => html`<${All} pipeline=${name} state=${state} />`)}
     </p>
   </section>`;
@@ -55,15 +54,13 @@ function verbsOf(state) {
 
 // All has the buttons that change all jobs of a pipeline that are in a state.
 function All({ pipeline, state }) {
-  const change = async (verb) => {
-    await listen(`v1/pipelines/${encodeURIComponent(pipeline)}/jobs/${verb}?${new URLSearchParams({ state })}`, "POST", null, (now) => {
-      said.value = `${exact(now.changed)} of ${plural(now.of, "job")} ${verb === "retry" ? "retried" : "cancelled"}`;
-    });
-    return said.value;
-  };
-  return verbsOf(state).map(([word, verb]) =>
-    html`<${Act} does=${() => change(verb)} sure="${word} all ${state} jobs of ${pipeline} now?">${word} all of ${pipeline}<//>`);
+  const change = (verb) => (report) => listen(`v1/pipelines/${encodeURIComponent(pipeline)}/jobs/${verb}?${queryOf({ state })}`, "POST", null,
+    (now) => report(`${exact(now.changed)} of ${plural(now.of, "job")} ${verb === "retry" ? "retried" : "cancelled"}`));
+  return verbsOf(state).map(([word, verb]) => html`<${Act} needs="submit" pipeline=${pipeline} does=${change(verb)}
+    sure="${word} all ${state} jobs of ${pipeline} now?">${word} all of ${pipeline}<//>`);
 }
+
+export const jobRoute = (pipeline, id, suffix = "") => `v1/jobs/${encodeURIComponent(id)}${suffix}?${queryOf({ pipeline })}`;
 
 const State = ({ state }) => html`<span class="state ${state.replace(" ", "-")}">${state}</span>`;
 
@@ -73,7 +70,6 @@ function Table({ jobs }) {
     <thead><tr><th>Job</th><th>State</th><th>Pipeline</th><th class="figure">Priority</th><th>Accepted</th><th>Due</th>
       <th class="figure">Took</th><th>Role</th><td></td></tr></thead>
     <tbody>${jobs.flatMap((job) => {
-      const route = `v1/jobs/${encodeURIComponent(job.id)}`, query = `?pipeline=${encodeURIComponent(job.pipeline)}`;
       const key = `${job.pipeline}/${job.id}`;
       const row = html`<tr key=${key}>
         <td><button class="link" aria-expanded=${chosen === key} onClick=${() => choose(chosen === key ? "" : key)}>${job.id}</button></td>
@@ -84,20 +80,27 @@ function Table({ jobs }) {
         <td>${job.at_ms && when(job.at_ms)}</td>
         <td class="figure">${job.ended_ms ? duration(Math.max(0, job.ended_ms - (job.at_ms ?? job.accepted_ms)) / 1000) : ""}</td>
         <td class="wide">${job.failure?.role ?? [...new Set(job.running?.map((s) => s.role))].join(", ")}</td>
-        <td class="act">${verbsOf(job.state).map(([word, verb]) => (verb === "cancel"
-          ? html` <${Act} route=${route + query} method="DELETE" label="Cancel ${job.id}">Cancel<//>`
-          : html`<${Act} route=${`${route}/retry${query}`} label="${word} ${job.id}">${word}<//>`))}</td>
+        <td class="act">${verbsOf(job.state).map(([word, verb]) => html` <${Act} needs="submit" pipeline=${job.pipeline} label="${word} ${job.id}"
+          method=${verb === "cancel" ? "DELETE" : "POST"} route=${jobRoute(job.pipeline, job.id, verb === "cancel" ? "" : "/retry")}>${word}<//>`)}</td>
       </tr>`;
-      return chosen === key ? [row, html`<tr key="${key} steps"><td colspan="9"><${Job} route=${route + query} /></td></tr>`] : row;
+      if (chosen !== key) return row;
+      return [row, html`<tr key="${key} steps"><td colspan="9"><div class="job"><${Job} pipeline=${job.pipeline} id=${job.id} /></div></td></tr>`];
     })}</tbody>
   </table></div>`;
 }
 
 // Job shows the steps of a job, and what it was about.
-function Job({ route }) {
-  const job = useAnswer(token.value && route);
-  if (!token.value) return html`<p class="quiet">With a token, this shows the steps, the document and the result.</p>`;
+function Job({ pipeline, id }) {
+  const job = useAnswer(can("read", pipeline) && jobRoute(pipeline, id));
+  if (!can("read", pipeline)) return html`<p class="quiet">With a token for ${pipeline}, this shows the steps, the document and the result.</p>`;
   if (!job) return null;
   return html`<ol class="steps">${job.steps?.map((s) => html`<li><b>${s.role}</b> on ${s.node}, ${s.took_ms} ms</li>`)}</ol>
-    <pre tabindex="0">${JSON.stringify(job.doc)}\n→ ${JSON.stringify(job.result ?? job.failure)}</pre>`;
+    <pre tabindex="0">${JSON.stringify(job.doc)}${job.result !== undefined && `\n→ ${JSON.stringify(job.result)}`}</pre>
+    ${job.failure && html`<p class="quiet">Failed in ${job.failure.role} on ${job.failure.node}, after ${plural(job.failure.attempts, "attempt")}:</p>
+      <${Failure} reason=${job.failure.reason} stderr=${job.failure.stderr} />`}`;
+}
+
+// Failure shows the error of a job or a dead letter with its lines, and the program's stderr unless the error has it already.
+export function Failure({ reason = "", stderr = "" }) {
+  return html`<pre class="failure">${reason.trim()}${!reason.includes(stderr.trim()) && `\n\n${stderr.trim()}`}</pre>`;
 }

@@ -1,70 +1,92 @@
-// The dead letters of a role, grouped by their reason. The node shows them only to a token that may read records.
-import { useEffect, useState } from "./lib/hooks.js";
+// The dead letters of a role, grouped by their error. The node shows them only to a token that may read records.
+import { useState } from "./lib/hooks.js";
 import { Act } from "./act.js";
-import { ask, listen, useAnswer } from "./cluster.js";
+import { ask, listen, queryOf, useAnswer } from "./cluster.js";
 import { bytes, exact, html, plural, textOf, when } from "./html.js";
+import { Failure, jobRoute } from "./jobs.js";
+import { Pages, Some } from "./lists.js";
 
-const lettersMax = 200; // that are asked for
-const groupsMax = 10;
-const rowsStep = 3; // letters that a group shows at first, and with each click
+const lettersMax = 200; // on a page
+const groupsFew = 10; // that are shown at first
+const lettersFew = 3; // that a group shows at first
 const recordBytesMax = 1 << 20; // A larger record is not fetched.
-const recordShown = 300; // characters
 
-export function Letters({ query }) {
-  const list = useAnswer(`v1/dead?${query}&limit=${lettersMax}`);
-  if (!list?.letters?.length && !list?.silent) return null;
-  const groups = byReason(list.letters).slice(0, groupsMax);
-  const more = list.more + list.letters.length - groups.flat().length;
-  return html`<h4>Dead letters <${Act} does=${replay(query)}>Replay all<//></h4>
+export function Letters({ pipeline, role }) {
+  const [cursors, turn] = useState([]);
+  const list = useAnswer(`v1/dead?${queryOf({ pipeline, role, limit: lettersMax, after: cursors.at(-1) })}`);
+  if (!list?.letters.length && !list?.silent && !cursors.length) return null;
+  const groups = Map.groupBy(list.letters, causeOf);
+  const largestFirst = [...groups].sort(([, a], [, b]) => b.length - a.length);
+  return html`<div class="dead-letters">
+    <header>
+      <h4>Dead letters</h4>
+      ${!list.letters.every(jobOf) && html`<${Act} pipeline=${pipeline} does=${replay({ pipeline, role })}>Replay all<//>`}
+      <${Act} pipeline=${pipeline} does=${drop({ pipeline, role })} sure="Delete all dead letters of ${role} permanently?">Drop all<//>
+    </header>
     ${list.silent && html`<p class="bad">${unanswered(list.silent)}</p>`}
-    ${groups.map((letters) => html`<${Group} key=${causeOf(letters[0])} letters=${letters} />`)}
-    ${more > 0 && html`<p class="quiet">and ${exact(more)} more: <code>weir dead list</code></p>`}`;
-}
-
-const unanswered = (nodes) => `No response from ${nodes.join(", ")}: dead letters stored there are not shown.`;
-
-// causeOf is a letter's reason without what differs from record to record: positions and quotations.
-const causeOf = (letter) => letter.reason.replace(/"(?:[^"\\]|\\.)*"/g, '"…"').replace(/\b(line|byte|column|offset|record) \d+/g, "$1 …");
-
-// byReason groups letters, the largest group first.
-function byReason(letters) {
-  const groups = new Map();
-  for (const letter of letters) {
-    const cause = causeOf(letter);
-    groups.set(cause, [...(groups.get(cause) ?? []), letter]);
-  }
-  return [...groups.values()].sort((a, b) => b.length - a.length);
-}
-
-const replay = (which) => async () => {
-  let last;
-  await listen(`v1/dead/replay?${which}`, "POST", undefined, (progress) => { last = progress; });
-  return last && `${last.letters} of ${last.of} dead letters replayed, ${last.again} failed again. ${last.notes?.join(" ") ?? ""}
-    ${last.silent ? unanswered(last.silent) : ""}`;
-};
-
-function Group({ letters }) {
-  const [rows, setRows] = useState(rowsStep);
-  const [first] = letters;
-  return html`<div class="letters">
-    <p><b>${plural(letters.length, "dead letter")}:</b> ${letters.every((l) => l.reason === first.reason) ? first.reason : causeOf(first)}</p>
-    <ul>${letters.slice(0, rows).map((l) => html`<li key=${l.id} title=${l.reason}>
-      <${Record} letter=${l} />
-      <span class="quiet">${when(l.time_ms)} on ${l.node}, ${plural(l.attempts, "attempt")}</span>
-      <${Act} label="Replay ${l.id}" does=${replay(`id=${encodeURIComponent(l.id)}`)}>Replay<//>
-    </li>`)}</ul>
-    ${letters.length > rows && html`<button onClick=${() => setRows(rows + rowsStep)}>More records</button>`}
+    <${Some} few=${groupsFew} word="error" items=${largestFirst.map(([cause, letters]) => html`<${Group} key=${cause} letters=${letters} />`)} />
+    <p class="pages quiet">${list.more > 0 && `and ${exact(list.more)} older`}<${Pages} cursors=${cursors} next=${list.next} turn=${turn} /></p>
   </div>`;
 }
 
-// Record shows the beginning of a letter's record, which it asks for once.
-function Record({ letter }) {
-  const [text, setText] = useState();
-  useEffect(() => {
-    if (letter.bytes > recordBytesMax) return;
-    const shorten = (all) => (all.length > recordShown ? `${all.slice(0, recordShown)}…` : all);
-    ask(`v1/dead/${encodeURIComponent(letter.id)}`).then((got) => setText(shorten(textOf(got.body))), () => {}); // The command stays.
-  }, [letter.id]);
-  if (text === undefined) return html`<span class="record quiet">${bytes(letter.bytes)}: weir dead show ${letter.id} --body</span>`;
-  return html`<code class="record">${text}</code>`;
+const unanswered = (nodes) => `No response from ${nodes.join(", ")}: dead letters stored there are left out.`;
+
+const jobOf = (letter) => letter.header?.["weir-job"];
+
+// mayBeOutdated reports whether only a forced replay writes a letter's record, because its table may have a newer row.
+const mayBeOutdated = (letter) => Boolean(letter.replaced) || letter.reason.includes("--overwrite-rows");
+
+// causeOf is a letter's reason without the line of the input that it begins with.
+const causeOf = (letter) => letter.reason.replace(/^(line|row) \d+ /, "$1 … ");
+
+const sentences = (...all) => all.filter(Boolean).join("\n");
+
+const replay = (which) => (report) => listen(`v1/dead/replay?${queryOf(which)}`, "POST", null, (now) => report(sentences(
+  `${exact(now.letters)} of ${plural(now.of, "dead letter")} replayed, ${exact(now.again)} failed again.`,
+  now.skipped && `Skipped ${plural(now.skipped, "line")} whose key a later line has written.`,
+  ...now.notes ?? [],
+  now.silent && unanswered(now.silent),
+)));
+
+const drop = (which) => async (report) => {
+  const { letters, busy, silent } = await ask(`v1/dead?${queryOf(which)}`, "DELETE");
+  report(sentences(`${plural(letters, "dead letter")} dropped.`, busy && `${exact(busy)} kept, because of a replay in progress.`, silent && unanswered(silent)));
+};
+
+function Group({ letters }) {
+  return html`<div class="letters">
+    ${letters.length > 1 && html`<p><b>${plural(letters.length, "dead letter")} with this error:</b></p>`}
+    <${Some} few=${lettersFew} word="record" items=${letters.map((l) => html`<${Letter} key=${l.id} letter=${l} />`)} />
+  </div>`;
+}
+
+function Letter({ letter }) {
+  const { id, pipeline } = letter;
+  const job = jobOf(letter);
+  return html`<div class="letter">
+    <header>
+      <code>${id}</code>
+      <span>${job && `job ${job}, `}${when(letter.time_ms)} on ${letter.node}, ${plural(letter.attempts, "attempt")}</span>
+      ${job
+        ? html`<${Act} needs="submit" pipeline=${pipeline} label="Retry job ${job}" route=${jobRoute(pipeline, job, "/retry")}>Retry job<//>`
+        : html`<${Act} pipeline=${pipeline} label="Replay ${id}" does=${replay({ pipeline, id })}>Replay<//>`}
+      ${!job && mayBeOutdated(letter) && html`<${Act} pipeline=${pipeline} label="Overwrite with ${id}" does=${replay({ pipeline, id, overwrite_rows: true })}
+        sure="Replay ${id}, although it may overwrite a newer row?">Overwrite row<//>`}
+      <${Act} pipeline=${pipeline} label="Drop ${id}" does=${drop({ pipeline, id })} sure="Delete dead letter ${id} permanently?">Drop<//>
+    </header>
+    <${Failure} reason=${letter.reason} stderr=${letter.stderr} />
+    <${Record} letter=${letter} />
+  </div>`;
+}
+
+// Record shows the excerpt of a letter's record that the list has, and fetches all of it on request.
+function Record({ letter: { id, pipeline, excerpt = "", bytes: size } }) {
+  const [whole, setWhole] = useState();
+  const [problem, setProblem] = useState();
+  const load = () => ask(`v1/dead/${id}?${queryOf({ pipeline })}`).then((got) => setWhole(textOf(got.body)), (err) => setProblem(err.message));
+  const isComplete = whole !== undefined || new Blob([excerpt]).size === size;
+  return html`<pre class="record" tabindex="0">${whole ?? excerpt}${!isComplete && "…"}</pre>
+    ${!isComplete && (size > recordBytesMax
+      ? html`<p class="quiet">For all ${bytes(size)}, run <code>weir dead show ${id} --body</code></p>`
+      : html`<p><button class="link" onClick=${load}>Show all ${bytes(size)}</button> <span class="bad">${problem}</span></p>`)}`;
 }

@@ -1,9 +1,9 @@
 // The table of nodes, and the banners of those that are missing.
 import { Act } from "./act.js";
-import { rate, status } from "./cluster.js";
+import { leader, rate, status } from "./cluster.js";
 import { bytes, html, percent } from "./html.js";
 import { Causes } from "./sick.js";
-import { token } from "./token.js";
+import { can } from "./token.js";
 
 export function Missing() {
   const lasting = status.value.nodes.filter((n) => !n.tags?.includes("weir-ephemeral"));
@@ -22,17 +22,17 @@ export function Nodes() {
     <h2>Nodes</h2>
     <div class="scroll" tabindex="0" role="region" aria-label="Table of nodes"><table>
       <thead><tr><th>Node</th><th>State</th><th>Roles</th><th>Vote</th><th class="figure">Buffered</th><th class="figure">Memory</th>
-        <th class="figure">CPU</th>${token.value && html`<td></td>`}</tr></thead>
+        <th class="figure">CPU</th>${can("admin") && html`<td></td>`}</tr></thead>
       <tbody>${st.nodes.map((n) => html`<tr key=${n.id} class=${n.state}>
         <td><b>${n.id}</b></td>
         <td><span class="state ${n.state}">${n.state}</span><${Causes} pipelines=${st.pipelines} node=${n.id} /></td>
         <td class="roles">${n.roles.map((r) => r.split("/").at(-1)).join(", ")}</td>
-        <td>${n.leader ? "leader" : n.vote_lost ? "lost" : n.voter ? "voter" : ""}</td>
+        <td>${n.id === leader.value ? "leader" : n.vote_lost ? "lost" : n.voter ? "voter" : ""}</td>
         ${n.state === "dead" || n.state === "left" ? html`<td></td><td></td><td></td>` : html`
           <td class="figure" title="limit: ${bytes(n.memory_bytes)}">${bytes(n.held_bytes)}</td>
           <td class="figure">${bytes(n.rss_bytes)}</td>
           <td class="figure">${percent(rate((old) => old.nodes.find((o) => o.id === n.id)?.cpu_seconds))}</td>`}
-        ${token.value && html`<td class="act">${n.state === "alive" && html`<${Act} route="v1/nodes/${encodeURIComponent(n.id)}/drain" label="Drain ${n.id}"
+        ${can("admin") && html`<td class="act">${n.state === "alive" && html`<${Act} route="v1/nodes/${encodeURIComponent(n.id)}/drain" label="Drain ${n.id}"
           sure="Drain ${n.id}? Its process will exit.">Drain<//>`}</td>`}
       </tr>`)}</tbody>
     </table></div>

@@ -17,7 +17,7 @@ export function Schedule({ pipeline: { name, schedule } }) {
       <span><code>${cron}</code> ${zone}</span>
       ${next && html`<p>Next run <b>${when(next)}</b> your time, ${left > 0 ? `in ${duration(Math.ceil(left))}` : "due"}</p>`}
       <span>${success ? `Last success ${when(success)}` : runs.length ? "No success yet" : "No run yet"}</span>
-      ${runs[0]?.state !== "running" && html`<${Act} route="v1/pipelines/${encodeURIComponent(name)}/runs">Run now<//>`}
+      ${runs[0]?.state !== "running" && html`<${Act} needs="submit" pipeline=${name} route="v1/pipelines/${encodeURIComponent(name)}/runs">Run now<//>`}
       ${runs.length > runsMin && html`<button onClick=${() => showAll(!all)}>${all ? "Fewer" : "More"} runs</button>`}
     </header>
     ${runs.length > 0 && html`<div class="scroll" tabindex="0" role="region" aria-label="Runs of ${name}"><table>

@@ -25,10 +25,10 @@ export function keep() {
 }
 
 // markOf returns the word for an event that is worth a mark, or undefined.
-function markOf(event) {
+export function markOf(event) {
   if (event.kind === "leader") return "election";
   if (event.kind === "node") return { joined: "join", started: "join", left: "leave", is: "death" }[event.text.split(" ")[0]];
-  if (event.kind === "pipeline") return /^is at version|^is new/.test(event.text) ? "apply" : /^is paused|^is resumed/.test(event.text) ? "pause" : undefined;
+  if (event.kind === "pipeline") return { at: "apply", "new:": "apply", paused: "pause", resumed: "resume" }[event.text.match(/^is (\S+)/)?.[1]];
   return undefined;
 }
 

@@ -5,6 +5,16 @@ import { html } from "./html.js";
 const place = "weir-token";
 export const token = signal(sessionStorage.getItem(place) ?? "");
 
+export const granted = signal(); // what the node says that the token permits: { name, can, pipeline }
+
+const rights = ["read", "submit", "admin"]; // each includes those before it
+
+// can reports whether the token has a right for a pipeline or, without one, for the entire cluster.
+export function can(right, pipeline) {
+  const { can: highest, pipeline: only } = granted.value ?? {};
+  return rights.indexOf(highest) >= rights.indexOf(right) && (!only || only === pipeline);
+}
+
 export const authorization = () => (token.value ? { Authorization: `Bearer ${token.value}` } : {});
 
 const problem = signal(""); // why the last token was forgotten
@@ -19,13 +29,17 @@ export function refused(sent, why) {
 function keep(value) {
   problem.value = "";
   token.value = value;
+  granted.value = undefined;
   if (value) sessionStorage.setItem(place, value);
   else sessionStorage.removeItem(place);
 }
 
 // Token asks for a token, or forgets it.
 export function Token() {
-  if (token.value) return html`<button onClick=${() => keep("")}>Remove token</button>`;
+  if (token.value) {
+    const { name, can: right, pipeline } = granted.value ?? {};
+    return html`<p>${name && `${name} can ${right}${pipeline ? ` for ${pipeline}` : ""} `}<button onClick=${() => keep("")}>Remove token</button></p>`;
+  }
   const submit = (event) => {
     event.preventDefault();
     keep(new FormData(event.target).get("token").trim());

@@ -21,8 +21,8 @@ export function Totals({ pipelines }) {
 // Moved shows what taps have read, or sinks have written. Where records are blocks, their lines come first.
 function Moved({ name, pipelines, end }) {
   const [records, lines, size] = ["records", "lines", "bytes"].map((what) => sum(pipelines, `${what}_${end}`));
-  const sinceMS = Math.max(0, ...pipelines.map((p) => p[`${end}_since_ms`] ?? 0));
-  const since = sinceMS ? `, complete since ${new Date(sinceMS).toLocaleString()}` : "";
+  const sinceMS = Math.min(...pipelines.map((p) => p[`${end}_since_ms`] ?? Infinity));
+  const since = sinceMS < Infinity ? `, counted since ${new Date(sinceMS).toLocaleString()}` : "";
   const unit = pipelines.every((p) => p.reads_files) ? "file" : "record";
   if (lines === records) return html`<${Total} name=${name} figure=${plural(records, unit)} note="${bytes(size)}${since}" />`;
   return html`<${Total} name=${name} figure=${plural(lines, "line")} note="${bytes(size)} in ${plural(records, "record")}${since}" />`;
