@@ -1,7 +1,7 @@
 package assemble
 
-// This file finds the types of the Parquet columns that a function with `input: python` gets. A node with the pipeline file
-// reads them from the taps' files when it starts the first process. Any other node gets them with the shipped role.
+// This file finds the types of the Parquet columns that a function gets. A node with the pipeline file reads them from the
+// taps' files when it starts the first process. Any other node gets them with the shipped role.
 
 import (
 	"cmp"
@@ -24,12 +24,9 @@ const describeTimeout = 10 * time.Minute
 
 // ShipColumnTypes adds the types of their columns to the roles that need them, so that plan.Ship includes those.
 func ShipColumnTypes(f *pipefile.File) {
-	for name, r := range f.Roles {
-		if !r.TakesValues() {
-			continue
-		}
-		if p := plan.New(f, plan.RunMode{}); p.ConvertsValues(name) {
-			columns, _ := describeColumns(p, name) // The runner reports the problem.
+	p := plan.New(f, plan.RunMode{})
+	for name := range f.Roles {
+		if columns, _ := describeColumns(p, name); !columns.IsEmpty() { // The runner reports the problem.
 			f.ShipColumns(name, columns)
 		}
 	}
@@ -37,13 +34,13 @@ func ShipColumnTypes(f *pipefile.File) {
 
 // passColumnTypes gives each process of cfg the types of its columns.
 func (b *roleBuilder) passColumnTypes(cfg *worker.Config) {
-	if !b.plan.ConvertsValues(b.name) {
+	if cfg.Function == nil {
 		return
 	}
 	source, adapt := &columnSource{plan: b.plan, role: b.name}, cfg.BeforeStart
 	cfg.KeepsDigits = func() bool {
 		columns, _ := source.load() // Without the types, no process starts.
-		return columns.KeepsDigits
+		return columns.KeepsDigits && !columns.OnlyNumbers
 	}
 	cfg.BeforeStart = func(cmd *exec.Cmd) error {
 		columns, err := source.load()
@@ -83,39 +80,73 @@ func describeColumns(p *plan.Plan, role string) (function.Columns, error) {
 	if p.File().IsShipped() {
 		return p.File().ShippedColumns(), nil
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), describeTimeout)
-	defer cancel()
-	var inputs []connector.InputTable
-	for _, tap := range p.FileTapsWithTypes(role) {
-		tables, err := describeTables(ctx, p, tap, connector.MaxDescribedFiles)
-		if err != nil {
-			return function.UnknownColumns(err), err
-		}
-		inputs = append(inputs, tables...)
+	if p.File().Roles[role].Function == nil || p.CallsFunctionOnSlices(role) {
+		return function.Columns{}, nil
 	}
-	picked, single := p.PickedColumns(role)
-	return argumentColumns(inputs, picked, single), nil
+	inputs, err := describeInputs(p, role, connector.MaxDescribedFiles)
+	if err != nil {
+		return function.UnknownColumns(err), err
+	}
+	return argumentColumns(p, role, inputs), nil
 }
 
-// argumentColumns returns the types of what the key body makes of a row. picked and single are from Plan.PickedColumns.
-func argumentColumns(inputs []connector.InputTable, picked []function.PickedColumn, single string) function.Columns {
-	types, hasLongNumbers, err := parquet.ValueTypes(inputs, func(column string) bool {
+// describeInputs returns one table for each distinct schema among the first files of the taps before a function.
+func describeInputs(p *plan.Plan, role string, maxFiles int) (inputs []connector.InputTable, _ error) {
+	if !p.NeedsColumnTypes(role) {
+		return nil, nil
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), describeTimeout)
+	defer cancel()
+	seen := make(map[string]bool)
+	for _, tap := range p.FileTapsWithTypes(role) {
+		if !p.File().Roles[role].TakesValues() && !p.ReadsOnlyParquet(tap) && !startsWithParquet(ctx, p, tap) {
+			continue
+		}
+		tables, err := describeTables(ctx, p, tap, maxFiles)
+		if err != nil {
+			return nil, err
+		}
+		for _, table := range tables {
+			if !seen[string(table.Schema)] {
+				seen[string(table.Schema)], inputs = true, append(inputs, table)
+			}
+		}
+	}
+	return inputs, nil
+}
+
+// startsWithParquet reports whether the first file of a tap is Parquet. With unbounded input, that would depend on the moment.
+func startsWithParquet(ctx context.Context, p *plan.Plan, tap string) bool {
+	if p.Endless() {
+		return false
+	}
+	tables, _ := describeTables(ctx, p, tap, 1) // The tap reports the error.
+	return len(tables) > 0
+}
+
+// argumentColumns returns the types of what the key body of a function makes of a row.
+func argumentColumns(p *plan.Plan, role string, inputs []connector.InputTable) function.Columns {
+	picked, single := p.PickedColumns(role)
+	takesValues := p.File().Roles[role].TakesValues()
+	types, hasLongNumbers, err := parquet.ValueTypes(inputs, func(column string, hasFloats bool) bool {
 		isPicked := slices.ContainsFunc(picked, func(c function.PickedColumn) bool { return c.Column == column })
-		return isPicked || picked == nil && cmp.Or(single, column) == column
+		return (takesValues || hasFloats) && (isPicked || picked == nil && cmp.Or(single, column) == column)
 	})
+	columns := function.Columns{OnlyNumbers: !takesValues || len(types) == 0, KeepsDigits: hasLongNumbers || p.GetsUndescribedDecimals(role)}
 	switch {
 	case err != nil:
 		return function.UnknownColumns(err)
 	case len(types) == 0:
-		return function.Columns{}
 	case single != "":
-		return function.Columns{Type: types[single], KeepsDigits: hasLongNumbers}.Limited()
+		columns.Type = types[single]
 	case picked != nil:
 		renamed := make(map[string]any)
 		for _, c := range picked {
 			renamed[c.Name] = types[c.Column]
 		}
-		types = renamed
+		columns.Type = renamed
+	default:
+		columns.Type = types
 	}
-	return function.Columns{Type: types, KeepsDigits: hasLongNumbers}.Limited()
+	return columns.Limited()
 }

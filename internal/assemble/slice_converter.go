@@ -41,7 +41,7 @@ func (b *roleBuilder) addConverters() error {
 func (b *roleBuilder) buildConverter() {
 	cfg := b.plan.StepConfig(b.name)
 	c := sliceConverter{recordMax: cmp.Or(cfg.RecordMax, stream.RecordBytesMax), numbersRows: !cfg.Unnumbered && b.plan.ConvertsTapSlices(b.name)}
-	c.text = text.WithSharedWarnings(b.plan.ConverterTextConfig(b.name))
+	c.text = text.WithTypeCheck(text.WithSharedWarnings(b.plan.ConverterTextConfig(b.name)), b.typeCheck())
 	c.text.Log = b.Log
 	if !cfg.OneToOne {
 		c.blockBytes = min(convertedBlockBytes, c.recordMax)
@@ -55,7 +55,7 @@ type sliceConverter struct {
 	recordMax   int
 	blockBytes  int         // the most that a record of several lines has; 0 if each line is a record
 	numbersRows bool        // add stream.HeaderAt
-	text        text.Config // for warnings
+	text        text.Config // for the checks of values
 }
 
 func (c sliceConverter) convert(ctx context.Context, r stream.Record, e stream.Emitter) error {

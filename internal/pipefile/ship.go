@@ -36,7 +36,7 @@ type shippedSpec struct {
 	Writers   []string `json:",omitempty"` // the sinks directly downstream that store the role's output byte for byte, in one file or on stdout
 
 	Caller callerView `json:",omitzero"`
-	// Columns has the types for `input: python`, since only the machine with the pipeline file knows the taps.
+	// Columns has the types of a function's input, since only the machine with the pipeline file knows the taps.
 	Columns *function.Columns `json:",omitempty"`
 
 	Project *project.Settings `json:",omitempty"`

@@ -11,10 +11,25 @@ import (
 	"weir/internal/worker/function"
 )
 
-// ConvertsValues reports whether the runner of a function converts the JSON of Parquet's rows to Python's own values.
-func (p *Plan) ConvertsValues(name string) bool {
-	r := p.role(name)
-	return r.TakesValues() && !r.callsFunctionOnSlices()
+// NeedsColumnTypes reports whether the runner of a role converts the JSON of Parquet's rows by the types of their columns.
+func (p *Plan) NeedsColumnTypes(name string) bool { return p.role(name).needsColumnTypes() }
+
+func (r *roleInfo) needsColumnTypes() bool {
+	return r.Function != nil && !r.Function.TakesJSON && !r.callsFunctionOnSlices()
+}
+
+// ReadsOnlyParquet reports whether the pipeline file shows that all files of a tap are Parquet.
+func (p *Plan) ReadsOnlyParquet(tap string) bool {
+	return p.role(tap).readsOnly(".parquet") || p.role(tap).Records == Tables
+}
+
+// GetsUndescribedDecimals reports whether a function may get decimals whose types its runner is not told: those of Postgres,
+// or with `input: json` those of Parquet.
+func (p *Plan) GetsUndescribedDecimals(function string) bool {
+	return p.anyRole(p.Upstream(function), func(r *roleInfo) bool {
+		looksUpPostgres := r.Step != nil && r.Step.Lookup != nil && r.Step.Lookup.Postgres != nil
+		return looksUpPostgres || r.mayHaveTypes() && (!r.readsFiles() || p.role(function).Function.TakesJSON && r.Records != Files)
+	})
 }
 
 // PickedColumns returns the columns that the key body of a role copies into an object, or the single one that it selects. Both
@@ -32,16 +47,16 @@ func (p *Plan) FileTapsWithTypes(name string) []string {
 	return slices.DeleteFunc(p.TypedTapsOf(name), func(tap string) bool { return !p.role(tap).readsFiles() || !p.role(tap).mayHaveTypes() })
 }
 
-// functionFieldsOf returns the fields of a role's rows that may reach a function as plain JSON. It errs towards more fields,
-// since a program or a filter that cannot be analyzed may pass on any, also under another name.
+// functionFieldsOf returns the fields of a role's rows that may reach a function without their types. It errs towards more
+// fields, since a program or a filter that cannot be analyzed may pass on any, also under another name.
 func (p *Plan) functionFieldsOf(role string) (fields text.FunctionFields) {
-	functions := slices.DeleteFunc(slices.Clone(p.names), func(name string) bool { return p.role(name).Function == nil })
+	functions := slices.DeleteFunc(slices.Clone(p.names), func(name string) bool { return !p.role(name).needsColumnTypes() })
 	leadsToFunction, visited := p.index.Upstream(nil, functions...), make(map[string]bool)
 	readsParquet := p.role(role).Tap == nil || p.role(role).readsFiles() // A role that is no tap converts slices.
 	for queue := []string{role}; len(queue) > 0; queue = queue[1:] {
 		for _, e := range p.index.Out(queue[0]) {
 			to := p.role(e.To)
-			if visited[e.To] || to.Function == nil && !leadsToFunction[e.To] {
+			if visited[e.To] || !to.needsColumnTypes() && !leadsToFunction[e.To] {
 				continue
 			}
 			visited[e.To] = true
@@ -62,7 +77,7 @@ func (p *Plan) functionFieldsOf(role string) (fields text.FunctionFields) {
 
 // keepsValues reports whether a role is a function that gets each column of Parquet with its type.
 func (r *roleInfo) keepsValues() bool {
-	return r.TakesValues() && (r.Body == "" || callfilter.PickedFields(r.Body) != nil || callfilter.SingleField(r.Body) != "")
+	return r.needsColumnTypes() && (r.Body == "" || callfilter.PickedFields(r.Body) != nil || callfilter.SingleField(r.Body) != "")
 }
 
 // ConverterTextConfig returns the configuration with which a converter of slices reads their rows.

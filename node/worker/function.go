@@ -28,7 +28,7 @@ type Function struct {
 	// Input is the library whose table the function takes with Config.Slices: arrow, pandas or polars. If it is empty, the
 	// function takes rows.
 	Input string `json:",omitempty"`
-	// TakesValues and TakesJSON are `input: python` and `input: json`. The latter is what a function does without either.
+	// TakesValues and TakesJSON are `input: python` and `input: json`.
 	TakesValues bool `json:",omitempty"`
 	TakesJSON   bool `json:"-"`
 	// Threads, if above 1, is how many calls of a synchronous Python function each process makes concurrently.

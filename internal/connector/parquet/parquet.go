@@ -26,6 +26,7 @@ import (
 	"github.com/parquet-go/parquet-go/format"
 
 	"weir/internal/connector/text"
+	"weir/stream"
 )
 
 const (
@@ -44,10 +45,11 @@ type rejectionError string
 func (r rejectionError) Error() string { return string(r) }
 
 // describeError turns an error from reading the named file into a message for the user. Errors of the disk or the
-// object store both arrive as a *fs.PathError, and are returned unchanged. Anything else that is not a rejectionError is
-// reported as a damaged file.
+// object store both arrive as a *fs.PathError, and are returned unchanged, as is that of a text.TypeCheck. Anything else
+// that is not a rejectionError is reported as a damaged file.
 func describeError(name string, err error) error {
-	if _, ok := errors.AsType[*fs.PathError](err); ok {
+	_, isConfigErr := errors.AsType[*stream.ConfigError](err)
+	if _, isIOErr := errors.AsType[*fs.PathError](err); isIOErr || isConfigErr {
 		return err
 	}
 	if rejection, ok := errors.AsType[rejectionError](err); ok {

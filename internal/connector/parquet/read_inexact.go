@@ -3,23 +3,25 @@ package parquet
 // This file finds the values that JSON cannot carry exactly.
 
 import (
+	"bytes"
+	"cmp"
+	"encoding/json"
 	"fmt"
+	"strconv"
 	"unicode/utf8"
 
 	"weir/internal/connector/text"
 )
 
-const valuesRemedy = "use a Python function with input: python, and keep the name of the column on the way to it"
-
-// watchInexactValues makes the selected columns reject text that is not UTF-8, and warn of the numbers that JSON cannot bring
-// to a function exactly.
+// watchInexactValues makes the selected columns reject text that is not UTF-8, and the numbers that would not reach a
+// function exactly.
 func (r *Reader) watchInexactValues() {
 	for _, column := range r.root.children {
-		r.watchLeaves(column, column.name)
+		r.watchLeaves(column, column)
 	}
 }
 
-func (r *Reader) watchLeaves(n *schemaNode, column string) {
+func (r *Reader) watchLeaves(n, column *schemaNode) {
 	for _, child := range n.children {
 		r.watchLeaves(child, column)
 	}
@@ -28,38 +30,75 @@ func (r *Reader) watchLeaves(n *schemaNode, column string) {
 	}
 	switch t := schemaFromLeaf(n.element); t.Kind {
 	case kindText, kindEnum, kindJSON:
-		r.watchText(n.columns[0], column)
+		r.watchText(n.columns[0], column.name)
 	case kindDouble, kindReal, kindFloat16:
-		r.watchNumbers(n.columns[0], column, false)
+		r.watchNumbers(n.columns[0], column, isQuoted)
 	case kindDecimal:
 		if t.Precision > doublePrecision {
-			r.watchNumbers(n.columns[0], column, true)
+			r.watchNumbers(n.columns[0], column, exceedsDouble)
 		}
 	}
 }
 
-// watchText sets r.textErr, unless the tap has `encoding: utf-8`, which asks for the replacement of invalid bytes.
+// watchText sets r.valueErr, unless the tap has `encoding: utf-8`, which asks for the replacement of invalid bytes.
 func (r *Reader) watchText(c *columnReader, column string) {
 	if r.in.Text.Encoding != "" {
 		return
 	}
 	render := c.renderJSON
 	c.renderJSON = func(dst, raw []byte) []byte {
-		if !utf8.Valid(raw) && r.textErr == nil {
-			r.textErr = rejectionError(fmt.Sprintf("has text that is not UTF-8 in the column %.60q: name the others in columns, "+
+		if !utf8.Valid(raw) && r.valueErr == nil {
+			r.valueErr = rejectionError(fmt.Sprintf("has text that is not UTF-8 in the column %.60q: name the others in columns, "+
 				"or to replace the invalid bytes, set encoding: utf-8 on a tap without records: table", column))
 		}
 		return render(dst, raw)
 	}
 }
 
-func (r *Reader) watchNumbers(c *columnReader, column string, isDecimal bool) {
-	if check := text.NewNumberCheck(r.in.Text, column, isDecimal, valuesRemedy); check != nil {
-		render := c.renderJSON
-		c.renderJSON = func(dst, raw []byte) []byte {
-			rendered := render(dst, raw)
-			check.Check(rendered[len(dst):])
-			return rendered
-		}
+// watchNumbers runs the tap's text.TypeCheck at the first inexact value of c, and sets r.valueErr if that fails.
+func (r *Reader) watchNumbers(c *columnReader, column *schemaNode, isInexact func(value []byte) bool) {
+	if text.TypeCheckOf(r.in.Text) == nil {
+		return
 	}
+	render, isChecked := c.renderJSON, false
+	c.renderJSON = func(dst, raw []byte) []byte {
+		rendered := render(dst, raw)
+		if value := rendered[len(dst):]; !isChecked && isInexact(value) {
+			isChecked, r.valueErr = true, cmp.Or(r.valueErr, r.checkTypes([]*schemaNode{column}, true))
+			if r.valueErr == nil && isQuoted(value) && text.MayLoseType(r.in.Text, column.name) {
+				text.WarnOfNonFinite(r.in.Text, column.name)
+			}
+		}
+		return rendered
+	}
+}
+
+// checkTypes runs the tap's text.TypeCheck, if it has one, for some top-level columns.
+func (r *Reader) checkTypes(columns []*schemaNode, hasInexactValue bool) error {
+	check := text.TypeCheckOf(r.in.Text)
+	if check == nil {
+		return nil
+	}
+	schema, _ := json.Marshal(schemaFromNode(&schemaNode{form: formObject, children: columns})) // These types cannot cause an error.
+	return check(r.in.Name, schema, hasInexactValue)
+}
+
+// isQuoted reports whether a value is a JSON string, which for a float stands for NaN or infinity.
+func isQuoted(value []byte) bool { return value[0] == '"' }
+
+// exceedsDouble reports whether a number without an exponent is printed as another after it was parsed as a double.
+func exceedsDouble(number []byte) bool {
+	significant := bytes.Trim(number, "-0.")
+	if len(significant)-bytes.Count(significant, []byte(".")) <= doublePrecision {
+		return false
+	}
+	double, err := strconv.ParseFloat(string(number), 64)
+	if err != nil {
+		return true
+	}
+	if bytes.Contains(number, []byte(".")) {
+		number = bytes.TrimSuffix(bytes.TrimRight(number, "0"), []byte("."))
+	}
+	var buf [40]byte
+	return !bytes.Equal(strconv.AppendFloat(buf[:0], double, 'f', -1, 64), number)
 }

@@ -2,6 +2,7 @@ package parquet
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -12,8 +13,10 @@ import (
 
 	"github.com/parquet-go/parquet-go/format"
 
+	"weir/internal/connector"
 	"weir/internal/connector/taptest"
 	"weir/internal/connector/text"
+	"weir/stream"
 )
 
 // fileWithRows returns a Parquet file with the declared columns, as in "a bigint; b text".
@@ -52,24 +55,66 @@ func TestTextThatIsNotUTF8IsRejected(t *testing.T) {
 	}
 }
 
-func TestInexactValuesAreReportedOncePerColumn(t *testing.T) {
-	const row = `{"fine":1.5,"nan":"NaN","nested":[{"x":"-Infinity"}],"long":1.234567890123456789,"short":1.25,"word":"NaN"}`
-	file := fileWithRows(t, "fine double; nan real; nested struct(x double)[]; long decimal(38,18); short decimal(38,18); word text", "{}", row, row)
+const inexactColumns = "fine double; nan real; nested struct(x double)[]; long decimal(38,18); short decimal(38,18); word text"
+
+const inexactRow = `{"fine":1.5,"nan":"NaN","nested":[{"x":"-Infinity"}],"long":1.234567890123456789,"short":1.25,"word":"NaN"}`
+
+func TestTypesAreCheckedForTheFileAndForEachInexactColumn(t *testing.T) {
+	file := fileWithRows(t, inexactColumns, "{}", inexactRow, inexactRow)
+	for rejected, want := range map[string]struct {
+		checked string
+		rows    int
+	}{"": {"all nan nested long", 3}, "all": {"all", 0}, "long": {"all nan nested long", 1}} {
+		var checked []string
+		rejection := &stream.ConfigError{Err: errors.New("planted")}
+		cfg := text.WithTypeCheck(text.Config{}, func(_ string, schema []byte, hasInexactValue bool) error {
+			subject := "all"
+			if hasInexactValue {
+				subject = ColumnsOf(connector.InputTable{Schema: schema})[0].Name
+			}
+			if checked = append(checked, subject); subject == rejected {
+				return rejection
+			}
+			return nil
+		})
+		lines, err := io.ReadAll(NewReader(Input{File: bytes.NewReader(file), Size: int64(len(file)), Text: cfg}))
+		rows := bytes.Count(lines, []byte("\n"))
+		if strings.Join(checked, " ") != want.checked || rows != want.rows || errors.Is(err, rejection) != (rejected != "") {
+			t.Errorf("rejecting %q: checked %q, got %d rows and %v, want %+v", rejected, checked, rows, err, want)
+		}
+	}
+}
+
+func TestNaNThatMayBeRenamedIsReportedOncePerColumn(t *testing.T) {
+	file := fileWithRows(t, inexactColumns, "{}", inexactRow, inexactRow)
 	for _, c := range []struct {
 		fields text.FunctionFields
 		want   []string
 	}{
-		{text.FunctionFields{All: true}, []string{"column=nan", "column=nested", "column=long"}},
-		{text.FunctionFields{Names: []string{"long", "fine"}}, []string{"column=long"}},
+		{text.FunctionFields{All: true}, []string{"column=nan", "column=nested"}},
+		{text.FunctionFields{Names: []string{"nan", "fine"}}, []string{"column=nan"}},
 		{text.FunctionFields{}, nil},
 	} {
 		var log bytes.Buffer
 		cfg := text.WithFunctionFields(text.WithSharedWarnings(text.Config{Log: slog.New(slog.NewTextHandler(&log, nil))}), c.fields)
+		cfg = text.WithTypeCheck(cfg, func(string, []byte, bool) error { return nil })
 		for range 2 {
 			taptest.Must(io.ReadAll(NewReader(Input{File: bytes.NewReader(file), Size: int64(len(file)), Text: cfg})))
 		}
 		if got := regexp.MustCompile(`column=\w+`).FindAllString(log.String(), -1); !slices.Equal(got, c.want) {
 			t.Errorf("%+v: got warnings of %q, want %q", c.fields, got, c.want)
+		}
+	}
+}
+
+func TestExceedsDouble(t *testing.T) {
+	for number, want := range map[string]bool{
+		"0.000000000000000000": false, "-1.250000000000000000": false, "0.000000000000000001": false, "100000000000000000000": false,
+		"0.300000000000000040": false, "9007199254740992": false, "9007199254740992.00": false,
+		"9007199254740993": true, "-1.234567890123456789": true, "0.100000000000000001": true,
+	} {
+		if got := exceedsDouble([]byte(number)); got != want {
+			t.Errorf("exceedsDouble(%s) = %v, want %v", number, got, want)
 		}
 	}
 }

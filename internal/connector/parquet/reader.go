@@ -59,7 +59,7 @@ type Reader struct {
 	recheckPruningAt     int64 // the output offset at which to choose again between fullRoot and prunedRoot
 
 	splitter *splitter // nil unless the output is slices
-	textErr  error     // set once a column has decoded text that is not UTF-8
+	valueErr error     // set once a column has decoded a value that stops the tap
 
 	lines         []byte // buffered output
 	returnedBytes int    // bytes of lines that Read has already returned
@@ -203,8 +203,8 @@ func (r *Reader) appendNextRow() error {
 	if err != nil {
 		return fmt.Errorf("row %d: %w", r.pos.Row+1, err)
 	}
-	if r.textErr != nil {
-		return r.textErr
+	if r.valueErr != nil {
+		return r.valueErr
 	}
 	r.rowsLeft--
 	r.pos.Row++
@@ -221,6 +221,11 @@ func (r *Reader) startNextGroup() error {
 	}
 	if len(r.pendingGroups) == 0 {
 		return io.EOF
+	}
+	if r.group == nil {
+		if err := r.checkTypes(r.root.children, false); err != nil {
+			return err
+		}
 	}
 	r.group = &r.pendingGroups[0]
 	r.pendingGroups = r.pendingGroups[1:]

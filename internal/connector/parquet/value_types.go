@@ -1,7 +1,7 @@
 package parquet
 
-// Rows travel as JSON, which cannot tell a date from a text. This file describes the columns of a tap's files to the Python
-// runner, which converts that JSON to Python's own values (sdk/python/weir_sdk/_parquet_values.py). It does no I/O.
+// Rows travel as JSON, which cannot tell a date from a text. This file describes the columns of a tap's files to a function's
+// runner, which converts that JSON to Python's own values, or restores its numbers (function.Columns). It does no I/O.
 
 import (
 	"fmt"
@@ -21,13 +21,14 @@ var valueClasses = map[typeKind]string{
 
 // ValueTypes returns the type of each wanted column whose JSON is not yet its value in Python. A type is one of valueClasses,
 // ["decimal", SCALE], ["list", TYPE], ["map", TYPE, TYPE], or for a struct a map like the result. Within a list, nil stands
-// for a type without a conversion. hasLongNumbers reports whether a double may round some number of those columns.
-func ValueTypes(inputs []connector.InputTable, isWanted func(column string) bool) (types map[string]any, hasLongNumbers bool, _ error) {
+// for a type without a conversion. hasLongNumbers reports whether a double may round some number of any column.
+func ValueTypes(inputs []connector.InputTable, isWanted func(column string, hasFloats bool) bool) (types map[string]any, hasLongNumbers bool, _ error) {
 	union, firstInput := &fieldSchema{Kind: kindStruct}, make(map[string]string)
 	for _, input := range inputs {
 		for _, f := range parseInputTable(input).Fields {
+			hasLongNumbers = hasLongNumbers || f.contains((*fieldSchema).mayExceedDouble)
 			switch known := union.field(f.Name); {
-			case !isWanted(f.Name):
+			case !isWanted(f.Name, f.contains((*fieldSchema).isFloat)):
 			case known == nil:
 				union.addField(f.Name, f)
 				firstInput[f.Name] = input.Name
@@ -37,14 +38,14 @@ func ValueTypes(inputs []connector.InputTable, isWanted func(column string) bool
 			}
 		}
 	}
-	return union.fieldValueTypes(), union.hasLongNumbers(), nil
+	return union.fieldValueTypes(), hasLongNumbers, nil
 }
 
 // unifyValues widens s so that its conversion also suits the values of other, and reports whether that is possible.
 func (s *fieldSchema) unifyValues(other *fieldSchema) bool {
 	isUntyped := func(f *fieldSchema) bool { return f.Kind == "" || f.Kind == kindNull }
 	widens := func(narrow, wide *fieldSchema) bool {
-		isFractional := valueClasses[wide.Kind] == "float" || wide.Kind == kindDecimal
+		isFractional := wide.isFloat() || wide.Kind == kindDecimal
 		return isUntyped(narrow) || valueClasses[narrow.Kind] == "integer" && isFractional
 	}
 	switch {
@@ -107,6 +108,13 @@ func (s *fieldSchema) fieldValueTypes() map[string]any {
 	return types
 }
 
-func (s *fieldSchema) hasLongNumbers() bool {
-	return s.Kind == kindDecimal || s.Kind == kindJSON || slices.ContainsFunc(s.Fields, (*fieldSchema).hasLongNumbers)
+// contains reports whether s or a field within it matches.
+func (s *fieldSchema) contains(matches func(*fieldSchema) bool) bool {
+	return matches(s) || slices.ContainsFunc(s.Fields, func(f *fieldSchema) bool { return f.contains(matches) })
+}
+
+func (s *fieldSchema) isFloat() bool { return valueClasses[s.Kind] == "float" }
+
+func (s *fieldSchema) mayExceedDouble() bool {
+	return s.Precision > doublePrecision || s.Kind == kindJSON
 }

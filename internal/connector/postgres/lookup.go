@@ -102,7 +102,8 @@ func (l *Lookup) query(ctx context.Context, texts []string, yield func(textIndex
 			values := result.Values()
 			// The extra last column is k.n, the index of the matching key, counted from 1.
 			n := parseInt(string(values[len(encoder)]))
-			if err := yield(keys[n-1].index, encoder.appendRow(nil, values)); err != nil {
+			row, _ := encoder.appendRow(nil, values) // Only a tap rejects values.
+			if err := yield(keys[n-1].index, row); err != nil {
 				return err // The session closes its connection, which discards the remaining rows.
 			}
 		}

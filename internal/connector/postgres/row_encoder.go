@@ -51,8 +51,9 @@ type resultColumn struct {
 	typeOID    uint32
 	typeMod    int32 // pg_attribute.atttypmod, such as the digits of a numeric
 	format     jsonFormat
-	jsonPrefix []byte            // the JSON that precedes the value: a brace or comma, the quoted name and a colon
-	check      *text.NumberCheck // nil unless the column has numbers that may reach a function
+	jsonPrefix []byte // the JSON that precedes the value: a brace or comma, the quoted name and a colon
+	// reachesFunction is set if a function may get the column, and would take its NaN for text.
+	reachesFunction bool
 }
 
 // selectExpr returns the expression that selects the column. The caller must give the table or subquery in the FROM
@@ -63,8 +64,6 @@ func (c resultColumn) selectExpr() string {
 	}
 	return "r." + quoteIdent(c.name)
 }
-
-const textRemedy = "cast the column to text in a view or a query, and parse that in the function"
 
 // rowEncoder encodes a result row as a JSON object, with one member for each of its columns. A caller may select more
 // values after those columns for its own use, such as a sort key. The encoder ignores them.
@@ -94,9 +93,7 @@ func (s *session) newRowEncoder(ctx context.Context, sql string) (e rowEncoder, 
 	}
 	for i, field := range fields {
 		e[i].field, e[i].jsonPrefix = field, append(rawjson.Normal.AppendQuoted([]byte{','}, []byte(field)), ':')
-		if e[i].format == formatNumber {
-			e[i].check = text.NewNumberCheck(s.text, field, e[i].typeOID == pgtype.NumericOID, textRemedy)
-		}
+		e[i].reachesFunction = text.MayLoseType(s.text, field)
 	}
 	if why := text.MissingUpsertedField(s.text, "schema", e.describeColumns()); why != "" {
 		return nil, text.BadDataErrorf("it %s", why)
@@ -125,16 +122,18 @@ func (e rowEncoder) selectList() (list []string) {
 }
 
 // appendRow appends a row to b as a JSON object. The values are in the text format of Postgres, and nil is NULL.
-func (e rowEncoder) appendRow(b []byte, values [][]byte) []byte {
+func (e rowEncoder) appendRow(b []byte, values [][]byte) ([]byte, error) {
 	for i := range e {
 		b = append(b, e[i].jsonPrefix...)
-		start := len(b)
 		switch v, format := values[i], e[i].format; {
 		case v == nil:
 			b = append(b, "null"...)
 		// A finite number ends in a digit. NaN and Infinity end in a letter, and become strings because JSON lacks them.
 		case format == formatNumber && v[len(v)-1] <= '9':
 			b = append(b, v...)
+		case format == formatNumber && e[i].reachesFunction:
+			return nil, configErrorf("the column %s has the value %s, which a function would get as text: to accept that, "+
+				"set input: json on the function, or else replace the value in a view or a query", e[i].name, v)
 		case format == formatBool && v[0] == 't':
 			b = append(b, "true"...)
 		case format == formatBool:
@@ -146,11 +145,8 @@ func (e rowEncoder) appendRow(b []byte, values [][]byte) []byte {
 		default:
 			b = rawjson.Normal.AppendQuoted(b, v) // The server has already checked that v is valid UTF-8.
 		}
-		if values[i] != nil {
-			e[i].check.Check(b[start:])
-		}
 	}
-	return append(b, '}')
+	return append(b, '}'), nil
 }
 
 // appendTimestamp converts 2026-03-01 12:00:00+00 to "2026-03-01T12:00:00+00:00" and appends it. A timestamp

@@ -191,7 +191,9 @@ func (r *queryReader) fetchResult(ctx context.Context, s *session) (resultFinger
 	var line []byte
 	result := s.conn.ExecParams(ctx, sql, nil, nil, nil, nil)
 	for result.NextRow() {
-		line = encoder.appendRow(line[:0], result.Values())
+		if line, err = encoder.appendRow(line[:0], result.Values()); err != nil {
+			return resultFingerprint{}, err
+		}
 		sum = crc32.Update(sum, crcTable, line)
 		if err := r.add(nil, line); err != nil { // nil: only the rows of a table are buffered with a key
 			return resultFingerprint{}, err

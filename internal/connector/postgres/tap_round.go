@@ -237,7 +237,11 @@ func (r *tableReader) fetchRows(ctx context.Context, filter *rowFilter, limit in
 				return err
 			}
 		}
-		key, line = key[:0], encoder.appendRow(line[:0], values)
+		var err error
+		if line, err = encoder.appendRow(line[:0], values); err != nil {
+			return err
+		}
+		key = key[:0]
 		for n, i := range keyIndexes {
 			if values[i] == nil {
 				return nullCursorError(r.info.sortKey[n])

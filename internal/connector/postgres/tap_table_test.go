@@ -3,7 +3,6 @@ package postgres
 import (
 	"fmt"
 	"log/slog"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -213,14 +212,22 @@ func testLetterCaseOfColumns(d *testDatabase) {
 	}
 }
 
-func testInexactNumbersAreReported(d *testDatabase) {
-	d.exec(`CREATE TABLE inexact (n bigint PRIMARY KEY, nan float8, long numeric, short numeric, tiny float8);
-		INSERT INTO inexact SELECT 9007199254740993 + i, 'NaN', 1.234567890123456789, 1.25, 1e-300 FROM generate_series(0, 1) i`)
-	cfg := text.WithFunctionFields(text.Config{Log: slog.New(slog.NewTextHandler(&d.log, nil))}, text.FunctionFields{All: true})
-	d.openAndRead(Config{Table: "inexact", text: text.WithSharedWarnings(cfg)}, nil, 2)
-	got, want := regexp.MustCompile(`column=\w+`).FindAllString(d.log.String(), -1), []string{"column=nan", "column=long"}
-	if !slices.Equal(got, want) {
-		d.Errorf("got warnings of %q, want %q", got, want)
+func testNaNBeforeAFunctionIsRejected(d *testDatabase) {
+	d.exec(`CREATE TABLE inexact (n bigint PRIMARY KEY, nan float8, long numeric, word text);
+		INSERT INTO inexact VALUES (1, 'NaN', 1.234567890123456789, 'NaN')`)
+	for _, cfg := range []Config{{Table: "inexact"}, {Query: "TABLE inexact"}} {
+		cfg.text = text.WithFunctionFields(text.Config{}, text.FunctionFields{Names: []string{"long", "word"}})
+		d.openAndRead(cfg, nil, 1)
+
+		cfg.text = text.WithFunctionFields(text.Config{}, text.FunctionFields{All: true})
+		r, err := d.newTap(cfg).Open(d.Context(), "", nil)
+		if err == nil {
+			_, _, err = d.readLines(r, 1)
+			r.Close()
+		}
+		if want := "the column nan has the value NaN"; !strings.Contains(fmt.Sprint(err), want) || stream.ExitCode(err) != 78 {
+			d.Errorf("got %v, want exit code 78 and %q", err, want)
+		}
 	}
 }
 

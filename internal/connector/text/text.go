@@ -124,6 +124,7 @@ type Config struct {
 	tracking       FileTracking
 	upsertedFields []UpsertedField
 	functionFields FunctionFields
+	typeCheck      TypeCheck
 	sliceRows      int            // the most rows in a slice of a Parquet file; 0 unless the records are slices
 	shortenSlice   SliceShortener // nil if --limit must stop between slices
 }

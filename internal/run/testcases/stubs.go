@@ -111,7 +111,7 @@ func (g *testGraph) buildStubTap(testPlan *plan.Plan, name, dir string, env asse
 // withSampleTypes returns the plan in which a function takes the types of its columns from the Parquet files of the case,
 // and not from the real input.
 func (g *testGraph) withSampleTypes(p *plan.Plan, function string) *plan.Plan {
-	if !p.ConvertsValues(function) {
+	if !p.NeedsColumnTypes(function) {
 		return p
 	}
 	for _, name := range p.FileTapsWithTypes(function) {

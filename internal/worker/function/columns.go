@@ -8,11 +8,14 @@ import (
 // maxColumnsBytes limits the JSON of Columns. Linux allows 128 KiB for a variable.
 const maxColumnsBytes = 120 << 10
 
-// Columns tells a Python runner how to convert the JSON of Parquet rows to Python's own values. The zero value converts nothing.
+// Columns tells a runner how to convert the JSON of typed rows. The zero value converts nothing.
 type Columns struct {
 	// Type is that of the function's argument, in the form of parquet.ValueTypes.
 	Type any `json:"type"`
-	// KeepsDigits makes the runner decode a number that a double would round as a Decimal.
+	// OnlyNumbers makes the runner convert only what JSON cannot carry: NaN, infinity, and the numbers of KeepsDigits. Without
+	// it, a Python function gets its own value for each type.
+	OnlyNumbers bool `json:"only_numbers"`
+	// KeepsDigits makes the runner decode a number that a double would round as a Decimal, or with OnlyNumbers as a LongNumber.
 	KeepsDigits bool `json:"keeps_digits"`
 	// Problem says why the types are unknown. The runner then fails to load.
 	Problem string `json:"problem"`
@@ -32,9 +35,12 @@ func (c Columns) Limited() Columns {
 	return c
 }
 
+// IsEmpty reports whether c leaves a runner nothing to do.
+func (c Columns) IsEmpty() bool { return c.Type == nil && !c.KeepsDigits && c.Problem == "" }
+
 // Environ returns the variables that pass c to a runner.
 func (c Columns) Environ() []string {
-	if c.Type == nil && c.Problem == "" {
+	if c.IsEmpty() {
 		return nil
 	}
 	text, _ := json.Marshal(c) // These types cannot cause an error.

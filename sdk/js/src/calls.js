@@ -4,9 +4,10 @@
 
 import { isDeepStrictEqual } from "node:util";
 
-import { decode, encode, isTypedArray } from "./codec.js";
+import { decode, isTypedArray } from "./codec.js";
 import { formatError, hasErrorName, isBug } from "./failures.js";
 import { announceConcurrency, Call, respond } from "./frames.js";
+import { RowCodec } from "./numbers.js";
 import { BadDocument, DROP } from "./worker.js";
 
 // The outputs of a block are joined into records of about this length, whose frames fit any record-max.
@@ -21,6 +22,7 @@ const FURTHER_RESULT = "+";
 /** @typedef {import("./frames.js").Frame} Frame */
 /** @typedef {import("./worker.js").Context} Context */
 /** @typedef {(...parameters: unknown[]) => unknown} WorkerFunction */
+/** @typedef {(result: unknown) => string} Encoder */
 /** @typedef {string | typeof DROP | undefined} Output The JSON of a result, or the reason why there is none. */
 /**
  * The role's settings. internal/worker/function defines them.
@@ -44,6 +46,7 @@ const FURTHER_RESULT = "+";
 export class Caller {
   #function;
   #settings;
+  #codec;
   #args;
   #takesContext;
   /** @type {Map<number, Call>} The calls that weir may cancel, by the ID of their record. */
@@ -52,10 +55,12 @@ export class Caller {
   /**
    * @param {WorkerFunction} workerFunction
    * @param {Settings} settings
+   * @param {import("./numbers.js").Columns | null} columns
    */
-  constructor(workerFunction, settings) {
+  constructor(workerFunction, settings, columns) {
     this.#function = workerFunction;
     this.#settings = settings;
+    this.#codec = new RowCodec(columns);
     this.#args = /** @type {Context["args"]} */ (decode(settings.args || "{}"));
     // length does not count a parameter with a default, as in (doc, { args } = {}).
     this.#takesContext = workerFunction.length > (settings.output_files ? 2 : 1) || settings.args !== "";
@@ -83,7 +88,7 @@ export class Caller {
     const call = new Call(frame);
     let hasSuspended = false;
     try {
-      const documents = parseRecord(frame);
+      const documents = parseRecord(frame, this.#codec);
       if (documents.length > 1 && this.#settings.one_call) {
         throw new BadDocument("the record has several documents, and idempotent: false allows only one call for it");
       }
@@ -95,6 +100,7 @@ export class Caller {
       let originals;
       for (const [index, document] of documents.entries()) {
         const firstOutput = outputs.length;
+        const encode = this.#codec.encoderFor(document);
         let result = this.#call(document, context, frame.directory);
         if (!hasSuspended && (isThenable(result) || isAsyncIterable(result))) {
           hasSuspended = true;
@@ -104,19 +110,19 @@ export class Caller {
         // Without an await, a synchronous function finishes one record before it starts the next.
         if (isThenable(result)) result = await result;
         if (isAsyncIterable(result)) {
-          const add = this.#collector(outputs, call);
+          const add = this.#collector(outputs, call, () => encode);
           for await (const item of result) {
             if (call.isCancelled) break;
             add(item);
           }
         } else if (isIterator(result)) {
-          const add = this.#collector(outputs, call);
+          const add = this.#collector(outputs, call, () => encode);
           for (const item of result) add(item);
         } else if (this.#settings.merges && (result === undefined || result === null)) {
-          originals ??= parseRecord(frame);
-          outputs.push(this.#changesOf(document, originals[index]));
+          originals ??= parseRecord(frame, this.#codec);
+          outputs.push(this.#changesOf(document, originals[index], encode));
         } else {
-          outputs.push(this.#toOutput(result));
+          outputs.push(this.#toOutput(result, encode));
         }
         if (call.isCancelled) return;
         if (isAligned) for (const line of align(outputs.splice(firstOutput))) outputs.push(line);
@@ -139,7 +145,7 @@ export class Caller {
     const documents = [];
     for (const frame of received) {
       try {
-        const parsed = parseRecord(frame);
+        const parsed = parseRecord(frame, this.#codec);
         if (parsed.length > 1) throw new BadDocument("the record has several documents, but is one item of a batch");
         if (parsed.length === 0) this.#complete(frame, [], 0);
         else frames.push(frame);
@@ -150,9 +156,10 @@ export class Caller {
     }
     if (frames.length === 0) return;
     try {
-      const outputs = await this.#callBatch(frames, [...documents]); // The function may change its list.
+      const encoders = documents.map((document) => this.#codec.encoderFor(document));
+      const outputs = await this.#callBatch(frames, [...documents], encoders); // The function may change its list.
       for (const [index, frame] of this.#settings.merges ? frames.entries() : []) {
-        outputs[index] ??= this.#changesOf(documents[index], parseRecord(frame)[0]);
+        outputs[index] ??= this.#changesOf(documents[index], parseRecord(frame, this.#codec)[0], encoders[index]);
       }
       frames.forEach((frame, index) => this.#complete(frame, [outputs[index]], 1));
     } catch (error) {
@@ -163,20 +170,22 @@ export class Caller {
   /**
    * @param {Frame[]} frames
    * @param {unknown[]} documents
+   * @param {Encoder[]} encoders One for each document.
    */
-  async #callBatch(frames, documents) {
+  async #callBatch(frames, documents, encoders) {
     const call = new Call(frames[0]);
     const batch = frames.map((frame) => new CallContext(frame, call, this.#args));
     const attempt = Math.max(...frames.map((frame) => frame.attempt));
     /** @type {Output[]} */
     const outputs = [];
+    const nextEncoder = () => encoders[outputs.length] ?? encoders[0]; // A surplus result fails the batch.
     try {
       const result = await this.#call(documents, new CallContext({ attempt }, call, this.#args, batch));
       if (isAsyncIterable(result) || isIterator(result)) {
-        const add = this.#collector(outputs, call);
+        const add = this.#collector(outputs, call, nextEncoder);
         for await (const item of result) add(item);
       } else if (Array.isArray(result) || isTypedArray(result)) {
-        for (const item of await Promise.all(result)) outputs.push(this.#toOutput(item));
+        for (const item of await Promise.all(result)) outputs.push(this.#toOutput(item, nextEncoder()));
       } else {
         throw new TypeError(`with batch, the function must return a list, not ${typeof result}`);
       }
@@ -204,12 +213,13 @@ export class Caller {
    * Returns a function that adds a generator's item to outputs. It encodes immediately, since the item may be reused.
    * @param {Output[]} outputs
    * @param {Call} call
+   * @param {() => Encoder} nextEncoder
    * @returns {(item: unknown) => void}
    */
-  #collector(outputs, call) {
+  #collector(outputs, call, nextEncoder) {
     let totalChars = 0;
     return (item) => {
-      const output = this.#toOutput(item);
+      const output = this.#toOutput(item, nextEncoder());
       outputs.push(output);
       totalChars += String(output).length + 1;
       if (totalChars > MAX_GENERATED_CHARS) {
@@ -221,9 +231,10 @@ export class Caller {
 
   /**
    * @param {unknown} result
+   * @param {Encoder} encode
    * @returns {Output}
    */
-  #toOutput(result) {
+  #toOutput(result, encode) {
     if (result === undefined || result === null) return undefined;
     if (this.#settings.output_files && !this.#settings.has_result_port) return undefined; // Only the files count.
     if (result === DROP) return DROP;
@@ -242,11 +253,12 @@ export class Caller {
    * Returns what `output: merge` takes for the output of a function that has returned nothing, given its argument.
    * @param {unknown} argument
    * @param {unknown} original
+   * @param {Encoder} encode
    * @returns {Output}
    */
-  #changesOf(argument, original) {
+  #changesOf(argument, original, encode) {
     if (isDeepStrictEqual(argument, original)) return undefined;
-    if (Array.isArray(argument)) return this.#toOutput(argument);
+    if (Array.isArray(argument)) return this.#toOutput(argument, encode);
     const before = new Map(Object.entries(Object(original)));
     const after = new Map(Object.entries(Object(argument)));
     for (const name of before.keys()) {
@@ -255,7 +267,7 @@ export class Caller {
       throw new BadDocument(`output: merge cannot remove the field '${name}': ${advice}`);
     }
     const changes = [...after].filter(([name, value]) => !isDeepStrictEqual(value, before.get(name)));
-    return this.#toOutput(Object.fromEntries(changes));
+    return this.#toOutput(Object.fromEntries(changes), encode);
   }
 
   /** @param {string} text */
@@ -303,17 +315,18 @@ export class Caller {
 /**
  * Returns the documents of a record: its path, or its body if that is one JSON value, or else its lines.
  * @param {Frame} frame
+ * @param {RowCodec} codec
  */
-function parseRecord({ body, path }) {
+function parseRecord({ body, path }, codec) {
   if (path !== undefined) return [path];
   if (body === undefined)
     throw new BadDocument("not a JSON document: the record is not UTF-8: set encoding on the tap");
   try {
-    return [decode(body)];
+    return [codec.decode(body)];
   } catch {
     const lines = body.split("\n").filter((line) => /[^ \t\r\ufeff]/.test(line));
     try {
-      return lines.map(decode);
+      return lines.map((line) => codec.decode(line));
     } catch (cause) {
       throw new BadDocument("not a JSON document", { cause });
     }

@@ -1,35 +1,88 @@
 // Converts between JSON and JavaScript values. An integer that a number cannot hold exactly is a BigInt.
 //
-// Node 20's JSON cannot do that itself. Such an integer therefore passes through it as a string with a random prefix.
+// Node 20's JSON cannot do that itself. Such a number therefore passes through it as a string with a random prefix.
 
 import { randomUUID } from "node:crypto";
 import { types } from "node:util";
 
-const BIGINT_PREFIX = randomUUID();
-const QUOTED_BIGINT = new RegExp(`"${BIGINT_PREFIX}(-?\\d+)"`, "g");
+import { BadDocument } from "./worker.js";
+
+const NUMBER_PREFIX = randomUUID();
+const QUOTED_NUMBER = new RegExp(`"${NUMBER_PREFIX}([^"]+)"`, "g");
+const INTEGER = /^-?\d+$/;
 const LONG_INTEGER = /(?<![\d.])\d{16}/;
+// A number preserves 15 digits, unless the exponent has three.
+const LONG_NUMBER = /[\d.]{16}|\d[eE][+-]?\d{3}/;
+// Postgres prints some large doubles with more digits than they need, and a decimal never with an exponent.
+const LARGE_DOUBLE = /^-?\d\.\d{0,16}e\+\d\d$/;
 // Matching entire strings with one expression would overflow the stack on long ones.
 const ESCAPE_QUOTE_OR_NUMBER = /\\.|"|-?\d[\d.eE+-]*/g;
+
+/** A decimal that a number would round. A result keeps its digits, and arithmetic fails. */
+class LongNumber {
+  /** @param {string} digits */
+  constructor(digits) {
+    this.digits = digits;
+    // As an own property, the function also makes structuredClone fail, which would return a plain object.
+    this.valueOf = rejectArithmetic;
+  }
+
+  toString() {
+    return this.digits;
+  }
+
+  toJSON() {
+    return this.digits;
+  }
+}
+
+/**
+ * @this {LongNumber}
+ * @returns {never}
+ */
+function rejectArithmetic() {
+  const remedy = "convert its column with String(value), or with parseFloat(value) to round";
+  throw new BadDocument(`${this.digits.slice(0, 80)} has more digits than a number: ${remedy}`);
+}
 
 /**
  * Returns the value of a JSON document, or throws a SyntaxError.
  * @param {string} json
+ * @param {boolean} [keepsDigits] Makes a LongNumber of each decimal that a number would round.
  * @returns {unknown}
  */
-export function decode(json) {
+export function decode(json, keepsDigits = false) {
   const text = json.startsWith("\ufeff") ? json.slice(1) : json;
   /** @type {unknown} */
   const value = JSON.parse(text);
-  if (!LONG_INTEGER.test(text)) return value;
+  if (!(keepsDigits ? LONG_NUMBER : LONG_INTEGER).test(text)) return value;
   let inString = false;
   const quoted = text.replace(ESCAPE_QUOTE_OR_NUMBER, (token) => {
     if (token === '"') inString = !inString;
-    const isInteger = !inString && /^-?\d+$/.test(token);
-    return isInteger && !Number.isSafeInteger(Number(token)) ? `"${BIGINT_PREFIX}${token}"` : token;
+    if (inString || token === '"') return token;
+    const isRounded = INTEGER.test(token) ? !Number.isSafeInteger(Number(token)) : keepsDigits && losesDigits(token);
+    return isRounded ? `"${NUMBER_PREFIX}${token}"` : token;
   });
-  return JSON.parse(quoted, (_key, /** @type {unknown} */ item) =>
-    typeof item === "string" && item.startsWith(BIGINT_PREFIX) ? BigInt(item.slice(BIGINT_PREFIX.length)) : item,
-  );
+  if (quoted.length === text.length) return value;
+  return JSON.parse(quoted, (_key, /** @type {unknown} */ item) => {
+    if (typeof item !== "string" || !item.startsWith(NUMBER_PREFIX)) return item;
+    const token = item.slice(NUMBER_PREFIX.length);
+    return INTEGER.test(token) ? BigInt(token) : new LongNumber(token);
+  });
+}
+
+/**
+ * Reports whether a JSON number is printed with other significant digits after it was parsed.
+ * @param {string} token
+ */
+function losesDigits(token) {
+  const printed = String(Number(token));
+  return printed !== token && !LARGE_DOUBLE.test(token) && significantDigits(printed) !== significantDigits(token);
+}
+
+/** @param {string} number */
+function significantDigits(number) {
+  return /[1-9](?:\d*[1-9])?/.exec(number.replace(/[eE].*|\./g, ""))?.[0];
 }
 
 /** A value has no JSON form. */
@@ -41,25 +94,47 @@ class Unrepresentable extends TypeError {}
  * @returns {string}
  */
 export function encode(value) {
+  return encodeWith(convert, value);
+}
+
+/**
+ * Like encode, but spells NaN and infinity as a Parquet tap does, and keeps the sign of zero.
+ * @param {unknown} value
+ * @returns {string}
+ */
+export function encodeWithSpecialFloats(value) {
+  return encodeWith(function (key, item) {
+    if (Object.is(item, -0)) return `${NUMBER_PREFIX}-0`;
+    return typeof item === "number" && !Number.isFinite(item) ? String(item) : convert.call(this, key, item);
+  }, value);
+}
+
+/**
+ * @param {typeof convert} replacer
+ * @param {unknown} value
+ */
+function encodeWith(replacer, value) {
   /** @type {string | undefined} */
   let text;
   try {
-    text = JSON.stringify(value, convert);
+    text = JSON.stringify(value, replacer);
   } catch (error) {
     throw error instanceof Unrepresentable ? new TypeError(`${error.message}, at ${pathOfFailure(value)}`) : error;
   }
   if (text === undefined) throw new TypeError(`JSON has no ${typeof value}`);
-  return text.includes(BIGINT_PREFIX) ? text.replace(QUOTED_BIGINT, "$1") : text;
+  return text.includes(NUMBER_PREFIX) ? text.replace(QUOTED_NUMBER, "$1") : text;
 }
 
 /**
  * Returns a value that is one step closer to the types of JSON. JSON.stringify has already called any toJSON.
- * @param {string} _key
+ * @this {Record<string, unknown>} The object or array that has the value.
+ * @param {string} key
  * @param {unknown} value
  * @returns {unknown}
  */
-function convert(_key, value) {
-  if (typeof value === "bigint") return `${BIGINT_PREFIX}${value}`;
+function convert(key, value) {
+  if (typeof value === "bigint" || (typeof value === "string" && this[key] instanceof LongNumber))
+    return `${NUMBER_PREFIX}${value}`;
   if (typeof value === "function" || typeof value === "symbol") {
     throw new Unrepresentable(`JSON has no ${typeof value}`);
   }
@@ -98,7 +173,7 @@ function pathOfFailure(value) {
   try {
     JSON.stringify(value, function (key, /** @type {unknown} */ item) {
       if (paths.has(this)) path = paths.get(this) + (Array.isArray(this) ? `[${key}]` : `.${key}`);
-      const converted = convert(key, item);
+      const converted = convert.call(this, key, item);
       paths.set(converted, path);
       return converted;
     });

@@ -22,6 +22,13 @@ const EXIT_TRY_LATER = 75;
 export async function main(settings, importPorts) {
   watchImports(importPorts);
   process.on("exit", flush);
+  /** @type {import("./numbers.js").Columns | null} */
+  const columns = JSON.parse(process.env.WEIR_RUNNER_COLUMNS ?? "null");
+  delete process.env.WEIR_RUNNER_COLUMNS;
+  if (columns?.problem) {
+    report("failed", { error: shorten(columns.problem) });
+    return exit(EXIT_NOT_LOADABLE);
+  }
   let target;
   try {
     target = await catchEverything(() => loadTarget(settings), reportExitWhileLoading);
@@ -34,7 +41,7 @@ export async function main(settings, importPorts) {
   }
   report("ready");
 
-  await serve(new Caller(target.workerFunction, settings));
+  await serve(new Caller(target.workerFunction, settings, columns));
 
   const errors = [];
   for (const close of target.closeFunctions()) {

@@ -14,7 +14,7 @@ from unittest import mock
 import numpy
 import pydantic
 
-from weir_sdk import _codec, _parquet_values
+from weir_sdk import _codec, _exact_numbers, _parquet_values
 
 
 @dataclasses.dataclass
@@ -93,6 +93,32 @@ class CodecTest(unittest.TestCase):
             self.assertEqual(outcome(fast, text), outcome(_codec.decode_exactly, text), text)
 
 
+class ExactNumbersTest(unittest.TestCase):
+    def test_no_number_changes(self):
+        generator = random.Random(1)
+        adapt = _exact_numbers.make_decoder_adapter({"type": {"x": "float"}, "keeps_digits": True})
+
+        def digits():
+            return str(generator.getrandbits(generator.choice([3, 25, 50, 100])))
+
+        for has_orjson in (False, True):
+            for _ in range(5000):
+                number = f"{digits()}.{digits()}" + generator.choice(["", "", "000", "e5", "E-320", "e400"])
+                text = f'{{"x":{generator.choice([number, json.dumps("NaN")])},"y":[{number}]}}'
+                with mock.patch.object(_codec, "_HAS_ORJSON", has_orjson):
+                    value = adapt(_codec.decoder_for(text.encode()), text.encode())(text)
+                    got = json.loads(_exact_numbers.encode_row(value), parse_float=decimal.Decimal)
+                self.assertNotIsInstance(value["x"], str)
+                self.assertEqual(got, json.loads(text, parse_float=decimal.Decimal))
+
+    def test_large_double_of_postgres_is_a_float(self):
+        self.assertEqual(repr(_exact_numbers.exact_decoder(decimal.Decimal)("9.999999999999999e+22")), "1e+23")
+
+    def test_long_number_as_a_key_is_text(self):
+        number = _exact_numbers.LongNumber("1.234567890123456789")
+        self.assertEqual(_exact_numbers.encode_row({number: number}), f'{{"{number}":{number}}}')
+
+
 class ParquetValuesTest(unittest.TestCase):
     def test_no_text_changes(self):
         """Whether or not a text is taken for a value, it comes back as the same value of the same column."""
@@ -101,7 +127,7 @@ class ParquetValuesTest(unittest.TestCase):
         tokens += ["\\", "\\x", "\\x5C", "\\x41", "\\xFF", "\\n", "a", "é", "'", str(uuid.UUID(int=1))]
         for kind in "float", "bytes", "uuid", "date", "time", "timestamp":
             columns = {"type": ["list", kind], "keeps_digits": False}
-            decode, converted = _parquet_values.make_decoder_adapter(columns)(_codec.decode_exactly), 0
+            decode, converted = _parquet_values.make_decoder_adapter(columns)(_codec.decode_exactly, None), 0
             texts = ["".join(generator.choices(tokens, k=generator.randint(1, 4))) for _ in range(5000)]
             for text in [*texts, "2026-01-02 03:04:00", "2026-01-02 03:04:10.5+00"]:
                 values = decode(json.dumps([text]))
@@ -111,7 +137,9 @@ class ParquetValuesTest(unittest.TestCase):
 
     def test_maps_have_typed_keys(self):
         types = {"a": ["map", "integer", "date"], "b": ["map", "date", None], "c": ["map", ["decimal", 1], "float"]}
-        decode = _parquet_values.make_decoder_adapter({"type": types, "keeps_digits": True})(_codec.decode_exactly)
+        decode = _parquet_values.make_decoder_adapter({"type": types, "keeps_digits": True})(
+            _codec.decode_exactly, None
+        )
         text = '{"a":{"1":"2026-01-02"},"b":{"2026-01-02":"x"},"c":{"1.5":"-Infinity"}}'
         day = datetime.date(2026, 1, 2)
         self.assertEqual(decode(text), {"a": {1: day}, "b": {day: "x"}, "c": {decimal.Decimal("1.5"): -numpy.inf}})

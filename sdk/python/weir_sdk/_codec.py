@@ -27,16 +27,24 @@ except (ImportError, AttributeError):
 Decoder = Callable[[str], Any]
 
 # Turns each digit into 0, keeps the decimal point, and turns any other byte into a space.
-_NUMBER_SHAPES = bytes(
+NUMBER_SHAPES = bytes(
     ord("0") if byte in b"0123456789" else byte if byte == ord(".") else ord(" ") for byte in range(256)
 )
 # An integer of this length may exceed 64 bits, and orjson would round it. The digits after a point do not matter.
 _LONG_INTEGER = b" " + b"0" * 19
 
 
+class SpelledNumber:
+    """A base of the numbers that are encoded as a string of their own choice."""
+
+    def spell(self) -> str:
+        """Return that string."""
+        raise NotImplementedError
+
+
 def decoder_for(data: bytes) -> Decoder:
     """Return the fastest function that decodes the documents in data exactly."""
-    if _HAS_ORJSON and _LONG_INTEGER not in (b" " + data).translate(_NUMBER_SHAPES):
+    if _HAS_ORJSON and _LONG_INTEGER not in (b" " + data).translate(NUMBER_SHAPES):
         return _decode_with_orjson
     return decode_exactly
 
@@ -46,6 +54,14 @@ def _decode_with_orjson(text: str) -> object:
         return orjson.loads(text)
     except ValueError:
         return decode_exactly(text)
+
+
+def decode_if_reproducible(text: str) -> object:
+    """Return the value of a document if orjson is installed and encodes it as the same text, and otherwise None."""
+    try:
+        return value if _HAS_ORJSON and orjson.dumps(value := orjson.loads(text)) == text.encode() else None
+    except (TypeError, ValueError):
+        return None
 
 
 def decode_lines(text: str, decode: Decoder) -> list[object]:
@@ -108,6 +124,8 @@ def is_instance(value: object, module: str, *class_names: str) -> bool:
 
 def convert(value: Any) -> object:
     """Return a value that is one step closer to the types of JSON."""
+    if isinstance(value, SpelledNumber):
+        return value.spell()
     if is_instance(value, "numpy", "ndarray", "generic"):
         return _convert_numpy(value)
     if is_instance(value, "array", "array"):
@@ -172,7 +190,7 @@ def _normalize_key(key: object, path: str) -> object:
 
 def _normalize(value: object, path: str) -> object:
     """Return a copy of value with only the types of JSON, and None for NaN and infinity. This is the slow path."""
-    if isinstance(value, float):
+    if isinstance(value, float) and not isinstance(value, SpelledNumber):
         return value if math.isfinite(value) else None
     if value is None or isinstance(value, (str, int)):
         return value

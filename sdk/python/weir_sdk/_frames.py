@@ -100,7 +100,8 @@ class Channel:
 
         # Each request is one frame or the frames of a batch, with a decoder that is exact for their bodies.
         self.requests: deque[tuple[list[Frame], Decoder]] = deque()
-        self.adapt_decoder: Callable[[Decoder], Decoder] | None = None  # Makes the decoder of their bodies.
+        # Makes the decoder of their bodies. It gets the data with those, or None if some came with an earlier read.
+        self.adapt_decoder: Callable[[Decoder, bytes | None], Decoder] | None = None
         self._batch: list[Frame] = []  # The frames of an incomplete batch.
         self._unparsed = bytearray()
         self._slice_input: BinaryIO | None = None
@@ -118,7 +119,7 @@ class Channel:
         lines = bytes(self._unparsed[:end])
         del self._unparsed[: end + 1]
         decode: Decoder = decode_exactly if self._batch else decoder_for(lines)
-        decode_body = self.adapt_decoder(decode) if self.adapt_decoder else decode
+        decode_body = self.adapt_decoder(decode, None if self._batch else lines) if self.adapt_decoder else decode
         for frame in decode("[" + lines.decode().replace("\n", ",") + "]"):
             self._batch.append(frame)
             if frame.get("last", True):

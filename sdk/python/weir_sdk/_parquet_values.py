@@ -7,19 +7,20 @@ fails or loses anything. Results get the tap's spellings, so a column that the f
 
 from __future__ import annotations
 
-import json
 import math
 import re
+import sys
 from collections.abc import Callable
 from contextlib import suppress
 from datetime import date, datetime, time, timezone
 from decimal import Decimal
 from functools import cache, partial
 from importlib import import_module
-from typing import Any, TypedDict
+from typing import Any
 from uuid import UUID
 
 from ._codec import Decoder, convert, encode_with_orjson, escape_surrogates, make_encoder
+from ._exact_numbers import NON_FINITE, Columns, exact_decoder, may_have_long_number
 
 Converter = Callable[[Any], Any]
 
@@ -27,7 +28,7 @@ _DOUBLE_DIGITS = 15  # A double always preserves this many.
 _SMALLEST_PLAIN_EXPONENT = -4  # Python prints a smaller float with an exponent.
 _MAX_PLAIN_EXPONENT = 1000  # A Decimal beyond it is written with an exponent, instead of all its zeros.
 _MICROSECOND_DIGITS = 6
-_NON_FINITE = {"NaN": math.nan, "Infinity": math.inf, "-Infinity": -math.inf}
+_PARSES_ANY_ISO_FORMAT = sys.version_info >= (3, 11)  # Earlier releases parse only what isoformat writes.
 
 _DATE = re.compile(r"\d{4}-\d\d-\d\d", re.ASCII)
 _CLOCK = r"\d\d:\d\d:\d\d)(?:\.(\d{1,9}))?(\+00)?"
@@ -39,44 +40,18 @@ _BYTE_SPELLINGS = [
     chr(byte) if " " <= chr(byte) <= "~" and chr(byte) not in "\"'\\" else f"\\x{byte:02X}" for byte in range(256)
 ]
 
-
-class Columns(TypedDict):
-    """internal/worker/function defines and explains these."""
-
-    type: object
-    keeps_digits: bool
-    problem: str
+_decode_all_digits = exact_decoder(Decimal)
 
 
-def make_decoder_adapter(columns: Columns) -> Callable[[Decoder], Decoder]:
-    """Return a function that turns a decoder of JSON into one of rows."""
+def make_decoder_adapter(columns: Columns) -> Callable[[Decoder, bytes | None], Decoder]:
+    """Return a function that turns a decoder of JSON into one for the rows in some data."""
     to_values = _converter_for(columns["type"])
 
-    @cache
-    def adapt(decode: Decoder) -> Decoder:
-        parse = _decode_all_digits if columns["keeps_digits"] else decode
+    def adapt(decode: Decoder, data: bytes | None) -> Decoder:
+        parse = _decode_all_digits if columns["keeps_digits"] and may_have_long_number(data) else decode
         return lambda text: to_values(parse(text))
 
     return adapt
-
-
-def _parse_fraction(text: str) -> float | Decimal:
-    """Return a float if that is printed as the same number, and otherwise a Decimal."""
-    value = float(text)
-    if repr(value) == text:
-        return value
-    try:
-        exact = Decimal(text)
-    except ArithmeticError:
-        raise ValueError(f"the exponent of {text:.40} is too large") from None
-    return value if Decimal(repr(value)) == exact else exact
-
-
-_all_digits_decoder = json.JSONDecoder(parse_float=_parse_fraction)
-
-
-def _decode_all_digits(text: str) -> object:
-    return _all_digits_decoder.decode(text.lstrip("\ufeff"))
 
 
 def _converter_for(value_type: Any) -> Converter:
@@ -129,10 +104,14 @@ def _to_map(to_key: Converter, to_item: Converter, value: Any) -> object:
 
 
 def _to_float(value: Any) -> object:
-    return _NON_FINITE.get(value, value) if type(value) is str else value
+    return NON_FINITE.get(value, value) if type(value) is str else value
 
 
 def _to_decimal(scale: int, value: Any) -> object:
+    if type(value) is float:  # The usual case, which needs no second Decimal.
+        whole, _, fraction = repr(value).partition(".")
+        if fraction.isdigit():
+            return Decimal(f"{whole}.{fraction.ljust(scale, '0')}")
     if type(value) not in (int, float, Decimal):
         return value
     number = Decimal(str(value))
@@ -168,7 +147,8 @@ def _to_time(kind: type[time | datetime], pattern: re.Pattern[str], value: Any) 
     seconds, fraction, offset = match.groups("")
     try:
         if len(fraction) <= _MICROSECOND_DIGITS:
-            return kind.fromisoformat(f"{seconds}.{fraction:0<6}{offset and '+00:00'}")
+            text = value if _PARSES_ANY_ISO_FORMAT else f"{seconds}.{fraction:0<6}{offset and '+00:00'}"
+            return kind.fromisoformat(text)
         if kind is datetime and (pandas := _import_pandas()):
             return pandas.Timestamp(f"{seconds}.{fraction:0<9}", tz=timezone.utc if offset else None)
     except (ValueError, OverflowError):
@@ -205,6 +185,9 @@ def encode_row(value: object) -> str:
 
 def _simplify(value: Any) -> object:
     """Return a value that is one step closer to the types of JSON."""
+    if type(value) is datetime and value.tzinfo in (None, timezone.utc):  # The usual case, which needs no expression.
+        text = value.isoformat(" ").removesuffix("+00:00")
+        return (text.rstrip("0") if value.microsecond else text) + ("+00" if value.tzinfo else "")
     if isinstance(value, Decimal):
         text = str(value)
         if value.is_finite() and len(text) <= _DOUBLE_DIGITS and "E" not in text:

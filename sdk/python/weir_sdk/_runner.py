@@ -31,7 +31,7 @@ _EXIT_TRY_LATER = 75
 _MIN_PYARROW_VERSION = 21
 # weir sets this variable in a run with a data directory.
 _READS_VARIABLE = "WEIR_RUNNER_READS"
-# weir sets this variable if the function gets Parquet's rows, and some of their values need a conversion.
+# weir sets this variable if the function gets rows of Parquet or Postgres, and some of their values need a conversion.
 _COLUMNS_VARIABLE = b"WEIR_RUNNER_COLUMNS"
 
 
@@ -95,9 +95,8 @@ async def _serve(channel: Channel, shutdown: Shutdown, settings: Settings) -> No
 
         caller = make_caller(target, channel, settings)
     if columns:
-        from ._parquet_values import encode_row, make_decoder_adapter
-
-        channel.adapt_decoder, caller.encode_result = make_decoder_adapter(columns), encode_row
+        codec = import_module("._exact_numbers" if columns["only_numbers"] else "._parquet_values", __package__)
+        channel.adapt_decoder, caller.encode_result = codec.make_decoder_adapter(columns), codec.encode_row
     if table_settings:
         from ._table_calls import SliceServer
 

@@ -1,0 +1,116 @@
+"""Gives a function without `input: python` the numbers of Parquet and Postgres that JSON cannot carry.
+
+A tap spells NaN and infinity as text, and a decimal with all its digits. Such a number becomes a subclass of float or
+Decimal, which a result spells as the tap does. All other values are decoded and encoded as usual.
+"""
+
+from __future__ import annotations
+
+import json
+import math
+import os
+import re
+from collections.abc import Callable
+from decimal import Decimal
+from typing import Any, NoReturn, TypedDict
+
+from ._codec import NUMBER_SHAPES, Decoder, SpelledNumber, decode_if_reproducible, encode
+from .worker import BadDocument
+
+NON_FINITE = {"NaN": math.nan, "Infinity": math.inf, "-Infinity": -math.inf}
+# No encoder writes a Decimal as a number. A LongNumber therefore passes through as a string with this random prefix.
+_PREFIX = os.urandom(16).hex()
+_QUOTED_NUMBER = re.compile(f'"{_PREFIX}([^"]+)"(:?)')
+# A double preserves 15 digits, unless the exponent has three.
+_MANY_DIGITS = b"0" * 16
+_LONG_EXPONENT = re.compile(rb"[eE][+-]?\d{3}")
+# Postgres prints some large doubles with more digits than they need, and a decimal never with an exponent.
+_LARGE_DOUBLE = re.compile(r"-?\d\.\d{,16}e\+\d\d")
+
+
+class Columns(TypedDict):
+    """internal/worker/function defines and explains these."""
+
+    type: object
+    only_numbers: bool
+    keeps_digits: bool
+    problem: str
+
+
+class LongNumber(SpelledNumber, Decimal):
+    """A number that a float would round. It rejects arithmetic, since the other values of its column are floats."""
+
+    def spell(self) -> str:
+        return _PREFIX + Decimal.__str__(self)
+
+    def _reject_arithmetic(self, *_operands: object) -> NoReturn:
+        remedy = "convert its column with Decimal(str(value)), or with float(value) to round"
+        raise BadDocument(f"{self!s:.80} has more digits than a float: {remedy}")
+
+    __add__ = __radd__ = __sub__ = __rsub__ = __mul__ = __rmul__ = __truediv__ = __rtruediv__ = _reject_arithmetic
+    __floordiv__ = __rfloordiv__ = __mod__ = __rmod__ = __divmod__ = __rdivmod__ = _reject_arithmetic
+    __pow__ = __rpow__ = __neg__ = __pos__ = __abs__ = __round__ = _reject_arithmetic
+
+
+class _NonFinite(SpelledNumber, float):
+    """A NaN or an infinity of the input. One that the function has computed becomes null."""
+
+    def spell(self) -> str:
+        return json.dumps(self)
+
+
+def exact_decoder(make_decimal: Callable[[str], Decimal]) -> Decoder:
+    """Return a decoder that calls make_decimal for each number that a float would round."""
+
+    def parse_fraction(text: str) -> float | Decimal:
+        value = float(text)
+        if len(text) < len(_MANY_DIGITS) and "e" not in text and "E" not in text or repr(value) == text:
+            return value
+        try:
+            exact = make_decimal(text)
+        except ArithmeticError:
+            raise ValueError(f"the exponent of {text:.40} is too large") from None
+        return value if Decimal(repr(value)) == exact or _LARGE_DOUBLE.fullmatch(text) else exact
+
+    decoder = json.JSONDecoder(parse_float=parse_fraction)
+    # Most long numbers are doubles, and orjson shows that much faster than parse_fraction.
+    return lambda text: decode_if_reproducible(text) or decoder.decode(text.lstrip("\ufeff"))
+
+
+def may_have_long_number(data: bytes | None) -> bool:
+    """Report whether a float may round some number in data. None stands for unknown data."""
+    return data is None or _MANY_DIGITS in data.translate(NUMBER_SHAPES, b".") or bool(_LONG_EXPONENT.search(data))
+
+
+def make_decoder_adapter(columns: Columns) -> Callable[[Decoder, bytes | None], Decoder]:
+    """Return a function that turns a decoder of JSON into one for the rows in some data."""
+    decode_all_digits = exact_decoder(LongNumber)
+
+    def adapt(decode: Decoder, data: bytes | None) -> Decoder:
+        parse = decode_all_digits if columns["keeps_digits"] and may_have_long_number(data) else decode
+        if columns["type"] and (data is None or b"NaN" in data or b"Infinity" in data):
+            return lambda text: _restore_floats(columns["type"], parse(text))
+        return parse
+
+    return adapt
+
+
+def _restore_floats(value_type: Any, value: Any) -> object:
+    """Turn the texts of NaN and infinity into numbers wherever the type has a float."""
+    if value_type == "float":
+        return _NonFinite(value) if type(value) is str and value in NON_FINITE else value
+    if isinstance(value_type, dict) and type(value) is dict:
+        return {name: _restore_floats(value_type.get(name), item) for name, item in value.items()}
+    if isinstance(value_type, list) and type(value) is dict:  # The last parameter is the type of the items.
+        return {key: _restore_floats(value_type[-1], item) for key, item in value.items()}
+    if isinstance(value_type, list) and type(value) is list:
+        return [_restore_floats(value_type[-1], item) for item in value]
+    return value
+
+
+def encode_row(value: object) -> str:
+    """Return value as one line of JSON, in which each LongNumber is a number, unless it is a key."""
+    text = encode(value)
+    if _PREFIX not in text:
+        return text
+    return _QUOTED_NUMBER.sub(lambda match: f'"{match[1]}":' if match[2] else match[1], text)
