@@ -14,9 +14,10 @@ type fileFooter struct {
 
 // rowGroup describes a group of consecutive rows, which are stored column by column.
 type rowGroup struct {
-	Columns []columnChunk `thrift:"1,required"`
-	NumRows int64         `thrift:"3,required"`
-	index   int           // among all row groups of the file; not stored
+	Columns  []columnChunk `thrift:"1,required"`
+	NumRows  int64         `thrift:"3,required"`
+	index    int           // among all row groups of the file; not stored
+	firstRow int64         // the rows of the file before this group; not stored
 }
 
 // columnChunk describes the values of one column in one row group.

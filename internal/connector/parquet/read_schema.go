@@ -48,7 +48,7 @@ type schemaNode struct {
 	isScalar   bool            // the field's JSON is never an object or an array
 
 	element  *format.SchemaElement
-	constant []byte // the JSON value of a field that comes from the file's path rather than from a column
+	constant []byte // the JSON value of a field that comes from the file's path or its range index, rather than from a column
 }
 
 // schemaParser builds a tree of schemaNodes from the elements of a Parquet schema, which are listed depth first.

@@ -58,8 +58,9 @@ type Reader struct {
 	fullRoot, prunedRoot *schemaNode
 	recheckPruningAt     int64 // the output offset at which to choose again between fullRoot and prunedRoot
 
-	splitter *splitter // nil unless the output is slices
-	valueErr error     // set once a column has decoded a value that stops the tap
+	splitter *splitter    // nil unless the output is slices
+	valueErr error        // set once a column has decoded a value that stops the tap
+	index    *indexColumn // nil unless Input.Columns names a range index of pandas
 
 	lines         []byte // buffered output
 	returnedBytes int    // bytes of lines that Read has already returned
@@ -146,14 +147,14 @@ func (r *Reader) readMetadata() error {
 	if len(meta.Schema) == 1 && meta.NumRows == 0 { // pandas writes such a file, without columns, for an empty data frame.
 		return io.EOF
 	}
-	r.footer = fileFooter{Schema: meta.Schema, KeyValues: meta.KeyValues}
+	r.footer = fileFooter{Schema: meta.Schema, NumRows: meta.NumRows, KeyValues: meta.KeyValues}
 	root, err := buildSchemaTree(meta.Schema)
 	if err != nil {
 		return err
 	}
 	rows := int64(0)
 	for i, g := range meta.RowGroups {
-		g.index = i
+		g.index, g.firstRow = i, rows
 		if len(g.Columns) != len(root.columns) || g.NumRows < 0 {
 			return errors.New("a row group does not fit the schema")
 		}
@@ -169,6 +170,7 @@ func (r *Reader) readMetadata() error {
 		return fmt.Errorf("its row groups have %d of %d rows", rows, meta.NumRows)
 	}
 	root.addPathColumns(r.in.Hive)
+	r.addIndexColumn(root)
 	r.root, err = root.selectFields(r.in.Columns)
 	if err != nil {
 		return err
@@ -199,6 +201,7 @@ func (r *Reader) appendNextRow() error {
 			return err
 		}
 	}
+	r.index.moveTo(r.group.firstRow + r.group.NumRows - r.rowsLeft)
 	lines, err := r.root.appendObject(r.lines)
 	if err != nil {
 		return fmt.Errorf("row %d: %w", r.pos.Row+1, err)

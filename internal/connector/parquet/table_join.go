@@ -100,6 +100,10 @@ func (*sliceEncoding) InferSchema([][]byte) {}
 
 // ChooseSchema takes the columns of a file without any slice from inputs.
 func (e *sliceEncoding) ChooseSchema(_ [][]byte, inputs []connector.InputTable, log *slog.Logger) error {
+	inputs = slices.Clone(inputs)
+	for i := range inputs {
+		inputs[i].LostTypes = nil // A file without rows loses no value.
+	}
 	e.empty = NewInputEncoding(e.Columns)
 	return e.empty.ChooseSchema(nil, inputs, log)
 }

@@ -37,6 +37,14 @@ func (r rangeIndex) length() int64 {
 	return (r.Stop - r.Start + r.Step - int64(cmp.Compare(r.Step, 0))) / r.Step
 }
 
+// nameFor returns the name of the index, or "" if it has none or does not describe that many rows.
+func (r rangeIndex) nameFor(rows int64) (name string) {
+	if r.length() == rows {
+		_ = json.Unmarshal(r.Name, &name) // Only a string is a name.
+	}
+	return name
+}
+
 func (s *tableSchema) adoptPandasMetadata(text string) {
 	var members pandasMetadata
 	var entries []json.RawMessage
@@ -116,9 +124,8 @@ func (m pandasMetadata) withoutRangeIndex() pandasMetadata {
 // storeNamedIndex adds a column for a range that has a name, such as consecutive IDs. pandas stores those only in its metadata,
 // which cannot describe the rows of several slices, or what a filter leaves. The result reports whether it has added one.
 func (p *tablePart) storeNamedIndex(index rangeIndex) bool {
-	var name string
-	isNamed := json.Unmarshal(index.Name, &name) == nil && name != ""
-	if !isNamed || p.rows == 0 || index.length() != p.rows || p.schema.root.child(name, 0) != nil {
+	name := index.nameFor(p.rows)
+	if name == "" || p.rows == 0 || p.schema.root.child(name, 0) != nil {
 		return false
 	}
 	column := newPrimitiveField(name, valueType{kind: kindBigint})

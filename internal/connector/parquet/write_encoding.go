@@ -22,6 +22,7 @@ type fileEncoding struct {
 	root            *fieldSchema           // a struct whose fields are the columns; nil while they are not known
 	schemaJSON      []byte                 // root as JSON, which the sink stores so that it uses the same columns after a restart
 	schema          []format.SchemaElement // root as the schema of a Parquet footer
+	metadata        []format.KeyValue      // the keys of that footer
 	leafColumns     []leafColumn
 
 	// usesInputTypes is set for `types: input`. overrides then has the declared columns, and earlier may have the columns of
@@ -99,6 +100,7 @@ func (e *fileEncoding) setSchema(root *fieldSchema) {
 	root.isDeclared = e.columnsDeclared
 	e.addToSchema(root, []string{"schema"}, levels{})
 	e.schema[0].RepetitionType = thrift.New(format.Required) // All fields are optional, except for the root and the keys of maps.
+	e.metadata = e.arrowMetadata()
 }
 
 // addToSchema appends a field and its descendants to e.schema and e.leafColumns, depth first. In each fieldSchema, it

@@ -21,7 +21,7 @@ func (b *rowBuffer) Finish() ([]byte, error) {
 		return NewEncoding([]connector.Column{{Name: "empty", Type: string(kindText)}}).NewRowBuffer().Finish()
 	}
 	file := []byte(magic)
-	meta := &format.FileMetaData{Version: 1, Schema: b.schema, NumRows: b.numRows, CreatedBy: createdBy}
+	meta := &format.FileMetaData{Version: 1, Schema: b.schema, NumRows: b.numRows, CreatedBy: createdBy, KeyValueMetadata: b.metadata}
 	meta.ColumnOrders = slices.Repeat([]format.ColumnOrder{{Value: new(format.TypeDefinedOrder)}}, len(b.leafColumns))
 	if b.numRows == 0 {
 		return appendFooter(file, meta)

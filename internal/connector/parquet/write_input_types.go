@@ -68,7 +68,7 @@ func (e *fileEncoding) ChooseSchema(lines [][]byte, inputs []connector.InputTabl
 			return err
 		}
 		e.inferChangedColumns(root, lines)
-		if err := e.checkLostTypes(root, inputs, log); err != nil {
+		if err := e.keepArrowTypes(root, tables, inputs, log); err != nil {
 			return err
 		}
 		e.setSchema(e.withOverrides(root))
@@ -149,9 +149,7 @@ func parseInputTable(input connector.InputTable) *fieldSchema {
 // combineTypes returns the columns for the fields of sample. tables is parallel to inputs.
 func (e *fileEncoding) combineTypes(sample *fieldSchema, tables []*fieldSchema, inputs []connector.InputTable) (*fieldSchema, error) {
 	// If the sample has all columns of some input, then nothing has removed columns, and the others are yet to come.
-	keepsAll := len(sample.Fields) == 0 || slices.ContainsFunc(tables, func(table *fieldSchema) bool {
-		return !slices.ContainsFunc(table.Fields, func(f *fieldSchema) bool { return sample.field(f.Name) == nil })
-	})
+	keepsAll := len(sample.Fields) == 0 || slices.ContainsFunc(tables, sample.hasFieldsOf)
 	union, firstInput := &fieldSchema{Kind: kindStruct}, make(map[string]string)
 	for i, table := range tables {
 		for _, f := range table.Fields {
@@ -173,6 +171,11 @@ func (e *fileEncoding) combineTypes(sample *fieldSchema, tables []*fieldSchema, 
 	root := &fieldSchema{Kind: kindStruct, Origin: originInput}
 	root.addCombinedFields(union.Fields, sample, e.earlier)
 	return root, nil
+}
+
+// hasFieldsOf reports whether the struct s has a field for each one of other.
+func (s *fieldSchema) hasFieldsOf(other *fieldSchema) bool {
+	return !slices.ContainsFunc(other.Fields, func(f *fieldSchema) bool { return s.field(f.Name) == nil })
 }
 
 // unify reports whether two inputs agree about the type of a field. Where s has no type, it takes that of other.

@@ -141,7 +141,7 @@ func copyRowGroups(w io.Writer, offset int64, merged *format.FileMetaData, files
 		if merged.NumRows > 0 && !reflect.DeepEqual(meta.Schema, merged.Schema) {
 			return text.BadDataErrorf("the Parquet file has different columns from the new rows: set columns to those of the file, or put {n} in the name")
 		}
-		merged.Schema = meta.Schema
+		merged.Schema, merged.KeyValueMetadata = meta.Schema, meta.KeyValueMetadata
 		merged.ColumnOrders = meta.ColumnOrders
 		merged.NumRows += meta.NumRows
 		var ranges []byteRange

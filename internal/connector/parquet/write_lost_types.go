@@ -1,26 +1,41 @@
 package parquet
 
-// A sink with `types: input` writes Parquet's own types. What only the metadata of Arrow or pandas says about a column is
-// lost, as is a logical type that weir has no name for. This file finds those columns, so that the sink can report them.
+// A sink with `types: input` writes Parquet's own types, and the metadata of Arrow or pandas may say more about a column. The
+// sink copies the time zones and the categoricals of top-level columns. It stops where values would lose their meaning, and
+// warns of any other lost type.
 
 import (
-	"cmp"
-	"encoding/json"
 	"fmt"
 	"log/slog"
 	"maps"
 	"slices"
+	"strings"
+
+	"github.com/parquet-go/parquet-go/format"
 
 	"weir/internal/connector"
 )
 
-// lostTypes returns connector.InputTable.LostTypes for the selected columns.
-func (r *Reader) lostTypes() map[string]string {
-	footer := &tableFooter{KeyValues: r.footer.KeyValues}
-	for _, e := range r.footer.Schema {
+// The descriptions in connector.InputTable.LostTypes that the sink acts on. They appear in stored schemas, and must not change.
+const (
+	lostRangeIndex  = "range index" // a named index of pandas that only the metadata has, so that no row has its values
+	lostCategorical = "categorical"
+	lostOrder       = "categorical with an order"
+	lostZonePrefix  = "timestamp in "
+)
+
+// tableSchemaOf returns the schema of a footer with those elements and keys.
+func tableSchemaOf(elements []format.SchemaElement, keys []keyValue) (*tableSchema, error) {
+	footer := &tableFooter{KeyValues: keys}
+	for _, e := range elements {
 		footer.Schema = append(footer.Schema, encodeElement(e))
 	}
-	schema, err := parseTableSchema(footer)
+	return parseTableSchema(footer)
+}
+
+// lostTypes returns connector.InputTable.LostTypes for the selected columns.
+func (r *Reader) lostTypes() map[string]string {
+	schema, err := tableSchemaOf(r.footer.Schema, r.footer.KeyValues)
 	if err != nil { // `records: table` could not read the file either.
 		return nil
 	}
@@ -30,22 +45,18 @@ func (r *Reader) lostTypes() map[string]string {
 	}
 	lost := make(map[string]string)
 	for _, n := range r.root.children {
-		if len(n.columns) == 0 { // The column is from the file's path.
+		if len(n.columns) == 0 { // The column is from the file's path, or is its index.
 			continue
 		}
 		if typeName := byFirstChunk[n.columns[0].index].lostType(); typeName != "" {
 			lost[n.name] = typeName
 		}
 	}
-	var indexName string
-	if index, ok := schema.pandas.rangeIndex(); ok && json.Unmarshal(index.Name, &indexName) == nil && indexName != "" {
-		lost[indexName] = cmp.Or(lost[indexName], lostRangeIndex)
+	if _, name := r.namedRangeIndex(); name != "" && len(r.in.Columns) == 0 && schema.root.child(name, 0) == nil {
+		lost[name] = lostRangeIndex
 	}
 	return lost
 }
-
-// lostRangeIndex stands for a named index of pandas that only the metadata has, so that no row has its values.
-const lostRangeIndex = "range index"
 
 // lostType describes the first type in f that Parquet's schema does not express, or returns "". The size of offsets, as in
 // large_string, changes no value and does not count.
@@ -60,9 +71,11 @@ func (f *tableField) lostType() string {
 	case t.id == arrowDuration:
 		return "duration"
 	case t.id == arrowTimestamp && !slices.Contains([]string{"", "UTC", "Etc/UTC", "+00:00"}, t.timeZone):
-		return "timestamp in " + t.timeZone
+		return lostZonePrefix + t.timeZone
+	case t.dictionary.isOrdered:
+		return lostOrder
 	case t.dictionary.indexBits > 0:
-		return "categorical"
+		return lostCategorical
 	case t.id == arrowFixedList:
 		return fmt.Sprintf("list of fixed size %d", t.parameters[0])
 	case f.valueType.annotation != "":
@@ -76,31 +89,57 @@ func (f *tableField) lostType() string {
 	return ""
 }
 
-// typesWithUnit are the lost types whose values would become bare integers, which mean something else.
-var typesWithUnit = []string{"duration", "pandas.period"}
+// typesWithMeaning are the lost types without which values would compare or count differently.
+var typesWithMeaning = []string{"duration", "pandas.period", lostOrder}
 
 const slicesRemedy = "set records: table on the tap, and have only Python functions before the sink"
 
-// checkLostTypes reports each lost type of a column that the sink writes, unless the user has declared that column. It returns an
-// error for one of typesWithUnit, and logs the others, whose values survive.
-func (e *fileEncoding) checkLostTypes(root *fieldSchema, inputs []connector.InputTable, log *slog.Logger) error {
+// keepArrowTypes handles the lost type of each column that the sink writes, unless the user has declared that column. It stores
+// those that the sink can keep in root. tables is parallel to inputs.
+func (e *fileEncoding) keepArrowTypes(root *fieldSchema, tables []*fieldSchema, inputs []connector.InputTable, log *slog.Logger) error {
 	lost := make(map[string]string)
-	for _, input := range slices.Backward(inputs) {
+	for i, input := range slices.Backward(inputs) {
 		maps.Copy(lost, input.LostTypes)
+		for column, typeName := range input.LostTypes {
+			switch isWritten := root.field(column) != nil; {
+			case typeName == lostRangeIndex && !isWritten && root.hasFieldsOf(tables[i]):
+				return fmt.Errorf("%s has the index %.60q, which pandas has stored in no column: to keep it, list it with the other columns "+
+					"under columns on a tap without records: table; to drop it, set types: infer on the sink", input.Name, column)
+			case isWritten && e.overrides.field(column) == nil && slices.Contains(typesWithMeaning, typeName):
+				return fmt.Errorf("the column %.60q has a %s, whose values would lose their meaning: %s, "+
+					"or choose its type with columns on the sink", column, typeName, slicesRemedy)
+			}
+		}
 	}
 	for _, column := range slices.Sorted(maps.Keys(lost)) {
-		switch isWritten := root.field(column) != nil; {
-		case lost[column] == lostRangeIndex && !isWritten:
-			log.Warn("types: input cannot keep a named index that pandas has stored only as a range", "column", column,
-				"remedy", "write the input with index=True, and set records: table on the tap")
-		case lost[column] == lostRangeIndex || !isWritten || e.overrides.field(column) != nil:
-		case slices.Contains(typesWithUnit, lost[column]):
-			return fmt.Errorf("the column %.60q has a %s, which would become a number without its unit: %s, "+
-				"or choose its type with columns on the sink", column, lost[column], slicesRemedy)
+		f, typeName := root.field(column), lost[column]
+		switch {
+		case f == nil || typeName == lostRangeIndex || e.overrides.field(column) != nil:
+		case f.Kind == kindText && typeName == lostCategorical, f.Kind == kindTimestampTZ && strings.HasPrefix(typeName, lostZonePrefix):
+			f.ArrowType = typeName
 		default:
-			log.Warn("types: input cannot keep the type of a column", "column", column, "type", fmt.Sprintf("%.100s", lost[column]),
+			log.Warn("types: input cannot keep the type of a column", "column", column, "type", fmt.Sprintf("%.100s", typeName),
 				"remedy", slicesRemedy)
 		}
 	}
 	return nil
+}
+
+// arrowMetadata returns the keys of a footer that state each fieldSchema.ArrowType, or nil if no column has one.
+func (e *fileEncoding) arrowMetadata() []format.KeyValue {
+	if !slices.ContainsFunc(e.root.Fields, func(f *fieldSchema) bool { return f.ArrowType != "" }) {
+		return nil
+	}
+	schema, err := tableSchemaOf(e.schema, nil)
+	if err != nil { // The schema has two fields of one name, so Arrow's readers reject the file anyway.
+		return nil
+	}
+	for i, f := range e.root.Fields {
+		if zone, hasZone := strings.CutPrefix(f.ArrowType, lostZonePrefix); hasZone {
+			schema.root.children[i].arrow.timeZone = zone
+		} else if f.ArrowType == lostCategorical {
+			schema.root.children[i].arrow.dictionary = arrowDictionary{indexBits: 32, isSigned: true}
+		}
+	}
+	return []format.KeyValue{{Key: arrowSchemaKey, Value: encodeArrowSchema(schema.root, nil)}}
 }
