@@ -101,7 +101,7 @@ func (in *Inlet) detachFromPool(receiver *Receiver) bool {
 	in.pool.HeldFailures++
 	in.pool.Loops--
 	in.pool.BusyRecords--
-	in.pool.UpdateMeter(time.Now()) // updates the utilization statistics
+	in.pool.UpdateMeter(time.Now(), in.stealer.fullRecords(nil)) // updates the utilization statistics
 	in.workCond.Signal()
 	in.dispatchCond.Signal()
 	return true

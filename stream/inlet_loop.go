@@ -207,7 +207,7 @@ func (in *Inlet) takeBatch(ctx context.Context, b *Batch) bool {
 		in.pool.Idle--
 		in.pool.BusyRecords += len(b.Records)
 		in.pool.Bytes += uint64(b.bytes)
-		in.pool.UpdateMeter(now) // report the role's utilization
+		in.pool.UpdateMeter(now, in.stealer.fullRecords(b)) // report the role's utilization
 		in.writeDelay.Update(&in.pool, in.mayDelayWrites())
 		b.call = callState{}
 		in.admission.onCallStart(b, state, now)
@@ -355,7 +355,7 @@ func (in *Inlet) releaseBatch(b *Batch) {
 		in.keyed.isolation.finish()
 		in.dispatchCond.Signal()
 	}
-	in.pool.UpdateMeter(time.Now())
+	in.pool.UpdateMeter(time.Now(), in.stealer.fullRecords(nil))
 	in.writeDelay.Update(&in.pool, in.mayDelayWrites())
 	in.stealer.reportIdle(true) // true: a handler has returned
 	in.workCond.Signal()

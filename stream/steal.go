@@ -81,6 +81,8 @@ type workStealer struct {
 	splitDisabled bool            // a block's outputs were too large to buffer, so blocks are no longer split
 
 	lookahead batching.Lookahead // for a handler that reports its slots
+	// recordLines is the number of lines of the latest record, in a role with batches.
+	recordLines int
 	// finishedRecords counts the busy records whose handler has returned, and whose outputs may be waiting for credit. It is
 	// raised without the lock.
 	finishedRecords atomic.Int32

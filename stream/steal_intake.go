@@ -56,6 +56,25 @@ func (ws *workStealer) isSaturated() bool {
 	return ws.enabled && ws.queueing != nil && p.BusyRecords >= max(ws.concurrency(), ws.inputLimit, 3*int(p.Handled-ws.handledHistory[0]))
 }
 
+// fullRecords returns how many records keep all processes of the handler busy. That may be far less than the capacity, most of
+// which only lets records queue in the handler, and stays unused while the role has other nodes. starting is the batch that is
+// about to start, if any.
+func (ws *workStealer) fullRecords(starting *Batch) int {
+	switch slots := takeover.SlotsOf(ws.inlet.cfg.Handler); {
+	case slots.Calls > 0 && slots.BatchLines > 0:
+		if starting != nil {
+			ws.recordLines = int(starting.Records[0].lineCount())
+		}
+		return max(slots.Calls*slots.BatchLines/max(ws.recordLines, 1), 1)
+	case slots.Calls > 0:
+		return slots.Calls
+	// Only the program knows its slots. They are full if records wait, in its input or in the inlet's queue.
+	case ws.enabled && ws.queueing != nil && (!ws.wantsInput || len(ws.inlet.queue) > 0):
+		return ws.concurrency()
+	}
+	return ws.inlet.cfg.Capacity
+}
+
 // adjustInputLimit lets a queueingHandler that wants input have more records.
 func (ws *workStealer) adjustInputLimit(wantsInput bool) {
 	in := ws.inlet

@@ -253,12 +253,12 @@ func (p *HandlerPool) UsefulCredit() uint64 {
 }
 
 // UpdateMeter reports the role's utilization to the meter, as the larger of the fraction of busy loops and the fraction
-// of used capacity.
-func (p *HandlerPool) UpdateMeter(now time.Time) {
+// of used capacity. fullRecords is how many records keep all of the handler's processes busy, if that is less than the capacity.
+func (p *HandlerPool) UpdateMeter(now time.Time, fullRecords int) {
 	loops := p.Loops - p.Idle
 	fraction := float64(loops) / float64(p.MaxLoops())
 	if !p.Config.Serial {
-		fraction = max(fraction, float64(p.BusyRecords)/float64(p.Config.Capacity))
+		fraction = max(fraction, float64(p.BusyRecords)/float64(min(fullRecords, p.Config.Capacity)))
 	}
 	p.Meter.SetWorking(now, min(loops, p.Meter.Handlers), min(fraction, 1))
 }
