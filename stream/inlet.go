@@ -377,6 +377,7 @@ type InletStats struct {
 	Bytes       uint64 // total size of the records that handlers received
 	Dead        uint64 // dead letters written
 	DeadWaiting int    // dead letters that are still being written
+	Unfinished  int    // records that are in handlers
 	Stuck       int    // handlers that missed their deadline and have not returned
 	Hangs       bool   // all handler loops are stuck, so few or no records are taken
 	Waits       string // the reason why records are waiting for a retry; "" if none is
@@ -392,7 +393,7 @@ func (in *Inlet) Stats() InletStats {
 	defer in.mu.Unlock()
 	return InletStats{
 		Handled: in.pool.Handled + in.journal.replayedRecords, Dead: in.deadLetters.written.Load(), DeadWaiting: len(in.deadLetters.sem),
-		Stuck: in.pool.Stuck, Hangs: in.pool.Stuck >= in.pool.MaxLoops(), Bytes: in.pool.Bytes, Hung: stats.Hung,
+		Stuck: in.pool.Stuck, Hangs: in.pool.Stuck >= in.pool.MaxLoops(), Bytes: in.pool.Bytes, Hung: stats.Hung, Unfinished: in.pool.BusyRecords,
 		Waits: cmp.Or(in.breaker.outageReason(), in.retryStatus.currentReason(), in.keyed.backoffReason()), Rests: in.rate.throttled && len(in.queue) > 0,
 	}
 }

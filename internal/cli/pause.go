@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"weir/internal/base/terminal"
+	"weir/internal/cluster/runmonitor"
 	"weir/internal/failure/exitcode"
 	"weir/node/api"
 )
@@ -61,9 +62,22 @@ func setUpPauseOrResume(cmd *cobra.Command, doneText string, waitFlags *idleWait
 		if err := waitFlags.waitUntilIdle(client, args[0]); err != nil {
 			return err
 		}
+		if cmd.Name() == "pause" && !waitFlags.enabled {
+			printFinishingRecords(client, pipeline)
+		}
 		return printf(cmd, "%s %s\n", args[0], doneText)
 	})
 	return cmd
+}
+
+// printFinishingRecords prints a notice if a pause of the pipeline has records to finish. The pause is in effect, so a failure to
+// fetch the status is no error.
+func printFinishingRecords(c *nodeClient, pipeline string) {
+	var st api.Status
+	_ = c.call("GET /v1/status", nil, &st)
+	if n := runmonitor.PipelineOf(st, pipeline).FinishingRecords; n > 0 {
+		fmt.Fprintf(c.cmd.ErrOrStderr(), "weir: still finishing %s: add --wait to wait for that\n", api.Plural(n, "record"))
+	}
 }
 
 // idleWaitFlags holds the flags with which "weir pause" waits until no records are in flight.

@@ -94,7 +94,7 @@ func (cfg *statusConfig) setUpCommand(cmd *cobra.Command) {
 	flags.BoolVarP(&cfg.Watch, "watch", "w", false, "refresh every second until Ctrl-C")
 	flags.BoolVarP(&cfg.Verbose, "verbose", "v", false, "also show the columns for debugging")
 	cmd.RunE = wrapRunE(func(cmd *cobra.Command, _ []string) error {
-		view := liveView{cfg.fetchAndFormat, cfg.JSON} // prints the text once, or refreshes it every second
+		view := liveView{cfg.fetchAndFormat, cfg.JSON, cfg.Addr} // prints the text once, or refreshes it every second
 		if cfg.Watch {
 			ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGINT, syscall.SIGTERM)
 			defer stop()
@@ -269,7 +269,7 @@ func writePipelines(b *strings.Builder, pipelines []api.Pipeline) {
 	}
 }
 
-// writeCounterResetNotice prints the times since which the IN and OUT totals of a pipeline are complete, if a node
+// writeCounterResetNotice prints the times since which the IN and OUT totals of a pipeline are counted, if a node
 // restart has reset some of the counters.
 func writeCounterResetNotice(b *strings.Builder, p api.Pipeline) {
 	var parts []string
@@ -280,7 +280,7 @@ func writeCounterResetNotice(b *strings.Builder, p api.Pipeline) {
 		parts = append(parts, "OUT since "+formatUnixMilli(p.OutSinceMS))
 	}
 	if len(parts) > 0 {
-		fmt.Fprintf(b, "%s: counts are reset when a node restarts, and are complete for %s\n", p.Name, strings.Join(parts, ", and for "))
+		fmt.Fprintf(b, "%s: counted %s; a node that has stopped counts up to its last status\n", p.Name, strings.Join(parts, " and "))
 	}
 }
 

@@ -5,8 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/http"
+	"net/http/httptest"
 	"reflect"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -189,7 +192,7 @@ func TestWatch(t *testing.T) {
 			start := time.Now()
 			cfg := statusConfig{Watch: true, JSON: asJSON}
 			var errs strings.Builder
-			if err := (liveView{cfg.fetchAndFormat, cfg.JSON}).watch(ctx, b, &errs); !errors.Is(err, exitcode.ErrInterrupted) {
+			if err := (liveView{cfg.fetchAndFormat, cfg.JSON, cfg.Addr}).watch(ctx, b, &errs); !errors.Is(err, exitcode.ErrInterrupted) {
 				t.Errorf("it ends with %v", err)
 			}
 			text := strings.Join(b.texts, "")
@@ -202,7 +205,7 @@ func TestWatch(t *testing.T) {
 		})
 	}
 	cfg := statusConfig{Watch: true, Addr: "nowhere"}
-	if err := (liveView{cfg.fetchAndFormat, cfg.JSON}).watch(context.Background(), io.Discard, io.Discard); !errors.Is(err, api.ErrAddress) {
+	if err := (liveView{cfg.fetchAndFormat, cfg.JSON, cfg.Addr}).watch(context.Background(), io.Discard, io.Discard); !errors.Is(err, api.ErrAddress) {
 		t.Errorf("an address that is none: %v", err)
 	}
 }
@@ -236,5 +239,27 @@ func TestSlotOwnersInUsersTerms(t *testing.T) {
 		if writeSlotOwners(&b, e); b.String() != "p/a -> b: "+want+"\n" {
 			t.Errorf("got %q, want %q", &b, want)
 		}
+	}
+}
+
+// TestWatchShowsTheEndOfARun checks that a view shows how a run has ended, and not that its node is gone.
+func TestWatchShowsTheEndOfARun(t *testing.T) {
+	var isGone atomic.Bool
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Query().Get("watch") != "true" || isGone.Swap(true) {
+			panic(http.ErrAbortHandler)
+		}
+		w.Header().Set("Content-Type", "application/json")
+		fmt.Fprint(w, `{"pipelines":[{"name":"a","state":"finished"},{"name":"b","state":"failed","reason":"role x: no input"}]}`)
+	}))
+	defer server.Close()
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	b := &cancelingWriter{n: 2, cancel: cancel}
+	cfg := statusConfig{Watch: true, Addr: server.Listener.Addr().String()}
+	err := liveView{cfg.fetchAndFormat, cfg.JSON, cfg.Addr}.watch(ctx, b, io.Discard)
+	const want = "a finished\nb failed: role x: no input\n"
+	if got := strings.Join(b.texts, ""); got != want+"\n"+want {
+		t.Errorf("it shows %q and ends with %v, want %q twice", got, err, want)
 	}
 }

@@ -48,7 +48,7 @@ weir status --help explains the other columns.`,
 	cmd.RunE = wrapRunE(func(cmd *cobra.Command, args []string) error {
 		w := cmd.OutOrStdout()
 		fullScreen := terminal.IsInteractive(w) && !once && !client.asJSON
-		v := liveView{asJSON: client.asJSON, render: func(ctx context.Context) (string, error) {
+		v := liveView{asJSON: client.asJSON, addr: client.addr, render: func(ctx context.Context) (string, error) {
 			report, err := fetchBottlenecks(ctx, client.addr, args)
 			if err != nil {
 				return "", err

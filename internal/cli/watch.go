@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"strings"
 	"time"
 
 	"weir/internal/base/terminal"
@@ -24,6 +25,7 @@ const (
 type liveView struct {
 	render func(context.Context) (string, error) // fetches the current data and formats it
 	asJSON bool
+	addr   string // the value of --addr
 }
 
 // printOnce renders the view and writes it to w.
@@ -36,7 +38,8 @@ func (v liveView) printOnce(ctx context.Context, w io.Writer) error {
 }
 
 // watch refreshes the view until ctx is done. It keeps polling after transient errors, since a node may come back. The
-// error is then shown in place of the view or, if the view is JSON, on stderr.
+// error is then shown in place of the view or, if the view is JSON, on stderr. If the node has stopped because its run
+// has ended, the outcome is shown instead.
 func (v liveView) watch(ctx context.Context, w, stderr io.Writer) error {
 	tick := time.NewTicker(watchInterval)
 	defer tick.Stop()
@@ -48,7 +51,12 @@ func (v liveView) watch(ctx context.Context, w, stderr io.Writer) error {
 	case terminal.IsInteractive(w):
 		prefix, separator = clearScreen, clearScreen
 	}
+	var last api.Status
 	for ; ; prefix = separator {
+		// If this poll fails, render reports why.
+		if st := new(api.Status); !v.asJSON && callNode(ctx, v.addr, "GET /v1/status?watch=true", nil, st) == nil {
+			last = *st
+		}
 		text, err := v.render(ctx)
 		apiErr, _ := errors.AsType[*api.Error](err)
 		switch {
@@ -59,6 +67,8 @@ func (v liveView) watch(ctx context.Context, w, stderr io.Writer) error {
 			return err
 		case err != nil && v.asJSON:
 			fmt.Fprintf(stderr, "weir: %v; retrying\n", err)
+		case err != nil && last.HasEnded():
+			text = formatEndOfRun(last)
 		case err != nil:
 			text = fmt.Sprintf("%v; retrying\n", err)
 		}
@@ -77,4 +87,12 @@ func (v liveView) watch(ctx context.Context, w, stderr io.Writer) error {
 			return exitcode.ErrInterrupted
 		}
 	}
+}
+
+// formatEndOfRun returns a line with the outcome of each pipeline.
+func formatEndOfRun(st api.Status) (text string) {
+	for _, p := range st.Pipelines {
+		text += strings.TrimSuffix(fmt.Sprintf("%s %s: %s", p.Name, p.State, p.Reason), ": ") + "\n"
+	}
+	return text
 }

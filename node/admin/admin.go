@@ -116,7 +116,7 @@ func (a *Admin) Answers() map[string]peers.Answer {
 		"state": a.recovery.handleState, "drain": a.handleDrain, "end": a.handleAwaitExit, "peek": a.tailer.handlePeek, "logs": a.tailer.handleLogs,
 		"jobs/work": peers.Once(a.jobs.HandleWorkQuery), "digests": peers.Once(a.handleDigests), kindHealth: peers.Once(a.events.handleHealth),
 		"quiesce": peers.Once(a.handleQuiesce), "forget": peers.Once(a.handleReset), "inspect": peers.Once(a.handleInspect),
-		"audit": peers.Once(a.handleAudit), endInputCall: peers.Once(a.handleEndInput),
+		"audit": peers.Once(a.handleAudit), endInputCall: peers.Once(a.handleEndInput), endedReportsCall: peers.Once(a.monitor.handleEndedReports),
 	}
 	maps.Copy(handlers, a.cfg.Letters.Answers())
 	return handlers

@@ -44,6 +44,8 @@ const (
 	lagInterval = time.Second
 	// lagTimeout is how long a report waits for the measurement, so that even the first request includes the lag.
 	lagTimeout = 200 * time.Millisecond
+	// endedReportsCall is the RPC by which two nodes exchange the last reports of ended incarnations. See report.History.
+	endedReportsCall = "status/ended"
 )
 
 // monitor provides the data for `weir status`, `weir why` and /metrics. Counters and timings are not in the replicated
@@ -73,7 +75,9 @@ func (m *monitor) reportFor(req reportRequest) report.Node {
 	if req.Lag {
 		m.cfg.Runner.MeasureLag(lagInterval, lagTimeout)
 	}
-	return m.localReport()
+	r := m.localReport()
+	r.EndedDigest = report.Digest(m.endedReports())
+	return r
 }
 
 // fetchReports requests reports from the given nodes concurrently, and returns those that arrive within reportTimeout.
@@ -112,6 +116,7 @@ func (m *monitor) localReport() report.Node {
 func (m *monitor) clusterStatus(ctx context.Context) (api.Status, error) {
 	s := m.cfg.Consensus.State()
 	fresh := m.fetchReports(ctx, allNodes(s), reportRequest{Lag: true})
+	m.exchangeEndedReports(ctx, fresh)
 	survey, clockOffsets := m.mergeHistory(s, fresh), wrongClocks(fresh)
 	st := survey.Status(s, m.cfg.Self.ID, m.cfg.Gossip.Members(), m.cfg.Consensus.Quorum())
 	st.Cluster, st.Rules = m.cfg.clusterName(), s.Rules                                               // Rules is the feature version
@@ -153,6 +158,39 @@ func (m *monitor) mergeHistory(s *state.State, fresh map[topology.NodeID]report.
 		}
 	}
 	return survey
+}
+
+// exchangeEndedReports makes this node's history agree with those of the nodes that have sent the fresh reports.
+func (m *monitor) exchangeEndedReports(ctx context.Context, fresh map[topology.NodeID]report.Node) {
+	ended := m.endedReports()
+	digest := report.Digest(ended)
+	differing := slices.DeleteFunc(slices.Sorted(maps.Keys(fresh)), func(id topology.NodeID) bool {
+		return id == m.cfg.Self.ID || fresh[id].EndedDigest == digest
+	})
+	// A node that fails is asked again with the next status. So is one of an older release, which rejects the call.
+	responses, _ := peers.AskAll[[]report.Node](ctx, m.cfg.Peers, differing, endedReportsCall, ended, reportTimeout)
+	for _, id := range differing {
+		m.history.Merge(m.cfg.Consensus.State(), responses[id])
+	}
+}
+
+// handleEndedReports handles a peer's endedReportsCall.
+func (m *monitor) handleEndedReports(_ context.Context, theirs []report.Node) ([]report.Node, error) {
+	own := m.endedReports()
+	m.history.Merge(m.cfg.Consensus.State(), theirs)
+	return own, nil
+}
+
+// endedReports returns the last reports of ended incarnations, without the dead letters that those have handed over. It omits
+// the reports that count nothing.
+func (m *monitor) endedReports() []report.Node {
+	ended := m.history.Ended(m.cfg.Consensus.State())
+	for i, r := range ended {
+		if m.cfg.Letters.HandedOver(r.ID, r.Boot) {
+			ended[i].Dead = nil
+		}
+	}
+	return slices.DeleteFunc(ended, func(r report.Node) bool { return len(r.Roles) == 0 && len(r.Dead) == 0 })
 }
 
 // allNodes returns the IDs of the voters and of the nodes in the roster, without duplicates.

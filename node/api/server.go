@@ -58,6 +58,7 @@ func Serve(ctx context.Context, l net.Listener, t *Table) error {
 		return fmt.Errorf("serve the API on %s: %w", l.Addr(), err)
 	case <-ctx.Done():
 	}
+	t.status.lingerForWatchers()
 	// ctx is already done, so pending responses get a timeout of their own.
 	graceCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), shutdownTimeout)
 	defer cancel()
@@ -73,9 +74,8 @@ func Serve(ctx context.Context, l net.Listener, t *Table) error {
 // addStatusRoutes registers the routes for the current and the final status. ctx is done when the node stops, which
 // also cancels the contexts of all requests.
 func (t *Table) addStatusRoutes(ctx context.Context, src Source) {
-	Add(t, RightLook, "GET /v1/status", "Show the cluster", func(ctx context.Context, _ *struct{}) (*Answer[Status], error) {
-		return Reply(src.Status(ctx))
-	})
+	t.status = newStatusServer(ctx, src)
+	Add(t, RightLook, "GET /v1/status", "Show the cluster", t.status.serve)
 	// The final status needs a token with the permission to read data.
 	AddStream(t, RightRead, "GET /v1/status/end", "Wait until this node stops, and show its last status", finalStatusHandler(ctx, src))
 }

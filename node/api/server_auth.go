@@ -127,7 +127,8 @@ func (a *routeAuthorizer) serveAnonymous(w http.ResponseWriter, r *http.Request,
 		a.reject(w, r, Unauthorized.Errorf("without a token this node accepts only a GET without a body"))
 	case inFlight > maxAnonymousRequests:
 		a.reject(w, r, Busy.Errorf("%d other requests without a token are in progress: try again, or send one", maxAnonymousRequests))
-	case a.anonLimit.Wait(r.Context()) != nil:
+	// Allow comes first, because Wait always fails on a stopping node, which may still serve its final status.
+	case !a.anonLimit.Allow() && a.anonLimit.Wait(r.Context()) != nil:
 		// The wait for the rate limit fails only if the client has disconnected or the node is shutting down. ErrLeft reports
 		// the latter.
 		Refuse(w, ErrLeft)

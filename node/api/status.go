@@ -181,6 +181,8 @@ type Pipeline struct {
 	Stranded []string `json:"stranded,omitempty"`
 	// FinishingCalls is set after a failure, until the calls that were in flight have returned and are stored.
 	FinishingCalls bool `json:"finishing_calls,omitempty"`
+	// FinishingRecords is set while the state is "paused".
+	FinishingRecords int64 `json:"finishing_records,omitempty" doc:"records that a pause has yet to finish"`
 	// GoesOn is set after a failure if `weir apply` would resume the pipeline, and not start it over.
 	GoesOn     bool     `json:"goes_on,omitempty"`
 	Paused     []string `json:"paused,omitempty"` // targets for `weir resume`: the pipeline, or pipeline/role
@@ -218,9 +220,10 @@ type Pipeline struct {
 	// DeadPortLines counts the lines that roles have sent through a port "dead".
 	DeadPortLines uint64 `json:"dead_port_lines,omitempty"`
 
-	// InSinceMS and OutSinceMS are the start times of the input and output counters, which a restart resets.
-	InSinceMS  int64 `json:"in_since_ms,omitempty" doc:"after a restart: since when the counts of its taps are complete"`
-	OutSinceMS int64 `json:"out_since_ms,omitempty" doc:"after a restart: since when the counts of its sinks are complete"`
+	// InSinceMS and OutSinceMS are the start times of the input and output counters. A node that has stopped counts
+	// up to the last status request that it responded to.
+	InSinceMS  int64 `json:"in_since_ms,omitempty" doc:"after a restart: when the counts of its taps began"`
+	OutSinceMS int64 `json:"out_since_ms,omitempty" doc:"after a restart: when the counts of its sinks began"`
 
 	// Lag is how much input the taps have yet to get acked, like consumer lag in Kafka.
 	Lag      []Lag     `json:"lag,omitempty" doc:"the sum over its taps, one for each unit; absent if no tap knows its lag"`

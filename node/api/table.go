@@ -26,9 +26,10 @@ import (
 // Every route declares the Right, or permission level, that a client's token must grant. RightLook is the lowest: it
 // allows viewing names and statistics, and needs no token. RightAdmin is the highest.
 type Table struct {
-	mux  *http.ServeMux
-	api  huma.API
-	auth *authorizer
+	mux    *http.ServeMux
+	api    huma.API
+	auth   *authorizer
+	status *statusServer
 }
 
 // maxBodyBytes limits the body of a request. A body may become a Raft log entry, which can hold 1 MiB.

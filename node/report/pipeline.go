@@ -108,6 +108,9 @@ func (v Survey) Pipeline(s *state.State, p state.Pipeline, unreachable []string)
 	case len(out.Paused) > 0:
 		out.State = "paused"
 		out.Reason = "weir resume " + strings.Join(out.Paused, ", weir resume ")
+		if out.FinishingRecords = v.finishingRecords(p); out.FinishingRecords > 0 {
+			out.Reason = "still finishing " + api.Plural(out.FinishingRecords, "record") + "; " + out.Reason
+		}
 	case p.BetweenRuns():
 		out.State, out.Reason = "scheduled", v.describeNotRunning(s, needed)
 	case reason != "":

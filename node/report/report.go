@@ -49,6 +49,9 @@ type Node struct {
 	LogWrite time.Duration `json:"log_write,omitempty"` // how long a voter takes to write a Raft entry to disk
 	SickDisk api.SickDisk  `json:"sick_disk,omitzero"`  // set if its disk is unhealthy, so that roles may not store their state there
 
+	// EndedDigest is the Digest of the last reports that the node has of ended incarnations.
+	EndedDigest uint64 `json:"ended_digest,omitempty"`
+
 	Epoch    uint64            `json:"epoch"`              // epoch of the replicated state that its roles and links reflect
 	Draining bool              `json:"draining,omitempty"` // the node is finishing its work in order to leave
 	Programs map[string]string `json:"programs,omitempty"` // role name in the node's config -> hash of its program
@@ -152,6 +155,7 @@ type Role struct {
 
 	Times       stream.Times `json:"times"`                  // how long its handlers were busy, blocked and idle
 	Handled     uint64       `json:"handled,omitempty"`      // records passed to a handler; taps and sinks count theirs in Records
+	Unfinished  int          `json:"unfinished,omitempty"`   // records that are in handlers now
 	Dead        uint64       `json:"dead,omitempty"`         // dead letters created
 	FailedLines uint64       `json:"failed_lines,omitempty"` // lines in those dead letters that have been stored
 	NoSuccess   bool         `json:"no_success,omitempty"`   // it is known that no line has succeeded; false if one has, or if that is unknown
@@ -168,7 +172,10 @@ type Role struct {
 	StartedMS int64 `json:"started_ms,omitempty"` // when the role started, and with it its counters, in Unix milliseconds
 	Resumed   bool  `json:"resumed,omitempty"`    // the pipeline had already acked input when the role started
 
-	Past bool `json:"-"` // the report only sums the counters of the node's earlier incarnations; other fields are invalid
+	// Created is state.Pipeline.Created. History sets it, so that a later pipeline of the same name does not inherit the report.
+	Created uint64 `json:"created,omitempty"`
+
+	Past bool `json:"past,omitempty"` // the report only sums the counters of the node's earlier incarnations; other fields are invalid
 }
 
 // Taken returns the number of records that a tap has read, or that any other role has handled.
@@ -265,8 +272,9 @@ func (e *Edge) merge(o Edge, inRoster bool) {
 	}
 }
 
-// Plus returns the sum of the counters in two reports of the same role. All other fields are those of r.
+// Plus returns the sum of the counters in two reports of the same role, and the earlier start. All other fields are those of r.
 func (r Role) Plus(o Role) Role {
+	r.StartedMS = earlier(r.StartedMS, o.StartedMS)
 	r.Records += o.Records
 	r.Lines += o.Lines
 	r.Bytes += o.Bytes

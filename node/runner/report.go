@@ -136,6 +136,7 @@ func (rr *roleRunner) report() report.Role {
 		out.FailedLines, out.NewDeadLines = rr.failedLines.Load(), rr.deadLimit.lines.Load()
 		out.DeadPortLines = rr.deadLimit.portLines.Load()
 		out.Hung = st.Hung // how long a sink's current write has been running, if it is slow
+		out.Unfinished = st.Unfinished
 		rr.reportHalt(&out)
 		// Stuck counts the handlers that have missed their deadline and not returned. That matters only if st.Hangs is set,
 		// which means that all handlers are stuck, so that the role takes no more records.

@@ -86,6 +86,9 @@ func Explain(s *state.State, samples map[topology.NodeID]Sample, pipelineName st
 		// interpret, voters with slow disks, taps that lag, and waiting jobs.
 		diagnosis := withLags(attributeToSlowVoters(load.withSlowJQHint(load.findBottleneck(status)), s, p, samples), status)
 		diagnosis = withLongestFile(withBacklog(diagnosis, p.Jobs), status.LongestFile)
+		if status.FinishingRecords > 0 {
+			diagnosis.Text += " It is still finishing " + api.Plural(status.FinishingRecords, "record") + "."
+		}
 		for _, r := range status.RejectedRequests {
 			diagnosis.Text += " Tap " + r.Role + " has " + r.Text + "."
 		}
