@@ -142,6 +142,9 @@ func TestStatusKeys(t *testing.T) {
 // writeJSONKeys writes a line for each JSON key of structType, and recurses into nested structs.
 func writeJSONKeys(b *strings.Builder, structType reflect.Type, indent string) {
 	for field := range structType.Fields() {
+		if field.Tag.Get("json") == "-" {
+			continue
+		}
 		typ, list := field.Type, ""
 		if typ.Kind() == reflect.Slice {
 			typ, list = typ.Elem(), " list of"
