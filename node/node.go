@@ -295,12 +295,12 @@ func (n *Node) buildComponents() error {
 	return n.buildRotator()
 }
 
-// withRemoteExec lets the runner execute programs that other nodes send, if Config.AllowExec is set. It sets the only two
-// callbacks that can run such programs: Exec builds roles from shell commands in the Raft log, and Receive fetches
-// shipped roles.
+// withRemoteExec lets the runner execute programs that other nodes send, if Config.AllowExec is set. It sets the only
+// callbacks that can run such programs: Exec builds roles from shell commands in the Raft log, Receive fetches shipped
+// roles, and CheckLoad tries them.
 func (n *Node) withRemoteExec(cfg runner.Config) runner.Config {
 	if n.cfg.AllowExec {
-		cfg.Exec, cfg.Receive = n.buildCommandRole, n.shipping.prepareRole
+		cfg.Exec, cfg.Receive, cfg.CheckLoad = n.buildCommandRole, n.shipping.prepareRole, n.shipping.checkLoad
 	}
 	return cfg
 }

@@ -10,6 +10,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/singleflight"
+
 	"weir/internal/assemble"
 	"weir/internal/assemble/cmdchain"
 	"weir/internal/base/wait"
@@ -117,8 +119,10 @@ type shipManager struct {
 
 	files *largefile.Service // serves the files above record-max that records refer to
 
-	failedBuilds     sync.Map               // buildID -> error, for each build of an environment that has failed recently
-	readyVersions    sync.Map               // runner.Key -> *roleVersion, the last one that prepareRole has prepared
+	failedBuilds     sync.Map // buildID -> error, for each build of an environment that has failed recently
+	readyVersions    sync.Map // runner.Key -> *roleVersion, the last one that prepareRole has prepared
+	loadedCode       sync.Map // runner.Key -> codeID, the last one that checkLoad has loaded
+	pendingLoads     singleflight.Group
 	reportedWarnings sync.Map               // the set of each recent reportedWarning
 	offerUV          func() (string, error) // see newUVOffer
 
@@ -177,28 +181,15 @@ func (sh *shipManager) prepareRole(ctx context.Context, p topology.Pipeline, r t
 		return sh.preparePipeRole(ctx, p, r)
 	}
 	env := assemble.Env{Node: sh.self.ID, Log: sh.warnings.loggerFor(sh.Node, p, false)}
-	rolePlan, release, err := sh.loadShippedPlan(ctx, p, r)
-	if err != nil {
-		return nil, nil, err
-	}
 	// A pipeline without an Owner is long-running, unlike one that a command has started. Its roles may therefore store data
 	// in the node's data directory, and an update may replace their programs. WholeRun makes a whole-input role run the
 	// latest version of its program.
 	if p.Owner == "" {
 		env.DataDir, env.WholeRun = sh.cfg.DataDir, sh.latestProgramRunner(p, r)
 	}
-	// Build the role once now, so that a role that cannot start is reported immediately. A stateful role is not built,
-	// because it opens its state only when it really starts. For `mode: whole`, only the program is checked.
-	switch rolePlan.Kind(r.Name) {
-	case plan.KindOperator, plan.KindTotal: // an operator, or the role that stores and combines an aggregate's partial results
-	case plan.KindWhole:
-		_, err = assemble.WholeProgramRunner(rolePlan, r.Name, env)
-	default:
-		_, err = assemble.BuildRole(rolePlan, r.Name, env)
-	}
+	rolePlan, release, err := sh.loadStartablePlan(ctx, p, r, env)
 	if err != nil {
-		release()
-		return nil, nil, unwrapConfigError(err)
+		return nil, nil, err
 	}
 	version := &roleVersion{p, r}
 	forgetVersion := sh.recordReadyVersion(version)
@@ -211,7 +202,29 @@ func (sh *shipManager) prepareRole(ctx context.Context, p topology.Pipeline, r t
 			role.CodeVersion = func() string { return sh.runningCode(version) }
 		}
 		return role, err
-	}, func() { forgetVersion(); release() }, nil
+	}, func() { forgetVersion(); sh.forgetLoad(p, r); release() }, nil
+}
+
+// loadStartablePlan is like loadShippedPlan, but also builds the role once, so that a role that cannot start is reported
+// immediately. A stateful role is not built, because it opens its state only when it really starts. For `mode: whole`, only the
+// program is checked.
+func (sh *shipManager) loadStartablePlan(ctx context.Context, p topology.Pipeline, r topology.Role, env assemble.Env) (*plan.Plan, func(), error) {
+	rolePlan, release, err := sh.loadShippedPlan(ctx, p, r)
+	if err != nil {
+		return nil, nil, err
+	}
+	switch rolePlan.Kind(r.Name) {
+	case plan.KindOperator, plan.KindTotal: // an operator, or the role that stores and combines an aggregate's partial results
+	case plan.KindWhole:
+		_, err = assemble.WholeProgramRunner(rolePlan, r.Name, env)
+	default:
+		_, err = assemble.BuildRole(rolePlan, r.Name, env)
+	}
+	if err != nil {
+		release()
+		return nil, nil, unwrapConfigError(err)
+	}
+	return rolePlan, release, nil
 }
 
 // unwrapConfigError strips the role's name from an error of assemble.BuildRole, since the code that displays it adds the

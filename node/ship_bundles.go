@@ -62,16 +62,7 @@ func (sh *shipManager) handleUpload(ctx context.Context, in *api.Upload, send fu
 		return api.Unavailable.Errorf("node %s: %v", sh.self.ID, err)
 	}
 	time.AfterFunc(uploadPinDuration, release)
-	done := make(chan api.Uploaded, 1)                    // buffered, since the receiver may be busy sending a keep-alive
-	go func() { done <- sh.replicateBundle(ctx, hash) }() // stopped by ctx
-	for {
-		select {
-		case result := <-done:
-			return send(result)
-		case <-time.After(api.TellEvery): // the interval of the API's progress updates
-			_ = send() // if the client has disconnected, ctx is canceled
-		}
-	}
+	return api.SendWhenDone(send, func() (api.Uploaded, error) { return sh.replicateBundle(ctx, hash), nil })
 }
 
 // replicateBundle makes all other nodes with AllowExec fetch and pin a bundle. In the result, Nodes lists those that have

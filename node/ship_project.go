@@ -94,8 +94,8 @@ func (sh *shipManager) runningCode(version *roleVersion) string {
 	return api.ShippedCodePrefix + assemble.CodeHash(version.role.Spec, version.pipeline.BundleOf(version.role))
 }
 
-// loadBuiltPlan is like loadShippedPlan, but loads the role's last ready version while the environment of r is not built. It
-// leaves that build to prepareRole.
+// loadBuiltPlan is like loadShippedPlan, but loads the role's last ready version while r cannot start, as when its
+// environment is not built. It leaves that build to prepareRole.
 func (sh *shipManager) loadBuiltPlan(ctx context.Context, p topology.Pipeline, r topology.Role) (*plan.Plan, func(), error) {
 	stored, _ := sh.readyVersions.Load(runner.Key{Pipeline: p.Name, Role: r.Name})
 	ready, hasReady := stored.(*roleVersion)
@@ -104,8 +104,8 @@ func (sh *shipManager) loadBuiltPlan(ctx context.Context, p topology.Pipeline, r
 	}
 	untilBuild, cancel := context.WithCancel(ctx)
 	defer cancel()
-	rolePlan, release, err := sh.loadShippedPlan(project.WithBuildListener(untilBuild, cancel), p, r)
-	if _, isUnbuilt := errors.AsType[*project.BuildError](err); isUnbuilt {
+	rolePlan, release, err := sh.loadStartablePlan(project.WithBuildListener(untilBuild, cancel), p, r, assemble.Env{Node: sh.self.ID, Log: sh.log})
+	if err != nil {
 		return sh.loadShippedPlan(ctx, ready.pipeline, ready.role)
 	}
 	return rolePlan, release, err

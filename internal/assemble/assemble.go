@@ -5,6 +5,7 @@ package assemble
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -121,6 +122,18 @@ func BuildRole(p *plan.Plan, role string, env Env) (runner.Role, error) {
 		return runner.Role{}, err
 	}
 	return b.result, nil
+}
+
+// LoadFunction loads a role's function once, without calling it, and returns why that fails. It does nothing for other roles.
+func LoadFunction(ctx context.Context, p *plan.Plan, name string, env Env) error {
+	if p.File().Roles[name].Function == nil {
+		return nil
+	}
+	b := &roleBuilder{Env: env, plan: p, name: name}
+	if err := b.openProject(); err != nil {
+		return err
+	}
+	return worker.LoadFunction(ctx, b.programConfig())
 }
 
 // nameInPlan strips the "pipeline/" prefix from the name of a node's role.

@@ -236,6 +236,7 @@ func (c *contractClient) checkPipelineRoutes() {
 	}
 	revision, _ := json.Marshal(api.Revision{Pipeline: f.Pipeline})
 	c.expect("POST /v1/pipelines/q/plan", string(revision), 200, `"next":1`)
+	c.expect("POST /v1/pipelines/q/load", string(revision), 200, `"pipeline":"q"`)
 	c.expect("PUT /v1/pipelines/q", string(revision), 200, `"next":1`)
 	c.expect("POST /v1/pipelines/q/flush", "", 200, `"idle":true`)
 	c.expect("POST /v1/pipelines/q/resume", "", 204, "")

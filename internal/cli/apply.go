@@ -18,7 +18,8 @@ import (
 // pipeline as the file defines it. The command:
 //
 //  1. Asks the cluster for a dry run. The response, an api.Plan, describes how the revision would change the pipeline.
-//  2. Uploads the files that the programs need (--ship), and clears the response caches of the roles in --forget.
+//  2. Uploads the files that the programs need, and waits until a node has loaded them (--ship). With --from-start, this is the
+//     first step. It then clears the response caches of the roles in --forget.
 //  3. Submits the revision together with the pipeline version that the dry run saw, so that the cluster rejects it if
 //     someone else has changed the pipeline in the meantime.
 func newApplyCommand() *cobra.Command {
@@ -39,19 +40,23 @@ Open windows whose input cannot be read again are emitted first. Nodes adopt edi
 
 With --ship, every node with --allow-exec serves the programs, built-in steps, endpoints and merges, and needs no
 copy of the file. Programs that the file names by a relative path, and those listed under files, are
-uploaded to those nodes. Apply again to roll out a changed script; no record is lost.`,
+uploaded to those nodes. Apply again to roll out a changed script; no record is lost. apply waits until a node has
+loaded the new version. If none can, it changes nothing and exits 78.`,
 		Example: "  weir plan enrich.yaml; weir apply enrich.yaml",
 	}
 	var forget []string
 	addForgetFlag(cmd.Flags(), &forget)
-	return setUpRevisionCommand(cmd, new(rerun.Request), func(cmd *cobra.Command, addr string, f *pipefile.File, rev api.Revision, files *ship.Bundle) (plan api.Plan, err error) {
+	request := new(rerun.Request)
+	return setUpRevisionCommand(cmd, request, func(cmd *cobra.Command, addr string, f *pipefile.File, rev api.Revision, files *ship.Bundle) (plan api.Plan, err error) {
 		if err = callNode(cmd.Context(), addr, api.Path("POST /v1/pipelines/%s/plan", rev.Pipeline.Name), rev, &plan); err != nil || plan.Refused != "" {
 			return plan, err
 		}
-		if files != nil { // Upload even if the pipeline is unchanged: the nodes may have lost the files.
-			if err := uploadBundle(cmd, addr, rev.Pipeline.Name, files); err != nil {
+		if !request.FromStart {
+			if err := stageRevision(cmd, addr, rev, files); err != nil {
 				return api.Plan{}, err
 			}
+		}
+		if files != nil {
 			// plan.Lacks has a message for each thing that the nodes are missing. Drop those about the shipped files, because
 			// uploadBundle has already reported on them.
 			plan.Lacks = slices.DeleteFunc(plan.Lacks, func(message string) bool {
@@ -101,12 +106,15 @@ func setUpRevisionCommand(cmd *cobra.Command, request *rerun.Request,
 		if request.FromStart && cmd.Name() == "plan" {
 			return previewReset(cmd, client.addr, f, *request)
 		}
+		rev := session.NewRevision(f)
 		if request.FromStart {
+			if err := stageRevision(cmd, client.addr, rev, files); err != nil { // before anything is removed
+				return err
+			}
 			if err := resetPipeline(cmd, client.addr, f, *request); err != nil {
 				return err
 			}
 		}
-		rev := session.NewRevision(f)
 		// Send a hash of each file that the programs need, so that the cluster can report nodes whose copy differs.
 		for name := range f.Roles {
 			for file, digest := range f.FileDigests(name) {

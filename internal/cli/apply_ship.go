@@ -1,9 +1,12 @@
 package cli
 
 import (
+	"bytes"
 	"context"
+	"encoding/json"
 	"fmt"
 	"io"
+	"net/http"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -40,6 +43,29 @@ func packBundle(f *pipefile.File) (*ship.Bundle, error) {
 		f.Pipeline.Bundle = b.Hash
 	}
 	return b, nil
+}
+
+// stageRevision uploads the files of rev, if there are any, and waits until its shipped roles have loaded on a node. It uploads
+// even if the pipeline is unchanged, because the nodes may have lost the files.
+func stageRevision(cmd *cobra.Command, addr string, rev api.Revision, files *ship.Bundle) error {
+	if files != nil {
+		if err := uploadBundle(cmd, addr, rev.Pipeline.Name, files); err != nil {
+			return err
+		}
+	}
+	if !rev.Pipeline.Ships() {
+		return nil
+	}
+	body, _ := json.Marshal(rev) // cannot fail for these types
+	loaded, err := lastStreamedValue[api.Loaded](cmd.Context(), addr, api.Path("POST /v1/pipelines/%s/load", rev.Pipeline.Name), bytes.NewReader(body))
+	switch {
+	case httpStatusOf(err) == http.StatusNotFound:
+		printWarnings(cmd, "the node runs the previous release, which cannot check that the new version loads")
+		return nil
+	case err == nil && loaded.Pipeline == "":
+		return exitcode.Errorf(exitcode.Unreachable, "the node has not confirmed that the new version loads: apply again")
+	}
+	return err
 }
 
 // uploadBundle sends the node at addr those files of b that it does not have yet. It returns once the node has passed

@@ -118,6 +118,7 @@ func (a *Admin) Answers() map[string]peers.Answer {
 		"quiesce": peers.Once(a.handleQuiesce), "forget": peers.Once(a.handleReset), "inspect": peers.Once(a.handleInspect),
 		"audit": peers.Once(a.handleAudit), endInputCall: peers.Once(a.handleEndInput), endedReportsCall: peers.Once(a.monitor.handleEndedReports),
 	}
+	handlers[loadCall] = peers.Once(a.handleLoad)
 	maps.Copy(handlers, a.cfg.Letters.Answers())
 	return handlers
 }

@@ -57,20 +57,23 @@ func (a *Admin) addMonitoringRoutes(t *api.Table) {
 	api.AddStream(t, api.RightRead, "GET /v1/logs", "Show the log of a role, with the stderr of its programs", a.tailer.serveLogs)
 }
 
+// revisionRequest is the request of the routes that take a revision.
+type revisionRequest struct {
+	Pipeline string `path:"pipeline"`
+	Body     api.Revision
+}
+
 // addPipelineRoutes adds the routes that feed, change, pause and remove pipelines.
 func (a *Admin) addPipelineRoutes(t *api.Table) {
-	type revision struct {
-		Pipeline string `path:"pipeline"`
-		Body     api.Revision
-	}
 	api.AddStream(t, api.RightSubmit, "POST /v1/pipelines/{pipeline}/records", "Put records into a pipeline", a.Put)
 	api.Add(t, api.RightAdmin, "POST /v1/pipelines/{pipeline}/plan", "Show what a revision of a pipeline would change",
-		func(ctx context.Context, in *revision) (*api.Answer[api.Plan], error) {
+		func(ctx context.Context, in *revisionRequest) (*api.Answer[api.Plan], error) {
 			in.Body.Pipeline.Name = in.Pipeline
 			return api.Reply(a.Plan(ctx, in.Body))
 		})
+	api.AddStream(t, api.RightAdmin, "POST /v1/pipelines/{pipeline}/load", "Check that the shipped roles of a revision load", a.serveLoad)
 	api.Add(t, api.RightAdmin, "PUT /v1/pipelines/{pipeline}", "Create or update a pipeline",
-		func(ctx context.Context, in *revision) (*api.Answer[api.Plan], error) {
+		func(ctx context.Context, in *revisionRequest) (*api.Answer[api.Plan], error) {
 			in.Body.Pipeline.Name = in.Pipeline
 			return api.Reply(a.Apply(ctx, in.Body))
 		})

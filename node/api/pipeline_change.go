@@ -49,6 +49,11 @@ type Plan struct {
 	Notes []string `json:"notes,omitempty"`
 }
 
+// Loaded confirms that each shipped role which a Revision changes has loaded on a node, if any node can run it.
+type Loaded struct {
+	Pipeline string `json:"pipeline"`
+}
+
 // Remove is the request to remove a pipeline.
 type Remove struct {
 	Name string `path:"pipeline"`

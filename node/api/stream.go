@@ -105,6 +105,27 @@ func AddStream[In, Out any](
 	})
 }
 
+// SendWhenDone is for a handler of AddStream with one slow result. It sends keepalives until work returns, and then the result.
+func SendWhenDone[Out any](send func(...Out) error, work func() (Out, error)) (err error) {
+	var result Out
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		result, err = work()
+	}()
+	for {
+		select {
+		case <-done:
+			if err != nil {
+				return err
+			}
+			return send(result)
+		case <-time.After(TellEvery):
+			_ = send() // If the client has disconnected, the handler's context is canceled.
+		}
+	}
+}
+
 // SendEvent sends one server-sent event. A client that reconnects resumes after the last event that had an id. A nil
 // event sends only a keepalive.
 type SendEvent[E any] func(id string, e *E) error

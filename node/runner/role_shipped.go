@@ -24,7 +24,7 @@ import (
 // by calling Config.Receive. The node therefore needs no pipeline file of its own. This file fetches such roles in the
 // background, and switches a running role over when a new version is shipped. Each version is tracked by a shipment.
 //
-// A version whose project has to be built takes over only when that has succeeded. Until then, and after a failed build, its
+// A version takes over only when its project is built and its function has loaded. Until then, and after a failure, its
 // shipment holds on to the last one that was ready, from which the role keeps running and restarts.
 //
 // Except for Digests, only the goroutine of Runner.Run calls the Runner methods in this file.
@@ -63,20 +63,15 @@ type shipment struct {
 	inUse           *shipment // this shipment or previous: what ensureShipment has last returned
 }
 
-// buildDelay returns why the shipment waits for the environment of its project, or nil.
-func (sh *shipment) buildDelay() error {
+// obstacle returns why the shipment will not be ready soon: it waits for the environment of its project, or has failed.
+func (sh *shipment) obstacle() error {
 	res := sh.result.Load()
 	if res == nil && sh.isBuilding.Load() {
 		return errStillBuilding
-	} else if res != nil && isBuildError(res.err) {
+	} else if res != nil {
 		return res.err
 	}
 	return nil
-}
-
-func isBuildError(err error) bool {
-	_, is := errors.AsType[*project.BuildError](err)
-	return is
 }
 
 // lastReady returns sh if it is ready, and otherwise its previous, which may be nil.
@@ -155,7 +150,7 @@ func (rn *Runner) ensureShipment(ctx context.Context, p state.Pipeline, r topolo
 	if sh == nil || sh.shipmentID != wanted {
 		sh = rn.startShipment(ctx, p, r, wanted, sh)
 	}
-	delay := sh.buildDelay()
+	delay := sh.obstacle()
 	if sh.inUse = sh.previous; delay == nil || sh.previous == nil {
 		sh.inUse, delay = sh, nil
 	}
@@ -175,14 +170,14 @@ func (rn *Runner) setOutdatedReason(key Key, reason error) {
 		delete(rn.outdatedReasons, key)
 	}
 	rn.mu.Unlock()
-	if isBuildError(reason) && (logged == nil || logged.Error() != reason.Error()) {
+	if reason != nil && !isStillPreparing(reason) && (logged == nil || logged.Error() != reason.Error()) {
 		rn.Log.Error("role keeps its previous version", "pipeline", key.Pipeline, "role", key.Role, "err", reason)
 	}
 }
 
 // startShipment starts fetching the version id of a role. replaced is the shipment of the version before, or nil.
 func (rn *Runner) startShipment(ctx context.Context, p state.Pipeline, r topology.Role, id shipmentID, replaced *shipment) *shipment {
-	key, receive := Key{p.Name, r.Name}, rn.Receive
+	key := Key{p.Name, r.Name}
 	sh := &shipment{shipmentID: id, releasePrevious: func() {}}
 	if replaced != nil && replaced.createdIndex == id.createdIndex {
 		sh.previous = replaced.lastReady()
@@ -196,7 +191,8 @@ func (rn *Runner) startShipment(ctx context.Context, p state.Pipeline, r topolog
 	sh.refs.Store(1)
 	rn.shipments[key] = sh
 	// Other nodes take over the keys of a node that builds, unless it runs an earlier version of the role meanwhile.
-	yieldsKeys := r.Kind != topology.KindWhole && rn.findRole(key) == nil && !hasPrevious
+	replacesRole := hasPrevious || rn.findRole(key) != nil
+	yieldsKeys := r.Kind != topology.KindWhole && !replacesRole
 	receiveCtx := project.WithBuildListener(ctx, func() {
 		sh.isBuilding.Store(true)
 		wait.Notify(rn.reconcileDue)
@@ -209,7 +205,12 @@ func (rn *Runner) startShipment(ctx context.Context, p state.Pipeline, r topolog
 		defer sh.unref()
 		for backoff := (wait.Backoff{Min: minFetchRetryDelay, Max: maxFetchRetryDelay}); ctx.Err() == nil; {
 			// p.Whole is the complete pipeline, including the roles that are still draining.
-			maker, release, err := receive(receiveCtx, p.Whole(), r)
+			maker, release, err := rn.Receive(receiveCtx, p.Whole(), r)
+			if err == nil && replacesRole && p.Owner == "" { // A run, which has an Owner, never replaces a role.
+				if err = rn.CheckLoad(ctx, p.Whole(), r); err != nil {
+					release()
+				}
+			}
 			if err != nil && ctx.Err() != nil {
 				return
 			}
@@ -221,7 +222,7 @@ func (rn *Runner) startShipment(ctx context.Context, p state.Pipeline, r topolog
 			// Other nodes take over the work of a node that cannot start the role. A whole-input role is exempt, because it stays on
 			// the nodes that first claimed it.
 			if r.Kind != topology.KindWhole {
-				rn.proposeCanStart(ctx, key, err == nil || hasPrevious && isBuildError(err))
+				rn.proposeCanStart(ctx, key, err == nil || hasPrevious)
 			}
 			if err == nil {
 				<-ctx.Done()
@@ -252,7 +253,7 @@ func (rn *Runner) switchProgram(rr *roleRunner, sh *shipment, p state.Pipeline, 
 	switch {
 	case rr.shipment == sh, rr.cfg.Handler == nil, rn.draining.Load():
 		return nil
-	case sh != nil && sh.previous != nil && sh.buildDelay() != nil: // The build has failed since ensureShipment.
+	case sh != nil && sh.previous != nil && sh.obstacle() != nil: // The shipment has failed since ensureShipment.
 		return nil
 	// The role is no longer shipped, and this node's own pipeline file does not have it either.
 	case sh == nil && rn.configuredIndex(p, r) < 0:

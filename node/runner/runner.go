@@ -100,6 +100,8 @@ type Config struct {
 	// Receive fetches the files of a shipped role, which may take a long time, and returns a function that builds the role.
 	// The files remain until release is called. If Receive is nil, the node runs no shipped roles.
 	Receive func(context.Context, topology.Pipeline, topology.Role) (maker Maker, release func(), err error)
+	// CheckLoad returns why a version of a shipped role cannot start or load on this node. It is set together with Receive.
+	CheckLoad func(context.Context, topology.Pipeline, topology.Role) error
 	// Process builds a role of a pipeline whose roles all run on this one node, which is called the pipeline's Home.
 	Process func(topology.Pipeline, topology.Role) (Role, error)
 	Hooks   *stream.Hooks // for the simulator; may be nil
