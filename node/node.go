@@ -240,7 +240,7 @@ func (n *Node) buildComponents() error {
 		// AskLoads asks peers how many more jobs their roles could start.
 		Process: n.buildProcessorRole, Stores: n.shards, Answers: n.responseCache, AskLoads: n.queryJobCapacity, Files: n.shipping.files,
 		// Expected is the number of nodes, by role, that start together with this one.
-		Expected: n.cfg.Expected, DataDir: cmp.Or(n.cfg.DataDir, n.cfg.Caller.Path),
+		AskInputs: n.queryTapInputs, Expected: n.cfg.Expected, DataDir: cmp.Or(n.cfg.DataDir, n.cfg.Caller.Path),
 		// weir run --join starts a temporary node, called the caller, which submits one pipeline to the cluster. n.cfg.Caller is
 		// the data directory of such a node, and is empty on any other. Its field Pass is the name under which the cluster runs
 		// that pipeline. DeadOfCaller stores a dead letter on the caller of its pipeline.

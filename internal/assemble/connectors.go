@@ -47,6 +47,7 @@ func (b *roleBuilder) buildTap() error {
 	// wrong if the tap reread or skipped input.
 	b.result.Counted = planned.Env.Counted
 	b.result.HarmOfRepeats = b.harmOfRepeatsFunc()
+	b.result.LocalInput = b.localInput()
 	// If the chain of steps after the tap reads only some fields, the tap may omit the others, which is called pruning.
 	// The plan has one such chain for text input (Pruned) and one for Parquet files (Columns). A chain exists if Last, the
 	// name of its final step, is set.
@@ -106,6 +107,9 @@ func (b *roleBuilder) textConfig(tapConfig plan.TapConfig) text.Config {
 		cfg = text.WithReplacementExpected(cfg)
 	}
 	cfg = text.WithSharedWarnings(cfg) // all readers of the tap together log each warning only once
+	if input := b.result.LocalInput; input != nil {
+		cfg = text.WithStandbyFlag(cfg, &input.HasStandby)
+	}
 	if tapConfig.Pruned.Last != "" {
 		cfg = text.WithPruning(cfg, b.result.Pruning, tapConfig.Pruned.Fields)
 	}

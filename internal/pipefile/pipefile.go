@@ -114,6 +114,7 @@ type Role struct {
 	Send     topology.Send // whether each record goes to every downstream role (copy) or to only one (split); "" means copy
 	Origin   bool          // a tap adds headers that identify where each record came from
 	Shared   bool          // all nodes of a tap see the same input
+	Unshared bool          `json:"-"` // the role states `shared: false`, so each node of the tap reads its input, even if another has the same
 	Takeover time.Duration // for a Shared tap, how long a partition waits for an unresponsive reader before another node resumes it
 
 	Rows int `json:",omitempty"` // the most rows in a slice of a tap with `records: table`; 0 means Tap.Rows, or the default

@@ -105,7 +105,7 @@ func (r *Role) keySet() configkey.Set {
 			"What one record is: a line, many lines, a whole file, or a slice of the rows of a Parquet file.").Unlogged(),
 		"rows":   connector.BindSliceRows(&r.Rows).Unlogged(),
 		"origin": configkey.Flag.Bind(&r.Origin, configkey.ChangesResults, "Adds headers that identify the source of each record.").Unlogged(),
-		"shared": configkey.Flag.Bind(&r.Shared, configkey.ChangesRecordIDs, "All nodes of the tap see the same files, and divide them.").Unlogged(),
+		"shared": configkey.Bool.Bind(&r.Shared, configkey.ChangesRecordIDs, "The nodes of the tap divide the same files, or each reads all.").Unlogged(),
 		"takeover": configkey.NewType(text, readTakeover).Bind(&r.Takeover, configkey.TuningOnly,
 			"How long the nodes of a shared tap wait for one that does not respond (default: 10s), or never.").Unlogged(),
 	}.With(r.stepKeys()).With(r.mergeAndOrderKeys()).With(r.documentKeys()).With(r.callFilterKeys()).With(r.functionKeys()).
@@ -132,6 +132,7 @@ func readRole(d *configkey.Decoder, name string, nameNode, n configkey.Node) (Ro
 		return r, err
 	}
 	keyNodes := configkey.KeyNodes(n)
+	r.Unshared = keyNodes["shared"] != nil && !r.Shared
 	if r.Mode == "" && r.Every > 0 && slices.ContainsFunc(shellcmd.Commands(r.Exec, r.Sh), shellcmd.Command.NeedsAllLines) {
 		r.Mode = topology.KindWhole
 	}

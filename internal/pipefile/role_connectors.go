@@ -29,7 +29,9 @@ func checkTapKeys(d *configkey.Decoder, subject string, r Role, keyNodes map[str
 	case r.Origin && !t.Origin:
 		return d.Errorf(keyNodes["origin"], "%s has origin, which is valid only with %s: no other tap knows where a line comes from",
 			subject, kinds.FormatTapKinds(func(t connector.TapTraits) bool { return t.Origin }))
-	case r.Shared && !t.Sharable:
+	case r.Unshared && t.Remote:
+		return d.Errorf(keyNodes["shared"], "%s has shared: false, but all nodes see the same input of its tap: remove it", subject)
+	case (r.Shared || r.Unshared) && !t.Sharable:
 		return d.Errorf(keyNodes["shared"], "%s has shared, which is valid only with %s: other taps that support several nodes are always shared",
 			subject, kinds.FormatTapKinds(func(t connector.TapTraits) bool { return t.Sharable }))
 	case keyNodes["attempts"] != nil && !t.Program.IsSet():

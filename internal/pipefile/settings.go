@@ -248,6 +248,7 @@ func (r Role) withSettingsOf(settings Role) Role {
 	settings.Nodes, settings.Capacity, settings.Procs, settings.Needs, settings.Send = r.Nodes, r.Capacity, r.Procs, r.Needs, r.Send
 	settings.Records, settings.AnyRecords, settings.Block, settings.Origin, settings.Shared, settings.Takeover = r.Records,
 		r.AnyRecords, r.Block, r.Origin, r.Shared, r.Takeover
+	settings.Unshared = r.Unshared
 	return settings
 }
 

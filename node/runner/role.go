@@ -89,6 +89,8 @@ type Role struct {
 	// Pruning decides whether the JSON fields that no later step reads may be removed from the blocks of a Tap. If it is
 	// nil, blocks stay complete. It is set by weir.
 	Pruning *fieldprune.Gate
+	// LocalInput lets a Tap of files find the nodes that have the same ones. It may be nil, and is set by weir.
+	LocalInput *LocalInput
 	// FileTable says which files a Tap of whole files has finished, or which a Sink has written. It is set by weir.
 	FileTable *filetable.Table
 	// Quota limits the lines that a Tap may read in a run with --limit. nil means no limit.

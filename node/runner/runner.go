@@ -95,6 +95,8 @@ type Config struct {
 	// AskLoads asks other nodes how busy the roles of a pipeline are there. It omits the nodes that take longer than wait to
 	// respond.
 	AskLoads func(ctx context.Context, nodes []topology.NodeID, pipeline string, wait time.Duration) map[topology.NodeID][]admit.Load
+	// AskInputs sends other nodes the input of a tap, and returns their responses, and the nodes that gave none within timeout.
+	AskInputs func(_ context.Context, _ []topology.NodeID, own InputReport, timeout time.Duration) (map[topology.NodeID]InputReport, []topology.NodeID)
 	// Exec builds a role whose shell command is stored in the Raft log. If it is nil, the node runs no such commands.
 	Exec func(topology.Pipeline, topology.Role) (Role, error)
 	// Receive fetches the files of a shipped role, which may take a long time, and returns a function that builds the role.
@@ -121,6 +123,7 @@ type nodeEnv struct {
 	checkpoints      *checkpointProposer
 	holds            holdSet
 	unfinishedMarks  sync.Map                          // by Key; see tap_unfinished.go
+	ownerChoices     sync.Map                          // Key -> *ownerChoice
 	prepareConnector func(context.Context, Key) error  // see Holder.BeforeConnectorStarts; may be nil
 	positionFile     *positionFile                     // nil if only the Raft log stores positions
 	group            sync.WaitGroup                    // goroutines of roles and their proposals

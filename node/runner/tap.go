@@ -65,7 +65,8 @@ var (
 // of date, and refer to files that were deleted after they had been read.
 type tapRunner struct {
 	role                    *roleRunner
-	adoptedLoggedPartitions bool // the partitions in the log have replaced those that the tap listed
+	owner                   string // the NODE in the names of the tap's local partitions; see tap_owner.go
+	adoptedLoggedPartitions bool   // the partitions in the log have replaced those that the tap listed
 
 	// migrated is set once no partition from before an edit of the tap is left to finish. Such an edit, for example of the
 	// tap's path, can give the partitions new names.
@@ -94,6 +95,10 @@ func (t *tapRunner) run(ctx context.Context) error {
 	// Wait for the nodes that were launched together with this one, so that keys do not move between nodes once records flow.
 	t.awaitExpectedNodes()
 	t.startedAt = time.Now()
+	if err := t.chooseOwner(); err != nil {
+		t.role.failOnError(ctx, err)
+		return err
+	}
 	if err := t.syncPartitionScheme(ctx); err != nil {
 		return err
 	}
@@ -230,8 +235,8 @@ func (t *tapRunner) setPartitionsLocked(names []string) {
 	t.role.partitions = nil
 	for _, localName := range names {
 		p := &tapPartition{name: localName, localName: localName}
-		// role.Owner identifies this node's local files. A later node that has the same Owner may resume the partition.
-		prefix := t.role.Owner + ":"
+		// t.owner identifies this node's local files. Another node that has the same owner may resume the partition.
+		prefix := t.owner + ":"
 		// A role with state reads the input that it has stored itself, which no later node will have.
 		if t.role.input != nil {
 			prefix = string(t.role.Self.ID) + ":"
@@ -268,6 +273,7 @@ func (t *tapRunner) reconcile(ctx context.Context) {
 		facts := partitionFacts{
 			self: rr.Self, state: s, caps: rr.caps, partition: part, input: t.inputStats(part),
 			claim: c, isStatefulRole: rr.state != nil, claimInLog: inLog, leaderless: leaderless, stopped: rr.readCtx.Err() != nil,
+			isStandby: t.isStandby(s, c),
 		}
 		if part.isPrevious {
 			// A partition from before the edit is finished without the capabilities of the edited tap.
@@ -344,7 +350,7 @@ func (t *tapRunner) applyDecisionLocked(ctx context.Context, facts partitionFact
 		c.Boot = facts.self.Boot
 		// After a restore from backup, Heir names the node that takes over another node's local partition. That is now this node.
 		if c.Heir != "" {
-			c.Heir = t.role.Owner
+			c.Heir = t.owner
 		}
 		return c, true
 	case doAnnounce: // Propose a shared partition without a holder, so that the leader assigns it.

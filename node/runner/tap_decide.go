@@ -53,6 +53,7 @@ type partitionFacts struct {
 	isStatefulRole bool // the role is not a plain tap, but emits the output of its stored state
 	claimInLog     bool // the claim comes from the log, and is not just one to propose
 	leaderless     bool // waiting for a leader timed out, and no other node can have taken the partition
+	isStandby      bool // another node with the same local files holds the claim, and is active
 	stopped        bool // the tap must not start any more reads
 }
 
@@ -118,7 +119,8 @@ func decidePartition(f partitionFacts) partitionAction {
 	//   - The claim looks like ours, but we were fenced off, so a newer claim is yet to reach this node.
 	//   - The partition is shared, so the leader assigns it.
 	//   - Another node, or a later incarnation of this one, has taken the partition over.
-	case ours, f.caps.Shared, takenOver:
+	//   - Another node reads the same local files.
+	case ours, f.caps.Shared, takenOver, f.isStandby:
 		return doNothing
 	}
 	return doClaim

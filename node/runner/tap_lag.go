@@ -192,6 +192,9 @@ func (t *tapRunner) measureLags(ctx context.Context) error {
 // If the tap is Shared, all nodes of the role see the same partitions. A partition is then measured by the holder of its
 // claim or, if no node of the roster holds it, by the first node in the roster that serves the role.
 func (t *tapRunner) shouldMeasure(s *state.State, p state.Pipeline, c state.Claim) bool {
+	if t.isStandby(s, c) {
+		return false
+	}
 	if !t.role.caps.Shared || isInRoster(s, c.Holder) {
 		return !t.role.caps.Shared || c.Holder == t.role.Self.ID
 	}

@@ -53,9 +53,9 @@ func (t *tapRunner) previousClaims(p state.Pipeline) (claims []state.Claim) {
 		return nil
 	}
 	for _, c := range p.Claims {
-		// role.Owner is the NODE in the names of this node's local partitions. c.Heir is unrelated to the migrator: it names the
+		// t.owner is the NODE in the names of this node's local partitions. c.Heir is unrelated to the migrator: it names the
 		// node that took the partition over after a restore from backup.
-		visible := c.Shared || role.caps.Shared || c.Heir == role.Owner || strings.HasPrefix(c.Partition, role.Owner+":")
+		visible := c.Shared || role.caps.Shared || c.Heir == t.owner || strings.HasPrefix(c.Partition, t.owner+":")
 		if c.Role != role.key.Role || !visible {
 			continue
 		}

@@ -20,14 +20,14 @@ func (t *tapRunner) takeOverRestoredLocked(p state.Pipeline) {
 	if role.caps.Shared || role.caps.ReadsOnce || role.inlet != nil {
 		return
 	}
-	prefix := role.Owner + ":" // Owner is the NODE part for this node.
+	prefix := t.owner + ":" // owner is the NODE part for this node.
 	for i, part := range role.partitions {
 		logName := prefix + strings.TrimPrefix(part.localName, prefix)
 		if _, known := p.Claim(role.key.Role, logName); !known {
 			for _, c := range p.Claims {
 				_, claimedName, _ := strings.Cut(c.Partition, ":")
 				// The partition is available if it has no successor yet (Vacant), or if this node already is its successor.
-				if c.Role == role.key.Role && prefix+claimedName == logName && (c.Heir == state.Vacant || c.Heir == role.Owner) {
+				if c.Role == role.key.Role && prefix+claimedName == logName && (c.Heir == state.Vacant || c.Heir == t.owner) {
 					logName = c.Partition
 				}
 			}

@@ -22,6 +22,8 @@ import (
 	"weir/stream"
 )
 
+const unfinishedMarkFile = "unfinished"
+
 // guardScheduledProgram takes step 3, and prepares cfg for step 1. It does nothing for any other kind of tap.
 func (rr *roleRunner) guardScheduledProgram(cfg *stream.SourceConfig, harm connector.RepeatHarm) error {
 	if !rr.caps.ReadsOnce || rr.scheduledRunID == 0 || harm.SideEffect == "" {
@@ -46,19 +48,29 @@ func (rr *roleRunner) clearUnfinishedMark() error {
 	return rr.storeUnfinishedMark("")
 }
 
-func (rr *roleRunner) unfinishedMarkPath() string {
-	return filepath.Join(rr.DataDir, connector.ReadHistories.Name, rr.key.Pipeline, rr.key.Role, "unfinished")
+// roleFilePath returns the path of a small file that a tap keeps in the data directory, or "" if there is no such directory.
+func (rr *roleRunner) roleFilePath(name string) string {
+	if rr.DataDir == "" {
+		return ""
+	}
+	return filepath.Join(rr.DataDir, connector.ReadHistories.Name, rr.key.Pipeline, rr.key.Role, name)
 }
 
 func (rr *roleRunner) storeUnfinishedMark(mark string) error {
 	rr.unfinishedMarks.Store(rr.key, mark)
-	if rr.DataDir == "" {
+	return rr.storeRoleFile(unfinishedMarkFile, mark)
+}
+
+// storeRoleFile does nothing without a data directory.
+func (rr *roleRunner) storeRoleFile(name, content string) error {
+	path := rr.roleFilePath(name)
+	if path == "" {
 		return nil
 	}
-	if err := os.MkdirAll(filepath.Dir(rr.unfinishedMarkPath()), 0o700); err != nil {
+	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return err
 	}
-	return atomicfile.Replace(rr.unfinishedMarkPath(), []byte(mark), true)
+	return atomicfile.Replace(path, []byte(content), true)
 }
 
 // loadUnfinishedMark returns "" if there is no mark.
@@ -68,7 +80,7 @@ func (rr *roleRunner) loadUnfinishedMark() (string, error) {
 		mark, _ := stored.(string)
 		return mark, nil
 	}
-	mark, err := os.ReadFile(rr.unfinishedMarkPath())
+	mark, err := os.ReadFile(rr.roleFilePath(unfinishedMarkFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return "", nil
 	}

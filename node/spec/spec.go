@@ -34,6 +34,8 @@ type File pipefile.File
 // The file cannot set two other fields: Block, which fixes the size in bytes of a tap's blocks, and Local, which is true
 // if all nodes of the role are in one process. Endless is set for a shipped role whose pipeline has an unbounded tap.
 //
+// Unshared is true if the role states `shared: false`.
+//
 // Resources is what one process of a program needs: CPUs and GPUs in thousandths, and Memory in bytes.
 //
 // File.Resolve sets four more fields:

@@ -46,7 +46,7 @@ func (w *FileWatcher) addWatch(path string, mask uint32) (int, error) {
 	if err := unix.Statfs(path, &fs); err != nil {
 		return 0, err
 	}
-	if magic := uint32(fs.Type); isNetworkFS(magic) || magic == unix.FUSE_SUPER_MAGIC || magic == unix.V9FS_MAGIC || magic == unix.CEPH_SUPER_MAGIC {
+	if mayBeRemoteFS(uint32(fs.Type)) {
 		return 0, nil // The kernel does not see writes made by other machines.
 	}
 	watch, err := unix.InotifyAddWatch(w.fd, path, mask)

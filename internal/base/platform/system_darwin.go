@@ -50,6 +50,12 @@ func BootID() string {
 	return id
 }
 
+// IsOnNetwork reports whether path is on a file system that other machines may write to.
+func IsOnNetwork(path string) bool {
+	var fs unix.Statfs_t
+	return unix.Statfs(path, &fs) == nil && fs.Flags&unix.MNT_LOCAL == 0
+}
+
 // AwaitExit blocks until a child process has exited. It does not reap the child, so the PID cannot be reused yet. If
 // this process has no file descriptor left to wait with, AwaitExit returns immediately.
 func AwaitExit(pid int) {

@@ -53,6 +53,23 @@ func BootID() string {
 	return strings.TrimSpace(string(id))
 }
 
+// IsOnNetwork reports whether path is on a file system that other machines may write to.
+func IsOnNetwork(path string) bool {
+	var fs unix.Statfs_t
+	return unix.Statfs(path, &fs) == nil && mayBeRemoteFS(uint32(fs.Type))
+}
+
+// mayBeRemoteFS reports whether a type of file system can span machines. FUSE counts, because the kernel cannot tell.
+func mayBeRemoteFS(magic uint32) bool {
+	const lustre, gpfs, gfs2 = 0x0bd00bd0, 0x47504653, 0x01161970
+	switch magic {
+	case unix.NFS_SUPER_MAGIC, unix.CIFS_SUPER_MAGIC, unix.SMB2_SUPER_MAGIC, unix.FUSE_SUPER_MAGIC, unix.V9FS_MAGIC,
+		unix.CEPH_SUPER_MAGIC, unix.AFS_FS_MAGIC, unix.OCFS2_SUPER_MAGIC, lustre, gpfs, gfs2:
+		return true
+	}
+	return false
+}
+
 // AwaitExit blocks until a child process has exited. It does not reap the child, so the PID cannot be reused yet.
 func AwaitExit(pid int) {
 	for unix.Waitid(unix.P_PID, pid, nil, unix.WEXITED|unix.WNOWAIT, nil) == unix.EINTR {

@@ -1,6 +1,8 @@
 package text
 
 import (
+	"sync/atomic"
+
 	"weir/internal/base/glob"
 	"weir/internal/connector/filetable"
 )
@@ -59,6 +61,15 @@ func WithReplacementExpected(c Config) Config {
 	c.expectsReplacement = true
 	return c
 }
+
+// WithStandbyFlag returns c with a flag that the node sets when it finds another node with the same files.
+func WithStandbyFlag(c Config, hasStandby *atomic.Bool) Config {
+	c.hasStandby = hasStandby
+	return c
+}
+
+// OthersMayContinue reports whether another node may take over the tap's partitions, without this node's data directory.
+func OthersMayContinue(c Config) bool { return c.Shared || c.hasStandby != nil && c.hasStandby.Load() }
 
 // WarnsOfReplacement reports whether reading a replaced file again may surprise the user.
 func WarnsOfReplacement(c Config) bool { return !c.expectsReplacement && !TracksEachFile(c) }

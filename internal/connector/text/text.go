@@ -20,6 +20,7 @@ import (
 	"fmt"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 
 	"weir/internal/base/glob"
 	"weir/internal/base/jsonl"
@@ -121,6 +122,7 @@ type Config struct {
 	warned         *sync.Map          // the warnings that were already logged, so that they are not repeated
 	hive           *hivePartitioning  // adds the columns that a file's path gives as key=value directories
 	exclude        glob.Subtrees      // the paths that globs leave out
+	hasStandby     *atomic.Bool       // set while the tap runs, if another node has the same files although Shared is not set
 	tracking       FileTracking
 	upsertedFields []UpsertedField
 	functionFields FunctionFields

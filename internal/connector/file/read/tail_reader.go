@@ -316,8 +316,7 @@ func (r *tailReader) Interim() []byte {
 	}
 	history := r.ackedStore.encode()
 	interval := time.Second * time.Duration(1+len(history)/maxHistoryBytesPerSecond)
-	// A tap is shared if other nodes see the same files, and so could continue the partition.
-	if r.journal != nil && !r.tap.Shared() {
+	if r.journal != nil && !text.OthersMayContinue(r.tap.cfg) {
 		interval *= localHistoryIntervalFactor
 	}
 	r.unsaved = false

@@ -75,7 +75,7 @@ func (p *pass) loadRows(old readHistory) error {
 	if p.tap.hasPerInputSinks() {
 		return table.View(p.loadPerInputRows)
 	}
-	isCurrent := !p.tap.cfg.Shared || text.TrackingOf(p.tap.cfg).IsComplete // Otherwise another node may have newer rows.
+	isCurrent := !text.OthersMayContinue(p.tap.cfg) || text.TrackingOf(p.tap.cfg).IsComplete // Otherwise another node may have newer rows.
 	return table.View(func(tx *filetable.Tx) {
 		for _, f := range p.files {
 			row := tableRow{Input: tx.Input(role, f.path)}
