@@ -113,7 +113,7 @@ export async function watch() {
     const began = performance.now();
     const congested = setTimeout(releaseStreams, congestedMS);
     try {
-      const now = await ask("v1/status");
+      const now = await ask("v1/status?watch=true"); // With watch, the node of a run stays until the page has seen its end.
       now.seconds = began / 1000;
       recent.value = [now, ...recent.value].slice(0, recentMax);
       silent.value = "";
