@@ -6,6 +6,8 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+
+	"weir/internal/record/brokermsg"
 )
 
 const (
@@ -14,6 +16,11 @@ const (
 	// HeaderOverwrite is set on a replayed record that may overwrite a row of unknown age.
 	HeaderOverwrite = "weir-dead-overwrite"
 )
+
+// NeedsHeader reports whether the named header of a record must reach an upsert sink.
+func NeedsHeader(header map[string]string, name string) bool {
+	return header[HeaderPosition] != "" && (name == HeaderPosition || name == HeaderOverwrite || name == brokermsg.HeaderDeadLetterID)
+}
 
 // Position locates a line in its input. Source, Gen and Seq are those of its record's ID. The lines of one source record
 // share these, so Block identifies the record in which a line has reached the sink, and Line is its index there. Block is 0

@@ -14,6 +14,7 @@ import (
 	"weir/internal/base/pipereader"
 	"weir/internal/record/brokermsg"
 	"weir/internal/record/document"
+	"weir/internal/record/replayorder"
 	"weir/internal/worker/proc"
 	"weir/stream"
 )
@@ -223,7 +224,8 @@ func (s *session) emitOutput(ctx context.Context, c *call, resp *response) error
 	if resp.Header != nil {
 		out.Header = resp.Header
 		for name, value := range r.Header {
-			if brokermsg.IsOriginHeader(name) { // headers that say where the record came from are always kept
+			// Headers that say where the record came from are always kept.
+			if brokermsg.IsOriginHeader(name) || replayorder.NeedsHeader(r.Header, name) {
 				out.Header[name] = value
 			}
 		}
