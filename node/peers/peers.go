@@ -155,6 +155,10 @@ func (ps *Peers) Handle(handlers map[string]Answer) func(context.Context, mux.Pe
 // been executed. Ask has no timeout of its own.
 func (ps *Peers) Ask(ctx context.Context, to topology.NodeID, name string, in any, each func(json.RawMessage) error) error {
 	b, err := json.Marshal(in)
+	if err == nil {
+		// The request ends without a newline. The handler may leave that unread, and a call to this node has no buffer for it.
+		b, err = json.Marshal(callRequest{name, b})
+	}
 	if err != nil {
 		return fmt.Errorf("request %s: %w", name, err)
 	}
@@ -170,7 +174,7 @@ func (ps *Peers) Ask(ctx context.Context, to topology.NodeID, name string, in an
 		}
 		return fmt.Errorf("request %s to %s: %w", name, to, err)
 	}
-	if err := json.NewEncoder(c).Encode(callRequest{name, b}); err != nil {
+	if _, err := c.Write(b); err != nil {
 		return wrapErr(err)
 	}
 	limited := &io.LimitedReader{R: c}
