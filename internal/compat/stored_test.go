@@ -233,12 +233,13 @@ func TestStoredJobs(t *testing.T) {
 			addr := servertest.FreeAddr()
 			p := s.start(currentBinary, slices.Concat(startArgs, []string{"--http", addr})...)
 			s.await("the pipeline to run", func() bool { return pipelineState(s) == "running" })
-			for _, n := range []string{"1", "2"} {
-				checkJobs(s, addr, n)
-			}
 			if got := listDeadLetters(s); len(got) != 2 {
 				t.Errorf("the letters of the two failed jobs are %+v", got)
 			}
+			for _, n := range []string{"1", "2"} {
+				checkJobs(s, addr, n)
+			}
+			s.await("the retries to drop their dead letters", func() bool { return len(listDeadLetters(s)) == 0 })
 			worked := strings.Fields(s.read("worked"))
 			slices.Sort(worked)
 			if want := []string{`{"bad":1}`, `{"bad":2}`, `{"held":1}`, `{"held":2}`}; !slices.Equal(worked, want) {
