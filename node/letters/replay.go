@@ -147,7 +147,8 @@ func (ls *Letters) handleReplay(ctx context.Context, in json.RawMessage, send fu
 func (r *localReplay) replayRole(ctx context.Context, key runner.Key, ids []string) {
 	p, _ := r.letters.State().Pipeline(key.Pipeline)
 	ids = slices.DeleteFunc(ids, func(id string) bool { return ctx.Err() != nil || !r.checkReplayable(id, p.Pipeline) })
-	if role, _ := p.Role(key.Role); step.KindOfRole(role).Stateful { // The step's result depends on the order of its lines.
+	// The result of a stateful step or of an upsert depends on the order of the lines.
+	if role, _ := p.Role(key.Role); step.KindOfRole(role).Stateful || r.letters.hasOrderedSink(key.Pipeline) {
 		r.sortByLine(ids)
 	}
 	r.inject(ctx, key, ids, func(lr *letterReader) stream.Reader { return lr })
