@@ -65,6 +65,9 @@ func stageRevision(cmd *cobra.Command, addr string, rev api.Revision, files *shi
 	case err == nil && loaded.Pipeline == "":
 		return exitcode.Errorf(exitcode.Unreachable, "the node has not confirmed that the new version loads: apply again")
 	}
+	for _, role := range loaded.Unchecked {
+		printWarnings(cmd, "the nodes of role "+role+" run the previous release, which cannot check that the new version loads")
+	}
 	return err
 }
 

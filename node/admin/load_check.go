@@ -36,12 +36,13 @@ func (a *Admin) serveLoad(ctx context.Context, in *revisionRequest, send func(..
 	if err := p.Validate(); err != nil {
 		return api.BadConfig.Errorf("%s", err.Error())
 	}
-	return api.SendWhenDone(send, func() (api.Loaded, error) { return api.Loaded{Pipeline: p.Name}, a.checkRolesLoad(ctx, p) })
+	return api.SendWhenDone(send, func() (api.Loaded, error) { return a.checkRolesLoad(ctx, p) })
 }
 
 // checkRolesLoad returns an error unless each shipped role that p changes loads on some node. A run, which has an Owner, has no
 // previous version to protect.
-func (a *Admin) checkRolesLoad(ctx context.Context, p topology.Pipeline) error {
+func (a *Admin) checkRolesLoad(ctx context.Context, p topology.Pipeline) (api.Loaded, error) {
+	loaded := api.Loaded{Pipeline: p.Name}
 	s := a.cfg.Consensus.State()
 	old, _ := s.Pipeline(p.Name)
 	p.Version = old.Version + 1
@@ -56,15 +57,18 @@ func (a *Admin) checkRolesLoad(ctx context.Context, p topology.Pipeline) error {
 				ids = append(ids, n.ID)
 			}
 		}
-		if err := a.awaitFirstLoad(ctx, ids, loadRequest{p, r.Name}); err != nil {
-			return err
+		switch hasLoaded, err := a.awaitFirstLoad(ctx, ids, loadRequest{p, r.Name}); {
+		case err != nil:
+			return loaded, err
+		case !hasLoaded && len(ids) > 0:
+			loaded.Unchecked = append(loaded.Unchecked, r.Name)
 		}
 	}
-	return nil
+	return loaded, nil
 }
 
-// awaitFirstLoad returns nil as soon as one of the nodes has loaded the role, and also if none of them can try.
-func (a *Admin) awaitFirstLoad(ctx context.Context, ids []topology.NodeID, req loadRequest) error {
+// awaitFirstLoad returns true as soon as one of the nodes has loaded the role. If none of them can try, that is no error.
+func (a *Admin) awaitFirstLoad(ctx context.Context, ids []topology.NodeID, req loadRequest) (hasLoaded bool, _ error) {
 	errLoaded := errors.New("another node has loaded the role")
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -85,9 +89,9 @@ func (a *Admin) awaitFirstLoad(ctx context.Context, ids []topology.NodeID, req l
 		})
 	}
 	if group.Wait(); context.Cause(ctx) == errLoaded {
-		return nil
+		return true, nil
 	}
-	return cmp.Or(cmp.Or(failures...), cmp.Or(silences...))
+	return false, cmp.Or(cmp.Or(failures...), cmp.Or(silences...))
 }
 
 // handleLoad serves loadCall.

@@ -112,7 +112,7 @@ func (a *Admin) Apply(ctx context.Context, r api.Revision) (api.Plan, error) {
 	case plan.Refused != "":
 		return plan, api.Conflict.Errorf("%s", plan.Refused)
 	}
-	if err := a.checkRolesLoad(ctx, r.Pipeline); err != nil {
+	if _, err := a.checkRolesLoad(ctx, r.Pipeline); err != nil {
 		return plan, err
 	}
 	// Taps may omit the fields that no role reads. A new edge could lead to a role that needs them, so wait until the

@@ -51,7 +51,8 @@ type Plan struct {
 
 // Loaded confirms that each shipped role which a Revision changes has loaded on a node, if any node can run it.
 type Loaded struct {
-	Pipeline string `json:"pipeline"`
+	Pipeline  string   `json:"pipeline"`
+	Unchecked []string `json:"unchecked,omitempty" doc:"the roles whose nodes all run a release that cannot check"`
 }
 
 // Remove is the request to remove a pipeline.
