@@ -30,6 +30,7 @@ type upRun struct {
 	t      *testing.T
 	cmd    *exec.Cmd
 	addr   string
+	runDir string // its XDG_RUNTIME_DIR
 	stdout bytes.Buffer
 	stderr bytes.Buffer
 }
@@ -44,11 +45,11 @@ func startUpRun(t *testing.T, text string, args ...string) (r *upRun, dir string
 		t.Fatal(err)
 	}
 	addr := servertest.FreeAddr()
-	r = &upRun{t: t, addr: "http://" + addr}
+	r = &upRun{t: t, addr: "http://" + addr, runDir: shortTempDir(t)}
 	r.cmd = exec.Command("weir", append([]string{"up", path, "--json", "--http", addr}, args...)...)
 	r.cmd.Stdout, r.cmd.Stderr = &r.stdout, &r.stderr
 	tag := rand.Text()
-	r.cmd.Env = append(os.Environ(), processTagEnv+"="+tag)
+	r.cmd.Env = append(os.Environ(), processTagEnv+"="+tag, "XDG_RUNTIME_DIR="+r.runDir)
 	awaitTaggedOnCleanup(t, tag)
 	if err := r.cmd.Start(); err != nil {
 		t.Fatal(err)
@@ -78,6 +79,16 @@ func (r *upRun) awaitStatus(what string, f func(api.Status) bool) api.Status {
 		}
 		time.Sleep(20 * time.Millisecond) // poll interval
 	}
+}
+
+// useSocket makes awaitStatus poll a Unix socket, where the status has the text of errors. A node must be running.
+func (r *upRun) useSocket() {
+	r.t.Helper()
+	sockets, _ := filepath.Glob(filepath.Join(r.runDir, "weir", "*.sock"))
+	if len(sockets) == 0 {
+		r.t.Fatalf("there is no socket in %s", r.runDir)
+	}
+	r.addr = "unix:" + sockets[0]
 }
 
 // waitForStats waits for the run to succeed and returns its statistics.

@@ -103,6 +103,7 @@ func TestDiskFull(t *testing.T) {
 	t.Cleanup(func() { _ = syscall.Unmount(disk, syscall.MNT_DETACH) })
 	r, dir := startUpRun(t, fmt.Sprintf(smallDiskPipeline, counterRole(1000), disk))
 	r.awaitStatus("records at the sink", isDelivering)
+	r.useSocket()
 	filler := filepath.Join(disk, "stuffing")
 	if err := os.WriteFile(filler, make([]byte, 2<<20), 0o600); err == nil {
 		t.Fatal("a disk of 1 MiB took 2")
