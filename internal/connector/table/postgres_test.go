@@ -163,8 +163,8 @@ func (db postgresFixture) testNameCaseAndUpsertKey(t *testing.T) {
 			if stream.ExitCode(err) != exitcode.Config || !strings.Contains(err.Error(), "NOT DEFERRABLE") {
 				t.Errorf("%s: %v", prepare, err)
 			}
-		} else if got := queryString(t, db.DB, "SELECT count(*) + (SELECT count(*) FROM weir_seen) FROM "+filled); err != nil || got != "3" {
-			t.Errorf("%s: %s rows with that of weir_seen, %v", prepare, got, err)
+		} else if got := queryString(t, db.DB, "SELECT count(*) + (SELECT count(*) FROM weir_seen) FROM "+filled); err != nil || got != "4" {
+			t.Errorf("%s: %s rows, want two with the dedup set and the watermark of weir_seen; %v", prepare, got, err)
 		}
 	}
 }
