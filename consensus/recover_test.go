@@ -105,9 +105,9 @@ func TestOldLogEndsOnceItsVotersMeetTheNewOne(t *testing.T) {
 					t.Fatal(err)
 				}
 				// The recovered node may still query the nodes that it had chosen before their eviction.
-				time.Sleep(time.Minute)
+				time.Sleep(time.Minute) // virtual time
 				net.isolate(recovered, false)
-				time.Sleep(time.Minute)
+				time.Sleep(time.Minute) // in which the logs could meet by chance
 				if !old[0].IsLeader() || old[0].State().Began != 0 {
 					t.Fatal("the old log has ended without gossip, so the test shows nothing")
 				}

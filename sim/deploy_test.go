@@ -48,7 +48,7 @@ func TestBrokenDeployUnderFaults(t *testing.T) {
 		func(tc *testCluster) { restartWorker(tc, "w1") },
 		func(tc *testCluster) { // No worker can be reached.
 			defer tc.net.Impose(fault.Cut{}, fault.Scope{From: []string{"w1", "w2"}, Both: true})()
-			time.Sleep(time.Second)
+			time.Sleep(time.Second) // the length of the cut, in virtual time
 		},
 		func(tc *testCluster) { restartWorker(tc, "w2") },
 	}

@@ -41,8 +41,8 @@ func TestWhyNamesEachKindOfWorker(t *testing.T) {
 	tier.Need(t, "python3", "node")
 	parallelUnlessMeasuring(t)
 	endpoint := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		body, _ := io.ReadAll(r.Body) // After an error, nobody reads the response.
-		time.Sleep(time.Duration(len(bytes.Fields(body))) * 30 * time.Millisecond)
+		body, _ := io.ReadAll(r.Body)                                              // After an error, nobody reads the response.
+		time.Sleep(time.Duration(len(bytes.Fields(body))) * 30 * time.Millisecond) // the planted bottleneck
 		_, _ = w.Write(body)
 	}))
 	t.Cleanup(endpoint.Close)

@@ -68,7 +68,7 @@ func TestStoppingNodeShowsWatchersTheEndOfItsRun(t *testing.T) {
 				served := make(chan error, 1)
 				go func() { served <- Serve(ctx, &idleListener{closed: make(chan struct{})}, table) }()
 				pollStatus(ctx, table, c.watch)
-				time.Sleep(c.sincePoll)
+				time.Sleep(c.sincePoll) // virtual time
 				stoppedAt := time.Now()
 				stop()
 				synctest.Wait()

@@ -40,7 +40,7 @@ func (ls *Letters) sendNotice(ctx context.Context, pipeline string) {
 	if time.Since(ls.noticeSentAt[pipeline]) < noticeLifetime/2 {
 		return
 	}
-	_, _ = ls.handleNotice(ctx, pipeline) // It never fails.
+	_, _ = ls.handleNotice(ctx, pipeline) // handleNotice never fails.
 	others := slices.DeleteFunc(slices.Clone(ls.Peers.Roster()), func(id topology.NodeID) bool { return id == ls.Self })
 	peers.AskAll[struct{}](ctx, ls.Peers, others, "dead/notice", pipeline, briefCompareTimeout)
 	deleteExpiredNotices(ls.noticeSentAt)
