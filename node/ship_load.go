@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"weir/internal/assemble"
@@ -12,6 +13,9 @@ import (
 // A codeID is what decides whether a version of a shipped role loads on this node.
 type codeID struct{ spec, bundle string }
 
+// errLoadAbandoned tells the callers that share a load to start another.
+var errLoadAbandoned = errors.New("the caller that started the load has gone")
+
 // checkLoad implements runner.Config.CheckLoad. A load may take minutes, so concurrent callers share one, and a success is
 // remembered until another version has loaded, or the node has stopped running this one.
 func (sh *shipManager) checkLoad(ctx context.Context, p topology.Pipeline, r topology.Role) error {
@@ -19,24 +23,36 @@ func (sh *shipManager) checkLoad(ctx context.Context, p topology.Pipeline, r top
 	if loaded, _ := sh.loadedCode.Load(key); loaded == id {
 		return nil
 	}
-	result := sh.pendingLoads.DoChan(fmt.Sprint(key, id), func() (any, error) { // ends with the first caller's ctx
-		env := assemble.Env{Node: sh.self.ID} // Without a log, the process is not mistaken for one of the running version.
-		rolePlan, release, err := sh.loadStartablePlan(ctx, p, r, env)
-		if err != nil {
+	for ctx.Err() == nil {
+		result := sh.pendingLoads.DoChan(fmt.Sprint(key, id), func() (any, error) { // ends with the first caller's ctx
+			err := sh.tryLoad(ctx, p, r)
+			if err == nil {
+				sh.loadedCode.Store(key, id)
+			} else if ctx.Err() != nil {
+				err = errLoadAbandoned
+			}
 			return nil, err
+		})
+		select {
+		case shared := <-result:
+			if shared.Err != errLoadAbandoned {
+				return shared.Err
+			}
+		case <-ctx.Done():
 		}
-		defer release()
-		if err = assemble.LoadFunction(ctx, rolePlan, r.Name, env); err == nil {
-			sh.loadedCode.Store(key, id)
-		}
-		return nil, err
-	})
-	select {
-	case r := <-result:
-		return r.Err
-	case <-ctx.Done():
-		return context.Cause(ctx)
 	}
+	return context.Cause(ctx)
+}
+
+// tryLoad fetches and builds a version of a role, and loads its program once.
+func (sh *shipManager) tryLoad(ctx context.Context, p topology.Pipeline, r topology.Role) error {
+	env := assemble.Env{Node: sh.self.ID} // Without a log, the process is not mistaken for one of the running version.
+	rolePlan, release, err := sh.loadStartablePlan(ctx, p, r, env)
+	if err != nil {
+		return err
+	}
+	defer release()
+	return assemble.TryLoad(ctx, rolePlan, r.Name, env)
 }
 
 // forgetLoad makes the next checkLoad of a version load it again.

@@ -124,16 +124,16 @@ func BuildRole(p *plan.Plan, role string, env Env) (runner.Role, error) {
 	return b.result, nil
 }
 
-// LoadFunction loads a role's function once, without calling it, and returns why that fails. It does nothing for other roles.
-func LoadFunction(ctx context.Context, p *plan.Plan, name string, env Env) error {
-	if p.File().Roles[name].Function == nil {
+// TryLoad calls worker.TryLoad for the program or function of a role. It does nothing for other roles.
+func TryLoad(ctx context.Context, p *plan.Plan, name string, env Env) error {
+	if kind := p.Kind(name); kind != plan.KindProgram && kind != plan.KindWhole {
 		return nil
 	}
 	b := &roleBuilder{Env: env, plan: p, name: name}
 	if err := b.openProject(); err != nil {
 		return err
 	}
-	return worker.LoadFunction(ctx, b.programConfig())
+	return worker.TryLoad(ctx, b.programConfig())
 }
 
 // nameInPlan strips the "pipeline/" prefix from the name of a node's role.

@@ -90,6 +90,7 @@ type Admin struct {
 	tailer      tailer // streams records and log lines to clients
 	tokens      tokenStore
 	pollBatcher surveyBatcher // lets concurrent checks of whether a role's input has ended share one poll of all nodes
+	trialLoads  sync.Map      // *loadRequest -> context.CancelFunc, for each loadCall that this node is serving
 }
 
 // New returns the Admin of a node.
@@ -118,7 +119,7 @@ func (a *Admin) Answers() map[string]peers.Answer {
 		"quiesce": peers.Once(a.handleQuiesce), "forget": peers.Once(a.handleReset), "inspect": peers.Once(a.handleInspect),
 		"audit": peers.Once(a.handleAudit), endInputCall: peers.Once(a.handleEndInput), endedReportsCall: peers.Once(a.monitor.handleEndedReports),
 	}
-	handlers[loadCall] = peers.Once(a.handleLoad)
+	handlers[loadCall], handlers[cancelLoadsCall] = peers.Once(a.handleLoad), peers.Once(a.handleCancelLoads)
 	maps.Copy(handlers, a.cfg.Letters.Answers())
 	return handlers
 }

@@ -3,8 +3,9 @@ package admin
 // A version of a shipped role that cannot load must not replace one that works, so it is tried before it is proposed:
 //
 //  1. The node that got the revision requests a load of each changed role from all nodes that would run it.
-//  2. Each of those fetches the files, builds the environment, and loads the function in a process that gets no record.
+//  2. Each of those fetches the files, builds the environment, and loads the program in a process that gets no record.
 //  3. The first success lets the revision proceed. If every node fails, the revision is rejected.
+//  4. After a rejection, or if the client has gone, the loads that are still running are canceled.
 //
 // The Raft log is not involved. A lost leader, a lost node or an interrupted command therefore leaves the previous version in
 // place, and there is nothing to roll back. The other nodes switch once they have loaded the version too; see package runner.
@@ -12,8 +13,10 @@ package admin
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"errors"
 	"sync"
+	"time"
 
 	"weir/internal/failure/exitcode"
 	"weir/node/api"
@@ -21,12 +24,20 @@ import (
 	"weir/topology"
 )
 
-// loadCall is the peer call of step 1. Its response is why the role cannot load, or "".
-const loadCall = "ship/load"
+const (
+	// loadCall is the peer call of step 1. Its response is why the role cannot load, or "". A load outlasts an abandoned
+	// call, because the node needs its result if the revision proceeds.
+	loadCall = "ship/load"
+	// cancelLoadsCall is the peer call of step 4. Its argument is a loadRequest.CheckID.
+	cancelLoadsCall = "ship/cancel-loads"
+	// cancelLoadsTimeout limits how long a node that does not respond can delay a rejection.
+	cancelLoadsTimeout = 2 * time.Second
+)
 
 type loadRequest struct {
 	Pipeline topology.Pipeline `json:"pipeline"`
 	Role     string            `json:"role"`
+	CheckID  string            `json:"check_id"` // shared by the requests of one checkRolesLoad
 }
 
 // serveLoad lets a client wait for the loads, which may take longer than a plain request may. Apply then finds them done.
@@ -46,6 +57,7 @@ func (a *Admin) checkRolesLoad(ctx context.Context, p topology.Pipeline) (api.Lo
 	s := a.cfg.Consensus.State()
 	old, _ := s.Pipeline(p.Name)
 	p.Version = old.Version + 1
+	checkID := rand.Text()
 	for _, r := range p.Roles {
 		prev, _ := old.Role(r.Name)
 		if isRunning := prev.Spec == r.Spec && old.Bundle == p.Bundle && old.Failed == nil; isRunning || p.Owner != "" {
@@ -57,8 +69,9 @@ func (a *Admin) checkRolesLoad(ctx context.Context, p topology.Pipeline) (api.Lo
 				ids = append(ids, n.ID)
 			}
 		}
-		switch hasLoaded, err := a.awaitFirstLoad(ctx, ids, loadRequest{p, r.Name}); {
+		switch hasLoaded, err := a.awaitFirstLoad(ctx, ids, loadRequest{p, r.Name, checkID}); {
 		case err != nil:
+			peers.AskAll[struct{}](context.WithoutCancel(ctx), a.cfg.Peers, a.cfg.Peers.Roster(), cancelLoadsCall, checkID, cancelLoadsTimeout)
 			return loaded, err
 		case !hasLoaded && len(ids) > 0:
 			loaded.Unchecked = append(loaded.Unchecked, r.Name)
@@ -100,6 +113,10 @@ func (a *Admin) handleLoad(ctx context.Context, req loadRequest) (reason string,
 	if a.cfg.Runner.CheckLoad == nil {
 		return "", api.Unavailable.Errorf("node %s runs without --allow-exec", a.cfg.Self.ID)
 	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	a.trialLoads.Store(&req, cancel)
+	defer a.trialLoads.Delete(&req)
 	switch err := a.cfg.Runner.CheckLoad(ctx, req.Pipeline, r); {
 	case errors.Is(err, context.Canceled) || ctx.Err() != nil:
 		return "", api.ErrLeft
@@ -107,4 +124,14 @@ func (a *Admin) handleLoad(ctx context.Context, req loadRequest) (reason string,
 		return err.Error(), nil
 	}
 	return "", nil
+}
+
+// handleCancelLoads serves cancelLoadsCall.
+func (a *Admin) handleCancelLoads(_ context.Context, checkID string) (struct{}, error) {
+	for req, cancel := range a.trialLoads.Range {
+		if req.(*loadRequest).CheckID == checkID {
+			cancel.(context.CancelFunc)()
+		}
+	}
+	return struct{}{}, nil
 }

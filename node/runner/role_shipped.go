@@ -24,8 +24,9 @@ import (
 // by calling Config.Receive. The node therefore needs no pipeline file of its own. This file fetches such roles in the
 // background, and switches a running role over when a new version is shipped. Each version is tracked by a shipment.
 //
-// A version takes over only when its project is built and its function has loaded. Until then, and after a failure, its
-// shipment holds on to the last one that was ready, from which the role keeps running and restarts.
+// A version takes over only when its project is built and its program has loaded. Until then, and after a failure, its
+// shipment holds on to the last one that was ready, from which the role keeps running and restarts. A node that has no such
+// version, as after its own restart, leaves the role to the other nodes meanwhile.
 //
 // Except for Digests, only the goroutine of Runner.Run calls the Runner methods in this file.
 
@@ -39,6 +40,7 @@ type Maker = func(topology.Pipeline, topology.Role) (Role, error)
 var (
 	errStillFetching   = reasoncode.Errorf(reasoncode.AwaitingFiles, report.Arriving)
 	errStillBuilding   = reasoncode.Errorf(reasoncode.Building, "it is building the project's environment")
+	errStillLoading    = reasoncode.Errorf(reasoncode.AwaitingFiles, "it is checking that the program loads")
 	errProgramReplaced = errors.New("the pipeline has a different program for it")
 )
 
@@ -56,6 +58,7 @@ type shipment struct {
 	refs   atomic.Int32                // held by the runner and by each handler built from it
 
 	isBuilding atomic.Bool // Config.Receive has had to build the environment of a project
+	isLoading  atomic.Bool // Config.Receive has succeeded, and Config.CheckLoad has been called
 
 	// previous is the last version that was ready, or nil. releasePrevious drops the reference to it.
 	previous        *shipment
@@ -82,9 +85,9 @@ func (sh *shipment) lastReady() *shipment {
 	return sh.previous
 }
 
-// isStillPreparing reports whether err only means that a shipped role's files or environment are not there yet.
+// isStillPreparing reports whether err only means that a shipped role is still being fetched, built or loaded.
 func isStillPreparing(err error) bool {
-	return errors.Is(err, errStillFetching) || errors.Is(err, errStillBuilding)
+	return errors.Is(err, errStillFetching) || errors.Is(err, errStillBuilding) || errors.Is(err, errStillLoading)
 }
 
 // fetchResult is what Config.Receive returned.
@@ -106,6 +109,8 @@ func (sh *shipment) build(p topology.Pipeline, r topology.Role) (Role, error) {
 	switch res := sh.result.Load(); {
 	case res == nil && sh.isBuilding.Load():
 		return Role{}, errStillBuilding
+	case res == nil && sh.isLoading.Load():
+		return Role{}, errStillLoading
 	case res == nil:
 		return Role{}, errStillFetching
 	case res.err != nil:
@@ -206,7 +211,9 @@ func (rn *Runner) startShipment(ctx context.Context, p state.Pipeline, r topolog
 		for backoff := (wait.Backoff{Min: minFetchRetryDelay, Max: maxFetchRetryDelay}); ctx.Err() == nil; {
 			// p.Whole is the complete pipeline, including the roles that are still draining.
 			maker, release, err := rn.Receive(receiveCtx, p.Whole(), r)
-			if err == nil && replacesRole && p.Owner == "" { // A run, which has an Owner, never replaces a role.
+			if err == nil && p.Owner == "" { // A run, which has an Owner, is no service to protect.
+				sh.isLoading.Store(true)
+				wait.Notify(rn.reconcileDue)
 				if err = rn.CheckLoad(ctx, p.Whole(), r); err != nil {
 					release()
 				}

@@ -18,7 +18,7 @@ const Other Code = "other"
 
 // Reasons why a role is not running on a node that serves it.
 const (
-	AwaitingFiles     Code = "awaiting_files"     // The pipeline's shipped files have not reached the node yet.
+	AwaitingFiles     Code = "awaiting_files"     // The pipeline's shipped files have not reached the node, or not loaded, yet.
 	Building          Code = "building"           // The node is building the environment of the pipeline's project.
 	AwaitingPlacement Code = "awaiting_placement" // The leader has not chosen the nodes for the role's state yet.
 	Standby           Code = "standby"            // The role runs elsewhere, and the node may take it over later.
