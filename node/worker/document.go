@@ -173,14 +173,18 @@ func appendDocuments(docs []*documentMerger, r *stream.Record, d *Document, role
 // releaseDocuments returns documents to the pool. They must not be used afterwards.
 func releaseDocuments(docs []*documentMerger) {
 	for _, doc := range docs {
-		if len(doc.text) > maxPooledDocumentBytes || cap(doc.mergedText) > maxPooledDocumentBytes {
-			continue
-		}
-		doc.fields.Reset()
-		doc.merged.Reset()
-		*doc = documentMerger{fields: doc.fields, merged: doc.merged, mergedText: doc.mergedText}
-		documentPool.Put(doc)
+		doc.release()
 	}
+}
+
+func (doc *documentMerger) release() {
+	if len(doc.text) > maxPooledDocumentBytes || cap(doc.mergedText) > maxPooledDocumentBytes {
+		return
+	}
+	doc.fields.Reset()
+	doc.merged.Reset()
+	*doc = documentMerger{fields: doc.fields, merged: doc.merged, mergedText: doc.mergedText}
+	documentPool.Put(doc)
 }
 
 // emitterForResponses returns the emitter to which the responses to the document must go. The caller must call finish once the

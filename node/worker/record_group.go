@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"weir/internal/base/jsonl"
+	"weir/internal/worker/docmerge"
 	"weir/internal/worker/pool"
 	"weir/stream"
 )
@@ -24,9 +25,10 @@ type recordGroup struct {
 
 	records []stream.Record // in the form in which the program receives them
 	results []groupResult   // parallel to records
-	// docs has the parsed document of each record, into which the program's responses are merged if the role asks for
-	// that. It is parallel to records, or empty if docConfig is nil.
-	docs []*documentMerger
+	// docs has the document of each record, into which the program's responses are merged if the role asks for that. It is
+	// parallel to records, or empty if docConfig is nil.
+	docs  []groupDocument
+	texts docmerge.Block // parallel to docs, or empty without Document.Merge
 }
 
 // groupResult receives the outputs and the error of one record in a group.
@@ -60,16 +62,16 @@ func (g *recordGroup) tryAdd(ctx context.Context, i int) bool {
 	}
 	input, em := *r, g.parent.To(i)
 	if g.docConfig != nil {
-		docs, err := appendDocuments(g.docs, r, g.docConfig, g.role)
-		if err != nil || len(docs) != len(g.docs)+1 {
+		var storage [1]*documentMerger
+		docs, err := appendDocuments(storage[:0], r, g.docConfig, g.role)
+		defer releaseDocuments(docs)
+		if err != nil || len(docs) != 1 {
 			return false
 		}
-		doc := docs[len(g.docs)]
-		if input.Body, err = g.docConfig.request(ctx, doc, nil); err != nil {
+		if input.Body, err = g.docConfig.request(ctx, docs[0], nil); err != nil {
 			return false
 		}
-		g.docs = docs
-		em = doc.emitterForResponses(g.docConfig, g.role, input.Out, r.Body, em) // input.Out is the record's body, key and headers
+		g.addDocument(docs[0], r, em)
 	}
 	g.records = append(g.records, input)
 	g.results = append(g.results, groupResult{emitter: em, index: i})
@@ -93,7 +95,7 @@ func (g *recordGroup) flush(ctx context.Context, handle groupFunc) {
 			g.parent.Nack(res.index, res.err)
 		}
 	}
-	releaseDocuments(g.docs)
+	g.texts.Reset()
 	clear(g.records)
 	clear(g.docs)
 	clear(g.results)
@@ -101,6 +103,11 @@ func (g *recordGroup) flush(ctx context.Context, handle groupFunc) {
 }
 
 // To returns the emitter for the outputs of record i of the group.
-func (g *recordGroup) To(i int) stream.Emitter { return g.results[i].emitter }
+func (g *recordGroup) To(i int) stream.Emitter {
+	if g.docConfig != nil && g.docConfig.Merge {
+		return &g.docs[i]
+	}
+	return g.results[i].emitter
+}
 
 func (g *recordGroup) Nack(i int, err error) { g.results[i].err = err }

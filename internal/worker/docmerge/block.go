@@ -2,7 +2,7 @@ package docmerge
 
 import "weir/internal/base/jsonl"
 
-// A Block holds the documents of one record while they wait for their responses. It keeps only their text, which needs much
+// A Block holds the documents of a record or of a group while they wait for their responses. It keeps only their text, which needs much
 // less memory than an Object for each. A response that has only new fields is appended to that text, without parsing the
 // document again. The zero value is empty.
 type Block struct {
@@ -40,13 +40,11 @@ func (b *Block) Text(i int) []byte { return b.texts[i] }
 
 // AppendMerged appends document i with the fields of response.
 func (b *Block) AppendMerged(dst []byte, i int, response *Object) []byte {
-	text := b.Text(i)
-	if len(text) > len("{}") && len(response.members) > 0 && !b.mayOverwrite(response) {
-		b.encoded = response.AppendEncoded(b.encoded[:0])
-		return append(append(append(dst, text[:len(text)-1]...), ','), b.encoded[1:]...)
+	if b.CanAppend(i, response) {
+		return b.AppendWithFields(dst, i, response)
 	}
 	b.document.Reset()
-	b.document.AddMembers(text)
+	b.document.AddMembers(b.Text(i))
 	b.merged.CopyFrom(&b.document)
 	for _, m := range response.members {
 		b.merged.put(m)
@@ -56,6 +54,21 @@ func (b *Block) AppendMerged(dst []byte, i int, response *Object) []byte {
 	}
 	b.encoded = b.merged.AppendEncoded(b.encoded[:0])
 	return append(dst, b.encoded...)
+}
+
+// CanAppend reports whether AppendWithFields gives the merged document. Both may be called concurrently.
+func (b *Block) CanAppend(i int, response *Object) bool {
+	return len(b.Text(i)) > len("{}") && len(response.members) > 0 && !b.mayOverwrite(response)
+}
+
+// AppendWithFields appends document i, followed by the fields of response.
+func (b *Block) AppendWithFields(dst []byte, i int, response *Object) []byte {
+	text := b.Text(i)
+	dst = append(dst, text[:len(text)-1]...)
+	start := len(dst)
+	dst = append(dst, response.AppendEncoded(dst[start:])...)
+	dst[start] = ',' // in place of the response's opening brace
+	return dst
 }
 
 // mayOverwrite reports whether some document has a field of response.
