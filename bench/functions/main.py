@@ -20,6 +20,7 @@ from statistics import median
 from typing import Any
 
 import measure
+import plain_rows
 import tables
 import thumbnails
 import vectorized
@@ -40,7 +41,7 @@ class _Tool:
     command: list[str]
     runs: int
     variant: Variant | None = None  # only for weir
-    pipeline: str = ""  # only for weir, in a job over Parquet
+    pipeline: str = ""  # only for weir, in a job that is no Workload
     measurements: list[measure.Measurement] = field(default_factory=list)
 
 
@@ -86,7 +87,7 @@ def _run_once(workload: Workload, tool: _Tool, input_path: Path, checker: measur
         env = {**os.environ, "OMP_NUM_THREADS": "1", "ORT_DISABLE_TELEMETRY": "1", "PYTHONPATH": name}
         os.link(input_path, directory / "in.jsonl")
         if tool.variant:
-            _write_project(directory, workload.pipeline(tool.variant), tool.variant)
+            _write_project(directory, workload.pipeline(), tool.variant)
         try:
             tool.measurements.append(measure.run(tool.command, directory, env))
             checker.check(directory / "out.jsonl")
@@ -159,16 +160,20 @@ def _run_thumbnails(options: argparse.Namespace) -> None:
         _print_row(tool, pool)
 
 
-def _run_over_parquet(
-    tools: list[_Tool], write_input: Callable[[Path], None], output: str, check: Callable[[_Tool, Path], bool]
+def _run_over_file(
+    tools: list[_Tool],
+    write_input: Callable[[Path], None],
+    output: str,
+    check: Callable[[_Tool, Path], bool],
+    input_name: str = "in.parquet",
 ) -> None:
-    """Time tools that read in.parquet. check reports whether an output is right, and sees the first tool's first."""
+    """Time tools that read one file. check reports whether an output is right, and sees the first tool's first."""
     with tempfile.TemporaryDirectory() as inputs:
-        write_input(Path(inputs, "in.parquet"))
+        write_input(Path(inputs, input_name))
         for tool in tools * tools[0].runs:
             with tempfile.TemporaryDirectory() as name:
                 directory = Path(name)
-                os.link(Path(inputs, "in.parquet"), directory / "in.parquet")
+                os.link(Path(inputs, input_name), directory / input_name)
                 if tool.variant:
                     _write_project(directory, tool.pipeline, tool.variant)
                 try:
@@ -188,6 +193,24 @@ def _weir_tool(variant: Variant, pipeline: str, options: argparse.Namespace) -> 
     return _Tool(variant.name, command, options.runs, variant, pipeline)
 
 
+def _run_plain_rows(suffix: str, target: float, options: argparse.Namespace) -> None:
+    rows = round(plain_rows.ROWS * options.scale)
+    print(f"two fields merged into {rows:,} rows of in.{suffix}, on {CORES} processes", flush=True)
+    if not _is_installed("the job", ["orjson"]):
+        return
+    tools = [
+        _Tool("pool", [sys.executable, str(_SOURCE / "plain_rows.py"), str(CORES), suffix], options.runs),
+        _weir_tool(Variant("weir", target, uses_orjson=True), plain_rows.pipeline(suffix), options),
+    ]
+    digests = set()
+
+    def check(_tool: _Tool, path: Path) -> bool:
+        digests.add(plain_rows.digest(path))
+        return len(digests) == 1
+
+    _run_over_file(tools, partial(plain_rows.write_input, rows=rows), f"out.{suffix}", check, f"in.{suffix}")
+
+
 def _run_table(options: argparse.Namespace) -> None:
     rows = round(tables.ROWS * options.scale)
     print(f"two columns added to {rows:,} rows of Parquet, on {CORES} processes", flush=True)
@@ -195,8 +218,7 @@ def _run_table(options: argparse.Namespace) -> None:
         return
     tools = [
         _Tool("pool with pyarrow", [sys.executable, str(_SOURCE / "tables.py"), str(CORES)], options.runs),
-        _weir_tool(Variant("weir, tuned", 1.1, "block", True), tables.score_pipeline(CORES, is_tuned=True), options),
-        _weir_tool(Variant("weir", 2.2, "line", True), tables.score_pipeline(CORES, is_tuned=False), options),
+        _weir_tool(Variant("weir", 1.3, "line", True), tables.score_pipeline(CORES), options),
         _weir_tool(Variant("weir, table", 1.15, "table", True), tables.slices_pipeline(CORES, "score"), options),
         _weir_tool(Variant(_BAD_ROWS, None, "table", True), tables.slices_pipeline(CORES, "score_or_fail"), options),
     ]
@@ -211,7 +233,7 @@ def _run_table(options: argparse.Namespace) -> None:
         wanted = expected[0].filter([row % 100 > 0 for row in range(rows)]) if tool.name == _BAD_ROWS else expected[0]
         return bool(table.select(names).equals(wanted.select(names)))
 
-    _run_over_parquet(tools, lambda path: tables.write_orders(path, rows), "out.parquet", check)
+    _run_over_file(tools, lambda path: tables.write_orders(path, rows), "out.parquet", check)
 
 
 def _run_vectorized(job: vectorized.Job, options: argparse.Namespace) -> None:
@@ -232,7 +254,7 @@ def _run_vectorized(job: vectorized.Job, options: argparse.Namespace) -> None:
             expected.append(table)
         return bool(table.equals(expected[0]))
 
-    _run_over_parquet(tools, lambda path: job.write_input(path, options.scale), "out", check)
+    _run_over_file(tools, lambda path: job.write_input(path, options.scale), "out", check)
 
 
 def _run_sum(options: argparse.Namespace) -> None:
@@ -250,11 +272,12 @@ def _run_sum(options: argparse.Namespace) -> None:
         outputs.add(frozenset(tuple(json.loads(line).items()) for line in path.read_text().splitlines()))
         return len(outputs) == 1
 
-    _run_over_parquet(tools, lambda path: tables.write_requests(path, rows), "out.jsonl", check)
+    _run_over_file(tools, lambda path: tables.write_requests(path, rows), "out.jsonl", check)
 
 
 def _main() -> None:
     other_jobs: dict[str, Callable[[argparse.Namespace], None]] = {"thumbnail": _run_thumbnails, "table": _run_table}
+    other_jobs |= {"jsonl": partial(_run_plain_rows, "jsonl", 0.65), "csv": partial(_run_plain_rows, "csv", 0.75)}
     other_jobs |= {name: partial(_run_vectorized, job) for name, job in vectorized.JOBS.items()} | {"sum": _run_sum}
     functions = [workload.name or workload.function for workload in WORKLOADS] + list(other_jobs)
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.ArgumentDefaultsHelpFormatter)

@@ -59,20 +59,16 @@ def write_requests(path: Path, rows: int) -> None:
     import_module("pyarrow.parquet").write_table(table, path, row_group_size=122_880, compression="zstd")
 
 
-def score_pipeline(processes: int, is_tuned: bool) -> str:
-    """Return the pipeline file that adds two columns. A tuned one has body, blocks and the input's types."""
-    read: dict[str, object] = {"tap": {"file": "in.parquet"}}
+def score_pipeline(processes: int) -> str:
+    """Return the pipeline file that adds two columns."""
     work = {"function": "tasks.py:score", "output": "merge", "procs": processes, "interpreter": [sys.executable]}
-    sink = {"file": "out.parquet"}
-    if is_tuned:
-        read["records"], work["body"], sink["types"] = "block", "{text, ms}", "input"
-    roles = {"read": read, "work": work, "write": {"sink": sink}}
+    roles = {"read": {"tap": {"file": "in.parquet"}}, "work": work, "write": {"sink": {"file": "out.parquet"}}}
     return json.dumps({"pipeline": "bench", "graph": "read -> work -> write", "roles": roles})
 
 
 def slices_pipeline(processes: int, function: str) -> str:
     """Return the pipeline file that adds two columns, and differs from the plain one only by `records: table`."""
-    pipeline = json.loads(score_pipeline(processes, is_tuned=False))
+    pipeline = json.loads(score_pipeline(processes))
     pipeline["roles"]["read"]["records"] = "table"
     pipeline["roles"]["work"]["function"] = f"tasks.py:{function}"
     return json.dumps(pipeline)
@@ -81,7 +77,7 @@ def slices_pipeline(processes: int, function: str) -> str:
 def sum_pipeline() -> str:
     """Return the pipeline file that does what SUM_SQL does."""
     roles = {
-        "read": {"tap": {"file": "in.parquet", "columns": ["url", "bytes"]}},
+        "read": {"tap": {"file": "in.parquet"}},
         "total": {"aggregate": {"by": {"url": ".url"}, "into": {"hits": "count", "bytes": "sum(.bytes)"}}},
         "write": {"sink": {"file": "out.jsonl"}},
     }

@@ -28,6 +28,13 @@ def score(doc: Document) -> Document:
     return {"words": len(doc["text"].split()), "slow": doc["ms"] > 500}
 
 
+def measure(doc: Document) -> Document:
+    """Return two new fields for a row of JSON or of CSV, whose numbers are text."""
+    record_first_call()
+    words = doc["text"].count(" ") + 1
+    return {"words": words, "total": words + int(doc["ms"])}
+
+
 def score_or_fail(doc: Document) -> Document:
     """Do what score does, but fail for one row in a hundred."""
     if doc["id"] % 100 == 0:

@@ -19,7 +19,6 @@ class Variant:
     target: float | None  # the wanted time, relative to the pool
     records: str = "line"
     uses_orjson: bool = False
-    merges: bool = False  # score gets two fields of each row, and its result is merged into the row
 
 
 @dataclass(frozen=True)
@@ -42,7 +41,7 @@ class Workload:
                 ms, text = rng.choice([50, 50, 100, 100, 200, 800]), " ".join(rng.choices(words, k=10))
                 print(json.dumps({"id": number, "ms": ms, "text": text}), file=file)
 
-    def pipeline(self, variant: Variant) -> str:
+    def pipeline(self) -> str:
         """Return weir's pipeline file."""
         work: dict[str, object] = {
             "function": f"tasks.py:{self.function}",
@@ -51,10 +50,8 @@ class Workload:
         }
         if self.function == "embed":
             work["batch"] = {"lines": self.chunk_rows}
-        if variant.merges:
-            work.update(function="tasks.py:score", output="merge", body="{text, ms}")
         roles = {
-            "read": {"tap": {"file": "in.jsonl"}, "records": variant.records},
+            "read": {"tap": {"file": "in.jsonl"}},
             "work": work,
             "write": {"sink": {"file": "out.jsonl"}},
         }
@@ -62,28 +59,7 @@ class Workload:
 
 
 WORKLOADS = [
-    Workload(
-        "500,000 cheap rows",
-        "classify",
-        rows=500_000,
-        chunk_rows=2000,
-        variants=[
-            Variant("weir", 1.7),
-            Variant("weir, blocks", 1.15, records="block"),
-            Variant("weir, blocks, orjson", 0.75, records="block", uses_orjson=True),
-        ],
-    ),
-    Workload(
-        "500,000 cheap rows, merged in blocks with body",
-        "classify",
-        rows=500_000,
-        chunk_rows=2000,
-        variants=[
-            Variant("weir", None, records="block", merges=True),
-            Variant("weir, orjson", 0.7, records="block", merges=True, uses_orjson=True),
-        ],
-        name="merge",
-    ),
+    Workload("500,000 cheap rows", "classify", rows=500_000, chunk_rows=2000, variants=[Variant("weir", 1.7)]),
     Workload("ten rows", "classify", rows=10, chunk_rows=2000, variants=[Variant("weir", 1.3)], name="ten"),
     Workload("5,000 calls of 1 ms", "compute", rows=5000, chunk_rows=100, variants=[Variant("weir", 1.2)]),
     Workload(
