@@ -95,7 +95,7 @@ func (p *program) resolveFunction(cfg Config) error {
 		Args: cfg.Function.Args, VariableArgs: cfg.Function.VariableArgs, Threads: cfg.Function.Threads,
 		OutputFiles: cfg.OutputFiles, StdoutPipe: true, ReportsImports: true, ProjectDir: cfg.Function.ProjectDir,
 		HasResultPort: cfg.Function.HasResultPort, AlignsResults: cfg.getsDocumentBlocks(), Table: tableSettings(cfg, p.Attempts, p.Deadline),
-		Merges: cfg.Document != nil && cfg.Document.Merge, StopsAtBug: cfg.Function.StopsAtBug,
+		Merges: cfg.Document != nil && cfg.Document.Merge, StopsAtBug: cfg.Function.StopsAtBug, GivesBack: cfg.Procs != 1,
 	}
 	if cfg.Function.Shipped && !cfg.Function.CallerExplains {
 		settings.MissingFileHint = function.ShippedFileHint

@@ -300,3 +300,29 @@ func TestLoadMakesNoCall(t *testing.T) {
 		t.Errorf("got %v, want a failure to load", err)
 	}
 }
+
+// Slow calls among quick ones reach one pipe together. Each waits for the others, so all must get a process of their own.
+func TestWaitingRecordsAreGivenBack(t *testing.T) {
+	tier.Slow(t)
+	t.Parallel()
+	g := startFunctionRole(t, Config{Procs: 3}, `
+def f(n):
+    mark("calls")
+    if n in (2000, 2001, 2002):
+        mark("slow")
+        while os.path.getsize("slow") < 3: time.sleep(0.01)
+    return {"n": n}`)
+	bodies := make([]string, 3000)
+	for i := range bodies {
+		bodies[i] = strconv.Itoa(i)
+	}
+	b := g.call(1, bodies...)
+	for i := range bodies {
+		if outs := b.emitters[i].outs; len(outs) != 1 || string(outs[0].Body) != `{"n":`+bodies[i]+`}` || b.nacks[i] != nil {
+			t.Fatalf("record %d got %v and the error %v, want its own result", i, outs, b.nacks[i])
+		}
+	}
+	if made, counted := g.marks("calls"), g.Calls().Made; made != len(bodies) || counted != uint64(len(bodies)) {
+		t.Errorf("got %d calls, counted as %d, want %d", made, counted, len(bodies))
+	}
+}

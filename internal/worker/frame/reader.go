@@ -29,6 +29,7 @@ var errBadFrame = errors.New("printed a line that is not a valid response in mod
 type readerState struct {
 	line            []byte // the line being read
 	completedInRead int    // final responses since the last finishRead
+	lastID          uint64 // of the previous response
 	runner          runnerReport
 }
 
@@ -44,11 +45,16 @@ func (s *session) readResponses(ctx context.Context, stdout *pipereader.Reader) 
 		switch {
 		case jsonl.IsBlank(r.line):
 		case s.takesSlices() && bytes.HasPrefix(r.line, runnerPrefix):
-			err = s.handleSliceMessage(r.line, lines)
+			err = s.handleSliceMessage(ctx, r.line, lines)
 		case s.cfg.Runner != nil && bytes.HasPrefix(r.line, runnerPrefix):
-			err = s.handleRunnerMessage(r.line)
+			err = s.handleRunnerMessage(ctx, r.line)
 		case s.isLoadingFunction(): // A launcher or a start-up file of the interpreter has printed something.
 			_, _ = s.conn.NewGreetingLogger().Write(append(r.line, '\n'))
+		case s.cfg.Runner != nil && r.line[0] == shortFormPrefix:
+			var resp response
+			if resp, err = parseShortResponse(r.line, r.lastID); err == nil {
+				err = s.handleResponse(ctx, &resp)
+			}
 		default:
 			var resp *response
 			if resp, err = parseResponse(jsonl.Trim(r.line), scratch); err == nil {
@@ -117,6 +123,7 @@ func (s *session) readLine(lines *bufio.Reader) bool {
 // handleResponse emits a response's output, and ends the call if the response is its last. It returns an error only if the
 // response violates the protocol.
 func (s *session) handleResponse(ctx context.Context, resp *response) error {
+	s.reader.lastID = resp.ID
 	s.mu.Lock()
 	i := s.window.find(resp.ID) // stays valid, because only this goroutine removes calls
 	if i < 0 {

@@ -15,7 +15,8 @@ import (
 type request struct {
 	ID      uint64 `json:"id"`
 	Attempt int    `json:"attempt"`
-	Last    *bool  `json:"last,omitempty"` // only if the role passes records in batches: whether this record is the last of its batch
+	Last    *bool  `json:"last,omitempty"`   // only if the role passes records in batches: whether this record is the last of its batch
+	Pinned  bool   `json:"pinned,omitempty"` // only for a function; see give_back.go
 	content
 	Path      string `json:"path,omitempty"` // only for a function; see Attachment
 	Directory string `json:"directory,omitempty"`
@@ -43,12 +44,12 @@ type content struct {
 
 // writeRequest appends the line for a record to buf. last is the field of that name, and nil outside a batch. files may be
 // nil.
-func writeRequest(buf *bytes.Buffer, id uint64, r *stream.Record, last *bool, files *attachedFiles) {
+func writeRequest(buf *bytes.Buffer, id uint64, r *stream.Record, last *bool, files *attachedFiles, isPinned bool) {
 	if last == nil && files == nil && isSimpleRequest(r) {
-		buf.Write(appendSimpleRequest(buf.AvailableBuffer(), id, r))
+		buf.Write(appendSimpleRequest(buf.AvailableBuffer(), id, r, isPinned))
 		return
 	}
-	req := request{ID: id, Attempt: r.Attempt, Last: last}
+	req := request{ID: id, Attempt: r.Attempt, Last: last, Pinned: isPinned}
 	if r.Parts == nil {
 		req.content = newContent(&r.Out)
 	}
@@ -68,15 +69,19 @@ func writeRequest(buf *bytes.Buffer, id uint64, r *stream.Record, last *bool, fi
 // isSimpleRequest reports whether a record has nothing but text. Unicode's line separators are left to encoding/json,
 // which escapes them, because some programs split their input there.
 func isSimpleRequest(r *stream.Record) bool {
-	hasOnlyBody := r.Parts == nil && r.Key == nil && len(r.Header) == 0
-	return hasOnlyBody && utf8.Valid(r.Body) &&
+	return hasOnlyBody(r) && utf8.Valid(r.Body) &&
 		!bytes.Contains(r.Body, []byte("\u2028")) && !bytes.Contains(r.Body, []byte("\u2029"))
 }
 
+func hasOnlyBody(r *stream.Record) bool { return r.Parts == nil && r.Key == nil && len(r.Header) == 0 }
+
 // appendSimpleRequest is the fast path for encoding the request of such a record.
-func appendSimpleRequest(dst []byte, id uint64, r *stream.Record) []byte {
+func appendSimpleRequest(dst []byte, id uint64, r *stream.Record, isPinned bool) []byte {
 	dst = strconv.AppendUint(append(dst, `{"id":`...), id, 10)
 	dst = strconv.AppendInt(append(dst, `,"attempt":`...), int64(r.Attempt), 10)
+	if isPinned {
+		dst = append(dst, `,"pinned":true`...)
+	}
 	return append(rawjson.Normal.AppendQuoted(append(dst, `,"body":`...), r.Body), "}\n"...)
 }
 

@@ -39,7 +39,7 @@ func FuzzSimpleRequest(f *testing.F) {
 		if err := enc.Encode(request{ID: 7, Attempt: 1, content: newContent(&r.Out)}); err != nil {
 			t.Fatal(err)
 		}
-		if got := appendSimpleRequest(nil, 7, &r); isSimpleRequest(&r) && string(got) != want.String() {
+		if got := appendSimpleRequest(nil, 7, &r, false); isSimpleRequest(&r) && string(got) != want.String() {
 			t.Errorf("got %q, want %q", got, &want)
 		}
 	})

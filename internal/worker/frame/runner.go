@@ -6,6 +6,7 @@ package frame
 //	{"runner":"imported","modules":[MODULE...]}             before ready, or before the response of the importing call
 //	{"runner":"read","read":NOTICE}                         likewise, for a file, a package or a variable
 //	{"runner":"ready"}                                      the function is loaded; no record is sent before
+//	{"runner":"returned","from":ID}                         see give_back.go
 //	{"runner":"closed"}                                     after the end of the input, every close has succeeded
 //	{"runner":"failed","error":TRACEBACK}                   instead of ready or closed
 //
@@ -61,6 +62,7 @@ type runnerReport struct {
 	Error       string          `json:"error"`
 	Modules     []Module        `json:"modules"`
 	Read        readlist.Notice `json:"read"`
+	From        uint64          `json:"from"`
 }
 
 // The reasons to kill a process that is loading.
@@ -69,7 +71,7 @@ var (
 	errNotNeeded = errors.New("the function is no longer needed")
 )
 
-func (s *session) handleRunnerMessage(line []byte) error {
+func (s *session) handleRunnerMessage(ctx context.Context, line []byte) error {
 	report := s.reader.runner
 	if err := json.Unmarshal(line, &report); err != nil {
 		return err
@@ -82,6 +84,10 @@ func (s *session) handleRunnerMessage(line []byte) error {
 	}
 	if report.Event == "read" {
 		s.cfg.Runner.Reads.Add(report.Read)
+		return nil
+	}
+	if report.Event == "returned" {
+		s.takeBack(ctx, report.From)
 		return nil
 	}
 	s.reader.runner = report

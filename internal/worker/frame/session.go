@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -40,6 +41,8 @@ type session struct {
 	bytesPrinted int64 // at the last tick, if the function works on files
 	loadDeadline *proc.Deadline
 	ticker       *time.Timer // calls onTick; nil unless it is running
+
+	owesResumeLine bool // the runner has given records back; see give_back.go
 }
 
 // Serve implements pool.Session.
@@ -161,25 +164,31 @@ func (s *session) write(t pool.Task, files *attachedFiles, skip int) bool {
 	taskOffset := s.conn.WatchedStdin.BytesWritten() - int64(skip)
 	s.requestBuf.Reset()
 	var slice []byte // A task has at most one.
+	isRunner, maxBodyBytes := s.cfg.Runner != nil, int64(s.cfg.MaxOutput)
+	isPinned := isRunner && (!t.IsMovable() || files != nil)
 	for i := range t.Records {
 		r := &t.Records[i]
 		s.lastID++
 		c := call{Task: t.Slice(i, i+1), id: s.lastID, cost: s.cost(r, minCost), stdinOffset: taskOffset, files: files}
-		c.isRetry = r.Attempt > 1
+		c.isRetry, c.isPinned = r.Attempt > 1, isPinned
 		var last *bool
 		if s.cfg.Batched { // The records of a batch are read together or not at all.
 			last = new(i == len(t.Records)-1)
 		} else {
 			c.stdinOffset += int64(s.requestBuf.Len())
 		}
-		if s.takesSlices() {
+		switch {
+		case s.takesSlices():
 			slice = s.writeSliceRequest(&c)
-		} else {
-			writeRequest(&s.requestBuf, c.id, r, last, files)
-			s.maxBodyBytes.Store(max(s.maxBodyBytes.Load(), int64(s.cfg.MaxResponseSize(r))))
+		case isRunner && !isPinned && hasShortForm(r):
+			writeShortRequest(&s.requestBuf, r)
+		default:
+			writeRequest(&s.requestBuf, c.id, r, last, files, isPinned)
+			maxBodyBytes = max(maxBodyBytes, int64(s.cfg.MaxResponseSize(r)))
 		}
 		added = append(added, c)
 	}
+	s.maxBodyBytes.Store(max(s.maxBodyBytes.Load(), maxBodyBytes))
 	t.Done()
 	s.mu.Lock()
 	s.window.add(added)
@@ -187,10 +196,14 @@ func (s *session) write(t pool.Task, files *attachedFiles, skip int) bool {
 	if s.ticker == nil {
 		s.ticker = time.AfterFunc(proc.TickOf(s.cfg.Deadline), s.onTick)
 	}
+	requests := s.requestBuf.Bytes()[skip:]
+	if s.owesResumeLine {
+		requests, s.owesResumeLine = slices.Concat(resumeLine, requests), false
+	}
 	s.mu.Unlock()
 	clear(added)
 	s.newCalls = added
-	_, err := s.conn.WatchedStdin.Write(s.requestBuf.Bytes()[skip:])
+	_, err := s.conn.WatchedStdin.Write(requests)
 	if err == nil && slice != nil { // The record stays valid, because no response can precede the last of these bytes.
 		_, err = s.conn.WatchedStdin.Write(slice)
 	}

@@ -100,10 +100,10 @@ type sliceMessage struct {
 }
 
 // handleSliceMessage handles any message of a runner that takes slices. output has the bytes that follow the line.
-func (s *session) handleSliceMessage(line []byte, output *bufio.Reader) error {
+func (s *session) handleSliceMessage(ctx context.Context, line []byte, output *bufio.Reader) error {
 	var m sliceMessage
 	if err := json.Unmarshal(line, &m); err != nil || m.ID == 0 {
-		return s.handleRunnerMessage(line)
+		return s.handleRunnerMessage(ctx, line)
 	}
 	s.mu.Lock()
 	i := s.window.find(m.ID)

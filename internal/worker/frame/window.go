@@ -15,6 +15,7 @@ type call struct {
 	cost        int            // bytes that it counts against pool.MaxInFlightBytes
 	stdinOffset int64          // position of its first byte in the input of its process
 	files       *attachedFiles // nil unless the function works on files
+	isPinned    bool           // its runner may not give it back
 	callOutput
 	callTimes
 }

@@ -83,6 +83,8 @@ type Settings struct {
 	Merges bool `json:"merges"`
 	// StopsAtBug means that an undefined name stops the run: the response has the field bug, or a slice is unusable.
 	StopsAtBug bool `json:"stops_at_bug"`
+	// GivesBack means that the role has other processes, so that a runner returns the requests that wait behind a long call.
+	GivesBack bool `json:"gives_back"`
 	// Table, if not nil, means that each request is followed by a slice of a table. Only Python can take those.
 	Table *TableSettings `json:"table"`
 }

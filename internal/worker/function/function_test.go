@@ -390,9 +390,14 @@ func runCommand(t *testing.T, cmd *exec.Cmd, requests string) (stdout, stderr st
 
 // describeResponses returns the responses for each ID, in the notation of exchange.
 func describeResponses(t *testing.T, stdout string) map[int][]string {
-	responses := make(map[int][]string)
+	responses, lastID := make(map[int][]string), 0
 	for line := range strings.Lines(stdout) {
 		if line == "\n" || strings.HasPrefix(line, runnerPrefix) {
+			continue
+		}
+		if body, isShort := strings.CutPrefix(line, "+"); isShort {
+			lastID++
+			responses[lastID] = append(responses[lastID], "out "+strings.TrimSuffix(body, "\n"), "done")
 			continue
 		}
 		var r struct {
@@ -404,6 +409,7 @@ func describeResponses(t *testing.T, stdout string) map[int][]string {
 		if err := json.Unmarshal([]byte(line), &r); err != nil || len(r.Error) > 4<<10 {
 			t.Fatalf("the response %.200q is invalid or too long: %v", line, err)
 		}
+		lastID = r.ID
 		add := func(text string) { responses[r.ID] = append(responses[r.ID], text) }
 		switch {
 		case r.Body != nil:

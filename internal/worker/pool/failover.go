@@ -57,6 +57,19 @@ func (p *Pool) failOver(ctx context.Context, s *slot, f failedTask) {
 	})
 }
 
+// Requeue starts a goroutine that gives movable tasks, which a process has not started, to whichever process has space.
+func (p *Pool) Requeue(ctx context.Context, tasks []Task) {
+	p.failovers.Go(func() {
+		for _, t := range tasks {
+			select {
+			case p.sharedTasks <- t:
+			case <-ctx.Done():
+				t.NackAll(context.Cause(ctx))
+			}
+		}
+	})
+}
+
 // forwardTasks retires a slot. It passes all its tasks to successor, until ctx is done.
 func (q *Queue) forwardTasks(ctx context.Context, successor *slot) {
 	q.pool.log.Warn("a process keeps failing, so another takes over its keys", "slot", q.slot.index, "successor", successor.index)

@@ -74,6 +74,9 @@ func (t *Task) Slice(from, to int) Task {
 // Context returns the context with which the task was submitted.
 func (t *Task) Context() context.Context { return t.callerCtx }
 
+// IsMovable reports whether any process may get the task.
+func (t *Task) IsMovable() bool { return t.isMovable }
+
 // isBatch reports whether the task comes from SubmitBatch.
 func (t *Task) isBatch() bool { return t.countBatch != nil }
 

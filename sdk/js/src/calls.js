@@ -40,6 +40,7 @@ const FURTHER_RESULT = "+";
  * @property {boolean} reports_imports
  * @property {boolean} aligns_results
  * @property {boolean} merges
+ * @property {boolean} gives_back
  */
 
 /** Handles the requests of one process. */

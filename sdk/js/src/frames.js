@@ -15,6 +15,11 @@ const OUTPUT_FD = 4;
 const MAX_UNWRITTEN_MS = 10;
 // Heartbeats are at least this far apart, so that a tight loop may ask for them.
 const HEARTBEAT_MS = 20;
+// A request that has waited this long for synchronous calls goes back to weir, once the current call has returned.
+const GIVE_BACK_MS = 100;
+// internal/worker/frame explains these, in short_form.go and give_back.go.
+const SHORT_FORM = "+";
+const RESUME_LINE = "-";
 
 /**
  * A record, as weir sends it.
@@ -22,6 +27,7 @@ const HEARTBEAT_MS = 20;
  * @property {number} id
  * @property {number} attempt
  * @property {boolean} [last]
+ * @property {boolean} [pinned] No other process may get the record.
  * @property {string} [body]
  * @property {string} [path] With `input: path`, instead of the body.
  * @property {string} [directory] With `output: files`.
@@ -37,25 +43,39 @@ let isConcurrent = false;
  * Calls handle with each request, which is one frame or the frames of a batch, and cancel with the ID of each call that
  * weir finds overdue. Resolves at the end of the input.
  * @param {{handle: (frames: Frame[]) => void, cancel: (id: number) => void}} handlers
+ * @param {boolean} givesBack The role has other processes.
  * @returns {Promise<void>}
  */
-export function readRequests({ handle, cancel }) {
+export function readRequests({ handle, cancel }, givesBack) {
   const input = new Socket({ fd: INPUT_FD, readable: true, writable: false }).setEncoding("utf8");
   let partialLine = "";
   /** @type {Frame[]} */
   const batch = [];
+  let lastId = 0;
+  let isDiscarding = false;
   input.on("data", (/** @type {string} */ text) => {
     const lines = text.split("\n");
     lines[0] = partialLine + lines[0];
     partialLine = lines.pop() ?? "";
     writeAt = performance.now() + MAX_UNWRITTEN_MS;
+    const giveBackAt = givesBack ? performance.now() + GIVE_BACK_MS : Infinity;
     for (const line of lines) {
+      if (line === RESUME_LINE) {
+        isDiscarding = false;
+        continue;
+      }
       /** @type {Frame | {cancel: number}} */
-      const frame = JSON.parse(line);
+      const frame = line[0] === SHORT_FORM ? { id: lastId + 1, attempt: 1, body: line.slice(1) } : JSON.parse(line);
       if ("cancel" in frame) {
         cancel(frame.cancel);
         continue;
       }
+      lastId = frame.id;
+      if (!frame.pinned && !isDiscarding && !isConcurrent && performance.now() >= giveBackAt) {
+        isDiscarding = true;
+        report("returned", { from: frame.id });
+      }
+      if (isDiscarding && !frame.pinned) continue;
       batch.push(frame);
       if (frame.last ?? true) handle(batch.splice(0));
     }

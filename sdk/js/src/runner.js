@@ -41,7 +41,7 @@ export async function main(settings, importPorts) {
   }
   report("ready");
 
-  await serve(new Caller(target.workerFunction, settings, columns));
+  await serve(new Caller(target.workerFunction, settings, columns), settings.gives_back);
 
   const errors = [];
   for (const close of target.closeFunctions()) {
@@ -59,11 +59,13 @@ export async function main(settings, importPorts) {
 /**
  * Resolves once the input has ended, and every call is complete or cancelled.
  * @param {Caller} caller
+ * @param {boolean} givesBack
  */
-async function serve(caller) {
+async function serve(caller, givesBack) {
   /** @type {Map<number, Promise<unknown>>} */
   const calls = new Map();
-  await readRequests({
+  /** @type {Parameters<typeof readRequests>[0]} */
+  const handlers = {
     handle(frames) {
       const { id } = frames[0];
       const call = caller.handle(frames).then(() => calls.delete(id), crash);
@@ -75,7 +77,8 @@ async function serve(caller) {
       // The call may have started promises that it will now never await. Nothing shows which call a promise is from.
       process.off("unhandledRejection", printRejection).on("unhandledRejection", printRejection);
     },
-  });
+  };
+  await readRequests(handlers, givesBack);
   await Promise.all(calls.values());
   flush();
 }

@@ -9,12 +9,13 @@ import inspect
 import os
 import types
 from collections.abc import AsyncIterator, Callable, Coroutine, Generator, Iterator
+from itertools import count
 from time import monotonic
 from typing import NamedTuple
 
-from ._codec import Decoder, decode_lines, encode, frame_hint, to_list
+from ._codec import Decoder, bytes_decoder, decode_lines, encode, frame_hint, to_list
 from ._failures import format_error, has_class_name, is_bug
-from ._frames import Channel, Frame, Heartbeat, to_os_path
+from ._frames import Block, Channel, Frame, Heartbeat, short_frame, to_os_path
 from ._loader import Target
 from ._settings import Settings
 from .worker import BadDocument, Context
@@ -84,6 +85,38 @@ class Caller:
             self._channel.complete(frame, self._encode(result))
         except BaseException as error:
             self._fail(frames, error)
+        return None
+
+    def handle_block(self, block: Block) -> Call | None:
+        """Do what begin does for each request of a block that is not given back. Return a call that suspends."""
+        channel, function, encode_result = self._channel, self._target.function, self._encode
+        take_body, decode = block.unstarted.popleft, bytes_decoder(block.decode)
+        outputs: list[str] = []  # For the requests just before the current one.
+        for frame_id in count(block.first_id):
+            try:
+                body = take_body()
+                document = decode(body)
+            except IndexError:
+                break
+            except (ValueError, RecursionError):
+                rest = self.handle([frame := short_frame(frame_id, body)], block.decode)
+            else:
+                try:
+                    result = function(document)
+                    if type(result) is dict:
+                        outputs.append(encode_result(result))
+                        if monotonic() >= channel.write_at:
+                            channel.complete_before(frame_id + 1, outputs)
+                        continue
+                except BaseException as error:
+                    channel.complete_before(frame_id, outputs)
+                    self._fail([short_frame(frame_id, body)], error)
+                    continue
+                rest = self._finish_call(frame := short_frame(frame_id, body), result, document, block.decode)
+            channel.complete_before(frame_id, outputs)
+            if not run_until_suspended(rest):
+                return Call(frame, rest)
+        channel.complete_before(frame_id, outputs)
         return None
 
     async def _finish_call(self, frame: Frame, result: object, document: object, decode: Decoder) -> None:

@@ -56,6 +56,11 @@ def _decode_with_orjson(text: str) -> object:
         return decode_exactly(text)
 
 
+def bytes_decoder(decode: Decoder) -> Callable[[bytes], Any]:
+    """Return the fastest form of decode for UTF-8. It may raise ValueError for a document that decode accepts."""
+    return orjson.loads if decode is _decode_with_orjson else lambda data: decode(data.decode())
+
+
 def decode_if_reproducible(text: str) -> object:
     """Return the value of a document if orjson is installed and encodes it as the same text, and otherwise None."""
     try:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import _thread
 import io
 import json
 import os
@@ -13,13 +14,13 @@ from collections import deque
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from json.encoder import encode_basestring as quote
-from time import monotonic
-from typing import BinaryIO, TypedDict
+from time import monotonic, sleep
+from typing import BinaryIO, NamedTuple, TypedDict
 
 from ._codec import Decoder, decode_exactly, decoder_for, encode
 
 _STDOUT_PIPE_FD = 3
-_READ_BYTES = 1 << 16
+_READ_BYTES = 1 << 18
 # A slice has megabytes. With the default of 64 KiB, both processes would wake up for each such amount.
 _SLICE_PIPE_BYTES = 1 << 20
 # Responses share a write, because a system call costs more than a small function. They are written once they
@@ -27,6 +28,11 @@ _SLICE_PIPE_BYTES = 1 << 20
 _MAX_UNWRITTEN_SECONDS = 0.01
 # Heartbeats are at least this far apart, so that a tight loop may ask for them.
 _HEARTBEAT_SECONDS = 0.02
+# A request that has waited for one to two such periods goes back to weir. A pipe normally has 32 ms of work at most.
+_GIVE_BACK_SECONDS = 0.1
+# internal/worker/frame explains these, in short_form.go and give_back.go.
+_SHORT_FORM = b"+"
+_RESUME_LINE = b"-"
 
 
 class Crash(TypedDict):
@@ -51,6 +57,7 @@ class Frame(TypedDict, total=False):
     id: int
     attempt: int
     last: bool
+    pinned: bool  # No other process may get the record.
     body: str
     path: str  # With `input: path`, instead of the body.
     directory: str  # With `output: files`.
@@ -59,6 +66,20 @@ class Frame(TypedDict, total=False):
     header: dict[str, str]
     cancel: int
     is_cancelled: bool  # The runner adds this key once it has responded to a cancel. Nothing more may be sent then.
+
+
+class Block(NamedTuple):
+    """Consecutive requests in the short form."""
+
+    first_id: int
+    size: int
+    unstarted: deque[bytes]  # The caller takes bodies from the left, and the watchdog from the right.
+    decode: Decoder
+
+
+def short_frame(frame_id: int, body: bytes) -> Frame:
+    """Return the usual form of a request in the short form."""
+    return {"id": frame_id, "attempt": 1, "body": body.decode()}
 
 
 def to_os_path(text: str) -> str:
@@ -103,30 +124,95 @@ class Channel:
         # Makes the decoder of their bodies. It gets the data with those, or None if some came with an earlier read.
         self.adapt_decoder: Callable[[Decoder, bytes | None], Decoder] | None = None
         self._batch: list[Frame] = []  # The frames of an incomplete batch.
+        self.forms_blocks = False  # The function takes nothing but a document.
+        self.gives_back = False  # The role has other processes.
+        self.block: Block | None = None  # Takes the place of requests, if the last read had nothing else.
+        self._last_id = 0
+        self._may_give_back = False  # The last read had no pinned request, and nothing was given back since.
+        self._is_discarding = False
+        self._has_watchdog = False
+        self._read_lock = threading.Lock()  # Keeps the watchdog out while the fields above change.
         self._unparsed = bytearray()
         self._slice_input: BinaryIO | None = None
         self._unwritten: list[str] = []
-        self._write_at = 0.0
+        self.write_at = 0.0  # When the unwritten responses are due.
         self.lock = threading.RLock()  # Serializes writes, since any thread may send a heartbeat.
 
-    def read(self) -> bool:
-        """Read once, and queue the requests that are then complete. Return False at the end of the input."""
-        data = os.read(self.input_fd, _READ_BYTES)
-        self._unparsed += data
-        if b"\n" not in data:
-            return bool(data)
-        end = self._unparsed.rindex(b"\n")
-        lines = bytes(self._unparsed[:end])
-        del self._unparsed[: end + 1]
-        decode: Decoder = decode_exactly if self._batch else decoder_for(lines)
-        decode_body = self.adapt_decoder(decode, None if self._batch else lines) if self.adapt_decoder else decode
-        for frame in decode("[" + lines.decode().replace("\n", ",") + "]"):
+    def read(self, is_sequential: bool = False) -> bool:
+        """Read once, and queue the requests that are then complete. Return False at the end of the input.
+
+        If the caller makes one call at a time, the requests may be queued as a block, and may be given back.
+        """
+        with self._read_lock:
+            self.block, self._may_give_back = None, False
+            data = os.read(self.input_fd, _READ_BYTES)
+            self._unparsed += data
+            if b"\n" not in data:
+                return bool(data)
+            end = self._unparsed.rindex(b"\n")
+            lines = bytes(self._unparsed[:end])
+            del self._unparsed[: end + 1]
+            previous_id, self._may_give_back = self._last_id, is_sequential and self.gives_back
+            self._queue(lines, is_sequential and self.forms_blocks)
+            self._may_give_back &= not self._is_discarding
+            if self._may_give_back and not self._has_watchdog and self._last_id > previous_id + 1:
+                self._has_watchdog = True
+                _thread.start_new_thread(self._watch_queue, ())  # Unlike a Thread, it is invisible to the user's code.
+        self.write_at = monotonic() + _MAX_UNWRITTEN_SECONDS
+        return True
+
+    def _queue(self, data: bytes, allows_block: bool) -> None:
+        decode: Decoder = decode_exactly if self._batch else decoder_for(data)
+        decode_body = self.adapt_decoder(decode, None if self._batch else data) if self.adapt_decoder else decode
+        if allows_block and data.startswith(_SHORT_FORM) and not self._is_discarding:
+            bodies = data[1:].split(b"\n" + _SHORT_FORM)
+            if len(bodies) > data.count(b"\n"):  # All lines have the short form.
+                self.block = Block(self._last_id + 1, len(bodies), deque(bodies), decode_body)
+                self._last_id += len(bodies)
+                return
+        for line in data.split(b"\n"):
+            if line == _RESUME_LINE:
+                self._is_discarding = False
+                continue
+            frame = short_frame(self._last_id + 1, line[1:]) if line.startswith(_SHORT_FORM) else decode(line.decode())
+            self._last_id = frame.get("id", self._last_id)
+            if "pinned" in frame:
+                self._may_give_back = False
+            elif self._is_discarding and "id" in frame:
+                continue
             self._batch.append(frame)
             if frame.get("last", True):
                 self.requests.append((self._batch, decode_body))
                 self._batch = []
-        self._write_at = monotonic() + _MAX_UNWRITTEN_SECONDS
-        return True
+
+    def end_sequential_calls(self) -> None:
+        """Give nothing back from now on, and move the rest of the block to requests."""
+        with self._read_lock:
+            self._may_give_back = False
+            if block := self.block:
+                first_id = block.first_id + block.size - len(block.unstarted)  # The watchdog has taken all, or none.
+                for frame_id, body in enumerate(block.unstarted, first_id):
+                    self.requests.append(([short_frame(frame_id, body)], block.decode))
+
+    def _watch_queue(self) -> None:
+        """Give back the requests that wait behind a long call. This runs in its own thread until the process ends."""
+        while True:
+            last_id = self._last_id
+            sleep(_GIVE_BACK_SECONDS)
+            if self._read_lock.acquire(blocking=False):  # Otherwise the process is waiting for input.
+                with suppress(OSError, ValueError):  # The main thread finds out itself that the output is closed.
+                    if self._may_give_back and last_id == self._last_id:
+                        self._give_back()
+                self._read_lock.release()
+
+    def _give_back(self) -> None:
+        first_id, unstarted = self._last_id + 1, self.block.unstarted if self.block else self.requests
+        with suppress(IndexError):  # Each pop is atomic, so either this thread or the caller gets a request.
+            while True:
+                unstarted.pop()
+                first_id -= 1
+        self._may_give_back, self._is_discarding = False, True
+        self.report("returned", **{"from": first_id})
 
     def read_slice(self) -> tuple[Frame, bytes] | None:
         """Return a request and the slice that follows it, or None at the end of the input. This replaces read."""
@@ -150,13 +236,22 @@ class Channel:
     def complete(self, frame: Frame, body: str) -> None:
         """Ack a record, with its last output."""
         self._unwritten.append(f'{{"id":{frame["id"]},"body":{quote(body)},"done":true}}\n')
-        if monotonic() >= self._write_at:
+        if monotonic() >= self.write_at:
             self.flush()
+
+    def complete_before(self, next_id: int, bodies: list[str]) -> None:
+        """Ack the records just before an ID, each with its only output, and empty the list."""
+        if bodies:
+            bodies[0] = f'{{"id":{next_id - len(bodies)},"body":{quote(bodies[0])},"done":true}}'
+            self._unwritten.append("\n+".join(bodies) + "\n")  # The others have the short form.
+            bodies.clear()
+            if monotonic() >= self.write_at:
+                self.flush()
 
     def respond(self, frame: Frame, **fields: str | bool) -> None:
         """Send a response with the given fields."""
         self._unwritten.append(encode({"id": frame["id"], **fields}) + "\n")
-        if monotonic() >= self._write_at:
+        if monotonic() >= self.write_at:
             self.flush()
 
     def report(self, event: str, **fields: object) -> None:
@@ -175,7 +270,7 @@ class Channel:
             self._output.write("".join(self._unwritten[:count]).encode())
             del self._unwritten[:count]
             self._output.flush()
-            self._write_at = monotonic() + _MAX_UNWRITTEN_SECONDS
+            self.write_at = monotonic() + _MAX_UNWRITTEN_SECONDS
 
 
 class Heartbeat:

@@ -94,6 +94,7 @@ async def _serve(channel: Channel, shutdown: Shutdown, settings: Settings) -> No
         from ._map_calls import make_caller
 
         caller = make_caller(target, channel, settings)
+    channel.forms_blocks, channel.gives_back = not target.takes_context, settings["gives_back"]
     if columns:
         codec = import_module("._exact_numbers" if columns["only_numbers"] else "._parquet_values", __package__)
         channel.adapt_decoder, caller.encode_result = codec.make_decoder_adapter(columns), codec.encode_row
@@ -149,17 +150,27 @@ def _fail_to_load(channel: Channel, error: BaseException, settings: Settings) ->
 
 def _serve_synchronously(channel: Channel, caller: Caller) -> Call | None:
     """Handle requests one by one. Return the first call that suspends, or None at the end of the input."""
-    while channel.read():
-        while channel.requests:
-            frames, decode = channel.requests.popleft()
-            coroutine = caller.begin(frames, decode)
-            if coroutine and not run_until_suspended(coroutine):
-                if "last" not in frames[0]:  # weir sends no second slow record until it knows that calls overlap.
-                    channel.respond(frames[0], concurrent=True)
-                    channel.flush()
-                return Call(frames[0], coroutine)
+    while channel.read(is_sequential=True):
+        if call := caller.handle_block(channel.block) if channel.block else _handle_queued(channel, caller):
+            channel.end_sequential_calls()
+            if "last" not in call.frame:  # weir sends no second slow record until it knows that calls overlap.
+                channel.respond(call.frame, concurrent=True)
+                channel.flush()
+            return call
         channel.flush()
     return None
+
+
+def _handle_queued(channel: Channel, caller: Caller) -> Call | None:
+    """Handle the queued requests that are not given back, up to the first call that suspends, and return that."""
+    while True:
+        try:
+            frames, decode = channel.requests.popleft()
+        except IndexError:
+            return None
+        coroutine = caller.begin(frames, decode)
+        if coroutine and not run_until_suspended(coroutine):
+            return Call(frames[0], coroutine)
 
 
 async def _close(target: Target) -> list[str]:

@@ -50,4 +50,5 @@ class Settings(TypedDict):
     aligns_results: bool
     stops_at_bug: bool
     merges: bool
+    gives_back: bool
     table: TableSettings | None
