@@ -2,6 +2,8 @@ package jq
 
 // In jq, every string is greater than every number, "95" is greater than "1200", and "2" * 3 is "222". For a line that was made
 // from CSV or other text, none of that is ever meant. This file makes such a filter fail.
+//
+// Taps spell NaN and infinity as strings. A filter of any line fails where jq's rules would give those a wrong result.
 
 import (
 	"fmt"
@@ -12,22 +14,40 @@ import (
 // takes the least or the greatest of such strings. Call it before the first Machine.Run.
 func (p *Program) RejectTextAsNumber() { p.rejectsTextAsNumber = true }
 
-// TextAsNumberRemedy ends the error for a string that is used as a number.
-const TextAsNumberRemedy = "list its column under numbers of csv or parse, or convert it with tonumber"
+// textAsNumberRemedy ends the error for a string that is used as a number.
+const textAsNumberRemedy = "list its column under numbers of csv or parse, or convert it with tonumber"
+
+// nonFiniteRemedy ends the error for a NaN or an infinity that is used as a number.
+const nonFiniteRemedy = "JSON has NaN and infinity only as text, so select or replace such values first"
+
+// negativeInfinity is the only such string whose order is wrong. As in SQL, NaN and Infinity are greater than every number.
+const negativeInfinity = "-Infinity"
+
+func isNonFiniteText(text string) bool {
+	return text == "NaN" || text == "Infinity" || text == negativeInfinity
+}
 
 // rejectText makes the current Run fail because it has done action with text, if the program rejects that. try cannot catch it.
 func (m *Machine) rejectText(action, text string) {
-	if m.program.rejectsTextAsNumber && m.textAsNumberErr == nil {
-		m.textAsNumberErr = fmt.Errorf("the text %.40q is %s: %s", text, action, TextAsNumberRemedy)
+	switch {
+	case m.textAsNumberErr != nil:
+	case text == negativeInfinity, action == actionMultiplied && isNonFiniteText(text):
+		m.textAsNumberErr = fmt.Errorf("the text %q is %s: %s", text, action, nonFiniteRemedy)
+	case m.program.rejectsTextAsNumber:
+		m.textAsNumberErr = fmt.Errorf("the text %.40q is %s: %s", text, action, textAsNumberRemedy)
 	}
 }
 
-const actionOrdered = "compared with a number"
+const (
+	actionOrdered    = "compared with a number"
+	actionMultiplied = "multiplied"
+)
 
 // checkRepeated is called with a string that is multiplied. One that the filter itself contains is padding, as in "0" * 3.
 func (m *Machine) checkRepeated(text string) {
-	if _, isNumeric := parseNumericText(text); isNumeric && !strings.Contains(m.program.filters[m.currentFilter].text, `"`+text+`"`) {
-		m.rejectText("multiplied", text)
+	_, isNumeric := parseNumericText(text)
+	if (isNumeric || isNonFiniteText(text)) && !strings.Contains(m.program.filters[m.currentFilter].text, `"`+text+`"`) {
+		m.rejectText(actionMultiplied, text)
 	}
 }
 
@@ -38,14 +58,17 @@ func checkRanked[T string | []byte](m *Machine, text T) {
 	}
 }
 
-// CheckRanked reports whether the string v, an output of the latest Run, may compete for a minimum or a maximum. If it may
-// although it looks like a number, that may log a warning.
-func (m *Machine) CheckRanked(v Value) bool {
+// CheckRanked returns a remedy unless the string v, an output of the latest Run, may compete for a minimum or a maximum. If it
+// may although it looks like a number, that may log a warning.
+func (m *Machine) CheckRanked(v Value) (remedy string) {
+	if string(v.innerText()) == negativeInfinity {
+		return nonFiniteRemedy
+	}
 	if _, isNumeric := parseNumericText(v.innerText()); isNumeric && m.program.rejectsTextAsNumber {
-		return false
+		return textAsNumberRemedy
 	}
 	m.warnIfNumericValue(v)
-	return true
+	return ""
 }
 
 func (m *Machine) checkRankedValue(v Value) {

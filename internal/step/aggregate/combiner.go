@@ -353,8 +353,10 @@ func (c *Combiner) stagePairs(ctx context.Context, i int, keys []jq.Value) error
 	}
 	maxPairBytes := min(maxValueBytes, maxArrayBytes/column.maxPairs-1)
 	for _, key := range c.pairKeys {
-		if key.Kind() == jq.String && !c.machine.CheckRanked(key) {
-			return fmt.Errorf("%s got %s, %s", column.displayExpr(), excerpt(key), rankedTextProblem)
+		if key.Kind() == jq.String {
+			if remedy := c.machine.CheckRanked(key); remedy != "" {
+				return fmt.Errorf("%s got %s, %s%s", column.displayExpr(), excerpt(key), rankedTextProblem, remedy)
+			}
 		}
 		c.jsonBuf = key.AppendCompact(c.jsonBuf[:0])
 		keyBytes := len(c.jsonBuf)
@@ -422,8 +424,8 @@ func (c *Combiner) initState(s *funcState, f aggregateFunc, v jq.Value) (problem
 			s.number = decimal{small: bucket}
 		}
 	case kind == jq.String && isMinOrMax:
-		if !c.machine.CheckRanked(v) {
-			return rankedTextProblem
+		if remedy := c.machine.CheckRanked(v); remedy != "" {
+			return rankedTextProblem + remedy
 		}
 		c.updateTexts = v.AppendKey(c.updateTexts)
 		if s.text = c.updateTexts[start:]; len(s.text) > maxValueBytes {
@@ -438,7 +440,7 @@ func (c *Combiner) initState(s *funcState, f aggregateFunc, v jq.Value) (problem
 	return ""
 }
 
-const rankedTextProblem = "which would be ranked as text: " + jq.TextAsNumberRemedy
+const rankedTextProblem = "which would be ranked as text: "
 
 // excerpt returns the start of a value's JSON, for an error message.
 func excerpt(v jq.Value) string {
