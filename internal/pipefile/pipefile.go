@@ -29,6 +29,7 @@ import (
 	"weir/internal/configkey"
 	"weir/internal/connector/http"
 	"weir/internal/connector/kinds"
+	"weir/internal/connector/text"
 	"weir/internal/failure/breaker"
 	"weir/internal/pipefile/roleversion"
 	"weir/internal/step"
@@ -142,6 +143,8 @@ type Role struct {
 
 	// GetsTextColumns is set by plan.Resolve for a step downstream of CSV or parse, whose values have no types.
 	GetsTextColumns bool `json:",omitempty"`
+	// FunctionFields is set by plan.Resolve for a lookup and for a converter of slices, which both read typed columns.
+	FunctionFields text.FunctionFields `json:",omitzero"`
 
 	// Feeds describes, for a stateful step, how event time advances in each upstream role. plan.Resolve sets it.
 	Feeds map[string]window.Feed `json:",omitempty"`

@@ -48,6 +48,9 @@ func Resolve(f *pipefile.File) error {
 			r.Feeds = p.upstreamFeeds(name) // for each upstream role that feeds the step, how its event time advances
 		}
 		r.GetsTextColumns = r.Step != nil && textFeeds[name]
+		if r.Step != nil && r.Step.Lookup != nil || p.ConvertsSlices(name) {
+			r.FunctionFields = p.functionFieldsOf(name)
+		}
 		if r.tapTraits.Schedule.Cron != "" {
 			f.Pipeline.Schedule = r.tapTraits.Schedule
 		}

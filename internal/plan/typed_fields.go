@@ -6,7 +6,9 @@ import (
 	"slices"
 
 	"weir/internal/connector/text"
+	"weir/internal/expr/jq"
 	"weir/internal/step"
+	"weir/internal/step/lookup"
 	"weir/internal/worker/callfilter"
 	"weir/internal/worker/function"
 )
@@ -49,30 +51,60 @@ func (p *Plan) FileTapsWithTypes(name string) []string {
 
 // functionFieldsOf returns the fields of a role's rows that may reach a function without their types. It errs towards more
 // fields, since a program or a filter that cannot be analyzed may pass on any, also under another name.
-func (p *Plan) functionFieldsOf(role string) (fields text.FunctionFields) {
+func (p *Plan) functionFieldsOf(role string) text.FunctionFields {
 	functions := slices.DeleteFunc(slices.Clone(p.names), func(name string) bool { return !p.role(name).needsColumnTypes() })
-	leadsToFunction, visited := p.index.Upstream(nil, functions...), make(map[string]bool)
-	readsParquet := p.role(role).Tap == nil || p.role(role).readsFiles() // A role that is no tap converts slices.
-	for queue := []string{role}; len(queue) > 0; queue = queue[1:] {
-		for _, e := range p.index.Out(queue[0]) {
+	leadsToFunction := p.index.Upstream(nil, functions...)
+	areTypesKnown := p.role(role).readsFiles() || p.ConvertsSlices(role) // A runner is told only the types of those.
+	ofInput := make(map[string]text.FunctionFields)
+	var ofOutput func(role string) text.FunctionFields
+	ofOutput = func(role string) (fields text.FunctionFields) {
+		for _, e := range p.index.Out(role) {
 			to := p.role(e.To)
-			if visited[e.To] || !to.needsColumnTypes() && !leadsToFunction[e.To] {
-				continue
+			if _, isVisited := ofInput[e.To]; !isVisited && (to.needsColumnTypes() || leadsToFunction[e.To]) {
+				ofInput[e.To] = text.FunctionFields{All: true} // for a loop back to the role
+				ofInput[e.To] = to.functionFieldsOfInput(ofOutput(e.To), areTypesKnown)
 			}
-			visited[e.To] = true
-			if readsParquet && to.keepsValues() {
-				queue = append(queue, e.To)
-				continue
-			}
-			names, isKnown := to.usedFields()
-			fields.Names = append(fields.Names, names...)
-			fields.All = fields.All || !isKnown && !to.forwardsFields()
-			if to.forwardsFields() {
-				queue = append(queue, e.To)
-			}
+			fields.All, fields.Names = fields.All || ofInput[e.To].All, append(fields.Names, ofInput[e.To].Names...)
 		}
+		slices.Sort(fields.Names)
+		fields.Names = slices.Compact(fields.Names)
+		return fields
+	}
+	return ofOutput(role)
+}
+
+// functionFieldsOfInput returns the fields of a role's input that it or a later function may get without their types, given
+// those of its output.
+func (r *roleInfo) functionFieldsOfInput(later text.FunctionFields, areTypesKnown bool) text.FunctionFields {
+	if areTypesKnown && r.keepsValues() {
+		return later
+	}
+	var filter string // a filter whose output goes on with the names of its fields
+	if r.Step != nil {
+		filter = r.Step.JQ
+	} else if areTypesKnown && r.needsColumnTypes() {
+		filter = r.Body
+	}
+	used, isUseKnown := r.usedFields()
+	fields := text.FunctionFields{All: true}
+	if moved, isKnown := jq.MovedFields(filter); filter != "" && isKnown {
+		fields = text.FunctionFields{All: later.All, Names: slices.Concat(later.Names, moved)}
+	} else if r.forwardsFields() {
+		fields = text.FunctionFields{All: later.All, Names: slices.Concat(later.Names, used)}
+	}
+	if isUseKnown && !r.forwardsFields() {
+		return text.FunctionFields{Names: slices.DeleteFunc(slices.Clone(used), func(name string) bool { return !fields.Has(name) })}
 	}
 	return fields
+}
+
+// withLookupFunctionFields returns the settings of a step, in which a lookup knows whether a function may get its rows.
+func (r *roleInfo) withLookupFunctionFields() step.Settings {
+	settings := *r.Step
+	if settings.Lookup != nil {
+		settings.Lookup = lookup.WithFunctionFields(*settings.Lookup, r.FunctionFields)
+	}
+	return settings
 }
 
 // keepsValues reports whether a role is a function that gets each column of Parquet with its type.
@@ -82,7 +114,7 @@ func (r *roleInfo) keepsValues() bool {
 
 // ConverterTextConfig returns the configuration with which a converter of slices reads their rows.
 func (p *Plan) ConverterTextConfig(name string) text.Config {
-	return text.WithFunctionFields(text.Config{}, p.functionFieldsOf(name))
+	return text.WithFunctionFields(text.Config{}, p.role(name).FunctionFields)
 }
 
 // usedFields returns the fields from which a role builds its calls or its outputs, if a filter shows that these are all.

@@ -55,9 +55,11 @@ func (r *Reader) watchText(c *columnReader, column string) {
 	}
 }
 
-// watchNumbers runs the tap's text.TypeCheck at the first inexact value of c, and sets r.valueErr if that fails.
+// watchNumbers runs the tap's text.TypeCheck at the first inexact value of c. It sets r.valueErr if that fails, or if the value
+// is a NaN or an infinity that may reach a function without its type.
 func (r *Reader) watchNumbers(c *columnReader, column *schemaNode, isInexact func(value []byte) bool) {
-	if text.TypeCheckOf(r.in.Text) == nil {
+	mayLoseType := text.MayLoseType(r.in.Text, column.name)
+	if text.TypeCheckOf(r.in.Text) == nil && !mayLoseType {
 		return
 	}
 	render, isChecked := c.renderJSON, false
@@ -65,13 +67,15 @@ func (r *Reader) watchNumbers(c *columnReader, column *schemaNode, isInexact fun
 		rendered := render(dst, raw)
 		if value := rendered[len(dst):]; !isChecked && isInexact(value) {
 			isChecked, r.valueErr = true, cmp.Or(r.valueErr, r.checkTypes([]*schemaNode{column}, true))
-			if r.valueErr == nil && isQuoted(value) && text.MayLoseType(r.in.Text, column.name) {
-				text.WarnOfNonFinite(r.in.Text, column.name)
+			if r.valueErr == nil && isQuoted(value) && mayLoseType {
+				r.valueErr = fmt.Errorf("%s: %w", r.in.Name, text.NonFiniteError(column.name, value, nonFiniteRemedy))
 			}
 		}
 		return rendered
 	}
 }
+
+const nonFiniteRemedy = "let the column reach the function from a tap, past no program and no step that renames it or computes with it"
 
 // checkTypes runs the tap's text.TypeCheck, if it has one, for some top-level columns.
 func (r *Reader) checkTypes(columns []*schemaNode, hasInexactValue bool) error {

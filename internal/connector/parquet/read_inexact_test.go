@@ -5,9 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
-	"regexp"
-	"slices"
 	"strings"
 	"testing"
 
@@ -85,24 +82,20 @@ func TestTypesAreCheckedForTheFileAndForEachInexactColumn(t *testing.T) {
 	}
 }
 
-func TestNaNThatMayBeRenamedIsReportedOncePerColumn(t *testing.T) {
-	file := fileWithRows(t, inexactColumns, "{}", inexactRow, inexactRow)
+func TestNaNThatMayLoseItsTypeIsRejected(t *testing.T) {
+	file := fileWithRows(t, inexactColumns, "{}", inexactRow)
 	for _, c := range []struct {
 		fields text.FunctionFields
-		want   []string
+		want   string
 	}{
-		{text.FunctionFields{All: true}, []string{"column=nan", "column=nested"}},
-		{text.FunctionFields{Names: []string{"nan", "fine"}}, []string{"column=nan"}},
-		{text.FunctionFields{}, nil},
+		{text.FunctionFields{All: true}, `"nan" has the value NaN,`},
+		{text.FunctionFields{Names: []string{"nested"}}, `"nested" has the value -Infinity,`},
+		{text.FunctionFields{Names: []string{"fine", "long", "word"}}, "<nil>"},
 	} {
-		var log bytes.Buffer
-		cfg := text.WithFunctionFields(text.WithSharedWarnings(text.Config{Log: slog.New(slog.NewTextHandler(&log, nil))}), c.fields)
-		cfg = text.WithTypeCheck(cfg, func(string, []byte, bool) error { return nil })
-		for range 2 {
-			taptest.Must(io.ReadAll(NewReader(Input{File: bytes.NewReader(file), Size: int64(len(file)), Text: cfg})))
-		}
-		if got := regexp.MustCompile(`column=\w+`).FindAllString(log.String(), -1); !slices.Equal(got, c.want) {
-			t.Errorf("%+v: got warnings of %q, want %q", c.fields, got, c.want)
+		cfg := text.WithFunctionFields(text.Config{}, c.fields)
+		lines, err := io.ReadAll(NewReader(Input{File: bytes.NewReader(file), Size: int64(len(file)), Text: cfg}))
+		if !strings.Contains(fmt.Sprint(err), c.want) || bytes.Contains(lines, []byte("NaN")) != (err == nil) {
+			t.Errorf("%+v: got %s and %v, want %s", c.fields, lines, err, c.want)
 		}
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"weir/internal/configkey"
 	"weir/internal/connector"
 	"weir/internal/connector/store"
+	"weir/internal/connector/text"
 	"weir/stream"
 )
 
@@ -46,9 +47,10 @@ type Lookup struct {
 	column  string
 }
 
-// NewLookup returns a Lookup that searches by the given column. It does not connect until the first Select.
-func NewLookup(s *LookupSettings, column string) (*Lookup, error) {
-	src, err := newDataSource(Config{URL: string(s.URL), Table: s.Table}, "weir lookup")
+// NewLookup returns a Lookup that searches by the given column. It does not connect until the first Select. fields are
+// the columns that a function may get.
+func NewLookup(s *LookupSettings, column string, fields text.FunctionFields) (*Lookup, error) {
+	src, err := newDataSource(Config{URL: string(s.URL), Table: s.Table, text: text.WithFunctionFields(text.Config{}, fields)}, "weir lookup")
 	// Each transaction sets a savepoint, to which filterValidKeys rolls back after a failed statement.
 	return &Lookup{session{dataSource: src, setupSQL: "; SAVEPOINT lookup", txTimeout: responseTimeout}, column}, err
 }
@@ -102,8 +104,11 @@ func (l *Lookup) query(ctx context.Context, texts []string, yield func(textIndex
 			values := result.Values()
 			// The extra last column is k.n, the index of the matching key, counted from 1.
 			n := parseInt(string(values[len(encoder)]))
-			row, _ := encoder.appendRow(nil, values) // Only a tap rejects values.
-			if err := yield(keys[n-1].index, row); err != nil {
+			row, err := encoder.appendRow(nil, values)
+			if err == nil {
+				err = yield(keys[n-1].index, row)
+			}
+			if err != nil {
 				return err // The session closes its connection, which discards the remaining rows.
 			}
 		}

@@ -121,6 +121,11 @@ func (e rowEncoder) selectList() (list []string) {
 	return list
 }
 
+// numberArrayOIDs are the array types whose items may be NaN or infinity. to_json quotes those, and no others.
+var numberArrayOIDs = []uint32{pgtype.Float4ArrayOID, pgtype.Float8ArrayOID, pgtype.NumericArrayOID}
+
+const nonFiniteRemedy = "replace the value in a view or a query"
+
 // appendRow appends a row to b as a JSON object. The values are in the text format of Postgres, and nil is NULL.
 func (e rowEncoder) appendRow(b []byte, values [][]byte) ([]byte, error) {
 	for i := range e {
@@ -132,8 +137,9 @@ func (e rowEncoder) appendRow(b []byte, values [][]byte) ([]byte, error) {
 		case format == formatNumber && v[len(v)-1] <= '9':
 			b = append(b, v...)
 		case format == formatNumber && e[i].reachesFunction:
-			return nil, configErrorf("the column %s has the value %s, which a function would get as text: to accept that, "+
-				"set input: json on the function, or else replace the value in a view or a query", e[i].name, v)
+			return nil, text.NonFiniteError(e[i].name, v, nonFiniteRemedy)
+		case e[i].reachesFunction && slices.Contains(numberArrayOIDs, e[i].typeOID) && bytes.Contains(v, []byte(`"`)):
+			return nil, text.NonFiniteError(e[i].name, bytes.Split(v, []byte(`"`))[1], nonFiniteRemedy)
 		case format == formatBool && v[0] == 't':
 			b = append(b, "true"...)
 		case format == formatBool:

@@ -200,7 +200,7 @@ func testLetterCaseOfColumns(d *testDatabase) {
 	}
 	settings := &LookupSettings{URL: connector.URL("postgres://reader:hidden@" + d.server.Addr + "/postgres"), Table: "spelled"}
 	for column, want := range map[string]string{"ID": `{"Id":7,`, "ab": `it has the columns "Ab" and "AB", which both match "ab"`} {
-		lookup, err := NewLookup(settings, column)
+		lookup, err := NewLookup(settings, column, text.FunctionFields{})
 		d.must(err)
 		var got string
 		if err := lookup.Select(d.Context(), []string{"7"}, func(_ int, row []byte) error { got = string(row); return nil }); err != nil {
@@ -213,8 +213,8 @@ func testLetterCaseOfColumns(d *testDatabase) {
 }
 
 func testNaNBeforeAFunctionIsRejected(d *testDatabase) {
-	d.exec(`CREATE TABLE inexact (n bigint PRIMARY KEY, nan float8, long numeric, word text);
-		INSERT INTO inexact VALUES (1, 'NaN', 1.234567890123456789, 'NaN')`)
+	d.exec(`CREATE TABLE inexact (n bigint PRIMARY KEY, nan float8, long numeric, word text, list real[]);
+		INSERT INTO inexact VALUES (1, 'NaN', 1.234567890123456789, 'NaN', '{1,-Infinity}')`)
 	for _, cfg := range []Config{{Table: "inexact"}, {Query: "TABLE inexact"}} {
 		cfg.text = text.WithFunctionFields(text.Config{}, text.FunctionFields{Names: []string{"long", "word"}})
 		d.openAndRead(cfg, nil, 1)
@@ -225,8 +225,17 @@ func testNaNBeforeAFunctionIsRejected(d *testDatabase) {
 			_, _, err = d.readLines(r, 1)
 			r.Close()
 		}
-		if want := "the column nan has the value NaN"; !strings.Contains(fmt.Sprint(err), want) || stream.ExitCode(err) != 78 {
+		if want := `"nan" has the value NaN`; !strings.Contains(fmt.Sprint(err), want) || stream.ExitCode(err) != 78 {
 			d.Errorf("got %v, want exit code 78 and %q", err, want)
+		}
+	}
+	settings := &LookupSettings{URL: connector.URL("postgres://reader:hidden@" + d.server.Addr + "/postgres"), Table: "inexact"}
+	for column, want := range map[string]string{"nan": "has the value NaN,", "list": "has the value -Infinity,", "word": "<nil>"} {
+		lookup, err := NewLookup(settings, "n", text.FunctionFields{Names: []string{column}})
+		d.must(err)
+		err = lookup.Select(d.Context(), []string{"1"}, func(int, []byte) error { return nil })
+		if lookup.Close(); !strings.Contains(fmt.Sprint(err), want) || err != nil && stream.ExitCode(err) != 78 {
+			d.Errorf("a lookup whose column %s reaches a function got %v, want %s", column, err, want)
 		}
 	}
 }

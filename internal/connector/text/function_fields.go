@@ -3,13 +3,22 @@ package text
 // JSON has neither NaN nor decimals, so a function gets those exactly only if its runner knows the types of the columns. This
 // file has what a tap with typed columns needs in order to notice that it does not.
 
-import "slices"
+import (
+	"bytes"
+	"fmt"
+	"slices"
+
+	"weir/stream"
+)
 
 // FunctionFields says which top-level fields of a tap's rows may reach a function without their types.
 type FunctionFields struct {
 	All   bool
 	Names []string // ignored if All is set
 }
+
+// Has reports whether a field is among f.
+func (f FunctionFields) Has(name string) bool { return f.All || slices.Contains(f.Names, name) }
 
 // WithFunctionFields returns a copy of c with those fields.
 func WithFunctionFields(c Config, fields FunctionFields) Config {
@@ -18,19 +27,12 @@ func WithFunctionFields(c Config, fields FunctionFields) Config {
 }
 
 // MayLoseType reports whether a column is among the FunctionFields of c.
-func MayLoseType(c Config, column string) bool {
-	return c.functionFields.All || slices.Contains(c.functionFields.Names, column)
-}
+func MayLoseType(c Config, column string) bool { return c.functionFields.Has(column) }
 
-// columnWarning is a key of Config.warned.
-type columnWarning struct{ column string }
-
-// WarnOfNonFinite logs, once for each column of a tap, that a role before a function may have renamed a NaN's column.
-func WarnOfNonFinite(c Config, column string) {
-	if _, isRepeated := WithSharedWarnings(c).warned.LoadOrStore(columnWarning{column}, true); !isRepeated {
-		Logger(c).Warn("a function gets NaN or infinity as text if its column is renamed", "column", column,
-			"remedy", "keep the name of the column on the way to the function")
-	}
+// NonFiniteError returns the error for a NaN or an infinity in a column of which MayLoseType is true.
+func NonFiniteError(column string, value []byte, remedy string) error {
+	return &stream.ConfigError{Err: fmt.Errorf("the column %.60q has the value %s, which a function may get as text: %s, "+
+		"or to accept the text, set input: json on the function", column, bytes.Trim(value, `"`), remedy)}
 }
 
 // A TypeCheck returns an error if a function downstream lacks the types of some columns of a Parquet file. schema has the

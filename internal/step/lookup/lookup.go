@@ -37,6 +37,14 @@ type Spec struct {
 	Refresh time.Duration `json:",omitempty"`
 
 	upserted *[]text.UpsertedField // a pointer, so that Specs stay comparable
+	// reachesFunction is set if a function may get the rows. It would take their NaN and infinity for text.
+	reachesFunction bool
+}
+
+// WithFunctionFields returns a copy of s for a step whose outputs reach a function in those fields.
+func WithFunctionFields(s Spec, fields text.FunctionFields) *Spec {
+	s.reachesFunction = fields.Has(s.Into)
+	return &s
 }
 
 // WithUpsertedFields returns a copy of s that rejects a file whose header or schema lacks one of the fields.
@@ -90,7 +98,7 @@ func Open(s *Spec, dir string, maxRecordBytes int, log *slog.Logger) (Table, err
 	var source databaseTable
 	switch {
 	case s.Postgres != nil:
-		source, err = postgres.NewLookup(s.Postgres, s.Column())
+		source, err = postgres.NewLookup(s.Postgres, s.Column(), text.FunctionFields{All: s.reachesFunction})
 	case s.SQLite != nil:
 		source, err = sqlite.NewLookup(s.Path(dir), s.SQLite.Table, s.Column())
 	default:

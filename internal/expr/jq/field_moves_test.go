@@ -1,0 +1,60 @@
+package jq
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+)
+
+func TestMovedFields(t *testing.T) {
+	const unknown = "any field"
+	for filter, want := range map[string]string{
+		`.`:                                    "",
+		`select(.a > 0) | del(.b) | {a, c}`:    "",
+		`{a: .a, b: .c, d: (.e * 2), f: [.f]}`: "c e f",
+		`{(.a): .a}`:                           "a",
+		`.a = .b | .c |= floor | .d += .e`:     "b c d e",
+		`. + {a: (.b | floor)} + .c`:           "b c",
+		`.a as $x | .b = $x`:                   "a",
+		`if .a then .b = .c elif .d then {e: .f} else ., .g end`: "c f g",
+		`.a | to_entries`:             "a",
+		`{a}.a`:                       "a",
+		`{a} | .a`:                    "a",
+		`{row: .}`:                    unknown,
+		`{a} | {row: .}`:              unknown,
+		`. as $row | .a = $row.b`:     unknown,
+		`.[] |= tostring`:             unknown,
+		`with_entries(.key += "")`:    unknown,
+		`.a = .[.b]`:                  unknown,
+		`def del(f): {b: f}; del(.a)`: unknown,
+	} {
+		names, isKnown := MovedFields(filter)
+		got := strings.Join(names, " ")
+		if !isKnown {
+			got = unknown
+		}
+		if got != want {
+			t.Errorf("%s moves %q, want %q", filter, got, want)
+		}
+	}
+}
+
+func TestNonFiniteTextIsNotMisusedAsNumber(t *testing.T) {
+	for filter, fails := range map[string]bool{
+		`.nan * 2`: true, `2 * .low`: true, `.low > 0`: true, `0 < .low`: true, `[.low, 1] | max`: true, `[1, .low] | sort`: true,
+		`reduce 1 as $n (.nan; . * 2)`: true, `reduce 1 as $n (.low; . > 0)`: true,
+		`.nan > 0`: false, `.high > 0`: false, `.low == 0`: false, `.low < "a"`: false, `"NaN" * 2`: false,
+	} {
+		program, err := Compile(filter)
+		if err != nil {
+			t.Fatal(err)
+		}
+		m := program.NewMachine(1 << 20)
+		if err := m.Load([]byte(`{"nan":"NaN","low":"-Infinity","high":"Infinity"}`)); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := m.Run(t.Context(), 0); strings.Contains(fmt.Sprint(err), nonFiniteRemedy) != fails {
+			t.Errorf("%s: got %v, want an error: %v", filter, err, fails)
+		}
+	}
+}
