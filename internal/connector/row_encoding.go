@@ -1,6 +1,7 @@
 package connector
 
 import (
+	"encoding/json"
 	"io"
 	"log/slog"
 )
@@ -114,6 +115,7 @@ type InputTable struct {
 
 	// The fields below are apart from Schema, because a data directory stores its digest.
 	LegacyTimestamps []string          // the paths of the timestamps that have only a converted type
-	LostTypes        map[string]string // by column, a type that Schema cannot express
+	LostTypes        map[string]string // by column, a type that the sink cannot write
+	ArrowTraits      json.RawMessage   `json:",omitempty"` // by path, what the sink copies from Arrow's schema
 	Sums             []string          // the names that an aggregate has given to its sums, on the way to the sink
 }

@@ -52,7 +52,8 @@ func (r *Reader) Describe() ([]connector.InputTable, error) {
 	if schema == nil {
 		return nil, err
 	}
-	table := connector.InputTable{Name: r.in.Name, Schema: schema, LegacyTimestamps: r.root.legacyTimestampPaths(""), LostTypes: r.lostTypes()}
+	table := connector.InputTable{Name: r.in.Name, Schema: schema, LegacyTimestamps: r.root.legacyTimestampPaths("")}
+	r.describeArrowTypes(&table)
 	return []connector.InputTable{table}, nil
 }
 
@@ -68,7 +69,7 @@ func (e *fileEncoding) ChooseSchema(lines [][]byte, inputs []connector.InputTabl
 			return err
 		}
 		e.inferChangedColumns(root, lines)
-		if err := e.keepArrowTypes(root, tables, inputs, log); err != nil {
+		if err := e.rejectLostTypes(root, inputs); err != nil {
 			return err
 		}
 		e.setSchema(e.withOverrides(root))
@@ -93,7 +94,11 @@ func (e *fileEncoding) inferChangedColumns(root *fieldSchema, lines [][]byte) {
 		}
 	}
 	for i, f := range root.Fields {
-		if own := linesByField[f.Name]; !fitsAll([]*fieldSchema{f}, own) {
+		own := linesByField[f.Name]
+		if fitsAll([]*fieldSchema{f}, own) {
+			continue
+		}
+		if f.setTraits("", nil); !fitsAll([]*fieldSchema{f}, own) { // A role may have changed only the length of a list.
 			root.Fields[i] = combineField(new(fieldSchema), e.observeLines(own).field(f.Name), e.earlier.field(f.Name))
 		}
 	}
@@ -136,6 +141,10 @@ func parseInputTable(input connector.InputTable) *fieldSchema {
 		}
 		root.markLegacyTimestamps("", paths)
 	}
+	var traitsByPath map[string]arrowTraits
+	if json.Unmarshal(input.ArrowTraits, &traitsByPath) == nil {
+		root.setTraits("", traitsByPath)
+	}
 	for _, c := range input.Columns {
 		f, err := parseType(c.Type, 0)
 		if err != nil {
@@ -154,6 +163,7 @@ func (e *fileEncoding) combineTypes(sample *fieldSchema, tables []*fieldSchema, 
 	for i, table := range tables {
 		for _, f := range table.Fields {
 			if slices.Contains(inputs[i].Sums, f.Name) {
+				f.Arrow = arrowTraits{}
 				f.widenForSum(e.earlier.field(f.Name))
 			}
 			switch known := union.field(f.Name); {
@@ -162,6 +172,10 @@ func (e *fileEncoding) combineTypes(sample *fieldSchema, tables []*fieldSchema, 
 				union.addField(f.Name, f)
 				firstInput[f.Name] = inputs[i].Name
 			case e.overrides.field(f.Name) == nil && !known.unify(f):
+				if known.typeName() == f.typeName() {
+					return nil, fmt.Errorf("the column %.60q has another extension type in %s than in %s: choose its type with columns on the sink",
+						f.Name, inputs[i].Name, firstInput[f.Name])
+				}
 				return nil, fmt.Errorf("the column %.60q is %.100s in %s, but %.100s in %s: choose its type with columns on the sink",
 					f.Name, known.typeName(), firstInput[f.Name], f.typeName(), inputs[i].Name)
 			}
@@ -188,6 +202,8 @@ func (s *fieldSchema) unify(other *fieldSchema) bool {
 		return true
 	case other.isLegacyTimestamp:
 		return other.agreesWithLegacyTimestamp(s)
+	case !s.Arrow.unify(other.Arrow):
+		return false
 	case len(s.Fields) == 0:
 		return s.typeName() == other.typeName()
 	}
@@ -220,6 +236,9 @@ func combineField(input, sample, earlier *fieldSchema) *fieldSchema {
 		combined := &fieldSchema{Kind: input.Kind, Origin: originInput}
 		remaining := slices.DeleteFunc(slices.Clone(input.Fields), func(f *fieldSchema) bool { return sample.field(f.Name) == nil })
 		combined.addCombinedFields(remaining, sample, earlier)
+		if len(remaining) == len(input.Fields) && len(combined.Fields) == len(input.Fields) {
+			combined.Arrow = input.Arrow
+		}
 		return combined
 	}
 	input.markAsInput()

@@ -8,6 +8,7 @@ import (
 	"iter"
 	"math"
 	"reflect"
+	"slices"
 
 	"github.com/parquet-go/parquet-go/format"
 
@@ -141,7 +142,12 @@ func copyRowGroups(w io.Writer, offset int64, merged *format.FileMetaData, files
 		if merged.NumRows > 0 && !reflect.DeepEqual(meta.Schema, merged.Schema) {
 			return text.BadDataErrorf("the Parquet file has different columns from the new rows: set columns to those of the file, or put {n} in the name")
 		}
-		merged.Schema, merged.KeyValueMetadata = meta.Schema, meta.KeyValueMetadata
+		if merged.NumRows == 0 {
+			merged.KeyValueMetadata = meta.KeyValueMetadata
+		} else if meta.NumRows > 0 && !slices.Equal(merged.KeyValueMetadata, meta.KeyValueMetadata) {
+			merged.KeyValueMetadata = nil // Neither is true of all rows, and readers reject a list that lacks its fixed length.
+		}
+		merged.Schema = meta.Schema
 		merged.ColumnOrders = meta.ColumnOrders
 		merged.NumRows += meta.NumRows
 		var ranges []byteRange

@@ -209,19 +209,24 @@ func (b *rowBuffer) typeMismatchError(s *fieldSchema, value []byte) error {
 
 // parseList consumes a JSON array whose opening bracket has been read.
 func (b *rowBuffer) parseList(s *fieldSchema, rep uint8) error {
-	if b.consume(']') {
-		b.appendLevels(s, s.def, rep)
-		return nil
-	}
-	for {
-		if err := b.parseValue(s.Fields[0], rep); err != nil || b.consume(']') {
-			return err
-		}
-		if !b.consume(',') {
+	length := 0
+	for ; !b.consume(']'); length++ {
+		if length > 0 && !b.consume(',') {
 			return errNotRow
+		}
+		if err := b.parseValue(s.Fields[0], rep); err != nil {
+			return err
 		}
 		rep = s.rep + 1 // Further elements continue this list.
 	}
+	if length == 0 {
+		b.appendLevels(s, s.def, rep)
+	}
+	if s.Arrow.Length > 0 && length != s.Arrow.Length {
+		return reasoncode.Errorf(reasoncode.InferredSchema, "%s has %d items, but %s list of %d: set another type with columns on the sink",
+			s.displayPath, length, reasoncode.InputTypePhrase, s.Arrow.Length)
+	}
+	return nil
 }
 
 // parseMap consumes a JSON object whose opening brace has been read, and whose members are the entries of a map.

@@ -92,8 +92,8 @@ type fieldSchema struct {
 
 	// Origin is set only in a sink with `types: input`, where the root has originInput too.
 	Origin typeOrigin `json:"origin,omitempty"`
-	// ArrowType is the time zone or the categorical that such a sink copies from its input; see keepArrowTypes.
-	ArrowType string `json:"arrow_type,omitempty"`
+	// Arrow is what such a sink copies from the Arrow schema of its input.
+	Arrow arrowTraits `json:"arrow,omitzero"`
 
 	indexByName map[string]int // index into Fields
 	observed    observations   // what inference has seen of the field's values
