@@ -27,6 +27,7 @@ type TapOptions struct {
 	Columns           []string     // the Parquet or CSV columns to read; nil means all
 	Hive              bool         // Add the key=value directories of a file's path to its rows, as columns.
 	HiveBelowPattern  bool         // With Hive, only the directories below the fixed part of the tap's pattern count.
+	Index             bool         // Read a named range index of pandas as a column of Parquet.
 	Rows              int          // the most rows in a slice, with `records: table`; 0 if it is not set here
 	Exclude           []string     // the patterns of the paths that a glob leaves out
 	Deleted           string       // DropDeleted, KeepDeleted or ""
@@ -62,6 +63,8 @@ func (o *TapOptions) Keys() configkey.Set {
 		"hive": switchType(&o.HiveBelowPattern).Bind(&o.Hive, configkey.ResetsPosition,
 			"Adds a field to each row for each key=value directory in the path of its file. With auto, only those below the fixed part of the "+
 				"pattern count (default: auto for files named .parquet)."),
+		"index": configkey.Bool.Bind(&o.Index, configkey.ChangesRecordIDs,
+			"Reads a named RangeIndex of pandas, which Parquet has only as metadata, as a column (default: true for files named .parquet)."),
 		"exclude": configkey.NewType(configkey.TextOrListSchema, readExclude).Bind(&o.Exclude, configkey.ChangesResults,
 			"The patterns of the files and directories that a glob or directory tap leaves out, as in '*.tmp'."),
 		"deleted": configkey.Enum(DropDeleted, KeepDeleted).Bind(&o.Deleted, configkey.TuningOnly,

@@ -31,7 +31,7 @@ func (d Default) Setting() string { return d.Key[strings.LastIndex(d.Key, ".")+1
 // means the same as a key that is neither written nor added, so adding it is no edit.
 var FormerValues = map[string]string{
 	"tap.csv": "false", "sink.csv": "false", "mode": "each", "order": "any",
-	"sink.types": "infer", "tap.hive": "false", "sink.hive": "false", "input": "json",
+	"sink.types": "infer", "tap.hive": "false", "tap.index": "false", "sink.hive": "false", "input": "json",
 }
 
 // shorthandKeys names the inner key for which a scalar stands, as in `parse: logfmt`. Any other scalar, such as that of

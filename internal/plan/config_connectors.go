@@ -44,6 +44,7 @@ func (p *Plan) TapConfig(name, framing string) TapConfig {
 	}
 	cfg = text.WithUpsertedFields(cfg, p.UpsertedFields(name))
 	cfg = text.WithFunctionFields(cfg, p.functionFieldsOf(name))
+	cfg = text.WithRangeIndex(cfg, p.rangeIndexUse(name))
 	for _, other := range p.names {
 		if s := p.role(other).sinkTraits; ignoresSinkFiles(r.tapTraits, s) {
 			cfg.Series = append(cfg.Series, s.File) // file name templates that the tap's globs must skip

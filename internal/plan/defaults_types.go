@@ -9,6 +9,7 @@ import (
 
 	"weir/internal/base/glob"
 	"weir/internal/connector"
+	"weir/internal/connector/text"
 	"weir/internal/pipefile"
 	"weir/topology"
 )
@@ -57,6 +58,29 @@ func (p *Plan) willGetSlices(name string) bool {
 		return r.Records != Tables && (r.Function == nil || r.Records != "")
 	}
 	return p.role(name).canTakeSlices() && !slices.ContainsFunc(upstream, emitsLines) && !slices.ContainsFunc(append(upstream, name), hasOtherPort)
+}
+
+// defaultRangeIndex adds a named index of pandas to the rows of a Parquet tap. Slices keep it anyway, until they are converted.
+func (p *Plan) defaultRangeIndex(name string) []pipefile.Default {
+	r := p.role(name)
+	if !p.ReadsOnlyParquet(name) || r.Tap == nil || r.Tap.Columns != nil || r.Records == Files || p.file.HasKey(name, "tap.index") {
+		return nil
+	}
+	if r.Records == Tables && !slices.ContainsFunc(p.index.Out(name), func(e topology.Edge) bool { return !p.willGetSlices(e.To) }) {
+		return nil
+	}
+	return []pipefile.Default{{Role: name, Key: "tap.index", Value: "true", Reason: "its files may have a named index of pandas"}}
+}
+
+// rangeIndexUse returns what a tap does with such an index. Without the key, it rejects one unless the default was withheld.
+func (p *Plan) rangeIndexUse(tap string) text.RangeIndexUse {
+	switch {
+	case p.role(tap).Tap.Index:
+		return text.ReadRangeIndex
+	case p.ReadsOnlyParquet(tap), p.file.HasKey(tap, "tap.index"):
+		return text.DropRangeIndex
+	}
+	return text.RejectRangeIndex
 }
 
 // defaultHiveTap reads the key=value directories that the pattern of a Parquet tap leaves open.

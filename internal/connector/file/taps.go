@@ -21,7 +21,7 @@ var TapKind = connector.Tap[string]{
 	// The path must not be a stream such as /dev/stdin, which differs in each process. The error recommends `tap: stdin`
 	// instead. Open repeats the check, and follows symbolic links.
 	Type:    pathType("tap: stdin"),
-	Options: connector.TextOptions("follow", "from", "until", "columns", "hive", "rows", "deleted"),
+	Options: connector.TextOptions("follow", "from", "until", "columns", "hive", "index", "rows", "deleted"),
 	Check:   checkFollowOptions[string],
 	Traits: func(path string, o connector.TapOptions) connector.TapTraits {
 		return tapTraits(path, nil, o)
@@ -58,7 +58,7 @@ func newGlobKind(name, doc string, patterns configkey.Type[[]string]) connector.
 		Name:    name,
 		Doc:     doc,
 		Type:    patterns,
-		Options: connector.TextOptions("watch", "follow", "from", "until", "columns", "hive", "rows", "exclude", "deleted"),
+		Options: connector.TextOptions("watch", "follow", "from", "until", "columns", "hive", "index", "rows", "exclude", "deleted"),
 		Check: func(d *configkey.Decoder, n configkey.Node, patterns []string, o *connector.TapOptions) error {
 			o.Exclude = resolveExclude(o.Exclude, patterns, d.Dir)
 			return checkFollowOptions(d, n, patterns, o)

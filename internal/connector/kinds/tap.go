@@ -52,6 +52,7 @@ type Tap struct {
 	Hive     bool                  `json:",omitempty"` // for File, Glob or S3: add key=value directories as columns
 	// HiveBelowPattern limits Hive to the directories below the fixed part of a pattern.
 	HiveBelowPattern bool     `json:",omitempty"`
+	Index            bool     `json:",omitempty"` // for Parquet: read a named range index of pandas as a column
 	Rows             int      `json:",omitempty"` // for Parquet: the most rows in a slice, unless the role says so
 	Exclude          []string `json:",omitempty"` // for Glob: leave out the paths that match, and those below them
 	// Deleted is "drop" or "keep", for File, Glob or S3: what an update does with the results of deleted input. Nodes need not
@@ -65,7 +66,7 @@ func (t *Tap) options() connector.TapOptions {
 	return connector.TapOptions{
 		Follow: t.Follow, FromEnd: t.FromEnd, UntilEnd: t.UntilEnd, Watch: t.Watch,
 		CSV: t.CSV, Dialect: t.Dialect, Events: t.Events, Encoding: t.Encoding, JSON: t.JSON, Columns: t.Columns, Hive: t.Hive,
-		Exclude: t.Exclude, Rows: t.Rows, Deleted: t.Deleted,
+		Index: t.Index, Exclude: t.Exclude, Rows: t.Rows, Deleted: t.Deleted,
 	}
 }
 
@@ -98,6 +99,7 @@ func TapType() configkey.Type[*Tap] {
 		t.JSON = o.JSON
 		t.Columns = o.Columns
 		t.Hive, t.HiveBelowPattern = o.Hive, o.HiveBelowPattern
+		t.Index = o.Index
 		t.Rows = o.Rows
 		t.Exclude = o.Exclude
 		t.Deleted = o.Deleted

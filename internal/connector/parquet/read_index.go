@@ -1,11 +1,14 @@
 package parquet
 
-// pandas stores an index of consecutive integers, such as IDs, only as a range in its metadata. A Reader outputs that index if
-// Input.Columns names it. It does not by default, because the checkpoints of earlier releases count the bytes of lines without it.
+// pandas stores an index of consecutive integers, such as IDs, only as a range in its metadata. A Reader outputs that index as
+// the last column. That depends on the tap's key `index`, because the checkpoints of earlier releases count the bytes of lines without it.
 
 import (
+	"fmt"
 	"slices"
 	"strconv"
+
+	"weir/internal/connector/text"
 )
 
 // An indexColumn computes the values of a range index.
@@ -24,17 +27,24 @@ func (r *Reader) namedRangeIndex() (rangeIndex, string) {
 	return index, index.nameFor(r.footer.NumRows)
 }
 
-// addIndexColumn makes a named range index selectable, unless root has a column of that name. Slices keep their index anyway.
-func (r *Reader) addIndexColumn(root *schemaNode) {
-	if len(r.in.Columns) == 0 || r.in.SliceRows > 0 {
-		return
+// addIndexColumn adds a named range index to root, unless that has a column of the same name. The splitter does so for slices.
+func (r *Reader) addIndexColumn(root *schemaNode) error {
+	use, selectsColumns := text.RangeIndexUseOf(r.in.Text), len(r.in.Columns) > 0
+	if use == text.DropRangeIndex && !selectsColumns || r.in.SliceRows > 0 {
+		return nil
 	}
 	index, name := r.namedRangeIndex()
-	if name != "" && !slices.ContainsFunc(root.children, func(n *schemaNode) bool { return n.name == name }) {
+	switch {
+	case name == "" || slices.ContainsFunc(root.children, func(n *schemaNode) bool { return n.name == name }):
+	case use == text.RejectRangeIndex && !selectsColumns:
+		return rejectionError(fmt.Sprintf("has the index %.60q, which pandas has stored in no column: "+
+			"set index: true on the tap to read it, or index: false to drop it", name))
+	default:
 		r.index = &indexColumn{index, &schemaNode{isScalar: true}}
 		r.index.node.rename(name)
 		root.addChild(r.index.node)
 	}
+	return nil
 }
 
 // moveTo gives the column the value that it has in a row of the file. c may be nil.

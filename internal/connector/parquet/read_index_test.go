@@ -8,9 +8,10 @@ import (
 	"github.com/parquet-go/parquet-go/format"
 
 	"weir/internal/connector/taptest"
+	"weir/internal/connector/text"
 )
 
-func TestRangeIndexIsReadIfColumnsNamesIt(t *testing.T) {
+func TestNamedRangeIndexIsRead(t *testing.T) {
 	group := fileWithRows(t, "n bigint", `{"n":1}`, `{"n":2}`)
 	var joined bytes.Buffer
 	if err := NewEncoding(columnsOf("n bigint")).Join(&joined, []*io.SectionReader{sectionOf(group), sectionOf(group)}); err != nil {
@@ -25,6 +26,7 @@ func TestRangeIndexIsReadIfColumnsNamesIt(t *testing.T) {
 	}
 	file := taptest.Must(appendFooter(joined.Bytes()[:footerOffset], meta))
 	secondGroup := meta.RowGroups[1].Columns[0].MetaData.DataPageOffset
+	reads := text.WithRangeIndex(text.Config{}, text.ReadRangeIndex)
 	for _, c := range []struct {
 		in   Input
 		want string
@@ -32,6 +34,8 @@ func TestRangeIndexIsReadIfColumnsNamesIt(t *testing.T) {
 		{Input{Columns: []string{"id", "n"}}, `{"id":40,"n":1} {"id":30,"n":2} {"id":20,"n":1} {"id":10,"n":2} `},
 		{Input{Columns: []string{"id"}, First: secondGroup}, `{"id":20} {"id":10} `},
 		{Input{First: secondGroup}, `{"n":1} {"n":2} `},
+		{Input{First: secondGroup, Text: reads}, `{"n":1,"id":20} {"n":2,"id":10} `},
+		{Input{First: secondGroup, Text: reads, Columns: []string{"n"}}, `{"n":1} {"n":2} `},
 	} {
 		c.in.File, c.in.Size = bytes.NewReader(file), int64(len(file))
 		lines := taptest.Must(io.ReadAll(NewReader(c.in)))

@@ -60,7 +60,7 @@ type Reader struct {
 
 	splitter *splitter    // nil unless the output is slices
 	valueErr error        // set once a column has decoded a value that stops the tap
-	index    *indexColumn // nil unless Input.Columns names a range index of pandas
+	index    *indexColumn // nil unless the file has a range index of pandas that may be selected
 
 	lines         []byte // buffered output
 	returnedBytes int    // bytes of lines that Read has already returned
@@ -170,7 +170,9 @@ func (r *Reader) readMetadata() error {
 		return fmt.Errorf("its row groups have %d of %d rows", rows, meta.NumRows)
 	}
 	root.addPathColumns(r.in.Hive)
-	r.addIndexColumn(root)
+	if err := r.addIndexColumn(root); err != nil {
+		return err
+	}
 	r.root, err = root.selectFields(r.in.Columns)
 	if err != nil {
 		return err

@@ -33,10 +33,11 @@ const (
 
 // A splitter makes the slices of one file.
 type splitter struct {
-	maxRows   int64
-	selection *schemaNode // the columns that the slices have
-	parts     []tablePart // all row groups of the file
-	firstRows []int64     // the number of rows before each of them, and then that of all rows
+	maxRows     int64
+	selection   *schemaNode // the columns that the slices have
+	storesIndex bool        // a named range index becomes a column, which the lines of a converter then have
+	parts       []tablePart // all row groups of the file
+	firstRows   []int64     // the number of rows before each of them, and then that of all rows
 
 	part         tablePart // the current row group, with the selected columns
 	firstRow     int64     // of that group in the file
@@ -55,6 +56,7 @@ func newSplitter(in Input, selection *schemaNode) (*splitter, error) {
 		schema.isOfTap = true
 	}
 	s := &splitter{maxRows: int64(in.SliceRows), selection: selection, parts: parts, firstRows: []int64{0}}
+	s.storesIndex = text.RangeIndexUseOf(in.Text) == text.ReadRangeIndex
 	for i, p := range parts {
 		s.firstRows = append(s.firstRows, s.firstRows[i]+p.rows)
 	}
@@ -83,6 +85,10 @@ func (s *splitter) startGroup(index int) error {
 	s.part, s.firstRow, s.doneRows, s.cursors = s.parts[index], s.firstRows[index], 0, nil
 	if err := s.selectColumns(); err != nil {
 		return err
+	}
+	if s.storesIndex {
+		groupIndex, _ := s.part.schema.pandas.forRows(s.firstRow, s.part.rows, s.firstRows[len(s.parts)]).rangeIndex()
+		s.part.storeNamedIndex(groupIndex)
 	}
 	s.leaves, s.rowsPerSlice = s.part.schema.leaves(), s.maxRows
 	if _, size := s.part.size(); size > tableslice.MaxUncompressedBytes {

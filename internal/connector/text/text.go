@@ -127,6 +127,7 @@ type Config struct {
 	upsertedFields []UpsertedField
 	functionFields FunctionFields
 	typeCheck      TypeCheck
+	rangeIndex     RangeIndexUse
 	sliceRows      int            // the most rows in a slice of a Parquet file; 0 unless the records are slices
 	shortenSlice   SliceShortener // nil if --limit must stop between slices
 }

@@ -108,7 +108,7 @@ func (d *planDiff) checkSlicingChange(tap string) string {
 	if !hasSlices || !d.resumes(tap) || !slices.Contains(d.progress.Pending, tap) {
 		return ""
 	}
-	for _, key := range []string{"records", "rows", "tap.rows", "tap.columns"} {
+	for _, key := range []string{"records", "rows", "tap.rows", "tap.columns", "tap.index"} {
 		if oldRole.Keys[key] != newRole.Keys[key] || key == "records" && oldRole.Records != newRole.Records {
 			return fmt.Sprintf("role %s has a different %s in the middle of its input, and would read a file again: undo that edit until the run has finished", tap, key)
 		}

@@ -45,7 +45,7 @@ func SampleTap(t *kinds.Tap, path string) *kinds.Tap {
 	}
 	// Only Parquet and CSV have columns. A sample in any other format already contains the rows as t would emit them.
 	if t.CSV || read.IsParquet(path) {
-		sample.Columns = t.Columns
+		sample.Columns, sample.Index = t.Columns, t.Index
 	}
 	return sample
 }
