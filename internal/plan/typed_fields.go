@@ -52,9 +52,23 @@ func (p *Plan) FileTapsWithTypes(name string) []string {
 // functionFieldsOf returns the fields of a role's rows that may reach a function without their types. It errs towards more
 // fields, since a program or a filter that cannot be analyzed may pass on any, also under another name.
 func (p *Plan) functionFieldsOf(role string) text.FunctionFields {
+	return p.traceFunctionFields(role, p.role(role).readsFiles() || p.ConvertsSlices(role)) // A runner is told only the types of those.
+}
+
+// ResultFields returns the fields of a function's results that may reach a later function, and those among them that may do so
+// without the type of the Parquet column that has their name.
+func (p *Plan) ResultFields(function string) (reaching, untyped text.FunctionFields) {
+	reaching = p.traceFunctionFields(function, false)
+	if d := p.role(function).Document; d != nil && d.Under != "" {
+		return text.FunctionFields{All: reaching.Has(d.Under)}, text.FunctionFields{All: true}
+	}
+	return reaching, p.traceFunctionFields(function, true)
+}
+
+// traceFunctionFields implements functionFieldsOf. areTypesKnown says whether functions know the types of the role's columns.
+func (p *Plan) traceFunctionFields(role string, areTypesKnown bool) text.FunctionFields {
 	functions := slices.DeleteFunc(slices.Clone(p.names), func(name string) bool { return !p.role(name).needsColumnTypes() })
 	leadsToFunction := p.index.Upstream(nil, functions...)
-	areTypesKnown := p.role(role).readsFiles() || p.ConvertsSlices(role) // A runner is told only the types of those.
 	ofInput := make(map[string]text.FunctionFields)
 	var ofOutput func(role string) text.FunctionFields
 	ofOutput = func(role string) (fields text.FunctionFields) {

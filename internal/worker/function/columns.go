@@ -17,8 +17,17 @@ type Columns struct {
 	OnlyNumbers bool `json:"only_numbers"`
 	// KeepsDigits makes the runner decode a number that a double would round as a Decimal, or with OnlyNumbers as a LongNumber.
 	KeepsDigits bool `json:"keeps_digits"`
+	// Results is set if a later function may get the results.
+	Results *ResultTypes `json:"results,omitempty"`
 	// Problem says why the types are unknown. The runner then fails to load.
 	Problem string `json:"problem"`
+}
+
+// ResultTypes says where a result may have a NaN or an infinity, which a runner spells as text. A later function takes it for a
+// number only where Type has a float, so the runner rejects one elsewhere in the fields that reach such a function.
+type ResultTypes struct {
+	Fields []string `json:"fields"` // nil stands for the entire result
+	Type   any      `json:"type"`   // in the form of parquet.ValueTypes
 }
 
 // UnknownColumns returns the Columns of a function whose types cannot be found.

@@ -11,18 +11,23 @@ const NON_FINITE_TEXTS = ["NaN", "Infinity", "-Infinity"];
  * @typedef {object} Columns
  * @property {unknown} type
  * @property {boolean} keeps_digits
+ * @property {ResultTypes} [results]
  * @property {string} problem
  */
+
+/** @typedef {{fields: string[] | null, type: unknown}} ResultTypes */
 
 /** Decodes the documents of a function, and chooses how their results are encoded. */
 export class RowCodec {
   #type;
   #keepsDigits;
+  #results;
 
   /** @param {Columns | null} columns */
   constructor(columns) {
     this.#type = columns?.type ?? null;
     this.#keepsDigits = columns?.keeps_digits ?? false;
+    this.#results = columns?.results;
   }
 
   /**
@@ -39,7 +44,33 @@ export class RowCodec {
    * @param {unknown} document
    */
   encoderFor(document) {
-    return this.#type !== null && hasSpecialFloat(document) ? encodeWithSpecialFloats : encode;
+    if (this.#type === null || !hasSpecialFloat(document)) return encode;
+    return (/** @type {unknown} */ result) => {
+      const text = encodeWithSpecialFloats(result);
+      if (this.#results) rejectUntypedFloats(result, this.#results.type, "", this.#results.fields);
+      return text;
+    };
+  }
+}
+
+/**
+ * Throws a TypeError if value has a NaN or an infinity that a later function would get as text.
+ * @param {unknown} value
+ * @param {unknown} type In the form of parquet.ValueTypes.
+ * @param {string} path
+ * @param {string[] | null} fields Those of value that the function gets, or null for all.
+ */
+function rejectUntypedFloats(value, type, path, fields) {
+  if (typeof value === "number" && !Number.isFinite(value) && type !== "float") {
+    const remedy = "return null instead, or set input: json on that function";
+    throw new TypeError(`a later function would get ${value} as text, at ${path || "."}: ${remedy}`);
+  }
+  if (!isObject(value)) return;
+  const types = new Map(isObject(type) ? Object.entries(type) : []);
+  const entries = value instanceof Map ? value : Object.entries(value instanceof Set ? [...value] : value);
+  for (const [key, item] of entries) {
+    if (fields !== null && !fields.includes(key)) continue;
+    rejectUntypedFloats(item, Array.isArray(type) ? type.at(-1) : types.get(key), `${path}.${key}`, null);
   }
 }
 

@@ -14,7 +14,7 @@ from collections.abc import Callable
 from decimal import Decimal
 from typing import Any, NoReturn, TypedDict
 
-from ._codec import NUMBER_SHAPES, Decoder, SpelledNumber, decode_if_reproducible, encode
+from ._codec import NUMBER_SHAPES, Decoder, SpelledNumber, convert, decode_if_reproducible, encode
 from .worker import BadDocument
 
 NON_FINITE = {"NaN": math.nan, "Infinity": math.inf, "-Infinity": -math.inf}
@@ -26,6 +26,7 @@ _MANY_DIGITS = b"0" * 16
 _LONG_EXPONENT = re.compile(rb"[eE][+-]?\d{3}")
 # Postgres prints some large doubles with more digits than they need, and a decimal never with an exponent.
 _LARGE_DOUBLE = re.compile(r"-?\d\.\d{,16}e\+\d\d")
+_RESULT_REMEDY = "return None instead, set records: table on the tap, or set input: json on that function"
 
 
 class Columns(TypedDict):
@@ -106,6 +107,34 @@ def _restore_floats(value_type: Any, value: Any) -> object:
     if isinstance(value_type, list) and type(value) is list:
         return [_restore_floats(value_type[-1], item) for item in value]
     return value
+
+
+def guard_results(encode_result: Callable[[object], str], columns: Any) -> Callable[[object], str]:
+    """Return an encoder that rejects a NaN or an infinity which a later function would get as text."""
+    if not (results := columns.get("results")):
+        return encode_result
+    spelled_types = (_NonFinite,) if columns["only_numbers"] else (float, Decimal)  # Others become null.
+
+    def check(value: Any, value_type: Any, path: str) -> None:
+        if isinstance(value, (float, Decimal)):
+            if value_type != "float" and isinstance(value, spelled_types) and not Decimal(value).is_finite():
+                raise TypeError(f"a later function would get {value} as text, at {path or '.'}: {_RESULT_REMEDY}")
+        elif isinstance(value, (dict, list, tuple)):
+            # The last parameter of a list or a map is the type of its items.
+            item_type = value_type[-1] if isinstance(value_type, list) else None
+            for key, item in value.items() if isinstance(value, dict) else enumerate(value):
+                if path or results["fields"] is None or key in results["fields"]:
+                    check(item, value_type.get(key) if isinstance(value_type, dict) else item_type, f"{path}.{key}")
+        elif not isinstance(value, (str, int, bytes, bytearray, type(None))):
+            check(convert(value), value_type, path)
+
+    def encode_checked(value: object) -> str:
+        text = encode_result(value)
+        if 'NaN"' in text or 'Infinity"' in text:
+            check(value, results["type"], "")
+        return text
+
+    return encode_checked
 
 
 def encode_row(value: object) -> str:
