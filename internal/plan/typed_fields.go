@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"weir/internal/connector/text"
-	"weir/internal/expr/jq"
 	"weir/internal/step"
 	"weir/internal/step/lookup"
 	"weir/internal/worker/callfilter"
@@ -101,7 +100,7 @@ func (r *roleInfo) functionFieldsOfInput(later text.FunctionFields, areTypesKnow
 	}
 	used, isUseKnown := r.usedFields()
 	fields := text.FunctionFields{All: true}
-	if moved, isKnown := jq.MovedFields(filter); filter != "" && isKnown {
+	if moved, isKnown := step.MovedFields(filter); filter != "" && isKnown {
 		fields = text.FunctionFields{All: later.All, Names: slices.Concat(later.Names, moved)}
 	} else if r.forwardsFields() {
 		fields = text.FunctionFields{All: later.All, Names: slices.Concat(later.Names, used)}

@@ -38,11 +38,12 @@ type File pipefile.File
 //
 // Resources is what one process of a program needs: CPUs and GPUs in thousandths, and Memory in bytes.
 //
-// File.Resolve sets four more fields:
+// File.Resolve sets five more fields:
 //
 //   - AnyRecords is true if the role's framing, the field Records, could be either lines or blocks.
 //   - Expires is true for a dedupe step with unbounded input, whose keys may therefore expire.
 //   - Feeds describes, for a stateful step, how event time advances in each upstream role.
+//   - FunctionFields has, for a lookup or a converter of slices, the fields that may reach a function without their types.
 //   - GetsTextColumns is true for a step downstream of CSV or parse, whose values have no types.
 type Role = pipefile.Role
 
