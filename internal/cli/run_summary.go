@@ -197,6 +197,9 @@ func formatDeadLetterSummary(stats session.RunStats, command *pipelineRunner) (t
 		text = "  replay nothing: earlier runs have left no dead letters\n"
 	default:
 		text = fmt.Sprintf("  replay %s of %s, %s failed again\n", formatCount(uint64(r.Letters)), formatDeadLetterCount(r.Of), formatCount(uint64(r.Again)))
+		if r.Skipped > 0 {
+			text += fmt.Sprintf("         skipped %s whose key a later line has written\n", formatPlural(uint64(r.Skipped), "line"))
+		}
 	}
 	// Print the failed lines only if their number differs from that of the dead letters. It can differ because a dead
 	// letter may have many lines, or be from an earlier run.

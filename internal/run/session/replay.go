@@ -45,6 +45,8 @@ type ReplayStats struct {
 	Letters int `json:"letters"`
 	// Again is the number of repeated failures: the new dead letters that resulted from the replay.
 	Again int `json:"again"`
+	// Skipped is the number of lines that an upsert sink has left out, because a later line had written their key.
+	Skipped int `json:"skipped,omitempty"`
 	// Of is the total number of dead letters that were to be replayed.
 	Of int `json:"of"`
 }
@@ -181,6 +183,7 @@ func replayAll(want int, request func() (api.Replayed, error)) (sum api.Replayed
 		resp, err := request()
 		sum.Letters += resp.Letters
 		sum.Again += resp.Again // the dead letters that failed again
+		sum.Skipped += resp.Skipped
 		sum.Notes, sum.MissingParts = resp.Notes, resp.MissingParts
 		switch {
 		case err != nil, sum.Letters >= want, len(resp.Notes) > 0 && !resp.MissingParts:
@@ -219,7 +222,11 @@ func (r *deadLetterReplay) finish(stats *RunStats, notify func(string)) error {
 	if err != nil {
 		return err
 	}
-	stats.Replayed = &ReplayStats{Letters: len(r.toReplay) - remaining, Again: r.progress.Again, Of: len(r.toReplay)}
+	stats.Replayed = &ReplayStats{Letters: len(r.toReplay) - remaining, Again: r.progress.Again, Skipped: r.progress.Skipped, Of: len(r.toReplay)}
+	if r.progress.Skipped > 0 { // The status counts every line that a sink has accepted.
+		stats.LinesOut -= min(stats.LinesOut, uint64(r.progress.Skipped))
+		stats.RecordsOut = min(stats.RecordsOut, stats.LinesOut)
+	}
 	for _, msg := range r.progress.Notes {
 		notify(msg)
 	}
