@@ -133,7 +133,7 @@ func (w *deadLetterWriter) writeAsync(ctx context.Context, b *Batch, i int, rec 
 func (b *Batch) newDeadLetter(i int, rec Record, err error) *pendingDeadLetter {
 	r, _ := inboundLink(b.trackers[i]) // the link's receiver, whose handshake (hello) names the pipeline
 	l := &pendingDeadLetter{tracker: b.trackers[i], claim: b.claims[i], Letter: Letter{
-		Pipeline: r.hello.Pipeline, Role: b.inlet.cfg.Role, Record: rec, Reason: err.Error(),
+		Pipeline: r.hello.Pipeline, Role: b.inlet.cfg.Role, Record: rec, Reason: err.Error(), Cause: err,
 	}}
 	l.redelivered = b.lineage(i).Redelivered
 	var withStderr interface{ Stderr() string }

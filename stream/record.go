@@ -103,6 +103,7 @@ type Letter struct {
 	Pipeline, Role string // the role that failed
 	Record         Record // valid only during the call that receives the Letter
 	Reason         string
+	Cause          error  // the error whose text is Reason, or nil if there is only the text
 	Stderr         string // the end of the program's stderr
 
 	// Fork names the fork that the record belongs to, if it failed between a fork and its merge. Trail is the record's

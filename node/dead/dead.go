@@ -19,6 +19,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"weir/internal/failure/reasoncode"
 	"weir/internal/record/brokermsg"
 )
 
@@ -49,6 +50,9 @@ type Letter struct {
 	Header   map[string]string `json:"header,omitempty"`
 	Bytes    int               `json:"bytes"`             // size of the record's body
 	Excerpt  string            `json:"excerpt,omitempty"` // the start of the body; set only in lists
+
+	// Code classifies Reason. It is empty unless the failure has a remedy of its own.
+	Code reasoncode.Code `json:"code,omitempty"`
 
 	// Replaced names the input that was read in a newer version after the record had failed on its way to an upsert table.
 	// Only a replay with --overwrite-rows sends such a record.

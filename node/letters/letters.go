@@ -26,6 +26,7 @@ import (
 	"weir/consensus/state"
 	"weir/internal/base/groupcommit"
 	"weir/internal/base/wait"
+	"weir/internal/failure/reasoncode"
 	"weir/internal/ship/largefile"
 	"weir/node/dead"
 	"weir/node/peers"
@@ -143,6 +144,9 @@ func (ls *Letters) Write(ctx context.Context, l stream.Letter) error {
 			Fork: l.Fork, Trail: l.Trail, Part: l.Part,
 		},
 		Record: dead.Content{Key: l.Record.Key, Header: l.Record.Header, Body: l.Record.Body}.Encode(),
+	}
+	if code := reasoncode.Of(l.Cause); code != reasoncode.Other {
+		w.Letter.Code = code
 	}
 	if w.Letter.Port == stream.PortDead { // The role rejected part of its input, so a replay enters at the same role.
 		w.Letter.Port = ""

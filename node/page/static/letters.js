@@ -34,7 +34,7 @@ const unanswered = (nodes) => `No response from ${nodes.join(", ")}: dead letter
 const jobOf = (letter) => letter.header?.["weir-job"];
 
 // mayBeOutdated reports whether only a forced replay writes a letter's record, because its table may have a newer row.
-const mayBeOutdated = (letter) => Boolean(letter.replaced) || letter.reason.includes("--overwrite-rows");
+const mayBeOutdated = (letter) => Boolean(letter.replaced) || letter.code === "row_may_be_newer";
 
 // causeOf is a letter's reason without the line of the input that it begins with.
 const causeOf = (letter) => letter.reason.replace(/^(line|row) \d+ /, "$1 … ");
