@@ -161,7 +161,6 @@ func (b *roleBuilder) openSink() (stream.Sink, error) {
 	b.result.FileTable = env.FileTable
 	env.InputTables = b.inputTablesFunc()
 	env.IsStaged, env.HidesCopies = slices.Contains(b.HeldSinks, b.name), b.HidesCopies
-	env.GetsTotals = rerun.UpsertInputsOf(b.plan, b.name).Totals != nil
 	env.RunHasDataDir = b.plan.RunMode().DataDir
 	env.Stdout = cmp.Or[io.Writer](b.Stdout, os.Stdout)
 	if err := b.connectToInputTap(&env); err != nil {

@@ -72,6 +72,7 @@ func (b *roleBuilder) wholeConfig(dir, framing string) (whole.Config, error) {
 		// result in the table of a sink with `upsert` (Replaces). For the latter, the role may retain all earlier input, and
 		// include it in each result (Accumulates).
 		Replaces: latePolicy != plan.RerunSeparateResult, Accumulates: latePolicy == plan.RerunCumulativeResult,
+		DependsOnOrder: b.plan.Kind(b.name) == plan.KindWhole,
 	}
 	// Exact lets the sinks write the program's output byte for byte, without adding a final newline. Beside means that other
 	// output goes to the same sinks, so a text result must end with a newline after all.

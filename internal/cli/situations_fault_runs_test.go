@@ -41,9 +41,19 @@ func (s *faultScenario) runRounds() {
 			s.sh("rm bad-%d", deadLine)
 			s.hasBadLine = false
 			s.batches = append(s.batches, inputRows(deadLine, deadLine+1))
-			s.finishAndCheck("--replay-dead")
+			s.finishAndCheck(s.replayFlags()...)
 		}
 	}
+}
+
+// replayFlags returns the flags of a replay. weir cannot know that the rows of a program in "mode: whole" are totals.
+func (s *faultScenario) replayFlags() []string {
+	file, err := os.ReadFile(s.path("weir.yaml"))
+	s.must(err)
+	if s.totals && s.sink.Upserts && !strings.Contains(string(file), "aggregate:") {
+		return []string{"--replay-dead", "--overwrite-rows"}
+	}
+	return []string{"--replay-dead"}
 }
 
 // minRoundLines is enough lines for each key to have one that passes the filter.

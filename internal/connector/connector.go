@@ -139,7 +139,6 @@ type SinkEnv struct {
 	IsRepeatable bool          // The run cannot be resumed, and its taps can read all their input again.
 	Endless      bool          // The pipeline has an unbounded tap.
 	Ordered      bool          // The role has the setting "order: source".
-	GetsTotals   bool          // The sink upserts the results of an aggregate or a whole-input role.
 	GetsSlices   bool          // The records are slices of tables, which only a Parquet sink receives.
 	Attempts     int           // the maximum number of attempts per record; at least 1
 	Deadline     time.Duration // the time limit for the program, if the sink writes to one; 0 means the default

@@ -43,7 +43,7 @@ type (
 	//
 	// Upsert lists the columns of a unique key. Each line then updates the row with its key. Such a sink stores its dedup set
 	// in a separate table, where Role, of the form "pipeline/role", tells it apart from other sinks. A replayed
-	// dead letter does not overwrite a newer row, unless HasTotals says that the rows are totals.
+	// dead letter does not overwrite a newer row.
 	//
 	// If the table rejects all rows, the sink keeps trying for 5 minutes, or for 30 s if the table has never accepted one. Set
 	// Endless if the input is unbounded, and the sink keeps trying indefinitely. Log is the logger. InputTables, which may be nil,

@@ -32,12 +32,15 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"weir/internal/base/timeparse"
 	"weir/internal/base/wait"
+	"weir/internal/failure/reasoncode"
+	"weir/internal/record/replayorder"
 	"weir/internal/state/store"
 	"weir/node/sink"
 	"weir/node/tap"
@@ -91,6 +94,9 @@ type Config struct {
 	Replaces bool
 	// Accumulates retains all inputs, and makes the program read the earlier ones before each new one.
 	Accumulates bool
+	// DependsOnOrder indicates that the result may depend on the order of the records. A replayed dead letter comes last, so
+	// it could win over a newer record. If Replaces is set too, the role rejects it unless its replay is forced.
+	DependsOnOrder bool
 
 	// Disk lets a simulator intercept the writes to inputs and results. These must still be real files on this machine.
 	Disk sink.Disk
@@ -236,6 +242,10 @@ func (r *wholeRole) writeRecords(ctx context.Context, rs []stream.Record, seen s
 	if r.cfg.Replaces && r.inputChecksum.Bytes == 0 && r.earlierInputCount(r.activeInput) < r.activeInput {
 		return &stream.ConfigError{Err: errLateRecords}
 	}
+	isUnforcedReplay := func(record stream.Record) bool { return replayorder.IsUnforcedReplay(record.Header) }
+	if r.cfg.Replaces && r.cfg.DependsOnOrder && r.activeInput > 0 && slices.ContainsFunc(rs, isUnforcedReplay) {
+		return errReplayComesLast
+	}
 	if err := r.backend.appendLocked(ctx, rs, seen, now); err != nil {
 		return err
 	}
@@ -252,6 +262,11 @@ func (r *wholeRole) writeRecords(ctx context.Context, rs []stream.Record, seen s
 // errLateRecords rejects late records whose result would replace the result of all earlier records.
 var errLateRecords = errors.New("lines have arrived after its result, and upsert would replace it with the result of only those lines: " +
 	"read all input again with --from-start")
+
+// errReplayComesLast rejects a replayed record whose rows could replace those of newer records.
+var errReplayComesLast = stream.Poison(reasoncode.Errorf(reasoncode.RowMayBeNewer,
+	"the program would read this replayed line after newer ones, so its result could overwrite their rows: "+
+		"drop the dead letter, or replay it with --overwrite-rows, which is safe for totals"))
 
 // earlierInputCount returns how many earlier inputs the program reads before input n. That is all n of them if the role
 // accumulates its inputs and still has every one, and otherwise 0.

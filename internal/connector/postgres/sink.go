@@ -18,6 +18,7 @@ import (
 	"weir/internal/connector/store"
 	"weir/internal/connector/table"
 	"weir/internal/expr/jq"
+	"weir/internal/record/replayorder"
 	"weir/stream"
 )
 
@@ -117,6 +118,10 @@ func (s *sink) Transact(ctx context.Context, useSavepoints bool, fn func(table.T
 // runTx runs fn in one transaction. Each insert restarts the watchdog timer.
 func (s *sink) runTx(ctx context.Context, useSavepoints bool, fn func(table.Transaction) error, watchdog *time.Timer) error {
 	begin := s.beginSQL
+	if len(s.writing) > 0 && s.IsUpsert() && replayorder.IsUnforcedReplay(s.writing[0].Header) {
+		// If another writer changes a row between its check and its update, the transaction fails, and is retried.
+		begin += "; SET TRANSACTION ISOLATION LEVEL REPEATABLE READ"
+	}
 	if useSavepoints {
 		// Check deferred constraints immediately, so that a bad row fails its own insert instead of the commit.
 		begin += "; SET CONSTRAINTS ALL IMMEDIATE; SAVEPOINT weir"
@@ -135,15 +140,13 @@ func (s *sink) runTx(ctx context.Context, useSavepoints bool, fn func(table.Tran
 				}
 				return value, err
 			},
-			HasRow: func(condition string, key []table.Value) (found bool, err error) {
-				// The server converts each text to the type of its column.
-				texts := make([][]byte, len(key))
-				for i, v := range key {
-					texts[i] = v.Text
+			FindRows: func(rows []table.Row, comparesValues bool) ([]table.StoredRow, error) {
+				watchdog.Reset(store.ResponseTimeout)
+				stored, err := s.findRows(ctx, tx, rows, comparesValues)
+				if err != nil && useSavepoints {
+					err = s.rollBackIfBadRow(ctx, tx, err)
 				}
-				sql := "SELECT FROM " + s.quotedTable + " WHERE " + condition
-				result := s.conn.PgConn().ExecParams(ctx, sql, texts, nil, s.KeyFormats(), nil).Read()
-				return result.CommandTag.RowsAffected() > 0, result.Err
+				return stored, err
 			},
 		})
 	})
@@ -165,13 +168,8 @@ func (s *sink) insertUnderSavepoint(ctx context.Context, tx pgx.Tx, rows []table
 		return err
 	}
 	pe, _ := errors.AsType[*pgconn.PgError](insertErr)
-	if insertErr = s.handleError(insertErr); !store.MayBeBadRecord(insertErr) {
-		return insertErr
-	}
-	if _, err := tx.Exec(ctx, "ROLLBACK TO weir"); err != nil {
-		return err
-	}
-	if pe == nil || len(rows) > 1 {
+	insertErr = s.rollBackIfBadRow(ctx, tx, insertErr)
+	if !store.MayBeBadRecord(insertErr) || pe == nil || len(rows) > 1 {
 		return insertErr
 	}
 	// A duplicate is a row whose record ID and line are already stored, which means that it was redelivered.
@@ -185,6 +183,15 @@ func (s *sink) insertUnderSavepoint(ctx context.Context, tx pgx.Tx, rows []table
 		return stream.Poison(errors.New(insertErr.Error()))
 	}
 	return insertErr
+}
+
+// rollBackIfBadRow classifies the error of a statement. If a row may be at fault, it makes the transaction usable again.
+func (s *sink) rollBackIfBadRow(ctx context.Context, tx pgx.Tx, cause error) error {
+	if cause = s.handleError(cause); !store.MayBeBadRecord(cause) {
+		return cause
+	}
+	_, err := tx.Exec(ctx, "ROLLBACK TO weir")
+	return cmp.Or(err, cause)
 }
 
 // insertInChunks inserts rows with at most maxStatementRows in each statement, and lowers that limit after a timeout.
@@ -210,8 +217,16 @@ func (s *sink) copyOrInsert(ctx context.Context, tx pgx.Tx, rows []table.Row) er
 		}
 	}
 	args, err := s.columnArrays(ctx, rows)
-	if err == nil {
+	if err != nil {
+		return err
+	}
+	if !rows[0].MustBeNew {
 		_, err = tx.Exec(ctx, s.stmts.insert, args...)
+		return err
+	}
+	result, err := tx.Exec(ctx, s.stmts.insertNew, args...)
+	if err == nil && result.RowsAffected() == 0 {
+		return table.ErrRowMayBeNewer
 	}
 	return err
 }

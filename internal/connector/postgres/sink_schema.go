@@ -23,6 +23,10 @@ type sinkStatements struct {
 	copy             string       // "" if the server rejects COPY, or if COPY might store other values than insert
 	columnTypes      []columnType // in the order of the configured columns
 	failsOnDuplicate bool         // insert has no ON CONFLICT clause
+
+	// Only an upsert has these. They take the same parameters as insert.
+	insertNew            string // leaves an existing row alone
+	find, findAndCompare string // see findSQL
 }
 
 // buildStatements reads the table's columns from the catalog and builds the statements for them. It creates the
@@ -75,6 +79,11 @@ func (s *sink) buildStatements(ctx context.Context) (stmts sinkStatements, err e
 	stmts.insert = s.insertSQL(schema, selectExprs, arrayParams) + clause
 	stmts.explain = explain + clause
 	stmts.failsOnDuplicate = clause == ""
+	if s.IsUpsert() {
+		lines := typedLinesSQL(schema, selectExprs, arrayParams)
+		stmts.insertNew = s.insertSQL(schema, selectExprs, arrayParams) + schema.SkipOnConflictSQL()
+		stmts.find, stmts.findAndCompare = s.findSQL(schema, types, lines, false), s.findSQL(schema, types, lines, true)
+	}
 	return stmts, nil
 }
 
@@ -101,13 +110,18 @@ func resolveColumnCase(s table.Schema, types map[string]columnType) table.Schema
 // insertSQL returns an INSERT with one SQL array for each column. It unnests those arrays into rows, and stores the
 // result of the expressions selectExprs for each row.
 func (s *sink) insertSQL(schema table.Schema, selectExprs, arrays []string) string {
-	from := fmt.Sprintf(`%s FROM unnest(%s) WITH ORDINALITY AS rows (%s, "row number")`,
-		strings.Join(selectExprs, ", "), strings.Join(arrays, ", "), schema.ColumnListSQL())
+	from := typedLinesSQL(schema, selectExprs, arrays)
 	if s.IsUpsert() { // a statement may update each row only once, so keep only the last line for each key
 		from = fmt.Sprintf(`DISTINCT ON (%[1]s) %[2]s FROM (SELECT "row number", %[3]s) AS typed ORDER BY %[1]s, "row number" DESC`,
 			schema.KeySQL(), schema.ColumnListSQL(), from)
 	}
 	return `INSERT INTO ` + s.quotedTable + ` (` + schema.ColumnListSQL() + `) SELECT ` + from
+}
+
+// typedLinesSQL returns the text after SELECT of a query that unnests the arrays. Its rows have a "row number", from 1.
+func typedLinesSQL(schema table.Schema, selectExprs, arrays []string) string {
+	return fmt.Sprintf(`%s FROM unnest(%s) WITH ORDINALITY AS rows (%s, "row number")`,
+		strings.Join(selectExprs, ", "), strings.Join(arrays, ", "), schema.ColumnListSQL())
 }
 
 // missingColumnError reports that the table lacks the column c.

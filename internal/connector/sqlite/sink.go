@@ -173,6 +173,7 @@ func (s *sink) runTx(ctx context.Context, useSavepoints bool, fn func(table.Tran
 		return err
 	}
 	ins := &txInserter{sink: s, tx: tx, useSavepoints: useSavepoints, prepared: make(map[insertShape]*sql.Stmt)}
+	finder := &txFinder{sink: s, tx: tx, prepared: make(map[findShape]*sql.Stmt)}
 	err = fn(table.Transaction{
 		Insert: func(rows []table.Row) error { return ins.insert(ctx, rows) },
 		Query: func(query string, args ...any) (value []byte, err error) {
@@ -181,13 +182,8 @@ func (s *sink) runTx(ctx context.Context, useSavepoints bool, fn func(table.Tran
 			}
 			return value, err
 		},
-		HasRow: func(condition string, key []table.Value) (found bool, err error) {
-			var args []any
-			for _, v := range key {
-				args = append(args, driverValue(v))
-			}
-			err = tx.QueryRowContext(ctx, "SELECT EXISTS (SELECT 1 FROM "+s.quotedTable+" WHERE "+condition+")", args...).Scan(&found)
-			return found, err
+		FindRows: func(rows []table.Row, comparesValues bool) ([]table.StoredRow, error) {
+			return finder.find(ctx, rows, comparesValues)
 		},
 	})
 	if err != nil {

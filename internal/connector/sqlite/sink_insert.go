@@ -42,7 +42,8 @@ type insertShape struct {
 	// orFail selects INSERT OR FAIL. SQLite then need not be able to undo a partly executed statement, which saves it from
 	// copying each page that the statement changes. But OR FAIL also overrides the conflict clauses of the table and its
 	// triggers. It can thus fail on a row that a plain INSERT would accept, so a failure does not prove that a row is bad.
-	orFail bool
+	orFail    bool
+	mustBeNew bool // that of the only row
 }
 
 // insertSQL returns the text of the INSERT with the given shape.
@@ -61,7 +62,11 @@ func (s *sink) insertSQL(shape insertShape) string {
 		}
 		rows[i] = "(" + key + "?" + strings.Repeat(", ?", len(s.Columns)-1) + ")"
 	}
-	return keyword + ` INTO ` + s.quotedTable + ` (` + s.ColumnListSQL() + `) VALUES ` + strings.Join(rows, ", ") + s.OnConflictSQL()
+	onConflict := s.OnConflictSQL()
+	if shape.mustBeNew {
+		onConflict = s.SkipOnConflictSQL()
+	}
+	return keyword + ` INTO ` + s.quotedTable + ` (` + s.ColumnListSQL() + `) VALUES ` + strings.Join(rows, ", ") + onConflict
 }
 
 // txInserter inserts the rows of one transaction of the SQLite sink. It groups them into multi-row statements, and
@@ -121,9 +126,8 @@ func (ins *txInserter) insertPipelined(ctx context.Context, rows []table.Row) er
 	var stop atomic.Bool
 	go func() { // exits after the last row or when stop is set; the loop below drains the channel
 		defer close(statements)
-		maxRows := min(maxRowsPerStatement, max(1, maxValuesPerStatement/len(ins.Columns)))
 		for len(rows) > 0 && !stop.Load() {
-			n := 1 << (bits.Len(uint(min(len(rows), maxRows))) - 1) // the largest power of two that fits
+			n := rowsPerStatement(len(rows), len(ins.Columns))
 			statements <- ins.bindRows(ctx, rows[:n])
 			rows = rows[n:]
 		}
@@ -138,9 +142,16 @@ func (ins *txInserter) insertPipelined(ctx context.Context, rows []table.Row) er
 	return err
 }
 
+// rowsPerStatement returns the largest power of two that fits both the given number of rows and the limits of a statement.
+func rowsPerStatement(rows, valuesPerRow int) int {
+	fitting := min(rows, maxRowsPerStatement, max(1, maxValuesPerStatement/valuesPerRow))
+	return 1 << (bits.Len(uint(fitting)) - 1)
+}
+
 // bindRows returns the statement that inserts rows, with its arguments.
 func (ins *txInserter) bindRows(ctx context.Context, rows []table.Row) boundInsert {
 	shape := insertShape{rows: len(rows), consecutiveLines: !ins.IsUpsert(), orFail: !ins.useSavepoints && len(rows) > 1}
+	shape.mustBeNew = rows[0].MustBeNew
 	for i := range rows {
 		shape.consecutiveLines = shape.consecutiveLines && rows[i].Line == rows[0].Line+int32(i) && bytes.Equal(rows[i].ID, rows[0].ID)
 	}
@@ -171,7 +182,12 @@ func (ins *txInserter) execute(ctx context.Context, stmt boundInsert) (err error
 		}
 		ins.prepared[stmt.insertShape] = prepared
 	}
-	_, err = prepared.ExecContext(ctx, stmt.args...)
+	result, err := prepared.ExecContext(ctx, stmt.args...)
+	if err == nil && stmt.mustBeNew {
+		if inserted, _ := result.RowsAffected(); inserted == 0 { // The driver never fails here.
+			return table.ErrRowMayBeNewer
+		}
+	}
 	if se, ok := errors.AsType[*sqlite.Error](err); ok && se.Code() == sqlite3.SQLITE_ERROR && !strings.Contains(se.Error(), "no such ") {
 		// SQLITE_ERROR is a generic code. The statement was prepared, so its syntax is valid, and the message does not report
 		// a missing table or column. What remains is a failed SQL function, for example on malformed JSON or an overflow.

@@ -3,9 +3,11 @@ package table_test
 import (
 	"fmt"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"weir/internal/connector/store/storetest"
+	"weir/internal/record/replayorder"
 	"weir/node/servertest"
 	"weir/node/sink"
 	"weir/stream"
@@ -41,6 +43,41 @@ func BenchmarkTables(b *testing.B) {
 					rs[i].Body, rs[i].ID.Seq, seq = body[:len(body)-1], seq, seq+1
 				}
 				if err := s.Write(b.Context(), rs, stream.Seen{}); err != nil {
+					b.Fatal(err)
+				}
+			}
+			b.ReportMetric(float64(b.N)*blocks*lines/b.Elapsed().Seconds(), "lines/s")
+		})
+	}
+}
+
+// BenchmarkUpsert writes new keys in blocks of 3,000 lines, with and without the key entries that dead letters need.
+func BenchmarkUpsert(b *testing.B) {
+	const blocks, lines = 8, 3000
+	url := servertest.Postgres(b).URL()
+	for i, name := range []string{"sqlite/plain", "sqlite/tracked", "postgres/plain", "postgres/tracked"} {
+		b.Run(name, func(b *testing.B) {
+			cfg := upsertConfig(fmt.Sprint("t", i), "id")
+			cfg.Role = cfg.Table
+			s, err := sink.OpenSQLite(filepath.Join(b.TempDir(), "x.db"), cfg), error(nil)
+			if strings.HasPrefix(name, "postgres") {
+				s, err = sink.OpenPostgres(url, cfg)
+			}
+			if err != nil {
+				b.Fatal(err)
+			}
+			defer s.Close()
+			ctx := replayorder.WithDeadLetters(b.Context(), &fakeDeadLetters{exist: strings.HasSuffix(name, "tracked")})
+			rs, seq := storetest.NumberedRecords(0, blocks), uint64(0)
+			for b.Loop() {
+				for i := range rs {
+					var body []byte
+					for line := range uint64(lines) {
+						body = fmt.Appendf(body, `{"id":%d,"name":"user%[1]d"}`+"\n", seq*lines+line)
+					}
+					rs[i].Body, rs[i].ID.Seq, seq = body[:len(body)-1], seq, seq+1
+				}
+				if err := s.Write(ctx, rs, stream.Seen{}); err != nil {
 					b.Fatal(err)
 				}
 			}

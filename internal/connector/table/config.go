@@ -103,7 +103,6 @@ func DecodeUpsert(d *configkey.Decoder, sinkNode configkey.Node, columns map[str
 func NewConfig(name string, columns map[string]string, upsert []string, env connector.SinkEnv) Config {
 	// Endless is true if the sink's input is unbounded.
 	cfg := Config{Table: name, Upsert: upsert, Role: env.QualifiedRole(), Endless: env.Endless, Log: env.Log, InputTables: env.InputTables}
-	cfg.HasTotals = env.GetsTotals
 	for _, name := range slices.Sorted(maps.Keys(columns)) {
 		c := Column{Name: name}
 		switch source, rest, _ := strings.Cut(columns[name], ":"); source {

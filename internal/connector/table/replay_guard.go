@@ -3,16 +3,18 @@ package table
 // A replayed dead letter arrives late, so an upsert could replace a newer row with it. The sink prevents that with two
 // kinds of rows in weir_seen, which it writes in the transaction of the table's rows:
 //
-//   - While dead letters exist, a key entry has the position of the line that last wrote a key.
+//   - While dead letters exist, a key entry has the position of the line that last wrote a key, and a fingerprint of the
+//     row. The database identifies the key, since it may take two spellings for one.
 //   - For each generation of a source, a watermark has the first sequence number from which all lines have key entries.
 //
-// The absence of a key entry thus proves something only for a dead letter at or above the watermark. A sink learns of
-// the first dead letter slightly late, so it retains its last writes, and then adds their key entries too.
+// A replayed line replaces a row only with proof that the row is older: its entry names an earlier line of the same input,
+// its fingerprint is unchanged, and the watermark rules out that a later line has written the same values again. A missing
+// entry proves nothing. A sink learns of the first dead letter slightly late, so it retains its last writes, and then adds
+// their key entries too.
 
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"math"
@@ -21,10 +23,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/zeebo/xxh3"
-
 	"weir/internal/connector/store"
-	"weir/internal/record/brokermsg"
+	"weir/internal/failure/reasoncode"
 	"weir/internal/record/replayorder"
 	"weir/stream"
 )
@@ -32,19 +32,23 @@ import (
 const (
 	// maxRetainedWrites and maxRetainedBytes limit the writes that can still get their key entries.
 	maxRetainedWrites, maxRetainedBytes = 64, 8 << 20
-	// maxEntriesPerStatement limits the size of a statement that stores key entries.
-	maxEntriesPerStatement = 500
-	// finishTimeout limits the last transaction of a sink that is being closed.
+	// finishTimeout limits the last transactions of a sink that is being closed.
 	finishTimeout = 5 * time.Second
+	// entryGracePeriod is how long a running sink keeps key entries although it knows of no dead letter. A node that has just
+	// started has yet to hear of those on other nodes.
+	entryGracePeriod = time.Minute
 )
 
-var errUnknownOrder = stream.Poison(errors.New(
+// ErrRowMayBeNewer rejects a replayed line whose key has a row of unknown age.
+var ErrRowMayBeNewer = stream.Poison(reasoncode.Errorf(reasoncode.RowMayBeNewer,
 	"its key has a row that may be newer than this replayed line: drop the dead letter, or replay it with --overwrite-rows"))
 
 // replayGuard is the state that an upsert sink keeps between transactions.
 type replayGuard struct {
-	deadLetters replayorder.DeadLetters // nil outside a node
-	retained    []retainedWrite         // the last writes without key entries, oldest first
+	deadLetters      replayorder.DeadLetters // nil outside a node
+	retained         []retainedWrite         // the last writes without key entries, oldest first
+	hasStoredEntries bool                    // weir_seen has key entries of this sink, as far as the sink knows
+	entriesNeededAt  time.Time               // of the last write with key entries, or else of the first write
 }
 
 // retainedWrite is a committed write without key entries, which has raised a watermark.
@@ -54,27 +58,16 @@ type retainedWrite struct {
 	watermarkBefore, watermarkAfter uint64
 }
 
-// keyEntry says which line has last written a key.
-type keyEntry struct {
-	position replayorder.Position
-	replay   string // identifies the replayed record that had the line, or is ""
-}
-
 // guardedTx is the state of one transaction of an upsert sink.
 type guardedTx struct {
 	*Writer
-	ctx     context.Context
-	tx      Transaction
-	entries map[string]keyEntry // to be stored, by the column source of weir_seen
-	skipped int                 // replayed lines for which a later line has written the key
-}
-
-// replayedPosition returns the original position of a replayed record. ok is false for any other record.
-func replayedPosition(header map[string]string) (p replayorder.Position, ok bool) {
-	if header[brokermsg.HeaderDeadLetterID] == "" {
-		return p, false
-	}
-	return replayorder.Parse(header[replayorder.HeaderPosition])
+	tx            Transaction
+	useSavepoints bool
+	entries       map[string]keyEntry // to be stored, by their names
+	skipped       int                 // replayed lines for which a later line has written the key
+	// hasUnfoundRow means that a written row was not found by its line's key, as when a trigger changes that. The row then
+	// has no valid entry.
+	hasUnfoundRow bool
 }
 
 // linePosition returns the position of a line of a record that is not replayed.
@@ -89,20 +82,25 @@ func (w *Writer) transactInOrder(ctx context.Context, useSavepoints bool, record
 		return w.transact(ctx, useSavepoints, fn)
 	}
 	w.guard.deadLetters = replayorder.DeadLettersOf(ctx)
-	_, isReplay := replayedPosition(records[0].Header)
+	_, isReplay := replayorder.PositionOf(records[0].Header)
 	// A transaction with savepoints is about to reject lines.
 	storesEntries := isReplay || useSavepoints || w.guard.deadLettersMayExist()
+	if storesEntries {
+		w.addRetainedWrites(ctx)
+	} else if w.guard.hasStoredEntries && time.Since(w.guard.entriesNeededAt) > entryGracePeriod {
+		w.deleteSomeEntries(ctx)
+	}
 	var g guardedTx
 	var write retainedWrite
 	err := w.transact(ctx, useSavepoints, func(tx Transaction) (err error) {
-		g = guardedTx{Writer: w, ctx: ctx, tx: tx, entries: make(map[string]keyEntry)}
-		if storesEntries {
-			err, tx.Insert = g.addRetainedWrites(), g.insert
-		}
-		if err == nil && !isReplay {
-			write, err = g.updateWatermark(records, storesEntries)
-		}
-		if err == nil {
+		g = guardedTx{Writer: w, tx: tx, useSavepoints: useSavepoints, entries: make(map[string]keyEntry)}
+		switch {
+		case isReplay:
+			tx.Insert = g.insertReplayed
+			err = fn(tx)
+		case w.dedup.enabled:
+			write, err = g.writeTracked(records, storesEntries, fn)
+		default:
 			err = fn(tx)
 		}
 		if err != nil {
@@ -113,8 +111,8 @@ func (w *Writer) transactInOrder(ctx context.Context, useSavepoints bool, record
 	switch {
 	case err != nil:
 		return err
-	case storesEntries:
-		w.guard.retained = nil
+	case w.dedup.enabled && storesEntries:
+		w.guard.retained, w.guard.hasStoredEntries, w.guard.entriesNeededAt = nil, true, time.Now()
 	case w.dedup.enabled:
 		w.guard.retain(write, records)
 	}
@@ -127,23 +125,41 @@ func (w *Writer) transactInOrder(ctx context.Context, useSavepoints bool, record
 	return nil
 }
 
-// Finish must be called before the database is closed. It adds the key entries of the last writes, if a dead letter has
-// appeared since. After a failure, the watermarks still say that those entries are missing.
+// writeTracked runs fn for records that are not replayed, and accounts for their rows: by key entries, or else by the watermark.
+func (g *guardedTx) writeTracked(records []stream.Record, storesEntries bool, fn func(Transaction) error) (write retainedWrite, err error) {
+	if g.guard.entriesNeededAt.IsZero() {
+		if g.guard.hasStoredEntries, err = g.hasEntries(g.tx); err != nil {
+			return write, err
+		}
+		g.guard.entriesNeededAt = time.Now()
+	}
+	if write, err = g.updateWatermark(records, storesEntries); err != nil {
+		return write, err
+	}
+	tx := g.tx
+	if storesEntries {
+		tx.Insert = g.insertTracked
+	}
+	if err = fn(tx); err != nil || !g.hasUnfoundRow {
+		return write, err
+	}
+	return g.updateWatermark(records, false)
+}
+
+// Finish must be called before the database is closed. It adds the key entries of the last writes if a dead letter has
+// appeared since, and deletes all key entries if no dead letter is left.
 func (w *Writer) Finish() {
-	if w.guard == nil || len(w.guard.retained) == 0 || !w.guard.deadLettersMayExist() || !w.db.IsOpen() {
+	if w.guard == nil || !w.db.IsOpen() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), finishTimeout)
 	defer cancel()
-	err := w.db.Transact(ctx, false, func(tx Transaction) error {
-		g := guardedTx{Writer: w, ctx: ctx, tx: tx, entries: make(map[string]keyEntry)}
-		if err := g.addRetainedWrites(); err != nil {
-			return err
-		}
-		return g.storeEntries()
-	})
-	if w.guard.retained = nil; err != nil {
-		w.log.Info("cannot record which lines have written the last rows", "err", err)
+	if w.guard.deadLettersMayExist() {
+		w.addRetainedWrites(ctx)
+		return
+	}
+	for w.guard.hasStoredEntries {
+		w.deleteSomeEntries(ctx)
 	}
 }
 
@@ -166,29 +182,49 @@ func (g *replayGuard) retain(write retainedWrite, records []stream.Record) {
 	g.retained = append(slices.Delete(g.retained, 0, oldest), write)
 }
 
-// addRetainedWrites adds the key entries of the retained writes, and lowers the watermarks again.
-func (g *guardedTx) addRetainedWrites() error {
-	for _, write := range slices.Backward(g.guard.retained) {
-		id := write.records[0].ID
-		if watermark, err := g.watermark(id.Source, id.Gen, math.MaxUint64); err != nil || watermark != write.watermarkAfter {
-			return err // Without an error, another node has written since.
-		}
-		if err := g.setWatermark(id, write.watermarkBefore); err != nil {
-			return err
-		}
-		entries := make(map[string]keyEntry)
-		_ = forEachRowBatch(write.records, func(rows []Row) error { // The callback never fails.
-			for i := range rows {
-				if key, _ := g.keyOf(&rows[i]); key != "" {
-					entries[key] = keyEntry{position: linePosition(store.ParseID(rows[i].ID), int(rows[i].Line))}
-				}
-			}
-			return nil
-		})
-		maps.Copy(entries, g.entries) // those of later writes
-		g.entries = entries
+// addRetainedWrites adds the key entries of the retained writes in a transaction of its own, and lowers the watermarks again.
+// After a failure, the watermarks still say that those entries are missing.
+func (w *Writer) addRetainedWrites(ctx context.Context) {
+	if len(w.guard.retained) == 0 {
+		return
 	}
-	return nil
+	err := w.transact(ctx, false, func(tx Transaction) error {
+		g := guardedTx{Writer: w, tx: tx, entries: make(map[string]keyEntry)}
+		for _, write := range slices.Backward(w.guard.retained) {
+			isComplete, err := g.addRetainedWrite(write)
+			if err != nil {
+				return err
+			} else if !isComplete {
+				break
+			}
+		}
+		return g.storeEntries()
+	})
+	if _, isTransient := stream.RetryAfter(err); isTransient && ctx.Err() == nil {
+		return
+	}
+	if w.guard.retained, w.guard.hasStoredEntries = nil, true; err != nil {
+		w.log.Info("cannot record which lines have written the last rows", "err", err)
+	}
+}
+
+// addRetainedWrite adds the entries of a write that precedes all those in g.entries. It reports whether all its rows have one.
+func (g *guardedTx) addRetainedWrite(write retainedWrite) (isComplete bool, err error) {
+	id := write.records[0].ID
+	text, err := g.dedup.get(g.tx, watermarkKey(id.Source, id.Gen))
+	if err != nil || string(text) != strconv.FormatUint(write.watermarkAfter, 10) {
+		return false, err // Without an error, another node has written since.
+	}
+	later := g.entries
+	g.entries = make(map[string]keyEntry)
+	err = forEachRowBatch(write.records, func(rows []Row) error {
+		return g.addEntries(slices.DeleteFunc(rows, g.extractor.shouldSkip), true)
+	})
+	maps.Copy(g.entries, later)
+	if err != nil || g.hasUnfoundRow {
+		return false, err
+	}
+	return true, g.setWatermark(id, write.watermarkBefore, false)
 }
 
 // updateWatermark stores the watermark of the records' source, which rises above them unless they get key entries.
@@ -204,7 +240,7 @@ func (g *guardedTx) updateWatermark(records []stream.Record, storesEntries bool)
 			write.watermarkAfter = max(write.watermarkAfter, r.ID.Seq+1)
 		}
 		if i+1 == len(records) || r.ID.Gen != records[i+1].ID.Gen {
-			if err := g.setWatermark(r.ID, write.watermarkAfter); err != nil {
+			if err := g.setWatermark(r.ID, write.watermarkAfter, storesEntries); err != nil {
 				return write, err
 			}
 		}
@@ -221,7 +257,7 @@ func (g *guardedTx) watermark(source, gen, fallback uint64) (uint64, error) {
 		return math.MaxUint64, nil
 	}
 	text, err := g.dedup.get(g.tx, watermarkKey(source, gen))
-	if seq, parseErr := strconv.ParseUint(string(text), 10, 64); err != nil || parseErr == nil {
+	if seq, parseErr := strconv.ParseUint(strings.TrimSuffix(string(text), "+"), 10, 64); err != nil || parseErr == nil {
 		return seq, err
 	}
 	if dedupSet, err := g.dedup.get(g.tx, dedupRowKey(source, 0)); err != nil || dedupSet == nil {
@@ -230,124 +266,110 @@ func (g *guardedTx) watermark(source, gen, fallback uint64) (uint64, error) {
 	return fallback, nil
 }
 
-func (g *guardedTx) setWatermark(id stream.ID, seq uint64) error {
-	if !g.dedup.enabled {
-		return nil
+// setWatermark stores a watermark. A write with key entries does not raise it, and adds a plus sign instead. Another node thus
+// sees in either case that its retained writes are no longer the last.
+func (g *guardedTx) setWatermark(id stream.ID, seq uint64, storesEntries bool) error {
+	text := strconv.AppendUint(nil, seq, 10)
+	if storesEntries {
+		text = append(text, '+')
 	}
-	return g.dedup.put(g.tx, watermarkKey(id.Source, id.Gen), strconv.AppendUint(nil, seq, 10))
+	return g.dedup.put(g.tx, watermarkKey(id.Source, id.Gen), text)
 }
 
-// keyOf returns the name of a row's key entry and the values of its key, which are valid until the next call. The name
-// is "" if the line yields no row.
-func (g *guardedTx) keyOf(r *Row) (name string, key []Value) {
-	values, err := g.RowValues(g.ctx, r)
+// addEntries adds the key entries of rows that have been written. isLate means that an earlier transaction has done that, so
+// that a row counts as its line's only if it still has the line's values.
+func (g *guardedTx) addEntries(rows []Row, isLate bool) error {
+	stored, err := g.tx.FindRows(rows, isLate)
 	if err != nil {
-		return "", nil
+		return err
 	}
-	var text []byte
-	for i, c := range g.extractor.columns {
-		if c.isUpsertKey {
-			text, key = fmt.Appendf(text, "%d:%s", len(values[i].Text), values[i].Text), append(key, values[i])
+	for i, s := range stored {
+		id := store.ParseID(rows[i].ID)
+		entry := keyEntry{position: linePosition(id, int(rows[i].Line))}
+		if position, isReplay := replayorder.PositionOf(rows[i].header); isReplay {
+			entry = keyEntry{position: position, replay: replayName(id)}
 		}
+		if !isLate || s.equalsLine {
+			entry.fingerprint = s.fingerprint
+		}
+		g.entries[s.entryName] = entry
+		g.hasUnfoundRow = g.hasUnfoundRow || !s.exists()
 	}
-	return fmt.Sprintf("key %x", xxh3.Hash128(text).Bytes()), key
-}
-
-// insert replaces Transaction.Insert. It leaves out the replayed lines that are outdated, and collects key entries.
-func (g *guardedTx) insert(rows []Row) error {
-	kept, entries := make([]Row, 0, len(rows)), make(map[string]keyEntry, len(rows))
-	for _, row := range rows {
-		name, key := g.keyOf(&row)
-		id := store.ParseID(row.ID)
-		entry := keyEntry{position: linePosition(id, int(row.Line))}
-		if position, isReplay := replayedPosition(row.header); isReplay && name != "" {
-			entry = keyEntry{position, fmt.Sprintf("%x-%x-%d", id.Source, id.Gen, id.Seq)}
-			isOutdated, err := g.checkReplayed(entry, name, key, entries)
-			if err != nil && (err != errUnknownOrder || row.header[replayorder.HeaderOverwrite] == "") {
-				return err
-			}
-			if isOutdated {
-				continue
-			}
-		}
-		if kept = append(kept, row); name != "" {
-			entries[name] = entry
-		}
-	}
-	if len(kept) > 0 {
-		if err := g.tx.Insert(kept); err != nil {
-			return err
-		}
-	}
-	maps.Copy(g.entries, entries)
-	g.skipped += len(rows) - len(kept)
 	return nil
 }
 
-// checkReplayed reports whether a later line has written the key of a replayed line. It returns errUnknownOrder if that
-// is not known, and the key has a row. unsent has the entries of the earlier rows in the same insert.
-func (g *guardedTx) checkReplayed(line keyEntry, name string, key []Value, unsent map[string]keyEntry) (isOutdated bool, err error) {
-	last, isUnsent := unsent[name]
-	hasEntry := isUnsent
-	if !hasEntry {
-		if last, hasEntry, err = g.loadEntry(name); err != nil {
-			return false, err
-		}
+func replayName(id stream.ID) string { return fmt.Sprintf("%x-%x-%d", id.Source, id.Gen, id.Seq) }
+
+// insertTracked replaces Transaction.Insert while dead letters exist.
+func (g *guardedTx) insertTracked(rows []Row) error {
+	if slices.ContainsFunc(rows, g.extractor.shouldSkip) {
+		rows = slices.DeleteFunc(slices.Clone(rows), g.extractor.shouldSkip)
 	}
-	order, isKnown := last.position.Compare(line.position)
-	if hasEntry && last.replay == line.replay { // an earlier line of the same dead letter
-		return false, nil
-	} else if hasEntry && isKnown && order > 0 {
-		return true, nil
+	if err := g.tx.Insert(rows); err != nil || len(rows) == 0 {
+		return err
 	}
-	watermark, err := g.watermark(line.position.Source, line.position.Gen, math.MaxUint64)
-	if err != nil || (isKnown || !hasEntry) && watermark <= line.position.Seq {
-		return false, err
-	}
-	hasRow, err := g.tx.HasRow(g.keyConditionSQL(), key)
-	if err == nil && (hasRow || isUnsent) {
-		err = errUnknownOrder
-	}
-	return false, err
+	return g.addEntries(rows, false)
 }
 
-// keyConditionSQL returns the condition that selects a row by the key that keyOf returns.
-func (g *guardedTx) keyConditionSQL() string {
-	var conditions []string
-	for _, c := range g.extractor.columns {
-		if c.isUpsertKey {
-			conditions = append(conditions, fmt.Sprintf("%s = $%d", c.Quoted(), len(conditions)+1))
+// insertReplayed replaces Transaction.Insert for replayed lines. It writes them one at a time, since two may have one key.
+func (g *guardedTx) insertReplayed(rows []Row) error {
+	if g.useSavepoints && len(rows) > 1 { // An insert that fails must leave no row behind.
+		return errSplitBatch
+	}
+	for _, row := range rows {
+		if g.extractor.shouldSkip(row) {
+			continue
 		}
-	}
-	return strings.Join(conditions, " AND ")
-}
-
-func (g *guardedTx) loadEntry(name string) (entry keyEntry, exists bool, err error) {
-	if entry, exists = g.entries[name]; exists || !g.dedup.enabled {
-		return entry, exists, nil
-	}
-	text, err := g.dedup.get(g.tx, name)
-	position, replay, _ := strings.Cut(string(text), " ")
-	entry.replay = replay
-	entry.position, _ = replayorder.Parse(position) // A damaged position is of no known input.
-	return entry, text != nil, err
-}
-
-// storeEntries writes the key entries. Their texts consist of letters, digits, blanks and hyphens.
-func (g *guardedTx) storeEntries() error {
-	if !g.dedup.enabled {
-		return nil
-	}
-	for names := range slices.Chunk(slices.Sorted(maps.Keys(g.entries)), maxEntriesPerStatement) {
-		rows := make([]string, len(names))
-		for i, name := range names {
-			rows[i] = fmt.Sprintf("($1, '%s', '%s %s')", name, g.entries[name].position, g.entries[name].replay)
-		}
-		_, err := g.tx.Query(`INSERT INTO weir_seen VALUES `+strings.Join(rows, ", ")+
-			` ON CONFLICT (sink, source) DO UPDATE SET seen = excluded.seen`, g.dedup.role)
+		age, err := g.ageOfRow(row)
 		if err != nil {
 			return err
 		}
+		if age == rowIsNewer {
+			g.skipped++
+			continue
+		}
+		// The insert itself finds out whether the key has a row, so no trigger or collation can hide one.
+		row.MustBeNew = age != rowIsOlder && !replayorder.IsForced(row.header)
+		if err := g.insertTracked([]Row{row}); err != nil {
+			return err
+		}
 	}
 	return nil
+}
+
+// rowAge relates the last write of a key to a replayed line.
+type rowAge int
+
+const (
+	rowAgeUnknown rowAge = iota // also if the key has no row
+	rowIsOlder
+	rowIsNewer
+)
+
+func (g *guardedTx) ageOfRow(replayed Row) (rowAge, error) {
+	stored, err := g.tx.FindRows([]Row{replayed}, false)
+	if err != nil {
+		return rowAgeUnknown, err
+	}
+	last, err := g.loadEntry(stored[0].entryName)
+	if err != nil || last == (keyEntry{}) {
+		return rowAgeUnknown, err
+	}
+	position, _ := replayorder.PositionOf(replayed.header)
+	order, isOrdered := last.position.Compare(position)
+	switch {
+	case isOrdered && order > 0:
+		return rowIsNewer, nil
+	case !stored[0].exists() || stored[0].fingerprint != last.fingerprint:
+		return rowAgeUnknown, nil
+	case last.replay == replayName(store.ParseID(replayed.ID)): // an earlier line of the same dead letter
+		return rowIsOlder, nil
+	case !isOrdered:
+		return rowAgeUnknown, nil
+	}
+	watermark, err := g.watermark(position.Source, position.Gen, math.MaxUint64)
+	if err != nil || watermark > position.Seq {
+		return rowAgeUnknown, err
+	}
+	return rowIsOlder, nil
 }

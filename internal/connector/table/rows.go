@@ -9,6 +9,7 @@ import (
 	"weir/internal/base/fieldpath"
 	"weir/internal/connector"
 	"weir/internal/connector/store"
+	"weir/internal/failure/reasoncode"
 	"weir/internal/record/replayorder"
 	"weir/stream"
 )
@@ -19,6 +20,8 @@ type Row struct {
 	ID   []byte // ID of the record, as encoded by store.AppendID
 	Line int32  // index of the line in the record, from 0
 	Body []byte
+	// MustBeNew makes an upsert fail with ErrRowMayBeNewer instead of updating a row. Such a Row is inserted on its own.
+	MustBeNew bool
 
 	header map[string]string // headers of the record
 }
@@ -64,7 +67,7 @@ func forEachRowBatch(records []stream.Record, write func([]Row) error) error {
 			if !isOneRow {
 				body, rest, more = bytes.Cut(rest, newline)
 			}
-			batch = append(batch, Row{id, line, body, records[i].Header})
+			batch = append(batch, Row{ID: id, Line: line, Body: body, header: records[i].Header})
 			if size += len(body); len(batch) < MaxBatchRows && size < fullBatchBytes {
 				continue
 			}
@@ -129,19 +132,23 @@ type Transaction struct {
 	validate func(*Row) error // set by the sink, not by the Database; returns a stream.Poison if a row does not fit the columns
 	Insert   func([]Row) error
 	Query    func(sql string, args ...any) ([]byte, error) // returns the single selected value, or nil if there is none
-	// HasRow reports whether the table has a row that meets an SQL condition, whose parameters are key.
-	HasRow func(condition string, key []Value) (bool, error)
+	// FindRows returns what an upsert table has for the key of each row, in the same order. Only with comparesValues does it
+	// check whether the stored rows equal the lines. A failure has the same effects as that of Insert.
+	FindRows func(rows []Row, comparesValues bool) ([]StoredRow, error)
 }
 
 // isBlock reports whether a record yields more than one row.
 func isBlock(r *stream.Record) bool { return !r.IsIndivisible() && bytes.Contains(r.Body, newline) }
 
 // rejectedLines maps each error message to the indexes of the lines of a block that the table rejected with it. It is
-// stored as JSON in weir_seen, the table in which the sink keeps its dedup set.
+// stored as JSON in weir_seen, the table in which the sink keeps its dedup set. ErrRowMayBeNewer is stored by its code.
 type rejectedLines map[string][]int32
 
 func (r rejectedLines) add(line int32, reason error) {
 	text := strings.ToValidUTF8(reason.Error(), "\ufffd") // otherwise two messages could collapse into one JSON key
+	if errors.Is(reason, ErrRowMayBeNewer) {
+		text = string(reasoncode.RowMayBeNewer)
+	}
 	r[text] = append(r[text], line)
 }
 
@@ -151,6 +158,9 @@ func (r rejectedLines) poisonError(record *stream.Record, addsPositions bool) er
 	reasons := make(map[int]error)
 	for text, lines := range r {
 		reason := errors.New(text)
+		if reasoncode.Code(text) == reasoncode.RowMayBeNewer {
+			reason = ErrRowMayBeNewer
+		}
 		if !isBlock(record) {
 			return stream.Poison(reason)
 		}

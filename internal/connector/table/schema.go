@@ -20,8 +20,6 @@ type Config struct {
 	// with the key of an existing row updates that row, so the sink must receive its records in order. A line that has no
 	// value for the key fails with a stream.Poison error, and becomes a dead letter.
 	Upsert []string
-	// HasTotals means that the rows are totals. Those always replace their rows, even if they are replayed.
-	HasTotals bool
 
 	// Endless is true if the input is unbounded. If writes to the table keep failing, the sink then retries forever.
 	// Otherwise it gives up after 5 minutes, or after 30 s if no write has ever succeeded.
@@ -64,19 +62,6 @@ func (s Schema) SetColumnType(i int, isJSON, isBinary, notNull bool) {
 	s.extractor.columns[i].isJSONType = isJSON
 	s.extractor.columns[i].isBinaryType = isBinary
 	s.extractor.columns[i].notNull = notNull
-}
-
-// KeyFormats returns the Postgres format code for each column of an upsert key, in the order of Columns: 1 if it is binary,
-// and 0 for text.
-func (s Schema) KeyFormats() (formats []int16) {
-	for _, c := range s.extractor.columns {
-		if c.isUpsertKey && c.isBinaryType {
-			formats = append(formats, 1)
-		} else if c.isUpsertKey {
-			formats = append(formats, 0)
-		}
-	}
-	return formats
 }
 
 // IsUpsert reports whether a line updates the existing row that has its key.
@@ -146,10 +131,13 @@ func (s Schema) OnConflictSQL() string {
 		}
 	}
 	if len(assignments) == 0 {
-		return " ON CONFLICT (" + s.KeySQL() + ") DO NOTHING"
+		return s.SkipOnConflictSQL()
 	}
 	return " ON CONFLICT (" + s.KeySQL() + ") DO UPDATE SET " + strings.Join(assignments, ", ")
 }
+
+// SkipOnConflictSQL returns the ON CONFLICT clause that leaves an existing row alone.
+func (s Schema) SkipOnConflictSQL() string { return " ON CONFLICT (" + s.KeySQL() + ") DO NOTHING" }
 
 // Column is a column of a table, other than the record ID and the line number, together with the source of its value.
 // If neither Header nor JSON is set, the column holds the line itself.

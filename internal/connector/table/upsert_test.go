@@ -158,6 +158,8 @@ func TestSQLiteUpsert(t *testing.T) {
 	testRejectedBlockRedelivery(t, db, open)
 	testLargeDedupSet(t, db, open)
 	testReplayOrder(t, db, open)
+	testReplaySpellings(t, db, open, sqliteSpellings)
+	testEntriesAreDeleted(t, db, open)
 }
 
 func TestPostgresUpsert(t *testing.T) {
@@ -172,10 +174,14 @@ func TestPostgresUpsert(t *testing.T) {
 		}
 		return s
 	}
-	testUpsert(t, db, func(cfg sink.TableConfig) stream.Sink { return open(url, cfg) })
-	testRejectedBlockRedelivery(t, db, func(cfg sink.TableConfig) stream.Sink { return open(url, cfg) })
-	testLargeDedupSet(t, db, func(cfg sink.TableConfig) stream.Sink { return open(url, cfg) })
-	testReplayOrder(t, db, func(cfg sink.TableConfig) stream.Sink { return open(url, cfg) })
+	openAsOwner := func(cfg sink.TableConfig) stream.Sink { return open(url, cfg) }
+	testUpsert(t, db, openAsOwner)
+	testRejectedBlockRedelivery(t, db, openAsOwner)
+	testLargeDedupSet(t, db, openAsOwner)
+	testReplayOrder(t, db, openAsOwner)
+	testReplaySpellings(t, db, openAsOwner, postgresSpellings)
+	testEntriesAreDeleted(t, db, openAsOwner)
+	testPostgresReplay(t, db, openAsOwner)
 
 	// A user who has privileges only on the table itself can still load it, and is warned of the risk.
 	execSQL(t, db, `CREATE ROLE loader; GRANT SELECT, INSERT, UPDATE ON users TO loader`)

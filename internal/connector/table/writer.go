@@ -62,7 +62,7 @@ type Writer struct {
 	Schema
 	db          Database
 	dedup       dedupStore
-	guard       *replayGuard      // nil unless the sink upserts lines that are no totals
+	guard       *replayGuard      // nil unless the sink upserts
 	retryBudget store.RetryBudget // limits how long unclassified errors are retried
 	log         *slog.Logger
 
@@ -85,7 +85,7 @@ type Writer struct {
 // NewWriter returns a Writer for the table that cfg describes.
 func NewWriter(db Database, cfg Config) *Writer {
 	var guard *replayGuard
-	if len(cfg.Upsert) > 0 && !cfg.HasTotals {
+	if len(cfg.Upsert) > 0 {
 		guard = new(replayGuard)
 	}
 	return &Writer{

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"strconv"
 
 	"weir/internal/record/brokermsg"
 )
@@ -27,15 +28,37 @@ func NeedsHeader(header map[string]string, name string) bool {
 // for a line that has failed before the sink.
 type Position struct{ Source, Gen, Seq, Block, Line uint64 }
 
-const positionFormat = "%x-%x-%d-%x-%d"
+func (p Position) String() string { return string(p.Append(nil)) }
 
-func (p Position) String() string {
-	return fmt.Sprintf(positionFormat, p.Source, p.Gen, p.Seq, p.Block, p.Line)
+// Append appends the result of String to b.
+func (p Position) Append(b []byte) []byte {
+	b = append(strconv.AppendUint(b, p.Source, 16), '-')
+	b = append(strconv.AppendUint(b, p.Gen, 16), '-')
+	b = append(strconv.AppendUint(b, p.Seq, 10), '-')
+	b = append(strconv.AppendUint(b, p.Block, 16), '-')
+	return strconv.AppendUint(b, p.Line, 10)
+}
+
+// PositionOf returns the original position of a replayed record, given its header. isReplay is false for any other record.
+func PositionOf(header map[string]string) (p Position, isReplay bool) {
+	if header[brokermsg.HeaderDeadLetterID] == "" {
+		return p, false
+	}
+	return Parse(header[HeaderPosition])
+}
+
+// IsForced reports whether a replayed record may overwrite a row of unknown age.
+func IsForced(header map[string]string) bool { return header[HeaderOverwrite] != "" }
+
+// IsUnforcedReplay reports whether a record is replayed, and must not overwrite a row of unknown age.
+func IsUnforcedReplay(header map[string]string) bool {
+	_, isReplay := PositionOf(header)
+	return isReplay && !IsForced(header)
 }
 
 // Parse is the inverse of Position.String.
 func Parse(text string) (p Position, ok bool) {
-	if _, err := fmt.Sscanf(text, positionFormat, &p.Source, &p.Gen, &p.Seq, &p.Block, &p.Line); err != nil {
+	if _, err := fmt.Sscanf(text, "%x-%x-%d-%x-%d", &p.Source, &p.Gen, &p.Seq, &p.Block, &p.Line); err != nil {
 		return Position{}, false
 	}
 	return p, true

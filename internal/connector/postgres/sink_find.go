@@ -1,0 +1,68 @@
+package postgres
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+
+	"weir/internal/connector/table"
+)
+
+// findSQL returns a query that selects, for each line, its number and the arguments of table.NewStoredRow. lines is the
+// result of typedLinesSQL.
+func (s *sink) findSQL(schema table.Schema, types map[string]columnType, lines string, comparesValues bool) string {
+	var key, sameKey, storedValues, lineValues []string
+	for _, c := range schema.Columns {
+		typeName := types[c.Name].name
+		stored, line := "t."+c.Quoted()+"::"+typeName, "line."+c.Quoted() // The cast removes a domain, which may lack operators.
+		storedValues, lineValues = append(storedValues, stored), append(lineValues, line)
+		if !slices.Contains(schema.Upsert, c.Name) {
+			continue
+		}
+		key = append(key, "coalesce("+stored+", "+line+")::text")
+		lineValues[len(lineValues)-1] = stored // The key may be spelled differently.
+		if strings.Contains(typeName, ".") {   // The type's operators may be outside the search path, as the type is.
+			stored, line = "ARRAY["+stored+"]", "ARRAY["+line+"]"
+		}
+		sameKey = append(sameKey, stored+" = "+line)
+	}
+	keyText := key[0]
+	if len(key) > 1 {
+		keyText = "ROW(" + strings.Join(key, ", ") + ")::text"
+	}
+	content, sameValues := "ROW("+strings.Join(storedValues, ", ")+")", "false"
+	if comparesValues { // Not every type has an equality operator, and a text would tell 5.5 from 5.50.
+		sameValues = "to_jsonb(" + content + ") = to_jsonb(ROW(" + strings.Join(lineValues, ", ") + "))"
+	}
+	return fmt.Sprintf(`SELECT line."row number", %s, CASE WHEN num_nonnulls(t."%s") = 1 THEN %s::text END, %s
+		FROM (SELECT "row number", %s) AS line LEFT JOIN %s t ON %s`,
+		keyText, schema.Upsert[0], content, sameValues, lines, s.quotedTable, strings.Join(sameKey, " AND "))
+}
+
+// findRows implements table.Transaction.FindRows.
+func (s *sink) findRows(ctx context.Context, tx pgx.Tx, rows []table.Row, comparesValues bool) ([]table.StoredRow, error) {
+	args, err := s.columnArrays(ctx, rows)
+	if err != nil {
+		return nil, err
+	}
+	query := s.stmts.find
+	if comparesValues {
+		query = s.stmts.findAndCompare
+	}
+	result, err := tx.Query(ctx, query, args...)
+	if err != nil {
+		return nil, err
+	}
+	stored := make([]table.StoredRow, len(rows))
+	var number int
+	var key, content []byte
+	var equalsLine bool
+	_, err = pgx.ForEachRow(result, []any{&number, &key, &content, &equalsLine}, func() error {
+		stored[number-1] = table.NewStoredRow(key, content, equalsLine)
+		return nil
+	})
+	return stored, err
+}

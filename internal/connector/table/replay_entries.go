@@ -1,0 +1,124 @@
+package table
+
+// This file stores, loads and deletes the key entries that replay_guard.go describes.
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/zeebo/xxh3"
+
+	"weir/internal/record/replayorder"
+)
+
+const (
+	// maxEntriesPerInsert limits the size of a statement that stores key entries.
+	maxEntriesPerInsert = 500
+	// maxEntriesPerDelete limits how long a transaction that deletes key entries delays the sink's writes.
+	maxEntriesPerDelete = 50_000
+	// selectEntriesSQL selects the names of the key entries of the sink $1.
+	selectEntriesSQL = `SELECT source FROM weir_seen WHERE sink = $1 AND source LIKE 'key %'`
+)
+
+// StoredRow describes the row that an upsert table has for the key of a line.
+type StoredRow struct {
+	entryName   string // the column source of the key entry in weir_seen
+	fingerprint uint64 // hash of the columns that the sink fills; 0 if there is no row
+	equalsLine  bool
+}
+
+// NewStoredRow returns a result of Transaction.FindRows. key is the text of the key as the row has it, so that all spellings
+// of a key share one entry. content is the text of all columns that the sink fills. If there is no row, content is nil,
+// and key comes from the line.
+func NewStoredRow(key, content []byte, equalsLine bool) StoredRow {
+	row := StoredRow{equalsLine: equalsLine}
+	if content != nil {
+		row.fingerprint = xxh3.Hash(content) | 1
+	}
+	// Integers often ascend. Without a hash, their entries then share the pages of an index, as their rows do.
+	if _, err := strconv.ParseUint(string(key), 10, 64); err == nil {
+		row.entryName = "key " + string(key)
+	} else {
+		row.entryName = fmt.Sprintf("key #%x", xxh3.Hash128(key).Bytes())
+	}
+	return row
+}
+
+func (r StoredRow) exists() bool { return r.fingerprint != 0 }
+
+// keyEntry says which line has last written a key, and what it has left in the row.
+type keyEntry struct {
+	position    replayorder.Position
+	fingerprint uint64 // that of a StoredRow; 0 if it is not known
+	replay      string // identifies the replayed record that had the line, or is ""
+}
+
+// appendText appends the entry as it is stored, which takes only letters, digits, blanks and hyphens.
+func (e keyEntry) appendText(b []byte) []byte {
+	b = append(e.position.Append(b), ' ')
+	b = append(strconv.AppendUint(b, e.fingerprint, 16), ' ')
+	return append(b, e.replay...)
+}
+
+// loadEntry returns a key entry. For a missing or damaged one it returns the zero value, which is of no known input.
+func (g *guardedTx) loadEntry(name string) (keyEntry, error) {
+	if entry, exists := g.entries[name]; exists || !g.dedup.enabled {
+		return entry, nil
+	}
+	text, err := g.dedup.get(g.tx, name)
+	var entry keyEntry
+	if fields := strings.Split(string(text), " "); len(fields) == 3 {
+		entry.position, _ = replayorder.Parse(fields[0])
+		entry.fingerprint, _ = strconv.ParseUint(fields[1], 16, 64)
+		entry.replay = fields[2]
+	}
+	return entry, err
+}
+
+// storeEntries writes the key entries of the transaction. They are sorted, so that two nodes cannot deadlock on them.
+func (g *guardedTx) storeEntries() error {
+	if !g.dedup.enabled {
+		return nil
+	}
+	var values []byte
+	for names := range slices.Chunk(slices.Sorted(maps.Keys(g.entries)), maxEntriesPerInsert) {
+		values = values[:0]
+		for _, name := range names {
+			values = append(append(values, ",($1,'"...), name...)
+			values = append(g.entries[name].appendText(append(values, "','"...)), "')"...)
+		}
+		sql := `INSERT INTO weir_seen VALUES ` + string(values[1:]) + ` ON CONFLICT (sink, source) DO UPDATE SET seen = excluded.seen`
+		if _, err := g.tx.Query(sql, g.dedup.role); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// hasEntries reports whether weir_seen has key entries of the sink.
+func (w *Writer) hasEntries(tx Transaction) (bool, error) {
+	name, err := tx.Query(selectEntriesSQL+` LIMIT 1`, w.dedup.role)
+	return name != nil, err
+}
+
+// deleteSomeEntries deletes up to maxEntriesPerDelete key entries. That is safe at any time, because a replay overwrites no
+// row without an entry. After a failure, as for lack of the privilege, the rest stays until the sink has stored more.
+func (w *Writer) deleteSomeEntries(ctx context.Context) {
+	var hasMore bool
+	err := w.db.Transact(ctx, false, func(tx Transaction) error {
+		sql := fmt.Sprintf(`DELETE FROM weir_seen WHERE sink = $1 AND source IN (%s LIMIT %d)`, selectEntriesSQL, maxEntriesPerDelete)
+		_, err := tx.Query(sql, w.dedup.role)
+		if err == nil {
+			hasMore, err = w.hasEntries(tx)
+		}
+		return err
+	})
+	w.guard.hasStoredEntries = hasMore && err == nil
+	if err != nil {
+		w.log.Info("cannot delete the rows of weir_seen that only dead letters needed", "err", err)
+	}
+}
