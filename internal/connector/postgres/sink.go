@@ -140,6 +140,7 @@ func (s *sink) runTx(ctx context.Context, useSavepoints bool, fn func(table.Tran
 				}
 				return value, err
 			},
+			MembersSQL: `SELECT key, convert_to(value, 'UTF8') AS value FROM json_each_text($2::text::json)`,
 			FindRows: func(rows []table.Row, comparesValues bool) ([]table.StoredRow, error) {
 				watchdog.Reset(store.ResponseTimeout)
 				stored, err := s.findRows(ctx, tx, rows, comparesValues)

@@ -182,6 +182,7 @@ func (s *sink) runTx(ctx context.Context, useSavepoints bool, fn func(table.Tran
 			}
 			return value, err
 		},
+		MembersSQL: `SELECT key, CAST(value AS BLOB) AS value FROM json_each($2)`,
 		FindRows: func(rows []table.Row, comparesValues bool) ([]table.StoredRow, error) {
 			return finder.find(ctx, rows, comparesValues)
 		},

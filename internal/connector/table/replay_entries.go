@@ -4,6 +4,7 @@ package table
 
 import (
 	"context"
+	"encoding/hex"
 	"fmt"
 	"maps"
 	"slices"
@@ -16,8 +17,6 @@ import (
 )
 
 const (
-	// maxEntriesPerInsert limits the size of a statement that stores key entries.
-	maxEntriesPerInsert = 500
 	// maxEntriesPerDelete limits how long a transaction that deletes key entries delays the sink's writes.
 	maxEntriesPerDelete = 50_000
 	// selectEntriesSQL selects the names of the key entries of the sink $1.
@@ -43,7 +42,8 @@ func NewStoredRow(key, content []byte, equalsLine bool) StoredRow {
 	if _, err := strconv.ParseUint(string(key), 10, 64); err == nil {
 		row.entryName = "key " + string(key)
 	} else {
-		row.entryName = fmt.Sprintf("key #%x", xxh3.Hash128(key).Bytes())
+		hash := xxh3.Hash128(key).Bytes()
+		row.entryName = "key #" + hex.EncodeToString(hash[:])
 	}
 	return row
 }
@@ -84,15 +84,16 @@ func (g *guardedTx) storeEntries() error {
 	if !g.dedup.enabled {
 		return nil
 	}
-	var values []byte
-	for names := range slices.Chunk(slices.Sorted(maps.Keys(g.entries)), maxEntriesPerInsert) {
-		values = values[:0]
+	sql := `INSERT INTO weir_seen SELECT $1, key, value FROM (` + g.tx.MembersSQL + `) AS members WHERE true
+		ON CONFLICT (sink, source) DO UPDATE SET seen = excluded.seen`
+	var object []byte
+	for names := range slices.Chunk(slices.Sorted(maps.Keys(g.entries)), MaxBatchRows) {
+		object = object[:0]
 		for _, name := range names {
-			values = append(append(values, ",($1,'"...), name...)
-			values = append(g.entries[name].appendText(append(values, "','"...)), "')"...)
+			object = append(append(object, `,"`...), name...)
+			object = append(g.entries[name].appendText(append(object, `":"`...)), '"')
 		}
-		sql := `INSERT INTO weir_seen VALUES ` + string(values[1:]) + ` ON CONFLICT (sink, source) DO UPDATE SET seen = excluded.seen`
-		if _, err := g.tx.Query(sql, g.dedup.role); err != nil {
+		if _, err := g.tx.Query(sql, g.dedup.role, "{"+string(object[1:])+"}"); err != nil {
 			return err
 		}
 	}

@@ -132,6 +132,8 @@ type Transaction struct {
 	validate func(*Row) error // set by the sink, not by the Database; returns a stream.Poison if a row does not fit the columns
 	Insert   func([]Row) error
 	Query    func(sql string, args ...any) ([]byte, error) // returns the single selected value, or nil if there is none
+	// MembersSQL selects the members of the JSON object $2, whose values are strings, as the text key and the bytes value.
+	MembersSQL string
 	// FindRows returns what an upsert table has for the key of each row, in the same order. Only with comparesValues does it
 	// check whether the stored rows equal the lines. A failure has the same effects as that of Insert.
 	FindRows func(rows []Row, comparesValues bool) ([]StoredRow, error)
