@@ -23,6 +23,9 @@ const (
 	cacheKeyBytes = digestBytes + len(responsecache.Key{})
 )
 
+// cacheKey is a cache key in a form that a map takes without an allocation.
+type cacheKey [cacheKeyBytes]byte
+
 // keyPrefix is the first byte of a key, and identifies the kind of entry.
 type keyPrefix byte
 
@@ -50,9 +53,9 @@ func roleKeyPrefix(role string) []byte { return prefixRoles.key(varint.AppendByt
 // digestOfRoleKey returns the digest at the end of a key that starts with a roleKeyPrefix.
 func digestOfRoleKey(roleKey []byte) []byte { return roleKey[len(roleKey)-digestBytes:] }
 
-// encodeResponse returns the stored value for a response: the time now, followed by text.
-func encodeResponse(now time.Time, text []byte) []byte {
-	return append(binary.AppendUvarint(nil, uint64(now.UnixMilli())), text...)
+// appendResponse appends the stored value for a response: the time now, followed by text.
+func appendResponse(b []byte, now time.Time, text []byte) []byte {
+	return append(binary.AppendUvarint(b, uint64(now.UnixMilli())), text...)
 }
 
 // decodeResponse returns the response in a stored value, and whether it is still unexpired.

@@ -38,14 +38,19 @@ type storeServer struct {
 	storedChunks journalBound // unknown for a shard
 
 	mu              sync.Mutex // protects the fields below
-	keyLocks        map[string]*keyLock
+	keyLocks        map[cacheKey]*keyLock
 	writes          []request // queued for the next commit
 	commitStartedAt time.Time // zero if no commit is in progress
 	delayedMisses   []request // lookups that missed, and get their reply after the current commit
 	// Each cache key starts with a fingerprint, a digest of a role's definition and files. A role entry in the store says
 	// that a role uses a fingerprint, so that expiry and deletion can find the role's responses. writtenRoleEntries maps the
 	// entries that this server has written, by fingerprint and role, to the age at which their responses expire.
-	writtenRoleEntries map[string]time.Duration
+	writtenRoleEntries map[roleEntry]time.Duration
+}
+
+type roleEntry struct {
+	role        string
+	fingerprint Namespace
 }
 
 // request is a message together with the session that receives its reply.
@@ -75,7 +80,7 @@ type keyLock struct {
 
 // newStoreServer returns a server for st that stops when ctx is done.
 func newStoreServer(ctx context.Context, st store.Store) *storeServer {
-	s := &storeServer{store: st, writeQueued: make(chan struct{}, 1), keyLocks: make(map[string]*keyLock), writtenRoleEntries: make(map[string]time.Duration)}
+	s := &storeServer{store: st, writeQueued: make(chan struct{}, 1), keyLocks: make(map[cacheKey]*keyLock), writtenRoleEntries: make(map[roleEntry]time.Duration)}
 	s.ctx, s.cancel = context.WithCancelCause(ctx)
 	s.stopOnError(checkFormat(st))
 	gctune.LimitHeapGrowth() // the store's block cache will be most of the heap
@@ -96,13 +101,13 @@ func (s *storeServer) handle(r request) {
 	case opLookup:
 		s.handleLookup(r)
 	case opUnlock:
-		s.unlockKey(r.session, string(r.key))
+		s.unlockKey(r.session, cacheKey(r.key))
 	case opFindChunks:
 		s.handleFindChunks(r)
 	default:
 		s.mu.Lock()
 		if r.op == opStore {
-			lock := s.ensureKeyLockLocked(string(r.key))
+			lock := s.ensureKeyLockLocked(cacheKey(r.key))
 			r.overwrites = lock.hasMissed && lock.owner == r.session
 			lock.owner = nil // keep the key locked until the commit, even if the session ends
 			s.trackRoleLocked(r.message)
@@ -113,11 +118,13 @@ func (s *storeServer) handle(r request) {
 	}
 }
 
-func (s *storeServer) ensureKeyLockLocked(key string) *keyLock {
-	if s.keyLocks[key] == nil {
-		s.keyLocks[key] = new(keyLock)
+func (s *storeServer) ensureKeyLockLocked(key cacheKey) *keyLock {
+	lock := s.keyLocks[key]
+	if lock == nil {
+		lock = new(keyLock)
+		s.keyLocks[key] = lock
 	}
-	return s.keyLocks[key]
+	return lock
 }
 
 // handleLookup serves an opLookup. It locks the key before it reads, so that no response can be stored between a miss
@@ -136,7 +143,7 @@ func (s *storeServer) handleLookup(r request) {
 	}
 	if found && (len(r.value) == 0 || !bytes.Equal(r.value, responseDigest(text))) {
 		r.reply(text, true)
-		s.unlockKey(r.session, string(r.key))
+		s.unlockKey(r.session, cacheKey(r.key))
 		return
 	}
 	s.mu.Lock()
@@ -163,20 +170,20 @@ func (s *storeServer) tryLockKey(r request) *keyLock {
 	if family := r.familyName(); family != "" {
 		s.trackRoleLocked(message{role: family, maxAge: r.maxAge, key: r.key})
 	}
-	lock := s.keyLocks[string(r.key)]
+	lock := s.keyLocks[cacheKey(r.key)]
 	if lock != nil {
 		lock.waiters = append(lock.waiters, r)
 		return nil
 	}
 	lock = &keyLock{owner: r.session}
-	s.keyLocks[string(r.key)] = lock
+	s.keyLocks[cacheKey(r.key)] = lock
 	return lock
 }
 
 // trackRoleLocked queues a write that records the role's use of its fingerprint, the digest at the start of the key.
 // Lookups do this too, because all of a role's responses may have been stored under another role name.
 func (s *storeServer) trackRoleLocked(m message) {
-	key := string(m.key[:digestBytes]) + m.role
+	key := roleEntry{m.role, Namespace(m.key)}
 	maxAge, known := s.writtenRoleEntries[key]
 	if !known || maxAge != m.maxAge {
 		s.writtenRoleEntries[key] = m.maxAge
@@ -199,7 +206,7 @@ func (s *storeServer) readResponse(m message) (text []byte, found bool, err erro
 }
 
 // unlockKey releases the lock on key if owner holds it, and reruns the lookups that were waiting.
-func (s *storeServer) unlockKey(owner *session, key string) {
+func (s *storeServer) unlockKey(owner *session, key cacheKey) {
 	s.mu.Lock()
 	lock := s.keyLocks[key]
 	owned := lock != nil && lock.owner == owner
@@ -223,7 +230,7 @@ func (s *storeServer) hasKeyLocks() bool {
 
 // closeSession releases the key locks of a session that has ended, and discards its waiting lookups.
 func (s *storeServer) closeSession(ses *session) {
-	var keys []string
+	var keys []cacheKey
 	s.mu.Lock()
 	ses.closed = true
 	for key, lock := range s.keyLocks {

@@ -69,7 +69,8 @@ func (s *storeServer) takeWrites() []request {
 func (s *storeServer) applyWrites(requests []request) error {
 	var b store.Batch
 	b.Grow(estimateBatchBytes(requests))
-	stored := make(map[string][]byte)
+	stored, now := make(map[cacheKey][]byte, len(requests)), time.Now()
+	var key, value []byte            // scratch space
 	existing := make(map[int][]byte) // by request index, the earlier response that wins over it
 	for i, r := range requests {
 		var err error
@@ -78,7 +79,7 @@ func (s *storeServer) applyWrites(requests []request) error {
 			// This is not a real lookup. The server itself queues a copy of one when the role's entry has yet to be written.
 			putRoleEntry(&b, r.message)
 		case opStore:
-			text, found := stored[string(r.key)]
+			text, found := stored[cacheKey(r.key)]
 			if !found && !r.overwrites {
 				text, found, err = s.readResponse(r.message)
 			}
@@ -86,17 +87,20 @@ func (s *storeServer) applyWrites(requests []request) error {
 				existing[i] = text
 				break
 			}
-			stored[string(r.key)] = r.value
+			stored[cacheKey(r.key)] = r.value
 			s.storedKeys.add(r.key)
-			b.Set(prefixResponses.key(r.key), encodeResponse(time.Now(), r.value))
+			key, value = append(append(key[:0], byte(prefixResponses)), r.key...), appendResponse(value[:0], now, r.value)
+			b.Set(key, value)
 		case opDeleteRole:
-			switch _, isJustStored := stored[string(r.key)]; {
+			switch {
 			case r.deletesRole():
 				err = deleteRoleResponses(s.store, &b, r.role, r.value)
 			case len(r.value) == 0:
 				err = deleteResponse(s.store, &b, r.key)
-			case !isJustStored:
-				err = deleteOlderResponse(s.store, &b, r.message)
+			default:
+				if _, isJustStored := stored[cacheKey(r.key)]; !isJustStored {
+					err = deleteOlderResponse(s.store, &b, r.message)
+				}
 			}
 		case opAddChunk:
 			s.storedChunks.add(r.key)
@@ -120,7 +124,7 @@ func (s *storeServer) applyWrites(requests []request) error {
 		if r.op == opStore {
 			// The key was locked when its lookup missed. Release it now that the response is durable. nil stands for the owner,
 			// because no client holds the lock of a response that awaits its commit.
-			s.unlockKey(nil, string(r.key))
+			s.unlockKey(nil, cacheKey(r.key))
 		}
 	}
 	return nil
