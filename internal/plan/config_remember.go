@@ -3,7 +3,9 @@ package plan
 import (
 	"cmp"
 	"fmt"
+	"slices"
 
+	"weir/internal/connector"
 	"weir/internal/pipefile"
 	"weir/internal/responsecache"
 	"weir/node/worker"
@@ -51,8 +53,17 @@ func (p *Plan) responseCacheConfig(name string) *worker.Remember {
 		cfg.Decide = func() responsecache.Decider { return p.file.RoleFingerprint(name) }
 		cfg.DecideInRun = func() responsecache.Decider { return p.file.RunFingerprint(name) }
 		cfg.ProjectDir, cfg.KeyBody = p.file.ProjectDir(), p.file.BodyWithoutCredentials(name)
+		cfg.OutputsCannotFail = !slices.ContainsFunc(p.index.Out(name), p.mayRejectRecords)
 	}
 	return cfg
+}
+
+// mayRejectRecords reports false only for an edge without a key to a file or stdout that takes any text as it is.
+func (p *Plan) mayRejectRecords(e topology.Edge) bool {
+	sink := p.role(e.To).sinkTraits
+	isLocalText := sink.Stores == connector.StoresText && (sink.File != "" || sink.Stdout)
+	_, isKeyed := p.index.Key(e)
+	return isKeyed || !isLocalText || sink.ByLine || sink.ReadsJSON
 }
 
 // maxConcurrentCalls returns how many lines a role with `remember` passes to its program or endpoint concurrently. limits

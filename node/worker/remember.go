@@ -10,12 +10,15 @@ import (
 	"sync/atomic"
 	"time"
 
+	"weir/internal/base/jsonl"
 	"weir/internal/record/document"
+	"weir/internal/record/takeover"
 	"weir/internal/responsecache"
 	"weir/internal/worker/calls"
 	"weir/internal/worker/endpoint"
 	"weir/internal/worker/frame"
 	"weir/internal/worker/line"
+	"weir/internal/worker/pool"
 	"weir/internal/worker/remember"
 	"weir/stream"
 )
@@ -36,6 +39,8 @@ type Remember struct {
 	ProjectDir string
 	// KeyBody, if not empty, replaces the role's Body in cache keys, so that they need not depend on credentials.
 	KeyBody string
+	// OutputsCannotFail is set if no later role makes dead letters, so that no replay needs the cache entry of an output.
+	OutputsCannotFail bool
 }
 
 // storeWaitDivisor limits how long a finished call still occupies its semaphore slot while its response is being stored.
@@ -71,6 +76,7 @@ type cachingHandler struct {
 	// responses checks new and cached responses against the key accept. inner does not, so a rejection fails only its own
 	// line, also in a shared task. May be nil.
 	responses    *responseChecker
+	tagsOutputs  bool                  // see tagWithCacheEntry
 	flattensJSON bool                  // an endpoint's cached responses may be indented, if release 0.5.0 stored them
 	replayed     remember.ReplayedKeys // the lines that a replay of dead letters has requested again
 
@@ -117,7 +123,7 @@ func newProgramCachingHandler(p *program, cfg Config) *cachingHandler {
 	h.cacheKeyFields = remember.VisibleFields{Headers: !cfg.Line, Key: cfg.Frame}
 	if h.versions != nil {
 		h.allowsGroups = h.coalescer != nil || cfg.Frame && !h.batched && !cfg.Remember.Rated
-		h.slotsLock = make(chan struct{}, 1)
+		h.setsCapacity, h.slotsLock = cfg.Capacity > 0, make(chan struct{}, 1)
 	}
 	return h
 }
@@ -162,6 +168,7 @@ func newCachingHandler(p *program, cfg Remember, d *Document, log *slog.Logger) 
 			h.versions.RunFingerprint = cfg.DecideInRun
 		}
 		h.projectDir = cfg.ProjectDir
+		h.tagsOutputs = !cfg.OutputsCannotFail
 	}
 	return h
 }
@@ -204,22 +211,21 @@ func (h *cachingHandler) Handle(ctx context.Context, b *stream.Batch) error {
 	}
 	var group sync.WaitGroup // its goroutines exit when their records are done, or when ctx is
 	byKeySlot := make(map[int][]int)
-	var grouped []int
+	together := newRecordGroup(b, h.document, h.role)
+	defer together.returnToPool()
 	for i := range b.Records {
 		if r := &b.Records[i]; h.mustRunInOrder(r) {
 			byKeySlot[r.KeySlot] = append(byKeySlot[r.KeySlot], i)
-		} else if h.allowsGroups && h.canJoinGroup(r) {
-			grouped = append(grouped, i)
-		} else {
+		} else if isGrouped := h.allowsGroups && h.canJoinGroup(r) && together.tryAdd(ctx, i); !isGrouped {
 			group.Go(func() { work([]int{i}) })
 		}
 	}
 	for _, indexes := range byKeySlot {
 		group.Go(func() { work(indexes) })
 	}
-	if len(grouped) > 0 {
-		h.handleGroup(ctx, b.Records, grouped, b)
-	}
+	together.flush(ctx, func(ctx context.Context, requests []stream.Record, results pool.Results) error {
+		return h.handleGroup(ctx, together, requests, results)
+	})
 	group.Wait()
 	return nil
 }
@@ -238,6 +244,8 @@ type lineRequest struct {
 	key            responsecache.Key      // set together with version
 	isEntireRecord bool                   // the record has no other line or document
 	recordCalls    *responsecache.Attempt // the call counter of the record, while record.Calls counts only this line
+	groupPermit    *takeover.Permit       // set if the line is a record of a group, and may go back by itself
+	ended          sync.WaitGroup         // waits from beginLine until endLine
 }
 
 // handle processes one record and returns once its outputs are emitted. It iterates over the record's documents twice:
@@ -311,6 +319,7 @@ func (h *cachingHandler) resolve(ctx context.Context, l *lineRequest) {
 // For the role's statistics, record.Calls counts the pending calls: those whose responses are not stored yet, so that a
 // retry would repeat them. The line gets its own counter, and endLine moves what is still pending to the record's.
 func (h *cachingHandler) beginLine(l *lineRequest) {
+	l.ended.Add(1)
 	l.stderrCollector = h.newStderrCollector()
 	l.recordCalls, l.record.Calls = l.record.Calls, l.record.Calls.ForLine()
 }
@@ -325,6 +334,7 @@ func (h *cachingHandler) endLine(l *lineRequest, err error) {
 		l.releaseSlot()
 	}
 	l.recordCalls.Add(l.record.Calls.Take(responsecache.AllCalls))
+	l.ended.Done()
 }
 
 // lookUpOrCall serves a line from the cache, or makes the call and stores its response. A cache miss locks the key on
@@ -350,7 +360,7 @@ func (h *cachingHandler) callAndStore(ctx context.Context, l *lineRequest, rejec
 	l.err = h.callWithSlot(ctx, l)
 	h.storing.RLock()
 	defer h.storing.RUnlock()
-	v, response := l.version, h.responseToStore(ctx, l)
+	v, response := l.version, h.responseToStore(ctx, l, func() bool { return h.mayStore(ctx, l.version) })
 	if response == nil {
 		return l.err
 	}
@@ -373,11 +383,8 @@ func (h *cachingHandler) callAndStore(ctx context.Context, l *lineRequest, rejec
 
 // responseToStore checks the result of a line's call, and returns its encoding. If the result must not be cached, it
 // releases the line's key and returns nil. It sets l.err if the response is unusable.
-func (h *cachingHandler) responseToStore(ctx context.Context, l *lineRequest) []byte {
-	h.checkAndReportCall(ctx, l)
-	isUsable := l.err == nil && !h.causesDeadLetter(l.outs) && !l.record.Calls.IsUncacheable()
-	mayBeShifted := h.pool != nil && errors.Is(h.pool.Failure(), line.ErrSurplus)
-	if isUsable && !mayBeShifted && h.versions.IsStillCurrent(ctx, l.version) {
+func (h *cachingHandler) responseToStore(ctx context.Context, l *lineRequest, mayStore func() bool) []byte {
+	if succeeded := h.checkAndReportCall(ctx, l); succeeded && !l.record.Calls.IsUncacheable() && mayStore() {
 		response := remember.EncodeResponse(l.outs, &l.record)
 		if len(response) <= responsecache.MaxResponseBytes {
 			return response
@@ -386,6 +393,12 @@ func (h *cachingHandler) responseToStore(ctx context.Context, l *lineRequest) []
 	}
 	l.version.Cache.Release(l.key)
 	return nil
+}
+
+// mayStore reports whether the responses of calls that have just returned belong to their lines, and to version v.
+func (h *cachingHandler) mayStore(ctx context.Context, v *remember.Version) bool {
+	mayBeShifted := h.pool != nil && errors.Is(h.pool.Failure(), line.ErrSurplus)
+	return !mayBeShifted && h.versions.IsStillCurrent(ctx, v)
 }
 
 // lookUp puts the cached response for a line into l.outs, and reports whether there is a usable one. rejected is not nil
@@ -454,14 +467,14 @@ func (h *cachingHandler) callWithSlot(ctx context.Context, l *lineRequest) error
 	}
 	startedAt := time.Now()
 	err := h.call(ctx, l.record, l)
-	h.finishCall(startedAt, l.releaseSlot)
+	h.finishCall(startedAt, 1, l.releaseSlot)
 	return err
 }
 
 // finishCall is called when a call has returned. It limits how long the call's slots wait for the store.
-func (h *cachingHandler) finishCall(startedAt time.Time, releaseSlots func()) {
+func (h *cachingHandler) finishCall(startedAt time.Time, linesPerSlot int, releaseSlots func()) {
 	took := time.Since(startedAt)
-	h.recordCallTime(took)
+	h.recordCallTime(took / time.Duration(linesPerSlot))
 	time.AfterFunc(took/storeWaitDivisor, releaseSlots)
 }
 
@@ -485,6 +498,9 @@ func (l *lineRequest) awaitCallAllowed(ctx context.Context) error {
 func (h *cachingHandler) causesDeadLetter(outs []stream.Out) bool {
 	return slices.ContainsFunc(outs, func(o stream.Out) bool {
 		if h.document == nil || !h.document.Merge {
+			return o.Port == stream.PortDead
+		}
+		if bytes.HasPrefix(o.Body, []byte("{")) && jsonl.Valid(o.Body) { // fast path
 			return o.Port == stream.PortDead
 		}
 		_, err := parseResponses(&stream.Record{Out: o}, h.document.Under)

@@ -81,6 +81,9 @@ func (h *cachingHandler) resolveAll(ctx context.Context, lines iter.Seq[*lineReq
 		go func() {
 			// A line that gives no request has failed already.
 			if valid := slices.DeleteFunc(slices.Clone(started), func(l *lineRequest) bool { return l.err != nil }); len(valid) > 0 {
+				for _, l := range valid {
+					h.beginLine(l)
+				}
 				h.resolveGroup(ctx, valid)
 			}
 			done <- started

@@ -4,24 +4,26 @@ package worker
 // groups:
 //
 //  1. One round trip looks up all lines. It skips locked keys, because two groups could otherwise wait for each other.
-//  2. The misses are called together.
-//  3. One round trip stores their responses.
+//  2. The misses are called in chunks of at most WindowRecords.
+//  3. One round trip stores the responses of a chunk, as soon as it is complete.
 //  4. The lines that need more, such as those with a locked key or a rejected response, are resolved separately.
 //
-// Groups raise neither the number of call slots nor the role's capacity, which bound the calls that a crash repeats.
+// The call slots and the role's capacity bound the calls that a crash repeats. Only a synchronous function with cheap calls
+// exceeds them, since it would otherwise mostly wait for the disk. If its calls become slow, a response waits only for its chunk.
 //
 // Without groups, a run over blocks whose lines are nearly all in the cache takes 1.7 times the CPU time.
 
 import (
 	"bytes"
+	"cmp"
 	"context"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"weir/internal/base/wait"
 	"weir/internal/record/brokermsg"
+	"weir/internal/record/takeover"
 	"weir/internal/responsecache"
 	"weir/internal/worker/pool"
 	"weir/internal/worker/remember"
@@ -35,9 +37,17 @@ const (
 	quickLineThreshold  = time.Millisecond
 )
 
+const (
+	// cheapCallThreshold is the time up to which repeating a call after a crash costs less than a sync for every few.
+	cheapCallThreshold = 50 * time.Microsecond
+	// cheapLinesPerSlot lets a process have enough cheap lines to stay busy until weir is scheduled again.
+	cheapLinesPerSlot = 4
+)
+
 // groupState is the part of a cachingHandler that serves groups.
 type groupState struct {
 	allowsGroups bool // the role is a long-running program without batches or a rate limit
+	setsCapacity bool // the role has the key capacity
 	// nanosPerFrame is the smoothed time that a process in mode frame takes for a line, or 0 before the first call.
 	nanosPerFrame atomic.Int64
 	// slotsLock is held while a group acquires its call slots. Groups could otherwise deadlock with a part of them each.
@@ -58,8 +68,12 @@ func (h *cachingHandler) IsSequential() bool {
 	return h.allowsGroups && h.callsFrames && h.pool.CallSlots().Calls == h.pool.Procs
 }
 
-// HasDefaultCapacity reports false, because the capacity bounds the calls that a crash repeats.
-func (*cachingHandler) HasDefaultCapacity() bool { return false }
+// HasDefaultCapacity reports whether the role may have more records than its capacity: it is a synchronous function whose
+// calls were cheap, or which has had only cache hits.
+func (h *cachingHandler) HasDefaultCapacity() bool {
+	isLimited := h.setsCapacity || h.calls.NonIdempotent
+	return !isLimited && h.IsSequential() && time.Duration(h.nanosPerFrame.Load()) <= cheapCallThreshold
+}
 
 // callSpeed reports whether recent calls were quick enough for groups, and whether there has been any call.
 func (h *cachingHandler) callSpeed() (isQuick, isMeasured bool) {
@@ -89,52 +103,75 @@ func (h *cachingHandler) canJoinGroup(r *stream.Record) bool {
 		!bytes.Contains(r.Body, newline) && !brokermsg.IsTombstone(r.Body, r.Header)
 }
 
-// handleGroup processes the records at the given indexes, for which canJoinGroup is true.
-func (h *cachingHandler) handleGroup(ctx context.Context, records []stream.Record, indexes []int, b pool.Results) {
-	linesOf, errs := make([][]*lineRequest, len(indexes)), make([]error, len(indexes))
-	group := make([]*lineRequest, 0, len(indexes))
-	for n, i := range indexes {
-		if linesOf[n], errs[n] = h.splitDocuments(ctx, records[i]); len(linesOf[n]) == 1 {
-			group = append(group, linesOf[n][0])
-		}
+// handleGroup is the groupFunc for g, whose records have passed canJoinGroup. It emits the outputs of each record as soon as
+// those before it are resolved.
+func (h *cachingHandler) handleGroup(ctx context.Context, g *recordGroup, requests []stream.Record, results pool.Results) error {
+	var permit *takeover.Permit
+	if h.IsSequential() { // A large group may turn out to have slow misses, which other nodes should share.
+		permit = takeover.Peek(ctx)
 	}
-	h.resolveGroup(ctx, group)
-	for n, i := range indexes {
-		if errs[n] == nil && len(linesOf[n]) == 1 {
-			errs[n] = h.emitDocuments(ctx, records[i], linesOf[n], b.To(i))
-		} else if errs[n] == nil {
-			errs[n] = h.handle(ctx, records[i], b.To(i))
+	storage, lines := make([]lineRequest, len(requests)), make([]*lineRequest, len(requests))
+	for i := range lines {
+		l, input := &storage[i], &g.parent.Records[g.results[i].index]
+		lines[i], l.record, l.blockLine, l.groupPermit = l, requests[i], input.Body, permit
+		if h.keyDocument != nil {
+			l.keyRequest, _ = h.keyDocument.requestForLine(ctx, h.role, *input) // After an error, the request itself is the key.
 		}
-		if errs[n] != nil {
-			b.Nack(i, errs[n])
-		}
-	}
-}
-
-// resolveGroup obtains the results of any one line, or of several for which canJoinGroup is true.
-func (h *cachingHandler) resolveGroup(ctx context.Context, lines []*lineRequest) {
-	if len(lines) == 1 {
-		h.resolve(ctx, lines[0])
-		return
-	}
-	for _, l := range lines {
 		h.beginLine(l)
 	}
+	var resolver sync.WaitGroup
+	defer resolver.Wait()
+	resolver.Go(func() { h.resolveGroup(ctx, lines) })
+	var input stream.Record
+	for i, l := range lines {
+		l.ended.Wait()
+		input = g.parent.Records[g.results[i].index]
+		if h.tagWithCacheEntry(l, &input); h.document != nil {
+			g.docs[i].input.Header = input.Header
+		}
+		err := l.emitTo(ctx, results.To(i))
+		if err == nil && h.document != nil {
+			err = g.docs[i].finish(ctx) // A document without a response keeps its place.
+		}
+		if err == nil {
+			err = h.EmitStderr(ctx, &l.stderr, &input, results.To(i))
+		}
+		if err != nil {
+			results.Nack(i, err)
+		}
+	}
+	return nil
+}
+
+// resolveGroup obtains the results of any one line, or of several for which canJoinGroup is true. The caller has called
+// beginLine for each.
+func (h *cachingHandler) resolveGroup(ctx context.Context, lines []*lineRequest) {
+	if len(lines) == 1 {
+		h.endLine(lines[0], h.lookUpOrCall(ctx, lines[0]))
+		return
+	}
 	misses, others := h.lookUpGroup(ctx, lines)
-	isQuick, _ := h.callSpeed()
 	var group sync.WaitGroup
+	defer group.Wait()
 	for _, l := range others {
 		group.Go(func() { h.endLine(l, h.lookUpOrCall(ctx, l)) })
 	}
-	if isQuick && len(misses) > 1 {
-		h.callGroup(ctx, misses)
-		h.storeGroup(ctx, misses)
-	} else { // The group may have been formed during a run of hits, and the program may be slow.
-		for _, l := range misses {
-			group.Go(func() { h.endLine(l, h.callAndStore(ctx, l, nil)) })
+	for len(misses) > 1 {
+		isQuick, _ := h.callSpeed()
+		if !isQuick { // The group may have been formed during a run of hits, or of quick calls.
+			break
 		}
+		if h.coalescer != nil {
+			h.callCoalescedGroup(ctx, misses)
+			return
+		}
+		size := min(len(misses), cap(h.callSlots), WindowRecords)
+		h.startChunk(ctx, &group, misses[:size])
+		misses = misses[size:]
 	}
-	group.Wait()
+	for _, l := range misses {
+		group.Go(func() { h.endLine(l, h.callAndStore(ctx, l, nil)) })
+	}
 }
 
 // lookUpGroup completes the lines that have a usable response in the cache. The caller holds the key locks of misses.
@@ -175,43 +212,41 @@ func (h *cachingHandler) lookUpGroup(ctx context.Context, lines []*lineRequest) 
 	return misses, others
 }
 
-// callGroup makes the calls for lines, and sets their outputs or errors.
-func (h *cachingHandler) callGroup(ctx context.Context, lines []*lineRequest) {
-	if h.coalescer != nil { // In mode line, the coalescer forms the tasks and retries the lines of a failed one.
-		var calls sync.WaitGroup
-		for _, l := range lines {
-			calls.Go(func() { l.err = h.callWithSlot(ctx, l) })
-		}
-		calls.Wait()
-		return
+// callCoalescedGroup calls and stores lines in mode line, where the coalescer forms the tasks and retries the lines of a
+// failed one.
+func (h *cachingHandler) callCoalescedGroup(ctx context.Context, lines []*lineRequest) {
+	var calls sync.WaitGroup
+	for _, l := range lines {
+		calls.Go(func() { l.err = h.callWithSlot(ctx, l) })
 	}
-	for chunk := range slices.Chunk(lines, cap(h.callSlots)) {
-		if err := h.callFrames(ctx, chunk); err != nil {
-			for _, l := range chunk {
-				l.err = err
-			}
-		}
-	}
+	calls.Wait()
+	h.storeGroup(ctx, lines)
 }
 
-// callFrames is callWithSlot for several lines in mode frame. Its error applies to all of them.
-func (h *cachingHandler) callFrames(ctx context.Context, lines taskLines) error {
+// startChunk waits for the call slots of lines in mode frame. It then calls and stores them on a goroutine of group.
+func (h *cachingHandler) startChunk(ctx context.Context, group *sync.WaitGroup, lines taskLines) {
+	linesPerSlot := 1
+	if h.HasDefaultCapacity() {
+		linesPerSlot = cheapLinesPerSlot
+	}
 	records, calledAt := make([]stream.Record, len(lines)), time.Now()
-	release, err := h.acquireSlots(ctx, len(lines))
+	release, err := h.acquireSlots(ctx, (len(lines)+linesPerSlot-1)/linesPerSlot)
 	for i, l := range lines {
 		records[i], l.calledAt, l.releaseSlot = l.record, calledAt, release
 	}
 	if err == nil {
 		err = lines[0].awaitCallAllowed(ctx)
 	}
-	if err != nil {
-		release()
-		return err
-	}
-	startedAt := time.Now()
-	err = h.pool.Submit(ctx, records, lines)
-	h.finishCall(startedAt, release)
-	return err
+	group.Go(func() {
+		if startedAt := time.Now(); err == nil {
+			err = h.pool.Submit(ctx, records, lines)
+			h.finishCall(startedAt, linesPerSlot, release)
+		}
+		for _, l := range lines {
+			l.err = cmp.Or(err, l.err)
+		}
+		h.storeGroup(ctx, lines)
+	})
 }
 
 // acquireSlots acquires n call slots. The caller must call release at least once, even after an error.
@@ -239,9 +274,10 @@ func (h *cachingHandler) storeGroup(ctx context.Context, lines []*lineRequest) {
 	h.storing.RLock()
 	defer h.storing.RUnlock()
 	v := lines[0].version
+	mayStore := sync.OnceValue(func() bool { return h.mayStore(ctx, v) })
 	good, keys, responses := make([]*lineRequest, 0, len(lines)), make([]responsecache.Key, 0, len(lines)), make([][]byte, 0, len(lines))
 	for _, l := range lines {
-		if response := h.responseToStore(ctx, l); response != nil {
+		if response := h.responseToStore(ctx, l, mayStore); response != nil {
 			good, keys, responses = append(good, l), append(keys, l.key), append(responses, response)
 		}
 	}

@@ -4,10 +4,13 @@ import (
 	"context"
 	"fmt"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"weir/internal/responsecache"
+	"weir/internal/tier"
+	"weir/stream"
 )
 
 func (m *mapCache) RecallGroup(_ context.Context, keys []responsecache.Key) ([]responsecache.Lookup, error) {
@@ -42,6 +45,22 @@ func (h *cachingHandler) setTimePerLine(d time.Duration) {
 	}
 }
 
+// resolveRecords resolves records as one group.
+func (h *cachingHandler) resolveRecords(ctx context.Context, records []stream.Record) *fakeBatch {
+	lines, b := make([]*lineRequest, len(records)), newFakeBatch(len(records))
+	for i := range records {
+		lines[i] = &lineRequest{record: records[i]}
+		h.beginLine(lines[i])
+	}
+	h.resolveGroup(ctx, lines)
+	for i, l := range lines {
+		if err := l.emitTo(ctx, b.To(i)); err != nil {
+			b.Nack(i, err)
+		}
+	}
+	return b
+}
+
 // The group has a hit, a cached response that accept rejects, a new one that it rejects, and the same line twice.
 func TestOnlyQuickResponsesAreStoredInGroups(t *testing.T) {
 	for _, cfg := range []Config{{Sh: echoFrames, Frame: true}, {Exec: []string{"cat"}, Line: true}} {
@@ -56,8 +75,7 @@ func TestOnlyQuickResponsesAreStoredInGroups(t *testing.T) {
 					cache.responses[h.requestKey(t.Context(), &lineRequest{record: records[i]})] = []byte(response)
 				}
 				h.setTimePerLine(perLine)
-				b := newFakeBatch(len(records))
-				h.handleGroup(t.Context(), records, []int{0, 1, 2, 3, 4, 5}, b)
+				b := h.resolveRecords(t.Context(), records)
 				for i, want := range []string{`"old"`, `"stale"`, "", `"a"`, `"b"`, `"a"`} {
 					if got := formatOutputs(&b.emitters[i]); got != want || (b.nacks[i] != nil) != (want == "") {
 						t.Errorf("record %d gave %s and %v, want %s", i, got, b.nacks[i], want)
@@ -98,5 +116,56 @@ func TestGroupsOfABlockKeepOrderAndBoundUnstoredCalls(t *testing.T) {
 	got := handleAndSummarize(t, h, makeRecord(strings.Join(lines, "\n")))
 	if want := `"` + strings.Join(lines, `""`) + `"`; got != want || cache.groupStores.Load() == 0 {
 		t.Errorf("got %s after %d group stores", got, cache.groupStores.Load())
+	}
+}
+
+// The call for the group's last line never ends. Only the responses of its own chunk may wait for it.
+func TestSlowLineHoldsBackOnlyItsChunk(t *testing.T) {
+	const chunks = 3
+	program := frameScript(`case $line in *slow*) ;; *) echo '{"id":'$id',"done":true}';; esac`)
+	handler, err := New(Config{Sh: program, Frame: true, Procs: 1, Remember: fixedRemember(chunks * WindowRecords)})
+	cache, stored := newMapCache(), make(chan struct{}, chunks*WindowRecords)
+	cache.beforeStore = func() { stored <- struct{}{} }
+	h := runCachingHandler(t, handler, err, cache.open)
+	h.setTimePerLine(time.Microsecond)
+	var bodies []string
+	for i := range chunks*WindowRecords - 1 {
+		bodies = append(bodies, fmt.Sprint(i))
+	}
+	var group sync.WaitGroup
+	t.Cleanup(group.Wait)
+	group.Go(func() { h.resolveRecords(t.Context(), makeRecords(append(bodies, "slow")...)) })
+	for count := range (chunks - 1) * WindowRecords {
+		select {
+		case <-stored:
+		case <-time.After(DeadlineDefault / 2):
+			t.Fatalf("%d responses are stored, want %d", count, (chunks-1)*WindowRecords)
+		}
+	}
+}
+
+func TestOnlyCheapCallsMayExceedTheCapacity(t *testing.T) {
+	tier.Need(t, "python3")
+	for name, tc := range map[string]struct {
+		cfg     Config
+		perLine time.Duration
+		want    bool
+	}{
+		"only hits":      {want: true},
+		"cheap":          {perLine: cheapCallThreshold, want: true},
+		"merely quick":   {perLine: quickFrameThreshold},
+		"capacity":       {cfg: Config{Capacity: 8}},
+		"non-idempotent": {cfg: Config{NonIdempotent: true}},
+	} {
+		cfg := tc.cfg
+		cfg.Exec, cfg.Function, cfg.Frame, cfg.Remember = []string{"tasks.py"}, &Function{Name: "f"}, true, fixedRemember(8)
+		handler, err := New(cfg)
+		if err != nil {
+			t.Fatal(err)
+		}
+		h := handler.(*cachingHandler)
+		if h.setTimePerLine(tc.perLine); h.HasDefaultCapacity() != tc.want {
+			t.Errorf("%s: got %t, want %t", name, !tc.want, tc.want)
+		}
 	}
 }

@@ -35,7 +35,7 @@ func (h *cachingHandler) mustCallForReplay(l *lineRequest) bool {
 // tagWithCacheEntry adds the header that names l's cache entry to its outputs. r gets the header too, because output:
 // merge emits r itself if there is no response.
 func (h *cachingHandler) tagWithCacheEntry(l *lineRequest, r *stream.Record) {
-	if l.version == nil || l.err != nil || h.calls.NonIdempotent { // The header allows a replay to repeat the call.
+	if !h.tagsOutputs || l.version == nil || l.err != nil || h.calls.NonIdempotent { // The header allows a replay to repeat the call.
 		return
 	}
 	name, value := brokermsg.HeaderResponsePrefix+h.role, responsecache.Entry{Fingerprint: l.version.Digest, Key: l.key}.String()

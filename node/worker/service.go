@@ -32,14 +32,15 @@ func (h *cachingHandler) CalledService() (breaker.Service, bool) {
 
 // checkAndReportCall sets l.err if the key accept rejects the response to a line's call, and tells the role's breaker of a
 // success. It must precede the storing of the response, during which later calls may fail and open the breaker.
-func (h *cachingHandler) checkAndReportCall(ctx context.Context, l *lineRequest) {
+func (h *cachingHandler) checkAndReportCall(ctx context.Context, l *lineRequest) (succeeded bool) {
 	if l.err == nil {
 		l.err = h.responses.checkOutputs(ctx, &l.record, l.outs)
 	}
-	if l.err == nil && !h.causesDeadLetter(l.outs) && !jsonl.IsBlank(l.record.Body) {
+	if succeeded = l.err == nil && !h.causesDeadLetter(l.outs); succeeded && !jsonl.IsBlank(l.record.Body) {
 		guard, _ := breaker.GuardOf[stream.Record](ctx)
 		guard.Succeeded(&l.record)
 	}
+	return succeeded
 }
 
 // checkSinkTimeout tells the role's breaker if a sink's program is unavailable. Such a write is retried in place, so the

@@ -48,7 +48,7 @@ func acquireOrReturn(ctx context.Context, permit *takeover.Permit, semaphore cha
 // permit returns the permit to return the record of a line that waits for a call slot, or nil.
 func (l *lineRequest) permit(ctx context.Context) *takeover.Permit {
 	if !l.isEntireRecord {
-		return nil
+		return l.groupPermit
 	}
 	return takeover.Peek(ctx)
 }

@@ -25,7 +25,8 @@ type VisibleFields struct{ Headers, Key bool }
 // CacheKey hashes everything in a record that may affect its response. Input is untrusted, so the hash must be
 // collision-resistant.
 func (v VisibleFields) CacheKey(r *stream.Record) responsecache.Key {
-	content := v.appendContent(make([]byte, 0, len(r.Body)+16), &r.Out)
+	var onStack [1 << 10]byte // enough for most lines
+	content := v.appendContent(slices.Grow(onStack[:0], len(r.Body)+16), &r.Out)
 	for i := range r.Parts { // the inputs of a merge role, each with the role that produced it
 		content = v.appendContent(varint.AppendBytes(content, r.Parts[i].From), &r.Parts[i].Out)
 	}
@@ -39,6 +40,9 @@ func (v VisibleFields) appendContent(b []byte, o *stream.Out) []byte {
 	b = varint.AppendBytes(b, o.Body)
 	if v.Key {
 		b = varint.AppendBytes(b, o.Key)
+	}
+	if len(o.Header) == 0 { // fast path
+		return append(b, 0)
 	}
 	header := maps.Clone(o.Header)
 	maps.DeleteFunc(header, func(name, _ string) bool {
@@ -81,7 +85,7 @@ func EncodeResponse(outs []stream.Out, r *stream.Record) []byte {
 	b := []byte{}
 	for _, o := range outs {
 		start := len(b)
-		b = varint.AppendBytes(append(b, 0), o.Body)
+		b = varint.AppendBytes(append(slices.Grow(b, 1+binary.MaxVarintLen32+len(o.Body)), 0), o.Body)
 		if o.Port != "" {
 			b[start] |= hasPort
 			b = varint.AppendBytes(b, o.Port)
