@@ -72,7 +72,11 @@ func (b *roleBuilder) wholeConfig(dir, framing string) (whole.Config, error) {
 		// result in the table of a sink with `upsert` (Replaces). For the latter, the role may retain all earlier input, and
 		// include it in each result (Accumulates).
 		Replaces: latePolicy != plan.RerunSeparateResult, Accumulates: latePolicy == plan.RerunCumulativeResult,
-		DependsOnOrder: b.plan.Kind(b.name) == plan.KindWhole,
+	}
+	if b.plan.Kind(b.name) == plan.KindWhole { // The totals of an aggregate do not depend on the order of their lines.
+		for downstream := range b.plan.ReachableVia(b.name, plan.IsResultEdge) {
+			cfg.RejectsReplays = cfg.RejectsReplays || b.plan.Traits(downstream).Sink.Upserts
+		}
 	}
 	// Exact lets the sinks write the program's output byte for byte, without adding a final newline. Beside means that other
 	// output goes to the same sinks, so a text result must end with a newline after all.

@@ -50,7 +50,8 @@ func (s *faultScenario) runRounds() {
 func (s *faultScenario) replayFlags() []string {
 	file, err := os.ReadFile(s.path("weir.yaml"))
 	s.must(err)
-	if s.totals && s.sink.Upserts && !strings.Contains(string(file), "aggregate:") {
+	hasWholeProgram := strings.Contains(string(file), "mode: whole") || strings.Contains(string(file), "sort | perl")
+	if s.sink.Upserts && hasWholeProgram {
 		return []string{"--replay-dead", "--overwrite-rows"}
 	}
 	return []string{"--replay-dead"}

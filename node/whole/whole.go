@@ -94,9 +94,9 @@ type Config struct {
 	Replaces bool
 	// Accumulates retains all inputs, and makes the program read the earlier ones before each new one.
 	Accumulates bool
-	// DependsOnOrder indicates that the result may depend on the order of the records. A replayed dead letter comes last, so
-	// it could win over a newer record. If Replaces is set too, the role rejects it unless its replay is forced.
-	DependsOnOrder bool
+	// RejectsReplays makes the role reject replayed dead letters, unless their replay is forced. It is for a program whose
+	// result is upserted: such a record comes last, so it could win over a newer one.
+	RejectsReplays bool
 
 	// Disk lets a simulator intercept the writes to inputs and results. These must still be real files on this machine.
 	Disk sink.Disk
@@ -243,7 +243,7 @@ func (r *wholeRole) writeRecords(ctx context.Context, rs []stream.Record, seen s
 		return &stream.ConfigError{Err: errLateRecords}
 	}
 	isUnforcedReplay := func(record stream.Record) bool { return replayorder.IsUnforcedReplay(record.Header) }
-	if r.cfg.Replaces && r.cfg.DependsOnOrder && r.activeInput > 0 && slices.ContainsFunc(rs, isUnforcedReplay) {
+	if r.cfg.RejectsReplays && slices.ContainsFunc(rs, isUnforcedReplay) {
 		return errReplayComesLast
 	}
 	if err := r.backend.appendLocked(ctx, rs, seen, now); err != nil {
