@@ -2,8 +2,12 @@ package node
 
 import (
 	"context"
+	"errors"
+	"sync"
 	"time"
 
+	"weir/internal/failure/exitcode"
+	"weir/node/api"
 	"weir/node/peers"
 	"weir/node/runner"
 	"weir/topology"
@@ -16,5 +20,26 @@ const tapInputCall = "tap/input"
 func (n *Node) queryTapInputs(ctx context.Context, ids []topology.NodeID, own runner.InputReport, timeout time.Duration) (
 	map[topology.NodeID]runner.InputReport, []topology.NodeID,
 ) {
-	return peers.AskAll[runner.InputReport](ctx, n.peers, ids, tapInputCall, own, timeout)
+	reports := make(map[topology.NodeID]runner.InputReport)
+	var silent []topology.NodeID
+	var mu sync.Mutex
+	var group sync.WaitGroup
+	for _, id := range ids {
+		group.Go(func() { // bounded by timeout
+			ctx, cancel := n.peers.WithTimeout(ctx, id, timeout)
+			defer cancel()
+			report, err := peers.AskOne[runner.InputReport](ctx, n.peers, id, tapInputCall, own)
+			// A node of the previous release lacks the call. It shares no input, so nobody needs to wait for it.
+			rejection, isRejected := errors.AsType[*api.Error](err)
+			mu.Lock()
+			defer mu.Unlock()
+			if err == nil {
+				reports[id] = report
+			} else if !isRejected || rejection.Exit != exitcode.Failed {
+				silent = append(silent, id)
+			}
+		})
+	}
+	group.Wait()
+	return reports, silent
 }
