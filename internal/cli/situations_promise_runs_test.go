@@ -39,6 +39,7 @@ type promiseScenario struct {
 	main       *loggedProcess    // the run, or the node of a cluster that has all roles but "work"
 	worker     *loggedProcess    // the node with the role "work", in a cluster and with --join
 	isReplaced bool              // the input has its second version
+	shipsWork  bool              // the worker of a cluster gets its role from weir apply --ship
 
 	items     int          // the number of the last item so far
 	lostItems map[int]bool // items that need no result, since the user has discarded their only copy
@@ -179,6 +180,9 @@ func (s *promiseScenario) launch(flags string) {
 		if s.worker == nil || s.worker.hasExited() {
 			s.startWorker()
 		}
+		if s.shipsWork {
+			s.expectExit(s.startCommand("apply weir.yaml --ship"), exitcode.OK)
+		}
 		return
 	}
 	command := map[string]string{"run": "run", "up": "up --voters 1", "join": "run --join " + s.nodeAddrs["main"]}[s.runMode]
@@ -228,7 +232,7 @@ func (s *promiseScenario) startNode(id, flags string) *loggedProcess {
 
 func (s *promiseScenario) startWorker() {
 	flags := "--file weir.yaml --role work"
-	if s.runMode == "join" {
+	if s.runMode == "join" || s.shipsWork {
 		flags = "--allow-exec"
 	}
 	s.worker = s.startNode("worker", flags+" --join "+s.nodeAddrs["main"])

@@ -408,4 +408,5 @@ func runPromiseScenarios(t *testing.T, binary string) {
 			s.checkNoObsoleteLetters()
 		})
 	}
+	runClusterScenarios(t, binary, features, pool)
 }
