@@ -118,7 +118,7 @@ func (cl *testCluster) roster() (ns []topology.Node) {
 // outlet creates the outlet of a role, with its edges.
 func (cl *testCluster) outlet(name string) *Outlet {
 	o := NewOutlet(OutletConfig{Pipeline: "p", Role: name, Budget: cl.budget, Hooks: cl.hooks,
-		Fail: func(reason string, exit int) { cl.rig.failed <- reason }})
+		Fail: func(_, reason string, exit int) { cl.rig.failed <- reason }})
 	o.Route(cl.routes(name))
 	o.Revise(cl.pipeline.Graph.Out(name), "")
 	return o

@@ -196,7 +196,7 @@ func TestUnstorableDeadLetterStopsRun(t *testing.T) {
 		b := NewBudget(0)
 		tap := r.outlet("tap", b, "", "map")
 		stopped := make(chan string, 1)
-		tap.cfg.Fail = func(reason string, _ int) { stopped <- reason }
+		tap.cfg.Fail = func(_, reason string, _ int) { stopped <- reason }
 		in := r.inlet(InletConfig{Role: "map", Budget: b,
 			Dead:    func(context.Context, Letter) error { return errors.New("no such table") },
 			Handler: Each(func(context.Context, Record, Emitter) error { return Poison(errors.New("bad")) })})

@@ -61,7 +61,7 @@ func newKeyedCluster(t *testing.T, hooks *Hooks, handle func(topology.NodeID, Re
 // keyedOutlet creates the outlet of a role with one keyed edge, whose slots have no owner yet.
 func (kc *keyedCluster) keyedOutlet(role, to string) *Outlet {
 	o := NewOutlet(OutletConfig{Pipeline: "p", Role: role, Budget: kc.budget, Hooks: kc.hooks,
-		Fail: func(reason string, exit int) { kc.rig.failed <- reason }})
+		Fail: func(_, reason string, exit int) { kc.rig.failed <- reason }})
 	edge := topology.Edge{From: role, To: to}
 	o.Route(map[topology.Edge]topology.Route{edge: {Key: firstFieldKey, Owners: new(topology.Owners)}})
 	o.Revise([]topology.Edge{edge}, "")

@@ -48,7 +48,7 @@ func (r *testRig) outlet(role string, b *Budget, send topology.Send, to ...strin
 	}
 	return NewOutlet(OutletConfig{
 		Pipeline: "p", Role: role, Edges: edges, Send: send, Budget: b,
-		Fail: func(reason string, exit int) { r.failed <- fmt.Sprintf("%s (exit %d)", reason, exit) },
+		Fail: func(_, reason string, exit int) { r.failed <- fmt.Sprintf("%s (exit %d)", reason, exit) },
 	})
 }
 

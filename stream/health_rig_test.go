@@ -43,7 +43,7 @@ func newHealthRig(t *testing.T, size int, keyed bool) *healthRig {
 		hr.out.Close()
 	})
 	hr.out = NewOutlet(OutletConfig{Pipeline: "p", Role: "tap", Budget: hr.budget, OnHealth: hr.onFinding,
-		Fail: func(reason string, _ int) { hr.failed <- reason }})
+		Fail: func(_, reason string, _ int) { hr.failed <- reason }})
 	hr.reassignSlots("", false)
 	hr.out.Revise([]topology.Edge{hr.edge}, "")
 	for range size {

@@ -42,8 +42,8 @@ type OutletConfig struct {
 	// collects records before it stores and acks them, must then not delay the acks.
 	Awaited bool
 	// Fail is called once, with the reason, when the run must stop because a record has failed too often or a role can
-	// never work. It must not block.
-	Fail func(reason string, exitCode int)
+	// never work. role is the one that has failed. Fail must not block.
+	Fail func(role, reason string, exitCode int)
 	// OnDeadLetter is called with each record that leaves through PortDead, before its input is acked. It must not block.
 	// It may be nil.
 	OnDeadLetter func(Out)

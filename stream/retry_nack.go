@@ -67,7 +67,7 @@ func (s *Sender) handleNack(n wire.Nack) error {
 		return fmt.Errorf("a record of a keyed edge came back with code %d: %w", n.Code, wire.ErrBad) // the receiver retries keyed records itself
 	}
 	if s.requeueNacked(n) && s.outlet.cfg.Fail != nil {
-		s.outlet.cfg.Fail(n.Reason, int(n.Exit))
+		s.outlet.cfg.Fail(s.edge.spec.To, n.Reason, int(n.Exit))
 	}
 	return nil
 }

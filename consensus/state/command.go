@@ -127,7 +127,12 @@ func Pause(name, role string, paused bool, seenIndex uint64) Command {
 // Fail returns a command that marks a pipeline as failed, which stops it. If it has already failed, the first reason
 // is kept.
 func Fail(name, reason string, exitCode int) Command {
-	return Command{Version: commandVersion, Kind: kindFailPipeline, Name: name, Failure: &Failure{reason, exitCode}}
+	return FailWith(name, Failure{Reason: reason, ExitCode: exitCode})
+}
+
+// FailWith is like Fail, for a failure that may name its role.
+func FailWith(name string, f Failure) Command {
+	return Command{Version: commandVersion, Kind: kindFailPipeline, Name: name, Failure: &f}
 }
 
 // IsFrequent reports whether c is a job command. Job commands can arrive many times a second, each with a waiting

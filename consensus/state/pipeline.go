@@ -65,6 +65,8 @@ type Pipeline struct {
 type Failure struct {
 	Reason   string `json:"reason"`
 	ExitCode int    `json:"exit_code"`
+	// Role is the role that has failed, or "" if that is not known. Only the status reads it, and the hash excludes it.
+	Role string `json:"role,omitempty"`
 }
 
 // Whole returns the pipeline's complete definition: the current roles and edges, plus those that are still draining.

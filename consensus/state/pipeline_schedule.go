@@ -160,7 +160,7 @@ func (s *State) applyRunCommand(c Command) error {
 		return s.startRun(p, Run{StartedMS: c.NowMS})
 	case c.Kind == kindDeferRunFailure:
 		if p.Runs.Running() {
-			p.Runs.Flaw = Failure{c.Run.Reason, c.Run.ExitCode}
+			p.Runs.Flaw = Failure{Reason: c.Run.Reason, ExitCode: c.Run.ExitCode}
 		}
 	// The command is stale if the pipeline's version is no longer c.At, the one that the proposer saw, or if the due time
 	// has changed.
@@ -171,7 +171,7 @@ func (s *State) applyRunCommand(c Command) error {
 		p.Runs.NextMS = c.Run.NextMS
 		return s.startRun(p, Run{DueMS: c.Run.DueMS, StartedMS: c.NowMS})
 	case p.Runs.Running(): // the only kind left is kindEndRun
-		p.applyEndRun(c.NowMS, Failure{c.Run.Reason, c.Run.ExitCode})
+		p.applyEndRun(c.NowMS, Failure{Reason: c.Run.Reason, ExitCode: c.Run.ExitCode})
 	}
 	return nil
 }
@@ -180,7 +180,7 @@ func (s *State) applyRunCommand(c Command) error {
 // read to its end. That records that all whole-input roles have emitted their results for the partition's input.
 func (p *Pipeline) applyEndRun(nowMS int64, failure Failure) {
 	if p.Failed != nil {
-		p.Runs.finishNewest(nowMS, Failure{cmp.Or(p.Failed.Reason, "the pipeline has failed"), p.Failed.ExitCode})
+		p.Runs.finishNewest(nowMS, Failure{Reason: cmp.Or(p.Failed.Reason, "the pipeline has failed"), ExitCode: p.Failed.ExitCode})
 		return
 	}
 	p.Runs.finishNewest(nowMS, cmp.Or(failure, p.Runs.Flaw))

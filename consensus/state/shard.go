@@ -223,7 +223,8 @@ func (p Pipeline) shardLossFailure(sh Shard) *Failure {
 		hint = "run this again"
 	}
 	// The 1 is the exit code.
-	return &Failure{fmt.Sprintf("role %s: the last copy of its state is lost with the disk of node %s: %s", sh.Role, sh.Owner.Node, hint), 1}
+	reason := fmt.Sprintf("role %s: the last copy of its state is lost with the disk of node %s: %s", sh.Role, sh.Owner.Node, hint)
+	return &Failure{Reason: reason, ExitCode: 1}
 }
 
 // transferClaim gives the claim on a shard's output to its new owner, which fences the previous owner. It clears the

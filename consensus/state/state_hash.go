@@ -18,6 +18,9 @@ func (s *State) Hash() string {
 	for i := range hashed.Pipelines {
 		hashed.Pipelines[i].Jobs = nil
 		hashed.Pipelines[i].Basis = "" // the pipeline's stored plan
+		if f := hashed.Pipelines[i].Failed; f != nil {
+			hashed.Pipelines[i].Failed = &Failure{Reason: f.Reason, ExitCode: f.ExitCode} // without Role
+		}
 	}
 	return hashJSON(hashed)
 }

@@ -76,7 +76,7 @@ func TestApply(t *testing.T) {
 		{"too many pipelines", many, maxPipelines, "the cluster has 64, the most it holds", "", nil},
 		{"without a name", []Command{Create(topology.Pipeline{})}, 0, "it has no name", "", nil},
 		{"the first failure stays", []Command{Create(p), Fail("p", "a", 65), Fail("p", "b", 1)}, 1, "", "", func(s *State) string {
-			return fmt.Sprint(*s.Pipelines[0].Failed == Failure{"a", 65})
+			return fmt.Sprint(*s.Pipelines[0].Failed == Failure{Reason: "a", ExitCode: 65})
 		}},
 		{"fail what is not there", []Command{Fail("p", "a", 65)}, 0, "the cluster has none of that name", "", nil},
 		{"a leader's second entry counts once", []Command{Lead("n1", 7), Lead("n1", 8)}, 0, "", "", func(s *State) string {

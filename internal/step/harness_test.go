@@ -51,7 +51,7 @@ func (h *testHarness) newOutlet(role string, to map[string]*stream.Inlet) *strea
 	}
 	o := stream.NewOutlet(stream.OutletConfig{
 		Pipeline: "p", Role: role, Edges: edges, Budget: h.budget,
-		Fail: func(reason string, exit int) { h.failed <- fmt.Sprintf("%s (exit %d)", reason, exit) },
+		Fail: func(_, reason string, exit int) { h.failed <- fmt.Sprintf("%s (exit %d)", reason, exit) },
 	})
 	for _, e := range edges {
 		a, b := net.Pipe()

@@ -118,8 +118,8 @@ func (v Survey) Pipeline(s *state.State, p state.Pipeline, unreachable []string)
 	default:
 		// Explain what a running pipeline is doing. Among other things, a whole-input role may be collecting its input, and a
 		// sink may be buffering records for an upload.
-		out.Reason = cmp.Or(v.describeNotRunning(s, lossy), strings.Join(harmlessWaits, "; "), v.describeStartFailures(s, p), v.describeLongWrites(s, p.Name),
-			v.describeLoading(p), v.describeRateLimited(p), v.describeCollecting(p), v.describeBuffering(p))
+		out.Reason = cmp.Or(v.describeNotRunning(s, lossy), strings.Join(harmlessWaits, "; "), describeIdle(v.startFailures(s, p)),
+			v.describeLongWrites(s, p.Name), v.describeLoading(p), v.describeRateLimited(p), v.describeCollecting(p), v.describeBuffering(p))
 	}
 	if outdated := v.describeOutdated(s, p); outdated != "" {
 		out.Reason = strings.TrimPrefix(out.Reason+"; "+outdated, "; ")
@@ -175,7 +175,7 @@ func (v Survey) describeNotRunning(s *state.State, p topology.Pipeline) string {
 	if unserved := Unserved(s, p); len(unserved) > 0 {
 		return "no node serves " + strings.Join(unserved, ", ")
 	}
-	return strings.Join(v.notRunningReasons(s, p), "; ")
+	return describeIdle(v.notRunningReasons(s, p))
 }
 
 // readsOnlyFiles reports whether p has taps, and all of them emit each file as one record.
@@ -206,8 +206,27 @@ func addCounters(out *api.Pipeline, kind topology.Kind, r Role) {
 	}
 }
 
+// An idleRole is a role that does not run on a node, with the reason that the node reports.
+type idleRole struct {
+	role   string
+	node   topology.NodeID
+	reason string
+}
+
+func (r idleRole) String() string {
+	return fmt.Sprintf("role %s does not run on %s: %s", r.role, r.node, r.reason)
+}
+
+func describeIdle(roles []idleRole) string {
+	var sentences []string
+	for _, r := range roles {
+		sentences = append(sentences, r.String())
+	}
+	return strings.Join(sentences, "; ")
+}
+
 // notRunningReasons returns the reasons that nodes report for each role which some of them serve, but none runs.
-func (v Survey) notRunningReasons(s *state.State, p topology.Pipeline) (all []string) {
+func (v Survey) notRunningReasons(s *state.State, p topology.Pipeline) (all []idleRole) {
 	stored, _ := s.Pipeline(p.Name)
 	// AwaitedFor is not empty if a shard has no replica in the roster, and must wait for one to come back.
 	awaitsReplica := func(sh state.Shard) bool { return AwaitedFor(stored, sh, s.Roster) != "" }
@@ -217,7 +236,7 @@ func (v Survey) notRunningReasons(s *state.State, p topology.Pipeline) (all []st
 			continue
 		}
 		runs := false
-		var reasons []string
+		var reasons []idleRole
 		for _, id := range slices.Sorted(maps.Keys(v.Last)) {
 			_, inRoster := s.Node(id)
 			if !inRoster && !v.Answered[id] { // the last report of a departed node is out of date
@@ -225,7 +244,7 @@ func (v Survey) notRunningReasons(s *state.State, p topology.Pipeline) (all []st
 			}
 			runs = runs || slices.ContainsFunc(v.Last[id].Roles, func(r Role) bool { return !r.Past && r.Pipeline == p.Name && r.Role == role.Name })
 			if text, idle := v.Last[id].Idle[p.Name+"/"+role.Name]; idle {
-				reasons = append(reasons, fmt.Sprintf("role %s does not run on %s: %s", role.Name, id, text))
+				reasons = append(reasons, idleRole{role.Name, id, text})
 			}
 		}
 		if !runs {

@@ -18,10 +18,8 @@ func (v Survey) publicReason(s *state.State, p state.Pipeline, status api.Pipeli
 		return status.Reason
 	case p.Failed != nil:
 		subject := "it"
-		for _, r := range p.Roles { // The Raft log has the role only as the start of the reason.
-			if strings.HasPrefix(p.Failed.Reason, "role "+r.Name+":") {
-				subject = "role " + r.Name
-			}
+		if p.Failed.Role != "" {
+			subject = "role " + p.Failed.Role
 		}
 		return fmt.Sprintf("%s has failed with exit code %d: %s", subject, p.Failed.ExitCode, api.Withheld)
 	}
@@ -32,10 +30,11 @@ func (v Survey) publicReason(s *state.State, p state.Pipeline, status api.Pipeli
 				failures = append(failures, fmt.Sprintf("role %s on %s tries again: %s", r.Role, n.ID, api.Withheld))
 			}
 		}
-		for _, r := range p.Roles {
-			if strings.Contains(status.Reason, fmt.Sprintf("role %s does not run on %s: ", r.Name, n.ID)) {
-				failures = append(failures, fmt.Sprintf("role %s does not run on %s: %s", r.Name, n.ID, api.Withheld))
-			}
+	}
+	for _, r := range slices.Concat(v.notRunningReasons(s, p.Pipeline), v.startFailures(s, p)) {
+		r.reason = api.Withheld
+		if !slices.Contains(failures, r.String()) {
+			failures = append(failures, r.String())
 		}
 	}
 	if unserved := Unserved(s, p.Pipeline); len(unserved) > 0 {

@@ -15,10 +15,9 @@ import (
 // distributes, in the field Spec, so that nodes can run it without a pipeline file of their own.
 const Arriving = "its files are on their way"
 
-// describeStartFailures describes the nodes that cannot start a role which is shipped to them, and why. It returns ""
-// if there are none. A Survey is the result of polling all nodes, and its field Last holds the latest report of each.
-func (v Survey) describeStartFailures(s *state.State, p state.Pipeline) string {
-	var reasons []string
+// startFailures returns the nodes that cannot start a role which is shipped to them, and why. A Survey is the result of
+// polling all nodes, and its field Last holds the latest report of each.
+func (v Survey) startFailures(s *state.State, p state.Pipeline) (reasons []idleRole) {
 	for _, r := range p.Roles {
 		for _, n := range s.Roster {
 			// Some roles run on only a fixed number of nodes. MayServe returns an error for all other nodes, which are not expected
@@ -26,11 +25,11 @@ func (v Survey) describeStartFailures(s *state.State, p state.Pipeline) string {
 			last, name := v.Last[n.ID], p.Name+"/"+r.Name
 			isLeftOut := reasoncode.IsPermanent(last.IdleCode(name)) || last.IdleCode(name) == reasoncode.Building
 			if reason := last.Idle[name]; r.Spec != "" && isLeftOut && p.MayServe(r, n.ID) == nil {
-				reasons = append(reasons, fmt.Sprintf("role %s does not run on %s: %s", r.Name, n.ID, reason))
+				reasons = append(reasons, idleRole{r.Name, n.ID, reason})
 			}
 		}
 	}
-	return strings.Join(reasons, "; ")
+	return reasons
 }
 
 // describeOutdated describes the nodes on which a role keeps an earlier version, and why. It returns "" if there are none.

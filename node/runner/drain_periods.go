@@ -196,5 +196,5 @@ func (rr *roleRunner) failOnDeparture(ctx context.Context, detail string) {
 	defer cancel()
 	reason := fmt.Sprintf("role %s: node %s has left %s: start the run again, with --data-dir if nodes may leave", rr.key.Role, rr.Self.ID, detail)
 	rr.Log.Warn("a pipeline fails, since this node leaves", "pipeline", rr.key.Pipeline, "reason", reason)
-	rr.proposeFailure(ctx, rr.key.Pipeline, reason, 1) // 1 is the exit code.
+	rr.proposeFailure(ctx, rr.key.Pipeline, state.Failure{Reason: reason, ExitCode: 1, Role: rr.key.Role})
 }

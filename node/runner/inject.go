@@ -250,15 +250,12 @@ func (in *Injection) validate(p state.Pipeline, exists bool) error {
 }
 
 // pipelineFailure is the error of an injection whose records have made the pipeline fail.
-type pipelineFailure struct {
-	reason   string
-	exitCode int
-}
+type pipelineFailure struct{ failure state.Failure }
 
-func (e *pipelineFailure) Error() string { return e.reason }
+func (e *pipelineFailure) Error() string { return e.failure.Reason }
 
 // ExitCode returns the exit code for the command that runs the pipeline.
-func (e *pipelineFailure) ExitCode() int { return e.exitCode }
+func (e *pipelineFailure) ExitCode() int { return e.failure.ExitCode }
 
 // Inject reads records and sends them into a pipeline until the reader is exhausted or the node leaves. It returns nil
 // when all records that were read are acked. It waits while the pipeline is paused, or no node accepts the records.
@@ -289,7 +286,9 @@ func (rn *Runner) Inject(ctx context.Context, in *Injection) error {
 		Slack: reg.Slack, Pieces: pieces,
 		Pipeline: in.Pipeline, Role: in.Tap, Budget: reg.Budget, NoLowWater: in.Partial,
 		Share: reg.Budget.Max() / int64(len(reg.Roles)+1), RecordMax: p.RecordMax, Hooks: reg.Hooks, OnHealth: reg.healthCallback(in.Pipeline),
-		Fail: func(reason string, exit int) { cancel(&pipelineFailure{reason, exit}) },
+		Fail: func(role, reason string, exit int) {
+			cancel(&pipelineFailure{state.Failure{Reason: reason, ExitCode: exit, Role: role}})
+		},
 	})
 	cfg := stream.SourceConfig{ID: in.ID.Source, Gen: in.ID.Gen, Partition: in.Port, Reader: in.Reader, Outlet: outlet, Budget: reg.Budget}
 	cfg.ReadsLines = !in.isReplayInto(p.Name) // Releases up to 0.7.0 stored dead letters without the mark of a document.
@@ -323,8 +322,8 @@ func (rn *Runner) Inject(ctx context.Context, in *Injection) error {
 	cancel(nil)
 	linkSet.Wait()
 	outlet.Close()
-	if failure, ok := errors.AsType[*pipelineFailure](err); ok {
-		reg.proposeFailure(ctx, in.Pipeline, failure.reason, failure.exitCode)
+	if stop, ok := errors.AsType[*pipelineFailure](err); ok {
+		reg.proposeFailure(ctx, in.Pipeline, stop.failure)
 	}
 	return err
 }

@@ -101,7 +101,8 @@ func neededCorrections(oldState, newState *state.State, self topology.Node, time
 			outdated, staleBackups := findOutdatedState(newState, prev, p, r.Name, timedOut)
 			switch {
 			case outdated && p.Failed == nil:
-				corrections = append(corrections, logCorrection{state.Fail(p.Name, outdatedReason(p, r.Name), 1), &p}) // 1 is the exit code.
+				failure := state.Failure{Reason: outdatedReason(p, r.Name), ExitCode: 1, Role: r.Name}
+				corrections = append(corrections, logCorrection{state.FailWith(p.Name, failure), &p})
 			case outdated: // Remove the shards, so that neither weir apply nor a schedule can resume the pipeline.
 				if changes := replicaRemovals(p.ShardsOf(r.Name)); len(changes) > 0 {
 					// A Regroup command changes the replicas of a role's shards.

@@ -399,18 +399,19 @@ func (rr *roleRunner) failOnError(ctx context.Context, err error) {
 	if err == nil || ctx.Err() != nil {
 		return
 	}
-	rr.failPipeline(fmt.Sprintf("role %s: %v", rr.key.Role, err), max(stream.ExitCode(err), 1))
+	rr.failPipeline(rr.key.Role, fmt.Sprintf("role %s: %v", rr.key.Role, err), max(stream.ExitCode(err), 1))
 }
 
 // failPipeline proposes the pipeline's failure to the Raft log in the background. All nodes then stop the pipeline.
-func (rr *roleRunner) failPipeline(reason string, exitCode int) {
+func (rr *roleRunner) failPipeline(role, reason string, exitCode int) {
 	rr.Log.Info("pipeline failed", "pipeline", rr.key.Pipeline, "reason", reason)
-	rr.group.Go(func() { rr.proposeFailure(rr.ctx, rr.key.Pipeline, reason, exitCode) }) // runs at most until rr.ctx is done
+	failure := clusterstate.Failure{Reason: reason, ExitCode: exitCode, Role: role}
+	rr.group.Go(func() { rr.proposeFailure(rr.ctx, rr.key.Pipeline, failure) }) // runs at most until rr.ctx is done
 }
 
 // proposeFailure returns when the cluster state shows the pipeline as failed or removed, or when ctx is done.
-func (env *nodeEnv) proposeFailure(ctx context.Context, pipeline, reason string, exitCode int) {
-	_ = env.Consensus.ProposeUntil(ctx, clusterstate.Fail(pipeline, reason, exitCode), func(s *clusterstate.State) bool {
+func (env *nodeEnv) proposeFailure(ctx context.Context, pipeline string, failure clusterstate.Failure) {
+	_ = env.Consensus.ProposeUntil(ctx, clusterstate.FailWith(pipeline, failure), func(s *clusterstate.State) bool {
 		p, known := s.Pipeline(pipeline)
 		return !known || p.Failed != nil
 	})

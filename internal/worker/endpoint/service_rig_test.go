@@ -263,7 +263,7 @@ func (c client) run(t *testing.T, s *service, lines int) runResult {
 	}
 	edge := topology.Edge{From: "tap", To: "work"}
 	outlet := stream.NewOutlet(stream.OutletConfig{Pipeline: "p", Role: "tap", Budget: cfg.Budget,
-		Fail: func(reason string, exit int) { stopped <- fmt.Sprintf("%s (exit %d)", reason, exit) }})
+		Fail: func(_, reason string, exit int) { stopped <- fmt.Sprintf("%s (exit %d)", reason, exit) }})
 	if c.isKeyed {
 		owners := new(topology.Owners)
 		for slot := range owners {
