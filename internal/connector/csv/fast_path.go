@@ -27,6 +27,9 @@ type fastPathColumn struct {
 	column
 	prefix   []byte // a comma, the key and, for a string, the opening quote
 	prunable bool   // No later step reads the column, so pruned rows omit it.
+	// skippable counts the columns from this one on that a pruned row omits, and whose values need no check. The last column is
+	// never among them. syntaxBytes is the size of the JSON of all earlier columns, without their values.
+	skippable, syntaxBytes int
 }
 
 func newFastPathColumn(c column) fastPathColumn {
@@ -47,6 +50,15 @@ func (f *FileFormat) SetRequiredColumns(names []string, headBytes int) {
 		if !c.unnamed {
 			headBytes -= len(c.prefix) + 1
 		}
+		if i+1 < len(f.fastPathColumns) {
+			f.fastPathColumns[i+1].syntaxBytes = c.syntaxBytes + len(c.prefix) + len(`"`)
+		}
+	}
+	for i := len(f.fastPathColumns) - 2; i >= 0; i-- {
+		c := &f.fastPathColumns[i]
+		if c.skippable = 0; c.member == nil && (f.selected != nil || c.prunable && !c.numeric && !c.unnamed) {
+			c.skippable = 1 + f.fastPathColumns[i+1].skippable
+		}
 	}
 }
 
@@ -61,7 +73,14 @@ func (f *FileFormat) AppendPlain(dst, text []byte, pruned bool) (_ []byte, n, om
 	valueBytes := 0
 	var scannedBits uint64 // the OR of all scanned 8-byte words; a high bit means that UTF-8 must be validated
 	seps := lowBits * uint64(f.sep)
-	for i := range f.fastPathColumns {
+	for i := 0; i < len(f.fastPathColumns); i++ {
+		if c := &f.fastPathColumns[i]; c.skippable > 1 && (pruned || f.selected != nil) {
+			fields, size, skippedBits := skipFields(text[n:], c.skippable, seps)
+			i, n, valueBytes, scannedBits = i+fields, n+size, valueBytes+size-fields, scannedBits|skippedBits
+			if f.selected == nil {
+				omitted += f.fastPathColumns[i].syntaxBytes - c.syntaxBytes + size - fields
+			}
+		}
 		terminators := seps
 		quoted := n < len(text) && text[n] == '"'
 		if quoted {
@@ -138,6 +157,29 @@ func (f *FileFormat) AppendPlain(dst, text []byte, pruned bool) (_ []byte, n, om
 	}
 	dst[prevLen] = '{' // Overwrite the first comma.
 	return append(dst, '}'), n, omitted
+}
+
+// skipFields skips up to limit fields at the start of text, by counting the separator that is repeated in seps. It stops before a
+// field with a quote or any other special byte. size includes the separators, and scannedBits is the OR of all scanned words.
+func skipFields(text []byte, limit int, seps uint64) (fields, size int, scannedBits uint64) {
+	for n := 0; n+8 <= len(text); n += 8 {
+		word := binary.LittleEndian.Uint64(text[n:])
+		scannedBits |= word
+		// Adding 0x7f to the low seven bits of a byte sets its high bit unless they are 0, and never carries into the next byte.
+		differs := word ^ seps
+		found := ^(differs&^highBits + ^uint64(highBits) | differs) & highBits
+		special := findSpecialByte(word, 0) &^ found // A tab may be the separator.
+		if count := bits.OnesCount64(found); special == 0 && fields+count < limit {
+			fields += count
+			continue
+		}
+		end := n
+		for found &= special&-special - 1; found != 0 && fields < limit; found &= found - 1 {
+			fields, end = fields+1, n+bits.TrailingZeros64(found)/8+1
+		}
+		return fields, bytes.LastIndexByte(text[:end], byte(seps)) + 1, scannedBits
+	}
+	return 0, 0, 0
 }
 
 // findSpecialByte returns a mask whose lowest set bit is the high bit of the first special byte in word, or 0 if there
