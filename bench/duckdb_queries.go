@@ -47,7 +47,7 @@ func allJobs() []benchJob {
 	for _, q := range queryJobs {
 		all = append(all, q.toJob())
 	}
-	return slices.Concat(all, dataDirJobs(), generalJobs, userCodeAndDedupeJobs(), fileJobs(), []benchJob{unchangedFilesJob()})
+	return slices.Concat(all, generalJobs, userCodeAndDedupeJobs(), fileJobs(), []benchJob{unchangedFilesJob()})
 }
 
 const (
@@ -125,11 +125,16 @@ var queryJobs = []queryJob{{
 	step: "{aggregate: {by: {url: .url}, into: {hits: count, total: sum(.n | tonumber)}}}",
 	sql:  "select url, count(*) as hits, sum(n)::bigint as total from 'in.csv' group by url",
 }, {
-	name: "CSV: two of 64 columns", tap: "{file: wide.csv, csv: true, columns: [c1, c40]}", maxRatio: 1.2,
+	name: "CSV: two of 64 columns", tap: "{file: wide.csv, csv: true}", maxRatio: 0.75,
 	step: "{aggregate: {by: {c1: .c1}, into: {hits: count, total: sum(.c40 | tonumber)}}}",
 	sql:  "select c1, count(*) as hits, sum(c40)::bigint as total from 'wide.csv' group by c1",
 }, {
-	name: "Parquet: count and sum", tap: "{file: in.parquet, columns: [url, bytes]}", step: sumPerURLStep,
+	name: "Parquet: two of 64 columns", tap: "{file: wide.parquet}",
+	setup: `[ -e wide.parquet ] || duckdb -c "copy (from 'wide.csv') to 'wide.parquet' (compression zstd)"`,
+	step:  "{aggregate: {by: {c1: .c1}, into: {hits: count, total: sum(.c40)}}}",
+	sql:   "select c1, count(*) as hits, sum(c40)::bigint as total from 'wide.parquet' group by c1",
+}, {
+	name: "Parquet: count and sum", tap: "{file: in.parquet}", step: sumPerURLStep,
 	setup: parquetSetupCommand,
 	sql:   sumPerURLSQL + "'in.parquet' group by url",
 }, {
