@@ -43,8 +43,10 @@ const (
 type FailedLine struct {
 	Index  int               // line index in the record, from 0; determines the dead letter's ID
 	Body   []byte            // without the newline; the entire body if the record is a file
-	Header map[string]string // added to the record's headers in the dead letter
+	Header map[string]string // added to the record's headers in the dead letter; with Original, "" removes one
 	Err    error             // the reason, which should identify the line
+	// Original, if not nil, is stored instead of Body. It is the line before an earlier role has shortened it.
+	Original []byte
 }
 
 // FailedLines is an error that a [Sink] wraps with [Poison], which marks an error as the fault of the data, to
@@ -119,6 +121,10 @@ func (b *Batch) PoisonLine(ctx context.Context, i int, l FailedLine) error {
 	maps.Copy(rec.Header, b.Records[i].Header)
 	maps.Copy(rec.Header, l.Header)
 	entireRecord := rec.IsFile() || len(l.Body) == len(rec.Body)
+	if l.Original != nil {
+		l.Body, entireRecord = l.Original, false
+		maps.DeleteFunc(rec.Header, func(_, value string) bool { return value == "" })
+	}
 	switch {
 	// defersOutputs means that a merge or an ordered role is downstream. That role waits for something to fill this record's
 	// position, so fail the record itself, and its dead letter will.

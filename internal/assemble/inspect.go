@@ -16,6 +16,7 @@ import (
 	"weir/internal/connector"
 	"weir/internal/connector/kinds"
 	"weir/internal/plan"
+	"weir/internal/record/fieldprune"
 	"weir/stream"
 )
 
@@ -72,7 +73,12 @@ func openForInspection(p *plan.Plan, name string) (stream.Tap, error) {
 	b, cfg := &roleBuilder{plan: p, name: name}, p.TapConfig(name, r.Records)
 	cfg.Env.Env = b.connectorEnv()
 	cfg.Env.DataDir = os.DevNull // "until: end" demands a data directory, but a tap that reads no records writes nothing there.
-	cfg.Env.Text = b.textConfig(plan.TapConfig{Env: cfg.Env})
+	counted := plan.TapConfig{Env: cfg.Env}
+	if stored := p.RunMode().Columns; stored != nil && !stored.IsCSV { // Its read history counts pruned lines.
+		b.result.Pruning, counted.Columns = fieldprune.NewGate(), plan.PruningChain{Fields: stored.Fields, Merges: stored.Merges, Last: name}
+		b.result.Pruning.Fix(stored)
+	}
+	cfg.Env.Text = b.textConfig(counted)
 	return kinds.OpenTap(r.Tap, cfg.Env)
 }
 

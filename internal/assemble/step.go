@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"weir/internal/plan"
+	"weir/internal/record/fieldprune"
 	"weir/internal/step"
 	"weir/node/runner"
 	"weir/stream"
@@ -36,7 +37,7 @@ func (b *roleBuilder) buildStep() (err error) {
 		return err
 	}
 	cfg, result := b.plan.StepConfig(b.name), &b.result
-	cfg.Log = b.Log
+	cfg.Log, cfg.Pruning.WholeRows = b.Log, b.wholeRows()
 	if b.plan.Traits(b.name).Step.Func != "" {
 		handler, err := findFunc(b.plan, b.name, b.Funcs)
 		lines, isPerLine := handler.(Lines)
@@ -105,4 +106,23 @@ func findFunc(p *plan.Plan, role string, funcs map[string]stream.Handler) (_ str
 		return nil, &stream.ConfigError{Err: err}
 	}
 	return funcs[name], nil
+}
+
+// wholeRows returns step.Pruning.WholeRows. The reader opens its tap when it is first used.
+func (b *roleBuilder) wholeRows() *step.WholeRows {
+	name := b.plan.TapWithStoredColumns()
+	if name == "" {
+		return nil
+	}
+	var read fieldprune.RowReader
+	return &step.WholeRows{Read: func(row fieldprune.PrunedRow) ([]byte, error) {
+		if read == nil {
+			tap, err := openForInspection(b.plan, name)
+			if err != nil {
+				return nil, err
+			}
+			read = tap.(interface{ WholeRows() fieldprune.RowReader }).WholeRows()
+		}
+		return read(row)
+	}}
 }

@@ -25,19 +25,25 @@ func (b *roleBuilder) configureInsertedStep() error {
 	if b.runDir() == "" || !slices.Contains(rerun.InsertableSteps(b.plan), b.name) {
 		return nil
 	}
+	basis, err := ReadRunBasis(b.runDir())
+	if basis.Roles[b.name].Inserted {
+		b.result.OutputHeader = withInputID
+	}
+	return err
+}
+
+// ReadRunBasis returns the fingerprint of the run that has begun in a data directory, or zero if there is none.
+func ReadRunBasis(runDir string) (rerun.Fingerprint, error) {
 	var state struct{ Basis rerun.Fingerprint }
-	path := filepath.Join(b.runDir(), ResumeStateFile)
+	path := filepath.Join(runDir, ResumeStateFile)
 	text, err := os.ReadFile(path)
 	if err == nil {
 		err = json.Unmarshal(text, &state)
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("read %s: %w", path, err)
+		return state.Basis, fmt.Errorf("read %s: %w", path, err)
 	}
-	if state.Basis.Roles[b.name].Inserted {
-		b.result.OutputHeader = withInputID
-	}
-	return nil
+	return state.Basis, nil
 }
 
 // withInputID returns a copy of an output's headers, with brokermsg.HeaderInputID added.

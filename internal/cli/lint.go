@@ -26,7 +26,7 @@ var runModesByName = map[string]struct {
 	mode    plan.RunMode
 }{
 	// Place says where the roles run.
-	"run": {"weir run --data-dir DIR", plan.RunMode{Place: plan.SingleNode, DataDir: true}},
+	"run": {"weir run --data-dir DIR", plan.RunMode{Place: plan.SingleNode, DataDir: true, Prune: true}},
 	"up":  {"weir up --data-dir DIR", plan.RunMode{Place: plan.LocalProcesses, DataDir: true}},
 	// With Keep, a sink renames the output file of an earlier run instead of replacing it.
 	"start": {"weir start --data-dir DIR", plan.RunMode{Place: plan.LongRunning, DataDir: true, Keep: true}},

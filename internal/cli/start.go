@@ -8,6 +8,7 @@ import (
 	"io"
 	"log/slog"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -411,6 +412,13 @@ func (cfg *startConfig) buildRole(f *pipefile.File, name string, env assemble.En
 		mode := plan.RunMode{Place: plan.LocalProcesses, Machine: assemble.ThisMachine(), DataDir: cfg.Node.DataDir != ""}
 		mode.NodeIndex = plan.LocalNodeIndex(string(env.Node))
 		p := plan.New(f, mode)
+		if mode.DataDir && p.Kind(nameInFile) == plan.KindTap { // An earlier weir run may have pruned its input.
+			basis, err := assemble.ReadRunBasis(filepath.Dir(cfg.Node.DataDir))
+			if err != nil {
+				return node.Role{}, err
+			}
+			p = p.WithColumns(basis.Columns)
+		}
 		kind, nodes := p.Kind(nameInFile), f.Roles[nameInFile].Nodes
 		if kind == plan.KindEndpoint && nodes > platform.AvailableCPUs() {
 			platform.UseCoarseTimers()

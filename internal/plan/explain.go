@@ -47,7 +47,7 @@ func (p *Plan) Explain() string {
 		}
 		if columns := p.sufficientColumns(name); columns != nil {
 			list, _ := json.Marshal(columns) // Strings always encode, and the result is valid YAML.
-			fmt.Fprintf(&reasons, "Role %s converts all columns, since weir prunes them only under weir run without --data-dir. "+
+			fmt.Fprintf(&reasons, "Role %s converts all columns, since weir cannot prune them in this pipeline and mode. "+
 				"To save time, add columns: %s to its tap.\n", name, list)
 		}
 		if r.State != StorageNone {

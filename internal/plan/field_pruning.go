@@ -24,14 +24,16 @@ type PruningChain struct {
 }
 
 // mayPrune reports whether a chain may start at r, which must be a bounded tap of files. The run mode must allow
-// pruning, and the run must have no data directory. With one it would store positions and dead letters, and dead
-// letters need complete lines.
+// pruning, and the run must have no data directory. With one, only the rules in stored_columns.go apply.
 func (p *Plan) mayPrune(r *roleInfo) bool {
 	return p.runMode.Prune && !p.runMode.DataDir && r.readsFiles() && !r.tapTraits.Endless
 }
 
 // textPruningChain returns the chain that starts at a role, for text input.
 func (p *Plan) textPruningChain(name string) (c PruningChain) {
+	if p.runMode.Columns != nil {
+		return p.storedChain(name, true)
+	}
 	from := p.role(name)
 	if !p.mayPrune(from) {
 		return PruningChain{}
@@ -75,6 +77,9 @@ func (p *Plan) textPruningChain(name string) (c PruningChain) {
 //     that fields are missing. Line numbers are unknown if several nodes divide the input (Shared), or if blocks of a
 //     fixed size (Block) may span files.
 func (p *Plan) parquetPruningChain(name string) PruningChain {
+	if p.runMode.Columns != nil {
+		return p.storedChain(name, false)
+	}
 	from := p.role(name)
 	if !p.mayPrune(from) || from.Origin || from.Shared || from.Block > 0 {
 		return PruningChain{}
@@ -86,7 +91,7 @@ func (p *Plan) parquetPruningChain(name string) PruningChain {
 // them because the tap cannot prune. Otherwise it returns nil.
 func (p *Plan) sufficientColumns(name string) []string {
 	r := p.role(name)
-	if !r.readsFiles() || r.Tap.Columns != nil || p.mayPrune(r) {
+	if !r.readsFiles() || r.Tap.Columns != nil || p.mayPrune(r) || p.neededColumns() != nil {
 		return nil
 	}
 	if !r.Tap.CSV && !connector.IsParquet(r.Tap.File) && !slices.ContainsFunc(r.Tap.Glob, connector.IsParquet) {

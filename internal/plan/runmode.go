@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"weir/internal/pipefile"
+	"weir/internal/record/fieldprune"
 	"weir/topology"
 )
 
@@ -54,6 +55,8 @@ type RunMode struct {
 	// Prune allows roles to omit the fields that no later step reads. It requires that a single node runs all roles, and
 	// that the caller does not alter them after package assemble has built them.
 	Prune bool
+	// Columns is how the run's data directory prunes CSV or Parquet, or nil. Plan.ChooseColumns chooses it.
+	Columns *fieldprune.StoredColumns
 	// Together is true if output is contiguous: the caller supplies sinks that store the records of each source one
 	// after another, without interleaving, as the sink of weir mapreduce does.
 	Together bool

@@ -12,6 +12,7 @@ import (
 	"fmt"
 	"maps"
 	"strings"
+	"sync"
 
 	"weir/internal/expr/jq"
 	"weir/internal/record/fieldprune"
@@ -26,6 +27,46 @@ type Pruning struct {
 	Prunes bool
 	Fields []string
 	Ends   bool // pruning ends at this step: its outputs lack nothing even if its input was pruned, so it removes the mark
+	// WholeRows is set if the dead letters of marked records are stored, and so need the columns that the tap has omitted.
+	WholeRows *WholeRows
+}
+
+// WholeRows gives the workers of a step one reader of whole rows, since a reader may hold a row group of Parquet.
+type WholeRows struct {
+	// mu is held from a record's first failed line to its end, so that Read gets ascending lines. A holder may wait for later
+	// steps, which have their own.
+	mu   sync.Mutex
+	Read fieldprune.RowReader
+}
+
+// restoreRow gives a failed line of a pruned record its whole row. number is the line's number in the input.
+func (w *worker) restoreRow(l *stream.FailedLine, number uint64) (err error) {
+	rows := w.cfg.Pruning.WholeRows
+	if rows == nil || w.pruneMark == "" {
+		return nil
+	}
+	if number == 0 {
+		return &stream.ConfigError{Err: fmt.Errorf("%w; its row cannot be found again: list the columns of the tap under columns", l.Err)}
+	}
+	if !w.holdsWholeRows {
+		rows.mu.Lock()
+		w.holdsWholeRows = true
+	}
+	if l.Original, err = rows.Read(fieldprune.PrunedRow{Text: l.Body, Path: w.numbering.file, Line: number, Mark: w.pruneMark}); err != nil {
+		return &stream.ConfigError{Err: err} // Any other error would make a dead letter of the pruned block.
+	}
+	if l.Header == nil {
+		l.Header = make(map[string]string)
+	}
+	l.Header[fieldprune.Header] = ""
+	return nil
+}
+
+func (w *worker) releaseWholeRows() {
+	if w.holdsWholeRows {
+		w.holdsWholeRows = false
+		w.cfg.Pruning.WholeRows.mu.Unlock()
+	}
 }
 
 const (
@@ -83,7 +124,8 @@ func (c *Config) withPruning(newProcessor func() lineProcessor) func() lineProce
 // In this package, a worker is the state of one goroutine that runs the step. Its defaultOutput collects the lines for the
 // default port.
 func (w *worker) preparePruning() {
-	marked := w.record.Header[fieldprune.Header] != ""
+	w.pruneMark = w.record.Header[fieldprune.Header]
+	marked := w.pruneMark != ""
 	if p, ok := w.processor.(*pruningProcessor); ok {
 		p.pruning = false
 		// An error in the next step identifies a line by its number or, failing that, by quoting it. A pruned line would be

@@ -68,6 +68,8 @@ type worker struct {
 	failedLines       []int               // indexes of the lines that an aggregate has dead-lettered, ascending
 	lastOutput        *portBuffer         // the buffer with the most recent lines; used to emit in input order
 	linesToSkip       []int               // the failedLines yet to be skipped while an aggregate reprocesses the record
+	pruneMark         string              // the value of fieldprune.Header
+	holdsWholeRows    bool                // the worker has locked Pruning.WholeRows
 
 	// State of the current line.
 	lineIndex      int  // within the record, from 0
@@ -152,6 +154,7 @@ func (w *worker) processRecord(ctx context.Context, dest destination, rs []strea
 	w.loadLineSource()
 	// Check whether the tap has allowed the step to prune this record, that is, to omit the fields that no later step reads.
 	w.preparePruning()
+	defer w.releaseWholeRows()
 	if w.combiner != nil {
 		err = w.combiner.combineRecord(ctx, w)
 	} else {
@@ -328,6 +331,9 @@ func (w *worker) deadLetterLine(ctx context.Context, line []byte, reason error) 
 		l.Err = fmt.Errorf("the line that begins %q: %w", bytes.ToValidUTF8(line[:maxExcerptBytes], nil), reason)
 	default:
 		l.Err = fmt.Errorf("the line %q: %w", line, reason)
+	}
+	if err := w.restoreRow(&l, number); err != nil {
+		return err
 	}
 	return w.dest.PoisonLine(ctx, w.recordIndex, l) // stores l as a dead letter
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"time"
 
 	"weir/internal/record/fieldprune"
@@ -35,8 +36,9 @@ func (t tailer) handlePeek(ctx context.Context, in json.RawMessage, send func(an
 	}
 	defer capture.Close()
 	// A tap may prune its lines, that is, omit the fields that no role reads. The user should see complete records, so turn
-	// that off. stopPruning returns one element for each tap on this node that can prune.
-	tapsCanPrune := len(stopPruning(t.cfg)) > 0
+	// that off. stopPruning returns one element for each tap on this node that can prune. In a data directory, pruning cannot
+	// be turned off, so the user sees the lines as they are.
+	tapsCanPrune := slices.ContainsFunc(stopPruning(t.cfg), func(g *fieldprune.Gate) bool { return g.Stored() == nil })
 	for lastSentAt := time.Now(); ; {
 		select {
 		case <-time.After(peekInterval):

@@ -39,13 +39,12 @@ func (a *Admin) drainPrunedRecords(ctx context.Context, p topology.Pipeline) err
 	ctx, cancel := context.WithTimeout(ctx, prunedDrainTimeout)
 	defer cancel()
 	for _, gate := range stopPruning(&a.cfg) {
-		// Lasts reports whether pruning outlasts Close, which it does once a tap has skipped columns of a Parquet file.
-		// Positions in such a file count the bytes of the pruned lines, so a tap that reads those rows again must prune them
-		// again. Waiting for the records in flight is then not enough.
+		// Lasts reports whether pruning outlasts Close, which it does in a data directory, and once a tap has skipped columns of
+		// a Parquet file. A tap that reads those rows again must prune them again. Waiting for the records in flight is then not enough.
 		if gate.Lasts() {
-			return api.Conflict.Errorf("pipeline %s has skipped unread columns of Parquet, so its edges cannot change: run the new file instead", p.Name)
+			return api.Conflict.Errorf("pipeline %s has skipped unread columns, so its edges cannot change: run the new file instead", p.Name)
 		}
-		if gate.Wait(ctx) != nil {
+		if gate.Stored() == nil && gate.Wait(ctx) != nil {
 			return api.Conflict.Errorf("pipeline %s must finish the records in flight before its edges change: resume what is paused, and apply again", p.Name)
 		}
 	}

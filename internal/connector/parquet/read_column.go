@@ -103,6 +103,10 @@ func (c *columnReader) readPage() error {
 	if err != nil {
 		return err
 	}
+	return c.decodePage(h, data)
+}
+
+func (c *columnReader) decodePage(h *format.PageHeader, data []byte) (err error) {
 	if h.Type == format.DataPageV2 {
 		return c.readDataPageV2(&h.DataPageHeaderV2.V, data, int(h.UncompressedPageSize)) // V is the value of an optional Thrift field.
 	}

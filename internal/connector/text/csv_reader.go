@@ -38,11 +38,12 @@ type CSVReader struct {
 	csvFileState
 
 	// The following fields describe the record under construction.
-	csvBytes int    // the size of its rows as CSV
-	body     []byte // the JSON of its rows
-	rowCount int
-	rowLines []int // the line on which each row starts, if records carry their line numbers
-	pruned   bool  // Further rows are pruned: they contain only the fields that later steps read.
+	csvBytes  int    // the size of its rows as CSV
+	body      []byte // the JSON of its rows
+	rowCount  int
+	rowLines  []int // the line on which each row starts, if records carry their line numbers
+	firstLine int   // the line at which its text starts
+	pruned    bool  // Further rows are pruned: they contain only the fields that later steps read.
 	// omittedBytes is how much JSON pruning has left out. It counts towards the target size, so that a pruned block
 	// ends where the unpruned one would.
 	omittedBytes int
@@ -59,6 +60,7 @@ type csvFileState struct {
 	line           int   // the line number of the next row, not counting the lines in uncountedBytes
 	uncountedBytes int64 // size of the text before the offset at which reading resumed, until its lines are counted
 	hasRows        bool
+	mayPrune       bool
 
 	// hiveColumns are added to each row. They come from Hive-style directory names in path, such as year=2024.
 	hiveColumns []hivepath.Column
@@ -108,7 +110,8 @@ func (r *CSVReader) Resume(path string, offset int64) error {
 		r.preambleBytes -= int(offset)
 		return nil
 	}
-	r.csvFileState = csvFileState{path: path, format: f, line: 1, uncountedBytes: offset, hasRows: true, hiveColumns: r.hiveColumns}
+	r.csvFileState = csvFileState{path: path, format: f, line: 1, uncountedBytes: offset, hasRows: true, mayPrune: r.mayPrune,
+		hiveColumns: r.hiveColumns}
 	if r.numberer != nil {
 		return r.countLinesBeforeResume()
 	}
@@ -123,6 +126,7 @@ func (r *CSVReader) setFormat(f *csv.FileFormat) {
 	if r.cfg.Columns == nil { // Otherwise f adds those that are selected.
 		r.hiveColumns = HiveColumns(r.cfg, r.path)
 	}
+	r.mayPrune = r.pruneMarker != nil && r.hiveColumns == nil && (!HasStoredColumns(r.cfg) || canSeek(r.path))
 	r.preambleBytes = f.Size
 	r.line = f.Line
 	// f.Notes describes what is unusual about the format.
@@ -190,8 +194,6 @@ func (r *CSVReader) Next(ctx context.Context) (stream.Out, stream.Position, erro
 			if !complete {
 				err = r.fillOrNextFile(ctx)
 			} else if out, position := r.finishRecord(); len(out.Body) > 0 { // Otherwise all rows were empty.
-				// If collectRows has decided to prune the block, mark it as pruned, and track it until it is acked.
-				r.pruneMarker.markIfEntered(&out, position)
 				return out, position, nil
 			}
 		}
@@ -292,6 +294,10 @@ func (r *CSVReader) finishRecord() (stream.Out, stream.Position) {
 	if len(r.rowLines) > 0 {
 		r.numberRows(&out)
 	}
+	var mark string
+	if _, offset := r.src.Location(); r.pruned {
+		mark = fmt.Sprintf(csvMarkFormat, offset+int64(r.preambleBytes), r.csvBytes, r.firstLine)
+	}
 	text := r.buf[r.head:][:r.preambleBytes+r.csvBytes]
 	r.head += len(text)
 	r.bytesBefore += int64(len(text))
@@ -303,7 +309,10 @@ func (r *CSVReader) finishRecord() (stream.Out, stream.Position) {
 	r.omittedBytes = 0
 	r.body = r.body[:0]
 	r.rowLines = r.rowLines[:0]
-	return out, r.src.Consume(text)
+	position := r.src.Consume(text)
+	// If collectRows has decided to prune the block, mark it as pruned, and track it until it is acked.
+	r.pruneMarker.markIfEntered(&out, position, mark)
+	return out, position
 }
 
 // maxLineBitmapBits limits the bitmap that setLineNumbers writes. At 6 bits for each character of base64, it takes 2 KiB
@@ -351,6 +360,11 @@ func (r *CSVReader) collectRows(text []byte, atEOF bool, maxRows int) (complete 
 	}
 	scannable, atSizeLimit := text[:min(len(text), limit+1)], len(text) > limit
 	for len(r.body)+r.omittedBytes < target && r.csvBytes < target && (maxRows == 0 || r.rowCount < maxRows) {
+		if r.csvBytes == 0 {
+			r.firstLine = r.line
+		} else if r.pruned && r.line-r.firstLine >= maxRereadLines && HasStoredColumns(r.cfg) {
+			break
+		}
 		prevLen := len(r.body)
 		if prevLen > 0 {
 			r.body = append(r.body, '\n')
@@ -393,7 +407,7 @@ func (r *CSVReader) collectRows(text []byte, atEOF bool, maxRows int) (complete 
 		// After a block's first row, decide whether to prune the rest. If that row lacks a field that later steps read, the user
 		// may have misspelled it, and the warning needs the other fields to suggest a similar name. Otherwise tryEnterGate asks
 		// for permission to prune the block. That is denied once some role needs complete rows.
-		if prevLen == 0 && len(r.body) > 0 && r.pruneMarker != nil && r.hiveColumns == nil {
+		if prevLen == 0 && len(r.body) > 0 && r.mayPrune {
 			r.pruned = fieldprune.HasAllFields(r.body, r.cfg.pruning.fields) && r.pruneMarker.tryEnterGate(r.bytesBefore)
 		}
 	}

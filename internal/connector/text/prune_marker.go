@@ -13,6 +13,9 @@ import (
 // of likely mistakes, and need them complete.
 const unprunedPrefixBytes = 64 << 10
 
+// plainMark is the value of fieldprune.Header for a block that is not CSV.
+const plainMark = "1"
+
 // pruneConfig is the part of a reader's Config that WithPruning sets.
 type pruneConfig struct {
 	gate   *fieldprune.Gate // permits pruning until it is closed, and counts the prunable blocks in flight
@@ -63,20 +66,20 @@ func (m *pruneMarker) tryEnterGate(bytesBefore int64) bool {
 }
 
 // markIfEntered marks the block at pos if tryEnterGate succeeded for it.
-func (m *pruneMarker) markIfEntered(out *stream.Out, pos stream.Position) {
+func (m *pruneMarker) markIfEntered(out *stream.Out, pos stream.Position, mark string) {
 	if m == nil || !m.nextBlockEntered {
 		return
 	}
 	m.nextBlockEntered = false
-	setPruneHeader(out)
+	setPruneHeader(out, mark)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.unacked[string(pos)] = true
 }
 
 // setPruneHeader adds fieldprune.Header to out. It copies the header map, because other records share that map.
-func setPruneHeader(out *stream.Out) {
-	header := map[string]string{fieldprune.Header: "1"}
+func setPruneHeader(out *stream.Out, mark string) {
+	header := map[string]string{fieldprune.Header: mark}
 	maps.Copy(header, out.Header)
 	out.Header = header
 }
@@ -100,7 +103,7 @@ func (m *pruneMarker) close() {
 		return
 	}
 	// An unfinished block may have entered the gate. Add it to unacked, under an empty position, so that it leaves too.
-	m.markIfEntered(new(stream.Out), nil)
+	m.markIfEntered(new(stream.Out), nil, plainMark)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for range m.unacked {

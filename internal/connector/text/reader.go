@@ -59,6 +59,7 @@ type Reader struct {
 	sliceNames   *lineNumberer     // shortens the names of files for the marks of slices; nil for text
 	pruneMarker  *pruneMarker      // marks the blocks that later roles may prune; may be nil
 	columnGate   *fieldprune.Gate  // knows which Parquet rows were pruned of unused columns; nil if none are
+	widener      *widener          // may be nil
 	hive         *hivePartitioning // handles Hive-style columns, which are key=value directories in a path; may be nil
 
 	// expectsJSON is set if the lines must be JSON, allowsBinary if the input need not be text, and skipBlank if blank
@@ -85,7 +86,7 @@ func NewReader(c Config, src Source, r FramingRule, bytesBefore int64) *Reader {
 	reader := &Reader{src: src, rule: r, blockLimiter: c.Spread, origin: c.Origin, bytesBefore: bytesBefore,
 		expectsJSON: c.JSON, allowsBinary: c.Raw, skipBlank: c.SkipBlank}
 	reader.pruneMarker = newPruneMarker(c, r)
-	reader.columnGate = c.readColumns.Gate
+	reader.columnGate, reader.widener = c.readColumns.Gate, newWidener(c, src)
 	reader.hive = c.hive
 	if DecodesLines(c) {
 		reader.decoder = &charsetDecoder{cfg: WithSharedWarnings(c), readRaw: src.Read, src: src}
@@ -175,6 +176,13 @@ func (r *Reader) Next(ctx context.Context) (stream.Out, stream.Position, error) 
 				n = prunedBlockLen(pending[:n])
 			}
 			out := stream.Out{Body: bytes.TrimSuffix(pending[:n], newline)}
+			if pruned && r.widener != nil {
+				var err error
+				if out.Body, n, err = r.widen(ctx, pending[:n]); err != nil {
+					return stream.Out{}, nil, err
+				}
+				pruned = false
+			}
 			if r.origin != nil {
 				out.Header = r.origin.newHeader(r.src.Location())
 			}
@@ -190,10 +198,10 @@ func (r *Reader) Next(ctx context.Context) (stream.Out, stream.Position, error) 
 				return stream.Out{}, pos, stream.ErrGone
 			}
 			if pruned {
-				setPruneHeader(&out)
+				setPruneHeader(&out, plainMark)
 				// Otherwise mark the block as prunable, if the gate still permits that.
 			} else if r.pruneMarker.tryEnterGate(r.bytesBefore - int64(len(raw))) {
-				r.pruneMarker.markIfEntered(&out, pos)
+				r.pruneMarker.markIfEntered(&out, pos, plainMark)
 			}
 			return out, pos, nil
 		case r.atEOF:

@@ -19,6 +19,8 @@ type DirectoryFacts struct {
 	Plan *plan.Plan // the plan of the new run
 	// CommandObstacle explains why the positions of another subcommand cannot pass to this run, or is "".
 	CommandObstacle string
+	// ColumnsObstacle explains why the run cannot continue with Fingerprint.Columns, or is "".
+	ColumnsObstacle string
 
 	Unfinished       bool // the last run did not reach the end of its input
 	SinksHaveRecords bool // sinks may hold records of an unfinished run
@@ -44,7 +46,8 @@ func (f *DirectoryFacts) isReplaying() bool { return f != nil && len(f.ReplayedR
 
 // applyRules adds to v, which holds the result of comparing the plans. replacingSinks is CompareResult.BeginFiles.
 func (f *DirectoryFacts) applyRules(v *Verdict, replacingSinks []string, harms map[string]connector.RepeatHarm) {
-	v.Refusal = cmp.Or(v.Refusal, orStartOver(cmp.Or(f.CommandObstacle, f.checkLegacyHashes(), f.checkInputInFlight(), f.checkOverwrite(replacingSinks))))
+	v.Refusal = cmp.Or(v.Refusal, orStartOver(cmp.Or(f.CommandObstacle, f.checkLegacyHashes(), f.checkInputInFlight(), f.checkOverwrite(replacingSinks),
+		f.ColumnsObstacle)))
 	if f.isReplaying() && f.HasKeptLetters {
 		v.Notes = append(v.Notes, "warning: dead letters were kept when the pipeline started over, so the replay duplicates those whose lines were read again")
 	}

@@ -16,6 +16,7 @@ import (
 	"weir/internal/formatversion"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
+	"weir/internal/record/fieldprune"
 	"weir/internal/step"
 	"weir/internal/step/window"
 	"weir/topology"
@@ -29,6 +30,8 @@ type Fingerprint struct {
 	Roles    map[string]StoredRole `json:"roles"`
 	// Defaults is formatversion.Defaults, unless the roles run without some of those.
 	Defaults int `json:"defaults,omitempty"`
+	// Columns is set if a data directory prunes CSV or Parquet. FingerprintOf leaves it nil.
+	Columns *fieldprune.StoredColumns `json:"columns,omitempty"`
 	// LockFiles maps each lock file of the project to a digest of its content.
 	LockFiles map[string]string `json:"lock_files,omitempty"`
 	// Environment replaces LockFiles if both fingerprints have it. Release 0.10.0 stored none.

@@ -44,10 +44,13 @@ func (g *Gate) Covers(file string, offset int64) bool {
 }
 
 // Lasts reports whether pruning outlasts the gate, so that taps may emit pruned blocks even after it has closed. That is
-// the case once any Parquet file has a pruned range, because the file may be read again. A caller that needs complete
-// lines then cannot simply close the gate and wait until the pruned blocks in flight are acked.
+// the case if it is fixed, and once any Parquet file has a pruned range, because the file may be read again. A caller that
+// needs complete lines then cannot simply close the gate and wait until the pruned blocks in flight are acked.
 func (g *Gate) Lasts() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+	if stored := g.Stored(); stored != nil {
+		return !stored.IsWidened
+	}
 	return len(g.prunedUntil) > 0
 }

@@ -17,6 +17,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"weir/internal/base/fieldpath"
 	"weir/internal/base/wait"
@@ -47,7 +48,8 @@ func HasAllFields(line []byte, names []string) bool {
 // closed permanently when something needs all fields again, such as a role that an edit has connected to the chain. It is
 // safe for concurrent use.
 type Gate struct {
-	drained chan struct{} // closed once the gate is closed and inFlight is 0
+	drained chan struct{}                 // closed once the gate is closed and inFlight is 0
+	stored  atomic.Pointer[StoredColumns] // see Fix
 
 	mu       sync.Mutex // protects the fields below
 	inFlight int        // marked blocks that are not yet acked or abandoned
@@ -84,8 +86,11 @@ func (g *Gate) Leave() {
 	}
 }
 
-// Close prevents any further blocks from being marked.
+// Close prevents any further blocks from being marked, unless the gate is fixed.
 func (g *Gate) Close() {
+	if g.Stored() != nil {
+		return
+	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if !g.closed && g.inFlight == 0 {

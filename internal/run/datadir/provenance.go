@@ -134,7 +134,7 @@ func (d *Dir) inspectRole(facts rerun.Facts, name string, all assemble.StoredPro
 	stored.Claims = slices.DeleteFunc(slices.Clone(all.Claims), func(c state.Claim) bool { return !slices.Contains(owners, c.Role) })
 	ctx, cancel := inspectionContext(facts)
 	defer cancel()
-	return assemble.Inspect(ctx, d.plan, name, stored, rereadOnly)
+	return assemble.Inspect(ctx, d.plan.WithColumns(facts.Old.Columns), name, stored, rereadOnly)
 }
 
 func inspectionContext(facts rerun.Facts) (context.Context, context.CancelFunc) {

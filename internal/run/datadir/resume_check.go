@@ -37,7 +37,7 @@ func PreviewResume(path string, f *pipefile.File, machine plan.Machine, request 
 	// Work out where the earlier runs ran, from the node directories that they have left.
 	mode := plan.RunMode{Place: plan.LocalProcesses, Machine: machine, DataDir: true}
 	if slices.Contains(nodes, RunNodeID) {
-		mode.Place = plan.SingleNode
+		mode.Place, mode.Prune = plan.SingleNode, true
 	}
 	// "weir run --join" starts a temporary node of its own, called the caller, and only that command leaves its directory.
 	if hasCallerDir(path) {

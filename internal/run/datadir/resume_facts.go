@@ -156,6 +156,7 @@ func (d *Dir) StartOverCaveats(responses rerun.StoredResponses) []string {
 func (d *Dir) directoryFacts(p *plan.Plan, prev, cur resumeState) *rerun.DirectoryFacts {
 	facts := &rerun.DirectoryFacts{Plan: p, Unfinished: prev.Open, SinksHaveRecords: prev.Stored, StoppedAtBadLine: prev.Rejected,
 		FolderMoved: len(prev.Ways) > 0 && prev.folderMoved(cur), CommandObstacle: d.CommandChangeObstacle(), HasKeptLetters: !d.LettersKeptAt().IsZero()}
+	_, facts.ColumnsObstacle = prev.nextColumns(p)
 	facts.ChangedFile, facts.AddedFile = prev.changedFile(p, cur)
 	facts.HasSameFiles = prev.Files != nil && facts.ChangedFile == ""
 	if prev.Basis == nil { // A hash is empty if there was nothing to protect.

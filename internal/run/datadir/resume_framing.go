@@ -6,11 +6,21 @@ import (
 	"path/filepath"
 
 	"weir/internal/plan"
+	"weir/internal/record/fieldprune"
 )
 
 // Plan returns the plan that the run must use once Dir.BeginRun has returned. It may differ from the plan with which the
 // Dir was created, because roles may have to keep the framing of an unfinished run.
 func (d *Dir) Plan() *plan.Plan { return d.plan }
+
+// nextColumns applies plan.Plan.ChooseColumns to a run of p that follows s.
+func (s resumeState) nextColumns(p *plan.Plan) (_ *fieldprune.StoredColumns, obstacle string) {
+	var stored *fieldprune.StoredColumns
+	if s.Basis != nil {
+		stored = s.Basis.Columns
+	}
+	return p.ChooseColumns(stored, s.Basis != nil || len(s.Used) > 0, s.Flow != "" || len(s.Ways) > 0)
+}
 
 // planWithPreviousFraming returns d's plan, adjusted to the framing of the previous run if that run did not finish.
 // Framing is how a role splits data into records (`records: line`, `block` and so on). Record IDs depend on it, so a

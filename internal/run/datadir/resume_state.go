@@ -208,6 +208,8 @@ func (d *Dir) BeginRun(verdict rerun.Verdict) error {
 	}
 	// If the previous run is unfinished, keep splitting the input into the same records, so that their IDs stay the same.
 	d.plan = d.planWithPreviousFraming(prev)
+	verdict.Basis.Columns, _ = prev.nextColumns(d.plan) // Decide has reported any obstacle.
+	d.plan = d.plan.WithColumns(verdict.Basis.Columns)
 	cur := d.current
 	if verdict.Action != rerun.Continue || !cur.Open { // Otherwise Decide has just listed the same files.
 		cur = initialResumeState(d.plan)

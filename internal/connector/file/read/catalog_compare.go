@@ -50,13 +50,16 @@ func (t *filesTap) compareLines(ctx context.Context, objects *objectView, f list
 			found[hash] = true
 		}
 	}
-	hasHalf := func(sample []uint32) bool {
+	findsHalf := func(sample []uint32) bool {
 		absent := slices.DeleteFunc(slices.Clone(sample), func(hash uint32) bool { return found[hash] })
-		return isMostlyDistinct(sample) && 2*len(absent) <= len(sample)
+		return 2*len(absent) <= len(sample)
 	}
+	hasHalf := func(sample []uint32) bool { return isMostlyDistinct(sample) && findsHalf(sample) }
+	// The last lines of pruned Parquet may well repeat, since they have only a few columns. Its first lines are whole.
+	hasSameTail := hasHalf(old.Tail) || text.HasStoredColumns(t.cfg) && !t.cfg.CSV && findsHalf(old.Tail)
 	hasSameHead := sameRows > 0 && sameRows == len(old.Head) || isMostlyDistinct(old.Head) && 2*sameRows >= len(old.Head)
 	isShorter := lines < old.Lines || old.From.Size > 0 && size < old.To.Size
-	return overlaps || hasSameHead || hasHalf(old.Head) || hasHalf(old.Tail), hasSameHead && hasHalf(old.Tail) && !isShorter
+	return overlaps || hasSameHead || hasHalf(old.Head) || hasHalf(old.Tail), hasSameHead && hasSameTail && !isShorter
 }
 
 // isMostlyDistinct reports whether a sample identifies its text. Lines that repeat within one file also occur in new input.

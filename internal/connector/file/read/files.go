@@ -224,9 +224,9 @@ func (t *filesTap) newTextReader(src *multiFileSource, from filePosition) (strea
 		return nil, err
 	}
 	src.tap = t
-	// A record must not span two files for {input}, or if the input is CSV, has multi-line events, or is converted to UTF-8. The
-	// same holds if the framing mode, rule.Cut, plans blocks for each file, or makes fixed-size blocks that carry the name of their file.
-	src.splitAtFileEnd = t.hasPerInputSinks() || t.cfg.CSV || t.cfg.Events != nil || text.DecodesLines(t.cfg) ||
+	// A record must not span two files for {input}, or if the input is CSV, has multi-line events, is pruned, or is converted to UTF-8.
+	// The same holds if the framing mode, rule.Cut, plans blocks for each file, or makes fixed-size blocks that carry the name of their file.
+	src.splitAtFileEnd = t.hasPerInputSinks() || t.cfg.CSV || t.cfg.Events != nil || text.DecodesLines(t.cfg) || text.HasStoredColumns(t.cfg) ||
 		rule.Cut == text.FramePlannedPerFile || rule.Cut == text.FrameFixedBlocks && text.NamesFiles(t.cfg)
 	src.atLineEnd = true
 	if err := src.startAt(from); err != nil {

@@ -1,0 +1,74 @@
+package parquet
+
+// This file reads single rows by their numbers.
+
+// CanReach reports whether Row can still return the row with an index.
+func (r *Reader) CanReach(index int64) bool { return r.err == nil && index >= r.pos.Row-1 }
+
+// Row returns the JSON of the row with an index, which is valid until the next call. The Reader must not prune or make slices,
+// and must not be used for Read.
+func (r *Reader) Row(index int64) ([]byte, error) {
+	r.ensureOpen()
+	for r.err == nil && r.pos.Row < index {
+		r.setErr(r.skipRows(index - r.pos.Row))
+	}
+	if r.err == nil && r.pos.Row == index {
+		r.lines = r.lines[:0]
+		r.setErr(r.appendNextRow())
+	}
+	if r.err != nil {
+		return nil, r.err
+	}
+	return r.lines[:len(r.lines)-1], nil
+}
+
+// skipRows skips n rows, or the rest of a row group if that has fewer.
+func (r *Reader) skipRows(n int64) error {
+	if r.rowsLeft == 0 {
+		if err := r.startNextGroup(); err != nil {
+			return err
+		}
+	}
+	n = min(n, r.rowsLeft)
+	r.rowsLeft, r.pos.Row = r.rowsLeft-n, r.pos.Row+n
+	for _, c := range r.root.columns {
+		if r.rowsLeft == 0 {
+			c.nextEntry, c.remainingEntries = len(c.defs), 0
+		} else if err := c.skipRows(n); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// skipRows moves the cursor from the start of a row to that of the nth row after it, which the chunk must have.
+func (c *columnReader) skipRows(n int64) error {
+	for {
+		// Outside lists, each entry is a row, so a page need not be decoded to count its rows.
+		for c.maxLevels.rep == 0 && c.nextEntry == len(c.defs) && c.remainingEntries > 0 {
+			h, data, err := c.chunk.nextPage()
+			if err != nil {
+				return err
+			}
+			entries := int64(h.DataPageHeader.V.NumValues) + int64(h.DataPageHeaderV2.V.NumValues) // A dictionary has neither header.
+			if entries > 0 && entries <= n {
+				n, c.remainingEntries = n-entries, c.remainingEntries-entries
+			} else if err := c.decodePage(h, data); err != nil {
+				return err
+			}
+		}
+		if err := c.ensureEntry(); err != nil {
+			return err
+		}
+		for ; c.nextEntry < len(c.defs); c.nextEntry++ {
+			if c.reps[c.nextEntry] == 0 {
+				if n--; n < 0 {
+					return nil
+				}
+			}
+			if c.defs[c.nextEntry] == c.maxLevels.def {
+				c.nextValue++
+			}
+		}
+	}
+}
