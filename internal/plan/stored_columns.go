@@ -20,7 +20,7 @@ func (p *Plan) ChooseColumns(previous *fieldprune.StoredColumns, isUsed, inFligh
 		return nil, ""
 	}
 	next := *previous
-	next.IsWidened = !previous.Covers(needed) || inFlight && previous.IsWidened
+	next.IsWidened = previous.IsWidened || !previous.Covers(needed)
 	isShared := func(name string) bool { return p.role(name).readsLocalFiles() && p.role(name).Shared }
 	if inFlight && next.IsWidened != previous.IsWidened {
 		obstacle = "the records in flight have only the columns that the earlier file reads, and this one needs more: " +
@@ -36,11 +36,12 @@ func (r *roleInfo) readsLocalFiles() bool { return r.readsFiles() && len(r.tapTr
 // neededColumns returns the columns to which a new data directory would prune, or nil. There are none in these cases:
 //
 //   - The pipeline has several taps of files, since the columns apply to all of them.
+//   - Each file has its own output. Only the tap's checksums then say which to redo, and those of widened rows miss some columns.
 //   - The rows may lack line numbers, by which a step finds them again.
 //   - A program or an endpoint gets the lines. Its calls are too costly to start over if an edit needs another column.
 func (p *Plan) neededColumns() *fieldprune.StoredColumns {
 	taps := slices.DeleteFunc(slices.Clone(p.names), func(name string) bool { return !p.role(name).readsFiles() })
-	if !p.runMode.Prune || !p.runMode.DataDir || len(taps) != 1 {
+	if !p.runMode.Prune || !p.runMode.DataDir || len(taps) != 1 || len(p.PerInputTaps()) > 0 {
 		return nil
 	}
 	name := taps[0]

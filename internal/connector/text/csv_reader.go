@@ -126,7 +126,7 @@ func (r *CSVReader) setFormat(f *csv.FileFormat) {
 	if r.cfg.Columns == nil { // Otherwise f adds those that are selected.
 		r.hiveColumns = HiveColumns(r.cfg, r.path)
 	}
-	r.mayPrune = r.pruneMarker != nil && r.hiveColumns == nil && (!HasStoredColumns(r.cfg) || canSeek(r.path))
+	r.mayPrune = r.pruneMarker != nil && r.hiveColumns == nil && (!HasStoredColumns(r.cfg) || f.NumColumns() > 1 && canSeek(r.path))
 	r.preambleBytes = f.Size
 	r.line = f.Line
 	// f.Notes describes what is unusual about the format.

@@ -19,6 +19,12 @@ func HasStoredColumns(c Config) bool {
 	return cmp.Or(c.pruning.gate, c.readColumns.Gate).Stored() != nil
 }
 
+// IsWidened reports whether the tap emits columns of Parquet that its positions and checksums do not cover.
+func IsWidened(c Config) bool {
+	stored := c.readColumns.Gate.Stored()
+	return stored != nil && stored.IsWidened
+}
+
 // A PrunedSource can read the whole rows of its pruned lines.
 type PrunedSource interface {
 	NumberedSource
@@ -37,8 +43,7 @@ type widener struct {
 
 // newWidener returns nil unless the reader must emit whole rows for pruned lines.
 func newWidener(c Config, src Source) *widener {
-	stored := c.readColumns.Gate.Stored()
-	if s, ok := src.(PrunedSource); ok && stored != nil && stored.IsWidened {
+	if s, ok := src.(PrunedSource); ok && IsWidened(c) {
 		return &widener{src: s, rows: s.WholeRows()}
 	}
 	return nil

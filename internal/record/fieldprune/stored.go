@@ -19,7 +19,7 @@ type StoredColumns struct {
 	Fields []string `json:"fields"`
 	Merges bool     `json:"merges,omitempty"` // see Columns.Merges
 	IsCSV  bool     `json:"csv,omitempty"`    // CSV is pruned, instead of Parquet
-	// IsWidened is set while Fields are not enough for the pipeline, so that its taps emit whole rows.
+	// IsWidened is set once Fields have not been enough for a run. From then on, the taps emit whole rows.
 	IsWidened bool `json:"widened,omitempty"`
 }
 

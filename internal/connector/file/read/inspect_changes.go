@@ -13,6 +13,7 @@ import (
 
 	"weir/internal/base/glob"
 	"weir/internal/connector"
+	"weir/internal/connector/text"
 )
 
 // changesOf describes the input of a planned pass.
@@ -53,6 +54,10 @@ func (in *inputInspection) changesOf(ctx context.Context, p *pass) connector.Inp
 	}
 	for _, f := range p.candidates {
 		old, wasAtPath := p.oldEntries[f.pathHash]
+		// A file may have been corrected in a column that the history does not cover.
+		if text.IsWidened(in.tap.cfg) && wasAtPath && f.ctime > old.ctime && !slices.Contains(changes.Revised, f.path) {
+			changes.Revised = append(changes.Revised, f.path)
+		}
 		if e, isKnown := p.history.files[f.pathHash]; isKnown && (!wasAtPath || old.crc != e.crc) {
 			changes.Renamed = append(changes.Renamed, f.path)
 			// Unless it is a rotation, a rename over another input replaces that one.
