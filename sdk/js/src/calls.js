@@ -52,6 +52,8 @@ export class Caller {
   #takesContext;
   /** @type {Map<number, Call>} The calls that weir may cancel, by the ID of their record. */
   #suspended = new Map();
+  /** @type {Set<Frame[]>} The batches whose calls have not ended. */
+  #openBatches = new Set();
 
   /**
    * @param {WorkerFunction} workerFunction
@@ -82,6 +84,15 @@ export class Caller {
   cancel(id) {
     this.#suspended.get(id)?.cancel();
     return this.#suspended.delete(id);
+  }
+
+  /**
+   * Stops the run if an error that ends the process, as from a timer, is a bug. Any open record can carry that.
+   * @param {unknown} error
+   */
+  reportUncaught(error) {
+    const id = [...this.#suspended.keys()][0] ?? [...this.#openBatches][0]?.[0].id;
+    if (id !== undefined && isBug(error) && this.#settings.stops_at_bug) this.#fail([{ id, attempt: 0 }], error);
   }
 
   /** @param {Frame} frame */
@@ -156,6 +167,7 @@ export class Caller {
       }
     }
     if (frames.length === 0) return;
+    this.#openBatches.add(frames);
     try {
       const encoders = documents.map((document) => this.#codec.encoderFor(document));
       const outputs = await this.#callBatch(frames, [...documents], encoders); // The function may change its list.
@@ -165,6 +177,8 @@ export class Caller {
       frames.forEach((frame, index) => this.#complete(frame, [outputs[index]], 1));
     } catch (error) {
       this.#fail(frames, error);
+    } finally {
+      this.#openBatches.delete(frames);
     }
   }
 

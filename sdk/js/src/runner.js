@@ -64,6 +64,9 @@ export async function main(settings, importPorts) {
 async function serve(caller, givesBack) {
   /** @type {Map<number, Promise<unknown>>} */
   const calls = new Map();
+  process.on("uncaughtExceptionMonitor", (error) => {
+    if (process.listenerCount("uncaughtException") === 0) caller.reportUncaught(error); // Otherwise, it is handled.
+  });
   /** @type {Parameters<typeof readRequests>[0]} */
   const handlers = {
     handle(frames) {
