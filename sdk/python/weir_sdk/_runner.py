@@ -97,7 +97,8 @@ async def _serve(channel: Channel, shutdown: Shutdown, settings: Settings) -> No
     channel.forms_blocks, channel.gives_back = not target.takes_context, settings["gives_back"]
     if columns:
         codec = import_module("._exact_numbers" if columns["only_numbers"] else "._parquet_values", __package__)
-        channel.adapt_decoder, caller.encode_result = codec.make_decoder_adapter(columns), codec.encode_row
+        channel.adapt_decoder = codec.make_decoder_adapter(columns)
+        caller.encode_result = import_module("._exact_numbers", __package__).guard_results(codec.encode_row, columns)
     if table_settings:
         from ._table_calls import SliceServer
 
