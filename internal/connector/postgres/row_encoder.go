@@ -8,6 +8,7 @@ package postgres
 import (
 	"bytes"
 	"context"
+	"regexp"
 	"slices"
 
 	"github.com/jackc/pgx/v5/pgtype"
@@ -121,8 +122,21 @@ func (e rowEncoder) selectList() (list []string) {
 	return list
 }
 
-// numberArrayOIDs are the array types whose items may be NaN or infinity. to_json quotes those, and no others.
-var numberArrayOIDs = []uint32{pgtype.Float4ArrayOID, pgtype.Float8ArrayOID, pgtype.NumericArrayOID}
+// firstUserOID is the lowest OID of a type that is not built in, such as a composite or an array of a domain.
+const firstUserOID = 16384
+
+// numberContainerOIDs are the built-in types whose items may be NaN or infinity.
+var numberContainerOIDs = []uint32{
+	pgtype.Float4ArrayOID, pgtype.Float8ArrayOID, pgtype.NumericArrayOID, pgtype.RecordOID, pgtype.RecordArrayOID,
+}
+
+// nonFiniteItem matches NaN or infinity within an array or an object, as to_json writes it.
+var nonFiniteItem = regexp.MustCompile(`[\[,:]("(?:NaN|-?Infinity)")[,\]}]`)
+
+// hasNonFiniteItem reports whether a value may contain NaN or infinity. A composite's text "NaN" looks the same.
+func (c *resultColumn) hasNonFiniteItem(value []byte) bool {
+	return (c.typeOID >= firstUserOID || slices.Contains(numberContainerOIDs, c.typeOID)) && nonFiniteItem.Match(value)
+}
 
 const nonFiniteRemedy = "replace the value in a view or a query"
 
@@ -138,8 +152,8 @@ func (e rowEncoder) appendRow(b []byte, values [][]byte) ([]byte, error) {
 			b = append(b, v...)
 		case format == formatNumber && e[i].reachesFunction:
 			return nil, text.NonFiniteError(e[i].name, v, nonFiniteRemedy)
-		case e[i].reachesFunction && slices.Contains(numberArrayOIDs, e[i].typeOID) && bytes.Contains(v, []byte(`"`)):
-			return nil, text.NonFiniteError(e[i].name, bytes.Split(v, []byte(`"`))[1], nonFiniteRemedy)
+		case e[i].reachesFunction && e[i].hasNonFiniteItem(v):
+			return nil, text.NonFiniteError(e[i].name, nonFiniteItem.FindSubmatch(v)[1], nonFiniteRemedy)
 		case format == formatBool && v[0] == 't':
 			b = append(b, "true"...)
 		case format == formatBool:

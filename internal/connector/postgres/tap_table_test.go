@@ -213,8 +213,9 @@ func testLetterCaseOfColumns(d *testDatabase) {
 }
 
 func testNaNBeforeAFunctionIsRejected(d *testDatabase) {
-	d.exec(`CREATE TABLE inexact (n bigint PRIMARY KEY, nan float8, long numeric, word text, list real[]);
-		INSERT INTO inexact VALUES (1, 'NaN', 1.234567890123456789, 'NaN', '{1,-Infinity}')`)
+	d.exec(`CREATE TYPE reading AS (value float8);
+		CREATE TABLE inexact (n bigint PRIMARY KEY, nan float8, long numeric, word text, list real[], pair reading);
+		INSERT INTO inexact VALUES (1, 'NaN', 1.234567890123456789, 'NaN', '{1,-Infinity}', '(NaN)')`)
 	for _, cfg := range []Config{{Table: "inexact"}, {Query: "TABLE inexact"}} {
 		cfg.text = text.WithFunctionFields(text.Config{}, text.FunctionFields{Names: []string{"long", "word"}})
 		d.openAndRead(cfg, nil, 1)
@@ -230,7 +231,9 @@ func testNaNBeforeAFunctionIsRejected(d *testDatabase) {
 		}
 	}
 	settings := &LookupSettings{URL: connector.URL("postgres://reader:hidden@" + d.server.Addr + "/postgres"), Table: "inexact"}
-	for column, want := range map[string]string{"nan": "has the value NaN,", "list": "has the value -Infinity,", "word": "<nil>"} {
+	for column, want := range map[string]string{
+		"nan": "has the value NaN,", "list": "has the value -Infinity,", "pair": "has the value NaN,", "word": "<nil>",
+	} {
 		lookup, err := NewLookup(settings, "n", text.FunctionFields{Names: []string{column}})
 		d.must(err)
 		err = lookup.Select(d.Context(), []string{"1"}, func(int, []byte) error { return nil })
