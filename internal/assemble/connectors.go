@@ -53,6 +53,7 @@ func (b *roleBuilder) buildTap() error {
 	// name of its final step, is set.
 	if planned.Pruned.Last != "" || planned.Columns.Last != "" {
 		b.result.Pruning = fieldprune.NewGate() // a switch that turns pruning off once something needs complete lines
+		b.result.Pruning.Fix(b.plan.RunMode().Columns)
 	}
 	if b.runDir() == "" && b.DataDir != "" && slices.Contains(b.plan.FileTaps(), b.name) {
 		b.result.FileTable = b.fileTable()

@@ -26,7 +26,6 @@ func (b *roleBuilder) runDir() string {
 // tap starts over in every run, as stdin does, the new totals are correct only if it delivers the entire input again.
 // Package upsertcheck verifies that by checking that the lines sampled in earlier runs arrive again.
 func (b *roleBuilder) withInputSampling(tap stream.Tap) stream.Tap {
-	b.result.Pruning.Fix(b.plan.RunMode().Columns)
 	if b.runDir() == "" || !rerun.NeedsInputSample(b.plan, b.name) {
 		return tap
 	}
