@@ -121,7 +121,11 @@ func (r *CSVReader) Resume(path string, offset int64) error {
 // setFormat adopts the detected format of a file, and logs what is unusual or ambiguous about it.
 func (r *CSVReader) setFormat(f *csv.FileFormat) {
 	// A pruned row retains the fields that later steps read, and the start of the row, which error messages quote.
-	f.SetRequiredColumns(r.cfg.pruning.fields, fieldprune.ExcerptBytes)
+	headBytes := fieldprune.ExcerptBytes
+	if HasStoredColumns(r.cfg) { // Such rows always have line numbers, so none is quoted. One column keeps them from being empty.
+		headBytes = 1
+	}
+	f.SetRequiredColumns(r.cfg.pruning.fields, headBytes)
 	r.format = f
 	if r.cfg.Columns == nil { // Otherwise f adds those that are selected.
 		r.hiveColumns = HiveColumns(r.cfg, r.path)

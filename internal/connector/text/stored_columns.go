@@ -111,15 +111,21 @@ func RereadCSVBlock(c Config, path string, in io.ReaderAt, mark string) (map[uin
 	if err != nil {
 		return nil, err
 	}
-	text, err := io.ReadAll(io.NewSectionReader(in, offset, size))
-	rows := make(map[uint64][]byte)
+	text := make([]byte, size)
+	if _, err := in.ReadAt(text, offset); err != nil {
+		return nil, err
+	}
+	rows, body := make(map[uint64][]byte), make([]byte, 0, DefaultMaxBlockBytes+MinReadBytes)
 	for len(text) > 0 {
-		row, n, _ := f.Append(nil, text, line, true, false) // The tap has accepted or skipped each of these rows.
+		longer, n, _ := f.AppendPlain(body, text, false)
+		if n == 0 {
+			longer, n, _ = f.Append(body, text, line, true, false) // The tap has accepted or skipped each of these rows.
+		}
 		if n == 0 {
 			break
 		}
-		rows[uint64(line)] = row
+		rows[uint64(line)], body = longer[len(body):], longer
 		line, text = line+f.CountLines(text[:n]), text[n:]
 	}
-	return rows, err
+	return rows, nil
 }
