@@ -222,6 +222,7 @@ def _run_table(options: argparse.Namespace) -> None:
         _weir_tool(Variant("weir, table", 1.15, "table", True), tables.slices_pipeline(CORES, "score"), options),
         _weir_tool(Variant(_BAD_ROWS, None, "table", True), tables.slices_pipeline(CORES, "score_or_fail"), options),
     ]
+    tools[-1].command += ["--max-dead", str(rows)]
     expected: list[Any] = []
 
     def check(tool: _Tool, path: Path) -> bool:
