@@ -20,7 +20,7 @@ from typing import BinaryIO, NamedTuple, TypedDict
 from ._codec import Decoder, decode_exactly, decoder_for, encode
 
 _STDOUT_PIPE_FD = 3
-_READ_BYTES = 1 << 18
+_READ_BYTES = 1 << 16  # For much more, malloc would map new memory for each read.
 # A slice has megabytes. With the default of 64 KiB, both processes would wake up for each such amount.
 _SLICE_PIPE_BYTES = 1 << 20
 # Responses share a write, because a system call costs more than a small function. They are written once they
