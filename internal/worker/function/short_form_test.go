@@ -46,7 +46,8 @@ func TestShortForm(t *testing.T) {
 }
 
 func TestGiveBack(t *testing.T) {
-	const python = `import os, time
+	const python = `import _thread, os, time
+_thread.start_new_thread = None  # gevent replaces it too.
 def f(d):
     while d == "slow" and not os.path.exists("release"): time.sleep(0.01)
     return {"d": d}`

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import _thread
 import io
 import json
 import os
 import stat
 import sys
 import threading
+from _thread import start_new_thread  # Bound before the user's code runs, since gevent replaces it.
 from array import array
 from collections import deque
 from collections.abc import Callable, Sequence
@@ -157,7 +157,7 @@ class Channel:
             self._may_give_back &= not self._is_discarding
             if self._may_give_back and not self._has_watchdog and self._last_id > previous_id + 1:
                 self._has_watchdog = True
-                _thread.start_new_thread(self._watch_queue, ())  # Unlike a Thread, it is invisible to the user's code.
+                start_new_thread(self._watch_queue, ())  # Unlike a Thread, it is invisible to the user's code.
         self.write_at = monotonic() + _MAX_UNWRITTEN_SECONDS
         return True
 
