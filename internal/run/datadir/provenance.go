@@ -19,8 +19,10 @@ import (
 	"weir/internal/connector"
 	"weir/internal/connector/kinds"
 	"weir/internal/plan/rerun"
+	"weir/internal/record/fieldprune"
 	"weir/internal/responsecache"
 	"weir/node/api"
+	"weir/topology"
 )
 
 // resultFacts compares the results in the directory with the present. prev is the state that the last run left, and paths are
@@ -134,7 +136,18 @@ func (d *Dir) inspectRole(facts rerun.Facts, name string, all assemble.StoredPro
 	stored.Claims = slices.DeleteFunc(slices.Clone(all.Claims), func(c state.Claim) bool { return !slices.Contains(owners, c.Role) })
 	ctx, cancel := inspectionContext(facts)
 	defer cancel()
-	return assemble.Inspect(ctx, d.plan.WithColumns(facts.Old.Columns), name, stored, rereadOnly)
+	return assemble.Inspect(ctx, d.plan.WithColumns(d.inspectedColumns(facts.Old.Columns)), name, stored, rereadOnly)
+}
+
+// inspectedColumns returns the stored columns for an inspection. A dead letter has its whole row, so while there may be one,
+// the unread columns of Parquet count as they do after an edit has widened the rows.
+func (d *Dir) inspectedColumns(stored *fieldprune.StoredColumns) *fieldprune.StoredColumns {
+	if stored == nil || stored.IsCSV || stored.IsWidened {
+		return stored
+	}
+	inspected, isDeadEdge := *stored, func(e topology.Edge) bool { return e.Port == topology.PortDead }
+	inspected.IsWidened = slices.ContainsFunc(d.plan.File().Pipeline.Graph.Edges, isDeadEdge) || len(d.rolesWithDeadLetters()) > 0
+	return &inspected
 }
 
 func inspectionContext(facts rerun.Facts) (context.Context, context.CancelFunc) {
