@@ -100,7 +100,7 @@ def run(function, table, *, request=(), attempt=1, threads=0, stops_at_bug=False
     settings = dict.fromkeys(["project_dir", "missing_file_hint", "args"], "")
     settings |= dict.fromkeys(["stdout_pipe", "output_files", "reports_imports", "variable_args", "merges"], False)
     settings |= {"file": __file__, "name": function.__name__, "threads": threads, "record_max": 1024}
-    settings["stops_at_bug"] = stops_at_bug
+    settings |= {"stops_at_bug": stops_at_bug, "gives_back": False}
     settings["table"] = defaults | table_settings
     data = table if isinstance(table, bytes) else to_parquet(table)
     fields = {"bytes": len(data), "reports_calls": False, "crashes": None, "suspects": None}
