@@ -66,6 +66,7 @@ func open(ctx context.Context, cfg Config) (*project.Environment, error) {
 	if err != nil {
 		return nil, fmt.Errorf("project: %w", err)
 	}
+	cfg.CopyFiles = copyIfUnedited(cfg, recipe)
 	env := &project.Environment{ProjectDir: cfg.Dir, Release: func() {}}
 	if venv := filepath.Join(cfg.Dir, ".venv"); cfg.IsUsersFolder && isDirectory(venv) {
 		env.Dir, recipe = venv, recipe.Without(project.UV, project.Pip, project.Setup)
@@ -106,6 +107,23 @@ func open(ctx context.Context, cfg Config) (*project.Environment, error) {
 		return nil, fmt.Errorf("put the files of the build into the project: %w", err)
 	}
 	return env, nil
+}
+
+// copyIfUnedited returns a Config.CopyFiles that fails if the project no longer has the given recipe. The environment would
+// otherwise be built from an edited lock file, and cached under the key of the earlier one.
+func copyIfUnedited(cfg Config, recipe project.Recipe) func(dest string) error {
+	withoutInterpreter := func(string) string { return "" }
+	key := recipe.Key(withoutInterpreter)
+	return func(dest string) error {
+		if err := cfg.CopyFiles(dest); err != nil {
+			return err
+		}
+		current, err := project.RecipeOf(os.DirFS(cfg.Dir), cfg.Settings)
+		if err == nil && current.Key(withoutInterpreter) != key {
+			err = errors.New("a lock file was edited while the build started: try again")
+		}
+		return err
+	}
 }
 
 // hasOwnModules reports whether dir has a node_modules that does not come from weir.

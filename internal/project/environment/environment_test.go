@@ -88,6 +88,33 @@ func openUsersFolder(t *testing.T, dir, setup string, onBuild func()) *project.E
 	return env
 }
 
+// A lock file that is edited between the computation of the key and the copy must not give that key its packages.
+func TestEditBeforeCopyIsNotCached(t *testing.T) {
+	dir := t.TempDir()
+	cfg := Config{
+		Settings: project.Settings{Setup: `cp tool.lock "$WEIR_ENV"`, Lock: []string{"tool.lock"}}, Dir: dir,
+		Cache:     ship.New(ship.Config{Dir: t.TempDir()}),
+		HashFiles: func() string { return "" },
+	}
+	for _, edit := range []string{"echo edited >tool.lock", ":"} {
+		runShell(t, dir, nil, "echo locked >tool.lock")
+		cfg.CopyFiles = func(dest string) error {
+			runShell(t, dir, nil, edit)
+			return os.CopyFS(dest, os.DirFS(dir))
+		}
+		env, err := Open(t.Context(), cfg)
+		if edit != ":" && strings.Contains(fmt.Sprint(err), "was edited") {
+			continue
+		} else if err != nil {
+			t.Fatal(err)
+		}
+		if got := runShell(t, dir, env, `cat "$WEIR_ENV/tool.lock"`); got != "locked\n" {
+			t.Errorf("after %q, the environment has %q, want that of the key", edit, got)
+		}
+		env.Release()
+	}
+}
+
 // runShell returns the output of a script, with any error.
 func runShell(t *testing.T, dir string, env *project.Environment, script string) string {
 	cmd := exec.CommandContext(t.Context(), "sh", "-c", script)
