@@ -111,6 +111,9 @@ func stdinState(pid int, inode uint64) StdinState {
 		if childInode := pipeInode(child, 0); childInode != 0 { // A shell's background jobs read /dev/null.
 			isPassedOn = isPassedOn || childInode == inode
 			leastReady = min(leastReady, stdinState(child, childInode))
+			if pipeInode(child, 0) == 0 { // The child has exited meanwhile, so its state was unreadable.
+				leastReady = StdinIgnored
+			}
 		}
 	}
 	if !isPassedOn || mayStartChild {
