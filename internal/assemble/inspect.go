@@ -74,7 +74,7 @@ func openForInspection(p *plan.Plan, name string) (stream.Tap, error) {
 	cfg.Env.Env = b.connectorEnv()
 	cfg.Env.DataDir = os.DevNull // "until: end" demands a data directory, but a tap that reads no records writes nothing there.
 	counted := plan.TapConfig{Env: cfg.Env}
-	if stored := p.RunMode().Columns; stored != nil && !stored.IsCSV { // Its read history counts pruned lines.
+	if stored := p.RunMode().Columns; stored != nil && !stored.IsCSV { // The read history of Parquet counts pruned lines.
 		b.result.Pruning, counted.Columns = fieldprune.NewGate(), plan.PruningChain{Fields: stored.Fields, Merges: stored.Merges, Last: name}
 		b.result.Pruning.Fix(stored)
 	}

@@ -64,7 +64,7 @@ func (s *promiseScenario) addIdenticalNodeDuringCall() {
 	s.launchAndHold()
 	twin := s.startNode("twin", "--file weir.yaml --role in --join "+s.nodeAddrs["main"])
 	s.await(twin, func() error {
-		if len(s.pipelineStatus().Taps) > 1 && s.tap.File != "" { // It reads the file too, as the promises will show.
+		if len(s.pipelineStatus().Taps) > 1 && s.tap.File != "" { // The twin reads the file too, which the promises reject.
 			return nil
 		}
 		_, err := os.Stat(s.path("twin/ledgers/p/in/owner"))

@@ -18,7 +18,7 @@ func FuzzGroupDocument(f *testing.F) {
 		d, r := &Document{Merge: true, acceptsNonFinite: true}, makeRecord(document)
 		docs, err := appendDocuments(nil, &r, d, "role")
 		if err != nil || len(docs) != 1 {
-			t.Skip()
+			t.Skip("a group has only records of exactly one document")
 		}
 		var alone, grouped fakeEmitter
 		g := newRecordGroup(nil, d, "role")
