@@ -58,7 +58,7 @@ figures:
 # weir beside other tools; docs/figures.md says which. BENCH has flags, such as -jobs filter. pg_virtualenv is Debian's private Postgres,
 # and withservers starts a MinIO and a kfake. Without BENCH, bench-queues follows.
 bench:
-	go build -o bench/bin/ ./cmd/weir ./node/servertest/withservers ./node/servertest/s3cat
+	go build -o bench/bin/ ./cmd/weir ./internal/servertest/withservers ./internal/servertest/s3cat
 	go build -C bench -o bin/ . ./loop tool
 	PATH="$(CURDIR)/bench/bin:$$PATH:/usr/sbin" $(if $(BENCH_POSTGRES),,$(if $(shell command -v pg_virtualenv),pg_virtualenv -t -o fsync=on env BENCH_POSTGRES=postgres://localhost/postgres)) withservers bench $(BENCH)
 	$(if $(BENCH),,$(MAKE) bench-queues)
@@ -114,9 +114,9 @@ bench-users:
 bench/bin/nats-server:
 	GOBIN="$(CURDIR)/bench/bin" go install github.com/nats-io/nats-server/v2@v2.15.3
 
-# The libraries of the page, fetched again from npm; node/page/lib.sh has their versions.
+# The libraries of the page, fetched again from npm; internal/page/lib.sh has their versions.
 page-lib:
-	node/page/lib.sh
+	internal/page/lib.sh
 
 # Checks the model of Raft with weir's adjustments, which consensus/DESIGN.md describes. It needs spin and gcc.
 model-check:

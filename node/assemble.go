@@ -8,10 +8,10 @@ import (
 	"weir/internal/base/shellcmd"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
+	"weir/internal/whole"
 	"weir/node/job"
 	"weir/node/spec"
 	"weir/node/tap"
-	"weir/node/whole"
 	"weir/topology"
 )
 

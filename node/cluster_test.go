@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"weir/node/api"
-	"weir/sim/fault"
+	"weir/sim/internal/fault"
 	"weir/stream"
 	"weir/topology"
 )

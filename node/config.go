@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"weir/internal/cluster/callerdir"
-	"weir/node/admin"
 	"weir/node/api"
-	"weir/node/runner"
+	"weir/node/internal/admin"
+	"weir/node/internal/runner"
 	"weir/topology"
 )
 

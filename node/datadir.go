@@ -22,8 +22,8 @@ import (
 	"weir/internal/base/filelock"
 	"weir/internal/base/wait"
 	"weir/internal/cluster/callerdir"
+	"weir/internal/dead"
 	"weir/internal/formatversion"
-	"weir/node/dead"
 	"weir/node/internal/secretrotation"
 	"weir/topology"
 )

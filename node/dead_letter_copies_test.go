@@ -9,9 +9,9 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/dead"
 	"weir/internal/tier"
 	"weir/node/api"
-	"weir/node/dead"
 	"weir/stream"
 	"weir/topology"
 )

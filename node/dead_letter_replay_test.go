@@ -11,7 +11,7 @@ import (
 
 	"weir/internal/tier"
 	"weir/node/api"
-	"weir/sim/fault"
+	"weir/sim/internal/fault"
 	"weir/stream"
 )
 

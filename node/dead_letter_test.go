@@ -12,8 +12,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"weir/internal/dead"
 	"weir/node/api"
-	"weir/node/dead"
 	"weir/stream"
 )
 

@@ -9,9 +9,9 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/dead"
 	"weir/internal/tier"
-	"weir/node/dead"
-	"weir/node/letters"
+	"weir/node/internal/letters"
 	"weir/stream"
 )
 

@@ -12,7 +12,7 @@ import (
 
 	"weir/internal/tier"
 	"weir/node/api"
-	"weir/node/runner"
+	"weir/node/internal/runner"
 	"weir/stream"
 	"weir/topology"
 )

@@ -7,10 +7,10 @@ import (
 	"os"
 	"strings"
 
+	"weir/internal/whole"
 	"weir/node"
 	"weir/node/sink"
 	"weir/node/tap"
-	"weir/node/whole"
 	"weir/topology"
 )
 

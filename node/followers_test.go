@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"weir/internal/tier"
-	"weir/node/admin"
 	"weir/node/api"
-	"weir/node/peers"
+	"weir/node/internal/admin"
+	"weir/node/internal/peers"
 )
 
 // Followers on several nodes are served up to the limit, and rejected beyond it. Meanwhile the cluster keeps

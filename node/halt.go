@@ -8,9 +8,9 @@ import (
 
 	"weir/consensus/state"
 	"weir/internal/base/wait"
+	"weir/node/internal/peers"
 	"weir/node/internal/quiesce"
-	"weir/node/peers"
-	"weir/node/runner"
+	"weir/node/internal/runner"
 	"weir/topology"
 )
 

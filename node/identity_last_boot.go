@@ -5,7 +5,7 @@ import (
 
 	"weir/gossip"
 	"weir/internal/base/wait"
-	"weir/node/peers"
+	"weir/node/internal/peers"
 	"weir/topology"
 )
 

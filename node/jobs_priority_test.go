@@ -15,7 +15,7 @@ import (
 	"weir/internal/tier"
 	"weir/node/api"
 	"weir/node/job"
-	"weir/sim/fault"
+	"weir/sim/internal/fault"
 	"weir/stream"
 	"weir/topology"
 )

@@ -16,7 +16,7 @@ import (
 	"weir/gossip"
 	"weir/internal/base/platform"
 	"weir/internal/base/wait"
-	"weir/node/links"
+	"weir/node/internal/links"
 	"weir/stream/mux"
 	"weir/topology"
 )

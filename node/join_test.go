@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/servertest"
 	"weir/internal/tier"
-	"weir/node/servertest"
 )
 
 // logBuffer collects a node's log, and can be read while it is being written.

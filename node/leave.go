@@ -10,7 +10,7 @@ import (
 	"weir/consensus/state"
 	"weir/gossip"
 	"weir/internal/base/wait"
-	"weir/node/orchestrator"
+	"weir/node/internal/orchestrator"
 	"weir/topology"
 )
 

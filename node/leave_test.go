@@ -9,7 +9,7 @@ import (
 	"weir/consensus/state"
 	"weir/internal/base/wait"
 	"weir/node/api"
-	"weir/node/runner"
+	"weir/node/internal/runner"
 	"weir/stream"
 	"weir/topology"
 )

@@ -11,7 +11,7 @@ import (
 	"weir/internal/base/wait"
 	"weir/node/api"
 	"weir/node/internal/netpaths"
-	"weir/node/peers"
+	"weir/node/internal/peers"
 	"weir/stream/mux"
 	"weir/topology"
 )

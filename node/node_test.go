@@ -12,7 +12,7 @@ import (
 
 	"weir/consensus/state"
 	"weir/node/api"
-	"weir/node/runner"
+	"weir/node/internal/runner"
 	"weir/stream"
 	"weir/topology"
 )

@@ -8,8 +8,8 @@ import (
 
 	"weir/internal/tier"
 	"weir/node/api"
-	"weir/node/peers"
-	"weir/node/report"
+	"weir/node/internal/peers"
+	"weir/node/internal/report"
 	"weir/topology"
 )
 

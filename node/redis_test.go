@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/servertest"
 	"weir/internal/tier"
-	"weir/node/servertest"
 	"weir/node/sink"
 	"weir/node/tap"
 	"weir/stream"

@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"weir/internal/tier"
+	"weir/internal/worker"
 	"weir/node/api"
 	"weir/node/sink"
-	"weir/node/worker"
 	"weir/stream"
 )
 

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"weir/node/api"
-	"weir/node/peers"
+	"weir/node/internal/peers"
 )
 
 // A call to the node itself is unbuffered, so it must leave no byte unread when its request just fills the decoder's buffer.

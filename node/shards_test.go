@@ -19,10 +19,10 @@ import (
 	"weir/internal/failure/exitcode"
 	"weir/internal/state/store"
 	"weir/internal/tier"
+	"weir/internal/whole"
 	"weir/node/api"
 	"weir/node/spec"
-	"weir/node/whole"
-	"weir/sim/fault"
+	"weir/sim/internal/fault"
 	"weir/stream"
 	"weir/topology"
 )

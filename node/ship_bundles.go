@@ -13,7 +13,7 @@ import (
 	"weir/internal/base/wait"
 	"weir/internal/ship"
 	"weir/node/api"
-	"weir/node/peers"
+	"weir/node/internal/peers"
 	"weir/topology"
 )
 

@@ -16,7 +16,7 @@ import (
 
 	"weir/internal/project"
 	"weir/node/api"
-	"weir/node/peers"
+	"weir/node/internal/peers"
 	"weir/topology"
 )
 

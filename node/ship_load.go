@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"weir/internal/assemble"
-	"weir/node/runner"
+	"weir/node/internal/runner"
 	"weir/topology"
 )
 

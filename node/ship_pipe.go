@@ -7,8 +7,8 @@ import (
 	"weir/internal/assemble/cmdchain"
 	"weir/internal/base/platform"
 	"weir/internal/pipefile"
-	"weir/node/runner"
-	"weir/node/worker"
+	"weir/internal/worker"
+	"weir/node/internal/runner"
 	"weir/topology"
 )
 

@@ -20,8 +20,8 @@ import (
 	"weir/internal/project/environment"
 	"weir/internal/ship"
 	"weir/node/api"
-	"weir/node/peers"
-	"weir/node/runner"
+	"weir/node/internal/peers"
+	"weir/node/internal/runner"
 	"weir/node/spec"
 	"weir/topology"
 )

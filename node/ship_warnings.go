@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"weir/node/peers"
+	"weir/node/internal/peers"
 	"weir/topology"
 )
 

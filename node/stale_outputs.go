@@ -14,7 +14,7 @@ import (
 
 	"weir/internal/base/wait"
 	"weir/internal/connector/filetable"
-	"weir/node/peers"
+	"weir/node/internal/peers"
 )
 
 const (

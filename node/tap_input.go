@@ -8,8 +8,8 @@ import (
 
 	"weir/internal/failure/exitcode"
 	"weir/node/api"
-	"weir/node/peers"
-	"weir/node/runner"
+	"weir/node/internal/peers"
+	"weir/node/internal/runner"
 	"weir/topology"
 )
 

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"weir/internal/base/wait"
-	"weir/node/peers"
+	"weir/node/internal/peers"
 	"weir/topology"
 )
 

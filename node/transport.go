@@ -13,7 +13,7 @@ import (
 	"weir/internal/base/wait"
 	"weir/internal/jobs/admit"
 	"weir/internal/state"
-	"weir/node/peers"
+	"weir/node/internal/peers"
 	"weir/stream/mux"
 	"weir/topology"
 )

@@ -5,7 +5,7 @@ import (
 
 	"weir/consensus/state"
 	"weir/node/api"
-	"weir/node/report"
+	"weir/node/internal/report"
 	"weir/topology"
 )
 

@@ -118,7 +118,7 @@ func collectLicenses(target string) ([]byte, error) {
 		}
 		_ = t.addMatching(module+"/", dir, "NOTICE*") // few modules have one
 	}
-	if err := t.addMatching("weir/", repoRoot, "node/page/static/lib/LICENSES.txt"); err != nil {
+	if err := t.addMatching("weir/", repoRoot, "internal/page/static/lib/LICENSES.txt"); err != nil {
 		return nil, err
 	}
 	text := []byte("weir is under the Apache License 2.0: see LICENSE beside this file. The program includes the following works,\n" +

@@ -14,7 +14,7 @@ import (
 
 	"weir/internal/tier"
 	"weir/node"
-	"weir/sim/fault"
+	"weir/sim/internal/fault"
 )
 
 var expectSeeds = flag.Uint64("expect-seeds", tier.Size[uint64](4, 500), "how many seeds TestExpectUnderFaults runs")

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"weir/sim/draw"
+	"weir/sim/internal/draw"
 )
 
 // This file generates random scenarios for "weir sim --chaos". The result is ordinary scenario text (see Scenario), so

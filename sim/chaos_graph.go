@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"weir/sim/draw"
+	"weir/sim/internal/draw"
 )
 
 // This file generates graphs with forks, merges and ordered roles for the random scenarios that the function Chaos

@@ -9,9 +9,9 @@ import (
 	"strings"
 	"time"
 
-	"weir/internal/simmodel"
 	"weir/node/spec"
-	"weir/sim/draw"
+	"weir/sim/internal/draw"
+	"weir/sim/internal/simmodel"
 )
 
 // This file generates random pipelines of real stateful steps (dedupe and aggregates), together with their input and

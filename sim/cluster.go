@@ -14,12 +14,12 @@ import (
 	"time"
 
 	"weir/internal/base/wait"
-	"weir/internal/simmodel"
 	"weir/node"
-	"weir/sim/check"
-	"weir/sim/draw"
-	"weir/sim/fault"
-	"weir/sim/load"
+	"weir/sim/internal/check"
+	"weir/sim/internal/draw"
+	"weir/sim/internal/fault"
+	"weir/sim/internal/load"
+	"weir/sim/internal/simmodel"
 	"weir/topology"
 )
 

@@ -8,7 +8,7 @@ import (
 
 	"weir/internal/base/simdisk"
 	"weir/node"
-	"weir/sim/fault"
+	"weir/sim/internal/fault"
 )
 
 // dataDirFaults exposes the real files in the data directory of one incarnation to the faults of its simulated disk.

@@ -9,10 +9,10 @@ import (
 
 	"weir/internal/base/atomicfile"
 	"weir/internal/base/delta"
+	"weir/internal/dead"
 	"weir/internal/state/store"
 	"weir/node"
-	"weir/node/dead"
-	"weir/sim/fault"
+	"weir/sim/internal/fault"
 )
 
 func TestLagDelaysEachKindOfFile(t *testing.T) {

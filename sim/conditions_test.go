@@ -10,7 +10,7 @@ import (
 	"weir/consensus/state"
 	"weir/internal/tier"
 	"weir/node"
-	"weir/sim/check"
+	"weir/sim/internal/check"
 )
 
 // At the limits that the manual states, a cluster forms, acks records and replaces its leader.

@@ -10,10 +10,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"weir/sim/check"
-	"weir/sim/draw"
-	"weir/sim/fault"
-	"weir/sim/load"
+	"weir/sim/internal/check"
+	"weir/sim/internal/draw"
+	"weir/sim/internal/fault"
+	"weir/sim/internal/load"
 )
 
 // scenarioDriver executes the steps of a scenario against a simCluster. In this file, a step is one line of the

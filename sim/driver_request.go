@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"weir/node"
-	"weir/sim/check"
-	"weir/sim/draw"
+	"weir/sim/internal/check"
+	"weir/sim/internal/draw"
 )
 
 // requestPollInterval is how often the driver, which executes a scenario's steps, checks for the response to an API

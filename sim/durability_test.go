@@ -9,7 +9,7 @@ import (
 
 	"weir/internal/tier"
 	"weir/node"
-	"weir/sim/check"
+	"weir/sim/internal/check"
 )
 
 // The scenario torn-log must really tear some logs: nodes start from a Raft log that differs from what they last wrote.

@@ -13,7 +13,7 @@ import (
 	"weir/internal/tier"
 	"weir/node"
 	"weir/node/api"
-	"weir/sim/fault"
+	"weir/sim/internal/fault"
 	"weir/stream"
 	"weir/topology"
 )

@@ -16,7 +16,7 @@ import (
 	"weir/node/api"
 	"weir/node/sink"
 	"weir/node/tap"
-	"weir/sim/fault"
+	"weir/sim/internal/fault"
 )
 
 // globPipeline is a testCluster whose pipeline copies the lines of all files in the directory in to the file out.

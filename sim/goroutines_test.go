@@ -13,7 +13,7 @@ import (
 	"weir/internal/tier"
 	"weir/node"
 	"weir/node/api"
-	"weir/sim/fault"
+	"weir/sim/internal/fault"
 )
 
 // nodeLabel is the profiler label that marks the goroutines of a node. A goroutine inherits it from its creator.

@@ -16,7 +16,7 @@ import (
 	"weir/node"
 	"weir/node/api"
 	"weir/node/tap"
-	"weir/sim/fault"
+	"weir/sim/internal/fault"
 	"weir/stream"
 	"weir/topology"
 )

@@ -13,7 +13,7 @@ import (
 	"weir/internal/tier"
 	"weir/node"
 	"weir/node/api"
-	"weir/sim/check"
+	"weir/sim/internal/check"
 	"weir/topology"
 )
 

@@ -12,7 +12,7 @@ import (
 	"weir/consensus"
 	"weir/consensus/state"
 	"weir/node"
-	"weir/sim/check"
+	"weir/sim/internal/check"
 )
 
 const (

@@ -9,7 +9,7 @@ import (
 	"weir/internal/tier"
 	"weir/node"
 	"weir/node/api"
-	"weir/node/runner"
+	"weir/node/internal/runner"
 	"weir/node/tap"
 )
 

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"weir/internal/tier"
-	"weir/sim/check"
+	"weir/sim/internal/check"
 )
 
 // No process stays free while a record waits (I37), with nodes that join late, with long and uneven calls, and with batches.

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"weir/internal/tier"
-	"weir/sim/fault"
+	"weir/sim/internal/fault"
 )
 
 var jobSeeds = flag.Uint64("job-seeds", tier.Size[uint64](1, 300), "how many fixed seeds TestJobsUnderFaults runs")

@@ -20,8 +20,8 @@ import (
 	"weir/node"
 	"weir/node/api"
 	"weir/node/job"
-	"weir/sim/draw"
-	"weir/sim/fault"
+	"weir/sim/internal/draw"
+	"weir/sim/internal/fault"
 	"weir/stream"
 	"weir/topology"
 )

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"weir/internal/base/rto"
-	"weir/sim/check"
-	"weir/sim/load"
+	"weir/sim/internal/check"
+	"weir/sim/internal/load"
 )
 
 // maxJoinPause is how long a new node may hold up a record, beyond the record's service times.

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"weir/node"
-	"weir/sim/check"
+	"weir/sim/internal/check"
 	"weir/stream"
 )
 

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"weir/node"
-	"weir/sim/check"
+	"weir/sim/internal/check"
 	"weir/topology"
 )
 

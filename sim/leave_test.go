@@ -13,10 +13,10 @@ import (
 	"time"
 
 	"weir/internal/tier"
+	"weir/internal/whole"
 	"weir/node"
 	"weir/node/api"
-	"weir/node/runner"
-	"weir/node/whole"
+	"weir/node/internal/runner"
 	"weir/stream"
 	"weir/topology"
 )

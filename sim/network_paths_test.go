@@ -10,7 +10,7 @@ import (
 
 	"weir/node"
 	"weir/node/api"
-	"weir/sim/fault"
+	"weir/sim/internal/fault"
 	"weir/topology"
 )
 

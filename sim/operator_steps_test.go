@@ -7,7 +7,7 @@ import (
 
 	"weir/internal/tier"
 	"weir/node"
-	"weir/sim/check"
+	"weir/sim/internal/check"
 	"weir/stream"
 )
 

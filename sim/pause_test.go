@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"weir/internal/tier"
-	"weir/sim/check"
+	"weir/sim/internal/check"
 )
 
 // A paused sink writes nothing for 3 s, the taps stop soon after it, and no record is lost. A pause that is requested

@@ -11,9 +11,9 @@ import (
 
 	"weir/internal/tier"
 	"weir/node"
-	"weir/node/links"
-	"weir/node/runner"
-	"weir/sim/check"
+	"weir/node/internal/links"
+	"weir/node/internal/runner"
+	"weir/sim/internal/check"
 	"weir/stream"
 )
 

@@ -12,7 +12,7 @@ import (
 
 	"weir/node"
 	"weir/node/api"
-	"weir/node/runner"
+	"weir/node/internal/runner"
 )
 
 // startPutPipeline starts "tap -> a -> sink" with a tap that receives its records from "weir put". It returns one of

@@ -13,7 +13,7 @@ import (
 	"weir/internal/tier"
 	"weir/node"
 	"weir/node/api"
-	"weir/sim/check"
+	"weir/sim/internal/check"
 )
 
 // withoutQuorum starts the voters n1, n2 and n3, a sink, a worker, and taps with n records. It kills n2 and n3, and

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"weir/internal/tier"
-	"weir/sim/check"
+	"weir/sim/internal/check"
 )
 
 // A worker crashes repeatedly, and returns each time under a new ID at the same address. Its peers must not dial the

@@ -6,7 +6,7 @@ import (
 	"iter"
 
 	"weir/internal/base/exact"
-	"weir/sim/check"
+	"weir/sim/internal/check"
 )
 
 // This file compares two runs of the same seed, to show how far a run is reproducible. All functions are pure.

@@ -13,13 +13,13 @@ import (
 	"time"
 
 	"weir/internal/base/exact"
-	"weir/internal/simmodel"
 	"weir/node"
 	"weir/node/api"
-	"weir/sim/check"
-	"weir/sim/draw"
-	"weir/sim/fault"
-	"weir/sim/load"
+	"weir/sim/internal/check"
+	"weir/sim/internal/draw"
+	"weir/sim/internal/fault"
+	"weir/sim/internal/load"
+	"weir/sim/internal/simmodel"
 )
 
 const (

@@ -10,9 +10,9 @@ import (
 	"sync"
 	"time"
 
-	"weir/internal/simmodel"
 	"weir/node/api"
-	"weir/sim/check"
+	"weir/sim/internal/check"
+	"weir/sim/internal/simmodel"
 )
 
 // This file runs a scenario with the real roles of a user's pipeline file, instead of synthetic work. The correct

@@ -12,11 +12,11 @@ import (
 	"strings"
 	"testing"
 
-	"weir/internal/simmodel"
 	"weir/internal/tier"
 	"weir/node"
 	"weir/node/spec"
-	"weir/sim/check"
+	"weir/sim/internal/check"
+	"weir/sim/internal/simmodel"
 	"weir/stream"
 )
 

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"weir/internal/tier"
-	"weir/sim/check"
+	"weir/sim/internal/check"
 )
 
 // mustParse parses a scenario, and fails the test on an error.

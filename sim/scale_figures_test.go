@@ -10,7 +10,7 @@ import (
 	"weir/internal/tier"
 	"weir/node"
 	"weir/node/api"
-	"weir/sim/fault"
+	"weir/sim/internal/fault"
 )
 
 // countingPort counts what a node sends.

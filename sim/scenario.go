@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"weir/internal/base/cron"
-	"weir/internal/simmodel"
-	"weir/sim/draw"
-	"weir/sim/load"
+	"weir/sim/internal/draw"
+	"weir/sim/internal/load"
+	"weir/sim/internal/simmodel"
 	"weir/topology"
 )
 

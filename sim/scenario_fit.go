@@ -6,10 +6,10 @@ import (
 	"strings"
 
 	"weir/internal/plan"
-	"weir/internal/simmodel"
 	"weir/node/spec"
-	"weir/sim/check"
-	"weir/sim/load"
+	"weir/sim/internal/check"
+	"weir/sim/internal/load"
+	"weir/sim/internal/simmodel"
 	"weir/topology"
 )
 

@@ -3,7 +3,7 @@ package sim
 import (
 	"testing"
 
-	"weir/sim/load"
+	"weir/sim/internal/load"
 	"weir/topology"
 )
 

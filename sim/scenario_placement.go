@@ -8,8 +8,8 @@ import (
 	"strconv"
 	"strings"
 
-	"weir/sim/check"
-	"weir/sim/load"
+	"weir/sim/internal/check"
+	"weir/sim/internal/load"
 	"weir/topology"
 )
 

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"weir/sim/check"
+	"weir/sim/internal/check"
 	"weir/topology"
 )
 

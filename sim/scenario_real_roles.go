@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"weir/internal/plan"
-	"weir/internal/simmodel"
-	"weir/sim/load"
+	"weir/sim/internal/load"
+	"weir/sim/internal/simmodel"
 	"weir/topology"
 )
 

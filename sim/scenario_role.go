@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"strings"
 
-	"weir/sim/load"
+	"weir/sim/internal/load"
 	"weir/topology"
 )
 

@@ -5,9 +5,9 @@ import (
 	"strings"
 	"testing"
 
-	"weir/internal/simmodel/shrink"
 	"weir/internal/tier"
-	"weir/sim/check"
+	"weir/sim/internal/check"
+	"weir/sim/internal/simmodel/shrink"
 )
 
 // The parts of a scenario parse to the same steps, with the same random choices.

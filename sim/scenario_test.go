@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"weir/internal/tier"
-	"weir/sim/load"
+	"weir/sim/internal/load"
 	"weir/topology"
 )
 

@@ -10,8 +10,8 @@ import (
 	"weir/internal/base/cron"
 	"weir/node"
 	"weir/node/api"
-	"weir/sim/check"
-	"weir/sim/load"
+	"weir/sim/internal/check"
+	"weir/sim/internal/load"
 	"weir/topology"
 )
 

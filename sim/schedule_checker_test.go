@@ -11,7 +11,7 @@ import (
 	"weir/internal/tier"
 	"weir/node"
 	"weir/node/api"
-	"weir/sim/check"
+	"weir/sim/internal/check"
 )
 
 // The scenario misses two due times: at 50 s the previous run has not finished, and at 80 s all nodes are down.

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"weir/internal/tier"
-	"weir/sim/check"
+	"weir/sim/internal/check"
 )
 
 // TestSeeds repeats runs that have found a bug. A seed does not determine the order of goroutines, so such a run may

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"weir/internal/simmodel"
-	"weir/sim/check"
+	"weir/sim/internal/check"
+	"weir/sim/internal/simmodel"
 	"weir/topology"
 )
 

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"weir/internal/simmodel"
-	"weir/sim/check"
+	"weir/sim/internal/check"
+	"weir/sim/internal/simmodel"
 )
 
 func TestMeasurePause(t *testing.T) {

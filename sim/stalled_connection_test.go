@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"weir/node"
-	"weir/sim/check"
-	"weir/sim/fault"
+	"weir/sim/internal/check"
+	"weir/sim/internal/fault"
 )
 
 // blockedConnSocket drops all packets of the first QUIC connection that sends a full packet after startAt. Heartbeats

@@ -10,13 +10,13 @@ import (
 	"strings"
 	"testing"
 
-	"weir/internal/simmodel"
 	"weir/internal/state/shardhost"
 	"weir/internal/step/window"
 	"weir/internal/tier"
 	"weir/node"
 	"weir/node/spec"
-	"weir/sim/check"
+	"weir/sim/internal/check"
+	"weir/sim/internal/simmodel"
 	"weir/stream"
 )
 

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"slices"
 
-	"weir/sim/check"
+	"weir/sim/internal/check"
 )
 
 // A scenario is a script of steps, each of which starts with a keyword. This file has the parsers and helpers for the

@@ -1,6 +1,6 @@
 package sim
 
-import "weir/sim/check"
+import "weir/sim/internal/check"
 
 // gatewayVerbs are the steps that put nodes behind a gateway which admits only replies. The same words may follow
 // "behind" in an "add" step.

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"weir/sim/check"
+	"weir/sim/internal/check"
 	"weir/topology"
 )
 

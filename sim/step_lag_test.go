@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"weir/sim/check"
+	"weir/sim/internal/check"
 )
 
 // A lone voter stores its term and its vote before it leads, with two syncs each.

@@ -8,8 +8,8 @@ import (
 
 	"weir/node"
 	"weir/node/api"
-	"weir/sim/check"
-	"weir/sim/load"
+	"weir/sim/internal/check"
+	"weir/sim/internal/load"
 	"weir/topology"
 )
 

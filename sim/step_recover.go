@@ -9,8 +9,8 @@ import (
 	"weir/consensus/state"
 	"weir/node"
 	"weir/node/api"
-	"weir/sim/check"
-	"weir/sim/fault"
+	"weir/sim/internal/check"
+	"weir/sim/internal/fault"
 )
 
 // parseRecover parses the arguments of the scenario step "recover NODE [behind TIME]". A step is one action in a

@@ -8,8 +8,8 @@ import (
 	"slices"
 
 	"weir/node/api"
-	"weir/sim/check"
-	"weir/sim/load"
+	"weir/sim/internal/check"
+	"weir/sim/internal/load"
 )
 
 // validateReplay checks that the scenario step "replay" has no arguments, and that the scenario supports it.

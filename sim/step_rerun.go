@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"weir/sim/check"
+	"weir/sim/internal/check"
 )
 
 // shutdownTimeout is how long the nodes of a finished pipeline run may take to stop. "weir up" kills them after that.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"weir/node"
-	"weir/sim/draw"
+	"weir/sim/internal/draw"
 )
 
 // typicalRotationTime is roughly how long a rotation of the cluster's secret takes without faults. Most of it is spent

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"weir/internal/tier"
-	"weir/sim/check"
+	"weir/sim/internal/check"
 )
 
 // The test needs no check of its own for completion: Run fails unless every running node has finished the rotation.

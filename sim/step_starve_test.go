@@ -6,7 +6,7 @@ import (
 
 	"weir/internal/tier"
 	"weir/node"
-	"weir/sim/check"
+	"weir/sim/internal/check"
 )
 
 // overloadEffects counts the resent records and the elections after the cluster has formed, and finds the most bytes

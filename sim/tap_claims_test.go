@@ -13,7 +13,7 @@ import (
 	"weir/internal/tier"
 	"weir/node"
 	"weir/node/api"
-	"weir/node/runner"
+	"weir/node/internal/runner"
 	"weir/stream"
 	"weir/topology"
 )

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"weir/node/api"
-	"weir/sim/check"
+	"weir/sim/internal/check"
 )
 
 // Timeline records the faults, the leader elections and the flow of records during a simulated run. "weir sim" prints it

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"weir/internal/tier"
-	"weir/sim/fault"
+	"weir/sim/internal/fault"
 )
 
 // TestReplacementVoterDies kills one of three voters, and then kills its replacement at a random moment of the change.

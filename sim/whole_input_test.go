@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"weir/internal/tier"
+	"weir/internal/whole"
 	"weir/node"
 	"weir/node/api"
-	"weir/node/whole"
 	"weir/stream"
 	"weir/topology"
 )

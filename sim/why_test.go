@@ -12,7 +12,7 @@ import (
 	"weir/internal/tier"
 	"weir/node"
 	"weir/node/api"
-	"weir/sim/fault"
+	"weir/sim/internal/fault"
 	"weir/stream"
 	"weir/topology"
 )

@@ -10,7 +10,7 @@ import (
 	"weir/internal/pipefile"
 	"weir/internal/plan"
 	"weir/internal/plan/rerun"
-	"weir/node/runner"
+	"weir/node/internal/runner"
 	"weir/stream"
 	"weir/topology"
 )

@@ -18,10 +18,10 @@ import (
 	"weir/internal/failure/exitcode"
 	"weir/internal/plan"
 	"weir/internal/project"
-	"weir/node/runner"
+	"weir/internal/whole"
+	"weir/internal/worker"
+	"weir/node/internal/runner"
 	"weir/node/tap"
-	"weir/node/whole"
-	"weir/node/worker"
 	"weir/stream"
 	"weir/topology"
 )

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"weir/internal/plan"
-	"weir/node/worker"
+	"weir/internal/worker"
 	"weir/topology"
 )
 

@@ -15,8 +15,8 @@ import (
 	"weir/internal/connector/parquet"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
+	"weir/internal/worker"
 	"weir/internal/worker/function"
-	"weir/node/worker"
 )
 
 // describeTimeout limits the time for reading the footers of a function's input, which may be objects in S3.

@@ -12,7 +12,7 @@ import (
 	"weir/internal/connector/kinds"
 	"weir/internal/failure/exitcode"
 	"weir/internal/plan"
-	"weir/node/runner"
+	"weir/node/internal/runner"
 	"weir/stream"
 	"weir/topology"
 )

@@ -12,7 +12,7 @@ import (
 	"weir/internal/base/platform"
 	"weir/internal/connector/kinds"
 	"weir/internal/plan"
-	"weir/node/runner"
+	"weir/node/internal/runner"
 )
 
 // localInput returns runner.Role.LocalInput. That is nil except for a tap of files, on a long-running node, whose role does not

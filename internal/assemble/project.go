@@ -15,8 +15,8 @@ import (
 	"weir/internal/project"
 	"weir/internal/project/environment"
 	"weir/internal/ship"
+	"weir/internal/worker"
 	"weir/internal/worker/function"
-	"weir/node/worker"
 	"weir/stream"
 )
 

@@ -3,8 +3,8 @@ package assemble
 import (
 	"os/exec"
 
+	"weir/internal/worker"
 	"weir/internal/worker/readwatch"
-	"weir/node/worker"
 )
 
 // recordReads makes the role's Recorder see each process of cfg. The node activates it in a run with a data directory.

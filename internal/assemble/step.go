@@ -11,7 +11,7 @@ import (
 	"weir/internal/plan"
 	"weir/internal/record/fieldprune"
 	"weir/internal/step"
-	"weir/node/runner"
+	"weir/node/internal/runner"
 	"weir/stream"
 	"weir/topology"
 )

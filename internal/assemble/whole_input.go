@@ -17,9 +17,9 @@ import (
 	"weir/internal/state/shardhost"
 	"weir/internal/state/store"
 	"weir/internal/step"
+	"weir/internal/whole"
+	"weir/internal/worker"
 	"weir/node/tap"
-	"weir/node/whole"
-	"weir/node/worker"
 	"weir/stream"
 )
 

@@ -10,9 +10,9 @@ import (
 
 	"github.com/getkin/kin-openapi/openapi3"
 
+	"weir/internal/servertest"
 	"weir/internal/tier"
 	"weir/node/api"
-	"weir/node/servertest"
 )
 
 // openRouteRequests has a request for each route that needs no token. Those without a key are not in the OpenAPI document.

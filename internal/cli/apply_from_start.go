@@ -122,7 +122,7 @@ func decideReset(ctx context.Context, nodeAddr string, p *plan.Plan, request rer
 	}, nil
 }
 
-// resetBody and resetResponse are the messages of the API's operation "forget". node/admin documents their fields.
+// resetBody and resetResponse are the messages of the API's operation "forget". node/internal/admin documents their fields.
 type (
 	resetBody struct {
 		Roles           []string          `json:"roles"`

@@ -14,7 +14,7 @@
 //	weir bench                 measure throughput, compared with raw QUIC and TLS
 //
 // Most files are named after the subcommand that they implement. Pipelines are run by internal/run and its subpackages,
-// simulations by internal/cli/simcmd, and the processes of "weir bench" by internal/cli/benchmark. internal/base/terminal
+// simulations by sim/simcmd, and the processes of "weir bench" by internal/cli/benchmark. internal/base/terminal
 // renders tables and progress lines, and internal/failure/exitcode defines the exit codes.
 package cli
 

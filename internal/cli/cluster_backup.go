@@ -14,8 +14,8 @@ import (
 	"weir/internal/backupfile"
 	"weir/internal/base/atomicfile"
 	"weir/internal/failure/exitcode"
-	"weir/node/admin"
 	"weir/node/api"
+	"weir/node/internal/admin"
 )
 
 // newClusterBackupCommand returns "weir cluster backup", which saves the cluster's Raft state in a file. "weir cluster

@@ -16,9 +16,9 @@ import (
 	"time"
 
 	"weir/internal/failure/exitcode"
+	"weir/internal/servertest"
 	"weir/internal/tier"
 	"weir/node/api"
-	"weir/node/servertest"
 )
 
 // eventsPipeline is a format string that takes the tap. Each of the steps would show a lost or a repeated record.

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
+	"weir/internal/servertest"
 	"weir/internal/tier"
-	"weir/node/servertest"
 )
 
 // editedScriptPipeline has a second branch, "brake", which is blocked during the first run. The sink therefore stores

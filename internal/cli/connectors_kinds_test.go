@@ -15,9 +15,9 @@ import (
 	"weir/internal/connector"
 	"weir/internal/connector/kinds"
 	"weir/internal/connector/sample"
+	"weir/internal/servertest"
 	"weir/internal/tier"
 	"weir/node/api"
-	"weir/node/servertest"
 	"weir/node/spec"
 )
 

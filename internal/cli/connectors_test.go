@@ -20,9 +20,9 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/servertest"
 	"weir/internal/tier"
 	"weir/node/api"
-	"weir/node/servertest"
 )
 
 // This file has the fixture that the connector suites share: TestTapsUnderFaults, TestSinksUnderFaults and

@@ -16,12 +16,12 @@ import (
 
 	"weir/internal/base/terminal"
 	"weir/internal/cluster/callerdir"
+	"weir/internal/dead"
 	"weir/internal/failure/deadreason"
 	"weir/internal/failure/exitcode"
 	"weir/internal/record/fileref"
 	"weir/internal/run/datadir"
 	"weir/node/api"
-	"weir/node/dead"
 )
 
 const (

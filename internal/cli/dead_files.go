@@ -4,9 +4,9 @@ import (
 	"path"
 
 	"weir/internal/base/terminal"
+	"weir/internal/dead"
 	"weir/internal/failure/exitcode"
 	"weir/internal/record/fileref"
-	"weir/node/dead"
 )
 
 // formatFilePrefix names the file of a dead letter before its reason, relative to the tap's pattern. It returns "" if the

@@ -4,8 +4,8 @@ import (
 	"strings"
 	"testing"
 
+	"weir/internal/dead"
 	"weir/node/api"
-	"weir/node/dead"
 )
 
 func TestDeadLetterListReportsOmissions(t *testing.T) {

@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/servertest"
 	"weir/internal/tier"
-	"weir/node/servertest"
 )
 
 // A snippet is an sh code block in the documentation. If the next block has the language "output", the snippet must

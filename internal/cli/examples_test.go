@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
+	"weir/internal/servertest"
 	"weir/internal/tier"
-	"weir/node/servertest"
 )
 
 // TestExamples runs each example's run.sh, which checks its own result.

@@ -8,9 +8,9 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"weir/internal/servertest"
 	"weir/internal/tier"
 	"weir/node/api"
-	"weir/node/servertest"
 )
 
 var storeStall = flag.Duration("store-stall", 20*time.Second, "how long TestStoreAway kills and freezes a server")

@@ -20,9 +20,9 @@ import (
 	"time"
 
 	"weir/internal/run/session"
+	"weir/internal/servertest"
 	"weir/internal/tier"
 	"weir/node/api"
-	"weir/node/servertest"
 )
 
 // An upRun is a "weir up" process that a test monitors, and injects faults into, while it runs.

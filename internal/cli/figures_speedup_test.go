@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/servertest"
 	"weir/internal/tier"
-	"weir/node/servertest"
 )
 
 // slowStepScript waits 20 ms for each line. It waits without starting a process, so that 30 copies need little CPU.

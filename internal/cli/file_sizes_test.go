@@ -14,9 +14,9 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/servertest"
 	"weir/internal/tier"
 	"weir/node/api"
-	"weir/node/servertest"
 )
 
 // fileBehavior is something that a program does with its file, and the result that it must have at every size.

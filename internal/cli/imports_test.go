@@ -47,91 +47,91 @@ internal/state/shardhost           <- topology, consensus/state, internal/state/
 internal/state/cachestore          <- topology, stream, consensus/state, internal/state/*
 internal/expr/*                    <- internal/expr/pattern
 internal/step, internal/step/*     <- topology, stream, internal/expr/*, internal/step/*, internal/state, internal/state/operator, internal/state/store, internal/connector/*
-node/post                          <- stream
-node/pipes                         <-
+internal/worker/post                          <- stream
+internal/base/pipes                         <-
 internal/worker/blame              <-
 internal/worker/calls              <- stream
-internal/worker/proc               <- stream, node/pipes
-internal/worker/pool               <- stream, node/pipes, internal/worker/blame, internal/worker/calls, internal/worker/proc
+internal/worker/proc               <- stream, internal/base/pipes
+internal/worker/pool               <- stream, internal/base/pipes, internal/worker/blame, internal/worker/calls, internal/worker/proc
 internal/worker/line               <- stream, internal/worker/calls, internal/worker/proc, internal/worker/pool
 internal/worker/frame              <- stream, internal/worker/readwatch, internal/worker/calls, internal/worker/proc, internal/worker/pool
-internal/worker/endpoint           <- stream, node/post, internal/worker/calls
+internal/worker/endpoint           <- stream, internal/worker/post, internal/worker/calls
 internal/worker/callfilter         <- stream, internal/expr/jq
 sdk                                <-
 internal/worker/function           <- sdk
 internal/worker/docmerge           <- stream
 internal/worker/remember           <- stream
 internal/worker/readwatch          <-
-node/worker                        <- internal/worker/*, internal/ship/largefile, stream, node/post, node/pipes
+internal/worker                        <- internal/worker/*, internal/ship/largefile, stream, internal/worker/post, internal/base/pipes
 internal/connector                 <- topology, stream, internal/connector/text, internal/connector/csv, internal/connector/filetable
-internal/connector/*               <- internal/ship/largefile, topology, stream, stream/wire, internal/connector, internal/connector/*, internal/expr/*, internal/worker/endpoint, node/post, node/pipes, node/worker, internal/jobs, consensus/state
+internal/connector/*               <- internal/ship/largefile, topology, stream, stream/wire, internal/connector, internal/connector/*, internal/expr/*, internal/worker/endpoint, internal/worker/post, internal/base/pipes, internal/worker, internal/jobs, consensus/state
 internal/project                   <-
 internal/project/environment       <- internal/project, internal/ship
 internal/pipefile/casefile         <- internal/expr/jq
 internal/pipefile/roleversion      <-
-internal/pipefile                  <- topology, internal/project, internal/worker/function, internal/pipefile/casefile, internal/pipefile/roleversion, internal/connector, internal/connector/*, internal/step, internal/expr/jq, internal/step/kind, internal/step/window, node/worker
-internal/plan                      <- internal/worker/callfilter, internal/worker/function, internal/step/lookup, topology, stream, internal/pipefile, internal/connector, internal/connector/*, internal/step, internal/step/window, node/worker
+internal/pipefile                  <- topology, internal/project, internal/worker/function, internal/pipefile/casefile, internal/pipefile/roleversion, internal/connector, internal/connector/*, internal/step, internal/expr/jq, internal/step/kind, internal/step/window, internal/worker
+internal/plan                      <- internal/worker/callfilter, internal/worker/function, internal/step/lookup, topology, stream, internal/pipefile, internal/connector, internal/connector/*, internal/step, internal/step/window, internal/worker
 internal/plan/rerun                <- topology, internal/plan, internal/pipefile, internal/pipefile/roleversion, internal/connector, internal/connector/*, internal/step, internal/step/window
 node/spec                          <- topology, internal/pipefile, internal/plan
 node/tap, node/sink                <- stream, internal/connector/*
-node/bench                         <- stream
-internal/assemble/cmdchain         <- stream, node/pipes, node/tap, node/worker, internal/connector/text
+internal/cli/bench                         <- stream
+internal/assemble/cmdchain         <- stream, internal/base/pipes, node/tap, internal/worker, internal/connector/text
 internal/ship                      <- topology, stream/mux
 internal/ship/largefile            <- topology, stream, internal/ship
-node/servertest                    <- internal/tier
-node/servertest/kfake              <-
-node/servertest/s3cat              <-
-node/servertest/withservers        <- node/servertest
-node/whole                         <- stream, node/sink, node/tap, node/pipes, internal/connector/file/write, internal/state/store
-node/dead                          <- stream/wire
+internal/servertest                    <- internal/tier
+internal/servertest/kfake              <-
+internal/servertest/s3cat              <-
+internal/servertest/withservers        <- internal/servertest
+internal/whole                         <- stream, node/sink, node/tap, internal/base/pipes, internal/connector/file/write, internal/state/store
+internal/dead                          <- stream/wire
 internal/jobs/admit                <- topology, stream
 internal/jobs                      <- internal/jobs/admit, topology, stream, consensus/state
 node/job                           <- internal/jobs
-node/api                           <- topology, internal/jobs, node/dead
+node/api                           <- topology, internal/jobs, internal/dead
 internal/cluster/runmonitor        <- node/api
-node/page                          <- topology
+internal/page                          <- topology
 node/internal/healthreport         <- node/api
 node/internal/netpaths             <- topology, consensus/state, stream/mux, node/api
 node/internal/quiesce              <- topology
-node/report                        <- node/internal/healthreport, topology, stream, stream/mux, gossip, consensus/state, node/api
-node/host                          <- node/api
-node/why                           <- topology, stream, consensus/state, node/api, node/report
-node/metrics                       <- node/internal/healthreport, node/api, topology, stream, gossip, consensus/state, node/report
-node/peers                         <- topology, consensus/state, stream/mux, node/api
-node/orchestrator                  <- node/internal/netpaths, topology, gossip, consensus, node/report, consensus/state, internal/jobs
-node/names                         <- topology, consensus/state, node/api
-node/links                         <- topology, stream, stream/mux, gossip, consensus/state
-node/runner                        <- internal/project, internal/worker/readwatch, internal/worker/frame, node/dead, internal/connector/filetable, internal/ship/largefile, internal/cluster/positionfile, internal/state/cachestore, internal/record/sendsplit, node/internal/quiesce, internal/jobs/admit, node/internal/healthreport, topology, stream, stream/mux, stream/wire, consensus, consensus/state, node/api, node/report, node/worker, node/links, internal/jobs, internal/connector, internal/state, internal/state/shardhost, internal/state/store, internal/step
-internal/cluster/proposal          <- gossip, consensus, consensus/state, node/api
-node/internal/secretrotation       <- topology, gossip, consensus, consensus/state, stream/mux, node/api, node/peers, internal/cluster/proposal
-internal/jobserver/processor       <- internal/cluster/proposal, topology, stream, consensus/state, node/api, internal/jobs, node/peers, internal/worker/endpoint
-internal/jobserver/queue           <- topology, gossip, consensus, node/api, internal/jobs, node/names, node/peers, internal/jobserver/processor, internal/cluster/proposal, internal/worker/endpoint, consensus/state, node/orchestrator, node/report
-internal/connector/deadrow         <- internal/connector/parquet, node/dead
-node/letters                       <- internal/connector/deadrow, internal/ship/largefile, internal/step, topology, stream, consensus/state, node/api, node/dead, internal/jobs, node/names, node/peers, node/runner
-node/internal/fullbackup           <- internal/connector, internal/connector/filetable, topology, stream, stream/wire, gossip, consensus, consensus/state, node/api, node/dead, node/letters, node/runner, node/internal/quiesce, internal/cluster/proposal, internal/ship, internal/state/*
-node/admin                         <- node/internal/fullbackup, internal/connector/text, internal/connector, internal/pipefile, internal/plan, internal/plan/rerun, node/internal/quiesce, node/internal/healthreport, internal/jobserver/queue, internal/cluster/proposal, topology, stream, gossip, consensus, consensus/state, node/api, internal/jobs, node/dead, node/letters, node/names, node/orchestrator, node/peers, node/report, node/runner, node/tap, node/host, node/why, node/metrics, internal/step
-internal/assemble                  <- internal/worker/function, internal/worker/readwatch, internal/project, internal/project/environment, internal/ship, topology, stream, consensus/state, internal/pipefile, internal/plan, internal/plan/rerun, internal/connector, internal/connector/*, internal/state/*, internal/step, internal/step/window, internal/jobs, node/runner, node/sink, node/tap, node/whole, node/worker
+node/internal/report                        <- node/internal/healthreport, topology, stream, stream/mux, gossip, consensus/state, node/api
+node/internal/host                          <- node/api
+node/internal/why                           <- topology, stream, consensus/state, node/api, node/internal/report
+node/internal/metrics                       <- node/internal/healthreport, node/api, topology, stream, gossip, consensus/state, node/internal/report
+node/internal/peers                         <- topology, consensus/state, stream/mux, node/api
+node/internal/orchestrator                  <- node/internal/netpaths, topology, gossip, consensus, node/internal/report, consensus/state, internal/jobs
+node/internal/names                         <- topology, consensus/state, node/api
+node/internal/links                         <- topology, stream, stream/mux, gossip, consensus/state
+node/internal/runner                        <- internal/project, internal/worker/readwatch, internal/worker/frame, internal/dead, internal/connector/filetable, internal/ship/largefile, internal/cluster/positionfile, internal/state/cachestore, internal/record/sendsplit, node/internal/quiesce, internal/jobs/admit, node/internal/healthreport, topology, stream, stream/mux, stream/wire, consensus, consensus/state, node/api, node/internal/report, internal/worker, node/internal/links, internal/jobs, internal/connector, internal/state, internal/state/shardhost, internal/state/store, internal/step
+node/internal/proposal          <- gossip, consensus, consensus/state, node/api
+node/internal/secretrotation       <- topology, gossip, consensus, consensus/state, stream/mux, node/api, node/internal/peers, node/internal/proposal
+node/internal/jobserver/processor       <- node/internal/proposal, topology, stream, consensus/state, node/api, internal/jobs, node/internal/peers, internal/worker/endpoint
+node/internal/jobserver/queue           <- topology, gossip, consensus, node/api, internal/jobs, node/internal/names, node/internal/peers, node/internal/jobserver/processor, node/internal/proposal, internal/worker/endpoint, consensus/state, node/internal/orchestrator, node/internal/report
+internal/connector/deadrow         <- internal/connector/parquet, internal/dead
+node/internal/letters                       <- internal/connector/deadrow, internal/ship/largefile, internal/step, topology, stream, consensus/state, node/api, internal/dead, internal/jobs, node/internal/names, node/internal/peers, node/internal/runner
+node/internal/fullbackup           <- internal/connector, internal/connector/filetable, topology, stream, stream/wire, gossip, consensus, consensus/state, node/api, internal/dead, node/internal/letters, node/internal/runner, node/internal/quiesce, node/internal/proposal, internal/ship, internal/state/*
+node/internal/admin                         <- node/internal/fullbackup, internal/connector/text, internal/connector, internal/pipefile, internal/plan, internal/plan/rerun, node/internal/quiesce, node/internal/healthreport, node/internal/jobserver/queue, node/internal/proposal, topology, stream, gossip, consensus, consensus/state, node/api, internal/jobs, internal/dead, node/internal/letters, node/internal/names, node/internal/orchestrator, node/internal/peers, node/internal/report, node/internal/runner, node/tap, node/internal/host, node/internal/why, node/internal/metrics, internal/step
+internal/assemble                  <- internal/worker/function, internal/worker/readwatch, internal/project, internal/project/environment, internal/ship, topology, stream, consensus/state, internal/pipefile, internal/plan, internal/plan/rerun, internal/connector, internal/connector/*, internal/state/*, internal/step, internal/step/window, internal/jobs, node/internal/runner, node/sink, node/tap, internal/whole, internal/worker
 node                               <- all of the above
 internal/run/ssh                   <- topology, node
 internal/run/supervisor            <- internal/state/cachestore, node, node/api, internal/plan, internal/connector/kinds, internal/cluster/runmonitor
-internal/run                       <- topology, node, node/api, node/report, node/spec, node/tap, internal/plan, internal/assemble, internal/connector/kinds, internal/cluster/runmonitor, internal/run/ssh, internal/run/supervisor, internal/connector/text
-internal/run/datadir               <- stream, internal/pipefile/roleversion, internal/connector/file/write, internal/connector/deadrow, internal/connector/filetable, internal/assemble, internal/cluster/positionfile, internal/state/cachestore, topology, consensus, consensus/state, internal/state/upsertcheck, node, node/api, node/dead, internal/pipefile, internal/plan, internal/plan/rerun, internal/connector, internal/connector/kinds, internal/cluster/runmonitor
-internal/run/session               <- internal/connector/file/write, internal/worker/function, internal/worker/callfilter, node/admin, internal/connector/filetable, internal/state/cachestore, topology, node, node/api, node/dead, node/letters, internal/pipefile, internal/plan, internal/plan/rerun, internal/assemble, stream, internal/state/upsertcheck, internal/connector, internal/connector/kinds, internal/cluster/runmonitor, internal/run, internal/run/datadir, internal/run/supervisor
-internal/run/testcases             <- internal/ship/largefile, topology, stream, node, node/api, node/job, node/spec, node/worker, internal/worker/callfilter, internal/worker/endpoint, internal/connector/*, internal/step, internal/expr/jq, internal/pipefile/casefile, internal/run, internal/pipefile, internal/plan, internal/assemble
+internal/run                       <- topology, node, node/api, node/internal/report, node/spec, node/tap, internal/plan, internal/assemble, internal/connector/kinds, internal/cluster/runmonitor, internal/run/ssh, internal/run/supervisor, internal/connector/text
+internal/run/datadir               <- stream, internal/pipefile/roleversion, internal/connector/file/write, internal/connector/deadrow, internal/connector/filetable, internal/assemble, internal/cluster/positionfile, internal/state/cachestore, topology, consensus, consensus/state, internal/state/upsertcheck, node, node/api, internal/dead, internal/pipefile, internal/plan, internal/plan/rerun, internal/connector, internal/connector/kinds, internal/cluster/runmonitor
+internal/run/session               <- internal/connector/file/write, internal/worker/function, internal/worker/callfilter, node/internal/admin, internal/connector/filetable, internal/state/cachestore, topology, node, node/api, internal/dead, node/internal/letters, internal/pipefile, internal/plan, internal/plan/rerun, internal/assemble, stream, internal/state/upsertcheck, internal/connector, internal/connector/kinds, internal/cluster/runmonitor, internal/run, internal/run/datadir, internal/run/supervisor
+internal/run/testcases             <- internal/ship/largefile, topology, stream, node, node/api, node/job, node/spec, internal/worker, internal/worker/callfilter, internal/worker/endpoint, internal/connector/*, internal/step, internal/expr/jq, internal/pipefile/casefile, internal/run, internal/pipefile, internal/plan, internal/assemble
 internal/run/dryrun                <- internal/ship/largefile, topology, stream, node, node/api, node/spec, internal/connector, internal/connector/kinds, internal/run, internal/pipefile, internal/plan, internal/assemble, internal/worker/callfilter
-internal/run/pipe                  <- topology, stream, node, node/spec, internal/run, internal/assemble/cmdchain, node/pipes, node/sink, node/tap, node/worker, internal/connector/text, internal/connector/kinds, internal/connector/file/write
+internal/run/pipe                  <- topology, stream, node, node/spec, internal/run, internal/assemble/cmdchain, internal/base/pipes, node/sink, node/tap, internal/worker, internal/connector/text, internal/connector/kinds, internal/connector/file/write
 mapreduce                          <- topology, stream, node, node/sink, node/tap, internal/run
-sim/draw                           <-
-sim/fault                          <- stream, node/sink, sim/draw
-sim/check                          <- topology
-sim/load                           <- topology, stream, node, node/dead, node/sink, node/whole, sim/draw, sim/fault, sim/check
-internal/simmodel                  <- topology, stream, node, node/api, node/spec, node/whole, node/worker, internal/connector, internal/connector/kinds, internal/run/testcases, consensus/state, stream/wire, internal/state, internal/state/shardhost, internal/state/operator, internal/state/store, sim/fault, sim/check, sim/load, internal/pipefile, internal/plan, internal/assemble
-internal/simmodel/*                <-
+sim/internal/draw                           <-
+sim/internal/fault                          <- stream, node/sink, sim/internal/draw
+sim/internal/check                          <- topology
+sim/internal/load                           <- topology, stream, node, internal/dead, node/sink, internal/whole, sim/internal/draw, sim/internal/fault, sim/internal/check
+sim/internal/simmodel                  <- topology, stream, node, node/api, node/spec, internal/whole, internal/worker, internal/connector, internal/connector/kinds, internal/run/testcases, consensus/state, stream/wire, internal/state, internal/state/shardhost, internal/state/operator, internal/state/store, sim/internal/fault, sim/internal/check, sim/internal/load, internal/pipefile, internal/plan, internal/assemble
+sim/internal/simmodel/*                <-
 sim/internal/exactbuild            <-
-sim                                <- internal/simmodel, internal/connector/kinds, consensus, consensus/state, topology, stream, node, node/api, node/links, node/runner, node/spec, sim/draw, sim/fault, sim/check, sim/load, internal/plan
-internal/cli/simpage               <- internal/simmodel, node/api, node/page, sim, sim/check
-internal/cli/simcmd                <- topology, node, node/api, node/spec, sim, sim/check, internal/simmodel, internal/simmodel/*, internal/cli/simpage, internal/pipefile, internal/plan, internal/run/testcases
-internal/cli/benchmark             <- topology, node, node/api, node/bench
+sim                                <- sim/internal/simmodel, internal/connector/kinds, consensus, consensus/state, topology, stream, node, node/api, node/internal/links, node/internal/runner, node/spec, sim/internal/draw, sim/internal/fault, sim/internal/check, sim/internal/load, internal/plan
+sim/internal/simpage               <- sim/internal/simmodel, node/api, internal/page, sim, sim/internal/check
+sim/simcmd                <- topology, node, node/api, node/spec, sim, sim/internal/check, sim/internal/simmodel, sim/internal/simmodel/*, sim/internal/simpage, internal/pipefile, internal/plan, internal/run/testcases
+internal/cli/benchmark             <- topology, node, node/api, internal/cli/bench
 internal/cli                       <- topology, internal/cli/*, internal/run, internal/run/*, internal/cluster/runmonitor, internal/assemble/cmdchain, internal/ship, internal/pipefile/casefile, internal/connector, internal/connector/file, internal/connector/kinds, node, node/*, internal/pipefile, internal/plan, internal/plan/rerun, internal/assemble, internal/connector/text
 cmd/weir, cmd/node, cmd/weir-sim   <- internal/cli
 internal/compat                    <-
@@ -187,9 +187,9 @@ const moduleRules = `
 github.com/hashicorp/memberlist    <- gossip
 github.com/hashicorp/raft          <- consensus, consensus/internal/logstore, consensus/internal/raftnode
 github.com/hashicorp/go-hclog      <- consensus
-go.etcd.io/bbolt                   <- consensus/internal/logstore, node/dead, internal/connector/filetable
+go.etcd.io/bbolt                   <- consensus/internal/logstore, internal/dead, internal/connector/filetable
 github.com/cockroachdb/pebble      <- internal/state/store
-github.com/quic-go/quic-go         <- stream/mux, node/bench, bench/links
+github.com/quic-go/quic-go         <- stream/mux, internal/cli/bench, bench/links
 github.com/klauspost/compress      <- internal/backupfile, stream/internal/linkio, internal/worker/endpoint, internal/connector/*, bench/links
 github.com/parquet-go/parquet-go   <- internal/connector/parquet
 github.com/andybalholm/brotli      <- internal/connector/parquet
@@ -207,20 +207,20 @@ mvdan.cc/sh                        <- internal/base/glob, internal/base/shellcmd
 github.com/bmatcuk/doublestar      <- internal/base/glob
 github.com/pelletier/go-toml       <- internal/project, packaging
 golang.org/x/text                  <- internal/project, internal/configkey, internal/connector/csv, internal/connector/text, internal/connector/filetable
-github.com/spf13/cobra             <- internal/cli, internal/cli/simcmd
+github.com/spf13/cobra             <- internal/cli, sim/simcmd
 github.com/spf13/pflag             <- internal/cli
-github.com/minio/minio-go          <- node/servertest, node/servertest/s3cat
+github.com/minio/minio-go          <- internal/servertest, internal/servertest/s3cat
 github.com/aws/aws-sdk-go-v2       <- internal/connector/s3
 github.com/aws/smithy-go           <- internal/connector/s3
-github.com/twmb/franz-go           <- internal/connector/kafka, node/servertest, node/servertest/kfake, bench/nexmark
+github.com/twmb/franz-go           <- internal/connector/kafka, internal/servertest, internal/servertest/kfake, bench/nexmark
 github.com/jackc/pgx               <- internal/connector/postgres, bench/queues
-github.com/redis/rueidis           <- internal/connector/redis, node/servertest
+github.com/redis/rueidis           <- internal/connector/redis, internal/servertest
 modernc.org/sqlite                 <- internal/connector/sqlite
 github.com/google/btree            <- consensus/state
-github.com/zeebo/xxh3              <- internal/record/document, internal/record/tableslice, stream/internal/*, internal/worker/docmerge, internal/ship/largefile, consensus/state, stream, stream/wire, internal/assemble, node, node/runner, node/worker, internal/connector/*, internal/run/ssh, internal/state/upsertcheck, internal/step, internal/step/dedupe
+github.com/zeebo/xxh3              <- internal/record/document, internal/record/tableslice, stream/internal/*, internal/worker/docmerge, internal/ship/largefile, consensus/state, stream, stream/wire, internal/assemble, node, node/internal/runner, internal/worker, internal/connector/*, internal/run/ssh, internal/state/upsertcheck, internal/step, internal/step/dedupe
 github.com/tidwall/gjson           <- stream, internal/expr/urltemplate, internal/base/jsonl
 github.com/danielgtaylor/huma      <- node/api
-github.com/prometheus              <- node/metrics, node/host, internal/base/platform
+github.com/prometheus              <- node/internal/metrics, node/internal/host, internal/base/platform
 golang.org/x/net                   <- stream/mux, internal/connector/http
 golang.org/x/time                  <- node/api
 golang.org/x/sync                  <- *
@@ -316,7 +316,7 @@ func TestImportRulesForbidKnownEdges(t *testing.T) {
 	rules := parseImportRules(importRules)
 	for from, to := range map[string]string{
 		"topology": "stream", "stream": "stream/mux", "gossip": "consensus", "node/spec": "stream",
-		"node/api": "node", "node": "sim", "sim": "stream/mux", "internal/cli": "stream", "node/worker": "node/tap",
+		"node/api": "node", "node": "sim", "sim": "stream/mux", "internal/cli": "stream", "internal/worker": "node/tap",
 		"internal/base/*": "stream", "internal/connector/*": "node/spec",
 	} {
 		if matchesPackage(rules[from], to) {

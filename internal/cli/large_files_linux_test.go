@@ -13,8 +13,8 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/servertest"
 	"weir/internal/tier"
-	"weir/node/servertest"
 )
 
 // twoProgramsPipeline copies each file twice. While the file "hold" exists, the second program blocks, and leaves a mark.

@@ -9,9 +9,9 @@ import (
 	"path/filepath"
 	"testing"
 
+	"weir/internal/servertest"
 	"weir/internal/tier"
 	"weir/node/api"
-	"weir/node/servertest"
 )
 
 // TestPageShowsVersionsOfCode checks that the page shows the version of a role's code, and warns when its nodes differ.

@@ -20,8 +20,8 @@ import (
 	"weir/internal/run/datadir"
 	"weir/internal/run/session"
 	"weir/node"
-	"weir/node/admin"
 	"weir/node/api"
+	"weir/node/internal/admin"
 )
 
 // newRunCommand returns "weir run", which runs an entire pipeline until its input ends. By default a single node in

@@ -23,6 +23,7 @@ import (
 	"weir/internal/base/terminal"
 	"weir/internal/base/wait"
 	"weir/internal/connector/kinds"
+	"weir/internal/dead"
 	"weir/internal/failure/exitcode"
 	"weir/internal/pipefile"
 	"weir/internal/plan/rerun"
@@ -32,7 +33,6 @@ import (
 	"weir/internal/run/supervisor"
 	"weir/node"
 	"weir/node/api"
-	"weir/node/dead"
 	"weir/topology"
 )
 

@@ -9,8 +9,8 @@ import (
 
 	"github.com/minio/minio-go/v7"
 
+	"weir/internal/servertest"
 	"weir/internal/tier"
-	"weir/node/servertest"
 )
 
 const largeObjectsPipeline = `

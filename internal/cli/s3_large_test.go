@@ -7,8 +7,8 @@ import (
 
 	"github.com/minio/minio-go/v7"
 
+	"weir/internal/servertest"
 	"weir/internal/tier"
-	"weir/node/servertest"
 )
 
 // numberedLines is an endless io.ReaderAt of numbered lines of 128 bytes each.

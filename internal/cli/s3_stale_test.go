@@ -8,8 +8,8 @@ import (
 
 	"github.com/minio/minio-go/v7"
 
+	"weir/internal/servertest"
 	"weir/internal/tier"
-	"weir/node/servertest"
 )
 
 const twoBucketSinksPipeline = `

@@ -18,8 +18,8 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 
+	"weir/internal/servertest"
 	"weir/internal/tier"
-	"weir/node/servertest"
 )
 
 // The testscript files in testdata/script use the command line as a user does, with real nodes in real processes. A

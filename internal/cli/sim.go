@@ -7,8 +7,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"weir/internal/cli/simcmd"
 	"weir/node"
+	"weir/sim/simcmd"
 )
 
 // newSimCommand returns "weir sim", with the flags and conventions that it shares with other subcommands.

@@ -12,12 +12,12 @@ import (
 
 	"github.com/chromedp/chromedp"
 
-	"weir/internal/cli/simpage"
-	"weir/internal/simmodel"
 	"weir/internal/tier"
 	"weir/node/api"
 	"weir/sim"
-	"weir/sim/check"
+	"weir/sim/internal/check"
+	"weir/sim/internal/simmodel"
+	"weir/sim/internal/simpage"
 	"weir/topology"
 )
 

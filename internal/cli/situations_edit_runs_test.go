@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"weir/internal/failure/exitcode"
-	"weir/node/servertest"
+	"weir/internal/servertest"
 )
 
 // This file has the "edits" kind of TestSituations. It runs a generated pipeline several times, with new input and an

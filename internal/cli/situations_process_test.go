@@ -17,8 +17,8 @@ import (
 
 	"weir/internal/base/platform"
 	"weir/internal/run/supervisor"
+	"weir/internal/servertest"
 	"weir/node/api"
-	"weir/node/servertest"
 )
 
 // This file runs the processes of a fault scenario of TestSituations, and logs each step as a line of shell, so that a

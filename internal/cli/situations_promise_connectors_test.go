@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/servertest"
 	"weir/node/api"
-	"weir/node/servertest"
 )
 
 // This file has the taps and sinks of promise scenarios that the connector suites lack.

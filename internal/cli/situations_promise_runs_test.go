@@ -12,8 +12,8 @@ import (
 
 	"weir/internal/cluster/runmonitor"
 	"weir/internal/failure/exitcode"
+	"weir/internal/servertest"
 	"weir/node/api"
-	"weir/node/servertest"
 )
 
 // This file starts and stops the pipeline of a promise scenario, in each run mode.

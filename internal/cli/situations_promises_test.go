@@ -10,8 +10,8 @@ import (
 	"weir/internal/connector"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
+	"weir/internal/servertest"
 	"weir/internal/tier"
-	"weir/node/servertest"
 )
 
 // The kind "promises" of TestSituations checks weir's promises for every pair of features. This file defines the

@@ -17,8 +17,8 @@ import (
 	"weir/internal/configkey"
 	"weir/internal/connector"
 	"weir/internal/pipefile"
+	"weir/internal/servertest"
 	"weir/internal/tier"
-	"weir/node/servertest"
 )
 
 var (

@@ -27,8 +27,8 @@ import (
 	"weir/internal/run/supervisor"
 	"weir/internal/ship"
 	"weir/node"
-	"weir/node/admin"
 	"weir/node/api"
+	"weir/node/internal/admin"
 	"weir/topology"
 )
 

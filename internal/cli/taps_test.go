@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/servertest"
 	"weir/internal/tier"
-	"weir/node/servertest"
 )
 
 // redisDowntime is how long TestRedisTap keeps the server down.

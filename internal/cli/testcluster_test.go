@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/servertest"
 	"weir/node/api"
-	"weir/node/servertest"
 )
 
 // A testCluster is the fixture of most end-to-end tests: a set of real "weir start" processes on this machine, each

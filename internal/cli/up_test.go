@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"weir/internal/failure/exitcode"
+	"weir/internal/servertest"
 	"weir/internal/tier"
 	"weir/node/api"
-	"weir/node/servertest"
 )
 
 // sleepingPipeline runs shells that wait for a sleeping child, so that its nodes have grandchildren.

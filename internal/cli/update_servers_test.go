@@ -5,8 +5,8 @@ import (
 	"os/exec"
 	"testing"
 
+	"weir/internal/servertest"
 	"weir/internal/tier"
-	"weir/node/servertest"
 )
 
 // updateScriptPrelude defines the commands of a script that checks updates. "pipeline TAP SINK" writes a pipeline that multiplies

@@ -10,8 +10,8 @@ import (
 	"testing"
 
 	"weir/internal/failure/exitcode"
+	"weir/internal/servertest"
 	"weir/internal/tier"
-	"weir/node/servertest"
 )
 
 // A month has monthNights nights, and the previous release runs the first previousNights of them.

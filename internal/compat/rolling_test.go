@@ -15,9 +15,9 @@ import (
 	"time"
 
 	"weir/consensus/state"
+	"weir/internal/servertest"
 	"weir/internal/tier"
 	"weir/node/api"
-	"weir/node/servertest"
 )
 
 // releasesEnv is the environment variable that may name a directory with the binaries of the releases, such as

@@ -6,8 +6,8 @@ import (
 	"path/filepath"
 	"testing"
 
+	"weir/internal/servertest"
 	"weir/internal/tier"
-	"weir/node/servertest"
 )
 
 // TestStoredPositions finishes runs of earlier releases whose taps read from servers, and so checks the stored

@@ -15,9 +15,9 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/dead"
+	"weir/internal/servertest"
 	"weir/internal/tier"
-	"weir/node/dead"
-	"weir/node/servertest"
 )
 
 // The fixtures in testdata/stored are the files that an earlier release left behind when it was killed. The tests

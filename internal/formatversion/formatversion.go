@@ -5,15 +5,15 @@
 //	release  first stored                          code that reads what was stored before
 //	0.1.0    data directory, Raft log, journals
 //	0.2.0    jobs and tokens
-//	0.3.0    backups, read histories               consensus/state (feature version 0), node/whole (no checksums)
+//	0.3.0    backups, read histories               consensus/state (feature version 0), internal/whole (no checksums)
 //	0.4.0    keyed stores, backlogs, schedules     connector/file/read/legacy_json.go, connector/postgres (short positions)
-//	0.5.0    stored plans and responses            plan/rerun/unfinished.go (hashes of plans), node/runner/sink_file.go
-//	0.6.0    file references                       node/worker/remember_request_key.go (keys of responses)
+//	0.5.0    stored plans and responses            plan/rerun/unfinished.go (hashes of plans), node/internal/runner/sink_file.go
+//	0.6.0    file references                       internal/worker/remember_request_key.go (keys of responses)
 //	0.7.0    tables of files, full backups         connector/file/write/name_claims_legacy.go
-//	0.8.0    marked documents                      stream/journal_replay.go, node/runner/inject.go (no marks)
+//	0.8.0    marked documents                      stream/journal_replay.go, node/internal/runner/inject.go (no marks)
 //	0.9.0    patched histories                     base/delta, whose small files keep the earlier form
 //	0.10.0   provenance                            plan/rerun/findings.go (results without one)
-//	0.11.0   slices, {input} and publications      plan/rerun/edits.go (versions of roles), node/dead/replaced.go
+//	0.11.0   slices, {input} and publications      plan/rerun/edits.go (versions of roles), internal/dead/replaced.go
 //	0.12.0   what roles have read                  plan/rerun/edits.go and run/datadir/responses_reads.go (mentioned files)
 //	         stamps of published files             connector/file/write (legacyStamp, MigrateWithheld)
 //

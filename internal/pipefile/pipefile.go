@@ -34,8 +34,8 @@ import (
 	"weir/internal/pipefile/roleversion"
 	"weir/internal/step"
 	"weir/internal/step/window"
+	"weir/internal/worker"
 	"weir/internal/worker/function"
-	"weir/node/worker"
 	"weir/topology"
 )
 

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"weir/internal/configkey"
-	"weir/node/worker"
+	"weir/internal/worker"
 )
 
 const (

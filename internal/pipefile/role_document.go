@@ -2,7 +2,7 @@ package pipefile
 
 import (
 	"weir/internal/configkey"
-	"weir/node/worker"
+	"weir/internal/worker"
 	"weir/topology"
 )
 

@@ -4,8 +4,8 @@ import (
 	"cmp"
 
 	"weir/internal/configkey"
+	"weir/internal/worker"
 	"weir/internal/worker/function"
-	"weir/node/worker"
 	"weir/topology"
 )
 

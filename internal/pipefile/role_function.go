@@ -11,8 +11,8 @@ import (
 
 	"weir/internal/configkey"
 	"weir/internal/connector/program"
+	"weir/internal/worker"
 	"weir/internal/worker/function"
-	"weir/node/worker"
 	"weir/topology"
 )
 

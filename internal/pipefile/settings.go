@@ -19,7 +19,7 @@ import (
 	"weir/internal/base/shellcmd"
 	"weir/internal/configkey"
 	"weir/internal/step"
-	"weir/node/worker"
+	"weir/internal/worker"
 	"weir/topology"
 )
 

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"weir/internal/pipefile"
-	"weir/node/worker"
+	"weir/internal/worker"
 	"weir/stream"
 	"weir/topology"
 )

@@ -8,7 +8,7 @@ import (
 	"weir/internal/connector"
 	"weir/internal/pipefile"
 	"weir/internal/responsecache"
-	"weir/node/worker"
+	"weir/internal/worker"
 	"weir/stream"
 	"weir/topology"
 )

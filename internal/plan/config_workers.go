@@ -10,7 +10,7 @@ import (
 	"weir/internal/failure/breaker"
 	"weir/internal/pipefile"
 	"weir/internal/step"
-	"weir/node/worker"
+	"weir/internal/worker"
 	"weir/stream"
 	"weir/topology"
 )

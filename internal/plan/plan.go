@@ -27,12 +27,12 @@
 //     each record on only one of its edges.
 //   - consensus/state decides which edges must drain after an edit, and which roles a job or a restore from a backup
 //     affects.
-//   - node/runner decides when a role has drained, when its input has ended, and where replayed records enter.
+//   - node/internal/runner decides when a role has drained, when its input has ended, and where replayed records enter.
 //   - node/internal/quiesce decides which roles may halt without draining.
 //   - internal/assemble and internal/state/shardhost find the partitions and nodes that feed a stateful step.
-//   - node/admin, node/report and node/why describe edits, status and bottlenecks.
+//   - node/internal/admin, node/internal/report and node/internal/why describe edits, status and bottlenecks.
 //
-// In addition, the packages below internal/run and internal/simmodel draw their own conclusions from Plan.Upstream and
+// In addition, the packages below internal/run and sim/internal/simmodel draw their own conclusions from Plan.Upstream and
 // Plan.Downstream.
 package plan
 

@@ -9,9 +9,9 @@ import (
 
 	"weir/internal/connector/parquet"
 	"weir/internal/record/tableslice"
+	"weir/internal/worker"
 	"weir/internal/worker/callfilter"
 	"weir/internal/worker/function"
-	"weir/node/worker"
 	"weir/stream"
 	"weir/topology"
 )

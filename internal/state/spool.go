@@ -5,7 +5,7 @@ import "weir/stream"
 // NewSpoolRole implements Role, the interface to the stored state of a pipeline's role, with spool files. These files
 // hold the role's input and results on its own node. Unlike state in shards, they cannot move to another node.
 //
-// Package node/whole creates the two ends of a spool as a pair: a sink that collects the input, and a tap that reads the
+// Package internal/whole creates the two ends of a spool as a pair: a sink that collects the input, and a tap that reads the
 // result. in must write to the sink of such a pair, and tap must be the tap of the same pair. Either may be wrapped.
 func NewSpoolRole(in Input, tap stream.WholeTap) Role {
 	if tap, ok := tap.(stream.SpoolTap); ok {

@@ -1,6 +1,6 @@
 package api
 
-import "weir/node/dead"
+import "weir/internal/dead"
 
 // Pick is a filter that selects dead letters, the records that failed permanently and were stored for inspection or
 // replay.

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"weir/internal/connector/store/storetest"
-	"weir/node/servertest"
+	"weir/internal/servertest"
 	"weir/stream"
 )
 

@@ -16,11 +16,11 @@ import (
 	"sync/atomic"
 	"syscall"
 
+	"weir/internal/base/pipes"
 	"weir/internal/base/wait"
 	"weir/internal/connector/text"
-	"weir/node/pipes"
+	"weir/internal/worker"
 	"weir/node/tap"
-	"weir/node/worker"
 	"weir/stream"
 )
 

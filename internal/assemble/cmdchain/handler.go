@@ -12,8 +12,8 @@ import (
 	"sync"
 	"time"
 
+	"weir/internal/base/pipes"
 	"weir/internal/connector/text"
-	"weir/node/pipes"
 	"weir/stream"
 )
 

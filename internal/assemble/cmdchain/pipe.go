@@ -15,8 +15,8 @@ import (
 	"syscall"
 	"time"
 
+	"weir/internal/base/pipes"
 	"weir/internal/base/platform"
-	"weir/node/pipes"
 )
 
 // pipeMode describes how a step uses its end of a pipe.

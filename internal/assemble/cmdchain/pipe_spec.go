@@ -9,7 +9,7 @@ import (
 	"os"
 	"strings"
 
-	"weir/node/worker"
+	"weir/internal/worker"
 	"weir/stream"
 )
 

@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"weir/node/worker"
+	"weir/internal/worker"
 )
 
 func TestScriptWithoutShebangFallsBackToShell(t *testing.T) {

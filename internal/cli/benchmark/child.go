@@ -17,11 +17,11 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"weir/internal/base/platform"
+	"weir/internal/cli/bench"
 	"weir/internal/cli/benchharness"
 	"weir/internal/failure/exitcode"
 	"weir/node"
 	"weir/node/api"
-	"weir/node/bench"
 	"weir/topology"
 )
 

@@ -9,8 +9,8 @@ import (
 
 	"weir/internal/connector/parquet"
 	"weir/internal/connector/text"
+	"weir/internal/dead"
 	"weir/internal/record/tableslice"
-	"weir/node/dead"
 )
 
 const (

@@ -14,8 +14,8 @@ import (
 
 	"weir/internal/connector/store"
 	"weir/internal/connector/store/storetest"
+	"weir/internal/servertest"
 	"weir/internal/tier"
-	"weir/node/servertest"
 	"weir/stream"
 )
 

@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"weir/node/servertest"
+	"weir/internal/servertest"
 )
 
 // apacheAdmin implements brokerAdmin for Apache Kafka. The broker applies changes asynchronously, so the methods wait for them.

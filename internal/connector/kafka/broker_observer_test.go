@@ -12,8 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"weir/internal/failure/exitcode"
+	"weir/internal/servertest"
 	"weir/internal/tier"
-	"weir/node/servertest"
 	"weir/stream"
 )
 

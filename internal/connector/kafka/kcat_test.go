@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"weir/internal/servertest"
 	"weir/internal/tier"
-	"weir/node/servertest"
 	"weir/topology"
 )
 

@@ -3,8 +3,8 @@ package postgres
 import (
 	"testing"
 
+	"weir/internal/servertest"
 	"weir/internal/tier"
-	"weir/node/servertest"
 )
 
 func TestCountRows(t *testing.T) {

@@ -17,8 +17,8 @@ import (
 
 	"weir/internal/connector/store"
 	"weir/internal/connector/table"
+	"weir/internal/servertest"
 	"weir/internal/tier"
-	"weir/node/servertest"
 	"weir/stream"
 )
 

@@ -11,8 +11,8 @@ import (
 
 	"weir/internal/connector/store/storetest"
 	"weir/internal/connector/table"
+	"weir/internal/servertest"
 	"weir/internal/tier"
-	"weir/node/servertest"
 	"weir/stream"
 )
 

@@ -9,8 +9,8 @@ import (
 
 	"weir/internal/connector"
 	"weir/internal/connector/parquet"
+	"weir/internal/servertest"
 	"weir/internal/tier"
-	"weir/node/servertest"
 )
 
 // Each value of a table must fit the Parquet type that its column is given.

@@ -7,7 +7,7 @@ import (
 	"weir/internal/base/shellcmd"
 	"weir/internal/configkey"
 	"weir/internal/connector"
-	"weir/node/worker"
+	"weir/internal/worker"
 	"weir/stream"
 )
 

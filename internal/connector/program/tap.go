@@ -12,10 +12,10 @@ import (
 	"os"
 	"time"
 
+	"weir/internal/base/pipes"
 	"weir/internal/base/wait"
 	"weir/internal/connector"
 	"weir/internal/connector/text"
-	"weir/node/pipes"
 	"weir/stream"
 )
 

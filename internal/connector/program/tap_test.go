@@ -17,7 +17,7 @@ import (
 	"weir/internal/connector/taptest"
 	"weir/internal/connector/text"
 	"weir/internal/tier"
-	"weir/node/worker"
+	"weir/internal/worker"
 	"weir/stream"
 )
 

@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"weir/internal/connector/store/storetest"
+	"weir/internal/servertest"
 	"weir/internal/tier"
-	"weir/node/servertest"
 	"weir/stream"
 )
 

@@ -17,8 +17,8 @@ import (
 	"weir/internal/connector/badinput"
 	"weir/internal/connector/taptest"
 	"weir/internal/connector/text"
+	"weir/internal/servertest"
 	"weir/internal/tier"
-	"weir/node/servertest"
 	"weir/stream"
 )
 

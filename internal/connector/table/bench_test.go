@@ -8,7 +8,7 @@ import (
 
 	"weir/internal/connector/store/storetest"
 	"weir/internal/record/replayorder"
-	"weir/node/servertest"
+	"weir/internal/servertest"
 	"weir/node/sink"
 	"weir/stream"
 )

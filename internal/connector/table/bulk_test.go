@@ -11,8 +11,8 @@ import (
 
 	"weir/internal/connector/postgres"
 	"weir/internal/connector/table"
+	"weir/internal/servertest"
 	"weir/internal/tier"
-	"weir/node/servertest"
 	"weir/node/sink"
 	"weir/stream"
 )

@@ -9,8 +9,8 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"weir/internal/connector/store/storetest"
+	"weir/internal/servertest"
 	"weir/internal/tier"
-	"weir/node/servertest"
 	"weir/node/sink"
 	"weir/stream"
 )

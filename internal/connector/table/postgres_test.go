@@ -13,8 +13,8 @@ import (
 	"weir/internal/connector/postgres"
 	"weir/internal/connector/store/storetest"
 	"weir/internal/failure/exitcode"
+	"weir/internal/servertest"
 	"weir/internal/tier"
-	"weir/node/servertest"
 	"weir/node/sink"
 	"weir/stream"
 )

@@ -15,8 +15,8 @@ import (
 	_ "github.com/jackc/pgx/v5/stdlib"
 
 	"weir/internal/connector/store/storetest"
+	"weir/internal/servertest"
 	"weir/internal/tier"
-	"weir/node/servertest"
 	"weir/node/sink"
 	"weir/stream"
 )

@@ -11,8 +11,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"weir/internal/base/pipes"
 	"weir/internal/base/platform"
-	"weir/node/pipes"
 	"weir/stream"
 )
 

@@ -15,9 +15,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"weir/internal/base/pipes"
 	"weir/internal/connector/taptest"
 	"weir/internal/tier"
-	"weir/node/pipes"
 	"weir/stream"
 )
 

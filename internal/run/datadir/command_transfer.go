@@ -22,10 +22,10 @@ import (
 	"weir/internal/base/glob"
 	"weir/internal/cluster/callerdir"
 	"weir/internal/cluster/positionfile"
+	"weir/internal/dead"
 	"weir/internal/failure/exitcode"
 	"weir/internal/failure/reasoncode"
 	"weir/internal/plan"
-	"weir/node/dead"
 )
 
 // roleStateDirs lists the directories of a node in which taps and sinks keep their files, under PIPELINE/ROLE.

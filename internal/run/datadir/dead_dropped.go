@@ -10,8 +10,8 @@ import (
 	"path/filepath"
 
 	"weir/internal/base/atomicfile"
+	"weir/internal/dead"
 	"weir/node/api"
-	"weir/node/dead"
 )
 
 // droppedLinesFile holds the number of lines in the dead letters that the user has dropped, by role, as JSON.

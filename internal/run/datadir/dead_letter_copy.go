@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 
 	"weir/internal/base/atomicfile"
-	"weir/node/dead"
+	"weir/internal/dead"
 )
 
 // copyDeadLetter copies a dead letter to another store, together with any file that the first store keeps for it.

@@ -10,9 +10,9 @@ import (
 
 	"weir/internal/base/glob"
 	"weir/internal/connector/deadrow"
+	"weir/internal/dead"
 	"weir/internal/failure/exitcode"
 	"weir/node/api"
-	"weir/node/dead"
 	"weir/stream"
 )
 

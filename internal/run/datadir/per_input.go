@@ -14,8 +14,8 @@ import (
 	"weir/internal/connector/fileseries"
 	"weir/internal/connector/filetable"
 	"weir/internal/connector/kinds"
+	"weir/internal/dead"
 	"weir/internal/plan/rerun"
-	"weir/node/dead"
 )
 
 // checkPerInputOutputs is CheckNamedOutputs for a sink with {input}. An output is stale if its input has since been published

@@ -16,11 +16,11 @@ import (
 	"weir/internal/connector"
 	"weir/internal/connector/filetable"
 	"weir/internal/connector/kinds"
+	"weir/internal/dead"
 	"weir/internal/failure/exitcode"
 	"weir/internal/state/cachestore"
 	"weir/internal/state/upsertcheck"
 	"weir/node/api"
-	"weir/node/dead"
 )
 
 // resetMarkerFile exists while a reset is in progress. A reset implements --from-start: it deletes what earlier runs

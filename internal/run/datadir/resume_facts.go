@@ -19,10 +19,10 @@ import (
 	"weir/internal/cluster/positionfile"
 	"weir/internal/connector"
 	"weir/internal/connector/kinds"
+	"weir/internal/dead"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
 	"weir/internal/plan/rerun"
-	"weir/node/dead"
 )
 
 // inspectionTimeout limits the inspection of one role, which may read changed files or wait for an object store. Input

@@ -9,7 +9,7 @@ import (
 	"weir/internal/assemble/cmdchain"
 	"weir/internal/base/shellcmd"
 	"weir/internal/run"
-	"weir/node/worker"
+	"weir/internal/worker"
 )
 
 // CommandLine holds the commands given to `weir pipe`, and the flags that override how they run.

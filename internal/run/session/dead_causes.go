@@ -5,9 +5,9 @@ import (
 	"maps"
 	"slices"
 
+	"weir/internal/dead"
 	"weir/internal/failure/deadreason"
 	"weir/internal/run/datadir"
-	"weir/node/dead"
 )
 
 // CauseCount is the number of a role's dead letters that have the same cause.

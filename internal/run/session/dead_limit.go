@@ -8,11 +8,11 @@ import (
 	"slices"
 
 	"weir/internal/cluster/runmonitor"
+	"weir/internal/dead"
 	"weir/internal/failure/exitcode"
 	"weir/internal/plan"
 	"weir/internal/run/datadir"
 	"weir/node/api"
-	"weir/node/dead"
 	"weir/topology"
 )
 
@@ -22,7 +22,7 @@ import (
 //
 // --max-dead also stops a run early, once a status shows that this run alone has exceeded it. The run drains as it does after
 // Ctrl-C, so the calls in flight are finished, and the next run resumes in the same way. Between two polls, each node that the
-// run has started enforces the limit for itself (node/runner/dead_limit.go).
+// run has started enforces the limit for itself (node/internal/runner/dead_limit.go).
 
 // deadTotal counts what is missing from the output.
 type deadTotal struct {

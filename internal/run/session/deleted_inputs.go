@@ -3,11 +3,11 @@ package session
 import (
 	"slices"
 
+	"weir/internal/dead"
 	"weir/internal/plan/rerun"
 	"weir/internal/record/fileref"
 	"weir/internal/run/datadir"
 	"weir/node/api"
-	"weir/node/dead"
 )
 
 // settleDeletedInputs carries out the verdict on the deleted files that have outputs of their own. The dead letters go first,

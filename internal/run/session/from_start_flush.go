@@ -19,8 +19,8 @@ import (
 	"weir/internal/run"
 	"weir/internal/state/cachestore"
 	"weir/node"
-	"weir/node/admin"
 	"weir/node/api"
+	"weir/node/internal/admin"
 	"weir/topology"
 )
 

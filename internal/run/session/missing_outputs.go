@@ -10,12 +10,12 @@ import (
 	"weir/internal/connector"
 	"weir/internal/connector/filetable"
 	"weir/internal/connector/kinds"
+	"weir/internal/dead"
 	"weir/internal/failure/exitcode"
 	"weir/internal/plan/rerun"
 	"weir/internal/record/fileref"
 	"weir/internal/run/datadir"
 	"weir/node/api"
-	"weir/node/dead"
 )
 
 // namingSinksOf returns the sinks downstream of a tap that store each record as a file or an object, or have {input}.

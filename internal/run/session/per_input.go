@@ -15,11 +15,11 @@ import (
 	"weir/internal/configkey"
 	"weir/internal/connector"
 	"weir/internal/connector/filetable"
+	"weir/internal/dead"
 	"weir/internal/failure/exitcode"
 	"weir/internal/plan/rerun"
 	"weir/internal/run/datadir"
 	"weir/node/api"
-	"weir/node/dead"
 )
 
 // letterOfFile is a dead letter with its input. The input is the zero value unless the tap has a sink with {input}.

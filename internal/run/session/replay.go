@@ -12,13 +12,13 @@ import (
 
 	"weir/internal/base/wait"
 	"weir/internal/connector"
+	"weir/internal/dead"
 	"weir/internal/failure/exitcode"
 	"weir/internal/plan"
 	"weir/internal/plan/rerun"
 	"weir/internal/run"
 	"weir/internal/run/datadir"
 	"weir/node/api"
-	"weir/node/dead"
 )
 
 // deadLetterReplay implements --replay-dead. Once all nodes are running, it sends the dead letters that earlier runs

@@ -3,9 +3,9 @@ package session
 import (
 	"slices"
 
+	"weir/internal/dead"
 	"weir/internal/run/datadir"
-	"weir/node/dead"
-	"weir/node/letters"
+	"weir/node/internal/letters"
 	"weir/topology"
 )
 

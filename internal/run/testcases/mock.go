@@ -14,10 +14,10 @@ import (
 	"weir/internal/expr/urltemplate"
 	"weir/internal/plan"
 	"weir/internal/step"
+	"weir/internal/worker"
 	"weir/internal/worker/callfilter"
 	"weir/internal/worker/endpoint"
 	"weir/node"
-	"weir/node/worker"
 	"weir/stream"
 	"weir/topology"
 )

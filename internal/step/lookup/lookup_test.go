@@ -21,8 +21,8 @@ import (
 	"weir/internal/connector/postgres"
 	"weir/internal/connector/sqlite"
 	"weir/internal/expr/jq"
+	"weir/internal/servertest"
 	"weir/internal/tier"
-	"weir/node/servertest"
 	"weir/stream"
 )
 

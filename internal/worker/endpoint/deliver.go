@@ -12,7 +12,7 @@ import (
 	"weir/internal/base/fieldpath"
 	"weir/internal/failure/breaker"
 	"weir/internal/record/document"
-	"weir/node/post"
+	"weir/internal/worker/post"
 	"weir/stream"
 )
 

@@ -31,7 +31,7 @@ import (
 	"weir/internal/expr/urltemplate"
 	"weir/internal/failure/breaker"
 	"weir/internal/failure/health"
-	"weir/node/post"
+	"weir/internal/worker/post"
 	"weir/stream"
 )
 

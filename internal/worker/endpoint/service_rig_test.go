@@ -20,7 +20,7 @@ import (
 	"weir/internal/base/wait"
 	httpconnector "weir/internal/connector/http"
 	"weir/internal/failure/breaker"
-	"weir/node/worker"
+	"weir/internal/worker"
 	"weir/stream"
 	"weir/topology"
 )

@@ -10,7 +10,7 @@ import (
 
 	"weir/internal/expr/urltemplate"
 	"weir/internal/failure/breaker"
-	"weir/node/post"
+	"weir/internal/worker/post"
 	"weir/stream"
 )
 

@@ -18,11 +18,11 @@ import (
 	"sync/atomic"
 	"time"
 
+	"weir/internal/base/pipes"
 	"weir/internal/base/wait"
 	"weir/internal/record/takeover"
 	"weir/internal/worker/calls"
 	"weir/internal/worker/proc"
-	"weir/node/pipes"
 	"weir/stream"
 )
 

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"weir/internal/base/pipereader"
+	"weir/internal/base/pipes"
 	"weir/internal/base/wait"
-	"weir/node/pipes"
 	"weir/stream"
 )
 

@@ -9,8 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"weir/internal/base/pipereader"
+	"weir/internal/base/pipes"
 	"weir/internal/failure/health"
-	"weir/node/pipes"
 )
 
 // WatchedPipe is a program's stdin pipe, of which we keep both ends open. After the process has exited, the bytes left

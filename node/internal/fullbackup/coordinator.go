@@ -15,10 +15,10 @@ import (
 	"weir/consensus/state"
 	"weir/internal/backupfile"
 	"weir/internal/base/wait"
-	"weir/internal/cluster/proposal"
 	"weir/node/api"
+	"weir/node/internal/proposal"
 	"weir/node/internal/quiesce"
-	"weir/node/runner"
+	"weir/node/internal/runner"
 	"weir/topology"
 )
 

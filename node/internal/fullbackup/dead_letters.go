@@ -11,8 +11,8 @@ import (
 
 	"weir/internal/backupfile"
 	"weir/internal/base/atomicfile"
+	"weir/internal/dead"
 	"weir/internal/record/fileref"
-	"weir/node/dead"
 	"weir/topology"
 )
 

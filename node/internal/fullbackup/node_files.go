@@ -20,7 +20,7 @@ import (
 	"weir/internal/backupfile"
 	"weir/internal/connector"
 	"weir/internal/connector/filetable"
-	"weir/node/runner"
+	"weir/node/internal/runner"
 	"weir/topology"
 )
 

@@ -23,7 +23,7 @@ import (
 	"weir/internal/connector"
 	"weir/internal/connector/filetable"
 	"weir/internal/failure/exitcode"
-	"weir/node/runner"
+	"weir/node/internal/runner"
 	"weir/topology"
 )
 

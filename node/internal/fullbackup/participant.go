@@ -10,10 +10,10 @@ import (
 	"slices"
 
 	"weir/internal/backupfile"
+	"weir/internal/dead"
 	"weir/internal/state/store"
-	"weir/node/dead"
 	"weir/node/internal/quiesce"
-	"weir/node/runner"
+	"weir/node/internal/runner"
 )
 
 // participant is what one backup holds on one node.

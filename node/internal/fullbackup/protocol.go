@@ -10,7 +10,7 @@ import (
 	"weir/consensus/state"
 	"weir/internal/backupfile"
 	"weir/node/internal/quiesce"
-	"weir/node/runner"
+	"weir/node/internal/runner"
 	"weir/stream/wire"
 	"weir/topology"
 )

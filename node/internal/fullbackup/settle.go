@@ -6,7 +6,7 @@ import (
 
 	"weir/consensus/state"
 	"weir/node/api"
-	"weir/node/runner"
+	"weir/node/internal/runner"
 	"weir/stream"
 	"weir/stream/wire"
 	"weir/topology"

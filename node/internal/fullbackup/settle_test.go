@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"weir/consensus/state"
-	"weir/node/runner"
+	"weir/node/internal/runner"
 	"weir/topology"
 )
 

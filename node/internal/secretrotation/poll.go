@@ -7,7 +7,7 @@ import (
 
 	"weir/consensus/state"
 	"weir/gossip"
-	"weir/node/peers"
+	"weir/node/internal/peers"
 	"weir/topology"
 )
 

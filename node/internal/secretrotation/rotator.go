@@ -28,7 +28,7 @@ import (
 	"weir/consensus/state"
 	"weir/gossip"
 	"weir/internal/base/wait"
-	"weir/node/peers"
+	"weir/node/internal/peers"
 	"weir/stream/mux"
 	"weir/topology"
 )

@@ -8,9 +8,9 @@ import (
 
 	"weir/consensus/state"
 	"weir/gossip"
-	"weir/internal/cluster/proposal"
 	"weir/internal/cluster/secretfile"
 	"weir/node/api"
+	"weir/node/internal/proposal"
 	"weir/stream/mux"
 )
 

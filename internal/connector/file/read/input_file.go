@@ -7,8 +7,8 @@ import (
 	"os"
 	"syscall"
 
+	"weir/internal/base/pipes"
 	"weir/internal/connector/text"
-	"weir/node/pipes"
 )
 
 // openUndecoded opens a file or an object without decoding it. objects presents the contents of an object store, such as

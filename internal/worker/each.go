@@ -1,0 +1,171 @@
+package worker
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"strconv"
+	"time"
+
+	"weir/internal/base/pipes"
+	"weir/internal/base/wait"
+	"weir/internal/ship/largefile"
+	"weir/internal/worker/calls"
+	"weir/internal/worker/proc"
+	"weir/stream"
+)
+
+// DeadlineEach is the default for how long a program in mode each, which runs one process per record, may go without
+// reading or printing a byte. It is generous, because it is meant to kill programs that hang, not those that are slow.
+const DeadlineEach = 10 * time.Minute
+
+// headerJob is the header that names the job to which a record belongs. It duplicates job.HeaderJob.
+const headerJob = "weir-job"
+
+func belongsToJob(r stream.Record) bool { return r.Header[headerJob] != "" }
+
+// handle implements mode each: it starts a process for one record, feeds it the body, and emits what it prints. If a
+// block of several lines fails permanently, it is bisected so that only the bad lines become dead letters.
+func (p *program) handle(ctx context.Context, r stream.Record, em stream.Emitter) error {
+	if err := wait.Acquire(ctx, p.processSlots); err != nil {
+		return err
+	}
+	releaseSlot := func() { <-p.processSlots } // called before Emit, which may block, so that another process can run
+	// stream.Sleep fails, even for a zero duration, if the role has halted. That may have happened during the wait above.
+	if err := stream.Sleep(ctx, 0); err != nil {
+		releaseSlot()
+		return err
+	}
+	out := p.stdoutBuffers.Get().(*stdoutBuffer)
+	defer p.recycle(out)
+	stderr := proc.StderrLines{Limit: p.maxPrintedBytes(&r)}
+	err := p.runProcess(ctx, &r, r.Body, p.Deadline, out, &stderr)
+	if lines := bytes.Count(r.Body, newline) + 1; lines > 1 && !r.IsIndivisible() && p.isPermanentFailure(ctx, err, r.Attempt) {
+		b := bisector{prog: p, record: &r, em: em, stdout: out, stderr: &stderr}
+		err = b.run(ctx, err, lines, releaseSlot)
+	} else {
+		releaseSlot()
+		switch {
+		case err != nil && len(stderr.Text) > 0:
+			err = stderrError{err, stderr.Text}
+		case err != nil:
+		case r.IsFile(): // even an empty file is emitted
+			err = em.Emit(ctx, stream.Out{Body: out.buf, Key: r.Key, Header: r.Header})
+		default:
+			err = p.emitLines(ctx, out.buf, &r, em)
+		}
+	}
+	if err != nil {
+		return err
+	}
+	return p.EmitStderr(ctx, &stderr, &r, em)
+}
+
+// recycle returns a buffer to the pool, unless it has grown too large.
+func (p *program) recycle(out *stdoutBuffer) {
+	if out.resetForReuse(p.maxBlockBytes) {
+		p.stdoutBuffers.Put(out)
+	}
+}
+
+// stderrError is a failure together with the program's stderr lines. If the failed record is a chunk of a larger block,
+// package stream sends the lines to port err, as it would for the entire block.
+type stderrError struct {
+	error
+	lines []byte
+}
+
+func (e stderrError) Unwrap() error       { return e.error }
+func (e stderrError) StderrLines() []byte { return e.lines }
+
+// runInSlot runs one process to completion on body, which is r's body or a slice of it. It leaves the process's output
+// in out, and its stderr lines in stderr. slot is the value of WEIR_SLOT.
+func (p *program) runInSlot(ctx context.Context, slot int, r *stream.Record, body []byte, deadline time.Duration, out *stdoutBuffer, stderr *proc.StderrLines) error {
+	ctx, kill := context.WithCancelCause(ctx)
+	defer kill(nil)
+	tail := p.stderrTails.Get().(*proc.Tail)
+	defer p.stderrTails.Put(tail)
+	tail.Prepare(p.StderrLog, stderr.Add)
+	tail.File = fileNameOf(r)
+
+	// The enlargement of pipe buffers is limited across processes. The lease is the permission for this one.
+	out.lease = pipes.Take()
+	defer out.lease.Release()
+	in := &stdinWriter{body: body, omitNewline: r.IsFile(), lease: out.lease}
+	cmd := p.NewProcess(ctx, slot)
+	cmd.Env = append(appendHeaderEnv(p.Env, r.Header), "WEIR_ATTEMPT="+strconv.Itoa(r.Attempt))
+	cmd.KillDescendants = belongsToJob(*r)
+	// With a single attempt, a record must not be run on another node once work on it may have begun. For a file or a job,
+	// the headers in the environment are enough for the program to begin, even if it never reads stdin.
+	cmd.MayHaveStartedWork = p.Attempts == 1 && (r.IsFile() || belongsToJob(*r))
+	cmd.Stdin = in
+	cmd.Stdout = out
+	cmd.Stderr = tail
+	out.prepare(p.maxPrintedBytes(r), cmd.Tree.Kill)
+	if err := out.files.attach(ctx, cmd, out); err != nil {
+		return err
+	}
+
+	_, isFed := cmd.Stdin.(io.WriterTo)
+	cmd.WatchesStdin = cmd.WatchesStdin || isFed && p.Attempts == 1
+	if err := cmd.Start(); err != nil {
+		return err
+	}
+	// Count each line, or the file, as one call in the role's statistics. A run on a slice of the body is part of a
+	// bisection, so its calls count as repeats.
+	p.calls.Add(r, calls.Needed(r, body), len(body) < len(r.Body))
+	if tail.File != "" {
+		defer largefile.ScopeOf(ctx).MarkRunning(tail.File)()
+	}
+	var cpu *cpuProgress
+	if p.hasDefaultDeadline && (r.IsFile() || out.files != nil) {
+		cpu = newCPUProgress(cmd.Tree.Usage)
+	}
+	stop := cmd.StartWatchdog(deadline, func() int64 {
+		return in.bytesConsumed() + out.bytesRead.Load() + tail.BytesRead.Load() + out.files.progress(cmd) + cpu.sample()
+	}, kill)
+	err := cmd.Wait(ctx)
+	stop()
+	tail.Flush()
+	if p.ExitedOK(cmd.ProcessState) || out.overflowed {
+		p.calls.MarkCarriedOut(r)
+	}
+	if ctx.Err() != nil {
+		return fmt.Errorf("run %s: %w", p.Name, context.Cause(ctx))
+	}
+	if err := out.files.finish(cmd, tail); err != nil && out.readErr == nil {
+		return err
+	}
+	if len(out.buf) > p.MaxOutput && !p.allLinesFit(out.buf) {
+		return p.OutputLimitError()
+	}
+	if err = p.classifyExit(cmd.ProcessState, err, out, tail); err == nil {
+		return p.checker.check(ctx, r, body, out.buf)
+	}
+	// If the process failed after it may have begun work, mark the error so that no other node runs the record again.
+	return cmd.MarkIfStarted(err)
+}
+
+// classifyExit translates the exit of a process that ran for one record into that record's result. nil acks the record,
+// a stream.Poison makes it a dead letter immediately, and most other errors count as a failed attempt. waitErr is the
+// result of exec.Cmd.Wait.
+func (p *program) classifyExit(ps *os.ProcessState, waitErr error, out *stdoutBuffer, tail *proc.Tail) error {
+	if out.overflowed {
+		return p.OutputLimitError()
+	}
+	if !p.ExitedOK(ps) {
+		err := p.FailureOf(ps, tail)
+		if ps.ExitCode() == proc.ExitDataErr {
+			err = stream.Poison(err)
+		}
+		return err
+	}
+	// weir had to close stdout before EOF, because a child of the program kept it open.
+	if out.readErr != nil {
+		return fmt.Errorf("%s: exited, but %v later something it started still held its standard output: send that one's "+
+			"elsewhere", p.Name, p.GracePeriod)
+	}
+	return p.PipeError(waitErr)
+}

@@ -1,0 +1,137 @@
+package admin
+
+// A version of a shipped role that cannot load must not replace one that works, so it is tried before it is proposed:
+//
+//  1. The node that got the revision requests a load of each changed role from all nodes that would run it.
+//  2. Each of those fetches the files, builds the environment, and loads the program in a process that gets no record.
+//  3. The first success lets the revision proceed. If every node fails, the revision is rejected.
+//  4. After a rejection, or if the client has gone, the loads that are still running are canceled.
+//
+// The Raft log is not involved. A lost leader, a lost node or an interrupted command therefore leaves the previous version in
+// place, and there is nothing to roll back. The other nodes switch once they have loaded the version too; see package runner.
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"sync"
+	"time"
+
+	"weir/internal/failure/exitcode"
+	"weir/node/api"
+	"weir/node/internal/peers"
+	"weir/topology"
+)
+
+const (
+	// loadCall is the peer call of step 1. Its response is why the role cannot load, or "". A load outlasts an abandoned
+	// call, because the node needs its result if the revision proceeds.
+	loadCall = "ship/load"
+	// cancelLoadsCall is the peer call of step 4. Its argument is a loadRequest.CheckID.
+	cancelLoadsCall = "ship/cancel-loads"
+	// cancelLoadsTimeout limits how long a node that does not respond can delay a rejection.
+	cancelLoadsTimeout = 2 * time.Second
+)
+
+type loadRequest struct {
+	Pipeline topology.Pipeline `json:"pipeline"`
+	Role     string            `json:"role"`
+	CheckID  string            `json:"check_id"` // shared by the requests of one checkRolesLoad
+}
+
+// serveLoad lets a client wait for the loads, which may take longer than a plain request may. Apply then finds them done.
+func (a *Admin) serveLoad(ctx context.Context, in *revisionRequest, send func(...api.Loaded) error) error {
+	p := in.Body.Pipeline
+	p.Name = in.Pipeline
+	if err := p.Validate(); err != nil {
+		return api.BadConfig.Errorf("%s", err.Error())
+	}
+	return api.SendWhenDone(send, func() (api.Loaded, error) { return a.checkRolesLoad(ctx, p) })
+}
+
+// checkRolesLoad returns an error unless each shipped role that p changes loads on some node. A run, which has an Owner, has no
+// previous version to protect.
+func (a *Admin) checkRolesLoad(ctx context.Context, p topology.Pipeline) (api.Loaded, error) {
+	loaded := api.Loaded{Pipeline: p.Name}
+	s := a.cfg.Consensus.State()
+	old, _ := s.Pipeline(p.Name)
+	p.Version = old.Version + 1
+	checkID := rand.Text()
+	for _, r := range p.Roles {
+		prev, _ := old.Role(r.Name)
+		if isRunning := prev.Spec == r.Spec && old.Bundle == p.Bundle && old.Failed == nil; isRunning || p.Owner != "" {
+			continue
+		}
+		var ids []topology.NodeID
+		for _, n := range s.Roster {
+			if isShippedTo(n, r) {
+				ids = append(ids, n.ID)
+			}
+		}
+		switch hasLoaded, err := a.awaitFirstLoad(ctx, ids, loadRequest{p, r.Name, checkID}); {
+		case err != nil:
+			peers.AskAll[struct{}](context.WithoutCancel(ctx), a.cfg.Peers, a.cfg.Peers.Roster(), cancelLoadsCall, checkID, cancelLoadsTimeout)
+			return loaded, err
+		case !hasLoaded && len(ids) > 0:
+			loaded.Unchecked = append(loaded.Unchecked, r.Name)
+		}
+	}
+	return loaded, nil
+}
+
+// awaitFirstLoad returns true as soon as one of the nodes has loaded the role. If none of them can try, that is no error.
+func (a *Admin) awaitFirstLoad(ctx context.Context, ids []topology.NodeID, req loadRequest) (hasLoaded bool, _ error) {
+	errLoaded := errors.New("another node has loaded the role")
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	failures, silences := make([]error, len(ids)), make([]error, len(ids))
+	var group sync.WaitGroup
+	for i, id := range ids {
+		group.Go(func() { // ends with ctx, the node's limit for a build or a load, or the connection
+			reason, err := peers.AskOne[string](ctx, a.cfg.Peers, id, loadCall, req)
+			switch rejection, isRejected := errors.AsType[*api.Error](err); {
+			case isRejected && rejection.Exit == exitcode.Failed: // The node runs the previous release, which lacks the call.
+			case err != nil:
+				silences[i] = api.Unavailable.Errorf("nothing was changed, since no node has confirmed that role %s loads: %v; apply again", req.Role, err)
+			case reason != "":
+				failures[i] = api.BadConfig.Errorf("nothing was changed, since role %s does not load on %s: %s", req.Role, id, reason)
+			default:
+				cancel(errLoaded)
+			}
+		})
+	}
+	if group.Wait(); context.Cause(ctx) == errLoaded {
+		return true, nil
+	}
+	return false, cmp.Or(cmp.Or(failures...), cmp.Or(silences...))
+}
+
+// handleLoad serves loadCall.
+func (a *Admin) handleLoad(ctx context.Context, req loadRequest) (reason string, _ error) {
+	r, _ := req.Pipeline.Role(req.Role)
+	if a.cfg.Runner.CheckLoad == nil {
+		return "", api.Unavailable.Errorf("node %s runs without --allow-exec", a.cfg.Self.ID)
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	a.trialLoads.Store(&req, cancel)
+	defer a.trialLoads.Delete(&req)
+	switch err := a.cfg.Runner.CheckLoad(ctx, req.Pipeline, r); {
+	case errors.Is(err, context.Canceled) || ctx.Err() != nil:
+		return "", api.ErrLeft
+	case err != nil:
+		return err.Error(), nil
+	}
+	return "", nil
+}
+
+// handleCancelLoads serves cancelLoadsCall.
+func (a *Admin) handleCancelLoads(_ context.Context, checkID string) (struct{}, error) {
+	for req, cancel := range a.trialLoads.Range {
+		if req.(*loadRequest).CheckID == checkID {
+			cancel.(context.CancelFunc)()
+		}
+	}
+	return struct{}{}, nil
+}

@@ -1,0 +1,212 @@
+package letters
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"maps"
+	"slices"
+	"sync"
+
+	"weir/internal/base/wait"
+	"weir/internal/dead"
+	"weir/node/internal/runner"
+	"weir/stream"
+	"weir/topology"
+)
+
+// This file replays the dead letters that arose between a fork and its merge. Here, a fork is one record that was copied
+// to several branches, whose outputs a merge joins again. If a branch fails, the fork is stored as fragments of two kinds:
+//
+//   - a dead letter for each failed branch;
+//   - a stored part for each output that had reached the merge.
+//
+// Both kinds have the type dead.Letter, whose field Part tells them apart. The merge can complete only with all
+// fragments, so they are replayed together. This file selects and reads them, and package stream sends them.
+
+// forkPlanner decides which forks of a pipeline can be replayed. It is pure.
+type forkPlanner struct {
+	pipeline topology.Pipeline
+	merges   map[string][]string // cache of topology.Pipeline.MergesOf
+}
+
+func newForkPlanner(p topology.Pipeline) *forkPlanner {
+	return &forkPlanner{p, make(map[string][]string)}
+}
+
+// mergesOf returns the merges on whose branches a role lies, and the role itself if it is a merge. There are several if
+// forks are nested.
+func (fp *forkPlanner) mergesOf(role string) []string {
+	merges, known := fp.merges[role]
+	if !known {
+		merges = fp.pipeline.MergesOf(role)
+		fp.merges[role] = merges
+	}
+	return merges
+}
+
+// planFork returns the IDs of the fragments to send, and the merge of the outermost fork that contains them. It returns
+// nothing if a fragment is missing, or if the graph no longer leads all fragments to that one merge.
+func (fp *forkPlanner) planFork(fork []dead.Letter) (ids []string, merge string) {
+	fork = slices.Concat(
+		slices.DeleteFunc(slices.Clone(fork), func(l dead.Letter) bool { return l.Part }),
+		// Parts come last, and so win over a dead letter for the same branch: their work is already done.
+		slices.DeleteFunc(slices.Clone(fork), func(l dead.Letter) bool { return !l.Part }),
+	)
+	fragments := make([]stream.Letter, len(fork))
+	for i, l := range fork {
+		fragments[i].Trail = l.Trail // the sequence path, which shows whether a fragment is missing
+	}
+	// CompleteFork returns the indexes of fragments that fill each position of the fork exactly once, or nil if one is
+	// missing.
+	for _, i := range stream.CompleteFork(fragments) {
+		merges := fp.mergesOf(fork[i].Role)
+		outermost := slices.DeleteFunc(slices.Clone(merges), func(m string) bool { return len(fp.mergesOf(m)) > 1 }) // a merge that lies on no branch of another
+		// Forks is the number of nested forks that contained the fragment. The graph must still have a merge for each of them.
+		if len(merges) != fragments[i].Forks() || len(outermost) != 1 || merge != "" && merge != outermost[0] {
+			return nil, ""
+		}
+		ids = append(ids, fork[i].ID)
+		merge = outermost[0]
+	}
+	return ids, merge
+}
+
+// Stranded counts the dead letters of a pipeline that cannot be replayed, because their merge could not complete. The
+// argument all holds the pipeline's dead letters and stored parts.
+func Stranded(p topology.Pipeline, all []dead.Letter) (count int) {
+	fp, forks := newForkPlanner(p), make(map[string][]dead.Letter)
+	for _, l := range all {
+		if l.Fork != "" {
+			forks[l.Fork] = append(forks[l.Fork], l)
+		} else if len(fp.mergesOf(l.Role)) > 0 { // the role is in a branch now, but the dead letter belongs to no fork
+			count++
+		}
+	}
+	for _, fork := range forks {
+		if ids, _ := fp.planFork(fork); ids == nil {
+			count += len(filterIDs(fork, false))
+		}
+	}
+	return count
+}
+
+// filterIDs returns the IDs of the stored parts if wantParts is true, and otherwise those of the dead letters.
+func filterIDs(all []dead.Letter, wantParts bool) (ids []string) {
+	for _, l := range all {
+		if l.Part == wantParts {
+			ids = append(ids, l.ID)
+		}
+	}
+	return ids
+}
+
+// forkReplay is a fork that can be replayed.
+type forkReplay struct {
+	fragmentsToSend []string // the fragments that together make the fork complete
+	letters, parts  []string // all fragments, which are deleted when the fork is acked
+}
+
+// replayForks replays the forks of one pipeline. locked holds their fragments, oldest first, which this replay has
+// reserved against other requests.
+func (r *localReplay) replayForks(ctx context.Context, pipeline string, locked []lockedLetter) {
+	p, _ := r.letters.State().Pipeline(pipeline)
+	var names []string
+	fragments := make(map[string][]dead.Letter)
+	for _, l := range locked {
+		if fragments[l.fork] == nil {
+			names = append(names, l.fork)
+		}
+		fragments[l.fork] = append(fragments[l.fork], dead.Letter{ID: l.id, Role: l.role.Role, Trail: l.sequencePath, Part: l.isPart})
+	}
+	fp, incomplete := newForkPlanner(p.Pipeline), 0
+	// A replay stores the record ID that it assigns, called a ticket, so that a later replay can reuse the ID after an
+	// interruption. The ticket of a fork is stored with one of its fragments, the lead fragment. A fragment that already
+	// has a ticket is preferred as the lead, so that the ID stays the same.
+	//
+	// forks is keyed by the ID of the lead fragment.
+	forks := make(map[string]forkReplay)
+	leadIDs := make(map[string][]string) // by merge
+	for _, name := range names {
+		f := forkReplay{letters: filterIDs(fragments[name], false), parts: filterIDs(fragments[name], true)}
+		var merge string
+		f.fragmentsToSend, merge = fp.planFork(fragments[name])
+		switch {
+		case f.fragmentsToSend == nil:
+			incomplete += len(f.letters)
+		// Replay the fork only if all its fragments can be sent. Otherwise checkReplayable reports why not.
+		case !slices.ContainsFunc(f.fragmentsToSend, func(id string) bool { return ctx.Err() != nil || !r.checkReplayable(id, p.Pipeline) }):
+			all := slices.Concat(f.letters, f.parts)
+			lead := all[max(slices.IndexFunc(all, func(id string) bool { return r.tickets[id] != dead.Ticket{} }), 0)]
+			forks[lead] = f
+			leadIDs[merge] = append(leadIDs[merge], lead)
+		}
+	}
+	if incomplete > 0 {
+		r.mu.Lock()
+		r.stats.MissingParts = true
+		r.mu.Unlock()
+		// runner.MergeAgain is a sentence that tells the user what to do instead.
+		r.warnf("%s: %d cannot be replayed, since no node that responds has the other parts of their records: %s", pipeline, incomplete, runner.MergeAgain)
+	}
+	var group sync.WaitGroup
+	for _, merge := range slices.Sorted(maps.Keys(leadIDs)) {
+		group.Go(func() { // runs until all records are acked, or ctx is done
+			// inject starts a temporary source, which sends one record into the pipeline for each lead fragment.
+			r.inject(ctx, runner.Key{Pipeline: pipeline, Role: merge}, leadIDs[merge], func(lr *letterReader) stream.Reader {
+				return &forkReader{letterReader: lr, forks: forks}
+			})
+		})
+	}
+	group.Wait()
+}
+
+// forkReader is the reader of a replay's temporary source. It yields one placeholder record for each fork. The outlet
+// then calls Pieces to get the fragments that the placeholder stands for. The embedded letterReader iterates over
+// letterIDs, the IDs of the lead fragments, and a record's sequence number is its index there.
+type forkReader struct {
+	*letterReader
+	forks     map[string]forkReplay
+	fragments []stream.Letter // of the last placeholder
+}
+
+func (fr *forkReader) Next(ctx context.Context) (stream.Out, stream.Position, error) {
+	seq := fr.next
+	_, position, err := fr.letterReader.Next(ctx)
+	out := stream.Out{Port: fr.injection.Port}
+	if err != nil {
+		return out, position, err
+	}
+	out.Body = []byte(fr.letterIDs[seq])
+	fr.fragments = nil
+	for _, id := range fr.forks[fr.letterIDs[seq]].fragmentsToSend {
+		l, c, err := fr.replay.letters.Store.Get(id)
+		if errors.Is(err, dead.ErrNone) { // The fragment was deleted in the meantime, at the request of another node.
+			fr.letterIDs[seq] = ""
+			return out, position, stream.ErrGap // skips this sequence number
+		}
+		if err != nil {
+			return out, position, err
+		}
+		if !l.Part || fr.replay.letters.hasOrderedSink(l.Pipeline) { // A merge may keep only the headers of its first part.
+			c.Header = fr.replay.replayHeader(l, c.Header)
+		}
+		record := stream.Record{From: l.From, Out: stream.Out{Body: c.Body, Key: c.Key, Header: c.Header}}
+		fr.fragments = append(fr.fragments, stream.Letter{Role: l.Role, Record: record, Trail: l.Trail, Part: l.Part})
+	}
+	return out, position, nil
+}
+
+// Pieces returns the fragments that the last placeholder stands for.
+func (fr *forkReader) Pieces() []stream.Letter { return fr.fragments }
+
+// Done is called when the placeholder at pos is acked. It queues all fragments of that fork for deletion.
+func (fr *forkReader) Done(pos stream.Position, _ error) {
+	seq, _ := binary.Uvarint(pos)
+	f := fr.forks[fr.letterIDs[seq]]
+	fr.replay.mu.Lock()
+	fr.replay.acked = append(fr.replay.acked, f.letters...)
+	fr.replay.ackedParts = append(fr.replay.ackedParts, f.parts...)
+	fr.replay.mu.Unlock()
+	wait.Notify(fr.replay.ackReceived)
+}

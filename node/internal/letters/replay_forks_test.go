@@ -1,0 +1,23 @@
+package letters
+
+import (
+	"testing"
+
+	"weir/internal/dead"
+	"weir/topology"
+)
+
+// Releases before 0.5.0 stored the dead letters of a branch without their forks.
+func TestBranchLettersWithoutForkCannotBeReplayed(t *testing.T) {
+	p := topology.Pipeline{
+		Graph: topology.Graph{Edges: []topology.Edge{
+			{From: "in", To: "a"}, {From: "in", To: "b"}, {From: "a", To: "m"}, {From: "b", To: "m"}, {From: "m", To: "out"},
+		}},
+		Roles: []topology.Role{
+			{Name: "a"}, {Name: "b"}, {Name: "in", Kind: topology.KindTap}, {Name: "m", Gather: topology.GatherParts}, {Name: "out", Kind: topology.KindSink},
+		},
+	}
+	if got := Stranded(p, []dead.Letter{{Role: "b"}, {Role: "m"}, {Role: "out"}}); got != 2 {
+		t.Errorf("got %d stranded letters, want 2", got)
+	}
+}

@@ -1,0 +1,346 @@
+package runner
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"time"
+
+	"weir/internal/base/fieldpath"
+	"weir/internal/base/wait"
+	"weir/internal/failure/reasoncode"
+	"weir/node/api"
+	"weir/node/internal/healthreport"
+	"weir/node/internal/report"
+	"weir/stream"
+)
+
+// Report fills in the runner's part of a node's status report: stats and wait reasons for each role. weir status merges
+// the reports of all nodes.
+//
+// The report also covers injections. An injection is a temporary source that feeds records into a pipeline from outside
+// its running taps: the records of weir put, or replayed dead letters. No node serves the tap that weir put writes to,
+// so that tap is reported by the nodes that have run an injection for it.
+func (rn *Runner) Report(r *report.Node) {
+	r.Epoch, r.Draining = rn.reconciledEpoch.Load(), rn.draining.Load()
+	rn.reportIdleRoles(r)
+	r.SickDisk = rn.diskProblem() // why this node's disk cannot store state, if it cannot
+	// Programs maps each role to a hash of its program.
+	r.Programs = make(map[string]string)
+	for _, role := range rn.Roles {
+		if role.Program != "" {
+			r.Programs[role.Name] = role.Program
+		}
+	}
+	// Some roles take their settings from a pipeline in the Raft log. Add their hashes under the key "pipeline/role".
+	rn.addAdoptedPrograms(r.Programs)
+	for _, rr := range rn.allRoles() {
+		// The end of a run waits for the roles that appear in reports, so omit those that are not going to run: the idle ones,
+		// and those that a failure of an earlier run has stopped.
+		if _, idle := r.Idle[rr.key.Pipeline+"/"+rr.key.Role]; !idle && !rr.isLeftOverFromFailedRun() {
+			r.Roles = append(r.Roles, rr.report())
+		}
+	}
+	r.Roles = append(r.Roles, rn.injections.report()...)
+}
+
+// reportIdleRoles adds the reason for each role that this node serves but is not running, or not in its current version.
+func (rn *Runner) reportIdleRoles(r *report.Node) {
+	rn.mu.Lock()
+	defer rn.mu.Unlock()
+	r.Idle, r.IdleCodes, r.IdleRuns = make(map[string]string), make(map[string]reasoncode.Code), make(map[string]uint64)
+	r.Outdated = make(map[string]string)
+	for key, reason := range rn.outdatedReasons {
+		r.Outdated[key.Pipeline+"/"+key.Role] = reason.Error()
+	}
+	for key, reason := range rn.idleReasons {
+		name := key.Pipeline + "/" + key.Role
+		r.Idle[name], r.IdleCodes[name] = reason.Error(), reasoncode.Of(reason)
+		if failed, ok := errors.AsType[*runStartError](reason); ok {
+			r.IdleRuns[name] = failed.run
+		}
+	}
+}
+
+// loadingReporter is a handler that knows how its processes load their code.
+type loadingReporter interface {
+	LoadingTime() time.Duration // 0 if no process is loading
+	EditedModules() []string
+}
+
+// successReporter is a handler that knows whether it has processed any line without an error.
+type successReporter interface{ Succeeded() bool }
+
+// interpretedReporter is a handler that knows which parts of its jq filters are interpreted instead of compiled.
+type interpretedReporter interface{ Interpreted() []string }
+
+// functionReporter is a handler that may call a function. See report.Role.IsFunction.
+type functionReporter interface {
+	DescribeFunction() (isFunction, hasBody bool)
+}
+
+// report returns the status of one role on this node. Here and below, each field or method whose name ends in Waits
+// gives the reason why something is waiting or retrying, or "" if nothing is.
+func (rr *roleRunner) report() report.Role {
+	// DeadWaits is why the role's dead letters cannot be stored yet. Round identifies the current run of a pipeline with a
+	// cron schedule. Remembers means that the role has a response cache, and Resumed that it continues an earlier run.
+	out := report.Role{
+		Pipeline: rr.key.Pipeline, Role: rr.key.Role, Tap: rr.cfg.Tap != nil, DeadWaits: rr.DeadWaits(rr.key.Pipeline, rr.key.Role),
+		Round: rr.scheduledRunID, Remembers: rr.cfg.Remembers, StartedMS: rr.startedAt.UnixMilli(), Resumed: rr.resumed,
+	}
+	if rr.outlet != nil {
+		stats := rr.outlet.Stats()
+		for _, st := range stats {
+			out.Edges = append(out.Edges, report.NewEdge(rr.key.Pipeline, st))
+		}
+		out.LacksMemory = rr.outlet.LacksMemory()
+		// Report a message for each link that carries no records although its peer is alive. Lossy edges have their own list.
+		out.Links, out.LossyLinks = rr.Links.Troubles(rr.key.Pipeline, rr.key.Role, stats)
+	}
+	// rr.input stores the records that a sink or a role with state receives. Other roles have none.
+	if rr.input != nil {
+		rr.reportInput(&out)
+	}
+	if h, ok := rr.cfg.Handler.(stream.HandlerWaiter); ok {
+		out.Waits = h.Waits()
+	}
+	if h, ok := rr.cfg.Handler.(loadingReporter); ok {
+		out.Loading, out.EditedModules = h.LoadingTime(), h.EditedModules()
+	}
+	if h, ok := rr.cfg.Handler.(successReporter); ok {
+		out.NoSuccess = !h.Succeeded()
+	}
+	if h, ok := rr.cfg.Handler.(functionReporter); ok {
+		out.IsFunction, out.HasBody = h.DescribeFunction()
+	}
+	if h, ok := rr.cfg.Handler.(interpretedReporter); ok {
+		out.Interpreted = h.Interpreted()
+	}
+	if h, ok := rr.cfg.Handler.(stream.StderrCounter); ok {
+		out.ErrLost = h.ErrLost() // not an error, but the number of stderr lines that could not be emitted
+	}
+	out.LongestFile, out.LongestFileTime = rr.fileScope.LongestRunning()
+	out.Calls = callStats(rr.cfg.Handler)
+	if version, _ := rr.codeVersion.Load().(func() string); version != nil {
+		out.Code = version()
+	}
+	if c, ok := rr.cfg.Handler.(fieldpath.MissingCounter); ok {
+		out.Fields = c.Missing() // field paths that lines have lacked
+	}
+	if rr.inlet != nil {
+		st := rr.inlet.Stats()
+		// Times is how long the handlers have been busy, blocked and idle.
+		out.Times, out.Handled, out.Bytes, out.Dead = rr.inlet.Times(), st.Handled, st.Bytes, st.Dead
+		out.FailedLines, out.NewDeadLines = rr.failedLines.Load(), rr.deadLimit.lines.Load()
+		out.DeadPortLines = rr.deadLimit.portLines.Load()
+		out.Hung = st.Hung // how long a sink's current write has been running, if it is slow
+		out.Unfinished = st.Unfinished
+		rr.reportHalt(&out)
+		// Stuck counts the handlers that have missed their deadline and not returned. That matters only if st.Hangs is set,
+		// which means that all handlers are stuck, so that the role takes no more records.
+		if st.Hangs {
+			out.Stuck = st.Stuck
+		}
+		// st.Rests is true if records are waiting for the role's rate limit.
+		out.Waits, out.RateLimited = cmp.Or(out.Waits, st.Waits), st.Rests
+	}
+	// rr.caps holds the capabilities, or optional methods, of the role's tap. Its Idle explains why the tap has no input.
+	if rr.caps.Idle != nil {
+		out.Idle = rr.caps.Idle()
+	}
+	if server, ok := rr.cfg.Tap.(interface{ RejectedRequests() map[int]uint64 }); ok {
+		out.RejectedRequests = server.RejectedRequests()
+	}
+	if server, ok := rr.cfg.Tap.(interface{ EmptyGets() uint64 }); ok {
+		out.EmptyGets = server.EmptyGets()
+	}
+	if rr.caps.Waits != nil {
+		out.Waits = cmp.Or(out.Waits, rr.caps.Waits())
+	}
+	if rr.state != nil {
+		rr.reportState(&out)
+	}
+	if out.Tap {
+		rr.reportTap(&out)
+	}
+	return out
+}
+
+// reportInput adds to the report what a sink, or a role with state, has written.
+func (rr *roleRunner) reportInput(out *report.Role) {
+	out.Fields = rr.input.Missing()
+	for _, h := range rr.input.Handlers() {
+		st := h.Stats()
+		out.Records += st.Records
+		out.Lines += st.Lines
+		out.Dups += st.Duplicates
+		out.Others += st.Nondeterministic // records that were written again, because they were redelivered with other content
+		out.Waits = cmp.Or(out.Waits, st.Waits)
+		out.Written += h.BytesWritten()
+		out.Buffered += h.RecordsBuffered()
+		out.NoSuccess = out.Lines == 0 && out.Dups == 0
+		out.Begun = wait.Poll(rr.ready) // The sink has opened its file or other destination for this run.
+	}
+}
+
+// reportState adds to the report how much input a role with state has collected, and what it is waiting for.
+func (rr *roleRunner) reportState(out *report.Role) {
+	var problem string
+	// A role with state returns two more results: how many bytes of input it has collected (Gathered), and a text that says
+	// when they will be processed (Gathers).
+	out.Gathered, out.Gathers, problem = rr.state.Waits()
+	out.Waits = cmp.Or(out.Waits, problem)
+	out.Deduped = rr.state.Dropped()
+	if mark := rr.state.Watermark(); mark != nil {
+		// HeldBy names the input that holds the watermark back, and Silent means that this input has produced no line yet.
+		// Late counts the lines that arrived after their window closed.
+		out.Watermark = &api.Watermark{HeldBy: mark.HeldBy, Silent: mark.Silent, Late: mark.Late}
+		if !mark.Time.IsZero() {
+			out.Watermark.Time = mark.Time.Format(time.RFC3339Nano)
+		}
+	}
+}
+
+// reportTap adds to the report what the role has read, in total and for each partition.
+func (rr *roleRunner) reportTap(out *report.Role) {
+	out.Times = out.Times.Plus(rr.outlet.Times())
+	// Done means that all input has been read and acked, by any node. Over means only that this node will read nothing more,
+	// and that what it has read is acked.
+	out.Done, out.Over = rr.isInputDone(), rr.hasStoppedReading()
+	rr.mu.Lock()
+	defer rr.mu.Unlock()
+	out.Waits = cmp.Or(out.Waits, rr.claimRejection, rr.blockedReason)
+	// The node's lease on its claims expires when it cannot reach a leader, which may then give them to another node.
+	if rr.leaseExpired && !rr.paused {
+		out.Waits = cmp.Or(out.Waits, "no leader is reachable, and another node may read its shared partitions by now")
+	}
+	// retiredStats holds the totals of the partitions that the role no longer tracks.
+	out.Records += rr.retiredStats.Read
+	out.Lines += rr.retiredStats.Lines
+	out.Bytes += rr.retiredStats.Bytes
+	var limit api.TapLimit
+	if quota := rr.cfg.Quota; quota != nil && quota.Spent() {
+		limit.Reached = true
+		limit.Lines, limit.OversizeLines = quota.Short()
+	}
+	for _, p := range rr.partitions {
+		st := p.stats()
+		tapStats := api.Tap{Partition: p.name, Read: st.Read, Acked: st.Acked, Done: p.done, Idle: out.Idle, Limit: limit}
+		// Rereads is set for a tap whose finished partitions may receive more input, and such a tap counts the files that it
+		// reads. A file that is open when its partition changes nodes is counted twice, so corrected subtracts one count.
+		if tap := rr.caps.Rereads; tap != nil {
+			tapStats.Files = p.counts.correctedCounts(tap.Input(p.localName))
+		}
+		if rr.caps.Unreadable != nil {
+			tapStats.Files.Unreadable, tapStats.Unreadable = rr.caps.Unreadable(p.localName)
+		}
+		if rr.caps.OpenBytes != nil && p.done {
+			// If the input ends within a line or a multi-line event, the tap leaves that text for the next run. Report its size.
+			tapStats.OpenBytes = rr.caps.OpenBytes()
+		}
+		// SetAside counts the malformed items of input that the tap has skipped.
+		tapStats.SetAside, tapStats.SetAsideReason = p.skipped.Stats()
+		tapStats.Lag, tapStats.LagError = p.lag.status(st, p.done)
+		// Lag.Far flags a partition that is far behind. Clear the flag if the lag is only what a downstream sink has buffered
+		// and not yet acked.
+		if tapStats.Lag.Far && rr.outlet.FeedsBuffer() && p.lag.isLagInFlight(st) {
+			tapStats.Lag.Far = false
+		}
+		if p.run != nil { // this node is reading the partition
+			// Blocks holds the counters from which the status estimates how much of a large block has been processed.
+			out.Blocks = out.Blocks.Plus(p.lag.lastBlocks())
+		}
+		out.Taps = append(out.Taps, tapStats)
+		out.Records += st.Read
+		out.Lines += st.Lines
+		out.Bytes += st.Bytes
+	}
+}
+
+// markStarted sets the outlet and source of an injection, which makes it appear in reports.
+func (reg *injectionRegistry) markStarted(in *Injection, o *stream.Outlet, s *stream.Source) {
+	reg.mu.Lock()
+	defer reg.mu.Unlock()
+	in.outlet, in.source = o, s
+}
+
+// addToTotals adds the counters of a finished injection to those of earlier ones, and discards its gauges.
+func (reg *injectionRegistry) addToTotals(in *Injection) {
+	// An injection for weir put is reported under the tap that it writes to. A replay of dead letters has no tap, and sends
+	// directly to a role. The pipeline's graph has no edge for that, so a replay is not reported.
+	if in.Tap == "" {
+		return
+	}
+	r := in.report()
+	for i := range r.Edges {
+		r.Edges[i].Links, r.Edges[i].InflightRecords, r.Edges[i].CreditUsed, r.Edges[i].CreditLimit = 0, 0, 0, 0
+		// Cramped describes a link that is limited by memory, and Sick lists unhealthy receivers.
+		r.Edges[i].SuspectRecords, r.Edges[i].RetryRecords, r.Edges[i].WaitingSlots, r.Edges[i].Cramped = 0, 0, 0, report.Cramped{}
+		r.Edges[i].Sick = healthreport.MarkRecovered(r.Edges[i].Sick)
+	}
+	key := Key{in.Pipeline, in.Tap}
+	reg.mu.Lock()
+	defer reg.mu.Unlock()
+	if before, known := reg.totals[key]; known {
+		r = before.Plus(r)
+	}
+	r.Over = true // nothing more is being read
+	reg.totals[key] = r
+}
+
+// report returns a report for each tap that weir put has written to, covering finished and running injections.
+func (reg *injectionRegistry) report() (reports []report.Role) {
+	reg.mu.Lock()
+	all := maps.Clone(reg.totals)
+	running := slices.Collect(maps.Keys(reg.running))
+	running = slices.DeleteFunc(running, func(in *Injection) bool { return in.Tap == "" || in.outlet == nil })
+	reg.mu.Unlock()
+	for _, in := range running {
+		key := Key{in.Pipeline, in.Tap}
+		r, known := all[key]
+		if !known {
+			r = report.Role{Pipeline: in.Pipeline, Role: in.Tap, Tap: true}
+		}
+		r = r.Plus(in.report())
+		r.Over = false
+		all[key] = r
+	}
+	for _, key := range slices.SortedFunc(maps.Keys(all), Key.Compare) {
+		reports = append(reports, all[key])
+	}
+	return reports
+}
+
+func (in *Injection) report() report.Role {
+	st := in.source.Stats()
+	r := report.Role{Pipeline: in.Pipeline, Role: in.Tap, Tap: true, Records: st.Read, Lines: st.Lines, Bytes: st.Bytes}
+	r.Times, r.LacksMemory = in.outlet.Times(), in.outlet.LacksMemory()
+	for _, st := range in.outlet.Stats() {
+		// Concurrent injections tell their edges apart by port names such as "put-1". Remove the name, so that the edge equals
+		// the one in the pipeline's graph.
+		st.Edge.Port = ""
+		r.Edges = append(r.Edges, report.NewEdge(in.Pipeline, st))
+	}
+	return r
+}
+
+// countFailedLines wraps the function that stores dead letters, so that it counts their lines. One dead letter may have
+// many. It returns nil if store is nil.
+func (rr *roleRunner) countFailedLines(store func(context.Context, stream.Letter) error) func(context.Context, stream.Letter) error {
+	if store == nil {
+		return nil
+	}
+	return func(ctx context.Context, l stream.Letter) error {
+		// For a pipeline with a cron schedule, record in the Raft log that this run has had a dead letter.
+		if err := rr.recordRunHadDeadLetter(ctx); err != nil {
+			return err
+		}
+		err := store(ctx, l)
+		if err == nil {
+			rr.failedLines.Add(failedLinesOf(l.Record.Out))
+		}
+		return err
+	}
+}

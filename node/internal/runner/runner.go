@@ -1,0 +1,408 @@
+// Package runner runs a node's share of all pipelines: its roles, and the links that start at them. Programs that use
+// weir do not need this package.
+//
+// The runner keeps making what runs on the node match what should run. Its input is the cluster state
+// (state.State), which is the result of applying the Raft log. For each new state, such as the one after
+// "weir apply", Runner.reconcile starts and stops roles, and opens and drains links. In this package "the log" always
+// means the Raft log.
+//
+// The files are grouped by prefix:
+//
+//	role_*        starting, reconfiguring and stopping one role
+//	tap_*         claiming and reading the partitions of a tap
+//	sink*         running a sink, and deciding whether its file starts empty
+//	state_*       roles with state: their shards and their output
+//	checkpoint_*  storing how far each partition is acked
+//	link_*        accepting links from other nodes
+//	health_*      moving work away from unhealthy nodes
+//	recovery_*    repairs after a cluster recovery has lost log entries
+//	drain*        graceful shutdown
+//	halt*         finishing the calls of slow roles when a run is stopped or fails
+//	report*       status reports
+package runner
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"weir/consensus"
+	"weir/consensus/state"
+	"weir/internal/base/wait"
+	"weir/internal/dead"
+	"weir/internal/jobs"
+	"weir/internal/jobs/admit"
+	"weir/internal/record/replayorder"
+	"weir/internal/ship/largefile"
+	"weir/internal/state/cachestore"
+	"weir/internal/state/shardhost"
+	"weir/node/internal/links"
+	"weir/stream"
+	"weir/topology"
+)
+
+// Config holds what a Runner needs from its node.
+type Config struct {
+	Self topology.Node
+	// Owner is the name under which this node owns the partitions that only it can see, such as local files. The names of
+	// those partitions start with it. A later node with the same Owner may resume them.
+	Owner     string
+	DataDir   string // empty if the node has no data directory
+	Roles     []Role
+	Consensus *consensus.Consensus
+	Links     *links.Opener
+	Stores    *shardhost.Host // hosts the shards of roles with state; nil if no role sets Shard
+	Budget    *stream.Budget  // limits the memory of the records in flight on this node
+	// Files gives roles access to files that travel by reference. If it is nil, no file may exceed a record.
+	Files *largefile.Service
+	// Slack returns how much to add to timeouts, because the machine is overloaded and schedules this process late.
+	Slack func() time.Duration
+	// Dead stores a dead letter. If it is nil, the pipeline fails instead.
+	Dead func(context.Context, stream.Letter) error
+	// DeadWaits returns the reason why dead letters of a role cannot be stored yet, or "" if none is waiting.
+	DeadWaits func(pipeline, role string) string
+	// Layout is called with each newly computed layout, which is the set of links that this node takes part in.
+	Layout func(epoch uint64, layout topology.Layout)
+	// DeadBefore returns the dead letters that a role produced before it was restarted, oldest first. It may be nil.
+	DeadBefore func(pipeline, role string) []stream.Letter
+	// DeadLettersForSink returns the view that the sinks of a pipeline have of its dead letters. It may be nil.
+	DeadLettersForSink func(pipeline string) replayorder.DeadLetters
+	// MarkReplaced marks the dead letters of replaced input on all nodes. It may be nil.
+	MarkReplaced func(context.Context, dead.Replacement) error
+	// MaxDead is the limit of --max-dead, or nil. DeadExists reports whether a dead letter is stored already, and is
+	// required if MaxDead is set. See dead_limit.go.
+	MaxDead    *uint64
+	DeadExists func(stream.Letter) bool
+	// DeadOfCaller stores a dead letter on the pipeline's caller. The caller is the node inside the command, such as
+	// "weir run", that is running the pipeline.
+	DeadOfCaller func(context.Context, stream.Letter) error
+	// PositionsFile and OwnPipeline are set on a pipeline's caller, and on a node that takes over from another subcommand.
+	// OwnPipeline names the pipeline, and the file stores its read positions. Without the file, only the Raft log has them.
+	PositionsFile, OwnPipeline string
+	// Answers stores the response caches (for `remember`) and the output journals of roles. It may be nil.
+	Answers *cachestore.Service
+	// Expected has, by role, the number of nodes that are launched together with this one. Taps wait for them to join.
+	Expected map[string]int
+	// InputEnded reports whether a role has received all of its input.
+	InputEnded func(ctx context.Context, pipeline, role string) bool
+	// AskLoads asks other nodes how busy the roles of a pipeline are there. It omits the nodes that take longer than wait to
+	// respond.
+	AskLoads func(ctx context.Context, nodes []topology.NodeID, pipeline string, wait time.Duration) map[topology.NodeID][]admit.Load
+	// AskInputs sends other nodes the input of a tap, and returns their responses, and the nodes that gave none within timeout.
+	AskInputs func(_ context.Context, _ []topology.NodeID, own InputReport, timeout time.Duration) (map[topology.NodeID]InputReport, []topology.NodeID)
+	// Exec builds a role whose shell command is stored in the Raft log. If it is nil, the node runs no such commands.
+	Exec func(topology.Pipeline, topology.Role) (Role, error)
+	// Receive fetches the files of a shipped role, which may take a long time, and returns a function that builds the role.
+	// The files remain until release is called. If Receive is nil, the node runs no shipped roles.
+	Receive func(context.Context, topology.Pipeline, topology.Role) (maker Maker, release func(), err error)
+	// CheckLoad returns why a version of a shipped role cannot start or load on this node. It is set together with Receive.
+	CheckLoad func(context.Context, topology.Pipeline, topology.Role) error
+	// Process builds a role of a pipeline whose roles all run on this one node, which is called the pipeline's Home.
+	Process func(topology.Pipeline, topology.Role) (Role, error)
+	Hooks   *stream.Hooks // for the simulator; may be nil
+	Log     *slog.Logger
+}
+
+// BugEpochGen is a planted bug that the simulator must find: sources use the pipeline's version as their generation,
+// instead of a random number.
+const BugEpochGen stream.Bug = "epoch for generation"
+
+// nodeEnv holds the configuration and services that all roles and injections of a node share. An injection is a
+// temporary source of records: those that a user sends with the command "weir put", or replayed dead letters.
+type nodeEnv struct {
+	Config
+	Jobs             jobs.WorkTracker // tracks the jobs that this node's roles are working on
+	newDeadLines     atomic.Uint64    // the lines of all roles that were offered to Config.MaxDead
+	checkpoints      *checkpointProposer
+	holds            holdSet
+	unfinishedMarks  sync.Map                          // by Key; see tap_unfinished.go
+	ownerChoices     sync.Map                          // Key -> *ownerChoice
+	prepareConnector func(context.Context, Key) error  // see Holder.BeforeConnectorStarts; may be nil
+	positionFile     *positionFile                     // nil if only the Raft log stores positions
+	group            sync.WaitGroup                    // goroutines of roles and their proposals
+	claimNumbers     atomic.Pointer[map[uint64]uint64] // the current claim number of each partition, by source ID
+	findings         chan healthFinding                // changes in how this node rates the health of downstream nodes, queued for reporting
+	reconcileDue     chan struct{}                     // wakes Runner.Run for a change that is not in the cluster state
+}
+
+// Runner makes the roles and links of one node match the cluster state, the result of the Raft log. It runs the roles
+// that the node serves, opens the links that start at the node, and exchanges heartbeats with the peers of all its
+// links. Its exported methods may be called concurrently.
+type Runner struct {
+	*nodeEnv
+	injections *injectionRegistry // temporary sources: "weir put", and replays of dead letters
+
+	reconciledEpoch atomic.Uint64 // epoch of the last state that roles and links match
+	reconciledIndex atomic.Uint64 // log index of that state
+	draining        atomic.Bool   // set by StopReading
+	drainRequests   chan Key      // asks Run to drain the links that start at a role
+
+	proposingEjections atomic.Bool   // a Raft proposal that ejects nodes from roles or readmits them is in flight
+	offersChanged      chan struct{} // wakes offerLoop, which sends the leader this node's offer: the roles whose shards it can host
+	diskUnhealthy      atomic.Bool   // the disk is full or hung, or was a moment ago
+
+	// mu protects the fields in this group.
+	mu sync.Mutex
+	// roles includes stopped roles, whose stats are reported until their pipeline is removed.
+	roles           map[Key]*roleRunner
+	rolesChanged    chan struct{}             // closed and replaced when a role starts
+	idleReasons     map[Key]error             // why a role that this node serves is not running
+	outdatedReasons map[Key]error             // why a shipped role runs an earlier version than the pipeline has
+	settings        map[Key]settingsSnapshots // for the roles that take their settings from the cluster's copy of the pipeline
+	// shardOffers has the roles whose shards this node can host, each with the pipeline version that was checked.
+	shardOffers map[Key]uint64
+
+	// The remaining fields are used only by the goroutine of Run.
+	lastState       *state.State // the state of the previous pass of Run, without its jobs, so as not to keep them in memory
+	layout          topology.Layout
+	links           *links.Set
+	shipments       map[Key]*shipment       // the files of shipped roles that this node is fetching or has fetched
+	startFailed     map[Key]bool            // the roles that could not start under the last state
+	backoffs        map[Key]ejectionBackoff // when this node may try a role again after an ejection
+	checkedVersions map[Key]uint64          // the last pipeline version in which this node could build the role
+}
+
+// Key identifies a role of a pipeline.
+type Key struct{ Pipeline, Role string }
+
+// Compare orders keys by pipeline, then by role.
+func (k Key) Compare(other Key) int {
+	return cmp.Or(cmp.Compare(k.Pipeline, other.Pipeline), cmp.Compare(k.Role, other.Role))
+}
+
+// New returns a Runner that does nothing until Run is called.
+func New(cfg Config) *Runner {
+	env := &nodeEnv{
+		Config: cfg, checkpoints: newCheckpointProposer(cfg.checkpointAndTrimJournals, cfg.Log),
+		findings: make(chan healthFinding, maxQueuedFindings), reconcileDue: make(chan struct{}, 1),
+	}
+	env.positionFile = newPositionFile(cfg)
+	env.checkpoints.positionFile = env.positionFile
+	return &Runner{
+		nodeEnv: env, injections: newInjectionRegistry(env), links: cfg.Links.NewSet(),
+		drainRequests: make(chan Key), roles: make(map[Key]*roleRunner), rolesChanged: make(chan struct{}), idleReasons: make(map[Key]error),
+		outdatedReasons: make(map[Key]error),
+		settings:        make(map[Key]settingsSnapshots), shipments: make(map[Key]*shipment), startFailed: make(map[Key]bool), backoffs: make(map[Key]ejectionBackoff),
+		shardOffers: make(map[Key]uint64), offersChanged: make(chan struct{}, 1), checkedVersions: make(map[Key]uint64),
+		lastState: jobs.StripJobs(cfg.Consensus.State()),
+	}
+}
+
+// Run reconciles roles and links with each new cluster state until ctx is done. Before it returns, it waits for the
+// goroutines of roles, links and checkpoints.
+func (rn *Runner) Run(ctx context.Context) (err error) {
+	defer func() { err = cmp.Or(rn.positionFile.save(), err) }()
+	defer rn.group.Wait()
+	defer rn.links.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	rn.group.Go(func() { rn.checkpoints.run(ctx) }) // runs until cancel
+	if rn.Stores != nil {
+		rn.group.Go(func() { rn.offerLoop(ctx) }) // runs until cancel
+		rn.group.Go(func() { rn.watchDisk(ctx) }) // runs until cancel
+	}
+	for {
+		changed := rn.Consensus.Changed()
+		s, old := rn.Consensus.State(), rn.lastState
+		rn.lastState = jobs.StripJobs(s)
+		// Began is the first log index after the last cluster recovery. A change means a recovery, which may have lost entries.
+		if s.Began != old.Began {
+			rn.checkRecoveredLog(ctx, old)
+			rn.checkpoints.resendCommitted()
+			continue
+		}
+		rn.reconcile(ctx, s)
+		var retry <-chan time.Time
+		if rn.reviewEjections(ctx, s) {
+			retry = time.After(ejectionReviewInterval)
+		}
+		select {
+		case <-changed:
+		case <-retry:
+		case <-rn.reconcileDue:
+		case key := <-rn.drainRequests:
+			rn.drainRoleLinks(key)
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+}
+
+// drainRoleLinks drains the links that start at a role of this node, and removes them from the layout.
+func (rn *Runner) drainRoleLinks(key Key) {
+	rn.layout.Links = slices.DeleteFunc(slices.Clone(rn.layout.Links), func(l topology.Link) bool {
+		matches := l.From == rn.Self.ID && l.Pipeline == key.Pipeline && l.Edge.From == key.Role
+		if matches {
+			rn.links.Drain(l)
+		}
+		return matches
+	})
+}
+
+// reconcile starts, updates and stops roles, and opens and drains links, so that this node matches s.
+func (rn *Runner) reconcile(ctx context.Context, s *state.State) {
+	defer rn.reconciledEpoch.Store(s.Epoch)
+	defer rn.reconciledIndex.Store(s.Index)
+	rn.claimNumbers.Store(claimNumbersOf(s))
+	clear(rn.startFailed)
+	var live []topology.Pipeline
+	for _, p := range s.Pipelines {
+		full := p.Whole() // includes the parts of earlier versions that are still draining
+		if p.Failed != nil {
+			rn.stopFailedPipeline(full, errors.New(p.Failed.Reason))
+			continue
+		}
+		live = append(live, full)
+		for _, r := range full.Roles {
+			rn.reconcileRole(ctx, s, p, r)
+		}
+		rn.updateRateLimits(s, full)
+		rn.updateWorkStealing(full, s.Roster)
+		rn.stopRemovedRoles(full)
+	}
+	rn.cleanUpRemoved(s)
+	rn.cancelUnusedShipments(s)
+	if _, inRoster := s.Node(rn.Self.ID); !inRoster {
+		return // A departing node keeps its links until they are drained.
+	}
+	layout := topology.ComputeFor(live, s.Roster, rn.Self.ID)
+	// Report the layout now, while it depends only on the epoch. The filter below also depends on claims, which change
+	// within an epoch.
+	rn.Layout(s.Epoch, layout)
+	// Drop the standby links, which Spare reports. They lead to or from a node that serves its role but is not running it.
+	layout.Links = slices.DeleteFunc(layout.Links, s.Spare)
+	open, drain := topology.Diff(rn.layout, layout)
+	if rn.draining.Load() { // Nodes that left the roster may be draining too, and still need their links with this one.
+		layout.Links = slices.Concat(layout.Links, drain)
+		slices.SortFunc(layout.Links, topology.Link.Compare)
+		drain = nil
+	}
+	rn.layout = layout
+	for _, l := range drain {
+		rn.links.Drain(l)
+	}
+	for _, l := range open {
+		// Leave a link that cannot open out of the layout, so that the next Diff retries it. Its role may run by then.
+		if l.From == rn.Self.ID && !rn.openLink(l) {
+			rn.layout.Links = slices.DeleteFunc(slices.Clone(rn.layout.Links), func(m topology.Link) bool { return m == l })
+		}
+	}
+	peers := make(map[topology.NodeID]bool)
+	for _, l := range layout.Links {
+		peers[l.From], peers[l.To] = true, true
+	}
+	rn.links.Beat(ctx, peers) // exchanges heartbeats with these peers
+}
+
+// openLink opens a link. It reports false if the role at which the link starts is not running here.
+func (rn *Runner) openLink(l topology.Link) bool {
+	rr := rn.findRole(Key{l.Pipeline, l.Edge.From})
+	if rr == nil || rr.outlet == nil {
+		return false // reconcileRole has logged the reason.
+	}
+	rn.links.Open(rr.ctx, rr.outlet, l)
+	return true
+}
+
+// claimNumber returns the number of the newest claim (fencing token) on a source, or 0 if there is none.
+func (env *nodeEnv) claimNumber(source uint64) uint64 { return (*env.claimNumbers.Load())[source] }
+
+// claimNumbersOf returns the numbers of all claims in s, by source ID.
+func claimNumbersOf(s *state.State) *map[uint64]uint64 {
+	claims := make(map[uint64]uint64)
+	for _, p := range s.Pipelines {
+		for _, c := range p.Claims {
+			claims[stream.SourceID(p.Name, c.Role, c.Partition)] = c.Number
+		}
+	}
+	return &claims
+}
+
+// stopPipeline cancels all roles of a pipeline.
+func (rn *Runner) stopPipeline(p topology.Pipeline, cause error) {
+	for _, r := range p.Roles {
+		if rr := rn.findRole(Key{p.Name, r.Name}); rr != nil {
+			rr.cancel(cause)
+		}
+	}
+}
+
+// stopRemovedRoles cancels the roles that a pipeline no longer has. It cancels all of them if another node has become
+// the pipeline's Home, the one node that serves all its roles.
+func (rn *Runner) stopRemovedRoles(p topology.Pipeline) {
+	for _, rr := range rn.allRoles() {
+		if rr.key.Pipeline != p.Name || rr.ctx.Err() != nil {
+			continue
+		}
+		cause := fmt.Errorf("node %s is the home of pipeline %s now", p.Home, p.Name)
+		if _, has := p.Role(rr.key.Role); !has {
+			cause = fmt.Errorf("version %d of pipeline %s has no role %s", p.Version, p.Name, rr.key.Role)
+		} else if p.Home == "" || p.Home == rn.Self.ID {
+			continue
+		}
+		rn.Log.Info("role ends", "pipeline", p.Name, "role", rr.key.Role)
+		rr.cancel(cause)
+	}
+}
+
+// findRole returns the latest runner of a role, which may have stopped, or nil if there is none.
+func (rn *Runner) findRole(key Key) *roleRunner {
+	rn.mu.Lock()
+	defer rn.mu.Unlock()
+	return rn.roles[key]
+}
+
+// allRoles returns the runners of all roles, including stopped ones, sorted by key.
+func (rn *Runner) allRoles() []*roleRunner {
+	rn.mu.Lock()
+	defer rn.mu.Unlock()
+	return slices.SortedFunc(maps.Values(rn.roles), func(a, b *roleRunner) int { return a.key.Compare(b.key) })
+}
+
+// StopReading permanently stops all taps before the node leaves. Records that were already read keep flowing. It
+// reports whether this was the first call.
+func (rn *Runner) StopReading() bool {
+	first := !rn.draining.Swap(true)
+	for _, rr := range rn.allRoles() {
+		// A role that aggregates time windows reads its own results like a tap. It must keep reading to emit its last window.
+		if !rr.emitsWindows() {
+			rr.stopReading()
+		}
+	}
+	rn.injections.stopReading()
+	wait.Notify(rn.offersChanged)
+	return first
+}
+
+// Leaving reports whether StopReading was called.
+func (rn *Runner) Leaving() bool { return rn.draining.Load() }
+
+// SaveCheckpoints commits the pending checkpoints to the Raft log. Without a leader, it gives up after LeaveTimeout.
+func (rn *Runner) SaveCheckpoints(ctx context.Context) {
+	ctx, cancel := rn.commitContext(ctx)
+	defer cancel()
+	for ctx.Err() == nil && !rn.checkpoints.flush(ctx) {
+		_ = wait.Sleep(ctx, drainPollInterval) // The loop condition checks ctx.
+	}
+}
+
+// Peek samples the records that leave this node on an edge. The returned context is canceled when the role stops. The
+// peek is nil if the role is not running here, or does not have the edge yet.
+func (rn *Runner) Peek(pipeline string, edge topology.Edge) (*stream.Peek, context.Context, error) {
+	rr := rn.findRole(Key{pipeline, edge.From})
+	if rr == nil || rr.outlet == nil || rr.ctx.Err() != nil {
+		return nil, nil, nil
+	}
+	p, err := rr.outlet.Peek(edge)
+	if errors.Is(err, stream.ErrNoEdge) {
+		return nil, nil, nil
+	}
+	return p, rr.ctx, err
+}
