@@ -132,8 +132,8 @@ func (p Pipeline) Node(cfg Config, roles ...string) (*node.Node, error) {
 	cfg.ID, cfg.DeadLetters = cmp.Or(cfg.ID, storedID, node.NewID(f.Pipeline.Name)), true
 	definition := f.Pipeline
 	// The plan's fingerprint is a digest of the settings that stored positions, state and output depend on. The cluster
-	// stores it in the field Basis, so that it can check whether a later edit is compatible with that data.
-	definition.Basis = rerun.FingerprintOf(clusterPlan).Encode()
+	// stores it in the field PlanFingerprint, so that it can check whether a later edit is compatible with that data.
+	definition.PlanFingerprint = rerun.FingerprintOf(clusterPlan).Encode()
 	cfg.Pipelines = append(slices.Clone(cfg.Pipelines), definition)
 	// If the cluster already has a different definition of the pipeline, BuildAdoptingRole makes the roles adopt that one
 	// instead of the file's.

@@ -51,7 +51,7 @@ func TestBackupRestoresOnAnyNode(t *testing.T) {
 				}
 				for _, m := range ms {
 					awaitState(t, m, 30*time.Second, "restored", func(s *state.State) bool { return len(s.Pipelines) == 1 })
-					if c := m.State().Pipelines[0].Claims[0]; c.Next != 9 || c.Gen == 7 || c.Holder != "" || c.Heir != state.Vacant {
+					if c := m.State().Pipelines[0].Claims[0]; c.Next != 9 || c.Gen == 7 || c.Holder != "" || c.Successor != state.Vacant {
 						t.Errorf("%s has %+v", m.node.ID, c)
 					}
 					if err := m.Restore(m.ctx, s); !errors.Is(err, ErrNotEmpty) {

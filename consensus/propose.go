@@ -220,7 +220,7 @@ func (c *Consensus) proposeLocally(encoded []byte) error {
 	}
 	// A log that was stored by release 0.1.0 or 0.2.0 is migrated before its first new command. Only the replay of stored
 	// entries thus happens at feature version 0.
-	if c.State().Rules < state.RulesNow {
+	if c.State().FeatureVersion < state.RulesNow {
 		raise, _ := json.Marshal(state.Raise(state.RulesNow)) // cannot fail: the command has only numbers and strings
 		if err := v.Apply(raise); err != nil {
 			return err

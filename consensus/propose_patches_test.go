@@ -30,7 +30,7 @@ func TestOutdatedPatchesFallBackToCompleteHistory(t *testing.T) {
 			var proposals sync.WaitGroup
 			for i, m := range members {
 				history := fmt.Appendf(nil, "%0*d%s%d", round+i, i, oldFiles, round)
-				cp := state.Checkpoint{Pipeline: "p", Role: "in", Partition: "x", Claim: claimOf(leader.State()).Number, Ledger: history}
+				cp := state.Checkpoint{Pipeline: "p", Role: "in", Partition: "x", Claim: claimOf(leader.State()).Number, ReadHistory: history}
 				proposals.Go(func() {
 					if err := m.Propose(m.ctx, state.Checkpoints(cp)); err != nil {
 						t.Error(err)
@@ -39,9 +39,9 @@ func TestOutdatedPatchesFallBackToCompleteHistory(t *testing.T) {
 			}
 			proposals.Wait()
 			time.Sleep(time.Second) // virtual time
-			want := claimOf(leader.State()).Ledger
+			want := claimOf(leader.State()).ReadHistory
 			for i, m := range members {
-				if got := claimOf(m.State()).Ledger; !bytes.Equal(got, want) || !bytes.HasSuffix(got, fmt.Append(oldFiles, round)) {
+				if got := claimOf(m.State()).ReadHistory; !bytes.Equal(got, want) || !bytes.HasSuffix(got, fmt.Append(oldFiles, round)) {
 					t.Fatalf("round %d: node %d has %q, and the leader %q", round, i, got, want)
 				}
 			}

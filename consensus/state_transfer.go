@@ -39,7 +39,7 @@ func sendWatchFrame(conn net.Conn, f watchFrame) error {
 	if err := conn.SetWriteDeadline(time.Now().Add(watchWriteTimeout)); err != nil {
 		return err
 	}
-	if f.State == nil || f.State.BacklogBytes() == 0 && f.State.Rules <= formatversion.Backlogs {
+	if f.State == nil || f.State.BacklogBytes() == 0 && f.State.FeatureVersion <= formatversion.Backlogs {
 		return wire.WriteFrame(conn, f)
 	}
 	encoded, err := state.Encode(f.State)

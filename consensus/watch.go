@@ -62,14 +62,14 @@ var (
 // watchRequest is the first and only message that an observer sends on a watch stream. It normally starts a watch. If
 // it holds a query or a Paxos ballot instead, the response is a single frame.
 type watchRequest struct {
-	Version int    `json:"version"`
-	LogID   uint64 `json:"log_id"`
-	Index   uint64 `json:"index"`
-	Began   uint64 `json:"began,omitempty"` // first log index after the sender's last recovery; ignored by release 0.11.0
-	Rules   int    `json:"rules,omitempty"` // the newest feature version that the observer supports; read by release 0.11.0
-	Ask     string `json:"ask,omitempty"`   // the kind of query, if any: queryHashes, queryState or queryNewest
-	Rests   bool   `json:"rests,omitempty"` // always set, since release 0.11.0 needs it to use idle mode
-	Brief   bool   `json:"brief,omitempty"` // status only: send neither entries nor the State
+	Version        int    `json:"version"`
+	LogID          uint64 `json:"log_id"`
+	Index          uint64 `json:"index"`
+	Began          uint64 `json:"began,omitempty"` // first log index after the sender's last recovery; ignored by release 0.11.0
+	FeatureVersion int    `json:"rules,omitempty"` // the newest feature version that the observer supports; read by release 0.11.0
+	Ask            string `json:"ask,omitempty"`   // the kind of query, if any: queryHashes, queryState or queryNewest
+	IdleHeartbeats bool   `json:"rests,omitempty"` // always set, since release 0.11.0 needs it to use idle mode
+	Brief          bool   `json:"brief,omitempty"` // status only: send neither entries nor the State
 
 	// Ballot is a Paxos message. The nodes of a new cluster use Paxos to agree on its first voters.
 	Ballot *paxosBallot `json:"ballot,omitempty"`
@@ -77,7 +77,7 @@ type watchRequest struct {
 
 // newWatchRequest returns the request of a node whose current State is s.
 func newWatchRequest(s *state.State) watchRequest {
-	return watchRequest{Version: watchVersion, LogID: s.LogID, Index: s.Index, Began: s.Began, Rules: state.NewestRules(), Rests: true}
+	return watchRequest{Version: watchVersion, LogID: s.LogID, Index: s.Index, Began: s.Began, FeatureVersion: state.NewestRules(), IdleHeartbeats: true}
 }
 
 // watchFrame is a message from the watched node: its status, plus any new entries.
@@ -89,11 +89,11 @@ type watchFrame struct {
 	AgeMS  int64        `json:"age_ms,omitempty"` // time since the sender's last contact with a leader; negative if never
 	// Making is nonzero while the sender is creating a new cluster. Its value is a nonce: if several nodes try to create a
 	// cluster at the same time, the others yield to the one with the highest nonce.
-	Making  uint64           `json:"making,omitempty"`
-	State   *state.State     `json:"state,omitempty"` // set if the sender no longer has all missing entries
-	Entries []*state.Entry   `json:"entries,omitempty"`
-	Recent  []state.Election `json:"recent,omitempty"` // the recent leader elections; sent with State or Entries
-	Rests   bool             `json:"rests,omitempty"`  // idle mode: the next heartbeat may take idleTickInterval
+	Making         uint64           `json:"making,omitempty"`
+	State          *state.State     `json:"state,omitempty"` // set if the sender no longer has all missing entries
+	Entries        []*state.Entry   `json:"entries,omitempty"`
+	Recent         []state.Election `json:"recent,omitempty"` // the recent leader elections; sent with State or Entries
+	IdleHeartbeats bool             `json:"rests,omitempty"`  // idle mode: the next heartbeat may take idleTickInterval
 
 	// Write is the slowest write among the voters and the sender, or 0 if all are quick.
 	Write time.Duration `json:"write,omitempty"`
@@ -164,7 +164,7 @@ func (c *Consensus) serveWatch(ctx context.Context, from topology.NodeID, conn n
 		f.Write = c.voterLatency().Write
 		// Only voters use the slow heartbeats of idle mode. If observers did too, the pauses along a chain of observers would
 		// add up. The last one would hear of the leader so late that it would conclude that there is none.
-		f.Rests = c.HasVote() && c.isLogIdle()
+		f.IdleHeartbeats = c.HasVote() && c.isLogIdle()
 		// The observer is catching up if it needs more entries, or is about to receive a State with a large backlog of jobs.
 		if next := f.hasMore || f.State != nil && logstore.HasLargeBacklog(f.State); next != catchingUp {
 			setCatchingUp(next)
@@ -183,7 +183,7 @@ func (c *Consensus) serveWatch(ctx context.Context, from topology.NodeID, conn n
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-changed:
-		case <-time.After(c.tickInterval(watchHeartbeatInterval, f.Rests)):
+		case <-time.After(c.tickInterval(watchHeartbeatInterval, f.IdleHeartbeats)):
 		}
 	}
 }
@@ -436,7 +436,7 @@ func (c *Consensus) runWatch(ctx context.Context, p watchTarget) error {
 		} else if !errors.Is(err, errPeerLagging) || arrivedAt.Sub(inSyncAt) >= maxPeerLag {
 			return err
 		}
-		if timeout = watchReadTimeout; f.Rests {
+		if timeout = watchReadTimeout; f.IdleHeartbeats {
 			timeout += idleTickInterval - watchHeartbeatInterval
 		}
 	}

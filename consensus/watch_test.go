@@ -88,8 +88,8 @@ func TestNewClusterHasBaselineFeatureVersion(t *testing.T) {
 	withTestNetwork(t, func(t *testing.T, net *testNetwork) {
 		for _, m := range net.startCluster(2, 1) {
 			s := m.State()
-			if s.Rules != state.RulesNow {
-				t.Errorf("%s has rules %d", m.node.ID, s.Rules)
+			if s.FeatureVersion != state.RulesNow {
+				t.Errorf("%s has rules %d", m.node.ID, s.FeatureVersion)
 			}
 		}
 	})
@@ -99,7 +99,7 @@ func TestNewClusterHasBaselineFeatureVersion(t *testing.T) {
 func TestNewObserverReceivesCurrentState(t *testing.T) {
 	withTestNetwork(t, func(t *testing.T, net *testNetwork) {
 		m := net.startCluster(1, 1)[0]
-		if f := m.nextWatchFrame(watchRequest{Version: watchVersion, Rules: state.RulesNow}, 0); f.State == nil || len(f.Entries) > 0 {
+		if f := m.nextWatchFrame(watchRequest{Version: watchVersion, FeatureVersion: state.RulesNow}, 0); f.State == nil || len(f.Entries) > 0 {
 			t.Errorf("it gets %d entries, and the State %v", len(f.Entries), f.State)
 		}
 	})

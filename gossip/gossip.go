@@ -96,12 +96,12 @@ type Member struct {
 	Version string // release of its program
 	Host    string // host name of its machine; "" if unknown
 	Zone    string // contains no spaces; may be ""
-	// Rules is the newest feature version that the node supports. It is gossiped in five bits, so it is at most 31.
-	Rules int
-	Voter bool // it claims to be a voter; only the log is authoritative
-	Disk  bool // it has a data directory
-	State State
-	Since time.Time // when it entered State, by this node's clock
+	// FeatureVersion is the newest feature version that the node supports. It is gossiped in five bits, so it is at most 31.
+	FeatureVersion int
+	Voter          bool // it claims to be a voter; only the log is authoritative
+	Disk           bool // it has a data directory
+	State          State
+	Since          time.Time // when it entered State, by this node's clock
 
 	// rolesPending means that Roles and Tags are not known yet. They were too large for the small metadata that memberlist
 	// gossips for each node, and must be fetched from the member itself.

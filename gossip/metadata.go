@@ -44,7 +44,7 @@ type memberMeta struct {
 
 // encode encodes the metadata. If it exceeds maxMetaBytes, encode drops the roles and tags.
 func (m memberMeta) encode() ([]byte, error) {
-	b := []byte{metaFormat, byte(m.Rules << featureVersionShift)}
+	b := []byte{metaFormat, byte(m.FeatureVersion << featureVersionShift)}
 	if m.rolesPending { // Other nodes will have to fetch the roles and tags, because they did not fit.
 		b[0] = metaFormatOverflow
 	}
@@ -92,7 +92,7 @@ func decodeMeta(b []byte) (memberMeta, error) {
 	}
 	m := memberMeta{leaving: b[1]&flagLeaving != 0}
 	m.Member = Member{Voter: b[1]&flagVoter != 0, Disk: b[1]&flagDisk != 0, LogID: binary.BigEndian.Uint64(b[2:])}
-	m.Rules = int(b[1] >> featureVersionShift)
+	m.FeatureVersion = int(b[1] >> featureVersionShift)
 	m.rolesPending = b[0] == metaFormatOverflow
 	r := varint.Reader{Rest: b[10:]}
 	m.Boot = r.Uvarint()

@@ -74,7 +74,7 @@ func TestDrainIsBounded(t *testing.T) {
 				})
 				sink := newCountingSink()
 				_, stop := runSingleNode(t, "tap -> map -> sink", []Role{
-					{Name: "tap", Tap: c.tap, Patience: c.deadline}, {Name: "map", Capacity: 2, Handler: work, Patience: c.deadline}, {Name: "sink", Sink: sink},
+					{Name: "tap", Tap: c.tap, DrainTimeout: c.deadline}, {Name: "map", Capacity: 2, Handler: work, DrainTimeout: c.deadline}, {Name: "sink", Sink: sink},
 				})
 				time.Sleep(10 * time.Second)
 				took := stop()

@@ -67,7 +67,7 @@ func (n *Node) newHaltCoordinator(pipeline string, runEnds bool) *haltCoordinato
 func (h *haltCoordinator) runRound(ctx context.Context) (hasCalls, done bool) {
 	s := h.consensus.State()
 	p, _ := s.Pipeline(h.request.Pipeline)
-	definition := p.Whole()                // includes the roles that an update has removed but that are still draining
+	definition := p.WithDraining()         // includes the roles that an update has removed but that are still draining
 	h.request.Roles = h.runner.Haltable(p) // the roles that may be halted, because their records can all be sent again
 	if len(h.request.Roles) == 0 {
 		return false, false

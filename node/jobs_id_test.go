@@ -48,7 +48,7 @@ func TestSubmitReportsExistingJob(t *testing.T) {
 			c.must(err)
 		}
 		finish(submit(api.Submit{Pipeline: "p", ID: "random", Doc: []byte("0"), RandomID: true}))
-		if rules := n.consensus.State().Rules; rules != formatversion.Backlogs {
+		if rules := n.consensus.State().FeatureVersion; rules != formatversion.Backlogs {
 			t.Errorf("a random ID has raised the rules to %d", rules)
 		}
 

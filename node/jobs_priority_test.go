@@ -66,7 +66,7 @@ func (c *testCluster) startJobPipeline(workers ...Role) *Node {
 		if r := &c.def.Roles[i]; r.Name == "in" {
 			r.Shared, r.Jobs = true, &topology.Jobs{Max: 100_000, History: 100}
 		} else if r.Name == "m" {
-			r.Kind, r.Gather = topology.KindMerge, topology.GatherParts
+			r.Kind, r.Assembly = topology.KindMerge, topology.GatherParts
 		}
 	}
 	n, _ := c.addNode(Role{Name: "in", Tap: new(job.Tap)}, func(cfg *Config) { cfg.Roles = append(cfg.Roles, Role{Name: "out", Sink: new(job.Sink)}) })
@@ -118,7 +118,7 @@ func TestJobWindowBounds(t *testing.T) {
 	w := s.newWorker("w", 2, second, nil)
 	limited := s.newWorker("w", 50, 0, nil)
 	limited.Rate.PerSecond = 2
-	merge := Role{Name: "m", Gather: new(stream.Gather), Handler: stream.Each(func(context.Context, stream.Record, stream.Emitter) error { return nil })}
+	merge := Role{Name: "m", Assembly: new(stream.Assembly), Handler: stream.Each(func(context.Context, stream.Record, stream.Emitter) error { return nil })}
 	for name, tc := range map[string]struct {
 		graph     string
 		workers   []Role

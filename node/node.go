@@ -219,7 +219,7 @@ func (n *Node) buildComponents() error {
 		Self: gossip.Member{
 			ID: n.self.ID, Addr: n.self.Addr, Boot: n.self.Boot, Roles: n.self.Roles, Tags: n.self.Tags, Disk: n.self.Disk,
 			// Rules is the newest feature version that this node supports.
-			Host: n.hostName(), Zone: n.cfg.Zone, Version: Version, Rules: state.NewestRules(),
+			Host: n.hostName(), Zone: n.cfg.Zone, Version: Version, FeatureVersion: state.NewestRules(),
 		},
 		Net: gossipTransport{n.mux}, Secret: n.cfg.Secret, Seeds: n.cfg.Join, Log: n.log, ClusterEnds: n.isClusterStopping,
 	})
@@ -238,7 +238,7 @@ func (n *Node) buildComponents() error {
 	n.runner = runner.New(n.withRemoteExec(runner.Config{
 		// Process builds the roles that registered HTTP workers serve. Stores hosts the shards, and Answers is the response cache.
 		// AskLoads asks peers how many more jobs their roles could start.
-		Process: n.buildProcessorRole, Stores: n.shards, Answers: n.responseCache, AskLoads: n.queryJobCapacity, Files: n.shipping.files,
+		Process: n.buildProcessorRole, Stores: n.shards, ResponseCache: n.responseCache, AskLoads: n.queryJobCapacity, Files: n.shipping.files,
 		// Expected is the number of nodes, by role, that start together with this one.
 		AskInputs: n.queryTapInputs, Expected: n.cfg.Expected, DataDir: cmp.Or(n.cfg.DataDir, n.cfg.Caller.Path),
 		// weir run --join starts a temporary node, called the caller, which submits one pipeline to the cluster. n.cfg.Caller is
@@ -281,7 +281,7 @@ func (n *Node) buildComponents() error {
 	n.processors = processor.New(processor.Config{Self: n.self.ID, Log: n.consensus, Jobs: n.Admin, Peers: n.peers, Slog: n.log})
 	n.orchestrator = orchestrator.New(orchestrator.Config{
 		// Consensus serves as both the Raft log (Ledger) and the API for changing voters (Electorate).
-		Self: n.self.ID, Voters: n.cfg.Voters, Members: n.gossip, Ledger: n.consensus, Electorate: n.consensus,
+		Self: n.self.ID, Voters: n.cfg.Voters, Members: n.gossip, ClusterLog: n.consensus, Electorate: n.consensus,
 		// Places returns the zone and machine of each node. Together is the number of nodes that are launched at the same time,
 		// which the leader adds to the roster all at once.
 		Reports: n.Reports, Places: n.voterLocations, Slack: n.slack.extraWait, PeerSlack: n.peerSlack.lookup, PathSlack: n.mux.PathSlack, Log: n.log,

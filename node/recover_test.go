@@ -210,7 +210,7 @@ func TestRecoveryFromAnOutdatedCopyFails(t *testing.T) {
 		c.start("ends")
 		c.waitFor("a failure that no apply or schedule takes back", func(st api.Status) bool {
 			p, _ := c.state().Pipeline("p")
-			return strings.Contains(st.Pipelines[0].Reason, "outdated copy") && !c.state().GoesOn(p)
+			return strings.Contains(st.Pipelines[0].Reason, "outdated copy") && !c.state().Resumes(p)
 		})
 	})
 }

@@ -44,8 +44,8 @@ func (c *responseCacheCluster) awaitShard(what string, wanted func(*state.State,
 	defer cancel()
 	err := wait.Until(ctx, c.caller.consensus.Changed, func() bool {
 		s := c.caller.consensus.State()
-		if s.Answers != nil {
-			sh = s.Answers.Shards[0]
+		if s.ResponseCache != nil {
+			sh = s.ResponseCache.Shards[0]
 		}
 		return wanted(s, sh)
 	})
@@ -87,13 +87,13 @@ func TestCachedResponsesSurviveNodeLoss(t *testing.T) {
 			c.start(id)
 		}
 		c.awaitShard("all nodes", func(s *state.State, _ state.Shard) bool { return len(s.Roster) == 4 })
-		if c.caller.consensus.State().Rules >= formatversion.ResponseCache {
+		if c.caller.consensus.State().FeatureVersion >= formatversion.ResponseCache {
 			t.Error("the feature version is raised before any response is stored")
 		}
 		c.checkResponses("at first")
 		c.caller.runner.StopReading() // It declines replicas from now on.
 		c.awaitShard("the caller to decline", func(s *state.State, sh state.Shard) bool {
-			h, _ := s.Answers.Host(state.AnswersName, c.caller.ID())
+			h, _ := s.ResponseCache.Host(state.AnswersName, c.caller.ID())
 			return h.Leaving && sh.Owner.Node != h.Node && sh.Backup.Node != h.Node
 		})
 

@@ -308,7 +308,7 @@ func TestScheduledRunLogsItsDeadLetters(t *testing.T) {
 	c.start("a", "in", "work", "out") // Without its second tap, the run cannot finish.
 	p, _ := c.first.consensus.State().Pipeline("p")
 	c.must(c.first.consensus.Propose(t.Context(), state.StartNow(p, 1)))
-	c.waitFor("the log has the flaw", func(p state.Pipeline) bool { return p.Runs.Flaw.Reason != "" })
+	c.waitFor("the log has the flaw", func(p state.Pipeline) bool { return p.Runs.DeferredFailure.Reason != "" })
 }
 
 func TestScheduleChangesAndIsRemoved(t *testing.T) {

@@ -13,7 +13,7 @@ func (n *Node) newShardHost() *shardhost.Host {
 	cfg := shardhost.Config{
 		// Ledger is the Raft log. AskFlow polls the nodes for how far their taps have read. A windowed aggregate needs that when
 		// a tap's partition delivers nothing, to tell whether it has no new records or whether they are delayed on their way.
-		Self: n.self, NoSync: n.dir.noSync, Ledger: n.consensus, Hooks: n.cfg.Hooks.streamHooks(), Log: n.log, AskFlow: n.queryTapProgress,
+		Self: n.self, NoSync: n.dir.noSync, ClusterLog: n.consensus, Hooks: n.cfg.Hooks.streamHooks(), Log: n.log, AskFlow: n.queryTapProgress,
 		Dial: n.dialer(mux.KindReplica),
 	}
 	if n.cfg.DataDir != "" {

@@ -126,7 +126,7 @@ func TestResponseCacheMovesOffFullDisk(t *testing.T) {
 		voter.runner.StopReading() // The voter then keeps declining replicas, so the cache is on the other two nodes.
 		var sh state.Shard
 		hasBackup := func(api.Status) bool {
-			sh = voter.consensus.State().Answers.Shards[0]
+			sh = voter.consensus.State().ResponseCache.Shards[0]
 			return disks[sh.Owner.Node] != nil && disks[sh.Backup.Node] != nil
 		}
 		c.waitFor("the answers have a copy", hasBackup)

@@ -195,9 +195,9 @@ func (sh *shipManager) prepareRole(ctx context.Context, p topology.Pipeline, r t
 	forgetVersion := sh.recordReadyVersion(version)
 	return func(topology.Pipeline, topology.Role) (Role, error) {
 		role, err := assemble.BuildRole(rolePlan, p.Name+"/"+r.Name, env)
-		// Premises returns the role's start-up dependencies: an encoding of what it reads from the pipeline in the Raft log only
+		// StartupSettings returns the role's start-up dependencies: an encoding of what it reads from the pipeline in the Raft log only
 		// when it starts. The runner restarts the role when they change.
-		role.Premises = assemble.StartupDependencies(rolePlan, r.Name)
+		role.StartupSettings = assemble.StartupDependencies(rolePlan, r.Name)
 		if kind := rolePlan.Kind(r.Name); p.Owner == "" && (kind == plan.KindProgram || kind == plan.KindWhole) {
 			role.CodeVersion = func() string { return sh.runningCode(version) }
 		}
@@ -320,7 +320,7 @@ func (sh *shipManager) acquireWorkDir(ctx context.Context, key workDirKey) (dir 
 func (sh *shipManager) latestProgramRunner(initial topology.Pipeline, initialRole topology.Role) whole.Run {
 	return func(ctx context.Context, stdin, stdout *os.File) error {
 		stored, _ := sh.consensus.State().Pipeline(initial.Name)
-		p := stored.Whole() // includes removed roles that are still draining; unrelated to `mode: whole`
+		p := stored.WithDraining() // includes removed roles that are still draining; unrelated to `mode: whole`
 		r, _ := p.Role(initialRole.Name)
 		if r.Spec == "" || r.Kind != initialRole.Kind {
 			p, r = initial, initialRole

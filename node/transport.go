@@ -103,8 +103,8 @@ func (n *Node) registerHandlers() {
 	n.mux.Handle(mux.KindPropose, withPeerID(n.consensus.HandlePropose))
 	// Collect the RPC handlers by call name, starting with those for administration, for registered HTTP workers
 	// (processors), and for rotating the cluster's secret. peers.Once adapts a function to a handler with a single response.
-	handlers := n.Answers()
-	maps.Copy(handlers, n.processors.Answers())
+	handlers := n.PeerHandlers()
+	maps.Copy(handlers, n.processors.PeerHandlers())
 	maps.Copy(handlers, n.rotator.PeerHandlers())
 	handlers[haltRPCName] = peers.Once(n.runner.Halt)
 	handlers[jobCapacityCall] = peers.Once(n.runner.AnswerLoads)

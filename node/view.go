@@ -20,8 +20,8 @@ type View struct {
 	// Quorum is true if the cluster is known to have had a leader, and thus a quorum, within the last few seconds.
 	Quorum bool
 	Voters []topology.NodeID
-	// Stands is true if this node takes part in Raft elections: it is a voter, or is about to become one.
-	Stands   bool
+	// IsVoter is true if this node takes part in Raft elections: it is a voter, or is about to become one.
+	IsVoter  bool
 	Roster   []topology.NodeID
 	Rotation string // the phase of the last rotation of the cluster's secret; "" if there has been none
 	// Held is the size, in bytes, of the unacked records on this node.
@@ -39,7 +39,7 @@ func (n *Node) View() View {
 	s := n.consensus.State()
 	v := View{
 		Leads: n.consensus.ConfirmedLeader(), Leader: s.Leader, Term: s.Term, Epoch: s.Epoch, Rotation: string(s.Rotation.Phase),
-		Quorum: n.consensus.Quorum(), Voters: slices.Clone(s.Voters), Stands: n.consensus.HasVote(), Held: n.budget.Held(),
+		Quorum: n.consensus.Quorum(), Voters: slices.Clone(s.Voters), IsVoter: n.consensus.HasVote(), Held: n.budget.Held(),
 	}
 	for _, r := range s.Roster {
 		v.Roster = append(v.Roster, r.ID)

@@ -468,5 +468,5 @@ func (c *simCluster) canStopSafely(m *member) bool {
 	running, total := c.voters()
 	// A draining node may just have been made a voter.
 	isDraining := func(other *member) bool { return other.draining != nil && !wait.Poll(other.draining.done) }
-	return !m.current.node.View().Stands || len(running) == total && total >= 3 && !slices.ContainsFunc(c.members, isDraining)
+	return !m.current.node.View().IsVoter || len(running) == total && total >= 3 && !slices.ContainsFunc(c.members, isDraining)
 }

@@ -215,7 +215,7 @@ func TestSilentLinkIsNamed(t *testing.T) {
 // The status also names a link into a lossy branch that carries nothing, but the pipeline does not wait for it.
 func TestSilentLossyLink(t *testing.T) {
 	withGracefulCluster(t, "tap -> sink, log", func(t *testing.T, tc *testCluster) {
-		tc.initial.Lossy = []topology.EdgeLossy{{Edge: topology.Edge{From: "tap", To: "log"}, Drops: topology.LossyNewest}}
+		tc.initial.Lossy = []topology.EdgeLossy{{Edge: topology.Edge{From: "tap", To: "log"}, DropPolicy: topology.LossyNewest}}
 		tc.startWith(func(cfg *node.Config) { cfg.Voters = 1 }, "n1", largeRecordTap(nil), newCountingSink().role())
 		tc.start("n2", node.Role{Name: "log", Sink: newCountingSink()})
 		tc.waitFor("n1", "records reach the branch", func(st api.Status) bool {

@@ -146,7 +146,7 @@ func TestOldPositionOfAGlobIsNotUsed(t *testing.T) {
 		f.waitFor("n1", "three voters", func(st api.Status) bool { return len(st.Voters) == 3 })
 		f.wraps.Propose = func(ctx context.Context, c state.Command, next func(context.Context, state.Command) error) error {
 			for i := range c.Checkpoints { // as if the tap were only halfway through
-				c.Checkpoints[i].Done, c.Checkpoints[i].Ledger = false, nil
+				c.Checkpoints[i].Done, c.Checkpoints[i].ReadHistory = false, nil
 			}
 			return next(ctx, c)
 		}

@@ -250,7 +250,7 @@ func TestViewAnnouncesUpcomingVoter(t *testing.T) {
 			stands := make(map[topology.NodeID]bool)
 			for id, n := range tc.nodes {
 				v := n.View()
-				all, stands[topology.NodeID(id)] = append(all, v), v.Stands
+				all, stands[topology.NodeID(id)] = append(all, v), v.IsVoter
 			}
 			for _, v := range all {
 				for _, id := range v.Voters {

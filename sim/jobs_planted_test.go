@@ -50,12 +50,12 @@ type proposeFunc = func(context.Context, state.Command) error
 func plantStaleResults(r *jobHarness) {
 	var first sync.Map // by job ID
 	r.wraps.Propose = func(ctx context.Context, c state.Command, next proposeFunc) error {
-		c.News = slices.Clone(c.News)
-		for i, n := range c.News {
+		c.JobUpdates = slices.Clone(c.JobUpdates)
+		for i, n := range c.JobUpdates {
 			if n.Result != nil {
 				id, _ := r.ids.Load(n.Number)
 				old, _ := first.LoadOrStore(id, &state.JobResult{ID: n.Result.ID, Body: slices.Clone(n.Result.Body)})
-				c.News[i].Result = old.(*state.JobResult)
+				c.JobUpdates[i].Result = old.(*state.JobResult)
 			}
 		}
 		return next(ctx, c)

@@ -79,7 +79,7 @@ func runJobs(t *testing.T, seed uint64, n int, prepare, injectFaults func(*jobHa
 			case "tap":
 				r.Jobs = &topology.Jobs{Max: maxOpenJobs, History: 10 * n}
 			case "c":
-				r.Kind, r.Gather = topology.KindMerge, topology.GatherParts
+				r.Kind, r.Assembly = topology.KindMerge, topology.GatherParts
 			}
 		}
 		ctx, cancel := context.WithCancel(context.Background())
@@ -118,7 +118,7 @@ func (r *jobHarness) startNode(id string) {
 	if id[0] == 'w' {
 		roles = []node.Role{
 			{Name: "a", Handler: stream.Each(r.handle)}, {Name: "b", Handler: stream.Each(r.handle)},
-			{Name: "c", Handler: stream.Each(r.merge), Gather: new(stream.Gather)}, {Name: "sink", Sink: new(job.Sink)},
+			{Name: "c", Handler: stream.Each(r.merge), Assembly: new(stream.Assembly)}, {Name: "sink", Sink: new(job.Sink)},
 		}
 	}
 	for i := range roles {

@@ -127,7 +127,7 @@ func (c *leaderChecker) observe(s clusterSample) {
 	}
 	starved := 0
 	for i, m := range running {
-		if views[i].Stands && now < c.starvedTo[m] {
+		if views[i].IsVoter && now < c.starvedTo[m] {
 			starved++
 		}
 	}
@@ -151,7 +151,7 @@ func (c *leaderChecker) hasConnectedMajority(s clusterSample) bool {
 	connected := make(map[topology.NodeID]bool)
 	var lists [][]topology.NodeID
 	for i, m := range s.running {
-		if v := s.views[i]; v.Stands && len(v.Voters) > 0 && c.isConnected(m, s) {
+		if v := s.views[i]; v.IsVoter && len(v.Voters) > 0 && c.isConnected(m, s) {
 			connected[m.current.id] = true
 			lists = append(lists, v.Voters)
 		}

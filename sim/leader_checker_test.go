@@ -50,7 +50,7 @@ func TestLeaderChecker(t *testing.T) {
 	} {
 		c := newLeaderChecker(true)
 		c.observeStep(test.action, test.groups, members, 0, time.Minute)
-		views := slices.Repeat([]node.View{{Stands: true, Voters: ids, Leads: test.leads}}, test.running)
+		views := slices.Repeat([]node.View{{IsVoter: true, Voters: ids, Leads: test.leads}}, test.running)
 		for now := time.Duration(0); now <= maxLeaderlessTime; now += sampleInterval {
 			c.observe(clusterSample{at: now, running: members[:test.running], views: views})
 		}

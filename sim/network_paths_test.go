@@ -115,8 +115,8 @@ func TestNodeWithoutPathHasNoDuties(t *testing.T) {
 				epoch := tc.nodes["n1"].View().Epoch
 				tc.awaitProgress(sink, 200)
 				st, _ := tc.nodes["n1"].Status(tc.t.Context())
-				if p := st.Pipelines[0]; p.State != "running" || len(p.Sick) != 1 {
-					tc.t.Errorf("the pipeline is %s with unhealthy nodes %+v, want it running without w", p.State, p.Sick)
+				if p := st.Pipelines[0]; p.State != "running" || len(p.Unhealthy) != 1 {
+					tc.t.Errorf("the pipeline is %s with unhealthy nodes %+v, want it running without w", p.State, p.Unhealthy)
 				}
 				if now := tc.nodes["n1"].View().Epoch; now != epoch || strings.Contains(st.Pipelines[0].Reason, "MTU") {
 					tc.t.Errorf("the epoch went from %d to %d, and the status says %q", epoch, now, st.Pipelines[0].Reason)

@@ -93,7 +93,7 @@ func (noNewInputTap) Unread(context.Context, string, []byte) (bool, error) { ret
 // noHistoryTap is a faulty tap that reads all of its input in every run.
 type noHistoryTap struct{ workloadRereadTap }
 
-func (t noHistoryTap) Beyond([]byte) stream.Tap { return t.workloadRereadTap.Beyond(nil) }
+func (t noHistoryTap) SkipHistory([]byte) stream.Tap { return t.workloadRereadTap.SkipHistory(nil) }
 
 // handleReplaysNTimes plants a bug in which each handler processes a replayed dead letter the given number of times,
 // with a different ID each time.

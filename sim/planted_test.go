@@ -93,7 +93,7 @@ const graphChangeScenario = "graph source -> extra, left, right -> join -> sink\
 func corruptMergeParts(change func([]stream.Record) []stream.Record) func(*member, *node.Config) {
 	return func(_ *member, c *node.Config) {
 		for i := range c.Roles {
-			if h := c.Roles[i].Handler; h != nil && c.Roles[i].Gather != nil {
+			if h := c.Roles[i].Handler; h != nil && c.Roles[i].Assembly != nil {
 				c.Roles[i].Handler = corruptPartsHandler{h, change}
 			}
 		}

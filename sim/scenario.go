@@ -468,9 +468,9 @@ func (s *Scenario) validationWorkload() *load.Workload {
 }
 
 // checkMergesAndOrderedRoles checks that the graph is valid for the roles that merge or keep order, which are those with
-// Gather set. For example, a merge needs a fork upstream.
+// Assembly set. For example, a merge needs a fork upstream.
 func (s *Scenario) checkMergesAndOrderedRoles() error {
-	if !slices.ContainsFunc(s.Roles, func(r load.Role) bool { return r.Gather != "" }) {
+	if !slices.ContainsFunc(s.Roles, func(r load.Role) bool { return r.Assembly != "" }) {
 		return nil
 	}
 	if ps, ok := errors.AsType[topology.Problems](s.validationWorkload().Pipeline().Validate()); ok {

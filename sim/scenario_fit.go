@@ -37,8 +37,8 @@ func Fit(text string, shape Shape) string {
 		}
 	}
 	classes, hasRoleStatement := roleClasses(text), make(map[string]bool)
-	// Gather is set for a role that merges branches or keeps records in order.
-	hasMergeOrOrder := slices.ContainsFunc(shape.Roles, func(r load.Role) bool { return r.Gather != "" })
+	// Assembly is set for a role that merges branches or keeps records in order.
+	hasMergeOrOrder := slices.ContainsFunc(shape.Roles, func(r load.Role) bool { return r.Assembly != "" })
 	var b strings.Builder
 	for line := range strings.Lines(text) {
 		words := strings.Fields(line)
@@ -177,7 +177,7 @@ func ShapeOf(f *spec.File) Shape {
 		role, _ := f.Pipeline.Role(name)
 		if p.Kind(name) == plan.KindOperator { // Like a worker, a stateful role such as dedupe emits while input still arrives.
 			kind = topology.KindGo
-			role.Gather = ""
+			role.Assembly = ""
 		}
 		// Takes is the time that the role needs for a record. Every is the interval at which a whole-input role runs its program,
 		// if it does so periodically.
@@ -185,7 +185,7 @@ func ShapeOf(f *spec.File) Shape {
 			Name: name, Kind: kind, Nodes: roleSpec.Nodes, Capacity: roleSpec.Capacity, Send: roleSpec.Send,
 			Takes: defaultServiceTime(kind), Every: roleSpec.Every,
 			// For a merge (GatherParts), Any lets it proceed with missing parts. The simulated workers emit an output for each record.
-			Gather: role.Gather, Any: role.Gather == topology.GatherParts,
+			Assembly: role.Assembly, Any: role.Assembly == topology.GatherParts,
 		})
 	}
 	return s

@@ -30,10 +30,10 @@ func (p *scenarioParser) parseOmit(words []string) ([]string, error) {
 	}
 	r := &s.Roles[i]
 	switch {
-	// The role must not itself merge or order records, so its Gather must be empty. It must have one edge in and one edge
+	// The role must not itself merge or order records, so its Assembly must be empty. It must have one edge in and one edge
 	// out, and lie on a branch of a merge, whose name MergeOf returns. validationWorkload builds a temporary copy of the
 	// scenario's pipeline, so that its graph can be examined.
-	case r.Gather != "" || len(s.Graph.In(name)) != 1 || len(s.Graph.Out(name)) != 1 || s.validationWorkload().Pipeline().MergeOf(name) == "":
+	case r.Assembly != "" || len(s.Graph.In(name)) != 1 || len(s.Graph.Out(name)) != 1 || s.validationWorkload().Pipeline().MergeOf(name) == "":
 		return nil, fmt.Errorf("omit %s: expected a role in a branch of a merge, with one role before it and one after it", name)
 	// The role must emit exactly one output for each record. These fields are the fractions of records for which it always
 	// fails (Poisons), blocks (Hangs), crashes its node (Kills), emits two outputs (Pairs), or emits none (Drops).

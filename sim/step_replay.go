@@ -19,7 +19,7 @@ func (p *scenarioParser) validateReplay(words []string) error {
 		return fmt.Errorf("replay: %q has no meaning here", words[0])
 	case !p.s.Disks:
 		return errors.New("replay needs dead letters, which need disks: add a line \"disks\"")
-	case slices.ContainsFunc(p.s.Roles, func(r load.Role) bool { return r.Gather != "" }): // a role merges branches or keeps records in order
+	case slices.ContainsFunc(p.s.Roles, func(r load.Role) bool { return r.Assembly != "" }): // a role merges branches or keeps records in order
 		return errors.New("replay cannot be checked where a role merges or keeps an order")
 	}
 	return nil

@@ -64,7 +64,7 @@ func (f *expectCluster) waitForExit(i, code int) {
 func (f *expectCluster) waitForVoter(n *testNode, observer string) {
 	f.t.Helper()
 	f.waitFor(observer, "the node is alive and votes", func(st api.Status) bool {
-		return st.Quorum && len(n.View().Voters) == 3 && n.View().Stands && slices.ContainsFunc(st.Nodes, func(m api.Node) bool {
+		return st.Quorum && len(n.View().Voters) == 3 && n.View().IsVoter && slices.ContainsFunc(st.Nodes, func(m api.Node) bool {
 			return m.ID == string(n.ID()) && m.Addr == n.Addr() && m.State == "alive" && m.Voter
 		})
 	})

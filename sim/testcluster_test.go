@@ -103,7 +103,7 @@ func (tc *testCluster) newPipeline(graph string) topology.Pipeline {
 			}
 			r := topology.Role{Name: name, Kind: kind, Put: tc.tapIsPut && name == "tap"}
 			if name == "join" {
-				r.Gather = topology.GatherParts
+				r.Assembly = topology.GatherParts
 			}
 			p.Roles = append(p.Roles, r)
 		}

@@ -23,7 +23,7 @@ func TestReplacementVoterDies(t *testing.T) {
 			replacement := c.start("n4")
 			c.net.Impose(fault.Delay{Base: 20 * time.Millisecond}, fault.Scope{})
 			c.kill("n3")
-			for start := time.Now(); !replacement.View().Stands; time.Sleep(5 * time.Millisecond) {
+			for start := time.Now(); !replacement.View().IsVoter; time.Sleep(5 * time.Millisecond) {
 				if time.Since(start) > time.Minute {
 					c.t.Fatal("n4 is not asked to become a voter")
 				}

@@ -69,7 +69,7 @@ func slowRole(name string, perRecord time.Duration, slowSeq uint64) node.Role {
 func TestWhyFindsBottleneck(t *testing.T) {
 	tier.In(t, tier.E2E)
 	const line, fork, ms = "tap -> a -> sink", "tap -> a, b -> join -> sink", time.Millisecond
-	merger := node.Role{Name: "join", Handler: joinHandler, Gather: new(stream.Gather)}
+	merger := node.Role{Name: "join", Handler: joinHandler, Assembly: new(stream.Assembly)}
 	between := fault.Scope{From: []string{"tap"}, To: []string{"a"}, Both: true}
 	far := func(tc *testCluster) {
 		tc.net.Impose(fault.Delay{Base: 100 * ms}, between)
@@ -117,7 +117,7 @@ func TestWhyFindsBottleneck(t *testing.T) {
 			roles:    []node.Role{onePartition(100).tap("tap"), slowRole("a", ms, 0), slowRole("b", ms, 7), merger},
 			wantText: `^b limits it .* wait for those at join`},
 		{name: "gap in the order", cause: api.CauseBranch, graph: line, roles: []node.Role{newUnboundedTap(10*ms, 10), slowRole("a", ms, 7)},
-			before: func(tc *testCluster) { tc.initial.Roles[1].Gather = topology.GatherOrder }, wantText: `^a limits it .* wait for those at sink`},
+			before: func(tc *testCluster) { tc.initial.Roles[1].Assembly = topology.GatherOrder }, wantText: `^a limits it .* wait for those at sink`},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			withCluster(t, c.graph, func(tc *testCluster) {
@@ -125,8 +125,8 @@ func TestWhyFindsBottleneck(t *testing.T) {
 					c.before(tc)
 				}
 				sink := node.Role{Name: "sink", Sink: newCountingSink()}
-				if r, _ := tc.initial.Role("sink"); r.Gather != "" {
-					sink.Gather = &stream.Gather{Order: true}
+				if r, _ := tc.initial.Role("sink"); r.Assembly != "" {
+					sink.Assembly = &stream.Assembly{Order: true}
 				}
 				tc.start("n1")
 				for _, r := range append(c.roles, sink) {

@@ -155,7 +155,7 @@ func TestRateChanges(t *testing.T) {
 		if st := tap.Stats()[0]; st.Inflight > 4 {
 			t.Errorf("%d records wait at the role, of which one an hour is taken", st.Inflight)
 		}
-		if !in.Stats().Rests {
+		if !in.Stats().IsThrottled {
 			t.Error("the inlet does not say that it rests")
 		}
 		in.SetRate(Rate{PerSecond: 100})
@@ -166,7 +166,7 @@ func TestRateChanges(t *testing.T) {
 		if took := time.Since(began); took > 11*time.Second {
 			t.Errorf("997 records at 100 a second took %v", took)
 		}
-		if in.Stats().Rests {
+		if in.Stats().IsThrottled {
 			t.Error("the inlet rests though there is no record")
 		}
 		m.check(t, 1000, withBang)

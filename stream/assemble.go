@@ -10,9 +10,9 @@ import (
 	"weir/stream/wire"
 )
 
-// Gather configures an assembling role, which holds its records until all that belong together have arrived. The
+// Assembly configures an assembling role, which holds its records until all that belong together have arrived. The
 // role is either a merge or an ordered role.
-type Gather struct {
+type Assembly struct {
 	// Order makes the role an ordered role, whose handler receives the records in the order in which their tap read
 	// them. Otherwise the role is a merge, whose handler receives all parts of a fork together, in Record.Parts.
 	Order bool
@@ -70,7 +70,7 @@ type assemblerOutput interface {
 // Its inputs are the methods add, recordLowWater, tick and dropOrphans. It passes records to out, and acks to the links
 // on which the records arrived. In an inlet, it is protected by Inlet.mu.
 type assembler struct {
-	Gather
+	Assembly
 	out       assemblerOutput
 	budget    *Budget
 	hooks     *Hooks
@@ -99,7 +99,7 @@ type groupID struct {
 
 func newAssembler(cfg *InletConfig, marks watermark.Low, out assemblerOutput) *assembler {
 	return &assembler{
-		Gather: *cfg.Gather, out: out, budget: cfg.Budget, hooks: cfg.Hooks, lowWater: marks,
+		Assembly: *cfg.Assembly, out: out, budget: cfg.Budget, hooks: cfg.Hooks, lowWater: marks,
 		groups: make(map[groupID]*assemblyGroup), cursors: make(map[watermark.GenerationID]*orderCursor),
 	}
 }
@@ -123,7 +123,7 @@ func (a *assembler) add(rb *receivedBatch) {
 	}
 	rb.refs.Add(1)
 	if a.Order {
-		p.elems = seqpath.Path(p.rec.Trail).Elements() // Trail is the sequence path
+		p.elems = seqpath.Path(p.rec.SequencePath).Elements() // SequencePath is the sequence path
 		a.addToOrder(p)
 		return
 	}

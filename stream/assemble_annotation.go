@@ -6,11 +6,11 @@ import (
 	"weir/stream/internal/seqpath"
 )
 
-// Noter attaches annotations to outputs, and is implemented by the Emitters of a Batch. Its methods call an annotation a
+// Annotator attaches annotations to outputs, and is implemented by the Emitters of a Batch. Its methods call an annotation a
 // note. A note is a short byte string that a role between a fork and its merge passes to that merge, for example to say
 // which fields of a document the role has changed. The merge receives it with each part that descends from the output.
 // No other role sees it, and the merge does not pass it on.
-type Noter interface {
+type Annotator interface {
 	// NoteRoom returns the maximum size of the next note, in bytes. awaited is false if no downstream merge waits for
 	// the outputs.
 	NoteRoom() (bytes int, awaited bool)
@@ -51,7 +51,7 @@ func (e *recordEmitter) Notes(part int) ([][]byte, bool) {
 	if e.group == nil || part >= len(e.group.dataParts) {
 		return nil, false
 	}
-	return seqpath.Path(e.group.dataParts[part].rec.Trail).Annotations() // Trail is the sequence path
+	return seqpath.Path(e.group.dataParts[part].rec.SequencePath).Annotations() // SequencePath is the sequence path
 }
 
 // ForkLines returns the number of lines, and of non-blank lines, that a merged record had at its fork. Both are

@@ -59,7 +59,7 @@ func TestAnnotatedPartsCompleteGroup(t *testing.T) {
 	}{{0, "a", false}, {0, "b", false}, {1, "a long note", true}} {
 		of := forkCopyPath(seqpath.Path{0}, tc.branch).AppendIndex(0, true).AppendAnnotation([]byte(tc.note))
 		p := groupPart{}
-		p.rec.Trail = of
+		p.rec.SequencePath = of
 		_, _, p.elems, _ = of.SplitAtLastFork()
 		if g.add(&p); g.isComplete() != tc.whole || len(g.parts) != tc.branch+1 {
 			t.Fatalf("after part %d the group has %d, and whole is %t", i, len(g.parts), g.isComplete())

@@ -70,8 +70,8 @@ func (s *Sender) isGroupAcked(entry *windowEntry) bool {
 func (e *outboundEdge) sendDoneTombstone(entry *windowEntry, seq uint64) {
 	var r wire.Record
 	// Send no tombstone for a record that is itself a done tombstone. The kind of a tombstone is stored in its sequence path,
-	// Trail. Each fork adds seqpath.TombstoneForkLevel to the kind, and the matching merge subtracts it, so only the remainder counts.
-	if entry.buffer.DecodeRecord(seq, &r); seqpath.Path(r.Trail).TombstoneKind()%seqpath.TombstoneForkLevel == seqpath.TombstoneDone {
+	// SequencePath. Each fork adds seqpath.TombstoneForkLevel to the kind, and the matching merge subtracts it, so only the remainder counts.
+	if entry.buffer.DecodeRecord(seq, &r); seqpath.Path(r.SequencePath).TombstoneKind()%seqpath.TombstoneForkLevel == seqpath.TombstoneDone {
 		return // otherwise done tombstones would multiply while the downstream role does not ack them
 	}
 	e.outlet.cfg.Hooks.Sometimes("a sender says that a group is done with")
@@ -82,7 +82,7 @@ func (e *outboundEdge) sendDoneTombstone(entry *windowEntry, seq uint64) {
 	if g := entry.ackGroup; g != nil && g.IsFork && !g.Acked {
 		kind += seqpath.TombstoneForkLevel
 	}
-	r.Trail = seqpath.Path(r.Trail).WithKind(kind)
+	r.SequencePath = seqpath.Path(r.SequencePath).WithKind(kind)
 	e.trackNewRecord(&r, entry.tracker)
 	// Queue the tombstone like any record that is not assigned to a link yet.
 	u := e.outlet.newUnassigned(&r, ackParent{tracker: entry.tracker})

@@ -28,7 +28,7 @@ func TestUnwrittenBufferOfMovedRecordsIsFreed(t *testing.T) {
 			for i := range ow {
 				ow[i] = id
 			}
-			return map[topology.Edge]topology.Route{edge: {Key: topology.Key{Kind: topology.KeyFork}, Owners: &ow, Trail: topology.Trail{Way: 1, For: "m"}}}
+			return map[topology.Edge]topology.Route{edge: {Key: topology.Key{Kind: topology.KeyFork}, Owners: &ow, SequencePath: topology.SequencePath{ForkPath: 1, For: "m"}}}
 		}
 		o.Route(owners("m1"))
 		o.Revise([]topology.Edge{edge}, "")
@@ -71,7 +71,7 @@ func TestDeadLettersAreForked(t *testing.T) {
 		})
 		end := NewSinkHandler(SinkHandlerConfig{Sink: out})
 		cl := newTestCluster(t, "tap -> f -> good; f.dead -> a, b -> merge -> sink", map[string]testRole{
-			"f": {handler: bad}, "a": {handler: passThrough}, "b": {handler: passThrough}, "merge": {handler: joinWithCommas, gather: &Gather{}},
+			"f": {handler: bad}, "a": {handler: passThrough}, "b": {handler: passThrough}, "merge": {handler: joinWithCommas, gather: &Assembly{}},
 			"sink": {sink: end}, "good": {sink: NewSinkHandler(SinkHandlerConfig{Sink: newMemorySink()})},
 		})
 		for _, name := range cl.pipeline.Graph.Roles() {
@@ -97,7 +97,7 @@ func TestLatePartOfAckedSourceRecord(t *testing.T) {
 			}
 			return e.Emit(ctx, Out{Body: r.Body})
 		})
-		cl, _ := newForkCluster(t, slowOnce, Gather{}, "a", "b", "merge", "sink")
+		cl, _ := newForkCluster(t, slowOnce, Assembly{}, "a", "b", "merge", "sink")
 		_, done := cl.rig.source(cl.tap, cl.budget, &numberedReader{n: 1})
 		time.Sleep(time.Second)
 		cl.nodes["b1"].links[0].sever()
@@ -120,7 +120,7 @@ func TestLatePartOfAckedSourceRecord(t *testing.T) {
 // The outputs for the good lines of a record continue downstream, in addition to the dead letter for its bad lines.
 func TestGoodLinesContinueBesideDeadLetter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		for _, g := range []*Gather{nil, {Order: true}} {
+		for _, g := range []*Assembly{nil, {Order: true}} {
 			out := &rowSink{}
 			h := Each(func(ctx context.Context, r Record, e Emitter) error {
 				if err := e.Emit(ctx, Out{Body: r.Body}); err != nil {
@@ -165,7 +165,7 @@ func TestMergeStopsTheRun(t *testing.T) {
 			time.Sleep(5 * time.Second)
 			return &ConfigError{Err: errors.New("no such program")}
 		})
-		cl, _ := newTaggingCluster(t, "tap -> a, b -> merge -> sink", map[string]testRole{"merge": {handler: broken, gather: &Gather{}}})
+		cl, _ := newTaggingCluster(t, "tap -> a, b -> merge -> sink", map[string]testRole{"merge": {handler: broken, gather: &Assembly{}}})
 		defer cl.rig.stop()
 		cl.startAll()
 		cl.startSource(1, &numberedReader{n: 1})
@@ -198,7 +198,7 @@ func TestAcksLostCrosswise(t *testing.T) {
 				cl, _ := newTaggingCluster(t, "tap -> g -> a -> "+middle+"; x.side -> p; y.side -> q; x, p -> left; y, q -> right; g -> log", map[string]testRole{
 					"a": emittingRole(Out{Body: []byte("1")}, Out{Body: []byte("2")}), "x": detours('1'), "y": detours('2'),
 					"f": passes, "b": passes, "c": passes, "p": passes, "q": passes,
-					"left": sinkRole(left, &Gather{Order: true}), "right": sinkRole(right, &Gather{Order: true}), "log": sinkRole(discardSink{}, nil),
+					"left": sinkRole(left, &Assembly{Order: true}), "right": sinkRole(right, &Assembly{Order: true}), "log": sinkRole(discardSink{}, nil),
 				})
 				restart := func(ids ...topology.NodeID) {
 					for _, id := range ids {
@@ -290,7 +290,7 @@ func TestDoneTombstonesSkipRoleWithoutNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cl, _ := newTaggingCluster(t, "tap -> g -> f -> b -> order -> sink; f.side -> a -> order; f -> x -> right",
 			map[string]testRole{"g": emittingRole(Out{}, Out{}), "f": {handler: passThrough}, "b": {handler: passThrough}, "x": {handler: passThrough},
-				"right": sinkRole(discardSink{}, &Gather{Order: true})})
+				"right": sinkRole(discardSink{}, &Assembly{Order: true})})
 		cl.startAll("a")
 		cl.nodes["right1"].in.Pause(true)
 		done := cl.startSource(1, &numberedReader{n: 1})
@@ -319,7 +319,7 @@ func TestKeyedOrphansLeaveNoGap(t *testing.T) {
 			return e.Emit(ctx, r.Out)
 		})
 		oneKey := emittingRole(Out{Body: []byte("key")})
-		oneKey.gather = &Gather{Order: true}
+		oneKey.gather = &Assembly{Order: true}
 		cl, _ := newTaggingCluster(t, "tap -> g -> f -> a -> order -> sink", map[string]testRole{"g": {handler: passThrough}, "f": oneKey, "a": {handler: hangsAtSecond}})
 		cl.startAll()
 		cl.nodes["sink1"].in.Pause(true)

@@ -18,7 +18,7 @@ func TestGatherFigures(t *testing.T) {
 	tier.In(t, tier.Figures)
 	const rounds, d = 5, time.Second
 	pipe := quicPipe(t)
-	run := func(graph string, gather map[string]*Gather) float64 {
+	run := func(graph string, gather map[string]*Assembly) float64 {
 		roles := make(map[string]testRole)
 		for _, name := range []string{"a", "b", "c"} {
 			roles[name] = testRole{handler: copier, gather: gather[name], capacity: 512}
@@ -44,11 +44,11 @@ func TestGatherFigures(t *testing.T) {
 	}
 	for _, c := range []struct {
 		what, graph string
-		gather      map[string]*Gather
+		gather      map[string]*Assembly
 		want        float64
 	}{
-		{"in the order of the tap", "tap -> a -> sink", map[string]*Gather{"sink": {Order: true}}, 0.7},
-		{"merged", "tap -> a, b -> c -> sink", map[string]*Gather{"c": {}}, 0.5},
+		{"in the order of the tap", "tap -> a -> sink", map[string]*Assembly{"sink": {Order: true}}, 0.7},
+		{"merged", "tap -> a, b -> c -> sink", map[string]*Assembly{"c": {}}, 0.5},
 	} {
 		var all, ratios []float64
 		for range rounds {

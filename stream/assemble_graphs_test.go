@@ -22,7 +22,7 @@ import (
 // them.
 
 // sinkRole returns a role that writes to s. gather may be nil.
-func sinkRole(s Sink, gather *Gather) testRole {
+func sinkRole(s Sink, gather *Assembly) testRole {
 	return testRole{sink: NewSinkHandler(SinkHandlerConfig{Sink: s}), gather: gather}
 }
 
@@ -40,7 +40,7 @@ func TestTwoSinksAreIndependent(t *testing.T) {
 	)
 	two, twoPorts := emittingRole(Out{Body: []byte("0")}, Out{Body: []byte("1")}), emittingRole(Out{Body: []byte("0a")}, Out{Body: []byte("0s"), Port: "side"})
 	timesOut := func(after time.Duration) testRole {
-		return testRole{handler: joinWithCommas, gather: &Gather{Any: true, Timeout: after}}
+		return testRole{handler: joinWithCommas, gather: &Assembly{Any: true, Timeout: after}}
 	}
 	for _, test := range []struct {
 		what, graph string
@@ -63,7 +63,7 @@ func TestTwoSinksAreIndependent(t *testing.T) {
 		{"a branch forks at another port", "tap -> a, b -> merge -> sink; a.side -> c, x -> inner -> log", map[string]testRole{"a": twoPorts}, "",
 			"0a,0b", "0c,0x"},
 		{"a branch forks at both ports", "tap -> a, b; a -> f, g -> join; join, b -> merge -> sink; a.side -> c, x -> inner -> log",
-			map[string]testRole{"a": twoPorts, "join": {handler: joinWithCommas, gather: &Gather{}}}, "", "0,0,0b", "0c,0x"},
+			map[string]testRole{"a": twoPorts, "join": {handler: joinWithCommas, gather: &Assembly{}}}, "", "0,0,0b", "0c,0x"},
 	} {
 		t.Run(test.what, func(t *testing.T) {
 			for range 20 { // the parts arrive in any order
@@ -99,7 +99,7 @@ func TestTwoSinksAreIndependent(t *testing.T) {
 // so that the sink drops them.
 func TestStderrChangesNoID(t *testing.T) {
 	warning, row := Out{Body: []byte("warning"), Port: PortErr}, Out{Body: []byte("row")}
-	for _, gather := range []*Gather{nil, {Order: true}} {
+	for _, gather := range []*Assembly{nil, {Order: true}} {
 		synctest.Test(t, func(t *testing.T) {
 			var warned atomic.Bool
 			warnsOnce := Each(func(ctx context.Context, _ Record, e Emitter) error {
@@ -248,11 +248,11 @@ func rolesOf(graph string, d *lockedRand) (roles map[string]testRole, sinks map[
 			if d != nil && d.buffered {
 				s = &countingBufferedSink{Sink: s, interval: neverDue}
 			}
-			roles[name] = sinkRole(s, map[string]*Gather{"ordered": {Order: true}}[kind])
+			roles[name] = sinkRole(s, map[string]*Assembly{"ordered": {Order: true}}[kind])
 		case "merge":
-			roles[name] = testRole{handler: joinWithCommas, gather: &Gather{Any: name[len(name)-1]%2 == 0}}
+			roles[name] = testRole{handler: joinWithCommas, gather: &Assembly{Any: name[len(name)-1]%2 == 0}}
 		case "order":
-			roles[name] = testRole{handler: passThrough, gather: &Gather{Order: true}}
+			roles[name] = testRole{handler: passThrough, gather: &Assembly{Order: true}}
 		case "work":
 			roles[name] = testRole{handler: emitUpToTwo(name, strings.Contains(graph, name+".side"), d)}
 		}

@@ -62,7 +62,7 @@ func (g *assemblyGroup) reset() {
 // record arrived.
 type groupPart struct {
 	rec      wire.Record
-	elems    seqpath.Elements  // the elements of the record's sequence path (rec.Trail), by which parts are sorted
+	elems    seqpath.Elements  // the elements of the record's sequence path (rec.SequencePath), by which parts are sorted
 	tracker  *acktrack.Tracker // a reference count; releasing its last reference acks the record
 	received *receivedBatch    // the batch in which the record arrived on its link
 }
@@ -132,7 +132,7 @@ func (g *assemblyGroup) replaceRange(p *groupPart, from, to int) {
 // adjustTotals updates the group's counters for a part that is added (sign 1) or removed (sign -1).
 func (g *assemblyGroup) adjustTotals(p *groupPart, sign int) {
 	g.bytes += sign * (len(p.rec.Body) + queuedRecordOverhead)
-	if seqpath.Path(p.rec.Trail).TombstoneKind() != 0 { // Trail is the sequence path, and kind 0 an ordinary record
+	if seqpath.Path(p.rec.SequencePath).TombstoneKind() != 0 { // SequencePath is the sequence path, and kind 0 an ordinary record
 		g.tombstones += sign
 	}
 }
@@ -169,7 +169,7 @@ func (p *groupPart) release() {
 
 // truncateBody copies the part's sequence path and the start of its body, and releases its buffer.
 func (p *groupPart) truncateBody() {
-	p.rec.Trail, p.elems, p.rec.Key = slices.Clone(p.rec.Trail), slices.Clone(p.elems), nil
+	p.rec.SequencePath, p.elems, p.rec.Key = slices.Clone(p.rec.SequencePath), slices.Clone(p.elems), nil
 	p.rec.Body = slices.Clone(p.rec.Body[:min(len(p.rec.Body), truncatedBodyBytes)])
 	p.release()
 }

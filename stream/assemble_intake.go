@@ -22,7 +22,7 @@ type assemblyIntake struct {
 	*assembler
 	inlet         *Inlet
 	filling       *Batch // the batch that is being filled, or nil
-	tickScheduled bool   // the timer for Gather.Timeout is running
+	tickScheduled bool   // the timer for Assembly.Timeout is running
 }
 
 func newAssemblyIntake(in *Inlet) *assemblyIntake {
@@ -58,9 +58,9 @@ func (ai *assemblyIntake) canDeliverNow(r *wire.Record) bool {
 	b, queue := ai.filling, &ai.inlet.keyed.slots[r.Slot]
 	// The slot must have no records in its queue, and none in a handler (busyLanes). A record may need a batch of its own if it
 	// is retried, gets only one attempt, or is suspected of crashing a node. A tombstone, which has a nonzero kind in its
-	// sequence path (Trail), is never passed to a handler.
+	// sequence path (SequencePath), is never passed to a handler.
 	return b != nil && !b.runsAlone && len(queue.records) == 0 && queue.busyLanes == 0 && r.Attempt == 1 &&
-		!ai.inlet.cfg.singleAttempt() && seqpath.Path(r.Trail).TombstoneKind() == 0 &&
+		!ai.inlet.cfg.singleAttempt() && seqpath.Path(r.SequencePath).TombstoneKind() == 0 &&
 		!r.Suspect && b.hasCapacity() && !b.isFromOtherSource(r) && !b.isolatesFileRef(r)
 }
 
@@ -138,7 +138,7 @@ func (in *Inlet) holdReceived(rb *receivedBatch) {
 	}
 	if rb.buffer.Held = held; held != nil {
 		overhead := int64(mergePartOverhead)
-		if in.cfg.Gather.Order {
+		if in.cfg.Assembly.Order {
 			overhead = queuedRecordOverhead
 		}
 		held.CountAsReceived(int64(rb.remaining) * overhead)

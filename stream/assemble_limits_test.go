@@ -79,7 +79,7 @@ func TestOrderWhileBisecting(t *testing.T) {
 	for attempts, want := range map[int][]int{3: {0, 1, 2, 3, 4, 5, 6}, 1: {4, 5, 6}} {
 		synctest.Test(t, func(t *testing.T) {
 			out := &rejectingSink{}
-			cl, _ := newTaggingCluster(t, "tap -> a -> sink", map[string]testRole{"a": {handler: slowAt(0)}, "sink": sinkRole(out, &Gather{Order: true})})
+			cl, _ := newTaggingCluster(t, "tap -> a -> sink", map[string]testRole{"a": {handler: slowAt(0)}, "sink": sinkRole(out, &Assembly{Order: true})})
 			cl.attempts = attempts
 			cl.startAll()
 			cl.waitForSource(cl.startSource(1, &numberedReader{n: 8}))
@@ -94,7 +94,7 @@ func TestOrderWhileBisecting(t *testing.T) {
 // read for its ordered role.
 func TestLossyBranchDoesNotBlockOrderedRole(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cl, _ := newTaggingCluster(t, "tap -> sink, log", map[string]testRole{"sink": sinkRole(discardSink{}, &Gather{Order: true}), "log": sinkRole(discardSink{}, nil)})
+		cl, _ := newTaggingCluster(t, "tap -> sink, log", map[string]testRole{"sink": sinkRole(discardSink{}, &Assembly{Order: true}), "log": sinkRole(discardSink{}, nil)})
 		cl.tap.cfg.Share = 1
 		cl.startAll()
 		synctest.Wait()
@@ -144,7 +144,7 @@ func TestRingsAreBounded(t *testing.T) {
 		cl.startAll()
 		defer cl.rig.stop()
 		for gen := range uint64(5) {
-			cl.injectRecord(wire.Record{Source: 1, Gen: gen, Seq: maxTotalRingSize - 1, Attempt: 1, Trail: seqpath.Root})
+			cl.injectRecord(wire.Record{Source: 1, Gen: gen, Seq: maxTotalRingSize - 1, Attempt: 1, SequencePath: seqpath.Root})
 		}
 		places := 0
 		for _, q := range cl.nodes["order1"].in.assembly.cursors {
@@ -172,7 +172,7 @@ func FuzzForgedTrails(f *testing.F) {
 			cl.startAll()
 			defer cl.rig.stop()
 			for _, trail := range [][]byte{a, b, c} {
-				cl.injectRecord(wire.Record{Source: 1, Suspect: suspect, Attempt: uint64(attempt), Trail: trail})
+				cl.injectRecord(wire.Record{Source: 1, Suspect: suspect, Attempt: uint64(attempt), SequencePath: trail})
 			}
 			time.Sleep(5 * time.Second) // virtual time: the senders scan, and send their tombstones
 		})
@@ -199,7 +199,7 @@ func TestCancelledBatchIsFreed(t *testing.T) {
 // Each put is a generation of its own. A merge with a timeout must not retain the forks of all of them.
 func TestMergeEvictsShortGenerations(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cl, _ := newTaggingCluster(t, "tap -> a, b -> merge -> sink", map[string]testRole{"merge": {handler: joinWithCommas, gather: &Gather{Timeout: time.Minute}}})
+		cl, _ := newTaggingCluster(t, "tap -> a, b -> merge -> sink", map[string]testRole{"merge": {handler: joinWithCommas, gather: &Assembly{Timeout: time.Minute}}})
 		cl.startAll()
 		for gen := range uint64(100) {
 			<-cl.startSource(gen, &numberedReader{n: 10})
@@ -220,7 +220,7 @@ func TestMergeEvictsTimedOutForks(t *testing.T) {
 			return nil
 		})
 		cl, _ := newTaggingCluster(t, "tap -> a, b -> merge -> sink",
-			map[string]testRole{"b": {handler: late, capacity: 64}, "merge": {handler: joinWithCommas, gather: &Gather{Any: true, Timeout: time.Second}}})
+			map[string]testRole{"b": {handler: late, capacity: 64}, "merge": {handler: joinWithCommas, gather: &Assembly{Any: true, Timeout: time.Second}}})
 		cl.startAll()
 		for gen := range uint64(10) {
 			cl.startSource(gen, &numberedReader{n: 1})
@@ -239,7 +239,7 @@ func TestMergeEvictsTimedOutForks(t *testing.T) {
 func TestMergeRetainsGenerationWithoutMark(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cl, out := newTaggingCluster(t, "tap -> a, b -> merge -> sink; a -> log",
-			map[string]testRole{"merge": {handler: joinWithCommas, gather: &Gather{Any: true, Timeout: time.Second / 2}}, "log": sinkRole(discardSink{}, nil)})
+			map[string]testRole{"merge": {handler: joinWithCommas, gather: &Assembly{Any: true, Timeout: time.Second / 2}}, "log": sinkRole(discardSink{}, nil)})
 		cl.startAll()
 		for gen := range uint64(watermark.MaxMarksPerSource) {
 			<-cl.startSource(gen, &numberedReader{n: 1})
@@ -302,7 +302,7 @@ func TestAmplificationLimitIsPerLine(t *testing.T) {
 			cl, out := newTaggingCluster(t, graph, map[string]testRole{
 				"f":     emittingRole(Out{Body: []byte(strings.Repeat("x\n", 20))}),
 				"a":     emittingRole(slices.Repeat([]Out{{Body: make([]byte, 100<<10)}}, 20)...),
-				"merge": {handler: each, gather: &Gather{}},
+				"merge": {handler: each, gather: &Assembly{}},
 			})
 			cl.budget = NewBudget(1 << 20)
 			cl.startAll()

@@ -17,7 +17,7 @@ import (
 
 // HeaderPartial marks a record that may be merged incompletely. If one branch turns the record into a dead letter, the
 // merge proceeds with the parts from the other branches. A merge that is configured to accept any subset of its branches
-// (Gather.Any) does that for all records.
+// (Assembly.Any) does that for all records.
 const HeaderPartial = "weir-job-partial"
 
 // amplificationHint is the advice in the error for a record that has produced too much output.
@@ -31,7 +31,7 @@ const ticksPerTimeout = 8
 // once it is complete.
 //
 // In this file, a fork is one record that an upstream role has copied to several branches. A merge joins what the
-// branches made of it. Forks may be nested, so a part's sequence path (Trail) is split at the innermost one. The elements
+// branches made of it. Forks may be nested, so a part's sequence path (SequencePath) is split at the innermost one. The elements
 // after the split (elems) give the part's position within that fork. The prefix before it becomes the sequence path of
 // the merged record.
 //
@@ -45,10 +45,10 @@ const ticksPerTimeout = 8
 // When a tombstone is itself forked, seqpath.TombstoneForkLevel is added to its kind, and the matching merge subtracts it again.
 // A kind above seqpath.TombstoneForkLevel thus shows that the tombstone arose before the fork, and not in one of its branches.
 func (a *assembler) addToMerge(p *groupPart) {
-	prefix, forkID, elems, wasForked := seqpath.Path(p.rec.Trail).SplitAtLastFork()
+	prefix, forkID, elems, wasForked := seqpath.Path(p.rec.SequencePath).SplitAtLastFork()
 	p.elems = elems
 	// A done tombstone that arose before this fork is meant for an assembling role after the merge.
-	if kind := seqpath.Path(p.rec.Trail).TombstoneKind(); wasForked && kind > seqpath.TombstoneForkLevel && kind%seqpath.TombstoneForkLevel == seqpath.TombstoneDone {
+	if kind := seqpath.Path(p.rec.SequencePath).TombstoneKind(); wasForked && kind > seqpath.TombstoneForkLevel && kind%seqpath.TombstoneForkLevel == seqpath.TombstoneDone {
 		a.forwardDoneTombstone(p, prefix.WithKind(kind-seqpath.TombstoneForkLevel), forkID)
 		return
 	}
@@ -57,7 +57,7 @@ func (a *assembler) addToMerge(p *groupPart) {
 	if wasForked {
 		group = a.findOrCreateGroup(groupID{gen, p.rec.Seq, forkGroupKey(forkID, prefix, elems)})
 	} else { // the record has not passed through a fork, so it is merged alone
-		prefix, forkID = p.rec.Trail, p.rec.Path
+		prefix, forkID = p.rec.SequencePath, p.rec.Path
 		group = &assemblyGroup{slabs: &a.budget.slabs} // slabs is the pool of ack trackers, the reference counts that decide when a record is acked
 	}
 	if group.delivered {
@@ -77,11 +77,11 @@ func (a *assembler) addToMerge(p *groupPart) {
 			Attempt: 1, Keyed: true, Slot: p.rec.Slot, // Path is a hash in the record's ID, and is unrelated to the sequence path.
 		}
 		if len(prefix) > 1 || prefix.IsOrdered() { // another assembling role waits beyond this fork
-			group.merged.Trail = prefix.WithKind(0) // kind 0 is an ordinary record
+			group.merged.SequencePath = prefix.WithKind(0) // kind 0 is an ordinary record
 		}
 		a.out.requestTick()
 	}
-	if seqpath.Path(p.rec.Trail).TombstoneKind() == seqpath.TombstoneDone {
+	if seqpath.Path(p.rec.SequencePath).TombstoneKind() == seqpath.TombstoneDone {
 		// Sometimes reports to the simulator that a rare branch was reached.
 		a.hooks.Sometimes("a merge hears that a fork is done with")
 		group.ackWithoutDelivery()
@@ -107,7 +107,7 @@ func (a *assembler) addToMerge(p *groupPart) {
 // is still merged here, because other roles may need the result.
 func (a *assembler) forwardDoneTombstone(p *groupPart, seqPath seqpath.Path, forkID uint64) {
 	if p.elems.IsFirst() { // The fork has copied the tombstone to every branch, so forward only the first copy.
-		p.rec.Path, p.rec.Trail = forkID, seqPath
+		p.rec.Path, p.rec.SequencePath = forkID, seqPath
 		a.deliverPart(p)
 		return
 	}
@@ -141,9 +141,9 @@ func (a *assembler) handleLatePart(group *assemblyGroup, p *groupPart, prefix se
 	//   - This part is a done tombstone. The merged record may then be waiting there for records that are already acked.
 	//   - The merged record is already acked, which has made the group reusable. Redelivered records may be waiting there
 	//     for it.
-	if group.merged.Trail != nil && (seqpath.Path(p.rec.Trail).TombstoneKind() == seqpath.TombstoneDone || group.reusable.Load()) {
+	if group.merged.SequencePath != nil && (seqpath.Path(p.rec.SequencePath).TombstoneKind() == seqpath.TombstoneDone || group.reusable.Load()) {
 		r := group.merged
-		r.Trail = prefix.WithKind(seqpath.TombstoneDone)
+		r.SequencePath = prefix.WithKind(seqpath.TombstoneDone)
 		a.out.queueForHandler(queuedRecord{rec: r, tracker: p.tracker})
 		return
 	}
@@ -168,11 +168,11 @@ func (a *assembler) completeFork(group *assemblyGroup, missing []string) {
 		if tombstone != 0 {
 			group.releaseBuffers()
 			group.dataParts, group.rejectErr = nil, nil
-			if group.merged.Trail == nil { // no downstream role is waiting for the fork
+			if group.merged.SequencePath == nil { // no downstream role is waiting for the fork
 				group.ackAllParts()
 				return
 			}
-			group.merged.Trail = seqpath.Path(group.merged.Trail).WithKind(tombstone)
+			group.merged.SequencePath = seqpath.Path(group.merged.SequencePath).WithKind(tombstone)
 		}
 	}
 	group.unacked.Store(1)
@@ -192,7 +192,7 @@ func (a *assembler) resolveMissingBranches(group *assemblyGroup, missing []strin
 	group.dataParts = nil
 	for i := range group.parts {
 		p := &group.parts[i]
-		if kind := seqpath.Path(p.rec.Trail).TombstoneKind(); kind == 0 {
+		if kind := seqpath.Path(p.rec.SequencePath).TombstoneKind(); kind == 0 {
 			group.dataParts = append(group.dataParts, *p)
 		} else {
 			// The body of a tombstone names the role that produced no output.

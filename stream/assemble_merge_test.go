@@ -20,7 +20,7 @@ import (
 var passThrough = Each(func(ctx context.Context, r Record, e Emitter) error { return e.Emit(ctx, Out{Body: r.Body}) })
 
 // newForkCluster returns a cluster with two branches and a merge, and starts nodes for the given roles.
-func newForkCluster(t *testing.T, b Handler, gather Gather, roles ...string) (*testCluster, *rowSink) {
+func newForkCluster(t *testing.T, b Handler, gather Assembly, roles ...string) (*testCluster, *rowSink) {
 	out := &rowSink{}
 	cl := newTestCluster(t, "tap -> a, b -> merge -> sink", map[string]testRole{
 		"a": {handler: passThrough}, "b": {handler: b}, "merge": {handler: joinWithCommas, gather: &gather},
@@ -43,7 +43,7 @@ func TestMergeAmplification(t *testing.T) {
 			}
 			return nil
 		})
-		cl, out := newForkCluster(t, large, Gather{}, "a", "b", "sink")
+		cl, out := newForkCluster(t, large, Assembly{}, "a", "b", "sink")
 		budget := cl.budget
 		cl.budget = NewBudget(512 << 10) // applies only to the merge's node
 		cl.start("merge1")
@@ -68,7 +68,7 @@ func TestMergeTimeout(t *testing.T) {
 		{"backpressure", taggingRole("b", 0.01), "sink", 2000, 0},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			cl, out := newForkCluster(t, test.b.handler, Gather{Timeout: 30 * time.Second})
+			cl, out := newForkCluster(t, test.b.handler, Assembly{Timeout: 30 * time.Second})
 			cl.startAll(test.late)
 			done := cl.startSource(1, &numberedReader{n: test.n})
 			time.Sleep(time.Minute)
@@ -84,7 +84,7 @@ func TestMergeTimeout(t *testing.T) {
 // Parts that have moved to a new node do not time out at the old one, even while the low-water mark is not advancing.
 func TestMergeTimeoutAfterAMove(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cl, out := newForkCluster(t, taggingRole("b", 2).handler, Gather{Timeout: 30 * time.Second})
+		cl, out := newForkCluster(t, taggingRole("b", 2).handler, Assembly{Timeout: 30 * time.Second})
 		cl.startAll()
 		cl.nodes["sink1"].in.Pause(true)
 		done := cl.startSource(1, &numberedReader{n: 20})
@@ -134,7 +134,7 @@ func TestPartlyAckedGroupDoesNotBlock(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				cl, _ := newTaggingCluster(t, test.graph, map[string]testRole{
-					"f": {handler: test.f}, "b": {handler: slowAt(1)}, "first": {handler: passThrough, gather: &Gather{Order: true}},
+					"f": {handler: test.f}, "b": {handler: slowAt(1)}, "first": {handler: passThrough, gather: &Assembly{Order: true}},
 					"log": {sink: NewSinkHandler(SinkHandlerConfig{Sink: discardSink{}})},
 				})
 				cl.startAll()
@@ -168,7 +168,7 @@ func TestMergeLatePart(t *testing.T) {
 			}
 			return e.Emit(ctx, Out{Body: append([]byte("late "), r.Body...)})
 		})
-		cl, out := newForkCluster(t, slow, Gather{Any: true, Timeout: time.Second}, "a", "b", "merge", "sink")
+		cl, out := newForkCluster(t, slow, Assembly{Any: true, Timeout: time.Second}, "a", "b", "merge", "sink")
 		_, done := cl.rig.source(cl.tap, cl.budget, &steadyReader{numberedReader{n: 3000}})
 		cl.waitForSource(done)
 		if len(out.all) != 3000 {
@@ -180,7 +180,7 @@ func TestMergeLatePart(t *testing.T) {
 // A part that reaches a node long after the other parts were acked does not wait for them.
 func TestLatePartOfAckedForkDoesNotWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cl, _ := newForkCluster(t, passThrough, Gather{}, "a", "b", "merge", "sink")
+		cl, _ := newForkCluster(t, passThrough, Assembly{}, "a", "b", "merge", "sink")
 		cl.nodes["b1"].in.cfg.dropAcks = true
 		_, done := cl.rig.source(cl.tap, cl.budget, &numberedReader{n: 1})
 		time.Sleep(time.Second)
@@ -200,7 +200,7 @@ func TestLatePartAtOuterMergeDoesNotWait(t *testing.T) {
 		twice := Each(func(ctx context.Context, r Record, e Emitter) error {
 			return errors.Join(e.Emit(ctx, r.Out), e.Emit(ctx, r.Out))
 		})
-		merge := testRole{handler: joinWithCommas, gather: &Gather{}}
+		merge := testRole{handler: joinWithCommas, gather: &Assembly{}}
 		cl := newTestCluster(t, "tap -> f, c; f -> a, b -> inner -> outer; c -> outer -> sink", map[string]testRole{
 			"f": {handler: twice}, "a": {handler: passThrough}, "b": {handler: passThrough}, "c": {handler: passThrough}, "inner": merge, "outer": merge,
 			"sink": {sink: NewSinkHandler(SinkHandlerConfig{Sink: discardSink{}})},

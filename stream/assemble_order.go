@@ -68,8 +68,8 @@ func (a *assembler) tryDeliverDirect(rb *receivedBatch) bool {
 		return false
 	}
 	cursor := a.cursorFor(r)
-	// Trail is the sequence path. The fast path takes only the sole descendant of the next source record.
-	if r.Seq != cursor.nextSeq || r.Trail == nil || !seqpath.Path(r.Trail).Elements().IsOnlyDescendant() || a.groups[cursor.groupIDFor(r.Seq)] != nil ||
+	// SequencePath is the sequence path. The fast path takes only the sole descendant of the next source record.
+	if r.Seq != cursor.nextSeq || r.SequencePath == nil || !seqpath.Path(r.SequencePath).Elements().IsOnlyDescendant() || a.groups[cursor.groupIDFor(r.Seq)] != nil ||
 		cursor.ringCount > 0 && a.ringEntry(cursor, r.Seq).tracker != nil {
 		return false
 	}
@@ -84,7 +84,7 @@ func (a *assembler) tryDeliverDirect(rb *receivedBatch) bool {
 // addToOrder buffers a record, and delivers it once all earlier records have been delivered.
 func (a *assembler) addToOrder(p *groupPart) {
 	cursor := a.cursorFor(&p.rec)
-	if p.rec.Trail == nil {
+	if p.rec.SequencePath == nil {
 		a.deliverPart(p) // without a sequence path, it has no earlier record to wait for
 		return
 	}
@@ -102,7 +102,7 @@ func (a *assembler) addToOrder(p *groupPart) {
 		return
 	}
 	// A tombstone of this kind says that the descendants of this source record were acked before, so no more will arrive.
-	isDoneTombstone := seqpath.Path(p.rec.Trail).TombstoneKind() == seqpath.TombstoneDone
+	isDoneTombstone := seqpath.Path(p.rec.SequencePath).TombstoneKind() == seqpath.TombstoneDone
 	if entry := a.ringEntry(cursor, p.rec.Seq); entry != nil && group == nil {
 		if entry.tracker == nil && !isDoneTombstone && p.elems.IsOnlyDescendant() {
 			*entry = *p

@@ -36,8 +36,8 @@ func checkOrder(t *testing.T, graph string, seed uint64, crashes int) {
 	sink := NewSinkHandler(SinkHandlerConfig{Sink: out})
 	cl := newTestCluster(t, graph, map[string]testRole{
 		"a": {handler: branchHandler("a", d)}, "b": {handler: branchHandler("b", d)}, "c": {handler: branchHandler("c", d)},
-		"order": {handler: passThrough, gather: &Gather{Order: true}},
-		"merge": {handler: joinWithCommas, gather: &Gather{}}, "sink": {sink: sink, gather: &Gather{Order: true}},
+		"order": {handler: passThrough, gather: &Assembly{Order: true}},
+		"merge": {handler: joinWithCommas, gather: &Assembly{}}, "sink": {sink: sink, gather: &Assembly{Order: true}},
 	})
 	ids := cl.twoNodesPerRole()
 	for _, id := range append(ids, "sink1") {
@@ -77,7 +77,7 @@ func TestOrderStopsTheTapForAnotherNode(t *testing.T) {
 		})
 		sink := NewSinkHandler(SinkHandlerConfig{Sink: discardSink{}})
 		cl := newTestCluster(t, "tap -> a -> b -> sink", map[string]testRole{
-			"a": {handler: first, capacity: capacity}, "b": {handler: grow, capacity: capacity}, "sink": {sink: sink, gather: &Gather{Order: true}},
+			"a": {handler: first, capacity: capacity}, "b": {handler: grow, capacity: capacity}, "sink": {sink: sink, gather: &Assembly{Order: true}},
 		})
 		ofTap := cl.budget
 		for _, id := range []topology.NodeID{"a1", "sink1", "b1"} {

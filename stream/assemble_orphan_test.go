@@ -68,10 +68,10 @@ func TestOrphansAreDropped(t *testing.T) {
 		"tap -> f -> stopped, a -> order -> sink",
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			merge, out := testRole{handler: joinWithCommas, gather: &Gather{}}, &rowSink{}
+			merge, out := testRole{handler: joinWithCommas, gather: &Assembly{}}, &rowSink{}
 			cl := newTestCluster(t, graph, map[string]testRole{
 				"f": {handler: passThrough}, "a": {handler: passThrough}, "b": {handler: passThrough}, "c": {handler: passThrough}, "stopped": {handler: passThrough},
-				"inner": merge, "merge": merge, "order": {handler: passThrough, gather: &Gather{Order: true}},
+				"inner": merge, "merge": merge, "order": {handler: passThrough, gather: &Assembly{Order: true}},
 				"sink": {sink: NewSinkHandler(SinkHandlerConfig{Sink: out})},
 			})
 			cl.budget = NewBudget(0) // applies to all nodes except the tap
@@ -106,7 +106,7 @@ func TestOrphansAreDropped(t *testing.T) {
 func newOrderCluster(t *testing.T, a Handler) (*testCluster, *rowSink) {
 	out := &rowSink{}
 	cl := newTestCluster(t, "tap -> a -> sink", map[string]testRole{
-		"a": {handler: a}, "sink": {sink: NewSinkHandler(SinkHandlerConfig{Sink: out}), gather: &Gather{Order: true}},
+		"a": {handler: a}, "sink": {sink: NewSinkHandler(SinkHandlerConfig{Sink: out}), gather: &Assembly{Order: true}},
 	})
 	cl.start("a1")
 	cl.start("sink1")
@@ -178,7 +178,7 @@ func TestOrderOfARetry(t *testing.T) {
 			return e.Emit(ctx, r.Out)
 		})
 		cl := newTestCluster(t, "tap -> a -> order -> sink", map[string]testRole{
-			"a": {handler: passThrough}, "order": {handler: busy, gather: &Gather{Order: true}},
+			"a": {handler: passThrough}, "order": {handler: busy, gather: &Assembly{Order: true}},
 			"sink": {sink: NewSinkHandler(SinkHandlerConfig{Sink: out})},
 		})
 		cl.startAll()

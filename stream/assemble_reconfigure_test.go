@@ -41,10 +41,10 @@ func taggingRole(tag string, seconds ...float64) testRole {
 
 // newTaggingCluster returns a cluster whose roles behave according to their names, unless others overrides them.
 func newTaggingCluster(t *testing.T, graph string, others map[string]testRole) (*testCluster, *rowSink) {
-	out, merge := &rowSink{}, testRole{handler: joinWithCommas, gather: &Gather{}}
+	out, merge := &rowSink{}, testRole{handler: joinWithCommas, gather: &Assembly{}}
 	roles := map[string]testRole{
 		"a": taggingRole("a"), "b": taggingRole("b"), "c": taggingRole("c"), "x": taggingRole("x"), "f": taggingRole(""), "g": taggingRole(""), "merge": merge, "inner": merge,
-		"order": {handler: passThrough, gather: &Gather{Order: true}}, "sink": {sink: NewSinkHandler(SinkHandlerConfig{Sink: out})},
+		"order": {handler: passThrough, gather: &Assembly{Order: true}}, "sink": {sink: NewSinkHandler(SinkHandlerConfig{Sink: out})},
 	}
 	maps.Copy(roles, others)
 	return newTestCluster(t, graph, roles), out
@@ -125,7 +125,7 @@ func TestEdgeGroupsSwapNumbers(t *testing.T) {
 		})
 		cl, out := newTaggingCluster(t, "tap -> f -> log, b; b -> order -> sink", map[string]testRole{
 			"f": {handler: many}, "b": {handler: slowAt(0)},
-			"log": {sink: NewSinkHandler(SinkHandlerConfig{Sink: discardSink{}}), gather: &Gather{Order: true}},
+			"log": {sink: NewSinkHandler(SinkHandlerConfig{Sink: discardSink{}}), gather: &Assembly{Order: true}},
 		})
 		cl.startAll()
 		done := cl.startSource(1, &numberedReader{n: 2})

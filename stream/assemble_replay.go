@@ -51,18 +51,18 @@ func forkName(id ID, p seqpath.Path) string {
 	return fmt.Sprintf("%016x-%016x-%d-%016x", id.Source, id.Gen, id.Seq, xxh3.Hash(p[1:len(p)-len(rest)]))
 }
 
-// setForkPosition sets the dead letter's fork name (Fork) and sequence path (Trail) from p, if the record is
+// setForkPosition sets the dead letter's fork name (Fork) and sequence path (SequencePath) from p, if the record is
 // within a fork.
 func (l *Letter) setForkPosition(p seqpath.Path) {
-	l.Trail = p.FromOutermostFork()
-	if l.Trail != nil {
-		l.Fork = forkName(l.Record.ID, l.Trail)
+	l.SequencePath = p.FromOutermostFork()
+	if l.SequencePath != nil {
+		l.Fork = forkName(l.Record.ID, l.SequencePath)
 	}
 }
 
 // Forks returns the number of nested forks that contain the dead letter.
 func (l Letter) Forks() int {
-	_, forks := seqpath.Path(l.Trail).WithoutForkIDs()
+	_, forks := seqpath.Path(l.SequencePath).WithoutForkIDs()
 	return forks
 }
 
@@ -72,8 +72,8 @@ func (l Letter) Forks() int {
 func CompleteFork(fragments []Letter) (indices []int) {
 	var group assemblyGroup
 	for i := range fragments {
-		if len(fragments[i].Trail) > 0 {
-			elems, _ := seqpath.Path(fragments[i].Trail).WithoutForkIDs()
+		if len(fragments[i].SequencePath) > 0 {
+			elems, _ := seqpath.Path(fragments[i].SequencePath).WithoutForkIDs()
 			group.add(&groupPart{rec: wire.Record{Seq: uint64(i)}, elems: elems}) // Seq carries the fragment's index
 		}
 	}
@@ -140,7 +140,7 @@ func (ps *forkPartStore) collectFragments(group *assemblyGroup) (fragments []Let
 	}
 	var failedRoles []string
 	for i := range group.parts {
-		if r := &group.parts[i].rec; seqpath.Path(r.Trail).TombstoneKind() == seqpath.TombstoneDeadLetter {
+		if r := &group.parts[i].rec; seqpath.Path(r.SequencePath).TombstoneKind() == seqpath.TombstoneDeadLetter {
 			failedRoles = append(failedRoles, string(r.Body)) // a tombstone's body names the role that failed
 		}
 	}
@@ -166,17 +166,17 @@ func (ps *forkPartStore) toFragment(p *groupPart) (_ Letter, needed bool) {
 	receiver, _ := inboundLink(p.tracker)
 	r := appendRecord(nil, &p.rec, p.tracker)[0] // converts the part from its wire form to a Record
 	r.restoreFrom()
-	r.ID.Sum = xxh3.Hash(p.rec.Trail) // makes the stored ID depend on the part's position instead of its body
+	r.ID.Sum = xxh3.Hash(p.rec.SequencePath) // makes the stored ID depend on the part's position instead of its body
 	r.Body = slices.Clone(r.Body)
 	r.Key = slices.Clone(r.Key)
 	r.Header = maps.Clone(r.Header)
 	// Part marks the entry as a stored part, which has not failed itself.
 	l := Letter{Pipeline: receiver.hello.Pipeline, Role: ps.inlet.cfg.Role, Record: r, Part: true}
-	l.setForkPosition(p.rec.Trail)
+	l.setForkPosition(p.rec.SequencePath)
 	// A replay must fill every position, so it needs ordinary records, and also the tombstones that stand for a branch
 	// without output. A tombstone's kind grows by seqpath.TombstoneForkLevel at each fork that it passes, so taking it modulo that
 	// constant gives the original kind.
-	return l, seqpath.Path(p.rec.Trail).TombstoneKind()%seqpath.TombstoneForkLevel <= seqpath.TombstoneNoOutput
+	return l, seqpath.Path(p.rec.SequencePath).TombstoneKind()%seqpath.TombstoneForkLevel <= seqpath.TombstoneNoOutput
 }
 
 // storeAsync stores fragments in a new goroutine. It delays the acks of parts until all fragments are stored.
@@ -239,7 +239,7 @@ func (o *Outlet) emitReplayedFork(ctx context.Context, root *outputItem) error {
 			// Read the count of memory releases first, so that the wait cannot miss one.
 			releaseSeq := o.cfg.Budget.memory.ReleaseCount()
 			// Try to send the fragment. If its edge has no capacity, wait and try again.
-			fullEdge := trySendCopies([]edgeCopy{{edge: o.openEdges[edgeIndex], seqPath: l.Trail, ackGroup: forkAcks}}, &item)
+			fullEdge := trySendCopies([]edgeCopy{{edge: o.openEdges[edgeIndex], seqPath: l.SequencePath, ackGroup: forkAcks}}, &item)
 			if fullEdge == nil {
 				break
 			}

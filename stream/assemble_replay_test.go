@@ -34,7 +34,7 @@ func TestCompleteFork(t *testing.T) {
 	} {
 		var pieces []Letter
 		for _, trail := range c.paths {
-			pieces = append(pieces, Letter{Trail: trail})
+			pieces = append(pieces, Letter{SequencePath: trail})
 		}
 		if got := CompleteFork(pieces); !slices.Equal(got, c.want) {
 			t.Errorf("%s: got %v, want %v", c.name, got, c.want)

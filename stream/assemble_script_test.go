@@ -87,7 +87,7 @@ func (s *assemblerScript) requestTick() { s.tickRequested = s.assembler.Timeout 
 func (s *assemblerScript) queueForHandler(w queuedRecord) {
 	s.delivered = append(s.delivered, w)
 	what := string(w.rec.Body)
-	switch kind := seqpath.Path(w.rec.Trail).TombstoneKind(); {
+	switch kind := seqpath.Path(w.rec.SequencePath).TombstoneKind(); {
 	case kind != 0:
 		what = "tombstone " + scriptTombstones[kind]
 	case w.group != nil && w.group.rejectErr != nil:
@@ -157,7 +157,7 @@ func (s *assemblerScript) do(command string, args []string) {
 }
 
 func (s *assemblerScript) begin(order bool, options []string) {
-	gather, limit := &Gather{Order: order, Any: slices.Contains(options, "any")}, uint64(1<<20)
+	gather, limit := &Assembly{Order: order, Any: slices.Contains(options, "any")}, uint64(1<<20)
 	if slices.Contains(options, "timeout") {
 		gather.Timeout = time.Second
 	}
@@ -167,7 +167,7 @@ func (s *assemblerScript) begin(order bool, options []string) {
 		}
 	}
 	*s = assemblerScript{t: s.t, out: s.out, links: make(map[linkKey]*Receiver)}
-	s.in = &Inlet{cfg: InletConfig{Gather: gather, Budget: &Budget{memory: memory.Budget{Limit: int64(limit)}}}}
+	s.in = &Inlet{cfg: InletConfig{Assembly: gather, Budget: &Budget{memory: memory.Budget{Limit: int64(limit)}}}}
 	s.assembler = newAssembler(&s.in.cfg, make(watermark.Low), s)
 	s.open("a")
 	s.open("b")
@@ -200,7 +200,7 @@ func (s *assemblerScript) add(r *Receiver, root uint64, steps []string, body str
 		}
 	}
 	bl := &receivedBatch{receiver: r, remaining: 1, decoder: wire.Batch{First: r.link.Next(), Count: 1}, slab: s.in.cfg.Budget.slabs.Get(1, linkOwner{r}, r.link.Next())}
-	bl.rec = wire.Record{Seq: root, Attempt: 1, Trail: t, Body: []byte(body)}
+	bl.rec = wire.Record{Seq: root, Attempt: 1, SequencePath: t, Body: []byte(body)}
 	bl.refs.Store(1) // the script's own reference
 	r.link.Receive(1)
 	s.received = append(s.received, bl)

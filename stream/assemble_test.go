@@ -36,7 +36,7 @@ type testCluster struct {
 type testRole struct {
 	handler Handler
 	sink    *SinkHandler
-	gather  *Gather
+	gather  *Assembly
 
 	capacity int
 	deadline time.Duration
@@ -87,8 +87,8 @@ func pipelineOf(graph string, roles map[string]testRole) (topology.Pipeline, err
 			r.Kind = topology.KindMerge
 		}
 		if gather := roles[name].gather; gather != nil {
-			if r.Gather = topology.GatherParts; gather.Order {
-				r.Gather = topology.GatherOrder
+			if r.Assembly = topology.GatherParts; gather.Order {
+				r.Assembly = topology.GatherOrder
 			}
 		}
 		p.Roles = append(p.Roles, r)
@@ -127,18 +127,18 @@ func (cl *testCluster) outlet(name string) *Outlet {
 func (cl *testCluster) routes(name string) map[topology.Edge]topology.Route {
 	routes := make(map[topology.Edge]topology.Route)
 	for e, trail := range cl.pipeline.Trails(name) {
-		routes[e] = topology.Route{Trail: trail}
+		routes[e] = topology.Route{SequencePath: trail}
 	}
 	for _, e := range cl.pipeline.Graph.Out(name) {
-		if to, _ := cl.pipeline.Role(e.To); to.Gather != "" {
+		if to, _ := cl.pipeline.Role(e.To); to.Assembly != "" {
 			key := topology.Key{Kind: topology.KeyFork}
-			if to.Gather == topology.GatherOrder {
+			if to.Assembly == topology.GatherOrder {
 				key.Kind = topology.KeyAll
 			}
-			routes[e] = topology.Route{Key: key, Owners: cl.pipeline.OwnersOf(e.To, cl.roster()), Trail: routes[e].Trail}
+			routes[e] = topology.Route{Key: key, Owners: cl.pipeline.OwnersOf(e.To, cl.roster()), SequencePath: routes[e].SequencePath}
 		} else if cl.keyed {
 			key := topology.Key{Kind: topology.KeyLine}
-			routes[e] = topology.Route{Key: key, Owners: cl.pipeline.OwnersOf(e.To, cl.roster()), Trail: routes[e].Trail}
+			routes[e] = topology.Route{Key: key, Owners: cl.pipeline.OwnersOf(e.To, cl.roster()), SequencePath: routes[e].SequencePath}
 		}
 	}
 	return routes
@@ -163,7 +163,7 @@ func (cl *testCluster) start(id topology.NodeID) {
 	if before := cl.nodes[id]; before != nil && before.killed && r.sink != nil {
 		<-before.stopped // both nodes use one SinkHandler, which stands for the store
 	}
-	cfg := InletConfig{Role: name, Handler: r.handler, Budget: cl.budget, Gather: r.gather, Capacity: r.capacity, Attempts: cl.attempts,
+	cfg := InletConfig{Role: name, Handler: r.handler, Budget: cl.budget, Assembly: r.gather, Capacity: r.capacity, Attempts: cl.attempts,
 		Dead: cl.dead.Dead, Deadline: r.deadline, Log: slog.New(slog.DiscardHandler), Hooks: cl.hooks}
 	if r.sink != nil {
 		cfg.Handler, cfg.Serial, cfg.OnLowWater = r.sink, true, r.sink.ForgetBelow
@@ -374,7 +374,7 @@ func TestLinkDrainsBeforeMerge(t *testing.T) {
 		const n = 1000
 		d, out := &lockedRand{Rand: rand.New(rand.NewPCG(1, 1))}, &rowSink{}
 		cl := newTestCluster(t, "tap -> a, b -> merge -> sink", map[string]testRole{
-			"a": {handler: branchHandler("a", d)}, "b": {handler: branchHandler("b", d)}, "merge": {handler: joinWithCommas, gather: &Gather{}},
+			"a": {handler: branchHandler("a", d)}, "b": {handler: branchHandler("b", d)}, "merge": {handler: joinWithCommas, gather: &Assembly{}},
 			"sink": {sink: NewSinkHandler(SinkHandlerConfig{Sink: out})},
 		})
 		for _, id := range []topology.NodeID{"merge1", "sink1", "a1"} {
@@ -418,8 +418,8 @@ func checkMerge(t *testing.T, graph, suffix string, seed uint64, crashes int) {
 	out := &rowSink{}
 	sink := NewSinkHandler(SinkHandlerConfig{Sink: out})
 	cl := newTestCluster(t, graph, map[string]testRole{
-		"a": {handler: branchHandler("a", d)}, "b": {handler: branchHandler("b", d)}, "merge": {handler: joinWithCommas, gather: &Gather{}}, "sink": {sink: sink},
-		"c": {handler: branchHandler("c", d)}, "f": {handler: branchHandler("f", d)}, "outer": {handler: joinWithCommas, gather: &Gather{}},
+		"a": {handler: branchHandler("a", d)}, "b": {handler: branchHandler("b", d)}, "merge": {handler: joinWithCommas, gather: &Assembly{}}, "sink": {sink: sink},
+		"c": {handler: branchHandler("c", d)}, "f": {handler: branchHandler("f", d)}, "outer": {handler: joinWithCommas, gather: &Assembly{}},
 	})
 	ids := cl.twoNodesPerRole()
 	for _, id := range append(ids, "sink1") {
@@ -467,7 +467,7 @@ func TestBranchRoleAddedAndRemoved(t *testing.T) {
 			return e.Emit(ctx, r.Out)
 		})
 		cl := newTestCluster(t, "tap -> a, b -> merge -> sink", map[string]testRole{
-			"a": {handler: slow}, "b": {handler: slow}, "x": {handler: slow}, "merge": {handler: joinWithCommas, gather: &Gather{}}, "sink": {sink: sink},
+			"a": {handler: slow}, "b": {handler: slow}, "x": {handler: slow}, "merge": {handler: joinWithCommas, gather: &Assembly{}}, "sink": {sink: sink},
 		})
 		for _, id := range []topology.NodeID{"a1", "b1", "merge1", "sink1"} {
 			cl.start(id)

@@ -51,7 +51,7 @@ func (in *Inlet) askInputEnd() (isAllTried bool) {
 	isUntried := func(qr queuedRecord) bool {
 		id := breaker.ID{Source: qr.rec.Source, Gen: qr.rec.Gen, Seq: qr.rec.Seq, Path: qr.rec.Path}
 		lines := (&Out{Body: qr.rec.Body, Header: qr.rec.Header}).lineCount()
-		return seqpath.Path(qr.rec.Trail).TombstoneKind() == 0 && (in.breaker.circuit == nil || !in.breaker.circuit.IsTried(id, int(lines)))
+		return seqpath.Path(qr.rec.SequencePath).TombstoneKind() == 0 && (in.breaker.circuit == nil || !in.breaker.circuit.IsTried(id, int(lines)))
 	}
 	for i := range in.keyed.slots {
 		if slices.ContainsFunc(in.keyed.slots[i].records, isUntried) {

@@ -117,7 +117,7 @@ func (f fileRefCalls) run(ctx context.Context, b *Batch, first *Record) error {
 // role are exempt, because they outlive their links.
 func (f fileRefCalls) hasOrphan(b *Batch) bool {
 	for i, t := range b.trackers {
-		if f.cfg.Gather == nil && fileref.In(b.Records[i].Header) && t.IsOrphan() {
+		if f.cfg.Assembly == nil && fileref.In(b.Records[i].Header) && t.IsOrphan() {
 			return true
 		}
 	}

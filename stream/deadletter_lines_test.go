@@ -101,7 +101,7 @@ func TestFailedLinesSurviveCrashes(t *testing.T) {
 					}
 					return err
 				})},
-				"sink": {sink: outs}, "ordered": {sink: outs, gather: &Gather{Order: true}}, "letters": {sink: lettersSink},
+				"sink": {sink: outs}, "ordered": {sink: outs, gather: &Assembly{Order: true}}, "letters": {sink: lettersSink},
 			})
 			cl.startAll()
 			cl.start("a2")
@@ -182,7 +182,7 @@ func TestFailedLinesBeforeAMerge(t *testing.T) {
 		out, sink := newRowSink()
 		cl := newTestCluster(t, "tap -> a, b -> merge -> sink", map[string]testRole{
 			"a": {handler: filterBadLines(func(n int) bool { return n > 0 && n < 4 })}, "b": {handler: filterBadLines(func(int) bool { return false })},
-			"merge": {handler: joinWithCommas, gather: &Gather{}}, "sink": {sink: sink},
+			"merge": {handler: joinWithCommas, gather: &Assembly{}}, "sink": {sink: sink},
 		})
 		cl.startAll()
 		_, done := cl.rig.source(cl.tap, cl.budget, &numberedBlockReader{sizes: []int{1, 1, 2, 1}})

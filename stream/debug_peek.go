@@ -93,7 +93,7 @@ func (p *Peek) sample(r *wire.Record) {
 	}
 	if !p.forwardsToHook {
 		p.samples = append(p.samples, peeked)
-	} else if seqpath.Path(r.Trail).TombstoneKind() == 0 { // skip tombstones, which the sequence path (Trail) marks
+	} else if seqpath.Path(r.SequencePath).TombstoneKind() == 0 { // skip tombstones, which the sequence path (SequencePath) marks
 		peeked.Body = bytes.Clone(r.Body)
 		p.outlet.cfg.Hooks.Emitted(p.edge.spec, peeked)
 	}

@@ -59,7 +59,7 @@ func runAttempt(t *testing.T, graph, root, script string, store *statefulSink) (
 		sink := NewSinkHandler(SinkHandlerConfig{Sink: store, Hooks: &Hooks{Bug: BugNoMarks, Reached: func(string) {}, Watch: func(Event) {}}})
 		cl := newTestCluster(t, graph, map[string]testRole{
 			"work": {handler: scriptedHandler(script)}, "a": {handler: passThrough}, "b": {handler: passThrough},
-			"merge": {handler: joinWithCommas, gather: &Gather{}}, "sink": {sink: sink},
+			"merge": {handler: joinWithCommas, gather: &Assembly{}}, "sink": {sink: sink},
 		})
 		cl.startAll()
 		_, done := cl.rig.source(cl.tap, cl.budget, &textReader{root})

@@ -44,11 +44,11 @@ type edgeKind interface {
 type outboundEdge struct {
 	outlet       *Outlet
 	spec         topology.Edge
-	closed       bool           // accepts no new records, but still delivers those that it has
-	usesFastPath bool           // the edge is open, not lossy and needs no sequence paths, so emitting can take a shortcut, Outlet.emitDirect
-	splitByID    bool           // the role sends each output on only one of its edges, which the record's ID selects
-	forkPathHash uint32         // mixed into the lineage of each record, to tell apart the copies that a fork sends on different edges
-	sequencing   topology.Trail // sequence path settings for downstream merges and ordered roles
+	closed       bool                  // accepts no new records, but still delivers those that it has
+	usesFastPath bool                  // the edge is open, not lossy and needs no sequence paths, so emitting can take a shortcut, Outlet.emitDirect
+	splitByID    bool                  // the role sends each output on only one of its edges, which the record's ID selects
+	forkPathHash uint32                // mixed into the lineage of each record, to tell apart the copies that a fork sends on different edges
+	sequencing   topology.SequencePath // sequence path settings for downstream merges and ordered roles
 	compression  topology.Compression
 	senders      []*Sender
 	backoff      sharedBackoff // the delay before a retry, shared by all records of the edge
@@ -98,9 +98,9 @@ func newOutboundEdge(o *Outlet, edge topology.Edge) *outboundEdge {
 // open opens the edge as the kind that route specifies. If the kind and its settings are unchanged, the edge keeps its
 // state.
 func (e *outboundEdge) open(route topology.Route) {
-	// route.Trail has the settings for sequence paths. Its field Way is 0 if the edge's records need none. route.Lossy says
+	// route.SequencePath has the settings for sequence paths. Its field Way is 0 if the edge's records need none. route.Lossy says
 	// which records a lossy edge drops, and is "" for any other edge.
-	e.closed, e.sequencing, e.usesFastPath = false, route.Trail, route.Lossy == "" && route.Trail.Way == 0
+	e.closed, e.sequencing, e.usesFastPath = false, route.SequencePath, route.Lossy == "" && route.SequencePath.ForkPath == 0
 	e.compression = route.Compress
 	e.splitByID = route.ByID
 	keyed, lossy := e.keyed, e.lossy
@@ -191,6 +191,6 @@ func (e *outboundEdge) resume() {
 
 // withForkPath returns r with this edge added to the fork path of its lineage.
 func (e *outboundEdge) withForkPath(r wire.Record) wire.Record {
-	r.Lineage.Way += e.forkPathHash
+	r.Lineage.ForkPath += e.forkPathHash
 	return r
 }

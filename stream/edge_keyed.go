@@ -130,7 +130,7 @@ func (k *keyedEdge) sendAccepted(r wire.Record, parent ackParent) {
 	ks := keysplit.Pool.Get().(*keysplit.Splitter)
 	defer keysplit.Pool.Put(ks)
 	parts := ks.Split(&k.key, &r)
-	if len(parts) > 1 && r.Trail != nil { // parts with a sequence path (Trail) are acked together
+	if len(parts) > 1 && r.SequencePath != nil { // parts with a sequence path (SequencePath) are acked together
 		parent.ackGroup = cmp.Or(parent.ackGroup, new(seqpath.AckGroup))
 	}
 	for i := range parts {

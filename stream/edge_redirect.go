@@ -26,7 +26,7 @@ func (o *Outlet) Redirect(edge topology.Edge) {
 	}
 	targets := slices.DeleteFunc(slices.Clone(o.openEdges), func(e *outboundEdge) bool { return e.spec.Port != edge.Port || e.lossy != nil })
 	// sequencing.Way is above 0 if the edge leads to a merge or an ordered role.
-	isKeyedOrSequenced := func(e *outboundEdge) bool { return e.keyed != nil || e.sequencing.Way > 0 }
+	isKeyedOrSequenced := func(e *outboundEdge) bool { return e.keyed != nil || e.sequencing.ForkPath > 0 }
 	if len(targets) == 0 || isKeyedOrSequenced(from) || slices.ContainsFunc(targets, isKeyedOrSequenced) {
 		return
 	}

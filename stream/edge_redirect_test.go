@@ -78,7 +78,7 @@ func TestRedirectLeavesWhatCannotMove(t *testing.T) {
 	}{
 		"another port": {port: "other"},
 		"a key":        {route: topology.Route{Owners: new(topology.Owners)}},
-		"a trail":      {route: topology.Route{Trail: topology.Trail{Way: 1}}},
+		"a trail":      {route: topology.Route{SequencePath: topology.SequencePath{ForkPath: 1}}},
 		"a lossy edge": {route: topology.Route{Lossy: topology.LossyNewest}},
 	} {
 		synctest.Test(t, func(t *testing.T) {

@@ -34,11 +34,11 @@ type edgeGroupSummary struct {
 func summarizeEdgeGroups(open []*outboundEdge) *edgeGroupSummary {
 	summary := new(edgeGroupSummary)
 	for _, e := range open {
-		if e.sequencing.Way > 0 && !slices.Contains(summary.ports, e.spec.Port) {
+		if e.sequencing.ForkPath > 0 && !slices.Contains(summary.ports, e.spec.Port) {
 			summary.ports = append(summary.ports, e.spec.Port)
 		}
-		summary.splitsLines = summary.splitsLines || e.sequencing.Way > 0 && e.keyed != nil && e.keyed.key.OfLines() // OfLines: each line has its own key
-		summary.count = max(summary.count, e.sequencing.Way)
+		summary.splitsLines = summary.splitsLines || e.sequencing.ForkPath > 0 && e.keyed != nil && e.keyed.key.OfLines() // OfLines: each line has its own key
+		summary.count = max(summary.count, e.sequencing.ForkPath)
 	}
 	return summary
 }
@@ -66,7 +66,7 @@ type edgeCopy struct {
 // toRecord builds the record to send for this copy of item.
 func (c *edgeCopy) toRecord(item *outputItem) wire.Record {
 	r := c.edge.withForkPath(item.rec) // records in the lineage which edge this copy took
-	r.Trail = c.seqPath                // the wire's name for the sequence path
+	r.SequencePath = c.seqPath         // the wire's name for the sequence path
 	if c.tombstoneBody != nil {
 		r.Key, r.Header, r.At, r.Body = nil, nil, "", c.tombstoneBody // a tombstone has no key, headers or input location
 	}
@@ -211,7 +211,7 @@ func newPathBuilder(item *outputItem, copies []edgeCopy, isTombstone bool, hooks
 // splits its output, it adds only one copy.
 func (se *sequencedEdges) addEdgeCopies(group int, port *string, item *outputItem) {
 	for _, e := range se.outlet.openEdges {
-		if e.sequencing.Way != group || port != nil && e.spec.Port != *port || e.lossy != nil || e.isSkippedBySplit(&item.rec) {
+		if e.sequencing.ForkPath != group || port != nil && e.spec.Port != *port || e.lossy != nil || e.isSkippedBySplit(&item.rec) {
 			continue
 		}
 		se.copies = append(se.copies, edgeCopy{edge: e})
@@ -229,7 +229,7 @@ const placeholderBody = "."
 // that produced no output, or is placeholderBody.
 func (se *sequencedEdges) tombstoneBodyFor(group int, item *outputItem) []byte {
 	getsSibling := func(e *outboundEdge) bool {
-		return e.sequencing.Way == group && slices.Contains(item.pos.Siblings.Ports, e.spec.Port)
+		return e.sequencing.ForkPath == group && slices.Contains(item.pos.Siblings.Ports, e.spec.Port)
 	}
 	switch {
 	case item.pos.NoOutput && item.rec.Body != nil:

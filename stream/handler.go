@@ -241,7 +241,7 @@ func (b *Batch) add(rec *wire.Record, t *acktrack.Tracker) {
 	// The sequence path is needed only if an assembling role is downstream. Annotations are extra data that the handler may
 	// attach to an output for a merge.
 	if e.seqPath = nil; b.defersOutputs {
-		e.seqPath, e.deferred, e.deferredBytes, e.annotations = rec.Trail, e.deferred[:0], 0, nil
+		e.seqPath, e.deferred, e.deferredBytes, e.annotations = rec.SequencePath, e.deferred[:0], 0, nil
 		e.inputLineCount = 0
 	}
 	if e.unrouted != nil { // outputs for ports that have no edge

@@ -49,7 +49,7 @@ func (b *Batch) capturedOutputs(allowDeadLetters bool) (outputs []wire.Record, e
 // packOutput returns the captured form of an output of input i. It copies the body and the key, but not the headers.
 func packOutput(i int, o Out, annotation seqpath.Path) wire.Record {
 	return wire.Record{
-		Seq: uint64(i), Path: uint64(len(o.Port)), Attempt: 1, Trail: annotation,
+		Seq: uint64(i), Path: uint64(len(o.Port)), Attempt: 1, SequencePath: annotation,
 		Key: bytes.Clone(o.Key), Body: append([]byte(o.Port), o.Body...), Header: o.Header,
 	}
 }
@@ -64,13 +64,13 @@ func (e *recordEmitter) emitCaptured(ctx context.Context, r *wire.Record) error 
 	if out.Port == portFailure {
 		return Poison(errors.New(string(out.Body)))
 	}
-	if err := e.Emit(ctx, out); err != nil || r.Trail == nil {
+	if err := e.Emit(ctx, out); err != nil || r.SequencePath == nil {
 		return err
 	}
 	if e.annotations == nil {
 		e.annotations = make(map[int]seqpath.Path)
 	}
-	e.annotations[e.ordinal] = r.Trail // ordinal is the index of this output among those of its input
+	e.annotations[e.ordinal] = r.SequencePath // ordinal is the index of this output among those of its input
 	return nil
 }
 

@@ -168,7 +168,7 @@ func (hr *healthRig) run(input Reader) (took time.Duration, stopped string) {
 	case stopped = <-hr.failed:
 	case <-time.After(20 * time.Minute):
 		st := hr.out.Stats()[0]
-		hr.t.Fatalf("it hangs with %d records in flight: %+v", st.Inflight, st.Sick)
+		hr.t.Fatalf("it hangs with %d records in flight: %+v", st.Inflight, st.Unhealthy)
 	}
 	return time.Since(began), stopped
 }

@@ -172,7 +172,7 @@ func (h *healthTracker) countNewSlot(b *Batch) (found bool) {
 	for i, e := range b.emitters[:len(b.Records)] {
 		h.sawFirstAttempt[e.slot] = h.sawFirstAttempt[e.slot] || b.Records[i].Attempt == 1
 	}
-	gather := b.inlet.cfg.Gather // the configuration of a merge or an ordered role, or nil
+	gather := b.inlet.cfg.Assembly // the configuration of a merge or an ordered role, or nil
 	ordered := gather != nil && gather.Order
 	// Counting by slot does not work for an ordered role, which has a single slot, or on a node that owns too few slots. In
 	// those cases each record counts, the first time that it fails in a batch of its own. That is its second attempt, if

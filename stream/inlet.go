@@ -131,7 +131,7 @@ func NewInlet(cfg InletConfig) *Inlet {
 	if cfg.Serial {
 		in.credit = link.NewCreditPool(batching.MaxSinkWriteRecords)
 	}
-	if cfg.Gather != nil {
+	if cfg.Assembly != nil {
 		in.assembly = newAssemblyIntake(in)
 		in.intake = in.assembly
 	}
@@ -325,10 +325,10 @@ func (in *Inlet) enqueue(rb *receivedBatch) bool {
 	return true
 }
 
-// Fed reports whether the role receives input from another node, that is, whether a node other than self has a
+// HasRemoteInput reports whether the role receives input from another node, that is, whether a node other than self has a
 // link to it. The links of a paused role stop counting once its handlers are idle, because their records will go
 // to other nodes.
-func (in *Inlet) Fed(self topology.NodeID) bool {
+func (in *Inlet) HasRemoteInput(self topology.NodeID) bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	if in.pause.isOn && in.pool.BusyRecords == 0 {
@@ -381,7 +381,7 @@ type InletStats struct {
 	Stuck       int    // handlers that missed their deadline and have not returned
 	Hangs       bool   // all handler loops are stuck, so few or no records are taken
 	Waits       string // the reason why records are waiting for a retry; "" if none is
-	Rests       bool   // the role is throttled: records are waiting for the rate limit
+	IsThrottled bool   // the role is throttled: records are waiting for the rate limit
 
 	Hung time.Duration // duration of the sink's current write; 0 during its first second
 }
@@ -394,6 +394,6 @@ func (in *Inlet) Stats() InletStats {
 	return InletStats{
 		Handled: in.pool.Handled + in.journal.replayedRecords, Dead: in.deadLetters.written.Load(), DeadWaiting: len(in.deadLetters.sem),
 		Stuck: in.pool.Stuck, Hangs: in.pool.Stuck >= in.pool.MaxLoops(), Bytes: in.pool.Bytes, Hung: stats.Hung, Unfinished: in.pool.BusyRecords,
-		Waits: cmp.Or(in.breaker.outageReason(), in.retryStatus.currentReason(), in.keyed.backoffReason()), Rests: in.rate.throttled && len(in.queue) > 0,
+		Waits: cmp.Or(in.breaker.outageReason(), in.retryStatus.currentReason(), in.keyed.backoffReason()), IsThrottled: in.rate.throttled && len(in.queue) > 0,
 	}
 }

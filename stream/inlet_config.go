@@ -50,9 +50,9 @@ type InletConfig struct {
 	// AdmitDeadLetter, if not nil, is called once for each dead letter before it is stored. If mayReject is set, it may
 	// report false. The record then stays unacked, and the function must have called StopIntake.
 	AdmitDeadLetter func(l Letter, mayReject bool) bool
-	// Gather configures an assembling role: a merge or an ordered role, which waits for records that belong
+	// Assembly configures an assembling role: a merge or an ordered role, which waits for records that belong
 	// together. It is nil for other roles.
-	Gather *Gather
+	Assembly *Assembly
 	// Sharing configures work stealing. It applies while Inlet.Share has enabled work stealing, and only if there is
 	// no Deadline.
 	Sharing Sharing

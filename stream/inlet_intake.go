@@ -53,7 +53,7 @@ func (b *Batch) isFromOtherSource(r *wire.Record) bool {
 // that are suspected of crashing nodes share a batch only with other suspects that arrived in the same frame, rb.
 func (b *Batch) tryAddNext(rb *receivedBatch) bool {
 	r := &rb.rec
-	if seqpath.Path(r.Trail).TombstoneKind() != 0 { // the sequence path (Trail) marks the record as a tombstone
+	if seqpath.Path(r.SequencePath).TombstoneKind() != 0 { // the sequence path (SequencePath) marks the record as a tombstone
 		b.tombstones = append(b.tombstones, tombstoneRecord{*r, rb.take()}) // take consumes the record, and returns its ack tracker
 		return true
 	}

@@ -59,7 +59,7 @@ type queuedRecord struct {
 
 // newQueuedRecord returns a queuedRecord with its own copies of the slices in rec.
 func newQueuedRecord(r *Receiver, rec wire.Record, t *acktrack.Tracker) queuedRecord {
-	rec.Body, rec.Key, rec.Trail = slices.Clone(rec.Body), slices.Clone(rec.Key), slices.Clone(rec.Trail)
+	rec.Body, rec.Key, rec.SequencePath = slices.Clone(rec.Body), slices.Clone(rec.Key), slices.Clone(rec.SequencePath)
 	return queuedRecord{receiver: r, rec: rec, tracker: t}
 }
 
@@ -84,7 +84,7 @@ func (k *keyedIntake) fillBatch(b *Batch, now time.Time) {
 func (k *keyedIntake) admitRecord(rb *receivedBatch, b *Batch) bool {
 	r := &rb.rec
 	switch queue := &k.slots[r.Slot]; {
-	case !r.Keyed || seqpath.Path(r.Trail).TombstoneKind() != 0: // the sequence path (Trail) marks tombstones
+	case !r.Keyed || seqpath.Path(r.SequencePath).TombstoneKind() != 0: // the sequence path (SequencePath) marks tombstones
 		return b.tryAddNext(rb)
 	case k.mustDelayLastAttempt(r, b.inlet): // it failed on this node before, on another link
 		k.enqueue(newQueuedRecord(rb.receiver, *r, rb.take()))
@@ -186,7 +186,7 @@ func (k *keyedIntake) fillFromReady(b *Batch) {
 			return
 		}
 		b.runsAlone, b.hasSuspects = singleOnly, suspect || isExclusive
-		if b.addQueued(&qr); seqpath.Path(qr.rec.Trail).TombstoneKind() == 0 {
+		if b.addQueued(&qr); seqpath.Path(qr.rec.SequencePath).TombstoneKind() == 0 {
 			k.markBusy(&qr.rec, b)
 			if isExclusive {
 				b.inlet.exclusive.start(b)
@@ -265,7 +265,7 @@ func (k *keyedIntake) prepareRetry(b *Batch, i int, n wire.Nack) queuedRecord {
 	r, _ := inboundLink(t)
 	qr := newQueuedRecord(r, wire.Record{
 		Source: rec.ID.Source, Gen: rec.ID.Gen, Claim: b.claims[i], Seq: rec.ID.Seq, Path: rec.ID.Path,
-		Attempt: uint64(rec.Attempt), Keyed: true, Slot: e.slot, Lane: e.lane, Trail: e.seqPath, Key: rec.Key, Body: rec.Body, Header: rec.Header,
+		Attempt: uint64(rec.Attempt), Keyed: true, Slot: e.slot, Lane: e.lane, SequencePath: e.seqPath, Key: rec.Key, Body: rec.Body, Header: rec.Header,
 		Lineage: b.lineage(i),
 	}, t)
 	// If the failed attempt has sent outputs, those of the retry count as repeats downstream.
@@ -289,7 +289,7 @@ func (k *keyedIntake) prepareRetry(b *Batch, i int, n wire.Nack) queuedRecord {
 		}
 	}
 	// In a merge or an ordered role, the record must outlive its link, as those that are queued after it do.
-	if k.cfg.Gather != nil {
+	if k.cfg.Assembly != nil {
 		qr.receiver, qr.group = nil, e.group
 	}
 	if qr.group != nil { // The parts of a merged record must stay in memory for the next attempt.
@@ -330,7 +330,7 @@ func (b *Batch) addQueued(qr *queuedRecord) {
 	if qr.received != nil {
 		b.received = append(b.received, qr.received)
 	}
-	if seqpath.Path(qr.rec.Trail).TombstoneKind() != 0 {
+	if seqpath.Path(qr.rec.SequencePath).TombstoneKind() != 0 {
 		b.tombstones = append(b.tombstones, tombstoneRecord{qr.rec, qr.tracker})
 		return
 	}

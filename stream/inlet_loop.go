@@ -377,8 +377,8 @@ func (in *Inlet) forwardTombstones(ctx context.Context, b *Batch) {
 			item := outputItem{rec: tomb.rec, ackParent: ackParent{tracker: tomb.tracker}}
 			item.rec.Path = idpath.Child(tomb.rec.Path, o.roleHash, 0, true) // derive the ID, as the input's only output
 			item.rec.Keyed, item.rec.Slot, item.rec.Lane, item.rec.Attempt = false, 0, 0, 1
-			// The tombstone keeps its kind and its sequence path (Trail).
-			item.pos = seqpath.Position{ParentPath: tomb.rec.Trail, NoOutput: true, TombstoneKind: seqpath.Path(tomb.rec.Trail).TombstoneKind(), Last: true}
+			// The tombstone keeps its kind and its sequence path (SequencePath).
+			item.pos = seqpath.Position{ParentPath: tomb.rec.SequencePath, NoOutput: true, TombstoneKind: seqpath.Path(tomb.rec.SequencePath).TombstoneKind(), Last: true}
 			if err := o.emit(ctx, []outputItem{item}); err != nil {
 				return // the role is stopping, and the senders still have the tombstones
 			}

@@ -54,7 +54,7 @@ func (in *Inlet) prepareLookup(rb *receivedBatch) *earlyLookup {
 	for decoder := rb.decoder; decoder.Left() > 0 && decoder.Next(&rec) == nil; { // The handler loop reports any error.
 		if isSoleResult := rec.Lineage.Share == 0; rec.Claim != 0 && (isSoleResult || !mayHaveSideEffects) {
 			id := ID{Source: rec.Source, Gen: rec.Gen, Seq: rec.Seq, Path: rec.Path, Sum: xxh3.Hash(rec.Body)}
-			annotationBytes, _ := seqpath.Path(rec.Trail).AnnotationCapacity()
+			annotationBytes, _ := seqpath.Path(rec.SequencePath).AnnotationCapacity()
 			keys = append(keys, journalKey(&Record{ID: id, Out: Out{Key: rec.Key, Header: rec.Header}}, uint64(annotationBytes)))
 		}
 	}

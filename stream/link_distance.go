@@ -96,18 +96,18 @@ func (o *Outlet) downstreamRTT() time.Duration {
 	return time.Duration(o.maxRTT.Load())
 }
 
-// Cramped describes a memory-limited link: a long-distance link that could carry more if one of its nodes had a larger
+// MemoryLimited describes a memory-limited link: a long-distance link that could carry more if one of its nodes had a larger
 // memory budget.
-type Cramped struct {
+type MemoryLimited struct {
 	Peer      topology.NodeID
 	RoundTrip time.Duration // from the sender to the sinks
 	AtPeer    bool          // the receiver, and not the sender, is low on memory
 }
 
 // memoryLimitReport describes the link if memory limits it, and returns nil otherwise. The caller must hold Outlet.mu.
-func (s *Sender) memoryLimitReport() *Cramped {
+func (s *Sender) memoryLimitReport() *MemoryLimited {
 	if d := s.distance; d.peerLowOnMemory || time.Since(d.memoryLimitedAt) < memoryLimitedReportDuration {
-		return &Cramped{s.peer, d.rtt % bufferedSinkRTT, d.peerLowOnMemory} // % removes a BufferedSink's artificial RTT
+		return &MemoryLimited{s.peer, d.rtt % bufferedSinkRTT, d.peerLowOnMemory} // % removes a BufferedSink's artificial RTT
 	}
 	return nil
 }

@@ -236,8 +236,8 @@ func TestWindowsGrowWithRoundTrip(t *testing.T) {
 	for _, size := range []int{400, 16 << 10} {
 		synctest.Test(t, func(t *testing.T) {
 			f := newWANRun(t, 50*time.Millisecond, 5)
-			if rate := f.run(newSampleData(64<<20/size, size, false)); rate < 50 || f.tap.Stats()[0].Cramped != nil {
-				t.Errorf("records of %d bytes go at %.0f MB/s; cramped: %v", size, rate, f.tap.Stats()[0].Cramped)
+			if rate := f.run(newSampleData(64<<20/size, size, false)); rate < 50 || f.tap.Stats()[0].MemoryLimited != nil {
+				t.Errorf("records of %d bytes go at %.0f MB/s; cramped: %v", size, rate, f.tap.Stats()[0].MemoryLimited)
 			}
 			time.Sleep(time.Minute)
 			if held := f.sinkBudget.Held(); held != 0 {
@@ -289,7 +289,7 @@ func TestDistantLinkStaysWithinBudget(t *testing.T) {
 			}
 			f.start(newSampleData(1<<20, 16<<10, false))
 			time.Sleep(1500 * time.Millisecond)
-			if c := f.tap.Stats()[0].Cramped; c == nil || *c != (Cramped{"n1", 50 * time.Millisecond, atPeer}) {
+			if c := f.tap.Stats()[0].MemoryLimited; c == nil || *c != (MemoryLimited{"n1", 50 * time.Millisecond, atPeer}) {
 				t.Errorf("with little memory at the peer: %v, the link is cramped: %+v", atPeer, c)
 			}
 			f.sink.Pause(true)
@@ -297,7 +297,7 @@ func TestDistantLinkStaysWithinBudget(t *testing.T) {
 			if unread, held := f.unread.Load(), f.sinkBudget.Held(); unread > wire.WindowBytes+held+256<<10 || held > f.sinkBudget.Max()/2 {
 				t.Errorf("%d bytes are unread, and %d are held for them", unread, held)
 			}
-			if c := f.tap.Stats()[0].Cramped; c != nil {
+			if c := f.tap.Stats()[0].MemoryLimited; c != nil {
 				t.Errorf("a link to a paused role is cramped: %+v", c)
 			}
 			f.r.stop()

@@ -98,8 +98,8 @@ func TestBufferedSink(t *testing.T) {
 					s.interval = neverDue
 				}
 				cl := newTestCluster(t, test.graph, map[string]testRole{
-					"a": {handler: passThrough}, "b": {handler: passThrough}, "slow": {handler: slow, capacity: 1}, "merge": {handler: joinWithCommas, gather: &Gather{}},
-					"order": {handler: slow, gather: &Gather{Order: true}}, "sink": sinkRole(s, nil), "other": sinkRole(discardSink{}, nil),
+					"a": {handler: passThrough}, "b": {handler: passThrough}, "slow": {handler: slow, capacity: 1}, "merge": {handler: joinWithCommas, gather: &Assembly{}},
+					"order": {handler: slow, gather: &Assembly{Order: true}}, "sink": sinkRole(s, nil), "other": sinkRole(discardSink{}, nil),
 				})
 				cl.budget = NewBudget(test.memory)
 				cl.tap = cl.outlet("tap")
@@ -143,7 +143,7 @@ func TestInputEndWaitsForALateRecord(t *testing.T) {
 					s := &countingBufferedSink{Sink: discardSink{}, interval: neverDue}
 					cl := newTestCluster(t, graph, map[string]testRole{
 						"a": {handler: passThrough}, "b": {handler: passThrough}, "late": {handler: late, capacity: 1},
-						"order": {handler: passThrough, gather: &Gather{Order: true}}, "sink": sinkRole(s, nil),
+						"order": {handler: passThrough, gather: &Assembly{Order: true}}, "sink": sinkRole(s, nil),
 					})
 					cl.startAll()
 					if nodes == 2 {

@@ -98,8 +98,8 @@ func (s *Sender) appendRecord(r *wire.Record, parent ackParent, size int) {
 	bytes := s.pending.AppendRecord(s.link.Next(), r)
 	entry := s.link.Add()
 	entry.ackParent = parent
-	// Trail is the record's sequence path.
-	entry.buffer, entry.bytes, entry.keyed, entry.slot, entry.sequenced = s.pending, uint32(bytes), r.Keyed, r.Slot, r.Trail != nil
+	// SequencePath is the record's sequence path.
+	entry.buffer, entry.bytes, entry.keyed, entry.slot, entry.sequenced = s.pending, uint32(bytes), r.Keyed, r.Slot, r.SequencePath != nil
 	s.pending.HasSequenced = s.pending.HasSequenced || entry.sequenced
 	if r.Keyed {
 		entry.lane = r.Lane // a finer hash bucket within the key's slot

@@ -60,7 +60,7 @@ func runExpansion(t *testing.T, dir string, log *slog.Logger, meanwhile func(*te
 			}
 			return nil
 		})
-		cl, _ := newTaggingCluster(t, "tap -> a -> sink", map[string]testRole{"a": {handler: expand}, "sink": sinkRole(out, &Gather{Order: true})})
+		cl, _ := newTaggingCluster(t, "tap -> a -> sink", map[string]testRole{"a": {handler: expand}, "sink": sinkRole(out, &Assembly{Order: true})})
 		cl.budget = NewBudget(1 << 20)
 		cl.budget.SpillTo(dir, log)
 		cl.hooks = &Hooks{Reached: func(string) {}, Watch: func(e Event) {
@@ -133,7 +133,7 @@ func TestSpillOutlivesAStuckHandler(t *testing.T) {
 			}
 			return nil
 		})
-		cl, _ := newTaggingCluster(t, "tap -> a -> sink", map[string]testRole{"a": {handler: stuck, gather: &Gather{Order: true}, deadline: time.Second}})
+		cl, _ := newTaggingCluster(t, "tap -> a -> sink", map[string]testRole{"a": {handler: stuck, gather: &Assembly{Order: true}, deadline: time.Second}})
 		cl.startAll()
 		cl.kill("a1")
 		cl.budget = newSpillingBudget(t) // applies only to this node

@@ -28,9 +28,9 @@ type OutletConfig struct {
 	Edges    []topology.Edge // the edges that start at Role
 	Send     topology.Send   // whether an output goes to all edges of its port, or to only one
 	Budget   *Budget         // the node's limit on memory for records
-	// Twin is the name that stands for Role in the IDs of outputs. "" means Role. If an upstream role divides its records
-	// among equivalent roles (`send: split`), those share a Twin, so that an output has the same ID whichever produced it.
-	Twin string
+	// RoleInIDs is the name that stands for Role in the IDs of outputs. "" means Role. If an upstream role divides its records
+	// among equivalent roles (`send: split`), those share a RoleInIDs, so that an output has the same ID whichever produced it.
+	RoleInIDs string
 	// Share is the maximum number of bytes of the budget that this outlet may use, and has nothing to do with work
 	// stealing. 0 means all of it. A tap gets only a fraction, so that downstream roles on the same node have memory.
 	Share     int64
@@ -115,7 +115,7 @@ func NewOutlet(cfg OutletConfig) *Outlet {
 	if cfg.Slack == nil {
 		cfg.Slack = func() time.Duration { return 0 }
 	}
-	o := &Outlet{cfg: cfg, knownMarks: make(watermark.Low), roleHash: idpath.RoleHash(cfg.Pipeline, cmp.Or(cfg.Twin, cfg.Role)),
+	o := &Outlet{cfg: cfg, knownMarks: make(watermark.Low), roleHash: idpath.RoleHash(cfg.Pipeline, cmp.Or(cfg.RoleInIDs, cfg.Role)),
 		meter: meter.NewUtilization()}
 	o.held = cfg.Hooks.newHeldSet(cfg.Budget)
 	o.sequenced.outlet, o.timer.onFire = o, o.onTimer

@@ -47,7 +47,7 @@ func TestPauseInlet(t *testing.T) {
 		if after := s.Stats().Read; after != read || after == n || after-before > link.MaxWindowRecords+1 {
 			t.Errorf("the tap read %d records, then %d of %d; %d were taken, the window holds %d", read, after, n, before, link.MaxWindowRecords)
 		}
-		if sink.Fed("other") {
+		if sink.HasRemoteInput("other") {
 			t.Error("a paused role with no record in hand waits for its links")
 		}
 		sink.Pause(false)

@@ -126,8 +126,8 @@ func (q *quarantine) queuedCount() int { return len(q.readyToSend) + len(q.pendi
 // blocksOrderedRole reports whether a downstream ordered role is waiting for the next suspect. It ignores isolated
 // suspects, which may wait a long time for a free node.
 func (q *quarantine) blocksOrderedRole() bool {
-	// Trail encodes the record's position for downstream merges and ordered roles.
-	return len(q.readyToSend) > 0 && q.readyToSend[0].crashes.state == stateSuspect && seqpath.Path(q.readyToSend[0].rec.Trail).IsOrdered()
+	// SequencePath encodes the record's position for downstream merges and ordered roles.
+	return len(q.readyToSend) > 0 && q.readyToSend[0].crashes.state == stateSuspect && seqpath.Path(q.readyToSend[0].rec.SequencePath).IsOrdered()
 }
 
 // recordSent updates the counts after a record has been appended to the link s. It does nothing unless the record is a

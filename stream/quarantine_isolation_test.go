@@ -52,7 +52,7 @@ func TestPoisonRecordAtAssemblingRole(t *testing.T) {
 					return ctx.Err()
 				}
 				out := &crashingSink{beforeWrite: meet}
-				cl, _ := newTaggingCluster(t, c.graph, map[string]testRole{"sink": sinkRole(&out.rowSink, &Gather{Order: true})})
+				cl, _ := newTaggingCluster(t, c.graph, map[string]testRole{"sink": sinkRole(&out.rowSink, &Assembly{Order: true})})
 				victim := cl.roles[c.victim]
 				if work, ok := victim.handler.(perRecordHandler); ok {
 					victim.handler = Each(func(ctx context.Context, r Record, e Emitter) error {

@@ -156,7 +156,7 @@ func (h *SinkHandler) loadDedupSet(ctx context.Context, source uint64) error {
 	}
 	var stored []byte
 	// Retry for as long as the store is unavailable.
-	err := h.Insist(ctx, func() (err error) {
+	err := h.RetryWhileUnavailable(ctx, func() (err error) {
 		stored, err = h.cfg.Sink.Load(ctx, source)
 		return err
 	})
@@ -354,7 +354,7 @@ func (h *SinkHandler) writeWithRetry(ctx context.Context, records []Record, seen
 		return nil
 	}
 	if h.buffer != nil {
-		err := h.Insist(ctx, func() error { return h.cfg.Sink.Write(ctx, records, seen) })
+		err := h.RetryWhileUnavailable(ctx, func() error { return h.cfg.Sink.Write(ctx, records, seen) })
 		if err == nil {
 			h.buffer.writeCount++
 		}
@@ -365,7 +365,7 @@ func (h *SinkHandler) writeWithRetry(ctx context.Context, records []Record, seen
 	ctx = h.writeTimer.Ctx
 	err := context.Cause(ctx)
 	if !errors.Is(err, health.ErrAbandoned) {
-		err = h.retryWhileUnavailable(ctx, func() error { return h.cfg.Sink.Write(ctx, records, seen) })
+		err = h.retryWithTimer(ctx, func() error { return h.cfg.Sink.Write(ctx, records, seen) })
 		h.writeTimer.Finish(err == nil)
 	}
 	if err != nil && errors.Is(context.Cause(ctx), health.ErrAbandoned) {
@@ -374,15 +374,15 @@ func (h *SinkHandler) writeWithRetry(ctx context.Context, records []Record, seen
 	return err
 }
 
-// Insist calls do, and retries it with backoff for as long as it reports with a [Retry] error that the sink's destination
+// RetryWhileUnavailable calls do, and retries it with backoff for as long as it reports with a [Retry] error that the sink's destination
 // is unavailable, or until ctx is done. In the meantime, Stats reports why the sink is waiting.
-func (h *SinkHandler) Insist(ctx context.Context, do func() error) error {
+func (h *SinkHandler) RetryWhileUnavailable(ctx context.Context, do func() error) error {
 	defer h.writeTimer.Finish(false) // false: the call has stored no records
-	return h.retryWhileUnavailable(ctx, do)
+	return h.retryWithTimer(ctx, do)
 }
 
-// retryWhileUnavailable is like Insist, but leaves it to the caller to stop the timing with writeTimer.Finish.
-func (h *SinkHandler) retryWhileUnavailable(ctx context.Context, do func() error) error {
+// retryWithTimer is like RetryWhileUnavailable, but leaves it to the caller to stop the timing with writeTimer.Finish.
+func (h *SinkHandler) retryWithTimer(ctx context.Context, do func() error) error {
 	h.writeTimer.Start()
 	for backoff, tries := (wait.Backoff{Min: minSinkRetryDelay, Max: maxSinkRetryDelay}), 0; ; tries++ {
 		err := do()

@@ -200,7 +200,7 @@ func (h *SinkHandler) flushBuffer(ctx context.Context, all bool) error {
 		h.setFlushingAll(true)
 		defer h.setFlushingAll(false)
 	}
-	buf.err = h.retryWhileUnavailable(ctx, func() (err error) {
+	buf.err = h.retryWithTimer(ctx, func() (err error) {
 		unstoredWrites, err = buf.sink.Flush(ctx, all)
 		return err
 	})

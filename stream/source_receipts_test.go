@@ -34,7 +34,7 @@ func TestReceiptsSkipAckedRecords(t *testing.T) {
 			start := func(t *testing.T, graph string, gen uint64, input textReader, work Handler) (*testCluster, *rowSink, chan error) {
 				out, done := &rowSink{}, make(chan error, 1)
 				cl := newTestCluster(t, graph, map[string]testRole{
-					"work": {handler: work, capacity: 8}, "sink": sinkRole(out, nil), "ordered": sinkRole(out, &Gather{Order: true}),
+					"work": {handler: work, capacity: 8}, "sink": sinkRole(out, nil), "ordered": sinkRole(out, &Assembly{Order: true}),
 				})
 				cl.startAll()
 				s := NewSource(SourceConfig{ID: 1, Gen: gen, Reader: &input, Outlet: cl.tap, Budget: cl.budget, ReceiptsDir: dir})

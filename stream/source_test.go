@@ -77,7 +77,7 @@ func (r *identicalReader) Next(ctx context.Context) (Out, Position, error) {
 
 // Records skipped with ErrGone keep their sequence numbers, so a sink does not mistake later records for duplicates.
 func TestSkippedRecordsKeepTheirNumbers(t *testing.T) {
-	for _, gather := range []*Gather{nil, {Order: true}} {
+	for _, gather := range []*Assembly{nil, {Order: true}} {
 		synctest.Test(t, func(t *testing.T) {
 			out := newMemorySink()
 			sink := testRole{sink: NewSinkHandler(SinkHandlerConfig{Sink: out}), gather: gather}

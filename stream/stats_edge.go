@@ -35,11 +35,11 @@ type EdgeStats struct {
 	WaitingSlots     int                    // on a keyed edge: slots whose records are queued, because they cannot be sent to the slot's owner yet
 	BatchBytes       uint64                 // uncompressed size of the batches written to other nodes
 	WireBytes        uint64                 // their size after compression
-	Cramped          *Cramped               // a long-distance link that could carry more with a larger memory budget; nil if there is none
+	MemoryLimited    *MemoryLimited         // a long-distance link that could carry more with a larger memory budget; nil if there is none
 
 	Blocked time.Duration // total time during which at least one emitter waited for the edge
 
-	Sick []health.Finding // health findings about unhealthy downstream nodes, sorted by node
+	Unhealthy []health.Finding // health findings about unhealthy downstream nodes, sorted by node
 }
 
 // Stats returns the statistics of each edge.
@@ -54,7 +54,7 @@ func (o *Outlet) Stats() []EdgeStats {
 			Records: e.records, Deliveries: e.deliveries, Redelivered: e.redelivered, Acked: e.acks, Nacked: e.nacks,
 			FirstRedelivered: e.firstRedeliveryAckedAt, Latency: e.latency.Counts, BatchBytes: e.batchBytes, WireBytes: e.wireBytes,
 		}
-		st.Sick, st.Blocked = e.health.currentFindings(), e.blockedTime()
+		st.Unhealthy, st.Blocked = e.health.currentFindings(), e.blockedTime()
 		if e.keyed != nil {
 			st.NoKey, st.KeyLines, st.NearKey = e.keyed.keyStats.Missing, e.keyed.keyStats.Lines, e.keyed.keyStats.Near
 			st.WaitingSlots = len(e.keyed.queuedSlots)
@@ -66,7 +66,7 @@ func (o *Outlet) Stats() []EdgeStats {
 			st.CreditUsed += s.link.Untaken()
 			st.CreditLimit += max(s.link.CreditLimit(), s.link.Next()) - s.link.TakenBelow()
 			st.Pinned += s.bufferBytes
-			st.Cramped = cmp.Or(st.Cramped, s.memoryLimitReport())
+			st.MemoryLimited = cmp.Or(st.MemoryLimited, s.memoryLimitReport())
 			// The link evidently works if the peer has acked something, or if its handlers have taken every record that was sent.
 			if s.gotAck || !s.link.ExpectsFrame() {
 				st.Carrying = append(st.Carrying, s.peer)

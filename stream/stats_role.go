@@ -40,12 +40,12 @@ type Occupancy struct {
 	// Free is the number of records that could start now. It is negative if the role is overloaded: -n means that n of the
 	// Busy records were passed to a program that has not started on them yet.
 	Free int
-	// Lined is the number of queued records that must wait for earlier ones, because they have the same key or the role
+	// WaitingForOrder is the number of queued records that must wait for earlier ones, because they have the same key or the role
 	// is ordered.
-	Lined   int
-	Handled uint64        // records handled so far
-	Service time.Duration // service time: how long a handler has recently needed for each record
-	Rate    float64       // rate limit in records per second; 0 if there is none
+	WaitingForOrder int
+	Handled         uint64        // records handled so far
+	Service         time.Duration // service time: how long a handler has recently needed for each record
+	Rate            float64       // rate limit in records per second; 0 if there is none
 }
 
 // Occupancy returns the current load. wantsInput tells it that the role's program has read all the input that it was
@@ -63,7 +63,7 @@ func (in *Inlet) Occupancy(wantsInput bool) Occupancy {
 		o.Free = int(min(float64(o.Free), math.Ceil(o.Rate*rateLookahead.Seconds())))
 	}
 	for i := range in.keyed.slots {
-		o.Lined += len(in.keyed.slots[i].records)
+		o.WaitingForOrder += len(in.keyed.slots[i].records)
 	}
 	return o
 }

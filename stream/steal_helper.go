@@ -172,8 +172,8 @@ func (b *Batch) inputRecords() []wire.Record {
 	for i, r := range b.Records {
 		records[i] = wire.Record{
 			Source: r.ID.Source, Gen: r.ID.Gen, Claim: b.claims[i], Seq: r.ID.Seq, Path: r.ID.Path, Attempt: uint64(r.Attempt),
-			// Trail is the record's position for a merge or an ordered role, and At its location in the tap's input.
-			Trail: b.emitters[i].seqPath, At: b.emitters[i].inputLocation, Key: r.Key, Body: r.Body, Header: r.Header,
+			// SequencePath is the record's position for a merge or an ordered role, and At its location in the tap's input.
+			SequencePath: b.emitters[i].seqPath, At: b.emitters[i].inputLocation, Key: r.Key, Body: r.Body, Header: r.Header,
 			// A stolen task has no lineage, so the redelivery flag uses the Suspect field.
 			Suspect: r.Calls.Redelivered(),
 		}

@@ -26,7 +26,7 @@ func newTwoRecordTask(t *testing.T, h Handler) (*Inlet, *Batch) {
 		Dead: func(context.Context, Letter) error { t.Error("a helper has kept a letter"); return nil },
 	})
 	forked := append([]byte{0, seqpath.ElemFork}, make([]byte, 9)...)
-	records := []wire.Record{{Attempt: 1, Body: []byte("a\nb"), At: "7", Trail: forked}, {Attempt: 1, Body: []byte("c"), At: "9", Trail: forked}}
+	records := []wire.Record{{Attempt: 1, Body: []byte("a\nb"), At: "7", SequencePath: forked}, {Attempt: 1, Body: []byte("c"), At: "9", SequencePath: forked}}
 	input := &acktrack.Tracker{Slab: &acktrack.Slab{Owner: linkOwner{new(Receiver)}}}
 	return in, in.newStandaloneBatch(records, []*acktrack.Tracker{input, input}, true)
 }

@@ -248,7 +248,7 @@ func TestRecallSparesProgramWithFreeCapacity(t *testing.T) {
 func TestSlowNodeIsReported(t *testing.T) {
 	c := stealScenario{cfg: lineModeConfig, lineTimes: []time.Duration{300, 10, 10}, lines: 2000}
 	c.run(t)
-	if sick := c.stats.Sick; len(sick) != 1 || sick[0].Node != "w0" || sick[0].Cause != health.CauseSlow {
+	if sick := c.stats.Unhealthy; len(sick) != 1 || sick[0].Node != "w0" || sick[0].Cause != health.CauseSlow {
 		t.Errorf("findings: %+v", sick)
 	}
 	varied := stealScenario{cfg: lineModeConfig, lineTimes: []time.Duration{10, 10, 10}, lines: 2000, before: func(_ int, line string) error {
@@ -257,8 +257,8 @@ func TestSlowNodeIsReported(t *testing.T) {
 		}
 		return nil
 	}}
-	if varied.run(t); len(varied.stats.Sick) > 0 {
-		t.Errorf("findings with costly records: %+v", varied.stats.Sick)
+	if varied.run(t); len(varied.stats.Unhealthy) > 0 {
+		t.Errorf("findings with costly records: %+v", varied.stats.Unhealthy)
 	}
 }
 

@@ -102,22 +102,22 @@ const WholeRuns = "runs now"
 // partition's read history in a format that only the tap interprets. A nil ledger means that nothing has been read. The
 // tap must also accept a truncated ledger, because the cluster stores only the first bytes if it is short of space.
 type RereadTap interface {
-	// Beyond returns a tap that skips the input in the read history. Its readers are [LedgerReader]s.
-	Beyond(ledger []byte) Tap
+	// SkipHistory returns a tap that skips the input in the read history. Its readers are [HistoryReader]s.
+	SkipHistory(ledger []byte) Tap
 	// Unread reports whether a partition may have input that is not in the read history.
 	Unread(ctx context.Context, partition string, ledger []byte) (bool, error)
-	// Ledger returns the read history extended by what Beyond(ledger) has read up to the position at.
-	Ledger(ctx context.Context, partition string, ledger []byte, at Position) ([]byte, error)
+	// ReadHistory returns the read history extended by what SkipHistory(ledger) has read up to the position at.
+	ReadHistory(ctx context.Context, partition string, ledger []byte, at Position) ([]byte, error)
 	// Input describes the input of a partition. It returns the zero value if the tap has no such partition.
 	Input(partition string) Input
 }
 
-// LedgerReader is the Reader of a [RereadTap].
-type LedgerReader interface {
-	// Ledger returns the partition's read history, and is called after Close. If done is set, all records are acked, and the
+// HistoryReader is the Reader of a [RereadTap].
+type HistoryReader interface {
+	// ReadHistory returns the partition's read history, and is called after Close. If done is set, all records are acked, and the
 	// history covers the entire input. Otherwise it reaches at most up to the position at, and may omit what the reader could
 	// only find out with extra work. The same generation may later continue with such a partial history.
-	Ledger(ctx context.Context, at Position, done bool) ([]byte, error)
+	ReadHistory(ctx context.Context, at Position, done bool) ([]byte, error)
 }
 
 // Input describes the files of a partition, and what this process has done with them.

@@ -20,7 +20,7 @@ const (
 // EdgeCompress sets the compression of one edge. Pipeline.Compress has one for each edge whose mode is not CompressAuto.
 type EdgeCompress struct {
 	Edge
-	With Compression `json:"with"` // the compression mode
+	Compression Compression `json:"with"` // the compression mode
 }
 
 // CompressOf returns the compression mode of an edge, or "" for CompressAuto.
@@ -29,7 +29,7 @@ func (p Pipeline) CompressOf(e Edge) Compression {
 	if i < 0 {
 		return ""
 	}
-	return p.Compress[i].With
+	return p.Compress[i].Compression
 }
 
 // CompressInto returns the compression mode for records that are sent to a role directly, and not over an edge, such
@@ -39,10 +39,10 @@ func (p Pipeline) CompressOf(e Edge) Compression {
 // over any inbound edge, so if one of them has CompressOff, that applies. Otherwise the first configured mode does.
 func (p Pipeline) CompressInto(role string) (mode Compression) {
 	for _, c := range p.Compress {
-		if c.To == role && c.With == CompressOff {
+		if c.To == role && c.Compression == CompressOff {
 			return CompressOff
 		} else if c.To == role {
-			mode = cmp.Or(mode, c.With)
+			mode = cmp.Or(mode, c.Compression)
 		}
 	}
 	return mode
@@ -58,8 +58,8 @@ func (p Pipeline) validateCompression(problems *Problems, index *Index) {
 			problems.add(c.From, "the graph has no edge %s, which has compress", c.Edge)
 		case seen[c.Edge]:
 			problems.add(c.From, "the edge %s has compress twice", c.Edge)
-		case c.With != CompressOff && c.With != CompressS2 && c.With != CompressZstd:
-			problems.add(c.From, "the edge %s has compress %q: it must be off, s2 or zstd, and an edge that is not listed has auto", c.Edge, c.With)
+		case c.Compression != CompressOff && c.Compression != CompressS2 && c.Compression != CompressZstd:
+			problems.add(c.From, "the edge %s has compress %q: it must be off, s2 or zstd, and an edge that is not listed has auto", c.Edge, c.Compression)
 		}
 		seen[c.Edge] = true
 	}

@@ -110,8 +110,8 @@ type EdgeKey struct {
 // role has an implicit key, which brings the records that belong together to one node.
 func (p Pipeline) Key(e Edge) (Key, bool) {
 	to, _ := p.Role(e.To)
-	// to.Gather says whether the target is a merge, an ordered role or neither.
-	if key, ok := to.Gather.implicitKey(); ok {
+	// to.Assembly says whether the target is a merge, an ordered role or neither.
+	if key, ok := to.Assembly.implicitKey(); ok {
 		return key, true
 	}
 	i := slices.IndexFunc(p.Keys, func(k EdgeKey) bool { return k.Edge == e })
@@ -123,7 +123,7 @@ func (p Pipeline) Key(e Edge) (Key, bool) {
 
 // implicitKey returns the key that a merge or an ordered role implies for its inbound edges, or false for any other
 // role.
-func (g Gather) implicitKey() (Key, bool) {
+func (g Assembly) implicitKey() (Key, bool) {
 	switch g {
 	case GatherParts: // a merge
 		return Key{Kind: KeyFork}, true
@@ -160,10 +160,10 @@ func (p Pipeline) OwnersOf(role string, roster []Node) *Owners {
 // Route holds the settings that a sender needs to deliver the records of one edge: the key and the slot owners, the
 // sequence path configuration, the drop policy and the compression mode.
 type Route struct {
-	Key    Key
-	Owners *Owners // nil if the edge is not keyed
-	Trail  Trail   // the sequence paths that downstream merges and ordered roles need
-	Lossy  Lossy   // the drop policy; "" if the edge is not lossy
+	Key          Key
+	Owners       *Owners      // nil if the edge is not keyed
+	SequencePath SequencePath // the sequence paths that downstream merges and ordered roles need
+	Lossy        Lossy        // the drop policy; "" if the edge is not lossy
 
 	Compress Compression
 

@@ -21,7 +21,7 @@ const (
 // EdgeLossy marks an edge as lossy and gives its drop policy.
 type EdgeLossy struct {
 	Edge
-	Drops Lossy `json:"drops"` // the drop policy
+	DropPolicy Lossy `json:"drops"` // the drop policy
 }
 
 // LossyOf returns the drop policy of an edge, or "" if the edge is not lossy.
@@ -30,7 +30,7 @@ func (p Pipeline) LossyOf(e Edge) Lossy {
 	if i < 0 {
 		return ""
 	}
-	return p.Lossy[i].Drops
+	return p.Lossy[i].DropPolicy
 }
 
 // BehindLossy reports whether a role is downstream of a lossy edge, directly or through other roles.
@@ -66,11 +66,11 @@ func (p Pipeline) validateLossy(problems *Problems, index *Index) {
 		}
 	}
 	// Whole-input roles and assembling roles require complete input. An assembling role is a merge, or any role whose field
-	// Gather says how it assembles its input. completeInputRole maps each of these roles to itself, and each role upstream of
+	// Assembly says how it assembles its input. completeInputRole maps each of these roles to itself, and each role upstream of
 	// one to the name of that role.
 	completeInputRole := make(map[string]string)
 	for _, r := range p.Roles {
-		if r.Gather != "" || r.Kind == KindWhole || r.Kind == KindMerge {
+		if r.Assembly != "" || r.Kind == KindWhole || r.Kind == KindMerge {
 			completeInputRole[r.Name] = r.Name
 			// Mark the upstream roles too. The search stops at roles that are already marked.
 			for role := range index.Upstream(func(role string) bool { return completeInputRole[role] != "" }, r.Name) {
@@ -84,8 +84,8 @@ func (p Pipeline) validateLossy(problems *Problems, index *Index) {
 		switch {
 		case !index.Has(l.Edge):
 			problems.add(l.From, "the graph has no edge %s, which is lossy", l.Edge)
-		case l.Drops != LossyNewest && l.Drops != LossyOldest:
-			problems.add(l.From, "the edge %s drops %q: it must be newest or oldest", l.Edge, l.Drops)
+		case l.DropPolicy != LossyNewest && l.DropPolicy != LossyOldest:
+			problems.add(l.From, "the edge %s drops %q: it must be newest or oldest", l.Edge, l.DropPolicy)
 		case keyed:
 			problems.add(l.From, "the edge %s is lossy and has a key: remove one of them", l.Edge)
 		case from.Send == SendSplit: // With "send: split", each record takes only one of the role's edges, so a dropped record reaches no role.

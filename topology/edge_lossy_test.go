@@ -22,7 +22,7 @@ func TestValidateLossy(t *testing.T) {
 			want: "the edge b.dead -> d is lossy, and its records go nowhere else: all of them could be lost: remove lossy"},
 		{graph: "a -> b", lossy: "a -> c", want: "the graph has no edge a -> c, which is lossy"},
 		{graph: "a -> b, c", lossy: "a -> c", want: `the edge a -> c drops "some": it must be newest or oldest`,
-			mutate: func(p *topology.Pipeline) { p.Lossy[0].Drops = "some" }},
+			mutate: func(p *topology.Pipeline) { p.Lossy[0].DropPolicy = "some" }},
 		{graph: "a -> b, c", lossy: "a -> c", want: "the edge a -> c is lossy and has a key: remove one of them",
 			mutate: func(p *topology.Pipeline) {
 				p.Keys = []topology.EdgeKey{{Edge: p.Lossy[0].Edge, Key: topology.Key{Kind: topology.KeyLine}}}
@@ -31,7 +31,7 @@ func TestValidateLossy(t *testing.T) {
 			want:   "role a has send: split, and the edge a -> c is lossy: it would get records that then go nowhere",
 			mutate: func(p *topology.Pipeline) { p.Roles[0].Send = topology.SendSplit }},
 		{graph: "a -> b, c -> d -> e", lossy: "a -> c", want: "the edge a -> c is lossy and leads to role d, which needs all records: remove lossy",
-			mutate: func(p *topology.Pipeline) { p.Roles[3].Gather = topology.GatherParts }},
+			mutate: func(p *topology.Pipeline) { p.Roles[3].Assembly = topology.GatherParts }},
 	} {
 		p := mustParsePipeline(t, "p", c.graph)
 		for _, name := range p.Graph.Roles() {
@@ -48,7 +48,7 @@ func TestValidateLossy(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, e := range lossy.Edges {
-			p.Lossy = append(p.Lossy, topology.EdgeLossy{Edge: e, Drops: topology.LossyNewest})
+			p.Lossy = append(p.Lossy, topology.EdgeLossy{Edge: e, DropPolicy: topology.LossyNewest})
 		}
 		if c.mutate != nil {
 			c.mutate(&p)
@@ -65,7 +65,7 @@ func TestValidateLossy(t *testing.T) {
 
 func TestBehindLossy(t *testing.T) {
 	p := mustParsePipeline(t, "p", "a -> b -> c; a -> d -> e -> f; b -> f")
-	p.Lossy = []topology.EdgeLossy{{Edge: topology.Edge{From: "a", To: "d"}, Drops: topology.LossyOldest}}
+	p.Lossy = []topology.EdgeLossy{{Edge: topology.Edge{From: "a", To: "d"}, DropPolicy: topology.LossyOldest}}
 	for role, want := range map[string]bool{"a": false, "b": false, "c": false, "d": true, "e": true, "f": true} {
 		if p.BehindLossy(role) != want {
 			t.Errorf("role %s is behind a lossy edge: %v", role, !want)

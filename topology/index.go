@@ -12,7 +12,7 @@ type Index struct {
 	lossy       map[Edge]Lossy // the drop policy of each lossy edge
 	compression map[Edge]Compression
 	// assemblyModes says, by role name, whether a role is a merge, an ordered role, or neither.
-	assemblyModes map[string]Gather
+	assemblyModes map[string]Assembly
 	kinds         map[string]Kind // by role name: tap, sink, or a type of handler
 }
 
@@ -20,7 +20,7 @@ type Index struct {
 func (p Pipeline) Index() *Index {
 	x := &Index{
 		in: make(map[string][]Edge), out: make(map[string][]Edge), edges: make(map[Edge]bool, len(p.Graph.Edges)),
-		routingKeys: make(map[Edge]Key), lossy: make(map[Edge]Lossy), assemblyModes: make(map[string]Gather), kinds: make(map[string]Kind),
+		routingKeys: make(map[Edge]Key), lossy: make(map[Edge]Lossy), assemblyModes: make(map[string]Assembly), kinds: make(map[string]Kind),
 		compression: make(map[Edge]Compression),
 	}
 	for _, e := range p.Graph.Edges {
@@ -30,13 +30,13 @@ func (p Pipeline) Index() *Index {
 		x.routingKeys[k.Edge] = k.Key
 	}
 	for _, l := range p.Lossy {
-		x.lossy[l.Edge] = l.Drops // Drops is the edge's drop policy.
+		x.lossy[l.Edge] = l.DropPolicy // Drops is the edge's drop policy.
 	}
 	for _, c := range p.Compress {
-		x.compression[c.Edge] = c.With // With is the edge's compression mode.
+		x.compression[c.Edge] = c.Compression // With is the edge's compression mode.
 	}
 	for _, r := range p.Roles {
-		x.assemblyModes[r.Name], x.kinds[r.Name] = r.Gather, r.Kind
+		x.assemblyModes[r.Name], x.kinds[r.Name] = r.Assembly, r.Kind
 	}
 	return x
 }

@@ -74,11 +74,11 @@ func (p Pipeline) HasProcessors() bool {
 
 // ServedBy reports whether node n runs a role of the pipeline. The node must either list the role in Node.Roles, or
 // accept the role's shipped command through TagExec. It must also have the tags that the role requires, and must not
-// have failed to start the role (Pipeline.Unfit). If the pipeline is confined to one node (Pipeline.Home), that node
+// have failed to start the role (Pipeline.CannotStart). If the pipeline is confined to one node (Pipeline.Home), that node
 // alone runs all roles.
 func (p Pipeline) ServedBy(n Node, role string) bool {
-	if p.Home != "" {
-		return n.ID == p.Home
+	if p.PinnedNode != "" {
+		return n.ID == p.PinnedNode
 	}
 	r, _ := p.Role(role)
 	// If a CLI command runs the pipeline, Owner is that command's node, and other nodes that merely list a role of the same
@@ -86,7 +86,7 @@ func (p Pipeline) ServedBy(n Node, role string) bool {
 	servesByName := n.Serves(p.Name, role) && (p.Owner == "" || n.ID == p.Owner || r.Kind == KindWhole)
 	acceptsShipped := (r.Sh != "" || r.Spec != "") && slices.Contains(n.Tags, TagExec)
 	// r.Lacks returns a tag that the role requires and the node does not have, or "".
-	return (servesByName || acceptsShipped) && r.Lacks(n) == "" && !slices.Contains(p.Unfit, Unfit{role, n.ID})
+	return (servesByName || acceptsShipped) && r.Lacks(n) == "" && !slices.Contains(p.CannotStart, CannotStart{role, n.ID})
 }
 
 // Ships reports whether the pipeline ships any role's definition (Role.Spec) to other nodes.
@@ -237,7 +237,7 @@ func (p Pipeline) allowedPorts(role string, index *Index) []string {
 	case KindWhole:
 		// A stateful step, such as dedupe, appears here as a whole-input role that gets its records in order (GatherOrder). Only
 		// the pipeline file knows its ports, so allow any.
-		if r, _ := p.Role(role); r.Gather == GatherOrder {
+		if r, _ := p.Role(role); r.Assembly == GatherOrder {
 			return nil
 		}
 		return []string{}

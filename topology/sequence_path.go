@@ -18,22 +18,22 @@ import (
 // This file determines which edges need sequence paths, and rejects graphs in which an assembling role would wait
 // forever.
 
-// Gather is the assembly mode of a role. It selects which records the role waits for.
-type Gather string
+// Assembly is the assembly mode of a role. It selects which records the role waits for.
+type Assembly string
 
 // The assembly modes.
 const (
-	GatherParts Gather = "parts" // a merge: waits for the parts from all branches of a fork
-	GatherOrder Gather = "order" // an ordered role: waits for all records that the tap read earlier
+	GatherParts Assembly = "parts" // a merge: waits for the parts from all branches of a fork
+	GatherOrder Assembly = "order" // an ordered role: waits for all records that the tap read earlier
 )
 
-// Trail holds an edge's settings for the sequence paths of its records. The zero value means that the records need no
+// SequencePath holds an edge's settings for the sequence paths of its records. The zero value means that the records need no
 // sequence path. That is the case if the edge leads to no assembling role. A merge does not count as long as the records
 // have yet to reach its fork.
-type Trail struct {
+type SequencePath struct {
 	// The outbound edges of a role that lead to a common assembling role form an edge group. The records that leave through
 	// the edges of one group are numbered together in their sequence paths. Way is the number of this edge's group, from 1.
-	Way int `json:"way"`
+	ForkPath int `json:"way"`
 	// For names the assembling roles that wait for this edge's records, separated by spaces. It omits a merge whose fork is
 	// the role at which the edge starts. For identifies the group by names, so it stays the same if the pipeline file lists
 	// the edges in another order, whereas Way may change.
@@ -44,8 +44,8 @@ type Trail struct {
 
 // Trails returns the sequence path settings for the outbound edges of a role. Edges that need no sequence path are
 // omitted.
-func (p Pipeline) Trails(role string) map[Edge]Trail {
-	paths := make(map[Edge]Trail)
+func (p Pipeline) Trails(role string) map[Edge]SequencePath {
+	paths := make(map[Edge]SequencePath)
 	if p.hasAssemblers() {
 		index := p.Index()
 		addSequencePaths(paths, role, index.Out(role), p.findAssemblers(index))
@@ -54,8 +54,8 @@ func (p Pipeline) Trails(role string) map[Edge]Trail {
 }
 
 // AllTrails returns the combined Trails of all roles. It costs little more than a single call of Trails.
-func (p Pipeline) AllTrails() map[Edge]Trail {
-	paths, index := make(map[Edge]Trail), p.Index()
+func (p Pipeline) AllTrails() map[Edge]SequencePath {
+	paths, index := make(map[Edge]SequencePath), p.Index()
 	assemblers := p.findAssemblers(index)
 	for role, edges := range index.out {
 		addSequencePaths(paths, role, edges, assemblers)
@@ -64,21 +64,21 @@ func (p Pipeline) AllTrails() map[Edge]Trail {
 }
 
 // addSequencePaths adds the settings for edges, the outbound edges of a role, to paths.
-func addSequencePaths(paths map[Edge]Trail, role string, edges []Edge, assemblers []assembler) {
+func addSequencePaths(paths map[Edge]SequencePath, role string, edges []Edge, assemblers []assembler) {
 	// A group is identified by the first assembling role that it feeds. That is sufficient because validateEdgeGroups
 	// ensures that all edges of a group feed the same assembling roles.
 	groupNumbers := make(map[string]int)
 	for _, e := range edges {
-		var t Trail
+		var t SequencePath
 		for _, a := range assemblers {
 			if !a.isFedBy(e) {
 				continue
 			}
-			if t.Way == 0 {
+			if t.ForkPath == 0 {
 				if groupNumbers[a.Name] == 0 {
 					groupNumbers[a.Name] = len(groupNumbers) + 1
 				}
-				t.Way = groupNumbers[a.Name]
+				t.ForkPath = groupNumbers[a.Name]
 			}
 			if a.forkRole == role {
 				t.Fork = true
@@ -86,7 +86,7 @@ func addSequencePaths(paths map[Edge]Trail, role string, edges []Edge, assembler
 				t.For = strings.TrimSpace(t.For + " " + a.Name)
 			}
 		}
-		if t.Way > 0 {
+		if t.ForkPath > 0 {
 			paths[e] = t
 		}
 	}
@@ -116,7 +116,7 @@ func (a assembler) isFedBy(e Edge) bool {
 
 // hasAssemblers reports whether the pipeline has any merge or ordered role.
 func (p Pipeline) hasAssemblers() bool {
-	return slices.ContainsFunc(p.Roles, func(r Role) bool { return r.Gather != "" })
+	return slices.ContainsFunc(p.Roles, func(r Role) bool { return r.Assembly != "" })
 }
 
 // findAssemblers returns the pipeline's assembling roles. The graph must be acyclic.
@@ -132,7 +132,7 @@ func (p Pipeline) findAssemblers(index *Index) (assemblers []assembler) {
 	reverseOrder := p.Graph.Roles() // sorted so that each role follows all roles downstream of it
 	slices.SortStableFunc(reverseOrder, func(a, b string) int { return cmp.Compare(column[b], column[a]) })
 	for _, r := range p.Roles {
-		if r.Gather == "" {
+		if r.Assembly == "" {
 			continue
 		}
 		a := assembler{Role: r, upstreamKinds: make(map[string]Kind)}
@@ -153,7 +153,7 @@ func (p Pipeline) findAssemblers(index *Index) (assemblers []assembler) {
 			if _, found := a.upstreamKinds[role]; !found {
 				continue
 			}
-			if frontier == 1 && r.Gather == GatherParts {
+			if frontier == 1 && r.Assembly == GatherParts {
 				a.forkRole = role
 				break
 			}
@@ -186,11 +186,11 @@ func (p Pipeline) validateAssemblers(problems *Problems, index *Index) {
 	}
 	for _, a := range assemblers {
 		switch {
-		case a.Gather != GatherParts && a.Gather != GatherOrder:
-			problems.add(a.Name, "role %s has the invalid Gather value %q: it must be parts or order", a.Name, a.Gather)
-		case a.Kind == KindTap || a.Kind.Ends() && a.Gather == GatherParts: // a sink or whole-input role cannot merge
-			problems.add(a.Name, "role %s is a %s and cannot have Gather set to %s", a.Name, a.Kind, a.Gather)
-		case a.Gather == GatherParts:
+		case a.Assembly != GatherParts && a.Assembly != GatherOrder:
+			problems.add(a.Name, "role %s has the invalid Gather value %q: it must be parts or order", a.Name, a.Assembly)
+		case a.Kind == KindTap || a.Kind.Ends() && a.Assembly == GatherParts: // a sink or whole-input role cannot merge
+			problems.add(a.Name, "role %s is a %s and cannot have Gather set to %s", a.Name, a.Kind, a.Assembly)
+		case a.Assembly == GatherParts:
 			p.validateFork(problems, a)
 		}
 		// Keys lists the keyed edges. weir itself routes the records on an edge into an assembling role, so that related ones
@@ -201,7 +201,7 @@ func (p Pipeline) validateAssemblers(problems *Problems, index *Index) {
 			}
 		}
 		for _, inner := range assemblers {
-			if _, found := a.upstreamKinds[inner.Name]; found && a.Gather == GatherParts && inner.Gather == GatherOrder && inner.Name != a.forkRole {
+			if _, found := a.upstreamKinds[inner.Name]; found && a.Assembly == GatherParts && inner.Assembly == GatherOrder && inner.Name != a.forkRole {
 				problems.add(inner.Name, "role %s keeps an order between %s and %s, where records split up and are merged: "+
 					"move order to a role after %s", inner.Name, a.forkRole, a.Name, a.Name)
 			}
@@ -306,7 +306,7 @@ func (p Pipeline) validateForkNesting(problems *Problems, index *Index, assemble
 			}
 			switch {
 			case !found[outer.Name]:
-			case outer.Gather == GatherOrder:
+			case outer.Assembly == GatherOrder:
 				problems.add(inner.forkRole, "role %s keeps an order, and the branches from %s to merge %s lead to it past the merge: "+
 					"remove the order, or let only %[3]s lead to %[1]s", outer.Name, inner.forkRole, inner.Name)
 			default:
@@ -364,7 +364,7 @@ func (p Pipeline) MergeOf(role string) string { return append(p.MergesOf(role), 
 // merge and its fork.
 func (p Pipeline) MergesOf(role string) (merges []string) {
 	for _, a := range p.findAssemblers(p.Index()) {
-		if a.Gather == GatherParts && (a.Name == role || a.collectsFrom(role)) {
+		if a.Assembly == GatherParts && (a.Name == role || a.collectsFrom(role)) {
 			merges = append(merges, a.Name)
 		}
 	}

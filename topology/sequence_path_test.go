@@ -32,7 +32,7 @@ func TestSequencePaths(t *testing.T) {
 					if word == "split" {
 						r.Send = topology.SendSplit
 					} else {
-						r.Gather = topology.Gather(word)
+						r.Assembly = topology.Assembly(word)
 					}
 				}
 				p.Roles = append(p.Roles, r)
@@ -47,7 +47,7 @@ func TestSequencePaths(t *testing.T) {
 			trails := p.Trails(role)
 			for _, e := range p.Graph.Out(role) {
 				if trail, ok := trails[e]; ok {
-					fmt.Fprintf(&b, "%s: way %d", e, trail.Way)
+					fmt.Fprintf(&b, "%s: way %d", e, trail.ForkPath)
 					if trail.For != "" {
 						b.WriteString(", inside")
 					}
@@ -63,7 +63,7 @@ func TestSequencePaths(t *testing.T) {
 }
 
 // On every path, a record's stack of open forks has an entry for each merge still to come, and the tap for an
-// ordered role. An edge with Trail.Fork pushes an entry, and a merge pops one.
+// ordered role. An edge with SequencePath.Fork pushes an entry, and a merge pops one.
 func TestSequencePathsMatchAssemblers(t *testing.T) {
 	tier.In(t, tier.Default, tier.Soak)
 	rapid.Check(t, func(t *rapid.T) {
@@ -81,12 +81,12 @@ func TestSequencePathsMatchAssemblers(t *testing.T) {
 		walk = func(role string, forks []string) {
 			r, _ := p.Role(role)
 			switch {
-			case r.Gather == topology.GatherParts:
+			case r.Assembly == topology.GatherParts:
 				if want := referenceFork(p, role); len(forks) == 0 || forks[len(forks)-1] != want {
 					t.Fatalf("%s: merge %s gets a part of %q, and its fork is %s", p.Graph, role, forks, want)
 				}
 				forks = forks[:len(forks)-1]
-			case r.Gather == topology.GatherOrder && (len(forks) != 1 || len(p.Graph.In(forks[0])) > 0):
+			case r.Assembly == topology.GatherOrder && (len(forks) != 1 || len(p.Graph.In(forks[0])) > 0):
 				t.Fatalf("%s: role %s keeps the order of %q", p.Graph, role, forks)
 			}
 			if r.Kind == topology.KindTap {
@@ -104,7 +104,7 @@ func TestSequencePathsMatchAssemblers(t *testing.T) {
 					next = append(next, role)
 				}
 				for _, o := range p.Graph.Out(role) {
-					if mine, other := waitingAssemblers(p, e), waitingAssemblers(p, o); trails[e].Way == trails[o].Way && !slices.Equal(mine, other) {
+					if mine, other := waitingAssemblers(p, e), waitingAssemblers(p, o); trails[e].ForkPath == trails[o].ForkPath && !slices.Equal(mine, other) {
 						t.Fatalf("%s: %s leads to %q, and %s, of the same way, to %q", p.Graph, e, mine, o, other)
 					}
 				}
@@ -120,7 +120,7 @@ func TestSequencePathsMatchAssemblers(t *testing.T) {
 // genAssemblingPipeline generates a small pipeline in which some roles are merges or ordered roles.
 func genAssemblingPipeline(t *rapid.T) topology.Pipeline {
 	p := topology.Pipeline{Name: "p", Roles: []topology.Role{{Name: "tap", Kind: topology.KindTap}}}
-	modes := rapid.SampledFrom([]topology.Gather{"", "", topology.GatherParts, topology.GatherParts, topology.GatherOrder})
+	modes := rapid.SampledFrom([]topology.Assembly{"", "", topology.GatherParts, topology.GatherParts, topology.GatherOrder})
 	for i := range rapid.IntRange(3, 8).Draw(t, "roles") {
 		r := topology.Role{Name: fmt.Sprintf("x%d", i), Kind: topology.KindGo}
 		first := rapid.IntRange(0, i).Draw(t, "from")
@@ -130,7 +130,7 @@ func genAssemblingPipeline(t *rapid.T) topology.Pipeline {
 			}
 		}
 		if len(p.Graph.In(r.Name)) > 1 || i%2 == 0 {
-			r.Gather = modes.Draw(t, "gather")
+			r.Assembly = modes.Draw(t, "gather")
 		}
 		p.Roles = append(p.Roles, r)
 	}
@@ -144,7 +144,7 @@ func genAssemblingPipeline(t *rapid.T) topology.Pipeline {
 // waitingAssemblers returns the assembling roles that wait for the descendants of a record on edge e.
 func waitingAssemblers(p topology.Pipeline, e topology.Edge) (roles []string) {
 	for _, r := range p.Roles {
-		inScope := r.Gather == topology.GatherOrder || r.Gather == topology.GatherParts && !isReachableWithout(p, e.From, referenceFork(p, r.Name))
+		inScope := r.Assembly == topology.GatherOrder || r.Assembly == topology.GatherParts && !isReachableWithout(p, e.From, referenceFork(p, r.Name))
 		if inScope && hasPath(p, e.To, r.Name) {
 			roles = append(roles, r.Name)
 		}

@@ -122,9 +122,9 @@ type Role struct {
 	// the role, those that ask for it first get it.
 	Nodes int `json:"nodes,omitempty"`
 
-	// Gather is the assembly mode: whether the role waits for related records in order to merge or order them. It is
+	// Assembly is the assembly mode: whether the role waits for related records in order to merge or order them. It is
 	// empty for a role that does neither.
-	Gather Gather `json:"gather,omitempty"`
+	Assembly Assembly `json:"gather,omitempty"`
 
 	// Settings holds the remaining keys of the pipeline file that affect the role's behavior, such as "output" and
 	// "attempts". Each value is one line of YAML. If Settings is nil, the settings are unknown, and each node uses those of
@@ -166,10 +166,10 @@ type Jobs struct {
 // TakeoverNever is a value for Role.Takeover that makes a partition wait for its reader indefinitely.
 const TakeoverNever time.Duration = -1
 
-// SameSettings reports whether two roles have the same Kind, Gather and Settings. Unknown (nil) settings count as
+// SameSettings reports whether two roles have the same Kind, Assembly and Settings. Unknown (nil) settings count as
 // empty.
 func (r Role) SameSettings(other Role) bool {
-	return r.Kind == other.Kind && r.Gather == other.Gather && maps.Equal(r.Settings, other.Settings)
+	return r.Kind == other.Kind && r.Assembly == other.Assembly && maps.Equal(r.Settings, other.Settings)
 }
 
 // Lacks returns the first tag that the role requires and n is missing, or "" if n has them all.
@@ -208,10 +208,10 @@ type Pipeline struct {
 
 	Schedule Schedule `json:"schedule,omitzero"` // when to start a run or to submit a job, as in cron; zero means never
 
-	// Home is the only node that serves the pipeline's roles. It is set if the pipeline uses processors (Role.Processor).
+	// PinnedNode is the only node that serves the pipeline's roles. It is set if the pipeline uses processors (Role.Processor).
 	// Those do the work outside the cluster, so more nodes would only add network hops. If Home is empty, each node serves
 	// the roles that it lists.
-	Home NodeID `json:"home,omitempty"`
+	PinnedNode NodeID `json:"home,omitempty"`
 
 	// Bundle is the hash of the shipped files, which form the working directory of the roles that have a Spec. It is empty if
 	// they need no files.
@@ -221,25 +221,25 @@ type Pipeline struct {
 	// departs. Owner is empty for a long-running pipeline.
 	Owner NodeID `json:"owner,omitempty"`
 
-	// Basis is the stored plan of a long-running pipeline: an opaque description of the settings that its positions, state
+	// PlanFingerprint is the stored plan of a long-running pipeline: an opaque description of the settings that its positions, state
 	// and output depend on. It is empty if unknown.
 	//
 	// Nodes of releases before 0.5.0 discard this field, so the replicas of the cluster state may disagree on it. To keep
-	// them identical in all else, a change to Basis alone does not increase Version, and the effect of a Raft log entry must
-	// never depend on Basis.
-	Basis string `json:"basis,omitempty"`
+	// them identical in all else, a change to PlanFingerprint alone does not increase Version, and the effect of a Raft log entry must
+	// never depend on PlanFingerprint.
+	PlanFingerprint string `json:"basis,omitempty"`
 
-	// Unfit lists the nodes that failed to start a role with a Spec, and that therefore do not serve that role. Only
+	// CannotStart lists the nodes that failed to start a role with a Spec, and that therefore do not serve that role. Only
 	// the cluster sets this field.
-	Unfit []Unfit `json:"unfit,omitempty"`
+	CannotStart []CannotStart `json:"unfit,omitempty"`
 }
 
-// BasisBytesMax is the maximum size of Pipeline.Basis, which is enough for about 130 roles. The limit exists
+// BasisBytesMax is the maximum size of Pipeline.PlanFingerprint, which is enough for about 130 roles. The limit exists
 // because the cluster state, with all pipelines, must fit into one network frame.
 const BasisBytesMax = 32 << 10
 
-// Unfit records that a node is unable to start a role.
-type Unfit struct {
+// CannotStart records that a node is unable to start a role.
+type CannotStart struct {
 	Role string `json:"role"`
 	Node NodeID `json:"node"`
 }

@@ -57,14 +57,14 @@ type Claim struct {
 	// became Done. Whole-input roles emit their results before a run finishes, so none still holds this generation's input.
 	Delivered bool `json:"delivered,omitempty"`
 
-	// Ledger is the read history of the partition: what earlier generations have read. It may also cover part of the
+	// ReadHistory is the read history of the partition: what earlier generations have read. It may also cover part of the
 	// current generation, and covers all of it if Done is set. Only the tap interprets it.
-	Ledger []byte `json:"ledger,omitempty"`
+	ReadHistory []byte `json:"ledger,omitempty"`
 
-	// Heir names the node that took over this partition after the cluster was restored from a backup. A partition that is
+	// Successor names the node that took over this partition after the cluster was restored from a backup. A partition that is
 	// local to one node is called NODE:NAME, and the nodes of a restored cluster may have other names. Heir is the NODE
 	// prefix of the new reader. Until a node takes over, Heir is the placeholder Vacant.
-	Heir string `json:"heir,omitempty"`
+	Successor string `json:"heir,omitempty"`
 
 	// All is used only in a Claims command, and means that the command lists all partitions of the role. The claim is
 	// skipped if the role already has a partition that is not in the list.
@@ -74,15 +74,15 @@ type Claim struct {
 // Checkpoint reports how far a partition has been acked. Its fields mean the same as those of Claim, and the field
 // Claim holds the claim's Number.
 type Checkpoint struct {
-	Pipeline  string `json:"pipeline"`
-	Role      string `json:"role"`
-	Partition string `json:"partition"`
-	Claim     uint64 `json:"claim"`
-	Gen       uint64 `json:"gen"`
-	Next      uint64 `json:"next"`
-	Position  []byte `json:"position,omitempty"`
-	Done      bool   `json:"done,omitempty"`
-	Ledger    []byte `json:"ledger,omitempty"` // if empty, the claim keeps its read history
+	Pipeline    string `json:"pipeline"`
+	Role        string `json:"role"`
+	Partition   string `json:"partition"`
+	Claim       uint64 `json:"claim"`
+	Gen         uint64 `json:"gen"`
+	Next        uint64 `json:"next"`
+	Position    []byte `json:"position,omitempty"`
+	Done        bool   `json:"done,omitempty"`
+	ReadHistory []byte `json:"ledger,omitempty"` // if empty, the claim keeps its read history
 }
 
 // Claim returns the claim on a partition of a role, if there is one.
@@ -151,7 +151,7 @@ func (s *State) applyClaims(name string, claims []Claim) error {
 	for _, c := range claims {
 		// Only a role that emits source records (Kind.Reads) has partitions. p.Whole is the complete pipeline, including the
 		// roles that an update has removed but that are still draining.
-		if r, ok := p.Whole().Role(c.Role); !ok || !r.Kind.Reads() {
+		if r, ok := p.WithDraining().Role(c.Role); !ok || !r.Kind.Reads() {
 			return fmt.Errorf("claim %s: pipeline %s has no tap %s", c.Partition, name, c.Role)
 		}
 		// A role with shards has one partition for the output of each shard, and only the shard's owner may claim it.
@@ -183,7 +183,7 @@ func (s *State) applyClaims(name string, claims []Claim) error {
 			if current.Holder != "" {
 				current.Before = current.Number
 			}
-			current.Number, current.Holder, current.Boot, current.Heir = s.Index, c.Holder, c.Boot, c.Heir
+			current.Number, current.Holder, current.Boot, current.Successor = s.Index, c.Holder, c.Boot, c.Successor
 		case c.Number != 0:
 			continue // the claim no longer exists, because the pipeline failed and the user deployed it again
 		case c.All && slices.ContainsFunc(p.Claims, func(o Claim) bool { return o.Role == c.Role && !hasPartition(claims, o) }):
@@ -256,7 +256,7 @@ func (s *State) applyReset(name string, claims []Claim, gen uint64) error {
 	c.Gen, c.Next, c.Position, c.Done = gen, 0, nil, false
 	c.Delivered = false
 	// Reset leaves Ledger empty, which keeps the stored read history. Continue, a variant of Reset, supplies a new one.
-	s.setReadHistory(c, claims[0].Ledger)
+	s.setReadHistory(c, claims[0].ReadHistory)
 	return nil
 }
 
@@ -274,7 +274,7 @@ func (s *State) applyCheckpoints(checkpoints []Checkpoint) (notify bool) {
 			freeBytes -= growth
 		}
 		// Store the read history. Done always notifies, even if the partition was done before.
-		notify = s.setReadHistory(c, cp.Ledger) || notify || cp.Done
+		notify = s.setReadHistory(c, cp.ReadHistory) || notify || cp.Done
 		c.Done = c.Done || cp.Done
 	}
 	return notify

@@ -35,7 +35,7 @@ func (s *State) HasLargeHistories() bool {
 // HistoryBytes returns the total size of the claims' read histories.
 func HistoryBytes(claims []Claim) (total int) {
 	for _, c := range claims {
-		total += len(c.Ledger)
+		total += len(c.ReadHistory)
 	}
 	return total
 }
@@ -44,7 +44,7 @@ func HistoryBytes(claims []Claim) (total int) {
 // result is rejected, the caller must propose c itself.
 func (s *State) WithPatches(c Command) (_ Command, ok bool) {
 	switch {
-	case s.Rules < formatversion.HistoryPatches:
+	case s.FeatureVersion < formatversion.HistoryPatches:
 		return c, false
 	case c.Kind == kindCheckpoints:
 		c.Kind = kindPatchedCheckpoints
@@ -55,7 +55,7 @@ func (s *State) WithPatches(c Command) (_ Command, ok bool) {
 	}
 	savedBytes := 0
 	c = s.mapHistories(c, func(current Claim, history []byte) []byte {
-		patch := delta.Diff(current.Ledger, s.truncateHistory(&current, history))
+		patch := delta.Diff(current.ReadHistory, s.truncateHistory(&current, history))
 		savedBytes += len(history) - len(patch)
 		return patch
 	})
@@ -65,7 +65,7 @@ func (s *State) WithPatches(c Command) (_ Command, ok bool) {
 // applyPatched applies a command from WithPatches.
 func (s *State) applyPatched(e *Entry, c Command) (rejection error) {
 	c = s.mapHistories(c, func(current Claim, patch []byte) []byte {
-		history, err := delta.Apply(current.Ledger, LedgerBytesMax, patch)
+		history, err := delta.Apply(current.ReadHistory, LedgerBytesMax, patch)
 		if err != nil {
 			rejection = fmt.Errorf("change the read history of %s: %w", current.Partition, err)
 		}
@@ -93,10 +93,10 @@ func (s *State) mapHistories(c Command, convert func(current Claim, value []byte
 	}
 	c.Claims, c.Checkpoints = slices.Clone(c.Claims), slices.Clone(c.Checkpoints)
 	for i, claim := range c.Claims {
-		replace(c.Name, claim.Role, claim.Partition, &c.Claims[i].Ledger)
+		replace(c.Name, claim.Role, claim.Partition, &c.Claims[i].ReadHistory)
 	}
 	for i, cp := range c.Checkpoints {
-		replace(cp.Pipeline, cp.Role, cp.Partition, &c.Checkpoints[i].Ledger)
+		replace(cp.Pipeline, cp.Role, cp.Partition, &c.Checkpoints[i].ReadHistory)
 	}
 	return c
 }
@@ -118,7 +118,7 @@ func (s *State) CopyWithClaimLists() (_ *State, lists ClaimLists) {
 func (lists ClaimLists) DetachHistories() (histories []byte) {
 	for _, claims := range lists {
 		for _, c := range *claims {
-			histories = varint.AppendBytes(histories, c.Ledger)
+			histories = varint.AppendBytes(histories, c.ReadHistory)
 		}
 		*claims = withoutReadHistory(*claims...)
 	}
@@ -130,7 +130,7 @@ func (lists ClaimLists) AttachHistories(histories []byte) error {
 	r := varint.Reader{Rest: histories}
 	for _, claims := range lists {
 		for i := range *claims {
-			(*claims)[i].Ledger = append([]byte(nil), r.Bytes()...)
+			(*claims)[i].ReadHistory = append([]byte(nil), r.Bytes()...)
 		}
 	}
 	if r.Short || len(r.Rest) > 0 {

@@ -16,16 +16,16 @@ import (
 func stateWithHistories(sizes ...int) *State {
 	p := Pipeline{Pipeline: topology.Pipeline{Name: "p"}}
 	for i, size := range sizes {
-		c := Claim{Role: "a", Partition: string(rune('a' + i)), Number: 1, Gen: 1, Ledger: make([]byte, size)}
-		_, _ = rand.NewChaCha8([32]byte{}).Read(c.Ledger)
+		c := Claim{Role: "a", Partition: string(rune('a' + i)), Number: 1, Gen: 1, ReadHistory: make([]byte, size)}
+		_, _ = rand.NewChaCha8([32]byte{}).Read(c.ReadHistory)
 		p.Claims = append(p.Claims, c)
 	}
-	return &State{Rules: formatversion.HistoryPatches, Pipelines: []Pipeline{p}}
+	return &State{FeatureVersion: formatversion.HistoryPatches, Pipelines: []Pipeline{p}}
 }
 
 func TestPatchedCommandsEqualPlainOnes(t *testing.T) {
 	const full = LedgerBytesMax
-	longHistory := stateWithHistories(full).Pipelines[0].Claims[0].Ledger
+	longHistory := stateWithHistories(full).Pipelines[0].Claims[0].ReadHistory
 	for name, c := range map[string]struct {
 		s    *State
 		size int
@@ -34,21 +34,21 @@ func TestPatchedCommandsEqualPlainOnes(t *testing.T) {
 		"truncated by the total": {stateWithHistories(maxTotalHistoryBytes-4*full, full, full, full, full), full - 100},
 	} {
 		history := slices.Concat([]byte("a new file"), longHistory[:c.size])
-		checkpoint := Checkpoint{Pipeline: "p", Role: "a", Partition: "a", Claim: 1, Gen: 1, Next: 1, Ledger: history}
+		checkpoint := Checkpoint{Pipeline: "p", Role: "a", Partition: "a", Claim: 1, Gen: 1, Next: 1, ReadHistory: history}
 		for _, plain := range []Command{Checkpoints(checkpoint), Continue("p", c.s.Pipelines[0].Claims[0], 2, history)} {
 			patched, ok := c.s.WithPatches(plain)
 			if text, _ := json.Marshal(patched); !ok || len(text) > 300 || CheckProposal(patched) != nil {
 				t.Fatalf("%s: %s has %d bytes with patches, or is not accepted", name, plain.Kind, len(text))
 			}
 			got, want := mustApply(t, c.s, patched), mustApply(t, c.s, plain)
-			if !reflect.DeepEqual(got, want) || !bytes.HasPrefix(history, got.Pipelines[0].Claims[0].Ledger) {
+			if !reflect.DeepEqual(got, want) || !bytes.HasPrefix(history, got.Pipelines[0].Claims[0].ReadHistory) {
 				t.Errorf("%s: %s has another effect than %s", name, patched.Kind, plain.Kind)
 			}
 			if again, rejection := tryApply(t, got, patched); rejection == "" || !reflect.DeepEqual(again.Pipelines, got.Pipelines) {
 				t.Errorf("%s: %s was applied to another history", name, patched.Kind)
 			}
 			older := *c.s
-			older.Rules--
+			older.FeatureVersion--
 			if _, ok := older.WithPatches(plain); ok {
 				t.Errorf("%s: patches are used before their feature version", name)
 			}
@@ -58,7 +58,7 @@ func TestPatchedCommandsEqualPlainOnes(t *testing.T) {
 
 func TestDetachedHistoriesAreAttachedAgain(t *testing.T) {
 	s := stateWithHistories(3, 4)
-	s.Pipelines[0].Retired.Claims = []Claim{{}, {Ledger: []byte("retired")}}
+	s.Pipelines[0].Retired.Claims = []Claim{{}, {ReadHistory: []byte("retired")}}
 	copied, lists := s.CopyWithClaimLists()
 	histories := lists.DetachHistories()
 	if p := copied.Pipelines[0]; HistoryBytes(p.Claims)+HistoryBytes(p.Retired.Claims) > 0 || HistoryBytes(s.Pipelines[0].Claims) != 7 {

@@ -17,14 +17,14 @@ const (
 )
 
 // KeepsLedgers reports whether claims store read histories. They do from feature version 1 (State.Rules) on.
-func (s *State) KeepsLedgers() bool { return s.Rules >= 1 }
+func (s *State) KeepsLedgers() bool { return s.FeatureVersion >= 1 }
 
 // Continue returns a Raft command that starts generation gen of the partition claimed by c. Like the command from
 // Reset, it restarts the record numbering. It also stores the partition's read history, so that the tap continues after
 // what it has already read. If history is empty, the claim keeps its current one.
 func Continue(pipeline string, c Claim, gen uint64, history []byte) Command {
 	cmd := Reset(pipeline, c, gen)
-	cmd.Claims[0].Ledger = history[:min(len(history), LedgerBytesMax)]
+	cmd.Claims[0].ReadHistory = history[:min(len(history), LedgerBytesMax)]
 	return cmd
 }
 
@@ -32,7 +32,7 @@ func Continue(pipeline string, c Claim, gen uint64, history []byte) Command {
 func withoutReadHistory(claims ...Claim) []Claim {
 	claims = slices.Clone(claims)
 	for i := range claims {
-		claims[i].Ledger = nil
+		claims[i].ReadHistory = nil
 	}
 	return claims
 }
@@ -42,13 +42,13 @@ func (s *State) setReadHistory(c *Claim, history []byte) bool {
 	if len(history) == 0 || !s.KeepsLedgers() {
 		return false
 	}
-	c.Ledger = s.truncateHistory(c, history)
+	c.ReadHistory = s.truncateHistory(c, history)
 	return true
 }
 
 // truncateHistory returns as much of history as fits in place of the claim's current one.
 func (s *State) truncateHistory(c *Claim, history []byte) []byte {
-	free := maxTotalHistoryBytes + len(c.Ledger)
+	free := maxTotalHistoryBytes + len(c.ReadHistory)
 	for _, p := range s.Pipelines {
 		free -= HistoryBytes(p.Claims)
 	}

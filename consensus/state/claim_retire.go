@@ -110,7 +110,7 @@ func (s *State) trimRetired() {
 
 func claimsSize(claims []Claim) (bytes int) {
 	for _, c := range claims {
-		bytes += claimOverhead + len(c.Role) + len(c.Partition) + len(c.Position) + len(c.Ledger)
+		bytes += claimOverhead + len(c.Role) + len(c.Partition) + len(c.Position) + len(c.ReadHistory)
 	}
 	return bytes
 }
@@ -163,7 +163,7 @@ func (s *State) reconcileRetired() {
 		}
 		p := s.mutablePipeline(pipeline.Name)
 		// Drop the claims of deleted taps. A removed tap that is still draining counts as present, and p.Whole includes it.
-		p.Retired.Claims = pruneClaims(p.Whole(), p.Retired.Claims)
+		p.Retired.Claims = pruneClaims(p.WithDraining(), p.Retired.Claims)
 		// An error means that a claim stays retired because the limits on claims are reached. It can be ignored here, since the
 		// holder gets the same error when it tries to claim the partition.
 		_ = s.reviveClaims(p, func(c Claim) bool {

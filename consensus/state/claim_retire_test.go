@@ -28,8 +28,8 @@ func stateWithRetiredClaim(t *testing.T) *State {
 	}
 	s = applyExpecting(t, s, GiveUp("n", 1), nil)
 	s = applyExpecting(t, s, Retire("p", c), nil)
-	if p := s.Pipelines[0]; len(p.Claims) != 0 || len(p.Retired.Claims) != 1 || s.Rules != formatversion.RetiredPartitions {
-		t.Fatalf("claims %+v, retired %+v, rules %d", p.Claims, p.Retired, s.Rules)
+	if p := s.Pipelines[0]; len(p.Claims) != 0 || len(p.Retired.Claims) != 1 || s.FeatureVersion != formatversion.RetiredPartitions {
+		t.Fatalf("claims %+v, retired %+v, rules %d", p.Claims, p.Retired, s.FeatureVersion)
 	}
 	return s
 }

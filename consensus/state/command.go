@@ -32,14 +32,14 @@ type Command struct {
 	Checkpoints []Checkpoint `json:"marks,omitempty"`     // Checkpoints: how far partitions are acked
 	Gen         uint64       `json:"gen,omitempty"`       // Reset: the new generation
 	Jobs        []Job        `json:"jobs,omitempty"`      // Submit: the jobs to add; Retry: the one job to run again
-	News        []News       `json:"news,omitempty"`      // Tell: updates to jobs, such as results and failures
+	JobUpdates  []JobUpdate  `json:"news,omitempty"`      // Tell: updates to jobs, such as results and failures
 	Processor   *Processor   `json:"processor,omitempty"` // Register: an HTTP worker that registers itself
 	Token       *Token       `json:"token,omitempty"`     // Grant, Revoke: an access token for the API
 	Rotation    *Rotation    `json:"rotation,omitempty"`  // Rotate: the next phase of a change of the cluster's secret
 	LogID       uint64       `json:"log_id,omitempty"`    // Lead: the identifier to give the Raft log, if it is new
-	// Rules is a feature version. Raise sets it to upgrade the cluster. In a Lead command, it is the version with which a
+	// FeatureVersion is a feature version. Raise sets it to upgrade the cluster. In a Lead command, it is the version with which a
 	// new log starts.
-	Rules int `json:"rules,omitempty"`
+	FeatureVersion int `json:"rules,omitempty"`
 
 	Changes []ShardChange `json:"changes,omitempty"` // Regroup: changes to the replica sets of shards
 

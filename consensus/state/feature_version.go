@@ -30,7 +30,7 @@ func NewestVersion() int { return VersionFirst + NewestRules() }
 // Raise returns a command that raises the cluster's feature version. All nodes must support the new version, because an
 // older release stops at this entry.
 func Raise(version int) Command {
-	return Command{Version: commandVersion, Kind: kindRaiseFeatureVersion, Rules: version}
+	return Command{Version: commandVersion, Kind: kindRaiseFeatureVersion, FeatureVersion: version}
 }
 
 // raiseFeatureVersion applies Raise, and never lowers the version. State.Version increases with it, so that an older
@@ -39,14 +39,14 @@ func (s *State) raiseFeatureVersion(version int) error {
 	if version > NewestRules() {
 		return fmt.Errorf("entry %d: %w: it requires feature version %d", s.Index, ErrCannotApply, version)
 	}
-	s.Rules = max(s.Rules, version)
-	s.Version = VersionFirst + s.Rules
+	s.FeatureVersion = max(s.FeatureVersion, version)
+	s.Version = VersionFirst + s.FeatureVersion
 	return nil
 }
 
 // stripUnsupported returns p without the fields that the current feature version does not include.
 func (s *State) stripUnsupported(p topology.Pipeline) topology.Pipeline {
-	if s.Rules < 1 { // feature version 1 introduced edge compression and role settings
+	if s.FeatureVersion < 1 { // feature version 1 introduced edge compression and role settings
 		p.Compress, p.Roles = nil, slices.Clone(p.Roles)
 		for i := range p.Roles {
 			p.Roles[i].Settings = nil

@@ -10,13 +10,13 @@ import (
 
 func TestRaiseSetsFeatureVersion(t *testing.T) {
 	later := Lead("n2", 8)
-	later.Rules = RulesNow
-	if s, _ := applyAll(t, Lead("n1", 7), later); s.Rules != 0 || s.Version != VersionFirst {
-		t.Errorf("a leader of an old log makes rules %d, version %d", s.Rules, s.Version)
+	later.FeatureVersion = RulesNow
+	if s, _ := applyAll(t, Lead("n1", 7), later); s.FeatureVersion != 0 || s.Version != VersionFirst {
+		t.Errorf("a leader of an old log makes rules %d, version %d", s.FeatureVersion, s.Version)
 	}
 	s, _ := applyAll(t, Lead("n1", 7), Raise(RulesNow), Raise(0), Fail("none", "", 1))
-	if s.Rules != RulesNow || s.Version != VersionNow {
-		t.Errorf("rules %d, version %d after the rise", s.Rules, s.Version)
+	if s.FeatureVersion != RulesNow || s.Version != VersionNow {
+		t.Errorf("rules %d, version %d after the rise", s.FeatureVersion, s.Version)
 	}
 	unknown, _ := json.Marshal(Raise(NewestRules() + 1))
 	if _, _, err := Next(s, &Entry{Index: 99, Command: unknown}); !errors.Is(err, ErrCannotApply) {
@@ -26,7 +26,7 @@ func TestRaiseSetsFeatureVersion(t *testing.T) {
 
 func TestCompressRequiresFeatureVersion1(t *testing.T) {
 	graph, _ := topology.Parse("a -> b, c")
-	p := topology.Pipeline{Name: "p", Graph: graph, Compress: []topology.EdgeCompress{{Edge: graph.Edges[1], With: topology.CompressOff}},
+	p := topology.Pipeline{Name: "p", Graph: graph, Compress: []topology.EdgeCompress{{Edge: graph.Edges[1], Compression: topology.CompressOff}},
 		Roles: []topology.Role{{Name: "a", Kind: topology.KindTap}, {Name: "b", Kind: topology.KindSink}, {Name: "c", Kind: topology.KindSink}}}
 	s, _ := applyAll(t, Lead("n1", 7), Create(p))
 	if got := s.Pipelines[0].Compress; got != nil {

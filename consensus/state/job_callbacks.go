@@ -16,7 +16,7 @@ import (
 // processing. Slow callbacks thus apply backpressure to new jobs and results, and the State stays within its limits.
 
 // retainsForCallbacks reports whether the cluster's feature version (State.Rules) supports Jobs.Calling.
-func (s *State) retainsForCallbacks() bool { return s.Rules >= 1 }
+func (s *State) retainsForCallbacks() bool { return s.FeatureVersion >= 1 }
 
 // callbackPending reports whether the job has a callback that is neither delivered nor abandoned. j.Called holds that
 // outcome, and is empty until then.
@@ -28,7 +28,7 @@ func (j *Jobs) Uncalled() iter.Seq[*Job] {
 		if j == nil {
 			return
 		}
-		for _, list := range [2][]*Job{j.Calling, j.Ended} {
+		for _, list := range [2][]*Job{j.PendingCallbacks, j.Ended} {
 			for _, job := range list {
 				if job.callbackPending() && !yield(job) {
 					return
@@ -50,22 +50,22 @@ func (j *Jobs) AwaitsCallbacks() bool {
 // only for its callback, and so uses up part of the byte limit for open jobs. Those bytes become free when the callbacks
 // are delivered or abandoned.
 func (s *State) CallbacksTakeRoom() bool {
-	return slices.ContainsFunc(s.Pipelines, func(p Pipeline) bool { return p.Jobs != nil && len(p.Jobs.Calling) > 0 })
+	return slices.ContainsFunc(s.Pipelines, func(p Pipeline) bool { return p.Jobs != nil && len(p.Jobs.PendingCallbacks) > 0 })
 }
 
 // retainForCallback adds a job that has left the history to j.Calling, if its callback is pending. Earlier States are
 // immutable and may share the slice's array, so Clip makes append copy it.
 func (j *Jobs) retainForCallback(job *Job) {
 	if job.callbackPending() {
-		j.Calling, j.openBytes = append(slices.Clip(j.Calling), job), j.openBytes+job.accountedBytes()
+		j.PendingCallbacks, j.openBytes = append(slices.Clip(j.PendingCallbacks), job), j.openBytes+job.accountedBytes()
 	}
 }
 
 // recordCallbackOutcome stores the outcome of an ended job's callback, which the leader has reported in update. A job
 // that was retained only for its callback is removed.
-func (j *Jobs) recordCallbackOutcome(update News) {
+func (j *Jobs) recordCallbackOutcome(update JobUpdate) {
 	matches := func(job *Job) bool { return job.Number == update.Number }
-	if i := slices.IndexFunc(j.Calling, matches); i >= 0 {
+	if i := slices.IndexFunc(j.PendingCallbacks, matches); i >= 0 {
 		j.removeRetained(i)
 	} else if i := slices.IndexFunc(j.Ended, matches); i >= 0 {
 		job := *j.Ended[i]
@@ -78,8 +78,8 @@ func (j *Jobs) recordCallbackOutcome(update News) {
 // removeRetained removes the job at index i of j.Calling. The caller must have cloned the slice, because earlier States
 // may share it.
 func (j *Jobs) removeRetained(i int) {
-	j.openBytes -= j.Calling[i].accountedBytes()
-	if j.Calling = slices.Delete(j.Calling, i, i+1); len(j.Calling) == 0 {
-		j.Calling = nil // nil, as in a State that was decoded from JSON
+	j.openBytes -= j.PendingCallbacks[i].accountedBytes()
+	if j.PendingCallbacks = slices.Delete(j.PendingCallbacks, i, i+1); len(j.PendingCallbacks) == 0 {
+		j.PendingCallbacks = nil // nil, as in a State that was decoded from JSON
 	}
 }

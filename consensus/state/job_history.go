@@ -25,7 +25,7 @@ func hashID(id string) idHash { return idHash(xxh3.HashString(id)) }
 func (j *Jobs) cloneHistory(extraJobs int) {
 	j.Ended = cloneWithCapacity(j.Ended, extraJobs)
 	j.endedHashes = cloneWithCapacity(j.endedHashes, extraJobs)
-	j.Calling = slices.Clone(j.Calling)
+	j.PendingCallbacks = slices.Clone(j.PendingCallbacks)
 	// evictedBytes is the size of the dropped jobs that the backing array of j.Ended still refers to. The clone has none.
 	j.evictedBytes = 0
 }

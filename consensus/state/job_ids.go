@@ -34,7 +34,7 @@ const (
 func RememberIDs() Command { return Command{Version: commandVersion, Kind: kindRememberIDs} }
 
 // RemembersIDs reports whether the cluster has the feature version that RememberIDs enables.
-func (s *State) RemembersIDs() bool { return s.Rules >= formatversion.JobIDs }
+func (s *State) RemembersIDs() bool { return s.FeatureVersion >= formatversion.JobIDs }
 
 // finalStates lists the states that a pastJob can have. The indexes are stored, so the order must not change.
 var finalStates = []JobState{JobDone, JobFailed, JobTimedOut, JobCancelled}

@@ -42,7 +42,7 @@ func codecRoundTrip(t *testing.T, s, previous *State) *State {
 
 func TestIDIsRememberedForADay(t *testing.T) {
 	s := enqueueAndCancel(t, stateRememberingIDs(t), jobWithChosenID("a", "1", 7, 100), jobWithChosenID("b", "1", 8, 200))
-	restored, _ := Restored(codecRoundTrip(t, s.Lasting(), nil), 1)
+	restored, _ := Restored(codecRoundTrip(t, s.BackupContent(), nil), 1)
 	for name, s := range map[string]*State{
 		"in memory": s, "in JSON": jsonRoundTrip(t, s), "decoded": codecRoundTrip(t, s, nil), "shared": codecRoundTrip(t, s, s),
 		"restored": Recovered([]*State{restored}, "n/1", 1),
@@ -126,7 +126,7 @@ func TestReplace(t *testing.T) {
 			t.Errorf("%s: got %+v, want attempt %d alone", name, got, c.attempt)
 		}
 		if slices.ContainsFunc(jobs.All(), func(j *Job) bool { return j.ID == "a" }) || jobs.AwaitsCallbacks() != (name == "not called back") {
-			t.Errorf("%s: the history has %+v, and %d callbacks are left", name, jobs.All(), len(jobs.Calling))
+			t.Errorf("%s: the history has %+v, and %d callbacks are left", name, jobs.All(), len(jobs.PendingCallbacks))
 		}
 		changed := errors.New("job a has changed meanwhile: try again")
 		s = applyExpecting(t, s, Replace("p", jobWithChosenID("a", "3", 9, 200), got.Version()), nil)

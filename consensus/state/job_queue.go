@@ -72,8 +72,8 @@ type queueEditor struct {
 	*Jobs
 	state          *State
 	pipeline       *Pipeline
-	endUpdates     []News // updates that end open jobs, applied after the command
-	endedInBacklog []*Job // jobs that the command ended without opening them
+	endUpdates     []JobUpdate // updates that end open jobs, applied after the command
+	endedInBacklog []*Job      // jobs that the command ended without opening them
 }
 
 // editQueue returns an editor for the named pipeline. It copies the pipeline, its Jobs and its Backlog on write, so
@@ -219,8 +219,8 @@ func (q *queueEditor) addAttempt(job Job, limits topology.Jobs) error {
 	}
 	q.Tickets++
 	if job.AtMS <= job.AcceptedMS {
-		q.Turns++ // Turns counts the jobs that have become ready, which gives them their order
-		w.readySeq = q.Turns
+		q.ReadyCount++ // Turns counts the jobs that have become ready, which gives them their order
+		w.readySeq = q.ReadyCount
 	}
 	q.Backlog.add(w)
 	return nil
@@ -283,8 +283,8 @@ func (q *queueEditor) removeEnded(remove map[*Job]bool) {
 	})
 	// The job history is searched through a parallel slice of hashes of the job IDs, which must be rebuilt.
 	q.rehashHistory()
-	for i := len(q.Calling) - 1; i >= 0; i-- {
-		if remove[q.Calling[i]] {
+	for i := len(q.PendingCallbacks) - 1; i >= 0; i-- {
+		if remove[q.PendingCallbacks[i]] {
 			q.removeRetained(i)
 		}
 	}
@@ -297,7 +297,7 @@ func (q *queueEditor) applyCancel(refs []Job, nowMS int64) error {
 	}
 	for _, job := range q.Open {
 		if attempts[job.ID] == job.Attempt {
-			q.endUpdates = append(q.endUpdates, News{Number: job.Number, Ended: JobCancelled, AtMS: nowMS})
+			q.endUpdates = append(q.endUpdates, JobUpdate{Number: job.Number, Ended: JobCancelled, AtMS: nowMS})
 		}
 	}
 	for _, ref := range refs {
@@ -328,6 +328,6 @@ func (q *queueEditor) endWaitingJob(w *waitingJob, state JobState, nowMS int64) 
 		return false
 	}
 	q.openJob(w)
-	q.endUpdates = append(q.endUpdates, News{Number: q.Last, Ended: state, AtMS: nowMS}) // Last is the number that openJob has just assigned
+	q.endUpdates = append(q.endUpdates, JobUpdate{Number: q.Last, Ended: state, AtMS: nowMS}) // Last is the number that openJob has just assigned
 	return true
 }

@@ -106,7 +106,7 @@ func (m *queueModel) randomCommand(rng *rand.Rand, jobs *Jobs, now int64) Comman
 		return Requeue("p", now, j, j)
 	case choice == 2 && len(m.open) > 0:
 		m.end(m.open[0], JobDone)
-		return Tell("p", News{Number: jobs.Open[0].Number, Ended: JobDone})
+		return UpdateJobs("p", JobUpdate{Number: jobs.Open[0].Number, Ended: JobDone})
 	}
 	m.window = rng.IntN(4)
 	m.release(now)
@@ -202,8 +202,8 @@ func TestCallbacksOfTheBacklogStayBounded(t *testing.T) {
 	}
 	s = applyExpecting(t, s, Enqueue("p", jobs...), nil)
 	s = applyExpecting(t, s, Release("p", 0, 1), nil)
-	if j := s.Pipelines[0].Jobs; j.openBytes > maxOpenBytes || len(j.Calling) == 0 || len(j.All())+j.Backlog.Len() != len(jobs) {
-		t.Errorf("%d jobs of %d bytes await their callbacks, and %d wait", len(j.Calling), j.openBytes, j.Backlog.Len())
+	if j := s.Pipelines[0].Jobs; j.openBytes > maxOpenBytes || len(j.PendingCallbacks) == 0 || len(j.All())+j.Backlog.Len() != len(jobs) {
+		t.Errorf("%d jobs of %d bytes await their callbacks, and %d wait", len(j.PendingCallbacks), j.openBytes, j.Backlog.Len())
 	}
 }
 

@@ -48,9 +48,9 @@ func (q *queueEditor) applyRelease(maxOpen int, nowMS int64) {
 func (q *queueEditor) makeReady(w *waitingJob, nowMS int64) {
 	q.Backlog.remove(w)
 	// Turns counts the jobs that have become ready, and so gives each its position in the queue.
-	q.Turns++
+	q.ReadyCount++
 	ready := *w
-	ready.readySeq = q.Turns
+	ready.readySeq = q.ReadyCount
 	ready.notBeforeMS = min(w.notBeforeMS, nowMS) // the job's timeout counts from this time
 	q.Backlog.add(&ready)
 }

@@ -24,7 +24,7 @@ const (
 
 // openReserve returns each pipeline's reserve for open jobs at the current feature version, in bytes.
 func (s *State) openReserve() int {
-	if s.Rules < formatversion.JobReserves {
+	if s.FeatureVersion < formatversion.JobReserves {
 		return 0
 	}
 	return openReserveBytes
@@ -61,7 +61,7 @@ func (s *State) backlogCapacity(jobs *Jobs) int64 {
 			free -= other.Backlog.accountedBytes()
 		}
 	}
-	if s.Rules < formatversion.JobReserves {
+	if s.FeatureVersion < formatversion.JobReserves {
 		return free
 	}
 	// Set aside a reserve for as many pipelines as a cluster can have. That is the sum of two limits, because pipelines that
@@ -73,7 +73,7 @@ func (s *State) backlogCapacity(jobs *Jobs) int64 {
 // NeedsReserves reports whether pipelines are crowding each other out at the current feature version, and would not
 // with reserves. The leader then raises the version.
 func (s *State) NeedsReserves() bool {
-	if s.Rules >= formatversion.JobReserves {
+	if s.FeatureVersion >= formatversion.JobReserves {
 		return false
 	}
 	for i := range s.Pipelines {

@@ -46,14 +46,14 @@ func TestStalledPipelinesCannotStarveOthers(t *testing.T) {
 		for i := range maxPipelines - 1 {
 			name := fmt.Sprint("stalled", i)
 			start(name, large[:docBytes], max(maxAcceptBytes>>i, openReserveBytes)/docBytes)
-			if i == 0 && s.Rules != formatversion.Backlogs {
+			if i == 0 && s.FeatureVersion != formatversion.Backlogs {
 				t.Fatal("one pipeline has raised the rules")
 			}
 		}
 		for _, p := range s.Pipelines {
 			for _, job := range p.Jobs.Open {
 				next := *s
-				if _, err := next.applyJobUpdates(p.Name, []News{{Number: job.Number, Result: &JobResult{Body: large}}}); err == nil {
+				if _, err := next.applyJobUpdates(p.Name, []JobUpdate{{Number: job.Number, Result: &JobResult{Body: large}}}); err == nil {
 					s = &next
 				}
 			}
@@ -62,7 +62,7 @@ func TestStalledPipelinesCannotStarveOthers(t *testing.T) {
 		if healthy, _ := s.Pipeline("well"); len(healthy.Jobs.Open) != 1 {
 			t.Fatalf("beside jobs of %d bytes, no job starts", docBytes)
 		}
-		if rejection := apply(Tell("well", News{Number: 1, Result: &JobResult{Body: large}})); rejection != nil {
+		if rejection := apply(UpdateJobs("well", JobUpdate{Number: 1, Result: &JobResult{Body: large}})); rejection != nil {
 			t.Errorf("beside jobs of %d bytes, its result is refused: %v", docBytes, rejection)
 		}
 		if shared, _ := s.totalJobBytes(); shared > maxOpenBytes {
@@ -78,7 +78,7 @@ func TestReservesFitAState(t *testing.T) {
 }
 
 func TestFullBacklogsLeaveAReserve(t *testing.T) {
-	s := &State{Rules: formatversion.JobReserves}
+	s := &State{FeatureVersion: formatversion.JobReserves}
 	for range maxPipelines + maxProcessorPipelines {
 		jobs := &Jobs{Backlog: new(Backlog)}
 		s.Pipelines = append(s.Pipelines, Pipeline{Jobs: jobs})

@@ -38,7 +38,7 @@ func (j *Jobs) UnmarshalJSON(b []byte) error {
 	}
 	// A job may have a callback, a URL to notify when the job ends. If the job is evicted from the history before that
 	// URL has been called, it moves to the list j.Calling. Such jobs count as open.
-	for _, job := range slices.Concat(j.Open, j.Calling) {
+	for _, job := range slices.Concat(j.Open, j.PendingCallbacks) {
 		j.openBytes += job.accountedBytes()
 	}
 	for _, job := range j.Ended {
@@ -127,7 +127,7 @@ func submissionBytes(id, callback string, docBytes int) int {
 
 // Bytes returns an upper bound on the size that n adds to its job. A News is an update to one job, such as a result or
 // a failure.
-func (n News) Bytes() int {
+func (n JobUpdate) Bytes() int {
 	return n.Result.accountedBytes() + n.Failure.accountedBytes() + stepsBytes(n.Steps)
 }
 

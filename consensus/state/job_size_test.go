@@ -21,7 +21,7 @@ func stateAtJobLimits(t testing.TB) *State {
 	}
 	large, text := make([]byte, JobBytesMax), strings.Repeat("<", 2<<10)
 	failure := &JobFailure{Role: strings.Repeat("r", 63), Reason: text, Stderr: text}
-	update := func(name string, updates ...News) {
+	update := func(name string, updates ...JobUpdate) {
 		next := *s
 		if _, err := next.applyJobUpdates(name, updates); err == nil {
 			s = &next
@@ -30,7 +30,7 @@ func stateAtJobLimits(t testing.TB) *State {
 		}
 	}
 	for i, p := range s.Pipelines {
-		job, end := Job{ID: "large", Doc: large, Callback: text}, News{Number: 1, Failure: failure, Ended: JobDone, AtMS: 1}
+		job, end := Job{ID: "large", Doc: large, Callback: text}, JobUpdate{Number: 1, Failure: failure, Ended: JobDone, AtMS: 1}
 		if i == 0 {
 			job, end.Failure = Job{ID: "small", Doc: []byte("1")}, nil
 		}
@@ -46,10 +46,10 @@ func stateAtJobLimits(t testing.TB) *State {
 		}
 	}
 	for _, p := range s.Pipelines {
-		update(p.Name, News{Number: 2, Result: &JobResult{Body: large}})
-		var updates []News
+		update(p.Name, JobUpdate{Number: 2, Result: &JobResult{Body: large}})
+		var updates []JobUpdate
 		for _, job := range p.Jobs.Open {
-			updates = append(updates, News{Number: job.Number, Failure: failure})
+			updates = append(updates, JobUpdate{Number: job.Number, Failure: failure})
 		}
 		update(p.Name, updates...)
 	}
@@ -101,10 +101,10 @@ func TestJobLimitsApplyToSubmitAndRetry(t *testing.T) {
 		s = applyExpecting(t, s, Submit("p", Job{ID: "b", Doc: doc}), ErrBusy)
 		s = applyExpecting(t, s, Probe("p", "b"), ErrBusy)
 		s = applyExpecting(t, s, Probe("p", "b", "a"), nil)
-		s = applyExpecting(t, s, Tell("p", News{Number: 1, Ended: JobDone}), nil)
+		s = applyExpecting(t, s, UpdateJobs("p", JobUpdate{Number: 1, Ended: JobDone}), nil)
 		s = applyExpecting(t, s, Submit("p", Job{ID: "b", Doc: doc}), nil)
 		s = applyExpecting(t, s, Retry("p", "a", 1, 0), ErrBusy)
-		s = applyExpecting(t, s, Tell("p", News{Number: 2, Ended: JobDone}), nil)
+		s = applyExpecting(t, s, UpdateJobs("p", JobUpdate{Number: 2, Ended: JobDone}), nil)
 		jobs := applyExpecting(t, s, Retry("p", "a", 1, 0), nil).Pipelines[0].Jobs
 		if jobs.openBytes != jobs.Find("a").accountedBytes() || jobs.endedBytes != jobs.Find("b").accountedBytes() {
 			t.Errorf("the jobs count as %d and %d bytes", jobs.openBytes, jobs.endedBytes)

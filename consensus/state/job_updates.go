@@ -27,14 +27,14 @@ const maxResultsPerJob = 1000
 // The total size of open jobs is limited. If a result does not fit, the command is rejected with ErrBusy. Other updates
 // are accepted regardless: only the end of a job frees space, so rejecting them could leave the State full forever. If a
 // failure does not fit, its reason is replaced by the short text NoRoom, and the update's Steps are dropped.
-func (s *State) applyJobUpdates(pipeline string, updates []News) (ended endedJobBatch, err error) {
+func (s *State) applyJobUpdates(pipeline string, updates []JobUpdate) (ended endedJobBatch, err error) {
 	p, err := s.mutableOpenJobs(pipeline)
 	if err != nil {
 		return ended, err
 	}
-	jobs, definition := p.Jobs, p.Whole() // Whole returns the pipeline's complete definition, including draining roles
+	jobs, definition := p.Jobs, p.WithDraining() // Whole returns the pipeline's complete definition, including draining roles
 	// Only the end of a job and the outcome of a callback modify the history. Clone it first, since the previous State shares it.
-	if slices.ContainsFunc(updates, func(u News) bool { return u.Ended != "" || u.Called != "" }) {
+	if slices.ContainsFunc(updates, func(u JobUpdate) bool { return u.Ended != "" || u.Called != "" }) {
 		jobs.cloneHistory(len(updates))
 	}
 	capacity := s.openCapacity(jobs, maxOpenBytes)
@@ -80,7 +80,7 @@ func (s *State) applyJobUpdates(pipeline string, updates []News) (ended endedJob
 const NoRoom = "the cluster had no room for the outcome"
 
 // applyUpdate merges one update into the job. It ignores duplicate results and steps, and keeps only the first failure.
-func (j *Job) applyUpdate(update News) {
+func (j *Job) applyUpdate(update JobUpdate) {
 	if r := update.Result; r != nil && !slices.ContainsFunc(j.Results, func(old JobResult) bool { return old.ID == r.ID }) {
 		size := len(r.Body)
 		for _, old := range j.Results {
@@ -131,7 +131,7 @@ func (j *Job) skippedRoles(p topology.Pipeline) []string {
 			// Not skipped: a role on the failed role's port "err", a role already listed, and one that has forwarded a record.
 			case i == 0 && e.Port == "err", slices.Contains(unreached, e.To), j.wasForwardedBy(e.To):
 			// Skipped: a merge (GatherParts), and a role that has no reachable input left.
-			case r.Gather == topology.GatherParts, !slices.ContainsFunc(p.Graph.In(e.To), isReachable):
+			case r.Assembly == topology.GatherParts, !slices.ContainsFunc(p.Graph.In(e.To), isReachable):
 				unreached = append(unreached, e.To)
 			}
 		}

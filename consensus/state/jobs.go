@@ -100,9 +100,9 @@ type JobFailure struct {
 	Stderr   string `json:"stderr,omitempty"`
 }
 
-// News is an update on a job: a result, a failure, its end, or the outcome of its callback. Number identifies the
+// JobUpdate is an update on a job: a result, a failure, its end, or the outcome of its callback. Number identifies the
 // attempt, so an update on an earlier attempt cannot affect a later one.
-type News struct {
+type JobUpdate struct {
 	Number  uint64      `json:"number"`
 	Result  *JobResult  `json:"result,omitempty"`
 	Failure *JobFailure `json:"failure,omitempty"`
@@ -120,15 +120,15 @@ type Jobs struct {
 	Open  []*Job `json:"open"`  // sorted by Number
 	Ended []*Job `json:"ended"` // the history, oldest first
 
-	Calling []*Job `json:"calling,omitempty"` // jobs that have left Ended, but are retained for their pending callbacks
+	PendingCallbacks []*Job `json:"calling,omitempty"` // jobs that have left Ended, but are retained for their pending callbacks
 
 	EndedMS int64 `json:"ended_ms,omitempty"` // when the most recent job ended
 
 	Backlog *Backlog `json:"backlog,omitempty"` // nil if no job is waiting
 	Window  int      `json:"window,omitempty"`  // how many jobs may be open at a time; set by the tap
 	Tickets uint64   `json:"tickets,omitempty"` // most recently assigned Job.Ticket, the arrival number in the Backlog
-	// Turns counts the jobs in the Backlog that have become ready to start. Jobs of equal priority start in that order.
-	Turns uint64 `json:"turns,omitempty"`
+	// ReadyCount counts the jobs in the Backlog that have become ready to start. Jobs of equal priority start in that order.
+	ReadyCount uint64 `json:"turns,omitempty"`
 
 	IDs *JobIDs `json:"ids,omitempty"` // IDs of jobs dropped from Ended, kept to detect repeated submissions; nil if none
 
@@ -161,9 +161,9 @@ func Probe(pipeline string, ids ...string) Command {
 	return c
 }
 
-// Tell returns a command that applies job updates.
-func Tell(pipeline string, updates ...News) Command {
-	return Command{Version: commandVersion, Kind: kindJobUpdates, Name: pipeline, News: updates}
+// UpdateJobs returns a command that applies job updates.
+func UpdateJobs(pipeline string, updates ...JobUpdate) Command {
+	return Command{Version: commandVersion, Kind: kindJobUpdates, Name: pipeline, JobUpdates: updates}
 }
 
 // Find returns the current attempt of the job with this ID, or nil if the job is unknown or has left the history.
@@ -180,7 +180,7 @@ func (j *Jobs) Find(id string) *Job {
 		}
 	}
 	// historyCandidates narrows the history down to the jobs whose ID hash matches.
-	for _, list := range [2][]*Job{slices.Collect(j.historyCandidates([]Job{{ID: id}})), j.Calling} {
+	for _, list := range [2][]*Job{slices.Collect(j.historyCandidates([]Job{{ID: id}})), j.PendingCallbacks} {
 		for _, job := range slices.Backward(list) {
 			if job.ID == id && !job.Retried {
 				return job
@@ -199,7 +199,7 @@ func (j *Jobs) FindAll(jobs []Job) map[string]*Job {
 			found[job.ID] = waiting.toJob()
 		}
 	}
-	for _, list := range [3][]*Job{j.Calling, slices.Collect(j.historyCandidates(jobs)), j.Open} {
+	for _, list := range [3][]*Job{j.PendingCallbacks, slices.Collect(j.historyCandidates(jobs)), j.Open} {
 		for _, job := range list {
 			if _, wanted := found[job.ID]; wanted && !job.Retried {
 				found[job.ID] = job
@@ -211,7 +211,7 @@ func (j *Jobs) FindAll(jobs []Job) map[string]*Job {
 
 // All returns the jobs outside the Backlog: first the ended ones, then the open ones.
 func (j *Jobs) All() []*Job {
-	return slices.DeleteFunc(slices.Concat(j.Calling, j.Ended, j.Open), func(job *Job) bool { return job.Retried })
+	return slices.DeleteFunc(slices.Concat(j.PendingCallbacks, j.Ended, j.Open), func(job *Job) bool { return job.Retried })
 }
 
 // OpenAt returns the open job with the given Number, or nil.
@@ -362,7 +362,7 @@ func (s *State) applyRetry(name string, refs []Job) error {
 	if i := slices.Index(jobs.Ended, current); i >= 0 {
 		jobs.Ended, jobs.endedBytes = slices.Delete(jobs.Ended, i, i+1), jobs.endedBytes-current.accountedBytes()
 		jobs.rehashHistory()
-	} else if i := slices.Index(jobs.Calling, current); i >= 0 {
+	} else if i := slices.Index(jobs.PendingCallbacks, current); i >= 0 {
 		jobs.removeRetained(i)
 	} else {
 		return fmt.Errorf("job %s has not ended, or is not known any more", refs[0].ID)

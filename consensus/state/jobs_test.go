@@ -49,10 +49,10 @@ func TestJobLifecycle(t *testing.T) {
 	}
 	applyExpecting(t, s, Submit("q", Job{ID: "c", Doc: doc}), errors.New("the cluster has no pipeline q"))
 
-	result := News{Number: 1, Result: &JobResult{ID: 7, Body: []byte(`2`)}}
-	s = applyExpecting(t, s, Tell("p", result, result), nil)
-	s = applyExpecting(t, s, Tell("p", News{Number: 1, Ended: JobDone}, News{Number: 2, Failure: &JobFailure{Role: "x"}}, News{Number: 2, Ended: JobDone}), nil)
-	s = applyExpecting(t, s, Tell("p", News{Number: 1, Ended: JobTimedOut}), nil) // too late
+	result := JobUpdate{Number: 1, Result: &JobResult{ID: 7, Body: []byte(`2`)}}
+	s = applyExpecting(t, s, UpdateJobs("p", result, result), nil)
+	s = applyExpecting(t, s, UpdateJobs("p", JobUpdate{Number: 1, Ended: JobDone}, JobUpdate{Number: 2, Failure: &JobFailure{Role: "x"}}, JobUpdate{Number: 2, Ended: JobDone}), nil)
+	s = applyExpecting(t, s, UpdateJobs("p", JobUpdate{Number: 1, Ended: JobTimedOut}), nil) // too late
 	jobs := s.Pipelines[0].Jobs
 	if a := jobs.Find("a"); a.State != JobDone || len(a.Results) != 1 {
 		t.Errorf("job a is %+v", a)
@@ -61,21 +61,21 @@ func TestJobLifecycle(t *testing.T) {
 		t.Errorf("job b is %+v", b)
 	}
 	s = applyExpecting(t, s, Retry("p", "b", 2, 0), nil)
-	s = applyExpecting(t, s, Retry("p", "b", 2, 0), nil)                              // a duplicate
-	s = applyExpecting(t, s, Tell("p", result, News{Number: 2, Ended: JobDone}), nil) // updates for the earlier attempt
+	s = applyExpecting(t, s, Retry("p", "b", 2, 0), nil)                                         // a duplicate
+	s = applyExpecting(t, s, UpdateJobs("p", result, JobUpdate{Number: 2, Ended: JobDone}), nil) // updates for the earlier attempt
 	if b := s.Pipelines[0].Jobs.Find("b"); b.Number != 3 || b.Attempt != 2 || b.State != JobAccepted || b.Failure != nil {
 		t.Errorf("job b is %+v after its retry", b)
 	}
 	partial := stateWithJobTap(t, topology.Jobs{Max: 2, History: 2, Partial: true})
 	partial = applyExpecting(t, partial, Submit("p", Job{ID: "a", Doc: doc}), nil)
-	partial = applyExpecting(t, partial, Tell("p", result, News{Number: 1, Failure: &JobFailure{Role: "x"}}, News{Number: 1, Ended: JobDone}), nil)
+	partial = applyExpecting(t, partial, UpdateJobs("p", result, JobUpdate{Number: 1, Failure: &JobFailure{Role: "x"}}, JobUpdate{Number: 1, Ended: JobDone}), nil)
 	if a := partial.Pipelines[0].Jobs.Find("a"); a.State != JobDone || a.Failure == nil {
 		t.Errorf("job a is %+v, with a part that failed", a)
 	}
 	for i := range 5 {
 		id := fmt.Sprint("n", i)
 		s = applyExpecting(t, s, Submit("p", Job{ID: id, Doc: doc}), nil)
-		s = applyExpecting(t, s, Tell("p", News{Number: uint64(4 + i), Ended: JobDone}), nil)
+		s = applyExpecting(t, s, UpdateJobs("p", JobUpdate{Number: uint64(4 + i), Ended: JobDone}), nil)
 	}
 	if jobs := s.Pipelines[0].Jobs; len(jobs.Ended) != 2 || jobs.Find("n4") == nil || jobs.Find("a") != nil {
 		t.Errorf("%d ended jobs are kept", len(jobs.Ended))
@@ -90,9 +90,9 @@ func TestJobResultsTooLong(t *testing.T) {
 		s := stateWithJobTap(t, topology.Jobs{Max: 1, History: 1, Partial: partial})
 		s = applyExpecting(t, s, Submit("p", Job{ID: "a", Doc: []byte(`1`)}), nil)
 		for id := range uint64(5) {
-			s = applyExpecting(t, s, Tell("p", News{Number: 1, Result: &JobResult{ID: id, Body: long}}), nil)
+			s = applyExpecting(t, s, UpdateJobs("p", JobUpdate{Number: 1, Result: &JobResult{ID: id, Body: long}}), nil)
 		}
-		s = applyExpecting(t, s, Tell("p", News{Number: 1, Ended: JobDone}), nil)
+		s = applyExpecting(t, s, UpdateJobs("p", JobUpdate{Number: 1, Ended: JobDone}), nil)
 		want := JobFailed
 		if partial {
 			want = JobDone

@@ -37,8 +37,8 @@ type Pipeline struct {
 	// Removed means that all roles are draining. The pipeline is deleted once none of its records is in flight.
 	Removed bool `json:"removed,omitempty"`
 
-	// Keepers maps each ordered role to its owner, the single node that runs it.
-	Keepers map[string]topology.NodeID `json:"keepers,omitempty"`
+	// RoleOwners maps each ordered role to its owner, the single node that runs it.
+	RoleOwners map[string]topology.NodeID `json:"keepers,omitempty"`
 
 	// Ejected lists the unhealthy nodes that temporarily get no keyed records of a role, oldest first.
 	Ejected []Ejection `json:"ejected,omitempty"`
@@ -69,9 +69,9 @@ type Failure struct {
 	Role string `json:"role,omitempty"`
 }
 
-// Whole returns the pipeline's complete definition: the current roles and edges, plus those that are still draining.
+// WithDraining returns the pipeline's complete definition: the current roles and edges, plus those that are still draining.
 // Nodes serve both. The name has nothing to do with `mode: whole`.
-func (p Pipeline) Whole() topology.Pipeline {
+func (p Pipeline) WithDraining() topology.Pipeline {
 	full := p.Pipeline
 	if p.Leaving.IsZero() {
 		return full
@@ -104,7 +104,7 @@ func (p Pipeline) Closed(e topology.Edge) bool {
 func (p Pipeline) Upstream(role string) []string {
 	// Every role with `mode: whole` calls this on each State change. A few passes over the edges, until a fixed point is
 	// reached, cost far less than building a topology.Index.
-	edges := p.Whole().Graph.Edges
+	edges := p.WithDraining().Graph.Edges
 	found := make(map[string]bool)
 	for prevLen := -1; prevLen < len(found); {
 		prevLen = len(found)
@@ -178,13 +178,13 @@ func (s *State) applyCreate(p *topology.Pipeline) error {
 	if !exists {
 		return s.applyCreateOrUpdate(p, 0)
 	}
-	// Basis is the stored plan: it describes the settings that the pipeline's positions, state and output depend on. If the
+	// PlanFingerprint is the stored plan: it describes the settings that the pipeline's positions, state and output depend on. If the
 	// existing pipeline has none, it adopts that of p, provided that the two definitions are equivalent.
 	//
 	// To find that out, call Revise, which returns the pipeline as it would be after an update to p. Its version number is
 	// the old one only if nothing would change.
-	if next, err := s.Revise(*p); old.Basis == "" && err == nil && next.Version == old.Version {
-		s.mutablePipeline(p.Name).Basis = p.Basis
+	if next, err := s.Revise(*p); old.PlanFingerprint == "" && err == nil && next.Version == old.Version {
+		s.mutablePipeline(p.Name).PlanFingerprint = p.PlanFingerprint
 	}
 	return nil
 }
@@ -202,8 +202,8 @@ func (s *State) applyCreateOrUpdate(p *topology.Pipeline, baseVersion uint64) er
 	i, exists := slices.BinarySearchFunc(s.Pipelines, p.Name, comparePipeline)
 	switch {
 	case exists && s.Pipelines[i].Version == next.Version: // the definition is unchanged, perhaps a duplicate proposal
-		if s.Pipelines[i].Basis != next.Basis { // The stored plan can change without a new version.
-			s.mutablePipeline(p.Name).Basis = next.Basis
+		if s.Pipelines[i].PlanFingerprint != next.PlanFingerprint { // The stored plan can change without a new version.
+			s.mutablePipeline(p.Name).PlanFingerprint = next.PlanFingerprint
 		}
 		return nil
 	case exists && s.Pipelines[i].Version != baseVersion:
@@ -240,7 +240,7 @@ func (s *State) applyRemove(name string, version uint64) error {
 		return nil
 	}
 	p.Removed = true
-	if p.Failed != nil || !s.hasServingNode(p.Whole()) {
+	if p.Failed != nil || !s.hasServingNode(p.WithDraining()) {
 		s.deletePipeline(name)
 	}
 	s.Epoch++
@@ -280,10 +280,10 @@ func (s *State) applyFail(name string, f *Failure) error {
 
 func comparePipeline(p Pipeline, name string) int { return strings.Compare(p.Name, name) }
 
-// GoesOn reports whether the next version of a pipeline resumes, which means that it keeps the positions of its taps
+// Resumes reports whether the next version of a pipeline resumes, which means that it keeps the positions of its taps
 // and the files of its sinks. Only a failed pipeline may have to start over instead. That happens if a role with
 // `mode: whole` may have lost its stored input: the input is already acked, so resumed taps would not deliver it again.
-func (s *State) GoesOn(p Pipeline) bool {
+func (s *State) Resumes(p Pipeline) bool {
 	if p.Failed == nil {
 		return true
 	}
@@ -295,7 +295,7 @@ func (s *State) GoesOn(p Pipeline) bool {
 	unfinished := Pipeline{Pipeline: p.Pipeline, Claims: p.Claims}.Unfinished()
 	// No failed pipeline resumes while the feature version, s.Rules, is 0. Otherwise it resumes if the input of all those
 	// roles has survived. Without shards, that requires a data directory on the role's node, which Disk reports.
-	return s.Rules >= 1 && !slices.ContainsFunc(p.Claims, func(c Claim) bool {
+	return s.FeatureVersion >= 1 && !slices.ContainsFunc(p.Claims, func(c Claim) bool {
 		holder, _ := s.Node(c.Holder)
 		return slices.Contains(unfinished, c.Role) && !holder.Disk
 	})

@@ -24,10 +24,10 @@ type Leaving struct {
 	Trails []edgeSequencePath `json:"trails,omitempty"`
 }
 
-// edgeSequencePath pairs an edge with its sequence path settings, whose type is topology.Trail.
+// edgeSequencePath pairs an edge with its sequence path settings, whose type is topology.SequencePath.
 type edgeSequencePath struct {
 	topology.Edge
-	topology.Trail
+	topology.SequencePath
 }
 
 // IsZero reports whether nothing is draining.
@@ -45,10 +45,10 @@ func removedParts(old, next topology.Pipeline) (l Leaving) {
 			l.Keys = append(l.Keys, topology.EdgeKey{Edge: e, Key: key})
 		}
 		if policy := before.LossyOf(e); policy != "" { // the drop policy is "" unless the edge is lossy
-			l.Lossy = append(l.Lossy, topology.EdgeLossy{Edge: e, Drops: policy})
+			l.Lossy = append(l.Lossy, topology.EdgeLossy{Edge: e, DropPolicy: policy})
 		}
 		if codec := before.CompressOf(e); codec != "" {
-			l.Compress = append(l.Compress, topology.EdgeCompress{Edge: e, With: codec})
+			l.Compress = append(l.Compress, topology.EdgeCompress{Edge: e, Compression: codec})
 		}
 	}
 	for _, r := range old.Roles {
@@ -62,8 +62,8 @@ func removedParts(old, next topology.Pipeline) (l Leaving) {
 // removedSequencePaths returns the sequence path settings of the edges that are in old but not in next.
 func removedSequencePaths(old Pipeline, next topology.Pipeline) (paths []edgeSequencePath) {
 	// old.Whole() is the complete old pipeline, including the roles and edges that were already draining.
-	oldPaths, before, after := old.allSequencePaths(), old.Whole().Index(), next.Index()
-	for _, role := range old.Whole().Graph.Roles() {
+	oldPaths, before, after := old.allSequencePaths(), old.WithDraining().Index(), next.Index()
+	for _, role := range old.WithDraining().Graph.Roles() {
 		for _, e := range before.Out(role) {
 			if path, ok := oldPaths[e]; ok && !after.Has(e) {
 				paths = append(paths, edgeSequencePath{e, path})

@@ -29,34 +29,34 @@ func (s *State) Revise(p topology.Pipeline) (Pipeline, error) {
 	if old.Removed {
 		return Pipeline{}, fmt.Errorf("pipeline %s is being removed: apply again when weir status no longer shows it", p.Name)
 	}
-	oldWithDraining := old.Whole()                      // the old definition, including its draining roles and edges
+	oldWithDraining := old.WithDraining()               // the old definition, including its draining roles and edges
 	mayHaveRecords := s.hasServingNode(oldWithDraining) // records can be in flight only while some node serves a role
-	// Where a role's framing cannot safely change, keep the old one or fail. s.GoesOn reports whether the new version resumes
+	// Where a role's framing cannot safely change, keep the old one or fail. s.Resumes reports whether the new version resumes
 	// from the stored positions, instead of starting over.
-	roles, err := preserveFraming(old, p, mayHaveRecords, s.GoesOn(old))
+	roles, err := preserveFraming(old, p, mayHaveRecords, s.Resumes(old))
 	if err != nil {
 		return Pipeline{}, err
 	}
-	// Unfit lists the nodes that have failed to start a role from shipped files. Keep the entries that still apply to p.
-	p.Version, p.Roles, p.Unfit = 1, roles, filterUnfit(old.Unfit, p)
+	// CannotStart lists the nodes that have failed to start a role from shipped files. Keep the entries that still apply to p.
+	p.Version, p.Roles, p.CannotStart = 1, roles, filterUnfit(old.CannotStart, p)
 	// Drop the fields that the cluster's feature version does not include.
 	if p = s.stripUnsupported(p); !exists {
 		return Pipeline{Pipeline: p, Created: s.Index}, nil // Created is the index of this log entry
 	}
 	if old.Failed == nil && samePipeline(old.Pipeline, p) {
-		// Basis describes the settings that the stored positions, state and output depend on. It is not part of a version, so it
+		// PlanFingerprint describes the settings that the stored positions, state and output depend on. It is not part of a version, so it
 		// is updated in place.
-		old.Basis = cmp.Or(p.Basis, old.Basis)
+		old.PlanFingerprint = cmp.Or(p.PlanFingerprint, old.PlanFingerprint)
 		return old, nil
 	}
 	p.Version = old.Version + 1
-	// Keepers says which node runs each ordered role.
-	next := Pipeline{Pipeline: p, Created: old.Created, Paused: old.Paused, PausedAt: old.PausedAt, Keepers: old.Keepers, Jobs: old.Jobs}
+	// RoleOwners says which node runs each ordered role.
+	next := Pipeline{Pipeline: p, Created: old.Created, Paused: old.Paused, PausedAt: old.PausedAt, RoleOwners: old.RoleOwners, Jobs: old.Jobs}
 	next.Runs = old.runsForSchedule(p.Schedule) // the state of the scheduled runs
 	if old.Failed == nil {
 		next.Ejected = old.Ejected
 	}
-	if s.GoesOn(old) {
+	if s.Resumes(old) {
 		next.Opened, next.Claims = old.Opened, old.Claims // the output files that sinks have already truncated, and the taps' positions
 		next.Retired = old.Retired                        // the claims on partitions whose input has disappeared
 		next.Shards, next.Hosts = old.Shards, old.Hosts   // Hosts are the nodes that can hold shards
@@ -81,7 +81,7 @@ func (s *State) Revise(p topology.Pipeline) (Pipeline, error) {
 		return next, nil // no record is in flight, so nothing has to drain
 	}
 	// From feature version 1 on, a failed pipeline may change its maximum record size.
-	if old.Failed != nil && s.Rules >= 1 {
+	if old.Failed != nil && s.FeatureVersion >= 1 {
 		oldWithDraining.RecordMax = p.RecordMax // no record is in flight, and the old limit may have caused the failure
 	}
 	if err := checkLiveUpdate(oldWithDraining, p); err != nil {
@@ -106,7 +106,7 @@ func (s *State) Revise(p topology.Pipeline) (Pipeline, error) {
 			next.Leaving.Closed = append(next.Leaving.Closed, e)
 		}
 	}
-	if err := next.Whole().Graph.Check(); err != nil {
+	if err := next.WithDraining().Graph.Check(); err != nil {
 		return Pipeline{}, unsafeErrorf("pipeline %s: the new edges and the removed ones form a cycle while records are in flight: "+
 			"apply a file without the new ones first (%v)", p.Name, err)
 	}
@@ -128,7 +128,7 @@ func pinOldBundles(draining []topology.Role, before topology.Pipeline) {
 // computed for the old set. A merge that the role no longer feeds would wait for those records forever, and one that it
 // newly feeds would receive them without their other parts.
 func checkAssemblers(old Pipeline, p topology.Pipeline) error {
-	oldWithDraining, before, after := old.Whole(), assemblersByRole(old.allSequencePaths()), assemblersByRole(p.AllTrails())
+	oldWithDraining, before, after := old.WithDraining(), assemblersByRole(old.allSequencePaths()), assemblersByRole(p.AllTrails())
 	for _, r := range p.Roles {
 		// Skip new roles, which hold no records. Also skip the roles in which records originate (Kind.Reads), because they give a
 		// record its sequence path only when they send it.
@@ -149,7 +149,7 @@ func checkAssemblers(old Pipeline, p topology.Pipeline) error {
 }
 
 // assemblersByRole maps each role to the sorted names of the merges and ordered roles that wait for its records.
-func assemblersByRole(paths map[topology.Edge]topology.Trail) map[string][]string {
+func assemblersByRole(paths map[topology.Edge]topology.SequencePath) map[string][]string {
 	roles := make(map[string][]string)
 	for e, path := range paths {
 		roles[e.From] = append(roles[e.From], strings.Fields(path.For)...) // For lists the assembling roles that the edge leads to
@@ -164,10 +164,10 @@ func assemblersByRole(paths map[topology.Edge]topology.Trail) map[string][]strin
 // allSequencePaths returns the sequence path settings of all edges, which package topology calls trails. A sequence path
 // is the ordering information that a record carries for a downstream merge or ordered role. Draining edges keep the
 // settings that they had.
-func (p Pipeline) allSequencePaths() map[topology.Edge]topology.Trail {
+func (p Pipeline) allSequencePaths() map[topology.Edge]topology.SequencePath {
 	paths := p.AllTrails()
 	for _, t := range p.Leaving.Trails {
-		paths[t.Edge] = t.Trail
+		paths[t.Edge] = t.SequencePath
 	}
 	return paths
 }
@@ -199,7 +199,7 @@ func checkLiveUpdate(old, p topology.Pipeline) error {
 			return unsafeErrorf("pipeline %s: role %s cannot have %d instead of %d nodes while it runs, since keys would move without their earlier lines: %s",
 				p.Name, r.Name, r.Nodes, prev.Nodes, restartHint)
 		}
-		if existed && prev.Gather != r.Gather { // Gather is the assembly mode: merge, order or none
+		if existed && prev.Assembly != r.Assembly { // Assembly is the assembly mode: merge, order or none
 			return unsafeErrorf("pipeline %s: role %s cannot gain or lose merge or order while it runs, "+
 				"since records in flight would arrive out of order: give it another name, or %s", p.Name, r.Name, restartHint)
 		}
@@ -230,12 +230,12 @@ func endpointKind(k topology.Kind) topology.Kind {
 	return ""
 }
 
-// samePipeline reports whether two definitions are equivalent. It ignores the version, the stored plan (Basis) and the
+// samePipeline reports whether two definitions are equivalent. It ignores the version, the stored plan (PlanFingerprint) and the
 // order of edges, except for the order of the branches that lead to a merge or an ordered role.
 func samePipeline(a, b topology.Pipeline) bool {
 	a.Graph.Edges, b.Graph.Edges = sortedEdges(a), sortedEdges(b)
 	a.Version, b.Version = 0, 0
-	a.Basis = b.Basis
+	a.PlanFingerprint = b.PlanFingerprint
 	a.Roles = slices.Clone(a.Roles)
 	for i, r := range a.Roles {
 		// Treat nil Settings, which mean that they are unknown, as equal to empty ones.
@@ -252,7 +252,7 @@ func sortedEdges(p topology.Pipeline) []topology.Edge {
 	// Edges that leave the same port are sorted by targetKey. It is the same for all edges that lead to an assembling role, so
 	// the stable sort keeps their order. Such an edge has a group number, Way, of at least 1.
 	targetKey := func(e topology.Edge) string {
-		if paths[e].Way > 0 {
+		if paths[e].ForkPath > 0 {
 			return ""
 		}
 		return e.To

@@ -57,8 +57,8 @@ type Runs struct {
 	SucceededMS int64 `json:"succeeded_ms,omitempty"` // when the last successful run ended
 	Last        []Run `json:"last,omitempty"`         // the most recent runs, oldest first
 
-	// Flaw is a deferred failure: an error that does not stop the current run, but makes it count as failed when it ends.
-	Flaw Failure `json:"flaw,omitzero"`
+	// DeferredFailure is a deferred failure: an error that does not stop the current run, but makes it count as failed when it ends.
+	DeferredFailure Failure `json:"flaw,omitzero"`
 }
 
 // Newest returns the most recently started run, or the zero Run.
@@ -106,8 +106,8 @@ func runCommand(kind Kind, p Pipeline, nowMS int64, c RunChange) Command {
 	return Command{Version: commandVersion, Kind: kind, Name: p.Name, At: p.Version, NowMS: nowMS, Run: &c}
 }
 
-// Arm returns a command that sets the first due time of a new or changed schedule.
-func Arm(p Pipeline, nextMS int64) Command {
+// SetFirstDue returns a command that sets the first due time of a new or changed schedule.
+func SetFirstDue(p Pipeline, nextMS int64) Command {
 	return runCommand(kindSetFirstDueTime, p, 0, RunChange{NextMS: nextMS})
 }
 
@@ -160,7 +160,7 @@ func (s *State) applyRunCommand(c Command) error {
 		return s.startRun(p, Run{StartedMS: c.NowMS})
 	case c.Kind == kindDeferRunFailure:
 		if p.Runs.Running() {
-			p.Runs.Flaw = Failure{Reason: c.Run.Reason, ExitCode: c.Run.ExitCode}
+			p.Runs.DeferredFailure = Failure{Reason: c.Run.Reason, ExitCode: c.Run.ExitCode}
 		}
 	// The command is stale if the pipeline's version is no longer c.At, the one that the proposer saw, or if the due time
 	// has changed.
@@ -183,7 +183,7 @@ func (p *Pipeline) applyEndRun(nowMS int64, failure Failure) {
 		p.Runs.finishNewest(nowMS, Failure{Reason: cmp.Or(p.Failed.Reason, "the pipeline has failed"), ExitCode: p.Failed.ExitCode})
 		return
 	}
-	p.Runs.finishNewest(nowMS, cmp.Or(failure, p.Runs.Flaw))
+	p.Runs.finishNewest(nowMS, cmp.Or(failure, p.Runs.DeferredFailure))
 	p.Claims = slices.Clone(p.Claims)
 	for i := range p.Claims {
 		p.Claims[i].Delivered = p.Claims[i].Done
@@ -231,10 +231,10 @@ func (s *State) hasLostInput(p Pipeline) bool {
 	// The input is lost in two cases:
 	//
 	//   - A shard has lost its last replica.
-	//   - The pipeline cannot resume from its checkpoints, which GoesOn decides, and it has an unfinished partition that
+	//   - The pipeline cannot resume from its checkpoints, which Resumes decides, and it has an unfinished partition that
 	//     only a node that was declared lost could read.
 	return slices.ContainsFunc(p.Shards, func(sh Shard) bool { return sh.Lost }) ||
-		!s.GoesOn(p) && slices.ContainsFunc(p.Claims, func(c Claim) bool { return !c.Done && !c.Shared && s.GaveUp(c.Holder) })
+		!s.Resumes(p) && slices.ContainsFunc(p.Claims, func(c Claim) bool { return !c.Done && !c.Shared && s.GaveUp(c.Holder) })
 }
 
 // enqueueRunJob submits the schedule's document as a job, and returns the job's ID.
@@ -280,7 +280,7 @@ func (s *State) finishRunIfJobEnded(ended endedJobBatch) bool {
 
 // finishNewest ends the newest run, which counts as failed if f has a reason.
 func (r *Runs) finishNewest(nowMS int64, f Failure) {
-	r.Last, r.Flaw = slices.Clone(r.Last), Failure{}
+	r.Last, r.DeferredFailure = slices.Clone(r.Last), Failure{}
 	run := &r.Last[len(r.Last)-1]
 	run.EndedMS = max(nowMS, run.StartedMS)
 	run.State, run.Reason = RunFailed, fmt.Sprintf("%.*s", maxRunReasonChars, f.Reason)

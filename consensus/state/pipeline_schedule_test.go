@@ -13,10 +13,10 @@ func withSchedule(t *testing.T, s *State, document string) *State {
 	p := s.Pipelines[0].Pipeline
 	p.Schedule = topology.Schedule{Cron: "@daily", Document: document}
 	s = applyExpecting(t, s, Apply(p, p.Version), nil)
-	if s.Rules != formatversion.Backlogs {
-		t.Fatalf("a schedule leaves the rules at %d", s.Rules)
+	if s.FeatureVersion != formatversion.Backlogs {
+		t.Fatalf("a schedule leaves the rules at %d", s.FeatureVersion)
 	}
-	return applyExpecting(t, s, Arm(s.Pipelines[0], 100), nil)
+	return applyExpecting(t, s, SetFirstDue(s.Pipelines[0], 100), nil)
 }
 
 func TestRunCommandsAreIdempotent(t *testing.T) {

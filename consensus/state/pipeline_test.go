@@ -30,7 +30,7 @@ func parsePipeline(t *testing.T, graph string, kinds map[string]topology.Kind) t
 }
 
 func sortedRoles(rs []topology.Role) []topology.Role {
-	return Pipeline{Leaving: Leaving{Roles: rs}}.Whole().Roles
+	return Pipeline{Leaving: Leaving{Roles: rs}}.WithDraining().Roles
 }
 
 var tapAndSink = map[string]topology.Kind{"tap": topology.KindTap, "sink": topology.KindSink}
@@ -83,7 +83,7 @@ func TestRevise(t *testing.T) {
 	keyed := parsePipeline(t, "tap -> a -> sink", tapAndSink)
 	keyed.Keys = []topology.EdgeKey{{Edge: keyed.Graph.Edges[0], Key: topology.Key{Kind: topology.KeyLine}}}
 	lossy := parsePipeline(t, "tap -> a -> sink", tapAndSink)
-	lossy.Lossy = []topology.EdgeLossy{{Edge: lossy.Graph.Edges[0], Drops: topology.LossyNewest}}
+	lossy.Lossy = []topology.EdgeLossy{{Edge: lossy.Graph.Edges[0], DropPolicy: topology.LossyNewest}}
 	moreNodes := parsePipeline(t, "tap -> a -> sink", tapAndSink)
 	moreNodes.Roles[0].Nodes = 2 // only roles with `mode: whole` set Nodes
 	const hint = "stop the nodes that serve the pipeline, apply, and start them again"
@@ -179,7 +179,7 @@ func TestRemovedRolesDrain(t *testing.T) {
 		t.Errorf("back again: version %d, %s", p.Version, formatGraph(p))
 	}
 	settled := mustApply(t, s, Settle("p", 2))
-	if p, _ := settled.Pipeline("p"); !p.Leaving.IsZero() || settled.Epoch != s.Epoch+1 || len(p.Whole().Roles) != 3 {
+	if p, _ := settled.Pipeline("p"); !p.Leaving.IsZero() || settled.Epoch != s.Epoch+1 || len(p.WithDraining().Roles) != 3 {
 		t.Errorf("settled: %s, epoch %d after %d", formatGraph(p), settled.Epoch, s.Epoch)
 	}
 	unserved := mustApply(t, s, Evict(true, "n1"))
@@ -302,18 +302,18 @@ func TestApplyAfterFailure(t *testing.T) {
 // Draining edges keep the sequence path settings that their records need for a downstream ordered role.
 func TestDrainingEdgesKeepSequencePaths(t *testing.T) {
 	ordered := parsePipeline(t, "tap -> a -> b -> old", map[string]topology.Kind{"tap": topology.KindTap, "old": topology.KindSink})
-	ordered.Roles[2].Gather = topology.GatherOrder
+	ordered.Roles[2].Assembly = topology.GatherOrder
 	plain := parsePipeline(t, "tap -> sink", tapAndSink)
 	s := mustApply(t, &State{}, Admit(topology.Node{ID: "n1", Boot: 1, Roles: []string{"tap"}}))
 	s = mustApply(t, s, Apply(ordered, 0))
 	s = mustApply(t, s, Apply(plain, 1))
 	p, _ := s.Pipeline("p")
-	for _, e := range p.Whole().Graph.Edges {
-		want := topology.Trail{Way: 1, For: "old"}
+	for _, e := range p.WithDraining().Graph.Edges {
+		want := topology.SequencePath{ForkPath: 1, For: "old"}
 		if e.To == "sink" {
-			want = topology.Trail{}
+			want = topology.SequencePath{}
 		}
-		if got := p.Routes(e.From, s.Roster)[e].Trail; got != want {
+		if got := p.Routes(e.From, s.Roster)[e].SequencePath; got != want {
 			t.Errorf("the trail of %s is %+v, want %+v", e, got, want)
 		}
 	}
@@ -325,9 +325,9 @@ func parseWithAssemblers(t *testing.T, graph string) topology.Pipeline {
 	for i, r := range p.Roles {
 		switch r.Name {
 		case "m", "n":
-			p.Roles[i].Kind, p.Roles[i].Gather = topology.KindMerge, topology.GatherParts
+			p.Roles[i].Kind, p.Roles[i].Assembly = topology.KindMerge, topology.GatherParts
 		case "log", "out":
-			p.Roles[i].Kind, p.Roles[i].Gather = topology.KindSink, topology.GatherOrder
+			p.Roles[i].Kind, p.Roles[i].Assembly = topology.KindSink, topology.GatherOrder
 		}
 	}
 	if err := p.Validate(); err != nil {
@@ -388,18 +388,18 @@ func TestReviseMergeTwice(t *testing.T) {
 
 	s = mustApply(t, s, Apply(parseWithAssemblers(t, "tap -> f -> c, d -> n -> sink"), 1))
 	s = mustApply(t, s, Apply(parseWithAssemblers(t, "tap -> g -> c, d -> n -> sink"), 2))
-	for _, e := range s.Pipelines[0].Whole().Graph.Out("f") {
+	for _, e := range s.Pipelines[0].WithDraining().Graph.Out("f") {
 		if closed := s.Pipelines[0].Closed(e); closed != (e.To == "a" || e.To == "b") {
 			t.Errorf("%s is closed: %v", e, closed)
 		}
 	}
 }
 
-// Releases before 0.5.0 drop the stored plan (Basis), so it must not affect anything on which all nodes have to agree.
+// Releases before 0.5.0 drop the stored plan (PlanFingerprint), so it must not affect anything on which all nodes have to agree.
 func TestStoredPlanDoesNotAffectVersionOrHash(t *testing.T) {
 	bare := parsePipeline(t, "tap -> sink", tapAndSink)
 	with := func(p topology.Pipeline, basis string) topology.Pipeline {
-		p.Basis = basis
+		p.PlanFingerprint = basis
 		return p
 	}
 	other := parsePipeline(t, "tap -> work -> sink", tapAndSink)
@@ -417,12 +417,12 @@ func TestStoredPlanDoesNotAffectVersionOrHash(t *testing.T) {
 		{"an older program applies it", Apply(bare, 1), "c"},
 	} {
 		s, _ = tryApply(t, s, step.command)
-		if p, _ := s.Pipeline("p"); p.Basis != step.want || p.Version != 1 || s.Hash() != hash {
-			t.Errorf("%s: got basis %q, version %d and hash %s, want %q, 1 and %s", step.name, p.Basis, p.Version, s.Hash(), step.want, hash)
+		if p, _ := s.Pipeline("p"); p.PlanFingerprint != step.want || p.Version != 1 || s.Hash() != hash {
+			t.Errorf("%s: got basis %q, version %d and hash %s, want %q, 1 and %s", step.name, p.PlanFingerprint, p.Version, s.Hash(), step.want, hash)
 		}
 	}
 	s, _ = tryApply(t, s, Apply(other, 1))
-	if p, _ := s.Pipeline("p"); p.Basis != "" {
-		t.Errorf("an older program has changed the pipeline, and the basis %q stays", p.Basis)
+	if p, _ := s.Pipeline("p"); p.PlanFingerprint != "" {
+		t.Errorf("an older program has changed the pipeline, and the basis %q stays", p.PlanFingerprint)
 	}
 }

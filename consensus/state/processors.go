@@ -104,7 +104,7 @@ func (s *State) assignProcessorNodes() {
 	s.Pipelines, s.Processors = slices.Clone(s.Pipelines), slices.Clone(s.Processors)
 	for i := range s.Pipelines {
 		if p := &s.Pipelines[i]; p.HasProcessors() {
-			countOrCollect(&p.Home)
+			countOrCollect(&p.PinnedNode)
 		}
 	}
 	for i := range s.Processors {

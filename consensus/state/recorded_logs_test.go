@@ -33,8 +33,8 @@ func TestRecordedLogs(t *testing.T) {
 					file, s.Index, command, b)
 			}
 		}
-		if s.Rules != features {
-			t.Errorf("%s ends under rules %d", file, s.Rules)
+		if s.FeatureVersion != features {
+			t.Errorf("%s ends under rules %d", file, s.FeatureVersion)
 		}
 	}
 }

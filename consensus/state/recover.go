@@ -50,7 +50,7 @@ func Recovered(states []*State, server Server, random uint32) *State {
 	next.advanceShardEpochs()
 	// Renumber the jobs only if the feature version (Rules) allows it. At version 0, a node takes a job's number from its
 	// record's sequence number alone, so the numbers cannot jump.
-	if next.Rules >= 1 {
+	if next.FeatureVersion >= 1 {
 		next.restartJobs()
 	}
 	return &next
@@ -111,7 +111,7 @@ func (j *Jobs) Base() uint64 {
 // restartJobs starts a new series of job numbers in each pipeline that has a job tap.
 func (s *State) restartJobs() {
 	for _, p := range s.Pipelines {
-		for _, r := range p.Whole().Roles { // Whole also includes the removed roles that are still draining.
+		for _, r := range p.WithDraining().Roles { // Whole also includes the removed roles that are still draining.
 			if r.Jobs != nil {
 				s.restartPipelineJobs(p.Name, r.Name)
 			}

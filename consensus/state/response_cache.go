@@ -28,27 +28,27 @@ func KeepAnswers() Command { return Command{Version: commandVersion, Kind: kindC
 
 // Sharded returns all pipelines that can have shards: the regular ones, and the response cache if it exists.
 func (s *State) Sharded() []Pipeline {
-	if s.Answers == nil {
+	if s.ResponseCache == nil {
 		return s.Pipelines
 	}
-	return append(slices.Clip(s.Pipelines), *s.Answers)
+	return append(slices.Clip(s.Pipelines), *s.ResponseCache)
 }
 
 // mutableShardedPipeline returns a private, writable copy of the named pipeline, which may be that of the response
 // cache. The copy replaces the original in s. The result is nil if there is no such pipeline.
 func (s *State) mutableShardedPipeline(name string) *Pipeline {
-	if name != AnswersName || s.Answers == nil {
+	if name != AnswersName || s.ResponseCache == nil {
 		return s.mutablePipeline(name)
 	}
-	s.Answers = new(*s.Answers)
-	return s.Answers
+	s.ResponseCache = new(*s.ResponseCache)
+	return s.ResponseCache
 }
 
 func (s *State) createResponseCache() error {
-	if s.Answers == nil {
+	if s.ResponseCache == nil {
 		// In the log, any role that has shards is of the kind KindWhole, whether or not it is a whole-input role.
 		role := topology.Role{Name: AnswersName, Kind: topology.KindWhole}
-		s.Answers = &Pipeline{Pipeline: topology.Pipeline{Name: AnswersName, Roles: []topology.Role{role}}}
+		s.ResponseCache = &Pipeline{Pipeline: topology.Pipeline{Name: AnswersName, Roles: []topology.Role{role}}}
 		s.syncCacheHosts()
 	}
 	return s.raiseFeatureVersion(formatversion.ResponseCache)
@@ -56,7 +56,7 @@ func (s *State) createResponseCache() error {
 
 // syncCacheHosts updates the hosts of the response cache to be exactly the roster's nodes that have a data directory.
 func (s *State) syncCacheHosts() {
-	if s.Answers == nil {
+	if s.ResponseCache == nil {
 		return
 	}
 	p := s.mutableShardedPipeline(AnswersName)

@@ -24,10 +24,10 @@ import (
 // node may take over, and that none has yet. It is not a valid node name.
 const Vacant = "*"
 
-// Lasting returns the content of a backup: the part of the State that is independent of its nodes. It excludes
+// BackupContent returns the content of a backup: the part of the State that is independent of its nodes. It excludes
 // pipelines that are being removed, and one-off runs, which end with the node that started them (Pipeline.Owner).
-func (s *State) Lasting() *State {
-	durable := &State{Version: s.Version, Rules: s.Rules, Index: s.Index, Epoch: s.Epoch, Term: s.Term, Processors: s.Processors, Tokens: s.Tokens}
+func (s *State) BackupContent() *State {
+	durable := &State{Version: s.Version, FeatureVersion: s.FeatureVersion, Index: s.Index, Epoch: s.Epoch, Term: s.Term, Processors: s.Processors, Tokens: s.Tokens}
 	durable.Pipelines = slices.DeleteFunc(slices.Clone(s.Pipelines), func(p Pipeline) bool { return p.Removed || p.Owner != "" })
 	return durable
 }
@@ -46,10 +46,10 @@ func Restored(backup *State, generationOffset uint64) (s *State, warnings []stri
 }
 
 // RestoredInFull is Restored for a full backup. The shards remain, and have one replica each: the one that adopt returns,
-// together with the shard's new Born index. adopt is called for each shard that has content.
+// together with the shard's new CreatedIndex index. adopt is called for each shard that has content.
 func RestoredInFull(backup *State, generationOffset uint64, adopt func(pipeline string, sh Shard) (Replica, uint64)) (*State, []string) {
 	s, warnings := restored(backup, generationOffset, true)
-	s.Answers = backup.Answers
+	s.ResponseCache = backup.ResponseCache
 	for _, old := range s.Sharded() {
 		p := s.mutableShardedPipeline(old.Name)
 		if p.Schedule.Reads() { // A role with spool files holds nothing, and may start the next run on any node.
@@ -57,9 +57,9 @@ func RestoredInFull(backup *State, generationOffset uint64, adopt func(pipeline 
 		}
 		p.Hosts, p.Shards, p.Claims = nil, slices.Clone(p.Shards), slices.Clone(p.Claims)
 		for i, sh := range p.Shards {
-			next := Shard{Role: sh.Role, Number: sh.Number, Born: sh.Born, Lost: sh.Lost}
+			next := Shard{Role: sh.Role, Number: sh.Number, CreatedIndex: sh.CreatedIndex, Lost: sh.Lost}
 			if sh.HasContent() {
-				next.Owner, next.Born = adopt(p.Name, sh)
+				next.Owner, next.CreatedIndex = adopt(p.Name, sh)
 			}
 			p.Shards[i] = next
 			// The shard's output keeps its generation for now. As after any recovery, the role changes it by itself.
@@ -76,12 +76,12 @@ func RestoredInFull(backup *State, generationOffset uint64, adopt func(pipeline 
 func (sh Shard) HasContent() bool { return sh.Owner.Store != 0 && !sh.Lost }
 
 func restored(backup *State, generationOffset uint64, isFull bool) (s *State, warnings []string) {
-	s = backup.Lasting()
+	s = backup.BackupContent()
 	// Use the lowest feature version (Rules) that the backup needs, starting from the baseline, RulesNow. The versions
 	// between the baseline and formatversion.Backlogs add only node ejections and shards. Ejections are not restored, and if there are
 	// shards, the loop below raises the version again.
-	if s.Rules < formatversion.Backlogs {
-		s.Rules = RulesNow
+	if s.FeatureVersion < formatversion.Backlogs {
+		s.FeatureVersion = RulesNow
 	}
 	for i := range s.Pipelines {
 		p := &s.Pipelines[i]
@@ -89,8 +89,8 @@ func restored(backup *State, generationOffset uint64, isFull bool) (s *State, wa
 			warnings = append(warnings, "pipeline "+p.Name+": "+fmt.Sprintf(format, args...))
 		}
 		// Forget what refers to the old nodes: the removed roles that were still draining (Leaving), the nodes that ran ordered
-		// roles (Keepers), ejections, and the hosts of shards. Keep only the claims of roles that the pipeline still has.
-		p.Leaving, p.Keepers, p.Claims = Leaving{}, nil, pruneClaims(p.Pipeline, p.Claims)
+		// roles (RoleOwners), ejections, and the hosts of shards. Keep only the claims of roles that the pipeline still has.
+		p.Leaving, p.RoleOwners, p.Claims = Leaving{}, nil, pruneClaims(p.Pipeline, p.Claims)
 		p.Ejected, p.Hosts = nil, nil
 		p.Retired = p.Retired.forRestore(generationOffset) // Retired holds the positions of partitions whose input has disappeared.
 		if p.Bundle != "" && !isFull {
@@ -102,7 +102,7 @@ func restored(backup *State, generationOffset uint64, isFull bool) (s *State, wa
 			}
 		}
 		if len(p.Shards) > 0 {
-			s.Rules = max(s.Rules, formatversion.Shards)
+			s.FeatureVersion = max(s.FeatureVersion, formatversion.Shards)
 		}
 		for _, r := range p.Roles {
 			if nodes := p.unassignClaims(r, generationOffset); len(nodes) > 1 {
@@ -112,7 +112,7 @@ func restored(backup *State, generationOffset uint64, isFull bool) (s *State, wa
 		}
 	}
 	// The version of the storage format follows from the feature version.
-	s.Version = VersionFirst + s.Rules
+	s.Version = VersionFirst + s.FeatureVersion
 	return s, warnings
 }
 
@@ -204,8 +204,8 @@ func (p Pipeline) roleWithRetainedState() string {
 	var storedPlan struct { // a subset of rerun.Fingerprint, the stored plan
 		Roles map[string]struct{ Keeps string }
 	}
-	// Basis holds the stored plan. If there is none, Keeps is empty below, and the role's place in the graph decides instead.
-	_ = json.Unmarshal([]byte(p.Basis), &storedPlan)
+	// PlanFingerprint holds the stored plan. If there is none, Keeps is empty below, and the role's place in the graph decides instead.
+	_ = json.Unmarshal([]byte(p.PlanFingerprint), &storedPlan)
 	for _, c := range p.Claims {
 		if !p.isWholeRoleOutput(c) {
 			continue
@@ -224,7 +224,7 @@ func (p Pipeline) roleWithRetainedState() string {
 func (p Pipeline) feedsOrderedRole(role string) bool {
 	downstream := p.Index().Downstream(nil, role)
 	return slices.ContainsFunc(p.Roles, func(r topology.Role) bool {
-		return (r.Name == role || downstream[r.Name]) && r.Gather == topology.GatherOrder
+		return (r.Name == role || downstream[r.Name]) && r.Assembly == topology.GatherOrder
 	})
 }
 
@@ -249,8 +249,8 @@ func (p *Pipeline) unassignClaims(r topology.Role, generationOffset uint64) (nod
 			continue
 		}
 		// Clear the holder, its boot number, the number of the previous claim (Before) and the successor (Heir).
-		if c.Holder, c.Boot, c.Before, c.Heir = "", 0, 0, ""; !c.Shared && len(nodes) == 1 {
-			c.Heir = Vacant
+		if c.Holder, c.Boot, c.Before, c.Successor = "", 0, 0, ""; !c.Shared && len(nodes) == 1 {
+			c.Successor = Vacant
 		}
 		c.Gen += generationOffset
 	}

@@ -12,9 +12,9 @@ import (
 // over, fails or stays finished.
 func TestRestoreWithStatefulRole(t *testing.T) {
 	retains := func(kind string) func(*Pipeline) {
-		return func(p *Pipeline) { p.Basis = fmt.Sprintf(`{"roles":{"sum":{"keeps":%q}}}`, kind) }
+		return func(p *Pipeline) { p.PlanFingerprint = fmt.Sprintf(`{"roles":{"sum":{"keeps":%q}}}`, kind) }
 	}
-	ordered := func(p *Pipeline) { p.Roles[1].Gather = topology.GatherOrder }
+	ordered := func(p *Pipeline) { p.Roles[1].Assembly = topology.GatherOrder }
 	midRun := func(p *Pipeline) { p.Claims[0].Done, p.Claims[0].Delivered = false, false }
 	for name, tc := range map[string]struct {
 		edits []func(*Pipeline)
@@ -42,11 +42,11 @@ func TestRestoreWithStatefulRole(t *testing.T) {
 		for _, edit := range tc.edits {
 			edit(&p)
 		}
-		s, warnings := Restored(&State{Rules: formatversion.Backlogs, Pipelines: []Pipeline{p}}, 1)
+		s, warnings := Restored(&State{FeatureVersion: formatversion.Backlogs, Pipelines: []Pipeline{p}}, 1)
 		p = s.Pipelines[0]
 		var got string
 		switch {
-		case s.prepareRun(&p) != nil && !s.GoesOn(p):
+		case s.prepareRun(&p) != nil && !s.Resumes(p):
 			got = "fails"
 		case len(p.Claims)+len(p.Shards) == 0:
 			got = "starts over"

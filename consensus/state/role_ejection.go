@@ -66,10 +66,10 @@ func (p Pipeline) Ejection(role string, id topology.NodeID) (Ejection, bool) {
 func (s *State) MayEject(pipeline, role string, id topology.NodeID) bool {
 	p, _ := s.Pipeline(pipeline)
 	// Pipeline.Whole returns the complete pipeline, including the roles that an edit has removed and that still drain.
-	r, exists := p.Whole().Role(role)
+	r, exists := p.WithDraining().Role(role)
 	// A role with shards can be owned only by nodes that can accept a replica, because they are neither draining nor
-	// ejected. Takers lists those nodes. If there are at least two, any one of them can be spared.
-	if hosts := p.Takers(role); len(hosts) > 1 {
+	// ejected. EligibleHosts lists those nodes. If there are at least two, any one of them can be spared.
+	if hosts := p.EligibleHosts(role); len(hosts) > 1 {
 		return slices.Contains(hosts, id)
 	}
 	// Taps and whole-input roles read their own input (Kind.Reads). They have no slots to move, since their nodes get
@@ -84,7 +84,7 @@ func (s *State) MayEject(pipeline, role string, id topology.NodeID) bool {
 // eligibleNodes returns the nodes that may own slots of a role: those that serve it and are not ejected. If all of
 // them are ejected, it returns the ejected ones.
 func (p Pipeline) eligibleNodes(role string, roster []topology.Node) []topology.Node {
-	full := p.Whole() // includes the removed roles that still drain
+	full := p.WithDraining() // includes the removed roles that still drain
 	var healthy, ejected []topology.Node
 	for _, n := range roster {
 		if !full.ServedBy(n, role) {
@@ -127,7 +127,7 @@ func (s *State) pruneEjections() {
 	for _, p := range s.Pipelines {
 		s.removeEjections(p, func(e Ejection) bool {
 			n, _ := s.Node(e.Node)
-			_, exists := p.Whole().Role(e.Role)
+			_, exists := p.WithDraining().Role(e.Role)
 			return n.Boot != e.Boot || !exists
 		})
 	}

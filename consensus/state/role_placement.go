@@ -17,27 +17,27 @@ import (
 // claims on the role, as they do on the partitions of a tap. The role is pinned to the first Role.Nodes nodes that do
 // so, even if they die, and records wait until there are that many.
 //
-// An ordered role, which processes records in the order of their tap, has a single owner. Pipeline.Keepers maps each
+// An ordered role, which processes records in the order of their tap, has a single owner. Pipeline.RoleOwners maps each
 // such role to its owner. Another node takes over when the owner is ejected as unhealthy or leaves the roster.
 
 // assignOrderedRoles chooses an owner for each ordered role. The current owner keeps the role while it is eligible.
 func (s *State) assignOrderedRoles() {
 	for i, p := range s.Pipelines {
 		// Whole returns the pipeline's definition, including the roles and edges that were removed but are still draining.
-		withDraining, owners := p.Whole(), make(map[string]topology.NodeID)
+		withDraining, owners := p.WithDraining(), make(map[string]topology.NodeID)
 		for _, r := range withDraining.Roles {
-			// An ordered role is one whose field Gather is GatherOrder. A whole-input role (KindWhole) may have that value too, but
+			// An ordered role is one whose field Assembly is GatherOrder. A whole-input role (KindWhole) may have that value too, but
 			// it is placed by its claims or shards.
-			if r.Gather != topology.GatherOrder || r.Kind == topology.KindWhole {
+			if r.Assembly != topology.GatherOrder || r.Kind == topology.KindWhole {
 				continue
 			}
 			if nodes := p.eligibleNodes(r.Name, s.Roster); len(nodes) > 0 {
 				owners[r.Name] = p.chooseOwner(r.Name, nodes)
 			}
 		}
-		if !maps.Equal(p.Keepers, owners) {
+		if !maps.Equal(p.RoleOwners, owners) {
 			s.Pipelines = slices.Clone(s.Pipelines)
-			s.Pipelines[i].Keepers = owners
+			s.Pipelines[i].RoleOwners = owners
 		}
 	}
 }
@@ -46,8 +46,8 @@ func (s *State) assignOrderedRoles() {
 // is succeeded by the next node in that order. If the first node were always chosen, two unhealthy nodes at the start of
 // the list could pass the role back and forth, since an ejection is only temporary.
 func (p Pipeline) chooseOwner(role string, nodes []topology.Node) topology.NodeID {
-	i, isEligible := slices.BinarySearchFunc(nodes, p.Keepers[role], compareNode)
-	if _, ejected := p.Ejection(role, p.Keepers[role]); isEligible || ejected {
+	i, isEligible := slices.BinarySearchFunc(nodes, p.RoleOwners[role], compareNode)
+	if _, ejected := p.Ejection(role, p.RoleOwners[role]); isEligible || ejected {
 		return nodes[i%len(nodes)].ID
 	}
 	return nodes[0].ID
@@ -74,8 +74,8 @@ func (p Pipeline) pinnedNodes(role topology.Role) (nodes []topology.Node, limit 
 			}
 		}
 		return nodes, role.Nodes
-	case role.Gather == topology.GatherOrder:
-		if id := p.Keepers[role.Name]; id != "" {
+	case role.Assembly == topology.GatherOrder:
+		if id := p.RoleOwners[role.Name]; id != "" {
 			add(id)
 		}
 		return nodes, 1
@@ -115,28 +115,28 @@ func (p Pipeline) OwnersOf(name string, roster []topology.Node) *topology.Owners
 		}
 		return owners
 	}
-	role, _ := p.Whole().Role(name)
+	role, _ := p.WithDraining().Role(name)
 	if nodes, limit := p.pinnedNodes(role); limit > 0 {
 		if roster = nodes; len(nodes) < limit {
 			return new(topology.Owners)
 		}
 	}
-	return p.Whole().OwnersOf(name, p.eligibleNodes(name, roster))
+	return p.WithDraining().OwnersOf(name, p.eligibleNodes(name, roster))
 }
 
 // Routes returns the routing settings of a role's outbound edges, including draining ones. It omits edges that have
 // only default settings.
 func (p Pipeline) Routes(role string, roster []topology.Node) map[topology.Edge]topology.Route {
 	// Trails returns, for each edge, how the sequence paths of its records are built.
-	withDraining, paths := p.Whole(), p.Trails(role)
+	withDraining, paths := p.WithDraining(), p.Trails(role)
 	for _, t := range p.Leaving.Trails { // Leaving holds the draining edges, which keep their sequence path settings.
-		paths[t.Edge] = t.Trail
+		paths[t.Edge] = t.SequencePath
 	}
 	routes := make(map[topology.Edge]topology.Route)
 	for _, e := range withDraining.Graph.Out(role) {
 		// Lossy is the edge's drop policy. ByID applies to a role with `send: split`, which sends each record over only one of
 		// several edges. It makes the record's ID select that edge, so that a redelivered record takes the same one.
-		route := topology.Route{Trail: paths[e], Lossy: withDraining.LossyOf(e), Compress: withDraining.CompressOf(e), ByID: sendsplit.MustRouteByID(p.Pipeline, e)}
+		route := topology.Route{SequencePath: paths[e], Lossy: withDraining.LossyOf(e), Compress: withDraining.CompressOf(e), ByID: sendsplit.MustRouteByID(p.Pipeline, e)}
 		if key, keyed := withDraining.Key(e); keyed {
 			route.Key, route.Owners = key, p.OwnersOf(e.To, roster)
 		}
@@ -154,7 +154,7 @@ func (p Pipeline) Routes(role string, roster []topology.Node) map[topology.Edge]
 // other nodes than its receiver then claimed the role.
 func (s *State) Spare(l topology.Link) bool {
 	p, _ := s.Pipeline(l.Pipeline)
-	withDraining := p.Whole()
+	withDraining := p.WithDraining()
 	from, _ := withDraining.Role(l.Edge.From)
 	to, _ := withDraining.Role(l.Edge.To)
 	ejection, _ := p.Ejection(l.Edge.To, l.To)

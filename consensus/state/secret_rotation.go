@@ -72,7 +72,7 @@ func Rotate(r Rotation) Command {
 
 func (s *State) applyRotate(r *Rotation) error {
 	switch current := s.Rotation; {
-	case s.Rules < 1: // feature version 1 introduced rotation
+	case s.FeatureVersion < 1: // feature version 1 introduced rotation
 		return errors.New("older releases cannot change the secret: upgrade all nodes first")
 	case r == nil:
 		return errors.New("change the secret: no phase is named")

@@ -23,7 +23,7 @@ func TestRotationTakesOneStepAtATime(t *testing.T) {
 		"the end":                          {drop, drop.Advance(), false},
 		"a late beginning":                 {drop.Advance(), spread, true},
 	} {
-		s := &State{Rules: 1, Rotation: tt.from}
+		s := &State{FeatureVersion: 1, Rotation: tt.from}
 		if err := s.applyRotate(&tt.to); (err != nil) != tt.rejected {
 			t.Errorf("%s: %v", name, err)
 		}

@@ -34,11 +34,11 @@ type Replica struct {
 
 // Shard is a subset of a role's slots (the hash buckets of record keys), together with the nodes that hold its state.
 type Shard struct {
-	Role   string `json:"role"`
-	Number int    `json:"number"`         // counts from 0
-	Born   uint64 `json:"born"`           // log index at which the shard was created; changes if the pipeline is restarted from scratch
-	Epoch  uint64 `json:"epoch"`          // log index of the last change
-	Term   uint64 `json:"term,omitempty"` // log index of the last change of owner; not a Raft term
+	Role         string `json:"role"`
+	Number       int    `json:"number"`         // counts from 0
+	CreatedIndex uint64 `json:"born"`           // log index at which the shard was created; changes if the pipeline is restarted from scratch
+	Epoch        uint64 `json:"epoch"`          // log index of the last change
+	Term         uint64 `json:"term,omitempty"` // log index of the last change of owner; not a Raft term
 
 	Owner     Replica         `json:"owner,omitzero"`      // its Store is 0 until ShardBind
 	Backup    Replica         `json:"backup,omitzero"`     // has everything that the owner has committed
@@ -58,7 +58,7 @@ func ShardOf(slot, shards int) int { return slot % shards }
 
 // shardCount returns the number of shards to create for a role. An ordered role has only one.
 func shardCount(r topology.Role) int {
-	if r.Gather == topology.GatherOrder { // an ordered role
+	if r.Assembly == topology.GatherOrder { // an ordered role
 		return 1
 	}
 	return min(max(r.Nodes, 1), topology.Slots)
@@ -86,7 +86,7 @@ func (p Pipeline) Spooled(role string) bool {
 // Copies returns the desired number of replicas of each shard of a role. A role with too few nodes has fewer.
 func (p Pipeline) Copies(role string) int {
 	// Whole returns the complete pipeline, including removed roles that are still draining.
-	r, _ := p.Whole().Role(role)
+	r, _ := p.WithDraining().Role(role)
 	if n, _ := strconv.Atoi(r.Settings["copies"]); n == 1 {
 		return 1
 	}
@@ -200,8 +200,8 @@ func (s *State) applyReplicaChanges(cmd Command) {
 		}
 		// The response cache (State.Answers) has shards too. Losing one fails no pipeline, since roles can repeat their requests,
 		// so an empty shard replaces it.
-		if sh.Lost && p == s.Answers {
-			sh = Shard{Role: sh.Role, Born: s.Index}
+		if sh.Lost && p == s.ResponseCache {
+			sh = Shard{Role: sh.Role, CreatedIndex: s.Index}
 		}
 		sh.Epoch = s.Index
 		if sh.Owner.Node != old.Owner.Node {

@@ -47,9 +47,9 @@ func (p Pipeline) Host(role string, id topology.NodeID) (Host, bool) {
 	return Host{}, false
 }
 
-// Takers returns the eligible hosts of a role, sorted by ID: those that can accept a replica, because they are neither
+// EligibleHosts returns the eligible hosts of a role, sorted by ID: those that can accept a replica, because they are neither
 // draining nor ejected as unhealthy.
-func (p Pipeline) Takers(role string) (ids []topology.NodeID) {
+func (p Pipeline) EligibleHosts(role string) (ids []topology.NodeID) {
 	for _, h := range p.Hosts {
 		if _, ejected := p.Ejection(role, h.Node); h.Role == role && !h.Leaving && !ejected {
 			ids = append(ids, h.Node)
@@ -77,7 +77,7 @@ func (s *State) HandsOver(id topology.NodeID) bool {
 			if sh.Owner.Node != id && sh.Backup.Node != id || p.Failed != nil || p.Obsolete(sh) {
 				continue
 			}
-			if slices.ContainsFunc(p.Takers(sh.Role), func(other topology.NodeID) bool { return other != id && other != sh.Owner.Node }) {
+			if slices.ContainsFunc(p.EligibleHosts(sh.Role), func(other topology.NodeID) bool { return other != id && other != sh.Owner.Node }) {
 				return true
 			}
 		}
@@ -101,7 +101,7 @@ func (s *State) applyHostOffer(c Command) error {
 // current log entry.
 func (p *Pipeline) addHost(h Host, index uint64) {
 	// Whole returns the pipeline including the roles that an edit has removed, but that still have records in flight.
-	role, _ := p.Whole().Role(h.Role)
+	role, _ := p.WithDraining().Role(h.Role)
 	// Only a whole-input role (KindWhole) gets shards, and only if it has not begun to use spool files.
 	if role.Kind != topology.KindWhole || p.Spooled(h.Role) {
 		return
@@ -119,7 +119,7 @@ func (p *Pipeline) addHost(h Host, index uint64) {
 	}
 	if len(shards) == 0 {
 		for i := range shardCount(role) {
-			p.Shards = append(p.Shards, Shard{Role: h.Role, Number: i, Born: index, Epoch: index}) // Born is the log index of the shard's creation
+			p.Shards = append(p.Shards, Shard{Role: h.Role, Number: i, CreatedIndex: index, Epoch: index}) // CreatedIndex is the log index of the shard's creation
 		}
 	}
 }
@@ -131,7 +131,7 @@ func (s *State) pruneShards() {
 		if len(p.Shards) == 0 {
 			continue
 		}
-		withRemovedRoles := p.Whole() // includes removed roles as long as they have records in flight
+		withRemovedRoles := p.WithDraining() // includes removed roles as long as they have records in flight
 		isRemoved := func(role string) bool {
 			r, _ := withRemovedRoles.Role(role)
 			return r.Kind != topology.KindWhole

@@ -80,7 +80,7 @@ func TestRegroup(t *testing.T) {
 		f.change(changes)
 		p, sh := f.Pipelines[0], f.shard()
 		got := fmt.Sprintf("%s/%s/%s", sh.Owner.Node, sh.Backup.Node, sh.Candidate)
-		if !f.GoesOn(p) {
+		if !f.Resumes(p) {
 			got += " failed"
 		}
 		if got != want || p.Claims[0].Holder != sh.Owner.Node || p.OwnersOf("sum", f.Roster)[200] != sh.Owner.Node {

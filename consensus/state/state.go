@@ -70,9 +70,9 @@ type State struct {
 	RestoredOn   topology.NodeID `json:"restored_on,omitempty"`
 	RestoredUpTo uint64          `json:"restored_up_to,omitempty"`
 
-	// Rules is the cluster's feature version, which determines how entries are applied. It is raised above RulesNow
+	// FeatureVersion is the cluster's feature version, which determines how entries are applied. It is raised above RulesNow
 	// only when a newer feature is used.
-	Rules int `json:"rules,omitempty"`
+	FeatureVersion int `json:"rules,omitempty"`
 
 	Leader    topology.NodeID `json:"leader"` // the leader of Term, which may have died since
 	Term      uint64          `json:"term"`
@@ -82,9 +82,9 @@ type State struct {
 	Roster    []topology.Node   `json:"roster"`    // the cluster's nodes, sorted by ID
 	Voters    []topology.NodeID `json:"voters"`    // sorted
 
-	// Answers records which nodes store the response cache, for roles with the key "remember". The cache is a shard, and
+	// ResponseCache records which nodes store the response cache, for roles with the key "remember". The cache is a shard, and
 	// shards belong to pipelines, so it has a Pipeline of its own that no user has defined. It is nil until a role needs it.
-	Answers *Pipeline `json:"answers,omitempty"`
+	ResponseCache *Pipeline `json:"answers,omitempty"`
 
 	// Processors are the HTTP workers that have registered themselves to process jobs, sorted by name and ID.
 	Processors []Processor `json:"processors,omitempty"`
@@ -187,7 +187,7 @@ var ErrCannotApply = errors.New("this node cannot apply an entry of the log: upg
 // and Fences change. A non-nil err means that the entry cannot be applied, and the node must stop.
 func Next(s *State, e *Entry) (next *State, rejection, err error) {
 	updated := *s
-	updated.Version, updated.Index = VersionFirst+s.Rules, e.Index
+	updated.Version, updated.Index = VersionFirst+s.FeatureVersion, e.Index
 	if e.Command == nil {
 		updated.applyVoters(e)
 		return &updated, nil, nil
@@ -202,7 +202,7 @@ func Next(s *State, e *Entry) (next *State, rejection, err error) {
 	if rejection, err = updated.applyCommand(e, c); err != nil {
 		return nil, nil, err
 	}
-	e.Frequent = IsFrequent(c) && updated.Rules == s.Rules
+	e.Frequent = IsFrequent(c) && updated.FeatureVersion == s.FeatureVersion
 	// A cron schedule may submit one job for each scheduled run of a pipeline. The end of that job ends the run, which must
 	// wake all watchers of the State.
 	if updated.finishRunIfJobEnded(e.endedJobs) {
@@ -211,9 +211,9 @@ func Next(s *State, e *Entry) (next *State, rejection, err error) {
 	if rejection != nil {
 		// Roll back the command, but keep a raised feature version: an older release could not apply this entry, even
 		// though it has no effect.
-		featureVersion := updated.Rules
+		featureVersion := updated.FeatureVersion
 		updated = *s
-		updated.Index, updated.Rules = e.Index, featureVersion
+		updated.Index, updated.FeatureVersion = e.Index, featureVersion
 		updated.Version = VersionFirst + featureVersion
 		updated.recordFences(c, rejection)
 	} else if !e.CheckpointsOnly {
@@ -246,11 +246,11 @@ func (s *State) applyCommand(e *Entry, c Command) (rejection, err error) {
 	switch c.Kind {
 	case kindNewLeader:
 		if s.LogID == 0 { // The first leader of a new log sets the initial feature version.
-			err = s.raiseFeatureVersion(c.Rules)
+			err = s.raiseFeatureVersion(c.FeatureVersion)
 		}
 		s.applyNewLeader(e.Term, c)
 	case kindRaiseFeatureVersion:
-		err = s.raiseFeatureVersion(c.Rules)
+		err = s.raiseFeatureVersion(c.FeatureVersion)
 	case kindAdmit:
 		rejection = s.applyAdmit(c.Nodes)
 	case kindEvict:
@@ -310,7 +310,7 @@ func (s *State) applyCommand(e *Entry, c Command) (rejection, err error) {
 	case kindRetryJob:
 		rejection = s.applyRetry(c.Name, c.Jobs)
 	case kindJobUpdates:
-		e.endedJobs, rejection = s.applyJobUpdates(c.Name, c.News)
+		e.endedJobs, rejection = s.applyJobUpdates(c.Name, c.JobUpdates)
 	case kindEnqueueJobs, kindRequeueJobs, kindCancelJobs, kindReleaseJobs:
 		e.endedJobs, rejection = s.applyQueueCommand(c)
 		err = s.raiseFeatureVersion(formatversion.Backlogs)

@@ -17,7 +17,7 @@ func (s *State) Hash() string {
 	hashed.RestoredOn, hashed.RestoredUpTo, hashed.AbsentSinks = "", 0, nil
 	for i := range hashed.Pipelines {
 		hashed.Pipelines[i].Jobs = nil
-		hashed.Pipelines[i].Basis = "" // the pipeline's stored plan
+		hashed.Pipelines[i].PlanFingerprint = "" // the pipeline's stored plan
 		if f := hashed.Pipelines[i].Failed; f != nil {
 			hashed.Pipelines[i].Failed = &Failure{Reason: f.Reason, ExitCode: f.ExitCode} // without Role
 		}

@@ -32,8 +32,8 @@ func BuildAdoptingRole(p *plan.Plan, role string, env Env) (runner.Role, error) 
 		return runner.Role{}, err
 	}
 	fromFile.Digests = fileDigestsFunc(p.File(), name)
-	// The hook Premises lists the role's startup dependencies: what it reads from the Raft log only at startup.
-	fromFile.Premises = StartupDependencies(p, name)
+	// The hook StartupSettings lists the role's startup dependencies: what it reads from the Raft log only at startup.
+	fromFile.StartupSettings = StartupDependencies(p, name)
 	former := &formerRole{plan: p, name: role, env: env, present: fromFile}
 	logger := cmp.Or(env.Log, slog.New(slog.DiscardHandler))
 	declared, declaredInFile := p.File().Pipeline.Role(name)
@@ -47,7 +47,7 @@ func BuildAdoptingRole(p *plan.Plan, role string, env Env) (runner.Role, error) 
 		result.With = append(result.With, companion)
 	}
 	result.Adopt = func(clusterPipeline topology.Pipeline, r topology.Role) (runner.Role, error) {
-		if withheld := rerun.DefaultsToWithhold(p.File(), clusterPipeline.Basis); len(withheld) > 0 {
+		if withheld := rerun.DefaultsToWithhold(p.File(), clusterPipeline.PlanFingerprint); len(withheld) > 0 {
 			return former.adopt(withheld, clusterPipeline, r)
 		}
 		// The Raft log has only a hash of the settings of a tap or sink, so those cannot be adopted. They can only be checked.
@@ -80,7 +80,7 @@ func BuildAdoptingRole(p *plan.Plan, role string, env Env) (runner.Role, error) 
 				"pipeline", clusterPipeline.Name, "role", r.Name)
 		}
 		rebuilt, err := rebuildRole(adopted, r.Name, fromFile, env)
-		rebuilt.Premises = fromFile.Premises
+		rebuilt.StartupSettings = fromFile.StartupSettings
 		if !settingsChanged {
 			rebuilt.Program = fromFile.Program // the hash of what the role runs
 		}
@@ -117,7 +117,7 @@ func (f *formerRole) adopt(withheld []string, clusterPipeline topology.Pipeline,
 		return f.present, f.err
 	}
 	adopted, err := f.built.Adopt(clusterPipeline, r)
-	adopted.Program, adopted.Premises = f.present.Program, f.present.Premises
+	adopted.Program, adopted.StartupSettings = f.present.Program, f.present.StartupSettings
 	return adopted, err
 }
 
@@ -128,11 +128,11 @@ func isEditOf(inFile, logged topology.Role) bool {
 	return !inFile.SameSettings(logged) || hasOtherFraming
 }
 
-// StartupDependencies returns the hook runner.Role.Premises for a role that the node rebuilds at each start. The hook
+// StartupDependencies returns the hook runner.Role.StartupSettings for a role that the node rebuilds at each start. The hook
 // encodes what the role reads from the Raft log only at startup, and the node restarts the role when that changes.
 func StartupDependencies(p *plan.Plan, name string) func(topology.Pipeline) string {
 	return func(clusterPipeline topology.Pipeline) string {
-		withheld := rerun.DefaultsToWithhold(p.File(), clusterPipeline.Basis)
+		withheld := rerun.DefaultsToWithhold(p.File(), clusterPipeline.PlanFingerprint)
 		return p.StartupDependencies(clusterPipeline, name) + strings.Join(withheld, ",")
 	}
 }

@@ -104,9 +104,9 @@ func BuildRole(p *plan.Plan, role string, env Env) (runner.Role, error) {
 	b := &roleBuilder{Env: env, plan: p, name: name, result: runner.Role{
 		Name: role, Dir: f.Dir, Program: f.ProgramHash(name), Attempts: r.Attempts, Backoff: stream.Backoff(r.Backoff),
 		Capacity: limits.Capacity, HandlerLoops: limits.HandlerLoops, Procs: limits.Procs,
-		// Patience is the drain timeout, and Pauses is the total retry delay of a record. Gather configures a merge or an
+		// Patience is the drain timeout, and Pauses is the total retry delay of a record. Assembly configures a merge or an
 		// ordered role, and Sharing configures work stealing.
-		Patience: limits.Patience, Pauses: limits.Pauses, Rate: limits.Rate, Gather: limits.Gather, Sharing: limits.Sharing,
+		DrainTimeout: limits.DrainTimeout, Pauses: limits.Pauses, Rate: limits.Rate, Assembly: limits.Assembly, Sharing: limits.Sharing,
 		Linger: limits.Linger, Remembers: p.CachesResponses(name), OnOutage: p.OutagePolicy(), Outage: r.Outage,
 	}}
 	b.result.NonIdempotent = r.NonIdempotent()
@@ -197,7 +197,7 @@ func (b *roleBuilder) openWithFraming(open func(framing string) (stream.Tap, str
 	if err != nil || tap == nil || current == plan.Files || current == plan.Tables {
 		return err
 	}
-	b.result.Cut = func(framing string) (stream.Tap, stream.Sink, error) {
+	b.result.BuildForFraming = func(framing string) (stream.Tap, stream.Sink, error) {
 		if r.Records == plan.Lines && !r.AnyRecords && framing == plan.Blocks { // AnyRecords is set if the role accepts either framing.
 			return nil, nil, errors.New(
 				"it was started with records: block, but this file needs lines: write records: block there, or start over with --from-start")

@@ -86,7 +86,7 @@ func (b *roleBuilder) buildTap() error {
 func (b *roleBuilder) harmOfRepeatsFunc() func(topology.Pipeline) connector.RepeatHarm {
 	fromFile := sync.OnceValue(func() rerun.Fingerprint { return rerun.FingerprintOf(b.plan) })
 	return func(logged topology.Pipeline) connector.RepeatHarm {
-		fingerprint, isStored := rerun.ParseFingerprint(logged.Basis)
+		fingerprint, isStored := rerun.ParseFingerprint(logged.PlanFingerprint)
 		if !isStored {
 			fingerprint = fromFile()
 		}

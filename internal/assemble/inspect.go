@@ -43,7 +43,7 @@ func Inspect(ctx context.Context, p *plan.Plan, name string, stored StoredProgre
 	if err != nil {
 		return connector.Inspection{} // The run reports the error.
 	}
-	inspector, ok := connector.TapCapabilitiesOf(tap).Heir.(connector.InputInspector)
+	inspector, ok := connector.TapCapabilitiesOf(tap).Migrator.(connector.InputInspector)
 	if !ok {
 		return connector.Inspection{}
 	}
@@ -55,10 +55,10 @@ func Inspect(ctx context.Context, p *plan.Plan, name string, stored StoredProgre
 		if !c.Shared { // A local partition is named NODE:PARTITION.
 			_, c.Partition, _ = strings.Cut(c.Partition, ":")
 		}
-		if c.Done && len(c.Ledger) > 0 { // The read history covers everything.
+		if c.Done && len(c.ReadHistory) > 0 { // The read history covers everything.
 			c.Position, c.Next = nil, 0
 		}
-		query.Progress = append(query.Progress, connector.PartitionProgress{Partition: c.Partition, Ledger: c.Ledger, Position: c.Position, Acked: c.Next > 0})
+		query.Progress = append(query.Progress, connector.PartitionProgress{Partition: c.Partition, ReadHistory: c.ReadHistory, Position: c.Position, Acked: c.Next > 0})
 	}
 	result := inspector.InspectInput(ctx, query)
 	if r.Tap.Deleted == connector.DropDeleted {

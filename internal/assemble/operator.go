@@ -35,7 +35,7 @@ func (b *roleBuilder) openOperator(stateStore store.Store, shard shardhost.Shard
 	// Endless tells the step that its input is unbounded. The keys of a dedupe expire only over unbounded input, so
 	// LoggedKeysExpire answers that question for the graph in the Raft log. raftPipeline.Whole() is that graph, including
 	// the roles and edges that are still draining after an edit.
-	cfg.Endless = b.plan.LoggedKeysExpire(raftPipeline.Whole(), b.name) && !inputTracker.stdinIsFile
+	cfg.Endless = b.plan.LoggedKeysExpire(raftPipeline.WithDraining(), b.name) && !inputTracker.stdinIsFile
 	cfg.Inputs = inputTracker.currentInputs
 	cfg.Flow = shard.Flow // reports which records are in flight to the step
 	cfg.DeadRow = deadRowHandler(shard)
@@ -48,7 +48,7 @@ func (b *roleBuilder) openOperator(stateStore store.Store, shard shardhost.Shard
 	opConfig := operator.Config{
 		Role: b.name, Format: step.StateFormat(r.Step), Kept: shard.Kept, // Kept reports whether the state is durable.
 		CanUseState: step.CanUseState,
-		HoldAcks:    b.plan.LoggedHoldsAcks(raftPipeline.Whole(), b.name), // Ack an input only when its output is acked.
+		HoldAcks:    b.plan.LoggedHoldsAcks(raftPipeline.WithDraining(), b.name), // Ack an input only when its output is acked.
 		HasEdge: func(port string) bool {
 			p, known := shard.State().Pipeline(shard.Pipeline)
 			return known && slices.ContainsFunc(p.Graph.Edges, func(e topology.Edge) bool { return e.From == b.name && e.Port == port })
@@ -57,7 +57,7 @@ func (b *roleBuilder) openOperator(stateStore store.Store, shard shardhost.Shard
 	// Records that belong to a job name it in their headers. The step's ack of such a record may finish the job, and
 	// downstream roles drop the records of a finished job. UntilAck is therefore set to the prefix of those headers, which
 	// makes the operator remove them from any output that it may emit after the ack.
-	if plan.ReceivesJobsIn(raftPipeline.Whole(), b.name) {
+	if plan.ReceivesJobsIn(raftPipeline.WithDraining(), b.name) {
 		opConfig.UntilAck = jobs.HeaderJob
 	}
 	return operator.New(stateStore, op, opConfig)

@@ -62,11 +62,11 @@ func (w *windowInputTracker) currentInputs() *window.Inputs {
 		return w.inputs
 	}
 	p, _ := s.Pipeline(w.shard.Pipeline)
-	pipeline := p.Whole() // includes the roles and edges that are still draining
+	pipeline := p.WithDraining() // includes the roles and edges that are still draining
 	index := pipeline.Index()
 	upstream := index.Upstream(nil, w.shard.Role)
-	// Basis is a fingerprint of the plan from which the pipeline was applied.
-	if graph := (graphVersion{p.Version, p.Basis, len(pipeline.Graph.Edges)}); graph != w.cachedGraph {
+	// PlanFingerprint is a fingerprint of the plan from which the pipeline was applied.
+	if graph := (graphVersion{p.Version, p.PlanFingerprint, len(pipeline.Graph.Edges)}); graph != w.cachedGraph {
 		w.cachedGraph = graph
 		w.feeds = w.plan.LoggedFeeds(pipeline, w.shard.Role) // derived from the graph that is in the Raft log
 	}
@@ -94,7 +94,7 @@ func (w *windowInputTracker) currentInputs() *window.Inputs {
 // Each partition lists the legs of the path that its lines take. A leg leads from a role that originates records to the
 // next stateful role, so each dedupe step on the path adds one.
 func (w *windowInputTracker) upstreamPartitions(p state.Pipeline, index *topology.Index, to string) (partitions []window.Partition) {
-	pipeline := p.Whole()
+	pipeline := p.WithDraining()
 	isRecordSource := func(name string) bool {
 		r, _ := pipeline.Role(name)
 		return r.Kind.Reads() // true for a tap, a role in mode: whole, and a stateful step
@@ -181,7 +181,7 @@ func (w *windowInputTracker) claimedPartitions(p state.Pipeline, role topology.R
 			}
 		}
 		if kind == window.KindFollowed {
-			list := w.fileListOf(part.Source, c.Ledger) // Ledger is the partition's read history.
+			list := w.fileListOf(part.Source, c.ReadHistory) // Ledger is the partition's read history.
 			part.FileVersion = list.version
 			part.Files = list.files
 		}
@@ -210,7 +210,7 @@ func isAbandoned(s *state.State, p state.Pipeline, c state.Claim) bool {
 	// Holder is the claim's node, and Boot its incarnation. GaveUp reports whether that node was declared lost. Heir is
 	// set if the cluster was restored from a backup, and another node is to continue the partition. Number is the index
 	// of the log entry that made the claim.
-	return s.GaveUp(c.Holder) && c.Heir == "" || slices.ContainsFunc(p.Claims, func(other state.Claim) bool {
+	return s.GaveUp(c.Holder) && c.Successor == "" || slices.ContainsFunc(p.Claims, func(other state.Claim) bool {
 		return other.Role == c.Role && other.Holder == c.Holder && other.Boot != c.Boot && other.Number > c.Number
 	})
 }

@@ -85,9 +85,9 @@ func writeRecoveryTable(b *strings.Builder, r api.Recovery) {
 		// Answers means that the node has responded. AgeMS is the age of its copy of the state, measured from its last contact
 		// with a leader. It is negative if the node has had no such contact since it started.
 		switch {
-		case n.Answers && n.AgeMS < 0:
+		case n.Responded && n.AgeMS < 0:
 			reachable, age = "yes", "from before its start"
-		case n.Answers:
+		case n.Responded:
 			reachable, age = "yes", (time.Duration(n.AgeMS)*time.Millisecond).Round(time.Second).String()+" old"
 		}
 		t.AddRow(n.ID, vote, reachable, age)

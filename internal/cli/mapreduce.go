@@ -167,7 +167,7 @@ func runMapReduce(cmd *cobra.Command, cfg mapReduceConfig, f *pipefile.File) err
 		switch {
 		case name == "input" && cfg.isPassThrough():
 			// Forward raw chunks of stdin. Cut would rebuild the role with a tap that splits lines or blocks, so clear it.
-			role.Tap, role.Cut = pipe.NewChunkTap(os.Stdin, cmp.Or(f.Pipeline.RecordMax, int(defaultMaxRecordBytes))), nil
+			role.Tap, role.BuildForFraming = pipe.NewChunkTap(os.Stdin, cmp.Or(f.Pipeline.RecordMax, int(defaultMaxRecordBytes))), nil
 		case name == "output":
 			role.Sink = output
 		case name == deadLetterRole:

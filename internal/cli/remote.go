@@ -78,7 +78,7 @@ func (rf remoteFlags) withCluster(ctx context.Context, stderr io.Writer, fn func
 	}
 	// The run calls Say to print a message for the user. When it ends, it calls Sick once for each node that was unhealthy.
 	c := &run.Cluster{Say: func(msg string) { fmt.Fprintf(stderr, "weir: %s\n", terminal.Sanitize(msg)) }}
-	c.Sick = func(n api.SickNode) { c.Say(formatUnhealthyNode(n, "")) }
+	c.OnUnhealthy = func(n api.SickNode) { c.Say(formatUnhealthyNode(n, "")) }
 	if len(rf.On) > 0 {
 		return rf.withSSHCluster(ctx, stderr, c, fn)
 	}

@@ -184,7 +184,7 @@ func (r *pipelineRunner) loadCheckTarget(ctx context.Context, remote remoteFlags
 			return check(ctx, cfg, run.InProcess{})
 		}
 		return remote.withCluster(ctx, r.con, func(cluster *run.Cluster) error {
-			cluster.Say, cluster.Sick, cluster.JoinWait = func(string) {}, nil, r.watchdog.Timeout // The run itself reports the same.
+			cluster.Say, cluster.OnUnhealthy, cluster.JoinWait = func(string) {}, nil, r.watchdog.Timeout // The run itself reports the same.
 			return check(ctx, cfg, *cluster)
 		})
 	}

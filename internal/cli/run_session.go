@@ -328,7 +328,7 @@ func (r *pipelineRunner) Summary(stats session.RunStats, st api.Status, kill sup
 			writeOutputPaths(&r.notices, s.Plan.File(), s.Nodes)
 		}
 	}
-	warnUnhealthyNodes(&r.notices, stats.Sick)
+	warnUnhealthyNodes(&r.notices, stats.Unhealthy)
 	warnMissingFields(&r.notices, stats.Missing)
 	writeNondeterminismWarning(r.con.Out, "weir: warning: ", stats.Nondeterministic)
 	writeSkippedInput(r.con.Out, "weir: warning: ", findPipeline(st, stats.Pipeline))

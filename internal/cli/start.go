@@ -365,10 +365,10 @@ func buildNode(
 	if cfg.HelloFD != 0 {
 		dropSchedule(f, io.Discard) // Ignore any cron schedule in the file. The parent has told the user so.
 	}
-	// Basis is the baseline with which the cluster compares later edits of the file: a fingerprint of its settings. Under
+	// PlanFingerprint is the baseline with which the cluster compares later edits of the file: a fingerprint of its settings. Under
 	// "weir up", the data directory stores that fingerprint instead.
 	if cfg.File != "" && cfg.HelloFD == 0 {
-		f.Pipeline.Basis = rerun.EncodedFingerprint(f)
+		f.Pipeline.PlanFingerprint = rerun.EncodedFingerprint(f)
 	}
 	if cfg.File != "" {
 		nc.Pipelines = []topology.Pipeline{f.Pipeline}

@@ -44,7 +44,7 @@ func (cfg *startConfig) stopIfFileIncompatible(f *pipefile.File, pipelines []top
 
 // withDefaultsOf returns f without the defaults that a cluster's pipeline takes only at its next apply.
 func withDefaultsOf(logged topology.Pipeline, f *pipefile.File) *pipefile.File {
-	former, err := f.WithoutDefaults(rerun.DefaultsToWithhold(f, logged.Basis))
+	former, err := f.WithoutDefaults(rerun.DefaultsToWithhold(f, logged.PlanFingerprint))
 	if err != nil { // The role reports that when it starts.
 		return f
 	}
@@ -77,14 +77,14 @@ func (cfg *startConfig) resumeFailedPipeline(ctx context.Context, n *node.Node, 
 			// the settings on the edges of f, such as compression, because it cannot apply f until then. That takes a moment after
 			// an upgrade.
 			case err != nil || !st.Quorum || len(st.Nodes) == 1 && !session.SupportsEdgeSettings(st, f):
-			// The pipeline has failed although this process has read no record, so the failure predates the restart. p.GoesOn is true
+			// The pipeline has failed although this process has read no record, so the failure predates the restart. p.Resumes is true
 			// if applying the file would resume the pipeline instead of starting it over.
-			case p.State == "failed" && len(st.Nodes) == 1 && p.RecordsIn == 0 && p.GoesOn:
+			case p.State == "failed" && len(st.Nodes) == 1 && p.RecordsIn == 0 && p.Resumes:
 				// A revision is a request to apply the file, as `weir apply` does. Version makes it fail if the pipeline has changed in
-				// the meantime. Basis is a fingerprint of the file's plan, with which later edits are compared.
+				// the meantime. PlanFingerprint is a fingerprint of the file's plan, with which later edits are compared.
 				rev := session.NewRevision(f)
 				rev.Version = p.Version
-				rev.Pipeline.Basis = rerun.EncodedFingerprint(f)
+				rev.Pipeline.PlanFingerprint = rerun.EncodedFingerprint(f)
 				switch change, err := n.Apply(ctx, rev); {
 				// The file was edited in such a way that the pipeline would have to start over, so the revision was rejected.
 				case change.NeedsFromStart && cfg.stopForIncompatibleFile != nil:
@@ -117,7 +117,7 @@ func (cfg *startConfig) reportFileDifferences(ctx context.Context, n *node.Node,
 		return func() {}
 	}
 	rev := session.NewRevision(f)
-	rev.Pipeline.Basis = rerun.EncodedFingerprint(f)
+	rev.Pipeline.PlanFingerprint = rerun.EncodedFingerprint(f)
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	wg.Go(func() { // exits when ctx is done

@@ -219,13 +219,13 @@ func writePipelines(b *strings.Builder, pipelines []api.Pipeline) {
 		if p.Reason != "" {
 			fmt.Fprintf(b, "%s %s: %s\n", p.Name, p.State, terminal.Sanitize(p.Reason))
 		}
-		// GoesOn means that a failed pipeline resumes from its checkpoints instead of starting over.
+		// Resumes means that a failed pipeline resumes from its checkpoints instead of starting over.
 		//
 		// Each run of a cron schedule either submits a job, or starts the taps, in which case the run's Job is empty. A schedule
 		// that starts the taps also restarts a failed pipeline at its next run.
-		if p.State == "failed" && p.GoesOn && p.Schedule != nil && len(p.Schedule.Runs) > 0 && p.Schedule.Runs[0].Job == "" {
+		if p.State == "failed" && p.Resumes && p.Schedule != nil && len(p.Schedule.Runs) > 0 && p.Schedule.Runs[0].Job == "" {
 			fmt.Fprintf(b, "%s: its next run tries again, and weir trigger %[1]s starts one now\n", p.Name)
-		} else if p.State == "failed" && p.GoesOn {
+		} else if p.State == "failed" && p.Resumes {
 			fmt.Fprintf(b, "%s: when that is fixed, weir apply FILE starts it again; its taps resume where they were\n", p.Name)
 		} else if p.State == "failed" {
 			fmt.Fprintf(b, "%s: when that is fixed, weir apply FILE starts it again; its taps read from the start\n", p.Name)
@@ -253,7 +253,7 @@ func writePipelines(b *strings.Builder, pipelines []api.Pipeline) {
 			name := p.Name + "/" + d.Role
 			fmt.Fprintf(b, "%s: dead letters: %s: weir dead list %s\n", name, formatCount(uint64(d.Letters)), name)
 		}
-		writeUnhealthyNodes(b, p.Name, p.Sick)
+		writeUnhealthyNodes(b, p.Name, p.Unhealthy)
 		writeSkippedInput(b, "", p)
 		if p.EmptyGets > 0 {
 			fmt.Fprintf(b, "%s: GET requests, which make no record: %d\n", p.Name, p.EmptyGets)

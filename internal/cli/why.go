@@ -49,7 +49,7 @@ func formatBottlenecks(report api.Why) string {
 	}
 	for _, bottleneck := range report.Limits {
 		fmt.Fprintf(b, "%s: %s\n", bottleneck.Pipeline, terminal.Sanitize(strings.TrimSpace(bottleneck.Text+" "+bottleneck.Advice)))
-		writeUnhealthyNodes(b, bottleneck.Pipeline, report.Sick[bottleneck.Pipeline])         // the pipeline's unhealthy nodes
+		writeUnhealthyNodes(b, bottleneck.Pipeline, report.Unhealthy[bottleneck.Pipeline])    // the pipeline's unhealthy nodes
 		writeUnreplicatedWarnings(b, bottleneck.Pipeline, report.NoCopy[bottleneck.Pipeline]) // roles whose state has no backup replica
 	}
 	writeUnhealthyDisks(b, report.SickDisks)

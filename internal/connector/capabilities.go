@@ -40,9 +40,9 @@ type TapCapabilities struct {
 	Rereads stream.RereadTap
 	// Lags is set if the tap can report its lag.
 	Lags stream.LagTap
-	// Heir is the tap's position migrator. When an edit of the pipeline renames the tap's partitions, it carries over what
+	// Migrator is the tap's position migrator. When an edit of the pipeline renames the tap's partitions, it carries over what
 	// was read under the old names. The tap supplies it through a method named Heir.
-	Heir PositionMigrator
+	Migrator PositionMigrator
 
 	// Conform makes a tap with Shared divide its input into the same partitions as the other nodes of its role. It is called
 	// before the tap lists its partitions. storedPartitions are those that the Raft log has for the role.
@@ -104,8 +104,8 @@ func TapCapabilitiesOf(tap stream.Tap) TapCapabilities {
 	}); ok && caps.Growing != nil {
 		caps.Deleted = t.Deleted
 	}
-	if t, ok := tap.(interface{ Heir() PositionMigrator }); ok {
-		caps.Heir = t.Heir()
+	if t, ok := tap.(interface{ Migrator() PositionMigrator }); ok {
+		caps.Migrator = t.Migrator()
 	}
 	if t, ok := tap.(interface{ Waits() string }); ok {
 		caps.Waits = t.Waits
@@ -143,8 +143,8 @@ func TapCapabilitiesOf(tap stream.Tap) TapCapabilities {
 type ReaderCapabilities struct {
 	// Acks is notified of the position up to which all records are acked.
 	Acks stream.AckedReader
-	// Ledger supplies the reader's read history: a description of what it has read, which the next generation skips.
-	Ledger stream.LedgerReader
+	// HistoryReader supplies the reader's read history: a description of what it has read, which the next generation skips.
+	HistoryReader stream.HistoryReader
 	// Files counts the files that were read, for the pipeline's status.
 	Files FileCounter
 	// RereadFiles returns the replaced files that the reader is going to read from their start.
@@ -173,7 +173,7 @@ type FileCounter interface {
 func ReaderCapabilitiesOf(r stream.Reader) ReaderCapabilities {
 	var caps ReaderCapabilities
 	caps.Acks, _ = r.(stream.AckedReader)
-	caps.Ledger, _ = r.(stream.LedgerReader)
+	caps.HistoryReader, _ = r.(stream.HistoryReader)
 	caps.Files, _ = r.(FileCounter)
 	if f, ok := r.(interface{ RereadFiles() []string }); ok {
 		caps.RereadFiles = f.RereadFiles

@@ -10,8 +10,8 @@ import (
 type PartitionProgress struct {
 	// Partition is the name that the partition had in the tap that read it.
 	Partition string
-	// Ledger is the partition's read history: a description of what earlier generations have read.
-	Ledger []byte
+	// ReadHistory is the partition's read history: a description of what earlier generations have read.
+	ReadHistory []byte
 	// Position is the progress of the current generation. It is empty if Ledger covers everything that was read.
 	Position stream.Position
 	// Acked means that the records before Position are acked. If it is false, no record is acked yet, but Position may still

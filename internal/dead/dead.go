@@ -60,8 +60,8 @@ type Letter struct {
 
 	// Fork is the name of the fork, for a record that failed between a fork and its merge.
 	Fork string `json:"fork,omitempty"`
-	// Trail is the sequence path of such a record.
-	Trail []byte `json:"trail,omitempty"`
+	// SequencePath is the sequence path of such a record.
+	SequencePath []byte `json:"trail,omitempty"`
 	// Part marks an entry that has not failed itself. When one branch of a fork fails, the merge stores the results of the
 	// other branches, its parts, here. A replay of the failed branch can then complete the merge. Parts are neither listed
 	// nor counted as dead letters.

@@ -92,15 +92,15 @@ const proposeRetryDelay = 100 * time.Millisecond
 //
 // The space for results in the replicated state is limited, and Propose returns ErrBusy while it is full. If a batch
 // finds no space within spaceTimeout, its jobs fail, with state.NoRoom as the reason.
-func proposeUpdates(ctx context.Context, log Log, pipeline string, updates []state.News) error {
+func proposeUpdates(ctx context.Context, log Log, pipeline string, updates []state.JobUpdate) error {
 	var fullSince time.Time // when the log first had no space for the current batch
 	for len(updates) > 0 {
 		batch := updates[:updateBatchLen(updates)]
-		err := log.Propose(ctx, state.Tell(pipeline, batch...)) // Tell builds the Raft command that carries the updates
+		err := log.Propose(ctx, state.UpdateJobs(pipeline, batch...)) // Tell builds the Raft command that carries the updates
 		if errors.Is(err, state.ErrBusy) {
 			if fullSince = cmp.Or(fullSince, time.Now()); !awaitResultSpace(ctx, log, &fullSince) && ctx.Err() == nil {
 				for i, n := range batch { // replace each update with a failure, which the log always accepts
-					batch[i] = state.News{Number: n.Number, Failure: &state.JobFailure{Reason: state.NoRoom}}
+					batch[i] = state.JobUpdate{Number: n.Number, Failure: &state.JobFailure{Reason: state.NoRoom}}
 				}
 			}
 		} else if _, rejected := errors.AsType[state.Refusal](err); err == nil || rejected {
@@ -151,7 +151,7 @@ const maxUpdateBatchBytes = 512 << 10
 const WriteBytes = maxUpdateBatchBytes / 2
 
 // updateBatchLen returns how many of the leading updates fit into one command.
-func updateBatchLen(updates []state.News) (n int) {
+func updateBatchLen(updates []state.JobUpdate) (n int) {
 	for bytes := 0; n < min(len(updates), state.NewsMax) && bytes < maxUpdateBatchBytes; n++ {
 		bytes += updates[n].Bytes()
 	}

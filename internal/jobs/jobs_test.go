@@ -45,7 +45,7 @@ func TestStampPropagatesJobHeaders(t *testing.T) {
 
 // Large results are split over several commands, because a log entry has a maximum size.
 func TestUpdateBatchLen(t *testing.T) {
-	large, small := make([]state.News, 100), make([]state.News, 1000)
+	large, small := make([]state.JobUpdate, 100), make([]state.JobUpdate, 1000)
 	for i := range large {
 		large[i].Result = &state.JobResult{Body: make([]byte, state.JobBytesMax)}
 	}
@@ -71,17 +71,17 @@ func TestStampDropsOldestSteps(t *testing.T) {
 // fullLog is a Log that rejects results with ErrBusy until a given time.
 type fullLog struct {
 	until   time.Time
-	updates []state.News
+	updates []state.JobUpdate
 }
 
 func (*fullLog) State() *state.State    { return new(state.State) }
 func (*fullLog) Moved() <-chan struct{} { return nil }
 
 func (l *fullLog) Propose(_ context.Context, c state.Command) error {
-	if c.News[0].Result != nil && time.Now().Before(l.until) {
+	if c.JobUpdates[0].Result != nil && time.Now().Before(l.until) {
 		return state.ErrBusy
 	}
-	l.updates = slices.Concat(l.updates, c.News)
+	l.updates = slices.Concat(l.updates, c.JobUpdates)
 	return nil
 }
 
@@ -90,7 +90,7 @@ func TestResultWaitsForSpace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for _, full := range []time.Duration{spaceTimeout / 2, 2 * spaceTimeout} {
 			log := &fullLog{until: time.Now().Add(full)}
-			err := proposeUpdates(t.Context(), log, "p", []state.News{{Number: 1, Result: new(state.JobResult)}})
+			err := proposeUpdates(t.Context(), log, "p", []state.JobUpdate{{Number: 1, Result: new(state.JobResult)}})
 			if err != nil || len(log.updates) != 1 || (log.updates[0].Failure != nil) != (full > spaceTimeout) {
 				t.Errorf("full for %v: %v, the log has %+v", full, err, log.updates)
 			}

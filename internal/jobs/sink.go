@@ -36,7 +36,7 @@ func (s *Sink) Load(context.Context, uint64) ([]byte, error) { return nil, nil }
 // Write commits the records as results, and returns once the log has them. Each JSON value in a record is one result. A
 // record that is not JSON, or is too large, causes a stream.Poison error.
 func (s *Sink) Write(ctx context.Context, records []stream.Record, _ stream.Seen) error {
-	var updates []state.News // job updates; here, the results
+	var updates []state.JobUpdate // job updates; here, the results
 	for _, r := range records {
 		number := NumberOf(&r) // the job's sequence number, from the record's headers; 0 if they have none
 		switch {
@@ -60,11 +60,11 @@ func (s *Sink) Write(ctx context.Context, records []stream.Record, _ stream.Seen
 		first := len(updates)
 		for i, value := range values {
 			// ID.Path distinguishes the records that descend from one job, and is the same after a redelivery.
-			updates = append(updates, state.News{Number: number,
+			updates = append(updates, state.JobUpdate{Number: number,
 				Result: &state.JobResult{ID: r.ID.Path + uint64(i)*resultIDStride, Body: value, Role: role}})
 		}
 		if len(values) == 0 {
-			updates = append(updates, state.News{Number: number}) // an empty update, to carry the timings
+			updates = append(updates, state.JobUpdate{Number: number}) // an empty update, to carry the timings
 		}
 		// A job's Steps are its timings. Attach them to just one of the record's updates.
 		updates[first].Steps = timings
@@ -81,7 +81,7 @@ func (s *Sink) Close() error { return nil }
 // A record normally carries its job number in a header. But a merge that received no output from any branch has no
 // headers to pass on, so its output has only an ID.
 func numberFromRecordID(p state.Pipeline, id stream.ID) uint64 {
-	for _, r := range p.Whole().Roles { // Whole adds the removed roles that are still draining
+	for _, r := range p.WithDraining().Roles { // Whole adds the removed roles that are still draining
 		if r.Jobs == nil || id.Source != stream.SourceID(p.Name, r.Name, jobsPartition) {
 			continue
 		}
@@ -112,7 +112,7 @@ func WithJobFailures(log Log, node string, next func(context.Context, stream.Let
 			f := state.JobFailure{Role: letter.Role, Node: node, Attempts: letter.Record.Attempt,
 				Reason: truncateToTail(letter.Reason), Stderr: truncateToTail(letter.Stderr)}
 			if err := proposeUpdates(ctx, log, letter.Pipeline,
-				[]state.News{{Number: number, Failure: &f, Steps: parseTimings(&letter.Record)}}); err != nil {
+				[]state.JobUpdate{{Number: number, Failure: &f, Steps: parseTimings(&letter.Record)}}); err != nil {
 				return err
 			}
 		}

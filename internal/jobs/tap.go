@@ -156,7 +156,7 @@ func (r *jobReader) reportEndsLoop(ctx context.Context) {
 // endUpdates returns an update for each open job that should end now. A job is done if its number is in the sorted slice
 // acked. It is also done if the partition's checkpoint covers it, which means that the previous reader died between the
 // ack and the report. Any other job ends if its timeout has passed.
-func (r *jobReader) endUpdates(acked []uint64, now time.Time) (updates []state.News) {
+func (r *jobReader) endUpdates(acked []uint64, now time.Time) (updates []state.JobUpdate) {
 	p, _ := r.tap.log.State().Pipeline(r.tap.pipeline)
 	checkpoint := uint64(0)
 	for _, c := range p.Claims {
@@ -170,9 +170,9 @@ func (r *jobReader) endUpdates(acked []uint64, now time.Time) (updates []state.N
 		_, isAcked := slices.BinarySearch(acked, job.Number)
 		switch {
 		case isAcked || job.Number <= checkpoint:
-			updates = append(updates, state.News{Number: job.Number, Ended: state.JobDone, AtMS: now.UnixMilli()})
+			updates = append(updates, state.JobUpdate{Number: job.Number, Ended: state.JobDone, AtMS: now.UnixMilli()})
 		case isOverdue(job, now):
-			updates = append(updates, state.News{Number: job.Number, Ended: state.JobTimedOut, AtMS: now.UnixMilli()})
+			updates = append(updates, state.JobUpdate{Number: job.Number, Ended: state.JobTimedOut, AtMS: now.UnixMilli()})
 		}
 	}
 	return updates

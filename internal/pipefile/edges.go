@@ -82,10 +82,10 @@ func (s edgeSettings) addTo(p *topology.Pipeline, e topology.Edge) {
 		p.Keys = append(p.Keys, topology.EdgeKey{Edge: e, Key: s.key})
 	}
 	if s.lossy != "" {
-		p.Lossy = append(p.Lossy, topology.EdgeLossy{Edge: e, Drops: s.lossy})
+		p.Lossy = append(p.Lossy, topology.EdgeLossy{Edge: e, DropPolicy: s.lossy})
 	}
 	if s.compress != "" && s.compress != topology.CompressAuto {
-		p.Compress = append(p.Compress, topology.EdgeCompress{Edge: e, With: s.compress})
+		p.Compress = append(p.Compress, topology.EdgeCompress{Edge: e, Compression: s.compress})
 	}
 }
 

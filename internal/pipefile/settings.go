@@ -101,7 +101,7 @@ func (f *File) Adopt(logged topology.Pipeline, name string) (*File, error) {
 // node, because the cluster accepts an edit that the state would not survive only together with --from-start.
 func AdoptOnNode(f *File, logged topology.Pipeline, name string) (*File, error) {
 	return f.adopt(logged, name, func(a, b topology.Role) bool {
-		return a.Kind == b.Kind && a.Gather == b.Gather && step.KindOfRole(a).Name == step.KindOfRole(b).Name
+		return a.Kind == b.Kind && a.Assembly == b.Assembly && step.KindOfRole(a).Name == step.KindOfRole(b).Name
 	})
 }
 
@@ -230,7 +230,7 @@ func parseClusterSettings(d *configkey.Decoder, local Role, clusterRole topology
 	if local.IsTotal() && r.stepTraits().Sums {
 		_, r = r.splitAggregate()
 	}
-	r.Order = clusterRole.Gather == topology.GatherOrder
+	r.Order = clusterRole.Assembly == topology.GatherOrder
 	if local.Stateful() {
 		r.makeStateful()
 	}

@@ -296,7 +296,7 @@ func stubRole(role topology.Role, writesVerbatim bool) Role {
 		r.Mode = role.Kind
 	}
 	// The log represents a stateful step as a whole-input role with ordered input (GatherOrder).
-	if role.Kind == topology.KindWhole && role.Gather == topology.GatherOrder && step.KindOfRole(role).Name != "" {
+	if role.Kind == topology.KindWhole && role.Assembly == topology.GatherOrder && step.KindOfRole(role).Name != "" {
 		r.Step = new(step.Settings)
 		r.makeStateful()
 	}

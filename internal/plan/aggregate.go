@@ -72,7 +72,7 @@ func splitAggregate(f *pipefile.File, name, total string) {
 	}
 	// Partial sums contain values from the input, so the compression that the user chose for the input applies to them too.
 	if compression := p.CompressInto(name); compression != "" && compression != topology.CompressAuto {
-		p.Compress = append(p.Compress, topology.EdgeCompress{Edge: innerEdge, With: compression})
+		p.Compress = append(p.Compress, topology.EdgeCompress{Edge: innerEdge, Compression: compression})
 	}
 	// The first tab-separated field of a partial sum identifies its group. If the total has several nodes, route by that
 	// field, so that each group is added up on one node.

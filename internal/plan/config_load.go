@@ -21,15 +21,15 @@ const lineRecordsPerProcess = 256
 // LoadLimits controls how much work a node accepts for a role, and how long it waits for that work. Package assemble
 // copies each field to the field of the same name in runner.Role.
 type LoadLimits struct {
-	Capacity     int            // records in flight
-	HandlerLoops int            // concurrent calls of the handler; 0 means up to Capacity
-	Procs        int            // concurrent processes
-	Patience     time.Duration  // drain timeout: how long a departing node waits without progress
-	Pauses       time.Duration  // total retry delay: the longest that one record may back off, summed over all roles
-	Linger       time.Duration  // how long a sink may accumulate records before it writes
-	Rate         stream.Rate    // rate limit across all nodes of the role
-	Gather       *stream.Gather // how a merge or an ordered role assembles its input; nil for other roles
-	Sharing      stream.Sharing // which kinds of work stealing are allowed
+	Capacity     int              // records in flight
+	HandlerLoops int              // concurrent calls of the handler; 0 means up to Capacity
+	Procs        int              // concurrent processes
+	DrainTimeout time.Duration    // drain timeout: how long a departing node waits without progress
+	Pauses       time.Duration    // total retry delay: the longest that one record may back off, summed over all roles
+	Linger       time.Duration    // how long a sink may accumulate records before it writes
+	Rate         stream.Rate      // rate limit across all nodes of the role
+	Assembly     *stream.Assembly // how a merge or an ordered role assembles its input; nil for other roles
+	Sharing      stream.Sharing   // which kinds of work stealing are allowed
 }
 
 // baseLoadLimits returns the limits of a role, ignoring its response cache (the key remember).
@@ -38,14 +38,14 @@ func (p *Plan) baseLoadLimits(name string) LoadLimits {
 	// The rate limit counts lines, except for an endpoint, where it counts requests.
 	l := LoadLimits{Capacity: r.Capacity, Rate: stream.Rate{PerSecond: r.Rate, Lines: r.kind != KindEndpoint}}
 	for _, other := range p.roles { // A record may be in any of the roles.
-		l.Patience = max(l.Patience, other.Deadline, other.requestTimeout())
+		l.DrainTimeout = max(l.DrainTimeout, other.Deadline, other.requestTimeout())
 		l.Pauses += stream.Backoff(other.Backoff).OrDefault().Longest(cmp.Or(other.Attempts, stream.AttemptsDefault))
 	}
 	switch r.assemblyMode() {
 	case topology.GatherParts:
-		l.Gather = &stream.Gather{Any: r.Merge.Any, Timeout: r.Merge.Timeout} // Any: a merge need not have a part from every branch.
+		l.Assembly = &stream.Assembly{Any: r.Merge.Any, Timeout: r.Merge.Timeout} // Any: a merge need not have a part from every branch.
 	case topology.GatherOrder:
-		l.Gather = &stream.Gather{Order: true}
+		l.Assembly = &stream.Assembly{Order: true}
 	}
 	// A built-in step has no side effects, so another node may repeat its work. That excludes stateful steps
 	// (KindOperator), the user's Go functions, and lookups, because each node has its own version of the table.

@@ -12,7 +12,7 @@ func TestDrainTimeoutCoversRequestTimeout(t *testing.T) {
 	} {
 		p := New(mustParse(t, "pipeline: p\ngraph: in -> m -> out\nroles: {in: {tap: stdin}, "+roles+"}\n"), RunMode{})
 		for _, name := range p.Roles() {
-			if got := p.LoadLimits(name).Patience; got != 10*time.Minute {
+			if got := p.LoadLimits(name).DrainTimeout; got != 10*time.Minute {
 				t.Errorf("%s: role %s waits %v", roles, name, got)
 			}
 		}

@@ -68,7 +68,7 @@ func (p *Plan) findRejoins() {
 // Raft log describes it.
 func (p *Plan) needsOrder(name string) bool {
 	roleInLog, _ := p.file.Pipeline.Role(name)
-	return p.role(name).Order || roleInLog.Gather == topology.GatherOrder
+	return p.role(name).Order || roleInLog.Assembly == topology.GatherOrder
 }
 
 // forkKinds returns how a role forks, considering only the edges for which include returns true. With "send: split",

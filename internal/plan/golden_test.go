@@ -141,13 +141,13 @@ func decisionsOf(p *Plan, name string) (list decisionList) {
 	list.add("capacity", load.Capacity)
 	list.add("loops", load.HandlerLoops)
 	list.add("procs", load.Procs)
-	list.add("patience", load.Patience)
+	list.add("patience", load.DrainTimeout)
 	list.add("pauses", load.Pauses)
 	list.add("rate-by-lines", load.Rate.Lines && load.Rate.PerSecond > 0)
 	list.add("lends-lines", load.Sharing.Lines)
 	list.add("speculates", load.Sharing.Speculate)
-	list.add("ordered", load.Gather != nil && load.Gather.Order)
-	list.add("merges", load.Gather != nil && !load.Gather.Order)
+	list.add("ordered", load.Assembly != nil && load.Assembly.Order)
+	list.add("merges", load.Assembly != nil && !load.Assembly.Order)
 	list.add("state", map[Storage]string{StorageSpool: "spool", StorageShards: "shards"}[p.Summary(name).State])
 	switch p.Kind(name) {
 	case KindTap:

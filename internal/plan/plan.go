@@ -186,7 +186,7 @@ func (r *roleInfo) readsFiles() bool { return r.tapTraits.File != "" || len(r.in
 // assemblyMode returns which records the role waits for before it processes one. A merge waits for the other parts of
 // the fork (GatherParts), and an ordered role for the records that the tap read earlier (GatherOrder). The result is ""
 // for a role that waits for neither.
-func (r *roleInfo) assemblyMode() topology.Gather {
+func (r *roleInfo) assemblyMode() topology.Assembly {
 	switch {
 	case r.Merge != nil:
 		return topology.GatherParts

@@ -43,7 +43,7 @@ func parseStoredFeeds(basis string) (f storedFeeds) {
 // whole-input role or other stateful step whose lines reach the step, directly or through a dedupe.
 func (p *Plan) LoggedFeeds(logged topology.Pipeline, name string) map[string]window.Feed {
 	index := logged.Index()
-	fingerprint := parseStoredFeeds(logged.Basis) // Basis is the encoded fingerprint. Without one, only the node's file describes the taps.
+	fingerprint := parseStoredFeeds(logged.PlanFingerprint) // PlanFingerprint is the encoded fingerprint. Without one, only the node's file describes the taps.
 	// Kind.Reads is true for the roles at which records originate: taps, whole-input roles and stateful steps.
 	isRecordSource := func(role string) bool { return loggedRole(logged, role).Kind.Reads() }
 	// Of those, a dedupe only forwards the lines that it receives, so the search for feeds continues upstream of it. The
@@ -89,7 +89,7 @@ func loggedRole(logged topology.Pipeline, name string) topology.Role {
 // isLoggedStatefulStep reports whether a logged role is a stateful step. The log represents that as an ordered role in
 // mode: whole that has step settings.
 func isLoggedStatefulStep(r topology.Role) bool {
-	return r.Kind == topology.KindWhole && r.Gather == topology.GatherOrder && step.KindOfRole(r).Name != ""
+	return r.Kind == topology.KindWhole && r.Assembly == topology.GatherOrder && step.KindOfRole(r).Name != ""
 }
 
 // suspendsAtEnd reports whether a role is a tap with "until: end", or downstream of one. Such a tap stops at the current
@@ -131,7 +131,7 @@ func (p *Plan) loggedTapFeed(fingerprint storedFeeds, tap topology.Role, to stri
 // LoggedKeysExpire reports whether the keys of a dedupe expire while input arrives. They do if the node's file implies it
 // (Role.Expires), or if the logged pipeline has gained an unbounded tap upstream of the dedupe.
 func (p *Plan) LoggedKeysExpire(logged topology.Pipeline, name string) bool {
-	fingerprint := parseStoredFeeds(logged.Basis)
+	fingerprint := parseStoredFeeds(logged.PlanFingerprint)
 	for from := range logged.Index().Upstream(nil, name) {
 		r := loggedRole(logged, from)
 		isNewTap := r.Kind == topology.KindTap && r.Settings != nil && !p.Upstream(name)[from]
@@ -150,7 +150,7 @@ func (p *Plan) LoggedKeysExpire(logged topology.Pipeline, name string) bool {
 func (p *Plan) LoggedHoldsAcks(logged topology.Pipeline, name string) bool {
 	downstream := logged.Index().Downstream(nil, name)
 	feedsWindow := slices.ContainsFunc(logged.Roles, func(r topology.Role) bool {
-		return downstream[r.Name] && r.Kind == topology.KindWhole && r.Gather == topology.GatherOrder
+		return downstream[r.Name] && r.Kind == topology.KindWhole && r.Assembly == topology.GatherOrder
 	})
 	return p.HoldsAcks(name, ReceivesJobsIn(logged, name) || feedsWindow && hasAckTerminatedFeed(p.LoggedFeeds(logged, name)))
 }

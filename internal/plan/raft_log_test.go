@@ -36,7 +36,7 @@ roles:
   out:   {sink: discard}
 `)
 	before, after := old.Pipeline(), applied.Pipeline()
-	after.Basis = rerun.FingerprintOf(applied).Encode()
+	after.PlanFingerprint = rerun.FingerprintOf(applied).Encode()
 	if got := old.LoggedFeeds(after, "once")["drops"].Kind; got != window.KindWatched {
 		t.Errorf("the new tap has the kind %d, want Watched", got)
 	}

@@ -22,7 +22,7 @@ func (p *Plan) IsReplicated(name string) bool {
 // An OutEdge is an outgoing edge of a role, together with its drop policy.
 type OutEdge struct {
 	topology.Edge
-	Drops topology.Lossy // "" if the edge is not lossy
+	DropPolicy topology.Lossy // "" if the edge is not lossy
 }
 
 // OutEdges returns the outgoing edges of a role.
@@ -79,7 +79,7 @@ func (p *Plan) StubGraph() (g topology.Graph, lossy []topology.EdgeLossy) {
 		}
 		g.Edges = append(g.Edges, e)
 		if drops != "" {
-			lossy = append(lossy, topology.EdgeLossy{Edge: e, Drops: drops})
+			lossy = append(lossy, topology.EdgeLossy{Edge: e, DropPolicy: drops})
 		}
 	}
 	return g, lossy

@@ -78,8 +78,8 @@ type Cluster struct {
 	// Say is a callback that prints a notice for the user. The run continues afterwards.
 	Say func(msg string)
 
-	// Sick is a callback that reports unhealthy nodes. It is called once for each at the end of the run, and may be nil.
-	Sick func(api.SickNode)
+	// OnUnhealthy is a callback that reports unhealthy nodes. It is called once for each at the end of the run, and may be nil.
+	OnUnhealthy func(api.SickNode)
 	// Applying and Drained are callbacks, and may be nil. Applying is called just before the pipeline is applied, when no
 	// role can have started. Drained is called if the run has drained, or halted its slow roles, after an interrupt.
 	Applying, Drained func()
@@ -387,7 +387,7 @@ func (r *clusterRun) logWarnings(ctx context.Context, final bool) {
 
 // reportUnhealthyNodes calls r.Sick for each node that was unhealthy.
 func (r *clusterRun) reportUnhealthyNodes(ctx context.Context) {
-	if r.Sick == nil {
+	if r.OnUnhealthy == nil {
 		return
 	}
 	// The reports that the other nodes have already sent are sufficient. With a canceled context, Status uses those and
@@ -395,8 +395,8 @@ func (r *clusterRun) reportUnhealthyNodes(ctx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
 	cancel()
 	st, _ := r.node.Status(ctx) // The only possible error is that of ctx.
-	for _, n := range runmonitor.PipelineOf(st, r.pipeline.Name).Sick {
-		r.Sick(n)
+	for _, n := range runmonitor.PipelineOf(st, r.pipeline.Name).Unhealthy {
+		r.OnUnhealthy(n)
 	}
 }
 

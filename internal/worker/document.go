@@ -84,8 +84,8 @@ func withDocuments(d *Document, role string, handle recordFunc) recordFunc {
 		}
 		// Between a fork and its merge role, a record must be one document, because the merge role joins exactly one document
 		// from each branch. The emitter shows whether this role is in such a branch: only there does it accept annotations
-		// (stream.Noter), the metadata that tells the merge role what a branch has changed.
-		annotator, _ := em.(stream.Noter)
+		// (stream.Annotator), the metadata that tells the merge role what a branch has changed.
+		annotator, _ := em.(stream.Annotator)
 		if _, feedsMerge := docmerge.AnnotationCapacity(annotator); feedsMerge && len(docs) > 1 {
 			return stream.Poison(fmt.Errorf("role %s emitted %d documents as one record, which the merge would combine into one: %s",
 				r.From, len(docs), docmerge.SplitDocumentsHint))
@@ -312,7 +312,7 @@ func (doc *documentMerger) emitAnnotated(ctx context.Context, o stream.Out, fiel
 			return err
 		}
 	}
-	annotator, _ := doc.Emitter.(stream.Noter)
+	annotator, _ := doc.Emitter.(stream.Annotator)
 	capacity, feedsMerge := docmerge.AnnotationCapacity(annotator)
 	if !feedsMerge {
 		return doc.Emitter.Emit(ctx, o)

@@ -32,9 +32,9 @@ func Merge(cfg MergeConfig) stream.Handler {
 			return nil
 		}
 		// An annotation is metadata that a role in a branch attaches to its output, to tell the merge which fields it has
-		// changed. Package stream calls it a note. Through stream.Noter, the merge reads the annotations of its parts. If its
+		// changed. Package stream calls it a note. Through stream.Annotator, the merge reads the annotations of its parts. If its
 		// fork lies within a branch of another fork, it also annotates its own output for the enclosing merge.
-		annotator, _ := e.(stream.Noter)
+		annotator, _ := e.(stream.Annotator)
 		out, annotation, err := docmerge.Combine(docmerge.Config(cfg), r.Parts, annotator)
 		switch {
 		case err != nil:

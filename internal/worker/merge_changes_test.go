@@ -22,7 +22,7 @@ type forkedDocument struct {
 	indirect    bool // a role without an annotation came before the first annotation
 }
 
-// fakeNoter is the emitter of a role within a branch, or of a merge. It implements stream.Noter.
+// fakeNoter is the emitter of a role within a branch, or of a merge. It implements stream.Annotator.
 type fakeNoter struct {
 	fakeEmitter
 	doc   *forkedDocument // nil if there is no downstream merge

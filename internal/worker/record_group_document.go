@@ -31,7 +31,7 @@ var appendScratchPool = sync.Pool{New: func() any { return new(appendScratch) }}
 // addDocument appends the groupDocument for doc, which was parsed from r. em receives its outputs.
 func (g *recordGroup) addDocument(doc *documentMerger, r *stream.Record, em stream.Emitter) {
 	d := g.docConfig
-	annotator, _ := em.(stream.Noter)
+	annotator, _ := em.(stream.Annotator)
 	_, feedsMerge := docmerge.AnnotationCapacity(annotator)
 	if d.Merge {
 		g.texts.Add(&doc.fields, doc.text)

@@ -27,11 +27,11 @@ type Recovery struct {
 // Left describes what is left of one node after the loss of the quorum: whether the node has survived, and how recent
 // its state is.
 type Left struct {
-	ID       string `json:"id"`
-	Answers  bool   `json:"answers"` // the node responded
-	Voter    bool   `json:"voter"`
-	VoteLost bool   `json:"vote_lost,omitempty"` // the node responded, but has restarted without its Raft state
-	AgeMS    int64  `json:"age_ms"`              // time since its last contact with a leader; negative if none since it started
+	ID        string `json:"id"`
+	Responded bool   `json:"answers"` // the node responded
+	Voter     bool   `json:"voter"`
+	VoteLost  bool   `json:"vote_lost,omitempty"` // the node responded, but has restarted without its Raft state
+	AgeMS     int64  `json:"age_ms"`              // time since its last contact with a leader; negative if none since it started
 }
 
 // Evict is the request to remove a dead node from the cluster permanently.

@@ -42,8 +42,8 @@ type Status struct {
 	Edges       []Edge     `json:"edges"`
 	Roles       []Role     `json:"roles"`
 	Pipelines   []Pipeline `json:"pipelines"`
-	// Rules is the cluster's feature version. It increases when the cluster first uses a newer feature.
-	Rules int `json:"rules,omitempty"`
+	// FeatureVersion is the cluster's feature version. It increases when the cluster first uses a newer feature.
+	FeatureVersion int `json:"rules,omitempty"`
 	// LogID identifies the cluster's Raft log, and so tells apart two clusters with one secret. It is empty until there is a log.
 	LogID string `json:"log_id,omitempty"`
 	// Risks lists the single points of failure. It is only set if the cluster spans several machines or zones.
@@ -183,8 +183,8 @@ type Pipeline struct {
 	FinishingCalls bool `json:"finishing_calls,omitempty"`
 	// FinishingRecords is set while the state is "paused".
 	FinishingRecords int64 `json:"finishing_records,omitempty" doc:"records that a pause has yet to finish"`
-	// GoesOn is set after a failure if `weir apply` would resume the pipeline, and not start it over.
-	GoesOn     bool     `json:"goes_on,omitempty"`
+	// Resumes is set after a failure if `weir apply` would resume the pipeline, and not start it over.
+	Resumes    bool     `json:"goes_on,omitempty"`
 	Paused     []string `json:"paused,omitempty"` // targets for `weir resume`: the pipeline, or pipeline/role
 	Ending     []string `json:"ending,omitempty"` // edges and roles that an update has removed, and that are still draining
 	LinesIn    uint64   `json:"lines_in"`
@@ -244,8 +244,8 @@ type Pipeline struct {
 	// NoCopy has the warnings about under-replicated state.
 	NoCopy []string `json:"no_copy,omitempty" doc:"a sentence for each role whose state lacks its second copy"`
 
-	// Sick lists the unhealthy nodes.
-	Sick []SickNode `json:"sick_nodes,omitempty" doc:"one for each role and node, also if it has recovered"`
+	// Unhealthy lists the unhealthy nodes.
+	Unhealthy []SickNode `json:"sick_nodes,omitempty" doc:"one for each role and node, also if it has recovered"`
 
 	Schedule *Schedule `json:"schedule,omitempty" doc:"absent if it has none"`
 }

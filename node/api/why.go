@@ -11,8 +11,8 @@ type Why struct {
 	Silent []string   `json:"silent,omitempty" doc:"nodes that did not respond in time"` // unresponsive nodes
 	Dead   []string   `json:"dead_nodes,omitempty" doc:"nodes that have died and were not evicted"`
 
-	// Sick and SickDisks list the unhealthy nodes and disks.
-	Sick map[string][]SickNode `json:"sick_nodes,omitempty" doc:"nodes that are unhealthy now, by pipeline"`
+	// Unhealthy and SickDisks list the unhealthy nodes and disks.
+	Unhealthy map[string][]SickNode `json:"sick_nodes,omitempty" doc:"nodes that are unhealthy now, by pipeline"`
 
 	SickDisks []SickDisk `json:"sick_disks,omitempty" doc:"as in the status"`
 

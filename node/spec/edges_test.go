@@ -26,8 +26,8 @@ edges:
 		t.Fatal(err)
 	}
 	want := []topology.EdgeLossy{
-		{Edge: topology.Edge{From: "a", To: "c"}, Drops: topology.LossyNewest},
-		{Edge: topology.Edge{From: "a", To: "d"}, Drops: topology.LossyOldest},
+		{Edge: topology.Edge{From: "a", To: "c"}, DropPolicy: topology.LossyNewest},
+		{Edge: topology.Edge{From: "a", To: "d"}, DropPolicy: topology.LossyOldest},
 	}
 	if diff := cmp.Diff(want, f.Pipeline.Lossy); diff != "" {
 		t.Error(diff)

@@ -13,7 +13,7 @@ type Record struct {
 	// that partition's generation, and Claim is its reader's fencing token.
 	Source, Gen, Claim uint64
 	// Seq is the sequence number of the root. Path is a hash of how the record was derived from the root, and tells its
-	// descendants apart. It is unrelated to the sequence path in Trail.
+	// descendants apart. It is unrelated to the sequence path in SequencePath.
 	Seq, Path uint64
 	Attempt   uint64 // delivery attempt, starting at 1
 	// Suspect is set if the record may have crashed a node. The receiver reports when it has dequeued such a record, and
@@ -24,10 +24,10 @@ type Record struct {
 	Slot    uint8
 	// Lane subdivides Slot, so that a receiver can process different keys of one slot concurrently. It is a further hash of
 	// the key, from 1 to Lanes. It is 0 if the record has no single lane, and so may contain any of the slot's keys.
-	Lane      uint8
-	Trail     []byte // sequence path, from which downstream merges and ordered roles tell what is missing; may be nil
-	Key, Body []byte
-	Header    map[string]string // nil, or up to 32 entries with 4 KiB in total
+	Lane         uint8
+	SequencePath []byte // sequence path, from which downstream merges and ordered roles tell what is missing; may be nil
+	Key, Body    []byte
+	Header       map[string]string // nil, or up to 32 entries with 4 KiB in total
 
 	// At is the location in the tap's input, such as a file and a line number, at which the record starts. It is transmitted
 	// as the header HeaderAt. Decoding stores it here and not in Header, because allocating a map for each line would cost
@@ -103,8 +103,8 @@ func RecordBytes(r *Record) int {
 	if r.Keyed {
 		n += 2
 	}
-	if r.Suspect || r.Trail != nil {
-		n += 1 + binary.MaxVarintLen16 + len(r.Trail)
+	if r.Suspect || r.SequencePath != nil {
+		n += 1 + binary.MaxVarintLen16 + len(r.SequencePath)
 	}
 	if r.Key != nil {
 		n += binary.MaxVarintLen32 + len(r.Key)
@@ -143,7 +143,7 @@ func (c *Coder) Append(b []byte, r *Record) []byte {
 	flagsOffset := len(b)
 	b = append(b, 0)
 	var flags byte
-	if r.Suspect || r.Trail != nil || r.Lane != 0 {
+	if r.Suspect || r.SequencePath != nil || r.Lane != 0 {
 		flags |= flagExtended
 		b = appendExtendedFlags(b, r)
 	}
@@ -189,10 +189,10 @@ func appendExtendedFlags(b []byte, r *Record) []byte {
 	if r.Suspect {
 		ext |= extSuspect
 	}
-	if r.Trail == nil {
+	if r.SequencePath == nil {
 		return append(b, ext)
 	}
-	return appendLengthPrefixed(append(b, ext|extSequencePath), r.Trail)
+	return appendLengthPrefixed(append(b, ext|extSequencePath), r.SequencePath)
 }
 
 // Batch is an iterator over the records in the body of a BATCH frame.
@@ -260,7 +260,7 @@ func (b *Batch) Next(r *Record) error {
 	}
 	*r = Record{} // a literal with fields would be built in a temporary and copied
 	r.Source, r.Gen, r.Claim, r.Seq, r.Path = b.prev.source, b.prev.gen, b.prev.claim, b.prev.seq, b.prev.path
-	r.Attempt, r.Suspect, r.Trail = 1, ext&extSuspect != 0, seqPath
+	r.Attempt, r.Suspect, r.SequencePath = 1, ext&extSuspect != 0, seqPath
 	if flags&flagAttempt != 0 {
 		r.Attempt = d.readUvarint()
 	}

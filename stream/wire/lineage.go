@@ -9,9 +9,9 @@ import "encoding/binary"
 type Lineage struct {
 	// Origin is a hash of the source record's body. It is never 0 in a known lineage.
 	Origin uint32
-	// Way is the fork path. It distinguishes the copies that forks have made of the source record, and is 0 if the
+	// ForkPath is the fork path. It distinguishes the copies that forks have made of the source record, and is 0 if the
 	// record has passed no fork.
-	Way uint32
+	ForkPath uint32
 	// Share is the record's weight. A source record has weight 0, and each role splits a record's weight into
 	// pseudo-random parts for its outputs, which add up to that weight modulo 2^64. An only descendant thus has weight 0
 	// too. A sink adds up the weights that it has received for one source record and fork path, and has the complete
@@ -45,7 +45,7 @@ const (
 
 // appendWithHeaderCount appends the number of a record's headers, followed by the lineage.
 func (l *Lineage) appendWithHeaderCount(b []byte, numHeaders int) []byte {
-	if numHeaders == 0 && l.Origin != 0 && l.Way == 0 && l.Share == 0 && !l.Redelivered && l.OutputsRedelivered == 0 { // the usual case
+	if numHeaders == 0 && l.Origin != 0 && l.ForkPath == 0 && l.Share == 0 && !l.Redelivered && l.OutputsRedelivered == 0 { // the usual case
 		return binary.BigEndian.AppendUint32(append(b, hasOrigin), l.Origin)
 	}
 	count := uint64(numHeaders)
@@ -58,15 +58,15 @@ func (l *Lineage) appendWithHeaderCount(b []byte, numHeaders int) []byte {
 	if l.Origin == 0 {
 		return l.appendOutputsRedelivered(binary.AppendUvarint(b, count))
 	}
-	if l.Way != 0 {
+	if l.ForkPath != 0 {
 		count |= hasForkPath
 	}
 	if l.Share != 0 {
 		count |= hasWeight
 	}
 	b = binary.BigEndian.AppendUint32(l.appendOutputsRedelivered(binary.AppendUvarint(b, count|hasOrigin)), l.Origin)
-	if l.Way != 0 {
-		b = binary.BigEndian.AppendUint32(b, l.Way)
+	if l.ForkPath != 0 {
+		b = binary.BigEndian.AppendUint32(b, l.ForkPath)
 	}
 	if l.Share != 0 {
 		b = binary.BigEndian.AppendUint64(b, l.Share)
@@ -96,7 +96,7 @@ func (d *decoder) readLineage(l *Lineage) (numHeaders uint64) {
 		d.fail(ErrBad)
 	}
 	if count&hasForkPath != 0 {
-		l.Way = d.readUint32()
+		l.ForkPath = d.readUint32()
 	}
 	if count&hasWeight != 0 {
 		l.Share = d.readUint64()

@@ -253,7 +253,7 @@ func TestLargestRecordFits(t *testing.T) {
 	const recordMax = 1 << 20
 	r := Record{
 		Source: 1, Gen: 1, Claim: math.MaxUint64, Seq: math.MaxInt64, Path: 1, Attempt: math.MaxUint64, Keyed: true, Suspect: true,
-		Trail: make([]byte, maxSequencePathBytes), Key: make([]byte, maxKeyBytes), Header: make(map[string]string), Body: make([]byte, recordMax),
+		SequencePath: make([]byte, maxSequencePathBytes), Key: make([]byte, maxKeyBytes), Header: make(map[string]string), Body: make([]byte, recordMax),
 	}
 	for i := range maxRecordHeaders {
 		r.Header[fmt.Sprintf("%0*d", maxRecordHeaderBytes/maxRecordHeaders, i)] = ""

@@ -22,7 +22,7 @@ func (s *Store) historiesPath() string { return s.path + ".histories" }
 
 // detachesHistories reports whether the histories of a State are stored apart. Older releases reject its feature version.
 func detachesHistories(s *state.State) bool {
-	return s.Rules >= formatversion.HistoryPatches && s.HasLargeHistories()
+	return s.FeatureVersion >= formatversion.HistoryPatches && s.HasLargeHistories()
 }
 
 // detachHistories stores the histories of a State, and returns the rest of it and their ID, as a uvarint. The caller holds

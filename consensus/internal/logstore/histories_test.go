@@ -14,13 +14,13 @@ import (
 
 // stateWithHistory returns a State with one large read history, which differs for each n.
 func stateWithHistory(n byte) *state.State {
-	p := state.Pipeline{Claims: []state.Claim{{Ledger: append(make([]byte, delta.MinValueBytes), n)}}}
-	return &state.State{Version: state.NewestVersion(), Rules: formatversion.HistoryPatches, Pipelines: []state.Pipeline{p}}
+	p := state.Pipeline{Claims: []state.Claim{{ReadHistory: append(make([]byte, delta.MinValueBytes), n)}}}
+	return &state.State{Version: state.NewestVersion(), FeatureVersion: formatversion.HistoryPatches, Pipelines: []state.Pipeline{p}}
 }
 
 func checkHistory(t *testing.T, got *state.State, want byte) {
 	t.Helper()
-	if history := got.Pipelines[0].Claims[0].Ledger; !bytes.Equal(history, stateWithHistory(want).Pipelines[0].Claims[0].Ledger) {
+	if history := got.Pipelines[0].Claims[0].ReadHistory; !bytes.Equal(history, stateWithHistory(want).Pipelines[0].Claims[0].ReadHistory) {
 		t.Fatalf("got another history, of %d bytes, than number %d", len(history), want)
 	}
 }

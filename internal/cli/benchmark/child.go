@@ -201,7 +201,7 @@ func buildPipeline(cfg childConfig) topology.Pipeline {
 	}
 	if compression := topology.Compression(cfg.Compress); compression != "" && compression != topology.CompressAuto {
 		for _, e := range p.Graph.Edges {
-			p.Compress = append(p.Compress, topology.EdgeCompress{Edge: e, With: compression})
+			p.Compress = append(p.Compress, topology.EdgeCompress{Edge: e, Compression: compression})
 		}
 		slices.SortFunc(p.Compress, func(a, b topology.EdgeCompress) int { return strings.Compare(a.Edge.String(), b.Edge.String()) })
 	}

@@ -15,7 +15,7 @@ import (
 func TestOnlyLargeHistoriesAreDetached(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "p.json")
 	for _, size := range []int{10, delta.MinValueBytes, delta.MinValueBytes + 1, 10, delta.MinValueBytes} {
-		want := []state.Claim{{Partition: "a"}, {Partition: "b", Ledger: bytes.Repeat([]byte{7}, size)}}
+		want := []state.Claim{{Partition: "a"}, {Partition: "b", ReadHistory: bytes.Repeat([]byte{7}, size)}}
 		if err := (Positions{Claims: want}).Write(path); err != nil {
 			t.Fatal(err)
 		}

@@ -209,8 +209,8 @@ func (t *Tap) Again(ctx context.Context, partition string, first stream.Position
 	return r, err
 }
 
-// Beyond implements stream.RereadTap. It returns a tap that continues after the given read history.
-func (t *Tap) Beyond(history []byte) stream.Tap { return tapWithHistory{t, history} }
+// SkipHistory implements stream.RereadTap. It returns a tap that continues after the given read history.
+func (t *Tap) SkipHistory(history []byte) stream.Tap { return tapWithHistory{t, history} }
 
 // tapWithHistory is a Tap that starts a new generation where the previous one ended. The read history of a Kafka
 // partition is the encoded last position of the previous generation, or nil.
@@ -244,8 +244,8 @@ func (t tapWithHistory) Open(_ context.Context, partition string, after stream.P
 	return r, nil
 }
 
-// Ledger implements stream.RereadTap. It returns the read history up to a position, which is that position itself.
-func (t *Tap) Ledger(_ context.Context, _ string, history []byte, position stream.Position) ([]byte, error) {
+// ReadHistory implements stream.RereadTap. It returns the read history up to a position, which is that position itself.
+func (t *Tap) ReadHistory(_ context.Context, _ string, history []byte, position stream.Position) ([]byte, error) {
 	if _, ok := parsePosition(position); ok {
 		return slices.Clone(position), nil
 	}

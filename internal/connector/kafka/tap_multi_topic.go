@@ -262,8 +262,8 @@ func (t *multiTopicTap) Again(ctx context.Context, partition string, first strea
 	return t.tapFor(partition).Again(ctx, partition, first)
 }
 
-// Beyond implements stream.RereadTap. It returns a tap that continues after the given read history.
-func (t *multiTopicTap) Beyond(history []byte) stream.Tap {
+// SkipHistory implements stream.RereadTap. It returns a tap that continues after the given read history.
+func (t *multiTopicTap) SkipHistory(history []byte) stream.Tap {
 	return multiTopicTapWithHistory{t, history}
 }
 
@@ -275,12 +275,12 @@ type multiTopicTapWithHistory struct {
 }
 
 func (t multiTopicTapWithHistory) Open(ctx context.Context, partition string, after stream.Position) (stream.Reader, error) {
-	return t.tapFor(partition).Beyond(t.history).Open(ctx, partition, after)
+	return t.tapFor(partition).SkipHistory(t.history).Open(ctx, partition, after)
 }
 
-// Ledger implements stream.RereadTap. It returns the partition's read history up to a position.
-func (t *multiTopicTap) Ledger(ctx context.Context, partition string, history []byte, position stream.Position) ([]byte, error) {
-	return t.tapFor(partition).Ledger(ctx, partition, history, position)
+// ReadHistory implements stream.RereadTap. It returns the partition's read history up to a position.
+func (t *multiTopicTap) ReadHistory(ctx context.Context, partition string, history []byte, position stream.Position) ([]byte, error) {
+	return t.tapFor(partition).ReadHistory(ctx, partition, history, position)
 }
 
 // Unread implements stream.RereadTap. It reports whether the partition has input that the read history does not cover.

@@ -403,9 +403,9 @@ func (r *partitionReader) Acked(position stream.Position) {
 // then ends without waiting for acks.
 func (r *partitionReader) Browse() { wait.Notify(r.generationAcked) }
 
-// Ledger implements stream.LedgerReader. The read history of a Kafka partition is simply its last position.
-func (r *partitionReader) Ledger(ctx context.Context, position stream.Position, _ bool) ([]byte, error) {
-	return r.tap.Ledger(ctx, "", nil, position)
+// ReadHistory implements stream.HistoryReader. The read history of a Kafka partition is simply its last position.
+func (r *partitionReader) ReadHistory(ctx context.Context, position stream.Position, _ bool) ([]byte, error) {
+	return r.tap.ReadHistory(ctx, "", nil, position)
 }
 
 // releaseBuffers frees everything that the reader has fetched. The readers of a session share a limit on fetched bytes,

@@ -83,7 +83,7 @@ func TestTruncationByNewLeaderStartsNewGeneration(t *testing.T) {
 	defer r.Close()
 	end := readAndAck(t, r, -1)
 	equal(t, "a reset", errors.Is(end.err, stream.ErrReset), true)
-	equal(t, "the next generation", readToEnd(t, tap.Beyond(end.lastPosition()), "t/0", nil).String(), "_ x y")
+	equal(t, "the next generation", readToEnd(t, tap.SkipHistory(end.lastPosition()), "t/0", nil).String(), "_ x y")
 	f.log.assertContains(t, "has truncated")
 
 }

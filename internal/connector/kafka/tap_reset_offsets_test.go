@@ -19,7 +19,7 @@ func TestGroupOffsetsWithoutDownstreamState(t *testing.T) {
 	total := TapConfig{TapSettings: settings, Counted: connector.DownstreamAccumulators{Keeper: "count", Replaces: "count"}}
 	first := readToEnd(t, f.newTap(total), "t/0", nil)
 	f.produceWords(0, "c")
-	equal(t, "a run with the position", readToEnd(t, f.newTap(total).Beyond(first.lastPosition()), "t/0", nil).String(), "_ c")
+	equal(t, "a run with the position", readToEnd(t, f.newTap(total).SkipHistory(first.lastPosition()), "t/0", nil).String(), "_ c")
 
 	r := must(f.newTap(total).Open(t.Context(), "t/0", nil))
 	_, _, err := r.Next(testContext(t))

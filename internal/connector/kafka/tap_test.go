@@ -46,7 +46,7 @@ func TestTapResumesFromPositionOrGroupOffset(t *testing.T) {
 	equal(t, "unread", must(tap.Unread(testContext(t), "t/1", rest.lastPosition())), false)
 	f.produceWords(1, "d")
 	equal(t, "unread", must(tap.Unread(testContext(t), "t/1", rest.lastPosition())), true)
-	equal(t, "a second pass", readToEnd(t, tap.Beyond(rest.lastPosition()), "t/1", nil).String(), "_ d")
+	equal(t, "a second pass", readToEnd(t, tap.SkipHistory(rest.lastPosition()), "t/1", nil).String(), "_ d")
 }
 
 func TestFromLatestKeepsItsOffsetAcrossRestarts(t *testing.T) {
@@ -137,7 +137,7 @@ func TestBlocksAreReproducibleUntilCompaction(t *testing.T) {
 	defer r.Close()
 	end := readAndAck(t, r, -1)
 	equal(t, "after compaction", fmt.Sprint(end, errors.Is(end.err, stream.ErrReset)), "_ true")
-	equal(t, "the next generation", fmt.Sprint(strings.Fields(readToEnd(t, tap.Beyond(end.lastPosition()), "t/0", nil).String())), "[_ b c d e f a h z]")
+	equal(t, "the next generation", fmt.Sprint(strings.Fields(readToEnd(t, tap.SkipHistory(end.lastPosition()), "t/0", nil).String())), "[_ b c d e f a h z]")
 }
 
 func TestLongGapEndsTheGeneration(t *testing.T) {
@@ -201,7 +201,7 @@ func TestRecreatedTopicIsReadFromItsStart(t *testing.T) {
 			for _, r := range []stream.Reader{r, restarted} {
 				end := readAndAck(t, r, -1)
 				equal(t, "the end of the generation", fmt.Sprint(end, errors.Is(end.err, stream.ErrReset)), "_ true")
-				equal(t, "the next one", readToEnd(t, once.Beyond(end.lastPosition()), "t/0", nil).String(), "_ "+tt.words)
+				equal(t, "the next one", readToEnd(t, once.SkipHistory(end.lastPosition()), "t/0", nil).String(), "_ "+tt.words)
 			}
 			equal(t, "a partition that is gone", readToEnd(t, once, "t/1", old.lastPosition()).String(), "")
 			f.log.assertContains(t, tt.log)

@@ -111,8 +111,8 @@ func (d *testDatabase) openReader(tap stream.Tap, pos stream.Position) stream.Re
 		if !errors.Is(err, stream.ErrReset) {
 			d.Fatalf("a table goes on in its generation: %v", err)
 		}
-		history, _ := table.Ledger(d.Context(), "", nil, pos)
-		r, err = table.Beyond(history).Open(d.Context(), "", nil)
+		history, _ := table.ReadHistory(d.Context(), "", nil, pos)
+		r, err = table.SkipHistory(history).Open(d.Context(), "", nil)
 	}
 	d.must(err)
 	d.Cleanup(func() { _ = r.Close() })

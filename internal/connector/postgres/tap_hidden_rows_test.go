@@ -12,7 +12,7 @@ func (d *testDatabase) expectStop(cfg Config, from stream.Position, code int, me
 	cfg.JournalDir = d.TempDir()
 	tap := d.newTap(cfg)
 	if table, ok := tap.(tableTap); ok {
-		tap = table.Beyond(from)
+		tap = table.SkipHistory(from)
 	}
 	r := d.openReader(tap, nil)
 	if lines, _, err := d.readLines(r, -1); stream.ExitCode(err) != code || err != nil && !strings.Contains(err.Error(), message) {
@@ -54,7 +54,7 @@ func testPositionAhead(d *testDatabase) {
 		lines, pos, err := d.readLines(r, -1)
 		d.must(err)
 		d.expectRows(lines, "7")
-		history, _ := r.(stream.LedgerReader).Ledger(d.Context(), pos, true)
+		history, _ := r.(stream.HistoryReader).ReadHistory(d.Context(), pos, true)
 		d.expectStop(cfg, history, 78, "--from-start")
 	}
 	d.exec(`SELECT setval('ahead_n_seq', 7); ALTER TABLE ahead ALTER id RESTART 8;

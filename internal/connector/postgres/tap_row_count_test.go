@@ -24,7 +24,7 @@ func testTotalsGetEachRowOnce(d *testDatabase) {
 		first := d.openReader(d.newTap(cfg), nil)
 		_, pos, err := d.readLines(first, -1)
 		d.must(err)
-		history, err := first.(stream.LedgerReader).Ledger(d.Context(), pos, true)
+		history, err := first.(stream.HistoryReader).ReadHistory(d.Context(), pos, true)
 		d.must(err)
 		d.exec(c.change)
 		tap := d.newTap(cfg)

@@ -84,14 +84,14 @@ func (t tableTap) newReader(j *pageJournal) *tableReader {
 		lag: t.lag, journal: j, pageRowLimit: initialPageRows}
 }
 
-// Beyond returns a copy of the tap that skips the rows in a read history. It implements stream.RereadTap.
-func (t tableTap) Beyond(history []byte) stream.Tap {
+// SkipHistory returns a copy of the tap that skips the rows in a read history. It implements stream.RereadTap.
+func (t tableTap) SkipHistory(history []byte) stream.Tap {
 	t.history = history
 	return t
 }
 
-// Ledger returns the read history up to pos, which is pos itself. It implements stream.RereadTap.
-func (t tableTap) Ledger(_ context.Context, _ string, history []byte, pos stream.Position) ([]byte, error) {
+// ReadHistory returns the read history up to pos, which is pos itself. It implements stream.RereadTap.
+func (t tableTap) ReadHistory(_ context.Context, _ string, history []byte, pos stream.Position) ([]byte, error) {
 	if len(pos) > 0 {
 		return pos, nil
 	}
@@ -301,9 +301,9 @@ func (r *tableReader) Close() error {
 	return r.journal.markStale()
 }
 
-// Ledger returns the read history: pos, or the final position if all records are acked. It implements
-// stream.LedgerReader.
-func (r *tableReader) Ledger(_ context.Context, pos stream.Position, allAcked bool) ([]byte, error) {
+// ReadHistory returns the read history: pos, or the final position if all records are acked. It implements
+// stream.HistoryReader.
+func (r *tableReader) ReadHistory(_ context.Context, pos stream.Position, allAcked bool) ([]byte, error) {
 	if allAcked {
 		return r.pos.appendTo(nil), nil
 	}

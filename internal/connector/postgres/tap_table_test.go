@@ -101,12 +101,12 @@ func testRerunsReadOnlyNewRows(d *testDatabase) {
 		if unread, _ := tap.Unread(d.Context(), "", history); unread != (len(want) > 0) {
 			d.Fatalf("after %s, Unread is %v", sql, unread)
 		}
-		r := d.openReader(tap.Beyond(history), nil)
+		r := d.openReader(tap.SkipHistory(history), nil)
 		lines, pos, err := d.readLines(r, -1)
 		d.must(err)
 		d.expectRows(lines, want...)
 		replaced += tap.(tableTap).Replaced("")
-		history, _ = r.(stream.LedgerReader).Ledger(d.Context(), pos, true)
+		history, _ = r.(stream.HistoryReader).ReadHistory(d.Context(), pos, true)
 	}
 	run(`SELECT`)
 	run(`INSERT INTO runs VALUES (1), (2)`, "1", "2")

@@ -117,8 +117,8 @@ type JoinResult struct {
 	// Wait is a timeout that applies when more input is needed. Once Reach has not moved for this long, the caller
 	// should pass InputIdle. Wait is 0 if the event has no line yet.
 	Wait time.Duration
-	// Flaw is the event's defect, if any.
-	Flaw EventDefect
+	// Defect is the event's defect, if any.
+	Defect EventDefect
 
 	attrsBytes int // bytes of the event's JSON that hold the Docker container's tag and labels ("attrs")
 }
@@ -141,7 +141,7 @@ func (j *EventJoiner) Next(dst, text []byte, ahead ConsumedAhead, state InputSta
 	skipResult := JoinResult{Size: s.offset, Reach: s.offset, Ahead: ahead.Advance(s.offset)}
 	switch {
 	case !ok && atScanLimit:
-		skipResult.Flaw = DefectLineTooLong
+		skipResult.Defect = DefectLineTooLong
 		return dst, skipResult
 	// Emit nothing if the line is incomplete, is blank, or is already part of an earlier event. noStream marks a line that
 	// does not match the log format.
@@ -151,8 +151,8 @@ func (j *EventJoiner) Next(dst, text []byte, ahead ConsumedAhead, state InputSta
 	s.stream = first.stream
 	out, result := s.appendEvent(dst, first)
 	switch {
-	case result.Flaw == DefectLineTooLong:
-		skipResult.Flaw = DefectLineTooLong
+	case result.Defect == DefectLineTooLong:
+		skipResult.Defect = DefectLineTooLong
 		return dst, skipResult
 	case result.Wait > 0 && state == InputGrowing:
 		return dst, result
@@ -160,9 +160,9 @@ func (j *EventJoiner) Next(dst, text []byte, ahead ConsumedAhead, state InputSta
 	// if its own stream makes up most of the scanned text. Otherwise its stream has mostly been silent, and the event counts
 	// as complete.
 	case result.Wait > 0 && atScanLimit && (s.lastLinePartial || s.ownStreamBytes > len(text)/2):
-		result.Flaw = DefectSplit
+		result.Defect = DefectSplit
 	case first.stream == noStream:
-		skipResult.Flaw = DefectWrongFormat
+		skipResult.Defect = DefectWrongFormat
 		return out, skipResult
 	}
 	result.Size = min(result.Reach, s.firstOtherOffset)
@@ -223,11 +223,11 @@ func (s *eventScanner) appendEvent(dst []byte, entry logEntry) (_ []byte, result
 		}
 		dst = rawjson.Sanitized.AppendEscaped(dst, l.text)
 		if len(dst) > limit && result.Reach == 0 {
-			return dst, JoinResult{Flaw: DefectLineTooLong}
+			return dst, JoinResult{Defect: DefectLineTooLong}
 		}
 		if len(dst) > limit {
 			dst = dst[:prevLen]
-			result.Flaw = DefectSplit
+			result.Defect = DefectSplit
 			if l.incomplete && s.state == InputGrowing {
 				result = JoinResult{Reach: result.Reach, Wait: s.timeout}
 			}
@@ -238,7 +238,7 @@ func (s *eventScanner) appendEvent(dst []byte, entry logEntry) (_ []byte, result
 		more := false
 		switch {
 		case l.truncated:
-			result.Flaw = DefectSplit
+			result.Defect = DefectSplit
 		case l.incomplete:
 			result.Wait = max(s.timeout, minPartialLineTimeout)
 		case s.pattern != nil && s.stream != noStream:

@@ -94,7 +94,7 @@ func (r *EventReader) Next(ctx context.Context) (stream.Out, stream.Position, er
 			if out, position, err := r.finishRecord(ctx); err != nil || len(out.Body) > 0 {
 				return out, position, err
 			}
-		case defective.Flaw != 0: // The next event has a defect that cannot be tolerated.
+		case defective.Defect != 0: // The next event has a defect that cannot be tolerated.
 			return r.rejectEvent(ctx, defective)
 		case r.atEOF:
 			r.checkPatternAtEOF() // Warn if the multiline pattern never matched.
@@ -138,13 +138,13 @@ func (r *EventReader) collectEvents(maxEvents int) (complete bool, defective Joi
 		}
 		body, result := r.joiner.Next(prefix, text, r.consumedAhead, r.inputState())
 		r.warnOfCRLineEnds(text, result)
-		if !r.unbounded && result.Flaw == 0 && result.Size > 0 && hasReplacedBytes(text[:result.Reach], body[len(prefix):]) {
-			result.Flaw = DefectNotUTF8
+		if !r.unbounded && result.Defect == 0 && result.Size > 0 && hasReplacedBytes(text[:result.Reach], body[len(prefix):]) {
+			result.Defect = DefectNotUTF8
 		}
 		switch {
-		case r.textBytes > 0 && (result.Flaw != 0 || result.Size > 0 && len(body) > r.rule.RecordMax):
+		case r.textBytes > 0 && (result.Defect != 0 || result.Size > 0 && len(body) > r.rule.RecordMax):
 			return true, JoinResult{} // This event starts the next record.
-		case result.Flaw != 0 && !r.tolerateDefect(result.Flaw):
+		case result.Defect != 0 && !r.tolerateDefect(result.Defect):
 			return false, result
 		// The joiner has consumed nothing, because the event needs more input. Reach is where its last line so far ends. If that
 		// has moved, a line was added, so restart the timeout.
@@ -210,7 +210,7 @@ func (r *EventReader) rejectEvent(ctx context.Context, defective JoinResult) (st
 	r.pending = pendingEvent{}
 	r.consumedAhead = defective.Ahead
 	r.storeConsumedAhead()
-	return r.handleBadLine(ctx, r.joiner.DefectError(defective.Flaw, name, offset))
+	return r.handleBadLine(ctx, r.joiner.DefectError(defective.Defect, name, offset))
 }
 
 func (r *EventReader) storeConsumedAhead() {

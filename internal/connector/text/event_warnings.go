@@ -68,7 +68,7 @@ func (r *EventReader) checkEvent(text, eventJSON []byte, result JoinResult) {
 	j, stats := r.joiner, &r.patternStats
 	// Skip the check if there is no pattern, if a line of a container log is not in the runtime's format, or if the pattern
 	// has already been seen to work.
-	if j.pattern == nil || result.Flaw == DefectWrongFormat || stats.sawEventStart && (stats.sawMultilineEvent || !j.matchesContinuation) {
+	if j.pattern == nil || result.Defect == DefectWrongFormat || stats.sawEventStart && (stats.sawMultilineEvent || !j.matchesContinuation) {
 		return
 	}
 	// Count the escaped newlines. An escaped backslash followed by the letter n is not one.
@@ -90,7 +90,7 @@ func (r *EventReader) checkForEventStart(text []byte, lines int, result JoinResu
 	// result.Wait is how long the joiner would wait for more lines of this event. It is 0 if the first line of the next event
 	// has ended this one, and so a start has been seen. Otherwise the event ran to the end of the available text, and its own
 	// first line is tested. The only defect possible here is an event that is too long, which has a message of its own.
-	stats.sawEventStart = result.Wait == 0 || result.Flaw != 0 || j.pattern.Match(j.firstLineText(text)) != j.matchesContinuation
+	stats.sawEventStart = result.Wait == 0 || result.Defect != 0 || j.pattern.Match(j.firstLineText(text)) != j.matchesContinuation
 	name, offset := r.src.Location()
 	if stats.linesBeforeStart == 0 {
 		stats.resumedMidFile = offset > 0

@@ -71,7 +71,7 @@ func newLoadGraph(sample Sample, completionRate float64) *loadGraph {
 		from, to := g.roles[e.From], g.roles[e.To]
 		from.ports[e.Port] = append(from.ports[e.Port], to)
 		to.inputs = append(to.inputs, from)
-		if _, keyed := p.Key(e); keyed && to.Gather == "" { // an empty Gather means neither a merge nor an ordered role
+		if _, keyed := p.Key(e); keyed && to.Assembly == "" { // an empty Assembly means neither a merge nor an ordered role
 			to.hasKeyedInput = true
 		}
 	}
@@ -100,7 +100,7 @@ func newLoadGraph(sample Sample, completionRate float64) *loadGraph {
 func (r *roleLoad) addLoad(l Load) {
 	r.busy += l.Busy
 	r.free += l.Free
-	r.queued += l.Lined // records that are lined up behind earlier ones, because of a key or an ordering
+	r.queued += l.WaitingForOrder // records that are lined up behind earlier ones, because of a key or an ordering
 	r.handled += l.Handled
 	// Service is the recent time per record, and Age is how long the handlers have held their current records.
 	r.serviceTime = max(r.serviceTime, l.Service, l.Age)

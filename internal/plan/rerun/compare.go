@@ -36,8 +36,8 @@ type CompareResult struct {
 	// BeginFiles lists the names of the sinks that would overwrite an existing file. The file would then have only the
 	// results of the new input.
 	BeginFiles []string
-	// Basis is the fingerprint to store if the pipeline continues. The next edit is compared against it.
-	Basis Fingerprint
+	// PlanFingerprint is the fingerprint to store if the pipeline continues. The next edit is compared against it.
+	PlanFingerprint Fingerprint
 }
 
 // Compare is the first stage of Decide.
@@ -47,7 +47,7 @@ type CompareResult struct {
 // offers the flag --from-start, which discards all progress.
 func Compare(oldPlan Fingerprint, progress Progress, newPlan Fingerprint) CompareResult {
 	d := newPlanDiff(oldPlan, progress, newPlan)
-	result := CompareResult{Basis: newPlan}
+	result := CompareResult{PlanFingerprint: newPlan}
 	for _, name := range slices.Sorted(maps.Keys(oldPlan.Roles)) {
 		result.Refusal = cmp.Or(result.Refusal, d.checkStateLoss(name))
 	}
@@ -67,11 +67,11 @@ func Compare(oldPlan Fingerprint, progress Progress, newPlan Fingerprint) Compar
 	if name := d.changedLockFile(); name != "" {
 		result.Notes = append(result.Notes, fmt.Sprintf("the project's %s has changed, which applies only to new calls: stored results and responses stay", name))
 	}
-	result.Basis.Roles = d.rolesToStore()
+	result.PlanFingerprint.Roles = d.rolesToStore()
 	// A later edit may restore a tap that this one removes, or point a sink back at a file that it no longer writes. So
 	// store the removed taps, as Retired, and those files, as LeftFiles.
-	result.Basis.Retired = d.removedTaps()
-	result.Basis.LeftFiles = d.abandonedFiles()
+	result.PlanFingerprint.Retired = d.removedTaps()
+	result.PlanFingerprint.LeftFiles = d.abandonedFiles()
 	return result
 }
 

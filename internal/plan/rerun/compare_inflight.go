@@ -72,13 +72,13 @@ func (d *planDiff) checkRecordIDs(dest string) string {
 // returns r with a warning added. framingOf returns the framing that a role will use. oldPlan is zero if no fingerprint
 // was stored.
 func (r CompareResult) checkFraming(oldPlan Fingerprint, framingOf func(role string) string) CompareResult {
-	// Basis is the fingerprint of the new plan. LinesFor is the reason why a role should emit single lines, if any.
-	for _, name := range slices.Sorted(maps.Keys(r.Basis.Roles)) {
-		reason := r.Basis.Roles[name].LinesFor
+	// PlanFingerprint is the fingerprint of the new plan. LinesFor is the reason why a role should emit single lines, if any.
+	for _, name := range slices.Sorted(maps.Keys(r.PlanFingerprint.Roles)) {
+		reason := r.PlanFingerprint.Roles[name].LinesFor
 		if reason == "" || framingOf(name) != plan.Blocks {
 			continue
 		}
-		text := fmt.Sprintf("role %s was started with blocks, but %s, so each block arrives branch by branch", r.Basis.declaredName(name), reason)
+		text := fmt.Sprintf("role %s was started with blocks, but %s, so each block arrives branch by branch", r.PlanFingerprint.declaredName(name), reason)
 		if oldRole, known := oldPlan.Roles[name]; known && oldRole.LinesFor == "" {
 			return CompareResult{Refusal: orStartOver(text + ": undo the edit")}
 		}

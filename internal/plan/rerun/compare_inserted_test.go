@@ -65,7 +65,7 @@ roles:
 		old := fingerprintOf(t, "/p/p.yaml", text, local)
 		if c.afterInserted {
 			text = applyEdits(t, text, keep...)
-			old = compare(old, halted(old), text, local).Basis
+			old = compare(old, halted(old), text, local).PlanFingerprint
 		}
 		result, got := compare(old, c.progress(old), applyEdits(t, text, c.edit...), c.mode), "plain"
 		switch {
@@ -73,7 +73,7 @@ roles:
 			got = "rejected"
 		case result.Refusal != "":
 			got = result.Refusal
-		case result.Basis.Roles["keep"].Inserted:
+		case result.PlanFingerprint.Roles["keep"].Inserted:
 			got = "labeled"
 		}
 		if got != c.want {

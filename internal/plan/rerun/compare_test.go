@@ -327,7 +327,7 @@ func TestCompareRemembersRemovedTaps(t *testing.T) {
 		if v.Refusal != "" {
 			t.Fatal(v.Refusal)
 		}
-		stored = v.Basis
+		stored = v.PlanFingerprint
 	}
 	const want = "role more lost its position when it was removed, so its input would be read again, and role out would have those lines twice: " +
 		"keep role more from that input"
@@ -341,7 +341,7 @@ func TestCompareRemembersLateDedupe(t *testing.T) {
 	runMode := plan.RunMode{Place: plan.SingleNode, DataDir: true}
 	deduping := applyEdits(t, copyPipeline, "-> out", "-> once -> out", "roles:", "roles:\n  once: {dedupe: {key: .id}}")
 	first := fingerprintOf(t, "p.yaml", copyPipeline, runMode)
-	stored := Compare(first, finished.progress(first), fingerprintOf(t, "p.yaml", deduping, runMode)).Basis
+	stored := Compare(first, finished.progress(first), fingerprintOf(t, "p.yaml", deduping, runMode)).PlanFingerprint
 	renamed := fingerprintOf(t, "p.yaml", applyEdits(t, deduping, "in -> ", "logs -> ", "  in: ", "  logs: "), runMode)
 	if v := Compare(stored, finished.progress(stored), renamed); !strings.Contains(v.Refusal, "role out would have those lines twice") {
 		t.Errorf("got the refusal %q, want one of role out", v.Refusal)
@@ -352,9 +352,9 @@ func TestCompareRemembersLateDedupe(t *testing.T) {
 func TestCompareRemembersFiles(t *testing.T) {
 	runMode := plan.RunMode{Place: plan.SingleNode, DataDir: true}
 	first := fingerprintOf(t, "p.yaml", copyPipeline, runMode)
-	stored := Compare(first, finished.progress(first), fingerprintOf(t, "p.yaml", applyEdits(t, copyPipeline, "out.jsonl", "other.jsonl"), runMode)).Basis
-	if v := Compare(stored, finished.progress(stored), first); v.Refusal != "" || len(v.Basis.LeftFiles) != 1 {
-		t.Errorf("back at the first file, got the refusal %q and the left files %v, want none and one", v.Refusal, v.Basis.LeftFiles)
+	stored := Compare(first, finished.progress(first), fingerprintOf(t, "p.yaml", applyEdits(t, copyPipeline, "out.jsonl", "other.jsonl"), runMode)).PlanFingerprint
+	if v := Compare(stored, finished.progress(stored), first); v.Refusal != "" || len(v.PlanFingerprint.LeftFiles) != 1 {
+		t.Errorf("back at the first file, got the refusal %q and the left files %v, want none and one", v.Refusal, v.PlanFingerprint.LeftFiles)
 	}
 	renamed := fingerprintOf(t, "p.yaml", applyEdits(t, copyPipeline, "> out", "> end", "  out:", "  end:"), runMode)
 	if v := Compare(stored, finished.progress(stored), renamed); !strings.HasPrefix(v.Refusal, "role end has replaced role out") {
@@ -385,7 +385,7 @@ func TestCheckLocalFileRejectsUnappliedEdits(t *testing.T) {
 		return plan.New(f, plan.RunMode{DataDir: true})
 	}
 	logged := planOf(postgresPipeline).Pipeline()
-	logged.Basis = FingerprintOf(planOf(postgresPipeline)).Encode()
+	logged.PlanFingerprint = FingerprintOf(planOf(postgresPipeline)).Encode()
 	for _, c := range []struct{ role, old, new, want string }{
 		{"in", "ann:one", "ann:two", ""},
 		{"in", "[id]", "[at]", "role in has a different tap.postgres.cursor"},
@@ -429,7 +429,7 @@ func TestCheckFramingReportsBrokenOrder(t *testing.T) {
 		if tc.oldFile != "" {
 			oldPlan = fingerprintOf(t, "p.yaml", tc.oldFile, plan.RunMode{})
 		}
-		v := CompareResult{Basis: fingerprintOf(t, "p.yaml", tc.newFile, plan.RunMode{})}.checkFraming(oldPlan, func(string) string { return tc.framing })
+		v := CompareResult{PlanFingerprint: fingerprintOf(t, "p.yaml", tc.newFile, plan.RunMode{})}.checkFraming(oldPlan, func(string) string { return tc.framing })
 		got := ""
 		switch {
 		case v.Refusal != "":

@@ -8,7 +8,7 @@
 //     what has happened to the input, the tables and the stored responses.
 //  3. Decide returns a Verdict: continue, start over or reject. Compare has its rules for edits of the file, and the
 //     files named decide_* have those for the other facts. In an update, Decide itself chooses whether to start over.
-//  4. The caller acts on the verdict, and stores Verdict.Basis for the next decision.
+//  4. The caller acts on the verdict, and stores Verdict.PlanFingerprint for the next decision.
 //
 // No verdict lets a run silently lose a line, count one twice, or delete output that cannot be made again. It either
 // rejects the run and names a remedy, or states the consequence before anything has changed.
@@ -99,8 +99,8 @@ type Verdict struct {
 	Notes []string
 	// Warnings has those that even a quiet run must show. Only an update has any.
 	Warnings []string
-	// Basis is the fingerprint to store. The next edit is compared with it.
-	Basis Fingerprint
+	// PlanFingerprint is the fingerprint to store. The next edit is compared with it.
+	PlanFingerprint Fingerprint
 	// DuplicateRisk explains why a run that continues has stored lines twice if its input ends, or is "".
 	DuplicateRisk string
 	// KeepOutput lists the sinks whose files StartOver must rename, because it may be unable to write them again. If there
@@ -181,14 +181,14 @@ func Decide(f Facts) Verdict {
 // compare applies Compare, unless no fingerprint is stored.
 func (f Facts) compare() CompareResult {
 	if f.Old.Roles == nil {
-		return CompareResult{Basis: f.New}
+		return CompareResult{PlanFingerprint: f.New}
 	}
 	return Compare(f.withoutTriedCursors(), f.Progress, f.New)
 }
 
 func (f Facts) decideResume() Verdict {
 	edits := f.compare().checkFraming(f.Old, func(role string) string { return cmp.Or(f.Framings[role], f.New.Roles[role].Records) })
-	v := Verdict{Refusal: edits.Refusal, Notes: edits.Notes, Basis: edits.Basis, Replaced: f.replacedBeforeUpsert()}
+	v := Verdict{Refusal: edits.Refusal, Notes: edits.Notes, PlanFingerprint: edits.PlanFingerprint, Replaced: f.replacedBeforeUpsert()}
 	if f.Directory != nil {
 		_, harms := f.harmByTap()
 		f.Directory.applyRules(&v, edits.BeginFiles, harms)

@@ -33,7 +33,7 @@ func (f Facts) decideStartOver() Verdict {
 		return Verdict{Action: Reject, Refusal: JoinCaveats(f.StartOverCaveats())}
 	}
 	return Verdict{
-		Action: StartOver, Notes: append(effects.losses, f.Responses.Notes()...), Basis: f.New, KeepOutput: effects.keepOutput,
+		Action: StartOver, Notes: append(effects.losses, f.Responses.Notes()...), PlanFingerprint: f.New, KeepOutput: effects.keepOutput,
 		Flush: effects.flush, MustFlush: len(effects.windows) > 0 && !f.AllowPartial, LettersKeptMS: f.Old.LettersKeptMS,
 		Replaced: f.replacedBeforeUpsert(), LacksInput: f.lostInput() != "", Provenance: f.Results.freshProvenance(),
 	}

@@ -156,7 +156,7 @@ func TestKeepResults(t *testing.T) {
 	plainRun := func(f *Facts) {
 		v := Decide(*f)
 		v.Provenance.EndRun(v.Findings, []string{"in"}, true)
-		f.Old, f.Results.Recorded = v.Basis, new(storedAndLoaded(t, v.Provenance))
+		f.Old, f.Results.Recorded = v.PlanFingerprint, new(storedAndLoaded(t, v.Provenance))
 	}
 	replaceInput := func(f *Facts) {
 		f.Results.Inputs["in"] = connector.InputChanges{IsComplete: true, Revised: []string{"a"}}
@@ -193,7 +193,7 @@ func TestKeepResults(t *testing.T) {
 		if v.Action != c.action || !strings.HasSuffix(v.Summary+v.Refusal, c.message) {
 			t.Errorf("%s: got action %d and %q, want %d and %q", c.name, v.Action, v.Summary+v.Refusal, c.action, c.message)
 		}
-		f.Old, f.Results.Recorded, f.Results.EditedInRun, f.KeepResults = v.Basis, new(storedAndLoaded(t, v.Provenance)), nil, nil
+		f.Old, f.Results.Recorded, f.Results.EditedInRun, f.KeepResults = v.PlanFingerprint, new(storedAndLoaded(t, v.Provenance)), nil, nil
 		if next := Decide(f); v.Action == Continue && next.Summary != idleSummary {
 			t.Errorf("%s: the next update got %q", c.name, next.Summary+next.Refusal)
 		}

@@ -23,7 +23,7 @@ import (
 )
 
 // A Fingerprint records everything that the positions, the state and the output of a pipeline depend on. Data
-// directories and the cluster's Raft log (topology.Pipeline.Basis) store it, so its JSON form may only gain fields. It
+// directories and the cluster's Raft log (topology.Pipeline.PlanFingerprint) store it, so its JSON form may only gain fields. It
 // contains digests instead of configuration values, because those may be secret.
 type Fingerprint struct {
 	Pipeline string                `json:"pipeline"`
@@ -392,7 +392,7 @@ func shortDigest(texts ...string) string {
 	return fmt.Sprintf("%x", sum[:6])
 }
 
-// Encode returns the fingerprint in the form of topology.Pipeline.Basis, or "" if it exceeds that field's size limit.
+// Encode returns the fingerprint in the form of topology.Pipeline.PlanFingerprint, or "" if it exceeds that field's size limit.
 func (f Fingerprint) Encode() string {
 	text, _ := json.Marshal(f) // cannot fail for these field types
 	if len(text) > topology.BasisBytesMax {
@@ -407,7 +407,7 @@ func ParseFingerprint(text string) (f Fingerprint, ok bool) {
 	return f, err == nil && len(f.Roles) > 0
 }
 
-// EncodedFingerprint returns the value of topology.Pipeline.Basis for a file that runs on long-running nodes.
+// EncodedFingerprint returns the value of topology.Pipeline.PlanFingerprint for a file that runs on long-running nodes.
 func EncodedFingerprint(f *pipefile.File) string {
 	return FingerprintOf(plan.New(f, plan.RunMode{})).Encode()
 }

@@ -67,19 +67,19 @@ func (d *Dir) storedObstacle(prev resumeState) string {
 	state, name := d.newestClusterState(), d.plan.Pipeline().Name
 	logged, _ := state.Pipeline(name)
 	switch {
-	case prev.Basis == nil:
+	case prev.PlanFingerprint == nil:
 		return "the last run has not recorded its pipeline"
 	case prev.Flow != "" || len(prev.Ways) > 0:
 		return "the last run has left records in flight"
 	case logged.Failed != nil && prev.Stored: // The log of a failed pipeline may lack the last checkpoints.
 		return "the last run has failed"
-	case prev.Basis.Pipeline != name || len(state.Pipelines) > 1 || len(glob.FindIn(filepath.Dir(d.positionsPath(callerdir.NodeName)), "*.json")) > 1:
+	case prev.PlanFingerprint.Pipeline != name || len(state.Pipelines) > 1 || len(glob.FindIn(filepath.Dir(d.positionsPath(callerdir.NodeName)), "*.json")) > 1:
 		return "the directory also holds another pipeline"
 	case len(glob.FindIn(d.Path, "*/uploads/*")) > 0:
 		return "a node holds the list of the objects that a sink has uploaded"
 	}
-	for _, role := range slices.Sorted(maps.Keys(prev.Basis.Roles)) {
-		switch kind := prev.Basis.Roles[role].Kind; {
+	for _, role := range slices.Sorted(maps.Keys(prev.PlanFingerprint.Roles)) {
+		switch kind := prev.PlanFingerprint.Roles[role].Kind; {
 		case kind.HasState():
 			return "role " + d.plan.File().DeclaredName(role) + " has state"
 		case (kind == plan.KindTap || kind == plan.KindSink) && slices.Contains(d.NodeIDs(), role+"-2"):

@@ -17,11 +17,11 @@ func ChooseDefaults(path string, f *pipefile.File, request rerun.Request, notify
 	}
 	d := &Dir{Path: path, plan: plan.New(f, plan.RunMode{})}
 	prev, err := d.loadResumeState()
-	isUnused := prev.Basis == nil && len(prev.Used) == 0
+	isUnused := prev.PlanFingerprint == nil && len(prev.Used) == 0
 	if err != nil || isUnused || d.ResetPending() { // Decide reports the error, unless the run starts over.
 		return f, nil
 	}
-	verdict := rerun.DecideDefaults(f, request, *cmp.Or(prev.Basis, new(rerun.Fingerprint)), prev.roleProgress(), prev.Open)
+	verdict := rerun.DecideDefaults(f, request, *cmp.Or(prev.PlanFingerprint, new(rerun.Fingerprint)), prev.roleProgress(), prev.Open)
 	if verdict.Refusal != "" {
 		return nil, exitcode.Errorf(exitcode.Config, "cannot resume from data directory %q: %s", path, verdict.Refusal)
 	}

@@ -61,7 +61,7 @@ func (d *Dir) beginImportLists() error {
 	f, dir, next := d.plan.File(), cachestore.DirPath(d.Path), make(map[string]cachestore.RoleImports)
 	for _, role := range d.functionRoles() {
 		old, isListed := previous[role]
-		now, function := f.ModuleDigests(old.Modules), d.current.Basis.Roles[role].Keys["function"]
+		now, function := f.ModuleDigests(old.Modules), d.current.PlanFingerprint.Roles[role].Keys["function"]
 		isEdited := len(editedModules(old.Modules, now)) > 0
 		// The journal's keys cover only the role's script. Calls with side effects are not repeated after any edit.
 		if (isEdited || len(old.Changed) > 0) && !f.Roles[role].NonIdempotent() {

@@ -28,7 +28,7 @@ import (
 // resultFacts compares the results in the directory with the present. prev is the state that the last run left, and paths are
 // the local input files. For --from-start, it only takes the present versions.
 func (d *Dir) resultFacts(facts rerun.Facts, prev resumeState, paths []string) (*rerun.ResultFacts, error) {
-	r := &rerun.ResultFacts{Plan: d.plan, Versions: rerun.VersionsOf(d.plan), Paths: paths, IsFirstRun: len(prev.Used) == 0 && prev.Basis == nil}
+	r := &rerun.ResultFacts{Plan: d.plan, Versions: rerun.VersionsOf(d.plan), Paths: paths, IsFirstRun: len(prev.Used) == 0 && prev.PlanFingerprint == nil}
 	d.versions = r.Versions
 	if r.IsFirstRun || facts.FromStart || facts.Update { // Any other run keeps the recorded versions, and so hides nothing.
 		d.addInputSchemas(facts, r.Versions)

@@ -85,8 +85,8 @@ func (d *Dir) followMove(r *Rebuild) {
 
 // publishedProgress is the progress of the last run before a Rebuild.
 type publishedProgress struct {
-	Basis  rerun.Fingerprint `json:"basis"`
-	Claims []state.Claim     `json:"claims"`
+	PlanFingerprint rerun.Fingerprint `json:"basis"`
+	Claims          []state.Claim     `json:"claims"`
 }
 
 // OutputName returns how a Rebuild names the output of a file sink.
@@ -119,7 +119,7 @@ func (d *Dir) SavePublishedProgress() error {
 		return nil
 	}
 	prev, _ := d.loadResumeState() // Without it, the verdict has already found the input unverified.
-	basis := *cmp.Or(prev.Basis, new(rerun.Fingerprint))
+	basis := *cmp.Or(prev.PlanFingerprint, new(rerun.Fingerprint))
 	stored, _, _ := d.loadProgress(cmp.Or(basis.Pipeline, d.plan.File().Pipeline.Name))
 	basis.Pipeline = stored.Pipeline
 	dir := filepath.Join(d.Path, publishedDir)
@@ -149,8 +149,8 @@ func (d *Dir) InspectPublishedInput() (map[string]connector.Inspection, error) {
 		return nil, reasoncode.Wrap(reasoncode.NeedsFromStart, exitcode.Errorf(exitcode.Disk,
 			"--data-dir: cannot tell from which input the output was made (%w): start over with --from-start", err))
 	}
-	facts := rerun.Facts{Request: rerun.Request{Update: true}, Old: progress.Basis, New: rerun.FingerprintOf(d.plan)}
-	stored := assemble.StoredProgress{Pipeline: progress.Basis.Pipeline, Claims: progress.Claims, NodeDirs: glob.FindIn(dir, "*")}
+	facts := rerun.Facts{Request: rerun.Request{Update: true}, Old: progress.PlanFingerprint, New: rerun.FingerprintOf(d.plan)}
+	stored := assemble.StoredProgress{Pipeline: progress.PlanFingerprint.Pipeline, Claims: progress.Claims, NodeDirs: glob.FindIn(dir, "*")}
 	inspections := make(map[string]connector.Inspection)
 	for _, name := range d.plan.Roles() {
 		if kinds.TapUpdate(d.plan.File().Roles[name].Tap) == connector.InputCompared {

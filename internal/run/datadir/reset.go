@@ -64,8 +64,8 @@ func (d *Dir) ResetPending() bool {
 
 // PreviousPipelineName returns the name that the pipeline had in the last run, or "" if that is unknown.
 func (d *Dir) PreviousPipelineName() string {
-	if prev, err := d.loadResumeState(); err == nil && prev.Basis != nil {
-		return prev.Basis.Pipeline // Basis is the stored summary of that run's plan.
+	if prev, err := d.loadResumeState(); err == nil && prev.PlanFingerprint != nil {
+		return prev.PlanFingerprint.Pipeline // PlanFingerprint is the stored summary of that run's plan.
 	}
 	return ""
 }

@@ -3,7 +3,7 @@ package datadir
 // This file loads and interprets the resumeState that the last run has left in the data directory.
 // Its field names are part of the stored format:
 //
-//   - Basis is the fingerprint of the run's plan, or nil if an older release stored none.
+//   - PlanFingerprint is the fingerprint of the run's plan, or nil if an older release stored none.
 //   - Used lists the roles that may have processed a line.
 //   - Emitted lists the roles that have emitted a result over all their input.
 //   - Open is set if the run did not finish.
@@ -59,7 +59,7 @@ func PreviewResume(path string, f *pipefile.File, machine plan.Machine, request 
 // IsResuming reports whether an earlier run of the same pipeline has used the directory. Call it after BeginRun.
 func (d *Dir) IsResuming() bool {
 	// d.Again is set if the directory is being used again, by this or any other pipeline.
-	return d.Again && (d.previous.Basis == nil || d.previous.Basis.Pipeline == d.current.Basis.Pipeline)
+	return d.Again && (d.previous.PlanFingerprint == nil || d.previous.PlanFingerprint.Pipeline == d.current.PlanFingerprint.Pipeline)
 }
 
 // loadResumeState reads the state that the last run left. It returns the zero state for a new directory.
@@ -75,7 +75,7 @@ func (d *Dir) loadResumeState() (prev resumeState, err error) {
 		return prev, exitcode.Errorf(exitcode.Disk, "--data-dir: read %s: %w", d.resumeStatePath(), err)
 	}
 	// An older release has run here and did not record how far each role got, so assume that all roles were used.
-	if prev.Basis == nil && len(d.NodeIDs()) > 0 {
+	if prev.PlanFingerprint == nil && len(d.NodeIDs()) > 0 {
 		prev.Used = d.plan.Roles()
 		if !prev.Open { // The run finished, so every role has also emitted its result.
 			prev.Emitted = prev.Used
@@ -100,7 +100,7 @@ func (s resumeState) roleProgress() rerun.Progress {
 func (s resumeState) retainedRoles(newPlan rerun.Fingerprint, roles []string) []string {
 	return slices.DeleteFunc(slices.Clone(roles), func(name string) bool {
 		_, exists := newPlan.Roles[name]
-		return !exists || s.Basis != nil && s.Basis.Pipeline != newPlan.Pipeline
+		return !exists || s.PlanFingerprint != nil && s.PlanFingerprint.Pipeline != newPlan.Pipeline
 	})
 }
 

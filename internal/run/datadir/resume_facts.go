@@ -88,7 +88,7 @@ func (d *Dir) Decide(request rerun.Request, responses rerun.StoredResponses, rep
 	if err != nil {
 		return rerun.Verdict{}, err
 	}
-	facts := rerun.Facts{Request: request, Old: *cmp.Or(prev.Basis, new(rerun.Fingerprint)), Progress: prev.roleProgress(), Responses: responses}
+	facts := rerun.Facts{Request: request, Old: *cmp.Or(prev.PlanFingerprint, new(rerun.Fingerprint)), Progress: prev.roleProgress(), Responses: responses}
 	facts.Published = published
 	p := d.plan
 	if !request.FromStart {
@@ -126,7 +126,7 @@ func (d *Dir) Decide(request rerun.Request, responses rerun.StoredResponses, rep
 	}
 	if request.Update && verdict.Action == rerun.StartOver {
 		facts.New = rerun.FingerprintOf(d.plan) // without the framing of the earlier runs
-		verdict.Basis, err = facts.New, d.addListedModules(facts)
+		verdict.PlanFingerprint, err = facts.New, d.addListedModules(facts)
 		if missing, isMissing := errors.AsType[*assemble.NoInputError](assemble.CheckInputsExist(d.plan, needsNoInput)); isMissing {
 			return rerun.Verdict{Action: rerun.Reject, Refusal: fmt.Sprintf("it would start over, but role %s has no input (%v): "+
 				"update again once it has some", missing.Role, missing.Err)}, nil
@@ -147,7 +147,7 @@ func (d *Dir) Decide(request rerun.Request, responses rerun.StoredResponses, rep
 // StartOverCaveats returns what a user must know before using --from-start in this directory. The nodes must have stopped.
 func (d *Dir) StartOverCaveats(responses rerun.StoredResponses) []string {
 	state, _ := d.loadResumeState() // --from-start works without it.
-	facts := rerun.Facts{Old: *cmp.Or(state.Basis, new(rerun.Fingerprint)), New: rerun.FingerprintOf(d.plan), Progress: state.roleProgress(), Responses: responses}
+	facts := rerun.Facts{Old: *cmp.Or(state.PlanFingerprint, new(rerun.Fingerprint)), New: rerun.FingerprintOf(d.plan), Progress: state.roleProgress(), Responses: responses}
 	facts.Inspections, _ = d.inspectRoles(facts, state, false)
 	return facts.StartOverCaveats()
 }
@@ -159,7 +159,7 @@ func (d *Dir) directoryFacts(p *plan.Plan, prev, cur resumeState) *rerun.Directo
 	_, facts.ColumnsObstacle = prev.nextColumns(p)
 	facts.ChangedFile, facts.AddedFile = prev.changedFile(p, cur)
 	facts.HasSameFiles = prev.Files != nil && facts.ChangedFile == ""
-	if prev.Basis == nil { // A hash is empty if there was nothing to protect.
+	if prev.PlanFingerprint == nil { // A hash is empty if there was nothing to protect.
 		facts.LegacyTotalsChanged = prev.Sums != "" && prev.Sums != cur.Sums
 		facts.LegacyIDsChanged = prev.Flow != "" && prev.Flow != cur.Flow
 		for role, hash := range prev.Ways {

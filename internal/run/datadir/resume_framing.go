@@ -16,10 +16,10 @@ func (d *Dir) Plan() *plan.Plan { return d.plan }
 // nextColumns applies plan.Plan.ChooseColumns to a run of p that follows s.
 func (s resumeState) nextColumns(p *plan.Plan) (_ *fieldprune.StoredColumns, obstacle string) {
 	var stored *fieldprune.StoredColumns
-	if s.Basis != nil {
-		stored = s.Basis.Columns
+	if s.PlanFingerprint != nil {
+		stored = s.PlanFingerprint.Columns
 	}
-	return p.ChooseColumns(stored, s.Basis != nil || len(s.Used) > 0, s.Flow != "" || len(s.Ways) > 0)
+	return p.ChooseColumns(stored, s.PlanFingerprint != nil || len(s.Used) > 0, s.Flow != "" || len(s.Ways) > 0)
 }
 
 // planWithPreviousFraming returns d's plan, adjusted to the framing of the previous run if that run did not finish.
@@ -30,9 +30,9 @@ func (d *Dir) planWithPreviousFraming(prev resumeState) *plan.Plan {
 		return d.plan
 	}
 	framing := make(map[string]string)
-	// Basis is a stored summary of the previous run's plan. For each role, its field Records names the framing.
-	if prev.Basis != nil {
-		for name, r := range prev.Basis.Roles {
+	// PlanFingerprint is a stored summary of the previous run's plan. For each role, its field Records names the framing.
+	if prev.PlanFingerprint != nil {
+		for name, r := range prev.PlanFingerprint.Roles {
 			framing[name] = r.Records
 		}
 	} else {

@@ -40,14 +40,14 @@ func (d *Dir) EndRunAtLimit(st api.Status) error {
 	if !d.HasRecordsInFlight() {
 		// Nothing is in flight, so drop what protects such records: Flow, Ways and the fingerprints of the input files.
 		//
-		// The next run still has to check the pipeline file for other edits. For that it needs Basis, a fingerprint of the
+		// The next run still has to check the pipeline file for other edits. For that it needs PlanFingerprint, a fingerprint of the
 		// plan, and Sums, a hash of the aggregates' settings. It also needs Emitted, the roles that have emitted their final
 		// result, and Folder, the directory of the pipeline file.
 		//
 		// The run has stopped at its limit, so set Open, which marks it as unfinished. Stored says that sinks hold its records.
-		next = resumeState{Basis: next.Basis, Emitted: next.Emitted, Folder: next.Folder, Sums: next.Sums, Open: true, Stored: true}
+		next = resumeState{PlanFingerprint: next.PlanFingerprint, Emitted: next.Emitted, Folder: next.Folder, Sums: next.Sums, Open: true, Stored: true}
 	}
 	// Record which roles have processed lines: those of this run, and those of earlier runs that are still in the pipeline.
-	next.Used = usedRoles(d.plan, d.previous.retainedRoles(*next.Basis, d.previous.Used), st)
+	next.Used = usedRoles(d.plan, d.previous.retainedRoles(*next.PlanFingerprint, d.previous.Used), st)
 	return d.saveResumeState(next)
 }

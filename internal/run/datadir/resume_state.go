@@ -33,9 +33,9 @@ import (
 //
 // The state of step 2 is on disk before any node starts, so it also covers a run that is killed.
 type resumeState struct {
-	// Basis is the fingerprint of the run's plan, with which the next run compares its own. It is never left over from an
+	// PlanFingerprint is the fingerprint of the run's plan, with which the next run compares its own. It is never left over from an
 	// older run, because a release before 0.5.0, which does not know the field, drops it when it rewrites the file.
-	Basis *rerun.Fingerprint `json:"basis,omitempty"`
+	PlanFingerprint *rerun.Fingerprint `json:"basis,omitempty"`
 	// Provenance records what has made the results. A release before 0.10.0 drops it likewise.
 	Provenance *rerun.Provenance `json:"provenance,omitempty"`
 	// Used lists the roles that may have processed a line. Emitted lists those that have emitted their result for the entire
@@ -45,7 +45,7 @@ type resumeState struct {
 	// Folder is the directory that holds the pipeline file, as opposed to the data directory.
 	Folder string `json:"folder,omitempty"`
 
-	// Flow, Sums and Ways are three hashes of the plan. Releases before 0.5.0 compare them, instead of Basis, to detect an
+	// Flow, Sums and Ways are three hashes of the plan. Releases before 0.5.0 compare them, instead of PlanFingerprint, to detect an
 	// unsafe edit.
 	//
 	// Flow is a hash of everything that record IDs depend on, or "" if no record is in flight.
@@ -83,7 +83,7 @@ type fileFingerprint struct {
 	WrittenNS int64 `json:"written_ns"`
 }
 
-// initialResumeState returns the state that a run of p leaves if it is killed, except for Basis.
+// initialResumeState returns the state that a run of p leaves if it is killed, except for PlanFingerprint.
 func initialResumeState(p *plan.Plan) resumeState {
 	s := resumeState{Used: p.Roles(), Folder: p.File().Dir, Open: true, Stored: true}
 	s.Flow, s.Sums, s.Ways = rerun.ResumeHashes(p)
@@ -208,15 +208,15 @@ func (d *Dir) BeginRun(verdict rerun.Verdict) error {
 	}
 	// If the previous run is unfinished, keep splitting the input into the same records, so that their IDs stay the same.
 	d.plan = d.planWithPreviousFraming(prev)
-	verdict.Basis.Columns, _ = prev.nextColumns(d.plan) // Decide has reported any obstacle.
-	d.plan = d.plan.WithColumns(verdict.Basis.Columns)
+	verdict.PlanFingerprint.Columns, _ = prev.nextColumns(d.plan) // Decide has reported any obstacle.
+	d.plan = d.plan.WithColumns(verdict.PlanFingerprint.Columns)
 	cur := d.current
 	if verdict.Action != rerun.Continue || !cur.Open { // Otherwise Decide has just listed the same files.
 		cur = initialResumeState(d.plan)
 	}
-	cur.Basis, cur.AuditFailed, cur.CloseFailed = &verdict.Basis, prev.AuditFailed, prev.CloseFailed
+	cur.PlanFingerprint, cur.AuditFailed, cur.CloseFailed = &verdict.PlanFingerprint, prev.AuditFailed, prev.CloseFailed
 	// Keep only the roles that still exist in the new plan.
-	cur.Emitted = prev.retainedRoles(verdict.Basis, prev.Emitted)
+	cur.Emitted = prev.retainedRoles(verdict.PlanFingerprint, prev.Emitted)
 	d.previous, d.current, d.duplicateRisk = prev, cur, verdict.DuplicateRisk
 	d.provenance, d.findings = &verdict.Provenance, verdict.Findings
 	d.provenance.JournalDigests = nil // A sink may rewrite its journal as soon as it opens.
@@ -255,7 +255,7 @@ func (d *Dir) EndRun(outcome RunOutcome, err error) error {
 	next, used := d.current, d.current.Used
 	// usedByStatus lists the roles that have processed a line according to the last status. Only some of the cases below
 	// take it, because in the others that status may be out of date.
-	usedByStatus := usedRoles(d.plan, d.previous.retainedRoles(*next.Basis, d.previous.Used), outcome.Status)
+	usedByStatus := usedRoles(d.plan, d.previous.retainedRoles(*next.PlanFingerprint, d.previous.Used), outcome.Status)
 	readInput := runmonitor.PipelineOf(outcome.Status, d.plan.Pipeline().Name).RecordsIn > 0
 	_, pipelineFailed := errors.AsType[*node.FailedError](err)
 	exitErr, hasCode := errors.AsType[*exitcode.Error](err)
@@ -280,7 +280,7 @@ func (d *Dir) EndRun(outcome RunOutcome, err error) error {
 		next = next.afterInterrupt(d.previous, d.plan.Pipeline().Name, outcome.Status)
 		next.StoppedCleanly = len(d.previous.Ways) == 0 || d.previous.StoppedCleanly
 	}
-	next.Basis = d.current.Basis
+	next.PlanFingerprint = d.current.PlanFingerprint
 	next.Folder = cmp.Or(next.Folder, d.current.Folder)
 	next.Used, next.Emitted = used, d.current.Emitted
 	if outcome.Complete {

@@ -168,7 +168,7 @@ func sampleTaps(ctx context.Context, f *pipefile.File, roles []node.Role, cfg Co
 		samples = append(samples, s)
 		roles[i].Tap = s
 		// Cut is a function that builds the role anew for another framing. That would bring back the real tap, so remove it.
-		roles[i].Cut = nil
+		roles[i].BuildForFraming = nil
 		g.Go(func() error { // stopped by ctx
 			err := s.readSample(ctx, cfg)
 			if err != nil && ctx.Err() == nil {

@@ -165,14 +165,14 @@ func (s *tapSample) readPartition(ctx context.Context, partition string, dst cha
 	}
 	var history []byte
 	for {
-		// Beyond returns a tap that skips what history covers. Its reader ends with a routine reset if it needs to be reopened
+		// SkipHistory returns a tap that skips what history covers. Its reader ends with a routine reset if it needs to be reopened
 		// with an updated history, as after a log rotation. That is not a failure.
-		pos, err := readGeneration(ctx, rereader.Beyond(history), partition, dst)
+		pos, err := readGeneration(ctx, rereader.SkipHistory(history), partition, dst)
 		if !connector.IsRoutineReset(err) {
 			return err
 		}
 		// Ledger returns the read history, extended by everything before pos.
-		if history, err = rereader.Ledger(ctx, partition, history, pos); err != nil {
+		if history, err = rereader.ReadHistory(ctx, partition, history, pos); err != nil {
 			return err
 		}
 	}

@@ -43,11 +43,11 @@ func (s scriptedTap) Open(context.Context, string, stream.Position) (stream.Read
 	return &s, nil
 }
 
-func (s scriptedTap) Ledger(_ context.Context, _ string, _ []byte, pos stream.Position) ([]byte, error) {
+func (s scriptedTap) ReadHistory(_ context.Context, _ string, _ []byte, pos stream.Position) ([]byte, error) {
 	return pos, nil
 }
 
-func (s scriptedTap) Beyond(history []byte) stream.Tap {
+func (s scriptedTap) SkipHistory(history []byte) stream.Tap {
 	if history != nil {
 		s.next = history[0] + 1
 	}

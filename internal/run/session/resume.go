@@ -46,9 +46,9 @@ func (s *Session) handleFailure(p api.Pipeline, quorum bool) error {
 	case time.Since(s.Began) > ResumeTimeout: // Began is the start time of this run.
 		p.Reason += fmt.Sprintf("; cannot resume from data directory %q: start over with --from-start", s.DataDir)
 		return &node.FailedError{Pipeline: p}
-	// The file cannot be applied yet, so wait for the next status. GoesOn becomes true once applying it would resume the
+	// The file cannot be applied yet, so wait for the next status. Resumes becomes true once applying it would resume the
 	// pipeline instead of restarting it.
-	case !p.GoesOn || !quorum:
+	case !p.Resumes || !quorum:
 		return nil
 	}
 	applied, err := s.applyFile(p)
@@ -164,5 +164,5 @@ func NewRevision(f *pipefile.File) api.Revision {
 // cluster's feature version, which is st.Rules, to be above 0. If the data directory is from an older release, the
 // version is 0 at first, and is raised shortly after the nodes start.
 func SupportsEdgeSettings(st api.Status, f *pipefile.File) bool {
-	return st.Rules > 0 || len(f.Pipeline.Compress) == 0
+	return st.FeatureVersion > 0 || len(f.Pipeline.Compress) == 0
 }

@@ -50,10 +50,10 @@ type RunStats struct {
 	// NextLeader is the node that was elected after --kill-orchestrator had killed the leader.
 	NextLeader string `json:"next_leader,omitempty"`
 
-	Replayed *ReplayStats    `json:"replayed,omitempty"`   // only with --replay-dead
-	Missing  []api.Missing   `json:"missing,omitempty"`    // keys, columns and fields that had no value in most lines, and may be misspelled
-	Sick     []api.SickNode  `json:"sick_nodes,omitempty"` // unhealthy nodes
-	Calls    []api.RoleCalls `json:"calls,omitempty"`      // call counts of the programs and endpoints that are slow or cached
+	Replayed  *ReplayStats    `json:"replayed,omitempty"`   // only with --replay-dead
+	Missing   []api.Missing   `json:"missing,omitempty"`    // keys, columns and fields that had no value in most lines, and may be misspelled
+	Unhealthy []api.SickNode  `json:"sick_nodes,omitempty"` // unhealthy nodes
+	Calls     []api.RoleCalls `json:"calls,omitempty"`      // call counts of the programs and endpoints that are slow or cached
 
 	// NodeCalls counts the calls that each node has made to programs and endpoints. Only --on reports it.
 	NodeCalls map[string]uint64 `json:"node_calls,omitempty"`
@@ -101,7 +101,7 @@ func StatsFromStatus(st api.Status, pipeline string, kill supervisor.LeaderKill)
 	stats.Deduped = p.Deduped
 	stats.FailedLines = p.FailedLines
 	stats.Nondeterministic = p.Nondeterministic
-	stats.Sick = p.Sick
+	stats.Unhealthy = p.Unhealthy
 	stats.Calls, stats.NodeCalls = p.Calls, p.NodeCalls
 	stats.RejectedRequests = p.RejectedRequests
 	for _, role := range slices.Sorted(maps.Keys(p.EditedModules)) {

@@ -22,7 +22,7 @@ import (
 func (s *Session) RunOnCluster(ctx context.Context, cfg run.Config, target run.Cluster) error {
 	var result supervisor.Outcome
 	// target.Sick is the callback for unhealthy nodes. Omit it, because the summary already lists them.
-	target.Sick = nil
+	target.OnUnhealthy = nil
 	target.JoinWait = s.Watchdog.Timeout
 	cfg.Plan, cfg.Node.Socket = s.Plan, s.Socket
 	// Caller is the data directory of the temporary node, in which it stores its tap positions and dead letters.

@@ -34,7 +34,7 @@ const (
 // pipeline's name, or "" for a single run. The store of a single run has only one pipeline, and a later command must find
 // the entries even if it runs the pipeline under another name.
 func (s *Service) scope(pipeline string) string {
-	p, _ := s.cfg.Ledger.State().Pipeline(pipeline) // cfg.Ledger is the Raft log
+	p, _ := s.cfg.ClusterLog.State().Pipeline(pipeline) // cfg.Ledger is the Raft log
 	// OfRun is set if this node was started for a single run, and uses that run's data directory. A node of a cluster recognizes
 	// a single run by its Owner, which is the node of the CLI command that started it.
 	if s.cfg.OfRun || p.Owner != "" {
@@ -53,7 +53,7 @@ func (s *Service) locateRunStore(pipeline string, create bool) storeLocation {
 		// makes this node take the lock.
 		return storeLocation{node: s.dirStore.findOrBecomeOwner(create)}
 	}
-	state := s.cfg.Ledger.State()
+	state := s.cfg.ClusterLog.State()
 	p, _ := state.Pipeline(pipeline)
 	return s.locateDirectory(state, p.Owner)
 }
@@ -73,7 +73,7 @@ func (s *Service) locateJournal(pipeline string, source uint64, create bool) sto
 	if s.scope(pipeline) == "" {
 		return s.locateRunStore(pipeline, create)
 	}
-	state := s.cfg.Ledger.State()
+	state := s.cfg.ClusterLog.State()
 	// Rebuild the cached index whenever the Raft log has advanced.
 	index := s.sourceReaders.Load()
 	if index == nil || index.logIndex != state.Index {

@@ -34,10 +34,10 @@ type Config struct {
 	// OfRun is set if Dir is the data directory of a single run, such as one of weir run. Dir then holds that run's response
 	// cache as well as its output journals, and several nodes on a machine may share it: whichever locks it serves the
 	// others. Otherwise Dir holds only output journals.
-	OfRun  bool
-	NoSync bool                 // skips fsync
-	Ledger shardhost.ClusterLog // the cluster's Raft log and its state; despite the name, not a read history
-	Stores *shardhost.Host      // hosts the replicated shards of this node
+	OfRun      bool
+	NoSync     bool                 // skips fsync
+	ClusterLog shardhost.ClusterLog // the cluster's Raft log and its state; despite the name, not a read history
+	Stores     *shardhost.Host      // hosts the replicated shards of this node
 	// Dial opens a stream to Service.Serve on a node, which may be this one.
 	Dial func(context.Context, topology.NodeID) (net.Conn, error)
 	// Beat monitors a node by exchanging heartbeats with it. It blocks while the node responds. When the node has died, it

@@ -55,7 +55,7 @@ func (c *testCluster) start(id topology.NodeID) *testNode {
 
 func (c *testCluster) startWith(cfg Config) *testNode {
 	cfg.NoSync = true
-	cfg.Ledger = c
+	cfg.ClusterLog = c
 	cfg.Log = slog.New(slog.DiscardHandler)
 	cfg.Beat = func(ctx context.Context, _ topology.NodeID) error {
 		<-ctx.Done()

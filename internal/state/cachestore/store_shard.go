@@ -29,16 +29,16 @@ type shardStore struct {
 
 // cacheShard returns the response cache's shard in a cluster state, or the zero value if there is none.
 func cacheShard(current *state.State) state.Shard {
-	if current.Answers == nil || len(current.Answers.Shards) == 0 {
+	if current.ResponseCache == nil || len(current.ResponseCache.Shards) == 0 {
 		return state.Shard{}
 	}
-	return current.Answers.Shards[0]
+	return current.ResponseCache.Shards[0]
 }
 
 // locate returns the location of the shard's owner. If the shard does not exist yet, it triggers its creation.
 func (sh *shardStore) locate() storeLocation {
-	state := sh.service.cfg.Ledger.State() // Here, Ledger is this node's access to the Raft log, not a read history.
-	if state.Answers == nil {
+	state := sh.service.cfg.ClusterLog.State() // Here, Ledger is this node's access to the Raft log, not a read history.
+	if state.ResponseCache == nil {
 		wait.Notify(sh.creationNeeded)
 	}
 	// The constant storeShard says that the cache is in the shard, and not in a directory.
@@ -49,8 +49,8 @@ func (sh *shardStore) locate() storeLocation {
 // creationNeeded again.
 func (sh *shardStore) proposeCreation(ctx context.Context) {
 	cfg := &sh.service.cfg
-	if cfg.Ledger.State().Answers == nil {
-		err := cfg.Ledger.Propose(ctx, state.KeepAnswers()) // the log entry that creates the cache's shard
+	if cfg.ClusterLog.State().ResponseCache == nil {
+		err := cfg.ClusterLog.Propose(ctx, state.KeepAnswers()) // the log entry that creates the cache's shard
 		cfg.Log.Debug("a shard for responses was proposed", "err", err)
 	}
 }
@@ -62,8 +62,8 @@ func (sh *shardStore) currentServer(ctx context.Context) (*storeServer, error) {
 	ctx, cancel := context.WithTimeout(ctx, ownershipTimeout)
 	defer cancel()
 	var assigned state.Shard
-	err := wait.Until(ctx, s.cfg.Ledger.Changed, func() bool {
-		assigned = cacheShard(s.cfg.Ledger.State())
+	err := wait.Until(ctx, s.cfg.ClusterLog.Changed, func() bool {
+		assigned = cacheShard(s.cfg.ClusterLog.State())
 		return assigned.Owner.Node == s.cfg.Self
 	})
 	if err != nil {

@@ -62,9 +62,9 @@ func (r *Role) runProgressPoller(ctx context.Context) {
 // upstreamSourceNodes returns the other nodes that may be reading input for this role. If clients push records into an
 // upstream role with the command `weir put`, that is every node.
 func (r *Role) upstreamSourceNodes() (others []topology.NodeID) {
-	s := r.host.cfg.Ledger.State() // Here, Ledger is the cluster's Raft log.
+	s := r.host.cfg.ClusterLog.State() // Here, Ledger is the cluster's Raft log.
 	p, _ := s.Pipeline(r.cfg.Pipeline.Name)
-	pipeline := p.Whole()                                       // the graph including the roles that are draining
+	pipeline := p.WithDraining()                                // the graph including the roles that are draining
 	upstream := pipeline.Index().Upstream(nil, r.cfg.Role.Name) // nil: the search stops at no role
 	for _, n := range s.Roster {
 		isUpstreamSource := func(role topology.Role) bool {

@@ -40,14 +40,14 @@ type ClusterLog interface {
 
 // Config holds what a Host needs from its node.
 type Config struct {
-	Self   topology.Node
-	Dir    string                                                   // the directory of the stores; if it is "", they are lost when the node stops
-	NoSync bool                                                     // skip fsync; for simulations
-	Ledger ClusterLog                                               // the cluster's Raft log; unrelated to a tap's read history
-	Dial   func(context.Context, topology.NodeID) (net.Conn, error) // opens a stream to Host.Serve on another node
-	Hooks  *stream.Hooks                                            // switches on planted bugs in the simulator
-	Fault  func() error                                             // injects disk errors in tests; see store.Config
-	Log    *slog.Logger
+	Self       topology.Node
+	Dir        string                                                   // the directory of the stores; if it is "", they are lost when the node stops
+	NoSync     bool                                                     // skip fsync; for simulations
+	ClusterLog ClusterLog                                               // the cluster's Raft log; unrelated to a tap's read history
+	Dial       func(context.Context, topology.NodeID) (net.Conn, error) // opens a stream to Host.Serve on another node
+	Hooks      *stream.Hooks                                            // switches on planted bugs in the simulator
+	Fault      func() error                                             // injects disk errors in tests; see store.Config
+	Log        *slog.Logger
 
 	// AskFlow queries the progress of a pipeline's records on this node and on the given other nodes. It omits nodes
 	// that do not respond within wait. It may be nil.
@@ -92,10 +92,10 @@ func (h *Host) Run(ctx context.Context) error {
 		h.recordDiskError(h.openDB())
 	}
 	h.dbMu.Unlock()
-	_ = wait.Until(ctx, h.cfg.Ledger.Changed, func() bool { // Cancellation is the normal way to stop.
+	_ = wait.Until(ctx, h.cfg.ClusterLog.Changed, func() bool { // Cancellation is the normal way to stop.
 		h.dbMu.Lock()
 		defer h.dbMu.Unlock()
-		h.reconcile(ctx, h.cfg.Ledger.State())
+		h.reconcile(ctx, h.cfg.ClusterLog.State())
 		return false
 	})
 	for name := range h.snapshotReplicas() {
@@ -157,9 +157,9 @@ func (h *Host) setDiskStatus(status store.DiskStatus) {
 }
 
 // storeName returns the name of a shard's store, which is the same on all nodes. It includes the index of the log entry
-// that created the shard (Born), so a pipeline that starts over gets new stores.
+// that created the shard (CreatedIndex), so a pipeline that starts over gets new stores.
 func storeName(pipeline string, sh clusterstate.Shard) string {
-	return fmt.Sprintf("%s/%s/%d/%d", pipeline, sh.Role, sh.Number, sh.Born)
+	return fmt.Sprintf("%s/%s/%d/%d", pipeline, sh.Role, sh.Number, sh.CreatedIndex)
 }
 
 // isInGroup reports whether a node is the owner, the backup or the candidate of a shard.

@@ -124,7 +124,7 @@ func (hr *hostedReplica) updateGroup(sh state.Shard) {
 func (hr *hostedReplica) proposeChange(ctx context.Context, c replica.Change) error {
 	sh := hr.shard.Load()
 	// cfg.Ledger is the Raft log. state.Regroup builds the command that changes a replica group.
-	return hr.host.cfg.Ledger.Propose(ctx, state.Regroup(hr.pipeline, sh.Role, state.ShardChange{
+	return hr.host.cfg.ClusterLog.Propose(ctx, state.Regroup(hr.pipeline, sh.Role, state.ShardChange{
 		Kind:    changeKinds[c.Kind],
 		Number:  sh.Number,
 		Epoch:   c.Epoch,

@@ -86,8 +86,8 @@ func (r *Role) ownedShards(p state.Pipeline) []state.Shard {
 // other node has owned one of them in between.
 func (r *Role) Current(p state.Pipeline) bool {
 	return slices.EqualFunc(r.shards, r.ownedShards(p), func(a, b state.Shard) bool {
-		// Born is the log index at which the shard was created, and Term changes with each new owner.
-		return a.Number == b.Number && a.Born == b.Born && a.Term == b.Term
+		// CreatedIndex is the log index at which the shard was created, and Term changes with each new owner.
+		return a.Number == b.Number && a.CreatedIndex == b.CreatedIndex && a.Term == b.Term
 	})
 }
 
@@ -215,7 +215,7 @@ func (r *Role) OnFlush() func() {
 	// it, whose node is then its Owner.
 	durable := r.host.cfg.Dir != "" && r.cfg.Pipeline.Owner == ""
 	// GatherOrder, which means ordered input, marks a stateful step. Whole includes the roles that are draining.
-	if durable && !HasStatefulStepDownstream(r.cfg.Pipeline.Whole(), r.cfg.Role.Name) || r.cfg.Role.Gather != topology.GatherOrder {
+	if durable && !HasStatefulStepDownstream(r.cfg.Pipeline.WithDraining(), r.cfg.Role.Name) || r.cfg.Role.Assembly != topology.GatherOrder {
 		return nil
 	}
 	return func() {
@@ -240,7 +240,7 @@ func HasStatefulStepDownstream(p topology.Pipeline, role string) bool {
 	downstream := p.Index().Downstream(nil, role) // nil: the search stops at no role
 	return slices.ContainsFunc(p.Roles, func(r topology.Role) bool {
 		// The graph has no separate kind for a stateful step. Such a step is a whole-input role with ordered input.
-		return downstream[r.Name] && r.Kind == topology.KindWhole && r.Gather == topology.GatherOrder
+		return downstream[r.Name] && r.Kind == topology.KindWhole && r.Assembly == topology.GatherOrder
 	})
 }
 

@@ -45,7 +45,7 @@ func allBlank(parts []stream.Record) bool {
 
 // Combine merges the parts. The output has the headers of all parts, and the key of the first part that has one.
 // annotation, if not nil, describes the changed fields for an enclosing merge. annotator may be nil.
-func Combine(cfg Config, parts []stream.Record, annotator stream.Noter) (out stream.Out, annotation []byte, err error) {
+func Combine(cfg Config, parts []stream.Record, annotator stream.Annotator) (out stream.Out, annotation []byte, err error) {
 	combine := cfg.joinTexts
 	switch {
 	case cfg.Object:
@@ -100,7 +100,7 @@ func joinAsArray(parts []stream.Record) ([]byte, error) {
 
 // mergeObjects combines the changes that the branches made to a JSON object. annotator supplies the parts' annotations,
 // which record those changes, and may be nil. The returned annotation is for an enclosing merge.
-func (cfg Config) mergeObjects(parts []stream.Record, annotator stream.Noter) (body, annotation []byte, err error) {
+func (cfg Config) mergeObjects(parts []stream.Record, annotator stream.Annotator) (body, annotation []byte, err error) {
 	om, err := newObjectMerge(parts, annotator)
 	if err != nil {
 		return nil, nil, err
@@ -120,7 +120,7 @@ func (cfg Config) mergeObjects(parts []stream.Record, annotator stream.Noter) (b
 
 // AnnotationCapacity returns how many bytes the annotation of an output may have, and whether there is a merge downstream
 // that would receive it. annotator may be nil.
-func AnnotationCapacity(annotator stream.Noter) (bytes int, feedsMerge bool) {
+func AnnotationCapacity(annotator stream.Annotator) (bytes int, feedsMerge bool) {
 	if annotator == nil {
 		return 0, false
 	}

@@ -67,7 +67,7 @@ func TestMergeHeaders(t *testing.T) {
 
 // fakeFork implements forkInfo for a fork that sent a block. Each role is one branch.
 type fakeFork struct {
-	stream.Noter
+	stream.Annotator
 	lines, nonBlank int
 }
 

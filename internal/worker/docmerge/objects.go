@@ -55,7 +55,7 @@ type objectMerge struct {
 // newObjectMerge parses the parts, and their annotations if annotator is not nil. Package stream calls annotations notes.
 // If no part has an annotation, no role has added a response to the document, and every field of every part counts as a
 // change.
-func newObjectMerge(parts []stream.Record, annotator stream.Noter) (*objectMerge, error) {
+func newObjectMerge(parts []stream.Record, annotator stream.Annotator) (*objectMerge, error) {
 	om := &objectMerge{branches: make([]mergeBranch, len(parts))}
 	annotations, followsFork := make([][][]byte, len(parts)), make([]bool, len(parts))
 	for i := range parts {

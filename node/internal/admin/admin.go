@@ -105,8 +105,8 @@ func New(cfg Config) *Admin {
 	}
 }
 
-// Answers returns the handlers for RPCs from other nodes, keyed by RPC name. peers.Answer is the type of such a handler.
-func (a *Admin) Answers() map[string]peers.Answer {
+// PeerHandlers returns the handlers for RPCs from other nodes, keyed by RPC name. peers.Answer is the type of such a handler.
+func (a *Admin) PeerHandlers() map[string]peers.Answer {
 	// peers.Once turns a function that returns one response into a handler. The other handlers may stream several responses.
 	//
 	// Some RPC names say little: "end" waits for this node to exit, "digests" asks for the hashes of a pipeline's program
@@ -120,7 +120,7 @@ func (a *Admin) Answers() map[string]peers.Answer {
 		"audit": peers.Once(a.handleAudit), endInputCall: peers.Once(a.handleEndInput), endedReportsCall: peers.Once(a.monitor.handleEndedReports),
 	}
 	handlers[loadCall], handlers[cancelLoadsCall] = peers.Once(a.handleLoad), peers.Once(a.handleCancelLoads)
-	maps.Copy(handlers, a.cfg.Letters.Answers())
+	maps.Copy(handlers, a.cfg.Letters.PeerHandlers())
 	return handlers
 }
 

@@ -87,7 +87,7 @@ func (a *Admin) Evict(ctx context.Context, req api.Evict) (api.Evicted, error) {
 	}
 	// The response cache of the roles with `remember` is sharded like a pipeline's state, and s.Answers describes its shards.
 	// out.Notes collects the warnings for the user.
-	if s.Answers != nil && len(rolesLosingState(s, *s.Answers, id)) > 0 {
+	if s.ResponseCache != nil && len(rolesLosingState(s, *s.ResponseCache, id)) > 0 {
 		out.Notes = append(out.Notes, fmt.Sprintf("node %s had the last copy of the stored responses: roles will repeat those calls", id))
 	}
 	for _, p := range s.Pipelines {

@@ -74,12 +74,12 @@ func (a *Admin) checkSafeToDrain(ctx context.Context, s *state.State, id topolog
 	liveVoters, responded := reports.Voters(s), reports.Answered
 	alreadyDown := make(map[string][]string)
 	for _, p := range s.Pipelines {
-		alreadyDown[p.Name] = report.Deserted(s, p.Whole(), responded)
+		alreadyDown[p.Name] = report.UnreachableRoles(s, p.WithDraining(), responded)
 	}
 	delete(responded, id)
 	var effects []string
 	for _, p := range s.Pipelines {
-		for _, role := range report.Deserted(s, p.Whole(), responded) {
+		for _, role := range report.UnreachableRoles(s, p.WithDraining(), responded) {
 			if !slices.Contains(alreadyDown[p.Name], role) {
 				effects = append(effects, fmt.Sprintf("role %s of pipeline %s stops", role, p.Name))
 			}
@@ -120,7 +120,7 @@ func unservedRoleWarnings(s *state.State, n topology.Node) (warnings []string) {
 	for _, p := range s.Pipelines {
 		for _, r := range p.Roles {
 			switch {
-			case runner.Served(s, p.Whole(), r.Name, n.ID) || !p.ServedBy(n, r.Name): // another node serves it, or n does not
+			case runner.Served(s, p.WithDraining(), r.Name, n.ID) || !p.ServedBy(n, r.Name): // another node serves it, or n does not
 			case r.Kind == topology.KindTap:
 				warnings = append(warnings, fmt.Sprintf("no other node serves role %s of pipeline %s: nothing is read until one does", r.Name, p.Name))
 			default:

@@ -63,7 +63,7 @@ func FlushState(ctx context.Context, a *Admin, pipeline string, roles []string) 
 	s := a.cfg.Consensus.State()
 	p, _ := s.Pipeline(pipeline)
 	if p.Failed != nil {
-		if !s.GoesOn(p) { // The state is lost already.
+		if !s.Resumes(p) { // The state is lost already.
 			return nil
 		}
 		err := a.proposer.Propose(ctx, state.Apply(p.Pipeline, p.Version), func(s *state.State) bool {

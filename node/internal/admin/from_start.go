@@ -60,8 +60,8 @@ type resetRequest struct {
 
 // forgotten is the response to a forgetRequest: what the reset has deleted. Its name appears in the OpenAPI document.
 type forgotten struct {
-	// Said holds the messages in which the roles describe what they have deleted and kept, without duplicates.
-	Said []string `json:"said" doc:"what the roles have removed, and what they have left; with basis, the consequences of starting over"`
+	// Messages holds the messages in which the roles describe what they have deleted and kept, without duplicates.
+	Messages []string `json:"said" doc:"what the roles have removed, and what they have left; with basis, the consequences of starting over"`
 
 	Refused string   `json:"refused,omitempty" doc:"with basis: why the pipeline must not start over, and what to do"`
 	Keep    []string `json:"keep,omitempty" doc:"with basis: the sinks whose files may not be made again"`
@@ -81,7 +81,7 @@ type forgotten struct {
 // With Check set, resetRoles only verifies that the nodes are reachable, and that they have the same definitions of
 // these roles as the request. It then responds with the verdict on starting over.
 func (a *Admin) resetRoles(ctx context.Context, in *forgetRequest) (*api.Answer[forgotten], error) {
-	s, out := a.cfg.Consensus.State(), forgotten{Said: []string{}}
+	s, out := a.cfg.Consensus.State(), forgotten{Messages: []string{}}
 	requests, timeout := []resetRequest{{}}, resetCheckTimeout
 	if !in.Body.Check {
 		if _, exists := s.Pipeline(in.Pipeline); exists {
@@ -104,7 +104,7 @@ func (a *Admin) resetRoles(ctx context.Context, in *forgetRequest) (*api.Answer[
 			if err != nil {
 				return nil, err
 			}
-			out.Said = append(out.Said, slices.DeleteFunc(msgs, func(s string) bool { return slices.Contains(out.Said, s) })...)
+			out.Messages = append(out.Messages, slices.DeleteFunc(msgs, func(s string) bool { return slices.Contains(out.Messages, s) })...)
 		}
 	}
 	if !in.Body.Check {
@@ -166,7 +166,7 @@ func (a *Admin) decideReset(ctx context.Context, s *state.State, in *forgetReque
 	}
 	verdict := rerun.Decide(facts)
 	return forgotten{
-		Said: append([]string{}, verdict.Notes...), Refused: verdict.Refusal, Keep: verdict.KeepOutput,
+		Messages: append([]string{}, verdict.Notes...), Refused: verdict.Refusal, Keep: verdict.KeepOutput,
 		Flush: verdict.Flush, MustFlush: verdict.MustFlush, KeptUntilMS: verdict.LettersKeptMS, Replaced: verdict.Replaced,
 	}, nil
 }

@@ -101,7 +101,7 @@ func (m *monitor) localReport() report.Node {
 	r := report.Node{
 		ID: m.cfg.Self.ID, Boot: m.cfg.Self.Boot, ClockMS: time.Now().UnixMilli(),
 		Held: m.cfg.Budget.Held(), Memory: m.cfg.Budget.Max(),
-		Server: raft.Server(), Index: raft.State().Index, Heard: raft.Age(), Quorum: raft.Quorum(), Recovers: m.recovering.Load(),
+		Server: raft.Server(), Index: raft.State().Index, SinceLeaderContact: raft.Age(), Quorum: raft.Quorum(), Recovers: m.recovering.Load(),
 		Dead: m.cfg.Letters.Counts(), Paths: m.cfg.Paths(), Hash: raft.State().Hash(), LogWrite: raft.WriteTime(),
 		NoRelay: m.cfg.NoRelay,
 	}
@@ -119,7 +119,7 @@ func (m *monitor) clusterStatus(ctx context.Context) (api.Status, error) {
 	m.exchangeEndedReports(ctx, fresh)
 	survey, clockOffsets := m.mergeHistory(s, fresh), wrongClocks(fresh)
 	st := survey.Status(s, m.cfg.Self.ID, m.cfg.Gossip.Members(), m.cfg.Consensus.Quorum())
-	st.Cluster, st.Rules = m.cfg.clusterName(), s.Rules                                               // Rules is the feature version
+	st.Cluster, st.FeatureVersion = m.cfg.clusterName(), s.FeatureVersion                             // Rules is the feature version
 	addLocationsAndRisks(&st, s, gossip.Places(m.cfg.Gossip.Members(), m.cfg.Simulated), survey.Last) // Places: each node's machine and zone
 	if s.LogID != 0 {
 		st.LogID = strconv.FormatUint(s.LogID, 16)

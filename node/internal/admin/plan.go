@@ -41,17 +41,17 @@ func (a *Admin) planRevision(ctx context.Context, r api.Revision, isPreview bool
 	if err := cmp.Or(r.Pipeline.Validate(), checkCron(r.Pipeline.Schedule)); err != nil {
 		return api.Plan{}, api.BadConfig.Errorf("%s", err.Error())
 	}
-	// Basis is the pipeline's fingerprint: a summary of what its stored positions and state depend on.
-	if len(r.Pipeline.Basis) > topology.BasisBytesMax {
-		return api.Plan{}, api.BadConfig.Errorf("the pipeline's fingerprint has %d bytes; the limit is %d", len(r.Pipeline.Basis), topology.BasisBytesMax)
+	// PlanFingerprint is the pipeline's fingerprint: a summary of what its stored positions and state depend on.
+	if len(r.Pipeline.PlanFingerprint) > topology.BasisBytesMax {
+		return api.Plan{}, api.BadConfig.Errorf("the pipeline's fingerprint has %d bytes; the limit is %d", len(r.Pipeline.PlanFingerprint), topology.BasisBytesMax)
 	}
 	// A processor is an external HTTP worker that registers itself. A pipeline that uses processors runs on a single node,
 	// named in Home, and is created through a different API.
-	if r.Pipeline.Home != "" || r.Pipeline.HasProcessors() {
+	if r.Pipeline.PinnedNode != "" || r.Pipeline.HasProcessors() {
 		return api.Plan{}, api.BadConfig.Errorf("only POST /action makes pipelines with processors or a home")
 	}
 	s := a.cfg.Consensus.State()
-	if s.Rules < state.RulesNow { // This node has no Raft log yet, or a stored one that no leader has migrated yet.
+	if s.FeatureVersion < state.RulesNow { // This node has no Raft log yet, or a stored one that no leader has migrated yet.
 		return api.Plan{}, proposal.NoLeaderError(a.cfg.Consensus, a.cfg.Gossip)
 	}
 	old, _ := s.Pipeline(r.Pipeline.Name)
@@ -126,14 +126,14 @@ func (a *Admin) Apply(ctx context.Context, r api.Revision) (api.Plan, error) {
 	s := a.cfg.Consensus.State()
 	old, _ := s.Pipeline(r.Pipeline.Name)
 	r.Pipeline, _ = capShardCounts(s, r.Pipeline)
-	r.Pipeline.Basis = a.basisToStore(ctx, s, old, r.Pipeline)
-	// Nothing needs to be proposed if both the pipeline and its fingerprint (Basis) are unchanged.
-	if old.Version == r.Version && plan.Version == plan.Next && (r.Pipeline.Basis == "" || r.Pipeline.Basis == old.Basis) {
+	r.Pipeline.PlanFingerprint = a.basisToStore(ctx, s, old, r.Pipeline)
+	// Nothing needs to be proposed if both the pipeline and its fingerprint (PlanFingerprint) are unchanged.
+	if old.Version == r.Version && plan.Version == plan.Next && (r.Pipeline.PlanFingerprint == "" || r.Pipeline.PlanFingerprint == old.PlanFingerprint) {
 		return plan, nil
 	}
 	err = a.proposer.Propose(ctx, state.Apply(r.Pipeline, r.Version), func(s *state.State) bool {
 		p, _ := s.Pipeline(r.Pipeline.Name)
-		return p.Version >= plan.Next && (plan.Version < plan.Next || p.Basis == r.Pipeline.Basis)
+		return p.Version >= plan.Next && (plan.Version < plan.Next || p.PlanFingerprint == r.Pipeline.PlanFingerprint)
 	})
 	isChanged := func(role topology.Role) bool {
 		prev, known := old.Role(role.Name)
@@ -206,7 +206,7 @@ func editChangesProgramHash(prev, r topology.Role) bool {
 	k := step.KindOfRole(r)
 	// A built-in step that takes its input in order, such as a window or a dedupe, emits results while the input arrives.
 	// It is stored as a whole-input role, but unlike the others it adopts new settings while it runs.
-	isStreamingStep := r.Gather == topology.GatherOrder && k.Name != ""
+	isStreamingStep := r.Assembly == topology.GatherOrder && k.Name != ""
 	// The hash of a running tap, sink or other whole-input role does not change. Kind.Reads is true for taps, Kind.Ends for
 	// sinks, and both for whole-input roles.
 	if prev.Settings == nil || r.Settings == nil || prev.Kind != r.Kind || (r.Kind.Reads() || r.Kind.Ends()) && !isStreamingStep {

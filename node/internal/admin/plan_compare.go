@@ -13,7 +13,7 @@ import (
 // storedFacts returns what the Raft log knows about replacing the pipeline old by one with the encoded fingerprint basis.
 // It returns false if basis is no fingerprint.
 func storedFacts(old state.Pipeline, basis string) (facts rerun.Facts, isValid bool) {
-	if oldPlan, ok := rerun.ParseFingerprint(old.Basis); ok {
+	if oldPlan, ok := rerun.ParseFingerprint(old.PlanFingerprint); ok {
 		facts.Old, facts.Progress = oldPlan, pipelineProgress(old, oldPlan)
 	}
 	facts.New, isValid = rerun.ParseFingerprint(basis)
@@ -23,11 +23,11 @@ func storedFacts(old state.Pipeline, basis string) (facts rerun.Facts, isValid b
 // editFacts returns the facts about continuing the pipeline old with the edited definition p, without the inspections.
 // They are zero if p has no fingerprint, so that nothing is rejected.
 func editFacts(s *state.State, old state.Pipeline, p topology.Pipeline) rerun.Facts {
-	facts, isValid := storedFacts(old, p.Basis)
+	facts, isValid := storedFacts(old, p.PlanFingerprint)
 	switch {
 	case !isValid:
 		return rerun.Facts{}
-	case !s.GoesOn(old): // the pipeline will start over instead of resuming, so there is no progress to protect
+	case !s.Resumes(old): // the pipeline will start over instead of resuming, so there is no progress to protect
 		return rerun.Facts{New: facts.New}
 	}
 	// A running role keeps the framing that it started with, even if the new plan prefers another. Revise computes the
@@ -56,7 +56,7 @@ func (a *Admin) decideEdit(ctx context.Context, s *state.State, old state.Pipeli
 // basisToStore returns the encoded fingerprint that goes into the Raft log with p, or "" if p has none.
 func (a *Admin) basisToStore(ctx context.Context, s *state.State, old state.Pipeline, p topology.Pipeline) string {
 	facts := editFacts(s, old, p)
-	basis := rerun.Decide(facts).Basis
+	basis := rerun.Decide(facts).PlanFingerprint
 	if basis.Roles == nil {
 		return ""
 	}
@@ -76,7 +76,7 @@ func pipelineProgress(p state.Pipeline, fingerprint rerun.Fingerprint) (progress
 	for _, c := range slices.Concat(p.Claims, p.Retired.Claims) {
 		claimed[c.Role] = true
 		// A tap has read something if it has an acked sequence number (Next), a position, or a read history (Ledger).
-		hasRead[c.Role] = hasRead[c.Role] || c.Next > 0 || len(c.Position) > 0 || len(c.Ledger) > 0
+		hasRead[c.Role] = hasRead[c.Role] || c.Next > 0 || len(c.Position) > 0 || len(c.ReadHistory) > 0
 	}
 	for _, shard := range p.Shards {
 		claimed[shard.Role] = true

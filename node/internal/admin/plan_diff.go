@@ -32,7 +32,7 @@ func diffRole(prev, r topology.Role) (list []string) {
 		{"kind", kindName(prev), kindName(r)},
 		{"records", cmp.Or(prev.Records, "default"), cmp.Or(r.Records, "default")},                                 // the framing
 		{"send", string(cmp.Or(prev.Send, topology.SendCopy)), string(cmp.Or(r.Send, topology.SendCopy))},          // how outputs are distributed over the outgoing edges
-		{"gathers", cmp.Or(string(prev.Gather), "nothing"), cmp.Or(string(r.Gather), "nothing")},                   // whether the role is a merge or an ordered role
+		{"gathers", cmp.Or(string(prev.Assembly), "nothing"), cmp.Or(string(r.Assembly), "nothing")},               // whether the role is a merge or an ordered role
 		{"needs", cmp.Or(strings.Join(prev.Needs, " "), "nothing"), cmp.Or(strings.Join(r.Needs, " "), "nothing")}, // the tags that a node must have
 		{"nodes", strconv.Itoa(prev.Nodes), strconv.Itoa(r.Nodes)},
 		{"command", cmp.Or(prev.Sh, "none"), cmp.Or(r.Sh, "none")},
@@ -153,7 +153,7 @@ func diffBranchOrder(old, p topology.Pipeline) (list []string) {
 	for _, r := range p.Roles {
 		branches := func(x *topology.Index) (to []string) {
 			for _, e := range x.Out(r.Name) {
-				if sequencePaths[e].Way > 0 && before.Has(e) {
+				if sequencePaths[e].ForkPath > 0 && before.Has(e) {
 					to = append(to, e.To)
 				}
 			}

@@ -45,7 +45,7 @@ func TestDiffPipelines(t *testing.T) {
 func TestDiffReportsBranchOrder(t *testing.T) {
 	pipeline := func(graph string) topology.Pipeline {
 		g, _ := topology.Parse(graph)
-		return topology.Pipeline{Graph: g, Roles: []topology.Role{{Name: "a"}, {Name: "b"}, {Name: "f"}, {Name: "m", Gather: topology.GatherParts}}}
+		return topology.Pipeline{Graph: g, Roles: []topology.Role{{Name: "a"}, {Name: "b"}, {Name: "f"}, {Name: "m", Assembly: topology.GatherParts}}}
 	}
 	got := diffPipelines(state.Pipeline{Pipeline: pipeline("f -> a, b -> m")}, pipeline("f -> b, a -> m"))
 	if diff := cmp.Diff([]string{"~ role f: branches a, b -> b, a"}, got); diff != "" {
@@ -58,7 +58,7 @@ func TestDiffReportsLossyEdges(t *testing.T) {
 	old := state.Pipeline{Pipeline: topology.Pipeline{Graph: topology.Graph{Edges: []topology.Edge{a}}}}
 	got := diffPipelines(old, topology.Pipeline{
 		Graph: topology.Graph{Edges: []topology.Edge{a, b}},
-		Lossy: []topology.EdgeLossy{{Edge: a, Drops: topology.LossyOldest}, {Edge: b, Drops: topology.LossyNewest}},
+		Lossy: []topology.EdgeLossy{{Edge: a, DropPolicy: topology.LossyOldest}, {Edge: b, DropPolicy: topology.LossyNewest}},
 	})
 	if diff := cmp.Diff([]string{"~ edge in -> a: lossy no -> oldest", "+ edge in -> b, lossy newest"}, got); diff != "" {
 		t.Errorf("changes (-want +got):\n%s", diff)

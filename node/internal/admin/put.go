@@ -121,7 +121,7 @@ func (a *Admin) findPutTap(name string) (*runner.Injection, tap.Config, error) {
 			return nil, cfg, api.Errorf(http.StatusConflict, 78, "role %s has settings of csv that this node cannot read: %v", r.Name, err)
 		}
 	}
-	fingerprint, _ := rerun.ParseFingerprint(p.Basis) // Without one, no field is required.
+	fingerprint, _ := rerun.ParseFingerprint(p.PlanFingerprint) // Without one, no field is required.
 	cfg = text.WithUpsertedFields(cfg, fingerprint.Roles[r.Name].Upserted)
 	if r.Origin {
 		cfg.Origin = new(tap.Origin)

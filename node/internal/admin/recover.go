@@ -122,10 +122,10 @@ func checkQuorumLost(s *state.State, survey report.Survey) error {
 func describeNodes(s *state.State, survey report.Survey) (nodes []api.Left) {
 	voters := survey.Voters(s)
 	for _, id := range slices.Sorted(slices.Values(allNodes(s))) {
-		node := api.Left{ID: string(id), Voter: s.Votes(id), Answers: survey.Answered[id], AgeMS: -1} // -1: no known contact
-		if node.Answers {
+		node := api.Left{ID: string(id), Voter: s.Votes(id), Responded: survey.Answered[id], AgeMS: -1} // -1: no known contact
+		if node.Responded {
 			node.VoteLost = node.Voter && !slices.Contains(voters, string(id)) // it restarted without its Raft state
-			if age := survey.Last[id].Heard; age >= 0 {
+			if age := survey.Last[id].SinceLeaderContact; age >= 0 {
 				node.AgeMS = age.Milliseconds()
 			}
 		}

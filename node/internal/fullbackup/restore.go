@@ -206,7 +206,7 @@ func ReadState(f io.ReaderAt) (saved *state.State, summary api.Restored, _ error
 		return nil, summary, classifyReadError(cmp.Or(err, io.ErrUnexpectedEOF))
 	}
 	summary = api.Restored{Pipelines: len(saved.Pipelines), Tokens: len(saved.Tokens), TakenMS: header.TakenMS}
-	_, summary.Notes = state.RestoredInFull(saved, 0, func(_ string, sh state.Shard) (state.Replica, uint64) { return sh.Owner, sh.Born })
+	_, summary.Notes = state.RestoredInFull(saved, 0, func(_ string, sh state.Shard) (state.Replica, uint64) { return sh.Owner, sh.CreatedIndex })
 	return saved, summary, nil
 }
 
@@ -222,7 +222,7 @@ func classifyReadError(err error) error {
 type loader struct {
 	*Service
 	saved *state.State
-	// born replaces Shard.Born, so that the restored stores do not get the names of stores that the cluster already has.
+	// born replaces Shard.CreatedIndex, so that the restored stores do not get the names of stores that the cluster already has.
 	born         uint64
 	shards       *shardhost.Import
 	storeIDs     map[string]uint64 // by shardName
@@ -304,7 +304,7 @@ func (l *loader) loadSection(ctx context.Context, s backupfile.Section, r io.Rea
 }
 
 func (l *loader) loadShard(ctx context.Context, pipeline string, sh state.Shard, r io.Reader) error {
-	sh.Born = l.born
+	sh.CreatedIndex = l.born
 	local, err := l.shards.Add(pipeline, sh)
 	if err != nil {
 		return err

@@ -51,8 +51,8 @@ func nextHolds(pipelines []state.Pipeline, held map[runner.Key]bool, inFlight ma
 
 // savedState returns the part of s that a full backup contains.
 func savedState(s *state.State) *state.State {
-	saved := s.Lasting()
-	saved.Answers = s.Answers
+	saved := s.BackupContent()
+	saved.ResponseCache = s.ResponseCache
 	return saved
 }
 
@@ -63,7 +63,7 @@ type part struct {
 }
 
 func nextPart(s *state.State, earlier []string) part {
-	for _, p := range s.Lasting().Pipelines {
+	for _, p := range s.BackupContent().Pipelines {
 		if len(p.Shards) > 0 && !slices.Contains(earlier, p.Name) {
 			return part{p.Name, earlier}
 		}
@@ -78,7 +78,7 @@ func (pt part) selectFrom(s *state.State) *state.State {
 		return pt.held != "" && p.Name != pt.held || slices.Contains(pt.earlier, p.Name)
 	})
 	if pt.held != "" {
-		saved.Answers = nil
+		saved.ResponseCache = nil
 	}
 	return saved
 }
@@ -111,7 +111,7 @@ func checkSavable(s *state.State) error {
 		}
 		for _, c := range p.Claims {
 			// The log's copy of such a history may be older than the shards.
-			hasLocalHistory := len(c.Ledger) > 0 && !c.Shared && !c.Done && c.Holder != "" && !s.HasLeft(c.Holder, c.Boot)
+			hasLocalHistory := len(c.ReadHistory) > 0 && !c.Shared && !c.Done && c.Holder != "" && !s.HasLeft(c.Holder, c.Boot)
 			if _, inRoster := s.Node(c.Holder); hasLocalHistory && !inRoster && len(p.Shards) > 0 {
 				return api.NotYet.Errorf("node %s has the read history of role %s/%s, and is down: "+
 					"start it, or give it up with weir cluster evict", c.Holder, p.Name, c.Role)

@@ -32,12 +32,12 @@ type listResponse struct {
 	Absent []topology.NodeID `json:"absent,omitempty"`
 }
 
-// Answers returns the RPC handlers for requests from other nodes, by request name. Dead letters are spread over the disks
+// PeerHandlers returns the RPC handlers for requests from other nodes, by request name. Dead letters are spread over the disks
 // of several nodes, so the node that serves a user's request forwards it to these handlers on each of them.
 //
 // Several nodes may also have a copy of one dead letter. They compare their lists of IDs, in order to remove such
 // duplicates and to spread deletions.
-func (ls *Letters) Answers() map[string]peers.Answer {
+func (ls *Letters) PeerHandlers() map[string]peers.Answer {
 	// peers.Once adapts a handler that sends a single response. A replay streams several.
 	return map[string]peers.Answer{
 		// Store a dead letter, list those on this node, or fetch one.
@@ -112,7 +112,7 @@ type lockedLetter struct {
 }
 
 func newLockedLetter(l dead.Letter) lockedLetter {
-	return lockedLetter{l.ID, runner.Key{Pipeline: l.Pipeline, Role: l.Role}, l.Fork, l.Trail, l.Part}
+	return lockedLetter{l.ID, runner.Key{Pipeline: l.Pipeline, Role: l.Role}, l.Fork, l.SequencePath, l.Part}
 }
 
 // lockSelected locks the selected dead letters, so that nobody else replays or drops them, and returns them oldest first.

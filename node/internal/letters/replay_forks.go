@@ -55,7 +55,7 @@ func (fp *forkPlanner) planFork(fork []dead.Letter) (ids []string, merge string)
 	)
 	fragments := make([]stream.Letter, len(fork))
 	for i, l := range fork {
-		fragments[i].Trail = l.Trail // the sequence path, which shows whether a fragment is missing
+		fragments[i].SequencePath = l.SequencePath // the sequence path, which shows whether a fragment is missing
 	}
 	// CompleteFork returns the indexes of fragments that fill each position of the fork exactly once, or nil if one is
 	// missing.
@@ -117,7 +117,7 @@ func (r *localReplay) replayForks(ctx context.Context, pipeline string, locked [
 		if fragments[l.fork] == nil {
 			names = append(names, l.fork)
 		}
-		fragments[l.fork] = append(fragments[l.fork], dead.Letter{ID: l.id, Role: l.role.Role, Trail: l.sequencePath, Part: l.isPart})
+		fragments[l.fork] = append(fragments[l.fork], dead.Letter{ID: l.id, Role: l.role.Role, SequencePath: l.sequencePath, Part: l.isPart})
 	}
 	fp, incomplete := newForkPlanner(p.Pipeline), 0
 	// A replay stores the record ID that it assigns, called a ticket, so that a later replay can reuse the ID after an
@@ -192,7 +192,7 @@ func (fr *forkReader) Next(ctx context.Context) (stream.Out, stream.Position, er
 			c.Header = fr.replay.replayHeader(l, c.Header)
 		}
 		record := stream.Record{From: l.From, Out: stream.Out{Body: c.Body, Key: c.Key, Header: c.Header}}
-		fr.fragments = append(fr.fragments, stream.Letter{Role: l.Role, Record: record, Trail: l.Trail, Part: l.Part})
+		fr.fragments = append(fr.fragments, stream.Letter{Role: l.Role, Record: record, SequencePath: l.SequencePath, Part: l.Part})
 	}
 	return out, position, nil
 }

@@ -219,7 +219,7 @@ func (out sampleWriter) writeNode(s *state.State, n report.Node) {
 			out.counter(rejected, float64(n), id, r.Pipeline, r.Role, strconv.Itoa(status))
 		}
 		for _, e := range r.Edges {
-			unhealthy[r.Pipeline] = healthreport.Merge(unhealthy[r.Pipeline], e.Sick)
+			unhealthy[r.Pipeline] = healthreport.Merge(unhealthy[r.Pipeline], e.Unhealthy)
 		}
 	}
 	for pipeline, peers := range unhealthy {

@@ -69,7 +69,7 @@ func TestFailureMetrics(t *testing.T) {
 	p := state.Pipeline{Shards: []state.Shard{{Role: "sum", Owner: state.Replica{Node: "a"}}}}
 	p.Name, p.Roles = "p", []topology.Role{{Name: "work"}}
 	s := &state.State{Pipelines: []state.Pipeline{p}, Roster: []topology.Node{{ID: "a"}}, Departed: []state.Departure{{ID: "evicted", GaveUp: true}}}
-	edge := report.Edge{Sick: []api.SickNode{{Role: "work", Node: "spot", Cause: "hung", State: api.SickOut}}}
+	edge := report.Edge{Unhealthy: []api.SickNode{{Role: "work", Node: "spot", Cause: "hung", State: api.SickOut}}}
 	a := report.Node{
 		ID: "a", Idle: map[string]string{"p/work": "it has another mode"}, SickDisk: api.SickDisk{Cause: "full"},
 		IdleCodes: map[string]reasoncode.Code{"p/work": reasoncode.Other},

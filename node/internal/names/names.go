@@ -64,7 +64,7 @@ func Role(s *state.State, name string) (role string, err error) {
 	}
 	for _, p := range s.Pipelines {
 		// p.Whole() is the pipeline together with the roles that an update has removed but that are still draining.
-		if _, has := p.Whole().Role(name); has {
+		if _, has := p.WithDraining().Role(name); has {
 			return name, nil
 		}
 	}
@@ -115,7 +115,7 @@ func Edge(s *state.State, from, to string) (At, error) {
 		if qualified && p.Name != pipeline {
 			continue
 		}
-		for _, e := range p.Whole().Graph.Edges {
+		for _, e := range p.WithDraining().Graph.Edges {
 			all = append(all, p.Name+"/"+e.String())
 			if r, _ := p.Role(e.From); e.Source() == source && e.To == to {
 				// r.Put marks a tap that gets its records from the command "weir put". No node runs such a tap, so there is no node

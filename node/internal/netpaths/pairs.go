@@ -39,7 +39,7 @@ func NeededPeers(s *state.State, self topology.NodeID) map[topology.NodeID]strin
 		if p.Failed != nil {
 			continue
 		}
-		running = append(running, p.Whole())
+		running = append(running, p.WithDraining())
 		for _, shard := range p.Shards {
 			if shard.Owner.Node == self || shard.Backup.Node == self {
 				needed[shard.Owner.Node], needed[shard.Backup.Node] = "state", "state"

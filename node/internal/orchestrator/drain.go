@@ -14,7 +14,7 @@ import (
 // Once every node involved has seen the change and reports nothing in flight, finishDraining proposes the command
 // Settle, which deletes them.
 func (o *Orchestrator) finishDraining(ctx context.Context) {
-	s := o.cfg.Ledger.State() // Ledger is the Raft log.
+	s := o.cfg.ClusterLog.State() // Ledger is the Raft log.
 	// Select the draining pipelines. Ends reports whether a pipeline is being removed, or has leaving roles or edges.
 	draining := slices.DeleteFunc(slices.Clone(s.Pipelines), func(p state.Pipeline) bool { return !p.Ends() })
 	if len(draining) == 0 {
@@ -32,7 +32,7 @@ func (o *Orchestrator) finishDraining(ctx context.Context) {
 		if !complete || !isDrained(p, fresh) || p.Removed && p.Jobs.AwaitsCallbacks() {
 			continue
 		}
-		if err := o.cfg.Ledger.Propose(ctx, state.Settle(p.Name, p.Version)); err != nil {
+		if err := o.cfg.ClusterLog.Propose(ctx, state.Settle(p.Name, p.Version)); err != nil {
 			o.cfg.Log.Info("cannot finish removing drained roles and edges, retrying", "pipeline", p.Name, "err", err)
 			continue
 		}
@@ -47,7 +47,7 @@ func (o *Orchestrator) finishDraining(ctx context.Context) {
 // cluster. If p belongs to such a command, whose node is then p.Owner, the client nodes of other commands are left out.
 // In a busy cluster one of those is always starting or has just gone, so waiting for all their reports might never end.
 func nodesWithRecords(s *state.State, p state.Pipeline) (ids []topology.NodeID) {
-	graph := p.Whole() // includes the leaving roles and edges
+	graph := p.WithDraining() // includes the leaving roles and edges
 	for _, n := range s.Roster {
 		otherClient := p.Owner != "" && n.ID != p.Owner && isCallerNode(s, n.ID)
 		// Another command's node still counts if it serves a role of p, or if p has a role that accepts `weir put` (r.Put).
@@ -75,7 +75,7 @@ func reportsAtEpoch(reports map[topology.NodeID]report.Node, ids []topology.Node
 // A leaving role need not finish records that may be dropped anyway: those on its lossy edges, and those that reached
 // it through a lossy edge.
 func isDrained(p state.Pipeline, reports []report.Node) bool {
-	graph := p.Whole()
+	graph := p.WithDraining()
 	isLeaving := func(e report.Edge) bool {
 		return p.Removed || slices.ContainsFunc(p.Leaving.Edges, func(x topology.Edge) bool { return x.Source() == e.From && x.To == e.To })
 	}

@@ -13,7 +13,7 @@ import (
 
 // fixedStateLog is a Ledger whose State never changes. It counts proposals.
 type fixedStateLog struct {
-	Ledger
+	ClusterLog
 	state    *state.State
 	proposed int
 }
@@ -58,7 +58,7 @@ func TestFinishDraining(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			l := &fixedStateLog{state: s}
-			o := New(Config{Ledger: l, Log: slog.New(slog.DiscardHandler)})
+			o := New(Config{ClusterLog: l, Log: slog.New(slog.DiscardHandler)})
 			o.cfg.Reports = func(context.Context, []topology.NodeID) map[topology.NodeID]report.Node {
 				answers := make(map[topology.NodeID]report.Node)
 				for id, r := range map[topology.NodeID]*report.Node{"n1": tt.n1, "n2": tt.n2} {
@@ -84,7 +84,7 @@ func TestDrainingIgnoresOtherClientNodes(t *testing.T) {
 	s.Pipelines = []state.Pipeline{{Pipeline: topology.Pipeline{Name: "p", Owner: "owner"}, Removed: true}}
 	for silent, ends := range map[topology.NodeID]bool{"other": true, "owner": false, "worker": false} {
 		l := &fixedStateLog{state: s}
-		o := New(Config{Ledger: l, Log: slog.New(slog.DiscardHandler)})
+		o := New(Config{ClusterLog: l, Log: slog.New(slog.DiscardHandler)})
 		o.cfg.Reports = func(_ context.Context, ids []topology.NodeID) map[topology.NodeID]report.Node {
 			answers := make(map[topology.NodeID]report.Node)
 			for _, id := range ids {

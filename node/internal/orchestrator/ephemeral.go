@@ -25,7 +25,7 @@ type ephemeralNode struct {
 // node, such as a spot instance, may disappear for good. Other nodes are expected to return, so the cluster waits for
 // the data on them until an administrator evicts them.
 func (o *Orchestrator) expireEphemeralNodes(ctx context.Context, members map[topology.NodeID]memberInfo, now time.Time) {
-	s := o.cfg.Ledger.State() // cfg.Ledger is the Raft log.
+	s := o.cfg.ClusterLog.State() // cfg.Ledger is the Raft log.
 	o.trackEphemeralNodes(s, members, now)
 	for id, e := range o.ephemerals {
 		m, inGossip := members[id]
@@ -75,12 +75,12 @@ func (o *Orchestrator) declareLost(ctx context.Context, s *state.State, id topol
 	for _, p := range s.Pipelines {
 		if reason := LostWith(p, id); reason != "" {
 			// The pipeline fails with exit code 1.
-			if err := o.cfg.Ledger.Propose(ctx, state.Fail(p.Name, reason, 1)); err != nil {
+			if err := o.cfg.ClusterLog.Propose(ctx, state.Fail(p.Name, reason, 1)); err != nil {
 				return err
 			}
 		}
 	}
-	return o.cfg.Ledger.Propose(ctx, state.GiveUp(id, boot)) // GiveUp is the command that declares a node lost.
+	return o.cfg.ClusterLog.Propose(ctx, state.GiveUp(id, boot)) // GiveUp is the command that declares a node lost.
 }
 
 // LostWith returns the reason why a pipeline must fail if a node is declared lost, or "" if it need not. A pipeline

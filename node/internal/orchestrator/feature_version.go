@@ -11,19 +11,19 @@ import (
 // their first command. These two have no such command, and change how the State is limited and stored.
 func targetFeatureVersion(s *state.State) int {
 	switch {
-	case s.Rules < formatversion.HistoryPatches && s.HasLargeHistories():
+	case s.FeatureVersion < formatversion.HistoryPatches && s.HasLargeHistories():
 		return formatversion.HistoryPatches
 	case s.NeedsReserves(): // The jobs of one pipeline use up the space that others need.
 		return formatversion.JobReserves
 	}
-	return s.Rules
+	return s.FeatureVersion
 }
 
 // raiseFeatureVersion raises the cluster's feature version when a newer one is due.
 func (o *Orchestrator) raiseFeatureVersion(ctx context.Context) {
-	s := o.cfg.Ledger.State() // Ledger is the Raft log.
-	if version := targetFeatureVersion(s); version != s.Rules {
-		if err := o.cfg.Ledger.Propose(ctx, state.Raise(version)); err != nil {
+	s := o.cfg.ClusterLog.State() // Ledger is the Raft log.
+	if version := targetFeatureVersion(s); version != s.FeatureVersion {
+		if err := o.cfg.ClusterLog.Propose(ctx, state.Raise(version)); err != nil {
 			o.cfg.Log.Info("feature version not raised, trying again", "err", err)
 		}
 	}

@@ -57,7 +57,7 @@ func TestNewLeaderTakesOverJobs(t *testing.T) {
 						Claims:   []state.Claim{{Role: "tap", Partition: "x", Shared: true, Holder: tt.holder, Boot: 1}},
 					}},
 				}
-				o := New(Config{Self: "b", Ledger: b, Electorate: b, Log: slog.New(slog.DiscardHandler)})
+				o := New(Config{Self: "b", ClusterLog: b, Electorate: b, Log: slog.New(slog.DiscardHandler)})
 				o.takeOverJobs(t.Context(), members)
 				b.expect(t, tt.want...)
 				o.takeOverJobs(t.Context(), members)

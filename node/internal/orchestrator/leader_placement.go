@@ -80,7 +80,7 @@ func lossImpactOf(s *state.State, id topology.NodeID) lossImpact {
 			case r.Kind == topology.KindTap && !r.Shared && r.Jobs == nil: // Without Shared, each node reads its own local input.
 				impact = max(impact, impactStopsPartitions)
 			// The role reads partitions (a tap or a whole-input role), assembles records, or receives a keyed edge.
-			case r.Kind.Reads(), r.Gather != "", slices.ContainsFunc(p.Keys, isKeyedInput):
+			case r.Kind.Reads(), r.Assembly != "", slices.ContainsFunc(p.Keys, isKeyedInput):
 				impact = max(impact, impactDelaysRecords)
 			}
 		}

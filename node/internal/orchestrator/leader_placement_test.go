@@ -43,7 +43,7 @@ func newVoterCluster(nodes, voters string) *voterCluster {
 		id, roles, _ := strings.Cut(traits[0], "=")
 		has := func(trait string) bool { return slices.Contains(traits[1:], trait) }
 		m := liveMember(id, strings.Split(roles, ",")...)
-		m.Disk, m.Rules, m.Since = has("disk"), state.NewestRules(), time.Now()
+		m.Disk, m.FeatureVersion, m.Since = has("disk"), state.NewestRules(), time.Now()
 		for _, trait := range traits[1:] {
 			switch {
 			case trait == "ephemeral", trait == "caller":
@@ -104,7 +104,7 @@ func (c *voterCluster) reports(ctx context.Context, ids []topology.NodeID) map[t
 func (c *voterCluster) runUntilStable() string {
 	for range 10 {
 		o := New(Config{
-			Self: c.leader, Voters: c.target, Ledger: c, Electorate: c, Reports: c.reports, Log: slog.New(slog.DiscardHandler),
+			Self: c.leader, Voters: c.target, ClusterLog: c, Electorate: c, Reports: c.reports, Log: slog.New(slog.DiscardHandler),
 			Places: func() map[topology.NodeID]topology.Place { return c.places },
 			Slack:  func() time.Duration { return time.Hour }, // A busy machine must not make a voter seem silent.
 		})

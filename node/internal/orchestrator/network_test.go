@@ -112,7 +112,7 @@ func (c *pipeNetwork) start(t *testing.T, b *fakeCluster, i int, roles ...string
 	c.mu.Unlock()
 	never := func() <-chan struct{} { return nil }
 	o := New(Config{
-		Self: n.node.ID, Members: b, Reports: healthyReports, Ledger: n.log, Electorate: n.log, Log: log, Together: c.together, MembersChanged: never,
+		Self: n.node.ID, Members: b, Reports: healthyReports, ClusterLog: n.log, Electorate: n.log, Log: log, Together: c.together, MembersChanged: never,
 	})
 	c.group.Go(func() {
 		if err := n.log.Run(n.ctx); err != nil {
@@ -125,7 +125,7 @@ func (c *pipeNetwork) start(t *testing.T, b *fakeCluster, i int, roles ...string
 }
 
 func (n *testNode) asMember(s gossip.State) gossip.Member {
-	return gossip.Member{ID: n.node.ID, Boot: 1, Addr: n.node.Addr, Roles: n.node.Roles, Rules: state.RulesNow, State: s}
+	return gossip.Member{ID: n.node.ID, Boot: 1, Addr: n.node.Addr, Roles: n.node.Roles, FeatureVersion: state.RulesNow, State: s}
 }
 
 // kill stops a node like kill -9, without the others being notified.

@@ -68,9 +68,9 @@ type Membership interface {
 	Members() []gossip.Member
 }
 
-// Ledger is the cluster's Raft log, and has nothing to do with a tap's read history. It is implemented by
+// ClusterLog is the cluster's Raft log, and has nothing to do with a tap's read history. It is implemented by
 // consensus.Consensus.
-type Ledger interface {
+type ClusterLog interface {
 	State() *state.State
 	Changed() <-chan struct{}
 	IsLeader() bool
@@ -93,7 +93,7 @@ type Config struct {
 	Self       topology.NodeID
 	Voters     int // desired number of voters; 0 means 3
 	Members    Membership
-	Ledger     Ledger     // the Raft log
+	ClusterLog ClusterLog // the Raft log
 	Electorate Electorate // changes the voters
 	// Reports fetches the status reports of nodes. Nodes that do not respond are omitted.
 	Reports func(context.Context, []topology.NodeID) map[topology.NodeID]report.Node
@@ -189,9 +189,9 @@ func (o *Orchestrator) Run(ctx context.Context) error {
 	tick := time.Tick(reconcileInterval)
 	var membersChanged <-chan struct{} // nil if new members can wait for the next tick
 	for {
-		changed, nextRound := o.cfg.Ledger.Changed(), tick
+		changed, nextRound := o.cfg.ClusterLog.Changed(), tick
 		wasLeader := !o.leaderSince.IsZero()
-		if !wasLeader && !o.cfg.Ledger.IsLeader() {
+		if !wasLeader && !o.cfg.ClusterLog.IsLeader() {
 			nextRound = nil
 		}
 		select {
@@ -211,7 +211,7 @@ func (o *Orchestrator) Run(ctx context.Context) error {
 		if o.isAwaitingGroup(time.Now()) { // the other nodes of the launch group may still be starting
 			membersChanged = o.cfg.MembersChanged()
 		}
-		if o.cfg.Ledger.IsLeader() {
+		if o.cfg.ClusterLog.IsLeader() {
 			o.progress.Add(1)
 			o.reconcile(ctx, time.Now())
 		} else {
@@ -223,7 +223,7 @@ func (o *Orchestrator) Run(ctx context.Context) error {
 // reconcile runs one round. Whatever fails is retried in the next round.
 func (o *Orchestrator) reconcile(ctx context.Context, now time.Time) {
 	if o.leaderSince.IsZero() {
-		o.cfg.Log.Info("leading", "term", o.cfg.Ledger.State().Term)
+		o.cfg.Log.Info("leading", "term", o.cfg.ClusterLog.State().Term)
 		o.leaderSince, o.stableWaitSince = now, now
 		// Do not wait for stable membership before changing voters: the previous leader has done that.
 		o.prevMembers, o.membersChangedAt = nil, time.Time{}
@@ -237,7 +237,7 @@ func (o *Orchestrator) reconcile(ctx context.Context, now time.Time) {
 		// node stopped reading.
 		o.holderDownSince = nil
 	}
-	s := o.cfg.Ledger.State()
+	s := o.cfg.ClusterLog.State()
 	members := clusterMembers(o.cfg.Members.Members(), s.LogID)
 	// If the previous leader does not respond, give the partitions of jobs taps that it was reading to other nodes.
 	o.takeOverJobs(ctx, members)
@@ -284,11 +284,11 @@ func (o *Orchestrator) finishStabilityWait(now time.Time) bool {
 }
 
 func (o *Orchestrator) proposeRosterChange(ctx context.Context, c state.Command, logMsg string, ids []topology.NodeID) {
-	if err := o.cfg.Ledger.Propose(ctx, c); err != nil {
+	if err := o.cfg.ClusterLog.Propose(ctx, c); err != nil {
 		o.cfg.Log.Info("membership not changed, trying again", "err", err)
 		return
 	}
-	o.cfg.Log.Info(logMsg, "nodes", ids, "epoch", o.cfg.Ledger.State().Epoch)
+	o.cfg.Log.Info(logMsg, "nodes", ids, "epoch", o.cfg.ClusterLog.State().Epoch)
 }
 
 // slackFor returns the extra time to wait for a node, because it is distant or either node is overloaded.
@@ -310,7 +310,7 @@ func (o *Orchestrator) confirmDead(ctx context.Context, maybeDead []topology.Nod
 		group.Go(func() {
 			ctx, cancel := context.WithTimeout(ctx, ProbeWait+o.slackFor(id))
 			defer cancel()
-			err := o.cfg.Ledger.Probe(ctx, id)
+			err := o.cfg.ClusterLog.Probe(ctx, id)
 			mu.Lock()
 			defer mu.Unlock()
 			if err == nil {
@@ -333,7 +333,7 @@ func (o *Orchestrator) confirmDead(ctx context.Context, maybeDead []topology.Nod
 func (o *Orchestrator) reconcileVoters(ctx context.Context, members map[topology.NodeID]memberInfo, now time.Time) {
 	for range 2 * consensus.VotersMax { // enough to replace every voter
 		o.progress.Add(1)
-		s := o.cfg.Ledger.State()
+		s := o.cfg.ClusterLog.State()
 		c := o.nextVoterChange(s, members, now)
 		if len(c.Add) == 0 && c.Remove == "" && len(c.Transfer) == 0 {
 			c = o.duePlacementStep(ctx, s, members, now)

@@ -190,7 +190,7 @@ func withFakeGroup(t *testing.T, together int, f func(t *testing.T, b *fakeClust
 		b := &fakeCluster{isLeader: true, membersChanged: make(chan struct{}, 1), elected: make(chan struct{}, 1), responsive: make(map[topology.NodeID]bool)}
 		b.state.LogID, b.state.Voters = 7, []topology.NodeID{"a"}
 		o := New(Config{
-			Self: "a", Members: b, Reports: healthyReports, Ledger: b, Electorate: b, Log: slog.New(slog.DiscardHandler),
+			Self: "a", Members: b, Reports: healthyReports, ClusterLog: b, Electorate: b, Log: slog.New(slog.DiscardHandler),
 			Together: together, MembersChanged: func() <-chan struct{} { return b.membersChanged },
 		})
 		ctx, cancel := context.WithCancel(t.Context())
@@ -383,7 +383,7 @@ func TestRestartingVotersAreNotRemoved(t *testing.T) {
 // lock.
 func TestConcurrentProbes(t *testing.T) {
 	b := &fakeCluster{responsive: make(map[topology.NodeID]bool)}
-	o := New(Config{Ledger: b})
+	o := New(Config{ClusterLog: b})
 	o.probedAliveAt = make(map[topology.NodeID]time.Time)
 	var lost []topology.NodeID
 	for i := range 100 {

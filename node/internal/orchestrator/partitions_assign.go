@@ -28,7 +28,7 @@ func (o *Orchestrator) assignPartitions(ctx context.Context, members map[topolog
 	// First deal with the partitions that were local to a node which has been declared lost. No other node can read them, so
 	// they are retired, which means that their pipelines stop waiting for them.
 	o.retirePartitions(ctx)
-	s := o.cfg.Ledger.State() // cfg.Ledger is the Raft log.
+	s := o.cfg.ClusterLog.State() // cfg.Ledger is the Raft log.
 	// A node is alive if gossip says so, or if it has recently responded to a direct ping from the orchestrator.
 	alive := func(id topology.NodeID) bool {
 		return id == o.cfg.Self || members[id].state == gossip.StateAlive || now.Sub(o.probedAliveAt[id]) < probeValidity
@@ -53,7 +53,7 @@ func (o *Orchestrator) assignPartitions(ctx context.Context, members map[topolog
 // proposeClaims proposes claims in batches, and reports whether all of them were committed.
 func (o *Orchestrator) proposeClaims(ctx context.Context, pipeline string, claims []state.Claim) bool {
 	for batch := range slices.Chunk(claims, state.CheckpointsMax) { // The limit for checkpoints in one command applies to claims too.
-		if err := o.cfg.Ledger.Propose(ctx, state.Claims(pipeline, batch...)); err != nil {
+		if err := o.cfg.ClusterLog.Propose(ctx, state.Claims(pipeline, batch...)); err != nil {
 			o.cfg.Log.Info("partitions not assigned, trying again", "pipeline", pipeline, "err", err)
 			return false
 		}

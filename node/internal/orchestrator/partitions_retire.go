@@ -12,11 +12,11 @@ import (
 // files on its disk. No other node can read those partitions. To retire one is to move its claim from the pipeline's
 // Claims to its Retired list, so that the pipeline can finish without that partition.
 func (o *Orchestrator) retirePartitions(ctx context.Context) {
-	s := o.cfg.Ledger.State() // Ledger is the Raft log.
+	s := o.cfg.ClusterLog.State() // Ledger is the Raft log.
 	for _, p := range s.Pipelines {
 		// The limit for checkpoints in one command applies to claims too.
 		for batch := range slices.Chunk(claimsToRetire(s, p), state.CheckpointsMax) {
-			if err := o.cfg.Ledger.Propose(ctx, state.Retire(p.Name, batch...)); err != nil {
+			if err := o.cfg.ClusterLog.Propose(ctx, state.Retire(p.Name, batch...)); err != nil {
 				o.cfg.Log.Info("partitions not retired, trying again", "pipeline", p.Name, "err", err)
 				return
 			}
@@ -42,7 +42,7 @@ func claimsToRetire(s *state.State, p state.Pipeline) (claims []state.Claim) {
 			continue
 		}
 		// p.Whole returns the pipeline including the removed roles that are still draining.
-		if role, _ := p.Whole().Role(c.Role); role.Kind == topology.KindTap {
+		if role, _ := p.WithDraining().Role(c.Role); role.Kind == topology.KindTap {
 			claims = append(claims, c)
 		}
 	}

@@ -29,7 +29,7 @@ const (
 
 // checkOwnedPipelines removes the pipelines whose owner is gone, and fails the owned pipelines that cannot start.
 func (o *Orchestrator) checkOwnedPipelines(ctx context.Context, members map[topology.NodeID]memberInfo, now time.Time) {
-	s, prev := o.cfg.Ledger.State(), o.problemSince // Ledger is the Raft log.
+	s, prev := o.cfg.ClusterLog.State(), o.problemSince // Ledger is the Raft log.
 	// problemSince holds the time at which each problem was first seen. It is rebuilt on each call, so that a problem which
 	// has gone away is forgotten.
 	o.problemSince = make(map[pipelineProblem]time.Time)
@@ -43,7 +43,7 @@ func (o *Orchestrator) checkOwnedPipelines(ctx context.Context, members map[topo
 		}
 		if _, inRoster := s.Node(p.Owner); inRoster {
 			if reason := o.unstartableReason(ctx, s, p); reason != "" && problemAge(pipelineProblem{p.Created, true}) >= startGracePeriod {
-				_ = o.cfg.Ledger.Propose(ctx, state.Fail(p.Name, reason, exitUnstartable)) // On an error, the next call tries again.
+				_ = o.cfg.ClusterLog.Propose(ctx, state.Fail(p.Name, reason, exitUnstartable)) // On an error, the next call tries again.
 			}
 			continue
 		}
@@ -68,7 +68,7 @@ type pipelineProblem struct {
 func (o *Orchestrator) removeOwnerlessPipeline(ctx context.Context, p state.Pipeline, owner memberInfo) {
 	var err error
 	if owner.state != gossip.StateLeft {
-		err = o.cfg.Ledger.Propose(ctx, state.GiveUp(p.Owner, owner.node.Boot)) // GiveUp declares this incarnation of the node lost.
+		err = o.cfg.ClusterLog.Propose(ctx, state.GiveUp(p.Owner, owner.node.Boot)) // GiveUp declares this incarnation of the node lost.
 	}
 	cmd := state.Remove(p.Name, p.Version)
 	// p.Removed means that the pipeline was removed earlier and is still draining. That cannot finish, because its sinks ran on
@@ -77,7 +77,7 @@ func (o *Orchestrator) removeOwnerlessPipeline(ctx context.Context, p state.Pipe
 		cmd = state.Settle(p.Name, p.Version)
 	}
 	if err == nil {
-		err = o.cfg.Ledger.Propose(ctx, cmd)
+		err = o.cfg.ClusterLog.Propose(ctx, cmd)
 	}
 	if err != nil {
 		o.cfg.Log.Info("cannot remove the pipeline of a command that has exited, retrying", "pipeline", p.Name, "err", err)

@@ -19,7 +19,7 @@ func (o *Orchestrator) Steps() uint64 { return o.progress.Load() }
 // proposal and each fetch counts as progress. Counting only loop iterations would not do: one iteration can contain any
 // number of these, and so may take long although nothing is stuck.
 func (o *Orchestrator) installProgressCounters() {
-	o.cfg.Ledger = proposalCountingLog{o.cfg.Ledger, &o.progress}
+	o.cfg.ClusterLog = proposalCountingLog{o.cfg.ClusterLog, &o.progress}
 	reports := o.cfg.Reports
 	o.cfg.Reports = func(ctx context.Context, ids []topology.NodeID) map[topology.NodeID]report.Node {
 		o.progress.Add(1)
@@ -29,11 +29,11 @@ func (o *Orchestrator) installProgressCounters() {
 
 // proposalCountingLog counts each proposal as progress. In this package, Ledger is the interface to the Raft log.
 type proposalCountingLog struct {
-	Ledger
+	ClusterLog
 	progress *atomic.Uint64
 }
 
 func (l proposalCountingLog) Propose(ctx context.Context, c state.Command) error {
 	l.progress.Add(1)
-	return l.Ledger.Propose(ctx, c)
+	return l.ClusterLog.Propose(ctx, c)
 }

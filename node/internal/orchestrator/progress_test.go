@@ -13,7 +13,7 @@ func TestStepsStallOnlyWhileStuck(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		unread, log := io.Pipe()
 		b := &fakeCluster{isLeader: true}
-		o := New(Config{Self: "a", Members: b, Ledger: b, Electorate: b, Log: slog.New(slog.NewTextHandler(log, nil))})
+		o := New(Config{Self: "a", Members: b, ClusterLog: b, Electorate: b, Log: slog.New(slog.NewTextHandler(log, nil))})
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		go o.Run(ctx)

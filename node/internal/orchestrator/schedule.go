@@ -27,7 +27,7 @@ const maxClockWait = 24 * time.Hour
 // that are due. The time of the next run is stored in the log, so a schedule survives a change of leader.
 func (o *Orchestrator) reconcileSchedules(ctx context.Context) {
 	o.endCompletedRuns(ctx)
-	for _, p := range o.cfg.Ledger.State().Pipelines { // Ledger is the Raft log.
+	for _, p := range o.cfg.ClusterLog.State().Pipelines { // Ledger is the Raft log.
 		if c, due := dueCommand(p, time.Now()); due {
 			o.proposeRunChange(ctx, c)
 		}
@@ -55,13 +55,13 @@ func dueCommand(p state.Pipeline, now time.Time) (_ state.Command, due bool) {
 			from = now.UnixMilli()
 		}
 		// Arm records the next start time.
-		return state.Arm(p, schedule.Next(time.UnixMilli(from)).UnixMilli()), true
+		return state.SetFirstDue(p, schedule.Next(time.UnixMilli(from)).UnixMilli()), true
 	}
 	latest := schedule.Latest(time.UnixMilli(p.Runs.NextMS), now)
 	dueMS, nextMS := latest.UnixMilli(), schedule.Next(latest).UnixMilli()
 	// A wrong clock may have moved the schedule back to a time that has had its run.
 	if slices.ContainsFunc(p.Runs.Last, func(r state.Run) bool { return r.DueMS == dueMS }) {
-		return state.Arm(p, nextMS), true
+		return state.SetFirstDue(p, nextMS), true
 	}
 	return state.StartDue(p, dueMS, nextMS, now.UnixMilli()), true
 }
@@ -79,7 +79,7 @@ func isDueTooLate(p state.Pipeline, now time.Time) bool {
 // endCompletedRuns ends the runs that have failed or finished. A schedule may also submit a job at each start time, instead
 // of running the pipeline's taps. The Raft state machine itself ends such a run when the job ends.
 func (o *Orchestrator) endCompletedRuns(ctx context.Context) {
-	s := o.cfg.Ledger.State()
+	s := o.cfg.ClusterLog.State()
 	pollAll := time.Since(o.runsPolledAt) >= runPollInterval
 	var toPoll []state.Pipeline
 	for _, p := range s.Pipelines {
@@ -114,7 +114,7 @@ func (o *Orchestrator) endCompletedRuns(ctx context.Context) {
 // report at different moments, so a role may have produced its last dead letter just after its report. finishRun therefore
 // fetches the reports again.
 func (o *Orchestrator) finishRun(ctx context.Context, name string) {
-	s := o.cfg.Ledger.State()
+	s := o.cfg.ClusterLog.State()
 	p, _ := s.Pipeline(name)
 	if reports := o.fetchRunReports(ctx, s, p); reports.RunFinished(s, p) {
 		// A run fails if its output is incomplete, because files were unreadable or lines became dead letters. RunLacks returns
@@ -148,7 +148,7 @@ func (o *Orchestrator) fetchRunReports(ctx context.Context, s *state.State, pipe
 }
 
 func (o *Orchestrator) proposeRunChange(ctx context.Context, c state.Command) {
-	if err := o.cfg.Ledger.Propose(ctx, c); err != nil {
+	if err := o.cfg.ClusterLog.Propose(ctx, c); err != nil {
 		o.cfg.Log.Info("runs not changed, trying again", "pipeline", c.Name, "err", err)
 	}
 }

@@ -39,20 +39,20 @@ func (o *Orchestrator) reconcileShards(ctx context.Context, now time.Time) {
 	isReachable := o.newReachabilityCheck(ctx)
 	// Visit every pipeline that can have shards. That includes the response cache, which is stored like a pipeline. In
 	// this package, cfg.Ledger is the Raft log, and cfg.Places returns the zone and machine of each node.
-	for _, p := range o.cfg.Ledger.State().Sharded() {
+	for _, p := range o.cfg.ClusterLog.State().Sharded() {
 		for _, shard := range p.Shards {
 			// The planner handles all shards of a role together, so run it only for shard 0 of each role.
 			if shard.Number > 0 {
 				continue
 			}
-			pl := shardPlanner{state: o.cfg.Ledger.State(), pipeline: p, role: shard.Role,
+			pl := shardPlanner{state: o.cfg.ClusterLog.State(), pipeline: p, role: shard.Role,
 				locations: o.cfg.Places(), waitedFor: waitedFor, responds: isReachable}
 			changes := pl.planChanges()
 			if len(changes) == 0 {
 				continue
 			}
 			// Regroup is the command that changes the replica sets of a role's shards.
-			if err := o.cfg.Ledger.Propose(ctx, state.Regroup(p.Name, pl.role, changes...)); err != nil {
+			if err := o.cfg.ClusterLog.Propose(ctx, state.Regroup(p.Name, pl.role, changes...)); err != nil {
 				o.cfg.Log.Info("shards not changed, trying again", "pipeline", p.Name, "role", pl.role, "err", err)
 				return
 			}
@@ -66,8 +66,8 @@ func (o *Orchestrator) reconcileShards(ctx context.Context, now time.Time) {
 // placeNewShards assigns owners to new shards immediately, so that a short run does not have to wait for the
 // orchestrator's next periodic reconciliation.
 func (o *Orchestrator) placeNewShards(ctx context.Context) {
-	for _, p := range o.cfg.Ledger.State().Sharded() {
-		if slices.ContainsFunc(p.Shards, func(sh state.Shard) bool { return sh.Owner.Node == "" }) && o.cfg.Ledger.IsLeader() {
+	for _, p := range o.cfg.ClusterLog.State().Sharded() {
+		if slices.ContainsFunc(p.Shards, func(sh state.Shard) bool { return sh.Owner.Node == "" }) && o.cfg.ClusterLog.IsLeader() {
 			o.reconcileShards(ctx, time.Now())
 			return
 		}
@@ -84,7 +84,7 @@ func (o *Orchestrator) newReachabilityCheck(ctx context.Context) func(topology.N
 			defer cancel()
 			// A leader steps down if this counter stops growing. Waiting for a dead node must not look like such a stall.
 			o.progress.Add(1)
-			results[id] = o.cfg.Ledger.Probe(ctx, id) == nil
+			results[id] = o.cfg.ClusterLog.Probe(ctx, id) == nil
 		}
 		return results[id]
 	}

@@ -76,7 +76,7 @@ func (pl *shardPlanner) planChanges() (changes []state.ShardChange) {
 // countLoad determines the eligible nodes, and counts their replicas. Ephemeral nodes are eligible only if there are
 // too few others.
 func (pl *shardPlanner) countLoad() {
-	pl.eligible = pl.pipeline.Takers(pl.role) // the nodes that made an offer, and are neither draining nor ejected
+	pl.eligible = pl.pipeline.EligibleHosts(pl.role) // the nodes that made an offer, and are neither draining nor ejected
 	if persistent := slices.DeleteFunc(slices.Clone(pl.eligible), pl.isEphemeral); len(persistent) >= pl.pipeline.Copies(pl.role) {
 		pl.eligible = persistent
 	}
@@ -115,9 +115,9 @@ func (pl *shardPlanner) nextChange(sh state.Shard) (state.ShardChangeKind, topol
 		}
 	case pl.pipeline.Failed != nil: // The nodes of a failed pipeline do not copy state.
 	case !hasStore:
-		// The first placement waits for the offers of all nodes of the role, up to a timeout. The wait is tracked under sh.Born,
+		// The first placement waits for the offers of all nodes of the role, up to a timeout. The wait is tracked under sh.CreatedIndex,
 		// the log index at which the role's shards were created, which is the same for all of them.
-		if !ownerStays && (owner != "" || pl.readyForFirstPlacement() || pl.waitedFor(pendingOffer{shardSetID: sh.Born}) >= initialPlacementTimeout) {
+		if !ownerStays && (owner != "" || pl.readyForFirstPlacement() || pl.waitedFor(pendingOffer{shardSetID: sh.CreatedIndex}) >= initialPlacementTimeout) {
 			return state.ShardPlace, pl.bestOwner(pl.eligible)
 		}
 	case backup != "" && !pl.inRoster(backup):
@@ -209,13 +209,13 @@ func (pl *shardPlanner) mayKeepReplica(sh state.Shard, id topology.NodeID) bool 
 	if _, offered := pl.pipeline.Host(pl.role, id); offered {
 		return slices.Contains(pl.eligible, id)
 	}
-	return pl.inRoster(id) && pl.waitedFor(pendingOffer{sh.Born, id}) < hostOfferTimeout
+	return pl.inRoster(id) && pl.waitedFor(pendingOffer{sh.CreatedIndex, id}) < hostOfferTimeout
 }
 
 // readyForFirstPlacement reports whether there are enough eligible nodes to give each shard its own owner, and every node
 // of the role has made its offer.
 func (pl *shardPlanner) readyForFirstPlacement() bool {
-	graph := pl.pipeline.Whole() // includes the roles that are draining
+	graph := pl.pipeline.WithDraining() // includes the roles that are draining
 	return len(pl.eligible) >= len(pl.pipeline.ShardsOf(pl.role)) && !slices.ContainsFunc(pl.state.Roster, func(n topology.Node) bool {
 		_, offered := pl.pipeline.Host(pl.role, n.ID)
 		return !offered && graph.ServedBy(n, pl.role)

@@ -21,7 +21,7 @@ func TestLeaderWarnsOfMissingVoters(t *testing.T) {
 			log := slog.New(slog.NewTextHandler(&warnings, &slog.HandlerOptions{Level: slog.LevelWarn}))
 			ctx, cancel := context.WithTimeout(t.Context(), runTime)
 			defer cancel()
-			err := New(Config{Self: "a", Members: b, Reports: healthyReports, Ledger: b, Electorate: b, Log: log}).Run(ctx)
+			err := New(Config{Self: "a", Members: b, Reports: healthyReports, ClusterLog: b, Electorate: b, Log: log}).Run(ctx)
 			if got := strings.Count(warnings.String(), `nodes="[bad good]" why="it does not stand"`); got != want || err != nil {
 				t.Errorf("%d warnings in %v, want %d (%v): %s", got, runTime, want, err, &warnings)
 			}

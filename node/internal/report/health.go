@@ -64,9 +64,9 @@ func (v Survey) senderFindings(s *state.State, pipeline string) (all []api.SickN
 		_, inRoster := s.Node(id)
 		for _, e := range r.Edges {
 			if !inRoster {
-				e.Sick = healthreport.MarkRecovered(e.Sick)
+				e.Unhealthy = healthreport.MarkRecovered(e.Unhealthy)
 			}
-			all = append(all, e.Sick...)
+			all = append(all, e.Unhealthy...)
 		}
 	}
 	return all
@@ -128,8 +128,8 @@ func storesResponseCache(s *state.State, p state.Pipeline, id topology.NodeID) b
 	switch {
 	case p.Owner != "": // p belongs to a CLI command, whose node p.Owner has the cache
 		return id == p.Owner
-	case s.Answers != nil: // Answers is the cluster-wide response cache, which is stored in shards
-		return slices.ContainsFunc(s.Answers.Shards, func(sh state.Shard) bool { return sh.Owner.Node == id })
+	case s.ResponseCache != nil: // Answers is the cluster-wide response cache, which is stored in shards
+		return slices.ContainsFunc(s.ResponseCache.Shards, func(sh state.Shard) bool { return sh.Owner.Node == id })
 	}
 	return true // the nodes of `weir run` and `weir up` share one data directory
 }

@@ -42,11 +42,11 @@ func TestUnhealthyNodeFindingsAreMerged(t *testing.T) {
 		}
 		v := Survey{Last: map[topology.NodeID]Node{"d": {Idle: map[string]string{"p/w": "cannot open"}}}}
 		for id, f := range c.found {
-			edge := NewEdge("p", stream.EdgeStats{Edge: topology.Edge{From: "in", To: "w"}, Sick: []health.Finding{f}})
+			edge := NewEdge("p", stream.EdgeStats{Edge: topology.Edge{From: "in", To: "w"}, Unhealthy: []health.Finding{f}})
 			v.Last[id] = Node{Roles: []Role{{Pipeline: "p", Role: "in", Edges: []Edge{edge}}}}
 		}
 		s := &state.State{Roster: []topology.Node{{ID: "a"}, {ID: "b"}, {ID: "d"}}}
-		if got := v.Pipeline(s, p, nil).Sick; len(got) != 1 || got[0].Text != c.want {
+		if got := v.Pipeline(s, p, nil).Unhealthy; len(got) != 1 || got[0].Text != c.want {
 			t.Errorf("%s: %+v, want %q", name, got, c.want)
 		}
 	}

@@ -21,7 +21,7 @@ func (survey Survey) InputEnded(s *state.State, p state.Pipeline, role string) b
 	sources := 0
 	for _, name := range p.Upstream(role) {
 		// p.Whole is unrelated to whole-input roles. It returns the entire pipeline, including removed roles that still drain.
-		r, _ := p.Whole().Role(name)
+		r, _ := p.WithDraining().Role(name)
 		if !r.Kind.Reads() { // Reads is true only of a source.
 			continue
 		}
@@ -72,7 +72,7 @@ func (survey Survey) sourceEnded(s *state.State, p state.Pipeline, r topology.Ro
 		}
 	}
 	for _, n := range s.Roster { // an unresponsive node may have more input
-		if p.Whole().ServedBy(n, r.Name) && !survey.Answered[n.ID] {
+		if p.WithDraining().ServedBy(n, r.Name) && !survey.Answered[n.ID] {
 			return false
 		}
 	}

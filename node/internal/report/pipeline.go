@@ -33,7 +33,7 @@ func (v Survey) Pipeline(s *state.State, p state.Pipeline, unreachable []string)
 	out := api.Pipeline{
 		Name: p.Name, Version: p.Version, Graph: p.Graph.String(), Roles: p.Graph.Roles(), State: "running", Paused: Paused(p), Ending: drainingParts(p),
 		Taps: v.partitionStatus(s, p), Missing: v.missingFields(p.Pipeline), Dead: v.deadLetterCounts(s, p.Name),
-		Sick: v.unhealthyNodes(s, p), FailingRoles: v.failingRoles(p.Name),
+		Unhealthy: v.unhealthyNodes(s, p), FailingRoles: v.failingRoles(p.Name),
 	}
 	out.ReadsFiles = readsOnlyFiles(p.Pipeline)
 	out.LongestFile = v.longestRunningFile(p.Name)
@@ -74,7 +74,7 @@ func (v Survey) Pipeline(s *state.State, p state.Pipeline, unreachable []string)
 		case !inRoster && !v.Answered[id]: // the node has departed, so what it was waiting for no longer matters
 		// A waiting role holds up no other if it is downstream of a lossy edge, or if this node is ejected and others have
 		// replaced it. An ejected node still matters while it cannot store its dead letters. r.DeadWaits then has the reason.
-		case afterLossy[r.Role], r.DeadWaits == "" && isEjectedAndReplaced(s, p, out.Sick, r.Role, id):
+		case afterLossy[r.Role], r.DeadWaits == "" && isEjectedAndReplaced(s, p, out.Unhealthy, r.Role, id):
 			harmlessWaits = append(harmlessWaits, r.waitReasons(id, inRoster)...)
 		default:
 			blockingWaits = append(blockingWaits, r.waitReasons(id, inRoster)...)
@@ -98,8 +98,8 @@ func (v Survey) Pipeline(s *state.State, p state.Pipeline, unreachable []string)
 	needed, lossy := splitLossy(p.Pipeline)
 	switch reason := cmp.Or(v.describeNotRunning(s, needed), strings.Join(blockingWaits, "; ")); {
 	case p.Failed != nil:
-		// GoesOn says whether the next `weir apply` resumes the pipeline from its positions, instead of starting it over.
-		out.State, out.Reason, out.ExitCode, out.GoesOn = "failed", p.Failed.Reason, p.Failed.ExitCode, s.GoesOn(p)
+		// Resumes says whether the next `weir apply` resumes the pipeline from its positions, instead of starting it over.
+		out.State, out.Reason, out.ExitCode, out.Resumes = "failed", p.Failed.Reason, p.Failed.ExitCode, s.Resumes(p)
 		out.FinishingCalls = v.isFinishingCalls(p.Name)
 	case len(confirmed) > 0 && len(confirmed) == countSourcesAndSinks(p.Pipeline) && !unfinished && !p.BetweenRuns():
 		out.State = "finished"
@@ -169,9 +169,9 @@ func splitLossy(p topology.Pipeline) (needed, lossy topology.Pipeline) {
 
 // describeNotRunning describes the roles of p that run on no node, and why. It returns "" if all of them run.
 func (v Survey) describeNotRunning(s *state.State, p topology.Pipeline) string {
-	// p.Unfit lists the nodes that have failed to start a role. Clear it, so that such a role does not count as unserved.
+	// p.CannotStart lists the nodes that have failed to start a role. Clear it, so that such a role does not count as unserved.
 	// Those nodes report a more specific reason, which notRunningReasons returns.
-	p.Unfit = nil
+	p.CannotStart = nil
 	if unserved := Unserved(s, p); len(unserved) > 0 {
 		return "no node serves " + strings.Join(unserved, ", ")
 	}

@@ -39,12 +39,12 @@ type Node struct {
 	Roles  []Role          `json:"roles"`
 	Server state.Server    `json:"server,omitempty"` // Raft server ID; empty if the node is not a voter
 
-	Index    uint64        `json:"index"`              // Raft index of its replicated state
-	Hash     string        `json:"hash,omitempty"`     // hash of its replicated state
-	Heard    time.Duration `json:"heard"`              // time since its last contact with a leader; negative if there was none
-	Quorum   bool          `json:"quorum,omitempty"`   // the node was in contact with a leader within the last seconds
-	Recovers bool          `json:"recovers,omitempty"` // the node is running a recovery from the loss of the quorum
-	ClockMS  int64         `json:"clock_ms,omitempty"` // its time, in Unix milliseconds
+	Index              uint64        `json:"index"`              // Raft index of its replicated state
+	Hash               string        `json:"hash,omitempty"`     // hash of its replicated state
+	SinceLeaderContact time.Duration `json:"heard"`              // time since its last contact with a leader; negative if there was none
+	Quorum             bool          `json:"quorum,omitempty"`   // the node was in contact with a leader within the last seconds
+	Recovers           bool          `json:"recovers,omitempty"` // the node is running a recovery from the loss of the quorum
+	ClockMS            int64         `json:"clock_ms,omitempty"` // its time, in Unix milliseconds
 
 	LogWrite time.Duration `json:"log_write,omitempty"` // how long a voter takes to write a Raft entry to disk
 	SickDisk api.SickDisk  `json:"sick_disk,omitzero"`  // set if its disk is unhealthy, so that roles may not store their state there
@@ -190,19 +190,19 @@ func (r Role) Taken() uint64 {
 // Edge is the report of an edge from one sending node.
 type Edge struct {
 	api.Edge
-	Acked   uint64          `json:"acked"` // records acked
-	Nacked  uint64          `json:"nacked,omitempty"`
-	Latency map[int]uint64  `json:"latency,omitempty"`    // bucket of the stream package's latency histogram -> records
-	Keys    fieldpath.Count `json:"keys,omitzero"`        // keyed edge: how many lines lacked the key
-	Cramped Cramped         `json:"cramped,omitzero"`     // a link of this edge whose throughput is limited by memory, if any
-	Sick    []api.SickNode  `json:"sick_nodes,omitempty"` // unhealthy nodes of the receiving role
+	Acked         uint64          `json:"acked"` // records acked
+	Nacked        uint64          `json:"nacked,omitempty"`
+	Latency       map[int]uint64  `json:"latency,omitempty"`    // bucket of the stream package's latency histogram -> records
+	Keys          fieldpath.Count `json:"keys,omitzero"`        // keyed edge: how many lines lacked the key
+	MemoryLimited MemoryLimited   `json:"cramped,omitzero"`     // a link of this edge whose throughput is limited by memory, if any
+	Unhealthy     []api.SickNode  `json:"sick_nodes,omitempty"` // unhealthy nodes of the receiving role
 
 	Blocked time.Duration `json:"blocked,omitempty"` // total time during which at least one emitter waited for the edge
 }
 
-// Cramped describes a memory-limited link: one with a high latency that could carry more if one of its nodes had more
+// MemoryLimited describes a memory-limited link: one with a high latency that could carry more if one of its nodes had more
 // memory for records in flight. The zero value means that there is no such link.
-type Cramped struct {
+type MemoryLimited struct {
 	Peer      topology.NodeID `json:"peer"`
 	RoundTrip time.Duration   `json:"round_trip"`        // from the sender to the sinks and back
 	AtPeer    bool            `json:"at_peer,omitempty"` // the receiver is low on memory, and not the sender
@@ -218,11 +218,11 @@ func NewEdge(pipeline string, st stream.EdgeStats) Edge {
 		NoKeyLines: st.NoKey, WaitingSlots: st.WaitingSlots, BatchBytesTotal: st.BatchBytes, WireBytesTotal: st.WireBytes,
 	}}
 	e.Blocked = st.Blocked
-	if st.Cramped != nil {
-		e.Cramped = Cramped(*st.Cramped)
+	if st.MemoryLimited != nil {
+		e.MemoryLimited = MemoryLimited(*st.MemoryLimited)
 	}
-	for _, f := range st.Sick {
-		e.Sick = append(e.Sick, healthreport.FromFinding(st.Edge.To, f))
+	for _, f := range st.Unhealthy {
+		e.Unhealthy = append(e.Unhealthy, healthreport.FromFinding(st.Edge.To, f))
 	}
 	// Near is a field name that did occur and resembles the missing key, which suggests a typo.
 	e.Keys = fieldpath.Count{Lines: st.KeyLines, Missing: st.NoKey, Near: st.NearKey}
@@ -250,9 +250,9 @@ func (e *Edge) merge(o Edge, inRoster bool) {
 		// WaitingSlots counts the slots of a keyed edge whose records must wait for the slot's owner. All senders route to the
 		// same slots, so a sum would count a slot several times.
 		e.WaitingSlots = max(e.WaitingSlots, o.WaitingSlots)
-		e.Cramped = cmp.Or(e.Cramped, o.Cramped)
+		e.MemoryLimited = cmp.Or(e.MemoryLimited, o.MemoryLimited)
 	}
-	e.Sick = healthreport.Merge(e.Sick, o.Sick)
+	e.Unhealthy = healthreport.Merge(e.Unhealthy, o.Unhealthy)
 	e.Acked += o.Acked
 	e.Nacked += o.Nacked
 	e.NoKeyLines += o.NoKeyLines

@@ -54,8 +54,8 @@ func (v Survey) Status(s *state.State, self topology.NodeID, members []gossip.Me
 		if !quorum { // without a leader, nothing removes dead nodes from the roster
 			// Consider only the roles whose acks the taps wait for. Those downstream of a lossy edge cannot block the pipeline,
 			// because the edge drops records. p.Whole is the pipeline together with its removed roles that are still draining.
-			needed, _ := splitLossy(p.Whole())
-			for _, role := range Deserted(s, needed, v.Answered) { // roles none of whose nodes responded
+			needed, _ := splitLossy(p.WithDraining())
+			for _, role := range UnreachableRoles(s, needed, v.Answered) { // roles none of whose nodes responded
 				unreachable = append(unreachable, fmt.Sprintf("no node of role %s responds", role))
 			}
 		}
@@ -129,7 +129,7 @@ func (v Survey) nodeStatus(s *state.State, self topology.NodeID, memberList []go
 func (v Survey) Roles(s *state.State) []api.Role {
 	all := []api.Role{}
 	for _, p := range s.Pipelines {
-		full := p.Whole() // includes removed roles that still have records in flight
+		full := p.WithDraining() // includes removed roles that still have records in flight
 		for _, name := range full.Graph.Roles() {
 			role, _ := full.Role(name)
 			for _, node := range s.Roster {
@@ -162,7 +162,7 @@ func (v Survey) Roles(s *state.State) []api.Role {
 func (v Survey) edgeStatus(s *state.State) []api.Edge {
 	sums := []api.Edge{}
 	for _, p := range s.Pipelines {
-		full := p.Whole()
+		full := p.WithDraining()
 		for _, edge := range full.Graph.Edges {
 			sum := Edge{Edge: api.Edge{Pipeline: p.Name, From: edge.Source(), To: edge.To}, Latency: make(map[int]uint64)}
 			if key, ok := full.Key(edge); ok {
@@ -195,8 +195,8 @@ func (v Survey) edgeStatus(s *state.State) []api.Edge {
 	return sums
 }
 
-// Deserted returns the unreachable roles of p: those that some node in the roster serves, but none that responded.
-func Deserted(s *state.State, p topology.Pipeline, responded map[topology.NodeID]bool) (roles []string) {
+// UnreachableRoles returns the unreachable roles of p: those that some node in the roster serves, but none that responded.
+func UnreachableRoles(s *state.State, p topology.Pipeline, responded map[topology.NodeID]bool) (roles []string) {
 	for _, r := range p.Roles {
 		runsRole := func(n topology.Node) bool { return p.ServedBy(n, r.Name) }
 		if slices.ContainsFunc(s.Roster, runsRole) &&

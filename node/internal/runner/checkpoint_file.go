@@ -142,7 +142,7 @@ func (f *positionFile) proposeClaim(ctx context.Context, saved state.Claim) erro
 	}
 	saved.Number = current.Number
 	checkpoint := newCheckpoint(Key{f.pipeline, saved.Role}, saved, saved.Next, saved.Position)
-	checkpoint.Done, checkpoint.Ledger = saved.Done, saved.Ledger // Ledger is the read history.
+	checkpoint.Done, checkpoint.ReadHistory = saved.Done, saved.ReadHistory // Ledger is the read history.
 	err := f.proposeAndWait(ctx, state.Checkpoints(checkpoint), nil)
 	// saved.Next is the sequence number of the first unacked record. If it is 0, nothing is acked, and saved.Position has a
 	// different meaning: it is the position after the first record, by which the tap recognizes its input. The log ignores
@@ -154,7 +154,7 @@ func (f *positionFile) proposeClaim(ctx context.Context, saved state.Claim) erro
 		err = claim()
 	}
 	// If the claim comes back without the saved position or read history, the replicated state had no capacity for them.
-	if err == nil && (!bytes.Equal(current.Position, saved.Position) || !bytes.Equal(current.Ledger, saved.Ledger)) {
+	if err == nil && (!bytes.Equal(current.Position, saved.Position) || !bytes.Equal(current.ReadHistory, saved.ReadHistory)) {
 		return exitcode.Errorf(exitcode.Busy, "the cluster has no room for its position: run this again when other pipelines have ended")
 	}
 	return err
@@ -199,8 +199,8 @@ func (f *positionFile) recordCheckpoint(cp state.Checkpoint) {
 	if cp.Next > c.Next || len(c.Position) == 0 {
 		c.Next, c.Position = cp.Next, cp.Position
 	}
-	if len(cp.Ledger) > 0 {
-		c.Ledger = cp.Ledger
+	if len(cp.ReadHistory) > 0 {
+		c.ReadHistory = cp.ReadHistory
 	}
 	c.Done = c.Done || cp.Done
 	f.claims[key] = c

@@ -15,7 +15,7 @@ func (cfg Config) checkpointAndTrimJournals(ctx context.Context, cmd state.Comma
 	err := cfg.Consensus.Propose(ctx, cmd)
 	// cfg.Answers is the node's store for the outputs of slow roles. It holds both the response cache and the output
 	// journals, but only the journals are trimmed here.
-	if err != nil || cfg.Answers == nil {
+	if err != nil || cfg.ResponseCache == nil {
 		return err
 	}
 	for _, cp := range cmd.Checkpoints {
@@ -25,7 +25,7 @@ func (cfg Config) checkpointAndTrimJournals(ctx context.Context, cmd state.Comma
 		}
 		// Tell the store that the checkpoint has passed the records of this source and generation below cp.Next. The store then
 		// deletes their journal entries.
-		cfg.Answers.Passed(cp.Pipeline, stream.SourceID(cp.Pipeline, cp.Role, cp.Partition), cp.Gen, cp.Next)
+		cfg.ResponseCache.Passed(cp.Pipeline, stream.SourceID(cp.Pipeline, cp.Role, cp.Partition), cp.Gen, cp.Next)
 	}
 	return nil
 }
@@ -33,8 +33,8 @@ func (cfg Config) checkpointAndTrimJournals(ctx context.Context, cmd state.Comma
 // trimOldGenerations deletes the journal entries of a partition's earlier generations, if the role still has the claim c.
 func (rr *roleRunner) trimOldGenerations(ctx context.Context, c state.Claim) {
 	p, _ := rr.Consensus.State().Pipeline(rr.key.Pipeline)
-	if logged, _ := p.Claim(c.Role, c.Partition); rr.Answers != nil && logged.Number == c.Number {
-		rr.Answers.BeginGeneration(ctx, p.Name, stream.SourceID(p.Name, c.Role, c.Partition), logged.Gen)
+	if logged, _ := p.Claim(c.Role, c.Partition); rr.ResponseCache != nil && logged.Number == c.Number {
+		rr.ResponseCache.BeginGeneration(ctx, p.Name, stream.SourceID(p.Name, c.Role, c.Partition), logged.Gen)
 	}
 }
 
@@ -42,7 +42,7 @@ func (rr *roleRunner) trimOldGenerations(ctx context.Context, c state.Claim) {
 // output journals. replay is the temporary source that has sent the dead letters into the pipeline again. Call Replayed
 // only after all of them have been removed from the dead letter store.
 func (rn *Runner) Replayed(replay *Injection) {
-	if rn.Answers != nil {
-		rn.Answers.Passed(replay.Pipeline, replay.ID.Source, replay.ID.Gen, math.MaxUint64)
+	if rn.ResponseCache != nil {
+		rn.ResponseCache.Passed(replay.Pipeline, replay.ID.Source, replay.ID.Gen, math.MaxUint64)
 	}
 }

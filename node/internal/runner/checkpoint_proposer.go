@@ -81,8 +81,8 @@ func (p *checkpointProposer) mergeWithPendingLocked(cp state.Checkpoint) state.C
 	if old.Next > cp.Next {
 		cp.Next, cp.Position = old.Next, old.Position
 	}
-	if cp.Done = cp.Done || old.Done; len(cp.Ledger) == 0 {
-		cp.Ledger = old.Ledger // Ledger is the read history
+	if cp.Done = cp.Done || old.Done; len(cp.ReadHistory) == 0 {
+		cp.ReadHistory = old.ReadHistory // Ledger is the read history
 	}
 	return cp
 }
@@ -94,8 +94,8 @@ func (p *checkpointProposer) requeue(batch []state.Checkpoint) {
 	for _, cp := range batch {
 		key := checkpointKey{cp.Pipeline, cp.Role, cp.Partition}
 		if newer, ok := p.pending[key]; !ok || newer.Claim == cp.Claim && newer.Gen == cp.Gen {
-			if len(newer.Ledger) > 0 {
-				cp.Ledger = newer.Ledger
+			if len(newer.ReadHistory) > 0 {
+				cp.ReadHistory = newer.ReadHistory
 			}
 			p.pending[key] = p.mergeWithPendingLocked(cp)
 		}
@@ -169,9 +169,9 @@ func (p *checkpointProposer) hasUncommitted(key Key) bool {
 // splitIntoBatches groups checkpoints so that each batch fits into one Raft command.
 func splitIntoBatches(all []state.Checkpoint) (batches [][]state.Checkpoint) {
 	for len(all) > 0 {
-		n, bytes := 1, len(all[0].Ledger)
+		n, bytes := 1, len(all[0].ReadHistory)
 		for ; n < min(len(all), state.CheckpointsMax); n++ {
-			if bytes += len(all[n].Ledger); bytes > maxBatchHistoryBytes {
+			if bytes += len(all[n].ReadHistory); bytes > maxBatchHistoryBytes {
 				break
 			}
 		}

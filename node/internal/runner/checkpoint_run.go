@@ -34,7 +34,7 @@ func (c *runCheckpoints) queueDelayedHistory() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.reader.ExpediteInterim()
-	if checkpoint := c.withHistoryLocked(); len(checkpoint.Ledger) > 0 {
+	if checkpoint := c.withHistoryLocked(); len(checkpoint.ReadHistory) > 0 {
 		c.proposer.add(checkpoint)
 	}
 }
@@ -43,7 +43,7 @@ func (c *runCheckpoints) withHistoryLocked() state.Checkpoint {
 	checkpoint := c.last
 	if c.reader.Interim != nil {
 		history := c.reader.Interim()
-		checkpoint.Ledger = history[:min(len(history), state.LedgerBytesMax)]
+		checkpoint.ReadHistory = history[:min(len(history), state.LedgerBytesMax)]
 	}
 	return checkpoint
 }

@@ -114,7 +114,7 @@ func (rn *Runner) classifyRoles(s *state.State, roles map[*roleRunner]*drainProg
 			roles[rr] = newDrainProgress(rr.finishedRecords())
 		}
 		// Fed reports whether any node other than the given one has a link to the role.
-		hasSenders := rr.inlet != nil && rr.inlet.Fed(rn.Self.ID)
+		hasSenders := rr.inlet != nil && rr.inlet.HasRemoteInput(rn.Self.ID)
 		if hasSenders || rr.isBusy() {
 			roles[rr].busyAt = time.Now()
 		}
@@ -130,7 +130,7 @@ func (rn *Runner) classifyRoles(s *state.State, roles map[*roleRunner]*drainProg
 			busyTaps = append(busyTaps, rr)
 		case hasSenders || lossy:
 			receiving = append(receiving, rr)
-		case !rr.isBusy() && (rr.inlet == nil || !rr.inlet.Fed("")): // No node has a link to it, not even this one.
+		case !rr.isBusy() && (rr.inlet == nil || !rr.inlet.HasRemoteInput("")): // No node has a link to it, not even this one.
 			done = append(done, rr)
 		}
 	}
@@ -162,7 +162,7 @@ func (rn *Runner) othersCanTakeOver(s *state.State, taps []*roleRunner) bool {
 		!slices.ContainsFunc(rn.allRoles(), func(rr *roleRunner) bool {
 			p, _ := s.Pipeline(rr.key.Pipeline)
 			// p.Whole is the pipeline including the removed roles that are still draining.
-			return rr.ctx.Err() == nil && !Served(s, p.Whole(), rr.key.Role, rn.Self.ID)
+			return rr.ctx.Err() == nil && !Served(s, p.WithDraining(), rr.key.Role, rn.Self.ID)
 		})
 }
 
@@ -236,7 +236,7 @@ func (rr *roleRunner) drainTimeout() time.Duration {
 	}
 	// Deadline is how long the role's handler may make no progress before its records fail. Patience is the drain timeout
 	// in the role's configuration. callTimeout is how long the calls that a halted role has already started may take.
-	return max(base, rr.cfg.Deadline, rr.cfg.Patience, time.Duration(rr.halt.callTimeout.Load()))
+	return max(base, rr.cfg.Deadline, rr.cfg.DrainTimeout, time.Duration(rr.halt.callTimeout.Load()))
 }
 
 // isStuck reports whether the records of a role are waiting for a missing node. That is so if an edge of the role, or
@@ -248,7 +248,7 @@ func (rn *Runner) isStuck(s *state.State, rr *roleRunner) bool {
 		return false
 	}
 	p, _ := s.Pipeline(rr.key.Pipeline)
-	pipeline := p.Whole()
+	pipeline := p.WithDraining()
 	served := func(role string) bool { return Served(s, pipeline, role, "") }
 	downstream := []string{rr.key.Role}
 	for i := 0; i < len(downstream); i++ {

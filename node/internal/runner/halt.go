@@ -49,7 +49,7 @@ type haltState struct {
 func (rn *Runner) Haltable(p state.Pipeline) []string { return rn.haltableRoles(p) }
 
 func (env *nodeEnv) haltableRoles(p state.Pipeline) []string {
-	full := p.Whole() // the complete pipeline, including the roles that are draining
+	full := p.WithDraining() // the complete pipeline, including the roles that are draining
 	hasState := slices.ContainsFunc(full.Roles, func(r topology.Role) bool { return r.Kind == topology.KindWhole })
 	takesJobs := jobs.HasJobTap(full)
 	// A node's Disk field says that it has a data directory.
@@ -215,7 +215,7 @@ func (rr *roleRunner) configureSlowCalls() {
 	// needs no journal, unless its calls must not be repeated even after an edit.
 	needsJournal := !rr.cfg.Remembers || rr.cfg.NonIdempotent
 	if needsJournal && rr.canJournal() {
-		journal = rr.Answers.Journal(rr.key.Pipeline, rr.key.Role, rr.slowCalls.fingerprint())
+		journal = rr.ResponseCache.Journal(rr.key.Pipeline, rr.key.Role, rr.slowCalls.fingerprint())
 	}
 	rr.slowCalls.hasJournal = journal != nil
 	rr.halt.protectsCalls.Store(journal != nil || rr.cfg.Remembers || rr.cfg.NonIdempotent)
@@ -235,7 +235,7 @@ func (rr *roleRunner) configureSlowCalls() {
 // canJournal reports whether some node can store an output journal for the role. It passes a zero fingerprint, because
 // computing the real one reads the role's files.
 func (rr *roleRunner) canJournal() bool {
-	return rr.Answers != nil && rr.Answers.Journal(rr.key.Pipeline, rr.key.Role, [16]byte{}) != nil
+	return rr.ResponseCache != nil && rr.ResponseCache.Journal(rr.key.Pipeline, rr.key.Role, [16]byte{}) != nil
 }
 
 // reportHalt adds the counts of repeated and avoided calls and the halt status to a role's report. A run needs them

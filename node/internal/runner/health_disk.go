@@ -42,8 +42,8 @@ func (rn *Runner) diskProblem() api.SickDisk {
 	if rn.Stores != nil {
 		problem = rn.Stores.Trouble() // the disk's status; "" if it is healthy
 	}
-	if problem == "" && rn.Answers != nil { // Answers is the response cache.
-		problem = rn.Answers.Trouble()
+	if problem == "" && rn.ResponseCache != nil { // Answers is the response cache.
+		problem = rn.ResponseCache.Trouble()
 	}
 	disk := api.SickDisk{Node: string(rn.Self.ID), Cause: string(problem)}
 	switch problem {

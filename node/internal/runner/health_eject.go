@@ -52,16 +52,16 @@ func (b *ejectionBackoff) extend(now time.Time) {
 // hasSlots reports whether any role has slots from which a node could be ejected.
 func hasSlots(s *state.State) bool {
 	return slices.ContainsFunc(s.Pipelines, func(p state.Pipeline) bool {
-		full := p.Whole() // including the removed roles and edges that are still draining
-		// Records are routed by slot on keyed edges, and into a merge or an ordered role (Gather).
-		return len(full.Keys) > 0 || slices.ContainsFunc(full.Roles, func(r topology.Role) bool { return r.Gather != "" })
+		full := p.WithDraining() // including the removed roles and edges that are still draining
+		// Records are routed by slot on keyed edges, and into a merge or an ordered role (Assembly).
+		return len(full.Keys) > 0 || slices.ContainsFunc(full.Roles, func(r topology.Role) bool { return r.Assembly != "" })
 	})
 }
 
 // pinRoutes sets Pinned on the routes whose slots must stay with their owners, because no node can be ejected from the
 // downstream role. A route describes how an edge distributes its records. pinRoutes modifies routes and returns it.
 func pinRoutes(routes map[topology.Edge]topology.Route, s *state.State, p state.Pipeline) map[topology.Edge]topology.Route {
-	full := p.Whole()
+	full := p.WithDraining()
 	for e, route := range routes {
 		to, _ := full.Role(e.To)
 		// The slots of a whole-input role never move. Those of any other keyed edge can move only if at least two nodes serve
@@ -82,10 +82,10 @@ func (rn *Runner) reviewEjections(ctx context.Context, s *state.State) (pollAgai
 		if p.Failed != nil {
 			continue
 		}
-		full := p.Whole()
+		full := p.WithDraining()
 		for _, r := range full.Roles {
 			key := Key{p.Name, r.Name}
-			keyed := r.Gather != "" || slices.ContainsFunc(full.Keys, func(k topology.EdgeKey) bool { return k.To == r.Name })
+			keyed := r.Assembly != "" || slices.ContainsFunc(full.Keys, func(k topology.EdgeKey) bool { return k.To == r.Name })
 			e, ejected := p.Ejection(r.Name, rn.Self.ID)
 			missing := rn.missingPathsOf(p, r.Name, unreachable)
 			if !ejected {
@@ -136,7 +136,7 @@ func (rn *Runner) peerEjections(s *state.State) (ejections []state.Command) {
 	for outlet, pipeline := range outlets {
 		for _, st := range outlet.Stats() {
 			// Sick lists the edge's unhealthy receivers. Move is set for those whose slots should be reassigned.
-			for _, f := range st.Sick {
+			for _, f := range st.Unhealthy {
 				if n, _ := s.Node(topology.NodeID(f.Node)); f.Move && s.MayEject(pipeline, st.Edge.To, n.ID) {
 					ejections = append(ejections, state.Eject(pipeline, st.Edge.To, n))
 				}

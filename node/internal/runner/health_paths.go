@@ -31,14 +31,14 @@ func findMissingPaths(p state.Pipeline, role string, self topology.NodeID, links
 	if len(unreachable) == 0 {
 		return missing
 	}
-	full := p.Whole()
+	full := p.WithDraining()
 	var broken, working []topology.Edge
 	for _, l := range links {
 		if l.Pipeline != p.Name || slices.ContainsFunc(full.Lossy, func(e topology.EdgeLossy) bool { return e.Edge == l.Edge }) {
 			continue
 		}
 		to, _ := full.Role(l.Edge.To)
-		bySlot := to.Gather != "" || slices.ContainsFunc(full.Keys, func(k topology.EdgeKey) bool { return k.Edge == l.Edge })
+		bySlot := to.Assembly != "" || slices.ContainsFunc(full.Keys, func(k topology.EdgeKey) bool { return k.Edge == l.Edge })
 		_, senderEjected := p.Ejection(l.Edge.From, l.From)
 		_, receiverEjected := p.Ejection(l.Edge.To, l.To)
 		sends, receives := l.From == self && l.Edge.From == role, l.To == self && l.Edge.To == role

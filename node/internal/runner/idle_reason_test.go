@@ -10,9 +10,9 @@ import (
 
 func TestIdleReasonsAreClassifiedCorrectly(t *testing.T) {
 	whole := topology.Role{Name: "r", Kind: topology.KindWhole, Nodes: 1}
-	ordered := topology.Role{Name: "r", Gather: topology.GatherOrder}
+	ordered := topology.Role{Name: "r", Assembly: topology.GatherOrder}
 	sharded := state.Pipeline{Shards: []state.Shard{{Role: "r"}}}
-	kept := state.Pipeline{Keepers: map[string]topology.NodeID{"r": "other"}}
+	kept := state.Pipeline{RoleOwners: map[string]topology.NodeID{"r": "other"}}
 	claimed := state.Pipeline{Claims: []state.Claim{{Role: "r", Holder: "other"}}}
 	for _, c := range []struct {
 		why              error

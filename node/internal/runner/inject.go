@@ -185,7 +185,7 @@ func (in *Injection) edges(p state.Pipeline) (edges []topology.Edge) {
 		return edges
 	}
 	// Whole returns the complete pipeline, including the roles and edges that are still draining after an edit.
-	for _, e := range p.Whole().Graph.Out(in.Tap) {
+	for _, e := range p.WithDraining().Graph.Out(in.Tap) {
 		if !p.Closed(e) { // A closed edge is draining, and takes no new records.
 			edges = append(edges, topology.Edge{From: in.Tap, Port: in.Port, To: e.To})
 		}
@@ -216,7 +216,7 @@ func (in *Injection) routes(s *state.State, p state.Pipeline) map[topology.Edge]
 		}
 		return routes
 	}
-	full := p.Whole()
+	full := p.WithDraining()
 	for _, role := range in.entryRoles(p) {
 		route := topology.Route{Compress: full.CompressInto(role)}
 		for _, e := range full.Graph.In(role) {
@@ -374,7 +374,7 @@ func (in *Injection) updateEdges(s *state.State, p state.Pipeline) bool {
 // wantedLinks returns the links that an injection needs. A keyed edge needs one to every node of its role. Other edges
 // get at most maxInjectionLinks, chosen by rendezvous hashing.
 func (reg *injectionRegistry) wantedLinks(s *state.State, p state.Pipeline, in *Injection) map[topology.Link]bool {
-	full := p.Whole()
+	full := p.WithDraining()
 	want, routes := make(map[topology.Link]bool), in.routes(s, p)
 	for _, st := range in.outlet.Stats() { // includes closing edges, which need links while they hold records
 		e := st.Edge

@@ -48,7 +48,7 @@ func (rn *Runner) HandleLink(ctx context.Context, p mux.Peer, c net.Conn) {
 	// An injection link feeds records into a pipeline from outside its running roles. The records are either replayed dead
 	// letters, or lines that a user pushes with the command weir put. pipeline.Whole returns the pipeline including the roles
 	// and edges that are still draining.
-	if pipeline, _ := rn.Consensus.State().Pipeline(l.Pipeline); isInjectionLink(pipeline.Whole(), l.From) {
+	if pipeline, _ := rn.Consensus.State().Pipeline(l.Pipeline); isInjectionLink(pipeline.WithDraining(), l.From) {
 		// An injection link is not in the layout, so nothing else would detect the death of its sender. Beat exchanges heartbeats
 		// with the sender until serveCtx is canceled.
 		heartbeats.Go(func() { rn.Links.Beat(serveCtx, p.ID) })
@@ -102,7 +102,7 @@ func (rn *Runner) awaitLinkTarget(ctx context.Context, l *stream.Incoming, sende
 // validateLink returns an error unless s contains the link's edge, and the nodes at both ends serve their roles.
 func (rn *Runner) validateLink(s *state.State, l *stream.Incoming, sender topology.NodeID) error {
 	p, ok := s.Pipeline(l.Pipeline)
-	full := p.Whole() // includes the draining roles and edges
+	full := p.WithDraining() // includes the draining roles and edges
 	switch {
 	case !ok:
 		return fmt.Errorf("there is no pipeline %s", l.Pipeline)

@@ -63,7 +63,7 @@ func (rn *Runner) proposeCorrections(ctx context.Context, oldState *state.State,
 		for _, c := range corrections {
 			if c.failedPipeline != nil {
 				rn.Hooks.Sometimes("a recovered log names outdated state")
-				rn.stopPipeline(c.failedPipeline.Whole(), errOutdatedReplica) // Whole is the definition including draining roles.
+				rn.stopPipeline(c.failedPipeline.WithDraining(), errOutdatedReplica) // Whole is the definition including draining roles.
 				rn.checkpoints.dropPipeline(c.failedPipeline.Name)
 			}
 		}
@@ -143,10 +143,10 @@ func findOutdatedState(newState *state.State, prev, p state.Pipeline, role strin
 		switch {
 		// The owner had not reported a store on its disk yet, or the recovery kept the shard's last change.
 		case prevShard.Owner.Store == 0 || !newState.Lacks(prevShard.Epoch):
-		// The new log does not have this shard. Born is the index of the entry that created it. If the recovery did not lose that
+		// The new log does not have this shard. CreatedIndex is the index of the entry that created it. If the recovery did not lose that
 		// entry, the shard is gone only because the pipeline has been restarted from scratch since.
-		case prevShard.Number >= len(shards) || shards[prevShard.Number].Born != prevShard.Born:
-			outdated = outdated || newState.Lacks(prevShard.Born)
+		case prevShard.Number >= len(shards) || shards[prevShard.Number].CreatedIndex != prevShard.CreatedIndex:
+			outdated = outdated || newState.Lacks(prevShard.CreatedIndex)
 		case !hasReplica(prevShard, shards[prevShard.Number].Owner):
 			outdated = true
 		// With the backup removed, only the owner has the data. Stop waiting for it after ownerReturnTimeout.

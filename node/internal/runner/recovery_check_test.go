@@ -18,7 +18,7 @@ func TestCorrectionsAfterRecovery(t *testing.T) {
 		return state.Replica{Node: id, Store: uint64(id[0])}
 	}
 	shard := func(born, epoch uint64, owner, backup topology.NodeID) []state.Shard {
-		return []state.Shard{{Role: "win", Born: born, Epoch: epoch, Owner: replica(owner), Backup: replica(backup)}}
+		return []state.Shard{{Role: "win", CreatedIndex: born, Epoch: epoch, Owner: replica(owner), Backup: replica(backup)}}
 	}
 	graph, _ := topology.Parse("in -> win -> out")
 	stateOf := func(shards []state.Shard, claims ...state.Claim) *state.State {

@@ -29,8 +29,8 @@ func (rr *roleRunner) needsNewGeneration(partition string) bool {
 	// The shard saves the low-water mark of its output with its state, along with the recovery index at that time. The shard
 	// has already switched if the mark was saved since the last recovery, or is in the new generation.
 	mark, markRecoveryIndex := rr.loadMark(partition)
-	// Born is the log index at which a shard was created. One that was created after the recovery has no outdated replica.
-	return len(shards) > 0 && shards[0].Born < rr.recoveryIndex && markRecoveryIndex < rr.recoveryIndex && mark.Gen != rr.recoveryIndex
+	// CreatedIndex is the log index at which a shard was created. One that was created after the recovery has no outdated replica.
+	return len(shards) > 0 && shards[0].CreatedIndex < rr.recoveryIndex && markRecoveryIndex < rr.recoveryIndex && mark.Gen != rr.recoveryIndex
 }
 
 // awaitNewGenerations waits until no shard of the role needs a new generation.

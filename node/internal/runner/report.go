@@ -144,7 +144,7 @@ func (rr *roleRunner) report() report.Role {
 			out.Stuck = st.Stuck
 		}
 		// st.Rests is true if records are waiting for the role's rate limit.
-		out.Waits, out.RateLimited = cmp.Or(out.Waits, st.Waits), st.Rests
+		out.Waits, out.RateLimited = cmp.Or(out.Waits, st.Waits), st.IsThrottled
 	}
 	// rr.caps holds the capabilities, or optional methods, of the role's tap. Its Idle explains why the tap has no input.
 	if rr.caps.Idle != nil {
@@ -276,9 +276,9 @@ func (reg *injectionRegistry) addToTotals(in *Injection) {
 	r := in.report()
 	for i := range r.Edges {
 		r.Edges[i].Links, r.Edges[i].InflightRecords, r.Edges[i].CreditUsed, r.Edges[i].CreditLimit = 0, 0, 0, 0
-		// Cramped describes a link that is limited by memory, and Sick lists unhealthy receivers.
-		r.Edges[i].SuspectRecords, r.Edges[i].RetryRecords, r.Edges[i].WaitingSlots, r.Edges[i].Cramped = 0, 0, 0, report.Cramped{}
-		r.Edges[i].Sick = healthreport.MarkRecovered(r.Edges[i].Sick)
+		// MemoryLimited describes a link that is limited by memory, and Sick lists unhealthy receivers.
+		r.Edges[i].SuspectRecords, r.Edges[i].RetryRecords, r.Edges[i].WaitingSlots, r.Edges[i].MemoryLimited = 0, 0, 0, report.MemoryLimited{}
+		r.Edges[i].Unhealthy = healthreport.MarkRecovered(r.Edges[i].Unhealthy)
 	}
 	key := Key{in.Pipeline, in.Tap}
 	reg.mu.Lock()

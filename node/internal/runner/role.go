@@ -43,13 +43,13 @@ type Role struct {
 	// Deadline is how long a Handler may make no progress before its records fail (see stream.InletConfig). 0 means no
 	// limit.
 	Deadline time.Duration
-	// Patience is the drain timeout: how long a departing node waits while the role finishes no record. It is at least
+	// DrainTimeout is the drain timeout: how long a departing node waits while the role finishes no record. It is at least
 	// 30 s.
-	Patience time.Duration
-	Linger   time.Duration  // for a Sink: how long records may wait to fill a batch; see stream.InletConfig
-	Rate     stream.Rate    // for a Handler: the limit for all nodes of the role together; zero means none
-	Gather   *stream.Gather // for a Handler or Sink: which records it assembles, to merge or order them; may be nil
-	Sharing  stream.Sharing // for a Handler: how other nodes may steal its work
+	DrainTimeout time.Duration
+	Linger       time.Duration    // for a Sink: how long records may wait to fill a batch; see stream.InletConfig
+	Rate         stream.Rate      // for a Handler: the limit for all nodes of the role together; zero means none
+	Assembly     *stream.Assembly // for a Handler or Sink: which records it assembles, to merge or order them; may be nil
+	Sharing      stream.Sharing   // for a Handler: how other nodes may steal its work
 	// Program is a hash of what the role runs, or empty if that is unknown. Nodes report it, so that the command "weir plan"
 	// can tell whether they run the program that a pipeline file specifies.
 	Program string
@@ -107,12 +107,12 @@ type Role struct {
 	// Adopt rebuilds the role with the settings that the Raft log has for it, which may differ from those in this node's
 	// pipeline file. If Adopt is nil, the role runs as it is. Only one goroutine calls it.
 	Adopt func(topology.Pipeline, topology.Role) (Role, error)
-	// Premises encodes as a string those properties of the pipeline that the role reads only when it starts. The node
+	// StartupSettings encodes as a string those properties of the pipeline that the role reads only when it starts. The node
 	// restarts the role when an edit of the pipeline changes that string. It is set by weir.
-	Premises func(topology.Pipeline) string
-	// Cut builds the role's Tap and Sink for a framing. Its argument is the value of the pipeline file's key `records`:
+	StartupSettings func(topology.Pipeline) string
+	// BuildForFraming builds the role's Tap and Sink for a framing. Its argument is the value of the pipeline file's key `records`:
 	// "line" or "block". Cut is nil if the role has only one way to split its input into records. Only one goroutine calls it.
-	Cut func(records string) (stream.Tap, stream.Sink, error)
+	BuildForFraming func(records string) (stream.Tap, stream.Sink, error)
 
 	readsLines bool // see stream.SourceConfig.ReadsLines; set by applyFraming
 	// Shard opens a stateful role on one shard, a key-value store that may be replicated. If Shard is set, Tap and Sink are
@@ -126,8 +126,8 @@ type Role struct {
 func (cfg *Role) applyFraming(r topology.Role) (err error) {
 	cfg.readsLines = r.Kind == topology.KindTap && r.Records == "block"
 	// r.Records is the framing in the log. A tap that cannot reread its input is never switched to blocks.
-	if cfg.Cut != nil && (r.Records == "line" || r.Records == "block" && !connector.TapCapabilitiesOf(cfg.Tap).ReadsOnce) {
-		cfg.Tap, cfg.Sink, err = cfg.Cut(r.Records)
+	if cfg.BuildForFraming != nil && (r.Records == "line" || r.Records == "block" && !connector.TapCapabilitiesOf(cfg.Tap).ReadsOnce) {
+		cfg.Tap, cfg.Sink, err = cfg.BuildForFraming(r.Records)
 	}
 	return err
 }

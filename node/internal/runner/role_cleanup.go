@@ -20,8 +20,8 @@ func (rn *Runner) cleanUpRemoved(s *state.State) {
 			rn.checkpoints.dropPipeline(role.key.Pipeline)
 			// The field Answers is the store that holds response caches and output journals. Notify it that the pipeline was
 			// removed, so that it deletes this node's journal entries for the pipeline, in the background.
-			if rn.Answers != nil {
-				rn.Answers.Removed(role.key.Pipeline)
+			if rn.ResponseCache != nil {
+				rn.ResponseCache.Removed(role.key.Pipeline)
 			}
 		}
 	}
@@ -41,7 +41,7 @@ func (rn *Runner) cleanUpRemoved(s *state.State) {
 	removed := func(key Key) bool {
 		p, _ := s.Pipeline(key.Pipeline)
 		// Whole returns the complete graph, including roles that were removed but are still draining.
-		_, has := p.Whole().Role(key.Role)
+		_, has := p.WithDraining().Role(key.Role)
 		return !has
 	}
 	maps.DeleteFunc(rn.idleReasons, func(key Key, _ error) bool { return removed(key) })

@@ -141,7 +141,7 @@ func newRoleRunner(ctx context.Context, env *nodeEnv, s *clusterstate.State, p c
 	if caps.ReadsOnce {
 		// The tap cannot reread its input, so a drain that times out loses records. Raise Patience, the drain timeout, to at
 		// least DrainLost, the longer default for such taps. Add Pauses, the time that a record may spend waiting for retries.
-		rr.cfg.Patience = max(cfg.Patience, DrainLost) + cfg.Pauses
+		rr.cfg.DrainTimeout = max(cfg.DrainTimeout, DrainLost) + cfg.Pauses
 	}
 	if caps.Lags != nil {
 		rr.lag = &lagMeter{requested: make(chan struct{}, 1)}
@@ -154,11 +154,11 @@ func newRoleRunner(ctx context.Context, env *nodeEnv, s *clusterstate.State, p c
 		if stamp == nil {
 			stamp = env.jobHeaderFunc(p, r.Name)
 		}
-		// The outlet derives the IDs of outputs from the name in Twin. That is the role's own name, except that interchangeable
+		// The outlet derives the IDs of outputs from the name in RoleInIDs. That is the role's own name, except that interchangeable
 		// roles after "send: split" use a common one, so that an output has the same ID whichever of them produces it.
 		rr.outlet = stream.NewOutlet(stream.OutletConfig{
 			Slack:    env.Slack, // extends timeouts while this process is starved of CPU
-			Pipeline: p.Name, Role: r.Name, Twin: sendsplit.CanonicalRole(p.Pipeline, r.Name), Budget: env.Budget,
+			Pipeline: p.Name, Role: r.Name, RoleInIDs: sendsplit.CanonicalRole(p.Pipeline, r.Name), Budget: env.Budget,
 			// Share is the outlet's memory limit. Stamp adds a header to a job's records, which says that it has passed this role.
 			Share: rr.memoryShare(), RecordMax: p.RecordMax, BlockMax: max(caps.BlockMax, maxSliceBytes(r)), Hooks: env.Hooks, Stamp: stamp,
 			// Awaited means that a client waits for each ack, as for a job, so sinks must not delay acks by buffering.
@@ -173,7 +173,7 @@ func newRoleRunner(ctx context.Context, env *nodeEnv, s *clusterstate.State, p c
 	// long a sink waits for a batch to grow.
 	in := stream.InletConfig{
 		Role: r.Name, Handler: env.wrapJobHandler(p, r.Name, cfg.Handler), Capacity: cfg.Capacity, HandlerLoops: cfg.HandlerLoops, Procs: cfg.Procs,
-		Outlet: rr.outlet, Attempts: cfg.Attempts, Backoff: cfg.Backoff.OrDefault(), Deadline: cfg.Deadline, Claim: env.claimNumber, Gather: cfg.Gather,
+		Outlet: rr.outlet, Attempts: cfg.Attempts, Backoff: cfg.Backoff.OrDefault(), Deadline: cfg.Deadline, Claim: env.claimNumber, Assembly: cfg.Assembly,
 		Dead: rr.countFailedLines(env.deadLetterFunc(p)), Budget: env.Budget,
 		RecordMax: max(cmp.Or(p.RecordMax, stream.RecordBytesMax), maxBlockBytes(cfg.Handler), maxSliceBytes(p.Roles...)),
 		Sharing:   cfg.Sharing, Linger: cfg.Linger, Breaker: breakerConfig(cfg), Log: env.Log, Hooks: env.Hooks,
@@ -201,7 +201,7 @@ func newRoleRunner(ctx context.Context, env *nodeEnv, s *clusterstate.State, p c
 // preserves the order within each key: such a record must not succeed after later records with the same key.
 func (rr *roleRunner) loadDeadLetters(p clusterstate.Pipeline) {
 	keyed := slices.ContainsFunc(p.Keys, func(k topology.EdgeKey) bool { return k.Edge.To == rr.key.Role })
-	if !keyed || rr.cfg.Gather != nil || rr.DeadBefore == nil {
+	if !keyed || rr.cfg.Assembly != nil || rr.DeadBefore == nil {
 		return
 	}
 	// DeadBefore returns the role's dead letters from before the restart.
@@ -227,7 +227,7 @@ func (rr *roleRunner) applyPipeline(s *clusterstate.State, p clusterstate.Pipeli
 	if rr.outlet != nil && rr.appliedVersion != p.Version {
 		// Give the outlet the edges that still accept new records. Whole returns the pipeline including the edges that are
 		// draining, and Closed is true for those that accept none.
-		open := slices.DeleteFunc(p.Whole().Graph.Out(r.Name), p.Closed)
+		open := slices.DeleteFunc(p.WithDraining().Graph.Out(r.Name), p.Closed)
 		if !rr.outlet.Revise(open, r.Send) { // fails if an edge in use would change its key, or whether it is lossy
 			return false
 		}
@@ -239,7 +239,7 @@ func (rr *roleRunner) applyPipeline(s *clusterstate.State, p clusterstate.Pipeli
 	}
 	if rr.input != nil {
 		// Downstream of a lossy edge, records may arrive after their source records were acked. Have the input accept them.
-		rr.input.TakeLate(p.Whole().BehindLossy(r.Name))
+		rr.input.TakeLate(p.WithDraining().BehindLossy(r.Name))
 	}
 	rr.setPaused(p.Pauses(r)) // Pauses reports whether the user has paused the role.
 	rr.configureSlowCalls()
@@ -298,7 +298,7 @@ func (rr *roleRunner) memoryShare() int64 {
 	shares := len(rr.Roles)
 	// Roles come from the log if the node is allowed to run shell commands from it (Exec is set). They also do if the
 	// pipeline calls HTTP workers that register themselves, in which case its Home node runs all its roles.
-	if p, _ := rr.Consensus.State().Pipeline(rr.key.Pipeline); rr.Exec != nil || p.Home != "" {
+	if p, _ := rr.Consensus.State().Pipeline(rr.key.Pipeline); rr.Exec != nil || p.PinnedNode != "" {
 		shares += expectedDynamicRoles
 	}
 	if rr.caps.BlockMax > 0 {
@@ -313,8 +313,8 @@ func (rr *roleRunner) run() {
 	if rr.fileScope != nil {
 		defer rr.fileScope.Close()
 	}
-	if rr.cfg.Reads != nil && rr.Answers != nil {
-		stop := rr.cfg.Reads.Attach(rr.Answers.ImportReporter(rr.key.Pipeline, rr.key.Role))
+	if rr.cfg.Reads != nil && rr.ResponseCache != nil {
+		stop := rr.cfg.Reads.Attach(rr.ResponseCache.ImportReporter(rr.key.Pipeline, rr.key.Role))
 		defer stop()
 	}
 	defer rr.cancel(nil)

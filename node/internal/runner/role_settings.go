@@ -28,7 +28,7 @@ type settingsSnapshots struct {
 // role has no such function or is not configured on this node. It also returns nil for a pipeline with a Home, which is
 // a single node that runs all its roles.
 func (rn *Runner) adoptFunc(p state.Pipeline, r topology.Role) func(topology.Pipeline, topology.Role) (Role, error) {
-	if i := rn.configuredIndex(p, r); i >= 0 && p.Home == "" {
+	if i := rn.configuredIndex(p, r); i >= 0 && p.PinnedNode == "" {
 		return rn.Roles[i].Adopt
 	}
 	return nil
@@ -52,7 +52,7 @@ func (rn *Runner) needsNewSettings(rr *roleRunner, p state.Pipeline, r topology.
 	}
 	// Rebuild the role only to find out whether that works. p.Whole is the pipeline's definition, including any removed
 	// roles and edges that are still draining.
-	cfg, err := rn.adoptFunc(p, r)(p.Whole(), r)
+	cfg, err := rn.adoptFunc(p, r)(p.WithDraining(), r)
 	if err == nil {
 		err = rn.checkCompatible(rr.key, r, cfg)
 	}
@@ -65,9 +65,9 @@ func (rn *Runner) needsNewSettings(rr *roleRunner, p state.Pipeline, r topology.
 // startupDeps records what a role derived from its pipeline when it started, and the pipeline version against which
 // that was last checked.
 type startupDeps struct {
-	summary     string // the derived values as a string, which the role's function Premises computes
+	summary     string // the derived values as a string, which the role's function StartupSettings computes
 	version     uint64
-	storedPlan  string // Pipeline.Basis, a description of the settings that the positions, state and output depend on
+	storedPlan  string // Pipeline.PlanFingerprint, a description of the settings that the positions, state and output depend on
 	wasDraining bool   // parts of earlier pipeline versions were still draining
 }
 
@@ -79,17 +79,17 @@ type startupDeps struct {
 func (rn *Runner) startupDepsChanged(rr *roleRunner, p state.Pipeline, r topology.Role) bool {
 	prev := rr.deps
 	// p.Ends reports whether some part of the pipeline is draining.
-	if rr.cfg.Premises == nil || p.Ends() || prev.version == p.Version && prev.storedPlan == p.Basis && !prev.wasDraining {
+	if rr.cfg.StartupSettings == nil || p.Ends() || prev.version == p.Version && prev.storedPlan == p.PlanFingerprint && !prev.wasDraining {
 		return false
 	}
-	rr.deps = startupDeps{summary: prev.summary, version: p.Version, storedPlan: p.Basis}
-	if rr.cfg.Premises(p.Whole()) == prev.summary {
+	rr.deps = startupDeps{summary: prev.summary, version: p.Version, storedPlan: p.PlanFingerprint}
+	if rr.cfg.StartupSettings(p.WithDraining()) == prev.summary {
 		return false
 	}
 	// Do not restart a role that could not adopt the new settings. That cannot happen to a shipped role, because the node
 	// builds such a role from its definition in the Raft log, and does not adopt anything.
 	if adopt := rn.adoptFunc(p, r); adopt != nil && !rn.usesShippedRole(p, r) {
-		if _, err := adopt(p.Whole(), r); err != nil {
+		if _, err := adopt(p.WithDraining(), r); err != nil {
 			rn.Log.Warn("role keeps its earlier settings until its node starts again", "pipeline", p.Name, "role", r.Name, "why", err)
 			return false
 		}

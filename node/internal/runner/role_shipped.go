@@ -135,7 +135,7 @@ func (sh *shipment) makeSwappable(cfg Role) (_ Role, replaced <-chan struct{}) {
 // name in the node's own pipeline file.
 func (rn *Runner) usesShippedRole(p state.Pipeline, r topology.Role) bool {
 	// p.Home, if set, is the one node that runs the entire pipeline. r.Lacks returns a required tag that this node lacks.
-	return r.Spec != "" && rn.Receive != nil && p.Home == "" && r.Lacks(rn.Self) == ""
+	return r.Spec != "" && rn.Receive != nil && p.PinnedNode == "" && r.Lacks(rn.Self) == ""
 }
 
 // ensureShipment returns the shipment from which a role should run, and starts fetching its current version if that is new. It
@@ -210,11 +210,11 @@ func (rn *Runner) startShipment(ctx context.Context, p state.Pipeline, r topolog
 		defer sh.unref()
 		for backoff := (wait.Backoff{Min: minFetchRetryDelay, Max: maxFetchRetryDelay}); ctx.Err() == nil; {
 			// p.Whole is the complete pipeline, including the roles that are still draining.
-			maker, release, err := rn.Receive(receiveCtx, p.Whole(), r)
+			maker, release, err := rn.Receive(receiveCtx, p.WithDraining(), r)
 			if err == nil && p.Owner == "" { // A run, which has an Owner, is no service to protect.
 				sh.isLoading.Store(true)
 				wait.Notify(rn.reconcileDue)
-				if err = rn.CheckLoad(ctx, p.Whole(), r); err != nil {
+				if err = rn.CheckLoad(ctx, p.WithDraining(), r); err != nil {
 					release()
 				}
 			}
@@ -243,10 +243,10 @@ func (rn *Runner) startShipment(ctx context.Context, p state.Pipeline, r topolog
 // proposeCanStart records in the log whether this node can start a role. It returns when the cluster state agrees, or
 // ctx is done.
 func (env *nodeEnv) proposeCanStart(ctx context.Context, key Key, canStart bool) {
-	// p.Unfit lists the nodes that cannot start a shipped role. The command of the same name adds this node, or removes it.
-	_ = env.Consensus.ProposeUntil(ctx, state.Unfit(key.Pipeline, key.Role, env.Self.ID, !canStart), func(s *state.State) bool {
+	// p.CannotStart lists the nodes that cannot start a shipped role. The command of the same name adds this node, or removes it.
+	_ = env.Consensus.ProposeUntil(ctx, state.CannotStart(key.Pipeline, key.Role, env.Self.ID, !canStart), func(s *state.State) bool {
 		p, exists := s.Pipeline(key.Pipeline)
-		return !exists || slices.Contains(p.Unfit, topology.Unfit{Role: key.Role, Node: env.Self.ID}) != canStart
+		return !exists || slices.Contains(p.CannotStart, topology.CannotStart{Role: key.Role, Node: env.Self.ID}) != canStart
 	})
 }
 
@@ -280,7 +280,7 @@ func (rr *roleRunner) tryHotSwap(sh *shipment, p state.Pipeline, r topology.Role
 	if !ok || sw.Waits() != "" {
 		return false
 	}
-	cfg, err := sh.build(p.Whole(), r)
+	cfg, err := sh.build(p.WithDraining(), r)
 	if err != nil || !sameInletConfig(rr.cfg, cfg) || rr.attachResponseCache(rr.key, cfg) != nil {
 		return false
 	}
@@ -298,7 +298,7 @@ func sameInletConfig(a, b Role) bool {
 	return b.Handler != nil && a.Capacity == b.Capacity && a.HandlerLoops == b.HandlerLoops && a.Procs == b.Procs &&
 		a.Attempts == b.Attempts && a.Backoff == b.Backoff && a.Outage == b.Outage && a.Deadline == b.Deadline && a.Rate == b.Rate && a.Sharing == b.Sharing &&
 		callsSameKindOfService(a.Handler, b.Handler) && consumesFileRefs(a.Handler) == consumesFileRefs(b.Handler) &&
-		maxBlockBytes(a.Handler) == maxBlockBytes(b.Handler) && reflect.DeepEqual(a.Gather, b.Gather) && a.NonIdempotent == b.NonIdempotent
+		maxBlockBytes(a.Handler) == maxBlockBytes(b.Handler) && reflect.DeepEqual(a.Assembly, b.Assembly) && a.NonIdempotent == b.NonIdempotent
 }
 
 // retainShipment keeps the files of a shipment until the role exits or replaced is closed.
@@ -318,7 +318,7 @@ func (rr *roleRunner) retainShipment(sh *shipment, replaced <-chan struct{}) {
 func (rn *Runner) cancelUnusedShipments(s *state.State) {
 	maps.DeleteFunc(rn.shipments, func(key Key, sh *shipment) bool {
 		p, _ := s.Pipeline(key.Pipeline)
-		_, has := p.Whole().Role(key.Role)
+		_, has := p.WithDraining().Role(key.Role)
 		if !has || p.Failed != nil {
 			sh.cancel()
 			rn.setOutdatedReason(key, nil)

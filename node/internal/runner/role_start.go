@@ -83,7 +83,7 @@ func (rn *Runner) updateRunningRole(rr *roleRunner, sh *shipment, s *state.State
 	c.programSwitchErr = rn.switchProgram(rr, sh, p, r)
 	c.settingsChanged = c.programSwitchErr == nil && !rn.draining.Load() && (sh == nil && rn.needsNewSettings(rr, p, r) || rn.startupDepsChanged(rr, p, r))
 	if c.programSwitchErr != nil || c.settingsChanged {
-		c.hasSideEffects = rr.cfg.NonIdempotent || reachesNonIdempotentRole(p.Whole(), r.Name)
+		c.hasSideEffects = rr.cfg.NonIdempotent || reachesNonIdempotentRole(p.WithDraining(), r.Name)
 	}
 	return c
 }
@@ -102,7 +102,7 @@ func (rn *Runner) prepareRole(build Maker, s *state.State, p state.Pipeline, r t
 	if err := rn.enforceWithdrawalBackoff(rn.findRole(key)); err != nil {
 		return Role{}, err
 	}
-	needsStandbyCheck := r.Gather == topology.GatherOrder && rn.checkedVersions[key] != p.Version // GatherOrder marks an ordered role.
+	needsStandbyCheck := r.Assembly == topology.GatherOrder && rn.checkedVersions[key] != p.Version // GatherOrder marks an ordered role.
 	if rejection != nil && !needsStandbyCheck && !rn.needsOfferCheck(p, r.Name) {
 		return Role{}, rejection
 	}
@@ -131,11 +131,11 @@ func (rn *Runner) launchRole(ctx context.Context, built Role, sh *shipment, s *s
 	// that a replay can complete the record.
 	rr.enablePartStorage(p)
 	// Record what the role has derived from the pipeline, so that it can be restarted if that changes. The role's function
-	// Premises returns a summary of those values.
-	if built.Premises != nil {
-		// Whole returns the pipeline including its draining roles and edges, and Ends reports whether it has any. Basis is the
+	// StartupSettings returns a summary of those values.
+	if built.StartupSettings != nil {
+		// Whole returns the pipeline including its draining roles and edges, and Ends reports whether it has any. PlanFingerprint is the
 		// pipeline's stored plan.
-		rr.deps = startupDeps{built.Premises(p.Whole()), p.Version, p.Basis, p.Ends()}
+		rr.deps = startupDeps{built.StartupSettings(p.WithDraining()), p.Version, p.PlanFingerprint, p.Ends()}
 	}
 	// The new incarnation must not accept links until all those of the previous one have closed.
 	rr.initLinkBarrier(rn.findRole(key))
@@ -196,9 +196,9 @@ func (rn *Runner) makerFor(p state.Pipeline, r topology.Role) func(topology.Pipe
 	switch {
 	// A pipeline of HTTP workers that register themselves runs entirely on one node, its Home. rn.Process builds the roles
 	// that call those workers.
-	case p.Home == rn.Self.ID:
+	case p.PinnedNode == rn.Self.ID:
 		return rn.Process
-	case p.Home != "":
+	case p.PinnedNode != "":
 		return nil
 	case rn.usesShippedRole(p, r):
 		return rn.shipments[Key{p.Name, r.Name}].inUse.build
@@ -232,8 +232,8 @@ func (rn *Runner) checkCompatible(key Key, r topology.Role, built Role) error {
 	if r.Kind.Reads() != (built.Tap != nil || built.Shard != nil) || r.Kind.Ends() != (built.Sink != nil || built.Shard != nil) {
 		return fmt.Errorf("this node has a different kind of role from the cluster's %s", r.Kind)
 	}
-	// Gather is set for a merge or an ordered role.
-	if (r.Gather != "") != (built.Gather != nil) {
+	// Assembly is set for a merge or an ordered role.
+	if (r.Assembly != "") != (built.Assembly != nil) {
 		return errors.New("the cluster's role merges or keeps an order, and this node's does not, or the reverse: start the node with the same file")
 	}
 	if tag := r.Lacks(rn.Self); tag != "" {

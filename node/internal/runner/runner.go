@@ -86,8 +86,8 @@ type Config struct {
 	// PositionsFile and OwnPipeline are set on a pipeline's caller, and on a node that takes over from another subcommand.
 	// OwnPipeline names the pipeline, and the file stores its read positions. Without the file, only the Raft log has them.
 	PositionsFile, OwnPipeline string
-	// Answers stores the response caches (for `remember`) and the output journals of roles. It may be nil.
-	Answers *cachestore.Service
+	// ResponseCache stores the response caches (for `remember`) and the output journals of roles. It may be nil.
+	ResponseCache *cachestore.Service
 	// Expected has, by role, the number of nodes that are launched together with this one. Taps wait for them to join.
 	Expected map[string]int
 	// InputEnded reports whether a role has received all of its input.
@@ -254,7 +254,7 @@ func (rn *Runner) reconcile(ctx context.Context, s *state.State) {
 	clear(rn.startFailed)
 	var live []topology.Pipeline
 	for _, p := range s.Pipelines {
-		full := p.Whole() // includes the parts of earlier versions that are still draining
+		full := p.WithDraining() // includes the parts of earlier versions that are still draining
 		if p.Failed != nil {
 			rn.stopFailedPipeline(full, errors.New(p.Failed.Reason))
 			continue
@@ -341,10 +341,10 @@ func (rn *Runner) stopRemovedRoles(p topology.Pipeline) {
 		if rr.key.Pipeline != p.Name || rr.ctx.Err() != nil {
 			continue
 		}
-		cause := fmt.Errorf("node %s is the home of pipeline %s now", p.Home, p.Name)
+		cause := fmt.Errorf("node %s is the home of pipeline %s now", p.PinnedNode, p.Name)
 		if _, has := p.Role(rr.key.Role); !has {
 			cause = fmt.Errorf("version %d of pipeline %s has no role %s", p.Version, p.Name, rr.key.Role)
-		} else if p.Home == "" || p.Home == rn.Self.ID {
+		} else if p.PinnedNode == "" || p.PinnedNode == rn.Self.ID {
 			continue
 		}
 		rn.Log.Info("role ends", "pipeline", p.Name, "role", rr.key.Role)

@@ -47,7 +47,7 @@ func newRunStartError(p state.Pipeline, cause error) error {
 // buildRole creates a role with factory, and attaches its response cache. In a pipeline with scheduled runs, an error
 // becomes a runStartError.
 func (rn *Runner) buildRole(factory Maker, p state.Pipeline, r topology.Role) (Role, error) {
-	cfg, err := factory(p.Whole(), r) // Whole returns the pipeline including the removed roles that are still draining.
+	cfg, err := factory(p.WithDraining(), r) // Whole returns the pipeline including the removed roles that are still draining.
 	if err == nil {
 		err = rn.attachResponseCache(Key{p.Name, r.Name}, cfg)
 	}
@@ -81,7 +81,7 @@ func (rr *roleRunner) recordRunHadDeadLetter(ctx context.Context) error {
 	cmd := state.FlawRun(p, state.Failure{Reason: "lines failed: see weir dead list", ExitCode: exitcode.Data})
 	return rr.Consensus.ProposeUntil(ctx, cmd, func(s *state.State) bool {
 		latest, _ := s.Pipeline(p.Name)
-		return latest.Round() != rr.scheduledRunID || !latest.Runs.Running() || latest.Runs.Flaw.Reason != ""
+		return latest.Round() != rr.scheduledRunID || !latest.Runs.Running() || latest.Runs.DeferredFailure.Reason != ""
 	})
 }
 

@@ -113,8 +113,8 @@ func (in sinkInput) openFile(sink stream.FileSink) error {
 	if rejection != nil {
 		return rejection
 	}
-	// Insist retries the function, with backoff, while the sink's destination is unavailable.
-	err = in.Insist(rr.ctx, func() error {
+	// RetryWhileUnavailable retries the function, with backoff, while the sink's destination is unavailable.
+	err = in.RetryWhileUnavailable(rr.ctx, func() error {
 		err := sink.Begin(rr.ctx, !opened) // The second argument tells the sink to empty the file.
 		if platform.IsOutOfDescriptors(err) {
 			return stream.Retry(0, err)

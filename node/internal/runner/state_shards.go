@@ -89,8 +89,8 @@ func (rn *Runner) pendingOffers(s *clusterstate.State) (pending []clusterstate.C
 	diskBroken := rn.Stores.Broken() != nil
 	unavailable := rn.draining.Load() || rn.diskUnhealthy.Load()
 	// The response cache has a shard too. The cluster state lists it as a pseudo-pipeline, s.Answers.
-	if s.Answers != nil {
-		h, isHost := s.Answers.Host(clusterstate.AnswersName, rn.Self.ID)
+	if s.ResponseCache != nil {
+		h, isHost := s.ResponseCache.Host(clusterstate.AnswersName, rn.Self.ID)
 		leaving := unavailable || diskBroken
 		if isHost && h.Leaving != leaving {
 			pending = append(pending, clusterstate.Offer(clusterstate.AnswersName, clusterstate.AnswersName, rn.Self, leaving))
@@ -101,8 +101,8 @@ func (rn *Runner) pendingOffers(s *clusterstate.State) (pending []clusterstate.C
 	for _, key := range slices.SortedFunc(maps.Keys(rn.shardOffers), Key.Compare) {
 		p, _ := s.Pipeline(key.Pipeline)
 		// A node with a broken disk leaves the role only if another node can host it. Otherwise it keeps its offer, so that the
-		// run fails with the disk's error. Takers returns the nodes that can accept a replica.
-		hasOtherHost := slices.ContainsFunc(p.Takers(key.Role), func(id topology.NodeID) bool { return id != rn.Self.ID })
+		// run fails with the disk's error. EligibleHosts returns the nodes that can accept a replica.
+		hasOtherHost := slices.ContainsFunc(p.EligibleHosts(key.Role), func(id topology.NodeID) bool { return id != rn.Self.ID })
 		leaving := unavailable || diskBroken && hasOtherHost
 		if h, offered := p.Host(key.Role, rn.Self.ID); p.Failed == nil && (!offered || h.Leaving != leaving) {
 			pending = append(pending, clusterstate.Offer(key.Pipeline, key.Role, rn.Self, leaving))
@@ -115,9 +115,9 @@ func (rn *Runner) pendingOffers(s *clusterstate.State) (pending []clusterstate.C
 func (rn *Runner) pruneOffersLocked(s *clusterstate.State) {
 	maps.DeleteFunc(rn.shardOffers, func(key Key, _ uint64) bool {
 		p, _ := s.Pipeline(key.Pipeline)
-		r, _ := p.Whole().Role(key.Role) // Whole returns the pipeline including its draining roles.
+		r, _ := p.WithDraining().Role(key.Role) // Whole returns the pipeline including its draining roles.
 		// Every role with state has the kind KindWhole, a name that is unrelated to the method Whole.
-		return r.Kind != topology.KindWhole || p.Spooled(key.Role) || !p.Whole().ServedBy(rn.Self, key.Role)
+		return r.Kind != topology.KindWhole || p.Spooled(key.Role) || !p.WithDraining().ServedBy(rn.Self, key.Role)
 	})
 }
 

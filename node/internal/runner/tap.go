@@ -349,8 +349,8 @@ func (t *tapRunner) applyDecisionLocked(ctx context.Context, facts partitionFact
 		c.Holder = facts.self.ID
 		c.Boot = facts.self.Boot
 		// After a restore from backup, Heir names the node that takes over another node's local partition. That is now this node.
-		if c.Heir != "" {
-			c.Heir = t.owner
+		if c.Successor != "" {
+			c.Successor = t.owner
 		}
 		return c, true
 	case doAnnounce: // Propose a shared partition without a holder, so that the leader assigns it.
@@ -396,13 +396,13 @@ func (t *tapRunner) claimFor(p state.Pipeline, part *tapPartition) (c state.Clai
 
 // isLeaseExpired reports whether the leader may have given this node's shared partitions to another node.
 func (t *tapRunner) isLeaseExpired(s *state.State, p state.Pipeline) bool {
-	r, _ := p.Whole().Role(t.role.key.Role) // Whole includes the roles that are draining.
+	r, _ := p.WithDraining().Role(t.role.key.Role) // Whole includes the roles that are draining.
 	// With "takeover: never" in the pipeline file, the leader does not reassign the partitions of an unresponsive node.
 	if !t.role.caps.Shared || r.Takeover == topology.TakeoverNever {
 		return false
 	}
 	age := t.role.Consensus.Age() // time since the last contact with a leader; negative if there was none
 	return (age < 0 || age > leaseTimeout) && slices.ContainsFunc(s.Roster, func(n topology.Node) bool {
-		return n.ID != t.role.Self.ID && p.Whole().ServedBy(n, r.Name)
+		return n.ID != t.role.Self.ID && p.WithDraining().ServedBy(n, r.Name)
 	})
 }

@@ -73,7 +73,7 @@ func decidePartition(f partitionFacts) partitionAction {
 		// If the claim has no read history in Ledger, the check for new input starts from the position, which may be old on this
 		// node. doRefreshPosition records the number of the present claim in staleClaim, and proposes a new one. The position
 		// is up to date once that new claim has arrived.
-		positionMayBeOld = len(c.Ledger) == 0 && (partition.firstDoneClaim == 0 || partition.firstDoneClaim == c.Number)
+		positionMayBeOld = len(c.ReadHistory) == 0 && (partition.firstDoneClaim == 0 || partition.firstDoneClaim == c.Number)
 		sameNodeID       = f.claimInLog && c.Holder == f.self.ID
 		ours             = sameNodeID && c.Boot == f.self.Boot
 		// lostClaim is the number of the newest claim under which this node had to stop reading, for example because it was

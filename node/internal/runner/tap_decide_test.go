@@ -37,7 +37,7 @@ func TestDecidePartition(t *testing.T) {
 		glob    = func(s *partitionFacts) { s.input.Several = true }
 
 		done       = func(s *partitionFacts) { s.claim.Done = true }
-		ledger     = func(s *partitionFacts) { s.claim.Ledger = []byte{1} }
+		ledger     = func(s *partitionFacts) { s.claim.ReadHistory = []byte{1} }
 		savedState = func(s *partitionFacts) { s.state.Roster[0].Boot = 1 }
 		rolledBack = func(s *partitionFacts) { s.state.Began = 8 }
 		noted      = func(s *partitionFacts) { s.partition.done = true }

@@ -159,9 +159,9 @@ func (t *tapRunner) measureLags(ctx context.Context) error {
 		// caps holds the tap's optional interfaces. Lags is the one that measures lag. Rereads is set if the tap keeps a read
 		// history.
 		lags := role.caps.Lags
-		// Measure only new input. Beyond returns a tap that skips what the partition's read history (Ledger) covers.
+		// Measure only new input. SkipHistory returns a tap that skips what the partition's read history (Ledger) covers.
 		if role.caps.Rereads != nil {
-			lags = connector.TapCapabilitiesOf(role.caps.Rereads.Beyond(c.Ledger)).Lags
+			lags = connector.TapCapabilitiesOf(role.caps.Rereads.SkipHistory(c.ReadHistory)).Lags
 		}
 		if lags == nil {
 			continue
@@ -198,7 +198,7 @@ func (t *tapRunner) shouldMeasure(s *state.State, p state.Pipeline, c state.Clai
 	if !t.role.caps.Shared || isInRoster(s, c.Holder) {
 		return !t.role.caps.Shared || c.Holder == t.role.Self.ID
 	}
-	full := p.Whole() // the complete graph, including roles that are still draining
+	full := p.WithDraining() // the complete graph, including roles that are still draining
 	for _, n := range s.Roster {
 		if full.ServedBy(n, t.role.key.Role) {
 			return n.ID == t.role.Self.ID

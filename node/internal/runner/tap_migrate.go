@@ -32,11 +32,11 @@ import (
 
 // progressOfClaim returns what has been read under a claim, with the partition named as the tap names it.
 func progressOfClaim(c state.Claim) connector.PartitionProgress {
-	progress := connector.PartitionProgress{Partition: c.Partition, Ledger: c.Ledger}
+	progress := connector.PartitionProgress{Partition: c.Partition, ReadHistory: c.ReadHistory}
 	if !c.Shared {
 		_, progress.Partition, _ = strings.Cut(c.Partition, ":")
 	}
-	if !c.Done || len(c.Ledger) == 0 { // The read history of a finished partition covers all of it, so no position is needed.
+	if !c.Done || len(c.ReadHistory) == 0 { // The read history of a finished partition covers all of it, so no position is needed.
 		progress.Position = c.Position
 		progress.Acked = c.Next > 0 // Next is the sequence number of the first unacked record.
 	}
@@ -49,19 +49,19 @@ func (t *tapRunner) previousClaims(p state.Pipeline) (claims []state.Claim) {
 	role := t.role
 	// A role with state, such as an aggregate, is also run as a tap, in order to read its own stored output. Unlike a real
 	// tap, it has an inlet. Its output is never migrated.
-	if role.caps.Heir == nil || role.inlet != nil {
+	if role.caps.Migrator == nil || role.inlet != nil {
 		return nil
 	}
 	for _, c := range p.Claims {
 		// t.owner is the NODE in the names of this node's local partitions. c.Heir is unrelated to the migrator: it names the
 		// node that took the partition over after a restore from backup.
-		visible := c.Shared || role.caps.Shared || c.Heir == t.owner || strings.HasPrefix(c.Partition, t.owner+":")
+		visible := c.Shared || role.caps.Shared || c.Successor == t.owner || strings.HasPrefix(c.Partition, t.owner+":")
 		if c.Role != role.key.Role || !visible {
 			continue
 		}
 		// The migrator says whether the partition is one that the tap still has (RelationCurrent), or one from before an edit.
 		// A partition that the tap still has counts as previous too, if the edit has changed whether the tap is shared.
-		relation := role.caps.Heir.Classify(connector.PartitionProgress{Partition: progressOfClaim(c).Partition})
+		relation := role.caps.Migrator.Classify(connector.PartitionProgress{Partition: progressOfClaim(c).Partition})
 		if relation == connector.RelationPrevious || relation == connector.RelationCurrent && c.Shared != role.caps.Shared {
 			claims = append(claims, c)
 		}
@@ -93,14 +93,14 @@ func (t *tapRunner) addPreviousLocked(s *state.State, p state.Pipeline) (mustWai
 // progressAt returns what has been read under the claim of run, up to a low-water mark. A partitionRun is one attempt
 // to read a partition under one claim.
 func progressAt(run *partitionRun, mark wire.LowWater) connector.PartitionProgress {
-	return connector.PartitionProgress{Partition: run.part.localName, Ledger: run.claim.Ledger, Position: mark.Position, Acked: mark.Next > 0}
+	return connector.PartitionProgress{Partition: run.part.localName, ReadHistory: run.claim.ReadHistory, Position: mark.Position, Acked: mark.Next > 0}
 }
 
 // selectTap returns the tap that reads the claim's generation from a low-water mark on. It returns nil for a previous
 // generation that cannot be resumed, such as one that has not started, or whose claim or tap is shared. If migration
 // changes the read history, selectTap starts a new generation instead, and returns errRestartRead.
 func (t *tapRunner) selectTap(run *partitionRun, from wire.LowWater) (stream.Tap, error) {
-	migrator, started := t.role.caps.Heir, from.Position != nil
+	migrator, started := t.role.caps.Migrator, from.Position != nil
 	if migrator == nil || t.role.inlet != nil {
 		// Nothing is migrated. tapAfterHistory returns the role's own tap, set up to skip what the read history covers.
 		return t.tapAfterHistory(run, started)
@@ -115,14 +115,14 @@ func (t *tapRunner) selectTap(run *partitionRun, from wire.LowWater) (stream.Tap
 		return nil, nil
 	case run.isPrevious:
 		return migrator.ResumePrevious(run.ctx, t.role.cfg.Dir, progressAt(run, from)), nil
-	case started || len(run.claim.Ledger) > 0 && relation == connector.RelationCurrent:
+	case started || len(run.claim.ReadHistory) > 0 && relation == connector.RelationCurrent:
 		return t.tapAfterHistory(run, started)
 	}
-	history, err := t.migrateHistory(run, run.claim.Ledger)
+	history, err := t.migrateHistory(run, run.claim.ReadHistory)
 	switch {
 	case err != nil:
 		return nil, err
-	case bytes.Equal(history, run.claim.Ledger):
+	case bytes.Equal(history, run.claim.ReadHistory):
 		return t.tapAfterHistory(run, false)
 	case run.leaderless:
 		return nil, errPositionUnconfirmed
@@ -133,7 +133,7 @@ func (t *tapRunner) selectTap(run *partitionRun, from wire.LowWater) (stream.Tap
 // migrateHistory extends a partition's read history by what the role has read of the same input under previous claims.
 // A history that is not empty already includes the claims that are older than run.claim, so only newer ones are merged.
 func (t *tapRunner) migrateHistory(run *partitionRun, history []byte) ([]byte, error) {
-	migrator, s := t.role.caps.Heir, t.role.Consensus.State()
+	migrator, s := t.role.caps.Migrator, t.role.Consensus.State()
 	if migrator == nil {
 		return history, nil
 	}
@@ -144,7 +144,7 @@ func (t *tapRunner) migrateHistory(run *partitionRun, history []byte) ([]byte, e
 			toMerge = append(toMerge, progressOfClaim(c))
 		}
 	}
-	own := connector.PartitionProgress{Partition: run.part.localName, Ledger: history}
+	own := connector.PartitionProgress{Partition: run.part.localName, ReadHistory: history}
 	if len(toMerge) == 0 && migrator.Classify(own) != connector.RelationPrevious {
 		return history, nil
 	}
@@ -153,7 +153,7 @@ func (t *tapRunner) migrateHistory(run *partitionRun, history []byte) ([]byte, e
 
 // closePreviousAt ends a previous generation at a low-water mark, without reading the rest of it.
 func (t *tapRunner) closePreviousAt(run *partitionRun, mark wire.LowWater) error {
-	history, err := t.role.caps.Heir.AckedHistory(run.ctx, progressAt(run, mark))
+	history, err := t.role.caps.Migrator.AckedHistory(run.ctx, progressAt(run, mark))
 	if err != nil {
 		return err
 	}
@@ -162,7 +162,7 @@ func (t *tapRunner) closePreviousAt(run *partitionRun, mark wire.LowWater) error
 
 // concludePreviousRead records the outcome of resuming a previous generation. err is the error, if any, with which the
 // reading has stopped.
-func (t *tapRunner) concludePreviousRead(run *partitionRun, reader stream.LedgerReader, err error) error {
+func (t *tapRunner) concludePreviousRead(run *partitionRun, reader stream.HistoryReader, err error) error {
 	switch {
 	case errors.Is(err, stream.ErrReset): // The input that the generation was reading no longer exists.
 		return t.closePreviousAt(run, run.acked)
@@ -170,7 +170,7 @@ func (t *tapRunner) concludePreviousRead(run *partitionRun, reader stream.Ledger
 		return err
 	}
 	// Ledger returns the read history up to the acked position. true says that the generation was read to its end.
-	history, err := reader.Ledger(run.ctx, run.acked.Position, true)
+	history, err := reader.ReadHistory(run.ctx, run.acked.Position, true)
 	if err != nil {
 		return err
 	}

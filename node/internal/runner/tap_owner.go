@@ -201,7 +201,7 @@ func (t *tapRunner) tryChooseOwner(choice *ownerChoice, previous string, awaitsS
 // claimsOfOwner returns the claims of a tap's local partitions that belong to owner, including the retired ones.
 func claimsOfOwner(p state.Pipeline, role, owner string) []state.Claim {
 	return slices.DeleteFunc(slices.Concat(p.Claims, p.Retired.Claims), func(c state.Claim) bool {
-		return c.Role != role || c.Shared || c.Heir != owner && !strings.HasPrefix(c.Partition, owner+":")
+		return c.Role != role || c.Shared || c.Successor != owner && !strings.HasPrefix(c.Partition, owner+":")
 	})
 }
 
@@ -262,5 +262,5 @@ func decideOwner(f ownerFacts) string {
 // isStandby reports whether another node with the same local input holds c, so that this node must leave it alone.
 func (t *tapRunner) isStandby(s *state.State, c state.Claim) bool {
 	input := t.role.cfg.LocalInput
-	return input != nil && input.HasStandby.Load() && c.Holder != t.role.Self.ID && isHolderActive(s, c) && (c.Heir == "" || c.Heir == t.owner)
+	return input != nil && input.HasStandby.Load() && c.Holder != t.role.Self.ID && isHolderActive(s, c) && (c.Successor == "" || c.Successor == t.owner)
 }

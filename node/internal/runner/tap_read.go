@@ -165,9 +165,9 @@ func (t *tapRunner) readPartition(run *partitionRun) error {
 		run.openFiles = readerCaps.Files.CountedFiles(run.acked.Position)
 	}
 	if run.isPrevious {
-		return t.concludePreviousRead(run, readerCaps.Ledger, err)
+		return t.concludePreviousRead(run, readerCaps.HistoryReader, err)
 	}
-	if err = t.concludeRead(run, readerCaps.Ledger, from.Position != nil, err); errors.Is(err, stream.ErrReset) && !role.caps.ReadsOnce {
+	if err = t.concludeRead(run, readerCaps.HistoryReader, from.Position != nil, err); errors.Is(err, stream.ErrReset) && !role.caps.ReadsOnce {
 		return t.handleInputReset(run, t.nextGenerationID(), err)
 	}
 	return err
@@ -304,7 +304,7 @@ func (t *tapRunner) hasEnoughLinks() bool {
 			return s.Spare(topology.Link{Pipeline: p.Name, Edge: e.Edge, From: t.role.Self.ID, To: n.ID})
 		})
 		// p.Whole is the pipeline including the roles that an edit has removed, and that are still draining.
-		return e.Links < min(countServingNodes(p.Whole(), e.Edge.To, receivers), enough)
+		return e.Links < min(countServingNodes(p.WithDraining(), e.Edge.To, receivers), enough)
 	})
 }
 
@@ -317,7 +317,7 @@ func (t *tapRunner) nextGenerationID() uint64 {
 // handleInputReset starts a new generation of a partition, because its input is not the one that was read before. cause
 // is the error that revealed this.
 func (t *tapRunner) handleInputReset(run *partitionRun, gen uint64, cause error) error {
-	role, history := t.role, run.claim.Ledger
+	role, history := t.role, run.claim.ReadHistory
 	if run.leaderless {
 		return errPositionUnconfirmed
 	}
@@ -344,7 +344,7 @@ func (t *tapRunner) handleInputReset(run *partitionRun, gen uint64, cause error)
 			"role", role.key.Role, "partition", run.part.name, "read", run.acked.Next, "err", cause)
 	}
 	// Extend the read history up to the last acked position, so that the new generation skips what is acked.
-	history, err := role.caps.Rereads.Ledger(run.ctx, run.part.localName, history, run.acked.Position)
+	history, err := role.caps.Rereads.ReadHistory(run.ctx, run.part.localName, history, run.acked.Position)
 	if err != nil {
 		return err
 	}
@@ -355,7 +355,7 @@ func (t *tapRunner) handleInputReset(run *partitionRun, gen uint64, cause error)
 // errRestartRead.
 func (t *tapRunner) startGeneration(run *partitionRun, gen uint64, history []byte) error {
 	role, c := t.role, run.claim
-	if bytes.Equal(history, c.Ledger) {
+	if bytes.Equal(history, c.ReadHistory) {
 		history = nil // The log already has it.
 	}
 	role.mu.Lock()
@@ -400,7 +400,7 @@ func (t *tapRunner) handleRunEnded(ctx context.Context, run *partitionRun) error
 	role.readFailed = role.readFailed || failed
 	if !role.caps.ReadsOnce && !lost && (done || len(run.history) > 0) {
 		cp := newCheckpoint(role.key, run.claim, run.acked.Next, run.acked.Position)
-		cp.Done, cp.Ledger = done, run.history
+		cp.Done, cp.ReadHistory = done, run.history
 		// Add the checkpoint under mu: whoever sees that reading has ended may flush the checkpoints and stop the node.
 		role.checkpoints.add(cp)
 	}

@@ -17,7 +17,7 @@ func (rr *roleRunner) receiptsDir() string {
 	s := rr.Consensus.State()
 	p, _ := s.Pipeline(rr.key.Pipeline)
 	// p.Whole() is the complete pipeline, including the roles that an edit has removed and that are still draining.
-	if role, _ := p.Role(rr.key.Role); rr.DataDir == "" || rr.caps.ReadsOnce || role.Jobs != nil || mustResendInOrder(p.Whole(), rr.key.Role) {
+	if role, _ := p.Role(rr.key.Role); rr.DataDir == "" || rr.caps.ReadsOnce || role.Jobs != nil || mustResendInOrder(p.WithDraining(), rr.key.Role) {
 		return ""
 	}
 	// In the graph, every role with state has the kind KindWhole, even if it is not a whole-input role.
@@ -43,6 +43,6 @@ func mustResendInOrder(p topology.Pipeline, tap string) bool {
 	downstream := p.Index().Downstream(hasState, tap) // the set of roles that tap reaches, without searching past one that has state
 	return slices.ContainsFunc(p.Roles, func(r topology.Role) bool {
 		keyed := slices.ContainsFunc(p.Keys, func(k topology.EdgeKey) bool { return k.To == r.Name })
-		return downstream[r.Name] && r.Kind != topology.KindWhole && (keyed || r.Gather == topology.GatherOrder)
+		return downstream[r.Name] && r.Kind != topology.KindWhole && (keyed || r.Assembly == topology.GatherOrder)
 	})
 }

@@ -15,7 +15,7 @@ func TestMustResendInOrder(t *testing.T) {
 	for _, c := range []struct {
 		name   string
 		middle topology.Kind
-		order  topology.Gather
+		order  topology.Assembly
 		keys   []topology.EdgeKey
 		want   bool
 	}{
@@ -25,7 +25,7 @@ func TestMustResendInOrder(t *testing.T) {
 		{"keyed state before an ordered sink", topology.KindWhole, topology.GatherOrder, keyed, false},
 	} {
 		p := topology.Pipeline{Graph: graph, Keys: c.keys, Roles: []topology.Role{
-			{Name: "a", Kind: c.middle}, {Name: "in", Kind: topology.KindTap}, {Name: "out", Kind: topology.KindSink, Gather: c.order},
+			{Name: "a", Kind: c.middle}, {Name: "in", Kind: topology.KindTap}, {Name: "out", Kind: topology.KindSink, Assembly: c.order},
 		}}
 		if got := mustResendInOrder(p, "in"); got != c.want {
 			t.Errorf("%s: got %v, want %v", c.name, got, c.want)

@@ -94,11 +94,11 @@ func upstreamGenSum(p state.Pipeline, role string) (sum uint64) {
 
 // checkForNewInput starts another generation of a finished partition, if the partition has unread input.
 func (t *tapRunner) checkForNewInput(run *partitionRun) (err error) {
-	c, history := run.claim, run.claim.Ledger
+	c, history := run.claim, run.claim.ReadHistory
 	// If records are acked (Next > 0) but there is no history, the partition was read by a release without read histories.
 	// Have the tap derive one from the checkpoint's position.
 	if len(history) == 0 && c.Next > 0 {
-		if history, err = t.role.caps.Rereads.Ledger(run.ctx, run.part.localName, nil, c.Position); err != nil {
+		if history, err = t.role.caps.Rereads.ReadHistory(run.ctx, run.part.localName, nil, c.Position); err != nil {
 			return err
 		}
 	}
@@ -118,7 +118,7 @@ func (t *tapRunner) checkForNewInput(run *partitionRun) (err error) {
 // the log.
 func (t *tapRunner) finishGeneration(run *partitionRun, history []byte, checkUnread bool) (err error) {
 	history = history[:min(len(history), state.LedgerBytesMax)]
-	if !bytes.Equal(history, run.claim.Ledger) {
+	if !bytes.Equal(history, run.claim.ReadHistory) {
 		run.history = history
 	}
 	more := t.inputStats(run.part).Watched // A watched partition is unbounded, and waits for more files.
@@ -143,14 +143,14 @@ func (t *tapRunner) tapAfterHistory(run *partitionRun, started bool) (stream.Tap
 	}
 	var err error
 	for unread := started || !watched; err == nil && !unread; {
-		if unread, err = t.role.caps.Rereads.Unread(run.ctx, run.part.localName, run.claim.Ledger); err == nil && !unread {
+		if unread, err = t.role.caps.Rereads.Unread(run.ctx, run.part.localName, run.claim.ReadHistory); err == nil && !unread {
 			err = t.sleep(run.ctx, watchInterval)
 		}
 	}
 	if err == nil && !started {
 		err = t.mergeSiblingHistories(run)
 	}
-	return t.role.caps.Rereads.Beyond(run.claim.Ledger), err // a tap that skips what the read history covers
+	return t.role.caps.Rereads.SkipHistory(run.claim.ReadHistory), err // a tap that skips what the read history covers
 }
 
 // mergeSiblingHistories handles input that belongs to this partition, but was read earlier as part of other partitions.
@@ -163,8 +163,8 @@ func (t *tapRunner) mergeSiblingHistories(run *partitionRun) error {
 	p, _ := t.role.Consensus.State().Pipeline(t.role.key.Pipeline)
 	histories := make(map[string][]byte)
 	for _, c := range p.Claims {
-		if c.Role == t.role.key.Role && len(c.Ledger) > 0 {
-			histories[c.Partition] = c.Ledger
+		if c.Role == t.role.key.Role && len(c.ReadHistory) > 0 {
+			histories[c.Partition] = c.ReadHistory
 		}
 	}
 	// Inherit returns this partition's history extended by what the others have read of its input, or nil.
@@ -178,7 +178,7 @@ func (t *tapRunner) mergeSiblingHistories(run *partitionRun) error {
 // read to its end, it also finishes the generation, which may start the next one. historyReader is the tap's reader if
 // that keeps a read history, and otherwise nil. resumed means that an earlier attempt started the generation, so new
 // files may have appeared since.
-func (t *tapRunner) concludeRead(run *partitionRun, historyReader stream.LedgerReader, resumed bool, err error) error {
+func (t *tapRunner) concludeRead(run *partitionRun, historyReader stream.HistoryReader, resumed bool, err error) error {
 	done := err == nil && run.source.Stats().Done
 	if historyReader == nil || run.ctx.Err() != nil {
 		if done && resumed && t.role.caps.Rereads != nil {
@@ -188,7 +188,7 @@ func (t *tapRunner) concludeRead(run *partitionRun, historyReader stream.LedgerR
 		run.done = done && historyReader == nil
 		return err
 	}
-	history, historyErr := historyReader.Ledger(run.ctx, run.acked.Position, done)
+	history, historyErr := historyReader.ReadHistory(run.ctx, run.acked.Position, done)
 	switch {
 	case historyErr != nil && err == nil:
 		return historyErr
@@ -204,7 +204,7 @@ func (t *tapRunner) concludeRead(run *partitionRun, historyReader stream.LedgerR
 // to the log again. Otherwise everything that was read since the log's older generation would be delivered twice.
 func (t *tapRunner) restoreGeneration(run *partitionRun, last state.Claim) error {
 	t.role.Hooks.Sometimes("the log has forgotten a generation")
-	return t.startGeneration(run, last.Gen, last.Ledger)
+	return t.startGeneration(run, last.Gen, last.ReadHistory)
 }
 
 // newestLowWater returns the highest low-water mark of the claim's generation. The candidates are the claim's own

@@ -27,7 +27,7 @@ func (t *tapRunner) takeOverRestoredLocked(p state.Pipeline) {
 			for _, c := range p.Claims {
 				_, claimedName, _ := strings.Cut(c.Partition, ":")
 				// The partition is available if it has no successor yet (Vacant), or if this node already is its successor.
-				if c.Role == role.key.Role && prefix+claimedName == logName && (c.Heir == state.Vacant || c.Heir == t.owner) {
+				if c.Role == role.key.Role && prefix+claimedName == logName && (c.Successor == state.Vacant || c.Successor == t.owner) {
 					logName = c.Partition
 				}
 			}

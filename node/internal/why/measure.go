@@ -63,14 +63,14 @@ type edgeLoad struct {
 
 	blockedTime time.Duration // time that emitters waited for the edge during the period, summed over the senders
 
-	lowMemLink   report.Cramped  // a link that is limited by memory at the end of the period
-	lowMemSender topology.NodeID // the sender on that link
+	lowMemLink   report.MemoryLimited // a link that is limited by memory at the end of the period
+	lowMemSender topology.NodeID      // the sender on that link
 }
 
 // measureLoad computes the load of a pipeline from the nodes' samples.
 func measureLoad(def state.Pipeline, samples map[topology.NodeID]Sample) *pipelineLoad {
 	// full includes the removed roles and edges that are still draining.
-	p, full, byName := &pipelineLoad{Pipeline: def}, def.Whole(), make(map[string]*roleLoad)
+	p, full, byName := &pipelineLoad{Pipeline: def}, def.WithDraining(), make(map[string]*roleLoad)
 	nodes := slices.Sorted(maps.Keys(samples))
 	for _, name := range full.Graph.Roles() {
 		r := new(roleLoad)
@@ -137,8 +137,8 @@ func (e *edgeLoad) addSender(inst roleInstance) {
 	e.inFlightThroughout += max(before.InflightRecords-int64(after.Acked-before.Acked), 0)
 	e.retries += max(before.RetryRecords, after.RetryRecords)
 	e.suspects += after.SuspectRecords
-	if after.Cramped.Peer != "" {
-		e.lowMemLink, e.lowMemSender = after.Cramped, inst.nodeID()
+	if after.MemoryLimited.Peer != "" {
+		e.lowMemLink, e.lowMemSender = after.MemoryLimited, inst.nodeID()
 	}
 }
 

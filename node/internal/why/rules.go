@@ -247,7 +247,7 @@ func (p *pipelineLoad) checkSaturated(r *roleLoad) *api.Limit {
 		limit.Advice += p.adviseQuickFunction(r)
 	}
 	// Mention a merge (GatherParts) that is waiting for r.
-	if m, waits := find(p.blockingRoles, func(m *roleLoad) bool { return m.Gather == topology.GatherParts && m.awaitsBranchOf(r) }); waits {
+	if m, waits := find(p.blockingRoles, func(m *roleLoad) bool { return m.Assembly == topology.GatherParts && m.awaitsBranchOf(r) }); waits {
 		limit.Text += fmt.Sprintf(" The merge at %s waits for this branch.", m.Name)
 	}
 	return limit
@@ -257,7 +257,9 @@ func (p *pipelineLoad) checkSaturated(r *roleLoad) *api.Limit {
 // Whether it really can depends on its input, which the cluster's state does not describe.
 func (p *pipelineLoad) findLineTap(r *roleLoad) (tap *roleLoad, ok bool) {
 	return find(r.upstream(), func(tap *roleLoad) bool {
-		isDownstreamMerge := func(m *roleLoad) bool { return m.Gather == topology.GatherParts && slices.Contains(m.upstream(), tap) }
+		isDownstreamMerge := func(m *roleLoad) bool {
+			return m.Assembly == topology.GatherParts && slices.Contains(m.upstream(), tap)
+		}
 		return tap.Kind == topology.KindTap && tap.Records == "line" && tap.Jobs == nil && !slices.ContainsFunc(p.allRoles, isDownstreamMerge)
 	})
 }
@@ -420,7 +422,7 @@ func checkPacketLoss(r *roleLoad) *api.Limit {
 // checkSlowBranch detects a merge or an ordered role whose records are waiting for a few others, which an upstream role
 // is still working on.
 func checkSlowBranch(r *roleLoad) *api.Limit {
-	if r.Gather == "" || !r.holdsRecords() { // Gather is empty unless the role merges or orders
+	if r.Assembly == "" || !r.holdsRecords() { // Assembly is empty unless the role merges or orders
 		return nil
 	}
 	// Find an upstream role that holds records because it is working on them, and not because it is blocked.

@@ -32,7 +32,7 @@ func TestHungWriteDiagnosis(t *testing.T) {
 		"taken out":      {0, []health.Finding{{Node: "d", Out: true}}, api.CauseNone, "it keeps up"},
 		"owns keys":      {0, []health.Finding{{Node: "d", Out: true, Move: true}}, api.CauseSickNode, "keys wait for node d"},
 	} {
-		edge := report.NewEdge("p", stream.EdgeStats{Edge: graph.Edges[0], Sick: c.found})
+		edge := report.NewEdge("p", stream.EdgeStats{Edge: graph.Edges[0], Unhealthy: c.found})
 		samples := make(map[topology.NodeID]Sample)
 		for id, r := range map[topology.NodeID]report.Role{
 			"a": {Pipeline: "p", Role: "in", Tap: true, Edges: []report.Edge{edge}},
@@ -42,8 +42,8 @@ func TestHungWriteDiagnosis(t *testing.T) {
 			samples[id] = Sample{After: report.Node{ID: id, Roles: []report.Role{r}}, Took: Window}
 		}
 		got := Explain(s, samples, "")
-		if l := got.Limits[0]; l.Cause != c.cause || !strings.Contains(l.Text, c.want) || len(got.Sick["p"]) != len(c.found) {
-			t.Errorf("%s: %+v, %+v", name, l, got.Sick)
+		if l := got.Limits[0]; l.Cause != c.cause || !strings.Contains(l.Text, c.want) || len(got.Unhealthy["p"]) != len(c.found) {
+			t.Errorf("%s: %+v, %+v", name, l, got.Unhealthy)
 		}
 	}
 }
@@ -68,7 +68,7 @@ func TestFullResponseCacheDiskIsBlamed(t *testing.T) {
 	} {
 		p.Owner = c.caller
 		s := &state.State{
-			Pipelines: []state.Pipeline{{Pipeline: p}}, Answers: c.cache,
+			Pipelines: []state.Pipeline{{Pipeline: p}}, ResponseCache: c.cache,
 			Roster: []topology.Node{{ID: "a", Roles: []string{"in", "ask"}}, {ID: "b"}},
 		}
 		roles := []report.Role{{Pipeline: "p", Role: "in", Tap: true}, {Pipeline: "p", Role: "ask", Remembers: true}}

@@ -44,8 +44,8 @@ type Sample struct {
 func Explain(s *state.State, samples map[topology.NodeID]Sample, pipelineName string) api.Why {
 	// Limits has one bottleneck diagnosis (api.Limit) for each pipeline.
 	out := api.Why{Limits: []api.Limit{}, Roles: []api.RoleLoad{}, Edges: []api.EdgeLoad{}, Nodes: []api.NodeLoad{}}
-	out.Sick = make(map[string][]api.SickNode) // unhealthy nodes
-	out.NoCopy = make(map[string][]string)     // warnings about under-replicated state
+	out.Unhealthy = make(map[string][]api.SickNode) // unhealthy nodes
+	out.NoCopy = make(map[string][]string)          // warnings about under-replicated state
 	// A Survey derives a pipeline's status from the latest report of each node (Last), and from which nodes have responded
 	// (Answered). Here those are the nodes that have supplied a sample, with their reports at its end.
 	survey := report.Survey{Last: make(map[topology.NodeID]report.Node), Answered: make(map[topology.NodeID]bool)}
@@ -78,8 +78,8 @@ func Explain(s *state.State, samples map[topology.NodeID]Sample, pipelineName st
 			out.NoCopy[p.Name] = status.NoCopy
 		}
 		// Keep the nodes that are still unhealthy. Over is true of those that have recovered or left.
-		if unhealthy := slices.DeleteFunc(slices.Clone(status.Sick), api.SickNode.Over); len(unhealthy) > 0 {
-			out.Sick[p.Name] = unhealthy
+		if unhealthy := slices.DeleteFunc(slices.Clone(status.Unhealthy), api.SickNode.Over); len(unhealthy) > 0 {
+			out.Unhealthy[p.Name] = unhealthy
 			load.markUnhealthy(unhealthy)
 		}
 		// Find the bottleneck, and then amend the diagnosis with other causes: jq filters that weir could not compile and has to

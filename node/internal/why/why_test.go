@@ -82,18 +82,18 @@ func TestMemoryLimitedLinkIsBlamedFirst(t *testing.T) {
 	const trip = 50 * time.Millisecond
 	blocked, busy, idle := stream.Times{Handlers: 1, Blocked: Window}, stream.Times{Handlers: 1, Busy: Window}, stream.Times{Handlers: 1, Idle: Window}
 	for name, c := range map[string]struct {
-		lowMem    *stream.Cramped
+		lowMem    *stream.MemoryLimited
 		tap, sink stream.Times
 		cause     api.Cause
 		advice    string
 	}{
-		"sender":        {&stream.Cramped{Peer: "b", RoundTrip: trip}, blocked, idle, api.CauseMemory, "--memory of node a."},
-		"receiver":      {&stream.Cramped{Peer: "b", RoundTrip: trip, AtPeer: true}, blocked, busy, api.CauseMemory, "--memory of node b."},
-		"nothing waits": {&stream.Cramped{Peer: "b", RoundTrip: trip}, idle, idle, api.CauseNone, ""},
+		"sender":        {&stream.MemoryLimited{Peer: "b", RoundTrip: trip}, blocked, idle, api.CauseMemory, "--memory of node a."},
+		"receiver":      {&stream.MemoryLimited{Peer: "b", RoundTrip: trip, AtPeer: true}, blocked, busy, api.CauseMemory, "--memory of node b."},
+		"nothing waits": {&stream.MemoryLimited{Peer: "b", RoundTrip: trip}, idle, idle, api.CauseNone, ""},
 		"slow sink":     {nil, blocked, busy, api.CauseSlowSink, ""},
 		"lost packets":  {nil, blocked, idle, api.CauseNetworkLoss, ""},
 	} {
-		edge := report.NewEdge("p", stream.EdgeStats{Edge: graph.Edges[0], Acked: 50, Cramped: c.lowMem})
+		edge := report.NewEdge("p", stream.EdgeStats{Edge: graph.Edges[0], Acked: 50, MemoryLimited: c.lowMem})
 		a := report.Node{ID: "a", Roles: []report.Role{{Pipeline: "p", Role: "in", Tap: true, Times: c.tap, Edges: []report.Edge{edge}}}}
 		if c.tap == blocked {
 			a.Paths = map[topology.NodeID]report.Path{"b": {Sent: 100, Lost: 10}}

@@ -73,8 +73,8 @@ type incrementalTap struct {
 	readHistory []byte
 }
 
-// Beyond returns a tap that skips the records that the given read history covers.
-func (t incrementalTap) Beyond(readHistory []byte) stream.Tap {
+// SkipHistory returns a tap that skips the records that the given read history covers.
+func (t incrementalTap) SkipHistory(readHistory []byte) stream.Tap {
 	return incrementalTap{t.generatorTap, readHistory}
 }
 
@@ -111,8 +111,8 @@ func (t incrementalTap) Unread(_ context.Context, name string, readHistory []byt
 	return t.w.inCurrentRunLocked(due), nil
 }
 
-// Ledger returns the read history after reading up to pos.
-func (t incrementalTap) Ledger(_ context.Context, _ string, readHistory []byte, pos stream.Position) ([]byte, error) {
+// ReadHistory returns the read history after reading up to pos.
+func (t incrementalTap) ReadHistory(_ context.Context, _ string, readHistory []byte, pos stream.Position) ([]byte, error) {
 	if len(pos) == 0 {
 		return readHistory, nil
 	}
@@ -139,14 +139,14 @@ func (t incrementalTap) Again(ctx context.Context, name string, firstRecordEnd s
 	return t.Open(ctx, name, (&partition{index: inputNumber}).position(next-1))
 }
 
-// historyReader is the reader of an incrementalTap. It implements stream.LedgerReader.
+// historyReader is the reader of an incrementalTap. It implements stream.HistoryReader.
 type historyReader struct {
 	*partitionReader
 	readHistory []byte
 }
 
-// Ledger returns the read history. The history advances only once the partition is read to its end and fully acked.
-func (r historyReader) Ledger(_ context.Context, _ stream.Position, allAcked bool) ([]byte, error) {
+// ReadHistory returns the read history. The history advances only once the partition is read to its end and fully acked.
+func (r historyReader) ReadHistory(_ context.Context, _ stream.Position, allAcked bool) ([]byte, error) {
 	if allAcked {
 		return r.p.position(r.next), nil
 	}

@@ -25,8 +25,8 @@ type Role struct {
 	Tagged int
 	// Deadline limits each call of the handler. 0 means no limit.
 	Deadline time.Duration
-	// Gather makes the role an assembling role, that is, a merge or an ordered role. "" means neither.
-	Gather topology.Gather
+	// Assembly makes the role an assembling role, that is, a merge or an ordered role. "" means neither.
+	Assembly topology.Assembly
 	// Any makes a merge accept any of its parts instead of requiring all: it proceeds even if a branch delivers nothing.
 	Any bool
 	// Optional marks a role that the scenario removes from the graph for a while.
@@ -59,11 +59,11 @@ type Role struct {
 }
 
 // assemblyConfig returns the stream configuration for a merge or an ordered role, and nil for other roles.
-func (r Role) assemblyConfig() *stream.Gather {
-	if r.Gather == "" {
+func (r Role) assemblyConfig() *stream.Assembly {
+	if r.Assembly == "" {
 		return nil
 	}
-	return &stream.Gather{Order: r.Gather == topology.GatherOrder, Any: r.Any}
+	return &stream.Assembly{Order: r.Assembly == topology.GatherOrder, Any: r.Any}
 }
 
 // requiredTags returns the tags that a node must have to work for the role.

@@ -111,17 +111,17 @@ func New(cfg Config) *Workload {
 		maxNodes = max(maxNodes, r.Nodes)
 		w.roles[r.Name], optional[r.Name] = r, r.Optional
 		// Shared marks a tap whose nodes all see the same partitions, and Takeover is how long one of those waits for a failed
-		// reader. Gather is empty unless the role is a merge or an ordered role.
+		// reader. Assembly is empty unless the role is a merge or an ordered role.
 		w.pipeline.Roles = append(w.pipeline.Roles, topology.Role{
 			Name: r.Name, Kind: r.Kind, Nodes: r.wholeInputNodes(), Send: r.Send, Needs: r.requiredTags(), Shared: r.Shared, Takeover: r.Takeover,
-			Gather: r.Gather,
+			Assembly: r.Assembly,
 		})
-		w.mayReorderOutputs = w.mayReorderOutputs && r.Gather == "" // not if the graph has a merge or an ordered role
+		w.mayReorderOutputs = w.mayReorderOutputs && r.Assembly == "" // not if the graph has a merge or an ordered role
 		partitions += r.partitionCount()
 	}
 	slices.SortFunc(w.pipeline.Roles, func(a, b topology.Role) int { return cmp.Compare(a.Name, b.Name) })
 	for _, r := range cfg.Roles {
-		if r.Gather == topology.GatherParts { // the role is a merge
+		if r.Assembly == topology.GatherParts { // the role is a merge
 			w.forkOf[r.Name] = w.pipeline.ForkOf(r.Name)
 		}
 	}
@@ -138,7 +138,7 @@ func New(cfg Config) *Workload {
 // role are left out, because weir keys those itself.
 func (w *Workload) edgeKeys(g topology.Graph) (keys []topology.EdgeKey) {
 	for _, e := range g.Edges {
-		if w.numKeys > 0 && w.roles[e.To].Gather == "" {
+		if w.numKeys > 0 && w.roles[e.To].Assembly == "" {
 			keys = append(keys, topology.EdgeKey{Edge: e, Key: topology.Key{Kind: topology.KeyHeader, Name: keyHeader}})
 		}
 	}
@@ -173,7 +173,7 @@ func (w *Workload) Tags(role, name string) []string {
 // dir. A tap's partitions are named after the node, unless all nodes of the tap share the same partitions.
 func (w *Workload) Role(name string, id topology.NodeID, mount *fault.Mount, dir string, faults *Pace) (node.Role, error) {
 	r := w.roles[name]
-	role := node.Role{Name: name, Capacity: r.Capacity, Attempts: maxAttempts, Deadline: r.Deadline, Gather: r.assemblyConfig()}
+	role := node.Role{Name: name, Capacity: r.Capacity, Attempts: maxAttempts, Deadline: r.Deadline, Assembly: r.assemblyConfig()}
 	role.Backoff = stream.Backoff{Min: minBackoff, Max: maxBackoff}
 	switch r.Kind {
 	case topology.KindTap:
@@ -288,7 +288,7 @@ func (w *Workload) Settle() time.Duration {
 		if r.Kind == topology.KindGo {
 			total += time.Duration(cmp.Or(r.Capacity, stream.CapacityDefault)) * 3 * r.Takes / 2 // r.Takes is the average service time
 		}
-		if w.numKeys > 0 || r.Gather != "" { // the slots of a dead node wait until it is evicted
+		if w.numKeys > 0 || r.Assembly != "" { // the slots of a dead node wait until it is evicted
 			total += maxEvictionDelay
 		}
 		if r.Kind == topology.KindWhole {
@@ -325,7 +325,7 @@ func (w *Workload) Expect() check.Expect {
 		w.markDownstream(merge, x.AfterMerge)
 	}
 	for name, r := range w.roles {
-		if r.Gather == topology.GatherOrder {
+		if r.Assembly == topology.GatherOrder {
 			x.Ordered[name] = make(map[uint64]int)
 			for _, o := range x.Outcomes {
 				o.Rank(name, x.Ordered[name]) // number the outputs in their required order

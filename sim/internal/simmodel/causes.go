@@ -265,7 +265,7 @@ func (r *Run) timingCauses(name string) (all []*differenceCause) {
 	role := r.pipeline.File.Roles[name]
 	for _, e := range r.pipeline.plan.OutEdges(name) {
 		switch {
-		case e.Drops != "": // the edge drops records instead of applying backpressure
+		case e.DropPolicy != "": // the edge drops records instead of applying backpressure
 			c := r.newRoleCause(name, "has a lossy edge to "+e.To, "remove lossy from that edge", r.downstreamOfEdge(e))
 			c.Loses = true
 			all = append(all, c)

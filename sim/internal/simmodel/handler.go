@@ -174,9 +174,9 @@ func quoteExcerpt(text string) string {
 // extendedEmitter is a stream.Emitter with all the optional methods that handlers look for by type assertion.
 type extendedEmitter interface {
 	stream.Emitter
-	// Noter provides EmitNoted, which emits an output together with a note. A note is a short byte string that a role on a
+	// Annotator provides EmitNoted, which emits an output together with a note. A note is a short byte string that a role on a
 	// branch of a fork passes to the merge, and that no other role sees.
-	stream.Noter
+	stream.Annotator
 	// ForkLines tells a merge how many lines were in the block that its fork received, and how many of them were not blank.
 	ForkLines() (lines, nonBlank int)
 	Branch(part int) int // the index of the branch through which a part has reached the merge

@@ -243,7 +243,7 @@ func (ri *roleInstance) build(cfg *node.Config) (built node.Role, err error) {
 // It does the same for the companion roles in built.With, which run on the same node.
 func (ri roleInstance) wrap(built *node.Role) {
 	ri.role = built.Name
-	built.Cut = nil // Cut would rebuild the role for another framing, but a modelled tap always emits the same records.
+	built.BuildForFraming = nil // Cut would rebuild the role for another framing, but a modelled tap always emits the same records.
 	switch impl := ri.run.pipeline.implOf(ri.role); {
 	case impl == implModelTap:
 		built.Tap = &modelTap{ri}

@@ -52,7 +52,7 @@ func (s *Set) CheckAndMark(id *ID, lineage wire.Lineage) Outcome {
 	var complete *seqSet
 	priorOutcome := New
 	if lineage.Origin != 0 { // 0 means that the record has no lineage
-		complete = g.completeResults(lineage.Way) // Way is the fork path
+		complete = g.completeResults(lineage.ForkPath) // Way is the fork path
 		if lineage.Share == 0 && g.tryMarkSoleOutput(id, complete, lineage.Origin) {
 			return New
 		}

@@ -15,7 +15,7 @@ func TestSoleOutputFastPathChangesNoOutcome(t *testing.T) {
 		var fast, slow Set
 		for step := range uint64(300) {
 			id := ID{Seq: step/2 + rng.Uint64N(6), Path: 5 ^ rarely() ^ rarely()<<1, Sum: 7 + rarely()}
-			lineage := wire.Lineage{Origin: uint32(1 + rarely()), Way: uint32(rarely()), Share: rarely()}
+			lineage := wire.Lineage{Origin: uint32(1 + rarely()), ForkPath: uint32(rarely()), Share: rarely()}
 			clear(slow.generationFor(0).recent[:])
 			if got, want := fast.CheckAndMark(&id, lineage), slow.CheckAndMark(&id, lineage); got != want {
 				t.Fatalf("seed %d, step %d: got outcome %d, want %d", seed, step, got, want)

@@ -9,7 +9,7 @@
 // Each part needs its own value for two fields:
 //
 //   - Record.Path is the ID path, a hash that identifies a record among the descendants of its source record.
-//   - Record.Trail is the sequence path, which only records bound for a merge or an ordered role have.
+//   - Record.SequencePath is the sequence path, which only records bound for a merge or an ordered role have.
 package keysplit
 
 import (
@@ -79,7 +79,7 @@ func (ks *Splitter) Split(k *topology.Key, r *wire.Record) []wire.Record {
 		ks.parts[0].Slot = ks.lineSlots[0]
 		return ks.parts
 	}
-	if r.Trail != nil { // the record has a sequence path
+	if r.SequencePath != nil { // the record has a sequence path
 		ks.splitAtSlotChanges(r)
 	} else {
 		ks.splitBySlot(r, &bytesPerSlot, slots)
@@ -97,7 +97,7 @@ func (ks *Splitter) splitAtSlotChanges(r *wire.Record) {
 	// path therefore includes a digest of the body. The digest also covers the slots, because another release of weir may
 	// compute other slots for the same lines.
 	digest := xxh3.HashSeed(r.Body, xxh3.Hash(ks.lineSlots))
-	basePath := slices.Clip(slices.Clip(seqpath.Path(r.Trail)).AppendDigest(digest)) // clipped, so that each append copies it
+	basePath := slices.Clip(slices.Clip(seqpath.Path(r.SequencePath)).AppendDigest(digest)) // clipped, so that each append copies it
 	for i, slot := range ks.lineSlots {
 		line, after, more := bytes.Cut(rest, newline)
 		end := len(r.Body) - len(rest) + len(line)
@@ -110,7 +110,7 @@ func (ks *Splitter) splitAtSlotChanges(r *wire.Record) {
 		// derives from slot numbers. The lowest bit of an ID path marks a handler's last output for an input. If r has that bit,
 		// only its last part inherits it.
 		part.Path = idpath.Child(r.Path, 0, topology.Slots+len(ks.parts), !more && r.Path&1 == 1)
-		part.Trail = basePath.AppendIndex(len(ks.parts), !more)
+		part.SequencePath = basePath.AppendIndex(len(ks.parts), !more)
 		ks.parts, start = append(ks.parts, part), end+1
 	}
 }
@@ -218,7 +218,7 @@ func assemblySlot(k *topology.Key, r *wire.Record) uint8 {
 	if k.Kind == topology.KeyAll { // the key of an ordered role
 		return 0
 	}
-	_, forkID, _, ok := seqpath.Path(r.Trail).SplitAtLastFork()
+	_, forkID, _, ok := seqpath.Path(r.SequencePath).SplitAtLastFork()
 	if !ok { // the record has not passed through a fork
 		forkID = r.Path
 	}

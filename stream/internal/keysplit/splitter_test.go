@@ -146,10 +146,10 @@ func TestMalformedLineDoesNotAffectOthers(t *testing.T) {
 // Versions of weir compute different keys for some lines. An assembling role must not combine parts from two different
 // splits of a block.
 func TestPartsOfDifferentSplitsConflict(t *testing.T) {
-	r := wire.Record{Body: []byte("a x\nb x\nb y"), Trail: []byte{0}}
+	r := wire.Record{Body: []byte("a x\nb x\nb y"), SequencePath: []byte{0}}
 	one := new(Splitter).Split(&topology.Key{Kind: topology.KeyField, Field: 1}, &r)
 	other := new(Splitter).Split(&topology.Key{Kind: topology.KeyField, Field: 2}, &r)
-	if len(one) != 2 || len(other) != 2 || slices.Equal(one[1].Trail, other[1].Trail) {
+	if len(one) != 2 || len(other) != 2 || slices.Equal(one[1].SequencePath, other[1].SequencePath) {
 		t.Errorf("the parts are %+v and %+v", one, other)
 	}
 }

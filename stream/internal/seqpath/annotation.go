@@ -50,7 +50,7 @@ func (p Path) AnnotationCapacity() (bytes int, forked bool) {
 	return max(MaxAnnotationPathBytes-used, 0) / encodedAnnotationElemBytes * annotationBytesPerElem, forked
 }
 
-// Annotations returns the annotations since the last fork, as described at stream.Noter.
+// Annotations returns the annotations since the last fork, as described at stream.Annotator.
 func (p Path) Annotations() (all [][]byte, direct bool) {
 	_, _, rest, _ := p.SplitAtLastFork()
 	indexCount, inAnnotation := 0, false // only the indices before the first annotation are counted

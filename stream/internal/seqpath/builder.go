@@ -60,7 +60,7 @@ func (s *SiblingSet) Add(port string, body []byte) {
 type Builder struct {
 	// Sequencing holds the settings for sequence paths, which are the same for all edges of the group. Its field For names
 	// the assembling roles that wait for this role's outputs, and Fork is set if the copies will be merged.
-	Sequencing    topology.Trail
+	Sequencing    topology.SequencePath
 	ParentAwaited bool // a downstream role waits for the parent's descendants
 	TombstoneKind byte // 0 if the copies are records
 	Copies        int

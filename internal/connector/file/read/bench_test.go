@@ -37,8 +37,8 @@ func BenchmarkRead(b *testing.B) {
 	const size = 32 << 20
 	path := taptest.WriteFile(b, b.TempDir(), "f", string(bytes.Repeat(append(bytes.Repeat([]byte("x"), 127), '\n'), size/128)))
 	for name, tp := range map[string]stream.Tap{
-		"blocks":                  taptest.Must(NewFileTap(path, text.Config{Block: true, Workers: 2})).(stream.RereadTap).Beyond(nil),
-		"numbered blocks":         taptest.Must(NewFileTap(path, text.Config{Block: true, Workers: 2, Numbered: true})).(stream.RereadTap).Beyond(nil),
+		"blocks":                  taptest.Must(NewFileTap(path, text.Config{Block: true, Workers: 2})).(stream.RereadTap).SkipHistory(nil),
+		"numbered blocks":         taptest.Must(NewFileTap(path, text.Config{Block: true, Workers: 2, Numbered: true})).(stream.RereadTap).SkipHistory(nil),
 		"followed lines":          taptest.Must(NewFollowTap(path, text.Config{})),
 		"numbered followed lines": taptest.Must(NewFollowTap(path, text.Config{Numbered: true})),
 	} {

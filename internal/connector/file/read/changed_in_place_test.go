@@ -39,7 +39,7 @@ func TestFileChangesWhileItIsRead(t *testing.T) {
 			t.Fatal(err)
 		}
 		partitions, _ := tap.Partitions(t.Context())
-		r, err := tap.(stream.RereadTap).Beyond(nil).Open(t.Context(), partitions[0], nil)
+		r, err := tap.(stream.RereadTap).SkipHistory(nil).Open(t.Context(), partitions[0], nil)
 		if err != nil {
 			t.Fatal(err)
 		}

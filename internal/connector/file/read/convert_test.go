@@ -71,7 +71,7 @@ func TestFileStartedWithoutJSONSplitting(t *testing.T) {
 		r.run(tc.acked, true)
 		cfg.JSON = true
 		if tc.acked == 1 { // Without a checkpoint, the generation is read again.
-			tap := taptest.Must(r.newTap()).(stream.RereadTap).Beyond(nil)
+			tap := taptest.Must(r.newTap()).(stream.RereadTap).SkipHistory(nil)
 			r.must(taptest.Must(tap.(stream.Comparer).Again(t.Context(), dir+"/*", r.position)).Close())
 		}
 		rotateLogs(t, dir, tc.change)

@@ -144,10 +144,10 @@ func (t *followTap) Again(ctx context.Context, partition string, firstRecord str
 	return text.NewReader(t.cfg, src, t.lineFramingRule(), 0), nil
 }
 
-// Beyond returns a tap that skips what the read history covers. The history is an encoded offsetStore: a small map that
+// SkipHistory returns a tap that skips what the read history covers. The history is an encoded offsetStore: a small map that
 // holds the offset that an earlier generation, or an earlier tap of the role, has reached. It also lists the departed
-// files, which are those that were rotated away. Beyond implements stream.RereadTap.
-func (t *followTap) Beyond(history []byte) stream.Tap {
+// files, which are those that were rotated away. SkipHistory implements stream.RereadTap.
+func (t *followTap) SkipHistory(history []byte) stream.Tap {
 	return incrementalFollowTap{t, decodeOffsetStore(history)}
 }
 
@@ -158,8 +158,8 @@ func (t *followTap) Unread(context.Context, string, []byte) (bool, error) { retu
 // Input returns empty file statistics, since the tap does not count files. It implements stream.RereadTap.
 func (t *followTap) Input(string) stream.Input { return stream.Input{} }
 
-// Ledger returns a read history that holds position as the file's offset. It implements stream.RereadTap.
-func (t *followTap) Ledger(_ context.Context, _ string, history []byte, position stream.Position) ([]byte, error) {
+// ReadHistory returns a read history that holds position as the file's offset. It implements stream.RereadTap.
+func (t *followTap) ReadHistory(_ context.Context, _ string, history []byte, position stream.Position) ([]byte, error) {
 	offset, err := decodeFileOffset(string(position))
 	if err != nil {
 		return history, nil // Nothing is acked.

@@ -128,12 +128,12 @@ type lineGenerationReader struct {
 	tap journaledFollowTap
 }
 
-// Ledger returns the read history once the generation is done, and nil before. It implements stream.LedgerReader.
-func (r lineGenerationReader) Ledger(ctx context.Context, position stream.Position, done bool) ([]byte, error) {
+// ReadHistory returns the read history once the generation is done, and nil before. It implements stream.HistoryReader.
+func (r lineGenerationReader) ReadHistory(ctx context.Context, position stream.Position, done bool) ([]byte, error) {
 	if !done {
 		return nil, nil
 	}
-	return r.tap.Ledger(ctx, r.tap.path, r.tap.history, position)
+	return r.tap.ReadHistory(ctx, r.tap.path, r.tap.history, position)
 }
 
 // stopLineGenerationAtEnd takes the result of opening a line generation. If the tap has untilEnd, it makes the reader

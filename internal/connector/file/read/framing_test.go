@@ -37,7 +37,7 @@ func TestPlannedBlocksAreRepeatable(t *testing.T) {
 			if tp := taptest.Must(NewFileTap(path, cfg)); !ledgers {
 				return tp
 			} else {
-				return tp.(stream.RereadTap).Beyond(nil)
+				return tp.(stream.RereadTap).SkipHistory(nil)
 			}
 		}
 		taptest.WriteFile(t, dir, "f", taptest.KilobyteLines(2048))
@@ -68,7 +68,7 @@ func TestRunOfOlderReleaseKeepsItsBlocks(t *testing.T) {
 		want = append(want, min(max(4, (before+63)/64), 1024-before))
 	}
 	tp := taptest.Must(NewFileTap(path, text.Config{Block: true, Workers: 1, BlockMax: text.MaxPlannedBlockBytes, Numbered: true}))
-	for _, tp := range []stream.Tap{tp, tp.(stream.RereadTap).Beyond(nil)} {
+	for _, tp := range []stream.Tap{tp, tp.(stream.RereadTap).SkipHistory(nil)} {
 		if got, _ := readRecordSizes(t, taptest.Must(taptest.Open(t, tp, first))); !slices.Equal(got, want[1:]) {
 			t.Errorf("%T: blocks of %v KiB, want %v", tp, got, want[1:])
 		}

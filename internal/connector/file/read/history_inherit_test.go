@@ -43,7 +43,7 @@ func TestRenamesWithinASharedGlob(t *testing.T) {
 				if tap.Inherit(part, ledgers) != nil {
 					t.Fatalf("after %s, a partition inherits for ever", step[0])
 				}
-				h := readUntilIdle(t, taptest.Must(tap.Beyond(ledgers[part]).Open(t.Context(), part, nil)))
+				h := readUntilIdle(t, taptest.Must(tap.SkipHistory(ledgers[part]).Open(t.Context(), part, nil)))
 				ledgers[part] = h.history
 				lines = append(lines, h.bodies...)
 			}

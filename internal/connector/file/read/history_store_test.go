@@ -104,7 +104,7 @@ func TestTruncatedHistorySkipsNoFile(t *testing.T) {
 		made, _ := c.newTap()
 		tp, part := made.(stream.RereadTap), c.dir+"/in/*/*"
 		unread, _ := tp.Unread(t.Context(), part, c.history)
-		_, err := tp.Beyond(c.history).Open(t.Context(), part, nil)
+		_, err := tp.SkipHistory(c.history).Open(t.Context(), part, nil)
 		if _, ok := errors.AsType[*truncatedHistoryError](err); !unread || !ok {
 			t.Fatalf("%s: unread is %t, and the error %v", change, unread, err)
 		}

@@ -193,11 +193,11 @@ func (in *inputInspection) loadProgress(ctx context.Context, query connector.Inp
 	isComplete = true
 	for seq, progress := range query.Progress {
 		for _, dir := range query.HistoryDirs {
-			progress.Ledger = (&localHistoryStore{dir: dir}).restore(progress.Partition, progress.Ledger)
+			progress.ReadHistory = (&localHistoryStore{dir: dir}).restore(progress.Partition, progress.ReadHistory)
 		}
 		// The history of a followed glob may be older than its position, and then lacks the newest files.
 		isStale := historyFormat(progress) == formatGlob && progress.Acked &&
-			decodeOffsetStore(progress.Ledger).recordSerial != decodeOffsetStore(progress.Position).recordSerial
+			decodeOffsetStore(progress.ReadHistory).recordSerial != decodeOffsetStore(progress.Position).recordSerial
 		if in.Classify(progress) == connector.RelationUnrelated || in.addProgress(ctx, progress, seq, false) != nil || isStale {
 			isComplete = false
 		}

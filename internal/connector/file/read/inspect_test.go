@@ -60,7 +60,7 @@ func TestInspectInput(t *testing.T) {
 			for _, claim := range role.claims {
 				query.Progress = append(query.Progress, claim.PartitionProgress)
 			}
-			got := connector.TapCapabilitiesOf(role.newTap(spec)).Heir.(connector.InputInspector).InspectInput(t.Context(), query)
+			got := connector.TapCapabilitiesOf(role.newTap(spec)).Migrator.(connector.InputInspector).InspectInput(t.Context(), query)
 			format := func(names []string) string {
 				return strings.ReplaceAll(strings.Join(slices.Compact(names), ", "), role.dir+"/", "")
 			}

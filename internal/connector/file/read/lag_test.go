@@ -51,7 +51,7 @@ func TestLagOfFiles(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			for _, tp := range []stream.Tap{plain, plain.(stream.RereadTap).Beyond(nil)} {
+			for _, tp := range []stream.Tap{plain, plain.(stream.RereadTap).SkipHistory(nil)} {
 				_, all := taptest.ReadPositions(t, tp, len(c.want)-1)
 				for i, at := range append([]stream.Position{nil}, all...) {
 					wantLag(t, tp, at, c.want[i][0], c.want[0][0], c.want[i][1])
@@ -78,16 +78,16 @@ func TestLagOfSecondRun(t *testing.T) {
 	taptest.WriteFile(t, dir, "b", "two\n")
 	taptest.WriteFile(t, dir, "c", "three\n")
 	first, _ := NewGlobTap([]string{dir + "/*"}, text.Config{})
-	r, all := taptest.ReadPositions(t, first.(stream.RereadTap).Beyond(nil), 3)
+	r, all := taptest.ReadPositions(t, first.(stream.RereadTap).SkipHistory(nil), 3)
 	_, _, _ = r.Next(t.Context()) // Reach EOF.
-	ledger, err := r.(stream.LedgerReader).Ledger(t.Context(), all[2], true)
+	ledger, err := r.(stream.HistoryReader).ReadHistory(t.Context(), all[2], true)
 	if err != nil {
 		t.Fatal(err)
 	}
 	runShell(t, dir, "echo more >>b; mv c renamed; echo newest >d")
 	for total, cfg := range map[int64]text.Config{26: {}, 0: {Watch: true}} {
 		second, _ := NewGlobTap([]string{dir + "/*"}, cfg)
-		wantLag(t, second.(stream.RereadTap).Beyond(ledger), nil, 12, total, 2)
+		wantLag(t, second.(stream.RereadTap).SkipHistory(ledger), nil, 12, total, 2)
 	}
 }
 
@@ -140,8 +140,8 @@ func TestLagOfFollowedFile(t *testing.T) {
 					wantLag(t, tp, nil, c.behind+4, 0, c.files)
 				}
 				if blocks, ok := tp.(stream.RereadTap); ok {
-					ledger, _ := blocks.Ledger(t.Context(), "", nil, all[0])
-					wantLag(t, blocks.Beyond(ledger), nil, c.behind, 0, c.files)
+					ledger, _ := blocks.ReadHistory(t.Context(), "", nil, all[0])
+					wantLag(t, blocks.SkipHistory(ledger), nil, c.behind, 0, c.files)
 				}
 			})
 		}

@@ -71,7 +71,7 @@ func writeSelfLocatingFiles(t *testing.T) string {
 func TestLineNumbersFromAnyPosition(t *testing.T) {
 	dir := writeSelfLocatingFiles(t)
 	tp := taptest.Must(NewGlobTap([]string{dir + "/*"}, text.Config{Block: true, Numbered: true, Origin: &text.Origin{}}))
-	for _, tp := range []stream.Tap{tp, tp.(stream.RereadTap).Beyond(nil)} {
+	for _, tp := range []stream.Tap{tp, tp.(stream.RereadTap).SkipHistory(nil)} {
 		marks, without := readAndCheckLineNumbers(t, taptest.Must(taptest.Open(t, tp, nil)), -1)
 		for i := range len(marks) - 1 {
 			again, more := readAndCheckLineNumbers(t, taptest.Must(taptest.Open(t, tp, marks[i])), -1)
@@ -85,12 +85,12 @@ func TestLineNumbersFromAnyPosition(t *testing.T) {
 func TestLineNumbersOfAppendedLines(t *testing.T) {
 	dir := writeSelfLocatingFiles(t)
 	tp := taptest.Must(NewGlobTap([]string{dir + "/[de]"}, text.Config{Block: true, Numbered: true})).(stream.RereadTap)
-	r := taptest.Must(taptest.Open(t, tp.Beyond(nil), nil))
+	r := taptest.Must(taptest.Open(t, tp.SkipHistory(nil), nil))
 	marks, _ := readAndCheckLineNumbers(t, r, -1)
-	ledger := taptest.Must(r.(stream.LedgerReader).Ledger(t.Context(), marks[len(marks)-1], true))
+	ledger := taptest.Must(r.(stream.HistoryReader).ReadHistory(t.Context(), marks[len(marks)-1], true))
 	taptest.WriteFile(t, dir, "d", selfLocatingLines("d", 1, 5))
 	taptest.WriteFile(t, dir, "e", selfLocatingLines("e", 1, 2001))
-	if marks, without := readAndCheckLineNumbers(t, taptest.Must(taptest.Open(t, tp.Beyond(ledger), nil)), -1); len(marks) != 2 || without > 0 {
+	if marks, without := readAndCheckLineNumbers(t, taptest.Must(taptest.Open(t, tp.SkipHistory(ledger), nil)), -1); len(marks) != 2 || without > 0 {
 		t.Errorf("%d records, %d without a number; want one of each file", len(marks), without)
 	}
 }

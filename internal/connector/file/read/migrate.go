@@ -46,20 +46,20 @@ type positionMigrator struct {
 	fromEnd        bool       // the tap has `from: end`
 }
 
-// Heir returns the tap's position migrator. Each of the four taps has this method, through which the runner finds it.
-func (t *filesTap) Heir() connector.PositionMigrator {
+// Migrator returns the tap's position migrator. Each of the four taps has this method, through which the runner finds it.
+func (t *filesTap) Migrator() connector.PositionMigrator {
 	return positionMigrator{tap: t, format: formatPass}
 }
 
-func (t *rangesTap) Heir() connector.PositionMigrator {
+func (t *rangesTap) Migrator() connector.PositionMigrator {
 	return positionMigrator{tap: newSingleFileTap(t.path, t.cfg), format: formatPass, ranges: t}
 }
 
-func (t *followTap) Heir() connector.PositionMigrator {
+func (t *followTap) Migrator() connector.PositionMigrator {
 	return positionMigrator{tap: newSingleFileTap(t.path, t.cfg), format: formatFileAcked, isLineFollower: true}
 }
 
-func (t journaledFollowTap) Heir() connector.PositionMigrator {
+func (t journaledFollowTap) Migrator() connector.PositionMigrator {
 	if t.globLister == nil {
 		return positionMigrator{tap: newSingleFileTap(t.path, t.cfg), format: formatFileAcked}
 	}
@@ -138,12 +138,12 @@ func historyFormat(progress connector.PartitionProgress) byte {
 		return formatFileAcked
 	case err == nil:
 		return formatPass
-	case len(progress.Ledger) == 0:
+	case len(progress.ReadHistory) == 0:
 		return 0
-	case progress.Ledger[0] == formatFileUnacked: // a single followed file of which nothing is acked yet
+	case progress.ReadHistory[0] == formatFileUnacked: // a single followed file of which nothing is acked yet
 		return formatFileAcked
 	}
-	return progress.Ledger[0]
+	return progress.ReadHistory[0]
 }
 
 // isFollowerPosition reports whether a follower made p, rather than a pass. No field says so, but there are three signs:
@@ -196,7 +196,7 @@ func (pm positionMigrator) followTapFor(progress connector.PartitionProgress) jo
 	if historyFormat(progress) == formatGlob {
 		t.globLister = pm.tap
 	}
-	t.history = progress.Ledger
+	t.history = progress.ReadHistory
 	return t
 }
 
@@ -207,18 +207,18 @@ func (pm positionMigrator) AckedHistory(ctx context.Context, progress connector.
 		t := pm.followTapFor(progress)
 		pos, _ := decodePosition(progress.Position)
 		// A position after text that `from: end` has skipped counts as acked, since that text must never be read.
-		return t.saveOffsets(t.recoverJournal(progress.Ledger, progress.Position, progress.Acked || pos.name == skippedTextMarker).offsets)
+		return t.saveOffsets(t.recoverJournal(progress.ReadHistory, progress.Position, progress.Acked || pos.name == skippedTextMarker).offsets)
 	}
 	pos, err := decodePosition(progress.Position)
 	if err != nil || !progress.Acked {
-		return progress.Ledger, nil
+		return progress.ReadHistory, nil
 	}
 	// LedgerDir holds this node's complete copies of the histories that the Raft log has truncated.
 	store := &localHistoryStore{dir: pm.tap.cfg.LedgerDir}
-	initial := store.restore(progress.Partition, progress.Ledger)
+	initial := store.restore(progress.Partition, progress.ReadHistory)
 	history, err := decodeHistory(initial)
 	if err != nil || history.lostEntries != nil {
-		return progress.Ledger, nil // The history is incomplete. The runner rejects it when it merges the histories.
+		return progress.ReadHistory, nil // The history is incomplete. The runner rejects it when it merges the histories.
 	}
 	spec := pm.parsePartitionName(progress.Partition)
 	// Add an entry for the file in which the position lies, which was partly read. That needs the checksum of all text
@@ -232,7 +232,7 @@ func (pm positionMigrator) AckedHistory(ctx context.Context, progress connector.
 	}
 	// The position names only the current file. To find the files before it, list the previous pattern again.
 	if spec.fileRange == nil && (pos.name == "" || pm.tap.objects != nil || spec.mayMatch(pos.filePath())) {
-		listed, err := pm.previousTap(spec, pos).Ledger(ctx, progress.Partition, initial, progress.Position)
+		listed, err := pm.previousTap(spec, pos).ReadHistory(ctx, progress.Partition, initial, progress.Position)
 		if err != nil && ctx.Err() != nil {
 			return nil, err
 		}

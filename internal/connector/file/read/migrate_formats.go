@@ -74,7 +74,7 @@ func (hm *historyMigration) encodeForFollower(ctx context.Context, progress conn
 	}
 	// Also carry over the record of departed files, those that were read and have since been moved or rotated away.
 	store.addDeparted(history.departed...)
-	if len(progress.Ledger) == 0 && len(offsets)+len(history.files) == 0 {
+	if len(progress.ReadHistory) == 0 && len(offsets)+len(history.files) == 0 {
 		return nil, nil // The input is entirely new, so the tap's `from` setting applies.
 	}
 	return hm.followTapFor(progress).saveOffsets(store)
@@ -163,10 +163,10 @@ func (t *rangesTap) historyForRange(ctx context.Context, progress connector.Part
 	e, known := fileHistory.files[hashPath(t.path)]
 	// Discard a stored history that is not an encoded readHistory, such as the offsets of a follower.
 	if historyFormat(progress) != formatPass {
-		progress.Ledger = readHistory{}.encode()
+		progress.ReadHistory = readHistory{}.encode()
 	}
 	if !known {
-		return progress.Ledger, nil
+		return progress.ReadHistory, nil
 	}
 	src, f, err := t.openSource(progress.Partition)
 	if err != nil {
@@ -183,7 +183,7 @@ func (t *rangesTap) historyForRange(ctx context.Context, progress connector.Part
 		return nil, unsafeEditError("the tap has become shared, and has read only some rows of %s", t.path)
 	// Reading had not reached the first line of this range.
 	case src.file.parquetReader() == nil && e.size <= src.lineStart:
-		return progress.Ledger, nil
+		return progress.ReadHistory, nil
 	// The range ends before the end of the file. Its history covers no more than the lines up to the first one of the next
 	// range.
 	case src.end >= 0:
@@ -196,7 +196,7 @@ func (t *rangesTap) historyForRange(ctx context.Context, progress connector.Part
 	prefix, err := scanPrefix(ctx, src.cfg, nil, t.path, src.lineStart, e.size)
 	e = historyEntry{fileFingerprint: fileFingerprint{f.pathHash, f.ctime, 0}, size: prefix.end.offset,
 		crc: prefix.end.fullCRC, rotationIdentity: f.rotationIdentity}
-	return updateRangeHistory(progress.Ledger, e), err
+	return updateRangeHistory(progress.ReadHistory, e), err
 }
 
 // matchObjects builds the read history for the listed objects of an object store, by finding the stored entry of each.

@@ -98,7 +98,7 @@ func (pm positionMigrator) MergeHistories(ctx context.Context, dir string, ownPr
 		return nil, err
 	}
 	// Ledger is the partition's stored read history, and formatPass is the history format of a tap without "follow".
-	if len(ownProgress.Ledger) == 0 && pm.format == formatPass && l.noMatchErr != nil && !pm.tap.cfg.Watch && !slices.ContainsFunc(hm.baseDirs, isMissing) {
+	if len(ownProgress.ReadHistory) == 0 && pm.format == formatPass && l.noMatchErr != nil && !pm.tap.cfg.Watch && !slices.ContainsFunc(hm.baseDirs, isMissing) {
 		// The pattern has never been read and matches no file, which is an error. Opening the partition will report it.
 		return nil, nil
 	}
@@ -119,7 +119,7 @@ func (pm positionMigrator) MergeHistories(ctx context.Context, dir string, ownPr
 	updated := history.encode()
 	// The node keeps a complete copy of the history, because the Raft log may have space for only part of it. An error can be
 	// ignored, since the next pass saves the copy again, or warns.
-	_ = pm.tap.localHistory.save(ownProgress.Partition, ownProgress.Ledger, updated)
+	_ = pm.tap.localHistory.save(ownProgress.Partition, ownProgress.ReadHistory, updated)
 	return updated, nil
 }
 

@@ -50,7 +50,7 @@ func (pm positionMigrator) ResumePrevious(ctx context.Context, pipelineDir strin
 	}
 	// Translate the previous read history (Ledger) to the current paths.
 	history, err := pm.MergeHistories(ctx, pipelineDir, connector.PartitionProgress{Partition: t.partition},
-		[]connector.PartitionProgress{{Partition: previous.Partition, Ledger: previous.Ledger}})
+		[]connector.PartitionProgress{{Partition: previous.Partition, ReadHistory: previous.ReadHistory}})
 	if err != nil {
 		return nil // The tap's own partition reports the error.
 	}

@@ -39,7 +39,7 @@ func (role *fakeRole) run(tap stream.Tap) string {
 		at := slices.IndexFunc(role.claims, func(c fakeClaim) bool { return c.Partition == partition && c.shared == can.Shared })
 		var later []connector.PartitionProgress
 		for _, c := range role.claims[at+1:] {
-			if c.shared != can.Shared || can.Heir.Classify(connector.PartitionProgress{Partition: c.Partition}) == connector.RelationPrevious {
+			if c.shared != can.Shared || can.Migrator.Classify(connector.PartitionProgress{Partition: c.Partition}) == connector.RelationPrevious {
 				later = append(later, c.PartitionProgress)
 			}
 		}
@@ -47,14 +47,14 @@ func (role *fakeRole) run(tap stream.Tap) string {
 			own = role.claims[at]
 			role.claims = slices.Delete(role.claims, at, at+1)
 		}
-		if len(later) > 0 || can.Heir.Classify(own.PartitionProgress) == connector.RelationPrevious {
+		if len(later) > 0 || can.Migrator.Classify(own.PartitionProgress) == connector.RelationPrevious {
 			var err error
-			if own.Ledger, err = can.Heir.MergeHistories(ctx, role.dir, own.PartitionProgress, later); err != nil {
+			if own.ReadHistory, err = can.Migrator.MergeHistories(ctx, role.dir, own.PartitionProgress, later); err != nil {
 				return err.Error()
 			}
 		}
 		var read []string
-		read, own.Ledger = role.ackAll(taptest.Must(can.Rereads.Beyond(own.Ledger).Open(ctx, partition, nil)))
+		read, own.ReadHistory = role.ackAll(taptest.Must(can.Rereads.SkipHistory(own.ReadHistory).Open(ctx, partition, nil)))
 		lines = append(lines, read...)
 		role.claims = append(role.claims, own)
 	}
@@ -68,7 +68,7 @@ func (role *fakeRole) ackAll(r stream.Reader) (lines []string, ledger []byte) {
 		switch {
 		case err == io.EOF:
 			_ = r.Close()
-			return lines, taptest.Must(r.(stream.LedgerReader).Ledger(role.t.Context(), nil, true))
+			return lines, taptest.Must(r.(stream.HistoryReader).ReadHistory(role.t.Context(), nil, true))
 		case err == nil:
 			lines = append(lines, strings.Split(string(out.Body), "\n")...)
 		case !errors.Is(err, stream.ErrGap):
@@ -251,7 +251,7 @@ func TestLineFollowerRecordsDepartedFiles(t *testing.T) {
 	e.changeFiles("append a.log 2/;gzip a.log a.log.1.gz;write a.log 3/")
 	claim := &e.claims[0]
 	tap := taptest.Must(NewFollowTap(claim.Partition, text.Config{})).(*followTap)
-	r := taptest.Must(tap.Beyond(claim.Ledger).Open(t.Context(), claim.Partition, nil))
+	r := taptest.Must(tap.SkipHistory(claim.ReadHistory).Open(t.Context(), claim.Partition, nil))
 	defer r.Close()
 	for line := ""; line != "3"; {
 		out, at, err := r.Next(t.Context())
@@ -266,7 +266,7 @@ func TestLineFollowerRecordsDepartedFiles(t *testing.T) {
 		t.Error("the ledger has a file whose lines are not acked")
 	}
 	can.Acks.Acked(claim.Position)
-	claim.Ledger = can.Interim()
+	claim.ReadHistory = can.Interim()
 	claim.Acked = true
 	if got := e.run(e.newTap("glob a*")); got != "" {
 		t.Errorf("a wider glob reads %q again", got)
@@ -329,19 +329,19 @@ func TestUnfinishedPassAfterAnEdit(t *testing.T) {
 		e := &fakeRole{t: t, dir: filepath.Join(t.TempDir(), "p")}
 		e.changeFiles("write a.x 1/2;write b.x 3/;write c.x 4/5/;write a.y 6/")
 		old := e.newTap("glob *.x").(*filesTap)
-		marks := readPartition(t, old.Beyond(nil), old.partition, nil).positions
+		marks := readPartition(t, old.SkipHistory(nil), old.partition, nil).positions
 		e.changeFiles(script)
 		for i, mark := range marks {
 			r := connector.PartitionProgress{Partition: old.partition, Position: mark, Acked: true}
 			if script == "" {
 				wider := e.newTap("glob *").(*filesTap)
-				e.claims = []fakeClaim{{PartitionProgress: connector.PartitionProgress{Partition: r.Partition, Ledger: taptest.Must(wider.Heir().AckedHistory(t.Context(), r))}}}
+				e.claims = []fakeClaim{{PartitionProgress: connector.PartitionProgress{Partition: r.Partition, ReadHistory: taptest.Must(wider.Migrator().AckedHistory(t.Context(), r))}}}
 				if got, want := e.run(wider), strings.Join(append(slices.Clone(all[i+1:]), "6"), " "); got != want {
 					t.Errorf("after %d records, a wider glob reads %q, want %q", i+1, got, want)
 				}
 				continue
 			}
-			h := readPartition(t, e.newTap("glob *.x").(*filesTap).Heir().ResumePrevious(t.Context(), e.dir, r), r.Partition, mark)
+			h := readPartition(t, e.newTap("glob *.x").(*filesTap).Migrator().ResumePrevious(t.Context(), e.dir, r), r.Partition, mark)
 			if !strings.Contains(script, "write") {
 				h.expectBodies(t, strings.Join(all[i+1:], " "))
 			} else if !errors.Is(h.err, stream.ErrReset) {
@@ -357,6 +357,6 @@ func FuzzSpelling(f *testing.F) {
 	h := positionMigrator{tap: newSingleFileTap("/a", text.Config{}), format: formatPass}
 	f.Fuzz(func(_ *testing.T, partition string, stored []byte) {
 		dirAndAncestors(h.parsePartitionName(partition).baseDir())
-		h.Classify(connector.PartitionProgress{Partition: partition, Ledger: stored, Position: stored})
+		h.Classify(connector.PartitionProgress{Partition: partition, ReadHistory: stored, Position: stored})
 	})
 }

@@ -183,8 +183,8 @@ func (t objectsTap) Again(ctx context.Context, partition string, first stream.Po
 	return t.incrementalTap.Again(ctx, partition, first)
 }
 
-// Beyond returns a tap that skips what the read history covers. It implements stream.RereadTap.
-func (t objectsTap) Beyond(history []byte) stream.Tap {
+// SkipHistory returns a tap that skips what the read history covers. It implements stream.RereadTap.
+func (t objectsTap) SkipHistory(history []byte) stream.Tap {
 	return objectsTap{incrementalTap{t.filesTap, history}}
 }
 
@@ -197,12 +197,12 @@ func (t objectsTap) Unread(ctx context.Context, partition string, history []byte
 	return t.incrementalTap.Unread(ctx, partition, history)
 }
 
-// Ledger returns the read history extended by everything before position. It implements stream.RereadTap.
-func (t objectsTap) Ledger(ctx context.Context, partition string, history []byte, position stream.Position) ([]byte, error) {
+// ReadHistory returns the read history extended by everything before position. It implements stream.RereadTap.
+func (t objectsTap) ReadHistory(ctx context.Context, partition string, history []byte, position stream.Position) ([]byte, error) {
 	if err := t.refreshListing(ctx, true); err != nil {
 		return nil, err
 	}
-	return t.incrementalTap.Ledger(ctx, partition, history, position)
+	return t.incrementalTap.ReadHistory(ctx, partition, history, position)
 }
 
 // Waits returns why the tap is waiting for its store, or "" if it is not.

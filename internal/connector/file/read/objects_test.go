@@ -106,7 +106,7 @@ func readPartition(t *testing.T, tap stream.Tap, partition string, at stream.Pos
 	for {
 		out, position, err := r.Next(t.Context())
 		if err == io.EOF {
-			result.history, err = r.(stream.LedgerReader).Ledger(t.Context(), nil, true)
+			result.history, err = r.(stream.HistoryReader).ReadHistory(t.Context(), nil, true)
 			result.err = err
 			return result
 		} else if result.err = err; err != nil {
@@ -159,7 +159,7 @@ func TestObjectsResume(t *testing.T) {
 			if fmt.Sprint(rest.headers) != fmt.Sprint(all.headers[i+1:]) {
 				t.Errorf("%+v: headers %v behind record %d of %v", cfg, rest.headers, i, all.headers)
 			}
-			readPartition(t, tap.Beyond(rest.history), tap.partition, nil).expectBodies(t, "")
+			readPartition(t, tap.SkipHistory(rest.history), tap.partition, nil).expectBodies(t, "")
 		}
 		r, err := tap.Again(t.Context(), tap.partition, all.positions[0])
 		if err != nil {
@@ -186,7 +186,7 @@ func TestObjectRanges(t *testing.T) {
 			s.put("big", content)
 			var got []string
 			for _, partition := range taptest.Must(tap.Partitions(t.Context())) {
-				before := tap.Beyond(ledgers[partition])
+				before := tap.SkipHistory(ledgers[partition])
 				h := readPartition(t, before, partition, nil)
 				for i, mark := range h.positions {
 					got = append(got, fmt.Sprint(h.headers[i][text.HeaderPath], " ", h.headers[i][text.HeaderLine], " ", h.bodies[i]))
@@ -211,7 +211,7 @@ func TestObjectsThatSeemOldAreRead(t *testing.T) {
 		if err := readPartition(t, tap, tap.partition, at).err; !errors.Is(err, stream.ErrReset) {
 			t.Fatalf("%s: error %v, want a reset", key, err)
 		}
-		readPartition(t, tap.Beyond(taptest.Must(tap.Ledger(t.Context(), tap.partition, nil, at))), tap.partition, nil).expectBodies(t, want)
+		readPartition(t, tap.SkipHistory(taptest.Must(tap.ReadHistory(t.Context(), tap.partition, nil, at))), tap.partition, nil).expectBodies(t, want)
 	}
 }
 
@@ -245,7 +245,7 @@ func TestDeniedObjectIsLeftForLaterRun(t *testing.T) {
 		t.Errorf("%d unreadable: %s", n, first)
 	}
 	s.denied, tap = "", s.newTap(text.Config{}, "*")
-	readPartition(t, tap.Beyond(h.history), tap.partition, nil).expectBodies(t, "2")
+	readPartition(t, tap.SkipHistory(h.history), tap.partition, nil).expectBodies(t, "2")
 }
 
 func TestObjectsArePrefetched(t *testing.T) {
@@ -291,7 +291,7 @@ func TestRangesHaveOneVersion(t *testing.T) {
 		if n, _ := tap.Unreadable(partition("late", 0)); n != 1 || len(h.bodies) > 0 {
 			t.Errorf("%d objects are left for the next run, and %q was read", n, h.bodies)
 		}
-		readPartition(t, tap.Beyond(first.history), partition("a", 0), nil).expectBodies(t, "3") // a later run
+		readPartition(t, tap.SkipHistory(first.history), partition("a", 0), nil).expectBodies(t, "3") // a later run
 	}
 }
 
@@ -314,7 +314,7 @@ func TestRangeIsNotDoneWithAnOldVersion(t *testing.T) {
 		case "deleted":
 			delete(s.texts, "a")
 		}
-		_, err := r.(stream.LedgerReader).Ledger(t.Context(), nil, true)
+		_, err := r.(stream.HistoryReader).ReadHistory(t.Context(), nil, true)
 		if fails != (err != nil) || fails && !strings.Contains(err.Error(), "s3://b/a: it was replaced while its ranges were read") {
 			t.Errorf("change %s: the error is %v", change, err)
 		}
@@ -359,10 +359,10 @@ func TestGrownObjectIsDeniedForAWhile(t *testing.T) {
 	s.denied = "a"
 	for _, key := range []string{"b", "c"} {
 		s.put(key, key)
-		h = readPartition(t, tap.Beyond(h.history), tap.partition, nil).expectBodies(t, key)
+		h = readPartition(t, tap.SkipHistory(h.history), tap.partition, nil).expectBodies(t, key)
 	}
 	s.denied = ""
-	readPartition(t, s.newTap(text.Config{}, "*").Beyond(h.history), tap.partition, nil).expectBodies(t, "2")
+	readPartition(t, s.newTap(text.Config{}, "*").SkipHistory(h.history), tap.partition, nil).expectBodies(t, "2")
 }
 
 func TestWatchedObjectIsDeniedWhileRead(t *testing.T) {
@@ -384,9 +384,9 @@ func TestWatchedObjectIsDeniedWhileRead(t *testing.T) {
 		}
 		at = slices.Clone(next)
 	}
-	h := readPartition(t, tap.Beyond(taptest.Must(tap.Ledger(t.Context(), tap.partition, nil, at))), tap.partition, nil).expectBodies(t, "2")
+	h := readPartition(t, tap.SkipHistory(taptest.Must(tap.ReadHistory(t.Context(), tap.partition, nil, at))), tap.partition, nil).expectBodies(t, "2")
 	s.denied = ""
-	rest := readPartition(t, s.newTap(text.Config{Watch: true}, "*").Beyond(h.history), tap.partition, nil)
+	rest := readPartition(t, s.newTap(text.Config{Watch: true}, "*").SkipHistory(h.history), tap.partition, nil)
 	if got := lines + len(rest.bodies); got != objectHeadBytes {
 		t.Errorf("read %d lines of %d: %v", got, objectHeadBytes, rest.err)
 	}

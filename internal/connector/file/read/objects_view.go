@@ -354,12 +354,12 @@ func (r objectReader) Close() error {
 	return r.Reader.Close()
 }
 
-// Ledger returns the updated read history. It implements stream.LedgerReader.
+// ReadHistory returns the updated read history. It implements stream.HistoryReader.
 //
 // At the end of a pass, it fails if the pass has read a range of an object that has been replaced since. Each range is a
 // partition, and a node that started after the replacement reads its ranges from the new version. It leaves this range
 // alone, since it is being read here. Finishing it with the old version would therefore mix the two in the output.
-func (r objectReader) Ledger(ctx context.Context, position stream.Position, done bool) ([]byte, error) {
+func (r objectReader) ReadHistory(ctx context.Context, position stream.Position, done bool) ([]byte, error) {
 	if done && !r.tap.cfg.Watch {
 		for _, f := range r.candidates { // the objects that the read history did not cover when the pass started
 			if err := r.storeView.checkNotReplaced(ctx, f.object); err != nil {
@@ -367,5 +367,5 @@ func (r objectReader) Ledger(ctx context.Context, position stream.Position, done
 			}
 		}
 	}
-	return r.pass.Ledger(ctx, position, done)
+	return r.pass.ReadHistory(ctx, position, done)
 }

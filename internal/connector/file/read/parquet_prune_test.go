@@ -51,7 +51,7 @@ func TestPrunedParquetIsRepeatable(t *testing.T) {
 		cfg := text.Config{Block: true, BlockBytes: 150_000, JSON: true, Numbered: true}
 		cfg = text.WithReadColumns(cfg, pruning.Columns{Gate: gate, Fields: []string{"n"}})
 		files := newParquetTaps(t, file, cfg)[kind].(*filesTap)
-		tap := files.Beyond(nil)
+		tap := files.SkipHistory(nil)
 		r := taptest.Must(tap.Open(t.Context(), files.partition, nil))
 		defer r.Close()
 		first, _, err := r.Next(t.Context())
@@ -80,6 +80,6 @@ func TestPrunedParquetIsRepeatable(t *testing.T) {
 		if last := all.headers[len(all.headers)-1]; n != count || pruned < count/3 || last[pruning.Header] != "" {
 			t.Errorf("%s: %d of %d rows are pruned, and the last have %v", kind, pruned, n, last)
 		}
-		readPartition(t, files.Beyond(all.history), files.partition, nil).expectBodies(t, "")
+		readPartition(t, files.SkipHistory(all.history), files.partition, nil).expectBodies(t, "")
 	}
 }

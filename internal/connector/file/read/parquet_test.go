@@ -70,7 +70,7 @@ func TestParquetIsSharedAndResumed(t *testing.T) {
 		t.Error("a shared file has no ranges")
 	}
 	for name, first := range taps {
-		tap := first.Beyond(nil)
+		tap := first.SkipHistory(nil)
 		var got []string
 		for _, partition := range taptest.Must(tap.Partitions(t.Context())) {
 			all := readPartition(t, tap, partition, nil)
@@ -83,7 +83,7 @@ func TestParquetIsSharedAndResumed(t *testing.T) {
 					t.Fatalf("%s after row %d: %d rows, %v", partition, i, len(rest.bodies), rest.err)
 				}
 			}
-			second := first.Beyond(all.history)
+			second := first.SkipHistory(all.history)
 			readPartition(t, second, partition, nil).expectBodies(t, "")
 			if lag := taptest.Must(second.(stream.LagTap).Lag(t.Context(), partition, nil)); lag.Behind != 0 {
 				t.Errorf("%s is read, and %d bytes behind", partition, lag.Behind)
@@ -98,7 +98,7 @@ func TestParquetIsSharedAndResumed(t *testing.T) {
 func TestParquetResumesWithoutEarlierGroups(t *testing.T) {
 	file, want := newParquetTable(t)
 	tap := newParquetTaps(t, file, text.Config{})["file"].(*filesTap)
-	mark := readPartition(t, tap.Beyond(nil), tap.partition, nil).positions[20]
+	mark := readPartition(t, tap.SkipHistory(nil), tap.partition, nil).positions[20]
 	clear(file[10:100])
 	if err := os.WriteFile(tap.path, file, 0o644); err != nil {
 		t.Fatal(err)
@@ -119,7 +119,7 @@ func TestParquetRejections(t *testing.T) {
 		"is not a Parquet file": newParquetTaps(t, []byte("PAR1 is a gene\n"), text.Config{Columns: []string{"n"}}),
 	} {
 		for name, first := range taps {
-			tap := first.Beyond(nil)
+			tap := first.SkipHistory(nil)
 			h := readPartition(t, tap, taptest.Must(tap.Partitions(t.Context()))[0], nil)
 			if len(h.bodies) > 0 || stream.ExitCode(h.err) != 65 || !strings.Contains(h.err.Error(), want) {
 				t.Errorf("%s: got %v, want %s", name, h.err, want)

@@ -395,9 +395,9 @@ func (p *pass) finishTask(i int, size int64, crc uint32) {
 	p.tasks[i].result = new(p.tasks[i].newEntry(size, crc))
 }
 
-// Ledger returns the encoded read history, including the files that were finished before position, or all files of the
-// pass if done is set. It implements stream.LedgerReader.
-func (p *pass) Ledger(ctx context.Context, position stream.Position, done bool) ([]byte, error) {
+// ReadHistory returns the encoded read history, including the files that were finished before position, or all files of the
+// pass if done is set. It implements stream.HistoryReader.
+func (p *pass) ReadHistory(ctx context.Context, position stream.Position, done bool) ([]byte, error) {
 	if done && p.logged != nil {
 		if err := p.logged.finishGeneration(ctx); err != nil {
 			return nil, err

@@ -88,7 +88,7 @@ func TestSkippedFileIsNotFinished(t *testing.T) {
 	r := fakeRunner{t: t, newTap: func() (stream.Tap, error) { return NewGlobTap([]string{dir + "/in/**"}, cfg) }}
 	tap, err := r.newTap()
 	r.must(err)
-	reader, err := tap.(stream.RereadTap).Beyond(nil).Open(t.Context(), dir+"/in/**", nil)
+	reader, err := tap.(stream.RereadTap).SkipHistory(nil).Open(t.Context(), dir+"/in/**", nil)
 	r.must(err)
 	r.must(os.Rename(dir+"/in/b", dir+"/b"))
 	for range 2 {

@@ -82,9 +82,9 @@ func (c *pollCache) changedSinceLastPoll(partition string, l *fileListing, histo
 	return last != current
 }
 
-// Ledger returns the read history, extended by everything before position. It is called for a generation that cannot be
+// ReadHistory returns the read history, extended by everything before position. It is called for a generation that cannot be
 // continued, so that the next one skips what was read. It implements stream.RereadTap.
-func (t *filesTap) Ledger(ctx context.Context, partition string, history []byte, position stream.Position) ([]byte, error) {
+func (t *filesTap) ReadHistory(ctx context.Context, partition string, history []byte, position stream.Position) ([]byte, error) {
 	from, err := decodePosition(position)
 	if err != nil {
 		return history, nil // Nothing is acked, or the position is unusable.
@@ -118,7 +118,7 @@ func (t *filesTap) Ledger(ctx context.Context, partition string, history []byte,
 		}
 	}
 	// Encode the history. The argument true includes all files that the pass has recorded, so no position is needed.
-	return p.Ledger(ctx, nil, true)
+	return p.ReadHistory(ctx, nil, true)
 }
 
 // entryUpTo returns the history entry of a file that was read from textStart up to pos. The entry needs a checksum of
@@ -148,10 +148,10 @@ func (t *filesTap) withFileName(p filePosition) filePosition {
 	return p
 }
 
-// Beyond returns a tap that skips what the read history covers. It implements stream.RereadTap.
-func (t *filesTap) Beyond(history []byte) stream.Tap { return incrementalTap{t, history} }
+// SkipHistory returns a tap that skips what the read history covers. It implements stream.RereadTap.
+func (t *filesTap) SkipHistory(history []byte) stream.Tap { return incrementalTap{t, history} }
 
-// incrementalTap is a filesTap that skips what earlier generations have read. The runner creates it through Beyond from
+// incrementalTap is a filesTap that skips what earlier generations have read. The runner creates it through SkipHistory from
 // the partition's read history, and each of its readers performs one pass over the files that are new or have changed.
 type incrementalTap struct {
 	*filesTap

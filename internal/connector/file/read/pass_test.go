@@ -53,9 +53,9 @@ func (r *fakeRunner) run(records int, killed bool) (lines []string) {
 		if r.must(err); !unread && r.position == nil {
 			return lines
 		}
-		in, err := tp.Beyond(r.history).Open(ctx, part, r.position)
+		in, err := tp.SkipHistory(r.history).Open(ctx, part, r.position)
 		if errors.Is(err, stream.ErrReset) {
-			r.history, err = tp.Ledger(ctx, part, r.history, r.position)
+			r.history, err = tp.ReadHistory(ctx, part, r.history, r.position)
 			r.must(err)
 			r.position = nil
 			r.resets++
@@ -76,7 +76,7 @@ func (r *fakeRunner) run(records int, killed bool) (lines []string) {
 			r.must(err)
 		}
 		if done || !killed {
-			r.history, err = in.(stream.LedgerReader).Ledger(ctx, r.position, done)
+			r.history, err = in.(stream.HistoryReader).ReadHistory(ctx, r.position, done)
 			r.must(err)
 		}
 		if !done {
@@ -227,7 +227,7 @@ func TestHistoryFromLegacyPosition(t *testing.T) {
 		r := fakeRunner{t: t, newTap: func() (stream.Tap, error) { return made(text.Config{}) }}
 		tp, err := r.newTap()
 		r.must(err)
-		r.history, err = tp.(stream.RereadTap).Ledger(t.Context(), dir+"/"+path, nil, taptest.PositionAfter(t, tp, records))
+		r.history, err = tp.(stream.RereadTap).ReadHistory(t.Context(), dir+"/"+path, nil, taptest.PositionAfter(t, tp, records))
 		r.must(err)
 		if unread, err := tp.(stream.RereadTap).Unread(t.Context(), dir+"/"+path, r.history); unread || err != nil {
 			t.Errorf("%s: unread is %t, %v", path, unread, err)

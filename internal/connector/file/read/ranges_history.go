@@ -36,8 +36,8 @@ func (t *rangesTap) Unread(_ context.Context, _ string, encodedHistory []byte) (
 	return statErr == nil && !history.covers(f.fileFingerprint), err
 }
 
-// Ledger returns the read history of a range that was read up to position. It implements stream.RereadTap.
-func (t *rangesTap) Ledger(ctx context.Context, partition string, encodedHistory []byte, position stream.Position) ([]byte, error) {
+// ReadHistory returns the read history of a range that was read up to position. It implements stream.RereadTap.
+func (t *rangesTap) ReadHistory(ctx context.Context, partition string, encodedHistory []byte, position stream.Position) ([]byte, error) {
 	readUpTo, err := decodePosition(position)
 	if err != nil {
 		return encodedHistory, nil // Nothing is acked, or the position is unusable.
@@ -98,8 +98,8 @@ func (t *rangesTap) openSource(partition string) (src *rangeSource, f listedFile
 	return src, f, nil
 }
 
-// Beyond returns a tap that skips what the read history covers. It implements stream.RereadTap.
-func (t *rangesTap) Beyond(history []byte) stream.Tap { return incrementalRangesTap{t, history} }
+// SkipHistory returns a tap that skips what the read history covers. It implements stream.RereadTap.
+func (t *rangesTap) SkipHistory(history []byte) stream.Tap { return incrementalRangesTap{t, history} }
 
 // incrementalRangesTap is a rangesTap that skips what its read history covers.
 type incrementalRangesTap struct {
@@ -224,8 +224,8 @@ func (r rangeReader) CountedFiles(stream.Position) (in stream.Input) {
 	return in
 }
 
-// Ledger returns the read history, which changes only once the range is done. It implements stream.LedgerReader.
-func (r rangeReader) Ledger(_ context.Context, _ stream.Position, done bool) ([]byte, error) {
+// ReadHistory returns the read history, which changes only once the range is done. It implements stream.HistoryReader.
+func (r rangeReader) ReadHistory(_ context.Context, _ stream.Position, done bool) ([]byte, error) {
 	if !done {
 		return r.initialHistory, nil
 	}

@@ -178,10 +178,10 @@ func TestRangeHeadChecksum(t *testing.T) {
 func TestReaderOfARangeCountsOnce(t *testing.T) {
 	tp := &rangesTap{cfg: text.Config{Shared: true}, path: taptest.WriteFile(t, t.TempDir(), "f", "1\n2\n3\n4\n"), rangeBytes: 4}
 	part := taptest.Must(tp.Partitions(t.Context()))[0]
-	first := taptest.Must(tp.Beyond(nil).Open(t.Context(), part, nil))
+	first := taptest.Must(tp.SkipHistory(nil).Open(t.Context(), part, nil))
 	defer first.Close()
 	_, marks, _ := taptest.ReadAll(first)
-	again := taptest.Must(tp.Beyond(nil).(stream.Comparer).Again(t.Context(), part, marks[0]))
+	again := taptest.Must(tp.SkipHistory(nil).(stream.Comparer).Again(t.Context(), part, marks[0]))
 	defer again.Close()
 	if bodies, _, err := taptest.ReadAll(again); len(bodies) != 2 || err != nil {
 		t.Errorf("the second reader has %q, and the error %v", bodies, err)

@@ -36,7 +36,7 @@ func readUntilIdle(t *testing.T, r stream.Reader) (result readResult) {
 		out, mark, err := r.Next(ctx)
 		switch after, _ := tally.Stats(); {
 		case err == io.EOF:
-			result.history, result.err = r.(stream.LedgerReader).Ledger(ctx, last, true)
+			result.history, result.err = r.(stream.HistoryReader).ReadHistory(ctx, last, true)
 			return result
 		case errors.Is(err, context.DeadlineExceeded):
 			return result
@@ -99,14 +99,14 @@ func TestWatchSkipsBadInput(t *testing.T) {
 			t.Run(fmt.Sprint(name, way), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					tap, part := newWatchTap(t, way%2 == 0, tc.cfg, map[string]string{"a": tc.a, "b": tc.b, "c": tc.c})
-					all := readUntilIdle(t, taptest.Must(tap.Beyond(nil).Open(t.Context(), part, nil)))
+					all := readUntilIdle(t, taptest.Must(tap.SkipHistory(nil).Open(t.Context(), part, nil)))
 					if got := strings.NewReplacer("\n", " ", `{"k":"`, "", `","v":"a"}`, "").Replace(strings.Join(all.bodies, " ")); got != tc.want {
 						t.Fatalf("read %.200q, want %q", got, tc.want)
 					}
-					again := taptest.Must(tap.Beyond(nil).(stream.Comparer).Again(t.Context(), part, all.positions[0]))
+					again := taptest.Must(tap.SkipHistory(nil).(stream.Comparer).Again(t.Context(), part, all.positions[0]))
 					readUntilIdle(t, again).expectBodies(t, strings.Join(all.bodies, " "))
 					for i, at := range append([]stream.Position{nil}, all.positions...) {
-						rest := readUntilIdle(t, taptest.Must(tap.Beyond(nil).Open(t.Context(), part, at))).expectBodies(t, strings.Join(all.bodies[i:], " "))
+						rest := readUntilIdle(t, taptest.Must(tap.SkipHistory(nil).Open(t.Context(), part, at))).expectBodies(t, strings.Join(all.bodies[i:], " "))
 						if taptest.Must(tap.Unread(t.Context(), part, rest.history)) {
 							t.Errorf("after a restart at record %d, input is left", i)
 						}
@@ -123,7 +123,7 @@ func TestRestOfRepairedObjectIsRead(t *testing.T) {
 	tap := s.newTap(text.Config{Watch: true}, "*")
 	first := readUntilIdle(t, taptest.Must(tap.Open(t.Context(), tap.partition, nil))).expectBodies(t, "1 !")
 	s.put("a", taptest.Compress(t, ".gz", "1\n2\n3\n"))
-	readUntilIdle(t, taptest.Must(tap.Beyond(first.history).Open(t.Context(), tap.partition, nil))).expectBodies(t, "2 3")
+	readUntilIdle(t, taptest.Must(tap.SkipHistory(first.history).Open(t.Context(), tap.partition, nil))).expectBodies(t, "2 3")
 }
 
 func TestFollowSkipsLongLine(t *testing.T) {

@@ -23,17 +23,17 @@ func readAvailableBlocks(t *testing.T, path string, history []byte, acked, first
 	tp := taptest.Must(NewFollowTap(path, text.Config{Block: true})).(stream.RereadTap)
 	var err error
 	if acked != nil {
-		_, err = tp.Beyond(history).Open(t.Context(), path, acked)
+		_, err = tp.SkipHistory(history).Open(t.Context(), path, acked)
 	} else if first != nil {
-		_, err = tp.Beyond(history).(stream.Comparer).Again(t.Context(), path, first)
+		_, err = tp.SkipHistory(history).(stream.Comparer).Again(t.Context(), path, first)
 	}
 	if acked != nil || first != nil {
 		if !errors.Is(err, stream.ErrReset) {
 			t.Fatalf("a generation has a second reader, whose blocks sinks would drop: %v", err)
 		}
-		history = taptest.Must(tp.Ledger(t.Context(), path, history, acked))
+		history = taptest.Must(tp.ReadHistory(t.Context(), path, history, acked))
 	}
-	r := taptest.Must(taptest.Open(t, tp.Beyond(history), nil))
+	r := taptest.Must(taptest.Open(t, tp.SkipHistory(history), nil))
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute) // synctest time
 	defer cancel()
 	for {

@@ -37,7 +37,7 @@ func TestFollowedBlocksAreReplayedAfterCrash(t *testing.T) {
 		changeFiles(t, dir, "write log 5/x/")
 		read(tap, all.positions[2]).expectBodies(t, "5\n6")
 		changeFiles(t, dir, "write log 5/6/7/")
-		read(tap.Beyond(again.history), nil).expectBodies(t, "7")
+		read(tap.SkipHistory(again.history), nil).expectBodies(t, "7")
 		if _, err := taptest.Open(t, tap, all.positions[2]); !errors.Is(err, stream.ErrReset) {
 			t.Errorf("the journal of an earlier generation is still there: %v", err)
 		}

@@ -331,8 +331,8 @@ func (r *tailReader) ExpediteInterim() {
 	r.nextSaveAt = time.Time{}
 }
 
-// Ledger returns the acked offsets as the read history. It implements stream.LedgerReader.
-func (r *tailReader) Ledger(context.Context, stream.Position, bool) ([]byte, error) {
+// ReadHistory returns the acked offsets as the read history. It implements stream.HistoryReader.
+func (r *tailReader) ReadHistory(context.Context, stream.Position, bool) ([]byte, error) {
 	return r.ackedOffsets().encode(), nil
 }
 

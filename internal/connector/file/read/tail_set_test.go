@@ -83,7 +83,7 @@ func (n *fakeFollowNode) open() {
 	partition := taptest.Must(tap.Partitions(ctx))[0]
 	rereads, _ := tap.(stream.RereadTap)
 	if rereads != nil {
-		tap = rereads.Beyond(n.history)
+		tap = rereads.SkipHistory(n.history)
 	}
 	var err error
 	if n.ackedPosition == nil && n.firstPosition != nil {
@@ -94,7 +94,7 @@ func (n *fakeFollowNode) open() {
 	n.next = n.acked
 	switch r, _ := n.reader.(*tailReader); {
 	case errors.Is(err, stream.ErrReset) && rereads != nil:
-		n.startGeneration(taptest.Must(rereads.Ledger(ctx, partition, n.history, n.ackedPosition)))
+		n.startGeneration(taptest.Must(rereads.ReadHistory(ctx, partition, n.history, n.ackedPosition)))
 	case errors.Is(err, stream.ErrReset):
 		n.startGeneration(nil)
 	case err != nil:
@@ -123,7 +123,7 @@ func (n *fakeFollowNode) readFor(d time.Duration) {
 		case errors.Is(err, context.DeadlineExceeded):
 			return
 		case err == io.EOF:
-			n.startGeneration(taptest.Must(n.reader.(stream.LedgerReader).Ledger(ctx, n.ackedPosition, true)))
+			n.startGeneration(taptest.Must(n.reader.(stream.HistoryReader).ReadHistory(ctx, n.ackedPosition, true)))
 		case err != nil && !errors.Is(err, stream.ErrGone):
 			n.t.Fatal(err)
 		default:

@@ -190,15 +190,15 @@ func (t journaledFollowTap) saveOffsets(offsets offsetStore) ([]byte, error) {
 	return history, atomicfile.Write(filepath.Join(j.dir, "ledger"), history)
 }
 
-// Beyond returns a tap that starts at the offsets in the read history. It implements stream.RereadTap.
-func (t journaledFollowTap) Beyond(history []byte) stream.Tap {
+// SkipHistory returns a tap that starts at the offsets in the read history. It implements stream.RereadTap.
+func (t journaledFollowTap) SkipHistory(history []byte) stream.Tap {
 	t.history = history
 	return t
 }
 
-// Ledger returns the read history for the next generation after a reset. At the first start with fromEnd, that holds
+// ReadHistory returns the read history for the next generation after a reset. At the first start with fromEnd, that holds
 // the current ends of the files. Ledger implements stream.RereadTap.
-func (t journaledFollowTap) Ledger(_ context.Context, _ string, history []byte, position stream.Position) ([]byte, error) {
+func (t journaledFollowTap) ReadHistory(_ context.Context, _ string, history []byte, position stream.Position) ([]byte, error) {
 	switch first := t.firstPosition.Swap(nil); {
 	case len(position) > 0:
 		return t.saveOffsets(t.recoverJournal(history, position, true).offsets)
@@ -287,8 +287,8 @@ func (r *journalReplayer) Done(stream.Position, error) {}
 
 func (r *journalReplayer) Close() error { return nil }
 
-// Ledger returns a read history only once all records have been replayed and acked. It implements stream.LedgerReader.
-func (r *journalReplayer) Ledger(_ context.Context, _ stream.Position, done bool) ([]byte, error) {
+// ReadHistory returns a read history only once all records have been replayed and acked. It implements stream.HistoryReader.
+func (r *journalReplayer) ReadHistory(_ context.Context, _ stream.Position, done bool) ([]byte, error) {
 	if !done {
 		return nil, nil
 	}

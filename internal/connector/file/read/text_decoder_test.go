@@ -90,7 +90,7 @@ func TestEncodingResumes(t *testing.T) {
 	for want, events := range map[string]*text.Events{log + "\n": nil, strings.Repeat(`<上 错误\n 上>`+"\n", 12) + "<上>\n": traceEvents} {
 		for _, size := range []int{0, 50} {
 			cfg := text.Config{Encoding: "gbk", Events: events, Block: size > 0, BlockBytes: size, Numbered: true}
-			tap := taptest.Must(read.NewGlobTap([]string{dir + "/*"}, cfg)).(stream.RereadTap).Beyond(nil)
+			tap := taptest.Must(read.NewGlobTap([]string{dir + "/*"}, cfg)).(stream.RereadTap).SkipHistory(nil)
 			all, marks, err := taptest.ReadAll(taptest.Must(taptest.Open(t, tap, nil)))
 			if got := eventAbbreviator.Replace(string(taptest.JoinLines(all))); err != nil || got != strings.Repeat(want, 4) {
 				t.Fatalf("%s, %v", got, err)
@@ -112,13 +112,13 @@ func TestEncodingInSecondRun(t *testing.T) {
 		var ledger []byte
 		for _, step := range [][2]string{{"W1\n", "<W1>"}, {"W2\nW3", "<W2> <W3>"}, {"\r\nW4\n", "<W4>"}} {
 			appendToFile(t, path, encodeAs(name, strings.ReplaceAll(step[0], "W", word)))
-			r := taptest.Must(taptest.Open(t, taptest.Must(read.NewFileTap(path, cfg)).(stream.RereadTap).Beyond(ledger), nil))
+			r := taptest.Must(taptest.Open(t, taptest.Must(read.NewFileTap(path, cfg)).(stream.RereadTap).SkipHistory(ledger), nil))
 			all, marks, err := taptest.ReadAll(r)
 			got := eventAbbreviator.Replace(string(bytes.Join(all, []byte(" "))))
 			if want := strings.ReplaceAll(step[1], "W", word); got != want || err != nil || said.Len() > 0 {
 				t.Fatalf("%s: got %q, %v, %s; want %q", name, got, err, said, want)
 			}
-			ledger = taptest.Must(r.(stream.LedgerReader).Ledger(t.Context(), marks[len(marks)-1], true))
+			ledger = taptest.Must(r.(stream.HistoryReader).ReadHistory(t.Context(), marks[len(marks)-1], true))
 		}
 	}
 }
@@ -160,8 +160,8 @@ func TestEncodingRotated(t *testing.T) {
 			path := taptest.WriteFile(t, t.TempDir(), "log", mark+encodeAs(name, "old\n"))
 			cfg, said := withCapturedLog(text.Config{Encoding: name, Block: true})
 			tap := taptest.Must(read.NewFollowFileTap(path, cfg, true)).(stream.RereadTap)
-			ends := taptest.Must(tap.Ledger(t.Context(), path, nil, nil))
-			r := taptest.Must(taptest.Open(t, tap.Beyond(ends), nil))
+			ends := taptest.Must(tap.ReadHistory(t.Context(), path, nil, nil))
+			r := taptest.Must(taptest.Open(t, tap.SkipHistory(ends), nil))
 			expect := func(want string) {
 				t.Helper()
 				if got, _, err := taptest.NextWithin(t, r, time.Minute); got != want || said.Len() > 0 {

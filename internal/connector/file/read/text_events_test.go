@@ -107,7 +107,7 @@ func TestConversionsResume(t *testing.T) {
 			tc.cfg.Block = size > 0
 			tc.cfg.BlockBytes = size
 			tc.cfg.Numbered = true
-			tap := taptest.Must(read.NewGlobTap([]string{dir + "/*"}, tc.cfg)).(stream.RereadTap).Beyond(nil)
+			tap := taptest.Must(read.NewGlobTap([]string{dir + "/*"}, tc.cfg)).(stream.RereadTap).SkipHistory(nil)
 			all, marks, err := taptest.ReadAll(taptest.Must(taptest.Open(t, tap, nil)))
 			if got := eventAbbreviator.Replace(string(taptest.JoinLines(all))); err != nil || got != strings.Repeat(strings.Join(tc.want, "\n")+"\n", 2) {
 				t.Fatalf("%s, %v", got, err)
@@ -179,7 +179,7 @@ func TestEventsOfAStream(t *testing.T) {
 func TestEventWindow(t *testing.T) {
 	j := text.NewEventJoiner(text.Config{Events: criTraceEvents})
 	log := "1 stderr F a\n" + strings.Repeat("2 stdout F "+taptest.KilobyteLines(1), j.MaxScanBytes()>>10)
-	if got, e := j.Next(nil, []byte(log), text.ConsumedAhead{}, text.InputGrowing); eventAbbreviator.Replace(string(got)) != "<1 err a>" || e.Flaw != 0 {
+	if got, e := j.Next(nil, []byte(log), text.ConsumedAhead{}, text.InputGrowing); eventAbbreviator.Replace(string(got)) != "<1 err a>" || e.Defect != 0 {
 		t.Errorf("%s, %+v", got, e)
 	}
 }

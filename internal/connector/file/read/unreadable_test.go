@@ -51,7 +51,7 @@ func TestFileVanishesWhileOthersAreRead(t *testing.T) {
 			taptest.WriteFile(t, dir, name, name)
 		}
 		tp := taptest.Must(NewGlobTap([]string{dir + "/*"}, cfg)).(*filesTap)
-		r := taptest.Must(tp.Beyond(nil).Open(t.Context(), tp.partition, nil))
+		r := taptest.Must(tp.SkipHistory(nil).Open(t.Context(), tp.partition, nil))
 		removed := errors.Join(os.Remove(dir+"/b"), os.Remove(dir+"/d"))
 		bodies, _, err := taptest.ReadAll(r)
 		n, first := tp.Unreadable(tp.partition)

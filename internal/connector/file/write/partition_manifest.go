@@ -247,7 +247,7 @@ func (m *manifest) save() (err error) {
 	return m.disk.SyncDir(m.dir())
 }
 
-// maxIndividualSyncs is the most files and directories that are synced one by one. Beyond that, it is faster to sync
+// maxIndividualSyncs is the most files and directories that are synced one by one. SkipHistory that, it is faster to sync
 // the entire file system.
 const maxIndividualSyncs = 32
 

@@ -186,8 +186,8 @@ func (ps *Processors) Routes(t *api.Table) {
 	api.Add(t, api.RightAdmin, "DELETE /v1/processors/{name}/{id}", "Unregister a processor", ps.unregister)
 }
 
-// Answers returns the RPC handlers for requests from other nodes, by request name. peers.Once adapts a function to a
+// PeerHandlers returns the RPC handlers for requests from other nodes, by request name. peers.Once adapts a function to a
 // handler that sends a single response.
-func (ps *Processors) Answers() map[string]peers.Answer {
+func (ps *Processors) PeerHandlers() map[string]peers.Answer {
 	return map[string]peers.Answer{"processor/complete": peers.Once(ps.deliverCompletion), "processor/figures": peers.Once(ps.localStats)}
 }

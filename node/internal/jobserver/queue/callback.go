@@ -119,12 +119,12 @@ func (cs *Callbacks) Run(ctx context.Context) error {
 			continue
 		}
 		for _, p := range cs.raftLog.State().Pipelines {
-			var updates []state.News             // job updates; the field Called of each holds the outcome of the job's callback
+			var updates []state.JobUpdate        // job updates; the field Called of each holds the outcome of the job's callback
 			for job := range p.Jobs.Uncalled() { // ended jobs whose callbacks are pending
 				key := deliveryKey{p.Name, p.Created, job.Number}
 				switch outcome, started := unmatched[key]; {
 				case outcome != "":
-					updates = append(updates, state.News{Number: job.Number, Called: outcome})
+					updates = append(updates, state.JobUpdate{Number: job.Number, Called: outcome})
 				case !started && isLeader:
 					// Pass only the pipeline's definition, or a slow delivery would keep all of the pipeline's jobs in memory.
 					host, p := cs.startDelivery(key, job), p.Pipeline
@@ -154,9 +154,9 @@ func (cs *Callbacks) hasWork() bool {
 }
 
 // proposeOutcomes commits the outcomes of callbacks to the log. After an error, the next scan proposes the rest again.
-func (cs *Callbacks) proposeOutcomes(ctx context.Context, pipeline string, updates []state.News) {
+func (cs *Callbacks) proposeOutcomes(ctx context.Context, pipeline string, updates []state.JobUpdate) {
 	for batch := range slices.Chunk(updates, state.NewsMax) {
-		if err := cs.raftLog.Propose(ctx, state.Tell(pipeline, batch...)); err != nil { // Tell is the command for job updates
+		if err := cs.raftLog.Propose(ctx, state.UpdateJobs(pipeline, batch...)); err != nil { // Tell is the command for job updates
 			cs.logger.Debug("outcomes of callbacks not proposed, trying again", "pipeline", pipeline, "err", err)
 			return
 		}

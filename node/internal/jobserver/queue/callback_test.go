@@ -37,7 +37,7 @@ func (l *fakeCallbackLog) State() *state.State {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	jobs := slices.DeleteFunc(slices.Clone(l.jobs), func(job *state.Job) bool { return l.outcomes[job.Number] != "" })
-	return &state.State{Pipelines: []state.Pipeline{{Pipeline: topology.Pipeline{Name: "p"}, Jobs: &state.Jobs{Calling: jobs}}}}
+	return &state.State{Pipelines: []state.Pipeline{{Pipeline: topology.Pipeline{Name: "p"}, Jobs: &state.Jobs{PendingCallbacks: jobs}}}}
 }
 
 func (l *fakeCallbackLog) Propose(_ context.Context, c state.Command) error {
@@ -46,7 +46,7 @@ func (l *fakeCallbackLog) Propose(_ context.Context, c state.Command) error {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for _, n := range c.News {
+	for _, n := range c.JobUpdates {
 		l.outcomes[n.Number] = n.Called
 	}
 	return nil

@@ -158,7 +158,7 @@ func TestListEvictedFailures(t *testing.T) {
 	s := stateWithTwoQueues()
 	s.Pipelines[0].Roles[0].Jobs.History = 1
 	end := func(number uint64, as state.JobState) state.Command {
-		return state.Tell("p", state.News{Number: number, Ended: as}, state.News{Number: number + 1, Ended: state.JobDone})
+		return state.UpdateJobs("p", state.JobUpdate{Number: number, Ended: as}, state.JobUpdate{Number: number + 1, Ended: state.JobDone})
 	}
 	for n := uint64(1); n < 220; n += 2 {
 		s = mustApply(t, s, state.Submit("p", state.Job{ID: fmt.Sprint(n), Doc: []byte("1")}, state.Job{ID: fmt.Sprint(n + 1), Doc: []byte("1")}))

@@ -210,8 +210,8 @@ func (m *Manager) Cancel(ctx context.Context, name string) (api.Job, error) {
 	}
 	// To cancel an open job, propose a status update that ends it. state.News is such an update, and state.Tell
 	// builds the command for it.
-	update := state.News{Number: job.Number, Ended: state.JobCancelled, AtMS: time.Now().UnixMilli()}
-	c := state.Tell(pipeline, update)
+	update := state.JobUpdate{Number: job.Number, Ended: state.JobCancelled, AtMS: time.Now().UnixMilli()}
+	c := state.UpdateJobs(pipeline, update)
 	if job.Number == 0 { // the job is still in the backlog
 		c = state.Cancel(pipeline, update.AtMS, *job)
 	}
