@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"weir/internal/cluster/callerdir"
+	"weir/internal/cluster/logbuffer"
 	"weir/node/api"
-	"weir/node/internal/admin"
 	"weir/node/internal/runner"
 	"weir/topology"
 )
@@ -78,8 +78,8 @@ type Config struct {
 	Hooks *Hooks
 	// Log receives the node's log messages. If it is nil, they are discarded.
 	Log *slog.Logger
-	// Logbook is a buffer of the recent lines of Log, which weir logs reads. If it is nil, no lines are retained.
-	Logbook *admin.Logbook
+	// LogBuffer is a buffer of the recent lines of Log, which weir logs reads. If it is nil, no lines are retained.
+	LogBuffer *logbuffer.Buffer
 
 	// Expect is the number of nodes that are needed to create a new cluster, like Consul's bootstrap_expect. The cluster is
 	// created as soon as this many nodes with the same Expect have found each other through Join, provided that none of them

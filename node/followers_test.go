@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/cluster/logbuffer"
 	"weir/internal/tier"
 	"weir/node/api"
-	"weir/node/internal/admin"
 	"weir/node/internal/peers"
 )
 
@@ -22,9 +22,9 @@ func TestFollowersDoNotStarveOtherCalls(t *testing.T) {
 	tier.Slow(t)
 	withCluster(t, "a -> b", func(t *testing.T, c *testCluster) {
 		const nodes, each, served = 3, 150, 128
-		book := admin.NewLogbook(slog.DiscardHandler)
+		book := logbuffer.New(slog.DiscardHandler)
 		slog.New(book).Info("hello", "role", "a")
-		first, _ := c.addNode(Role{Name: "a", Tap: numberedTap{0}}, func(cfg *Config) { cfg.Logbook = book })
+		first, _ := c.addNode(Role{Name: "a", Tap: numberedTap{0}}, func(cfg *Config) { cfg.LogBuffer = book })
 		for range nodes - 1 {
 			c.addNode(Role{Name: "b", Sink: newCountingSink()})
 		}

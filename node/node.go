@@ -268,9 +268,9 @@ func (n *Node) buildComponents() error {
 		OwnPipeline: n.cfg.Caller.Pass, Boot: n.self.Boot, Ephemeral: n.cfg.Ephemeral, Files: n.shipping.files,
 	})
 	n.Admin = admin.New(admin.Config{
-		// ClusterNow returns the cluster's current name, and Logbook buffers recent log lines for weir logs.
+		// ClusterNow returns the cluster's current name.
 		Self: n.self, ClusterNow: n.mux.ClusterID, Consensus: n.consensus, Gossip: n.gossip, Peers: n.peers, Runner: n.runner, Letters: n.deadLetters,
-		Budget: n.budget, Logbook: n.cfg.Logbook, Leave: n.requestLeave, Log: n.log, NoRelay: n.cfg.NoRelay,
+		Budget: n.budget, LogBuffer: n.cfg.LogBuffer, Leave: n.requestLeave, Log: n.log, NoRelay: n.cfg.NoRelay,
 		Version: Version, DataDir: n.cfg.DataDir, Simulated: n.isSimulated(), Paths: n.mux.Paths, Slack: n.slack.extraWait,
 		// Expects is true if the node was started with --expect N, to create a cluster once N nodes are present. Supervised is true
 		// if weir run or weir up started the node. Those commands manage the secret, so they can be recognized by FixedSecret.

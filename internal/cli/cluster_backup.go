@@ -14,8 +14,8 @@ import (
 	"weir/internal/backupfile"
 	"weir/internal/base/atomicfile"
 	"weir/internal/failure/exitcode"
+	"weir/node"
 	"weir/node/api"
-	"weir/node/internal/admin"
 )
 
 // newClusterBackupCommand returns "weir cluster backup", which saves the cluster's Raft state in a file. "weir cluster
@@ -187,7 +187,7 @@ func restoreFile(cmd *cobra.Command, path, addr, dir string) (restored api.Resto
 		err = exitcode.Errorf(exitcode.Usage, "%w", err)
 	case err != nil:
 	case dir != "":
-		restored, err = admin.RestoreDir(dir, b)
+		restored, err = node.RestoreDir(dir, b)
 	default:
 		restored, err = sendBackup(cmd.Context(), addr, b)
 	}
@@ -213,7 +213,7 @@ func restoreInFull(ctx context.Context, source, buffered io.Reader, addr, dir st
 		}
 	}
 	if dir != "" {
-		return admin.RestoreDirInFull(dir, io.NewSectionReader(f, 0, size))
+		return node.RestoreDirInFull(dir, io.NewSectionReader(f, 0, size))
 	}
 	if _, err := backupfile.Verify(io.NewSectionReader(f, 0, size)); err != nil {
 		return none, err

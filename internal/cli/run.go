@@ -12,6 +12,7 @@ import (
 
 	"weir/internal/assemble"
 	"weir/internal/cluster/callerdir"
+	"weir/internal/cluster/logbuffer"
 	"weir/internal/failure/exitcode"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
@@ -21,7 +22,6 @@ import (
 	"weir/internal/run/session"
 	"weir/node"
 	"weir/node/api"
-	"weir/node/internal/admin"
 )
 
 // newRunCommand returns "weir run", which runs an entire pipeline until its input ends. By default a single node in
@@ -192,9 +192,8 @@ func (r *pipelineRunner) loadCheckTarget(ctx context.Context, remote remoteFlags
 
 // localNodeConfig returns the configuration of the node in this process, as the flags specify it.
 func (r *pipelineRunner) localNodeConfig() run.Config {
-	// A Logbook is a log handler that retains the recent lines for "weir logs".
-	logBuffer := admin.NewLogbook(newLogHandler(r.con, r.LogLevel))
-	cfg := node.Config{Memory: int64(r.Memory), HTTP: r.HTTP, Log: slog.New(logBuffer), Logbook: logBuffer}
+	logBuffer := logbuffer.New(newLogHandler(r.con, r.LogLevel))
+	cfg := node.Config{Memory: int64(r.Memory), HTTP: r.HTTP, Log: slog.New(logBuffer), LogBuffer: logBuffer}
 	if r.DataDir != "" {
 		// Broken is called when the data directory can no longer be written.
 		cfg.Broken = func(err error) {

@@ -20,6 +20,7 @@ import (
 	"weir/internal/assemble"
 	"weir/internal/base/bytesize"
 	"weir/internal/base/platform"
+	"weir/internal/cluster/logbuffer"
 	"weir/internal/failure/exitcode"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
@@ -28,7 +29,6 @@ import (
 	"weir/internal/ship"
 	"weir/node"
 	"weir/node/api"
-	"weir/node/internal/admin"
 	"weir/topology"
 )
 
@@ -243,7 +243,7 @@ func (cfg *startConfig) rejectOrchestratorRole(defined map[string]pipefile.Role)
 // A standalone node prints its address to stderr. A child of "weir up" instead writes one "hello" line to HelloFD, with
 // its address or the reason why it could not start.
 func runNode(ctx context.Context, cfg startConfig, stderr io.Writer, running *atomic.Pointer[node.Node]) error {
-	logBuffer := admin.NewLogbook(newLogHandler(stderr, cfg.LogLevel)) // retains recent log lines for "weir logs"
+	logBuffer := logbuffer.New(newLogHandler(stderr, cfg.LogLevel)) // retains recent log lines for "weir logs"
 	log := slog.New(logBuffer)
 	if cfg.HelloFD == 0 {
 		serveCtx, stopServing := context.WithCancelCause(ctx)
@@ -318,7 +318,7 @@ func printStartupBanner(w io.Writer, n *node.Node, cfg startConfig, generated []
 // buildNode assembles the node's roles, creates the node, which binds its socket, and stores it in running. generated
 // is the cluster's secret if buildNode had to create one.
 func buildNode(
-	cfg startConfig, stderr io.Writer, logBuffer *admin.Logbook, running *atomic.Pointer[node.Node],
+	cfg startConfig, stderr io.Writer, logBuffer *logbuffer.Buffer, running *atomic.Pointer[node.Node],
 ) (n *node.Node, generated []byte, err error) {
 	log := slog.New(logBuffer)
 	nc := cfg.Node
@@ -326,7 +326,7 @@ func buildNode(
 	nc.NoRelay = !cfg.Relay
 	nc.Memory, nc.ShipCache = int64(cfg.Memory), int64(cfg.ShipCache)
 	nc.FixedSecret = cfg.HelloFD != 0 // "weir up" manages the secret, so it cannot be rotated
-	nc.Log, nc.Logbook = log, logBuffer
+	nc.Log, nc.LogBuffer = log, logBuffer
 	// Broken is called when the data directory can no longer be written.
 	nc.Broken = func(err error) {
 		running.Load().Abandon()

@@ -20,7 +20,6 @@ import (
 	"weir/internal/state/cachestore"
 	"weir/node"
 	"weir/node/api"
-	"weir/node/internal/admin"
 	"weir/topology"
 )
 
@@ -68,7 +67,7 @@ func (s *Session) flushState(ctx context.Context, roles []string) error {
 		err = awaitRoster(ctx, nodes)
 	}
 	if err == nil {
-		err = admin.FlushState(ctx, nodes[0].Admin, stored.Name, roles)
+		err = nodes[0].FlushState(ctx, stored.Name, roles)
 	}
 	stop(node.ErrKilled) // What is acked is durable, and the state is about to be deleted.
 	if nodeErr := group.Wait(); errors.Is(err, context.Canceled) {

@@ -4,8 +4,8 @@ import (
 	"slices"
 
 	"weir/internal/dead"
+	"weir/internal/dead/forkplan"
 	"weir/internal/run/datadir"
-	"weir/node/internal/letters"
 	"weir/topology"
 )
 
@@ -26,6 +26,5 @@ func (s *Session) CountUnmergeable() int {
 	defer store.Close()
 	// Load the dead letters together with the parts that merges have stored.
 	all, _ := store.All(dead.Filter{Name: s.Name, Parts: true})
-	// Stranded counts the unmergeable dead letters among them.
-	return letters.Stranded(s.Plan.Pipeline(), all)
+	return forkplan.CountUnmergeable(s.Plan.Pipeline(), all)
 }

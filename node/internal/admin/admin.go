@@ -16,6 +16,8 @@ import (
 	"weir/consensus"
 	"weir/consensus/state"
 	"weir/gossip"
+	"weir/internal/base/recent"
+	"weir/internal/cluster/logbuffer"
 	"weir/internal/jobs"
 	"weir/node/api"
 	"weir/node/internal/jobserver/queue"
@@ -43,9 +45,9 @@ type Config struct {
 	Gossip    *gossip.Gossip
 	Peers     *peers.Peers
 	Runner    *runner.Runner
-	Letters   *letters.Letters // the dead letter service
-	Budget    *stream.Budget   // the memory budget for records in flight
-	Logbook   *Logbook         // buffer of recent log lines; if nil, `weir logs` shows nothing from this node
+	Letters   *letters.Letters  // the dead letter service
+	Budget    *stream.Budget    // the memory budget for records in flight
+	LogBuffer *logbuffer.Buffer // buffer of recent log lines; if nil, `weir logs` shows nothing from this node
 	// Leave makes the node finish its work and leave the cluster. It returns immediately.
 	Leave func()
 	// Paths returns the network stats, such as round-trip time and loss, for each peer that this node has links to.
@@ -101,7 +103,7 @@ func New(cfg Config) *Admin {
 	return &Admin{
 		cfg: cfg, proposer: proposer, monitor: m, recovery: r, tailer: tailer{&cfg}, tokens: tokenStore{proposer},
 		jobs:   queue.New(cfg.Self.ID, cfg.Consensus, cfg.Gossip, cfg.Peers, func() []jobs.Work { return cfg.Runner.Jobs.All() }),
-		events: &eventLog{self: cfg.Self, raft: cfg.Consensus, events: peers.NewJournal[api.Event](maxEvents)},
+		events: &eventLog{self: cfg.Self, raft: cfg.Consensus, events: recent.New[api.Event](maxEvents)},
 	}
 }
 

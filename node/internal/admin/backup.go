@@ -1,25 +1,17 @@
 package admin
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
 
 	"weir/consensus"
 	"weir/consensus/state"
-	"weir/internal/backupfile"
-	"weir/internal/base/atomicfile"
-	"weir/internal/base/glob"
-	"weir/internal/failure/exitcode"
 	"weir/node/api"
 	"weir/node/internal/fullbackup"
 	"weir/node/internal/proposal"
@@ -142,7 +134,7 @@ func statefulStepSuffix(r topology.Role) string {
 func (a *Admin) restoreBackup(ctx context.Context, body *api.Feed, keepAlive func()) (r api.Restored, err error) {
 	defer context.AfterFunc(ctx, body.Stop)()
 	var s *state.State
-	_, scanErr := api.ScanBackup(body, "the request", func(state io.Reader) { s, r, err = decodeBackup(state) })
+	_, scanErr := api.ScanBackup(body, "the request", func(state io.Reader) { s, r, err = fullbackup.ReadPlainState(state) })
 	if err = cmp.Or(scanErr, err); err != nil {
 		return r, err
 	}
@@ -162,62 +154,4 @@ func (a *Admin) restoreBackup(ctx context.Context, body *api.Feed, keepAlive fun
 		a.cfg.Log.Info("the cluster was restored from a backup", "pipelines", r.Pipelines)
 	}
 	return r, err
-}
-
-// RestoreDir writes a backup into the data directory of a node that has not started yet. The node finds the file on
-// startup, and restores the cluster from it.
-func RestoreDir(dir string, b api.Backup) (api.Restored, error) {
-	_, r, err := decodeBackup(bytes.NewReader(b.State))
-	if err != nil {
-		return r, err
-	}
-	return r, stageBackup(dir, stagedStateName, bytes.NewReader(b.State))
-}
-
-// RestoreDirInFull is RestoreDir for a full backup.
-func RestoreDirInFull(dir string, backup *io.SectionReader) (r api.Restored, err error) {
-	if _, err = backupfile.Verify(io.NewSectionReader(backup, 0, backup.Size())); err == nil {
-		_, r, err = fullbackup.ReadState(backup)
-	}
-	if err != nil {
-		return r, err
-	}
-	return r, stageBackup(dir, backupfile.StagedName, backup)
-}
-
-// stagedStateName is the name, in a data directory, of a plain backup that the node restores when it starts.
-const stagedStateName = "log" + consensus.StagedSuffix
-
-// stageBackup writes the named file into a data directory that has no state.
-func stageBackup(dir, name string, content io.Reader) error {
-	// `weir up` has one subdirectory per node.
-	for _, pattern := range []string{"node.json", "log", stagedStateName, backupfile.StagedName, "*/node.json"} {
-		if len(glob.FindIn(dir, pattern)) > 0 {
-			return api.Conflict.Errorf("data directory %s is not changed: it already has state, so choose an empty directory", dir)
-		}
-	}
-	err := os.MkdirAll(dir, 0o700)
-	if err == nil {
-		err = atomicfile.WriteFunc(filepath.Join(dir, name), func(w io.Writer) error {
-			_, err := io.Copy(w, content)
-			return err
-		})
-	}
-	if err != nil {
-		return api.Errorf(http.StatusInternalServerError, exitcode.Disk, "%v", err)
-	}
-	return nil
-}
-
-// decodeBackup decodes the state in a backup. It returns the initial State of the restored cluster and a summary for
-// the user.
-func decodeBackup(current io.Reader) (*state.State, api.Restored, error) {
-	s, warnings, err := consensus.DecodeBackup(current)
-	switch {
-	case errors.Is(err, state.ErrCannotApply):
-		return nil, api.Restored{}, api.BadData.Errorf("the backup was made by a newer weir: restore it with that one")
-	case err != nil:
-		return nil, api.Restored{}, api.BadData.Errorf("the backup cannot be read: %v", err)
-	}
-	return s, api.Restored{Pipelines: len(s.Pipelines), Tokens: len(s.Tokens), Notes: warnings}, nil
 }

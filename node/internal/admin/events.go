@@ -13,11 +13,11 @@ import (
 
 	"weir/consensus"
 	"weir/consensus/state"
+	"weir/internal/base/recent"
 	"weir/internal/base/wait"
 	"weir/internal/jobs"
 	"weir/node/api"
 	"weir/node/internal/jobserver/queue"
-	"weir/node/internal/peers"
 	"weir/topology"
 )
 
@@ -37,7 +37,7 @@ const jobPollInterval = 100 * time.Millisecond
 type eventLog struct {
 	self      topology.Node
 	raft      *consensus.Consensus
-	events    *peers.Journal[api.Event] // ring buffer of the newest maxEvents events
+	events    *recent.Values[api.Event] // ring buffer of the newest maxEvents events
 	lastIndex atomic.Uint64             // Raft index up to which events have been recorded
 	health    healthDeduper             // suppresses repeated events about unhealthy nodes
 }

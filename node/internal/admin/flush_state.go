@@ -51,15 +51,15 @@ func (a *Admin) serveFlush(ctx context.Context, in *flushParams, send func(...ap
 		}
 	}()
 	_ = send() // a keepalive; if the client has disconnected, ctx is canceled
-	if err := FlushState(ctx, a, in.Pipeline, in.Roles); err != nil {
+	if err := a.FlushState(ctx, in.Pipeline, in.Roles); err != nil {
 		return api.NotYet.Errorf("%v", err)
 	}
 	return send(api.Quiescence{Idle: true})
 }
 
 // FlushState makes roles with state emit what they hold, and waits until that is acked. The pipeline must be paused, or
-// no node may serve its taps. Programs that use weir do not need this function.
-func FlushState(ctx context.Context, a *Admin, pipeline string, roles []string) error {
+// no node may serve its taps.
+func (a *Admin) FlushState(ctx context.Context, pipeline string, roles []string) error {
 	s := a.cfg.Consensus.State()
 	p, _ := s.Pipeline(pipeline)
 	if p.Failed != nil {

@@ -210,6 +210,19 @@ func ReadState(f io.ReaderAt) (saved *state.State, summary api.Restored, _ error
 	return saved, summary, nil
 }
 
+// ReadPlainState decodes the state in a plain backup. It returns the initial State of the restored cluster and a summary for
+// the user.
+func ReadPlainState(current io.Reader) (*state.State, api.Restored, error) {
+	s, warnings, err := consensus.DecodeBackup(current)
+	switch {
+	case errors.Is(err, state.ErrCannotApply):
+		return nil, api.Restored{}, api.BadData.Errorf("the backup was made by a newer weir: restore it with that one")
+	case err != nil:
+		return nil, api.Restored{}, api.BadData.Errorf("the backup cannot be read: %v", err)
+	}
+	return s, api.Restored{Pipelines: len(s.Pipelines), Tokens: len(s.Tokens), Notes: warnings}, nil
+}
+
 // classifyReadError blames the backup for a failure to decode it, unless the disk has failed.
 func classifyReadError(err error) error {
 	if _, isFileErr := errors.AsType[*fs.PathError](err); isFileErr {

@@ -10,86 +10,13 @@ import (
 
 	"weir/internal/base/wait"
 	"weir/internal/dead"
+	"weir/internal/dead/forkplan"
 	"weir/node/internal/runner"
 	"weir/stream"
-	"weir/topology"
 )
 
-// This file replays the dead letters that arose between a fork and its merge. Here, a fork is one record that was copied
-// to several branches, whose outputs a merge joins again. If a branch fails, the fork is stored as fragments of two kinds:
-//
-//   - a dead letter for each failed branch;
-//   - a stored part for each output that had reached the merge.
-//
-// Both kinds have the type dead.Letter, whose field Part tells them apart. The merge can complete only with all
-// fragments, so they are replayed together. This file selects and reads them, and package stream sends them.
-
-// forkPlanner decides which forks of a pipeline can be replayed. It is pure.
-type forkPlanner struct {
-	pipeline topology.Pipeline
-	merges   map[string][]string // cache of topology.Pipeline.MergesOf
-}
-
-func newForkPlanner(p topology.Pipeline) *forkPlanner {
-	return &forkPlanner{p, make(map[string][]string)}
-}
-
-// mergesOf returns the merges on whose branches a role lies, and the role itself if it is a merge. There are several if
-// forks are nested.
-func (fp *forkPlanner) mergesOf(role string) []string {
-	merges, known := fp.merges[role]
-	if !known {
-		merges = fp.pipeline.MergesOf(role)
-		fp.merges[role] = merges
-	}
-	return merges
-}
-
-// planFork returns the IDs of the fragments to send, and the merge of the outermost fork that contains them. It returns
-// nothing if a fragment is missing, or if the graph no longer leads all fragments to that one merge.
-func (fp *forkPlanner) planFork(fork []dead.Letter) (ids []string, merge string) {
-	fork = slices.Concat(
-		slices.DeleteFunc(slices.Clone(fork), func(l dead.Letter) bool { return l.Part }),
-		// Parts come last, and so win over a dead letter for the same branch: their work is already done.
-		slices.DeleteFunc(slices.Clone(fork), func(l dead.Letter) bool { return !l.Part }),
-	)
-	fragments := make([]stream.Letter, len(fork))
-	for i, l := range fork {
-		fragments[i].SequencePath = l.SequencePath // the sequence path, which shows whether a fragment is missing
-	}
-	// CompleteFork returns the indexes of fragments that fill each position of the fork exactly once, or nil if one is
-	// missing.
-	for _, i := range stream.CompleteFork(fragments) {
-		merges := fp.mergesOf(fork[i].Role)
-		outermost := slices.DeleteFunc(slices.Clone(merges), func(m string) bool { return len(fp.mergesOf(m)) > 1 }) // a merge that lies on no branch of another
-		// Forks is the number of nested forks that contained the fragment. The graph must still have a merge for each of them.
-		if len(merges) != fragments[i].Forks() || len(outermost) != 1 || merge != "" && merge != outermost[0] {
-			return nil, ""
-		}
-		ids = append(ids, fork[i].ID)
-		merge = outermost[0]
-	}
-	return ids, merge
-}
-
-// Stranded counts the dead letters of a pipeline that cannot be replayed, because their merge could not complete. The
-// argument all holds the pipeline's dead letters and stored parts.
-func Stranded(p topology.Pipeline, all []dead.Letter) (count int) {
-	fp, forks := newForkPlanner(p), make(map[string][]dead.Letter)
-	for _, l := range all {
-		if l.Fork != "" {
-			forks[l.Fork] = append(forks[l.Fork], l)
-		} else if len(fp.mergesOf(l.Role)) > 0 { // the role is in a branch now, but the dead letter belongs to no fork
-			count++
-		}
-	}
-	for _, fork := range forks {
-		if ids, _ := fp.planFork(fork); ids == nil {
-			count += len(filterIDs(fork, false))
-		}
-	}
-	return count
-}
+// This file replays the dead letters that arose between a fork and its merge. Package forkplan explains their fragments,
+// and selects those to send. This file reads them, and package stream sends them.
 
 // filterIDs returns the IDs of the stored parts if wantParts is true, and otherwise those of the dead letters.
 func filterIDs(all []dead.Letter, wantParts bool) (ids []string) {
@@ -119,7 +46,7 @@ func (r *localReplay) replayForks(ctx context.Context, pipeline string, locked [
 		}
 		fragments[l.fork] = append(fragments[l.fork], dead.Letter{ID: l.id, Role: l.role.Role, SequencePath: l.sequencePath, Part: l.isPart})
 	}
-	fp, incomplete := newForkPlanner(p.Pipeline), 0
+	fp, incomplete := forkplan.New(p.Pipeline), 0
 	// A replay stores the record ID that it assigns, called a ticket, so that a later replay can reuse the ID after an
 	// interruption. The ticket of a fork is stored with one of its fragments, the lead fragment. A fragment that already
 	// has a ticket is preferred as the lead, so that the ID stays the same.
@@ -130,7 +57,7 @@ func (r *localReplay) replayForks(ctx context.Context, pipeline string, locked [
 	for _, name := range names {
 		f := forkReplay{letters: filterIDs(fragments[name], false), parts: filterIDs(fragments[name], true)}
 		var merge string
-		f.fragmentsToSend, merge = fp.planFork(fragments[name])
+		f.fragmentsToSend, merge = fp.Plan(fragments[name])
 		switch {
 		case f.fragmentsToSend == nil:
 			incomplete += len(f.letters)

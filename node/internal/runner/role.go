@@ -2,6 +2,7 @@ package runner
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 
 	"weir/consensus/state"
@@ -111,23 +112,20 @@ type Role struct {
 	// restarts the role when an edit of the pipeline changes that string. It is set by weir.
 	StartupSettings func(topology.Pipeline) string
 	// BuildForFraming builds the role's Tap and Sink for a framing. Its argument is the value of the pipeline file's key `records`:
-	// "line" or "block". Cut is nil if the role has only one way to split its input into records. Only one goroutine calls it.
+	// "line" or "block". BuildForFraming is nil if the role has only one way to split its input into records. Only one goroutine calls it.
 	BuildForFraming func(records string) (stream.Tap, stream.Sink, error)
-
-	readsLines bool // see stream.SourceConfig.ReadsLines; set by applyFraming
 	// Shard opens a stateful role on one shard, a key-value store that may be replicated. If Shard is set, Tap and Sink are
 	// optional. They are used only if the role started without shards. Shard is set by weir.
 	Shard shardhost.Open
 }
 
-// applyFraming makes a tap split its input into lines or blocks as the Raft log says, regardless of this node's
-// pipeline file. If the log says lines, a merge downstream may depend on getting one line per record. Also, the stored
-// positions are valid only for the framing with which they were made.
-func (cfg *Role) applyFraming(r topology.Role) (err error) {
-	cfg.readsLines = r.Kind == topology.KindTap && r.Records == "block"
-	// r.Records is the framing in the log. A tap that cannot reread its input is never switched to blocks.
-	if cfg.BuildForFraming != nil && (r.Records == "line" || r.Records == "block" && !connector.TapCapabilitiesOf(cfg.Tap).ReadsOnce) {
-		cfg.Tap, cfg.Sink, err = cfg.BuildForFraming(r.Records)
-	}
-	return err
+// LocalInput describes the files of a tap whose role does not state whether they are shared.
+type LocalInput struct {
+	Paths string // what the tap reads, as it was configured
+	// Site returns a text that is equal on two nodes only if Paths leads to the same directories of one machine, or "" if that is
+	// unknown. It changes when the machine boots, so it is never stored.
+	Site        func() string
+	IsOnNetwork func() bool // reports whether other machines may see the files too
+	// HasStandby is set once another node is known to have the same input. The tap must then not rely on its own data directory.
+	HasStandby atomic.Bool
 }

@@ -39,9 +39,10 @@ type routeInputs struct {
 // When a role restarts, Runner replaces its roleRunner with a new one.
 type roleRunner struct {
 	*nodeEnv
-	key  Key
-	cfg  Role
-	caps connector.TapCapabilities // the capabilities of cfg.Tap: its optional methods and properties
+	key        Key
+	cfg        Role
+	caps       connector.TapCapabilities // the capabilities of cfg.Tap: its optional methods and properties
+	readsLines bool                      // see stream.SourceConfig.ReadsLines
 	// shipment holds the files that were fetched for a shipped role. If the handler has been replaced while the role ran,
 	// they are those of the newest one. Used only by Runner.Run.
 	shipment *shipment
@@ -130,6 +131,7 @@ func newRoleRunner(ctx context.Context, env *nodeEnv, s *clusterstate.State, p c
 	rr.scheduledRunID = p.Round()
 	rr.codeVersion.Store(cfg.CodeVersion)
 	rr.startedAt = time.Now()
+	rr.readsLines = r.Kind == topology.KindTap && r.Records == "block"
 	// A claim with Next > 0 has a checkpoint, so some input was acked. A pipeline whose taps read on a schedule never counts
 	// as resumed.
 	rr.resumed = !p.Schedule.Reads() && slices.ContainsFunc(p.Claims, func(c clusterstate.Claim) bool { return c.Next > 0 })

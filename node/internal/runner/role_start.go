@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"weir/consensus/state"
+	"weir/internal/connector"
 	"weir/topology"
 )
 
@@ -108,7 +109,7 @@ func (rn *Runner) prepareRole(build Maker, s *state.State, p state.Pipeline, r t
 	}
 	built, err := rn.buildRole(build, p, r)
 	if err == nil {
-		err = cmp.Or(rn.checkCompatible(key, r, built), built.applyFraming(r))
+		err = cmp.Or(rn.checkCompatible(key, r, built), applyFraming(&built, r))
 	}
 	if err == nil {
 		rn.checkedVersions[key] = p.Version
@@ -245,4 +246,15 @@ func (rn *Runner) checkCompatible(key Key, r topology.Role, built Role) error {
 		}
 	}
 	return nil
+}
+
+// applyFraming makes a tap split its input into lines or blocks as the Raft log says, regardless of this node's
+// pipeline file. If the log says lines, a merge downstream may depend on getting one line per record. Also, the stored
+// positions are valid only for the framing with which they were made.
+func applyFraming(cfg *Role, r topology.Role) (err error) {
+	// r.Records is the framing in the log. A tap that cannot reread its input is never switched to blocks.
+	if cfg.BuildForFraming != nil && (r.Records == "line" || r.Records == "block" && !connector.TapCapabilitiesOf(cfg.Tap).ReadsOnce) {
+		cfg.Tap, cfg.Sink, err = cfg.BuildForFraming(r.Records)
+	}
+	return err
 }

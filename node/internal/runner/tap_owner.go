@@ -25,7 +25,6 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"weir/consensus/state"
@@ -43,17 +42,6 @@ const (
 	reasonSharedUnstated = "its files are on a network file system, and the role has several nodes: set shared: true to read them once, " +
 		"or shared: false to read them on each node, and start the node again"
 )
-
-// LocalInput describes the files of a tap whose role does not state whether they are shared.
-type LocalInput struct {
-	Paths string // what the tap reads, as it was configured
-	// Site returns a text that is equal on two nodes only if Paths leads to the same directories of one machine, or "" if that is
-	// unknown. It changes when the machine boots, so it is never stored.
-	Site        func() string
-	IsOnNetwork func() bool // reports whether other machines may see the files too
-	// HasStandby is set once another node is known to have the same input. The tap must then not rely on its own data directory.
-	HasStandby atomic.Bool
-}
 
 // InputReport is what two nodes of a tap exchange in order to find out whether they have the same input.
 type InputReport struct {

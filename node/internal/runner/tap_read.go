@@ -78,7 +78,7 @@ func (t *tapRunner) readPartition(run *partitionRun) error {
 	cfg := stream.SourceConfig{
 		ID: id, Gen: c.Gen, Partition: run.part.localName, Outlet: role.outlet, Budget: role.Budget,
 		Claim: c.Number, Next: from.Next, Position: from.Position, ReceiptsDir: role.receiptsDir(), Quota: role.cfg.Quota,
-		ReadsLines: role.cfg.readsLines,
+		ReadsLines: role.readsLines,
 	}
 	if cfg.Quota != nil {
 		defer cfg.Quota.AfterSpent(role.stopReading)() // stop when the quota of --limit is used up

@@ -1,10 +1,10 @@
-package peers
+package recent
 
 import "testing"
 
 // A journal retains the most recent values, and counts those that it has dropped.
-func TestJournalRetainsNewestValues(t *testing.T) {
-	j := NewJournal[int](8)
+func TestValuesRetainsNewestValues(t *testing.T) {
+	j := New[int](8)
 	_, _, next, more := j.After(0)
 	for i := range 20 {
 		j.Add(i)

@@ -1,4 +1,4 @@
-package letters
+package forkplan
 
 import (
 	"testing"
@@ -17,7 +17,7 @@ func TestBranchLettersWithoutForkCannotBeReplayed(t *testing.T) {
 			{Name: "a"}, {Name: "b"}, {Name: "in", Kind: topology.KindTap}, {Name: "m", Assembly: topology.GatherParts}, {Name: "out", Kind: topology.KindSink},
 		},
 	}
-	if got := Stranded(p, []dead.Letter{{Role: "b"}, {Role: "m"}, {Role: "out"}}); got != 2 {
-		t.Errorf("got %d stranded letters, want 2", got)
+	if got := CountUnmergeable(p, []dead.Letter{{Role: "b"}, {Role: "m"}, {Role: "out"}}); got != 2 {
+		t.Errorf("got %d unmergeable dead letters, want 2", got)
 	}
 }
