@@ -10,8 +10,8 @@ import (
 
 	"weir/internal/cluster/callerdir"
 	"weir/internal/cluster/logbuffer"
+	"weir/internal/roleconfig"
 	"weir/node/api"
-	"weir/node/internal/runner"
 	"weir/topology"
 )
 
@@ -25,7 +25,7 @@ const (
 )
 
 // Role is one stage of a pipeline that a node can run: a tap, a handler or a sink.
-type Role = runner.Role
+type Role = roleconfig.Role
 
 // Config configures a [Node]. The zero value describes a single-node cluster on port 7411 that has no roles and stores
 // nothing on disk.

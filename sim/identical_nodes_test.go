@@ -6,10 +6,10 @@ import (
 	"strings"
 	"testing"
 
+	"weir/internal/roleconfig"
 	"weir/internal/tier"
 	"weir/node"
 	"weir/node/api"
-	"weir/node/internal/runner"
 	"weir/node/tap"
 )
 
@@ -19,7 +19,7 @@ func (f *globPipeline) startLocalTap(id, site string, isOnNetwork bool) {
 	if err != nil {
 		f.t.Fatal(err)
 	}
-	input := &runner.LocalInput{Paths: f.in, Site: func() string { return site }, IsOnNetwork: func() bool { return isOnNetwork }}
+	input := &roleconfig.LocalInput{Paths: f.in, Site: func() string { return site }, IsOnNetwork: func() bool { return isOnNetwork }}
 	f.start(id, node.Role{Name: "tap", Tap: glob, LocalInput: input})
 }
 

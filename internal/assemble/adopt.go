@@ -10,7 +10,7 @@ import (
 	"weir/internal/pipefile"
 	"weir/internal/plan"
 	"weir/internal/plan/rerun"
-	"weir/node/internal/runner"
+	"weir/internal/roleconfig"
 	"weir/stream"
 	"weir/topology"
 )
@@ -21,15 +21,15 @@ import (
 //
 // The node also rebuilds such a role for each run of a cron schedule. Changes that the caller makes to the returned
 // Role are lost in a rebuild.
-func BuildAdoptingRole(p *plan.Plan, role string, env Env) (runner.Role, error) {
+func BuildAdoptingRole(p *plan.Plan, role string, env Env) (roleconfig.Role, error) {
 	name := nameInPlan(p, role)
 	if err := cmp.Or(p.CheckScheduledRole(name), p.CheckStatePersists(name), p.CheckResponseCache(name)); err != nil {
-		return runner.Role{}, &stream.ConfigError{Err: err}
+		return roleconfig.Role{}, &stream.ConfigError{Err: err}
 	}
 	env.followsProjectEdits = true
 	fromFile, err := BuildRole(p, role, env)
 	if err != nil {
-		return runner.Role{}, err
+		return roleconfig.Role{}, err
 	}
 	fromFile.Digests = fileDigestsFunc(p.File(), name)
 	// The hook StartupSettings lists the role's startup dependencies: what it reads from the Raft log only at startup.
@@ -42,11 +42,11 @@ func BuildAdoptingRole(p *plan.Plan, role string, env Env) (runner.Role, error) 
 	result.With = nil
 	for _, companion := range fromFile.With {
 		if companion, err = BuildAdoptingRole(p, companion.Name, env); err != nil {
-			return runner.Role{}, err
+			return roleconfig.Role{}, err
 		}
 		result.With = append(result.With, companion)
 	}
-	result.Adopt = func(clusterPipeline topology.Pipeline, r topology.Role) (runner.Role, error) {
+	result.Adopt = func(clusterPipeline topology.Pipeline, r topology.Role) (roleconfig.Role, error) {
 		if withheld := rerun.DefaultsToWithhold(p.File(), clusterPipeline.PlanFingerprint); len(withheld) > 0 {
 			return former.adopt(withheld, clusterPipeline, r)
 		}
@@ -94,15 +94,15 @@ type formerRole struct {
 	plan    *plan.Plan
 	name    string
 	env     Env
-	present runner.Role // the role with all defaults
+	present roleconfig.Role // the role with all defaults
 
 	once  sync.Once
-	built runner.Role
+	built roleconfig.Role
 	err   error
 }
 
 // adopt is runner.Role.Adopt. The result has the hash of the present role, which that apply expects.
-func (f *formerRole) adopt(withheld []string, clusterPipeline topology.Pipeline, r topology.Role) (runner.Role, error) {
+func (f *formerRole) adopt(withheld []string, clusterPipeline topology.Pipeline, r topology.Role) (roleconfig.Role, error) {
 	f.once.Do(func() {
 		var file *pipefile.File
 		file, f.err = f.plan.File().WithoutDefaults(withheld)
@@ -150,7 +150,7 @@ func fileDigestsFunc(f *pipefile.File, name string) func() map[string]string {
 
 // rebuildRole builds the role current again from a plan with different settings. A sink that writes files is reused,
 // because it holds the locks on them.
-func rebuildRole(p *plan.Plan, name string, current runner.Role, env Env) (runner.Role, error) {
+func rebuildRole(p *plan.Plan, name string, current roleconfig.Role, env Env) (roleconfig.Role, error) {
 	holdsLocks := kinds.SinkTraits(p.File().Roles[name].Sink).Locks
 	if holdsLocks {
 		// Build the role with a placeholder sink, which opens no files.

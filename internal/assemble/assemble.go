@@ -18,9 +18,9 @@ import (
 	"weir/internal/failure/exitcode"
 	"weir/internal/plan"
 	"weir/internal/project"
+	"weir/internal/roleconfig"
 	"weir/internal/whole"
 	"weir/internal/worker"
-	"weir/node/internal/runner"
 	"weir/node/tap"
 	"weir/stream"
 	"weir/topology"
@@ -77,7 +77,7 @@ type roleBuilder struct {
 	Env
 	plan   *plan.Plan
 	name   string // the role's name, without the pipeline prefix
-	result runner.Role
+	result roleconfig.Role
 
 	project *project.Environment // nil unless the role runs a program of a project
 
@@ -90,18 +90,18 @@ type roleBuilder struct {
 // When BuildRole returns, the file of a sink is open and locked, but unmodified. The node that runs the role closes it.
 // An aggregate may run as two roles: the first computes partial results, and the second combines them. The result is
 // then the first role, and its field With holds the second.
-func BuildRole(p *plan.Plan, role string, env Env) (runner.Role, error) {
+func BuildRole(p *plan.Plan, role string, env Env) (roleconfig.Role, error) {
 	f, name := p.File(), nameInPlan(p, role)
 	r, ok := f.Roles[name]
 	if !ok {
 		available := strings.Join(p.DeclaredRoles(), ", ")
-		return runner.Role{}, usageError(fmt.Sprintf("pipeline %s has no role %s: it has %s", f.Pipeline.Name, name, available))
+		return roleconfig.Role{}, usageError(fmt.Sprintf("pipeline %s has no role %s: it has %s", f.Pipeline.Name, name, available))
 	}
 	if err := cmp.Or(f.CheckVariables(name), checkInputIsNotOutput(f, r)); err != nil {
-		return runner.Role{}, err
+		return roleconfig.Role{}, err
 	}
 	limits := p.LoadLimits(name)
-	b := &roleBuilder{Env: env, plan: p, name: name, result: runner.Role{
+	b := &roleBuilder{Env: env, plan: p, name: name, result: roleconfig.Role{
 		Name: role, Dir: f.Dir, Program: f.ProgramHash(name), Attempts: r.Attempts, Backoff: stream.Backoff(r.Backoff),
 		Capacity: limits.Capacity, HandlerLoops: limits.HandlerLoops, Procs: limits.Procs,
 		// Patience is the drain timeout, and Pauses is the total retry delay of a record. Assembly configures a merge or an
@@ -113,13 +113,13 @@ func BuildRole(p *plan.Plan, role string, env Env) (runner.Role, error) {
 	b.result.Version = versionFunc(p, name) // Version returns a hash of everything that determines the role's outputs.
 	b.result.Inspect = b.inspect
 	if err := b.build(); err != nil {
-		return runner.Role{}, fmt.Errorf("role %s: %w", name, err)
+		return roleconfig.Role{}, fmt.Errorf("role %s: %w", name, err)
 	}
 	if b.codeVersion.Load() != nil {
 		b.result.CodeVersion = func() string { return *b.codeVersion.Load() }
 	}
 	if err := b.addConverters(); err != nil {
-		return runner.Role{}, err
+		return roleconfig.Role{}, err
 	}
 	return b.result, nil
 }

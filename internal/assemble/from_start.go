@@ -12,7 +12,7 @@ import (
 	"weir/internal/connector/kinds"
 	"weir/internal/failure/exitcode"
 	"weir/internal/plan"
-	"weir/node/internal/runner"
+	"weir/internal/roleconfig"
 	"weir/stream"
 	"weir/topology"
 )
@@ -112,7 +112,7 @@ func checkInputExists(tap connector.TapTraits) error {
 }
 
 // add registers the tap or sink of a role, if it can be reset.
-func (e *ExternalState) add(name string, built runner.Role) {
+func (e *ExternalState) add(name string, built roleconfig.Role) {
 	if tap, ok := built.Tap.(connector.StateClearer); ok {
 		e.taps = append(e.taps, resettableConnector{tap, name, nil})
 	}

@@ -12,12 +12,12 @@ import (
 	"weir/internal/base/platform"
 	"weir/internal/connector/kinds"
 	"weir/internal/plan"
-	"weir/node/internal/runner"
+	"weir/internal/roleconfig"
 )
 
 // localInput returns runner.Role.LocalInput. That is nil except for a tap of files, on a long-running node, whose role does not
 // state `shared`.
-func (b *roleBuilder) localInput() *runner.LocalInput {
+func (b *roleBuilder) localInput() *roleconfig.LocalInput {
 	r := b.plan.File().Roles[b.name]
 	t := kinds.TapTraits(r.Tap)
 	if !t.Sharable || r.Shared || r.Unshared || b.plan.RunMode().Place != plan.LongRunning {
@@ -30,7 +30,7 @@ func (b *roleBuilder) localInput() *runner.LocalInput {
 	for _, pattern := range t.Globs {
 		dirs = append(dirs, cmp.Or(glob.FixedDir(pattern), "/"))
 	}
-	return &runner.LocalInput{
+	return &roleconfig.LocalInput{
 		Paths:       fmt.Sprintf("%q %q %q", t.File, t.Globs, t.Exclude),
 		Site:        func() string { return describeSite(dirs) },
 		IsOnNetwork: func() bool { return slices.ContainsFunc(dirs, isOnNetwork) },

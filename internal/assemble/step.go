@@ -10,8 +10,8 @@ import (
 
 	"weir/internal/plan"
 	"weir/internal/record/fieldprune"
+	"weir/internal/roleconfig"
 	"weir/internal/step"
-	"weir/node/internal/runner"
 	"weir/stream"
 	"weir/topology"
 )
@@ -66,13 +66,13 @@ func (b *roleBuilder) buildStep() (err error) {
 	}
 	// result.Name may have the form "pipeline/role". The second role gets the same prefix.
 	totalRole, err := BuildRole(b.plan, strings.TrimSuffix(result.Name, b.name)+total, b.Env)
-	result.With = []runner.Role{totalRole} // With lists further roles that every node of this role serves.
+	result.With = []roleconfig.Role{totalRole} // With lists further roles that every node of this role serves.
 	return err
 }
 
 // adoptFraming returns the step with the framing (lines or blocks) that the Raft log specifies. A node of weir up takes
 // all other settings from its file, but an unfinished run may have started with blocks and must continue with them.
-func (b *roleBuilder) adoptFraming(_ topology.Pipeline, logged topology.Role) (runner.Role, error) {
+func (b *roleBuilder) adoptFraming(_ topology.Pipeline, logged topology.Role) (roleconfig.Role, error) {
 	if logged.Records != plan.Blocks {
 		return b.result, nil
 	}

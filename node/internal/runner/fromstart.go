@@ -8,6 +8,7 @@ import (
 	"weir/consensus/state"
 	"weir/internal/base/wait"
 	"weir/internal/connector"
+	"weir/internal/roleconfig"
 )
 
 // ResetOutput deletes the earlier output of a pipeline on this node, for weir apply --from-start. That command removes
@@ -22,7 +23,7 @@ func (rn *Runner) ResetOutput(ctx context.Context, pipeline string, roles, keepO
 	}
 	for _, name := range roles {
 		// A node's configuration names a role either as ROLE, for any pipeline, or as PIPELINE/ROLE.
-		i := slices.IndexFunc(rn.Roles, func(c Role) bool { return c.Name == name || c.Name == pipeline+"/"+name })
+		i := slices.IndexFunc(rn.Roles, func(c roleconfig.Role) bool { return c.Name == name || c.Name == pipeline+"/"+name })
 		if i < 0 {
 			continue
 		}

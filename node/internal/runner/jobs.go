@@ -7,6 +7,7 @@ import (
 
 	"weir/consensus/state"
 	"weir/internal/jobs"
+	"weir/internal/roleconfig"
 	"weir/internal/step"
 	"weir/stream"
 	"weir/topology"
@@ -21,7 +22,7 @@ type jobTap interface {
 
 // bindJobs connects the ends of a pipeline that processes jobs to the Raft log, which is where jobs and their results
 // are stored. It applies to roles with "tap: jobs" or "sink: result", and returns other roles unchanged.
-func (rn *Runner) bindJobs(p state.Pipeline, cfg Role) Role {
+func (rn *Runner) bindJobs(p state.Pipeline, cfg roleconfig.Role) roleconfig.Role {
 	if t, ok := cfg.Tap.(jobTap); ok {
 		cfg.Tap = t.In(jobTapCluster{rn.Consensus, rn}, p.Name)
 	}
@@ -62,7 +63,7 @@ const maxStatefulBatchBytes = 1 << 20
 //
 // A role with side effects also gets one record at a time. Outputs are journaled when their batch ends, so a kill during
 // one slow call would repeat the finished calls of its batch.
-func batchLimits(p state.Pipeline, r topology.Role, cfg Role) (records, bytes int) {
+func batchLimits(p state.Pipeline, r topology.Role, cfg roleconfig.Role) (records, bytes int) {
 	if step.KindOfRole(r).Stateful {
 		return 0, maxStatefulBatchBytes
 	}

@@ -2,11 +2,12 @@ package runner
 
 import (
 	"weir/internal/failure/breaker"
+	"weir/internal/roleconfig"
 	"weir/stream"
 )
 
 // breakerConfig returns the configuration of a role's circuit breaker, or nil if the role calls no program or endpoint.
-func breakerConfig(cfg Role) *breaker.Config {
+func breakerConfig(cfg roleconfig.Role) *breaker.Config {
 	service, ok := breaker.ServiceOf(cfg.Handler)
 	if !ok {
 		service, ok = breaker.ServiceOf(cfg.Sink)

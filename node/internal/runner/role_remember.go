@@ -7,6 +7,7 @@ import (
 
 	"weir/internal/responsecache"
 	"weir/internal/responsecache/importlist"
+	"weir/internal/roleconfig"
 )
 
 // errNoCacheNode explains why a role with `remember` cannot start. Its response cache needs at least one node with a data
@@ -15,7 +16,7 @@ var errNoCacheNode = errors.New("it has remember, which needs a node with --data
 
 // attachResponseCache gives the handler of a role with `remember` access to its response cache, which lets it reuse the
 // response to an earlier, identical request. The handler of a function also gets the reporter for its modules.
-func (env *nodeEnv) attachResponseCache(key Key, cfg Role) error {
+func (env *nodeEnv) attachResponseCache(key Key, cfg roleconfig.Role) error {
 	if h, ok := cfg.Handler.(interface{ ReportImports(importlist.Reporter) }); ok && env.ResponseCache != nil {
 		h.ReportImports(env.ResponseCache.ImportReporter(key.Pipeline, key.Role))
 	}

@@ -19,6 +19,7 @@ import (
 	"weir/internal/record/replayorder"
 	"weir/internal/record/sendsplit"
 	"weir/internal/record/tableslice"
+	"weir/internal/roleconfig"
 	"weir/internal/ship/largefile"
 	"weir/internal/state"
 	"weir/stream"
@@ -40,7 +41,7 @@ type routeInputs struct {
 type roleRunner struct {
 	*nodeEnv
 	key        Key
-	cfg        Role
+	cfg        roleconfig.Role
 	caps       connector.TapCapabilities // the capabilities of cfg.Tap: its optional methods and properties
 	readsLines bool                      // see stream.SourceConfig.ReadsLines
 	// shipment holds the files that were fetched for a shipped role. If the handler has been replaced while the role ran,
@@ -126,7 +127,7 @@ func maxSliceBytes(roles ...topology.Role) int {
 
 // newRoleRunner builds the inlet and outlet of a role, without starting it. The role stops when ctx is done, when its
 // pipeline fails, or when a new version of the pipeline removes it.
-func newRoleRunner(ctx context.Context, env *nodeEnv, s *clusterstate.State, p clusterstate.Pipeline, r topology.Role, cfg Role) *roleRunner {
+func newRoleRunner(ctx context.Context, env *nodeEnv, s *clusterstate.State, p clusterstate.Pipeline, r topology.Role, cfg roleconfig.Role) *roleRunner {
 	rr := &roleRunner{nodeEnv: env, key: Key{p.Name, r.Name}, cfg: cfg, createdIndex: p.Created, exited: make(chan struct{}), ready: make(chan struct{})}
 	rr.scheduledRunID = p.Round()
 	rr.codeVersion.Store(cfg.CodeVersion)

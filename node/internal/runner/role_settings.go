@@ -4,6 +4,7 @@ import (
 	"errors"
 
 	"weir/consensus/state"
+	"weir/internal/roleconfig"
 	"weir/topology"
 )
 
@@ -27,7 +28,7 @@ type settingsSnapshots struct {
 // adoptFunc returns the function that rebuilds a role with the pipeline's settings (Role.Adopt). It returns nil if the
 // role has no such function or is not configured on this node. It also returns nil for a pipeline with a Home, which is
 // a single node that runs all its roles.
-func (rn *Runner) adoptFunc(p state.Pipeline, r topology.Role) func(topology.Pipeline, topology.Role) (Role, error) {
+func (rn *Runner) adoptFunc(p state.Pipeline, r topology.Role) func(topology.Pipeline, topology.Role) (roleconfig.Role, error) {
 	if i := rn.configuredIndex(p, r); i >= 0 && p.PinnedNode == "" {
 		return rn.Roles[i].Adopt
 	}

@@ -16,6 +16,7 @@ import (
 	"weir/internal/base/wait"
 	"weir/internal/failure/reasoncode"
 	"weir/internal/project"
+	"weir/internal/roleconfig"
 	"weir/node/internal/report"
 	"weir/topology"
 )
@@ -35,7 +36,7 @@ const minFetchRetryDelay, maxFetchRetryDelay = 500 * time.Millisecond, 10 * time
 
 // Maker is a factory for roles. It turns a topology.Role, the description in the Raft log, into a Role, which has the
 // handler, tap or sink that this node runs.
-type Maker = func(topology.Pipeline, topology.Role) (Role, error)
+type Maker = func(topology.Pipeline, topology.Role) (roleconfig.Role, error)
 
 var (
 	errStillFetching   = reasoncode.Errorf(reasoncode.AwaitingFiles, report.Arriving)
@@ -105,16 +106,16 @@ func (sh *shipment) unref() {
 }
 
 // build builds the role, or returns why that is not possible yet.
-func (sh *shipment) build(p topology.Pipeline, r topology.Role) (Role, error) {
+func (sh *shipment) build(p topology.Pipeline, r topology.Role) (roleconfig.Role, error) {
 	switch res := sh.result.Load(); {
 	case res == nil && sh.isBuilding.Load():
-		return Role{}, errStillBuilding
+		return roleconfig.Role{}, errStillBuilding
 	case res == nil && sh.isLoading.Load():
-		return Role{}, errStillLoading
+		return roleconfig.Role{}, errStillLoading
 	case res == nil:
-		return Role{}, errStillFetching
+		return roleconfig.Role{}, errStillFetching
 	case res.err != nil:
-		return Role{}, res.err
+		return roleconfig.Role{}, res.err
 	default:
 		return res.maker(p, r)
 	}
@@ -123,7 +124,7 @@ func (sh *shipment) build(p topology.Pipeline, r topology.Role) (Role, error) {
 // makeSwappable wraps the handler of a shipped role in a swappableHandler, so that a later version can replace it while
 // the role runs. The returned channel is closed when this handler has been replaced and has exited, so that its files are
 // no longer needed. makeSwappable leaves cfg unchanged if sh is nil or the role has no handler.
-func (sh *shipment) makeSwappable(cfg Role) (_ Role, replaced <-chan struct{}) {
+func (sh *shipment) makeSwappable(cfg roleconfig.Role) (_ roleconfig.Role, replaced <-chan struct{}) {
 	if sh != nil && cfg.Handler != nil {
 		sw := new(swappableHandler)
 		cfg.Handler, replaced = sw, sw.swap(cfg.Handler)
@@ -294,7 +295,7 @@ func (rr *roleRunner) tryHotSwap(sh *shipment, p state.Pipeline, r topology.Role
 }
 
 // sameInletConfig reports whether two roles with handlers can use the same inlet.
-func sameInletConfig(a, b Role) bool {
+func sameInletConfig(a, b roleconfig.Role) bool {
 	return b.Handler != nil && a.Capacity == b.Capacity && a.HandlerLoops == b.HandlerLoops && a.Procs == b.Procs &&
 		a.Attempts == b.Attempts && a.Backoff == b.Backoff && a.Outage == b.Outage && a.Deadline == b.Deadline && a.Rate == b.Rate && a.Sharing == b.Sharing &&
 		callsSameKindOfService(a.Handler, b.Handler) && consumesFileRefs(a.Handler) == consumesFileRefs(b.Handler) &&

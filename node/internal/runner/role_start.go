@@ -10,6 +10,7 @@ import (
 
 	"weir/consensus/state"
 	"weir/internal/connector"
+	"weir/internal/roleconfig"
 	"weir/topology"
 )
 
@@ -98,14 +99,14 @@ func (rn *Runner) updateRunningRole(rr *roleRunner, sh *shipment, s *state.State
 //     it has yet to try.
 //   - The role is an ordered role, which runs on one node, and this node is a standby for it. If the standby could not
 //     take over, a rolling upgrade must learn that before it stops the active node.
-func (rn *Runner) prepareRole(build Maker, s *state.State, p state.Pipeline, r topology.Role, rejection error) (Role, error) {
+func (rn *Runner) prepareRole(build Maker, s *state.State, p state.Pipeline, r topology.Role, rejection error) (roleconfig.Role, error) {
 	key := Key{p.Name, r.Name}
 	if err := rn.enforceWithdrawalBackoff(rn.findRole(key)); err != nil {
-		return Role{}, err
+		return roleconfig.Role{}, err
 	}
 	needsStandbyCheck := r.Assembly == topology.GatherOrder && rn.checkedVersions[key] != p.Version // GatherOrder marks an ordered role.
 	if rejection != nil && !needsStandbyCheck && !rn.needsOfferCheck(p, r.Name) {
-		return Role{}, rejection
+		return roleconfig.Role{}, rejection
 	}
 	built, err := rn.buildRole(build, p, r)
 	if err == nil {
@@ -119,7 +120,7 @@ func (rn *Runner) prepareRole(build Maker, s *state.State, p state.Pipeline, r t
 }
 
 // launchRole starts a role, replacing its previous incarnation if there was one. sh is nil unless the role is shipped.
-func (rn *Runner) launchRole(ctx context.Context, built Role, sh *shipment, s *state.State, p state.Pipeline, r topology.Role) {
+func (rn *Runner) launchRole(ctx context.Context, built roleconfig.Role, sh *shipment, s *state.State, p state.Pipeline, r topology.Role) {
 	key := Key{p.Name, r.Name}
 	// The previous incarnation's links have closed, but the layout may still list them. Remove them, so that they are
 	// opened again.
@@ -192,7 +193,7 @@ func (rn *Runner) setIdleReason(ctx context.Context, key Key, reason error, harm
 }
 
 // makerFor returns the Maker that builds a role on this node, or nil if the node does not serve the role.
-func (rn *Runner) makerFor(p state.Pipeline, r topology.Role) func(topology.Pipeline, topology.Role) (Role, error) {
+func (rn *Runner) makerFor(p state.Pipeline, r topology.Role) func(topology.Pipeline, topology.Role) (roleconfig.Role, error) {
 	i := rn.configuredIndex(p, r)
 	switch {
 	// A pipeline of HTTP workers that register themselves runs entirely on one node, its Home. rn.Process builds the roles
@@ -210,7 +211,7 @@ func (rn *Runner) makerFor(p state.Pipeline, r topology.Role) func(topology.Pipe
 	case i >= 0 && rn.Roles[i].Adopt != nil: // Adopt returns the local role with the settings that it has in the log.
 		return rn.Roles[i].Adopt
 	case i >= 0:
-		return func(topology.Pipeline, topology.Role) (Role, error) { return rn.Roles[i], nil }
+		return func(topology.Pipeline, topology.Role) (roleconfig.Role, error) { return rn.Roles[i], nil }
 	case r.Sh != "": // The role is a shell command from the log.
 		return rn.Exec
 	}
@@ -222,12 +223,12 @@ func (rn *Runner) configuredIndex(p state.Pipeline, r topology.Role) int {
 	// A command that runs its pipeline several times adds a suffix to the pipeline's name after the first time. FirstPass
 	// returns the name without that suffix.
 	qualified := topology.FirstPass(p.Name) + "/" + r.Name
-	return slices.IndexFunc(rn.Roles, func(c Role) bool { return c.Name == r.Name || c.Name == qualified })
+	return slices.IndexFunc(rn.Roles, func(c roleconfig.Role) bool { return c.Name == r.Name || c.Name == qualified })
 }
 
 // checkCompatible returns an error if this node cannot run a role. The role that it has built may be of another kind
 // than r, the node may lack a required tag, or the same tap or sink may be in use for another pipeline.
-func (rn *Runner) checkCompatible(key Key, r topology.Role, built Role) error {
+func (rn *Runner) checkCompatible(key Key, r topology.Role, built roleconfig.Role) error {
 	// r and built must agree on whether the role is a source of records (Reads), and whether records terminate at it (Ends).
 	// A role with shards is both, because it stores its input and reads its output back.
 	if r.Kind.Reads() != (built.Tap != nil || built.Shard != nil) || r.Kind.Ends() != (built.Sink != nil || built.Shard != nil) {
@@ -251,7 +252,7 @@ func (rn *Runner) checkCompatible(key Key, r topology.Role, built Role) error {
 // applyFraming makes a tap split its input into lines or blocks as the Raft log says, regardless of this node's
 // pipeline file. If the log says lines, a merge downstream may depend on getting one line per record. Also, the stored
 // positions are valid only for the framing with which they were made.
-func applyFraming(cfg *Role, r topology.Role) (err error) {
+func applyFraming(cfg *roleconfig.Role, r topology.Role) (err error) {
 	// r.Records is the framing in the log. A tap that cannot reread its input is never switched to blocks.
 	if cfg.BuildForFraming != nil && (r.Records == "line" || r.Records == "block" && !connector.TapCapabilitiesOf(cfg.Tap).ReadsOnce) {
 		cfg.Tap, cfg.Sink, err = cfg.BuildForFraming(r.Records)

@@ -40,6 +40,7 @@ import (
 	"weir/internal/jobs"
 	"weir/internal/jobs/admit"
 	"weir/internal/record/replayorder"
+	"weir/internal/roleconfig"
 	"weir/internal/ship/largefile"
 	"weir/internal/state/cachestore"
 	"weir/internal/state/shardhost"
@@ -55,7 +56,7 @@ type Config struct {
 	// those partitions start with it. A later node with the same Owner may resume them.
 	Owner     string
 	DataDir   string // empty if the node has no data directory
-	Roles     []Role
+	Roles     []roleconfig.Role
 	Consensus *consensus.Consensus
 	Links     *links.Opener
 	Stores    *shardhost.Host // hosts the shards of roles with state; nil if no role sets Shard
@@ -98,14 +99,14 @@ type Config struct {
 	// AskInputs sends other nodes the input of a tap, and returns their responses, and the nodes that gave none within timeout.
 	AskInputs func(_ context.Context, _ []topology.NodeID, own InputReport, timeout time.Duration) (map[topology.NodeID]InputReport, []topology.NodeID)
 	// Exec builds a role whose shell command is stored in the Raft log. If it is nil, the node runs no such commands.
-	Exec func(topology.Pipeline, topology.Role) (Role, error)
+	Exec func(topology.Pipeline, topology.Role) (roleconfig.Role, error)
 	// Receive fetches the files of a shipped role, which may take a long time, and returns a function that builds the role.
 	// The files remain until release is called. If Receive is nil, the node runs no shipped roles.
 	Receive func(context.Context, topology.Pipeline, topology.Role) (maker Maker, release func(), err error)
 	// CheckLoad returns why a version of a shipped role cannot start or load on this node. It is set together with Receive.
 	CheckLoad func(context.Context, topology.Pipeline, topology.Role) error
 	// Process builds a role of a pipeline whose roles all run on this one node, which is called the pipeline's Home.
-	Process func(topology.Pipeline, topology.Role) (Role, error)
+	Process func(topology.Pipeline, topology.Role) (roleconfig.Role, error)
 	Hooks   *stream.Hooks // for the simulator; may be nil
 	Log     *slog.Logger
 }

@@ -7,6 +7,7 @@ import (
 
 	"weir/consensus/state"
 	"weir/internal/failure/exitcode"
+	"weir/internal/roleconfig"
 	"weir/node/internal/report"
 	"weir/topology"
 )
@@ -46,7 +47,7 @@ func newRunStartError(p state.Pipeline, cause error) error {
 
 // buildRole creates a role with factory, and attaches its response cache. In a pipeline with scheduled runs, an error
 // becomes a runStartError.
-func (rn *Runner) buildRole(factory Maker, p state.Pipeline, r topology.Role) (Role, error) {
+func (rn *Runner) buildRole(factory Maker, p state.Pipeline, r topology.Role) (roleconfig.Role, error) {
 	cfg, err := factory(p.WithDraining(), r) // Whole returns the pipeline including the removed roles that are still draining.
 	if err == nil {
 		err = rn.attachResponseCache(Key{p.Name, r.Name}, cfg)

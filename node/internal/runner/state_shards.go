@@ -8,6 +8,7 @@ import (
 
 	clusterstate "weir/consensus/state"
 	"weir/internal/base/wait"
+	"weir/internal/roleconfig"
 	"weir/internal/state"
 	"weir/internal/state/shardhost"
 	"weir/stream"
@@ -31,7 +32,7 @@ const (
 // chooseStorage decides whether a newly built role uses shards or local spool files. For shards, it has offerLoop make an
 // offer. For spool files, it clears cfg.Shard, the function that opens the role on a shard. It returns an error if the
 // role cannot run at present.
-func (rn *Runner) chooseStorage(p clusterstate.Pipeline, r topology.Role, cfg *Role) error {
+func (rn *Runner) chooseStorage(p clusterstate.Pipeline, r topology.Role, cfg *roleconfig.Role) error {
 	// A role that can use spool files has a Tap, through which it emits its results.
 	facts := storageFacts{canShard: cfg.Shard != nil, canSpool: cfg.Tap != nil, hasShards: len(p.ShardsOf(r.Name)) > 0, hasSpool: p.Spooled(r.Name)}
 	kind, err := decideStorage(facts)

@@ -28,6 +28,7 @@ import (
 	"time"
 
 	"weir/consensus/state"
+	"weir/internal/roleconfig"
 	"weir/topology"
 )
 
@@ -59,7 +60,7 @@ func (r InputReport) hasSameInput(other InputReport) bool {
 // ownerChoice is this node's choice of the owner for one tap. It outlasts restarts of the role.
 type ownerChoice struct {
 	mu         sync.Mutex
-	input      *LocalInput
+	input      *roleconfig.LocalInput
 	owner      string            // "" until chosen
 	lowerPeers []topology.NodeID // the nodes with the same input and a lower ID that have asked since the last round began
 }
