@@ -36,7 +36,7 @@ func Difference(a, b *Result) (deterministic, incidental string) {
 		deterministic = fmt.Sprintf("%d faults, then %d", len(fa), len(fb))
 	}
 	if incidental == "" {
-		incidental = progressDifference(&a.Timeline, &b.Timeline)
+		incidental = Difference2(&a.Timeline, &b.Timeline)
 	}
 	events := historyDifference(cmp.Or(a.History, new(check.History)), cmp.Or(b.History, new(check.History)))
 	if exact.Enabled {
@@ -67,26 +67,6 @@ func historyDifference(a, b *check.History) string {
 			return fmt.Sprintf("event %d: %s, then %s", n, describe(x, hasX), describe(y, hasY))
 		}
 	}
-}
-
-// progressDifference describes the first difference in the elections, or else in the numbers of acked records.
-func progressDifference(a, b *Timeline) string {
-	for i := range min(len(a.Elections), len(b.Elections)) {
-		if x, y := a.Elections[i], b.Elections[i]; x != y {
-			return fmt.Sprintf("election %d: %s in term %d at %v, then %s in term %d at %v",
-				i+1, x.Leader, x.Term, x.At, y.Leader, y.Term, y.At)
-		}
-	}
-	if len(a.Elections) != len(b.Elections) {
-		return fmt.Sprintf("%d elections, then %d", len(a.Elections), len(b.Elections))
-	}
-	// Samples holds the run's progress, measured at regular intervals.
-	for i := range min(len(a.Samples), len(b.Samples)) {
-		if x, y := a.Samples[i], b.Samples[i]; x.Acked != y.Acked {
-			return fmt.Sprintf("at %v: %d records acked, then %d", x.At, x.Acked, y.Acked)
-		}
-	}
-	return ""
 }
 
 func heldOrViolated(r *Result) string {

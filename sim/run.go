@@ -128,7 +128,7 @@ type simRun struct {
 func (r *simRun) runWithWatchdog() {
 	exact.Seed(draw.Mix(r.cfg.Seed, r.cfg.SchedulerSeed))
 	done := make(chan error, 1)
-	go func() { done <- runInVirtualTime(r.run) }() // joined below, unless virtual time stalls
+	go func() { done <- RunV(r.run) }() // joined below, unless virtual time stalls
 	ticker := time.NewTicker(stallTimeout)
 	defer ticker.Stop()
 	for last := int64(-1); ; {
@@ -140,7 +140,7 @@ func (r *simRun) runWithWatchdog() {
 			if now == last {
 				stuck := &Result{Seed: r.cfg.Seed} // a new Result, because the stalled run may still write to the old one
 				// The error includes the stacks of the goroutines that run in virtual time, which package synctest calls a bubble.
-				stuck.Err = fmt.Errorf("virtual time is stuck at %v:\n%s", time.Duration(now), filterBubbleStacks(dumpStacks()))
+				stuck.Err = fmt.Errorf("virtual time is stuck at %v:\n%s", time.Duration(now), Stacks())
 				r.result = stuck
 				return
 			}
@@ -311,7 +311,7 @@ func (r *simRun) finishResult(d *scenarioDriver, h *check.History) {
 	res.Nodes, res.Packets = len(d.cluster.members), d.net.Packets()
 	res.packetsBySample = d.packetsBySample
 	res.Timeline.recordElections(h)
-	res.LeaderChanges = res.Timeline.countLeaderChanges()
+	res.LeaderChanges = res.Timeline.LeaderChanges()
 	res.Timeline.End = res.Virtual
 	for i := range res.Timeline.Faults {
 		if f := &res.Timeline.Faults[i]; f.To < f.From {

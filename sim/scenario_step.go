@@ -473,15 +473,3 @@ func (p *scenarioParser) checkDisjoint(groups [][]stepTarget) error {
 	}
 	return nil
 }
-
-// formatDuration formats d without trailing zero units: 1m instead of 1m0s.
-func formatDuration(d time.Duration) string {
-	s := d.String()
-	if strings.HasSuffix(s, "m0s") {
-		s = strings.TrimSuffix(s, "0s")
-	}
-	if strings.HasSuffix(s, "h0m") {
-		s = strings.TrimSuffix(s, "0m")
-	}
-	return s
-}

@@ -1,3 +1,4 @@
+// Package timeline holds the faults, the elections and the throughput of a simulated run, and draws them as a text chart.
 package sim
 
 import (
@@ -13,7 +14,7 @@ import (
 )
 
 // Timeline records the faults, the leader elections and the flow of records during a simulated run. "weir sim" prints it
-// as a chart, so that a user can see how each fault affected the throughput. All times in this file are virtual time
+// as a chart, so that a user can see how each fault affected the throughput. All times in this package are virtual time
 // since the start of the run.
 type Timeline struct {
 	End       time.Duration
@@ -66,8 +67,8 @@ func (t *Timeline) recordElections(h *check.History) {
 	}
 }
 
-// countLeaderChanges counts the elections that a different node won than the one before.
-func (t *Timeline) countLeaderChanges() (changes int) {
+// LeaderChanges counts the elections that a different node won than the one before.
+func (t *Timeline) LeaderChanges() (changes int) {
 	for i := 1; i < len(t.Elections); i++ {
 		if t.Elections[i].Leader != t.Elections[i-1].Leader {
 			changes++
@@ -85,8 +86,8 @@ const (
 	labelWidth = 36
 	// minAxisWidth is the width of the narrowest useful chart, in columns.
 	minAxisWidth = 30
-	// maxFaultRows limits the faults that are shown. A random scenario has more than fit on a screen.
-	maxFaultRows = 24
+	// MaxFaultRows limits the faults that are shown. A random scenario has more than fit on a screen.
+	MaxFaultRows = 24
 )
 
 // Write renders the timeline as a text chart that is at most width characters wide. The chart exceeds a width that leaves
@@ -99,7 +100,7 @@ func (t *Timeline) Write(w io.Writer, width int) error {
 	a.writeRow(b, fmt.Sprintf("records/s, at most %.0f", slices.Max(rates)), sparkline(rates, fullBarMedianMultiple*positiveMedian(rates)))
 	a.writeRow(b, "buffered, at most "+formatBytes(slices.Max(held)), sparkline(held, slices.Max(held)))
 	a.writeRow(b, fmt.Sprintf("elections, %d", len(t.Elections)), a.formatElections(t.Elections))
-	shown := t.Faults[:min(len(t.Faults), maxFaultRows)]
+	shown := t.Faults[:min(len(t.Faults), MaxFaultRows)]
 	for _, s := range shown {
 		a.writeRow(b, s.Text, a.formatSpan(s))
 	}
@@ -230,4 +231,36 @@ func formatBytes(bytes float64) string {
 		return fmt.Sprintf("%.0f KiB", bytes/(1<<10))
 	}
 	return fmt.Sprintf("%.0f B", bytes)
+}
+
+// formatDuration formats d without trailing zero units: 1m instead of 1m0s.
+func formatDuration(d time.Duration) string {
+	s := d.String()
+	if strings.HasSuffix(s, "m0s") {
+		s = strings.TrimSuffix(s, "0s")
+	}
+	if strings.HasSuffix(s, "h0m") {
+		s = strings.TrimSuffix(s, "0m")
+	}
+	return s
+}
+
+// Difference2 describes the first difference in the elections, or else in the numbers of acked records.
+func Difference2(a, b *Timeline) string {
+	for i := range min(len(a.Elections), len(b.Elections)) {
+		if x, y := a.Elections[i], b.Elections[i]; x != y {
+			return fmt.Sprintf("election %d: %s in term %d at %v, then %s in term %d at %v",
+				i+1, x.Leader, x.Term, x.At, y.Leader, y.Term, y.At)
+		}
+	}
+	if len(a.Elections) != len(b.Elections) {
+		return fmt.Sprintf("%d elections, then %d", len(a.Elections), len(b.Elections))
+	}
+	// Samples holds the run's progress, measured at regular intervals.
+	for i := range min(len(a.Samples), len(b.Samples)) {
+		if x, y := a.Samples[i], b.Samples[i]; x.Acked != y.Acked {
+			return fmt.Sprintf("at %v: %d records acked, then %d", x.At, x.Acked, y.Acked)
+		}
+	}
+	return ""
 }

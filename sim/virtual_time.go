@@ -1,3 +1,4 @@
+// Package virtualtime runs a function with a simulated clock, outside of a test, and reports where it hangs.
 package sim
 
 import (
@@ -9,20 +10,20 @@ import (
 	"testing/synctest"
 )
 
-// runInVirtualTime runs f in a testing/synctest bubble, which lets a simulation of minutes finish in seconds. The clock
+// RunV runs f in a testing/synctest bubble, which lets a simulation of minutes finish in seconds. The clock
 // stands still while any goroutine of f runs, and jumps to the next timer when all are blocked. The call returns when f
 // and all its goroutines have exited. If a goroutine blocks forever, the error shows its stack.
 //
 // Go does not promise that synctest.Test works with a zero testing.T outside of tests, so TestRunInVirtualTime checks
-// that. A run with Config.Realtime uses the real clock, and does not depend on synctest.
-func runInVirtualTime(f func() error) error {
+// that. A simulation with --realtime uses the real clock, and does not depend on synctest.
+func RunV(f func() error) error {
 	done := make(chan error, 1)
 	// Use a separate goroutine, because the testing package may end it with runtime.Goexit. It always reports on done.
 	go func() {
 		err := errors.New("virtual time: the testing package ended the run")
 		defer func() {
 			if p := recover(); p != nil {
-				err = fmt.Errorf("virtual time: %v\n%s", p, filterBubbleStacks(dumpStacks()))
+				err = fmt.Errorf("virtual time: %v\n%s", p, Stacks())
 			}
 			done <- err
 		}()
@@ -52,12 +53,12 @@ func dumpStacks() string {
 	return string(b[:runtime.Stack(b, true)])
 }
 
-// filterBubbleStacks returns the stacks in a dump whose goroutines run in virtual time. Of several stacks with the same
+// Stacks returns the stacks of the goroutines that run in virtual time. Of several stacks with the same
 // source locations, it keeps only the first.
-func filterBubbleStacks(dump string) string {
+func Stacks() string {
 	var kept []string
 	seen := make(map[string]bool)
-	for stack := range strings.SplitSeq(dump, "\n\n") {
+	for stack := range strings.SplitSeq(dumpStacks(), "\n\n") {
 		head, body, _ := strings.Cut(stack, "\n")
 		if !strings.Contains(head, "synctest bubble") || seen[stackLocations(body)] {
 			continue
