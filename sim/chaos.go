@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"weir/sim/internal/draw"
+	"weir/sim/internal/timeline"
 )
 
 // This file generates random scenarios for "weir sim --chaos". The result is ordinary scenario text (see Scenario), so
@@ -312,7 +313,7 @@ var durableNodeFaults = []string{
 // expandFault replaces the placeholders of a fault template: LASTS by duration, and the others by random values.
 func expandFault(r *rand.Rand, template string, duration time.Duration) string {
 	return strings.NewReplacer(
-		"LASTS", formatDuration(duration),
+		"LASTS", timeline.FormatDuration(duration),
 		"PERCENT", fmt.Sprintf("%d%%", 5+r.IntN(45)),
 		"TIMES", fmt.Sprintf("%dx", 2+r.IntN(30)),
 	).Replace(template)

@@ -14,6 +14,7 @@ import (
 	"weir/sim/internal/draw"
 	"weir/sim/internal/fault"
 	"weir/sim/internal/load"
+	"weir/sim/internal/timeline"
 )
 
 // scenarioDriver executes the steps of a scenario against a simCluster. In this file, a step is one line of the
@@ -45,8 +46,8 @@ type scenarioDriver struct {
 	activeReplays         atomic.Int64               // dead-letter replays in progress
 	conditions            conditionTracker
 
-	timeline *Timeline        // the chart in the simulation's report, with a bar for each step
-	schedule *scheduleChecker // nil if the pipeline has no cron schedule
+	timeline *timeline.Timeline // the chart in the simulation's report, with a bar for each step
+	schedule *scheduleChecker   // nil if the pipeline has no cron schedule
 	leaders  *leaderChecker
 	health   *healthChecker
 	joins    joinChecker
@@ -227,7 +228,7 @@ func (d *scenarioDriver) skipStep(st scenarioStep, reason string) {
 func (d *scenarioDriver) addToTimeline(st scenarioStep, suffix string, instant bool) (faultIndex int) {
 	text, _, _ := strings.Cut(st.text, " for ") // the bar in the timeline shows the duration
 	// To stays -1 until the step ends.
-	span := Span{Step: st.text, Text: text + suffix, From: d.net.Now(), To: -1, Harmless: st.action.verb == verbExpect}
+	span := timeline.Span{Step: st.text, Text: text + suffix, From: d.net.Now(), To: -1, Harmless: st.action.verb == verbExpect}
 	if instant {
 		span.To = span.From
 	}

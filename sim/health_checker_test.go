@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"weir/node"
+	"weir/sim/internal/timeline"
 	"weir/topology"
 )
 
@@ -31,7 +32,7 @@ func TestHealthChecker(t *testing.T) {
 			s.running = append(s.running, &member{current: &incarnation{id: id, proposals: new(proposalTracker)}})
 		}
 		c := newHealthChecker()
-		for ; s.at < time.Minute; s.at += sampleInterval {
+		for ; s.at < time.Minute; s.at += timeline.SampleInterval {
 			s.views = slices.Repeat([]node.View{{Term: 2, Voters: ids, Roster: ids}}, len(ids))
 			s.views[0].Leads = true
 			plant(s)

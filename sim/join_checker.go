@@ -9,6 +9,7 @@ import (
 	"weir/internal/base/rto"
 	"weir/sim/internal/check"
 	"weir/sim/internal/load"
+	"weir/sim/internal/timeline"
 )
 
 // maxJoinPause is how long a new node may hold up a record, beyond the record's service times.
@@ -88,7 +89,7 @@ func (c *joinChecker) finish(res *Result, h *check.History, roles []load.Role, s
 	property := check.Property{Rule: "I31", Unit: "join", Promise: "adding a node never stops a pipeline that was flowing"}
 	for _, p := range c.watched {
 		timeout := c.conditionsOf(p).Extend(p.timeout(roles, settleTime), check.ElectionExchanges)
-		wasFlowing := slices.ContainsFunc(res.Timeline.Samples, func(s Sample) bool { return s.At <= p.from && s.Acked > 0 })
+		wasFlowing := slices.ContainsFunc(res.Timeline.Samples, func(s timeline.Sample) bool { return s.At <= p.from && s.Acked > 0 })
 		if !wasFlowing || p.to-p.from <= timeout {
 			continue
 		}

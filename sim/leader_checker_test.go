@@ -9,6 +9,7 @@ import (
 
 	"weir/internal/tier"
 	"weir/node"
+	"weir/sim/internal/timeline"
 	"weir/topology"
 )
 
@@ -51,7 +52,7 @@ func TestLeaderChecker(t *testing.T) {
 		c := newLeaderChecker(true)
 		c.observeStep(test.action, test.groups, members, 0, time.Minute)
 		views := slices.Repeat([]node.View{{IsVoter: true, Voters: ids, Leads: test.leads}}, test.running)
-		for now := time.Duration(0); now <= maxLeaderlessTime; now += sampleInterval {
+		for now := time.Duration(0); now <= maxLeaderlessTime; now += timeline.SampleInterval {
 			c.observe(clusterSample{at: now, running: members[:test.running], views: views})
 		}
 		if (c.violations != nil) != test.violated {
@@ -84,6 +85,6 @@ func TestFailoverDuringStalls(t *testing.T) {
 		res := Run(Config{Scenario: mustParse(t, "stalls", text, Shape{}), Seed: r.Uint64()})
 		t.Logf("%v without a leader, elections %v in\n%s", res.longestLeaderless, res.Timeline.Elections, text)
 		checkHeld(t, res)
-		return res.longestLeaderless + sampleInterval // The leader came before the next sample.
+		return res.longestLeaderless + timeline.SampleInterval // The leader came before the next sample.
 	})
 }

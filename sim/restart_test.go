@@ -6,6 +6,7 @@ import (
 
 	"weir/internal/tier"
 	"weir/sim/internal/check"
+	"weir/sim/internal/timeline"
 )
 
 // A worker crashes repeatedly, and returns each time under a new ID at the same address. Its peers must not dial the
@@ -17,7 +18,7 @@ func TestCrashLoopIsCheap(t *testing.T) {
 	checkHeld(t, r)
 	// The period is fixed, because a run continues for as long as its checks wait for something.
 	const period = 16500 * time.Millisecond
-	packets := r.packetsBySample[min(int(period/sampleInterval), len(r.packetsBySample)-1)]
+	packets := r.packetsBySample[min(int(period/timeline.SampleInterval), len(r.packetsBySample)-1)]
 	t.Log(packets, "packets")
 	if limit := uint64(23_000); packets > limit {
 		t.Errorf("%d packets in %v, want at most %d", packets, period, limit)

@@ -7,6 +7,7 @@ import (
 
 	"weir/internal/base/exact"
 	"weir/sim/internal/check"
+	"weir/sim/internal/timeline"
 )
 
 // This file compares two runs of the same seed, to show how far a run is reproducible. All functions are pure.
@@ -36,7 +37,7 @@ func Difference(a, b *Result) (deterministic, incidental string) {
 		deterministic = fmt.Sprintf("%d faults, then %d", len(fa), len(fb))
 	}
 	if incidental == "" {
-		incidental = Difference2(&a.Timeline, &b.Timeline)
+		incidental = timeline.Difference(&a.Timeline, &b.Timeline)
 	}
 	events := historyDifference(cmp.Or(a.History, new(check.History)), cmp.Or(b.History, new(check.History)))
 	if exact.Enabled {

@@ -20,6 +20,8 @@ import (
 	"weir/sim/internal/fault"
 	"weir/sim/internal/load"
 	"weir/sim/internal/simmodel"
+	"weir/sim/internal/timeline"
+	"weir/sim/internal/virtualtime"
 )
 
 const (
@@ -78,7 +80,7 @@ type Result struct {
 	Nodes         int
 	Packets       uint64        // sent by all nodes together
 	Virtual, Real time.Duration // how long the run took on the simulated clock and on the wall clock
-	Timeline      Timeline
+	Timeline      timeline.Timeline
 	History       *check.History
 	Err           error // a panic, a deadlock, or a node that stopped unexpectedly
 
@@ -105,7 +107,7 @@ func runSimulation(cfg Config, real *realRoles) *Result {
 	defer r.reportProgress()()
 	start := time.Now()
 	if cfg.Realtime {
-		r.result.Err = catchPanic(r.run)
+		r.result.Err = virtualtime.CatchPanic(r.run)
 	} else {
 		r.runWithWatchdog()
 	}
@@ -128,7 +130,7 @@ type simRun struct {
 func (r *simRun) runWithWatchdog() {
 	exact.Seed(draw.Mix(r.cfg.Seed, r.cfg.SchedulerSeed))
 	done := make(chan error, 1)
-	go func() { done <- RunV(r.run) }() // joined below, unless virtual time stalls
+	go func() { done <- virtualtime.Run(r.run) }() // joined below, unless virtual time stalls
 	ticker := time.NewTicker(stallTimeout)
 	defer ticker.Stop()
 	for last := int64(-1); ; {
@@ -140,7 +142,7 @@ func (r *simRun) runWithWatchdog() {
 			if now == last {
 				stuck := &Result{Seed: r.cfg.Seed} // a new Result, because the stalled run may still write to the old one
 				// The error includes the stacks of the goroutines that run in virtual time, which package synctest calls a bubble.
-				stuck.Err = fmt.Errorf("virtual time is stuck at %v:\n%s", time.Duration(now), Stacks())
+				stuck.Err = fmt.Errorf("virtual time is stuck at %v:\n%s", time.Duration(now), virtualtime.Stacks())
 				r.result = stuck
 				return
 			}
@@ -257,11 +259,11 @@ func (r *simRun) publishClock(d *scenarioDriver) {
 	}
 }
 
-// sampleProgress adds a sample to the timeline, every sampleInterval until the run is finished.
+// sampleProgress adds a sample to the timeline, every SampleInterval until the run is finished.
 func (d *scenarioDriver) sampleProgress(acked func() uint64) error {
 	t := d.timeline
 	now := d.net.Now()
-	sample := Sample{At: now, Acked: acked()}
+	sample := timeline.Sample{At: now, Acked: acked()}
 	var views []node.View
 	running := d.cluster.runningMembers()
 	for _, m := range running {
@@ -278,7 +280,7 @@ func (d *scenarioDriver) sampleProgress(acked func() uint64) error {
 	d.packetsBySample = append(d.packetsBySample, d.net.Packets())
 	t.End = now
 	if !d.finished {
-		d.runAt(now+sampleInterval, func() error { return d.sampleProgress(acked) })
+		d.runAt(now+timeline.SampleInterval, func() error { return d.sampleProgress(acked) })
 	}
 	return nil
 }
@@ -310,7 +312,7 @@ func (r *simRun) finishResult(d *scenarioDriver, h *check.History) {
 	res.Virtual = d.net.Now()
 	res.Nodes, res.Packets = len(d.cluster.members), d.net.Packets()
 	res.packetsBySample = d.packetsBySample
-	res.Timeline.recordElections(h)
+	res.Timeline.RecordElections(h)
 	res.LeaderChanges = res.Timeline.LeaderChanges()
 	res.Timeline.End = res.Virtual
 	for i := range res.Timeline.Faults {

@@ -9,6 +9,7 @@ import (
 
 	"weir/internal/tier"
 	"weir/sim/internal/check"
+	"weir/sim/internal/timeline"
 )
 
 // mustParse parses a scenario, and fails the test on an error.
@@ -73,7 +74,7 @@ func TestDefaultScenarioHolds(t *testing.T) {
 	tl := &r.Timeline
 	var begins []string
 	for _, f := range tl.Faults {
-		begins = append(begins, f.Step+" at "+formatDuration(f.From))
+		begins = append(begins, f.Step+" at "+timeline.FormatDuration(f.From))
 	}
 	want := "loss 5% at 0s, kill leader for 10s at 10s, partition random worker random sink | rest for 10s at 20s, " +
 		"stall sink for 10s at 35s, kill random worker for 5s at 50s"
@@ -81,7 +82,7 @@ func TestDefaultScenarioHolds(t *testing.T) {
 		t.Errorf("faults: %s\nwant: %s", got, want)
 	}
 	killed := tl.Faults[1].From
-	successor := slices.IndexFunc(tl.Elections, func(e Election) bool { return e.At > killed })
+	successor := slices.IndexFunc(tl.Elections, func(e timeline.Election) bool { return e.At > killed })
 	if successor < 1 {
 		t.Fatalf("the leader was killed at %v, and the elections are %+v", killed, tl.Elections)
 	}

@@ -3,6 +3,8 @@ package sim
 import (
 	"fmt"
 	"strings"
+
+	"weir/sim/internal/timeline"
 )
 
 // Split returns the scenario's text in two parts, without comments: a line for each fault, with its newline, and all
@@ -16,7 +18,7 @@ func (s *Scenario) Split() (setup string, faults []string) {
 		isPlainAdd := st.action.verb == verbAdd && st.action.gateway == ""
 		if st.action.verb != verbExpect && !isPlainAdd {
 			isFault[st.line] = true
-			faults = append(faults, fmt.Sprintf("at %s %s\n", formatDuration(st.at), st.text))
+			faults = append(faults, fmt.Sprintf("at %s %s\n", timeline.FormatDuration(st.at), st.text))
 		}
 	}
 	var b strings.Builder

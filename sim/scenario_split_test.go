@@ -8,6 +8,7 @@ import (
 	"weir/internal/tier"
 	"weir/sim/internal/check"
 	"weir/sim/internal/simmodel/shrink"
+	"weir/sim/internal/timeline"
 )
 
 // The parts of a scenario parse to the same steps, with the same random choices.
@@ -40,7 +41,7 @@ func TestSplitKeepsTheSteps(t *testing.T) {
 func TestRemovingAStepKeepsLaterVictims(t *testing.T) {
 	t.Parallel()
 	const text = "nodes 4\nrate 1\nlength 1s\nevery 100ms from 200ms duplicate 1% on random all for 50ms\n"
-	victims := func(text string) []Span {
+	victims := func(text string) []timeline.Span {
 		return Run(Config{Scenario: mustParse(t, "victims", text, Shape{}), Seed: 1}).Timeline.Faults
 	}
 	if got, want := victims(text), victims("loss 1%\n" + text)[1:]; !slices.Equal(got, want) {

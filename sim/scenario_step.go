@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"weir/sim/internal/timeline"
 	"weir/topology"
 )
 
@@ -170,7 +171,7 @@ func (p *scenarioParser) parseStep(words []string) (err error) {
 	}
 	st.text = strings.Join(words, " ")
 	if st.duration > 0 {
-		st.text += " for " + formatDuration(st.duration)
+		st.text += " for " + timeline.FormatDuration(st.duration)
 	}
 	return p.appendSteps(st, every, until)
 }

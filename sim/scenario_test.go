@@ -12,6 +12,7 @@ import (
 
 	"weir/internal/tier"
 	"weir/sim/internal/load"
+	"weir/sim/internal/timeline"
 	"weir/topology"
 )
 
@@ -292,17 +293,17 @@ func FuzzScenario(f *testing.F) {
 
 // The golden file shows a timeline as users see it. Run with -update to rewrite it.
 func TestTimelineMatchesGoldenFile(t *testing.T) {
-	tl := Timeline{End: 60 * time.Second}
+	tl := timeline.Timeline{End: 60 * time.Second}
 	for i := range 121 {
-		at := time.Duration(i) * sampleInterval
-		s := Sample{At: at, Acked: uint64(500 * i), Held: 20 << 10}
+		at := time.Duration(i) * timeline.SampleInterval
+		s := timeline.Sample{At: at, Acked: uint64(500 * i), Held: 20 << 10}
 		if at > 30*time.Second && at < 40*time.Second {
 			s.Acked, s.Held = 30_000, 900<<10
 		}
 		tl.Samples = append(tl.Samples, s)
 	}
-	tl.Elections = []Election{{time.Second, "bare-1", 2}, {12 * time.Second, "work-1", 4}}
-	tl.Faults = []Span{
+	tl.Elections = []timeline.Election{{time.Second, "bare-1", 2}, {12 * time.Second, "work-1", 4}}
+	tl.Faults = []timeline.Span{
 		{Text: "loss 5%", To: 60 * time.Second},
 		{Text: "kill leader (bare-1)", From: 10 * time.Second, To: 10 * time.Second},
 		{Text: "stall sink, whose name is too long to show", From: 30 * time.Second, To: 40 * time.Second},
@@ -325,7 +326,7 @@ func TestTimelineMatchesGoldenFile(t *testing.T) {
 		t.Errorf("the timeline is\n%s\nwant\n%s", b, want)
 	}
 	for _, width := range []int{0, 1, 40, 500} { // no width is too small, even for an empty run
-		if err := new(Timeline).Write(new(strings.Builder), width); err != nil {
+		if err := new(timeline.Timeline).Write(new(strings.Builder), width); err != nil {
 			t.Error(err)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 
 	"weir/sim/internal/check"
 	"weir/sim/internal/simmodel"
+	"weir/sim/internal/timeline"
 	"weir/topology"
 )
 
@@ -104,7 +105,7 @@ type singleFailure struct{ about, step string }
 // majority of the voters, a slow node, full disks, and stalled sinks.
 func (s *Scenario) singleFailures() (all []singleFailure) {
 	add := func(about, step string) { all = append(all, singleFailure{about, step}) }
-	forClause := " for " + formatDuration(failureDuration)
+	forClause := " for " + timeline.FormatDuration(failureDuration)
 	for _, n := range s.placement {
 		add(n.name+" dies"+forClause, "kill "+n.name+forClause)
 		add(n.name+" dies for good", "kill "+n.name)

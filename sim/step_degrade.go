@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"weir/sim/internal/check"
+	"weir/sim/internal/timeline"
 )
 
 // A scenario is a script of steps, each of which starts with a keyword. This file has the parsers and helpers for the
@@ -21,7 +22,7 @@ func (p *scenarioParser) parseNodesAndTime(a *stepAction, words []string) (err e
 	last := len(words) - 1
 	a.delay, err = parseDuration(words[last])
 	if err != nil || a.delay == 0 || a.delay > maxLength { // maxLength is the longest that a scenario may run.
-		return fmt.Errorf("%s %s: expected a time above 0s and up to %s", a.verb, words[last], formatDuration(maxLength))
+		return fmt.Errorf("%s %s: expected a time above 0s and up to %s", a.verb, words[last], timeline.FormatDuration(maxLength))
 	}
 	a.groups, err = p.parseGroups(words[:last], "|", 1) // at least one group of nodes; "|" separates groups
 	return err

@@ -7,6 +7,7 @@ import (
 
 	"weir/internal/tier"
 	"weir/sim/internal/check"
+	"weir/sim/internal/timeline"
 	"weir/topology"
 )
 
@@ -133,7 +134,7 @@ func TestUniformSlownessEjectsNoNode(t *testing.T) {
 			if ejections := r.History.Reached()[nodeEjectedBranch]; ejections > 0 || len(r.Timeline.Elections) > 1 {
 				t.Errorf("nodes were taken out %d times, and the leaders were %v", ejections, r.Timeline.Elections)
 			}
-			if backlog := r.Read - r.Timeline.Samples[s.Length/sampleInterval].Acked; backlog < r.Read/20 {
+			if backlog := r.Read - r.Timeline.Samples[s.Length/timeline.SampleInterval].Acked; backlog < r.Read/20 {
 				t.Errorf("the load was not full: only %d records were left after %v", backlog, s.Length)
 			}
 			if strings.HasPrefix(text, bad) && r.Letters < 200 {

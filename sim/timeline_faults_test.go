@@ -4,6 +4,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"weir/sim/internal/timeline"
 )
 
 func TestTimelineCountsOnlyFaultsThatHappened(t *testing.T) {
@@ -27,7 +29,7 @@ at 3s partition all | rest for 1s
 	if want := []string{"kill work", "cut sink -> rest"}; !slices.Equal(happened, want) || len(tl.Faults) != 6 {
 		t.Fatalf("got the faults %q among %+v, want %q among 6 steps", happened, tl.Faults, want)
 	}
-	tl.Faults = slices.Repeat(tl.Faults, MaxFaultRows/6+1)
+	tl.Faults = slices.Repeat(tl.Faults, timeline.MaxFaultRows/6+1)
 	b := new(strings.Builder)
 	if err := tl.Write(b, 100); err != nil {
 		t.Fatal(err)

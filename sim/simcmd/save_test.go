@@ -14,6 +14,7 @@ import (
 	"weir/internal/base/terminal"
 	"weir/sim"
 	"weir/sim/internal/check"
+	"weir/sim/internal/timeline"
 )
 
 const hostileMarkup = `</script></title><!--<img src=x>`
@@ -24,7 +25,7 @@ func newViolatedRun(seed uint64) *sim.Result {
 	h.Add(check.Event{At: time.Second, Kind: check.EventRead, Node: "work-1", Record: 7})
 	h.Add(check.Event{At: 2 * time.Second, Kind: check.EventParts, Node: "work-200", Record: 7, Text: hostileMarkup})
 	h.Add(check.Event{At: 8 * time.Second, Kind: check.EventOver})
-	res := &sim.Result{Seed: seed, History: h, Timeline: sim.Timeline{End: 8 * time.Second}}
+	res := &sim.Result{Seed: seed, History: h, Timeline: timeline.Timeline{End: 8 * time.Second}}
 	res.Violations, res.Properties = check.Verify(h, check.Expect{})
 	return res
 }

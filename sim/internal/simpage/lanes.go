@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
-	"weir/sim"
 	"weir/sim/internal/check"
+	"weir/sim/internal/timeline"
 )
 
 // A span is an interval that the HTML report of a simulated run draws as a bar on its time axis. From and To are in
@@ -74,7 +74,7 @@ func (l *nodeLane) applyEvent(a timeAxis, e *check.Event) {
 }
 
 // buildLanes returns a lane for each node, in the order in which the nodes first started.
-func buildLanes(a timeAxis, events []*check.Event, faults []sim.Span) (lanes []*nodeLane) {
+func buildLanes(a timeAxis, events []*check.Event, faults []timeline.Span) (lanes []*nodeLane) {
 	byName := make(map[string]*nodeLane)
 	dequeued := make(map[check.LifeID]uint64) // by link incarnation (a LifeID): how many records handlers have dequeued so far
 	// networkFaults holds the scenario lines whose faults affect the network, and whose events therefore name no node. A
@@ -126,7 +126,7 @@ func parsePlacement(placement string) map[string]string {
 
 // leaderTerms returns a span for each Raft term that had a leader. A span ends at the next election, when the leader
 // exits, or at the first sample without a leader. A sample is the simulator's periodic snapshot of the cluster's status.
-func leaderTerms(a timeAxis, events []*check.Event, samples []sim.Sample) (terms []*span) {
+func leaderTerms(a timeAxis, events []*check.Event, samples []timeline.Sample) (terms []*span) {
 	last := new(span)
 	for _, e := range events {
 		name := check.NameOf(e.Node)
@@ -140,7 +140,7 @@ func leaderTerms(a timeAxis, events []*check.Event, samples []sim.Sample) (terms
 		// In an election event, N is the Raft term.
 		last = &span{From: e.At.Seconds(), To: a.end.Seconds(), Kind: "leads", Text: fmt.Sprintf("%s, term %d", name, e.N), Of: name}
 		// Led is true if the cluster had a leader at the time of the sample.
-		if i := slices.IndexFunc(samples, func(s sim.Sample) bool { return s.At > e.At && !s.Led }); i >= 0 {
+		if i := slices.IndexFunc(samples, func(s timeline.Sample) bool { return s.At > e.At && !s.Led }); i >= 0 {
 			last.To = samples[i].At.Seconds()
 		}
 		terms = append(terms, last)

@@ -4,9 +4,9 @@ import (
 	"slices"
 	"time"
 
-	"weir/sim"
 	"weir/sim/internal/check"
 	"weir/sim/internal/simmodel"
+	"weir/sim/internal/timeline"
 )
 
 const (
@@ -58,7 +58,7 @@ func newPageData(run Run) *pageData {
 	res := run.Result
 	page := &pageData{Run: run, Seed: res.Seed, Verdict: res.Verdict(), Outcome: res.Outcome, Tally: res.Tally, Properties: res.Properties}
 	page.Headline, page.Unacked = Headline(res), ExplainUnacked(res.Tally)
-	page.FaultCount, page.LeaderChanges = sim.CountFaults(res.Timeline.Faults), res.LeaderChanges
+	page.FaultCount, page.LeaderChanges = timeline.CountFaults(res.Timeline.Faults), res.LeaderChanges
 	if res.Outcome == nil && res.Held() { // The simulator generated the workload, and all guarantees held.
 		page.Verdict = "held"
 	}
@@ -130,9 +130,9 @@ func throughputSeries(axis timeAxis, events []*check.Event) []float64 {
 
 // memorySeries returns the highest memory sample of each step, in bytes of unacked records (Held). A step without
 // samples repeats the preceding sample.
-func memorySeries(axis timeAxis, samples []sim.Sample) []int64 {
+func memorySeries(axis timeAxis, samples []timeline.Sample) []int64 {
 	peakBytes := make([]int64, axis.numSteps())
-	var last sim.Sample
+	var last timeline.Sample
 	for _, s := range samples {
 		i := axis.stepIndex(s.At)
 		for gap := axis.stepIndex(last.At) + 1; gap < i; gap++ {

@@ -7,6 +7,7 @@ import (
 
 	"weir/sim"
 	"weir/sim/internal/check"
+	"weir/sim/internal/timeline"
 )
 
 func TestPageDataFromEvents(t *testing.T) {
@@ -31,10 +32,10 @@ func TestPageDataFromEvents(t *testing.T) {
 	} {
 		h.Add(e)
 	}
-	v := newPageData(Run{Result: &sim.Result{History: h, Timeline: sim.Timeline{
+	v := newPageData(Run{Result: &sim.Result{History: h, Timeline: timeline.Timeline{
 		End:     1500 * ms,
-		Samples: []sim.Sample{{}, {At: 500 * ms, Held: 9, Led: true}, {At: 1000 * ms}, {At: 1500 * ms}},
-		Faults:  []sim.Span{{Step: "partition leader | rest", Text: "partition leader | rest (b)", From: 900 * ms, To: 1000 * ms}},
+		Samples: []timeline.Sample{{}, {At: 500 * ms, Held: 9, Led: true}, {At: 1000 * ms}, {At: 1500 * ms}},
+		Faults:  []timeline.Span{{Step: "partition leader | rest", Text: "partition leader | rest (b)", From: 900 * ms, To: 1000 * ms}},
 	}}})
 	for _, test := range []struct {
 		name string
@@ -60,7 +61,7 @@ func TestPageDataFromEvents(t *testing.T) {
 }
 
 func TestLongRunHasFewSteps(t *testing.T) {
-	v := newPageData(Run{Result: &sim.Result{Timeline: sim.Timeline{End: 24 * time.Hour}}})
+	v := newPageData(Run{Result: &sim.Result{Timeline: timeline.Timeline{End: 24 * time.Hour}}})
 	if n := len(v.Rate); n > maxSteps || float64(n)*v.Step < v.End {
 		t.Errorf("%d steps of %v s for %v s", n, v.Step, v.End)
 	}

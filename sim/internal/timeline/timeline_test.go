@@ -1,4 +1,4 @@
-package sim
+package timeline
 
 import (
 	"slices"
@@ -16,7 +16,7 @@ func TestTimelineHasEveryElection(t *testing.T) {
 	h.Add(check.Event{At: 625 * ms, Kind: check.EventElected, Node: "a", N: 4})
 	h.Add(check.Event{At: 900 * ms, Kind: check.EventElected, Node: "a.2", N: 5}) // the same node, after a restart
 	var tl Timeline
-	tl.recordElections(h)
+	tl.RecordElections(h)
 	want := []Election{{0, "a", 2}, {600 * ms, "b", 3}, {625 * ms, "a", 4}, {900 * ms, "a", 5}}
 	if changes := tl.LeaderChanges(); !slices.Equal(tl.Elections, want) || changes != 2 {
 		t.Errorf("got %v with %d changes, want %v with 2", tl.Elections, changes, want)

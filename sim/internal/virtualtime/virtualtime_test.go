@@ -1,4 +1,4 @@
-package sim
+package virtualtime
 
 import (
 	"context"
@@ -16,7 +16,7 @@ func TestRunInVirtualTime(t *testing.T) {
 	tier.In(t, tier.Default, tier.Figures)
 	start := time.Now()
 	var slept time.Duration
-	err := RunV(func() error {
+	err := Run(func() error {
 		sleptFrom := time.Now()
 		time.Sleep(time.Hour)
 		slept = time.Since(sleptFrom)
@@ -26,11 +26,11 @@ func TestRunInVirtualTime(t *testing.T) {
 		t.Errorf("slept %v, err %v", slept, err)
 	}
 	tier.AtMost(t, "real time for an hour of virtual time", time.Since(start), 10*time.Second)
-	err = RunV(func() error { panic("at the disco") })
+	err = Run(func() error { panic("at the disco") })
 	if err == nil || !strings.HasPrefix(err.Error(), "panic: at the disco\n") {
 		t.Errorf("a panic was returned as %v", err)
 	}
-	err = RunV(func() error {
+	err = Run(func() error {
 		go waitsForever(make(chan int))
 		return nil
 	})
@@ -46,7 +46,7 @@ func TestVirtuallyAtOnce(t *testing.T) {
 	errs := make(chan error, 8)
 	for range cap(errs) {
 		go func() {
-			errs <- RunV(func() error {
+			errs <- Run(func() error {
 				ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 				defer cancel()
 				<-ctx.Done()

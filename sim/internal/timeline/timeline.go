@@ -1,5 +1,5 @@
 // Package timeline holds the faults, the elections and the throughput of a simulated run, and draws them as a text chart.
-package sim
+package timeline
 
 import (
 	"fmt"
@@ -18,7 +18,7 @@ import (
 // since the start of the run.
 type Timeline struct {
 	End       time.Duration
-	Samples   []Sample // in time order, sampleInterval apart
+	Samples   []Sample // in time order, SampleInterval apart
 	Elections []Election
 	Faults    []Span // in the order in which they started
 }
@@ -57,9 +57,9 @@ func CountFaults(spans []Span) (n int) {
 	return n
 }
 
-// recordElections fills in the elections from a history. Samples would miss a leader that lasts for less than
-// sampleInterval.
-func (t *Timeline) recordElections(h *check.History) {
+// RecordElections fills in the elections from a history. Samples would miss a leader that lasts for less than
+// SampleInterval.
+func (t *Timeline) RecordElections(h *check.History) {
 	for _, e := range h.All {
 		if e.Kind == check.EventElected {
 			t.Elections = append(t.Elections, Election{e.At, check.NameOf(e.Node), e.N})
@@ -77,9 +77,9 @@ func (t *Timeline) LeaderChanges() (changes int) {
 	return changes
 }
 
-// sampleInterval is the time between samples. A run of one minute has 120 samples, which is enough to give each column
+// SampleInterval is the time between samples. A run of one minute has 120 samples, which is enough to give each column
 // of a typical terminal its own.
-const sampleInterval = 500 * time.Millisecond
+const SampleInterval = 500 * time.Millisecond
 
 const (
 	// labelWidth is the width of the labels to the left of the chart, in characters.
@@ -157,7 +157,7 @@ func (a timeAxis) formatScale() string {
 	line := []rune(strings.Repeat(" ", a.width))
 	step := roundTickInterval(a.end / time.Duration(max(a.width/12, 1)))
 	for at := time.Duration(0); at <= a.end; at += step {
-		text := []rune(formatDuration(at))
+		text := []rune(FormatDuration(at))
 		if i := a.column(at); i+len(text) <= a.width {
 			copy(line[i:], text)
 		}
@@ -233,8 +233,8 @@ func formatBytes(bytes float64) string {
 	return fmt.Sprintf("%.0f B", bytes)
 }
 
-// formatDuration formats d without trailing zero units: 1m instead of 1m0s.
-func formatDuration(d time.Duration) string {
+// FormatDuration formats d without trailing zero units: 1m instead of 1m0s.
+func FormatDuration(d time.Duration) string {
 	s := d.String()
 	if strings.HasSuffix(s, "m0s") {
 		s = strings.TrimSuffix(s, "0s")
@@ -245,8 +245,8 @@ func formatDuration(d time.Duration) string {
 	return s
 }
 
-// Difference2 describes the first difference in the elections, or else in the numbers of acked records.
-func Difference2(a, b *Timeline) string {
+// Difference describes the first difference in the elections, or else in the numbers of acked records.
+func Difference(a, b *Timeline) string {
 	for i := range min(len(a.Elections), len(b.Elections)) {
 		if x, y := a.Elections[i], b.Elections[i]; x != y {
 			return fmt.Sprintf("election %d: %s in term %d at %v, then %s in term %d at %v",

@@ -1,5 +1,5 @@
 // Package virtualtime runs a function with a simulated clock, outside of a test, and reports where it hangs.
-package sim
+package virtualtime
 
 import (
 	"errors"
@@ -10,13 +10,13 @@ import (
 	"testing/synctest"
 )
 
-// RunV runs f in a testing/synctest bubble, which lets a simulation of minutes finish in seconds. The clock
+// Run runs f in a testing/synctest bubble, which lets a simulation of minutes finish in seconds. The clock
 // stands still while any goroutine of f runs, and jumps to the next timer when all are blocked. The call returns when f
 // and all its goroutines have exited. If a goroutine blocks forever, the error shows its stack.
 //
 // Go does not promise that synctest.Test works with a zero testing.T outside of tests, so TestRunInVirtualTime checks
 // that. A simulation with --realtime uses the real clock, and does not depend on synctest.
-func RunV(f func() error) error {
+func Run(f func() error) error {
 	done := make(chan error, 1)
 	// Use a separate goroutine, because the testing package may end it with runtime.Goexit. It always reports on done.
 	go func() {
@@ -28,14 +28,14 @@ func RunV(f func() error) error {
 			done <- err
 		}()
 		var result error
-		synctest.Test(new(testing.T), func(*testing.T) { result = catchPanic(f) })
+		synctest.Test(new(testing.T), func(*testing.T) { result = CatchPanic(f) })
 		err = result
 	}()
 	return <-done
 }
 
-// catchPanic calls f and turns a panic into an error. Otherwise the testing package would terminate the process.
-func catchPanic(f func() error) (err error) {
+// CatchPanic calls f and turns a panic into an error. Otherwise the testing package would terminate the process.
+func CatchPanic(f func() error) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			err = fmt.Errorf("panic: %v\n%s", p, dumpStacks())
