@@ -11,6 +11,8 @@ import (
 	"weir/consensus"
 	"weir/consensus/state"
 	"weir/internal/base/wait"
+	"weir/node/internal/links"
+	"weir/node/internal/runner"
 	"weir/stream"
 	"weir/topology"
 )
@@ -49,6 +51,8 @@ type StateSeen struct {
 // Bugs that the simulator can inject into this package and its subpackages.
 const (
 	BugTwoLeaders stream.Bug = "two leaders"
+	BugEpochGen              = runner.BugEpochGen
+	BugDeaf                  = links.BugDeaf
 )
 
 // observeState reports s to the State hook. Like all unexported methods of Hooks, it accepts a nil receiver.

@@ -16,7 +16,6 @@ import (
 	"weir/internal/whole"
 	"weir/node"
 	"weir/node/api"
-	"weir/node/internal/runner"
 	"weir/stream"
 	"weir/topology"
 )
@@ -69,7 +68,7 @@ func TestNeighboursLeaveTogether(t *testing.T) {
 }
 
 // A node can leave even if its output comes back to it through a second node, which either stays or leaves too. It
-// exits when all its records are acked. If that is impossible, it exits after no ack has come for runner.DrainQuiet.
+// exits when all its records are acked. If that is impossible, it exits after no ack has come for stuckDrainTimeout.
 func TestLeaveWithCycleBetweenNodes(t *testing.T) {
 	tier.Slow(t)
 	const stays, soon = -1, 100 * time.Millisecond // soon is the extra time that a signal takes to reach a second machine
@@ -148,8 +147,8 @@ func TestLeavingWorkerReturnsUnsentRecords(t *testing.T) {
 		tc.waitFor("tap", "it leaves", func(api.Status) bool { return !slices.Contains(tap.View().Roster, "leaver") })
 		tc.start("sink1", sinks[1].role())
 		tc.leave("leaver")
-		if took := time.Since(stoppedAt); took > 2*runner.DrainQuiet {
-			t.Errorf("it left after %v, want about %v", took, runner.DrainQuiet)
+		if took := time.Since(stoppedAt); took > 2*stuckDrainTimeout {
+			t.Errorf("it left after %v, want about %v", took, stuckDrainTimeout)
 		}
 		if logged := strings.Join(log.linesContaining(""), ""); !regexp.MustCompile(`still draining.* gives_up_in=[0-3]s`).MatchString(logged) {
 			t.Errorf("the log does not say how soon the node leaves:\n%s", logged)
@@ -162,7 +161,7 @@ func TestLeavingWorkerReturnsUnsentRecords(t *testing.T) {
 	})
 }
 
-// A leaving node finishes work that takes longer than runner.DrainQuiet. That holds if it also serves the slow role and
+// A leaving node finishes work that takes longer than stuckDrainTimeout. That holds if it also serves the slow role and
 // the sink, and if they run elsewhere. The slow role has a "dead" port that no node consumes, which must not matter.
 func TestLeaveWaitsForSlowWork(t *testing.T) {
 	for leaves, stays := range map[string]string{"a b sink": "", "a": "b sink"} {
@@ -171,7 +170,7 @@ func TestLeaveWaitsForSlowWork(t *testing.T) {
 				var begun, ended atomic.Int64
 				slow := stream.Each(func(ctx context.Context, r stream.Record, e stream.Emitter) error {
 					begun.Add(1)
-					if err := sleepCtx(ctx, runner.DrainQuiet+2*time.Second); err != nil {
+					if err := sleepCtx(ctx, stuckDrainTimeout+2*time.Second); err != nil {
 						return err
 					}
 					ended.Add(1)
@@ -275,3 +274,6 @@ func TestLeaveWithSpooledInputFailsPipeline(t *testing.T) {
 		})
 	}
 }
+
+// stuckDrainTimeout is how long a draining node waits for records that need a missing node, as DESIGN.md promises.
+const stuckDrainTimeout = 8 * time.Second

@@ -11,8 +11,6 @@ import (
 
 	"weir/internal/tier"
 	"weir/node"
-	"weir/node/internal/links"
-	"weir/node/internal/runner"
 	"weir/sim/internal/check"
 	"weir/stream"
 )
@@ -61,10 +59,10 @@ var plantedBugs = []plantedBug{
 		wrapSinks(func(s fileSink) stream.Sink { return reorderingSink{s} })},
 	{"nothing spills", "I8", expandScenario, enableBug(stream.BugNoSpill)},
 	{"a sink without low-water marks", "I15", "", enableBug(stream.BugNoMarks)},
-	{"epoch for generation", "I1", "disks\nrole source live 1\nat 3s restart source", enableBug(runner.BugEpochGen)},
+	{"epoch for generation", "I1", "disks\nrole source live 1\nat 3s restart source", enableBug(node.BugEpochGen)},
 	// All records are inside handlers, and no more follow. Otherwise the sender would notice that its link carries
 	// nothing.
-	{"no heartbeats", "F3", "length 10s\nrate 20\nrole work takes 10s\nat 5s pause source for 4500ms\nat 6s kill work-1", enableBug(links.BugDeaf)},
+	{"no heartbeats", "F3", "length 10s\nrate 20\nrole work takes 10s\nat 5s pause source for 4500ms\nat 6s kill work-1", enableBug(node.BugDeaf)},
 	{"two leaders", "I11", "delay 20ms\nevery 1s from 3s freeze leader for 700ms", enableBug(node.BugTwoLeaders)},
 }
 

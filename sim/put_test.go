@@ -12,7 +12,6 @@ import (
 
 	"weir/node"
 	"weir/node/api"
-	"weir/node/internal/runner"
 )
 
 // startPutPipeline starts "tap -> a -> sink" with a tap that receives its records from "weir put". It returns one of
@@ -63,7 +62,8 @@ func TestPutAtOnce(t *testing.T) {
 		}
 		group.Wait()
 		sink.checkAllArrived(t, int(arrived.Load()), false)
-		if rejected.Load() > puts-runner.InjectionsMax {
+		const maxConcurrentPuts = 16 // into one role, on one node
+		if rejected.Load() > puts-maxConcurrentPuts {
 			t.Errorf("%d puts were refused", rejected.Load())
 		}
 		st := tc.waitFor("sink", "status counts them", pipelineCond(func(p api.Pipeline) bool { return p.LinesIn == uint64(arrived.Load()) }))

@@ -13,7 +13,6 @@ import (
 	"weir/internal/tier"
 	"weir/node"
 	"weir/node/api"
-	"weir/node/internal/runner"
 	"weir/stream"
 	"weir/topology"
 )
@@ -186,7 +185,7 @@ func TestTapsWithOwnPartitions(t *testing.T) {
 // A replaced input is read from its start in a new generation, so that sinks do not drop its records as duplicates.
 func TestReplacedInputIsANewGeneration(t *testing.T) {
 	tier.In(t, tier.E2E)
-	for _, bug := range []stream.Bug{"", runner.BugEpochGen} {
+	for _, bug := range []stream.Bug{"", node.BugEpochGen} {
 		t.Run(string(bug), func(t *testing.T) {
 			withCluster(t, "tap -> a -> sink", func(tc *testCluster) {
 				tc.dataRoot, tc.bug = t.TempDir(), bug

@@ -17,7 +17,6 @@ import (
 	"weir/consensus"
 	"weir/node"
 	"weir/node/api"
-	"weir/node/internal/runner"
 	"weir/sim/internal/check"
 	"weir/sim/internal/fault"
 	"weir/sim/internal/load"
@@ -215,7 +214,7 @@ func (tc *testCluster) leave(ids ...string) {
 }
 
 // leaveTimeout is how long nodes may take to drain while the pipeline keeps working.
-const leaveTimeout = 4 * runner.DrainQuiet
+const leaveTimeout = 4 * stuckDrainTimeout
 
 // waitFor polls the status of node id until cond is true, and returns that status. It fails the test after a minute,
 // with what as the description of the condition.

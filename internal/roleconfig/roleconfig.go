@@ -1,3 +1,5 @@
+// Package roleconfig describes a role that is ready to run: its handler, tap or sink, and the settings that go with it.
+// Package assemble builds the description from a pipeline file, and a node runs it. Users know the type as node.Role.
 package roleconfig
 
 import (
