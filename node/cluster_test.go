@@ -14,8 +14,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"weir/internal/fault"
 	"weir/node/api"
-	"weir/sim/internal/fault"
 	"weir/stream"
 	"weir/topology"
 )

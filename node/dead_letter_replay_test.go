@@ -9,9 +9,9 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/fault"
 	"weir/internal/tier"
 	"weir/node/api"
-	"weir/sim/internal/fault"
 	"weir/stream"
 )
 

@@ -12,10 +12,10 @@ import (
 	"time"
 
 	"weir/consensus/state"
+	"weir/internal/fault"
 	"weir/internal/tier"
 	"weir/node/api"
 	"weir/node/job"
-	"weir/sim/internal/fault"
 	"weir/stream"
 	"weir/topology"
 )

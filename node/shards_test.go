@@ -17,12 +17,12 @@ import (
 	"weir/consensus/state"
 	"weir/internal/base/wait"
 	"weir/internal/failure/exitcode"
+	"weir/internal/fault"
 	"weir/internal/state/store"
 	"weir/internal/tier"
 	"weir/internal/whole"
 	"weir/node/api"
 	"weir/node/spec"
-	"weir/sim/internal/fault"
 	"weir/stream"
 	"weir/topology"
 )

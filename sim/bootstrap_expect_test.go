@@ -12,9 +12,9 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/fault"
 	"weir/internal/tier"
 	"weir/node"
-	"weir/sim/internal/fault"
 )
 
 var expectSeeds = flag.Uint64("expect-seeds", tier.Size[uint64](4, 500), "how many seeds TestExpectUnderFaults runs")

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"weir/sim/internal/draw"
+	"weir/internal/base/draw"
 	"weir/sim/internal/timeline"
 )
 

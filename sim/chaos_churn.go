@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"weir/sim/internal/draw"
+	"weir/internal/base/draw"
 )
 
 // This file generates churn for random scenarios. Churn means the rare events that a long-lived cluster meets: machines

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"weir/sim/internal/draw"
+	"weir/internal/base/draw"
 )
 
 // This file generates the parts of a random scenario that test weir without a fault: steady slowness, and a calm period.

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"weir/sim/internal/draw"
+	"weir/internal/base/draw"
 )
 
 // This file generates graphs with forks, merges and ordered roles for the random scenarios that the function Chaos

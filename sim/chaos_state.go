@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"weir/internal/base/draw"
 	"weir/node/spec"
-	"weir/sim/internal/draw"
 	"weir/sim/internal/simmodel"
 )
 

@@ -13,11 +13,11 @@ import (
 	"sync/atomic"
 	"time"
 
+	"weir/internal/base/draw"
 	"weir/internal/base/wait"
+	"weir/internal/fault"
 	"weir/node"
 	"weir/sim/internal/check"
-	"weir/sim/internal/draw"
-	"weir/sim/internal/fault"
 	"weir/sim/internal/load"
 	"weir/sim/internal/simmodel"
 	"weir/topology"

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"weir/internal/base/simdisk"
+	"weir/internal/fault"
 	"weir/node"
-	"weir/sim/internal/fault"
 )
 
 // dataDirFaults exposes the real files in the data directory of one incarnation to the faults of its simulated disk.

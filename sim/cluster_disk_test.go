@@ -10,9 +10,9 @@ import (
 	"weir/internal/base/atomicfile"
 	"weir/internal/base/delta"
 	"weir/internal/dead"
+	"weir/internal/fault"
 	"weir/internal/state/store"
 	"weir/node"
-	"weir/sim/internal/fault"
 )
 
 func TestLagDelaysEachKindOfFile(t *testing.T) {

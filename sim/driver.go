@@ -10,9 +10,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"weir/internal/base/draw"
+	"weir/internal/fault"
 	"weir/sim/internal/check"
-	"weir/sim/internal/draw"
-	"weir/sim/internal/fault"
 	"weir/sim/internal/load"
 	"weir/sim/internal/timeline"
 )

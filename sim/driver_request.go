@@ -6,9 +6,9 @@ import (
 	"slices"
 	"time"
 
+	"weir/internal/base/draw"
 	"weir/node"
 	"weir/sim/internal/check"
-	"weir/sim/internal/draw"
 )
 
 // requestPollInterval is how often the driver, which executes a scenario's steps, checks for the response to an API

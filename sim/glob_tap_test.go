@@ -11,12 +11,12 @@ import (
 	"time"
 
 	"weir/consensus/state"
+	"weir/internal/fault"
 	"weir/internal/tier"
 	"weir/node"
 	"weir/node/api"
 	"weir/node/sink"
 	"weir/node/tap"
-	"weir/sim/internal/fault"
 )
 
 // globPipeline is a testCluster whose pipeline copies the lines of all files in the directory in to the file out.

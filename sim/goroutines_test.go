@@ -10,10 +10,10 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/fault"
 	"weir/internal/tier"
 	"weir/node"
 	"weir/node/api"
-	"weir/sim/internal/fault"
 )
 
 // nodeLabel is the profiler label that marks the goroutines of a node. A goroutine inherits it from its creator.

@@ -12,11 +12,11 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/fault"
 	"weir/internal/tier"
 	"weir/node"
 	"weir/node/api"
 	"weir/node/tap"
-	"weir/sim/internal/fault"
 	"weir/stream"
 	"weir/topology"
 )

@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/fault"
 	"weir/internal/tier"
-	"weir/sim/internal/fault"
 )
 
 var jobSeeds = flag.Uint64("job-seeds", tier.Size[uint64](1, 300), "how many fixed seeds TestJobsUnderFaults runs")

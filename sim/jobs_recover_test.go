@@ -6,11 +6,11 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/fault"
 	"weir/internal/tier"
 	"weir/node"
 	"weir/node/api"
 	"weir/node/job"
-	"weir/sim/internal/fault"
 	"weir/stream"
 	"weir/topology"
 )

@@ -15,13 +15,13 @@ import (
 	"github.com/anishathalye/porcupine"
 
 	"weir/consensus/state"
+	"weir/internal/base/draw"
+	"weir/internal/fault"
 	"weir/internal/jobs"
 	"weir/internal/tier"
 	"weir/node"
 	"weir/node/api"
 	"weir/node/job"
-	"weir/sim/internal/draw"
-	"weir/sim/internal/fault"
 	"weir/stream"
 	"weir/topology"
 )

@@ -8,9 +8,9 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/fault"
 	"weir/node"
 	"weir/node/api"
-	"weir/sim/internal/fault"
 	"weir/topology"
 )
 

@@ -7,10 +7,10 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/fault"
 	"weir/internal/tier"
 	"weir/node"
 	"weir/node/api"
-	"weir/sim/internal/fault"
 )
 
 // countingPort counts what a node sends.

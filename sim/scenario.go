@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"weir/internal/base/cron"
-	"weir/sim/internal/draw"
+	"weir/internal/base/draw"
 	"weir/sim/internal/load"
 	"weir/sim/internal/simmodel"
 	"weir/topology"

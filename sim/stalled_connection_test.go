@@ -6,9 +6,9 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/fault"
 	"weir/node"
 	"weir/sim/internal/check"
-	"weir/sim/internal/fault"
 )
 
 // blockedConnSocket drops all packets of the first QUIC connection that sends a full packet after startAt. Heartbeats

@@ -7,10 +7,10 @@ import (
 	"sync/atomic"
 
 	"weir/consensus/state"
+	"weir/internal/fault"
 	"weir/node"
 	"weir/node/api"
 	"weir/sim/internal/check"
-	"weir/sim/internal/fault"
 )
 
 // parseRecover parses the arguments of the scenario step "recover NODE [behind TIME]". A step is one action in a

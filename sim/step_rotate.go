@@ -7,8 +7,8 @@ import (
 	"math"
 	"time"
 
+	"weir/internal/base/draw"
 	"weir/node"
-	"weir/sim/internal/draw"
 )
 
 // typicalRotationTime is roughly how long a rotation of the cluster's secret takes without faults. Most of it is spent

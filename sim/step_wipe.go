@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"weir/consensus/state"
+	"weir/internal/base/draw"
 	"weir/sim/internal/check"
-	"weir/sim/internal/draw"
 	"weir/topology"
 )
 

@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"weir/internal/failure/exitcode"
+	"weir/internal/fault"
 	"weir/internal/tier"
 	"weir/node"
 	"weir/node/api"
-	"weir/sim/internal/fault"
 	"weir/topology"
 )
 

@@ -15,10 +15,10 @@ import (
 	"time"
 
 	"weir/consensus"
+	"weir/internal/fault"
 	"weir/node"
 	"weir/node/api"
 	"weir/sim/internal/check"
-	"weir/sim/internal/fault"
 	"weir/sim/internal/load"
 	"weir/stream"
 	"weir/topology"

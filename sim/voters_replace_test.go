@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/fault"
 	"weir/internal/tier"
-	"weir/sim/internal/fault"
 )
 
 // TestReplacementVoterDies kills one of three voters, and then kills its replacement at a random moment of the change.

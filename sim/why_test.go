@@ -9,10 +9,10 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/fault"
 	"weir/internal/tier"
 	"weir/node"
 	"weir/node/api"
-	"weir/sim/internal/fault"
 	"weir/stream"
 	"weir/topology"
 )

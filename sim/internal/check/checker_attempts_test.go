@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"weir/sim/internal/draw"
+	"weir/internal/base/draw"
 	"weir/topology"
 )
 

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"weir/sim/internal/draw"
+	"weir/internal/base/draw"
 )
 
 // The records of a key must arrive in order. Those that a live tap read before its last start may arrive late.

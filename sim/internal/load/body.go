@@ -7,8 +7,8 @@ import (
 	"strconv"
 	"strings"
 
+	"weir/internal/base/draw"
 	"weir/sim/internal/check"
-	"weir/sim/internal/draw"
 	"weir/topology"
 )
 

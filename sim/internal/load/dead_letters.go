@@ -8,10 +8,10 @@ import (
 	"path/filepath"
 	"strconv"
 
+	"weir/internal/base/draw"
 	"weir/internal/dead"
 	"weir/internal/record/brokermsg"
 	"weir/sim/internal/check"
-	"weir/sim/internal/draw"
 	"weir/stream"
 	"weir/topology"
 )

@@ -3,8 +3,8 @@ package load
 import (
 	"slices"
 
+	"weir/internal/base/draw"
 	"weir/sim/internal/check"
-	"weir/sim/internal/draw"
 	"weir/topology"
 )
 

@@ -7,10 +7,10 @@ import (
 	"sync/atomic"
 	"time"
 
+	"weir/internal/base/draw"
 	"weir/internal/base/wait"
 	"weir/internal/failure/breaker"
 	"weir/sim/internal/check"
-	"weir/sim/internal/draw"
 	"weir/stream"
 	"weir/topology"
 )

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"weir/sim/internal/draw"
+	"weir/internal/base/draw"
 	"weir/stream"
 	"weir/topology"
 )

@@ -8,12 +8,12 @@ import (
 	"io"
 	"slices"
 
+	"weir/internal/base/draw"
 	"weir/internal/base/wait"
 	"weir/internal/failure/health"
+	"weir/internal/fault"
 	"weir/node/sink"
 	"weir/sim/internal/check"
-	"weir/sim/internal/draw"
-	"weir/sim/internal/fault"
 	"weir/stream"
 	"weir/topology"
 )

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"weir/internal/base/wait"
+	"weir/internal/fault"
 	"weir/internal/whole"
-	"weir/sim/internal/fault"
 	"weir/stream"
 	"weir/topology"
 )

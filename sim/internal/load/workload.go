@@ -15,9 +15,9 @@ import (
 	"sync"
 	"time"
 
+	"weir/internal/fault"
 	"weir/node"
 	"weir/sim/internal/check"
-	"weir/sim/internal/fault"
 	"weir/stream"
 	"weir/topology"
 )

@@ -9,9 +9,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"weir/internal/base/draw"
 	"weir/node"
 	"weir/sim/internal/check"
-	"weir/sim/internal/draw"
 	"weir/stream"
 	"weir/topology"
 )

@@ -9,11 +9,11 @@ import (
 
 	"weir/internal/assemble"
 	"weir/internal/connector/kinds"
+	"weir/internal/fault"
 	"weir/internal/plan"
 	"weir/node"
 	"weir/node/api"
 	"weir/sim/internal/check"
-	"weir/sim/internal/fault"
 	"weir/sim/internal/load"
 	"weir/stream"
 	"weir/topology"

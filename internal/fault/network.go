@@ -10,8 +10,8 @@ import (
 	"sync"
 	"time"
 
+	"weir/internal/base/draw"
 	"weir/internal/base/wait"
-	"weir/sim/internal/draw"
 )
 
 const (

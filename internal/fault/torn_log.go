@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"weir/sim/internal/draw"
+	"weir/internal/base/draw"
 )
 
 // This file simulates power cuts for a node's Raft log. Other files are on a simulated disk, which can undo writes. The

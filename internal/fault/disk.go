@@ -10,8 +10,8 @@ import (
 	"syscall"
 	"time"
 
+	"weir/internal/base/draw"
 	"weir/node/sink"
-	"weir/sim/internal/draw"
 )
 
 // Disk is the simulated, in-memory disk on which the sinks of one machine write their files. It outlives the nodes of

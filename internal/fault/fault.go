@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"weir/sim/internal/draw"
+	"weir/internal/base/draw"
 )
 
 // packetDecision describes what the network does with one packet. The active faults modify it in turn, oldest first.
