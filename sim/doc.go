@@ -7,7 +7,7 @@
 //	  scenarioDriver ── injects faults ───┤   the nodes and their work ──> check.History ── check.Check
 //	     simCluster: real nodes ── fault.Port ── fault.Network ── faults
 //
-// This package parses scenarios and runs the cluster. It relies on three subpackages: fault simulates the network and
+// This package parses scenarios and runs the cluster. It relies mainly on three packages below internal: fault simulates the network and
 // the disks, load generates the records and the roles that handle them, and check records the history and verifies it.
 //
 // A seed determines the cluster's secret, the records, the faults, and what happens to the k-th packet from node a to
@@ -16,7 +16,7 @@
 //
 // The simulator opens no sockets. Its only files are the nodes' data directories, which are in a temporary directory.
 //
-// Run starts one goroutine for the run in virtual time (virtual_time.go), and watches that this time advances. That
+// Run starts one goroutine for the run in virtual time (internal/virtualtime), and watches that this time advances. That
 // goroutine executes the steps (driver.go), and starts one goroutine for the network and one for each node
 // (cluster.go). All of them have exited when Run returns, unless virtual time has stalled: then they cannot be stopped.
 package sim

@@ -102,7 +102,7 @@ func (b browserTab) useToken(token string) {
 // nor a text in it may overflow horizontally. With -artifacts, go test keeps a screenshot of each layout.
 func (b browserTab) checkAccessibility() {
 	b.t.Helper()
-	axe, err := os.ReadFile(filepath.Join(repoRoot, "node", "page", "testdata", "axe.min.js"))
+	axe, err := os.ReadFile(filepath.Join(repoRoot, "internal", "page", "testdata", "axe.min.js"))
 	if err != nil {
 		b.t.Fatal(err)
 	}

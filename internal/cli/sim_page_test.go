@@ -3,46 +3,38 @@
 package cli
 
 import (
-	"bytes"
 	"fmt"
-	"os"
+	"os/exec"
 	"path/filepath"
 	"testing"
-	"time"
 
 	"github.com/chromedp/chromedp"
 
 	"weir/internal/tier"
 	"weir/node/api"
-	"weir/sim"
-	"weir/sim/internal/check"
-	"weir/sim/internal/simmodel"
-	"weir/sim/internal/simpage"
-	"weir/sim/internal/timeline"
-	"weir/topology"
 )
 
 // TestPageOfSimulation checks that the HTML page of a simulated run loads no resources, zooms all rows together, and
 // shows a violation's record as plain text.
 func TestPageOfSimulation(t *testing.T) {
 	tier.In(t, tier.E2E)
-	urlOf := func(res *sim.Result) string {
-		path := filepath.Join(t.TempDir(), "run.html")
-		var html bytes.Buffer
-		if err := simpage.Write(&html, simpage.Run{Scenario: hostileMarkup, About: hostileMarkup, Result: res}); err != nil {
-			t.Fatal(err)
-		}
-		if err := os.WriteFile(path, html.Bytes(), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		return "file://" + path
-	}
-	s, err := sim.ParseScenario("short", "nodes 6\nrate 100\nlength 10s\nat 5s kill leader for 2s\nat 6s cut all -> rest for 1s\n", sim.Shape{})
+	dir := t.TempDir()
+	writer := exec.Command("go", "run", "./sim/internal/simpage/testdata/pages", dir, hostileMarkup)
+	writer.Dir, writer.Stderr = repoRoot, t.Output()
+	summary, err := writer.Output()
 	if err != nil {
 		t.Fatal(err)
 	}
-	res := sim.Run(sim.Config{Scenario: s, Seed: 7})
-	page := openPage(t, urlOf(res))
+	var (
+		leaderChanges, elections int
+		secondLeader             string
+		acked                    uint64
+	)
+	if _, err := fmt.Sscan(string(summary), &leaderChanges, &elections, &secondLeader, &acked); err != nil {
+		t.Fatalf("the summary %q: %v", summary, err)
+	}
+	urlOf := func(name string) string { return "file://" + filepath.Join(dir, name+".html") }
+	page := openPage(t, urlOf("held"))
 	expectCount := func(selector string, want int) {
 		t.Helper()
 		page.waitUntil(fmt.Sprintf(`document.querySelectorAll(%q).length === %d`, selector, want))
@@ -52,10 +44,10 @@ func TestPageOfSimulation(t *testing.T) {
 	page.waitForText(".faults .span", "kill leader")
 	page.waitForText(".faults .harmless", "skipped cut all -> rest")
 	page.waitForText(".faults h3", "1 fault")
-	page.waitForText(".leaders h3", api.Plural(res.LeaderChanges, "change")+" of leader")
-	expectCount(".leaders .span", len(res.Timeline.Elections))
-	page.waitForText(".leaders .span", res.Timeline.Elections[1].Leader)
-	page.waitForText(".properties", formatCount(res.Acked)+" acks")
+	page.waitForText(".leaders h3", api.Plural(leaderChanges, "change")+" of leader")
+	expectCount(".leaders .span", elections)
+	page.waitForText(".leaders .span", secondLeader)
+	page.waitForText(".properties", formatCount(acked)+" acks")
 	expectCount(".chart path", 4)
 	expectCount(".lane", 6)
 	expectCount(".lane [title='killed: 5 s to 7 s']", 1)
@@ -72,7 +64,7 @@ func TestPageOfSimulation(t *testing.T) {
 	page.click("button", "Whole run")
 	expectCount(".faults .span, .lane .down", 3)
 
-	page.do(chromedp.Navigate(urlOf(newViolatedRun(1))))
+	page.do(chromedp.Navigate(urlOf("violated")))
 	page.waitForText("h1", hostileMarkup)
 	page.waitForText(".violation .record", hostileMarkup)
 	page.waitForText(".violation .guarantee", "a merge gets all parts")
@@ -87,28 +79,13 @@ func TestPageOfSimulation(t *testing.T) {
 	expectCount(".lane:not(.thin)", 300)
 	page.waitUntil(`performance.getEntriesByType("resource").length === 0`)
 
-	page.do(chromedp.Navigate(urlOf(&sim.Result{Tally: check.Tally{Read: 10, Acked: 7, Abandoned: 3}})))
+	page.do(chromedp.Navigate(urlOf("abandoned")))
 	page.waitForText(".unacked", "3 not acked: in flight when a tap restarted")
 
-	finding := simmodel.Finding{Counts: simmodel.Counts{Lost: 3}, Text: "role in reads stdin", Example: hostileMarkup, Remedy: "read a file"}
-	page.do(chromedp.Navigate(urlOf(&sim.Result{Outcome: &simmodel.Outcome{Findings: []simmodel.Finding{finding}}})))
+	page.do(chromedp.Navigate(urlOf("allowed")))
 	page.waitForText(".verdict", "allowed")
 	page.waitForText(".banner", "3 lines lost: role in reads stdin")
 	page.waitForText(".banner code", hostileMarkup)
 }
 
 const hostileMarkup = `</script></title><!--<img src=x>`
-
-// newViolatedRun returns a run of 300 nodes with a violation at a merge. The offending record contains HTML markup.
-func newViolatedRun(seed uint64) *sim.Result {
-	h := new(check.History)
-	for n := range 300 {
-		h.Add(check.Event{Kind: check.EventStarted, Node: topology.NodeID(fmt.Sprint("work-", n+1))})
-	}
-	h.Add(check.Event{At: time.Second, Kind: check.EventRead, Node: "work-1", Record: 7})
-	h.Add(check.Event{At: 2 * time.Second, Kind: check.EventParts, Node: "work-200", Record: 7, Text: hostileMarkup})
-	h.Add(check.Event{At: 8 * time.Second, Kind: check.EventOver})
-	res := &sim.Result{Seed: seed, History: h, Timeline: timeline.Timeline{End: 8 * time.Second}}
-	res.Violations, res.Properties = check.Verify(h, check.Expect{})
-	return res
-}
