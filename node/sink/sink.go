@@ -9,9 +9,6 @@
 package sink
 
 import (
-	"context"
-	"io"
-
 	"weir/internal/connector/file/write"
 	"weir/internal/connector/http"
 	"weir/internal/connector/postgres"
@@ -30,14 +27,13 @@ type (
 	// A run that starts from the beginning normally empties an existing file. If Append is set, it appends to the file instead.
 	// If Keep is set, it first renames the file to PATH.1, or to the next free number.
 	//
-	// Setting Hasty skips every fsync. A nil Disk means the real file system. Log is the logger.
-	FileConfig = write.FileConfig
+	// Setting Hasty skips every fsync. Disk is for the simulator, and stays nil. Log is the logger.
 	// SeriesConfig configures OpenSeries. Path must contain {n}, a sequence number, or {date}, the day in UTC. A file is
 	// rotated after Size bytes or after the duration Every. If both are 0, a Path with {date} rotates daily, and any other
 	// never does. Header is the first line of each file. Log is the logger.
 	SeriesConfig = write.SeriesConfig
 	// DirectoryConfig configures OpenDirectory. Path is the directory, and Name is the template for its file names, as
-	// spec.CheckFileName accepts it. Both are required. Log is the logger.
+	// in a pipeline file. Both are required. Log is the logger.
 	DirectoryConfig = write.DirectoryConfig
 	// TableConfig configures a database sink. It names a Table and its Columns, by default a single column named body.
 	//
@@ -67,34 +63,11 @@ type (
 	HTTPConfig = http.SinkConfig
 )
 
-// These types are the file system that a file sink writes to, and the sink's errors.
-type (
-	// Disk is a file system, with the methods Open, Rename, Remove and SyncDir. A simulator may provide its own.
-	Disk = write.Disk
-	// File is an open file of a Disk. Its methods are ReadAt, WriteAt, Size, Truncate, Sync, Lock, Close, and Named, which
-	// reports whether the file still has the path by which it was opened.
-	File = write.File
-	// DiskError reports that the output at Path cannot be written. Err is the cause.
-	DiskError = write.DiskError
-	// LockedError reports that another run has locked the output at Path.
-	LockedError = write.LockedError
-	// DamagedError reports that the compressed output at Path is intact only up to byte Offset. Err is the cause.
-	DamagedError = write.DamagedError
-	// ReaderGone is the error for a broken pipe: the reader of the pipe called Name has exited.
-	ReaderGone = write.BrokenPipeError
-)
-
-// OpenFile opens or creates a file, and locks it until Close. A record that is delivered twice is written once.
-func OpenFile(cfg FileConfig) (stream.Sink, error) { return write.OpenFile(cfg) }
-
 // OpenSeries is like OpenFile, but rotates files by size or by time.
 func OpenSeries(cfg SeriesConfig) (stream.Sink, error) { return write.OpenSeries(cfg) }
 
 // OpenDirectory returns a sink that writes each record to a separate file.
 func OpenDirectory(cfg DirectoryConfig) (stream.Sink, error) { return write.OpenDirectory(cfg) }
-
-// Writer returns a sink that writes to w. Error messages refer to w by name. Close leaves w open.
-func Writer(w io.Writer, name string) stream.Sink { return write.Writer(w, name) }
 
 // Discard returns a sink that drops all records.
 func Discard() stream.Sink { return write.Discard() }
@@ -129,27 +102,4 @@ func HTTP(cfg HTTPConfig) (stream.Sink, error) { return http.NewSink(cfg) }
 
 // Func returns a sink that calls fn for each record, from a single goroutine. header and body are valid only during the
 // call.
-func Func(fn func(header map[string]string, body []byte)) stream.Sink { return funcSink{fn: fn} }
-
-// DeadLetters returns a sink for an edge that starts at a role's "dead" port. It calls fn for each dead letter, from a
-// single goroutine, with the role that could not handle the record and the reason. body is valid only during the call.
-func DeadLetters(fn func(role, reason string, body []byte)) stream.Sink {
-	return Func(func(header map[string]string, body []byte) {
-		fn(header[stream.HeaderRole], header[stream.HeaderReason], body)
-	})
-}
-
-// funcSink is the sink that Func returns. It stores no dedup set between runs.
-type funcSink struct {
-	store.NoDedup
-	fn func(header map[string]string, body []byte)
-}
-
-func (s funcSink) Write(_ context.Context, rs []stream.Record, _ stream.Seen) error {
-	for i := range rs {
-		s.fn(rs[i].Header, rs[i].Body)
-	}
-	return nil
-}
-
-func (funcSink) Close() error { return nil }
+func Func(fn func(header map[string]string, body []byte)) stream.Sink { return store.FuncSink(fn) }

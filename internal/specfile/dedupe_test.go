@@ -1,10 +1,10 @@
-package spec_test
+package specfile_test
 
 import (
 	"strings"
 	"testing"
 
-	"weir/node/spec"
+	"weir/internal/specfile"
 )
 
 func TestLintWarnsAboutDedupe(t *testing.T) {
@@ -15,7 +15,7 @@ func TestLintWarnsAboutDedupe(t *testing.T) {
 		{"; more -> fresh", "in: {tap: stdin}, more: {tap: {file: a}}", "gets lines from roles in and more"},
 	} {
 		text := "pipeline: p\ngraph: in -> fresh -> out" + c.graph + "\nroles: {fresh: {dedupe: {key: .id}, nodes: 2}, out: {sink: stdout}, " + c.roles + "}"
-		f, err := spec.Parse("f.yaml", []byte(text), nil)
+		f, err := specfile.Parse("f.yaml", []byte(text), nil)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -1,11 +1,11 @@
-package spec_test
+package specfile_test
 
 import (
 	"os"
 	"strings"
 	"testing"
 
-	"weir/node/spec"
+	"weir/internal/specfile"
 )
 
 // If the hash of a role changed, it could not continue a run that an earlier release started. The expected hashes are
@@ -24,7 +24,7 @@ func TestProgramHashesMatchEarlierRelease(t *testing.T) {
 		} else if strings.HasPrefix(role, "sink:") {
 			rest = "graph: a -> r, roles: {a: {tap: jobs}"
 		}
-		f, err := spec.Parse("f.yaml", []byte("{pipeline: p, "+rest+", r: {"+role+"}}}"), nil)
+		f, err := specfile.Parse("f.yaml", []byte("{pipeline: p, "+rest+", r: {"+role+"}}}"), nil)
 		if err != nil {
 			t.Errorf("%s: %v", role, err)
 		} else if got := fileOf(f).ProgramHash("r"); got != want {

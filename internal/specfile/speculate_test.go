@@ -1,11 +1,11 @@
-package spec_test
+package specfile_test
 
 import (
 	"fmt"
 	"strings"
 	"testing"
 
-	"weir/node/spec"
+	"weir/internal/specfile"
 )
 
 func TestSpeculateKeyValidation(t *testing.T) {
@@ -19,7 +19,7 @@ func TestSpeculateKeyValidation(t *testing.T) {
 		{"sh: cat", "edges: {in -> f: {by: key, key: line}}", "the key of in -> f"},
 	} {
 		text := "pipeline: p\ngraph: in -> f -> out\nroles:\n  in: {tap: stdin}\n  f: {speculate: true, " + c.role + "}\n  out: {sink: stdout}\n"
-		f, err := spec.Parse("p.yaml", []byte(text+c.edges), nil)
+		f, err := specfile.Parse("p.yaml", []byte(text+c.edges), nil)
 		got := fmt.Sprint(err)
 		if err == nil {
 			got = fmt.Sprint(f.Roles["f"].Speculate, f.Lint())

@@ -1,10 +1,10 @@
-package spec_test
+package specfile_test
 
 import (
 	"strings"
 	"testing"
 
-	"weir/node/spec"
+	"weir/internal/specfile"
 )
 
 func TestPostgresTapKeyValidation(t *testing.T) {
@@ -23,7 +23,7 @@ func TestPostgresTapKeyValidation(t *testing.T) {
 		{keys: "table: a.b.c", wantErr: "SCHEMA.NAME"},
 	} {
 		text := "pipeline: p\ngraph: in -> out\nroles:\n  in: {tap: {postgres: {url: 'postgres://h/db', " + c.keys + "}}}\n  out: {sink: stdout}\n"
-		switch f, err := spec.Parse("weir.yaml", []byte(text), nil); {
+		switch f, err := specfile.Parse("weir.yaml", []byte(text), nil); {
 		case err != nil && (c.wantErr == "" || !strings.Contains(err.Error(), c.wantErr)), err == nil && c.wantErr != "":
 			t.Errorf("%s: got %v, want %q", c.keys, err, c.wantErr)
 		case err == nil && planOf(f).Endless() != c.endless:

@@ -1,4 +1,4 @@
-package spec_test
+package specfile_test
 
 import (
 	"fmt"
@@ -7,15 +7,15 @@ import (
 	"testing"
 
 	"weir/internal/expr/jq"
+	"weir/internal/specfile"
 	"weir/internal/step"
-	"weir/node/spec"
 	"weir/topology"
 )
 
 // TestStepErrors parses steps that are placed between a tap called in and a sink called out.
 func TestStepErrors(t *testing.T) {
 	runGoldenCases(t, "steps.txt", func(input string) string {
-		f, err := spec.Parse("f.yaml", []byte(input+"  in: {tap: stdin}\n  out: {sink: stdout}\npipeline: p\n"), nil)
+		f, err := specfile.Parse("f.yaml", []byte(input+"  in: {tap: stdin}\n  out: {sink: stdout}\npipeline: p\n"), nil)
 		if err == nil {
 			err = f.Unset()
 		}
@@ -38,7 +38,7 @@ var sampleRoles = map[string]string{
 }
 
 // fileFromGraph parses a pipeline with the given graph and additional top-level keys.
-func fileFromGraph(t *testing.T, graph, extraKeys string) *spec.File {
+func fileFromGraph(t *testing.T, graph, extraKeys string) *specfile.File {
 	t.Helper()
 	g, err := topology.Parse(graph)
 	if err != nil {
@@ -48,7 +48,7 @@ func fileFromGraph(t *testing.T, graph, extraKeys string) *spec.File {
 	for _, name := range g.Roles() {
 		text += fmt.Sprintf("  %s: {%s}\n", name, sampleRoles[name])
 	}
-	f, err := spec.Parse("f.yaml", []byte(text), nil)
+	f, err := specfile.Parse("f.yaml", []byte(text), nil)
 	if err != nil {
 		t.Fatalf("%s: %v", graph, err)
 	}
@@ -107,7 +107,7 @@ roles:
   bad: {sink: discard}
 `
 	for by, nodes := range map[string]int{`by: {k: ".k"}, `: 3, "": 1} {
-		f, err := spec.Parse("f.yaml", fmt.Appendf(nil, text, by), nil)
+		f, err := specfile.Parse("f.yaml", fmt.Appendf(nil, text, by), nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -134,9 +134,9 @@ roles:
 // The first matching route wins, so a different order of routes is a different role. A node that adopts the routes from
 // the cluster must preserve their order.
 func TestRouteOrderIsSignificant(t *testing.T) {
-	parse := func(routes string) *spec.File {
+	parse := func(routes string) *specfile.File {
 		text := "pipeline: p\ngraph: in -> r -> out; r.a, r.b -> out\nroles: {in: {tap: stdin}, out: {sink: stdout}, r: {route: {" + routes + "}}}\n"
-		f, err := spec.Parse("f.yaml", []byte(text), nil)
+		f, err := specfile.Parse("f.yaml", []byte(text), nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -171,7 +171,7 @@ func TestVariablesInFiltersAreData(t *testing.T) {
 		{`"\${v}"`, "(.n)", "refused"},
 	} {
 		text := fmt.Sprintf("pipeline: p\ngraph: in -> a -> out\nroles: {in: {tap: stdin}, out: {sink: stdout}, a: {jq: %q}}\n", c.filter)
-		f, err := spec.Parse("f.yaml", []byte(text), map[string]string{"v": c.value})
+		f, err := specfile.Parse("f.yaml", []byte(text), map[string]string{"v": c.value})
 		got := "refused"
 		if err == nil {
 			got = runFilter(t, f.Roles["a"].Step.JQ, `{"n":503,"c":"PT"}`)

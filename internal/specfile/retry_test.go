@@ -1,11 +1,11 @@
-package spec_test
+package specfile_test
 
 import (
 	"fmt"
 	"strings"
 	"testing"
 
-	"weir/node/spec"
+	"weir/internal/specfile"
 )
 
 func TestRetryKeys(t *testing.T) {
@@ -23,7 +23,7 @@ func TestRetryKeys(t *testing.T) {
 		"http: 'http://{json:host}/'":                                                    "a record cannot choose the host",
 	} {
 		text := "pipeline: p\ngraph: in -> f -> out\nroles:\n  in: {tap: stdin}\n  f: {" + role + "}\n  out: {sink: stdout}\n"
-		f, err := spec.Parse("p.yaml", []byte(text), nil)
+		f, err := specfile.Parse("p.yaml", []byte(text), nil)
 		got := fmt.Sprint(err)
 		if err == nil {
 			got = fmt.Sprint(f.Roles["f"].Backoff)

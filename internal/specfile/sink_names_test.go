@@ -1,11 +1,11 @@
-package spec_test
+package specfile_test
 
 import (
 	"fmt"
 	"strings"
 	"testing"
 
-	"weir/node/spec"
+	"weir/internal/specfile"
 )
 
 func TestS3SinkAddressValidation(t *testing.T) {
@@ -31,7 +31,7 @@ func TestS3SinkAddressValidation(t *testing.T) {
 		{"{tap: {s3: 's3://bkt/*.gz'}}", "'s3://bkt/out/{n}.gz'", ""},
 	} {
 		text := fmt.Sprintf("pipeline: p\ngraph: a -> b\nroles:\n  a: %s\n  b: {sink: {s3: %s}}\n", test.tap, test.sink)
-		f, err := spec.Parse("f.yaml", []byte(text), nil)
+		f, err := specfile.Parse("f.yaml", []byte(text), nil)
 		got := fmt.Sprint(err)
 		if err == nil {
 			got = strings.Trim(fmt.Sprint(f.Lint()), "[]")
@@ -66,7 +66,7 @@ func TestSinkNameTemplateValidation(t *testing.T) {
 		"kafka: {brokers: b, topic: '{n}'}":      "leave it out",
 		"kafka: {brokers: b, topic: 'a/{day}'}":  "Kafka allows",
 	} {
-		f, err := spec.Parse("f.yaml", []byte("pipeline: p\ngraph: a -> b\nroles:\n  a: {tap: stdin}\n  b: {sink: {"+sink+"}}\n"), nil)
+		f, err := specfile.Parse("f.yaml", []byte("pipeline: p\ngraph: a -> b\nroles:\n  a: {tap: stdin}\n  b: {sink: {"+sink+"}}\n"), nil)
 		got := fmt.Sprint(err)
 		if err == nil {
 			got = strings.Trim(fmt.Sprint(f.Lint()), "[]")
@@ -104,7 +104,7 @@ func TestLintRejectsOutputNamesThatShadowInput(t *testing.T) {
 		{"s3: 's3://bkt/raw/**'", "s3: 's3://bkt/out/{json:a}/{n}.gz'", false},
 	} {
 		text := "pipeline: p\ngraph: a -> b\nroles:\n  a: {tap: {" + tc.tap + "}}\n  b: {sink: {" + tc.sink + "}}\n"
-		f, err := spec.Parse("f.yaml", []byte(text), nil)
+		f, err := specfile.Parse("f.yaml", []byte(text), nil)
 		got := fmt.Sprint(err)
 		if err == nil {
 			got = fmt.Sprint(f.Lint())

@@ -1,11 +1,11 @@
-package spec_test
+package specfile_test
 
 import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
 
-	"weir/node/spec"
+	"weir/internal/specfile"
 	"weir/topology"
 )
 
@@ -21,7 +21,7 @@ edges:
   a -> d: {lossy: oldest}
   a -> c: {lossy: newest}
 `
-	f, err := spec.Parse("t.yaml", []byte(text), nil)
+	f, err := specfile.Parse("t.yaml", []byte(text), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -37,7 +37,7 @@ edges:
 func TestEdgeCompressionIsParsed(t *testing.T) {
 	parse := func(edges string) topology.Pipeline {
 		t.Helper()
-		f, err := spec.Parse("t.yaml", []byte(`pipeline: p
+		f, err := specfile.Parse("t.yaml", []byte(`pipeline: p
 graph: a -> b -> c
 roles:
   a: {tap: stdin}

@@ -1,4 +1,4 @@
-package spec_test
+package specfile_test
 
 import (
 	"encoding/json"
@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"weir/node/spec"
+	"weir/internal/specfile"
 )
 
 func TestKafkaKeys(t *testing.T) {
@@ -32,7 +32,7 @@ func TestKafkaKeys(t *testing.T) {
 		{required + "sasl: {mechanism: gssapi, user: me, password: hunter2}", "it must be plain"},
 	} {
 		text := "pipeline: p\ngraph: in -> out\nroles:\n  in: {tap: {kafka: {" + c.tap + "}}}\n  out: {sink: stdout}\n"
-		f, err := spec.Parse("weir.yaml", []byte(text), nil)
+		f, err := specfile.Parse("weir.yaml", []byte(text), nil)
 		got := fmt.Sprint(err)
 		if err == nil {
 			tap, err := json.Marshal(f.Roles["in"].Tap.Kafka)
@@ -71,7 +71,7 @@ func TestKafkaTapUsesBlocksOnlyWithoutHeaders(t *testing.T) {
 			graph, mid = "in -> mid -> out", "  mid: "+c.mid+"\n"
 		}
 		text := fmt.Sprintf("pipeline: p\ngraph: %s\nroles:\n  in: {%s}\n%s  out: %s\n", graph, c.in, mid, c.out)
-		if f, err := spec.Parse("weir.yaml", []byte(text), nil); err != nil {
+		if f, err := specfile.Parse("weir.yaml", []byte(text), nil); err != nil {
 			t.Errorf("%v: %v", c, err)
 		} else if got := f.Roles["in"].Records; got != c.want {
 			t.Errorf("%v: got %s", c, got)
@@ -83,7 +83,7 @@ func TestFeedsWhole(t *testing.T) {
 	for last, want := range map[string]bool{"{jq: .b}": false, "{sh: sort, mode: whole}": true, "{aggregate: {into: {n: count}}}": true} {
 		text := "pipeline: p\ngraph: in -> mid -> last -> out\nroles:\n  in: {tap: {kafka: {brokers: h, topic: t}}}\n  mid: {jq: .a}\n  last: " +
 			last + "\n  out: {sink: stdout}\n"
-		if f, err := spec.Parse("weir.yaml", []byte(text), nil); err != nil {
+		if f, err := specfile.Parse("weir.yaml", []byte(text), nil); err != nil {
 			t.Errorf("%s: %v", last, err)
 		} else if planOf(f).FeedsWholeInputRole("in") != want {
 			t.Errorf("%s: FeedsWhole is %v", last, !want)
@@ -109,7 +109,7 @@ func TestLintDetectsOutputReadAsInput(t *testing.T) {
 	} {
 		text := fmt.Sprintf("pipeline: p\ngraph: |\n  in -> out\n  more -> rest\nroles:\n  in: {tap: {%s}}\n  out: {sink: {%s}}\n"+
 			"  more: {tap: {%s}}\n  rest: {sink: stdout}\n", c.tap, c.sink, topic("'un*'"))
-		f, err := spec.Parse("weir.yaml", []byte(text), nil)
+		f, err := specfile.Parse("weir.yaml", []byte(text), nil)
 		got := fmt.Sprint(err)
 		if err == nil {
 			got = fmt.Sprint(f.Lint())

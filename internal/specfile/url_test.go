@@ -1,4 +1,4 @@
-package spec_test
+package specfile_test
 
 import (
 	"fmt"
@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"weir/internal/connector"
-	"weir/node/spec"
+	"weir/internal/specfile"
 )
 
 // A variable's value is taken literally inside an address, whatever characters it contains.
@@ -37,7 +37,7 @@ func TestVariablesInURLsAreEscaped(t *testing.T) {
 		if strings.HasPrefix(tc.url, "redis") {
 			sink = "{redis: {url: '" + tc.url + "', stream: s}}"
 		}
-		f, err := spec.Parse("/p.yaml", fmt.Appendf(nil, "pipeline: p\ngraph: in -> out\nroles: {in: {tap: stdin}, out: {sink: %s}}\n", sink), map[string]string{"X": tc.value})
+		f, err := specfile.Parse("/p.yaml", fmt.Appendf(nil, "pipeline: p\ngraph: in -> out\nroles: {in: {tap: stdin}, out: {sink: %s}}\n", sink), map[string]string{"X": tc.value})
 		if err != nil {
 			if tc.want != "" || strings.Contains(err.Error(), "cret") {
 				t.Errorf("%s: %v", tc.url, err)

@@ -1,16 +1,16 @@
-package spec_test
+package specfile_test
 
 import (
 	"fmt"
 	"strings"
 	"testing"
 
-	"weir/node/spec"
+	"weir/internal/specfile"
 )
 
-func parseWithRole(role string) (*spec.File, error) {
+func parseWithRole(role string) (*specfile.File, error) {
 	text := "pipeline: p\ngraph: in -> f -> out\nroles:\n  in: {tap: stdin}\n  f: {" + role + "}\n  out: {sink: stdout}\n"
-	return spec.Parse("p.yaml", []byte(text), nil)
+	return specfile.Parse("p.yaml", []byte(text), nil)
 }
 
 func TestBatchKeyValidation(t *testing.T) {

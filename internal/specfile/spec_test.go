@@ -1,4 +1,4 @@
-package spec_test
+package specfile_test
 
 import (
 	"encoding/json"
@@ -15,10 +15,13 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
 
+	"weir/internal/configkey"
 	"weir/internal/connector/generate"
 	"weir/internal/connector/kinds"
+	"weir/internal/pipefile"
+	"weir/internal/plan"
+	"weir/internal/specfile"
 	"weir/internal/tier"
-	"weir/node/spec"
 	"weir/topology"
 )
 
@@ -53,14 +56,14 @@ func runGoldenCases(t *testing.T, name string, compute func(input string) string
 func TestParseErrorMessages(t *testing.T) {
 	tier.Slow(t)
 	runGoldenCases(t, "errors.txt", func(input string) string {
-		f, err := spec.Parse("f.yaml", []byte(input), nil)
+		f, err := specfile.Parse("f.yaml", []byte(input), nil)
 		if err == nil {
 			err = f.Unset()
 		}
 		if err == nil {
 			return "no error"
 		}
-		if kind := (*spec.NotYetError)(nil); errors.As(err, &kind) {
+		if kind := (*configkey.NotYetError)(nil); errors.As(err, &kind) {
 			return "not yet: " + err.Error()
 		}
 		return err.Error()
@@ -69,7 +72,7 @@ func TestParseErrorMessages(t *testing.T) {
 
 func TestLint(t *testing.T) {
 	runGoldenCases(t, "lint.txt", func(input string) string {
-		f, err := spec.Parse("/etc/f.yaml", []byte(input), nil)
+		f, err := specfile.Parse("/etc/f.yaml", []byte(input), nil)
 		if err != nil {
 			return err.Error()
 		}
@@ -110,7 +113,7 @@ edges:
 `
 
 func TestParse(t *testing.T) {
-	f, err := spec.Parse("/etc/weir/enrich.yaml", []byte(fullPipeline), map[string]string{"WHAT": "this"})
+	f, err := specfile.Parse("/etc/weir/enrich.yaml", []byte(fullPipeline), map[string]string{"WHAT": "this"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -119,7 +122,7 @@ func TestParse(t *testing.T) {
 		t.Fatal(err)
 	}
 	each := topology.KindEach
-	want := &spec.File{
+	want := &specfile.File{
 		Dir: "/etc/weir",
 		Pipeline: topology.Pipeline{
 			Name: "enrich", Graph: g, RecordMax: 4 << 20,
@@ -135,7 +138,7 @@ func TestParse(t *testing.T) {
 				{Name: "typed", Kind: topology.KindTap, Records: "block", AnyRecords: true},
 			},
 		},
-		Roles: map[string]spec.Role{
+		Roles: map[string]pipefile.Role{
 			"parser": {Tap: &kinds.Tap{File: "/etc/weir/users.jsonl"}, Records: "line", Nodes: 1},
 			"again":  {Tap: &kinds.Tap{Glob: []string{"/etc/weir/a/**/*.txt", "/abs/this-*.txt"}}, Records: "block", AnyRecords: true, Nodes: 1},
 			"made": {Tap: &kinds.Tap{Generate: &generate.TapSettings{Records: 1000, Size: 1024, Rate: 50}},
@@ -149,15 +152,15 @@ func TestParse(t *testing.T) {
 			"shown":   {Sink: &kinds.Sink{Stdout: true}, Nodes: 1},
 		},
 	}
-	if diff := cmp.Diff(want, f, cmpopts.IgnoreUnexported(spec.File{}), cmpopts.IgnoreFields(topology.Role{}, "Settings")); diff != "" {
+	if diff := cmp.Diff(want, f, cmpopts.IgnoreUnexported(specfile.File{}), cmpopts.IgnoreFields(topology.Role{}, "Settings")); diff != "" {
 		t.Errorf("-want +got\n%s", diff)
 	}
 	if ps := f.Lint(); len(ps) != 0 {
 		t.Errorf("Lint: %v", ps)
 	}
 	for _, ends := range []string{"\r\n", "\r"} {
-		again, err := spec.Parse("/etc/weir/enrich.yaml", []byte(strings.ReplaceAll(fullPipeline, "\n", ends)), map[string]string{"WHAT": "this"})
-		if diff := cmp.Diff(f, again, cmpopts.IgnoreUnexported(spec.File{}), cmpopts.IgnoreFields(topology.Role{}, "Settings")); err != nil || diff != "" {
+		again, err := specfile.Parse("/etc/weir/enrich.yaml", []byte(strings.ReplaceAll(fullPipeline, "\n", ends)), map[string]string{"WHAT": "this"})
+		if diff := cmp.Diff(f, again, cmpopts.IgnoreUnexported(specfile.File{}), cmpopts.IgnoreFields(topology.Role{}, "Settings")); err != nil || diff != "" {
 			t.Errorf("with line ends %q: %v\n%s", ends, err, diff)
 		}
 	}
@@ -180,7 +183,7 @@ func TestUnprintableInputErrors(t *testing.T) {
 		strings.Repeat("x", 1e5):         "f.yaml:1:1: the file must be a mapping, as in key: value, not \"" + strings.Repeat("x", 549) + "…",
 		strings.Repeat("#", 1<<18+1):     "f.yaml:1:1: the file is larger than 262144 bytes",
 	} {
-		_, err := spec.Parse("f.yaml", []byte(text), nil)
+		_, err := specfile.Parse("f.yaml", []byte(text), nil)
 		if err == nil || err.Error() != want {
 			t.Errorf("%.20q: got %v, want %s", text, err, want)
 		}
@@ -200,7 +203,7 @@ func TestEmptyValueErrors(t *testing.T) {
 		if err := os.WriteFile(path, []byte(text), 0o644); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := spec.Load(path, nil); err == nil || !strings.HasSuffix(err.Error(), ": "+want) {
+		if _, err := specfile.Load(path, nil); err == nil || !strings.HasSuffix(err.Error(), ": "+want) {
 			t.Errorf("%s: got %v, want %s", tap, err, want)
 		}
 	}
@@ -214,7 +217,7 @@ func TestLoad(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Setenv("WHAT", "environment")
-	f, err := spec.Load(path, nil)
+	f, err := specfile.Load(path, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -225,7 +228,7 @@ func TestLoad(t *testing.T) {
 		t.Errorf("glob %s", got)
 	}
 	t.Chdir(dir)
-	if f, err = spec.Load("f.yaml", map[string]string{"WHAT": "set"}); err != nil {
+	if f, err = specfile.Load("f.yaml", map[string]string{"WHAT": "set"}); err != nil {
 		t.Fatal(err)
 	}
 	if got := f.Roles["again"].Tap.Glob[1]; got != "/abs/set-*.txt" || !filepath.IsAbs(f.Dir) {
@@ -244,7 +247,7 @@ func TestLoad(t *testing.T) {
 		"big.yaml":    "big.yaml:1:1: the file is larger than 262144 bytes",
 		"secret.yaml": "secret.yaml: the file may not be read by this user",
 	} {
-		if _, err := spec.Load(path, nil); err == nil || err.Error() != want {
+		if _, err := specfile.Load(path, nil); err == nil || err.Error() != want {
 			t.Errorf("got %v, want %s", err, want)
 		}
 	}
@@ -256,9 +259,9 @@ func TestResolve(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	f := &spec.File{
+	f := &specfile.File{
 		Pipeline: topology.Pipeline{Name: "pipe", Graph: g},
-		Roles: map[string]spec.Role{
+		Roles: map[string]pipefile.Role{
 			"in":   {Tap: &kinds.Tap{Stdin: true}},
 			"work": {Sh: "sort | grep x"},
 			"out":  {Sink: &kinds.Sink{Stdout: true}},
@@ -280,7 +283,7 @@ func TestResolve(t *testing.T) {
 	if diff := cmp.Diff([]int{0, 1}, f.Roles["work"].OK); diff != "" {
 		t.Error(diff)
 	}
-	if ps := f.Lint(); len(ps) != 1 || ps[0].Severity != spec.SeverityWarning || ps[0].Role != "work" {
+	if ps := f.Lint(); len(ps) != 1 || ps[0].Severity != plan.SeverityWarning || ps[0].Role != "work" {
 		t.Errorf("Lint: %v", ps)
 	}
 }
@@ -291,7 +294,7 @@ var errorPositionPattern = regexp.MustCompile(`^f\.yaml:[1-9][0-9]*:[1-9][0-9]*:
 // A variable that --set defines and the file does not use is probably a typo.
 func TestUnusedOverrideIsRejected(t *testing.T) {
 	text := "pipeline: p\ngraph: in -> out\nroles:\n  in: {tap: {file: '${SRC}'}}\n  out: {sink: discard}\n"
-	_, err := spec.Parse("f.yaml", []byte(text), map[string]string{"SRC": "a", "SCR": "b"})
+	_, err := specfile.Parse("f.yaml", []byte(text), map[string]string{"SRC": "a", "SCR": "b"})
 	if want := "f.yaml:1:1: --set SCR: the file has no ${SCR}"; err == nil || err.Error() != want {
 		t.Errorf("%v, want %s", err, want)
 	}
@@ -308,7 +311,7 @@ func FuzzParse(f *testing.F) {
 	}
 	f.Setenv("X", "y")
 	f.Fuzz(func(t *testing.T, text string) {
-		file, err := spec.Parse("f.yaml", []byte(text), nil)
+		file, err := specfile.Parse("f.yaml", []byte(text), nil)
 		if err == nil {
 			if err := file.Pipeline.Validate(); err != nil {
 				t.Fatalf("%q was read but is not valid: %v", text, err)
@@ -326,7 +329,7 @@ func FuzzParse(f *testing.F) {
 
 // A password must not appear in anything that is printed, logged or hashed.
 func TestSecretsAreRedacted(t *testing.T) {
-	f, err := spec.Parse("/p.yaml", []byte("pipeline: p\ngraph: in -> a, b -> c\nroles:\n  in: {tap: stdin}\n"+
+	f, err := specfile.Parse("/p.yaml", []byte("pipeline: p\ngraph: in -> a, b -> c\nroles:\n  in: {tap: stdin}\n"+
 		"  a: {sh: cat}\n  b: {sh: cat}\n  c: {sink: {http: {url: 'https://u:c4nary@h:1/p@q', header: {Authorization: 'c4nary'}}}}\n"), nil)
 	if err != nil {
 		t.Fatal(err)
@@ -348,12 +351,12 @@ func TestSecretsAreRedacted(t *testing.T) {
 
 // A program in mode: line is long-running, so it has no exit codes, and it receives single lines.
 func TestModeLine(t *testing.T) {
-	f, err := spec.Parse("/p.yaml", []byte("pipeline: p\ngraph: in -> a, b -> out\nroles:\n  in: {tap: stdin}\n"+
+	f, err := specfile.Parse("/p.yaml", []byte("pipeline: p\ngraph: in -> a, b -> out\nroles:\n  in: {tap: stdin}\n"+
 		"  a: {exec: [grep, x], mode: line, deadline: 1m30s}\n  b: {sh: cat}\n  out: {sink: stdout}\n"), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := spec.Role{Exec: []string{"grep", "x"}, Mode: topology.KindLine, Nodes: 1, Deadline: 90 * time.Second}
+	want := pipefile.Role{Exec: []string{"grep", "x"}, Mode: topology.KindLine, Nodes: 1, Deadline: 90 * time.Second}
 	if diff := cmp.Diff(want, f.Roles["a"]); diff != "" {
 		t.Error(diff)
 	}
@@ -380,7 +383,7 @@ func TestProgramHashIdentifiesBehavior(t *testing.T) {
 		for name, value := range set {
 			t.Setenv(name, value) // The text does not use every variable, so they cannot be overrides.
 		}
-		f, err := spec.Parse(dir+"/p.yaml", []byte("pipeline: p\ngraph: "+graph+"\nroles:\n  a: {"+text+"}\n"+others), nil)
+		f, err := specfile.Parse(dir+"/p.yaml", []byte("pipeline: p\ngraph: "+graph+"\nroles:\n  a: {"+text+"}\n"+others), nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -426,7 +429,7 @@ func TestProgramHashIdentifiesBehavior(t *testing.T) {
 			}
 		}
 	}
-	builtInGo := &spec.File{Roles: map[string]spec.Role{"a": {Sh: "grep x"}}}
+	builtInGo := &specfile.File{Roles: map[string]pipefile.Role{"a": {Sh: "grep x"}}}
 	if got, want := fileOf(builtInGo).ProgramHash("a"), program("/a", "sh: grep x", nil); got != want {
 		t.Errorf("of a File made in Go: %s, of the text %s", got, want)
 	}
@@ -451,7 +454,7 @@ edges:
   files -> a: {by: key, key: json:user.id}
   a -> b: {by: record}
 `
-	f, err := spec.Parse("t.yaml", []byte(text), nil)
+	f, err := specfile.Parse("t.yaml", []byte(text), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -479,7 +482,7 @@ func TestCommonMistakesGetHints(t *testing.T) {
 		{"  in: {tap: stdin}\ndefaults: &d {procs: 1}\n", "call it x-defaults", nil},
 		{"  in: {tap: {file: ~/a}}\n", "write ${HOME}", nil},
 	} {
-		f, err := spec.Parse("f.yaml", []byte(head+c.text), c.set)
+		f, err := specfile.Parse("f.yaml", []byte(head+c.text), c.set)
 		got := fmt.Sprint(err)
 		if err == nil {
 			got = fmt.Sprint(f.Lint())
