@@ -26,8 +26,8 @@ import (
 	"weir/internal/plan"
 	"weir/internal/plan/rerun"
 	"weir/internal/run"
+	"weir/internal/specfile"
 	"weir/node"
-	"weir/node/spec"
 	"weir/stream"
 	"weir/topology"
 )
@@ -176,12 +176,12 @@ func (p Pipeline) logger() *slog.Logger {
 }
 
 // loadFile parses the pipeline and lints it. It returns the errors that weir lint would report, and logs the warnings.
-func (p Pipeline) loadFile() (f *spec.File, err error) {
+func (p Pipeline) loadFile() (f *specfile.File, err error) {
 	switch {
 	case p.File != "" && p.Text == "" && p.Graph == "":
-		f, err = spec.Load(p.File, p.Set)
+		f, err = specfile.Load(p.File, p.Set)
 	case p.Text != "" && p.File == "" && p.Graph == "":
-		f, err = spec.Parse("(text)", []byte(p.Text), p.Set)
+		f, err = specfile.Parse("(text)", []byte(p.Text), p.Set)
 	case p.Graph != "" && p.File == "" && p.Text == "":
 		f, err = fileFromGraph(p.Graph)
 	default:
@@ -191,7 +191,7 @@ func (p Pipeline) loadFile() (f *spec.File, err error) {
 		return nil, err
 	}
 	for _, problem := range f.Lint() {
-		if problem.Severity == spec.SeverityError {
+		if problem.Severity == plan.SeverityError {
 			err = errors.Join(err, errors.New(problem.String()))
 		} else {
 			p.logger().Warn(problem.String())
@@ -201,7 +201,7 @@ func (p Pipeline) loadFile() (f *spec.File, err error) {
 }
 
 // fileFromGraph generates the pipeline file that is equivalent to a graph. The pipeline is named main.
-func fileFromGraph(graph string) (*spec.File, error) {
+func fileFromGraph(graph string) (*specfile.File, error) {
 	g, err := topology.Parse(graph)
 	if err != nil {
 		return nil, fmt.Errorf("graph: %w", err)
@@ -218,5 +218,5 @@ func fileFromGraph(graph string) (*spec.File, error) {
 		}
 	}
 	text, _ := json.Marshal(map[string]any{"pipeline": "main", "graph": graph, "roles": roles}) // cannot fail for strings
-	return spec.Parse("(graph)", text, nil)
+	return specfile.Parse("(graph)", text, nil)
 }

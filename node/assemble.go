@@ -6,12 +6,12 @@ import (
 
 	"weir/internal/assemble"
 	"weir/internal/base/shellcmd"
+	"weir/internal/connector/text"
+	"weir/internal/jobs"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
+	"weir/internal/specfile"
 	"weir/internal/whole"
-	"weir/node/job"
-	"weir/node/spec"
-	"weir/node/tap"
 	"weir/topology"
 )
 
@@ -43,7 +43,7 @@ type AssembleOptions struct {
 
 	// Spread limits the size of a tap's blocks, so that the input is spread over all workers of a cluster. It is for runs
 	// that are never resumed, and may be nil.
-	Spread *tap.Spread
+	Spread *text.BlockSizeLimiter
 
 	// Whole is a hook with which the simulator changes the settings of a role in `mode: whole`, such as its disk. It may be
 	// nil.
@@ -59,18 +59,18 @@ type AssembleOptions struct {
 //
 // A pipeline with a cron schedule needs [Adopting] instead. A tap lists its input only once, so it has to be rebuilt
 // for each run in order to find new input.
-func Assemble(f *spec.File, role string, opt AssembleOptions) (Role, error) {
+func Assemble(f *specfile.File, role string, opt AssembleOptions) (Role, error) {
 	return assemble.BuildRole(opt.buildPlan(f), role, opt.buildEnv())
 }
 
 // Adopting is like [Assemble], but builds a role that adopts the cluster's version of the pipeline: wherever the
 // settings in the Raft log differ from f, those of the log apply. The node may rebuild such a role, and does so for each
 // run of a schedule, so changes that the caller makes to the returned Role do not persist.
-func Adopting(f *spec.File, role string, opt AssembleOptions) (Role, error) {
+func Adopting(f *specfile.File, role string, opt AssembleOptions) (Role, error) {
 	return assemble.BuildAdoptingRole(opt.buildPlan(f), role, opt.buildEnv())
 }
 
-func (opt AssembleOptions) buildPlan(f *spec.File) *plan.Plan {
+func (opt AssembleOptions) buildPlan(f *specfile.File) *plan.Plan {
 	return plan.New((*pipefile.File)(f), plan.RunMode{
 		Machine: assemble.ThisMachine(), DataDir: opt.DataDir != "", Keep: opt.Keep,
 		Memory: opt.Memory, Spread: opt.Spread != nil, Prune: opt.Prune, Together: opt.Together,
@@ -90,8 +90,8 @@ func (opt AssembleOptions) buildEnv() assemble.Env {
 func (n *Node) buildCommandRole(p topology.Pipeline, r topology.Role) (Role, error) {
 	// Recreate the role's entry of a pipeline file. Sh is the shell command, Records is the framing, and OK lists the exit
 	// codes that count as success. Order is set if the role must receive its records in source order.
-	roleSpec := spec.Role{Sh: r.Sh, Mode: r.Kind, Records: r.Records, OK: shellcmd.DefaultOKCodes(nil, r.Sh), Order: r.Assembly == topology.GatherOrder}
-	f := &spec.File{Pipeline: p, Roles: map[string]spec.Role{r.Name: roleSpec}}
+	roleSpec := pipefile.Role{Sh: r.Sh, Mode: r.Kind, Records: r.Records, OK: shellcmd.DefaultOKCodes(nil, r.Sh), Order: r.Assembly == topology.GatherOrder}
+	f := &specfile.File{Pipeline: p, Roles: map[string]pipefile.Role{r.Name: roleSpec}}
 	return Assemble(f, p.Name+"/"+r.Name, AssembleOptions{Node: n.self.ID, Log: n.log, Together: true})
 }
 
@@ -102,9 +102,9 @@ func (n *Node) buildProcessorRole(p topology.Pipeline, r topology.Role) (Role, e
 	role := Role{Name: p.Name + "/" + r.Name}
 	switch {
 	case r.Jobs != nil: // only the tap that emits jobs has settings for them
-		role.Tap = new(job.Tap)
+		role.Tap = new(jobs.Tap)
 	case r.Kind == topology.KindSink:
-		role.Sink = new(job.Sink)
+		role.Sink = new(jobs.Sink)
 	default:
 		role.Handler = n.processors.Handler(p, r)
 	}

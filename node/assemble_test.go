@@ -12,14 +12,14 @@ import (
 	"strings"
 	"testing"
 
-	"weir/node/spec"
+	"weir/internal/specfile"
 	"weir/stream"
 )
 
 // loadPipelineFile loads text as a pipeline file in dir.
-func loadPipelineFile(t *testing.T, dir, text string) *spec.File {
+func loadPipelineFile(t *testing.T, dir, text string) *specfile.File {
 	t.Helper()
-	f, err := spec.Parse(filepath.Join(dir, "p.yaml"), []byte(text), nil)
+	f, err := specfile.Parse(filepath.Join(dir, "p.yaml"), []byte(text), nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -15,9 +15,9 @@ import (
 	"time"
 
 	"weir/internal/backupfile"
+	"weir/internal/specfile"
 	"weir/internal/tier"
 	"weir/node/api"
-	"weir/node/spec"
 	"weir/topology"
 )
 
@@ -121,7 +121,7 @@ func (c *shardCluster) restore(backup []byte) string {
 func restoreAndCheck(t *testing.T, backup []byte, beforeRestore func(*shardCluster, *failingDisk)) {
 	dir := t.TempDir()
 	withCluster(t, "in -> out", func(t *testing.T, base *testCluster) {
-		file, err := spec.Parse("weir.yaml", []byte(shardedPipeline), nil)
+		file, err := specfile.Parse("weir.yaml", []byte(shardedPipeline), nil)
 		c := &shardCluster{testCluster: base, file: file, dir: dir, out: newCountingSink(), stops: make(map[topology.NodeID]func(error))}
 		c.must(err)
 		c.def = file.Pipeline

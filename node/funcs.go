@@ -2,7 +2,7 @@ package node
 
 import (
 	"weir/internal/assemble"
-	"weir/node/spec"
+	"weir/internal/specfile"
 	"weir/stream"
 )
 
@@ -29,6 +29,6 @@ type funcsHolder interface{ funcMap() Funcs }
 func (fs Funcs) funcMap() Funcs { return fs }
 
 // Check returns a *stream.ConfigError if a role of f needs Go code that fs cannot provide.
-func (fs Funcs) Check(f *spec.File) error {
+func (fs Funcs) Check(f *specfile.File) error {
 	return assemble.CheckFuncs(AssembleOptions{}.buildPlan(f), fs)
 }

@@ -11,15 +11,15 @@ import (
 	"time"
 
 	"weir/consensus/state"
+	"weir/internal/specfile"
 	"weir/internal/tier"
-	"weir/node/spec"
 	"weir/topology"
 )
 
 // startJobsNode runs a node on loopback. Its pipeline p passes jobs through a fast step and then the role w.
 func startJobsNode(t testing.TB, w string) *Node {
 	const file = "pipeline: p\ngraph: in -> a -> w -> out\nroles: {in: {tap: jobs}, a: {jq: .}, out: {sink: result}, w: %s}"
-	f, err := spec.Parse("p.yaml", fmt.Appendf(nil, file, w), nil)
+	f, err := specfile.Parse("p.yaml", fmt.Appendf(nil, file, w), nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -13,9 +13,9 @@ import (
 
 	"weir/consensus/state"
 	"weir/internal/fault"
+	"weir/internal/jobs"
 	"weir/internal/tier"
 	"weir/node/api"
-	"weir/node/job"
 	"weir/stream"
 	"weir/topology"
 )
@@ -69,7 +69,7 @@ func (c *testCluster) startJobPipeline(workers ...Role) *Node {
 			r.Kind, r.Assembly = topology.KindMerge, topology.GatherParts
 		}
 	}
-	n, _ := c.addNode(Role{Name: "in", Tap: new(job.Tap)}, func(cfg *Config) { cfg.Roles = append(cfg.Roles, Role{Name: "out", Sink: new(job.Sink)}) })
+	n, _ := c.addNode(Role{Name: "in", Tap: new(jobs.Tap)}, func(cfg *Config) { cfg.Roles = append(cfg.Roles, Role{Name: "out", Sink: new(jobs.Sink)}) })
 	for _, w := range workers {
 		c.addNode(w)
 	}

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"weir/consensus/state"
+	"weir/internal/specfile"
 	"weir/internal/tier"
-	"weir/node/spec"
 	"weir/topology"
 )
 
@@ -86,7 +86,7 @@ var growthDimensions = map[string]struct {
 func processLargeFile(t testing.TB, dimension string, n int, done func(step string)) {
 	text := growthDimensions[dimension].file(n)
 	done("")
-	f, err := spec.Parse("/p.yaml", text, nil)
+	f, err := specfile.Parse("/p.yaml", text, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -19,10 +19,10 @@ import (
 	"weir/internal/connector/parquet"
 	"weir/internal/record/fieldprune"
 	"weir/internal/run"
+	"weir/internal/specfile"
 	"weir/internal/tier"
 	"weir/node"
 	"weir/node/api"
-	"weir/node/spec"
 	"weir/stream"
 	"weir/topology"
 )
@@ -87,14 +87,14 @@ func (in pruneInput) write(t *testing.T, rng *rand.Rand, lines int, defect strin
 }
 
 // file returns the pipeline in -> [parse ->] pick -> last -> out, plus any extra edges.
-func (in pruneInput) file(t *testing.T, path, pick, last, edges string) *spec.File {
+func (in pruneInput) file(t *testing.T, path, pick, last, edges string) *specfile.File {
 	graph := "in -> pick"
 	roles := fmt.Sprintf("in: {tap: {file: %q%s}}, pick: {jq: '%s'}, last: {%s}, out: {sink: discard}", path, in.tap, pick, last)
 	if in.parse != "" {
 		graph = "in -> parse -> pick"
 		roles += ", parse: {" + in.parse + "}"
 	}
-	f, err := spec.Parse("weir.yaml", fmt.Appendf(nil, "pipeline: p\ngraph: |\n  %s -> last -> out\n  %s\nroles: {%s}\n", graph, edges, roles), nil)
+	f, err := specfile.Parse("weir.yaml", fmt.Appendf(nil, "pipeline: p\ngraph: |\n  %s -> last -> out\n  %s\nroles: {%s}\n", graph, edges, roles), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -113,7 +113,7 @@ func lacksUnread(body []byte) bool {
 	return bytes.Count(body, []byte(`"unread"`)) < bytes.Count(body, []byte("}"))
 }
 
-func (w *pruneObserver) config(t *testing.T, f *spec.File, opt node.AssembleOptions) node.Config {
+func (w *pruneObserver) config(t *testing.T, f *specfile.File, opt node.AssembleOptions) node.Config {
 	hooks := &node.Hooks{NoSync: true, Elected: func(uint64) {}, State: func(node.StateSeen) {}, Layout: func(uint64, []topology.Link) {}}
 	hooks.Watch = func(stream.Event) {}
 	hooks.Reached = func(string) {}
@@ -211,7 +211,7 @@ func TestParquetTapPrunes(t *testing.T) {
 	} {
 		path := parquetInput.write(t, rand.New(rand.NewPCG(1, 2)), 3000, c.defect)
 		roles := fmt.Sprintf("in: {tap: {file: %q}%s}, last: {%s}, out: {sink: discard}", path, c.setting, c.last)
-		f, err := spec.Parse("weir.yaml", fmt.Appendf(nil, "pipeline: p\ngraph: |\n  in -> last -> out\n  %s\nroles: {%s}\n", c.edges, roles), nil)
+		f, err := specfile.Parse("weir.yaml", fmt.Appendf(nil, "pipeline: p\ngraph: |\n  in -> last -> out\n  %s\nroles: {%s}\n", c.edges, roles), nil)
 		if err != nil {
 			t.Fatal(err)
 		}

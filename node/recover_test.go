@@ -10,9 +10,9 @@ import (
 	"testing"
 
 	"weir/consensus/state"
+	"weir/internal/specfile"
 	"weir/internal/tier"
 	"weir/node/api"
-	"weir/node/spec"
 	"weir/stream"
 	"weir/topology"
 )
@@ -78,7 +78,7 @@ func (s *skippingTap) Open(ctx context.Context, partition string, after stream.P
 // recoveryCluster has three voters: "ends" runs the tap and the sink, and "a" and "b" run the stateful roles.
 type recoveryCluster struct {
 	*testCluster
-	file  *spec.File
+	file  *specfile.File
 	dir   string
 	in    skippingTap
 	out   durableSink
@@ -88,7 +88,7 @@ type recoveryCluster struct {
 func withRecoveryCluster(t *testing.T, f func(c *recoveryCluster)) {
 	dir := t.TempDir()
 	withCluster(t, "in -> out", func(t *testing.T, base *testCluster) {
-		file, err := spec.Parse("weir.yaml", []byte(recoveryPipeline), nil)
+		file, err := specfile.Parse("weir.yaml", []byte(recoveryPipeline), nil)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -8,10 +8,11 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/connector/redis"
+	"weir/internal/connector/text"
 	"weir/internal/servertest"
 	"weir/internal/tier"
 	"weir/node/sink"
-	"weir/node/tap"
 	"weir/stream"
 )
 
@@ -34,7 +35,7 @@ func checkRedisRoundTrip(t *testing.T, sinkURL, tapURL, name string) {
 	if err != nil {
 		t.Fatalf("%s: %v", sinkURL, err)
 	}
-	in, err := tap.Redis(tap.RedisStream{URL: tapURL, Stream: name, Field: "body"}, tap.Config{})
+	in, err := redis.NewTap(redis.Stream{URL: tapURL, Stream: name, Field: "body"}, text.Config{})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -13,9 +13,9 @@ import (
 
 	"weir/consensus/state"
 	"weir/internal/base/wait"
+	"weir/internal/specfile"
 	"weir/internal/tier"
 	"weir/node/api"
-	"weir/node/spec"
 	"weir/topology"
 )
 
@@ -26,7 +26,7 @@ const leapDaySchedule = "schedule: '0 0 29 2 *'\n"
 type loopbackCluster struct {
 	t        *testing.T
 	dir      string
-	file     *spec.File
+	file     *specfile.File
 	secret   []byte
 	first    *Node
 	diskless bool
@@ -52,7 +52,7 @@ func (c *loopbackCluster) must(err error) {
 }
 
 func (c *loopbackCluster) parse(text string) {
-	f, err := spec.Parse(filepath.Join(c.dir, "p.yaml"), []byte("pipeline: p\n"+text), nil)
+	f, err := specfile.Parse(filepath.Join(c.dir, "p.yaml"), []byte("pipeline: p\n"+text), nil)
 	c.must(err)
 	c.file = f
 }

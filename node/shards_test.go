@@ -18,11 +18,11 @@ import (
 	"weir/internal/base/wait"
 	"weir/internal/failure/exitcode"
 	"weir/internal/fault"
+	"weir/internal/specfile"
 	"weir/internal/state/store"
 	"weir/internal/tier"
 	"weir/internal/whole"
 	"weir/node/api"
-	"weir/node/spec"
 	"weir/stream"
 	"weir/topology"
 )
@@ -75,7 +75,7 @@ func (r *repeatingTap) Next(ctx context.Context) (stream.Out, stream.Position, e
 // shardCluster runs shardedPipeline. The first node is the only voter, and the second runs the tap and the sink.
 type shardCluster struct {
 	*testCluster
-	file  *spec.File
+	file  *specfile.File
 	dir   string // parent of the data directories; if empty, nodes have none
 	in    repeatingTap
 	out   *countingSink
@@ -90,7 +90,7 @@ func withShardCluster(t *testing.T, f func(c *shardCluster)) {
 func withShardPipeline(t *testing.T, text string, f func(c *shardCluster)) {
 	dir := t.TempDir()
 	withCluster(t, "in -> out", func(t *testing.T, base *testCluster) {
-		file, err := spec.Parse("weir.yaml", []byte(text), nil)
+		file, err := specfile.Parse("weir.yaml", []byte(text), nil)
 		if err != nil {
 			t.Fatal(err)
 		}

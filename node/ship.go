@@ -19,11 +19,11 @@ import (
 	"weir/internal/plan"
 	"weir/internal/ship"
 	"weir/internal/ship/largefile"
+	"weir/internal/specfile"
 	"weir/internal/whole"
 	"weir/node/api"
 	"weir/node/internal/peers"
 	"weir/node/internal/runner"
-	"weir/node/spec"
 	"weir/stream"
 	"weir/stream/mux"
 	"weir/topology"
@@ -54,13 +54,13 @@ const variablesTimeout = 10 * time.Second
 // Shipment holds what the roles of a pipeline file need on other nodes beyond the contents of the Raft log: files, and
 // the values of variables.
 type Shipment struct {
-	file   *spec.File
+	file   *specfile.File
 	bundle *ship.Bundle // nil if the roles need no files
 }
 
 // Pack prepares f to run on the nodes with AllowExec. It stores the roles' definitions in f.Pipeline, and reads and
 // hashes the files that the roles need.
-func Pack(f *spec.File) (*Shipment, error) {
+func Pack(f *specfile.File) (*Shipment, error) {
 	assemble.ShipColumnTypes((*pipefile.File)(f))
 	patterns, err := f.Ship()
 	s := &Shipment{file: f}
@@ -368,7 +368,7 @@ func (sh *shipManager) resolveVariables(ctx context.Context, p topology.Pipeline
 func (sh *shipManager) handleVariables(_ context.Context, req api.Place) (map[string][]byte, error) {
 	values := make(map[string][]byte)
 	if f, offered := sh.offers.Load(topology.FirstPass(req.Pipeline)); offered {
-		for name, value := range f.(*spec.File).Variables(req.Role) {
+		for name, value := range f.(*specfile.File).Variables(req.Role) {
 			values[name] = []byte(value)
 		}
 	}

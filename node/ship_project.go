@@ -19,10 +19,10 @@ import (
 	"weir/internal/project"
 	"weir/internal/project/environment"
 	"weir/internal/ship"
+	"weir/internal/specfile"
 	"weir/node/api"
 	"weir/node/internal/peers"
 	"weir/node/internal/runner"
-	"weir/node/spec"
 	"weir/topology"
 )
 
@@ -163,7 +163,7 @@ func (sh *shipManager) fetchUV(ctx context.Context, p topology.Pipeline) (dir st
 func (sh *shipManager) handleUVRequest(_ context.Context, req uvRequest) (hash string, _ error) {
 	f, isOffered := sh.offers.Load(topology.FirstPass(req.Pipeline))
 	switch {
-	case !isOffered || !(*pipefile.File)(f.(*spec.File)).HasProject():
+	case !isOffered || !(*pipefile.File)(f.(*specfile.File)).HasProject():
 		return "", errors.New("the calling command has no such project")
 	case req.Platform != thisPlatform:
 		return "", fmt.Errorf("the calling machine is %s, and this one is %.40s", thisPlatform, req.Platform)

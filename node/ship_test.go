@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/specfile"
 	"weir/node/api"
-	"weir/node/spec"
 )
 
 // runShipped imitates weir run --join. It starts two nodes with AllowExec and the command's own node, which applies a
@@ -20,7 +20,7 @@ func (c *testCluster) runShipped(role, tap string, out *bytes.Buffer) (kill func
 		c.addNode(Role{Name: "in", Tap: numberedTap{9}}, func(cfg *Config) { cfg.AllowExec, cfg.Pipelines = true, nil })
 	}
 	text := "pipeline: p\ngraph: in -> work -> out\nroles:\n  in: {tap: " + tap + "}\n  work: " + role + "\n  out: {sink: stdout}"
-	f, err := spec.Parse("p.yaml", []byte(text), map[string]string{"WORD": "of the caller"})
+	f, err := specfile.Parse("p.yaml", []byte(text), map[string]string{"WORD": "of the caller"})
 	c.must(err)
 	shipment, err := Pack(f)
 	c.must(err)

@@ -11,10 +11,10 @@ import (
 	"time"
 
 	"weir/internal/run"
+	"weir/internal/specfile"
 	"weir/internal/tier"
 	"weir/node"
 	"weir/node/api"
-	"weir/node/spec"
 )
 
 func TestWhyNamesInterpretedJQExpression(t *testing.T) {
@@ -27,7 +27,7 @@ roles:
   slow: {jq: '[[range(.)] | tostream] | length'}
   out: {sink: discard}
 `
-	f, err := spec.Parse("weir.yaml", []byte(file), nil)
+	f, err := specfile.Parse("weir.yaml", []byte(file), nil)
 	if err != nil {
 		t.Fatal(err)
 	}

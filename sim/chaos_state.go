@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"weir/internal/base/draw"
-	"weir/node/spec"
+	"weir/internal/specfile"
 	"weir/sim/internal/simmodel"
 )
 
@@ -72,7 +72,7 @@ var statefulFaults = []string{
 func StatefulShape(ctx context.Context, seed uint64) (Shape, error) {
 	r := rand.New(rand.NewPCG(seed, draw.Hash("pipeline"))) // Hashing a label gives each use of the seed its own random sequence.
 	text := generatePipeline(r)
-	f, err := spec.Parse("stateful.yaml", []byte(text), nil)
+	f, err := specfile.Parse("stateful.yaml", []byte(text), nil)
 	if err != nil {
 		return Shape{}, fmt.Errorf("the pipeline of seed %d: %w", seed, err)
 	}

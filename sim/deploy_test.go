@@ -7,10 +7,10 @@ import (
 	"time"
 
 	"weir/internal/fault"
+	"weir/internal/specfile"
 	"weir/internal/tier"
 	"weir/node"
 	"weir/node/api"
-	"weir/node/spec"
 	"weir/stream"
 	"weir/topology"
 )
@@ -18,7 +18,7 @@ import (
 // shippedPipeline returns tap -> a -> sink as "weir apply --ship" sends it, with the given definition of role a.
 func shippedPipeline(t *testing.T, role string) topology.Pipeline {
 	text := "pipeline: p\ngraph: tap -> a -> sink\nroles:\n  tap: {tap: {generate: {}}, records: line}\n  a: " + role + "\n  sink: {sink: discard}"
-	f, err := spec.Parse("p.yaml", []byte(text), nil)
+	f, err := specfile.Parse("p.yaml", []byte(text), nil)
 	if err == nil {
 		_, err = node.Pack(f)
 	}

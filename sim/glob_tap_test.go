@@ -11,12 +11,13 @@ import (
 	"time"
 
 	"weir/consensus/state"
+	"weir/internal/connector/file/read"
+	"weir/internal/connector/file/write"
+	"weir/internal/connector/text"
 	"weir/internal/fault"
 	"weir/internal/tier"
 	"weir/node"
 	"weir/node/api"
-	"weir/node/sink"
-	"weir/node/tap"
 )
 
 // globPipeline is a testCluster whose pipeline copies the lines of all files in the directory in to the file out.
@@ -24,11 +25,11 @@ type globPipeline struct {
 	*testCluster
 	t       *testing.T
 	in, out string
-	cfg     tap.Config
+	cfg     text.Config
 	want    []string
 }
 
-func withGlobPipeline(t *testing.T, cfg tap.Config, f func(*globPipeline)) {
+func withGlobPipeline(t *testing.T, cfg text.Config, f func(*globPipeline)) {
 	withCluster(t, "tap -> sink", func(tc *testCluster) {
 		if tc.dataRoot = t.TempDir(); cfg.Shared {
 			tc.shareTapPartitions(0)
@@ -50,7 +51,7 @@ func (f *globPipeline) appendLines(names ...string) {
 }
 
 func (f *globPipeline) startTap(id string) {
-	glob, err := tap.Glob([]string{f.in + "/*"}, f.cfg)
+	glob, err := read.NewGlobTap([]string{f.in + "/*"}, f.cfg)
 	if err != nil {
 		f.t.Fatal(err)
 	}
@@ -58,7 +59,7 @@ func (f *globPipeline) startTap(id string) {
 }
 
 func (f *globPipeline) startSink() {
-	s, err := sink.OpenFile(sink.FileConfig{Path: f.out})
+	s, err := write.OpenFile(write.FileConfig{Path: f.out})
 	if err != nil {
 		f.t.Fatal(err)
 	}
@@ -95,7 +96,7 @@ func totalFileCounts(st api.Status) (files api.Files) {
 func TestEachStartReadsWhatIsNew(t *testing.T) {
 	tier.Slow(t)
 	for _, taps := range [][]string{{"t1"}, {"t1", "t2"}} {
-		withGlobPipeline(t, tap.Config{Shared: len(taps) > 1}, func(f *globPipeline) {
+		withGlobPipeline(t, text.Config{Shared: len(taps) > 1}, func(f *globPipeline) {
 			for _, day := range [][]string{{"m", "n", "o"}, {"a", "n", "z"}, {}, {"m", "b"}} {
 				f.appendLines(day...)
 				f.startSink()
@@ -116,7 +117,7 @@ func TestEachStartReadsWhatIsNew(t *testing.T) {
 
 func TestWatchedFilesAreReadOnce(t *testing.T) {
 	tier.Slow(t)
-	withGlobPipeline(t, tap.Config{Watch: true}, func(f *globPipeline) {
+	withGlobPipeline(t, text.Config{Watch: true}, func(f *globPipeline) {
 		f.startSink()
 		f.startTap("t1")
 		f.appendLines("m", "n")
@@ -138,7 +139,7 @@ func TestWatchedFilesAreReadOnce(t *testing.T) {
 func TestOldPositionOfAGlobIsNotUsed(t *testing.T) {
 	tier.Slow(t)
 	// As on any node with a data directory, the tap stores its list of files, which shows which of them were read.
-	withGlobPipeline(t, tap.Config{LedgerDir: t.TempDir()}, func(f *globPipeline) {
+	withGlobPipeline(t, text.Config{LedgerDir: t.TempDir()}, func(f *globPipeline) {
 		voters := []string{"n1", "n2", "n3"}
 		for _, id := range voters {
 			f.start(id)
@@ -174,7 +175,7 @@ func TestOldPositionOfAGlobIsNotUsed(t *testing.T) {
 // reads no file again.
 func TestRecoveredLogLacksAGeneration(t *testing.T) {
 	tier.Slow(t)
-	withGlobPipeline(t, tap.Config{Watch: true}, func(f *globPipeline) {
+	withGlobPipeline(t, text.Config{Watch: true}, func(f *globPipeline) {
 		voters := []string{"n1", "n2", "n3"}
 		for _, id := range voters {
 			f.start(id)
@@ -210,7 +211,7 @@ func TestRecoveredLogLacksAGeneration(t *testing.T) {
 // counts each file once.
 func TestFileOfAMovedPartitionCountsOnce(t *testing.T) {
 	tier.Slow(t)
-	withGlobPipeline(t, tap.Config{Shared: true}, func(f *globPipeline) {
+	withGlobPipeline(t, text.Config{Shared: true}, func(f *globPipeline) {
 		names := strings.Fields("a b c d e f g h i j k l")
 		f.appendLines(names...)
 		f.start("n1")

@@ -12,11 +12,11 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/connector/text"
 	"weir/internal/fault"
 	"weir/internal/tier"
 	"weir/node"
 	"weir/node/api"
-	"weir/node/tap"
 	"weir/stream"
 	"weir/topology"
 )
@@ -123,7 +123,7 @@ func (tc *testCluster) startSlowStdinPipeline(n int) *countingSink {
 	for i := range n {
 		fmt.Fprintln(&lines, i)
 	}
-	stdin, err := tap.Stdin(&lines, tap.Config{})
+	stdin, err := text.Stdin(&lines, text.Config{})
 	if err != nil {
 		tc.t.Fatal(err)
 	}

@@ -6,16 +6,17 @@ import (
 	"strings"
 	"testing"
 
+	"weir/internal/connector/file/read"
+	"weir/internal/connector/text"
 	"weir/internal/roleconfig"
 	"weir/internal/tier"
 	"weir/node"
 	"weir/node/api"
-	"weir/node/tap"
 )
 
 // startLocalTap starts a node whose tap reads the files of f, and claims to be at the given site.
 func (f *globPipeline) startLocalTap(id, site string, isOnNetwork bool) {
-	glob, err := tap.Glob([]string{f.in + "/*"}, f.cfg)
+	glob, err := read.NewGlobTap([]string{f.in + "/*"}, f.cfg)
 	if err != nil {
 		f.t.Fatal(err)
 	}
@@ -28,7 +29,7 @@ func TestIdenticalNodesReadOnce(t *testing.T) {
 	tier.Slow(t)
 	for _, ids := range [][]string{{"t1", "t2", "t3"}, {"t3", "t2", "t1"}} {
 		t.Run(fmt.Sprint(ids), func(t *testing.T) {
-			withGlobPipeline(t, tap.Config{}, func(f *globPipeline) {
+			withGlobPipeline(t, text.Config{}, func(f *globPipeline) {
 				f.startThreeVoters()
 				f.startSink()
 				for round := range 3 {
@@ -51,7 +52,7 @@ func TestIdenticalNodesReadOnce(t *testing.T) {
 }
 
 func TestTapOnANetworkFileSystemMustStateShared(t *testing.T) {
-	withGlobPipeline(t, tap.Config{}, func(f *globPipeline) {
+	withGlobPipeline(t, text.Config{}, func(f *globPipeline) {
 		f.startThreeVoters()
 		f.startSink()
 		f.appendLines("a")

@@ -11,11 +11,12 @@ import (
 	"time"
 
 	"weir/consensus/state"
+	"weir/internal/connector/file/read"
+	"weir/internal/connector/file/write"
+	"weir/internal/connector/text"
 	"weir/internal/tier"
 	"weir/node"
 	"weir/node/api"
-	"weir/node/sink"
-	"weir/node/tap"
 	"weir/stream"
 )
 
@@ -84,11 +85,11 @@ func TestFileReplacedBeforeTheFirstCheckpoint(t *testing.T) {
 					return strings.Fields(string(b))
 				}
 				start := func() heldAckSink {
-					s, err := sink.OpenFile(sink.FileConfig{Path: out})
+					s, err := write.OpenFile(write.FileConfig{Path: out})
 					if err != nil {
 						t.Fatal(err)
 					}
-					file, err := tap.File(in, tap.Config{})
+					file, err := read.NewFileTap(in, text.Config{})
 					if err != nil {
 						t.Fatal(err)
 					}

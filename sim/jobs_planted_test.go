@@ -12,7 +12,6 @@ import (
 	"weir/consensus/state"
 	"weir/internal/jobs"
 	"weir/internal/tier"
-	"weir/node/job"
 	"weir/stream"
 )
 
@@ -24,7 +23,7 @@ var plantedJobBugs = []struct {
 	{"the result of an older attempt is taken", "want that of attempt", plantStaleResults},
 	{"compaction forgets accepted jobs", "not linearizable", func(r *jobHarness) { r.wraps.Snapshot = withoutOpenJobs }},
 	{"a job runs after its refusal", "was refused, and done", plantResubmitRejected},
-	{"two homes", "has two roots", func(r *jobHarness) { r.tap = duplicatingJobTap{new(job.Tap)} }},
+	{"two homes", "has two roots", func(r *jobHarness) { r.tap = duplicatingJobTap{new(jobs.Tap)} }},
 }
 
 func TestChecksFindPlantedJobBugs(t *testing.T) {
@@ -90,10 +89,10 @@ func plantResubmitRejected(r *jobHarness) {
 
 // duplicatingJobTap is a faulty tap with two partitions, each of which has all jobs. The leader assigns them to two
 // nodes.
-type duplicatingJobTap struct{ *job.Tap }
+type duplicatingJobTap struct{ *jobs.Tap }
 
 func (t duplicatingJobTap) In(log jobs.Log, pipeline string) stream.Tap {
-	return duplicatingJobTap{t.Tap.In(log, pipeline).(*job.Tap)}
+	return duplicatingJobTap{t.Tap.In(log, pipeline).(*jobs.Tap)}
 }
 
 func (t duplicatingJobTap) Partitions(ctx context.Context) ([]string, error) {

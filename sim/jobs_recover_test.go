@@ -7,10 +7,10 @@ import (
 	"time"
 
 	"weir/internal/fault"
+	"weir/internal/jobs"
 	"weir/internal/tier"
 	"weir/node"
 	"weir/node/api"
-	"weir/node/job"
 	"weir/stream"
 	"weir/topology"
 )
@@ -34,7 +34,7 @@ func testJobsAfterLogRollback(t *testing.T, killed, early bool) {
 		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
 		defer cancel()
 		unblock := make(chan struct{})
-		roles := []node.Role{{Name: "tap", Tap: new(job.Tap)}, {Name: "sink", Sink: new(job.Sink)},
+		roles := []node.Role{{Name: "tap", Tap: new(jobs.Tap)}, {Name: "sink", Sink: new(jobs.Sink)},
 			{Name: "a", Handler: stream.Each(func(ctx context.Context, r stream.Record, e stream.Emitter) error {
 				select {
 				case <-unblock:

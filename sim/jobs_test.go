@@ -21,7 +21,6 @@ import (
 	"weir/internal/tier"
 	"weir/node"
 	"weir/node/api"
-	"weir/node/job"
 	"weir/stream"
 	"weir/topology"
 )
@@ -84,7 +83,7 @@ func runJobs(t *testing.T, seed uint64, n int, prepare, injectFaults func(*jobHa
 		}
 		ctx, cancel := context.WithCancel(context.Background())
 		defer cancel()
-		r := &jobHarness{testCluster: tc, seed: seed, tap: new(job.Tap), ctx: ctx, jobs: make(map[string]*jobHistory)}
+		r := &jobHarness{testCluster: tc, seed: seed, tap: new(jobs.Tap), ctx: ctx, jobs: make(map[string]*jobHistory)}
 		tc.wraps.Snapshot = func(s *state.State) *state.State { return s } // setting this hook makes the voters compact their logs often
 		if prepare != nil {
 			prepare(r)
@@ -118,7 +117,7 @@ func (r *jobHarness) startNode(id string) {
 	if id[0] == 'w' {
 		roles = []node.Role{
 			{Name: "a", Handler: stream.Each(r.handle)}, {Name: "b", Handler: stream.Each(r.handle)},
-			{Name: "c", Handler: stream.Each(r.merge), Assembly: new(stream.Assembly)}, {Name: "sink", Sink: new(job.Sink)},
+			{Name: "c", Handler: stream.Each(r.merge), Assembly: new(stream.Assembly)}, {Name: "sink", Sink: new(jobs.Sink)},
 		}
 	}
 	for i := range roles {
@@ -193,7 +192,7 @@ func (r *jobHarness) mayEndAs(id, state string) bool {
 
 // handle processes a job. The result is either the number of the attempt, or "true", which many other jobs have too.
 func (r *jobHarness) handle(ctx context.Context, in stream.Record, out stream.Emitter) error {
-	id, number := in.Header[job.HeaderJob], in.Header[job.HeaderJob+"-number"]
+	id, number := in.Header[jobs.HeaderJob], in.Header[jobs.HeaderJob+"-number"]
 	r.ids.Store(jobs.NumberOf(&in), id)
 	r.updateHistory(id, func(j *jobHistory) {
 		j.handled = append(j.handled, number)
@@ -218,7 +217,7 @@ func (r *jobHarness) handle(ctx context.Context, in stream.Record, out stream.Em
 // merge combines the results of both branches. It emits "false" if they belong to different attempts.
 func (r *jobHarness) merge(ctx context.Context, in stream.Record, out stream.Emitter) error {
 	a, b := in.Parts[0], in.Parts[1]
-	if number := job.HeaderJob + "-number"; a.Header[number] != b.Header[number] {
+	if number := jobs.HeaderJob + "-number"; a.Header[number] != b.Header[number] {
 		a.Body = []byte("false")
 	}
 	return out.Emit(ctx, stream.Out{Body: a.Body})

@@ -12,9 +12,9 @@ import (
 	"strings"
 	"testing"
 
+	"weir/internal/specfile"
 	"weir/internal/tier"
 	"weir/node"
-	"weir/node/spec"
 	"weir/sim/internal/check"
 	"weir/sim/internal/simmodel"
 	"weir/stream"
@@ -48,7 +48,7 @@ func (c realPipelineCase) scenario(t *testing.T) (Scenario, error) {
 		text = strings.Replace(text, "-> out", "-> out; work.dead -> failed", 1) + "  failed: {sink: {file: failed.jsonl}}\n"
 		nodes += "node d roles failed\n"
 	}
-	f, err := spec.Parse(filepath.Join(t.TempDir(), "p.yaml"), []byte(text), nil)
+	f, err := specfile.Parse(filepath.Join(t.TempDir(), "p.yaml"), []byte(text), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -278,7 +278,7 @@ func TestRealRolesRejectUnusableRuns(t *testing.T) {
 // A simulation is rejected if a step needs output that only the real program produces, and that program is a stub.
 func TestRealRolesRejectInadequateStub(t *testing.T) {
 	text := "pipeline: p\ngraph: in -> wrap -> pick -> out\nroles: {in: {tap: stdin}, wrap: {sh: wrap}, pick: {jq: .n}, out: {sink: stdout}}"
-	f, err := spec.Parse("p.yaml", []byte(text), nil)
+	f, err := specfile.Parse("p.yaml", []byte(text), nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"weir/internal/plan"
-	"weir/node/spec"
+	"weir/internal/specfile"
 	"weir/sim/internal/check"
 	"weir/sim/internal/load"
 	"weir/sim/internal/simmodel"
@@ -156,7 +156,7 @@ func classOf(kind topology.Kind) string {
 //     sets, and a scenario may have no disks to store those.
 //   - If a role chooses among several named ports, each of them gets all records.
 //   - An aggregate runs as two roles, of which the second combines the partial results. That role gets its own nodes.
-func ShapeOf(f *spec.File) Shape {
+func ShapeOf(f *specfile.File) Shape {
 	s := Shape{About: simmodel.DescribeSynthetic(f)}
 	p := simmodel.PlanOf(f)
 	// Simulated workers emit only to the default port, so StubGraph moves the edges of the named ports there. It also

@@ -10,11 +10,11 @@ import (
 	"strings"
 	"testing"
 
+	"weir/internal/specfile"
 	"weir/internal/state/shardhost"
 	"weir/internal/step/window"
 	"weir/internal/tier"
 	"weir/node"
-	"weir/node/spec"
 	"weir/sim/internal/check"
 	"weir/sim/internal/simmodel"
 	"weir/stream"
@@ -40,7 +40,7 @@ func runStatefulRole(t *testing.T, work, steps string, bug stream.Bug) *Result {
 	}
 	text := fmt.Sprintf("pipeline: p\ngraph: in -> work -> out\nroles:\n  in: {tap: {%s}, records: block}\n"+
 		"  work: {%s}\n  out: {sink: {file: out.jsonl}}\n", tap, work)
-	f, err := spec.Parse(filepath.Join(dir, "p.yaml"), []byte(text), nil)
+	f, err := specfile.Parse(filepath.Join(dir, "p.yaml"), []byte(text), nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -15,13 +15,13 @@ import (
 
 	"weir/internal/base/platform"
 	"weir/internal/base/resources"
+	"weir/internal/connector/text"
 	"weir/internal/failure/exitcode"
 	"weir/internal/plan"
 	"weir/internal/project"
 	"weir/internal/roleconfig"
 	"weir/internal/whole"
 	"weir/internal/worker"
-	"weir/node/tap"
 	"weir/stream"
 	"weir/topology"
 )
@@ -45,7 +45,7 @@ type Env struct {
 	HidesCopies bool
 	// Spread, if not nil, is a block size policy. It chooses how many lines a tap puts into each record, so that the
 	// input can be distributed over the workers of a cluster.
-	Spread *tap.Spread
+	Spread *text.BlockSizeLimiter
 	// Whole, if not nil, lets the simulator modify the configuration of a role in mode: whole, such as its disk.
 	Whole interface{ Adapt(*whole.Config) }
 	// WholeRun, if not nil, replaces the program of a role in mode: whole.

@@ -13,13 +13,13 @@ import (
 
 	"weir/internal/base/atomicfile"
 	"weir/internal/connector/file/write"
+	"weir/internal/connector/text"
 	"weir/internal/plan"
 	"weir/internal/state/shardhost"
 	"weir/internal/state/store"
 	"weir/internal/step"
 	"weir/internal/whole"
 	"weir/internal/worker"
-	"weir/node/tap"
 	"weir/stream"
 )
 
@@ -67,7 +67,7 @@ func (b *roleBuilder) wholeConfig(dir, framing string) (whole.Config, error) {
 	latePolicy := b.plan.LateInputPolicy(b.name)
 	cfg := whole.Config{
 		Node: string(b.Node), Every: r.Every, Zone: zone, Attempts: r.Attempts, Backoff: stream.Backoff(r.Backoff).OrDefault(), Log: b.Log,
-		Tap: tap.Config{Block: framing == plan.Blocks, RecordMax: f.Pipeline.RecordMax, Log: b.Log},
+		Tap: text.Config{Block: framing == plan.Blocks, RecordMax: f.Pipeline.RecordMax, Log: b.Log},
 		// More input may arrive after a result. The next result then either covers only the new input, or replaces the previous
 		// result in the table of a sink with `upsert` (Replaces). For the latter, the role may retain all earlier input, and
 		// include it in each result (Accumulates).

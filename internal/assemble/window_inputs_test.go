@@ -6,14 +6,14 @@ import (
 	"weir/consensus/state"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
+	"weir/internal/specfile"
 	"weir/internal/state/shardhost"
-	"weir/node/spec"
 )
 
 // A dedupe acks a stream before the window has received its lines, so the end of that stream must not release the
 // watermark.
 func TestPartitionEndsOnlyWithItsDedupe(t *testing.T) {
-	f, err := spec.Parse("weir.yaml", []byte(`
+	f, err := specfile.Parse("weir.yaml", []byte(`
 pipeline: p
 graph: log -> fresh -> count -> out
 roles:

@@ -22,9 +22,9 @@ import (
 	"github.com/getkin/kin-openapi/openapi3"
 
 	"weir/internal/servertest"
+	"weir/internal/specfile"
 	"weir/internal/tier"
 	"weir/node/api"
-	"weir/node/spec"
 )
 
 // A contractClient sends HTTP requests to a real node over TCP, and validates each response against the OpenAPI
@@ -230,7 +230,7 @@ func (c *contractClient) checkProcessorRoutes() {
 }
 
 func (c *contractClient) checkPipelineRoutes() {
-	f, err := spec.Parse("q.yaml", []byte(unservedPipeline), nil)
+	f, err := specfile.Parse("q.yaml", []byte(unservedPipeline), nil)
 	if err != nil {
 		c.t.Fatal(err)
 	}

@@ -3,15 +3,15 @@ package cli
 import (
 	"encoding/json"
 
+	"weir/internal/specfile"
 	"weir/node/api"
-	"weir/node/spec"
 )
 
 // checkScheduleRoutes is the part of TestContract that covers schedules. No node serves the pipeline, so its run lasts
 // until the job is canceled.
 func (c *contractClient) checkScheduleRoutes() {
 	c.expect("POST /v1/pipelines/p/runs", "", 409, "has no schedule")
-	f, err := spec.Parse("r.yaml", []byte(scheduledPipeline), nil)
+	f, err := specfile.Parse("r.yaml", []byte(scheduledPipeline), nil)
 	if err != nil {
 		c.t.Fatal(err)
 	}

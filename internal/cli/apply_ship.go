@@ -15,8 +15,8 @@ import (
 	"weir/internal/failure/exitcode"
 	"weir/internal/pipefile"
 	"weir/internal/ship"
+	"weir/internal/specfile"
 	"weir/node/api"
-	"weir/node/spec"
 )
 
 // maxHashesPerRequest is how many files one request checks for presence on the node. That many hashes fill a quarter
@@ -31,7 +31,7 @@ func packBundle(f *pipefile.File) (*ship.Bundle, error) {
 	// Ship sends nothing yet. It embeds the role definitions in f.Pipeline, and returns the glob patterns of the files that
 	// the roles need.
 	assemble.ShipColumnTypes(f)
-	patterns, err := (*spec.File)(f).Ship()
+	patterns, err := (*specfile.File)(f).Ship()
 	if err != nil {
 		return nil, err
 	}

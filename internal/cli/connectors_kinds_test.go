@@ -16,9 +16,9 @@ import (
 	"weir/internal/connector/kinds"
 	"weir/internal/connector/sample"
 	"weir/internal/servertest"
+	"weir/internal/specfile"
 	"weir/internal/tier"
 	"weir/node/api"
-	"weir/node/spec"
 )
 
 // This file ensures that the connector test suites cover every kind of tap and sink that package kinds registers. A
@@ -85,7 +85,7 @@ const tapToSinkPipeline = "pipeline: p\ngraph: in -> out\nroles:\n  in: %s\n  ou
 // traits returns the traits that weir derives for a tap role and a sink.
 func (r *connectorRig) traits(tapRole, sink string) (connector.TapTraits, connector.SinkTraits) {
 	r.t.Helper()
-	f, err := spec.Parse(r.path("weir.yaml"), fmt.Appendf(nil, tapToSinkPipeline, tapRole, sink), nil)
+	f, err := specfile.Parse(r.path("weir.yaml"), fmt.Appendf(nil, tapToSinkPipeline, tapRole, sink), nil)
 	r.must(err)
 	return kinds.TapTraits(f.Roles["in"].Tap), kinds.SinkTraits(f.Roles["out"].Sink)
 }

@@ -9,8 +9,9 @@ import (
 	"strings"
 	"testing"
 
+	"weir/internal/plan"
+	"weir/internal/specfile"
 	"weir/internal/tier"
-	"weir/node/spec"
 )
 
 // repoRoot is the path of the repository's root, relative to this package.
@@ -161,13 +162,13 @@ func pipelineWithKey(key, text string) string {
 
 func lintText(t *testing.T, name, text string) {
 	t.Helper()
-	f, err := spec.Parse(name, []byte(text), nil)
+	f, err := specfile.Parse(name, []byte(text), nil)
 	if err != nil {
 		t.Errorf("%v\n%s", err, text)
 		return
 	}
 	for _, p := range f.Lint() {
-		if p.Severity == spec.SeverityError {
+		if p.Severity == plan.SeverityError {
 			t.Errorf("%s\n%s", p, text)
 		}
 	}
@@ -288,7 +289,7 @@ func TestDocsMessages(t *testing.T) {
 
 // TestDocsPicture compares the cookbook's picture with the output of "weir graph".
 func TestDocsPicture(t *testing.T) {
-	f, err := spec.Load(filepath.Join(repoRoot, "examples", "stores", "weir.yaml"), nil)
+	f, err := specfile.Load(filepath.Join(repoRoot, "examples", "stores", "weir.yaml"), nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -20,6 +20,7 @@ import (
 	"weir/internal/base/shellcmd"
 	"weir/internal/base/terminal"
 	"weir/internal/connector/kinds"
+	"weir/internal/connector/store"
 	"weir/internal/failure/exitcode"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
@@ -27,8 +28,6 @@ import (
 	"weir/internal/run/pipe"
 	"weir/node"
 	"weir/node/api"
-	"weir/node/sink"
-	"weir/node/tap"
 	"weir/topology"
 )
 
@@ -171,12 +170,12 @@ func runMapReduce(cmd *cobra.Command, cfg mapReduceConfig, f *pipefile.File) err
 		case name == "output":
 			role.Sink = output
 		case name == deadLetterRole:
-			role.Sink = sink.DeadLetters(failed.add)
+			role.Sink = store.DeadLetterSink(failed.add)
 		}
 	}
 	var total int64
 	if console.Live { // stderr is a terminal, so progress is shown, which needs the size of the input.
-		total = tap.Size(f.Roles["input"].Tap)
+		total = kinds.InputSize(f.Roles["input"].Tap)
 	}
 	var shownAt time.Time
 	var missing []api.Missing // keys that had no value in most lines, which suggests a misspelled --key

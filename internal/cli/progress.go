@@ -9,10 +9,10 @@ import (
 
 	"weir/internal/base/terminal"
 	"weir/internal/cluster/runmonitor"
+	"weir/internal/connector/kinds"
 	"weir/internal/pipefile"
 	"weir/internal/run"
 	"weir/node/api"
-	"weir/node/tap"
 )
 
 // runProgress holds the data of the progress line that "weir run", "weir up" and "weir mapreduce" keep updating on a
@@ -105,7 +105,7 @@ var findPipeline = runmonitor.PipelineOf
 func totalInputBytes(f *pipefile.File) (sum int64) {
 	for _, name := range f.Pipeline.Graph.Roles() {
 		if t := f.Roles[name].Tap; t != nil {
-			size := tap.Size(t)
+			size := kinds.InputSize(t)
 			if size == 0 {
 				return 0
 			}

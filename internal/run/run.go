@@ -18,7 +18,6 @@ import (
 	"weir/internal/plan"
 	"weir/node"
 	"weir/node/api"
-	"weir/node/tap"
 	"weir/topology"
 )
 
@@ -104,7 +103,7 @@ func watchPipeline(ctx context.Context, src runmonitor.StatusSource, pipeline st
 //
 // On a cluster, each tap may also get a block size limiter (tap.Spread), which keeps blocks small enough for all workers
 // to stay busy. Whenever the number of workers changes, the caller must pass it to SetWorkers of each of sizeLimiters.
-func (cfg Config) newNode(number int) (n *node.Node, sizeLimiters []*tap.Spread, err error) {
+func (cfg Config) newNode(number int) (n *node.Node, sizeLimiters []*text.BlockSizeLimiter, err error) {
 	nodeCfg, env := cfg.Node, cfg.Env
 	env.Node, env.DataDir, env.Log = nodeCfg.ID, nodeCfg.DataDir, nodeCfg.Log
 	// "weir run --join" takes part in a cluster through a temporary node. If the command has a --data-dir, the field Caller
@@ -122,7 +121,7 @@ func (cfg Config) newNode(number int) (n *node.Node, sizeLimiters []*tap.Spread,
 		// RunMode.Spread says whether taps get block size limiters. A limiter needs the number of bytes that the tap has left to
 		// read, or 0 if that is unknown.
 		if onCluster && r.Tap != nil && cfg.Plan.RunMode().Spread {
-			size := tap.Size(r.Tap)
+			size := kinds.InputSize(r.Tap)
 			if kinds.TapTraits(r.Tap).Stdin {
 				size = text.RemainingBytes(os.Stdin)
 			}

@@ -16,13 +16,13 @@ import (
 	"weir/internal/base/wait"
 	"weir/internal/cluster/callerdir"
 	"weir/internal/cluster/runmonitor"
+	"weir/internal/connector/text"
 	"weir/internal/failure/exitcode"
 	"weir/internal/plan"
 	"weir/internal/run/ssh"
+	"weir/internal/specfile"
 	"weir/node"
 	"weir/node/api"
-	"weir/node/spec"
-	"weir/node/tap"
 	"weir/topology"
 )
 
@@ -90,7 +90,7 @@ type Cluster struct {
 	// which adapts the block size of one tap to the number of workers. If Config.Plan is set, the run builds both from it,
 	// so only code without a plan sets them.
 	Shipment *node.Shipment
-	Spreads  []*tap.Spread
+	Spreads  []*text.BlockSizeLimiter
 }
 
 // clusterRun holds the state of one run on a cluster.
@@ -119,7 +119,7 @@ func (c Cluster) run(ctx context.Context, cfg Config) (err error) {
 		packed := cfg.Plan.File().Clone()
 		packed.ShipCallerView()
 		packed.Pipeline.Name = cmp.Or(cfg.Node.Caller.Pass, packed.Pipeline.Name)
-		if r.Shipment, err = node.Pack((*spec.File)(packed)); err != nil {
+		if r.Shipment, err = node.Pack((*specfile.File)(packed)); err != nil {
 			return err
 		}
 		r.pipeline = packed.Pipeline

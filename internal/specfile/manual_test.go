@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"weir/internal/connector/kinds"
+	"weir/internal/pipefile"
 )
 
 // manualPageByKind lists the taps and sinks that are documented on a shared page. All others have a page under their
@@ -59,7 +60,7 @@ func TestKeysInManual(t *testing.T) {
 			Roles struct{ AdditionalProperties schemaNode }
 		}
 	}
-	if err := json.Unmarshal(Schema(), &file); err != nil {
+	if err := json.Unmarshal(pipefile.Schema(), &file); err != nil {
 		t.Fatal(err)
 	}
 	role := file.Properties.Roles.AdditionalProperties

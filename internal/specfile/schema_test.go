@@ -15,17 +15,18 @@ import (
 	"github.com/santhosh-tekuri/jsonschema/v6"
 	"go.yaml.in/yaml/v4"
 
+	"weir/internal/pipefile"
 	"weir/internal/tier"
 )
 
 func TestPublishedSchemaIsCurrent(t *testing.T) {
 	const path = "../../docs/weir.schema.json"
 	if flag.Lookup("update").Value.String() == "true" {
-		if err := os.WriteFile(path, Schema(), 0o644); err != nil {
+		if err := os.WriteFile(path, pipefile.Schema(), 0o644); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if text, err := os.ReadFile(path); err != nil || !bytes.Equal(text, Schema()) {
+	if text, err := os.ReadFile(path); err != nil || !bytes.Equal(text, pipefile.Schema()) {
 		t.Errorf("%s is not what weir schema prints (%v): run this test with -update", path, err)
 	}
 }
@@ -94,14 +95,14 @@ func TestSchemaMatchesDecoder(t *testing.T) {
 		}
 	}
 	var file schemaNode
-	if err := json.Unmarshal(Schema(), &file); err != nil {
+	if err := json.Unmarshal(pipefile.Schema(), &file); err != nil {
 		t.Fatal(err)
 	}
 	walk(file, "@")
 }
 
 func TestSchemaAcceptsExamples(t *testing.T) {
-	doc, err := jsonschema.UnmarshalJSON(bytes.NewReader(Schema()))
+	doc, err := jsonschema.UnmarshalJSON(bytes.NewReader(pipefile.Schema()))
 	if err != nil {
 		t.Fatal(err)
 	}

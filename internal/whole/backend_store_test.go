@@ -11,9 +11,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"weir/internal/connector/text"
 	"weir/internal/state/store"
 	"weir/internal/tier"
-	"weir/node/tap"
 	"weir/stream"
 )
 
@@ -156,7 +156,7 @@ func TestShardRunsProgramOverEmptyInput(t *testing.T) {
 }
 
 func TestShardResumesExactResultAfterTakeover(t *testing.T) {
-	cfg := Config{Exact: true, Tap: tap.Config{RecordMax: 4}, Print: func(_ context.Context, _ io.Reader, stdout io.Writer) error {
+	cfg := Config{Exact: true, Tap: text.Config{RecordMax: 4}, Print: func(_ context.Context, _ io.Reader, stdout io.Writer) error {
 		_, err := io.WriteString(stdout, "0123456789")
 		return err
 	}}

@@ -10,8 +10,9 @@ import (
 	"os"
 	"slices"
 
+	"weir/internal/connector/file/read"
 	"weir/internal/connector/file/write"
-	"weir/node/tap"
+	"weir/internal/connector/text"
 	"weir/stream"
 )
 
@@ -56,13 +57,13 @@ const (
 
 // openResult opens a result file at a position. It returns an exactReader if Config.Exact is set or the position is
 // that of a chunk, and otherwise the plain file tap's reader.
-func (r *wholeRole) openResult(ctx context.Context, path string, pos stream.Position, tapCfg tap.Config) (stream.Reader, error) {
+func (r *wholeRole) openResult(ctx context.Context, path string, pos stream.Position, tapCfg text.Config) (stream.Reader, error) {
 	e := &exactReader{chunkOffset: -1}
 	if offset, ok := bytes.CutPrefix(pos, []byte(chunkPositionPrefix)); ok && len(offset) == 8 {
 		e.chunkOffset, pos = int64(binary.BigEndian.Uint64(offset)), nil
 	}
 	tapCfg.Raw = true // Do not decompress the result.
-	file, err := tap.File(path, tapCfg)
+	file, err := read.NewFileTap(path, tapCfg)
 	if err == nil {
 		e.fileTapReader, err = file.Open(ctx, path, pos)
 	}
@@ -70,7 +71,7 @@ func (r *wholeRole) openResult(ctx context.Context, path string, pos stream.Posi
 		return e.fileTapReader, err
 	}
 	// The file tap rejects a file in UTF-16 as a whole. Read all of it in chunks.
-	if _, isUTF16 := errors.AsType[*tap.EncodingError](err); isUTF16 {
+	if _, isUTF16 := errors.AsType[*text.EncodingError](err); isUTF16 {
 		e.fileTapReader, e.chunkOffset = nil, max(e.chunkOffset, 0)
 	} else if err != nil {
 		return nil, err
@@ -105,7 +106,7 @@ func (e *exactReader) openAndInspect(path string, sharesSinks bool) (err error) 
 func (e *exactReader) Next(ctx context.Context) (stream.Out, stream.Position, error) {
 	if e.chunkOffset < 0 {
 		out, pos, err := e.nextFromFileTap(ctx)
-		lineTooLong, ok := errors.AsType[*tap.DataError](err)
+		lineTooLong, ok := errors.AsType[*text.DataError](err)
 		if !ok {
 			return out, pos, err
 		}

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"weir/node/sink"
-	"weir/node/tap"
+	"weir/internal/connector/file/write"
+	"weir/internal/connector/text"
 	"weir/stream"
 )
 
@@ -26,7 +26,7 @@ func TestExactResultSurvivesReopening(t *testing.T) {
 	} {
 		for _, block := range []bool{false, true} {
 			h := startTestRole(t, Config{
-				Node: "n", Exact: !tt.lines, Beside: tt.beside, Tap: tap.Config{Block: block, RecordMax: 16},
+				Node: "n", Exact: !tt.lines, Beside: tt.beside, Tap: text.Config{Block: block, RecordMax: 16},
 				Print: func(_ context.Context, _ io.Reader, w io.Writer) error {
 					_, err := io.WriteString(w, tt.result)
 					return err
@@ -41,7 +41,7 @@ func TestExactResultSurvivesReopening(t *testing.T) {
 				}
 				out, nextPos, err := r.Next(t.Context())
 				if err == nil {
-					pos, err = slices.Clone(nextPos), sink.Writer(&got, "got").Write(t.Context(), []stream.Record{{Out: out}}, stream.Seen{})
+					pos, err = slices.Clone(nextPos), write.Writer(&got, "got").Write(t.Context(), []stream.Record{{Out: out}}, stream.Seen{})
 				}
 				if r.Close(); errors.Is(err, io.EOF) {
 					break

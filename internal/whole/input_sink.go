@@ -15,7 +15,6 @@ import (
 	"weir/internal/base/atomicfile"
 	"weir/internal/base/tempdir"
 	"weir/internal/connector/file/write"
-	"weir/node/sink"
 	"weir/stream"
 )
 
@@ -48,7 +47,7 @@ func (in *inputSink) Begin(ctx context.Context, fresh bool) error {
 		return err
 	}
 	// Without cfg.Dir the files are temporary and do not survive the node, so set Hasty, which skips every fsync.
-	file, err := sink.OpenFile(sink.FileConfig{Path: r.inputPath(r.activeInput), Hasty: r.cfg.Dir == "", Disk: r.cfg.Disk, Log: r.cfg.Log})
+	file, err := write.OpenFile(write.FileConfig{Path: r.inputPath(r.activeInput), Hasty: r.cfg.Dir == "", Disk: r.cfg.Disk, Log: r.cfg.Log})
 	if err != nil {
 		return err
 	}

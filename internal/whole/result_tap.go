@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"weir/internal/base/wait"
-	"weir/node/tap"
+	"weir/internal/connector/text"
 	"weir/stream"
 )
 
@@ -182,7 +182,7 @@ type resultReader struct {
 }
 
 // openCurrent verifies the checksum of the current result, and opens the result at a position.
-func (r *resultReader) openCurrent(ctx context.Context, pos stream.Position, tapCfg tap.Config) (err error) {
+func (r *resultReader) openCurrent(ctx context.Context, pos stream.Position, tapCfg text.Config) (err error) {
 	path, hasChecksum := r.role.resultPath(r.resultNum), false
 	if r.sumAndFraming, hasChecksum, err = loadChecksum(path); err != nil {
 		return err

@@ -12,7 +12,6 @@ import (
 	"weir/internal/base/pipes"
 	"weir/internal/base/wait"
 	"weir/internal/connector/file/write"
-	"weir/node/sink"
 	"weir/stream"
 )
 
@@ -40,7 +39,7 @@ func (r *wholeRole) createResult(path string) (resultFile, error) {
 	f, err := r.cfg.Disk.Open(path)
 	return struct {
 		io.Writer
-		sink.File
+		write.File
 	}{io.NewOffsetWriter(f, 0), f}, err
 }
 

@@ -39,11 +39,11 @@ import (
 
 	"weir/internal/base/timeparse"
 	"weir/internal/base/wait"
+	"weir/internal/connector/file/write"
+	"weir/internal/connector/text"
 	"weir/internal/failure/reasoncode"
 	"weir/internal/record/replayorder"
 	"weir/internal/state/store"
-	"weir/node/sink"
-	"weir/node/tap"
 	"weir/stream"
 )
 
@@ -66,7 +66,7 @@ type Config struct {
 	// Backoff sets the delay between attempts.
 	Backoff stream.Backoff
 	// Tap configures how a result is split into records.
-	Tap tap.Config
+	Tap text.Config
 	// Log may be nil, which discards the log.
 	Log *slog.Logger
 
@@ -99,7 +99,7 @@ type Config struct {
 	RejectsReplays bool
 
 	// Disk lets a simulator intercept the writes to inputs and results. These must still be real files on this machine.
-	Disk sink.Disk
+	Disk write.Disk
 }
 
 // Run runs the program once. An error that is a stream.Retry does not count as a failure of the program.

@@ -22,8 +22,8 @@ import (
 	"weir/internal/failure/exitcode"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
+	"weir/internal/specfile"
 	"weir/node"
-	"weir/node/spec"
 	"weir/sim"
 	"weir/sim/internal/simmodel/shrink"
 )
@@ -274,7 +274,7 @@ func clusterShape(cfg config) (sim.Shape, error) {
 	}
 	shape := sim.Shape{}
 	if cfg.File != "" {
-		f, err := spec.Load(cfg.File, cfg.Set)
+		f, err := specfile.Load(cfg.File, cfg.Set)
 		if err != nil {
 			return shape, exitcode.Wrap(exitcode.Config, err)
 		}
@@ -294,7 +294,7 @@ func clusterShape(cfg config) (sim.Shape, error) {
 // shapeForScenario returns the shape that simulates the pipeline file f. The file's real steps run if there is sample
 // input for them. The exception is a scenario with a "schedule" statement, which starts the pipeline repeatedly, as
 // cron would. It needs stubs for all roles.
-func shapeForScenario(cfg config, f *spec.File) (sim.Shape, error) {
+func shapeForScenario(cfg config, f *specfile.File) (sim.Shape, error) {
 	_, text, _ := loadScenarioText(cfg, cfg.Seeds.first, sim.Shape{}) // loadScenario reports any error later.
 	if !sim.Schedules(text) {                                         // The scenario has no "schedule" statement.
 		shape, err := shapeFromFile(cfg, f)

@@ -14,8 +14,8 @@ import (
 	"weir/internal/failure/exitcode"
 	"weir/internal/pipefile"
 	"weir/internal/run/testcases"
+	"weir/internal/specfile"
 	"weir/node/api"
-	"weir/node/spec"
 	"weir/sim"
 	"weir/sim/internal/simmodel"
 )
@@ -32,7 +32,7 @@ func addInputFlags(cmd *cobra.Command, cfg *config) {
 // If there is sample input, from --input or from the file's tests, the real steps run on it, and their output is compared
 // with that of a run without faults. Without sample input, the roles are normally stand-ins that pass on generated
 // records. A caller that needs the behavior of the file's own taps and sinks even then sets cfg.AnyInput.
-func shapeFromFile(cfg config, f *spec.File) (sim.Shape, error) {
+func shapeFromFile(cfg config, f *specfile.File) (sim.Shape, error) {
 	opt := simmodel.Options{Programs: cfg.Programs, Funcs: cfg.Funcs}
 	tests, err := testcases.Load(cfg.File, (*pipefile.File)(f))
 	if err != nil {
@@ -86,7 +86,7 @@ func statefulShape(cfg config, seed uint64) (sim.Shape, error) {
 }
 
 // parseInputFlags turns the values of --input into samples, keyed by tap. A value without TAP= applies to all taps.
-func parseInputFlags(f *spec.File, inputs []string) (map[string][]simmodel.Sample, error) {
+func parseInputFlags(f *specfile.File, inputs []string) (map[string][]simmodel.Sample, error) {
 	allTaps := slices.DeleteFunc(f.Pipeline.Graph.Roles(), func(name string) bool { return f.Roles[name].Tap == nil })
 	samples := make(map[string][]simmodel.Sample)
 	for _, input := range inputs {

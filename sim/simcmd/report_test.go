@@ -10,7 +10,7 @@ import (
 
 	"weir/internal/base/terminal"
 	"weir/internal/plan"
-	"weir/node/spec"
+	"weir/internal/specfile"
 	"weir/sim"
 	"weir/sim/internal/check"
 	"weir/sim/internal/simmodel"
@@ -44,7 +44,7 @@ roles:
   table: {sink: {postgres: {url: 'postgres://127.0.0.1/weir', table: results}}}
   log: {sink: {file: out.txt}}
 `
-	f, err := spec.Parse("weir.yaml", []byte(text), nil)
+	f, err := specfile.Parse("weir.yaml", []byte(text), nil)
 	if err != nil {
 		t.Fatal(err)
 	}

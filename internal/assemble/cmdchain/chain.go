@@ -20,7 +20,6 @@ import (
 	"weir/internal/base/wait"
 	"weir/internal/connector/text"
 	"weir/internal/worker"
-	"weir/node/tap"
 	"weir/stream"
 )
 
@@ -155,7 +154,7 @@ func CopyStep() Step {
 	return Step{Pure: true, Run: func(ctx context.Context, in, out *os.File) error {
 		// io.Copy would not stop reading when ctx is done, so this borrows the reader with which taps split input into blocks,
 		// text.BlockSplitter. Its method Rest copies all remaining input without splitting it.
-		return text.NewBlockSplitter(in, tap.Config{}).Rest(ctx, out)
+		return text.NewBlockSplitter(in, text.Config{}).Rest(ctx, out)
 	}}
 }
 

@@ -6,16 +6,14 @@ import (
 	"os"
 
 	"weir/internal/assemble/cmdchain"
-
 	"weir/internal/connector/file/write"
 	"weir/internal/connector/text"
-	"weir/node/tap"
 	"weir/stream"
 )
 
 // NewChunkTap returns a tap that reads f once, as raw bytes, in records of at most maxRecordBytes.
 func NewChunkTap(f *os.File, maxRecordBytes int) *ChunkTap {
-	return &ChunkTap{input: text.NewBlockSplitter(f, tap.Config{}), buf: make([]byte, min(maxRecordBytes, cmdchain.ChunkBytes))}
+	return &ChunkTap{input: text.NewBlockSplitter(f, text.Config{}), buf: make([]byte, min(maxRecordBytes, cmdchain.ChunkBytes))}
 }
 
 // ChunkTap is a tap (source) that passes a file through as raw bytes. Each record holds the bytes of one read, so it may

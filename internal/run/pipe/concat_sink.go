@@ -6,7 +6,6 @@ import (
 
 	"weir/internal/base/spillbuffer"
 	"weir/internal/connector/file/write"
-	"weir/node/sink"
 	"weir/stream"
 )
 
@@ -24,7 +23,7 @@ type ConcatSink struct {
 
 // NewConcatSink returns a ConcatSink that writes to os.Stdout.
 func NewConcatSink() *ConcatSink {
-	return &ConcatSink{Sink: sink.Writer(os.Stdout, "stdout"), sinks: make(map[[2]uint64]stream.Sink)}
+	return &ConcatSink{Sink: write.Writer(os.Stdout, "stdout"), sinks: make(map[[2]uint64]stream.Sink)}
 }
 
 // Write implements stream.Sink. It passes each group of consecutive records from one reducer to that reducer's sink.
@@ -60,7 +59,7 @@ func (s *ConcatSink) sinkFor(reducer [2]uint64) (stream.Sink, error) {
 			return nil, write.ClassifyDiskError(os.TempDir(), err) // The error is retryable if the disk is full, and otherwise fatal.
 		}
 		s.files = append(s.files, f)
-		s.sinks[reducer] = sink.Writer(f, os.TempDir())
+		s.sinks[reducer] = write.Writer(f, os.TempDir())
 	}
 	return s.sinks[reducer], nil
 }

@@ -16,7 +16,6 @@ import (
 	"weir/internal/assemble/cmdchain"
 	"weir/internal/base/wait"
 	"weir/internal/connector/text"
-	"weir/node/tap"
 	"weir/stream"
 )
 
@@ -69,7 +68,7 @@ func NewParallelStep(cfg Config) cmdchain.Step {
 	return cmdchain.Step{Pure: cfg.Pure, Run: func(ctx context.Context, in, out *os.File) error {
 		// Choose the block size so that one block per process and one more fit into a quarter of the memory, with 1/32 to spare.
 		maxBlockBytes := min(max(cfg.Memory/4/int64(cfg.Procs+1)*31/32, 1), text.MaxPlannedBlockBytes)
-		splitCfg := tap.Config{RecordMax: cfg.RecordMax, Workers: cfg.Procs, BlockMax: int(maxBlockBytes)}
+		splitCfg := text.Config{RecordMax: cfg.RecordMax, Workers: cfg.Procs, BlockMax: int(maxBlockBytes)}
 		if cfg.deployment != nil {
 			// On a cluster, Procs is not the number of workers, so the block size cannot be derived from it. A block size limiter
 			// (tap.Spread) instead makes blocks small enough that every worker gets some. text.RemainingBytes tells it how many bytes of input
@@ -122,14 +121,14 @@ type parallelRun struct {
 	nonReplayableTap // tracks whether reading has started, because the input cannot be read a second time
 	cfg              Config
 	splitter         *text.BlockSplitter
-	blockSizeCap     *tap.Spread   // keeps blocks small enough that all workers of a cluster get some; nil without a cluster
-	spill            *spillLimiter // tracks the out-of-order output that is buffered in files
-	pendingInput     []byte        // lines that were read but not returned by Next yet; initially the first block
-	linesRead        int64         // lines that Next has returned
-	nextSeq          uint64        // sequence number of the next block
-	blockCompleted   chan struct{} // signaled by completeBlock
-	stop             func(error)   // stops the run; the first call determines what runBlocks returns
-	headBytesWritten int64         // output of the head block that the sink has written so far
+	blockSizeCap     *text.BlockSizeLimiter // keeps blocks small enough that all workers of a cluster get some; nil without a cluster
+	spill            *spillLimiter          // tracks the out-of-order output that is buffered in files
+	pendingInput     []byte                 // lines that were read but not returned by Next yet; initially the first block
+	linesRead        int64                  // lines that Next has returned
+	nextSeq          uint64                 // sequence number of the next block
+	blockCompleted   chan struct{}          // signaled by completeBlock
+	stop             func(error)            // stops the run; the first call determines what runBlocks returns
+	headBytesWritten int64                  // output of the head block that the sink has written so far
 
 	pendingLines int          // number of lines in pendingInput if takeSubBlock left them there, and otherwise 0
 	failedLines  atomic.Int64 // counted only with Config.LineArgument

@@ -9,10 +9,11 @@ import (
 
 	"weir/internal/assemble/cmdchain"
 	"weir/internal/connector/kinds"
+	"weir/internal/connector/text"
+	"weir/internal/pipefile"
 	"weir/internal/run"
+	"weir/internal/specfile"
 	"weir/node"
-	"weir/node/spec"
-	"weir/node/tap"
 	"weir/stream"
 	"weir/topology"
 )
@@ -41,7 +42,7 @@ func prepareDeployment(cluster run.Cluster, pipeSpec cmdchain.PipeSpec, patterns
 		return nil, err
 	}
 	// Describe the step as a pipeline file, only so that the code for such files can find what has to be shipped.
-	f := &spec.File{Pipeline: topology.Pipeline{Name: run.UniquePipelineName(pipelineName), Graph: graph}, Files: patterns, Roles: map[string]spec.Role{
+	f := &specfile.File{Pipeline: topology.Pipeline{Name: run.UniquePipelineName(pipelineName), Graph: graph}, Files: patterns, Roles: map[string]pipefile.Role{
 		"input": {Tap: &kinds.Tap{Stdin: true}}, commandRoleName: {Sh: strings.Join(texts, "\n")}, "write": {Sink: &kinds.Sink{Stdout: true}},
 	}}
 	if f.Dir, err = os.Getwd(); err != nil {
@@ -61,7 +62,7 @@ func prepareDeployment(cluster run.Cluster, pipeSpec cmdchain.PipeSpec, patterns
 func (r *parallelRun) runOnCluster(ctx context.Context, w *orderedWriter) error {
 	cluster, prepared := r.cfg.deployment.cluster, r.cfg.deployment.pipeline
 	// A Spread is a limit on the block size. The run keeps adjusting it, so that all workers of the cluster get blocks.
-	cluster.Spreads = []*tap.Spread{r.blockSizeCap}
+	cluster.Spreads = []*text.BlockSizeLimiter{r.blockSizeCap}
 	cluster.PollsHosts = true
 	p := topology.Pipeline{Name: prepared.Name, Bundle: prepared.Bundle, Graph: prepared.Graph, RecordMax: max(r.cfg.RecordMax, stream.RecordBytesMax)}
 	p.Roles = []topology.Role{

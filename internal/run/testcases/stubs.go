@@ -25,11 +25,11 @@ import (
 	"weir/internal/connector/file/write"
 	"weir/internal/connector/kinds"
 	"weir/internal/connector/store"
+	"weir/internal/jobs"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
 	"weir/internal/record/fileref"
 	"weir/node"
-	"weir/node/job"
 	"weir/stream"
 	"weir/topology"
 )
@@ -144,7 +144,7 @@ func (r *jobIDReader) Next(ctx context.Context) (stream.Out, stream.Position, er
 	out, pos, err := r.Reader.Next(ctx)
 	if err == nil {
 		r.numJobs++
-		out.Header = map[string]string{job.HeaderJob: fmt.Sprintf("test-%d", r.numJobs)}
+		out.Header = map[string]string{jobs.HeaderJob: fmt.Sprintf("test-%d", r.numJobs)}
 	}
 	return out, pos, err
 }

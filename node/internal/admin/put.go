@@ -16,7 +16,6 @@ import (
 	"weir/node/api"
 	"weir/node/internal/names"
 	"weir/node/internal/runner"
-	"weir/node/tap"
 	"weir/stream"
 )
 
@@ -35,10 +34,10 @@ func (a *Admin) Put(ctx context.Context, req *api.PutTo, send func(...api.Put) e
 	}
 	// If the tap labels records with their origin, use the client's host and file path.
 	if cfg.Origin != nil {
-		cfg.Origin = &tap.Origin{Host: req.Host, Path: req.Path}
+		cfg.Origin = &text.Origin{Host: req.Host, Path: req.Path}
 	}
 	// Reuse the tap that reads stdin to split the request body into records. That tap has a single partition.
-	t, err := tap.Stdin(req, cfg)
+	t, err := text.Stdin(req, cfg)
 	if err != nil {
 		return err
 	}
@@ -91,10 +90,10 @@ func (a *Admin) Put(ctx context.Context, req *api.PutTo, send func(...api.Put) e
 
 // findPutTap finds the put tap that "pipeline" or "pipeline/role" refers to. It returns an injection, a request
 // to this node's runner to emit records on behalf of that tap, and the settings for splitting the input into records.
-func (a *Admin) findPutTap(name string) (*runner.Injection, tap.Config, error) {
+func (a *Admin) findPutTap(name string) (*runner.Injection, text.Config, error) {
 	s := a.cfg.Consensus.State()
 	if err := names.Check(s, name); err != nil {
-		return nil, tap.Config{}, err
+		return nil, text.Config{}, err
 	}
 	pipeline, role, _ := strings.Cut(name, "/")
 	p, _ := s.Pipeline(pipeline)
@@ -106,15 +105,15 @@ func (a *Admin) findPutTap(name string) (*runner.Injection, tap.Config, error) {
 	}
 	switch {
 	case len(taps) == 0 && role != "":
-		return nil, tap.Config{}, api.Misplaced.Errorf("role %s does not accept input from weir put: only one with tap: put does", name)
+		return nil, text.Config{}, api.Misplaced.Errorf("role %s does not accept input from weir put: only one with tap: put does", name)
 	case len(taps) == 0:
-		return nil, tap.Config{}, api.Misplaced.Errorf("pipeline %s does not accept input from weir put: none of its roles has tap: put", name)
+		return nil, text.Config{}, api.Misplaced.Errorf("pipeline %s does not accept input from weir put: none of its roles has tap: put", name)
 	case len(taps) > 1:
-		return nil, tap.Config{}, api.Misplaced.Errorf(
+		return nil, text.Config{}, api.Misplaced.Errorf(
 			"pipeline %s has several put taps: choose %s/%s", name, name, strings.Join(taps, " or "+name+"/"))
 	}
 	r, _ := p.Role(taps[0])
-	cfg := tap.Config{Block: r.Records == "block", CSV: r.CSV, RecordMax: p.RecordMax, Log: a.cfg.Log}
+	cfg := text.Config{Block: r.Records == "block", CSV: r.CSV, RecordMax: p.RecordMax, Log: a.cfg.Log}
 	if text := r.Settings["csv"]; text != "" {
 		if err := json.Unmarshal([]byte(text), &cfg.Dialect); err != nil {
 			// Exit code 78 is EX_CONFIG.
@@ -124,7 +123,7 @@ func (a *Admin) findPutTap(name string) (*runner.Injection, tap.Config, error) {
 	fingerprint, _ := rerun.ParseFingerprint(p.PlanFingerprint) // Without one, no field is required.
 	cfg = text.WithUpsertedFields(cfg, fingerprint.Roles[r.Name].Upserted)
 	if r.Origin {
-		cfg.Origin = new(tap.Origin)
+		cfg.Origin = new(text.Origin)
 	}
 	return &runner.Injection{Pipeline: pipeline, Tap: r.Name}, cfg, nil
 }

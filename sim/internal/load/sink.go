@@ -10,9 +10,9 @@ import (
 
 	"weir/internal/base/draw"
 	"weir/internal/base/wait"
+	"weir/internal/connector/file/write"
 	"weir/internal/failure/health"
 	"weir/internal/fault"
-	"weir/node/sink"
 	"weir/sim/internal/check"
 	"weir/stream"
 	"weir/topology"
@@ -54,7 +54,7 @@ func StoreOf(role string, id topology.NodeID) string { return "/" + role + "." +
 
 // openFileSink opens weir's file sink for path on a simulated disk.
 func openFileSink(path string, m *fault.Mount) (fileSink, error) {
-	s, err := sink.OpenFile(sink.FileConfig{Path: path, Disk: m})
+	s, err := write.OpenFile(write.FileConfig{Path: path, Disk: m})
 	if err != nil {
 		return nil, fmt.Errorf("open the sink's file: %w", err)
 	}

@@ -26,8 +26,8 @@ import (
 	"weir/internal/pipefile"
 	"weir/internal/plan"
 	"weir/internal/run/testcases"
+	"weir/internal/specfile"
 	"weir/node"
-	"weir/node/spec"
 	"weir/stream"
 	"weir/topology"
 )
@@ -69,7 +69,7 @@ type Options struct {
 
 // SamplesFromTests extracts simulation input from a pipeline's test cases: the input for each tap, and the reply of the
 // first mock of each role.
-func SamplesFromTests(f *spec.File, tests []testcases.Case) (samples map[string][]Sample, replies map[string]string) {
+func SamplesFromTests(f *specfile.File, tests []testcases.Case) (samples map[string][]Sample, replies map[string]string) {
 	samples = make(map[string][]Sample)
 	replies = make(map[string]string)
 	for _, c := range tests {
@@ -97,7 +97,7 @@ func SamplesFromTests(f *spec.File, tests []testcases.Case) (samples map[string]
 }
 
 // DescribeSkippedInputs returns report lines that name the test inputs which SamplesFromTests ignores.
-func DescribeSkippedInputs(f *spec.File, tests []testcases.Case) (text []string) {
+func DescribeSkippedInputs(f *specfile.File, tests []testcases.Case) (text []string) {
 	for _, c := range tests {
 		for _, in := range c.Inputs {
 			if f.Roles[in.Role].Tap == nil {
@@ -112,7 +112,7 @@ func DescribeSkippedInputs(f *spec.File, tests []testcases.Case) (text []string)
 // A Pipeline is a pipeline file that is prepared for simulation, together with its sample input. Several runs may use
 // it concurrently.
 type Pipeline struct {
-	File *spec.File
+	File *specfile.File
 
 	plan    *plan.Plan // the plan for nodes with data directories
 	opt     Options
@@ -123,7 +123,7 @@ type Pipeline struct {
 }
 
 // New loads the samples, and checks that every role can be built.
-func New(ctx context.Context, f *spec.File, opt Options) (*Pipeline, error) {
+func New(ctx context.Context, f *specfile.File, opt Options) (*Pipeline, error) {
 	p := &Pipeline{File: f, plan: PlanOf(f), opt: opt, samples: make(map[string][]stream.Out), references: make(map[string]*Run)}
 	for _, name := range p.declaredRoles() {
 		if _, err := p.buildRole(name, assemble.Env{}); err != nil {
@@ -162,7 +162,7 @@ func (p *Pipeline) declaredRoles() []string {
 
 // PlanOf returns the plan of a pipeline file for simulated nodes with data directories. It sets RunMode.Trial, which
 // tells the planner that the taps deliver only sample input, from which no later run continues.
-func PlanOf(f *spec.File) *plan.Plan {
+func PlanOf(f *specfile.File) *plan.Plan {
 	return plan.New((*pipefile.File)(f), plan.RunMode{Machine: assemble.ThisMachine(), DataDir: true, Trial: true})
 }
 
@@ -176,7 +176,7 @@ func (p *Pipeline) nodePlan(dataDir string) *plan.Plan {
 
 // withTapAndDiscardSinks returns a copy of p in which the named tap is replaced, and all sinks discard their input. The
 // real sinks must not be used, because a sample may be a file that one of them would write.
-func withTapAndDiscardSinks(p *plan.Plan, name string, tap spec.Role) *plan.Plan {
+func withTapAndDiscardSinks(p *plan.Plan, name string, tap pipefile.Role) *plan.Plan {
 	for _, other := range p.Roles() {
 		if p.Kind(other) == plan.KindSink {
 			p = p.WithDiscardSink(other)
@@ -190,7 +190,7 @@ func withTapAndDiscardSinks(p *plan.Plan, name string, tap spec.Role) *plan.Plan
 func (p *Pipeline) loadSample(ctx context.Context, name string, s Sample) error {
 	declared := p.File.Roles[name]
 	// Origin adds headers that say where each record came from.
-	r := spec.Role{Records: "line", Origin: declared.Origin && s.File != ""}
+	r := pipefile.Role{Records: "line", Origin: declared.Origin && s.File != ""}
 	r.Tap = testcases.SampleTap(declared.Tap, s.File)
 	r.Tap.Stdin = s.File == ""
 	if declared.Records == "file" {
@@ -263,7 +263,7 @@ func (p *Pipeline) Rate() int {
 
 // DescribeSynthetic is like Pipeline.Describe, for a file that is simulated without input, so that only its graph is
 // real.
-func DescribeSynthetic(f *spec.File) []string {
+func DescribeSynthetic(f *specfile.File) []string {
 	text := []string{"modelled: all roles, on numbered records; with a test's input for a tap or --input FILE, the real steps run"}
 	for _, name := range f.Pipeline.Graph.Roles() {
 		// A finding is a caveat for the report. This one says that the real tap can lose input.

@@ -6,7 +6,7 @@ import (
 
 	"weir/internal/pipefile"
 	"weir/internal/plan"
-	"weir/node/spec"
+	"weir/internal/specfile"
 )
 
 // TestRemediesLeadToValidFiles applies each remedy that changes the nodes of a role, and checks that lint accepts the
@@ -38,12 +38,12 @@ func TestRemediesLeadToValidFiles(t *testing.T) {
 		{stdin, "sh: sort, mode: whole", stdout, "work", (*Pipeline).replicationRemedy, "give it copies: 2", "sh: sort, mode: whole, copies: 2"},
 	} {
 		roles := map[string]string{"in": tc.in, "work": tc.work, "out": tc.out}
-		parseAndLint := func() *spec.File {
+		parseAndLint := func() *specfile.File {
 			text := "pipeline: p\ngraph: in -> work -> out\nroles:\n"
 			for name, role := range roles {
 				text += "  " + name + ": {" + role + "}\n"
 			}
-			f, err := spec.Parse("/p/weir.yaml", []byte(text), nil)
+			f, err := specfile.Parse("/p/weir.yaml", []byte(text), nil)
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -5,7 +5,7 @@ import (
 
 	"weir/internal/connector"
 	"weir/internal/connector/kinds"
-	"weir/node/spec"
+	"weir/internal/pipefile"
 )
 
 // Risk reports whether data can be lost or duplicated when one node of a role dies, based only on the kind of its tap
@@ -46,7 +46,7 @@ func (p *Pipeline) Risk(name string, nodes int, durable bool) (Finding, bool) {
 // data directory, which is the case if it follows growing files. Sinks deduplicate entire blocks, so they could then not
 // recognize the repeated lines. The simulation cannot show this, because its stand-in for the tap always produces the
 // same blocks.
-func maySplitBlocksDifferently(r spec.Role) bool {
+func maySplitBlocksDifferently(r pipefile.Role) bool {
 	return kinds.TapTraits(r.Tap).Follows && r.Records == "block"
 }
 

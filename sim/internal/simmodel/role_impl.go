@@ -8,11 +8,11 @@ import (
 
 	"weir/internal/assemble"
 	"weir/internal/connector/kinds"
+	"weir/internal/pipefile"
 	"weir/internal/plan"
 	"weir/internal/run/testcases"
 	"weir/internal/worker"
 	"weir/node"
-	"weir/node/spec"
 	"weir/stream"
 	"weir/topology"
 )
@@ -84,7 +84,7 @@ func (p *Pipeline) buildRole(name string, env assemble.Env) (node.Role, error) {
 	case implMock:
 		return testcases.BuildMockRole(nodePlan, name, testcases.Mock{Reply: p.opt.Replies[name]}, env)
 	case implModelTap:
-		return assemble.BuildRole(withTapAndDiscardSinks(nodePlan, name, spec.Role{Tap: &kinds.Tap{Stdin: true}}), name, env)
+		return assemble.BuildRole(withTapAndDiscardSinks(nodePlan, name, pipefile.Role{Tap: &kinds.Tap{Stdin: true}}), name, env)
 	case implModelSink:
 		return assemble.BuildRole(nodePlan.WithDiscardSink(name), name, env)
 	}

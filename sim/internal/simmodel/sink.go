@@ -13,7 +13,7 @@ import (
 	"weir/internal/connector"
 	"weir/internal/connector/kinds"
 	"weir/internal/failure/health"
-	"weir/node/spec"
+	"weir/internal/pipefile"
 	"weir/sim/internal/check"
 	"weir/stream"
 )
@@ -31,7 +31,7 @@ const (
 )
 
 // describeSink describes the model of a sink, for a report.
-func describeSink(r spec.Role) string {
+func describeSink(r pipefile.Role) string {
 	switch t := kinds.SinkTraits(r.Sink); {
 	case t.Upserts:
 		return "a sink that upserts"
@@ -263,6 +263,6 @@ func (s *modelSink) storeBatch(records []stream.Record, seen stream.Seen) (time.
 func (s *modelSink) Close() error { return nil }
 
 // DropsAllResends reports whether a role is a sink that stores a resent record once, whichever of its nodes gets it.
-func DropsAllResends(r spec.Role) bool {
+func DropsAllResends(r pipefile.Role) bool {
 	return r.Sink != nil && kinds.SinkTraits(r.Sink).Repeats == connector.DuplicatesNever
 }
