@@ -87,11 +87,11 @@ func (f *testNetwork) startCluster(n, voters int) []*testMember {
 
 func (f *testNetwork) addVoter(leader, m *testMember) {
 	f.t.Helper()
-	awaitState(f.t, m, 5*time.Second, "watching", func(s *state.State) bool { return s.Votes(leader.node.ID) })
+	awaitState(f.t, m, 5*time.Second, "watching", func(s *state.State) bool { return s.IsVoter(leader.node.ID) })
 	if _, err := leader.AddVoters(leader.ctx, []topology.NodeID{m.node.ID}, leader.State().ConfigIndex); err != nil {
 		f.t.Fatal(err)
 	}
-	awaitState(f.t, leader, 5*time.Second, "with another voter", func(s *state.State) bool { return s.Votes(m.node.ID) })
+	awaitState(f.t, leader, 5*time.Second, "with another voter", func(s *state.State) bool { return s.IsVoter(m.node.ID) })
 }
 
 func TestSingleNodeCluster(t *testing.T) {
@@ -299,7 +299,7 @@ func TestVoterIsRemovedAndAddedAgain(t *testing.T) {
 		if err := lead.RemoveVoter(lead.ctx, m.node.ID, lead.State().ConfigIndex); err != nil {
 			t.Fatal(err)
 		}
-		awaitState(t, m, 5*time.Second, "without a vote", func(s *state.State) bool { return !s.Votes(m.node.ID) && m.currentVoter() == nil })
+		awaitState(t, m, 5*time.Second, "without a vote", func(s *state.State) bool { return !s.IsVoter(m.node.ID) && m.currentVoter() == nil })
 		if err := lead.Propose(lead.ctx, state.Create(topology.Pipeline{Name: "p"})); err != nil {
 			t.Fatal(err)
 		}
@@ -335,7 +335,7 @@ func TestVoterRemovedWhilePartitioned(t *testing.T) {
 			t.Error("an isolated voter knows what it cannot know")
 		}
 		net.isolate(m, false)
-		awaitState(t, m, 5*time.Second, "without a vote", func(s *state.State) bool { return m.currentVoter() == nil && !s.Votes(m.node.ID) && m.Quorum() })
+		awaitState(t, m, 5*time.Second, "without a vote", func(s *state.State) bool { return m.currentVoter() == nil && !s.IsVoter(m.node.ID) && m.Quorum() })
 		if got := lead.currentVoter().Term(); got != term {
 			t.Errorf("its return raised the term from %d to %d", term, got)
 		}

@@ -111,7 +111,7 @@ func (c *Consensus) ProposeUntil(ctx context.Context, cmd state.Command, done fu
 		}
 		if err := c.Propose(ctx, cmd); err != nil {
 			c.log.Debug("proposal failed, retrying", "err", err)
-			if _, rejected := errors.AsType[state.Refusal](err); rejected {
+			if _, rejected := errors.AsType[state.Rejection](err); rejected {
 				changed = nil // A rejected command is a log entry too, and would trigger an immediate retry.
 			}
 		}
@@ -150,7 +150,7 @@ func (c *Consensus) proposeOnce(ctx context.Context, encoded []byte, timeouts ma
 		case err != nil:
 			lastErr = fmt.Errorf("%w (%s: %v)", ErrNoLeader, server.Node(), err)
 		case resp.Refused != "":
-			return state.Refusal(resp.Refused)
+			return state.Rejection(resp.Refused)
 		case !resp.NotLeader:
 			return nil
 		}
@@ -220,8 +220,8 @@ func (c *Consensus) proposeLocally(encoded []byte) error {
 	}
 	// A log that was stored by release 0.1.0 or 0.2.0 is migrated before its first new command. Only the replay of stored
 	// entries thus happens at feature version 0.
-	if c.State().FeatureVersion < state.RulesNow {
-		raise, _ := json.Marshal(state.Raise(state.RulesNow)) // cannot fail: the command has only numbers and strings
+	if c.State().FeatureVersion < state.BaselineFeatureVersion {
+		raise, _ := json.Marshal(state.RaiseFeatureVersion(state.BaselineFeatureVersion)) // cannot fail: the command has only numbers and strings
 		if err := v.Apply(raise); err != nil {
 			return err
 		}
@@ -250,7 +250,7 @@ func (c *Consensus) HandlePropose(ctx context.Context, from topology.NodeID, con
 	}
 	var resp proposeResponse
 	err := c.proposeForPeer(req.Command)
-	if rejection, isRejected := errors.AsType[state.Refusal](err); isRejected {
+	if rejection, isRejected := errors.AsType[state.Rejection](err); isRejected {
 		resp.Refused = string(rejection)
 	} else if err != nil { // This node does not lead, or has failed, as when its disk does.
 		c.log.Debug("cannot commit a proposal", "peer", from, "err", err)
@@ -267,13 +267,13 @@ func (c *Consensus) HandlePropose(ctx context.Context, from topology.NodeID, con
 func (c *Consensus) proposeForPeer(encoded []byte) error {
 	var cmd state.Command
 	if err := json.Unmarshal(encoded, &cmd); err != nil {
-		return state.Refusal(fmt.Sprintf("decode proposal: %v", err))
+		return state.Rejection(fmt.Sprintf("decode proposal: %v", err))
 	}
 	if len(encoded) > state.EntryBytesMax {
-		return state.Refusal(fmt.Sprintf("the proposal holds %d bytes; the limit is %d", len(encoded), state.EntryBytesMax))
+		return state.Rejection(fmt.Sprintf("the proposal holds %d bytes; the limit is %d", len(encoded), state.EntryBytesMax))
 	}
 	if err := state.CheckProposal(cmd); err != nil {
-		return state.Refusal(err.Error())
+		return state.Rejection(err.Error())
 	}
 	return c.proposeLocally(encoded)
 }

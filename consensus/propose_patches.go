@@ -12,7 +12,7 @@ import (
 func (c *Consensus) proposePreferringPatches(ctx context.Context, cmd state.Command) error {
 	if patched, ok := c.State().WithPatches(cmd); ok {
 		err := c.proposeWithRetry(ctx, patched)
-		if _, isRejected := errors.AsType[state.Refusal](err); !isRejected {
+		if _, isRejected := errors.AsType[state.Rejection](err); !isRejected {
 			return err
 		}
 	}

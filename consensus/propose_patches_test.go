@@ -19,7 +19,7 @@ func TestOutdatedPatchesFallBackToCompleteHistory(t *testing.T) {
 		members := net.startCluster(4, 3)
 		leader := members[0]
 		p := topology.Pipeline{Name: "p", Roles: []topology.Role{{Name: "in", Kind: topology.KindTap}}}
-		err := errors.Join(leader.Propose(leader.ctx, state.Raise(formatversion.HistoryPatches)), leader.Propose(leader.ctx, state.Create(p)),
+		err := errors.Join(leader.Propose(leader.ctx, state.RaiseFeatureVersion(formatversion.HistoryPatches)), leader.Propose(leader.ctx, state.Create(p)),
 			leader.Propose(leader.ctx, state.Claims("p", state.Claim{Role: "in", Partition: "x"})))
 		if err != nil {
 			t.Fatal(err)

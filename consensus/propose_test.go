@@ -60,7 +60,7 @@ func TestForwardedInvalidCommandIsRejected(t *testing.T) {
 		newerVersion.Version++
 		for _, cmd := range []state.Command{unknownKind, newerVersion} {
 			err := observer.Propose(observer.ctx, cmd)
-			if _, isRejected := errors.AsType[state.Refusal](err); !isRejected {
+			if _, isRejected := errors.AsType[state.Rejection](err); !isRejected {
 				t.Errorf("%s of version %d: got %v, want a Refusal", cmd.Kind, cmd.Version, err)
 			}
 		}

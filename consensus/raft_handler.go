@@ -77,7 +77,7 @@ func (c *Consensus) receiveSnapshot(
 // stream also carries three requests that are not part of Raft, which are served here: Start, TestDisk and Resigns.
 func (c *Consensus) dispatchRequest(ctx context.Context, peer topology.NodeID, req raftnode.Request) raftnode.Response {
 	if req.Start {
-		return c.serveStart(ctx, peer, req.Began)
+		return c.serveStart(ctx, peer, req.StartedAt)
 	}
 	// A leader that suspects its own health sends TestDisk to have this node test its disk, before it decides whether to
 	// step down. If it does step down, it announces that with the reason in Resigns.
@@ -99,7 +99,7 @@ func (c *Consensus) dispatchRequest(ctx context.Context, peer topology.NodeID, r
 // logStart is the first log index after the last recovery, as the requester knows it. It must match this node's, which
 // is State.Began. Otherwise one of the two is still on a log that a recovery has replaced.
 func (c *Consensus) serveStart(ctx context.Context, peer topology.NodeID, logStart uint64) raftnode.Response {
-	if s := c.State(); !s.Votes(peer) || s.Began != logStart {
+	if s := c.State(); !s.IsVoter(peer) || s.Began != logStart {
 		return raftnode.Response{Err: fmt.Sprintf("%s is not a voter as far as this node knows", peer)}
 	}
 	ctx, cancel := context.WithTimeout(ctx, raftnode.RPCTimeout)

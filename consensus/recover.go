@@ -134,7 +134,7 @@ func (c *Consensus) checkUnlistedVoters(ctx context.Context) {
 		return
 	}
 	for _, id := range c.announcedVoters() {
-		if id != c.id && !c.State().Votes(id) {
+		if id != c.id && !c.State().IsVoter(id) {
 			c.checkForNewerLog(ctx, watchTarget{id: id})
 		}
 	}

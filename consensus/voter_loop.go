@@ -120,7 +120,7 @@ func (c *Consensus) handleStartRequest(ctx context.Context) raftnode.Response {
 	// A node that is not a voter yet must not become one while it shuts down. A shutdown first makes isLeaving true, and
 	// then calls HasVote to see whether another node must replace this one as a voter. This function works in the opposite
 	// order: it has started raft before it calls isLeaving. If the two race, either HasVote is true or the request fails.
-	if c.isLeaving != nil && c.isLeaving() && !c.State().Votes(c.id) {
+	if c.isLeaving != nil && c.isLeaving() && !c.State().IsVoter(c.id) {
 		return raftnode.Response{Err: "it is leaving"}
 	}
 	v := c.currentVoter()

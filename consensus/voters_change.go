@@ -209,7 +209,7 @@ func (c *Consensus) requestStart(ctx context.Context, n topology.NodeID) (id sta
 	defer conn.Close()
 	// A recovery from quorum loss starts a new log, and Began is the index at which the current one started. It lets the node
 	// reject a leader that still uses a log from before a recovery.
-	req := raftnode.Request{Start: true, Began: c.State().Began, Write: c.latencies.OwnWrite()}
+	req := raftnode.Request{Start: true, StartedAt: c.State().Began, Write: c.latencies.OwnWrite()}
 	resp, err := raftnode.RoundTrip(conn, timeout, req, nil)
 	if err != nil {
 		return "", 0, fmt.Errorf("ask it to start raft within %v: %w", timeout.Round(time.Millisecond), err)

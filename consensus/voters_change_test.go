@@ -63,7 +63,7 @@ func TestElectionWithDivergentConfigurations(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		awaitState(t, added, time.Second, "with its own vote", func(s *state.State) bool { return s.Votes(added.node.ID) })
+		awaitState(t, added, time.Second, "with its own vote", func(s *state.State) bool { return s.IsVoter(added.node.ID) })
 		// Only the log matters to an election. The isolated voter may have got the newer State by watching another node.
 		if last := old.currentVoter().LastIndex(); last >= promotion {
 			t.Fatalf("the isolated voter's log ends at %d, want it to lack the promotion at %d", last, promotion)
@@ -105,7 +105,7 @@ func TestRemovedVoterStillHelpsElectLeader(t *testing.T) {
 			net.kill(lead)
 			next := awaitLeader(t, 3*time.Second, ms[1:]...)
 			mustPropose(t, next, state.Create(topology.Pipeline{Name: "p"}))
-			if !gone.HasVote() || !next.State().Votes(gone.node.ID) {
+			if !gone.HasVote() || !next.State().IsVoter(gone.node.ID) {
 				t.Errorf("it has no vote, of %v", next.State().Voters)
 			}
 		})
@@ -161,7 +161,7 @@ func TestNodeWithoutLogIsNotPromoted(t *testing.T) {
 	withTestNetwork(t, func(t *testing.T, net *testNetwork) {
 		ms := net.startCluster(4, 1)
 		lead, dead := ms[0], ms[3]
-		awaitState(t, dead, 5*time.Second, "watching", func(s *state.State) bool { return s.Votes(lead.node.ID) })
+		awaitState(t, dead, 5*time.Second, "watching", func(s *state.State) bool { return s.IsVoter(lead.node.ID) })
 		id, _, err := lead.requestStart(lead.ctx, dead.node.ID)
 		if err != nil {
 			t.Fatal(err)
@@ -221,7 +221,7 @@ func TestPromotionCommitsAfterEarlyAck(t *testing.T) {
 		net.handlers.Go(func() { _, _ = v.Promote(id, 0) })
 		time.Sleep(20 * time.Millisecond)
 		net.blockDirection(lead, slow, false)
-		awaitState(t, lead, 5*time.Second, "with a fourth voter", func(s *state.State) bool { return s.Votes(next) })
+		awaitState(t, lead, 5*time.Second, "with a fourth voter", func(s *state.State) bool { return s.IsVoter(next) })
 	})
 }
 

@@ -62,7 +62,7 @@ func SpreadVoters(
 		ranked := rankCandidates(s, alive, true)
 		// Compare two selections: one that retains the current voters, and one that is free to replace them. s.Votes reports
 		// whether a node is a voter.
-		keepingVoters := spreadOverLocations(s, ranked, locations, size, s.Votes)
+		keepingVoters := spreadOverLocations(s, ranked, locations, size, s.IsVoter)
 		fromScratch := spreadOverLocations(s, ranked, locations, size, func(topology.NodeID) bool { return false })
 		size = min(size, len(ranked))
 		if slices.Compare(resilienceScore(s, fromScratch[:size], locations), resilienceScore(s, keepingVoters[:size], locations)) > 0 {
@@ -102,7 +102,7 @@ func nextVoterChange(s *state.State, self topology.NodeID, liveness nodeLiveness
 	if len(s.Voters) > size {
 		return chooseRemoval(s, self, liveness.unresponsive, ranked, wanted)
 	}
-	missing := slices.DeleteFunc(slices.Clone(wanted), s.Votes)
+	missing := slices.DeleteFunc(slices.Clone(wanted), s.IsVoter)
 	return Change{Add: missing[:min(len(missing), size+1-len(s.Voters))]}
 }
 
@@ -131,7 +131,7 @@ func chooseRemoval(s *state.State, self topology.NodeID, unresponsive map[topolo
 	if surplus[0] != self {
 		return Change{Remove: surplus[0]}
 	}
-	return Change{Transfer: slices.DeleteFunc(slices.Clone(wanted), func(id topology.NodeID) bool { return id == self || !s.Votes(id) })}
+	return Change{Transfer: slices.DeleteFunc(slices.Clone(wanted), func(id topology.NodeID) bool { return id == self || !s.IsVoter(id) })}
 }
 
 // hasQuorumWithout reports whether a majority of the voters other than id is responsive.
@@ -159,13 +159,13 @@ func rankCandidates(s *state.State, alive map[topology.NodeID]bool, preferVoters
 		if alive[n.ID] && !n.Ephemeral() {
 			list = append(list, n.ID)
 			cost[n.ID], hasDisk[n.ID] = voterCost(n, s, alive), n.Disk
-			if preferVoters && s.Votes(n.ID) && isOnlyNodeOfRole(n, s, alive) {
+			if preferVoters && s.IsVoter(n.ID) && isOnlyNodeOfRole(n, s, alive) {
 				cost[n.ID] += 2
 			}
 		}
 	}
 	slices.SortFunc(list, func(a, b topology.NodeID) int {
-		byDisk, byVote, byCost := boolToInt(hasDisk[b])-boolToInt(hasDisk[a]), boolToInt(s.Votes(b))-boolToInt(s.Votes(a)), cost[a]-cost[b]
+		byDisk, byVote, byCost := boolToInt(hasDisk[b])-boolToInt(hasDisk[a]), boolToInt(s.IsVoter(b))-boolToInt(s.IsVoter(a)), cost[a]-cost[b]
 		if preferVoters {
 			return cmp.Or(byDisk, byVote, byCost, cmp.Compare(a, b))
 		}
@@ -244,7 +244,7 @@ func voterCost(n topology.Node, s *state.State, alive map[topology.NodeID]bool) 
 		for _, r := range p.Roles {
 			switch {
 			case !p.ServedBy(n, r.Name):
-			case r.Kind.Reads(), r.Kind.Ends(): // The role is a source of records or a destination: a tap, a sink or a whole-input role.
+			case r.Kind.IsSource(), r.Kind.IsDestination(): // The role is a source of records or a destination: a tap, a sink or a whole-input role.
 				return 2
 			case !servedByOthers(n.ID, p, r.Name, s, alive):
 				cost = 1

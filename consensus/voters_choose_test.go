@@ -203,7 +203,7 @@ func TestChooseVotersConverges(t *testing.T) {
 				disks, without := 0, 0
 				for _, n := range s.Roster {
 					disks += boolToInt(n.Disk && alive[n.ID])
-					without += boolToInt(!n.Disk && s.Votes(n.ID))
+					without += boolToInt(!n.Disk && s.IsVoter(n.ID))
 				}
 				if disks >= 3 && 2*without > len(s.Voters) {
 					t.Fatalf("%d of the voters %v have no disk, %d nodes have one", without, s.Voters, disks)

@@ -15,7 +15,7 @@ import (
 // addLearner makes m a non-voting server that has the entire log, as AddVoters does.
 func addLearner(t *testing.T, lead, m *testMember) state.Server {
 	t.Helper()
-	awaitState(t, m, 5*time.Second, "watching", func(s *state.State) bool { return s.Votes(lead.node.ID) })
+	awaitState(t, m, 5*time.Second, "watching", func(s *state.State) bool { return s.IsVoter(lead.node.ID) })
 	id, _, err := lead.requestStart(lead.ctx, m.node.ID)
 	if err != nil {
 		t.Fatal(err)

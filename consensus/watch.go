@@ -77,7 +77,7 @@ type watchRequest struct {
 
 // newWatchRequest returns the request of a node whose current State is s.
 func newWatchRequest(s *state.State) watchRequest {
-	return watchRequest{Version: watchVersion, LogID: s.LogID, Index: s.Index, Began: s.Began, FeatureVersion: state.NewestRules(), IdleHeartbeats: true}
+	return watchRequest{Version: watchVersion, LogID: s.LogID, Index: s.Index, Began: s.Began, FeatureVersion: state.NewestFeatureVersion(), IdleHeartbeats: true}
 }
 
 // watchFrame is a message from the watched node: its status, plus any new entries.
@@ -367,7 +367,7 @@ func (c *Consensus) watchCandidates(s *state.State, last watchTarget) []watchTar
 		if last.id == "" && n.Addr == last.addr {
 			last = watchTarget{id: n.ID} // last was a seed, and has since joined the roster
 		}
-		if n.ID != c.id && !s.Votes(n.ID) {
+		if n.ID != c.id && !s.IsVoter(n.ID) {
 			others = append(others, watchTarget{id: n.ID})
 		}
 	}

@@ -72,7 +72,7 @@ func TestCheckpointsDoNotNotify(t *testing.T) {
 			t.Fatal(err)
 		}
 		awaitState(t, watcher, time.Second, "told of the next claim", held("n5"))
-		if c := at(watcher); c.Next != 2000 || string(c.Position) != "there" || c.Before != number {
+		if c := at(watcher); c.Next != 2000 || string(c.Position) != "there" || c.PreviousNumber != number {
 			t.Errorf("the watcher got %+v, want it with the checkpoint", c)
 		}
 		done := testCheckpoint(at(watcher).Number, 7, 0, "")
@@ -88,7 +88,7 @@ func TestNewClusterHasBaselineFeatureVersion(t *testing.T) {
 	withTestNetwork(t, func(t *testing.T, net *testNetwork) {
 		for _, m := range net.startCluster(2, 1) {
 			s := m.State()
-			if s.FeatureVersion != state.RulesNow {
+			if s.FeatureVersion != state.BaselineFeatureVersion {
 				t.Errorf("%s has rules %d", m.node.ID, s.FeatureVersion)
 			}
 		}
@@ -99,7 +99,7 @@ func TestNewClusterHasBaselineFeatureVersion(t *testing.T) {
 func TestNewObserverReceivesCurrentState(t *testing.T) {
 	withTestNetwork(t, func(t *testing.T, net *testNetwork) {
 		m := net.startCluster(1, 1)[0]
-		if f := m.nextWatchFrame(watchRequest{Version: watchVersion, FeatureVersion: state.RulesNow}, 0); f.State == nil || len(f.Entries) > 0 {
+		if f := m.nextWatchFrame(watchRequest{Version: watchVersion, FeatureVersion: state.BaselineFeatureVersion}, 0); f.State == nil || len(f.Entries) > 0 {
 			t.Errorf("it gets %d entries, and the State %v", len(f.Entries), f.State)
 		}
 	})

@@ -90,7 +90,7 @@ func (opt AssembleOptions) buildEnv() assemble.Env {
 func (n *Node) buildCommandRole(p topology.Pipeline, r topology.Role) (Role, error) {
 	// Recreate the role's entry of a pipeline file. Sh is the shell command, Records is the framing, and OK lists the exit
 	// codes that count as success. Order is set if the role must receive its records in source order.
-	roleSpec := pipefile.Role{Sh: r.Sh, Mode: r.Kind, Records: r.Records, OK: shellcmd.DefaultOKCodes(nil, r.Sh), Order: r.Assembly == topology.GatherOrder}
+	roleSpec := pipefile.Role{Sh: r.Sh, Mode: r.Kind, Records: r.Records, OK: shellcmd.DefaultOKCodes(nil, r.Sh), Order: r.Assembly == topology.AssemblyOrder}
 	f := &specfile.File{Pipeline: p, Roles: map[string]pipefile.Role{r.Name: roleSpec}}
 	return Assemble(f, p.Name+"/"+r.Name, AssembleOptions{Node: n.self.ID, Log: n.log, Together: true})
 }

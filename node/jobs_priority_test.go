@@ -66,7 +66,7 @@ func (c *testCluster) startJobPipeline(workers ...Role) *Node {
 		if r := &c.def.Roles[i]; r.Name == "in" {
 			r.Shared, r.Jobs = true, &topology.Jobs{Max: 100_000, History: 100}
 		} else if r.Name == "m" {
-			r.Kind, r.Assembly = topology.KindMerge, topology.GatherParts
+			r.Kind, r.Assembly = topology.KindMerge, topology.AssemblyParts
 		}
 	}
 	n, _ := c.addNode(Role{Name: "in", Tap: new(jobs.Tap)}, func(cfg *Config) { cfg.Roles = append(cfg.Roles, Role{Name: "out", Sink: new(jobs.Sink)}) })

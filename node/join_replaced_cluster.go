@@ -93,7 +93,7 @@ func (n *Node) findOtherCluster(ctx context.Context, s *state.State) string {
 		otherAddr  string
 		liveVoters = make(map[topology.NodeID]bool)
 	)
-	if s.Votes(n.self.ID) { // this node is a voter
+	if s.IsVoter(n.self.ID) { // this node is a voter
 		liveVoters[n.self.ID] = true
 	}
 	for _, addr := range addrs {
@@ -109,7 +109,7 @@ func (n *Node) findOtherCluster(ctx context.Context, s *state.State) string {
 			defer mu.Unlock()
 			if errors.Is(err, mux.ErrOtherLog) || peerState != nil && peerState.LogID != s.LogID {
 				otherAddr = addr
-			} else if peerState != nil && s.Votes(peer.ID) {
+			} else if peerState != nil && s.IsVoter(peer.ID) {
 				liveVoters[peer.ID] = true
 			}
 		})
@@ -129,7 +129,7 @@ func (n *Node) findOtherCluster(ctx context.Context, s *state.State) string {
 // while its gossip (m.Voter) says that it is none.
 func wipedVoters(s *state.State, members []gossip.Member) (wiped []topology.NodeID) {
 	for _, m := range members {
-		if s.Votes(m.ID) && m.State == gossip.StateAlive && m.LogID == s.LogID && !m.Voter {
+		if s.IsVoter(m.ID) && m.State == gossip.StateAlive && m.LogID == s.LogID && !m.Voter {
 			wiped = append(wiped, m.ID)
 		}
 	}

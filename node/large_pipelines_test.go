@@ -101,7 +101,7 @@ func processLargeFile(t testing.TB, dimension string, n int, done func(step stri
 		t.Error(err)
 	}
 	done("validate")
-	p.AllTrails()
+	p.AllSequencePaths()
 	done("trails")
 	roster := []topology.Node{{ID: "n", Roles: p.Graph.Roles()}}
 	for i := 1; dimension == "nodes" && i < n; i++ {

@@ -119,7 +119,7 @@ func (n *Node) handOffVote(ctx context.Context) {
 		return
 	}
 	if err := n.runner.Withdraw(ctx); err != nil {
-		if !n.isClusterStopping() && n.consensus.State().Votes(n.self.ID) {
+		if !n.isClusterStopping() && n.consensus.State().IsVoter(n.self.ID) {
 			n.log.Warn("leaving as a voter", "err", err)
 		}
 		return
@@ -129,7 +129,7 @@ func (n *Node) handOffVote(ctx context.Context) {
 	defer cancel()
 	for isNeeded() {
 		changed := n.consensus.Changed()
-		if s := n.consensus.State(); !s.Votes(n.self.ID) || n.hasLiveMajority(ctx, s, n.liveRosterPeers(s)) {
+		if s := n.consensus.State(); !s.IsVoter(n.self.ID) || n.hasLiveMajority(ctx, s, n.liveRosterPeers(s)) {
 			return
 		}
 		select {
@@ -157,7 +157,7 @@ func (n *Node) liveRosterPeers(s *state.State) (ids []topology.NodeID) {
 // hasLiveMajority reports whether nodes includes a majority of the voters, counting only those that respond to a ping
 // now. Gossip alone is not enough, because it reports a dead node as alive for several seconds.
 func (n *Node) hasLiveMajority(ctx context.Context, s *state.State, nodes []topology.NodeID) bool {
-	voters := slices.DeleteFunc(slices.Clone(nodes), func(id topology.NodeID) bool { return !s.Votes(id) })
+	voters := slices.DeleteFunc(slices.Clone(nodes), func(id topology.NodeID) bool { return !s.IsVoter(id) })
 	if 2*len(voters) <= len(s.Voters) {
 		return false
 	}

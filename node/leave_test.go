@@ -55,7 +55,7 @@ func TestLeavingVoterWaitsForSlowCommits(t *testing.T) {
 		}
 		commits.start()
 		stopVoter()
-		if s := other.consensus.State(); s.Votes(voter.ID()) {
+		if s := other.consensus.State(); s.IsVoter(voter.ID()) {
 			t.Errorf("the voters are %v, want only %s", s.Voters, other.ID())
 		}
 	})

@@ -70,7 +70,7 @@ func (d muxDirectory) Relays(peer topology.NodeID) (voters, others []topology.No
 		switch isAlive := m.State == gossip.StateAlive; {
 		case m.ID == peer && !isAlive && !inRoster:
 			return nil, nil
-		case isAlive && !s.Votes(m.ID):
+		case isAlive && !s.IsVoter(m.ID):
 			others = append(others, m.ID)
 		}
 	}

@@ -219,7 +219,7 @@ func (n *Node) buildComponents() error {
 		Self: gossip.Member{
 			ID: n.self.ID, Addr: n.self.Addr, Boot: n.self.Boot, Roles: n.self.Roles, Tags: n.self.Tags, Disk: n.self.Disk,
 			// Rules is the newest feature version that this node supports.
-			Host: n.hostName(), Zone: n.cfg.Zone, Version: Version, FeatureVersion: state.NewestRules(),
+			Host: n.hostName(), Zone: n.cfg.Zone, Version: Version, FeatureVersion: state.NewestFeatureVersion(),
 		},
 		Net: gossipTransport{n.mux}, Secret: n.cfg.Secret, Seeds: n.cfg.Join, Log: n.log, ClusterEnds: n.isClusterStopping,
 	})

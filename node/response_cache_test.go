@@ -93,7 +93,7 @@ func TestCachedResponsesSurviveNodeLoss(t *testing.T) {
 		c.checkResponses("at first")
 		c.caller.runner.StopReading() // It declines replicas from now on.
 		c.awaitShard("the caller to decline", func(s *state.State, sh state.Shard) bool {
-			h, _ := s.ResponseCache.Host(state.AnswersName, c.caller.ID())
+			h, _ := s.ResponseCache.Host(state.ResponseCacheName, c.caller.ID())
 			return h.Leaving && sh.Owner.Node != h.Node && sh.Backup.Node != h.Node
 		})
 

@@ -67,7 +67,7 @@ func (n *Node) secretCheckAddrs() []string {
 	addrs := slices.Clone(n.cfg.Join)
 	for _, isVoter := range []bool{true, false} {
 		for _, other := range s.Roster {
-			if other.ID != n.self.ID && s.Votes(other.ID) == isVoter && !slices.Contains(addrs, other.Addr) {
+			if other.ID != n.self.ID && s.IsVoter(other.ID) == isVoter && !slices.Contains(addrs, other.Addr) {
 				addrs = append(addrs, other.Addr)
 			}
 		}

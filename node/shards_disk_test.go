@@ -121,8 +121,8 @@ func TestResponseCacheMovesOffFullDisk(t *testing.T) {
 		c.start("a", "b")
 		c.waitSettled("a", "b")
 		voter := c.nodes[0]
-		c.must(voter.consensus.Propose(c.ctx, state.KeepAnswers()))
-		c.must(voter.consensus.Propose(c.ctx, state.Offer(state.AnswersName, state.AnswersName, voter.self, true)))
+		c.must(voter.consensus.Propose(c.ctx, state.CreateResponseCache()))
+		c.must(voter.consensus.Propose(c.ctx, state.Offer(state.ResponseCacheName, state.ResponseCacheName, voter.self, true)))
 		voter.runner.StopReading() // The voter then keeps declining replicas, so the cache is on the other two nodes.
 		var sh state.Shard
 		hasBackup := func(api.Status) bool {

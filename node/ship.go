@@ -257,7 +257,7 @@ func (sh *shipManager) loadShippedPlan(ctx context.Context, p topology.Pipeline,
 	// how they behave. Together means that they write the records of each source contiguously, without interleaving them.
 	mode := plan.RunMode{Machine: assemble.ThisMachine(), DataDir: p.Owner == "" && sh.cfg.DataDir != "", Together: r.Settings == nil}
 	for _, other := range p.Roles {
-		if other.Lacks(sh.self) == "" {
+		if other.MissingTag(sh.self) == "" {
 			mode.ServedRoles = append(mode.ServedRoles, other.Name)
 		}
 	}

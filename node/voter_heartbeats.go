@@ -25,7 +25,7 @@ func (n *Node) watchVoterConnections(ctx context.Context) {
 		roundCtx, cancel := context.WithTimeout(ctx, voterHeartbeatTime)
 		var heartbeats sync.WaitGroup
 		for _, peer := range n.mux.Peers() {
-			if n.consensus.State().Votes(peer.ID) {
+			if n.consensus.State().IsVoter(peer.ID) {
 				heartbeats.Go(func() { _ = n.mux.Beat(roundCtx, peer.ID, peer.Addr) })
 			}
 		}

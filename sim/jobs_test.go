@@ -78,7 +78,7 @@ func runJobs(t *testing.T, seed uint64, n int, prepare, injectFaults func(*jobHa
 			case "tap":
 				r.Jobs = &topology.Jobs{Max: maxOpenJobs, History: 10 * n}
 			case "c":
-				r.Kind, r.Assembly = topology.KindMerge, topology.GatherParts
+				r.Kind, r.Assembly = topology.KindMerge, topology.AssemblyParts
 			}
 		}
 		ctx, cancel := context.WithCancel(context.Background())

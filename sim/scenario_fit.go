@@ -184,8 +184,8 @@ func ShapeOf(f *specfile.File) Shape {
 		s.Roles = append(s.Roles, load.Role{
 			Name: name, Kind: kind, Nodes: roleSpec.Nodes, Capacity: roleSpec.Capacity, Send: roleSpec.Send,
 			Takes: defaultServiceTime(kind), Every: roleSpec.Every,
-			// For a merge (GatherParts), Any lets it proceed with missing parts. The simulated workers emit an output for each record.
-			Assembly: role.Assembly, Any: role.Assembly == topology.GatherParts,
+			// For a merge (AssemblyParts), Any lets it proceed with missing parts. The simulated workers emit an output for each record.
+			Assembly: role.Assembly, Any: role.Assembly == topology.AssemblyParts,
 		})
 	}
 	return s

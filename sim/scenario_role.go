@@ -73,11 +73,11 @@ func setRoleOption(r *load.Role, option, value string) (err error) {
 			err = fmt.Errorf("expands %s: at most %dKiB", value, maxRecordSize>>10)
 		}
 	case "merges": // the role is a merge: "all" needs the output of every branch, and "any" tolerates missing ones
-		if r.Assembly, r.Any = topology.GatherParts, value == "any"; value != "all" && value != "any" {
+		if r.Assembly, r.Any = topology.AssemblyParts, value == "any"; value != "all" && value != "any" {
 			err = unknownWordError("value of merges", value, "all", "any")
 		}
 	case "keeps": // "keeps order": receives records in the order in which their tap read them
-		if r.Assembly = topology.GatherOrder; value != string(r.Assembly) {
+		if r.Assembly = topology.AssemblyOrder; value != string(r.Assembly) {
 			err = unknownWordError("value of keeps", value, string(r.Assembly))
 		}
 	// Three keywords give the number of a tap's partitions. With "partitions", each node has that many of its own. With
@@ -108,7 +108,7 @@ func checkRole(r *load.Role, s *Scenario) error {
 	switch {
 	case r.Tagged > r.Nodes:
 		return fail("tagged %d, but the role has %d nodes", r.Tagged, r.Nodes)
-	case r.Assembly == topology.GatherParts && !r.Any && !s.Disks: // GatherParts marks a merge; Disks gives the nodes data directories
+	case r.Assembly == topology.AssemblyParts && !r.Any && !s.Disks: // AssemblyParts marks a merge; Disks gives the nodes data directories
 		return fail("merges all makes dead letters, which need disks: add a line \"disks\"")
 	case r.Drops*float64(len(s.Roles)) > 1:
 		return fail("no record is dropped by two roles, so each of %d can drop at most %d%%", len(s.Roles), 100/len(s.Roles))

@@ -102,7 +102,7 @@ func (tc *testCluster) newPipeline(graph string) topology.Pipeline {
 			}
 			r := topology.Role{Name: name, Kind: kind, Put: tc.tapIsPut && name == "tap"}
 			if name == "join" {
-				r.Assembly = topology.GatherParts
+				r.Assembly = topology.AssemblyParts
 			}
 			p.Roles = append(p.Roles, r)
 		}

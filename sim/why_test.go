@@ -117,7 +117,7 @@ func TestWhyFindsBottleneck(t *testing.T) {
 			roles:    []node.Role{onePartition(100).tap("tap"), slowRole("a", ms, 0), slowRole("b", ms, 7), merger},
 			wantText: `^b limits it .* wait for those at join`},
 		{name: "gap in the order", cause: api.CauseBranch, graph: line, roles: []node.Role{newUnboundedTap(10*ms, 10), slowRole("a", ms, 7)},
-			before: func(tc *testCluster) { tc.initial.Roles[1].Assembly = topology.GatherOrder }, wantText: `^a limits it .* wait for those at sink`},
+			before: func(tc *testCluster) { tc.initial.Roles[1].Assembly = topology.AssemblyOrder }, wantText: `^a limits it .* wait for those at sink`},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			withCluster(t, c.graph, func(tc *testCluster) {

@@ -29,7 +29,7 @@ func (s sourceOwner) IsCancelled(uint64) bool { return s.returned.Load() }
 // The caller must hold Outlet.mu.
 func (s *Sender) slotsWithUnhandledOrphans() (slots [topology.Slots]bool) {
 	k := s.edge.keyed
-	if k == nil || k.key.Gathers() { // skip edges without a key, and those to a merge or an ordered role
+	if k == nil || k.key.IsForAssembly() { // skip edges without a key, and those to a merge or an ordered role
 		return slots
 	}
 	for _, slot := range k.queuedSlots {

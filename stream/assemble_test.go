@@ -87,8 +87,8 @@ func pipelineOf(graph string, roles map[string]testRole) (topology.Pipeline, err
 			r.Kind = topology.KindMerge
 		}
 		if gather := roles[name].gather; gather != nil {
-			if r.Assembly = topology.GatherParts; gather.Order {
-				r.Assembly = topology.GatherOrder
+			if r.Assembly = topology.AssemblyParts; gather.Order {
+				r.Assembly = topology.AssemblyOrder
 			}
 		}
 		p.Roles = append(p.Roles, r)
@@ -126,13 +126,13 @@ func (cl *testCluster) outlet(name string) *Outlet {
 
 func (cl *testCluster) routes(name string) map[topology.Edge]topology.Route {
 	routes := make(map[topology.Edge]topology.Route)
-	for e, trail := range cl.pipeline.Trails(name) {
+	for e, trail := range cl.pipeline.SequencePaths(name) {
 		routes[e] = topology.Route{SequencePath: trail}
 	}
 	for _, e := range cl.pipeline.Graph.Out(name) {
 		if to, _ := cl.pipeline.Role(e.To); to.Assembly != "" {
 			key := topology.Key{Kind: topology.KeyFork}
-			if to.Assembly == topology.GatherOrder {
+			if to.Assembly == topology.AssemblyOrder {
 				key.Kind = topology.KeyAll
 			}
 			routes[e] = topology.Route{Key: key, Owners: cl.pipeline.OwnersOf(e.To, cl.roster()), SequencePath: routes[e].SequencePath}

@@ -152,7 +152,7 @@ func (e *recordEmitter) RetainFiles(release func()) error {
 	b.outlet.mu.Lock()
 	// No input waits for the acks of a lossy edge. An assembling role keeps the first copy of a record even if its node dies.
 	outlivesFile := slices.ContainsFunc(b.outlet.openEdges, func(e *outboundEdge) bool {
-		return e.spec.Port == "" && (e.lossy != nil || e.keyed != nil && e.keyed.key.Gathers())
+		return e.spec.Port == "" && (e.lossy != nil || e.keyed != nil && e.keyed.key.IsForAssembly())
 	})
 	b.outlet.mu.Unlock()
 	switch {

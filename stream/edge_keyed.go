@@ -164,7 +164,7 @@ func (k *keyedEdge) route(r *wire.Record, parent ackParent, size int, neverWait 
 func (k *keyedEdge) senderFor(slotState *outboundSlot) *Sender {
 	// Wait until the previous owner has acked its records. That does not apply if the edge leads to a merge or an
 	// ordered role, which key.Gathers reports. There, reroute takes those records back from the previous owner instead.
-	if !k.key.Gathers() && slotState.isMoving() && !slotState.owner.outlet.cfg.Hooks.Has(BugSlotEarly) {
+	if !k.key.IsForAssembly() && slotState.isMoving() && !slotState.owner.outlet.cfg.Hooks.Has(BugSlotEarly) {
 		return nil
 	}
 	return slotState.owner
@@ -252,7 +252,7 @@ func (k *keyedEdge) dropQueued() {
 func (k *keyedEdge) reroute() {
 	e, o := k.edge, k.edge.outlet
 	k.resolveOwners()
-	if !k.key.Gathers() || o.closed {
+	if !k.key.IsForAssembly() || o.closed {
 		return
 	}
 	for _, s := range e.senders {

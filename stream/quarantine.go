@@ -188,7 +188,7 @@ func (q *quarantine) newClassifier(s *Sender, peerMayBeDead bool) closedLinkClas
 // numbers.
 func (c *closedLinkClassifier) classify(entry *windowEntry, stage link.Stage, seq uint64) *crashHistory {
 	crashes := entry.crashes
-	if k := c.sender.edge.keyed; k != nil && k.key.Gathers() { // the edge leads to a merge or an ordered role
+	if k := c.sender.edge.keyed; k != nil && k.key.IsForAssembly() { // the edge leads to a merge or an ordered role
 		return c.classifyForAssemblingRole(crashes, seq)
 	}
 	if stage != link.Unhandled {

@@ -87,7 +87,7 @@ func (l *linkSuspects) HandleFrame(_ wire.Type, body []byte) error {
 	s := l.sender
 	s.outlet.mu.Lock()
 	defer s.outlet.mu.Unlock()
-	if k := s.edge.keyed; k == nil || !k.key.Gathers() { // the edge leads to no merge or ordered role
+	if k := s.edge.keyed; k == nil || !k.key.IsForAssembly() { // the edge leads to no merge or ordered role
 		l.sendTrialFrame(t)
 	}
 	if s.link.Stage(t.Seq) == link.Absent {

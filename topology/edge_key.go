@@ -84,9 +84,9 @@ func ParseKey(text string) (Key, error) {
 	return Key{}, fmt.Errorf("%q is not a valid key: write field:2, json:user.id, header:NAME or line", text)
 }
 
-// Gathers reports whether the key is the implicit key of an edge into an assembling role. Such a role, a merge or an
+// IsForAssembly reports whether the key is the implicit key of an edge into an assembling role. Such a role, a merge or an
 // ordered role, must receive all records that belong together on one node.
-func (k Key) Gathers() bool { return k.Kind == KeyFork || k.Kind == KeyAll }
+func (k Key) IsForAssembly() bool { return k.Kind == KeyFork || k.Kind == KeyAll }
 
 func (k Key) String() string {
 	switch {
@@ -125,9 +125,9 @@ func (p Pipeline) Key(e Edge) (Key, bool) {
 // role.
 func (g Assembly) implicitKey() (Key, bool) {
 	switch g {
-	case GatherParts: // a merge
+	case AssemblyParts: // a merge
 		return Key{Kind: KeyFork}, true
-	case GatherOrder: // an ordered role
+	case AssemblyOrder: // an ordered role
 		return Key{Kind: KeyAll}, true
 	}
 	return Key{}, false

@@ -33,8 +33,8 @@ func (p Pipeline) LossyOf(e Edge) Lossy {
 	return p.Lossy[i].DropPolicy
 }
 
-// BehindLossy reports whether a role is downstream of a lossy edge, directly or through other roles.
-func (p Pipeline) BehindLossy(role string) bool { return p.LossyRoles()[role] }
+// AfterLossy reports whether a role is downstream of a lossy edge, directly or through other roles.
+func (p Pipeline) AfterLossy(role string) bool { return p.LossyRoles()[role] }
 
 // LossyRoles returns the set of all roles that are downstream of a lossy edge.
 func (p Pipeline) LossyRoles() map[string]bool {

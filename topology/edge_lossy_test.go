@@ -31,7 +31,7 @@ func TestValidateLossy(t *testing.T) {
 			want:   "role a has send: split, and the edge a -> c is lossy: it would get records that then go nowhere",
 			mutate: func(p *topology.Pipeline) { p.Roles[0].Send = topology.SendSplit }},
 		{graph: "a -> b, c -> d -> e", lossy: "a -> c", want: "the edge a -> c is lossy and leads to role d, which needs all records: remove lossy",
-			mutate: func(p *topology.Pipeline) { p.Roles[3].Assembly = topology.GatherParts }},
+			mutate: func(p *topology.Pipeline) { p.Roles[3].Assembly = topology.AssemblyParts }},
 	} {
 		p := mustParsePipeline(t, "p", c.graph)
 		for _, name := range p.Graph.Roles() {
@@ -67,7 +67,7 @@ func TestBehindLossy(t *testing.T) {
 	p := mustParsePipeline(t, "p", "a -> b -> c; a -> d -> e -> f; b -> f")
 	p.Lossy = []topology.EdgeLossy{{Edge: topology.Edge{From: "a", To: "d"}, DropPolicy: topology.LossyOldest}}
 	for role, want := range map[string]bool{"a": false, "b": false, "c": false, "d": true, "e": true, "f": true} {
-		if p.BehindLossy(role) != want {
+		if p.AfterLossy(role) != want {
 			t.Errorf("role %s is behind a lossy edge: %v", role, !want)
 		}
 	}

@@ -30,8 +30,8 @@ func (g Graph) Roles() []string {
 	return roles
 }
 
-// Starters returns the roles without inbound edges, in the order of Roles.
-func (g Graph) Starters() []string {
+// Roots returns the roles without inbound edges, in the order of Roles.
+func (g Graph) Roots() []string {
 	hasInput := make(map[string]bool)
 	for _, e := range g.Edges {
 		hasInput[e.To] = true
@@ -39,8 +39,8 @@ func (g Graph) Starters() []string {
 	return slices.DeleteFunc(g.Roles(), func(r string) bool { return hasInput[r] })
 }
 
-// Ends returns the roles without outbound edges, in the order of Roles.
-func (g Graph) Ends() []string {
+// Leaves returns the roles without outbound edges, in the order of Roles.
+func (g Graph) Leaves() []string {
 	hasOutput := make(map[string]bool)
 	for _, e := range g.Edges {
 		hasOutput[e.From] = true
@@ -174,7 +174,7 @@ func (g Graph) longestPath(index *Index) []string {
 		return memo[role]
 	}
 	var best []string
-	for _, r := range g.Starters() {
+	for _, r := range g.Roots() {
 		if p := longestFrom(r); len(p) > len(best) {
 			best = p
 		}

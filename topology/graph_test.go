@@ -16,7 +16,7 @@ func TestParse(t *testing.T) {
 		if err != nil {
 			return err.Error()
 		}
-		return fmt.Sprintf("%s\nstarters %v, ends %v", g, g.Starters(), g.Ends())
+		return fmt.Sprintf("%s\nstarters %v, ends %v", g, g.Roots(), g.Leaves())
 	})
 }
 
@@ -34,7 +34,7 @@ func TestCyclesAndEnds(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := fmt.Sprint(g.Starters(), g.Ends(), g.Roles()); got != "[A C E] [D F] [A D B C E F]" {
+	if got := fmt.Sprint(g.Roots(), g.Leaves(), g.Roles()); got != "[A C E] [D F] [A D B C E F]" {
 		t.Errorf("starters, ends, roles: %s", got)
 	}
 	want := `digraph weir {
@@ -138,8 +138,8 @@ func FuzzGraph(f *testing.F) {
 			}
 			return
 		}
-		if len(g.Starters()) == 0 || len(g.Ends()) == 0 {
-			t.Fatalf("Parse(%q): starters %v, ends %v", text, g.Starters(), g.Ends())
+		if len(g.Roots()) == 0 || len(g.Leaves()) == 0 {
+			t.Fatalf("Parse(%q): starters %v, ends %v", text, g.Roots(), g.Leaves())
 		}
 		again, err := topology.Parse(g.String())
 		if err != nil || !reflect.DeepEqual(g, again) {

@@ -93,7 +93,7 @@ func TestComputeForTags(t *testing.T) {
 		t.Errorf("links %v, want %v", all, want)
 	}
 	encode := p.Roles[0]
-	if a, b := encode.Lacks(roster[1]), encode.Lacks(roster[2]); a != "gpu" || b != "pipe-29" {
+	if a, b := encode.MissingTag(roster[1]), encode.MissingTag(roster[2]); a != "gpu" || b != "pipe-29" {
 		t.Errorf("n2 lacks %q and n3 %q, want gpu and pipe-29", a, b)
 	}
 }

@@ -86,7 +86,7 @@ func (p Pipeline) ServedBy(n Node, role string) bool {
 	servesByName := n.Serves(p.Name, role) && (p.Owner == "" || n.ID == p.Owner || r.Kind == KindWhole)
 	acceptsShipped := (r.Sh != "" || r.Spec != "") && slices.Contains(n.Tags, TagExec)
 	// r.Lacks returns a tag that the role requires and the node does not have, or "".
-	return (servesByName || acceptsShipped) && r.Lacks(n) == "" && !slices.Contains(p.CannotStart, CannotStart{role, n.ID})
+	return (servesByName || acceptsShipped) && r.MissingTag(n) == "" && !slices.Contains(p.CannotStart, CannotStart{role, n.ID})
 }
 
 // Ships reports whether the pipeline ships any role's definition (Role.Spec) to other nodes.
@@ -235,9 +235,9 @@ const (
 func (p Pipeline) allowedPorts(role string, index *Index) []string {
 	switch index.kinds[role] {
 	case KindWhole:
-		// A stateful step, such as dedupe, appears here as a whole-input role that gets its records in order (GatherOrder). Only
+		// A stateful step, such as dedupe, appears here as a whole-input role that gets its records in order (AssemblyOrder). Only
 		// the pipeline file knows its ports, so allow any.
-		if r, _ := p.Role(role); r.Assembly == GatherOrder {
+		if r, _ := p.Role(role); r.Assembly == AssemblyOrder {
 			return nil
 		}
 		return []string{}

@@ -100,7 +100,7 @@ func assignColumns(g Graph, index *Index) map[string]int {
 	for _, role := range g.Roles() {
 		assign(role)
 	}
-	for _, role := range g.Starters() { // the roles without inputs
+	for _, role := range g.Roots() { // the roles without inputs
 		first := math.MaxInt
 		for _, e := range index.Out(role) {
 			first = min(first, column[e.To])

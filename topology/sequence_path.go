@@ -23,8 +23,8 @@ type Assembly string
 
 // The assembly modes.
 const (
-	GatherParts Assembly = "parts" // a merge: waits for the parts from all branches of a fork
-	GatherOrder Assembly = "order" // an ordered role: waits for all records that the tap read earlier
+	AssemblyParts Assembly = "parts" // a merge: waits for the parts from all branches of a fork
+	AssemblyOrder Assembly = "order" // an ordered role: waits for all records that the tap read earlier
 )
 
 // SequencePath holds an edge's settings for the sequence paths of its records. The zero value means that the records need no
@@ -42,9 +42,9 @@ type SequencePath struct {
 	Fork bool `json:"fork,omitempty"`
 }
 
-// Trails returns the sequence path settings for the outbound edges of a role. Edges that need no sequence path are
+// SequencePaths returns the sequence path settings for the outbound edges of a role. Edges that need no sequence path are
 // omitted.
-func (p Pipeline) Trails(role string) map[Edge]SequencePath {
+func (p Pipeline) SequencePaths(role string) map[Edge]SequencePath {
 	paths := make(map[Edge]SequencePath)
 	if p.hasAssemblers() {
 		index := p.Index()
@@ -53,8 +53,8 @@ func (p Pipeline) Trails(role string) map[Edge]SequencePath {
 	return paths
 }
 
-// AllTrails returns the combined Trails of all roles. It costs little more than a single call of Trails.
-func (p Pipeline) AllTrails() map[Edge]SequencePath {
+// AllSequencePaths returns the combined Trails of all roles. It costs little more than a single call of Trails.
+func (p Pipeline) AllSequencePaths() map[Edge]SequencePath {
 	paths, index := make(map[Edge]SequencePath), p.Index()
 	assemblers := p.findAssemblers(index)
 	for role, edges := range index.out {
@@ -111,7 +111,7 @@ func (a assembler) isFedBy(e Edge) bool {
 	}
 	toKind, toUpstream := a.upstreamKinds[e.To]
 	// Kind.Ends is true of the roles at which records terminate.
-	return e.To == a.Name || toUpstream && !toKind.Ends()
+	return e.To == a.Name || toUpstream && !toKind.IsDestination()
 }
 
 // hasAssemblers reports whether the pipeline has any merge or ordered role.
@@ -153,12 +153,12 @@ func (p Pipeline) findAssemblers(index *Index) (assemblers []assembler) {
 			if _, found := a.upstreamKinds[role]; !found {
 				continue
 			}
-			if frontier == 1 && r.Assembly == GatherParts {
+			if frontier == 1 && r.Assembly == AssemblyParts {
 				a.forkRole = role
 				break
 			}
 			// Kind.Reads is true of a tap and of a whole-input role. Records originate there, so the search goes no further.
-			if !index.kinds[role].Reads() {
+			if !index.kinds[role].IsSource() {
 				frontier--
 				addInputs(role)
 			}
@@ -186,11 +186,11 @@ func (p Pipeline) validateAssemblers(problems *Problems, index *Index) {
 	}
 	for _, a := range assemblers {
 		switch {
-		case a.Assembly != GatherParts && a.Assembly != GatherOrder:
+		case a.Assembly != AssemblyParts && a.Assembly != AssemblyOrder:
 			problems.add(a.Name, "role %s has the invalid Gather value %q: it must be parts or order", a.Name, a.Assembly)
-		case a.Kind == KindTap || a.Kind.Ends() && a.Assembly == GatherParts: // a sink or whole-input role cannot merge
+		case a.Kind == KindTap || a.Kind.IsDestination() && a.Assembly == AssemblyParts: // a sink or whole-input role cannot merge
 			problems.add(a.Name, "role %s is a %s and cannot have Gather set to %s", a.Name, a.Kind, a.Assembly)
-		case a.Assembly == GatherParts:
+		case a.Assembly == AssemblyParts:
 			p.validateFork(problems, a)
 		}
 		// Keys lists the keyed edges. weir itself routes the records on an edge into an assembling role, so that related ones
@@ -201,7 +201,7 @@ func (p Pipeline) validateAssemblers(problems *Problems, index *Index) {
 			}
 		}
 		for _, inner := range assemblers {
-			if _, found := a.upstreamKinds[inner.Name]; found && a.Assembly == GatherParts && inner.Assembly == GatherOrder && inner.Name != a.forkRole {
+			if _, found := a.upstreamKinds[inner.Name]; found && a.Assembly == AssemblyParts && inner.Assembly == AssemblyOrder && inner.Name != a.forkRole {
 				problems.add(inner.Name, "role %s keeps an order between %s and %s, where records split up and are merged: "+
 					"move order to a role after %s", inner.Name, a.forkRole, a.Name, a.Name)
 			}
@@ -306,7 +306,7 @@ func (p Pipeline) validateForkNesting(problems *Problems, index *Index, assemble
 			}
 			switch {
 			case !found[outer.Name]:
-			case outer.Assembly == GatherOrder:
+			case outer.Assembly == AssemblyOrder:
 				problems.add(inner.forkRole, "role %s keeps an order, and the branches from %s to merge %s lead to it past the merge: "+
 					"remove the order, or let only %[3]s lead to %[1]s", outer.Name, inner.forkRole, inner.Name)
 			default:
@@ -364,7 +364,7 @@ func (p Pipeline) MergeOf(role string) string { return append(p.MergesOf(role), 
 // merge and its fork.
 func (p Pipeline) MergesOf(role string) (merges []string) {
 	for _, a := range p.findAssemblers(p.Index()) {
-		if a.Assembly == GatherParts && (a.Name == role || a.collectsFrom(role)) {
+		if a.Assembly == AssemblyParts && (a.Name == role || a.collectsFrom(role)) {
 			merges = append(merges, a.Name)
 		}
 	}

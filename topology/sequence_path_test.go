@@ -44,7 +44,7 @@ func TestSequencePaths(t *testing.T) {
 		}
 		var b strings.Builder
 		for _, role := range p.Graph.Roles() {
-			trails := p.Trails(role)
+			trails := p.SequencePaths(role)
 			for _, e := range p.Graph.Out(role) {
 				if trail, ok := trails[e]; ok {
 					fmt.Fprintf(&b, "%s: way %d", e, trail.ForkPath)
@@ -81,18 +81,18 @@ func TestSequencePathsMatchAssemblers(t *testing.T) {
 		walk = func(role string, forks []string) {
 			r, _ := p.Role(role)
 			switch {
-			case r.Assembly == topology.GatherParts:
+			case r.Assembly == topology.AssemblyParts:
 				if want := referenceFork(p, role); len(forks) == 0 || forks[len(forks)-1] != want {
 					t.Fatalf("%s: merge %s gets a part of %q, and its fork is %s", p.Graph, role, forks, want)
 				}
 				forks = forks[:len(forks)-1]
-			case r.Assembly == topology.GatherOrder && (len(forks) != 1 || len(p.Graph.In(forks[0])) > 0):
+			case r.Assembly == topology.AssemblyOrder && (len(forks) != 1 || len(p.Graph.In(forks[0])) > 0):
 				t.Fatalf("%s: role %s keeps the order of %q", p.Graph, role, forks)
 			}
 			if r.Kind == topology.KindTap {
 				forks = []string{role}
 			}
-			trails := p.Trails(role)
+			trails := p.SequencePaths(role)
 			for _, e := range p.Graph.Out(role) {
 				next := slices.Clone(forks)
 				if trail := trails[e]; trail.For == "" {
@@ -111,7 +111,7 @@ func TestSequencePathsMatchAssemblers(t *testing.T) {
 				walk(e.To, next)
 			}
 		}
-		for _, role := range p.Graph.Starters() {
+		for _, role := range p.Graph.Roots() {
 			walk(role, nil)
 		}
 	})
@@ -120,7 +120,7 @@ func TestSequencePathsMatchAssemblers(t *testing.T) {
 // genAssemblingPipeline generates a small pipeline in which some roles are merges or ordered roles.
 func genAssemblingPipeline(t *rapid.T) topology.Pipeline {
 	p := topology.Pipeline{Name: "p", Roles: []topology.Role{{Name: "tap", Kind: topology.KindTap}}}
-	modes := rapid.SampledFrom([]topology.Assembly{"", "", topology.GatherParts, topology.GatherParts, topology.GatherOrder})
+	modes := rapid.SampledFrom([]topology.Assembly{"", "", topology.AssemblyParts, topology.AssemblyParts, topology.AssemblyOrder})
 	for i := range rapid.IntRange(3, 8).Draw(t, "roles") {
 		r := topology.Role{Name: fmt.Sprintf("x%d", i), Kind: topology.KindGo}
 		first := rapid.IntRange(0, i).Draw(t, "from")
@@ -144,7 +144,7 @@ func genAssemblingPipeline(t *rapid.T) topology.Pipeline {
 // waitingAssemblers returns the assembling roles that wait for the descendants of a record on edge e.
 func waitingAssemblers(p topology.Pipeline, e topology.Edge) (roles []string) {
 	for _, r := range p.Roles {
-		inScope := r.Assembly == topology.GatherOrder || r.Assembly == topology.GatherParts && !isReachableWithout(p, e.From, referenceFork(p, r.Name))
+		inScope := r.Assembly == topology.AssemblyOrder || r.Assembly == topology.AssemblyParts && !isReachableWithout(p, e.From, referenceFork(p, r.Name))
 		if inScope && hasPath(p, e.To, r.Name) {
 			roles = append(roles, r.Name)
 		}

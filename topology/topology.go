@@ -70,13 +70,13 @@ const (
 	KindWhole Kind = "whole" // a program that runs once, after its entire input has arrived
 )
 
-// Reads reports whether a role of this kind is a source of new records. That is true of a tap, and of a whole-input
+// IsSource reports whether a role of this kind is a source of new records. That is true of a tap, and of a whole-input
 // role (KindWhole), whose program's output starts new records.
-func (k Kind) Reads() bool { return k == KindTap || k == KindWhole }
+func (k Kind) IsSource() bool { return k == KindTap || k == KindWhole }
 
-// Ends reports whether records terminate at a role of this kind. That is true of a sink, and of a whole-input role
+// IsDestination reports whether records terminate at a role of this kind. That is true of a sink, and of a whole-input role
 // (KindWhole), which stores them as the input of its program.
-func (k Kind) Ends() bool { return k == KindSink || k == KindWhole }
+func (k Kind) IsDestination() bool { return k == KindSink || k == KindWhole }
 
 // Send selects how a role distributes its output among its downstream roles. The zero value means SendCopy.
 type Send string
@@ -96,9 +96,9 @@ type Role struct {
 	Send    Send     `json:"send,omitempty"`
 	Needs   []string `json:"needs,omitempty"` // tags that a node must have to serve the role
 
-	// AnyRecords is set if the role works equally well with lines and with blocks. If such a role is already running with
+	// FlexibleFraming is set if the role works equally well with lines and with blocks. If such a role is already running with
 	// one of the two and Records names the other, the role keeps its current framing.
-	AnyRecords bool `json:"any_records,omitempty"`
+	FlexibleFraming bool `json:"any_records,omitempty"`
 
 	// Sh is a command for sh -c. A node with the tag TagExec has agreed to run whatever the cluster sends it, and serves the
 	// role by running this command. If Sh is empty, only nodes that list the role in Node.Roles serve it.
@@ -172,8 +172,8 @@ func (r Role) SameSettings(other Role) bool {
 	return r.Kind == other.Kind && r.Assembly == other.Assembly && maps.Equal(r.Settings, other.Settings)
 }
 
-// Lacks returns the first tag that the role requires and n is missing, or "" if n has them all.
-func (r Role) Lacks(n Node) string {
+// MissingTag returns the first tag that the role requires and n is missing, or "" if n has them all.
+func (r Role) MissingTag(n Node) string {
 	for _, tag := range r.Needs {
 		if !slices.Contains(n.Tags, tag) {
 			return tag
@@ -234,9 +234,9 @@ type Pipeline struct {
 	CannotStart []CannotStart `json:"unfit,omitempty"`
 }
 
-// BasisBytesMax is the maximum size of Pipeline.PlanFingerprint, which is enough for about 130 roles. The limit exists
+// PlanFingerprintBytesMax is the maximum size of Pipeline.PlanFingerprint, which is enough for about 130 roles. The limit exists
 // because the cluster state, with all pipelines, must fit into one network frame.
-const BasisBytesMax = 32 << 10
+const PlanFingerprintBytesMax = 32 << 10
 
 // CannotStart records that a node is unable to start a role.
 type CannotStart struct {

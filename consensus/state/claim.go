@@ -43,10 +43,10 @@ type Claim struct {
 	Partition string `json:"partition"`        // includes the node name if the partition is local to one node
 	Shared    bool   `json:"shared,omitempty"` // all nodes of the role can read the partition, so the leader picks one
 
-	Number uint64          `json:"number"`           // fencing token: the index of the assigning entry
-	Before uint64          `json:"before,omitempty"` // the Number that the claim had under its previous holder; 0 if there was none
-	Holder topology.NodeID `json:"holder,omitempty"` // the reader; "" if unassigned
-	Boot   uint64          `json:"boot,omitempty"`   // incarnation of Holder
+	Number         uint64          `json:"number"`           // fencing token: the index of the assigning entry
+	PreviousNumber uint64          `json:"before,omitempty"` // the Number that the claim had under its previous holder; 0 if there was none
+	Holder         topology.NodeID `json:"holder,omitempty"` // the reader; "" if unassigned
+	Boot           uint64          `json:"boot,omitempty"`   // incarnation of Holder
 
 	Gen      uint64 `json:"gen"`                // generation that Next belongs to
 	Next     uint64 `json:"next,omitempty"`     // all records with lower sequence numbers are acked
@@ -151,7 +151,7 @@ func (s *State) applyClaims(name string, claims []Claim) error {
 	for _, c := range claims {
 		// Only a role that emits source records (Kind.Reads) has partitions. p.Whole is the complete pipeline, including the
 		// roles that an update has removed but that are still draining.
-		if r, ok := p.WithDraining().Role(c.Role); !ok || !r.Kind.Reads() {
+		if r, ok := p.WithDraining().Role(c.Role); !ok || !r.Kind.IsSource() {
 			return fmt.Errorf("claim %s: pipeline %s has no tap %s", c.Partition, name, c.Role)
 		}
 		// A role with shards has one partition for the output of each shard, and only the shard's owner may claim it.
@@ -181,7 +181,7 @@ func (s *State) applyClaims(name string, claims []Claim) error {
 		case exists:
 			current := &p.Claims[i]
 			if current.Holder != "" {
-				current.Before = current.Number
+				current.PreviousNumber = current.Number
 			}
 			current.Number, current.Holder, current.Boot, current.Successor = s.Index, c.Holder, c.Boot, c.Successor
 		case c.Number != 0:
@@ -322,7 +322,7 @@ func (s *State) currentCheckpoints(name string, claims []Claim) (cps []Checkpoin
 func pruneClaims(p topology.Pipeline, claims []Claim) []Claim {
 	return slices.DeleteFunc(slices.Clone(claims), func(c Claim) bool {
 		r, exists := p.Role(c.Role)
-		return !exists || !r.Kind.Reads()
+		return !exists || !r.Kind.IsSource()
 	})
 }
 

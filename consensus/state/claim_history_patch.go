@@ -65,7 +65,7 @@ func (s *State) WithPatches(c Command) (_ Command, ok bool) {
 // applyPatched applies a command from WithPatches.
 func (s *State) applyPatched(e *Entry, c Command) (rejection error) {
 	c = s.mapHistories(c, func(current Claim, patch []byte) []byte {
-		history, err := delta.Apply(current.ReadHistory, LedgerBytesMax, patch)
+		history, err := delta.Apply(current.ReadHistory, ReadHistoryBytesMax, patch)
 		if err != nil {
 			rejection = fmt.Errorf("change the read history of %s: %w", current.Partition, err)
 		}

@@ -24,7 +24,7 @@ func stateWithHistories(sizes ...int) *State {
 }
 
 func TestPatchedCommandsEqualPlainOnes(t *testing.T) {
-	const full = LedgerBytesMax
+	const full = ReadHistoryBytesMax
 	longHistory := stateWithHistories(full).Pipelines[0].Claims[0].ReadHistory
 	for name, c := range map[string]struct {
 		s    *State

@@ -81,7 +81,7 @@ func (s *State) Orphaned(c Claim) bool { return s.GaveUp(c.Holder) && s.HasLeft(
 func (p *Pipeline) retireClaim(i int) {
 	c := p.Claims[i]
 	if c.Shared && c.Holder != "" { // Unassign a shared partition. The leader assigns it anew if it comes back.
-		c.Before = c.Number // For the next holder, this claim is the one that came before.
+		c.PreviousNumber = c.Number // For the next holder, this claim is the one that came before.
 		c.Holder = ""
 		c.Boot = 0
 	}

@@ -124,7 +124,7 @@ func formatClaims(s *State) string {
 		if c.Shared {
 			text += " shared"
 		}
-		text += fmt.Sprintf(" %s:%d %d<%d %d %d %s", c.Holder, c.Boot, c.Number, c.Before, c.Gen, c.Next, c.Position)
+		text += fmt.Sprintf(" %s:%d %d<%d %d %d %s", c.Holder, c.Boot, c.Number, c.PreviousNumber, c.Gen, c.Next, c.Position)
 		text = strings.TrimSpace(text)
 		if c.Done {
 			text += " done"

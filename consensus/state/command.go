@@ -171,7 +171,7 @@ func Lead(id topology.NodeID, logID uint64) Command {
 	return Command{Version: commandVersion, Kind: kindNewLeader, IDs: []topology.NodeID{id}, LogID: logID}
 }
 
-// Refusal is the error for a command that the leader's State rejects. Its text gives the reason.
-type Refusal string
+// Rejection is the error for a command that the leader's State rejects. Its text gives the reason.
+type Rejection string
 
-func (r Refusal) Error() string { return string(r) }
+func (r Rejection) Error() string { return string(r) }

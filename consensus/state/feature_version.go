@@ -18,25 +18,25 @@ import (
 // The previous release supports all present versions. A new one must not be proposed before every node has announced
 // it in gossip.
 
-// RulesNow is the feature version of a new cluster. Higher versions are adopted only on demand.
-const RulesNow = formatversion.Baseline
+// BaselineFeatureVersion is the feature version of a new cluster. Higher versions are adopted only on demand.
+const BaselineFeatureVersion = formatversion.Baseline
 
-// NewestRules returns the newest feature version that this release supports.
-func NewestRules() int { return formatversion.NewestFeature }
+// NewestFeatureVersion returns the newest feature version that this release supports.
+func NewestFeatureVersion() int { return formatversion.NewestFeature }
 
 // NewestVersion returns the highest storage format version (State.Version) that this release can read.
-func NewestVersion() int { return VersionFirst + NewestRules() }
+func NewestVersion() int { return VersionFirst + NewestFeatureVersion() }
 
-// Raise returns a command that raises the cluster's feature version. All nodes must support the new version, because an
+// RaiseFeatureVersion returns a command that raises the cluster's feature version. All nodes must support the new version, because an
 // older release stops at this entry.
-func Raise(version int) Command {
+func RaiseFeatureVersion(version int) Command {
 	return Command{Version: commandVersion, Kind: kindRaiseFeatureVersion, FeatureVersion: version}
 }
 
 // raiseFeatureVersion applies Raise, and never lowers the version. State.Version increases with it, so that an older
 // release rejects the State when it finds it in a store or a snapshot.
 func (s *State) raiseFeatureVersion(version int) error {
-	if version > NewestRules() {
+	if version > NewestFeatureVersion() {
 		return fmt.Errorf("entry %d: %w: it requires feature version %d", s.Index, ErrCannotApply, version)
 	}
 	s.FeatureVersion = max(s.FeatureVersion, version)

@@ -10,15 +10,15 @@ import (
 
 func TestRaiseSetsFeatureVersion(t *testing.T) {
 	later := Lead("n2", 8)
-	later.FeatureVersion = RulesNow
+	later.FeatureVersion = BaselineFeatureVersion
 	if s, _ := applyAll(t, Lead("n1", 7), later); s.FeatureVersion != 0 || s.Version != VersionFirst {
 		t.Errorf("a leader of an old log makes rules %d, version %d", s.FeatureVersion, s.Version)
 	}
-	s, _ := applyAll(t, Lead("n1", 7), Raise(RulesNow), Raise(0), Fail("none", "", 1))
-	if s.FeatureVersion != RulesNow || s.Version != VersionNow {
+	s, _ := applyAll(t, Lead("n1", 7), RaiseFeatureVersion(BaselineFeatureVersion), RaiseFeatureVersion(0), Fail("none", "", 1))
+	if s.FeatureVersion != BaselineFeatureVersion || s.Version != VersionNow {
 		t.Errorf("rules %d, version %d after the rise", s.FeatureVersion, s.Version)
 	}
-	unknown, _ := json.Marshal(Raise(NewestRules() + 1))
+	unknown, _ := json.Marshal(RaiseFeatureVersion(NewestFeatureVersion() + 1))
 	if _, _, err := Next(s, &Entry{Index: 99, Command: unknown}); !errors.Is(err, ErrCannotApply) {
 		t.Errorf("rules of a newer program: %v", err)
 	}
@@ -33,7 +33,7 @@ func TestCompressRequiresFeatureVersion1(t *testing.T) {
 		t.Errorf("under the old rules the State has %v", got)
 	}
 
-	s, _ = applyAll(t, Lead("n1", 7), Raise(RulesNow), Create(p))
+	s, _ = applyAll(t, Lead("n1", 7), RaiseFeatureVersion(BaselineFeatureVersion), Create(p))
 	s.Roster = []topology.Node{{ID: "n1", Roles: []string{"a"}}}
 	without := topology.Pipeline{Name: "p", Graph: topology.Graph{Edges: graph.Edges[:1]}, Roles: p.Roles[:2]}
 	next, err := s.Revise(without)

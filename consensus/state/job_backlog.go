@@ -219,9 +219,9 @@ func (b *Backlog) NewestIn(state JobState, acceptedMS int64, enqueueSeq uint64) 
 	}
 }
 
-// InTurn yields the ready jobs in the order in which they will get their turn to start, without their documents. It
+// InReadyOrder yields the ready jobs in the order in which they will get their turn to start, without their documents. It
 // skips jobs whose priority exceeds maxPriority.
-func (b *Backlog) InTurn(maxPriority int32) iter.Seq[Job] {
+func (b *Backlog) InReadyOrder(maxPriority int32) iter.Seq[Job] {
 	return func(yield func(Job) bool) {
 		if b != nil {
 			b.ready.AscendGreaterOrEqual(&waitingJob{priority: maxPriority}, func(w *waitingJob) bool { return yield(w.metadata()) })

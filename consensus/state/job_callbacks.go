@@ -46,10 +46,10 @@ func (j *Jobs) AwaitsCallbacks() bool {
 	return false
 }
 
-// CallbacksTakeRoom reports whether pending callbacks reduce the capacity for new jobs. That is so if any job is retained
+// CallbacksUseCapacity reports whether pending callbacks reduce the capacity for new jobs. That is so if any job is retained
 // only for its callback, and so uses up part of the byte limit for open jobs. Those bytes become free when the callbacks
 // are delivered or abandoned.
-func (s *State) CallbacksTakeRoom() bool {
+func (s *State) CallbacksUseCapacity() bool {
 	return slices.ContainsFunc(s.Pipelines, func(p Pipeline) bool { return p.Jobs != nil && len(p.Jobs.PendingCallbacks) > 0 })
 }
 

@@ -132,7 +132,7 @@ func TestBacklogAgreesWithLists(t *testing.T) {
 			for _, j := range jobs.Open {
 				got = append(got, *j)
 			}
-			got = slices.AppendSeq(got, jobs.Backlog.InTurn(1))
+			got = slices.AppendSeq(got, jobs.Backlog.InReadyOrder(1))
 			same := func(a, b Job) bool { return a.ID == b.ID && a.Attempt == b.Attempt && a.State == b.State }
 			if want := slices.Concat(model.open, model.ready); !slices.EqualFunc(got, want, same) || len(jobs.Open) != len(model.open) {
 				t.Fatalf("seed %d, %s at %d: the order is\n%v, want\n%v", seed, c.Kind, now, got, want)

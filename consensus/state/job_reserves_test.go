@@ -25,7 +25,7 @@ func TestStalledPipelinesCannotStarveOthers(t *testing.T) {
 			}
 			s = next
 			if s.NeedsReserves() { // as the leader would
-				command, _ = json.Marshal(Raise(NewestRules()))
+				command, _ = json.Marshal(RaiseFeatureVersion(NewestFeatureVersion()))
 				s, _, _ = Next(s, &Entry{Index: s.Index + 1, Command: command})
 			}
 			return rejection

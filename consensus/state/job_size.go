@@ -48,9 +48,9 @@ func (j *Jobs) UnmarshalJSON(b []byte) error {
 	return nil
 }
 
-// HasRoomForResults reports whether there is enough free space for one more Raft log entry with job results, however
+// HasCapacityForResults reports whether there is enough free space for one more Raft log entry with job results, however
 // large that entry is.
-func (s *State) HasRoomForResults() bool {
+func (s *State) HasCapacityForResults() bool {
 	open, _ := s.totalJobBytes()
 	return open+EntryBytesMax <= maxOpenBytes
 }

@@ -25,7 +25,7 @@ func stateAtJobLimits(t testing.TB) *State {
 		next := *s
 		if _, err := next.applyJobUpdates(name, updates); err == nil {
 			s = &next
-		} else if err != ErrBusy || updates[0].Result == nil || s.HasRoomForResults() {
+		} else if err != ErrBusy || updates[0].Result == nil || s.HasCapacityForResults() {
 			t.Fatal(err)
 		}
 	}

@@ -26,7 +26,7 @@ const maxResultsPerJob = 1000
 //
 // The total size of open jobs is limited. If a result does not fit, the command is rejected with ErrBusy. Other updates
 // are accepted regardless: only the end of a job frees space, so rejecting them could leave the State full forever. If a
-// failure does not fit, its reason is replaced by the short text NoRoom, and the update's Steps are dropped.
+// failure does not fit, its reason is replaced by the short text NoCapacity, and the update's Steps are dropped.
 func (s *State) applyJobUpdates(pipeline string, updates []JobUpdate) (ended endedJobBatch, err error) {
 	p, err := s.mutableOpenJobs(pipeline)
 	if err != nil {
@@ -49,7 +49,7 @@ func (s *State) applyJobUpdates(pipeline string, updates []JobUpdate) (ended end
 		if full := jobs.openBytes+u.Bytes() > capacity; full && u.Result != nil {
 			return endedJobBatch{}, ErrBusy
 		} else if f := u.Failure; full && f != nil {
-			u.Failure, u.Steps = &JobFailure{Role: f.Role, Attempts: f.Attempts, Reason: NoRoom}, nil
+			u.Failure, u.Steps = &JobFailure{Role: f.Role, Attempts: f.Attempts, Reason: NoCapacity}, nil
 		}
 		job := *jobs.Open[i] // copy, so that the previous State is not modified
 		jobs.openBytes -= job.accountedBytes()
@@ -75,9 +75,9 @@ func (s *State) applyJobUpdates(pipeline string, updates []JobUpdate) (ended end
 	return ended, nil
 }
 
-// NoRoom means "out of space". It is the failure reason of a job whose result, or whose real failure reason, did not
+// NoCapacity means "out of space". It is the failure reason of a job whose result, or whose real failure reason, did not
 // fit into the State. Every open job may get this text, so it must be short.
-const NoRoom = "the cluster had no room for the outcome"
+const NoCapacity = "the cluster had no room for the outcome"
 
 // applyUpdate merges one update into the job. It ignores duplicate results and steps, and keeps only the first failure.
 func (j *Job) applyUpdate(update JobUpdate) {
@@ -130,8 +130,8 @@ func (j *Job) skippedRoles(p topology.Pipeline) []string {
 			switch r, _ := p.Role(e.To); {
 			// Not skipped: a role on the failed role's port "err", a role already listed, and one that has forwarded a record.
 			case i == 0 && e.Port == "err", slices.Contains(unreached, e.To), j.wasForwardedBy(e.To):
-			// Skipped: a merge (GatherParts), and a role that has no reachable input left.
-			case r.Assembly == topology.GatherParts, !slices.ContainsFunc(p.Graph.In(e.To), isReachable):
+			// Skipped: a merge (AssemblyParts), and a role that has no reachable input left.
+			case r.Assembly == topology.AssemblyParts, !slices.ContainsFunc(p.Graph.In(e.To), isReachable):
 				unreached = append(unreached, e.To)
 			}
 		}

@@ -27,8 +27,8 @@ import (
 const (
 	// JobBytesMax is the maximum size of a job's document, and also of all its results together.
 	JobBytesMax = 64 << 10
-	// NewsMax is the maximum number of job updates (News) in one command.
-	NewsMax = 256
+	// JobUpdatesMax is the maximum number of job updates (News) in one command.
+	JobUpdatesMax = 256
 )
 
 // JobState is the stage that a job has reached.
@@ -139,7 +139,7 @@ type Jobs struct {
 }
 
 // ErrBusy rejects a job or a result for which the State has no space.
-const ErrBusy = Refusal("the pipeline's buffer is busy, try again later")
+const ErrBusy = Rejection("the pipeline's buffer is busy, try again later")
 
 // Submit returns a command that accepts jobs and opens them immediately. A job whose ID exists is not accepted again,
 // and the command is rejected if that job's document differs.

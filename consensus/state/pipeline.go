@@ -85,11 +85,11 @@ func (p Pipeline) WithDraining() topology.Pipeline {
 	return full
 }
 
-// Ends reports whether the pipeline or any part of it has been removed, and is still draining.
-func (p Pipeline) Ends() bool { return p.Removed || !p.Leaving.IsZero() }
+// IsEnding reports whether the pipeline or any part of it has been removed, and is still draining.
+func (p Pipeline) IsEnding() bool { return p.Removed || !p.Leaving.IsZero() }
 
-// Leaves reports whether a role has been removed, alone or with its pipeline, and is still draining.
-func (p Pipeline) Leaves(role string) bool {
+// IsLeaving reports whether a role has been removed, alone or with its pipeline, and is still draining.
+func (p Pipeline) IsLeaving(role string) bool {
 	return p.Removed || slices.ContainsFunc(p.Leaving.Roles, func(r topology.Role) bool { return r.Name == role })
 }
 
@@ -97,7 +97,7 @@ func (p Pipeline) Leaves(role string) bool {
 // stays open, so that the role can drain. Any other removed edge is closed. Leaving.Closed lists the edges that an
 // earlier update has closed, which stay closed even if their upstream role is removed later.
 func (p Pipeline) Closed(e topology.Edge) bool {
-	return !p.Leaves(e.From) && slices.Contains(p.Leaving.Edges, e) || slices.Contains(p.Leaving.Closed, e)
+	return !p.IsLeaving(e.From) && slices.Contains(p.Leaving.Edges, e) || slices.Contains(p.Leaving.Closed, e)
 }
 
 // Upstream returns the sorted names of all roles from which records can reach the given role.
@@ -251,7 +251,7 @@ func (s *State) applyRemove(name string, version uint64) error {
 // of a pipeline, or all of a removed pipeline.
 func (s *State) applyFinishDrain(name string, version uint64) {
 	p := s.mutablePipeline(name)
-	if p == nil || p.Version != version || !p.Ends() {
+	if p == nil || p.Version != version || !p.IsEnding() {
 		return
 	}
 	if p.Removed {

@@ -32,7 +32,7 @@ func preserveFraming(old Pipeline, next topology.Pipeline, isRunning, resumes bo
 		// Nothing needs to be done if the framing is unchanged or unset, or if the change is safe. It is safe if the pipeline
 		// starts over, or if the pipeline has stopped or failed and the role has no partly read input.
 		case prev.Records == r.Records || prev.Records == "" || r.Records == "" || !resumes || (!isRunning || old.Failed != nil) && !partlyRead:
-		case r.AnyRecords && prev.Records != "file" && prev.Records != "table":
+		case r.FlexibleFraming && prev.Records != "file" && prev.Records != "table":
 			r.Records = prev.Records
 		case partlyRead:
 			return nil, reasoncode.Wrap(reasoncode.NeedsFromStart,
@@ -44,7 +44,7 @@ func preserveFraming(old Pipeline, next topology.Pipeline, isRunning, resumes bo
 		}
 		// The flag has served its purpose. Clear it, because roles are compared with the stored ones to detect an edit, and a
 		// difference in this flag alone must not create a new version of the pipeline.
-		r.AnyRecords = false
+		r.FlexibleFraming = false
 	}
 	return roles, nil
 }

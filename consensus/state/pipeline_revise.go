@@ -93,7 +93,7 @@ func (s *State) Revise(p topology.Pipeline) (Pipeline, error) {
 	for _, r := range p.Roles {
 		// If a role in which records originate, such as a tap (Kind.Reads), was removed and is still draining (Leaves), it cannot
 		// be added again yet.
-		if r.Kind.Reads() && old.Leaves(r.Name) {
+		if r.Kind.IsSource() && old.IsLeaving(r.Name) {
 			return Pipeline{}, fmt.Errorf("pipeline %s: role %s is still draining: apply again when weir status no longer shows it",
 				p.Name, r.Name)
 		}
@@ -128,11 +128,11 @@ func pinOldBundles(draining []topology.Role, before topology.Pipeline) {
 // computed for the old set. A merge that the role no longer feeds would wait for those records forever, and one that it
 // newly feeds would receive them without their other parts.
 func checkAssemblers(old Pipeline, p topology.Pipeline) error {
-	oldWithDraining, before, after := old.WithDraining(), assemblersByRole(old.allSequencePaths()), assemblersByRole(p.AllTrails())
+	oldWithDraining, before, after := old.WithDraining(), assemblersByRole(old.allSequencePaths()), assemblersByRole(p.AllSequencePaths())
 	for _, r := range p.Roles {
 		// Skip new roles, which hold no records. Also skip the roles in which records originate (Kind.Reads), because they give a
 		// record its sequence path only when they send it.
-		if _, existed := oldWithDraining.Role(r.Name); !existed || r.Kind.Reads() {
+		if _, existed := oldWithDraining.Role(r.Name); !existed || r.Kind.IsSource() {
 			continue
 		}
 		oldSet, newSet := before[r.Name], after[r.Name]
@@ -165,7 +165,7 @@ func assemblersByRole(paths map[topology.Edge]topology.SequencePath) map[string]
 // is the ordering information that a record carries for a downstream merge or ordered role. Draining edges keep the
 // settings that they had.
 func (p Pipeline) allSequencePaths() map[topology.Edge]topology.SequencePath {
-	paths := p.AllTrails()
+	paths := p.AllSequencePaths()
 	for _, t := range p.Leaving.Trails {
 		paths[t.Edge] = t.SequencePath
 	}
@@ -224,7 +224,7 @@ func checkLiveUpdate(old, p topology.Pipeline) error {
 
 // endpointKind returns k if records originate or terminate at roles of that kind, and "" otherwise.
 func endpointKind(k topology.Kind) topology.Kind {
-	if k.Reads() || k.Ends() { // Reads: the role emits source records; Ends: it stores its input and acks it
+	if k.IsSource() || k.IsDestination() { // Reads: the role emits source records; Ends: it stores its input and acks it
 		return k
 	}
 	return ""
@@ -248,7 +248,7 @@ func samePipeline(a, b topology.Pipeline) bool {
 
 // sortedEdges returns p's edges in a canonical order. Branches to a merge or an ordered role keep their relative order.
 func sortedEdges(p topology.Pipeline) []topology.Edge {
-	paths := p.AllTrails()
+	paths := p.AllSequencePaths()
 	// Edges that leave the same port are sorted by targetKey. It is the same for all edges that lead to an assembling role, so
 	// the stable sort keeps their order. Such an edge has a group number, Way, of at least 1.
 	targetKey := func(e topology.Edge) string {

@@ -122,8 +122,8 @@ func StartNow(p Pipeline, nowMS int64) Command {
 	return runCommand(kindStartRunNow, p, nowMS, RunChange{})
 }
 
-// FlawRun returns a command that records a deferred failure: p's newest run continues, but counts as failed when it ends.
-func FlawRun(p Pipeline, f Failure) Command {
+// DeferRunFailure returns a command that records a deferred failure: p's newest run continues, but counts as failed when it ends.
+func DeferRunFailure(p Pipeline, f Failure) Command {
 	return runCommand(kindDeferRunFailure, p, 0, RunChange{Reason: f.Reason, ExitCode: f.ExitCode})
 }
 
@@ -148,7 +148,7 @@ func (p Pipeline) MayStart() error {
 	return nil
 }
 
-// applyRunCommand applies Arm, StartDue, StartNow, FlawRun or EndRun.
+// applyRunCommand applies Arm, StartDue, StartNow, DeferRunFailure or EndRun.
 func (s *State) applyRunCommand(c Command) error {
 	p := s.mutablePipeline(c.Name)
 	if p == nil || c.Run == nil || p.Created != c.Run.Created {

@@ -63,7 +63,7 @@ func TestChangedScheduleDropsItsDueTime(t *testing.T) {
 func TestDeferredFailureAffectsOnlyItsRun(t *testing.T) {
 	s := withSchedule(t, mustApply(t, &State{}, applyWithTaps("a")), "")
 	s = mustApply(t, s, StartNow(s.Pipelines[0], 1))
-	deferFailure := FlawRun(s.Pipelines[0], Failure{Reason: "dead letters", ExitCode: 65})
+	deferFailure := DeferRunFailure(s.Pipelines[0], Failure{Reason: "dead letters", ExitCode: 65})
 	for _, want := range []RunState{RunFailed, RunDone} {
 		s = mustApply(t, mustApply(t, mustApply(t, s, deferFailure), EndRun(s.Pipelines[0], 2, "")), deferFailure)
 		if run := s.Pipelines[0].Runs.Newest(); run.State != want {

@@ -171,8 +171,8 @@ func TestRemovedRolesDrain(t *testing.T) {
 	s = mustApply(t, s, Apply(parsePipeline(t, "tap -> a -> sink", tapAndSink), 1))
 	p, _ := s.Pipeline("p")
 	in, out := topology.Edge{From: "tap", To: "b"}, topology.Edge{From: "b", To: "sink"}
-	if !p.Leaves("b") || !p.Closed(in) || p.Closed(out) || p.Leaves("a") {
-		t.Errorf("role b leaves %v, closed %v and %v: it hands on what it has", p.Leaves("b"), p.Closed(in), p.Closed(out))
+	if !p.IsLeaving("b") || !p.Closed(in) || p.Closed(out) || p.IsLeaving("a") {
+		t.Errorf("role b leaves %v, closed %v and %v: it hands on what it has", p.IsLeaving("b"), p.Closed(in), p.Closed(out))
 	}
 	restored := mustApply(t, s, Apply(both, 2))
 	if p, _ := restored.Pipeline("p"); !p.Leaving.IsZero() || p.Version != 3 {
@@ -203,7 +203,7 @@ func TestRemove(t *testing.T) {
 	removed = mustApply(t, removed, Remove("p", 1)) // a duplicate
 	draining, _ := removed.Pipeline("p")
 	closed := draining.Closed(topology.Edge{From: "tap", To: "a"})
-	if !draining.Ends() || !draining.Leaves("tap") || !draining.Leaves("sink") || closed || removed.Epoch != s.Epoch+1 {
+	if !draining.IsEnding() || !draining.IsLeaving("tap") || !draining.IsLeaving("sink") || closed || removed.Epoch != s.Epoch+1 {
 		t.Errorf("while it ends: %+v, epoch %d after %d", draining, removed.Epoch, s.Epoch)
 	}
 	if _, rejection := tryApply(t, removed, Apply(p, 1)); !strings.Contains(rejection, "pipeline p is being removed") {
@@ -302,7 +302,7 @@ func TestApplyAfterFailure(t *testing.T) {
 // Draining edges keep the sequence path settings that their records need for a downstream ordered role.
 func TestDrainingEdgesKeepSequencePaths(t *testing.T) {
 	ordered := parsePipeline(t, "tap -> a -> b -> old", map[string]topology.Kind{"tap": topology.KindTap, "old": topology.KindSink})
-	ordered.Roles[2].Assembly = topology.GatherOrder
+	ordered.Roles[2].Assembly = topology.AssemblyOrder
 	plain := parsePipeline(t, "tap -> sink", tapAndSink)
 	s := mustApply(t, &State{}, Admit(topology.Node{ID: "n1", Boot: 1, Roles: []string{"tap"}}))
 	s = mustApply(t, s, Apply(ordered, 0))
@@ -325,9 +325,9 @@ func parseWithAssemblers(t *testing.T, graph string) topology.Pipeline {
 	for i, r := range p.Roles {
 		switch r.Name {
 		case "m", "n":
-			p.Roles[i].Kind, p.Roles[i].Assembly = topology.KindMerge, topology.GatherParts
+			p.Roles[i].Kind, p.Roles[i].Assembly = topology.KindMerge, topology.AssemblyParts
 		case "log", "out":
-			p.Roles[i].Kind, p.Roles[i].Assembly = topology.KindSink, topology.GatherOrder
+			p.Roles[i].Kind, p.Roles[i].Assembly = topology.KindSink, topology.AssemblyOrder
 		}
 	}
 	if err := p.Validate(); err != nil {

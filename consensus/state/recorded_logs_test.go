@@ -11,9 +11,9 @@ import (
 
 // TestRecordedLogs replays one recorded log for each feature version. Each line has the hash of the State after an
 // entry, followed by the entry's command. The hashes come from the release that introduced the version, and must never
-// change. To change the meaning of a command, raise NewestRules and record a new log.
+// change. To change the meaning of a command, raise NewestFeatureVersion and record a new log.
 func TestRecordedLogs(t *testing.T) {
-	for features := range NewestRules() + 1 {
+	for features := range NewestFeatureVersion() + 1 {
 		file := fmt.Sprintf("testdata/rules%d.log", features)
 		text, err := os.ReadFile(file)
 		if err != nil {

@@ -136,7 +136,7 @@ func (s *State) restartPipelineJobs(pipeline, tap string) {
 		}
 		// If a node holds the claim, record its number as that of the previous claim.
 		if c.Holder != "" {
-			c.Before = c.Number
+			c.PreviousNumber = c.Number
 		}
 		// Begin a new claim and a new generation, both numbered above any that the lost entries may have used. The checkpoint
 		// says that the next record is number 1, and that the tap's position is the skipped job number.

@@ -16,15 +16,17 @@ import (
 // cache are all nodes that have a data directory.
 
 const (
-	// AnswersName is the name of the pseudo-pipeline and of its only role. A pipeline file cannot use this name.
-	AnswersName = "@answers"
+	// ResponseCacheName is the name of the pseudo-pipeline and of its only role. A pipeline file cannot use this name.
+	ResponseCacheName = "@answers"
 
 	kindCreateResponseCache Kind = "keep_answers"
 )
 
-// KeepAnswers returns a command that creates the response cache, State.Answers, if it does not exist. The command
+// CreateResponseCache returns a command that creates the response cache, State.Answers, if it does not exist. The command
 // raises the cluster's feature version to formatversion.ResponseCache.
-func KeepAnswers() Command { return Command{Version: commandVersion, Kind: kindCreateResponseCache} }
+func CreateResponseCache() Command {
+	return Command{Version: commandVersion, Kind: kindCreateResponseCache}
+}
 
 // Sharded returns all pipelines that can have shards: the regular ones, and the response cache if it exists.
 func (s *State) Sharded() []Pipeline {
@@ -37,7 +39,7 @@ func (s *State) Sharded() []Pipeline {
 // mutableShardedPipeline returns a private, writable copy of the named pipeline, which may be that of the response
 // cache. The copy replaces the original in s. The result is nil if there is no such pipeline.
 func (s *State) mutableShardedPipeline(name string) *Pipeline {
-	if name != AnswersName || s.ResponseCache == nil {
+	if name != ResponseCacheName || s.ResponseCache == nil {
 		return s.mutablePipeline(name)
 	}
 	s.ResponseCache = new(*s.ResponseCache)
@@ -47,8 +49,8 @@ func (s *State) mutableShardedPipeline(name string) *Pipeline {
 func (s *State) createResponseCache() error {
 	if s.ResponseCache == nil {
 		// In the log, any role that has shards is of the kind KindWhole, whether or not it is a whole-input role.
-		role := topology.Role{Name: AnswersName, Kind: topology.KindWhole}
-		s.ResponseCache = &Pipeline{Pipeline: topology.Pipeline{Name: AnswersName, Roles: []topology.Role{role}}}
+		role := topology.Role{Name: ResponseCacheName, Kind: topology.KindWhole}
+		s.ResponseCache = &Pipeline{Pipeline: topology.Pipeline{Name: ResponseCacheName, Roles: []topology.Role{role}}}
 		s.syncCacheHosts()
 	}
 	return s.raiseFeatureVersion(formatversion.ResponseCache)
@@ -59,15 +61,15 @@ func (s *State) syncCacheHosts() {
 	if s.ResponseCache == nil {
 		return
 	}
-	p := s.mutableShardedPipeline(AnswersName)
+	p := s.mutableShardedPipeline(ResponseCacheName)
 	p.Hosts = slices.DeleteFunc(slices.Clone(p.Hosts), func(h Host) bool {
 		n, _ := s.Node(h.Node)
 		return n.Boot != h.Boot || !n.Disk // the node has restarted or left, or has no data directory
 	})
 	for _, n := range s.Roster {
-		_, isHost := p.Host(AnswersName, n.ID)
+		_, isHost := p.Host(ResponseCacheName, n.ID)
 		if n.Disk && !isHost {
-			p.addHost(Host{Role: AnswersName, Node: n.ID, Boot: n.Boot}, s.Index) // s.Index is the index of the current log entry
+			p.addHost(Host{Role: ResponseCacheName, Node: n.ID, Boot: n.Boot}, s.Index) // s.Index is the index of the current log entry
 		}
 	}
 }

@@ -65,7 +65,7 @@ func RestoredInFull(backup *State, generationOffset uint64, adopt func(pipeline 
 			// The shard's output keeps its generation for now. As after any recovery, the role changes it by itself.
 			if j, claimed := p.findClaim(sh.Role, sh.Partition()); claimed {
 				c := &p.Claims[j]
-				c.Holder, c.Boot, c.Before = next.Owner.Node, 0, 0
+				c.Holder, c.Boot, c.PreviousNumber = next.Owner.Node, 0, 0
 			}
 		}
 	}
@@ -77,11 +77,11 @@ func (sh Shard) HasContent() bool { return sh.Owner.Store != 0 && !sh.Lost }
 
 func restored(backup *State, generationOffset uint64, isFull bool) (s *State, warnings []string) {
 	s = backup.BackupContent()
-	// Use the lowest feature version (Rules) that the backup needs, starting from the baseline, RulesNow. The versions
+	// Use the lowest feature version (Rules) that the backup needs, starting from the baseline, BaselineFeatureVersion. The versions
 	// between the baseline and formatversion.Backlogs add only node ejections and shards. Ejections are not restored, and if there are
 	// shards, the loop below raises the version again.
 	if s.FeatureVersion < formatversion.Backlogs {
-		s.FeatureVersion = RulesNow
+		s.FeatureVersion = BaselineFeatureVersion
 	}
 	for i := range s.Pipelines {
 		p := &s.Pipelines[i]
@@ -219,12 +219,12 @@ func (p Pipeline) roleWithRetainedState() string {
 	return ""
 }
 
-// feedsOrderedRole reports whether a role, or any role downstream of it, must get its records in order (GatherOrder).
+// feedsOrderedRole reports whether a role, or any role downstream of it, must get its records in order (AssemblyOrder).
 // Stateful steps and sinks with "upsert" are such roles, so this is a sign of state that outlasts a run.
 func (p Pipeline) feedsOrderedRole(role string) bool {
 	downstream := p.Index().Downstream(nil, role)
 	return slices.ContainsFunc(p.Roles, func(r topology.Role) bool {
-		return (r.Name == role || downstream[r.Name]) && r.Assembly == topology.GatherOrder
+		return (r.Name == role || downstream[r.Name]) && r.Assembly == topology.AssemblyOrder
 	})
 }
 
@@ -249,7 +249,7 @@ func (p *Pipeline) unassignClaims(r topology.Role, generationOffset uint64) (nod
 			continue
 		}
 		// Clear the holder, its boot number, the number of the previous claim (Before) and the successor (Heir).
-		if c.Holder, c.Boot, c.Before, c.Successor = "", 0, 0, ""; !c.Shared && len(nodes) == 1 {
+		if c.Holder, c.Boot, c.PreviousNumber, c.Successor = "", 0, 0, ""; !c.Shared && len(nodes) == 1 {
 			c.Successor = Vacant
 		}
 		c.Gen += generationOffset

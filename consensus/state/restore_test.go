@@ -14,7 +14,7 @@ func TestRestoreWithStatefulRole(t *testing.T) {
 	retains := func(kind string) func(*Pipeline) {
 		return func(p *Pipeline) { p.PlanFingerprint = fmt.Sprintf(`{"roles":{"sum":{"keeps":%q}}}`, kind) }
 	}
-	ordered := func(p *Pipeline) { p.Roles[1].Assembly = topology.GatherOrder }
+	ordered := func(p *Pipeline) { p.Roles[1].Assembly = topology.AssemblyOrder }
 	midRun := func(p *Pipeline) { p.Claims[0].Done, p.Claims[0].Delivered = false, false }
 	for name, tc := range map[string]struct {
 		edits []func(*Pipeline)

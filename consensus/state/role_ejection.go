@@ -74,7 +74,7 @@ func (s *State) MayEject(pipeline, role string, id topology.NodeID) bool {
 	}
 	// Taps and whole-input roles read their own input (Kind.Reads). They have no slots to move, since their nodes get
 	// work by claiming partitions.
-	if _, ejected := p.Ejection(role, id); ejected || !exists || r.Kind.Reads() {
+	if _, ejected := p.Ejection(role, id); ejected || !exists || r.Kind.IsSource() {
 		return false
 	}
 	nodes := p.eligibleNodes(role, s.Roster)

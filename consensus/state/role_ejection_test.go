@@ -31,9 +31,9 @@ func TestEjectionMovesSlots(t *testing.T) {
 		"the last one stays":     {[]Command{eject("a"), eject("b"), eject("c")}, "[c]", "[c]"},
 		"the others go":          {[]Command{eject("a"), Evict(false, "b", "c")}, "[a]", "[a]"},
 	} {
-		for mode, want := range map[topology.Assembly]string{"": c.owners, topology.GatherOrder: c.orderedOwner} {
+		for mode, want := range map[topology.Assembly]string{"": c.owners, topology.AssemblyOrder: c.orderedOwner} {
 			p := topology.Pipeline{Name: "p", Roles: []topology.Role{{Name: "work", Kind: topology.KindEach, Assembly: mode}}}
-			s, _ := applyAll(t, append([]Command{Raise(RulesNow), Create(p), Admit(node("a", 1), node("b", 1), node("c", 1))}, c.log...)...)
+			s, _ := applyAll(t, append([]Command{RaiseFeatureVersion(BaselineFeatureVersion), Create(p), Admit(node("a", 1), node("b", 1), node("c", 1))}, c.log...)...)
 			owners := s.Pipelines[0].OwnersOf("work", s.Roster)[:]
 			slices.Sort(owners)
 			if got := fmt.Sprint(slices.Compact(owners)); got != want {

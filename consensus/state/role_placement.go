@@ -26,9 +26,9 @@ func (s *State) assignOrderedRoles() {
 		// Whole returns the pipeline's definition, including the roles and edges that were removed but are still draining.
 		withDraining, owners := p.WithDraining(), make(map[string]topology.NodeID)
 		for _, r := range withDraining.Roles {
-			// An ordered role is one whose field Assembly is GatherOrder. A whole-input role (KindWhole) may have that value too, but
+			// An ordered role is one whose field Assembly is AssemblyOrder. A whole-input role (KindWhole) may have that value too, but
 			// it is placed by its claims or shards.
-			if r.Assembly != topology.GatherOrder || r.Kind == topology.KindWhole {
+			if r.Assembly != topology.AssemblyOrder || r.Kind == topology.KindWhole {
 				continue
 			}
 			if nodes := p.eligibleNodes(r.Name, s.Roster); len(nodes) > 0 {
@@ -74,7 +74,7 @@ func (p Pipeline) pinnedNodes(role topology.Role) (nodes []topology.Node, limit 
 			}
 		}
 		return nodes, role.Nodes
-	case role.Assembly == topology.GatherOrder:
+	case role.Assembly == topology.AssemblyOrder:
 		if id := p.RoleOwners[role.Name]; id != "" {
 			add(id)
 		}
@@ -128,7 +128,7 @@ func (p Pipeline) OwnersOf(name string, roster []topology.Node) *topology.Owners
 // only default settings.
 func (p Pipeline) Routes(role string, roster []topology.Node) map[topology.Edge]topology.Route {
 	// Trails returns, for each edge, how the sequence paths of its records are built.
-	withDraining, paths := p.WithDraining(), p.Trails(role)
+	withDraining, paths := p.WithDraining(), p.SequencePaths(role)
 	for _, t := range p.Leaving.Trails { // Leaving holds the draining edges, which keep their sequence path settings.
 		paths[t.Edge] = t.SequencePath
 	}

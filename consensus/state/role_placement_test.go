@@ -84,7 +84,7 @@ func TestWholeRoleIsRemovableOnlyWhenDone(t *testing.T) {
 // An ordered role has one owner. A node that joins later does not take it over, whatever its name.
 func TestOrderedRoleHasOneOwner(t *testing.T) {
 	p := parsePipeline(t, "tap -> sink", tapAndSink)
-	p.Roles[0].Assembly = topology.GatherOrder
+	p.Roles[0].Assembly = topology.AssemblyOrder
 	serving := func(id topology.NodeID) Command {
 		return Admit(topology.Node{ID: id, Boot: 1, Roles: []string{"sink"}})
 	}
@@ -116,7 +116,7 @@ func TestOrderedRoleHasOneOwner(t *testing.T) {
 	s = mustApply(t, s, serving("a"))
 	check("b", "a", "role sink keeps an order, so it has one node, which is b: this node takes over when that one is gone")
 	more := parsePipeline(t, "tap -> a -> sink", tapAndSink)
-	more.Roles[1].Assembly = topology.GatherOrder
+	more.Roles[1].Assembly = topology.AssemblyOrder
 	s = mustApply(t, s, Apply(more, 1))
 	check("b", "a", "role sink keeps an order, so it has one node, which is b: this node takes over when that one is gone")
 	s = mustApply(t, s, Evict(false, "b"))

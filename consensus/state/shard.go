@@ -58,7 +58,7 @@ func ShardOf(slot, shards int) int { return slot % shards }
 
 // shardCount returns the number of shards to create for a role. An ordered role has only one.
 func shardCount(r topology.Role) int {
-	if r.Assembly == topology.GatherOrder { // an ordered role
+	if r.Assembly == topology.AssemblyOrder { // an ordered role
 		return 1
 	}
 	return min(max(r.Nodes, 1), topology.Slots)
@@ -237,7 +237,7 @@ func (s *State) transferClaim(p *Pipeline, sh Shard) {
 	p.Claims = slices.Clone(p.Claims)
 	c := &p.Claims[i]
 	owner, _ := s.Node(sh.Owner.Node)
-	c.Before = c.Number // Before is the number of the previous claim
+	c.PreviousNumber = c.Number // Before is the number of the previous claim
 	c.Number = s.Index
 	c.Holder = sh.Owner.Node
 	c.Boot = owner.Boot

@@ -65,7 +65,7 @@ func (p Pipeline) Obsolete(sh Shard) bool {
 	// p.Owner has nothing to do with the owner of a shard. It is set only if the pipeline runs once, for a CLI command, and
 	// is that command's node. Leaves reports that the role is being removed from the pipeline, and Emitted that the shard's
 	// input has ended and all its output is acked.
-	return (p.Owner != "" || p.Leaves(sh.Role)) && p.Emitted(sh)
+	return (p.Owner != "" || p.IsLeaving(sh.Role)) && p.Emitted(sh)
 }
 
 // HandsOver reports whether a node still has a replica to hand over, which is one that another node could take. A

@@ -24,7 +24,7 @@ func sumPipeline(nodes int) topology.Pipeline {
 }
 
 func newShardFixture(t *testing.T) *shardFixture {
-	s, _ := applyAll(t, Raise(RulesNow), Create(sumPipeline(1)), Admit(sumNode("a", 1), sumNode("b", 1), sumNode("c", 1)))
+	s, _ := applyAll(t, RaiseFeatureVersion(BaselineFeatureVersion), Create(sumPipeline(1)), Admit(sumNode("a", 1), sumNode("b", 1), sumNode("c", 1)))
 	return &shardFixture{s, t}
 }
 

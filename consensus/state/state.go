@@ -33,9 +33,9 @@ import (
 const (
 	// VersionFirst and VersionNow are values of State.Version, the version of the stored format. That version is always
 	// VersionFirst plus the cluster's feature version. VersionNow is the format of a new cluster, which starts at the
-	// feature version RulesNow.
+	// feature version BaselineFeatureVersion.
 	VersionFirst = 1
-	VersionNow   = VersionFirst + RulesNow
+	VersionNow   = VersionFirst + BaselineFeatureVersion
 
 	// commandVersion is the version of the Command format.
 	commandVersion = 1
@@ -70,7 +70,7 @@ type State struct {
 	RestoredOn   topology.NodeID `json:"restored_on,omitempty"`
 	RestoredUpTo uint64          `json:"restored_up_to,omitempty"`
 
-	// FeatureVersion is the cluster's feature version, which determines how entries are applied. It is raised above RulesNow
+	// FeatureVersion is the cluster's feature version, which determines how entries are applied. It is raised above BaselineFeatureVersion
 	// only when a newer feature is used.
 	FeatureVersion int `json:"rules,omitempty"`
 
@@ -150,8 +150,8 @@ func (s *State) Server(id topology.NodeID) (Server, bool) {
 	return s.Servers[i], true
 }
 
-// Votes reports whether the node is a voter.
-func (s *State) Votes(id topology.NodeID) bool { return slices.Contains(s.Voters, id) }
+// IsVoter reports whether the node is a voter.
+func (s *State) IsVoter(id topology.NodeID) bool { return slices.Contains(s.Voters, id) }
 
 // Entry is a log entry that changes the State. It carries either a command or a new list of voters.
 type Entry struct {

@@ -124,7 +124,7 @@ func (f *formerRole) adopt(withheld []string, clusterPipeline topology.Pipeline,
 // isEditOf reports whether "weir plan" would show that a file's role has other settings than the cluster's. A role that
 // can use either framing keeps the one that it runs with, so that is no difference.
 func isEditOf(inFile, logged topology.Role) bool {
-	hasOtherFraming := inFile.Records != logged.Records && !inFile.AnyRecords
+	hasOtherFraming := inFile.Records != logged.Records && !inFile.FlexibleFraming
 	return !inFile.SameSettings(logged) || hasOtherFraming
 }
 

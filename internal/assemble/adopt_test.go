@@ -13,7 +13,7 @@ func TestOtherFramingIsAnEditOnlyIfTheRoleNeedsIt(t *testing.T) {
 		want   bool
 	}{
 		{logged, false},
-		{topology.Role{Name: "work", Records: "block", AnyRecords: true}, false},
+		{topology.Role{Name: "work", Records: "block", FlexibleFraming: true}, false},
 		{topology.Role{Name: "work", Records: "block"}, true},
 	} {
 		if got := isEditOf(c.inFile, logged); got != c.want {

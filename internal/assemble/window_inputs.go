@@ -97,12 +97,12 @@ func (w *windowInputTracker) upstreamPartitions(p state.Pipeline, index *topolog
 	pipeline := p.WithDraining()
 	isRecordSource := func(name string) bool {
 		r, _ := pipeline.Role(name)
-		return r.Kind.Reads() // true for a tap, a role in mode: whole, and a stateful step
+		return r.Kind.IsSource() // true for a tap, a role in mode: whole, and a stateful step
 	}
 	for _, name := range slices.Sorted(maps.Keys(index.Upstream(isRecordSource, to))) {
 		role, _ := pipeline.Role(name)
 		switch feed := w.feeds[name]; {
-		case !role.Kind.Reads():
+		case !role.Kind.IsSource():
 		case feed.Dedupes:
 			dedupeOutput := w.claimedPartitions(p, role)[0] // the partition from which the dedupe step emits its output
 			leg := window.Leg{From: name, To: to}           // one hop of the lines' path, from a record source to the next stateful role

@@ -301,7 +301,7 @@ func (c *testCluster) epochsAgree() bool {
 // statesEqual reports whether the cluster uses the current feature version, and all nodes have the same cluster state.
 func (c *testCluster) statesEqual() bool {
 	st := c.statusOf(c.members[0])
-	return st.FeatureVersion == state.RulesNow && len(st.Nodes) == len(c.members) &&
+	return st.FeatureVersion == state.BaselineFeatureVersion && len(st.Nodes) == len(c.members) &&
 		!slices.ContainsFunc(st.Nodes, func(n api.Node) bool { return n.StateHash == "" || n.StateHash != st.Nodes[0].StateHash })
 }
 

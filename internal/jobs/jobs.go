@@ -91,7 +91,7 @@ const proposeRetryDelay = 100 * time.Millisecond
 // as for a deleted pipeline, are dropped.
 //
 // The space for results in the replicated state is limited, and Propose returns ErrBusy while it is full. If a batch
-// finds no space within spaceTimeout, its jobs fail, with state.NoRoom as the reason.
+// finds no space within spaceTimeout, its jobs fail, with state.NoCapacity as the reason.
 func proposeUpdates(ctx context.Context, log Log, pipeline string, updates []state.JobUpdate) error {
 	var fullSince time.Time // when the log first had no space for the current batch
 	for len(updates) > 0 {
@@ -100,10 +100,10 @@ func proposeUpdates(ctx context.Context, log Log, pipeline string, updates []sta
 		if errors.Is(err, state.ErrBusy) {
 			if fullSince = cmp.Or(fullSince, time.Now()); !awaitResultSpace(ctx, log, &fullSince) && ctx.Err() == nil {
 				for i, n := range batch { // replace each update with a failure, which the log always accepts
-					batch[i] = state.JobUpdate{Number: n.Number, Failure: &state.JobFailure{Reason: state.NoRoom}}
+					batch[i] = state.JobUpdate{Number: n.Number, Failure: &state.JobFailure{Reason: state.NoCapacity}}
 				}
 			}
-		} else if _, rejected := errors.AsType[state.Refusal](err); err == nil || rejected {
+		} else if _, rejected := errors.AsType[state.Rejection](err); err == nil || rejected {
 			fullSince = time.Time{}
 			updates = updates[len(batch):]
 			continue
@@ -127,7 +127,7 @@ const spaceTimeout = 30 * time.Second
 func awaitResultSpace(ctx context.Context, log Log, fullSince *time.Time) bool {
 	for ctx.Err() == nil && time.Since(*fullSince) < spaceTimeout {
 		changed, s := log.Moved(), log.State()
-		if s.HasRoomForResults() {
+		if s.HasCapacityForResults() {
 			return true
 		}
 		select {
@@ -135,7 +135,7 @@ func awaitResultSpace(ctx context.Context, log Log, fullSince *time.Time) bool {
 		case <-time.After(spaceTimeout - time.Since(*fullSince)):
 		case <-ctx.Done():
 		}
-		if s.CallbacksTakeRoom() { // jobs that await their callbacks occupy some of the space
+		if s.CallbacksUseCapacity() { // jobs that await their callbacks occupy some of the space
 			*fullSince = time.Now()
 		}
 	}
@@ -152,7 +152,7 @@ const WriteBytes = maxUpdateBatchBytes / 2
 
 // updateBatchLen returns how many of the leading updates fit into one command.
 func updateBatchLen(updates []state.JobUpdate) (n int) {
-	for bytes := 0; n < min(len(updates), state.NewsMax) && bytes < maxUpdateBatchBytes; n++ {
+	for bytes := 0; n < min(len(updates), state.JobUpdatesMax) && bytes < maxUpdateBatchBytes; n++ {
 		bytes += updates[n].Bytes()
 	}
 	return n

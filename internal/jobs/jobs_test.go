@@ -52,7 +52,7 @@ func TestUpdateBatchLen(t *testing.T) {
 	if n := updateBatchLen(large); n != 6 {
 		t.Errorf("%d large results go into one command", n)
 	}
-	if n := updateBatchLen(small); n != state.NewsMax {
+	if n := updateBatchLen(small); n != state.JobUpdatesMax {
 		t.Errorf("%d news without a result go into one command", n)
 	}
 }

@@ -230,7 +230,7 @@ func parseClusterSettings(d *configkey.Decoder, local Role, clusterRole topology
 	if local.IsTotal() && r.stepTraits().Sums {
 		_, r = r.splitAggregate()
 	}
-	r.Order = clusterRole.Assembly == topology.GatherOrder
+	r.Order = clusterRole.Assembly == topology.AssemblyOrder
 	if local.Stateful() {
 		r.makeStateful()
 	}

@@ -227,7 +227,7 @@ func FromShippedRole(logged topology.Pipeline, name, dir string, fetchValues fun
 	}
 	// Take the framing from the log, which may retain the one that the pipeline started with. Records is the framing (lines
 	// or blocks), and AnyRecords says that either would work.
-	shippedRole.Records, shippedRole.AnyRecords = role.Records, role.AnyRecords
+	shippedRole.Records, shippedRole.AnyRecords = role.Records, role.FlexibleFraming
 	// A pipeline has an Owner if a command such as weir run started it. That run must survive the loss of a node, even
 	// if only one node serves the role so far. Copies, the number of replicas of its state, thus defaults to the maximum.
 	if logged.Owner != "" {
@@ -295,8 +295,8 @@ func stubRole(role topology.Role, writesVerbatim bool) Role {
 	default:
 		r.Mode = role.Kind
 	}
-	// The log represents a stateful step as a whole-input role with ordered input (GatherOrder).
-	if role.Kind == topology.KindWhole && role.Assembly == topology.GatherOrder && step.KindOfRole(role).Name != "" {
+	// The log represents a stateful step as a whole-input role with ordered input (AssemblyOrder).
+	if role.Kind == topology.KindWhole && role.Assembly == topology.AssemblyOrder && step.KindOfRole(role).Name != "" {
 		r.Step = new(step.Settings)
 		r.makeStateful()
 	}

@@ -42,9 +42,9 @@ func (p *Plan) baseLoadLimits(name string) LoadLimits {
 		l.Pauses += stream.Backoff(other.Backoff).OrDefault().Longest(cmp.Or(other.Attempts, stream.AttemptsDefault))
 	}
 	switch r.assemblyMode() {
-	case topology.GatherParts:
+	case topology.AssemblyParts:
 		l.Assembly = &stream.Assembly{Any: r.Merge.Any, Timeout: r.Merge.Timeout} // Any: a merge need not have a part from every branch.
-	case topology.GatherOrder:
+	case topology.AssemblyOrder:
 		l.Assembly = &stream.Assembly{Order: true}
 	}
 	// A built-in step has no side effects, so another node may repeat its work. That excludes stateful steps

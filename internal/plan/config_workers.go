@@ -104,7 +104,7 @@ func (p *Plan) ByteExactOutput(name string) (exact, sharesSink bool) {
 	splitsByKey := func(e topology.Edge) bool {
 		key, keyed := p.index.Key(e)
 		// Gathers is true for the implicit key of a merge or an ordered role, which splits nothing.
-		return keyed && !key.Gathers()
+		return keyed && !key.IsForAssembly()
 	}
 	for _, e := range p.index.Out(name) {
 		to := p.role(e.To)

@@ -34,7 +34,7 @@ type framing struct {
 // originate first and the steps second, because the framing of a step depends on that of its taps.
 func (p *Plan) setDefaultFramings() {
 	// There are two passes. Kind().Reads() selects the roles of the first: taps, and roles in "mode: whole".
-	for _, isInPass := range []func(*roleInfo) bool{func(r *roleInfo) bool { return r.Kind().Reads() }, (*roleInfo).isFramingStep} {
+	for _, isInPass := range []func(*roleInfo) bool{func(r *roleInfo) bool { return r.Kind().IsSource() }, (*roleInfo).isFramingStep} {
 		for name, r := range p.roles {
 			if isInPass(r) && r.Records == "" {
 				chosen := p.defaultFraming(name)
@@ -231,7 +231,7 @@ func (p *Plan) EmitsLineNumbers(role string) (needed bool) {
 	for _, e := range p.index.Out(role) {
 		key, _ := p.index.Key(e)
 		switch to := p.role(e.To); {
-		case to.Kind().Ends() && to.kind != KindOperator: // a sink, or a whole-input role that is no stateful step
+		case to.Kind().IsDestination() && to.kind != KindOperator: // a sink, or a whole-input role that is no stateful step
 			from := p.role(role)
 			parsesRows := to.sinkTraits.Stores == connector.StoresRows || to.sinkTraits.ReadsJSON
 			needed = needed || parsesRows && !to.Order && from.Tap != nil && from.Records == Blocks

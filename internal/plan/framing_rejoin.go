@@ -68,7 +68,7 @@ func (p *Plan) findRejoins() {
 // Raft log describes it.
 func (p *Plan) needsOrder(name string) bool {
 	roleInLog, _ := p.file.Pipeline.Role(name)
-	return p.role(name).Order || roleInLog.Assembly == topology.GatherOrder
+	return p.role(name).Order || roleInLog.Assembly == topology.AssemblyOrder
 }
 
 // forkKinds returns how a role forks, considering only the edges for which include returns true. With "send: split",
@@ -196,7 +196,7 @@ func (p *Plan) sharesSource(a, b string) bool {
 func (p *Plan) WithOriginalFraming(original map[string]string, inFlight bool) *Plan {
 	f := p.file.Clone()
 	for i, role := range f.Pipeline.Roles {
-		if previous := original[role.Name]; role.AnyRecords && (previous == Lines || previous == Blocks) && (inFlight || p.isRecordSource(role.Name)) {
+		if previous := original[role.Name]; role.FlexibleFraming && (previous == Lines || previous == Blocks) && (inFlight || p.isRecordSource(role.Name)) {
 			r := f.Roles[role.Name]
 			r.Records = previous
 			f.Roles[role.Name] = r

@@ -177,11 +177,11 @@ func (p *Plan) blockSourceOf(role string) string {
 
 // isRecordSource reports whether records originate at a role. Kind.Reads is true for a tap and for a whole-input role.
 // Aggregates and stateful steps count as whole-input roles there.
-func (p *Plan) isRecordSource(role string) bool { return p.role(role).Kind().Reads() }
+func (p *Plan) isRecordSource(role string) bool { return p.role(role).Kind().IsSource() }
 
 // MergeReceivesBlocks reports whether blocks of lines reach a merge.
 func (p *Plan) MergeReceivesBlocks(merge string) bool {
-	emitsBlocks := func(r *roleInfo) bool { return r.Kind().Reads() && r.Records == Blocks }
+	emitsBlocks := func(r *roleInfo) bool { return r.Kind().IsSource() && r.Records == Blocks }
 	return p.anyRole(p.index.Upstream(p.isRecordSource, merge), emitsBlocks)
 }
 

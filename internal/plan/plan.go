@@ -184,14 +184,14 @@ func (r *roleInfo) inputPatterns() []string {
 func (r *roleInfo) readsFiles() bool { return r.tapTraits.File != "" || len(r.inputPatterns()) > 0 }
 
 // assemblyMode returns which records the role waits for before it processes one. A merge waits for the other parts of
-// the fork (GatherParts), and an ordered role for the records that the tap read earlier (GatherOrder). The result is ""
+// the fork (AssemblyParts), and an ordered role for the records that the tap read earlier (AssemblyOrder). The result is ""
 // for a role that waits for neither.
 func (r *roleInfo) assemblyMode() topology.Assembly {
 	switch {
 	case r.Merge != nil:
-		return topology.GatherParts
+		return topology.AssemblyParts
 	case r.Order:
-		return topology.GatherOrder
+		return topology.AssemblyOrder
 	}
 	return ""
 }

@@ -14,7 +14,7 @@ package plan
 //   - KindWindowRows: the result rows of an upstream window.
 //
 // A stateful step is a dedupe, or a window over unbounded input. The log has no kind of role for it, and stores it as a
-// whole-input role (topology.KindWhole) with ordered input (topology.GatherOrder). Only its settings distinguish it from
+// whole-input role (topology.KindWhole) with ordered input (topology.AssemblyOrder). Only its settings distinguish it from
 // a program in mode: whole.
 
 import (
@@ -45,7 +45,7 @@ func (p *Plan) LoggedFeeds(logged topology.Pipeline, name string) map[string]win
 	index := logged.Index()
 	fingerprint := parseStoredFeeds(logged.PlanFingerprint) // PlanFingerprint is the encoded fingerprint. Without one, only the node's file describes the taps.
 	// Kind.Reads is true for the roles at which records originate: taps, whole-input roles and stateful steps.
-	isRecordSource := func(role string) bool { return loggedRole(logged, role).Kind.Reads() }
+	isRecordSource := func(role string) bool { return loggedRole(logged, role).Kind.IsSource() }
 	// Of those, a dedupe only forwards the lines that it receives, so the search for feeds continues upstream of it. The
 	// trait Stateful identifies a dedupe here. A window does not have it, because it is a kind of aggregate.
 	createsNewLines := func(role string) bool {
@@ -89,7 +89,7 @@ func loggedRole(logged topology.Pipeline, name string) topology.Role {
 // isLoggedStatefulStep reports whether a logged role is a stateful step. The log represents that as an ordered role in
 // mode: whole that has step settings.
 func isLoggedStatefulStep(r topology.Role) bool {
-	return r.Kind == topology.KindWhole && r.Assembly == topology.GatherOrder && step.KindOfRole(r).Name != ""
+	return r.Kind == topology.KindWhole && r.Assembly == topology.AssemblyOrder && step.KindOfRole(r).Name != ""
 }
 
 // suspendsAtEnd reports whether a role is a tap with "until: end", or downstream of one. Such a tap stops at the current
@@ -150,7 +150,7 @@ func (p *Plan) LoggedKeysExpire(logged topology.Pipeline, name string) bool {
 func (p *Plan) LoggedHoldsAcks(logged topology.Pipeline, name string) bool {
 	downstream := logged.Index().Downstream(nil, name)
 	feedsWindow := slices.ContainsFunc(logged.Roles, func(r topology.Role) bool {
-		return downstream[r.Name] && r.Kind == topology.KindWhole && r.Assembly == topology.GatherOrder
+		return downstream[r.Name] && r.Kind == topology.KindWhole && r.Assembly == topology.AssemblyOrder
 	})
 	return p.HoldsAcks(name, ReceivesJobsIn(logged, name) || feedsWindow && hasAckTerminatedFeed(p.LoggedFeeds(logged, name)))
 }

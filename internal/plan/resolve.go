@@ -64,7 +64,7 @@ func Resolve(f *pipefile.File) error {
 func (r *roleInfo) toTopologyRole(name string) topology.Role {
 	role := topology.Role{
 		// Records is the framing, and AnyRecords says that both lines and blocks would work.
-		Name: name, Kind: r.Kind(), Records: r.Records, AnyRecords: r.AnyRecords,
+		Name: name, Kind: r.Kind(), Records: r.Records, FlexibleFraming: r.AnyRecords,
 		// Needs has the tags that a node must have. Assembly says whether the role is a merge or an ordered role.
 		Send: r.Send, Needs: r.Needs, Assembly: r.assemblyMode(),
 		// Shared and Takeover control whether, and after how long, another node may read a tap's partition. Put marks a tap

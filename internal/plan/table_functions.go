@@ -103,7 +103,7 @@ func (p *Plan) tableConflictOf(name string) (conflict, remedy string) {
 		return "both under and " + input, "return a column of structs instead"
 	}
 	for _, e := range p.index.In(name) {
-		if key, isKeyed := p.index.Key(e); isKeyed && !key.Gathers() {
+		if key, isKeyed := p.index.Key(e); isKeyed && !key.IsForAssembly() {
 			return "the key of " + e.String(), useLines
 		}
 	}

@@ -147,7 +147,7 @@ func moveEdge(p *topology.Pipeline, e topology.Edge, converter string) topology.
 // checkTables rejects what works on single lines, and would get slices. lintTableFunction does that for functions.
 func (p *Plan) checkTables() (problems topology.Problems) {
 	for _, k := range p.file.Pipeline.Keys {
-		if !k.Key.Gathers() && p.carriesSlices(k.Edge) && p.role(k.To).Function == nil {
+		if !k.Key.IsForAssembly() && p.carriesSlices(k.Edge) && p.role(k.To).Function == nil {
 			problems = append(problems, topology.Problem{Role: k.To, Text: "the edge " + k.Edge.String() +
 				" has a key, but carries the slices of records: table, whose rows have different keys: remove the key, or use records: block"})
 		}

@@ -127,15 +127,15 @@ func TestParse(t *testing.T) {
 		Pipeline: topology.Pipeline{
 			Name: "enrich", Graph: g, RecordMax: 4 << 20,
 			Roles: []topology.Role{
-				{Name: "again", Kind: topology.KindTap, Records: "block", AnyRecords: true},
+				{Name: "again", Kind: topology.KindTap, Records: "block", FlexibleFraming: true},
 				{Name: "facebook", Kind: each, Needs: []string{"gpu", "pipe-29"}},
-				{Name: "made", Kind: topology.KindTap, Records: "line", AnyRecords: true, Send: topology.SendSplit},
+				{Name: "made", Kind: topology.KindTap, Records: "line", FlexibleFraming: true, Send: topology.SendSplit},
 				{Name: "nothing", Kind: topology.KindSink},
 				{Name: "out", Kind: topology.KindSink},
 				{Name: "parser", Kind: topology.KindTap, Records: "line"},
 				{Name: "shown", Kind: topology.KindSink},
 				{Name: "twitter", Kind: each},
-				{Name: "typed", Kind: topology.KindTap, Records: "block", AnyRecords: true},
+				{Name: "typed", Kind: topology.KindTap, Records: "block", FlexibleFraming: true},
 			},
 		},
 		Roles: map[string]pipefile.Role{
@@ -273,7 +273,7 @@ func TestResolve(t *testing.T) {
 		}
 	}
 	want := []topology.Role{
-		{Name: "in", Kind: topology.KindTap, Records: "block", AnyRecords: true},
+		{Name: "in", Kind: topology.KindTap, Records: "block", FlexibleFraming: true},
 		{Name: "out", Kind: topology.KindSink},
 		{Name: "work", Kind: topology.KindEach},
 	}

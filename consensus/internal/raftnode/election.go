@@ -30,7 +30,7 @@ func (v *Voter) ProposeLeaderEntry(onElected func(term uint64)) error {
 	var logID [8]byte
 	rand.Read(logID[:])
 	cmd := state.Lead(v.ID().Node(), max(1, binary.BigEndian.Uint64(logID[:])))
-	cmd.FeatureVersion = state.RulesNow // the feature version that a new log starts with
+	cmd.FeatureVersion = state.BaselineFeatureVersion // the feature version that a new log starts with
 	b, err := json.Marshal(cmd)
 	if err != nil {
 		return fmt.Errorf("encode leader entry: %w", err)

@@ -25,7 +25,7 @@ func (v *Voter) Apply(encoded []byte) error {
 		if result == nil || errors.Is(result, state.ErrCannotApply) { // The latter stops this node, and is no rejection.
 			return result
 		}
-		return state.Refusal(result.Error())
+		return state.Rejection(result.Error())
 	case errors.Is(err, raft.ErrNotLeader):
 		return ErrNotLeader
 	case errors.Is(err, raft.ErrLeadershipLost), errors.Is(err, raft.ErrLeadershipTransferInProgress),

@@ -14,7 +14,7 @@ func TestBranchLettersWithoutForkCannotBeReplayed(t *testing.T) {
 			{From: "in", To: "a"}, {From: "in", To: "b"}, {From: "a", To: "m"}, {From: "b", To: "m"}, {From: "m", To: "out"},
 		}},
 		Roles: []topology.Role{
-			{Name: "a"}, {Name: "b"}, {Name: "in", Kind: topology.KindTap}, {Name: "m", Assembly: topology.GatherParts}, {Name: "out", Kind: topology.KindSink},
+			{Name: "a"}, {Name: "b"}, {Name: "in", Kind: topology.KindTap}, {Name: "m", Assembly: topology.AssemblyParts}, {Name: "out", Kind: topology.KindSink},
 		},
 	}
 	if got := CountUnmergeable(p, []dead.Letter{{Role: "b"}, {Role: "m"}, {Role: "out"}}); got != 2 {

@@ -89,7 +89,7 @@ func newLoadGraph(sample Sample, completionRate float64) *loadGraph {
 		r.computeUpstream()
 		// Ends is true of a sink or a whole-input role, which stores records and passes none on. Its time per record falls as
 		// its batches grow, so assume that it can at least keep up with the jobs that finish.
-		if r.Kind.Ends() {
+		if r.Kind.IsDestination() {
 			r.throughput = max(r.throughput, completionRate)
 		}
 	}
@@ -157,7 +157,7 @@ func (r *roleLoad) downstreamCapacity(maxWait time.Duration, memo map[*roleLoad]
 			spare := to.downstreamCapacity(maxWait, memo)
 			smallest = min(smallest, spare)
 			sum += spare
-			if !to.Kind.Ends() {
+			if !to.Kind.IsDestination() {
 				r.downstreamTime = max(r.downstreamTime, to.downstreamTime+to.serviceTime)
 			}
 		}
@@ -181,7 +181,7 @@ func (r *roleLoad) ownCapacity(maxWait time.Duration) int {
 	switch {
 	case r.Kind == topology.KindTap:
 		return unlimited
-	case r.Kind.Ends():
+	case r.Kind.IsDestination():
 		return sinkBatchRecords + finishedByThen - r.queued
 	case r.hasKeyedInput && r.free > 0: // queued records wait for their keys, and a new job may have another key
 		return r.free + finishedByThen - r.incoming

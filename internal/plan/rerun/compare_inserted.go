@@ -48,7 +48,7 @@ func isInsertable(p *plan.Plan, index *topology.Index, name string) bool {
 			return false
 		}
 	}
-	isRecordSource := func(role string) bool { return p.File().Roles[role].Kind().Reads() }
+	isRecordSource := func(role string) bool { return p.File().Roles[role].Kind().IsSource() }
 	makesCalls := false // Without a program or an endpoint in between, a tap adapts its records to the steps downstream.
 	for upstream := range index.Upstream(isRecordSource, name) {
 		results := slices.DeleteFunc(slices.Clone(index.Out(upstream)), func(e topology.Edge) bool { return !plan.IsResultEdge(e) })

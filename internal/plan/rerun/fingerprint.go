@@ -395,7 +395,7 @@ func shortDigest(texts ...string) string {
 // Encode returns the fingerprint in the form of topology.Pipeline.PlanFingerprint, or "" if it exceeds that field's size limit.
 func (f Fingerprint) Encode() string {
 	text, _ := json.Marshal(f) // cannot fail for these field types
-	if len(text) > topology.BasisBytesMax {
+	if len(text) > topology.PlanFingerprintBytesMax {
 		return ""
 	}
 	return string(text)

@@ -79,7 +79,7 @@ func portTargets(index *topology.Index, e topology.Edge) (targets []string) {
 func areInterchangeable(p topology.Pipeline, index *topology.Index, roles []string) bool {
 	for _, name := range roles {
 		// Kind.Ends is true of sinks and whole-input roles, at which records terminate.
-		if r, _ := p.Role(name); r.Kind.Ends() || len(index.In(name)) != 1 || len(index.Out(name)) != len(index.Out(roles[0])) {
+		if r, _ := p.Role(name); r.Kind.IsDestination() || len(index.In(name)) != 1 || len(index.Out(name)) != len(index.Out(roles[0])) {
 			return false
 		}
 		for _, e := range index.Out(name) {

@@ -16,7 +16,7 @@ import (
 // Call CountUnmergeable after all nodes have stopped.
 func (s *Session) CountUnmergeable() int {
 	// Only a pipeline with a merge, the role that assembles the parts of a fork, can have such dead letters.
-	if !slices.ContainsFunc(s.Plan.Pipeline().Roles, func(r topology.Role) bool { return r.Assembly == topology.GatherParts }) {
+	if !slices.ContainsFunc(s.Plan.Pipeline().Roles, func(r topology.Role) bool { return r.Assembly == topology.AssemblyParts }) {
 		return 0
 	}
 	store, err := datadir.OpenDeadLetters(s.DataDir)

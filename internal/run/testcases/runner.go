@@ -196,7 +196,7 @@ func (g *testGraph) buildRole(testPlan *plan.Plan, r topology.Role, dir string, 
 		return g.buildStubTap(testPlan, r.Name, dir, env)
 	case r.Kind == topology.KindSink:
 		role := node.Role{Name: r.Name, Sink: write.Discard()}
-		if r.Assembly == topology.GatherOrder { // The real sink sorts its records back into input order, so the stub must too.
+		if r.Assembly == topology.AssemblyOrder { // The real sink sorts its records back into input order, so the stub must too.
 			role.Assembly = &stream.Assembly{Order: true}
 		}
 		return role, nil

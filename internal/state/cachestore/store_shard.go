@@ -50,7 +50,7 @@ func (sh *shardStore) locate() storeLocation {
 func (sh *shardStore) proposeCreation(ctx context.Context) {
 	cfg := &sh.service.cfg
 	if cfg.ClusterLog.State().ResponseCache == nil {
-		err := cfg.ClusterLog.Propose(ctx, state.KeepAnswers()) // the log entry that creates the cache's shard
+		err := cfg.ClusterLog.Propose(ctx, state.CreateResponseCache()) // the log entry that creates the cache's shard
 		cfg.Log.Debug("a shard for responses was proposed", "err", err)
 	}
 }
@@ -70,7 +70,7 @@ func (sh *shardStore) currentServer(ctx context.Context) (*storeServer, error) {
 		return nil, errNotOwner
 	}
 	// Wait until this node, as the shard's owner, may use the shard's replicated store.
-	ownedStore, err := s.cfg.Stores.Own(ctx, state.AnswersName, assigned)
+	ownedStore, err := s.cfg.Stores.Own(ctx, state.ResponseCacheName, assigned)
 	if err != nil {
 		return nil, err
 	}

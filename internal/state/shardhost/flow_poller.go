@@ -70,7 +70,7 @@ func (r *Role) upstreamSourceNodes() (others []topology.NodeID) {
 		isUpstreamSource := func(role topology.Role) bool {
 			// Source records come from `weir put`, or from a role on node n for which Kind.Reads is true. Such a role is a tap, or a
 			// whole-input role, whose output counts as new source records.
-			return upstream[role.Name] && (role.Put || role.Kind.Reads() && pipeline.ServedBy(n, role.Name))
+			return upstream[role.Name] && (role.Put || role.Kind.IsSource() && pipeline.ServedBy(n, role.Name))
 		}
 		if n.ID != r.host.cfg.Self.ID && slices.ContainsFunc(pipeline.Roles, isUpstreamSource) {
 			others = append(others, n.ID)

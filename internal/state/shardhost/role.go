@@ -214,8 +214,8 @@ func (r *Role) OnFlush() func() {
 	// The state is not durable if the node has no data directory, or if the pipeline ends with the CLI command that started
 	// it, whose node is then its Owner.
 	durable := r.host.cfg.Dir != "" && r.cfg.Pipeline.Owner == ""
-	// GatherOrder, which means ordered input, marks a stateful step. Whole includes the roles that are draining.
-	if durable && !HasStatefulStepDownstream(r.cfg.Pipeline.WithDraining(), r.cfg.Role.Name) || r.cfg.Role.Assembly != topology.GatherOrder {
+	// AssemblyOrder, which means ordered input, marks a stateful step. Whole includes the roles that are draining.
+	if durable && !HasStatefulStepDownstream(r.cfg.Pipeline.WithDraining(), r.cfg.Role.Name) || r.cfg.Role.Assembly != topology.AssemblyOrder {
 		return nil
 	}
 	return func() {
@@ -240,7 +240,7 @@ func HasStatefulStepDownstream(p topology.Pipeline, role string) bool {
 	downstream := p.Index().Downstream(nil, role) // nil: the search stops at no role
 	return slices.ContainsFunc(p.Roles, func(r topology.Role) bool {
 		// The graph has no separate kind for a stateful step. Such a step is a whole-input role with ordered input.
-		return downstream[r.Name] && r.Kind == topology.KindWhole && r.Assembly == topology.GatherOrder
+		return downstream[r.Name] && r.Kind == topology.KindWhole && r.Assembly == topology.AssemblyOrder
 	})
 }
 

@@ -42,8 +42,8 @@ func (a *Admin) planRevision(ctx context.Context, r api.Revision, isPreview bool
 		return api.Plan{}, api.BadConfig.Errorf("%s", err.Error())
 	}
 	// PlanFingerprint is the pipeline's fingerprint: a summary of what its stored positions and state depend on.
-	if len(r.Pipeline.PlanFingerprint) > topology.BasisBytesMax {
-		return api.Plan{}, api.BadConfig.Errorf("the pipeline's fingerprint has %d bytes; the limit is %d", len(r.Pipeline.PlanFingerprint), topology.BasisBytesMax)
+	if len(r.Pipeline.PlanFingerprint) > topology.PlanFingerprintBytesMax {
+		return api.Plan{}, api.BadConfig.Errorf("the pipeline's fingerprint has %d bytes; the limit is %d", len(r.Pipeline.PlanFingerprint), topology.PlanFingerprintBytesMax)
 	}
 	// A processor is an external HTTP worker that registers itself. A pipeline that uses processors runs on a single node,
 	// named in Home, and is created through a different API.
@@ -51,7 +51,7 @@ func (a *Admin) planRevision(ctx context.Context, r api.Revision, isPreview bool
 		return api.Plan{}, api.BadConfig.Errorf("only POST /action makes pipelines with processors or a home")
 	}
 	s := a.cfg.Consensus.State()
-	if s.FeatureVersion < state.RulesNow { // This node has no Raft log yet, or a stored one that no leader has migrated yet.
+	if s.FeatureVersion < state.BaselineFeatureVersion { // This node has no Raft log yet, or a stored one that no leader has migrated yet.
 		return api.Plan{}, proposal.NoLeaderError(a.cfg.Consensus, a.cfg.Gossip)
 	}
 	old, _ := s.Pipeline(r.Pipeline.Name)
@@ -206,10 +206,10 @@ func editChangesProgramHash(prev, r topology.Role) bool {
 	k := step.KindOfRole(r)
 	// A built-in step that takes its input in order, such as a window or a dedupe, emits results while the input arrives.
 	// It is stored as a whole-input role, but unlike the others it adopts new settings while it runs.
-	isStreamingStep := r.Assembly == topology.GatherOrder && k.Name != ""
+	isStreamingStep := r.Assembly == topology.AssemblyOrder && k.Name != ""
 	// The hash of a running tap, sink or other whole-input role does not change. Kind.Reads is true for taps, Kind.Ends for
 	// sinks, and both for whole-input roles.
-	if prev.Settings == nil || r.Settings == nil || prev.Kind != r.Kind || (r.Kind.Reads() || r.Kind.Ends()) && !isStreamingStep {
+	if prev.Settings == nil || r.Settings == nil || prev.Kind != r.Kind || (r.Kind.IsSource() || r.Kind.IsDestination()) && !isStreamingStep {
 		return false
 	}
 	return prev.Settings[k.Name] != r.Settings[k.Name] || prev.Settings["rate"] != r.Settings["rate"]
@@ -237,7 +237,7 @@ func (a *Admin) nodeProblems(ctx context.Context, s *state.State, r api.Revision
 			if !n.Serves(p.Name, role.Name) {
 				continue
 			}
-			if tag := role.Lacks(n); tag != "" { // a required tag that the node is missing
+			if tag := role.MissingTag(n); tag != "" { // a required tag that the node is missing
 				list = append(list, fmt.Sprintf("%s: role %s needs %s, which the node does not have: start it with --tag %s", n.ID, role.Name, tag, tag))
 				continue
 			}

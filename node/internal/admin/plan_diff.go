@@ -147,9 +147,9 @@ func diffEdges(old *topology.Index, oldGraph topology.Graph, p topology.Pipeline
 // diffBranchOrder describes the roles whose branches are still the same but in a different order. It only considers
 // branches that lead to a merge or an ordered role, because there the order affects the output.
 func diffBranchOrder(old, p topology.Pipeline) (list []string) {
-	// AllTrails describes, for each edge, what it adds to the sequence paths of its records. All that matters here is the
+	// AllSequencePaths describes, for each edge, what it adds to the sequence paths of its records. All that matters here is the
 	// field Way, which is nonzero if the edge leads to a merge or an ordered role.
-	sequencePaths, before, after := p.AllTrails(), old.Index(), p.Index()
+	sequencePaths, before, after := p.AllSequencePaths(), old.Index(), p.Index()
 	for _, r := range p.Roles {
 		branches := func(x *topology.Index) (to []string) {
 			for _, e := range x.Out(r.Name) {

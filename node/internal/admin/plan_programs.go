@@ -64,7 +64,7 @@ func (a *Admin) fileMismatches(ctx context.Context, s *state.State, revision api
 // isShippedTo reports whether node n serves role r from its shipped Spec, and not from a local pipeline file.
 func isShippedTo(n topology.Node, r topology.Role) bool {
 	// A node with the tag TagExec allows shipped programs. r.Lacks returns "" if the node has all tags that r requires.
-	return r.Spec != "" && slices.Contains(n.Tags, topology.TagExec) && r.Lacks(n) == ""
+	return r.Spec != "" && slices.Contains(n.Tags, topology.TagExec) && r.MissingTag(n) == ""
 }
 
 // startFailure returns the reason why node id cannot run a role that is shipped to it, according to its last report. It

@@ -45,7 +45,7 @@ func TestDiffPipelines(t *testing.T) {
 func TestDiffReportsBranchOrder(t *testing.T) {
 	pipeline := func(graph string) topology.Pipeline {
 		g, _ := topology.Parse(graph)
-		return topology.Pipeline{Graph: g, Roles: []topology.Role{{Name: "a"}, {Name: "b"}, {Name: "f"}, {Name: "m", Assembly: topology.GatherParts}}}
+		return topology.Pipeline{Graph: g, Roles: []topology.Role{{Name: "a"}, {Name: "b"}, {Name: "f"}, {Name: "m", Assembly: topology.AssemblyParts}}}
 	}
 	got := diffPipelines(state.Pipeline{Pipeline: pipeline("f -> a, b -> m")}, pipeline("f -> b, a -> m"))
 	if diff := cmp.Diff([]string{"~ role f: branches a, b -> b, a"}, got); diff != "" {

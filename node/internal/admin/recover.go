@@ -122,7 +122,7 @@ func checkQuorumLost(s *state.State, survey report.Survey) error {
 func describeNodes(s *state.State, survey report.Survey) (nodes []api.Left) {
 	voters := survey.Voters(s)
 	for _, id := range slices.Sorted(slices.Values(allNodes(s))) {
-		node := api.Left{ID: string(id), Voter: s.Votes(id), Responded: survey.Answered[id], AgeMS: -1} // -1: no known contact
+		node := api.Left{ID: string(id), Voter: s.IsVoter(id), Responded: survey.Answered[id], AgeMS: -1} // -1: no known contact
 		if node.Responded {
 			node.VoteLost = node.Voter && !slices.Contains(voters, string(id)) // it restarted without its Raft state
 			if age := survey.Last[id].SinceLeaderContact; age >= 0 {
@@ -170,7 +170,7 @@ func (r *quorumRecovery) fetchStates(ctx context.Context, s *state.State, survey
 	}
 	states := []*state.State{own}
 	for id := range survey.Answered {
-		if id == r.cfg.Self.ID || id != newest && !s.Votes(id) {
+		if id == r.cfg.Self.ID || id != newest && !s.IsVoter(id) {
 			continue
 		}
 		rpcCtx, cancel := context.WithTimeout(ctx, stateFetchTimeout)

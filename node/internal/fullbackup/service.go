@@ -91,7 +91,7 @@ func shardName(pipeline string, sh state.Shard) string {
 
 // describeShard returns what messages call the content of a shard.
 func describeShard(pipeline string, sh state.Shard) string {
-	if pipeline == state.AnswersName {
+	if pipeline == state.ResponseCacheName {
 		return "the responses that remember has stored"
 	}
 	return "the state of role " + pipeline + "/" + sh.Role

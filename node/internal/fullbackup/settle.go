@@ -32,13 +32,13 @@ func nextHolds(pipelines []state.Pipeline, held map[runner.Key]bool, inFlight ma
 		isSettled := func(role string) bool { return held[keyOf(role)] && inFlight[roleLabel(keyOf(role))] == 0 }
 		isActiveSource := func(role string) bool {
 			r, _ := p.Role(role)
-			return r.Kind.Reads() && !isSettled(role)
+			return r.Kind.IsSource() && !isSettled(role)
 		}
 		if !held[keyOf("")] {
 			next = append(next, keyOf(""))
 		}
 		for _, r := range p.Roles {
-			if !r.Kind.Reads() || held[keyOf(r.Name)] {
+			if !r.Kind.IsSource() || held[keyOf(r.Name)] {
 				continue
 			}
 			if r.Kind == topology.KindTap || isSettled("") && !slices.ContainsFunc(p.Upstream(r.Name), isActiveSource) {
@@ -100,7 +100,7 @@ func waitingRolesHint(p state.Pipeline, busy []topology.Edge) (hint string) {
 // checkSavable returns an error if some state of s is out of a backup's reach.
 func checkSavable(s *state.State) error {
 	for _, p := range savedState(s).Sharded() {
-		if p.Ends() {
+		if p.IsEnding() {
 			return api.NotYet.Errorf("pipeline %s is still draining what an edit has removed: try again afterwards", p.Name)
 		}
 		for _, r := range p.Roles {

@@ -124,7 +124,7 @@ func (ls *Letters) candidateSuccessors(matches func(topology.Node) bool) []topol
 	for _, n := range s.Roster {
 		switch {
 		case !n.Disk || n.ID == ls.Self || slices.Contains(n.Tags, topology.TagCaller) || !matches(n): // TagCaller marks the temporary node of a command.
-		case s.Votes(n.ID):
+		case s.IsVoter(n.ID):
 			voters = append(voters, n.ID)
 		default:
 			others = append(others, n.ID)

@@ -128,7 +128,7 @@ func (ls *Letters) syncReplacementsOnJoin(ctx context.Context, changed func() <-
 		stateChanged := changed()
 		s := ls.State()
 		self, inRoster := s.Node(ls.Self)
-		needsReplacements := inRoster && self.Boot == ls.Boot && (s.Votes(ls.Self) || ls.storedCount() > 0)
+		needsReplacements := inRoster && self.Boot == ls.Boot && (s.IsVoter(ls.Self) || ls.storedCount() > 0)
 		var retry <-chan time.Time
 		if !needsReplacements {
 			isSynced = false

@@ -28,7 +28,7 @@ func (ls *Letters) hasOrderedSink(pipeline string) bool {
 		return false
 	}
 	p, _ := ls.State().Pipeline(pipeline)
-	return slices.ContainsFunc(p.Roles, func(r topology.Role) bool { return r.Kind == topology.KindSink && r.Assembly == topology.GatherOrder })
+	return slices.ContainsFunc(p.Roles, func(r topology.Role) bool { return r.Kind == topology.KindSink && r.Assembly == topology.AssemblyOrder })
 }
 
 // sendNotice tells all nodes that a pipeline is about to have a dead letter. Concurrent callers wait for the same notice.

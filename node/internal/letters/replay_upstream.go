@@ -40,7 +40,7 @@ func canReplayUpstream(p topology.Pipeline, l dead.Letter) bool {
 	}
 	from, _ := p.Role(l.From)
 	failed, _ := p.Role(l.Role)
-	return feedsRole && l.Port == "" && from.Assembly == "" && failed.Assembly == "" && !failed.Kind.Ends()
+	return feedsRole && l.Port == "" && from.Assembly == "" && failed.Assembly == "" && !failed.Kind.IsDestination()
 }
 
 // entryRole returns the role at which a dead letter is replayed.

@@ -28,7 +28,7 @@ func NeededPeers(s *state.State, self topology.NodeID) map[topology.NodeID]strin
 	needed := make(map[topology.NodeID]string)
 	for _, n := range s.Roster {
 		switch {
-		case s.Votes(self) && s.Votes(n.ID):
+		case s.IsVoter(self) && s.IsVoter(n.ID):
 			needed[n.ID] = "votes"
 		case self == s.Leader || n.ID == s.Leader:
 			needed[n.ID] = "leader"

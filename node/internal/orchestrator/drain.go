@@ -16,7 +16,7 @@ import (
 func (o *Orchestrator) finishDraining(ctx context.Context) {
 	s := o.cfg.ClusterLog.State() // Ledger is the Raft log.
 	// Select the draining pipelines. Ends reports whether a pipeline is being removed, or has leaving roles or edges.
-	draining := slices.DeleteFunc(slices.Clone(s.Pipelines), func(p state.Pipeline) bool { return !p.Ends() })
+	draining := slices.DeleteFunc(slices.Clone(s.Pipelines), func(p state.Pipeline) bool { return !p.IsEnding() })
 	if len(draining) == 0 {
 		return
 	}
@@ -85,12 +85,12 @@ func isDrained(p state.Pipeline, reports []report.Node) bool {
 				continue
 			}
 			// Leaves reports whether a role is leaving. A tap is Over when it has finished reading and all its records are acked.
-			if role.Tap && p.Leaves(role.Role) && !role.Over {
+			if role.Tap && p.IsLeaving(role.Role) && !role.Over {
 				return false
 			}
 			for _, e := range role.Edges {
 				// Records in flight on a leaving edge delay the removal, unless the role is leaving too and they may be dropped.
-				if isLeaving(e) && e.InflightRecords > 0 && !(p.Leaves(role.Role) && (e.Lossy || graph.BehindLossy(role.Role))) {
+				if isLeaving(e) && e.InflightRecords > 0 && !(p.IsLeaving(role.Role) && (e.Lossy || graph.AfterLossy(role.Role))) {
 					return false
 				}
 			}

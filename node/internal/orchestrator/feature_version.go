@@ -23,7 +23,7 @@ func targetFeatureVersion(s *state.State) int {
 func (o *Orchestrator) raiseFeatureVersion(ctx context.Context) {
 	s := o.cfg.ClusterLog.State() // Ledger is the Raft log.
 	if version := targetFeatureVersion(s); version != s.FeatureVersion {
-		if err := o.cfg.ClusterLog.Propose(ctx, state.Raise(version)); err != nil {
+		if err := o.cfg.ClusterLog.Propose(ctx, state.RaiseFeatureVersion(version)); err != nil {
 			o.cfg.Log.Info("feature version not raised, trying again", "err", err)
 		}
 	}

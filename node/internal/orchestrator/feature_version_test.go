@@ -29,9 +29,9 @@ func TestAdmissionFitsIntoOneEntry(t *testing.T) {
 }
 
 func TestOnlyLargeHistoriesRaiseFeatureVersion(t *testing.T) {
-	for historyBytes, want := range map[int]int{30 << 10: state.RulesNow, 32 << 10: formatversion.HistoryPatches} {
+	for historyBytes, want := range map[int]int{30 << 10: state.BaselineFeatureVersion, 32 << 10: formatversion.HistoryPatches} {
 		p := state.Pipeline{Claims: []state.Claim{{ReadHistory: make([]byte, historyBytes)}}}
-		s := &state.State{FeatureVersion: state.RulesNow, Pipelines: []state.Pipeline{p}}
+		s := &state.State{FeatureVersion: state.BaselineFeatureVersion, Pipelines: []state.Pipeline{p}}
 		if got := targetFeatureVersion(s); got != want {
 			t.Errorf("a history of %d bytes: got version %d, want %d", historyBytes, got, want)
 		}

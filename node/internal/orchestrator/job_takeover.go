@@ -31,7 +31,7 @@ func (o *Orchestrator) takeOverJobs(ctx context.Context, members map[topology.No
 	o.jobTakeoverTerm = s.Term
 	prevLeader := s.Recent[len(s.Recent)-2].Leader
 	// Only a voter responds to the leader's Raft RPCs, so respondsBy can say nothing about a node that no longer votes.
-	if prevLeader == o.cfg.Self || !s.Votes(prevLeader) {
+	if prevLeader == o.cfg.Self || !s.IsVoter(prevLeader) {
 		return
 	}
 	alive := func(id topology.NodeID) bool {

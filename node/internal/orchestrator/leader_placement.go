@@ -80,7 +80,7 @@ func lossImpactOf(s *state.State, id topology.NodeID) lossImpact {
 			case r.Kind == topology.KindTap && !r.Shared && r.Jobs == nil: // Without Shared, each node reads its own local input.
 				impact = max(impact, impactStopsPartitions)
 			// The role reads partitions (a tap or a whole-input role), assembles records, or receives a keyed edge.
-			case r.Kind.Reads(), r.Assembly != "", slices.ContainsFunc(p.Keys, isKeyedInput):
+			case r.Kind.IsSource(), r.Assembly != "", slices.ContainsFunc(p.Keys, isKeyedInput):
 				impact = max(impact, impactDelaysRecords)
 			}
 		}
@@ -92,7 +92,7 @@ func lossImpactOf(s *state.State, id topology.NodeID) lossImpact {
 // its nodes. The log shows the end of input only by marking the claim of a partition as done. A tap that cannot reread
 // its input has no claims, so a pipeline with such a tap never counts as finished.
 func hasFinished(p state.Pipeline) bool {
-	lacksClaims := func(r topology.Role) bool { return r.Kind.Reads() && len(p.Partitions(r.Name)) == 0 }
+	lacksClaims := func(r topology.Role) bool { return r.Kind.IsSource() && len(p.Partitions(r.Name)) == 0 }
 	isOpen := func(c state.Claim) bool { return !c.Done }
 	// Schedule.Reads reports whether a cron schedule starts further runs of the pipeline.
 	return len(p.Claims) > 0 && !p.Schedule.Reads() && !slices.ContainsFunc(p.Claims, isOpen) && !slices.ContainsFunc(p.Roles, lacksClaims)
@@ -113,7 +113,7 @@ func betterLeaders(s *state.State, self topology.NodeID, available func(topology
 	impacts := make(map[topology.NodeID]lossImpact)
 	hasDisk := make(map[topology.NodeID]bool)
 	for _, n := range s.Roster {
-		if (needsNewVoter || s.Votes(n.ID)) && available(n.ID) && !n.Ephemeral() {
+		if (needsNewVoter || s.IsVoter(n.ID)) && available(n.ID) && !n.Ephemeral() {
 			impacts[n.ID], hasDisk[n.ID] = lossImpactOf(s, n.ID), n.Disk
 			if impacts[n.ID] < own {
 				better = append(better, n.ID)

@@ -401,12 +401,12 @@ func (o *Orchestrator) classifyNodes(s *state.State, members map[topology.NodeID
 		switch departed := m.state == gossip.StateLeft || s.HasLeft(id, m.node.Boot); {
 		// The previous leader admitted a newer incarnation of the node, which gossip has not reported here yet.
 		case departed && listed.Boot > m.node.Boot:
-			alive[id] = s.Votes(id) // Keep its vote if it has one, but do not make it a voter yet.
+			alive[id] = s.IsVoter(id) // Keep its vote if it has one, but do not make it a voter yet.
 		case departed:
 			left[id] = true
 		case m.state == gossip.StateAlive || now.Sub(o.probedAliveAt[id]) < probeValidity:
 			// A client node is the temporary node of a CLI command. It will soon be gone, so it is never made a voter.
-			alive[id] = s.Votes(id) || now.Sub(o.promotionFailedAt[id]) >= probeValidity && !isCallerNode(s, id)
+			alive[id] = s.IsVoter(id) || now.Sub(o.promotionFailedAt[id]) >= probeValidity && !isCallerNode(s, id)
 		}
 	}
 	for _, id := range s.Voters {

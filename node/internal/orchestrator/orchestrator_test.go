@@ -354,7 +354,7 @@ func TestTapAndDeadVotersAreReplaced(t *testing.T) {
 		b.setMembers(gossip.Member{ID: dead.node.ID, Boot: 1, Addr: dead.node.Addr, Roles: dead.node.Roles, State: gossip.StateDead})
 		s = awaitState(t, tap, 15*time.Second, "with three living voters", func(s *state.State) bool {
 			_, there := s.Node(dead.node.ID)
-			return !there && len(s.Voters) == 3 && !s.Votes(dead.node.ID)
+			return !there && len(s.Voters) == 3 && !s.IsVoter(dead.node.ID)
 		})
 		t.Logf("voters %v after %v", s.Voters, time.Since(killed))
 		w.stop()

@@ -98,7 +98,7 @@ func (o *Orchestrator) unstartableReason(ctx context.Context, s *state.State, p 
 		canRun := len(p.Partitions(r.Name)) > 0 || len(p.ShardsOf(r.Name)) > 0
 		for _, n := range s.Roster {
 			// Consider the nodes that agree to run shipped commands (TagExec), and lack none of the tags that the role requires.
-			if slices.Contains(n.Tags, topology.TagExec) && r.Lacks(n) == "" {
+			if slices.Contains(n.Tags, topology.TagExec) && r.MissingTag(n) == "" {
 				ids = append(ids, n.ID)
 				// A node that cannot start a role records that in the log, and ServedBy is then false. Nodes do not record it for a
 				// whole-input role, so ServedBy proves nothing there.

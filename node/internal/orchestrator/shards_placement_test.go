@@ -26,7 +26,7 @@ type shardCluster struct {
 func newShardCluster(t *testing.T, shards, copies int) *shardCluster {
 	c := &shardCluster{t: t, s: new(state.State), places: make(map[topology.NodeID]topology.Place)}
 	role := topology.Role{Name: "sum", Kind: topology.KindWhole, Nodes: shards, Settings: map[string]string{"copies": strconv.Itoa(copies)}}
-	c.apply(state.Raise(state.RulesNow))
+	c.apply(state.RaiseFeatureVersion(state.BaselineFeatureVersion))
 	c.apply(state.Create(topology.Pipeline{Name: "p", Roles: []topology.Role{role}}))
 	return c
 }

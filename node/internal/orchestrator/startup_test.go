@@ -119,7 +119,7 @@ func killAtStart(t *testing.T, victim int, at time.Duration) (took time.Duration
 	if took = time.Since(killed); err != nil || took > maxCommitDelay {
 		t.Fatalf("killed among the voters %v: a command took %v: %v; then %+v", voters, took, err, newestState(nodes))
 	}
-	for s := newestState(nodes); s.Votes(dead.node.ID) || len(s.Voters) != 3 || len(s.Roster) != len(nodes); s = newestState(nodes) {
+	for s := newestState(nodes); s.IsVoter(dead.node.ID) || len(s.Voters) != 3 || len(s.Roster) != len(nodes); s = newestState(nodes) {
 		if time.Since(killed) > maxRepairDelay {
 			t.Fatalf("killed among the voters %v, not replaced after %v: %+v", voters, maxRepairDelay, s)
 		}

@@ -59,7 +59,7 @@ func votersToRemove(s *state.State, members map[topology.NodeID]memberInfo, stop
 func targetVoterCount(s *state.State, members map[topology.NodeID]memberInfo, alive, stopped map[topology.NodeID]bool, configured int) int {
 	remaining, voterIsLeaving := 0, false
 	for id, isAlive := range alive {
-		if node, inRoster := s.Node(id); isAlive && !stopped[id] && !node.Ephemeral() && (inRoster || s.Votes(id)) {
+		if node, inRoster := s.Node(id); isAlive && !stopped[id] && !node.Ephemeral() && (inRoster || s.IsVoter(id)) {
 			remaining++
 		}
 	}

@@ -44,7 +44,7 @@ func (p Proposer) Propose(ctx context.Context, cmd state.Command, isVisible func
 	// state does not allow the command, but a later one may.
 	//
 	// The exception is ErrBusy, the Refusal that says that the job queue is full. Explain converts that one.
-	if rejection, ok := errors.AsType[state.Refusal](err); ok && !errors.Is(err, state.ErrBusy) {
+	if rejection, ok := errors.AsType[state.Rejection](err); ok && !errors.Is(err, state.ErrBusy) {
 		return api.NotYet.Errorf("%s", string(rejection))
 	}
 	if err != nil {

@@ -101,11 +101,11 @@ func HaltableRoles(p topology.Pipeline, canResend func(source topology.Role) boo
 	// Kind.Reads is true for the kinds of roles in which new records originate.
 	isSource := func(name string) bool {
 		r, _ := p.Role(name)
-		return r.Kind.Reads()
+		return r.Kind.IsSource()
 	}
 	var unhaltable []string // roles fed directly by a source that cannot resend
 	for _, r := range p.Roles {
-		if r.Kind.Reads() && !canResend(r) {
+		if r.Kind.IsSource() && !canResend(r) {
 			for _, e := range index.Out(r.Name) {
 				unhaltable = append(unhaltable, e.To)
 			}
@@ -115,7 +115,7 @@ func HaltableRoles(p topology.Pipeline, canResend func(source topology.Role) boo
 	// Find all roles downstream of those, stopping at the next source.
 	downstream := index.Downstream(isSource, unhaltable...)
 	for _, r := range p.Roles {
-		if !r.Kind.Reads() && !downstream[r.Name] && !slices.Contains(unhaltable, r.Name) {
+		if !r.Kind.IsSource() && !downstream[r.Name] && !slices.Contains(unhaltable, r.Name) {
 			roles = append(roles, r.Name)
 		}
 	}
@@ -127,7 +127,7 @@ func HaltableRoles(p topology.Pipeline, canResend func(source topology.Role) boo
 func BlockedRoles(p topology.Pipeline, held []string) map[string]bool {
 	blocked := p.Index().Upstream(func(name string) bool {
 		r, _ := p.Role(name)
-		return r.Kind.Reads()
+		return r.Kind.IsSource()
 	}, held...)
 	for _, role := range held {
 		blocked[role] = true

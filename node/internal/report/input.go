@@ -22,7 +22,7 @@ func (survey Survey) InputEnded(s *state.State, p state.Pipeline, role string) b
 	for _, name := range p.Upstream(role) {
 		// p.Whole is unrelated to whole-input roles. It returns the entire pipeline, including removed roles that still drain.
 		r, _ := p.WithDraining().Role(name)
-		if !r.Kind.Reads() { // Reads is true only of a source.
+		if !r.Kind.IsSource() { // Reads is true only of a source.
 			continue
 		}
 		if !survey.sourceEnded(s, p, r) {

@@ -279,7 +279,7 @@ func drainingParts(p state.Pipeline) (parts []string) {
 // countSourcesAndSinks returns the number of roles at which records originate or end: taps, sinks and whole-input roles.
 func countSourcesAndSinks(p topology.Pipeline) (n int) {
 	for _, r := range p.Roles {
-		if r.Kind.Reads() || r.Kind.Ends() {
+		if r.Kind.IsSource() || r.Kind.IsDestination() {
 			n++
 		}
 	}

@@ -35,8 +35,8 @@ func (v Survey) RunFinished(s *state.State, p state.Pipeline) bool {
 	unresponsive := func(n topology.Node) bool { return TakesPart(n, p) && !v.Answered[n.ID] }
 	// Kind.Reads is true of the roles at which records originate: taps and whole-input roles. sourceEnded reports whether
 	// all partitions of such a role are done. For the current run, that first requires hasJoinedRun.
-	isActiveSource := func(r topology.Role) bool { return r.Kind.Reads() && !v.sourceEnded(s, p, r) }
-	return p.Runs.Running() && !p.Ends() && !slices.ContainsFunc(s.Roster, unresponsive) && !slices.ContainsFunc(p.Roles, isActiveSource)
+	isActiveSource := func(r topology.Role) bool { return r.Kind.IsSource() && !v.sourceEnded(s, p, r) }
+	return p.Runs.Running() && !p.IsEnding() && !slices.ContainsFunc(s.Roster, unresponsive) && !slices.ContainsFunc(p.Roles, isActiveSource)
 }
 
 // hasJoinedRun reports whether role r has started for the current run on at least one node, and on every node that may

@@ -100,7 +100,7 @@ func (v Survey) nodeStatus(s *state.State, self topology.NodeID, memberList []go
 		last := v.Last[id]
 		out := api.Node{
 			ID: string(id), Addr: node.Addr, Roles: v.rolesOfNode(s, node), Tags: node.Tags, State: "alive",
-			Voter: s.Votes(id), Leader: s.Leader == id, Version: members[id].Version,
+			Voter: s.IsVoter(id), Leader: s.Leader == id, Version: members[id].Version,
 			// last.Held is the memory of unacked records, and last.Idle says why assigned roles are not running.
 			PID: last.PID, CPUSeconds: last.CPU, RSSBytes: last.RSS, HeldBytes: last.Held, MemoryBytes: last.Memory,
 			NotRunning: last.Idle, NotRunningCodes: last.IdleCodes,

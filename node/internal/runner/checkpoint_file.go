@@ -79,7 +79,7 @@ func (f *positionFile) load(p state.Pipeline) (positionfile.Positions, error) {
 	}
 	saved.Claims = slices.DeleteFunc(saved.Claims, func(c state.Claim) bool {
 		r, exists := p.Role(c.Role)
-		return !exists || !r.Kind.Reads() // Reads holds for a source of records: a tap, or a whole-input role.
+		return !exists || !r.Kind.IsSource() // Reads holds for a source of records: a tap, or a whole-input role.
 	})
 	slices.SortStableFunc(saved.Claims, func(a, b state.Claim) int { return cmp.Compare(a.Number, b.Number) })
 	return saved, nil
@@ -216,7 +216,7 @@ func (f *positionFile) mergeClaimLocked(raftClaim state.Claim) {
 	}
 	c.Number = raftClaim.Number
 	// The previous claim's number (Before) and the holder mean nothing to a later run, so they are not saved.
-	c.Before = 0
+	c.PreviousNumber = 0
 	c.Holder = ""
 	c.Boot = 0
 	f.claims[key] = c

@@ -43,7 +43,7 @@ func (c *runCheckpoints) withHistoryLocked() state.Checkpoint {
 	checkpoint := c.last
 	if c.reader.Interim != nil {
 		history := c.reader.Interim()
-		checkpoint.ReadHistory = history[:min(len(history), state.LedgerBytesMax)]
+		checkpoint.ReadHistory = history[:min(len(history), state.ReadHistoryBytesMax)]
 	}
 	return checkpoint
 }

@@ -166,7 +166,7 @@ func (rr *roleRunner) hasRemoteTap() bool {
 	return slices.ContainsFunc(p.Upstream(rr.key.Role), func(name string) bool {
 		r, _ := p.Role(name)
 		// Kind.Reads is true of taps and whole-input roles. Put marks the tap of weir put, which no node runs.
-		return r.Kind.Reads() && !r.Put && Served(s, p.WithDraining(), name, rr.Self.ID)
+		return r.Kind.IsSource() && !r.Put && Served(s, p.WithDraining(), name, rr.Self.ID)
 	})
 }
 

@@ -10,7 +10,7 @@ import (
 
 func TestIdleReasonsAreClassifiedCorrectly(t *testing.T) {
 	whole := topology.Role{Name: "r", Kind: topology.KindWhole, Nodes: 1}
-	ordered := topology.Role{Name: "r", Assembly: topology.GatherOrder}
+	ordered := topology.Role{Name: "r", Assembly: topology.AssemblyOrder}
 	sharded := state.Pipeline{Shards: []state.Shard{{Role: "r"}}}
 	kept := state.Pipeline{RoleOwners: map[string]topology.NodeID{"r": "other"}}
 	claimed := state.Pipeline{Claims: []state.Claim{{Role: "r", Holder: "other"}}}

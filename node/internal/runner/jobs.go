@@ -68,7 +68,7 @@ func batchLimits(p state.Pipeline, r topology.Role, cfg roleconfig.Role) (record
 		return 0, maxStatefulBatchBytes
 	}
 	if _, isResultSink := cfg.Sink.(*jobs.Sink); isResultSink {
-		return state.NewsMax, jobs.WriteBytes // the most job results that one Raft command can hold, and their total size
+		return state.JobUpdatesMax, jobs.WriteBytes // the most job results that one Raft command can hold, and their total size
 	}
 	if cfg.Handler != nil && (cfg.NonIdempotent || jobs.HasJobTap(p.Pipeline)) {
 		return 1, 0

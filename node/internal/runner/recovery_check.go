@@ -132,7 +132,7 @@ func findOutdatedState(newState *state.State, prev, p state.Pipeline, role strin
 	// recovery lost the entry with an index. The spool is outdated if both entries were lost, unless the new log has a claim
 	// on that spool with the same generation.
 	for _, c := range prev.Claims {
-		claimLost := newState.Lacks(c.Number) && (c.Before == 0 || newState.Lacks(c.Before))
+		claimLost := newState.Lacks(c.Number) && (c.PreviousNumber == 0 || newState.Lacks(c.PreviousNumber))
 		if c.Role == role && prev.Spooled(role) && claimLost {
 			claim, known := p.Claim(role, c.Partition)
 			outdated = outdated || !known || claim.Gen != c.Gen

@@ -181,7 +181,7 @@ func newRoleRunner(ctx context.Context, env *nodeEnv, s *clusterstate.State, p c
 		RecordMax: max(cmp.Or(p.RecordMax, stream.RecordBytesMax), maxBlockBytes(cfg.Handler), maxSliceBytes(p.Roles...)),
 		Sharing:   cfg.Sharing, Linger: cfg.Linger, Breaker: breakerConfig(cfg), Log: env.Log, Hooks: env.Hooks,
 	}
-	if r.Kind.Ends() { // a sink, or a role that stores its input
+	if r.Kind.IsDestination() { // a sink, or a role that stores its input
 		in.Outlet = nil
 		in.Serial = true
 		in.Deadline = 0 // A sink may wait for its store indefinitely.
@@ -237,12 +237,12 @@ func (rr *roleRunner) applyPipeline(s *clusterstate.State, p clusterstate.Pipeli
 		rr.appliedVersion = p.Version
 	}
 	// Stop reading if the role is being removed (Leaves), or if it is a tap that must wait for the next scheduled run.
-	if p.Leaves(r.Name) || r.Kind == topology.KindTap && p.BetweenRuns() {
+	if p.IsLeaving(r.Name) || r.Kind == topology.KindTap && p.BetweenRuns() {
 		rr.stopReading()
 	}
 	if rr.input != nil {
 		// Downstream of a lossy edge, records may arrive after their source records were acked. Have the input accept them.
-		rr.input.TakeLate(p.WithDraining().BehindLossy(r.Name))
+		rr.input.TakeLate(p.WithDraining().AfterLossy(r.Name))
 	}
 	rr.setPaused(p.Pauses(r)) // Pauses reports whether the user has paused the role.
 	rr.configureSlowCalls()

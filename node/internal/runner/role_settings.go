@@ -80,7 +80,7 @@ type startupDeps struct {
 func (rn *Runner) startupDepsChanged(rr *roleRunner, p state.Pipeline, r topology.Role) bool {
 	prev := rr.deps
 	// p.Ends reports whether some part of the pipeline is draining.
-	if rr.cfg.StartupSettings == nil || p.Ends() || prev.version == p.Version && prev.storedPlan == p.PlanFingerprint && !prev.wasDraining {
+	if rr.cfg.StartupSettings == nil || p.IsEnding() || prev.version == p.Version && prev.storedPlan == p.PlanFingerprint && !prev.wasDraining {
 		return false
 	}
 	rr.deps = startupDeps{summary: prev.summary, version: p.Version, storedPlan: p.PlanFingerprint}

@@ -136,7 +136,7 @@ func (sh *shipment) makeSwappable(cfg roleconfig.Role) (_ roleconfig.Role, repla
 // name in the node's own pipeline file.
 func (rn *Runner) usesShippedRole(p state.Pipeline, r topology.Role) bool {
 	// p.Home, if set, is the one node that runs the entire pipeline. r.Lacks returns a required tag that this node lacks.
-	return r.Spec != "" && rn.Receive != nil && p.PinnedNode == "" && r.Lacks(rn.Self) == ""
+	return r.Spec != "" && rn.Receive != nil && p.PinnedNode == "" && r.MissingTag(rn.Self) == ""
 }
 
 // ensureShipment returns the shipment from which a role should run, and starts fetching its current version if that is new. It

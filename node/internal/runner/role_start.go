@@ -104,7 +104,7 @@ func (rn *Runner) prepareRole(build Maker, s *state.State, p state.Pipeline, r t
 	if err := rn.enforceWithdrawalBackoff(rn.findRole(key)); err != nil {
 		return roleconfig.Role{}, err
 	}
-	needsStandbyCheck := r.Assembly == topology.GatherOrder && rn.checkedVersions[key] != p.Version // GatherOrder marks an ordered role.
+	needsStandbyCheck := r.Assembly == topology.AssemblyOrder && rn.checkedVersions[key] != p.Version // AssemblyOrder marks an ordered role.
 	if rejection != nil && !needsStandbyCheck && !rn.needsOfferCheck(p, r.Name) {
 		return roleconfig.Role{}, rejection
 	}
@@ -137,7 +137,7 @@ func (rn *Runner) launchRole(ctx context.Context, built roleconfig.Role, sh *shi
 	if built.StartupSettings != nil {
 		// Whole returns the pipeline including its draining roles and edges, and Ends reports whether it has any. PlanFingerprint is the
 		// pipeline's stored plan.
-		rr.deps = startupDeps{built.StartupSettings(p.WithDraining()), p.Version, p.PlanFingerprint, p.Ends()}
+		rr.deps = startupDeps{built.StartupSettings(p.WithDraining()), p.Version, p.PlanFingerprint, p.IsEnding()}
 	}
 	// The new incarnation must not accept links until all those of the previous one have closed.
 	rr.initLinkBarrier(rn.findRole(key))
@@ -231,14 +231,14 @@ func (rn *Runner) configuredIndex(p state.Pipeline, r topology.Role) int {
 func (rn *Runner) checkCompatible(key Key, r topology.Role, built roleconfig.Role) error {
 	// r and built must agree on whether the role is a source of records (Reads), and whether records terminate at it (Ends).
 	// A role with shards is both, because it stores its input and reads its output back.
-	if r.Kind.Reads() != (built.Tap != nil || built.Shard != nil) || r.Kind.Ends() != (built.Sink != nil || built.Shard != nil) {
+	if r.Kind.IsSource() != (built.Tap != nil || built.Shard != nil) || r.Kind.IsDestination() != (built.Sink != nil || built.Shard != nil) {
 		return fmt.Errorf("this node has a different kind of role from the cluster's %s", r.Kind)
 	}
 	// Assembly is set for a merge or an ordered role.
 	if (r.Assembly != "") != (built.Assembly != nil) {
 		return errors.New("the cluster's role merges or keeps an order, and this node's does not, or the reverse: start the node with the same file")
 	}
-	if tag := r.Lacks(rn.Self); tag != "" {
+	if tag := r.MissingTag(rn.Self); tag != "" {
 		return fmt.Errorf("it needs %s, which this node does not have: start it with --tag %s", tag, tag)
 	}
 	for _, other := range rn.allRoles() {

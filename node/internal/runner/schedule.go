@@ -79,7 +79,7 @@ func (rr *roleRunner) recordRunHadDeadLetter(ctx context.Context) error {
 	}
 	p, _ := rr.Consensus.State().Pipeline(rr.key.Pipeline)
 	// The command stores a deferred failure, called a flaw: the run continues, but is reported as failed when it ends.
-	cmd := state.FlawRun(p, state.Failure{Reason: "lines failed: see weir dead list", ExitCode: exitcode.Data})
+	cmd := state.DeferRunFailure(p, state.Failure{Reason: "lines failed: see weir dead list", ExitCode: exitcode.Data})
 	return rr.Consensus.ProposeUntil(ctx, cmd, func(s *state.State) bool {
 		latest, _ := s.Pipeline(p.Name)
 		return latest.Round() != rr.scheduledRunID || !latest.Runs.Running() || latest.Runs.DeferredFailure.Reason != ""

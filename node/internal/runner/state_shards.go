@@ -91,10 +91,10 @@ func (rn *Runner) pendingOffers(s *clusterstate.State) (pending []clusterstate.C
 	unavailable := rn.draining.Load() || rn.diskUnhealthy.Load()
 	// The response cache has a shard too. The cluster state lists it as a pseudo-pipeline, s.Answers.
 	if s.ResponseCache != nil {
-		h, isHost := s.ResponseCache.Host(clusterstate.AnswersName, rn.Self.ID)
+		h, isHost := s.ResponseCache.Host(clusterstate.ResponseCacheName, rn.Self.ID)
 		leaving := unavailable || diskBroken
 		if isHost && h.Leaving != leaving {
-			pending = append(pending, clusterstate.Offer(clusterstate.AnswersName, clusterstate.AnswersName, rn.Self, leaving))
+			pending = append(pending, clusterstate.Offer(clusterstate.ResponseCacheName, clusterstate.ResponseCacheName, rn.Self, leaving))
 		}
 	}
 	rn.mu.Lock()

@@ -338,7 +338,7 @@ func (t *tapRunner) applyDecisionLocked(ctx context.Context, facts partitionFact
 		t.role.Hooks.Sometimes("a partition is read on without a leader")
 		// The position in the cluster state may be out of date. A reader that takes over from an earlier claim, whose number is
 		// in Before, first asks the downstream nodes for their low-water marks. Set Before, so that this reader does so too.
-		c.Before = c.Number
+		c.PreviousNumber = c.Number
 		part.run = t.startRun(ctx, &partitionRun{part: part, claim: c, leaderless: true}, t.readPartition)
 	// The partition is finished, but this node may have missed its last checkpoint. A new claim brings the newest position to
 	// all nodes. staleClaim remembers the claim whose position cannot be trusted.
@@ -362,7 +362,7 @@ func (t *tapRunner) applyDecisionLocked(ctx context.Context, facts partitionFact
 // recordClaimResult records for status, and logs, why a proposal of claims failed. reconcile retries the proposal.
 func (t *tapRunner) recordClaimResult(err error) {
 	rr, reason := t.role, ""
-	rejection, rejected := errors.AsType[state.Refusal](err)
+	rejection, rejected := errors.AsType[state.Rejection](err)
 	switch {
 	case rejected:
 		reason = string(rejection)

@@ -63,9 +63,9 @@ func (rr *roleRunner) trackHighWater(cfg *stream.SourceConfig, readerLost bool) 
 // flight. previous is the last claim of another incarnation that this node has seen, if any.
 func mayHaveLostReader(s *state.State, previous, c state.Claim) bool {
 	switch {
-	case c.Before == 0, c.Next == 0 && len(c.Position) == 0: // Nothing of this generation has been sent.
+	case c.PreviousNumber == 0, c.Next == 0 && len(c.Position) == 0: // Nothing of this generation has been sent.
 		return false
-	case previous.Number != c.Before: // The leader may assign a shared partition before its new holder sees the old claim.
+	case previous.Number != c.PreviousNumber: // The leader may assign a shared partition before its new holder sees the old claim.
 		return c.Shared
 	}
 	return previous.Gen == c.Gen && !previous.Done && !s.HasLeft(previous.Holder, previous.Boot)

@@ -184,7 +184,7 @@ func (t *tapRunner) commitFinalHistory(run *partitionRun, history []byte) error 
 	if !run.part.isPrevious {
 		return t.startGeneration(run, t.nextGenerationID(), history)
 	}
-	run.history = history[:min(len(history), state.LedgerBytesMax)]
+	run.history = history[:min(len(history), state.ReadHistoryBytesMax)]
 	run.done = true
 	return nil
 }

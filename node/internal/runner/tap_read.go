@@ -233,7 +233,7 @@ func (t *tapRunner) commitFirstPosition(ctx context.Context, run *partitionRun, 
 		if err := wait.Sleep(ctx, backoff.Next()); err != nil {
 			return err
 		}
-		if _, ok := errors.AsType[state.Refusal](err); ok {
+		if _, ok := errors.AsType[state.Rejection](err); ok {
 			return errRestartRead // The log has rejected the command, so the main loop must check the claim again.
 		}
 		t.setBlockedReason(reasonNoLeader)
@@ -272,7 +272,7 @@ func (t *tapRunner) setBlockedReason(reason string) {
 // downstreamLowWater returns the highest low-water mark that downstream nodes know for a source, if it was read under
 // an earlier claim. It waits up to downstreamMarkTimeout for the links to those nodes.
 func (t *tapRunner) downstreamLowWater(ctx context.Context, c state.Claim, source uint64) (mark wire.LowWater) {
-	if c.Before == 0 { // Before is the number of the previous claim, so there was none.
+	if c.PreviousNumber == 0 { // Before is the number of the previous claim, so there was none.
 		return mark
 	}
 	for range int(downstreamMarkTimeout / linkPollInterval) {

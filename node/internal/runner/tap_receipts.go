@@ -33,7 +33,7 @@ func (rr *roleRunner) receiptsDir() string {
 
 // mustResendInOrder reports whether a tap must resend all records after its checkpoint, including acked ones. That is
 // so if a downstream role depends on their order, because it has a keyed edge or takes its input in the order of the tap
-// (GatherOrder). If such a role keeps the last value that it gets, resending only an old record would overwrite a newer
+// (AssemblyOrder). If such a role keeps the last value that it gets, resending only an old record would overwrite a newer
 // one. The search stops at roles with state, which drop the records that they already have. The function is pure.
 func mustResendInOrder(p topology.Pipeline, tap string) bool {
 	hasState := func(name string) bool {
@@ -43,6 +43,6 @@ func mustResendInOrder(p topology.Pipeline, tap string) bool {
 	downstream := p.Index().Downstream(hasState, tap) // the set of roles that tap reaches, without searching past one that has state
 	return slices.ContainsFunc(p.Roles, func(r topology.Role) bool {
 		keyed := slices.ContainsFunc(p.Keys, func(k topology.EdgeKey) bool { return k.To == r.Name })
-		return downstream[r.Name] && r.Kind != topology.KindWhole && (keyed || r.Assembly == topology.GatherOrder)
+		return downstream[r.Name] && r.Kind != topology.KindWhole && (keyed || r.Assembly == topology.AssemblyOrder)
 	})
 }

@@ -20,9 +20,9 @@ func TestMustResendInOrder(t *testing.T) {
 		want   bool
 	}{
 		{"no order", topology.KindEach, "", nil, false},
-		{"an ordered sink", topology.KindEach, topology.GatherOrder, nil, true},
+		{"an ordered sink", topology.KindEach, topology.AssemblyOrder, nil, true},
 		{"a keyed program", topology.KindEach, "", keyed, true},
-		{"keyed state before an ordered sink", topology.KindWhole, topology.GatherOrder, keyed, false},
+		{"keyed state before an ordered sink", topology.KindWhole, topology.AssemblyOrder, keyed, false},
 	} {
 		p := topology.Pipeline{Graph: graph, Keys: c.keys, Roles: []topology.Role{
 			{Name: "a", Kind: c.middle}, {Name: "in", Kind: topology.KindTap}, {Name: "out", Kind: topology.KindSink, Assembly: c.order},

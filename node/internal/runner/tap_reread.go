@@ -117,7 +117,7 @@ func (t *tapRunner) checkForNewInput(run *partitionRun) (err error) {
 // or if checkUnread is set and there is unread input. It also sets run.history, the read history that is to be written to
 // the log.
 func (t *tapRunner) finishGeneration(run *partitionRun, history []byte, checkUnread bool) (err error) {
-	history = history[:min(len(history), state.LedgerBytesMax)]
+	history = history[:min(len(history), state.ReadHistoryBytesMax)]
 	if !bytes.Equal(history, run.claim.ReadHistory) {
 		run.history = history
 	}
@@ -195,7 +195,7 @@ func (t *tapRunner) concludeRead(run *partitionRun, historyReader stream.History
 	case done:
 		return t.finishGeneration(run, history, resumed)
 	case run.acked.Next > 0:
-		run.history = history[:min(len(history), state.LedgerBytesMax)]
+		run.history = history[:min(len(history), state.ReadHistoryBytesMax)]
 	}
 	return err
 }

@@ -146,7 +146,7 @@ func (rr *roleRunner) awaitsPartitionsLocked() bool {
 func (t *tapRunner) warnIfPositionLost(c state.Claim) {
 	role := t.role
 	p, _ := role.Consensus.State().Pipeline(role.key.Pipeline)
-	isNew := c.Before == 0 && len(c.Position) == 0 && len(c.ReadHistory) == 0 // Before is the previous claim's number, and Ledger the read history.
+	isNew := c.PreviousNumber == 0 && len(c.Position) == 0 && len(c.ReadHistory) == 0 // Before is the previous claim's number, and Ledger the read history.
 	// ReadsOnce marks a tap that stores no positions at all. A role with an inlet is no real tap, but emits the output of a
 	// whole-input role.
 	if p.Retired.Forgotten > 0 && isNew && !c.Shared && !role.caps.ReadsOnce && role.inlet == nil {

@@ -86,7 +86,7 @@ func (p pollResult) blockers(s *state.State, rot state.Rotation) (reasons []stri
 			reasons = append(reasons, fmt.Sprintf("node %s does not have the new secret yet", id))
 		case rot.Phase == state.PhaseDrop && (resp.Step < rot.Step || len(resp.Names) > 1 || resp.Unproved > 0):
 			reasons = append(reasons, fmt.Sprintf("node %s has not dropped the old secret yet", id))
-		case s.Votes(id): // a voter that has completed the phase
+		case s.IsVoter(id): // a voter that has completed the phase
 			votes++
 		}
 	}

@@ -113,7 +113,7 @@ func (r *roleLoad) workerNoun() string {
 		return "program"
 	case r.Kind == topology.KindHTTP:
 		return "endpoint"
-	case r.Kind.Ends(): // records end at this role: it is a sink or a whole-input role
+	case r.Kind.IsDestination(): // records end at this role: it is a sink or a whole-input role
 		return "store"
 	}
 	return "handler"

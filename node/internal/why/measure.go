@@ -96,7 +96,7 @@ func measureLoad(def state.Pipeline, samples map[topology.NodeID]Sample) *pipeli
 			load.from.out = append(load.from.out, load)
 		}
 	}
-	p.blockingRoles = slices.DeleteFunc(slices.Clone(p.allRoles), func(r *roleLoad) bool { return full.BehindLossy(r.Name) })
+	p.blockingRoles = slices.DeleteFunc(slices.Clone(p.allRoles), func(r *roleLoad) bool { return full.AfterLossy(r.Name) })
 	return p
 }
 

@@ -93,10 +93,10 @@ func (p *pipelineLoad) findBottleneck(status api.Pipeline) api.Limit {
 			checkFewSlices}},
 		{candidates, []bottleneckRule{checkLinkMemory, p.checkSaturated, p.checkRateLimit}},
 		// Kind.Reads is true of the sources: taps and whole-input roles.
-		{p.rolesWhere(func(r *roleLoad) bool { return r.isUnderPressure() || r.holdsRecords() || r.Kind.Reads() }),
+		{p.rolesWhere(func(r *roleLoad) bool { return r.isUnderPressure() || r.holdsRecords() || r.Kind.IsSource() }),
 			[]bottleneckRule{checkReportedWait, checkPacketLoss}},
 		{candidates, []bottleneckRule{checkHotKey, checkSlowBranch, checkSenderMemory, checkAllProcessesBusy, checkSlowRecords, checkSlowLink}},
-		{p.rolesWhere(func(r *roleLoad) bool { return r.Kind.Reads() }), []bottleneckRule{checkSlowTap}},
+		{p.rolesWhere(func(r *roleLoad) bool { return r.Kind.IsSource() }), []bottleneckRule{checkSlowTap}},
 	} {
 		for _, check := range stage.rules {
 			for _, r := range stage.roles {
@@ -246,8 +246,8 @@ func (p *pipelineLoad) checkSaturated(r *roleLoad) *api.Limit {
 	if isComputing {
 		limit.Advice += p.adviseQuickFunction(r)
 	}
-	// Mention a merge (GatherParts) that is waiting for r.
-	if m, waits := find(p.blockingRoles, func(m *roleLoad) bool { return m.Assembly == topology.GatherParts && m.awaitsBranchOf(r) }); waits {
+	// Mention a merge (AssemblyParts) that is waiting for r.
+	if m, waits := find(p.blockingRoles, func(m *roleLoad) bool { return m.Assembly == topology.AssemblyParts && m.awaitsBranchOf(r) }); waits {
 		limit.Text += fmt.Sprintf(" The merge at %s waits for this branch.", m.Name)
 	}
 	return limit
@@ -258,7 +258,7 @@ func (p *pipelineLoad) checkSaturated(r *roleLoad) *api.Limit {
 func (p *pipelineLoad) findLineTap(r *roleLoad) (tap *roleLoad, ok bool) {
 	return find(r.upstream(), func(tap *roleLoad) bool {
 		isDownstreamMerge := func(m *roleLoad) bool {
-			return m.Assembly == topology.GatherParts && slices.Contains(m.upstream(), tap)
+			return m.Assembly == topology.AssemblyParts && slices.Contains(m.upstream(), tap)
 		}
 		return tap.Kind == topology.KindTap && tap.Records == "line" && tap.Jobs == nil && !slices.ContainsFunc(p.allRoles, isDownstreamMerge)
 	})
@@ -375,7 +375,7 @@ func checkCPU(r *roleLoad) *api.Limit {
 // checkSlowSink attributes the bottleneck to the role's writes if records end at that role. The caller has established
 // that the role is slow.
 func checkSlowSink(r *roleLoad) *api.Limit {
-	if !r.Kind.Ends() {
+	if !r.Kind.IsDestination() {
 		return nil
 	}
 	return r.blame(api.CauseSlowSink, "Give it a faster disk, server or program, or more nodes.", "It waits until its writes are durable.")

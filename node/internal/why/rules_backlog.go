@@ -95,8 +95,8 @@ func isPassedOver(jobs *state.Jobs, waiting *state.Job) bool {
 // nextLowerPriority returns the first ready job with a priority below the given one.
 func nextLowerPriority(jobs *state.Jobs, priority int32) (state.Job, bool) {
 	if priority > math.MinInt32 {
-		// InTurn yields the ready jobs up to a priority, in the order in which they will start.
-		for job := range jobs.Backlog.InTurn(priority - 1) {
+		// InReadyOrder yields the ready jobs up to a priority, in the order in which they will start.
+		for job := range jobs.Backlog.InReadyOrder(priority - 1) {
 			return job, true
 		}
 	}

@@ -27,7 +27,7 @@ const (
 func (r *roleLoad) onlySeemsBusy() bool {
 	// Sinks and whole-input roles store their records in batches; Kind.Ends is true of both. Other roles work in batches if
 	// they have the setting "batch".
-	isBatching := r.Kind.Ends() || r.Kind == topology.KindWhole || r.Settings["batch"] != ""
+	isBatching := r.Kind.IsDestination() || r.Kind == topology.KindWhole || r.Settings["batch"] != ""
 	// The role must be busy for a significant fraction of its time on some node. minBlocked only serves as that fraction.
 	return isBatching && len(r.instances) > 0 && r.busiestInstance().busy() >= minBlocked && r.isInputLimited(make(map[*roleLoad]bool))
 }
@@ -62,7 +62,7 @@ func (e *edgeLoad) isLimitedElsewhere(memo map[*roleLoad]bool) bool {
 	// still, so that the wait costs no throughput. The sender's own input therefore decides. A source of records, for which
 	// Kind.Reads is true, has no input, so its wait does cost throughput.
 	case e.blocked() >= minEdgeBlocked:
-		return !sender.Kind.Reads() && sender.isInputLimited(memo)
+		return !sender.Kind.IsSource() && sender.isInputLimited(memo)
 	case sender.blocked() >= minBlocked: // the sender waits for another branch
 		return true
 	// A tap that is not blocked is normally limited by the arrival of its input. The exception is a tap that clients feed

@@ -21,9 +21,9 @@ const secondOutputSuffix = "+"
 // planFate decides whether a record fails, hangs, crashes its node, is dropped or is doubled at role r, which is the
 // last role of path.
 func (w *Workload) planFate(r Role, number uint64, path string) (f check.Fate) {
-	// A role whose Assembly is GatherParts is a merge. It dead-letters a record immediately if a branch that it needs has
+	// A role whose Assembly is AssemblyParts is a merge. It dead-letters a record immediately if a branch that it needs has
 	// dropped the record, and so has sent it a tombstone instead of a part.
-	if r.Assembly == topology.GatherParts && w.mergeTombstoneReason(r, number, path, nil) == tombstoneDropped {
+	if r.Assembly == topology.AssemblyParts && w.mergeTombstoneReason(r, number, path, nil) == tombstoneDropped {
 		return check.Fate{Poison: true, AtOnce: true} // a permanent failure without retries
 	}
 	recordHash := draw.Mix(draw.Mix(w.seed, number), draw.Hash(path))
@@ -82,11 +82,11 @@ func deadLetterPathID(path string) uint64 { return draw.Hash("dead " + path) }
 func (w *Workload) roleOutcome(r topology.Role, path string) check.Outcome {
 	o := w.outputOutcome(r, path)
 	role := w.roles[r.Name]
-	if role.Drops > 0 || r.Assembly == topology.GatherParts {
+	if role.Drops > 0 || r.Assembly == topology.AssemblyParts {
 		// Nothing reports whether the role emits no output for record n. That is the case if it drops the record, or if it is a
 		// merge and a branch has dead-lettered the record.
 		o.Nothing = func(n uint64, deadIDs []uint64) bool {
-			return w.planFate(role, n, path).None || r.Assembly == topology.GatherParts && w.mergeTombstoneReason(role, n, path, deadIDs) == tombstoneDeadLetter
+			return w.planFate(role, n, path).None || r.Assembly == topology.AssemblyParts && w.mergeTombstoneReason(role, n, path, deadIDs) == tombstoneDeadLetter
 		}
 	}
 	if role.Pairs > 0 {

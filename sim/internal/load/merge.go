@@ -111,7 +111,7 @@ func (w *Workload) partsAfterEmit(merge, role string, n uint64, path string, dea
 // tombstoneReason among the branches that deliver nothing. r may drop the record, emit two outputs for it, or
 // dead-letter it. path ends with r.
 func (w *Workload) partsAfterReceive(merge string, r Role, n uint64, path string, deadIDs []uint64) (parts []string, worst tombstoneReason) {
-	if r.Assembly == topology.GatherParts { // r is itself a merge, nested in this branch
+	if r.Assembly == topology.AssemblyParts { // r is itself a merge, nested in this branch
 		if worst = w.mergeTombstoneReason(r, n, path, deadIDs); worst == tombstoneDeadLetter {
 			return nil, worst
 		}

@@ -16,7 +16,7 @@ func newMergeWorkload(t *testing.T, graph string, any bool) *Workload {
 	cfg := Config{Graph: w.pipeline.Graph, Seed: 1}
 	for _, r := range w.roles {
 		if r.Name == "m" || r.Name == "n" {
-			r.Assembly, r.Any = topology.GatherParts, any
+			r.Assembly, r.Any = topology.AssemblyParts, any
 		}
 		if r.Name == "b" {
 			r.Drops = 1 / float64(len(w.roles))

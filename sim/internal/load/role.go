@@ -63,7 +63,7 @@ func (r Role) assemblyConfig() *stream.Assembly {
 	if r.Assembly == "" {
 		return nil
 	}
-	return &stream.Assembly{Order: r.Assembly == topology.GatherOrder, Any: r.Any}
+	return &stream.Assembly{Order: r.Assembly == topology.AssemblyOrder, Any: r.Any}
 }
 
 // requiredTags returns the tags that a node must have to work for the role.

@@ -121,7 +121,7 @@ func New(cfg Config) *Workload {
 	}
 	slices.SortFunc(w.pipeline.Roles, func(a, b topology.Role) int { return cmp.Compare(a.Name, b.Name) })
 	for _, r := range cfg.Roles {
-		if r.Assembly == topology.GatherParts { // the role is a merge
+		if r.Assembly == topology.AssemblyParts { // the role is a merge
 			w.forkOf[r.Name] = w.pipeline.ForkOf(r.Name)
 		}
 	}
@@ -325,7 +325,7 @@ func (w *Workload) Expect() check.Expect {
 		w.markDownstream(merge, x.AfterMerge)
 	}
 	for name, r := range w.roles {
-		if r.Assembly == topology.GatherOrder {
+		if r.Assembly == topology.AssemblyOrder {
 			x.Ordered[name] = make(map[uint64]int)
 			for _, o := range x.Outcomes {
 				o.Rank(name, x.Ordered[name]) // number the outputs in their required order
@@ -335,13 +335,13 @@ func (w *Workload) Expect() check.Expect {
 		x.Tagged[name] = r.Tagged // how many of the role's nodes have the tag that it requires
 		_, x.Merges[name] = w.forkOf[name]
 		x.Whole[name] = r.Kind == topology.KindWhole
-		x.Late[name] = w.pipeline.BehindLossy(name) // downstream of a lossy edge, records may arrive late
+		x.Late[name] = w.pipeline.AfterLossy(name) // downstream of a lossy edge, records may arrive late
 		switch r.Kind {
 		case topology.KindTap:
 			x.Live[name] = r.Live // the tap cannot read a record twice
 			x.Downstream[name] = make(map[string]bool)
 			w.markDownstream(name, x.Downstream[name])
-			maps.DeleteFunc(x.Downstream[name], func(role string, _ bool) bool { return w.pipeline.BehindLossy(role) })
+			maps.DeleteFunc(x.Downstream[name], func(role string, _ bool) bool { return w.pipeline.AfterLossy(role) })
 		case topology.KindSink, topology.KindWhole:
 			x.Capacity[name] = sinkCapacity
 		default:

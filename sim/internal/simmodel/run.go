@@ -160,7 +160,7 @@ func (r *Run) Pipeline() topology.Pipeline {
 	if len(r.pipeline.opt.Samples) == 0 {
 		p.Keys = slices.Clone(p.Keys)
 		for i, k := range p.Keys {
-			if !k.Key.Gathers() { // Gathers is true of the implicit keys of merges and ordered roles, which stay unchanged
+			if !k.Key.IsForAssembly() { // Gathers is true of the implicit keys of merges and ordered roles, which stay unchanged
 				p.Keys[i].Key = topology.Key{Kind: topology.KeyField, Field: 1, Sep: "\t", Whole: k.Key.Whole}
 			}
 		}

@@ -54,7 +54,7 @@ func (ks *Splitter) Split(k *topology.Key, r *wire.Record) []wire.Record {
 	// Each slot is divided into finer hash buckets, called lanes, which a receiver may process concurrently. Lane 0 means
 	// that the record may have any key of its slot.
 	ks.parts[0].Keyed, ks.parts[0].Lane = true, 0
-	if k.Gathers() { // the edge leads to a merge or an ordered role
+	if k.IsForAssembly() { // the edge leads to a merge or an ordered role
 		ks.parts[0].Slot = assemblySlot(k, r)
 		return ks.parts
 	}
