@@ -14,7 +14,7 @@ import (
 // hookedDisk calls before with the name and the path of each sync, truncate and rename. If before returns an error, the
 // operation fails.
 type hookedDisk struct {
-	osDisk
+	OS
 	before func(op, path string) error
 }
 
@@ -27,7 +27,7 @@ type hookedFile struct {
 func noFaults(string, string) error { return nil }
 
 func (d *hookedDisk) Open(path string) (File, error) {
-	f, err := d.osDisk.Open(path)
+	f, err := d.OS.Open(path)
 	return hookedFile{f, d, path}, err
 }
 
@@ -35,7 +35,7 @@ func (d *hookedDisk) Rename(from, to string) error {
 	if err := d.before("rename", to); err != nil {
 		return err
 	}
-	return d.osDisk.Rename(from, to)
+	return d.OS.Rename(from, to)
 }
 
 func (f hookedFile) Sync() error { return f.disk.before("sync", f.path) }
@@ -50,7 +50,7 @@ func (f hookedFile) Truncate(size int64) error {
 // openHookedSink returns a sink that has already written "a". If size is positive, the sink rotates at that size.
 func openHookedSink(t *testing.T, dir string, size int64) (s stream.Sink, disk *hookedDisk) {
 	t.Helper()
-	disk = &hookedDisk{osDisk{skipSync: true}, noFaults}
+	disk = &hookedDisk{OS{SkipSync: true}, noFaults}
 	var err error
 	if size == 0 {
 		s, err = OpenFile(FileConfig{Path: filepath.Join(dir, "out.txt"), Disk: disk})

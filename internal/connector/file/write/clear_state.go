@@ -341,13 +341,13 @@ func bytesToRestore(ownedFrom int64, willReplace bool) int64 {
 // renameToBackup renames a file to its backupPath. It then copies the first restoreBytes bytes, if any,
 // back to the original path.
 func renameToBackup(path string, restoreBytes int64, reason string, isHidden bool, report func(string)) error {
-	backup := backupPath(path, isHidden, osDisk{}.Exists)
+	backup := backupPath(path, isHidden, OS{}.Exists)
 	report(fmt.Sprintf("renames %s to %s, since %s", path, backup, reason))
 	if err := atomicfile.Rename(path, backup, true); err != nil || restoreBytes == 0 { // true: sync the directory
 		return err
 	}
 	report(fmt.Sprintf("leaves in %s the %d bytes that it had before", path, restoreBytes))
-	return withFile(osDisk{}, backup, func(old File, _ int64) error {
+	return withFile(OS{}, backup, func(old File, _ int64) error {
 		info, err := os.Stat(backup)
 		if err != nil {
 			return err
@@ -363,7 +363,7 @@ func renameToBackup(path string, restoreBytes int64, reason string, isHidden boo
 
 // truncateOwnText removes the sink's text from the end of a file that starts with somebody else's text.
 func truncateOwnText(path string, ownedFrom int64, report func(string)) error {
-	return withFile(osDisk{}, path, func(f File, size int64) error {
+	return withFile(OS{}, path, func(f File, size int64) error {
 		report(fmt.Sprintf("truncates %s to the %d bytes that weir has not written", path, min(ownedFrom, size)))
 		return errors.Join(f.Truncate(min(ownedFrom, size)), f.Sync())
 	})
@@ -386,5 +386,5 @@ func removeDurably(paths ...string) error {
 // matchingFiles returns the files below dir, relative to dir, whose names match the series' template.
 func matchingFiles(dir string, series fileseries.Series) []string {
 	matches := fileseries.Matcher(series.Name)
-	return slices.DeleteFunc(osDisk{}.ListSeries(dir, series), func(name string) bool { return !matches(name) })
+	return slices.DeleteFunc(OS{}.ListSeries(dir, series), func(name string) bool { return !matches(name) })
 }

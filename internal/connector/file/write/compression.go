@@ -140,20 +140,21 @@ func discardBytes(r *bufio.Reader, n int) error {
 	return nil
 }
 
-// validPrefixSize returns the total size of the complete frames in the first length bytes of f, ignoring a truncated
+// ValidPrefixSize returns the total size of the complete frames in the first length bytes of a file, ignoring a truncated
 // frame at the end. It decompresses every frame to check it, because after a power failure the file may have its new
 // length although the data of the last write never reached the disk. A corrupt frame, or a truncated first frame, gives a
 // *DamagedError.
-func (c *compressor) validPrefixSize(ctx context.Context, f io.ReaderAt, length int64) (int64, error) {
-	section := io.NewSectionReader(f, 0, length)
-	br := bufio.NewReaderSize(section, readBufferBytes)
+func (f Format) ValidPrefixSize(ctx context.Context, file io.ReaderAt, length int64) (int64, error) {
+	const bufferBytes = 64 << 10
+	section := io.NewSectionReader(file, 0, length)
+	br := bufio.NewReaderSize(section, bufferBytes)
 	for offset := int64(0); ctx.Err() == nil; {
-		err := c.skipFrame(br)
+		err := f.compressor.skipFrame(br)
 		read, _ := section.Seek(0, io.SeekCurrent) // Seek only queries the offset, and cannot fail.
 		end := read - int64(br.Buffered())
 		switch {
 		case err == nil:
-			err = c.verifyFrame(io.NewSectionReader(f, offset, end-offset))
+			err = f.compressor.verifyFrame(io.NewSectionReader(file, offset, end-offset))
 		case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF) && offset > 0:
 			return offset, nil
 		case errors.Is(err, io.ErrUnexpectedEOF):

@@ -44,7 +44,7 @@ func (s *directorySink) enterSubdirs(subdirs map[string]bool) (leave func()) {
 		}
 	}
 	path := filepath.Join(s.cfg.Path, tempFilePrefix+rand.Text()+dirListSuffix)
-	list, err := osDisk{}.Open(path)
+	list, err := OS{}.Open(path)
 	if err != nil {
 		return func() {}
 	}
@@ -67,7 +67,7 @@ func removeStaleTempFiles(dir string) {
 		if err != nil {
 			continue
 		}
-		if (osFile{File: f}).Lock() == nil {
+		if FileOf(f).Lock() == nil {
 			if strings.HasSuffix(e.Name(), dirListSuffix) {
 				searchListedDirs(dir, f)
 			}

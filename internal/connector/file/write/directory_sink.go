@@ -1,3 +1,5 @@
+// Package perrecord stores each record under a name of its own. It has the directory sink, and what that shares with the S3
+// sink: the templates for names, and the claims that keep two inputs from replacing each other's results (ClaimNames).
 package write
 
 import (
@@ -13,6 +15,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"weir/internal/base/atomicfile"
+	"weir/internal/connector"
 	"weir/internal/connector/store"
 	"weir/internal/record/fileref"
 	"weir/internal/ship/largefile"
@@ -29,9 +32,6 @@ type DirectoryConfig struct {
 const (
 	// tempFilePrefix starts the names of files that are still being written.
 	tempFilePrefix = ".weir-"
-	// maxConcurrentFiles is how many files are written concurrently. A disk syncs several files in the time it takes
-	// for one.
-	maxConcurrentFiles = 8
 	// maxTrackedNames is how many file names a sink tracks in order to warn of collisions, in which two different records
 	// get the same file name. The names take about 4 MB.
 	maxTrackedNames = 1 << 17
@@ -49,7 +49,7 @@ func OpenDirectory(cfg DirectoryConfig) (stream.Sink, error) {
 	}
 	cfg.Path = filepath.Clean(cfg.Path) // Write compares paths with it.
 	if err := os.MkdirAll(cfg.Path, 0o777); err != nil {
-		return nil, &DiskError{cfg.Path, fmt.Errorf("the directory cannot be created: %w", newDiskError(cfg.Path, err).Err)}
+		return nil, &DiskError{Path: cfg.Path, Err: fmt.Errorf("the directory cannot be created: %w", newDiskError(cfg.Path, err).Err)}
 	}
 	removeStaleTempFiles(cfg.Path)
 	return &directorySink{cfg: cfg, collisions: NewCollisionDetector(cfg.Log)}, nil
@@ -124,7 +124,7 @@ func (s *directorySink) writeFile(ctx context.Context, path string, r *stream.Re
 	defer f.Close() // Sync has already reported any write error.
 	// Lock the file until it is closed, so that other sinks do not remove it as stale. Locking fails if another sink is
 	// already removing it. That error can be ignored, because the rename below then fails too, and the write is retried.
-	_ = (osFile{File: f}).Lock()
+	_ = FileOf(f).Lock()
 	if scope := largefile.ScopeOf(ctx); scope != nil && fileref.In(r.Header) {
 		err = scope.SaveAs(ctx, r.Header, f)
 	} else {
@@ -168,4 +168,17 @@ func classifyNameError(path string, err error) error {
 func (s *directorySink) Close() error {
 	removeStaleTempFiles(s.cfg.Path)
 	return nil
+}
+
+// DirectoryRejectFunc returns a function that predicts, without touching the disk, which records a directory sink with
+// this file name template would reject. It returns nil if the template cannot be parsed.
+func DirectoryRejectFunc(template string) connector.RejectFunc {
+	if CheckFileName(template) != nil { // The template contains a variable, such as ${X}, that has not been expanded yet.
+		return nil
+	}
+	// A file name belongs to an entire record, so the sink never rejects individual lines.
+	return connector.RejectWholeRecord(func(r *stream.Record) error {
+		_, err := ExpandFileName(template, r)
+		return err
+	})
 }

@@ -127,7 +127,7 @@ func TestDirectoryRemovesOnlyStaleTempFiles(t *testing.T) {
 	if err := os.WriteFile(stale, []byte("ha"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	f, err := (osDisk{}).Open(inUse)
+	f, err := (OS{}).Open(inUse)
 	if err != nil {
 		t.Fatal(err)
 	}

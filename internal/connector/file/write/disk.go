@@ -1,3 +1,5 @@
+// Package diskio is the file system as the file sinks use it: a Disk that tests and the simulator can replace, locks on
+// outputs, syncs of many files, and the rule that says which disk errors are worth a retry (ClassifyDiskError).
 package write
 
 import (
@@ -45,22 +47,27 @@ func (e *LockedError) Error() string { return e.Path + " is locked by another ru
 // ExitCode returns EX_TEMPFAIL from sysexits.h, because the lock may be free later.
 func (e *LockedError) ExitCode() int { return 75 }
 
-// osDisk is the Disk of the operating system. If skipSync is set, all syncs are no-ops.
-type osDisk struct{ skipSync bool }
+// OS is the Disk of the operating system. If SkipSync is set, all syncs are no-ops.
+type OS struct{ SkipSync bool }
 
-func (d osDisk) Open(path string) (File, error) {
+// Open implements Disk.
+func (d OS) Open(path string) (File, error) {
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o666)
 	if err != nil {
 		return nil, err
 	}
-	return osFile{f, d.skipSync}, nil
+	return osFile{f, d.SkipSync}, nil
 }
 
-func (osDisk) Rename(from, to string) error { return os.Rename(from, to) }
-func (osDisk) Remove(path string) error     { return os.Remove(path) }
+// Rename implements Disk.
+func (OS) Rename(from, to string) error { return os.Rename(from, to) }
 
-func (d osDisk) SyncDir(dir string) error {
-	if d.skipSync {
+// Remove implements Disk.
+func (OS) Remove(path string) error { return os.Remove(path) }
+
+// SyncDir implements Disk.
+func (d OS) SyncDir(dir string) error {
+	if d.SkipSync {
 		return nil
 	}
 	return atomicfile.SyncDir(dir)
@@ -69,14 +76,17 @@ func (d osDisk) SyncDir(dir string) error {
 // prepareDirSync opens a directory in advance, so that syncing it cannot fail for lack of a file descriptor. The caller must
 // call release.
 func prepareDirSync(disk Disk, path string) (sync func() error, release func(), _ error) {
-	if d, isOSDisk := disk.(osDisk); !isOSDisk || d.skipSync {
+	if d, isOSDisk := disk.(OS); !isOSDisk || d.SkipSync {
 		return func() error { return disk.SyncDir(path) }, func() {}, nil
 	}
 	dir, err := os.Open(path)
 	return dir.Sync, func() { _ = dir.Close() }, err
 }
 
-// osFile is a File on an osDisk. It is locked with flock(2).
+// FileOf returns an open file of the operating system as a File.
+func FileOf(f *os.File) File { return osFile{File: f} }
+
+// osFile is a File on an OS. It is locked with flock(2).
 type osFile struct {
 	*os.File
 	skipSync bool

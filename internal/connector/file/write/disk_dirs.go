@@ -11,10 +11,10 @@ import (
 	"weir/internal/connector/fileseries"
 )
 
-// diskWithDirs extends Disk, the file sink's interface to the file system, with directory operations. A sink needs them
+// DirDisk extends Disk, the file sink's interface to the file system, with directory operations. A sink needs them
 // when it writes a series of files, that is, files whose names come from one template such as
-// out/{date}/part-{n}.jsonl. osDisk implements the interface on the real file system.
-type diskWithDirs interface {
+// out/{date}/part-{n}.jsonl. OS implements the interface on the real file system.
+type DirDisk interface {
 	Disk
 	// Exists reports whether path exists, as a file of any type.
 	Exists(path string) bool
@@ -25,12 +25,14 @@ type diskWithDirs interface {
 	ListSeries(dir string, s fileseries.Series) []string
 }
 
-func (osDisk) Exists(path string) bool {
+// Exists implements DirDisk.
+func (OS) Exists(path string) bool {
 	_, err := os.Lstat(path)
 	return err == nil
 }
 
-func (d osDisk) MkdirAll(dir string) error {
+// MkdirAll implements DirDisk.
+func (d OS) MkdirAll(dir string) error {
 	parent := filepath.Dir(dir)
 	if d.Exists(dir) || parent == dir {
 		return nil
@@ -46,13 +48,14 @@ func (d osDisk) MkdirAll(dir string) error {
 
 // CreateParent creates the directory of a sink's file, if that is missing.
 func CreateParent(path string) error {
-	if err := (osDisk{}).MkdirAll(filepath.Dir(path)); err != nil {
+	if err := (OS{}).MkdirAll(filepath.Dir(path)); err != nil {
 		return newDiskError(path, err)
 	}
 	return nil
 }
 
-func (osDisk) ListSeries(dir string, s fileseries.Series) (names []string) {
+// ListSeries implements DirDisk.
+func (OS) ListSeries(dir string, s fileseries.Series) (names []string) {
 	literals := strings.Split(s.Shown(), "*") // Shown returns the template with a * in place of each placeholder.
 	for _, path := range glob.FindIn(dir, glob.JoinByWildcards(literals)) {
 		if name, err := filepath.Rel(dir, path); err == nil {
@@ -60,4 +63,10 @@ func (osDisk) ListSeries(dir string, s fileseries.Series) (names []string) {
 		}
 	}
 	return names
+}
+
+// isDirectory reports whether path leads to a directory.
+func isDirectory(path string) bool {
+	info, err := os.Stat(path)
+	return err == nil && info.IsDir()
 }

@@ -10,7 +10,7 @@ import (
 func TestCloseReleasesLockDespiteInheritedDescriptor(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "out")
 	for range 2 {
-		f, err := osDisk{}.Open(path)
+		f, err := OS{}.Open(path)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -27,7 +27,7 @@ const (
 // rewindJournal makes the journal of a closed sink look as it did at that point.
 func rewindJournal(t *testing.T, path string, end sinkEnd) {
 	t.Helper()
-	j := newJournal(osDisk{}, path)
+	j := newJournal(OS{}, path)
 	defer j.close()
 	_, lastEntry, _, err := j.replay()
 	if err != nil {
@@ -198,7 +198,7 @@ func TestFileChangedBetweenWrites(t *testing.T) {
 func runSinkOnce(t *testing.T, path, bootID string, fresh bool, lines ...string) (loaded, logs string) {
 	t.Helper()
 	var log bytes.Buffer
-	s, err := OpenFile(FileConfig{Path: path, Disk: osDisk{}, bootID: bootID, Log: slog.New(slog.NewTextHandler(&log, nil))})
+	s, err := OpenFile(FileConfig{Path: path, Disk: OS{}, bootID: bootID, Log: slog.New(slog.NewTextHandler(&log, nil))})
 	if err != nil {
 		t.Fatal(err)
 	}

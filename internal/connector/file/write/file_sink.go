@@ -11,6 +11,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"syscall"
 
 	"weir/internal/base/platform"
@@ -59,7 +60,7 @@ type FileConfig struct {
 // locked, compressed or synced, and the sink has no Begin method. Opening a named pipe blocks until it has a reader.
 func OpenFile(cfg FileConfig) (stream.Sink, error) {
 	if cfg.Disk == nil {
-		cfg.Disk = osDisk{cfg.Hasty}
+		cfg.Disk = OS{cfg.Hasty}
 		cfg.bootID = platform.BootID()
 		if info, err := os.Stat(cfg.Path); err == nil && !info.Mode().IsRegular() && !info.IsDir() {
 			f, err := os.OpenFile(cfg.Path, os.O_WRONLY|syscall.O_NOCTTY, 0)
@@ -67,7 +68,7 @@ func OpenFile(cfg FileConfig) (stream.Sink, error) {
 				return nil, newDiskError(cfg.Path, err)
 			}
 			// The header line waits in the buffer, and goes out with the first Write.
-			return &writerSink{w: f, name: cfg.Path, closer: f, buf: FormatOf("", cfg.Header).header}, nil
+			return &writerSink{w: f, name: cfg.Path, closer: f, buf: FormatOf("", cfg.Header).Header()}, nil
 		}
 	}
 	s := newFileSink(cfg)
@@ -75,7 +76,7 @@ func OpenFile(cfg FileConfig) (stream.Sink, error) {
 		return nil, err
 	}
 	resolvedPath := cfg.Path
-	if _, ok := cfg.Disk.(osDisk); ok { // For a symlink such as /dev/stdout, the journal goes next to the target.
+	if _, ok := cfg.Disk.(OS); ok { // For a symlink such as /dev/stdout, the journal goes next to the target.
 		if target, err := filepath.EvalSymlinks(cfg.Path); err == nil {
 			resolvedPath = target
 		}
@@ -117,8 +118,8 @@ type fileSink struct {
 func newFileSink(cfg FileConfig) *fileSink {
 	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	s := &fileSink{cfg: cfg, Format: FormatOf(cfg.Path, cfg.Header)}
-	if s.compressor != nil && cfg.Header != "" {
-		s.sizeWithoutText = int64(len(s.compressor.compress(nil, nil)))
+	if s.IsCompressed() && cfg.Header != "" {
+		s.sizeWithoutText = int64(len(s.AppendFrame(nil, nil)))
 	}
 	return s
 }
@@ -283,8 +284,8 @@ func (s *fileSink) truncateAndRewriteJournal(size int64) (int64, error) {
 			return 0, err
 		}
 	}
-	if s.compressor != nil && size == 0 {
-		s.compressed = s.compressor.compress(s.compressed[:0], nil)
+	if s.IsCompressed() && size == 0 {
+		s.compressed = s.AppendFrame(s.compressed[:0], nil)
 		if _, err := s.f.WriteAt(s.compressed, 0); err != nil {
 			return 0, err
 		}
@@ -303,8 +304,8 @@ func (s *fileSink) findAppendOffset(ctx context.Context, keepPartialLine bool) (
 	if err != nil {
 		return 0, err
 	}
-	if s.compressor != nil {
-		size, err := s.compressor.validPrefixSize(ctx, s.f, length)
+	if s.IsCompressed() {
+		size, err := s.ValidPrefixSize(ctx, s.f, length)
 		if damaged, ok := errors.AsType[*DamagedError](err); ok {
 			damaged.Path = s.cfg.Path
 		}
@@ -497,3 +498,37 @@ func (s *fileSink) Close() error {
 	}
 	return nil
 }
+
+// joinLines returns prefix followed by the records as lines of text, which is valid until the next call.
+func (s *fileSink) joinLines(prefix []byte, records []stream.Record) (text []byte, documents DocumentSpans) {
+	if max(cap(s.buf), cap(s.compressed)) > maxRetainedTextBytes {
+		s.buf, s.compressed = nil, nil
+	}
+	s.buf = append(slices.Grow(s.buf[:0], len(prefix)+maxTextSize(records)), prefix...)
+	for i := range records {
+		before := len(s.buf)
+		s.buf = s.AppendText(s.buf, &records[i])
+		documents.Append(len(s.buf)-before, records[i].IsDocument())
+	}
+	return s.buf, documents
+}
+
+// encodeRecords returns the bytes to append to the file for the records: with the header if the file has no text yet,
+// and compressed if the format requires it.
+func (s *fileSink) encodeRecords(records []stream.Record) []byte {
+	var header []byte
+	// The file has no lines yet. Its size need not be 0, because even an empty text takes some bytes when compressed.
+	if s.size <= s.sizeWithoutText {
+		header = s.Header()
+	}
+	text, _ := s.joinLines(header, records)
+	if !s.IsCompressed() {
+		return text
+	}
+	s.compressed = s.AppendFrame(s.compressed[:0], text)
+	return s.compressed
+}
+
+// maxRetainedTextBytes is the largest text buffer that is reused for the next Write. It is twice the usual size of a
+// Write whose records are blocks of lines.
+const maxRetainedTextBytes = 8 << 20

@@ -1,3 +1,7 @@
+// Package textformat converts records into the bytes of an output file or object: lines of text, with an optional header
+// line and optional compression. It opens no files.
+//
+// Compressed output is a sequence of independent frames, so a sink can append to it, and truncate it after any frame.
 package write
 
 import (
@@ -10,17 +14,9 @@ import (
 	"weir/stream"
 )
 
-// This file converts records into the bytes of an output file: lines of text, with an optional header line and optional
-// compression. It opens no files.
-
-const (
-	// maxRetainedTextBytes is the largest text buffer that is reused for the next Write. It is twice the usual size of a
-	// Write whose records are blocks of lines.
-	maxRetainedTextBytes = 8 << 20
-	// maxCompressionOverheadBytes is the most that compression adds to a short text: all the headers and the trailer of one
-	// gzip member or zstd frame.
-	maxCompressionOverheadBytes = 64
-)
+// maxCompressionOverheadBytes is the most that compression adds to a short text: all the headers and the trailer of one
+// gzip member or zstd frame.
+const maxCompressionOverheadBytes = 64
 
 // Format describes how a file or an object stores text: its header line and its compression. It is not safe for
 // concurrent use.
@@ -42,6 +38,35 @@ func FormatOf(name, header string) Format {
 	return f
 }
 
+// WithCSVHeader returns the format for CSV with the given header line, which may be empty.
+func (f Format) WithCSVHeader(line string) Format {
+	f.header, f.hasQuoting = FormatOf("", line).header, true
+	return f
+}
+
+// WithCompressorOf returns a format that another goroutine may use concurrently with f, in place of other.
+func (f Format) WithCompressorOf(other Format) Format {
+	f.compressor = other.compressor
+	return f
+}
+
+// Header returns the header line with its newline, or nil if there is none.
+func (f Format) Header() []byte { return f.header }
+
+// IsCompressed reports whether the format is gzip or zstd.
+func (f Format) IsCompressed() bool { return f.compressor != nil }
+
+// AppendFrame appends text to dst as one compressed frame, even if text is empty. The format must be compressed.
+func (f Format) AppendFrame(dst, text []byte) []byte { return f.compressor.compress(dst, text) }
+
+// NewReader returns a reader of the text of the file that r reads.
+func (f Format) NewReader(r io.Reader) (io.Reader, error) {
+	if f.compressor == nil {
+		return r, nil
+	}
+	return f.compressor.newReader(r)
+}
+
 // AppendText is like the function AppendText, but puts a JSON document on one line if the format requires that.
 func (f Format) AppendText(b []byte, r *stream.Record) []byte {
 	if f.compacts(r) {
@@ -50,6 +75,7 @@ func (f Format) AppendText(b []byte, r *stream.Record) []byte {
 	return AppendText(b, r)
 }
 
+// compacts reports whether r is a JSON document that AppendText puts on one line.
 func (f Format) compacts(r *stream.Record) bool {
 	return f.isJSONLines && r.IsDocument() && !r.IsFile()
 }
@@ -68,36 +94,6 @@ func maxTextSize(records []stream.Record) (n int) {
 		n += len(records[i].Body) + 1
 	}
 	return n
-}
-
-// joinLines returns prefix followed by the records as lines of text, which is valid until the next call.
-func (s *fileSink) joinLines(prefix []byte, records []stream.Record) (text []byte, documents DocumentSpans) {
-	if max(cap(s.buf), cap(s.compressed)) > maxRetainedTextBytes {
-		s.buf, s.compressed = nil, nil
-	}
-	s.buf = append(slices.Grow(s.buf[:0], len(prefix)+maxTextSize(records)), prefix...)
-	for i := range records {
-		before := len(s.buf)
-		s.buf = s.AppendText(s.buf, &records[i])
-		documents.Append(len(s.buf)-before, records[i].IsDocument())
-	}
-	return s.buf, documents
-}
-
-// encodeRecords returns the bytes to append to the file for the records: with the header if the file has no text yet,
-// and compressed if the format requires it.
-func (s *fileSink) encodeRecords(records []stream.Record) []byte {
-	var header []byte
-	// The file has no lines yet. Its size need not be 0, because even an empty text takes some bytes when compressed.
-	if s.size <= s.sizeWithoutText {
-		header = s.header
-	}
-	text, _ := s.joinLines(header, records)
-	if s.compressor == nil {
-		return text
-	}
-	s.compressed = s.compressor.compress(s.compressed[:0], text)
-	return s.compressed
 }
 
 // TextCapacity returns how many bytes of text are sure to fit into fileBytes, even if the text does not compress at
@@ -176,13 +172,28 @@ func (f Format) lastLineEnd(text []byte) int {
 
 // startsWithHeader reports whether the file that r reads starts with the format's header line.
 func (f Format) startsWithHeader(r io.Reader) bool {
-	if f.compressor != nil {
-		var err error
-		if r, err = f.compressor.newReader(r); err != nil {
-			return false
-		}
+	r, err := f.NewReader(r)
+	if err != nil {
+		return false
 	}
 	head := make([]byte, len(f.header))
 	n, _ := io.ReadFull(r, head) // A read error counts as a mismatch.
-	return bytes.Equal(bytes.TrimRight(head[:n], "\r\n"), bytes.TrimSuffix(f.header, newline))
+	return bytes.Equal(bytes.TrimRight(head[:n], "\r\n"), bytes.TrimSuffix(f.header, []byte("\n")))
 }
+
+// AppendText appends a record's body and a newline to b. The newline is omitted if the record has HeaderNoNewline, or
+// if the record holds an entire file that is empty or already ends with a newline.
+func AppendText(b []byte, r *stream.Record) []byte {
+	b = append(b, r.Body...)
+	if r.IsFile() && (len(r.Body) == 0 || bytes.HasSuffix(r.Body, []byte("\n"))) || r.Header != nil && r.Header[HeaderNoNewline] != "" {
+		return b
+	}
+	return append(b, '\n')
+}
+
+// HeaderNoNewline marks a record after which no newline is added when it is written to a file or an io.Writer. Such a
+// record ends the output of a program that printed no final newline, or is a part of output that has no lines at all.
+const HeaderNoNewline = "weir-unended"
+
+// NoNewlineHeader returns a record header in which HeaderNoNewline is set.
+func NoNewlineHeader() map[string]string { return map[string]string{HeaderNoNewline: "1"} }

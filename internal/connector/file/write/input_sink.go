@@ -76,7 +76,7 @@ type perInputSink struct {
 	dedupUpdates            []stream.Seen
 	rejectedLines           map[stream.ID]stream.FailedLines
 	firstWriteAt, lastWrite time.Time
-	linger                  time.Duration // see lingerFactor
+	linger                  time.Duration // see write.LingerAfter
 }
 
 // PerInputHiddenPrefix returns the start of the paths of the hidden files that belong to a template with {input}.
@@ -89,11 +89,11 @@ func PerInputHiddenPrefix(template string) string {
 // configuration for a template or a path.
 func OpenPerInput(template string, configFor func(name string) PartitionedConfig) (stream.Sink, error) {
 	prefix := PerInputHiddenPrefix(template)
-	lock, err := lockSeries(osDisk{}, prefix, template)
+	lock, err := lockSeries(OS{}, prefix, template)
 	if err != nil {
 		return nil, err
 	}
-	s := &perInputSink{cfg: configFor(template), configFor: configFor, stagingDir: prefix + ".staged", lock: lock, linger: minLinger,
+	s := &perInputSink{cfg: configFor(template), configFor: configFor, stagingDir: prefix + ".staged", lock: lock, linger: LingerAfter(0),
 		sources: make(map[uint64]bool), dirty: make(map[int]*stagedOutput), rejectedLines: make(map[stream.ID]stream.FailedLines)}
 	s.cfg.Log = withoutRepeatedMessages(s.cfg.Log)
 	s.formats.New = func() any { return new(FormatOf(template, "")) }
@@ -275,23 +275,23 @@ func (s *perInputSink) Flush(ctx context.Context, all bool) (unstored int, _ err
 		return len(s.dedupUpdates), s.classifyError(err)
 	}
 	clear(s.dirty)
-	s.dedupUpdates, s.linger = nil, min(max(lingerFactor*time.Since(startedAt), minLinger), maxLinger)
+	s.dedupUpdates, s.linger = nil, LingerAfter(time.Since(startedAt))
 	for _, output := range s.outputs {
 		output.unloadIfIdle(startedAt)
 	}
 	return 0, nil
 }
 
-// commit calls write for each output, in parallel. It then makes their files durable, and saves their states in the manifest
+// commit calls stage for each output, in parallel. It then makes their files durable, and saves their states in the manifest
 // together with the updates of the dedup sets. After an error, commit can be repeated.
-func (s *perInputSink) commit(outputs []*stagedOutput, write func(*stagedOutput) error, dedupUpdates []stream.Seen) error {
-	if err := (osDisk{}).MkdirAll(s.stagingDir); err != nil {
+func (s *perInputSink) commit(outputs []*stagedOutput, stage func(*stagedOutput) error, dedupUpdates []stream.Seen) error {
+	if err := (OS{}).MkdirAll(s.stagingDir); err != nil {
 		return err
 	}
 	var group errgroup.Group
 	group.SetLimit(platform.WorkerCount())
 	for _, output := range outputs {
-		group.Go(func() error { return write(output) })
+		group.Go(func() error { return stage(output) })
 	}
 	if err := group.Wait(); err != nil {
 		return err
@@ -302,7 +302,7 @@ func (s *perInputSink) commit(outputs []*stagedOutput, write func(*stagedOutput)
 	for _, output := range outputs {
 		next.Staged[output.input.Index], paths = output.state, append(paths, output.path())
 	}
-	err := s.syncPaths(paths, []string{s.stagingDir})
+	err := SyncPaths(OS{}, filepath.Dir(s.stagingDir), paths, []string{s.stagingDir})
 	if err == nil && s.log != nil {
 		err = s.log.Sync()
 	}
@@ -341,12 +341,7 @@ func (s *perInputSink) saveManifest(next inputManifest) error {
 	return nil
 }
 
-// syncPaths syncs files and directories that are on the file system of the outputs.
-func (s *perInputSink) syncPaths(files, dirs []string) error {
-	return (&manifest{disk: osDisk{}, path: s.stagingDir}).syncPaths(files, dirs)
-}
-
-// classifyError is partitionedSink.classifyError, and also retries while the table is busy.
+// classifyError retries while the table is busy or the disk is full. It leaves errors other than those of system calls unchanged.
 func (s *perInputSink) classifyError(err error) error {
 	if errors.Is(err, filetable.ErrBusy) {
 		return stream.Retry(0, err)

@@ -1,7 +1,7 @@
 package write
 
 // This file builds the output of one input in the staging directory of a perInputSink. Text is appended to a staged file as it
-// arrives. CSV and Parquet come from a partitionedSink that sees only this input, so the columns are the input's own.
+// arrives. CSV and Parquet come from a write.RowEncoder that sees only this input, so the columns are the input's own.
 //
 // A Flush would end the sample from which that sink infers the columns, which would then depend on timing. It would also give a small
 // Parquet file many row groups. The first records are therefore spooled as they are, and the encoder is flushed only once they are
@@ -73,7 +73,9 @@ type stagedOutput struct {
 	typesDigest uint64
 
 	isLoaded bool
-	encoder  *partitionedSink // nil for text that is copied unchanged
+	encoder  *RowEncoder // nil for text that is copied unchanged
+	// hasDeclaredColumns is set if the sink lists columns that the name of this output does not take away.
+	hasDeclaredColumns bool
 	// unstaged holds what the next stage appends: spooled records, or text before its compression.
 	unstaged []byte
 	// encoded holds what the encoder has flushed, and no staged file has yet: text, or Parquet files.
@@ -93,7 +95,7 @@ func (o *stagedOutput) isParquet() bool { return o.sink.cfg.Encoding != nil }
 
 // isSpooling reports whether records go to the spool as well as to the encoder.
 func (o *stagedOutput) isSpooling() bool {
-	return o.encoder != nil && o.encoder.encoding != nil && !o.hasOutputFile()
+	return o.encoder != nil && o.encoder.Encoding() != nil && !o.hasOutputFile()
 }
 
 func (o *stagedOutput) fillsRowGroup() bool { return o.isParquet() && !o.isSpooling() }
@@ -102,7 +104,7 @@ func (o *stagedOutput) bufferedBytes() int {
 	if o.encoder == nil || o.isSpooling() {
 		return len(o.unstaged)
 	}
-	return o.encoder.bufferedBytes
+	return o.encoder.BufferedBytes()
 }
 
 // load creates the encoder, and restores its columns or its rows.
@@ -115,17 +117,17 @@ func (o *stagedOutput) load(ctx context.Context) error {
 	if o.input.Schema != nil || cfg.InputTypes {
 		cfg.InputTables = o.describeInput
 	}
-	o.encoder = newPartitionedSink(cfg, "") // Without a template, all rows go to one partition.
-	o.encoder.target, o.encoder.manifest.Schema = encodedRows{o}, o.state.Schema
-	if err := o.encoder.start(ctx); err != nil {
+	var err error
+	if o.encoder, err = NewRowEncoder(ctx, cfg, o.state.Schema); err != nil {
 		return o.explain(err)
 	}
+	o.hasDeclaredColumns = len(cfg.Columns) > 0
 	if o.state.IsSpool {
 		records, err := o.readSpool()
 		if err != nil {
 			return err
 		}
-		if err := o.encoder.Write(ctx, records, stream.Seen{}); err != nil {
+		if err := o.encoder.Add(ctx, records, nil); err != nil {
 			return o.explain(err)
 		}
 	}
@@ -172,18 +174,14 @@ func (o *stagedOutput) add(ctx context.Context, records []stream.Record, rejecte
 		}
 		return nil
 	}
-	if err := o.encoder.Write(ctx, records, stream.Seen{}); err != nil {
+	if err := o.encoder.Add(ctx, records, rejected); err != nil {
 		return o.explain(err)
 	}
-	for i := range records {
-		if lines := o.encoder.Refused(&records[i]); len(lines) > 0 {
-			rejected[records[i].ID] = lines
-		}
-		if o.isSpooling() {
+	if o.isSpooling() {
+		for i := range records {
 			o.unstaged = appendSpooled(o.unstaged, &records[i])
 		}
 	}
-	clear(o.encoder.rejectedLines)
 	return nil
 }
 
@@ -194,7 +192,7 @@ func (o *stagedOutput) stage(ctx context.Context) error {
 	case o.state.IsLost:
 		return nil
 	case !o.isSpooling(), o.encoded != nil:
-	case spooledBytes < minSpoolBytes, o.encoder.inferringColumns && spooledBytes < maxSpoolBytes:
+	case spooledBytes < minSpoolBytes, o.encoder.IsSampling() && spooledBytes < maxSpoolBytes:
 		err := o.writeFile(o.state.Number > 0, stagedState{IsSpool: true}, writeBytes(o.unstaged))
 		if err == nil {
 			o.unstaged = nil
@@ -206,13 +204,14 @@ func (o *stagedOutput) stage(ctx context.Context) error {
 
 // stageEncoded appends the buffered rows in the output's format. The spool, if any, is then no longer needed.
 func (o *stagedOutput) stageEncoded(ctx context.Context) (err error) {
-	text, header, next := o.unstaged, FormatOf("", o.sink.cfg.Header).header, stagedState{}
+	text, header, next := o.unstaged, FormatOf("", o.sink.cfg.Header).Header(), stagedState{}
 	if o.encoder != nil {
-		if _, err := o.encoder.Flush(ctx, true); err != nil {
+		encoded, err := o.encoder.Flush(ctx)
+		if o.encoded = append(o.encoded, encoded...); err != nil {
 			return o.explain(err)
 		}
-		if header = o.encoder.format.header; o.encoder.encoding != nil {
-			next.Schema = o.encoder.encoding.Schema()
+		if header = o.encoder.Header(); o.encoder.Encoding() != nil {
+			next.Schema = o.encoder.Encoding().Schema()
 		}
 	}
 	switch {
@@ -236,9 +235,9 @@ func (o *stagedOutput) stageEncoded(ctx context.Context) (err error) {
 	return err
 }
 
-// stageParquet adds the encoded files to the staged one, as partitionedFileSink.extendOrCopy does for a hidden file.
+// stageParquet adds the encoded files to the staged one.
 func (o *stagedOutput) stageParquet(next stagedState) error {
-	encoding := o.encoder.encoding.(connector.FileEncoding)
+	encoding := o.encoder.Encoding().(connector.FileEncoding)
 	var files []*io.SectionReader
 	for _, file := range o.encoded {
 		files = append(files, io.NewSectionReader(bytes.NewReader(file), 0, int64(len(file))))
@@ -262,18 +261,18 @@ func (o *stagedOutput) stageParquet(next stagedState) error {
 func (o *stagedOutput) compress(text []byte) []byte {
 	format := o.sink.formats.Get().(*Format)
 	defer o.sink.formats.Put(format)
-	if format.compressor == nil {
+	if !format.IsCompressed() {
 		return text
 	}
-	return format.compressor.compress(nil, text)
+	return format.AppendFrame(nil, text)
 }
 
 // readFile calls read with the staged file. If that has lost some of its content, it marks the output as lost instead.
 func (o *stagedOutput) readFile(read func(*io.SectionReader) error) error {
-	if o.state.IsLost = o.state.IsLost || !(osDisk{}).Exists(o.path()); o.state.IsLost {
+	if o.state.IsLost = o.state.IsLost || !(OS{}).Exists(o.path()); o.state.IsLost {
 		return nil
 	}
-	return withFile(osDisk{}, o.path(), func(f File, size int64) error {
+	return withFile(OS{}, o.path(), func(f File, size int64) error {
 		if o.state.IsLost = size < o.state.Size; o.state.IsLost {
 			return nil
 		}
@@ -283,11 +282,11 @@ func (o *stagedOutput) readFile(read func(*io.SectionReader) error) error {
 
 // writeFile appends to the staged file, or else starts its successor. It first removes what a crash has left after the known end.
 // next has the other fields of the new state.
-func (o *stagedOutput) writeFile(appends bool, next stagedState, write func(io.Writer) error) error {
+func (o *stagedOutput) writeFile(appends bool, next stagedState, fill func(io.Writer) error) error {
 	if next.Number = o.state.Number + 1; appends {
 		next.Number, next.Size = o.state.Number, o.state.Size
 	}
-	err := withFile(osDisk{}, o.pathOf(next), func(f File, size int64) error {
+	err := withFile(OS{}, o.pathOf(next), func(f File, size int64) error {
 		if next.IsLost = size < next.Size; next.IsLost {
 			return nil
 		}
@@ -297,7 +296,7 @@ func (o *stagedOutput) writeFile(appends bool, next stagedState, write func(io.W
 			}
 		}
 		w := io.NewOffsetWriter(f, next.Size)
-		err := write(w)
+		err := fill(w)
 		written, _ := w.Seek(0, io.SeekCurrent) // cannot fail
 		next.Size += written
 		return err
@@ -345,7 +344,7 @@ func (o *stagedOutput) finalize(ctx context.Context, previous filetable.Output) 
 			o.typesDigest = xxh3.Hash(o.state.Schema)
 		}
 	default: // The encoder has had no rows.
-		err = o.writeFile(false, stagedState{}, writeBytes(o.compress(o.encoder.format.header)))
+		err = o.writeFile(false, stagedState{}, writeBytes(o.compress(o.encoder.Header())))
 	}
 	o.state.HasNoRows, o.state.IsWithheld = hasNoRows, o.sink.cfg.RunHasDataDir && o.replacesRows(previous)
 	if err == nil && !o.state.IsLost && !o.state.HasNoFile {
@@ -399,11 +398,11 @@ func (o *stagedOutput) sealParquet(staged *io.SectionReader) (err error) {
 
 // stageEmptyParquet writes a file without rows, if its columns are declared, or are those of the input.
 func (o *stagedOutput) stageEmptyParquet(ctx context.Context) error {
-	cfg, encoding := o.encoder.cfg, o.encoder.encoding.(connector.FileEncoding)
+	cfg, encoding := o.sink.cfg, o.encoder.Encoding().(connector.FileEncoding)
 	tables, err := o.describeInput(ctx, 1)
 	if cfg.InputTypes && tables != nil && err == nil {
 		err = encoding.ChooseSchema(nil, tables, cfg.Log)
-	} else if err == nil && (cfg.InputTypes || len(cfg.Columns) == 0) {
+	} else if err == nil && (cfg.InputTypes || !o.hasDeclaredColumns) {
 		o.state.HasNoFile = true
 		return nil
 	}
@@ -459,19 +458,3 @@ func decodeSpool(spool []byte) (records []stream.Record, isValid bool) {
 	}
 	return records, !in.Short
 }
-
-// encodedRows is the partitionTarget of an output's encoder. It only hands the encoded rows over, and so never fails.
-type encodedRows struct{ output *stagedOutput }
-
-func (t encodedRows) stage(_ context.Context, partitions []*partition) error {
-	for _, p := range partitions {
-		for _, data := range p.encoded {
-			t.output.encoded = append(t.output.encoded, slices.Clone(data)) // The encoder reuses a buffer of text.
-		}
-	}
-	return nil
-}
-
-func (encodedRows) publish(context.Context) error                    { return nil }
-func (encodedRows) inspectNewest(context.Context, InspectFunc) error { return nil }
-func (encodedRows) close() error                                     { return nil }

@@ -18,7 +18,7 @@ func TestDamagedJournalStopsSink(t *testing.T) {
 	path := filepath.Join(dir, "out")
 	runSinkOnce(t, path, "one", true, "a", "b", "c")
 	read := func(path string) []byte {
-		f, err := osDisk{}.Open(path)
+		f, err := OS{}.Open(path)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -50,12 +50,12 @@ type partitionedFileSink struct {
 	series     fileseries.Series // the template, relative to dir
 	// writtenFiles lists, in a file separate from the manifest, the files that the sink has written, each with the offset
 	// at which the sink's output starts. "weir run --from-start", which discards earlier runs, uses it to remove their output.
-	writtenFiles      writtenFileList
-	hasRunningNumber  bool          // the template has {n}
-	lock              File          // the lock file; nil when closed
-	warnedSlowCopy    bool          // the warning about slowCopyWarnBytes has been logged
-	workerCompressors []*compressor // one for each goroutine of appendInParallel
-	hasFailed         bool          // AbandonOutput was called
+	writtenFiles     writtenFileList
+	hasRunningNumber bool     // the template has {n}
+	lock             File     // the lock file; nil when closed
+	warnedSlowCopy   bool     // the warning about slowCopyWarnBytes has been logged
+	workerFormats    []Format // one for each goroutine of appendInParallel
+	hasFailed        bool     // AbandonOutput was called
 	// spellings holds the names in use, by their filetable.FoldName. It is nil unless the disk ignores letter case.
 	spellings map[string]string
 }
@@ -172,7 +172,7 @@ func (s *partitionedFileSink) beginFreshRun() error {
 	switch keepContent, err := s.applyStartPolicyTo(s.singleName); {
 	case err != nil || keepContent:
 		return err
-	case !s.immutableFiles && s.format.compressor == nil: // Plain text can be appended to, so start with an empty file.
+	case !s.immutableFiles && !s.format.IsCompressed(): // Plain text can be appended to, so start with an empty file.
 		s.markWritten(s.singleName)
 		// The sink owns the file from offset 0.
 		return cmp.Or(s.writtenFiles.add(s.singleName, 0), m.createFile(path, writeBytes(nil)), m.syncPaths([]string{path}, nil))
@@ -311,7 +311,7 @@ func (s *partitionedFileSink) validateAndRepairFile(ctx context.Context, f File,
 	path := s.pathOf(name)
 	if s.cfg.CSV && !s.format.startsWithHeader(io.NewSectionReader(f, 0, math.MaxInt64)) {
 		return 0, &stream.ConfigError{Err: fmt.Errorf("%s has different columns from %.200s: move it away, or name its columns in header",
-			path, bytes.TrimSpace(s.format.header))}
+			path, bytes.TrimSpace(s.format.Header()))}
 	}
 	if s.manifest.Files[xxh3.HashString(name)] {
 		return f.Size()
@@ -329,13 +329,12 @@ func (s *partitionedFileSink) validateAndRepairFile(ctx context.Context, f File,
 func (s *partitionedFileSink) appendInParallel(partitions []*partition) ([][][]byte, error) {
 	bodies := make([][][]byte, len(partitions))
 	workers := workerCount(len(partitions))
-	for len(s.workerCompressors) < workers {
-		s.workerCompressors = append(s.workerCompressors, compressorFor(cmp.Or(s.singleName, s.cfg.Template)))
+	for len(s.workerFormats) < workers {
+		s.workerFormats = append(s.workerFormats, FormatOf(cmp.Or(s.singleName, s.cfg.Template), ""))
 	}
 	var g errgroup.Group
 	for worker := range workers {
-		format := s.format
-		format.compressor = s.workerCompressors[worker]
+		format := s.format.WithCompressorOf(s.workerFormats[worker])
 		g.Go(func() (err error) {
 			for i := worker; i < len(partitions) && err == nil; i += workers {
 				bodies[i], err = s.appendToExistingFile(partitions[i], format)
@@ -453,8 +452,8 @@ func (s *partitionedFileSink) publish(context.Context) error {
 func (s *partitionedFileSink) renameIntoPlace(files []stagedFile, sourcePath func(i int) string) error {
 	m := &s.manifest
 	noSyncDisk := m.disk
-	if _, isReal := m.disk.(osDisk); isReal {
-		noSyncDisk = osDisk{skipSync: true} // All directories are synced at the end.
+	if _, isReal := m.disk.(OS); isReal {
+		noSyncDisk = OS{SkipSync: true} // All directories are synced at the end.
 	}
 	dirs := make(map[string]bool)
 	for i, file := range files {

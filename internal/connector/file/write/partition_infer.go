@@ -86,8 +86,7 @@ func (s *partitionedSink) chooseSchema(lines [][]byte) error {
 func (s *partitionedSink) refreshSchema() {
 	s.inferringColumns = s.encoding != nil && !s.cfg.GetsSlices && s.encoding.Schema() == nil
 	if e, ok := s.encoding.(*csvEncoding); ok {
-		s.format.header = FormatOf("", e.headerLine()).header // the column names as the first line of each file
-		s.format.hasQuoting = true                            // A newline between double quotes does not end a row.
+		s.format = s.format.WithCSVHeader(e.headerLine())
 	}
 }
 

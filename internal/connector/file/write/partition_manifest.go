@@ -2,9 +2,7 @@ package write
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"hash/crc32"
 	"io"
@@ -12,9 +10,6 @@ import (
 	"path/filepath"
 	"slices"
 
-	"golang.org/x/sync/errgroup"
-
-	"weir/internal/base/platform"
 	"weir/stream"
 )
 
@@ -35,7 +30,7 @@ import (
 // The version is 2 if the tables are in a log of their own, and otherwise 1.
 type manifest struct {
 	manifestState
-	disk diskWithDirs
+	disk DirDisk
 	path string // "" if the manifest exists only in memory
 
 	logged    manifestTables // the tables as the log has them
@@ -114,6 +109,11 @@ func (m *manifest) damagedError() error {
 }
 
 func (m *manifest) dir() string { return filepath.Dir(m.path) }
+
+// syncPaths makes the content of files, and the entries of dirs, durable.
+func (m *manifest) syncPaths(files, dirs []string) error {
+	return SyncPaths(m.disk, m.dir(), files, dirs)
+}
 
 // stagedPath returns the path of the temporary file for output i of a commit.
 func (m *manifest) stagedPath(commit int64, i int) string {
@@ -247,44 +247,6 @@ func (m *manifest) save() (err error) {
 	return m.disk.SyncDir(m.dir())
 }
 
-// maxIndividualSyncs is the most files and directories that are synced one by one. SkipHistory that, it is faster to sync
-// the entire file system.
-const maxIndividualSyncs = 32
-
-// syncPaths makes the content of files, and the entries of dirs, durable.
-func (m *manifest) syncPaths(files, dirs []string) error {
-	if _, isOSDisk := m.disk.(osDisk); isOSDisk && len(files)+len(dirs) > maxIndividualSyncs {
-		if err := platform.SyncFileSystem(m.dir()); !errors.Is(err, errors.ErrUnsupported) {
-			return err
-		}
-	}
-	var g errgroup.Group
-	g.SetLimit(maxConcurrentFiles)
-	for _, path := range files {
-		if m.disk.Exists(path) {
-			g.Go(func() error { return withFile(m.disk, path, func(f File, _ int64) error { return f.Sync() }) })
-		}
-	}
-	for _, dir := range dirs {
-		g.Go(func() error { return m.disk.SyncDir(dir) })
-	}
-	return g.Wait()
-}
-
-// withFile opens or creates a file, calls fn, and closes the file again. A partitioned sink thus holds no open files,
-// however many partitions it has.
-func withFile(disk Disk, path string, fn func(f File, size int64) error) error {
-	f, err := disk.Open(path)
-	if err != nil {
-		return err
-	}
-	size, err := f.Size()
-	if err == nil {
-		err = fn(f, size)
-	}
-	return cmp.Or(err, f.Close())
-}
-
 // createFile creates or empties a file, and lets writeContent fill it. It does not sync.
 func (m *manifest) createFile(path string, writeContent func(io.Writer) error) error {
 	return withFile(m.disk, path, func(f File, size int64) error {
@@ -304,12 +266,4 @@ func (m *manifest) readFile(path string) (data []byte, _ error) {
 		return err
 	})
 	return data, err
-}
-
-// writeBytes returns a writeContent function that writes data.
-func writeBytes(data []byte) func(io.Writer) error {
-	return func(w io.Writer) error {
-		_, err := w.Write(data)
-		return err
-	}
 }

@@ -216,12 +216,9 @@ func (e *csvEncoding) SchemaOf(name string, file *io.SectionReader) (_ []byte, e
 	if file.Size() == 0 {
 		return nil, nil
 	}
-	text := io.Reader(file)
-	if codec := compressorFor(name); codec != nil {
-		text, err = codec.newReader(file)
-		if err != nil {
-			return nil, err
-		}
+	text, err := FormatOf(name, "").NewReader(file)
+	if err != nil {
+		return nil, err
 	}
 	reader := csv.NewReader(io.LimitReader(text, maxCSVHeaderBytes))
 	reader.Comma = rune(e.separator)

@@ -46,6 +46,11 @@ const (
 	defaultFlushInterval = time.Minute
 )
 
+// LingerAfter returns how long lines for files that can be appended to are buffered, given the duration of the last flush.
+func LingerAfter(flush time.Duration) time.Duration {
+	return min(max(lingerFactor*flush, minLinger), maxLinger)
+}
+
 // PartitionedConfig configures a sink that routes each line to a file or object based on its fields or time, or encodes
 // lines as CSV or Parquet, or both.
 type PartitionedConfig struct {
@@ -58,7 +63,7 @@ type PartitionedConfig struct {
 	// SealingSuffix returns the bytes that a hidden Parquet file needs at its end before it is published. It may be nil.
 	SealingSuffix func(file *io.SectionReader) ([]byte, error)
 
-	disk diskWithDirs // nil means the operating system's file system
+	disk DirDisk // nil means the operating system's file system
 }
 
 // A partitionTarget is the storage behind a partitionedSink: local files, an object store, or a pipe.
@@ -149,7 +154,7 @@ func newPartitionedSink(cfg PartitionedConfig, template string) *partitionedSink
 	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	zone := cfg.NameZone()
 	return &partitionedSink{
-		cfg: cfg, timeZone: zone, format: FormatOf(template, cfg.Header), manifest: manifest{disk: cmp.Or[diskWithDirs](cfg.disk, osDisk{})},
+		cfg: cfg, timeZone: zone, format: FormatOf(template, cfg.Header), manifest: manifest{disk: cmp.Or[DirDisk](cfg.disk, OS{})},
 		nameExpander:    fileseries.NewNameExpander(template, cfg.Time, fileseries.PathAlphabet).WithZone(zone),
 		workerExpanders: newWorkerExpanders(template, cfg.Time, zone),
 		maxOutputBytes:  cmp.Or(cfg.Rotate.Size, math.MaxInt64), immutableFiles: cfg.Encoding != nil, linger: minLinger,
@@ -476,7 +481,7 @@ func (s *partitionedSink) Flush(ctx context.Context, all bool) (unstored int, er
 	if err := s.commitBuffered(ctx); err != nil {
 		return len(s.dedupUpdates), s.classifyError(err)
 	}
-	s.linger = min(max(lingerFactor*time.Since(startedAt), minLinger), maxLinger)
+	s.linger = LingerAfter(time.Since(startedAt))
 	s.resetBuffers()
 	return 0, nil
 }

@@ -50,7 +50,7 @@ func (s *csvStreamSink) stage(ctx context.Context, partitions []*partition) erro
 	}
 	text := partitions[0].encoded[0] // one partition, with one buffer of CSV text
 	if !s.headerWritten {
-		text = slices.Concat(s.format.header, text)
+		text = slices.Concat(s.format.Header(), text)
 		s.headerWritten = true
 	}
 	// The text already ends with a newline, so out must not add one. out keeps no dedup set, hence the empty update.

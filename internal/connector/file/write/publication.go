@@ -1,5 +1,5 @@
-package write
-
+// Package publish moves new output files into place, so that a crash at any point loses neither the old nor the new ones.
+//
 // Every output that replaces another gets into place through a Publication:
 //
 //  1. Its owner lists the steps. Each move records the stamp of its new file.
@@ -9,6 +9,7 @@ package write
 //
 // A move is done only if its target has the stamp. A missing source proves nothing, since anybody may have deleted it.
 // Each name has its old or its new file at all times, except that a mounted file must be overwritten in place.
+package write
 
 import (
 	"cmp"
@@ -39,9 +40,9 @@ type Publication struct {
 	Notes       []string `json:"-"`            // tell the user what the steps do to old files
 	Leftovers   []string `json:"-"`            // the files of earlier runs that stay beside the new ones
 
-	// claims add the new names to the lists of written files. If a publication is lost halfway, the next one would otherwise take
-	// those files for somebody else's.
-	claims []func() error
+	// Claims are called by Store, and add the new names to the lists of written files. If a publication is lost halfway, the next
+	// one would otherwise take those files for somebody else's.
+	Claims []func() error `json:"-"`
 }
 
 // A Step moves a new file to To, keeps an old one there, or removes From if To is "".
@@ -86,7 +87,7 @@ func (s Step) isDue() (bool, error) {
 	case err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.ENOTDIR):
 		return false, err
 	case !s.isMove():
-		return err == nil && !(s.IsBackup && osDisk{}.Exists(s.To)), nil
+		return err == nil && !(s.IsBackup && OS{}.Exists(s.To)), nil
 	case err == nil && source.Size() == s.Stamp.Size:
 		return true, nil
 	}
@@ -99,7 +100,7 @@ func (s Step) isDue() (bool, error) {
 // Add appends the publication of another output.
 func (p *Publication) Add(other Publication) {
 	p.Steps, p.StagingDirs = append(p.Steps, other.Steps...), append(p.StagingDirs, other.StagingDirs...)
-	p.claims = append(p.claims, other.claims...)
+	p.Claims = append(p.Claims, other.Claims...)
 }
 
 // Apply checks the steps that are not done yet, and then carries them out durably.
@@ -111,13 +112,13 @@ func (p Publication) Apply() error {
 	changedDirs := make(map[string]bool)
 	for _, s := range p.Steps {
 		dir := filepath.Dir(cmp.Or(s.To, s.From))
-		for changedDirs[dir] = true; !(osDisk{}).Exists(dir); changedDirs[dir] = true {
+		for changedDirs[dir] = true; !(OS{}).Exists(dir); changedDirs[dir] = true {
 			dir = filepath.Dir(dir)
 		}
 		if err := s.apply(); err != nil {
 			return err
 		}
-		for s.To == "" && !(osDisk{}).Exists(dir) {
+		for s.To == "" && !(OS{}).Exists(dir) {
 			dir = filepath.Dir(dir)
 			changedDirs[dir] = true
 		}
@@ -134,7 +135,7 @@ func syncDirs(dirs []string) (err error) {
 		}
 	}
 	for _, dirs := range byDevice {
-		err = cmp.Or(err, (&manifest{disk: osDisk{}, path: filepath.Join(dirs[0], "any")}).syncPaths(nil, dirs))
+		err = cmp.Or(err, SyncPaths(OS{}, dirs[0], nil, dirs))
 	}
 	return err
 }
@@ -159,7 +160,7 @@ func (s Step) apply() error {
 		}
 		return err
 	}
-	if err := (osDisk{skipSync: true}).MkdirAll(filepath.Dir(s.To)); err != nil {
+	if err := (OS{SkipSync: true}).MkdirAll(filepath.Dir(s.To)); err != nil {
 		return err
 	}
 	switch {
@@ -187,11 +188,11 @@ func (s Step) apply() error {
 	return err
 }
 
-// keepCopy adds the step that keeps the file at from as a backup of path. isReplaced means that a later step moves a new file there.
-func (p *Publication) keepCopy(from, path, reason string, isHidden, isReplaced bool) {
+// KeepBackup adds the step that keeps the file at from as a backup of path. isReplaced means that a later step moves a new file there.
+func (p *Publication) KeepBackup(from, path, reason string, isHidden, isReplaced bool) {
 	isTaken := func(backup string) bool {
 		// Only a file that had a hidden name can be the second with one path.
-		return (osDisk{}).Exists(backup) || from != path && slices.ContainsFunc(p.Steps, func(s Step) bool { return s.To == backup })
+		return (OS{}).Exists(backup) || from != path && slices.ContainsFunc(p.Steps, func(s Step) bool { return s.To == backup })
 	}
 	backup := backupPath(path, isHidden, isTaken)
 	p.Steps = append(p.Steps, Step{From: from, To: backup, IsBackup: true, KeepsName: isReplaced})

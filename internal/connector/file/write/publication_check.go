@@ -100,4 +100,6 @@ func checkRoom(path string, bytes int64) error {
 }
 
 func deviceOf(info fs.FileInfo) uint64 { return uint64(info.Sys().(*syscall.Stat_t).Dev) }
-func ownerOf(info fs.FileInfo) int     { return int(info.Sys().(*syscall.Stat_t).Uid) }
+
+// ownerOf returns the ID of the user who owns a file.
+func ownerOf(info fs.FileInfo) int { return int(info.Sys().(*syscall.Stat_t).Uid) }

@@ -18,7 +18,7 @@ import (
 
 // Store durably writes p to path. It precedes Apply.
 func (p Publication) Store(path, baseDir string) error {
-	for _, claim := range p.claims {
+	for _, claim := range p.Claims {
 		if err := claim(); err != nil {
 			return err
 		}

@@ -29,7 +29,7 @@ type SeriesConfig struct {
 	Header string        // the first line of each file, or "" for none
 	Log    *slog.Logger  // nil discards the log
 
-	disk         diskWithDirs    // nil means the operating system's file system
+	disk         DirDisk         // nil means the operating system's file system
 	bootID       string          // identifies the machine's current boot; a change means that unsynced writes may be lost
 	pipelineInfo sinkRemovalInfo // the pipeline that the written files belong to; set by SeriesConfigFor
 	zone         fileseries.Zone // the time zone of {date} and of the rotation periods; set by SeriesConfigFor
@@ -48,7 +48,7 @@ func OpenSeries(cfg SeriesConfig) (stream.Sink, error) {
 		return nil, &stream.ConfigError{Err: err}
 	}
 	if cfg.disk == nil {
-		cfg.disk = osDisk{}
+		cfg.disk = OS{}
 		cfg.bootID = platform.BootID()
 	}
 	s := &rotatingSink{template: cfg.Path, published: cfg.published, disk: cfg.disk, maxFileBytes: cmp.Or(cfg.Size, math.MaxInt64)}
@@ -83,7 +83,7 @@ type rotatingSink struct {
 	series       fileseries.Series // the template, relative to dir
 	hiddenPrefix string            // the common prefix of the paths of the journal, the lock file and the staged files
 	maxFileBytes int64
-	disk         diskWithDirs
+	disk         DirDisk
 
 	// mu protects the fields below. It serializes the rotation timer with the sink's caller, and so is held during disk
 	// I/O.
@@ -115,27 +115,6 @@ func (s *rotatingSink) acquireLock() (err error) {
 		s.lock, err = lockSeries(s.disk, s.hiddenPrefix, s.template)
 	}
 	return err
-}
-
-// lockSeries locks all files of a template by means of the lock file hiddenPrefix + ".lock".
-func lockSeries(disk diskWithDirs, hiddenPrefix, template string) (File, error) {
-	dir := filepath.Dir(hiddenPrefix)
-	if err := disk.MkdirAll(dir); err != nil {
-		return nil, newDiskError(dir, err)
-	}
-	f, err := disk.Open(hiddenPrefix + ".lock")
-	if err != nil {
-		return nil, newDiskError(template, err)
-	}
-	if err := f.Lock(); err != nil {
-		_ = f.Close() // Nothing was written.
-		if locked, ok := errors.AsType[*LockedError](err); ok {
-			locked.Path = template
-		}
-		return nil, err
-	}
-	_, _ = f.WriteAt([]byte("weir locks this file while it writes.\n"), 0) // The text explains the file to people, who might delete an empty one.
-	return f, nil
 }
 
 // Path returns the path template, with its placeholders.

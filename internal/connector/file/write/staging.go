@@ -141,7 +141,7 @@ func (o Output) Lock() (io.Closer, error) {
 	l := o.layout()
 	path := filepath.Join(l.dir, o.lockName(l))
 	if o.isPartitioned() || o.isRotating() {
-		return lockSeries(osDisk{}, strings.TrimSuffix(path, ".lock"), o.Template)
+		return lockSeries(OS{}, strings.TrimSuffix(path, ".lock"), o.Template)
 	}
 	f, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -149,7 +149,7 @@ func (o Output) Lock() (io.Closer, error) {
 	} else if err != nil {
 		return nil, newDiskError(path, err)
 	}
-	file := osFile{File: f}
+	file := FileOf(f)
 	if err := file.Lock(); err != nil {
 		_ = f.Close() // Nothing was written.
 		return nil, err
@@ -167,7 +167,7 @@ func (o Output) PrepareStaging() error {
 		return err
 	}
 	l := o.layout()
-	if err := (osDisk{}).MkdirAll(l.dir); err != nil {
+	if err := (OS{}).MkdirAll(l.dir); err != nil {
 		return err
 	}
 	// A rename would get past the protection of a file that its owner has made read-only.
@@ -181,7 +181,7 @@ func (o Output) PrepareStaging() error {
 	if l.siblingDir != "" && os.Rename(l.hiddenDir, l.siblingDir) == nil {
 		l = o.layout()
 	}
-	err := cmp.Or(atomicfile.SyncDir(l.dir), atomicfile.SyncParent(l.hiddenDir), osDisk{}.MkdirAll(l.stagingDir))
+	err := cmp.Or(atomicfile.SyncDir(l.dir), atomicfile.SyncParent(l.hiddenDir), OS{}.MkdirAll(l.stagingDir))
 	if err != nil || l.hasFixedName || !l.series.Numbered() {
 		return err
 	}
@@ -190,7 +190,7 @@ func (o Output) PrepareStaging() error {
 	for _, name := range matchingFiles(l.dir, l.series) {
 		if _, isOwn := own[name]; !isOwn && err == nil {
 			link := filepath.Join(l.stagingDir, name)
-			err = cmp.Or(osDisk{}.MkdirAll(filepath.Dir(link)), os.Symlink(filepath.Join(l.dir, name), link))
+			err = cmp.Or(OS{}.MkdirAll(filepath.Dir(link)), os.Symlink(filepath.Join(l.dir, name), link))
 		}
 	}
 	return err
@@ -203,7 +203,7 @@ func (o Output) publishedFiles(l outputLayout) (own map[string]int64, others map
 		own[l.series.Name], err = o.singleFileOwnedFrom(filepath.Join(l.dir, l.series.Name))
 		return own, nil, err
 	}
-	list := newWrittenFileList(osDisk{}, l.dir, l.series.Name, sinkRemovalInfo{})
+	list := newWrittenFileList(OS{}, l.dir, l.series.Name, sinkRemovalInfo{})
 	listed, err := list.load()
 	if listed == nil && err == nil {
 		own = o.inferPublishedFiles(l)
@@ -227,9 +227,9 @@ func (o Output) publishedFiles(l outputLayout) (own map[string]int64, others map
 
 // singleFileOwnedFrom returns fileSink.ownedFrom. A file without a journal counts as the sink's own, as in a first run.
 func (o Output) singleFileOwnedFrom(path string) (int64, error) {
-	s := &fileSink{cfg: FileConfig{Path: path, pipeline: cmp.Or(o.PreviousPipeline, o.Pipeline)}, journal: newJournal(osDisk{}, path)}
+	s := &fileSink{cfg: FileConfig{Path: path, pipeline: cmp.Or(o.PreviousPipeline, o.Pipeline)}, journal: newJournal(OS{}, path)}
 	info, err := os.Stat(path)
-	if err != nil || info.Size() == 0 || !(osDisk{}).Exists(s.journal.path) {
+	if err != nil || info.Size() == 0 || !(OS{}).Exists(s.journal.path) {
 		return 0, nil
 	}
 	defer s.journal.close() // The journal is only read.
@@ -247,9 +247,9 @@ func (o Output) inferPublishedFiles(l outputLayout) map[string]int64 {
 		s.cfg.SinkOptions = o.Options
 		return s.inferWrittenFiles()
 	}
-	j := &journal{disk: osDisk{}, path: filepath.Join(l.dir, seriesPrefix(l.series)+".seen")}
+	j := &journal{disk: OS{}, path: filepath.Join(l.dir, seriesPrefix(l.series)+".seen")}
 	s := rotatingSink{dir: l.dir, series: l.series, current: &fileSink{journal: j}}
-	if (osDisk{}).Exists(j.path) {
+	if (OS{}).Exists(j.path) {
 		defer j.close()                          // The journal is only read.
 		_, _, _, _ = j.replay()                  // A damaged journal names no files.
 		_ = json.Unmarshal(j.metadata, &s.state) // Neither does one without metadata.
@@ -259,7 +259,7 @@ func (o Output) inferPublishedFiles(l outputLayout) map[string]int64 {
 
 // publishedManifest returns the manifest of a partitioned sink, which is empty if it is missing or damaged.
 func publishedManifest(l outputLayout) manifest {
-	m := manifest{disk: osDisk{}, path: filepath.Join(l.dir, manifestName(l.series.Name))}
+	m := manifest{disk: OS{}, path: filepath.Join(l.dir, manifestName(l.series.Name))}
 	_ = m.read()
 	return m
 }
@@ -297,9 +297,4 @@ func (o Output) stagedFiles(l outputLayout) (names []string, _ error) {
 	})
 	slices.Sort(names)
 	return names, err
-}
-
-func isDirectory(path string) bool {
-	info, err := os.Stat(path)
-	return err == nil && info.IsDir()
 }

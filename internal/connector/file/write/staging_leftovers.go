@@ -83,7 +83,7 @@ func (o Output) SetStagingAside() (string, error) {
 		from, name = o.StagedTemplate(), filepath.Join(l.dir, l.series.Name)
 		inheritAttributes(from, name)
 	}
-	to := backupPath(name+".partial", false, osDisk{}.Exists)
+	to := backupPath(name+".partial", false, OS{}.Exists)
 	return to, atomicfile.Rename(from, to, true)
 }
 

@@ -73,7 +73,7 @@ func (o Output) checkStagedFiles(l outputLayout, staged []string, own map[string
 	}
 	for _, name := range staged {
 		path := filepath.Join(l.dir, name)
-		if _, isOwn := own[name]; !isOwn && (osDisk{}).Exists(path) {
+		if _, isOwn := own[name]; !isOwn && (OS{}).Exists(path) {
 			return &stream.ConfigError{Err: fmt.Errorf("%s exists, and this sink has not written it: move it away, and run again", path)}
 		}
 	}
@@ -93,9 +93,9 @@ func (o Output) planOldFiles(p *Publication, l outputLayout, own map[string]int6
 		case r.OnlyOverwrites:
 			p.Leftovers = append(p.Leftovers, path)
 		case r.KeepsCopies && info.Size() > 0:
-			p.keepCopy(path, path, reasonInputMissing, !r.ShowsCopies, isReplaced)
+			p.KeepBackup(path, path, reasonInputMissing, !r.ShowsCopies, isReplaced)
 		case own[name] != 0:
-			p.keepCopy(path, path, reasonMixedOwnership, !r.ShowsCopies, isReplaced)
+			p.KeepBackup(path, path, reasonMixedOwnership, !r.ShowsCopies, isReplaced)
 		case !isReplaced:
 			removals = append(removals, Step{From: path, Root: l.dir})
 		}
@@ -103,7 +103,7 @@ func (o Output) planOldFiles(p *Publication, l outputLayout, own map[string]int6
 	if o.isPartitioned() && r.KeepsCopies { // A killed run has left acked rows in hidden files.
 		s := partitionedFileSink{partitionedSink: &partitionedSink{manifest: publishedManifest(l)}}
 		for _, name := range slices.Sorted(maps.Keys(s.manifest.Hidden)) {
-			p.keepCopy(filepath.Join(l.dir, s.hiddenName(name)), filepath.Join(l.dir, name), reasonInputMissing, !r.ShowsCopies, false)
+			p.KeepBackup(filepath.Join(l.dir, s.hiddenName(name)), filepath.Join(l.dir, name), reasonInputMissing, !r.ShowsCopies, false)
 		}
 	}
 	if len(removals) > 0 {
@@ -121,14 +121,14 @@ func (o Output) planFileLists(p *Publication, l outputLayout, own map[string]int
 	}
 	for name, ownedFrom := range own {
 		meanwhile[name] = fileOwnership{ownedFrom, o.Pipeline}
-		if _, isNew := final[name]; !isNew && r.OnlyOverwrites && (osDisk{}).Exists(filepath.Join(l.dir, name)) {
+		if _, isNew := final[name]; !isNew && r.OnlyOverwrites && (OS{}).Exists(filepath.Join(l.dir, name)) {
 			final[name] = meanwhile[name]
 		}
 	}
 	save := func(dir string, files map[string]fileOwnership) error {
-		list := newWrittenFileList(osDisk{}, dir, l.series.Name, sinkRemovalInfo{})
-		return cmp.Or(list.save(files), withFile(osDisk{}, list.path, func(f File, _ int64) error { return f.Sync() }))
+		list := newWrittenFileList(OS{}, dir, l.series.Name, sinkRemovalInfo{})
+		return cmp.Or(list.save(files), withFile(OS{}, list.path, func(f File, _ int64) error { return f.Sync() }))
 	}
-	p.claims = append(p.claims, func() error { return save(l.dir, meanwhile) })
+	p.Claims = append(p.Claims, func() error { return save(l.dir, meanwhile) })
 	return save(l.stagingDir, final)
 }

@@ -15,7 +15,6 @@
 package write
 
 import (
-	"bytes"
 	"context"
 
 	"weir/internal/connector/store"
@@ -32,16 +31,6 @@ const (
 	MaxRetainedBufferBytes = 4 * WriteBatchBytes
 )
 
-// AppendText appends a record's body and a newline to b. The newline is omitted if the record has HeaderNoNewline, or
-// if the record holds an entire file that is empty or already ends with a newline.
-func AppendText(b []byte, r *stream.Record) []byte {
-	b = append(b, r.Body...)
-	if r.IsFile() && (len(r.Body) == 0 || bytes.HasSuffix(r.Body, newline)) || r.Header != nil && r.Header[HeaderNoNewline] != "" {
-		return b
-	}
-	return append(b, '\n')
-}
-
 // Discard returns a sink that drops every record.
 func Discard() stream.Sink { return discardSink{} }
 
@@ -54,12 +43,5 @@ func (discardSink) Write(context.Context, []stream.Record, stream.Seen) error { 
 func (discardSink) ConsumesFileRefs() bool { return true }
 
 func (discardSink) Close() error { return nil }
-
-// HeaderNoNewline marks a record after which no newline is added when it is written to a file or an io.Writer. Such a
-// record ends the output of a program that printed no final newline, or is a part of output that has no lines at all.
-const HeaderNoNewline = "weir-unended"
-
-// NoNewlineHeader returns a record header in which HeaderNoNewline is set.
-func NoNewlineHeader() map[string]string { return map[string]string{HeaderNoNewline: "1"} }
 
 var newline = []byte{'\n'}
