@@ -11,7 +11,7 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"weir/internal/connector"
-	"weir/internal/connector/file/write"
+	"weir/internal/connector/file/perinput"
 	"weir/internal/connector/filetable"
 	"weir/internal/connector/kinds"
 	"weir/internal/connector/text"
@@ -48,7 +48,7 @@ func ScratchTableDir(p *plan.Plan, role string) string {
 	if sinks == nil || p.RunMode().DataDir {
 		return ""
 	}
-	return write.PerInputHiddenPrefix(sinks.Templates[0]) + ".run"
+	return perinput.PerInputHiddenPrefix(sinks.Templates[0]) + ".run"
 }
 
 // scratchTable returns the table in ScratchTableDir, or nil.

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"weir/internal/base/atomicfile"
-	"weir/internal/connector/file/write"
+	"weir/internal/connector/file/diskio"
 	"weir/internal/connector/text"
 	"weir/internal/plan"
 	"weir/internal/state/shardhost"
@@ -132,7 +132,7 @@ func (b *roleBuilder) configureTotal(cfg *whole.Config, settings *step.Settings)
 	cfg.Print = func(ctx context.Context, partials io.Reader, rows io.Writer) error {
 		err := total.AddUp(ctx, partials, rows, dir)
 		if spillErr, ok := errors.AsType[*fs.PathError](err); ok {
-			return write.ClassifyDiskError(spillErr.Path, err) // This makes the role wait if the disk is full.
+			return diskio.ClassifyDiskError(spillErr.Path, err) // This makes the role wait if the disk is full.
 		}
 		return err
 	}

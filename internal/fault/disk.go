@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"weir/internal/base/draw"
-	"weir/internal/connector/file/write"
+	"weir/internal/connector/file/diskio"
 )
 
 // Disk is the simulated, in-memory disk on which the sinks of one machine write their files. It outlives the nodes of
@@ -210,7 +210,7 @@ func (m *Mount) snapshotDir() {
 }
 
 // Open opens the file at path, and creates it if necessary.
-func (m *Mount) Open(path string) (write.File, error) {
+func (m *Mount) Open(path string) (diskio.File, error) {
 	m.disk.mu.Lock()
 	defer m.disk.mu.Unlock()
 	if err := m.checkNotRevoked("open", path); err != nil {
@@ -343,7 +343,7 @@ func (f *diskFile) Lock() error {
 	f.mount.disk.mu.Lock()
 	defer f.mount.disk.mu.Unlock()
 	if o := f.inode.lockHolder; o != nil && o != f && !o.mount.revoked {
-		return &write.LockedError{Path: f.path}
+		return &diskio.LockedError{Path: f.path}
 	}
 	f.inode.lockHolder = f
 	return f.mount.checkNotRevoked("lock", f.path)

@@ -8,11 +8,11 @@ import (
 	"syscall"
 	"testing"
 
-	"weir/internal/connector/file/write"
+	"weir/internal/connector/file/diskio"
 )
 
 // openWithInode opens a file and returns it with its inode.
-func openWithInode(t *testing.T, m *Mount, path string) (write.File, *inode) {
+func openWithInode(t *testing.T, m *Mount, path string) (diskio.File, *inode) {
 	t.Helper()
 	f, err := m.Open(path)
 	if err != nil {
@@ -133,7 +133,7 @@ func TestEndedMountAndFullDisk(t *testing.T) {
 	}
 	other := d.Mount()
 	g, _ := openWithInode(t, other, "/f")
-	if _, ok := errors.AsType[*write.LockedError](g.Lock()); !ok {
+	if _, ok := errors.AsType[*diskio.LockedError](g.Lock()); !ok {
 		t.Error("two nodes have the lock")
 	}
 	m.End()

@@ -6,7 +6,7 @@ import (
 	"syscall"
 	"time"
 
-	"weir/internal/connector/file/write"
+	"weir/internal/connector/file/diskio"
 )
 
 // hungSyncThreshold decides when a slow simulated disk counts as hung: when a sync takes at least this long. The value
@@ -18,7 +18,7 @@ const hungSyncThreshold = 10 * time.Second
 // A simulated node normally uses an in-memory Disk, which it accesses through a Mount, but some code needs real files.
 // Those cannot grow while the simulated disk is full. Their syncs only wait for its latency, and simulated power cuts
 // do not harm them.
-func (m *Mount) System() write.Disk { return osDisk{m} }
+func (m *Mount) System() diskio.Disk { return osDisk{m} }
 
 // StateDisk returns the error, if any, with which the next write to a node's shard store should fail. That store uses
 // real files, so the simulator passes this method to the node as a hook, which the node calls before each such write.
@@ -40,7 +40,7 @@ func (m *Mount) StateDisk() error {
 // osDisk implements sink.Disk with real files. It consults the simulated disk only to learn whether that is full or slow.
 type osDisk struct{ mount *Mount }
 
-func (d osDisk) Open(path string) (write.File, error) {
+func (d osDisk) Open(path string) (diskio.File, error) {
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, err

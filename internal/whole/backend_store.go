@@ -14,7 +14,8 @@ import (
 	"time"
 
 	"weir/internal/base/tempdir"
-	"weir/internal/connector/file/write"
+	"weir/internal/connector/file/diskio"
+	"weir/internal/connector/file/textformat"
 	"weir/internal/state/store"
 	"weir/stream"
 )
@@ -101,7 +102,7 @@ func Over(cfg Config, st store.Store, durable func() bool) (stream.SpoolTap, str
 		err = errors.Join(os.RemoveAll(cfg.Dir), os.MkdirAll(cfg.Dir, 0o700))
 	}
 	if err != nil {
-		return nil, nil, write.ClassifyDiskError(cfg.Dir, err) // The error is retryable if the disk is full, and otherwise fatal.
+		return nil, nil, diskio.ClassifyDiskError(cfg.Dir, err) // The error is retryable if the disk is full, and otherwise fatal.
 	}
 	ctx, stop := context.WithCancel(context.Background())
 	s.cancelCommits = stop
@@ -225,7 +226,7 @@ func (s *storeBackend) appendLocked(ctx context.Context, rs []stream.Record, see
 	b.Set(subKey(prefix, index), seen.Bytes)
 	s.textBuf = s.textBuf[:0]
 	for i := range rs {
-		s.textBuf = write.AppendText(s.textBuf, &rs[i])
+		s.textBuf = textformat.AppendText(s.textBuf, &rs[i])
 	}
 	size := putChunked(b, numberedKey(keyInputData, r.activeInput), r.inputChecksum.Bytes, s.textBuf)
 	b.Set(numberedKey(keyInputHeader, r.activeInput), encodeFixed(inputHeader{size, now.UnixNano()}))
@@ -285,7 +286,7 @@ func (s *storeBackend) inputBytes() (bytes int64) {
 func (s *storeBackend) commitResult(ctx context.Context, n int, res *resultWriter) error {
 	file, err := os.Open(res.path + ".new")
 	if err != nil {
-		return write.ClassifyDiskError(res.path, err)
+		return diskio.ClassifyDiskError(res.path, err)
 	}
 	defer file.Close() // The file is only read.
 	var b store.Batch
@@ -332,7 +333,7 @@ func (s *storeBackend) ensureResultFile(ctx context.Context, n int) (bool, error
 	res := &resultWriter{role: r, path: r.resultPath(n)}
 	res.file, err = r.createFile(res.path + ".new")
 	if err != nil {
-		return false, write.ClassifyDiskError(res.path, err)
+		return false, diskio.ClassifyDiskError(res.path, err)
 	}
 	defer res.discard()
 	src := &chunkedValueReader{store: s.store, prefix: numberedKey(keyResultData, n)}

@@ -13,7 +13,7 @@ import (
 	"strings"
 
 	"weir/internal/base/atomicfile"
-	"weir/internal/connector/file/write"
+	"weir/internal/connector/file/diskio"
 	"weir/stream"
 )
 
@@ -103,10 +103,10 @@ func (c checksum) save(path string, durable bool) error {
 func overwriteSector(path string, b []byte, durable bool) error {
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE, 0o600)
 	if err != nil {
-		return write.ClassifyDiskError(path, err) // wraps err as retryable if the disk is full, and otherwise as fatal
+		return diskio.ClassifyDiskError(path, err) // wraps err as retryable if the disk is full, and otherwise as fatal
 	}
 	if err := atomicfile.WriteAndClose(f, b, durable); err != nil {
-		return write.ClassifyDiskError(path, err)
+		return diskio.ClassifyDiskError(path, err)
 	}
 	return nil
 }

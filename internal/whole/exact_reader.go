@@ -11,7 +11,7 @@ import (
 	"slices"
 
 	"weir/internal/connector/file/read"
-	"weir/internal/connector/file/write"
+	"weir/internal/connector/file/textformat"
 	"weir/internal/connector/text"
 	"weir/stream"
 )
@@ -116,7 +116,7 @@ func (e *exactReader) Next(ctx context.Context) (stream.Out, stream.Position, er
 		return stream.Out{}, nil, io.EOF
 	}
 	// A sink normally appends a newline to each record. The header from write.NoNewlineHeader tells it not to.
-	out := stream.Out{Body: e.chunk[:min(int64(len(e.chunk)), e.size-e.chunkOffset)], Header: write.NoNewlineHeader()}
+	out := stream.Out{Body: e.chunk[:min(int64(len(e.chunk)), e.size-e.chunkOffset)], Header: textformat.NoNewlineHeader()}
 	if _, err := e.file.ReadAt(out.Body, e.chunkOffset); err != nil {
 		return stream.Out{}, nil, damagedError(e.file.Name(), err)
 	}
@@ -142,7 +142,7 @@ func (e *exactReader) nextFromFileTap(ctx context.Context) (stream.Out, stream.P
 	}
 	if e.prefetched = nil; current.err == nil {
 		if e.prefetched = read(); errors.Is(e.prefetched.err, io.EOF) {
-			current.out.Header = write.NoNewlineHeader()
+			current.out.Header = textformat.NoNewlineHeader()
 		}
 	}
 	return current.out, current.pos, current.err

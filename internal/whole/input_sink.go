@@ -14,6 +14,7 @@ import (
 
 	"weir/internal/base/atomicfile"
 	"weir/internal/base/tempdir"
+	"weir/internal/connector/file/diskio"
 	"weir/internal/connector/file/write"
 	"weir/stream"
 )
@@ -114,7 +115,7 @@ func (r *wholeRole) prepareDir(fresh bool) (err error) {
 	if r.dir == "" && fresh {
 		dir, err := tempdir.Make()
 		if err != nil {
-			return write.ClassifyDiskError(os.TempDir(), err)
+			return diskio.ClassifyDiskError(os.TempDir(), err)
 		}
 		r.setDir(dir)
 	}
@@ -133,7 +134,7 @@ func (r *wholeRole) prepareDir(fresh bool) (err error) {
 	}
 	switch {
 	case fresh && err != nil:
-		return write.ClassifyDiskError(r.dir, err)
+		return diskio.ClassifyDiskError(r.dir, err)
 	case fresh:
 		r.activeInput = 0
 	case r.activeInput < 0:
@@ -197,7 +198,7 @@ func (r *wholeRole) checkFormat() error {
 	}
 	// Replace the file atomically, and sync it.
 	if err := atomicfile.Replace(path, []byte(r.cfg.Format), true); err != nil {
-		return write.ClassifyDiskError(path, err)
+		return diskio.ClassifyDiskError(path, err)
 	}
 	return nil
 }

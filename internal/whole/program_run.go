@@ -12,7 +12,7 @@ import (
 
 	"weir/internal/base/pipes"
 	"weir/internal/base/wait"
-	"weir/internal/connector/file/write"
+	"weir/internal/connector/file/diskio"
 	"weir/internal/failure/exitcode"
 	"weir/stream"
 )
@@ -128,8 +128,8 @@ func (r *wholeRole) startProgram(ctx context.Context, n int) (*programRun, error
 	}
 	file, err := r.createFile(r.resultPath(n) + ".new")
 	if err != nil {
-		_ = input.Close()                                         // The input was never read.
-		return nil, write.ClassifyDiskError(r.resultPath(n), err) // The error is retryable if the disk is full, and otherwise fatal.
+		_ = input.Close()                                          // The input was never read.
+		return nil, diskio.ClassifyDiskError(r.resultPath(n), err) // The error is retryable if the disk is full, and otherwise fatal.
 	}
 	stdinReader, stdinWriter, err := r.newStdinPipe()
 	if err != nil {

@@ -11,7 +11,7 @@ import (
 	"weir/internal/base/atomicfile"
 	"weir/internal/base/pipes"
 	"weir/internal/base/wait"
-	"weir/internal/connector/file/write"
+	"weir/internal/connector/file/diskio"
 	"weir/stream"
 )
 
@@ -39,7 +39,7 @@ func (r *wholeRole) createResult(path string) (resultFile, error) {
 	f, err := r.cfg.Disk.Open(path)
 	return struct {
 		io.Writer
-		write.File
+		diskio.File
 	}{io.NewOffsetWriter(f, 0), f}, err
 }
 
@@ -136,7 +136,7 @@ func (w *resultWriter) write(ctx context.Context, p []byte) error {
 		if p = p[n:]; err == nil {
 			continue
 		}
-		err = write.ClassifyDiskError(w.path, err)
+		err = diskio.ClassifyDiskError(w.path, err)
 		if _, full := stream.RetryAfter(err); !full {
 			return err
 		}
@@ -169,7 +169,7 @@ func (w *resultWriter) commit(durable bool) error {
 		// The rename may have succeeded, and only the sync of the directory failed. If the file stayed at path, the result would
 		// count as committed although it is not durable, and the role would remove its input.
 		_ = os.Remove(w.path)
-		return write.ClassifyDiskError(w.path, err)
+		return diskio.ClassifyDiskError(w.path, err)
 	}
 	return nil
 }

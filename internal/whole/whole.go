@@ -39,7 +39,7 @@ import (
 
 	"weir/internal/base/timeparse"
 	"weir/internal/base/wait"
-	"weir/internal/connector/file/write"
+	"weir/internal/connector/file/diskio"
 	"weir/internal/connector/text"
 	"weir/internal/failure/reasoncode"
 	"weir/internal/record/replayorder"
@@ -99,7 +99,7 @@ type Config struct {
 	RejectsReplays bool
 
 	// Disk lets a simulator intercept the writes to inputs and results. These must still be real files on this machine.
-	Disk write.Disk
+	Disk diskio.Disk
 }
 
 // Run runs the program once. An error that is a stream.Retry does not count as a failure of the program.

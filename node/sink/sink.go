@@ -9,6 +9,7 @@
 package sink
 
 import (
+	"weir/internal/connector/file/perrecord"
 	"weir/internal/connector/file/write"
 	"weir/internal/connector/http"
 	"weir/internal/connector/postgres"
@@ -34,7 +35,7 @@ type (
 	SeriesConfig = write.SeriesConfig
 	// DirectoryConfig configures OpenDirectory. Path is the directory, and Name is the template for its file names, as
 	// in a pipeline file. Both are required. Log is the logger.
-	DirectoryConfig = write.DirectoryConfig
+	DirectoryConfig = perrecord.DirectoryConfig
 	// TableConfig configures a database sink. It names a Table and its Columns, by default a single column named body.
 	//
 	// Upsert lists the columns of a unique key. Each line then updates the row with its key. Such a sink stores its dedup set
@@ -67,7 +68,7 @@ type (
 func OpenSeries(cfg SeriesConfig) (stream.Sink, error) { return write.OpenSeries(cfg) }
 
 // OpenDirectory returns a sink that writes each record to a separate file.
-func OpenDirectory(cfg DirectoryConfig) (stream.Sink, error) { return write.OpenDirectory(cfg) }
+func OpenDirectory(cfg DirectoryConfig) (stream.Sink, error) { return perrecord.OpenDirectory(cfg) }
 
 // Discard returns a sink that drops all records.
 func Discard() stream.Sink { return write.Discard() }

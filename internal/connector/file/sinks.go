@@ -9,6 +9,9 @@ import (
 
 	"weir/internal/configkey"
 	"weir/internal/connector"
+	"weir/internal/connector/file/diskio"
+	"weir/internal/connector/file/perinput"
+	"weir/internal/connector/file/perrecord"
 	"weir/internal/connector/file/write"
 	"weir/internal/connector/fileseries"
 	"weir/stream"
@@ -41,7 +44,7 @@ var SinkKind = connector.Sink[string]{
 			return nil, err
 		}
 		if fileseries.HasInput(path) {
-			return write.OpenPerInput(path, func(name string) write.PartitionedConfig { return NewPartitionedConfig(name, env) })
+			return perinput.OpenPerInput(path, func(name string) write.PartitionedConfig { return NewPartitionedConfig(name, env) })
 		}
 		if env.IsStaged {
 			env.PublishedName = env.ExpandNode(path)
@@ -56,7 +59,7 @@ var SinkKind = connector.Sink[string]{
 		if env.Series(path).Rotates() {
 			return write.OpenSeries(write.SeriesConfigFor(path, env))
 		}
-		if err := write.CreateParent(path); err != nil {
+		if err := diskio.CreateParent(path); err != nil {
 			return nil, err
 		}
 		return write.OpenFile(write.FileConfigFor(path, env))
@@ -134,7 +137,7 @@ var DirectorySinkKind = connector.Sink[string]{
 	Options: []string{"name"},
 	Check: func(d *configkey.Decoder, n configkey.Node, _ string, o *connector.SinkOptions) error {
 		o.Name = cmp.Or(o.Name, connector.DefaultNameTemplate)
-		if err := write.CheckFileName(o.Name); err != nil && !d.IsUnresolved(o.Name) {
+		if err := perrecord.CheckFileName(o.Name); err != nil && !d.IsUnresolved(o.Name) {
 			return d.Errorf(configkey.ValueOf(n, "name"), "name is %q: %v", configkey.Truncate(o.Name), err)
 		}
 		return nil
@@ -145,7 +148,7 @@ var DirectorySinkKind = connector.Sink[string]{
 		return connector.SinkTraits{Repeats: connector.DuplicatesOnOtherNode, Locks: true, Directory: dir, RecordName: o.Name, Sample: sample, Shown: dir}
 	},
 	Open: func(dir string, env connector.SinkEnv) (stream.Sink, error) {
-		return write.OpenDirectory(write.DirectoryConfig{Path: env.ExpandNode(dir), Name: env.Name, Log: env.Log})
+		return perrecord.OpenDirectory(perrecord.DirectoryConfig{Path: env.ExpandNode(dir), Name: env.Name, Log: env.Log})
 	},
 }
 

@@ -7,6 +7,7 @@ import (
 
 	"weir/internal/connector"
 	"weir/internal/connector/file"
+	"weir/internal/connector/file/perrecord"
 	"weir/internal/connector/file/write"
 	"weir/internal/connector/http"
 	"weir/internal/connector/kafka"
@@ -47,7 +48,7 @@ func RejectFuncOf(s *Sink, headers HeaderFidelity) (connector.RejectFunc, error)
 	case traits.RecordName != "" && s.S3 != nil:
 		return s3.NewRecordKeyValidator(s.S3.Address, env), nil
 	case traits.RecordName != "":
-		return write.DirectoryRejectFunc(s.Name), nil
+		return perrecord.DirectoryRejectFunc(s.Name), nil
 	// The sink parses each line as JSON, in order to encode it or to choose its output file. s.Time names a field of the
 	// line whose date goes into the file's name.
 	case traits.ReadsJSON || s.Time != "":

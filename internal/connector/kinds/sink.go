@@ -6,7 +6,7 @@ import (
 	"weir/internal/base/cron"
 	"weir/internal/configkey"
 	"weir/internal/connector"
-	"weir/internal/connector/file/write"
+	"weir/internal/connector/file/perrecord"
 	"weir/internal/connector/fileseries"
 	"weir/internal/connector/http"
 	"weir/internal/connector/kafka"
@@ -129,8 +129,8 @@ func OpenSink(s *Sink, env connector.SinkEnv) (stream.Sink, error) {
 	}
 	env.SinkOptions = s.options()
 	sink, err := Sinks.open(s, "sink", env)
-	if naming, ok := sink.(write.NamingSink); ok && err == nil {
-		return write.ClaimNames(naming, SinkTraits(s).RecordName, env)
+	if naming, ok := sink.(perrecord.NamingSink); ok && err == nil {
+		return perrecord.ClaimNames(naming, SinkTraits(s).RecordName, env)
 	}
 	return sink, err
 }

@@ -10,8 +10,8 @@ import (
 	"weir/internal/configkey"
 	"weir/internal/connector"
 	"weir/internal/connector/file"
+	"weir/internal/connector/file/perrecord"
 	"weir/internal/connector/file/read"
-	"weir/internal/connector/file/write"
 	"weir/internal/connector/fileseries"
 	"weir/internal/expr/urltemplate"
 	"weir/stream"
@@ -166,7 +166,7 @@ func validateKeyTemplate(key string) error {
 		}
 		return errors.New("an object cannot be appended to, so the key needs {n} to tell the objects apart, as in 's3://bucket/out/part-{n}.gz'")
 	}
-	if err := write.CheckFileName(sample); err != nil {
+	if err := perrecord.CheckFileName(sample); err != nil {
 		return fmt.Errorf("%w; the key can also have {json:PATH}, {date}, {year}, {month}, {day}, {hour}, {node} and {n}", err)
 	}
 	if numbered {

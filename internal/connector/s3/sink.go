@@ -12,7 +12,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"weir/internal/connector"
-	"weir/internal/connector/file/write"
+	"weir/internal/connector/file/perrecord"
+	"weir/internal/connector/file/textformat"
 	"weir/internal/connector/fileseries"
 	"weir/internal/connector/store"
 	"weir/internal/expr/urltemplate"
@@ -55,7 +56,7 @@ func NewSink(cfg SinkConfig) (stream.Sink, error) {
 		// Values that fill a placeholder are percent-escaped (PathAlphabet). The key's extension determines the compression, and
 		// the objects get no header line.
 		bucket: bucket, nameExpander: fileseries.NewNameExpander(key, cfg.timeField, fileseries.PathAlphabet).WithZone(cfg.zone),
-		keyTemplate: key, format: write.FormatOf(key, ""), keyCollisions: write.NewCollisionDetector(cfg.Log),
+		keyTemplate: key, format: textformat.FormatOf(key, ""), keyCollisions: perrecord.NewCollisionDetector(cfg.Log),
 	}, nil
 }
 
@@ -76,8 +77,8 @@ type recordObjectSink struct {
 	bucket        Bucket
 	nameExpander  *fileseries.NameExpander // fills in the placeholders for times and JSON fields
 	keyTemplate   string
-	format        write.Format
-	keyCollisions write.CollisionDetector // warns if two different records get the same key
+	format        textformat.Format
+	keyCollisions perrecord.CollisionDetector // warns if two different records get the same key
 }
 
 // ConsumesFileRefs implements fileref.Consumer. A key with JSON fields needs the content in memory.
@@ -103,7 +104,7 @@ func (s *recordObjectSink) Write(ctx context.Context, records []stream.Record, _
 			break
 		}
 		if fileref.In(r.Header) {
-			g.Go(func() error { return s.bucket.putFileRef(ctx, key, write.FormatOf(s.keyTemplate, ""), r.Header) })
+			g.Go(func() error { return s.bucket.putFileRef(ctx, key, textformat.FormatOf(s.keyTemplate, ""), r.Header) })
 			continue
 		}
 		body := s.format.CompressFile(r.Body)
@@ -125,7 +126,7 @@ func recordObjectKey(nameExpander *fileseries.NameExpander, r *stream.Record, no
 	}
 	// The prefix has no per-record placeholder, so no record can direct its object to a key outside of it.
 	prefix, template := SplitObjectKey(string(key))
-	name, err = write.ExpandFileName(template, r)
+	name, err = perrecord.ExpandFileName(template, r)
 	if err == nil && !utf8.ValidString(name) {
 		err = fmt.Errorf("its object cannot be called %q, which is not UTF-8", name)
 	}

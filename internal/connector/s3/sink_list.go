@@ -8,8 +8,8 @@ import (
 
 	sdk "github.com/aws/aws-sdk-go-v2/service/s3"
 
+	"weir/internal/connector/file/perrecord"
 	"weir/internal/connector/file/read"
-	"weir/internal/connector/file/write"
 	"weir/internal/connector/fileseries"
 )
 
@@ -64,7 +64,7 @@ func newKeyMatcher(template string) func(key string) bool {
 		return nil
 	}
 	writeLiteral := func(text string) { pattern.WriteString(regexp.QuoteMeta(strings.ToValidUTF8(text, "\uFFFD"))) }
-	_ = write.WalkNameTemplate(template, writePlaceholder, writeLiteral) // validateKeyTemplate has checked that each brace is closed.
+	_ = perrecord.WalkNameTemplate(template, writePlaceholder, writeLiteral) // validateKeyTemplate has checked that each brace is closed.
 	// A placeholder for a directory may be empty, and then the slash after it is omitted too.
 	return regexp.MustCompile("(?s)^" + strings.ReplaceAll(pattern.String(), ".*/", "(.*/)?") + "$").MatchString
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 
 	"weir/internal/base/wait"
-	"weir/internal/connector/file/write"
+	"weir/internal/connector/file/textformat"
 	"weir/internal/record/fileref"
 	"weir/internal/ship/largefile"
 	"weir/stream"
@@ -35,7 +35,7 @@ const (
 
 // putFileRef streams the file that a record refers to into an object. The object appears only after the entire content has
 // been verified.
-func (b Bucket) putFileRef(ctx context.Context, key string, format write.Format, header map[string]string) error {
+func (b Bucket) putFileRef(ctx context.Context, key string, format textformat.Format, header map[string]string) error {
 	ref, _ := fileref.Of(header)
 	u := &multipartUpload{ctx: ctx, bucket: b, key: key, partBytes: int(max(minPartBytes, ref.Size/maxParts+1))}
 	u.part = make([]byte, 0, min(int64(u.partBytes), ref.Size))

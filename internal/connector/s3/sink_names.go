@@ -4,11 +4,11 @@ import (
 	"context"
 	"time"
 
-	"weir/internal/connector/file/write"
+	"weir/internal/connector/file/perrecord"
 	"weir/stream"
 )
 
-var _ write.NamingSink = (*recordObjectSink)(nil)
+var _ perrecord.NamingSink = (*recordObjectSink)(nil)
 
 // OutputRoot returns the address of the bucket.
 func (s *recordObjectSink) OutputRoot() string { return "s3://" + s.bucket.Name + "/" }

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"weir/internal/connector/file/textformat"
 	"weir/internal/connector/file/write"
 	"weir/internal/connector/fileseries"
 	"weir/stream"
@@ -36,16 +37,16 @@ const (
 type seriesSink struct {
 	bucket    Bucket
 	keySeries fileseries.Series // key template and rotation limits
-	format    write.Format      // compression and header line
+	format    textformat.Format // compression and header line
 	dedup     dedupMetadata     // stores the dedup set in the metadata of the objects
 
-	unencodedText []byte              // text that is not in any object yet
-	documents     write.DocumentSpans // within unencodedText
-	inputOffset   int64               // input offset at the end of unencodedText
-	current       pendingObject       // object that is being filled
-	sealed        []*pendingObject    // complete objects that await upload, oldest first
-	pendingWrites []pendingWrite      // Writes that are not completely uploaded, oldest first
-	firstWriteAt  time.Time           // when pendingWrites became non-empty
+	unencodedText []byte                   // text that is not in any object yet
+	documents     textformat.DocumentSpans // within unencodedText
+	inputOffset   int64                    // input offset at the end of unencodedText
+	current       pendingObject            // object that is being filled
+	sealed        []*pendingObject         // complete objects that await upload, oldest first
+	pendingWrites []pendingWrite           // Writes that are not completely uploaded, oldest first
+	firstWriteAt  time.Time                // when pendingWrites became non-empty
 
 	recovered     bool  // recoverFromBucket has succeeded
 	highestNumber int64 // highest number that is known to be in use
@@ -77,7 +78,7 @@ func newSeriesSink(bucket Bucket, key string, cfg SinkConfig) *seriesSink {
 		bucket: bucket, dedup: newDedupMetadata(cfg.Role),
 		// Size and Every are the size and the interval at which the sink starts a new object.
 		keySeries: fileseries.Series{Name: key, Size: cmp.Or(cfg.Size, defaultObjectBytes), Every: cmp.Or(cfg.Every, defaultRotationInterval), Zone: cfg.zone},
-		format:    write.FormatOf(key, cfg.Header),
+		format:    textformat.FormatOf(key, cfg.Header),
 	}
 }
 
@@ -161,7 +162,7 @@ func (s *seriesSink) encodeIntoObjects() {
 			s.sealCurrent()
 		}
 	}
-	s.unencodedText, s.documents = nil, write.DocumentSpans{}
+	s.unencodedText, s.documents = nil, textformat.DocumentSpans{}
 	if cap(buf) <= write.MaxRetainedBufferBytes {
 		s.unencodedText = buf[:0]
 	}
@@ -267,7 +268,7 @@ func (s *seriesSink) skipUsedNumbers(ctx context.Context) error {
 
 // Close discards all buffered data. None of it has been acked.
 func (s *seriesSink) Close() error {
-	s.unencodedText, s.documents = nil, write.DocumentSpans{}
+	s.unencodedText, s.documents = nil, textformat.DocumentSpans{}
 	s.current = pendingObject{}
 	s.sealed = nil
 	s.pendingWrites = nil

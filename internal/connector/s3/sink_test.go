@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"weir/internal/connector"
-	"weir/internal/connector/file/write"
+	"weir/internal/connector/file/textformat"
 	"weir/stream"
 )
 
@@ -275,7 +275,7 @@ func TestSinkStoresRecordsAsObjects(t *testing.T) {
 	b.expectObjects(t, map[string]string{"out/empty": "", "out/a b/{date}+%41?#ж.gz": "new"})
 
 	s = openSink(t, SinkConfig{Address: "s3://bkt/{stem}.gz"})
-	packed := write.FormatOf(".gz", "").CompressFile([]byte("text"))
+	packed := textformat.FormatOf(".gz", "").CompressFile([]byte("text"))
 	if err := s.Write(t.Context(), slices.Concat(named(".", "a.txt", "text"), named(".", "b.gz", string(packed))), stream.Seen{}); err != nil {
 		t.Fatal(err)
 	}

@@ -14,7 +14,7 @@ import (
 	"syscall"
 
 	"weir/internal/base/glob"
-	"weir/internal/connector/file/write"
+	"weir/internal/connector/file/perinput"
 	"weir/internal/connector/filetable"
 	"weir/internal/connector/kinds"
 )
@@ -173,7 +173,7 @@ func (d *Dir) RemoveOutputs(role string, locations []string) error {
 		if err := os.Remove(path); err != nil && !isAbsentFile(path) {
 			return err
 		}
-		_ = write.DiscardWithheld(path) // A file that stays is hidden.
+		_ = perinput.DiscardWithheld(path) // A file that stays is hidden.
 		// Remove fails unless a directory is empty.
 		for dir := filepath.Dir(path); strings.Count(dir, "/") > rootDepth && syscall.Rmdir(dir) == nil; {
 			dir = filepath.Dir(dir)

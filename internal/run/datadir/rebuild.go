@@ -17,7 +17,7 @@ import (
 	"weir/internal/base/atomicfile"
 	"weir/internal/base/glob"
 	"weir/internal/connector"
-	"weir/internal/connector/file/write"
+	"weir/internal/connector/file/publish"
 	"weir/internal/connector/kinds"
 	"weir/internal/failure/exitcode"
 	"weir/internal/failure/reasoncode"
@@ -161,7 +161,7 @@ func (d *Dir) InspectPublishedInput() (map[string]connector.Inspection, error) {
 }
 
 // Publish stores p, applies it, and ends the Rebuild.
-func (d *Dir) Publish(p write.Publication) error {
+func (d *Dir) Publish(p publish.Publication) error {
 	if err := p.Store(filepath.Join(d.Path, publicationFile), d.plan.File().Dir); err != nil {
 		return PublishError(err)
 	}
@@ -170,7 +170,7 @@ func (d *Dir) Publish(p write.Publication) error {
 
 // FinishPublication applies the stored publication, if there is one, and ends the Rebuild. The directory must be locked.
 func (d *Dir) FinishPublication() error {
-	p, err := write.LoadPublication(filepath.Join(d.Path, publicationFile), d.plan.File().Dir)
+	p, err := publish.LoadPublication(filepath.Join(d.Path, publicationFile), d.plan.File().Dir)
 	if d.Path == "" || errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -195,7 +195,7 @@ func (d *Dir) FinishPublication() error {
 
 // AbandonPublication forgets the stored publication, and removes its new files. The Rebuild must then begin again.
 func (d *Dir) AbandonPublication() error {
-	p, _ := write.LoadPublication(filepath.Join(d.Path, publicationFile), d.plan.File().Dir) // A damaged one names no files.
+	p, _ := publish.LoadPublication(filepath.Join(d.Path, publicationFile), d.plan.File().Dir) // A damaged one names no files.
 	if err := p.RemoveStaging(); err != nil {
 		return PublishError(err)
 	}
@@ -206,7 +206,7 @@ func (d *Dir) AbandonPublication() error {
 func PublishError(err error) error {
 	if _, isDiskErr := errors.AsType[*fs.PathError](err); !isDiskErr {
 		return err
-	} else if errors.Is(err, write.ErrLost) {
+	} else if errors.Is(err, publish.ErrLost) {
 		return exitcode.Errorf(exitcode.Disk, "%w: run again", err)
 	}
 	return exitcode.Errorf(exitcode.Disk, "%w: fix that, and run again", err)

@@ -8,7 +8,8 @@ import (
 	"errors"
 	"slices"
 
-	"weir/internal/connector/file/write"
+	"weir/internal/connector/file/perinput"
+	"weir/internal/connector/file/publish"
 	"weir/internal/connector/filetable"
 )
 
@@ -19,7 +20,7 @@ func (d *Dir) PerInputOutputs(keep func(filetable.Output) bool) (outputs []filet
 	})
 	for i := 0; i < len(outputs) && err == nil; i++ {
 		if outputs[i].AwaitsCheck && !outputs[i].Result.IsStored {
-			if outputs[i], err = write.MigrateWithheld(outputs[i]); err == nil {
+			if outputs[i], err = perinput.MigrateWithheld(outputs[i]); err == nil {
 				err = d.PutOutputs(outputs[i : i+1])
 			}
 		}
@@ -42,11 +43,11 @@ func (d *Dir) PutOutputs(outputs []filetable.Output) error {
 // PublishWithheld replaces outputs by their withheld results. It discards the results that are lost, so that an update makes them
 // again, and returns their outputs. After a crash or an error, it can be repeated.
 func (d *Dir) PublishWithheld(outputs []filetable.Output) (lost []filetable.Output, _ error) {
-	var all write.Publication
+	var all publish.Publication
 	var published []filetable.Output
 	for _, out := range outputs {
-		step := write.WithheldStep(out)
-		if errors.Is(write.Publication{Steps: []write.Step{step}}.Check(), write.ErrLost) {
+		step := perinput.WithheldStep(out)
+		if errors.Is(publish.Publication{Steps: []publish.Step{step}}.Check(), publish.ErrLost) {
 			lost = append(lost, out)
 			continue
 		}
@@ -63,7 +64,7 @@ func (d *Dir) PublishWithheld(outputs []filetable.Output) (lost []filetable.Outp
 func (d *Dir) DiscardWithheld(outputs []filetable.Output) error {
 	outputs = slices.Clone(outputs)
 	for i, out := range outputs {
-		if err := write.DiscardWithheld(out.Location); err != nil {
+		if err := perinput.DiscardWithheld(out.Location); err != nil {
 			return PublishError(err)
 		}
 		outputs[i].AwaitsCheck, outputs[i].HasNoFile, outputs[i].Result = false, false, filetable.Result{}

@@ -6,7 +6,7 @@ import (
 	"os"
 
 	"weir/internal/assemble/cmdchain"
-	"weir/internal/connector/file/write"
+	"weir/internal/connector/file/textformat"
 	"weir/internal/connector/text"
 	"weir/stream"
 )
@@ -35,7 +35,7 @@ func (t *ChunkTap) Next(ctx context.Context) (stream.Out, stream.Position, error
 	n, err := t.input.Read(ctx, t.buf)
 	t.started = true
 	// write.NoNewlineHeader returns the header that tells a sink to append no newline to this record.
-	return stream.Out{Body: t.buf[:n], Header: write.NoNewlineHeader()}, nil, err
+	return stream.Out{Body: t.buf[:n], Header: textformat.NoNewlineHeader()}, nil, err
 }
 
 // nonReplayableTap implements the methods that are common to taps whose input, such as stdin, can be read only once.

@@ -5,6 +5,7 @@ import (
 	"os"
 
 	"weir/internal/base/spillbuffer"
+	"weir/internal/connector/file/diskio"
 	"weir/internal/connector/file/write"
 	"weir/stream"
 )
@@ -56,7 +57,7 @@ func (s *ConcatSink) sinkFor(reducer [2]uint64) (stream.Sink, error) {
 		// An empty write creates the file. Do that here, where a failure can be retried. The sink that sink.Writer returns
 		// treats every write error as fatal.
 		if _, err := f.Write(nil); err != nil {
-			return nil, write.ClassifyDiskError(os.TempDir(), err) // The error is retryable if the disk is full, and otherwise fatal.
+			return nil, diskio.ClassifyDiskError(os.TempDir(), err) // The error is retryable if the disk is full, and otherwise fatal.
 		}
 		s.files = append(s.files, f)
 		s.sinks[reducer] = write.Writer(f, os.TempDir())

@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"weir/internal/connector"
+	"weir/internal/connector/file/publish"
 	"weir/internal/connector/file/write"
 	"weir/internal/connector/fileseries"
 	"weir/internal/failure/exitcode"
@@ -94,9 +95,9 @@ func (s *Session) adviceToPublish(total deadTotal) string {
 // publish replaces the published output of all staged sinks. If one cannot be replaced, none is.
 func (s *Session) publish() error {
 	inspections, inspectErr := s.Dir.InspectPublishedInput()
-	var all write.Publication
+	var all publish.Publication
 	var outputs []write.Output
-	var parts []write.Publication // of each of outputs
+	var parts []publish.Publication // of each of outputs
 	err := s.eachOutput(s.heldSinks, func(sink string, output write.Output) error {
 		p, err := output.PlanPublication(s.replacementOf(sink, inspections, inspectErr != nil))
 		all.Add(p)
@@ -144,7 +145,7 @@ func (s *Session) replacementOf(sink string, inspections map[string]connector.In
 }
 
 // publishWithoutDataDir stores the steps of each output in its hidden directory, and then applies them.
-func publishWithoutDataDir(outputs []write.Output, parts []write.Publication) error {
+func publishWithoutDataDir(outputs []write.Output, parts []publish.Publication) error {
 	for i, output := range outputs {
 		if err := output.StorePublication(parts[i]); err != nil {
 			return err
@@ -161,7 +162,7 @@ func publishWithoutDataDir(outputs []write.Output, parts []write.Publication) er
 // finishPublications completes what an earlier run has begun to publish. If that fails, a run that makes all output again continues.
 func (s *Session) finishPublications() error {
 	err := s.Dir.FinishPublication()
-	if errors.Is(err, write.ErrLost) || err != nil && s.FromStart {
+	if errors.Is(err, publish.ErrLost) || err != nil && s.FromStart {
 		if cause, ok := errors.AsType[*fs.PathError](err); ok { // The remedy no longer applies.
 			err = cause
 		}

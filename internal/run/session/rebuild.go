@@ -24,6 +24,7 @@ import (
 
 	"weir/internal/configkey"
 	"weir/internal/connector"
+	"weir/internal/connector/file/diskio"
 	"weir/internal/connector/file/write"
 	"weir/internal/connector/kinds"
 	"weir/internal/failure/exitcode"
@@ -202,7 +203,7 @@ func (s *Session) discardAbandonedStaging() {
 // diskError gives an error of the disk its exit code. err may be nil.
 func diskError(output write.Output, err error) error {
 	if _, isDiskErr := errors.AsType[syscall.Errno](err); isDiskErr {
-		return write.ClassifyDiskError(output.Template, err)
+		return diskio.ClassifyDiskError(output.Template, err)
 	}
 	return err
 }

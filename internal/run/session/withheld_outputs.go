@@ -12,7 +12,7 @@ import (
 
 	"weir/internal/configkey"
 	"weir/internal/connector"
-	"weir/internal/connector/file/write"
+	"weir/internal/connector/file/perinput"
 	"weir/internal/connector/fileseries"
 	"weir/internal/connector/filetable"
 	"weir/internal/failure/exitcode"
@@ -132,7 +132,7 @@ func (s *Session) endWithheldOutputs() error {
 	case err != nil, len(kept) == 0 && !s.skipsFailedInputs:
 		return err
 	case isTrial && len(kept) > 0:
-		s.notifyRelative(fmt.Sprintf("the trial for %s is in %s, and is published by a run without --limit", kept[0].Location, write.WithheldStep(kept[0]).From))
+		s.notifyRelative(fmt.Sprintf("the trial for %s is in %s, and is published by a run without --limit", kept[0].Location, perinput.WithheldStep(kept[0]).From))
 		return nil
 	}
 	for i := range kept {

@@ -22,7 +22,7 @@ import (
 	"weir/internal/base/glob"
 	"weir/internal/base/jsonl"
 	"weir/internal/connector/file/read"
-	"weir/internal/connector/file/write"
+	"weir/internal/connector/file/textformat"
 	"weir/internal/connector/kinds"
 	"weir/internal/connector/store"
 	"weir/internal/jobs"
@@ -218,7 +218,7 @@ func (c *collectingSink) Write(ctx context.Context, records []stream.Record, _ s
 			}
 			c.files = append(c.files, fileRecord{r.ID, content})
 		} else {
-			c.textBySource[r.ID.Source] = write.AppendText(c.textBySource[r.ID.Source], &r)
+			c.textBySource[r.ID.Source] = textformat.AppendText(c.textBySource[r.ID.Source], &r)
 		}
 	}
 	return nil

@@ -7,6 +7,7 @@ import (
 	"syscall"
 	"testing"
 
+	"weir/internal/connector/file/diskio"
 	"weir/internal/failure/health"
 	"weir/stream"
 )
@@ -14,19 +15,19 @@ import (
 // hookedDisk calls before with the name and the path of each sync, truncate and rename. If before returns an error, the
 // operation fails.
 type hookedDisk struct {
-	OS
+	diskio.OS
 	before func(op, path string) error
 }
 
 type hookedFile struct {
-	File
+	diskio.File
 	disk *hookedDisk
 	path string
 }
 
 func noFaults(string, string) error { return nil }
 
-func (d *hookedDisk) Open(path string) (File, error) {
+func (d *hookedDisk) Open(path string) (diskio.File, error) {
 	f, err := d.OS.Open(path)
 	return hookedFile{f, d, path}, err
 }
@@ -50,7 +51,7 @@ func (f hookedFile) Truncate(size int64) error {
 // openHookedSink returns a sink that has already written "a". If size is positive, the sink rotates at that size.
 func openHookedSink(t *testing.T, dir string, size int64) (s stream.Sink, disk *hookedDisk) {
 	t.Helper()
-	disk = &hookedDisk{OS{SkipSync: true}, noFaults}
+	disk = &hookedDisk{diskio.OS{SkipSync: true}, noFaults}
 	var err error
 	if size == 0 {
 		s, err = OpenFile(FileConfig{Path: filepath.Join(dir, "out.txt"), Disk: disk})

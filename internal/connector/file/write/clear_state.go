@@ -35,6 +35,8 @@ import (
 	"weir/internal/base/atomicfile"
 	"weir/internal/base/glob"
 	"weir/internal/connector"
+	"weir/internal/connector/file/diskio"
+	"weir/internal/connector/file/publish"
 	"weir/internal/connector/fileseries"
 )
 
@@ -173,7 +175,7 @@ func (s *rotatingSink) reset(ctx context.Context, keepOutput bool, report func(s
 	_ = s.recoverFiles(ctx) // Only the last value of {n} is needed. A damaged journal is removed like any other.
 	s.closeCurrent()
 	if err := s.writtenFiles.createIfMissing(s.inferWrittenFiles); err != nil {
-		return ClassifyDiskError(s.template, err)
+		return diskio.ClassifyDiskError(s.template, err)
 	}
 	// The file with the suffix .seen is the journal. willReplace is false, because a later run never replaces rotating files.
 	return s.writtenFiles.clearOutputs(s.series, s.hiddenPrefix+".seen", false, keepOutput, report)
@@ -205,13 +207,13 @@ func (s *partitionedFileSink) reset(ctx context.Context, keepOutput bool, report
 		// Parquet rows may wait in hidden files until Close. They are acked and may have to be preserved, so give those files
 		// their final names.
 		if err := s.publishHidden(); err != nil {
-			return ClassifyDiskError(s.cfg.Template, err)
+			return diskio.ClassifyDiskError(s.cfg.Template, err)
 		}
 	}
 	err = s.writtenFiles.createIfMissing(s.inferWrittenFiles)
 	// Remove the staged files, which are new outputs that still have temporary names. Those start with the manifest's name.
 	if err = cmp.Or(err, removeDurably(glob.FindIn(s.dir, filepath.Base(s.manifest.path)+".*")...)); err != nil {
-		return ClassifyDiskError(s.cfg.Template, err)
+		return diskio.ClassifyDiskError(s.cfg.Template, err)
 	}
 	// The next run replaces existing files, unless it appends, the files rotate, or an upstream tap (described by Feed)
 	// continues from a position stored outside weir.
@@ -298,7 +300,7 @@ func (l *writtenFileList) clearOutputs(series fileseries.Series, statePath strin
 		err = removeDurably(l.path)
 	}
 	if err != nil {
-		return ClassifyDiskError(l.dir, err)
+		return diskio.ClassifyDiskError(l.dir, err)
 	}
 	if removed > 0 {
 		// The message shows the template with a * for each placeholder.
@@ -338,16 +340,16 @@ func bytesToRestore(ownedFrom int64, willReplace bool) int64 {
 	return max(ownedFrom, 0)
 }
 
-// renameToBackup renames a file to its backupPath. It then copies the first restoreBytes bytes, if any,
+// renameToBackup renames a file to its BackupPath. It then copies the first restoreBytes bytes, if any,
 // back to the original path.
 func renameToBackup(path string, restoreBytes int64, reason string, isHidden bool, report func(string)) error {
-	backup := backupPath(path, isHidden, OS{}.Exists)
+	backup := publish.BackupPath(path, isHidden, diskio.OS{}.Exists)
 	report(fmt.Sprintf("renames %s to %s, since %s", path, backup, reason))
 	if err := atomicfile.Rename(path, backup, true); err != nil || restoreBytes == 0 { // true: sync the directory
 		return err
 	}
 	report(fmt.Sprintf("leaves in %s the %d bytes that it had before", path, restoreBytes))
-	return withFile(OS{}, backup, func(old File, _ int64) error {
+	return diskio.WithFile(diskio.OS{}, backup, func(old diskio.File, _ int64) error {
 		info, err := os.Stat(backup)
 		if err != nil {
 			return err
@@ -363,7 +365,7 @@ func renameToBackup(path string, restoreBytes int64, reason string, isHidden boo
 
 // truncateOwnText removes the sink's text from the end of a file that starts with somebody else's text.
 func truncateOwnText(path string, ownedFrom int64, report func(string)) error {
-	return withFile(OS{}, path, func(f File, size int64) error {
+	return diskio.WithFile(diskio.OS{}, path, func(f diskio.File, size int64) error {
 		report(fmt.Sprintf("truncates %s to the %d bytes that weir has not written", path, min(ownedFrom, size)))
 		return errors.Join(f.Truncate(min(ownedFrom, size)), f.Sync())
 	})
@@ -386,5 +388,5 @@ func removeDurably(paths ...string) error {
 // matchingFiles returns the files below dir, relative to dir, whose names match the series' template.
 func matchingFiles(dir string, series fileseries.Series) []string {
 	matches := fileseries.Matcher(series.Name)
-	return slices.DeleteFunc(OS{}.ListSeries(dir, series), func(name string) bool { return !matches(name) })
+	return slices.DeleteFunc(diskio.OS{}.ListSeries(dir, series), func(name string) bool { return !matches(name) })
 }

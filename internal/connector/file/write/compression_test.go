@@ -16,6 +16,7 @@ import (
 	"github.com/klauspost/compress/gzip"
 	"github.com/klauspost/compress/zstd"
 
+	"weir/internal/connector/file/textformat"
 	"weir/internal/tier"
 	"weir/stream"
 )
@@ -133,7 +134,7 @@ func TestCompressedOutputResumesAfterTornWrite(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		empty := int64(len(FormatOf(path, "").AppendFrame(nil, nil)))
+		empty := int64(len(textformat.FormatOf(path, "").AppendFrame(nil, nil)))
 		for cut := empty; cut <= int64(len(all)); cut += 1 + cut/10 {
 			torn := filepath.Join(dir, "torn"+p.ext)
 			if err := os.WriteFile(torn, all[:cut], 0o644); err != nil {
@@ -164,8 +165,8 @@ func removeJournal(t *testing.T, path string) {
 
 // Damage that no crash of a sink can have caused is reported, and the file is not truncated.
 func TestDamagedCompressedFileIsReported(t *testing.T) {
-	gz := string(FormatOf(".gz", "").AppendFrame(nil, []byte("a\n")))
-	zst := string(FormatOf(".zst", "").AppendFrame(nil, []byte("a line\n")))
+	gz := string(textformat.FormatOf(".gz", "").AppendFrame(nil, []byte("a\n")))
+	zst := string(textformat.FormatOf(".zst", "").AppendFrame(nil, []byte("a line\n")))
 	for _, tc := range []struct{ name, file, existing, want string }{
 		{"text", "out.gz", "hello, this is no gzip file", "PATH cannot be appended to: it is damaged from byte 0 (gzip: invalid header): move it away, or shorten it with truncate -s 0"},
 		{"text", "out.zst", "hello, this is no zstd file", "PATH cannot be appended to: it is damaged from byte 0 (invalid input: magic number mismatch): move it away, or shorten it with truncate -s 0"},
@@ -184,7 +185,7 @@ func TestDamagedCompressedFileIsReported(t *testing.T) {
 			t.Fatal(err)
 		}
 		err = beginSink(t, s, true)
-		var damaged *DamagedError
+		var damaged *textformat.DamagedError
 		if want := strings.ReplaceAll(tc.want, "PATH", path); !errors.As(err, &damaged) || err.Error() != want || damaged.ExitCode() != 65 {
 			t.Errorf("%s: error %v, want %s", tc.name, err, want)
 		}
@@ -266,7 +267,7 @@ func BenchmarkPack(b *testing.B) {
 	for _, p := range compressionFormats {
 		for _, size := range []int{100, 1 << 10, 4 << 10, 32 << 10, 128 << 10, 512 << 10, 8 << 20} {
 			b.Run(fmt.Sprintf("%s/%d", p.ext, size), func(b *testing.B) {
-				codec := FormatOf(p.ext, "")
+				codec := textformat.FormatOf(p.ext, "")
 				b.SetBytes(int64(size))
 				var out []byte
 				in, compressed := 0, 0

@@ -15,6 +15,7 @@ import (
 
 	"github.com/zeebo/xxh3"
 
+	"weir/internal/connector/file/diskio"
 	"weir/internal/tier"
 	"weir/stream"
 	"weir/stream/wire"
@@ -83,7 +84,7 @@ func (d *crashDisk) losePower() {
 	}
 }
 
-func (d *crashDisk) Open(path string) (File, error) {
+func (d *crashDisk) Open(path string) (diskio.File, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if err := d.countOp(); err != nil {

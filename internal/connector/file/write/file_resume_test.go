@@ -12,6 +12,7 @@ import (
 	"strings"
 	"testing"
 
+	"weir/internal/connector/file/diskio"
 	"weir/stream"
 )
 
@@ -27,7 +28,7 @@ const (
 // rewindJournal makes the journal of a closed sink look as it did at that point.
 func rewindJournal(t *testing.T, path string, end sinkEnd) {
 	t.Helper()
-	j := newJournal(OS{}, path)
+	j := newJournal(diskio.OS{}, path)
 	defer j.close()
 	_, lastEntry, _, err := j.replay()
 	if err != nil {
@@ -198,7 +199,7 @@ func TestFileChangedBetweenWrites(t *testing.T) {
 func runSinkOnce(t *testing.T, path, bootID string, fresh bool, lines ...string) (loaded, logs string) {
 	t.Helper()
 	var log bytes.Buffer
-	s, err := OpenFile(FileConfig{Path: path, Disk: OS{}, bootID: bootID, Log: slog.New(slog.NewTextHandler(&log, nil))})
+	s, err := OpenFile(FileConfig{Path: path, Disk: diskio.OS{}, bootID: bootID, Log: slog.New(slog.NewTextHandler(&log, nil))})
 	if err != nil {
 		t.Fatal(err)
 	}

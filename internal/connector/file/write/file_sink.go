@@ -16,6 +16,8 @@ import (
 
 	"weir/internal/base/platform"
 	"weir/internal/connector"
+	"weir/internal/connector/file/diskio"
+	"weir/internal/connector/file/textformat"
 	"weir/internal/failure/health"
 	"weir/stream"
 )
@@ -30,7 +32,7 @@ type FileConfig struct {
 	Keep   bool         // preserve the output of another run: a fresh run renames it to PATH.1, or to the next free number
 	Header string       // the first line of the file, or "" for none
 	Hasty  bool         // skip fsync, for a file that is of no use after a power failure
-	Disk   Disk         // nil means the operating system's file system
+	Disk   diskio.Disk  // nil means the operating system's file system
 	Log    *slog.Logger // nil discards the log
 
 	// bootID identifies the current boot of the machine. While it is unchanged there has been no power failure, so even
@@ -60,15 +62,15 @@ type FileConfig struct {
 // locked, compressed or synced, and the sink has no Begin method. Opening a named pipe blocks until it has a reader.
 func OpenFile(cfg FileConfig) (stream.Sink, error) {
 	if cfg.Disk == nil {
-		cfg.Disk = OS{cfg.Hasty}
+		cfg.Disk = diskio.OS{cfg.Hasty}
 		cfg.bootID = platform.BootID()
 		if info, err := os.Stat(cfg.Path); err == nil && !info.Mode().IsRegular() && !info.IsDir() {
 			f, err := os.OpenFile(cfg.Path, os.O_WRONLY|syscall.O_NOCTTY, 0)
 			if err != nil {
-				return nil, newDiskError(cfg.Path, err)
+				return nil, diskio.NewDiskError(cfg.Path, err)
 			}
 			// The header line waits in the buffer, and goes out with the first Write.
-			return &writerSink{w: f, name: cfg.Path, closer: f, buf: FormatOf("", cfg.Header).Header()}, nil
+			return &writerSink{w: f, name: cfg.Path, closer: f, buf: textformat.FormatOf("", cfg.Header).Header()}, nil
 		}
 	}
 	s := newFileSink(cfg)
@@ -76,7 +78,7 @@ func OpenFile(cfg FileConfig) (stream.Sink, error) {
 		return nil, err
 	}
 	resolvedPath := cfg.Path
-	if _, ok := cfg.Disk.(OS); ok { // For a symlink such as /dev/stdout, the journal goes next to the target.
+	if _, ok := cfg.Disk.(diskio.OS); ok { // For a symlink such as /dev/stdout, the journal goes next to the target.
 		if target, err := filepath.EvalSymlinks(cfg.Path); err == nil {
 			resolvedPath = target
 		}
@@ -97,17 +99,17 @@ func OpenFile(cfg FileConfig) (stream.Sink, error) {
 // bytes are truncated, and their records are redelivered. The file and the dedup set therefore always agree. Text that
 // the journal's markers show to be another process's change is kept instead (see hasExternalChange).
 type fileSink struct {
-	Format  // the header line and the compression
-	cfg     FileConfig
-	journal *journal
+	textformat.Format // the header line and the compression
+	cfg               FileConfig
+	journal           *journal
 	// ownedByRotatingSink is set if the file is one of a series that a rotatingSink writes. That sink stores its own state in
 	// the journal's metadata field, which the fileSink must then leave alone.
 	ownedByRotatingSink bool
 
-	f        File  // open and locked, or nil when closed
-	started  bool  // Begin has run, so size is valid
-	fatalErr error // set when a failure leaves the sink unusable, as after a failed rollback
-	size     int64 // bytes in the file, all of them durable
+	f        diskio.File // open and locked, or nil when closed
+	started  bool        // Begin has run, so size is valid
+	fatalErr error       // set when a failure leaves the sink unusable, as after a failed rollback
+	size     int64       // bytes in the file, all of them durable
 	// sizeWithoutText is the size up to which the file has no text yet, and so still needs its header. It is 0, except that a
 	// compressed file starts with an empty gzip or zstd frame.
 	sizeWithoutText int64
@@ -117,7 +119,7 @@ type fileSink struct {
 
 func newFileSink(cfg FileConfig) *fileSink {
 	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
-	s := &fileSink{cfg: cfg, Format: FormatOf(cfg.Path, cfg.Header)}
+	s := &fileSink{cfg: cfg, Format: textformat.FormatOf(cfg.Path, cfg.Header)}
 	if s.IsCompressed() && cfg.Header != "" {
 		s.sizeWithoutText = int64(len(s.AppendFrame(nil, nil)))
 	}
@@ -131,7 +133,7 @@ func (s *fileSink) openAndLock() error {
 	}
 	f, err := s.cfg.Disk.Open(s.cfg.Path)
 	if err != nil {
-		return newDiskError(s.cfg.Path, err)
+		return diskio.NewDiskError(s.cfg.Path, err)
 	}
 	if err := f.Lock(); err != nil {
 		_ = f.Close() // Nothing was written.
@@ -306,7 +308,7 @@ func (s *fileSink) findAppendOffset(ctx context.Context, keepPartialLine bool) (
 	}
 	if s.IsCompressed() {
 		size, err := s.ValidPrefixSize(ctx, s.f, length)
-		if damaged, ok := errors.AsType[*DamagedError](err); ok {
+		if damaged, ok := errors.AsType[*textformat.DamagedError](err); ok {
 			damaged.Path = s.cfg.Path
 		}
 		return size, err
@@ -321,7 +323,7 @@ func (s *fileSink) findAppendOffset(ctx context.Context, keepPartialLine bool) (
 
 // classifyError converts an error from the file or its journal into the error that the sink reports to its caller.
 func (s *fileSink) classifyError(err error) error {
-	if _, ok := errors.AsType[*DamagedError](err); ok || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
+	if _, ok := errors.AsType[*textformat.DamagedError](err); ok || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
 		return err
 	}
 	if errors.Is(err, health.ErrAbandoned) { // The node was ejected during the Write, and its records were rerouted.
@@ -330,10 +332,10 @@ func (s *fileSink) classifyError(err error) error {
 	if configErr, ok := err.(*stream.ConfigError); ok { // The disk is not at fault.
 		return configErr
 	}
-	if diskErr, ok := errors.AsType[*DiskError](err); ok { // openAndLock has already wrapped the error.
+	if diskErr, ok := errors.AsType[*diskio.DiskError](err); ok { // openAndLock has already wrapped the error.
 		err = diskErr.Err
 	}
-	return ClassifyDiskError(s.cfg.Path, err)
+	return diskio.ClassifyDiskError(s.cfg.Path, err)
 }
 
 // lastLineEnd returns the offset after the last newline in the first length bytes of f, or 0 if there is none.
@@ -500,11 +502,11 @@ func (s *fileSink) Close() error {
 }
 
 // joinLines returns prefix followed by the records as lines of text, which is valid until the next call.
-func (s *fileSink) joinLines(prefix []byte, records []stream.Record) (text []byte, documents DocumentSpans) {
+func (s *fileSink) joinLines(prefix []byte, records []stream.Record) (text []byte, documents textformat.DocumentSpans) {
 	if max(cap(s.buf), cap(s.compressed)) > maxRetainedTextBytes {
 		s.buf, s.compressed = nil, nil
 	}
-	s.buf = append(slices.Grow(s.buf[:0], len(prefix)+maxTextSize(records)), prefix...)
+	s.buf = append(slices.Grow(s.buf[:0], len(prefix)+textformat.MaxTextSize(records)), prefix...)
 	for i := range records {
 		before := len(s.buf)
 		s.buf = s.AppendText(s.buf, &records[i])

@@ -13,6 +13,7 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"weir/internal/connector"
+	"weir/internal/connector/file/diskio"
 	"weir/internal/connector/fileseries"
 )
 
@@ -36,8 +37,8 @@ func InspectFile(path string) (written connector.WrittenFiles, _ error) {
 		written.HasRecord, written.Bytes = true, info.Size()
 	}
 	target, _ := filepath.EvalSymlinks(path) // fails if the file is missing
-	j := newJournal(OS{}, cmp.Or(target, path))
-	if !(OS{}).Exists(j.path) {
+	j := newJournal(diskio.OS{}, cmp.Or(target, path))
+	if !(diskio.OS{}).Exists(j.path) {
 		return written, nil
 	}
 	written.JournalDigest = digestOfFile(j.path)
@@ -56,7 +57,7 @@ func InspectFile(path string) (written connector.WrittenFiles, _ error) {
 // InspectSeries describes the output of a sink with rotating files.
 func InspectSeries(template, pipeline string) (connector.WrittenFiles, error) {
 	dir, series := fileseries.Series{Name: template}.Split()
-	list := newWrittenFileList(OS{}, dir, series.Name, sinkRemovalInfo{pipeline: pipeline})
+	list := newWrittenFileList(diskio.OS{}, dir, series.Name, sinkRemovalInfo{pipeline: pipeline})
 	return list.inspect(func(name string) string { return name })
 }
 
@@ -66,7 +67,7 @@ func InspectPartitioned(template, pipeline string) (connector.WrittenFiles, erro
 		return connector.WrittenFiles{HasRecord: true}, nil
 	}
 	dir, relName := splitTemplate(fileseries.Series{Name: template})
-	s := partitionedFileSink{partitionedSink: &partitionedSink{manifest: manifest{disk: OS{}, path: filepath.Join(dir, manifestName(relName))}}}
+	s := partitionedFileSink{partitionedSink: &partitionedSink{manifest: manifest{disk: diskio.OS{}, path: filepath.Join(dir, manifestName(relName))}}}
 	m, series := &s.manifest, fileseries.Series{Name: relName}
 	if err := m.read(); err != nil {
 		return connector.WrittenFiles{}, err
@@ -75,7 +76,7 @@ func InspectPartitioned(template, pipeline string) (connector.WrittenFiles, erro
 	for i, file := range m.Pending {
 		pending[file.Name] = filepath.Base(m.stagedPath(m.Commit, i))
 	}
-	list := newWrittenFileList(OS{}, dir, relName, sinkRemovalInfo{pipeline: pipeline})
+	list := newWrittenFileList(diskio.OS{}, dir, relName, sinkRemovalInfo{pipeline: pipeline})
 	written, err := list.inspect(func(name string) string {
 		isCommitted := m.Files[xxh3.HashString(name)] || m.Files == nil && m.Commit > 0
 		if series.Numbered() {

@@ -14,6 +14,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"weir/internal/connector/file/diskio"
 	"weir/stream"
 )
 
@@ -47,7 +48,7 @@ import (
 // The marker also shows that the entry's output bytes were durable. A sink that is closed replaces it with a close marker,
 // which adds that no further write has begun. That is a sync marker with closeMarkerSource, so earlier releases can read it.
 type journal struct {
-	disk Disk
+	disk diskio.Disk
 	path string
 	// minCompactBytes is the size below which the journal is never compacted. Only tests change it.
 	minCompactBytes int64
@@ -55,7 +56,7 @@ type journal struct {
 	// current file here. A single-file sink stores the offset at which its own output starts, after any existing text.
 	metadata []byte
 
-	f                       File                  // nil if no journal file is open
+	f                       diskio.File           // nil if no journal file is open
 	salt                    uint32                // the salt of this file's entries
 	damaged                 bool                  // a corrupt entry was found and skipped
 	endsWithSyncMarker      bool                  // the last valid entry that forEachEntry read was a sync marker
@@ -119,7 +120,7 @@ const (
 func castagnoli() *crc32.Table { return crc32.MakeTable(crc32.Castagnoli) }
 
 // newJournal returns the journal of the output file at path. It does not open the journal file.
-func newJournal(disk Disk, path string) *journal {
+func newJournal(disk diskio.Disk, path string) *journal {
 	return &journal{disk: disk, path: journalPath(path), minCompactBytes: minJournalCompactBytes}
 }
 
@@ -329,7 +330,7 @@ func (j *journal) needsCompaction() bool {
 // rewrite atomically replaces the journal with a durable copy of its live entries. The copy states that the output is
 // valid up to endOffset. If the copy cannot be written or renamed, the old journal remains unchanged.
 func (j *journal) rewrite(bootID string, endOffset int64) error {
-	syncDir, releaseDir, err := prepareDirSync(j.disk, filepath.Dir(j.path))
+	syncDir, releaseDir, err := diskio.PrepareDirSync(j.disk, filepath.Dir(j.path))
 	if err != nil {
 		return err
 	}

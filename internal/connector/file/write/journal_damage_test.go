@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"weir/internal/connector/file/diskio"
 	"weir/stream"
 )
 
@@ -18,7 +19,7 @@ func TestDamagedJournalStopsSink(t *testing.T) {
 	path := filepath.Join(dir, "out")
 	runSinkOnce(t, path, "one", true, "a", "b", "c")
 	read := func(path string) []byte {
-		f, err := OS{}.Open(path)
+		f, err := diskio.OS{}.Open(path)
 		if err != nil {
 			t.Fatal(err)
 		}

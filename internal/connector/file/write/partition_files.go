@@ -19,6 +19,8 @@ import (
 	"github.com/zeebo/xxh3"
 	"golang.org/x/sync/errgroup"
 
+	"weir/internal/connector/file/diskio"
+	"weir/internal/connector/file/textformat"
 	"weir/internal/connector/fileseries"
 	"weir/stream"
 )
@@ -51,11 +53,11 @@ type partitionedFileSink struct {
 	// writtenFiles lists, in a file separate from the manifest, the files that the sink has written, each with the offset
 	// at which the sink's output starts. "weir run --from-start", which discards earlier runs, uses it to remove their output.
 	writtenFiles     writtenFileList
-	hasRunningNumber bool     // the template has {n}
-	lock             File     // the lock file; nil when closed
-	warnedSlowCopy   bool     // the warning about slowCopyWarnBytes has been logged
-	workerFormats    []Format // one for each goroutine of appendInParallel
-	hasFailed        bool     // AbandonOutput was called
+	hasRunningNumber bool                // the template has {n}
+	lock             diskio.File         // the lock file; nil when closed
+	warnedSlowCopy   bool                // the warning about slowCopyWarnBytes has been logged
+	workerFormats    []textformat.Format // one for each goroutine of appendInParallel
+	hasFailed        bool                // AbandonOutput was called
 	// spellings holds the names in use, by their filetable.FoldName. It is nil unless the disk ignores letter case.
 	spellings map[string]string
 }
@@ -104,7 +106,7 @@ func manifestName(relName string) string {
 
 func (s *partitionedFileSink) acquireLock() (err error) {
 	if s.lock == nil {
-		s.lock, err = lockSeries(s.manifest.disk, strings.TrimSuffix(s.manifest.path, ".seen"), s.cfg.Template)
+		s.lock, err = diskio.LockSeries(s.manifest.disk, strings.TrimSuffix(s.manifest.path, ".seen"), s.cfg.Template)
 	}
 	return err
 }
@@ -175,7 +177,7 @@ func (s *partitionedFileSink) beginFreshRun() error {
 	case !s.immutableFiles && !s.format.IsCompressed(): // Plain text can be appended to, so start with an empty file.
 		s.markWritten(s.singleName)
 		// The sink owns the file from offset 0.
-		return cmp.Or(s.writtenFiles.add(s.singleName, 0), m.createFile(path, writeBytes(nil)), m.syncPaths([]string{path}, nil))
+		return cmp.Or(s.writtenFiles.add(s.singleName, 0), m.createFile(path, diskio.WriteBytes(nil)), m.syncPaths([]string{path}, nil))
 	case m.disk.Exists(path) && !s.keepsPreviousFiles():
 		return m.disk.Remove(path)
 	}
@@ -292,7 +294,7 @@ func (s *partitionedFileSink) prepareAppendFile(ctx context.Context, p *partitio
 	if p.appendFile == "" || s.immutableFiles && p.appendFile != s.hiddenName(p.name) {
 		return nil
 	}
-	return withFile(m.disk, s.pathOf(p.appendFile), func(f File, size int64) (err error) {
+	return diskio.WithFile(m.disk, s.pathOf(p.appendFile), func(f diskio.File, size int64) (err error) {
 		if !alreadyOpen && size > 0 {
 			size, err = s.validateAndRepairFile(ctx, f, p.appendFile)
 		}
@@ -307,9 +309,9 @@ func (s *partitionedFileSink) prepareAppendFile(ctx context.Context, p *partitio
 // validateAndRepairFile checks that lines can be appended to an existing file, and returns the offset at which they go.
 // For a file that this run has not written, it first completes an unterminated last line or, if the file is compressed,
 // removes a truncated last frame.
-func (s *partitionedFileSink) validateAndRepairFile(ctx context.Context, f File, name string) (int64, error) {
+func (s *partitionedFileSink) validateAndRepairFile(ctx context.Context, f diskio.File, name string) (int64, error) {
 	path := s.pathOf(name)
-	if s.cfg.CSV && !s.format.startsWithHeader(io.NewSectionReader(f, 0, math.MaxInt64)) {
+	if s.cfg.CSV && !s.format.StartsWithHeader(io.NewSectionReader(f, 0, math.MaxInt64)) {
 		return 0, &stream.ConfigError{Err: fmt.Errorf("%s has different columns from %.200s: move it away, or name its columns in header",
 			path, bytes.TrimSpace(s.format.Header()))}
 	}
@@ -330,7 +332,7 @@ func (s *partitionedFileSink) appendInParallel(partitions []*partition) ([][][]b
 	bodies := make([][][]byte, len(partitions))
 	workers := workerCount(len(partitions))
 	for len(s.workerFormats) < workers {
-		s.workerFormats = append(s.workerFormats, FormatOf(cmp.Or(s.singleName, s.cfg.Template), ""))
+		s.workerFormats = append(s.workerFormats, textformat.FormatOf(cmp.Or(s.singleName, s.cfg.Template), ""))
 	}
 	var g errgroup.Group
 	for worker := range workers {
@@ -346,11 +348,11 @@ func (s *partitionedFileSink) appendInParallel(partitions []*partition) ([][][]b
 }
 
 // appendToExistingFile appends as many lines as fit to p.appendFile, and returns the rest as the contents of new files.
-func (s *partitionedFileSink) appendToExistingFile(p *partition, format Format) (bodies [][]byte, _ error) {
+func (s *partitionedFileSink) appendToExistingFile(p *partition, format textformat.Format) (bodies [][]byte, _ error) {
 	if p.appendFile == "" || s.immutableFiles {
 		return s.splitIntoFiles(format, p.encoded, p.documents), nil
 	}
-	err := withFile(s.manifest.disk, s.pathOf(p.appendFile), func(f File, size int64) error {
+	err := diskio.WithFile(s.manifest.disk, s.pathOf(p.appendFile), func(f diskio.File, size int64) error {
 		tail, rest := format.FitLines(p.encoded[0], p.documents, s.maxOutputBytes-size, size == 0)
 		bodies = s.splitIntoFiles(format, [][]byte{rest}, p.documents)
 		_, err := f.WriteAt(tail, size)
@@ -386,7 +388,7 @@ func (s *partitionedFileSink) stageNewFiles(p *partition, bodies [][]byte, now t
 		if err := s.writtenFiles.add(finalName, 0); err != nil {
 			return err
 		}
-		if err := m.stage(stagedFile{Name: name, Replace: !s.hasRunningNumber && m.disk.Exists(s.pathOf(name))}, writeBytes(body)); err != nil {
+		if err := m.stage(stagedFile{Name: name, Replace: !s.hasRunningNumber && m.disk.Exists(s.pathOf(name))}, diskio.WriteBytes(body)); err != nil {
 			return err
 		}
 		if !s.immutableFiles {
@@ -403,7 +405,7 @@ func (s *partitionedFileSink) mergeIntoFile(p *partition) error {
 	for _, data := range p.encoded {
 		newFiles = append(newFiles, io.NewSectionReader(bytes.NewReader(data), 0, int64(len(data))))
 	}
-	return withFile(s.manifest.disk, s.pathOf(p.appendFile), func(f File, size int64) error {
+	return diskio.WithFile(s.manifest.disk, s.pathOf(p.appendFile), func(f diskio.File, size int64) error {
 		err := s.extendOrCopy(p, f, size, newFiles)
 		if _, isDiskErr := errors.AsType[syscall.Errno](err); err != nil && !isDiskErr {
 			return &stream.ConfigError{Err: fmt.Errorf("no rows can be added to %s: %w", s.pathOf(p.name), err)}
@@ -415,7 +417,7 @@ func (s *partitionedFileSink) mergeIntoFile(p *partition) error {
 // extendOrCopy adds the rows of newFiles to the Parquet file f, in one of two ways. It can append row groups and a new
 // footer in place, but f is unreadable meanwhile, so it does that only to a hidden file. Otherwise it stages a merged
 // copy, which replaces f. It also copies if AppendableSuffix returns nil, as it does for a small file.
-func (s *partitionedFileSink) extendOrCopy(p *partition, f File, size int64, newFiles []*io.SectionReader) error {
+func (s *partitionedFileSink) extendOrCopy(p *partition, f diskio.File, size int64, newFiles []*io.SectionReader) error {
 	m, encoding, old := &s.manifest, s.encodingFor(p), io.NewSectionReader(f, 0, size)
 	// Only a hidden Parquet file has its size recorded for rollback.
 	if _, undoable := m.Undo[p.appendFile]; undoable {
@@ -452,8 +454,8 @@ func (s *partitionedFileSink) publish(context.Context) error {
 func (s *partitionedFileSink) renameIntoPlace(files []stagedFile, sourcePath func(i int) string) error {
 	m := &s.manifest
 	noSyncDisk := m.disk
-	if _, isReal := m.disk.(OS); isReal {
-		noSyncDisk = OS{SkipSync: true} // All directories are synced at the end.
+	if _, isReal := m.disk.(diskio.OS); isReal {
+		noSyncDisk = diskio.OS{SkipSync: true} // All directories are synced at the end.
 	}
 	dirs := make(map[string]bool)
 	for i, file := range files {

@@ -19,6 +19,7 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"weir/internal/base/glob"
+	"weir/internal/connector/file/diskio"
 	"weir/internal/connector/fileseries"
 )
 
@@ -157,7 +158,7 @@ func (s *partitionedFileSink) finalizeOutputs(ctx context.Context) error {
 	// Record that the sink wrote all of this file, from offset 0, so that --from-start knows what to remove. Then write it
 	// under a temporary name.
 	file := stagedFile{Name: s.singleName, Replace: s.keepsPreviousFiles()}
-	if err := cmp.Or(s.writtenFiles.add(s.singleName, 0), m.stage(file, writeBytes(empty))); err != nil {
+	if err := cmp.Or(s.writtenFiles.add(s.singleName, 0), m.stage(file, diskio.WriteBytes(empty))); err != nil {
 		return err
 	}
 	// There are no records, so the commit does not update the dedup set.

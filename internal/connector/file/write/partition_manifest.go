@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"weir/internal/connector/file/diskio"
 	"weir/stream"
 )
 
@@ -30,7 +31,7 @@ import (
 // The version is 2 if the tables are in a log of their own, and otherwise 1.
 type manifest struct {
 	manifestState
-	disk DirDisk
+	disk diskio.DirDisk
 	path string // "" if the manifest exists only in memory
 
 	logged    manifestTables // the tables as the log has them
@@ -112,7 +113,7 @@ func (m *manifest) dir() string { return filepath.Dir(m.path) }
 
 // syncPaths makes the content of files, and the entries of dirs, durable.
 func (m *manifest) syncPaths(files, dirs []string) error {
-	return SyncPaths(m.disk, m.dir(), files, dirs)
+	return diskio.SyncPaths(m.disk, m.dir(), files, dirs)
 }
 
 // stagedPath returns the path of the temporary file for output i of a commit.
@@ -167,7 +168,7 @@ func (m *manifest) rollBackUncommitted() error {
 		if !m.disk.Exists(path) {
 			continue
 		}
-		if err := withFile(m.disk, path, func(f File, size int64) error { return f.Truncate(min(size, m.Undo[name])) }); err != nil {
+		if err := diskio.WithFile(m.disk, path, func(f diskio.File, size int64) error { return f.Truncate(min(size, m.Undo[name])) }); err != nil {
 			return err
 		}
 		truncated = append(truncated, path)
@@ -235,7 +236,7 @@ func (m *manifest) save() (err error) {
 	}
 	body, _ := json.Marshal(stored) // Marshaling strings and numbers cannot fail.
 	tempPath := m.path + ".new"
-	if err := m.createFile(tempPath, writeBytes(slices.Concat(m.header(body), newline, body))); err != nil {
+	if err := m.createFile(tempPath, diskio.WriteBytes(slices.Concat(m.header(body), newline, body))); err != nil {
 		return err
 	}
 	if err := m.syncPaths(append(unsynced, tempPath), nil); err != nil {
@@ -249,7 +250,7 @@ func (m *manifest) save() (err error) {
 
 // createFile creates or empties a file, and lets writeContent fill it. It does not sync.
 func (m *manifest) createFile(path string, writeContent func(io.Writer) error) error {
-	return withFile(m.disk, path, func(f File, size int64) error {
+	return diskio.WithFile(m.disk, path, func(f diskio.File, size int64) error {
 		if size > 0 {
 			if err := f.Truncate(0); err != nil {
 				return err
@@ -260,7 +261,7 @@ func (m *manifest) createFile(path string, writeContent func(io.Writer) error) e
 }
 
 func (m *manifest) readFile(path string) (data []byte, _ error) {
-	err := withFile(m.disk, path, func(f File, size int64) error {
+	err := diskio.WithFile(m.disk, path, func(f diskio.File, size int64) error {
 		data = make([]byte, size)
 		_, err := io.ReadFull(io.NewSectionReader(f, 0, size), data)
 		return err

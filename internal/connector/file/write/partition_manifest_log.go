@@ -13,6 +13,8 @@ import (
 	"fmt"
 	"hash/crc32"
 	"maps"
+
+	"weir/internal/connector/file/diskio"
 )
 
 // maxInlineTableEntries is how many entries the tables may have before they move to a log, which releases up to 0.8.0
@@ -120,9 +122,9 @@ func (m *manifest) logTables() (unsynced []string, _ error) {
 	m.Log.Bytes, m.Log.CRC = offset+int64(len(line)), crc32.Update(m.Log.CRC, castagnoli(), line)
 	if compacts {
 		m.Log.BaseBytes = m.Log.Bytes
-		return []string{path}, cmp.Or(m.createFile(path, writeBytes(line)), m.disk.SyncDir(m.dir()))
+		return []string{path}, cmp.Or(m.createFile(path, diskio.WriteBytes(line)), m.disk.SyncDir(m.dir()))
 	}
-	return []string{path}, withFile(m.disk, path, func(f File, _ int64) error {
+	return []string{path}, diskio.WithFile(m.disk, path, func(f diskio.File, _ int64) error {
 		_, err := f.WriteAt(line, offset)
 		return err
 	})

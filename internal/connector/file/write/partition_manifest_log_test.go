@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"weir/internal/connector/file/diskio"
 	"weir/stream"
 )
 
@@ -80,7 +81,7 @@ func FuzzManifestLogDamage(f *testing.F) {
 }
 
 func TestLargeListOfWrittenFilesIsRewrittenOnlyIfItHalves(t *testing.T) {
-	l := newWrittenFileList(OS{}, t.TempDir(), "{n}", sinkRemovalInfo{})
+	l := newWrittenFileList(diskio.OS{}, t.TempDir(), "{n}", sinkRemovalInfo{})
 	for i, name := range []string{"a", "b", "gone 1", "gone 2"} {
 		if i < 2 {
 			_ = os.WriteFile(l.dir+"/"+name, nil, 0o600)

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"weir/internal/connector"
+	"weir/internal/connector/file/diskio"
 	"weir/stream"
 )
 
@@ -73,7 +74,7 @@ func (s *partitionedObjectSink) stage(ctx context.Context, partitions []*partiti
 			if m.path == "" { // There is no data directory.
 				m.staged = append(m.staged, object)
 				s.bodies = append(s.bodies, body)
-			} else if err := m.stage(object, writeBytes(body)); err != nil {
+			} else if err := m.stage(object, diskio.WriteBytes(body)); err != nil {
 				return err
 			}
 		}
@@ -84,7 +85,7 @@ func (s *partitionedObjectSink) stage(ctx context.Context, partitions []*partiti
 // publish uploads the objects of the manifest's last commit, several at a time.
 func (s *partitionedObjectSink) publish(ctx context.Context) error {
 	g, groupCtx := errgroup.WithContext(ctx)
-	g.SetLimit(maxConcurrentFiles)
+	g.SetLimit(diskio.MaxConcurrentFiles)
 	for i := range s.manifest.Pending {
 		g.Go(func() error {
 			if groupCtx.Err() != nil { // After a failure, start no more uploads, but let the running ones finish.

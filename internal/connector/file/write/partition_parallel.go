@@ -19,6 +19,7 @@ import (
 	"weir/internal/base/gctune"
 	"weir/internal/base/platform"
 	"weir/internal/connector"
+	"weir/internal/connector/file/textformat"
 	"weir/internal/connector/fileseries"
 	"weir/stream"
 )
@@ -45,7 +46,7 @@ type routedLine struct {
 // shouldParallelize reports whether a batch is large enough, and its lines costly enough, for addInParallel. Lines are
 // costly if they are encoded, as for Parquet, or if they must be parsed because their file name depends on their fields.
 func (s *partitionedSink) shouldParallelize(records []stream.Record) bool {
-	return (s.encoding != nil || s.readsFields()) && maxTextSize(records) >= minParallelBytes
+	return (s.encoding != nil || s.readsFields()) && textformat.MaxTextSize(records) >= minParallelBytes
 }
 
 // addInParallel buffers the lines of the records in their partitions, and records which lines were rejected.

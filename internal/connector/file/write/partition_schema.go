@@ -25,6 +25,7 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"weir/internal/connector"
+	"weir/internal/connector/file/textformat"
 	"weir/internal/connector/fileseries"
 	"weir/internal/failure/reasoncode"
 	"weir/stream"
@@ -216,7 +217,7 @@ func (e *csvEncoding) SchemaOf(name string, file *io.SectionReader) (_ []byte, e
 	if file.Size() == 0 {
 		return nil, nil
 	}
-	text, err := FormatOf(name, "").NewReader(file)
+	text, err := textformat.FormatOf(name, "").NewReader(file)
 	if err != nil {
 		return nil, err
 	}

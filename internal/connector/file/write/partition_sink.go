@@ -21,6 +21,8 @@ import (
 	"weir/internal/base/jsonl"
 	"weir/internal/base/platform"
 	"weir/internal/connector"
+	"weir/internal/connector/file/diskio"
+	"weir/internal/connector/file/textformat"
 	"weir/internal/connector/fileseries"
 	"weir/internal/record/document"
 	"weir/stream"
@@ -33,22 +35,22 @@ const (
 	maxPartitions        = 10_000
 	partitionIdleTimeout = 10 * time.Minute
 	// Lines for local text or CSV files, which can be appended to, are buffered for lingerFactor times the duration of
-	// the last flush, but at least minLinger and at most maxLinger. A few lines are thus stored promptly, while a heavy
+	// the last flush, but at least minLinger and at most MaxLinger. A few lines are thus stored promptly, while a heavy
 	// load on many files does not spend most of its time on syncs.
 	lingerFactor = 4
 	minLinger    = 50 * time.Millisecond
-	maxLinger    = time.Second
+	MaxLinger    = time.Second
 	// maxSpareBufferRatio limits the reuse of text buffers: a buffer is kept for the next flush only if its capacity is
 	// at most this multiple of its content.
 	maxSpareBufferRatio = 4
-	// defaultFlushInterval is how long lines are buffered by default for Parquet files and objects, which cannot be
+	// DefaultFlushInterval is how long lines are buffered by default for Parquet files and objects, which cannot be
 	// appended to.
-	defaultFlushInterval = time.Minute
+	DefaultFlushInterval = time.Minute
 )
 
 // LingerAfter returns how long lines for files that can be appended to are buffered, given the duration of the last flush.
 func LingerAfter(flush time.Duration) time.Duration {
-	return min(max(lingerFactor*flush, minLinger), maxLinger)
+	return min(max(lingerFactor*flush, minLinger), MaxLinger)
 }
 
 // PartitionedConfig configures a sink that routes each line to a file or object based on its fields or time, or encodes
@@ -63,7 +65,7 @@ type PartitionedConfig struct {
 	// SealingSuffix returns the bytes that a hidden Parquet file needs at its end before it is published. It may be nil.
 	SealingSuffix func(file *io.SectionReader) ([]byte, error)
 
-	disk DirDisk // nil means the operating system's file system
+	disk diskio.DirDisk // nil means the operating system's file system
 }
 
 // A partitionTarget is the storage behind a partitionedSink: local files, an object store, or a pipe.
@@ -105,7 +107,7 @@ type partitionedSink struct {
 	fatalErr         error                 // once set, every Write and Flush returns it
 	encoding         connector.Encoding    // converts JSON lines to CSV or Parquet; nil for plain text
 	inferringColumns bool                  // the encoding has no columns yet
-	format           Format                // the header line and the compression of text files
+	format           textformat.Format     // the header line and the compression of text files
 	partitions       map[string]*partition // by name
 	linger           time.Duration         // how long lines for appendable files are buffered; see lingerFactor
 	spareBuffers     map[*partition][]byte // the text buffers that the last Flush emptied, for reuse
@@ -134,9 +136,9 @@ type partitionedSink struct {
 type partition struct {
 	name       string
 	lastUsedAt time.Time
-	buffers    []connector.RowBuffer // more than one only for Parquet, where each buffer becomes a file
-	encoded    [][]byte              // the results of finishing the buffers
-	documents  DocumentSpans         // within encoded, if that is plain text
+	buffers    []connector.RowBuffer    // more than one only for Parquet, where each buffer becomes a file
+	encoded    [][]byte                 // the results of finishing the buffers
+	documents  textformat.DocumentSpans // within encoded, if that is plain text
 
 	isDirty bool // the partition is in partitionedSink.dirty
 	// During a parallel Write, the partition's lines form a linked list in partitionedSink.routedLines. firstLine and
@@ -154,7 +156,7 @@ func newPartitionedSink(cfg PartitionedConfig, template string) *partitionedSink
 	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	zone := cfg.NameZone()
 	return &partitionedSink{
-		cfg: cfg, timeZone: zone, format: FormatOf(template, cfg.Header), manifest: manifest{disk: cmp.Or[DirDisk](cfg.disk, OS{})},
+		cfg: cfg, timeZone: zone, format: textformat.FormatOf(template, cfg.Header), manifest: manifest{disk: cmp.Or[diskio.DirDisk](cfg.disk, diskio.OS{})},
 		nameExpander:    fileseries.NewNameExpander(template, cfg.Time, fileseries.PathAlphabet).WithZone(zone),
 		workerExpanders: newWorkerExpanders(template, cfg.Time, zone),
 		maxOutputBytes:  cmp.Or(cfg.Rotate.Size, math.MaxInt64), immutableFiles: cfg.Encoding != nil, linger: minLinger,
@@ -293,7 +295,7 @@ func (s *partitionedSink) flushDeadline(now time.Time) time.Time {
 	case !s.immutableFiles: // The input is unbounded, so do not wait long for a full sample.
 		return now.Add(unboundedSampleTimeout)
 	case s.cfg.Rotate.Every == 0:
-		return now.Add(defaultFlushInterval)
+		return now.Add(DefaultFlushInterval)
 	}
 	return s.periodEnd(now)
 }
@@ -309,7 +311,7 @@ func (s *partitionedSink) periodEnd(now time.Time) time.Time {
 func (s *partitionedSink) forEachRow(r *stream.Record, now time.Time, add func(name, row []byte) error) (failed stream.FailedLines) {
 	readsJSON := s.encoding != nil || s.readsFields()
 	index := -1
-	for line, text := range linesOf(r, readsJSON || s.format.compacts(r)) {
+	for line, text := range linesOf(r, readsJSON || s.format.Compacts(r)) {
 		index++
 		if readsJSON && s.skipsLine(line) {
 			continue
@@ -535,7 +537,7 @@ func (s *partitionedSink) encodeBuffers() error {
 
 // splitIntoFiles turns the encoded data of a partition into the contents of new files or objects, each within the
 // size limit.
-func (s *partitionedSink) splitIntoFiles(format Format, data [][]byte, documents DocumentSpans) (bodies [][]byte) {
+func (s *partitionedSink) splitIntoFiles(format textformat.Format, data [][]byte, documents textformat.DocumentSpans) (bodies [][]byte) {
 	if s.cfg.Encoding != nil { // Each Parquet buffer is already a complete file.
 		return data
 	}
@@ -555,7 +557,7 @@ func (s *partitionedSink) resetBuffers() {
 			s.spareBuffers[p] = p.encoded[0]
 		}
 		p.buffers = nil
-		p.encoded, p.documents = nil, DocumentSpans{}
+		p.encoded, p.documents = nil, textformat.DocumentSpans{}
 		p.isDirty = false
 	}
 	clear(s.workerChunks[:])
@@ -576,7 +578,7 @@ func (s *partitionedSink) classifyError(err error) error {
 	if _, retry := stream.RetryAfter(err); retry {
 		return err
 	}
-	return ClassifyDiskError(s.cfg.Template, err)
+	return diskio.ClassifyDiskError(s.cfg.Template, err)
 }
 
 // Close discards the buffered rows. They have not been acked, so they will be redelivered.

@@ -14,6 +14,7 @@ import (
 
 	"weir/internal/base/gctune"
 	"weir/internal/connector"
+	"weir/internal/connector/file/diskio"
 	"weir/internal/record/tableslice"
 	"weir/stream"
 )
@@ -160,7 +161,7 @@ func (s *partitionedFileSink) sealHidden() error {
 		if !m.disk.Exists(s.pathOf(hidden)) { // The file was published before a crash.
 			continue
 		}
-		err := withFile(m.disk, s.pathOf(hidden), func(f File, size int64) error {
+		err := diskio.WithFile(m.disk, s.pathOf(hidden), func(f diskio.File, size int64) error {
 			suffix, err := s.cfg.SealingSuffix(io.NewSectionReader(f, 0, size))
 			if err != nil || suffix == nil {
 				return err

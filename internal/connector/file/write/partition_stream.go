@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"weir/internal/connector"
+	"weir/internal/connector/file/textformat"
 	"weir/stream"
 )
 
@@ -54,7 +55,7 @@ func (s *csvStreamSink) stage(ctx context.Context, partitions []*partition) erro
 		s.headerWritten = true
 	}
 	// The text already ends with a newline, so out must not add one. out keeps no dedup set, hence the empty update.
-	return s.out.Write(ctx, []stream.Record{{Out: stream.Out{Body: text, Header: NoNewlineHeader()}}}, stream.Seen{})
+	return s.out.Write(ctx, []stream.Record{{Out: stream.Out{Body: text, Header: textformat.NoNewlineHeader()}}}, stream.Seen{})
 }
 
 func (s *csvStreamSink) publish(context.Context) error { return nil }

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"weir/internal/connector/file/diskio"
 	"weir/stream"
 )
 
@@ -152,7 +153,7 @@ func (s *rotatingSink) rollBack(cause error) error {
 
 // removeStagedFiles removes the consecutively numbered files from the number first on. It starts with the last one,
 // because the search stops at the first missing number, and would overlook the files beyond a gap after a crash.
-func removeStagedFiles(disk DirDisk, first int64, pathOf func(number int64) string) error {
+func removeStagedFiles(disk diskio.DirDisk, first int64, pathOf func(number int64) string) error {
 	i := first
 	for disk.Exists(pathOf(i)) {
 		i++

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"weir/internal/base/platform"
+	"weir/internal/connector/file/diskio"
+	"weir/internal/connector/file/textformat"
 	"weir/internal/connector/fileseries"
 	"weir/stream"
 )
@@ -29,7 +31,7 @@ type SeriesConfig struct {
 	Header string        // the first line of each file, or "" for none
 	Log    *slog.Logger  // nil discards the log
 
-	disk         DirDisk         // nil means the operating system's file system
+	disk         diskio.DirDisk  // nil means the operating system's file system
 	bootID       string          // identifies the machine's current boot; a change means that unsynced writes may be lost
 	pipelineInfo sinkRemovalInfo // the pipeline that the written files belong to; set by SeriesConfigFor
 	zone         fileseries.Zone // the time zone of {date} and of the rotation periods; set by SeriesConfigFor
@@ -48,7 +50,7 @@ func OpenSeries(cfg SeriesConfig) (stream.Sink, error) {
 		return nil, &stream.ConfigError{Err: err}
 	}
 	if cfg.disk == nil {
-		cfg.disk = OS{}
+		cfg.disk = diskio.OS{}
 		cfg.bootID = platform.BootID()
 	}
 	s := &rotatingSink{template: cfg.Path, published: cfg.published, disk: cfg.disk, maxFileBytes: cmp.Or(cfg.Size, math.MaxInt64)}
@@ -83,13 +85,13 @@ type rotatingSink struct {
 	series       fileseries.Series // the template, relative to dir
 	hiddenPrefix string            // the common prefix of the paths of the journal, the lock file and the staged files
 	maxFileBytes int64
-	disk         DirDisk
+	disk         diskio.DirDisk
 
 	// mu protects the fields below. It serializes the rotation timer with the sink's caller, and so is held during disk
 	// I/O.
 	mu           sync.Mutex
-	lock         File      // the lock file; nil when closed
-	current      *fileSink // holds the journal, and the current file if current.f is not nil
+	lock         diskio.File // the lock file; nil when closed
+	current      *fileSink   // holds the journal, and the current file if current.f is not nil
 	state        rotationState
 	writtenFiles writtenFileList // tells --from-start, which discards a pipeline's state and output, which files to remove
 	rotateAt     time.Time       // when the period of the current file ends; zero means never
@@ -112,7 +114,7 @@ type rotationState struct {
 // acquireLock locks the series, unless this sink already holds the lock.
 func (s *rotatingSink) acquireLock() (err error) {
 	if s.lock == nil {
-		s.lock, err = lockSeries(s.disk, s.hiddenPrefix, s.template)
+		s.lock, err = diskio.LockSeries(s.disk, s.hiddenPrefix, s.template)
 	}
 	return err
 }
@@ -189,7 +191,7 @@ func (s *rotatingSink) Write(ctx context.Context, records []stream.Record, seen 
 		return s.handleError(err)
 	}
 	// Use the current file if the records are sure to fit into it, even if they do not compress.
-	if s.current.f != nil && int64(maxTextSize(records)) <= s.current.TextCapacity(s.maxFileBytes-s.current.size) {
+	if s.current.f != nil && int64(textformat.MaxTextSize(records)) <= s.current.TextCapacity(s.maxFileBytes-s.current.size) {
 		return s.current.Write(ctx, records, seen)
 	}
 	return s.handleError(s.writeAcrossFiles(ctx, records, seen, now))

@@ -18,6 +18,7 @@ import (
 
 	"github.com/klauspost/compress/zstd"
 
+	"weir/internal/connector/file/diskio"
 	"weir/internal/connector/fileseries"
 	"weir/internal/tier"
 	"weir/stream"
@@ -216,7 +217,7 @@ func TestSeriesOverwritesNothing(t *testing.T) {
 		_ = os.Remove(filepath.Join(dir, "out", removed))
 		s, write := openTestSeries(t, cfg)
 		write(removed)
-		if _, err := OpenSeries(cfg); !errors.As(err, new(*LockedError)) {
+		if _, err := OpenSeries(cfg); !errors.As(err, new(*diskio.LockedError)) {
 			t.Errorf("a second sink: %v", err)
 		}
 		if err := s.Close(); err != nil {

@@ -28,6 +28,7 @@ import (
 	"weir/internal/base/atomicfile"
 	"weir/internal/base/glob"
 	"weir/internal/connector"
+	"weir/internal/connector/file/diskio"
 	"weir/internal/connector/fileseries"
 )
 
@@ -92,7 +93,7 @@ func (o Output) layoutFor(isPlainText bool) (l outputLayout) {
 	}
 	fromParent, _ := filepath.Rel(filepath.Dir(root), l.dir) // Both paths are absolute.
 	l.siblingDir = filepath.Join(filepath.Dir(root), hiddenName(filepath.Join(fromParent, l.series.Name)))
-	if l.siblingStagingDir = filepath.Join(l.siblingDir, fromParent); isDirectory(l.siblingDir) {
+	if l.siblingStagingDir = filepath.Join(l.siblingDir, fromParent); diskio.IsDirectory(l.siblingDir) {
 		l.hiddenDir, l.stagingDir = l.siblingDir, l.siblingStagingDir
 	}
 	return l
@@ -141,15 +142,15 @@ func (o Output) Lock() (io.Closer, error) {
 	l := o.layout()
 	path := filepath.Join(l.dir, o.lockName(l))
 	if o.isPartitioned() || o.isRotating() {
-		return lockSeries(OS{}, strings.TrimSuffix(path, ".lock"), o.Template)
+		return diskio.LockSeries(diskio.OS{}, strings.TrimSuffix(path, ".lock"), o.Template)
 	}
 	f, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return io.NopCloser(nil), nil
 	} else if err != nil {
-		return nil, newDiskError(path, err)
+		return nil, diskio.NewDiskError(path, err)
 	}
-	file := FileOf(f)
+	file := diskio.FileOf(f)
 	if err := file.Lock(); err != nil {
 		_ = f.Close() // Nothing was written.
 		return nil, err
@@ -158,7 +159,7 @@ func (o Output) Lock() (io.Closer, error) {
 }
 
 // IsStaged reports whether the hidden directory exists.
-func (o Output) IsStaged() bool { return isDirectory(o.layout().stagingDir) }
+func (o Output) IsStaged() bool { return diskio.IsDirectory(o.layout().stagingDir) }
 
 // PrepareStaging creates an empty hidden directory. Only its owner can enter it, because the new files get the
 // permissions of the old ones only when they are published.
@@ -167,7 +168,7 @@ func (o Output) PrepareStaging() error {
 		return err
 	}
 	l := o.layout()
-	if err := (OS{}).MkdirAll(l.dir); err != nil {
+	if err := (diskio.OS{}).MkdirAll(l.dir); err != nil {
 		return err
 	}
 	// A rename would get past the protection of a file that its owner has made read-only.
@@ -181,7 +182,7 @@ func (o Output) PrepareStaging() error {
 	if l.siblingDir != "" && os.Rename(l.hiddenDir, l.siblingDir) == nil {
 		l = o.layout()
 	}
-	err := cmp.Or(atomicfile.SyncDir(l.dir), atomicfile.SyncParent(l.hiddenDir), OS{}.MkdirAll(l.stagingDir))
+	err := cmp.Or(atomicfile.SyncDir(l.dir), atomicfile.SyncParent(l.hiddenDir), diskio.OS{}.MkdirAll(l.stagingDir))
 	if err != nil || l.hasFixedName || !l.series.Numbered() {
 		return err
 	}
@@ -190,7 +191,7 @@ func (o Output) PrepareStaging() error {
 	for _, name := range matchingFiles(l.dir, l.series) {
 		if _, isOwn := own[name]; !isOwn && err == nil {
 			link := filepath.Join(l.stagingDir, name)
-			err = cmp.Or(OS{}.MkdirAll(filepath.Dir(link)), os.Symlink(filepath.Join(l.dir, name), link))
+			err = cmp.Or(diskio.OS{}.MkdirAll(filepath.Dir(link)), os.Symlink(filepath.Join(l.dir, name), link))
 		}
 	}
 	return err
@@ -203,7 +204,7 @@ func (o Output) publishedFiles(l outputLayout) (own map[string]int64, others map
 		own[l.series.Name], err = o.singleFileOwnedFrom(filepath.Join(l.dir, l.series.Name))
 		return own, nil, err
 	}
-	list := newWrittenFileList(OS{}, l.dir, l.series.Name, sinkRemovalInfo{})
+	list := newWrittenFileList(diskio.OS{}, l.dir, l.series.Name, sinkRemovalInfo{})
 	listed, err := list.load()
 	if listed == nil && err == nil {
 		own = o.inferPublishedFiles(l)
@@ -227,9 +228,9 @@ func (o Output) publishedFiles(l outputLayout) (own map[string]int64, others map
 
 // singleFileOwnedFrom returns fileSink.ownedFrom. A file without a journal counts as the sink's own, as in a first run.
 func (o Output) singleFileOwnedFrom(path string) (int64, error) {
-	s := &fileSink{cfg: FileConfig{Path: path, pipeline: cmp.Or(o.PreviousPipeline, o.Pipeline)}, journal: newJournal(OS{}, path)}
+	s := &fileSink{cfg: FileConfig{Path: path, pipeline: cmp.Or(o.PreviousPipeline, o.Pipeline)}, journal: newJournal(diskio.OS{}, path)}
 	info, err := os.Stat(path)
-	if err != nil || info.Size() == 0 || !(OS{}).Exists(s.journal.path) {
+	if err != nil || info.Size() == 0 || !(diskio.OS{}).Exists(s.journal.path) {
 		return 0, nil
 	}
 	defer s.journal.close() // The journal is only read.
@@ -247,9 +248,9 @@ func (o Output) inferPublishedFiles(l outputLayout) map[string]int64 {
 		s.cfg.SinkOptions = o.Options
 		return s.inferWrittenFiles()
 	}
-	j := &journal{disk: OS{}, path: filepath.Join(l.dir, seriesPrefix(l.series)+".seen")}
+	j := &journal{disk: diskio.OS{}, path: filepath.Join(l.dir, seriesPrefix(l.series)+".seen")}
 	s := rotatingSink{dir: l.dir, series: l.series, current: &fileSink{journal: j}}
-	if (OS{}).Exists(j.path) {
+	if (diskio.OS{}).Exists(j.path) {
 		defer j.close()                          // The journal is only read.
 		_, _, _, _ = j.replay()                  // A damaged journal names no files.
 		_ = json.Unmarshal(j.metadata, &s.state) // Neither does one without metadata.
@@ -259,7 +260,7 @@ func (o Output) inferPublishedFiles(l outputLayout) map[string]int64 {
 
 // publishedManifest returns the manifest of a partitioned sink, which is empty if it is missing or damaged.
 func publishedManifest(l outputLayout) manifest {
-	m := manifest{disk: OS{}, path: filepath.Join(l.dir, manifestName(l.series.Name))}
+	m := manifest{disk: diskio.OS{}, path: filepath.Join(l.dir, manifestName(l.series.Name))}
 	_ = m.read()
 	return m
 }

@@ -12,6 +12,8 @@ import (
 	"strings"
 
 	"weir/internal/base/atomicfile"
+	"weir/internal/connector/file/diskio"
+	"weir/internal/connector/file/publish"
 )
 
 // storedPublicationPath returns the file that holds the steps of a run without a data directory.
@@ -20,7 +22,7 @@ func (l outputLayout) storedPublicationPath() string {
 }
 
 // StorePublication stores p, which PlanPublication has returned, in the hidden directory.
-func (o Output) StorePublication(p Publication) error {
+func (o Output) StorePublication(p publish.Publication) error {
 	return p.Store(o.layout().storedPublicationPath(), o.PipelineDir)
 }
 
@@ -28,10 +30,10 @@ func (o Output) StorePublication(p Publication) error {
 func (o Output) FinishPublication() error {
 	l := o.layout()
 	// In a shared directory, another user could have left steps that remove this user's files.
-	if info, err := os.Lstat(l.storedPublicationPath()); err != nil || ownerOf(info) != os.Geteuid() {
+	if info, err := os.Lstat(l.storedPublicationPath()); err != nil || publish.OwnerOf(info) != os.Geteuid() {
 		return nil
 	}
-	p, err := LoadPublication(l.storedPublicationPath(), o.PipelineDir)
+	p, err := publish.LoadPublication(l.storedPublicationPath(), o.PipelineDir)
 	if err != nil {
 		return err
 	}
@@ -39,7 +41,7 @@ func (o Output) FinishPublication() error {
 }
 
 // ApplyPublication applies p, which StorePublication has stored, and removes the hidden directory.
-func (o Output) ApplyPublication(p Publication) error {
+func (o Output) ApplyPublication(p publish.Publication) error {
 	if err := p.Apply(); err != nil {
 		return err
 	}
@@ -52,7 +54,7 @@ func (o Output) ApplyPublication(p Publication) error {
 // DiscardStaging removes what a run has built and not published, unless its sink is still writing.
 func (o Output) DiscardStaging() error {
 	l := o.layout()
-	if isDirectory(l.stagingDir) {
+	if diskio.IsDirectory(l.stagingDir) {
 		lock, err := o.staged().Lock()
 		if err != nil {
 			return err
@@ -81,9 +83,9 @@ func (o Output) SetStagingAside() (string, error) {
 	from, name := l.hiddenDir, strings.TrimSuffix(l.hiddenDir, ".next")
 	if l.hasFixedName && !hasHiddenRows {
 		from, name = o.StagedTemplate(), filepath.Join(l.dir, l.series.Name)
-		inheritAttributes(from, name)
+		publish.InheritAttributes(from, name)
 	}
-	to := backupPath(name+".partial", false, OS{}.Exists)
+	to := publish.BackupPath(name+".partial", false, diskio.OS{}.Exists)
 	return to, atomicfile.Rename(from, to, true)
 }
 

@@ -12,6 +12,8 @@ import (
 	"slices"
 
 	"weir/internal/base/atomicfile"
+	"weir/internal/connector/file/diskio"
+	"weir/internal/connector/file/publish"
 	"weir/stream"
 )
 
@@ -25,7 +27,7 @@ type Replacement struct {
 }
 
 // PlanPublication returns what replaces the published output by the staged one. It changes no published file.
-func (o Output) PlanPublication(r Replacement) (p Publication, _ error) {
+func (o Output) PlanPublication(r Replacement) (p publish.Publication, _ error) {
 	l := o.layout()
 	own, others, err := o.publishedFiles(l)
 	staged, listErr := o.stagedFiles(l)
@@ -37,7 +39,7 @@ func (o Output) PlanPublication(r Replacement) (p Publication, _ error) {
 	records := o.stateFiles(l, l.stagingDir)
 	for _, name := range o.stateFiles(l, l.dir) {
 		if !slices.Contains(records, name) {
-			removals = append(removals, Step{From: filepath.Join(l.dir, name), Root: l.dir})
+			removals = append(removals, publish.Step{From: filepath.Join(l.dir, name), Root: l.dir})
 		}
 	}
 	if o.isPartitioned() || o.isRotating() {
@@ -47,7 +49,7 @@ func (o Output) PlanPublication(r Replacement) (p Publication, _ error) {
 		records = append(records, writtenFileListName(l.series.Name))
 	}
 	for _, name := range slices.Concat(staged, records) {
-		move, err := NewMove(filepath.Join(l.stagingDir, name), filepath.Join(l.dir, name))
+		move, err := publish.NewMove(filepath.Join(l.stagingDir, name), filepath.Join(l.dir, name))
 		if err != nil {
 			return p, err
 		}
@@ -61,7 +63,7 @@ func (o Output) PlanPublication(r Replacement) (p Publication, _ error) {
 func (o Output) CheckStagingIntact() error {
 	written, err := o.staged().Inspect()
 	if err == nil && len(written.Missing) > 0 {
-		return &fs.PathError{Op: "publish", Path: o.Template, Err: ErrLost}
+		return &fs.PathError{Op: "publish", Path: o.Template, Err: publish.ErrLost}
 	}
 	return err
 }
@@ -73,7 +75,7 @@ func (o Output) checkStagedFiles(l outputLayout, staged []string, own map[string
 	}
 	for _, name := range staged {
 		path := filepath.Join(l.dir, name)
-		if _, isOwn := own[name]; !isOwn && (OS{}).Exists(path) {
+		if _, isOwn := own[name]; !isOwn && (diskio.OS{}).Exists(path) {
 			return &stream.ConfigError{Err: fmt.Errorf("%s exists, and this sink has not written it: move it away, and run again", path)}
 		}
 	}
@@ -81,7 +83,7 @@ func (o Output) checkStagedFiles(l outputLayout, staged []string, own map[string
 }
 
 // planOldFiles adds the steps that keep old files to p, and returns those that remove the ones which no staged file replaces.
-func (o Output) planOldFiles(p *Publication, l outputLayout, own map[string]int64, staged []string, r Replacement) (removals []Step) {
+func (o Output) planOldFiles(p *publish.Publication, l outputLayout, own map[string]int64, staged []string, r Replacement) (removals []publish.Step) {
 	for _, name := range slices.Sorted(maps.Keys(own)) {
 		path := filepath.Join(l.dir, name)
 		info, err := os.Stat(path)
@@ -97,7 +99,7 @@ func (o Output) planOldFiles(p *Publication, l outputLayout, own map[string]int6
 		case own[name] != 0:
 			p.KeepBackup(path, path, reasonMixedOwnership, !r.ShowsCopies, isReplaced)
 		case !isReplaced:
-			removals = append(removals, Step{From: path, Root: l.dir})
+			removals = append(removals, publish.Step{From: path, Root: l.dir})
 		}
 	}
 	if o.isPartitioned() && r.KeepsCopies { // A killed run has left acked rows in hidden files.
@@ -114,20 +116,20 @@ func (o Output) planOldFiles(p *Publication, l outputLayout, own map[string]int6
 }
 
 // planFileLists stages the list of written files that the new output has, and adds the claim of its names to p.
-func (o Output) planFileLists(p *Publication, l outputLayout, own map[string]int64, others map[string]fileOwnership, staged []string, r Replacement) error {
+func (o Output) planFileLists(p *publish.Publication, l outputLayout, own map[string]int64, others map[string]fileOwnership, staged []string, r Replacement) error {
 	final, meanwhile := maps.Clone(others), maps.Clone(others)
 	for _, name := range staged {
 		final[name], meanwhile[name] = fileOwnership{pipeline: o.Pipeline}, fileOwnership{pipeline: o.Pipeline}
 	}
 	for name, ownedFrom := range own {
 		meanwhile[name] = fileOwnership{ownedFrom, o.Pipeline}
-		if _, isNew := final[name]; !isNew && r.OnlyOverwrites && (OS{}).Exists(filepath.Join(l.dir, name)) {
+		if _, isNew := final[name]; !isNew && r.OnlyOverwrites && (diskio.OS{}).Exists(filepath.Join(l.dir, name)) {
 			final[name] = meanwhile[name]
 		}
 	}
 	save := func(dir string, files map[string]fileOwnership) error {
-		list := newWrittenFileList(OS{}, dir, l.series.Name, sinkRemovalInfo{})
-		return cmp.Or(list.save(files), withFile(OS{}, list.path, func(f File, _ int64) error { return f.Sync() }))
+		list := newWrittenFileList(diskio.OS{}, dir, l.series.Name, sinkRemovalInfo{})
+		return cmp.Or(list.save(files), diskio.WithFile(diskio.OS{}, list.path, func(f diskio.File, _ int64) error { return f.Sync() }))
 	}
 	p.Claims = append(p.Claims, func() error { return save(l.dir, meanwhile) })
 	return save(l.stagingDir, final)

@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"weir/internal/connector"
+	"weir/internal/connector/file/diskio"
+	"weir/internal/connector/file/publish"
 )
 
 // visibleAndCopies returns the content of the files in dir that a reader sees, and of the copies that a publication keeps.
@@ -51,7 +53,7 @@ func TestPublicationSurvivesACrashAfterEachStep(t *testing.T) {
 			put(dir, "a", "old")
 			put(dir, "b", "old")
 			put(dir, "theirs", "theirs")
-			list := newWrittenFileList(OS{}, dir, l.series.Name, sinkRemovalInfo{})
+			list := newWrittenFileList(diskio.OS{}, dir, l.series.Name, sinkRemovalInfo{})
 			check(list.save(map[string]fileOwnership{"a/x.txt": {0, "p"}, "b/x.txt": {0, "p"}}))
 			check(output.PrepareStaging())
 			if l = output.layout(); strings.HasPrefix(l.stagingDir, dir+"/") {
@@ -62,7 +64,7 @@ func TestPublicationSurvivesACrashAfterEachStep(t *testing.T) {
 			p, err := output.PlanPublication(Replacement{KeepsCopies: keepsCopies})
 			check(err)
 			steps = len(p.Steps)
-			check(Publication{Steps: p.Steps[:done]}.Apply())
+			check(publish.Publication{Steps: p.Steps[:done]}.Apply())
 			if _, err := os.Stat(filepath.Join(dir, "b/x.txt")); err != nil {
 				t.Errorf("after step %d of %v, a file has neither its old nor its new version: %v", done, p.Steps, err)
 			}

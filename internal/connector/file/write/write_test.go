@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"testing"
 
+	"weir/internal/connector/file/diskio"
 	"weir/stream"
 )
 
@@ -243,7 +244,7 @@ func TestOpenErrors(t *testing.T) {
 		dir:           "write " + dir + ": is a directory",
 		dir + "/no/x": "write " + dir + "/no/x: no such file or directory",
 	} {
-		var disk *DiskError
+		var disk *diskio.DiskError
 		if _, err := OpenFile(FileConfig{Path: path}); !errors.As(err, &disk) || err.Error() != want {
 			t.Errorf("error %v, want the DiskError %s", err, want)
 		}
@@ -274,7 +275,7 @@ func TestFailedWriteIsRolledBack(t *testing.T) {
 	if err := syscall.Setrlimit(syscall.RLIMIT_FSIZE, &old); err != nil {
 		t.Fatal(err)
 	}
-	var disk *DiskError
+	var disk *diskio.DiskError
 	if !errors.As(failed, &disk) || !errors.Is(failed, syscall.EFBIG) || disk.ExitCode() != 74 {
 		t.Fatalf("error %v, want a DiskError of EFBIG", failed)
 	}

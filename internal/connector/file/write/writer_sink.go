@@ -7,6 +7,8 @@ import (
 	"io"
 	"syscall"
 
+	"weir/internal/connector/file/diskio"
+	"weir/internal/connector/file/textformat"
 	"weir/internal/connector/store"
 	"weir/stream"
 )
@@ -55,7 +57,7 @@ func (s *writerSink) Write(ctx context.Context, records []stream.Record, _ strea
 	}
 	var err error
 	for i := 0; i < len(records) && err == nil; i++ { // Batch the records into writes of about WriteBatchBytes.
-		s.buf = AppendText(s.buf, &records[i])
+		s.buf = textformat.AppendText(s.buf, &records[i])
 		if len(s.buf) >= WriteBatchBytes || i == len(records)-1 {
 			_, err = s.w.Write(s.buf)
 			s.buf = s.buf[:0]
@@ -68,7 +70,7 @@ func (s *writerSink) Write(ctx context.Context, records []stream.Record, _ strea
 	case errors.Is(err, syscall.EPIPE), errors.Is(err, io.ErrClosedPipe):
 		s.fatalErr = &BrokenPipeError{Name: s.name}
 	case err != nil:
-		diskErr := newDiskError(s.name, err)
+		diskErr := diskio.NewDiskError(s.name, err)
 		// A ConfigError stops the run without retries. It goes inside the DiskError, so that the DiskError's exit code applies.
 		diskErr.Err = &stream.ConfigError{Err: diskErr.Err}
 		s.fatalErr = diskErr

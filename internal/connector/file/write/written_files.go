@@ -16,6 +16,7 @@ import (
 
 	"weir/internal/base/atomicfile"
 	"weir/internal/connector"
+	"weir/internal/connector/file/diskio"
 )
 
 const (
@@ -66,8 +67,8 @@ type fileOwnership struct {
 }
 
 // newWrittenFileList returns the list for the files below dir whose names come from template. It does no I/O.
-func newWrittenFileList(disk DirDisk, dir, template string, sinkInfo sinkRemovalInfo) writtenFileList {
-	if _, isOSDisk := disk.(OS); !isOSDisk {
+func newWrittenFileList(disk diskio.DirDisk, dir, template string, sinkInfo sinkRemovalInfo) writtenFileList {
+	if _, isOSDisk := disk.(diskio.OS); !isOSDisk {
 		return writtenFileList{}
 	}
 	return writtenFileList{sinkRemovalInfo: sinkInfo, dir: dir, path: filepath.Join(dir, writtenFileListName(template)),
@@ -120,7 +121,7 @@ func (l *writtenFileList) compactIfDue() error {
 	if err != nil {
 		return err
 	}
-	maps.DeleteFunc(files, func(name string, _ fileOwnership) bool { return !(OS{}).Exists(filepath.Join(l.dir, name)) })
+	maps.DeleteFunc(files, func(name string, _ fileOwnership) bool { return !(diskio.OS{}).Exists(filepath.Join(l.dir, name)) })
 	l.compactionDue = false
 	// Each new process finds a large list due again, so rewrite it only if that halves it.
 	if info, err := os.Stat(l.path); err == nil && 2*int64(len(encodeWrittenFileList(files))) > info.Size() {
