@@ -22,6 +22,7 @@ import (
 	"weir/internal/base/plainlog"
 	"weir/internal/base/terminal"
 	"weir/internal/cli"
+	"weir/internal/connector/drivers"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
 	"weir/internal/plan/rerun"
@@ -143,6 +144,7 @@ func (p Pipeline) Node(cfg Config, roles ...string) (*node.Node, error) {
 // buildNode calls build for each of the named roles of the plan, and creates a node that serves them.
 func (p Pipeline) buildNode(pl *plan.Plan, cfg Config, roles []string,
 	build func(*plan.Plan, string, assemble.Env) (node.Role, error)) (n *node.Node, err error) {
+	drivers.Register()
 	cfg.Log = cmp.Or(cfg.Log, p.logger())
 	env := assemble.Env{Node: cfg.ID, DataDir: cfg.DataDir, Stdin: p.Stdin, Stdout: p.Stdout, Log: cfg.Log, Funcs: p.Funcs}
 	for _, name := range roles {

@@ -6,6 +6,7 @@ import (
 
 	"weir/internal/assemble"
 	"weir/internal/base/shellcmd"
+	"weir/internal/connector/drivers"
 	"weir/internal/connector/text"
 	"weir/internal/jobs"
 	"weir/internal/pipefile"
@@ -60,6 +61,7 @@ type AssembleOptions struct {
 // A pipeline with a cron schedule needs [Adopting] instead. A tap lists its input only once, so it has to be rebuilt
 // for each run in order to find new input.
 func Assemble(f *specfile.File, role string, opt AssembleOptions) (Role, error) {
+	drivers.Register()
 	return assemble.BuildRole(opt.buildPlan(f), role, opt.buildEnv())
 }
 
@@ -67,6 +69,7 @@ func Assemble(f *specfile.File, role string, opt AssembleOptions) (Role, error) 
 // settings in the Raft log differ from f, those of the log apply. The node may rebuild such a role, and does so for each
 // run of a schedule, so changes that the caller makes to the returned Role do not persist.
 func Adopting(f *specfile.File, role string, opt AssembleOptions) (Role, error) {
+	drivers.Register()
 	return assemble.BuildAdoptingRole(opt.buildPlan(f), role, opt.buildEnv())
 }
 

@@ -33,6 +33,7 @@ import (
 	"weir/internal/base/gctune"
 	"weir/internal/base/platform"
 	"weir/internal/base/terminal"
+	"weir/internal/connector/drivers"
 	"weir/internal/failure/exitcode"
 	"weir/node"
 )
@@ -113,6 +114,7 @@ func executeCommand(root *cobra.Command, args []string, stdout, stderr io.Writer
 
 // newRootCommand returns the weir command with all its subcommands.
 func newRootCommand(funcs node.Funcs) *cobra.Command {
+	drivers.Register()
 	var showVersion bool
 	root := &cobra.Command{
 		Use:   "weir",

@@ -14,8 +14,8 @@ import (
 	"weir/internal/base/jsonl"
 	"weir/internal/configkey"
 	"weir/internal/connector/csv"
-	"weir/internal/connector/postgres"
-	"weir/internal/connector/sqlite"
+	"weir/internal/connector/postgres/postgresconfig"
+	"weir/internal/connector/sqlite/sqliteconfig"
 	"weir/internal/expr/jq"
 	"weir/internal/step/kind"
 	"weir/internal/step/lookup"
@@ -61,8 +61,8 @@ var lookupType = configkey.Object[lookup.Spec]{
 		return configkey.Set{
 			"file":     configkey.ExpandedText.Bind(&s.File, configkey.ChangesResults, "A file of JSON Lines, Parquet or CSV."),
 			"csv":      csv.DialectType.Bind(&s.Dialect, configkey.ChangesResults, "Reads the file as CSV.").OnPresent(func() { s.CSV = true }),
-			"postgres": postgres.LookupType.Bind(&s.Postgres, configkey.ChangesResults, "A Postgres table."),
-			"sqlite":   sqlite.LookupType.Bind(&s.SQLite, configkey.ChangesResults, "A SQLite table."),
+			"postgres": postgresconfig.LookupType.Bind(&s.Postgres, configkey.ChangesResults, "A Postgres table."),
+			"sqlite":   sqliteconfig.LookupType.Bind(&s.SQLite, configkey.ChangesResults, "A SQLite table."),
 			"key":      kind.Filter.Bind(&s.Key, configkey.ChangesResults, "A jq filter that gives the key of a row, as in .id."),
 			"match":    kind.Filter.Bind(&s.Match, configkey.ChangesResults, "A jq filter that gives the key to look up for a line (default: the same as key)."),
 			"into":     configkey.Text.Bind(&s.Into, configkey.ChangesResults, "The field of the line that gets the row."),

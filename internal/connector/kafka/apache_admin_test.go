@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"weir/internal/connector/kafka/kafkaconfig"
 	"weir/internal/servertest"
 )
 
@@ -30,7 +31,7 @@ func newApacheCluster(t testing.TB, addr string, partitions int32, configs map[s
 	}
 	f := &testCluster{brokerAdmin: a, t: t}
 	eventually(t, "the group g has no offsets", func() bool {
-		topics, err := f.newTap(TapConfig{TapSettings: TapSettings{Group: "g"}}).committedTopics(t.Context())
+		topics, err := f.newTap(TapConfig{TapSettings: kafkaconfig.TapSettings{Group: "g"}}).committedTopics(t.Context())
 		return err == nil && len(topics) == 0
 	})
 	check(t, a.CreateTopic("t", partitions, configs))

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"weir/internal/connector/kafka/kafkaconfig"
 	"weir/internal/servertest"
 	"weir/internal/tier"
 	"weir/stream"
@@ -43,8 +44,8 @@ func TestApacheKafka(t *testing.T) {
 		"ssl.client.auth=required", "ssl.truststore.type=PEM", "ssl.truststore.location="+cert,
 		"ssl.keystore.type=PEM", "ssl.keystore.key="+inline(serverKey), "ssl.keystore.certificate.chain="+inline(ca),
 	).Addr
-	topicAt := func(addr string, login *SASL) KafkaTopic {
-		return KafkaTopic{Brokers: []string{addr}, Topic: "t", SASL: login}
+	topicAt := func(addr string, login *kafkaconfig.SASL) kafkaconfig.KafkaTopic {
+		return kafkaconfig.KafkaTopic{Brokers: []string{addr}, Topic: "t", SASL: login}
 	}
 
 	t.Run("suite", func(t *testing.T) {
@@ -63,7 +64,7 @@ func TestApacheKafka(t *testing.T) {
 	t.Run("TLS", func(t *testing.T) {
 		plain := newApacheCluster(t, addr, 1, nil).topic()
 		assertTLS(t, topicAt(tlsAddr, nil), ca, cert, key)
-		plain.TLS = &TLS{CA: ca}
+		plain.TLS = &kafkaconfig.TLS{CA: ca}
 		assertTapAndSinkRejected(t, plain, "does not speak TLS")
 	})
 	t.Run("a compacted topic needs keys", func(t *testing.T) {
@@ -71,10 +72,10 @@ func TestApacheKafka(t *testing.T) {
 		assertFailsWith(t, writeWithRetry(t, newSink(t, f.topic(), nil), recordsOf("a")), 65, "a compacted topic needs one")
 	})
 	t.Run("ACLs", func(t *testing.T) {
-		assertPermissions(t, newApacheCluster(t, addr, 1, nil), topicAt(saslAddr, &SASL{"plain", "limited", "hunter2"}))
+		assertPermissions(t, newApacheCluster(t, addr, 1, nil), topicAt(saslAddr, &kafkaconfig.SASL{"plain", "limited", "hunter2"}))
 	})
 	t.Run("quotas", func(t *testing.T) {
-		assertQuotasAreNamed(t, newApacheCluster(t, addr, 1, nil), topicAt(saslAddr, &SASL{"plain", "u", "hunter2"}))
+		assertQuotasAreNamed(t, newApacheCluster(t, addr, 1, nil), topicAt(saslAddr, &kafkaconfig.SASL{"plain", "u", "hunter2"}))
 	})
 }
 
@@ -93,7 +94,7 @@ func addSCRAMUser(t *testing.T, addr string) {
 }
 
 // assertPermissions grants a user one permission after another.
-func assertPermissions(t *testing.T, f *testCluster, limited KafkaTopic) {
+func assertPermissions(t *testing.T, f *testCluster, limited kafkaconfig.KafkaTopic) {
 	const allow, topic, group = kmsg.ACLPermissionTypeAllow, kmsg.ACLResourceTypeTopic, kmsg.ACLResourceTypeGroup
 	admin := f.brokerAdmin.(apacheAdmin)
 	newTap := func(cfg TapConfig) *Tap {
@@ -120,7 +121,7 @@ func assertPermissions(t *testing.T, f *testCluster, limited KafkaTopic) {
 	equal(t, "blocks with DescribeConfigs", usesBlocks(true, nil), true)
 
 	admin.setACL(allow, kmsg.ACLOperationDescribe, group, "g")
-	cfg := TapConfig{TapSettings: TapSettings{Group: "g"}}
+	cfg := TapConfig{TapSettings: kafkaconfig.TapSettings{Group: "g"}}
 	equal(t, "a run that keeps its positions", readToEnd(t, newTap(cfg), "t/0", nil).String(), "_ a b")
 	f.log.assertContains(t, "offsets are not committed")
 	cfg.NeedsCommits = true
@@ -139,7 +140,7 @@ func assertPermissions(t *testing.T, f *testCluster, limited KafkaTopic) {
 }
 
 // assertQuotasAreNamed allows the user u a few bytes a second.
-func assertQuotasAreNamed(t *testing.T, f *testCluster, topic KafkaTopic) {
+func assertQuotasAreNamed(t *testing.T, f *testCluster, topic kafkaconfig.KafkaTopic) {
 	req := kmsg.NewPtrAlterClientQuotasRequest()
 	req.Entries = []kmsg.AlterClientQuotasRequestEntry{{
 		Entity: []kmsg.AlterClientQuotasRequestEntryEntity{{Type: "user", Name: new("u")}},
@@ -147,5 +148,5 @@ func assertQuotasAreNamed(t *testing.T, f *testCluster, topic KafkaTopic) {
 	}}
 	check(t, kerr.ErrorForCode(must(req.RequestWith(testContext(t), f.newClient())).Entries[0].ErrorCode))
 	awaitSinkWait(t, newSink(t, topic, nil), "a", "quota")
-	awaitTapWait(t, must(NewTap(TapConfig{TapSettings: TapSettings{KafkaTopic: topic}})), "quota")
+	awaitTapWait(t, must(NewTap(TapConfig{TapSettings: kafkaconfig.TapSettings{KafkaTopic: topic}})), "quota")
 }

@@ -18,13 +18,14 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kfake"
 
+	"weir/internal/connector/kafka/kafkaconfig"
 	"weir/internal/tier"
 )
 
 // assertRoundTrip checks that a sink can write a record to the topic, and that a tap can read it back.
-func assertRoundTrip(t *testing.T, topic KafkaTopic) {
+func assertRoundTrip(t *testing.T, topic kafkaconfig.KafkaTopic) {
 	check(t, writeWithRetry(t, newSink(t, topic, nil), recordsOf("a")))
-	equal(t, "record", readToEnd(t, must(NewTap(TapConfig{TapSettings: TapSettings{KafkaTopic: topic, UntilEnd: true}})), "t/0", nil).bodies[1], "a")
+	equal(t, "record", readToEnd(t, must(NewTap(TapConfig{TapSettings: kafkaconfig.TapSettings{KafkaTopic: topic, UntilEnd: true}})), "t/0", nil).bodies[1], "a")
 }
 
 var mechanisms = []string{"plain", "scram-sha-256", "scram-sha-512"}
@@ -40,13 +41,13 @@ func TestSASL(t *testing.T) {
 }
 
 // assertSASL checks the logins at a broker that has the user u with the password hunter2.
-func assertSASL(t *testing.T, topic KafkaTopic) {
+func assertSASL(t *testing.T, topic kafkaconfig.KafkaTopic) {
 	var rejections sync.WaitGroup
 	defer rejections.Wait()
 	rejections.Go(func() { assertTapAndSinkRejected(t, topic, "set sasl") })
 	for _, m := range mechanisms {
 		right, wrong := topic, topic
-		right.SASL, wrong.SASL = &SASL{m, "u", "hunter2"}, &SASL{m, "u", "hunter3"}
+		right.SASL, wrong.SASL = &kafkaconfig.SASL{m, "u", "hunter2"}, &kafkaconfig.SASL{m, "u", "hunter3"}
 		rejections.Go(func() { assertTapAndSinkRejected(t, wrong, "the broker rejects the login") })
 		assertRoundTrip(t, right)
 	}
@@ -70,21 +71,21 @@ func TestTLS(t *testing.T) {
 	t.Parallel()
 	ca, serverKey := writeSelfSignedCert(t)
 	cert, key := writeSelfSignedCert(t)
-	server := must((&TLS{CA: cert, Cert: ca, Key: serverKey}).loadConfig())
+	server := must(loadTLSConfig(&kafkaconfig.TLS{CA: cert, Cert: ca, Key: serverKey}))
 	server.ClientCAs, server.ClientAuth = server.RootCAs, tls.RequireAndVerifyClientCert
 	assertTLS(t, newFakeCluster(t, 1, nil, kfake.TLS(server), kfake.NumBrokers(1)).topic(), ca, cert, key)
 }
 
 // assertTLS checks the connections to a broker that has the certificate ca, and requires cert of its clients.
-func assertTLS(t *testing.T, topic KafkaTopic, ca, cert, key string) {
+func assertTLS(t *testing.T, topic kafkaconfig.KafkaTopic, ca, cert, key string) {
 	assertTapAndSinkRejected(t, topic, "requires TLS at this port")
-	topic.TLS = &TLS{CA: ca, Cert: cert, Key: key}
+	topic.TLS = &kafkaconfig.TLS{CA: ca, Cert: cert, Key: key}
 	assertRoundTrip(t, topic)
-	topic.TLS = &TLS{CA: cert}
+	topic.TLS = &kafkaconfig.TLS{CA: cert}
 	assertTapAndSinkRejected(t, topic, "ca of tls")
-	topic.TLS = &TLS{CA: ca}
+	topic.TLS = &kafkaconfig.TLS{CA: ca}
 	assertTapAndSinkRejected(t, topic, "check cert and key of tls")
-	topic.TLS = &TLS{CA: key}
-	_, err := NewTap(TapConfig{TapSettings: TapSettings{KafkaTopic: topic}})
+	topic.TLS = &kafkaconfig.TLS{CA: key}
+	_, err := NewTap(TapConfig{TapSettings: kafkaconfig.TapSettings{KafkaTopic: topic}})
 	assertFailsWith(t, err, 78, "has no certificate")
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"weir/internal/connector/kafka/kafkaconfig"
 	"weir/internal/failure/exitcode"
 	"weir/internal/servertest"
 	"weir/internal/tier"
@@ -89,7 +90,7 @@ func TestWaitNamesOffsetsTopic(t *testing.T) {
 		resp.Coordinators = []kmsg.FindCoordinatorResponseCoordinator{{Key: "g", ErrorCode: kerr.CoordinatorNotAvailable.Code}}
 		return resp, nil, true
 	})
-	tap := f.newTap(TapConfig{TapSettings: TapSettings{Group: "g"}})
+	tap := f.newTap(TapConfig{TapSettings: kafkaconfig.TapSettings{Group: "g"}})
 	awaitTapWait(t, tap, "__consumer_offsets")
 	err := tap.ClearState(testContext(t), func(string) {})
 	if e, ok := errors.AsType[*exitcode.Error](err); !ok || e.Code != exitcode.Busy || !strings.Contains(e.Error(), "__consumer_offsets") {

@@ -18,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"weir/internal/connector/kafka/kafkaconfig"
 	"weir/stream"
 )
 
@@ -116,7 +117,9 @@ func awaitPartitions(t testing.TB, client *kgo.Client, topic string, partitions 
 	})
 }
 
-func (f *testCluster) topic() KafkaTopic { return KafkaTopic{Brokers: f.ListenAddrs(), Topic: "t"} }
+func (f *testCluster) topic() kafkaconfig.KafkaTopic {
+	return kafkaconfig.KafkaTopic{Brokers: f.ListenAddrs(), Topic: "t"}
+}
 
 func (f *testCluster) newClient(options ...kgo.Opt) *kgo.Client {
 	c := must(kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(f.ListenAddrs()...), kgo.DefaultProduceTopic("t"),

@@ -35,6 +35,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"weir/internal/connector/filetable"
+	"weir/internal/connector/kafka/kafkaconfig"
 	"weir/internal/record/brokermsg"
 	"weir/internal/record/fileref"
 	"weir/internal/record/replayorder"
@@ -85,7 +86,7 @@ type clientFactory struct {
 }
 
 // newClientFactory builds the client options for a topic, and reads its TLS files. Any error is a *stream.ConfigError.
-func newClientFactory(t KafkaTopic, log *slog.Logger) (*clientFactory, error) {
+func newClientFactory(t kafkaconfig.KafkaTopic, log *slog.Logger) (*clientFactory, error) {
 	// Use the versions of OffsetCommit and OffsetFetch that identify a topic by name. Later versions use its ID, and if the
 	// topic has been deleted and created again, the client may still have the old ID in its cache.
 	versions := kversion.Stable()
@@ -104,7 +105,7 @@ func newClientFactory(t KafkaTopic, log *slog.Logger) (*clientFactory, error) {
 		kgo.RetryBackoffFn(func(fails int) time.Duration { return min(minRetryDelay<<min(max(fails, 0), 8), maxRetryDelay) }),
 	}
 	if t.TLS != nil {
-		config, err := t.TLS.loadConfig()
+		config, err := loadTLSConfig(t.TLS)
 		if err != nil {
 			return nil, f.configError(err)
 		}
@@ -131,7 +132,7 @@ func (f *clientFactory) forTopic(topic string) *clientFactory {
 	return &clone
 }
 
-func (t *TLS) loadConfig() (*tls.Config, error) {
+func loadTLSConfig(t *kafkaconfig.TLS) (*tls.Config, error) {
 	config := &tls.Config{MinVersion: tls.VersionTLS12}
 	if t.CA != "" {
 		pem, err := os.ReadFile(t.CA)

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"weir/internal/connector/kafka/kafkaconfig"
 	"weir/internal/servertest"
 	"weir/internal/tier"
 	"weir/topology"
@@ -34,7 +35,7 @@ func TestInteroperatesWithKcat(t *testing.T) {
 			}
 			kcat(text, "-P", "-t", theirs, "-K\t", "-H", "h=v", "-z", codec, "-X", "partitioner=murmur2")
 		}
-		tap := must(NewTap(TapConfig{TapSettings: TapSettings{KafkaTopic: KafkaTopic{Brokers: brokers, Topic: theirs}, Group: theirs, UntilEnd: true}}))
+		tap := must(NewTap(TapConfig{TapSettings: kafkaconfig.TapSettings{KafkaTopic: kafkaconfig.KafkaTopic{Brokers: brokers, Topic: theirs}, Group: theirs, UntilEnd: true}}))
 		var read []string
 		for i, partition := range must(tap.Partitions(testContext(t))) {
 			got := readToEnd(t, tap, partition, nil)
@@ -46,7 +47,7 @@ func TestInteroperatesWithKcat(t *testing.T) {
 		}
 		slices.Sort(read)
 		equal(t, "records", len(read), len(lines))
-		sink := newSink(t, KafkaTopic{Brokers: brokers, Topic: ours}, &topology.Key{Kind: topology.KeyJSON, Name: "id"})
+		sink := newSink(t, kafkaconfig.KafkaTopic{Brokers: brokers, Topic: ours}, &topology.Key{Kind: topology.KeyJSON, Name: "id"})
 		check(t, writeWithRetry(t, sink, recordsOf(strings.Join(lines, "\n"))))
 		equal(t, "what kcat reads", kcat("", "-C", "-e", "-t", ours, "-f", "%p %k %s v\n"), read)
 	})

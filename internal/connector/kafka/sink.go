@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"weir/internal/connector/kafka/kafkaconfig"
 	"weir/internal/connector/store"
 	"weir/stream"
 )
@@ -47,7 +48,7 @@ type inflightWrite struct {
 }
 
 // NewSink creates a sink. It does not connect until the first Write.
-func NewSink(cfg SinkSettings, log *slog.Logger) (*Sink, error) {
+func NewSink(cfg kafkaconfig.SinkSettings, log *slog.Logger) (*Sink, error) {
 	log = cmp.Or(log, slog.New(slog.DiscardHandler))
 	factory, err := newClientFactory(cfg.KafkaTopic, log)
 	if err != nil {
@@ -149,7 +150,7 @@ func (s *Sink) resultFromLastWrite(records []stream.Record) error {
 	switch {
 	case failed == nil:
 		return nil
-	case isSingleMessage(&records[0]):
+	case kafkaconfig.IsSingleMessage(&records[0]):
 		return stream.Poison(failed[0].Err)
 	}
 	return stream.Poison(failed) // Only these lines of the record become dead letters.

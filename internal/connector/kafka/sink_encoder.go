@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"weir/internal/base/fieldpath"
-	"weir/internal/base/jsonl"
+	"weir/internal/connector/kafka/kafkaconfig"
 	"weir/internal/connector/store"
 	"weir/internal/record/brokermsg"
 	"weir/stream"
@@ -52,27 +52,6 @@ type messageEncoder struct {
 	headers  []kgo.RecordHeader
 }
 
-// isSingleMessage reports whether a record becomes one message, instead of one message per line. That is the case for
-// a file, a document, a single line, and a multi-line value that a tap read from a broker.
-//
-// There is one exception. The value may have started as a single item, either a line with a final newline or one JSON
-// document. If a program has since turned it into several items, the record is split into lines.
-func isSingleMessage(r *stream.Record) bool {
-	if r.IsIndivisible() || bytes.IndexByte(r.Body, '\n') < 0 {
-		return true
-	}
-	// The tap describes the original value in two headers. HeaderValue says whether it had several lines, ended in a
-	// newline, or was null. HeaderSingle is present if it was a single item.
-	valueForm := r.Header[brokermsg.HeaderValue]
-	return (valueForm == brokermsg.ValueMultiline || valueForm == brokermsg.ValueFinalNewline) &&
-		(r.Header[brokermsg.HeaderSingle] == "" || isSingleLineOrDocument(&r.Out))
-}
-
-// isSingleLineOrDocument reports whether a record is a document, or one line with any white space around it.
-func isSingleLineOrDocument(o *stream.Out) bool {
-	return o.IsDocument() || bytes.IndexByte(jsonl.Trim(o.Body), '\n') < 0
-}
-
 // encode converts records into messages, which are valid until the next call. Each message carries the headers of its
 // record, except those that are internal to weir. It also gets the header "weir-id" (HeaderID), which holds the record's
 // ID, plus the line number if the record is split.
@@ -93,7 +72,7 @@ func (e *messageEncoder) encode(records []stream.Record) []outgoingMessage {
 		if r.Key != nil {
 			key = e.extendArena(append(e.arena, r.Key...))
 		}
-		id, isSingle := hexID(r.ID), isSingleMessage(r)
+		id, isSingle := hexID(r.ID), kafkaconfig.IsSingleMessage(r)
 		for line, rest, more := 0, r.Body, true; more; line++ {
 			text, idHeader := rest, append(e.arena, id[:]...)
 			if more = !isSingle; more {

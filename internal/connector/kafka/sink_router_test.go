@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"weir/internal/connector"
+	"weir/internal/connector/kafka/kafkaconfig"
 	"weir/internal/tier"
 	"weir/stream"
 )
@@ -63,13 +64,13 @@ func TestBrokerMayHearOfTopicLate(t *testing.T) {
 		resp.Topics[0].ErrorCode = kerr.UnknownTopicOrPartition.Code
 		return resp, nil, true
 	})
-	check(t, writeWithRetry(t, newRoutingSink(t, KafkaTopic{Brokers: []string{addr}}), recordsOf(`["t"]`)))
+	check(t, writeWithRetry(t, newRoutingSink(t, kafkaconfig.KafkaTopic{Brokers: []string{addr}}), recordsOf(`["t"]`)))
 }
 
 // newRoutingSink returns a sink that takes the topic of each line from its first element.
-func newRoutingSink(t *testing.T, topic KafkaTopic) *Sink {
+func newRoutingSink(t *testing.T, topic kafkaconfig.KafkaTopic) *Sink {
 	topic.Topic = "{json:0}"
-	s := must(openSink(&SinkSettings{KafkaTopic: topic}, connector.SinkEnv{})).(*Sink)
+	s := must(Driver{}.OpenSink(&kafkaconfig.SinkSettings{KafkaTopic: topic}, connector.SinkEnv{})).(*Sink)
 	t.Cleanup(func() { s.Close() })
 	return s
 }

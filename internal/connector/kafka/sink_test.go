@@ -13,13 +13,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"weir/internal/connector/kafka/kafkaconfig"
 	"weir/internal/tier"
 	"weir/stream"
 	"weir/topology"
 )
 
-func newSink(t *testing.T, topic KafkaTopic, key *topology.Key) *Sink {
-	s := must(NewSink(SinkSettings{topic, key}, nil))
+func newSink(t *testing.T, topic kafkaconfig.KafkaTopic, key *topology.Key) *Sink {
+	s := must(NewSink(kafkaconfig.SinkSettings{topic, key}, nil))
 	t.Cleanup(func() { s.Close() })
 	return s
 }
@@ -54,15 +55,15 @@ func TestTapToSinkCopyIsExact(t *testing.T) {
 		{Key: []byte{0, 255}, Value: []byte("\x00\n\xff\n\n"), Headers: []kgo.RecordHeader{{Key: "a", Value: []byte{255}}, {Key: "b", Value: []byte{}}}},
 	}
 	check(t, from.newClient().ProduceSync(testContext(t), want...).FirstErr())
-	read := readToEnd(t, from.newTap(TapConfig{TapSettings: TapSettings{UntilEnd: true}}), "t/0", nil)
+	read := readToEnd(t, from.newTap(TapConfig{TapSettings: kafkaconfig.TapSettings{UntilEnd: true}}), "t/0", nil)
 	equal(t, "bodies", read.bodies[3:5], []string{"two\nlines", "ended"})
-	files := readToEnd(t, from.newTap(TapConfig{TapSettings: TapSettings{UntilEnd: true}, Files: true}), "t/0", nil)
+	files := readToEnd(t, from.newTap(TapConfig{TapSettings: kafkaconfig.TapSettings{UntilEnd: true}, Files: true}), "t/0", nil)
 	equal(t, "a file", fmt.Sprint(files.bodies[4], files.records[3].IsFile()), "ended\ntrue")
 	var rs []stream.Record
 	for i, out := range append(read.records, files.records...) {
 		rs = append(rs, stream.Record{ID: stream.ID{Seq: uint64(i)}, Out: out})
 	}
-	check(t, writeWithRetry(t, newSink(t, KafkaTopic{Brokers: from.ListenAddrs(), Topic: "copy"}, nil), rs))
+	check(t, writeWithRetry(t, newSink(t, kafkaconfig.KafkaTopic{Brokers: from.ListenAddrs(), Topic: "copy"}, nil), rs))
 	c := from.newClient(kgo.ConsumeTopics("copy"))
 	for i, ctx := 0, testContext(t); i < len(rs); i++ {
 		got, w := c.PollRecords(ctx, 1).Records()[0], want[i%len(want)]
@@ -85,7 +86,7 @@ func TestRejectedLinesFailAndOthersAreWrittenOnce(t *testing.T) {
 	equal(t, "the line", fmt.Sprint(len(lines), lines[0].Index, string(lines[0].Body) == large), "1 1 true")
 	assertFailsWith(t, writeWithRetry(t, s, rs[2:3]), 65, "a record of 6000 bytes is above the broker's limit")
 	check(t, writeWithRetry(t, s, rs[3:]))
-	got := readToEnd(t, f.newTap(TapConfig{TapSettings: TapSettings{UntilEnd: true}}), "t/0", nil)
+	got := readToEnd(t, f.newTap(TapConfig{TapSettings: kafkaconfig.TapSettings{UntilEnd: true}}), "t/0", nil)
 	equal(t, "the topic", got.String(), "_ a b c d")
 	equal(t, "the ID of a line", got.records[2].Header[HeaderID][80:], "-3")
 
@@ -94,7 +95,7 @@ func TestRejectedLinesFailAndOthersAreWrittenOnce(t *testing.T) {
 		many = append(many, large[i*50:][:50])
 	}
 	check(t, writeWithRetry(t, s, recordsOf(many...)))
-	equal(t, "small records", readToEnd(t, f.newTap(TapConfig{TapSettings: TapSettings{UntilEnd: true}}), "t/0", got.lastPosition()).bodies, many)
+	equal(t, "small records", readToEnd(t, f.newTap(TapConfig{TapSettings: kafkaconfig.TapSettings{UntilEnd: true}}), "t/0", got.lastPosition()).bodies, many)
 }
 
 func TestSinkKeepsOrderAcrossRetries(t *testing.T) {
@@ -124,7 +125,7 @@ func TestSinkKeepsOrderAcrossRetries(t *testing.T) {
 		lines = append(lines, fmt.Sprintf("k %01000d", i))
 	}
 	check(t, writeWithRetry(t, newSink(t, f.topic(), &topology.Key{Kind: topology.KeyField, Field: 1}), recordsOf(strings.Join(lines, "\n"))))
-	got := readToEnd(t, f.newTap(TapConfig{TapSettings: TapSettings{UntilEnd: true}}), "t/0", nil)
+	got := readToEnd(t, f.newTap(TapConfig{TapSettings: kafkaconfig.TapSettings{UntilEnd: true}}), "t/0", nil)
 	equal(t, "lines", got.bodies[1:], lines)
 	equal(t, "key", string(got.records[0].Key), "k")
 }
@@ -144,7 +145,7 @@ func TestStalledWriteIsReportedAndNotDuplicated(t *testing.T) {
 	assertFailsWith(t, s.Write(testContext(t), rs, stream.Seen{}), 75, "topic t: ")
 	close(unblock)
 	check(t, writeWithRetry(t, s, rs))
-	equal(t, "the topic", readToEnd(t, f.newTap(TapConfig{TapSettings: TapSettings{UntilEnd: true}}), "t/0", nil).String(), "_ a b")
+	equal(t, "the topic", readToEnd(t, f.newTap(TapConfig{TapSettings: kafkaconfig.TapSettings{UntilEnd: true}}), "t/0", nil).String(), "_ a b")
 }
 
 func TestSinkWritesToRecreatedTopic(t *testing.T) {
@@ -155,23 +156,23 @@ func TestSinkWritesToRecreatedTopic(t *testing.T) {
 	check(t, writeWithRetry(t, s, recordsOf("a")))
 	check(t, errors.Join(f.DeleteTopic("t"), f.CreateTopic("t", 1, nil)))
 	check(t, writeWithRetry(t, s, recordsOf("b", "c")))
-	equal(t, "the topic", readToEnd(t, f.newTap(TapConfig{TapSettings: TapSettings{UntilEnd: true}}), "t/0", nil).String(), "_ b c")
+	equal(t, "the topic", readToEnd(t, f.newTap(TapConfig{TapSettings: kafkaconfig.TapSettings{UntilEnd: true}}), "t/0", nil).String(), "_ b c")
 }
 
 func TestMissingTopicIsNotCreated(t *testing.T) {
 	tier.Slow(t)
 	t.Parallel()
 	f := newCluster(t, 1, nil, kfake.AllowAutoTopicCreation())
-	topic := KafkaTopic{Brokers: f.ListenAddrs(), Topic: "typo"}
+	topic := kafkaconfig.KafkaTopic{Brokers: f.ListenAddrs(), Topic: "typo"}
 	assertTapAndSinkRejected(t, topic, "topic typo: the topic does not exist")
 	equal(t, "its partitions", must(fetchMetadata(testContext(t), f.newClient(), "")).partitionCounts["typo"], 0)
 }
 
 // assertTapAndSinkRejected checks that a tap and a sink both stop with a configuration error that contains substring.
-func assertTapAndSinkRejected(t *testing.T, topic KafkaTopic, substring string) {
+func assertTapAndSinkRejected(t *testing.T, topic kafkaconfig.KafkaTopic, substring string) {
 	listed := make(chan error)
 	go func() {
-		_, err := must(NewTap(TapConfig{TapSettings: TapSettings{KafkaTopic: topic}})).Partitions(testContext(t))
+		_, err := must(NewTap(TapConfig{TapSettings: kafkaconfig.TapSettings{KafkaTopic: topic}})).Partitions(testContext(t))
 		listed <- err
 	}()
 	assertFailsWith(t, writeWithRetry(t, newSink(t, topic, nil), recordsOf("a")), 78, substring)

@@ -18,12 +18,13 @@ import (
 
 	"weir/internal/base/wait"
 	"weir/internal/connector"
+	"weir/internal/connector/kafka/kafkaconfig"
 	"weir/stream"
 )
 
 // TapConfig specifies which topic a tap reads, and how it turns Kafka values into records. Topic is required.
 type TapConfig struct {
-	TapSettings
+	kafkaconfig.TapSettings
 	// NoCommit keeps the tap from committing offsets to the consumer group. It is set if a downstream role acks records
 	// that it keeps only until the run ends, since the next run must then read them again.
 	NoCommit   bool
@@ -90,7 +91,7 @@ type tapOnce struct{ groupCheck, compactionWarning sync.Once }
 // Keys of Tap.waitReasons that are not partition numbers.
 const (
 	waitKeyListing       = -1 // listing partitions or topics is being retried
-	waitKeyTooManyTopics = -2 // the patterns match more than maxTopics topics
+	waitKeyTooManyTopics = -2 // the patterns match more than MaxTopics topics
 )
 
 // NewTap creates a tap. It does not connect to the brokers yet.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"weir/internal/connector/kafka/kafkaconfig"
 	"weir/internal/record/brokermsg"
 	"weir/internal/record/document"
 	"weir/stream"
@@ -79,7 +80,7 @@ func (r *partitionReader) resetHeaders(msg *kgo.Record, body []byte, valueForm s
 	}
 	// HeaderSingle marks a value that is one item although it has newlines: a line with its final newline, or a multi-line
 	// JSON document. If a program turns that item into several, a sink such as Kafka writes each as a message of its own.
-	if valueForm != "" && valueForm != brokermsg.ValueNull && isSingleLineOrDocument(&stream.Out{Body: body, Header: r.header}) {
+	if valueForm != "" && valueForm != brokermsg.ValueNull && kafkaconfig.IsSingleLineOrDocument(&stream.Out{Body: body, Header: r.header}) {
 		r.header[brokermsg.HeaderSingle] = "true"
 	}
 	if valueForm != "" { // HTML and XML get no HeaderSingle, so they remain one message even after a program has edited them.

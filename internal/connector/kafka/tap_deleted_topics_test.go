@@ -6,6 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kfake"
 
 	"weir/internal/connector"
+	"weir/internal/connector/kafka/kafkaconfig"
 )
 
 func TestTapDetectsDeletedTopics(t *testing.T) {
@@ -13,7 +14,7 @@ func TestTapDetectsDeletedTopics(t *testing.T) {
 	f := newCluster(t, 2, nil)
 	check(t, f.CreateTopic("day-1", 1, nil))
 	one := f.newTap(TapConfig{})
-	several := must(newMultiTopicTap(TapConfig{TapSettings: TapSettings{KafkaTopic: KafkaTopic{Brokers: f.ListenAddrs()}, Topics: []string{"t", "day-*"}}}))
+	several := must(newMultiTopicTap(TapConfig{TapSettings: kafkaconfig.TapSettings{KafkaTopic: kafkaconfig.KafkaTopic{Brokers: f.ListenAddrs()}, Topics: []string{"t", "day-*"}}}))
 	equal(t, "abilities", connector.TapCapabilitiesOf(one).Deleted != nil && connector.TapCapabilitiesOf(several).Deleted != nil, true)
 	all := must(several.Partitions(testContext(t)))
 	equal(t, "one topic", must(one.Partitions(testContext(t))), []string{"t/0", "t/1"})

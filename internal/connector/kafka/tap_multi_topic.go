@@ -11,42 +11,9 @@ import (
 	"strings"
 	"sync"
 
+	"weir/internal/connector/kafka/kafkaconfig"
 	"weir/stream"
 )
-
-// maxTopics is how many topics one tap may read. Each topic has its own connections and buffers on every node that
-// reads it.
-const maxTopics = 128
-
-// isPattern reports whether an entry of the tap's "topic" setting is a pattern. Kafka allows neither ^ nor * in a topic
-// name.
-func isPattern(entry string) bool {
-	return strings.HasPrefix(entry, "^") || strings.Contains(entry, "*")
-}
-
-// patternToRegexp returns the regular expression for a pattern. As in librdkafka, a pattern that begins with ^ already
-// is a regular expression. In any other pattern, * matches any text.
-func patternToRegexp(entry string) string {
-	if !strings.HasPrefix(entry, "^") {
-		entry = "^" + strings.ReplaceAll(regexp.QuoteMeta(entry), `\*`, ".*") + "$"
-	}
-	return entry
-}
-
-// namesAndPatterns returns the topics that the tap names explicitly, and the regular expressions of its patterns.
-func (s *TapSettings) namesAndPatterns() (names, patterns []string) {
-	if len(s.Topics) == 0 {
-		return []string{s.Topic}, nil
-	}
-	for _, entry := range s.Topics {
-		if isPattern(entry) {
-			patterns = append(patterns, patternToRegexp(entry))
-		} else {
-			names = append(names, entry)
-		}
-	}
-	return names, patterns
-}
 
 // multiTopicTap reads a list of topics, or all topics that match patterns. It delegates each topic to its own Tap, so
 // partition names and positions are the same as if the topic were read alone.
@@ -71,7 +38,7 @@ func newMultiTopicTap(cfg TapConfig) (*multiTopicTap, error) {
 		return nil, err
 	}
 	lister.errorPrefix += strings.Join(cfg.Topics, ", ")
-	names, patterns := cfg.namesAndPatterns()
+	names, patterns := cfg.NamesAndPatterns()
 	t := &multiTopicTap{lister: lister, names: names, taps: make(map[string]*Tap), initialTopics: make(map[string]bool)}
 	for _, pattern := range patterns {
 		re, err := regexp.Compile(pattern)
@@ -162,8 +129,8 @@ func (t *multiTopicTap) Partitions(ctx context.Context) (names []string, _ error
 	if err != nil {
 		return nil, err
 	}
-	if len(topics) > maxTopics {
-		err = t.lister.configError(fmt.Errorf("%d topics match, and a tap reads %d at most: divide them among several taps", len(topics), maxTopics))
+	if len(topics) > kafkaconfig.MaxTopics {
+		err = t.lister.configError(fmt.Errorf("%d topics match, and a tap reads %d at most: divide them among several taps", len(topics), kafkaconfig.MaxTopics))
 		t.lister.setWaitReason(waitKeyTooManyTopics, err) // A running tap continues, and its status shows why it adds no topics.
 		return nil, err
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"weir/internal/connector"
+	"weir/internal/connector/kafka/kafkaconfig"
 	"weir/internal/record/brokermsg"
 	"weir/stream"
 )
@@ -21,8 +22,8 @@ func TestMultiTopicTapReadsNamedAndMatchingTopics(t *testing.T) {
 		check(t, f.newClient().ProduceSync(testContext(t), &kgo.Record{Topic: topic, Value: []byte(topic)}).FirstErr())
 	}
 	open := func(topics ...string) *multiTopicTap {
-		cluster := KafkaTopic{Brokers: f.ListenAddrs()}
-		return must(newMultiTopicTap(TapConfig{TapSettings: TapSettings{KafkaTopic: cluster, Topics: topics, Latest: true, UntilEnd: true}}))
+		cluster := kafkaconfig.KafkaTopic{Brokers: f.ListenAddrs()}
+		return must(newMultiTopicTap(TapConfig{TapSettings: kafkaconfig.TapSettings{KafkaTopic: cluster, Topics: topics, Latest: true, UntilEnd: true}}))
 	}
 	for _, topic := range []string{"log.a", "logs", "__own"} {
 		create(topic)
@@ -54,8 +55,8 @@ func TestPartitionsAddedWhileStoppedAreReadFromTheirStart(t *testing.T) {
 		check(t, f.newClient().ProduceSync(testContext(t), &kgo.Record{Topic: topic, Value: []byte(topic)}).FirstErr())
 	}
 	run := func(pattern string) (read []string) {
-		cluster := KafkaTopic{Brokers: f.ListenAddrs()}
-		tap := must(newMultiTopicTap(TapConfig{TapSettings: TapSettings{KafkaTopic: cluster, Topics: []string{pattern}, Group: "g", Latest: true, UntilEnd: true}}))
+		cluster := kafkaconfig.KafkaTopic{Brokers: f.ListenAddrs()}
+		tap := must(newMultiTopicTap(TapConfig{TapSettings: kafkaconfig.TapSettings{KafkaTopic: cluster, Topics: []string{pattern}, Group: "g", Latest: true, UntilEnd: true}}))
 		for _, partition := range must(tap.Partitions(testContext(t))) {
 			read = append(read, partition+" "+readToEnd(t, tap, partition, nil).String())
 		}
@@ -72,7 +73,7 @@ func TestPartitionsAddedWhileStoppedAreReadFromTheirStart(t *testing.T) {
 	equal(t, "the second run", run("t*"), []string{"t/0 _", "t/1 _ added", "t2/0 _", "t3/0 _ t3"})
 	equal(t, "the first run of another tap with this group", run("o*"), []string{"other/0 _"})
 
-	check(t, f.newTap(TapConfig{TapSettings: TapSettings{Group: "g"}}).ClearState(testContext(t), func(string) {}))
+	check(t, f.newTap(TapConfig{TapSettings: kafkaconfig.TapSettings{Group: "g"}}).ClearState(testContext(t), func(string) {}))
 	equal(t, "after --from-start", run("^t$"), []string{"t/0 _", "t/1 _"})
 }
 
@@ -85,7 +86,7 @@ func TestTapStartsAtConfiguredTime(t *testing.T) {
 		check(t, c.ProduceSync(testContext(t), &kgo.Record{Value: fmt.Append(nil, i), Timestamp: time.UnixMilli(start + 10*i)}).FirstErr())
 	}
 	for since, want := range map[int64]string{-1: "_ 0 1 2", 10: "_ 1 2", 11: "_ 2", 21: "_"} {
-		tap := f.newTap(TapConfig{TapSettings: TapSettings{Since: start + since, UntilEnd: true}})
+		tap := f.newTap(TapConfig{TapSettings: kafkaconfig.TapSettings{Since: start + since, UntilEnd: true}})
 		equal(t, fmt.Sprint("since ", since), readToEnd(t, tap, "t/0", nil).String(), want)
 	}
 }
@@ -109,7 +110,7 @@ func TestMetaIsTheSameInBlocksAndLines(t *testing.T) {
 	}
 	check(t, c.Flush(testContext(t)))
 	for _, blocks := range []bool{false, true} {
-		tap := f.newTap(TapConfig{TapSettings: TapSettings{UntilEnd: true}, Blocks: blocks, Meta: true})
+		tap := f.newTap(TapConfig{TapSettings: kafkaconfig.TapSettings{UntilEnd: true}, Blocks: blocks, Meta: true})
 		all := readToEnd(t, tap, "t/0", nil)
 		var got []string
 		for _, out := range all.records {

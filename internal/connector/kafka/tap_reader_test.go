@@ -11,11 +11,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"weir/internal/connector/badinput"
+	"weir/internal/connector/kafka/kafkaconfig"
 	"weir/internal/record/document"
 	"weir/stream"
 )
 
-var untilEnd = TapSettings{UntilEnd: true}
+var untilEnd = kafkaconfig.TapSettings{UntilEnd: true}
 
 func TestDocumentsBecomeLines(t *testing.T) {
 	t.Parallel()

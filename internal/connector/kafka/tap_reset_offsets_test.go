@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"weir/internal/connector"
+	"weir/internal/connector/kafka/kafkaconfig"
 	"weir/internal/failure/exitcode"
 )
 
@@ -15,7 +16,7 @@ func TestGroupOffsetsWithoutDownstreamState(t *testing.T) {
 	t.Parallel()
 	f := newCluster(t, 1, nil)
 	f.produceWords(0, "a b")
-	settings := TapSettings{Group: "g", UntilEnd: true}
+	settings := kafkaconfig.TapSettings{Group: "g", UntilEnd: true}
 	total := TapConfig{TapSettings: settings, Counted: connector.DownstreamAccumulators{Keeper: "count", Replaces: "count"}}
 	first := readToEnd(t, f.newTap(total), "t/0", nil)
 	f.produceWords(0, "c")
@@ -42,7 +43,7 @@ func TestGroupThatHadMembersIsReported(t *testing.T) {
 	check(t, member.CommitRecords(testContext(t), member.PollFetches(testContext(t)).Records()...))
 	check(t, member.LeaveGroupContext(testContext(t)))
 	for _, group := range []string{"g", "g", "inherited"} {
-		readToEnd(t, f.newTap(TapConfig{TapSettings: TapSettings{Group: group, UntilEnd: true}}), "t/0", nil)
+		readToEnd(t, f.newTap(TapConfig{TapSettings: kafkaconfig.TapSettings{Group: group, UntilEnd: true}}), "t/0", nil)
 		equal(t, "a warning for "+group, strings.Contains(f.log.text.String(), "has had other consumers"), group == "inherited")
 	}
 }

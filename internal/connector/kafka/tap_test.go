@@ -19,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kversion"
 
 	"weir/internal/connector"
+	"weir/internal/connector/kafka/kafkaconfig"
 	"weir/internal/tier"
 	"weir/stream"
 )
@@ -27,7 +28,7 @@ func TestTapResumesFromPositionOrGroupOffset(t *testing.T) {
 	t.Parallel()
 	f := newCluster(t, 2, nil)
 	f.produceWords(1, "a b c")
-	tap := f.newTap(TapConfig{TapSettings: TapSettings{Group: "g", UntilEnd: true}})
+	tap := f.newTap(TapConfig{TapSettings: kafkaconfig.TapSettings{Group: "g", UntilEnd: true}})
 	equal(t, "partitions", must(tap.Partitions(testContext(t))), []string{"t/0", "t/1"})
 	equal(t, "lag", must(tap.Lag(testContext(t), "t/1", nil)), stream.Lag{Unit: stream.LagOffsets, Behind: 3, Total: 3})
 	equal(t, "an empty partition", readToEnd(t, tap, "t/0", nil).String(), "_")
@@ -38,7 +39,7 @@ func TestTapResumesFromPositionOrGroupOffset(t *testing.T) {
 	check(t, errors.Join(err, r.Close()))
 	equal(t, "committed at Close", f.groupOffset(1), 1)
 	equal(t, "lag", must(tap.Lag(testContext(t), "t/1", first.lastPosition())).Behind, 2)
-	equal(t, "a run without a position", readToEnd(t, f.newTap(TapConfig{TapSettings: TapSettings{Group: "g", UntilEnd: true, Latest: true}}), "t/1", nil).String(), "_ b c")
+	equal(t, "a run without a position", readToEnd(t, f.newTap(TapConfig{TapSettings: kafkaconfig.TapSettings{Group: "g", UntilEnd: true, Latest: true}}), "t/1", nil).String(), "_ b c")
 	equal(t, "committed", f.groupOffset(1), 3)
 
 	rest := readToEnd(t, tap, "t/1", first.lastPosition())
@@ -53,14 +54,14 @@ func TestFromLatestKeepsItsOffsetAcrossRestarts(t *testing.T) {
 	t.Parallel()
 	f := newCluster(t, 1, nil)
 	f.produceWords(0, "old")
-	pin := readToEnd(t, f.newTap(TapConfig{TapSettings: TapSettings{Latest: true, UntilEnd: true}}), "t/0", nil)
+	pin := readToEnd(t, f.newTap(TapConfig{TapSettings: kafkaconfig.TapSettings{Latest: true, UntilEnd: true}}), "t/0", nil)
 	equal(t, "first run", pin.String(), "_")
 
 	f.produceWords(0, "new")
 	f.growTopic(2)
 	f.produceWords(1, "added")
 
-	tap := f.newTap(TapConfig{TapSettings: TapSettings{Latest: true, UntilEnd: true}})
+	tap := f.newTap(TapConfig{TapSettings: kafkaconfig.TapSettings{Latest: true, UntilEnd: true}})
 	equal(t, "partitions", len(must(tap.Partitions(testContext(t)))), 2)
 	r := must(tap.Again(t.Context(), "t/0", pin.lastPosition()))
 	defer r.Close()
@@ -81,7 +82,7 @@ func TestTapReadsOnlyCommittedRecords(t *testing.T) {
 		}
 	}
 	f.produceWords(0, "later")
-	tap := f.newTap(TapConfig{TapSettings: TapSettings{Group: "g", UntilEnd: true}})
+	tap := f.newTap(TapConfig{TapSettings: kafkaconfig.TapSettings{Group: "g", UntilEnd: true}})
 	all := readToEnd(t, tap, "t/0", nil)
 	equal(t, "numbers", all.String(), "_ _ _ yes _ _ _ _ _ again _")
 	equal(t, "committed, with the last marker", f.groupOffset(0), 10)
@@ -94,7 +95,7 @@ func TestSequenceNumbersSurviveCompactionAndRetention(t *testing.T) {
 	t.Parallel()
 	f := newCluster(t, 1, map[string]string{"cleanup.policy": "compact,delete"})
 	f.produceWords(0, "a=1 b=2 a=3 b=4 c=5")
-	tap := f.newTap(TapConfig{TapSettings: TapSettings{UntilEnd: true}})
+	tap := f.newTap(TapConfig{TapSettings: kafkaconfig.TapSettings{UntilEnd: true}})
 	before := readToEnd(t, tap, "t/0", nil)
 	equal(t, "at first", before.String(), "_ 1 2 3 4 5")
 	f.produceWords(0, "d=6")
@@ -122,7 +123,7 @@ func TestBlocksAreReproducibleUntilCompaction(t *testing.T) {
 		check(t, c.Flush(testContext(t)))
 	}
 	f.produceWords(0, "z=z")
-	tap := f.newTap(TapConfig{TapSettings: TapSettings{UntilEnd: true}, Blocks: true, RecordMax: 8})
+	tap := f.newTap(TapConfig{TapSettings: kafkaconfig.TapSettings{UntilEnd: true}, Blocks: true, RecordMax: 8})
 	all := readToEnd(t, tap, "t/0", nil)
 	equal(t, "lines", fmt.Sprint(strings.Fields(all.String())), "[_ 0 a b c d e f a h z]")
 	equal(t, "several lines in a record", len(all.records) < 10, true)
@@ -186,7 +187,7 @@ func TestRecreatedTopicIsReadFromItsStart(t *testing.T) {
 				t.Skip("needs an old broker")
 			}
 			f := newCluster(t, 2, nil, kfake.MaxVersions(tt.versions))
-			tap := f.newTap(TapConfig{TapSettings: TapSettings{Latest: true}})
+			tap := f.newTap(TapConfig{TapSettings: kafkaconfig.TapSettings{Latest: true}})
 			r := must(tap.Open(t.Context(), "t/0", nil))
 			defer r.Close()
 			readAndAck(t, r, 1)
@@ -195,7 +196,7 @@ func TestRecreatedTopicIsReadFromItsStart(t *testing.T) {
 			check(t, errors.Join(f.DeleteTopic("t"), f.CreateTopic("t", 1, nil)))
 			f.produceWords(0, tt.words)
 
-			once := f.newTap(TapConfig{TapSettings: TapSettings{Latest: true, UntilEnd: true}})
+			once := f.newTap(TapConfig{TapSettings: kafkaconfig.TapSettings{Latest: true, UntilEnd: true}})
 			restarted := must(once.Open(t.Context(), "t/0", old.lastPosition()))
 			defer restarted.Close()
 			for _, r := range []stream.Reader{r, restarted} {
@@ -217,11 +218,11 @@ func TestOversizedRecordsFailOrAreTrimmed(t *testing.T) {
 	check(t, f.newClient().ProduceSync(testContext(t), &kgo.Record{Value: large}, &kgo.Record{Partition: 1, Key: large, Value: []byte("k")},
 		&kgo.Record{Partition: 2, Key: []byte("k"), Headers: headers, Value: []byte("h")}).FirstErr())
 	for partition, words := range []string{"offset 0: the value has 5000 bytes, more than 100: raise record-max", "a key of 5000 bytes", "oversize: trim"} {
-		r := must(f.newTap(TapConfig{TapSettings: TapSettings{UntilEnd: true}, RecordMax: 100}).Open(t.Context(), fmt.Sprint("t/", partition), nil))
+		r := must(f.newTap(TapConfig{TapSettings: kafkaconfig.TapSettings{UntilEnd: true}, RecordMax: 100}).Open(t.Context(), fmt.Sprint("t/", partition), nil))
 		assertFailsWith(t, readAndAck(t, r, -1).err, 65, words)
 		r.Close()
 	}
-	tap := f.newTap(TapConfig{TapSettings: TapSettings{UntilEnd: true, Trim: true}})
+	tap := f.newTap(TapConfig{TapSettings: kafkaconfig.TapSettings{UntilEnd: true, Trim: true}})
 	equal(t, "key", readToEnd(t, tap, "t/1", nil).records[0].Key, nil)
 	equal(t, "headers", readToEnd(t, tap, "t/2", nil).records[0], stream.Out{Body: []byte("h"), Key: []byte("k"), Header: map[string]string{"h": "v"}})
 	f.log.assertContains(t, "too large are left out")
@@ -231,10 +232,10 @@ func TestNoCommitLeavesGroupOffsetUnchanged(t *testing.T) {
 	t.Parallel()
 	f := newCluster(t, 1, nil, kfake.NumBrokers(1))
 	f.produceWords(0, "a")
-	readToEnd(t, f.newTap(TapConfig{TapSettings: TapSettings{Group: "g", UntilEnd: true}}), "t/0", nil)
+	readToEnd(t, f.newTap(TapConfig{TapSettings: kafkaconfig.TapSettings{Group: "g", UntilEnd: true}}), "t/0", nil)
 	f.produceWords(0, "b")
 	for range 2 {
-		equal(t, "a pass from the group's offset", readToEnd(t, f.newTap(TapConfig{TapSettings: TapSettings{Group: "g", UntilEnd: true}, NoCommit: true}), "t/0", nil).String(), "_ b")
+		equal(t, "a pass from the group's offset", readToEnd(t, f.newTap(TapConfig{TapSettings: kafkaconfig.TapSettings{Group: "g", UntilEnd: true}, NoCommit: true}), "t/0", nil).String(), "_ b")
 	}
 	f.log.assertContains(t, "--data-dir")
 }
@@ -246,7 +247,7 @@ func TestFinishedReadersReleaseTheirBuffers(t *testing.T) {
 	f := newCluster(t, 1, nil, kfake.NumBrokers(1))
 	f.produceWords(0, "a b")
 	for _, blocks := range []bool{false, true} {
-		r := must(f.newTap(TapConfig{TapSettings: TapSettings{UntilEnd: true}, Blocks: blocks}).Open(t.Context(), "t/0", nil))
+		r := must(f.newTap(TapConfig{TapSettings: kafkaconfig.TapSettings{UntilEnd: true}, Blocks: blocks}).Open(t.Context(), "t/0", nil))
 		got, s := readAndAck(t, r, -1), r.(*partitionReader).session
 		s.mu.Lock()
 		held := s.bufferedBytes
@@ -266,7 +267,7 @@ func TestFetchingIsBounded(t *testing.T) {
 	for i := range partitions * each {
 		check(t, c.ProduceSync(testContext(t), &kgo.Record{Partition: int32(i % partitions), Value: value}).FirstErr())
 	}
-	tap, gate := f.newTap(TapConfig{TapSettings: TapSettings{UntilEnd: true}}), make(chan struct{})
+	tap, gate := f.newTap(TapConfig{TapSettings: kafkaconfig.TapSettings{UntilEnd: true}}), make(chan struct{})
 	s := must(tap.acquireSession())
 	defer tap.releaseSession()
 	var readers sync.WaitGroup
@@ -333,7 +334,7 @@ func BenchmarkRead(b *testing.B) {
 	check(b, c.Flush(b.Context()))
 	b.SetBytes(records * size)
 	b.ReportAllocs()
-	for tap := f.newTap(TapConfig{TapSettings: TapSettings{UntilEnd: true}}); b.Loop(); {
+	for tap := f.newTap(TapConfig{TapSettings: kafkaconfig.TapSettings{UntilEnd: true}}); b.Loop(); {
 		r := must(tap.Open(b.Context(), "t/0", nil))
 		for err := error(nil); err == nil || err == stream.ErrGap; {
 			_, _, err = r.Next(b.Context())

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"weir/internal/connector"
-	"weir/internal/connector/postgres"
-	"weir/internal/connector/sqlite"
+	"weir/internal/connector/postgres/postgresconfig"
+	"weir/internal/connector/sqlite/sqliteconfig"
 )
 
 // tableQueryTimeout limits InspectTable. It is short, because the user is waiting for the run to start.
@@ -31,10 +31,18 @@ func InspectTable(ctx context.Context, s *Sink, databaseFiles []string) (result 
 // CountRows counts the rows in the table of a sink, up to limit in each database. A table that does not exist has none.
 func CountRows(ctx context.Context, s *Sink, databaseFiles []string, limit int64) (total int64, _ error) {
 	if s.Postgres != nil {
-		return postgres.CountRows(ctx, string(s.Postgres.URL), s.Postgres.Table, limit)
+		driver, err := postgresconfig.Slot.Driver()
+		if err != nil {
+			return 0, err
+		}
+		return driver.CountRows(ctx, string(s.Postgres.URL), s.Postgres.Table, limit)
+	}
+	driver, err := sqliteconfig.Slot.Driver()
+	if err != nil {
+		return 0, err
 	}
 	for _, path := range databaseFiles {
-		rows, err := sqlite.CountRows(ctx, path, s.SQLite.Table, limit)
+		rows, err := driver.CountRows(ctx, path, s.SQLite.Table, limit)
 		if total += rows; err != nil {
 			return total, err
 		}

@@ -8,12 +8,12 @@ import (
 	"weir/internal/connector/generate"
 	"weir/internal/connector/http"
 	"weir/internal/connector/jobs"
-	"weir/internal/connector/kafka"
-	"weir/internal/connector/postgres"
+	"weir/internal/connector/kafka/kafkaconfig"
+	"weir/internal/connector/postgres/postgresconfig"
 	"weir/internal/connector/program"
-	"weir/internal/connector/redis"
-	"weir/internal/connector/s3"
-	"weir/internal/connector/sqlite"
+	"weir/internal/connector/redis/redisconfig"
+	"weir/internal/connector/s3/s3config"
+	"weir/internal/connector/sqlite/sqliteconfig"
 	"weir/internal/connector/stdio"
 )
 
@@ -32,10 +32,10 @@ var Taps = tapRegistry{
 	NewTapRow(stdio.StdinKind, func(t *Tap) *bool { return &t.Stdin }).keeps().updates(connector.InputRepeated),
 	NewTapRow(generate.TapKind, func(t *Tap) **generate.TapSettings { return &t.Generate }).keeps().updates(connector.InputGenerated),
 	NewTapRow(http.TapKind, func(t *Tap) **http.TapSettings { return &t.HTTP }).keeps().updates(connector.InputStreamed),
-	NewTapRow(redis.TapKind, func(t *Tap) **redis.TapSettings { return &t.Redis }).keeps().updates(connector.InputStreamed),
-	NewTapRow(s3.TapKind, func(t *Tap) **s3.TapSettings { return &t.S3 }).keeps(fileTapDirs...).updates(connector.InputCompared),
-	NewTapRow(kafka.TapKind, func(t *Tap) **kafka.TapSettings { return &t.Kafka }).keeps().updates(connector.InputStreamed),
-	NewTapRow(postgres.TapKind, func(t *Tap) **postgres.TapSettings { return &t.Postgres }).keeps(connector.PostgresJournals).updates(connector.InputContinued),
+	NewTapRow(redisconfig.TapKind, func(t *Tap) **redisconfig.TapSettings { return &t.Redis }).keeps().updates(connector.InputStreamed),
+	NewTapRow(s3config.TapKind, func(t *Tap) **s3config.TapSettings { return &t.S3 }).keeps(fileTapDirs...).updates(connector.InputCompared),
+	NewTapRow(kafkaconfig.TapKind, func(t *Tap) **kafkaconfig.TapSettings { return &t.Kafka }).keeps().updates(connector.InputStreamed),
+	NewTapRow(postgresconfig.TapKind, func(t *Tap) **postgresconfig.TapSettings { return &t.Postgres }).keeps(connector.PostgresJournals).updates(connector.InputContinued),
 	NewTapRow(program.ExecTapKind, func(t *Tap) *[]string { return &t.Exec }).keeps().updates(connector.InputRepeated),
 	NewTapRow(program.ShTapKind, func(t *Tap) *string { return &t.Sh }).keeps().updates(connector.InputRepeated),
 	NewTapRow(stdio.PutKind, func(t *Tap) *bool { return &t.Put }).keeps().updates(connector.InputStreamed), // the lines that "weir put" sends
@@ -49,11 +49,11 @@ var Sinks = sinkRegistry{
 	NewSinkRow(stdio.StdoutKind, func(s *Sink) *bool { return &s.Stdout }).keeps().updates(connector.OutputPrinted),
 	NewSinkRow(stdio.DiscardKind, func(s *Sink) *bool { return &s.Discard }).keeps().updates(connector.OutputDiscarded),
 	NewSinkRow(jobs.SinkKind, func(s *Sink) *bool { return &s.Result }).keeps().updates(connector.OutputSent), // stores the result of a job
-	NewSinkRow(postgres.SinkKind, func(s *Sink) **postgres.SinkSettings { return &s.Postgres }).keeps().updates(connector.OutputTabled),
-	NewSinkRow(sqlite.SinkKind, func(s *Sink) **sqlite.SinkSettings { return &s.SQLite }).keeps().updates(connector.OutputTabled),
-	NewSinkRow(redis.SinkKind, func(s *Sink) **redis.SinkSettings { return &s.Redis }).keeps().updates(connector.OutputSent),
-	NewSinkRow(s3.SinkKind, func(s *Sink) **s3.SinkSettings { return &s.S3 }).keeps(objectSinkDirs...).updates(connector.OutputNamed),
-	NewSinkRow(kafka.SinkKind, func(s *Sink) **kafka.SinkSettings { return &s.Kafka }).keeps().updates(connector.OutputSent),
+	NewSinkRow(postgresconfig.SinkKind, func(s *Sink) **postgresconfig.SinkSettings { return &s.Postgres }).keeps().updates(connector.OutputTabled),
+	NewSinkRow(sqliteconfig.SinkKind, func(s *Sink) **sqliteconfig.SinkSettings { return &s.SQLite }).keeps().updates(connector.OutputTabled),
+	NewSinkRow(redisconfig.SinkKind, func(s *Sink) **redisconfig.SinkSettings { return &s.Redis }).keeps().updates(connector.OutputSent),
+	NewSinkRow(s3config.SinkKind, func(s *Sink) **s3config.SinkSettings { return &s.S3 }).keeps(objectSinkDirs...).updates(connector.OutputNamed),
+	NewSinkRow(kafkaconfig.SinkKind, func(s *Sink) **kafkaconfig.SinkSettings { return &s.Kafka }).keeps().updates(connector.OutputSent),
 	NewSinkRow(http.SinkKind, func(s *Sink) **http.Endpoint { return &s.HTTP }).keeps().updates(connector.OutputSent),
 	NewSinkRow(program.ExecSinkKind, func(s *Sink) *[]string { return &s.Exec }).keeps().updates(connector.OutputSent),
 	NewSinkRow(program.ShSinkKind, func(s *Sink) *string { return &s.Sh }).keeps().updates(connector.OutputSent),

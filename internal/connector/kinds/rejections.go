@@ -10,8 +10,8 @@ import (
 	"weir/internal/connector/file/perrecord"
 	"weir/internal/connector/file/write"
 	"weir/internal/connector/http"
-	"weir/internal/connector/kafka"
-	"weir/internal/connector/s3"
+	"weir/internal/connector/kafka/kafkaconfig"
+	"weir/internal/connector/s3/s3config"
 	tables "weir/internal/connector/table"
 )
 
@@ -38,7 +38,7 @@ func RejectFuncOf(s *Sink, headers HeaderFidelity) (connector.RejectFunc, error)
 	case s.SQLite != nil:
 		return tableRejectFunc(s.SQLite.Columns, s.SQLite.Upsert, headers), nil
 	case s.Kafka != nil:
-		return kafka.NewRejectFunc(s.Kafka, env), nil
+		return kafkaconfig.NewRejectFunc(s.Kafka, env), nil
 	case s.HTTP != nil:
 		return http.RejectFunc(string(s.HTTP.URL)), nil
 	// A sink that writes a file or object for each record has a template for its name, RecordName. The template may use the
@@ -46,7 +46,7 @@ func RejectFuncOf(s *Sink, headers HeaderFidelity) (connector.RejectFunc, error)
 	case traits.RecordName != "" && headers == UnknownHeaders:
 		return nil, nil
 	case traits.RecordName != "" && s.S3 != nil:
-		return s3.NewRecordKeyValidator(s.S3.Address, env), nil
+		return s3config.NewRecordKeyValidator(s.S3.Address, env), nil
 	case traits.RecordName != "":
 		return perrecord.DirectoryRejectFunc(s.Name), nil
 	// The sink parses each line as JSON, in order to encode it or to choose its output file. s.Time names a field of the

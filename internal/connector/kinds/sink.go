@@ -9,11 +9,11 @@ import (
 	"weir/internal/connector/file/perrecord"
 	"weir/internal/connector/fileseries"
 	"weir/internal/connector/http"
-	"weir/internal/connector/kafka"
-	"weir/internal/connector/postgres"
-	"weir/internal/connector/redis"
-	"weir/internal/connector/s3"
-	"weir/internal/connector/sqlite"
+	"weir/internal/connector/kafka/kafkaconfig"
+	"weir/internal/connector/postgres/postgresconfig"
+	"weir/internal/connector/redis/redisconfig"
+	"weir/internal/connector/s3/s3config"
+	"weir/internal/connector/sqlite/sqliteconfig"
 	"weir/stream"
 )
 
@@ -35,14 +35,14 @@ type Sink struct {
 	Discard bool `json:",omitempty"`
 	Result  bool `json:",omitempty"` // return records as the results of jobs
 
-	Postgres *postgres.SinkSettings `json:",omitempty"`
-	SQLite   *sqlite.SinkSettings   `json:",omitempty"`
-	Redis    *redis.SinkSettings    `json:",omitempty"`
-	HTTP     *http.Endpoint         `json:",omitempty"`
-	S3       *s3.SinkSettings       `json:",omitempty"`
-	Kafka    *kafka.SinkSettings    `json:",omitempty"`
-	Exec     []string               `json:",omitempty"` // a program to run for each batch, given as for a role
-	Sh       string                 `json:",omitempty"` // like Exec, but a shell command
+	Postgres *postgresconfig.SinkSettings `json:",omitempty"`
+	SQLite   *sqliteconfig.SinkSettings   `json:",omitempty"`
+	Redis    *redisconfig.SinkSettings    `json:",omitempty"`
+	HTTP     *http.Endpoint               `json:",omitempty"`
+	S3       *s3config.SinkSettings       `json:",omitempty"`
+	Kafka    *kafkaconfig.SinkSettings    `json:",omitempty"`
+	Exec     []string                     `json:",omitempty"` // a program to run for each batch, given as for a role
+	Sh       string                       `json:",omitempty"` // like Exec, but a shell command
 
 	Other settingsByKind `json:",omitempty"` // a kind without a field of its own; only a pipeline file can set it
 

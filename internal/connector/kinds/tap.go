@@ -11,11 +11,11 @@ import (
 	"weir/internal/connector/generate"
 	"weir/internal/connector/http"
 	"weir/internal/connector/jobs"
-	"weir/internal/connector/kafka"
+	"weir/internal/connector/kafka/kafkaconfig"
 	"weir/internal/connector/parquet"
-	"weir/internal/connector/postgres"
-	"weir/internal/connector/redis"
-	"weir/internal/connector/s3"
+	"weir/internal/connector/postgres/postgresconfig"
+	"weir/internal/connector/redis/redisconfig"
+	"weir/internal/connector/s3/s3config"
 	"weir/internal/connector/text"
 	"weir/stream"
 )
@@ -26,30 +26,30 @@ import (
 //
 // The JSON encoding of a Tap is part of the hash by which nodes check that they run the same role.
 type Tap struct {
-	File     string                `json:",omitempty"` // a path; .gz and .zst files are decompressed
-	Follow   bool                  `json:",omitempty"` // for File or Glob: keep reading lines as they are appended
-	FromEnd  bool                  `json:",omitempty"` // for Follow: skip the lines that exist at the first start
-	UntilEnd bool                  `json:",omitempty"` // for Follow: stop each run at the current end
-	Glob     []string              `json:",omitempty"` // path patterns; ** matches any number of directories
-	Watch    bool                  `json:",omitempty"` // for Glob: keep reading new files as they appear
-	Stdin    bool                  `json:",omitempty"`
-	Generate *generate.TapSettings `json:",omitempty"`
-	HTTP     *http.TapSettings     `json:",omitempty"`
-	Redis    *redis.TapSettings    `json:",omitempty"` // the role's nodes divide the input among themselves
-	S3       *s3.TapSettings       `json:",omitempty"` // likewise
-	Kafka    *kafka.TapSettings    `json:",omitempty"` // likewise
-	Postgres *postgres.TapSettings `json:",omitempty"` // likewise
-	Exec     []string              `json:",omitempty"` // a program and its arguments; the tap reads its output
-	Sh       string                `json:",omitempty"` // a script for sh -c
-	Put      bool                  `json:",omitempty"` // runs on no node; `weir put` supplies its records
-	Jobs     *jobs.TapSettings     `json:",omitempty"` // jobs from `weir submit`, divided among the role's nodes
-	CSV      bool                  `json:",omitempty"` // for text: parse CSV rows into JSON objects
-	Dialect  *csv.Dialect          `json:",omitempty"` // for CSV; nil if there are no further settings
-	Events   *text.Events          `json:",omitempty"` // for text: join log lines into events, as JSON objects
-	Encoding string                `json:",omitempty"` // for text: convert from this encoding to UTF-8
-	JSON     string                `json:",omitempty"` // for text: parse JSON, and emit the values at this path
-	Columns  []string              `json:",omitempty"` // for Parquet or CSV: read only these columns
-	Hive     bool                  `json:",omitempty"` // for File, Glob or S3: add key=value directories as columns
+	File     string                      `json:",omitempty"` // a path; .gz and .zst files are decompressed
+	Follow   bool                        `json:",omitempty"` // for File or Glob: keep reading lines as they are appended
+	FromEnd  bool                        `json:",omitempty"` // for Follow: skip the lines that exist at the first start
+	UntilEnd bool                        `json:",omitempty"` // for Follow: stop each run at the current end
+	Glob     []string                    `json:",omitempty"` // path patterns; ** matches any number of directories
+	Watch    bool                        `json:",omitempty"` // for Glob: keep reading new files as they appear
+	Stdin    bool                        `json:",omitempty"`
+	Generate *generate.TapSettings       `json:",omitempty"`
+	HTTP     *http.TapSettings           `json:",omitempty"`
+	Redis    *redisconfig.TapSettings    `json:",omitempty"` // the role's nodes divide the input among themselves
+	S3       *s3config.TapSettings       `json:",omitempty"` // likewise
+	Kafka    *kafkaconfig.TapSettings    `json:",omitempty"` // likewise
+	Postgres *postgresconfig.TapSettings `json:",omitempty"` // likewise
+	Exec     []string                    `json:",omitempty"` // a program and its arguments; the tap reads its output
+	Sh       string                      `json:",omitempty"` // a script for sh -c
+	Put      bool                        `json:",omitempty"` // runs on no node; `weir put` supplies its records
+	Jobs     *jobs.TapSettings           `json:",omitempty"` // jobs from `weir submit`, divided among the role's nodes
+	CSV      bool                        `json:",omitempty"` // for text: parse CSV rows into JSON objects
+	Dialect  *csv.Dialect                `json:",omitempty"` // for CSV; nil if there are no further settings
+	Events   *text.Events                `json:",omitempty"` // for text: join log lines into events, as JSON objects
+	Encoding string                      `json:",omitempty"` // for text: convert from this encoding to UTF-8
+	JSON     string                      `json:",omitempty"` // for text: parse JSON, and emit the values at this path
+	Columns  []string                    `json:",omitempty"` // for Parquet or CSV: read only these columns
+	Hive     bool                        `json:",omitempty"` // for File, Glob or S3: add key=value directories as columns
 	// HiveBelowPattern limits Hive to the directories below the fixed part of a pattern.
 	HiveBelowPattern bool     `json:",omitempty"`
 	Index            bool     `json:",omitempty"` // for Parquet: read a named range index of pandas as a column

@@ -7,8 +7,8 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// CountRows counts up to limit rows of the table that a sink would write, if that exists. It creates nothing.
-func CountRows(ctx context.Context, url, table string, limit int64) (rows int64, _ error) {
+// CountRows implements postgresconfig.Driver.
+func (Driver) CountRows(ctx context.Context, url, table string, limit int64) (rows int64, _ error) {
 	cfg, err := ParseURL(url, "weir")
 	if err != nil {
 		return 0, err

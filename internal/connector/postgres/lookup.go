@@ -14,31 +14,12 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"weir/internal/base/colname"
-	"weir/internal/configkey"
 	"weir/internal/connector"
+	"weir/internal/connector/postgres/postgresconfig"
 	"weir/internal/connector/store"
 	"weir/internal/connector/text"
 	"weir/stream"
 )
-
-// LookupSettings is the configuration of the Postgres table that a lookup step reads.
-type LookupSettings struct {
-	URL   connector.URL
-	Table string // NAME or SCHEMA.NAME
-}
-
-// LookupType decodes LookupSettings from a pipeline file.
-var LookupType = configkey.Object[LookupSettings]{
-	Keys: func(s *LookupSettings) configkey.Set {
-		return configkey.Set{
-			"url": urlConfigKey(&s.URL, configkey.ChangesResults),
-			"table": configkey.NewType(configkey.TextSchema, decodeTableName).Bind(&s.Table, configkey.ChangesResults,
-				"The table or view, as NAME or SCHEMA.NAME."),
-		}
-	},
-	Needs:   []string{"url", "table"}, // the required keys
-	Example: "{url: 'postgres://${USER}:${PASSWORD}@db.example/app', table: users}",
-}.Type()
 
 // Lookup fetches the rows of a table by the values of one column. The lookup step uses it to add columns of a
 // database to its records. A Lookup is not safe for concurrent use.
@@ -47,9 +28,8 @@ type Lookup struct {
 	column  string
 }
 
-// NewLookup returns a Lookup that searches by the given column. It does not connect until the first Select. fields are
-// the columns that a function may get.
-func NewLookup(s *LookupSettings, column string, fields text.FunctionFields) (*Lookup, error) {
+// OpenLookup implements postgresconfig.Driver. It does not connect until the first Select.
+func (Driver) OpenLookup(s *postgresconfig.LookupSettings, column string, fields text.FunctionFields) (connector.LookupTable, error) {
 	src, err := newDataSource(Config{URL: string(s.URL), Table: s.Table, text: text.WithFunctionFields(text.Config{}, fields)}, "weir lookup")
 	// Each transaction sets a savepoint, to which filterValidKeys rolls back after a failed statement.
 	return &Lookup{session{dataSource: src, setupSQL: "; SAVEPOINT lookup", txTimeout: responseTimeout}, column}, err

@@ -2,21 +2,29 @@ package postgres
 
 import (
 	"encoding/json"
+	"regexp"
 	"strconv"
 	"strings"
 	"testing"
 
 	"weir/internal/configkey"
+	"weir/internal/connector/postgres/postgresconfig"
 )
 
 // decodeQueryWithValue decodes a query in which every variable has the given value. It also returns the text that
 // the hash of the program covers.
 func decodeQueryWithValue(query, value string) (sql, hashed string, err error) {
-	_, err = configkey.Parse("weir.yaml", []byte("query: "+strconv.Quote(query)), func(d *configkey.Decoder, n configkey.Node) (_ *string, err error) {
+	yaml := "url: postgres://localhost/db\nquery: " + strconv.Quote(query)
+	_, err = configkey.Parse("weir.yaml", []byte(yaml), func(d *configkey.Decoder, n configkey.Node) (*postgresconfig.TapSettings, error) {
 		d.Lookup = func(string) (string, bool) { return value, true }
-		hashed, _ = decodeQuery(d.WithPlaceholders(), configkey.ValueOf(n, "query"), "query")
-		sql, err = decodeQuery(d, configkey.ValueOf(n, "query"), "query")
-		return &sql, err
+		if settings, err := postgresconfig.TapKind.Type.Read(d.WithPlaceholders(), n, "postgres"); err == nil {
+			hashed = settings.Query
+		}
+		settings, err := postgresconfig.TapKind.Type.Read(d, n, "postgres")
+		if err == nil {
+			sql = settings.Query
+		}
+		return settings, err
 	})
 	return sql, hashed, err
 }
@@ -64,6 +72,7 @@ func testQueryVariables(d *testDatabase) {
 func FuzzQuery(f *testing.F) {
 	f.Add(`SELECT '${X}', E'\'', $$ ' $$, "a" /* ' */ -- '`, "'")
 	f.Add(`SELECT $${"a": 1}$$, '${'`, "")
+	variablePattern := regexp.MustCompile(configkey.VariableSyntax)
 	f.Fuzz(func(t *testing.T, query, value string) {
 		sql, written, err := decodeQueryWithValue(query, value)
 		if err != nil {

@@ -9,6 +9,7 @@ import (
 
 	"weir/internal/connector"
 	"weir/internal/connector/badinput"
+	"weir/internal/connector/postgres/postgresconfig"
 	"weir/internal/connector/text"
 	"weir/stream"
 )
@@ -198,9 +199,9 @@ func testLetterCaseOfColumns(d *testDatabase) {
 	if want := `{"id":7,"n":1,"Ab":0,"AB":0}`; !slices.Equal(lines, []string{want}) {
 		d.Errorf("got %q, want %s", lines, want)
 	}
-	settings := &LookupSettings{URL: connector.URL("postgres://reader:hidden@" + d.server.Addr + "/postgres"), Table: "spelled"}
+	settings := &postgresconfig.LookupSettings{URL: connector.URL("postgres://reader:hidden@" + d.server.Addr + "/postgres"), Table: "spelled"}
 	for column, want := range map[string]string{"ID": `{"Id":7,`, "ab": `it has the columns "Ab" and "AB", which both match "ab"`} {
-		lookup, err := NewLookup(settings, column, text.FunctionFields{})
+		lookup, err := Driver{}.OpenLookup(settings, column, text.FunctionFields{})
 		d.must(err)
 		var got string
 		if err := lookup.Select(d.Context(), []string{"7"}, func(_ int, row []byte) error { got = string(row); return nil }); err != nil {
@@ -230,11 +231,11 @@ func testNaNBeforeAFunctionIsRejected(d *testDatabase) {
 			d.Errorf("got %v, want exit code 78 and %q", err, want)
 		}
 	}
-	settings := &LookupSettings{URL: connector.URL("postgres://reader:hidden@" + d.server.Addr + "/postgres"), Table: "inexact"}
+	settings := &postgresconfig.LookupSettings{URL: connector.URL("postgres://reader:hidden@" + d.server.Addr + "/postgres"), Table: "inexact"}
 	for column, want := range map[string]string{
 		"nan": "has the value NaN,", "list": "has the value -Infinity,", "pair": "has the value NaN,", "word": "<nil>",
 	} {
-		lookup, err := NewLookup(settings, "n", text.FunctionFields{Names: []string{column}})
+		lookup, err := Driver{}.OpenLookup(settings, "n", text.FunctionFields{Names: []string{column}})
 		d.must(err)
 		err = lookup.Select(d.Context(), []string{"1"}, func(int, []byte) error { return nil })
 		if lookup.Close(); !strings.Contains(fmt.Sprint(err), want) || err != nil && stream.ExitCode(err) != 78 {

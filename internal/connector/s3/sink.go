@@ -3,18 +3,15 @@ package s3
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
-	"strings"
 	"time"
-	"unicode/utf8"
 
 	"golang.org/x/sync/errgroup"
 
-	"weir/internal/connector"
 	"weir/internal/connector/file/perrecord"
 	"weir/internal/connector/file/textformat"
 	"weir/internal/connector/fileseries"
+	"weir/internal/connector/s3/s3config"
 	"weir/internal/connector/store"
 	"weir/internal/expr/urltemplate"
 	"weir/internal/record/fileref"
@@ -89,7 +86,7 @@ func (s *recordObjectSink) Write(ctx context.Context, records []stream.Record, _
 	now := time.Now()
 	byKey := make(map[string]*stream.Record, len(records)) // If several records have the same key, only the last is written.
 	for i := range records {
-		prefix, name, err := recordObjectKey(s.nameExpander, &records[i], now)
+		prefix, name, err := s3config.RecordObjectKey(s.nameExpander, &records[i], now)
 		if err != nil {
 			return stream.Poison(err)
 		}
@@ -117,49 +114,7 @@ func (s *recordObjectSink) Write(ctx context.Context, records []stream.Record, _
 	return err
 }
 
-// recordObjectKey returns the key of the object for a record, in two parts: the leading directories that do not depend
-// on the record, and the rest.
-func recordObjectKey(nameExpander *fileseries.NameExpander, r *stream.Record, now time.Time) (prefix, name string, _ error) {
-	key, err := nameExpander.Name(r.Body, now)
-	if err != nil {
-		return "", "", err
-	}
-	// The prefix has no per-record placeholder, so no record can direct its object to a key outside of it.
-	prefix, template := SplitObjectKey(string(key))
-	name, err = perrecord.ExpandFileName(template, r)
-	if err == nil && !utf8.ValidString(name) {
-		err = fmt.Errorf("its object cannot be called %q, which is not UTF-8", name)
-	}
-	return prefix, name, err
-}
-
-// NewRecordKeyValidator returns a function that finds the records for which no valid object key can be built, without
-// contacting the store. It is for a sink that stores each record as an object. It returns nil if the address is
-// unusable.
-func NewRecordKeyValidator(address string, env connector.SinkEnv) connector.RejectFunc {
-	addr, err := urltemplate.ParseS3(env.ExpandNode(address)) // ExpandNode fills in {node}
-	if err != nil || strings.Contains(addr.Key, "${") {       // The address contains an unresolved variable.
-		return nil
-	}
-	nameExpander := fileseries.NewNameExpander(addr.Key, env.Time, fileseries.PathAlphabet)
-	// A record is accepted or rejected as a unit, since all its lines go into one object.
-	return connector.RejectWholeRecord(func(r *stream.Record) error {
-		_, _, err := recordObjectKey(nameExpander, r, time.Now())
-		return err
-	})
-}
-
 func (s *recordObjectSink) Close() error {
 	s.bucket.Client.Close()
 	return nil
-}
-
-// SplitObjectKey splits a key template into its leading directories that do not depend on the record, and the rest.
-func SplitObjectKey(key string) (prefix, name string) {
-	// {date} and {node} do not depend on the record. Hide them from the search for the first placeholder, with text of equal
-	// length so that the offsets remain valid for key.
-	masked := strings.NewReplacer("{date}", "------", "{node}", "------").Replace(key)
-	fixed, _, _ := strings.Cut(masked, "{")
-	split := strings.LastIndex(fixed, "/") + 1
-	return key[:split], key[split:]
 }

@@ -11,16 +11,15 @@ import (
 	"weir/internal/connector/file/perrecord"
 	"weir/internal/connector/file/read"
 	"weir/internal/connector/fileseries"
+	"weir/internal/connector/s3/s3config"
 )
 
-// maxListedKeys limits how many keys listStoredObjects reads. S3 lists 1,000 keys per request, so that takes 200 requests
+// maxListedKeys limits how many keys ListObjects reads. S3 lists 1,000 keys per request, so that takes 200 requests
 // and a few seconds.
 const maxListedKeys = 200_000
 
-// listStoredObjects finds the existing objects that match the sink's key template, such as logs/{date}/{n}.jsonl. It
-// returns a map from the address of each to a string that changes when the object is overwritten. Other packages call it
-// through the sink's traits, as the function Stored.
-func (s *SinkSettings) listStoredObjects(ctx context.Context) (map[string]string, error) {
+// ListObjects implements s3config.Driver.
+func (Driver) ListObjects(ctx context.Context, s *s3config.SinkSettings) (map[string]string, error) {
 	// The second argument would declare that no other node writes these keys, which matters only for uploads.
 	bucket, key, err := openBucket(s.Address, false)
 	if err != nil {
@@ -69,8 +68,8 @@ func newKeyMatcher(template string) func(key string) bool {
 	return regexp.MustCompile("(?s)^" + strings.ReplaceAll(pattern.String(), ".*/", "(.*/)?") + "$").MatchString
 }
 
-// removeObjects implements the trait Remove.
-func (s *SinkSettings) removeObjects(ctx context.Context, addresses []string) error {
+// RemoveObjects implements s3config.Driver.
+func (Driver) RemoveObjects(ctx context.Context, s *s3config.SinkSettings, addresses []string) error {
 	bucket, _, err := openBucket(s.Address, false)
 	if err != nil {
 		return err

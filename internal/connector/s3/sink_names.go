@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"weir/internal/connector/file/perrecord"
+	"weir/internal/connector/s3/s3config"
 	"weir/stream"
 )
 
@@ -15,7 +16,7 @@ func (s *recordObjectSink) OutputRoot() string { return "s3://" + s.bucket.Name 
 
 // OutputName returns the key of a record's object.
 func (s *recordObjectSink) OutputName(r *stream.Record) (string, error) {
-	prefix, name, err := recordObjectKey(s.nameExpander, r, time.Now())
+	prefix, name, err := s3config.RecordObjectKey(s.nameExpander, r, time.Now())
 	return prefix + name, err
 }
 

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"weir/internal/connector"
+	"weir/internal/connector/s3/s3config"
 	"weir/stream"
 )
 
@@ -16,7 +17,7 @@ func TestPartitionsAreStoredOnce(t *testing.T) {
 		b := newFakeBucket(t)
 		b.bodies["o/z/00000007"] = "old"
 		open := func() stream.Sink {
-			s, err := SinkKind.Open(&SinkSettings{"s3://bkt/o/{json:0}/{n}"}, connector.SinkEnv{Env: connector.Env{DataDir: dataDir}})
+			s, err := Driver{}.OpenSink(&s3config.SinkSettings{Address: "s3://bkt/o/{json:0}/{n}"}, connector.SinkEnv{Env: connector.Env{DataDir: dataDir}})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -62,7 +63,7 @@ func TestSinkReusesColumnsOfExistingObjects(t *testing.T) {
 		for node, line := range []string{`{"a":1,"b":0.5}`, `{"b":1}`, `{"new":1}`} {
 			env := connector.SinkEnv{Env: connector.Env{Node: strconv.Itoa(node)}}
 			env.CSV = !connector.IsParquet(key)
-			s, err := SinkKind.Open(&SinkSettings{"s3://bkt/" + key}, env)
+			s, err := Driver{}.OpenSink(&s3config.SinkSettings{Address: "s3://bkt/" + key}, env)
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -18,6 +18,7 @@ import (
 
 	"weir/internal/connector"
 	"weir/internal/connector/file/textformat"
+	"weir/internal/connector/s3/s3config"
 	"weir/stream"
 )
 
@@ -223,7 +224,7 @@ func TestSinkWithoutConditionalUploads(t *testing.T) {
 		b.bodies[key] = "other"
 		return 0, "", false
 	}
-	own, err := SinkKind.Open(&SinkSettings{"s3://bkt/{node}-{n}"}, connector.SinkEnv{Env: connector.Env{Node: "a"}})
+	own, err := Driver{}.OpenSink(&s3config.SinkSettings{Address: "s3://bkt/{node}-{n}"}, connector.SinkEnv{Env: connector.Env{Node: "a"}})
 	if err != nil {
 		t.Fatal(err)
 	}

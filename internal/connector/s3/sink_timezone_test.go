@@ -5,12 +5,13 @@ import (
 	"time"
 
 	"weir/internal/connector"
+	"weir/internal/connector/s3/s3config"
 )
 
 func TestKeysUseConfiguredTimeZone(t *testing.T) {
 	b := newFakeBucket(t)
 	env := connector.SinkEnv{SinkOptions: connector.SinkOptions{Time: "t", Zone: "Asia/Taipei"}}
-	s, err := SinkKind.Open(&SinkSettings{"s3://bkt/o/{date}/{n}"}, env)
+	s, err := Driver{}.OpenSink(&s3config.SinkSettings{Address: "s3://bkt/o/{date}/{n}"}, env)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -22,7 +23,7 @@ func TestKeysUseConfiguredTimeZone(t *testing.T) {
 	b.expectObjects(t, map[string]string{"o/2026-03-01/00000001": line + "\n"})
 
 	env.Time = ""
-	s, err = SinkKind.Open(&SinkSettings{"s3://bkt/p/{date}/{n}"}, env)
+	s, err = Driver{}.OpenSink(&s3config.SinkSettings{Address: "s3://bkt/p/{date}/{n}"}, env)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -10,8 +10,8 @@ import (
 	"os"
 )
 
-// CountRows counts up to limit rows of a table of the database at path, if that exists. It creates nothing.
-func CountRows(ctx context.Context, path, table string, limit int64) (rows int64, _ error) {
+// CountRows implements sqliteconfig.Driver.
+func (Driver) CountRows(ctx context.Context, path, table string, limit int64) (rows int64, _ error) {
 	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
 		return 0, nil
 	}

@@ -14,37 +14,17 @@ import (
 	"modernc.org/sqlite"
 
 	"weir/internal/base/colname"
-	"weir/internal/configkey"
+	"weir/internal/connector"
 	"weir/internal/connector/store"
 	"weir/stream"
 )
-
-// LookupSettings is the configuration of the SQLite table that a lookup step reads.
-type LookupSettings struct {
-	File  string // path as written in the pipeline file
-	Table string
-}
-
-// LookupType decodes LookupSettings from a pipeline file. Both settings are marked ChangesResults: editing them gives
-// later lines different results, but leaves stored positions and state valid.
-var LookupType = configkey.Object[LookupSettings]{
-	Keys: func(s *LookupSettings) configkey.Set {
-		return configkey.Set{
-			"file":  configkey.ExpandedText.Bind(&s.File, configkey.ChangesResults, "The path of the database file."),
-			"table": configkey.Text.Bind(&s.Table, configkey.ChangesResults, "The table or view."),
-		}
-	},
-	Needs:   []string{"file", "table"}, // the required keys
-	Example: "{file: users.db, table: users}",
-}.Type()
 
 // Lookup fetches the rows of a table by the values of one column. The lookup step uses it to add columns of a
 // database to its records. It opens the file for each query, so it notices when the file is replaced.
 type Lookup struct{ path, table, column string }
 
-// NewLookup returns a Lookup that searches by the given column. It checks that the table and the column exist, unless
-// the database is locked.
-func NewLookup(path, table, column string) (*Lookup, error) {
+// OpenLookup implements sqliteconfig.Driver. It checks that the table and the column exist, unless the database is locked.
+func (Driver) OpenLookup(path, table, column string) (connector.LookupTable, error) {
 	path, err := filepath.Abs(path)
 	if err == nil {
 		_, err = os.Stat(path) // SQLite would only report that it cannot open the file.

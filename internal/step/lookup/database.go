@@ -7,20 +7,12 @@ import (
 	"sync"
 	"time"
 	"unicode/utf8"
+
+	"weir/internal/connector"
 )
 
 // maxCacheBytes is the size at which the row cache is cleared.
 const maxCacheBytes = 64 << 20
-
-// databaseTable is a table that can be queried by one column. Only one goroutine uses it at a time.
-type databaseTable interface {
-	// Select yields, as JSON, each row whose column equals one of the keys, along with the index of that key. The
-	// database's own equality applies, so a row is yielded once for each key that it matches. An outage is reported as
-	// a stream.Retry.
-	Select(ctx context.Context, keys []string, yield func(keyIndex int, row []byte) error) error
-	// Close closes the connection. A later Select reconnects.
-	Close()
-}
 
 // A lookup step adds to each line the row of a table that matches the line's key. cachedTable implements such a table for
 // Postgres and SQLite. It caches rows, and queries only the keys that are not cached. The entire cache is cleared when it
@@ -32,7 +24,7 @@ type cachedTable struct {
 
 	// mu protects the fields below. It is held during a query, so that two goroutines do not query the same keys.
 	mu        sync.Mutex
-	db        databaseTable
+	db        connector.LookupTable
 	rows      map[string]string // by the requested key
 	sizeBytes int
 	clearedAt time.Time

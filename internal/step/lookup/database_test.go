@@ -11,8 +11,8 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"weir/internal/connector"
-	"weir/internal/connector/postgres"
-	"weir/internal/connector/sqlite"
+	"weir/internal/connector/postgres/postgresconfig"
+	"weir/internal/connector/sqlite/sqliteconfig"
 	"weir/stream"
 )
 
@@ -59,7 +59,7 @@ func TestSQLiteDecidesWhatIsEqual(t *testing.T) {
 		table := fmt.Sprint("t", i)
 		_, err := db.Exec(e.createSQL(table))
 		must(t, err)
-		e.check(t, &Spec{Key: ".id", SQLite: &sqlite.LookupSettings{File: path, Table: table}})
+		e.check(t, &Spec{Key: ".id", SQLite: &sqliteconfig.LookupSettings{File: path, Table: table}})
 	}
 }
 
@@ -74,7 +74,7 @@ func checkPostgresTypes(t *testing.T, url string) {
 		CREATE VIEW broken AS SELECT id, 1 / (id - 7) AS ratio FROM users`)
 	must(t, err)
 	spec := func(table string) *Spec {
-		return &Spec{Key: ".id", Postgres: &postgres.LookupSettings{URL: connector.URL(url), Table: table}}
+		return &Spec{Key: ".id", Postgres: &postgresconfig.LookupSettings{URL: connector.URL(url), Table: table}}
 	}
 	const uuid = "a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11"
 	for i, e := range []equalityCase{

@@ -13,9 +13,10 @@ import (
 	"regexp"
 	"time"
 
+	"weir/internal/connector"
 	"weir/internal/connector/csv"
-	"weir/internal/connector/postgres"
-	"weir/internal/connector/sqlite"
+	"weir/internal/connector/postgres/postgresconfig"
+	"weir/internal/connector/sqlite/sqliteconfig"
 	"weir/internal/connector/text"
 	"weir/internal/expr/jq"
 )
@@ -23,11 +24,11 @@ import (
 // Spec holds the settings of a lookup step. Exactly one of File, Postgres and SQLite is set. A relative path stays
 // relative here, because each node resolves it against its own directory.
 type Spec struct {
-	File     string                   `json:",omitempty"`
-	CSV      bool                     `json:",omitempty"`
-	Dialect  *csv.Dialect             `json:",omitempty"`
-	Postgres *postgres.LookupSettings `json:",omitempty"`
-	SQLite   *sqlite.LookupSettings   `json:",omitempty"`
+	File     string                         `json:",omitempty"`
+	CSV      bool                           `json:",omitempty"`
+	Dialect  *csv.Dialect                   `json:",omitempty"`
+	Postgres *postgresconfig.LookupSettings `json:",omitempty"`
+	SQLite   *sqliteconfig.LookupSettings   `json:",omitempty"`
 
 	Key   string // the jq filter that extracts the key of a row
 	Match string // the jq filter that extracts the key to look up from a line
@@ -95,15 +96,26 @@ func Open(s *Spec, dir string, maxRecordBytes int, log *slog.Logger) (Table, err
 	if err != nil {
 		return nil, err
 	}
-	var source databaseTable
-	switch {
-	case s.Postgres != nil:
-		source, err = postgres.NewLookup(s.Postgres, s.Column(), text.FunctionFields{All: s.reachesFunction})
-	case s.SQLite != nil:
-		source, err = sqlite.NewLookup(s.Path(dir), s.SQLite.Table, s.Column())
-	default:
+	if s.Postgres == nil && s.SQLite == nil {
 		f := &fileTable{spec: s, keyFilter: key, path: s.Path(dir), maxRecordBytes: maxRecordBytes, log: log}
 		return f, f.open()
 	}
-	return &cachedTable{spec: s, keyFields: keyFields{s.Column()}, db: source}, err
+	db, err := openDatabase(s, dir)
+	return &cachedTable{spec: s, keyFields: keyFields{s.Column()}, db: db}, err
+}
+
+// openDatabase opens the Postgres or SQLite table of s through its driver.
+func openDatabase(s *Spec, dir string) (connector.LookupTable, error) {
+	if s.Postgres != nil {
+		driver, err := postgresconfig.Slot.Driver()
+		if err != nil {
+			return nil, err
+		}
+		return driver.OpenLookup(s.Postgres, s.Column(), text.FunctionFields{All: s.reachesFunction})
+	}
+	driver, err := sqliteconfig.Slot.Driver()
+	if err != nil {
+		return nil, err
+	}
+	return driver.OpenLookup(s.Path(dir), s.SQLite.Table, s.Column())
 }

@@ -18,8 +18,8 @@ import (
 
 	"weir/internal/base/platform"
 	"weir/internal/connector"
-	"weir/internal/connector/postgres"
-	"weir/internal/connector/sqlite"
+	"weir/internal/connector/postgres/postgresconfig"
+	"weir/internal/connector/sqlite/sqliteconfig"
 	"weir/internal/expr/jq"
 	"weir/internal/servertest"
 	"weir/internal/tier"
@@ -276,7 +276,7 @@ func TestRowsOfSQLite(t *testing.T) {
 		must(t, err)
 		must(t, db.Close())
 		must(t, os.Rename(filepath.Join(filepath.Dir(path), "new"), path))
-		checkUsers(t, Spec{SQLite: &sqlite.LookupSettings{File: path, Table: "users"}}, create == createUsersSQL)
+		checkUsers(t, Spec{SQLite: &sqliteconfig.LookupSettings{File: path, Table: "users"}}, create == createUsersSQL)
 	}
 }
 
@@ -287,7 +287,7 @@ func TestBlobOfSQLiteMatchesItsHex(t *testing.T) {
 	_, err = db.Exec(`CREATE TABLE users (id blob PRIMARY KEY); INSERT INTO users VALUES (x'00ff')`)
 	must(t, err)
 	must(t, db.Close())
-	table, err := Open(&Spec{Key: ".id", SQLite: &sqlite.LookupSettings{File: path, Table: "users"}}, "", 0, discardLogger)
+	table, err := Open(&Spec{Key: ".id", SQLite: &sqliteconfig.LookupSettings{File: path, Table: "users"}}, "", 0, discardLogger)
 	must(t, err)
 	expectRows(t, table, map[string]string{`"00ff"`: `{"id":"00ff"}`, `"zz"`: ""})
 }
@@ -300,7 +300,7 @@ func TestRowsOfPostgres(t *testing.T) {
 	_, err = conn.Exec(t.Context(), createUsersSQL)
 	must(t, err)
 	must(t, conn.Close(t.Context()))
-	s := Spec{Key: ".id", Postgres: &postgres.LookupSettings{URL: connector.URL(server.URL()), Table: "public.users"}}
+	s := Spec{Key: ".id", Postgres: &postgresconfig.LookupSettings{URL: connector.URL(server.URL()), Table: "public.users"}}
 	checkUsers(t, s, true)
 	checkPostgresTypes(t, server.URL())
 

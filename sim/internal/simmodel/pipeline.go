@@ -23,6 +23,7 @@ import (
 	"sync"
 
 	"weir/internal/assemble"
+	"weir/internal/connector/drivers"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
 	"weir/internal/run/testcases"
@@ -124,6 +125,7 @@ type Pipeline struct {
 
 // New loads the samples, and checks that every role can be built.
 func New(ctx context.Context, f *specfile.File, opt Options) (*Pipeline, error) {
+	drivers.Register() // for lookup steps
 	p := &Pipeline{File: f, plan: PlanOf(f), opt: opt, samples: make(map[string][]stream.Out), references: make(map[string]*Run)}
 	for _, name := range p.declaredRoles() {
 		if _, err := p.buildRole(name, assemble.Env{}); err != nil {

@@ -1,11 +1,27 @@
-package sqlite
+// Package sqliteconfig declares the keys and traits of the sqlite sink, and of a lookup in SQLite.
+// It needs no client library. Package sqlite has the driver.
+package sqliteconfig
 
 import (
+	"context"
+
 	"weir/internal/configkey"
 	"weir/internal/connector"
 	"weir/internal/connector/table"
 	"weir/stream"
 )
+
+// Driver is the part of the connector that needs the client library for SQLite.
+type Driver interface {
+	OpenSink(*SinkSettings, connector.SinkEnv) (stream.Sink, error)
+	// OpenLookup returns a table of the database at path that is searched by column.
+	OpenLookup(path, table, column string) (connector.LookupTable, error)
+	// CountRows counts up to limit rows of a table of the database at path, if that exists. It creates nothing.
+	CountRows(ctx context.Context, path, table string, limit int64) (int64, error)
+}
+
+// Slot holds the Driver.
+var Slot = connector.DriverSlot[Driver]{Kind: "sqlite"}
 
 // SinkSettings is the configuration of a sqlite sink in a pipeline file.
 type SinkSettings struct {
@@ -46,9 +62,24 @@ var SinkKind = connector.Sink[*SinkSettings]{
 		return connector.SinkTraits{Repeats: connector.DuplicatesNever, Stores: connector.StoresRows,
 			Upserts: len(s.Upsert) > 0, Columns: s.Columns, Database: s.File, Shown: s.File}
 	},
-	Open: func(s *SinkSettings, env connector.SinkEnv) (stream.Sink, error) {
-		cfg := table.NewConfig(s.Table, s.Columns, s.Upsert, env)
-		// The wrapper warns of a column that is always NULL, since the name of its header or field is probably misspelled.
-		return table.WarnOfNullColumns(NewSink(env.ExpandNode(s.File), cfg), cfg.Columns, env.Log), nil
-	},
+	Open: connector.ViaDriver(&Slot, Driver.OpenSink),
 }
+
+// LookupSettings is the configuration of the SQLite table that a lookup step reads.
+type LookupSettings struct {
+	File  string // path as written in the pipeline file
+	Table string
+}
+
+// LookupType decodes LookupSettings from a pipeline file. Both settings are marked ChangesResults: editing them gives
+// later lines different results, but leaves stored positions and state valid.
+var LookupType = configkey.Object[LookupSettings]{
+	Keys: func(s *LookupSettings) configkey.Set {
+		return configkey.Set{
+			"file":  configkey.ExpandedText.Bind(&s.File, configkey.ChangesResults, "The path of the database file."),
+			"table": configkey.Text.Bind(&s.Table, configkey.ChangesResults, "The table or view."),
+		}
+	},
+	Needs:   []string{"file", "table"}, // the required keys
+	Example: "{file: users.db, table: users}",
+}.Type()

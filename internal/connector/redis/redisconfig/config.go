@@ -1,4 +1,6 @@
-package redis
+// Package redisconfig declares the keys and traits of the redis tap and sink.
+// It needs no client library. Package redis has the driver.
+package redisconfig
 
 import (
 	"math"
@@ -8,6 +10,15 @@ import (
 	"weir/internal/connector"
 	"weir/stream"
 )
+
+// Driver is the part of the connector that needs the client library for Redis.
+type Driver interface {
+	OpenTap(*TapSettings, connector.TapEnv) (stream.Tap, error)
+	OpenSink(*SinkSettings, connector.SinkEnv) (stream.Sink, error)
+}
+
+// Slot holds the Driver.
+var Slot = connector.DriverSlot[Driver]{Kind: "redis"}
 
 // maxStreamNameBytes limits the name of a Redis stream. A longer name is almost certainly a mistake.
 const maxStreamNameBytes = 512
@@ -50,9 +61,7 @@ var TapKind = connector.Tap[*TapSettings]{
 		// Origin means that the tap can add headers that tell where a record came from.
 		return connector.TapTraits{Endless: true, Resumes: true, StableIDs: true, Ordered: true, Remote: true, Messages: true, Origin: true}
 	},
-	Open: func(s *TapSettings, env connector.TapEnv) (stream.Tap, error) {
-		return NewTap(Stream{URL: string(s.URL), Stream: s.Stream, Field: s.Field}, env.Text) // env.Text says how text is split into records.
-	},
+	Open: connector.ViaDriver(&Slot, Driver.OpenTap),
 }
 
 // SinkSettings is the configuration of a redis sink in a pipeline file.
@@ -84,7 +93,5 @@ var SinkKind = connector.Sink[*SinkSettings]{
 		}
 		return t
 	},
-	Open: func(s *SinkSettings, env connector.SinkEnv) (stream.Sink, error) {
-		return NewSink(SinkConfig{URL: string(s.URL), Stream: env.ExpandNode(s.Stream), MaxLen: s.MaxLen, Log: env.Log})
-	},
+	Open: connector.ViaDriver(&Slot, Driver.OpenSink),
 }

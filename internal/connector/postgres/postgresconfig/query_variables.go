@@ -1,4 +1,4 @@
-package postgres
+package postgresconfig
 
 // The query of a postgres tap may contain variables, written ${NAME}. This file substitutes their values as SQL
 // string constants, in a way that rules out SQL injection. It does no I/O.

@@ -1,4 +1,6 @@
-package kafka
+// Package kafkaconfig declares the keys and traits of the kafka tap and sink.
+// It needs no client library. Package kafka has the driver.
+package kafkaconfig
 
 import (
 	"net"
@@ -13,6 +15,15 @@ import (
 	"weir/stream"
 	"weir/topology"
 )
+
+// Driver is the part of the connector that needs the client library for Kafka.
+type Driver interface {
+	OpenTap(*TapSettings, connector.TapEnv) (stream.Tap, error)
+	OpenSink(*SinkSettings, connector.SinkEnv) (stream.Sink, error)
+}
+
+// Slot holds the Driver.
+var Slot = connector.DriverSlot[Driver]{Kind: "kafka"}
 
 // KafkaTopic holds the settings that the tap and the sink share: the topic, its brokers, and how to connect to them.
 // The name repeats the package's, but cannot change: it is in the released API as the name of an embedded field.
@@ -102,7 +113,7 @@ var TapKind = connector.Tap[*TapSettings]{
 	Doc:  "Reads the records of a Kafka topic.",
 	Type: configkey.Object[TapSettings]{Keys: (*TapSettings).configKeys, Needs: []string{"brokers", "topic"}, Example: exampleSettings}.Type(),
 	Traits: func(s *TapSettings, _ connector.TapOptions) connector.TapTraits {
-		names, patterns := s.namesAndPatterns()
+		names, patterns := s.NamesAndPatterns()
 		return connector.TapTraits{
 			// The tap is unbounded (Endless) without `until: end`. It resumes from checkpoints, and a reread record keeps its ID.
 			// With a "group" it also commits its offsets to Kafka, and with `from: latest` it skips the existing records.
@@ -113,31 +124,7 @@ var TapKind = connector.Tap[*TapSettings]{
 			Brokers: s.Brokers, Topics: names, TopicPatterns: patterns,
 		}
 	},
-	Open: func(s *TapSettings, env connector.TapEnv) (stream.Tap, error) {
-		framing := env.Text // how text is split into records
-		cfg := TapConfig{
-			// VolatileAcks means that a downstream role acks records that it has not stored durably, so no offsets may be
-			// committed. Counted names the downstream roles whose results would be wrong if the tap reread or skipped input.
-			TapSettings: *s, NoCommit: env.VolatileAcks, Counted: env.Counted, Log: env.Log,
-			NeedsCommits: env.VolatilePositions,
-			// The remaining fields come from the pipeline's plan:
-			//   - AnyRecords means that the user has not chosen between lines and blocks, so the tap may choose.
-			//   - Documents means that each JSON document must be converted to one line.
-			//   - Tombstones means that a downstream sink stores messages without a value.
-			//   - Meta means that a downstream jq filter reads the metadata of messages.
-			AnyRecords: env.AnyRecords, Documents: env.Documents, Tombstones: env.Tombstones, Meta: env.Meta,
-			Blocks: framing.Block, Files: framing.Files, Origin: framing.Origin != nil,
-			SkipBlank: framing.SkipBlank && !framing.Files, RecordMax: framing.RecordMax,
-		}
-		if env.Counted.Keeper != "" && env.DataDir == "" && !env.VolatileAcks {
-			env.Log.Warn("the group's offsets outlive this run, but without a data directory the state of a role downstream does not",
-				"group", s.Group, "role", env.Counted.Keeper, "remedy", "use --data-dir")
-		}
-		if len(s.Topics) > 0 {
-			return newMultiTopicTap(cfg)
-		}
-		return NewTap(cfg)
-	},
+	Open: connector.ViaDriver(&Slot, Driver.OpenTap),
 }
 
 // readTopics parses a list of topic names and patterns. A single name is stored in s.Topic instead of being returned.
@@ -158,8 +145,8 @@ func (s *TapSettings) readTopics(d *configkey.Decoder, n configkey.Node, key str
 		}
 		entries = append(entries, entry)
 	}
-	if len(entries) == 0 || len(entries) > maxTopics {
-		return nil, d.Errorf(n, "topic has %d entries, but must have 1 to %d", len(entries), maxTopics)
+	if len(entries) == 0 || len(entries) > MaxTopics {
+		return nil, d.Errorf(n, "topic has %d entries, but must have 1 to %d", len(entries), MaxTopics)
 	}
 	if len(entries) == 1 && !isPattern(entries[0]) {
 		s.Topic = entries[0]
@@ -206,7 +193,7 @@ var SinkKind = connector.Sink[*SinkSettings]{
 	Traits: func(s *SinkSettings, _ connector.SinkOptions) connector.SinkTraits {
 		return connector.SinkTraits{Stores: connector.StoresMessages, Brokers: s.Brokers, Topic: s.Topic}
 	},
-	Open: openSink,
+	Open: connector.ViaDriver(&Slot, Driver.OpenSink),
 }
 
 // readBrokers parses a string or a list of strings. A string may hold several comma-separated brokers, as environment

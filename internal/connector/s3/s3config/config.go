@@ -1,6 +1,9 @@
-package s3
+// Package s3config declares the keys and traits of the s3 tap and sink.
+// It needs no client library. Package s3 has the driver.
+package s3config
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"strings"
@@ -11,11 +14,24 @@ import (
 	"weir/internal/connector"
 	"weir/internal/connector/file"
 	"weir/internal/connector/file/perrecord"
-	"weir/internal/connector/file/read"
 	"weir/internal/connector/fileseries"
 	"weir/internal/expr/urltemplate"
 	"weir/stream"
 )
+
+// Driver is the part of the connector that needs the client library for S3.
+type Driver interface {
+	OpenTap(*TapSettings, connector.TapEnv) (stream.Tap, error)
+	OpenSink(*SinkSettings, connector.SinkEnv) (stream.Sink, error)
+	// ListObjects finds the existing objects that match the sink's key template, such as logs/{date}/{n}.jsonl. It returns
+	// a map from the address of each to a string that changes when the object is overwritten.
+	ListObjects(context.Context, *SinkSettings) (map[string]string, error)
+	// RemoveObjects deletes the objects at addresses that ListObjects has returned.
+	RemoveObjects(ctx context.Context, s *SinkSettings, addresses []string) error
+}
+
+// Slot holds the Driver.
+var Slot = connector.DriverSlot[Driver]{Kind: "s3"}
 
 // TapSettings is the configuration of an s3 tap in a pipeline file.
 type TapSettings struct {
@@ -40,19 +56,7 @@ var TapKind = connector.Tap[*TapSettings]{
 			Objects: s.Patterns, HasTypes: o.MayReadParquet(),
 		}
 	},
-	Open: func(s *TapSettings, env connector.TapEnv) (stream.Tap, error) {
-		client, err := NewClient()
-		if err != nil {
-			return nil, err
-		}
-		cfg := env.Text
-		cfg.Shared = !env.Alone     // unless this is the role's only node, others see the same objects
-		cfg.Series = env.OwnObjects // the name templates of this pipeline's own output objects, which the tap must not read
-		if env.Divided {            // the user wants the nodes to split the objects among them
-			return read.NewObjectsTap(NewStore(client, env.Log), s.Patterns, cfg)
-		}
-		return read.NewOrderedObjectsTap(NewStore(client, env.Log), s.Patterns, cfg)
-	},
+	Open: connector.ViaDriver(&Slot, Driver.OpenTap),
 }
 
 // decodePatterns decodes a pattern or a list of patterns. A pattern that ends with the bucket name or with a slash
@@ -85,9 +89,23 @@ type SinkSettings struct {
 	Address string
 }
 
-// isNumbered reports whether the address contains {n}. The sink then puts many lines into each object. Otherwise each
+// IsNumbered reports whether the address contains {n}. The sink then puts many lines into each object. Otherwise each
 // record becomes an object.
-func (s *SinkSettings) isNumbered() bool { return fileseries.Series{Name: s.Address}.Numbered() }
+func (s *SinkSettings) IsNumbered() bool { return fileseries.Series{Name: s.Address}.Numbered() }
+
+// listStoredObjects implements the trait Stored.
+func (s *SinkSettings) listStoredObjects(ctx context.Context) (map[string]string, error) {
+	return connector.ViaDriver(&Slot, Driver.ListObjects)(ctx, s)
+}
+
+// removeObjects implements the trait Remove.
+func (s *SinkSettings) removeObjects(ctx context.Context, addresses []string) error {
+	driver, err := Slot.Driver()
+	if err != nil {
+		return err
+	}
+	return driver.RemoveObjects(ctx, s, addresses)
+}
 
 // SinkKind defines the s3 sink, which stores records in objects.
 var SinkKind = connector.Sink[*SinkSettings]{
@@ -100,7 +118,7 @@ var SinkKind = connector.Sink[*SinkSettings]{
 		// Without {n}, the address is the template for the name of each record's object (RecordName). A redelivered record
 		// overwrites its own object, so there are never duplicates (Repeats). In both forms, the summary of a run displays the
 		// address as the destination (Shown), and Stored is the function that lists the objects which exist there.
-		if !s.isNumbered() {
+		if !s.IsNumbered() {
 			return connector.SinkTraits{Repeats: connector.DuplicatesNever, Objects: s.Address, RecordName: s.Address,
 				Shown: s.Address, Stored: s.listStoredObjects, Remove: s.removeObjects}
 		}
@@ -112,16 +130,7 @@ var SinkKind = connector.Sink[*SinkSettings]{
 			Objects: s.Address, Rotates: true, Shown: s.Address, Stored: s.listStoredObjects,
 		}
 	},
-	Open: func(s *SinkSettings, env connector.SinkEnv) (stream.Sink, error) {
-		if s.isNumbered() && env.ProcessesEachLine(s.Address) {
-			return openPartitionedSink(s.Address, env)
-		}
-		return NewSink(SinkConfig{
-			Address: env.ExpandNode(s.Address), Size: env.Rotate.Size, Every: env.Rotate.Every, Header: env.Header, Role: env.QualifiedRole(), Log: env.Log,
-			// With {node} in the address, no other node writes the same objects, so the sink has them exclusively.
-			timeField: env.Time, zone: env.NameZone(), exclusive: strings.Contains(s.Address, "{node}"),
-		})
-	},
+	Open: connector.ViaDriver(&Slot, Driver.OpenSink),
 }
 
 // decodeAddress decodes the address of a sink. If the address names a directory, the objects keep the names of their
@@ -179,14 +188,14 @@ func validateKeyTemplate(key string) error {
 func validateSinkOptions(d *configkey.Decoder, n configkey.Node, s *SinkSettings, o *connector.SinkOptions) error {
 	present := configkey.KeyNodes(n)
 	for _, key := range []string{"header", "rotate", "csv", "formulas", "columns", "types", "hive"} {
-		if present[key] != nil && !s.isNumbered() && !d.IsUnresolved(s.Address) {
+		if present[key] != nil && !s.IsNumbered() && !d.IsUnresolved(s.Address) {
 			return d.Errorf(present[key], "sink has %s, which needs {n} in the address: without it each record is an object", key)
 		}
 	}
 	if o.Rotate.Size > urltemplate.MaxS3PutBytes {
 		return d.Errorf(present["rotate"], "the size in rotate is above 5GiB, the most that S3 accepts in one request")
 	}
-	if !s.isNumbered() {
+	if !s.IsNumbered() {
 		// Reject the options `time` and `zone` if the address has no placeholder for a time.
 		return o.CheckTime(d, n, s.Address)
 	}

@@ -1,7 +1,9 @@
-package postgres
+// Package postgresconfig declares the keys and traits of the postgres tap and sink, and of a lookup in Postgres.
+// It needs no client library. Package postgres has the driver.
+package postgresconfig
 
 import (
-	"path/filepath"
+	"context"
 	"slices"
 	"strings"
 	"time"
@@ -9,8 +11,22 @@ import (
 	"weir/internal/configkey"
 	"weir/internal/connector"
 	"weir/internal/connector/table"
+	"weir/internal/connector/text"
 	"weir/stream"
 )
+
+// Driver is the part of the connector that needs the client library for Postgres.
+type Driver interface {
+	OpenTap(*TapSettings, connector.TapEnv) (stream.Tap, error)
+	OpenSink(*SinkSettings, connector.SinkEnv) (stream.Sink, error)
+	// OpenLookup returns a table that is searched by column. fields are the columns that a function may get.
+	OpenLookup(s *LookupSettings, column string, fields text.FunctionFields) (connector.LookupTable, error)
+	// CountRows counts up to limit rows of the table that a sink would write, if that exists. It creates nothing.
+	CountRows(ctx context.Context, url, table string, limit int64) (int64, error)
+}
+
+// Slot holds the Driver.
+var Slot = connector.DriverSlot[Driver]{Kind: "postgres"}
 
 // maxPollInterval is the largest value of the key "poll", which is the time between two checks for new rows.
 const maxPollInterval = 24 * time.Hour
@@ -33,7 +49,7 @@ type TapSettings struct {
 // noCursor is the only element of TapSettings.Cursor for `cursor: none`. No column can have this name.
 const noCursor = "\x00"
 
-func (s *TapSettings) hasCursorNone() bool { return slices.Equal(s.Cursor, []string{noCursor}) }
+func (s *TapSettings) HasCursorNone() bool { return slices.Equal(s.Cursor, []string{noCursor}) }
 
 func (s *TapSettings) configKeys() configkey.Set {
 	return configkey.Set{
@@ -63,7 +79,7 @@ var TapKind = connector.Tap[*TapSettings]{
 		// that all nodes can reach.
 		t := connector.TapTraits{Endless: s.Poll > 0, Resumes: true, StableIDs: true, Ordered: true, Remote: true, HasTypes: true}
 		switch { // The first run uses up a query, so a second run would read nothing. Spent is the message that tells the user so.
-		case s.hasCursorNone():
+		case s.HasCursorNone():
 			t.IsSnapshot, t.Spent = true, "has cursor: none, for which each run must start over: let cron start weir run instead"
 		case s.Query != "":
 			t.Spent = "reads its query only once: make a view of it, and read that by table and cursor"
@@ -73,20 +89,7 @@ var TapKind = connector.Tap[*TapSettings]{
 		}
 		return t
 	},
-	Open: func(s *TapSettings, env connector.TapEnv) (stream.Tap, error) {
-		cfg := Config{
-			URL: string(s.URL), Table: s.Table, Cursor: s.Cursor, Poll: s.Poll, Query: s.Query, text: env.Text,
-			Block: env.Text.Block, BlockBytes: env.Text.BlockBytes, RecordMax: env.Text.RecordMax, Dir: env.DataDir, Log: env.Log,
-			IsSnapshot: s.hasCursorNone(), Harm: env.Harm,
-		}
-		if env.Counted.ForEver {
-			cfg.TotalRole = strings.TrimSuffix(env.Counted.By, "-total") // the name of an aggregate as the user wrote it
-		}
-		if env.DataDir != "" {
-			cfg.JournalDir = filepath.Join(env.DataDir, connector.PostgresJournals.Name, env.Pipeline, env.Role)
-		}
-		return NewTap(cfg)
-	},
+	Open: connector.ViaDriver(&Slot, Driver.OpenTap),
 }
 
 // validateTapSettings rejects missing keys, and keys that cannot be combined.
@@ -96,9 +99,9 @@ func validateTapSettings(d *configkey.Decoder, n configkey.Node, t *TapSettings)
 		return d.Errorf(n, "postgres needs url, and table or query, as in {url: 'postgres://${USER}:${PASSWORD}@db.example/app', table: orders}")
 	case t.Table != "" && t.Query != "":
 		return d.Errorf(present["query"], "postgres has table and query: remove one of them")
-	case t.hasCursorNone() && t.Poll > 0:
+	case t.HasCursorNone() && t.Poll > 0:
 		return d.Errorf(present["poll"], "postgres has poll, which needs a cursor other than none: name the columns that grow, or remove poll")
-	case t.Query != "" && t.Cursor != nil && !t.hasCursorNone():
+	case t.Query != "" && t.Cursor != nil && !t.HasCursorNone():
 		return d.Errorf(present["cursor"], "postgres has cursor, which is valid only with table: make a view of the query, and name that as the table")
 	case t.Query != "" && t.Poll > 0:
 		return d.Errorf(present["poll"], "postgres has poll, which is valid only with table: make a view of the query, and name that as the table")
@@ -172,9 +175,24 @@ var SinkKind = connector.Sink[*SinkSettings]{
 		// on the Upsert columns.
 		return connector.SinkTraits{Repeats: connector.DuplicatesNever, Stores: connector.StoresRows, Upserts: len(s.Upsert) > 0, Columns: s.Columns}
 	},
-	Open: func(s *SinkSettings, env connector.SinkEnv) (stream.Sink, error) {
-		cfg := table.NewConfig(s.Table, s.Columns, s.Upsert, env)
-		sink, err := NewSink(string(s.URL), cfg)
-		return table.WarnOfNullColumns(sink, cfg.Columns, env.Log), err
-	},
+	Open: connector.ViaDriver(&Slot, Driver.OpenSink),
 }
+
+// LookupSettings is the configuration of the Postgres table that a lookup step reads.
+type LookupSettings struct {
+	URL   connector.URL
+	Table string // NAME or SCHEMA.NAME
+}
+
+// LookupType decodes LookupSettings from a pipeline file.
+var LookupType = configkey.Object[LookupSettings]{
+	Keys: func(s *LookupSettings) configkey.Set {
+		return configkey.Set{
+			"url": urlConfigKey(&s.URL, configkey.ChangesResults),
+			"table": configkey.NewType(configkey.TextSchema, decodeTableName).Bind(&s.Table, configkey.ChangesResults,
+				"The table or view, as NAME or SCHEMA.NAME."),
+		}
+	},
+	Needs:   []string{"url", "table"}, // the required keys
+	Example: "{url: 'postgres://${USER}:${PASSWORD}@db.example/app', table: users}",
+}.Type()
