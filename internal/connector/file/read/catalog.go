@@ -37,17 +37,6 @@ type catalogEntry struct {
 	endsMidLine bool // the last chunk ended within a line
 }
 
-// textID identifies the first Size bytes of a file.
-type textID struct {
-	Size     int64  `json:"size"`
-	Checksum uint32 `json:"sum"`
-}
-
-// textID uses the checksum of a pass or that of a follower, whichever f has.
-func (f departedFile) textID() textID {
-	return textID{f.size, f.crc ^ f.trailingSum.previous ^ f.trailingSum.current}
-}
-
 func hashLine(line []byte) uint32 { return uint32(xxh3.Hash(bytes.TrimRight(line, "\r\n"))) }
 
 // addText extends the entry by the next chunk of the file, which ends at end. Lines that span two chunks are not sampled.

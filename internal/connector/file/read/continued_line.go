@@ -1,11 +1,6 @@
 package read
 
-import (
-	"context"
-	"fmt"
-
-	"weir/internal/connector/text"
-)
+import "weir/internal/connector/text"
 
 // A tap without "follow: true" reads its files in a pass, which takes the end of a file for the end of its last line, and
 // of its last multi-line event. If the file was still being written, that may be wrong, and only the next run can notice:
@@ -34,46 +29,6 @@ func warnIfContinued(cfg text.Config, objectStore *objectView, path string, read
 		return false
 	}
 	return true
-}
-
-// continueAfterPass is called when a follower starts where a pass ended (fl.pos.atPassEnd), and the file has grown. That
-// position may be in the middle of a line. The follower moves to the offset at which another pass would resume, which
-// may be the start of that line.
-func (fl *follower) continueAfterPass(ctx context.Context) error {
-	path := fl.file.Name()
-	// Reread the text before the position, to find where its last complete line ends.
-	scanned, err := scanPrefix(ctx, fl.cfg, nil, path, 0, fl.pos.offset)
-	switch {
-	case err != nil:
-		return err
-	// trailingSum is the checksum of the text just before an offset. If it differs, the path names another file by now.
-	case scanned.end.trailingSum != fl.pos.trailingSum:
-		fl.pos.atPassEnd = false
-		return nil
-	}
-	from := scanned.resumeOffset()
-	if len(scanned.lookahead) > 0 { // The file has text after the position.
-		warnIfContinued(fl.cfg, nil, path, scanned.end.offset, from.offset)
-	}
-	in, err := openToFollow(fl.cfg, path) // Reopen, since a compressed file cannot seek backwards.
-	if err != nil {
-		return err
-	}
-	pos := fl.pos
-	pos.offset = from.offset
-	pos.trailingSum = from.trailingSum
-	pos.atPassEnd = false
-	if err := in.seekAndVerify(pos, 0); err != nil {
-		in.Close()
-		// The file has changed since the scan. Do not pass on stream.ErrReset, which would start a new generation. After any
-		// other error, the follower just searches for its file again.
-		return fmt.Errorf("%s has changed just now", path)
-	}
-	fl.file.Close()
-	fl.file = in
-	fl.pos = pos
-	fl.readOffset = pos.offset
-	return nil
 }
 
 // splitsEvent reports whether the line before offset belongs to the same event as a later line.

@@ -25,12 +25,11 @@ import (
 	"io/fs"
 	"os"
 	"sort"
-	"strconv"
-	"strings"
+	"sync"
 
-	"weir/internal/base/glob"
 	"weir/internal/connector/parquet"
 	"weir/internal/connector/text"
+	"weir/internal/record/fieldprune"
 	"weir/stream"
 )
 
@@ -49,7 +48,7 @@ func NewFileTap(path string, cfg text.Config) (stream.Tap, error) {
 		return &rangesTap{PartitionScope: text.NewPartitionScope(true, true), cfg: cfg, path: path, rangeBytes: minRangeBytes}, nil
 	}
 	// A file is always replayable, whether it is shared or not.
-	return &filesTap{PartitionScope: text.NewPartitionScope(cfg.Shared, true), cfg: cfg, partition: glob.EscapeInvalidUTF8(path), path: path}, nil
+	return &filesTap{PartitionScope: text.NewPartitionScope(cfg.Shared, true), lister: ForFile(path, cfg)}, nil
 }
 
 // filesTap reads files one after another as a single partition. A line never continues from one file into the next. A
@@ -57,30 +56,16 @@ func NewFileTap(path string, cfg text.Config) (stream.Tap, error) {
 // of them by a hash of its path.
 type filesTap struct {
 	text.PartitionScope // reports whether the input is shared, and whether it is replayable
-	cfg                 text.Config
-	partition           string            // name of the only partition, or the common prefix of all partition names
-	path                string            // the only file, if patterns is nil
-	patterns            []string          // glob patterns; nil for a single file
-	baseDirs            []string          // for each pattern, the directory in which its wildcards start
-	objects             *objectStoreState // nil for local files
+	*lister             // finds the files, and holds the settings of the tap
 
-	listings     listingCache      // the most recent listing of the files
 	lastPolls    pollCache         // what each partition looked like when it was last checked for new files
 	localHistory localHistoryStore // complete copies of the partitions' read histories
 	passLists    passListStore     // the files of each partition's current generation
 	versions     versionMemory     // only with `records: file`
 	inputStats                     // counts of files, and the unreadable ones, for "weir status"
-	idleReasons                    // why the tap is producing no records, for "weir status"
+	idleReasons  sync.Map          // for each partition, a string that says why it is producing no records, for "weir status"
 
 	compressionRatios compressionRatios // for expressing the tap's lag in compressed bytes
-}
-
-// maxBuckets is the number of hash buckets, and thus of partitions, among which a shared glob divides its files.
-const maxBuckets = 64
-
-// isPartitioned reports whether the files are divided among several partitions.
-func (t *filesTap) isPartitioned() bool {
-	return t.patterns != nil && t.cfg.Shared && (t.objects == nil || !t.objects.singlePartition.Load())
 }
 
 // Partitions implements stream.Tap. A shared glob returns the partitions that currently have a file. A watching tap
@@ -108,25 +93,6 @@ func (t *filesTap) Partitions(context.Context) ([]string, error) {
 		return names, nil
 	}
 	return names, l.noMatchErr
-}
-
-// bucketOfPartition returns the index of a partition in fileListing.buckets, and whether the partition belongs to this
-// tap.
-func (t *filesTap) bucketOfPartition(partition string) (_ uint64, ours bool) {
-	if !t.isPartitioned() {
-		return 0, partition == t.partition
-	}
-	number, hasPrefix := strings.CutPrefix(partition, t.partition+"#")
-	n, err := strconv.ParseUint(number, 10, 64)
-	return n, hasPrefix && err == nil && n < maxBuckets
-}
-
-// bucketOfHash returns the bucket of the file with the given path hash.
-func (t *filesTap) bucketOfHash(pathHash uint64) uint64 {
-	if !t.isPartitioned() {
-		return 0
-	}
-	return pathHash % maxBuckets
 }
 
 // listPartition returns the files of a partition, sorted by path, and the listing that they come from. Unless fresh is
@@ -336,7 +302,7 @@ func (s *multiFileSource) movePosToFileStart() {
 func (s *multiFileSource) openCurrent(pos filePosition, partlyRead bool) (err error) {
 	s.readOffset, s.readCRC = pos.offset, s.startOffset(s.readIndex).fullCRC
 	if s.storeView != nil {
-		s.storeView.startPrefetches(s.pass.tasks[s.readIndex+1:])
+		s.pass.prefetchAfter(s.readIndex)
 	}
 	cfg := s.tap.cfg
 	// openText may convert JSON documents to one per line, which changes the offsets. Releases before 0.4.0 did not, so a
@@ -445,11 +411,8 @@ func (s *multiFileSource) readCurrent(ctx context.Context, p []byte) (int, error
 		}
 	}
 	n, err := s.file.Read(p)
-	// Parquet needs random access, so it cannot be read through a decompressor (s.file.decoder). cfg.Raw turns off such
-	// checks of the format.
-	if s.readOffset == 0 && s.file.decoder != nil && !s.tap.cfg.Raw {
-		if err := text.RejectCompressedParquet(s.file.Name(), p[:n]); err != nil {
-			s.file.peeked, s.file.peekErr = nil, err
+	if s.readOffset == 0 && !s.tap.cfg.Raw { // cfg.Raw turns off checks of the format.
+		if err := s.file.RejectCompressedParquet(p[:n]); err != nil {
 			return 0, err
 		}
 	}
@@ -567,3 +530,31 @@ func (s *multiFileSource) MayBlock() bool  { return s.file != nil && !s.file.isR
 func (s *multiFileSource) Reopen(path string) (io.ReadCloser, error) {
 	return openAnyEncoding(s.storeView, path)
 }
+
+// NewGlobTap returns a tap that reads each file that matches one of the patterns once. It takes the patterns in order,
+// and the files of one pattern sorted by path. The files form one partition. If all nodes see the same files
+// (cfg.Shared), they form up to 64 partitions instead, with no order among them, so that the nodes can divide the work.
+//
+// Patterns use shell syntax, including alternatives in braces such as {a,b}.log, plus `**` for any number of
+// directories. They are expanded when the tap is opened. A pattern that matches nothing is an error, unless the tap
+// watches for new files.
+//
+// The tap skips the pipeline's own outputs, and any directory, named pipe, socket or device that only a wildcard
+// matches. A file that cannot be opened is logged, counted in the status and left for a later run.
+func NewGlobTap(patterns []string, cfg text.Config) (stream.Tap, error) {
+	files, err := ForPatterns(patterns, cfg)
+	if err != nil {
+		return nil, err
+	}
+	// The argument true declares that the tap's input can be read again, as files always can. cfg.LedgerDir is where
+	// the tap stores a read history that is too large for the Raft log.
+	return &filesTap{PartitionScope: text.NewPartitionScope(cfg.Shared, true), lister: files, localHistory: localHistoryStore{dir: cfg.LedgerDir}}, nil
+}
+
+// WholeRows returns a new reader of the rows that the tap prunes. That keeps no file open.
+func (t *filesTap) WholeRows() fieldprune.RowReader {
+	return NewRowReader(t.cfg)
+}
+
+// WholeRows implements text.PrunedSource.
+func (s *multiFileSource) WholeRows() fieldprune.RowReader { return s.tap.WholeRows() }

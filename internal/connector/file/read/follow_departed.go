@@ -63,7 +63,7 @@ func (r *departureTracker) Acked(position stream.Position) {
 	for err == nil && len(r.pending) > 0 && r.pending[0].endOffset <= acked.partitionOffset {
 		r.offsets.addDeparted(r.pending[0].departedFile)
 		// Also update the acked offset, which the history of a single followed path stores under a fixed key.
-		r.offsets.entries[keySingleFile] = string(acked.appendTo(nil))
+		r.offsets.Put(keySingleFile, acked)
 		r.pending = r.pending[1:]
 		r.unsaved = true
 	}

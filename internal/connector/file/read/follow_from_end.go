@@ -10,9 +10,9 @@ import (
 	"weir/stream"
 )
 
-// lastLineEnd returns the offset just after the last complete line of an uncompressed file. The result also has the
+// offsetAfterLastLine returns the offset just after the last complete line of an uncompressed file. The result also has the
 // file's inode, birth time and checksums, by which a follower recognizes the file later, even after a log rotation.
-func (in *inputFile) lastLineEnd() fileOffset {
+func offsetAfterLastLine(in *inputFile) fileOffset {
 	offset := in.size
 	for last := -1; last < 0 && offset > 0; {
 		from := max(0, offset-checksumPageBytes)
@@ -23,7 +23,7 @@ func (in *inputFile) lastLineEnd() fileOffset {
 	// the ones that were last modified before that time.
 	pos := filePosition{partitionOffset: offset, offset: offset, trailingSum: in.checksumAt(offset),
 		inode: inodeOf(in.info), ageCutoff: in.info.ModTime().UnixNano()}
-	return fileOffset{filePosition: pos, birthTime: fileIDOf(in).birthTime, prefixChecksum: checksumPrefix(in.readTextAt(0, prefixChecksumBytes))}
+	return fileOffset{filePosition: pos, birthTime: in.ID().birthTime, prefixChecksum: checksumPrefix(in.readTextAt(0, prefixChecksumBytes))}
 }
 
 // endOffset returns the offset after the last complete line of the file at path. It returns the zero value for a file
@@ -38,7 +38,7 @@ func endOffset(path string) fileOffset {
 		return fileOffset{}
 	}
 	defer in.Close()
-	end := in.lastLineEnd()
+	end := offsetAfterLastLine(in)
 	// When a follower resumes, it normally finds its file by the checksums of the text before the offset. It can then tell
 	// which rotated files are older than that one. At offset 0 there is no such text, so record now which rotated files exist.
 	// The field ageCutoff is reused for that: instead of a time, it holds a summary of those files, packed into an integer.
@@ -53,9 +53,9 @@ func endOffset(path string) fileOffset {
 // set, all files that match its patterns.
 func (t journaledFollowTap) endOffsets() (offsetStore, error) {
 	if t.globLister == nil {
-		end := endOffset(t.path)
-		// The format says how the store is encoded. This one holds the offset of a single file, up to which all text is acked.
-		return offsetStore{format: formatFileAcked, entries: map[string]string{keySingleFile: string(end.appendTo(nil))}}, nil
+		offsets := NewOffsetStore(formatFileAcked)
+		offsets.Put(t.path, endOffset(t.path))
+		return offsets, nil
 	}
 	// Store the time of this first start. Rotated files that were written before it are not read.
 	now := binary.AppendUvarint(nil, uint64(time.Now().UnixNano()))
@@ -66,7 +66,7 @@ func (t journaledFollowTap) endOffsets() (offsetStore, error) {
 	for _, f := range files[:min(len(files), maxFollowedFiles)] {
 		if end := endOffset(f.path); end.inode != 0 && !seen[end.id()] {
 			seen[end.id()] = true
-			offsets.entries[f.path] = string(end.appendTo(nil))
+			offsets.Put(f.path, end)
 		}
 	}
 	return offsets, err

@@ -4,9 +4,11 @@ import (
 	"bytes"
 	"compress/flate"
 	"encoding/binary"
+	"fmt"
 	"io"
 	"maps"
 	"slices"
+	"time"
 
 	"weir/internal/base/varint"
 	"weir/stream"
@@ -22,12 +24,6 @@ import (
 //     that reading can continue there if the file reappears under a rotated name that the glob matches.
 //   - A file has departed when it is no longer at its followed path, as after a rotation. A bounded list records what
 //     was read of such files, so that a tap whose paths have been edited does not read them again.
-
-// fileID identifies a file regardless of its name. Inodes are reused, so it includes the birth time.
-type fileID struct {
-	inode     uint64
-	birthTime int64 // the negated device number if the file system has no birth times
-}
 
 // fileOffset records how far one followed file has been read, and how to recognize that file later.
 type fileOffset struct {
@@ -248,4 +244,14 @@ func decodeOffsetStore(encoded []byte) offsetStore {
 		store.entries[keySingleFile] = string(rest)
 	}
 	return store
+}
+
+// asDeparted describes as departed the file that a follower has read up to o. pathHash is the hash of the followed path.
+func (o *fileOffset) asDeparted(pathHash uint64) departedFile {
+	return departedFile{size: o.offset, noticedAt: time.Now().UnixNano(), trailingSum: o.trailingSum, inodeHash: o.id().hash(), pathHash: uint32(pathHash)}
+}
+
+// retiredKey returns the key under which the file's offset is stored in the tap's read history once it is retired.
+func retiredKey(id fileID) string {
+	return fmt.Sprintf("%s%x.%x", keyRetired, id.inode, id.birthTime)
 }

@@ -7,52 +7,48 @@ import (
 	"sync/atomic"
 
 	"weir/internal/base/glob"
+	"weir/internal/connector"
 	"weir/internal/connector/text"
 	"weir/stream"
 )
 
-// NewFollowTap returns a tap that reads the lines of a file as they are written, indefinitely and across log rotations,
-// like `tail -n +1 -F`. It waits for a file that is missing or unreadable. It reads a renamed file to its end before
-// the file that takes its place. If a file is copied and truncated, it continues in the copy. Renamed files and copies
-// may be compressed.
-//
-// From a position, the tap resumes where it stopped, even in a rotated file, and then reads the files that were rotated
-// in the meantime. If the position's file no longer exists, the error is stream.ErrReset. ../DESIGN.md describes how
-// the tap recognizes files.
-//
-// With cfg.Block, a record holds all lines that are available, so its boundaries depend on timing. The same holds for
-// multi-line events. A restarted tap could not make the same records again, so it starts a new generation, and resends
-// the unacked records of the old one from a journal. Without a directory for that journal (cfg.LedgerDir), lines that
-// were unacked at a crash may reach the sinks twice.
-func NewFollowTap(path string, cfg text.Config) (stream.Tap, error) {
-	return NewFollowFileTap(path, cfg, false)
+// Spec describes a following tap.
+type Spec struct {
+	// Path is the followed path. With Glob, it is the name of the partition.
+	Path string
+	// Glob finds the files to follow. It is nil if the tap follows a single path.
+	Glob   *lister
+	Config text.Config
+	// FromEnd makes the tap skip the complete lines that exist at its first start.
+	FromEnd bool
+	// NewMigrator returns the tap's position migrator. isJournaled is false for a tap that cannot replay a journal.
+	NewMigrator func(isJournaled bool) connector.PositionMigrator
 }
 
-// NewFollowFileTap is NewFollowTap with an option: with fromEnd, the tap skips the complete lines that exist at its
-// first start.
-func NewFollowFileTap(path string, cfg text.Config, fromEnd bool) (stream.Tap, error) {
-	if err := cfg.Validate(); err != nil {
-		return nil, fmt.Errorf("tap follow %s: %w", path, err)
+// NewTap returns the tap that s describes.
+func NewTap(s Spec) stream.Tap {
+	t := s.lineTap()
+	// The scope says whether all nodes of the role see the same files, and whether the input can be read again, which is
+	// always true of a file.
+	t.PartitionScope = text.NewPartitionScope(s.Config.Shared, true)
+	if s.Glob != nil || s.Config.Block || s.Config.Events != nil {
+		return newJournaledFollowTap(t, s.Glob)
 	}
-	if text.CompressionByName(path) != "" {
-		return nil, fmt.Errorf("tap follow %s: a compressed file cannot be followed", path)
-	}
-	// The scope says whether all nodes of the role see the same file (cfg.Shared), and whether the input can be read
-	// again, which is always true of a file.
-	t := &followTap{PartitionScope: text.NewPartitionScope(cfg.Shared, true), cfg: cfg, path: path, fromEnd: fromEnd}
-	if cfg.Block || cfg.Events != nil {
-		return newJournaledFollowTap(t, nil), nil
-	}
-	return t, nil
+	return t
+}
+
+func (s Spec) lineTap() *followTap {
+	return &followTap{cfg: s.Config, path: s.Path, fromEnd: s.FromEnd, newMigrator: s.NewMigrator}
 }
 
 // followTap follows one path, and emits one record per line. The sequence numbers of these records do not depend on
 // timing, so a generation lasts across restarts.
 type followTap struct {
 	text.PartitionScope
-	cfg     text.Config
-	path    string
-	fromEnd bool
+	cfg         text.Config
+	path        string
+	fromEnd     bool
+	newMigrator func(isJournaled bool) connector.PositionMigrator
 
 	// startPos is the start of the first file that was read. Lag is measured from there until the first ack.
 	startPos atomic.Pointer[filePosition]
@@ -165,7 +161,8 @@ func (t *followTap) ReadHistory(_ context.Context, _ string, history []byte, pos
 		return history, nil // Nothing is acked.
 	}
 	// formatFileAcked says that the store has the offset of a single file, and that everything before it is acked.
-	offsets := offsetStore{format: formatFileAcked, entries: map[string]string{keySingleFile: string(offset.appendTo(nil))}}
+	offsets := NewOffsetStore(formatFileAcked)
+	offsets.Put(t.path, offset)
 	// Keep the list of the files that were rotated away earlier. Add the file of position, since a generation ends when its
 	// file is lost.
 	offsets.addDeparted(append(decodeOffsetStore(history).departed(), offset.asDeparted(hashPath(t.path)))...)

@@ -13,8 +13,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"weir/internal/base/glob"
 	"weir/internal/connector/badinput"
 	"weir/internal/connector/file/logrotate"
@@ -198,7 +196,7 @@ func (fl *follower) poll(ctx context.Context, p []byte) (int, error) {
 		// within a line. Wait until the file has grown. continueAfterPass then moves back to the start of that line if
 		// necessary. A file with a decoder, such as a compressed one, is not waited for.
 		if fl.pos.atPassEnd {
-			if fl.file.decoder == nil && len(fl.file.readTextAt(fl.readOffset, 1)) == 0 {
+			if !fl.file.IsDecoded() && len(fl.file.readTextAt(fl.readOffset, 1)) == 0 {
 				return 0, fl.handleEOF()
 			}
 			if err := fl.continueAfterPass(ctx); err != nil {
@@ -235,12 +233,9 @@ func (fl *follower) skipLeadingNULs(p []byte) int {
 	rest := bytes.TrimLeft(p, "\x00")
 	to := fl.readOffset - int64(len(rest))
 	fl.onlyNULs = len(rest) == 0
-	// Seek past the hole. That works only if the file is read directly: without a decoder, and without buffered (peeked)
-	// text.
-	if fl.onlyNULs && fl.file.decoder == nil && len(fl.file.peeked) == 0 {
-		if data, err := fl.file.Seek(fl.readOffset, unix.SEEK_DATA); err == nil { // Otherwise the hole is read normally.
-			fl.readOffset, to = data, data
-		}
+	if fl.onlyNULs {
+		fl.readOffset = fl.file.SkipHole(fl.readOffset)
+		to = fl.readOffset
 	}
 	// A position includes a checksum of the bytes just before it. Make it cover the skipped NULs, as if they had been read.
 	from := checksumStart(to, 0)
@@ -249,22 +244,13 @@ func (fl *follower) skipLeadingNULs(p []byte) int {
 	return copy(p, rest)
 }
 
-// statRegular is os.Stat, but also returns an error, along with the info, if path is not a regular file.
-func statRegular(path string) (os.FileInfo, error) {
-	info, err := os.Stat(path)
-	if err == nil && !info.Mode().IsRegular() {
-		err = fmt.Errorf("%s is not a regular file: only those can be followed", path)
-	}
-	return info, err
-}
-
 // switchToFile closes all open files, and makes in the current one. in must be positioned at pos.offset.
 func (fl *follower) switchToFile(in *inputFile) {
 	_ = fl.Close()
 	fl.idleReasons.Delete(fl.path)
 	fl.readErr = nil
 	fl.file = in
-	fl.birthTime = fileIDOf(in).birthTime
+	fl.birthTime = in.ID().birthTime
 	fl.stopAtInitialSize = fl.untilEnd && pathNamesFile(fl.path, in.info)
 	fl.readOffset = fl.pos.offset
 	fl.sawEOF = false
@@ -292,7 +278,7 @@ func (fl *follower) switchToFile(in *inputFile) {
 // Otherwise the result is text.ErrNextFile, text.ErrRewind or a failure.
 func (fl *follower) handleEOF() error {
 	// A compressed file does not grow.
-	if fl.file.decoder != nil {
+	if fl.file.IsDecoded() {
 		return fl.endFile()
 	}
 	info, err := fl.file.Stat()
@@ -467,7 +453,7 @@ func (fl *follower) Close() error {
 func (fl *follower) rewind() error {
 	in := fl.file
 	var err error
-	if in.decoder != nil {
+	if in.IsDecoded() {
 		in, err = openToFollow(fl.cfg, in.Name())
 	} else if _, err = in.Seek(0, io.SeekStart); err == nil {
 		fl.file = nil // Keep switchToFile from closing it.
@@ -482,4 +468,59 @@ func (fl *follower) rewind() error {
 	fl.rewindWhenFound = false
 	fl.switchToFile(in)
 	return nil
+}
+
+// continueAfterPass is called when a follower starts where a pass ended (fl.pos.atPassEnd), and the file has grown. That
+// position may be in the middle of a line. The follower moves to the offset at which another pass would resume, which
+// may be the start of that line.
+func (fl *follower) continueAfterPass(ctx context.Context) error {
+	path := fl.file.Name()
+	// Reread the text before the position, to find where its last complete line ends.
+	scanned, err := scanPrefix(ctx, fl.cfg, nil, path, 0, fl.pos.offset)
+	switch {
+	case err != nil:
+		return err
+	// trailingSum is the checksum of the text just before an offset. If it differs, the path names another file by now.
+	case scanned.end.trailingSum != fl.pos.trailingSum:
+		fl.pos.atPassEnd = false
+		return nil
+	}
+	from := scanned.resumeOffset()
+	if len(scanned.lookahead) > 0 { // The file has text after the position.
+		warnIfContinued(fl.cfg, nil, path, scanned.end.offset, from.offset)
+	}
+	in, err := openToFollow(fl.cfg, path) // Reopen, since a compressed file cannot seek backwards.
+	if err != nil {
+		return err
+	}
+	pos := fl.pos
+	pos.offset = from.offset
+	pos.trailingSum = from.trailingSum
+	pos.atPassEnd = false
+	if err := in.seekAndVerify(pos, 0); err != nil {
+		in.Close()
+		// The file has changed since the scan. Do not pass on stream.ErrReset, which would start a new generation. After any
+		// other error, the follower just searches for its file again.
+		return fmt.Errorf("%s has changed just now", path)
+	}
+	fl.file.Close()
+	fl.file = in
+	fl.pos = pos
+	fl.readOffset = pos.offset
+	return nil
+}
+
+// FileOfNext implements text.NumberedSource for a followed log. It returns the name under which the current file was
+// opened. While the follower is between two files of a rotation, it returns the name of the one that has just ended.
+func (fl *follower) FileOfNext(int) (string, bool) {
+	if in := cmp.Or(fl.file, fl.prevFile); in != nil {
+		return in.Name(), true
+	}
+	return "", false
+}
+
+// LineAt implements text.NumberedSource.
+func (fl *follower) LineAt(ctx context.Context, offset int64) int64 {
+	in := cmp.Or(fl.file, fl.prevFile)
+	return lineNumberIfSameFile(ctx, in.Name(), in.info, offset)
 }

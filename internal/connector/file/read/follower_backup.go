@@ -19,7 +19,7 @@ const comparedBackupLines = 16
 // an edited version of that text instead, continuesBackup warns that it is read again.
 func (fl *follower) continuesBackup(next *nextFile) bool {
 	backup := fl.prevFile
-	if fl.copiedInode == 0 || backup == nil || backup.decoder != nil || next.decoder != nil || fl.pos.offset == 0 {
+	if fl.copiedInode == 0 || backup == nil || backup.IsDecoded() || next.IsDecoded() || fl.pos.offset == 0 {
 		return false
 	}
 	// Short logs may be alike by chance. But copytruncate would have left the original inode at the path.

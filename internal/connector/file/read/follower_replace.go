@@ -29,7 +29,7 @@ import (
 func (fl *follower) loadPrefix() {
 	switch prefixLen := min(fl.readOffset, logrotate.PrefixBytes); {
 	case int64(len(fl.prefix)) == prefixLen:
-	case fl.file.decoder == nil: // The file is plain text.
+	case !fl.file.IsDecoded(): // The file is plain text.
 		fl.prefix = fl.file.readTextAt(0, prefixLen)
 	default: // The file must be decompressed, so open it a second time.
 		fl.prefix = (&logrotate.File{Path: fl.file.Name()}).Prefix()

@@ -10,7 +10,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 
 	"weir/internal/connector/file/logrotate"
 	"weir/internal/connector/text"
@@ -34,8 +33,6 @@ import (
 //     may then be a different log.
 //
 // ../DESIGN.md describes how rotations are handled.
-
-func inodeOf(info os.FileInfo) uint64 { return info.Sys().(*syscall.Stat_t).Ino }
 
 // findCurrentFile looks among the rotated files for the one that the follower has been reading, and returns nil if it
 // is not there. heldFile is that file if the follower still has it open, and is then looked up by inode. Otherwise, or if
@@ -167,12 +164,12 @@ func (fl *follower) openLogFile(path string, rotated bool) (*inputFile, error) {
 		return nil, err
 	}
 	in, err := openToFollow(fl.cfg, path)
-	if err != nil || rotated || in.decoder == nil {
+	if err != nil || rotated || !in.IsDecoded() {
 		return in, err
 	}
 	defer in.Close()
 	format := "compressed"
-	if in.parquetReader() != nil {
+	if in.IsParquet() {
 		format = "Parquet"
 	}
 	err = fmt.Errorf("%s is %s, so it cannot be followed: remove follow, or read new files by a glob with watch: true", path, format)
@@ -255,12 +252,6 @@ func (fl *follower) candidateCopies(rotated, all []*logrotate.File) []*logrotate
 	return slices.Concat(newer, compressed, atPath, others)
 }
 
-// pathNamesFile reports whether path currently leads to file.
-func pathNamesFile(path string, file os.FileInfo) bool {
-	atPath, err := os.Stat(path)
-	return err == nil && os.SameFile(atPath, file)
-}
-
 // matchesPrefix reports whether start, the first bytes of some file, agrees with the first bytes of the follower's file, up
 // to the length of the shorter one. After a restart, the follower has only a checksum to compare with.
 func (fl *follower) matchesPrefix(start []byte) bool {
@@ -288,7 +279,7 @@ func (fl *follower) openIfMatching(path string) (*inputFile, error) {
 	in.Close()
 	// ErrReset means that the text does not match. Any error from a compressed file, which has a decoder, counts as a mismatch
 	// too, because the compressor may still be writing that file.
-	if errors.Is(err, stream.ErrReset) || in.decoder != nil {
+	if errors.Is(err, stream.ErrReset) || in.IsDecoded() {
 		err = nil
 	}
 	return nil, err

@@ -14,20 +14,10 @@ import (
 
 	"weir/internal/base/glob"
 	"weir/internal/connector/text"
-	"weir/stream"
 )
 
-// NewGlobTap returns a tap that reads each file that matches one of the patterns once. It takes the patterns in order,
-// and the files of one pattern sorted by path. The files form one partition. If all nodes see the same files
-// (cfg.Shared), they form up to 64 partitions instead, with no order among them, so that the nodes can divide the work.
-//
-// Patterns use shell syntax, including alternatives in braces such as {a,b}.log, plus `**` for any number of
-// directories. They are expanded when the tap is opened. A pattern that matches nothing is an error, unless the tap
-// watches for new files.
-//
-// The tap skips the pipeline's own outputs, and any directory, named pipe, socket or device that only a wildcard
-// matches. A file that cannot be opened is logged, counted in the status and left for a later run.
-func NewGlobTap(patterns []string, cfg text.Config) (stream.Tap, error) {
+// ForPatterns returns the lister of the files that match any of the patterns.
+func ForPatterns(patterns []string, cfg text.Config) (*lister, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, fmt.Errorf("tap glob: %w", err)
 	}
@@ -45,12 +35,7 @@ func NewGlobTap(patterns []string, cfg text.Config) (stream.Tap, error) {
 	if len(name) > maxPartitionNameBytes {
 		name = fmt.Sprintf("%s and %d more, %08x", patterns[0], len(patterns)-1, crc32.ChecksumIEEE([]byte(name)))
 	}
-	// The argument true declares that the tap's input can be read again, as files always can. cfg.LedgerDir is where
-	// the tap stores a read history that is too large for the Raft log.
-	return &filesTap{
-		PartitionScope: text.NewPartitionScope(cfg.Shared, true), cfg: cfg, partition: glob.EscapeInvalidUTF8(name),
-		patterns: patterns, baseDirs: baseDirs, localHistory: localHistoryStore{dir: cfg.LedgerDir},
-	}, nil
+	return &lister{cfg: cfg, partition: glob.EscapeInvalidUTF8(name), patterns: patterns, baseDirs: baseDirs}, nil
 }
 
 // braceUnescaper turns \{ back into { in a partition name, which is made from the patterns. In the first releases, a
@@ -137,22 +122,6 @@ func isDir(path string) bool {
 	return err == nil && info.IsDir()
 }
 
-// The tap's position identifies the current file by a sort name, and files are read in the order of their sort names. A
-// sort name is normally just the path. If the patterns require a different order, it starts with a rank prefix: a zero
-// byte and the eight bytes of globMatch.rank. rankPrefixBytes is the length of that prefix.
-const rankPrefixBytes = 1 + 8
-
-func hasRankPrefix(name string) bool { return len(name) > rankPrefixBytes && name[0] == 0 }
-
-// pathFromName returns the path in a sort name. It drops the rank prefix, and the trailing zero byte that marks a
-// position just after the file.
-func pathFromName(name string) string {
-	if hasRankPrefix(name) {
-		name = name[rankPrefixBytes:]
-	}
-	return strings.TrimSuffix(name, "\x00")
-}
-
 // inReadOrder returns files, which must be sorted by path, in the order in which they are read, and gives them rank
 // prefixes if necessary. resumeName is the sort name at which reading resumes, or "" if it starts anew.
 //
@@ -168,4 +137,34 @@ func inReadOrder(files []listedFile, resumeName string) []listedFile {
 		files[i].name = string(binary.BigEndian.AppendUint64([]byte{0}, f.rank)) + f.path
 	}
 	return files
+}
+
+// PatternBaseDir returns the directory in which the wildcards or braces of a pattern start.
+func PatternBaseDir(pattern string) string {
+	alternatives, _ := glob.ExpandBraces(pattern) // The pattern has been validated.
+	common, _ := glob.LiteralPrefix(alternatives[0])
+	for _, alternative := range alternatives[1:] {
+		for literal, _ := glob.LiteralPrefix(alternative); !strings.HasPrefix(literal, common); {
+			common = common[:len(common)-1]
+		}
+	}
+	// Append a character, so that Dir drops the partial name before the wildcard even if that is empty.
+	return filepath.Dir(common + "x")
+}
+
+// containsPath reports whether the tap's patterns cover a path.
+func (t *lister) containsPath(path string) bool {
+	matches := func(word string) bool {
+		if t.objects != nil {
+			matchKey, _ := glob.KeyMatcher(word)
+			return matchKey(path)
+		}
+		// A wildcard must not stand for "..".
+		return strings.Count(path, "../") <= strings.Count(word, "../")+strings.Count(filepath.Clean(path), "../") &&
+			glob.Match(filepath.Clean(word), filepath.Clean(path))
+	}
+	return t.patterns == nil && path == t.path || slices.ContainsFunc(t.patterns, func(pattern string) bool {
+		words, _ := glob.ExpandBraces(pattern) // The pattern has been validated.
+		return slices.ContainsFunc(words, matches)
+	})
 }

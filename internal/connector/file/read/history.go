@@ -2,11 +2,9 @@ package read
 
 import (
 	"cmp"
-	"crypto/sha256"
 	"encoding/binary"
 	"errors"
-	"hash/fnv"
-	"io"
+	"fmt"
 	"maps"
 	"slices"
 
@@ -33,53 +31,6 @@ type readHistory struct {
 type lostEntrySummary struct {
 	digest   uint64 // sum of the hashes of their fileFingerprints, to verify a guess at which files they were
 	maxCtime int64  // upper bound on their ctimes
-}
-
-// historyEntry records how much of one file was read.
-type historyEntry struct {
-	fileFingerprint        // taken before the file was read; statHash is 0 unless it was read to its end
-	size            int64  // bytes of text that were read, from the start
-	crc             uint32 // CRC-32C of that text
-	// rotationIdentity recognizes the file after a log rotation has renamed it, say from app.log to app.log.1. It has
-	// hashes of the inode and of the original path.
-	rotationIdentity
-	// eventOverlap matters only for a log file that interleaves the lines of stdout and stderr, and whose lines are joined
-	// into multi-line events such as stack traces. The events of the two streams can overlap, so an emitted event may
-	// include lines that come after the first e.size bytes. eventOverlap says, for each stream, how many bytes further
-	// such lines extend, so that they are not emitted again. It is zero for all other files.
-	eventOverlap text.ConsumedAhead
-}
-
-// newEntry returns an entry which records that f was read to its end, and had size bytes of text with checksum crc.
-func (f listedFile) newEntry(size int64, crc uint32) historyEntry {
-	return historyEntry{fileFingerprint: f.fileFingerprint, size: size, crc: crc, rotationIdentity: f.rotationIdentity}
-}
-
-// fileFingerprint shows that a file is unchanged, without reading it.
-type fileFingerprint struct {
-	pathHash uint64 // hash of the file's path
-	ctime    int64  // inode change time, in Unix nanoseconds
-	statHash uint32 // hash of inode, size and mtime, all of which survive a rename
-}
-
-// hashPath returns the key under which a history stores a file. Histories hold no paths.
-func hashPath(path string) uint64 {
-	h := fnv.New64a()
-	_, _ = io.WriteString(h, path) // Writing to a hash cannot fail.
-	return h.Sum64()
-}
-
-func hash64(b []byte) uint64 {
-	sum := sha256.Sum256(b)
-	return binary.LittleEndian.Uint64(sum[:])
-}
-
-func (fp fileFingerprint) hash() uint64 {
-	var b [8 + 8 + 4]byte
-	binary.LittleEndian.PutUint64(b[:], fp.pathHash)
-	binary.LittleEndian.PutUint64(b[8:], uint64(fp.ctime))
-	binary.LittleEndian.PutUint32(b[16:], fp.statHash)
-	return hash64(b[:])
 }
 
 // covers reports whether the file with fingerprint fp was read to its end, and has not changed since.
@@ -191,4 +142,18 @@ func decodeHistory(b []byte) (readHistory, error) {
 		}
 	}
 	return h, nil
+}
+
+// addWithoutPath stores e under a key that is not the hash of any path. The next pass finds no file for that key, and so
+// treats e like the entry of a renamed file: it searches for the file, and stores the entry under the file's new path.
+func (h readHistory) addWithoutPath(e historyEntry) {
+	e.pathHash = hash64(fmt.Append(nil, e.fileIdentity()))
+	h.files[e.pathHash] = e
+}
+
+// mayHaveLostEntry reports whether f, which has no entry in the history, may nevertheless have been read. The Raft log
+// truncates a long history, and only the newest ctime of the entries that were cut off is known. f may be one of those
+// if it is no newer than that, and is older than every file that is known to be unread.
+func (h readHistory) mayHaveLostEntry(f listedFile) bool {
+	return h.lostEntries != nil && f.ctime <= h.lostEntries.maxCtime && (h.oldestUnreadCtime == 0 || f.ctime < h.oldestUnreadCtime)
 }

@@ -1,10 +1,5 @@
 package read
 
-import (
-	"cmp"
-	"fmt"
-)
-
 // This file handles files that are renamed from one partition into another. A partition's read history has one entry
 // for each file, which records how much of the file was read. The key of an entry is the hash of the file's path.
 //
@@ -16,28 +11,6 @@ import (
 //  2. The new partition copies the entry into its own history before it starts a generation (Inherit).
 //
 // What a generation reads thus still depends only on the history of its own partition.
-
-// fileIdentity returns a value that identifies the entry's file across renames, or 0 if nothing is known. It is the hash
-// of the inode if the entry has one, and otherwise the hash of the file's metadata.
-func (e historyEntry) fileIdentity() uint64 {
-	return cmp.Or(uint64(e.inodeHash)<<32, uint64(e.statHash))
-}
-
-func fileIdentityOf(f listedFile) uint64 {
-	return historyEntry{fileFingerprint: f.fileFingerprint, rotationIdentity: rotationIdentityOf(f)}.fileIdentity()
-}
-
-// isNewerThan reports whether e comes from a later read of its file than other.
-func (e historyEntry) isNewerThan(other historyEntry) bool {
-	return cmp.Or(cmp.Compare(e.ctime, other.ctime), cmp.Compare(e.size, other.size)) > 0
-}
-
-// addWithoutPath stores e under a key that is not the hash of any path. The next pass finds no file for that key, and so
-// treats e like the entry of a renamed file: it searches for the file, and stores the entry under the file's new path.
-func (h readHistory) addWithoutPath(e historyEntry) {
-	e.pathHash = hash64(fmt.Append(nil, e.fileIdentity()))
-	h.files[e.pathHash] = e
-}
 
 // retainMovedEntries keeps the history entries of files that have moved to another partition. It is called after m has
 // matched the old entries with the files of this partition. At that point, m.unmatched holds the entries whose files

@@ -1,11 +1,17 @@
 package read
 
 import (
+	"errors"
 	"fmt"
 	"hash/crc32"
 	"io"
+	"io/fs"
 	"os"
+	"path/filepath"
+	"strings"
 	"syscall"
+
+	"golang.org/x/sys/unix"
 
 	"weir/internal/base/pipes"
 	"weir/internal/connector/text"
@@ -40,6 +46,9 @@ type inputFile struct {
 	// peekErr is the error that Read returns after peeked.
 	peekErr error
 }
+
+// IsDecoded reports whether the file is decompressed or converted. Such a file cannot seek.
+func (in *inputFile) IsDecoded() bool { return in.decoder != nil }
 
 // openToFollow opens a file that is to be followed. It rejects UTF-16, unless that is the tap's encoding.
 func openToFollow(cfg text.Config, path string) (*inputFile, error) {
@@ -313,6 +322,17 @@ func (in *inputFile) checksumAt(offset int64) (checksum trailingChecksum) {
 	return checksum
 }
 
+// SkipHole seeks past the hole at offset, which is where the file has been read to, and returns the new offset. It stays at
+// offset if the file is decoded, has peeked text or cannot report its holes. The hole is then read as NULs.
+func (in *inputFile) SkipHole(offset int64) int64 {
+	if in.decoder == nil && len(in.peeked) == 0 {
+		if data, err := in.Seek(offset, unix.SEEK_DATA); err == nil {
+			return data
+		}
+	}
+	return offset
+}
+
 // isLinked reports whether the file still has a name in some directory.
 func (in *inputFile) isLinked() bool {
 	info, err := in.Stat()
@@ -324,4 +344,25 @@ func (in *inputFile) readTextAt(offset, n int64) []byte {
 	text := make([]byte, n)
 	got, _ := in.ReadAt(text, offset) // A regular read reports any error.
 	return text[:got]
+}
+
+var errCompressed = errors.New("it is compressed, so it does not grow: read it without follow")
+
+// missingFileHint returns a suffix for the error of a missing file that the user may believe to exist, or "".
+func missingFileHint(path string, err error) string {
+	if !errors.Is(err, fs.ErrNotExist) {
+		return ""
+	}
+	if target, err := os.Readlink(path); err == nil {
+		return fmt.Sprintf(": it is a link to %s, which does not exist", target)
+	}
+	if strings.ContainsAny(filepath.Base(path), "*?") {
+		return ": for a pattern, write glob instead of file"
+	}
+	return ""
+}
+
+// ID returns the identity of a local file.
+func (in *inputFile) ID() fileID {
+	return fileIDAt(fmt.Sprint("/dev/fd/", in.InputFile.(*os.File).Fd()), in.info) // Use the descriptor, since the path may name another file by now.
 }

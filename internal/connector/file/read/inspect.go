@@ -38,8 +38,7 @@ type inputInspection struct {
 
 // InspectInput implements connector.InputInspector. The tap must not be in use, and must have no cfg.LedgerDir.
 func (pm positionMigrator) InspectInput(ctx context.Context, query connector.InputQuery) (result connector.Inspection) {
-	in := inputInspection{historyMigration: historyMigration{positionMigrator: pm, pipelineDir: query.Dir, byPathHash: make(map[uint64][]fileObservation),
-		byInode: make(map[uint64]fileObservation), globMetadata: make(map[string]string)}}
+	in := inputInspection{historyMigration: pm.newMigration(query.Dir)}
 	if err := in.listFiles(ctx); err != nil {
 		result.Changes.ListError = err.Error()
 		return result
@@ -135,7 +134,7 @@ func (pm positionMigrator) InspectInput(ctx context.Context, query connector.Inp
 func (in *inputInspection) planNextPass(ctx context.Context, progress []connector.PartitionProgress) *pass {
 	old := in.nextHistory(ctx, progress)
 	p := &pass{
-		tap: &filesTap{cfg: in.tap.cfg}, storeView: in.storeView, listing: new(fileListing), files: in.files,
+		tap: &filesTap{lister: &lister{cfg: in.tap.cfg}}, storeView: in.storeView, listing: new(fileListing), files: in.files,
 		oldEntries: old.files, history: readHistory{files: make(map[uint64]historyEntry)},
 	}
 	p.tap.isGuarded.Store(true)
@@ -195,10 +194,7 @@ func (in *inputInspection) loadProgress(ctx context.Context, query connector.Inp
 		for _, dir := range query.HistoryDirs {
 			progress.ReadHistory = (&localHistoryStore{dir: dir}).restore(progress.Partition, progress.ReadHistory)
 		}
-		// The history of a followed glob may be older than its position, and then lacks the newest files.
-		isStale := historyFormat(progress) == formatGlob && progress.Acked &&
-			decodeOffsetStore(progress.ReadHistory).recordSerial != decodeOffsetStore(progress.Position).recordSerial
-		if in.Classify(progress) == connector.RelationUnrelated || in.addProgress(ctx, progress, seq, false) != nil || isStale {
+		if in.Classify(progress) == connector.RelationUnrelated || in.addProgress(ctx, progress, seq, false) != nil || IsHistoryStale(progress) {
 			isComplete = false
 		}
 	}

@@ -3,7 +3,6 @@ package read
 import (
 	"context"
 	"fmt"
-	"sync"
 
 	"weir/internal/connector/text"
 	"weir/stream"
@@ -71,79 +70,6 @@ func (t incrementalTap) Lag(_ context.Context, partition string, acked stream.Po
 		}
 	}
 	return lag, nil
-}
-
-// filesForLag returns the files of a partition. A tap with glob patterns but without the key "watch" reads only the
-// files that it has already listed, so its last listing is reused.
-func (t *filesTap) filesForLag(partition string) (_ []listedFile, err error) {
-	// A listing has a bucket of files for each partition. A hash of a file's path selects its bucket.
-	bucket, isOwnPartition := t.bucketOfPartition(partition)
-	if !isOwnPartition {
-		return nil, fmt.Errorf("tap %s has no partition %s", t.partition, partition)
-	}
-	t.listings.mu.Lock()
-	l := t.listings.last
-	t.listings.mu.Unlock()
-	if l == nil || t.patterns == nil || t.cfg.Watch {
-		// The argument false accepts a recent cached listing.
-		if l, err = t.currentListing(false); err != nil {
-			return nil, err
-		}
-	}
-	if t.patterns == nil && l.noMatchErr != nil {
-		return nil, l.noMatchErr
-	}
-	return l.buckets[bucket], nil
-}
-
-// mayHaveLostEntry reports whether f, which has no entry in the history, may nevertheless have been read. The Raft log
-// truncates a long history, and only the newest ctime of the entries that were cut off is known. f may be one of those
-// if it is no newer than that, and is older than every file that is known to be unread.
-func (h readHistory) mayHaveLostEntry(f listedFile) bool {
-	return h.lostEntries != nil && f.ctime <= h.lostEntries.maxCtime && (h.oldestUnreadCtime == 0 || f.ctime < h.oldestUnreadCtime)
-}
-
-// maxTrackedRatios is the number of files for which a tap keeps a compression ratio. A compressed file without one
-// counts as lag in full until all of it is acked.
-const maxTrackedRatios = 1024
-
-// compressionRatios tracks how much text the most recently read compressed files have yielded from how many stored
-// bytes. Positions count text, so the ratio is needed to express lag in stored bytes.
-type compressionRatios struct {
-	mu    sync.Mutex
-	files map[string]compressionRatio // by path; protected by mu
-}
-
-type compressionRatio struct{ textBytes, storedBytes int64 }
-
-// record stores that textBytes of text have been read from a file. It ignores a file that is not compressed.
-func (c *compressionRatios) record(path string, in *inputFile, textBytes int64) {
-	if in.decoder == nil {
-		return
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if _, known := c.files[path]; c.files == nil || !known && len(c.files) == maxTrackedRatios {
-		c.files = make(map[string]compressionRatio)
-	}
-	// peeked is text that has been decompressed, but not yet returned to the caller.
-	r := compressionRatio{textBytes + int64(len(in.peeked)), in.decoder.CompressedOffset()}
-	if rows := in.parquetReader(); rows != nil {
-		r.storedBytes = rows.BytesConsumed()
-	}
-	c.files[path] = r
-}
-
-// storedBytesAfter returns how many stored bytes of f come after an offset in its text. For a compressed file, that is
-// an estimate.
-func (c *compressionRatios) storedBytesAfter(f listedFile, offset int64) int64 {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	r, known := c.files[f.path]
-	if !known && text.CompressionByName(f.path) == "" {
-		return max(0, f.size-offset)
-	}
-	return f.size - int64(float64(r.storedBytes)*(float64(min(offset, r.textBytes))/float64(max(r.textBytes, 1))))
 }
 
 // Lag implements stream.LagTap for a tap that splits one large file into byte ranges, each of which is a partition.

@@ -1,7 +1,6 @@
 package read
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -154,26 +153,4 @@ func followerLag(ctx context.Context, fl *follower, fromFileStart bool) (lag str
 		err = nil
 	}
 	return lag, err
-}
-
-// bytesAfter returns how many bytes on disk come after offset. For a compressed file, which has a decoder, offset refers
-// to the decompressed text. The file must be positioned at offset.
-//
-// isLive means that the file is at the followed path. A last line without a newline then does not count, since it is
-// not a record yet.
-func (in *inputFile) bytesAfter(offset int64, isLive bool) int64 {
-	size := in.info.Size()
-	switch {
-	case in.decoder != nil && offset > 0 && len(in.peek(1)) == 0:
-		return 0
-	case in.decoder != nil && offset > 0:
-		// The decoder reads ahead, and may have consumed the entire file. Text remains, however, so report at least one byte.
-		return max(size-in.decoder.CompressedOffset(), 1)
-	case !isLive || size <= offset:
-		return max(size-offset, 0)
-	}
-	start := max(offset, size-text.MinReadBytes)
-	tail := make([]byte, size-start)
-	n, _ := in.ReadAt(tail, start) // n is smaller if the file was just truncated.
-	return start - offset + int64(bytes.LastIndexByte(tail[:n], '\n')+1)
 }

@@ -25,6 +25,11 @@ func splitsJSONImplicitly(cfg text.Config, decoder *text.FileDecoder) bool {
 	return cfg.JSON && cfg.Events == nil && cfg.JSONPath == "" && decoder != nil && decoder.Converter() != nil
 }
 
+// SplitsJSONImplicitly reports whether the file's JSON documents are converted to lines although cfg lacks the key `json`.
+func (in *inputFile) SplitsJSONImplicitly(cfg text.Config) bool {
+	return splitsJSONImplicitly(cfg, in.decoder)
+}
+
 // seekWithLegacyJSONFallback advances an open file to the stored position pos, and verifies the position's checksum.
 // If that does not match the converted text, it reopens the file without the conversion and tries again. It returns the
 // file to read. After an error, no file is left open. objects gives access to an object store, and is nil for a local

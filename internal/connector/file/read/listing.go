@@ -2,20 +2,22 @@ package read
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"io/fs"
 	"log/slog"
 	"maps"
 	"math"
 	"os"
 	"slices"
+	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"weir/internal/base/platform"
+	"weir/internal/base/glob"
 	"weir/internal/connector/fileseries"
 	"weir/internal/connector/text"
 )
@@ -30,6 +32,25 @@ const (
 	minListInterval    = 500 * time.Millisecond
 	listIntervalFactor = 20
 )
+
+// A lister finds the input of one tap, and divides it among the tap's partitions. It caches its last listing, and is safe for
+// concurrent use. Its exported fields must not change once it is in use.
+type lister struct {
+	cfg text.Config
+	// partition is the name of the only partition, or the common prefix of all partition names.
+	partition string
+	path      string            // the only file, if patterns is nil
+	patterns  []string          // glob patterns; nil for a single file
+	baseDirs  []string          // for each pattern, the directory in which its wildcards start
+	objects   *objectStoreState // nil for local files
+
+	listings listingCache
+}
+
+// ForFile returns the lister of a single file.
+func ForFile(path string, cfg text.Config) *lister {
+	return &lister{cfg: cfg, partition: glob.EscapeInvalidUTF8(path), path: path}
+}
 
 // listedFile describes one input file or object as a listing saw it.
 type listedFile struct {
@@ -86,7 +107,7 @@ type listingCache struct {
 
 // currentListing returns a listing of the tap's files. With fresh, that is one which was started after the call.
 // Otherwise a recent one may be reused.
-func (t *filesTap) currentListing(fresh bool) (*fileListing, error) {
+func (t *lister) currentListing(fresh bool) (*fileListing, error) {
 	seqAtCall := t.listings.startedSeq.Load()
 	t.listings.mu.Lock()
 	defer t.listings.mu.Unlock()
@@ -112,9 +133,8 @@ func (t *filesTap) currentListing(fresh bool) (*fileListing, error) {
 	for _, f := range files {
 		b := t.bucketOfHash(f.pathHash)
 		f.unchangedSince = time.Now()
-		i, wasListed := slices.BinarySearchFunc(last.buckets[b], f.path, func(f listedFile, path string) int { return cmp.Compare(f.path, path) })
-		if wasListed && last.buckets[b][i].fileFingerprint == f.fileFingerprint {
-			f.unchangedSince = last.buckets[b][i].unchangedSince
+		if before, wasListed := Find(last.buckets[b], f.path); wasListed && before.fileFingerprint == f.fileFingerprint {
+			f.unchangedSince = before.unchangedSince
 		}
 		f.isQuiet = startedAt.Sub(f.unchangedSince) >= watchQuietPeriod
 		l.buckets[b] = append(l.buckets[b], f)
@@ -125,7 +145,7 @@ func (t *filesTap) currentListing(fresh bool) (*fileListing, error) {
 }
 
 // findFiles returns the files to read, sorted by path. It records unreadable paths and unmatched patterns in l.
-func (t *filesTap) findFiles(log *slog.Logger, l *fileListing) (files []listedFile, err error) {
+func (t *lister) findFiles(log *slog.Logger, l *fileListing) (files []listedFile, err error) {
 	if t.patterns == nil { // The tap has a single path, and no glob patterns.
 		f, _, err := statFile(t.path)
 		if err != nil {
@@ -144,9 +164,21 @@ func (t *filesTap) findFiles(log *slog.Logger, l *fileListing) (files []listedFi
 	return t.statMatches(log, l, result), nil
 }
 
+// FilterMatches returns the matches that are readable input, and the reasons why other matches cannot be read. It serves a
+// caller that expands the patterns itself, and neither logs nor caches anything.
+func (t *lister) FilterMatches(result globResult) (_ []listedFile, unreadable map[string]error) {
+	l := &fileListing{unreadable: make(map[string]error)}
+	log := slog.New(slog.DiscardHandler)
+	var err error
+	if result.all, err = t.withoutSinkOutputs(log, result.all); err != nil {
+		return nil, map[string]error{t.partition: err}
+	}
+	return t.statMatches(log, l, result), l.unreadable
+}
+
 // statMatches returns those glob matches that are readable input. It records unreadable paths and unmatched patterns in
 // l.
-func (t *filesTap) statMatches(log *slog.Logger, l *fileListing, result globResult) (files []listedFile) {
+func (t *lister) statMatches(log *slog.Logger, l *fileListing, result globResult) (files []listedFile) {
 	l.noMatchErr = result.noMatchErr
 	for _, e := range result.unlistableDirs {
 		if !text.IsExcluded(t.cfg, e.Path) {
@@ -204,6 +236,15 @@ func (t *filesTap) statMatches(log *slog.Logger, l *fileListing, result globResu
 	return files
 }
 
+// Find returns the file with the given path among files, which must be sorted by path.
+func Find(files []listedFile, path string) (_ listedFile, found bool) {
+	i, found := slices.BinarySearchFunc(files, path, func(f listedFile, path string) int { return cmp.Compare(f.path, path) })
+	if !found {
+		return listedFile{}, false
+	}
+	return files[i], true
+}
+
 // addUnreadable records why path cannot be read.
 func (l *fileListing) addUnreadable(path string, reason error, causedByDir bool) {
 	if causedByDir && l.unreadable[path] == nil && l.inaccessibleDirs < math.MaxUint8 {
@@ -213,7 +254,7 @@ func (l *fileListing) addUnreadable(path string, reason error, causedByDir bool)
 }
 
 // skipReason returns why a match is not input, or "" if it is. outputs are the files that the pipeline writes.
-func (t *filesTap) skipReason(m globMatch, info os.FileInfo, outputs []os.FileInfo) string {
+func (t *lister) skipReason(m globMatch, info os.FileInfo, outputs []os.FileInfo) string {
 	switch mode := info.Mode(); {
 	case slices.ContainsFunc(outputs, func(o os.FileInfo) bool { return os.SameFile(o, info) }):
 		return "the pipeline writes it"
@@ -228,31 +269,75 @@ func (t *filesTap) skipReason(m globMatch, info os.FileInfo, outputs []os.FileIn
 	return ""
 }
 
-// unwrapPathError strips the operation and path from err, for messages that already name the file.
-func unwrapPathError(err error) error {
-	if e, ok := err.(*fs.PathError); ok {
-		return e.Err
-	}
-	return err
+// newEntry returns an entry which records that f was read to its end, and had size bytes of text with checksum crc.
+func (f listedFile) newEntry(size int64, crc uint32) historyEntry {
+	return historyEntry{fileFingerprint: f.fileFingerprint, size: size, crc: crc, rotationIdentity: f.rotationIdentity}
 }
 
-// statFile describes the file at path, following symbolic links. Its ctime is the later of those of the file and of the
-// link, so it changes when either is created, written, renamed or moved into place. If a link dangles, the link's ctime
-// is returned along with the error.
-func statFile(path string) (listedFile, os.FileInfo, error) {
-	f := listedFile{path: path, name: path, fileFingerprint: fileFingerprint{pathHash: hashPath(path)}}
-	info, err := os.Lstat(path)
-	if err == nil && info.Mode()&fs.ModeSymlink != 0 {
-		f.ctime = platform.ChangeTime(info)
-		info, err = os.Stat(path)
+// maxBuckets is the number of hash buckets, and thus of partitions, among which a shared glob divides its files.
+const maxBuckets = 64
+
+// isPartitioned reports whether the files are divided among several partitions.
+func (t *lister) isPartitioned() bool {
+	return t.patterns != nil && t.cfg.Shared && (t.objects == nil || !t.objects.singlePartition.Load())
+}
+
+// bucketOfPartition returns the index of a partition in fileListing.buckets, and whether the partition belongs to this
+// tap.
+func (t *lister) bucketOfPartition(partition string) (_ uint64, ours bool) {
+	if !t.isPartitioned() {
+		return 0, partition == t.partition
 	}
+	number, hasPrefix := strings.CutPrefix(partition, t.partition+"#")
+	n, err := strconv.ParseUint(number, 10, 64)
+	return n, hasPrefix && err == nil && n < maxBuckets
+}
+
+// bucketOfHash returns the bucket of the file with the given path hash.
+func (t *lister) bucketOfHash(pathHash uint64) uint64 {
+	if !t.isPartitioned() {
+		return 0
+	}
+	return pathHash % maxBuckets
+}
+
+// listRegularFiles returns the tap's current files or objects, sorted by path, and the listing that they come from.
+func (t *lister) listRegularFiles(ctx context.Context) ([]listedFile, *fileListing, error) {
+	if err := t.refreshListing(ctx, false); err != nil {
+		return nil, nil, err
+	}
+	listing, err := t.currentListing(false)
 	if err != nil {
-		return f, nil, err
+		return nil, nil, err
 	}
-	f.ctime, f.isRegular = max(f.ctime, platform.ChangeTime(info)), info.Mode().IsRegular()
-	f.isEmpty = f.isRegular && info.Size() == 0
-	f.inode, f.size = inodeOf(info), info.Size()
-	// In the read history, a statHash of 0 marks a partly read file. Set the lowest bit so that a real hash is never 0.
-	f.statHash = crc32.ChecksumIEEE(fmt.Append(nil, f.inode, info.Size(), info.ModTime().UnixNano())) | 1
-	return f, info, nil
+	files := slices.DeleteFunc(slices.Concat(listing.buckets[:]...), func(f listedFile) bool { return !f.isRegular })
+	slices.SortFunc(files, func(a, b listedFile) int { return cmp.Compare(a.path, b.path) })
+	return files, listing, nil
+}
+
+// filesForLag returns the files of a partition. A tap with glob patterns but without the key "watch" reads only the
+// files that it has already listed, so its last listing is reused.
+func (t *lister) filesForLag(partition string) (_ []listedFile, err error) {
+	// A listing has a bucket of files for each partition. A hash of a file's path selects its bucket.
+	bucket, isOwnPartition := t.bucketOfPartition(partition)
+	if !isOwnPartition {
+		return nil, fmt.Errorf("tap %s has no partition %s", t.partition, partition)
+	}
+	t.listings.mu.Lock()
+	l := t.listings.last
+	t.listings.mu.Unlock()
+	if l == nil || t.patterns == nil || t.cfg.Watch {
+		// The argument false accepts a recent cached listing.
+		if l, err = t.currentListing(false); err != nil {
+			return nil, err
+		}
+	}
+	if t.patterns == nil && l.noMatchErr != nil {
+		return nil, l.noMatchErr
+	}
+	return l.buckets[bucket], nil
+}
+
+func (t *lister) warnUnreadable(path string, reason error) {
+	text.Logger(t.cfg).Warn("cannot read an input: skipping it until a later run", "file", path, "err", reason)
 }

@@ -15,7 +15,7 @@ import (
 //
 // The file table says which those are. A file that has replaced its own input stays, since the user may save a new version
 // there. A tap whose table may lack outputs also skips the names that a sink can produce, as it does for file sinks.
-func (t *filesTap) withoutSinkOutputs(log *slog.Logger, matches []globMatch) (_ []globMatch, err error) {
+func (t *lister) withoutSinkOutputs(log *slog.Logger, matches []globMatch) (_ []globMatch, err error) {
 	tracking := text.TrackingOf(t.cfg)
 	if len(tracking.OutputPatterns) == 0 || len(matches) == 0 {
 		return matches, nil
@@ -45,7 +45,7 @@ var wildcardRE = regexp.MustCompile(`[*?]+|\[.*?\]`)
 
 // hidesTypicalInput reports whether the pattern of a sink's names covers the tap's input itself, as it does if the sink
 // writes {dir}/{name} into a directory above that input.
-func (t *filesTap) hidesTypicalInput(outputPattern string) bool {
+func (t *lister) hidesTypicalInput(outputPattern string) bool {
 	outputs := glob.NewSubtrees([]string{outputPattern})
 	return slices.ContainsFunc(t.patterns, func(pattern string) bool {
 		words, _ := glob.ExpandBraces(pattern) // The pattern has been validated.

@@ -55,23 +55,22 @@ func (t *rangesTap) Migrator() connector.PositionMigrator {
 	return positionMigrator{tap: newSingleFileTap(t.path, t.cfg), format: formatPass, ranges: t}
 }
 
-func (t *followTap) Migrator() connector.PositionMigrator {
-	return positionMigrator{tap: newSingleFileTap(t.path, t.cfg), format: formatFileAcked, isLineFollower: true}
-}
-
-func (t journaledFollowTap) Migrator() connector.PositionMigrator {
-	if t.globLister == nil {
-		return positionMigrator{tap: newSingleFileTap(t.path, t.cfg), format: formatFileAcked}
+// followSpec describes a following tap, with its position migrator. files is nil if the tap follows a single path.
+func followSpec(path string, files *lister, cfg text.Config, fromEnd bool) Spec {
+	newMigrator := func(isJournaled bool) connector.PositionMigrator {
+		if files == nil {
+			return positionMigrator{tap: newSingleFileTap(path, cfg), format: formatFileAcked, isLineFollower: !isJournaled}
+		}
+		all := &lister{cfg: files.cfg, partition: path, patterns: files.patterns, baseDirs: files.baseDirs}
+		all.cfg.Shared = false // All files of a followed glob are one partition.
+		all.cfg.Log = nil      // The reader reports what it skips.
+		return positionMigrator{tap: &filesTap{lister: all}, format: formatGlob, fromEnd: fromEnd}
 	}
-	cfg := t.globLister.cfg
-	cfg.Shared = false // All files of a followed glob are one partition.
-	cfg.Log = nil      // The reader reports what it skips.
-	return positionMigrator{tap: &filesTap{cfg: cfg, partition: t.path, patterns: t.globLister.patterns, baseDirs: t.globLister.baseDirs},
-		format: formatGlob, fromEnd: t.fromEnd}
+	return Spec{Path: path, Glob: files, Config: cfg, FromEnd: fromEnd, NewMigrator: newMigrator}
 }
 
 func newSingleFileTap(path string, cfg text.Config) *filesTap {
-	return &filesTap{cfg: cfg, partition: glob.EscapeInvalidUTF8(path), path: path}
+	return &filesTap{lister: ForFile(path, cfg)}
 }
 
 // partitionSpec is what the name of a partition reveals about its input.
@@ -127,36 +126,6 @@ func (s partitionSpec) mayMatch(path string) bool {
 	return slices.ContainsFunc(s.patterns, func(p string) bool { return isBelow(partitionSpec{patterns: []string{p}}.baseDir(), path) })
 }
 
-// historyFormat returns the format of the history that a partition has or will produce, or 0 if it has read nothing.
-func historyFormat(progress connector.PartitionProgress) byte {
-	pos, err := decodePosition(progress.Position)
-	switch {
-	// Every position of a followed glob ends with a generation ID and a record number, which take serialBytes.
-	case len(progress.Position) > serialBytes && progress.Position[0] == formatGlob:
-		return formatGlob
-	case err == nil && pos.isFollowerPosition():
-		return formatFileAcked
-	case err == nil:
-		return formatPass
-	case len(progress.ReadHistory) == 0:
-		return 0
-	case progress.ReadHistory[0] == formatFileUnacked: // a single followed file of which nothing is acked yet
-		return formatFileAcked
-	}
-	return progress.ReadHistory[0]
-}
-
-// isFollowerPosition reports whether a follower made p, rather than a pass. No field says so, but there are three signs:
-//
-//   - ruleHash, which identifies the framing, is zero. Only a journaledFollowTap leaves it so.
-//   - The file name is skippedTextMarker. A followTap stores that when `from: end` has made it skip the existing text.
-//   - There is an inode and no file name, as in all other positions of a followTap. A pass over a single file stores no
-//     name either, and packs its passProgress into the inode field. But it has no further files to read, so the low 32
-//     bits of that field have one known value, which rules it out.
-func (p *filePosition) isFollowerPosition() bool {
-	return p.ruleHash == 0 || p.name == skippedTextMarker || p.name == "" && p.inode != 0 && uint32(p.inode) != uint32(passProgress{}.pack())
-}
-
 // Classify implements connector.PositionMigrator. A partition with the tap's own name still counts as a previous one if
 // its history or position has a different format.
 func (pm positionMigrator) Classify(progress connector.PartitionProgress) connector.Relation {
@@ -192,22 +161,18 @@ func (pm positionMigrator) canOpenAt(position stream.Position) bool {
 
 // followTapFor returns a tap that gives access to the journal and the offsets of a followed partition.
 func (pm positionMigrator) followTapFor(progress connector.PartitionProgress) journaledFollowTap {
-	t := newJournaledFollowTap(&followTap{cfg: pm.tap.cfg, path: progress.Partition}, nil)
+	var files *lister
 	if historyFormat(progress) == formatGlob {
-		t.globLister = pm.tap
+		files = pm.tap.lister
 	}
-	t.history = progress.ReadHistory
-	return t
+	return Previous(followSpec(progress.Partition, files, pm.tap.cfg, false), progress.ReadHistory)
 }
 
 // AckedHistory implements connector.PositionMigrator. It returns the partition's read history, extended by everything
 // before its acked position.
 func (pm positionMigrator) AckedHistory(ctx context.Context, progress connector.PartitionProgress) ([]byte, error) {
 	if historyFormat(progress) != formatPass && len(progress.Position) > 0 {
-		t := pm.followTapFor(progress)
-		pos, _ := decodePosition(progress.Position)
-		// A position after text that `from: end` has skipped counts as acked, since that text must never be read.
-		return t.saveOffsets(t.recoverJournal(progress.ReadHistory, progress.Position, progress.Acked || pos.name == skippedTextMarker).offsets)
+		return pm.followTapFor(progress).AckedHistory(progress.Position, progress.Acked)
 	}
 	pos, err := decodePosition(progress.Position)
 	if err != nil || !progress.Acked {
@@ -251,12 +216,12 @@ func (pm positionMigrator) previousTap(spec partitionSpec, pos filePosition) str
 	cfg.Shared = spec.bucketSuffix != ""
 	cfg.Watch = false
 	cfg.Log = nil
-	t := &filesTap{cfg: cfg, partition: strings.Join(spec.patterns, " "), patterns: spec.patterns}
+	t := &filesTap{lister: &lister{cfg: cfg, partition: strings.Join(spec.patterns, " "), patterns: spec.patterns}}
 	switch current := pm.tap.objects; {
 	case pos.name == "":
 		return newSingleFileTap(t.partition, cfg)
 	case current != nil:
-		t.objects = &objectStoreState{store: current.store, isOutput: current.isOutput, rangeBytes: current.rangeBytes, listPermit: make(chan struct{}, 1)}
+		t.objects = NewObjectSource(current.store, cfg, current.rangeBytes)
 		return objectsTap{incrementalTap{filesTap: t}}
 	}
 	return t

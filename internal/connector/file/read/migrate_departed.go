@@ -1,7 +1,6 @@
 package read
 
 import (
-	"cmp"
 	"context"
 	"os"
 	"slices"
@@ -166,32 +165,4 @@ func (hm *historyMigration) candidatesBySize(ctx context.Context, f listedFile) 
 func (hm *historyMigration) startsWith(ctx context.Context, path string, departed departedFile) bool {
 	longest, _ := longestDepartedPrefix(ctx, hm.tap.cfg, path, departedList{departed})
 	return longest.size > 0
-}
-
-// longestDepartedPrefix returns the longest candidate with whose text the file at path starts, and where that text
-// ends. It returns zero values if there is none. It stops silently at an error, which the reader reports later.
-func longestDepartedPrefix(ctx context.Context, cfg text.Config, path string, candidates departedList) (longest departedFile, end checksummedOffset) {
-	if len(candidates) == 0 {
-		return longest, end
-	}
-	if _, err := statRegular(path); err != nil { // Opening a named pipe would block.
-		return longest, end
-	}
-	in, err := openText(cfg, nil, path)
-	if err != nil {
-		return longest, end
-	}
-	defer in.Close()
-	var scanned checksummedOffset
-	buf := make([]byte, text.MinReadBytes)
-	for _, departed := range slices.SortedStableFunc(slices.Values(candidates), func(a, b departedFile) int { return cmp.Compare(a.size, b.size) }) {
-		if !scanned.readUpTo(ctx, in, departed.size, buf) {
-			return longest, end
-		}
-		if departed.matchesTextUpTo(scanned) {
-			longest = departed
-			end = scanned
-		}
-	}
-	return longest, end
 }

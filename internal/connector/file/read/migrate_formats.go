@@ -3,9 +3,7 @@ package read
 import (
 	"cmp"
 	"context"
-	"encoding/binary"
 	"slices"
-	"time"
 
 	"weir/internal/base/platform"
 	"weir/internal/connector"
@@ -23,23 +21,12 @@ import (
 //
 // A fileObservation is what one stored partition says about one file, in any of these forms.
 
-// keyUnfollowableFiles is a key in the offsetStore of a tap that follows a glob. Its value is an encoded readHistory
-// with the entries of files that cannot be followed, such as compressed ones. They are needed again if a later edit
-// removes the key "follow" from the pipeline file.
-const keyUnfollowableFiles = "\x00p"
-
 // encodeForFollower returns the encoded offset store with which a following tap continues. Each file starts at its
 // value in offsets, or else just after its entry in history. progress is what the log has stored for the partition that
 // is being migrated, with its read history in the field Ledger.
 func (hm *historyMigration) encodeForFollower(ctx context.Context, progress connector.PartitionProgress, files []listedFile,
 	history readHistory, offsets map[string]fileOffset) ([]byte, error) {
-	store := offsetStore{format: hm.format, entries: make(map[string]string)}
-	if hm.format == formatGlob {
-		store.entries = hm.globMetadata
-	}
-	// hm.globMetadata holds the entries of the offset store that belong to no file. One of them is the time since which the
-	// store has tracked every file that the glob has read.
-	trackedSince, _ := binary.Uvarint([]byte(hm.globMetadata[keyTrackedSince]))
+	store := hm.newOffsets
 	unfollowable := readHistory{files: make(map[uint64]historyEntry)}
 	for _, f := range files {
 		stored, hasOffset := offsets[f.path]
@@ -48,8 +35,12 @@ func (hm *historyMigration) encodeForFollower(ctx context.Context, progress conn
 		// The file was rotated: the stored offset belongs to the file that used to be at this path, and the history entry to
 		// the file that is there now. Both must be kept, but only one can be stored under the path.
 		case hasOffset && hasEntry && stored.inode != f.inode && hm.format == formatGlob:
-			if err := hm.addRetiredOffset(ctx, store, f, e); err != nil {
+			retired, err := hm.entryToOffset(ctx, f, e)
+			if err != nil {
 				return nil, err
+			}
+			if retired.inode != 0 {
+				store.PutRetired(retired)
 			}
 		case hasOffset:
 		case hasEntry && text.CompressionByName(f.path) != "":
@@ -60,17 +51,15 @@ func (hm *historyMigration) encodeForFollower(ctx context.Context, progress conn
 				return nil, err
 			}
 		// The tap is set to skip the content that existed when it first started, and this file is that old.
-		case hm.fromEnd && cmp.Or(platform.BirthTime(f.path), f.ctime) < int64(trackedSince):
+		case hm.fromEnd && cmp.Or(platform.BirthTime(f.path), f.ctime) < store.TrackedSince():
 			stored = endOffset(f.path)
 		}
-		if stored.inode != 0 && hm.format == formatGlob {
-			store.entries[f.path] = string(stored.appendTo(nil))
-		} else if stored.inode != 0 {
-			store.entries[keySingleFile] = string(stored.appendTo(nil))
+		if stored.inode != 0 {
+			store.Put(f.path, stored)
 		}
 	}
 	if hm.format == formatGlob && len(unfollowable.files) > 0 {
-		store.entries[keyUnfollowableFiles] = string(unfollowable.encode())
+		store.SetUnfollowable(unfollowable.encode())
 	}
 	// Also carry over the record of departed files, those that were read and have since been moved or rotated away.
 	store.addDeparted(history.departed...)
@@ -78,18 +67,6 @@ func (hm *historyMigration) encodeForFollower(ctx context.Context, progress conn
 		return nil, nil // The input is entirely new, so the tap's `from` setting applies.
 	}
 	return hm.followTapFor(progress).saveOffsets(store)
-}
-
-// addRetiredOffset converts e to an offset, and stores that under the file's identity instead of its path. Such an
-// offset is called retired, because that is how a tap stores the offset of a file that it has stopped following.
-// Whichever follower opens the file then continues at that offset.
-func (hm *historyMigration) addRetiredOffset(ctx context.Context, store offsetStore, f listedFile, e historyEntry) error {
-	stored, err := hm.entryToOffset(ctx, f, e)
-	if stored.inode != 0 {
-		stored.retiredAt = time.Now().Unix()
-		store.entries[stored.id().retiredKey()] = string(stored.appendTo(nil))
-	}
-	return err
 }
 
 // entryToOffset returns the offset just after the text that e records as read. It returns the zero value if the file
@@ -100,7 +77,7 @@ func (hm *historyMigration) entryToOffset(ctx context.Context, f listedFile, e h
 		return fileOffset{}, nil // The follower reports why it cannot read the file.
 	}
 	defer in.Close()
-	stored := in.lastLineEnd()
+	stored := offsetAfterLastLine(in)
 	prefix, err := scanRecordedPrefix(ctx, hm.tap.cfg, nil, f.path, e)
 	// A tap may reformat JSON into one document per line. Offsets in the resulting text are not offsets in the file, so
 	// they can be converted only if the file was read to its end.
@@ -179,10 +156,10 @@ func (t *rangesTap) historyForRange(ctx context.Context, progress connector.Part
 		return nil, err
 	case !scan.matches(e):
 		return fileHistory.encode(), nil // The range's reader will find that the file was replaced.
-	case src.file.parquetReader() != nil && len(scan.lookahead) > 0:
+	case src.file.IsParquet() && len(scan.lookahead) > 0:
 		return nil, unsafeEditError("the tap has become shared, and has read only some rows of %s", t.path)
 	// Reading had not reached the first line of this range.
-	case src.file.parquetReader() == nil && e.size <= src.lineStart:
+	case !src.file.IsParquet() && e.size <= src.lineStart:
 		return progress.ReadHistory, nil
 	// The range ends before the end of the file. Its history covers no more than the lines up to the first one of the next
 	// range.

@@ -49,11 +49,11 @@ type historyMigration struct {
 	positionMigrator
 	pipelineDir string // directory of the pipeline file
 
-	byPathHash   map[uint64][]fileObservation // oldest first
-	byInode      map[uint64]fileObservation   // the newest follower offset of each inode
-	baseDirs     []string                     // base directories of all partitions' patterns
-	patterns     []string                     // patterns of all partitions
-	globMetadata map[string]string            // entries of a glob's offset store that belong to no path
+	byPathHash map[uint64][]fileObservation // oldest first
+	byInode    map[uint64]fileObservation   // the newest follower offset of each inode
+	baseDirs   []string                     // base directories of all partitions' patterns
+	patterns   []string                     // patterns of all partitions
+	newOffsets offsetStore                  // the result for a following tap, which encodeForFollower completes
 
 	// A departed file is one that was read, and has since been moved or rotated away from its path.
 	departed           departedList
@@ -66,13 +66,17 @@ type historyMigration struct {
 	moves       []dirMove       // directories that appear to have been moved or copied
 }
 
+func (pm positionMigrator) newMigration(pipelineDir string) historyMigration {
+	return historyMigration{positionMigrator: pm, pipelineDir: pipelineDir, byPathHash: make(map[uint64][]fileObservation),
+		byInode: make(map[uint64]fileObservation), newOffsets: NewOffsetStore(pm.format)}
+}
+
 // MergeHistories implements connector.PositionMigrator. ownProgress is the stored progress of the partition being
 // migrated, and laterProgress that of the partitions that were read after it. The result is one encoded history that
 // combines them.
 func (pm positionMigrator) MergeHistories(ctx context.Context, dir string, ownProgress connector.PartitionProgress,
 	laterProgress []connector.PartitionProgress) ([]byte, error) {
-	hm := historyMigration{positionMigrator: pm, pipelineDir: dir, byPathHash: make(map[uint64][]fileObservation),
-		byInode: make(map[uint64]fileObservation), globMetadata: make(map[string]string)}
+	hm := pm.newMigration(dir)
 	// pm.ranges is set if the partition is a byte range of a file. Any later progress on that file covers all its ranges,
 	// and so replaces the progress of this one.
 	includeOwn := pm.ranges == nil || len(laterProgress) == 0
@@ -86,10 +90,8 @@ func (pm positionMigrator) MergeHistories(ctx context.Context, dir string, ownPr
 	}
 	// If the tap reads an object store such as S3, list its objects first. Here and below, the argument false allows a recent
 	// listing to be reused.
-	if pm.tap.objects != nil {
-		if err := (objectsTap{incrementalTap{filesTap: pm.tap}}).refreshListing(ctx, false); err != nil {
-			return nil, err
-		}
+	if err := pm.tap.refreshListing(ctx, false); err != nil {
+		return nil, err
 	}
 	// The listing of the tap's current files is divided into buckets, one for each partition.
 	bucket, _ := pm.tap.bucketOfPartition(ownProgress.Partition)
@@ -143,14 +145,14 @@ func (hm *historyMigration) addProgress(ctx context.Context, progress connector.
 		hm.patterns = append(hm.patterns, spec.patterns...)
 	}
 	store := hm.followTapFor(progress).loadOffsets(encoded)
-	// The format is nonzero if encoded is a following tap's offset store. If the tap once ran without "follow", the history
+	// encoded may be a following tap's offset store. If the tap once ran without "follow", the history
 	// from that time is embedded in the store.
-	if store.format != 0 {
-		encoded = []byte(store.entries[keyUnfollowableFiles])
+	if store.IsStored() {
+		encoded = store.Unfollowable()
 	}
 	history, err := decodeHistory((&localHistoryStore{dir: hm.tap.cfg.LedgerDir}).restore(progress.Partition, encoded))
 	// lostEntries and truncated both mean that the stored progress lacks some of the files that were read.
-	if err != nil || history.lostEntries != nil || store.truncated {
+	if err != nil || history.lostEntries != nil || store.IsTruncated() {
 		return unsafeEditError("the tap's input has changed from %s, and this node lacks the full list of the files that were read there", progress.Partition)
 	}
 	departed := append(history.departed, store.departed()...)
@@ -161,17 +163,8 @@ func (hm *historyMigration) addProgress(ctx context.Context, progress connector.
 	for _, e := range history.files {
 		hm.addObservation(fileObservation{historyEntry: e, fileRange: spec.fileRange, fromSharedGlob: spec.bucketSuffix != "", seq: seq, isOwn: isOwn})
 	}
-	for path, value := range store.entries {
-		// These keys hold the state of a followed glob as a whole, which carries over unchanged: the files that it has finished
-		// with, since when it has tracked its files, and its list of files.
-		if strings.HasPrefix(path, keyRetired) || path == keyTrackedSince || path == keyFileList {
-			hm.globMetadata[path] = value
-		}
-		stored, err := decodeFileOffset(value)
-		// Skip what is not an acked offset. With formatFileUnacked, the offset only identifies the file where reading started.
-		if err != nil || store.format == formatFileUnacked || path == keyFileList || path == keyTrackedSince {
-			continue
-		}
+	hm.newOffsets.InheritGlobState(store)
+	for path, stored := range store.AckedOffsets {
 		obs := fileObservation{historyEntry: historyEntry{fileFingerprint: fileFingerprint{pathHash: hashPath(cmp.Or(path, progress.Partition))}},
 			followerOffset: &stored, seq: seq, isOwn: isOwn}
 		// The offset of a file that a followed glob has finished with (retired) belongs to no path, only to its inode.
@@ -301,7 +294,7 @@ func (hm *historyMigration) chooseObservation(ctx context.Context, f listedFile,
 			obs.fileRange != nil && i > 0 && observations[i-1].fileRange != nil && observations[i-1].pathHash == obs.pathHash:
 			continue
 		case obs.followerOffset != nil && hm.format != formatPass:
-			matches = obs.pathHash == f.pathHash || hm.followerCanFind(f.path, *obs.followerOffset)
+			matches = obs.pathHash == f.pathHash || CanFind(f.path, *obs.followerOffset, hm.format == formatGlob)
 		case obs.followerOffset != nil:
 			if obs.historyEntry, matches = hm.offsetToEntry(ctx, f, *obs.followerOffset); matches {
 				obs.followerOffset = nil
@@ -326,16 +319,6 @@ func (hm *historyMigration) chooseObservation(ctx context.Context, f listedFile,
 		return fileObservation{}, false, nil
 	}
 	return observations[0], false, context.Cause(ctx)
-}
-
-// followerCanFind reports whether a follower of path would find the file of the stored offset, which may have been
-// rotated.
-func (hm *historyMigration) followerCanFind(path string, stored fileOffset) bool {
-	in, _ := (&follower{path: path, pos: stored.filePosition, inGlob: hm.format == formatGlob}).locateFile()
-	if in != nil {
-		in.Close()
-	}
-	return in != nil
 }
 
 // offsetToEntry converts a follower's offset to a history entry for f, and reports whether f has the text before that
@@ -373,7 +356,7 @@ func (hm *historyMigration) matchOffsetsByInode(ctx context.Context, files []lis
 // sets up a pass, the tap's normal scan, only to reuse its detection of rotations. byPath holds the entries that the
 // files have under their own paths.
 func (hm *historyMigration) matchRotations(ctx context.Context, files []listedFile, byPath map[uint64]historyEntry) (readHistory, error) {
-	p := &pass{tap: &filesTap{cfg: hm.tap.cfg}, listing: new(fileListing), oldEntries: maps.Clone(byPath)}
+	p := &pass{tap: &filesTap{lister: &lister{cfg: hm.tap.cfg}}, listing: new(fileListing), oldEntries: maps.Clone(byPath)}
 	p.history.files = maps.Clone(byPath)
 	for _, f := range files {
 		if !p.history.covers(f.fileFingerprint) {

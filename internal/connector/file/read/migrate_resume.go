@@ -42,7 +42,7 @@ func (pm positionMigrator) ResumePrevious(ctx context.Context, pipelineDir strin
 		if _, err := statRegular(t.path); err != nil {
 			return nil
 		}
-		return renamedPartitionTap{StopAtEnd(&followTap{cfg: t.cfg, path: t.path}).(journaledFollowTap), t.partition}
+		return FinishMoved(followSpec(t.path, nil, t.cfg, false))
 	// A position includes a file name, except in a tap that reads the text of one fixed file. The old and the new tap must
 	// agree in this, or the position is of no use.
 	case (pos.name == "") != (t.patterns == nil && !t.cfg.Files):
@@ -55,21 +55,6 @@ func (pm positionMigrator) ResumePrevious(ctx context.Context, pipelineDir strin
 		return nil // The tap's own partition reports the error.
 	}
 	return movedPassTap{incrementalTap{t, history}, isMissing(oldPaths.baseDir())}
-}
-
-// renamedPartitionTap opens the only partition of a following tap, whatever partition name the caller passes.
-type renamedPartitionTap struct {
-	journaledFollowTap
-	partition string
-}
-
-func (t renamedPartitionTap) Open(ctx context.Context, _ string, position stream.Position) (stream.Reader, error) {
-	return t.journaledFollowTap.Open(ctx, t.partition, position)
-}
-
-// Again reopens the partition at its start, and checks it against the position of its first record.
-func (t renamedPartitionTap) Again(ctx context.Context, _ string, first stream.Position) (stream.Reader, error) {
-	return t.journaledFollowTap.Again(ctx, t.partition, first)
 }
 
 // movedPassTap continues a pass (one scan over a fixed set of files) that was started in another directory.

@@ -2,20 +2,17 @@ package read
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"path"
-	"slices"
 	"time"
 
 	"weir/internal/base/jsonl"
 	"weir/internal/base/wait"
 	"weir/internal/connector/text"
-	"weir/stream"
 )
 
 const (
@@ -36,7 +33,7 @@ const (
 // The view prefetches the next objects to hide the latency of requests. Only the goroutine of the pass's reader may use
 // it, except where noted.
 type objectView struct {
-	*objectStoreState
+	source        *objectStoreState
 	files         []listedFile // sorted by path
 	cfg           text.Config
 	prefetchLimit int // how many objects are opened ahead
@@ -56,14 +53,14 @@ type prefetch struct {
 	err    error
 }
 
-// newObjectView returns the view of files, or nil if the tap reads local files.
-func (t *filesTap) newObjectView(files []listedFile) *objectView {
-	if t.objects == nil {
+// NewObjectView returns the view of files, which must be sorted by path, or nil if l lists local files.
+func NewObjectView(l *lister, files []listedFile) *objectView {
+	if l.objects == nil {
 		return nil
 	}
-	v := &objectView{objectStoreState: t.objects, files: files, cfg: t.cfg, lineStarts: make(map[string]int64), prefetches: make(map[string]*prefetch)}
+	v := &objectView{source: l.objects, files: files, cfg: l.cfg, lineStarts: make(map[string]int64), prefetches: make(map[string]*prefetch)}
 	// Several partitions are read concurrently, which already hides the latency of their requests.
-	if !t.isPartitioned() {
+	if !l.isPartitioned() {
 		v.prefetchLimit = maxPrefetches
 	}
 	return v
@@ -71,16 +68,14 @@ func (t *filesTap) newObjectView(files []listedFile) *objectView {
 
 // findExtent returns the object or range that was listed under path, or nil.
 func (v *objectView) findExtent(path string) *objectExtent {
-	i, has := slices.BinarySearchFunc(v.files, path, func(f listedFile, path string) int { return cmp.Compare(f.path, path) })
-	if !has {
-		return nil
-	}
-	return v.files[i].object
+	f, _ := Find(v.files, path)
+	return f.object
 }
 
-// startPrefetches starts to open, in the background, the objects that the pass reads next.
-func (v *objectView) startPrefetches(next []fileTask) {
-	for _, t := range next[:min(len(next), v.prefetchLimit)] {
+// startPrefetches starts to open, in the background, the first few of the n objects that are read next. next returns each.
+func (v *objectView) startPrefetches(n int, next func(i int) listedFile) {
+	for i := range min(n, v.prefetchLimit) {
+		t := next(i)
 		if v.prefetches[t.path] != nil {
 			continue
 		}
@@ -241,7 +236,7 @@ func (o *objectFile) hasNoLines() bool { return o.lineStart >= o.end && o.end < 
 func (o *objectFile) downloadAt(ctx context.Context, p []byte, offset int64) (int, error) {
 	if o.download == nil || o.downloadOffset != offset {
 		_ = o.Close()
-		o.download, o.downloadOffset = o.view.store.Open(o.Object, offset), offset
+		o.download, o.downloadOffset = o.view.source.store.Open(o.Object, offset), offset
 	}
 	n, err := o.download.Read(ctx, p)
 	o.downloadOffset += int64(n)
@@ -264,7 +259,7 @@ func (o *objectFile) wrapError(op string, err error) error {
 	case errors.Is(err, fs.ErrNotExist) && op == "read":
 		err = errors.New("it was removed before all of it was read")
 	case errors.Is(err, fs.ErrPermission):
-		o.view.denied.Store(o.Path, deniedObject{o.Version, err, time.Now().Add(deniedRetryDelay)})
+		o.view.source.RecordDenied(o.Object, err)
 		if op == "read" && o.view.cfg.Watch {
 			err = text.ResetErrorf("its unread part will be read later: %v", err)
 		}
@@ -340,32 +335,3 @@ func (i extentInfo) ModTime() time.Time { return i.extent.Written }
 func (i extentInfo) IsDir() bool { return false }
 
 func (i extentInfo) Sys() any { return nil }
-
-// objectReader is the reader of a pass over objects. It passes each call's context to the view, and closes the view.
-type objectReader struct{ passReader }
-
-func (r objectReader) Next(ctx context.Context) (stream.Out, stream.Position, error) {
-	r.storeView.ctx = ctx
-	return r.Reader.Next(ctx)
-}
-
-func (r objectReader) Close() error {
-	r.storeView.close()
-	return r.Reader.Close()
-}
-
-// ReadHistory returns the updated read history. It implements stream.HistoryReader.
-//
-// At the end of a pass, it fails if the pass has read a range of an object that has been replaced since. Each range is a
-// partition, and a node that started after the replacement reads its ranges from the new version. It leaves this range
-// alone, since it is being read here. Finishing it with the old version would therefore mix the two in the output.
-func (r objectReader) ReadHistory(ctx context.Context, position stream.Position, done bool) ([]byte, error) {
-	if done && !r.tap.cfg.Watch {
-		for _, f := range r.candidates { // the objects that the read history did not cover when the pass started
-			if err := r.storeView.checkNotReplaced(ctx, f.object); err != nil {
-				return nil, err
-			}
-		}
-	}
-	return r.pass.ReadHistory(ctx, position, done)
-}

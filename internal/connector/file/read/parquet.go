@@ -4,6 +4,7 @@ import (
 	"io"
 	"os"
 
+	"weir/internal/connector"
 	"weir/internal/connector/parquet"
 	"weir/internal/connector/text"
 )
@@ -62,6 +63,22 @@ func (in *inputFile) parquetReader() *parquet.Reader {
 	return rows
 }
 
+// IsParquet reports whether the file's text consists of the rows of a Parquet file.
+func (in *inputFile) IsParquet() bool { return in.parquetReader() != nil }
+
+// RejectCompressedParquet returns an error if start, the first text of a compressed file, is that of Parquet, which needs
+// random access. Further reads return the same error.
+func (in *inputFile) RejectCompressedParquet(start []byte) error {
+	if in.decoder == nil {
+		return nil
+	}
+	err := text.RejectCompressedParquet(in.Name(), start)
+	if err != nil {
+		in.peeked, in.peekErr = nil, err
+	}
+	return err
+}
+
 // rowGroupFor returns the row group at which decoding must start in order to resume at offset. Resuming also verifies a
 // checksum of the last few KiB of text before offset, so decoding starts at the group in which that text begins.
 func (in *inputFile) rowGroupFor(offset int64) parquet.RowPosition {
@@ -101,4 +118,20 @@ func (r objectReaderAt) ReadAt(p []byte, offset int64) (n int, err error) {
 		err = o.wrapError("read", err)
 	}
 	return n, err
+}
+
+// describeFile returns the columns of a file, or nothing if it is not Parquet or has none.
+func describeFile(cfg text.Config, objects *objectView, path string) ([]connector.InputTable, error) {
+	if info, err := os.Stat(path); objects == nil && err == nil && !info.Mode().IsRegular() { // Opening a named pipe would block.
+		return nil, nil
+	}
+	in, err := openUnchecked(objects, path, cfg)
+	if err != nil {
+		return nil, err
+	}
+	defer in.Close()
+	if in.parquetReader() == nil {
+		return nil, nil
+	}
+	return in.parquetReader().Describe()
 }

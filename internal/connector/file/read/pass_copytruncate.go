@@ -3,7 +3,6 @@ package read
 import (
 	"context"
 	"slices"
-	"strings"
 	"time"
 
 	"weir/internal/base/wait"
@@ -18,6 +17,9 @@ import (
 // copyTruncateTimeout is the longest that a pass waits for a rotation to finish. It allows for copying several gigabytes
 // on a slow disk.
 const copyTruncateTimeout = time.Minute
+
+// copyPollInterval is how often the files are listed during that wait.
+const copyPollInterval = 200 * time.Millisecond
 
 // newPassAfterRotation lists the files of a partition once no copytruncate rotation is in progress. It returns a new
 // pass, and the files that the read history does not cover. If the pass resumes an interrupted generation, currentName
@@ -39,7 +41,7 @@ func (t incrementalTap) newPassAfterRotation(ctx context.Context, partition, cur
 		if !slices.ContainsFunc(p.listing.buckets[:], hasCopyInProgress) {
 			return p, candidates, nil
 		}
-		if err := wait.Sleep(ctx, followPollInterval); err != nil {
+		if err := wait.Sleep(ctx, copyPollInterval); err != nil {
 			return nil, nil, err
 		}
 	}
@@ -53,9 +55,8 @@ func (t *filesTap) isCopyInProgress(ctx context.Context, l *fileListing, f liste
 		return false
 	}
 	logPath := logrotate.OriginalPath(f.path)
-	files := l.buckets[t.bucketOfHash(hashPath(logPath))]
-	i, listed := slices.BinarySearchFunc(files, logPath, func(f listedFile, path string) int { return strings.Compare(f.path, path) })
-	if !listed || !files[i].isRegular || f.isEmpty || files[i].size < f.size {
+	log, listed := Find(l.buckets[t.bucketOfHash(hashPath(logPath))], logPath)
+	if !listed || !log.isRegular || f.isEmpty || log.size < f.size {
 		return false
 	}
 	// Checksum the first bytes of the supposed copy, and then the same number of bytes of the log.

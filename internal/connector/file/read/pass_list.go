@@ -194,16 +194,6 @@ func (p *pass) insertGaps(n int) {
 	p.tasks, p.ageCutoff = tasks, p.list.ageCutoff
 }
 
-// fileDigests holds sums of the hashes of fingerprints. Each position of a pass over several files has them.
-type fileDigests struct {
-	// finished covers the files before the position that this generation has read, except those that were already in the
-	// read history when the reader started. For local files, it includes localDigestSeed.
-	finished uint32
-	// remaining covers the object that the position is in, and all later ones that the pass reads. For local files, it
-	// instead covers the finished files that remain outside the history if the reader stops cleanly: pass.alreadyRead.
-	remaining uint32
-}
-
 // localDigestSeed distinguishes the digest of no files from the absence of a digest, in the positions of older releases.
 const localDigestSeed = 1
 

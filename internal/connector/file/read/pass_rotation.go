@@ -1,14 +1,12 @@
 package read
 
 import (
+	"cmp"
 	"context"
-	"fmt"
-	"hash/crc32"
 	"maps"
 	"os"
 	"slices"
 
-	"weir/internal/base/platform"
 	"weir/internal/connector/file/logrotate"
 	"weir/internal/connector/text"
 )
@@ -23,33 +21,6 @@ import (
 //
 // In this file, "log" means the path that the application writes to, such as app.log. Its rotations are the files that
 // derive from it, such as app.log.1 and app.log.2.gz.
-
-// rotationIdentity holds the properties of a file that survive a log rotation.
-type rotationIdentity struct {
-	inodeHash   uint32 // hash of inode and birth time; 0 if the file system has no birth times
-	logPathHash uint32 // hash of the log's path, such as app.log for app.log.1; 0 if the name is not that of a rotation
-}
-
-func rotationIdentityOf(f listedFile) rotationIdentity {
-	return rotationIdentity{inodeHash: fileID{f.inode, platform.BirthTime(f.path)}.hash(), logPathHash: hashLogPath(f.path)}
-}
-
-// hash returns the value for rotationIdentity.inodeHash.
-func (id fileID) hash() uint32 {
-	if id.birthTime <= 0 {
-		return 0
-	}
-	// Setting the lowest bit keeps the hash from being 0, which means unknown.
-	return crc32.ChecksumIEEE(fmt.Append(nil, id.inode, id.birthTime)) | 1
-}
-
-// hashLogPath returns the value for rotationIdentity.logPathHash.
-func hashLogPath(path string) uint32 {
-	if log := logrotate.OriginalPath(path); log != "" {
-		return uint32(hashPath(log))
-	}
-	return 0
-}
 
 // entryMatcher assigns history entries to the files that now hold their text. An entry goes to at most one file. All
 // maps are keyed by path hash.
@@ -243,7 +214,7 @@ func checksumPrefixes(ctx context.Context, cfg text.Config, path string, logPath
 	defer in.Close()
 	// The tap may convert JSON input to one document per line. Releases before 0.4.0 did not, so their entries describe the
 	// unconverted text. Checksum that text too.
-	if splitsJSONImplicitly(cfg, in.decoder) {
+	if in.SplitsJSONImplicitly(cfg) {
 		prefixes = checksumPrefixes(ctx, withoutJSONSplitting(cfg), path, logPathHash, sizes)
 	}
 	var scanned checksummedOffset
@@ -255,4 +226,26 @@ func checksumPrefixes(ctx context.Context, cfg text.Config, path string, logPath
 		prefixes = append(prefixes, logPrefix{logPathHash, size, scanned.fullCRC})
 	}
 	return prefixes
+}
+
+// departedLimit returns how many departed files one partition remembers.
+func (t *filesTap) departedLimit() int {
+	if t.isPartitioned() {
+		return maxDepartedPerPartition
+	}
+	return maxDeparted
+}
+
+// addDeparted records the files of entries as departed.
+func (p *pass) addDeparted(entries ...historyEntry) {
+	if len(entries) == 0 {
+		return
+	}
+	// Order the files by their inode change time, so that the oldest are dropped first.
+	slices.SortFunc(entries, func(a, b historyEntry) int { return cmp.Compare(a.ctime, b.ctime) })
+	files := make([]departedFile, len(entries))
+	for i, e := range entries {
+		files[i] = e.asDeparted()
+	}
+	p.history.departed = p.history.departed.withFiles(p.tap.departedLimit(), files...)
 }

@@ -266,7 +266,7 @@ func (t incrementalTap) restartPass(ctx context.Context, p *pass, first filePosi
 // until the position is at least minBytes into the partition.
 func (t incrementalTap) firstRecordEnd(ctx context.Context, p *pass, first filePosition, minBytes int64) (filePosition, error) {
 	passCopy := *p // The copy gets its own tap, so that the status does not count its files a second time.
-	passCopy.tap, passCopy.tasks = &filesTap{cfg: t.cfg, patterns: t.patterns}, slices.Clone(p.tasks)
+	passCopy.tap, passCopy.tasks = &filesTap{lister: &lister{cfg: t.cfg, patterns: t.patterns}}, slices.Clone(p.tasks)
 	passCopy.tap.cfg.Log, passCopy.rowWriter = nil, nil
 	r, err := t.newPassReader(&passCopy, filePosition{ruleHash: first.ruleHash})
 	if err != nil {

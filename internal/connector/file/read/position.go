@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"fmt"
-	"hash/crc32"
+	"strings"
 
 	"weir/internal/base/varint"
 	"weir/internal/connector/parquet"
@@ -194,52 +194,6 @@ func resumePosition(rule text.FramingRule, position stream.Position, settings ..
 	return p, nil
 }
 
-// checksumPageBytes is the size of the aligned pages of a file that a trailingChecksum covers.
-const checksumPageBytes = 4 << 10
-
-// trailingChecksum is the CRC-32C of the last 4 to 8 KiB of text before a position, or of all text if there is less.
-// However large a record is, at most its last 8 KiB have to be checksummed.
-type trailingChecksum struct {
-	previous uint32 // the last complete page
-	current  uint32 // the bytes since that page
-}
-
-// update extends the checksum by p, which starts at offset in the file.
-func (c *trailingChecksum) update(p []byte, offset int64) {
-	if from := checksumStart(offset+int64(len(p)), offset); from > offset { // Earlier pages drop out.
-		*c = trailingChecksum{}
-		p = p[from-offset:]
-		offset = from
-	}
-	for len(p) > 0 {
-		n := min(len(p), checksumPageBytes-int(offset%checksumPageBytes))
-		c.current = crc32.Update(c.current, castagnoliTable(), p[:n])
-		if offset += int64(n); offset%checksumPageBytes == 0 {
-			c.previous, c.current = c.current, 0
-		}
-		p = p[n:]
-	}
-}
-
-// maxHeadBytes is the most that a headChecksum covers. It equals the size of a reader's first read.
-const maxHeadBytes = text.MinReadBytes
-
-// headChecksum covers the start of a text as it was when reading began, usually far beyond the first record. Many files
-// start with the same line, so a checksum of that record alone would not reveal that the file has been replaced.
-type headChecksum struct {
-	end int64  // offset at which the covered text ends; 0 if there is no checksum
-	crc uint32 // CRC-32C
-}
-
-// checksumStart returns the offset of the first byte that the trailingChecksum at offset covers, in a file that is read
-// from textStart on.
-func checksumStart(offset, textStart int64) int64 {
-	return max(textStart, offset-offset%checksumPageBytes-checksumPageBytes)
-}
-
-// castagnoliTable returns the table for CRC-32C, which processors compute in hardware.
-func castagnoliTable() *crc32.Table { return crc32.MakeTable(crc32.Castagnoli) }
-
 // AppendCountPosition appends a position that holds only the number of bytes read from a partition. It serves taps
 // whose text cannot change, such as one that generates synthetic lines.
 func AppendCountPosition(b []byte, ruleHash uint32, count int64) []byte {
@@ -255,3 +209,29 @@ func ParseCountPosition(rule text.FramingRule, position stream.Position, setting
 
 // filePath returns the path of the file that the position is in, or directly after.
 func (p *filePosition) filePath() string { return pathFromName(p.name) }
+
+// fileDigests holds sums of the hashes of fingerprints. Each position of a pass over several files has them.
+type fileDigests struct {
+	// finished covers the files before the position that this generation has read, except those that were already in the
+	// read history when the reader started. For local files, it includes localDigestSeed.
+	finished uint32
+	// remaining covers the object that the position is in, and all later ones that the pass reads. For local files, it
+	// instead covers the finished files that remain outside the history if the reader stops cleanly: pass.alreadyRead.
+	remaining uint32
+}
+
+// The tap's position identifies the current file by a sort name, and files are read in the order of their sort names. A
+// sort name is normally just the path. If the patterns require a different order, it starts with a rank prefix: a zero
+// byte and the eight bytes of globMatch.rank. rankPrefixBytes is the length of that prefix.
+const rankPrefixBytes = 1 + 8
+
+func hasRankPrefix(name string) bool { return len(name) > rankPrefixBytes && name[0] == 0 }
+
+// pathFromName returns the path in a sort name. It drops the rank prefix, and the trailing zero byte that marks a
+// position just after the file.
+func pathFromName(name string) string {
+	if hasRankPrefix(name) {
+		name = name[rankPrefixBytes:]
+	}
+	return strings.TrimSuffix(name, "\x00")
+}

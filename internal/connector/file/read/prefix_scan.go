@@ -2,35 +2,17 @@ package read
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
-	"hash/crc32"
 	"io"
 	"math"
+	"slices"
 
 	"weir/internal/connector/csv"
 	"weir/internal/connector/text"
 	"weir/stream"
 )
-
-// checksummedOffset is an offset in the text of a file, together with checksums of the text before it. The text is the
-// file's content after any decompression or conversion to lines.
-type checksummedOffset struct {
-	offset      int64
-	trailingSum trailingChecksum // checksum of the last few KiB before offset
-	fullCRC     uint32           // CRC-32C of all text before offset
-
-	// eventOverlap counts the bytes after offset that were already emitted. It is zero except in a container log that
-	// interleaves the multi-line events of stdout and stderr. There, an emitted event of one stream can extend past the
-	// start of an unfinished event of the other, at which offset has to stay.
-	eventOverlap text.ConsumedAhead
-}
-
-func (o *checksummedOffset) advance(b []byte) {
-	o.trailingSum.update(b, o.offset)
-	o.fullCRC = crc32.Update(o.fullCRC, castagnoliTable(), b)
-	o.offset += int64(len(b))
-}
 
 // prefixScan is the result of reading the start of a file again. Before a tap resumes a file that has changed, it scans
 // the part that it has read earlier, to check that this text is still the same and to find where the new text starts.
@@ -148,4 +130,32 @@ func detectRowFormat(cfg text.Config, objects *objectView, path string) *csv.Fil
 	}
 	defer in.Close()
 	return text.DetectRowFormat(cfg, in)
+}
+
+// longestDepartedPrefix returns the longest candidate with whose text the file at path starts, and where that text
+// ends. It returns zero values if there is none. It stops silently at an error, which the reader reports later.
+func longestDepartedPrefix(ctx context.Context, cfg text.Config, path string, candidates departedList) (longest departedFile, end checksummedOffset) {
+	if len(candidates) == 0 {
+		return longest, end
+	}
+	if _, err := statRegular(path); err != nil { // Opening a named pipe would block.
+		return longest, end
+	}
+	in, err := openText(cfg, nil, path)
+	if err != nil {
+		return longest, end
+	}
+	defer in.Close()
+	var scanned checksummedOffset
+	buf := make([]byte, text.MinReadBytes)
+	for _, departed := range slices.SortedStableFunc(slices.Values(candidates), func(a, b departedFile) int { return cmp.Compare(a.size, b.size) }) {
+		if !scanned.readUpTo(ctx, in, departed.size, buf) {
+			return longest, end
+		}
+		if departed.matchesTextUpTo(scanned) {
+			longest = departed
+			end = scanned
+		}
+	}
+	return longest, end
 }

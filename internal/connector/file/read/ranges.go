@@ -39,10 +39,6 @@ type rangesTap struct {
 	ratios compressionRatios
 }
 
-// byteRange selects the lines of a file that start at an offset in [start, end). An end of -1 means the end of the
-// file.
-type byteRange struct{ start, end int64 }
-
 // splitIntoRanges divides a file of size bytes into at most maxRanges ranges of at least rangeBytes.
 func splitIntoRanges(size, rangeBytes int64) []byteRange {
 	for size/rangeBytes > maxRanges {
@@ -149,7 +145,7 @@ type rangeSource struct {
 // seekToFirstUnread moves to where reading starts. In a new generation, that is the first line of the range. Otherwise
 // it is pos, and seekToFirstUnread verifies by a checksum that the file still has the same text before pos.
 func (s *rangeSource) seekToFirstUnread(isNewGeneration bool) (err error) {
-	if s.file.decoder != nil && s.file.parquetReader() == nil {
+	if s.file.IsDecoded() && !s.file.IsParquet() {
 		return fmt.Errorf("%s has become a file that cannot be split, such as a compressed one, since its tap started: start the node again", s.file.Name())
 	}
 	start := s.lineStart

@@ -86,7 +86,7 @@ func (t *rangesTap) openSource(partition string) (src *rangeSource, f listedFile
 	if err != nil {
 		return nil, f, err
 	}
-	if src.file.parquetReader() != nil {
+	if src.file.IsParquet() {
 		src.end = -1 // no end offset is needed, because the Parquet reader yields only the rows of this range
 		return src, f, nil
 	}

@@ -5,7 +5,6 @@ package read
 
 import (
 	"context"
-	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -64,16 +63,4 @@ func (r *rotationFinder) listDir(dir string) {
 			r.rotated[log] = append(r.rotated[log], info)
 		}
 	}
-}
-
-// readUpTo advances c over content, and reports whether it has reached the offset end.
-func (c *checksummedOffset) readUpTo(ctx context.Context, content io.Reader, end int64, buf []byte) bool {
-	for c.offset < end {
-		n, err := io.ReadFull(content, buf[:min(int64(len(buf)), end-c.offset)])
-		if err != nil || ctx.Err() != nil {
-			return false
-		}
-		c.advance(buf[:n])
-	}
-	return true
 }

@@ -180,7 +180,7 @@ func (t *fileTail) readOrSwitchFile(ctx context.Context, p []byte) (int, error) 
 	}
 	// Time slices may be far apart, so pretend that the last read hit EOF, which makes poll check for truncation. A file with
 	// a decoder, such as a compressed one, is exempt.
-	t.sawEOF = t.file != nil && t.file.decoder == nil
+	t.sawEOF = t.file != nil && !t.file.IsDecoded()
 	willRewind := t.rewindWhenFound
 	n, err := t.poll(ctx, p)
 	switch _, damaged := errors.AsType[*text.DamagedError](err); {
@@ -244,10 +244,10 @@ func (t *fileTail) openNextFile() error {
 // That may be the original file or a copy. verifyFoundFile abandons the file if the match is likely to be a coincidence,
 // and otherwise records its identity. readFromStart is set if the follower restarts at the beginning of that file.
 func (t *fileTail) verifyFoundFile(readFromStart bool) error {
-	pending, id := t.newestPending(), fileIDOf(t.file)
+	pending, id := t.newestPending(), t.file.ID()
 	set := t.reader.tailSet
 	// The match may be a coincidence if no text was compared or, for an uncompressed file in a glob, possibly too little.
-	weakEvidence := t.pos.offset == 0 || set != nil && t.file.decoder == nil
+	weakEvidence := t.pos.offset == 0 || set != nil && !t.file.IsDecoded()
 	inodeReused := id.inode == pending.inode && id.birthTime > 0 && pending.birthTime > 0 && t.file.Name() != t.path && weakEvidence
 	// Suppose that this tail follows app.log.1, and now finds a longer file there that starts with the same text. That is the
 	// next rotation of app.log, and the tail of app.log either owns it or will reach it later.

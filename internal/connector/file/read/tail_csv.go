@@ -26,7 +26,7 @@ func (fl *follower) Reopen(path string) (io.ReadCloser, error) {
 	switch file := cmp.Or(fl.file, fl.prevFile); {
 	case file == nil:
 		return nil, fmt.Errorf("read the header of %s: %w", path, fs.ErrClosed)
-	case file.decoder != nil: // The file must be decompressed or converted, so open it again with a new decoder.
+	case file.IsDecoded(): // The file must be decompressed or converted, so open it again with a new decoder.
 		return openToFollow(fl.cfg, file.Name())
 	default:
 		return io.NopCloser(io.NewSectionReader(file, 0, math.MaxInt64)), nil

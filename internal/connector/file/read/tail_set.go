@@ -2,9 +2,7 @@ package read
 
 import (
 	"encoding/binary"
-	"errors"
 	"fmt"
-	"log/slog"
 	"maps"
 	"os"
 	"path/filepath"
@@ -277,8 +275,6 @@ func (set *tailSet) addNewTails(result globResult) (map[string]rejectedFile, map
 	return rejected, unreadable
 }
 
-var errCompressed = errors.New("it is compressed, so it does not grow: read it without follow")
-
 // followableFiles returns the matches that are readable input, and the reasons why other matches cannot be read.
 func (t journaledFollowTap) followableFiles(result globResult) ([]listedFile, map[string]error) {
 	// LedgerDir is the directory of the tap's own journal. Following the files in it would feed the tap forever.
@@ -286,13 +282,7 @@ func (t journaledFollowTap) followableFiles(result globResult) ([]listedFile, ma
 		journalDir, _ := filepath.Abs(t.cfg.LedgerDir)
 		result.all = slices.DeleteFunc(result.all, func(m globMatch) bool { return strings.HasPrefix(m.path, journalDir+"/") })
 	}
-	l := &fileListing{unreadable: make(map[string]error)}
-	log := slog.New(slog.DiscardHandler)
-	var err error
-	if result.all, err = t.globLister.withoutSinkOutputs(log, result.all); err != nil {
-		return nil, map[string]error{t.path: err}
-	}
-	return t.globLister.statMatches(log, l, result), l.unreadable
+	return t.globLister.FilterMatches(result)
 }
 
 // reportUnreadable logs once for each path why it is not read, and shows one of the reasons in the status.

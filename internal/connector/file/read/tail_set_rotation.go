@@ -1,18 +1,14 @@
 package read
 
 import (
-	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
-	"fmt"
 	"io"
 	"os"
 	"slices"
-	"syscall"
 	"time"
 
-	"weir/internal/base/platform"
 	"weir/internal/connector/file/logrotate"
 	"weir/internal/connector/text"
 	"weir/stream"
@@ -42,21 +38,6 @@ const (
 	// slowCopyBytesPerSecond is the speed that is assumed for a rotation that copies the log and then truncates it.
 	slowCopyBytesPerSecond = 5 << 20
 )
-
-func fileIDOf(in *inputFile) fileID {
-	return fileIDAt(fmt.Sprint("/dev/fd/", in.InputFile.(*os.File).Fd()), in.info) // Use the descriptor, since the path may name another file by now.
-}
-
-// fileIDAt returns the identity of a file. Inodes are reused, so it includes the file's birth (creation) time. If the file
-// system does not record that, the device number takes its place, negated so that it cannot be mistaken for a time.
-func fileIDAt(path string, info os.FileInfo) fileID {
-	return fileID{inodeOf(info), cmp.Or(platform.BirthTime(path), -int64(info.Sys().(*syscall.Stat_t).Dev))}
-}
-
-// retiredKey returns the key under which the file's offset is stored in the tap's read history once it is retired.
-func (id fileID) retiredKey() string {
-	return fmt.Sprintf("%s%x.%x", keyRetired, id.inode, id.birthTime)
-}
 
 // isReadingFileAtPath returns the file that is now at the tail's path, and reports whether the tail is reading that very
 // file. If not, the tail has yet to process a rotation or truncation.
@@ -95,7 +76,7 @@ func (set *tailSet) acquireFile(t *fileTail, start *fileOffset) error {
 			return err
 		}
 	}
-	if t.file.decoder == nil { // The file is plain text, and needs no decompression or conversion.
+	if !t.file.IsDecoded() { // The file is plain text, and needs no decompression or conversion.
 		originals := set.tailsOfOriginalLogs(t.path)
 		if t.mustWaitFor(originals) {
 			return errRetrySoon
@@ -103,7 +84,7 @@ func (set *tailSet) acquireFile(t *fileTail, start *fileOffset) error {
 		// The file may be a copy that a rotation made of a log, and the log may already have been read beyond the end of the
 		// copy. The copy then has nothing new, so skip to its end.
 		if len(originals) > 0 && set.isFullyReadCopy(t.file) {
-			start.advanceTo(t.file.lastLineEnd())
+			start.advanceTo(offsetAfterLastLine(t.file))
 		}
 		// The file that most recently departed from this path may have been moved back. If so, skip the text that was already
 		// read. Do that only if t has no pending text, which is text that it has read but not yet put into a record.
@@ -152,7 +133,7 @@ func (t *fileTail) mustWaitFor(originals []*fileTail) bool {
 	// Allow for the time that copying the file may take, plus the time for which a tail still reads a file after a rotation.
 	copyTime := rotationGracePeriod + time.Duration(t.file.size/slowCopyBytesPerSecond)*time.Second
 	return slices.ContainsFunc(originals, func(other *fileTail) bool {
-		if t.file.isPrefixOf(other.path) {
+		if isPrefixOf(t.file, other.path) {
 			return waited < copyTime
 		}
 		_, isCurrent := other.isReadingFileAtPath()
@@ -164,7 +145,7 @@ func (t *fileTail) mustWaitFor(originals []*fileTail) bool {
 
 // isPrefixOf reports whether the file at path appears to start with all the text of in. It compares only the last few
 // KiB.
-func (in *inputFile) isPrefixOf(path string) bool {
+func isPrefixOf(in *inputFile, path string) bool {
 	return hasChecksumAt(path, in.size, in.checksumAt(in.size))
 }
 
@@ -202,7 +183,7 @@ func (set *tailSet) canSkipRotatedFile(logPath string, f *logrotate.File) bool {
 	if err == nil {
 		defer in.Close()
 	}
-	if err == nil && in.size > 0 && (in.isPrefixOf(logPath) || set.isFullyReadCopy(in)) {
+	if err == nil && in.size > 0 && (isPrefixOf(in, logPath) || set.isFullyReadCopy(in)) {
 		return true
 	}
 	departed := set.departedFrom(logPath)
@@ -223,13 +204,13 @@ func (set *tailSet) departedFrom(path string) departedList {
 func (set *tailSet) retire(offset fileOffset) {
 	offset.retiredAt = time.Now().Unix()
 	set.retired[offset.id()] = offset
-	set.reader.changes.add(offset.id().retiredKey(), offset.appendTo(nil))
+	set.reader.changes.add(retiredKey(offset.id()), offset.appendTo(nil))
 	set.needsListing = true
 }
 
 func (set *tailSet) unretire(id fileID) {
 	delete(set.retired, id)
-	set.reader.changes.add(id.retiredKey(), nil)
+	set.reader.changes.add(retiredKey(id), nil)
 }
 
 // expireRetired drops the offsets that were retired more than retiredOffsetTTL before listedAt, a time at which the

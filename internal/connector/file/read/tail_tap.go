@@ -17,20 +17,6 @@ import (
 	"weir/stream"
 )
 
-// NewFollowGlobTap returns a tap that follows every file that matches one of the patterns, like tail -F. It picks up new
-// files, and drops those that are removed. All files form one partition, in which they are read round-robin. With
-// fromEnd, its first run skips the text that the files already hold.
-func NewFollowGlobTap(patterns []string, cfg text.Config, fromEnd bool) (stream.Tap, error) {
-	listerCfg := cfg
-	listerCfg.Watch = true
-	tap, err := NewGlobTap(patterns, listerCfg)
-	if err != nil {
-		return nil, err
-	}
-	globLister := tap.(*filesTap)
-	return newJournaledFollowTap(&followTap{PartitionScope: globLister.PartitionScope, cfg: cfg, path: globLister.partition, fromEnd: fromEnd}, globLister), nil
-}
-
 // journaledFollowTap follows one or more growing files, in the cases where the division into records depends on when the
 // text arrives: blocks, multi-line events, or the interleaved lines of several files. The embedded followTap is the plain
 // variant, which follows one file and emits a record per line.
@@ -55,7 +41,7 @@ func NewFollowGlobTap(patterns []string, cfg text.Config, fromEnd bool) (stream.
 // the method Ledger for the read history, stores it in the Raft log, and opens the tap again.
 type journaledFollowTap struct {
 	*followTap
-	globLister      *filesTap                        // finds the files of a glob; nil if the tap follows a single path
+	globLister      *lister                          // finds the files of a glob; nil if the tap follows a single path
 	untilEnd        bool                             // stop at the current end of the files instead of waiting for more text
 	unreadable      *sync.Map                        // with untilEnd, the error of each path that is left for the next run
 	incompleteBytes *atomic.Int64                    // with untilEnd, bytes that wait for the end of their line or event
@@ -64,7 +50,7 @@ type journaledFollowTap struct {
 	activeReader    *atomic.Pointer[tailReader]      // nil while no reader of the files is open
 }
 
-func newJournaledFollowTap(t *followTap, globLister *filesTap) journaledFollowTap {
+func newJournaledFollowTap(t *followTap, globLister *lister) journaledFollowTap {
 	return journaledFollowTap{
 		followTap: t, globLister: globLister, unreadable: new(sync.Map), incompleteBytes: new(atomic.Int64),
 		firstPosition: new(atomic.Pointer[stream.Position]), activeReader: new(atomic.Pointer[tailReader]),

@@ -2,52 +2,18 @@ package read
 
 import (
 	"errors"
-	"fmt"
 	"io/fs"
 	"maps"
-	"os"
-	"path/filepath"
 	"slices"
-	"strings"
 	"syscall"
 
-	"golang.org/x/sys/unix"
-
 	"weir/internal/base/glob"
-	"weir/internal/connector/text"
 	"weir/stream"
 )
 
 // This file handles input that cannot be read. A tap first makes a listing of the files that match its glob patterns, and
 // then reads them. A file that cannot be opened does not stop the others. The tap reports it in the status and gives it
 // no entry in the read history (the record of what has been read), so a later run tries it again.
-
-// checkReadable returns why a listed file cannot be opened, or nil if it can. info and err are the results of a stat of
-// its path.
-func checkReadable(f listedFile, info os.FileInfo, err error) error {
-	switch {
-	// If the file does not exist but f has a change time, that time is the one of a symbolic link at its path.
-	case errors.Is(err, fs.ErrNotExist) && f.ctime != 0:
-		return errors.New("it is a link to a file that does not exist")
-	case err != nil:
-		return unwrapPathError(err)
-	case info.IsDir():
-		return errors.New("it is a directory: add /* to read its files")
-	case info.Mode()&fs.ModeSocket != 0:
-		return errors.New("it is a socket")
-	case !f.isRegular || unix.Access(f.path, unix.R_OK) == nil:
-		return nil
-	}
-	file, err := os.Open(f.path) // access(2) ignores capabilities, so try for real.
-	if err != nil {
-		return unwrapPathError(err)
-	}
-	return file.Close()
-}
-
-func (t *filesTap) warnUnreadable(path string, reason error) {
-	text.Logger(t.cfg).Warn("cannot read an input: skipping it until a later run", "file", path, "err", reason)
-}
 
 // Unreadable returns how many files and directories of a partition were skipped because they cannot be read, and
 // describes the first of them. The node calls it to build the tap's status.
@@ -159,18 +125,4 @@ func (p *pass) retainUnlistedEntries(unmatched map[uint64]historyEntry) {
 			p.history.files[key] = e
 		}
 	}
-}
-
-// missingFileHint returns a suffix for the error of a missing file that the user may believe to exist, or "".
-func missingFileHint(path string, err error) string {
-	if !errors.Is(err, fs.ErrNotExist) {
-		return ""
-	}
-	if target, err := os.Readlink(path); err == nil {
-		return fmt.Sprintf(": it is a link to %s, which does not exist", target)
-	}
-	if strings.ContainsAny(filepath.Base(path), "*?") {
-		return ": for a pattern, write glob instead of file"
-	}
-	return ""
 }

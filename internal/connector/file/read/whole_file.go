@@ -11,7 +11,6 @@ import (
 	"strings"
 	"time"
 
-	"weir/internal/base/glob"
 	"weir/internal/connector/badinput"
 	"weir/internal/connector/filetable"
 	"weir/internal/connector/text"
@@ -93,7 +92,7 @@ func (r *wholeFileReader) readNextFile(ctx context.Context) (stream.Out, error) 
 	case path == "", old.Status == filetable.Redo && p.isResumed:
 		return stream.Out{}, stream.ErrGap
 	case r.storeView != nil:
-		r.storeView.startPrefetches(p.tasks[i+1:])
+		p.prefetchAfter(i)
 	case isSkippable && old.Fingerprint == p.tasks[i].hash():
 		p.finishTask(i, old.Size, old.CRC)
 		return stream.Out{}, stream.ErrGap
@@ -217,19 +216,6 @@ func (t *filesTap) relativeDir(path string) string {
 		}
 	}
 	return dir
-}
-
-// PatternBaseDir returns the directory in which the wildcards or braces of a pattern start.
-func PatternBaseDir(pattern string) string {
-	alternatives, _ := glob.ExpandBraces(pattern) // The pattern has been validated.
-	common, _ := glob.LiteralPrefix(alternatives[0])
-	for _, alternative := range alternatives[1:] {
-		for literal, _ := glob.LiteralPrefix(alternative); !strings.HasPrefix(literal, common); {
-			common = common[:len(common)-1]
-		}
-	}
-	// Append a character, so that Dir drops the partial name before the wildcard even if that is empty.
-	return filepath.Dir(common + "x")
 }
 
 // Done marks the file before position as done in the table.

@@ -9,12 +9,8 @@ import (
 	"hash/crc32"
 	"io"
 	"os"
-	"path/filepath"
-	"slices"
-	"strings"
 	"time"
 
-	"weir/internal/base/glob"
 	"weir/internal/record/fileref"
 	"weir/internal/ship/largefile"
 )
@@ -32,23 +28,6 @@ func (t *filesTap) FileInputs() (largefile.Inputs, bool) {
 		}
 	}
 	return inputs, t.cfg.Files
-}
-
-// containsPath reports whether the tap's patterns cover a path.
-func (t *filesTap) containsPath(path string) bool {
-	matches := func(word string) bool {
-		if t.objects != nil {
-			matchKey, _ := glob.KeyMatcher(word)
-			return matchKey(path)
-		}
-		// A wildcard must not stand for "..".
-		return strings.Count(path, "../") <= strings.Count(word, "../")+strings.Count(filepath.Clean(path), "../") &&
-			glob.Match(filepath.Clean(word), filepath.Clean(path))
-	}
-	return t.patterns == nil && path == t.path || slices.ContainsFunc(t.patterns, func(pattern string) bool {
-		words, _ := glob.ExpandBraces(pattern) // The pattern has been validated.
-		return slices.ContainsFunc(words, matches)
-	})
 }
 
 // referTo returns the reference for a file that is too large for a record, and the file's CRC-32C for the read history.

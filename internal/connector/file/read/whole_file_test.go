@@ -152,7 +152,7 @@ func TestRelativeDir(t *testing.T) {
 		{"/in/** /in/x/*", "/in/x/a", "."},
 		{"/in/{x,xy}/*", "/in/xy/a", "xy"},
 	} {
-		tap := new(filesTap)
+		tap := &filesTap{lister: new(lister)}
 		for pattern := range strings.FieldsSeq(tc.patterns) {
 			tap.baseDirs = append(tap.baseDirs, PatternBaseDir(pattern))
 		}

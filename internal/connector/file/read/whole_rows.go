@@ -13,14 +13,11 @@ import (
 	"weir/internal/record/fieldprune"
 )
 
-// WholeRows returns a new reader of the rows that the tap prunes. That keeps no file open.
-func (t *filesTap) WholeRows() fieldprune.RowReader {
-	cursor := &rowCursor{cfg: text.WithReadColumns(t.cfg, fieldprune.Columns{})}
+// NewRowReader returns a reader of the whole rows that a tap with the settings cfg prunes. It keeps no file open.
+func NewRowReader(cfg text.Config) fieldprune.RowReader {
+	cursor := &rowCursor{cfg: text.WithReadColumns(cfg, fieldprune.Columns{})}
 	return cursor.read
 }
-
-// WholeRows implements text.PrunedSource.
-func (s *multiFileSource) WholeRows() fieldprune.RowReader { return s.tap.WholeRows() }
 
 // A rowCursor remembers where the last row was, since the next is usually close to it.
 type rowCursor struct {

@@ -1,7 +1,6 @@
 package read
 
 import (
-	"cmp"
 	"encoding/binary"
 	"slices"
 	"time"
@@ -38,9 +37,9 @@ func (e historyEntry) asDeparted() departedFile {
 	return departedFile{size: e.size, noticedAt: time.Now().UnixNano(), crc: e.crc, inodeHash: e.inodeHash, pathHash: uint32(e.pathHash)}
 }
 
-// asDeparted describes as departed the file that a follower has read up to o. pathHash is the hash of the followed path.
-func (o *fileOffset) asDeparted(pathHash uint64) departedFile {
-	return departedFile{size: o.offset, noticedAt: time.Now().UnixNano(), trailingSum: o.trailingSum, inodeHash: o.id().hash(), pathHash: uint32(pathHash)}
+// textID uses the checksum of a pass or that of a follower, whichever f has.
+func (f departedFile) textID() textID {
+	return textID{f.size, f.crc ^ f.trailingSum.previous ^ f.trailingSum.current}
 }
 
 // matchesTextUpTo reports whether another file, from its start up to offset p, holds the same text that was read of f.
@@ -50,6 +49,12 @@ func (f departedFile) matchesTextUpTo(p checksummedOffset) bool {
 		return p.offset == f.size && p.trailingSum == f.trailingSum
 	}
 	return p.offset == f.size && p.fullCRC == f.crc
+}
+
+// textID identifies the first Size bytes of a file.
+type textID struct {
+	Size     int64  `json:"size"`
+	Checksum uint32 `json:"sum"`
 }
 
 // departedList lists departed files, the earliest departure first.
@@ -98,26 +103,4 @@ func decodeDeparted(b []byte) (l departedList) {
 		})
 	}
 	return l
-}
-
-// departedLimit returns how many departed files one partition remembers.
-func (t *filesTap) departedLimit() int {
-	if t.isPartitioned() {
-		return maxDepartedPerPartition
-	}
-	return maxDeparted
-}
-
-// addDeparted records the files of entries as departed.
-func (p *pass) addDeparted(entries ...historyEntry) {
-	if len(entries) == 0 {
-		return
-	}
-	// Order the files by their inode change time, so that the oldest are dropped first.
-	slices.SortFunc(entries, func(a, b historyEntry) int { return cmp.Compare(a.ctime, b.ctime) })
-	files := make([]departedFile, len(entries))
-	for i, e := range entries {
-		files[i] = e.asDeparted()
-	}
-	p.history.departed = p.history.departed.withFiles(p.tap.departedLimit(), files...)
 }
