@@ -235,3 +235,25 @@ func pathFromName(name string) string {
 	}
 	return strings.TrimSuffix(name, "\x00")
 }
+
+// passProgress is extra state in the position of a pass. It is packed into the position's inode field, so that the
+// stored format stays compatible: releases without read histories ignore that field.
+type passProgress struct {
+	fullCRC          uint32 // CRC-32C of the current file up to the position
+	filesLeft        int    // number of files after the current one; -1 if the position was stored without a passProgress
+	inaccessibleDirs uint8  // number of paths that could not be listed because a directory was inaccessible
+}
+
+// hasFullCRC reports whether the position was stored with a passProgress, so that fullCRC is valid.
+func (p passProgress) hasFullCRC() bool { return p.filesLeft >= 0 }
+
+func (p passProgress) pack() uint64 {
+	return uint64(p.fullCRC)<<32 | uint64(p.inaccessibleDirs)<<filesLeftBits | uint64(p.filesLeft+1)
+}
+
+// filesLeftBits is the width of passProgress.filesLeft when packed. It allows 16 million files.
+const filesLeftBits = 24
+
+func (p *filePosition) progress() passProgress {
+	return passProgress{uint32(p.inode >> 32), int(p.inode&(1<<filesLeftBits-1)) - 1, uint8(p.inode >> filesLeftBits)}
+}
