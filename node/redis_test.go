@@ -11,6 +11,7 @@ import (
 	"weir/internal/connector/redis"
 	"weir/internal/connector/text"
 	"weir/internal/servertest"
+	"weir/internal/servertest/redistest"
 	"weir/internal/tier"
 	"weir/node/sink"
 	"weir/stream"
@@ -52,7 +53,7 @@ func checkRedisRoundTrip(t *testing.T, sinkURL, tapURL, name string) {
 
 func redisDo(t *testing.T, s *servertest.Server, command string) {
 	t.Helper()
-	c := servertest.RedisClient(t, s.URL())
+	c := redistest.Client(t, s.URL())
 	if err := c.Do(t.Context(), c.B().Arbitrary(strings.Fields(command)...).Build()).Error(); err != nil {
 		t.Fatal(command, ": ", err)
 	}

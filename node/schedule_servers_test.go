@@ -10,6 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"weir/internal/servertest"
+	"weir/internal/servertest/kafkatest"
+	"weir/internal/servertest/miniotest"
 	"weir/internal/tier"
 )
 
@@ -36,7 +38,7 @@ func TestScheduledKafka(t *testing.T) {
 	tier.Slow(t)
 	t.Parallel()
 	brokers := []string{servertest.KafkaFake(t).Addr}
-	topic, client := servertest.KafkaTopic(t, brokers), servertest.KafkaClient(t, brokers)
+	topic, client := kafkatest.NewTopic(t, brokers), kafkatest.Client(t, brokers)
 	checkReadsOnlyNewInput(t, fmt.Sprintf("{tap: {kafka: {brokers: %q, topic: %s, from: earliest, until: end}}}", brokers, topic), func(n int) error {
 		return client.ProduceSync(t.Context(), &kgo.Record{Topic: topic, Value: fmt.Appendf(nil, `{"n":%d}`, n)}).FirstErr()
 	})
@@ -44,12 +46,12 @@ func TestScheduledKafka(t *testing.T) {
 
 func TestScheduledS3(t *testing.T) {
 	tier.Slow(t)
-	server := servertest.MinIO(t, "bucket")
+	server := miniotest.Start(t, "bucket")
 	for _, variable := range server.Env() {
 		name, value, _ := strings.Cut(variable, "=")
 		t.Setenv(name, value)
 	}
-	client := server.S3()
+	client := miniotest.Client(t, server)
 	checkReadsOnlyNewInput(t, "{tap: {s3: 's3://bucket/*'}}", func(n int) error {
 		body := strings.NewReader(fmt.Sprintf(`{"n":%d}`, n))
 		_, err := client.PutObject(t.Context(), "bucket", fmt.Sprint(9-n), body, body.Size(), minio.PutObjectOptions{})

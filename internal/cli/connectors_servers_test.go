@@ -16,6 +16,9 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"weir/internal/servertest"
+	"weir/internal/servertest/kafkatest"
+	"weir/internal/servertest/miniotest"
+	"weir/internal/servertest/redistest"
 	"weir/internal/tier"
 )
 
@@ -63,7 +66,7 @@ func (r *connectorRig) startRedis() (keys string, connect func() rueidis.Client)
 	return fmt.Sprintf("url: 'redis://:${PASSWORD}@%s', stream: %s", s.Addr, r.withSuffix("lines")), func() rueidis.Client {
 		var c rueidis.Client
 		r.waitFor("Redis to load its data", func() bool {
-			c = servertest.RedisClient(r.t, fmt.Sprintf("redis://:%s@%s", redisPassword, s.Addr))
+			c = redistest.Client(r.t, fmt.Sprintf("redis://:%s@%s", redisPassword, s.Addr))
 			return c.Do(r.t.Context(), c.B().Dbsize().Build()).Error() == nil
 		})
 		return c
@@ -84,9 +87,9 @@ func (r *connectorRig) startPostgres() (keys string, with func(func(*pgx.Conn) e
 // startS3 also creates the rig's bucket.
 func (r *connectorRig) startS3() (connect func() *minio.Client) {
 	s := r.getServer("minio", func(t servertest.T) *servertest.Server { return servertest.MinIO(t) })
-	s.Bucket(r.withSuffix("bucket"))
+	miniotest.CreateBucket(r.t, s, r.withSuffix("bucket"))
 	r.server, r.env = s, append(r.env, s.Env()...)
-	return s.S3
+	return func() *minio.Client { return miniotest.Client(r.t, s) }
 }
 
 // A kafkaTopic is a new topic in one of the Kafka implementations that the tests use.
@@ -116,13 +119,13 @@ func (r *connectorRig) startKafka(implementation string) (k kafkaTopic) {
 		}
 		k.brokers = []string{servertest.KafkaApache(r.t, nil).Addr}
 	}
-	k.name = servertest.KafkaTopic(r.t, k.brokers, k.login...)
+	k.name = kafkatest.NewTopic(r.t, k.brokers, k.login...)
 	k.keys += fmt.Sprintf("brokers: ['%s'], topic: %s", strings.Join(k.brokers, "', '"), k.name)
 	return k
 }
 
 func (k kafkaTopic) connect(r *connectorRig, options ...kgo.Opt) *kgo.Client {
-	return servertest.KafkaClient(r.t, k.brokers, append(options, k.login...)...)
+	return kafkatest.Client(r.t, k.brokers, append(options, k.login...)...)
 }
 
 // An httpCollector is an HTTP endpoint that stores what is posted to it. While it is frozen, it stores requests but

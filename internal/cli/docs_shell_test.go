@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"weir/internal/servertest"
+	"weir/internal/servertest/kafkatest"
+	"weir/internal/servertest/miniotest"
 	"weir/internal/tier"
 )
 
@@ -193,13 +195,13 @@ func newDocsEnv(t *testing.T, root string, snippets []snippet) docsEnv {
 		e.env = append(e.env, "REDIS_URL="+servertest.Redis(t).URL())
 	}
 	if strings.Contains(all, "${BUCKET}") {
-		e.env = append(append(e.env, servertest.MinIO(t, "docs").Env()...), "BUCKET=docs")
+		e.env = append(append(e.env, miniotest.Start(t, "docs").Env()...), "BUCKET=docs")
 	}
 	if strings.Contains(all, "$BROKER") {
 		tier.Need(t, "kcat")
 		broker := servertest.KafkaFake(t).Addr
-		servertest.KafkaTopicNamed(t, []string{broker}, "orders")
-		servertest.KafkaTopicNamed(t, []string{broker}, "large-orders")
+		kafkatest.CreateTopic(t, []string{broker}, "orders")
+		kafkatest.CreateTopic(t, []string{broker}, "large-orders")
 		e.env = append(e.env, "BROKER="+broker)
 	}
 	return e

@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"weir/internal/servertest"
+	"weir/internal/servertest/redistest"
 	"weir/internal/tier"
 	"weir/node/api"
 )
@@ -120,7 +121,7 @@ func countPostgres(t *testing.T, url string) (lines, distinct int) {
 
 func countRedis(t *testing.T, url string) (lines, distinct int) {
 	t.Helper()
-	c := servertest.RedisClient(t, url)
+	c := redistest.Client(t, url)
 	got, err := c.Do(t.Context(), c.B().Xrange().Key("lines").Start("-").End("+").Build()).AsXRange()
 	if err != nil {
 		t.Fatal(err)

@@ -9,7 +9,7 @@ import (
 
 	"github.com/minio/minio-go/v7"
 
-	"weir/internal/servertest"
+	"weir/internal/servertest/miniotest"
 	"weir/internal/tier"
 )
 
@@ -29,7 +29,7 @@ roles:
 func TestS3FilesAboveRecordMax(t *testing.T) {
 	tier.In(t, tier.E2E)
 	r := newConnectorRig(t, "unused")
-	server := servertest.MinIO(t, "bucket")
+	server := miniotest.Start(t, "bucket")
 	r.env = server.Env()
 	r.writeFile("weir.yaml", largeObjectsPipeline)
 	random, err := io.ReadAll(io.LimitReader(rand.NewChaCha8([32]byte{}), 10<<20))
@@ -43,11 +43,11 @@ func TestS3FilesAboveRecordMax(t *testing.T) {
 	}
 	run("read   3 ")
 	run("read   0 ")
-	r.must(server.S3().RemoveObject(t.Context(), "bucket", "plain/sub/medium", minio.RemoveObjectOptions{}))
+	r.must(miniotest.Client(t, server).RemoveObject(t.Context(), "bucket", "plain/sub/medium", minio.RemoveObjectOptions{}))
 	run("missing 1 output of earlier runs: s3://bucket/plain/sub/medium\n", "--resume")
 	run("read   1 ")
 	open := func(key string) io.Reader {
-		object, err := server.S3().GetObject(t.Context(), "bucket", key, minio.GetObjectOptions{})
+		object, err := miniotest.Client(t, server).GetObject(t.Context(), "bucket", key, minio.GetObjectOptions{})
 		r.must(err)
 		t.Cleanup(func() { object.Close() })
 		return object
@@ -67,7 +67,7 @@ func TestS3FilesAboveRecordMax(t *testing.T) {
 func TestUpdateRemovesOutdatedObjects(t *testing.T) {
 	tier.In(t, tier.E2E)
 	r := newConnectorRig(t, "unused")
-	server := servertest.MinIO(t, "bucket")
+	server := miniotest.Start(t, "bucket")
 	r.env = server.Env()
 	putObjects(t, server, map[string]string{"in/a": "a"})
 	for _, suffix := range []string{"old", "new"} {
@@ -78,7 +78,7 @@ func TestUpdateRemovesOutdatedObjects(t *testing.T) {
 		}
 	}
 	var keys []string
-	for object := range server.S3().ListObjects(t.Context(), "bucket", minio.ListObjectsOptions{Prefix: "out/"}) {
+	for object := range miniotest.Client(t, server).ListObjects(t.Context(), "bucket", minio.ListObjectsOptions{Prefix: "out/"}) {
 		keys = append(keys, object.Key)
 	}
 	if got := strings.Join(keys, " "); got != "out/a.new" {

@@ -7,7 +7,7 @@ import (
 
 	"github.com/minio/minio-go/v7"
 
-	"weir/internal/servertest"
+	"weir/internal/servertest/miniotest"
 	"weir/internal/tier"
 )
 
@@ -26,8 +26,8 @@ func (n numberedLines) ReadAt(p []byte, offset int64) (int, error) {
 func TestS3LargeObject(t *testing.T) {
 	tier.In(t, tier.Figures)
 	const size = 1 << 30
-	server := servertest.MinIO(t, "bucket")
-	_, err := server.S3().PutObject(t.Context(), "bucket", "logs/big", io.NewSectionReader(numberedLines{}, 0, size), size,
+	server := miniotest.Start(t, "bucket")
+	_, err := miniotest.Client(t, server).PutObject(t.Context(), "bucket", "logs/big", io.NewSectionReader(numberedLines{}, 0, size), size,
 		minio.PutObjectOptions{DisableContentSha256: true})
 	if err != nil {
 		t.Fatal(err)

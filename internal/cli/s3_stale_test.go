@@ -8,7 +8,7 @@ import (
 
 	"github.com/minio/minio-go/v7"
 
-	"weir/internal/servertest"
+	"weir/internal/servertest/miniotest"
 	"weir/internal/tier"
 )
 
@@ -26,7 +26,7 @@ roles:
 func TestS3StaleObjects(t *testing.T) {
 	tier.In(t, tier.E2E)
 	r := newConnectorRig(t, "unused")
-	server := servertest.MinIO(t, "bucket")
+	server := miniotest.Start(t, "bucket")
 	r.env = server.Env()
 	r.writeFile("weir.yaml", twoBucketSinksPipeline)
 	warning := regexp.MustCompile(`(?m)^weir: warning: the output of role (\w+) also has objects that this run has not written: (.*); remove those that are stale$`)
@@ -54,7 +54,7 @@ func TestS3StaleObjects(t *testing.T) {
 	}, "--from-start")
 
 	for _, key := range []string{"parts/00000001.txt", "parts/00000002.txt", "parts/00000003.txt", "named/in-b"} {
-		r.must(server.S3().RemoveObject(t.Context(), "bucket", key, minio.RemoveObjectOptions{}))
+		r.must(miniotest.Client(t, server).RemoveObject(t.Context(), "bucket", key, minio.RemoveObjectOptions{}))
 	}
 	run(nil, "--from-start")
 }

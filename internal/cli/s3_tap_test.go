@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"weir/internal/servertest"
+	"weir/internal/servertest/miniotest"
 	"weir/internal/tier"
 )
 
@@ -23,7 +24,7 @@ import (
 func putObjects(t *testing.T, s *servertest.Server, texts map[string]string) {
 	var group errgroup.Group
 	group.SetLimit(16)
-	client := s.S3()
+	client := miniotest.Client(t, s)
 	for key, text := range texts {
 		group.Go(func() error {
 			_, err := client.PutObject(t.Context(), "bucket", key, strings.NewReader(text), int64(len(text)), minio.PutObjectOptions{DisableContentSha256: true})
@@ -40,7 +41,7 @@ func putObjects(t *testing.T, s *servertest.Server, texts map[string]string) {
 func TestS3ManyObjects(t *testing.T) {
 	tier.In(t, tier.E2E)
 	parallelWithNodes(t, 1)
-	server, dir := servertest.MinIO(t, "bucket"), t.TempDir()
+	server, dir := miniotest.Start(t, "bucket"), t.TempDir()
 	texts := make(map[string]string)
 	for _, name := range []string{"a b", "a+b", "a%20b", "100%", "ä/日本語", "q?x=1&y#z", "<tag>", "[1]", "tab\there", " edge "} {
 		texts["logs/"+name] = name + "\n"

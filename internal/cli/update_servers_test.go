@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"weir/internal/servertest"
+	"weir/internal/servertest/kafkatest"
 	"weir/internal/tier"
 )
 
@@ -115,7 +116,7 @@ numbers() { kcat -C -q -e -b "$BROKER" -t "$TOPIC" | jq .n; }
 			update 0 'starting over' --allow-duplicates; expect '1 10 2 20' numbers`,
 	} {
 		t.Run(name, func(t *testing.T) {
-			runUpdateScript(t, prelude+script, "BROKER="+brokers[0], "TOPIC="+servertest.KafkaTopic(t, brokers))
+			runUpdateScript(t, prelude+script, "BROKER="+brokers[0], "TOPIC="+kafkatest.NewTopic(t, brokers))
 		})
 	}
 }

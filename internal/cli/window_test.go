@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"weir/internal/servertest"
+	"weir/internal/servertest/kafkatest"
 	"weir/internal/tier"
 )
 
@@ -58,8 +59,8 @@ func TestLiveWindowsEqualBounded(t *testing.T) {
 	})
 	t.Run("kafka", func(t *testing.T) {
 		brokers := []string{servertest.KafkaFake(t).Addr}
-		topic := servertest.KafkaTopic(t, brokers)
-		client := servertest.KafkaClient(t, brokers, kgo.RecordPartitioner(kgo.ManualPartitioner()))
+		topic := kafkatest.NewTopic(t, brokers)
+		client := kafkatest.Client(t, brokers, kgo.RecordPartitioner(kgo.ManualPartitioner()))
 		tap := fmt.Sprintf("{kafka: {brokers: ['%s'], topic: %s, from: earliest}}", brokers[0], topic)
 		checkLiveEqualsBounded(t, tap, func(_ *testCluster, lines []string) {
 			for partition := range servertest.KafkaPartitions { // Produce one partition at a time, so that each is far ahead of the next.

@@ -1,22 +1,15 @@
 package servertest
 
 import (
-	"context"
-	"crypto/rand"
 	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
-
-	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
-	"github.com/twmb/franz-go/pkg/kversion"
 )
 
-// KafkaPartitions is the number of partitions of a topic that KafkaTopic creates. librdkafka's mock cluster supports no
+// KafkaPartitions is the number of partitions of a topic that package kafkatest creates. librdkafka's mock cluster supports no
 // other number.
 const KafkaPartitions = 4
 
@@ -89,53 +82,4 @@ func RealKafka() []string {
 		return strings.Split(list, ",")
 	}
 	return nil
-}
-
-// KafkaClient returns a separate client for the test's own use. It is closed when the test ends.
-func KafkaClient(t T, brokers []string, options ...kgo.Opt) *kgo.Client {
-	t.Helper()
-	versions := kversion.Stable()
-	// Limit the protocol versions of two requests. The mock cluster of librdkafka 2.0 sends a malformed response when it
-	// rejects a newer ApiVersions request, and when a newer ListOffsets request names several partitions.
-	versions.SetMaxKeyVersion(kmsg.ApiVersions.Int16(), 2)
-	versions.SetMaxKeyVersion(kmsg.ListOffsets.Int16(), 3)
-	c, err := kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(brokers...), kgo.MaxVersions(versions)}, options...)...)
-	must(t, err)
-	t.Cleanup(c.Close)
-	return c
-}
-
-// KafkaTopic creates a topic with a random name, and returns that name. The options apply to the client that creates
-// the topic.
-func KafkaTopic(t T, brokers []string, options ...kgo.Opt) string {
-	t.Helper()
-	name := "weir-test-" + rand.Text()[:10]
-	KafkaTopicNamed(t, brokers, name, options...)
-	return name
-}
-
-// KafkaTopicNamed creates a topic with the given name and KafkaPartitions partitions.
-func KafkaTopicNamed(t T, brokers []string, name string, options ...kgo.Opt) {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), startupTimeout)
-	defer cancel()
-	c := KafkaClient(t, brokers, options...)
-	versions, err := kmsg.NewPtrApiVersionsRequest().RequestWith(ctx, c)
-	must(t, err)
-	create := kmsg.NewPtrCreateTopicsRequest()
-	create.Topics = []kmsg.CreateTopicsRequestTopic{{Topic: name, NumPartitions: KafkaPartitions, ReplicationFactor: -1}}
-	// Send CreateTopics only if the broker lists it among its APIs. The mock cluster does not, and creates a topic on first
-	// use instead.
-	for _, key := range versions.ApiKeys {
-		if key.ApiKey != create.Key() {
-			continue
-		}
-		res, err := create.RequestWith(ctx, c)
-		if err == nil {
-			err = kerr.ErrorForCode(res.Topics[0].ErrorCode)
-		}
-		if err != nil {
-			t.Fatal("create topic: ", err)
-		}
-	}
 }

@@ -1,14 +1,10 @@
 package servertest
 
 import (
-	"context"
 	"net/http"
 	"os"
 	"path/filepath"
 	"time"
-
-	"github.com/minio/minio-go/v7"
-	"github.com/minio/minio-go/v7/pkg/credentials"
 )
 
 // The credentials and the region of the test server.
@@ -18,9 +14,9 @@ const (
 	MinIORegion = "us-east-1"
 )
 
-// MinIO starts a local S3-compatible server for a test, by running the minio program, and creates the given buckets. The
-// server's web console and its update check are disabled.
-func MinIO(t T, buckets ...string) *Server {
+// MinIO starts a local S3-compatible server for a test, by running the minio program. The server has no buckets, and its
+// web console and its update check are disabled.
+func MinIO(t T) *Server {
 	t.Helper()
 	path := requireProgram(t, "minio")
 	s := newServer(t)
@@ -37,9 +33,6 @@ func MinIO(t T, buckets ...string) *Server {
 		return res.StatusCode == http.StatusOK
 	}
 	s.Start()
-	for _, name := range buckets {
-		s.Bucket(name)
-	}
 	return s
 }
 
@@ -50,18 +43,4 @@ func (s *Server) Env() []string {
 		"AWS_ACCESS_KEY_ID=" + MinIOKey, "AWS_SECRET_ACCESS_KEY=" + MinIOSecret, "AWS_SESSION_TOKEN=", "AWS_PROFILE=",
 		"AWS_CONFIG_FILE=" + os.DevNull, "AWS_SHARED_CREDENTIALS_FILE=" + os.DevNull, "AWS_EC2_METADATA_DISABLED=true",
 	}
-}
-
-// S3 returns a client for this MinIO server, with which a test can write and read objects.
-func (s *Server) S3() *minio.Client {
-	s.t.Helper()
-	c, err := minio.New(s.Addr, &minio.Options{Creds: credentials.NewStaticV4(MinIOKey, MinIOSecret, ""), Region: MinIORegion})
-	must(s.t, err)
-	return c
-}
-
-// Bucket creates a bucket on this MinIO server.
-func (s *Server) Bucket(name string) {
-	s.t.Helper()
-	must(s.t, s.S3().MakeBucket(context.Background(), name, minio.MakeBucketOptions{}))
 }

@@ -2,7 +2,8 @@
 // loopback, and stores its data in a temporary directory. A server stops when its test ends, or when the test's process
 // exits. Readiness is detected by polling, because these servers do not announce it.
 //
-// Only tests and benchmarks import it. Programs that use weir do not need this package.
+// Only tests and benchmarks import it. The clients of the servers are in kafkatest, redistest and miniotest, so that a
+// test links only the client libraries that it uses.
 package servertest
 
 import (
@@ -21,8 +22,6 @@ import (
 	"sync"
 	"syscall"
 	"time"
-
-	"github.com/redis/rueidis"
 
 	"weir/internal/base/platform"
 )
@@ -95,18 +94,6 @@ func Redis(t T, args ...string) *Server {
 	s.ready = s.isListening
 	s.Start()
 	return s
-}
-
-// RedisClient returns a separate client, with which a test can inspect a Redis server. It is closed when the test ends.
-func RedisClient(t T, url string) rueidis.Client {
-	t.Helper()
-	opt, err := rueidis.ParseURL(url)
-	must(t, err)
-	opt.ForceSingleClient, opt.DisableCache = true, true
-	c, err := rueidis.NewClient(opt)
-	must(t, err)
-	t.Cleanup(c.Close)
-	return c
 }
 
 // PostgresPassword is the password of the user "weir" on the servers that the function Postgres starts.

@@ -10,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"weir/internal/connector/kafka/kafkaconfig"
-	"weir/internal/servertest"
+	"weir/internal/servertest/kafkatest"
 )
 
 // apacheAdmin implements brokerAdmin for Apache Kafka. The broker applies changes asynchronously, so the methods wait for them.
@@ -23,7 +23,7 @@ type apacheAdmin struct {
 // newApacheCluster deletes the topics of the previous test, and with them the offsets of all groups. Tests must therefore
 // use the broker one at a time.
 func newApacheCluster(t testing.TB, addr string, partitions int32, configs map[string]string) *testCluster {
-	a := apacheAdmin{t, addr, servertest.KafkaClient(t, []string{addr})}
+	a := apacheAdmin{t, addr, kafkatest.Client(t, []string{addr})}
 	for _, topic := range must(kmsg.NewPtrMetadataRequest().RequestWith(testContext(t), a.client)).Topics {
 		if !topic.IsInternal {
 			check(t, a.DeleteTopic(*topic.Topic))

@@ -17,6 +17,7 @@ import (
 
 	"weir/internal/connector/kafka/kafkaconfig"
 	"weir/internal/servertest"
+	"weir/internal/servertest/kafkatest"
 	"weir/internal/tier"
 	"weir/stream"
 )
@@ -82,7 +83,7 @@ func TestApacheKafka(t *testing.T) {
 // addSCRAMUser gives the user u the password hunter2 for both mechanisms.
 func addSCRAMUser(t *testing.T, addr string) {
 	const iterations = 4096
-	client, salt := servertest.KafkaClient(t, []string{addr}), []byte("salt")
+	client, salt := kafkatest.Client(t, []string{addr}), []byte("salt")
 	for mechanism, newHash := range map[int8]func() hash.Hash{1: sha256.New, 2: sha512.New} {
 		req := kmsg.NewPtrAlterUserSCRAMCredentialsRequest()
 		req.Upsertions = []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{{

@@ -9,6 +9,7 @@ import (
 
 	"weir/internal/connector/kafka/kafkaconfig"
 	"weir/internal/servertest"
+	"weir/internal/servertest/kafkatest"
 	"weir/internal/tier"
 	"weir/topology"
 )
@@ -20,7 +21,7 @@ func TestInteroperatesWithKcat(t *testing.T) {
 	tier.Need(t, "kcat")
 	t.Parallel()
 	servertest.EachKafka(t, func(t *testing.T, brokers []string) {
-		theirs, ours := servertest.KafkaTopic(t, brokers), servertest.KafkaTopic(t, brokers)
+		theirs, ours := kafkatest.NewTopic(t, brokers), kafkatest.NewTopic(t, brokers)
 		kcat := func(stdin string, args ...string) []string {
 			cmd := exec.CommandContext(testContext(t), "kcat", append([]string{"-q", "-b", strings.Join(brokers, ",")}, args...)...)
 			cmd.Stdin = strings.NewReader(stdin)

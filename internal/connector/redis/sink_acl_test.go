@@ -7,6 +7,7 @@ import (
 
 	"weir/internal/connector/store/storetest"
 	"weir/internal/servertest"
+	"weir/internal/servertest/redistest"
 	"weir/internal/tier"
 	"weir/stream"
 )
@@ -17,7 +18,7 @@ func TestWriteIsAtomicWithMissingPermission(t *testing.T) {
 	tier.In(t, tier.E2E)
 	t.Parallel()
 	server := servertest.Redis(t)
-	c := servertest.RedisClient(t, server.URL())
+	c := redistest.Client(t, server.URL())
 	for command, want := range map[string][]string{"xtrim": storetest.NumberedBodies(0, 2), "append": nil, "xadd": nil, "set": nil} {
 		if err := c.Do(t.Context(), c.B().AclSetuser().Username(command).Rule("on", ">secret", "~*", "+@all", "-"+command).Build()).Error(); err != nil {
 			t.Fatal(err)

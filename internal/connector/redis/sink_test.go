@@ -18,6 +18,7 @@ import (
 	"weir/internal/connector/store"
 	"weir/internal/connector/store/storetest"
 	"weir/internal/servertest"
+	"weir/internal/servertest/redistest"
 	"weir/internal/tier"
 	"weir/stream"
 )
@@ -57,7 +58,7 @@ func TestSink(t *testing.T) {
 	storetest.Run(t, storetest.Store{
 		Open: func(*testing.T) stream.Sink { return openSink(t, SinkConfig{URL: server.URL(), Stream: "lines"}) },
 		Lines: func(t *testing.T) []string {
-			return sortedEntryBodies(t, servertest.RedisClient(t, server.URL()), "lines")
+			return sortedEntryBodies(t, redistest.Client(t, server.URL()), "lines")
 		},
 		Kill: server.Kill, Start: server.Start, Freeze: server.Freeze, Thaw: server.Thaw,
 	})
@@ -67,7 +68,7 @@ func TestSink(t *testing.T) {
 func TestSinkSurvivesLostMessages(t *testing.T) {
 	tier.In(t, tier.E2E)
 	server := servertest.Redis(t)
-	c := servertest.RedisClient(t, server.URL())
+	c := redistest.Client(t, server.URL())
 	for name, fault := range map[string]func(p *faultProxy) (restore func()){
 		"the answer is lost": func(p *faultProxy) func() {
 			p.dropResponses.Store(true)
@@ -118,7 +119,7 @@ func TestNewSinkFencesOldSink(t *testing.T) {
 	if err := next.WriteNew(t.Context(), storetest.NumberedRecords(0, 30)); err != nil {
 		t.Fatal(err)
 	}
-	if got := sortedEntryBodies(t, servertest.RedisClient(t, server.URL()), "s"); !slices.Equal(got, storetest.NumberedBodies(0, 30)) {
+	if got := sortedEntryBodies(t, redistest.Client(t, server.URL()), "s"); !slices.Equal(got, storetest.NumberedBodies(0, 30)) {
 		t.Errorf("the stream has %q", got)
 	}
 }
@@ -141,7 +142,7 @@ func TestSinkStoresDedupSet(t *testing.T) {
 	if got, err := s.Load(t.Context(), 3); err != nil || got != nil {
 		t.Errorf("loaded %q, %v", got, err)
 	}
-	if n := len(sortedEntryBodies(t, servertest.RedisClient(t, server.URL()), "s")); n < 100 || n > 300 {
+	if n := len(sortedEntryBodies(t, redistest.Client(t, server.URL()), "s")); n < 100 || n > 300 {
 		t.Errorf("the stream keeps %d entries, want about 100", n)
 	}
 }
@@ -151,7 +152,7 @@ func TestSinkMisconfigured(t *testing.T) {
 	server := servertest.Redis(t, "--requirepass", "right", "--appendfsync", "everysec")
 	prefix := "redis at " + server.Addr + ", stream "
 	url := func(password string) string { return "redis://:" + password + "@" + server.Addr }
-	c := servertest.RedisClient(t, url("right"))
+	c := redistest.Client(t, url("right"))
 	if err := c.Do(t.Context(), c.B().Set().Key("text").Value("x").Build()).Error(); err != nil {
 		t.Fatal(err)
 	}
@@ -217,7 +218,7 @@ func TestSinkReconnectsAfterFailover(t *testing.T) {
 		t.Fatal(err)
 	}
 	host, port, _ := net.SplitHostPort(next.Addr)
-	c := servertest.RedisClient(t, old.URL())
+	c := redistest.Client(t, old.URL())
 	if err := c.Do(t.Context(), c.B().Replicaof().Host(host).Port(atoi(t, port)).Build()).Error(); err != nil {
 		t.Fatal(err)
 	}
@@ -225,7 +226,7 @@ func TestSinkReconnectsAfterFailover(t *testing.T) {
 	if err := r.WriteNew(t.Context(), storetest.NumberedRecords(10, 20)); err != nil {
 		t.Fatal(err)
 	}
-	if got := sortedEntryBodies(t, servertest.RedisClient(t, next.URL()), "s"); !slices.Equal(got, storetest.NumberedBodies(10, 20)) {
+	if got := sortedEntryBodies(t, redistest.Client(t, next.URL()), "s"); !slices.Equal(got, storetest.NumberedBodies(10, 20)) {
 		t.Errorf("the new primary has %q", got)
 	}
 }
@@ -243,7 +244,7 @@ func atoi(t *testing.T, s string) int64 {
 func TestSinkKeysShareClusterSlot(t *testing.T) {
 	tier.In(t, tier.E2E)
 	server := servertest.Redis(t, "--cluster-enabled", "yes")
-	c := servertest.RedisClient(t, server.URL())
+	c := redistest.Client(t, server.URL())
 	if err := c.Do(t.Context(), c.B().ClusterAddslotsrange().StartSlotEndSlot().StartSlotEndSlot(0, 16383).Build()).Error(); err != nil {
 		t.Fatal(err)
 	}
@@ -394,7 +395,7 @@ func TestSinkStoresHeadersAsFields(t *testing.T) {
 	if err := s.Write(t.Context(), rs, stream.Seen{}); err != nil {
 		t.Fatal(err)
 	}
-	c := servertest.RedisClient(t, server.URL())
+	c := redistest.Client(t, server.URL())
 	got, err := c.Do(t.Context(), c.B().Xrange().Key("s").Start("-").End("+").Build()).AsXRange()
 	if err != nil {
 		t.Fatal(err)

@@ -18,6 +18,7 @@ import (
 	"weir/internal/connector/taptest"
 	"weir/internal/connector/text"
 	"weir/internal/servertest"
+	"weir/internal/servertest/redistest"
 	"weir/internal/tier"
 	"weir/stream"
 )
@@ -59,7 +60,7 @@ func openReader(t *testing.T, source Stream, cfg text.Config, pos stream.Positio
 func TestAgainComparesFirstEntry(t *testing.T) {
 	tier.In(t, tier.Gate)
 	server := servertest.Redis(t)
-	c := servertest.RedisClient(t, server.URL())
+	c := redistest.Client(t, server.URL())
 	for i, tc := range []struct{ name, change, want string }{
 		{"nothing", "", "one"},
 		{"it grew", "XADD KEY 3-1 body three", "one"},
@@ -105,7 +106,7 @@ func TestAgainComparesFirstEntry(t *testing.T) {
 func TestTapSurvivesOutages(t *testing.T) {
 	tier.In(t, tier.Gate)
 	server := servertest.Redis(t)
-	c := servertest.RedisClient(t, server.URL())
+	c := redistest.Client(t, server.URL())
 	r := openReader(t, Stream{URL: server.URL(), Stream: "s"}, text.Config{}, nil)
 	var positions []stream.Position
 	step := func(from, to int) {
@@ -148,7 +149,7 @@ func TestTapSurvivesOutages(t *testing.T) {
 func TestEntryBodies(t *testing.T) {
 	tier.In(t, tier.Gate)
 	server := servertest.Redis(t)
-	c := servertest.RedisClient(t, server.URL())
+	c := redistest.Client(t, server.URL())
 	for i, tc := range []struct{ field, entry, want string }{
 		{"", "a x", "x"},
 		{"", "b 2 a <1>", `{"a":"<1>","b":"2"}`},
@@ -188,7 +189,7 @@ func TestEntryBodies(t *testing.T) {
 func TestTapDetectsTrimmedAndDeletedStream(t *testing.T) {
 	tier.In(t, tier.E2E)
 	server := servertest.Redis(t)
-	c := servertest.RedisClient(t, server.URL())
+	c := redistest.Client(t, server.URL())
 	for i, tc := range []struct{ name, change, next, warns, reset string }{
 		{"trimmed behind the place", "XTRIM KEY MAXLEN 7", "4-1", "", ""},
 		{"trimmed before it was read", "XTRIM KEY MAXLEN 5", "6-1", "entries=2", ""},
@@ -243,7 +244,7 @@ func TestTapDetectsTrimmedAndDeletedStream(t *testing.T) {
 func TestTapRejectedByServer(t *testing.T) {
 	tier.In(t, tier.E2E)
 	server := servertest.Redis(t, "--requirepass", "right")
-	c := servertest.RedisClient(t, "redis://:right@"+server.Addr)
+	c := redistest.Client(t, "redis://:right@"+server.Addr)
 	runCommand(t, c, "SET text x")
 	for _, tc := range []struct{ url, want string }{
 		{"redis://:wrong@" + server.Addr, "redis://" + server.Addr + "/0/text: WRONGPASS invalid username-password pair or user is disabled."},
@@ -263,7 +264,7 @@ func TestTapRejectedByServer(t *testing.T) {
 func TestTapLag(t *testing.T) {
 	tier.In(t, tier.Gate)
 	server := servertest.Redis(t)
-	c := servertest.RedisClient(t, server.URL())
+	c := redistest.Client(t, server.URL())
 	tp, _ := NewTap(Stream{URL: server.URL(), Stream: "s"}, text.Config{})
 	if lag := taptest.TotalLag(t, tp, nil); lag != (stream.Lag{Unit: stream.LagEntries}) {
 		t.Errorf("without a stream the lag is %+v", lag)
@@ -294,7 +295,7 @@ func TestTapLag(t *testing.T) {
 func TestTapSetsOriginHeaders(t *testing.T) {
 	tier.In(t, tier.E2E)
 	server := servertest.Redis(t)
-	runCommand(t, servertest.RedisClient(t, server.URL()), "XADD s 1-7 body one")
+	runCommand(t, redistest.Client(t, server.URL()), "XADD s 1-7 body one")
 	r := openReader(t, Stream{URL: server.URL(), Stream: "s"}, text.Config{Origin: &text.Origin{Host: "h"}}, nil)
 	o, _, err := r.Next(t.Context())
 	if want := map[string]string{"host": server.Addr, "path": "s", "line": "1-7"}; err != nil || !maps.Equal(o.Header, want) {

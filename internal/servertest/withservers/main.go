@@ -12,6 +12,8 @@ import (
 	"slices"
 
 	"weir/internal/servertest"
+	"weir/internal/servertest/kafkatest"
+	"weir/internal/servertest/miniotest"
 )
 
 func main() {
@@ -23,11 +25,11 @@ func main() {
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, os.Stdout, os.Stderr
 	cmd.Env = append(os.Environ(), "BENCH_BUCKET=", "BENCH_BROKER=")
 	if _, err := exec.LookPath("minio"); err == nil {
-		cmd.Env = append(append(cmd.Env, servertest.MinIO(&t, "bench").Env()...), "BENCH_BUCKET=bench")
+		cmd.Env = append(append(cmd.Env, miniotest.Start(&t, "bench").Env()...), "BENCH_BUCKET=bench")
 	}
 	if _, err := exec.LookPath("kcat"); err == nil {
 		broker := servertest.KafkaFake(&t).Addr
-		servertest.KafkaTopicNamed(&t, []string{broker}, "bench")
+		kafkatest.CreateTopic(&t, []string{broker}, "bench")
 		cmd.Env = append(cmd.Env, "BENCH_BROKER="+broker)
 	}
 	if err := cmd.Run(); err != nil {
