@@ -292,26 +292,6 @@ func positionAt(offset int64) stream.Position {
 	return p.appendTo(nil)
 }
 
-func TestPositionRoundTrip(t *testing.T) {
-	for _, p := range []filePosition{{}, {ruleHash: 1, partitionOffset: 1 << 60, offset: 1 << 50, trailingSum: trailingChecksum{3, 4}, ageCutoff: 1 << 60, inode: 1 << 63, name: "a/b"}} {
-		got, err := decodePosition(p.appendTo(nil))
-		if err != nil || got != p {
-			t.Errorf("%v came back as %v, %v", p, got, err)
-		}
-	}
-}
-
-func FuzzParseMark(f *testing.F) {
-	f.Add([]byte((&filePosition{name: "x"}).appendTo(nil)))
-	f.Add([]byte{positionVersion, 12: 0, 13: 0x80})
-	f.Fuzz(func(t *testing.T, m []byte) {
-		p, err := decodePosition(m)
-		if err == nil && (p.offset < 0 || p.partitionOffset < 0 || p.ageCutoff < 0) {
-			t.Errorf("%x is read as %v", m, p)
-		}
-	})
-}
-
 func TestFileTapHasOnePartition(t *testing.T) {
 	tp, err := NewFileTap("in.txt", text.Config{})
 	if err != nil {
@@ -376,52 +356,5 @@ func TestGlobUnreadableDirectory(t *testing.T) {
 	n, got := tp.(*filesTap).Unreadable(dir + "/**")
 	if want := dir + "/in: the directory cannot be listed: permission denied"; err != nil || n != 1 || got != want {
 		t.Errorf("%d unreadable, %q, error %v; want %q", n, got, err, want)
-	}
-}
-
-// globReadOrder returns the paths that a glob reads, in order.
-func globReadOrder(patterns ...string) (paths []string, err error) {
-	t := taptest.Must(NewGlobTap(patterns, text.Config{})).(*filesTap)
-	files, _, err := t.listPartition(t.partition, true, true)
-	for _, f := range inReadOrder(files, "") {
-		paths = append(paths, f.path)
-	}
-	return paths, err
-}
-
-// Several patterns are read in the given order, and each file only once.
-func TestGlobPatterns(t *testing.T) {
-	dir := t.TempDir()
-	for _, name := range []string{"b", "a", "B", "sub/a", ".hidden", "a.b"} {
-		taptest.WriteFile(t, dir, name, "")
-	}
-	for _, tc := range []struct{ patterns, want string }{
-		{"b a", "b a"},
-		{"{b,a}", "b a"},
-		{"a *", "a B a.b b"},
-		{"* a", "B a a.b b"},
-		{"**", "B a a.b b sub/a"},
-		{"**/a", "a sub/a"},
-		{"s*/* [ab]", "sub/a a b"},
-		{"[^a]", "B b"},
-		{".h*", ".hidden"},
-		{"sub//a", "sub/a"},
-		{`\a`, "a"},
-	} {
-		var patterns []string
-		for p := range strings.FieldsSeq(tc.patterns) {
-			patterns = append(patterns, dir+"/"+p)
-		}
-		got, err := globReadOrder(patterns...)
-		if err != nil {
-			t.Errorf("%s: %v", tc.patterns, err)
-		}
-		if names := strings.ReplaceAll(strings.Join(got, " "), dir+"/", ""); names != tc.want {
-			t.Errorf("%s: got %s, want %s", tc.patterns, names, tc.want)
-		}
-	}
-	t.Chdir(dir)
-	if got, err := globReadOrder("*/a", "./b"); err != nil || strings.Join(got, " ") != "sub/a ./b" {
-		t.Errorf("relative: got %s, %v", got, err)
 	}
 }

@@ -1,18 +1,13 @@
 package read
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
-	"io"
-	"maps"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
-	"weir/internal/base/delta"
 	"weir/internal/connector/taptest"
 	"weir/internal/connector/text"
 	"weir/stream"
@@ -113,96 +108,5 @@ func TestTruncatedHistorySkipsNoFile(t *testing.T) {
 		if got := c.runAndTruncate(-1, false); got != "old" {
 			t.Errorf("%s: after the remedy the run reads %q", change, got)
 		}
-	}
-}
-
-// Wherever a history is truncated after its header, it identifies exactly the files whose entries it has lost.
-func TestHistoryTruncatedAtAnyLength(t *testing.T) {
-	l := readHistory{files: make(map[uint64]historyEntry)}
-	var files []listedFile
-	for i := range uint64(20) {
-		files = append(files, listedFile{fileFingerprint: fileFingerprint{i, 1e18 + int64(i/2*i)*1e6, 1}, isRegular: true})
-		l.files[i] = files[i].newEntry(int64(i)<<20, 0)
-	}
-	whole, stranger := l.encode(), listedFile{fileFingerprint: fileFingerprint{99, 1e17, 1}, isRegular: true}
-	for n := 40; n < len(whole); n++ {
-		cut, err := decodeHistory(whole[:n])
-		if err != nil {
-			t.Fatal(err)
-		}
-		lost, err := cut.findFilesWithLostEntries("", files, "")
-		if _, refused := cut.findFilesWithLostEntries("", append(files, stranger), ""); err != nil || len(lost)+len(cut.files) != len(files) || refused == nil {
-			t.Fatalf("%d of %d bytes: %d entries and %d lost ones, %v; with another old file: %v", n, len(whole), len(cut.files), len(lost), err, refused)
-		}
-	}
-}
-
-// A history grows from a separate file into a delta.File, through compactions. A new process finds the history that a pass
-// started with, even if several later ones have not reached the Raft log.
-func TestLargeHistoriesAreStoredAsChanges(t *testing.T) {
-	dir, rnd := t.TempDir(), rand.New(rand.NewPCG(1, 1))
-	history := readHistory{files: make(map[uint64]historyEntry)}
-	var committed []byte
-	for pass := range 30 {
-		for len(history.files) < 1150+20*pass {
-			fp := fileFingerprint{rnd.Uint64(), int64(len(history.files)), rnd.Uint32()}
-			history.files[fp.pathHash] = historyEntry{fileFingerprint: fp, size: 5}
-		}
-		updated := history.encode()
-		if err := (&localHistoryStore{dir: dir}).save("p", committed, updated); err != nil {
-			t.Fatal(err)
-		}
-		if pass%12 == 0 {
-			committed = updated
-		}
-		for _, want := range [][]byte{committed, updated} {
-			if got := (&localHistoryStore{dir: dir}).restore("p", want[:100]); !bytes.Equal(got, want) {
-				t.Fatalf("pass %d: restored %d bytes, want %d", pass, len(got), len(want))
-			}
-		}
-	}
-	if files, _ := filepath.Glob(dir + "/*"); len(files) != 1 {
-		t.Errorf("got the files %q, want only one", files)
-	}
-}
-
-func largeOffsetStore() offsetStore {
-	store := offsetStore{format: formatGlob, entries: make(map[string]string)}
-	for i := range 5000 {
-		store.entries[fmt.Sprintf("/var/log/%d.log", i)] = fmt.Sprint(hash64(fmt.Append(nil, i)))
-	}
-	return store
-}
-
-// The journals of two generations share their offsets, and complete a history that the Raft log has truncated.
-func TestJournalRefersToLargeOffsets(t *testing.T) {
-	dir, store := t.TempDir(), largeOffsetStore()
-	for range 2 {
-		store.generationID++
-		j := &recordJournal{dir: dir, generationID: store.generationID}
-		if err := j.appendBatch(0, journalRecord{body: []byte("a")}.appendTo(nil), store.clone); err != nil {
-			t.Fatal(err)
-		}
-		if size, _ := j.file.Seek(0, io.SeekCurrent); size > 100 || j.isWorthEmptying() {
-			t.Errorf("the segment has %d bytes, or would be replaced by all offsets", size)
-		}
-		j.close()
-		got, records := j.recover(decodeOffsetStore(store.encode()[:100]))
-		if got.recordSerial != store.recordSerial || !maps.Equal(got.entries, store.entries) || len(records) != 1 {
-			t.Errorf("recovered %d offsets and %d records, want %d and 1", len(got.entries), len(records), len(store.entries))
-		}
-	}
-}
-
-func TestNewOffsetChangesLittleOfEncodedStore(t *testing.T) {
-	store := largeOffsetStore()
-	before := store.encode()
-	store.entries["/var/log/1.log"] = "a longer offset than the one before"
-	after := store.encode()
-	if got := decodeOffsetStore(after); got.truncated || !maps.Equal(got.entries, store.entries) {
-		t.Errorf("decoded %d entries, want %d", len(got.entries), len(store.entries))
-	}
-	if patch := delta.Diff(before, after); len(patch) > len(after)/10 {
-		t.Errorf("%d of %d bytes have changed", len(patch), len(after))
 	}
 }

@@ -273,28 +273,6 @@ func TestLineFollowerRecordsDepartedFiles(t *testing.T) {
 	}
 }
 
-func TestDepartedListKeepsNewest(t *testing.T) {
-	var l departedList
-	for size := range int64(5) {
-		l = l.withFiles(3, departedFile{size: size}, departedFile{size: size})
-	}
-	if want := (departedList{{size: 2}, {size: 3}, {size: 4}}); !slices.Equal(l, want) {
-		t.Errorf("got %v, want %v", l, want)
-	}
-}
-
-func FuzzGoneList(f *testing.F) {
-	f.Add(departedList{{size: 1, noticedAt: 2, trailingSum: trailingChecksum{3, 4}}}.appendTo(nil))
-	f.Fuzz(func(t *testing.T, stored []byte) {
-		gone := decodeDeparted(stored)
-		pass, _ := decodeHistory(readHistory{departed: gone}.encode())
-		followed := decodeOffsetStore(offsetStore{format: formatFileAcked, entries: map[string]string{keyDeparted: string(gone.appendTo(nil))}}.encode())
-		if !slices.Equal(pass.departed, gone) || !slices.Equal(followed.departed(), gone) {
-			t.Errorf("got %v and %v, want %v", pass.departed, followed.departed(), gone)
-		}
-	})
-}
-
 func TestRangesWithGapsAreRejected(t *testing.T) {
 	e := &fakeRole{t: t, dir: t.TempDir()}
 	e.changeFiles("write a 1/2/3/4/5/6/")

@@ -1,0 +1,24 @@
+package read
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+)
+
+// Whatever lines a catalog already has, a new entry can be found.
+func FuzzCatalog(f *testing.F) {
+	f.Add([]byte(`{"path":"a","to":`), []byte("1\n\n2"))
+	f.Fuzz(func(t *testing.T, existing, chunk []byte) {
+		dir, entry := t.TempDir(), catalogEntry{Path: "a"}
+		if err := os.WriteFile(filepath.Join(dir, catalogName), append(existing, '\n'), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		entry.addText(chunk, textID{Size: 1}, true)
+		entry.addText([]byte("x"), textID{Size: 2}, true)
+		entry.appendToCatalog(dir)
+		if got, _ := loadCatalog([]string{dir}).find(departedFile{size: 2}); got.Path != "a" || max(len(got.Head), len(got.Tail)) > sampledLines {
+			t.Errorf("got %+v, want %+v", got, entry)
+		}
+	})
+}
