@@ -63,8 +63,8 @@ func (e *catalogEntry) addText(chunk []byte, end textID, hasHeader bool) {
 	e.Tail = slices.Delete(e.Tail, 0, max(len(e.Tail)-sampledLines, 0))
 }
 
-// appendToCatalog stores the entry in the catalog in dir, unless dir is "" or nothing was read.
-func (e catalogEntry) appendToCatalog(dir string) {
+// Save stores the entry in the catalog in dir, unless dir is "" or nothing was read.
+func (e catalogEntry) Save(dir string) {
 	if dir == "" || e.To.Size <= e.From.Size {
 		return
 	}
@@ -83,11 +83,11 @@ func (e catalogEntry) appendToCatalog(dir string) {
 // A catalog indexes the entries of catalog files.
 type catalog struct {
 	byText map[textID]catalogEntry
-	byPath map[uint32]catalogEntry // the newest entry for each departedFile.pathHash
+	byPath map[uint32]catalogEntry // the newest entry for each Departed.pathHash
 }
 
-// loadCatalog reads the catalogs in dirs. It joins the entries of a file that was read in several portions.
-func loadCatalog(dirs []string) catalog {
+// Load reads the catalogs in dirs. It joins the entries of a file that was read in several portions.
+func Load(dirs []string) catalog {
 	c := catalog{make(map[textID]catalogEntry), make(map[uint32]catalogEntry)}
 	for _, dir := range dirs {
 		older, _ := os.ReadFile(filepath.Join(dir, oldCatalogName))
@@ -110,11 +110,11 @@ func loadCatalog(dirs []string) catalog {
 }
 
 // find returns the entry for the text that was read of f, or else the newest entry for its path, or else a zero entry.
-func (c catalog) find(f departedFile) (_ catalogEntry, isSameText bool) {
-	if e := c.byPath[f.pathHash]; e.To == f.textID() { // Several files may have this text.
+func (c catalog) find(f Departed) (_ catalogEntry, isSameText bool) {
+	if e := c.byPath[f.pathHash]; e.To == f.TextID() { // Several files may have this text.
 		return e, true
 	}
-	if e, known := c.byText[f.textID()]; known {
+	if e, known := c.byText[f.TextID()]; known {
 		return e, true
 	}
 	return c.byPath[f.pathHash], false

@@ -10,17 +10,17 @@ import (
 )
 
 // openCounted returns the text of f that the read history counts.
-func (t *filesTap) openCounted(objects *objectView, f listedFile) (io.ReadCloser, error) {
-	if t.cfg.Files { // Each file is one record of its stored bytes.
+func (t *filesTap) openCounted(objects *objectView, f File) (io.ReadCloser, error) {
+	if t.Config.Files { // Each file is one record of its stored bytes.
 		return openUndecoded(objects, f.path)
 	}
-	return openText(t.cfg, objects, f.path)
+	return Open(t.Config, objects, f.path)
 }
 
 // compareLines compares f with the sample of the text that was at its path before. A few common lines, such as a banner,
 // prove nothing. So the two overlap if f has half of the sampled lines of either end, or starts within the old end. f is a
 // correction if half of the first lines are in their old places, it has half of the last lines, and it is not shorter.
-func (t *filesTap) compareLines(ctx context.Context, objects *objectView, f listedFile, old catalogEntry) (overlaps, isCorrection bool) {
+func (t *filesTap) compareLines(ctx context.Context, objects *objectView, f File, old catalogEntry) (overlaps, isCorrection bool) {
 	content, err := t.openCounted(objects, f)
 	if err != nil {
 		return false, false
@@ -37,7 +37,7 @@ func (t *filesTap) compareLines(ctx context.Context, objects *objectView, f list
 			err = nil
 			continue
 		}
-		if lines += int64(min(len(line), 1)); len(line) == 0 || lines == 1 && t.cfg.CSV {
+		if lines += int64(min(len(line), 1)); len(line) == 0 || lines == 1 && t.Config.CSV {
 			continue
 		}
 		hash := hashLine(line)
@@ -56,7 +56,7 @@ func (t *filesTap) compareLines(ctx context.Context, objects *objectView, f list
 	}
 	hasHalf := func(sample []uint32) bool { return isMostlyDistinct(sample) && findsHalf(sample) }
 	// The last lines of pruned Parquet may well repeat, since they have only a few columns. Its first lines are whole.
-	hasSameTail := hasHalf(old.Tail) || text.HasStoredColumns(t.cfg) && !t.cfg.CSV && findsHalf(old.Tail)
+	hasSameTail := hasHalf(old.Tail) || text.HasStoredColumns(t.Config) && !t.Config.CSV && findsHalf(old.Tail)
 	hasSameHead := sameRows > 0 && sameRows == len(old.Head) || isMostlyDistinct(old.Head) && 2*sameRows >= len(old.Head)
 	isShorter := lines < old.Lines || old.From.Size > 0 && size < old.To.Size
 	return overlaps || hasSameHead || hasHalf(old.Head) || hasHalf(old.Tail), hasSameHead && hasSameTail && !isShorter
@@ -68,7 +68,7 @@ func isMostlyDistinct(sample []uint32) bool {
 }
 
 // isNewInput reports whether f is a rotated log, and has other lines than the completely read file of e, which it has replaced.
-func (p *pass) isNewInput(ctx context.Context, f listedFile, e historyEntry) bool {
+func (p *pass) isNewInput(ctx context.Context, f File, e Entry) bool {
 	if !p.rotations.wasRotated(ctx, p.tap, f, e.asDeparted()) {
 		return false
 	}
@@ -82,15 +82,15 @@ func (p *pass) RepeatsLines(ctx context.Context) bool {
 		if t.isRepeated || !t.replaced || t.isNewInput {
 			return t.isRepeated
 		}
-		overlaps, isKnown := p.overlapsEarlierText(ctx, t.listedFile, t.earlier)
+		overlaps, isKnown := p.overlapsEarlierText(ctx, t.File, t.earlier)
 		return isKnown && overlaps
 	})
 }
 
 // overlapsEarlierText compares f with the completely read file of e. Only the node that has read that file has its sample.
-func (p *pass) overlapsEarlierText(ctx context.Context, f listedFile, e historyEntry) (overlaps, isKnown bool) {
-	if p.catalog.byText == nil && p.tap.cfg.LedgerDir != "" {
-		p.catalog = loadCatalog([]string{p.tap.cfg.LedgerDir})
+func (p *pass) overlapsEarlierText(ctx context.Context, f File, e Entry) (overlaps, isKnown bool) {
+	if p.catalog.byText == nil && p.tap.Config.LedgerDir != "" {
+		p.catalog = Load([]string{p.tap.Config.LedgerDir})
 	}
 	old, isKnown := p.catalog.find(e.asDeparted())
 	overlaps, _ = p.tap.compareLines(ctx, p.storeView, f, old)

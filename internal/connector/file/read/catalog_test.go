@@ -16,8 +16,8 @@ func FuzzCatalog(f *testing.F) {
 		}
 		entry.addText(chunk, textID{Size: 1}, true)
 		entry.addText([]byte("x"), textID{Size: 2}, true)
-		entry.appendToCatalog(dir)
-		if got, _ := loadCatalog([]string{dir}).find(departedFile{size: 2}); got.Path != "a" || max(len(got.Head), len(got.Tail)) > sampledLines {
+		entry.Save(dir)
+		if got, _ := Load([]string{dir}).find(Departed{size: 2}); got.Path != "a" || max(len(got.Head), len(got.Tail)) > sampledLines {
 			t.Errorf("got %+v, want %+v", got, entry)
 		}
 	})

@@ -29,12 +29,12 @@ func (s *multiFileSource) checkUnchanged(ctx context.Context) error {
 		return nil
 	}
 	if !hasShrunk {
-		read := historyEntry{size: s.readOffset, crc: s.readCRC}
-		if prefix, err := scanRecordedPrefix(ctx, s.tap.cfg, nil, path, read); err != nil || prefix.matches(read) {
+		read := Entry{size: s.readOffset, crc: s.readCRC}
+		if prefix, err := scanRecordedPrefix(ctx, s.tap.Config, nil, path, read); err != nil || prefix.matches(read) {
 			return err
 		}
 	}
-	if s.tap.cfg.Watch || s.tap.hasPerInputSinks() && !hasShrunk {
+	if s.tap.Config.Watch || s.tap.hasPerInputSinks() && !hasShrunk {
 		return text.ResetErrorf("%s was changed while it was read", path)
 	}
 	return fmt.Errorf("%s was changed while it was read, so its lines may be from two versions: run again once it is complete", path)

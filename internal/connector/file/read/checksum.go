@@ -27,7 +27,7 @@ func (c *trailingChecksum) update(p []byte, offset int64) {
 	}
 	for len(p) > 0 {
 		n := min(len(p), checksumPageBytes-int(offset%checksumPageBytes))
-		c.current = crc32.Update(c.current, castagnoliTable(), p[:n])
+		c.current = crc32.Update(c.current, CRCTable(), p[:n])
 		if offset += int64(n); offset%checksumPageBytes == 0 {
 			c.previous, c.current = c.current, 0
 		}
@@ -42,7 +42,7 @@ const maxHeadBytes = text.MinReadBytes
 // start with the same line, so a checksum of that record alone would not reveal that the file has been replaced.
 type headChecksum struct {
 	end int64  // offset at which the covered text ends; 0 if there is no checksum
-	crc uint32 // CRC-32C
+	CRC uint32 // CRC-32C
 }
 
 // checksumStart returns the offset of the first byte that the trailingChecksum at offset covers, in a file that is read
@@ -51,8 +51,8 @@ func checksumStart(offset, textStart int64) int64 {
 	return max(textStart, offset-offset%checksumPageBytes-checksumPageBytes)
 }
 
-// castagnoliTable returns the table for CRC-32C, which processors compute in hardware.
-func castagnoliTable() *crc32.Table { return crc32.MakeTable(crc32.Castagnoli) }
+// CRCTable returns the table for CRC-32C, which processors compute in hardware.
+func CRCTable() *crc32.Table { return crc32.MakeTable(crc32.Castagnoli) }
 
 // checksummedOffset is an offset in the text of a file, together with checksums of the text before it. The text is the
 // file's content after any decompression or conversion to lines.
@@ -69,7 +69,7 @@ type checksummedOffset struct {
 
 func (o *checksummedOffset) advance(b []byte) {
 	o.trailingSum.update(b, o.offset)
-	o.fullCRC = crc32.Update(o.fullCRC, castagnoliTable(), b)
+	o.fullCRC = crc32.Update(o.fullCRC, CRCTable(), b)
 	o.offset += int64(len(b))
 }
 

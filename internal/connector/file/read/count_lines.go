@@ -26,7 +26,7 @@ func lineNumberIfSameFile(ctx context.Context, path string, openedInfo os.FileIn
 // text.NumberedSource for that, which this file implements for each type that supplies the bytes of files. FileOfNext
 // names the file of the next bytes, and LineAt counts the lines.
 func lineNumberAt(ctx context.Context, cfg text.Config, objects *objectView, path string, offset int64) int64 {
-	in, err := openText(cfg, objects, path)
+	in, err := Open(cfg, objects, path)
 	if err != nil {
 		return 0
 	}

@@ -13,9 +13,9 @@ func TestCSVKeepsLegacyDialectWithinGeneration(t *testing.T) {
 	cfg := text.Config{CSV: true}
 	tp := taptest.Must(NewFileTap(taptest.WriteFile(t, t.TempDir(), "x.csv", "a, b\n1,2\n,\n\n\"x\r\ny\",3\n"), cfg))
 	_, marks, _ := taptest.ReadCSV(t, tp, nil)
-	at := taptest.Must(decodePosition(marks[0]))
+	at := taptest.Must(Decode(marks[0]))
 	at.ruleHash = text.NewFramingRule(cfg, text.FrameGrowingBlocks).Hash("csv")
-	if got, _, err := taptest.ReadCSV(t, tp, at.appendTo(nil)); got != `{"a":""," b":""} {"a":"x\ny"," b":"3"}` || err != nil {
+	if got, _, err := taptest.ReadCSV(t, tp, at.Append(nil)); got != `{"a":""," b":""} {"a":"x\ny"," b":"3"}` || err != nil {
 		t.Errorf("got %s, %v", got, err)
 	}
 }

@@ -88,8 +88,8 @@ func TestDecompression(t *testing.T) {
 
 // sameText reports whether two positions have the same text before them, and the same framing rule.
 func sameText(t *testing.T, a, b stream.Position) bool {
-	p, err := decodePosition(a)
-	q, err2 := decodePosition(b)
+	p, err := Decode(a)
+	q, err2 := Decode(b)
 	if err != nil || err2 != nil {
 		t.Fatal(err, err2)
 	}

@@ -18,12 +18,12 @@ const (
 	// maxDepartedPerPartition is the limit for one partition if the tap's files are divided by hash among 64 partitions.
 	// It is about twice maxDeparted / 64, since hashing spreads the files unevenly.
 	maxDepartedPerPartition = 32
-	// departedFileBytes is the size of an encoded departedFile.
+	// departedFileBytes is the size of an encoded Departed.
 	departedFileBytes = 2*8 + 5*4
 )
 
-// departedFile records what was read of a file that is no longer at its path.
-type departedFile struct {
+// Departed records what was read of a file that is no longer at its path.
+type Departed struct {
 	size        int64            // bytes of text that were read
 	noticedAt   int64            // when the tap noticed the departure, in Unix nanoseconds
 	crc         uint32           // CRC-32C of all that text; 0 if a follower read it
@@ -33,18 +33,18 @@ type departedFile struct {
 }
 
 // asDeparted describes as departed the file of e, which is the read history's entry for one file.
-func (e historyEntry) asDeparted() departedFile {
-	return departedFile{size: e.size, noticedAt: time.Now().UnixNano(), crc: e.crc, inodeHash: e.inodeHash, pathHash: uint32(e.pathHash)}
+func (e Entry) asDeparted() Departed {
+	return Departed{size: e.size, noticedAt: time.Now().UnixNano(), crc: e.crc, inodeHash: e.inodeHash, pathHash: uint32(e.pathHash)}
 }
 
-// textID uses the checksum of a pass or that of a follower, whichever f has.
-func (f departedFile) textID() textID {
+// TextID uses the checksum of a pass or that of a follower, whichever f has.
+func (f Departed) TextID() textID {
 	return textID{f.size, f.crc ^ f.trailingSum.previous ^ f.trailingSum.current}
 }
 
 // matchesTextUpTo reports whether another file, from its start up to offset p, holds the same text that was read of f.
 // It compares the sizes and the checksums.
-func (f departedFile) matchesTextUpTo(p checksummedOffset) bool {
+func (f Departed) matchesTextUpTo(p checksummedOffset) bool {
 	if f.trailingSum != (trailingChecksum{}) {
 		return p.offset == f.size && p.trailingSum == f.trailingSum
 	}
@@ -58,14 +58,14 @@ type textID struct {
 }
 
 // departedList lists departed files, the earliest departure first.
-type departedList []departedFile
+type departedList []Departed
 
 // withFiles returns a copy of the list with files added, and the oldest entries beyond limit dropped. If a file is
 // already in the list, because it has been renamed before, its entry moves to the end but keeps the original path.
-func (l departedList) withFiles(limit int, files ...departedFile) departedList {
+func (l departedList) withFiles(limit int, files ...Departed) departedList {
 	l = slices.Clone(l)
 	for _, f := range files[max(0, len(files)-limit):] {
-		same := slices.IndexFunc(l, func(other departedFile) bool {
+		same := slices.IndexFunc(l, func(other Departed) bool {
 			return other.size == f.size && other.crc == f.crc && other.trailingSum == f.trailingSum && other.inodeHash == f.inodeHash
 		})
 		if same >= 0 {
@@ -79,10 +79,10 @@ func (l departedList) withFiles(limit int, files ...departedFile) departedList {
 	return l[max(0, len(l)-limit):]
 }
 
-// appendTo appends the encoded list to b. The encoding starts with a zero byte, the top byte of a size. An offsetStore
+// Append appends the encoded list to b. The encoding starts with a zero byte, the top byte of a size. An offsetStore
 // keeps the list among the positions of followed files. An encoded position never starts with zero, so decodeDeparted
 // cannot mistake one for a list.
-func (l departedList) appendTo(b []byte) []byte {
+func (l departedList) Append(b []byte) []byte {
 	for _, f := range l {
 		b = binary.BigEndian.AppendUint64(b, uint64(f.size))
 		b = binary.BigEndian.AppendUint64(b, uint64(f.noticedAt))
@@ -97,7 +97,7 @@ func (l departedList) appendTo(b []byte) []byte {
 func decodeDeparted(b []byte) (l departedList) {
 	for ; len(b) >= departedFileBytes && b[0] == 0; b = b[departedFileBytes:] {
 		uint32At := func(i int) uint32 { return binary.BigEndian.Uint32(b[2*8+4*i:]) }
-		l = append(l, departedFile{
+		l = append(l, Departed{
 			size: int64(binary.BigEndian.Uint64(b)), noticedAt: int64(binary.BigEndian.Uint64(b[8:])),
 			crc: uint32At(0), trailingSum: trailingChecksum{uint32At(1), uint32At(2)}, inodeHash: uint32At(3), pathHash: uint32At(4),
 		})

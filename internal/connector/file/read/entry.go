@@ -12,11 +12,11 @@ import (
 	"weir/internal/connector/text"
 )
 
-// historyEntry records how much of one file was read.
-type historyEntry struct {
-	fileFingerprint        // taken before the file was read; statHash is 0 unless it was read to its end
-	size            int64  // bytes of text that were read, from the start
-	crc             uint32 // CRC-32C of that text
+// Entry records how much of one file was read.
+type Entry struct {
+	Fingerprint        // taken before the file was read; statHash is 0 unless it was read to its end
+	size        int64  // bytes of text that were read, from the start
+	crc         uint32 // CRC-32C of that text
 	// rotationIdentity recognizes the file after a log rotation has renamed it, say from app.log to app.log.1. It has
 	// hashes of the inode and of the original path.
 	rotationIdentity
@@ -27,14 +27,14 @@ type historyEntry struct {
 	eventOverlap text.ConsumedAhead
 }
 
-// fileFingerprint shows that a file is unchanged, without reading it.
-type fileFingerprint struct {
+// Fingerprint shows that a file is unchanged, without reading it.
+type Fingerprint struct {
 	pathHash uint64 // hash of the file's path
 	ctime    int64  // inode change time, in Unix nanoseconds
 	statHash uint32 // hash of inode, size and mtime, all of which survive a rename
 }
 
-func (fp fileFingerprint) hash() uint64 {
+func (fp Fingerprint) hash() uint64 {
 	var b [8 + 8 + 4]byte
 	binary.LittleEndian.PutUint64(b[:], fp.pathHash)
 	binary.LittleEndian.PutUint64(b[8:], uint64(fp.ctime))
@@ -65,12 +65,12 @@ func (id fileID) hash() uint32 {
 
 // fileIdentity returns a value that identifies the entry's file across renames, or 0 if nothing is known. It is the hash
 // of the inode if the entry has one, and otherwise the hash of the file's metadata.
-func (e historyEntry) fileIdentity() uint64 {
+func (e Entry) fileIdentity() uint64 {
 	return cmp.Or(uint64(e.inodeHash)<<32, uint64(e.statHash))
 }
 
 // isNewerThan reports whether e comes from a later read of its file than other.
-func (e historyEntry) isNewerThan(other historyEntry) bool {
+func (e Entry) isNewerThan(other Entry) bool {
 	return cmp.Or(cmp.Compare(e.ctime, other.ctime), cmp.Compare(e.size, other.size)) > 0
 }
 

@@ -58,12 +58,12 @@ type filesTap struct {
 	text.PartitionScope // reports whether the input is shared, and whether it is replayable
 	*lister             // finds the files, and holds the settings of the tap
 
-	lastPolls    pollCache         // what each partition looked like when it was last checked for new files
-	localHistory localHistoryStore // complete copies of the partitions' read histories
-	passLists    passListStore     // the files of each partition's current generation
-	versions     versionMemory     // only with `records: file`
-	inputStats                     // counts of files, and the unreadable ones, for "weir status"
-	idleReasons  sync.Map          // for each partition, a string that says why it is producing no records, for "weir status"
+	lastPolls    pollCache     // what each partition looked like when it was last checked for new files
+	localHistory LocalStore    // complete copies of the partitions' read histories
+	passLists    passListStore // the files of each partition's current generation
+	versions     versionMemory // only with `records: file`
+	inputStats                 // counts of files, and the unreadable ones, for "weir status"
+	idleReasons  sync.Map      // for each partition, a string that says why it is producing no records, for "weir status"
 
 	compressionRatios compressionRatios // for expressing the tap's lag in compressed bytes
 }
@@ -75,7 +75,7 @@ func (t *filesTap) Partitions(context.Context) ([]string, error) {
 		return []string{t.partition}, nil
 	}
 	// Make a fresh listing instead of reusing a recent one.
-	l, err := t.currentListing(true)
+	l, err := t.Listing(true)
 	if err != nil {
 		return nil, err
 	}
@@ -85,11 +85,11 @@ func (t *filesTap) Partitions(context.Context) ([]string, error) {
 		hasUnreadable[t.bucketOfHash(hashPath(path))] = true
 	}
 	for i, files := range l.buckets {
-		if len(files) > 0 || hasUnreadable[i] || t.cfg.Watch {
+		if len(files) > 0 || hasUnreadable[i] || t.Config.Watch {
 			names = append(names, fmt.Sprintf("%s#%d", t.partition, i))
 		}
 	}
-	if t.cfg.Watch {
+	if t.Config.Watch {
 		return names, nil
 	}
 	return names, l.noMatchErr
@@ -97,12 +97,12 @@ func (t *filesTap) Partitions(context.Context) ([]string, error) {
 
 // listPartition returns the files of a partition, sorted by path, and the listing that they come from. Unless fresh is
 // set, a recent listing may be reused. With mustMatch, a pattern that matches no file is an error.
-func (t *filesTap) listPartition(partition string, fresh, mustMatch bool) ([]listedFile, *fileListing, error) {
+func (t *filesTap) listPartition(partition string, fresh, mustMatch bool) ([]File, *Listing, error) {
 	bucket, ours := t.bucketOfPartition(partition)
 	if !ours {
 		return nil, nil, fmt.Errorf("open tap %s: it has no partition %s", t.partition, partition)
 	}
-	l, err := t.currentListing(fresh)
+	l, err := t.Listing(fresh)
 	switch {
 	case err != nil:
 		return nil, nil, err
@@ -140,7 +140,7 @@ func (t *filesTap) Again(ctx context.Context, partition string, first stream.Pos
 		return nil, err
 	}
 	// Open at the start before checking, to catch a replacement between the two.
-	r, err := t.openFrom(partition, filePosition{ruleHash: firstPos.ruleHash}, firstPos.name, true)
+	r, err := t.openFrom(partition, Position{ruleHash: firstPos.ruleHash}, firstPos.name, true)
 	if err != nil {
 		return nil, err
 	}
@@ -157,7 +157,7 @@ func (t *filesTap) Again(ctx context.Context, partition string, first stream.Pos
 // A generation must keep the order of files with which it began, but earlier releases sorted the files differently. The
 // form of the file name in a position shows which order applies. positionName is that name, from any position of this
 // generation, or "" for a new generation.
-func (t *filesTap) openFrom(partition string, pos filePosition, positionName string, atStart bool) (stream.Reader, error) {
+func (t *filesTap) openFrom(partition string, pos Position, positionName string, atStart bool) (stream.Reader, error) {
 	// Make a fresh listing. The patterns must match only at the start: when resuming, all files may have been removed.
 	all, _, err := t.listPartition(partition, true, atStart)
 	if err != nil {
@@ -171,19 +171,19 @@ func (t *filesTap) openFrom(partition string, pos filePosition, positionName str
 		src.paths, src.names = []string{t.path}, []string{t.path}
 	}
 	// Find the file that pos names. Positions name a file if the tap has patterns, or if each file is one record (cfg.Files).
-	if t.patterns != nil || t.cfg.Files {
+	if t.patterns != nil || t.Config.Files {
 		if err := src.findResumeFile(all); err != nil {
 			return nil, err
 		}
 	}
-	if t.cfg.Files {
+	if t.Config.Files {
 		return &wholeFileReader{tap: t, names: src.names[src.readIndex:], pos: src.pos}, nil
 	}
 	return t.newTextReader(src, src.pos)
 }
 
 // newTextReader returns the reader that splits src into lines, blocks, events or CSV rows, starting at from.
-func (t *filesTap) newTextReader(src *multiFileSource, from filePosition) (stream.Reader, error) {
+func (t *filesTap) newTextReader(src *multiFileSource, from Position) (stream.Reader, error) {
 	// The framing rule says where records end. All readers of a generation must use the same one.
 	rule, err := t.chooseRule(src, &from)
 	if err != nil {
@@ -192,21 +192,21 @@ func (t *filesTap) newTextReader(src *multiFileSource, from filePosition) (strea
 	src.tap = t
 	// A record must not span two files for {input}, or if the input is CSV, has multi-line events, is pruned, or is converted to UTF-8.
 	// The same holds if the framing mode, rule.Cut, plans blocks for each file, or makes fixed-size blocks that carry the name of their file.
-	src.splitAtFileEnd = t.hasPerInputSinks() || t.cfg.CSV || t.cfg.Events != nil || text.DecodesLines(t.cfg) || text.HasStoredColumns(t.cfg) ||
-		rule.Cut == text.FramePlannedPerFile || rule.Cut == text.FrameFixedBlocks && text.NamesFiles(t.cfg)
+	src.splitAtFileEnd = t.hasPerInputSinks() || t.Config.CSV || t.Config.Events != nil || text.DecodesLines(t.Config) || text.HasStoredColumns(t.Config) ||
+		rule.Cut == text.FramePlannedPerFile || rule.Cut == text.FrameFixedBlocks && text.NamesFiles(t.Config)
 	src.atLineEnd = true
 	if err := src.startAt(from); err != nil {
 		return nil, err
 	}
-	if t.cfg.Events != nil {
-		return text.NewEventReader(t.cfg, src, rule, from.partitionOffset, from.eventOverlap), nil
+	if t.Config.Events != nil {
+		return text.NewEventReader(t.Config, src, rule, from.partitionOffset, from.eventOverlap), nil
 	}
-	if !t.cfg.CSV {
-		return text.NewReader(t.cfg, src, rule, from.partitionOffset), nil
+	if !t.Config.CSV {
+		return text.NewReader(t.Config, src, rule, from.partitionOffset), nil
 	}
 	// Early releases parsed some CSV rows differently, and a generation keeps the parser with which it began. The last
 	// argument selects the old parser if the position's hash of the framing settings was computed for it.
-	rows := text.NewCSVReader(t.cfg, src, rule, from.partitionOffset, src.pos.ruleHash == rule.Hash(legacyCSVDialect))
+	rows := text.NewCSVReader(t.Config, src, rule, from.partitionOffset, src.pos.ruleHash == rule.Hash(legacyCSVDialect))
 	// Prepare to resume in the middle of a CSV file. Endless is true for a watching tap, which must skip a bad file instead
 	// of failing. Such a tap leaves this step to the reader's Next method, which can do that.
 	if src.pos.offset > 0 && src.readIndex < len(src.paths) && !src.Endless() {
@@ -243,14 +243,14 @@ type multiFileSource struct {
 
 	afterLastSkipped int // one more than the index of the last skipped file
 
-	posIndex   int          // index in paths of the file that pos is in
-	pos        filePosition // just after the last record
-	posCRC     uint32       // CRC-32C of that file up to pos, if pass is set
-	encodedPos []byte       // reused buffer for the encoded pos
+	posIndex   int      // index in paths of the file that pos is in
+	pos        Position // just after the last record
+	posCRC     uint32   // CRC-32C of that file up to pos, if pass is set
+	encodedPos []byte   // reused buffer for the encoded pos
 }
 
 // startAt opens paths[readIndex] at from, which is a position within that file or the start of the partition.
-func (s *multiFileSource) startAt(from filePosition) error {
+func (s *multiFileSource) startAt(from Position) error {
 	s.pos, s.posIndex = from, s.readIndex
 	if s.readIndex == len(s.paths) {
 		return nil
@@ -299,18 +299,18 @@ func (s *multiFileSource) movePosToFileStart() {
 //
 // Skipping the rest of a partly read file is dangerous: the following records would get the sequence numbers of the
 // skipped ones, and sinks might drop them as duplicates. That is done only if a watching tap finds the file deleted.
-func (s *multiFileSource) openCurrent(pos filePosition, partlyRead bool) (err error) {
+func (s *multiFileSource) openCurrent(pos Position, partlyRead bool) (err error) {
 	s.readOffset, s.readCRC = pos.offset, s.startOffset(s.readIndex).fullCRC
 	if s.storeView != nil {
 		s.pass.prefetchAfter(s.readIndex)
 	}
-	cfg := s.tap.cfg
-	// openText may convert JSON documents to one per line, which changes the offsets. Releases before 0.4.0 did not, so a
+	cfg := s.tap.Config
+	// Open may convert JSON documents to one per line, which changes the offsets. Releases before 0.4.0 did not, so a
 	// file that one of them has started to read (jsonUnsplit) is continued without the conversion.
 	if s.pass != nil && s.pass.tasks[s.readIndex].jsonUnsplit {
 		cfg = withoutJSONSplitting(cfg)
 	}
-	s.file, err = openText(cfg, s.storeView, s.paths[s.readIndex])
+	s.file, err = Open(cfg, s.storeView, s.paths[s.readIndex])
 	if err != nil {
 		if s.pass != nil && (partlyRead && s.pass.isWatchedFileRemoved(s.readIndex, err) || !partlyRead && s.pass.skipOnOpenError(s.readIndex, err)) {
 			s.afterLastSkipped = s.readIndex + 1
@@ -336,7 +336,7 @@ func (s *multiFileSource) openCurrent(pos filePosition, partlyRead bool) (err er
 
 // findResumeFile sets readIndex to the file that pos is in. It returns stream.ErrReset if it is unsafe to resume there,
 // because a file has appeared or changed since the reader that produced pos listed the files.
-func (s *multiFileSource) findResumeFile(all []listedFile) error {
+func (s *multiFileSource) findResumeFile(all []File) error {
 	from := s.pos
 	for _, f := range all {
 		switch {
@@ -356,7 +356,7 @@ func (s *multiFileSource) findResumeFile(all []listedFile) error {
 		return nil
 	}
 	if from.offset > 0 {
-		return text.ResetErrorf("%s is gone, and %d bytes of it were read before", from.filePath(), from.offset)
+		return text.ResetErrorf("%s is gone, and %d bytes of it were read before", from.Path(), from.offset)
 	}
 	if s.readIndex < len(s.paths) {
 		s.pos.name = s.names[s.readIndex]
@@ -401,7 +401,7 @@ func (s *multiFileSource) readCurrent(ctx context.Context, p []byte) (int, error
 	}
 	if s.file == nil {
 		start := s.startOffset(s.readIndex)
-		if err := s.openCurrent(filePosition{offset: start.offset, trailingSum: start.trailingSum}, false); err != nil || s.file == nil {
+		if err := s.openCurrent(Position{offset: start.offset, trailingSum: start.trailingSum}, false); err != nil || s.file == nil {
 			return 0, cmp.Or(err, io.EOF)
 		}
 	}
@@ -411,7 +411,7 @@ func (s *multiFileSource) readCurrent(ctx context.Context, p []byte) (int, error
 		}
 	}
 	n, err := s.file.Read(p)
-	if s.readOffset == 0 && !s.tap.cfg.Raw { // cfg.Raw turns off checks of the format.
+	if s.readOffset == 0 && !s.tap.Config.Raw { // cfg.Raw turns off checks of the format.
 		if err := s.file.RejectCompressedParquet(p[:n]); err != nil {
 			return 0, err
 		}
@@ -422,9 +422,9 @@ func (s *multiFileSource) readCurrent(ctx context.Context, p []byte) (int, error
 	}
 	s.tap.compressionRatios.record(s.paths[s.readIndex], s.file, s.readOffset)
 	if s.pass != nil {
-		s.readCRC = crc32.Update(s.readCRC, castagnoliTable(), p[:n])
-		if s.tap.cfg.LedgerDir != "" {
-			s.catalogEntry.addText(p[:n], textID{s.readOffset, s.readCRC}, s.tap.cfg.CSV)
+		s.readCRC = crc32.Update(s.readCRC, CRCTable(), p[:n])
+		if s.tap.Config.LedgerDir != "" {
+			s.catalogEntry.addText(p[:n], textID{s.readOffset, s.readCRC}, s.tap.Config.CSV)
 		}
 		if n == 0 && err == io.EOF {
 			if err := s.checkUnchanged(ctx); err != nil {
@@ -456,7 +456,7 @@ func (s *multiFileSource) Consume(p []byte) stream.Position {
 		}
 		s.pos.advance(p[:n])
 		if s.pass != nil {
-			s.posCRC = crc32.Update(s.posCRC, castagnoliTable(), p[:n])
+			s.posCRC = crc32.Update(s.posCRC, CRCTable(), p[:n])
 		}
 		if p = p[n:]; len(p) == 0 {
 			break
@@ -482,7 +482,7 @@ func (s *multiFileSource) Consume(p []byte) stream.Position {
 	if s.pass != nil {
 		pos.digests = s.pass.digestsAt(pos.name)
 	}
-	s.encodedPos = pos.appendTo(s.encodedPos[:0])
+	s.encodedPos = pos.Append(s.encodedPos[:0])
 	return s.encodedPos
 }
 
@@ -519,7 +519,7 @@ func (s *multiFileSource) Close() error {
 	if s.file != nil {
 		s.file.Close()
 		s.file = nil
-		s.catalogEntry.appendToCatalog(s.tap.cfg.LedgerDir)
+		s.catalogEntry.Save(s.tap.Config.LedgerDir)
 	}
 	return nil
 }
@@ -548,12 +548,12 @@ func NewGlobTap(patterns []string, cfg text.Config) (stream.Tap, error) {
 	}
 	// The argument true declares that the tap's input can be read again, as files always can. cfg.LedgerDir is where
 	// the tap stores a read history that is too large for the Raft log.
-	return &filesTap{PartitionScope: text.NewPartitionScope(cfg.Shared, true), lister: files, localHistory: localHistoryStore{dir: cfg.LedgerDir}}, nil
+	return &filesTap{PartitionScope: text.NewPartitionScope(cfg.Shared, true), lister: files, localHistory: LocalStore{dir: cfg.LedgerDir}}, nil
 }
 
 // WholeRows returns a new reader of the rows that the tap prunes. That keeps no file open.
 func (t *filesTap) WholeRows() fieldprune.RowReader {
-	return NewRowReader(t.cfg)
+	return NewRowReader(t.Config)
 }
 
 // WholeRows implements text.PrunedSource.

@@ -25,7 +25,7 @@ type departureTracker struct {
 
 // pendingDeparture is a file that the follower has finished reading.
 type pendingDeparture struct {
-	departedFile
+	Departed
 	endOffset int64 // where the file ends, in bytes counted across all files that the partition has read
 }
 
@@ -47,7 +47,7 @@ func (t incrementalFollowTap) trackDepartures(lineReader stream.Reader, err erro
 	r := &departureTracker{Reader: lineReader, offsets: t.offsets.clone()}
 	// Encode the history in the format for a tap that follows a single path, and whose stored offset has been acked.
 	r.offsets.format = formatFileAcked
-	followerOf(lineReader).onFileDone = func(offset fileOffset) {
+	followerOf(lineReader).onFileDone = func(offset Offset) {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		r.pending = append(r.pending, pendingDeparture{offset.asDeparted(hashPath(t.path)), offset.partitionOffset})
@@ -61,7 +61,7 @@ func (r *departureTracker) Acked(position stream.Position) {
 	defer r.mu.Unlock()
 	acked, err := decodeFileOffset(string(position))
 	for err == nil && len(r.pending) > 0 && r.pending[0].endOffset <= acked.partitionOffset {
-		r.offsets.addDeparted(r.pending[0].departedFile)
+		r.offsets.addDeparted(r.pending[0].Departed)
 		// Also update the acked offset, which the history of a single followed path stores under a fixed key.
 		r.offsets.Put(keySingleFile, acked)
 		r.pending = r.pending[1:]

@@ -12,7 +12,7 @@ import (
 
 // offsetAfterLastLine returns the offset just after the last complete line of an uncompressed file. The result also has the
 // file's inode, birth time and checksums, by which a follower recognizes the file later, even after a log rotation.
-func offsetAfterLastLine(in *inputFile) fileOffset {
+func offsetAfterLastLine(in *inputFile) Offset {
 	offset := in.size
 	for last := -1; last < 0 && offset > 0; {
 		from := max(0, offset-checksumPageBytes)
@@ -21,9 +21,9 @@ func offsetAfterLastLine(in *inputFile) fileOffset {
 	}
 	// ageCutoff tells the follower which rotated files, such as app.log.1, precede this file and must not be read. They are
 	// the ones that were last modified before that time.
-	pos := filePosition{partitionOffset: offset, offset: offset, trailingSum: in.checksumAt(offset),
+	pos := Position{partitionOffset: offset, offset: offset, trailingSum: in.checksumAt(offset),
 		inode: inodeOf(in.info), ageCutoff: in.info.ModTime().UnixNano()}
-	return fileOffset{filePosition: pos, birthTime: in.ID().birthTime, prefixChecksum: checksumPrefix(in.readTextAt(0, prefixChecksumBytes))}
+	return Offset{Position: pos, birthTime: in.ID().birthTime, prefixChecksum: checksumPrefix(in.readTextAt(0, prefixChecksumBytes))}
 }
 
 // endOffset returns the offset after the last complete line of the file at path. It returns the zero value for a file
@@ -32,10 +32,10 @@ func offsetAfterLastLine(in *inputFile) fileOffset {
 // A tap with `from: end` skips the text that exists at its first start. It stores these offsets in the cluster before
 // it emits anything. A restart then resumes from them, instead of skipping to the new ends and losing the lines in
 // between.
-func endOffset(path string) fileOffset {
+func endOffset(path string) Offset {
 	in, err := openUncompressed(path)
 	if err != nil {
-		return fileOffset{}
+		return Offset{}
 	}
 	defer in.Close()
 	end := offsetAfterLastLine(in)
@@ -51,7 +51,7 @@ func endOffset(path string) fileOffset {
 // endOffsets returns the initial offsets of a tap with `from: end`, in which all existing text counts as read. An
 // offsetStore is the tap's stored map from paths to offsets. The tap follows either a single path or, if globLister is
 // set, all files that match its patterns.
-func (t journaledFollowTap) endOffsets() (offsetStore, error) {
+func (t JournaledTap) endOffsets() (offsetStore, error) {
 	if t.globLister == nil {
 		offsets := NewOffsetStore(formatFileAcked)
 		offsets.Put(t.path, endOffset(t.path))
@@ -60,7 +60,7 @@ func (t journaledFollowTap) endOffsets() (offsetStore, error) {
 	// Store the time of this first start. Rotated files that were written before it are not read.
 	now := binary.AppendUvarint(nil, uint64(time.Now().UnixNano()))
 	offsets := offsetStore{format: formatGlob, entries: map[string]string{keyTrackedSince: string(now)}}
-	result, err := expandGlobs(t.globLister.patterns)
+	result, err := Expand(t.globLister.patterns)
 	files, _ := t.followableFiles(result) // The tap's reader reports the matches that cannot be followed.
 	seen := make(map[fileID]bool)
 	for _, f := range files[:min(len(files), maxFollowedFiles)] {

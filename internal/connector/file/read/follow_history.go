@@ -17,18 +17,18 @@ import (
 func (t *followTap) Migrator() connector.PositionMigrator { return t.newMigrator(false) }
 
 // Migrator returns the position migrator of a tap that can replay a journal.
-func (t journaledFollowTap) Migrator() connector.PositionMigrator { return t.newMigrator(true) }
+func (t JournaledTap) Migrator() connector.PositionMigrator { return t.newMigrator(true) }
 
 // Previous returns a tap that gives access to the journal and the offsets of a partition that was followed before an edit.
-func Previous(s Spec, history []byte) journaledFollowTap {
+func Previous(s Spec, history []byte) JournaledTap {
 	t := newJournaledFollowTap(s.lineTap(), s.Glob)
 	t.history = history
 	return t
 }
 
 // AckedHistory returns the tap's read history, extended by everything before the position of a checkpoint.
-func (t journaledFollowTap) AckedHistory(position stream.Position, isAcked bool) ([]byte, error) {
-	pos, _ := decodePosition(position)
+func (t JournaledTap) AckedHistory(position stream.Position, isAcked bool) ([]byte, error) {
+	pos, _ := Decode(position)
 	// A position after text that `from: end` has skipped counts as acked, since that text must never be read.
 	return t.saveOffsets(t.recoverJournal(t.history, position, isAcked || pos.name == skippedTextMarker).offsets)
 }
@@ -36,12 +36,12 @@ func (t journaledFollowTap) AckedHistory(position stream.Position, isAcked bool)
 // FinishMoved returns a tap that finishes, at the current end of s.Path, a generation of single lines that was started under
 // another path.
 func FinishMoved(s Spec) stream.Tap {
-	return renamedPartitionTap{StopAtEnd(s.lineTap()).(journaledFollowTap), glob.EscapeInvalidUTF8(s.Path)}
+	return renamedPartitionTap{StopAtEnd(s.lineTap()).(JournaledTap), glob.EscapeInvalidUTF8(s.Path)}
 }
 
 // CanFind reports whether a follower of path would find the file of the stored offset, which may have been rotated.
-func CanFind(path string, stored fileOffset, inGlob bool) bool {
-	in, _ := (&follower{path: path, pos: stored.filePosition, inGlob: inGlob}).locateFile()
+func CanFind(path string, stored Offset, inGlob bool) bool {
+	in, _ := (&follower{path: path, pos: stored.Position, inGlob: inGlob}).locateFile()
 	if in != nil {
 		in.Close()
 	}
@@ -51,7 +51,7 @@ func CanFind(path string, stored fileOffset, inGlob bool) bool {
 // IsHistoryStale reports whether progress is that of a followed glob whose history is older than its position, and so lacks the
 // newest files.
 func IsHistoryStale(progress connector.PartitionProgress) bool {
-	return historyFormat(progress) == formatGlob && progress.Acked &&
+	return FormatOf(progress) == formatGlob && progress.Acked &&
 		decodeOffsetStore(progress.ReadHistory).recordSerial != decodeOffsetStore(progress.Position).recordSerial
 }
 
@@ -68,7 +68,7 @@ func (s offsetStore) IsTruncated() bool { return s.truncated }
 
 // AckedOffsets iterates over the offsets up to which files are acked, in no order. The path is "" if the tap follows a single one,
 // and has no meaning for a retired file.
-func (s offsetStore) AckedOffsets(yield func(path string, offset fileOffset) bool) {
+func (s offsetStore) AckedOffsets(yield func(path string, offset Offset) bool) {
 	if s.format == formatFileUnacked { // The offset only identifies the file where reading started.
 		return
 	}
@@ -80,18 +80,18 @@ func (s offsetStore) AckedOffsets(yield func(path string, offset fileOffset) boo
 }
 
 // Put stores the offset of the file at path.
-func (s offsetStore) Put(path string, offset fileOffset) {
+func (s offsetStore) Put(path string, offset Offset) {
 	if s.format != formatGlob {
 		path = keySingleFile
 	}
-	s.entries[path] = string(offset.appendTo(nil))
+	s.entries[path] = string(offset.Append(nil))
 }
 
 // PutRetired stores an offset under its file's identity instead of a path, as a tap does when it stops following a file.
 // Whichever follower opens the file then continues at that offset.
-func (s offsetStore) PutRetired(offset fileOffset) {
+func (s offsetStore) PutRetired(offset Offset) {
 	offset.retiredAt = time.Now().Unix()
-	s.entries[retiredKey(offset.id())] = string(offset.appendTo(nil))
+	s.entries[retiredKey(offset.id())] = string(offset.Append(nil))
 }
 
 // InheritGlobState copies from other the state of a followed glob as a whole: the files that it has finished with, since when it
@@ -118,9 +118,9 @@ func (s offsetStore) SetUnfollowable(history []byte) {
 	s.entries[keyUnfollowableFiles] = string(history)
 }
 
-// historyFormat returns the format of the history that a partition has or will produce, or 0 if it has read nothing.
-func historyFormat(progress connector.PartitionProgress) byte {
-	pos, err := decodePosition(progress.Position)
+// FormatOf returns the format of the history that a partition has or will produce, or 0 if it has read nothing.
+func FormatOf(progress connector.PartitionProgress) byte {
+	pos, err := Decode(progress.Position)
 	switch {
 	// Every position of a followed glob ends with a generation ID and a record number, which take serialBytes.
 	case len(progress.Position) > serialBytes && progress.Position[0] == formatGlob:
@@ -139,31 +139,31 @@ func historyFormat(progress connector.PartitionProgress) byte {
 
 // isFollowerPosition reports whether a follower made p, rather than a pass. No field says so, but there are three signs:
 //
-//   - ruleHash, which identifies the framing, is zero. Only a journaledFollowTap leaves it so.
+//   - ruleHash, which identifies the framing, is zero. Only a JournaledTap leaves it so.
 //   - The file name is skippedTextMarker. A followTap stores that when `from: end` has made it skip the existing text.
 //   - There is an inode and no file name, as in all other positions of a followTap. A pass over a single file stores no
 //     name either, and packs its passProgress into the inode field. But it has no further files to read, so the low 32
 //     bits of that field have one known value, which rules it out.
-func isFollowerPosition(p filePosition) bool {
+func isFollowerPosition(p Position) bool {
 	return p.ruleHash == 0 || p.name == skippedTextMarker || p.name == "" && p.inode != 0 && uint32(p.inode) != uint32(passProgress{}.pack())
 }
 
-// keyUnfollowableFiles is a key in the offsetStore of a tap that follows a glob. Its value is an encoded readHistory
+// keyUnfollowableFiles is a key in the offsetStore of a tap that follows a glob. Its value is an encoded History
 // with the entries of files that cannot be followed, such as compressed ones. They are needed again if a later edit
 // removes the key "follow" from the pipeline file.
 const keyUnfollowableFiles = "\x00p"
 
 // renamedPartitionTap opens the only partition of a following tap, whatever partition name the caller passes.
 type renamedPartitionTap struct {
-	journaledFollowTap
+	JournaledTap
 	partition string
 }
 
 func (t renamedPartitionTap) Open(ctx context.Context, _ string, position stream.Position) (stream.Reader, error) {
-	return t.journaledFollowTap.Open(ctx, t.partition, position)
+	return t.JournaledTap.Open(ctx, t.partition, position)
 }
 
 // Again reopens the partition at its start, and checks it against the position of its first record.
 func (t renamedPartitionTap) Again(ctx context.Context, _ string, first stream.Position) (stream.Reader, error) {
-	return t.journaledFollowTap.Again(ctx, t.partition, first)
+	return t.JournaledTap.Again(ctx, t.partition, first)
 }

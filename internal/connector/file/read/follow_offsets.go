@@ -20,47 +20,47 @@ import (
 //
 // The store remembers files that are no longer being read in two ways:
 //
-//   - A file is retired when a tap that follows a glob has stopped reading it. Its fileOffset is kept for a while, so
+//   - A file is retired when a tap that follows a glob has stopped reading it. Its Offset is kept for a while, so
 //     that reading can continue there if the file reappears under a rotated name that the glob matches.
 //   - A file has departed when it is no longer at its followed path, as after a rotation. A bounded list records what
 //     was read of such files, so that a tap whose paths have been edited does not read them again.
 
-// fileOffset records how far one followed file has been read, and how to recognize that file later.
-type fileOffset struct {
-	filePosition       // the inode, the byte offset, and checksums of the text before that offset
-	birthTime    int64 // see fileID
+// Offset records how far one followed file has been read, and how to recognize that file later.
+type Offset struct {
+	Position        // the inode, the byte offset, and checksums of the text before that offset
+	birthTime int64 // see fileID
 	// prefixChecksum covers the first bytes of the file. A copy of the file may end before the offset, so that the checksums
-	// in filePosition cannot be compared. It can still be recognized by this one.
+	// in Position cannot be compared. It can still be recognized by this one.
 	prefixChecksum headChecksum
 	// retiredAt is when the file was retired, in Unix seconds, or 0 while the file is being read.
 	retiredAt int64
 }
 
-func (o *fileOffset) id() fileID { return fileID{o.inode, o.birthTime} }
+func (o *Offset) id() fileID { return fileID{o.inode, o.birthTime} }
 
-// appendTo appends the offset to b. An encoded filePosition normally ends with a file name. A fileOffset has no name,
-// and stores its other fields in that space, so that it can still be decoded as a filePosition.
-func (o *fileOffset) appendTo(b []byte) []byte {
-	b = o.filePosition.appendTo(b)
-	for _, n := range []int64{o.birthTime, o.prefixChecksum.end, int64(o.prefixChecksum.crc), o.retiredAt} {
+// Append appends the offset to b. An encoded Position normally ends with a file name. A Offset has no name,
+// and stores its other fields in that space, so that it can still be decoded as a Position.
+func (o *Offset) Append(b []byte) []byte {
+	b = o.Position.Append(b)
+	for _, n := range []int64{o.birthTime, o.prefixChecksum.end, int64(o.prefixChecksum.CRC), o.retiredAt} {
 		b = binary.AppendUvarint(b, uint64(n))
 	}
 	return b
 }
 
-// decodeFileOffset is the inverse of fileOffset.appendTo. It also accepts a filePosition without the additional fields.
-func decodeFileOffset(entry string) (fileOffset, error) {
+// decodeFileOffset is the inverse of Offset.appendTo. It also accepts a Position without the additional fields.
+func decodeFileOffset(entry string) (Offset, error) {
 	offset, _, err := cutFileOffset(entry)
 	return offset, err
 }
 
 // cutFileOffset is decodeFileOffset, and also returns the bytes that follow the offset.
-func cutFileOffset(entry string) (offset fileOffset, rest []byte, err error) {
-	pos, err := decodePosition(stream.Position(entry))
+func cutFileOffset(entry string) (offset Offset, rest []byte, err error) {
+	pos, err := Decode(stream.Position(entry))
 	// The additional fields are stored in place of the file name; see appendTo.
 	r := varint.Reader{Rest: []byte(pos.name)}
 	pos.name = ""
-	offset = fileOffset{filePosition: pos, birthTime: int64(r.Uvarint())}
+	offset = Offset{Position: pos, birthTime: int64(r.Uvarint())}
 	offset.prefixChecksum = headChecksum{int64(min(r.Uvarint(), prefixChecksumBytes)), uint32(r.Uvarint())}
 	offset.retiredAt = int64(r.Uvarint())
 	return offset, r.Rest, err
@@ -125,14 +125,14 @@ const (
 	formatGlob = 'g'
 )
 
-// The key of an offsetStore entry is normally a followed path, and its value that file's fileOffset. These keys are
+// The key of an offsetStore entry is normally a followed path, and its value that file's Offset. These keys are
 // special.
 const (
-	keySingleFile = "" // the fileOffset of a tap that follows a single path
+	keySingleFile = "" // the Offset of a tap that follows a single path
 	// keyTrackedSince holds a time, in Unix nanoseconds as a uvarint. A tap that follows a glob may have forgotten files that
 	// were written before that time.
 	keyTrackedSince = "\x00h"
-	keyRetired      = "\x00r" // prefix, followed by a fileID: the fileOffset of a retired file
+	keyRetired      = "\x00r" // prefix, followed by a fileID: the Offset of a retired file
 	// keyDeparted holds the list of departed files. A new value for this key does not replace the list, but is added to it.
 	keyDeparted = "\x00g"
 )
@@ -175,9 +175,9 @@ func (s *offsetStore) apply(changes keyValueList) {
 func (s offsetStore) departed() departedList { return decodeDeparted([]byte(s.entries[keyDeparted])) }
 
 // addDeparted records files that are no longer at their followed path.
-func (s offsetStore) addDeparted(files ...departedFile) {
+func (s offsetStore) addDeparted(files ...Departed) {
 	if departed := s.departed().withFiles(maxDeparted, files...); len(departed) > 0 {
-		s.entries[keyDeparted] = string(departed.appendTo(nil))
+		s.entries[keyDeparted] = string(departed.Append(nil))
 	}
 }
 
@@ -191,10 +191,10 @@ func (s offsetStore) encode() []byte {
 	if s.format != formatGlob {
 		encoded := append([]byte{s.format}, s.entries[keySingleFile]...)
 		if departed := s.entries[keyDeparted]; departed != "" {
-			// An entry may be just a filePosition, which ends with a file name of any length, so a decoder could not tell where the
-			// list begins. Re-encode it as a fileOffset, which has a fixed number of fields.
+			// An entry may be just a Position, which ends with a file name of any length, so a decoder could not tell where the
+			// list begins. Re-encode it as a Offset, which has a fixed number of fields.
 			offset, _ := decodeFileOffset(s.entries[keySingleFile])
-			encoded = append(offset.appendTo(encoded[:1]), departed...)
+			encoded = append(offset.Append(encoded[:1]), departed...)
 		}
 		return s.recordSerial.appendTo(encoded)
 	}
@@ -231,9 +231,9 @@ func decodeOffsetStore(encoded []byte) offsetStore {
 		store.truncated = err != nil
 	case formatFileAcked, formatFileUnacked:
 		store.format = format
-		// decodePosition takes all trailing bytes as the file name, so a serial shows up as a name of at least serialBytes. The
+		// Decode takes all trailing bytes as the file name, so a serial shows up as a name of at least serialBytes. The
 		// positions of release 0.3.0 have no serial.
-		if pos, err := decodePosition(rest); err != nil || len(pos.name) >= serialBytes {
+		if pos, err := Decode(rest); err != nil || len(pos.name) >= serialBytes {
 			store.recordSerial = decodeSerial(rest)
 			rest = rest[:len(rest)-serialBytes]
 		}
@@ -247,8 +247,8 @@ func decodeOffsetStore(encoded []byte) offsetStore {
 }
 
 // asDeparted describes as departed the file that a follower has read up to o. pathHash is the hash of the followed path.
-func (o *fileOffset) asDeparted(pathHash uint64) departedFile {
-	return departedFile{size: o.offset, noticedAt: time.Now().UnixNano(), trailingSum: o.trailingSum, inodeHash: o.id().hash(), pathHash: uint32(pathHash)}
+func (o *Offset) asDeparted(pathHash uint64) Departed {
+	return Departed{size: o.offset, noticedAt: time.Now().UnixNano(), trailingSum: o.trailingSum, inodeHash: o.id().hash(), pathHash: uint32(pathHash)}
 }
 
 // retiredKey returns the key under which the file's offset is stored in the tap's read history once it is retired.

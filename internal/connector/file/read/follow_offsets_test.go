@@ -52,11 +52,11 @@ func TestNewOffsetChangesLittleOfEncodedStore(t *testing.T) {
 }
 
 func FuzzGoneList(f *testing.F) {
-	f.Add(departedList{{size: 1, noticedAt: 2, trailingSum: trailingChecksum{3, 4}}}.appendTo(nil))
+	f.Add(departedList{{size: 1, noticedAt: 2, trailingSum: trailingChecksum{3, 4}}}.Append(nil))
 	f.Fuzz(func(t *testing.T, stored []byte) {
 		gone := decodeDeparted(stored)
-		pass, _ := decodeHistory(readHistory{departed: gone}.encode())
-		followed := decodeOffsetStore(offsetStore{format: formatFileAcked, entries: map[string]string{keyDeparted: string(gone.appendTo(nil))}}.encode())
+		pass, _ := decodeHistory(History{departed: gone}.encode())
+		followed := decodeOffsetStore(offsetStore{format: formatFileAcked, entries: map[string]string{keyDeparted: string(gone.Append(nil))}}.encode())
 		if !slices.Equal(pass.departed, gone) || !slices.Equal(followed.departed(), gone) {
 			t.Errorf("got %v and %v, want %v", pass.departed, followed.departed(), gone)
 		}

@@ -51,10 +51,10 @@ type followTap struct {
 	newMigrator func(isJournaled bool) connector.PositionMigrator
 
 	// startPos is the start of the first file that was read. Lag is measured from there until the first ack.
-	startPos atomic.Pointer[filePosition]
+	startPos atomic.Pointer[Position]
 	// rejectedPos is the last position that Open rejected because it was made with other settings. With fromEnd, the
 	// next generation starts there, instead of skipping to the end again.
-	rejectedPos atomic.Pointer[filePosition]
+	rejectedPos atomic.Pointer[Position]
 	idleReasons // lets the status explain why the tap is producing no records
 }
 
@@ -83,16 +83,16 @@ func (t *followTap) Open(ctx context.Context, partition string, position stream.
 	}
 	rule := t.lineFramingRule()
 	if t.fromEnd && len(position) == 0 {
-		end := endOffset(t.path).filePosition
+		end := endOffset(t.path).Position
 		if prev := t.rejectedPos.Load(); prev != nil {
 			end = *prev
 		}
 		end.ruleHash = rule.Hash("follow") // The word "follow" distinguishes the hash from those of other file taps.
 		end.name = skippedTextMarker       // This constant takes the place of a file name in a first position that skips existing text.
 		// The reader first returns this position without a record (a gap), so that it is stored before any line is sent.
-		return t.openWithGap(ctx, partition, end.appendTo(nil))
+		return t.openWithGap(ctx, partition, end.Append(nil))
 	}
-	from, err := resumePosition(rule, position, "follow")
+	from, err := DecodeToResume(rule, position, "follow")
 	if err != nil {
 		if prev := from; prev.offset > 0 {
 			t.rejectedPos.Store(&prev)
@@ -122,7 +122,7 @@ func (t *followTap) Open(ctx context.Context, partition string, position stream.
 // since. firstRecord is the position after the generation's first record. Again opens the tap at that position, which
 // finds the file and checks that its text is unchanged, and then rewinds to the start of that file.
 func (t *followTap) Again(ctx context.Context, partition string, firstRecord stream.Position) (stream.Reader, error) {
-	if firstPos, _ := decodePosition(firstRecord); firstPos.name == skippedTextMarker {
+	if firstPos, _ := Decode(firstRecord); firstPos.name == skippedTextMarker {
 		return t.openWithGap(ctx, partition, firstRecord)
 	}
 	opened, err := t.Open(ctx, partition, firstRecord)
@@ -193,7 +193,7 @@ func (t incrementalFollowTap) openLines(ctx context.Context, partition string, p
 	from, _ := decodeFileOffset(t.offsets.entries[keySingleFile]) // Without an offset, everything is read.
 	from.ruleHash = t.lineFramingRule().Hash("follow")
 	from.name = skippedTextMarker
-	r, err := t.openWithGap(ctx, partition, from.filePosition.appendTo(nil))
+	r, err := t.openWithGap(ctx, partition, from.Position.Append(nil))
 	if errors.Is(err, stream.ErrReset) { // The file of that offset no longer exists.
 		r, err = t.followTap.Open(ctx, partition, nil)
 		if err == nil && !t.fromEnd {

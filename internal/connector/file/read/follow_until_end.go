@@ -14,7 +14,7 @@ import (
 )
 
 // This file supports `until: end`, with which a following tap stops at the current end of its files. The tap, a
-// journaledFollowTap, then has the field untilEnd set. It lists the files once, and reads each path up to the size that
+// JournaledTap, then has the field untilEnd set. It lists the files once, and reads each path up to the size that
 // its file had when it was opened. An incomplete multi-line event, such as a stack trace, or a line without its newline,
 // does not become a record. The stored offset stays before it, so the next run reads it again together with the rest.
 //
@@ -28,7 +28,7 @@ import (
 
 // StopAtEnd makes a tap from NewFollowFileTap or NewFollowGlobTap stop at the current end of its files.
 func StopAtEnd(tap stream.Tap) stream.Tap {
-	t, ok := tap.(journaledFollowTap)
+	t, ok := tap.(JournaledTap)
 	if !ok {
 		t = newJournaledFollowTap(tap.(*followTap), nil)
 	}
@@ -38,7 +38,7 @@ func StopAtEnd(tap stream.Tap) stream.Tap {
 
 // Unreadable returns how many files a tap with untilEnd has skipped because it cannot read them, and describes one of
 // them. The next run tries them again. See connector.TapCapabilities.
-func (t journaledFollowTap) Unreadable(string) (n int, example string) {
+func (t JournaledTap) Unreadable(string) (n int, example string) {
 	for path, reason := range t.unreadable.Range {
 		n++
 		example = max(example, fmt.Sprintf("%s: %v", glob.EscapeInvalidUTF8(path.(string)), reason)) // max makes the choice independent of the map's order
@@ -55,7 +55,7 @@ func (r *tailReader) recordUnreadable(path string, reason error) {
 
 // OpenBytes returns how many bytes are left for the next run because their line or event is still open, that is,
 // incomplete. See connector.TapCapabilities.
-func (t journaledFollowTap) OpenBytes() int64 { return t.incompleteBytes.Load() }
+func (t JournaledTap) OpenBytes() int64 { return t.incompleteBytes.Load() }
 
 // reachedInitialSize reports whether the follower has read all that the log's newest file held when it was opened.
 // Stopping there ends the run even if the file grows faster than it is read.
@@ -125,7 +125,7 @@ func (r *tailReader) isFinished() bool { return r.tap.untilEnd && len(r.ready)+l
 // tails. When it ends, the wrapper supplies a read history, from which the next generation continues at the same position.
 type lineGenerationReader struct {
 	stream.Reader
-	tap journaledFollowTap
+	tap JournaledTap
 }
 
 // ReadHistory returns the read history once the generation is done, and nil before. It implements stream.HistoryReader.
@@ -138,7 +138,7 @@ func (r lineGenerationReader) ReadHistory(ctx context.Context, position stream.P
 
 // stopLineGenerationAtEnd takes the result of opening a line generation. If the tap has untilEnd, it makes the reader
 // stop at the current end of the log.
-func (t journaledFollowTap) stopLineGenerationAtEnd(r stream.Reader, err error) (stream.Reader, error) {
+func (t JournaledTap) stopLineGenerationAtEnd(r stream.Reader, err error) (stream.Reader, error) {
 	if err != nil || !t.untilEnd {
 		return r, err
 	}

@@ -50,7 +50,7 @@ type follower struct {
 	cfg  text.Config
 	log  *slog.Logger
 	// startPos tells the tap where reading began. Until the first ack, the tap reports all text after it as its lag.
-	startPos    *atomic.Pointer[filePosition]
+	startPos    *atomic.Pointer[Position]
 	idleReasons *idleReasons // why the tap produces no records, for display in its status; shared with the tap
 
 	// inGlob is set if the path is one of several that match a glob pattern. Another file in the directory that has the
@@ -98,11 +98,11 @@ type follower struct {
 	readErr         error // the last logged reason for waiting; nil after a successful read
 	hasPartialLine  bool  // the status shows that a line is waiting for its newline
 
-	onFileDone func(fileOffset) // if set, called with the end of each file when the next one starts
-	birthTime  int64            // creation time of the most recently opened file, which tells it from a later one with the same inode
+	onFileDone func(Offset) // if set, called with the end of each file when the next one starts
+	birthTime  int64        // creation time of the most recently opened file, which tells it from a later one with the same inode
 
-	pos        filePosition // just after the last record
-	encodedPos []byte       // reused buffer for the encoded pos
+	pos        Position // just after the last record
+	encodedPos []byte   // reused buffer for the encoded pos
 }
 
 // Read implements text.Source. It blocks until there is new text, and retries after transient errors.
@@ -270,7 +270,7 @@ func (fl *follower) switchToFile(in *inputFile) {
 	}
 	fl.pos.inode = inodeOf(in.info)
 	if fl.pos.partitionOffset == 0 {
-		fl.startPos.Store(&filePosition{inode: fl.pos.inode, ageCutoff: fl.pos.ageCutoff})
+		fl.startPos.Store(&Position{inode: fl.pos.inode, ageCutoff: fl.pos.ageCutoff})
 	}
 }
 
@@ -427,7 +427,7 @@ func (fl *follower) abandonFile() error {
 // Consume implements text.Source. It advances pos past the bytes of one record, and returns the encoded position.
 func (fl *follower) Consume(p []byte) stream.Position {
 	fl.pos.advance(p)
-	fl.encodedPos = fl.pos.appendTo(fl.encodedPos[:0])
+	fl.encodedPos = fl.pos.Append(fl.encodedPos[:0])
 	return fl.encodedPos
 }
 

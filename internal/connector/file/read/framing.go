@@ -9,11 +9,11 @@ import (
 
 // BlockMax returns the size in bytes of the largest block that the tap may emit, if the pipeline allows blocks to exceed
 // the record size limit. It returns 0 if that limit applies to blocks too.
-func (t *filesTap) BlockMax() int { return text.OversizedBlockLimit(t.cfg) }
+func (t *filesTap) BlockMax() int { return text.OversizedBlockLimit(t.Config) }
 
 // defaultRule returns the tap's framing rule, which decides where records end, with the block size still undecided.
 func (t *filesTap) defaultRule() text.FramingRule {
-	rule := text.NewFramingRule(t.cfg, text.FrameGrowingBlocks)
+	rule := text.NewFramingRule(t.Config, text.FrameGrowingBlocks)
 	// The field Cut is the framing mode. With "growing" blocks, the size of each block is a fraction of the input before it,
 	// so blocks stay small for a long time. This tap can measure its input in advance, and so uses "planned" blocks instead.
 	// Those quickly reach a target size, rule.Block, which chooseRule derives from the size of the input.
@@ -28,12 +28,12 @@ func (t *filesTap) defaultRule() text.FramingRule {
 // Records are identified by their sequence numbers, so every reader of a generation must split the text at the same
 // points. The first reader chooses a rule that suits the size of the input, and stores its hash in start.ruleHash.
 // Later readers recover the rule from that hash.
-func (t *filesTap) chooseRule(src *multiFileSource, start *filePosition) (text.FramingRule, error) {
+func (t *filesTap) chooseRule(src *multiFileSource, start *Position) (text.FramingRule, error) {
 	settings := t.hashedSettings(start.ruleHash)
 	// Find the variant of the default rule that has this hash. parsePosition has already checked that there is one.
 	rule, _ := t.defaultRule().FindByHash(start.ruleHash, settings...)
 	// The generation used blocks above the record size limit, which the pipeline no longer allows.
-	if rule.MaxBodyBytes() > rule.RecordMax && t.cfg.BlockMax == 0 {
+	if rule.MaxBodyBytes() > rule.RecordMax && t.Config.BlockMax == 0 {
 		return rule, text.ResetErrorf("its blocks were larger than the roles downstream take now")
 	}
 	// Only planned blocks without a size still need a decision.
@@ -41,8 +41,8 @@ func (t *filesTap) chooseRule(src *multiFileSource, start *filePosition) (text.F
 		return rule, nil
 	}
 	// Workers is the number of downstream workers, or 0 if it is not set. The target size gives each of them several blocks.
-	if t.cfg.Workers > 0 {
-		rule.Block = text.PlanBlockBytes(t.cfg, src.unreadBytes)
+	if t.Config.Workers > 0 {
+		rule.Block = text.PlanBlockBytes(t.Config, src.unreadBytes)
 	}
 	switch info, err := statRegular(t.path); {
 	// statRegular returns both the info and an error for a file that exists but is not regular, such as a named pipe. Its
@@ -52,7 +52,7 @@ func (t *filesTap) chooseRule(src *multiFileSource, start *filePosition) (text.F
 		rule.Cut, rule.Block = text.FrameAvailableLines, 0
 	// The tap reads a glob, and records must say from which line (Numbered) or which file (NamesFiles) they came. A block
 	// therefore must not span two files.
-	case (t.cfg.Numbered || text.NamesFiles(t.cfg)) && t.patterns != nil && !t.cfg.CSV:
+	case (t.Config.Numbered || text.NamesFiles(t.Config)) && t.patterns != nil && !t.Config.CSV:
 		rule.Cut = text.FramePlannedPerFile
 	case rule.Block <= text.MinBlockBytes:
 		// With a target this small, planned blocks are identical to growing blocks. Choose the growing mode, because older
@@ -82,7 +82,7 @@ func (s *multiFileSource) unreadBytes(limit int64) (size int64) {
 func InputSize(path string, patterns, exclude []string) (total int64) {
 	paths := []string{path}
 	if len(patterns) > 0 {
-		result, _ := expandGlobs(patterns) // The tap reports the error.
+		result, _ := Expand(patterns) // The tap reports the error.
 		paths = nil
 		excluded := glob.NewSubtrees(exclude)
 		for _, m := range result.all {
@@ -107,10 +107,10 @@ func InputSize(path string, patterns, exclude []string) (total int64) {
 // hashedSettings returns the settings that are hashed into positions along with the framing rule. ruleHash is the hash
 // that the generation already has, if any.
 func (t *filesTap) hashedSettings(ruleHash uint32) []any {
-	if t.cfg.CSV {
+	if t.Config.CSV {
 		return []any{t.csvDialectKey(ruleHash)}
 	}
-	return text.HashedSettings(t.cfg)
+	return text.HashedSettings(t.Config)
 }
 
 // legacyCSVDialect is the string that the first releases hashed into CSV positions. They parsed some rows differently,
@@ -120,8 +120,8 @@ const legacyCSVDialect = "csv"
 // csvDialectKey returns the CSV dialect as it is hashed into positions. A generation whose ruleHash shows that it was
 // started with legacyCSVDialect keeps that.
 func (t *filesTap) csvDialectKey(ruleHash uint32) string {
-	if _, isLegacy := t.defaultRule().FindByHash(ruleHash, legacyCSVDialect); isLegacy && t.cfg.Dialect == nil {
+	if _, isLegacy := t.defaultRule().FindByHash(ruleHash, legacyCSVDialect); isLegacy && t.Config.Dialect == nil {
 		return legacyCSVDialect
 	}
-	return text.Dialect(t.cfg).String()
+	return text.Dialect(t.Config).String()
 }

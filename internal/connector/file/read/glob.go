@@ -35,7 +35,7 @@ func ForPatterns(patterns []string, cfg text.Config) (*lister, error) {
 	if len(name) > maxPartitionNameBytes {
 		name = fmt.Sprintf("%s and %d more, %08x", patterns[0], len(patterns)-1, crc32.ChecksumIEEE([]byte(name)))
 	}
-	return &lister{cfg: cfg, partition: glob.EscapeInvalidUTF8(name), patterns: patterns, baseDirs: baseDirs}, nil
+	return &lister{Config: cfg, partition: glob.EscapeInvalidUTF8(name), patterns: patterns, baseDirs: baseDirs}, nil
 }
 
 // braceUnescaper turns \{ back into { in a partition name, which is made from the patterns. In the first releases, a
@@ -50,8 +50,8 @@ const maxPartitionNameBytes = 1 << 10
 // errNoMatch is wrapped by the error for a pattern that matches nothing.
 var errNoMatch = errors.New("matches no file")
 
-// globMatch is a path that a pattern matches.
-type globMatch struct {
+// Match is a path that a pattern matches.
+type Match struct {
 	path string
 	// rank determines the order of reading. Its upper half is the index of the first pattern that matches the path. Its
 	// lower half is the index of the matching alternative, if the pattern has braces.
@@ -63,26 +63,26 @@ type globMatch struct {
 	isCatchAll bool
 }
 
-// globResult is the result of expanding a list of patterns.
-type globResult struct {
-	all             []globMatch // sorted by path
+// Matches is the result of expanding a list of patterns.
+type Matches struct {
+	all             []Match // sorted by path
 	unlistableDirs  []*fs.PathError
 	missingLiterals []string // alternatives without a wildcard that match nothing, such as b.log of {a,b}.log
 	noMatchErr      error    // set if some pattern matches nothing
 }
 
-// expandGlobs returns the paths that the patterns match.
-func expandGlobs(patterns []string) (globResult, error) { return expandGlobsVisiting(patterns, nil) }
+// Expand returns the paths that the patterns match.
+func Expand(patterns []string) (Matches, error) { return ExpandVisiting(patterns, nil) }
 
 // CheckPatternsMatch returns an error if one of the patterns matches no file.
 func CheckPatternsMatch(patterns []string) error {
-	result, err := expandGlobs(patterns)
+	result, err := Expand(patterns)
 	return cmp.Or(err, result.noMatchErr)
 }
 
-// expandGlobsVisiting returns the paths that the patterns match. If visit is not nil, it is called for each directory
+// ExpandVisiting returns the paths that the patterns match. If visit is not nil, it is called for each directory
 // of the search, and returns false to skip that directory.
-func expandGlobsVisiting(patterns []string, visit func(dir string) bool) (result globResult, _ error) {
+func ExpandVisiting(patterns []string, visit func(dir string) bool) (result Matches, _ error) {
 	index := make(map[string]int) // one more than the index of each path in result.all
 	for i, p := range patterns {
 		// A pattern has one alternative for each expansion of its braces.
@@ -98,7 +98,7 @@ func expandGlobsVisiting(patterns []string, visit func(dir string) bool) (result
 			}
 			last := filepath.Base(alt.Text)
 			for _, path := range alt.Paths {
-				m := globMatch{path, uint64(i)<<32 | uint64(k), isLiteral, last == "*" || last == "**"}
+				m := Match{path, uint64(i)<<32 | uint64(k), isLiteral, last == "*" || last == "**"}
 				if matched = matched || isLiteral || !isDir(path); index[path] == 0 {
 					result.all = append(result.all, m)
 					index[path] = len(result.all)
@@ -113,7 +113,7 @@ func expandGlobsVisiting(patterns []string, visit func(dir string) bool) (result
 			result.noMatchErr = fmt.Errorf("glob %q %w", p, errNoMatch)
 		}
 	}
-	slices.SortFunc(result.all, func(a, b globMatch) int { return cmp.Compare(a.path, b.path) })
+	slices.SortFunc(result.all, func(a, b Match) int { return cmp.Compare(a.path, b.path) })
 	return result, nil
 }
 
@@ -127,8 +127,8 @@ func isDir(path string) bool {
 //
 // A resumeName without a rank prefix comes from a read in path order, which is the only order that earlier releases
 // supported. Such a read continues in path order, even if the patterns call for another.
-func inReadOrder(files []listedFile, resumeName string) []listedFile {
-	byRank := func(a, b listedFile) int { return cmp.Compare(a.rank, b.rank) }
+func inReadOrder(files []File, resumeName string) []File {
+	byRank := func(a, b File) int { return cmp.Compare(a.rank, b.rank) }
 	if !hasRankPrefix(resumeName) && (resumeName != "" || slices.IsSortedFunc(files, byRank)) {
 		return files
 	}

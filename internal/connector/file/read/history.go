@@ -14,17 +14,17 @@ import (
 
 // This file defines the read history of a partition and its encoding. It does no I/O.
 
-// readHistory records which files the earlier generations of a partition have read, and how far. It lets a later run
+// History records which files the earlier generations of a partition have read, and how far. It lets a later run
 // read only new files, and the new ends of files that have grown.
 //
 // The encoded history is stored in the Raft log, which truncates it if space is short. The encoding is designed so that
 // a prefix can still be decoded, and has a summary of the entries that were lost. With lostEntries and
 // oldestUnreadCtime, a later run can then try to work out which of the files without an entry were already read.
-type readHistory struct {
-	files             map[uint64]historyEntry // by path hash
-	oldestUnreadCtime int64                   // ctime of the oldest file that remains to be read; 0 if there is none
-	lostEntries       *lostEntrySummary       // nil if no entry is missing
-	departed          departedList            // what was read of the files that have recently disappeared or been replaced
+type History struct {
+	files             map[uint64]Entry  // by path hash
+	oldestUnreadCtime int64             // ctime of the oldest file that remains to be read; 0 if there is none
+	lostEntries       *lostEntrySummary // nil if no entry is missing
+	departed          departedList      // what was read of the files that have recently disappeared or been replaced
 }
 
 // lostEntrySummary summarizes the entries that were lost when an encoded history was truncated.
@@ -34,12 +34,12 @@ type lostEntrySummary struct {
 }
 
 // covers reports whether the file with fingerprint fp was read to its end, and has not changed since.
-func (h readHistory) covers(fp fileFingerprint) bool {
-	return h.files[fp.pathHash].fileFingerprint == fp
+func (h History) covers(fp Fingerprint) bool {
+	return h.files[fp.pathHash].Fingerprint == fp
 }
 
 const (
-	// formatPass is the first byte of an encoded readHistory. This format is for taps that read a fixed set of files
+	// formatPass is the first byte of an encoded History. This format is for taps that read a fixed set of files
 	// in one pass. Taps that follow growing log files use other formats, which have other first bytes.
 	formatPass = 1
 	// historyIDEnd is the offset after the format byte and the ID, which is a hash of all that follows.
@@ -65,8 +65,8 @@ func historyID(b []byte) (id uint64, intact bool) {
 
 // encode serializes the history with the most recently changed file first. Truncation therefore loses the entries of
 // the files that are least likely to change.
-func (h readHistory) encode() []byte {
-	entries := slices.SortedFunc(maps.Values(h.files), func(a, b historyEntry) int {
+func (h History) encode() []byte {
+	entries := slices.SortedFunc(maps.Values(h.files), func(a, b Entry) int {
 		return cmp.Or(cmp.Compare(b.ctime, a.ctime), cmp.Compare(a.pathHash, b.pathHash))
 	})
 	ctime, digest := int64(0), uint64(0)
@@ -93,7 +93,7 @@ func (h readHistory) encode() []byte {
 	}
 	// The departed files come last. An overlap entry of all zeros marks their start, because no path hashes to 0.
 	if len(h.departed) > 0 {
-		b = h.departed.appendTo(append(b, make([]byte, overlapEntryBytes)...))
+		b = h.departed.Append(append(b, make([]byte, overlapEntryBytes)...))
 	}
 	b[0] = formatPass
 	binary.LittleEndian.PutUint64(b[1:], hash64(b[historyIDEnd:]))
@@ -102,9 +102,9 @@ func (h readHistory) encode() []byte {
 
 var errBadHistory = errors.New("the list of files that were read is damaged, or was written by a newer weir")
 
-// decodeHistory is the inverse of readHistory.encode. It also accepts a prefix, and then sets readHistory.lostEntries.
-func decodeHistory(b []byte) (readHistory, error) {
-	h := readHistory{files: make(map[uint64]historyEntry)}
+// decodeHistory is the inverse of History.encode. It also accepts a prefix, and then sets History.lostEntries.
+func decodeHistory(b []byte) (History, error) {
+	h := History{files: make(map[uint64]Entry)}
 	if len(b) == 0 {
 		return h, nil
 	}
@@ -127,8 +127,8 @@ func decodeHistory(b []byte) (readHistory, error) {
 		}
 		ctime -= ctimeDelta
 		uint32At := func(i int) uint32 { return binary.LittleEndian.Uint32(b[8+4*i:]) }
-		fp := fileFingerprint{binary.LittleEndian.Uint64(b), ctime, uint32At(0)}
-		h.files[fp.pathHash] = historyEntry{fp, size, uint32At(1), rotationIdentity{uint32At(2), uint32At(3)}, text.ConsumedAhead{}}
+		fp := Fingerprint{binary.LittleEndian.Uint64(b), ctime, uint32At(0)}
+		h.files[fp.pathHash] = Entry{fp, size, uint32At(1), rotationIdentity{uint32At(2), uint32At(3)}, text.ConsumedAhead{}}
 		r.Rest, digest = b[entryFixedBytes:], digest-fp.hash()
 	}
 	for b = r.Rest; h.lostEntries == nil && len(b) >= overlapEntryBytes; b = b[overlapEntryBytes:] {
@@ -146,7 +146,7 @@ func decodeHistory(b []byte) (readHistory, error) {
 
 // addWithoutPath stores e under a key that is not the hash of any path. The next pass finds no file for that key, and so
 // treats e like the entry of a renamed file: it searches for the file, and stores the entry under the file's new path.
-func (h readHistory) addWithoutPath(e historyEntry) {
+func (h History) addWithoutPath(e Entry) {
 	e.pathHash = hash64(fmt.Append(nil, e.fileIdentity()))
 	h.files[e.pathHash] = e
 }
@@ -154,6 +154,6 @@ func (h readHistory) addWithoutPath(e historyEntry) {
 // mayHaveLostEntry reports whether f, which has no entry in the history, may nevertheless have been read. The Raft log
 // truncates a long history, and only the newest ctime of the entries that were cut off is known. f may be one of those
 // if it is no newer than that, and is older than every file that is known to be unread.
-func (h readHistory) mayHaveLostEntry(f listedFile) bool {
+func (h History) mayHaveLostEntry(f File) bool {
 	return h.lostEntries != nil && f.ctime <= h.lostEntries.maxCtime && (h.oldestUnreadCtime == 0 || f.ctime < h.oldestUnreadCtime)
 }

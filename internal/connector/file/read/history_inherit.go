@@ -30,7 +30,7 @@ func (p *pass) retainMovedEntries(m entryMatcher) {
 			continue
 		}
 		for _, f := range files {
-			identity := fileIdentityOf(f)
+			identity := IdentityOf(f)
 			if key, moved := movedKeys[identity]; moved {
 				delete(movedKeys, identity)
 				p.history.addWithoutPath(m.detachEntry(key))
@@ -43,7 +43,7 @@ func (p *pass) retainMovedEntries(m entryMatcher) {
 // returns nil if there is nothing to add. It is called before a generation of the partition starts, with the encoded
 // histories of all partitions.
 func (t *filesTap) Inherit(partition string, histories map[string][]byte) []byte {
-	if !t.isPartitioned() || t.objects != nil || t.cfg.Files || len(histories) == 0 { // Objects and whole files are known only by their paths.
+	if !t.isPartitioned() || t.objects != nil || t.Config.Files || len(histories) == 0 { // Objects and whole files are known only by their paths.
 		return nil
 	}
 	// Find the files that the partition's own history does not cover. false lets newPass reuse a recent directory listing.
@@ -81,7 +81,7 @@ func (t *filesTap) Inherit(partition string, histories map[string][]byte) []byte
 
 // newestEntries returns the newest entry that any of the histories has for each of files, by file identity. A file that
 // is listed under several names gets none, since each name is a separate input.
-func (t *filesTap) newestEntries(l *fileListing, files []listedFile, histories map[string][]byte) map[uint64]historyEntry {
+func (t *filesTap) newestEntries(l *Listing, files []File, histories map[string][]byte) map[uint64]Entry {
 	linkCounts := make(map[uint64]int) // by inode
 	for _, bucket := range l.buckets {
 		for _, f := range bucket {
@@ -90,9 +90,9 @@ func (t *filesTap) newestEntries(l *fileListing, files []listedFile, histories m
 	}
 	wanted := make(map[uint64]bool)
 	for _, f := range files {
-		wanted[fileIdentityOf(f)] = f.isRegular && linkCounts[f.inode] == 1
+		wanted[IdentityOf(f)] = f.isRegular && linkCounts[f.inode] == 1
 	}
-	newest := make(map[uint64]historyEntry)
+	newest := make(map[uint64]Entry)
 	for partition, encoded := range histories {
 		if _, belongsToTap := t.bucketOfPartition(partition); !belongsToTap {
 			continue

@@ -19,22 +19,22 @@ import (
 // hash of the complete history, which also reveals the truncation. They also summarize the entries that were cut off,
 // with a digest of those files and an upper bound on their ctimes. There are two remedies:
 //
-//  1. The node that wrote the history keeps a complete copy in its localHistoryStore.
+//  1. The node that wrote the history keeps a complete copy in its LocalStore.
 //  2. Any other node lists the "old" files, which have no entry and a ctime within that bound. If they match the digest,
 //     they are exactly the files whose entries were lost. See findFilesWithLostEntries.
 
 const (
-	// minStoredHistoryBytes is the size of the smallest history that is written to disk, about 150 files. A smaller one is
+	// MinStoredBytes is the size of the smallest history that is written to disk, about 150 files. A smaller one is
 	// truncated only if other taps have used up the space that the Raft log allows for histories.
-	minStoredHistoryBytes = 4 << 10
+	MinStoredBytes = 4 << 10
 	// maxOlderHistories is how many earlier histories of a partition stay on disk, besides the one that the last pass
 	// started with. They are kept because the newest history may never reach the Raft log, which then refers to an older one.
 	maxOlderHistories = 2
 )
 
-// localHistoryStore keeps complete copies of the histories of a tap's partitions. On disk, a small one is a file that is
+// LocalStore keeps complete copies of the histories of a tap's partitions. On disk, a small one is a file that is
 // named by its ID. Once a partition has had a large one, its histories are the versions of a delta.File.
-type localHistoryStore struct {
+type LocalStore struct {
 	dir string // "" keeps them in memory only
 
 	// recent maps a partition to a [2][]byte: the history that its last pass started with, and the one that it
@@ -42,16 +42,16 @@ type localHistoryStore struct {
 	recent sync.Map
 }
 
-func (s *localHistoryStore) path(partition string, id uint64) string {
+func (s *LocalStore) path(partition string, id uint64) string {
 	return filepath.Join(s.dir, fmt.Sprintf("%016x", hashPath(partition)), fmt.Sprintf("%016x", id))
 }
 
-func (s *localHistoryStore) versionsPath(partition string) string {
+func (s *LocalStore) versionsPath(partition string) string {
 	return filepath.Join(s.dir, fmt.Sprintf("%016x.versions", hashPath(partition)))
 }
 
 // restore returns the complete history of which stored is a prefix. If this node has no copy, it returns stored.
-func (s *localHistoryStore) restore(partition string, stored []byte) []byte {
+func (s *LocalStore) restore(partition string, stored []byte) []byte {
 	id, intact := historyID(stored)
 	if intact {
 		return stored
@@ -76,13 +76,13 @@ func (s *localHistoryStore) restore(partition string, stored []byte) []byte {
 }
 
 // save stores updated, the history that a pass has produced from initial.
-func (s *localHistoryStore) save(partition string, initial, updated []byte) error {
+func (s *LocalStore) save(partition string, initial, updated []byte) error {
 	if _, intact := historyID(initial); intact {
 		s.recent.Store(partition, [2][]byte{initial, updated})
 	} else {
 		s.recent.Store(partition, [2][]byte{updated})
 	}
-	if s.dir == "" || len(updated) < minStoredHistoryBytes {
+	if s.dir == "" || len(updated) < MinStoredBytes {
 		return nil
 	}
 	id, _ := historyID(updated)
@@ -127,14 +127,14 @@ func pruneHistories(dir, keep string) {
 	}
 }
 
-// truncatedHistoryError reports that it is impossible to tell which of the old files of a partition were read.
-type truncatedHistoryError struct {
+// TruncatedError reports that it is impossible to tell which of the old files of a partition were read.
+type TruncatedError struct {
 	partition string
 	files     int   // number of files in doubt
 	maxCtime  int64 // upper bound on their ctimes
 }
 
-func (e *truncatedHistoryError) Error() string {
+func (e *TruncatedError) Error() string {
 	return fmt.Sprintf("glob %s: the list of the files that were read is too long for the cluster, this node has no copy of it, and old files "+
 		"were added, removed or changed: of the %d files that last changed at %s or before, move away those that were read and touch the others",
 		e.partition, e.files, time.Unix(0, e.maxCtime).UTC().Format(time.RFC3339Nano))
@@ -142,12 +142,12 @@ func (e *truncatedHistoryError) Error() string {
 
 // findFilesWithLostEntries returns the files whose entries were lost to truncation, which therefore count as read. It
 // verifies them against the digest of the lost entries, which is the sum of their hashes. The error is a
-// *truncatedHistoryError.
+// *TruncatedError.
 //
 // currentName is the file that the partition's checkpoint points into. Files are read in the order of their names, so
 // those that sort before it were read.
-func (h readHistory) findFilesWithLostEntries(partition string, files []listedFile, currentName string) (lost []listedFile, err error) {
-	old := slices.DeleteFunc(slices.Clone(files), func(f listedFile) bool {
+func (h History) findFilesWithLostEntries(partition string, files []File, currentName string) (lost []File, err error) {
+	old := slices.DeleteFunc(slices.Clone(files), func(f File) bool {
 		_, known := h.files[f.pathHash]
 		return known || !f.isRegular || f.ctime > h.lostEntries.maxCtime
 	})
@@ -156,7 +156,7 @@ func (h readHistory) findFilesWithLostEntries(partition string, files []listedFi
 	// very beginning, so try both against the digest.
 	for _, readUpTo := range []string{currentName, ""} {
 		// Leave out the files that were still waiting to be read then.
-		lost = slices.DeleteFunc(slices.Clone(old), func(f listedFile) bool {
+		lost = slices.DeleteFunc(slices.Clone(old), func(f File) bool {
 			return h.oldestUnreadCtime > 0 && f.ctime >= h.oldestUnreadCtime && f.name >= readUpTo
 		})
 		var digest uint64
@@ -170,5 +170,5 @@ func (h readHistory) findFilesWithLostEntries(partition string, files []listedFi
 	if len(old) == 0 {
 		return nil, nil
 	}
-	return nil, &truncatedHistoryError{partition, len(old), h.lostEntries.maxCtime}
+	return nil, &TruncatedError{partition, len(old), h.lostEntries.maxCtime}
 }

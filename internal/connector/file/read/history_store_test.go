@@ -100,7 +100,7 @@ func TestTruncatedHistorySkipsNoFile(t *testing.T) {
 		tp, part := made.(stream.RereadTap), c.dir+"/in/*/*"
 		unread, _ := tp.Unread(t.Context(), part, c.history)
 		_, err := tp.SkipHistory(c.history).Open(t.Context(), part, nil)
-		if _, ok := errors.AsType[*truncatedHistoryError](err); !unread || !ok {
+		if _, ok := errors.AsType[*TruncatedError](err); !unread || !ok {
 			t.Fatalf("%s: unread is %t, and the error %v", change, unread, err)
 		}
 		c.must(os.RemoveAll(c.dir + "/in/a"))

@@ -36,9 +36,9 @@ type inputFile struct {
 	decoder *text.FileDecoder
 	// isRegular is false for a pipe, terminal or device, where a read may block on another process.
 	isRegular bool
-	// jsonUnsplit is set if a JSON file is read as plain text, instead of being converted to one document per line. Releases
+	// JSONUnsplit is set if a JSON file is read as plain text, instead of being converted to one document per line. Releases
 	// before 0.4.0 did not convert, so a file that one of them has started must be continued that way.
-	jsonUnsplit bool
+	JSONUnsplit bool
 	// size is the length of the text in bytes when the file was opened, or 0 if that is unknown.
 	size int64
 	// peeked is text that was read in order to inspect it. Read returns it first.
@@ -58,9 +58,9 @@ func openToFollow(cfg text.Config, path string) (*inputFile, error) {
 	return rejectUTF16(openAnyEncoding(nil, path))
 }
 
-// openText opens the text that a tap with the settings cfg splits into records, and that its offsets count. It rejects
+// Open opens the text that a tap with the settings cfg splits into records, and that its offsets count. It rejects
 // formats and encodings that those settings cannot handle.
-func openText(cfg text.Config, objects *objectView, path string) (*inputFile, error) {
+func Open(cfg text.Config, objects *objectView, path string) (*inputFile, error) {
 	in, err := openUnchecked(objects, path, cfg)
 	if err == nil && (in.info.Size() > 0 || !in.isRegular) {
 		if err := text.CheckParquet(cfg, in.Name(), in.parquetReader() != nil); err != nil {
@@ -179,7 +179,7 @@ func (in *inputFile) peekHeadChecksum(textStart int64) headChecksum {
 	if len(in.peeked) == 0 {
 		return headChecksum{}
 	}
-	return headChecksum{textStart + int64(len(in.peeked)), crc32.Checksum(in.peeked, castagnoliTable())}
+	return headChecksum{textStart + int64(len(in.peeked)), crc32.Checksum(in.peeked, CRCTable())}
 }
 
 // peek reads up to n bytes, and stores any error other than EOF for a later Read.
@@ -197,7 +197,7 @@ func (in *inputFile) peek(n int64) []byte {
 //
 // Every position has a checksum of the last few KiB before it (trailingSum). A generation's first position also has a
 // head checksum, which covers the start of the text and may extend past the position.
-func (in *inputFile) seekAndVerify(pos filePosition, textStart int64) error {
+func (in *inputFile) seekAndVerify(pos Position, textStart int64) error {
 	if pos.offset == 0 {
 		return nil
 	}
@@ -237,7 +237,7 @@ func (in *inputFile) seekAndVerify(pos filePosition, textStart int64) error {
 
 // seekAndVerifyInHead is seekAndVerify for a position inside the text that its head checksum covers. That checksum
 // includes everything before the position, so no other comparison is needed.
-func (in *inputFile) seekAndVerifyInHead(pos filePosition, textStart int64) error {
+func (in *inputFile) seekAndVerifyInHead(pos Position, textStart int64) error {
 	n := pos.head.end - textStart
 	if n > maxHeadBytes || pos.offset < textStart {
 		return in.replacedError(pos)
@@ -251,7 +251,7 @@ func (in *inputFile) seekAndVerifyInHead(pos filePosition, textStart int64) erro
 	if in.peekErr != nil {
 		return fmt.Errorf("read the input: %w", in.peekErr)
 	}
-	if int64(len(text)) < n || crc32.Checksum(text, castagnoliTable()) != pos.head.crc {
+	if int64(len(text)) < n || crc32.Checksum(text, CRCTable()) != pos.head.CRC {
 		return in.replacedError(pos)
 	}
 	in.peeked = text[pos.offset-textStart:]
@@ -259,7 +259,7 @@ func (in *inputFile) seekAndVerifyInHead(pos filePosition, textStart int64) erro
 }
 
 // replacedError returns the stream.ErrReset for a file whose text differs from what was read before.
-func (in *inputFile) replacedError(pos filePosition) error {
+func (in *inputFile) replacedError(pos Position) error {
 	return text.ResetErrorf("%s was replaced after %d bytes of it were read", in.Name(), pos.offset)
 }
 
@@ -364,5 +364,5 @@ func missingFileHint(path string, err error) string {
 
 // ID returns the identity of a local file.
 func (in *inputFile) ID() fileID {
-	return fileIDAt(fmt.Sprint("/dev/fd/", in.InputFile.(*os.File).Fd()), in.info) // Use the descriptor, since the path may name another file by now.
+	return IDAt(fmt.Sprint("/dev/fd/", in.InputFile.(*os.File).Fd()), in.info) // Use the descriptor, since the path may name another file by now.
 }

@@ -25,13 +25,13 @@ import (
 // inputInspection is the state of one call of InspectInput.
 type inputInspection struct {
 	historyMigration // collects the stored progress, in any format
-	listing          *fileListing
-	files            []listedFile
-	fileAtPath       map[uint32]listedFile // by departedFile.pathHash
-	storeView        *objectView           // nil for local files
+	listing          *Listing
+	files            []File
+	fileAtPath       map[uint32]File // by Departed.pathHash
+	storeView        *objectView     // nil for local files
 	// unmatched holds the text that was not found yet. The value is true if the tap expects that text at its path, and
 	// will therefore read the file there again.
-	unmatched map[departedFile]bool
+	unmatched map[Departed]bool
 	unchanged map[uint32]bool // statHash of each file that was read to its end
 	catalog   func() catalog  // loads it on the first call
 }
@@ -44,18 +44,18 @@ func (pm positionMigrator) InspectInput(ctx context.Context, query connector.Inp
 		return result
 	}
 	isComplete := in.loadProgress(ctx, query)
-	in.catalog = sync.OnceValue(func() catalog { return loadCatalog(query.HistoryDirs) })
+	in.catalog = sync.OnceValue(func() catalog { return Load(query.HistoryDirs) })
 	readsInPasses := pm.format == formatPass && pm.ranges == nil
 	if !readsInPasses || !query.RereadOnly {
 		in.indexFilesByPath()
 		in.collectChangedText(ctx, query.RereadOnly)
 	}
-	isRecognized := func(f listedFile) bool { return in.byInode[f.inode].followerOffset != nil }
+	isRecognized := func(f File) bool { return in.byInode[f.inode].followerOffset != nil }
 	mayLackInput := !readsInPasses || in.hasUnlistedHistory()
 	defer func() { in.describeListing(&result.Changes, mayLackInput) }()
 	if readsInPasses {
 		next := in.planNextPass(ctx, query.Progress)
-		isRecognized = func(f listedFile) bool { return next.history.files[f.pathHash].size > 0 }
+		isRecognized = func(f File) bool { return next.history.files[f.pathHash].size > 0 }
 		result.Reread, result.HasNewInput = next.RereadFiles(), isComplete && len(next.tasks) > 0
 		result.Changes = in.changesOf(ctx, next)
 		mayLackInput = mayLackInput || slices.ContainsFunc(next.tasks, func(t fileTask) bool { return t.replaced }) ||
@@ -123,7 +123,7 @@ func (pm positionMigrator) InspectInput(ctx context.Context, query connector.Inp
 	}
 	if !readsInPasses {
 		result.Changes.Revised, result.Changes.IsComplete = result.Reread, ctx.Err() == nil
-		result.Changes.HasUnread = slices.ContainsFunc(in.files, func(f listedFile) bool { return !in.unchanged[f.statHash] })
+		result.Changes.HasUnread = slices.ContainsFunc(in.files, func(f File) bool { return !in.unchanged[f.statHash] })
 	}
 	result.Verified = isComplete && !query.RereadOnly && ctx.Err() == nil
 	return result
@@ -134,8 +134,8 @@ func (pm positionMigrator) InspectInput(ctx context.Context, query connector.Inp
 func (in *inputInspection) planNextPass(ctx context.Context, progress []connector.PartitionProgress) *pass {
 	old := in.nextHistory(ctx, progress)
 	p := &pass{
-		tap: &filesTap{lister: &lister{cfg: in.tap.cfg}}, storeView: in.storeView, listing: new(fileListing), files: in.files,
-		oldEntries: old.files, history: readHistory{files: make(map[uint64]historyEntry)},
+		tap: &filesTap{lister: &lister{Config: in.tap.Config}}, storeView: in.storeView, listing: new(Listing), files: in.files,
+		oldEntries: old.files, history: History{files: make(map[uint64]Entry)},
 	}
 	p.tap.isGuarded.Store(true)
 	p.selectCandidates(old)
@@ -145,14 +145,14 @@ func (in *inputInspection) planNextPass(ctx context.Context, progress []connecto
 			p.catalog = in.catalog()
 		}
 		if p.addTask(ctx, f) != nil { // A file that cannot be compared may have been replaced.
-			p.tasks = append(p.tasks, fileTask{listedFile: f, replaced: true})
+			p.tasks = append(p.tasks, fileTask{File: f, replaced: true})
 		}
 	}
 	return p
 }
 
 // nextHistory returns the history with which the tap would start: the stored one, or after an edit the migrated one.
-func (in *inputInspection) nextHistory(ctx context.Context, progress []connector.PartitionProgress) readHistory {
+func (in *inputInspection) nextHistory(ctx context.Context, progress []connector.PartitionProgress) History {
 	isCurrent := make([]bool, len(progress))
 	for seq := range progress {
 		isCurrent[seq] = in.Classify(progress[seq]) == connector.RelationCurrent
@@ -162,10 +162,10 @@ func (in *inputInspection) nextHistory(ctx context.Context, progress []connector
 		migrated, _, _ := in.matchFiles(ctx, in.files, in.listing) // The tap would stop with the same error.
 		return migrated
 	}
-	stored := readHistory{files: make(map[uint64]historyEntry)}
+	stored := History{files: make(map[uint64]Entry)}
 	for pathHash, observations := range in.byPathHash {
 		if newest := observations[len(observations)-1]; isCurrent[newest.seq] {
-			stored.files[pathHash] = newest.historyEntry
+			stored.files[pathHash] = newest.Entry
 		}
 	}
 	return stored
@@ -173,16 +173,16 @@ func (in *inputInspection) nextHistory(ctx context.Context, progress []connector
 
 // listFiles finds the files that a run without positions would read.
 func (in *inputInspection) listFiles(ctx context.Context) error {
-	files, listing, err := in.tap.listRegularFiles(ctx)
+	files, listing, err := in.tap.RegularFiles(ctx)
 	if err != nil {
 		return err
 	}
 	in.listing = listing
-	in.files = slices.DeleteFunc(files, func(f listedFile) bool {
+	in.files = slices.DeleteFunc(files, func(f File) bool {
 		return in.format == formatGlob && text.CompressionByName(f.path) != "" // A follower skips compressed files.
 	})
 	if in.storeView = in.tap.newObjectView(in.files); in.storeView != nil {
-		in.storeView.ctx = ctx
+		in.storeView.Context = ctx
 	}
 	return nil
 }
@@ -192,7 +192,7 @@ func (in *inputInspection) loadProgress(ctx context.Context, query connector.Inp
 	isComplete = true
 	for seq, progress := range query.Progress {
 		for _, dir := range query.HistoryDirs {
-			progress.ReadHistory = (&localHistoryStore{dir: dir}).restore(progress.Partition, progress.ReadHistory)
+			progress.ReadHistory = (&LocalStore{dir: dir}).restore(progress.Partition, progress.ReadHistory)
 		}
 		if in.Classify(progress) == connector.RelationUnrelated || in.addProgress(ctx, progress, seq, false) != nil || IsHistoryStale(progress) {
 			isComplete = false
@@ -203,7 +203,7 @@ func (in *inputInspection) loadProgress(ctx context.Context, query connector.Inp
 
 // indexFilesByPath fills in.fileAtPath, where each file also has the path that it had before its folder was moved.
 func (in *inputInspection) indexFilesByPath() {
-	in.fileAtPath, in.listedPaths = make(map[uint32]listedFile, len(in.files)), make(map[uint64]bool, len(in.files))
+	in.fileAtPath, in.listedPaths = make(map[uint32]File, len(in.files)), make(map[uint64]bool, len(in.files))
 	for _, f := range in.files {
 		in.fileAtPath[uint32(f.pathHash)], in.listedPaths[f.pathHash] = f, true
 	}
@@ -222,12 +222,12 @@ func (in *inputInspection) indexFilesByPath() {
 
 // collectChangedText fills in.unmatched and in.unchanged.
 func (in *inputInspection) collectChangedText(ctx context.Context, expectedOnly bool) {
-	in.unmatched, in.unchanged = make(map[departedFile]bool), make(map[uint32]bool)
+	in.unmatched, in.unchanged = make(map[Departed]bool), make(map[uint32]bool)
 	listed := make(map[uint32]bool)
 	for _, f := range in.files {
 		listed[f.statHash] = true
 	}
-	add := func(old departedFile, isExpected bool) {
+	add := func(old Departed, isExpected bool) {
 		if old.noticedAt = 0; old.size > 0 && (isExpected || !expectedOnly) {
 			in.unmatched[old] = isExpected
 		}
@@ -252,7 +252,7 @@ func (in *inputInspection) collectChangedText(ctx context.Context, expectedOnly 
 				in.unchanged[o.statHash] = true
 			case o.fileRange != nil && exists && hasRanges():
 			// A partly read file is untouched if it is no newer than its listing. Its slices may still differ, after an edit of `rows`.
-			case exists && f.object == nil && text.SliceRows(in.tap.cfg) > 0 && f.ctime <= o.ctime:
+			case exists && f.object == nil && text.SliceRows(in.tap.Config) > 0 && f.ctime <= o.ctime:
 			case exists && in.hasFollowedText(ctx, f, o.asDeparted()):
 			default:
 				if in.storeView != nil {
@@ -265,7 +265,7 @@ func (in *inputInspection) collectChangedText(ctx context.Context, expectedOnly 
 }
 
 // matchPrefixes removes from in.unmatched each text with which f starts.
-func (in *inputInspection) matchPrefixes(ctx context.Context, f listedFile) {
+func (in *inputInspection) matchPrefixes(ctx context.Context, f File) {
 	if len(in.unmatched) == 0 || ctx.Err() != nil {
 		return
 	}
@@ -273,10 +273,10 @@ func (in *inputInspection) matchPrefixes(ctx context.Context, f listedFile) {
 	// or its size, as a rotation of it, or as a local file that is new or whose folder may have been copied.
 	identity := rotationIdentityOf(f)
 	mayBeCopy := f.object == nil && (!in.unchanged[f.statHash] || len(in.baseDirs) > 1)
-	candidates := slices.DeleteFunc(slices.Collect(maps.Keys(in.unmatched)), func(old departedFile) bool {
+	candidates := slices.DeleteFunc(slices.Collect(maps.Keys(in.unmatched)), func(old Departed) bool {
 		isSameFile := old.pathHash == uint32(f.pathHash) || old.inodeHash != 0 && old.inodeHash == identity.inodeHash
-		wasReadSeparately := in.catalog().byPath[uint32(f.pathHash)].To == old.textID() && old.pathHash != uint32(f.pathHash) &&
-			!(in.tap.cfg.Files && isSameFile) // A whole file is read again after a rename.
+		wasReadSeparately := in.catalog().byPath[uint32(f.pathHash)].To == old.TextID() && old.pathHash != uint32(f.pathHash) &&
+			!(in.tap.Config.Files && isSameFile) // A whole file is read again after a rename.
 		return wasReadSeparately || !mayBeCopy && !isSameFile && old.size != f.size && old.pathHash != identity.logPathHash
 	})
 	if len(candidates) == 0 {
@@ -287,7 +287,7 @@ func (in *inputInspection) matchPrefixes(ctx context.Context, f listedFile) {
 		return
 	}
 	defer content.Close()
-	slices.SortFunc(candidates, func(a, b departedFile) int { return cmp.Compare(a.size, b.size) })
+	slices.SortFunc(candidates, func(a, b Departed) int { return cmp.Compare(a.size, b.size) })
 	var scanned checksummedOffset
 	buf := make([]byte, min(text.MinReadBytes, candidates[len(candidates)-1].size))
 	for _, old := range candidates {

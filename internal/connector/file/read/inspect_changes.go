@@ -19,14 +19,14 @@ import (
 // changesOf describes the input of a planned pass.
 func (in *inputInspection) changesOf(ctx context.Context, p *pass) connector.InputChanges {
 	changes := connector.InputChanges{HasUnread: len(p.tasks) > 0}
-	readingOrder := func(a, b listedFile) int { return cmp.Or(cmp.Compare(a.rank, b.rank), cmp.Compare(a.path, b.path)) }
-	var lastRead listedFile
+	readingOrder := func(a, b File) int { return cmp.Or(cmp.Compare(a.rank, b.rank), cmp.Compare(a.path, b.path)) }
+	var lastRead File
 	for _, f := range p.files {
 		if p.history.files[f.pathHash].size > 0 && readingOrder(f, lastRead) > 0 {
 			lastRead = f
 		}
 	}
-	departedAt, departedInodes := make(map[uint32]departedFile), make(map[uint32]bool)
+	departedAt, departedInodes := make(map[uint32]Departed), make(map[uint32]bool)
 	migrated := slices.Concat(slices.Collect(maps.Values(in.departedByPathHash))...) // A migration removes some from in.departed.
 	for _, old := range slices.Concat(migrated, in.departed, p.history.departed) {
 		departedAt[old.pathHash], departedInodes[old.inodeHash] = old, old.inodeHash != 0
@@ -41,11 +41,11 @@ func (in *inputInspection) changesOf(ctx context.Context, p *pass) connector.Inp
 		}
 		// A file that returns after a run has missed it is read like a new one. So is one that was replaced in a moved
 		// folder, or renamed with `records: file`.
-		hasReturned := !isKnown && (departedInodes[t.inodeHash] || hasDeparted && !p.rotations.wasRotated(ctx, p.tap, t.listedFile, old))
+		hasReturned := !isKnown && (departedInodes[t.inodeHash] || hasDeparted && !p.rotations.wasRotated(ctx, p.tap, t.File, old))
 		switch {
 		case t.replaced && !t.isNewInput, t.isContinued, hasReturned:
 			changes.Revised = append(changes.Revised, t.path)
-		case readingOrder(t.listedFile, lastRead) < 0:
+		case readingOrder(t.File, lastRead) < 0:
 			changes.Misplaced = append(changes.Misplaced, t.path)
 		}
 		if isKnown && !t.replaced {
@@ -55,7 +55,7 @@ func (in *inputInspection) changesOf(ctx context.Context, p *pass) connector.Inp
 	for _, f := range p.candidates {
 		old, wasAtPath := p.oldEntries[f.pathHash]
 		// A file may have been corrected in a column that the history does not cover.
-		if text.IsWidened(in.tap.cfg) && wasAtPath && f.ctime > old.ctime && !slices.Contains(changes.Revised, f.path) {
+		if text.IsWidened(in.tap.Config) && wasAtPath && f.ctime > old.ctime && !slices.Contains(changes.Revised, f.path) {
 			changes.Revised = append(changes.Revised, f.path)
 		}
 		if e, isKnown := p.history.files[f.pathHash]; isKnown && (!wasAtPath || old.crc != e.crc) {
@@ -70,12 +70,12 @@ func (in *inputInspection) changesOf(ctx context.Context, p *pass) connector.Inp
 }
 
 // hasFollowedText reports whether f still has the text that a follower has read, by checking only the end of that text.
-func (in *inputInspection) hasFollowedText(ctx context.Context, f listedFile, old departedFile) bool {
+func (in *inputInspection) hasFollowedText(ctx context.Context, f File, old Departed) bool {
 	if old.trailingSum == (trailingChecksum{}) || f.object != nil {
 		return false
 	}
 	start := checksumStart(old.size, 0)
-	scan, err := scanPrefix(ctx, in.tap.cfg, nil, f.path, start, old.size)
+	scan, err := scanPrefix(ctx, in.tap.Config, nil, f.path, start, old.size)
 	return err == nil && old.matchesTextUpTo(scan.end)
 }
 

@@ -29,7 +29,7 @@ func (t incrementalTap) Lag(_ context.Context, partition string, acked stream.Po
 	if err != nil {
 		return stream.Lag{}, err
 	}
-	ackedPos, err := decodePosition(acked)
+	ackedPos, err := Decode(acked)
 	if err == nil {
 		ackedPos = t.withFileName(ackedPos)
 	}
@@ -43,7 +43,7 @@ func (t incrementalTap) Lag(_ context.Context, partition string, acked stream.Po
 			return stream.Lag{}, nil
 		}
 		// Total is the size of the entire input. A tap with the key "watch" keeps reading new files, and so has no total.
-		if !t.cfg.Watch {
+		if !t.Config.Watch {
 			lag.Total += f.size
 		}
 		remaining := f.size
@@ -54,14 +54,14 @@ func (t incrementalTap) Lag(_ context.Context, partition string, acked stream.Po
 		//   - The history lacks the path, but has the file under another one, or may have lost its entry.
 		//   - This generation, which reads files in the order of their names, has passed it. That excludes a file with a ctime
 		//     after ageCutoff, which arrived too late for this generation and is left for the next.
-		case entry.statHash == f.statHash, !known && (history.mayHaveLostEntry(f) || f.inode != 0 && !t.cfg.Files && readStatHashes[f.statHash]),
+		case entry.statHash == f.statHash, !known && (history.mayHaveLostEntry(f) || f.inode != 0 && !t.Config.Files && readStatHashes[f.statHash]),
 			f.name < ackedPos.name && f.ctime <= ackedPos.ageCutoff:
 			remaining = 0
 		case f.name == ackedPos.name:
 			remaining = t.compressionRatios.storedBytesAfter(f, ackedPos.offset)
 		// The file has probably just grown, and only the new bytes remain. That does not apply to an object in a store such as
 		// S3, to a tap that makes each file one record (cfg.Files), or to a compressed file.
-		case known && f.object == nil && !t.cfg.Files && text.CompressionByName(f.path) == "" && entry.size <= f.size:
+		case known && f.object == nil && !t.Config.Files && text.CompressionByName(f.path) == "" && entry.size <= f.size:
 			remaining -= entry.size
 		}
 		if remaining > 0 {
@@ -88,7 +88,7 @@ func (t incrementalRangesTap) Lag(_ context.Context, partition string, acked str
 	if err != nil {
 		return stream.Lag{}, err
 	}
-	f, _, err := statFile(t.path)
+	f, _, err := Stat(t.path)
 	if err != nil {
 		return stream.Lag{}, err
 	}
@@ -97,13 +97,13 @@ func (t incrementalRangesTap) Lag(_ context.Context, partition string, acked str
 	if r.end >= 0 {
 		end = min(end, r.end)
 	}
-	ackedPos, err := decodePosition(acked)
+	ackedPos, err := Decode(acked)
 	switch entry, isParquet := history.files[f.pathHash], IsParquet(t.path); {
 	case isParquet && entry.statHash == f.statHash: // an earlier generation has read the file, which is unchanged
 		offset = end
 	case isParquet:
 		// Positions in a Parquet range count the bytes of its rows as text, so estimate the stored bytes as for a compressed file.
-		offset = end - t.ratios.storedBytesAfter(listedFile{path: partition, size: end - r.start}, ackedPos.offset)
+		offset = end - t.ratios.storedBytesAfter(File{path: partition, size: end - r.start}, ackedPos.offset)
 	case err == nil: // there is an acked position
 		offset = ackedPos.offset
 	case entry.size <= f.size: // nothing is acked yet; skip what earlier generations have read, unless the file has shrunk

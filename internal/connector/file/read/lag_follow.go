@@ -20,17 +20,17 @@ import (
 // the current file and in all files that were rotated since. Before the first ack, it is measured from where the reader
 // started.
 func (t *followTap) Lag(ctx context.Context, _ string, acked stream.Position) (stream.Lag, error) {
-	from, err := decodePosition(acked)
+	from, err := Decode(acked)
 	if start := t.startPos.Load(); err != nil && start != nil {
 		from = *start
 	}
 	return followerLag(ctx, &follower{path: t.path, pos: from}, false)
 }
 
-// Lag implements stream.LagTap. A journaledFollowTap follows either a glob, in which case globLister is set, or a single
+// Lag implements stream.LagTap. A JournaledTap follows either a glob, in which case globLister is set, or a single
 // path. For a glob, the lag is measured from the acked offset of each file. For a single path, it is measured from the
 // position acked or, until the generation has an acked record, from the position in the stored read history.
-func (t journaledFollowTap) Lag(ctx context.Context, partition string, acked stream.Position) (stream.Lag, error) {
+func (t JournaledTap) Lag(ctx context.Context, partition string, acked stream.Position) (stream.Lag, error) {
 	switch reader := t.activeReader.Load(); {
 	case t.globLister != nil && reader != nil:
 		offsets, isExhaustive := reader.laggingOffsets()
@@ -42,7 +42,7 @@ func (t journaledFollowTap) Lag(ctx context.Context, partition string, acked str
 	}
 	// The history consists of a format byte and a position. If that position cannot be decoded, the tap reads everything
 	// again, so the error can be ignored.
-	from, _ := decodePosition(t.history[1:])
+	from, _ := Decode(t.history[1:])
 	// The format formatFileUnacked means that no record was acked. The position then only identifies the file in which
 	// reading started, and all of that file counts as lag.
 	return followerLag(ctx, &follower{path: t.path, pos: from}, t.history[0] == formatFileUnacked)
@@ -63,7 +63,7 @@ func (r *tailReader) laggingOffsets() (_ offsetStore, isExhaustive bool) {
 	if time.Since(r.caughtUpAt) >= caughtUpPeriod {
 		return r.ackedStore.clone(), false
 	}
-	entries, zeroOffset := make(map[string]string), string(new(fileOffset).appendTo(nil))
+	entries, zeroOffset := make(map[string]string), string(new(Offset).Append(nil))
 	// Each record carries its changes to the offset store, as pairs of a file's path and its new offset.
 	for _, record := range r.unacked {
 		for key, value := range record.changes.all {
@@ -78,10 +78,10 @@ func (r *tailReader) laggingOffsets() (_ offsetStore, isExhaustive bool) {
 
 // globLag adds up the lag of the files in offsets. Unless isExhaustive is set, it also adds the entire size of each
 // other file that matches the glob.
-func (t journaledFollowTap) globLag(ctx context.Context, offsets offsetStore, isExhaustive bool) (stream.Lag, error) {
+func (t JournaledTap) globLag(ctx context.Context, offsets offsetStore, isExhaustive bool) (stream.Lag, error) {
 	total, knownInodes := stream.Lag{Unit: stream.LagBytes}, make(map[uint64]bool)
 	dirCache := new(logrotate.DirCache)
-	add := func(path string, from filePosition) {
+	add := func(path string, from Position) {
 		info, err := os.Stat(path)
 		if ctx.Err() != nil || err == nil && inodeOf(info) == from.inode && info.Size() == from.offset {
 			return
@@ -95,18 +95,18 @@ func (t journaledFollowTap) globLag(ctx context.Context, offsets offsetStore, is
 		// Skip the files that the tap has finished with, which have retiredAt set, and the entry that lists the followed paths.
 		if err == nil && from.retiredAt == 0 && path != keyFileList && !text.IsExcluded(t.cfg, path) {
 			knownInodes[from.inode] = true
-			add(path, from.filePosition)
+			add(path, from.Position)
 		}
 	}
 	if isExhaustive {
 		return total, context.Cause(ctx)
 	}
-	result, err := expandGlobs(t.globLister.patterns)
-	result.all = slices.DeleteFunc(result.all, func(m globMatch) bool { return offsets.entries[m.path] != "" })
+	result, err := Expand(t.globLister.patterns)
+	result.all = slices.DeleteFunc(result.all, func(m Match) bool { return offsets.entries[m.path] != "" })
 	files, _ := t.followableFiles(result)
 	for _, f := range files {
 		if !knownInodes[f.inode] {
-			add(f.path, filePosition{})
+			add(f.path, Position{})
 		}
 	}
 	return total, cmp.Or(context.Cause(ctx), err)

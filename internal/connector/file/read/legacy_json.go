@@ -34,7 +34,7 @@ func (in *inputFile) SplitsJSONImplicitly(cfg text.Config) bool {
 // If that does not match the converted text, it reopens the file without the conversion and tries again. It returns the
 // file to read. After an error, no file is left open. objects gives access to an object store, and is nil for a local
 // file.
-func seekWithLegacyJSONFallback(cfg text.Config, objects *objectView, path string, file *inputFile, pos filePosition) (*inputFile, error) {
+func seekWithLegacyJSONFallback(cfg text.Config, objects *objectView, path string, file *inputFile, pos Position) (*inputFile, error) {
 	err := file.seekAndVerify(pos, 0) // 0: the text starts at the beginning of the file
 	if err == nil {
 		return file, nil
@@ -43,7 +43,7 @@ func seekWithLegacyJSONFallback(cfg text.Config, objects *objectView, path strin
 	if !splitsJSONImplicitly(cfg, file.decoder) {
 		return nil, err
 	}
-	unconverted, openErr := openText(withoutJSONSplitting(cfg), objects, path)
+	unconverted, openErr := Open(withoutJSONSplitting(cfg), objects, path)
 	if openErr != nil {
 		return nil, openErr
 	}
@@ -51,14 +51,14 @@ func seekWithLegacyJSONFallback(cfg text.Config, objects *objectView, path strin
 		unconverted.Close()
 		return nil, err
 	}
-	unconverted.jsonUnsplit = true // the rest of the file is read without the conversion too
+	unconverted.JSONUnsplit = true // the rest of the file is read without the conversion too
 	return unconverted, nil
 }
 
 // scanRecordedPrefix rereads the start of a file, as far as the tap has read it before, so that the caller can tell
 // whether it has changed. e is the file's entry in the read history, which gives the size and the checksums of that
 // prefix. If only the unconverted text matches e, the result describes the unconverted text.
-func scanRecordedPrefix(ctx context.Context, cfg text.Config, objects *objectView, path string, e historyEntry) (prefixScan, error) {
+func scanRecordedPrefix(ctx context.Context, cfg text.Config, objects *objectView, path string, e Entry) (prefixScan, error) {
 	prefix, err := scanPrefix(ctx, cfg, objects, path, 0, e.size)
 	if !prefix.splitsJSON || prefix.matches(e) {
 		return prefix, err

@@ -21,7 +21,7 @@ func (s *multiFileSource) LineAt(ctx context.Context, offset int64) int64 {
 	if _, err := statRegular(path); s.storeView == nil && err != nil { // storeView is nil for local files.
 		return 0
 	}
-	return lineNumberAt(ctx, s.tap.cfg, s.storeView, path, offset)
+	return lineNumberAt(ctx, s.tap.Config, s.storeView, path, offset)
 }
 
 // FileOfNext implements text.NumberedSource for a rangeSource, which reads one byte range of a file. Only the first

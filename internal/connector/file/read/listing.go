@@ -36,30 +36,30 @@ const (
 // A lister finds the input of one tap, and divides it among the tap's partitions. It caches its last listing, and is safe for
 // concurrent use. Its exported fields must not change once it is in use.
 type lister struct {
-	cfg text.Config
+	Config text.Config
 	// partition is the name of the only partition, or the common prefix of all partition names.
 	partition string
-	path      string            // the only file, if patterns is nil
-	patterns  []string          // glob patterns; nil for a single file
-	baseDirs  []string          // for each pattern, the directory in which its wildcards start
-	objects   *objectStoreState // nil for local files
+	path      string        // the only file, if patterns is nil
+	patterns  []string      // glob patterns; nil for a single file
+	baseDirs  []string      // for each pattern, the directory in which its wildcards start
+	objects   *ObjectSource // nil for local files
 
 	listings listingCache
 }
 
 // ForFile returns the lister of a single file.
 func ForFile(path string, cfg text.Config) *lister {
-	return &lister{cfg: cfg, partition: glob.EscapeInvalidUTF8(path), path: path}
+	return &lister{Config: cfg, partition: glob.EscapeInvalidUTF8(path), path: path}
 }
 
-// listedFile describes one input file or object as a listing saw it.
-type listedFile struct {
+// File describes one input file or object as a listing saw it.
+type File struct {
 	path string
 	// name identifies the file in the tap's position, and files are read in the order of their names. It is normally the
 	// path. If the order of the patterns differs from that of the paths, name is the path with rank in front.
-	name            string
-	rank            uint64 // a sort key: files that an earlier pattern matches have a lower rank
-	fileFingerprint        // the path's hash, the ctime, and a hash of inode, size and mtime
+	name        string
+	rank        uint64 // a sort key: files that an earlier pattern matches have a lower rank
+	Fingerprint        // the path's hash, the ctime, and a hash of inode, size and mtime
 	// rotationIdentity recognizes the file after a log rotation has renamed it. The listing leaves it empty, and the reader
 	// fills it in for the files that it may read.
 	rotationIdentity
@@ -67,17 +67,17 @@ type listedFile struct {
 	size           int64 // stored size in bytes, before any decompression
 	isRegular      bool
 	isEmpty        bool
-	unchangedSince time.Time     // when a listing first saw this fingerprint
-	isQuiet        bool          // unchanged for at least watchQuietPeriod
-	object         *objectExtent // the details of an object in a store such as S3; nil for a local file
+	unchangedSince time.Time // when a listing first saw this fingerprint
+	isQuiet        bool      // unchanged for at least watchQuietPeriod
+	object         *Extent   // the details of an object in a store such as S3; nil for a local file
 }
 
-// fileListing is a snapshot of all files of a tap. The tap's partitions share it, so that a directory is not scanned
+// Listing is a snapshot of all files of a tap. The tap's partitions share it, so that a directory is not scanned
 // once for each of them.
-type fileListing struct {
+type Listing struct {
 	// buckets holds the files of each partition, sorted by path. A hash of the path assigns each file to a bucket, and
 	// each partition reads one bucket. A tap with one partition uses only the first.
-	buckets [maxBuckets][]listedFile
+	buckets [maxBuckets][]File
 	// noMatchErr is set if a pattern matches no file.
 	noMatchErr error
 	// unreadable maps each file that cannot be opened, and each directory that cannot be listed, to the reason.
@@ -102,25 +102,25 @@ type listingCache struct {
 	startedSeq atomic.Uint64 // seq of the last listing that was started
 
 	mu   sync.Mutex // protects last, and is held while local files are listed
-	last *fileListing
+	last *Listing
 }
 
-// currentListing returns a listing of the tap's files. With fresh, that is one which was started after the call.
+// Listing returns a listing of the tap's files. With fresh, that is one which was started after the call.
 // Otherwise a recent one may be reused.
-func (t *lister) currentListing(fresh bool) (*fileListing, error) {
+func (t *lister) Listing(fresh bool) (*Listing, error) {
 	seqAtCall := t.listings.startedSeq.Load()
 	t.listings.mu.Lock()
 	defer t.listings.mu.Unlock()
 	last, log := t.listings.last, slog.New(slog.DiscardHandler)
 	switch {
 	case t.objects != nil: // The tap reads an object store. That is listed elsewhere, and the result is put into this cache.
-		return cmp.Or(last, new(fileListing)), nil
+		return cmp.Or(last, new(Listing)), nil
 	case last == nil:
-		last, log = new(fileListing), text.Logger(t.cfg) // Only the first listing logs what it skips.
+		last, log = new(Listing), text.Logger(t.Config) // Only the first listing logs what it skips.
 	case last.seq > seqAtCall, !fresh && time.Now().Before(last.expiresAt):
 		return last, nil
 	}
-	l, startedAt := &fileListing{seq: t.listings.startedSeq.Add(1), unreadable: make(map[string]error)}, time.Now()
+	l, startedAt := &Listing{seq: t.listings.startedSeq.Add(1), unreadable: make(map[string]error)}, time.Now()
 	files, err := t.findFiles(log, l)
 	if err != nil {
 		return nil, err
@@ -133,7 +133,7 @@ func (t *lister) currentListing(fresh bool) (*fileListing, error) {
 	for _, f := range files {
 		b := t.bucketOfHash(f.pathHash)
 		f.unchangedSince = time.Now()
-		if before, wasListed := Find(last.buckets[b], f.path); wasListed && before.fileFingerprint == f.fileFingerprint {
+		if before, wasListed := Find(last.buckets[b], f.path); wasListed && before.Fingerprint == f.Fingerprint {
 			f.unchangedSince = before.unchangedSince
 		}
 		f.isQuiet = startedAt.Sub(f.unchangedSince) >= watchQuietPeriod
@@ -145,16 +145,16 @@ func (t *lister) currentListing(fresh bool) (*fileListing, error) {
 }
 
 // findFiles returns the files to read, sorted by path. It records unreadable paths and unmatched patterns in l.
-func (t *lister) findFiles(log *slog.Logger, l *fileListing) (files []listedFile, err error) {
+func (t *lister) findFiles(log *slog.Logger, l *Listing) (files []File, err error) {
 	if t.patterns == nil { // The tap has a single path, and no glob patterns.
-		f, _, err := statFile(t.path)
+		f, _, err := Stat(t.path)
 		if err != nil {
 			l.noMatchErr = fmt.Errorf("read the input: %w", &fs.PathError{Op: "open", Path: t.path, Err: unwrapPathError(err)})
 			return nil, nil
 		}
-		return []listedFile{f}, nil
+		return []File{f}, nil
 	}
-	result, err := expandGlobs(t.patterns)
+	result, err := Expand(t.patterns)
 	if err != nil {
 		return nil, err
 	}
@@ -166,8 +166,8 @@ func (t *lister) findFiles(log *slog.Logger, l *fileListing) (files []listedFile
 
 // FilterMatches returns the matches that are readable input, and the reasons why other matches cannot be read. It serves a
 // caller that expands the patterns itself, and neither logs nor caches anything.
-func (t *lister) FilterMatches(result globResult) (_ []listedFile, unreadable map[string]error) {
-	l := &fileListing{unreadable: make(map[string]error)}
+func (t *lister) FilterMatches(result Matches) (_ []File, unreadable map[string]error) {
+	l := &Listing{unreadable: make(map[string]error)}
 	log := slog.New(slog.DiscardHandler)
 	var err error
 	if result.all, err = t.withoutSinkOutputs(log, result.all); err != nil {
@@ -178,38 +178,38 @@ func (t *lister) FilterMatches(result globResult) (_ []listedFile, unreadable ma
 
 // statMatches returns those glob matches that are readable input. It records unreadable paths and unmatched patterns in
 // l.
-func (t *lister) statMatches(log *slog.Logger, l *fileListing, result globResult) (files []listedFile) {
+func (t *lister) statMatches(log *slog.Logger, l *Listing, result Matches) (files []File) {
 	l.noMatchErr = result.noMatchErr
 	for _, e := range result.unlistableDirs {
-		if !text.IsExcluded(t.cfg, e.Path) {
+		if !text.IsExcluded(t.Config, e.Path) {
 			l.addUnreadable(e.Path, fmt.Errorf("the directory cannot be listed: %w", e.Err), true)
 		}
 	}
 	// missingLiterals are paths that a pattern such as {a,b}.log names without a wildcard, and that do not exist.
-	if len(result.missingLiterals) > 0 && !t.cfg.Watch && l.noMatchErr == nil {
+	if len(result.missingLiterals) > 0 && !t.Config.Watch && l.noMatchErr == nil {
 		log.Warn("files listed in braces do not exist", "first", result.missingLiterals[0], "files", len(result.missingLiterals))
 	}
 	var outputs []os.FileInfo
-	for _, path := range t.cfg.Outputs {
+	for _, path := range t.Config.Outputs {
 		if info, err := os.Stat(path); err == nil {
 			outputs = append(outputs, info)
 		}
 	}
 	// Files that the pipeline's own sinks write are not input. A sink that rotates its output writes a series of files, and
 	// cfg.Series holds the templates for their names.
-	isRotatedOutput := fileseries.Matcher(t.cfg.Series...)
+	isRotatedOutput := fileseries.Matcher(t.Config.Series...)
 	for _, m := range result.all {
-		if text.IsExcluded(t.cfg, m.path) {
+		if text.IsExcluded(t.Config, m.path) {
 			l.excluded = append(l.excluded, hashPath(m.path))
 			continue
 		}
 		if isRotatedOutput(m.path) { // There may be thousands, and more at each poll, so none is logged.
 			continue
 		}
-		f, info, err := statFile(m.path)
+		f, info, err := Stat(m.path)
 		// Two kinds of match are skipped without a warning. One is a directory, if the tap is watching or the pattern ends in
 		// a catch-all * or **. The other is a watched file that has just vanished. Its ctime is 0, unlike that of a dangling link.
-		if err == nil && info.IsDir() && (m.isCatchAll || t.cfg.Watch) || t.cfg.Watch && errors.Is(err, fs.ErrNotExist) && f.ctime == 0 {
+		if err == nil && info.IsDir() && (m.isCatchAll || t.Config.Watch) || t.Config.Watch && errors.Is(err, fs.ErrNotExist) && f.ctime == 0 {
 			continue
 		}
 		if err == nil {
@@ -237,16 +237,16 @@ func (t *lister) statMatches(log *slog.Logger, l *fileListing, result globResult
 }
 
 // Find returns the file with the given path among files, which must be sorted by path.
-func Find(files []listedFile, path string) (_ listedFile, found bool) {
-	i, found := slices.BinarySearchFunc(files, path, func(f listedFile, path string) int { return cmp.Compare(f.path, path) })
+func Find(files []File, path string) (_ File, found bool) {
+	i, found := slices.BinarySearchFunc(files, path, func(f File, path string) int { return cmp.Compare(f.path, path) })
 	if !found {
-		return listedFile{}, false
+		return File{}, false
 	}
 	return files[i], true
 }
 
 // addUnreadable records why path cannot be read.
-func (l *fileListing) addUnreadable(path string, reason error, causedByDir bool) {
+func (l *Listing) addUnreadable(path string, reason error, causedByDir bool) {
 	if causedByDir && l.unreadable[path] == nil && l.inaccessibleDirs < math.MaxUint8 {
 		l.inaccessibleDirs++
 	}
@@ -254,12 +254,12 @@ func (l *fileListing) addUnreadable(path string, reason error, causedByDir bool)
 }
 
 // skipReason returns why a match is not input, or "" if it is. outputs are the files that the pipeline writes.
-func (t *lister) skipReason(m globMatch, info os.FileInfo, outputs []os.FileInfo) string {
+func (t *lister) skipReason(m Match, info os.FileInfo, outputs []os.FileInfo) string {
 	switch mode := info.Mode(); {
 	case slices.ContainsFunc(outputs, func(o os.FileInfo) bool { return os.SameFile(o, info) }):
 		return "the pipeline writes it"
 	case mode.IsRegular():
-	case t.cfg.Watch, !m.isLiteral && mode&fs.ModeSocket != 0:
+	case t.Config.Watch, !m.isLiteral && mode&fs.ModeSocket != 0:
 		return "it is not a regular file"
 	case !m.isLiteral && mode.IsDir():
 		return "it is a directory: add /* to read its files"
@@ -270,8 +270,8 @@ func (t *lister) skipReason(m globMatch, info os.FileInfo, outputs []os.FileInfo
 }
 
 // newEntry returns an entry which records that f was read to its end, and had size bytes of text with checksum crc.
-func (f listedFile) newEntry(size int64, crc uint32) historyEntry {
-	return historyEntry{fileFingerprint: f.fileFingerprint, size: size, crc: crc, rotationIdentity: f.rotationIdentity}
+func (f File) newEntry(size int64, crc uint32) Entry {
+	return Entry{Fingerprint: f.Fingerprint, size: size, crc: crc, rotationIdentity: f.rotationIdentity}
 }
 
 // maxBuckets is the number of hash buckets, and thus of partitions, among which a shared glob divides its files.
@@ -279,10 +279,10 @@ const maxBuckets = 64
 
 // isPartitioned reports whether the files are divided among several partitions.
 func (t *lister) isPartitioned() bool {
-	return t.patterns != nil && t.cfg.Shared && (t.objects == nil || !t.objects.singlePartition.Load())
+	return t.patterns != nil && t.Config.Shared && (t.objects == nil || !t.objects.singlePartition.Load())
 }
 
-// bucketOfPartition returns the index of a partition in fileListing.buckets, and whether the partition belongs to this
+// bucketOfPartition returns the index of a partition in Listing.buckets, and whether the partition belongs to this
 // tap.
 func (t *lister) bucketOfPartition(partition string) (_ uint64, ours bool) {
 	if !t.isPartitioned() {
@@ -301,23 +301,23 @@ func (t *lister) bucketOfHash(pathHash uint64) uint64 {
 	return pathHash % maxBuckets
 }
 
-// listRegularFiles returns the tap's current files or objects, sorted by path, and the listing that they come from.
-func (t *lister) listRegularFiles(ctx context.Context) ([]listedFile, *fileListing, error) {
-	if err := t.refreshListing(ctx, false); err != nil {
+// RegularFiles returns the tap's current files or objects, sorted by path, and the listing that they come from.
+func (t *lister) RegularFiles(ctx context.Context) ([]File, *Listing, error) {
+	if err := t.RefreshObjects(ctx, false); err != nil {
 		return nil, nil, err
 	}
-	listing, err := t.currentListing(false)
+	listing, err := t.Listing(false)
 	if err != nil {
 		return nil, nil, err
 	}
-	files := slices.DeleteFunc(slices.Concat(listing.buckets[:]...), func(f listedFile) bool { return !f.isRegular })
-	slices.SortFunc(files, func(a, b listedFile) int { return cmp.Compare(a.path, b.path) })
+	files := slices.DeleteFunc(slices.Concat(listing.buckets[:]...), func(f File) bool { return !f.isRegular })
+	slices.SortFunc(files, func(a, b File) int { return cmp.Compare(a.path, b.path) })
 	return files, listing, nil
 }
 
 // filesForLag returns the files of a partition. A tap with glob patterns but without the key "watch" reads only the
 // files that it has already listed, so its last listing is reused.
-func (t *lister) filesForLag(partition string) (_ []listedFile, err error) {
+func (t *lister) filesForLag(partition string) (_ []File, err error) {
 	// A listing has a bucket of files for each partition. A hash of a file's path selects its bucket.
 	bucket, isOwnPartition := t.bucketOfPartition(partition)
 	if !isOwnPartition {
@@ -326,9 +326,9 @@ func (t *lister) filesForLag(partition string) (_ []listedFile, err error) {
 	t.listings.mu.Lock()
 	l := t.listings.last
 	t.listings.mu.Unlock()
-	if l == nil || t.patterns == nil || t.cfg.Watch {
+	if l == nil || t.patterns == nil || t.Config.Watch {
 		// The argument false accepts a recent cached listing.
-		if l, err = t.currentListing(false); err != nil {
+		if l, err = t.Listing(false); err != nil {
 			return nil, err
 		}
 	}
@@ -339,5 +339,5 @@ func (t *lister) filesForLag(partition string) (_ []listedFile, err error) {
 }
 
 func (t *lister) warnUnreadable(path string, reason error) {
-	text.Logger(t.cfg).Warn("cannot read an input: skipping it until a later run", "file", path, "err", reason)
+	text.Logger(t.Config).Warn("cannot read an input: skipping it until a later run", "file", path, "err", reason)
 }

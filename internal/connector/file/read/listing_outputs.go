@@ -15,15 +15,15 @@ import (
 //
 // The file table says which those are. A file that has replaced its own input stays, since the user may save a new version
 // there. A tap whose table may lack outputs also skips the names that a sink can produce, as it does for file sinks.
-func (t *lister) withoutSinkOutputs(log *slog.Logger, matches []globMatch) (_ []globMatch, err error) {
-	tracking := text.TrackingOf(t.cfg)
+func (t *lister) withoutSinkOutputs(log *slog.Logger, matches []Match) (_ []Match, err error) {
+	tracking := text.TrackingOf(t.Config)
 	if len(tracking.OutputPatterns) == 0 || len(matches) == 0 {
 		return matches, nil
 	}
 	matches = slices.Clone(matches)
 	if tracking.Table != nil {
 		err = tracking.Table.View(func(tx *filetable.Tx) {
-			matches = slices.DeleteFunc(matches, func(m globMatch) bool {
+			matches = slices.DeleteFunc(matches, func(m Match) bool {
 				out, found := tx.Output(m.path)
 				return found && out.Source != m.path
 			})
@@ -33,7 +33,7 @@ func (t *lister) withoutSinkOutputs(log *slog.Logger, matches []globMatch) (_ []
 		return matches, err
 	}
 	outputs := glob.NewSubtrees(slices.DeleteFunc(slices.Clone(tracking.OutputPatterns), t.hidesTypicalInput))
-	isOutput := func(m globMatch) bool { return !m.isLiteral && outputs.Contains(m.path) && !isDir(m.path) }
+	isOutput := func(m Match) bool { return !m.isLiteral && outputs.Contains(m.path) && !isDir(m.path) }
 	if i := slices.IndexFunc(matches, isOutput); i >= 0 {
 		log.Warn("skipping the files that are named like the pipeline's output: weir run --data-dir tells them apart", "first", matches[i].path)
 	}

@@ -23,7 +23,7 @@ import (
 //     hash of each path selects a bucket, and each bucket is a partition.
 //   - rangesTap splits one file into byte ranges, each of which is a partition.
 //   - followTap follows one growing file, and emits a record per line.
-//   - journaledFollowTap follows files, and journals its records so that it can resend them after a restart.
+//   - JournaledTap follows files, and journals its records so that it can resend them after a restart.
 //
 // A partition is named after its path or pattern, and taps that follow files store their progress in other formats than
 // the rest. If the user changes the path, moves the directory or adds the key `follow`, the tap therefore has no usable
@@ -61,9 +61,9 @@ func followSpec(path string, files *lister, cfg text.Config, fromEnd bool) Spec 
 		if files == nil {
 			return positionMigrator{tap: newSingleFileTap(path, cfg), format: formatFileAcked, isLineFollower: !isJournaled}
 		}
-		all := &lister{cfg: files.cfg, partition: path, patterns: files.patterns, baseDirs: files.baseDirs}
-		all.cfg.Shared = false // All files of a followed glob are one partition.
-		all.cfg.Log = nil      // The reader reports what it skips.
+		all := &lister{Config: files.Config, partition: path, patterns: files.patterns, baseDirs: files.baseDirs}
+		all.Config.Shared = false // All files of a followed glob are one partition.
+		all.Config.Log = nil      // The reader reports what it skips.
 		return positionMigrator{tap: &filesTap{lister: all}, format: formatGlob, fromEnd: fromEnd}
 	}
 	return Spec{Path: path, Glob: files, Config: cfg, FromEnd: fromEnd, NewMigrator: newMigrator}
@@ -133,7 +133,7 @@ func (pm positionMigrator) Classify(progress connector.PartitionProgress) connec
 	if pm.ranges != nil {
 		_, isOwnName = pm.ranges.parsePartition(progress.Partition)
 	}
-	switch format := historyFormat(progress); {
+	switch format := FormatOf(progress); {
 	case !isOwnName && !strings.HasPrefix(progress.Partition, pm.pathRoot()):
 		return connector.RelationUnrelated
 	case !isOwnName, format != 0 && format != pm.format, !pm.canOpenAt(progress.Position):
@@ -147,39 +147,39 @@ func (pm positionMigrator) Classify(progress connector.PartitionProgress) connec
 // from before its directory was moved.
 func (pm positionMigrator) canOpenAt(position stream.Position) bool {
 	t := pm.tap
-	pos, err := decodePosition(position)
+	pos, err := Decode(position)
 	switch {
 	case err != nil, t.objects != nil:
 		return true
 	case pm.format != formatPass:
-		return !pm.isLineFollower || pos.ruleHash != 0 // A zero ruleHash marks the position of a journaledFollowTap.
+		return !pm.isLineFollower || pos.ruleHash != 0 // A zero ruleHash marks the position of a JournaledTap.
 	case t.patterns == nil:
-		return pos.name == "" || t.cfg.Files && pos.filePath() == t.path // cfg.Files means that each file is one record.
+		return pos.name == "" || t.Config.Files && pos.Path() == t.path // cfg.Files means that each file is one record.
 	}
-	return pos.name != "" && slices.ContainsFunc(t.baseDirs, func(base string) bool { return !filepath.IsAbs(base) || isBelow(base, pos.filePath()) })
+	return pos.name != "" && slices.ContainsFunc(t.baseDirs, func(base string) bool { return !filepath.IsAbs(base) || isBelow(base, pos.Path()) })
 }
 
 // followTapFor returns a tap that gives access to the journal and the offsets of a followed partition.
-func (pm positionMigrator) followTapFor(progress connector.PartitionProgress) journaledFollowTap {
+func (pm positionMigrator) followTapFor(progress connector.PartitionProgress) JournaledTap {
 	var files *lister
-	if historyFormat(progress) == formatGlob {
+	if FormatOf(progress) == formatGlob {
 		files = pm.tap.lister
 	}
-	return Previous(followSpec(progress.Partition, files, pm.tap.cfg, false), progress.ReadHistory)
+	return Previous(followSpec(progress.Partition, files, pm.tap.Config, false), progress.ReadHistory)
 }
 
 // AckedHistory implements connector.PositionMigrator. It returns the partition's read history, extended by everything
 // before its acked position.
 func (pm positionMigrator) AckedHistory(ctx context.Context, progress connector.PartitionProgress) ([]byte, error) {
-	if historyFormat(progress) != formatPass && len(progress.Position) > 0 {
+	if FormatOf(progress) != formatPass && len(progress.Position) > 0 {
 		return pm.followTapFor(progress).AckedHistory(progress.Position, progress.Acked)
 	}
-	pos, err := decodePosition(progress.Position)
+	pos, err := Decode(progress.Position)
 	if err != nil || !progress.Acked {
 		return progress.ReadHistory, nil
 	}
 	// LedgerDir holds this node's complete copies of the histories that the Raft log has truncated.
-	store := &localHistoryStore{dir: pm.tap.cfg.LedgerDir}
+	store := &LocalStore{dir: pm.tap.Config.LedgerDir}
 	initial := store.restore(progress.Partition, progress.ReadHistory)
 	history, err := decodeHistory(initial)
 	if err != nil || history.lostEntries != nil {
@@ -188,15 +188,15 @@ func (pm positionMigrator) AckedHistory(ctx context.Context, progress connector.
 	spec := pm.parsePartitionName(progress.Partition)
 	// Add an entry for the file in which the position lies, which was partly read. That needs the checksum of all text
 	// before the position. A position without such a checksum has a negative filesLeft.
-	if key := hashPath(cmp.Or(pos.filePath(), spec.patterns[0])); pos.offset > 0 && pos.progress().filesLeft >= 0 {
+	if key := hashPath(cmp.Or(pos.Path(), spec.patterns[0])); pos.offset > 0 && pos.PassProgress().filesLeft >= 0 {
 		// The file's own ctime is unknown, so the entry gets pos.ageCutoff, the newest ctime that the pass saw. The hash of its
 		// inode, size and mtime is unknown too, and stays 0. The entry keeps what identifies the file after a log rotation. Its
 		// last field counts the bytes after the offset that were already emitted as part of a multi-line event.
-		history.files[key] = historyEntry{fileFingerprint{key, pos.ageCutoff, 0}, pos.offset, pos.progress().fullCRC,
+		history.files[key] = Entry{Fingerprint{key, pos.ageCutoff, 0}, pos.offset, pos.PassProgress().fullCRC,
 			history.files[key].rotationIdentity, pos.eventOverlap}
 	}
 	// The position names only the current file. To find the files before it, list the previous pattern again.
-	if spec.fileRange == nil && (pos.name == "" || pm.tap.objects != nil || spec.mayMatch(pos.filePath())) {
+	if spec.fileRange == nil && (pos.name == "" || pm.tap.objects != nil || spec.mayMatch(pos.Path())) {
 		listed, err := pm.previousTap(spec, pos).ReadHistory(ctx, progress.Partition, initial, progress.Position)
 		if err != nil && ctx.Err() != nil {
 			return nil, err
@@ -211,12 +211,12 @@ func (pm positionMigrator) AckedHistory(ctx context.Context, progress connector.
 }
 
 // previousTap reconstructs the tap whose pass made pos.
-func (pm positionMigrator) previousTap(spec partitionSpec, pos filePosition) stream.RereadTap {
-	cfg := pm.tap.cfg
+func (pm positionMigrator) previousTap(spec partitionSpec, pos Position) stream.RereadTap {
+	cfg := pm.tap.Config
 	cfg.Shared = spec.bucketSuffix != ""
 	cfg.Watch = false
 	cfg.Log = nil
-	t := &filesTap{lister: &lister{cfg: cfg, partition: strings.Join(spec.patterns, " "), patterns: spec.patterns}}
+	t := &filesTap{lister: &lister{Config: cfg, partition: strings.Join(spec.patterns, " "), patterns: spec.patterns}}
 	switch current := pm.tap.objects; {
 	case pos.name == "":
 		return newSingleFileTap(t.partition, cfg)

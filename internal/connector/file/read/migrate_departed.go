@@ -20,17 +20,17 @@ import (
 // there can be many for the same path. The "own" observations are those that came from that one partition.
 
 // asDeparted describes the observed file as departed.
-func (o fileObservation) asDeparted() departedFile {
+func (o fileObservation) asDeparted() Departed {
 	if o.followerOffset != nil {
 		return o.followerOffset.asDeparted(o.pathHash)
 	}
-	return o.historyEntry.asDeparted()
+	return o.Entry.asDeparted()
 }
 
 // recordReplacedFiles records as departed the files that may have been at the path of f before f replaced them.
 // observations holds all observations of that path. The caller has chosen one of them for f, and chosenMatches reports
 // whether that one fits the content of f.
-func (hm *historyMigration) recordReplacedFiles(f listedFile, observations []fileObservation, chosen fileObservation, chosenMatches bool) {
+func (hm *historyMigration) recordReplacedFiles(f File, observations []fileObservation, chosen fileObservation, chosenMatches bool) {
 	for _, obs := range observations {
 		departed := obs.asDeparted()
 		// Skip the observations of f itself: those that have its inode, or come from the same partition as chosen (seq numbers
@@ -64,7 +64,7 @@ func (hm *historyMigration) departedToKeep() departedList {
 // read. An entry that is already there stays if it fits the file and covers at least as much. Followed files get no
 // entry, because their progress is in offsets. The candidates for a file are selected first by inode, then by the name of
 // a rotated log, and finally by size, which leaves the match to the content alone.
-func (hm *historyMigration) matchDeparted(ctx context.Context, files []listedFile, history readHistory, offsets map[string]fileOffset) {
+func (hm *historyMigration) matchDeparted(ctx context.Context, files []File, history History, offsets map[string]Offset) {
 	if len(hm.departed) == 0 {
 		return
 	}
@@ -75,15 +75,15 @@ func (hm *historyMigration) matchDeparted(ctx context.Context, files []listedFil
 		hm.departedByPathHash[departed.pathHash] = append(hm.departedByPathHash[departed.pathHash], departed)
 	}
 	// From here on, only candidatesBySize uses this list. Remove the files that must not be matched by content alone.
-	hm.departed = slices.DeleteFunc(hm.departed, func(departed departedFile) bool { return departed.noticedAt == 0 })
-	matched := make(map[departedFile]bool)
+	hm.departed = slices.DeleteFunc(hm.departed, func(departed Departed) bool { return departed.noticedAt == 0 })
+	matched := make(map[Departed]bool)
 	hasOffset := make(map[uint64]bool) // by inode
 	for _, stored := range offsets {
 		hasOffset[stored.inode] = true
 	}
 	// Leave out the files that need no match: those that are not regular, those that were read completely, and those that
 	// have a follower's offset and an inode that no departed file has.
-	files = slices.DeleteFunc(slices.Clone(files), func(f listedFile) bool {
+	files = slices.DeleteFunc(slices.Clone(files), func(f File) bool {
 		e := history.files[f.pathHash]
 		// An equal statHash (inode, size and mtime) shows that the file was read to its end, and is unchanged.
 		complete := e.statHash == f.statHash && e.size > 0
@@ -97,16 +97,16 @@ func (hm *historyMigration) matchDeparted(ctx context.Context, files []listedFil
 		// Fill in the properties that survive a rename, such as a hash of the inode.
 		files[i].rotationIdentity = rotationIdentityOf(files[i])
 	}
-	for _, findCandidates := range []func(context.Context, listedFile) departedList{hm.candidatesByInode, hm.candidatesByName, hm.candidatesBySize} {
-		files = slices.DeleteFunc(files, func(f listedFile) bool {
-			candidates := slices.DeleteFunc(findCandidates(ctx, f), func(departed departedFile) bool { return matched[departed] })
-			departed, end := longestDepartedPrefix(ctx, hm.tap.cfg, f.path, candidates)
+	for _, findCandidates := range []func(context.Context, File) departedList{hm.candidatesByInode, hm.candidatesByName, hm.candidatesBySize} {
+		files = slices.DeleteFunc(files, func(f File) bool {
+			candidates := slices.DeleteFunc(findCandidates(ctx, f), func(departed Departed) bool { return matched[departed] })
+			departed, end := longestDepartedPrefix(ctx, hm.tap.Config, f.path, candidates)
 			if departed.size == 0 {
 				return false
 			}
 			matched[departed] = true
 			if e, has := history.files[f.pathHash]; !hasOffset[f.inode] && (!has || e.size < departed.size || !hm.startsWith(ctx, f.path, e.asDeparted())) {
-				history.files[f.pathHash] = historyEntry{fileFingerprint: fileFingerprint{f.pathHash, f.ctime, 0},
+				history.files[f.pathHash] = Entry{Fingerprint: Fingerprint{f.pathHash, f.ctime, 0},
 					size: end.offset, crc: end.fullCRC, rotationIdentity: f.rotationIdentity}
 			}
 			return true
@@ -115,7 +115,7 @@ func (hm *historyMigration) matchDeparted(ctx context.Context, files []listedFil
 }
 
 // candidatesByInode returns the departed files that have the same inode as f.
-func (hm *historyMigration) candidatesByInode(_ context.Context, f listedFile) departedList {
+func (hm *historyMigration) candidatesByInode(_ context.Context, f File) departedList {
 	if f.inodeHash == 0 {
 		return nil
 	}
@@ -124,7 +124,7 @@ func (hm *historyMigration) candidatesByInode(_ context.Context, f listedFile) d
 
 // candidatesByName returns the files that have departed from the path of a log, if f is named like a rotation of that
 // log, as app.log.1 is for app.log.
-func (hm *historyMigration) candidatesByName(ctx context.Context, f listedFile) (candidates departedList) {
+func (hm *historyMigration) candidatesByName(ctx context.Context, f File) (candidates departedList) {
 	for _, logPath := range []string{logrotate.TrimCompressionExt(f.path), logrotate.OriginalPath(f.path)} {
 		if logPath == "" || logPath == f.path {
 			continue
@@ -136,7 +136,7 @@ func (hm *historyMigration) candidatesByName(ctx context.Context, f listedFile) 
 				fromLog = slices.Concat(fromLog, hm.departedByPathHash[uint32(hashPath(m.from+rest))])
 			}
 		}
-		stillInLog, _ := longestDepartedPrefix(ctx, hm.tap.cfg, logPath, fromLog)
+		stillInLog, _ := longestDepartedPrefix(ctx, hm.tap.Config, logPath, fromLog)
 		// If both the log and f start with the text that was read, the log has not been rotated, and f is merely a copy of it.
 		if stillInLog.size == 0 || !hm.startsWith(ctx, f.path, stillInLog) {
 			candidates = append(candidates, fromLog...)
@@ -147,22 +147,22 @@ func (hm *historyMigration) candidatesByName(ctx context.Context, f listedFile) 
 
 // candidatesBySize returns the departed files of which f may be an exact copy, because they have the size of its text. A
 // departed file counts only if f was last written before the departure was noticed. A copy made later is new input.
-func (hm *historyMigration) candidatesBySize(ctx context.Context, f listedFile) departedList {
+func (hm *historyMigration) candidatesBySize(ctx context.Context, f File) departedList {
 	info, err := os.Stat(f.path)
 	if err != nil {
 		return nil // The reader reports the error.
 	}
-	older := slices.DeleteFunc(slices.Clone(hm.departed), func(departed departedFile) bool { return departed.noticedAt <= info.ModTime().UnixNano() })
+	older := slices.DeleteFunc(slices.Clone(hm.departed), func(departed Departed) bool { return departed.noticedAt <= info.ModTime().UnixNano() })
 	size := f.size
 	if len(older) > 0 && text.CompressionByName(f.path) != "" {
-		scan, _ := scanPrefix(ctx, hm.tap.cfg, nil, f.path, 0, noLimit) // The reader reports any error.
+		scan, _ := scanPrefix(ctx, hm.tap.Config, nil, f.path, 0, noLimit) // The reader reports any error.
 		size = scan.end.offset
 	}
-	return slices.DeleteFunc(older, func(departed departedFile) bool { return departed.size != size })
+	return slices.DeleteFunc(older, func(departed Departed) bool { return departed.size != size })
 }
 
 // startsWith reports whether the file at path starts with the text that was read of departed.
-func (hm *historyMigration) startsWith(ctx context.Context, path string, departed departedFile) bool {
-	longest, _ := longestDepartedPrefix(ctx, hm.tap.cfg, path, departedList{departed})
+func (hm *historyMigration) startsWith(ctx context.Context, path string, departed Departed) bool {
+	longest, _ := longestDepartedPrefix(ctx, hm.tap.Config, path, departedList{departed})
 	return longest.size > 0
 }

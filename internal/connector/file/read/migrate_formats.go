@@ -13,9 +13,9 @@ import (
 // When an edit changes how a file tap reads, a historyMigration carries the role's progress over. Progress is stored in
 // one of three forms, and this file converts between them:
 //
-//   - A tap that reads each file once, in a pass, has a readHistory. That holds one historyEntry for each file: the size
+//   - A tap that reads each file once, in a pass, has a History. That holds one Entry for each file: the size
 //     and checksum of the text that was read. The encoded form is called formatPass.
-//   - A tap that follows files has an offsetStore, with one fileOffset for each file. If the tap follows all files that
+//   - A tap that follows files has an offsetStore, with one Offset for each file. If the tap follows all files that
 //     match a glob, the encoded form is called formatGlob.
 //   - A shared tap, whose input several nodes divide, splits large files into byte ranges and has an entry for each.
 //
@@ -24,10 +24,10 @@ import (
 // encodeForFollower returns the encoded offset store with which a following tap continues. Each file starts at its
 // value in offsets, or else just after its entry in history. progress is what the log has stored for the partition that
 // is being migrated, with its read history in the field Ledger.
-func (hm *historyMigration) encodeForFollower(ctx context.Context, progress connector.PartitionProgress, files []listedFile,
-	history readHistory, offsets map[string]fileOffset) ([]byte, error) {
+func (hm *historyMigration) encodeForFollower(ctx context.Context, progress connector.PartitionProgress, files []File,
+	history History, offsets map[string]Offset) ([]byte, error) {
 	store := hm.newOffsets
-	unfollowable := readHistory{files: make(map[uint64]historyEntry)}
+	unfollowable := History{files: make(map[uint64]Entry)}
 	for _, f := range files {
 		stored, hasOffset := offsets[f.path]
 		e, hasEntry := history.files[f.pathHash]
@@ -71,27 +71,27 @@ func (hm *historyMigration) encodeForFollower(ctx context.Context, progress conn
 
 // entryToOffset returns the offset just after the text that e records as read. It returns the zero value if the file
 // has different text now.
-func (hm *historyMigration) entryToOffset(ctx context.Context, f listedFile, e historyEntry) (fileOffset, error) {
+func (hm *historyMigration) entryToOffset(ctx context.Context, f File, e Entry) (Offset, error) {
 	in, err := openUncompressed(f.path)
 	if err != nil {
-		return fileOffset{}, nil // The follower reports why it cannot read the file.
+		return Offset{}, nil // The follower reports why it cannot read the file.
 	}
 	defer in.Close()
 	stored := offsetAfterLastLine(in)
-	prefix, err := scanRecordedPrefix(ctx, hm.tap.cfg, nil, f.path, e)
+	prefix, err := scanRecordedPrefix(ctx, hm.tap.Config, nil, f.path, e)
 	// A tap may reformat JSON into one document per line. Offsets in the resulting text are not offsets in the file, so
 	// they can be converted only if the file was read to its end.
-	switch reformatsJSON := prefix.splitsJSON || hm.tap.cfg.JSONPath != ""; {
+	switch reformatsJSON := prefix.splitsJSON || hm.tap.Config.JSONPath != ""; {
 	case err != nil || !prefix.matches(e):
-		return fileOffset{}, err
+		return Offset{}, err
 	case !reformatsJSON:
 		stored.offset = prefix.end.offset
 		// The offset comes from a pass, which unlike a follower may stop within a line or a multi-line event. atPassEnd warns
 		// the follower that this may have happened.
-		stored.atPassEnd = prefix.lastLineEnd != prefix.end || hm.tap.cfg.Events != nil
+		stored.atPassEnd = prefix.lastLineEnd != prefix.end || hm.tap.Config.Events != nil
 	// lookahead holds the characters that follow the part that was read, so the file was not read to its end.
 	case len(prefix.lookahead) > 0:
-		return fileOffset{}, unsafeEditError("the tap now has follow, but has read a part of %s as JSON that is not in lines", f.path)
+		return Offset{}, unsafeEditError("the tap now has follow, but has read a part of %s as JSON that is not in lines", f.path)
 	default:
 		stored.offset = in.size
 	}
@@ -107,7 +107,7 @@ func (hm *historyMigration) entryToOffset(ctx context.Context, f listedFile, e h
 
 // mergeRangeEntries combines the stored entries of a file's byte ranges into one entry for the entire file, and reports
 // whether the file still has their text. It fails if there are gaps between the parts that were read.
-func (hm *historyMigration) mergeRangeEntries(ctx context.Context, f listedFile, entries []fileObservation) (e historyEntry, matches bool, err error) {
+func (hm *historyMigration) mergeRangeEntries(ctx context.Context, f File, entries []fileObservation) (e Entry, matches bool, err error) {
 	key := entries[0].pathHash
 	entries = slices.DeleteFunc(slices.Clone(entries), func(entry fileObservation) bool { return entry.fileRange == nil || entry.pathHash != key })
 	slices.SortStableFunc(entries, func(a, b fileObservation) int { return cmp.Compare(a.fileRange.start, b.fileRange.start) })
@@ -118,29 +118,29 @@ func (hm *historyMigration) mergeRangeEntries(ctx context.Context, f listedFile,
 		if isParquet { // The text of each Parquet range starts at offset 0.
 			start = 0
 		}
-		prefix, _ := scanPrefix(ctx, text.WithRowGroupRange(hm.tap.cfg, entry.fileRange.start, entry.fileRange.end), nil, f.path, start, entry.size)
+		prefix, _ := scanPrefix(ctx, text.WithRowGroupRange(hm.tap.Config, entry.fileRange.start, entry.fileRange.end), nil, f.path, start, entry.size)
 		contiguous := i == 0 && entry.fileRange.start == 0 || i > 0 && entry.fileRange.start == entries[i-1].fileRange.end
 		switch {
-		case i == 0 && contiguous && !prefix.matches(entry.historyEntry):
+		case i == 0 && contiguous && !prefix.matches(entry.Entry):
 			return e, false, nil
-		case !contiguous || !prefix.matches(entry.historyEntry) || prevIncomplete:
+		case !contiguous || !prefix.matches(entry.Entry) || prevIncomplete:
 			return e, false, unsafeEditError("the tap's input has changed, and several nodes have read parts of %s with gaps between them", f.path)
 		}
 		size += entry.size - start
 		prevIncomplete = isParquet && len(prefix.lookahead) > 0
 	}
-	prefix, err := scanPrefix(ctx, hm.tap.cfg, nil, f.path, 0, size)
-	return historyEntry{fileFingerprint: fileFingerprint{f.pathHash, f.ctime, 0}, size: size,
+	prefix, err := scanPrefix(ctx, hm.tap.Config, nil, f.path, 0, size)
+	return Entry{Fingerprint: Fingerprint{f.pathHash, f.ctime, 0}, size: size,
 		crc: prefix.end.fullCRC, rotationIdentity: f.rotationIdentity}, true, err
 }
 
 // historyForRange derives the encoded read history of one byte range from fileHistory, that of the entire file. progress
 // is what the log has stored for the range's partition, and progress.Ledger is its read history so far.
-func (t *rangesTap) historyForRange(ctx context.Context, progress connector.PartitionProgress, fileHistory readHistory) ([]byte, error) {
+func (t *rangesTap) historyForRange(ctx context.Context, progress connector.PartitionProgress, fileHistory History) ([]byte, error) {
 	e, known := fileHistory.files[hashPath(t.path)]
-	// Discard a stored history that is not an encoded readHistory, such as the offsets of a follower.
-	if historyFormat(progress) != formatPass {
-		progress.ReadHistory = readHistory{}.encode()
+	// Discard a stored history that is not an encoded History, such as the offsets of a follower.
+	if FormatOf(progress) != formatPass {
+		progress.ReadHistory = History{}.encode()
 	}
 	if !known {
 		return progress.ReadHistory, nil
@@ -171,7 +171,7 @@ func (t *rangesTap) historyForRange(ctx context.Context, progress connector.Part
 		e.size = min(e.size, end)
 	}
 	prefix, err := scanPrefix(ctx, src.cfg, nil, t.path, src.lineStart, e.size)
-	e = historyEntry{fileFingerprint: fileFingerprint{f.pathHash, f.ctime, 0}, size: prefix.end.offset,
+	e = Entry{Fingerprint: Fingerprint{f.pathHash, f.ctime, 0}, size: prefix.end.offset,
 		crc: prefix.end.fullCRC, rotationIdentity: f.rotationIdentity}
 	return updateRangeHistory(progress.ReadHistory, e), err
 }
@@ -181,8 +181,8 @@ func (t *rangesTap) historyForRange(ctx context.Context, progress connector.Part
 //
 // A shared tap lists each byte range of a large object separately, and any other tap lists the object once. Progress
 // carries over from one to the other only for an object that was read completely.
-func (hm *historyMigration) matchObjects(files []listedFile) (readHistory, error) {
-	history := readHistory{files: make(map[uint64]historyEntry)}
+func (hm *historyMigration) matchObjects(files []File) (History, error) {
+	history := History{files: make(map[uint64]Entry)}
 	newestStored := func(path string) (entry fileObservation) {
 		if entries := hm.byPathHash[hashPath(path)]; len(entries) > 0 {
 			entry = entries[len(entries)-1]
@@ -198,11 +198,11 @@ func (hm *historyMigration) matchObjects(files []listedFile) (readHistory, error
 		// statHash is a hash of the object's metadata, which an entry stores only if its range or object was read to the end.
 		// Equal hashes therefore show that the entry is complete, and that the object has not changed.
 		complete := objectEntry.statHash == f.statHash
-		switch isSplittable := f.object.Size > rangeBytes && text.CanStartAtAnyLine(hm.tap.cfg) && text.CompressionByName(f.object.Path) == ""; {
+		switch isSplittable := f.object.Size > rangeBytes && text.CanStartAtAnyLine(hm.tap.Config) && text.CompressionByName(f.object.Path) == ""; {
 		// The object is divided as before, or has no earlier progress that conflicts, so its entry carries over as it is.
 		case !isSplittable || objectEntry.fromSharedGlob == f.object.isRange() && objectEntry.pathHash != 0 || objectEntry.pathHash == 0 && f.object.isRange():
 			if listedEntry.pathHash != 0 {
-				history.files[f.pathHash] = listedEntry.historyEntry
+				history.files[f.pathHash] = listedEntry.Entry
 			}
 			continue
 		// The object was read in ranges, and is now read in one piece. Add up the progress of all its ranges in objectEntry.

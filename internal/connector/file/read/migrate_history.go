@@ -18,8 +18,8 @@ import (
 // This file builds the read history of a partition after its tap was edited. A read history records which files have
 // been read, and how far. ../DESIGN.md has the rules.
 //
-// Progress is stored in two forms. A tap without the key "follow" stores a historyEntry for each file, with the size and
-// checksum of the text that it has read. A following tap stores a fileOffset for each file, in a map called its offset
+// Progress is stored in two forms. A tap without the key "follow" stores a Entry for each file, with the size and
+// checksum of the text that it has read. A following tap stores a Offset for each file, in a map called its offset
 // store.
 //
 // A tap can divide its input into partitions in two ways. It may split a large file into byte ranges, each of which has
@@ -29,12 +29,12 @@ import (
 // fileObservation says how far one current or previous partition of the role has read one file. It holds either a
 // history entry or a follower's offset, and records which partition that came from.
 type fileObservation struct {
-	historyEntry               // if followerOffset is set, only pathHash is filled in
-	followerOffset *fileOffset // set if the partition followed the file
-	fileRange      *byteRange  // set if the entry describes a range
-	fromSharedGlob bool        // the partition was one bucket of a shared glob
-	seq            int         // higher for a partition that was read later
-	isOwn          bool        // comes from the partition being migrated
+	Entry                     // if followerOffset is set, only pathHash is filled in
+	followerOffset *Offset    // set if the partition followed the file
+	fileRange      *byteRange // set if the entry describes a range
+	fromSharedGlob bool       // the partition was one bucket of a shared glob
+	seq            int        // higher for a partition that was read later
+	isOwn          bool       // comes from the partition being migrated
 }
 
 // historyMigration works out how much of a partition's files the role read before the edit, when its tap may have had
@@ -90,24 +90,24 @@ func (pm positionMigrator) MergeHistories(ctx context.Context, dir string, ownPr
 	}
 	// If the tap reads an object store such as S3, list its objects first. Here and below, the argument false allows a recent
 	// listing to be reused.
-	if err := pm.tap.refreshListing(ctx, false); err != nil {
+	if err := pm.tap.RefreshObjects(ctx, false); err != nil {
 		return nil, err
 	}
 	// The listing of the tap's current files is divided into buckets, one for each partition.
 	bucket, _ := pm.tap.bucketOfPartition(ownProgress.Partition)
-	l, err := pm.tap.currentListing(false)
+	l, err := pm.tap.Listing(false)
 	if err != nil {
 		return nil, err
 	}
 	// Ledger is the partition's stored read history, and formatPass is the history format of a tap without "follow".
-	if len(ownProgress.ReadHistory) == 0 && pm.format == formatPass && l.noMatchErr != nil && !pm.tap.cfg.Watch && !slices.ContainsFunc(hm.baseDirs, isMissing) {
+	if len(ownProgress.ReadHistory) == 0 && pm.format == formatPass && l.noMatchErr != nil && !pm.tap.Config.Watch && !slices.ContainsFunc(hm.baseDirs, isMissing) {
 		// The pattern has never been read and matches no file, which is an error. Opening the partition will report it.
 		return nil, nil
 	}
 	files := l.buckets[bucket]
 	// formatFileAcked means that the tap follows one file, which may be missing in the middle of a rotation.
 	if pm.format == formatFileAcked && len(files) == 0 {
-		files = []listedFile{{path: pm.tap.path, fileFingerprint: fileFingerprint{pathHash: hashPath(pm.tap.path)}}}
+		files = []File{{path: pm.tap.path, Fingerprint: Fingerprint{pathHash: hashPath(pm.tap.path)}}}
 	}
 	history, offsets, err := hm.matchFiles(ctx, files, l)
 	switch {
@@ -150,7 +150,7 @@ func (hm *historyMigration) addProgress(ctx context.Context, progress connector.
 	if store.IsStored() {
 		encoded = store.Unfollowable()
 	}
-	history, err := decodeHistory((&localHistoryStore{dir: hm.tap.cfg.LedgerDir}).restore(progress.Partition, encoded))
+	history, err := decodeHistory((&LocalStore{dir: hm.tap.Config.LedgerDir}).restore(progress.Partition, encoded))
 	// lostEntries and truncated both mean that the stored progress lacks some of the files that were read.
 	if err != nil || history.lostEntries != nil || store.IsTruncated() {
 		return unsafeEditError("the tap's input has changed from %s, and this node lacks the full list of the files that were read there", progress.Partition)
@@ -161,11 +161,11 @@ func (hm *historyMigration) addProgress(ctx context.Context, progress connector.
 		hm.ownDeparted = departed
 	}
 	for _, e := range history.files {
-		hm.addObservation(fileObservation{historyEntry: e, fileRange: spec.fileRange, fromSharedGlob: spec.bucketSuffix != "", seq: seq, isOwn: isOwn})
+		hm.addObservation(fileObservation{Entry: e, fileRange: spec.fileRange, fromSharedGlob: spec.bucketSuffix != "", seq: seq, isOwn: isOwn})
 	}
 	hm.newOffsets.InheritGlobState(store)
 	for path, stored := range store.AckedOffsets {
-		obs := fileObservation{historyEntry: historyEntry{fileFingerprint: fileFingerprint{pathHash: hashPath(cmp.Or(path, progress.Partition))}},
+		obs := fileObservation{Entry: Entry{Fingerprint: Fingerprint{pathHash: hashPath(cmp.Or(path, progress.Partition))}},
 			followerOffset: &stored, seq: seq, isOwn: isOwn}
 		// The offset of a file that a followed glob has finished with (retired) belongs to no path, only to its inode.
 		if stored.retiredAt == 0 {
@@ -187,7 +187,7 @@ func (hm *historyMigration) addObservation(obs fileObservation) {
 
 // matchFiles gives each file the newest observation that fits it. It returns the resulting history and, for a following
 // tap, the offsets by path.
-func (hm *historyMigration) matchFiles(ctx context.Context, files []listedFile, l *fileListing) (readHistory, map[string]fileOffset, error) {
+func (hm *historyMigration) matchFiles(ctx context.Context, files []File, l *Listing) (History, map[string]Offset, error) {
 	hm.listedPaths = make(map[uint64]bool)
 	for _, bucket := range l.buckets {
 		for _, f := range bucket {
@@ -200,12 +200,12 @@ func (hm *historyMigration) matchFiles(ctx context.Context, files []listedFile, 
 		return history, nil, err
 	}
 	hm.inferDirMoves(files)
-	if text.TracksEachFile(hm.tap.cfg) {
+	if text.TracksEachFile(hm.tap.Config) {
 		history, err := hm.matchWholeFiles(ctx, files)
 		return history, nil, err
 	}
-	offsets := make(map[string]fileOffset)
-	byPath, nameMatchOnly := make(map[uint64]historyEntry), make(map[uint64]bool)
+	offsets := make(map[string]Offset)
+	byPath, nameMatchOnly := make(map[uint64]Entry), make(map[uint64]bool)
 	for _, f := range files {
 		if f.isRegular {
 			// Record the hashes of the file's inode and of its path before any rotation, by which a rotated file is recognized.
@@ -218,14 +218,14 @@ func (hm *historyMigration) matchFiles(ctx context.Context, files []listedFile, 
 		hm.recordReplacedFiles(f, observations, obs, matches)
 		switch {
 		case err != nil:
-			return readHistory{}, nil, err
+			return History{}, nil, err
 		case obs.followerOffset != nil && matches:
 			offsets[f.path] = *obs.followerOffset
 		case obs.followerOffset == nil && obs.pathHash != 0:
 			// The observation may come from the file's path before a directory move, and describe another file of the same name.
 			nameMatchOnly[f.pathHash] = !matches && obs.pathHash != f.pathHash
 			obs.pathHash = f.pathHash
-			byPath[f.pathHash] = obs.historyEntry
+			byPath[f.pathHash] = obs.Entry
 		}
 	}
 	for _, f := range files {
@@ -252,8 +252,8 @@ func (hm *historyMigration) matchFiles(ctx context.Context, files []listedFile, 
 
 // matchWholeFiles is matchFiles for `records: file`, where only its path and a move of its directory identify a file. The
 // rows of moved files get their new paths.
-func (hm *historyMigration) matchWholeFiles(ctx context.Context, files []listedFile) (readHistory, error) {
-	history, newPaths := readHistory{files: make(map[uint64]historyEntry)}, make(map[string]string)
+func (hm *historyMigration) matchWholeFiles(ctx context.Context, files []File) (History, error) {
+	history, newPaths := History{files: make(map[uint64]Entry)}, make(map[string]string)
 	for _, f := range files {
 		observations := hm.takeProgress(f.path)
 		obs, matches, err := hm.chooseObservation(ctx, f, observations)
@@ -270,7 +270,7 @@ func (hm *historyMigration) matchWholeFiles(ctx context.Context, files []listedF
 			}
 		}
 		obs.pathHash = f.pathHash
-		history.files[f.pathHash] = obs.historyEntry
+		history.files[f.pathHash] = obs.Entry
 	}
 	history.departed = hm.departedToKeep()
 	if table, role := hm.tap.table(); table != nil && len(newPaths) > 0 {
@@ -285,7 +285,7 @@ const maxComparedObservations = 4
 
 // chooseObservation returns the newest observation that fits f, converted to the form that the tap needs. If none fits,
 // it returns the newest one.
-func (hm *historyMigration) chooseObservation(ctx context.Context, f listedFile, observations []fileObservation) (_ fileObservation, matches bool, err error) {
+func (hm *historyMigration) chooseObservation(ctx context.Context, f File, observations []fileObservation) (_ fileObservation, matches bool, err error) {
 	slices.Reverse(observations)
 	for i, obs := range observations[:min(len(observations), maxComparedObservations)] {
 		switch {
@@ -296,19 +296,19 @@ func (hm *historyMigration) chooseObservation(ctx context.Context, f listedFile,
 		case obs.followerOffset != nil && hm.format != formatPass:
 			matches = obs.pathHash == f.pathHash || CanFind(f.path, *obs.followerOffset, hm.format == formatGlob)
 		case obs.followerOffset != nil:
-			if obs.historyEntry, matches = hm.offsetToEntry(ctx, f, *obs.followerOffset); matches {
+			if obs.Entry, matches = hm.offsetToEntry(ctx, f, *obs.followerOffset); matches {
 				obs.followerOffset = nil
 			}
 		case obs.fileRange != nil:
-			obs.historyEntry, matches, err = hm.mergeRangeEntries(ctx, f, observations[i:])
+			obs.Entry, matches, err = hm.mergeRangeEntries(ctx, f, observations[i:])
 		case obs.statHash == f.statHash: // The inode, size and mtime are unchanged.
 			matches = true
 		default:
-			prefix, _ := scanRecordedPrefix(ctx, hm.tap.cfg, nil, f.path, obs.historyEntry) // The reader reports any error.
+			prefix, _ := scanRecordedPrefix(ctx, hm.tap.Config, nil, f.path, obs.Entry) // The reader reports any error.
 			// lookahead holds the bytes after the recorded text. If there are none, and no decompression error (damaged) has ended
 			// the scan, the file was read to its end.
-			if matches = prefix.matches(obs.historyEntry); matches && len(prefix.lookahead) == 0 && !prefix.damaged {
-				obs.historyEntry = f.newEntry(obs.size, obs.crc)
+			if matches = prefix.matches(obs.Entry); matches && len(prefix.lookahead) == 0 && !prefix.damaged {
+				obs.Entry = f.newEntry(obs.size, obs.crc)
 			}
 		}
 		if matches || err != nil {
@@ -323,20 +323,20 @@ func (hm *historyMigration) chooseObservation(ctx context.Context, f listedFile,
 
 // offsetToEntry converts a follower's offset to a history entry for f, and reports whether f has the text before that
 // offset.
-func (hm *historyMigration) offsetToEntry(ctx context.Context, f listedFile, stored fileOffset) (historyEntry, bool) {
+func (hm *historyMigration) offsetToEntry(ctx context.Context, f File, stored Offset) (Entry, bool) {
 	if !f.isRegular {
-		return historyEntry{}, false
+		return Entry{}, false
 	}
-	prefix, err := scanPrefix(ctx, withoutJSONSplitting(hm.tap.cfg), nil, f.path, 0, stored.offset)
+	prefix, err := scanPrefix(ctx, withoutJSONSplitting(hm.tap.Config), nil, f.path, 0, stored.offset)
 	// eventOverlap counts the bytes beyond the offset that were already emitted as part of a multi-line event.
-	e := historyEntry{fileFingerprint{f.pathHash, f.ctime, 0}, stored.offset, prefix.end.fullCRC, rotationIdentityOf(f), stored.eventOverlap}
+	e := Entry{Fingerprint{f.pathHash, f.ctime, 0}, stored.offset, prefix.end.fullCRC, rotationIdentityOf(f), stored.eventOverlap}
 	// trailingSum is a checksum of the text just before the offset.
 	return e, err == nil && prefix.end.offset == stored.offset && prefix.end.trailingSum == stored.trailingSum
 }
 
 // matchOffsetsByInode handles the follower offsets that were not matched by path. It adds an entry to byPath for each
 // file that has the inode and the text of such an offset.
-func (hm *historyMigration) matchOffsetsByInode(ctx context.Context, files []listedFile, byPath map[uint64]historyEntry, offsets map[string]fileOffset) {
+func (hm *historyMigration) matchOffsetsByInode(ctx context.Context, files []File, byPath map[uint64]Entry, offsets map[string]Offset) {
 	for _, stored := range offsets {
 		delete(hm.byInode, stored.inode)
 	}
@@ -355,15 +355,15 @@ func (hm *historyMigration) matchOffsetsByInode(ctx context.Context, files []lis
 // matchRotations returns the history of files after rotated ones have received the entries of their previous paths. It
 // sets up a pass, the tap's normal scan, only to reuse its detection of rotations. byPath holds the entries that the
 // files have under their own paths.
-func (hm *historyMigration) matchRotations(ctx context.Context, files []listedFile, byPath map[uint64]historyEntry) (readHistory, error) {
-	p := &pass{tap: &filesTap{lister: &lister{cfg: hm.tap.cfg}}, listing: new(fileListing), oldEntries: maps.Clone(byPath)}
+func (hm *historyMigration) matchRotations(ctx context.Context, files []File, byPath map[uint64]Entry) (History, error) {
+	p := &pass{tap: &filesTap{lister: &lister{Config: hm.tap.Config}}, listing: new(Listing), oldEntries: maps.Clone(byPath)}
 	p.history.files = maps.Clone(byPath)
 	for _, f := range files {
-		if !p.history.covers(f.fileFingerprint) {
+		if !p.history.covers(f.Fingerprint) {
 			p.candidates = append(p.candidates, f)
 		}
 	}
-	newest := make(map[uint64]historyEntry) // by file identity
+	newest := make(map[uint64]Entry) // by file identity
 	for _, e := range byPath {
 		newest[e.fileIdentity()] = e
 	}
@@ -389,8 +389,8 @@ func (hm *historyMigration) matchRotations(ctx context.Context, files []listedFi
 			obs.pathHash = hash64(fmt.Append(nil, key))
 			obs.logPathHash = 0
 		}
-		newest[obs.fileIdentity()] = obs.historyEntry
-		p.oldEntries[obs.pathHash] = obs.historyEntry
+		newest[obs.fileIdentity()] = obs.Entry
+		p.oldEntries[obs.pathHash] = obs.Entry
 	}
 	return p.history, p.matchRotatedFiles(ctx)
 }

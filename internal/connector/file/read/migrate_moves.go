@@ -63,7 +63,7 @@ func (hm *historyMigration) previousPathHash(m dirMove, path string) (pathHash u
 		return pathHash, false
 	}
 	// Whole files are not matched by inode or text, so only a move can explain them, even within the pipeline's directory.
-	return pathHash, mayHaveMoved(hm.pipelineDir, m.from+rest, path) || text.TracksEachFile(hm.tap.cfg) && isMissing(m.from+rest)
+	return pathHash, mayHaveMoved(hm.pipelineDir, m.from+rest, path) || text.TracksEachFile(hm.tap.Config) && isMissing(m.from+rest)
 }
 
 // maxSearchedBaseDirs limits the search for moved files to this many of the most recent base directories. A base
@@ -73,7 +73,7 @@ const maxSearchedBaseDirs = 16
 // inferDirMoves guesses how directories have moved, and adds the guesses to hm.moves. For each previous base directory,
 // it tries every move from an ancestor of that directory to an ancestor of the current base directory. It picks the
 // move under which the most files have a known previous path.
-func (hm *historyMigration) inferDirMoves(files []listedFile) {
+func (hm *historyMigration) inferDirMoves(files []File) {
 	// The name of the tap's partition contains its current pattern.
 	targets := dirAndAncestors(hm.parsePartitionName(hm.tap.partition).baseDir())
 	for _, base := range hm.baseDirs[max(0, len(hm.baseDirs)-maxSearchedBaseDirs):] {
@@ -116,7 +116,7 @@ func (hm *historyMigration) takeProgress(path string) []fileObservation {
 // matchExactCopies recognizes moved files by their content. If a file has no entry in history yet, and has exactly the
 // text of a file that was read and no longer exists, it gets an entry that marks it as read. offsets lists the files
 // that have already been given an offset to resume from, which are left alone.
-func (hm *historyMigration) matchExactCopies(ctx context.Context, files []listedFile, history readHistory, offsets map[string]fileOffset) {
+func (hm *historyMigration) matchExactCopies(ctx context.Context, files []File, history History, offsets map[string]Offset) {
 	textsInHistory := make(map[logPrefix]bool) // logPrefix serves here only as a pair of size and checksum.
 	for _, e := range history.files {
 		textsInHistory[logPrefix{size: e.size, crc: e.crc}] = true
@@ -142,7 +142,7 @@ func (hm *historyMigration) matchExactCopies(ctx context.Context, files []listed
 			continue
 		}
 		// Compute the size and the checksum of the file's entire text.
-		prefix, err := scanPrefix(ctx, hm.tap.cfg, nil, f.path, 0, noLimit)
+		prefix, err := scanPrefix(ctx, hm.tap.Config, nil, f.path, 0, noLimit)
 		if pathHash, sameText := bySize[prefix.end.offset][prefix.end.fullCRC]; err == nil && sameText && !stillPresent()[pathHash] {
 			delete(bySize[prefix.end.offset], prefix.end.fullCRC)
 			f.rotationIdentity = rotationIdentityOf(f) // lets a later run recognize the file after a log rotation
@@ -156,7 +156,7 @@ func (hm *historyMigration) matchExactCopies(ctx context.Context, files []listed
 func (hm *historyMigration) stillPresentPaths() map[uint64]bool {
 	pathHashes := make(map[uint64]bool)
 	for _, pattern := range hm.patterns {
-		result, _ := expandGlobs([]string{pattern}) // Ignore the error: the pattern may be a plain path with special characters.
+		result, _ := Expand([]string{pattern}) // Ignore the error: the pattern may be a plain path with special characters.
 		for _, m := range result.all {
 			pathHashes[hashPath(m.path)] = true
 		}

@@ -23,9 +23,9 @@ import (
 // generation, or nil if that is not possible.
 func (pm positionMigrator) ResumePrevious(ctx context.Context, pipelineDir string, previous connector.PartitionProgress) stream.Tap {
 	t := pm.tap
-	pos, _ := decodePosition(previous.Position)
+	pos, _ := Decode(previous.Position)
 	// The format of the read history shows what kind of tap wrote it, and the partition's name encodes its paths or patterns.
-	format, oldPaths := historyFormat(previous), pm.parsePartitionName(previous.Partition)
+	format, oldPaths := FormatOf(previous), pm.parsePartitionName(previous.Partition)
 	mayBeSameInput := format == pm.format && t.objects == nil && filepath.Base(previous.Partition) == filepath.Base(t.partition) &&
 		(previous.Partition == t.partition || mayHaveMoved(pipelineDir, oldPaths.baseDir(), pm.parsePartitionName(t.partition).baseDir()))
 	switch {
@@ -42,10 +42,10 @@ func (pm positionMigrator) ResumePrevious(ctx context.Context, pipelineDir strin
 		if _, err := statRegular(t.path); err != nil {
 			return nil
 		}
-		return FinishMoved(followSpec(t.path, nil, t.cfg, false))
+		return FinishMoved(followSpec(t.path, nil, t.Config, false))
 	// A position includes a file name, except in a tap that reads the text of one fixed file. The old and the new tap must
 	// agree in this, or the position is of no use.
-	case (pos.name == "") != (t.patterns == nil && !t.cfg.Files):
+	case (pos.name == "") != (t.patterns == nil && !t.Config.Files):
 		return nil
 	}
 	// Translate the previous read history (Ledger) to the current paths.
@@ -69,7 +69,7 @@ func (t movedPassTap) Again(ctx context.Context, _ string, first stream.Position
 	if err != nil {
 		return nil, err
 	}
-	return t.incrementalTap.Again(ctx, t.partition, pos.appendTo(nil))
+	return t.incrementalTap.Again(ctx, t.partition, pos.Append(nil))
 }
 
 func (t movedPassTap) Open(ctx context.Context, _ string, position stream.Position) (stream.Reader, error) {
@@ -77,7 +77,7 @@ func (t movedPassTap) Open(ctx context.Context, _ string, position stream.Positi
 	if err != nil {
 		return nil, err
 	}
-	r, err := t.incrementalTap.Open(ctx, t.partition, pos.appendTo(nil))
+	r, err := t.incrementalTap.Open(ctx, t.partition, pos.Append(nil))
 	// If the old directory is gone and the files are not copies, they were just renamed, and their ctimes still show which
 	// ones were read. Otherwise the files before the position must be verified.
 	if err != nil || t.oldDirMissing && !copied {
@@ -93,34 +93,34 @@ func (t movedPassTap) Open(ctx context.Context, _ string, position stream.Positi
 // translatePosition rewrites a position to refer to the current files, and reports whether those are copies. It picks
 // the file whose path shares the longest suffix with the old one. The error is a reset unless that file has the text
 // that was read.
-func (t movedPassTap) translatePosition(ctx context.Context, position stream.Position) (pos filePosition, copied bool, err error) {
-	pos, _ = decodePosition(position) // The position was validated when this tap was created.
+func (t movedPassTap) translatePosition(ctx context.Context, position stream.Position) (pos Position, copied bool, err error) {
+	pos, _ = Decode(position) // The position was validated when this tap was created.
 	// The arguments request a fresh listing, in which a pattern may match no file.
 	files, _, err := t.listPartition(t.partition, true, false)
 	if pos.name == "" || err != nil {
 		return pos, false, err
 	}
-	oldPath := pos.filePath()
+	oldPath := pos.Path()
 	if len(files) == 0 {
 		return pos, false, text.ResetErrorf("%s is gone", oldPath)
 	}
-	f := slices.MaxFunc(files, func(a, b listedFile) int { return commonSuffixLen(a.path, oldPath) - commonSuffixLen(b.path, oldPath) })
+	f := slices.MaxFunc(files, func(a, b File) int { return commonSuffixLen(a.path, oldPath) - commonSuffixLen(b.path, oldPath) })
 	// The entry describes the text that was read from the file, by its length and checksum.
-	entry := historyEntry{size: pos.offset, crc: pos.progress().fullCRC}
+	entry := Entry{size: pos.offset, crc: pos.PassProgress().fullCRC}
 	// A trailing zero byte marks a position just after the file, so all of it was read.
 	if strings.HasSuffix(pos.name, "\x00") {
 		entry.size = noLimit
 	}
-	prefix, err := scanRecordedPrefix(ctx, t.cfg, nil, f.path, entry)
+	prefix, err := scanRecordedPrefix(ctx, t.Config, nil, f.path, entry)
 	// A pass adds a newline to a file that lacks a final one, so the stored checksum may include that byte.
 	withNewline := prefix.end
 	withNewline.advance([]byte{'\n'})
-	hasSameText := t.cfg.Files || prefix.end.fullCRC == entry.crc || withNewline.fullCRC == entry.crc
+	hasSameText := t.Config.Files || prefix.end.fullCRC == entry.crc || withNewline.fullCRC == entry.crc
 	if err != nil || filepath.Base(f.path) != filepath.Base(oldPath) || !hasSameText {
 		return pos, false, text.ResetErrorf("cannot find the file that was read as %s", oldPath)
 	}
 	if f.path != oldPath {
-		pos.name, pos.digests = strings.Replace(pos.name, oldPath, f.path, 1), fileDigests{} // The digests cover the old paths.
+		pos.name, pos.digests = strings.Replace(pos.name, oldPath, f.path, 1), Digests{} // The digests cover the old paths.
 	}
 	// ageCutoff is the newest ctime that the pass listed, and later files count as new. Copies have later ctimes, so raise
 	// it to include them.
@@ -143,12 +143,12 @@ func commonSuffixLen(a, b string) (n int) {
 // verifyBytesBefore returns a reset unless the files that the pass considers finished hold as much text as was read
 // before pos. A pass normally recognizes new files by their ctimes, which does not work for copies, since all of their
 // ctimes are new.
-func (p *pass) verifyBytesBefore(ctx context.Context, pos filePosition) error {
+func (p *pass) verifyBytesBefore(ctx context.Context, pos Position) error {
 	var total, maxAddedNewlines int64
 	// Add up how much text this generation must have read from the finished files. That excludes what earlier generations
 	// have read, which is in the history. The pass may also have added a newline to each file that lacks a final one.
 	for _, f := range p.alreadyRead {
-		scan, err := scanPrefix(ctx, p.tap.cfg, nil, f.path, 0, noLimit)
+		scan, err := scanPrefix(ctx, p.tap.Config, nil, f.path, 0, noLimit)
 		if err != nil {
 			return err
 		}
@@ -157,7 +157,7 @@ func (p *pass) verifyBytesBefore(ctx context.Context, pos filePosition) error {
 			newBytes -= e.size
 		}
 		// With Files, each file is one record, and a position counts files instead of bytes.
-		if p.tap.cfg.Files {
+		if p.tap.Config.Files {
 			newBytes = min(newBytes, 1)
 		}
 		total += newBytes
@@ -167,12 +167,12 @@ func (p *pass) verifyBytesBefore(ctx context.Context, pos filePosition) error {
 	}
 	inCurrentFile := pos.offset
 	if pos.offset > 0 {
-		inCurrentFile -= p.history.files[hashPath(pos.filePath())].size
+		inCurrentFile -= p.history.files[hashPath(pos.Path())].size
 	}
 	// partitionOffset is all that the generation has read. Without the current file's part, it must equal total, give or
 	// take the added newlines.
 	if difference := pos.partitionOffset - inCurrentFile - total; total > 0 && (difference < 0 || difference > maxAddedNewlines) {
-		return text.ResetErrorf("the files before %s differ from those that were read", pos.filePath())
+		return text.ResetErrorf("the files before %s differ from those that were read", pos.Path())
 	}
 	return nil
 }

@@ -68,7 +68,7 @@ func (t objectsTap) Partitions(ctx context.Context) (names []string, err error) 
 		listCtx, cancel := context.WithTimeout(ctx, firstListTimeout)
 		defer cancel()
 		t.objects.UnpinVersions() // A new run starts.
-		err = t.refreshListing(listCtx, true)
+		err = t.RefreshObjects(listCtx, true)
 	}
 	if err == nil {
 		return t.incrementalTap.Partitions(ctx)
@@ -88,7 +88,7 @@ func (t objectsTap) Open(ctx context.Context, partition string, position stream.
 	if len(position) == 0 && len(t.history) > 0 {
 		t.objects.UnpinVersions()
 	}
-	if err := t.refreshListing(ctx, true); err != nil {
+	if err := t.RefreshObjects(ctx, true); err != nil {
 		return nil, err
 	}
 	return t.incrementalTap.Open(ctx, partition, position)
@@ -97,7 +97,7 @@ func (t objectsTap) Open(ctx context.Context, partition string, position stream.
 // Again reopens the partition at its start. first is the position that its first record had in an earlier read, by
 // which the tap detects that the input was replaced since. It implements stream.Comparer.
 func (t objectsTap) Again(ctx context.Context, partition string, first stream.Position) (stream.Reader, error) {
-	if err := t.refreshListing(ctx, true); err != nil {
+	if err := t.RefreshObjects(ctx, true); err != nil {
 		return nil, err
 	}
 	return t.incrementalTap.Again(ctx, partition, first)
@@ -111,7 +111,7 @@ func (t objectsTap) SkipHistory(history []byte) stream.Tap {
 // Unread reports whether the partition may have objects that the read history does not cover. It implements
 // stream.RereadTap.
 func (t objectsTap) Unread(ctx context.Context, partition string, history []byte) (bool, error) {
-	if err := t.refreshListing(ctx, false); err != nil {
+	if err := t.RefreshObjects(ctx, false); err != nil {
 		return false, err
 	}
 	return t.incrementalTap.Unread(ctx, partition, history)
@@ -119,7 +119,7 @@ func (t objectsTap) Unread(ctx context.Context, partition string, history []byte
 
 // ReadHistory returns the read history extended by everything before position. It implements stream.RereadTap.
 func (t objectsTap) ReadHistory(ctx context.Context, partition string, history []byte, position stream.Position) ([]byte, error) {
-	if err := t.refreshListing(ctx, true); err != nil {
+	if err := t.RefreshObjects(ctx, true); err != nil {
 		return nil, err
 	}
 	return t.incrementalTap.ReadHistory(ctx, partition, history, position)
@@ -138,8 +138,8 @@ func (t objectsTap) Lag(ctx context.Context, partition string, acked stream.Posi
 	// Away returns an error while the store is unavailable.
 	err := t.objects.store.Away()
 	// Listings are numbered from 1, so 0 means that there has been none yet.
-	if last, _ := t.currentListing(false); err == nil && (t.cfg.Watch || last.seq == 0) {
-		err = t.refreshListing(ctx, false)
+	if last, _ := t.Listing(false); err == nil && (t.Config.Watch || last.seq == 0) {
+		err = t.RefreshObjects(ctx, false)
 	}
 	if err != nil {
 		return stream.Lag{}, err
@@ -151,7 +151,7 @@ func (t objectsTap) Lag(ctx context.Context, partition string, acked stream.Posi
 type objectReader struct{ passReader }
 
 func (r objectReader) Next(ctx context.Context) (stream.Out, stream.Position, error) {
-	r.storeView.ctx = ctx
+	r.storeView.Context = ctx
 	return r.Reader.Next(ctx)
 }
 
@@ -166,7 +166,7 @@ func (r objectReader) Close() error {
 // partition, and a node that started after the replacement reads its ranges from the new version. It leaves this range
 // alone, since it is being read here. Finishing it with the old version would therefore mix the two in the output.
 func (r objectReader) ReadHistory(ctx context.Context, position stream.Position, done bool) ([]byte, error) {
-	if done && !r.tap.cfg.Watch {
+	if done && !r.tap.Config.Watch {
 		for _, f := range r.candidates { // the objects that the read history did not cover when the pass started
 			if err := r.storeView.checkNotReplaced(ctx, f.object); err != nil {
 				return nil, err
@@ -177,12 +177,12 @@ func (r objectReader) ReadHistory(ctx context.Context, position stream.Position,
 }
 
 // newObjectView returns the view of files, or nil if the tap reads local files.
-func (t *filesTap) newObjectView(files []listedFile) *objectView {
+func (t *filesTap) newObjectView(files []File) *objectView {
 	return NewObjectView(t.lister, files)
 }
 
 // prefetchAfter starts to open the objects of the tasks that follow the one with the given index.
 func (p *pass) prefetchAfter(task int) {
 	next := p.tasks[task+1:]
-	p.storeView.startPrefetches(len(next), func(i int) listedFile { return next[i].listedFile })
+	p.storeView.startPrefetches(len(next), func(i int) File { return next[i].File })
 }

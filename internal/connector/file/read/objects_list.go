@@ -35,8 +35,8 @@ const (
 	deniedRetryDelay = time.Minute
 )
 
-// objectStoreState is the additional state of a lister whose files are objects in a store.
-type objectStoreState struct {
+// ObjectSource is the additional state of a lister whose files are objects in a store.
+type ObjectSource struct {
 	store      Store
 	isOutput   func(path string) bool // reports whether the pipeline itself writes the object
 	rangeBytes int64                  // size of the byte ranges into which a large object is split
@@ -51,20 +51,20 @@ type objectStoreState struct {
 }
 
 // NewObjectSource returns the source of the objects in store, which are split into ranges of rangeBytes if they are shared.
-func NewObjectSource(store Store, cfg text.Config, rangeBytes int64) *objectStoreState {
+func NewObjectSource(store Store, cfg text.Config, rangeBytes int64) *ObjectSource {
 	// The tap must not read the pipeline's own output. cfg.Series holds the name templates of the sinks that write a series
 	// of files or objects.
-	return &objectStoreState{store: store, isOutput: fileseries.Matcher(cfg.Series...), rangeBytes: rangeBytes, listPermit: make(chan struct{}, 1)}
+	return &ObjectSource{store: store, isOutput: fileseries.Matcher(cfg.Series...), rangeBytes: rangeBytes, listPermit: make(chan struct{}, 1)}
 }
 
 // SetSinglePartition decides whether all objects form one partition, even if the tap is shared.
-func (s *objectStoreState) SetSinglePartition(single bool) { s.singlePartition.Store(single) }
+func (s *ObjectSource) SetSinglePartition(single bool) { s.singlePartition.Store(single) }
 
 // UnpinVersions lets the next listing choose anew which version is read of each object that is split into ranges.
-func (s *objectStoreState) UnpinVersions() { s.pinnedVersions.Store(nil) }
+func (s *ObjectSource) UnpinVersions() { s.pinnedVersions.Store(nil) }
 
 // RecordDenied makes listings report this version of o as unreadable for a while, since access to it has failed with err.
-func (s *objectStoreState) RecordDenied(o Object, err error) {
+func (s *ObjectSource) RecordDenied(o Object, err error) {
 	s.denied.Store(o.Path, deniedObject{o.Version, err, time.Now().Add(deniedRetryDelay)})
 }
 
@@ -75,9 +75,9 @@ type deniedObject struct {
 	retryAt time.Time
 }
 
-// refreshListing makes sure that the cached listing is current. With mustRelist, that means one which was started after
+// RefreshObjects makes sure that the cached listing is current. With mustRelist, that means one which was started after
 // the call. Otherwise any listing that has not expired is good enough. Local files need no refresh.
-func (t *lister) refreshListing(ctx context.Context, mustRelist bool) error {
+func (t *lister) RefreshObjects(ctx context.Context, mustRelist bool) error {
 	if t.objects == nil {
 		return nil
 	}
@@ -86,23 +86,23 @@ func (t *lister) refreshListing(ctx context.Context, mustRelist bool) error {
 		return err
 	}
 	defer func() { <-t.objects.listPermit }()
-	last, _ := t.currentListing(false)
+	last, _ := t.Listing(false)
 	if last.seq > seqAtCall || !mustRelist && time.Now().Before(last.expiresAt) {
 		return nil
 	}
-	l, startedAt := &fileListing{seq: t.listings.startedSeq.Add(1), unreadable: make(map[string]error)}, time.Now()
+	l, startedAt := &Listing{seq: t.listings.startedSeq.Add(1), unreadable: make(map[string]error)}, time.Now()
 	all, err := t.matchPatterns(ctx, l, last.seq == 0)
 	if err != nil {
 		return err
 	}
-	if t.isPartitioned() && !t.cfg.Watch {
+	if t.isPartitioned() && !t.Config.Watch {
 		t.pinVersions(l, all)
 	}
 	for _, path := range slices.Sorted(maps.Keys(all)) {
 		t.addToListing(l, all[path])
 	}
 	for _, files := range l.buckets {
-		slices.SortFunc(files, func(a, b listedFile) int { return cmp.Compare(a.path, b.path) })
+		slices.SortFunc(files, func(a, b File) int { return cmp.Compare(a.path, b.path) })
 	}
 	// To limit its cost, a listing is reused for a multiple of the time that listings take. That time includes retries, so one
 	// slow listing may only mean that the store was unavailable. Use the faster of the last two.
@@ -117,7 +117,7 @@ func (t *lister) refreshListing(ctx context.Context, mustRelist bool) error {
 // pinVersions makes all partitions read the same version of an object that is split into ranges. In the map all, it
 // replaces each such object with its version from the run's first listing. Each partition lists the store when it opens.
 // Without pinning, a partition could read its range of a newer version than the others, and no request would fail.
-func (t *lister) pinVersions(l *fileListing, all map[string]objectMatch) {
+func (t *lister) pinVersions(l *Listing, all map[string]objectMatch) {
 	splitObjects := make(map[string]objectMatch)
 	for path, m := range all {
 		if m.Size > t.rangeSize(m) {
@@ -140,7 +140,7 @@ func (t *lister) pinVersions(l *fileListing, all map[string]objectMatch) {
 // rangeSize returns the size in bytes of the ranges in which an object is read. For an object that cannot be split,
 // that is its entire size.
 func (t *lister) rangeSize(m objectMatch) int64 {
-	if t.isPartitioned() && text.CanStartAtAnyLine(t.cfg) && text.CompressionByName(m.Path) == "" {
+	if t.isPartitioned() && text.CanStartAtAnyLine(t.Config) && text.CompressionByName(m.Path) == "" {
 		return t.objects.rangeBytes
 	}
 	return max(m.Size, 1)
@@ -156,7 +156,7 @@ type objectMatch struct {
 
 // matchPatterns returns the objects that the patterns match, by path. If a pattern matches nothing, it stores an error in
 // l.noMatchErr. With warnOfMissing, it logs a warning if only some of the names in a pattern's braces exist.
-func (t *lister) matchPatterns(ctx context.Context, l *fileListing, warnOfMissing bool) (map[string]objectMatch, error) {
+func (t *lister) matchPatterns(ctx context.Context, l *Listing, warnOfMissing bool) (map[string]objectMatch, error) {
 	all := make(map[string]objectMatch)
 	for i, pattern := range t.patterns {
 		alternatives, _ := glob.ExpandBraces(pattern) // The pattern has been validated.
@@ -182,8 +182,8 @@ func (t *lister) matchPatterns(ctx context.Context, l *fileListing, warnOfMissin
 		switch {
 		case !matched && l.noMatchErr == nil:
 			l.noMatchErr = &stream.ConfigError{Err: fmt.Errorf("%s matches no object", pattern)}
-		case matched && len(missing) > 0 && warnOfMissing && !t.cfg.Watch:
-			text.Logger(t.cfg).Warn("objects listed in braces do not exist", "first", missing[0], "objects", len(missing))
+		case matched && len(missing) > 0 && warnOfMissing && !t.Config.Watch:
+			text.Logger(t.Config).Warn("objects listed in braces do not exist", "first", missing[0], "objects", len(missing))
 		}
 	}
 	return all, nil
@@ -191,7 +191,7 @@ func (t *lister) matchPatterns(ctx context.Context, l *fileListing, warnOfMissin
 
 // listMatches returns the objects that match a pattern whose braces have been expanded. It stops at one more than
 // maxObjects. If nothing matches, it accepts an object whose path equals the pattern verbatim, such as one named a[1].
-func (s *objectStoreState) listMatches(ctx context.Context, pattern string) (objects []Object, err error) {
+func (s *ObjectSource) listMatches(ctx context.Context, pattern string) (objects []Object, err error) {
 	prefix, isLiteral := glob.LiteralPrefix(pattern)
 	matches, recursive := glob.KeyMatcher(pattern)
 	var verbatim []Object
@@ -220,7 +220,7 @@ func (s *objectStoreState) listMatches(ctx context.Context, pattern string) (obj
 
 // addToListing adds an object to l, as one file for each of its ranges. Consecutive ranges go to consecutive
 // partitions.
-func (t *lister) addToListing(l *fileListing, m objectMatch) {
+func (t *lister) addToListing(l *Listing, m objectMatch) {
 	if d, ok := t.objects.denied.Load(m.Path); ok {
 		if d := d.(deniedObject); d.version == m.Version && time.Now().Before(d.retryAt) {
 			l.addUnreadable(m.Path, d.err, false)
@@ -237,14 +237,14 @@ func (t *lister) addToListing(l *fileListing, m objectMatch) {
 	// the read history reserves for a partly read file.
 	statHash := crc32.ChecksumIEEE(fmt.Append(nil, m.Version, " ", m.Size)) | 1
 	for i := int64(0); i == 0 || i*rangeBytes < m.Size; i++ {
-		extent := &objectExtent{Object: m.Object, byteRange: byteRange{i * rangeBytes, min((i+1)*rangeBytes, m.Size)}}
+		extent := &Extent{Object: m.Object, byteRange: byteRange{i * rangeBytes, min((i+1)*rangeBytes, m.Size)}}
 		path := m.Path
 		if i > 0 { // Use a path that no real object can have.
 			path = rangePathOf(m.Path, extent.start)
 		}
 		b := t.bucketOfHash(hashPath(m.Path) + uint64(i))
-		l.buckets[b] = append(l.buckets[b], listedFile{
-			path: path, name: path, rank: m.rank, fileFingerprint: fileFingerprint{hashPath(path), max(1, m.Written.UnixNano()), statHash},
+		l.buckets[b] = append(l.buckets[b], File{
+			path: path, name: path, rank: m.rank, Fingerprint: Fingerprint{hashPath(path), max(1, m.Written.UnixNano()), statHash},
 			isRegular: true, isEmpty: m.Size == 0, size: extent.end - extent.start, object: extent,
 		})
 	}

@@ -33,13 +33,13 @@ const (
 // The view prefetches the next objects to hide the latency of requests. Only the goroutine of the pass's reader may use
 // it, except where noted.
 type objectView struct {
-	source        *objectStoreState
-	files         []listedFile // sorted by path
+	source        *ObjectSource
+	files         []File // sorted by path
 	cfg           text.Config
 	prefetchLimit int // how many objects are opened ahead
 
-	// ctx is the context of the current call to the reader. It is stored because decompressors do not pass one through.
-	ctx context.Context
+	// Context is the context of the current call to the reader. It is stored because decompressors do not pass one through.
+	Context context.Context
 	// lineStarts maps the path of each opened range, except an object's first, to the offset of its first line.
 	lineStarts map[string]int64
 	prefetches map[string]*prefetch // by path
@@ -54,11 +54,11 @@ type prefetch struct {
 }
 
 // NewObjectView returns the view of files, which must be sorted by path, or nil if l lists local files.
-func NewObjectView(l *lister, files []listedFile) *objectView {
+func NewObjectView(l *lister, files []File) *objectView {
 	if l.objects == nil {
 		return nil
 	}
-	v := &objectView{source: l.objects, files: files, cfg: l.cfg, lineStarts: make(map[string]int64), prefetches: make(map[string]*prefetch)}
+	v := &objectView{source: l.objects, files: files, cfg: l.Config, lineStarts: make(map[string]int64), prefetches: make(map[string]*prefetch)}
 	// Several partitions are read concurrently, which already hides the latency of their requests.
 	if !l.isPartitioned() {
 		v.prefetchLimit = maxPrefetches
@@ -67,19 +67,19 @@ func NewObjectView(l *lister, files []listedFile) *objectView {
 }
 
 // findExtent returns the object or range that was listed under path, or nil.
-func (v *objectView) findExtent(path string) *objectExtent {
+func (v *objectView) findExtent(path string) *Extent {
 	f, _ := Find(v.files, path)
 	return f.object
 }
 
 // startPrefetches starts to open, in the background, the first few of the n objects that are read next. next returns each.
-func (v *objectView) startPrefetches(n int, next func(i int) listedFile) {
+func (v *objectView) startPrefetches(n int, next func(i int) File) {
 	for i := range min(n, v.prefetchLimit) {
 		t := next(i)
 		if v.prefetches[t.path] != nil {
 			continue
 		}
-		ctx, cancel := context.WithCancel(context.WithoutCancel(v.ctx))
+		ctx, cancel := context.WithCancel(context.WithoutCancel(v.Context))
 		f := &prefetch{cancel: cancel, done: make(chan struct{})}
 		v.prefetches[t.path] = f
 		go func() { // Ends when the store responds, or when close cancels it.
@@ -93,14 +93,14 @@ func (v *objectView) startPrefetches(n int, next func(i int) listedFile) {
 func (v *objectView) open(path string) (_ text.InputFile, err error) {
 	var o *objectFile
 	if f := v.prefetches[path]; f != nil {
-		if err := wait.For(v.ctx, f.done); err != nil {
+		if err := wait.For(v.Context, f.done); err != nil {
 			return nil, err
 		}
 		f.cancel()
 		delete(v.prefetches, path)
 		o, err = f.file, f.err
 	} else if extent := v.findExtent(path); extent != nil {
-		o, err = v.openExtent(v.ctx, extent)
+		o, err = v.openExtent(v.Context, extent)
 	} else {
 		err = &fs.PathError{Op: "open", Path: path, Err: fs.ErrNotExist}
 	}
@@ -116,7 +116,7 @@ func (v *objectView) open(path string) (_ text.InputFile, err error) {
 // openExtent opens an object or a range of one. Ranges are assigned from the listing, but only the content may reveal
 // that an object is compressed and cannot be split. In that case the first range gets the entire object, and the others
 // are empty. openExtent is safe for concurrent use.
-func (v *objectView) openExtent(ctx context.Context, extent *objectExtent) (*objectFile, error) {
+func (v *objectView) openExtent(ctx context.Context, extent *Extent) (*objectFile, error) {
 	if !extent.isRange() {
 		return v.openWithHead(ctx, extent, objectHeadBytes)
 	}
@@ -126,7 +126,7 @@ func (v *objectView) openExtent(ctx context.Context, extent *objectExtent) (*obj
 	}
 	// Download the start of the object, to detect its format. Request it as the range [0, 1), because wrapError reports a
 	// replaced object differently if it is read in ranges.
-	entireObject, err := v.openWithHead(ctx, &objectExtent{Object: extent.Object, byteRange: byteRange{0, 1}}, size)
+	entireObject, err := v.openWithHead(ctx, &Extent{Object: extent.Object, byteRange: byteRange{0, 1}}, size)
 	if err != nil {
 		return nil, err
 	}
@@ -135,7 +135,7 @@ func (v *objectView) openExtent(ctx context.Context, extent *objectExtent) (*obj
 	switch {
 	// The Parquet reader fetches the row groups of this range itself.
 	case text.IsParquet(entireObject):
-		return &objectFile{view: v, objectExtent: extent, lineStart: extent.start, isParquetRange: true, endsWithHead: true}, nil // endsWithHead keeps Read from downloading anything.
+		return &objectFile{view: v, Extent: extent, lineStart: extent.start, isParquetRange: true, endsWithHead: true}, nil // endsWithHead keeps Read from downloading anything.
 	// The object is not compressed, needs no conversion to JSON Lines, and is in a supported format. So it is plain text,
 	// which can be split at any line.
 	case text.DetectCompression(entireObject, extent.Path) == "" && text.WithJSONConversion(entireObject, nil, v.cfg) == nil && text.RejectUnsupportedFormat(entireObject) == nil:
@@ -144,13 +144,13 @@ func (v *objectView) openExtent(ctx context.Context, extent *objectExtent) (*obj
 		return entireObject, nil
 	}
 	// Return an empty file.
-	return &objectFile{view: v, objectExtent: extent, lineStart: extent.end, endsWithHead: true}, nil
+	return &objectFile{view: v, Extent: extent, lineStart: extent.end, endsWithHead: true}, nil
 }
 
 // openWithHead opens an object, skips to the first line of the range, and buffers up to size bytes from there.
-func (v *objectView) openWithHead(ctx context.Context, extent *objectExtent, size int64) (*objectFile, error) {
+func (v *objectView) openWithHead(ctx context.Context, extent *Extent, size int64) (*objectFile, error) {
 	// Start one byte before the range. If that byte is a newline, the range's first line begins exactly at its start.
-	o := &objectFile{view: v, objectExtent: extent, lineStart: max(0, extent.start-1)}
+	o := &objectFile{view: v, Extent: extent, lineStart: max(0, extent.start-1)}
 	buf := make([]byte, max(minObjectHeadBytes, min(size, extent.Size-o.lineStart+1))) // The extra byte reveals the end.
 	for seekingLine := extent.start > 0; !o.reachedEnd && len(o.head) < len(buf) || seekingLine && !o.reachedEnd; {
 		n, err := o.downloadAt(ctx, buf[len(o.head):], o.lineStart+int64(len(o.head)))
@@ -179,11 +179,11 @@ func (v *objectView) openWithHead(ctx context.Context, extent *objectExtent, siz
 }
 
 // checkNotReplaced returns an error if extent is a range of an object that has a different version by now.
-func (v *objectView) checkNotReplaced(ctx context.Context, extent *objectExtent) error {
+func (v *objectView) checkNotReplaced(ctx context.Context, extent *Extent) error {
 	if !extent.isRange() {
 		return nil
 	}
-	o := &objectFile{view: v, objectExtent: extent}
+	o := &objectFile{view: v, Extent: extent}
 	defer o.Close()
 	if _, err := o.downloadAt(ctx, make([]byte, 1), extent.Size-1); errors.Is(err, ErrReplaced) {
 		return o.wrapError("read", err)
@@ -216,7 +216,7 @@ func (v *objectView) objectOffset(path string, offset int64) (string, int64) {
 // objectFile presents an object, or a byte range of one, as a file that holds the lines which start within that range.
 type objectFile struct {
 	view *objectView
-	*objectExtent
+	*Extent
 	lineStart      int64  // offset in the object of the first line
 	head           []byte // buffered bytes of the object, from lineStart on
 	endsWithHead   bool   // head reaches the end of the object
@@ -230,7 +230,7 @@ type objectFile struct {
 
 // hasNoLines reports whether no line starts in the range. The last range extends to the real end of the object,
 // whatever size was listed.
-func (o *objectFile) hasNoLines() bool { return o.lineStart >= o.end && o.end < o.objectExtent.Size }
+func (o *objectFile) hasNoLines() bool { return o.lineStart >= o.end && o.end < o.Extent.Size }
 
 // downloadAt reads from an offset in the object. It reuses the open download if that is at the right offset.
 func (o *objectFile) downloadAt(ctx context.Context, p []byte, offset int64) (int, error) {
@@ -277,12 +277,12 @@ func (o *objectFile) Read(p []byte) (n int, err error) {
 	case o.endsWithHead: // The head already reached the end of the object, so there is nothing to download.
 		return 0, io.EOF
 	default:
-		if n, err = o.downloadAt(o.view.ctx, p, absOffset); err != nil && err != io.EOF {
+		if n, err = o.downloadAt(o.view.Context, p, absOffset); err != nil && err != io.EOF {
 			err = o.wrapError("read", err)
 		}
 	}
 	// From the last byte of the range on, stop at the next newline.
-	if last := max(0, o.end-1-absOffset); last < int64(n) && o.end < o.objectExtent.Size {
+	if last := max(0, o.end-1-absOffset); last < int64(n) && o.end < o.Extent.Size {
 		if i := bytes.IndexByte(p[last:n], '\n'); i >= 0 {
 			n, o.reachedEnd = int(last)+i+1, true
 		}
@@ -319,10 +319,10 @@ func (o *objectFile) Close() error {
 
 func (o *objectFile) Name() string { return o.Path }
 
-func (o *objectFile) Stat() (fs.FileInfo, error) { return extentInfo{o.objectExtent}, nil }
+func (o *objectFile) Stat() (fs.FileInfo, error) { return extentInfo{o.Extent}, nil }
 
-// extentInfo is the fs.FileInfo that describes an objectExtent as a regular file.
-type extentInfo struct{ extent *objectExtent }
+// extentInfo is the fs.FileInfo that describes an Extent as a regular file.
+type extentInfo struct{ extent *Extent }
 
 func (i extentInfo) Name() string { return path.Base(i.extent.Path) }
 

@@ -111,7 +111,7 @@ func (r objectReaderAt) ReadAt(p []byte, offset int64) (n int, err error) {
 	}
 	for n < len(p) && err == nil {
 		var more int
-		more, err = o.downloadAt(o.view.ctx, p[n:], offset+int64(n))
+		more, err = o.downloadAt(o.view.Context, p[n:], offset+int64(n))
 		n += more
 	}
 	if err != nil && err != io.EOF {
@@ -120,8 +120,8 @@ func (r objectReaderAt) ReadAt(p []byte, offset int64) (n int, err error) {
 	return n, err
 }
 
-// describeFile returns the columns of a file, or nothing if it is not Parquet or has none.
-func describeFile(cfg text.Config, objects *objectView, path string) ([]connector.InputTable, error) {
+// Describe returns the columns of a file, or nothing if it is not Parquet or has none.
+func Describe(cfg text.Config, objects *objectView, path string) ([]connector.InputTable, error) {
 	if info, err := os.Stat(path); objects == nil && err == nil && !info.Mode().IsRegular() { // Opening a named pipe would block.
 		return nil, nil
 	}

@@ -32,17 +32,17 @@ type pass struct {
 	tap            *filesTap
 	storeView      *objectView // set if the "files" are objects in a store such as S3; nil for local files
 	partition      string
-	listing        *fileListing
-	files          []listedFile // the partition's files, in the order of reading
-	list           *passList    // the files of the generation that the pass resumes; nil if it is new, or this node lacks the list
-	initialHistory []byte       // the encoded history that the pass started with
+	listing        *Listing
+	files          []File    // the partition's files, in the order of reading
+	list           *passList // the files of the generation that the pass resumes; nil if it is new, or this node lacks the list
+	initialHistory []byte    // the encoded history that the pass started with
 	// filesWithLostEntries are files that were read, but whose entries were cut from initialHistory to fit the Raft log.
-	filesWithLostEntries []listedFile
-	oldEntries           map[uint64]historyEntry // entries of initialHistory, by path hash
-	history              readHistory             // the history being built; it has entries only for files that still exist
-	candidates           []listedFile            // files that initialHistory does not cover
-	alreadyRead          []listedFile            // candidates that an earlier reader of this generation has finished; Ledger adds them to history
-	tasks                []fileTask              // sorted by name
+	filesWithLostEntries []File
+	oldEntries           map[uint64]Entry // entries of initialHistory, by path hash
+	history              History          // the history being built; it has entries only for files that still exist
+	candidates           []File           // files that initialHistory does not cover
+	alreadyRead          []File           // candidates that an earlier reader of this generation has finished; Ledger adds them to history
+	tasks                []fileTask       // sorted by name
 	// ageCutoff is a ctime that separates this generation's files from the next one's: every file that is left for the
 	// next generation has a later ctime. Positions store it.
 	ageCutoff int64
@@ -58,19 +58,19 @@ type pass struct {
 	rotations rotationFinder
 
 	// digests holds the digests for the most recent position.
-	digests       fileDigests
+	digests       Digests
 	digestedTasks int // number of tasks before that position, which digests no longer counts as remaining
 	// metadataChanged lists the files that have a new fingerprint but the same text as before, such as an object that was
 	// uploaded again. They get no task. A file moves from here to digests.finished once the position has passed it.
-	metadataChanged []listedFile
+	metadataChanged []File
 }
 
 // fileTask is a file that a pass reads. The zero value is a gap, which only uses up a sequence number.
 type fileTask struct {
-	listedFile
+	File
 	from        checksummedOffset // where reading starts
 	replaced    bool              // the file has other content than its history entry records
-	earlier     historyEntry      // that entry
+	earlier     Entry             // that entry
 	isNewInput  bool              // the file is replaced, but repeats no lines
 	isRepeated  bool              // the file is not known to be replaced, but some of its lines were sent before
 	isRedone    bool              // the file has had outputs with {input}, which the task replaces
@@ -80,13 +80,13 @@ type fileTask struct {
 	// jsonUnsplit turns off the conversion of JSON input to one document per line. It is set if a release before 0.4.0, which
 	// lacked that conversion, began to read this file, because the position then refers to the unconverted text.
 	jsonUnsplit bool
-	result      *historyEntry // nil until the file has been read to its end
+	result      *Entry // nil until the file has been read to its end
 }
 
 // newPass lists a partition, and returns a pass without tasks and the files that the encoded history does not cover. It
 // reads no file. With fresh, it does not reuse a recent listing. currentName is the file name in the position of an
 // earlier reader of this generation, or "".
-func (t *filesTap) newPass(partition string, encoded []byte, fresh bool, currentName string) (*pass, []listedFile, error) {
+func (t *filesTap) newPass(partition string, encoded []byte, fresh bool, currentName string) (*pass, []File, error) {
 	// The node keeps its own copy of the history, from which entries that did not fit the Raft log can be restored.
 	encoded = t.localHistory.restore(partition, encoded)
 	old, err := decodeHistory(encoded)
@@ -102,7 +102,7 @@ func (t *filesTap) newPass(partition string, encoded []byte, fresh bool, current
 	t.updateCounts(partition, func(in *stream.Input) { in.Files = len(files) })
 	p := &pass{tap: t, storeView: view, partition: partition, listing: l, files: files, initialHistory: encoded, oldEntries: old.files,
 		rowWriter: t.newRowWriter()}
-	p.history.files = make(map[uint64]historyEntry, len(files))
+	p.history.files = make(map[uint64]Entry, len(files))
 	p.history.departed = old.departed // the entries of files that are no longer at their paths
 	if old.lostEntries != nil {
 		p.filesWithLostEntries, err = old.findFilesWithLostEntries(partition, files, currentName)
@@ -121,18 +121,18 @@ func (t *filesTap) newPass(partition string, encoded []byte, fresh bool, current
 }
 
 // selectCandidates copies the entries of the listed files to the new history, and fills in p.candidates.
-func (p *pass) selectCandidates(old readHistory) {
+func (p *pass) selectCandidates(old History) {
 	for _, f := range p.files {
 		if e, known := old.files[f.pathHash]; known {
 			// An object's statHash covers its version and size. If only the time differs, the same content was uploaded again. Store
 			// the new fingerprint, so that the history still covers the object.
 			if f.object != nil && e.statHash == f.statHash {
-				e.fileFingerprint = f.fileFingerprint
+				e.Fingerprint = f.Fingerprint
 				old.files[f.pathHash] = e
 			}
 			p.history.files[f.pathHash] = e
 		}
-		if !f.isRegular || !old.covers(f.fileFingerprint) || p.rows[f.path].overridesHistory {
+		if !f.isRegular || !old.covers(f.Fingerprint) || p.rows[f.path].overridesHistory {
 			p.candidates = append(p.candidates, f)
 		}
 	}
@@ -144,9 +144,9 @@ func (p *pass) matchEntries(ctx context.Context) error {
 	// Objects are never renamed. For one whose entry was cut, the placeholder from newPass is final, because a checksum
 	// would need a download.
 	if p.storeView != nil {
-		p.storeView.ctx = ctx
+		p.storeView.Context = ctx
 		p.retainUnlistedEntries(p.oldEntries) // Keep the entries of objects that may exist although the listing could not see them.
-		var deleted []historyEntry
+		var deleted []Entry
 		for key, e := range p.oldEntries {
 			if _, exists := p.history.files[key]; !exists {
 				e.size = max(e.size, 1) // A placeholder has no size, and would be taken for an empty object.
@@ -167,16 +167,16 @@ func (p *pass) matchEntries(ctx context.Context) error {
 
 // recordPartialFile adds an entry for the file in which an earlier reader stopped. That file may have been rotated
 // since.
-func (p *pass) recordPartialFile(pos filePosition) {
-	key := hashPath(pos.filePath())
+func (p *pass) recordPartialFile(pos Position) {
+	key := hashPath(pos.Path())
 	// The entry has a fingerprint that matches no file, the size and checksum of the text read so far, and the hashes that
 	// identify the file after a rotation.
 	//
 	// Its last field, eventOverlap, counts bytes after the offset that were already emitted and must not be emitted again.
 	// Such bytes exist if a log interleaves the lines of two multi-line events, one from stdout and one from stderr.
-	e := historyEntry{fileFingerprint{key, pos.ageCutoff, 0}, pos.offset, pos.progress().fullCRC,
-		rotationIdentity{p.oldEntries[key].inodeHash, hashLogPath(pos.filePath())}, pos.eventOverlap}
-	if slices.ContainsFunc(p.candidates, func(f listedFile) bool { return f.pathHash == key && f.isRegular }) {
+	e := Entry{Fingerprint{key, pos.ageCutoff, 0}, pos.offset, pos.PassProgress().fullCRC,
+		rotationIdentity{p.oldEntries[key].inodeHash, hashLogPath(pos.Path())}, pos.eventOverlap}
+	if slices.ContainsFunc(p.candidates, func(f File) bool { return f.pathHash == key && f.isRegular }) {
 		p.history.files[key] = e
 	}
 	p.oldEntries[key] = e
@@ -185,7 +185,7 @@ func (p *pass) recordPartialFile(pos filePosition) {
 // planTasks decides which candidates the pass reads. from is the position of an earlier reader of this generation, or
 // nil. The records after it must keep their sequence numbers, so files that have appeared since are left for the next
 // generation. With fromStart, the files that the earlier reader finished are read again.
-func (p *pass) planTasks(ctx context.Context, candidates []listedFile, from *filePosition, fromStart bool) error {
+func (p *pass) planTasks(ctx context.Context, candidates []File, from *Position, fromStart bool) error {
 	oldestDeferred := int64(math.MaxInt64) // oldest ctime among the files left for the next generation
 	for _, f := range candidates {
 		include := false
@@ -202,7 +202,7 @@ func (p *pass) planTasks(ctx context.Context, candidates []listedFile, from *fil
 		default:
 			// Take the earlier reader's current file, and the files that it has listed. If its position has no passProgress, also
 			// take any other file that is ready.
-			include = f.name == from.name || p.wasListed(f, *from) || from.progress().filesLeft < 0 && p.tap.isReady(f)
+			include = f.name == from.name || p.wasListed(f, *from) || from.PassProgress().filesLeft < 0 && p.tap.isReady(f)
 		}
 		if !include {
 			oldestDeferred = min(oldestDeferred, f.ctime)
@@ -222,13 +222,13 @@ func (p *pass) planTasks(ctx context.Context, candidates []listedFile, from *fil
 }
 
 // addTask adds a task for the part of f that the history does not cover, if there is any.
-func (p *pass) addTask(ctx context.Context, f listedFile) error {
+func (p *pass) addTask(ctx context.Context, f File) error {
 	e, known := p.history.files[f.pathHash]
 	if row := p.rows[f.path]; !known || !f.isRegular || row.overridesHistory {
-		p.tasks = append(p.tasks, fileTask{listedFile: f, replaced: known && f.isRegular && e.statHash != f.statHash && row.Status != filetable.Redo})
+		p.tasks = append(p.tasks, fileTask{File: f, replaced: known && f.isRegular && e.statHash != f.statHash && row.Status != filetable.Redo})
 		return nil
 	}
-	prefix, err := scanRecordedPrefix(ctx, p.tap.cfg, p.storeView, f.path, e)
+	prefix, err := scanRecordedPrefix(ctx, p.tap.Config, p.storeView, f.path, e)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 	case errors.Is(err, fs.ErrPermission) && p.storeView != nil:
@@ -242,16 +242,16 @@ func (p *pass) addTask(ctx context.Context, f listedFile) error {
 		p.history.files[f.pathHash], p.metadataChanged = f.newEntry(e.size, e.crc), append(p.metadataChanged, f)
 	// The file has grown. That counts as a replacement if results belong to single files. A file that has not changed since a
 	// reader stopped in it has not grown.
-	case prefix.matches(e) && (!text.TracksEachFile(p.tap.cfg) || p.tap.hasPerInputSinks() && e.statHash == 0 && f.ctime <= e.ctime):
+	case prefix.matches(e) && (!text.TracksEachFile(p.tap.Config) || p.tap.hasPerInputSinks() && e.statHash == 0 && f.ctime <= e.ctime):
 		from := prefix.resumeOffset()
-		isContinued := warnIfContinued(p.tap.cfg, p.storeView, f.path, e.size, from.offset)
+		isContinued := warnIfContinued(p.tap.Config, p.storeView, f.path, e.size, from.offset)
 		from.eventOverlap = e.eventOverlap
-		p.tasks = append(p.tasks, fileTask{listedFile: f, from: from, isContinued: isContinued})
+		p.tasks = append(p.tasks, fileTask{File: f, from: from, isContinued: isContinued})
 	default:
 		// Remember the old content, in case it reappears under another path.
 		p.addDeparted(e)
 		isNewInput := p.tap.isGuarded.Load() && !p.tap.hasPerInputSinks() && p.isNewInput(ctx, f, e)
-		p.tasks = append(p.tasks, fileTask{listedFile: f, replaced: true, isNewInput: isNewInput, earlier: e})
+		p.tasks = append(p.tasks, fileTask{File: f, replaced: true, isNewInput: isNewInput, earlier: e})
 	}
 	return nil
 }
@@ -268,9 +268,9 @@ func (p *pass) RereadFiles() (paths []string) {
 
 // resumeAt makes the pass continue at from. It returns stream.ErrReset if the records after from might differ from those
 // of the earlier reader, because sinks would drop them as duplicates.
-func (p *pass) resumeAt(ctx context.Context, from filePosition) error {
-	progress := from.progress()
-	if p.tap.cfg.Files && p.list != nil && progress.filesLeft >= 0 {
+func (p *pass) resumeAt(ctx context.Context, from Position) error {
+	progress := from.PassProgress()
+	if p.tap.Config.Files && p.list != nil && progress.filesLeft >= 0 {
 		p.insertGaps(progress.filesLeft)
 		return nil
 	}
@@ -285,21 +285,21 @@ func (p *pass) resumeAt(ctx context.Context, from filePosition) error {
 	}
 	switch {
 	case progress.filesLeft >= 0 && progress.filesLeft != filesLeft, p.storeView != nil && from.digests.remaining != p.digests.remaining:
-		return text.ResetErrorf("files after %s were changed or removed since they were listed", from.filePath())
+		return text.ResetErrorf("files after %s were changed or removed since they were listed", from.Path())
 	case from.offset == 0:
 		return nil
 	case current < 0:
-		return text.ResetErrorf("%s is gone or was read to its end", from.filePath())
+		return text.ResetErrorf("%s is gone or was read to its end", from.Path())
 	}
 	t := &p.tasks[current]
 	start := checksummedOffset{from.offset, from.trailingSum, progress.fullCRC, from.eventOverlap}
 	// The current file may have changed since the earlier reader listed it. If it has grown, the records of all later files
 	// would get other numbers, so it must be the last file. The text that was already read must also be the same.
-	if t.isRegular && (progress.filesLeft < 0 || !p.wasListed(t.listedFile, from)) {
+	if t.isRegular && (progress.filesLeft < 0 || !p.wasListed(t.File, from)) {
 		if progress.filesLeft > 0 {
 			return text.ResetErrorf("%s was changed since the files were listed", t.path)
 		}
-		prefix, err := scanRecordedPrefix(ctx, p.tap.cfg, p.storeView, t.path, historyEntry{size: from.offset, crc: progress.fullCRC})
+		prefix, err := scanRecordedPrefix(ctx, p.tap.Config, p.storeView, t.path, Entry{size: from.offset, crc: progress.fullCRC})
 		if err != nil {
 			return err
 		}
@@ -323,8 +323,8 @@ func (p *pass) startTask(i int) {
 		return
 	}
 	p.tap.setUnreadable(p.partition, t.path, nil)
-	if t.replaced && text.WarnsOfReplacement(p.tap.cfg) {
-		text.Logger(p.tap.cfg).Warn("a file's content has changed since it was read: reading it from the beginning", "file", t.path)
+	if t.replaced && text.WarnsOfReplacement(p.tap.Config) {
+		text.Logger(p.tap.Config).Warn("a file's content has changed since it was read: reading it from the beginning", "file", t.path)
 	}
 	p.tasks[i].started = true
 	if t.replaced && t.isNewInput {
@@ -348,7 +348,7 @@ func (t fileTask) addToCounts(in *stream.Input) {
 // CountedFiles returns the statistics of the files that this reader has counted, and that a reader which resumes at
 // position will count again. It implements connector.FileCounter.
 func (p *pass) CountedFiles(position stream.Position) (in stream.Input) {
-	acked, _ := decodePosition(position) // Without a position, no file is before it.
+	acked, _ := Decode(position) // Without a position, no file is before it.
 	for _, t := range p.tasks {
 		if t.started && t.name >= acked.name {
 			t.addToCounts(&in)
@@ -360,10 +360,10 @@ func (p *pass) CountedFiles(position stream.Position) (in stream.Input) {
 // isWatchedFileRemoved reports whether err, from opening the file of task i, means that a watched file was removed
 // after it was listed. If so, it logs a warning.
 func (p *pass) isWatchedFileRemoved(i int, err error) bool {
-	if !p.tap.cfg.Watch || !errors.Is(err, fs.ErrNotExist) {
+	if !p.tap.Config.Watch || !errors.Is(err, fs.ErrNotExist) {
 		return false
 	}
-	text.Logger(p.tap.cfg).Warn("a file was removed before it was read", "file", p.tasks[i].path)
+	text.Logger(p.tap.Config).Warn("a file was removed before it was read", "file", p.tasks[i].path)
 	p.markSkippedInList(i)
 	return true
 }
@@ -381,7 +381,7 @@ func (p *pass) ReadHistory(ctx context.Context, position stream.Position, done b
 			return nil, err
 		}
 	}
-	acked, _ := decodePosition(position) // Without a position, no file is before it.
+	acked, _ := Decode(position) // Without a position, no file is before it.
 	for _, t := range p.tasks {
 		if t.result != nil && (done || t.name < acked.name) {
 			p.history.files[t.pathHash] = *t.result
@@ -402,7 +402,7 @@ func (p *pass) ReadHistory(ctx context.Context, position stream.Position, done b
 	p.history.oldestUnreadCtime = p.oldestUnreadCtime(done)
 	updated := p.history.encode()
 	if err := p.tap.localHistory.save(p.partition, p.initialHistory, updated); err != nil {
-		text.Logger(p.tap.cfg).Warn("cannot save the list of read files in the data directory: the cluster stores as much of it as fits", "err", err)
+		text.Logger(p.tap.Config).Warn("cannot save the list of read files in the data directory: the cluster stores as much of it as fits", "err", err)
 	}
 	return updated, nil
 }
@@ -419,7 +419,7 @@ func (p *pass) oldestUnreadCtime(done bool) (ctime int64) {
 		}
 	}
 	for _, f := range p.candidates {
-		if f.isRegular && !handled[f.pathHash] && p.history.files[f.pathHash].fileFingerprint != f.fileFingerprint && (ctime == 0 || f.ctime < ctime) {
+		if f.isRegular && !handled[f.pathHash] && p.history.files[f.pathHash].Fingerprint != f.Fingerprint && (ctime == 0 || f.ctime < ctime) {
 			ctime = f.ctime
 		}
 	}
@@ -427,7 +427,7 @@ func (p *pass) oldestUnreadCtime(done bool) (ctime int64) {
 }
 
 // recordFileAsRead checksums all of f and adds it to the history, unless it has changed since it was listed.
-func (p *pass) recordFileAsRead(ctx context.Context, f listedFile) error {
+func (p *pass) recordFileAsRead(ctx context.Context, f File) error {
 	if !f.isRegular || p.finishByRow(f) {
 		return nil
 	}
@@ -435,8 +435,8 @@ func (p *pass) recordFileAsRead(ctx context.Context, f listedFile) error {
 		p.history.files[f.pathHash] = f.newEntry(0, 0)
 		return nil
 	}
-	scan, err := scanPrefix(ctx, p.tap.cfg, p.storeView, f.path, 0, noLimit)
-	if current, _, statErr := statFile(f.path); statErr != nil || current.fileFingerprint != f.fileFingerprint {
+	scan, err := scanPrefix(ctx, p.tap.Config, p.storeView, f.path, 0, noLimit)
+	if current, _, statErr := Stat(f.path); statErr != nil || current.Fingerprint != f.Fingerprint {
 		return nil
 	}
 	// The file's old entry is about to be overwritten, and may describe content that has since been replaced. Remember that

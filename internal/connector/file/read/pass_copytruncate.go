@@ -24,17 +24,17 @@ const copyPollInterval = 200 * time.Millisecond
 // newPassAfterRotation lists the files of a partition once no copytruncate rotation is in progress. It returns a new
 // pass, and the files that the read history does not cover. If the pass resumes an interrupted generation, currentName
 // is the file in which reading had stopped. Otherwise it is "".
-func (t incrementalTap) newPassAfterRotation(ctx context.Context, partition, currentName string) (*pass, []listedFile, error) {
+func (t incrementalTap) newPassAfterRotation(ctx context.Context, partition, currentName string) (*pass, []File, error) {
 	for startedAt := time.Now(); ; {
 		// The argument true forces a fresh listing instead of a cached one.
 		p, candidates, err := t.newPass(partition, t.history, true, currentName)
 		// There is no need to wait if the tap reads a single file instead of patterns, or reads an object store. Nor is there if
 		// it watches for new files, since it then reads only files that have stopped changing. Whole files are not logs.
-		if err != nil || t.patterns == nil || t.objects != nil || t.cfg.Watch || text.TracksEachFile(t.cfg) || time.Since(startedAt) > copyTruncateTimeout {
+		if err != nil || t.patterns == nil || t.objects != nil || t.Config.Watch || text.TracksEachFile(t.Config) || time.Since(startedAt) > copyTruncateTimeout {
 			return p, candidates, err
 		}
-		hasCopyInProgress := func(files []listedFile) bool {
-			return slices.ContainsFunc(files, func(f listedFile) bool { return t.isCopyInProgress(ctx, p.listing, f) })
+		hasCopyInProgress := func(files []File) bool {
+			return slices.ContainsFunc(files, func(f File) bool { return t.isCopyInProgress(ctx, p.listing, f) })
 		}
 		// If several nodes divide a glob, its files are hashed by path into buckets, one for each partition. The copy may
 		// be in any bucket.
@@ -49,7 +49,7 @@ func (t incrementalTap) newPassAfterRotation(ctx context.Context, partition, cur
 
 // isCopyInProgress reports whether f looks like a fresh copy of a listed log: it was just written, its name is that of
 // the log plus a number or date, and it starts with the same text.
-func (t *filesTap) isCopyInProgress(ctx context.Context, l *fileListing, f listedFile) bool {
+func (t *filesTap) isCopyInProgress(ctx context.Context, l *Listing, f File) bool {
 	// A file that has not changed for watchQuietPeriod, a few seconds, is no longer being copied.
 	if !f.isRegular || time.Since(time.Unix(0, f.ctime)).Abs() >= watchQuietPeriod {
 		return false

@@ -52,23 +52,23 @@ func decodePassList(b []byte) *passList {
 type passListStore struct{ byPartition sync.Map }
 
 func (p *pass) listPath() string {
-	return filepath.Join(p.tap.cfg.LedgerDir, fmt.Sprintf("%016x.pass", hashPath(p.partition)))
+	return filepath.Join(p.tap.Config.LedgerDir, fmt.Sprintf("%016x.pass", hashPath(p.partition)))
 }
 
 // keepsList reports whether the pass has a list and a digest of its own. A position verifies the text of a single file, and
 // the digests of objects leave no doubt either.
 func (p *pass) keepsList() bool {
-	return p.storeView == nil && (p.tap.patterns != nil || p.tap.cfg.Files)
+	return p.storeView == nil && (p.tap.patterns != nil || p.tap.Config.Files)
 }
 
 // loadList sets p.list if this node has the list of the generation of pos.
-func (p *pass) loadList(pos filePosition) {
+func (p *pass) loadList(pos Position) {
 	stored, _ := p.tap.passLists.byPartition.Load(p.partition)
 	b, _ := stored.([]byte)
-	if b == nil && p.tap.cfg.LedgerDir != "" {
+	if b == nil && p.tap.Config.LedgerDir != "" {
 		b, _ = os.ReadFile(p.listPath()) // An unreadable list counts as missing.
 	}
-	if l := decodePassList(b); l != nil && l.ageCutoff == pos.ageCutoff && pos.progress().filesLeft < l.length {
+	if l := decodePassList(b); l != nil && l.ageCutoff == pos.ageCutoff && pos.PassProgress().filesLeft < l.length {
 		p.list = l
 		p.tap.passLists.byPartition.Store(p.partition, b)
 	}
@@ -87,7 +87,7 @@ func (p *pass) saveList() {
 		b = binary.LittleEndian.AppendUint64(b, t.hash())
 	}
 	p.tap.passLists.byPartition.Store(p.partition, b)
-	if dir := p.tap.cfg.LedgerDir; dir != "" {
+	if dir := p.tap.Config.LedgerDir; dir != "" {
 		p.discardListOnError(errors.Join(os.MkdirAll(dir, 0o700), atomicfile.Replace(p.listPath(), b, false)))
 	}
 }
@@ -101,7 +101,7 @@ func (p *pass) markSkippedInList(i int) {
 	p.tasks[i].skipped = true
 	mark := binary.LittleEndian.AppendUint64(nil, p.tasks[i].hash())
 	p.tap.passLists.byPartition.Store(p.partition, append(stored.([]byte), mark...))
-	if p.tap.cfg.LedgerDir == "" {
+	if p.tap.Config.LedgerDir == "" {
 		return
 	}
 	if file, err := os.OpenFile(p.listPath(), os.O_WRONLY|os.O_APPEND, 0); err == nil {
@@ -114,14 +114,14 @@ func (p *pass) markSkippedInList(i int) {
 // discardListOnError removes the stored list if a write has failed, because it is out of date then.
 func (p *pass) discardListOnError(err error) {
 	if err != nil {
-		text.Logger(p.tap.cfg).Warn("cannot save the list of files to read: after a crash, some may be read twice",
+		text.Logger(p.tap.Config).Warn("cannot save the list of files to read: after a crash, some may be read twice",
 			"err", errors.Join(err, os.RemoveAll(p.listPath())))
 	}
 }
 
 // wasListed reports whether the generation of pos includes f, and f has not changed since. pos must come from
 // verifyPosition.
-func (p *pass) wasListed(f listedFile, pos filePosition) bool {
+func (p *pass) wasListed(f File, pos Position) bool {
 	if p.list == nil {
 		return f.ctime <= pos.ageCutoff
 	}
@@ -131,21 +131,21 @@ func (p *pass) wasListed(f listedFile, pos filePosition) bool {
 
 // verifyPosition loads the list of the generation that an earlier reader has left at pos, and returns pos. Without a list,
 // it clears the position's ageCutoff, unless the old files before the position are verifiably those that were read.
-func (p *pass) verifyPosition(pos filePosition) filePosition {
+func (p *pass) verifyPosition(pos Position) Position {
 	if p.keepsList() {
 		p.loadList(pos)
 	}
 	if p.list != nil {
 		return pos
 	}
-	old := slices.DeleteFunc(slices.Clone(p.candidates), func(f listedFile) bool { return f.name >= pos.name || f.ctime > pos.ageCutoff })
+	old := slices.DeleteFunc(slices.Clone(p.candidates), func(f File) bool { return f.name >= pos.name || f.ctime > pos.ageCutoff })
 	var verified bool
 	switch digest := fingerprintDigest(old...); {
 	case len(old) == 0:
 		verified = true
 	case p.storeView != nil:
 		verified = digest == pos.digests.finished
-	case pos.digests != (fileDigests{}):
+	case pos.digests != (Digests{}):
 		// If the earlier reader has stopped cleanly, its own files are in the history now.
 		verified = digest+localDigestSeed == pos.digests.finished || digest == pos.digests.remaining
 	default:
@@ -159,13 +159,13 @@ func (p *pass) verifyPosition(pos filePosition) filePosition {
 
 // fitsPositionWithoutDigest reports whether old, the files before pos that the history lacks, agree with the little that
 // a release up to 0.6.0 has recorded: how much the generation has read, and which directories it could not list.
-func (p *pass) fitsPositionWithoutDigest(old []listedFile, pos filePosition) bool {
+func (p *pass) fitsPositionWithoutDigest(old []File, pos Position) bool {
 	amountRead := pos.partitionOffset - pos.offset // files if each is a record, and otherwise bytes
-	if p.listing.inaccessibleDirs < pos.progress().inaccessibleDirs || amountRead <= 0 || p.tap.cfg.Files && int64(len(old)) > amountRead {
+	if p.listing.inaccessibleDirs < pos.PassProgress().inaccessibleDirs || amountRead <= 0 || p.tap.Config.Files && int64(len(old)) > amountRead {
 		return false
 	}
 	var amountBefore, filesBefore int64
-	var last listedFile
+	var last File
 	for _, f := range p.files {
 		if f.name < pos.name && f.ctime <= pos.ageCutoff {
 			amountBefore, filesBefore, last = amountBefore+f.size, filesBefore+1, f
@@ -176,7 +176,7 @@ func (p *pass) fitsPositionWithoutDigest(old []listedFile, pos filePosition) boo
 		return true
 	}
 	// After a clean stop, the history lacks only what a reader before that one has finished, so the amounts must add up.
-	if p.tap.cfg.Files {
+	if p.tap.Config.Files {
 		return filesBefore == amountRead
 	}
 	return amountBefore <= amountRead && amountRead <= amountBefore+filesBefore // Each file may have gained a final newline.
@@ -197,7 +197,7 @@ func (p *pass) insertGaps(n int) {
 // localDigestSeed distinguishes the digest of no files from the absence of a digest, in the positions of older releases.
 const localDigestSeed = 1
 
-func fingerprintDigest(files ...listedFile) (sum uint32) {
+func fingerprintDigest(files ...File) (sum uint32) {
 	for _, f := range files {
 		sum += uint32(f.hash())
 	}
@@ -208,19 +208,19 @@ func fingerprintDigest(files ...listedFile) (sum uint32) {
 func (p *pass) initDigests() {
 	p.digests.finished = fingerprintDigest(p.alreadyRead...)
 	if p.storeView == nil {
-		p.digests = fileDigests{p.digests.finished + localDigestSeed, p.digests.finished}
+		p.digests = Digests{p.digests.finished + localDigestSeed, p.digests.finished}
 		return
 	}
 	for _, t := range p.tasks {
-		p.digests.remaining += fingerprintDigest(t.listedFile)
+		p.digests.remaining += fingerprintDigest(t.File)
 	}
 }
 
 // digestsAt returns the digests for a position with the given file name. It updates them incrementally, so name must
 // never decrease between calls.
-func (p *pass) digestsAt(name string) fileDigests {
+func (p *pass) digestsAt(name string) Digests {
 	if p.storeView == nil && !p.keepsList() {
-		return fileDigests{}
+		return Digests{}
 	}
 	// A file that was written again with the same content needs no reading, and counts as finished.
 	for ; len(p.metadataChanged) > 0 && p.metadataChanged[0].name < name; p.metadataChanged = p.metadataChanged[1:] {
@@ -229,10 +229,10 @@ func (p *pass) digestsAt(name string) fileDigests {
 	for ; p.digestedTasks < len(p.tasks) && p.tasks[p.digestedTasks].name < name; p.digestedTasks++ {
 		t := p.tasks[p.digestedTasks]
 		if p.storeView != nil {
-			p.digests.remaining -= fingerprintDigest(t.listedFile)
+			p.digests.remaining -= fingerprintDigest(t.File)
 		}
 		if t.result != nil { // The file was read to its end.
-			p.digests.finished += fingerprintDigest(t.listedFile)
+			p.digests.finished += fingerprintDigest(t.File)
 		}
 	}
 	return p.digests

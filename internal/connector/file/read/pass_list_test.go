@@ -59,10 +59,10 @@ func TestPositionWithoutDigest(t *testing.T) {
 		{true, false, false}, {true, true, false}, {true, false, true}, {true, true, true},
 	} {
 		r, dir, got := newInterruptedRun(t, text.Config{Files: c.files}, c.killed)
-		pos, err := decodePosition(r.position)
+		pos, err := Decode(r.position)
 		r.must(err)
-		pos.digests = fileDigests{}
-		r.position = pos.appendTo(nil)
+		pos.digests = Digests{}
+		r.position = pos.Append(nil)
 		want := "12345"
 		if c.moved {
 			r.must(os.Rename(dir+"/old", dir+"/in/a"))

@@ -26,18 +26,18 @@ import (
 // maps are keyed by path hash.
 type entryMatcher struct {
 	cfg        text.Config
-	oldEntries map[uint64]historyEntry // the history before the pass
-	newEntries map[uint64]historyEntry // the history that the pass is building
-	candidates map[uint64]listedFile   // files that are new or have changed
-	unmatched  map[uint64]historyEntry // entries whose file has changed or disappeared, under their old path hashes
+	oldEntries map[uint64]Entry // the history before the pass
+	newEntries map[uint64]Entry // the history that the pass is building
+	candidates map[uint64]File  // files that are new or have changed
+	unmatched  map[uint64]Entry // entries whose file has changed or disappeared, under their old path hashes
 }
 
 // matchRotatedFiles fills in the rotationIdentity of each candidate, and moves entries to the files that were read
 // under another path. An entry that matches no file is recorded as departed, so that its text is recognized if it
 // reappears later.
 func (p *pass) matchRotatedFiles(ctx context.Context) error {
-	m := entryMatcher{p.tap.cfg, p.oldEntries, p.history.files, make(map[uint64]listedFile), make(map[uint64]historyEntry)}
-	var candidates []listedFile
+	m := entryMatcher{p.tap.Config, p.oldEntries, p.history.files, make(map[uint64]File), make(map[uint64]Entry)}
+	var candidates []File
 	for i := range p.candidates {
 		if f := &p.candidates[i]; f.isRegular {
 			f.rotationIdentity = rotationIdentityOf(*f)
@@ -64,13 +64,13 @@ func (p *pass) matchRotatedFiles(ctx context.Context) error {
 	// Keep the entries of files that may still exist, although the directory listing could not see them.
 	p.retainUnlistedEntries(m.unmatched)
 	// An entry that the new history still has at its old path has not departed.
-	maps.DeleteFunc(m.unmatched, func(key uint64, e historyEntry) bool { return m.newEntries[key] == e })
+	maps.DeleteFunc(m.unmatched, func(key uint64, e Entry) bool { return m.newEntries[key] == e })
 	p.addDeparted(slices.Collect(maps.Values(m.unmatched))...)
 	return context.Cause(ctx)
 }
 
 // detachEntry removes an unmatched entry from its old path, and returns it.
-func (m *entryMatcher) detachEntry(key uint64) historyEntry {
+func (m *entryMatcher) detachEntry(key uint64) Entry {
 	e := m.unmatched[key]
 	delete(m.unmatched, key)
 	if m.newEntries[key] == e {
@@ -81,7 +81,7 @@ func (m *entryMatcher) detachEntry(key uint64) historyEntry {
 
 // assignEntry moves the entry under key to f. It clears statHash, the hash of inode, size and mtime that marks a file as
 // completely read, so that the pass compares the text first.
-func (m *entryMatcher) assignEntry(key uint64, f listedFile) {
+func (m *entryMatcher) assignEntry(key uint64, f File) {
 	e := m.detachEntry(key)
 	e.pathHash = f.pathHash
 	e.statHash = 0
@@ -91,9 +91,9 @@ func (m *entryMatcher) assignEntry(key uint64, f listedFile) {
 
 // matchRenames recognizes renamed files by their inodes, and moves their entries to the new paths. It returns the
 // remaining candidates.
-func (m *entryMatcher) matchRenames(candidates []listedFile) (others []listedFile) {
+func (m *entryMatcher) matchRenames(candidates []File) (others []File) {
 	type fileHashes struct{ inodeHash, statHash uint32 }
-	isSameFile := func(e historyEntry, f listedFile) bool {
+	isSameFile := func(e Entry, f File) bool {
 		return e.statHash == f.statHash || e.inodeHash != 0 && e.inodeHash == f.inodeHash
 	}
 	entryKeys := make(map[fileHashes]uint64) // the path hash of each unmatched entry, by the hashes that a rename preserves
@@ -131,7 +131,7 @@ type logPrefix struct {
 
 // matchCopies finds the candidates that are copies of files that were read. For a candidate that is named like a rotation
 // of some log, it looks for entries of that log whose text the candidate starts with, and assigns it the longest.
-func (m *entryMatcher) matchCopies(ctx context.Context, candidates []listedFile) {
+func (m *entryMatcher) matchCopies(ctx context.Context, candidates []File) {
 	// sizes lists, for each log, the prefix lengths that are worth checksumming. keys maps a prefix to the entries that have it.
 	sizes, keys := make(map[uint32][]int64), make(map[logPrefix][]uint64)
 	for _, key := range slices.Sorted(maps.Keys(m.unmatched)) {
@@ -159,7 +159,7 @@ func (m *entryMatcher) matchCopies(ctx context.Context, candidates []listedFile)
 // possibleOriginals returns the hashes of the paths that f may be a copy of, and for which there are entries. There are
 // at most two: f's path without a compression suffix, and the log of which f is named like a rotation. That log must exist
 // or have been read before. Otherwise job-1 and job-2 would count as rotations of "job", and so as copies of each other.
-func (m *entryMatcher) possibleOriginals(f listedFile, sizes map[uint32][]int64) (logs []uint32) {
+func (m *entryMatcher) possibleOriginals(f File, sizes map[uint32][]int64) (logs []uint32) {
 	if uncompressed := uint32(hashPath(logrotate.TrimCompressionExt(f.path))); text.CompressionByName(f.path) != "" && sizes[uncompressed] != nil {
 		logs = append(logs, uncompressed)
 	}
@@ -176,7 +176,7 @@ func (m *entryMatcher) possibleOriginals(f listedFile, sizes map[uint32][]int64)
 
 // assignLongestPrefix looks for an entry that matches one of f's prefixes, longest first, and assigns it to f. It skips an
 // entry whose text is still at the entry's old path, since that file needs it. It reports whether f then has an entry.
-func (m *entryMatcher) assignLongestPrefix(ctx context.Context, f listedFile, prefixes []logPrefix, keys map[logPrefix][]uint64) bool {
+func (m *entryMatcher) assignLongestPrefix(ctx context.Context, f File, prefixes []logPrefix, keys map[logPrefix][]uint64) bool {
 	for _, prefix := range slices.Backward(prefixes) {
 		if ownEntry, hasOwn := m.newEntries[f.pathHash]; hasOwn && ownEntry.size == prefix.size && ownEntry.crc == prefix.crc {
 			delete(m.unmatched, f.pathHash)
@@ -207,7 +207,7 @@ func (m *entryMatcher) hasLeftPath(ctx context.Context, key uint64) bool {
 // checksumPrefixes returns the checksums of the file's prefixes with the given sizes, which must ascend. It stops
 // silently at an error, which the reader reports later.
 func checksumPrefixes(ctx context.Context, cfg text.Config, path string, logPathHash uint32, sizes []int64) (prefixes []logPrefix) {
-	in, err := openText(cfg, nil, path)
+	in, err := Open(cfg, nil, path)
 	if err != nil {
 		return nil
 	}
@@ -237,13 +237,13 @@ func (t *filesTap) departedLimit() int {
 }
 
 // addDeparted records the files of entries as departed.
-func (p *pass) addDeparted(entries ...historyEntry) {
+func (p *pass) addDeparted(entries ...Entry) {
 	if len(entries) == 0 {
 		return
 	}
 	// Order the files by their inode change time, so that the oldest are dropped first.
-	slices.SortFunc(entries, func(a, b historyEntry) int { return cmp.Compare(a.ctime, b.ctime) })
-	files := make([]departedFile, len(entries))
+	slices.SortFunc(entries, func(a, b Entry) int { return cmp.Compare(a.ctime, b.ctime) })
+	files := make([]Departed, len(entries))
 	for i, e := range entries {
 		files[i] = e.asDeparted()
 	}

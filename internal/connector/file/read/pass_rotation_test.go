@@ -113,7 +113,7 @@ func TestPassWaitsForTheTruncation(t *testing.T) {
 		rotateLogs(t, dir, "write app.log 1/")
 		r.run(-1, false)
 		rotateLogs(t, dir, "append app.log 2/;copy app.log app.log.1")
-		copied, _, _ := statFile(dir + "/app.log.1")
+		copied, _, _ := Stat(dir + "/app.log.1")
 		time.Sleep(time.Until(time.Unix(0, copied.ctime))) // Advance the synctest clock to that of the file system.
 		time.AfterFunc(1100*time.Millisecond, func() { rotateLogs(t, dir, "write app.log 3/") })
 		if got := strings.Join(r.run(-1, false), " "); got != "3 2" {

@@ -26,20 +26,20 @@ func (t *filesTap) Input(partition string) stream.Input {
 	if _, ours := t.bucketOfPartition(partition); !ours { // only checks that the partition belongs to this tap
 		return stream.Input{}
 	}
-	return t.updateCounts(partition, func(in *stream.Input) { in.Several, in.Watched = t.patterns != nil, t.cfg.Watch })
+	return t.updateCounts(partition, func(in *stream.Input) { in.Several, in.Watched = t.patterns != nil, t.Config.Watch })
 }
 
 // isReady reports whether a file may be read now. A watched local file must have been unchanged for a while (isQuiet),
 // and no process may have it open for writing. An object in an object store is always ready.
-func (t *filesTap) isReady(f listedFile) bool {
-	return !t.cfg.Watch || f.object != nil || f.isQuiet && !platform.IsOpenForWriting(f.path)
+func (t *filesTap) isReady(f File) bool {
+	return !t.Config.Watch || f.object != nil || f.isQuiet && !platform.IsOpenForWriting(f.path)
 }
 
 // Unread reports whether the partition may have input that history does not cover. It decides from the listing alone,
 // without reading a file. Unread implements stream.RereadTap.
 func (t *filesTap) Unread(_ context.Context, partition string, history []byte) (bool, error) {
-	if t.cfg.Watch { // A watched partition is polled constantly, so skip the work if nothing has changed.
-		l, err := t.currentListing(false) // false accepts a recent listing instead of listing the files again.
+	if t.Config.Watch { // A watched partition is polled constantly, so skip the work if nothing has changed.
+		l, err := t.Listing(false) // false accepts a recent listing instead of listing the files again.
 		if err != nil || !t.lastPolls.changedSinceLastPoll(partition, l, history) {
 			return false, err
 		}
@@ -47,10 +47,10 @@ func (t *filesTap) Unread(_ context.Context, partition string, history []byte) (
 	// Find the candidates. As above, a recent listing will do. The empty file name says that no file is partly read.
 	nextPass, candidates, err := t.newPass(partition, history, false, "")
 	// An empty file has a result only if results belong to single files.
-	unread := slices.ContainsFunc(candidates, func(f listedFile) bool { return (text.TracksEachFile(t.cfg) || !f.isEmpty) && t.isReady(f) })
-	if _, isTruncated := errors.AsType[*truncatedHistoryError](err); isTruncated {
+	unread := slices.ContainsFunc(candidates, func(f File) bool { return (text.TracksEachFile(t.Config) || !f.isEmpty) && t.isReady(f) })
+	if _, isTruncated := errors.AsType[*TruncatedError](err); isTruncated {
 		unread, err = true, nil // The truncated history cannot tell, but the node that reads the partition may have the complete one.
-	} else if err == nil && t.cfg.Watch && len(nextPass.filesWithLostEntries) > 0 {
+	} else if err == nil && t.Config.Watch && len(nextPass.filesWithLostEntries) > 0 {
 		// Some files that were read have lost their entries to truncation. Run a pass, which rebuilds the entries while those
 		// files still exist.
 		unread = true
@@ -58,7 +58,7 @@ func (t *filesTap) Unread(_ context.Context, partition string, history []byte) (
 	if unread {
 		t.lastPolls.Delete(partition)
 		t.idleReasons.Delete(partition)
-	} else if err == nil && t.cfg.Watch {
+	} else if err == nil && t.Config.Watch {
 		t.idleReasons.Store(partition, nextPass.idleReason())
 	}
 	return unread, err
@@ -69,7 +69,7 @@ type pollCache struct{ sync.Map }
 
 // changedSinceLastPoll reports whether the listing or the history differs from that of the previous call, and remembers
 // both for the next. Histories are compared by the address of their first byte, which is cheaper than comparing contents.
-func (c *pollCache) changedSinceLastPoll(partition string, l *fileListing, history []byte) bool {
+func (c *pollCache) changedSinceLastPoll(partition string, l *Listing, history []byte) bool {
 	type pollState struct {
 		listing uint64
 		history *byte
@@ -85,7 +85,7 @@ func (c *pollCache) changedSinceLastPoll(partition string, l *fileListing, histo
 // ReadHistory returns the read history, extended by everything before position. It is called for a generation that cannot be
 // continued, so that the next one skips what was read. It implements stream.RereadTap.
 func (t *filesTap) ReadHistory(ctx context.Context, partition string, history []byte, position stream.Position) ([]byte, error) {
-	from, err := decodePosition(position)
+	from, err := Decode(position)
 	if err != nil {
 		return history, nil // Nothing is acked, or the position is unusable.
 	}
@@ -97,7 +97,7 @@ func (t *filesTap) ReadHistory(ctx context.Context, partition string, history []
 	from = p.verifyPosition(from)
 	// A position that a pass has written includes a progress: a checksum of all text before it, and the number of files left
 	// to read. In a position from a reader that keeps no read history, filesLeft is negative.
-	isPartlyRead := from.offset > 0 && from.progress().filesLeft >= 0
+	isPartlyRead := from.offset > 0 && from.PassProgress().filesLeft >= 0
 	if isPartlyRead {
 		p.recordPartialFile(from)
 	}
@@ -111,7 +111,7 @@ func (t *filesTap) ReadHistory(ctx context.Context, partition string, history []
 			p.alreadyRead = append(p.alreadyRead, f)
 		case f.name == from.name && from.offset > 0 && f.isRegular && !isPartlyRead:
 			// The position is within this file, but lacks a progress, so the file's entry must be computed from its text.
-			p.history.files[f.pathHash], err = entryUpTo(ctx, t.cfg, f, 0, from)
+			p.history.files[f.pathHash], err = entryUpTo(ctx, t.Config, f, 0, from)
 			if err != nil {
 				return nil, err
 			}
@@ -124,10 +124,10 @@ func (t *filesTap) ReadHistory(ctx context.Context, partition string, history []
 // entryUpTo returns the history entry of a file that was read from textStart up to pos. The entry needs a checksum of
 // all that text. A position that a pass has written includes one, but that of another reader checksums only the last
 // few KiB. If those still match, the entry takes the checksum of the file's current text.
-func entryUpTo(ctx context.Context, cfg text.Config, f listedFile, textStart int64, pos filePosition) (historyEntry, error) {
+func entryUpTo(ctx context.Context, cfg text.Config, f File, textStart int64, pos Position) (Entry, error) {
 	// The 0 is the entry's statHash, a hash of the file's metadata that is set only if the file was read to its end.
-	e := historyEntry{fileFingerprint{f.pathHash, f.ctime, 0}, pos.offset, pos.progress().fullCRC, f.rotationIdentity, pos.eventOverlap}
-	if pos.progress().filesLeft >= 0 {
+	e := Entry{Fingerprint{f.pathHash, f.ctime, 0}, pos.offset, pos.PassProgress().fullCRC, f.rotationIdentity, pos.eventOverlap}
+	if pos.PassProgress().filesLeft >= 0 {
 		return e, nil
 	}
 	prefix, err := scanPrefix(ctx, cfg, nil, f.path, textStart, pos.offset)
@@ -141,8 +141,8 @@ func entryUpTo(ctx context.Context, cfg text.Config, f listedFile, textStart int
 }
 
 // withFileName returns p with the name of its file, which the positions of a single-file tap omit.
-func (t *filesTap) withFileName(p filePosition) filePosition {
-	if t.patterns == nil && !t.cfg.Files {
+func (t *filesTap) withFileName(p Position) Position {
+	if t.patterns == nil && !t.Config.Files {
 		p.name = t.path
 	}
 	return p
@@ -155,7 +155,7 @@ func (t *filesTap) SkipHistory(history []byte) stream.Tap { return incrementalTa
 // the partition's read history, and each of its readers performs one pass over the files that are new or have changed.
 type incrementalTap struct {
 	*filesTap
-	history []byte // encoded readHistory
+	history []byte // encoded History
 }
 
 func (t incrementalTap) Open(ctx context.Context, partition string, position stream.Position) (stream.Reader, error) {
@@ -191,7 +191,7 @@ func (t incrementalTap) openPass(ctx context.Context, partition string, position
 	if len(position) == 0 {
 		// Check that the patterns match a file, unless the history shows that this node has read some. If the files are divided
 		// among several partitions, the history may come from another node, which may have seen files where this one sees none.
-		if (len(t.history) == 0 || t.isPartitioned()) && !t.cfg.Watch {
+		if (len(t.history) == 0 || t.isPartitioned()) && !t.Config.Watch {
 			_, _, err = t.listPartition(partition, false, true) // true makes a pattern without a match an error.
 		}
 		if len(t.history) == 0 && err == nil {
@@ -202,7 +202,7 @@ func (t incrementalTap) openPass(ctx context.Context, partition string, position
 		}
 		p.saveList()
 		// Start at the beginning. ruleHash identifies the settings by which the text is split into records.
-		return t.newPassReader(p, filePosition{ruleHash: from.ruleHash})
+		return t.newPassReader(p, Position{ruleHash: from.ruleHash})
 	}
 	p.isResumed = true
 	resumeFrom := p.verifyPosition(t.withFileName(from))
@@ -221,21 +221,21 @@ func (t incrementalTap) openPass(ctx context.Context, partition string, position
 
 // restartPass returns a reader of the entire pass. first is the position after the first record of an earlier reader.
 // If the files are no longer those that it saw, the error is a stream.ErrReset, which starts a new generation.
-func (t incrementalTap) restartPass(ctx context.Context, p *pass, first filePosition) (stream.Reader, error) {
-	if t.cfg.Files && p.list != nil && p.list.length == first.progress().filesLeft+1 {
+func (t incrementalTap) restartPass(ctx context.Context, p *pass, first Position) (stream.Reader, error) {
+	if t.Config.Files && p.list != nil && p.list.length == first.PassProgress().filesLeft+1 {
 		p.insertGaps(p.list.length)
-		return t.newPassReader(p, filePosition{ruleHash: first.ruleHash, name: first.name}) // The first file may be a gap now.
+		return t.newPassReader(p, Position{ruleHash: first.ruleHash, name: first.name}) // The first file may be a gap now.
 	}
 	for i, f := range p.tasks {
 		// The first file may have grown, provided that the position has a checksum of its start (head) to verify it with. If other
 		// files follow it, it must be unchanged too.
-		unchanged := p.wasListed(f.listedFile, first)
-		mayHaveGrown := f.name == first.name && first.head.end > 0 && (first.progress().filesLeft <= 0 || unchanged)
+		unchanged := p.wasListed(f.File, first)
+		mayHaveGrown := f.name == first.name && first.head.end > 0 && (first.PassProgress().filesLeft <= 0 || unchanged)
 		if !unchanged && !mayHaveGrown || !f.isRegular {
 			return nil, text.ResetErrorf("%s was added or changed since the files were listed", f.path)
 		}
 		if mayHaveGrown {
-			if err := p.tasks[i].verifyHead(t.cfg, p.storeView, first); err != nil {
+			if err := p.tasks[i].verifyHead(t.Config, p.storeView, first); err != nil {
 				return nil, err
 			}
 		}
@@ -251,7 +251,7 @@ func (t incrementalTap) restartPass(ctx context.Context, p *pass, first filePosi
 	// Compare the two positions. Despite its name, the field inode holds the progress in the positions of a pass: the checksum
 	// of the text and the number of files left.
 	if got = t.withFileName(got); got.partitionOffset != first.partitionOffset ||
-		first.inode != 0 && got.inode != first.inode || got.filePath() != first.filePath() {
+		first.inode != 0 && got.inode != first.inode || got.Path() != first.Path() {
 		return nil, text.ResetErrorf("the files begin with a different record than before")
 	}
 	// In an object store, the digests are hashes of the sets of finished and remaining objects.
@@ -259,23 +259,23 @@ func (t incrementalTap) restartPass(ctx context.Context, p *pass, first filePosi
 		return nil, text.ResetErrorf("objects were added, removed or replaced since they were listed")
 	}
 	p.saveList()
-	return t.newPassReader(p, filePosition{ruleHash: first.ruleHash})
+	return t.newPassReader(p, Position{ruleHash: first.ruleHash})
 }
 
 // firstRecordEnd runs a copy of the pass, and returns the position after its first record. It reads further records
 // until the position is at least minBytes into the partition.
-func (t incrementalTap) firstRecordEnd(ctx context.Context, p *pass, first filePosition, minBytes int64) (filePosition, error) {
+func (t incrementalTap) firstRecordEnd(ctx context.Context, p *pass, first Position, minBytes int64) (Position, error) {
 	passCopy := *p // The copy gets its own tap, so that the status does not count its files a second time.
-	passCopy.tap, passCopy.tasks = &filesTap{lister: &lister{cfg: t.cfg, patterns: t.patterns}}, slices.Clone(p.tasks)
-	passCopy.tap.cfg.Log, passCopy.rowWriter = nil, nil
-	r, err := t.newPassReader(&passCopy, filePosition{ruleHash: first.ruleHash})
+	passCopy.tap, passCopy.tasks = &filesTap{lister: &lister{Config: t.Config, patterns: t.patterns}}, slices.Clone(p.tasks)
+	passCopy.tap.Config.Log, passCopy.rowWriter = nil, nil
+	r, err := t.newPassReader(&passCopy, Position{ruleHash: first.ruleHash})
 	if err != nil {
-		return filePosition{}, err
+		return Position{}, err
 	}
 	defer r.Close() // Nothing is written, so the error does not matter.
 	for {
 		_, position, _ := r.Next(ctx)
-		pos, _ := decodePosition(position) // Without a record, the zero position fails the caller's comparison.
+		pos, _ := Decode(position) // Without a record, the zero position fails the caller's comparison.
 		if len(position) == 0 || pos.partitionOffset >= minBytes {
 			return pos, context.Cause(ctx)
 		}
@@ -285,8 +285,8 @@ func (t incrementalTap) firstRecordEnd(ctx context.Context, p *pass, first fileP
 // verifyHead checks that the file still starts with the text before the position first, and returns a stream.ErrReset
 // if not. The earlier reader may have read a JSON file as plain text instead of converting it to lines. verifyHead
 // records that in jsonUnsplit, so that the file is read the same way again. objects is nil for a local file.
-func (t *fileTask) verifyHead(cfg text.Config, objects *objectView, first filePosition) error {
-	in, err := openText(cfg, objects, t.path)
+func (t *fileTask) verifyHead(cfg text.Config, objects *objectView, first Position) error {
+	in, err := Open(cfg, objects, t.path)
 	if err == nil {
 		in, err = seekWithLegacyJSONFallback(cfg, objects, t.path, in, first)
 	}
@@ -294,19 +294,19 @@ func (t *fileTask) verifyHead(cfg text.Config, objects *objectView, first filePo
 		return err
 	}
 	defer in.Close()
-	t.jsonUnsplit = in.jsonUnsplit
+	t.jsonUnsplit = in.JSONUnsplit
 	return nil
 }
 
 // newPassReader returns the reader of the tasks of p, starting at from.
-func (t incrementalTap) newPassReader(p *pass, from filePosition) (r stream.Reader, err error) {
+func (t incrementalTap) newPassReader(p *pass, from Position) (r stream.Reader, err error) {
 	paths, names := make([]string, len(p.tasks)), make([]string, len(p.tasks))
 	for i, task := range p.tasks {
 		paths[i], names[i] = task.path, task.name
 	}
 	from.ageCutoff = p.ageCutoff
 	view := p.storeView // presents the objects of an object store as files; nil for local files
-	if t.cfg.Files {
+	if t.Config.Files {
 		r = &wholeFileReader{tap: t.filesTap, names: names, pos: from, pass: p, storeView: view, stopRowWriter: p.rowWriter.start()}
 	} else {
 		src := &multiFileSource{paths: paths, names: names, pass: p, storeView: view}
@@ -328,13 +328,13 @@ func (t incrementalTap) newPassReader(p *pass, from filePosition) (r stream.Read
 
 // parsePosition decodes a position and checks it against the tap's settings. An empty position is the start of the
 // partition.
-func (t *filesTap) parsePosition(position stream.Position) (p filePosition, err error) {
-	if t.cfg.Files {
+func (t *filesTap) parsePosition(position stream.Position) (p Position, err error) {
+	if t.Config.Files {
 		// Each file is one record, whatever the key "record-max" says, so the position is not checked against that setting.
-		p, err = resumePosition(text.FramingRule{Cut: text.FrameFiles}, position)
+		p, err = DecodeToResume(text.FramingRule{Cut: text.FrameFiles}, position)
 	} else {
-		decoded, _ := decodePosition(position) // resumePosition reports the error.
-		p, err = resumePosition(t.defaultRule(), position, t.hashedSettings(decoded.ruleHash)...)
+		decoded, _ := Decode(position) // DecodeToResume reports the error.
+		p, err = DecodeToResume(t.defaultRule(), position, t.hashedSettings(decoded.ruleHash)...)
 	}
 	if err != nil {
 		err = fmt.Errorf("open tap %s: %w", t.partition, err)

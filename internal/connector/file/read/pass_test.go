@@ -197,13 +197,13 @@ func TestRunsReadEachLineOnce(t *testing.T) {
 					content += want[len(want)-1] + "\n"
 				}
 				content = content[:len(content)-rapid.IntRange(0, 1).Draw(rt, "no newline")]
-				for f := (listedFile{}); f.ctime <= newest; { // Repeat until the file system's clock has advanced.
-					f, _, _ = statFile(taptest.WriteFile(t, dir, name, content))
+				for f := (File{}); f.ctime <= newest; { // Repeat until the file system's clock has advanced.
+					f, _, _ = Stat(taptest.WriteFile(t, dir, name, content))
 				}
 			}
 			files, _ := globReadOrder(dir + "/*")
 			for _, path := range files {
-				f, _, _ := statFile(path)
+				f, _, _ := Stat(path)
 				newest = max(newest, f.ctime)
 			}
 			got = append(got, r.run(rapid.IntRange(1, 9).Draw(rt, "records"), rapid.Bool().Draw(rt, "killed"))...)

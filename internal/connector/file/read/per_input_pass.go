@@ -26,12 +26,12 @@ import (
 	"weir/stream"
 )
 
-func (t *filesTap) perInputSinks() *text.PerInputSinks { return text.TrackingOf(t.cfg).PerInput }
+func (t *filesTap) perInputSinks() *text.PerInputSinks { return text.TrackingOf(t.Config).PerInput }
 func (t *filesTap) hasPerInputSinks() bool             { return t.perInputSinks() != nil }
 
 // logsInputs reports whether the tap has sinks with {input}, and was not opened merely to be inspected.
 func (t *filesTap) logsInputs() bool {
-	return t.hasPerInputSinks() && text.TrackingOf(t.cfg).Table != nil
+	return t.hasPerInputSinks() && text.TrackingOf(t.Config).Table != nil
 }
 
 // inputName returns the value of {input} for a file: its relativeDir, and its name without the extensions of its compression
@@ -74,7 +74,7 @@ func (p *pass) loadPerInputRows(tx *filetable.Tx) {
 }
 
 // startLoggedPass plans a new generation, and returns its reader.
-func (t incrementalTap) startLoggedPass(ctx context.Context, partition string, start filePosition) (stream.Reader, error) {
+func (t incrementalTap) startLoggedPass(ctx context.Context, partition string, start Position) (stream.Reader, error) {
 	abandoned, err := t.abandonGeneration(ctx)
 	if err != nil {
 		return nil, err
@@ -84,7 +84,7 @@ func (t incrementalTap) startLoggedPass(ctx context.Context, partition string, s
 		return nil, err
 	}
 	// Without a history, the pipeline is new or has started over, unless its first generation was abandoned before any checkpoint.
-	if len(t.history) == 0 && (abandoned == nil || !text.TrackingOf(t.cfg).IsComplete) {
+	if len(t.history) == 0 && (abandoned == nil || !text.TrackingOf(t.Config).IsComplete) {
 		if _, _, err = t.listPartition(partition, false, true); err != nil && t.keepsEarlierOutputs() { // true requires a match.
 			err = nil
 		}
@@ -102,7 +102,7 @@ func (t incrementalTap) startLoggedPass(ctx context.Context, partition string, s
 	if err != nil {
 		return nil, fmt.Errorf("start the log of input files: %w", err)
 	}
-	return t.newLoggingReader(ctx, p, log, 0, filePosition{ruleHash: start.ruleHash})
+	return t.newLoggingReader(ctx, p, log, 0, Position{ruleHash: start.ruleHash})
 }
 
 // keepsEarlierOutputs reports whether the tap has `deleted: keep`, and its pipeline has outputs with {input}.
@@ -157,7 +157,7 @@ func (p *pass) planDueFiles(ctx context.Context, begun map[string]bool) error {
 	}
 	for path := range begun {
 		if _, isListed := p.rows[path]; !isListed {
-			text.Logger(p.tap.cfg).Warn("a file was removed before it was finished, and gets no new output", "file", path)
+			text.Logger(p.tap.Config).Warn("a file was removed before it was finished, and gets no new output", "file", path)
 		}
 	}
 	for _, f := range p.candidates {
@@ -174,7 +174,7 @@ func (p *pass) planDueFiles(ctx context.Context, begun map[string]bool) error {
 			p.tap.setUnreadable(p.partition, f.path, err)
 			continue
 		}
-		task := fileTask{listedFile: f, replaced: row.hasOutputs, isRedone: row.Status != 0}
+		task := fileTask{File: f, replaced: row.hasOutputs, isRedone: row.Status != 0}
 		// The user has asked for a Redo, and has confirmed its side effects.
 		task.isRepeated = row.Status != filetable.Redo && (isKnown || begun[f.path] || row.Status != 0)
 		if task.replaced && isKnown {
@@ -188,9 +188,9 @@ func (p *pass) planDueFiles(ctx context.Context, begun map[string]bool) error {
 
 // hasContentOf reports whether a file with another fingerprint still has the text and the columns that a row describes. A file
 // that cannot be compared is read, which reports the error.
-func (p *pass) hasContentOf(ctx context.Context, f listedFile, row filetable.Input) bool {
-	e := historyEntry{size: row.Size, crc: row.CRC}
-	prefix, err := scanRecordedPrefix(ctx, p.tap.cfg, p.storeView, f.path, e)
+func (p *pass) hasContentOf(ctx context.Context, f File, row filetable.Input) bool {
+	e := Entry{size: row.Size, crc: row.CRC}
+	prefix, err := scanRecordedPrefix(ctx, p.tap.Config, p.storeView, f.path, e)
 	if err != nil || !prefix.matches(e) || len(prefix.lookahead) > 0 || prefix.damaged {
 		return false
 	}
@@ -199,16 +199,16 @@ func (p *pass) hasContentOf(ctx context.Context, f listedFile, row filetable.Inp
 }
 
 // schemaOf returns the connector.InputTable of a Parquet file as JSON, if a sink needs them.
-func (p *pass) schemaOf(ctx context.Context, f listedFile) ([]byte, error) {
+func (p *pass) schemaOf(ctx context.Context, f File) ([]byte, error) {
 	if !p.tap.perInputSinks().NeedSchemas {
 		return nil, nil
 	}
-	view := p.tap.newObjectView([]listedFile{f})
+	view := p.tap.newObjectView([]File{f})
 	if view != nil {
-		view.ctx = ctx
+		view.Context = ctx
 		defer view.close()
 	}
-	tables, err := describeFile(p.tap.cfg, view, f.path)
+	tables, err := Describe(p.tap.Config, view, f.path)
 	if len(tables) == 0 {
 		return nil, err
 	}
@@ -272,7 +272,7 @@ func ignoresCase(path string) bool {
 
 // resumeLoggedPass returns a reader of the logged files from a position on. With fromStart, it reads all of them, and from is
 // the position after the first record.
-func (t incrementalTap) resumeLoggedPass(ctx context.Context, partition string, from filePosition, fromStart bool) (stream.Reader, error) {
+func (t incrementalTap) resumeLoggedPass(ctx context.Context, partition string, from Position, fromStart bool) (stream.Reader, error) {
 	table, role := t.table()
 	log, err := table.OpenLog(role)
 	if err != nil {
@@ -294,16 +294,16 @@ func (t incrementalTap) resumeLoggedPass(ctx context.Context, partition string, 
 	}
 	p.isResumed, p.ageCutoff = true, from.ageCutoff
 	if fromStart {
-		from = filePosition{ruleHash: from.ruleHash}
+		from = Position{ruleHash: from.ruleHash}
 	} else if from.offset > 0 {
-		p.tasks[0].from = checksummedOffset{from.offset, from.trailingSum, from.progress().fullCRC, from.eventOverlap}
+		p.tasks[0].from = checksummedOffset{from.offset, from.trailingSum, from.PassProgress().fullCRC, from.eventOverlap}
 	}
 	return t.newLoggingReader(ctx, p, log, first, from)
 }
 
 // ackInputsBefore appends the acks that a checkpoint implies, and returns the index of the first file that it has not passed.
-func ackInputsBefore(log *filetable.InputLog, checkpoint filePosition) (first int, _ error) {
-	first = slices.IndexFunc(log.Inputs, func(in *filetable.LoggedInput) bool { return in.Path == checkpoint.filePath() })
+func ackInputsBefore(log *filetable.InputLog, checkpoint Position) (first int, _ error) {
+	first = slices.IndexFunc(log.Inputs, func(in *filetable.LoggedInput) bool { return in.Path == checkpoint.Path() })
 	if first >= 0 && checkpoint.offset == 0 { // The position is just after that file.
 		first++
 	}
@@ -323,7 +323,7 @@ func ackInputsBefore(log *filetable.InputLog, checkpoint filePosition) (first in
 // planLoggedFiles adds a task for each of the inputs, which must be unchanged. The last ones may be gone instead, since the
 // record IDs of the others do not depend on them. The end of the generation abandons those.
 func (p *pass) planLoggedFiles(inputs []*filetable.LoggedInput) error {
-	listed := make(map[string]listedFile, len(p.files))
+	listed := make(map[string]File, len(p.files))
 	for _, f := range p.files {
 		listed[f.path] = f
 	}
@@ -338,7 +338,7 @@ func (p *pass) planLoggedFiles(inputs []*filetable.LoggedInput) error {
 		if f.object == nil {
 			f.rotationIdentity = rotationIdentityOf(f)
 		}
-		p.tasks = append(p.tasks, fileTask{listedFile: f, isRedone: p.rows[f.path].Status != 0})
+		p.tasks = append(p.tasks, fileTask{File: f, isRedone: p.rows[f.path].Status != 0})
 	}
 	p.initDigests()
 	return nil

@@ -10,12 +10,12 @@ import (
 )
 
 func TestLoggedFilesContinueWithoutTheLastOnes(t *testing.T) {
-	kept, _, err := statFile(taptest.WriteFile(t, t.TempDir(), "kept", "1\n"))
+	kept, _, err := Stat(taptest.WriteFile(t, t.TempDir(), "kept", "1\n"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	present, gone := &filetable.LoggedInput{Path: kept.path, Fingerprint: kept.hash()}, &filetable.LoggedInput{Path: "/gone"}
-	p := &pass{files: []listedFile{kept}}
+	p := &pass{files: []File{kept}}
 	if err := p.planLoggedFiles([]*filetable.LoggedInput{present, gone, gone}); err != nil || len(p.tasks) != 1 {
 		t.Errorf("after the last files are gone, got %d tasks and %v, want one task", len(p.tasks), err)
 	}

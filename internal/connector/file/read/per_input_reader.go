@@ -52,7 +52,7 @@ type fileInFlight struct {
 }
 
 // newLoggingReader returns the reader of a planned pass, whose first file has the index firstIndex in log. It takes over log.
-func (t incrementalTap) newLoggingReader(ctx context.Context, p *pass, log *filetable.InputLog, firstIndex int, from filePosition) (stream.Reader, error) {
+func (t incrementalTap) newLoggingReader(ctx context.Context, p *pass, log *filetable.InputLog, firstIndex int, from Position) (stream.Reader, error) {
 	id := connector.FirstID(ctx)
 	p.logged = &loggingReader{log: log, nextSeq: id.Seq, nextIndex: firstIndex, inFlight: make(map[string]*fileInFlight)}
 	if !slices.Contains(log.Sources, id.Source) {
@@ -94,7 +94,7 @@ func (r *loggingReader) addRecord(ctx context.Context, position stream.Position)
 	endsFile := false
 	if r.current == nil || r.src.posIndex != r.task || r.src.posAtFileEnd() {
 		pos := r.decode(position)
-		task := r.task + slices.Index(r.src.paths[r.task:], pos.filePath())
+		task := r.task + slices.Index(r.src.paths[r.task:], pos.Path())
 		if err := r.endTasksBefore(ctx, task); err != nil {
 			return false, err
 		}
@@ -113,8 +113,8 @@ func (r *loggingReader) addRecord(ctx context.Context, position stream.Position)
 	return wasAcked, err
 }
 
-func (r *loggingReader) decode(position stream.Position) filePosition {
-	pos, _ := decodePosition(position) // The source has just encoded it.
+func (r *loggingReader) decode(position stream.Position) Position {
+	pos, _ := Decode(position) // The source has just encoded it.
 	return r.src.tap.withFileName(pos)
 }
 
@@ -131,7 +131,7 @@ func (r *loggingReader) beginTask(ctx context.Context) error {
 		}
 		file.wasAcked = logged.IsAcked
 	} else {
-		schema, err := r.src.pass.schemaOf(ctx, task.listedFile)
+		schema, err := r.src.pass.schemaOf(ctx, task.File)
 		if err == nil {
 			err = r.log.AppendBegin(filetable.LoggedInput{Index: r.nextIndex, Path: task.path, Name: r.src.tap.inputName(task.path),
 				Fingerprint: task.hash(), FirstSeq: r.nextSeq, Schema: schema}, r.previousSchema)
@@ -172,7 +172,7 @@ func (r *loggingReader) endTasksBefore(ctx context.Context, end int) error {
 func (r *loggingReader) Done(position stream.Position, err error) {
 	r.Reader.Done(position, err)
 	pos := r.decode(position)
-	r.release(pos.filePath())
+	r.release(pos.Path())
 }
 
 // release decrements the pending count of a file, and logs the file's ack when none is left.

@@ -14,14 +14,14 @@ import (
 
 // This file defines the position of a file tap and the checksums in it. It does no I/O.
 
-// filePosition is the decoded form of a file tap's stream.Position: the point in a partition at which a record ends.
+// Position is the decoded form of a file tap's stream.Position: the point in a partition at which a record ends.
 //
 // An offset alone is not enough to resume, because the file may have been replaced in the meantime. A position
 // therefore also carries checksums of the text before it, and a hash of the settings that split the text into records.
 // If either differs after a restart, the tap returns stream.ErrReset and a new generation starts.
 //
 // Two kinds of reader share this type. A pass reads a fixed set of files once, and a follower reads a growing log.
-type filePosition struct {
+type Position struct {
 	// ruleHash is a hash of the framing rule, that is, of the settings that decide where each record ends. A different rule
 	// would make different records of the same bytes.
 	ruleHash uint32
@@ -47,7 +47,7 @@ type filePosition struct {
 	name string
 
 	// digests lets a pass that resumes verify that it sees the same files or objects as the earlier reader.
-	digests fileDigests
+	digests Digests
 	// eventOverlap is for container logs, in which the lines of stdout and stderr are interleaved. A multi-line event of
 	// stdout may then end after an event of stderr has begun, or vice versa. offset stops at the start of the unfinished
 	// event, so some lines after it have already been emitted. eventOverlap has one byte count for stdout and one for
@@ -61,7 +61,7 @@ type filePosition struct {
 }
 
 // advance moves the position past b, the next bytes of its file.
-func (p *filePosition) advance(b []byte) {
+func (p *Position) advance(b []byte) {
 	if p.partitionOffset > 0 {
 		p.head = headChecksum{}
 	}
@@ -75,21 +75,21 @@ func (p *filePosition) advance(b []byte) {
 // it. A position with any other byte here belongs to another tap or version.
 const positionVersion = 3
 
-// tagDigests introduces filePosition.digests, as two uint32. The field directly precedes positionVersion.
+// tagDigests introduces Position.digests, as two uint32. The field directly precedes positionVersion.
 const tagDigests = 4
 
-// tagEventOverlap introduces filePosition.eventOverlap, as two uint32. The field precedes tagDigests.
+// tagEventOverlap introduces Position.eventOverlap, as two uint32. The field precedes tagDigests.
 const tagEventOverlap = 5
 
-// tagPassEnd is the very first byte of a position that has filePosition.atPassEnd set.
+// tagPassEnd is the very first byte of a position that has Position.atPassEnd set.
 const tagPassEnd = 6
 
-// tagRowGroup introduces filePosition.rowGroup, as two uint64. The field precedes tagEventOverlap, and is present only
+// tagRowGroup introduces Position.rowGroup, as two uint64. The field precedes tagEventOverlap, and is present only
 // after the first row group of a Parquet file.
 const tagRowGroup = 'P'
 
-// appendTo appends the encoded position to b. ../DESIGN.md describes the format.
-func (p *filePosition) appendTo(b []byte) []byte {
+// Append appends the encoded position to b. ../DESIGN.md describes the format.
+func (p *Position) Append(b []byte) []byte {
 	if p.atPassEnd {
 		b = append(b, tagPassEnd)
 	}
@@ -100,7 +100,7 @@ func (p *filePosition) appendTo(b []byte) []byte {
 	if p.eventOverlap != (text.ConsumedAhead{}) {
 		b = appendEventOverlap(append(b, tagEventOverlap), p.eventOverlap)
 	}
-	if p.digests != (fileDigests{}) {
+	if p.digests != (Digests{}) {
 		b = binary.LittleEndian.AppendUint32(append(b, tagDigests), p.digests.finished)
 		b = binary.LittleEndian.AppendUint32(b, p.digests.remaining)
 	}
@@ -108,7 +108,7 @@ func (p *filePosition) appendTo(b []byte) []byte {
 	b = binary.LittleEndian.AppendUint32(b, p.ruleHash)
 	b = binary.LittleEndian.AppendUint32(b, p.trailingSum.previous)
 	b = binary.LittleEndian.AppendUint32(b, p.trailingSum.current)
-	b = binary.LittleEndian.AppendUint32(b, p.head.crc)
+	b = binary.LittleEndian.AppendUint32(b, p.head.CRC)
 	b = binary.AppendUvarint(b, uint64(p.partitionOffset))
 	b = binary.AppendUvarint(b, uint64(p.offset))
 	b = binary.AppendUvarint(b, uint64(p.ageCutoff))
@@ -117,8 +117,8 @@ func (p *filePosition) appendTo(b []byte) []byte {
 	return append(b, p.name...)
 }
 
-// decodePosition is the inverse of filePosition.appendTo. An empty position is an error.
-func decodePosition(encoded stream.Position) (filePosition, error) {
+// Decode is the inverse of Position.appendTo. An empty position is an error.
+func Decode(encoded stream.Position) (Position, error) {
 	const fixedBytes = 1 + 4*4
 	encoded, atPassEnd := bytes.CutPrefix(encoded, []byte{tagPassEnd})
 	var group parquet.RowPosition
@@ -131,17 +131,17 @@ func decodePosition(encoded stream.Position) (filePosition, error) {
 		overlap = decodeEventOverlap(encoded[1:])
 		encoded = encoded[9:]
 	}
-	var d fileDigests
+	var d Digests
 	if len(encoded) > 1+2*4 && encoded[0] == tagDigests {
-		d, encoded = fileDigests{binary.LittleEndian.Uint32(encoded[1:]), binary.LittleEndian.Uint32(encoded[5:])}, encoded[9:]
+		d, encoded = Digests{binary.LittleEndian.Uint32(encoded[1:]), binary.LittleEndian.Uint32(encoded[5:])}, encoded[9:]
 	}
 	if len(encoded) < fixedBytes || encoded[0] != positionVersion {
-		return filePosition{}, fmt.Errorf("checkpoint %x: written by a different tap or version", []byte(encoded))
+		return Position{}, fmt.Errorf("checkpoint %x: written by a different tap or version", []byte(encoded))
 	}
-	p := filePosition{
+	p := Position{
 		ruleHash:    binary.LittleEndian.Uint32(encoded[1:]),
 		trailingSum: trailingChecksum{binary.LittleEndian.Uint32(encoded[5:]), binary.LittleEndian.Uint32(encoded[9:])},
-		head:        headChecksum{crc: binary.LittleEndian.Uint32(encoded[13:])},
+		head:        headChecksum{CRC: binary.LittleEndian.Uint32(encoded[13:])},
 
 		digests:      d,
 		rowGroup:     group,
@@ -154,7 +154,7 @@ func decodePosition(encoded stream.Position) (filePosition, error) {
 		v[i] = r.Uvarint()
 		// Short means that the input ended too early. All values but the last, the inode, must fit into an int64.
 		if r.Short || i < 4 && v[i] > 1<<62 {
-			return filePosition{}, fmt.Errorf("checkpoint %x: truncated or damaged", []byte(encoded))
+			return Position{}, fmt.Errorf("checkpoint %x: truncated or damaged", []byte(encoded))
 		}
 	}
 	p.partitionOffset = int64(v[0])
@@ -175,15 +175,15 @@ func decodeEventOverlap(b []byte) text.ConsumedAhead {
 	return text.ConsumedAhead{int(binary.LittleEndian.Uint32(b)), int(binary.LittleEndian.Uint32(b[4:]))}
 }
 
-// resumePosition decodes the position from which reading continues. An empty position is the start of the partition.
+// DecodeToResume decodes the position from which reading continues. An empty position is the start of the partition.
 // The error is a stream.ErrReset if the position is damaged, or was made with a framing rule or settings that the tap
 // cannot continue. settings are the tap's other options that affect its records. They are hashed with the rule.
-func resumePosition(rule text.FramingRule, position stream.Position, settings ...any) (filePosition, error) {
+func DecodeToResume(rule text.FramingRule, position stream.Position, settings ...any) (Position, error) {
 	ruleHash := rule.Hash(settings...)
 	if len(position) == 0 {
-		return filePosition{ruleHash: ruleHash}, nil
+		return Position{ruleHash: ruleHash}, nil
 	}
-	p, err := decodePosition(position)
+	p, err := Decode(position)
 	if err != nil {
 		return p, text.ResetErrorf("%v", err)
 	}
@@ -197,21 +197,21 @@ func resumePosition(rule text.FramingRule, position stream.Position, settings ..
 // AppendCountPosition appends a position that holds only the number of bytes read from a partition. It serves taps
 // whose text cannot change, such as one that generates synthetic lines.
 func AppendCountPosition(b []byte, ruleHash uint32, count int64) []byte {
-	return (&filePosition{ruleHash: ruleHash, partitionOffset: count}).appendTo(b)
+	return (&Position{ruleHash: ruleHash, partitionOffset: count}).Append(b)
 }
 
 // ParseCountPosition returns the count in a position from AppendCountPosition, or 0 for an empty position. The error is
 // a stream.ErrReset unless the position was made with the hash of rule and settings.
 func ParseCountPosition(rule text.FramingRule, position stream.Position, settings ...any) (int64, error) {
-	p, err := resumePosition(rule, position, settings...)
+	p, err := DecodeToResume(rule, position, settings...)
 	return p.partitionOffset, err
 }
 
-// filePath returns the path of the file that the position is in, or directly after.
-func (p *filePosition) filePath() string { return pathFromName(p.name) }
+// Path returns the path of the file that the position is in, or directly after.
+func (p *Position) Path() string { return pathFromName(p.name) }
 
-// fileDigests holds sums of the hashes of fingerprints. Each position of a pass over several files has them.
-type fileDigests struct {
+// Digests holds sums of the hashes of fingerprints. Each position of a pass over several files has them.
+type Digests struct {
 	// finished covers the files before the position that this generation has read, except those that were already in the
 	// read history when the reader started. For local files, it includes localDigestSeed.
 	finished uint32
@@ -222,7 +222,7 @@ type fileDigests struct {
 
 // The tap's position identifies the current file by a sort name, and files are read in the order of their sort names. A
 // sort name is normally just the path. If the patterns require a different order, it starts with a rank prefix: a zero
-// byte and the eight bytes of globMatch.rank. rankPrefixBytes is the length of that prefix.
+// byte and the eight bytes of Match.rank. rankPrefixBytes is the length of that prefix.
 const rankPrefixBytes = 1 + 8
 
 func hasRankPrefix(name string) bool { return len(name) > rankPrefixBytes && name[0] == 0 }
@@ -254,6 +254,6 @@ func (p passProgress) pack() uint64 {
 // filesLeftBits is the width of passProgress.filesLeft when packed. It allows 16 million files.
 const filesLeftBits = 24
 
-func (p *filePosition) progress() passProgress {
+func (p *Position) PassProgress() passProgress {
 	return passProgress{uint32(p.inode >> 32), int(p.inode&(1<<filesLeftBits-1)) - 1, uint8(p.inode >> filesLeftBits)}
 }

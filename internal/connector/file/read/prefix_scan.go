@@ -103,7 +103,7 @@ func scanPrefix(ctx context.Context, cfg text.Config, objects *objectView, path 
 }
 
 // matches reports whether the scanned text is the text that e, the file's entry in the read history, records as read.
-func (p prefixScan) matches(e historyEntry) bool {
+func (p prefixScan) matches(e Entry) bool {
 	return p.end.offset == e.size && p.end.fullCRC == e.crc
 }
 
@@ -134,21 +134,21 @@ func detectRowFormat(cfg text.Config, objects *objectView, path string) *csv.Fil
 
 // longestDepartedPrefix returns the longest candidate with whose text the file at path starts, and where that text
 // ends. It returns zero values if there is none. It stops silently at an error, which the reader reports later.
-func longestDepartedPrefix(ctx context.Context, cfg text.Config, path string, candidates departedList) (longest departedFile, end checksummedOffset) {
+func longestDepartedPrefix(ctx context.Context, cfg text.Config, path string, candidates departedList) (longest Departed, end checksummedOffset) {
 	if len(candidates) == 0 {
 		return longest, end
 	}
 	if _, err := statRegular(path); err != nil { // Opening a named pipe would block.
 		return longest, end
 	}
-	in, err := openText(cfg, nil, path)
+	in, err := Open(cfg, nil, path)
 	if err != nil {
 		return longest, end
 	}
 	defer in.Close()
 	var scanned checksummedOffset
 	buf := make([]byte, text.MinReadBytes)
-	for _, departed := range slices.SortedStableFunc(slices.Values(candidates), func(a, b departedFile) int { return cmp.Compare(a.size, b.size) }) {
+	for _, departed := range slices.SortedStableFunc(slices.Values(candidates), func(a, b Departed) int { return cmp.Compare(a.size, b.size) }) {
 		if !scanned.readUpTo(ctx, in, departed.size, buf) {
 			return longest, end
 		}

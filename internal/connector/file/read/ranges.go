@@ -108,7 +108,7 @@ func (t *rangesTap) Keep(known []string) []string {
 func (t *rangesTap) Open(_ context.Context, partition string, position stream.Position) (stream.Reader, error) {
 	// The records are blocks. Each block's target size is a fraction of the input before it, so the first ones are small.
 	framing := text.NewFramingRule(t.cfg, text.FrameGrowingBlocks)
-	startPos, err := resumePosition(framing, position)
+	startPos, err := DecodeToResume(framing, position)
 	if err != nil {
 		return nil, fmt.Errorf("open tap %s: %w", partition, err)
 	}
@@ -135,8 +135,8 @@ type rangeSource struct {
 	readOffset     int64 // offset in the file of the next byte that Read returns
 	done           bool  // the last line of the range has been read
 
-	pos        filePosition // the position just after the last record
-	encodedPos []byte       // reused buffer for the encoded pos
+	pos        Position // the position just after the last record
+	encodedPos []byte   // reused buffer for the encoded pos
 
 	hasHistory bool   // the tap keeps a read history, which needs posCRC
 	posCRC     uint32 // CRC-32C of the text from lineStart to pos, if hasHistory
@@ -216,12 +216,12 @@ func (s *rangeSource) Consume(p []byte) stream.Position {
 	// For a Parquet file, also store the row group at which decoding would have to resume.
 	s.pos.rowGroup = s.file.rowGroupFor(s.pos.offset)
 	if s.hasHistory {
-		s.posCRC = crc32.Update(s.posCRC, castagnoliTable(), p)
+		s.posCRC = crc32.Update(s.posCRC, CRCTable(), p)
 		// The read history needs posCRC to be stored with the position, whose format has no field for it. The inode field is
 		// free, because only the follower of a log file uses it. passProgress defines how other values are packed into it.
 		s.pos.inode = passProgress{fullCRC: s.posCRC}.pack()
 	}
-	s.encodedPos = s.pos.appendTo(s.encodedPos[:0])
+	s.encodedPos = s.pos.Append(s.encodedPos[:0])
 	return s.encodedPos
 }
 

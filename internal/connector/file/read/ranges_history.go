@@ -32,13 +32,13 @@ func (t *rangesTap) Input(partition string) stream.Input {
 // Unread reports whether the file is new or has changed since it was read. It implements stream.RereadTap.
 func (t *rangesTap) Unread(_ context.Context, _ string, encodedHistory []byte) (bool, error) {
 	history, err := decodeHistory(encodedHistory)
-	f, _, statErr := statFile(t.path)
-	return statErr == nil && !history.covers(f.fileFingerprint), err
+	f, _, statErr := Stat(t.path)
+	return statErr == nil && !history.covers(f.Fingerprint), err
 }
 
 // ReadHistory returns the read history of a range that was read up to position. It implements stream.RereadTap.
 func (t *rangesTap) ReadHistory(ctx context.Context, partition string, encodedHistory []byte, position stream.Position) ([]byte, error) {
-	readUpTo, err := decodePosition(position)
+	readUpTo, err := Decode(position)
 	if err != nil {
 		return encodedHistory, nil // Nothing is acked, or the position is unusable.
 	}
@@ -53,7 +53,7 @@ func (t *rangesTap) ReadHistory(ctx context.Context, partition string, encodedHi
 	// An entry counts as completely read only if it has the file's statHash, a hash of its inode, size and mtime. entryUpTo
 	// sets statHash only at the end of the file, so set it here for a range that ends earlier. That requires that entryUpTo
 	// has just verified the text: it does so only for a position without fullCRC, and sets e.crc on success.
-	if src.end >= 0 && e.size >= src.end && e.crc != 0 && !readUpTo.progress().hasFullCRC() {
+	if src.end >= 0 && e.size >= src.end && e.crc != 0 && !readUpTo.PassProgress().hasFullCRC() {
 		e.statHash = f.statHash // The range is complete, since any further text belongs to the next one.
 	}
 	return updateRangeHistory(encodedHistory, e), err
@@ -62,27 +62,27 @@ func (t *rangesTap) ReadHistory(ctx context.Context, partition string, encodedHi
 // updateRangeHistory returns the encoded history with e as its only entry. If the previous entry has another checksum,
 // it moves to the history's departed list, which records what was read of files that are no longer at their paths. Such
 // a file may have been rotated, and may reappear under another name.
-func updateRangeHistory(encodedHistory []byte, e historyEntry) []byte {
+func updateRangeHistory(encodedHistory []byte, e Entry) []byte {
 	history, _ := decodeHistory(encodedHistory) // Opening the range reports any error.
 	if prev, known := history.files[e.pathHash]; known && prev.crc != e.crc {
 		history.departed = history.departed.withFiles(maxDeparted, prev.asDeparted())
 	}
-	return readHistory{files: map[uint64]historyEntry{e.pathHash: e}, departed: history.departed}.encode()
+	return History{files: map[uint64]Entry{e.pathHash: e}, departed: history.departed}.encode()
 }
 
 // openSource opens the file, and finds the first line of the partition's range. src reads the text of the range, and f
 // holds the file's metadata.
-func (t *rangesTap) openSource(partition string) (src *rangeSource, f listedFile, err error) {
+func (t *rangesTap) openSource(partition string) (src *rangeSource, f File, err error) {
 	r, ok := t.parsePartition(partition)
 	if !ok {
 		return nil, f, fmt.Errorf("open tap %s: it has no partition %s", t.path, partition)
 	}
-	f, _, _ = statFile(t.path)                 // openText reports any error.
+	f, _, _ = Stat(t.path)                     // Open reports any error.
 	f.rotationIdentity = rotationIdentityOf(f) // recognizes the file after a rotation has renamed it
 	src = &rangeSource{byteRange: r, cfg: text.WithRowGroupRange(t.cfg, r.start, r.end)}
 	// Report how much text has been read. The tap compares that with the bytes on disk to estimate the lag of a Parquet file.
 	src.reportProgress = func(textBytes int64) { t.ratios.record(partition, src.file, textBytes) }
-	src.file, err = openText(src.cfg, nil, t.path)
+	src.file, err = Open(src.cfg, nil, t.path)
 	if err != nil {
 		return nil, f, err
 	}
@@ -104,7 +104,7 @@ func (t *rangesTap) SkipHistory(history []byte) stream.Tap { return incrementalR
 // incrementalRangesTap is a rangesTap that skips what its read history covers.
 type incrementalRangesTap struct {
 	*rangesTap
-	history []byte // encoded readHistory
+	history []byte // encoded History
 }
 
 func (t incrementalRangesTap) Open(ctx context.Context, partition string, position stream.Position) (stream.Reader, error) {
@@ -139,7 +139,7 @@ func (t incrementalRangesTap) openReader(ctx context.Context, partition string, 
 		return nil, err
 	}
 	rule := text.NewFramingRule(t.cfg, text.FrameGrowingBlocks)
-	from, err := resumePosition(rule, position)
+	from, err := DecodeToResume(rule, position)
 	if err != nil {
 		return nil, fmt.Errorf("open tap %s: %w", partition, err)
 	}
@@ -167,10 +167,10 @@ func (t incrementalRangesTap) openReader(ctx context.Context, partition string, 
 // skipOrVerify prepares src for reading. In a new generation, it skips the text that history covers. When resuming, it
 // verifies all text before the position if the file has changed. It returns a function that counts the file as new,
 // resumed or replaced.
-func (t incrementalRangesTap) skipOrVerify(ctx context.Context, src *rangeSource, f listedFile,
-	history readHistory, isNewGeneration bool) (func(*stream.Input), error) {
+func (t incrementalRangesTap) skipOrVerify(ctx context.Context, src *rangeSource, f File,
+	history History, isNewGeneration bool) (func(*stream.Input), error) {
 	resumed := func(in *stream.Input) { in.Resumed++ }
-	if progress := src.pos.progress(); !isNewGeneration {
+	if progress := src.pos.PassProgress(); !isNewGeneration {
 		src.posCRC = progress.fullCRC // src continues this checksum as it reads
 		// The position has a checksum, and the file has not changed since, so there is nothing to verify. In a range's position,
 		// ageCutoff holds the ctime that the file had when it was opened.
@@ -211,7 +211,7 @@ func (t incrementalRangesTap) skipOrVerify(ctx context.Context, src *rangeSource
 type rangeReader struct {
 	stream.Reader
 	src            *rangeSource
-	file           listedFile
+	file           File
 	initialHistory []byte              // the encoded history that the generation started with
 	addToCounts    func(*stream.Input) // see skipOrVerify
 }

@@ -40,7 +40,7 @@ func (c *compressionRatios) record(path string, in *inputFile, textBytes int64) 
 
 // storedBytesAfter returns how many stored bytes of f come after an offset in its text. For a compressed file, that is
 // an estimate.
-func (c *compressionRatios) storedBytesAfter(f listedFile, offset int64) int64 {
+func (c *compressionRatios) storedBytesAfter(f File, offset int64) int64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	r, known := c.files[f.path]

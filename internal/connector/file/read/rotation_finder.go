@@ -24,7 +24,7 @@ type rotationFinder struct {
 }
 
 // wasRotated reports whether a file beside f, with a name such as NAME.1, starts with the text that t has read at f's path.
-func (r *rotationFinder) wasRotated(ctx context.Context, t *filesTap, f listedFile, old departedFile) bool {
+func (r *rotationFinder) wasRotated(ctx context.Context, t *filesTap, f File, old Departed) bool {
 	if f.object != nil {
 		return false
 	}

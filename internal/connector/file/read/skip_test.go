@@ -64,7 +64,7 @@ func newWatchTap(t *testing.T, onDisk bool, cfg text.Config, texts map[string]st
 		taptest.WriteFile(t, dir, name, content)
 	}
 	tap := taptest.Must(NewGlobTap([]string{dir + "/*"}, cfg)).(*filesTap)
-	taptest.Must(tap.currentListing(true))
+	taptest.Must(tap.Listing(true))
 	time.Sleep(watchQuietPeriod)
 	return tap, tap.partition
 }

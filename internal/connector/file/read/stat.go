@@ -15,11 +15,11 @@ import (
 	"weir/internal/connector/file/logrotate"
 )
 
-// statFile describes the file at path, following symbolic links. Its ctime is the later of those of the file and of the
+// Stat describes the file at path, following symbolic links. Its ctime is the later of those of the file and of the
 // link, so it changes when either is created, written, renamed or moved into place. If a link dangles, the link's ctime
 // is returned along with the error.
-func statFile(path string) (listedFile, os.FileInfo, error) {
-	f := listedFile{path: path, name: path, fileFingerprint: fileFingerprint{pathHash: hashPath(path)}}
+func Stat(path string) (File, os.FileInfo, error) {
+	f := File{path: path, name: path, Fingerprint: Fingerprint{pathHash: hashPath(path)}}
 	info, err := os.Lstat(path)
 	if err == nil && info.Mode()&fs.ModeSymlink != 0 {
 		f.ctime = platform.ChangeTime(info)
@@ -36,7 +36,7 @@ func statFile(path string) (listedFile, os.FileInfo, error) {
 	return f, info, nil
 }
 
-func rotationIdentityOf(f listedFile) rotationIdentity {
+func rotationIdentityOf(f File) rotationIdentity {
 	return rotationIdentity{inodeHash: fileID{f.inode, platform.BirthTime(f.path)}.hash(), logPathHash: hashLogPath(f.path)}
 }
 
@@ -48,15 +48,15 @@ func hashLogPath(path string) uint32 {
 	return 0
 }
 
-func fileIdentityOf(f listedFile) uint64 {
-	return historyEntry{fileFingerprint: f.fileFingerprint, rotationIdentity: rotationIdentityOf(f)}.fileIdentity()
+func IdentityOf(f File) uint64 {
+	return Entry{Fingerprint: f.Fingerprint, rotationIdentity: rotationIdentityOf(f)}.fileIdentity()
 }
 
 func inodeOf(info os.FileInfo) uint64 { return info.Sys().(*syscall.Stat_t).Ino }
 
-// fileIDAt returns the identity of a file. Inodes are reused, so it includes the file's birth (creation) time. If the file
+// IDAt returns the identity of a file. Inodes are reused, so it includes the file's birth (creation) time. If the file
 // system does not record that, the device number takes its place, negated so that it cannot be mistaken for a time.
-func fileIDAt(path string, info os.FileInfo) fileID {
+func IDAt(path string, info os.FileInfo) fileID {
 	return fileID{inodeOf(info), cmp.Or(platform.BirthTime(path), -int64(info.Sys().(*syscall.Stat_t).Dev))}
 }
 
@@ -85,7 +85,7 @@ func unwrapPathError(err error) error {
 
 // checkReadable returns why a listed file cannot be opened, or nil if it can. info and err are the results of a stat of
 // its path.
-func checkReadable(f listedFile, info os.FileInfo, err error) error {
+func checkReadable(f File, info os.FileInfo, err error) error {
 	switch {
 	// If the file does not exist but f has a change time, that time is the one of a symbolic link at its path.
 	case errors.Is(err, fs.ErrNotExist) && f.ctime != 0:

@@ -45,14 +45,14 @@ var ErrReplaced = errors.New("the object was replaced while it was read")
 // file.
 type byteRange struct{ start, end int64 }
 
-// objectExtent is an object, or a range of one, that is read as if it were a file.
-type objectExtent struct {
+// Extent is an object, or a range of one, that is read as if it were a file.
+type Extent struct {
 	Object
 	byteRange
 }
 
 // isRange reports whether the extent is only one of several of its object.
-func (p *objectExtent) isRange() bool { return p.start > 0 || p.end < p.Size }
+func (p *Extent) isRange() bool { return p.start > 0 || p.end < p.Size }
 
 // rangePathPrefix starts the synthetic path of every range of an object but the first.
 const rangePathPrefix = "the range at byte "

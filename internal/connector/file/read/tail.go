@@ -73,30 +73,30 @@ type fileTail struct {
 
 // pendingText is text from one file that has been read, but is not in a record yet.
 type pendingText struct {
-	fileOffset      // where the text starts
-	length     int  // in bytes
-	padded     bool // the last byte is a newline that the file itself lacks
+	Offset      // where the text starts
+	length int  // in bytes
+	padded bool // the last byte is a newline that the file itself lacks
 
 	consumed catalogEntry // with `until: end`, describes the text of the file that has become records
 }
 
 func (p *pendingText) consumedID() textID {
-	return departedFile{size: p.offset, trailingSum: p.trailingSum}.textID()
+	return Departed{size: p.offset, trailingSum: p.trailingSum}.TextID()
 }
 
 // saveToCatalog stores what the tail has consumed of the given files.
 func (t *fileTail) saveToCatalog(files []pendingText) {
 	for i := range files {
-		files[i].consumed.appendToCatalog(t.cfg.LedgerDir)
+		files[i].consumed.Save(t.cfg.LedgerDir)
 		files[i].consumed = catalogEntry{}
 	}
 }
 
 // newFileTail returns a tail that resumes at from, or starts at the beginning if from is zero.
-func newFileTail(r *tailReader, path string, from fileOffset) *fileTail {
+func newFileTail(r *tailReader, path string, from Offset) *fileTail {
 	cfg := r.tap.cfg
 	t := &fileTail{reader: r, follower: follower{path: path, cfg: cfg, log: r.log, startPos: &r.tap.startPos,
-		idleReasons: &r.tap.idleReasons, pos: from.filePosition}}
+		idleReasons: &r.tap.idleReasons, pos: from.Position}}
 	t.untilEnd = r.tap.untilEnd // with `until: end`, stop at the current end of the log
 	if r.tap.globLister != nil {
 		t.inGlob = true
@@ -114,7 +114,7 @@ func newFileTail(r *tailReader, path string, from fileOffset) *fileTail {
 	t.storedOffsetStale = from.offset == 0 && hasInode(path, from.inode)
 	if from.inode != 0 && !t.storedOffsetStale {
 		t.needsSearch = true
-		t.pending = []pendingText{{fileOffset: from}}
+		t.pending = []pendingText{{Offset: from}}
 	}
 	// eventOverlap says which lines after the offset were already emitted, as part of an earlier multi-line event.
 	t.splitter = text.NewPolledReader(cfg, t, t.pos.partitionOffset, from.eventOverlap, &r.buffers)
@@ -202,8 +202,8 @@ func (t *fileTail) readOrSwitchFile(ctx context.Context, p []byte) (int, error) 
 	// If a file has ended without being kept as prevFile, it was lost rather than read to its end. A shorter copy may exist.
 	// Retiring the offset leaves it with the tail set, where the tail that opens such a copy finds it.
 	if t.inGlob && errors.Is(err, text.ErrNextFile) && t.prevFile == nil {
-		lostOffset := t.newestPending().fileOffset
-		lostOffset.filePosition = t.pos
+		lostOffset := t.newestPending().Offset
+		lostOffset.Position = t.pos
 		t.reader.tailSet.retire(lostOffset)
 	}
 	return n, err
@@ -222,19 +222,19 @@ func (t *fileTail) openNextFile() error {
 	if err := t.startNextFile(); err != nil {
 		return err
 	}
-	from := fileOffset{filePosition: t.pos, birthTime: t.birthTime, prefixChecksum: checksumPrefix(t.prefix)}
+	from := Offset{Position: t.pos, birthTime: t.birthTime, prefixChecksum: checksumPrefix(t.prefix)}
 	if set != nil {
 		if err := set.acquireFile(t, &from); err != nil {
 			_ = t.Close()
 			t.pos, t.prefix, t.resumeOffset = prevPos, prevPrefix, prevResumeOffset
 			return err
 		}
-		t.pos = from.filePosition
+		t.pos = from.Position
 		t.readOffset = from.offset
 		t.onlyNULs = from.offset == 0 // nothing but NULs was read of this file so far
 		t.loadPrefix()
 	}
-	t.pending = append(t.pending, pendingText{fileOffset: from})
+	t.pending = append(t.pending, pendingText{Offset: from})
 	t.infoAtSleep = nil
 	t.storedOffsetStale = true
 	return text.ErrRewind
@@ -261,14 +261,14 @@ func (t *fileTail) verifyFoundFile(readFromStart bool) error {
 		// Another file has replaced the one at the path. The old one may survive as a backup that the glob matches too, so retire
 		// its offset, with the checksum of the text just before it (trailingSum).
 		if t.file.Name() == t.path {
-			set.retire(fileOffset{filePosition: filePosition{offset: t.pos.offset, trailingSum: t.pos.trailingSum, inode: pending.inode},
+			set.retire(Offset{Position: Position{offset: t.pos.offset, trailingSum: t.pos.trailingSum, inode: pending.inode},
 				birthTime: pending.birthTime})
 		}
 		set.owners[id] = t
 		t.storedOffsetStale = true
 	}
 	if readFromStart {
-		pending.filePosition = t.pos
+		pending.Position = t.pos
 	}
 	pending.inode = id.inode
 	pending.birthTime = id.birthTime
@@ -280,7 +280,7 @@ func (t *fileTail) addPendingText(p []byte) {
 	pending := t.newestPending()
 	// The follower may have skipped NULs at the start of a sparse file.
 	if pending.length == 0 {
-		pending.filePosition = t.pos
+		pending.Position = t.pos
 	}
 	if t.pos.offset == 0 {
 		pending.prefixChecksum = checksumPrefix(p)
@@ -304,7 +304,7 @@ func (t *fileTail) addPendingText(p []byte) {
 // checksumPrefix returns the checksum of up to prefixChecksumBytes at the start of text.
 func checksumPrefix(text []byte) headChecksum {
 	text = text[:min(len(text), prefixChecksumBytes)]
-	return headChecksum{int64(len(text)), crc32.Checksum(text, castagnoliTable())}
+	return headChecksum{int64(len(text)), crc32.Checksum(text, CRCTable())}
 }
 
 // expireMissingFile ends the current file, or the tail if it has none, once its path in a glob has been missing for a
@@ -371,7 +371,7 @@ func (t *fileTail) queueOffsetUpdate(madeRecord bool) {
 	if len(t.pending) == 0 || !madeRecord && !(t.storedOffsetStale && (t.inGlob || t.untilEnd)) {
 		return
 	}
-	offset, key := t.pending[0].fileOffset, keySingleFile
+	offset, key := t.pending[0].Offset, keySingleFile
 	// Omit ruleHash, the hash of the framing settings. It serves to split text into the same records a second time, which a
 	// tail never does. Also omit head, a checksum that only the first position of a generation needs.
 	offset.ruleHash = 0
@@ -382,7 +382,7 @@ func (t *fileTail) queueOffsetUpdate(madeRecord bool) {
 	if t.inGlob {
 		key = t.path
 	}
-	t.encodedPos = offset.appendTo(t.encodedPos[:0])
+	t.encodedPos = offset.Append(t.encodedPos[:0])
 	t.reader.changes.add(key, t.encodedPos)
 	t.storedOffsetStale = false
 }
@@ -390,13 +390,13 @@ func (t *fileTail) queueOffsetUpdate(madeRecord bool) {
 // dropOldestPending removes the oldest entry of pending. It adds that file to the read history's list of departed files,
 // those that have left their path. Within a glob, it also leaves the file's offset with the tail set.
 func (t *fileTail) dropOldestPending() {
-	old := t.pending[0].fileOffset
+	old := t.pending[0].Offset
 	t.saveToCatalog(t.pending[:1])
 	t.pending = t.pending[1:]
 	t.storedOffsetStale = true
 	if old.offset > 0 {
 		t.reader.departed = t.reader.departed.withFiles(maxDeparted, old.asDeparted(hashPath(t.path)))
-		t.reader.changes.add(keyDeparted, departedList{old.asDeparted(hashPath(t.path))}.appendTo(nil))
+		t.reader.changes.add(keyDeparted, departedList{old.asDeparted(hashPath(t.path))}.Append(nil))
 	}
 	if t.inGlob && !slices.ContainsFunc(t.pending, func(p pendingText) bool { return p.id() == old.id() }) {
 		delete(t.reader.tailSet.owners, old.id())

@@ -119,7 +119,7 @@ func (j *recordJournal) writeFrame(recordsBefore uint64, payload []byte) error {
 	var header [frameHeaderBytes]byte
 	binary.LittleEndian.PutUint32(header[4:], uint32(len(payload)))
 	binary.LittleEndian.PutUint64(header[8:], recordsBefore)
-	binary.LittleEndian.PutUint32(header[:], crc32.Update(crc32.Checksum(header[4:], castagnoliTable()), castagnoliTable(), payload))
+	binary.LittleEndian.PutUint32(header[:], crc32.Update(crc32.Checksum(header[4:], CRCTable()), CRCTable(), payload))
 	_, err := j.file.Write(header[:])
 	if err == nil {
 		_, err = j.file.Write(payload)
@@ -181,7 +181,7 @@ type journalFrame struct {
 func decodeFrames(b []byte) (frames []journalFrame) {
 	for len(b) >= frameHeaderBytes {
 		end := frameHeaderBytes + int64(binary.LittleEndian.Uint32(b[4:]))
-		if end > int64(len(b)) || crc32.Checksum(b[4:end], castagnoliTable()) != binary.LittleEndian.Uint32(b) {
+		if end > int64(len(b)) || crc32.Checksum(b[4:end], CRCTable()) != binary.LittleEndian.Uint32(b) {
 			break
 		}
 		frames = append(frames, journalFrame{binary.LittleEndian.Uint64(b[8:]), b[frameHeaderBytes:end]})

@@ -20,7 +20,7 @@ func TestFollowedBlocksAreReplayedAfterCrash(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
 		path := taptest.WriteFile(t, dir, "log", "1\n")
-		tap := taptest.Must(NewFollowTap(path, text.Config{Block: true, RecordMax: 10, LedgerDir: t.TempDir()})).(journaledFollowTap)
+		tap := taptest.Must(NewFollowTap(path, text.Config{Block: true, RecordMax: 10, LedgerDir: t.TempDir()})).(JournaledTap)
 		read := func(tap stream.Tap, at stream.Position) readResult {
 			return readUntilIdle(t, taptest.Must(taptest.Open(t, tap, at)))
 		}
@@ -85,7 +85,7 @@ func TestDamagedJournalLosesNothing(t *testing.T) {
 }
 
 func FuzzFollowedState(f *testing.F) {
-	entry := (&fileOffset{filePosition: filePosition{offset: 5, inode: 7}, birthTime: -1}).appendTo(nil)
+	entry := (&Offset{Position: Position{offset: 5, inode: 7}, birthTime: -1}).Append(nil)
 	f.Add(offsetStore{format: formatGlob, entries: map[string]string{"a": string(entry)}}.encode())
 	f.Add(offsetStore{format: formatFileAcked, entries: map[string]string{keySingleFile: string(entry)}}.encode())
 	f.Add(journalRecord{body: entry, changes: keyValueList("\x01a\x01b")}.appendTo(nil))

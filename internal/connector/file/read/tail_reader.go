@@ -52,7 +52,7 @@ const (
 // starts.
 type tailReader struct {
 	recordBuilder
-	tap      journaledFollowTap
+	tap      JournaledTap
 	log      *slog.Logger
 	tailSet  *tailSet       // manages the tails of a glob; nil if the tap follows a single path
 	journal  *recordJournal // nil if the node has no data directory
@@ -87,7 +87,7 @@ type inflightRecord struct {
 }
 
 // newTailReader starts a new generation at the offsets in the tap's read history.
-func newTailReader(t journaledFollowTap) *tailReader {
+func newTailReader(t JournaledTap) *tailReader {
 	offsets := t.loadOffsets(t.history)
 	// Each record is identified by a recordSerial, which consists of a random ID of its generation and a running count of
 	// records. Setting the lowest bit keeps the ID from being 0, which means unknown.

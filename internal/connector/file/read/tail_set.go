@@ -63,7 +63,7 @@ type tailSet struct {
 	owners map[fileID]*fileTail
 	// retired holds the offsets of the files that a tail has recently finished reading. They are kept for a while, in case
 	// a file reappears under a rotated name, such as app.log.1.
-	retired map[fileID]fileOffset
+	retired map[fileID]Offset
 	// trackedSince is the time, in Unix nanoseconds, since which the set knows what it has read: a file that was written
 	// later has been read only if it is in owners or retired. An older rotated file may have been read and then forgotten,
 	// so new tails skip it.
@@ -103,7 +103,7 @@ func newTailSet(r *tailReader, offsets offsetStore) *tailSet {
 	set := &tailSet{
 		reader: r, watcher: platform.NewFileWatcher(), maxOpenFiles: int(min(limit.Cur/4, maxFollowedFiles)),
 		byPath: make(map[string]*fileTail), byWatch: make(map[int]*fileTail), rejected: make(map[string]rejectedFile),
-		owners: make(map[fileID]*fileTail), retired: make(map[fileID]fileOffset), changedDirs: make(map[int]bool),
+		owners: make(map[fileID]*fileTail), retired: make(map[fileID]Offset), changedDirs: make(map[int]bool),
 	}
 	set.fileList.version, _ = binary.Uvarint([]byte(offsets.entries[keyFileList]))
 	if trackedSince, n := binary.Uvarint([]byte(offsets.entries[keyTrackedSince])); n > 0 {
@@ -134,7 +134,7 @@ func hasInode(path string, inode uint64) bool {
 }
 
 // addTail creates and wakes the tail for a path, which starts at from.
-func (set *tailSet) addTail(path string, from fileOffset) *fileTail {
+func (set *tailSet) addTail(path string, from Offset) *fileTail {
 	t := newFileTail(set.reader, path, from)
 	t.closesWhenIdle = len(set.byPath) >= set.maxOpenFiles
 	set.byPath[path] = t
@@ -236,9 +236,9 @@ func (set *tailSet) scanChangedDirs() error {
 }
 
 // expandAndWatch returns the matches outside the skipped directories, and watches each directory that it visits.
-func (set *tailSet) expandAndWatch(skipped map[string]int) (globResult, error) {
+func (set *tailSet) expandAndWatch(skipped map[string]int) (Matches, error) {
 	clear(set.changedDirs)
-	return expandGlobsVisiting(set.reader.tap.globLister.patterns, func(dir string) bool {
+	return ExpandVisiting(set.reader.tap.globLister.patterns, func(dir string) bool {
 		clean := filepath.Clean(dir)
 		if _, skip := skipped[clean]; skip {
 			return false
@@ -251,9 +251,9 @@ func (set *tailSet) expandAndWatch(skipped map[string]int) (globResult, error) {
 
 // addNewTails creates tails for the matches that have none. It returns the files that remain rejected, and the reasons
 // why other paths are not read.
-func (set *tailSet) addNewTails(result globResult) (map[string]rejectedFile, map[string]error) {
+func (set *tailSet) addNewTails(result Matches) (map[string]rejectedFile, map[string]error) {
 	tap := set.reader.tap
-	result.all = slices.DeleteFunc(result.all, func(m globMatch) bool { return set.byPath[m.path] != nil })
+	result.all = slices.DeleteFunc(result.all, func(m Match) bool { return set.byPath[m.path] != nil })
 	files, unreadable := tap.followableFiles(result)
 	rejected := make(map[string]rejectedFile)
 	for _, f := range files {
@@ -269,18 +269,18 @@ func (set *tailSet) addNewTails(result globResult) (map[string]rejectedFile, map
 		case len(set.byPath) >= maxFollowedFiles:
 			unreadable[tap.path] = fmt.Errorf("more than %d files match: remove old ones, or divide the pattern among several roles", maxFollowedFiles)
 		default:
-			set.addTail(f.path, fileOffset{})
+			set.addTail(f.path, Offset{})
 		}
 	}
 	return rejected, unreadable
 }
 
 // followableFiles returns the matches that are readable input, and the reasons why other matches cannot be read.
-func (t journaledFollowTap) followableFiles(result globResult) ([]listedFile, map[string]error) {
+func (t JournaledTap) followableFiles(result Matches) ([]File, map[string]error) {
 	// LedgerDir is the directory of the tap's own journal. Following the files in it would feed the tap forever.
 	if t.cfg.LedgerDir != "" {
 		journalDir, _ := filepath.Abs(t.cfg.LedgerDir)
-		result.all = slices.DeleteFunc(result.all, func(m globMatch) bool { return strings.HasPrefix(m.path, journalDir+"/") })
+		result.all = slices.DeleteFunc(result.all, func(m Match) bool { return strings.HasPrefix(m.path, journalDir+"/") })
 	}
 	return t.globLister.FilterMatches(result)
 }

@@ -59,14 +59,14 @@ func (t *fileTail) isReadingFileAtPath() (os.FileInfo, bool) {
 //
 // If another tail owns the file, acquireFile marks t as done and returns text.ErrNextFile, which signals the end of a
 // file. It returns errRetrySoon while another tail may still turn out to be the owner.
-func (set *tailSet) acquireFile(t *fileTail, start *fileOffset) error {
+func (set *tailSet) acquireFile(t *fileTail, start *Offset) error {
 	id := start.id()
 	if owner := set.owners[id]; owner != nil && owner != t {
 		t.done = true
 		return text.ErrNextFile
 	}
 	if prev, retired := set.retired[id]; retired {
-		switch err := t.file.seekAndVerify(prev.filePosition, 0); {
+		switch err := t.file.seekAndVerify(prev.Position, 0); {
 		case err == nil:
 			start.advanceTo(prev)
 			set.unretire(id)
@@ -103,7 +103,7 @@ func (set *tailSet) acquireFile(t *fileTail, start *fileOffset) error {
 
 // advanceTo moves o to the offset of other, but keeps the identity of o's own file. It also takes over the two checksums
 // by which the text is recognized.
-func (o *fileOffset) advanceTo(other fileOffset) {
+func (o *Offset) advanceTo(other Offset) {
 	o.offset = other.offset
 	o.trailingSum = other.trailingSum       // of the last few KiB before offset
 	o.prefixChecksum = other.prefixChecksum // of the first bytes of the file
@@ -175,7 +175,7 @@ func (set *tailSet) isFullyReadCopy(in *inputFile) bool {
 // canSkipRotatedFile reports whether f can be skipped. f is a rotated file of the log at logPath, for which no offset is
 // stored. It can be skipped if a tail owns it or has read its text, or will read that text in the log itself.
 func (set *tailSet) canSkipRotatedFile(logPath string, f *logrotate.File) bool {
-	id := fileIDAt(f.Path, f.Info)
+	id := IDAt(f.Path, f.Info)
 	if prev, retired := set.retired[id]; set.owners[id] != nil || retired && prev.offset >= f.Info.Size() {
 		return true
 	}
@@ -191,20 +191,20 @@ func (set *tailSet) canSkipRotatedFile(logPath string, f *logrotate.File) bool {
 		return false
 	}
 	scan, _ := scanPrefix(context.Background(), text.Config{}, nil, f.Path, 0, noLimit) // The reader reports any error.
-	return slices.ContainsFunc(departed, func(prev departedFile) bool { return prev.matchesTextUpTo(scan.end) })
+	return slices.ContainsFunc(departed, func(prev Departed) bool { return prev.matchesTextUpTo(scan.end) })
 }
 
 // departedFrom returns the files that were read at path and are no longer there.
 func (set *tailSet) departedFrom(path string) departedList {
 	pathHash := uint32(hashPath(path))
-	return slices.DeleteFunc(slices.Clone(set.reader.departed), func(prev departedFile) bool { return prev.pathHash != pathHash })
+	return slices.DeleteFunc(slices.Clone(set.reader.departed), func(prev Departed) bool { return prev.pathHash != pathHash })
 }
 
 // retire keeps the offset of a file that its tail has finished with, for any tail that opens it under another name.
-func (set *tailSet) retire(offset fileOffset) {
+func (set *tailSet) retire(offset Offset) {
 	offset.retiredAt = time.Now().Unix()
 	set.retired[offset.id()] = offset
-	set.reader.changes.add(retiredKey(offset.id()), offset.appendTo(nil))
+	set.reader.changes.add(retiredKey(offset.id()), offset.Append(nil))
 	set.needsListing = true
 }
 

@@ -17,7 +17,7 @@ import (
 	"weir/stream"
 )
 
-// journaledFollowTap follows one or more growing files, in the cases where the division into records depends on when the
+// JournaledTap follows one or more growing files, in the cases where the division into records depends on when the
 // text arrives: blocks, multi-line events, or the interleaved lines of several files. The embedded followTap is the plain
 // variant, which follows one file and emits a record per line.
 //
@@ -39,7 +39,7 @@ import (
 //
 // The tap asks for a new generation by returning the error connector.RoutineReset, called a reset. The node then calls
 // the method Ledger for the read history, stores it in the Raft log, and opens the tap again.
-type journaledFollowTap struct {
+type JournaledTap struct {
 	*followTap
 	globLister      *lister                          // finds the files of a glob; nil if the tap follows a single path
 	untilEnd        bool                             // stop at the current end of the files instead of waiting for more text
@@ -50,8 +50,8 @@ type journaledFollowTap struct {
 	activeReader    *atomic.Pointer[tailReader]      // nil while no reader of the files is open
 }
 
-func newJournaledFollowTap(t *followTap, globLister *lister) journaledFollowTap {
-	return journaledFollowTap{
+func newJournaledFollowTap(t *followTap, globLister *lister) JournaledTap {
+	return JournaledTap{
 		followTap: t, globLister: globLister, unreadable: new(sync.Map), incompleteBytes: new(atomic.Int64),
 		firstPosition: new(atomic.Pointer[stream.Position]), activeReader: new(atomic.Pointer[tailReader]),
 	}
@@ -59,7 +59,7 @@ func newJournaledFollowTap(t *followTap, globLister *lister) journaledFollowTap 
 
 // Open implements stream.Tap. Without a position, it starts a new generation at the offsets in the history. With a
 // position, it replays the journal from there.
-func (t journaledFollowTap) Open(ctx context.Context, partition string, position stream.Position) (stream.Reader, error) {
+func (t JournaledTap) Open(ctx context.Context, partition string, position stream.Position) (stream.Reader, error) {
 	switch err := t.checkPartition(partition); {
 	case err != nil:
 		return nil, err
@@ -78,7 +78,7 @@ func (t journaledFollowTap) Open(ctx context.Context, partition string, position
 
 // Again reopens the generation whose first record ended at first. Records after that one may have been sent too, so it
 // replays the entire journal. Again implements stream.Comparer.
-func (t journaledFollowTap) Again(ctx context.Context, partition string, first stream.Position) (stream.Reader, error) {
+func (t JournaledTap) Again(ctx context.Context, partition string, first stream.Position) (stream.Reader, error) {
 	t.firstPosition.Store(&first)
 	if t.isLineGeneration(first) {
 		return t.stopLineGenerationAtEnd(t.followTap.Again(ctx, partition, first))
@@ -88,15 +88,15 @@ func (t journaledFollowTap) Again(ctx context.Context, partition string, first s
 
 // isLineGeneration reports whether position belongs to a generation that a plain followTap started, with one record per
 // line. Single lines are valid blocks too, so such a generation simply continues.
-func (t journaledFollowTap) isLineGeneration(position stream.Position) bool {
-	pos, err := decodePosition(position)
+func (t JournaledTap) isLineGeneration(position stream.Position) bool {
+	pos, err := Decode(position)
 	// A position has a hash of the rule by which the text was divided into records.
 	return err == nil && t.globLister == nil && t.cfg.Events == nil && pos.ruleHash == t.lineFramingRule().Hash("follow")
 }
 
 // openReplayer returns a reader of the journal, or a reset if there is nothing to replay. The arguments are those of
 // recoverJournal.
-func (t journaledFollowTap) openReplayer(position stream.Position, positionAcked bool) (stream.Reader, error) {
+func (t JournaledTap) openReplayer(position stream.Position, positionAcked bool) (stream.Reader, error) {
 	r := t.recoverJournal(t.history, position, positionAcked)
 	if len(r.records) == 0 {
 		return nil, connector.RoutineReset("the records of followed files cannot be split the same way again")
@@ -106,7 +106,7 @@ func (t journaledFollowTap) openReplayer(position stream.Position, positionAcked
 
 // recoverJournal returns a replayer of the journal of position's generation. If positionAcked is set, it replays the
 // records after position. Otherwise position is that of the first record, and it replays from the start.
-func (t journaledFollowTap) recoverJournal(history []byte, position stream.Position, positionAcked bool) *journalReplayer {
+func (t JournaledTap) recoverJournal(history []byte, position stream.Position, positionAcked bool) *journalReplayer {
 	offsets, positionOffsets := t.loadOffsets(history), decodeOffsetStore(position)
 	// A position of a glob is already an encoded offsetStore. That of a single file lacks only the format byte.
 	if t.globLister == nil {
@@ -143,7 +143,7 @@ func (t journaledFollowTap) recoverJournal(history []byte, position stream.Posit
 }
 
 // journalFor returns the journal of a generation, or nil on a node without a data directory.
-func (t journaledFollowTap) journalFor(generationID uint64) *recordJournal {
+func (t JournaledTap) journalFor(generationID uint64) *recordJournal {
 	if t.cfg.LedgerDir == "" { // the node's directory for read histories and journals
 		return nil
 	}
@@ -152,7 +152,7 @@ func (t journaledFollowTap) journalFor(generationID uint64) *recordJournal {
 
 // loadOffsets decodes a read history. The Raft log keeps only the first bytes of a history if it is short of space. In
 // that case loadOffsets looks for the complete copy that saveOffsets has left on this node's disk.
-func (t journaledFollowTap) loadOffsets(history []byte) offsetStore {
+func (t JournaledTap) loadOffsets(history []byte) offsetStore {
 	offsets := decodeOffsetStore(history)
 	// Only the journal's directory is needed, so any generation ID will do.
 	if j := t.journalFor(0); offsets.truncated && j != nil {
@@ -165,9 +165,9 @@ func (t journaledFollowTap) loadOffsets(history []byte) offsetStore {
 
 // saveOffsets returns the read history with which the next generation starts. If that is so large that the Raft log may
 // truncate it, saveOffsets also writes a complete copy to the local disk.
-func (t journaledFollowTap) saveOffsets(offsets offsetStore) ([]byte, error) {
+func (t JournaledTap) saveOffsets(offsets offsetStore) ([]byte, error) {
 	history, j := offsets.encode(), t.journalFor(0)
-	if j == nil || len(history) < minStoredHistoryBytes {
+	if j == nil || len(history) < MinStoredBytes {
 		return history, nil
 	}
 	if err := os.MkdirAll(j.dir, 0o700); err != nil {
@@ -177,14 +177,14 @@ func (t journaledFollowTap) saveOffsets(offsets offsetStore) ([]byte, error) {
 }
 
 // SkipHistory returns a tap that starts at the offsets in the read history. It implements stream.RereadTap.
-func (t journaledFollowTap) SkipHistory(history []byte) stream.Tap {
+func (t JournaledTap) SkipHistory(history []byte) stream.Tap {
 	t.history = history
 	return t
 }
 
 // ReadHistory returns the read history for the next generation after a reset. At the first start with fromEnd, that holds
 // the current ends of the files. Ledger implements stream.RereadTap.
-func (t journaledFollowTap) ReadHistory(_ context.Context, _ string, history []byte, position stream.Position) ([]byte, error) {
+func (t JournaledTap) ReadHistory(_ context.Context, _ string, history []byte, position stream.Position) ([]byte, error) {
 	switch first := t.firstPosition.Swap(nil); {
 	case len(position) > 0:
 		return t.saveOffsets(t.recoverJournal(history, position, true).offsets)
@@ -207,7 +207,7 @@ func (t journaledFollowTap) ReadHistory(_ context.Context, _ string, history []b
 //   - Several says that the partition may have several files, and is set even for a single one. The node then does not
 //     read while there is no leader. Its copy of the cluster's state may be stale at such a time, and it could start a
 //     second reader for a generation that has already had one.
-func (t journaledFollowTap) Input(partition string) stream.Input {
+func (t JournaledTap) Input(partition string) stream.Input {
 	isOwnPartition := t.checkPartition(partition) == nil
 	return stream.Input{Several: isOwnPartition, Watched: isOwnPartition && !t.untilEnd}
 }
@@ -249,7 +249,7 @@ func (b *recordBuilder) buildRecord(r journalRecord) (stream.Out, stream.Positio
 // already have been sent.
 type journalReplayer struct {
 	recordBuilder
-	tap     journaledFollowTap
+	tap     JournaledTap
 	offsets offsetStore // as of just before records[0]
 	records []journalRecord
 }

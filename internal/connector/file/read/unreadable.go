@@ -49,8 +49,8 @@ func (s *inputStats) setUnreadable(partition, path string, reason error) {
 // recordUnreadable stores those unreadable paths of a listing that belong to a partition. Files are assigned to partitions
 // by the hash of their path, and bucket is the hash bucket of this partition. A tap that watches for new files lists them
 // repeatedly, so it also forgets the paths that are no longer unreadable.
-func (t *filesTap) recordUnreadable(partition string, bucket uint64, l *fileListing) {
-	if t.cfg.Watch {
+func (t *filesTap) recordUnreadable(partition string, bucket uint64, l *Listing) {
+	if t.Config.Watch {
 		t.inputStats.mu.Lock()
 		maps.DeleteFunc(t.unreadable[partition], func(path string, _ error) bool { return l.unreadable[path] == nil })
 		t.inputStats.mu.Unlock()
@@ -84,7 +84,7 @@ func (p *pass) skipOnOpenError(i int, err error) bool {
 
 // Endless reports whether the tap is unbounded, as a watching tap is. Such a tap skips bad input instead of failing.
 // Endless implements text.UnboundedSource.
-func (s *multiFileSource) Endless() bool { return s.pass != nil && s.tap.cfg.Watch }
+func (s *multiFileSource) Endless() bool { return s.pass != nil && s.tap.Config.Watch }
 
 // SkipFile abandons the rest of the current file, and returns the position after it. The read history records only the
 // part of the file that became records, so the rest is read once the file is repaired. SkipFile implements
@@ -112,7 +112,7 @@ func (s *multiFileSource) SkipFile() stream.Position {
 // retainUnlistedEntries keeps the history entries of files that may still exist although the listing could not see
 // them, or has excluded them. Without their entries, those files would be read again once they are listed. unmatched holds, by path
 // hash, the entries that belong to no listed file.
-func (p *pass) retainUnlistedEntries(unmatched map[uint64]historyEntry) {
+func (p *pass) retainUnlistedEntries(unmatched map[uint64]Entry) {
 	unlisted := make(map[uint64]bool)
 	for path := range p.listing.unreadable {
 		unlisted[hashPath(path)] = true

@@ -54,8 +54,8 @@ type wholeFileReader struct {
 	// pass tracks this scan for the read history, and is nil if the tap keeps none. pass.tasks has an entry for each file
 	// of the scan, so its last len(names) entries correspond to names.
 	pass          *pass
-	pos           filePosition // just after the last record
-	encodedPos    []byte       // reused buffer for the encoded pos
+	pos           Position // just after the last record
+	encodedPos    []byte   // reused buffer for the encoded pos
 	body          []byte
 	storeView     *objectView  // access to the object store; nil for local files
 	stopRowWriter func() error // set if pass is
@@ -86,7 +86,7 @@ func (r *wholeFileReader) readNextFile(ctx context.Context) (stream.Out, error) 
 		return out, err
 	}
 	i, old := len(p.tasks)-len(r.names), p.rows[path]
-	isSkippable := old.Status == filetable.Done && text.TrackingOf(r.tap.cfg).SkipsFinished
+	isSkippable := old.Status == filetable.Done && text.TrackingOf(r.tap.Config).SkipsFinished
 	switch {
 	// In a resumed generation, an ack receipt or a sink may know the file's ID. The next generation redoes it with a new one.
 	case path == "", old.Status == filetable.Redo && p.isResumed:
@@ -99,7 +99,7 @@ func (r *wholeFileReader) readNextFile(ctx context.Context) (stream.Out, error) 
 	}
 	out, content, err := r.readRecord(ctx, path)
 	_, isTooLarge := errors.AsType[*FileSizeError](err)
-	isBadInput := isTooLarge && r.tap.cfg.Watch
+	isBadInput := isTooLarge && r.tap.Config.Watch
 	switch {
 	case isBadInput:
 		badinput.Report(ctx, err)
@@ -116,7 +116,7 @@ func (r *wholeFileReader) readNextFile(ctx context.Context) (stream.Out, error) 
 		return stream.Out{}, stream.ErrGap
 	}
 	p.startTask(i)
-	catalogEntry{Path: path, To: content}.appendToCatalog(r.tap.cfg.LedgerDir)
+	catalogEntry{Path: path, To: content}.Save(r.tap.Config.LedgerDir)
 	p.rowWriter.markSent(r.pos.partitionOffset+1, path, row)
 	out.Header[filetable.HeaderVersion] = row.Version.String()
 	return out, nil
@@ -136,7 +136,7 @@ func (r *wholeFileReader) readRecord(ctx context.Context, path string) (stream.O
 		}
 	}
 	// Add the configured headers that say where the record came from.
-	for key, value := range text.OriginHeader(r.tap.cfg.Origin, path, 0) {
+	for key, value := range text.OriginHeader(r.tap.Config.Origin, path, 0) {
 		if key != text.HeaderPath && key != text.HeaderLine {
 			out.Header[key] = value
 		}
@@ -147,7 +147,7 @@ func (r *wholeFileReader) readRecord(ctx context.Context, path string) (stream.O
 		return out, textID{ref.Size, crc}, err
 	}
 	out.Body = r.body
-	return out, textID{int64(len(r.body)), crc32.Checksum(r.body, castagnoliTable())}, err
+	return out, textID{int64(len(r.body)), crc32.Checksum(r.body, CRCTable())}, err
 }
 
 // advance moves past the current file or gap, and returns the position after it.
@@ -169,7 +169,7 @@ func (r *wholeFileReader) advance() stream.Position {
 		r.pos.inode = passProgress{filesLeft: len(r.names), inaccessibleDirs: r.pass.listing.inaccessibleDirs}.pack()
 		r.pos.digests = r.pass.digestsAt(r.pos.name)
 	}
-	r.encodedPos = r.pos.appendTo(r.encodedPos[:0])
+	r.encodedPos = r.pos.Append(r.encodedPos[:0])
 	return r.encodedPos
 }
 
@@ -181,7 +181,7 @@ func (r *wholeFileReader) readBody(path string) (fs.FileInfo, error) {
 	}
 	defer f.Close() // The file is only read.
 	info, err := f.Stat()
-	switch maxBytes := text.MaxRecordBytes(r.tap.cfg); {
+	switch maxBytes := text.MaxRecordBytes(r.tap.Config); {
 	case err != nil:
 		return nil, fmt.Errorf("read the input: %w", err)
 	case !info.Mode().IsRegular():
@@ -220,7 +220,7 @@ func (t *filesTap) relativeDir(path string) string {
 
 // Done marks the file before position as done in the table.
 func (r *wholeFileReader) Done(position stream.Position, _ error) {
-	if pos, err := decodePosition(position); err == nil && r.pass != nil {
+	if pos, err := Decode(position); err == nil && r.pass != nil {
 		r.pass.rowWriter.markAcked(pos.partitionOffset)
 	}
 }
@@ -235,7 +235,7 @@ func (r *wholeFileReader) Close() error {
 
 // readBeyondListedSize appends the rest of an object that is longer than its listing says to r.body.
 func (r *wholeFileReader) readBeyondListedSize(f text.InputFile) error {
-	maxBytes := text.MaxRecordBytes(r.tap.cfg)
+	maxBytes := text.MaxRecordBytes(r.tap.Config)
 	rest, err := io.ReadAll(io.LimitReader(f, int64(maxBytes+1-len(r.body))))
 	r.body = append(r.body, rest...)
 	if err == nil && len(r.body) > maxBytes {

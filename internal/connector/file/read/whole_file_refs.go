@@ -27,7 +27,7 @@ func (t *filesTap) FileInputs() (largefile.Inputs, bool) {
 			return &servedObject{ctx, t.objects.store.Open(Object{Path: path, Size: ref.Size, Version: ref.Version}, from), ref.Size - from}
 		}
 	}
-	return inputs, t.cfg.Files
+	return inputs, t.Config.Files
 }
 
 // referTo returns the reference for a file that is too large for a record, and the file's CRC-32C for the read history.
@@ -60,7 +60,7 @@ func referToLocalFile(ctx context.Context, scope *largefile.Scope, path string) 
 	if err != nil {
 		return fileref.Ref{}, 0, err
 	}
-	checksum := crc32.New(castagnoliTable())
+	checksum := crc32.New(CRCTable())
 	ref, err := scope.InputRef(ctx, f, info, checksum)
 	return ref, checksum.Sum32(), err
 }

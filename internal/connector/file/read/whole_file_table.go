@@ -39,7 +39,7 @@ type tableRow struct {
 
 // table returns the table in which the tap keeps its rows, or nil.
 func (t *filesTap) table() (_ *filetable.Table, role string) {
-	if tracking := text.TrackingOf(t.cfg); text.TracksEachFile(t.cfg) {
+	if tracking := text.TrackingOf(t.Config); text.TracksEachFile(t.Config) {
 		return tracking.Table, tracking.Tap
 	}
 	return nil, ""
@@ -66,7 +66,7 @@ func (t *filesTap) nextVersion(path string, previous filetable.Version, body []b
 }
 
 // loadRows fills in p.rows. old is the history that the pass starts with.
-func (p *pass) loadRows(old readHistory) error {
+func (p *pass) loadRows(old History) error {
 	table, role := p.tap.table()
 	if table == nil {
 		return nil
@@ -75,12 +75,12 @@ func (p *pass) loadRows(old readHistory) error {
 	if p.tap.hasPerInputSinks() {
 		return table.View(p.loadPerInputRows)
 	}
-	isCurrent := !text.OthersMayContinue(p.tap.cfg) || text.TrackingOf(p.tap.cfg).IsComplete // Otherwise another node may have newer rows.
+	isCurrent := !text.OthersMayContinue(p.tap.Config) || text.TrackingOf(p.tap.Config).IsComplete // Otherwise another node may have newer rows.
 	return table.View(func(tx *filetable.Tx) {
 		for _, f := range p.files {
 			row := tableRow{Input: tx.Input(role, f.path)}
 			e, known := old.files[f.pathHash]
-			if !old.covers(f.fileFingerprint) {
+			if !old.covers(f.Fingerprint) {
 				if out, found := tx.Output(f.path); found && out.Source == f.path {
 					row.writtenDigest = out.ContentDigest
 				}
@@ -116,7 +116,7 @@ func (p *pass) forgetRows() error {
 }
 
 // finishByRow records a file before the checkpoint as read, and reports whether its row has made reading it unnecessary.
-func (p *pass) finishByRow(f listedFile) bool {
+func (p *pass) finishByRow(f File) bool {
 	row := p.rows[f.path].Input
 	if row.Fingerprint != f.hash() || row.Status == filetable.Redo {
 		return false

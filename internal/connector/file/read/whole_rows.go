@@ -52,7 +52,7 @@ func (c *rowCursor) open(row fieldprune.PrunedRow) error {
 	if err != nil {
 		return err
 	}
-	in, err := openText(c.cfg, nil, path)
+	in, err := Open(c.cfg, nil, path)
 	if err != nil {
 		return err
 	}
