@@ -2,7 +2,10 @@
 //
 // It builds a linear pipeline with one child process per node. The function Run runs in the parent process, and Serve in
 // each child. The measurement consists of several short rounds. Each round has phases in which it measures weir's records
-// and, for comparison, a raw QUIC stream and a raw TLS stream.
+// and, for comparison, a raw QUIC stream and a raw TLS stream:
+//
+//	loadTap ──> copyHandler ──> … ──> latencySink    through nodes, like any pipeline
+//	measureQUIC, measureTLS ────────> rawServer      bytes over one stream, without weir
 package benchmark
 
 import (

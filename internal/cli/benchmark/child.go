@@ -17,7 +17,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"weir/internal/base/platform"
-	"weir/internal/cli/bench"
 	"weir/internal/cli/benchharness"
 	"weir/internal/failure/exitcode"
 	"weir/node"
@@ -74,28 +73,28 @@ func Serve(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
 
 // tapsAndSink holds the taps (sources) and the sink that the parent's requests act on.
 type tapsAndSink struct {
-	tap     *bench.Tap  // used by the first node
-	bulkTap *bench.Tap  // used by the first node, if there is a second edge with background traffic
-	sink    *bench.Sink // used by the last node
+	tap     *loadTap     // used by the first node
+	bulkTap *loadTap     // used by the first node, if there is a second edge with background traffic
+	sink    *latencySink // used by the last node
 }
 
 // runNode runs the child's node, and also a listener for plain QUIC and TLS streams, with which the benchmark measures
 // the network without weir. It reports their addresses to the parent, and then handles requests until stdin is closed.
 func (cfg childConfig) runNode(ctx context.Context, in *json.Decoder, out *json.Encoder) error {
-	roles := tapsAndSink{sink: new(bench.Sink)}
+	roles := tapsAndSink{sink: new(latencySink)}
 	if cfg.Index == 0 {
 		// Size is the record size on the measured edge. Bulk is that on the background edge, or 0 if there is none.
 		data := generateCorpus(cfg.Data, max(cfg.Size, cfg.Bulk))
-		roles.tap = bench.NewTapOf(data, cfg.Size)
+		roles.tap = newLoadTap(data, cfg.Size)
 		if cfg.Bulk > 0 {
-			roles.bulkTap = bench.NewTapOf(data, cfg.Bulk)
+			roles.bulkTap = newLoadTap(data, cfg.Bulk)
 		}
 	}
 	n, err := node.New(cfg.nodeConfig(roles))
 	if err != nil {
 		return err
 	}
-	raw, err := bench.ListenRaw()
+	raw, err := listenRaw()
 	if err != nil {
 		return err
 	}
@@ -153,7 +152,7 @@ func (cfg childConfig) nodeConfig(roles tapsAndSink) node.Config {
 	case cfg.Hops:
 		role.Sink = roles.sink
 	default:
-		role.Handler, role.Capacity = bench.Copy(), copyCapacity
+		role.Handler, role.Capacity = copyHandler(), copyCapacity
 	}
 	c := node.Config{
 		ID: topology.NodeID(cfg.roleName()), Roles: []node.Role{role}, Secret: cfg.Secret, Listen: net.JoinHostPort(cmp.Or(cfg.Host, "127.0.0.1"), "0"),
@@ -165,7 +164,7 @@ func (cfg childConfig) nodeConfig(roles tapsAndSink) node.Config {
 	case roles.bulkTap != nil:
 		c.Roles = append(c.Roles, node.Role{Name: "bulktap", Tap: roles.bulkTap})
 	case cfg.Bulk > 0 && cfg.Index == cfg.Hops:
-		c.Roles = append(c.Roles, node.Role{Name: "bulksink", Sink: new(bench.Sink)})
+		c.Roles = append(c.Roles, node.Role{Name: "bulksink", Sink: new(latencySink)})
 	}
 	// All nodes but the first join that one, and get the pipeline from it.
 	if cfg.Join != "" {
@@ -226,10 +225,10 @@ func (r tapsAndSink) handleRequest(ctx context.Context, req benchharness.Request
 		// Report percentiles of the tap-to-sink latencies, which Lags returns, since the previous such request.
 		resp = benchharness.LatencyResponse(r.sink.Lags())
 	case benchharness.OpQUIC:
-		// PourQUIC and PourTLS send as fast as possible over a plain stream to the last node, and return the throughput.
-		resp.BytesPerSecond, err = bench.PourQUIC(ctx, req.Addr, req.For)
+		// measureQUIC and measureTLS send as fast as possible over a plain stream to the last node, and return the throughput.
+		resp.BytesPerSecond, err = measureQUIC(ctx, req.Addr, req.For)
 	case benchharness.OpTLS:
-		resp.BytesPerSecond, err = bench.PourTLS(ctx, req.Addr, req.For)
+		resp.BytesPerSecond, err = measureTLS(ctx, req.Addr, req.For)
 	default:
 		err = fmt.Errorf("unknown order %q", req.Do)
 	}

@@ -1,17 +1,7 @@
-// Package bench provides the roles with which `weir bench` measures a pipeline: a tap (source) that generates records
-// on demand, a role that copies them, and a sink that records their latency. As a baseline, it also measures plain QUIC
-// and TLS streams: the functions PourQUIC and PourTLS write as fast as they can to a server, Raw, which discards the
-// bytes. Programs that use weir do not need this package.
-//
-//	Tap ──> Copy ──> … ──> Sink    through nodes, like any pipeline
-//	PourQUIC, PourTLS ───> Raw     bytes over one stream, without weir
-//
-// The package starts no process and prints nothing. Its only goroutines are those of Raw, which Raw.Run waits for.
-package bench
+package benchmark
 
 import (
 	"context"
-	"crypto/rand"
 	"encoding/binary"
 	"slices"
 	"sync"
@@ -22,25 +12,20 @@ import (
 	"weir/stream"
 )
 
-const (
-	// maxLatencySamples is how many latencies, of 8 bytes each, a Sink stores until they are fetched.
-	maxLatencySamples = 1 << 20
-	// minRandomDataBytes is the minimum size of the data from which NewTap slices records. It is many times the size of the
-	// largest batch that a link sends, so that compression finds no repeated record within a batch.
-	minRandomDataBytes = 8 << 20
-)
+// maxLatencySamples is how many latencies, of 8 bytes each, a latencySink stores until they are fetched.
+const maxLatencySamples = 1 << 20
 
-// Copy returns a handler that emits each record unchanged.
-func Copy() stream.Handler {
+// copyHandler returns a handler that emits each record unchanged.
+func copyHandler() stream.Handler {
 	return stream.Each(func(ctx context.Context, r stream.Record, e stream.Emitter) error {
 		return e.Emit(ctx, r.Out) // r.Out is the record's content, without its ID.
 	})
 }
 
-// Tap is a load generator. It produces records of a fixed size while a call of Run is in progress, and is idle
+// loadTap is a load generator. It produces records of a fixed size while a call of Run is in progress, and is idle
 // otherwise. It has one partition, and never ends by itself. The records come from its reader, a tapReader, which the
 // node calls on another goroutine than that of Run.
-type Tap struct {
+type loadTap struct {
 	data        []byte // record bodies are consecutive slices of this
 	recordBytes int
 	runStarted  chan time.Duration // from Run to the reader: start producing, at this interval
@@ -50,25 +35,18 @@ type Tap struct {
 	acked       atomic.Uint64
 }
 
-// NewTap returns a tap whose records are size incompressible bytes each.
-func NewTap(size int) *Tap {
-	data := make([]byte, max(minRandomDataBytes, size))
-	_, _ = rand.Read(data) // rand.Read never fails.
-	return NewTapOf(data, size)
-}
-
-// NewTapOf returns a tap whose records are consecutive slices of data, of size bytes each. It wraps around at the end.
+// newLoadTap returns a tap whose records are consecutive slices of data, of size bytes each. It wraps around at the end.
 // The tap retains data, which must be at least size bytes long.
-func NewTapOf(data []byte, size int) *Tap {
-	return &Tap{data: data, recordBytes: size, runStarted: make(chan time.Duration), runStopped: make(chan uint64)}
+func newLoadTap(data []byte, size int) *loadTap {
+	return &loadTap{data: data, recordBytes: size, runStarted: make(chan time.Duration), runStopped: make(chan uint64)}
 }
 
 // Run produces records for about d, and then waits until all of them are acked. It returns their number, and the total
 // time including that wait.
 //
 // If interval is 0, records are produced as fast as the pipeline accepts them. Otherwise one is produced per interval,
-// and its key holds the time at which it was sent, so that a Sink can measure its latency.
-func (t *Tap) Run(ctx context.Context, d, interval time.Duration) (records uint64, elapsed time.Duration, err error) {
+// and its key holds the time at which it was sent, so that a latencySink can measure its latency.
+func (t *loadTap) Run(ctx context.Context, d, interval time.Duration) (records uint64, elapsed time.Duration, err error) {
 	ackedBefore := t.acked.Load()
 	t.timeUp.Store(false)
 	select {
@@ -94,16 +72,16 @@ func (t *Tap) Run(ctx context.Context, d, interval time.Duration) (records uint6
 }
 
 // Partitions implements stream.Tap.
-func (t *Tap) Partitions(context.Context) ([]string, error) { return []string{"bench"}, nil }
+func (t *loadTap) Partitions(context.Context) ([]string, error) { return []string{"bench"}, nil }
 
 // Open implements stream.Tap.
-func (t *Tap) Open(context.Context, string, stream.Position) (stream.Reader, error) {
-	return &tapReader{Tap: t}, nil
+func (t *loadTap) Open(context.Context, string, stream.Position) (stream.Reader, error) {
+	return &tapReader{loadTap: t}, nil
 }
 
-// tapReader is the only reader of a Tap.
+// tapReader is the only reader of a loadTap.
 type tapReader struct {
-	*Tap
+	*loadTap
 	produced     uint64        // records over all runs
 	unsentData   []byte        // the part of data that follows the last record
 	running      bool          // a Run is in progress
@@ -162,18 +140,18 @@ func (r *tapReader) Done(stream.Position, error) { r.acked.Add(1) }
 // Close implements stream.Reader.
 func (r *tapReader) Close() error { return nil }
 
-// Sink discards records, and stores the latency of those that carry a timestamp. The tap and the sink must run on the
+// latencySink discards records, and stores the latency of those that carry a timestamp. The tap and the sink must run on the
 // same machine, so that they share a clock.
-type Sink struct {
+type latencySink struct {
 	mu        sync.Mutex
 	latencies []time.Duration // at most maxLatencySamples; protected by mu
 }
 
 // Load implements stream.Sink. The sink stores no dedup set, so there is nothing to load.
-func (s *Sink) Load(context.Context, uint64) ([]byte, error) { return nil, nil }
+func (s *latencySink) Load(context.Context, uint64) ([]byte, error) { return nil, nil }
 
 // Write implements stream.Sink.
-func (s *Sink) Write(_ context.Context, rs []stream.Record, _ stream.Seen) error {
+func (s *latencySink) Write(_ context.Context, rs []stream.Record, _ stream.Seen) error {
 	if len(rs[0].Key) != 8 { // Either all records of a Run carry a timestamp, or none does.
 		return nil
 	}
@@ -189,7 +167,7 @@ func (s *Sink) Write(_ context.Context, rs []stream.Record, _ stream.Seen) error
 }
 
 // Lags returns the tap-to-sink latencies recorded since the previous call, in ascending order.
-func (s *Sink) Lags() []time.Duration {
+func (s *latencySink) Lags() []time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	latencies := s.latencies
@@ -199,4 +177,4 @@ func (s *Sink) Lags() []time.Duration {
 }
 
 // Close implements stream.Sink.
-func (s *Sink) Close() error { return nil }
+func (s *latencySink) Close() error { return nil }

@@ -1,4 +1,4 @@
-package bench
+package benchmark
 
 import (
 	"context"
@@ -28,13 +28,13 @@ const (
 	rawOverheadTimeout = 5 * time.Second
 )
 
-// Raw is the server for the baseline measurements of `weir bench`, which show the raw speed of QUIC and TLS without weir.
+// rawServer is the server for the baseline measurements of `weir bench`, which show the raw speed of QUIC and TLS without weir.
 // It listens on loopback with mutual TLS 1.3, reads each stream to its end, and acknowledges it with one byte. The
-// clients, PourQUIC and PourTLS, send data to it as fast as they can and measure the throughput.
+// clients, measureQUIC and measureTLS, send data to it as fast as they can and measure the throughput.
 //
 // The QUIC baseline is quic-go with its default settings (a nil Config) on a *net.UDPConn, with one connection and one
 // bidirectional stream. The TLS baseline is crypto/tls over one TCP connection.
-type Raw struct {
+type rawServer struct {
 	// transport is created explicitly, because the one that quic.ListenAddr creates stays open for a while after its
 	// listener is closed.
 	transport *quic.Transport
@@ -42,8 +42,8 @@ type Raw struct {
 	tls       net.Listener
 }
 
-// ListenRaw opens a QUIC port and a TLS port.
-func ListenRaw() (*Raw, error) {
+// listenRaw opens a QUIC port and a TLS port.
+func listenRaw() (*rawServer, error) {
 	conf, err := newRawTLSConfig()
 	if err != nil {
 		return nil, err
@@ -61,17 +61,17 @@ func ListenRaw() (*Raw, error) {
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("listen for a raw TLS stream: %w", err), transport.Close(), socket.Close())
 	}
-	return &Raw{transport, q, t}, nil
+	return &rawServer{transport, q, t}, nil
 }
 
-// QUIC returns the address of the QUIC listener, for the client function PourQUIC.
-func (r *Raw) QUIC() string { return r.quic.Addr().String() }
+// QUIC returns the address of the QUIC listener, for the client function measureQUIC.
+func (r *rawServer) QUIC() string { return r.quic.Addr().String() }
 
-// TLS returns the address of the TLS listener, for the client function PourTLS.
-func (r *Raw) TLS() string { return r.tls.Addr().String() }
+// TLS returns the address of the TLS listener, for the client function measureTLS.
+func (r *rawServer) TLS() string { return r.tls.Addr().String() }
 
 // Run serves streams until ctx is done, one at a time for each protocol. It then closes the ports.
-func (r *Raw) Run(ctx context.Context) error {
+func (r *rawServer) Run(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { // Closing the listener ends this goroutine.
 		for {
@@ -132,9 +132,9 @@ func discardAndAck(ctx context.Context, s rawStream) {
 	}
 }
 
-// PourQUIC measures raw QUIC throughput. It writes to the Raw server at addr for about d, and returns the rate in bytes
+// measureQUIC measures raw QUIC throughput. It writes to the rawServer at addr for about d, and returns the rate in bytes
 // per second, counting the time until the server has read everything.
-func PourQUIC(ctx context.Context, addr string, d time.Duration) (float64, error) {
+func measureQUIC(ctx context.Context, addr string, d time.Duration) (float64, error) {
 	conf, err := newRawTLSConfig()
 	if err != nil {
 		return 0, err
@@ -153,8 +153,8 @@ func PourQUIC(ctx context.Context, addr string, d time.Duration) (float64, error
 	return measureThroughput(ctx, s, s.Close, d)
 }
 
-// PourTLS measures the throughput of raw TLS over TCP, in the same way as PourQUIC.
-func PourTLS(ctx context.Context, addr string, d time.Duration) (float64, error) {
+// measureTLS measures the throughput of raw TLS over TCP, in the same way as measureQUIC.
+func measureTLS(ctx context.Context, addr string, d time.Duration) (float64, error) {
 	conf, err := newRawTLSConfig()
 	if err != nil {
 		return 0, err

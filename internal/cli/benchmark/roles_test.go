@@ -1,4 +1,4 @@
-package bench
+package benchmark
 
 import (
 	"context"
@@ -19,7 +19,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 // carry a timestamp.
 func TestTapCountsAckedRecordsAndSinkTimesThem(t *testing.T) {
 	tier.In(t, tier.E2E)
-	tap, sink := NewTap(100), new(Sink)
+	tap, sink := newLoadTap(generateCorpus(DataRandom, 100), 100), new(latencySink)
 	graph, err := topology.Parse("tap -> copy -> sink")
 	if err != nil {
 		t.Fatal(err)
@@ -27,7 +27,7 @@ func TestTapCountsAckedRecordsAndSinkTimesThem(t *testing.T) {
 	ctx, kill := context.WithCancelCause(t.Context())
 	n, err := node.New(node.Config{
 		Listen: "127.0.0.1:0",
-		Roles:  []node.Role{{Name: "tap", Tap: tap}, {Name: "copy", Handler: Copy()}, {Name: "sink", Sink: sink}},
+		Roles:  []node.Role{{Name: "tap", Tap: tap}, {Name: "copy", Handler: copyHandler()}, {Name: "sink", Sink: sink}},
 		Pipelines: []topology.Pipeline{{Name: "bench", Version: 1, Graph: graph, Roles: []topology.Role{
 			{Name: "copy", Kind: topology.KindGo}, {Name: "sink", Kind: topology.KindSink}, {Name: "tap", Kind: topology.KindTap},
 		}}},
@@ -81,8 +81,9 @@ func TestTapCountsAckedRecordsAndSinkTimesThem(t *testing.T) {
 
 // If the tap repeated one body, compression would make the measured throughput meaningless.
 func TestTapVariesRecordBodies(t *testing.T) {
-	for tap, want := range map[*Tap]int{NewTap(1 << 10): 1000, NewTapOf([]byte("aabbccd"), 2): 3} {
-		r, bodies := &tapReader{Tap: tap, running: true}, make(map[string]bool)
+	random := newLoadTap(generateCorpus(DataRandom, 1<<10), 1<<10)
+	for tap, want := range map[*loadTap]int{random: 1000, newLoadTap([]byte("aabbccd"), 2): 3} {
+		r, bodies := &tapReader{loadTap: tap, running: true}, make(map[string]bool)
 		for range 1000 {
 			out, _, err := r.Next(t.Context())
 			if err != nil || len(out.Body) != tap.recordBytes {
@@ -97,7 +98,7 @@ func TestTapVariesRecordBodies(t *testing.T) {
 }
 
 func TestRawStreamsReportThroughput(t *testing.T) {
-	raw, err := ListenRaw()
+	raw, err := listenRaw()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -106,7 +107,7 @@ func TestRawStreamsReportThroughput(t *testing.T) {
 	go func() { done <- raw.Run(ctx) }()
 	for range 2 { // The server must accept a second stream after the first.
 		for addr, measure := range map[string]func(context.Context, string, time.Duration) (float64, error){
-			raw.QUIC(): PourQUIC, raw.TLS(): PourTLS,
+			raw.QUIC(): measureQUIC, raw.TLS(): measureTLS,
 		} {
 			rate, err := measure(ctx, addr, 20*time.Millisecond)
 			for tries := 1; err == nil && rate < 1e6 && tries < 50; tries++ { // A busy machine may not schedule the test within 20 ms.
@@ -121,7 +122,7 @@ func TestRawStreamsReportThroughput(t *testing.T) {
 	if err := <-done; err != nil {
 		t.Error(err)
 	}
-	for _, measure := range []func(context.Context, string, time.Duration) (float64, error){PourQUIC, PourTLS} {
+	for _, measure := range []func(context.Context, string, time.Duration) (float64, error){measureQUIC, measureTLS} {
 		if _, err := measure(ctx, raw.TLS(), time.Second); err == nil {
 			t.Error("poured to nobody")
 		}
