@@ -103,7 +103,6 @@ func uploadBundle(cmd *cobra.Command, addr, pipeline string, b *ship.Bundle) err
 // streamBundle streams b to the node at addr, leaving out the files whose hashes are in storedHashes.
 func streamBundle(ctx context.Context, addr, pipeline string, b *ship.Bundle, storedHashes []string) (api.Uploaded, error) {
 	return uploadToNode[api.Uploaded](ctx, addr, api.Path("POST /v1/pipelines/%s/files", pipeline), func(w io.Writer) error {
-		_, err := b.WriteUpload(w, storedHashes)
-		return err
+		return b.WriteUpload(w, storedHashes)
 	})
 }

@@ -141,7 +141,7 @@ func shipRole(t *testing.T, f *pipefile.File) *pipefile.File {
 }
 
 func unpackBundle(t *testing.T, project string, patterns []string) string {
-	bundle, err := ship.Pack(project, patterns)
+	bundle, err := ship.PackWithNames(project, patterns, nil, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -151,7 +151,7 @@ func unpackBundle(t *testing.T, project string, patterns []string) string {
 // unpack returns the working copy that a node makes of a bundle.
 func unpack(t *testing.T, bundle *ship.Bundle) string {
 	var upload bytes.Buffer
-	if _, err := bundle.WriteUpload(&upload, nil); err != nil {
+	if err := bundle.WriteUpload(&upload, nil); err != nil {
 		t.Fatal(err)
 	}
 	store := ship.New(ship.Config{Dir: filepath.Join(t.TempDir(), "cache")})

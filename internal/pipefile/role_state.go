@@ -26,10 +26,6 @@ const (
 // Stateful reports whether the role is a step that has state and emits while input still arrives, such as dedupe.
 func (r Role) Stateful() bool { return r.Step != nil && r.Mode == topology.KindWhole && r.Order }
 
-// Dedupes reports whether the role is a dedupe step. Unlike other roles with `mode: whole`, it forwards its input lines
-// unchanged.
-func (r Role) Dedupes() bool { return r.stepTraits().DropsRepeats }
-
 // IsTotal reports whether plan.Resolve generated the role to add up the partial sums of an aggregate. Such a role needs
 // no nodes of its own.
 func (r Role) IsTotal() bool {

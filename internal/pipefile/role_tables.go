@@ -28,8 +28,8 @@ func (f *File) IsConverterEdge(e topology.Edge) bool {
 	return to != nil && to.JQ == converterFilter && e.To == ConverterName(e.From, e.Port) && f.Roles[e.From].Records == tableslice.Framing
 }
 
-// AddConverter adds the converter for a port of a role, and returns its name. The caller must update the graph.
-func (f *File) AddConverter(role, port string) string {
+// AddConverter adds the converter for a port of a role. The caller must update the graph.
+func (f *File) AddConverter(role, port string) {
 	name, source := ConverterName(role, port), f.Roles[role]
 	converter := Role{Step: &step.Settings{JQ: converterFilter}, Needs: source.Needs, Send: source.Send}
 	f.Roles[name] = converter
@@ -37,7 +37,6 @@ func (f *File) AddConverter(role, port string) string {
 		node, _ := (&configkey.Decoder{Source: "jq: " + converterFilter}).ParseDocument() // The text is valid.
 		f.sources[name], f.asWritten[name], f.positions[name] = roleSource{node: node}, converter, f.positions[role]
 	}
-	return name
 }
 
 // addConverterSettings completes the settings of the declared roles with those of the converters.

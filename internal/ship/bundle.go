@@ -3,6 +3,7 @@ package ship
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"errors"
 	"io"
 	"io/fs"
@@ -58,18 +59,17 @@ func (b *Bundle) FileHashes() (hashes []string) {
 	return hashes
 }
 
-// WriteUpload writes the bundle in the format that Store.Import reads, and returns the number of bytes written. It
-// omits the files in cachedHashes, which the receiving node already has. If a file has changed, it returns the same
-// error as Err.
-func (b *Bundle) WriteUpload(w io.Writer, cachedHashes []string) (int64, error) {
+// WriteUpload writes the bundle in the format that Store.Import reads. It omits the files in cachedHashes, which the
+// receiving node already has. If a file has changed, it returns the same error as Err.
+func (b *Bundle) WriteUpload(w io.Writer, cachedHashes []string) error {
 	omitted := make(map[string]bool)
 	for _, hash := range cachedHashes {
 		omitted[hash] = true
 	}
-	counter := &countingWriter{w: w}
-	out := bufio.NewWriterSize(counter, streamBufferBytes)
+	tracker := &trackingWriter{w: w}
+	out := bufio.NewWriterSize(tracker, streamBufferBytes)
 	if err := b.manifest.writeTo(out); err != nil {
-		return counter.n, err
+		return err
 	}
 	for _, e := range b.manifest.uniqueFiles {
 		if omitted[e.hash] {
@@ -79,32 +79,27 @@ func (b *Bundle) WriteUpload(w io.Writer, cachedHashes []string) (int64, error) 
 		}
 		isIntact := func() bool { return b.isUnchanged(e.hash) || b.rehash(e.hash) == nil }
 		err := b.sendFile(out, fileRequest{Hash: e.hash, Size: e.size}, isIntact)
-		if err != nil && counter.err == nil {
+		if err != nil && tracker.err == nil {
 			// The error did not come from w, so reading the file has failed, perhaps because it was truncated. rehash checks the
 			// file, and sets the bundle's error if it has changed.
 			_ = b.rehash(e.hash)
 		}
-		if bundleErr := b.Err(); bundleErr != nil {
-			return counter.n, bundleErr
-		} else if err != nil {
-			return counter.n, err
+		if err = cmp.Or(b.Err(), err); err != nil {
+			return err
 		}
 	}
-	err := out.Flush()
-	return counter.n, err
+	return out.Flush()
 }
 
-// countingWriter counts the bytes written to w, and records the error of the last write.
-type countingWriter struct {
+// trackingWriter records the error of the last write to w.
+type trackingWriter struct {
 	w   io.Writer
-	n   int64
 	err error
 }
 
-func (c *countingWriter) Write(p []byte) (n int, err error) {
-	n, c.err = c.w.Write(p)
-	c.n += int64(n)
-	return n, c.err
+func (t *trackingWriter) Write(p []byte) (n int, err error) {
+	n, t.err = t.w.Write(p)
+	return n, t.err
 }
 
 // sendFile writes one file, as part of an upload or in response to a node's request. It calls isIntact before and after

@@ -69,7 +69,7 @@ func (files fileTree) check(t testing.TB, dir string) {
 
 func (files fileTree) pack(t testing.TB) *Bundle {
 	t.Helper()
-	b, err := Pack(files.write(t), []string{"."})
+	b, err := PackWithNames(files.write(t), []string{"."}, nil, nil)
 	must(t, err)
 	return b
 }

@@ -49,7 +49,7 @@ func TestALargeFileIsSentOnce(t *testing.T) {
 	caller, m, addr := newStoreOnMux(t, "caller", t.TempDir(), "")
 	for i, script := range []string{"#!1", "#!1", "#!2"} {
 		must(t, os.WriteFile(filepath.Join(dir, "run"), []byte(script), 0o755))
-		b, err := Pack(dir, []string{"run", "model"})
+		b, err := PackWithNames(dir, []string{"run", "model"}, nil, nil)
 		must(t, err)
 		withdraw, id := caller.Offer(b), topology.NodeID(rune('a'+i))
 		s, _, _ := newStoreOnMux(t, id, cached, addr)

@@ -14,15 +14,12 @@ import (
 	"weir/internal/base/glob"
 )
 
-// Pack builds a Bundle, the set of files to ship with a pipeline, by reading and hashing everything under dir that
+// PackWithNames builds a Bundle, the set of files to ship with a pipeline, by reading and hashing everything under dir that
 // the patterns match. A pattern is a relative path or a glob. A directory includes all of its contents, and a
 // symlink includes its target. Every error is one sentence for the user, and matches ErrRejected, which tells the caller
 // that a retry would not help.
-func Pack(dir string, patterns []string) (*Bundle, error) {
-	return PackWithNames(dir, patterns, nil, nil)
-}
-
-// PackWithNames is like Pack, but also includes the given paths. A directory among them includes none of its contents.
+//
+// The bundle also includes the paths in names. A directory among them includes none of its contents.
 // substitutes has contents by name, each of which is shipped instead of that file unless the file itself is included.
 func PackWithNames(dir string, patterns, names []string, substitutes map[string][]byte) (*Bundle, error) {
 	abs, err := filepath.Abs(dir)

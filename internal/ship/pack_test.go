@@ -37,7 +37,7 @@ func TestPackSelectsMatchingFiles(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			dir := filepath.Join(t.TempDir(), "{a,b} [x]")
 			must(t, os.Symlink(c.has.write(t), dir))
-			b, err := Pack(dir, c.patterns)
+			b, err := PackWithNames(dir, c.patterns, nil, nil)
 			must(t, err)
 			s := newTestCluster(t).add("a", Config{})
 			s.Offer(b)
@@ -56,7 +56,7 @@ func TestPackRejectsInvalidInput(t *testing.T) {
 		"lost": "leads to no file", "loop": "leads to no file", "fifo": "a pipe", "*.py": "matches it", "{a,b}": `"b": no file`,
 		"": "empty", "[a": "bracket", strings.Repeat("n", 256): "longer than 255", strings.Repeat("n/", 513): "longer than 1024",
 	} {
-		_, err := Pack(dir, []string{pattern})
+		_, err := PackWithNames(dir, []string{pattern}, nil, nil)
 		wantRejection(t, err, want)
 	}
 }
@@ -68,7 +68,7 @@ func TestHashDependsOnlyOnContent(t *testing.T) {
 		t.Error("equal files in another directory have another hash")
 	}
 	must(t, os.Chmod(filepath.Join(b.dir, "a"), 0o755))
-	if other, _ := Pack(b.dir, []string{"."}); other.Hash == b.Hash {
+	if other, _ := PackWithNames(b.dir, []string{"."}, nil, nil); other.Hash == b.Hash {
 		t.Error("the executable bit is not in the hash")
 	}
 }
@@ -121,7 +121,7 @@ func TestPackWarnsOfHiddenEntries(t *testing.T) {
 		"**/*.py":         "",
 		"lib/ .":          "",
 	} {
-		b, err := Pack(dir, strings.Fields(patterns))
+		b, err := PackWithNames(dir, strings.Fields(patterns), nil, nil)
 		must(t, err)
 		if _, got, _ := strings.Cut(strings.Join(b.Warnings, "\n"), "such as "); got != want {
 			t.Errorf("%s: got %q, want %q", patterns, b.Warnings, want)

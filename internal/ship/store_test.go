@@ -249,9 +249,7 @@ func TestImport(t *testing.T) {
 	c, files := newTestCluster(t), fileTree{"model": modelContent("m"), "run": "#!", "empty": ""}
 	b, s := files.pack(t), c.add("a", Config{})
 	var full, delta bytes.Buffer
-	if n, err := b.WriteUpload(&full, nil); err != nil || n != int64(full.Len()) {
-		t.Fatalf("wrote %d of %d bytes: %v", n, full.Len(), err)
-	}
+	must(t, b.WriteUpload(&full, nil))
 	if _, _, err := s.Import(t.Context(), bytes.NewReader(full.Bytes()[:modelBytes/2])); err == nil || !strings.Contains(err.Error(), "too early") {
 		t.Errorf("half a bundle: got %v", err)
 	}
@@ -266,14 +264,14 @@ func TestImport(t *testing.T) {
 	}
 	mustImport(bytes.NewReader(full.Bytes()))
 	mustImport(&full)
-	if n, err := b.WriteUpload(&delta, s.CachedHashes(b.FileHashes())); err != nil || n > 1000 {
-		t.Errorf("wrote %d bytes to a node that has all files: %v", n, err)
+	if err := b.WriteUpload(&delta, s.CachedHashes(b.FileHashes())); err != nil || delta.Len() > 1000 {
+		t.Errorf("wrote %d bytes to a node that has all files: %v", delta.Len(), err)
 	}
 	mustImport(&delta)
 	fetchAndCheck(t, c.add("b", Config{}), b, files)
 
 	must(t, os.Truncate(filepath.Join(b.dir, "model"), 1))
-	_, err = b.WriteUpload(io.Discard, nil)
+	err = b.WriteUpload(io.Discard, nil)
 	wantRejection(t, err, `"model": it changed`)
 }
 

@@ -22,11 +22,6 @@ type roleCache struct {
 	isLongRunning bool // the store is a shard
 }
 
-// Memory is OpenCache for a fingerprint without a family.
-func (s *Service) Memory(pipeline, role string, fingerprint [16]byte, maxAge time.Duration) responsecache.Memory {
-	return s.OpenCache(pipeline, role, responsecache.Decider{Digest: fingerprint}, maxAge)
-}
-
 // OpenCache returns the response cache of a role, or nil if its pipeline has nowhere to store one. For a long-running
 // pipeline, some node must have a data directory, and none may run a release without this package.
 //

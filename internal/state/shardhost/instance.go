@@ -54,7 +54,6 @@ func (r *Role) openInstance(ctx context.Context, sh clusterstate.Shard) (*Instan
 		State:    cfg.ClusterLog.State,                                          // Ledger is the Raft log here, and State returns its current state
 		Flow:     r.progressPoller.snapshot,                                     // returns a snapshot of how far the pipeline's sources have been read and acked
 		Hooks:    cfg.Hooks,
-		Log:      log,
 	})
 	if err != nil {
 		return nil, err

@@ -2,7 +2,6 @@ package shardhost
 
 import (
 	"context"
-	"log/slog"
 
 	clusterstate "weir/consensus/state"
 	"weir/internal/state"
@@ -40,7 +39,6 @@ type Shard struct {
 	// Flow may be nil.
 	Flow  func() *state.Flow
 	Hooks *stream.Hooks // switches on planted bugs in the simulator
-	Log   *slog.Logger
 
 	// Dead stores a dead letter that belongs to no input record. It is nil if there is nowhere to store dead letters.
 	Dead func(context.Context, stream.Letter) error

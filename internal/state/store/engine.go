@@ -44,7 +44,6 @@ type storageEngine interface {
 	// newIterator returns a consistent view of the keys in [lower, upper).
 	newIterator(lower, upper []byte) (iterator, error)
 
-	EstimateDiskUsage(lower, upper []byte) (uint64, error)
 	Flush() error
 	Close() error
 }

@@ -112,17 +112,6 @@ func (l *Local) Commit(ctx context.Context, b *Batch) error {
 	return l.withOpenDB(func(h storeHeader) error { return l.db.write(ctx, true, keyspaceBatch{h.Space, b}) }) // true: sync
 }
 
-// DiskUsage estimates how many bytes the store takes on disk, not counting its latest commits. It returns 0 if that
-// is unknown.
-func (l *Local) DiskUsage() int64 {
-	var size uint64
-	_ = l.withOpenDB(func(h storeHeader) (err error) {
-		size, err = l.db.engine.EstimateDiskUsage(h.Space.bounds(nil, nil))
-		return err
-	})
-	return int64(size)
-}
-
 // spaceProbeBytes is the size of the file that tests for free disk space. It is more than fits into the unused part
 // of a file's last block.
 const spaceProbeBytes = 64 << 10

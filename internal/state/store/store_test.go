@@ -156,10 +156,10 @@ func TestDeletedRangesAreFreed(t *testing.T) {
 			check(l.Commit(t.Context(), batchOf(fmt.Sprint(i), strings.Repeat("x", 100_000))))
 		}
 		check(l.db.engine.Flush())
-		before := l.DiskUsage()
+		before := diskUsage(l)
 		check(l.Commit(t.Context(), deleteAll(0).batch))
 		time.Sleep(2 * rangeDeleteFlushDelay) // virtual time
-		if after := l.DiskUsage(); before < 1<<20 || after > 10_000 {
+		if after := diskUsage(l); before < 1<<20 || after > 10_000 {
 			t.Errorf("%d bytes before, and %d after", before, after)
 		}
 	})
@@ -298,4 +298,9 @@ func FuzzParseBatch(f *testing.F) {
 			check(l.Commit(t.Context(), b))
 		}
 	})
+}
+
+// diskUsage estimates how many bytes l takes on disk, not counting its latest commits.
+func diskUsage(l *Local) uint64 {
+	return must(l.db.engine.(pebbleEngine).EstimateDiskUsage(l.currentHeader().Space.bounds(nil, nil)))
 }
