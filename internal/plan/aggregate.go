@@ -60,16 +60,7 @@ func splitAggregate(f *pipefile.File, name, total string) {
 		first = len(edges)
 	}
 	p.Graph.Edges = slices.Insert(edges, first, innerEdge)
-	// Move the settings of those edges: their routing keys, their lossiness and their compression.
-	for i := range p.Keys {
-		moveToTotal(&p.Keys[i].Edge)
-	}
-	for i := range p.Lossy {
-		moveToTotal(&p.Lossy[i].Edge)
-	}
-	for i := range p.Compress {
-		moveToTotal(&p.Compress[i].Edge)
-	}
+	moveEdgeSettings(p, moveToTotal)
 	// Partial sums contain values from the input, so the compression that the user chose for the input applies to them too.
 	if compression := p.CompressInto(name); compression != "" && compression != topology.CompressAuto {
 		p.Compress = append(p.Compress, topology.EdgeCompress{Edge: innerEdge, Compression: compression})

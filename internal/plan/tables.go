@@ -127,11 +127,16 @@ func (p *Plan) converterNameProblem(toConverter topology.Edge) string {
 // moveEdge returns the edge that starts at the default port of a converter in place of e, and gives it the settings of e.
 func moveEdge(p *topology.Pipeline, e topology.Edge, converter string) topology.Edge {
 	moved := topology.Edge{From: converter, To: e.To}
-	move := func(setting *topology.Edge) {
+	moveEdgeSettings(p, func(setting *topology.Edge) {
 		if *setting == e {
 			*setting = moved
 		}
-	}
+	})
+	return moved
+}
+
+// moveEdgeSettings lets move change the edge to which each routing key, lossiness and compression of p applies.
+func moveEdgeSettings(p *topology.Pipeline, move func(*topology.Edge)) {
 	for i := range p.Keys {
 		move(&p.Keys[i].Edge)
 	}
@@ -141,7 +146,6 @@ func moveEdge(p *topology.Pipeline, e topology.Edge, converter string) topology.
 	for i := range p.Compress {
 		move(&p.Compress[i].Edge)
 	}
-	return moved
 }
 
 // checkTables rejects what works on single lines, and would get slices. lintTableFunction does that for functions.

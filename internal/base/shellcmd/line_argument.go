@@ -67,14 +67,8 @@ func rejectPlaceholder(pattern *regexp.Regexp, text string) error {
 		`or $WEIR_SLOT for the number of the process; for literal braces, write \{ and \} outside quotes`, match[1])
 }
 
-func usesArguments(file *syntax.File) (found bool) {
-	syntax.Walk(file, func(n syntax.Node) bool {
-		if p, ok := n.(*syntax.ParamExp); ok && p.Param != nil && inList("1 @ *", p.Param.Value) {
-			found = true
-		}
-		return !found
-	})
-	return found
+func usesArguments(file *syntax.File) bool {
+	return hasNode(file, func(p *syntax.ParamExp) bool { return p.Param != nil && inList("1 @ *", p.Param.Value) })
 }
 
 // textEdit replaces a range of a script.

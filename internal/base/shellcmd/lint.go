@@ -57,20 +57,12 @@ func Commands(argv []string, text string) []Command {
 func (c Command) NeedsAllLines() bool { return c.Across && !c.Doubt }
 
 // HasSubstitution reports whether a command, which is given as for Commands, has a $(…). That may consume its input.
-func HasSubstitution(argv []string, text string) (found bool) {
+func HasSubstitution(argv []string, text string) bool {
 	if len(argv) > 0 {
 		text = classifyWords(literalWords(argv)).script
 	}
 	file, _, err := parseShell(text)
-	if err != nil {
-		return false
-	}
-	syntax.Walk(file, func(node syntax.Node) bool {
-		_, isSubstitution := node.(*syntax.CmdSubst)
-		found = found || isSubstitution
-		return !found
-	})
-	return found
+	return err == nil && hasNode[*syntax.CmdSubst](file, nil)
 }
 
 // orderedSortFlag matches the flags with which the result of sort depends on the order of its input.

@@ -162,8 +162,13 @@ func pipelineParts(s *syntax.Stmt) []*syntax.Stmt {
 // hasHereDocument reports whether a command line has a here-document. Its body follows the pipeline, so the text cannot
 // be split into stages.
 func hasHereDocument(file *syntax.File) bool {
-	for node := range syntax.Preorder(file) {
-		if r, ok := node.(*syntax.Redirect); ok && (r.Op == syntax.Hdoc || r.Op == syntax.DashHdoc) {
+	return hasNode(file, func(r *syntax.Redirect) bool { return r.Op == syntax.Hdoc || r.Op == syntax.DashHdoc })
+}
+
+// hasNode reports whether the tree at root has a node of type T that matches. If match is nil, every such node does.
+func hasNode[T syntax.Node](root syntax.Node, match func(T) bool) bool {
+	for node := range syntax.Preorder(root) {
+		if n, ok := node.(T); ok && (match == nil || match(n)) {
 			return true
 		}
 	}

@@ -103,10 +103,8 @@ func isSetupStatement(s *syntax.Stmt) bool {
 	if c.Name == "sleep" {
 		return true
 	}
-	for node := range syntax.Preorder(call) {
-		if _, isSubstitution := node.(*syntax.CmdSubst); isSubstitution {
-			return false
-		}
+	if hasNode[*syntax.CmdSubst](call, nil) {
+		return false
 	}
 	if inList("cd export ulimit umask", c.Name) { // Without an operand, these may print.
 		return len(c.args) > 0 && !strings.HasPrefix(c.args[len(c.args)-1], "-")

@@ -17,12 +17,7 @@ type journalBound struct {
 
 // initialize must be called before the store gets a request.
 func (b *journalBound) initialize(st store.Store) {
-	isEmpty, all := true, prefixJournal.key(nil)
-	err := st.Scan(all, store.PrefixEnd(all), func(_, _ []byte) bool {
-		isEmpty = false
-		return false
-	})
-	b.isKnown = isEmpty && err == nil // A request reports any error.
+	b.isKnown = isCertainlyEmpty(st, prefixJournal.key(nil))
 }
 
 // add must be called before the chunk with the given key is committed.

@@ -55,15 +55,22 @@ func (f *keyFilter) excludes(st store.Store, key []byte) bool {
 }
 
 func (f *keyFilter) checkNamespace(st store.Store, namespace Namespace) {
-	isEmpty, from := true, namespace.responseKey(nil)
-	err := st.Scan(from, store.PrefixEnd(from), func(_, _ []byte) bool {
-		isEmpty = false
-		return false
-	})
+	isEmpty := isCertainlyEmpty(st, namespace.responseKey(nil))
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.wasEmpty == nil {
 		f.wasEmpty = make(map[Namespace]bool)
 	}
-	f.wasEmpty[namespace] = isEmpty && err == nil // The read of the key reports any error.
+	f.wasEmpty[namespace] = isEmpty
+}
+
+// isCertainlyEmpty reports whether no key of st starts with prefix. After an error it returns false, which leaves it to
+// the next read to report the error.
+func isCertainlyEmpty(st store.Store, prefix []byte) bool {
+	isEmpty := true
+	err := st.Scan(prefix, store.PrefixEnd(prefix), func(_, _ []byte) bool {
+		isEmpty = false
+		return false
+	})
+	return isEmpty && err == nil
 }
