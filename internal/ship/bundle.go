@@ -15,7 +15,7 @@ import (
 	"weir/internal/base/platform"
 )
 
-// Bundle is a set of local files to ship to other nodes. The function Pack creates it, by listing and hashing the files.
+// Bundle is a set of local files to ship to other nodes. PackWithNames creates it, by listing and hashing the files.
 // They are not copied, so the user may edit one before it is sent. A Bundle detects that by comparing file metadata, and
 // by hashing the file again if necessary. Its methods may be called concurrently.
 type Bundle struct {

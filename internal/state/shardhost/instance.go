@@ -51,7 +51,7 @@ func (r *Role) openInstance(ctx context.Context, sh clusterstate.Shard) (*Instan
 		Records:  r.cfg.Role.Records,                                            // the framing of the output
 		Kept:     func() bool { return r.host.isDurable(*hosted.shard.Load()) }, // whether the state is durable
 		Dead:     r.cfg.Dead,                                                    // stores a dead letter
-		State:    cfg.ClusterLog.State,                                          // Ledger is the Raft log here, and State returns its current state
+		State:    cfg.ClusterLog.State,                                          // the current state of the Raft log
 		Flow:     r.progressPoller.snapshot,                                     // returns a snapshot of how far the pipeline's sources have been read and acked
 		Hooks:    cfg.Hooks,
 	})
