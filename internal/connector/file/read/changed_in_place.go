@@ -29,7 +29,7 @@ func (s *multiFileSource) checkUnchanged(ctx context.Context) error {
 		return nil
 	}
 	if !hasShrunk {
-		read := Entry{size: s.readOffset, crc: s.readCRC}
+		read := Entry{size: s.readOffset, CRC: s.readCRC}
 		if prefix, err := scanRecordedPrefix(ctx, s.tap.Config, nil, path, read); err != nil || prefix.matches(read) {
 			return err
 		}

@@ -26,7 +26,7 @@ const (
 type Departed struct {
 	size        int64            // bytes of text that were read
 	noticedAt   int64            // when the tap noticed the departure, in Unix nanoseconds
-	crc         uint32           // CRC-32C of all that text; 0 if a follower read it
+	CRC         uint32           // CRC-32C of all that text; 0 if a follower read it
 	trailingSum trailingChecksum // checksum of the last few KiB of that text; what a follower has instead of crc
 	inodeHash   uint32           // hash of inode and birth time, which survive a rename
 	pathHash    uint32           // low 32 bits of the hash of the file's former path
@@ -34,12 +34,12 @@ type Departed struct {
 
 // asDeparted describes as departed the file of e, which is the read history's entry for one file.
 func (e Entry) asDeparted() Departed {
-	return Departed{size: e.size, noticedAt: time.Now().UnixNano(), crc: e.crc, inodeHash: e.inodeHash, pathHash: uint32(e.pathHash)}
+	return Departed{size: e.size, noticedAt: time.Now().UnixNano(), CRC: e.CRC, inodeHash: e.inodeHash, pathHash: uint32(e.pathHash)}
 }
 
 // TextID uses the checksum of a pass or that of a follower, whichever f has.
 func (f Departed) TextID() textID {
-	return textID{f.size, f.crc ^ f.trailingSum.previous ^ f.trailingSum.current}
+	return textID{f.size, f.CRC ^ f.trailingSum.previous ^ f.trailingSum.current}
 }
 
 // matchesTextUpTo reports whether another file, from its start up to offset p, holds the same text that was read of f.
@@ -48,7 +48,7 @@ func (f Departed) matchesTextUpTo(p checksummedOffset) bool {
 	if f.trailingSum != (trailingChecksum{}) {
 		return p.offset == f.size && p.trailingSum == f.trailingSum
 	}
-	return p.offset == f.size && p.fullCRC == f.crc
+	return p.offset == f.size && p.fullCRC == f.CRC
 }
 
 // textID identifies the first Size bytes of a file.
@@ -66,7 +66,7 @@ func (l departedList) withFiles(limit int, files ...Departed) departedList {
 	l = slices.Clone(l)
 	for _, f := range files[max(0, len(files)-limit):] {
 		same := slices.IndexFunc(l, func(other Departed) bool {
-			return other.size == f.size && other.crc == f.crc && other.trailingSum == f.trailingSum && other.inodeHash == f.inodeHash
+			return other.size == f.size && other.CRC == f.CRC && other.trailingSum == f.trailingSum && other.inodeHash == f.inodeHash
 		})
 		if same >= 0 {
 			f.pathHash = l[same].pathHash
@@ -86,7 +86,7 @@ func (l departedList) Append(b []byte) []byte {
 	for _, f := range l {
 		b = binary.BigEndian.AppendUint64(b, uint64(f.size))
 		b = binary.BigEndian.AppendUint64(b, uint64(f.noticedAt))
-		for _, n := range []uint32{f.crc, f.trailingSum.previous, f.trailingSum.current, f.inodeHash, f.pathHash} {
+		for _, n := range []uint32{f.CRC, f.trailingSum.previous, f.trailingSum.current, f.inodeHash, f.pathHash} {
 			b = binary.BigEndian.AppendUint32(b, n)
 		}
 	}
@@ -99,7 +99,7 @@ func decodeDeparted(b []byte) (l departedList) {
 		uint32At := func(i int) uint32 { return binary.BigEndian.Uint32(b[2*8+4*i:]) }
 		l = append(l, Departed{
 			size: int64(binary.BigEndian.Uint64(b)), noticedAt: int64(binary.BigEndian.Uint64(b[8:])),
-			crc: uint32At(0), trailingSum: trailingChecksum{uint32At(1), uint32At(2)}, inodeHash: uint32At(3), pathHash: uint32At(4),
+			CRC: uint32At(0), trailingSum: trailingChecksum{uint32At(1), uint32At(2)}, inodeHash: uint32At(3), pathHash: uint32At(4),
 		})
 	}
 	return l

@@ -16,7 +16,7 @@ import (
 type Entry struct {
 	Fingerprint        // taken before the file was read; statHash is 0 unless it was read to its end
 	size        int64  // bytes of text that were read, from the start
-	crc         uint32 // CRC-32C of that text
+	CRC         uint32 // CRC-32C of that text
 	// rotationIdentity recognizes the file after a log rotation has renamed it, say from app.log to app.log.1. It has
 	// hashes of the inode and of the original path.
 	rotationIdentity

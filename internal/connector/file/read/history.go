@@ -81,7 +81,7 @@ func (h History) encode() []byte {
 		b = binary.AppendUvarint(b, uint64(ctime-e.ctime))
 		b = binary.AppendUvarint(b, uint64(e.size))
 		b = binary.LittleEndian.AppendUint64(b, e.pathHash)
-		for _, n := range []uint32{e.statHash, e.crc, e.inodeHash, e.logPathHash} {
+		for _, n := range []uint32{e.statHash, e.CRC, e.inodeHash, e.logPathHash} {
 			b = binary.LittleEndian.AppendUint32(b, n)
 		}
 		ctime = e.ctime

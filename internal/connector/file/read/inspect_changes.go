@@ -58,10 +58,10 @@ func (in *inputInspection) changesOf(ctx context.Context, p *pass) connector.Inp
 		if text.IsWidened(in.tap.Config) && wasAtPath && f.ctime > old.ctime && !slices.Contains(changes.Revised, f.path) {
 			changes.Revised = append(changes.Revised, f.path)
 		}
-		if e, isKnown := p.history.files[f.pathHash]; isKnown && (!wasAtPath || old.crc != e.crc) {
+		if e, isKnown := p.history.files[f.pathHash]; isKnown && (!wasAtPath || old.CRC != e.CRC) {
 			changes.Renamed = append(changes.Renamed, f.path)
 			// Unless it is a rotation, a rename over another input replaces that one.
-			if old.size > 0 && departedAt[uint32(f.pathHash)].crc == old.crc && f.logPathHash == 0 {
+			if old.size > 0 && departedAt[uint32(f.pathHash)].CRC == old.CRC && f.logPathHash == 0 {
 				changes.Revised = append(changes.Revised, f.path)
 			}
 		}

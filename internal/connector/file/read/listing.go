@@ -271,7 +271,7 @@ func (t *lister) skipReason(m Match, info os.FileInfo, outputs []os.FileInfo) st
 
 // newEntry returns an entry which records that f was read to its end, and had size bytes of text with checksum crc.
 func (f File) newEntry(size int64, crc uint32) Entry {
-	return Entry{Fingerprint: f.Fingerprint, size: size, crc: crc, rotationIdentity: f.rotationIdentity}
+	return Entry{Fingerprint: f.Fingerprint, size: size, CRC: crc, rotationIdentity: f.rotationIdentity}
 }
 
 // maxBuckets is the number of hash buckets, and thus of partitions, among which a shared glob divides its files.

@@ -107,7 +107,7 @@ func (hm *historyMigration) matchDeparted(ctx context.Context, files []File, his
 			matched[departed] = true
 			if e, has := history.files[f.pathHash]; !hasOffset[f.inode] && (!has || e.size < departed.size || !hm.startsWith(ctx, f.path, e.asDeparted())) {
 				history.files[f.pathHash] = Entry{Fingerprint: Fingerprint{f.pathHash, f.ctime, 0},
-					size: end.offset, crc: end.fullCRC, rotationIdentity: f.rotationIdentity}
+					size: end.offset, CRC: end.fullCRC, rotationIdentity: f.rotationIdentity}
 			}
 			return true
 		})

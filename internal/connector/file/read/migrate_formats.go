@@ -131,7 +131,7 @@ func (hm *historyMigration) mergeRangeEntries(ctx context.Context, f File, entri
 	}
 	prefix, err := scanPrefix(ctx, hm.tap.Config, nil, f.path, 0, size)
 	return Entry{Fingerprint: Fingerprint{f.pathHash, f.ctime, 0}, size: size,
-		crc: prefix.end.fullCRC, rotationIdentity: f.rotationIdentity}, true, err
+		CRC: prefix.end.fullCRC, rotationIdentity: f.rotationIdentity}, true, err
 }
 
 // historyForRange derives the encoded read history of one byte range from fileHistory, that of the entire file. progress
@@ -172,7 +172,7 @@ func (t *rangesTap) historyForRange(ctx context.Context, progress connector.Part
 	}
 	prefix, err := scanPrefix(ctx, src.cfg, nil, t.path, src.lineStart, e.size)
 	e = Entry{Fingerprint: Fingerprint{f.pathHash, f.ctime, 0}, size: prefix.end.offset,
-		crc: prefix.end.fullCRC, rotationIdentity: f.rotationIdentity}
+		CRC: prefix.end.fullCRC, rotationIdentity: f.rotationIdentity}
 	return updateRangeHistory(progress.ReadHistory, e), err
 }
 

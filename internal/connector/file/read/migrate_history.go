@@ -308,7 +308,7 @@ func (hm *historyMigration) chooseObservation(ctx context.Context, f File, obser
 			// lookahead holds the bytes after the recorded text. If there are none, and no decompression error (damaged) has ended
 			// the scan, the file was read to its end.
 			if matches = prefix.matches(obs.Entry); matches && len(prefix.lookahead) == 0 && !prefix.damaged {
-				obs.Entry = f.newEntry(obs.size, obs.crc)
+				obs.Entry = f.newEntry(obs.size, obs.CRC)
 			}
 		}
 		if matches || err != nil {

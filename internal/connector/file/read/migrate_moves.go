@@ -119,20 +119,20 @@ func (hm *historyMigration) takeProgress(path string) []fileObservation {
 func (hm *historyMigration) matchExactCopies(ctx context.Context, files []File, history History, offsets map[string]Offset) {
 	textsInHistory := make(map[logPrefix]bool) // logPrefix serves here only as a pair of size and checksum.
 	for _, e := range history.files {
-		textsInHistory[logPrefix{size: e.size, crc: e.crc}] = true
+		textsInHistory[logPrefix{size: e.size, crc: e.CRC}] = true
 	}
 	bySize := make(map[int64]map[uint32]uint64) // path hashes, by size and checksum
 	for pathHash, progress := range hm.byPathHash {
 		for _, stored := range progress {
 			// Skip the files that were followed, for which only an offset is stored, and the empty ones. Also skip the files that
 			// the tap still has at the same path, and the texts that history already covers.
-			if stored.followerOffset != nil || stored.size == 0 || hm.listedPaths[pathHash] || textsInHistory[logPrefix{size: stored.size, crc: stored.crc}] {
+			if stored.followerOffset != nil || stored.size == 0 || hm.listedPaths[pathHash] || textsInHistory[logPrefix{size: stored.size, crc: stored.CRC}] {
 				continue
 			}
 			if bySize[stored.size] == nil {
 				bySize[stored.size] = make(map[uint32]uint64)
 			}
-			bySize[stored.size][stored.crc] = pathHash
+			bySize[stored.size][stored.CRC] = pathHash
 		}
 	}
 	stillPresent := sync.OnceValue(hm.stillPresentPaths)

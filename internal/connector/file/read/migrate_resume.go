@@ -106,7 +106,7 @@ func (t movedPassTap) translatePosition(ctx context.Context, position stream.Pos
 	}
 	f := slices.MaxFunc(files, func(a, b File) int { return commonSuffixLen(a.path, oldPath) - commonSuffixLen(b.path, oldPath) })
 	// The entry describes the text that was read from the file, by its length and checksum.
-	entry := Entry{size: pos.offset, crc: pos.PassProgress().fullCRC}
+	entry := Entry{size: pos.offset, CRC: pos.PassProgress().fullCRC}
 	// A trailing zero byte marks a position just after the file, so all of it was read.
 	if strings.HasSuffix(pos.name, "\x00") {
 		entry.size = noLimit
@@ -115,7 +115,7 @@ func (t movedPassTap) translatePosition(ctx context.Context, position stream.Pos
 	// A pass adds a newline to a file that lacks a final one, so the stored checksum may include that byte.
 	withNewline := prefix.end
 	withNewline.advance([]byte{'\n'})
-	hasSameText := t.Config.Files || prefix.end.fullCRC == entry.crc || withNewline.fullCRC == entry.crc
+	hasSameText := t.Config.Files || prefix.end.fullCRC == entry.CRC || withNewline.fullCRC == entry.CRC
 	if err != nil || filepath.Base(f.path) != filepath.Base(oldPath) || !hasSameText {
 		return pos, false, text.ResetErrorf("cannot find the file that was read as %s", oldPath)
 	}

@@ -239,7 +239,7 @@ func (p *pass) addTask(ctx context.Context, f File) error {
 	// The file still starts with the recorded text. No bytes follow that text (lookahead is empty), and the reason is not a
 	// failure to decompress them (damaged). So only the file's metadata has changed.
 	case prefix.matches(e) && len(prefix.lookahead) == 0 && !prefix.damaged:
-		p.history.files[f.pathHash], p.metadataChanged = f.newEntry(e.size, e.crc), append(p.metadataChanged, f)
+		p.history.files[f.pathHash], p.metadataChanged = f.newEntry(e.size, e.CRC), append(p.metadataChanged, f)
 	// The file has grown. That counts as a replacement if results belong to single files. A file that has not changed since a
 	// reader stopped in it has not grown.
 	case prefix.matches(e) && (!text.TracksEachFile(p.tap.Config) || p.tap.hasPerInputSinks() && e.statHash == 0 && f.ctime <= e.ctime):
@@ -299,7 +299,7 @@ func (p *pass) resumeAt(ctx context.Context, from Position) error {
 		if progress.filesLeft > 0 {
 			return text.ResetErrorf("%s was changed since the files were listed", t.path)
 		}
-		prefix, err := scanRecordedPrefix(ctx, p.tap.Config, p.storeView, t.path, Entry{size: from.offset, crc: progress.fullCRC})
+		prefix, err := scanRecordedPrefix(ctx, p.tap.Config, p.storeView, t.path, Entry{size: from.offset, CRC: progress.fullCRC})
 		if err != nil {
 			return err
 		}

@@ -138,7 +138,7 @@ func (m *entryMatcher) matchCopies(ctx context.Context, candidates []File) {
 		e := m.unmatched[key]
 		// The entry may belong to the log at its own path (key), or to the log that its path is a rotation of.
 		for _, logHash := range []uint32{uint32(key), e.logPathHash} {
-			if prefix := (logPrefix{logHash, e.size, e.crc}); logHash != 0 && e.size > 0 {
+			if prefix := (logPrefix{logHash, e.size, e.CRC}); logHash != 0 && e.size > 0 {
 				sizes[logHash], keys[prefix] = append(sizes[logHash], e.size), append(keys[prefix], key)
 			}
 		}
@@ -178,7 +178,7 @@ func (m *entryMatcher) possibleOriginals(f File, sizes map[uint32][]int64) (logs
 // entry whose text is still at the entry's old path, since that file needs it. It reports whether f then has an entry.
 func (m *entryMatcher) assignLongestPrefix(ctx context.Context, f File, prefixes []logPrefix, keys map[logPrefix][]uint64) bool {
 	for _, prefix := range slices.Backward(prefixes) {
-		if ownEntry, hasOwn := m.newEntries[f.pathHash]; hasOwn && ownEntry.size == prefix.size && ownEntry.crc == prefix.crc {
+		if ownEntry, hasOwn := m.newEntries[f.pathHash]; hasOwn && ownEntry.size == prefix.size && ownEntry.CRC == prefix.crc {
 			delete(m.unmatched, f.pathHash)
 			return true
 		}

@@ -132,7 +132,7 @@ func entryUpTo(ctx context.Context, cfg text.Config, f File, textStart int64, po
 	}
 	prefix, err := scanPrefix(ctx, cfg, nil, f.path, textStart, pos.offset)
 	if prefix.end.offset == pos.offset && prefix.end.trailingSum == pos.trailingSum {
-		e.crc = prefix.end.fullCRC
+		e.CRC = prefix.end.fullCRC
 		if len(prefix.lookahead) == 0 { // Nothing follows the position, so the file was read to its end.
 			e.statHash = f.statHash
 		}

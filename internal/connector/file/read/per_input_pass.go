@@ -189,7 +189,7 @@ func (p *pass) planDueFiles(ctx context.Context, begun map[string]bool) error {
 // hasContentOf reports whether a file with another fingerprint still has the text and the columns that a row describes. A file
 // that cannot be compared is read, which reports the error.
 func (p *pass) hasContentOf(ctx context.Context, f File, row filetable.Input) bool {
-	e := Entry{size: row.Size, crc: row.CRC}
+	e := Entry{size: row.Size, CRC: row.CRC}
 	prefix, err := scanRecordedPrefix(ctx, p.tap.Config, p.storeView, f.path, e)
 	if err != nil || !prefix.matches(e) || len(prefix.lookahead) > 0 || prefix.damaged {
 		return false

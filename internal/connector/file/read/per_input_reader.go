@@ -160,7 +160,7 @@ func (r *loggingReader) endTasksBefore(ctx context.Context, end int) error {
 		if err := r.beginTask(ctx); err != nil {
 			return err
 		}
-		if err := r.log.AppendEnd(r.current.index, task.result.size, task.result.crc); err != nil {
+		if err := r.log.AppendEnd(r.current.index, task.result.size, task.result.CRC); err != nil {
 			return fmt.Errorf("log the end of %s: %w", task.path, err)
 		}
 		r.release(task.path)

@@ -104,7 +104,7 @@ func scanPrefix(ctx context.Context, cfg text.Config, objects *objectView, path 
 
 // matches reports whether the scanned text is the text that e, the file's entry in the read history, records as read.
 func (p prefixScan) matches(e Entry) bool {
-	return p.end.offset == e.size && p.end.fullCRC == e.crc
+	return p.end.offset == e.size && p.end.fullCRC == e.CRC
 }
 
 // resumeOffset returns where the new text starts. That is normally the end of the scan. If the last line lacked its

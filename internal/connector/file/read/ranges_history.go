@@ -53,7 +53,7 @@ func (t *rangesTap) ReadHistory(ctx context.Context, partition string, encodedHi
 	// An entry counts as completely read only if it has the file's statHash, a hash of its inode, size and mtime. entryUpTo
 	// sets statHash only at the end of the file, so set it here for a range that ends earlier. That requires that entryUpTo
 	// has just verified the text: it does so only for a position without fullCRC, and sets e.crc on success.
-	if src.end >= 0 && e.size >= src.end && e.crc != 0 && !readUpTo.PassProgress().hasFullCRC() {
+	if src.end >= 0 && e.size >= src.end && e.CRC != 0 && !readUpTo.PassProgress().hasFullCRC() {
 		e.statHash = f.statHash // The range is complete, since any further text belongs to the next one.
 	}
 	return updateRangeHistory(encodedHistory, e), err
@@ -64,7 +64,7 @@ func (t *rangesTap) ReadHistory(ctx context.Context, partition string, encodedHi
 // a file may have been rotated, and may reappear under another name.
 func updateRangeHistory(encodedHistory []byte, e Entry) []byte {
 	history, _ := decodeHistory(encodedHistory) // Opening the range reports any error.
-	if prev, known := history.files[e.pathHash]; known && prev.crc != e.crc {
+	if prev, known := history.files[e.pathHash]; known && prev.CRC != e.CRC {
 		history.departed = history.departed.withFiles(maxDeparted, prev.asDeparted())
 	}
 	return History{files: map[uint64]Entry{e.pathHash: e}, departed: history.departed}.encode()

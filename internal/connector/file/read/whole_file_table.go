@@ -86,7 +86,7 @@ func (p *pass) loadRows(old History) error {
 				}
 			}
 			hasChecksum := f.object == nil && old.lostEntries == nil
-			contradicts := row.Status != filetable.Done || hasChecksum && (row.Size != e.size || row.CRC != e.crc)
+			contradicts := row.Status != filetable.Done || hasChecksum && (row.Size != e.size || row.CRC != e.CRC)
 			row.overridesHistory = known && row.Status != 0 && isCurrent && contradicts
 			if row != (tableRow{}) {
 				p.rows[f.path] = row
