@@ -321,10 +321,10 @@ func requiredRight(op *openapi3.Operation) string {
 	return cmp.Or(strings.Join((*op.Security)[0]["token"], ""), "-")
 }
 
-// checkRouteDocs compares the table at the end of docs/reference/api.md with the routes of the OpenAPI document.
-// -update regenerates the table.
+// checkRouteDocs compares the table at the end of docs/reference/api.md with the routes of the OpenAPI document
+// that need no administrator. -update regenerates the table.
 func (c *contractClient) checkRouteDocs() {
-	const head = "| route | does | token | parameters |\n|---|---|---|---|\n"
+	const head = "| route | does | token |\n|---|---|---|\n"
 	path := filepath.Join(repoRoot, "docs", "reference", "api.md")
 	page, err := os.ReadFile(path)
 	if err != nil {
@@ -336,17 +336,9 @@ func (c *contractClient) checkRouteDocs() {
 		return cmp.Or(cmp.Compare(strings.Fields(a)[1], strings.Fields(b)[1]), cmp.Compare(a, b))
 	}
 	for _, route := range slices.SortedFunc(maps.Keys(c.operations), byPath) {
-		op := c.operations[route]
-		var params []string
-		for _, p := range op.Parameters {
-			if p.Value.In != "path" {
-				params = append(params, "`"+p.Value.Name+"`")
-			}
+		if op := c.operations[route]; requiredRight(op) != "admin" {
+			want += fmt.Sprintf("| `%s` | %s | %s |\n", route, op.Summary, requiredRight(op))
 		}
-		if op.RequestBody != nil {
-			params = append(params, "a body")
-		}
-		want += fmt.Sprintf("| `%s` | %s | %s | %s |\n", route, op.Summary, requiredRight(op), strings.Join(params, ", "))
 	}
 	if *update {
 		err = os.WriteFile(path, []byte(want), 0o600)

@@ -5,7 +5,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"testing"
 	"time"
@@ -13,14 +12,21 @@ import (
 	"weir/internal/tier"
 )
 
-// TestFigureTestCommand measures the wall time of a "weir test" process on a small pipeline from the manual.
+// TestFigureTestCommand measures the wall time of a "weir test" process on a small pipeline.
 func TestFigureTestCommand(t *testing.T) {
 	tier.In(t, tier.Figures)
 	log, err := filepath.Abs(filepath.Join(repoRoot, "examples", "steps", "access.log"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	pipeline := regexp.MustCompile(`(?s)pipeline: errors\n.*?sink: stdout}\n`).FindString(readDocPages(t)[filepath.Join("docs", "learn", "access-log.md")])
+	const pipeline = `pipeline: errors
+graph: log -> fields -> failed -> out
+roles:
+  log:    {tap: stdin}
+  fields: {parse: combined}
+  failed: {jq: 'select(.status >= 500) | {time, url, status}'}
+  out:    {sink: stdout}
+`
 	text := fmt.Sprintf("%stests: [{name: errors, input: {log: {file: %q}}, expect: {out: {count: 1}}}]\n", pipeline, log)
 	path := filepath.Join(t.TempDir(), "errors.yaml")
 	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {

@@ -89,8 +89,18 @@ func TestKeysInManual(t *testing.T) {
 	marked := regexp.MustCompile(`(?s)<!-- keys -->.*?<!-- end -->`)
 	for page, rows := range pages {
 		table := "<!-- keys -->\n| setting | for | meaning |\n|---|---|---|\n"
+		likeFiles := make(map[string][]string)
 		for _, r := range rows {
+			if page != "file" && slices.Contains(pages["file"], r) {
+				likeFiles[r.appliesTo] = append(likeFiles[r.appliesTo], r.key)
+				continue
+			}
 			table += fmt.Sprintf("| `%s` | %s | %s |\n", r.key, r.appliesTo, r.meaning)
+		}
+		for _, appliesTo := range []string{"tap", "sink", "both"} {
+			if keys := likeFiles[appliesTo]; keys != nil {
+				table += fmt.Sprintf("| `%s` | %s | As for [files](file.md#settings). |\n", strings.Join(keys, "`, `"), appliesTo)
+			}
 		}
 		path := "../../docs/reference/connectors/" + page + ".md"
 		text, _ := os.ReadFile(path) // A missing page is reported below as lacking the markers.
