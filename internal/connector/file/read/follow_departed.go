@@ -47,7 +47,7 @@ func (t incrementalFollowTap) trackDepartures(lineReader stream.Reader, err erro
 	r := &departureTracker{Reader: lineReader, offsets: t.offsets.clone()}
 	// Encode the history in the format for a tap that follows a single path, and whose stored offset has been acked.
 	r.offsets.format = formatFileAcked
-	followerOf(lineReader).onFileDone = func(offset Offset) {
+	followerOf(lineReader).onFileDone = func(offset FileOffset) {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		r.pending = append(r.pending, pendingDeparture{offset.asDeparted(hashPath(t.path)), offset.partitionOffset})

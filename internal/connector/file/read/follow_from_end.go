@@ -12,7 +12,7 @@ import (
 
 // offsetAfterLastLine returns the offset just after the last complete line of an uncompressed file. The result also has the
 // file's inode, birth time and checksums, by which a follower recognizes the file later, even after a log rotation.
-func offsetAfterLastLine(in *inputFile) Offset {
+func offsetAfterLastLine(in *inputFile) FileOffset {
 	offset := in.size
 	for last := -1; last < 0 && offset > 0; {
 		from := max(0, offset-checksumPageBytes)
@@ -23,7 +23,7 @@ func offsetAfterLastLine(in *inputFile) Offset {
 	// the ones that were last modified before that time.
 	pos := Position{partitionOffset: offset, offset: offset, trailingSum: in.checksumAt(offset),
 		inode: inodeOf(in.info), ageCutoff: in.info.ModTime().UnixNano()}
-	return Offset{Position: pos, birthTime: in.ID().birthTime, prefixChecksum: checksumPrefix(in.readTextAt(0, prefixChecksumBytes))}
+	return FileOffset{Position: pos, birthTime: in.ID().birthTime, prefixChecksum: checksumPrefix(in.readTextAt(0, prefixChecksumBytes))}
 }
 
 // endOffset returns the offset after the last complete line of the file at path. It returns the zero value for a file
@@ -32,10 +32,10 @@ func offsetAfterLastLine(in *inputFile) Offset {
 // A tap with `from: end` skips the text that exists at its first start. It stores these offsets in the cluster before
 // it emits anything. A restart then resumes from them, instead of skipping to the new ends and losing the lines in
 // between.
-func endOffset(path string) Offset {
+func endOffset(path string) FileOffset {
 	in, err := openUncompressed(path)
 	if err != nil {
-		return Offset{}
+		return FileOffset{}
 	}
 	defer in.Close()
 	end := offsetAfterLastLine(in)

@@ -40,7 +40,7 @@ func FinishMoved(s Spec) stream.Tap {
 }
 
 // CanFind reports whether a follower of path would find the file of the stored offset, which may have been rotated.
-func CanFind(path string, stored Offset, inGlob bool) bool {
+func CanFind(path string, stored FileOffset, inGlob bool) bool {
 	in, _ := (&follower{path: path, pos: stored.Position, inGlob: inGlob}).locateFile()
 	if in != nil {
 		in.Close()
@@ -68,7 +68,7 @@ func (s offsetStore) IsTruncated() bool { return s.truncated }
 
 // AckedOffsets iterates over the offsets up to which files are acked, in no order. The path is "" if the tap follows a single one,
 // and has no meaning for a retired file.
-func (s offsetStore) AckedOffsets(yield func(path string, offset Offset) bool) {
+func (s offsetStore) AckedOffsets(yield func(path string, offset FileOffset) bool) {
 	if s.format == formatFileUnacked { // The offset only identifies the file where reading started.
 		return
 	}
@@ -80,7 +80,7 @@ func (s offsetStore) AckedOffsets(yield func(path string, offset Offset) bool) {
 }
 
 // Put stores the offset of the file at path.
-func (s offsetStore) Put(path string, offset Offset) {
+func (s offsetStore) Put(path string, offset FileOffset) {
 	if s.format != formatGlob {
 		path = keySingleFile
 	}
@@ -89,7 +89,7 @@ func (s offsetStore) Put(path string, offset Offset) {
 
 // PutRetired stores an offset under its file's identity instead of a path, as a tap does when it stops following a file.
 // Whichever follower opens the file then continues at that offset.
-func (s offsetStore) PutRetired(offset Offset) {
+func (s offsetStore) PutRetired(offset FileOffset) {
 	offset.retiredAt = time.Now().Unix()
 	s.entries[retiredKey(offset.id())] = string(offset.Append(nil))
 }

@@ -25,8 +25,8 @@ import (
 //   - A file has departed when it is no longer at its followed path, as after a rotation. A bounded list records what
 //     was read of such files, so that a tap whose paths have been edited does not read them again.
 
-// Offset records how far one followed file has been read, and how to recognize that file later.
-type Offset struct {
+// FileOffset records how far one followed file has been read, and how to recognize that file later.
+type FileOffset struct {
 	Position        // the inode, the byte offset, and checksums of the text before that offset
 	birthTime int64 // see fileID
 	// prefixChecksum covers the first bytes of the file. A copy of the file may end before the offset, so that the checksums
@@ -36,11 +36,11 @@ type Offset struct {
 	retiredAt int64
 }
 
-func (o *Offset) id() fileID { return fileID{o.inode, o.birthTime} }
+func (o *FileOffset) id() fileID { return fileID{o.inode, o.birthTime} }
 
 // Append appends the offset to b. An encoded Position normally ends with a file name. A Offset has no name,
 // and stores its other fields in that space, so that it can still be decoded as a Position.
-func (o *Offset) Append(b []byte) []byte {
+func (o *FileOffset) Append(b []byte) []byte {
 	b = o.Position.Append(b)
 	for _, n := range []int64{o.birthTime, o.prefixChecksum.end, int64(o.prefixChecksum.CRC), o.retiredAt} {
 		b = binary.AppendUvarint(b, uint64(n))
@@ -49,18 +49,18 @@ func (o *Offset) Append(b []byte) []byte {
 }
 
 // decodeFileOffset is the inverse of Offset.appendTo. It also accepts a Position without the additional fields.
-func decodeFileOffset(entry string) (Offset, error) {
+func decodeFileOffset(entry string) (FileOffset, error) {
 	offset, _, err := cutFileOffset(entry)
 	return offset, err
 }
 
 // cutFileOffset is decodeFileOffset, and also returns the bytes that follow the offset.
-func cutFileOffset(entry string) (offset Offset, rest []byte, err error) {
+func cutFileOffset(entry string) (offset FileOffset, rest []byte, err error) {
 	pos, err := Decode(stream.Position(entry))
 	// The additional fields are stored in place of the file name; see appendTo.
 	r := varint.Reader{Rest: []byte(pos.name)}
 	pos.name = ""
-	offset = Offset{Position: pos, birthTime: int64(r.Uvarint())}
+	offset = FileOffset{Position: pos, birthTime: int64(r.Uvarint())}
 	offset.prefixChecksum = headChecksum{int64(min(r.Uvarint(), prefixChecksumBytes)), uint32(r.Uvarint())}
 	offset.retiredAt = int64(r.Uvarint())
 	return offset, r.Rest, err
@@ -247,7 +247,7 @@ func decodeOffsetStore(encoded []byte) offsetStore {
 }
 
 // asDeparted describes as departed the file that a follower has read up to o. pathHash is the hash of the followed path.
-func (o *Offset) asDeparted(pathHash uint64) Departed {
+func (o *FileOffset) asDeparted(pathHash uint64) Departed {
 	return Departed{size: o.offset, noticedAt: time.Now().UnixNano(), trailingSum: o.trailingSum, inodeHash: o.id().hash(), pathHash: uint32(pathHash)}
 }
 

@@ -98,8 +98,8 @@ type follower struct {
 	readErr         error // the last logged reason for waiting; nil after a successful read
 	hasPartialLine  bool  // the status shows that a line is waiting for its newline
 
-	onFileDone func(Offset) // if set, called with the end of each file when the next one starts
-	birthTime  int64        // creation time of the most recently opened file, which tells it from a later one with the same inode
+	onFileDone func(FileOffset) // if set, called with the end of each file when the next one starts
+	birthTime  int64            // creation time of the most recently opened file, which tells it from a later one with the same inode
 
 	pos        Position // just after the last record
 	encodedPos []byte   // reused buffer for the encoded pos

@@ -118,7 +118,7 @@ func (fl *follower) startNextFile() error {
 		fl.successor = nil // Keep switchToFile from closing it.
 	}
 	if fl.onFileDone != nil && fl.pos.offset > 0 {
-		fl.onFileDone(Offset{Position: fl.pos, birthTime: fl.birthTime})
+		fl.onFileDone(FileOffset{Position: fl.pos, birthTime: fl.birthTime})
 	}
 	// The next file may really be the previous one: either it was shortened, or it was removed from the path and has returned.
 	// If either is possible, resumeOffset says where to continue in it. A file that has returned is recognized by trailingSum,

@@ -63,7 +63,7 @@ func (r *tailReader) laggingOffsets() (_ offsetStore, isExhaustive bool) {
 	if time.Since(r.caughtUpAt) >= caughtUpPeriod {
 		return r.ackedStore.clone(), false
 	}
-	entries, zeroOffset := make(map[string]string), string(new(Offset).Append(nil))
+	entries, zeroOffset := make(map[string]string), string(new(FileOffset).Append(nil))
 	// Each record carries its changes to the offset store, as pairs of a file's path and its new offset.
 	for _, record := range r.unacked {
 		for key, value := range record.changes.all {

@@ -64,7 +64,7 @@ func (hm *historyMigration) departedToKeep() departedList {
 // read. An entry that is already there stays if it fits the file and covers at least as much. Followed files get no
 // entry, because their progress is in offsets. The candidates for a file are selected first by inode, then by the name of
 // a rotated log, and finally by size, which leaves the match to the content alone.
-func (hm *historyMigration) matchDeparted(ctx context.Context, files []File, history History, offsets map[string]Offset) {
+func (hm *historyMigration) matchDeparted(ctx context.Context, files []File, history History, offsets map[string]FileOffset) {
 	if len(hm.departed) == 0 {
 		return
 	}

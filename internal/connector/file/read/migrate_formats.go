@@ -25,7 +25,7 @@ import (
 // value in offsets, or else just after its entry in history. progress is what the log has stored for the partition that
 // is being migrated, with its read history in the field Ledger.
 func (hm *historyMigration) encodeForFollower(ctx context.Context, progress connector.PartitionProgress, files []File,
-	history History, offsets map[string]Offset) ([]byte, error) {
+	history History, offsets map[string]FileOffset) ([]byte, error) {
 	store := hm.newOffsets
 	unfollowable := History{files: make(map[uint64]Entry)}
 	for _, f := range files {
@@ -71,10 +71,10 @@ func (hm *historyMigration) encodeForFollower(ctx context.Context, progress conn
 
 // entryToOffset returns the offset just after the text that e records as read. It returns the zero value if the file
 // has different text now.
-func (hm *historyMigration) entryToOffset(ctx context.Context, f File, e Entry) (Offset, error) {
+func (hm *historyMigration) entryToOffset(ctx context.Context, f File, e Entry) (FileOffset, error) {
 	in, err := openUncompressed(f.path)
 	if err != nil {
-		return Offset{}, nil // The follower reports why it cannot read the file.
+		return FileOffset{}, nil // The follower reports why it cannot read the file.
 	}
 	defer in.Close()
 	stored := offsetAfterLastLine(in)
@@ -83,7 +83,7 @@ func (hm *historyMigration) entryToOffset(ctx context.Context, f File, e Entry) 
 	// they can be converted only if the file was read to its end.
 	switch reformatsJSON := prefix.splitsJSON || hm.tap.Config.JSONPath != ""; {
 	case err != nil || !prefix.matches(e):
-		return Offset{}, err
+		return FileOffset{}, err
 	case !reformatsJSON:
 		stored.offset = prefix.end.offset
 		// The offset comes from a pass, which unlike a follower may stop within a line or a multi-line event. atPassEnd warns
@@ -91,7 +91,7 @@ func (hm *historyMigration) entryToOffset(ctx context.Context, f File, e Entry) 
 		stored.atPassEnd = prefix.lastLineEnd != prefix.end || hm.tap.Config.Events != nil
 	// lookahead holds the characters that follow the part that was read, so the file was not read to its end.
 	case len(prefix.lookahead) > 0:
-		return Offset{}, unsafeEditError("the tap now has follow, but has read a part of %s as JSON that is not in lines", f.path)
+		return FileOffset{}, unsafeEditError("the tap now has follow, but has read a part of %s as JSON that is not in lines", f.path)
 	default:
 		stored.offset = in.size
 	}

@@ -29,12 +29,12 @@ import (
 // fileObservation says how far one current or previous partition of the role has read one file. It holds either a
 // history entry or a follower's offset, and records which partition that came from.
 type fileObservation struct {
-	Entry                     // if followerOffset is set, only pathHash is filled in
-	followerOffset *Offset    // set if the partition followed the file
-	fileRange      *byteRange // set if the entry describes a range
-	fromSharedGlob bool       // the partition was one bucket of a shared glob
-	seq            int        // higher for a partition that was read later
-	isOwn          bool       // comes from the partition being migrated
+	Entry                      // if followerOffset is set, only pathHash is filled in
+	followerOffset *FileOffset // set if the partition followed the file
+	fileRange      *byteRange  // set if the entry describes a range
+	fromSharedGlob bool        // the partition was one bucket of a shared glob
+	seq            int         // higher for a partition that was read later
+	isOwn          bool        // comes from the partition being migrated
 }
 
 // historyMigration works out how much of a partition's files the role read before the edit, when its tap may have had
@@ -187,7 +187,7 @@ func (hm *historyMigration) addObservation(obs fileObservation) {
 
 // matchFiles gives each file the newest observation that fits it. It returns the resulting history and, for a following
 // tap, the offsets by path.
-func (hm *historyMigration) matchFiles(ctx context.Context, files []File, l *Listing) (History, map[string]Offset, error) {
+func (hm *historyMigration) matchFiles(ctx context.Context, files []File, l *Listing) (History, map[string]FileOffset, error) {
 	hm.listedPaths = make(map[uint64]bool)
 	for _, bucket := range l.buckets {
 		for _, f := range bucket {
@@ -204,7 +204,7 @@ func (hm *historyMigration) matchFiles(ctx context.Context, files []File, l *Lis
 		history, err := hm.matchWholeFiles(ctx, files)
 		return history, nil, err
 	}
-	offsets := make(map[string]Offset)
+	offsets := make(map[string]FileOffset)
 	byPath, nameMatchOnly := make(map[uint64]Entry), make(map[uint64]bool)
 	for _, f := range files {
 		if f.isRegular {
@@ -323,7 +323,7 @@ func (hm *historyMigration) chooseObservation(ctx context.Context, f File, obser
 
 // offsetToEntry converts a follower's offset to a history entry for f, and reports whether f has the text before that
 // offset.
-func (hm *historyMigration) offsetToEntry(ctx context.Context, f File, stored Offset) (Entry, bool) {
+func (hm *historyMigration) offsetToEntry(ctx context.Context, f File, stored FileOffset) (Entry, bool) {
 	if !f.isRegular {
 		return Entry{}, false
 	}
@@ -336,7 +336,7 @@ func (hm *historyMigration) offsetToEntry(ctx context.Context, f File, stored Of
 
 // matchOffsetsByInode handles the follower offsets that were not matched by path. It adds an entry to byPath for each
 // file that has the inode and the text of such an offset.
-func (hm *historyMigration) matchOffsetsByInode(ctx context.Context, files []File, byPath map[uint64]Entry, offsets map[string]Offset) {
+func (hm *historyMigration) matchOffsetsByInode(ctx context.Context, files []File, byPath map[uint64]Entry, offsets map[string]FileOffset) {
 	for _, stored := range offsets {
 		delete(hm.byInode, stored.inode)
 	}

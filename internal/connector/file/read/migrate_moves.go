@@ -116,7 +116,7 @@ func (hm *historyMigration) takeProgress(path string) []fileObservation {
 // matchExactCopies recognizes moved files by their content. If a file has no entry in history yet, and has exactly the
 // text of a file that was read and no longer exists, it gets an entry that marks it as read. offsets lists the files
 // that have already been given an offset to resume from, which are left alone.
-func (hm *historyMigration) matchExactCopies(ctx context.Context, files []File, history History, offsets map[string]Offset) {
+func (hm *historyMigration) matchExactCopies(ctx context.Context, files []File, history History, offsets map[string]FileOffset) {
 	textsInHistory := make(map[logPrefix]bool) // logPrefix serves here only as a pair of size and checksum.
 	for _, e := range history.files {
 		textsInHistory[logPrefix{size: e.size, crc: e.CRC}] = true

@@ -73,9 +73,9 @@ type fileTail struct {
 
 // pendingText is text from one file that has been read, but is not in a record yet.
 type pendingText struct {
-	Offset      // where the text starts
-	length int  // in bytes
-	padded bool // the last byte is a newline that the file itself lacks
+	FileOffset      // where the text starts
+	length     int  // in bytes
+	padded     bool // the last byte is a newline that the file itself lacks
 
 	consumed catalogEntry // with `until: end`, describes the text of the file that has become records
 }
@@ -93,7 +93,7 @@ func (t *fileTail) saveToCatalog(files []pendingText) {
 }
 
 // newFileTail returns a tail that resumes at from, or starts at the beginning if from is zero.
-func newFileTail(r *tailReader, path string, from Offset) *fileTail {
+func newFileTail(r *tailReader, path string, from FileOffset) *fileTail {
 	cfg := r.tap.cfg
 	t := &fileTail{reader: r, follower: follower{path: path, cfg: cfg, log: r.log, startPos: &r.tap.startPos,
 		idleReasons: &r.tap.idleReasons, pos: from.Position}}
@@ -114,7 +114,7 @@ func newFileTail(r *tailReader, path string, from Offset) *fileTail {
 	t.storedOffsetStale = from.offset == 0 && hasInode(path, from.inode)
 	if from.inode != 0 && !t.storedOffsetStale {
 		t.needsSearch = true
-		t.pending = []pendingText{{Offset: from}}
+		t.pending = []pendingText{{FileOffset: from}}
 	}
 	// eventOverlap says which lines after the offset were already emitted, as part of an earlier multi-line event.
 	t.splitter = text.NewPolledReader(cfg, t, t.pos.partitionOffset, from.eventOverlap, &r.buffers)
@@ -202,7 +202,7 @@ func (t *fileTail) readOrSwitchFile(ctx context.Context, p []byte) (int, error) 
 	// If a file has ended without being kept as prevFile, it was lost rather than read to its end. A shorter copy may exist.
 	// Retiring the offset leaves it with the tail set, where the tail that opens such a copy finds it.
 	if t.inGlob && errors.Is(err, text.ErrNextFile) && t.prevFile == nil {
-		lostOffset := t.newestPending().Offset
+		lostOffset := t.newestPending().FileOffset
 		lostOffset.Position = t.pos
 		t.reader.tailSet.retire(lostOffset)
 	}
@@ -222,7 +222,7 @@ func (t *fileTail) openNextFile() error {
 	if err := t.startNextFile(); err != nil {
 		return err
 	}
-	from := Offset{Position: t.pos, birthTime: t.birthTime, prefixChecksum: checksumPrefix(t.prefix)}
+	from := FileOffset{Position: t.pos, birthTime: t.birthTime, prefixChecksum: checksumPrefix(t.prefix)}
 	if set != nil {
 		if err := set.acquireFile(t, &from); err != nil {
 			_ = t.Close()
@@ -234,7 +234,7 @@ func (t *fileTail) openNextFile() error {
 		t.onlyNULs = from.offset == 0 // nothing but NULs was read of this file so far
 		t.loadPrefix()
 	}
-	t.pending = append(t.pending, pendingText{Offset: from})
+	t.pending = append(t.pending, pendingText{FileOffset: from})
 	t.infoAtSleep = nil
 	t.storedOffsetStale = true
 	return text.ErrRewind
@@ -261,7 +261,7 @@ func (t *fileTail) verifyFoundFile(readFromStart bool) error {
 		// Another file has replaced the one at the path. The old one may survive as a backup that the glob matches too, so retire
 		// its offset, with the checksum of the text just before it (trailingSum).
 		if t.file.Name() == t.path {
-			set.retire(Offset{Position: Position{offset: t.pos.offset, trailingSum: t.pos.trailingSum, inode: pending.inode},
+			set.retire(FileOffset{Position: Position{offset: t.pos.offset, trailingSum: t.pos.trailingSum, inode: pending.inode},
 				birthTime: pending.birthTime})
 		}
 		set.owners[id] = t
@@ -371,7 +371,7 @@ func (t *fileTail) queueOffsetUpdate(madeRecord bool) {
 	if len(t.pending) == 0 || !madeRecord && !(t.storedOffsetStale && (t.inGlob || t.untilEnd)) {
 		return
 	}
-	offset, key := t.pending[0].Offset, keySingleFile
+	offset, key := t.pending[0].FileOffset, keySingleFile
 	// Omit ruleHash, the hash of the framing settings. It serves to split text into the same records a second time, which a
 	// tail never does. Also omit head, a checksum that only the first position of a generation needs.
 	offset.ruleHash = 0
@@ -390,7 +390,7 @@ func (t *fileTail) queueOffsetUpdate(madeRecord bool) {
 // dropOldestPending removes the oldest entry of pending. It adds that file to the read history's list of departed files,
 // those that have left their path. Within a glob, it also leaves the file's offset with the tail set.
 func (t *fileTail) dropOldestPending() {
-	old := t.pending[0].Offset
+	old := t.pending[0].FileOffset
 	t.saveToCatalog(t.pending[:1])
 	t.pending = t.pending[1:]
 	t.storedOffsetStale = true

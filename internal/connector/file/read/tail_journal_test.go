@@ -85,7 +85,7 @@ func TestDamagedJournalLosesNothing(t *testing.T) {
 }
 
 func FuzzFollowedState(f *testing.F) {
-	entry := (&Offset{Position: Position{offset: 5, inode: 7}, birthTime: -1}).Append(nil)
+	entry := (&FileOffset{Position: Position{offset: 5, inode: 7}, birthTime: -1}).Append(nil)
 	f.Add(offsetStore{format: formatGlob, entries: map[string]string{"a": string(entry)}}.encode())
 	f.Add(offsetStore{format: formatFileAcked, entries: map[string]string{keySingleFile: string(entry)}}.encode())
 	f.Add(journalRecord{body: entry, changes: keyValueList("\x01a\x01b")}.appendTo(nil))

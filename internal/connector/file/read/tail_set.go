@@ -63,7 +63,7 @@ type tailSet struct {
 	owners map[fileID]*fileTail
 	// retired holds the offsets of the files that a tail has recently finished reading. They are kept for a while, in case
 	// a file reappears under a rotated name, such as app.log.1.
-	retired map[fileID]Offset
+	retired map[fileID]FileOffset
 	// trackedSince is the time, in Unix nanoseconds, since which the set knows what it has read: a file that was written
 	// later has been read only if it is in owners or retired. An older rotated file may have been read and then forgotten,
 	// so new tails skip it.
@@ -103,7 +103,7 @@ func newTailSet(r *tailReader, offsets offsetStore) *tailSet {
 	set := &tailSet{
 		reader: r, watcher: platform.NewFileWatcher(), maxOpenFiles: int(min(limit.Cur/4, maxFollowedFiles)),
 		byPath: make(map[string]*fileTail), byWatch: make(map[int]*fileTail), rejected: make(map[string]rejectedFile),
-		owners: make(map[fileID]*fileTail), retired: make(map[fileID]Offset), changedDirs: make(map[int]bool),
+		owners: make(map[fileID]*fileTail), retired: make(map[fileID]FileOffset), changedDirs: make(map[int]bool),
 	}
 	set.fileList.version, _ = binary.Uvarint([]byte(offsets.entries[keyFileList]))
 	if trackedSince, n := binary.Uvarint([]byte(offsets.entries[keyTrackedSince])); n > 0 {
@@ -134,7 +134,7 @@ func hasInode(path string, inode uint64) bool {
 }
 
 // addTail creates and wakes the tail for a path, which starts at from.
-func (set *tailSet) addTail(path string, from Offset) *fileTail {
+func (set *tailSet) addTail(path string, from FileOffset) *fileTail {
 	t := newFileTail(set.reader, path, from)
 	t.closesWhenIdle = len(set.byPath) >= set.maxOpenFiles
 	set.byPath[path] = t
@@ -269,7 +269,7 @@ func (set *tailSet) addNewTails(result Matches) (map[string]rejectedFile, map[st
 		case len(set.byPath) >= maxFollowedFiles:
 			unreadable[tap.path] = fmt.Errorf("more than %d files match: remove old ones, or divide the pattern among several roles", maxFollowedFiles)
 		default:
-			set.addTail(f.path, Offset{})
+			set.addTail(f.path, FileOffset{})
 		}
 	}
 	return rejected, unreadable

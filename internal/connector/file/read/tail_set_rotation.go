@@ -59,7 +59,7 @@ func (t *fileTail) isReadingFileAtPath() (os.FileInfo, bool) {
 //
 // If another tail owns the file, acquireFile marks t as done and returns text.ErrNextFile, which signals the end of a
 // file. It returns errRetrySoon while another tail may still turn out to be the owner.
-func (set *tailSet) acquireFile(t *fileTail, start *Offset) error {
+func (set *tailSet) acquireFile(t *fileTail, start *FileOffset) error {
 	id := start.id()
 	if owner := set.owners[id]; owner != nil && owner != t {
 		t.done = true
@@ -103,7 +103,7 @@ func (set *tailSet) acquireFile(t *fileTail, start *Offset) error {
 
 // advanceTo moves o to the offset of other, but keeps the identity of o's own file. It also takes over the two checksums
 // by which the text is recognized.
-func (o *Offset) advanceTo(other Offset) {
+func (o *FileOffset) advanceTo(other FileOffset) {
 	o.offset = other.offset
 	o.trailingSum = other.trailingSum       // of the last few KiB before offset
 	o.prefixChecksum = other.prefixChecksum // of the first bytes of the file
@@ -201,7 +201,7 @@ func (set *tailSet) departedFrom(path string) departedList {
 }
 
 // retire keeps the offset of a file that its tail has finished with, for any tail that opens it under another name.
-func (set *tailSet) retire(offset Offset) {
+func (set *tailSet) retire(offset FileOffset) {
 	offset.retiredAt = time.Now().Unix()
 	set.retired[offset.id()] = offset
 	set.reader.changes.add(retiredKey(offset.id()), offset.Append(nil))
