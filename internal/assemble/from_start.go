@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"weir/internal/connector"
-	"weir/internal/connector/file/read"
+	"weir/internal/connector/file/read/filelist"
 	"weir/internal/connector/kinds"
 	"weir/internal/failure/exitcode"
 	"weir/internal/plan"
@@ -108,7 +108,7 @@ func checkInputExists(tap connector.TapTraits) error {
 		_, err := os.Stat(tap.File)
 		return err
 	}
-	return read.CheckPatternsMatch(tap.Globs)
+	return filelist.CheckPatternsMatch(tap.Globs)
 }
 
 // add registers the tap or sink of a role, if it can be reset.

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"weir/consensus/state"
-	"weir/internal/connector/file/read"
+	"weir/internal/connector/file/read/follow"
 	"weir/internal/plan"
 	"weir/internal/state/operator"
 	"weir/internal/state/shardhost"
@@ -230,7 +230,7 @@ func supersedes(kind window.Kind, c, previous state.Claim) bool {
 // fileListOf returns the files in the read history of a source, decoding it only if it has changed.
 func (w *windowInputTracker) fileListOf(source uint64, readHistory []byte) cachedFileList {
 	if !bytes.Equal(w.fileLists[source].readHistory, readHistory) {
-		version, files := read.FollowedFiles(readHistory)
+		version, files := follow.FollowedFiles(readHistory)
 		w.fileLists[source] = cachedFileList{readHistory, version, files}
 	}
 	return w.fileLists[source]

@@ -10,6 +10,8 @@ import (
 	"weir/internal/configkey"
 	"weir/internal/connector"
 	"weir/internal/connector/file/read"
+	"weir/internal/connector/file/read/filelist"
+	"weir/internal/connector/file/read/follow"
 	"weir/internal/connector/text"
 	"weir/stream"
 )
@@ -89,7 +91,7 @@ func resolveExclude(exclude, globs []string, dir string) (resolved []string) {
 		}
 		for _, g := range globs {
 			if glob.Validate(g) == nil && filepath.IsLocal(pattern) {
-				resolved = append(resolved, filepath.Join(glob.Quote(read.PatternBaseDir(g)), "**", pattern))
+				resolved = append(resolved, filepath.Join(glob.Quote(filelist.PatternBaseDir(g)), "**", pattern))
 			}
 		}
 	}
@@ -106,7 +108,7 @@ func stopAtEndIfRequested(tap stream.Tap, err error, env connector.TapEnv) (stre
 		return nil, &stream.ConfigError{Err: errors.New("until: end leaves unfinished lines and windows to the next run, so it needs --data-dir: " +
 			"add that, or leave out follow and until")}
 	}
-	return read.StopAtEnd(tap), nil
+	return follow.StopAtEnd(tap), nil
 }
 
 // checkFollowOptions rejects invalid combinations of the keys `follow`, `watch`, `from`, `until`, `deleted` and `csv`.

@@ -11,7 +11,7 @@ import (
 	"math"
 	"time"
 
-	"weir/internal/connector/file/read"
+	"weir/internal/connector/file/read/filepos"
 	"weir/internal/connector/text"
 	"weir/stream"
 )
@@ -91,7 +91,7 @@ func (t *generateTap) Open(_ context.Context, partition string, pos stream.Posit
 	}
 	// A position holds the count of bytes generated so far, and a hash of the framing rule and the line size.
 	// ParseCountPosition returns the count, and fails if the rule or the size has changed.
-	offset, err := read.ParseCountPosition(rule, pos, t.params.Size)
+	offset, err := filepos.ParseCountPosition(rule, pos, t.params.Size)
 	if err != nil {
 		return nil, fmt.Errorf("open tap %s: %w", partition, err)
 	}
@@ -185,7 +185,7 @@ func (s *lineSource) nextLine() {
 // Consume records that the bytes p have become a record, and returns the position after them.
 func (s *lineSource) Consume(p []byte) stream.Position {
 	s.consumedBytes += int64(len(p))
-	s.position = read.AppendCountPosition(s.position[:0], s.ruleHash, s.consumedBytes)
+	s.position = filepos.AppendCountPosition(s.position[:0], s.ruleHash, s.consumedBytes)
 	return s.position
 }
 

@@ -19,7 +19,7 @@ import (
 	v4 "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
 	sdk "github.com/aws/aws-sdk-go-v2/service/s3"
 
-	"weir/internal/connector/file/read"
+	"weir/internal/connector/file/read/filelist"
 	"weir/internal/expr/urltemplate"
 	"weir/stream"
 )
@@ -163,11 +163,11 @@ func (b Bucket) GetMetadata(ctx context.Context, key string) (map[string]string,
 // ListKeys calls yield for each key that has the prefix and is greater than startAfter, in ascending order, until yield
 // returns false.
 func (b Bucket) ListKeys(ctx context.Context, prefix, startAfter string, yield func(key string) bool) error {
-	return b.listObjects(ctx, prefix, startAfter, func(key string, _ read.Object) bool { return yield(key) })
+	return b.listObjects(ctx, prefix, startAfter, func(key string, _ filelist.Object) bool { return yield(key) })
 }
 
 // listObjects is like ListKeys, but also passes the size, time and version of each object.
-func (b Bucket) listObjects(ctx context.Context, prefix, startAfter string, yield func(key string, o read.Object) bool) error {
+func (b Bucket) listObjects(ctx context.Context, prefix, startAfter string, yield func(key string, o filelist.Object) bool) error {
 	ctx, watchdog := withStallTimeout(ctx, responseTimeout)
 	defer watchdog.stop(nil)
 	l := &listCursor{prefix: Address{Bucket: b.Name, Key: prefix}, recursive: true, lastKey: startAfter}

@@ -20,7 +20,7 @@ import (
 	awshttp "github.com/aws/aws-sdk-go-v2/aws/transport/http"
 	sdk "github.com/aws/aws-sdk-go-v2/service/s3"
 
-	"weir/internal/connector/file/read"
+	"weir/internal/connector/file/read/filelist"
 	"weir/internal/expr/urltemplate"
 	"weir/stream"
 )
@@ -149,7 +149,7 @@ type listCursor struct {
 
 // listObjects calls yield for each remaining object of a listing, until yield returns false. It calls onPage whenever a
 // page arrives, as a sign of progress.
-func (c *Client) listObjects(ctx context.Context, l *listCursor, onPage func(), yield func(key string, o read.Object) bool) error {
+func (c *Client) listObjects(ctx context.Context, l *listCursor, onPage func(), yield func(key string, o filelist.Object) bool) error {
 	in := &sdk.ListObjectsV2Input{Bucket: &l.prefix.Bucket, Prefix: &l.prefix.Key, StartAfter: nilIfEmpty(l.lastKey), EncodingType: "url"}
 	if !l.recursive {
 		in.Delimiter = new("/")
@@ -189,8 +189,8 @@ func (c *Client) listObjects(ctx context.Context, l *listCursor, onPage func(), 
 
 // newObjectInfo builds the description of an object, in which Written is the modification time and Version comes from the
 // ETag. Taps have stored positions that depend on the precision of the one and the format of the other, so neither may change.
-func newObjectInfo(addr Address, size *int64, modifiedAt *time.Time, etag *string) read.Object {
-	return read.Object{Path: addr.String(), Size: aws.ToInt64(size), Written: aws.ToTime(modifiedAt).Truncate(time.Millisecond), Version: versionFromETag(etag)}
+func newObjectInfo(addr Address, size *int64, modifiedAt *time.Time, etag *string) filelist.Object {
+	return filelist.Object{Path: addr.String(), Size: aws.ToInt64(size), Written: aws.ToTime(modifiedAt).Truncate(time.Millisecond), Version: versionFromETag(etag)}
 }
 
 // versionFromETag strips the quotes and the weak prefix W/ from an ETag. A store marks the ETag as weak when it

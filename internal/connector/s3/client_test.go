@@ -14,6 +14,7 @@ import (
 
 	"weir/internal/connector"
 	"weir/internal/connector/file/read"
+	"weir/internal/connector/file/read/filelist"
 	"weir/internal/connector/taptest"
 	"weir/internal/connector/text"
 	"weir/internal/tier"
@@ -34,7 +35,7 @@ func serveAccessKeyListing(w http.ResponseWriter, r *http.Request) {
 
 // firstKey returns the first key in the bucket, or the error message if the listing fails.
 func firstKey(t *testing.T, s *Store) (key string) {
-	if err := s.List(t.Context(), "s3://bucket/", true, func(o read.Object) bool { key = o.Path; return false }); err != nil {
+	if err := s.List(t.Context(), "s3://bucket/", true, func(o filelist.Object) bool { key = o.Path; return false }); err != nil {
 		return err.Error()
 	}
 	return strings.TrimPrefix(key, "s3://bucket/")

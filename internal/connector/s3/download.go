@@ -13,7 +13,7 @@ import (
 	sdk "github.com/aws/aws-sdk-go-v2/service/s3"
 	smithyhttp "github.com/aws/smithy-go/transport/http"
 
-	"weir/internal/connector/file/read"
+	"weir/internal/connector/file/read/filelist"
 	"weir/internal/expr/urltemplate"
 	"weir/stream"
 )
@@ -34,7 +34,7 @@ const (
 )
 
 // Open implements read.Store. It sends no request until the first Read.
-func (s *Store) Open(o read.Object, offset int64) read.Download {
+func (s *Store) Open(o filelist.Object, offset int64) filelist.Download {
 	addr, _ := urltemplate.ParseS3(o.Path) // the path comes from this store, so it is valid
 	return &download{store: s, object: o, addr: addr, offset: offset, size: unknownOffset, lastConnCloseOffset: unknownOffset}
 }
@@ -46,7 +46,7 @@ func (s *Store) Open(o read.Object, offset int64) read.Download {
 // decompresses the object while serving it.
 type download struct {
 	store  *Store
-	object read.Object
+	object filelist.Object
 	addr   Address
 	offset int64 // next byte to return
 	size   int64 // size according to the responses, or unknownOffset
@@ -97,7 +97,7 @@ func (d *download) isObjectSpecificFailure(ctx context.Context, err error) bool 
 	// The failure must be a status 500 before the first byte. To test whether the store works otherwise, request a listing,
 	// and stop at its first object.
 	return d.offset == 0 && errorResponseOf(err).status == http.StatusInternalServerError &&
-		d.store.listOnce(ctx, &listCursor{prefix: d.addr}, func(read.Object) bool { return false }) == nil
+		d.store.listOnce(ctx, &listCursor{prefix: d.addr}, func(filelist.Object) bool { return false }) == nil
 }
 
 // verifyVersionAtEOF returns io.EOF, or read.ErrReplaced if the object was replaced during a long request. Such a
@@ -108,7 +108,7 @@ func (d *download) verifyVersionAtEOF(ctx context.Context) error {
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
 		case err == nil && d.isDifferentVersion(current.Version): // errors are ignored: the object may be deleted once it is fully read
-			return read.ErrReplaced
+			return filelist.ErrReplaced
 		}
 	}
 	d.requestedAt = time.Time{}
@@ -191,13 +191,13 @@ func (d *download) sendRequest() error {
 		d.size = d.offset
 		return nil
 	case status == http.StatusPreconditionFailed, status == http.StatusRequestedRangeNotSatisfiable:
-		return read.ErrReplaced
+		return filelist.ErrReplaced
 	case err != nil:
 		return err
 	}
 	d.body = out.Body
 	if d.isDifferentVersion(versionFromETag(out.ETag)) { // The store ignores If-Match.
-		return read.ErrReplaced
+		return filelist.ErrReplaced
 	}
 	return d.parseResponseRange(awsmiddleware.GetRawResponse(out.ResultMetadata).(*smithyhttp.Response).Response)
 }

@@ -9,7 +9,7 @@ import (
 	sdk "github.com/aws/aws-sdk-go-v2/service/s3"
 
 	"weir/internal/connector/file/perrecord"
-	"weir/internal/connector/file/read"
+	"weir/internal/connector/file/read/filelist"
 	"weir/internal/connector/fileseries"
 	"weir/internal/connector/s3/s3config"
 )
@@ -30,7 +30,7 @@ func (Driver) ListObjects(ctx context.Context, s *s3config.SinkSettings) (map[st
 	matches := newKeyMatcher(key)
 	versions := make(map[string]string)
 	listed := 0
-	err = bucket.listObjects(ctx, prefix, "", func(key string, o read.Object) bool {
+	err = bucket.listObjects(ctx, prefix, "", func(key string, o filelist.Object) bool {
 		if matches(key) {
 			versions[o.Path] = fmt.Sprint(o.Written.UnixMilli(), " ", o.Version) // Written is the modification time
 		}

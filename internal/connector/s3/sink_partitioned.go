@@ -11,7 +11,7 @@ import (
 
 	"weir/internal/connector"
 	"weir/internal/connector/file"
-	"weir/internal/connector/file/read"
+	"weir/internal/connector/file/read/filelist"
 	"weir/internal/connector/file/write"
 	"weir/internal/connector/fileseries"
 	"weir/internal/expr/urltemplate"
@@ -69,9 +69,9 @@ func (s *numberedObjectStore) InspectNewest(ctx context.Context, inspect write.I
 	if err != nil {
 		return err
 	}
-	var newest read.Object
+	var newest filelist.Object
 	numberOf, highest := s.allNodesTemplate.Numbers(), int64(0)
-	err = s.bucket.listObjects(ctx, addr.Key, "", func(_ string, object read.Object) bool {
+	err = s.bucket.listObjects(ctx, addr.Key, "", func(_ string, object filelist.Object) bool {
 		if n := numberOf(object.Path); n > highest {
 			newest = object
 			highest = n
@@ -81,7 +81,7 @@ func (s *numberedObjectStore) InspectNewest(ctx context.Context, inspect write.I
 	if err != nil || highest == 0 {
 		return err
 	}
-	body := &objectReaderAt{nextOffset: -1, open: func(offset int64) read.Download { return s.downloader.Open(newest, offset) }, ctx: ctx}
+	body := &objectReaderAt{nextOffset: -1, open: func(offset int64) filelist.Download { return s.downloader.Open(newest, offset) }, ctx: ctx}
 	defer body.close()
 	return inspect(newest.Path, io.NewSectionReader(body, 0, newest.Size))
 }
@@ -90,8 +90,8 @@ func (s *numberedObjectStore) InspectNewest(ctx context.Context, inspect write.I
 // request.
 type objectReaderAt struct {
 	ctx        context.Context
-	open       func(offset int64) read.Download
-	download   read.Download
+	open       func(offset int64) filelist.Download
+	download   filelist.Download
 	nextOffset int64 // current offset of download; -1 before the first read
 }
 

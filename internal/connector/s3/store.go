@@ -11,7 +11,7 @@ import (
 	sdk "github.com/aws/aws-sdk-go-v2/service/s3"
 
 	"weir/internal/base/wait"
-	"weir/internal/connector/file/read"
+	"weir/internal/connector/file/read/filelist"
 	"weir/internal/expr/urltemplate"
 )
 
@@ -54,7 +54,7 @@ func (s *Store) retry(ctx context.Context, addr Address, attempt func() error) e
 	backoff := wait.Backoff{Min: minRetryDelay, Max: maxRetryDelay}
 	for attempts := 1; ; attempts++ {
 		err := attempt()
-		if err == nil || errors.Is(err, read.ErrReplaced) { // The object has changed since it was listed, which the caller handles.
+		if err == nil || errors.Is(err, filelist.ErrReplaced) { // The object has changed since it was listed, which the caller handles.
 			return err
 		}
 		if ctx.Err() != nil {
@@ -83,7 +83,7 @@ func (s *Store) startWatchdog(ctx context.Context) *watchdog {
 }
 
 // List implements read.Store. If a listing is interrupted, it resumes after the last key that it returned.
-func (s *Store) List(ctx context.Context, prefix string, recursive bool, yield func(read.Object) bool) error {
+func (s *Store) List(ctx context.Context, prefix string, recursive bool, yield func(filelist.Object) bool) error {
 	addr, err := urltemplate.ParseS3(prefix)
 	if err != nil {
 		return err
@@ -93,13 +93,13 @@ func (s *Store) List(ctx context.Context, prefix string, recursive bool, yield f
 }
 
 // listOnce makes one attempt to read the rest of a listing.
-func (s *Store) listOnce(ctx context.Context, l *listCursor, yield func(read.Object) bool) error {
+func (s *Store) listOnce(ctx context.Context, l *listCursor, yield func(filelist.Object) bool) error {
 	w := s.startWatchdog(ctx)
-	return w.stop(s.client.listObjects(w.ctx, l, w.resetTimer, func(_ string, o read.Object) bool { return yield(o) }))
+	return w.stop(s.client.listObjects(w.ctx, l, w.resetTimer, func(_ string, o filelist.Object) bool { return yield(o) }))
 }
 
 // Stat implements read.Store.
-func (s *Store) Stat(ctx context.Context, path string) (o read.Object, err error) {
+func (s *Store) Stat(ctx context.Context, path string) (o filelist.Object, err error) {
 	addr, err := urltemplate.ParseS3(path)
 	if err != nil {
 		return o, err

@@ -17,7 +17,7 @@ import (
 	"testing"
 	"time"
 
-	"weir/internal/connector/file/read"
+	"weir/internal/connector/file/read/filelist"
 	"weir/internal/tier"
 )
 
@@ -48,7 +48,7 @@ func newMockStore(t *testing.T, h http.HandlerFunc, variables ...string) *Store 
 	return NewStore(c, slog.New(slog.DiscardHandler))
 }
 
-func downloadAll(ctx context.Context, d read.Download) (text string, err error) {
+func downloadAll(ctx context.Context, d filelist.Download) (text string, err error) {
 	defer d.Close()
 	for buf := make([]byte, 3); err == nil; {
 		var n int
@@ -86,8 +86,8 @@ func TestDownloadResumes(t *testing.T) {
 			}
 		})
 		s.stallTimeout = 200 * time.Millisecond
-		got, err := downloadAll(t.Context(), s.Open(read.Object{Path: "s3://bucket/a", Size: 10, Version: "v1"}, 0))
-		if last == "v1" && (got != text || err != io.EOF) || last == "v2" && err != read.ErrReplaced || s.Away() != nil {
+		got, err := downloadAll(t.Context(), s.Open(filelist.Object{Path: "s3://bucket/a", Size: 10, Version: "v1"}, 0))
+		if last == "v1" && (got != text || err != io.EOF) || last == "v2" && err != filelist.ErrReplaced || s.Away() != nil {
 			t.Errorf("%s: read %q, error %v, away %v", last, got, err, s.Away())
 		}
 	}
@@ -109,7 +109,7 @@ func TestListingResumes(t *testing.T) {
 	})
 	s.stallTimeout = 200 * time.Millisecond
 	var got []string
-	err := s.List(t.Context(), "s3://bucket/", false, func(o read.Object) bool { got = append(got, o.Path); return true })
+	err := s.List(t.Context(), "s3://bucket/", false, func(o filelist.Object) bool { got = append(got, o.Path); return true })
 	if want := []string{"s3://bucket/a +%", "s3://bucket/b"}; err != nil || !slices.Equal(got, want) {
 		t.Errorf("listed %q, error %v; want %q", got, err, want)
 	}
@@ -160,7 +160,7 @@ func TestStoreWithTLS(t *testing.T) {
 		"does not speak TLS":                  {"AWS_ENDPOINT_URL=https://" + plain.Listener.Addr().String()},
 	} {
 		var got string
-		err := newMockStore(t, nil, variables...).List(t.Context(), "s3://bucket/", true, func(o read.Object) bool { got = o.Path; return true })
+		err := newMockStore(t, nil, variables...).List(t.Context(), "s3://bucket/", true, func(o filelist.Object) bool { got = o.Path; return true })
 		if IsPermanent(err) {
 			got = err.Error()
 		}
@@ -201,7 +201,7 @@ func TestCredentials(t *testing.T) {
 			}
 		}, variables...)
 		var got string
-		err := s.List(t.Context(), "s3://bucket/", true, func(o read.Object) bool { got = o.Path; return true })
+		err := s.List(t.Context(), "s3://bucket/", true, func(o filelist.Object) bool { got = o.Path; return true })
 		if err != nil || got != "s3://bucket/"+want {
 			t.Errorf("signed as %s, error %v; want %s", got, err, want)
 		}

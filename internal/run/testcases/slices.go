@@ -10,7 +10,7 @@ import (
 
 	"weir/internal/assemble"
 	"weir/internal/base/jsonl"
-	"weir/internal/connector/file/read"
+	"weir/internal/connector/file/read/inputfile"
 	"weir/internal/connector/parquet"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
@@ -47,7 +47,7 @@ func adaptStubToSlices(stub *pipefile.Role, realRole pipefile.Role, dir string) 
 	if realRole.Tap != nil {
 		stub.Rows, stub.Tap.Rows = realRole.Rows, realRole.Tap.Rows
 	}
-	if read.IsParquet(stub.Tap.File) {
+	if inputfile.IsParquet(stub.Tap.File) {
 		return nil
 	}
 	text, err := os.ReadFile(stub.Tap.File)

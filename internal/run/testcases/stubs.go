@@ -21,7 +21,7 @@ import (
 	"weir/internal/assemble"
 	"weir/internal/base/glob"
 	"weir/internal/base/jsonl"
-	"weir/internal/connector/file/read"
+	"weir/internal/connector/file/read/inputfile"
 	"weir/internal/connector/file/textformat"
 	"weir/internal/connector/kinds"
 	"weir/internal/connector/store"
@@ -39,12 +39,12 @@ import (
 func SampleTap(t *kinds.Tap, path string) *kinds.Tap {
 	// Events joins the lines of a multi-line event, such as a stack trace. With Hive, key=value directories in the path
 	// become columns.
-	sample := &kinds.Tap{File: path, CSV: t.CSV, Dialect: t.Dialect, Events: t.Events, JSON: t.JSON, Hive: t.Hive && (!t.HiveBelowPattern || read.IsParquet(path))}
+	sample := &kinds.Tap{File: path, CSV: t.CSV, Dialect: t.Dialect, Events: t.Events, JSON: t.JSON, Hive: t.Hive && (!t.HiveBelowPattern || inputfile.IsParquet(path))}
 	if path != "" { // Inline text is always UTF-8.
 		sample.Encoding = t.Encoding
 	}
 	// Only Parquet and CSV have columns. A sample in any other format already contains the rows as t would emit them.
-	if t.CSV || read.IsParquet(path) {
+	if t.CSV || inputfile.IsParquet(path) {
 		sample.Columns, sample.Index = t.Columns, t.Index
 	}
 	return sample
@@ -116,7 +116,7 @@ func (g *testGraph) withSampleTypes(p *plan.Plan, function string) *plan.Plan {
 	}
 	for _, name := range p.FileTapsWithTypes(function) {
 		r, sample := g.file.Roles[name], g.inputsByTap[name].File
-		if r.Tap = SampleTap(r.Tap, sample); !read.IsParquet(sample) {
+		if r.Tap = SampleTap(r.Tap, sample); !inputfile.IsParquet(sample) {
 			r.Tap = new(kinds.Tap)
 		}
 		p = p.WithRole(name, r)

@@ -22,7 +22,7 @@ import (
 
 	"weir/internal/configkey"
 	"weir/internal/connector/file"
-	"weir/internal/connector/file/read"
+	"weir/internal/connector/file/read/inputfile"
 	"weir/internal/connector/text"
 	"weir/internal/pipefile"
 	"weir/internal/pipefile/casefile"
@@ -75,7 +75,7 @@ func Load(path string, f *pipefile.File) ([]Case, error) {
 		for _, in := range c.Inputs {
 			// Check that the input can be read. An error is ignored for the files that are not read as text: a file that becomes a
 			// single record, and a Parquet file.
-			if _, err := ReadInput(in); err != nil && !g.isWholeFileInput(in) && !read.IsParquet(in.File) {
+			if _, err := ReadInput(in); err != nil && !g.isWholeFileInput(in) && !inputfile.IsParquet(in.File) {
 				return nil, err
 			}
 		}

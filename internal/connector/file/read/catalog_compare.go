@@ -6,21 +6,25 @@ import (
 	"io"
 	"slices"
 
+	"weir/internal/connector/file/read/filecatalog"
+	"weir/internal/connector/file/read/filelist"
+	"weir/internal/connector/file/read/filepos"
+	"weir/internal/connector/file/read/inputfile"
 	"weir/internal/connector/text"
 )
 
 // openCounted returns the text of f that the read history counts.
-func (t *filesTap) openCounted(objects *objectView, f File) (io.ReadCloser, error) {
+func (t *filesTap) openCounted(objects *inputfile.ObjectView, f filelist.File) (io.ReadCloser, error) {
 	if t.Config.Files { // Each file is one record of its stored bytes.
-		return openUndecoded(objects, f.path)
+		return inputfile.OpenUndecoded(objects, f.Path)
 	}
-	return Open(t.Config, objects, f.path)
+	return inputfile.Open(t.Config, objects, f.Path)
 }
 
 // compareLines compares f with the sample of the text that was at its path before. A few common lines, such as a banner,
 // prove nothing. So the two overlap if f has half of the sampled lines of either end, or starts within the old end. f is a
 // correction if half of the first lines are in their old places, it has half of the last lines, and it is not shorter.
-func (t *filesTap) compareLines(ctx context.Context, objects *objectView, f File, old catalogEntry) (overlaps, isCorrection bool) {
+func (t *filesTap) compareLines(ctx context.Context, objects *inputfile.ObjectView, f filelist.File, old filecatalog.CatalogEntry) (overlaps, isCorrection bool) {
 	content, err := t.openCounted(objects, f)
 	if err != nil {
 		return false, false
@@ -40,7 +44,7 @@ func (t *filesTap) compareLines(ctx context.Context, objects *objectView, f File
 		if lines += int64(min(len(line), 1)); len(line) == 0 || lines == 1 && t.Config.CSV {
 			continue
 		}
-		hash := hashLine(line)
+		hash := filecatalog.HashLine(line)
 		if row < len(old.Head) && old.Head[row] == hash {
 			sameRows++
 		} else if row == 0 && slices.Contains(old.Tail, hash) {
@@ -68,8 +72,8 @@ func isMostlyDistinct(sample []uint32) bool {
 }
 
 // isNewInput reports whether f is a rotated log, and has other lines than the completely read file of e, which it has replaced.
-func (p *pass) isNewInput(ctx context.Context, f File, e Entry) bool {
-	if !p.rotations.wasRotated(ctx, p.tap, f, e.asDeparted()) {
+func (p *pass) isNewInput(ctx context.Context, f filelist.File, e filepos.Entry) bool {
+	if !p.rotations.wasRotated(ctx, p.tap, f, e.AsDeparted()) {
 		return false
 	}
 	overlaps, isKnown := p.overlapsEarlierText(ctx, f, e)
@@ -88,11 +92,11 @@ func (p *pass) RepeatsLines(ctx context.Context) bool {
 }
 
 // overlapsEarlierText compares f with the completely read file of e. Only the node that has read that file has its sample.
-func (p *pass) overlapsEarlierText(ctx context.Context, f File, e Entry) (overlaps, isKnown bool) {
-	if p.catalog.byText == nil && p.tap.Config.LedgerDir != "" {
-		p.catalog = Load([]string{p.tap.Config.LedgerDir})
+func (p *pass) overlapsEarlierText(ctx context.Context, f filelist.File, e filepos.Entry) (overlaps, isKnown bool) {
+	if p.catalog.ByText == nil && p.tap.Config.LedgerDir != "" {
+		p.catalog = filecatalog.Load([]string{p.tap.Config.LedgerDir})
 	}
-	old, isKnown := p.catalog.find(e.asDeparted())
+	old, isKnown := p.catalog.Find(e.AsDeparted())
 	overlaps, _ = p.tap.compareLines(ctx, p.storeView, f, old)
 	return overlaps, isKnown
 }

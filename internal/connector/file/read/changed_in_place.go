@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"os"
 
+	"weir/internal/connector/file/read/filepos"
+	"weir/internal/connector/file/read/inputfile"
 	"weir/internal/connector/text"
 )
 
@@ -16,10 +18,10 @@ import (
 // whose file has shrunk, since its writer may not have finished.
 func (s *multiFileSource) checkUnchanged(ctx context.Context) error {
 	file, isLocal := s.file.InputFile.(*os.File)
-	if !isLocal || !s.file.isRegular {
+	if !isLocal || !s.file.IsRegular {
 		return nil
 	}
-	before, path := s.file.info, s.paths[s.readIndex]
+	before, path := s.file.Info, s.paths[s.readIndex]
 	now, err := file.Stat()
 	if err != nil || now.Size() == before.Size() && now.ModTime().Equal(before.ModTime()) {
 		return err
@@ -29,8 +31,8 @@ func (s *multiFileSource) checkUnchanged(ctx context.Context) error {
 		return nil
 	}
 	if !hasShrunk {
-		read := Entry{size: s.readOffset, CRC: s.readCRC}
-		if prefix, err := scanRecordedPrefix(ctx, s.tap.Config, nil, path, read); err != nil || prefix.matches(read) {
+		read := filepos.Entry{Size: s.readOffset, CRC: s.readCRC}
+		if prefix, err := inputfile.ScanRecordedPrefix(ctx, s.tap.Config, nil, path, read); err != nil || prefix.Matches(read) {
 			return err
 		}
 	}

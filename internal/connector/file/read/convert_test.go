@@ -31,7 +31,7 @@ func TestOverlappingEventsAfterReset(t *testing.T) {
 
 // An object that is converted to documents or events is not split into ranges, which could end within one.
 func TestConvertedObjectsAreNotSplit(t *testing.T) {
-	long := strings.Repeat("1", 2*minObjectHeadBytes)
+	long := strings.Repeat("1", 2*inputfile.minObjectHeadBytes)
 	for want, cfg := range map[string]text.Config{
 		"[" + long + ",2]":                 {JSON: true},
 		long + " 2":                        {JSONPath: ".[]"},
@@ -39,7 +39,7 @@ func TestConvertedObjectsAreNotSplit(t *testing.T) {
 	} {
 		cfg.Shared = true
 		tap := (&memoryStore{texts: map[string]string{"a": "[" + long + ",\n2]\n"}}).newTap(cfg, "*")
-		tap.objects.rangeBytes = 100
+		tap.Objects.RangeBytes = 100
 		var got []string
 		for _, partition := range taptest.Must(tap.Partitions(t.Context())) {
 			got = append(got, readPartition(t, tap, partition, nil).bodies...)

@@ -3,6 +3,8 @@ package read
 import (
 	"testing"
 
+	"weir/internal/connector/file/read/filepos"
+	"weir/internal/connector/file/read/inputfile"
 	"weir/internal/connector/taptest"
 	"weir/internal/connector/text"
 )
@@ -13,8 +15,8 @@ func TestCSVKeepsLegacyDialectWithinGeneration(t *testing.T) {
 	cfg := text.Config{CSV: true}
 	tp := taptest.Must(NewFileTap(taptest.WriteFile(t, t.TempDir(), "x.csv", "a, b\n1,2\n,\n\n\"x\r\ny\",3\n"), cfg))
 	_, marks, _ := taptest.ReadCSV(t, tp, nil)
-	at := taptest.Must(Decode(marks[0]))
-	at.ruleHash = text.NewFramingRule(cfg, text.FrameGrowingBlocks).Hash("csv")
+	at := taptest.Must(filepos.Decode(marks[0]))
+	at.RuleHash = text.NewFramingRule(cfg, text.FrameGrowingBlocks).Hash("csv")
 	if got, _, err := taptest.ReadCSV(t, tp, at.Append(nil)); got != `{"a":""," b":""} {"a":"x\ny"," b":"3"}` || err != nil {
 		t.Errorf("got %s, %v", got, err)
 	}
@@ -31,8 +33,8 @@ func TestGrownCSVResumesAtRowStart(t *testing.T) {
 		{taptest.EncodeUTF16("\ufeffa,b\r\n", true), taptest.EncodeUTF16("1,Ċ", true), taptest.EncodeUTF16("3\r\n", true)},
 	} {
 		path := taptest.WriteFile(t, t.TempDir(), "x.csv", tc.whole+tc.open+tc.more)
-		had, err := scanPrefix(t.Context(), text.Config{CSV: true}, nil, path, 0, int64(len(tc.whole+tc.open)))
-		if got := had.resumeOffset().offset; got != int64(len(tc.whole)) || err != nil {
+		had, err := inputfile.ScanPrefix(t.Context(), text.Config{CSV: true}, nil, path, 0, int64(len(tc.whole+tc.open)))
+		if got := had.ResumeOffset().Offset; got != int64(len(tc.whole)) || err != nil {
 			t.Errorf("%q: it goes on at byte %d, %v", tc, got, err)
 		}
 	}

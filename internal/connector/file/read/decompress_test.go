@@ -15,6 +15,7 @@ import (
 	"github.com/klauspost/compress/gzip"
 	"github.com/klauspost/compress/zstd"
 
+	"weir/internal/connector/file/read/filepos"
 	"weir/internal/connector/taptest"
 	"weir/internal/connector/text"
 	"weir/internal/tier"
@@ -88,12 +89,12 @@ func TestDecompression(t *testing.T) {
 
 // sameText reports whether two positions have the same text before them, and the same framing rule.
 func sameText(t *testing.T, a, b stream.Position) bool {
-	p, err := Decode(a)
-	q, err2 := Decode(b)
+	p, err := filepos.Decode(a)
+	q, err2 := filepos.Decode(b)
 	if err != nil || err2 != nil {
 		t.Fatal(err, err2)
 	}
-	return p.ruleHash == q.ruleHash && p.partitionOffset == q.partitionOffset
+	return p.RuleHash == q.RuleHash && p.PartitionOffset == q.PartitionOffset
 }
 
 func TestDecompressionErrors(t *testing.T) {
@@ -319,7 +320,7 @@ func TestLongCompressedLineCostsLinearTime(t *testing.T) {
 func TestCompressedObjectIsNotSplit(t *testing.T) {
 	content := selfLocatingLines("a", 1, 2000)
 	tap := (&memoryStore{texts: map[string]string{"a": taptest.Compress(t, ".gz", content)}}).newTap(text.Config{Shared: true}, "*")
-	tap.objects.rangeBytes = 600
+	tap.Objects.RangeBytes = 600
 	parts := taptest.Must(tap.Partitions(t.Context()))
 	var lines []string
 	for _, part := range parts {

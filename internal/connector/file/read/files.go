@@ -27,6 +27,11 @@ import (
 	"sort"
 	"sync"
 
+	"weir/internal/connector/file/read/filecatalog"
+	"weir/internal/connector/file/read/filelist"
+	"weir/internal/connector/file/read/filepos"
+	"weir/internal/connector/file/read/inputfile"
+	"weir/internal/connector/file/read/readhistory"
 	"weir/internal/connector/parquet"
 	"weir/internal/connector/text"
 	"weir/internal/record/fieldprune"
@@ -43,12 +48,12 @@ func NewFileTap(path string, cfg text.Config) (stream.Tap, error) {
 	if path == "" {
 		return nil, errors.New("tap file: the path is empty")
 	}
-	if cfg.Shared && text.CanStartAtAnyLine(cfg) && !mayNeedDecoding(path, cfg) {
+	if cfg.Shared && text.CanStartAtAnyLine(cfg) && !inputfile.MayNeedDecoding(path, cfg) {
 		// The PartitionScope tells weir that the input is shared, and that it is replayable: it can be read again.
 		return &rangesTap{PartitionScope: text.NewPartitionScope(true, true), cfg: cfg, path: path, rangeBytes: minRangeBytes}, nil
 	}
 	// A file is always replayable, whether it is shared or not.
-	return &filesTap{PartitionScope: text.NewPartitionScope(cfg.Shared, true), lister: ForFile(path, cfg)}, nil
+	return &filesTap{PartitionScope: text.NewPartitionScope(cfg.Shared, true), Lister: filelist.ForFile(path, cfg)}, nil
 }
 
 // filesTap reads files one after another as a single partition. A line never continues from one file into the next. A
@@ -56,23 +61,23 @@ func NewFileTap(path string, cfg text.Config) (stream.Tap, error) {
 // of them by a hash of its path.
 type filesTap struct {
 	text.PartitionScope // reports whether the input is shared, and whether it is replayable
-	*lister             // finds the files, and holds the settings of the tap
+	*filelist.Lister    // finds the files, and holds the settings of the tap
 
-	lastPolls    pollCache     // what each partition looked like when it was last checked for new files
-	localHistory LocalStore    // complete copies of the partitions' read histories
-	passLists    passListStore // the files of each partition's current generation
-	versions     versionMemory // only with `records: file`
-	inputStats                 // counts of files, and the unreadable ones, for "weir status"
-	idleReasons  sync.Map      // for each partition, a string that says why it is producing no records, for "weir status"
+	lastPolls    pollCache              // what each partition looked like when it was last checked for new files
+	localHistory readhistory.LocalStore // complete copies of the partitions' read histories
+	passLists    passListStore          // the files of each partition's current generation
+	versions     versionMemory          // only with `records: file`
+	inputStats                          // counts of files, and the unreadable ones, for "weir status"
+	idleReasons  sync.Map               // for each partition, a string that says why it is producing no records, for "weir status"
 
-	compressionRatios compressionRatios // for expressing the tap's lag in compressed bytes
+	compressionRatios inputfile.CompressionRatios // for expressing the tap's lag in compressed bytes
 }
 
 // Partitions implements stream.Tap. A shared glob returns the partitions that currently have a file. A watching tap
 // (cfg.Watch), which keeps running and reads new files as they appear, returns all of them.
 func (t *filesTap) Partitions(context.Context) ([]string, error) {
-	if !t.isPartitioned() {
-		return []string{t.partition}, nil
+	if !t.IsPartitioned() {
+		return []string{t.Partition}, nil
 	}
 	// Make a fresh listing instead of reusing a recent one.
 	l, err := t.Listing(true)
@@ -80,37 +85,37 @@ func (t *filesTap) Partitions(context.Context) ([]string, error) {
 		return nil, err
 	}
 	var names []string
-	var hasUnreadable [maxBuckets]bool
-	for path := range l.unreadable {
-		hasUnreadable[t.bucketOfHash(hashPath(path))] = true
+	var hasUnreadable [filelist.MaxBuckets]bool
+	for path := range l.Unreadable {
+		hasUnreadable[t.BucketOfHash(filepos.HashPath(path))] = true
 	}
-	for i, files := range l.buckets {
+	for i, files := range l.Buckets {
 		if len(files) > 0 || hasUnreadable[i] || t.Config.Watch {
-			names = append(names, fmt.Sprintf("%s#%d", t.partition, i))
+			names = append(names, fmt.Sprintf("%s#%d", t.Partition, i))
 		}
 	}
 	if t.Config.Watch {
 		return names, nil
 	}
-	return names, l.noMatchErr
+	return names, l.NoMatchErr
 }
 
 // listPartition returns the files of a partition, sorted by path, and the listing that they come from. Unless fresh is
 // set, a recent listing may be reused. With mustMatch, a pattern that matches no file is an error.
-func (t *filesTap) listPartition(partition string, fresh, mustMatch bool) ([]File, *Listing, error) {
-	bucket, ours := t.bucketOfPartition(partition)
+func (t *filesTap) listPartition(partition string, fresh, mustMatch bool) ([]filelist.File, *filelist.Listing, error) {
+	bucket, ours := t.BucketOfPartition(partition)
 	if !ours {
-		return nil, nil, fmt.Errorf("open tap %s: it has no partition %s", t.partition, partition)
+		return nil, nil, fmt.Errorf("open tap %s: it has no partition %s", t.Partition, partition)
 	}
 	l, err := t.Listing(fresh)
 	switch {
 	case err != nil:
 		return nil, nil, err
-	case mustMatch && l.noMatchErr != nil && (!t.isPartitioned() || len(l.buckets[bucket]) == 0):
-		return nil, nil, l.noMatchErr
+	case mustMatch && l.NoMatchErr != nil && (!t.IsPartitioned() || len(l.Buckets[bucket]) == 0):
+		return nil, nil, l.NoMatchErr
 	}
 	t.recordUnreadable(partition, bucket, l)
-	return l.buckets[bucket], l, nil
+	return l.Buckets[bucket], l, nil
 }
 
 // Open lists the files and opens the first one to read. It resumes from a position only if the input before that is
@@ -124,7 +129,7 @@ func (t *filesTap) Open(ctx context.Context, partition string, position stream.P
 	if err != nil {
 		return nil, err
 	}
-	return t.openFrom(partition, from, from.name, len(position) == 0)
+	return t.openFrom(partition, from, from.Name, len(position) == 0)
 }
 
 // Again implements stream.Comparer. It reopens the partition at its start, and checks that the input has not been
@@ -140,7 +145,7 @@ func (t *filesTap) Again(ctx context.Context, partition string, first stream.Pos
 		return nil, err
 	}
 	// Open at the start before checking, to catch a replacement between the two.
-	r, err := t.openFrom(partition, Position{ruleHash: firstPos.ruleHash}, firstPos.name, true)
+	r, err := t.openFrom(partition, filepos.Position{RuleHash: firstPos.RuleHash}, firstPos.Name, true)
 	if err != nil {
 		return nil, err
 	}
@@ -157,21 +162,21 @@ func (t *filesTap) Again(ctx context.Context, partition string, first stream.Pos
 // A generation must keep the order of files with which it began, but earlier releases sorted the files differently. The
 // form of the file name in a position shows which order applies. positionName is that name, from any position of this
 // generation, or "" for a new generation.
-func (t *filesTap) openFrom(partition string, pos Position, positionName string, atStart bool) (stream.Reader, error) {
+func (t *filesTap) openFrom(partition string, pos filepos.Position, positionName string, atStart bool) (stream.Reader, error) {
 	// Make a fresh listing. The patterns must match only at the start: when resuming, all files may have been removed.
 	all, _, err := t.listPartition(partition, true, atStart)
 	if err != nil {
 		return nil, err
 	}
-	src, all := &multiFileSource{pos: pos}, inReadOrder(all, positionName)
+	src, all := &multiFileSource{pos: pos}, filelist.InReadOrder(all, positionName)
 	for _, f := range all {
-		src.paths, src.names = append(src.paths, f.path), append(src.names, f.name)
+		src.paths, src.names = append(src.paths, f.Path), append(src.names, f.Name)
 	}
-	if t.patterns == nil {
-		src.paths, src.names = []string{t.path}, []string{t.path}
+	if t.Patterns == nil {
+		src.paths, src.names = []string{t.Path}, []string{t.Path}
 	}
 	// Find the file that pos names. Positions name a file if the tap has patterns, or if each file is one record (cfg.Files).
-	if t.patterns != nil || t.Config.Files {
+	if t.Patterns != nil || t.Config.Files {
 		if err := src.findResumeFile(all); err != nil {
 			return nil, err
 		}
@@ -183,7 +188,7 @@ func (t *filesTap) openFrom(partition string, pos Position, positionName string,
 }
 
 // newTextReader returns the reader that splits src into lines, blocks, events or CSV rows, starting at from.
-func (t *filesTap) newTextReader(src *multiFileSource, from Position) (stream.Reader, error) {
+func (t *filesTap) newTextReader(src *multiFileSource, from filepos.Position) (stream.Reader, error) {
 	// The framing rule says where records end. All readers of a generation must use the same one.
 	rule, err := t.chooseRule(src, &from)
 	if err != nil {
@@ -199,18 +204,18 @@ func (t *filesTap) newTextReader(src *multiFileSource, from Position) (stream.Re
 		return nil, err
 	}
 	if t.Config.Events != nil {
-		return text.NewEventReader(t.Config, src, rule, from.partitionOffset, from.eventOverlap), nil
+		return text.NewEventReader(t.Config, src, rule, from.PartitionOffset, from.EventOverlap), nil
 	}
 	if !t.Config.CSV {
-		return text.NewReader(t.Config, src, rule, from.partitionOffset), nil
+		return text.NewReader(t.Config, src, rule, from.PartitionOffset), nil
 	}
 	// Early releases parsed some CSV rows differently, and a generation keeps the parser with which it began. The last
 	// argument selects the old parser if the position's hash of the framing settings was computed for it.
-	rows := text.NewCSVReader(t.Config, src, rule, from.partitionOffset, src.pos.ruleHash == rule.Hash(legacyCSVDialect))
+	rows := text.NewCSVReader(t.Config, src, rule, from.PartitionOffset, src.pos.RuleHash == rule.Hash(legacyCSVDialect))
 	// Prepare to resume in the middle of a CSV file. Endless is true for a watching tap, which must skip a bad file instead
 	// of failing. Such a tap leaves this step to the reader's Next method, which can do that.
-	if src.pos.offset > 0 && src.readIndex < len(src.paths) && !src.Endless() {
-		if err := rows.Resume(src.paths[src.readIndex], src.pos.offset); err != nil {
+	if src.pos.Offset > 0 && src.readIndex < len(src.paths) && !src.Endless() {
+		if err := rows.Resume(src.paths[src.readIndex], src.pos.Offset); err != nil {
 			src.Close()
 			return nil, err
 		}
@@ -230,27 +235,27 @@ type multiFileSource struct {
 	// pass is derived from the read history, and has a task for each path, which says where to start reading that file. It
 	// is nil if the tap keeps no read history.
 	pass      *pass
-	storeView *objectView // presents the objects of a store as files; nil for local files
+	storeView *inputfile.ObjectView // presents the objects of a store as files; nil for local files
 
-	readIndex     int        // index in paths of the file being read
-	file          *inputFile // paths[readIndex]; nil if it is not open yet, or no file is left
-	readOffset    int64      // bytes read of that file
-	readCRC       uint32     // CRC-32C of those bytes, if pass is set
-	atLineEnd     bool       // those bytes end with a complete line
-	finishedSizes []int64    // text sizes of paths[posIndex:readIndex]
+	readIndex     int                  // index in paths of the file being read
+	file          *inputfile.InputFile // paths[readIndex]; nil if it is not open yet, or no file is left
+	readOffset    int64                // bytes read of that file
+	readCRC       uint32               // CRC-32C of those bytes, if pass is set
+	atLineEnd     bool                 // those bytes end with a complete line
+	finishedSizes []int64              // text sizes of paths[posIndex:readIndex]
 
-	catalogEntry catalogEntry // describes what was read of file, if pass is set and the tap has a catalog
+	catalogEntry filecatalog.CatalogEntry // describes what was read of file, if pass is set and the tap has a catalog
 
 	afterLastSkipped int // one more than the index of the last skipped file
 
-	posIndex   int      // index in paths of the file that pos is in
-	pos        Position // just after the last record
-	posCRC     uint32   // CRC-32C of that file up to pos, if pass is set
-	encodedPos []byte   // reused buffer for the encoded pos
+	posIndex   int              // index in paths of the file that pos is in
+	pos        filepos.Position // just after the last record
+	posCRC     uint32           // CRC-32C of that file up to pos, if pass is set
+	encodedPos []byte           // reused buffer for the encoded pos
 }
 
 // startAt opens paths[readIndex] at from, which is a position within that file or the start of the partition.
-func (s *multiFileSource) startAt(from Position) error {
+func (s *multiFileSource) startAt(from filepos.Position) error {
 	s.pos, s.posIndex = from, s.readIndex
 	if s.readIndex == len(s.paths) {
 		return nil
@@ -258,26 +263,26 @@ func (s *multiFileSource) startAt(from Position) error {
 	if s.pass != nil {
 		s.movePosToFileStart()
 	}
-	err := s.openCurrent(s.pos, from.offset > 0)
-	if errors.Is(err, fs.ErrNotExist) && from.offset > 0 {
-		return text.ResetErrorf("%s is gone, and %d bytes of it were read before", s.paths[s.readIndex], from.offset)
+	err := s.openCurrent(s.pos, from.Offset > 0)
+	if errors.Is(err, fs.ErrNotExist) && from.Offset > 0 {
+		return text.ResetErrorf("%s is gone, and %d bytes of it were read before", s.paths[s.readIndex], from.Offset)
 	}
 	// Exit code 65 (EX_DATAERR) marks malformed input, which does not stop a watching tap.
 	if s.Endless() && stream.ExitCode(err) == 65 {
 		return nil // Bad data: the first read hits the error again, and the file is skipped.
 	}
 	// The first position carries a checksum of the start of the file, which reveals a replaced file later.
-	if err == nil && s.file != nil && s.pos.partitionOffset == 0 && s.pos.offset == 0 {
-		s.pos.head = s.file.peekHeadChecksum(0)
+	if err == nil && s.file != nil && s.pos.PartitionOffset == 0 && s.pos.Offset == 0 {
+		s.pos.Head = s.file.PeekHeadChecksum(0)
 	}
 	return err
 }
 
 // startOffset returns where the reading of paths[i] starts. That is 0 unless an earlier generation has read a part of
 // the file.
-func (s *multiFileSource) startOffset(i int) checksummedOffset {
+func (s *multiFileSource) startOffset(i int) filepos.ChecksummedOffset {
 	if s.pass == nil {
-		return checksummedOffset{}
+		return filepos.ChecksummedOffset{}
 	}
 	return s.pass.tasks[i].from
 }
@@ -285,12 +290,12 @@ func (s *multiFileSource) startOffset(i int) checksummedOffset {
 // movePosToFileStart sets pos to where the reading of paths[posIndex] starts.
 func (s *multiFileSource) movePosToFileStart() {
 	start := s.startOffset(s.posIndex)
-	s.pos.offset = start.offset
-	s.pos.trailingSum = start.trailingSum
-	s.pos.eventOverlap = start.eventOverlap
-	s.posCRC = start.fullCRC
-	if s.tap.patterns != nil {
-		s.pos.name = s.names[s.posIndex]
+	s.pos.Offset = start.Offset
+	s.pos.TrailingSum = start.TrailingSum
+	s.pos.EventOverlap = start.EventOverlap
+	s.posCRC = start.FullCRC
+	if s.tap.Patterns != nil {
+		s.pos.Name = s.names[s.posIndex]
 	}
 }
 
@@ -299,8 +304,8 @@ func (s *multiFileSource) movePosToFileStart() {
 //
 // Skipping the rest of a partly read file is dangerous: the following records would get the sequence numbers of the
 // skipped ones, and sinks might drop them as duplicates. That is done only if a watching tap finds the file deleted.
-func (s *multiFileSource) openCurrent(pos Position, partlyRead bool) (err error) {
-	s.readOffset, s.readCRC = pos.offset, s.startOffset(s.readIndex).fullCRC
+func (s *multiFileSource) openCurrent(pos filepos.Position, partlyRead bool) (err error) {
+	s.readOffset, s.readCRC = pos.Offset, s.startOffset(s.readIndex).FullCRC
 	if s.storeView != nil {
 		s.pass.prefetchAfter(s.readIndex)
 	}
@@ -308,9 +313,9 @@ func (s *multiFileSource) openCurrent(pos Position, partlyRead bool) (err error)
 	// Open may convert JSON documents to one per line, which changes the offsets. Releases before 0.4.0 did not, so a
 	// file that one of them has started to read (jsonUnsplit) is continued without the conversion.
 	if s.pass != nil && s.pass.tasks[s.readIndex].jsonUnsplit {
-		cfg = withoutJSONSplitting(cfg)
+		cfg = inputfile.WithoutJSONSplitting(cfg)
 	}
-	s.file, err = Open(cfg, s.storeView, s.paths[s.readIndex])
+	s.file, err = inputfile.Open(cfg, s.storeView, s.paths[s.readIndex])
 	if err != nil {
 		if s.pass != nil && (partlyRead && s.pass.isWatchedFileRemoved(s.readIndex, err) || !partlyRead && s.pass.skipOnOpenError(s.readIndex, err)) {
 			s.afterLastSkipped = s.readIndex + 1
@@ -320,46 +325,46 @@ func (s *multiFileSource) openCurrent(pos Position, partlyRead bool) (err error)
 	}
 	// Seek to pos, and verify its checksum. A mismatch may mean that pos dates from before the conversion of JSON documents.
 	// The file is then reopened without it.
-	s.file, err = seekWithLegacyJSONFallback(cfg, s.storeView, s.paths[s.readIndex], s.file, pos)
+	s.file, err = inputfile.SeekWithLegacyJSONFallback(cfg, s.storeView, s.paths[s.readIndex], s.file, pos)
 	if err != nil {
 		return err
 	}
 	// Update the file's ratio of text size to compressed size.
-	s.tap.compressionRatios.record(s.paths[s.readIndex], s.file, s.readOffset)
+	s.tap.compressionRatios.Record(s.paths[s.readIndex], s.file, s.readOffset)
 	if s.pass != nil {
 		s.pass.startTask(s.readIndex)
-		start := textID{s.readOffset, s.readCRC}
-		s.catalogEntry = catalogEntry{Path: s.paths[s.readIndex], From: start, To: start}
+		start := filepos.TextID{s.readOffset, s.readCRC}
+		s.catalogEntry = filecatalog.CatalogEntry{Path: s.paths[s.readIndex], From: start, To: start}
 	}
 	return nil
 }
 
 // findResumeFile sets readIndex to the file that pos is in. It returns stream.ErrReset if it is unsafe to resume there,
 // because a file has appeared or changed since the reader that produced pos listed the files.
-func (s *multiFileSource) findResumeFile(all []File) error {
+func (s *multiFileSource) findResumeFile(all []filelist.File) error {
 	from := s.pos
 	for _, f := range all {
 		switch {
 		// ageCutoff is the newest ctime that was in that listing, so a file that is no newer is unchanged.
-		case f.ctime <= from.ageCutoff:
-		case f.name < from.name: // The file has changed, but it sorts before pos, and so counts as read.
-			return text.ResetErrorf("%s was added or changed after later files were started", f.path)
+		case f.Ctime <= from.AgeCutoff:
+		case f.Name < from.Name: // The file has changed, but it sorts before pos, and so counts as read.
+			return text.ResetErrorf("%s was added or changed after later files were started", f.Path)
 		// Only a generation's first position has head, a checksum of the file's start. At that position, possibly nothing is
 		// acked yet, but sinks may already have records from later files. A change to one of those is therefore unsafe too.
-		case from.head.end > 0 && f.name != from.name:
-			return text.ResetErrorf("%s was added or changed since the files were listed", f.path)
+		case from.Head.End > 0 && f.Name != from.Name:
+			return text.ResetErrorf("%s was added or changed since the files were listed", f.Path)
 		}
-		s.pos.ageCutoff = max(s.pos.ageCutoff, f.ctime)
+		s.pos.AgeCutoff = max(s.pos.AgeCutoff, f.Ctime)
 	}
-	s.readIndex = sort.SearchStrings(s.names, from.name)
-	if s.readIndex < len(s.paths) && s.names[s.readIndex] == from.name {
+	s.readIndex = sort.SearchStrings(s.names, from.Name)
+	if s.readIndex < len(s.paths) && s.names[s.readIndex] == from.Name {
 		return nil
 	}
-	if from.offset > 0 {
-		return text.ResetErrorf("%s is gone, and %d bytes of it were read before", from.Path(), from.offset)
+	if from.Offset > 0 {
+		return text.ResetErrorf("%s is gone, and %d bytes of it were read before", from.Path(), from.Offset)
 	}
 	if s.readIndex < len(s.paths) {
-		s.pos.name = s.names[s.readIndex]
+		s.pos.Name = s.names[s.readIndex]
 	}
 	return nil
 }
@@ -401,11 +406,11 @@ func (s *multiFileSource) readCurrent(ctx context.Context, p []byte) (int, error
 	}
 	if s.file == nil {
 		start := s.startOffset(s.readIndex)
-		if err := s.openCurrent(Position{offset: start.offset, trailingSum: start.trailingSum}, false); err != nil || s.file == nil {
+		if err := s.openCurrent(filepos.Position{Offset: start.Offset, TrailingSum: start.TrailingSum}, false); err != nil || s.file == nil {
 			return 0, cmp.Or(err, io.EOF)
 		}
 	}
-	if !s.file.isRegular {
+	if !s.file.IsRegular {
 		if err := text.WaitReadable(ctx, s.file.InputFile.(*os.File)); err != nil {
 			return 0, fmt.Errorf("read %s: %w", s.file.Name(), err)
 		}
@@ -420,11 +425,11 @@ func (s *multiFileSource) readCurrent(ctx context.Context, p []byte) (int, error
 	if n > 0 {
 		s.atLineEnd = p[n-1] == '\n'
 	}
-	s.tap.compressionRatios.record(s.paths[s.readIndex], s.file, s.readOffset)
+	s.tap.compressionRatios.Record(s.paths[s.readIndex], s.file, s.readOffset)
 	if s.pass != nil {
-		s.readCRC = crc32.Update(s.readCRC, CRCTable(), p[:n])
+		s.readCRC = crc32.Update(s.readCRC, filepos.CRCTable(), p[:n])
 		if s.tap.Config.LedgerDir != "" {
-			s.catalogEntry.addText(p[:n], textID{s.readOffset, s.readCRC}, s.tap.Config.CSV)
+			s.catalogEntry.AddText(p[:n], filepos.TextID{s.readOffset, s.readCRC}, s.tap.Config.CSV)
 		}
 		if n == 0 && err == io.EOF {
 			if err := s.checkUnchanged(ctx); err != nil {
@@ -439,12 +444,12 @@ func (s *multiFileSource) readCurrent(ctx context.Context, p []byte) (int, error
 // StoreConsumedAhead implements text.ConsumedAheadStore. A container's log may interleave the lines of a multi-line
 // event on stdout with those of one on stderr. An event that was emitted may then include lines that lie after pos.
 // StoreConsumedAhead records in pos how far those lines extend, so that a reader that resumes there skips them.
-func (s *multiFileSource) StoreConsumedAhead(a text.ConsumedAhead) { s.pos.eventOverlap = a }
+func (s *multiFileSource) StoreConsumedAhead(a text.ConsumedAhead) { s.pos.EventOverlap = a }
 
 // LoadConsumedAhead implements text.ConsumedAheadStore.
 func (s *multiFileSource) LoadConsumedAhead() text.ConsumedAhead {
 	s.Location() // Called for its side effect: it moves pos out of finished files.
-	return s.pos.eventOverlap
+	return s.pos.EventOverlap
 }
 
 // Consume implements text.Source. It advances pos past the bytes of one record, and returns the encoded position.
@@ -452,11 +457,11 @@ func (s *multiFileSource) Consume(p []byte) stream.Position {
 	for {
 		n := int64(len(p))
 		if len(s.finishedSizes) > 0 {
-			n = min(n, s.finishedSizes[0]-s.pos.offset)
+			n = min(n, s.finishedSizes[0]-s.pos.Offset)
 		}
-		s.pos.advance(p[:n])
+		s.pos.Advance(p[:n])
 		if s.pass != nil {
-			s.posCRC = crc32.Update(s.posCRC, CRCTable(), p[:n])
+			s.posCRC = crc32.Update(s.posCRC, filepos.CRCTable(), p[:n])
 		}
 		if p = p[n:]; len(p) == 0 {
 			break
@@ -467,20 +472,20 @@ func (s *multiFileSource) Consume(p []byte) stream.Position {
 	if s.pass != nil {
 		// Positions have an inode field, which only a follower needs. A pass packs its progress into that field instead: the CRC
 		// of the current file so far, the number of files left, and the number of directories that it could not list.
-		pos.inode = passProgress{s.posCRC, len(s.paths) - 1 - s.posIndex, s.pass.listing.inaccessibleDirs}.pack()
+		pos.Inode = filepos.PassProgress{s.posCRC, len(s.paths) - 1 - s.posIndex, s.pass.listing.InaccessibleDirs}.Pack()
 	}
-	if s.tap.patterns != nil && s.posAtFileEnd() {
-		pos.name += "\x00" // Sort just after this file, so that later changes to it do not matter.
-		pos.offset = 0
-		pos.trailingSum = trailingChecksum{}
+	if s.tap.Patterns != nil && s.posAtFileEnd() {
+		pos.Name += "\x00" // Sort just after this file, so that later changes to it do not matter.
+		pos.Offset = 0
+		pos.TrailingSum = filepos.TrailingChecksum{}
 	}
 	// In a Parquet file, record the row group at which decoding can resume.
-	pos.rowGroup = parquet.RowPosition{}
+	pos.RowGroup = parquet.RowPosition{}
 	if s.posIndex == s.readIndex {
-		pos.rowGroup = s.file.rowGroupFor(pos.offset)
+		pos.RowGroup = s.file.RowGroupFor(pos.Offset)
 	}
 	if s.pass != nil {
-		pos.digests = s.pass.digestsAt(pos.name)
+		pos.Digests = s.pass.digestsAt(pos.Name)
 	}
 	s.encodedPos = pos.Append(s.encodedPos[:0])
 	return s.encodedPos
@@ -490,29 +495,29 @@ func (s *multiFileSource) Consume(p []byte) stream.Position {
 func (s *multiFileSource) movePosToNextFile() {
 	s.finishedSizes = s.finishedSizes[1:]
 	s.posIndex++
-	s.pos.head = headChecksum{}
+	s.pos.Head = filepos.HeadChecksum{}
 	s.movePosToFileStart()
 }
 
 // posAtFileEnd reports whether pos is known to be at the end of its file.
 func (s *multiFileSource) posAtFileEnd() bool {
 	if len(s.finishedSizes) > 0 {
-		return s.pos.offset == s.finishedSizes[0]
+		return s.pos.Offset == s.finishedSizes[0]
 	}
-	return s.pass == nil && s.file != nil && s.file.size > 0 && s.pos.offset == s.file.size
+	return s.pass == nil && s.file != nil && s.file.Size > 0 && s.pos.Offset == s.file.Size
 }
 
 // Location implements text.Source. It returns the file and offset of the next record, and moves pos out of finished
 // files.
 func (s *multiFileSource) Location() (string, int64) {
-	for len(s.finishedSizes) > 0 && s.pos.offset == s.finishedSizes[0] {
+	for len(s.finishedSizes) > 0 && s.pos.Offset == s.finishedSizes[0] {
 		s.movePosToNextFile()
 	}
 	path := s.paths[min(s.posIndex, len(s.paths)-1)]
 	if s.storeView != nil {
-		return s.storeView.objectOffset(path, s.pos.offset)
+		return s.storeView.ObjectOffset(path, s.pos.Offset)
 	}
-	return path, s.pos.offset
+	return path, s.pos.Offset
 }
 
 func (s *multiFileSource) Close() error {
@@ -526,9 +531,9 @@ func (s *multiFileSource) Close() error {
 
 // Exhausted and the next two methods implement text.FileSource.
 func (s *multiFileSource) Exhausted() bool { return s.readIndex == len(s.paths) }
-func (s *multiFileSource) MayBlock() bool  { return s.file != nil && !s.file.isRegular }
+func (s *multiFileSource) MayBlock() bool  { return s.file != nil && !s.file.IsRegular }
 func (s *multiFileSource) Reopen(path string) (io.ReadCloser, error) {
-	return openAnyEncoding(s.storeView, path)
+	return inputfile.OpenAnyEncoding(s.storeView, path)
 }
 
 // NewGlobTap returns a tap that reads each file that matches one of the patterns once. It takes the patterns in order,
@@ -542,18 +547,18 @@ func (s *multiFileSource) Reopen(path string) (io.ReadCloser, error) {
 // The tap skips the pipeline's own outputs, and any directory, named pipe, socket or device that only a wildcard
 // matches. A file that cannot be opened is logged, counted in the status and left for a later run.
 func NewGlobTap(patterns []string, cfg text.Config) (stream.Tap, error) {
-	files, err := ForPatterns(patterns, cfg)
+	files, err := filelist.ForPatterns(patterns, cfg)
 	if err != nil {
 		return nil, err
 	}
 	// The argument true declares that the tap's input can be read again, as files always can. cfg.LedgerDir is where
 	// the tap stores a read history that is too large for the Raft log.
-	return &filesTap{PartitionScope: text.NewPartitionScope(cfg.Shared, true), lister: files, localHistory: LocalStore{dir: cfg.LedgerDir}}, nil
+	return &filesTap{PartitionScope: text.NewPartitionScope(cfg.Shared, true), Lister: files, localHistory: readhistory.LocalStore{Dir: cfg.LedgerDir}}, nil
 }
 
 // WholeRows returns a new reader of the rows that the tap prunes. That keeps no file open.
 func (t *filesTap) WholeRows() fieldprune.RowReader {
-	return NewRowReader(t.Config)
+	return inputfile.NewRowReader(t.Config)
 }
 
 // WholeRows implements text.PrunedSource.

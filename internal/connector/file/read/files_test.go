@@ -16,6 +16,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"weir/internal/connector/file/read/filepos"
 	"weir/internal/connector/taptest"
 	"weir/internal/connector/text"
 	"weir/internal/tier"
@@ -107,8 +108,8 @@ func TestFileErrors(t *testing.T) {
 		{"another text before the mark", fileTapFactory(short), positionAt(2), "DIR/short was replaced after 2 bytes of it were read"},
 		{"no file at the mark", fileTapFactory(dir + "/no"), positionAt(2), "DIR/no is gone, and 2 bytes of it were read before"},
 		{"foreign mark", fileTapFactory(short), stream.Position("x"), "open tap DIR/short: checkpoint 78: written by a different tap or version"},
-		{"mark of other cuts", fileTapFactory(short), (&Position{ruleHash: 1, offset: 2}).Append(nil), "open tap DIR/short: the input is split into records differently than before"},
-		{"damaged mark", fileTapFactory(short), stream.Position{positionVersion, 16: 0, 17: 0x80}, "open tap DIR/short: checkpoint 030000000000000000000000000000000080: truncated or damaged"},
+		{"mark of other cuts", fileTapFactory(short), (&filepos.Position{RuleHash: 1, Offset: 2}).Append(nil), "open tap DIR/short: the input is split into records differently than before"},
+		{"damaged mark", fileTapFactory(short), stream.Position{filepos.positionVersion, 16: 0, 17: 0x80}, "open tap DIR/short: checkpoint 030000000000000000000000000000000080: truncated or damaged"},
 		{"long line", fileTapFactory(dir + "/long"), nil, "DIR/long: the line at byte 6 is longer than 1048576 bytes: raise record-max"},
 		{"no pattern", globTapFactory(), nil, "tap glob: there is no pattern"},
 		{"empty pattern", globTapFactory(dir, ""), nil, `tap glob "": the pattern is empty`},
@@ -124,8 +125,8 @@ func TestFileErrors(t *testing.T) {
 				if err == nil {
 					var r stream.Reader
 					at := tc.at
-					if p, err := Decode(at); err == nil && p.ruleHash != 1 {
-						p.ruleHash = text.NewFramingRule(cfg, text.FrameGrowingBlocks).Hash()
+					if p, err := filepos.Decode(at); err == nil && p.RuleHash != 1 {
+						p.RuleHash = text.NewFramingRule(cfg, text.FrameGrowingBlocks).Hash()
 						at = p.Append(nil)
 					}
 					if r, err = taptest.Open(t, tp, at); err == nil {
@@ -288,7 +289,7 @@ func TestCancelledReader(t *testing.T) {
 
 // positionAt returns a position at offset, without checksums, for a file that has not actually been read.
 func positionAt(offset int64) stream.Position {
-	p := Position{ruleHash: text.NewFramingRule(text.Config{}, text.FrameGrowingBlocks).Hash(), offset: offset, partitionOffset: offset}
+	p := filepos.Position{RuleHash: text.NewFramingRule(text.Config{}, text.FrameGrowingBlocks).Hash(), Offset: offset, PartitionOffset: offset}
 	return p.Append(nil)
 }
 

@@ -3,6 +3,8 @@ package read
 import (
 	"fmt"
 
+	"weir/internal/connector/file/read/filelist"
+	"weir/internal/connector/file/read/follow"
 	"weir/internal/connector/text"
 	"weir/stream"
 )
@@ -33,7 +35,7 @@ func NewFollowFileTap(path string, cfg text.Config, fromEnd bool) (stream.Tap, e
 	if text.CompressionByName(path) != "" {
 		return nil, fmt.Errorf("tap follow %s: a compressed file cannot be followed", path)
 	}
-	return NewTap(followSpec(path, nil, cfg, fromEnd)), nil
+	return follow.NewTap(followSpec(path, nil, cfg, fromEnd)), nil
 }
 
 // NewFollowGlobTap returns a tap that follows every file that matches one of the patterns, like tail -F. It picks up new
@@ -42,9 +44,9 @@ func NewFollowFileTap(path string, cfg text.Config, fromEnd bool) (stream.Tap, e
 func NewFollowGlobTap(patterns []string, cfg text.Config, fromEnd bool) (stream.Tap, error) {
 	listerCfg := cfg
 	listerCfg.Watch = true
-	files, err := ForPatterns(patterns, listerCfg)
+	files, err := filelist.ForPatterns(patterns, listerCfg)
 	if err != nil {
 		return nil, err
 	}
-	return NewTap(followSpec(files.partition, files, cfg, fromEnd)), nil
+	return follow.NewTap(followSpec(files.Partition, files, cfg, fromEnd)), nil
 }

@@ -4,6 +4,9 @@ import (
 	"os"
 
 	"weir/internal/base/glob"
+	"weir/internal/connector/file/read/filelist"
+	"weir/internal/connector/file/read/filepos"
+	"weir/internal/connector/file/read/inputfile"
 	"weir/internal/connector/text"
 )
 
@@ -28,10 +31,10 @@ func (t *filesTap) defaultRule() text.FramingRule {
 // Records are identified by their sequence numbers, so every reader of a generation must split the text at the same
 // points. The first reader chooses a rule that suits the size of the input, and stores its hash in start.ruleHash.
 // Later readers recover the rule from that hash.
-func (t *filesTap) chooseRule(src *multiFileSource, start *Position) (text.FramingRule, error) {
-	settings := t.hashedSettings(start.ruleHash)
+func (t *filesTap) chooseRule(src *multiFileSource, start *filepos.Position) (text.FramingRule, error) {
+	settings := t.hashedSettings(start.RuleHash)
 	// Find the variant of the default rule that has this hash. parsePosition has already checked that there is one.
-	rule, _ := t.defaultRule().FindByHash(start.ruleHash, settings...)
+	rule, _ := t.defaultRule().FindByHash(start.RuleHash, settings...)
 	// The generation used blocks above the record size limit, which the pipeline no longer allows.
 	if rule.MaxBodyBytes() > rule.RecordMax && t.Config.BlockMax == 0 {
 		return rule, text.ResetErrorf("its blocks were larger than the roles downstream take now")
@@ -44,22 +47,22 @@ func (t *filesTap) chooseRule(src *multiFileSource, start *Position) (text.Frami
 	if t.Config.Workers > 0 {
 		rule.Block = text.PlanBlockBytes(t.Config, src.unreadBytes)
 	}
-	switch info, err := statRegular(t.path); {
-	// statRegular returns both the info and an error for a file that exists but is not regular, such as a named pipe. Its
+	switch info, err := filelist.StatRegular(t.Path); {
+	// StatRegular returns both the info and an error for a file that exists but is not regular, such as a named pipe. Its
 	// writer may pause, so a block ends with the lines that have arrived. The boundaries then depend on timing, which is
 	// harmless because a pipe cannot be read a second time.
 	case info != nil && err != nil:
 		rule.Cut, rule.Block = text.FrameAvailableLines, 0
 	// The tap reads a glob, and records must say from which line (Numbered) or which file (NamesFiles) they came. A block
 	// therefore must not span two files.
-	case (t.Config.Numbered || text.NamesFiles(t.Config)) && t.patterns != nil && !t.Config.CSV:
+	case (t.Config.Numbered || text.NamesFiles(t.Config)) && t.Patterns != nil && !t.Config.CSV:
 		rule.Cut = text.FramePlannedPerFile
 	case rule.Block <= text.MinBlockBytes:
 		// With a target this small, planned blocks are identical to growing blocks. Choose the growing mode, because older
 		// releases also understand its hash.
 		rule.Cut, rule.Block = text.FrameGrowingBlocks, 0
 	}
-	start.ruleHash = rule.Hash(settings...)
+	start.RuleHash = rule.Hash(settings...)
 	return rule, nil
 }
 
@@ -68,9 +71,9 @@ func (t *filesTap) chooseRule(src *multiFileSource, start *Position) (text.Frami
 func (s *multiFileSource) unreadBytes(limit int64) (size int64) {
 	for i := 0; i < len(s.paths) && size < limit; i++ {
 		if s.storeView != nil { // The files are in an object store, whose listing has given their sizes.
-			size += max(0, s.pass.tasks[i].size-s.startOffset(i).offset)
+			size += max(0, s.pass.tasks[i].Size-s.startOffset(i).Offset)
 		} else if info, err := os.Stat(s.paths[i]); err == nil { // If Stat fails, the reader reports the error later.
-			size += max(0, info.Size()-s.startOffset(i).offset)
+			size += max(0, info.Size()-s.startOffset(i).Offset)
 		}
 	}
 	return size
@@ -82,12 +85,12 @@ func (s *multiFileSource) unreadBytes(limit int64) (size int64) {
 func InputSize(path string, patterns, exclude []string) (total int64) {
 	paths := []string{path}
 	if len(patterns) > 0 {
-		result, _ := Expand(patterns) // The tap reports the error.
+		result, _ := filelist.Expand(patterns) // The tap reports the error.
 		paths = nil
 		excluded := glob.NewSubtrees(exclude)
-		for _, m := range result.all {
-			if !excluded.Contains(m.path) {
-				paths = append(paths, m.path)
+		for _, m := range result.All {
+			if !excluded.Contains(m.Path) {
+				paths = append(paths, m.Path)
 			}
 		}
 	}
@@ -96,7 +99,7 @@ func InputSize(path string, patterns, exclude []string) (total int64) {
 		if err == nil && info.IsDir() {
 			continue
 		}
-		if err != nil || !info.Mode().IsRegular() || text.CompressionByName(path) != "" || path == paths[0] && IsParquet(path) {
+		if err != nil || !info.Mode().IsRegular() || text.CompressionByName(path) != "" || path == paths[0] && inputfile.IsParquet(path) {
 			return 0
 		}
 		total += info.Size()

@@ -1,5 +1,11 @@
 package read
 
+import (
+	"weir/internal/connector/file/read/filelist"
+	"weir/internal/connector/file/read/filepos"
+	"weir/internal/connector/file/read/readhistory"
+)
+
 // This file handles files that are renamed from one partition into another. A partition's read history has one entry
 // for each file, which records how much of the file was read. The key of an entry is the hash of the file's path.
 //
@@ -20,20 +26,20 @@ func (p *pass) retainMovedEntries(m entryMatcher) {
 	for key, e := range m.unmatched {
 		// The file may have moved if its old path has no file, or a different one. The new entry serves only to compute the
 		// identity, so its size and checksum are 0.
-		if f, exists := m.candidates[key]; !exists || f.newEntry(0, 0).fileIdentity() != e.fileIdentity() {
-			movedKeys[e.fileIdentity()] = key
+		if f, exists := m.candidates[key]; !exists || f.NewEntry(0, 0).FileIdentity() != e.FileIdentity() {
+			movedKeys[e.FileIdentity()] = key
 		}
 	}
-	ownBucket, _ := p.tap.bucketOfPartition(p.partition)
-	for bucket, files := range p.listing.buckets {
+	ownBucket, _ := p.tap.BucketOfPartition(p.partition)
+	for bucket, files := range p.listing.Buckets {
 		if len(movedKeys) == 0 || uint64(bucket) == ownBucket {
 			continue
 		}
 		for _, f := range files {
-			identity := IdentityOf(f)
+			identity := filelist.IdentityOf(f)
 			if key, moved := movedKeys[identity]; moved {
 				delete(movedKeys, identity)
-				p.history.addWithoutPath(m.detachEntry(key))
+				p.history.AddWithoutPath(m.detachEntry(key))
 			}
 		}
 	}
@@ -43,7 +49,7 @@ func (p *pass) retainMovedEntries(m entryMatcher) {
 // returns nil if there is nothing to add. It is called before a generation of the partition starts, with the encoded
 // histories of all partitions.
 func (t *filesTap) Inherit(partition string, histories map[string][]byte) []byte {
-	if !t.isPartitioned() || t.objects != nil || t.Config.Files || len(histories) == 0 { // Objects and whole files are known only by their paths.
+	if !t.IsPartitioned() || t.Objects != nil || t.Config.Files || len(histories) == 0 { // Objects and whole files are known only by their paths.
 		return nil
 	}
 	// Find the files that the partition's own history does not cover. false lets newPass reuse a recent directory listing.
@@ -52,55 +58,55 @@ func (t *filesTap) Inherit(partition string, histories map[string][]byte) []byte
 	if err != nil {
 		return nil // Opening the partition reports the error.
 	}
-	own, _ := decodeHistory(p.initialHistory) // newPass has validated it.
+	own, _ := readhistory.DecodeHistory(p.initialHistory) // newPass has validated it.
 	// When the Raft log is short of space, it stores only a prefix of a history. If entries have been lost in that way, leave
 	// the history alone, because encoding it again would drop the evidence that it is incomplete.
-	if own.lostEntries != nil {
+	if own.LostEntries != nil {
 		return nil
 	}
 	newest := t.newestEntries(p.listing, uncovered, histories)
-	for key, e := range own.files {
-		if other, known := newest[e.fileIdentity()]; known && other.isNewerThan(e) {
-			delete(own.files, key)
+	for key, e := range own.Files {
+		if other, known := newest[e.FileIdentity()]; known && other.IsNewerThan(e) {
+			delete(own.Files, key)
 		} else {
-			delete(newest, e.fileIdentity())
+			delete(newest, e.FileIdentity())
 		}
 	}
 	if len(newest) == 0 {
 		return nil
 	}
 	for _, e := range newest {
-		own.addWithoutPath(e)
+		own.AddWithoutPath(e)
 	}
-	updated := own.encode()
+	updated := own.Encode()
 	// Save a copy on this node, in case the Raft log stores only a prefix. An error is ignored, because the next pass saves
 	// the copy again, or warns.
-	_ = t.localHistory.save(partition, p.initialHistory, updated)
+	_ = t.localHistory.Save(partition, p.initialHistory, updated)
 	return updated
 }
 
 // newestEntries returns the newest entry that any of the histories has for each of files, by file identity. A file that
 // is listed under several names gets none, since each name is a separate input.
-func (t *filesTap) newestEntries(l *Listing, files []File, histories map[string][]byte) map[uint64]Entry {
+func (t *filesTap) newestEntries(l *filelist.Listing, files []filelist.File, histories map[string][]byte) map[uint64]filepos.Entry {
 	linkCounts := make(map[uint64]int) // by inode
-	for _, bucket := range l.buckets {
+	for _, bucket := range l.Buckets {
 		for _, f := range bucket {
-			linkCounts[f.inode]++
+			linkCounts[f.Inode]++
 		}
 	}
 	wanted := make(map[uint64]bool)
 	for _, f := range files {
-		wanted[IdentityOf(f)] = f.isRegular && linkCounts[f.inode] == 1
+		wanted[filelist.IdentityOf(f)] = f.IsRegular && linkCounts[f.Inode] == 1
 	}
-	newest := make(map[uint64]Entry)
+	newest := make(map[uint64]filepos.Entry)
 	for partition, encoded := range histories {
-		if _, belongsToTap := t.bucketOfPartition(partition); !belongsToTap {
+		if _, belongsToTap := t.BucketOfPartition(partition); !belongsToTap {
 			continue
 		}
-		history, _ := decodeHistory(encoded) // The reader of that partition reports any error.
-		for _, e := range history.files {
-			if wanted[e.fileIdentity()] && e.isNewerThan(newest[e.fileIdentity()]) {
-				newest[e.fileIdentity()] = e
+		history, _ := readhistory.DecodeHistory(encoded) // The reader of that partition reports any error.
+		for _, e := range history.Files {
+			if wanted[e.FileIdentity()] && e.IsNewerThan(newest[e.FileIdentity()]) {
+				newest[e.FileIdentity()] = e
 			}
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"weir/internal/connector/file/read/readhistory"
 	"weir/internal/connector/taptest"
 	"weir/internal/connector/text"
 	"weir/stream"
@@ -24,7 +25,7 @@ func newLargeGlob(t *testing.T, storeDir string) *largeGlob {
 	g := &largeGlob{dir: t.TempDir(), storeDir: storeDir}
 	g.fakeRunner = fakeRunner{t: t, newTap: func() (stream.Tap, error) {
 		made, err := NewGlobTap([]string{g.dir + "/in/*/*"}, text.Config{})
-		made.(*filesTap).localHistory.dir = g.storeDir
+		made.(*filesTap).localHistory.Dir = g.storeDir
 		return made, err
 	}}
 	taptest.WriteFile(t, g.dir, "away/b/old", "old\n")
@@ -66,7 +67,7 @@ func TestLocalCopyRestoresTruncatedHistory(t *testing.T) {
 			t.Fatalf("after %q the run reads %.80q, want %q", step.change, got, step.want)
 		}
 	}
-	if kept, _ := filepath.Glob(c.storeDir + "/*/*"); len(kept) > maxOlderHistories+2 {
+	if kept, _ := filepath.Glob(c.storeDir + "/*/*"); len(kept) > readhistory.maxOlderHistories+2 {
 		t.Errorf("%d ledgers are on disk", len(kept))
 	}
 }
@@ -100,7 +101,7 @@ func TestTruncatedHistorySkipsNoFile(t *testing.T) {
 		tp, part := made.(stream.RereadTap), c.dir+"/in/*/*"
 		unread, _ := tp.Unread(t.Context(), part, c.history)
 		_, err := tp.SkipHistory(c.history).Open(t.Context(), part, nil)
-		if _, ok := errors.AsType[*TruncatedError](err); !unread || !ok {
+		if _, ok := errors.AsType[*readhistory.TruncatedError](err); !unread || !ok {
 			t.Fatalf("%s: unread is %t, and the error %v", change, unread, err)
 		}
 		c.must(os.RemoveAll(c.dir + "/in/a"))

@@ -19,21 +19,27 @@ import (
 	"sync"
 
 	"weir/internal/connector"
+	"weir/internal/connector/file/read/filecatalog"
+	"weir/internal/connector/file/read/filelist"
+	"weir/internal/connector/file/read/filepos"
+	"weir/internal/connector/file/read/follow"
+	"weir/internal/connector/file/read/inputfile"
+	"weir/internal/connector/file/read/readhistory"
 	"weir/internal/connector/text"
 )
 
 // inputInspection is the state of one call of InspectInput.
 type inputInspection struct {
 	historyMigration // collects the stored progress, in any format
-	listing          *Listing
-	files            []File
-	fileAtPath       map[uint32]File // by Departed.pathHash
-	storeView        *objectView     // nil for local files
+	listing          *filelist.Listing
+	files            []filelist.File
+	fileAtPath       map[uint32]filelist.File // by Departed.pathHash
+	storeView        *inputfile.ObjectView    // nil for local files
 	// unmatched holds the text that was not found yet. The value is true if the tap expects that text at its path, and
 	// will therefore read the file there again.
-	unmatched map[Departed]bool
-	unchanged map[uint32]bool // statHash of each file that was read to its end
-	catalog   func() catalog  // loads it on the first call
+	unmatched map[filepos.Departed]bool
+	unchanged map[uint32]bool            // statHash of each file that was read to its end
+	catalog   func() filecatalog.Catalog // loads it on the first call
 }
 
 // InspectInput implements connector.InputInspector. The tap must not be in use, and must have no cfg.LedgerDir.
@@ -44,22 +50,22 @@ func (pm positionMigrator) InspectInput(ctx context.Context, query connector.Inp
 		return result
 	}
 	isComplete := in.loadProgress(ctx, query)
-	in.catalog = sync.OnceValue(func() catalog { return Load(query.HistoryDirs) })
-	readsInPasses := pm.format == formatPass && pm.ranges == nil
+	in.catalog = sync.OnceValue(func() filecatalog.Catalog { return filecatalog.Load(query.HistoryDirs) })
+	readsInPasses := pm.format == readhistory.FormatPass && pm.ranges == nil
 	if !readsInPasses || !query.RereadOnly {
 		in.indexFilesByPath()
 		in.collectChangedText(ctx, query.RereadOnly)
 	}
-	isRecognized := func(f File) bool { return in.byInode[f.inode].followerOffset != nil }
+	isRecognized := func(f filelist.File) bool { return in.byInode[f.Inode].followerOffset != nil }
 	mayLackInput := !readsInPasses || in.hasUnlistedHistory()
 	defer func() { in.describeListing(&result.Changes, mayLackInput) }()
 	if readsInPasses {
 		next := in.planNextPass(ctx, query.Progress)
-		isRecognized = func(f File) bool { return next.history.files[f.pathHash].size > 0 }
+		isRecognized = func(f filelist.File) bool { return next.history.Files[f.PathHash].Size > 0 }
 		result.Reread, result.HasNewInput = next.RereadFiles(), isComplete && len(next.tasks) > 0
 		result.Changes = in.changesOf(ctx, next)
 		mayLackInput = mayLackInput || slices.ContainsFunc(next.tasks, func(t fileTask) bool { return t.replaced }) ||
-			len(next.history.departed) > 0
+			len(next.history.Departed) > 0
 		if result.Changes.IsComplete = isComplete && ctx.Err() == nil; query.RereadOnly {
 			return result
 		}
@@ -67,46 +73,46 @@ func (pm positionMigrator) InspectInput(ctx context.Context, query connector.Inp
 	// Most text is still at its own path. Looking there first usually saves opening the other files.
 	ownPaths := make(map[uint32]bool)
 	for old := range in.unmatched {
-		ownPaths[old.pathHash] = true
+		ownPaths[old.PathHash] = true
 	}
 	for _, atOwnPath := range []bool{true, false} {
 		for _, f := range in.files {
 			before := len(in.unmatched)
-			if ownPaths[uint32(f.pathHash)] == atOwnPath {
+			if ownPaths[uint32(f.PathHash)] == atOwnPath {
 				in.matchPrefixes(ctx, f)
 			}
 			if len(in.unmatched) < before && !atOwnPath && !isRecognized(f) {
-				result.Changes.Copied = append(result.Changes.Copied, f.path)
+				result.Changes.Copied = append(result.Changes.Copied, f.Path)
 			}
 		}
 	}
 	var rotations rotationFinder
 	unnamed, isMissingAt := 0, make(map[string]bool)
 	for old, isExpected := range in.unmatched {
-		entry, isSameText := in.catalog().find(old)
-		f, hasSuccessor := in.fileAtPath[old.pathHash]
+		entry, isSameText := in.catalog().Find(old)
+		f, hasSuccessor := in.fileAtPath[old.PathHash]
 		var overlaps, isCorrection bool
 		// A log may have been rotated a thousand times, and one missing version is enough.
-		if hasSuccessor && len(entry.Tail) > 0 && (isExpected || isSameText && !isMissingAt[f.path]) {
+		if hasSuccessor && len(entry.Tail) > 0 && (isExpected || isSameText && !isMissingAt[f.Path]) {
 			overlaps, isCorrection = pm.tap.compareLines(ctx, in.storeView, f, entry)
 		}
 		if hasSuccessor && isExpected && entry.Path != "" && !overlaps {
-			result.Changes.Overwritten = append(result.Changes.Overwritten, f.path)
+			result.Changes.Overwritten = append(result.Changes.Overwritten, f.Path)
 		}
 		// A followed file is a log, so other lines are new lines. A file in ranges must show that it was rotated.
 		needsComparison := isExpected && !readsInPasses
 		if needsComparison && (overlaps || pm.ranges != nil && !(isSameText && rotations.wasRotated(ctx, pm.tap, f, old))) {
-			result.Reread = append(result.Reread, f.path)
+			result.Reread = append(result.Reread, f.Path)
 		}
-		switch name := cmp.Or(entry.Path, pm.tap.path); {
+		switch name := cmp.Or(entry.Path, pm.tap.Path); {
 		case isCorrection, query.RereadOnly, ctx.Err() != nil:
 		case hasSuccessor:
-			isMissingAt[f.path] = true
-			result.Missing = append(result.Missing, "the earlier content of "+f.path)
-			if pm.format != formatPass && !overlaps || rotations.wasRotated(ctx, pm.tap, f, old) {
-				result.Changes.Deleted = append(result.Changes.Deleted, "the earlier content of "+f.path)
+			isMissingAt[f.Path] = true
+			result.Missing = append(result.Missing, "the earlier content of "+f.Path)
+			if pm.format != readhistory.FormatPass && !overlaps || rotations.wasRotated(ctx, pm.tap, f, old) {
+				result.Changes.Deleted = append(result.Changes.Deleted, "the earlier content of "+f.Path)
 			} else {
-				result.Changes.Replaced = append(result.Changes.Replaced, f.path)
+				result.Changes.Replaced = append(result.Changes.Replaced, f.Path)
 			}
 		case name != "":
 			result.Missing = append(result.Missing, name)
@@ -123,7 +129,7 @@ func (pm positionMigrator) InspectInput(ctx context.Context, query connector.Inp
 	}
 	if !readsInPasses {
 		result.Changes.Revised, result.Changes.IsComplete = result.Reread, ctx.Err() == nil
-		result.Changes.HasUnread = slices.ContainsFunc(in.files, func(f File) bool { return !in.unchanged[f.statHash] })
+		result.Changes.HasUnread = slices.ContainsFunc(in.files, func(f filelist.File) bool { return !in.unchanged[f.StatHash] })
 	}
 	result.Verified = isComplete && !query.RereadOnly && ctx.Err() == nil
 	return result
@@ -134,14 +140,14 @@ func (pm positionMigrator) InspectInput(ctx context.Context, query connector.Inp
 func (in *inputInspection) planNextPass(ctx context.Context, progress []connector.PartitionProgress) *pass {
 	old := in.nextHistory(ctx, progress)
 	p := &pass{
-		tap: &filesTap{lister: &lister{Config: in.tap.Config}}, storeView: in.storeView, listing: new(Listing), files: in.files,
-		oldEntries: old.files, history: History{files: make(map[uint64]Entry)},
+		tap: &filesTap{Lister: &filelist.Lister{Config: in.tap.Config}}, storeView: in.storeView, listing: new(filelist.Listing), files: in.files,
+		oldEntries: old.Files, history: readhistory.History{Files: make(map[uint64]filepos.Entry)},
 	}
 	p.tap.isGuarded.Store(true)
 	p.selectCandidates(old)
 	_ = p.matchEntries(ctx) // fails only if ctx is done, and addTask then fails too
 	for _, f := range p.candidates {
-		if _, isKnown := p.history.files[f.pathHash]; isKnown {
+		if _, isKnown := p.history.Files[f.PathHash]; isKnown {
 			p.catalog = in.catalog()
 		}
 		if p.addTask(ctx, f) != nil { // A file that cannot be compared may have been replaced.
@@ -152,7 +158,7 @@ func (in *inputInspection) planNextPass(ctx context.Context, progress []connecto
 }
 
 // nextHistory returns the history with which the tap would start: the stored one, or after an edit the migrated one.
-func (in *inputInspection) nextHistory(ctx context.Context, progress []connector.PartitionProgress) History {
+func (in *inputInspection) nextHistory(ctx context.Context, progress []connector.PartitionProgress) readhistory.History {
 	isCurrent := make([]bool, len(progress))
 	for seq := range progress {
 		isCurrent[seq] = in.Classify(progress[seq]) == connector.RelationCurrent
@@ -162,10 +168,10 @@ func (in *inputInspection) nextHistory(ctx context.Context, progress []connector
 		migrated, _, _ := in.matchFiles(ctx, in.files, in.listing) // The tap would stop with the same error.
 		return migrated
 	}
-	stored := History{files: make(map[uint64]Entry)}
+	stored := readhistory.History{Files: make(map[uint64]filepos.Entry)}
 	for pathHash, observations := range in.byPathHash {
 		if newest := observations[len(observations)-1]; isCurrent[newest.seq] {
-			stored.files[pathHash] = newest.Entry
+			stored.Files[pathHash] = newest.Entry
 		}
 	}
 	return stored
@@ -178,8 +184,8 @@ func (in *inputInspection) listFiles(ctx context.Context) error {
 		return err
 	}
 	in.listing = listing
-	in.files = slices.DeleteFunc(files, func(f File) bool {
-		return in.format == formatGlob && text.CompressionByName(f.path) != "" // A follower skips compressed files.
+	in.files = slices.DeleteFunc(files, func(f filelist.File) bool {
+		return in.format == follow.FormatGlob && text.CompressionByName(f.Path) != "" // A follower skips compressed files.
 	})
 	if in.storeView = in.tap.newObjectView(in.files); in.storeView != nil {
 		in.storeView.Context = ctx
@@ -192,9 +198,9 @@ func (in *inputInspection) loadProgress(ctx context.Context, query connector.Inp
 	isComplete = true
 	for seq, progress := range query.Progress {
 		for _, dir := range query.HistoryDirs {
-			progress.ReadHistory = (&LocalStore{dir: dir}).restore(progress.Partition, progress.ReadHistory)
+			progress.ReadHistory = (&readhistory.LocalStore{Dir: dir}).Restore(progress.Partition, progress.ReadHistory)
 		}
-		if in.Classify(progress) == connector.RelationUnrelated || in.addProgress(ctx, progress, seq, false) != nil || IsHistoryStale(progress) {
+		if in.Classify(progress) == connector.RelationUnrelated || in.addProgress(ctx, progress, seq, false) != nil || follow.IsHistoryStale(progress) {
 			isComplete = false
 		}
 	}
@@ -203,9 +209,9 @@ func (in *inputInspection) loadProgress(ctx context.Context, query connector.Inp
 
 // indexFilesByPath fills in.fileAtPath, where each file also has the path that it had before its folder was moved.
 func (in *inputInspection) indexFilesByPath() {
-	in.fileAtPath, in.listedPaths = make(map[uint32]File, len(in.files)), make(map[uint64]bool, len(in.files))
+	in.fileAtPath, in.listedPaths = make(map[uint32]filelist.File, len(in.files)), make(map[uint64]bool, len(in.files))
 	for _, f := range in.files {
-		in.fileAtPath[uint32(f.pathHash)], in.listedPaths[f.pathHash] = f, true
+		in.fileAtPath[uint32(f.PathHash)], in.listedPaths[f.PathHash] = f, true
 	}
 	if in.storeView != nil {
 		return
@@ -213,7 +219,7 @@ func (in *inputInspection) indexFilesByPath() {
 	in.inferDirMoves(in.files)
 	for _, move := range in.moves {
 		for _, f := range in.files {
-			if pathHash, wasRead := in.previousPathHash(move, f.path); wasRead {
+			if pathHash, wasRead := in.previousPathHash(move, f.Path); wasRead {
 				in.fileAtPath[uint32(pathHash)] = f
 			}
 		}
@@ -222,13 +228,13 @@ func (in *inputInspection) indexFilesByPath() {
 
 // collectChangedText fills in.unmatched and in.unchanged.
 func (in *inputInspection) collectChangedText(ctx context.Context, expectedOnly bool) {
-	in.unmatched, in.unchanged = make(map[Departed]bool), make(map[uint32]bool)
+	in.unmatched, in.unchanged = make(map[filepos.Departed]bool), make(map[uint32]bool)
 	listed := make(map[uint32]bool)
 	for _, f := range in.files {
-		listed[f.statHash] = true
+		listed[f.StatHash] = true
 	}
-	add := func(old Departed, isExpected bool) {
-		if old.noticedAt = 0; old.size > 0 && (isExpected || !expectedOnly) {
+	add := func(old filepos.Departed, isExpected bool) {
+		if old.NoticedAt = 0; old.Size > 0 && (isExpected || !expectedOnly) {
 			in.unmatched[old] = isExpected
 		}
 	}
@@ -237,7 +243,7 @@ func (in *inputInspection) collectChangedText(ctx context.Context, expectedOnly 
 	}
 	newestSeq := make(map[string]int) // by the present path, since a moved file has observations under several
 	for pathHash, observations := range in.byPathHash {
-		path := in.fileAtPath[uint32(pathHash)].path
+		path := in.fileAtPath[uint32(pathHash)].Path
 		newestSeq[path] = max(newestSeq[path], observations[len(observations)-1].seq)
 	}
 	for pathHash, observations := range in.byPathHash {
@@ -248,36 +254,36 @@ func (in *inputInspection) collectChangedText(ctx context.Context, expectedOnly 
 		})
 		for _, o := range observations {
 			switch {
-			case listed[o.statHash]:
-				in.unchanged[o.statHash] = true
+			case listed[o.StatHash]:
+				in.unchanged[o.StatHash] = true
 			case o.fileRange != nil && exists && hasRanges():
 			// A partly read file is untouched if it is no newer than its listing. Its slices may still differ, after an edit of `rows`.
-			case exists && f.object == nil && text.SliceRows(in.tap.Config) > 0 && f.ctime <= o.ctime:
+			case exists && f.Object == nil && text.SliceRows(in.tap.Config) > 0 && f.Ctime <= o.Ctime:
 			case exists && in.hasFollowedText(ctx, f, o.asDeparted()):
 			default:
 				if in.storeView != nil {
-					o.size = max(o.size, 1) // The entry of an object may lack its size.
+					o.Size = max(o.Size, 1) // The entry of an object may lack its size.
 				}
-				add(o.asDeparted(), exists && o.seq == newestSeq[f.path])
+				add(o.asDeparted(), exists && o.seq == newestSeq[f.Path])
 			}
 		}
 	}
 }
 
 // matchPrefixes removes from in.unmatched each text with which f starts.
-func (in *inputInspection) matchPrefixes(ctx context.Context, f File) {
+func (in *inputInspection) matchPrefixes(ctx context.Context, f filelist.File) {
 	if len(in.unmatched) == 0 || ctx.Err() != nil {
 		return
 	}
 	// Reading all input for each missing file would take too long. So f must be related to the text: by its path, its inode
 	// or its size, as a rotation of it, or as a local file that is new or whose folder may have been copied.
-	identity := rotationIdentityOf(f)
-	mayBeCopy := f.object == nil && (!in.unchanged[f.statHash] || len(in.baseDirs) > 1)
-	candidates := slices.DeleteFunc(slices.Collect(maps.Keys(in.unmatched)), func(old Departed) bool {
-		isSameFile := old.pathHash == uint32(f.pathHash) || old.inodeHash != 0 && old.inodeHash == identity.inodeHash
-		wasReadSeparately := in.catalog().byPath[uint32(f.pathHash)].To == old.TextID() && old.pathHash != uint32(f.pathHash) &&
+	identity := filelist.RotationIdentityOf(f)
+	mayBeCopy := f.Object == nil && (!in.unchanged[f.StatHash] || len(in.baseDirs) > 1)
+	candidates := slices.DeleteFunc(slices.Collect(maps.Keys(in.unmatched)), func(old filepos.Departed) bool {
+		isSameFile := old.PathHash == uint32(f.PathHash) || old.InodeHash != 0 && old.InodeHash == identity.InodeHash
+		wasReadSeparately := in.catalog().ByPath[uint32(f.PathHash)].To == old.TextID() && old.PathHash != uint32(f.PathHash) &&
 			!(in.tap.Config.Files && isSameFile) // A whole file is read again after a rename.
-		return wasReadSeparately || !mayBeCopy && !isSameFile && old.size != f.size && old.pathHash != identity.logPathHash
+		return wasReadSeparately || !mayBeCopy && !isSameFile && old.Size != f.Size && old.PathHash != identity.LogPathHash
 	})
 	if len(candidates) == 0 {
 		return
@@ -287,14 +293,14 @@ func (in *inputInspection) matchPrefixes(ctx context.Context, f File) {
 		return
 	}
 	defer content.Close()
-	slices.SortFunc(candidates, func(a, b Departed) int { return cmp.Compare(a.size, b.size) })
-	var scanned checksummedOffset
-	buf := make([]byte, min(text.MinReadBytes, candidates[len(candidates)-1].size))
+	slices.SortFunc(candidates, func(a, b filepos.Departed) int { return cmp.Compare(a.Size, b.Size) })
+	var scanned filepos.ChecksummedOffset
+	buf := make([]byte, min(text.MinReadBytes, candidates[len(candidates)-1].Size))
 	for _, old := range candidates {
-		if !scanned.readUpTo(ctx, content, old.size, buf) {
+		if !scanned.ReadUpTo(ctx, content, old.Size, buf) {
 			return
 		}
-		if old.matchesTextUpTo(scanned) {
+		if old.MatchesTextUpTo(scanned) {
 			delete(in.unmatched, old)
 		}
 	}

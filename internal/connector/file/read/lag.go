@@ -4,6 +4,10 @@ import (
 	"context"
 	"fmt"
 
+	"weir/internal/connector/file/read/filelist"
+	"weir/internal/connector/file/read/filepos"
+	"weir/internal/connector/file/read/inputfile"
+	"weir/internal/connector/file/read/readhistory"
 	"weir/internal/connector/text"
 	"weir/stream"
 )
@@ -21,48 +25,48 @@ func (t *filesTap) Lag(ctx context.Context, partition string, acked stream.Posit
 // Lag implements stream.LagTap. A named pipe or a device has no size, so a partition with one reports no lag.
 func (t incrementalTap) Lag(_ context.Context, partition string, acked stream.Position) (stream.Lag, error) {
 	// The Raft log may hold only a prefix of a long history. restore returns this node's complete copy, if it has one.
-	history, err := decodeHistory(t.localHistory.restore(partition, t.history))
+	history, err := readhistory.DecodeHistory(t.localHistory.Restore(partition, t.history))
 	if err != nil {
 		return stream.Lag{}, err
 	}
-	files, err := t.filesForLag(partition)
+	files, err := t.FilesForLag(partition)
 	if err != nil {
 		return stream.Lag{}, err
 	}
-	ackedPos, err := Decode(acked)
+	ackedPos, err := filepos.Decode(acked)
 	if err == nil {
 		ackedPos = t.withFileName(ackedPos)
 	}
-	readStatHashes := make(map[uint32]bool, len(history.files))
-	for _, e := range history.files {
-		readStatHashes[e.statHash] = true
+	readStatHashes := make(map[uint32]bool, len(history.Files))
+	for _, e := range history.Files {
+		readStatHashes[e.StatHash] = true
 	}
 	lag := stream.Lag{Unit: stream.LagBytes}
-	for _, f := range inReadOrder(files, ackedPos.name) {
-		if !f.isRegular {
+	for _, f := range filelist.InReadOrder(files, ackedPos.Name) {
+		if !f.IsRegular {
 			return stream.Lag{}, nil
 		}
 		// Total is the size of the entire input. A tap with the key "watch" keeps reading new files, and so has no total.
 		if !t.Config.Watch {
-			lag.Total += f.size
+			lag.Total += f.Size
 		}
-		remaining := f.size
-		switch entry, known := history.files[f.pathHash]; {
+		remaining := f.Size
+		switch entry, known := history.Files[f.PathHash]; {
 		// The file has been read, in one of three ways. statHash is a hash of inode, size and mtime.
 		//
 		//   - The history has the file under this path, unchanged.
 		//   - The history lacks the path, but has the file under another one, or may have lost its entry.
 		//   - This generation, which reads files in the order of their names, has passed it. That excludes a file with a ctime
 		//     after ageCutoff, which arrived too late for this generation and is left for the next.
-		case entry.statHash == f.statHash, !known && (history.mayHaveLostEntry(f) || f.inode != 0 && !t.Config.Files && readStatHashes[f.statHash]),
-			f.name < ackedPos.name && f.ctime <= ackedPos.ageCutoff:
+		case entry.StatHash == f.StatHash, !known && (history.MayHaveLostEntry(f) || f.Inode != 0 && !t.Config.Files && readStatHashes[f.StatHash]),
+			f.Name < ackedPos.Name && f.Ctime <= ackedPos.AgeCutoff:
 			remaining = 0
-		case f.name == ackedPos.name:
-			remaining = t.compressionRatios.storedBytesAfter(f, ackedPos.offset)
+		case f.Name == ackedPos.Name:
+			remaining = t.compressionRatios.StoredBytesAfter(f, ackedPos.Offset)
 		// The file has probably just grown, and only the new bytes remain. That does not apply to an object in a store such as
 		// S3, to a tap that makes each file one record (cfg.Files), or to a compressed file.
-		case known && f.object == nil && !t.Config.Files && text.CompressionByName(f.path) == "" && entry.size <= f.size:
-			remaining -= entry.size
+		case known && f.Object == nil && !t.Config.Files && text.CompressionByName(f.Path) == "" && entry.Size <= f.Size:
+			remaining -= entry.Size
 		}
 		if remaining > 0 {
 			// Behind is the number of unacked bytes, and Files the number of files that they are in.
@@ -84,33 +88,33 @@ func (t incrementalRangesTap) Lag(_ context.Context, partition string, acked str
 	if !isOwnPartition {
 		return stream.Lag{}, fmt.Errorf("tap %s has no partition %s", t.path, partition)
 	}
-	history, err := decodeHistory(t.history)
+	history, err := readhistory.DecodeHistory(t.history)
 	if err != nil {
 		return stream.Lag{}, err
 	}
-	f, _, err := Stat(t.path)
+	f, _, err := filelist.Stat(t.path)
 	if err != nil {
 		return stream.Lag{}, err
 	}
-	offset, end := r.start, f.size
+	offset, end := r.Start, f.Size
 	// A negative end means that the range extends to the end of the file.
-	if r.end >= 0 {
-		end = min(end, r.end)
+	if r.End >= 0 {
+		end = min(end, r.End)
 	}
-	ackedPos, err := Decode(acked)
-	switch entry, isParquet := history.files[f.pathHash], IsParquet(t.path); {
-	case isParquet && entry.statHash == f.statHash: // an earlier generation has read the file, which is unchanged
+	ackedPos, err := filepos.Decode(acked)
+	switch entry, isParquet := history.Files[f.PathHash], inputfile.IsParquet(t.path); {
+	case isParquet && entry.StatHash == f.StatHash: // an earlier generation has read the file, which is unchanged
 		offset = end
 	case isParquet:
 		// Positions in a Parquet range count the bytes of its rows as text, so estimate the stored bytes as for a compressed file.
-		offset = end - t.ratios.storedBytesAfter(File{path: partition, size: end - r.start}, ackedPos.offset)
+		offset = end - t.ratios.StoredBytesAfter(filelist.File{Path: partition, Size: end - r.Start}, ackedPos.Offset)
 	case err == nil: // there is an acked position
-		offset = ackedPos.offset
-	case entry.size <= f.size: // nothing is acked yet; skip what earlier generations have read, unless the file has shrunk
-		offset = max(offset, entry.size)
+		offset = ackedPos.Offset
+	case entry.Size <= f.Size: // nothing is acked yet; skip what earlier generations have read, unless the file has shrunk
+		offset = max(offset, entry.Size)
 	}
-	lag := stream.Lag{Unit: stream.LagBytes, Behind: max(end-offset, 0), Total: max(end-r.start, 0)}
-	if r.end < 0 && lag.Behind > 0 {
+	lag := stream.Lag{Unit: stream.LagBytes, Behind: max(end-offset, 0), Total: max(end-r.Start, 0)}
+	if r.End < 0 && lag.Behind > 0 {
 		lag.Files = 1
 	}
 	return lag, nil

@@ -1,6 +1,11 @@
 package read
 
-import "context"
+import (
+	"context"
+
+	"weir/internal/connector/file/read/filelist"
+	"weir/internal/connector/file/read/inputfile"
+)
 
 // FileOfNext returns the file that holds the next n bytes, and whether their lines can be numbered. A multiFileSource
 // reads several files or objects one after the other. The lines cannot be numbered in two cases:
@@ -11,27 +16,27 @@ import "context"
 //     Location returns, which counts from the start of the object, then differs from s.pos.offset.
 func (s *multiFileSource) FileOfNext(n int) (string, bool) {
 	path, offset := s.Location()
-	return path, offset == s.pos.offset && (len(s.finishedSizes) == 0 || offset+int64(n) <= s.finishedSizes[0])
+	return path, offset == s.pos.Offset && (len(s.finishedSizes) == 0 || offset+int64(n) <= s.finishedSizes[0])
 }
 
 // LineAt returns the number of the line at offset in the current file, or 0 if that is unknown. It implements
 // text.NumberedSource.
 func (s *multiFileSource) LineAt(ctx context.Context, offset int64) int64 {
 	path, _ := s.Location()
-	if _, err := statRegular(path); s.storeView == nil && err != nil { // storeView is nil for local files.
+	if _, err := filelist.StatRegular(path); s.storeView == nil && err != nil { // storeView is nil for local files.
 		return 0
 	}
-	return lineNumberAt(ctx, s.tap.Config, s.storeView, path, offset)
+	return inputfile.LineNumberAt(ctx, s.tap.Config, s.storeView, path, offset)
 }
 
 // FileOfNext implements text.NumberedSource for a rangeSource, which reads one byte range of a file. Only the first
 // range has line numbers, since each later range would have to count all lines before it.
-func (s *rangeSource) FileOfNext(int) (string, bool) { return s.file.Name(), s.start == 0 }
+func (s *rangeSource) FileOfNext(int) (string, bool) { return s.file.Name(), s.Start == 0 }
 
 // LineAt implements text.NumberedSource.
 func (s *rangeSource) LineAt(ctx context.Context, offset int64) int64 {
 	if s.file.IsParquet() { // The lines of a Parquet file are its decoded rows, and decoding needs s.cfg.
-		return lineNumberAt(ctx, s.cfg, nil, s.file.Name(), offset)
+		return inputfile.LineNumberAt(ctx, s.cfg, nil, s.file.Name(), offset)
 	}
-	return lineNumberIfSameFile(ctx, s.file.Name(), s.file.info, offset)
+	return inputfile.LineNumberIfSameFile(ctx, s.file.Name(), s.file.Info, offset)
 }

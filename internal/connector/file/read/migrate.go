@@ -12,6 +12,10 @@ import (
 
 	"weir/internal/base/glob"
 	"weir/internal/connector"
+	"weir/internal/connector/file/read/filelist"
+	"weir/internal/connector/file/read/filepos"
+	"weir/internal/connector/file/read/follow"
+	"weir/internal/connector/file/read/readhistory"
 	"weir/internal/connector/text"
 	"weir/stream"
 )
@@ -37,8 +41,8 @@ import (
 //  3. It merges those histories into one for each new partition.
 type positionMigrator struct {
 	tap *filesTap // lists the files of the edited tap
-	// format is the encoding of the read history that the tap uses: formatPass without the key `follow`, formatFileAcked for
-	// one followed file, or formatGlob for a followed glob.
+	// format is the encoding of the read history that the tap uses: FormatPass without the key `follow`, FormatFileAcked for
+	// one followed file, or FormatGlob for a followed glob.
 	format byte
 
 	ranges         *rangesTap // set if the edited tap is a rangesTap
@@ -48,36 +52,36 @@ type positionMigrator struct {
 
 // Migrator returns the tap's position migrator. Each of the four taps has this method, through which the runner finds it.
 func (t *filesTap) Migrator() connector.PositionMigrator {
-	return positionMigrator{tap: t, format: formatPass}
+	return positionMigrator{tap: t, format: readhistory.FormatPass}
 }
 
 func (t *rangesTap) Migrator() connector.PositionMigrator {
-	return positionMigrator{tap: newSingleFileTap(t.path, t.cfg), format: formatPass, ranges: t}
+	return positionMigrator{tap: newSingleFileTap(t.path, t.cfg), format: readhistory.FormatPass, ranges: t}
 }
 
 // followSpec describes a following tap, with its position migrator. files is nil if the tap follows a single path.
-func followSpec(path string, files *lister, cfg text.Config, fromEnd bool) Spec {
+func followSpec(path string, files *filelist.Lister, cfg text.Config, fromEnd bool) follow.Spec {
 	newMigrator := func(isJournaled bool) connector.PositionMigrator {
 		if files == nil {
-			return positionMigrator{tap: newSingleFileTap(path, cfg), format: formatFileAcked, isLineFollower: !isJournaled}
+			return positionMigrator{tap: newSingleFileTap(path, cfg), format: follow.FormatFileAcked, isLineFollower: !isJournaled}
 		}
-		all := &lister{Config: files.Config, partition: path, patterns: files.patterns, baseDirs: files.baseDirs}
+		all := &filelist.Lister{Config: files.Config, Partition: path, Patterns: files.Patterns, BaseDirs: files.BaseDirs}
 		all.Config.Shared = false // All files of a followed glob are one partition.
 		all.Config.Log = nil      // The reader reports what it skips.
-		return positionMigrator{tap: &filesTap{lister: all}, format: formatGlob, fromEnd: fromEnd}
+		return positionMigrator{tap: &filesTap{Lister: all}, format: follow.FormatGlob, fromEnd: fromEnd}
 	}
-	return Spec{Path: path, Glob: files, Config: cfg, FromEnd: fromEnd, NewMigrator: newMigrator}
+	return follow.Spec{Path: path, Glob: files, Config: cfg, FromEnd: fromEnd, NewMigrator: newMigrator}
 }
 
 func newSingleFileTap(path string, cfg text.Config) *filesTap {
-	return &filesTap{lister: ForFile(path, cfg)}
+	return &filesTap{Lister: filelist.ForFile(path, cfg)}
 }
 
 // partitionSpec is what the name of a partition reveals about its input.
 type partitionSpec struct {
-	patterns     []string   // a plain path counts as one pattern
-	bucketSuffix string     // such as "#7", for a partition of a shared glob
-	fileRange    *byteRange // set for a range of a file
+	patterns     []string            // a plain path counts as one pattern
+	bucketSuffix string              // such as "#7", for a partition of a shared glob
+	fileRange    *filelist.ByteRange // set for a range of a file
 }
 
 // partitionSuffixRE matches the bucket number or the byte range at the end of a partition name.
@@ -85,10 +89,10 @@ var partitionSuffixRE = regexp.MustCompile(`(#[0-9]{1,2})$|\[([0-9]+)-([0-9]*)\)
 
 // pathRoot returns the prefix of all paths of the tap: a slash, or the scheme of its object store.
 func (pm positionMigrator) pathRoot() string {
-	if pm.tap.objects == nil {
+	if pm.tap.Objects == nil {
 		return "/"
 	}
-	scheme, _, _ := strings.Cut(pm.tap.partition, "://")
+	scheme, _, _ := strings.Cut(pm.tap.Partition, "://")
 	return scheme + "://"
 }
 
@@ -99,9 +103,9 @@ func (pm positionMigrator) parsePartitionName(partition string) (s partitionSpec
 		partition = strings.TrimSuffix(partition, m[0])
 		s.bucketSuffix = m[1]
 		if s.bucketSuffix == "" {
-			s.fileRange = &byteRange{end: -1}
-			s.fileRange.start, _ = strconv.ParseInt(m[2], 10, 64)
-			s.fileRange.end, _ = strconv.ParseInt(cmp.Or(m[3], "-1"), 10, 64)
+			s.fileRange = &filelist.ByteRange{End: -1}
+			s.fileRange.Start, _ = strconv.ParseInt(m[2], 10, 64)
+			s.fileRange.End, _ = strconv.ParseInt(cmp.Or(m[3], "-1"), 10, 64)
 		}
 	}
 	for rest := range strings.SplitSeq(strings.TrimPrefix(partition, pm.pathRoot()), " "+pm.pathRoot()) {
@@ -129,11 +133,11 @@ func (s partitionSpec) mayMatch(path string) bool {
 // Classify implements connector.PositionMigrator. A partition with the tap's own name still counts as a previous one if
 // its history or position has a different format.
 func (pm positionMigrator) Classify(progress connector.PartitionProgress) connector.Relation {
-	_, isOwnName := pm.tap.bucketOfPartition(progress.Partition)
+	_, isOwnName := pm.tap.BucketOfPartition(progress.Partition)
 	if pm.ranges != nil {
 		_, isOwnName = pm.ranges.parsePartition(progress.Partition)
 	}
-	switch format := FormatOf(progress); {
+	switch format := follow.FormatOf(progress); {
 	case !isOwnName && !strings.HasPrefix(progress.Partition, pm.pathRoot()):
 		return connector.RelationUnrelated
 	case !isOwnName, format != 0 && format != pm.format, !pm.canOpenAt(progress.Position):
@@ -147,81 +151,81 @@ func (pm positionMigrator) Classify(progress connector.PartitionProgress) connec
 // from before its directory was moved.
 func (pm positionMigrator) canOpenAt(position stream.Position) bool {
 	t := pm.tap
-	pos, err := Decode(position)
+	pos, err := filepos.Decode(position)
 	switch {
-	case err != nil, t.objects != nil:
+	case err != nil, t.Objects != nil:
 		return true
-	case pm.format != formatPass:
-		return !pm.isLineFollower || pos.ruleHash != 0 // A zero ruleHash marks the position of a JournaledTap.
-	case t.patterns == nil:
-		return pos.name == "" || t.Config.Files && pos.Path() == t.path // cfg.Files means that each file is one record.
+	case pm.format != readhistory.FormatPass:
+		return !pm.isLineFollower || pos.RuleHash != 0 // A zero ruleHash marks the position of a JournaledTap.
+	case t.Patterns == nil:
+		return pos.Name == "" || t.Config.Files && pos.Path() == t.Path // cfg.Files means that each file is one record.
 	}
-	return pos.name != "" && slices.ContainsFunc(t.baseDirs, func(base string) bool { return !filepath.IsAbs(base) || isBelow(base, pos.Path()) })
+	return pos.Name != "" && slices.ContainsFunc(t.BaseDirs, func(base string) bool { return !filepath.IsAbs(base) || isBelow(base, pos.Path()) })
 }
 
 // followTapFor returns a tap that gives access to the journal and the offsets of a followed partition.
-func (pm positionMigrator) followTapFor(progress connector.PartitionProgress) JournaledTap {
-	var files *lister
-	if FormatOf(progress) == formatGlob {
-		files = pm.tap.lister
+func (pm positionMigrator) followTapFor(progress connector.PartitionProgress) follow.JournaledTap {
+	var files *filelist.Lister
+	if follow.FormatOf(progress) == follow.FormatGlob {
+		files = pm.tap.Lister
 	}
-	return Previous(followSpec(progress.Partition, files, pm.tap.Config, false), progress.ReadHistory)
+	return follow.Previous(followSpec(progress.Partition, files, pm.tap.Config, false), progress.ReadHistory)
 }
 
 // AckedHistory implements connector.PositionMigrator. It returns the partition's read history, extended by everything
 // before its acked position.
 func (pm positionMigrator) AckedHistory(ctx context.Context, progress connector.PartitionProgress) ([]byte, error) {
-	if FormatOf(progress) != formatPass && len(progress.Position) > 0 {
+	if follow.FormatOf(progress) != readhistory.FormatPass && len(progress.Position) > 0 {
 		return pm.followTapFor(progress).AckedHistory(progress.Position, progress.Acked)
 	}
-	pos, err := Decode(progress.Position)
+	pos, err := filepos.Decode(progress.Position)
 	if err != nil || !progress.Acked {
 		return progress.ReadHistory, nil
 	}
 	// LedgerDir holds this node's complete copies of the histories that the Raft log has truncated.
-	store := &LocalStore{dir: pm.tap.Config.LedgerDir}
-	initial := store.restore(progress.Partition, progress.ReadHistory)
-	history, err := decodeHistory(initial)
-	if err != nil || history.lostEntries != nil {
+	store := &readhistory.LocalStore{Dir: pm.tap.Config.LedgerDir}
+	initial := store.Restore(progress.Partition, progress.ReadHistory)
+	history, err := readhistory.DecodeHistory(initial)
+	if err != nil || history.LostEntries != nil {
 		return progress.ReadHistory, nil // The history is incomplete. The runner rejects it when it merges the histories.
 	}
 	spec := pm.parsePartitionName(progress.Partition)
 	// Add an entry for the file in which the position lies, which was partly read. That needs the checksum of all text
 	// before the position. A position without such a checksum has a negative filesLeft.
-	if key := hashPath(cmp.Or(pos.Path(), spec.patterns[0])); pos.offset > 0 && pos.PassProgress().filesLeft >= 0 {
+	if key := filepos.HashPath(cmp.Or(pos.Path(), spec.patterns[0])); pos.Offset > 0 && pos.PassProgress().FilesLeft >= 0 {
 		// The file's own ctime is unknown, so the entry gets pos.ageCutoff, the newest ctime that the pass saw. The hash of its
 		// inode, size and mtime is unknown too, and stays 0. The entry keeps what identifies the file after a log rotation. Its
 		// last field counts the bytes after the offset that were already emitted as part of a multi-line event.
-		history.files[key] = Entry{Fingerprint{key, pos.ageCutoff, 0}, pos.offset, pos.PassProgress().fullCRC,
-			history.files[key].rotationIdentity, pos.eventOverlap}
+		history.Files[key] = filepos.Entry{filepos.Fingerprint{key, pos.AgeCutoff, 0}, pos.Offset, pos.PassProgress().FullCRC,
+			history.Files[key].RotationIdentity, pos.EventOverlap}
 	}
 	// The position names only the current file. To find the files before it, list the previous pattern again.
-	if spec.fileRange == nil && (pos.name == "" || pm.tap.objects != nil || spec.mayMatch(pos.Path())) {
+	if spec.fileRange == nil && (pos.Name == "" || pm.tap.Objects != nil || spec.mayMatch(pos.Path())) {
 		listed, err := pm.previousTap(spec, pos).ReadHistory(ctx, progress.Partition, initial, progress.Position)
 		if err != nil && ctx.Err() != nil {
 			return nil, err
 		}
-		fromListing, _ := decodeHistory(listed)
-		maps.Copy(history.files, fromListing.files)
-		history.departed = history.departed.withFiles(maxDeparted, fromListing.departed...) // the files that recently disappeared or were replaced
+		fromListing, _ := readhistory.DecodeHistory(listed)
+		maps.Copy(history.Files, fromListing.Files)
+		history.Departed = history.Departed.WithFiles(filepos.MaxDeparted, fromListing.Departed...) // the files that recently disappeared or were replaced
 	}
-	updated := history.encode()
-	_ = store.save(progress.Partition, initial, updated) // If this fails and the copy is needed later, the migration reports that it is missing.
+	updated := history.Encode()
+	_ = store.Save(progress.Partition, initial, updated) // If this fails and the copy is needed later, the migration reports that it is missing.
 	return updated, nil
 }
 
 // previousTap reconstructs the tap whose pass made pos.
-func (pm positionMigrator) previousTap(spec partitionSpec, pos Position) stream.RereadTap {
+func (pm positionMigrator) previousTap(spec partitionSpec, pos filepos.Position) stream.RereadTap {
 	cfg := pm.tap.Config
 	cfg.Shared = spec.bucketSuffix != ""
 	cfg.Watch = false
 	cfg.Log = nil
-	t := &filesTap{lister: &lister{Config: cfg, partition: strings.Join(spec.patterns, " "), patterns: spec.patterns}}
-	switch current := pm.tap.objects; {
-	case pos.name == "":
-		return newSingleFileTap(t.partition, cfg)
+	t := &filesTap{Lister: &filelist.Lister{Config: cfg, Partition: strings.Join(spec.patterns, " "), Patterns: spec.patterns}}
+	switch current := pm.tap.Objects; {
+	case pos.Name == "":
+		return newSingleFileTap(t.Partition, cfg)
 	case current != nil:
-		t.objects = NewObjectSource(current.store, cfg, current.rangeBytes)
+		t.Objects = filelist.NewObjectSource(current.Store, cfg, current.RangeBytes)
 		return objectsTap{incrementalTap{filesTap: t}}
 	}
 	return t

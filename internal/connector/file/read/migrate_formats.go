@@ -7,6 +7,11 @@ import (
 
 	"weir/internal/base/platform"
 	"weir/internal/connector"
+	"weir/internal/connector/file/read/filelist"
+	"weir/internal/connector/file/read/filepos"
+	"weir/internal/connector/file/read/follow"
+	"weir/internal/connector/file/read/inputfile"
+	"weir/internal/connector/file/read/readhistory"
 	"weir/internal/connector/text"
 )
 
@@ -14,9 +19,9 @@ import (
 // one of three forms, and this file converts between them:
 //
 //   - A tap that reads each file once, in a pass, has a History. That holds one Entry for each file: the size
-//     and checksum of the text that was read. The encoded form is called formatPass.
-//   - A tap that follows files has an offsetStore, with one Offset for each file. If the tap follows all files that
-//     match a glob, the encoded form is called formatGlob.
+//     and checksum of the text that was read. The encoded form is called FormatPass.
+//   - A tap that follows files has an OffsetStore, with one Offset for each file. If the tap follows all files that
+//     match a glob, the encoded form is called FormatGlob.
 //   - A shared tap, whose input several nodes divide, splits large files into byte ranges and has an entry for each.
 //
 // A fileObservation is what one stored partition says about one file, in any of these forms.
@@ -24,123 +29,123 @@ import (
 // encodeForFollower returns the encoded offset store with which a following tap continues. Each file starts at its
 // value in offsets, or else just after its entry in history. progress is what the log has stored for the partition that
 // is being migrated, with its read history in the field Ledger.
-func (hm *historyMigration) encodeForFollower(ctx context.Context, progress connector.PartitionProgress, files []File,
-	history History, offsets map[string]FileOffset) ([]byte, error) {
+func (hm *historyMigration) encodeForFollower(ctx context.Context, progress connector.PartitionProgress, files []filelist.File,
+	history readhistory.History, offsets map[string]follow.FileOffset) ([]byte, error) {
 	store := hm.newOffsets
-	unfollowable := History{files: make(map[uint64]Entry)}
+	unfollowable := readhistory.History{Files: make(map[uint64]filepos.Entry)}
 	for _, f := range files {
-		stored, hasOffset := offsets[f.path]
-		e, hasEntry := history.files[f.pathHash]
+		stored, hasOffset := offsets[f.Path]
+		e, hasEntry := history.Files[f.PathHash]
 		switch {
 		// The file was rotated: the stored offset belongs to the file that used to be at this path, and the history entry to
 		// the file that is there now. Both must be kept, but only one can be stored under the path.
-		case hasOffset && hasEntry && stored.inode != f.inode && hm.format == formatGlob:
+		case hasOffset && hasEntry && stored.Inode != f.Inode && hm.format == follow.FormatGlob:
 			retired, err := hm.entryToOffset(ctx, f, e)
 			if err != nil {
 				return nil, err
 			}
-			if retired.inode != 0 {
+			if retired.Inode != 0 {
 				store.PutRetired(retired)
 			}
 		case hasOffset:
-		case hasEntry && text.CompressionByName(f.path) != "":
-			unfollowable.files[f.pathHash] = e
+		case hasEntry && text.CompressionByName(f.Path) != "":
+			unfollowable.Files[f.PathHash] = e
 		case hasEntry:
 			var err error
 			if stored, err = hm.entryToOffset(ctx, f, e); err != nil {
 				return nil, err
 			}
 		// The tap is set to skip the content that existed when it first started, and this file is that old.
-		case hm.fromEnd && cmp.Or(platform.BirthTime(f.path), f.ctime) < store.TrackedSince():
-			stored = endOffset(f.path)
+		case hm.fromEnd && cmp.Or(platform.BirthTime(f.Path), f.Ctime) < store.TrackedSince():
+			stored = follow.EndOffset(f.Path)
 		}
-		if stored.inode != 0 {
-			store.Put(f.path, stored)
+		if stored.Inode != 0 {
+			store.Put(f.Path, stored)
 		}
 	}
-	if hm.format == formatGlob && len(unfollowable.files) > 0 {
-		store.SetUnfollowable(unfollowable.encode())
+	if hm.format == follow.FormatGlob && len(unfollowable.Files) > 0 {
+		store.SetUnfollowable(unfollowable.Encode())
 	}
 	// Also carry over the record of departed files, those that were read and have since been moved or rotated away.
-	store.addDeparted(history.departed...)
-	if len(progress.ReadHistory) == 0 && len(offsets)+len(history.files) == 0 {
+	store.AddDeparted(history.Departed...)
+	if len(progress.ReadHistory) == 0 && len(offsets)+len(history.Files) == 0 {
 		return nil, nil // The input is entirely new, so the tap's `from` setting applies.
 	}
-	return hm.followTapFor(progress).saveOffsets(store)
+	return hm.followTapFor(progress).SaveOffsets(store)
 }
 
 // entryToOffset returns the offset just after the text that e records as read. It returns the zero value if the file
 // has different text now.
-func (hm *historyMigration) entryToOffset(ctx context.Context, f File, e Entry) (FileOffset, error) {
-	in, err := openUncompressed(f.path)
+func (hm *historyMigration) entryToOffset(ctx context.Context, f filelist.File, e filepos.Entry) (follow.FileOffset, error) {
+	in, err := inputfile.OpenUncompressed(f.Path)
 	if err != nil {
-		return FileOffset{}, nil // The follower reports why it cannot read the file.
+		return follow.FileOffset{}, nil // The follower reports why it cannot read the file.
 	}
 	defer in.Close()
-	stored := offsetAfterLastLine(in)
-	prefix, err := scanRecordedPrefix(ctx, hm.tap.Config, nil, f.path, e)
+	stored := follow.OffsetAfterLastLine(in)
+	prefix, err := inputfile.ScanRecordedPrefix(ctx, hm.tap.Config, nil, f.Path, e)
 	// A tap may reformat JSON into one document per line. Offsets in the resulting text are not offsets in the file, so
 	// they can be converted only if the file was read to its end.
-	switch reformatsJSON := prefix.splitsJSON || hm.tap.Config.JSONPath != ""; {
-	case err != nil || !prefix.matches(e):
-		return FileOffset{}, err
+	switch reformatsJSON := prefix.SplitsJSON || hm.tap.Config.JSONPath != ""; {
+	case err != nil || !prefix.Matches(e):
+		return follow.FileOffset{}, err
 	case !reformatsJSON:
-		stored.offset = prefix.end.offset
+		stored.Offset = prefix.End.Offset
 		// The offset comes from a pass, which unlike a follower may stop within a line or a multi-line event. atPassEnd warns
 		// the follower that this may have happened.
-		stored.atPassEnd = prefix.lastLineEnd != prefix.end || hm.tap.Config.Events != nil
+		stored.AtPassEnd = prefix.LastLineEnd != prefix.End || hm.tap.Config.Events != nil
 	// lookahead holds the characters that follow the part that was read, so the file was not read to its end.
-	case len(prefix.lookahead) > 0:
-		return FileOffset{}, unsafeEditError("the tap now has follow, but has read a part of %s as JSON that is not in lines", f.path)
+	case len(prefix.Lookahead) > 0:
+		return follow.FileOffset{}, unsafeEditError("the tap now has follow, but has read a part of %s as JSON that is not in lines", f.Path)
 	default:
-		stored.offset = in.size
+		stored.Offset = in.Size
 	}
-	// Complete the position. partitionOffset counts the bytes before it in the partition, and trailingSum is a checksum of
+	// Complete the position. partitionOffset counts the bytes before it in the partition, and TrailingSum is a checksum of
 	// the text just before it, by which the follower verifies that the file is the same.
-	stored.partitionOffset = stored.offset
-	stored.trailingSum = in.checksumAt(stored.offset)
+	stored.PartitionOffset = stored.Offset
+	stored.TrailingSum = in.ChecksumAt(stored.Offset)
 	// If the multi-line events of stdout and stderr are interleaved, some bytes after the offset may already have been
-	// emitted. eventOverlap counts them.
-	stored.eventOverlap = e.eventOverlap
+	// emitted. EventOverlap counts them.
+	stored.EventOverlap = e.EventOverlap
 	return stored, nil
 }
 
 // mergeRangeEntries combines the stored entries of a file's byte ranges into one entry for the entire file, and reports
 // whether the file still has their text. It fails if there are gaps between the parts that were read.
-func (hm *historyMigration) mergeRangeEntries(ctx context.Context, f File, entries []fileObservation) (e Entry, matches bool, err error) {
-	key := entries[0].pathHash
-	entries = slices.DeleteFunc(slices.Clone(entries), func(entry fileObservation) bool { return entry.fileRange == nil || entry.pathHash != key })
-	slices.SortStableFunc(entries, func(a, b fileObservation) int { return cmp.Compare(a.fileRange.start, b.fileRange.start) })
+func (hm *historyMigration) mergeRangeEntries(ctx context.Context, f filelist.File, entries []fileObservation) (e filepos.Entry, matches bool, err error) {
+	key := entries[0].PathHash
+	entries = slices.DeleteFunc(slices.Clone(entries), func(entry fileObservation) bool { return entry.fileRange == nil || entry.PathHash != key })
+	slices.SortStableFunc(entries, func(a, b fileObservation) int { return cmp.Compare(a.fileRange.Start, b.fileRange.Start) })
 	var size int64
-	isParquet, prevIncomplete := IsParquet(f.path), false
+	isParquet, prevIncomplete := inputfile.IsParquet(f.Path), false
 	for i, entry := range entries {
 		start := size
 		if isParquet { // The text of each Parquet range starts at offset 0.
 			start = 0
 		}
-		prefix, _ := scanPrefix(ctx, text.WithRowGroupRange(hm.tap.Config, entry.fileRange.start, entry.fileRange.end), nil, f.path, start, entry.size)
-		contiguous := i == 0 && entry.fileRange.start == 0 || i > 0 && entry.fileRange.start == entries[i-1].fileRange.end
+		prefix, _ := inputfile.ScanPrefix(ctx, text.WithRowGroupRange(hm.tap.Config, entry.fileRange.Start, entry.fileRange.End), nil, f.Path, start, entry.Size)
+		contiguous := i == 0 && entry.fileRange.Start == 0 || i > 0 && entry.fileRange.Start == entries[i-1].fileRange.End
 		switch {
-		case i == 0 && contiguous && !prefix.matches(entry.Entry):
+		case i == 0 && contiguous && !prefix.Matches(entry.Entry):
 			return e, false, nil
-		case !contiguous || !prefix.matches(entry.Entry) || prevIncomplete:
-			return e, false, unsafeEditError("the tap's input has changed, and several nodes have read parts of %s with gaps between them", f.path)
+		case !contiguous || !prefix.Matches(entry.Entry) || prevIncomplete:
+			return e, false, unsafeEditError("the tap's input has changed, and several nodes have read parts of %s with gaps between them", f.Path)
 		}
-		size += entry.size - start
-		prevIncomplete = isParquet && len(prefix.lookahead) > 0
+		size += entry.Size - start
+		prevIncomplete = isParquet && len(prefix.Lookahead) > 0
 	}
-	prefix, err := scanPrefix(ctx, hm.tap.Config, nil, f.path, 0, size)
-	return Entry{Fingerprint: Fingerprint{f.pathHash, f.ctime, 0}, size: size,
-		CRC: prefix.end.fullCRC, rotationIdentity: f.rotationIdentity}, true, err
+	prefix, err := inputfile.ScanPrefix(ctx, hm.tap.Config, nil, f.Path, 0, size)
+	return filepos.Entry{Fingerprint: filepos.Fingerprint{f.PathHash, f.Ctime, 0}, Size: size,
+		CRC: prefix.End.FullCRC, RotationIdentity: f.RotationIdentity}, true, err
 }
 
 // historyForRange derives the encoded read history of one byte range from fileHistory, that of the entire file. progress
 // is what the log has stored for the range's partition, and progress.Ledger is its read history so far.
-func (t *rangesTap) historyForRange(ctx context.Context, progress connector.PartitionProgress, fileHistory History) ([]byte, error) {
-	e, known := fileHistory.files[hashPath(t.path)]
+func (t *rangesTap) historyForRange(ctx context.Context, progress connector.PartitionProgress, fileHistory readhistory.History) ([]byte, error) {
+	e, known := fileHistory.Files[filepos.HashPath(t.path)]
 	// Discard a stored history that is not an encoded History, such as the offsets of a follower.
-	if FormatOf(progress) != formatPass {
-		progress.ReadHistory = History{}.encode()
+	if follow.FormatOf(progress) != readhistory.FormatPass {
+		progress.ReadHistory = readhistory.History{}.Encode()
 	}
 	if !known {
 		return progress.ReadHistory, nil
@@ -150,29 +155,29 @@ func (t *rangesTap) historyForRange(ctx context.Context, progress connector.Part
 		return nil, err
 	}
 	defer src.Close()
-	scan, err := scanRecordedPrefix(ctx, t.cfg, nil, t.path, e)
+	scan, err := inputfile.ScanRecordedPrefix(ctx, t.cfg, nil, t.path, e)
 	switch {
 	case err != nil:
 		return nil, err
-	case !scan.matches(e):
-		return fileHistory.encode(), nil // The range's reader will find that the file was replaced.
-	case src.file.IsParquet() && len(scan.lookahead) > 0:
+	case !scan.Matches(e):
+		return fileHistory.Encode(), nil // The range's reader will find that the file was replaced.
+	case src.file.IsParquet() && len(scan.Lookahead) > 0:
 		return nil, unsafeEditError("the tap has become shared, and has read only some rows of %s", t.path)
 	// Reading had not reached the first line of this range.
-	case !src.file.IsParquet() && e.size <= src.lineStart:
+	case !src.file.IsParquet() && e.Size <= src.lineStart:
 		return progress.ReadHistory, nil
 	// The range ends before the end of the file. Its history covers no more than the lines up to the first one of the next
 	// range.
-	case src.end >= 0:
-		end, err := (&rangeSource{byteRange: byteRange{src.end, -1}, file: src.file}).findFirstLine()
+	case src.End >= 0:
+		end, err := (&rangeSource{ByteRange: filelist.ByteRange{src.End, -1}, file: src.file}).findFirstLine()
 		if err != nil {
 			return nil, err
 		}
-		e.size = min(e.size, end)
+		e.Size = min(e.Size, end)
 	}
-	prefix, err := scanPrefix(ctx, src.cfg, nil, t.path, src.lineStart, e.size)
-	e = Entry{Fingerprint: Fingerprint{f.pathHash, f.ctime, 0}, size: prefix.end.offset,
-		CRC: prefix.end.fullCRC, rotationIdentity: f.rotationIdentity}
+	prefix, err := inputfile.ScanPrefix(ctx, src.cfg, nil, t.path, src.lineStart, e.Size)
+	e = filepos.Entry{Fingerprint: filepos.Fingerprint{f.PathHash, f.Ctime, 0}, Size: prefix.End.Offset,
+		CRC: prefix.End.FullCRC, RotationIdentity: f.RotationIdentity}
 	return updateRangeHistory(progress.ReadHistory, e), err
 }
 
@@ -181,44 +186,44 @@ func (t *rangesTap) historyForRange(ctx context.Context, progress connector.Part
 //
 // A shared tap lists each byte range of a large object separately, and any other tap lists the object once. Progress
 // carries over from one to the other only for an object that was read completely.
-func (hm *historyMigration) matchObjects(files []File) (History, error) {
-	history := History{files: make(map[uint64]Entry)}
+func (hm *historyMigration) matchObjects(files []filelist.File) (readhistory.History, error) {
+	history := readhistory.History{Files: make(map[uint64]filepos.Entry)}
 	newestStored := func(path string) (entry fileObservation) {
-		if entries := hm.byPathHash[hashPath(path)]; len(entries) > 0 {
+		if entries := hm.byPathHash[filepos.HashPath(path)]; len(entries) > 0 {
 			entry = entries[len(entries)-1]
 		}
 		return entry
 	}
-	rangeBytes := hm.tap.objects.rangeBytes
+	rangeBytes := hm.tap.Objects.RangeBytes
 	for _, f := range files {
 		// f is an object, or one range of an object, and listedEntry is the entry stored under f's own name. objectEntry is
 		// stored under the object's path, without a range. If a shared tap wrote objectEntry, its fromSharedGlob is set and it
 		// covers only the first range. Otherwise it covers the entire object. A missing entry has a pathHash of 0.
-		listedEntry, objectEntry := newestStored(f.path), newestStored(f.object.Path)
+		listedEntry, objectEntry := newestStored(f.Path), newestStored(f.Object.Path)
 		// statHash is a hash of the object's metadata, which an entry stores only if its range or object was read to the end.
 		// Equal hashes therefore show that the entry is complete, and that the object has not changed.
-		complete := objectEntry.statHash == f.statHash
-		switch isSplittable := f.object.Size > rangeBytes && text.CanStartAtAnyLine(hm.tap.Config) && text.CompressionByName(f.object.Path) == ""; {
+		complete := objectEntry.StatHash == f.StatHash
+		switch isSplittable := f.Object.Size > rangeBytes && text.CanStartAtAnyLine(hm.tap.Config) && text.CompressionByName(f.Object.Path) == ""; {
 		// The object is divided as before, or has no earlier progress that conflicts, so its entry carries over as it is.
-		case !isSplittable || objectEntry.fromSharedGlob == f.object.isRange() && objectEntry.pathHash != 0 || objectEntry.pathHash == 0 && f.object.isRange():
-			if listedEntry.pathHash != 0 {
-				history.files[f.pathHash] = listedEntry.Entry
+		case !isSplittable || objectEntry.fromSharedGlob == f.Object.IsRange() && objectEntry.PathHash != 0 || objectEntry.PathHash == 0 && f.Object.IsRange():
+			if listedEntry.PathHash != 0 {
+				history.Files[f.PathHash] = listedEntry.Entry
 			}
 			continue
 		// The object was read in ranges, and is now read in one piece. Add up the progress of all its ranges in objectEntry.
-		case !f.object.isRange():
-			for start := rangeBytes; start < f.object.Size; start += rangeBytes {
-				other := newestStored(rangePathOf(f.object.Path, start))
-				complete = complete && other.statHash == f.statHash
-				objectEntry.size += other.size
+		case !f.Object.IsRange():
+			for start := rangeBytes; start < f.Object.Size; start += rangeBytes {
+				other := newestStored(filelist.RangePathOf(f.Object.Path, start))
+				complete = complete && other.StatHash == f.StatHash
+				objectEntry.Size += other.Size
 			}
 		}
 		switch {
 		case complete:
 			// The object was read completely. The statHash of the new entry says so, and the entry needs no size or checksum.
-			history.files[f.pathHash] = f.newEntry(0, 0)
-		case objectEntry.size > 0 && objectEntry.ctime >= f.ctime:
-			return history, unsafeEditError("the tap divides its objects differently than before, and has read only a part of %s", f.object.Path)
+			history.Files[f.PathHash] = f.NewEntry(0, 0)
+		case objectEntry.Size > 0 && objectEntry.Ctime >= f.Ctime:
+			return history, unsafeEditError("the tap divides its objects differently than before, and has read only a part of %s", f.Object.Path)
 		}
 	}
 	return history, nil

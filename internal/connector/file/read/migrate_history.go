@@ -10,6 +10,11 @@ import (
 
 	"weir/internal/connector"
 	"weir/internal/connector/file/logrotate"
+	"weir/internal/connector/file/read/filelist"
+	"weir/internal/connector/file/read/filepos"
+	"weir/internal/connector/file/read/follow"
+	"weir/internal/connector/file/read/inputfile"
+	"weir/internal/connector/file/read/readhistory"
 	"weir/internal/connector/filetable"
 	"weir/internal/connector/text"
 	"weir/stream"
@@ -29,12 +34,12 @@ import (
 // fileObservation says how far one current or previous partition of the role has read one file. It holds either a
 // history entry or a follower's offset, and records which partition that came from.
 type fileObservation struct {
-	Entry                      // if followerOffset is set, only pathHash is filled in
-	followerOffset *FileOffset // set if the partition followed the file
-	fileRange      *byteRange  // set if the entry describes a range
-	fromSharedGlob bool        // the partition was one bucket of a shared glob
-	seq            int         // higher for a partition that was read later
-	isOwn          bool        // comes from the partition being migrated
+	filepos.Entry                      // if followerOffset is set, only pathHash is filled in
+	followerOffset *follow.FileOffset  // set if the partition followed the file
+	fileRange      *filelist.ByteRange // set if the entry describes a range
+	fromSharedGlob bool                // the partition was one bucket of a shared glob
+	seq            int                 // higher for a partition that was read later
+	isOwn          bool                // comes from the partition being migrated
 }
 
 // historyMigration works out how much of a partition's files the role read before the edit, when its tap may have had
@@ -53,14 +58,14 @@ type historyMigration struct {
 	byInode    map[uint64]fileObservation   // the newest follower offset of each inode
 	baseDirs   []string                     // base directories of all partitions' patterns
 	patterns   []string                     // patterns of all partitions
-	newOffsets offsetStore                  // the result for a following tap, which encodeForFollower completes
+	newOffsets follow.OffsetStore           // the result for a following tap, which encodeForFollower completes
 
 	// A departed file is one that was read, and has since been moved or rotated away from its path.
-	departed           departedList
-	ownDeparted        departedList            // departed files of the partition being migrated
-	ownObservations    []fileObservation       // observations that come from the partition being migrated
-	departedByInode    map[uint32]departedList // an index of departed, by the hash of the inode
-	departedByPathHash map[uint32]departedList // an index of departed, by the hash of the former path
+	departed           filepos.DepartedList
+	ownDeparted        filepos.DepartedList            // departed files of the partition being migrated
+	ownObservations    []fileObservation               // observations that come from the partition being migrated
+	departedByInode    map[uint32]filepos.DepartedList // an index of departed, by the hash of the inode
+	departedByPathHash map[uint32]filepos.DepartedList // an index of departed, by the hash of the former path
 
 	listedPaths map[uint64]bool // path hashes of the tap's current files, in all partitions
 	moves       []dirMove       // directories that appear to have been moved or copied
@@ -68,7 +73,7 @@ type historyMigration struct {
 
 func (pm positionMigrator) newMigration(pipelineDir string) historyMigration {
 	return historyMigration{positionMigrator: pm, pipelineDir: pipelineDir, byPathHash: make(map[uint64][]fileObservation),
-		byInode: make(map[uint64]fileObservation), newOffsets: NewOffsetStore(pm.format)}
+		byInode: make(map[uint64]fileObservation), newOffsets: follow.NewOffsetStore(pm.format)}
 }
 
 // MergeHistories implements connector.PositionMigrator. ownProgress is the stored progress of the partition being
@@ -94,34 +99,34 @@ func (pm positionMigrator) MergeHistories(ctx context.Context, dir string, ownPr
 		return nil, err
 	}
 	// The listing of the tap's current files is divided into buckets, one for each partition.
-	bucket, _ := pm.tap.bucketOfPartition(ownProgress.Partition)
+	bucket, _ := pm.tap.BucketOfPartition(ownProgress.Partition)
 	l, err := pm.tap.Listing(false)
 	if err != nil {
 		return nil, err
 	}
-	// Ledger is the partition's stored read history, and formatPass is the history format of a tap without "follow".
-	if len(ownProgress.ReadHistory) == 0 && pm.format == formatPass && l.noMatchErr != nil && !pm.tap.Config.Watch && !slices.ContainsFunc(hm.baseDirs, isMissing) {
+	// Ledger is the partition's stored read history, and FormatPass is the history format of a tap without "follow".
+	if len(ownProgress.ReadHistory) == 0 && pm.format == readhistory.FormatPass && l.NoMatchErr != nil && !pm.tap.Config.Watch && !slices.ContainsFunc(hm.baseDirs, isMissing) {
 		// The pattern has never been read and matches no file, which is an error. Opening the partition will report it.
 		return nil, nil
 	}
-	files := l.buckets[bucket]
-	// formatFileAcked means that the tap follows one file, which may be missing in the middle of a rotation.
-	if pm.format == formatFileAcked && len(files) == 0 {
-		files = []File{{path: pm.tap.path, Fingerprint: Fingerprint{pathHash: hashPath(pm.tap.path)}}}
+	files := l.Buckets[bucket]
+	// FormatFileAcked means that the tap follows one file, which may be missing in the middle of a rotation.
+	if pm.format == follow.FormatFileAcked && len(files) == 0 {
+		files = []filelist.File{{Path: pm.tap.Path, Fingerprint: filepos.Fingerprint{PathHash: filepos.HashPath(pm.tap.Path)}}}
 	}
 	history, offsets, err := hm.matchFiles(ctx, files, l)
 	switch {
 	case err != nil:
 		return nil, err
-	case pm.format != formatPass:
+	case pm.format != readhistory.FormatPass:
 		return hm.encodeForFollower(ctx, ownProgress, files, history, offsets)
 	case pm.ranges != nil:
 		return pm.ranges.historyForRange(ctx, ownProgress, history)
 	}
-	updated := history.encode()
+	updated := history.Encode()
 	// The node keeps a complete copy of the history, because the Raft log may have space for only part of it. An error can be
 	// ignored, since the next pass saves the copy again, or warns.
-	_ = pm.tap.localHistory.save(ownProgress.Partition, ownProgress.ReadHistory, updated)
+	_ = pm.tap.localHistory.Save(ownProgress.Partition, ownProgress.ReadHistory, updated)
 	return updated, nil
 }
 
@@ -144,42 +149,42 @@ func (hm *historyMigration) addProgress(ctx context.Context, progress connector.
 	if !slices.Contains(hm.patterns, spec.patterns[0]) || len(spec.patterns) > 1 {
 		hm.patterns = append(hm.patterns, spec.patterns...)
 	}
-	store := hm.followTapFor(progress).loadOffsets(encoded)
+	store := hm.followTapFor(progress).LoadOffsets(encoded)
 	// encoded may be a following tap's offset store. If the tap once ran without "follow", the history
 	// from that time is embedded in the store.
 	if store.IsStored() {
 		encoded = store.Unfollowable()
 	}
-	history, err := decodeHistory((&LocalStore{dir: hm.tap.Config.LedgerDir}).restore(progress.Partition, encoded))
-	// lostEntries and truncated both mean that the stored progress lacks some of the files that were read.
-	if err != nil || history.lostEntries != nil || store.IsTruncated() {
+	history, err := readhistory.DecodeHistory((&readhistory.LocalStore{Dir: hm.tap.Config.LedgerDir}).Restore(progress.Partition, encoded))
+	// LostEntries and truncated both mean that the stored progress lacks some of the files that were read.
+	if err != nil || history.LostEntries != nil || store.IsTruncated() {
 		return unsafeEditError("the tap's input has changed from %s, and this node lacks the full list of the files that were read there", progress.Partition)
 	}
-	departed := append(history.departed, store.departed()...)
+	departed := append(history.Departed, store.Departed()...)
 	hm.departed = append(hm.departed, departed...)
 	if isOwn {
 		hm.ownDeparted = departed
 	}
-	for _, e := range history.files {
+	for _, e := range history.Files {
 		hm.addObservation(fileObservation{Entry: e, fileRange: spec.fileRange, fromSharedGlob: spec.bucketSuffix != "", seq: seq, isOwn: isOwn})
 	}
 	hm.newOffsets.InheritGlobState(store)
 	for path, stored := range store.AckedOffsets {
-		obs := fileObservation{Entry: Entry{Fingerprint: Fingerprint{pathHash: hashPath(cmp.Or(path, progress.Partition))}},
+		obs := fileObservation{Entry: filepos.Entry{Fingerprint: filepos.Fingerprint{PathHash: filepos.HashPath(cmp.Or(path, progress.Partition))}},
 			followerOffset: &stored, seq: seq, isOwn: isOwn}
 		// The offset of a file that a followed glob has finished with (retired) belongs to no path, only to its inode.
-		if stored.retiredAt == 0 {
+		if stored.RetiredAt == 0 {
 			hm.addObservation(obs)
 		}
-		if other, known := hm.byInode[stored.inode]; !known || other.seq < seq || other.followerOffset.offset < stored.offset {
-			hm.byInode[stored.inode] = obs
+		if other, known := hm.byInode[stored.Inode]; !known || other.seq < seq || other.followerOffset.Offset < stored.Offset {
+			hm.byInode[stored.Inode] = obs
 		}
 	}
 	return nil
 }
 
 func (hm *historyMigration) addObservation(obs fileObservation) {
-	hm.byPathHash[obs.pathHash] = append(hm.byPathHash[obs.pathHash], obs)
+	hm.byPathHash[obs.PathHash] = append(hm.byPathHash[obs.PathHash], obs)
 	if obs.isOwn {
 		hm.ownObservations = append(hm.ownObservations, obs)
 	}
@@ -187,14 +192,14 @@ func (hm *historyMigration) addObservation(obs fileObservation) {
 
 // matchFiles gives each file the newest observation that fits it. It returns the resulting history and, for a following
 // tap, the offsets by path.
-func (hm *historyMigration) matchFiles(ctx context.Context, files []File, l *Listing) (History, map[string]FileOffset, error) {
+func (hm *historyMigration) matchFiles(ctx context.Context, files []filelist.File, l *filelist.Listing) (readhistory.History, map[string]follow.FileOffset, error) {
 	hm.listedPaths = make(map[uint64]bool)
-	for _, bucket := range l.buckets {
+	for _, bucket := range l.Buckets {
 		for _, f := range bucket {
-			hm.listedPaths[f.pathHash] = true
+			hm.listedPaths[f.PathHash] = true
 		}
 	}
-	if hm.tap.objects != nil {
+	if hm.tap.Objects != nil {
 		// The tap reads from an object store, so the history is built from the observations of objects instead.
 		history, err := hm.matchObjects(files)
 		return history, nil, err
@@ -204,75 +209,75 @@ func (hm *historyMigration) matchFiles(ctx context.Context, files []File, l *Lis
 		history, err := hm.matchWholeFiles(ctx, files)
 		return history, nil, err
 	}
-	offsets := make(map[string]FileOffset)
-	byPath, nameMatchOnly := make(map[uint64]Entry), make(map[uint64]bool)
+	offsets := make(map[string]follow.FileOffset)
+	byPath, nameMatchOnly := make(map[uint64]filepos.Entry), make(map[uint64]bool)
 	for _, f := range files {
-		if f.isRegular {
+		if f.IsRegular {
 			// Record the hashes of the file's inode and of its path before any rotation, by which a rotated file is recognized.
-			f.rotationIdentity = rotationIdentityOf(f)
+			f.RotationIdentity = filelist.RotationIdentityOf(f)
 		}
 		// Move the observations of this path out of hm.byPathHash. Those that are not chosen may describe an earlier file of the
 		// same name, which then counts as departed.
-		observations := hm.takeProgress(f.path)
+		observations := hm.takeProgress(f.Path)
 		obs, matches, err := hm.chooseObservation(ctx, f, observations)
 		hm.recordReplacedFiles(f, observations, obs, matches)
 		switch {
 		case err != nil:
-			return History{}, nil, err
+			return readhistory.History{}, nil, err
 		case obs.followerOffset != nil && matches:
-			offsets[f.path] = *obs.followerOffset
-		case obs.followerOffset == nil && obs.pathHash != 0:
+			offsets[f.Path] = *obs.followerOffset
+		case obs.followerOffset == nil && obs.PathHash != 0:
 			// The observation may come from the file's path before a directory move, and describe another file of the same name.
-			nameMatchOnly[f.pathHash] = !matches && obs.pathHash != f.pathHash
-			obs.pathHash = f.pathHash
-			byPath[f.pathHash] = obs.Entry
+			nameMatchOnly[f.PathHash] = !matches && obs.PathHash != f.PathHash
+			obs.PathHash = f.PathHash
+			byPath[f.PathHash] = obs.Entry
 		}
 	}
 	for _, f := range files {
 		// After a rotation of app.log to app.log.1, app.log may be missing, so the loop above has not visited it. Collect its
 		// observations under its current path hash, including any from before a directory move, for matchRotations to find.
-		for _, original := range []string{logrotate.TrimCompressionExt(f.path), logrotate.OriginalPath(f.path)} {
-			if key := hashPath(original); original != "" && !hm.listedPaths[key] {
+		for _, original := range []string{logrotate.TrimCompressionExt(f.Path), logrotate.OriginalPath(f.Path)} {
+			if key := filepos.HashPath(original); original != "" && !hm.listedPaths[key] {
 				hm.byPathHash[key] = hm.takeProgress(original)
 			}
 		}
 	}
 	hm.matchOffsetsByInode(ctx, files, byPath, offsets)
 	history, err := hm.matchRotations(ctx, files, byPath)
-	for key, e := range history.files {
+	for key, e := range history.Files {
 		if nameMatchOnly[key] && e == byPath[key] { // The file merely has the name of one that was read.
-			delete(history.files, key)
+			delete(history.Files, key)
 		}
 	}
 	hm.matchDeparted(ctx, files, history, offsets)
 	hm.matchExactCopies(ctx, files, history, offsets)
-	history.departed = hm.departedToKeep()
+	history.Departed = hm.departedToKeep()
 	return history, offsets, err
 }
 
 // matchWholeFiles is matchFiles for `records: file`, where only its path and a move of its directory identify a file. The
 // rows of moved files get their new paths.
-func (hm *historyMigration) matchWholeFiles(ctx context.Context, files []File) (History, error) {
-	history, newPaths := History{files: make(map[uint64]Entry)}, make(map[string]string)
+func (hm *historyMigration) matchWholeFiles(ctx context.Context, files []filelist.File) (readhistory.History, error) {
+	history, newPaths := readhistory.History{Files: make(map[uint64]filepos.Entry)}, make(map[string]string)
 	for _, f := range files {
-		observations := hm.takeProgress(f.path)
+		observations := hm.takeProgress(f.Path)
 		obs, matches, err := hm.chooseObservation(ctx, f, observations)
 		if err != nil {
 			return history, err
 		}
 		hm.recordReplacedFiles(f, observations, obs, matches)
-		if obs.followerOffset != nil || !matches && obs.pathHash != f.pathHash {
+		if obs.followerOffset != nil || !matches && obs.PathHash != f.PathHash {
 			continue
 		}
 		for _, m := range hm.moves {
-			if rest, below := strings.CutPrefix(f.path, m.to); below && isMissing(m.from+rest) {
-				newPaths[m.from+rest] = f.path
+			if rest, below := strings.CutPrefix(f.Path, m.to); below && isMissing(m.from+rest) {
+				newPaths[m.from+rest] = f.Path
 			}
 		}
-		obs.pathHash = f.pathHash
-		history.files[f.pathHash] = obs.Entry
+		obs.PathHash = f.PathHash
+		history.Files[f.PathHash] = obs.Entry
 	}
-	history.departed = hm.departedToKeep()
+	history.Departed = hm.departedToKeep()
 	if table, role := hm.tap.table(); table != nil && len(newPaths) > 0 {
 		return history, table.Update(func(tx *filetable.Tx) { tx.MoveInputs(role, newPaths) })
 	}
@@ -285,30 +290,30 @@ const maxComparedObservations = 4
 
 // chooseObservation returns the newest observation that fits f, converted to the form that the tap needs. If none fits,
 // it returns the newest one.
-func (hm *historyMigration) chooseObservation(ctx context.Context, f File, observations []fileObservation) (_ fileObservation, matches bool, err error) {
+func (hm *historyMigration) chooseObservation(ctx context.Context, f filelist.File, observations []fileObservation) (_ fileObservation, matches bool, err error) {
 	slices.Reverse(observations)
 	for i, obs := range observations[:min(len(observations), maxComparedObservations)] {
 		switch {
 		// Skip a file that cannot be compared, and any further range of a file whose ranges were just merged.
-		case !f.isRegular && obs.followerOffset == nil,
-			obs.fileRange != nil && i > 0 && observations[i-1].fileRange != nil && observations[i-1].pathHash == obs.pathHash:
+		case !f.IsRegular && obs.followerOffset == nil,
+			obs.fileRange != nil && i > 0 && observations[i-1].fileRange != nil && observations[i-1].PathHash == obs.PathHash:
 			continue
-		case obs.followerOffset != nil && hm.format != formatPass:
-			matches = obs.pathHash == f.pathHash || CanFind(f.path, *obs.followerOffset, hm.format == formatGlob)
+		case obs.followerOffset != nil && hm.format != readhistory.FormatPass:
+			matches = obs.PathHash == f.PathHash || follow.CanFind(f.Path, *obs.followerOffset, hm.format == follow.FormatGlob)
 		case obs.followerOffset != nil:
 			if obs.Entry, matches = hm.offsetToEntry(ctx, f, *obs.followerOffset); matches {
 				obs.followerOffset = nil
 			}
 		case obs.fileRange != nil:
 			obs.Entry, matches, err = hm.mergeRangeEntries(ctx, f, observations[i:])
-		case obs.statHash == f.statHash: // The inode, size and mtime are unchanged.
+		case obs.StatHash == f.StatHash: // The inode, size and mtime are unchanged.
 			matches = true
 		default:
-			prefix, _ := scanRecordedPrefix(ctx, hm.tap.Config, nil, f.path, obs.Entry) // The reader reports any error.
+			prefix, _ := inputfile.ScanRecordedPrefix(ctx, hm.tap.Config, nil, f.Path, obs.Entry) // The reader reports any error.
 			// lookahead holds the bytes after the recorded text. If there are none, and no decompression error (damaged) has ended
 			// the scan, the file was read to its end.
-			if matches = prefix.matches(obs.Entry); matches && len(prefix.lookahead) == 0 && !prefix.damaged {
-				obs.Entry = f.newEntry(obs.size, obs.CRC)
+			if matches = prefix.Matches(obs.Entry); matches && len(prefix.Lookahead) == 0 && !prefix.Damaged {
+				obs.Entry = f.NewEntry(obs.Size, obs.CRC)
 			}
 		}
 		if matches || err != nil {
@@ -323,31 +328,31 @@ func (hm *historyMigration) chooseObservation(ctx context.Context, f File, obser
 
 // offsetToEntry converts a follower's offset to a history entry for f, and reports whether f has the text before that
 // offset.
-func (hm *historyMigration) offsetToEntry(ctx context.Context, f File, stored FileOffset) (Entry, bool) {
-	if !f.isRegular {
-		return Entry{}, false
+func (hm *historyMigration) offsetToEntry(ctx context.Context, f filelist.File, stored follow.FileOffset) (filepos.Entry, bool) {
+	if !f.IsRegular {
+		return filepos.Entry{}, false
 	}
-	prefix, err := scanPrefix(ctx, withoutJSONSplitting(hm.tap.Config), nil, f.path, 0, stored.offset)
-	// eventOverlap counts the bytes beyond the offset that were already emitted as part of a multi-line event.
-	e := Entry{Fingerprint{f.pathHash, f.ctime, 0}, stored.offset, prefix.end.fullCRC, rotationIdentityOf(f), stored.eventOverlap}
-	// trailingSum is a checksum of the text just before the offset.
-	return e, err == nil && prefix.end.offset == stored.offset && prefix.end.trailingSum == stored.trailingSum
+	prefix, err := inputfile.ScanPrefix(ctx, inputfile.WithoutJSONSplitting(hm.tap.Config), nil, f.Path, 0, stored.Offset)
+	// EventOverlap counts the bytes beyond the offset that were already emitted as part of a multi-line event.
+	e := filepos.Entry{filepos.Fingerprint{f.PathHash, f.Ctime, 0}, stored.Offset, prefix.End.FullCRC, filelist.RotationIdentityOf(f), stored.EventOverlap}
+	// TrailingSum is a checksum of the text just before the offset.
+	return e, err == nil && prefix.End.Offset == stored.Offset && prefix.End.TrailingSum == stored.TrailingSum
 }
 
 // matchOffsetsByInode handles the follower offsets that were not matched by path. It adds an entry to byPath for each
 // file that has the inode and the text of such an offset.
-func (hm *historyMigration) matchOffsetsByInode(ctx context.Context, files []File, byPath map[uint64]Entry, offsets map[string]FileOffset) {
+func (hm *historyMigration) matchOffsetsByInode(ctx context.Context, files []filelist.File, byPath map[uint64]filepos.Entry, offsets map[string]follow.FileOffset) {
 	for _, stored := range offsets {
-		delete(hm.byInode, stored.inode)
+		delete(hm.byInode, stored.Inode)
 	}
 	for _, f := range files {
-		obs, known := hm.byInode[f.inode]
-		if _, has := offsets[f.path]; !known || has {
+		obs, known := hm.byInode[f.Inode]
+		if _, has := offsets[f.Path]; !known || has {
 			continue
 		}
 		if e, matches := hm.offsetToEntry(ctx, f, *obs.followerOffset); matches &&
-			(e.size > byPath[f.pathHash].size || byPath[f.pathHash].inodeHash != e.inodeHash) {
-			byPath[f.pathHash] = e
+			(e.Size > byPath[f.PathHash].Size || byPath[f.PathHash].InodeHash != e.InodeHash) {
+			byPath[f.PathHash] = e
 		}
 	}
 }
@@ -355,42 +360,42 @@ func (hm *historyMigration) matchOffsetsByInode(ctx context.Context, files []Fil
 // matchRotations returns the history of files after rotated ones have received the entries of their previous paths. It
 // sets up a pass, the tap's normal scan, only to reuse its detection of rotations. byPath holds the entries that the
 // files have under their own paths.
-func (hm *historyMigration) matchRotations(ctx context.Context, files []File, byPath map[uint64]Entry) (History, error) {
-	p := &pass{tap: &filesTap{lister: &lister{Config: hm.tap.Config}}, listing: new(Listing), oldEntries: maps.Clone(byPath)}
-	p.history.files = maps.Clone(byPath)
+func (hm *historyMigration) matchRotations(ctx context.Context, files []filelist.File, byPath map[uint64]filepos.Entry) (readhistory.History, error) {
+	p := &pass{tap: &filesTap{Lister: &filelist.Lister{Config: hm.tap.Config}}, listing: new(filelist.Listing), oldEntries: maps.Clone(byPath)}
+	p.history.Files = maps.Clone(byPath)
 	for _, f := range files {
-		if !p.history.covers(f.Fingerprint) {
+		if !p.history.Covers(f.Fingerprint) {
 			p.candidates = append(p.candidates, f)
 		}
 	}
-	newest := make(map[uint64]Entry) // by file identity
+	newest := make(map[uint64]filepos.Entry) // by file identity
 	for _, e := range byPath {
-		newest[e.fileIdentity()] = e
+		newest[e.FileIdentity()] = e
 	}
 	for key, observations := range hm.byPathHash {
 		if len(observations) == 0 {
 			continue
 		}
 		obs := observations[len(observations)-1]
-		obs.pathHash = key
-		other, known := newest[obs.fileIdentity()]
-		known = known && obs.fileIdentity() != 0
-		if obs.followerOffset != nil || obs.fileRange != nil || known && !obs.isNewerThan(other) {
+		obs.PathHash = key
+		other, known := newest[obs.FileIdentity()]
+		known = known && obs.FileIdentity() != 0
+		if obs.followerOffset != nil || obs.fileRange != nil || known && !obs.IsNewerThan(other) {
 			continue
 		}
 		if known {
-			delete(p.oldEntries, other.pathHash)
-			delete(p.history.files, other.pathHash)
+			delete(p.oldEntries, other.PathHash)
+			delete(p.history.Files, other.PathHash)
 		}
 		// The path now belongs to another partition, so its file can be in this one only if it was renamed. The entry must
 		// therefore match only by the file's identity, its inode or metadata. Give it a made-up path hash, and clear logPathHash,
 		// which would let it match by a rotated name such as app.log.1.
 		if hm.listedPaths[key] {
-			obs.pathHash = hash64(fmt.Append(nil, key))
-			obs.logPathHash = 0
+			obs.PathHash = filepos.Hash64(fmt.Append(nil, key))
+			obs.LogPathHash = 0
 		}
-		newest[obs.fileIdentity()] = obs.Entry
-		p.oldEntries[obs.pathHash] = obs.Entry
+		newest[obs.FileIdentity()] = obs.Entry
+		p.oldEntries[obs.PathHash] = obs.Entry
 	}
 	return p.history, p.matchRotatedFiles(ctx)
 }

@@ -9,6 +9,11 @@ import (
 	"strings"
 	"sync"
 
+	"weir/internal/connector/file/read/filelist"
+	"weir/internal/connector/file/read/filepos"
+	"weir/internal/connector/file/read/follow"
+	"weir/internal/connector/file/read/inputfile"
+	"weir/internal/connector/file/read/readhistory"
 	"weir/internal/connector/text"
 )
 
@@ -58,7 +63,7 @@ func dirAndAncestors(dir string) (all []string) {
 // false.
 func (hm *historyMigration) previousPathHash(m dirMove, path string) (pathHash uint64, wasRead bool) {
 	rest, below := strings.CutPrefix(path, m.to)
-	pathHash = hashPath(m.from + rest)
+	pathHash = filepos.HashPath(m.from + rest)
 	if !below || hm.listedPaths[pathHash] || hm.byPathHash[pathHash] == nil {
 		return pathHash, false
 	}
@@ -73,9 +78,9 @@ const maxSearchedBaseDirs = 16
 // inferDirMoves guesses how directories have moved, and adds the guesses to hm.moves. For each previous base directory,
 // it tries every move from an ancestor of that directory to an ancestor of the current base directory. It picks the
 // move under which the most files have a known previous path.
-func (hm *historyMigration) inferDirMoves(files []File) {
+func (hm *historyMigration) inferDirMoves(files []filelist.File) {
 	// The name of the tap's partition contains its current pattern.
-	targets := dirAndAncestors(hm.parsePartitionName(hm.tap.partition).baseDir())
+	targets := dirAndAncestors(hm.parsePartitionName(hm.tap.Partition).baseDir())
 	for _, base := range hm.baseDirs[max(0, len(hm.baseDirs)-maxSearchedBaseDirs):] {
 		var bestCount int
 		var best dirMove
@@ -83,7 +88,7 @@ func (hm *historyMigration) inferDirMoves(files []File) {
 			for _, to := range targets {
 				movedFiles := 0
 				for _, f := range files {
-					if _, wasRead := hm.previousPathHash(dirMove{from, to}, f.path); wasRead {
+					if _, wasRead := hm.previousPathHash(dirMove{from, to}, f.Path); wasRead {
 						movedFiles++
 					}
 				}
@@ -101,8 +106,8 @@ func (hm *historyMigration) inferDirMoves(files []File) {
 
 // takeProgress removes and returns the stored progress of a path, including that from before any move, oldest first.
 func (hm *historyMigration) takeProgress(path string) []fileObservation {
-	progress := hm.byPathHash[hashPath(path)]
-	delete(hm.byPathHash, hashPath(path))
+	progress := hm.byPathHash[filepos.HashPath(path)]
+	delete(hm.byPathHash, filepos.HashPath(path))
 	for _, m := range hm.moves {
 		if pathHash, wasRead := hm.previousPathHash(m, path); wasRead {
 			progress = slices.Concat(progress, hm.byPathHash[pathHash])
@@ -116,37 +121,37 @@ func (hm *historyMigration) takeProgress(path string) []fileObservation {
 // matchExactCopies recognizes moved files by their content. If a file has no entry in history yet, and has exactly the
 // text of a file that was read and no longer exists, it gets an entry that marks it as read. offsets lists the files
 // that have already been given an offset to resume from, which are left alone.
-func (hm *historyMigration) matchExactCopies(ctx context.Context, files []File, history History, offsets map[string]FileOffset) {
+func (hm *historyMigration) matchExactCopies(ctx context.Context, files []filelist.File, history readhistory.History, offsets map[string]follow.FileOffset) {
 	textsInHistory := make(map[logPrefix]bool) // logPrefix serves here only as a pair of size and checksum.
-	for _, e := range history.files {
-		textsInHistory[logPrefix{size: e.size, crc: e.CRC}] = true
+	for _, e := range history.Files {
+		textsInHistory[logPrefix{size: e.Size, crc: e.CRC}] = true
 	}
 	bySize := make(map[int64]map[uint32]uint64) // path hashes, by size and checksum
 	for pathHash, progress := range hm.byPathHash {
 		for _, stored := range progress {
 			// Skip the files that were followed, for which only an offset is stored, and the empty ones. Also skip the files that
 			// the tap still has at the same path, and the texts that history already covers.
-			if stored.followerOffset != nil || stored.size == 0 || hm.listedPaths[pathHash] || textsInHistory[logPrefix{size: stored.size, crc: stored.CRC}] {
+			if stored.followerOffset != nil || stored.Size == 0 || hm.listedPaths[pathHash] || textsInHistory[logPrefix{size: stored.Size, crc: stored.CRC}] {
 				continue
 			}
-			if bySize[stored.size] == nil {
-				bySize[stored.size] = make(map[uint32]uint64)
+			if bySize[stored.Size] == nil {
+				bySize[stored.Size] = make(map[uint32]uint64)
 			}
-			bySize[stored.size][stored.CRC] = pathHash
+			bySize[stored.Size][stored.CRC] = pathHash
 		}
 	}
 	stillPresent := sync.OnceValue(hm.stillPresentPaths)
 	for _, f := range files {
-		_, hasEntry := history.files[f.pathHash]
-		if _, hasOffset := offsets[f.path]; hasEntry || hasOffset || !f.isRegular || bySize[f.size] == nil {
+		_, hasEntry := history.Files[f.PathHash]
+		if _, hasOffset := offsets[f.Path]; hasEntry || hasOffset || !f.IsRegular || bySize[f.Size] == nil {
 			continue
 		}
 		// Compute the size and the checksum of the file's entire text.
-		prefix, err := scanPrefix(ctx, hm.tap.Config, nil, f.path, 0, noLimit)
-		if pathHash, sameText := bySize[prefix.end.offset][prefix.end.fullCRC]; err == nil && sameText && !stillPresent()[pathHash] {
-			delete(bySize[prefix.end.offset], prefix.end.fullCRC)
-			f.rotationIdentity = rotationIdentityOf(f) // lets a later run recognize the file after a log rotation
-			history.files[f.pathHash] = f.newEntry(prefix.end.offset, prefix.end.fullCRC)
+		prefix, err := inputfile.ScanPrefix(ctx, hm.tap.Config, nil, f.Path, 0, inputfile.NoLimit)
+		if pathHash, sameText := bySize[prefix.End.Offset][prefix.End.FullCRC]; err == nil && sameText && !stillPresent()[pathHash] {
+			delete(bySize[prefix.End.Offset], prefix.End.FullCRC)
+			f.RotationIdentity = filelist.RotationIdentityOf(f) // lets a later run recognize the file after a log rotation
+			history.Files[f.PathHash] = f.NewEntry(prefix.End.Offset, prefix.End.FullCRC)
 		}
 	}
 }
@@ -156,11 +161,11 @@ func (hm *historyMigration) matchExactCopies(ctx context.Context, files []File, 
 func (hm *historyMigration) stillPresentPaths() map[uint64]bool {
 	pathHashes := make(map[uint64]bool)
 	for _, pattern := range hm.patterns {
-		result, _ := Expand([]string{pattern}) // Ignore the error: the pattern may be a plain path with special characters.
-		for _, m := range result.all {
-			pathHashes[hashPath(m.path)] = true
+		result, _ := filelist.Expand([]string{pattern}) // Ignore the error: the pattern may be a plain path with special characters.
+		for _, m := range result.All {
+			pathHashes[filepos.HashPath(m.Path)] = true
 		}
-		pathHashes[hashPath(pattern)] = !isMissing(pattern) // Also check the pattern as a plain path.
+		pathHashes[filepos.HashPath(pattern)] = !isMissing(pattern) // Also check the pattern as a plain path.
 	}
 	return pathHashes
 }

@@ -7,6 +7,10 @@ import (
 	"strings"
 
 	"weir/internal/connector"
+	"weir/internal/connector/file/read/filelist"
+	"weir/internal/connector/file/read/filepos"
+	"weir/internal/connector/file/read/follow"
+	"weir/internal/connector/file/read/inputfile"
 	"weir/internal/connector/text"
 	"weir/stream"
 )
@@ -23,33 +27,33 @@ import (
 // generation, or nil if that is not possible.
 func (pm positionMigrator) ResumePrevious(ctx context.Context, pipelineDir string, previous connector.PartitionProgress) stream.Tap {
 	t := pm.tap
-	pos, _ := Decode(previous.Position)
+	pos, _ := filepos.Decode(previous.Position)
 	// The format of the read history shows what kind of tap wrote it, and the partition's name encodes its paths or patterns.
-	format, oldPaths := FormatOf(previous), pm.parsePartitionName(previous.Partition)
-	mayBeSameInput := format == pm.format && t.objects == nil && filepath.Base(previous.Partition) == filepath.Base(t.partition) &&
-		(previous.Partition == t.partition || mayHaveMoved(pipelineDir, oldPaths.baseDir(), pm.parsePartitionName(t.partition).baseDir()))
+	format, oldPaths := follow.FormatOf(previous), pm.parsePartitionName(previous.Partition)
+	mayBeSameInput := format == pm.format && t.Objects == nil && filepath.Base(previous.Partition) == filepath.Base(t.Partition) &&
+		(previous.Partition == t.Partition || mayHaveMoved(pipelineDir, oldPaths.baseDir(), pm.parsePartitionName(t.Partition).baseDir()))
 	switch {
-	// The generation has a journal if it followed a glob (formatGlob), or if it followed a single file (formatFileAcked) and
+	// The generation has a journal if it followed a glob (FormatGlob), or if it followed a single file (FormatFileAcked) and
 	// its positions lack ruleHash. That is the hash of the settings that split text into records. A tap with a journal omits
 	// it, because it never splits the same text again.
-	case format == formatGlob, format == formatFileAcked && pos.ruleHash == 0:
+	case format == follow.FormatGlob, format == follow.FormatFileAcked && pos.RuleHash == 0:
 		return pm.followTapFor(previous)
 	// With {input}, the unfinished files start over, and so their records need not keep their IDs.
-	case !mayBeSameInput, t.hasPerInputSinks(), len(oldPaths.patterns) != max(len(t.patterns), 1):
+	case !mayBeSameInput, t.hasPerInputSinks(), len(oldPaths.patterns) != max(len(t.Patterns), 1):
 		return nil
 	// A single followed file without a journal: finish its generation at the current end of the moved file.
-	case format == formatFileAcked:
-		if _, err := statRegular(t.path); err != nil {
+	case format == follow.FormatFileAcked:
+		if _, err := filelist.StatRegular(t.Path); err != nil {
 			return nil
 		}
-		return FinishMoved(followSpec(t.path, nil, t.Config, false))
+		return follow.FinishMoved(followSpec(t.Path, nil, t.Config, false))
 	// A position includes a file name, except in a tap that reads the text of one fixed file. The old and the new tap must
 	// agree in this, or the position is of no use.
-	case (pos.name == "") != (t.patterns == nil && !t.Config.Files):
+	case (pos.Name == "") != (t.Patterns == nil && !t.Config.Files):
 		return nil
 	}
 	// Translate the previous read history (Ledger) to the current paths.
-	history, err := pm.MergeHistories(ctx, pipelineDir, connector.PartitionProgress{Partition: t.partition},
+	history, err := pm.MergeHistories(ctx, pipelineDir, connector.PartitionProgress{Partition: t.Partition},
 		[]connector.PartitionProgress{{Partition: previous.Partition, ReadHistory: previous.ReadHistory}})
 	if err != nil {
 		return nil // The tap's own partition reports the error.
@@ -69,7 +73,7 @@ func (t movedPassTap) Again(ctx context.Context, _ string, first stream.Position
 	if err != nil {
 		return nil, err
 	}
-	return t.incrementalTap.Again(ctx, t.partition, pos.Append(nil))
+	return t.incrementalTap.Again(ctx, t.Partition, pos.Append(nil))
 }
 
 func (t movedPassTap) Open(ctx context.Context, _ string, position stream.Position) (stream.Reader, error) {
@@ -77,7 +81,7 @@ func (t movedPassTap) Open(ctx context.Context, _ string, position stream.Positi
 	if err != nil {
 		return nil, err
 	}
-	r, err := t.incrementalTap.Open(ctx, t.partition, pos.Append(nil))
+	r, err := t.incrementalTap.Open(ctx, t.Partition, pos.Append(nil))
 	// If the old directory is gone and the files are not copies, they were just renamed, and their ctimes still show which
 	// ones were read. Otherwise the files before the position must be verified.
 	if err != nil || t.oldDirMissing && !copied {
@@ -93,40 +97,42 @@ func (t movedPassTap) Open(ctx context.Context, _ string, position stream.Positi
 // translatePosition rewrites a position to refer to the current files, and reports whether those are copies. It picks
 // the file whose path shares the longest suffix with the old one. The error is a reset unless that file has the text
 // that was read.
-func (t movedPassTap) translatePosition(ctx context.Context, position stream.Position) (pos Position, copied bool, err error) {
-	pos, _ = Decode(position) // The position was validated when this tap was created.
+func (t movedPassTap) translatePosition(ctx context.Context, position stream.Position) (pos filepos.Position, copied bool, err error) {
+	pos, _ = filepos.Decode(position) // The position was validated when this tap was created.
 	// The arguments request a fresh listing, in which a pattern may match no file.
-	files, _, err := t.listPartition(t.partition, true, false)
-	if pos.name == "" || err != nil {
+	files, _, err := t.listPartition(t.Partition, true, false)
+	if pos.Name == "" || err != nil {
 		return pos, false, err
 	}
 	oldPath := pos.Path()
 	if len(files) == 0 {
 		return pos, false, text.ResetErrorf("%s is gone", oldPath)
 	}
-	f := slices.MaxFunc(files, func(a, b File) int { return commonSuffixLen(a.path, oldPath) - commonSuffixLen(b.path, oldPath) })
+	f := slices.MaxFunc(files, func(a, b filelist.File) int {
+		return commonSuffixLen(a.Path, oldPath) - commonSuffixLen(b.Path, oldPath)
+	})
 	// The entry describes the text that was read from the file, by its length and checksum.
-	entry := Entry{size: pos.offset, CRC: pos.PassProgress().fullCRC}
+	entry := filepos.Entry{Size: pos.Offset, CRC: pos.PassProgress().FullCRC}
 	// A trailing zero byte marks a position just after the file, so all of it was read.
-	if strings.HasSuffix(pos.name, "\x00") {
-		entry.size = noLimit
+	if strings.HasSuffix(pos.Name, "\x00") {
+		entry.Size = inputfile.NoLimit
 	}
-	prefix, err := scanRecordedPrefix(ctx, t.Config, nil, f.path, entry)
+	prefix, err := inputfile.ScanRecordedPrefix(ctx, t.Config, nil, f.Path, entry)
 	// A pass adds a newline to a file that lacks a final one, so the stored checksum may include that byte.
-	withNewline := prefix.end
-	withNewline.advance([]byte{'\n'})
-	hasSameText := t.Config.Files || prefix.end.fullCRC == entry.CRC || withNewline.fullCRC == entry.CRC
-	if err != nil || filepath.Base(f.path) != filepath.Base(oldPath) || !hasSameText {
+	withNewline := prefix.End
+	withNewline.Advance([]byte{'\n'})
+	hasSameText := t.Config.Files || prefix.End.FullCRC == entry.CRC || withNewline.FullCRC == entry.CRC
+	if err != nil || filepath.Base(f.Path) != filepath.Base(oldPath) || !hasSameText {
 		return pos, false, text.ResetErrorf("cannot find the file that was read as %s", oldPath)
 	}
-	if f.path != oldPath {
-		pos.name, pos.digests = strings.Replace(pos.name, oldPath, f.path, 1), Digests{} // The digests cover the old paths.
+	if f.Path != oldPath {
+		pos.Name, pos.Digests = strings.Replace(pos.Name, oldPath, f.Path, 1), filepos.Digests{} // The digests cover the old paths.
 	}
 	// ageCutoff is the newest ctime that the pass listed, and later files count as new. Copies have later ctimes, so raise
 	// it to include them.
-	if copied = f.ctime > pos.ageCutoff; copied {
+	if copied = f.Ctime > pos.AgeCutoff; copied {
 		for _, f := range files {
-			pos.ageCutoff = max(pos.ageCutoff, f.ctime)
+			pos.AgeCutoff = max(pos.AgeCutoff, f.Ctime)
 		}
 	}
 	return pos, copied, nil
@@ -143,35 +149,35 @@ func commonSuffixLen(a, b string) (n int) {
 // verifyBytesBefore returns a reset unless the files that the pass considers finished hold as much text as was read
 // before pos. A pass normally recognizes new files by their ctimes, which does not work for copies, since all of their
 // ctimes are new.
-func (p *pass) verifyBytesBefore(ctx context.Context, pos Position) error {
+func (p *pass) verifyBytesBefore(ctx context.Context, pos filepos.Position) error {
 	var total, maxAddedNewlines int64
 	// Add up how much text this generation must have read from the finished files. That excludes what earlier generations
 	// have read, which is in the history. The pass may also have added a newline to each file that lacks a final one.
 	for _, f := range p.alreadyRead {
-		scan, err := scanPrefix(ctx, p.tap.Config, nil, f.path, 0, noLimit)
+		scan, err := inputfile.ScanPrefix(ctx, p.tap.Config, nil, f.Path, 0, inputfile.NoLimit)
 		if err != nil {
 			return err
 		}
-		newBytes := scan.end.offset
-		if e := p.history.files[f.pathHash]; e.size <= newBytes {
-			newBytes -= e.size
+		newBytes := scan.End.Offset
+		if e := p.history.Files[f.PathHash]; e.Size <= newBytes {
+			newBytes -= e.Size
 		}
 		// With Files, each file is one record, and a position counts files instead of bytes.
 		if p.tap.Config.Files {
 			newBytes = min(newBytes, 1)
 		}
 		total += newBytes
-		if scan.lastLineEnd != scan.end || scan.end.offset == 0 {
+		if scan.LastLineEnd != scan.End || scan.End.Offset == 0 {
 			maxAddedNewlines++
 		}
 	}
-	inCurrentFile := pos.offset
-	if pos.offset > 0 {
-		inCurrentFile -= p.history.files[hashPath(pos.Path())].size
+	inCurrentFile := pos.Offset
+	if pos.Offset > 0 {
+		inCurrentFile -= p.history.Files[filepos.HashPath(pos.Path())].Size
 	}
 	// partitionOffset is all that the generation has read. Without the current file's part, it must equal total, give or
 	// take the added newlines.
-	if difference := pos.partitionOffset - inCurrentFile - total; total > 0 && (difference < 0 || difference > maxAddedNewlines) {
+	if difference := pos.PartitionOffset - inCurrentFile - total; total > 0 && (difference < 0 || difference > maxAddedNewlines) {
 		return text.ResetErrorf("the files before %s differ from those that were read", pos.Path())
 	}
 	return nil

@@ -12,6 +12,9 @@ import (
 	"time"
 
 	"weir/internal/connector"
+	"weir/internal/connector/file/read/filepos"
+	"weir/internal/connector/file/read/follow"
+	"weir/internal/connector/file/read/readhistory"
 	"weir/internal/connector/taptest"
 	"weir/internal/connector/text"
 	"weir/internal/tier"
@@ -96,9 +99,9 @@ func (role *fakeRole) newTap(spec string) stream.Tap {
 		tap.(*rangesTap).rangeBytes = 3
 		return tap
 	case "tail":
-		return StopAtEnd(taptest.Must(NewFollowTap(paths[0], text.Config{})))
+		return follow.StopAtEnd(taptest.Must(NewFollowTap(paths[0], text.Config{})))
 	case "tails":
-		return StopAtEnd(taptest.Must(NewFollowGlobTap(paths, text.Config{}, false)))
+		return follow.StopAtEnd(taptest.Must(NewFollowGlobTap(paths, text.Config{}, false)))
 	}
 	return taptest.Must(NewGlobTap(paths, text.Config{Shared: words[0] == "shared"}))
 }
@@ -250,7 +253,7 @@ func TestLineFollowerRecordsDepartedFiles(t *testing.T) {
 	e.run(e.newTap("tail a.log"))
 	e.changeFiles("append a.log 2/;gzip a.log a.log.1.gz;write a.log 3/")
 	claim := &e.claims[0]
-	tap := taptest.Must(NewFollowTap(claim.Partition, text.Config{})).(*followTap)
+	tap := taptest.Must(NewFollowTap(claim.Partition, text.Config{})).(*follow.followTap)
 	r := taptest.Must(tap.SkipHistory(claim.ReadHistory).Open(t.Context(), claim.Partition, nil))
 	defer r.Close()
 	for line := ""; line != "3"; {
@@ -292,7 +295,7 @@ func TestEditsOfObjectPatterns(t *testing.T) {
 		want    string
 	}{{"*.x", false, "1 2 3 4"}, {"*", true, "5"}, {"a*", true, ""}, {"[ab]*", false, ""}} {
 		tap := s.newTap(text.Config{Shared: step.shared}, step.pattern)
-		tap.objects.rangeBytes = 3
+		tap.Objects.RangeBytes = 3
 		if got := e.run(tap); got != step.want {
 			t.Fatalf("%s reads %q, want %q", step.pattern, got, step.want)
 		}
@@ -307,10 +310,10 @@ func TestUnfinishedPassAfterAnEdit(t *testing.T) {
 		e := &fakeRole{t: t, dir: filepath.Join(t.TempDir(), "p")}
 		e.changeFiles("write a.x 1/2;write b.x 3/;write c.x 4/5/;write a.y 6/")
 		old := e.newTap("glob *.x").(*filesTap)
-		marks := readPartition(t, old.SkipHistory(nil), old.partition, nil).positions
+		marks := readPartition(t, old.SkipHistory(nil), old.Partition, nil).positions
 		e.changeFiles(script)
 		for i, mark := range marks {
-			r := connector.PartitionProgress{Partition: old.partition, Position: mark, Acked: true}
+			r := connector.PartitionProgress{Partition: old.Partition, Position: mark, Acked: true}
 			if script == "" {
 				wider := e.newTap("glob *").(*filesTap)
 				e.claims = []fakeClaim{{PartitionProgress: connector.PartitionProgress{Partition: r.Partition, ReadHistory: taptest.Must(wider.Migrator().AckedHistory(t.Context(), r))}}}
@@ -330,9 +333,9 @@ func TestUnfinishedPassAfterAnEdit(t *testing.T) {
 }
 
 func FuzzSpelling(f *testing.F) {
-	f.Add("/a/*.x /b/{c,d}#7", []byte{formatFileUnacked})
-	f.Add("/a[3-)", AppendCountPosition(nil, 1, 2))
-	h := positionMigrator{tap: newSingleFileTap("/a", text.Config{}), format: formatPass}
+	f.Add("/a/*.x /b/{c,d}#7", []byte{follow.formatFileUnacked})
+	f.Add("/a[3-)", filepos.AppendCountPosition(nil, 1, 2))
+	h := positionMigrator{tap: newSingleFileTap("/a", text.Config{}), format: readhistory.FormatPass}
 	f.Fuzz(func(_ *testing.T, partition string, stored []byte) {
 		dirAndAncestors(h.parsePartitionName(partition).baseDir())
 		h.Classify(connector.PartitionProgress{Partition: partition, ReadHistory: stored, Position: stored})

@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"weir/internal/connector/file/read/inputfile"
 )
 
 func TestMissingFileHint(t *testing.T) {
@@ -13,7 +15,7 @@ func TestMissingFileHint(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, want := range map[string]string{"link": "a link to gone, which does not exist", "*.txt": "write glob instead of file", "a": "no such file or directory"} {
-		if _, err := openAnyEncoding(nil, filepath.Join(dir, name)); err == nil || !strings.HasSuffix(err.Error(), want) {
+		if _, err := inputfile.OpenAnyEncoding(nil, filepath.Join(dir, name)); err == nil || !strings.HasSuffix(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", name, err, want)
 		}
 	}

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"time"
 
+	"weir/internal/connector/file/read/filelist"
+	"weir/internal/connector/file/read/inputfile"
 	"weir/internal/connector/text"
 	"weir/stream"
 )
@@ -24,22 +26,22 @@ const firstListTimeout = 3 * time.Second
 //
 // With cfg.Watch, the tap keeps listing the store, and reads a new object as soon as it is listed, since objects only
 // appear when they are complete.
-func NewObjectsTap(store Store, patterns []string, cfg text.Config) (stream.Tap, error) {
+func NewObjectsTap(store filelist.Store, patterns []string, cfg text.Config) (stream.Tap, error) {
 	tap, err := NewGlobTap(patterns, cfg)
 	if err != nil {
 		return nil, err
 	}
 	t := tap.(*filesTap)
-	t.objects = NewObjectSource(store, cfg, minRangeBytes)
+	t.Objects = filelist.NewObjectSource(store, cfg, minRangeBytes)
 	return objectsTap{incrementalTap{filesTap: t}}, nil
 }
 
 // NewOrderedObjectsTap is NewObjectsTap with a single partition even if cfg.Shared is set. One node at a time reads it,
 // and another can take over.
-func NewOrderedObjectsTap(store Store, patterns []string, cfg text.Config) (stream.Tap, error) {
+func NewOrderedObjectsTap(store filelist.Store, patterns []string, cfg text.Config) (stream.Tap, error) {
 	t, err := NewObjectsTap(store, patterns, cfg)
 	if err == nil {
-		t.(objectsTap).objects.SetSinglePartition(true)
+		t.(objectsTap).Objects.SetSinglePartition(true)
 	}
 	return t, err
 }
@@ -54,20 +56,20 @@ type objectsTap struct{ incrementalTap }
 // "#" and a number. Conform is one of the optional methods in connector.TapCapabilities.
 func (t objectsTap) Conform(knownPartitions []string) {
 	switch {
-	case slices.Contains(knownPartitions, t.partition):
-		t.objects.SetSinglePartition(true)
-	case slices.ContainsFunc(knownPartitions, func(name string) bool { return strings.HasPrefix(name, t.partition+"#") }):
-		t.objects.SetSinglePartition(false)
+	case slices.Contains(knownPartitions, t.Partition):
+		t.Objects.SetSinglePartition(true)
+	case slices.ContainsFunc(knownPartitions, func(name string) bool { return strings.HasPrefix(name, t.Partition+"#") }):
+		t.Objects.SetSinglePartition(false)
 	}
 }
 
 // Partitions implements stream.Tap. If the listing takes too long, it returns all 64 possible partitions instead of
 // waiting. weir reports a tap's status by partition, so the user can then see that the tap is waiting for its store.
 func (t objectsTap) Partitions(ctx context.Context) (names []string, err error) {
-	if t.isPartitioned() {
+	if t.IsPartitioned() {
 		listCtx, cancel := context.WithTimeout(ctx, firstListTimeout)
 		defer cancel()
-		t.objects.UnpinVersions() // A new run starts.
+		t.Objects.UnpinVersions() // A new run starts.
 		err = t.RefreshObjects(listCtx, true)
 	}
 	if err == nil {
@@ -76,8 +78,8 @@ func (t objectsTap) Partitions(ctx context.Context) (names []string, err error) 
 	if !errors.Is(err, context.DeadlineExceeded) {
 		return nil, err
 	}
-	for i := range maxBuckets {
-		names = append(names, fmt.Sprintf("%s#%d", t.partition, i))
+	for i := range filelist.MaxBuckets {
+		names = append(names, fmt.Sprintf("%s#%d", t.Partition, i))
 	}
 	return names, nil
 }
@@ -86,7 +88,7 @@ func (t objectsTap) Open(ctx context.Context, partition string, position stream.
 	// A read history without a position means that a new generation starts. It may belong to a second run that another node
 	// has started long after this node's listing, so the pinned versions may be out of date.
 	if len(position) == 0 && len(t.history) > 0 {
-		t.objects.UnpinVersions()
+		t.Objects.UnpinVersions()
 	}
 	if err := t.RefreshObjects(ctx, true); err != nil {
 		return nil, err
@@ -127,7 +129,7 @@ func (t objectsTap) ReadHistory(ctx context.Context, partition string, history [
 
 // Waits returns why the tap is waiting for its store, or "" if it is not.
 func (t objectsTap) Waits() string {
-	if err := t.objects.store.Away(); err != nil {
+	if err := t.Objects.Store.Away(); err != nil {
 		return err.Error()
 	}
 	return ""
@@ -136,9 +138,9 @@ func (t objectsTap) Waits() string {
 // Lag implements stream.LagTap. It fails rather than wait for an unavailable store.
 func (t objectsTap) Lag(ctx context.Context, partition string, acked stream.Position) (stream.Lag, error) {
 	// Away returns an error while the store is unavailable.
-	err := t.objects.store.Away()
+	err := t.Objects.Store.Away()
 	// Listings are numbered from 1, so 0 means that there has been none yet.
-	if last, _ := t.Listing(false); err == nil && (t.Config.Watch || last.seq == 0) {
+	if last, _ := t.Listing(false); err == nil && (t.Config.Watch || last.Seq == 0) {
 		err = t.RefreshObjects(ctx, false)
 	}
 	if err != nil {
@@ -156,7 +158,7 @@ func (r objectReader) Next(ctx context.Context) (stream.Out, stream.Position, er
 }
 
 func (r objectReader) Close() error {
-	r.storeView.close()
+	r.storeView.Close()
 	return r.Reader.Close()
 }
 
@@ -168,7 +170,7 @@ func (r objectReader) Close() error {
 func (r objectReader) ReadHistory(ctx context.Context, position stream.Position, done bool) ([]byte, error) {
 	if done && !r.tap.Config.Watch {
 		for _, f := range r.candidates { // the objects that the read history did not cover when the pass started
-			if err := r.storeView.checkNotReplaced(ctx, f.object); err != nil {
+			if err := r.storeView.CheckNotReplaced(ctx, f.Object); err != nil {
 				return nil, err
 			}
 		}
@@ -177,12 +179,12 @@ func (r objectReader) ReadHistory(ctx context.Context, position stream.Position,
 }
 
 // newObjectView returns the view of files, or nil if the tap reads local files.
-func (t *filesTap) newObjectView(files []File) *objectView {
-	return NewObjectView(t.lister, files)
+func (t *filesTap) newObjectView(files []filelist.File) *inputfile.ObjectView {
+	return inputfile.NewObjectView(t.Lister, files)
 }
 
 // prefetchAfter starts to open the objects of the tasks that follow the one with the given index.
 func (p *pass) prefetchAfter(task int) {
 	next := p.tasks[task+1:]
-	p.storeView.startPrefetches(len(next), func(i int) File { return next[i].File })
+	p.storeView.StartPrefetches(len(next), func(i int) filelist.File { return next[i].File })
 }

@@ -14,6 +14,8 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/connector/file/read/filelist"
+	"weir/internal/connector/file/read/filepos"
 	"weir/internal/connector/taptest"
 	"weir/internal/connector/text"
 	"weir/internal/tier"
@@ -35,11 +37,11 @@ func (s *memoryStore) put(key, text string) {
 	s.texts[key] = text
 }
 
-func (s *memoryStore) List(_ context.Context, prefix string, deep bool, each func(Object) bool) error {
+func (s *memoryStore) List(_ context.Context, prefix string, deep bool, each func(filelist.Object) bool) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, key := range slices.Sorted(maps.Keys(s.texts)) {
-		o := Object{Path: "s3://b/" + key, Size: int64(len(s.texts[key])), Written: time.Unix(1e9, 0), Version: s.texts[key]}
+		o := filelist.Object{Path: "s3://b/" + key, Size: int64(len(s.texts[key])), Written: time.Unix(1e9, 0), Version: s.texts[key]}
 		if rest, ok := strings.CutPrefix(o.Path, prefix); ok && (deep || !strings.Contains(rest, "/")) && !each(o) {
 			break
 		}
@@ -47,11 +49,13 @@ func (s *memoryStore) List(_ context.Context, prefix string, deep bool, each fun
 	return nil
 }
 
-func (s *memoryStore) Stat(context.Context, string) (Object, error) { return Object{}, fs.ErrNotExist }
+func (s *memoryStore) Stat(context.Context, string) (filelist.Object, error) {
+	return filelist.Object{}, fs.ErrNotExist
+}
 
 func (s *memoryStore) Away() error { return nil }
 
-func (s *memoryStore) Open(o Object, offset int64) Download {
+func (s *memoryStore) Open(o filelist.Object, offset int64) filelist.Download {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.opened++
@@ -60,7 +64,7 @@ func (s *memoryStore) Open(o Object, offset int64) Download {
 
 type memoryDownload struct {
 	store  *memoryStore
-	object Object
+	object filelist.Object
 	text   io.Reader
 }
 
@@ -74,7 +78,7 @@ func (d *memoryDownload) Read(_ context.Context, b []byte) (int, error) {
 	case key == d.store.denied:
 		return 0, fs.ErrPermission
 	case text != d.object.Version:
-		return 0, ErrReplaced
+		return 0, filelist.ErrReplaced
 	}
 	return d.text.Read(b)
 }
@@ -134,13 +138,13 @@ func TestObjectsMatchAsFilesDo(t *testing.T) {
 		"da d/b d/*": "da d/b d/a", "x[1]": "x[1]",
 	} {
 		tap := s.newTap(text.Config{}, strings.Fields(patterns)...)
-		readPartition(t, tap, tap.partition, nil).expectBodies(t, want)
+		readPartition(t, tap, tap.Partition, nil).expectBodies(t, want)
 	}
 	s.put("d/part-00000001", "output")
 	tap := s.newTap(text.Config{Series: []string{"s3://b/d/part-{n}"}}, "d/*")
-	readPartition(t, tap, tap.partition, nil).expectBodies(t, "d/a d/b")
+	readPartition(t, tap, tap.Partition, nil).expectBodies(t, "d/a d/b")
 	tap = s.newTap(text.Config{}, "d/*", "d")
-	if err := readPartition(t, tap, tap.partition, nil).err; stream.ExitCode(err) != 78 || err.Error() != "s3://b/d matches no object" {
+	if err := readPartition(t, tap, tap.Partition, nil).err; stream.ExitCode(err) != 78 || err.Error() != "s3://b/d matches no object" {
 		t.Errorf("a pattern without a match: %v", err)
 	}
 }
@@ -150,18 +154,18 @@ func TestObjectsResume(t *testing.T) {
 	s := &memoryStore{texts: map[string]string{"a": "k\n1\n2\n", "b": "", "c": "k\n3\n4", "d": "k\n5\n"}}
 	for _, cfg := range []text.Config{{Origin: &text.Origin{}, Numbered: true}, {CSV: true, Numbered: true}, {Files: true}, {Block: true, BlockBytes: 4}} {
 		tap := s.newTap(cfg, "*")
-		all := readPartition(t, tap, tap.partition, nil)
+		all := readPartition(t, tap, tap.Partition, nil)
 		if all.err != nil || len(all.positions) < 4 {
 			t.Fatalf("%+v: %q, %v", cfg, all.bodies, all.err)
 		}
 		for i, mark := range all.positions {
-			rest := readPartition(t, tap, tap.partition, mark).expectBodies(t, strings.Join(all.bodies[i+1:], " "))
+			rest := readPartition(t, tap, tap.Partition, mark).expectBodies(t, strings.Join(all.bodies[i+1:], " "))
 			if fmt.Sprint(rest.headers) != fmt.Sprint(all.headers[i+1:]) {
 				t.Errorf("%+v: headers %v behind record %d of %v", cfg, rest.headers, i, all.headers)
 			}
-			readPartition(t, tap.SkipHistory(rest.history), tap.partition, nil).expectBodies(t, "")
+			readPartition(t, tap.SkipHistory(rest.history), tap.Partition, nil).expectBodies(t, "")
 		}
-		r, err := tap.Again(t.Context(), tap.partition, all.positions[0])
+		r, err := tap.Again(t.Context(), tap.Partition, all.positions[0])
 		if err != nil {
 			t.Fatalf("%+v: %v", cfg, err)
 		}
@@ -177,7 +181,7 @@ func TestObjectRanges(t *testing.T) {
 	for round := range 40 {
 		s, content, want, ledgers := &memoryStore{texts: map[string]string{}}, "", []string(nil), map[string][]byte{}
 		tap := s.newTap(text.Config{Shared: true, Origin: &text.Origin{}}, "*")
-		tap.objects.rangeBytes = int64(1 + round)
+		tap.Objects.RangeBytes = int64(1 + round)
 		for range 2 {
 			for want = nil; len(want) < 12; {
 				line := strings.Repeat("x", random.IntN(25))
@@ -195,7 +199,7 @@ func TestObjectRanges(t *testing.T) {
 				ledgers[partition] = h.history
 			}
 			if !slices.Equal(slices.Sorted(slices.Values(got)), slices.Sorted(slices.Values(want))) {
-				t.Fatalf("ranges of %d bytes: %q, want %q", tap.objects.rangeBytes, got, want)
+				t.Fatalf("ranges of %d bytes: %q, want %q", tap.Objects.RangeBytes, got, want)
 			}
 		}
 	}
@@ -206,24 +210,24 @@ func TestObjectsThatSeemOldAreRead(t *testing.T) {
 	for key, want := range map[string]string{"a": "new 1 3", "b": "new 3", "c": "new 3", "d": "new", "e": "3 new"} {
 		s := &memoryStore{texts: map[string]string{"b": "1\n", "c": "2\n", "d": "3\n"}}
 		tap := s.newTap(text.Config{}, "*")
-		at := readPartition(t, tap, tap.partition, nil).positions[1]
+		at := readPartition(t, tap, tap.Partition, nil).positions[1]
 		s.put(key, "new\n")
-		if err := readPartition(t, tap, tap.partition, at).err; !errors.Is(err, stream.ErrReset) {
+		if err := readPartition(t, tap, tap.Partition, at).err; !errors.Is(err, stream.ErrReset) {
 			t.Fatalf("%s: error %v, want a reset", key, err)
 		}
-		readPartition(t, tap.SkipHistory(taptest.Must(tap.ReadHistory(t.Context(), tap.partition, nil, at))), tap.partition, nil).expectBodies(t, want)
+		readPartition(t, tap.SkipHistory(taptest.Must(tap.ReadHistory(t.Context(), tap.Partition, nil, at))), tap.Partition, nil).expectBodies(t, want)
 	}
 }
 
 func TestObjectReplacedWhileRead(t *testing.T) {
-	content := strings.Repeat("old line\n", 3*objectHeadBytes/9)
+	content := strings.Repeat("old line\n", 3*inputfile.objectHeadBytes/9)
 	for _, shared := range []bool{false, true} {
 		s := &memoryStore{texts: map[string]string{"a": content}}
 		tap := s.newTap(text.Config{Shared: shared, Block: true}, "a")
-		tap.objects.rangeBytes = 2 * objectHeadBytes
-		partition := tap.partition
+		tap.Objects.RangeBytes = 2 * inputfile.objectHeadBytes
+		partition := tap.Partition
 		if shared {
-			partition += fmt.Sprint("#", tap.bucketOfHash(hashPath("s3://b/a")))
+			partition += fmt.Sprint("#", tap.BucketOfHash(filepos.HashPath("s3://b/a")))
 		}
 		r := taptest.Must(tap.Open(t.Context(), partition, nil))
 		s.put("a", "new line\n")
@@ -240,32 +244,32 @@ func TestObjectReplacedWhileRead(t *testing.T) {
 func TestDeniedObjectIsLeftForLaterRun(t *testing.T) {
 	s := &memoryStore{texts: map[string]string{"a": "1\n", "b": "2\n", "c": "3\n"}, denied: "b"}
 	tap := s.newTap(text.Config{}, "*")
-	h := readPartition(t, tap, tap.partition, nil).expectBodies(t, "1 3")
-	if n, first := tap.Unreadable(tap.partition); n != 1 || first != "s3://b/b: permission denied" {
+	h := readPartition(t, tap, tap.Partition, nil).expectBodies(t, "1 3")
+	if n, first := tap.Unreadable(tap.Partition); n != 1 || first != "s3://b/b: permission denied" {
 		t.Errorf("%d unreadable: %s", n, first)
 	}
 	s.denied, tap = "", s.newTap(text.Config{}, "*")
-	readPartition(t, tap.SkipHistory(h.history), tap.partition, nil).expectBodies(t, "2")
+	readPartition(t, tap.SkipHistory(h.history), tap.Partition, nil).expectBodies(t, "2")
 }
 
 func TestObjectsArePrefetched(t *testing.T) {
 	s := &memoryStore{texts: map[string]string{}}
-	for i := range 3 * maxPrefetches {
+	for i := range 3 * inputfile.maxPrefetches {
 		s.texts[fmt.Sprint(i)] = "line\n"
 	}
 	tap := s.newTap(text.Config{}, "*")
-	if _ = taptest.Must(tap.Open(t.Context(), tap.partition, nil)).Close(); s.opened != 1+maxPrefetches {
-		t.Errorf("%d objects were opened for the first, want %d", s.opened, 1+maxPrefetches)
+	if _ = taptest.Must(tap.Open(t.Context(), tap.Partition, nil)).Close(); s.opened != 1+inputfile.maxPrefetches {
+		t.Errorf("%d objects were opened for the first, want %d", s.opened, 1+inputfile.maxPrefetches)
 	}
 }
 
 func TestObjectsLag(t *testing.T) {
 	s := &memoryStore{texts: map[string]string{"a": "1\n2\n", "b": "3\n"}}
 	tap := s.newTap(text.Config{}, "*")
-	h := readPartition(t, tap, tap.partition, nil)
+	h := readPartition(t, tap, tap.Partition, nil)
 	for i, at := range append([]stream.Position{nil}, h.positions...) {
 		want := stream.Lag{Unit: stream.LagBytes, Behind: int64(6 - 2*i), Total: 6, Files: []int64{2, 2, 1, 0}[i]}
-		if got, err := tap.Lag(t.Context(), tap.partition, at); got != want || err != nil {
+		if got, err := tap.Lag(t.Context(), tap.Partition, at); got != want || err != nil {
 			t.Errorf("after %d lines: %+v, %v; want %+v", i, got, err, want)
 		}
 	}
@@ -276,9 +280,9 @@ func TestRangesHaveOneVersion(t *testing.T) {
 	for _, content := range []string{"3\n4\n", "3\n"} {
 		s := &memoryStore{texts: map[string]string{"a": "1\n2\n"}}
 		tap := s.newTap(text.Config{Shared: true}, "*")
-		tap.objects.rangeBytes = 2
+		tap.Objects.RangeBytes = 2
 		partition := func(key string, i uint64) string {
-			return fmt.Sprint(tap.partition, "#", tap.bucketOfHash(hashPath("s3://b/"+key)+i))
+			return fmt.Sprint(tap.Partition, "#", tap.BucketOfHash(filepos.HashPath("s3://b/"+key)+i))
 		}
 		taptest.Must(tap.Partitions(t.Context()))
 		first := readPartition(t, tap, partition("a", 0), nil).expectBodies(t, "1")
@@ -300,8 +304,8 @@ func TestRangeIsNotDoneWithAnOldVersion(t *testing.T) {
 	for change, fails := range map[string]bool{"none": false, "replaced": true, "deleted": false} {
 		s := &memoryStore{texts: map[string]string{"a": "1\n2\n"}}
 		tap := s.newTap(text.Config{Shared: true}, "*")
-		tap.objects.rangeBytes = 2
-		r := taptest.Must(tap.Open(t.Context(), fmt.Sprint(tap.partition, "#", tap.bucketOfHash(hashPath("s3://b/a"))), nil))
+		tap.Objects.RangeBytes = 2
+		r := taptest.Must(tap.Open(t.Context(), fmt.Sprint(tap.Partition, "#", tap.BucketOfHash(filepos.HashPath("s3://b/a"))), nil))
 		for err := error(nil); err != io.EOF; {
 			if _, _, err = r.Next(t.Context()); err != nil && err != io.EOF {
 				t.Fatal(err)
@@ -354,21 +358,21 @@ func TestOrderedObjectsKeepStoredPartitioning(t *testing.T) {
 func TestGrownObjectIsDeniedForAWhile(t *testing.T) {
 	s := &memoryStore{texts: map[string]string{"a": "1\n"}}
 	tap := s.newTap(text.Config{}, "*")
-	h := readPartition(t, tap, tap.partition, nil)
+	h := readPartition(t, tap, tap.Partition, nil)
 	s.put("a", "1\n2\n")
 	s.denied = "a"
 	for _, key := range []string{"b", "c"} {
 		s.put(key, key)
-		h = readPartition(t, tap.SkipHistory(h.history), tap.partition, nil).expectBodies(t, key)
+		h = readPartition(t, tap.SkipHistory(h.history), tap.Partition, nil).expectBodies(t, key)
 	}
 	s.denied = ""
-	readPartition(t, s.newTap(text.Config{}, "*").SkipHistory(h.history), tap.partition, nil).expectBodies(t, "2")
+	readPartition(t, s.newTap(text.Config{}, "*").SkipHistory(h.history), tap.Partition, nil).expectBodies(t, "2")
 }
 
 func TestWatchedObjectIsDeniedWhileRead(t *testing.T) {
-	s := &memoryStore{texts: map[string]string{"a": strings.Repeat("line\n", objectHeadBytes), "b": "2\n"}}
+	s := &memoryStore{texts: map[string]string{"a": strings.Repeat("line\n", inputfile.objectHeadBytes), "b": "2\n"}}
 	tap := s.newTap(text.Config{Watch: true}, "*")
-	r := taptest.Must(tap.Open(t.Context(), tap.partition, nil))
+	r := taptest.Must(tap.Open(t.Context(), tap.Partition, nil))
 	defer r.Close()
 	s.mu.Lock()
 	s.denied = "a"
@@ -384,10 +388,10 @@ func TestWatchedObjectIsDeniedWhileRead(t *testing.T) {
 		}
 		at = slices.Clone(next)
 	}
-	h := readPartition(t, tap.SkipHistory(taptest.Must(tap.ReadHistory(t.Context(), tap.partition, nil, at))), tap.partition, nil).expectBodies(t, "2")
+	h := readPartition(t, tap.SkipHistory(taptest.Must(tap.ReadHistory(t.Context(), tap.Partition, nil, at))), tap.Partition, nil).expectBodies(t, "2")
 	s.denied = ""
-	rest := readPartition(t, s.newTap(text.Config{Watch: true}, "*").SkipHistory(h.history), tap.partition, nil)
-	if got := lines + len(rest.bodies); got != objectHeadBytes {
-		t.Errorf("read %d lines of %d: %v", got, objectHeadBytes, rest.err)
+	rest := readPartition(t, s.newTap(text.Config{Watch: true}, "*").SkipHistory(h.history), tap.Partition, nil)
+	if got := lines + len(rest.bodies); got != inputfile.objectHeadBytes {
+		t.Errorf("read %d lines of %d: %v", got, inputfile.objectHeadBytes, rest.err)
 	}
 }

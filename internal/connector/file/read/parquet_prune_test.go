@@ -52,11 +52,11 @@ func TestPrunedParquetIsRepeatable(t *testing.T) {
 		cfg = text.WithReadColumns(cfg, pruning.Columns{Gate: gate, Fields: []string{"n"}})
 		files := newParquetTaps(t, file, cfg)[kind].(*filesTap)
 		tap := files.SkipHistory(nil)
-		r := taptest.Must(tap.Open(t.Context(), files.partition, nil))
+		r := taptest.Must(tap.Open(t.Context(), files.Partition, nil))
 		defer r.Close()
 		first, _, err := r.Next(t.Context())
 		gate.Close()
-		all := readPartition(t, tap, files.partition, nil)
+		all := readPartition(t, tap, files.Partition, nil)
 		if err != nil || all.err != nil || all.bodies[0] != string(first.Body) {
 			t.Fatalf("%s: the first record has changed, or %v, %v", kind, err, all.err)
 		}
@@ -72,7 +72,7 @@ func TestPrunedParquetIsRepeatable(t *testing.T) {
 				}
 				n++
 			}
-			rest := readPartition(t, tap, files.partition, all.positions[i])
+			rest := readPartition(t, tap, files.Partition, all.positions[i])
 			if rest.err != nil || !slices.Equal(rest.bodies, all.bodies[i+1:]) || !slices.EqualFunc(rest.headers, all.headers[i+1:], maps.Equal) {
 				t.Fatalf("%s: other records follow record %d, or %v", kind, i, rest.err)
 			}
@@ -80,6 +80,6 @@ func TestPrunedParquetIsRepeatable(t *testing.T) {
 		if last := all.headers[len(all.headers)-1]; n != count || pruned < count/3 || last[pruning.Header] != "" {
 			t.Errorf("%s: %d of %d rows are pruned, and the last have %v", kind, pruned, n, last)
 		}
-		readPartition(t, files.SkipHistory(all.history), files.partition, nil).expectBodies(t, "")
+		readPartition(t, files.SkipHistory(all.history), files.Partition, nil).expectBodies(t, "")
 	}
 }

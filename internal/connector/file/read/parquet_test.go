@@ -58,7 +58,7 @@ func newParquetTaps(t *testing.T, file []byte, cfg text.Config) map[string]strea
 		taps["shared file"] = ranges
 	}
 	objects := s.newTap(cfg, "t")
-	objects.objects.rangeBytes = 400
+	objects.Objects.RangeBytes = 400
 	taps["shared object"] = objects
 	return taps
 }
@@ -98,12 +98,12 @@ func TestParquetIsSharedAndResumed(t *testing.T) {
 func TestParquetResumesWithoutEarlierGroups(t *testing.T) {
 	file, want := newParquetTable(t)
 	tap := newParquetTaps(t, file, text.Config{})["file"].(*filesTap)
-	mark := readPartition(t, tap.SkipHistory(nil), tap.partition, nil).positions[20]
+	mark := readPartition(t, tap.SkipHistory(nil), tap.Partition, nil).positions[20]
 	clear(file[10:100])
-	if err := os.WriteFile(tap.path, file, 0o644); err != nil {
+	if err := os.WriteFile(tap.Path, file, 0o644); err != nil {
 		t.Fatal(err)
 	}
-	r := taptest.Must(tap.Open(t.Context(), tap.partition, mark))
+	r := taptest.Must(tap.Open(t.Context(), tap.Partition, mark))
 	defer r.Close()
 	if out, _, err := r.Next(t.Context()); err != nil || string(out.Body) != want[21] {
 		t.Errorf("got %.20s, %v", out.Body, err)

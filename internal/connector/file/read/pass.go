@@ -7,6 +7,11 @@ import (
 	"math"
 	"slices"
 
+	"weir/internal/connector/file/read/filecatalog"
+	"weir/internal/connector/file/read/filelist"
+	"weir/internal/connector/file/read/filepos"
+	"weir/internal/connector/file/read/inputfile"
+	"weir/internal/connector/file/read/readhistory"
 	"weir/internal/connector/filetable"
 	"weir/internal/connector/text"
 	"weir/stream"
@@ -30,19 +35,19 @@ import (
 // that could shift the numbers, the pass cannot resume. It fails with stream.ErrReset, and a new generation starts.
 type pass struct {
 	tap            *filesTap
-	storeView      *objectView // set if the "files" are objects in a store such as S3; nil for local files
+	storeView      *inputfile.ObjectView // set if the "files" are objects in a store such as S3; nil for local files
 	partition      string
-	listing        *Listing
-	files          []File    // the partition's files, in the order of reading
-	list           *passList // the files of the generation that the pass resumes; nil if it is new, or this node lacks the list
-	initialHistory []byte    // the encoded history that the pass started with
+	listing        *filelist.Listing
+	files          []filelist.File // the partition's files, in the order of reading
+	list           *passList       // the files of the generation that the pass resumes; nil if it is new, or this node lacks the list
+	initialHistory []byte          // the encoded history that the pass started with
 	// filesWithLostEntries are files that were read, but whose entries were cut from initialHistory to fit the Raft log.
-	filesWithLostEntries []File
-	oldEntries           map[uint64]Entry // entries of initialHistory, by path hash
-	history              History          // the history being built; it has entries only for files that still exist
-	candidates           []File           // files that initialHistory does not cover
-	alreadyRead          []File           // candidates that an earlier reader of this generation has finished; Ledger adds them to history
-	tasks                []fileTask       // sorted by name
+	filesWithLostEntries []filelist.File
+	oldEntries           map[uint64]filepos.Entry // entries of initialHistory, by path hash
+	history              readhistory.History      // the history being built; it has entries only for files that still exist
+	candidates           []filelist.File          // files that initialHistory does not cover
+	alreadyRead          []filelist.File          // candidates that an earlier reader of this generation has finished; Ledger adds them to history
+	tasks                []fileTask               // sorted by name
 	// ageCutoff is a ctime that separates this generation's files from the next one's: every file that is left for the
 	// next generation has a later ctime. Positions store it.
 	ageCutoff int64
@@ -54,42 +59,42 @@ type pass struct {
 	// logged is the pass's reader if its rows go to a sink with {input}. Such a pass has rows too.
 	logged *loggingReader
 
-	catalog   catalog // loaded by the first call of isNewInput
+	catalog   filecatalog.Catalog // loaded by the first call of isNewInput
 	rotations rotationFinder
 
 	// digests holds the digests for the most recent position.
-	digests       Digests
+	digests       filepos.Digests
 	digestedTasks int // number of tasks before that position, which digests no longer counts as remaining
 	// metadataChanged lists the files that have a new fingerprint but the same text as before, such as an object that was
 	// uploaded again. They get no task. A file moves from here to digests.finished once the position has passed it.
-	metadataChanged []File
+	metadataChanged []filelist.File
 }
 
 // fileTask is a file that a pass reads. The zero value is a gap, which only uses up a sequence number.
 type fileTask struct {
-	File
-	from        checksummedOffset // where reading starts
-	replaced    bool              // the file has other content than its history entry records
-	earlier     Entry             // that entry
-	isNewInput  bool              // the file is replaced, but repeats no lines
-	isRepeated  bool              // the file is not known to be replaced, but some of its lines were sent before
-	isRedone    bool              // the file has had outputs with {input}, which the task replaces
-	isContinued bool              // the new text extends the last line or event that was read
-	skipped     bool              // the file could not be opened
-	started     bool              // the file has been opened and counted
+	filelist.File
+	from        filepos.ChecksummedOffset // where reading starts
+	replaced    bool                      // the file has other content than its history entry records
+	earlier     filepos.Entry             // that entry
+	isNewInput  bool                      // the file is replaced, but repeats no lines
+	isRepeated  bool                      // the file is not known to be replaced, but some of its lines were sent before
+	isRedone    bool                      // the file has had outputs with {input}, which the task replaces
+	isContinued bool                      // the new text extends the last line or event that was read
+	skipped     bool                      // the file could not be opened
+	started     bool                      // the file has been opened and counted
 	// jsonUnsplit turns off the conversion of JSON input to one document per line. It is set if a release before 0.4.0, which
 	// lacked that conversion, began to read this file, because the position then refers to the unconverted text.
 	jsonUnsplit bool
-	result      *Entry // nil until the file has been read to its end
+	result      *filepos.Entry // nil until the file has been read to its end
 }
 
 // newPass lists a partition, and returns a pass without tasks and the files that the encoded history does not cover. It
 // reads no file. With fresh, it does not reuse a recent listing. currentName is the file name in the position of an
 // earlier reader of this generation, or "".
-func (t *filesTap) newPass(partition string, encoded []byte, fresh bool, currentName string) (*pass, []File, error) {
+func (t *filesTap) newPass(partition string, encoded []byte, fresh bool, currentName string) (*pass, []filelist.File, error) {
 	// The node keeps its own copy of the history, from which entries that did not fit the Raft log can be restored.
-	encoded = t.localHistory.restore(partition, encoded)
-	old, err := decodeHistory(encoded)
+	encoded = t.localHistory.Restore(partition, encoded)
+	old, err := readhistory.DecodeHistory(encoded)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -98,19 +103,19 @@ func (t *filesTap) newPass(partition string, encoded []byte, fresh bool, current
 		return nil, nil, err
 	}
 	view := t.newObjectView(files)
-	files = inReadOrder(files, currentName)
+	files = filelist.InReadOrder(files, currentName)
 	t.updateCounts(partition, func(in *stream.Input) { in.Files = len(files) })
-	p := &pass{tap: t, storeView: view, partition: partition, listing: l, files: files, initialHistory: encoded, oldEntries: old.files,
+	p := &pass{tap: t, storeView: view, partition: partition, listing: l, files: files, initialHistory: encoded, oldEntries: old.Files,
 		rowWriter: t.newRowWriter()}
-	p.history.files = make(map[uint64]Entry, len(files))
-	p.history.departed = old.departed // the entries of files that are no longer at their paths
-	if old.lostEntries != nil {
-		p.filesWithLostEntries, err = old.findFilesWithLostEntries(partition, files, currentName)
+	p.history.Files = make(map[uint64]filepos.Entry, len(files))
+	p.history.Departed = old.Departed // the entries of files that are no longer at their paths
+	if old.LostEntries != nil {
+		p.filesWithLostEntries, err = old.FindFilesWithLostEntries(partition, files, currentName)
 		if err != nil {
 			return nil, nil, err
 		}
 		for _, f := range p.filesWithLostEntries {
-			old.files[f.pathHash] = f.newEntry(0, 0) // A placeholder, which matchEntries replaces for a local file.
+			old.Files[f.PathHash] = f.NewEntry(0, 0) // A placeholder, which matchEntries replaces for a local file.
 		}
 	}
 	if err := p.loadRows(old); err != nil {
@@ -121,18 +126,18 @@ func (t *filesTap) newPass(partition string, encoded []byte, fresh bool, current
 }
 
 // selectCandidates copies the entries of the listed files to the new history, and fills in p.candidates.
-func (p *pass) selectCandidates(old History) {
+func (p *pass) selectCandidates(old readhistory.History) {
 	for _, f := range p.files {
-		if e, known := old.files[f.pathHash]; known {
+		if e, known := old.Files[f.PathHash]; known {
 			// An object's statHash covers its version and size. If only the time differs, the same content was uploaded again. Store
 			// the new fingerprint, so that the history still covers the object.
-			if f.object != nil && e.statHash == f.statHash {
+			if f.Object != nil && e.StatHash == f.StatHash {
 				e.Fingerprint = f.Fingerprint
-				old.files[f.pathHash] = e
+				old.Files[f.PathHash] = e
 			}
-			p.history.files[f.pathHash] = e
+			p.history.Files[f.PathHash] = e
 		}
-		if !f.isRegular || !old.covers(f.Fingerprint) || p.rows[f.path].overridesHistory {
+		if !f.IsRegular || !old.Covers(f.Fingerprint) || p.rows[f.Path].overridesHistory {
 			p.candidates = append(p.candidates, f)
 		}
 	}
@@ -146,10 +151,10 @@ func (p *pass) matchEntries(ctx context.Context) error {
 	if p.storeView != nil {
 		p.storeView.Context = ctx
 		p.retainUnlistedEntries(p.oldEntries) // Keep the entries of objects that may exist although the listing could not see them.
-		var deleted []Entry
+		var deleted []filepos.Entry
 		for key, e := range p.oldEntries {
-			if _, exists := p.history.files[key]; !exists {
-				e.size = max(e.size, 1) // A placeholder has no size, and would be taken for an empty object.
+			if _, exists := p.history.Files[key]; !exists {
+				e.Size = max(e.Size, 1) // A placeholder has no size, and would be taken for an empty object.
 				deleted = append(deleted, e)
 			}
 		}
@@ -157,7 +162,7 @@ func (p *pass) matchEntries(ctx context.Context) error {
 		return nil
 	}
 	for _, f := range p.filesWithLostEntries {
-		f.rotationIdentity = rotationIdentityOf(f)
+		f.RotationIdentity = filelist.RotationIdentityOf(f)
 		if err := p.recordFileAsRead(ctx, f); err != nil {
 			return err
 		}
@@ -167,17 +172,17 @@ func (p *pass) matchEntries(ctx context.Context) error {
 
 // recordPartialFile adds an entry for the file in which an earlier reader stopped. That file may have been rotated
 // since.
-func (p *pass) recordPartialFile(pos Position) {
-	key := hashPath(pos.Path())
+func (p *pass) recordPartialFile(pos filepos.Position) {
+	key := filepos.HashPath(pos.Path())
 	// The entry has a fingerprint that matches no file, the size and checksum of the text read so far, and the hashes that
 	// identify the file after a rotation.
 	//
-	// Its last field, eventOverlap, counts bytes after the offset that were already emitted and must not be emitted again.
+	// Its last field, EventOverlap, counts bytes after the offset that were already emitted and must not be emitted again.
 	// Such bytes exist if a log interleaves the lines of two multi-line events, one from stdout and one from stderr.
-	e := Entry{Fingerprint{key, pos.ageCutoff, 0}, pos.offset, pos.PassProgress().fullCRC,
-		rotationIdentity{p.oldEntries[key].inodeHash, hashLogPath(pos.Path())}, pos.eventOverlap}
-	if slices.ContainsFunc(p.candidates, func(f File) bool { return f.pathHash == key && f.isRegular }) {
-		p.history.files[key] = e
+	e := filepos.Entry{filepos.Fingerprint{key, pos.AgeCutoff, 0}, pos.Offset, pos.PassProgress().FullCRC,
+		filepos.RotationIdentity{p.oldEntries[key].InodeHash, filelist.HashLogPath(pos.Path())}, pos.EventOverlap}
+	if slices.ContainsFunc(p.candidates, func(f filelist.File) bool { return f.PathHash == key && f.IsRegular }) {
+		p.history.Files[key] = e
 	}
 	p.oldEntries[key] = e
 }
@@ -185,7 +190,7 @@ func (p *pass) recordPartialFile(pos Position) {
 // planTasks decides which candidates the pass reads. from is the position of an earlier reader of this generation, or
 // nil. The records after it must keep their sequence numbers, so files that have appeared since are left for the next
 // generation. With fromStart, the files that the earlier reader finished are read again.
-func (p *pass) planTasks(ctx context.Context, candidates []File, from *Position, fromStart bool) error {
+func (p *pass) planTasks(ctx context.Context, candidates []filelist.File, from *filepos.Position, fromStart bool) error {
 	oldestDeferred := int64(math.MaxInt64) // oldest ctime among the files left for the next generation
 	for _, f := range candidates {
 		include := false
@@ -194,58 +199,58 @@ func (p *pass) planTasks(ctx context.Context, candidates []File, from *Position,
 		case from == nil:
 			include = p.tap.isReady(f)
 		// The file sorts before the position. If the earlier reader has listed it, it is finished. Otherwise it is deferred.
-		case f.name < from.name && !fromStart:
+		case f.Name < from.Name && !fromStart:
 			if p.wasListed(f, *from) {
 				p.alreadyRead = append(p.alreadyRead, f)
 				continue
 			}
 		default:
-			// Take the earlier reader's current file, and the files that it has listed. If its position has no passProgress, also
+			// Take the earlier reader's current file, and the files that it has listed. If its position has no PassProgress, also
 			// take any other file that is ready.
-			include = f.name == from.name || p.wasListed(f, *from) || from.PassProgress().filesLeft < 0 && p.tap.isReady(f)
+			include = f.Name == from.Name || p.wasListed(f, *from) || from.PassProgress().FilesLeft < 0 && p.tap.isReady(f)
 		}
 		if !include {
-			oldestDeferred = min(oldestDeferred, f.ctime)
+			oldestDeferred = min(oldestDeferred, f.Ctime)
 			continue
 		}
-		p.ageCutoff = max(p.ageCutoff, f.ctime)
+		p.ageCutoff = max(p.ageCutoff, f.Ctime)
 		if err := p.addTask(ctx, f); err != nil {
 			return err
 		}
 	}
 	p.ageCutoff = max(0, min(p.ageCutoff, oldestDeferred-1))
 	if from != nil {
-		p.ageCutoff = max(p.ageCutoff, from.ageCutoff)
+		p.ageCutoff = max(p.ageCutoff, from.AgeCutoff)
 	}
 	p.initDigests()
 	return nil
 }
 
 // addTask adds a task for the part of f that the history does not cover, if there is any.
-func (p *pass) addTask(ctx context.Context, f File) error {
-	e, known := p.history.files[f.pathHash]
-	if row := p.rows[f.path]; !known || !f.isRegular || row.overridesHistory {
-		p.tasks = append(p.tasks, fileTask{File: f, replaced: known && f.isRegular && e.statHash != f.statHash && row.Status != filetable.Redo})
+func (p *pass) addTask(ctx context.Context, f filelist.File) error {
+	e, known := p.history.Files[f.PathHash]
+	if row := p.rows[f.Path]; !known || !f.IsRegular || row.overridesHistory {
+		p.tasks = append(p.tasks, fileTask{File: f, replaced: known && f.IsRegular && e.StatHash != f.StatHash && row.Status != filetable.Redo})
 		return nil
 	}
-	prefix, err := scanRecordedPrefix(ctx, p.tap.Config, p.storeView, f.path, e)
+	prefix, err := inputfile.ScanRecordedPrefix(ctx, p.tap.Config, p.storeView, f.Path, e)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 	case errors.Is(err, fs.ErrPermission) && p.storeView != nil:
-		p.tap.warnUnreadable(f.path, err)
-		p.tap.setUnreadable(p.partition, f.path, unwrapPathError(err))
+		p.tap.WarnUnreadable(f.Path, err)
+		p.tap.setUnreadable(p.partition, f.Path, filelist.UnwrapPathError(err))
 	case err != nil:
 		return err
 	// The file still starts with the recorded text. No bytes follow that text (lookahead is empty), and the reason is not a
 	// failure to decompress them (damaged). So only the file's metadata has changed.
-	case prefix.matches(e) && len(prefix.lookahead) == 0 && !prefix.damaged:
-		p.history.files[f.pathHash], p.metadataChanged = f.newEntry(e.size, e.CRC), append(p.metadataChanged, f)
+	case prefix.Matches(e) && len(prefix.Lookahead) == 0 && !prefix.Damaged:
+		p.history.Files[f.PathHash], p.metadataChanged = f.NewEntry(e.Size, e.CRC), append(p.metadataChanged, f)
 	// The file has grown. That counts as a replacement if results belong to single files. A file that has not changed since a
 	// reader stopped in it has not grown.
-	case prefix.matches(e) && (!text.TracksEachFile(p.tap.Config) || p.tap.hasPerInputSinks() && e.statHash == 0 && f.ctime <= e.ctime):
-		from := prefix.resumeOffset()
-		isContinued := warnIfContinued(p.tap.Config, p.storeView, f.path, e.size, from.offset)
-		from.eventOverlap = e.eventOverlap
+	case prefix.Matches(e) && (!text.TracksEachFile(p.tap.Config) || p.tap.hasPerInputSinks() && e.StatHash == 0 && f.Ctime <= e.Ctime):
+		from := prefix.ResumeOffset()
+		isContinued := inputfile.WarnIfContinued(p.tap.Config, p.storeView, f.Path, e.Size, from.Offset)
+		from.EventOverlap = e.EventOverlap
 		p.tasks = append(p.tasks, fileTask{File: f, from: from, isContinued: isContinued})
 	default:
 		// Remember the old content, in case it reappears under another path.
@@ -260,7 +265,7 @@ func (p *pass) addTask(ctx context.Context, f File) error {
 func (p *pass) RereadFiles() (paths []string) {
 	for _, t := range p.tasks {
 		if t.replaced && !t.isNewInput || t.isRepeated {
-			paths = append(paths, t.path)
+			paths = append(paths, t.Path)
 		}
 	}
 	return paths
@@ -268,44 +273,44 @@ func (p *pass) RereadFiles() (paths []string) {
 
 // resumeAt makes the pass continue at from. It returns stream.ErrReset if the records after from might differ from those
 // of the earlier reader, because sinks would drop them as duplicates.
-func (p *pass) resumeAt(ctx context.Context, from Position) error {
+func (p *pass) resumeAt(ctx context.Context, from filepos.Position) error {
 	progress := from.PassProgress()
-	if p.tap.Config.Files && p.list != nil && progress.filesLeft >= 0 {
-		p.insertGaps(progress.filesLeft)
+	if p.tap.Config.Files && p.list != nil && progress.FilesLeft >= 0 {
+		p.insertGaps(progress.FilesLeft)
 		return nil
 	}
 	filesLeft := 0
 	current := -1
 	for i, t := range p.tasks {
-		if t.name == from.name {
+		if t.Name == from.Name {
 			current = i
-		} else if t.name > from.name {
+		} else if t.Name > from.Name {
 			filesLeft++
 		}
 	}
 	switch {
-	case progress.filesLeft >= 0 && progress.filesLeft != filesLeft, p.storeView != nil && from.digests.remaining != p.digests.remaining:
+	case progress.FilesLeft >= 0 && progress.FilesLeft != filesLeft, p.storeView != nil && from.Digests.Remaining != p.digests.Remaining:
 		return text.ResetErrorf("files after %s were changed or removed since they were listed", from.Path())
-	case from.offset == 0:
+	case from.Offset == 0:
 		return nil
 	case current < 0:
 		return text.ResetErrorf("%s is gone or was read to its end", from.Path())
 	}
 	t := &p.tasks[current]
-	start := checksummedOffset{from.offset, from.trailingSum, progress.fullCRC, from.eventOverlap}
+	start := filepos.ChecksummedOffset{from.Offset, from.TrailingSum, progress.FullCRC, from.EventOverlap}
 	// The current file may have changed since the earlier reader listed it. If it has grown, the records of all later files
 	// would get other numbers, so it must be the last file. The text that was already read must also be the same.
-	if t.isRegular && (progress.filesLeft < 0 || !p.wasListed(t.File, from)) {
-		if progress.filesLeft > 0 {
-			return text.ResetErrorf("%s was changed since the files were listed", t.path)
+	if t.IsRegular && (progress.FilesLeft < 0 || !p.wasListed(t.File, from)) {
+		if progress.FilesLeft > 0 {
+			return text.ResetErrorf("%s was changed since the files were listed", t.Path)
 		}
-		prefix, err := scanRecordedPrefix(ctx, p.tap.Config, p.storeView, t.path, Entry{size: from.offset, CRC: progress.fullCRC})
+		prefix, err := inputfile.ScanRecordedPrefix(ctx, p.tap.Config, p.storeView, t.Path, filepos.Entry{Size: from.Offset, CRC: progress.FullCRC})
 		if err != nil {
 			return err
 		}
-		start.fullCRC = prefix.end.fullCRC
-		if prefix.resumeOffset().offset != from.offset || progress.filesLeft == 0 && progress.fullCRC != start.fullCRC {
-			return text.ResetErrorf("%s was replaced after %d bytes of it were read", t.path, from.offset)
+		start.FullCRC = prefix.End.FullCRC
+		if prefix.ResumeOffset().Offset != from.Offset || progress.FilesLeft == 0 && progress.FullCRC != start.FullCRC {
+			return text.ResetErrorf("%s was replaced after %d bytes of it were read", t.Path, from.Offset)
 		}
 	}
 	if current == 0 {
@@ -322,9 +327,9 @@ func (p *pass) startTask(i int) {
 	if t.started {
 		return
 	}
-	p.tap.setUnreadable(p.partition, t.path, nil)
+	p.tap.setUnreadable(p.partition, t.Path, nil)
 	if t.replaced && text.WarnsOfReplacement(p.tap.Config) {
-		text.Logger(p.tap.Config).Warn("a file's content has changed since it was read: reading it from the beginning", "file", t.path)
+		text.Logger(p.tap.Config).Warn("a file's content has changed since it was read: reading it from the beginning", "file", t.Path)
 	}
 	p.tasks[i].started = true
 	if t.replaced && t.isNewInput {
@@ -336,9 +341,9 @@ func (p *pass) startTask(i int) {
 // addToCounts counts the task in a tap's file statistics, as a replaced, resumed or new file.
 func (t fileTask) addToCounts(in *stream.Input) {
 	switch {
-	case t.replaced, t.isRedone && t.from.offset == 0:
+	case t.replaced, t.isRedone && t.from.Offset == 0:
 		in.Replaced++
-	case t.from.offset > 0:
+	case t.from.Offset > 0:
 		in.Resumed++
 	default:
 		in.New++
@@ -348,9 +353,9 @@ func (t fileTask) addToCounts(in *stream.Input) {
 // CountedFiles returns the statistics of the files that this reader has counted, and that a reader which resumes at
 // position will count again. It implements connector.FileCounter.
 func (p *pass) CountedFiles(position stream.Position) (in stream.Input) {
-	acked, _ := Decode(position) // Without a position, no file is before it.
+	acked, _ := filepos.Decode(position) // Without a position, no file is before it.
 	for _, t := range p.tasks {
-		if t.started && t.name >= acked.name {
+		if t.started && t.Name >= acked.Name {
 			t.addToCounts(&in)
 		}
 	}
@@ -363,14 +368,14 @@ func (p *pass) isWatchedFileRemoved(i int, err error) bool {
 	if !p.tap.Config.Watch || !errors.Is(err, fs.ErrNotExist) {
 		return false
 	}
-	text.Logger(p.tap.Config).Warn("a file was removed before it was read", "file", p.tasks[i].path)
+	text.Logger(p.tap.Config).Warn("a file was removed before it was read", "file", p.tasks[i].Path)
 	p.markSkippedInList(i)
 	return true
 }
 
 // finishTask records that the file of task i was read to its end.
 func (p *pass) finishTask(i int, size int64, crc uint32) {
-	p.tasks[i].result = new(p.tasks[i].newEntry(size, crc))
+	p.tasks[i].result = new(p.tasks[i].NewEntry(size, crc))
 }
 
 // ReadHistory returns the encoded read history, including the files that were finished before position, or all files of the
@@ -381,15 +386,15 @@ func (p *pass) ReadHistory(ctx context.Context, position stream.Position, done b
 			return nil, err
 		}
 	}
-	acked, _ := Decode(position) // Without a position, no file is before it.
+	acked, _ := filepos.Decode(position) // Without a position, no file is before it.
 	for _, t := range p.tasks {
-		if t.result != nil && (done || t.name < acked.name) {
-			p.history.files[t.pathHash] = *t.result
+		if t.result != nil && (done || t.Name < acked.Name) {
+			p.history.Files[t.PathHash] = *t.result
 		}
 	}
 	for _, f := range p.alreadyRead {
 		// Recording a local file means reading all of it, so that waits until the pass is done.
-		if !done && f.object == nil {
+		if !done && f.Object == nil {
 			break
 		}
 		if err := p.recordFileAsRead(ctx, f); err != nil {
@@ -399,9 +404,9 @@ func (p *pass) ReadHistory(ctx context.Context, position stream.Position, done b
 	if err := p.rowWriter.commit(); err != nil {
 		return nil, err
 	}
-	p.history.oldestUnreadCtime = p.oldestUnreadCtime(done)
-	updated := p.history.encode()
-	if err := p.tap.localHistory.save(p.partition, p.initialHistory, updated); err != nil {
+	p.history.OldestUnreadCtime = p.oldestUnreadCtime(done)
+	updated := p.history.Encode()
+	if err := p.tap.localHistory.Save(p.partition, p.initialHistory, updated); err != nil {
 		text.Logger(p.tap.Config).Warn("cannot save the list of read files in the data directory: the cluster stores as much of it as fits", "err", err)
 	}
 	return updated, nil
@@ -412,41 +417,41 @@ func (p *pass) oldestUnreadCtime(done bool) (ctime int64) {
 	handled := make(map[uint64]bool) // includes files that were removed or changed in the meantime
 	if done {
 		for _, t := range p.tasks {
-			handled[t.pathHash] = true
+			handled[t.PathHash] = true
 		}
 		for _, f := range p.alreadyRead {
-			handled[f.pathHash] = true
+			handled[f.PathHash] = true
 		}
 	}
 	for _, f := range p.candidates {
-		if f.isRegular && !handled[f.pathHash] && p.history.files[f.pathHash].Fingerprint != f.Fingerprint && (ctime == 0 || f.ctime < ctime) {
-			ctime = f.ctime
+		if f.IsRegular && !handled[f.PathHash] && p.history.Files[f.PathHash].Fingerprint != f.Fingerprint && (ctime == 0 || f.Ctime < ctime) {
+			ctime = f.Ctime
 		}
 	}
 	return ctime
 }
 
 // recordFileAsRead checksums all of f and adds it to the history, unless it has changed since it was listed.
-func (p *pass) recordFileAsRead(ctx context.Context, f File) error {
-	if !f.isRegular || p.finishByRow(f) {
+func (p *pass) recordFileAsRead(ctx context.Context, f filelist.File) error {
+	if !f.IsRegular || p.finishByRow(f) {
 		return nil
 	}
-	if f.object != nil { // A checksum would need a download, so a new version is read from its start.
-		p.history.files[f.pathHash] = f.newEntry(0, 0)
+	if f.Object != nil { // A checksum would need a download, so a new version is read from its start.
+		p.history.Files[f.PathHash] = f.NewEntry(0, 0)
 		return nil
 	}
-	scan, err := scanPrefix(ctx, p.tap.Config, p.storeView, f.path, 0, noLimit)
-	if current, _, statErr := Stat(f.path); statErr != nil || current.Fingerprint != f.Fingerprint {
+	scan, err := inputfile.ScanPrefix(ctx, p.tap.Config, p.storeView, f.Path, 0, inputfile.NoLimit)
+	if current, _, statErr := filelist.Stat(f.Path); statErr != nil || current.Fingerprint != f.Fingerprint {
 		return nil
 	}
 	// The file's old entry is about to be overwritten, and may describe content that has since been replaced. Remember that
 	// content, in case it reappears under another path. An earlier reader may have done the same in addTask, but only in its
 	// own memory.
-	if e, known := p.history.files[f.pathHash]; known && err == nil {
+	if e, known := p.history.Files[f.PathHash]; known && err == nil {
 		p.addDeparted(e)
 	}
 	if err == nil {
-		p.history.files[f.pathHash] = f.newEntry(scan.end.offset, scan.end.fullCRC)
+		p.history.Files[f.PathHash] = f.NewEntry(scan.End.Offset, scan.End.FullCRC)
 	}
 	return err
 }

@@ -18,6 +18,8 @@ import (
 	"sync"
 
 	"weir/internal/base/atomicfile"
+	"weir/internal/connector/file/read/filelist"
+	"weir/internal/connector/file/read/filepos"
 	"weir/internal/connector/text"
 )
 
@@ -52,23 +54,23 @@ func decodePassList(b []byte) *passList {
 type passListStore struct{ byPartition sync.Map }
 
 func (p *pass) listPath() string {
-	return filepath.Join(p.tap.Config.LedgerDir, fmt.Sprintf("%016x.pass", hashPath(p.partition)))
+	return filepath.Join(p.tap.Config.LedgerDir, fmt.Sprintf("%016x.pass", filepos.HashPath(p.partition)))
 }
 
 // keepsList reports whether the pass has a list and a digest of its own. A position verifies the text of a single file, and
 // the digests of objects leave no doubt either.
 func (p *pass) keepsList() bool {
-	return p.storeView == nil && (p.tap.patterns != nil || p.tap.Config.Files)
+	return p.storeView == nil && (p.tap.Patterns != nil || p.tap.Config.Files)
 }
 
 // loadList sets p.list if this node has the list of the generation of pos.
-func (p *pass) loadList(pos Position) {
+func (p *pass) loadList(pos filepos.Position) {
 	stored, _ := p.tap.passLists.byPartition.Load(p.partition)
 	b, _ := stored.([]byte)
 	if b == nil && p.tap.Config.LedgerDir != "" {
 		b, _ = os.ReadFile(p.listPath()) // An unreadable list counts as missing.
 	}
-	if l := decodePassList(b); l != nil && l.ageCutoff == pos.ageCutoff && pos.PassProgress().filesLeft < l.length {
+	if l := decodePassList(b); l != nil && l.ageCutoff == pos.AgeCutoff && pos.PassProgress().FilesLeft < l.length {
 		p.list = l
 		p.tap.passLists.byPartition.Store(p.partition, b)
 	}
@@ -81,10 +83,10 @@ func (p *pass) saveList() {
 	}
 	b := binary.LittleEndian.AppendUint64(nil, uint64(p.ageCutoff))
 	for _, f := range p.alreadyRead {
-		b = binary.LittleEndian.AppendUint64(b, f.hash())
+		b = binary.LittleEndian.AppendUint64(b, f.Hash())
 	}
 	for _, t := range p.tasks {
-		b = binary.LittleEndian.AppendUint64(b, t.hash())
+		b = binary.LittleEndian.AppendUint64(b, t.Hash())
 	}
 	p.tap.passLists.byPartition.Store(p.partition, b)
 	if dir := p.tap.Config.LedgerDir; dir != "" {
@@ -99,7 +101,7 @@ func (p *pass) markSkippedInList(i int) {
 		return
 	}
 	p.tasks[i].skipped = true
-	mark := binary.LittleEndian.AppendUint64(nil, p.tasks[i].hash())
+	mark := binary.LittleEndian.AppendUint64(nil, p.tasks[i].Hash())
 	p.tap.passLists.byPartition.Store(p.partition, append(stored.([]byte), mark...))
 	if p.tap.Config.LedgerDir == "" {
 		return
@@ -121,58 +123,58 @@ func (p *pass) discardListOnError(err error) {
 
 // wasListed reports whether the generation of pos includes f, and f has not changed since. pos must come from
 // verifyPosition.
-func (p *pass) wasListed(f File, pos Position) bool {
+func (p *pass) wasListed(f filelist.File, pos filepos.Position) bool {
 	if p.list == nil {
-		return f.ctime <= pos.ageCutoff
+		return f.Ctime <= pos.AgeCutoff
 	}
-	_, listed := p.list.indexes[f.hash()]
+	_, listed := p.list.indexes[f.Hash()]
 	return listed
 }
 
 // verifyPosition loads the list of the generation that an earlier reader has left at pos, and returns pos. Without a list,
 // it clears the position's ageCutoff, unless the old files before the position are verifiably those that were read.
-func (p *pass) verifyPosition(pos Position) Position {
+func (p *pass) verifyPosition(pos filepos.Position) filepos.Position {
 	if p.keepsList() {
 		p.loadList(pos)
 	}
 	if p.list != nil {
 		return pos
 	}
-	old := slices.DeleteFunc(slices.Clone(p.candidates), func(f File) bool { return f.name >= pos.name || f.ctime > pos.ageCutoff })
+	old := slices.DeleteFunc(slices.Clone(p.candidates), func(f filelist.File) bool { return f.Name >= pos.Name || f.Ctime > pos.AgeCutoff })
 	var verified bool
 	switch digest := fingerprintDigest(old...); {
 	case len(old) == 0:
 		verified = true
 	case p.storeView != nil:
-		verified = digest == pos.digests.finished
-	case pos.digests != (Digests{}):
+		verified = digest == pos.Digests.Finished
+	case pos.Digests != (filepos.Digests{}):
 		// If the earlier reader has stopped cleanly, its own files are in the history now.
-		verified = digest+localDigestSeed == pos.digests.finished || digest == pos.digests.remaining
+		verified = digest+localDigestSeed == pos.Digests.Finished || digest == pos.Digests.Remaining
 	default:
 		verified = p.fitsPositionWithoutDigest(old, pos)
 	}
 	if !verified {
-		pos.ageCutoff = 0
+		pos.AgeCutoff = 0
 	}
 	return pos
 }
 
 // fitsPositionWithoutDigest reports whether old, the files before pos that the history lacks, agree with the little that
 // a release up to 0.6.0 has recorded: how much the generation has read, and which directories it could not list.
-func (p *pass) fitsPositionWithoutDigest(old []File, pos Position) bool {
-	amountRead := pos.partitionOffset - pos.offset // files if each is a record, and otherwise bytes
-	if p.listing.inaccessibleDirs < pos.PassProgress().inaccessibleDirs || amountRead <= 0 || p.tap.Config.Files && int64(len(old)) > amountRead {
+func (p *pass) fitsPositionWithoutDigest(old []filelist.File, pos filepos.Position) bool {
+	amountRead := pos.PartitionOffset - pos.Offset // files if each is a record, and otherwise bytes
+	if p.listing.InaccessibleDirs < pos.PassProgress().InaccessibleDirs || amountRead <= 0 || p.tap.Config.Files && int64(len(old)) > amountRead {
 		return false
 	}
 	var amountBefore, filesBefore int64
-	var last File
+	var last filelist.File
 	for _, f := range p.files {
-		if f.name < pos.name && f.ctime <= pos.ageCutoff {
-			amountBefore, filesBefore, last = amountBefore+f.size, filesBefore+1, f
+		if f.Name < pos.Name && f.Ctime <= pos.AgeCutoff {
+			amountBefore, filesBefore, last = amountBefore+f.Size, filesBefore+1, f
 		}
 	}
 	// If the history lacks the last finished file too, the reader was killed before it could record any.
-	if last.path == old[len(old)-1].path {
+	if last.Path == old[len(old)-1].Path {
 		return true
 	}
 	// After a clean stop, the history lacks only what a reader before that one has finished, so the amounts must add up.
@@ -187,7 +189,7 @@ func (p *pass) fitsPositionWithoutDigest(old []File, pos Position) bool {
 func (p *pass) insertGaps(n int) {
 	tasks, first := make([]fileTask, n), p.list.length-n
 	for _, t := range p.tasks {
-		if i, listed := p.list.indexes[t.hash()]; listed && i >= first {
+		if i, listed := p.list.indexes[t.Hash()]; listed && i >= first {
 			tasks[i-first] = t
 		}
 	}
@@ -197,42 +199,42 @@ func (p *pass) insertGaps(n int) {
 // localDigestSeed distinguishes the digest of no files from the absence of a digest, in the positions of older releases.
 const localDigestSeed = 1
 
-func fingerprintDigest(files ...File) (sum uint32) {
+func fingerprintDigest(files ...filelist.File) (sum uint32) {
 	for _, f := range files {
-		sum += uint32(f.hash())
+		sum += uint32(f.Hash())
 	}
 	return sum
 }
 
 // initDigests computes the digests at the start of the planned tasks.
 func (p *pass) initDigests() {
-	p.digests.finished = fingerprintDigest(p.alreadyRead...)
+	p.digests.Finished = fingerprintDigest(p.alreadyRead...)
 	if p.storeView == nil {
-		p.digests = Digests{p.digests.finished + localDigestSeed, p.digests.finished}
+		p.digests = filepos.Digests{p.digests.Finished + localDigestSeed, p.digests.Finished}
 		return
 	}
 	for _, t := range p.tasks {
-		p.digests.remaining += fingerprintDigest(t.File)
+		p.digests.Remaining += fingerprintDigest(t.File)
 	}
 }
 
 // digestsAt returns the digests for a position with the given file name. It updates them incrementally, so name must
 // never decrease between calls.
-func (p *pass) digestsAt(name string) Digests {
+func (p *pass) digestsAt(name string) filepos.Digests {
 	if p.storeView == nil && !p.keepsList() {
-		return Digests{}
+		return filepos.Digests{}
 	}
 	// A file that was written again with the same content needs no reading, and counts as finished.
-	for ; len(p.metadataChanged) > 0 && p.metadataChanged[0].name < name; p.metadataChanged = p.metadataChanged[1:] {
-		p.digests.finished += fingerprintDigest(p.metadataChanged[0])
+	for ; len(p.metadataChanged) > 0 && p.metadataChanged[0].Name < name; p.metadataChanged = p.metadataChanged[1:] {
+		p.digests.Finished += fingerprintDigest(p.metadataChanged[0])
 	}
-	for ; p.digestedTasks < len(p.tasks) && p.tasks[p.digestedTasks].name < name; p.digestedTasks++ {
+	for ; p.digestedTasks < len(p.tasks) && p.tasks[p.digestedTasks].Name < name; p.digestedTasks++ {
 		t := p.tasks[p.digestedTasks]
 		if p.storeView != nil {
-			p.digests.remaining -= fingerprintDigest(t.File)
+			p.digests.Remaining -= fingerprintDigest(t.File)
 		}
 		if t.result != nil { // The file was read to its end.
-			p.digests.finished += fingerprintDigest(t.File)
+			p.digests.Finished += fingerprintDigest(t.File)
 		}
 	}
 	return p.digests

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"weir/internal/connector/file/read/filepos"
 	"weir/internal/connector/taptest"
 	"weir/internal/connector/text"
 	"weir/stream"
@@ -59,9 +60,9 @@ func TestPositionWithoutDigest(t *testing.T) {
 		{true, false, false}, {true, true, false}, {true, false, true}, {true, true, true},
 	} {
 		r, dir, got := newInterruptedRun(t, text.Config{Files: c.files}, c.killed)
-		pos, err := Decode(r.position)
+		pos, err := filepos.Decode(r.position)
 		r.must(err)
-		pos.digests = Digests{}
+		pos.Digests = filepos.Digests{}
 		r.position = pos.Append(nil)
 		want := "12345"
 		if c.moved {

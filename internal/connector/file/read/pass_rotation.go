@@ -8,6 +8,9 @@ import (
 	"slices"
 
 	"weir/internal/connector/file/logrotate"
+	"weir/internal/connector/file/read/filelist"
+	"weir/internal/connector/file/read/filepos"
+	"weir/internal/connector/file/read/inputfile"
 	"weir/internal/connector/text"
 )
 
@@ -26,22 +29,22 @@ import (
 // maps are keyed by path hash.
 type entryMatcher struct {
 	cfg        text.Config
-	oldEntries map[uint64]Entry // the history before the pass
-	newEntries map[uint64]Entry // the history that the pass is building
-	candidates map[uint64]File  // files that are new or have changed
-	unmatched  map[uint64]Entry // entries whose file has changed or disappeared, under their old path hashes
+	oldEntries map[uint64]filepos.Entry // the history before the pass
+	newEntries map[uint64]filepos.Entry // the history that the pass is building
+	candidates map[uint64]filelist.File // files that are new or have changed
+	unmatched  map[uint64]filepos.Entry // entries whose file has changed or disappeared, under their old path hashes
 }
 
-// matchRotatedFiles fills in the rotationIdentity of each candidate, and moves entries to the files that were read
+// matchRotatedFiles fills in the RotationIdentity of each candidate, and moves entries to the files that were read
 // under another path. An entry that matches no file is recorded as departed, so that its text is recognized if it
 // reappears later.
 func (p *pass) matchRotatedFiles(ctx context.Context) error {
-	m := entryMatcher{p.tap.Config, p.oldEntries, p.history.files, make(map[uint64]File), make(map[uint64]Entry)}
-	var candidates []File
+	m := entryMatcher{p.tap.Config, p.oldEntries, p.history.Files, make(map[uint64]filelist.File), make(map[uint64]filepos.Entry)}
+	var candidates []filelist.File
 	for i := range p.candidates {
-		if f := &p.candidates[i]; f.isRegular {
-			f.rotationIdentity = rotationIdentityOf(*f)
-			m.candidates[f.pathHash], candidates = *f, append(candidates, *f)
+		if f := &p.candidates[i]; f.IsRegular {
+			f.RotationIdentity = filelist.RotationIdentityOf(*f)
+			m.candidates[f.PathHash], candidates = *f, append(candidates, *f)
 		}
 	}
 	for key, e := range p.oldEntries {
@@ -56,7 +59,7 @@ func (p *pass) matchRotatedFiles(ctx context.Context) error {
 	// If results belong to single files, each new path is new input, since its output may be named after it.
 	if !text.TracksEachFile(m.cfg) {
 		candidates = m.matchRenames(candidates)
-		if p.tap.isPartitioned() {
+		if p.tap.IsPartitioned() {
 			p.retainMovedEntries(m) // Keep the entries whose files now belong to another partition.
 		}
 		m.matchCopies(ctx, candidates)
@@ -64,13 +67,13 @@ func (p *pass) matchRotatedFiles(ctx context.Context) error {
 	// Keep the entries of files that may still exist, although the directory listing could not see them.
 	p.retainUnlistedEntries(m.unmatched)
 	// An entry that the new history still has at its old path has not departed.
-	maps.DeleteFunc(m.unmatched, func(key uint64, e Entry) bool { return m.newEntries[key] == e })
+	maps.DeleteFunc(m.unmatched, func(key uint64, e filepos.Entry) bool { return m.newEntries[key] == e })
 	p.addDeparted(slices.Collect(maps.Values(m.unmatched))...)
 	return context.Cause(ctx)
 }
 
 // detachEntry removes an unmatched entry from its old path, and returns it.
-func (m *entryMatcher) detachEntry(key uint64) Entry {
+func (m *entryMatcher) detachEntry(key uint64) filepos.Entry {
 	e := m.unmatched[key]
 	delete(m.unmatched, key)
 	if m.newEntries[key] == e {
@@ -81,20 +84,20 @@ func (m *entryMatcher) detachEntry(key uint64) Entry {
 
 // assignEntry moves the entry under key to f. It clears statHash, the hash of inode, size and mtime that marks a file as
 // completely read, so that the pass compares the text first.
-func (m *entryMatcher) assignEntry(key uint64, f File) {
+func (m *entryMatcher) assignEntry(key uint64, f filelist.File) {
 	e := m.detachEntry(key)
-	e.pathHash = f.pathHash
-	e.statHash = 0
-	e.rotationIdentity = f.rotationIdentity
-	m.newEntries[f.pathHash] = e
+	e.PathHash = f.PathHash
+	e.StatHash = 0
+	e.RotationIdentity = f.RotationIdentity
+	m.newEntries[f.PathHash] = e
 }
 
 // matchRenames recognizes renamed files by their inodes, and moves their entries to the new paths. It returns the
 // remaining candidates.
-func (m *entryMatcher) matchRenames(candidates []File) (others []File) {
+func (m *entryMatcher) matchRenames(candidates []filelist.File) (others []filelist.File) {
 	type fileHashes struct{ inodeHash, statHash uint32 }
-	isSameFile := func(e Entry, f File) bool {
-		return e.statHash == f.statHash || e.inodeHash != 0 && e.inodeHash == f.inodeHash
+	isSameFile := func(e filepos.Entry, f filelist.File) bool {
+		return e.StatHash == f.StatHash || e.InodeHash != 0 && e.InodeHash == f.InodeHash
 	}
 	entryKeys := make(map[fileHashes]uint64) // the path hash of each unmatched entry, by the hashes that a rename preserves
 	for _, key := range slices.Sorted(maps.Keys(m.unmatched)) {
@@ -102,16 +105,16 @@ func (m *entryMatcher) matchRenames(candidates []File) (others []File) {
 		if f, exists := m.candidates[key]; exists && isSameFile(e, f) {
 			continue
 		}
-		if entryKeys[fileHashes{e.inodeHash, e.statHash}] = key; e.inodeHash != 0 {
-			entryKeys[fileHashes{e.inodeHash, 0}] = key // The file may have grown.
+		if entryKeys[fileHashes{e.InodeHash, e.StatHash}] = key; e.InodeHash != 0 {
+			entryKeys[fileHashes{e.InodeHash, 0}] = key // The file may have grown.
 		}
 	}
 	for _, f := range candidates {
-		key, known := entryKeys[fileHashes{f.inodeHash, f.statHash}]
-		if !known && f.inodeHash != 0 {
-			key, known = entryKeys[fileHashes{f.inodeHash, 0}]
+		key, known := entryKeys[fileHashes{f.InodeHash, f.StatHash}]
+		if !known && f.InodeHash != 0 {
+			key, known = entryKeys[fileHashes{f.InodeHash, 0}]
 		}
-		ownEntry, hasOwn := m.oldEntries[f.pathHash]
+		ownEntry, hasOwn := m.oldEntries[f.PathHash]
 		if _, available := m.unmatched[key]; known && available && !(hasOwn && isSameFile(ownEntry, f)) {
 			m.assignEntry(key, f)
 		} else {
@@ -131,15 +134,15 @@ type logPrefix struct {
 
 // matchCopies finds the candidates that are copies of files that were read. For a candidate that is named like a rotation
 // of some log, it looks for entries of that log whose text the candidate starts with, and assigns it the longest.
-func (m *entryMatcher) matchCopies(ctx context.Context, candidates []File) {
+func (m *entryMatcher) matchCopies(ctx context.Context, candidates []filelist.File) {
 	// sizes lists, for each log, the prefix lengths that are worth checksumming. keys maps a prefix to the entries that have it.
 	sizes, keys := make(map[uint32][]int64), make(map[logPrefix][]uint64)
 	for _, key := range slices.Sorted(maps.Keys(m.unmatched)) {
 		e := m.unmatched[key]
 		// The entry may belong to the log at its own path (key), or to the log that its path is a rotation of.
-		for _, logHash := range []uint32{uint32(key), e.logPathHash} {
-			if prefix := (logPrefix{logHash, e.size, e.CRC}); logHash != 0 && e.size > 0 {
-				sizes[logHash], keys[prefix] = append(sizes[logHash], e.size), append(keys[prefix], key)
+		for _, logHash := range []uint32{uint32(key), e.LogPathHash} {
+			if prefix := (logPrefix{logHash, e.Size, e.CRC}); logHash != 0 && e.Size > 0 {
+				sizes[logHash], keys[prefix] = append(sizes[logHash], e.Size), append(keys[prefix], key)
 			}
 		}
 	}
@@ -149,7 +152,7 @@ func (m *entryMatcher) matchCopies(ctx context.Context, candidates []File) {
 	}
 	for _, f := range candidates {
 		for _, logHash := range m.possibleOriginals(f, sizes) {
-			if m.assignLongestPrefix(ctx, f, checksumPrefixes(ctx, m.cfg, f.path, logHash, sizes[logHash]), keys) {
+			if m.assignLongestPrefix(ctx, f, checksumPrefixes(ctx, m.cfg, f.Path, logHash, sizes[logHash]), keys) {
 				break
 			}
 		}
@@ -159,27 +162,27 @@ func (m *entryMatcher) matchCopies(ctx context.Context, candidates []File) {
 // possibleOriginals returns the hashes of the paths that f may be a copy of, and for which there are entries. There are
 // at most two: f's path without a compression suffix, and the log of which f is named like a rotation. That log must exist
 // or have been read before. Otherwise job-1 and job-2 would count as rotations of "job", and so as copies of each other.
-func (m *entryMatcher) possibleOriginals(f File, sizes map[uint32][]int64) (logs []uint32) {
-	if uncompressed := uint32(hashPath(logrotate.TrimCompressionExt(f.path))); text.CompressionByName(f.path) != "" && sizes[uncompressed] != nil {
+func (m *entryMatcher) possibleOriginals(f filelist.File, sizes map[uint32][]int64) (logs []uint32) {
+	if uncompressed := uint32(filepos.HashPath(logrotate.TrimCompressionExt(f.Path))); text.CompressionByName(f.Path) != "" && sizes[uncompressed] != nil {
 		logs = append(logs, uncompressed)
 	}
-	if sizes[f.logPathHash] == nil {
+	if sizes[f.LogPathHash] == nil {
 		return logs
 	}
-	log := logrotate.OriginalPath(f.path)
-	_, wasRead := m.oldEntries[hashPath(log)]
+	log := logrotate.OriginalPath(f.Path)
+	_, wasRead := m.oldEntries[filepos.HashPath(log)]
 	if info, err := os.Stat(log); wasRead || err == nil && info.Mode().IsRegular() {
-		logs = append(logs, f.logPathHash)
+		logs = append(logs, f.LogPathHash)
 	}
 	return logs
 }
 
 // assignLongestPrefix looks for an entry that matches one of f's prefixes, longest first, and assigns it to f. It skips an
 // entry whose text is still at the entry's old path, since that file needs it. It reports whether f then has an entry.
-func (m *entryMatcher) assignLongestPrefix(ctx context.Context, f File, prefixes []logPrefix, keys map[logPrefix][]uint64) bool {
+func (m *entryMatcher) assignLongestPrefix(ctx context.Context, f filelist.File, prefixes []logPrefix, keys map[logPrefix][]uint64) bool {
 	for _, prefix := range slices.Backward(prefixes) {
-		if ownEntry, hasOwn := m.newEntries[f.pathHash]; hasOwn && ownEntry.size == prefix.size && ownEntry.CRC == prefix.crc {
-			delete(m.unmatched, f.pathHash)
+		if ownEntry, hasOwn := m.newEntries[f.PathHash]; hasOwn && ownEntry.Size == prefix.size && ownEntry.CRC == prefix.crc {
+			delete(m.unmatched, f.PathHash)
 			return true
 		}
 		for len(keys[prefix]) > 0 {
@@ -200,14 +203,14 @@ func (m *entryMatcher) hasLeftPath(ctx context.Context, key uint64) bool {
 	if !available || m.newEntries[key] != e {
 		return available
 	}
-	prefix, err := scanRecordedPrefix(ctx, m.cfg, nil, m.candidates[key].path, e)
-	return err == nil && !prefix.matches(e)
+	prefix, err := inputfile.ScanRecordedPrefix(ctx, m.cfg, nil, m.candidates[key].Path, e)
+	return err == nil && !prefix.Matches(e)
 }
 
 // checksumPrefixes returns the checksums of the file's prefixes with the given sizes, which must ascend. It stops
 // silently at an error, which the reader reports later.
 func checksumPrefixes(ctx context.Context, cfg text.Config, path string, logPathHash uint32, sizes []int64) (prefixes []logPrefix) {
-	in, err := Open(cfg, nil, path)
+	in, err := inputfile.Open(cfg, nil, path)
 	if err != nil {
 		return nil
 	}
@@ -215,37 +218,37 @@ func checksumPrefixes(ctx context.Context, cfg text.Config, path string, logPath
 	// The tap may convert JSON input to one document per line. Releases before 0.4.0 did not, so their entries describe the
 	// unconverted text. Checksum that text too.
 	if in.SplitsJSONImplicitly(cfg) {
-		prefixes = checksumPrefixes(ctx, withoutJSONSplitting(cfg), path, logPathHash, sizes)
+		prefixes = checksumPrefixes(ctx, inputfile.WithoutJSONSplitting(cfg), path, logPathHash, sizes)
 	}
-	var scanned checksummedOffset
+	var scanned filepos.ChecksummedOffset
 	buf := make([]byte, min(text.MinReadBytes, sizes[len(sizes)-1]))
 	for _, size := range sizes {
-		if !scanned.readUpTo(ctx, in, size, buf) {
+		if !scanned.ReadUpTo(ctx, in, size, buf) {
 			return prefixes
 		}
-		prefixes = append(prefixes, logPrefix{logPathHash, size, scanned.fullCRC})
+		prefixes = append(prefixes, logPrefix{logPathHash, size, scanned.FullCRC})
 	}
 	return prefixes
 }
 
 // departedLimit returns how many departed files one partition remembers.
 func (t *filesTap) departedLimit() int {
-	if t.isPartitioned() {
-		return maxDepartedPerPartition
+	if t.IsPartitioned() {
+		return filepos.MaxDepartedPerPartition
 	}
-	return maxDeparted
+	return filepos.MaxDeparted
 }
 
 // addDeparted records the files of entries as departed.
-func (p *pass) addDeparted(entries ...Entry) {
+func (p *pass) addDeparted(entries ...filepos.Entry) {
 	if len(entries) == 0 {
 		return
 	}
 	// Order the files by their inode change time, so that the oldest are dropped first.
-	slices.SortFunc(entries, func(a, b Entry) int { return cmp.Compare(a.ctime, b.ctime) })
-	files := make([]Departed, len(entries))
+	slices.SortFunc(entries, func(a, b filepos.Entry) int { return cmp.Compare(a.Ctime, b.Ctime) })
+	files := make([]filepos.Departed, len(entries))
 	for i, e := range entries {
-		files[i] = e.asDeparted()
+		files[i] = e.AsDeparted()
 	}
-	p.history.departed = p.history.departed.withFiles(p.tap.departedLimit(), files...)
+	p.history.Departed = p.history.Departed.WithFiles(p.tap.departedLimit(), files...)
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"weir/internal/base/platform"
+	"weir/internal/connector/file/read/filelist"
 	"weir/internal/connector/taptest"
 	"weir/internal/connector/text"
 	"weir/internal/tier"
@@ -113,8 +114,8 @@ func TestPassWaitsForTheTruncation(t *testing.T) {
 		rotateLogs(t, dir, "write app.log 1/")
 		r.run(-1, false)
 		rotateLogs(t, dir, "append app.log 2/;copy app.log app.log.1")
-		copied, _, _ := Stat(dir + "/app.log.1")
-		time.Sleep(time.Until(time.Unix(0, copied.ctime))) // Advance the synctest clock to that of the file system.
+		copied, _, _ := filelist.Stat(dir + "/app.log.1")
+		time.Sleep(time.Until(time.Unix(0, copied.Ctime))) // Advance the synctest clock to that of the file system.
 		time.AfterFunc(1100*time.Millisecond, func() { rotateLogs(t, dir, "write app.log 3/") })
 		if got := strings.Join(r.run(-1, false), " "); got != "3 2" {
 			t.Errorf("read %q", got)

@@ -8,6 +8,10 @@ import (
 	"sync"
 
 	"weir/internal/base/platform"
+	"weir/internal/connector/file/read/filelist"
+	"weir/internal/connector/file/read/filepos"
+	"weir/internal/connector/file/read/inputfile"
+	"weir/internal/connector/file/read/readhistory"
 	"weir/internal/connector/text"
 	"weir/internal/record/linelimit"
 	"weir/stream"
@@ -23,16 +27,16 @@ import (
 // Input returns the file statistics of a partition, and whether the partition may have several files and waits for
 // more. It implements stream.RereadTap.
 func (t *filesTap) Input(partition string) stream.Input {
-	if _, ours := t.bucketOfPartition(partition); !ours { // only checks that the partition belongs to this tap
+	if _, ours := t.BucketOfPartition(partition); !ours { // only checks that the partition belongs to this tap
 		return stream.Input{}
 	}
-	return t.updateCounts(partition, func(in *stream.Input) { in.Several, in.Watched = t.patterns != nil, t.Config.Watch })
+	return t.updateCounts(partition, func(in *stream.Input) { in.Several, in.Watched = t.Patterns != nil, t.Config.Watch })
 }
 
-// isReady reports whether a file may be read now. A watched local file must have been unchanged for a while (isQuiet),
+// isReady reports whether a file may be read now. A watched local file must have been unchanged for a while (IsQuiet),
 // and no process may have it open for writing. An object in an object store is always ready.
-func (t *filesTap) isReady(f File) bool {
-	return !t.Config.Watch || f.object != nil || f.isQuiet && !platform.IsOpenForWriting(f.path)
+func (t *filesTap) isReady(f filelist.File) bool {
+	return !t.Config.Watch || f.Object != nil || f.IsQuiet && !platform.IsOpenForWriting(f.Path)
 }
 
 // Unread reports whether the partition may have input that history does not cover. It decides from the listing alone,
@@ -47,8 +51,8 @@ func (t *filesTap) Unread(_ context.Context, partition string, history []byte) (
 	// Find the candidates. As above, a recent listing will do. The empty file name says that no file is partly read.
 	nextPass, candidates, err := t.newPass(partition, history, false, "")
 	// An empty file has a result only if results belong to single files.
-	unread := slices.ContainsFunc(candidates, func(f File) bool { return (text.TracksEachFile(t.Config) || !f.isEmpty) && t.isReady(f) })
-	if _, isTruncated := errors.AsType[*TruncatedError](err); isTruncated {
+	unread := slices.ContainsFunc(candidates, func(f filelist.File) bool { return (text.TracksEachFile(t.Config) || !f.IsEmpty) && t.isReady(f) })
+	if _, isTruncated := errors.AsType[*readhistory.TruncatedError](err); isTruncated {
 		unread, err = true, nil // The truncated history cannot tell, but the node that reads the partition may have the complete one.
 	} else if err == nil && t.Config.Watch && len(nextPass.filesWithLostEntries) > 0 {
 		// Some files that were read have lost their entries to truncation. Run a pass, which rebuilds the entries while those
@@ -69,12 +73,12 @@ type pollCache struct{ sync.Map }
 
 // changedSinceLastPoll reports whether the listing or the history differs from that of the previous call, and remembers
 // both for the next. Histories are compared by the address of their first byte, which is cheaper than comparing contents.
-func (c *pollCache) changedSinceLastPoll(partition string, l *Listing, history []byte) bool {
+func (c *pollCache) changedSinceLastPoll(partition string, l *filelist.Listing, history []byte) bool {
 	type pollState struct {
 		listing uint64
 		history *byte
 	}
-	current := pollState{listing: l.seq}
+	current := pollState{listing: l.Seq}
 	if len(history) > 0 {
 		current.history = &history[0]
 	}
@@ -85,19 +89,19 @@ func (c *pollCache) changedSinceLastPoll(partition string, l *Listing, history [
 // ReadHistory returns the read history, extended by everything before position. It is called for a generation that cannot be
 // continued, so that the next one skips what was read. It implements stream.RereadTap.
 func (t *filesTap) ReadHistory(ctx context.Context, partition string, history []byte, position stream.Position) ([]byte, error) {
-	from, err := Decode(position)
+	from, err := filepos.Decode(position)
 	if err != nil {
 		return history, nil // Nothing is acked, or the position is unusable.
 	}
 	from = t.withFileName(from)
-	p, candidates, err := t.newPass(partition, history, true, from.name) // true lists the files afresh.
+	p, candidates, err := t.newPass(partition, history, true, from.Name) // true lists the files afresh.
 	if err != nil {
 		return nil, err
 	}
 	from = p.verifyPosition(from)
 	// A position that a pass has written includes a progress: a checksum of all text before it, and the number of files left
 	// to read. In a position from a reader that keeps no read history, filesLeft is negative.
-	isPartlyRead := from.offset > 0 && from.PassProgress().filesLeft >= 0
+	isPartlyRead := from.Offset > 0 && from.PassProgress().FilesLeft >= 0
 	if isPartlyRead {
 		p.recordPartialFile(from)
 	}
@@ -107,11 +111,11 @@ func (t *filesTap) ReadHistory(ctx context.Context, partition string, history []
 	}
 	for _, f := range candidates {
 		switch {
-		case f.name < from.name && p.wasListed(f, from):
+		case f.Name < from.Name && p.wasListed(f, from):
 			p.alreadyRead = append(p.alreadyRead, f)
-		case f.name == from.name && from.offset > 0 && f.isRegular && !isPartlyRead:
+		case f.Name == from.Name && from.Offset > 0 && f.IsRegular && !isPartlyRead:
 			// The position is within this file, but lacks a progress, so the file's entry must be computed from its text.
-			p.history.files[f.pathHash], err = entryUpTo(ctx, t.Config, f, 0, from)
+			p.history.Files[f.PathHash], err = entryUpTo(ctx, t.Config, f, 0, from)
 			if err != nil {
 				return nil, err
 			}
@@ -124,26 +128,26 @@ func (t *filesTap) ReadHistory(ctx context.Context, partition string, history []
 // entryUpTo returns the history entry of a file that was read from textStart up to pos. The entry needs a checksum of
 // all that text. A position that a pass has written includes one, but that of another reader checksums only the last
 // few KiB. If those still match, the entry takes the checksum of the file's current text.
-func entryUpTo(ctx context.Context, cfg text.Config, f File, textStart int64, pos Position) (Entry, error) {
+func entryUpTo(ctx context.Context, cfg text.Config, f filelist.File, textStart int64, pos filepos.Position) (filepos.Entry, error) {
 	// The 0 is the entry's statHash, a hash of the file's metadata that is set only if the file was read to its end.
-	e := Entry{Fingerprint{f.pathHash, f.ctime, 0}, pos.offset, pos.PassProgress().fullCRC, f.rotationIdentity, pos.eventOverlap}
-	if pos.PassProgress().filesLeft >= 0 {
+	e := filepos.Entry{filepos.Fingerprint{f.PathHash, f.Ctime, 0}, pos.Offset, pos.PassProgress().FullCRC, f.RotationIdentity, pos.EventOverlap}
+	if pos.PassProgress().FilesLeft >= 0 {
 		return e, nil
 	}
-	prefix, err := scanPrefix(ctx, cfg, nil, f.path, textStart, pos.offset)
-	if prefix.end.offset == pos.offset && prefix.end.trailingSum == pos.trailingSum {
-		e.CRC = prefix.end.fullCRC
-		if len(prefix.lookahead) == 0 { // Nothing follows the position, so the file was read to its end.
-			e.statHash = f.statHash
+	prefix, err := inputfile.ScanPrefix(ctx, cfg, nil, f.Path, textStart, pos.Offset)
+	if prefix.End.Offset == pos.Offset && prefix.End.TrailingSum == pos.TrailingSum {
+		e.CRC = prefix.End.FullCRC
+		if len(prefix.Lookahead) == 0 { // Nothing follows the position, so the file was read to its end.
+			e.StatHash = f.StatHash
 		}
 	}
 	return e, err
 }
 
 // withFileName returns p with the name of its file, which the positions of a single-file tap omit.
-func (t *filesTap) withFileName(p Position) Position {
-	if t.patterns == nil && !t.Config.Files {
-		p.name = t.path
+func (t *filesTap) withFileName(p filepos.Position) filepos.Position {
+	if t.Patterns == nil && !t.Config.Files {
+		p.Name = t.Path
 	}
 	return p
 }
@@ -181,7 +185,7 @@ func (t incrementalTap) openPass(ctx context.Context, partition string, position
 		return t.resumeLoggedPass(ctx, partition, from, fromStart)
 	}
 	// List the files, after waiting for any log rotation in progress, and match them with their history entries.
-	p, candidates, err := t.newPassAfterRotation(ctx, partition, from.name)
+	p, candidates, err := t.newPassAfterRotation(ctx, partition, from.Name)
 	if err == nil {
 		err = p.matchEntries(ctx)
 	}
@@ -191,7 +195,7 @@ func (t incrementalTap) openPass(ctx context.Context, partition string, position
 	if len(position) == 0 {
 		// Check that the patterns match a file, unless the history shows that this node has read some. If the files are divided
 		// among several partitions, the history may come from another node, which may have seen files where this one sees none.
-		if (len(t.history) == 0 || t.isPartitioned()) && !t.Config.Watch {
+		if (len(t.history) == 0 || t.IsPartitioned()) && !t.Config.Watch {
 			_, _, err = t.listPartition(partition, false, true) // true makes a pattern without a match an error.
 		}
 		if len(t.history) == 0 && err == nil {
@@ -202,7 +206,7 @@ func (t incrementalTap) openPass(ctx context.Context, partition string, position
 		}
 		p.saveList()
 		// Start at the beginning. ruleHash identifies the settings by which the text is split into records.
-		return t.newPassReader(p, Position{ruleHash: from.ruleHash})
+		return t.newPassReader(p, filepos.Position{RuleHash: from.RuleHash})
 	}
 	p.isResumed = true
 	resumeFrom := p.verifyPosition(t.withFileName(from))
@@ -221,18 +225,18 @@ func (t incrementalTap) openPass(ctx context.Context, partition string, position
 
 // restartPass returns a reader of the entire pass. first is the position after the first record of an earlier reader.
 // If the files are no longer those that it saw, the error is a stream.ErrReset, which starts a new generation.
-func (t incrementalTap) restartPass(ctx context.Context, p *pass, first Position) (stream.Reader, error) {
-	if t.Config.Files && p.list != nil && p.list.length == first.PassProgress().filesLeft+1 {
+func (t incrementalTap) restartPass(ctx context.Context, p *pass, first filepos.Position) (stream.Reader, error) {
+	if t.Config.Files && p.list != nil && p.list.length == first.PassProgress().FilesLeft+1 {
 		p.insertGaps(p.list.length)
-		return t.newPassReader(p, Position{ruleHash: first.ruleHash, name: first.name}) // The first file may be a gap now.
+		return t.newPassReader(p, filepos.Position{RuleHash: first.RuleHash, Name: first.Name}) // The first file may be a gap now.
 	}
 	for i, f := range p.tasks {
 		// The first file may have grown, provided that the position has a checksum of its start (head) to verify it with. If other
 		// files follow it, it must be unchanged too.
 		unchanged := p.wasListed(f.File, first)
-		mayHaveGrown := f.name == first.name && first.head.end > 0 && (first.PassProgress().filesLeft <= 0 || unchanged)
-		if !unchanged && !mayHaveGrown || !f.isRegular {
-			return nil, text.ResetErrorf("%s was added or changed since the files were listed", f.path)
+		mayHaveGrown := f.Name == first.Name && first.Head.End > 0 && (first.PassProgress().FilesLeft <= 0 || unchanged)
+		if !unchanged && !mayHaveGrown || !f.IsRegular {
+			return nil, text.ResetErrorf("%s was added or changed since the files were listed", f.Path)
 		}
 		if mayHaveGrown {
 			if err := p.tasks[i].verifyHead(t.Config, p.storeView, first); err != nil {
@@ -242,41 +246,41 @@ func (t incrementalTap) restartPass(ctx context.Context, p *pass, first Position
 	}
 	got, err := t.firstRecordEnd(ctx, p, first, 0)
 	// The flag --limit may have cut the original first block short. Read again line by line, up to where that block ended.
-	if err == nil && got.partitionOffset != first.partitionOffset && linelimit.MayBeShortened(ctx) {
-		got, err = t.firstRecordEnd(linelimit.WithSingleLineBlocks(ctx), p, first, first.partitionOffset)
+	if err == nil && got.PartitionOffset != first.PartitionOffset && linelimit.MayBeShortened(ctx) {
+		got, err = t.firstRecordEnd(linelimit.WithSingleLineBlocks(ctx), p, first, first.PartitionOffset)
 	}
 	if err != nil {
 		return nil, err
 	}
 	// Compare the two positions. Despite its name, the field inode holds the progress in the positions of a pass: the checksum
 	// of the text and the number of files left.
-	if got = t.withFileName(got); got.partitionOffset != first.partitionOffset ||
-		first.inode != 0 && got.inode != first.inode || got.Path() != first.Path() {
+	if got = t.withFileName(got); got.PartitionOffset != first.PartitionOffset ||
+		first.Inode != 0 && got.Inode != first.Inode || got.Path() != first.Path() {
 		return nil, text.ResetErrorf("the files begin with a different record than before")
 	}
 	// In an object store, the digests are hashes of the sets of finished and remaining objects.
-	if p.storeView != nil && got.digests != first.digests {
+	if p.storeView != nil && got.Digests != first.Digests {
 		return nil, text.ResetErrorf("objects were added, removed or replaced since they were listed")
 	}
 	p.saveList()
-	return t.newPassReader(p, Position{ruleHash: first.ruleHash})
+	return t.newPassReader(p, filepos.Position{RuleHash: first.RuleHash})
 }
 
 // firstRecordEnd runs a copy of the pass, and returns the position after its first record. It reads further records
 // until the position is at least minBytes into the partition.
-func (t incrementalTap) firstRecordEnd(ctx context.Context, p *pass, first Position, minBytes int64) (Position, error) {
+func (t incrementalTap) firstRecordEnd(ctx context.Context, p *pass, first filepos.Position, minBytes int64) (filepos.Position, error) {
 	passCopy := *p // The copy gets its own tap, so that the status does not count its files a second time.
-	passCopy.tap, passCopy.tasks = &filesTap{lister: &lister{Config: t.Config, patterns: t.patterns}}, slices.Clone(p.tasks)
+	passCopy.tap, passCopy.tasks = &filesTap{Lister: &filelist.Lister{Config: t.Config, Patterns: t.Patterns}}, slices.Clone(p.tasks)
 	passCopy.tap.Config.Log, passCopy.rowWriter = nil, nil
-	r, err := t.newPassReader(&passCopy, Position{ruleHash: first.ruleHash})
+	r, err := t.newPassReader(&passCopy, filepos.Position{RuleHash: first.RuleHash})
 	if err != nil {
-		return Position{}, err
+		return filepos.Position{}, err
 	}
 	defer r.Close() // Nothing is written, so the error does not matter.
 	for {
 		_, position, _ := r.Next(ctx)
-		pos, _ := Decode(position) // Without a record, the zero position fails the caller's comparison.
-		if len(position) == 0 || pos.partitionOffset >= minBytes {
+		pos, _ := filepos.Decode(position) // Without a record, the zero position fails the caller's comparison.
+		if len(position) == 0 || pos.PartitionOffset >= minBytes {
 			return pos, context.Cause(ctx)
 		}
 	}
@@ -285,10 +289,10 @@ func (t incrementalTap) firstRecordEnd(ctx context.Context, p *pass, first Posit
 // verifyHead checks that the file still starts with the text before the position first, and returns a stream.ErrReset
 // if not. The earlier reader may have read a JSON file as plain text instead of converting it to lines. verifyHead
 // records that in jsonUnsplit, so that the file is read the same way again. objects is nil for a local file.
-func (t *fileTask) verifyHead(cfg text.Config, objects *objectView, first Position) error {
-	in, err := Open(cfg, objects, t.path)
+func (t *fileTask) verifyHead(cfg text.Config, objects *inputfile.ObjectView, first filepos.Position) error {
+	in, err := inputfile.Open(cfg, objects, t.Path)
 	if err == nil {
-		in, err = seekWithLegacyJSONFallback(cfg, objects, t.path, in, first)
+		in, err = inputfile.SeekWithLegacyJSONFallback(cfg, objects, t.Path, in, first)
 	}
 	if err != nil {
 		return err
@@ -299,12 +303,12 @@ func (t *fileTask) verifyHead(cfg text.Config, objects *objectView, first Positi
 }
 
 // newPassReader returns the reader of the tasks of p, starting at from.
-func (t incrementalTap) newPassReader(p *pass, from Position) (r stream.Reader, err error) {
+func (t incrementalTap) newPassReader(p *pass, from filepos.Position) (r stream.Reader, err error) {
 	paths, names := make([]string, len(p.tasks)), make([]string, len(p.tasks))
 	for i, task := range p.tasks {
-		paths[i], names[i] = task.path, task.name
+		paths[i], names[i] = task.Path, task.Name
 	}
-	from.ageCutoff = p.ageCutoff
+	from.AgeCutoff = p.ageCutoff
 	view := p.storeView // presents the objects of an object store as files; nil for local files
 	if t.Config.Files {
 		r = &wholeFileReader{tap: t.filesTap, names: names, pos: from, pass: p, storeView: view, stopRowWriter: p.rowWriter.start()}
@@ -316,7 +320,7 @@ func (t incrementalTap) newPassReader(p *pass, from Position) (r stream.Reader, 
 	}
 	switch {
 	case err != nil && view != nil:
-		view.close()
+		view.Close()
 		return nil, err
 	case err != nil:
 		return nil, err
@@ -328,16 +332,16 @@ func (t incrementalTap) newPassReader(p *pass, from Position) (r stream.Reader, 
 
 // parsePosition decodes a position and checks it against the tap's settings. An empty position is the start of the
 // partition.
-func (t *filesTap) parsePosition(position stream.Position) (p Position, err error) {
+func (t *filesTap) parsePosition(position stream.Position) (p filepos.Position, err error) {
 	if t.Config.Files {
 		// Each file is one record, whatever the key "record-max" says, so the position is not checked against that setting.
-		p, err = DecodeToResume(text.FramingRule{Cut: text.FrameFiles}, position)
+		p, err = filepos.DecodeToResume(text.FramingRule{Cut: text.FrameFiles}, position)
 	} else {
-		decoded, _ := Decode(position) // DecodeToResume reports the error.
-		p, err = DecodeToResume(t.defaultRule(), position, t.hashedSettings(decoded.ruleHash)...)
+		decoded, _ := filepos.Decode(position) // DecodeToResume reports the error.
+		p, err = filepos.DecodeToResume(t.defaultRule(), position, t.hashedSettings(decoded.RuleHash)...)
 	}
 	if err != nil {
-		err = fmt.Errorf("open tap %s: %w", t.partition, err)
+		err = fmt.Errorf("open tap %s: %w", t.Partition, err)
 	}
 	return p, err
 }

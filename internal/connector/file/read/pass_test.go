@@ -14,6 +14,8 @@ import (
 
 	"pgregory.net/rapid"
 
+	"weir/internal/connector/file/read/filelist"
+	"weir/internal/connector/file/read/filepos"
 	"weir/internal/connector/taptest"
 	"weir/internal/connector/text"
 	"weir/internal/tier"
@@ -197,14 +199,14 @@ func TestRunsReadEachLineOnce(t *testing.T) {
 					content += want[len(want)-1] + "\n"
 				}
 				content = content[:len(content)-rapid.IntRange(0, 1).Draw(rt, "no newline")]
-				for f := (File{}); f.ctime <= newest; { // Repeat until the file system's clock has advanced.
-					f, _, _ = Stat(taptest.WriteFile(t, dir, name, content))
+				for f := (filelist.File{}); f.Ctime <= newest; { // Repeat until the file system's clock has advanced.
+					f, _, _ = filelist.Stat(taptest.WriteFile(t, dir, name, content))
 				}
 			}
-			files, _ := globReadOrder(dir + "/*")
+			files, _ := filelist.globReadOrder(dir + "/*")
 			for _, path := range files {
-				f, _, _ := Stat(path)
-				newest = max(newest, f.ctime)
+				f, _, _ := filelist.Stat(path)
+				newest = max(newest, f.Ctime)
 			}
 			got = append(got, r.run(rapid.IntRange(1, 9).Draw(rt, "records"), rapid.Bool().Draw(rt, "killed"))...)
 		}
@@ -269,7 +271,7 @@ func TestWatch(t *testing.T) {
 			taptest.WriteFile(t, dir, name, name)
 			after(4*time.Second, name)
 		}
-		if len(r.history) > size+overlapEntryBytes+30*departedFileBytes {
+		if len(r.history) > size+readhistory.overlapEntryBytes+30*filepos.DepartedFileBytes {
 			t.Errorf("the ledger of one file has grown from %d to %d bytes", size, len(r.history))
 		}
 	})
@@ -283,13 +285,13 @@ func TestPartitionsShareAListing(t *testing.T) {
 	if _, err := tp.Partitions(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	for i := range maxBuckets {
-		if _, err := tp.Unread(t.Context(), fmt.Sprint(tp.partition, "#", i), nil); err != nil {
+	for i := range filelist.MaxBuckets {
+		if _, err := tp.Unread(t.Context(), fmt.Sprint(tp.Partition, "#", i), nil); err != nil {
 			t.Fatal(err)
 		}
 		tp.listings.last.expiresAt = time.Now().Add(time.Hour)
 	}
 	if n := tp.listings.startedSeq.Load(); n > 2 {
-		t.Errorf("%d partitions made %d listings", maxBuckets, n)
+		t.Errorf("%d partitions made %d listings", filelist.MaxBuckets, n)
 	}
 }

@@ -20,6 +20,9 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"weir/internal/connector"
+	"weir/internal/connector/file/read/filelist"
+	"weir/internal/connector/file/read/filepos"
+	"weir/internal/connector/file/read/inputfile"
 	"weir/internal/connector/fileseries"
 	"weir/internal/connector/filetable"
 	"weir/internal/connector/text"
@@ -63,18 +66,18 @@ func (t *filesTap) outputsOf(path string) (locations []string) {
 func (p *pass) loadPerInputRows(tx *filetable.Tx) {
 	_, role := p.tap.table()
 	for _, f := range p.files {
-		row := tableRow{Input: tx.Input(role, f.path)}
-		row.hasOutputs = row.Status == filetable.Done && !slices.ContainsFunc(p.tap.outputsOf(f.path), func(location string) bool {
+		row := tableRow{Input: tx.Input(role, f.Path)}
+		row.hasOutputs = row.Status == filetable.Done && !slices.ContainsFunc(p.tap.outputsOf(f.Path), func(location string) bool {
 			out, _ := tx.Output(location)
-			return out.Source != f.path || out.ReadAt != row.ReadAt
+			return out.Source != f.Path || out.ReadAt != row.ReadAt
 		})
-		row.overridesHistory = !row.hasOutputs || row.Fingerprint != f.hash()
-		p.rows[f.path] = row
+		row.overridesHistory = !row.hasOutputs || row.Fingerprint != f.Hash()
+		p.rows[f.Path] = row
 	}
 }
 
 // startLoggedPass plans a new generation, and returns its reader.
-func (t incrementalTap) startLoggedPass(ctx context.Context, partition string, start Position) (stream.Reader, error) {
+func (t incrementalTap) startLoggedPass(ctx context.Context, partition string, start filepos.Position) (stream.Reader, error) {
 	abandoned, err := t.abandonGeneration(ctx)
 	if err != nil {
 		return nil, err
@@ -102,7 +105,7 @@ func (t incrementalTap) startLoggedPass(ctx context.Context, partition string, s
 	if err != nil {
 		return nil, fmt.Errorf("start the log of input files: %w", err)
 	}
-	return t.newLoggingReader(ctx, p, log, 0, Position{ruleHash: start.ruleHash})
+	return t.newLoggingReader(ctx, p, log, 0, filepos.Position{RuleHash: start.RuleHash})
 }
 
 // keepsEarlierOutputs reports whether the tap has `deleted: keep`, and its pipeline has outputs with {input}.
@@ -161,22 +164,22 @@ func (p *pass) planDueFiles(ctx context.Context, begun map[string]bool) error {
 		}
 	}
 	for _, f := range p.candidates {
-		row := p.rows[f.path]
-		e, isKnown := p.history.files[f.pathHash]
-		p.ageCutoff = max(p.ageCutoff, f.ctime)
-		if row.hasOutputs && f.isRegular && (row.Fingerprint == f.hash() || p.hasContentOf(ctx, f, row.Input)) {
-			p.history.files[f.pathHash], row.Fingerprint = f.newEntry(row.Size, row.CRC), f.hash()
-			p.rowWriter.put(f.path, row.Input)
+		row := p.rows[f.Path]
+		e, isKnown := p.history.Files[f.PathHash]
+		p.ageCutoff = max(p.ageCutoff, f.Ctime)
+		if row.hasOutputs && f.IsRegular && (row.Fingerprint == f.Hash() || p.hasContentOf(ctx, f, row.Input)) {
+			p.history.Files[f.PathHash], row.Fingerprint = f.NewEntry(row.Size, row.CRC), f.Hash()
+			p.rowWriter.put(f.Path, row.Input)
 			continue
 		}
-		if err := p.claimOutputs(f.path, owners); err != nil {
-			p.tap.warnUnreadable(f.path, err)
-			p.tap.setUnreadable(p.partition, f.path, err)
+		if err := p.claimOutputs(f.Path, owners); err != nil {
+			p.tap.WarnUnreadable(f.Path, err)
+			p.tap.setUnreadable(p.partition, f.Path, err)
 			continue
 		}
 		task := fileTask{File: f, replaced: row.hasOutputs, isRedone: row.Status != 0}
 		// The user has asked for a Redo, and has confirmed its side effects.
-		task.isRepeated = row.Status != filetable.Redo && (isKnown || begun[f.path] || row.Status != 0)
+		task.isRepeated = row.Status != filetable.Redo && (isKnown || begun[f.Path] || row.Status != 0)
 		if task.replaced && isKnown {
 			p.addDeparted(e)
 		}
@@ -188,10 +191,10 @@ func (p *pass) planDueFiles(ctx context.Context, begun map[string]bool) error {
 
 // hasContentOf reports whether a file with another fingerprint still has the text and the columns that a row describes. A file
 // that cannot be compared is read, which reports the error.
-func (p *pass) hasContentOf(ctx context.Context, f File, row filetable.Input) bool {
-	e := Entry{size: row.Size, CRC: row.CRC}
-	prefix, err := scanRecordedPrefix(ctx, p.tap.Config, p.storeView, f.path, e)
-	if err != nil || !prefix.matches(e) || len(prefix.lookahead) > 0 || prefix.damaged {
+func (p *pass) hasContentOf(ctx context.Context, f filelist.File, row filetable.Input) bool {
+	e := filepos.Entry{Size: row.Size, CRC: row.CRC}
+	prefix, err := inputfile.ScanRecordedPrefix(ctx, p.tap.Config, p.storeView, f.Path, e)
+	if err != nil || !prefix.Matches(e) || len(prefix.Lookahead) > 0 || prefix.Damaged {
 		return false
 	}
 	schema, err := p.schemaOf(ctx, f)
@@ -199,16 +202,16 @@ func (p *pass) hasContentOf(ctx context.Context, f File, row filetable.Input) bo
 }
 
 // schemaOf returns the connector.InputTable of a Parquet file as JSON, if a sink needs them.
-func (p *pass) schemaOf(ctx context.Context, f File) ([]byte, error) {
+func (p *pass) schemaOf(ctx context.Context, f filelist.File) ([]byte, error) {
 	if !p.tap.perInputSinks().NeedSchemas {
 		return nil, nil
 	}
-	view := p.tap.newObjectView([]File{f})
+	view := p.tap.newObjectView([]filelist.File{f})
 	if view != nil {
 		view.Context = ctx
-		defer view.close()
+		defer view.Close()
 	}
-	tables, err := Describe(p.tap.Config, view, f.path)
+	tables, err := inputfile.Describe(p.tap.Config, view, f.Path)
 	if len(tables) == 0 {
 		return nil, err
 	}
@@ -272,7 +275,7 @@ func ignoresCase(path string) bool {
 
 // resumeLoggedPass returns a reader of the logged files from a position on. With fromStart, it reads all of them, and from is
 // the position after the first record.
-func (t incrementalTap) resumeLoggedPass(ctx context.Context, partition string, from Position, fromStart bool) (stream.Reader, error) {
+func (t incrementalTap) resumeLoggedPass(ctx context.Context, partition string, from filepos.Position, fromStart bool) (stream.Reader, error) {
 	table, role := t.table()
 	log, err := table.OpenLog(role)
 	if err != nil {
@@ -282,7 +285,7 @@ func (t incrementalTap) resumeLoggedPass(ctx context.Context, partition string, 
 		return nil, errors.Join(connector.RoutineReset("its unfinished files start over"), log.Close())
 	}
 	first := 0
-	p, err := t.newMatchedPass(ctx, partition, from.name)
+	p, err := t.newMatchedPass(ctx, partition, from.Name)
 	if err == nil && !fromStart {
 		first, err = ackInputsBefore(log, t.withFileName(from))
 	}
@@ -292,19 +295,19 @@ func (t incrementalTap) resumeLoggedPass(ctx context.Context, partition string, 
 	if err != nil {
 		return nil, errors.Join(err, log.Close())
 	}
-	p.isResumed, p.ageCutoff = true, from.ageCutoff
+	p.isResumed, p.ageCutoff = true, from.AgeCutoff
 	if fromStart {
-		from = Position{ruleHash: from.ruleHash}
-	} else if from.offset > 0 {
-		p.tasks[0].from = checksummedOffset{from.offset, from.trailingSum, from.PassProgress().fullCRC, from.eventOverlap}
+		from = filepos.Position{RuleHash: from.RuleHash}
+	} else if from.Offset > 0 {
+		p.tasks[0].from = filepos.ChecksummedOffset{from.Offset, from.TrailingSum, from.PassProgress().FullCRC, from.EventOverlap}
 	}
 	return t.newLoggingReader(ctx, p, log, first, from)
 }
 
 // ackInputsBefore appends the acks that a checkpoint implies, and returns the index of the first file that it has not passed.
-func ackInputsBefore(log *filetable.InputLog, checkpoint Position) (first int, _ error) {
+func ackInputsBefore(log *filetable.InputLog, checkpoint filepos.Position) (first int, _ error) {
 	first = slices.IndexFunc(log.Inputs, func(in *filetable.LoggedInput) bool { return in.Path == checkpoint.Path() })
-	if first >= 0 && checkpoint.offset == 0 { // The position is just after that file.
+	if first >= 0 && checkpoint.Offset == 0 { // The position is just after that file.
 		first++
 	}
 	if first < 0 || slices.ContainsFunc(log.Inputs[:first], func(in *filetable.LoggedInput) bool { return !in.IsRead }) {
@@ -323,22 +326,22 @@ func ackInputsBefore(log *filetable.InputLog, checkpoint Position) (first int, _
 // planLoggedFiles adds a task for each of the inputs, which must be unchanged. The last ones may be gone instead, since the
 // record IDs of the others do not depend on them. The end of the generation abandons those.
 func (p *pass) planLoggedFiles(inputs []*filetable.LoggedInput) error {
-	listed := make(map[string]File, len(p.files))
+	listed := make(map[string]filelist.File, len(p.files))
 	for _, f := range p.files {
-		listed[f.path] = f
+		listed[f.Path] = f
 	}
-	for len(inputs) > 1 && listed[inputs[len(inputs)-1].Path].path == "" {
+	for len(inputs) > 1 && listed[inputs[len(inputs)-1].Path].Path == "" {
 		inputs = inputs[:len(inputs)-1]
 	}
 	for _, in := range inputs {
 		f := listed[in.Path]
-		if !f.isRegular || f.hash() != in.Fingerprint {
+		if !f.IsRegular || f.Hash() != in.Fingerprint {
 			return connector.RoutineReset(in.Path + " has changed, so the unfinished files start over")
 		}
-		if f.object == nil {
-			f.rotationIdentity = rotationIdentityOf(f)
+		if f.Object == nil {
+			f.RotationIdentity = filelist.RotationIdentityOf(f)
 		}
-		p.tasks = append(p.tasks, fileTask{File: f, isRedone: p.rows[f.path].Status != 0})
+		p.tasks = append(p.tasks, fileTask{File: f, isRedone: p.rows[f.Path].Status != 0})
 	}
 	p.initDigests()
 	return nil

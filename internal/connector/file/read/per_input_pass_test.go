@@ -4,18 +4,19 @@ import (
 	"errors"
 	"testing"
 
+	"weir/internal/connector/file/read/filelist"
 	"weir/internal/connector/filetable"
 	"weir/internal/connector/taptest"
 	"weir/stream"
 )
 
 func TestLoggedFilesContinueWithoutTheLastOnes(t *testing.T) {
-	kept, _, err := Stat(taptest.WriteFile(t, t.TempDir(), "kept", "1\n"))
+	kept, _, err := filelist.Stat(taptest.WriteFile(t, t.TempDir(), "kept", "1\n"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	present, gone := &filetable.LoggedInput{Path: kept.path, Fingerprint: kept.hash()}, &filetable.LoggedInput{Path: "/gone"}
-	p := &pass{files: []File{kept}}
+	present, gone := &filetable.LoggedInput{Path: kept.Path, Fingerprint: kept.Hash()}, &filetable.LoggedInput{Path: "/gone"}
+	p := &pass{files: []filelist.File{kept}}
 	if err := p.planLoggedFiles([]*filetable.LoggedInput{present, gone, gone}); err != nil || len(p.tasks) != 1 {
 		t.Errorf("after the last files are gone, got %d tasks and %v, want one task", len(p.tasks), err)
 	}

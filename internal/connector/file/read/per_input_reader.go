@@ -12,6 +12,7 @@ import (
 
 	"weir/internal/base/wait"
 	"weir/internal/connector"
+	"weir/internal/connector/file/read/filepos"
 	"weir/internal/connector/filetable"
 	"weir/internal/failure/exitcode"
 	"weir/stream"
@@ -52,7 +53,7 @@ type fileInFlight struct {
 }
 
 // newLoggingReader returns the reader of a planned pass, whose first file has the index firstIndex in log. It takes over log.
-func (t incrementalTap) newLoggingReader(ctx context.Context, p *pass, log *filetable.InputLog, firstIndex int, from Position) (stream.Reader, error) {
+func (t incrementalTap) newLoggingReader(ctx context.Context, p *pass, log *filetable.InputLog, firstIndex int, from filepos.Position) (stream.Reader, error) {
 	id := connector.FirstID(ctx)
 	p.logged = &loggingReader{log: log, nextSeq: id.Seq, nextIndex: firstIndex, inFlight: make(map[string]*fileInFlight)}
 	if !slices.Contains(log.Sources, id.Source) {
@@ -101,7 +102,7 @@ func (r *loggingReader) addRecord(ctx context.Context, position stream.Position)
 		if err := r.beginTask(ctx); err != nil {
 			return false, err
 		}
-		endsFile = pos.offset == 0
+		endsFile = pos.Offset == 0
 	}
 	r.mu.Lock()
 	r.current.pending++
@@ -113,8 +114,8 @@ func (r *loggingReader) addRecord(ctx context.Context, position stream.Position)
 	return wasAcked, err
 }
 
-func (r *loggingReader) decode(position stream.Position) Position {
-	pos, _ := Decode(position) // The source has just encoded it.
+func (r *loggingReader) decode(position stream.Position) filepos.Position {
+	pos, _ := filepos.Decode(position) // The source has just encoded it.
 	return r.src.tap.withFileName(pos)
 }
 
@@ -126,25 +127,25 @@ func (r *loggingReader) beginTask(ctx context.Context) error {
 	task, file := &r.src.pass.tasks[r.task], &fileInFlight{index: r.nextIndex, pending: 1}
 	if r.nextIndex < len(r.log.Inputs) {
 		logged := r.log.Inputs[r.nextIndex]
-		if logged.Path != task.path || task.from.offset == 0 && logged.FirstSeq != r.nextSeq {
+		if logged.Path != task.Path || task.from.Offset == 0 && logged.FirstSeq != r.nextSeq {
 			return connector.RoutineReset(logged.Path + " has other records than before, so the unfinished files start over")
 		}
 		file.wasAcked = logged.IsAcked
 	} else {
 		schema, err := r.src.pass.schemaOf(ctx, task.File)
 		if err == nil {
-			err = r.log.AppendBegin(filetable.LoggedInput{Index: r.nextIndex, Path: task.path, Name: r.src.tap.inputName(task.path),
-				Fingerprint: task.hash(), FirstSeq: r.nextSeq, Schema: schema}, r.previousSchema)
+			err = r.log.AppendBegin(filetable.LoggedInput{Index: r.nextIndex, Path: task.Path, Name: r.src.tap.inputName(task.Path),
+				Fingerprint: task.Hash(), FirstSeq: r.nextSeq, Schema: schema}, r.previousSchema)
 		}
 		if err != nil {
-			return fmt.Errorf("begin to read %s: %w", task.path, err)
+			return fmt.Errorf("begin to read %s: %w", task.Path, err)
 		}
 		r.previousSchema = schema
 	}
 	r.current, r.nextIndex = file, r.nextIndex+1
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.inFlight[task.path] = file
+	r.inFlight[task.Path] = file
 	return nil
 }
 
@@ -153,17 +154,17 @@ func (r *loggingReader) endTasksBefore(ctx context.Context, end int) error {
 	for ; r.task < end; r.task, r.current = r.task+1, nil {
 		task := &r.src.pass.tasks[r.task]
 		if task.result == nil && r.src.pass.isResumed {
-			return connector.RoutineReset(task.path + " cannot be read any more, so the unfinished files start over")
+			return connector.RoutineReset(task.Path + " cannot be read any more, so the unfinished files start over")
 		} else if task.result == nil { // The file could not be opened.
 			continue
 		}
 		if err := r.beginTask(ctx); err != nil {
 			return err
 		}
-		if err := r.log.AppendEnd(r.current.index, task.result.size, task.result.CRC); err != nil {
-			return fmt.Errorf("log the end of %s: %w", task.path, err)
+		if err := r.log.AppendEnd(r.current.index, task.result.Size, task.result.CRC); err != nil {
+			return fmt.Errorf("log the end of %s: %w", task.Path, err)
 		}
-		r.release(task.path)
+		r.release(task.Path)
 	}
 	return nil
 }

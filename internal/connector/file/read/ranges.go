@@ -12,6 +12,9 @@ import (
 	"strings"
 
 	"weir/internal/base/glob"
+	"weir/internal/connector/file/read/filelist"
+	"weir/internal/connector/file/read/filepos"
+	"weir/internal/connector/file/read/inputfile"
 	"weir/internal/connector/text"
 	"weir/stream"
 )
@@ -36,48 +39,48 @@ type rangesTap struct {
 
 	// ratios tracks how much text each range of a Parquet file yields per stored byte. Positions count text, so the ratio is
 	// needed to report the tap's lag in stored bytes. Other formats do not use it.
-	ratios compressionRatios
+	ratios inputfile.CompressionRatios
 }
 
 // splitIntoRanges divides a file of size bytes into at most maxRanges ranges of at least rangeBytes.
-func splitIntoRanges(size, rangeBytes int64) []byteRange {
+func splitIntoRanges(size, rangeBytes int64) []filelist.ByteRange {
 	for size/rangeBytes > maxRanges {
 		rangeBytes *= 2
 	}
-	var ranges []byteRange
+	var ranges []filelist.ByteRange
 	for start := int64(0); start == 0 || start+rangeBytes <= size; start += rangeBytes {
-		ranges = append(ranges, byteRange{start, start + rangeBytes})
+		ranges = append(ranges, filelist.ByteRange{start, start + rangeBytes})
 	}
-	ranges[len(ranges)-1].end = -1
+	ranges[len(ranges)-1].End = -1
 	return ranges
 }
 
 // partitionName returns the name of the partition for r, such as path[0-1024). A range that covers the entire file is
 // named by the path alone.
-func (t *rangesTap) partitionName(r byteRange) string {
-	if r == (byteRange{0, -1}) {
+func (t *rangesTap) partitionName(r filelist.ByteRange) string {
+	if r == (filelist.ByteRange{0, -1}) {
 		return glob.EscapeInvalidUTF8(t.path)
 	}
 	end := ""
-	if r.end >= 0 {
-		end = strconv.FormatInt(r.end, 10)
+	if r.End >= 0 {
+		end = strconv.FormatInt(r.End, 10)
 	}
-	return fmt.Sprintf("%s[%d-%s)", glob.EscapeInvalidUTF8(t.path), r.start, end)
+	return fmt.Sprintf("%s[%d-%s)", glob.EscapeInvalidUTF8(t.path), r.Start, end)
 }
 
 // parsePartition is the inverse of partitionName. It reports false for a partition of another tap.
-func (t *rangesTap) parsePartition(partition string) (r byteRange, ok bool) {
+func (t *rangesTap) parsePartition(partition string) (r filelist.ByteRange, ok bool) {
 	rest, ok := strings.CutPrefix(partition, glob.EscapeInvalidUTF8(t.path))
 	if rest == "" {
-		return byteRange{0, -1}, ok
+		return filelist.ByteRange{0, -1}, ok
 	}
 	start, end, _ := strings.Cut(strings.TrimPrefix(rest, "["), "-")
-	r.start, _ = strconv.ParseInt(start, 10, 64)
-	r.end = -1
+	r.Start, _ = strconv.ParseInt(start, 10, 64)
+	r.End = -1
 	if end != ")" {
-		r.end, _ = strconv.ParseInt(strings.TrimSuffix(end, ")"), 10, 64)
+		r.End, _ = strconv.ParseInt(strings.TrimSuffix(end, ")"), 10, 64)
 	}
-	return r, ok && r.start >= 0 && t.partitionName(r) == partition
+	return r, ok && r.Start >= 0 && t.partitionName(r) == partition
 }
 
 func (t *rangesTap) Partitions(context.Context) ([]string, error) {
@@ -108,7 +111,7 @@ func (t *rangesTap) Keep(known []string) []string {
 func (t *rangesTap) Open(_ context.Context, partition string, position stream.Position) (stream.Reader, error) {
 	// The records are blocks. Each block's target size is a fraction of the input before it, so the first ones are small.
 	framing := text.NewFramingRule(t.cfg, text.FrameGrowingBlocks)
-	startPos, err := DecodeToResume(framing, position)
+	startPos, err := filepos.DecodeToResume(framing, position)
 	if err != nil {
 		return nil, fmt.Errorf("open tap %s: %w", partition, err)
 	}
@@ -122,21 +125,21 @@ func (t *rangesTap) Open(_ context.Context, partition string, position stream.Po
 		_ = src.Close()
 		return nil, err
 	}
-	return text.NewReader(t.cfg, src, framing, startPos.partitionOffset), nil
+	return text.NewReader(t.cfg, src, framing, startPos.PartitionOffset), nil
 }
 
 // rangeSource is the text.Source of one range.
 type rangeSource struct {
-	byteRange
+	filelist.ByteRange
 	cfg            text.Config           // for Parquet, selects the row groups of the range
 	reportProgress func(textBytes int64) // tells the tap how much was read, for lag estimates
-	file           *inputFile
+	file           *inputfile.InputFile
 	lineStart      int64 // offset of the first line of the range
 	readOffset     int64 // offset in the file of the next byte that Read returns
 	done           bool  // the last line of the range has been read
 
-	pos        Position // the position just after the last record
-	encodedPos []byte   // reused buffer for the encoded pos
+	pos        filepos.Position // the position just after the last record
+	encodedPos []byte           // reused buffer for the encoded pos
 
 	hasHistory bool   // the tap keeps a read history, which needs posCRC
 	posCRC     uint32 // CRC-32C of the text from lineStart to pos, if hasHistory
@@ -150,28 +153,28 @@ func (s *rangeSource) seekToFirstUnread(isNewGeneration bool) (err error) {
 	}
 	start := s.lineStart
 	if isNewGeneration {
-		s.pos.offset = start
+		s.pos.Offset = start
 		// The first position carries a checksum of the start of the text, which reveals a replaced file later.
 		if _, err = s.file.Seek(start, io.SeekStart); err == nil {
 			// Store a checksum of the first bytes of the range in the position. It reveals later if the file has been replaced.
-			s.pos.head = s.file.peekHeadChecksum(start)
+			s.pos.Head = s.file.PeekHeadChecksum(start)
 		}
 	} else {
-		err = s.file.seekAndVerify(s.pos, start)
+		err = s.file.SeekAndVerify(s.pos, start)
 	}
-	s.readOffset = s.pos.offset
-	s.done = s.end >= 0 && s.readOffset >= s.end
+	s.readOffset = s.pos.Offset
+	s.done = s.End >= 0 && s.readOffset >= s.End
 	return err
 }
 
 // findFirstLine returns the offset of the first line that starts in the range. If there is none, it returns an offset
 // at or past the end of the range or the file.
 func (s *rangeSource) findFirstLine() (int64, error) {
-	if s.start == 0 {
+	if s.Start == 0 {
 		return 0, nil
 	}
 	buf := make([]byte, text.MinReadBytes)
-	for offset := s.start - 1; s.end < 0 || offset < s.end; {
+	for offset := s.Start - 1; s.End < 0 || offset < s.End; {
 		n, err := s.file.ReadAt(buf, offset)
 		if i := bytes.IndexByte(buf[:n], '\n'); i >= 0 {
 			return offset + int64(i) + 1, nil
@@ -184,7 +187,7 @@ func (s *rangeSource) findFirstLine() (int64, error) {
 			return 0, err
 		}
 	}
-	return s.end, nil
+	return s.End, nil
 }
 
 // Read implements text.Source. It reads past the end of the range in order to complete the last line.
@@ -192,9 +195,9 @@ func (s *rangeSource) Read(_ context.Context, p []byte) (int, error) {
 	if s.done {
 		return 0, io.EOF
 	}
-	beforeLastByte := s.end < 0 || s.readOffset < s.end-1
-	if beforeLastByte && s.end >= 0 {
-		p = p[:min(int64(len(p)), s.end-1-s.readOffset)]
+	beforeLastByte := s.End < 0 || s.readOffset < s.End-1
+	if beforeLastByte && s.End >= 0 {
+		p = p[:min(int64(len(p)), s.End-1-s.readOffset)]
 	}
 	n, err := s.file.Read(p)
 	if n > 0 && !beforeLastByte { // From the last byte of the range on, stop at the next newline.
@@ -212,20 +215,20 @@ func (s *rangeSource) Read(_ context.Context, p []byte) (int, error) {
 
 // Consume implements text.Source. It advances pos past the bytes of one record, and returns the encoded position.
 func (s *rangeSource) Consume(p []byte) stream.Position {
-	s.pos.advance(p)
+	s.pos.Advance(p)
 	// For a Parquet file, also store the row group at which decoding would have to resume.
-	s.pos.rowGroup = s.file.rowGroupFor(s.pos.offset)
+	s.pos.RowGroup = s.file.RowGroupFor(s.pos.Offset)
 	if s.hasHistory {
-		s.posCRC = crc32.Update(s.posCRC, CRCTable(), p)
+		s.posCRC = crc32.Update(s.posCRC, filepos.CRCTable(), p)
 		// The read history needs posCRC to be stored with the position, whose format has no field for it. The inode field is
-		// free, because only the follower of a log file uses it. passProgress defines how other values are packed into it.
-		s.pos.inode = passProgress{fullCRC: s.posCRC}.pack()
+		// free, because only the follower of a log file uses it. PassProgress defines how other values are packed into it.
+		s.pos.Inode = filepos.PassProgress{FullCRC: s.posCRC}.Pack()
 	}
 	s.encodedPos = s.pos.Append(s.encodedPos[:0])
 	return s.encodedPos
 }
 
-func (s *rangeSource) Location() (string, int64) { return s.file.Name(), s.pos.offset }
+func (s *rangeSource) Location() (string, int64) { return s.file.Name(), s.pos.Offset }
 
 func (s *rangeSource) Close() error {
 	s.file.Close()

@@ -13,6 +13,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"weir/internal/connector/file/read/filelist"
 	"weir/internal/connector/taptest"
 	"weir/internal/connector/text"
 	"weir/internal/tier"
@@ -24,10 +25,10 @@ func TestSplitIntoRanges(t *testing.T) {
 	for _, tc := range []struct {
 		size int64
 		n    int
-		last byteRange
+		last filelist.ByteRange
 	}{
-		{0, 1, byteRange{0, -1}}, {m, 1, byteRange{0, -1}}, {2*m - 1, 1, byteRange{0, -1}}, {2 * m, 2, byteRange{m, -1}},
-		{64 * m, 64, byteRange{63 * m, -1}}, {65 * m, 32, byteRange{62 * m, -1}}, {1 << 40, 64, byteRange{63 << 34, -1}},
+		{0, 1, filelist.ByteRange{0, -1}}, {m, 1, filelist.ByteRange{0, -1}}, {2*m - 1, 1, filelist.ByteRange{0, -1}}, {2 * m, 2, filelist.ByteRange{m, -1}},
+		{64 * m, 64, filelist.ByteRange{63 * m, -1}}, {65 * m, 32, filelist.ByteRange{62 * m, -1}}, {1 << 40, 64, filelist.ByteRange{63 << 34, -1}},
 	} {
 		all := splitIntoRanges(tc.size, minRangeBytes)
 		if len(all) != tc.n || all[len(all)-1] != tc.last {
@@ -115,7 +116,7 @@ func TestSharedGlob(t *testing.T) {
 		t.Fatal(err)
 	}
 	parts, err := tp.Partitions(t.Context())
-	if err != nil || len(parts) < 32 || len(parts) > maxBuckets {
+	if err != nil || len(parts) < 32 || len(parts) > filelist.MaxBuckets {
 		t.Fatalf("%d partitions, %v", len(parts), err)
 	}
 	var got []string

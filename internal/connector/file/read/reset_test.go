@@ -12,6 +12,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"weir/internal/connector/file/read/filepos"
 	"weir/internal/connector/taptest"
 	"weir/internal/connector/text"
 	"weir/internal/tier"
@@ -142,7 +143,7 @@ func TestPositionChecksumDetectsChanges(t *testing.T) {
 		for _, tc := range []struct {
 			flip int
 			seen bool
-		}{{end - 1, true}, {max(0, end-4096), true}, {end, records == 1}, {maxHeadBytes - 1, records == 1}, {maxHeadBytes, false}} {
+		}{{end - 1, true}, {max(0, end-4096), true}, {end, records == 1}, {filepos.MaxHeadBytes - 1, records == 1}, {filepos.MaxHeadBytes, false}} {
 			content[tc.flip] ^= 1
 			taptest.WriteFile(t, dir, "f", string(content))
 			content[tc.flip] ^= 1

@@ -11,6 +11,8 @@ import (
 	"slices"
 
 	"weir/internal/connector/file/logrotate"
+	"weir/internal/connector/file/read/filelist"
+	"weir/internal/connector/file/read/filepos"
 	"weir/internal/connector/text"
 )
 
@@ -24,23 +26,23 @@ type rotationFinder struct {
 }
 
 // wasRotated reports whether a file beside f, with a name such as NAME.1, starts with the text that t has read at f's path.
-func (r *rotationFinder) wasRotated(ctx context.Context, t *filesTap, f File, old Departed) bool {
-	if f.object != nil {
+func (r *rotationFinder) wasRotated(ctx context.Context, t *filesTap, f filelist.File, old filepos.Departed) bool {
+	if f.Object != nil {
 		return false
 	}
-	dir := filepath.Dir(f.path)
+	dir := filepath.Dir(f.Path)
 	r.listDir(dir)
-	candidates := r.rotated[filepath.Clean(f.path)]
+	candidates := r.rotated[filepath.Clean(f.Path)]
 	slices.SortFunc(candidates, func(a, b fs.FileInfo) int { return b.ModTime().Compare(a.ModTime()) })
 	return slices.ContainsFunc(candidates[:min(len(candidates), maxComparedRotations)], func(info fs.FileInfo) bool {
-		f.path = filepath.Join(dir, info.Name())
+		f.Path = filepath.Join(dir, info.Name())
 		content, err := t.openCounted(nil, f)
 		if err != nil {
 			return false
 		}
 		defer content.Close()
-		var scanned checksummedOffset
-		return scanned.readUpTo(ctx, content, old.size, make([]byte, text.MinReadBytes)) && old.matchesTextUpTo(scanned)
+		var scanned filepos.ChecksummedOffset
+		return scanned.ReadUpTo(ctx, content, old.Size, make([]byte, text.MinReadBytes)) && old.MatchesTextUpTo(scanned)
 	})
 }
 

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"weir/internal/connector/badinput"
+	"weir/internal/connector/file/read/filelist"
 	"weir/internal/connector/taptest"
 	"weir/internal/connector/text"
 	"weir/internal/tier"
@@ -57,7 +58,7 @@ func newWatchTap(t *testing.T, onDisk bool, cfg text.Config, texts map[string]st
 	cfg.Watch = true
 	if !onDisk {
 		tap := (&memoryStore{texts: texts}).newTap(cfg, "*")
-		return tap, tap.partition
+		return tap, tap.Partition
 	}
 	dir := t.TempDir()
 	for name, content := range texts {
@@ -65,8 +66,8 @@ func newWatchTap(t *testing.T, onDisk bool, cfg text.Config, texts map[string]st
 	}
 	tap := taptest.Must(NewGlobTap([]string{dir + "/*"}, cfg)).(*filesTap)
 	taptest.Must(tap.Listing(true))
-	time.Sleep(watchQuietPeriod)
-	return tap, tap.partition
+	time.Sleep(filelist.WatchQuietPeriod)
+	return tap, tap.Partition
 }
 
 // A watching tap continues after each kind of bad input. It yields the same records from any position, and afterwards
@@ -121,9 +122,9 @@ func TestRestOfRepairedObjectIsRead(t *testing.T) {
 	packed := taptest.Compress(t, ".gz", "1\n2")
 	s := &memoryStore{texts: map[string]string{"a": packed[:len(packed)-4]}}
 	tap := s.newTap(text.Config{Watch: true}, "*")
-	first := readUntilIdle(t, taptest.Must(tap.Open(t.Context(), tap.partition, nil))).expectBodies(t, "1 !")
+	first := readUntilIdle(t, taptest.Must(tap.Open(t.Context(), tap.Partition, nil))).expectBodies(t, "1 !")
 	s.put("a", taptest.Compress(t, ".gz", "1\n2\n3\n"))
-	readUntilIdle(t, taptest.Must(tap.SkipHistory(first.history).Open(t.Context(), tap.partition, nil))).expectBodies(t, "2 3")
+	readUntilIdle(t, taptest.Must(tap.SkipHistory(first.history).Open(t.Context(), tap.Partition, nil))).expectBodies(t, "2 3")
 }
 
 func TestFollowSkipsLongLine(t *testing.T) {
@@ -141,12 +142,12 @@ func TestFollowSkipsLongLine(t *testing.T) {
 func TestTapsReportIdleReason(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
-		follow := taptest.Must(NewFollowTap(dir+"/log", text.Config{})).(*followTap)
+		follow := taptest.Must(NewFollowTap(dir+"/log", text.Config{})).(*follow.followTap)
 		watch := taptest.Must(NewGlobTap([]string{dir + "/*"}, text.Config{Watch: true})).(*filesTap)
 		check := func(ofFollow, ofWatch string) {
 			t.Helper()
 			readUntilIdle(t, taptest.Must(taptest.Open(t, follow, nil)))
-			taptest.Must(watch.Unread(t.Context(), watch.partition, nil))
+			taptest.Must(watch.Unread(t.Context(), watch.Partition, nil))
 			for _, pair := range [][2]string{{follow.Idle(), ofFollow}, {watch.Idle(), ofWatch}} {
 				if got, want := pair[0], pair[1]; !strings.Contains(got, want) || want == "" && got != "" {
 					t.Errorf("idle for %q, want %q", got, want)

@@ -8,6 +8,8 @@ import (
 	"syscall"
 
 	"weir/internal/base/glob"
+	"weir/internal/connector/file/read/filelist"
+	"weir/internal/connector/file/read/filepos"
 	"weir/stream"
 )
 
@@ -49,14 +51,14 @@ func (s *inputStats) setUnreadable(partition, path string, reason error) {
 // recordUnreadable stores those unreadable paths of a listing that belong to a partition. Files are assigned to partitions
 // by the hash of their path, and bucket is the hash bucket of this partition. A tap that watches for new files lists them
 // repeatedly, so it also forgets the paths that are no longer unreadable.
-func (t *filesTap) recordUnreadable(partition string, bucket uint64, l *Listing) {
+func (t *filesTap) recordUnreadable(partition string, bucket uint64, l *filelist.Listing) {
 	if t.Config.Watch {
 		t.inputStats.mu.Lock()
-		maps.DeleteFunc(t.unreadable[partition], func(path string, _ error) bool { return l.unreadable[path] == nil })
+		maps.DeleteFunc(t.unreadable[partition], func(path string, _ error) bool { return l.Unreadable[path] == nil })
 		t.inputStats.mu.Unlock()
 	}
-	for path, reason := range l.unreadable {
-		if t.bucketOfHash(hashPath(path)) == bucket {
+	for path, reason := range l.Unreadable {
+		if t.BucketOfHash(filepos.HashPath(path)) == bucket {
 			t.setUnreadable(partition, path, reason)
 		}
 	}
@@ -69,15 +71,15 @@ func (p *pass) skipOnOpenError(i int, err error) bool {
 		return true
 	}
 	pathErr, ok := errors.AsType[*fs.PathError](err)
-	if !ok || pathErr.Op != "open" || p.tap.patterns == nil { // A tap without patterns has only one file, and cannot skip it.
+	if !ok || pathErr.Op != "open" || p.tap.Patterns == nil { // A tap without patterns has only one file, and cannot skip it.
 		return false
 	}
 	fileErrors := []error{fs.ErrNotExist, fs.ErrPermission, syscall.ENOTDIR, syscall.ELOOP, syscall.ENXIO}
 	if !slices.ContainsFunc(fileErrors, func(e error) bool { return errors.Is(pathErr.Err, e) }) {
 		return false // The problem is with the machine, such as too many open files.
 	}
-	p.tap.warnUnreadable(p.tasks[i].path, pathErr.Err)
-	p.tap.setUnreadable(p.partition, p.tasks[i].path, pathErr.Err)
+	p.tap.WarnUnreadable(p.tasks[i].Path, pathErr.Err)
+	p.tap.setUnreadable(p.partition, p.tasks[i].Path, pathErr.Err)
 	p.markSkippedInList(i)
 	return true
 }
@@ -94,10 +96,10 @@ func (s *multiFileSource) SkipFile() stream.Position {
 	// posIndex is then the index of the file to abandon.
 	s.Location()
 	_ = s.Close()
-	s.pass.finishTask(s.posIndex, s.pos.offset, s.posCRC)
+	s.pass.finishTask(s.posIndex, s.pos.Offset, s.posCRC)
 	// finishedSizes has the sizes of the files that have been read to their end. Pretend that this file ends here. Consume,
 	// which advances the position, then needs no further bytes to return the position just after the file.
-	s.finishedSizes = []int64{s.pos.offset}
+	s.finishedSizes = []int64{s.pos.Offset}
 	position := s.Consume(nil)
 	s.readIndex = s.posIndex + 1
 	s.readOffset = 0
@@ -112,17 +114,17 @@ func (s *multiFileSource) SkipFile() stream.Position {
 // retainUnlistedEntries keeps the history entries of files that may still exist although the listing could not see
 // them, or has excluded them. Without their entries, those files would be read again once they are listed. unmatched holds, by path
 // hash, the entries that belong to no listed file.
-func (p *pass) retainUnlistedEntries(unmatched map[uint64]Entry) {
+func (p *pass) retainUnlistedEntries(unmatched map[uint64]filepos.Entry) {
 	unlisted := make(map[uint64]bool)
-	for path := range p.listing.unreadable {
-		unlisted[hashPath(path)] = true
+	for path := range p.listing.Unreadable {
+		unlisted[filepos.HashPath(path)] = true
 	}
-	for _, key := range p.listing.excluded {
+	for _, key := range p.listing.Excluded {
 		unlisted[key] = true
 	}
 	for key, e := range unmatched {
-		if _, has := p.history.files[key]; !has && (p.listing.inaccessibleDirs > 0 || unlisted[key]) {
-			p.history.files[key] = e
+		if _, has := p.history.Files[key]; !has && (p.listing.InaccessibleDirs > 0 || unlisted[key]) {
+			p.history.Files[key] = e
 		}
 	}
 }

@@ -26,7 +26,7 @@ func TestUnreadableFiles(t *testing.T) {
 		run := func(want string, unreadable int) {
 			t.Helper()
 			got := strings.Join(r.run(-1, false), " ")
-			if n, first := last.Unreadable(last.partition); got != want || n != unreadable {
+			if n, first := last.Unreadable(last.Partition); got != want || n != unreadable {
 				t.Errorf("read %q without %d (%s), want %q without %d", got, n, first, want, unreadable)
 			}
 		}
@@ -51,10 +51,10 @@ func TestFileVanishesWhileOthersAreRead(t *testing.T) {
 			taptest.WriteFile(t, dir, name, name)
 		}
 		tp := taptest.Must(NewGlobTap([]string{dir + "/*"}, cfg)).(*filesTap)
-		r := taptest.Must(tp.SkipHistory(nil).Open(t.Context(), tp.partition, nil))
+		r := taptest.Must(tp.SkipHistory(nil).Open(t.Context(), tp.Partition, nil))
 		removed := errors.Join(os.Remove(dir+"/b"), os.Remove(dir+"/d"))
 		bodies, _, err := taptest.ReadAll(r)
-		n, first := tp.Unreadable(tp.partition)
+		n, first := tp.Unreadable(tp.Partition)
 		if got := string(taptest.JoinLines(bodies)); got != "a\nc\n" || n != 2 || first != dir+"/b: no such file or directory" || err != nil {
 			t.Errorf("read %q without %d (%s): %v, %v", got, n, first, err, removed)
 		}

@@ -12,6 +12,9 @@ import (
 	"time"
 
 	"weir/internal/connector/badinput"
+	"weir/internal/connector/file/read/filecatalog"
+	"weir/internal/connector/file/read/filepos"
+	"weir/internal/connector/file/read/inputfile"
 	"weir/internal/connector/filetable"
 	"weir/internal/connector/text"
 	"weir/internal/record/fileref"
@@ -54,11 +57,11 @@ type wholeFileReader struct {
 	// pass tracks this scan for the read history, and is nil if the tap keeps none. pass.tasks has an entry for each file
 	// of the scan, so its last len(names) entries correspond to names.
 	pass          *pass
-	pos           Position // just after the last record
-	encodedPos    []byte   // reused buffer for the encoded pos
+	pos           filepos.Position // just after the last record
+	encodedPos    []byte           // reused buffer for the encoded pos
 	body          []byte
-	storeView     *objectView  // access to the object store; nil for local files
-	stopRowWriter func() error // set if pass is
+	storeView     *inputfile.ObjectView // access to the object store; nil for local files
+	stopRowWriter func() error          // set if pass is
 }
 
 // Next returns the next file as a record. The body and the position are valid until the next call. In place of a file
@@ -79,7 +82,7 @@ func (r *wholeFileReader) Next(ctx context.Context) (stream.Out, stream.Position
 
 // readNextFile returns the record of the current file, or stream.ErrGap if that file is not to be sent.
 func (r *wholeFileReader) readNextFile(ctx context.Context) (stream.Out, error) {
-	p, path := r.pass, pathFromName(r.names[0])
+	p, path := r.pass, filepos.PathFromName(r.names[0])
 	if p == nil {
 		out, _, err := r.readRecord(ctx, path)
 		out.Header[filetable.HeaderVersion] = r.tap.nextVersion(path, filetable.Version{}, out.Body).String()
@@ -93,7 +96,7 @@ func (r *wholeFileReader) readNextFile(ctx context.Context) (stream.Out, error) 
 		return stream.Out{}, stream.ErrGap
 	case r.storeView != nil:
 		p.prefetchAfter(i)
-	case isSkippable && old.Fingerprint == p.tasks[i].hash():
+	case isSkippable && old.Fingerprint == p.tasks[i].Hash():
 		p.finishTask(i, old.Size, old.CRC)
 		return stream.Out{}, stream.ErrGap
 	}
@@ -109,22 +112,22 @@ func (r *wholeFileReader) readNextFile(ctx context.Context) (stream.Out, error) 
 		return out, err
 	}
 	p.finishTask(i, content.Size, content.Checksum)
-	row := filetable.Input{Version: r.tap.nextVersion(path, old.Version, out.Body), Status: filetable.Done, Fingerprint: p.tasks[i].hash(),
+	row := filetable.Input{Version: r.tap.nextVersion(path, old.Version, out.Body), Status: filetable.Done, Fingerprint: p.tasks[i].Hash(),
 		Size: content.Size, CRC: content.Checksum}
 	if isBadInput || isSkippable && row.Digest == old.Digest || row.Digest == old.writtenDigest {
 		p.rowWriter.put(path, row)
 		return stream.Out{}, stream.ErrGap
 	}
 	p.startTask(i)
-	catalogEntry{Path: path, To: content}.Save(r.tap.Config.LedgerDir)
-	p.rowWriter.markSent(r.pos.partitionOffset+1, path, row)
+	filecatalog.CatalogEntry{Path: path, To: content}.Save(r.tap.Config.LedgerDir)
+	p.rowWriter.markSent(r.pos.PartitionOffset+1, path, row)
 	out.Header[filetable.HeaderVersion] = row.Version.String()
 	return out, nil
 }
 
 // readRecord reads a file, and also returns its size and checksum for the read history. The record has headers even if
 // there is an error.
-func (r *wholeFileReader) readRecord(ctx context.Context, path string) (stream.Out, textID, error) {
+func (r *wholeFileReader) readRecord(ctx context.Context, path string) (stream.Out, filepos.TextID, error) {
 	info, err := r.readBody(path)
 	out := stream.Out{Header: map[string]string{
 		stream.HeaderRecord: stream.RecordFile, text.HeaderPath: path, headerName: filepath.Base(path), headerDir: r.tap.relativeDir(path),
@@ -144,30 +147,30 @@ func (r *wholeFileReader) readRecord(ctx context.Context, path string) (stream.O
 	if sizeErr, tooLarge := errors.AsType[*FileSizeError](err); tooLarge {
 		ref, crc, err := r.referTo(ctx, path, sizeErr)
 		out.Body, out.Header[fileref.Header] = ref.Body(), ref.String()
-		return out, textID{ref.Size, crc}, err
+		return out, filepos.TextID{ref.Size, crc}, err
 	}
 	out.Body = r.body
-	return out, textID{int64(len(r.body)), crc32.Checksum(r.body, CRCTable())}, err
+	return out, filepos.TextID{int64(len(r.body)), crc32.Checksum(r.body, filepos.CRCTable())}, err
 }
 
 // advance moves past the current file or gap, and returns the position after it.
 func (r *wholeFileReader) advance() stream.Position {
 	if r.names[0] != "" {
-		r.pos.name = r.names[0] + "\x00"
+		r.pos.Name = r.names[0] + "\x00"
 	}
 	r.names = r.names[1:]
-	r.pos.head = headChecksum{}
-	if r.pos.partitionOffset == 0 {
+	r.pos.Head = filepos.HeadChecksum{}
+	if r.pos.PartitionOffset == 0 {
 		// Mark this position as the first of its generation. A tap refuses to resume from a first position if any file has
 		// changed. It recognizes one by a non-empty head, which normally is a checksum of the start of the input. Only the mark
 		// is needed here, so any nonzero length will do.
-		r.pos.head.end = 1
+		r.pos.Head.End = 1
 	}
-	r.pos.partitionOffset++ // Count files rather than bytes, since files may be empty.
+	r.pos.PartitionOffset++ // Count files rather than bytes, since files may be empty.
 	if r.pass != nil {
 		// The position's inode field is otherwise unused here, so it stores how far the pass has got.
-		r.pos.inode = passProgress{filesLeft: len(r.names), inaccessibleDirs: r.pass.listing.inaccessibleDirs}.pack()
-		r.pos.digests = r.pass.digestsAt(r.pos.name)
+		r.pos.Inode = filepos.PassProgress{FilesLeft: len(r.names), InaccessibleDirs: r.pass.listing.InaccessibleDirs}.Pack()
+		r.pos.Digests = r.pass.digestsAt(r.pos.Name)
 	}
 	r.encodedPos = r.pos.Append(r.encodedPos[:0])
 	return r.encodedPos
@@ -175,7 +178,7 @@ func (r *wholeFileReader) advance() stream.Position {
 
 // readBody reads an entire file into r.body, and returns its metadata.
 func (r *wholeFileReader) readBody(path string) (fs.FileInfo, error) {
-	f, err := openUndecoded(r.storeView, path)
+	f, err := inputfile.OpenUndecoded(r.storeView, path)
 	if err != nil {
 		return nil, fmt.Errorf("read the input: %w", err)
 	}
@@ -209,7 +212,7 @@ func (r *wholeFileReader) readBody(path string) (fs.FileInfo, error) {
 // If several patterns lead to the file, the deepest such directory is used.
 func (t *filesTap) relativeDir(path string) string {
 	dir, deepest := ".", -1
-	for _, base := range t.baseDirs {
+	for _, base := range t.BaseDirs {
 		rest, err := filepath.Rel(base, filepath.Dir(path))
 		if err == nil && rest != ".." && !strings.HasPrefix(rest, "../") && len(base) > deepest {
 			dir, deepest = rest, len(base)
@@ -220,8 +223,8 @@ func (t *filesTap) relativeDir(path string) string {
 
 // Done marks the file before position as done in the table.
 func (r *wholeFileReader) Done(position stream.Position, _ error) {
-	if pos, err := Decode(position); err == nil && r.pass != nil {
-		r.pass.rowWriter.markAcked(pos.partitionOffset)
+	if pos, err := filepos.Decode(position); err == nil && r.pass != nil {
+		r.pass.rowWriter.markAcked(pos.PartitionOffset)
 	}
 }
 

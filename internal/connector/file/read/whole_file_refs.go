@@ -11,6 +11,8 @@ import (
 	"os"
 	"time"
 
+	"weir/internal/connector/file/read/filelist"
+	"weir/internal/connector/file/read/filepos"
 	"weir/internal/record/fileref"
 	"weir/internal/ship/largefile"
 )
@@ -21,10 +23,10 @@ const objectReadTimeout = 30 * time.Second
 
 // FileInputs implements largefile.Tap.
 func (t *filesTap) FileInputs() (largefile.Inputs, bool) {
-	inputs := largefile.Inputs{Name: t.partition, Contains: t.containsPath}
-	if t.objects != nil {
+	inputs := largefile.Inputs{Name: t.Partition, Contains: t.ContainsPath}
+	if t.Objects != nil {
 		inputs.OpenObject = func(ctx context.Context, path string, ref fileref.Ref, from int64) io.ReadCloser {
-			return &servedObject{ctx, t.objects.store.Open(Object{Path: path, Size: ref.Size, Version: ref.Version}, from), ref.Size - from}
+			return &servedObject{ctx, t.Objects.Store.Open(filelist.Object{Path: path, Size: ref.Size, Version: ref.Version}, from), ref.Size - from}
 		}
 	}
 	return inputs, t.Config.Files
@@ -40,7 +42,7 @@ func (r *wholeFileReader) referTo(ctx context.Context, path string, tooLarge *Fi
 	inputs, _ := r.tap.FileInputs()
 	scope.ServeInputs(inputs) // The runner has not seen this tap if it is wrapped, or has the settings before an edit.
 	if r.storeView != nil {
-		ref = scope.ObjectRef(tooLarge.Size, r.storeView.findExtent(path).Version)
+		ref = scope.ObjectRef(tooLarge.Size, r.storeView.FindExtent(path).Version)
 	} else {
 		ref, crc, err = referToLocalFile(ctx, scope, path)
 	}
@@ -60,7 +62,7 @@ func referToLocalFile(ctx context.Context, scope *largefile.Scope, path string) 
 	if err != nil {
 		return fileref.Ref{}, 0, err
 	}
-	checksum := crc32.New(CRCTable())
+	checksum := crc32.New(filepos.CRCTable())
 	ref, err := scope.InputRef(ctx, f, info, checksum)
 	return ref, checksum.Sum32(), err
 }
@@ -68,7 +70,7 @@ func referToLocalFile(ctx context.Context, scope *largefile.Scope, path string) 
 // servedObject reads an object on behalf of a downstream role.
 type servedObject struct {
 	ctx       context.Context
-	download  Download
+	download  filelist.Download
 	remaining int64 // bytes, according to the reference
 }
 
@@ -78,7 +80,7 @@ func (o *servedObject) Read(p []byte) (int, error) {
 	n, err := o.download.Read(ctx, p)
 	o.remaining -= int64(n)
 	switch {
-	case errors.Is(err, ErrReplaced), err == io.EOF && o.remaining > 0:
+	case errors.Is(err, filelist.ErrReplaced), err == io.EOF && o.remaining > 0:
 		err = largefile.ErrChanged
 	case err != nil && err != io.EOF && ctx.Err() == nil: // The store has retried all transient errors.
 		err = largefile.Unreadable(err)

@@ -18,6 +18,9 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"weir/internal/base/wait"
+	"weir/internal/connector/file/read/filelist"
+	"weir/internal/connector/file/read/filepos"
+	"weir/internal/connector/file/read/readhistory"
 	"weir/internal/connector/filetable"
 	"weir/internal/connector/text"
 )
@@ -66,7 +69,7 @@ func (t *filesTap) nextVersion(path string, previous filetable.Version, body []b
 }
 
 // loadRows fills in p.rows. old is the history that the pass starts with.
-func (p *pass) loadRows(old History) error {
+func (p *pass) loadRows(old readhistory.History) error {
 	table, role := p.tap.table()
 	if table == nil {
 		return nil
@@ -78,18 +81,18 @@ func (p *pass) loadRows(old History) error {
 	isCurrent := !text.OthersMayContinue(p.tap.Config) || text.TrackingOf(p.tap.Config).IsComplete // Otherwise another node may have newer rows.
 	return table.View(func(tx *filetable.Tx) {
 		for _, f := range p.files {
-			row := tableRow{Input: tx.Input(role, f.path)}
-			e, known := old.files[f.pathHash]
-			if !old.covers(f.Fingerprint) {
-				if out, found := tx.Output(f.path); found && out.Source == f.path {
+			row := tableRow{Input: tx.Input(role, f.Path)}
+			e, known := old.Files[f.PathHash]
+			if !old.Covers(f.Fingerprint) {
+				if out, found := tx.Output(f.Path); found && out.Source == f.Path {
 					row.writtenDigest = out.ContentDigest
 				}
 			}
-			hasChecksum := f.object == nil && old.lostEntries == nil
-			contradicts := row.Status != filetable.Done || hasChecksum && (row.Size != e.size || row.CRC != e.CRC)
+			hasChecksum := f.Object == nil && old.LostEntries == nil
+			contradicts := row.Status != filetable.Done || hasChecksum && (row.Size != e.Size || row.CRC != e.CRC)
 			row.overridesHistory = known && row.Status != 0 && isCurrent && contradicts
 			if row != (tableRow{}) {
-				p.rows[f.path] = row
+				p.rows[f.Path] = row
 			}
 		}
 	})
@@ -105,10 +108,10 @@ func (p *pass) forgetRows() error {
 	for path, row := range p.rows {
 		p.rows[path] = tableRow{writtenDigest: row.writtenDigest}
 	}
-	bucket, _ := p.tap.bucketOfPartition(p.partition)
+	bucket, _ := p.tap.BucketOfPartition(p.partition)
 	return table.Update(func(tx *filetable.Tx) {
 		for _, path := range tx.InputPaths(role) {
-			if p.tap.bucketOfHash(hashPath(path)) == bucket {
+			if p.tap.BucketOfHash(filepos.HashPath(path)) == bucket {
 				tx.DeleteInput(role, path)
 			}
 		}
@@ -116,15 +119,15 @@ func (p *pass) forgetRows() error {
 }
 
 // finishByRow records a file before the checkpoint as read, and reports whether its row has made reading it unnecessary.
-func (p *pass) finishByRow(f File) bool {
-	row := p.rows[f.path].Input
-	if row.Fingerprint != f.hash() || row.Status == filetable.Redo {
+func (p *pass) finishByRow(f filelist.File) bool {
+	row := p.rows[f.Path].Input
+	if row.Fingerprint != f.Hash() || row.Status == filetable.Redo {
 		return false
 	}
-	p.history.files[f.pathHash] = f.newEntry(row.Size, row.CRC)
+	p.history.Files[f.PathHash] = f.NewEntry(row.Size, row.CRC)
 	if row.Status != filetable.Done {
 		row.Status = filetable.Done
-		p.rowWriter.put(f.path, row)
+		p.rowWriter.put(f.Path, row)
 	}
 	return true
 }

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/connector/file/read/filelist"
 	"weir/internal/connector/taptest"
 	"weir/internal/connector/text"
 	"weir/stream"
@@ -152,9 +153,9 @@ func TestRelativeDir(t *testing.T) {
 		{"/in/** /in/x/*", "/in/x/a", "."},
 		{"/in/{x,xy}/*", "/in/xy/a", "xy"},
 	} {
-		tap := &filesTap{lister: new(lister)}
+		tap := &filesTap{Lister: new(filelist.Lister)}
 		for pattern := range strings.FieldsSeq(tc.patterns) {
-			tap.baseDirs = append(tap.baseDirs, PatternBaseDir(pattern))
+			tap.BaseDirs = append(tap.BaseDirs, filelist.PatternBaseDir(pattern))
 		}
 		if got := tap.relativeDir(tc.path); got != tc.want {
 			t.Errorf("%s of %s is in %q, want %q", tc.path, tc.patterns, got, tc.want)

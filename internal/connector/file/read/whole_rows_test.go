@@ -14,7 +14,7 @@ func TestWholeRowsOfParquet(t *testing.T) {
 	tap := newParquetTaps(t, newLongParquetTable(t, count), text.Config{Block: true})["file"].(*filesTap)
 	read := tap.WholeRows()
 	row := func(index, n int) fieldprune.PrunedRow {
-		return fieldprune.PrunedRow{Text: fmt.Appendf(nil, `{"n":%d}`, n), Path: tap.path, Line: uint64(index) + 1}
+		return fieldprune.PrunedRow{Text: fmt.Appendf(nil, `{"n":%d}`, n), Path: tap.Path, Line: uint64(index) + 1}
 	}
 	for _, n := range []int{0, 0, 1, 5, 14_999, 15_000, 44_999, 30_002, 29_999, 44_998, 2} {
 		if got, err := read(row(n, n)); err != nil || string(got) != unprunedRow(n) {

@@ -1,0 +1,123 @@
+package filecatalog
+
+// A read history has to fit into the Raft log, so it holds only hashes. The catalog is a local file that adds what
+// InspectInput needs besides: the path of each file that a bounded tap has read, and a sample of its lines. Positions
+// never depend on the catalog, so it is not synced, and errors are ignored.
+
+import (
+	"bytes"
+	"encoding/json"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/zeebo/xxh3"
+
+	"weir/internal/connector/file/read/filepos"
+)
+
+const (
+	// catalogName is the catalog's name in the tap's directory. Each of its lines is a catalogEntry.
+	catalogName = "catalog"
+	// A catalog of maxCatalogBytes, which is about 40,000 files, replaces the one named oldCatalogName.
+	maxCatalogBytes = 16 << 20
+	oldCatalogName  = "catalog.old"
+	// sampledLines is how many lines are sampled at each end of a file.
+	sampledLines = 12
+)
+
+// A CatalogEntry describes the text that one reader has read of one file.
+type CatalogEntry struct {
+	Path string `json:"path"`
+	// From and To identify the text before the offsets at which the reader started and stopped.
+	From  filepos.TextID `json:"from,omitzero"`
+	To    filepos.TextID `json:"to"`
+	Lines int64          `json:"lines"`          // newlines between From and To
+	Head  []uint32       `json:"head,omitempty"` // hashes of the first lines of the file, without a CSV header
+	Tail  []uint32       `json:"tail,omitempty"` // hashes of the last lines before To
+
+	endsMidLine bool // the last chunk ended within a line
+}
+
+func HashLine(line []byte) uint32 { return uint32(xxh3.Hash(bytes.TrimRight(line, "\r\n"))) }
+
+// AddText extends the entry by the next chunk of the file, which ends at end. Lines that span two chunks are not sampled.
+func (e *CatalogEntry) AddText(chunk []byte, end filepos.TextID, hasHeader bool) {
+	skipFirstLine := e.endsMidLine || hasHeader && e.To.Size == 0
+	e.To, e.endsMidLine = end, !bytes.HasSuffix(chunk, []byte("\n"))
+	e.Lines += int64(bytes.Count(chunk, []byte("\n")))
+	if chunk = chunk[:bytes.LastIndexByte(chunk, '\n')+1]; skipFirstLine {
+		_, chunk, _ = bytes.Cut(chunk, []byte("\n"))
+	}
+	for line := range bytes.Lines(chunk) {
+		if e.From.Size > 0 || len(e.Head) == sampledLines {
+			break
+		}
+		e.Head = append(e.Head, HashLine(line))
+	}
+	tailStart := len(chunk)
+	for i := 0; i < sampledLines && tailStart > 0; i++ {
+		tailStart = bytes.LastIndexByte(chunk[:tailStart-1], '\n') + 1
+	}
+	for line := range bytes.Lines(chunk[tailStart:]) {
+		e.Tail = append(e.Tail, HashLine(line))
+	}
+	e.Tail = slices.Delete(e.Tail, 0, max(len(e.Tail)-sampledLines, 0))
+}
+
+// Save stores the entry in the catalog in dir, unless dir is "" or nothing was read.
+func (e CatalogEntry) Save(dir string) {
+	if dir == "" || e.To.Size <= e.From.Size {
+		return
+	}
+	path := filepath.Join(dir, catalogName)
+	if info, err := os.Stat(path); err != nil {
+		_ = os.MkdirAll(dir, 0o700)
+	} else if info.Size() >= maxCatalogBytes {
+		_ = os.Rename(path, filepath.Join(dir, oldCatalogName))
+	}
+	if f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600); err == nil {
+		_ = json.NewEncoder(f).Encode(e)
+		_ = f.Close()
+	}
+}
+
+// A Catalog indexes the entries of catalog files.
+type Catalog struct {
+	ByText map[filepos.TextID]CatalogEntry
+	ByPath map[uint32]CatalogEntry // the newest entry for each Departed.pathHash
+}
+
+// Load reads the catalogs in dirs. It joins the entries of a file that was read in several portions.
+func Load(dirs []string) Catalog {
+	c := Catalog{make(map[filepos.TextID]CatalogEntry), make(map[uint32]CatalogEntry)}
+	for _, dir := range dirs {
+		older, _ := os.ReadFile(filepath.Join(dir, oldCatalogName))
+		newer, _ := os.ReadFile(filepath.Join(dir, catalogName))
+		for line := range bytes.Lines(append(older, newer...)) {
+			var e CatalogEntry
+			if json.Unmarshal(line, &e) != nil {
+				continue
+			}
+			pathHash := uint32(filepos.HashPath(e.Path))
+			if earlier, isAdjacent := c.ByText[e.From]; isAdjacent {
+				e.From, e.Lines, e.Head = earlier.From, earlier.Lines+e.Lines, earlier.Head
+			} else if e.From.Size > 0 {
+				e.Head = c.ByPath[pathHash].Head
+			}
+			c.ByPath[pathHash], c.ByText[e.To] = e, e
+		}
+	}
+	return c
+}
+
+// Find returns the entry for the text that was read of f, or else the newest entry for its path, or else a zero entry.
+func (c Catalog) Find(f filepos.Departed) (_ CatalogEntry, isSameText bool) {
+	if e := c.ByPath[f.PathHash]; e.To == f.TextID() { // Several files may have this text.
+		return e, true
+	}
+	if e, known := c.ByText[f.TextID()]; known {
+		return e, true
+	}
+	return c.ByPath[f.PathHash], false
+}

@@ -1,0 +1,26 @@
+package filecatalog
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+
+	"weir/internal/connector/file/read/filepos"
+)
+
+// Whatever lines a catalog already has, a new entry can be found.
+func FuzzCatalog(f *testing.F) {
+	f.Add([]byte(`{"path":"a","to":`), []byte("1\n\n2"))
+	f.Fuzz(func(t *testing.T, existing, chunk []byte) {
+		dir, entry := t.TempDir(), CatalogEntry{Path: "a"}
+		if err := os.WriteFile(filepath.Join(dir, catalogName), append(existing, '\n'), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		entry.AddText(chunk, filepos.TextID{Size: 1}, true)
+		entry.AddText([]byte("x"), filepos.TextID{Size: 2}, true)
+		entry.Save(dir)
+		if got, _ := Load([]string{dir}).Find(filepos.Departed{Size: 2}); got.Path != "a" || max(len(got.Head), len(got.Tail)) > sampledLines {
+			t.Errorf("got %+v, want %+v", got, entry)
+		}
+	})
+}
