@@ -24,7 +24,7 @@ func (t *filesTap) openCounted(objects *inputfile.ObjectView, f filelist.File) (
 // compareLines compares f with the sample of the text that was at its path before. A few common lines, such as a banner,
 // prove nothing. So the two overlap if f has half of the sampled lines of either end, or starts within the old end. f is a
 // correction if half of the first lines are in their old places, it has half of the last lines, and it is not shorter.
-func (t *filesTap) compareLines(ctx context.Context, objects *inputfile.ObjectView, f filelist.File, old filecatalog.CatalogEntry) (overlaps, isCorrection bool) {
+func (t *filesTap) compareLines(ctx context.Context, objects *inputfile.ObjectView, f filelist.File, old filecatalog.Entry) (overlaps, isCorrection bool) {
 	content, err := t.openCounted(objects, f)
 	if err != nil {
 		return false, false

@@ -237,14 +237,14 @@ type multiFileSource struct {
 	pass      *pass
 	storeView *inputfile.ObjectView // presents the objects of a store as files; nil for local files
 
-	readIndex     int                  // index in paths of the file being read
-	file          *inputfile.InputFile // paths[readIndex]; nil if it is not open yet, or no file is left
-	readOffset    int64                // bytes read of that file
-	readCRC       uint32               // CRC-32C of those bytes, if pass is set
-	atLineEnd     bool                 // those bytes end with a complete line
-	finishedSizes []int64              // text sizes of paths[posIndex:readIndex]
+	readIndex     int             // index in paths of the file being read
+	file          *inputfile.File // paths[readIndex]; nil if it is not open yet, or no file is left
+	readOffset    int64           // bytes read of that file
+	readCRC       uint32          // CRC-32C of those bytes, if pass is set
+	atLineEnd     bool            // those bytes end with a complete line
+	finishedSizes []int64         // text sizes of paths[posIndex:readIndex]
 
-	catalogEntry filecatalog.CatalogEntry // describes what was read of file, if pass is set and the tap has a catalog
+	catalogEntry filecatalog.Entry // describes what was read of file, if pass is set and the tap has a catalog
 
 	afterLastSkipped int // one more than the index of the last skipped file
 
@@ -334,7 +334,7 @@ func (s *multiFileSource) openCurrent(pos filepos.Position, partlyRead bool) (er
 	if s.pass != nil {
 		s.pass.startTask(s.readIndex)
 		start := filepos.TextID{s.readOffset, s.readCRC}
-		s.catalogEntry = filecatalog.CatalogEntry{Path: s.paths[s.readIndex], From: start, To: start}
+		s.catalogEntry = filecatalog.Entry{Path: s.paths[s.readIndex], From: start, To: start}
 	}
 	return nil
 }

@@ -58,7 +58,7 @@ func (t *filesTap) Inherit(partition string, histories map[string][]byte) []byte
 	if err != nil {
 		return nil // Opening the partition reports the error.
 	}
-	own, _ := readhistory.DecodeHistory(p.initialHistory) // newPass has validated it.
+	own, _ := readhistory.Decode(p.initialHistory) // newPass has validated it.
 	// When the Raft log is short of space, it stores only a prefix of a history. If entries have been lost in that way, leave
 	// the history alone, because encoding it again would drop the evidence that it is incomplete.
 	if own.LostEntries != nil {
@@ -103,7 +103,7 @@ func (t *filesTap) newestEntries(l *filelist.Listing, files []filelist.File, his
 		if _, belongsToTap := t.BucketOfPartition(partition); !belongsToTap {
 			continue
 		}
-		history, _ := readhistory.DecodeHistory(encoded) // The reader of that partition reports any error.
+		history, _ := readhistory.Decode(encoded) // The reader of that partition reports any error.
 		for _, e := range history.Files {
 			if wanted[e.FileIdentity()] && e.IsNewerThan(newest[e.FileIdentity()]) {
 				newest[e.FileIdentity()] = e

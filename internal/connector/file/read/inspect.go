@@ -51,7 +51,7 @@ func (pm positionMigrator) InspectInput(ctx context.Context, query connector.Inp
 	}
 	isComplete := in.loadProgress(ctx, query)
 	in.catalog = sync.OnceValue(func() filecatalog.Catalog { return filecatalog.Load(query.HistoryDirs) })
-	readsInPasses := pm.format == readhistory.FormatPass && pm.ranges == nil
+	readsInPasses := pm.format == readhistory.Format && pm.ranges == nil
 	if !readsInPasses || !query.RereadOnly {
 		in.indexFilesByPath()
 		in.collectChangedText(ctx, query.RereadOnly)
@@ -109,7 +109,7 @@ func (pm positionMigrator) InspectInput(ctx context.Context, query connector.Inp
 		case hasSuccessor:
 			isMissingAt[f.Path] = true
 			result.Missing = append(result.Missing, "the earlier content of "+f.Path)
-			if pm.format != readhistory.FormatPass && !overlaps || rotations.wasRotated(ctx, pm.tap, f, old) {
+			if pm.format != readhistory.Format && !overlaps || rotations.wasRotated(ctx, pm.tap, f, old) {
 				result.Changes.Deleted = append(result.Changes.Deleted, "the earlier content of "+f.Path)
 			} else {
 				result.Changes.Replaced = append(result.Changes.Replaced, f.Path)

@@ -25,7 +25,7 @@ func (t *filesTap) Lag(ctx context.Context, partition string, acked stream.Posit
 // Lag implements stream.LagTap. A named pipe or a device has no size, so a partition with one reports no lag.
 func (t incrementalTap) Lag(_ context.Context, partition string, acked stream.Position) (stream.Lag, error) {
 	// The Raft log may hold only a prefix of a long history. restore returns this node's complete copy, if it has one.
-	history, err := readhistory.DecodeHistory(t.localHistory.Restore(partition, t.history))
+	history, err := readhistory.Decode(t.localHistory.Restore(partition, t.history))
 	if err != nil {
 		return stream.Lag{}, err
 	}
@@ -88,7 +88,7 @@ func (t incrementalRangesTap) Lag(_ context.Context, partition string, acked str
 	if !isOwnPartition {
 		return stream.Lag{}, fmt.Errorf("tap %s has no partition %s", t.path, partition)
 	}
-	history, err := readhistory.DecodeHistory(t.history)
+	history, err := readhistory.Decode(t.history)
 	if err != nil {
 		return stream.Lag{}, err
 	}

@@ -41,7 +41,7 @@ import (
 //  3. It merges those histories into one for each new partition.
 type positionMigrator struct {
 	tap *filesTap // lists the files of the edited tap
-	// format is the encoding of the read history that the tap uses: FormatPass without the key `follow`, FormatFileAcked for
+	// format is the encoding of the read history that the tap uses: Format without the key `follow`, FormatFileAcked for
 	// one followed file, or FormatGlob for a followed glob.
 	format byte
 
@@ -52,11 +52,11 @@ type positionMigrator struct {
 
 // Migrator returns the tap's position migrator. Each of the four taps has this method, through which the runner finds it.
 func (t *filesTap) Migrator() connector.PositionMigrator {
-	return positionMigrator{tap: t, format: readhistory.FormatPass}
+	return positionMigrator{tap: t, format: readhistory.Format}
 }
 
 func (t *rangesTap) Migrator() connector.PositionMigrator {
-	return positionMigrator{tap: newSingleFileTap(t.path, t.cfg), format: readhistory.FormatPass, ranges: t}
+	return positionMigrator{tap: newSingleFileTap(t.path, t.cfg), format: readhistory.Format, ranges: t}
 }
 
 // followSpec describes a following tap, with its position migrator. files is nil if the tap follows a single path.
@@ -155,7 +155,7 @@ func (pm positionMigrator) canOpenAt(position stream.Position) bool {
 	switch {
 	case err != nil, t.Objects != nil:
 		return true
-	case pm.format != readhistory.FormatPass:
+	case pm.format != readhistory.Format:
 		return !pm.isLineFollower || pos.RuleHash != 0 // A zero ruleHash marks the position of a JournaledTap.
 	case t.Patterns == nil:
 		return pos.Name == "" || t.Config.Files && pos.Path() == t.Path // cfg.Files means that each file is one record.
@@ -175,7 +175,7 @@ func (pm positionMigrator) followTapFor(progress connector.PartitionProgress) fo
 // AckedHistory implements connector.PositionMigrator. It returns the partition's read history, extended by everything
 // before its acked position.
 func (pm positionMigrator) AckedHistory(ctx context.Context, progress connector.PartitionProgress) ([]byte, error) {
-	if follow.FormatOf(progress) != readhistory.FormatPass && len(progress.Position) > 0 {
+	if follow.FormatOf(progress) != readhistory.Format && len(progress.Position) > 0 {
 		return pm.followTapFor(progress).AckedHistory(progress.Position, progress.Acked)
 	}
 	pos, err := filepos.Decode(progress.Position)
@@ -185,7 +185,7 @@ func (pm positionMigrator) AckedHistory(ctx context.Context, progress connector.
 	// LedgerDir holds this node's complete copies of the histories that the Raft log has truncated.
 	store := &readhistory.LocalStore{Dir: pm.tap.Config.LedgerDir}
 	initial := store.Restore(progress.Partition, progress.ReadHistory)
-	history, err := readhistory.DecodeHistory(initial)
+	history, err := readhistory.Decode(initial)
 	if err != nil || history.LostEntries != nil {
 		return progress.ReadHistory, nil // The history is incomplete. The runner rejects it when it merges the histories.
 	}
@@ -205,7 +205,7 @@ func (pm positionMigrator) AckedHistory(ctx context.Context, progress connector.
 		if err != nil && ctx.Err() != nil {
 			return nil, err
 		}
-		fromListing, _ := readhistory.DecodeHistory(listed)
+		fromListing, _ := readhistory.Decode(listed)
 		maps.Copy(history.Files, fromListing.Files)
 		history.Departed = history.Departed.WithFiles(filepos.MaxDeparted, fromListing.Departed...) // the files that recently disappeared or were replaced
 	}

@@ -19,7 +19,7 @@ import (
 // one of three forms, and this file converts between them:
 //
 //   - A tap that reads each file once, in a pass, has a History. That holds one Entry for each file: the size
-//     and checksum of the text that was read. The encoded form is called FormatPass.
+//     and checksum of the text that was read. The encoded form is called Format.
 //   - A tap that follows files has an OffsetStore, with one Offset for each file. If the tap follows all files that
 //     match a glob, the encoded form is called FormatGlob.
 //   - A shared tap, whose input several nodes divide, splits large files into byte ranges and has an entry for each.
@@ -144,7 +144,7 @@ func (hm *historyMigration) mergeRangeEntries(ctx context.Context, f filelist.Fi
 func (t *rangesTap) historyForRange(ctx context.Context, progress connector.PartitionProgress, fileHistory readhistory.History) ([]byte, error) {
 	e, known := fileHistory.Files[filepos.HashPath(t.path)]
 	// Discard a stored history that is not an encoded History, such as the offsets of a follower.
-	if follow.FormatOf(progress) != readhistory.FormatPass {
+	if follow.FormatOf(progress) != readhistory.Format {
 		progress.ReadHistory = readhistory.History{}.Encode()
 	}
 	if !known {

@@ -104,8 +104,8 @@ func (pm positionMigrator) MergeHistories(ctx context.Context, dir string, ownPr
 	if err != nil {
 		return nil, err
 	}
-	// Ledger is the partition's stored read history, and FormatPass is the history format of a tap without "follow".
-	if len(ownProgress.ReadHistory) == 0 && pm.format == readhistory.FormatPass && l.NoMatchErr != nil && !pm.tap.Config.Watch && !slices.ContainsFunc(hm.baseDirs, isMissing) {
+	// Ledger is the partition's stored read history, and Format is the history format of a tap without "follow".
+	if len(ownProgress.ReadHistory) == 0 && pm.format == readhistory.Format && l.NoMatchErr != nil && !pm.tap.Config.Watch && !slices.ContainsFunc(hm.baseDirs, isMissing) {
 		// The pattern has never been read and matches no file, which is an error. Opening the partition will report it.
 		return nil, nil
 	}
@@ -118,7 +118,7 @@ func (pm positionMigrator) MergeHistories(ctx context.Context, dir string, ownPr
 	switch {
 	case err != nil:
 		return nil, err
-	case pm.format != readhistory.FormatPass:
+	case pm.format != readhistory.Format:
 		return hm.encodeForFollower(ctx, ownProgress, files, history, offsets)
 	case pm.ranges != nil:
 		return pm.ranges.historyForRange(ctx, ownProgress, history)
@@ -155,7 +155,7 @@ func (hm *historyMigration) addProgress(ctx context.Context, progress connector.
 	if store.IsStored() {
 		encoded = store.Unfollowable()
 	}
-	history, err := readhistory.DecodeHistory((&readhistory.LocalStore{Dir: hm.tap.Config.LedgerDir}).Restore(progress.Partition, encoded))
+	history, err := readhistory.Decode((&readhistory.LocalStore{Dir: hm.tap.Config.LedgerDir}).Restore(progress.Partition, encoded))
 	// LostEntries and truncated both mean that the stored progress lacks some of the files that were read.
 	if err != nil || history.LostEntries != nil || store.IsTruncated() {
 		return unsafeEditError("the tap's input has changed from %s, and this node lacks the full list of the files that were read there", progress.Partition)
@@ -298,7 +298,7 @@ func (hm *historyMigration) chooseObservation(ctx context.Context, f filelist.Fi
 		case !f.IsRegular && obs.followerOffset == nil,
 			obs.fileRange != nil && i > 0 && observations[i-1].fileRange != nil && observations[i-1].PathHash == obs.PathHash:
 			continue
-		case obs.followerOffset != nil && hm.format != readhistory.FormatPass:
+		case obs.followerOffset != nil && hm.format != readhistory.Format:
 			matches = obs.PathHash == f.PathHash || follow.CanFind(f.Path, *obs.followerOffset, hm.format == follow.FormatGlob)
 		case obs.followerOffset != nil:
 			if obs.Entry, matches = hm.offsetToEntry(ctx, f, *obs.followerOffset); matches {

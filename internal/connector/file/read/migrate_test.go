@@ -335,7 +335,7 @@ func TestUnfinishedPassAfterAnEdit(t *testing.T) {
 func FuzzSpelling(f *testing.F) {
 	f.Add("/a/*.x /b/{c,d}#7", []byte{follow.formatFileUnacked})
 	f.Add("/a[3-)", filepos.AppendCountPosition(nil, 1, 2))
-	h := positionMigrator{tap: newSingleFileTap("/a", text.Config{}), format: readhistory.FormatPass}
+	h := positionMigrator{tap: newSingleFileTap("/a", text.Config{}), format: readhistory.Format}
 	f.Fuzz(func(_ *testing.T, partition string, stored []byte) {
 		dirAndAncestors(h.parsePartitionName(partition).baseDir())
 		h.Classify(connector.PartitionProgress{Partition: partition, ReadHistory: stored, Position: stored})

@@ -94,7 +94,7 @@ type fileTask struct {
 func (t *filesTap) newPass(partition string, encoded []byte, fresh bool, currentName string) (*pass, []filelist.File, error) {
 	// The node keeps its own copy of the history, from which entries that did not fit the Raft log can be restored.
 	encoded = t.localHistory.Restore(partition, encoded)
-	old, err := readhistory.DecodeHistory(encoded)
+	old, err := readhistory.Decode(encoded)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -133,7 +133,7 @@ type rangeSource struct {
 	filelist.ByteRange
 	cfg            text.Config           // for Parquet, selects the row groups of the range
 	reportProgress func(textBytes int64) // tells the tap how much was read, for lag estimates
-	file           *inputfile.InputFile
+	file           *inputfile.File
 	lineStart      int64 // offset of the first line of the range
 	readOffset     int64 // offset in the file of the next byte that Read returns
 	done           bool  // the last line of the range has been read

@@ -35,7 +35,7 @@ func (t *rangesTap) Input(partition string) stream.Input {
 
 // Unread reports whether the file is new or has changed since it was read. It implements stream.RereadTap.
 func (t *rangesTap) Unread(_ context.Context, _ string, encodedHistory []byte) (bool, error) {
-	history, err := readhistory.DecodeHistory(encodedHistory)
+	history, err := readhistory.Decode(encodedHistory)
 	f, _, statErr := filelist.Stat(t.path)
 	return statErr == nil && !history.Covers(f.Fingerprint), err
 }
@@ -67,7 +67,7 @@ func (t *rangesTap) ReadHistory(ctx context.Context, partition string, encodedHi
 // it moves to the history's departed list, which records what was read of files that are no longer at their paths. Such
 // a file may have been rotated, and may reappear under another name.
 func updateRangeHistory(encodedHistory []byte, e filepos.Entry) []byte {
-	history, _ := readhistory.DecodeHistory(encodedHistory) // Opening the range reports any error.
+	history, _ := readhistory.Decode(encodedHistory) // Opening the range reports any error.
 	if prev, known := history.Files[e.PathHash]; known && prev.CRC != e.CRC {
 		history.Departed = history.Departed.WithFiles(filepos.MaxDeparted, prev.AsDeparted())
 	}
@@ -138,7 +138,7 @@ func (t incrementalRangesTap) Again(ctx context.Context, partition string, first
 
 // openReader opens a range without counting its file in the tap's stats.
 func (t incrementalRangesTap) openReader(ctx context.Context, partition string, position stream.Position) (*rangeReader, error) {
-	history, err := readhistory.DecodeHistory(t.history)
+	history, err := readhistory.Decode(t.history)
 	if err != nil {
 		return nil, err
 	}

@@ -119,7 +119,7 @@ func (r *wholeFileReader) readNextFile(ctx context.Context) (stream.Out, error) 
 		return stream.Out{}, stream.ErrGap
 	}
 	p.startTask(i)
-	filecatalog.CatalogEntry{Path: path, To: content}.Save(r.tap.Config.LedgerDir)
+	filecatalog.Entry{Path: path, To: content}.Save(r.tap.Config.LedgerDir)
 	p.rowWriter.markSent(r.pos.PartitionOffset+1, path, row)
 	out.Header[filetable.HeaderVersion] = row.Version.String()
 	return out, nil

@@ -26,8 +26,8 @@ const (
 	sampledLines = 12
 )
 
-// A CatalogEntry describes the text that one reader has read of one file.
-type CatalogEntry struct {
+// A Entry describes the text that one reader has read of one file.
+type Entry struct {
 	Path string `json:"path"`
 	// From and To identify the text before the offsets at which the reader started and stopped.
 	From  filepos.TextID `json:"from,omitzero"`
@@ -42,7 +42,7 @@ type CatalogEntry struct {
 func HashLine(line []byte) uint32 { return uint32(xxh3.Hash(bytes.TrimRight(line, "\r\n"))) }
 
 // AddText extends the entry by the next chunk of the file, which ends at end. Lines that span two chunks are not sampled.
-func (e *CatalogEntry) AddText(chunk []byte, end filepos.TextID, hasHeader bool) {
+func (e *Entry) AddText(chunk []byte, end filepos.TextID, hasHeader bool) {
 	skipFirstLine := e.endsMidLine || hasHeader && e.To.Size == 0
 	e.To, e.endsMidLine = end, !bytes.HasSuffix(chunk, []byte("\n"))
 	e.Lines += int64(bytes.Count(chunk, []byte("\n")))
@@ -66,7 +66,7 @@ func (e *CatalogEntry) AddText(chunk []byte, end filepos.TextID, hasHeader bool)
 }
 
 // Save stores the entry in the catalog in dir, unless dir is "" or nothing was read.
-func (e CatalogEntry) Save(dir string) {
+func (e Entry) Save(dir string) {
 	if dir == "" || e.To.Size <= e.From.Size {
 		return
 	}
@@ -84,18 +84,18 @@ func (e CatalogEntry) Save(dir string) {
 
 // A Catalog indexes the entries of catalog files.
 type Catalog struct {
-	ByText map[filepos.TextID]CatalogEntry
-	ByPath map[uint32]CatalogEntry // the newest entry for each Departed.pathHash
+	ByText map[filepos.TextID]Entry
+	ByPath map[uint32]Entry // the newest entry for each Departed.pathHash
 }
 
 // Load reads the catalogs in dirs. It joins the entries of a file that was read in several portions.
 func Load(dirs []string) Catalog {
-	c := Catalog{make(map[filepos.TextID]CatalogEntry), make(map[uint32]CatalogEntry)}
+	c := Catalog{make(map[filepos.TextID]Entry), make(map[uint32]Entry)}
 	for _, dir := range dirs {
 		older, _ := os.ReadFile(filepath.Join(dir, oldCatalogName))
 		newer, _ := os.ReadFile(filepath.Join(dir, catalogName))
 		for line := range bytes.Lines(append(older, newer...)) {
-			var e CatalogEntry
+			var e Entry
 			if json.Unmarshal(line, &e) != nil {
 				continue
 			}
@@ -112,7 +112,7 @@ func Load(dirs []string) Catalog {
 }
 
 // Find returns the entry for the text that was read of f, or else the newest entry for its path, or else a zero entry.
-func (c Catalog) Find(f filepos.Departed) (_ CatalogEntry, isSameText bool) {
+func (c Catalog) Find(f filepos.Departed) (_ Entry, isSameText bool) {
 	if e := c.ByPath[f.PathHash]; e.To == f.TextID() { // Several files may have this text.
 		return e, true
 	}

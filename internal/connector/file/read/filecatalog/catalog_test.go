@@ -12,7 +12,7 @@ import (
 func FuzzCatalog(f *testing.F) {
 	f.Add([]byte(`{"path":"a","to":`), []byte("1\n\n2"))
 	f.Fuzz(func(t *testing.T, existing, chunk []byte) {
-		dir, entry := t.TempDir(), CatalogEntry{Path: "a"}
+		dir, entry := t.TempDir(), Entry{Path: "a"}
 		if err := os.WriteFile(filepath.Join(dir, catalogName), append(existing, '\n'), 0o600); err != nil {
 			t.Fatal(err)
 		}

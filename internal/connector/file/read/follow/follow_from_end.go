@@ -15,7 +15,7 @@ import (
 
 // OffsetAfterLastLine returns the offset just after the last complete line of an uncompressed file. The result also has the
 // file's inode, birth time and checksums, by which a follower recognizes the file later, even after a log rotation.
-func OffsetAfterLastLine(in *inputfile.InputFile) FileOffset {
+func OffsetAfterLastLine(in *inputfile.File) FileOffset {
 	offset := in.Size
 	for last := -1; last < 0 && offset > 0; {
 		from := max(0, offset-filepos.ChecksumPageBytes)

@@ -130,7 +130,7 @@ func FormatOf(progress connector.PartitionProgress) byte {
 	case err == nil && isFollowerPosition(pos):
 		return FormatFileAcked
 	case err == nil:
-		return readhistory.FormatPass
+		return readhistory.Format
 	case len(progress.ReadHistory) == 0:
 		return 0
 	case progress.ReadHistory[0] == formatFileUnacked: // a single followed file of which nothing is acked yet

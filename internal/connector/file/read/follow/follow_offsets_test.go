@@ -57,7 +57,7 @@ func FuzzGoneList(f *testing.F) {
 	f.Add(filepos.DepartedList{{Size: 1, NoticedAt: 2, TrailingSum: filepos.TrailingChecksum{3, 4}}}.Append(nil))
 	f.Fuzz(func(t *testing.T, stored []byte) {
 		gone := filepos.DecodeDeparted(stored)
-		pass, _ := readhistory.DecodeHistory(readhistory.History{Departed: gone}.Encode())
+		pass, _ := readhistory.Decode(readhistory.History{Departed: gone}.Encode())
 		followed := decodeOffsetStore(OffsetStore{format: FormatFileAcked, entries: map[string]string{keyDeparted: string(gone.Append(nil))}}.encode())
 		if !slices.Equal(pass.Departed, gone) || !slices.Equal(followed.Departed(), gone) {
 			t.Errorf("got %v and %v, want %v", pass.Departed, followed.Departed(), gone)

@@ -71,17 +71,17 @@ type follower struct {
 	stopAtInitialSize bool
 	stopped           bool // Read has reached that end
 
-	file        *inputfile.InputFile // nil while searching or between files
-	readOffset  int64                // bytes read of file
-	onlyNULs    bool                 // all of those bytes were NULs
-	sawEOF      bool                 // the last poll found no more text
-	lastModTime time.Time            // the file's mtime at the last poll
-	successor   *nextFile            // opened as soon as another file has taken the path; nil otherwise
+	file        *inputfile.File // nil while searching or between files
+	readOffset  int64           // bytes read of file
+	onlyNULs    bool            // all of those bytes were NULs
+	sawEOF      bool            // the last poll found no more text
+	lastModTime time.Time       // the file's mtime at the last poll
+	successor   *nextFile       // opened as soon as another file has taken the path; nil otherwise
 	// graceStartedAt is the start of the grace period. After a rotation, that is when successor was opened. While nothing
 	// is at path, it is when file was last seen to have a name, or to grow.
 	graceStartedAt time.Time
-	graceOffset    int64                // readOffset at graceStartedAt
-	prevFile       *inputfile.InputFile // the finished file, until the next one is opened; may be nil
+	graceOffset    int64           // readOffset at graceStartedAt
+	prevFile       *inputfile.File // the finished file, until the next one is opened; may be nil
 
 	// prefix holds up to logrotate.PrefixBytes from the start of the file, by which a copy of the file is recognized.
 	prefix []byte
@@ -248,7 +248,7 @@ func (fl *follower) skipLeadingNULs(p []byte) int {
 }
 
 // switchToFile closes all open files, and makes in the current one. in must be positioned at pos.offset.
-func (fl *follower) switchToFile(in *inputfile.InputFile) {
+func (fl *follower) switchToFile(in *inputfile.File) {
 	_ = fl.Close()
 	fl.idleReasons.Delete(fl.path)
 	fl.readErr = nil
@@ -440,7 +440,7 @@ func (fl *follower) Endless() bool { return true }
 func (fl *follower) Location() (string, int64) { return fl.path, fl.pos.Offset }
 
 func (fl *follower) Close() error {
-	for _, in := range []*inputfile.InputFile{fl.file, fl.prevFile, cmp.Or(fl.successor, new(nextFile)).InputFile} {
+	for _, in := range []*inputfile.File{fl.file, fl.prevFile, cmp.Or(fl.successor, new(nextFile)).File} {
 		if in != nil {
 			in.Close()
 		}

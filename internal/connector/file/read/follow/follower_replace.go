@@ -53,7 +53,7 @@ func (fl *follower) continueInReplacement() error {
 		return fl.closeForSearch(err) // Close the current file. The next poll searches for it again.
 	}
 	fl.successor = nil
-	fl.switchToFile(next.InputFile)
+	fl.switchToFile(next.File)
 	return text.ErrRewind
 }
 
@@ -96,7 +96,7 @@ func (fl *follower) successorRepeatsLines() bool {
 
 // openShortenedFile opens the file at the followed path if it is shorter than what was read, and is empty or starts
 // with the same text. Otherwise it returns nil.
-func (fl *follower) openShortenedFile() *inputfile.InputFile {
+func (fl *follower) openShortenedFile() *inputfile.File {
 	in, err := inputfile.OpenUncompressed(fl.path)
 	if err != nil {
 		return nil

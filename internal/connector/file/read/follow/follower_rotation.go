@@ -40,7 +40,7 @@ import (
 // findCurrentFile looks among the rotated files for the one that the follower has been reading, and returns nil if it
 // is not there. heldFile is that file if the follower still has it open, and is then looked up by inode. Otherwise, or if
 // that fails, findCurrentFile looks for a copy, which starts with the same bytes.
-func (fl *follower) findCurrentFile(files []*logrotate.File, heldFile *inputfile.InputFile) *logrotate.File {
+func (fl *follower) findCurrentFile(files []*logrotate.File, heldFile *inputfile.File) *logrotate.File {
 	i := slices.IndexFunc(files, func(f *logrotate.File) bool { return heldFile != nil && os.SameFile(f.Info, heldFile.Info) })
 	if i < 0 && fl.pos.Offset > 0 {
 		olderFiles := logrotate.OlderFilesSummary(fl.pos.AgeCutoff)
@@ -61,7 +61,7 @@ func (fl *follower) findCurrentFile(files []*logrotate.File, heldFile *inputfile
 
 // nextFile is the file that a follower reads after its current one.
 type nextFile struct {
-	*inputfile.InputFile
+	*inputfile.File
 	olderFiles    logrotate.OlderFilesSummary // the rotated files that came before it
 	isRotated     bool                        // it has already been rotated too
 	isReplacement bool                        // it has simply replaced the current file at the path: no rotation renamed or compressed that one
@@ -69,7 +69,7 @@ type nextFile struct {
 
 // openNext opens the oldest rotated file that is newer than the follower's, or else the file at the followed path.
 // heldFile is the follower's file if that is still open. The error is errRetrySoon while a rotation is in progress.
-func (fl *follower) openNext(heldFile *inputfile.InputFile) (next nextFile, err error) {
+func (fl *follower) openNext(heldFile *inputfile.File) (next nextFile, err error) {
 	path := fl.path
 	// A rotation during this function could make the listing miss the next file. To detect that, note which file is at the path
 	// now, and compare it below with the file that gets opened.
@@ -93,7 +93,7 @@ func (fl *follower) openNext(heldFile *inputfile.InputFile) (next nextFile, err 
 	if slices.ContainsFunc(all, func(f *logrotate.File) bool { return f.Moved }) {
 		return next, errRetrySoon
 	}
-	next.InputFile, err = fl.openLogFile(path, next.isRotated)
+	next.File, err = fl.openLogFile(path, next.isRotated)
 	if err == nil && (!os.SameFile(next.Info, wantInfo) || next.Info.Size() < wantInfo.Size()) {
 		next.Close()
 		return next, errRetrySoon
@@ -108,7 +108,7 @@ func (fl *follower) openNext(heldFile *inputfile.InputFile) (next nextFile, err 
 // read first.
 func (fl *follower) startNextFile() error {
 	next := fl.successor
-	if next == nil || fl.isStillInLog(next.InputFile) {
+	if next == nil || fl.isStillInLog(next.File) {
 		found, err := fl.openNext(fl.prevFile)
 		if errors.Is(err, fs.ErrNotExist) && fl.prevFile != nil && !fl.prevFile.IsLinked() {
 			_ = fl.Close() // A deleted file occupies disk space while it is open.
@@ -146,18 +146,18 @@ func (fl *follower) startNextFile() error {
 	}
 	fl.resumeOffset = 0
 	fl.prefix = nil
-	fl.switchToFile(next.InputFile)
+	fl.switchToFile(next.File)
 	return nil
 }
 
 // isStillInLog reports whether a file has the followed path or one of its rotated names. If in doubt, it reports true.
-func (fl *follower) isStillInLog(in *inputfile.InputFile) bool {
+func (fl *follower) isStillInLog(in *inputfile.File) bool {
 	files, err := fl.dirCache.ListRotated(fl.path)
 	return err != nil || filelist.PathNamesFile(fl.path, in.Info) || slices.ContainsFunc(files, func(f *logrotate.File) bool { return os.SameFile(f.Info, in.Info) })
 }
 
 // openLogFile opens the followed file or a rotated one. Only a rotated file may be compressed.
-func (fl *follower) openLogFile(path string, rotated bool) (*inputfile.InputFile, error) {
+func (fl *follower) openLogFile(path string, rotated bool) (*inputfile.File, error) {
 	info, err := filelist.StatRegular(path) // Opening a named pipe would block.
 	// If the tap has read nothing yet, a path that is not a regular file is a mistake in the pipeline file.
 	if info != nil && err != nil && fl.pos.Inode == 0 && fl.pos.PartitionOffset == 0 {
@@ -182,7 +182,7 @@ func (fl *follower) openLogFile(path string, rotated bool) (*inputfile.InputFile
 // locateFile opens the file that pos is in, and seeks to pos. It tries the inode first, which finds a renamed file, and
 // then the text before pos, which finds a copy, compressed or not. It returns nil if there is no such file, and an
 // error if that cannot be determined now.
-func (fl *follower) locateFile() (*inputfile.InputFile, error) {
+func (fl *follower) locateFile() (*inputfile.File, error) {
 	if fl.pos.Inode == 0 {
 		return nil, nil
 	}
@@ -265,7 +265,7 @@ func (fl *follower) matchesPrefix(start []byte) bool {
 }
 
 // openIfMatching opens a file at pos if the text before pos matches the checksums. Otherwise it returns nil.
-func (fl *follower) openIfMatching(path string) (*inputfile.InputFile, error) {
+func (fl *follower) openIfMatching(path string) (*inputfile.File, error) {
 	in, err := inputfile.OpenToFollow(fl.cfg, path)
 	if _, isOtherFormat := errors.AsType[*text.FormatError](err); isOtherFormat { // An unrelated file has reused the inode.
 		return nil, nil

@@ -127,7 +127,7 @@ func followerLag(ctx context.Context, fl *follower, fromFileStart bool) (lag str
 	openNextFile := func() {
 		var next nextFile
 		next, err = fl.openNext(in)
-		in, offset = next.InputFile, 0
+		in, offset = next.File, 0
 		// Record which rotated files are older than this one, so that the next call finds the one after it. A follower's position
 		// keeps a summary of those files, packed into an integer, in its field ageCutoff.
 		fl.pos.AgeCutoff = int64(next.olderFiles)

@@ -79,7 +79,7 @@ type pendingText struct {
 	length     int  // in bytes
 	padded     bool // the last byte is a newline that the file itself lacks
 
-	consumed filecatalog.CatalogEntry // with `until: end`, describes the text of the file that has become records
+	consumed filecatalog.Entry // with `until: end`, describes the text of the file that has become records
 }
 
 func (p *pendingText) consumedID() filepos.TextID {
@@ -90,7 +90,7 @@ func (p *pendingText) consumedID() filepos.TextID {
 func (t *fileTail) saveToCatalog(files []pendingText) {
 	for i := range files {
 		files[i].consumed.Save(t.cfg.LedgerDir)
-		files[i].consumed = filecatalog.CatalogEntry{}
+		files[i].consumed = filecatalog.Entry{}
 	}
 }
 
@@ -356,7 +356,7 @@ func (t *fileTail) Consume(p []byte) stream.Position {
 		pending.Advance(taken)
 		if t.untilEnd && len(taken) > 0 {
 			if pending.consumed.Path == "" {
-				pending.consumed = filecatalog.CatalogEntry{Path: t.path, From: start, To: start}
+				pending.consumed = filecatalog.Entry{Path: t.path, From: start, To: start}
 			}
 			pending.consumed.AddText(taken, pending.consumedID(), t.cfg.CSV)
 		}

@@ -148,7 +148,7 @@ func (t *fileTail) mustWaitFor(originals []*fileTail) bool {
 
 // isPrefixOf reports whether the file at path appears to start with all the text of in. It compares only the last few
 // KiB.
-func isPrefixOf(in *inputfile.InputFile, path string) bool {
+func isPrefixOf(in *inputfile.File, path string) bool {
 	return hasChecksumAt(path, in.Size, in.ChecksumAt(in.Size))
 }
 
@@ -164,7 +164,7 @@ func hasChecksumAt(path string, offset int64, checksum filepos.TrailingChecksum)
 
 // isFullyReadCopy reports whether in is a copy of a retired file that has already been read beyond the end of the copy.
 // Such a copy has nothing new.
-func (set *tailSet) isFullyReadCopy(in *inputfile.InputFile) bool {
+func (set *tailSet) isFullyReadCopy(in *inputfile.File) bool {
 	prefix := in.ReadTextAt(0, prefixChecksumBytes)
 	for _, prev := range set.retired {
 		if in.Size < prev.Offset && prev.prefixChecksum.End > 0 &&

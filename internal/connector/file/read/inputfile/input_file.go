@@ -28,9 +28,9 @@ func OpenUndecoded(objects *ObjectView, path string) (text.InputFile, error) {
 	return os.Open(path)
 }
 
-// InputFile is an open file or object, as all taps of this package read it. Read returns its text: compressed files are
+// File is an open file or object, as all taps of this package read it. Read returns its text: compressed files are
 // decompressed, and Parquet or JSON documents are converted to lines. The offsets in positions count that text.
-type InputFile struct {
+type File struct {
 	text.InputFile
 	// Info describes the file at the time it was opened.
 	Info os.FileInfo
@@ -50,10 +50,10 @@ type InputFile struct {
 }
 
 // IsDecoded reports whether the file is decompressed or converted. Such a file cannot seek.
-func (in *InputFile) IsDecoded() bool { return in.decoder != nil }
+func (in *File) IsDecoded() bool { return in.decoder != nil }
 
 // OpenToFollow opens a file that is to be followed. It rejects UTF-16, unless that is the tap's encoding.
-func OpenToFollow(cfg text.Config, path string) (*InputFile, error) {
+func OpenToFollow(cfg text.Config, path string) (*File, error) {
 	if text.IsUTF16(cfg) {
 		return OpenAnyEncoding(nil, path)
 	}
@@ -62,7 +62,7 @@ func OpenToFollow(cfg text.Config, path string) (*InputFile, error) {
 
 // Open opens the text that a tap with the settings cfg splits into records, and that its offsets count. It rejects
 // formats and encodings that those settings cannot handle.
-func Open(cfg text.Config, objects *ObjectView, path string) (*InputFile, error) {
+func Open(cfg text.Config, objects *ObjectView, path string) (*File, error) {
 	in, err := openUnchecked(objects, path, cfg)
 	if err == nil && (in.Info.Size() > 0 || !in.IsRegular) {
 		if err := text.CheckParquet(cfg, in.Name(), in.parquetReader() != nil); err != nil {
@@ -83,7 +83,7 @@ func Open(cfg text.Config, objects *ObjectView, path string) (*InputFile, error)
 
 // rejectUTF16 takes the results of opening a file, and passes them on. If the file starts with a UTF-16 byte order mark,
 // it closes the file and returns an error instead.
-func rejectUTF16(in *InputFile, err error) (*InputFile, error) {
+func rejectUTF16(in *File, err error) (*File, error) {
 	if err == nil && in.Size > 0 {
 		var bom [2]byte
 		if _, _ = in.ReadAt(bom[:], 0); text.HasUTF16BOM(bom[:]) { // The next read reports any error.
@@ -95,13 +95,13 @@ func rejectUTF16(in *InputFile, err error) (*InputFile, error) {
 }
 
 // OpenAnyEncoding opens a text file without checking its encoding.
-func OpenAnyEncoding(objects *ObjectView, path string) (*InputFile, error) {
+func OpenAnyEncoding(objects *ObjectView, path string) (*File, error) {
 	return rejectBinaryFormat(openUnchecked(objects, path, text.Config{}))
 }
 
 // rejectBinaryFormat takes the results of opening a file, and passes them on. If the file has a known format that cannot
 // be read as lines, it closes the file and returns an error instead. Parquet is accepted.
-func rejectBinaryFormat(in *InputFile, err error) (*InputFile, error) {
+func rejectBinaryFormat(in *File, err error) (*File, error) {
 	if err != nil {
 		return nil, err
 	}
@@ -143,7 +143,7 @@ func MayNeedDecoding(path string, cfg text.Config) bool {
 }
 
 // openUnchecked opens the file at path for reading from its start, without validating its format or encoding.
-func openUnchecked(objects *ObjectView, path string, cfg text.Config) (*InputFile, error) {
+func openUnchecked(objects *ObjectView, path string, cfg text.Config) (*File, error) {
 	f, err := OpenUndecoded(objects, path)
 	if err != nil && objects != nil {
 		return nil, err
@@ -151,7 +151,7 @@ func openUnchecked(objects *ObjectView, path string, cfg text.Config) (*InputFil
 		return nil, fmt.Errorf("read the input: %w%s", err, missingFileHint(path, err))
 	}
 	info, err := f.Stat()
-	in := &InputFile{InputFile: f, Info: info, decoder: newDecoder(f, cfg), IsRegular: err == nil && info.Mode().IsRegular()}
+	in := &File{InputFile: f, Info: info, decoder: newDecoder(f, cfg), IsRegular: err == nil && info.Mode().IsRegular()}
 	switch {
 	case err != nil:
 	case info.IsDir():
@@ -173,7 +173,7 @@ func openUnchecked(objects *ObjectView, path string, cfg text.Config) (*InputFil
 // PeekHeadChecksum returns the checksum of the head, which is the first MaxHeadBytes of the text, without consuming it.
 // textStart is the offset at which that text starts. It is 0, unless the partition is only a byte range of the file. The
 // file must be positioned at textStart.
-func (in *InputFile) PeekHeadChecksum(textStart int64) filepos.HeadChecksum {
+func (in *File) PeekHeadChecksum(textStart int64) filepos.HeadChecksum {
 	if !in.IsRegular {
 		return filepos.HeadChecksum{}
 	}
@@ -185,7 +185,7 @@ func (in *InputFile) PeekHeadChecksum(textStart int64) filepos.HeadChecksum {
 }
 
 // peek reads up to n bytes, and stores any error other than EOF for a later Read.
-func (in *InputFile) peek(n int64) []byte {
+func (in *File) peek(n int64) []byte {
 	text := make([]byte, n)
 	got, err := io.ReadFull(in, text)
 	if err != io.EOF && err != io.ErrUnexpectedEOF { // EOF is not stored, since the file may grow.
@@ -199,7 +199,7 @@ func (in *InputFile) peek(n int64) []byte {
 //
 // Every position has a checksum of the last few KiB before it (TrailingSum). A generation's first position also has a
 // head checksum, which covers the start of the text and may extend past the position.
-func (in *InputFile) SeekAndVerify(pos filepos.Position, textStart int64) error {
+func (in *File) SeekAndVerify(pos filepos.Position, textStart int64) error {
 	if pos.Offset == 0 {
 		return nil
 	}
@@ -239,7 +239,7 @@ func (in *InputFile) SeekAndVerify(pos filepos.Position, textStart int64) error 
 
 // seekAndVerifyInHead is SeekAndVerify for a position inside the text that its head checksum covers. That checksum
 // includes everything before the position, so no other comparison is needed.
-func (in *InputFile) seekAndVerifyInHead(pos filepos.Position, textStart int64) error {
+func (in *File) seekAndVerifyInHead(pos filepos.Position, textStart int64) error {
 	n := pos.Head.End - textStart
 	if n > filepos.MaxHeadBytes || pos.Offset < textStart {
 		return in.ReplacedError(pos)
@@ -261,12 +261,12 @@ func (in *InputFile) seekAndVerifyInHead(pos filepos.Position, textStart int64) 
 }
 
 // ReplacedError returns the stream.ErrReset for a file whose text differs from what was read before.
-func (in *InputFile) ReplacedError(pos filepos.Position) error {
+func (in *File) ReplacedError(pos filepos.Position) error {
 	return text.ResetErrorf("%s was replaced after %d bytes of it were read", in.Name(), pos.Offset)
 }
 
 // truncatedError returns the stream.ErrReset for a file that is shorter than what was read of it before.
-func (in *InputFile) truncatedError(size, offset int64) error {
+func (in *File) truncatedError(size, offset int64) error {
 	if in.decoder == nil {
 		size = in.Size
 	}
@@ -274,7 +274,7 @@ func (in *InputFile) truncatedError(size, offset int64) error {
 }
 
 // Read reads the decoded text, starting with any bytes that were peeked.
-func (in *InputFile) Read(p []byte) (int, error) {
+func (in *File) Read(p []byte) (int, error) {
 	if len(in.peeked) > 0 {
 		n := copy(p, in.peeked)
 		in.peeked = in.peeked[n:]
@@ -291,12 +291,12 @@ func (in *InputFile) Read(p []byte) (int, error) {
 }
 
 // Seek sets the file offset and discards peeked bytes. It must not be used on a file that has a decoder.
-func (in *InputFile) Seek(offset int64, whence int) (int64, error) {
+func (in *File) Seek(offset int64, whence int) (int64, error) {
 	in.peeked, in.peekErr = nil, nil
 	return in.InputFile.Seek(offset, whence)
 }
 
-func (in *InputFile) Close() error {
+func (in *File) Close() error {
 	if in.decoder != nil {
 		in.decoder.Free()
 	}
@@ -305,7 +305,7 @@ func (in *InputFile) Close() error {
 
 // OpenUncompressed opens a regular local file of plain text. It returns ErrCompressed for any file that needs decoding,
 // which includes Parquet.
-func OpenUncompressed(path string) (*InputFile, error) {
+func OpenUncompressed(path string) (*File, error) {
 	if _, err := filelist.StatRegular(path); err != nil { // Opening a named pipe would block.
 		return nil, err
 	}
@@ -318,7 +318,7 @@ func OpenUncompressed(path string) (*InputFile, error) {
 }
 
 // ChecksumAt returns the checksum that a position at offset in an uncompressed file would have.
-func (in *InputFile) ChecksumAt(offset int64) (checksum filepos.TrailingChecksum) {
+func (in *File) ChecksumAt(offset int64) (checksum filepos.TrailingChecksum) {
 	from := filepos.ChecksumStart(offset, 0)
 	checksum.Update(in.ReadTextAt(from, offset-from), from)
 	return checksum
@@ -326,7 +326,7 @@ func (in *InputFile) ChecksumAt(offset int64) (checksum filepos.TrailingChecksum
 
 // SkipHole seeks past the hole at offset, which is where the file has been read to, and returns the new offset. It stays at
 // offset if the file is decoded, has peeked text or cannot report its holes. The hole is then read as NULs.
-func (in *InputFile) SkipHole(offset int64) int64 {
+func (in *File) SkipHole(offset int64) int64 {
 	if in.decoder == nil && len(in.peeked) == 0 {
 		if data, err := in.Seek(offset, unix.SEEK_DATA); err == nil {
 			return data
@@ -336,13 +336,13 @@ func (in *InputFile) SkipHole(offset int64) int64 {
 }
 
 // IsLinked reports whether the file still has a name in some directory.
-func (in *InputFile) IsLinked() bool {
+func (in *File) IsLinked() bool {
 	info, err := in.Stat()
 	return err == nil && info.Sys().(*syscall.Stat_t).Nlink > 0
 }
 
 // ReadTextAt returns up to n bytes at offset in an uncompressed file, without moving the file offset.
-func (in *InputFile) ReadTextAt(offset, n int64) []byte {
+func (in *File) ReadTextAt(offset, n int64) []byte {
 	text := make([]byte, n)
 	got, _ := in.ReadAt(text, offset) // A regular read reports any error.
 	return text[:got]
@@ -365,6 +365,6 @@ func missingFileHint(path string, err error) string {
 }
 
 // ID returns the identity of a local file.
-func (in *InputFile) ID() filepos.FileID {
+func (in *File) ID() filepos.FileID {
 	return filelist.IDAt(fmt.Sprint("/dev/fd/", in.InputFile.(*os.File).Fd()), in.Info) // Use the descriptor, since the path may name another file by now.
 }

@@ -27,7 +27,7 @@ func splitsJSONImplicitly(cfg text.Config, decoder *text.FileDecoder) bool {
 }
 
 // SplitsJSONImplicitly reports whether the file's JSON documents are converted to lines although cfg lacks the key `json`.
-func (in *InputFile) SplitsJSONImplicitly(cfg text.Config) bool {
+func (in *File) SplitsJSONImplicitly(cfg text.Config) bool {
 	return splitsJSONImplicitly(cfg, in.decoder)
 }
 
@@ -35,7 +35,7 @@ func (in *InputFile) SplitsJSONImplicitly(cfg text.Config) bool {
 // If that does not match the converted text, it reopens the file without the conversion and tries again. It returns the
 // file to read. After an error, no file is left open. objects gives access to an object store, and is nil for a local
 // file.
-func SeekWithLegacyJSONFallback(cfg text.Config, objects *ObjectView, path string, file *InputFile, pos filepos.Position) (*InputFile, error) {
+func SeekWithLegacyJSONFallback(cfg text.Config, objects *ObjectView, path string, file *File, pos filepos.Position) (*File, error) {
 	err := file.SeekAndVerify(pos, 0) // 0: the text starts at the beginning of the file
 	if err == nil {
 		return file, nil

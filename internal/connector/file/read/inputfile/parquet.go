@@ -57,7 +57,7 @@ func newParquetReader(f text.InputFile, cfg text.Config) *parquet.Reader {
 }
 
 // parquetReader returns the file's row decoder, or nil if in is nil or not Parquet.
-func (in *InputFile) parquetReader() *parquet.Reader {
+func (in *File) parquetReader() *parquet.Reader {
 	if in == nil || in.decoder == nil {
 		return nil
 	}
@@ -66,11 +66,11 @@ func (in *InputFile) parquetReader() *parquet.Reader {
 }
 
 // IsParquet reports whether the file's text consists of the rows of a Parquet file.
-func (in *InputFile) IsParquet() bool { return in.parquetReader() != nil }
+func (in *File) IsParquet() bool { return in.parquetReader() != nil }
 
 // RejectCompressedParquet returns an error if start, the first text of a compressed file, is that of Parquet, which needs
 // random access. Further reads return the same error.
-func (in *InputFile) RejectCompressedParquet(start []byte) error {
+func (in *File) RejectCompressedParquet(start []byte) error {
 	if in.decoder == nil {
 		return nil
 	}
@@ -83,7 +83,7 @@ func (in *InputFile) RejectCompressedParquet(start []byte) error {
 
 // RowGroupFor returns the row group at which decoding must start in order to resume at offset. Resuming also verifies a
 // checksum of the last few KiB of text before offset, so decoding starts at the group in which that text begins.
-func (in *InputFile) RowGroupFor(offset int64) parquet.RowPosition {
+func (in *File) RowGroupFor(offset int64) parquet.RowPosition {
 	if rows := in.parquetReader(); rows != nil {
 		return rows.RowGroupStart(filepos.ChecksumStart(offset, 0)) // 0 is the offset at which the text begins.
 	}
@@ -92,7 +92,7 @@ func (in *InputFile) RowGroupFor(offset int64) parquet.RowPosition {
 
 // discardUpTo drops the decoded text before offset, and returns how many bytes there were. In a Parquet file, it skips
 // the row groups before group without decoding them.
-func (in *InputFile) discardUpTo(offset int64, group parquet.RowPosition) (int64, error) {
+func (in *File) discardUpTo(offset int64, group parquet.RowPosition) (int64, error) {
 	skipped := int64(0)
 	if rows := in.parquetReader(); rows != nil && group.Offset <= offset {
 		skipped = rows.Resume(group) // Resume jumps to the group, and returns the offset of its text.

@@ -22,7 +22,7 @@ type CompressionRatios struct {
 type compressionRatio struct{ textBytes, storedBytes int64 }
 
 // Record stores that textBytes of text have been read from a file. It ignores a file that is not compressed.
-func (c *CompressionRatios) Record(path string, in *InputFile, textBytes int64) {
+func (c *CompressionRatios) Record(path string, in *File, textBytes int64) {
 	if in.decoder == nil {
 		return
 	}
@@ -56,7 +56,7 @@ func (c *CompressionRatios) StoredBytesAfter(f filelist.File, offset int64) int6
 //
 // isLive means that the file is at the followed path. A last line without a newline then does not count, since it is
 // not a record yet.
-func (in *InputFile) BytesAfter(offset int64, isLive bool) int64 {
+func (in *File) BytesAfter(offset int64, isLive bool) int64 {
 	size := in.Info.Size()
 	switch {
 	case in.decoder != nil && offset > 0 && len(in.peek(1)) == 0:

@@ -41,9 +41,9 @@ func (h History) Covers(fp filepos.Fingerprint) bool {
 }
 
 const (
-	// FormatPass is the first byte of an encoded History. This format is for taps that read a fixed set of files
+	// Format is the first byte of an encoded History. This format is for taps that read a fixed set of files
 	// in one pass. Taps that follow growing log files use other formats, which have other first bytes.
-	FormatPass = 1
+	Format = 1
 	// historyIDEnd is the offset after the format byte and the ID, which is a hash of all that follows.
 	historyIDEnd = 1 + 8
 	// historyHeaderBytes is the size of the header: the format byte, the ID, and the sum of the hashes of all fingerprints.
@@ -97,20 +97,20 @@ func (h History) Encode() []byte {
 	if len(h.Departed) > 0 {
 		b = h.Departed.Append(append(b, make([]byte, overlapEntryBytes)...))
 	}
-	b[0] = FormatPass
+	b[0] = Format
 	binary.LittleEndian.PutUint64(b[1:], filepos.Hash64(b[historyIDEnd:]))
 	return b
 }
 
 var errBadHistory = errors.New("the list of files that were read is damaged, or was written by a newer weir")
 
-// DecodeHistory is the inverse of History.encode. It also accepts a prefix, and then sets History.LostEntries.
-func DecodeHistory(b []byte) (History, error) {
+// Decode is the inverse of History.encode. It also accepts a prefix, and then sets History.LostEntries.
+func Decode(b []byte) (History, error) {
 	h := History{Files: make(map[uint64]filepos.Entry)}
 	if len(b) == 0 {
 		return h, nil
 	}
-	if b[0] != FormatPass || len(b) < historyHeaderBytes {
+	if b[0] != Format || len(b) < historyHeaderBytes {
 		return h, errBadHistory
 	}
 	digest := binary.LittleEndian.Uint64(b[historyIDEnd:])

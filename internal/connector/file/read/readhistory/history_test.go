@@ -20,7 +20,7 @@ func TestHistoryTruncatedAtAnyLength(t *testing.T) {
 	}
 	whole, stranger := l.Encode(), filelist.File{Fingerprint: filepos.Fingerprint{99, 1e17, 1}, IsRegular: true}
 	for n := 40; n < len(whole); n++ {
-		cut, err := DecodeHistory(whole[:n])
+		cut, err := Decode(whole[:n])
 		if err != nil {
 			t.Fatal(err)
 		}
