@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"weir/internal/assemble"
-	"weir/node/internal/runner"
+	"weir/internal/roleconfig"
 	"weir/topology"
 )
 
@@ -19,7 +19,7 @@ var errLoadAbandoned = errors.New("the caller that started the load has gone")
 // checkLoad implements runner.Config.CheckLoad. A load may take minutes, so concurrent callers share one, and a success is
 // remembered until another version has loaded, or the node has stopped running this one.
 func (sh *shipManager) checkLoad(ctx context.Context, p topology.Pipeline, r topology.Role) error {
-	key, id := runner.Key{Pipeline: p.Name, Role: r.Name}, codeID{r.Spec, p.BundleOf(r)}
+	key, id := roleconfig.Key{Pipeline: p.Name, Role: r.Name}, codeID{r.Spec, p.BundleOf(r)}
 	if loaded, _ := sh.loadedCode.Load(key); loaded == id {
 		return nil
 	}
@@ -57,5 +57,5 @@ func (sh *shipManager) tryLoad(ctx context.Context, p topology.Pipeline, r topol
 
 // forgetLoad makes the next checkLoad of a version load it again.
 func (sh *shipManager) forgetLoad(p topology.Pipeline, r topology.Role) {
-	sh.loadedCode.CompareAndDelete(runner.Key{Pipeline: p.Name, Role: r.Name}, codeID{r.Spec, p.BundleOf(r)})
+	sh.loadedCode.CompareAndDelete(roleconfig.Key{Pipeline: p.Name, Role: r.Name}, codeID{r.Spec, p.BundleOf(r)})
 }

@@ -18,11 +18,11 @@ import (
 	"weir/internal/plan"
 	"weir/internal/project"
 	"weir/internal/project/environment"
+	"weir/internal/roleconfig"
 	"weir/internal/ship"
 	"weir/internal/specfile"
 	"weir/node/api"
 	"weir/node/internal/peers"
-	"weir/node/internal/runner"
 	"weir/topology"
 )
 
@@ -79,7 +79,7 @@ type roleVersion struct {
 
 // recordReadyVersion makes version the one that loadBuiltPlan falls back on, until another is recorded or forget is called.
 func (sh *shipManager) recordReadyVersion(version *roleVersion) (forget func()) {
-	key := runner.Key{Pipeline: version.pipeline.Name, Role: version.role.Name}
+	key := roleconfig.Key{Pipeline: version.pipeline.Name, Role: version.role.Name}
 	sh.readyVersions.Store(key, version)
 	return func() { sh.readyVersions.CompareAndDelete(key, version) }
 }
@@ -87,7 +87,7 @@ func (sh *shipManager) recordReadyVersion(version *roleVersion) (forget func()) 
 // runningCode returns the version of the code of a role that was built from version. A role in `mode: whole` is not built again
 // for a new one, and runs the last that is ready.
 func (sh *shipManager) runningCode(version *roleVersion) string {
-	ready, hasReady := sh.readyVersions.Load(runner.Key{Pipeline: version.pipeline.Name, Role: version.role.Name})
+	ready, hasReady := sh.readyVersions.Load(roleconfig.Key{Pipeline: version.pipeline.Name, Role: version.role.Name})
 	if hasReady && version.role.Kind == topology.KindWhole {
 		version = ready.(*roleVersion)
 	}
@@ -97,7 +97,7 @@ func (sh *shipManager) runningCode(version *roleVersion) string {
 // loadBuiltPlan is like loadShippedPlan, but loads the role's last ready version while r cannot start, as when its
 // environment is not built. It leaves that build to prepareRole.
 func (sh *shipManager) loadBuiltPlan(ctx context.Context, p topology.Pipeline, r topology.Role) (*plan.Plan, func(), error) {
-	stored, _ := sh.readyVersions.Load(runner.Key{Pipeline: p.Name, Role: r.Name})
+	stored, _ := sh.readyVersions.Load(roleconfig.Key{Pipeline: p.Name, Role: r.Name})
 	ready, hasReady := stored.(*roleVersion)
 	if !hasReady || ready.role.Kind != r.Kind {
 		return sh.loadShippedPlan(ctx, p, r)

@@ -80,10 +80,6 @@ type Role struct {
 	// OutputHeader returns the headers for each output of a Handler; see stream.OutletConfig.Stamp. It must be nil in a
 	// pipeline of jobs. It is set by weir.
 	OutputHeader func(input *stream.Record, header map[string]string, startedAt time.Time) map[string]string
-	// Generation is the first generation of each partition of a Tap, or 0 for a random one. A caller that runs a pipeline
-	// several times can pass the same value each time, so that the same input gets the same record IDs. The caller must
-	// have chosen that value at random, and the Tap must be able to read its input again.
-	Generation uint64
 	// Counted describes the roles downstream of a Tap that accumulate its lines, such as an aggregate. If the Tap reread its
 	// input, they would count those lines twice. It is set by weir.
 	Counted connector.DownstreamAccumulators

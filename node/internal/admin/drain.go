@@ -12,10 +12,10 @@ import (
 	"weir/consensus/state"
 	"weir/gossip"
 	"weir/node/api"
+	"weir/node/internal/membership"
 	"weir/node/internal/names"
 	"weir/node/internal/peers"
 	"weir/node/internal/report"
-	"weir/node/internal/runner"
 	"weir/topology"
 )
 
@@ -120,7 +120,7 @@ func unservedRoleWarnings(s *state.State, n topology.Node) (warnings []string) {
 	for _, p := range s.Pipelines {
 		for _, r := range p.Roles {
 			switch {
-			case runner.Served(s, p.WithDraining(), r.Name, n.ID) || !p.ServedBy(n, r.Name): // another node serves it, or n does not
+			case membership.Served(s, p.WithDraining(), r.Name, n.ID) || !p.ServedBy(n, r.Name): // another node serves it, or n does not
 			case r.Kind == topology.KindTap:
 				warnings = append(warnings, fmt.Sprintf("no other node serves role %s of pipeline %s: nothing is read until one does", r.Name, p.Name))
 			default:

@@ -10,6 +10,7 @@ import (
 
 	"weir/consensus/state"
 	"weir/internal/base/wait"
+	"weir/internal/roleconfig"
 	"weir/node/api"
 	"weir/node/internal/peers"
 	"weir/node/internal/runner"
@@ -83,7 +84,7 @@ func (a *Admin) FlushState(ctx context.Context, pipeline string, roles []string)
 	}
 	upstreamFirst := func(x, y string) int { return cmp.Compare(len(p.Upstream(x)), len(p.Upstream(y))) }
 	for _, role := range slices.SortedFunc(slices.Values(roles), upstreamFirst) {
-		if err := flushRole(ctx, &a.cfg, runner.Key{Pipeline: pipeline, Role: role}); err != nil {
+		if err := flushRole(ctx, &a.cfg, roleconfig.Key{Pipeline: pipeline, Role: role}); err != nil {
 			return err
 		}
 	}
@@ -91,7 +92,7 @@ func (a *Admin) FlushState(ctx context.Context, pipeline string, roles []string)
 }
 
 // flushRole ends the input of a role on all nodes, again and again, until all of its partitions have finished.
-func flushRole(ctx context.Context, cfg *Config, key runner.Key) error {
+func flushRole(ctx context.Context, cfg *Config, key roleconfig.Key) error {
 	var last endInputResponse
 	for progressAt := time.Now(); ; {
 		responses, silent := peers.AskAll[endInputResponse](ctx, cfg.Peers, cfg.Peers.Roster(), endInputCall, key, quiesceRPCTimeout+cfg.Slack())
@@ -119,7 +120,7 @@ func flushRole(ctx context.Context, cfg *Config, key runner.Key) error {
 	}
 }
 
-func (a *Admin) handleEndInput(_ context.Context, key runner.Key) (resp endInputResponse, _ error) {
+func (a *Admin) handleEndInput(_ context.Context, key roleconfig.Key) (resp endInputResponse, _ error) {
 	resp.Finished, resp.Progress = runner.EndInput(a.cfg.Runner, key)
 	return resp, nil
 }

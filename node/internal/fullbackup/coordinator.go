@@ -15,10 +15,10 @@ import (
 	"weir/consensus/state"
 	"weir/internal/backupfile"
 	"weir/internal/base/wait"
+	"weir/internal/roleconfig"
 	"weir/node/api"
 	"weir/node/internal/proposal"
 	"weir/node/internal/quiesce"
-	"weir/node/internal/runner"
 	"weir/topology"
 )
 
@@ -183,7 +183,7 @@ func (a *attempt) settle(ctx context.Context, deadline time.Time) error {
 		return err
 	}
 	var detector quiesce.Detector
-	held := make(map[runner.Key]bool)
+	held := make(map[roleconfig.Key]bool)
 	req.Hold = nextHolds(a.saved.Pipelines, held, nil)
 	for {
 		responses, err := a.callAll(func(topology.NodeID) request { return req })

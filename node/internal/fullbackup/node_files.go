@@ -20,7 +20,7 @@ import (
 	"weir/internal/backupfile"
 	"weir/internal/connector"
 	"weir/internal/connector/filetable"
-	"weir/node/internal/runner"
+	"weir/internal/roleconfig"
 	"weir/topology"
 )
 
@@ -38,13 +38,13 @@ func (p *participant) copyNodeFiles(ctx context.Context, pipelines []string) err
 			if r.Kind != topology.KindTap && r.Kind != topology.KindSink {
 				continue
 			}
-			key := runner.Key{Pipeline: name, Role: r.Name}
+			key := roleconfig.Key{Pipeline: name, Role: r.Name}
 			if pipeline.ServedBy(self, r.Name) { // A role with a schedule may not have run since the last restore.
 				errs = append(errs, p.fetchRestoredFiles(ctx, key))
 			}
 			errs = append(errs, p.copyFilesOf(key))
 		}
-		errs = append(errs, p.copyFilesOf(runner.Key{Pipeline: name, Role: filetable.AllSinks}))
+		errs = append(errs, p.copyFilesOf(roleconfig.Key{Pipeline: name, Role: filetable.AllSinks}))
 		if err := cmp.Or(errs...); err != nil {
 			return fmt.Errorf("copy the lists of files of pipeline %s: %w", name, err)
 		}
@@ -52,7 +52,7 @@ func (p *participant) copyNodeFiles(ctx context.Context, pipelines []string) err
 	return nil
 }
 
-func (p *participant) copyFilesOf(key runner.Key) (err error) {
+func (p *participant) copyFilesOf(key roleconfig.Key) (err error) {
 	for _, dir := range p.cfg.NodeDirs {
 		section := path.Join(key.Pipeline, key.Role, string(p.cfg.Self), dir.Name)
 		if dir == connector.FileTables {
@@ -67,11 +67,11 @@ func (p *participant) copyFilesOf(key runner.Key) (err error) {
 	return nil
 }
 
-func (s *Service) table(key runner.Key) *filetable.Table {
+func (s *Service) table(key roleconfig.Key) *filetable.Table {
 	return filetable.New(s.cfg.TableDir, key.Pipeline, "")
 }
 
-func (s *Service) roleDir(dir string, key runner.Key) string {
+func (s *Service) roleDir(dir string, key roleconfig.Key) string {
 	return filepath.Join(s.cfg.DataDir, dir, key.Pipeline, key.Role)
 }
 

@@ -23,7 +23,7 @@ import (
 	"weir/internal/connector"
 	"weir/internal/connector/filetable"
 	"weir/internal/failure/exitcode"
-	"weir/node/internal/runner"
+	"weir/internal/roleconfig"
 	"weir/topology"
 )
 
@@ -38,7 +38,7 @@ const fetchesPerWarning = 60
 var errFetchInterrupted = errors.New("it does not respond")
 
 // exportRestored adds the restored files with which a node is to run a role, named DIRECTORY/PATH.
-func (s *Service) exportRestored(key runner.Key, node topology.NodeID, add addSection) error {
+func (s *Service) exportRestored(key roleconfig.Key, node topology.NodeID, add addSection) error {
 	dir := s.roleDir(restoredDirName, key)
 	oldNodes := glob.FindIn(dir, "*")
 	if own := filepath.Join(dir, string(node)); slices.Contains(oldNodes, own) {
@@ -54,14 +54,14 @@ func (s *Service) exportRestored(key runner.Key, node topology.NodeID, add addSe
 
 // fetchRestoredFiles returns once this node has the files of a tap or sink from the last restore, if there are any.
 // Without them it could count lines twice, so it waits until the restoring node responds or is declared lost.
-func (s *Service) fetchRestoredFiles(ctx context.Context, key runner.Key) error {
+func (s *Service) fetchRestoredFiles(ctx context.Context, key roleconfig.Key) error {
 	for attempt := 0; ; attempt++ {
 		state := s.cfg.Consensus.State()
 		if s.cfg.DataDir == "" || !needsRestoredFiles(state, key, s.cfg.Self) {
 			return nil
 		}
 		// Taps need the outputs too, in order not to read them.
-		err := cmp.Or(s.fetchOnce(ctx, state, runner.Key{Pipeline: key.Pipeline, Role: filetable.AllSinks}), s.fetchOnce(ctx, state, key))
+		err := cmp.Or(s.fetchOnce(ctx, state, roleconfig.Key{Pipeline: key.Pipeline, Role: filetable.AllSinks}), s.fetchOnce(ctx, state, key))
 		if err == nil {
 			return nil
 		}
@@ -76,13 +76,13 @@ func (s *Service) fetchRestoredFiles(ctx context.Context, key runner.Key) error 
 }
 
 // needsRestoredFiles reports whether a role is from a backup, and a node has not read its own input for it since.
-func needsRestoredFiles(s *state.State, key runner.Key, node topology.NodeID) bool {
+func needsRestoredFiles(s *state.State, key roleconfig.Key, node topology.NodeID) bool {
 	p, _ := s.Pipeline(key.Pipeline)
 	hasRead := func(c state.Claim) bool { return c.Role == key.Role && !c.Shared && c.Holder == node }
 	return s.RestoredOn != "" && p.Created <= s.RestoredUpTo && !slices.ContainsFunc(p.Claims, hasRead)
 }
 
-func (s *Service) fetchOnce(ctx context.Context, state *state.State, key runner.Key) error {
+func (s *Service) fetchOnce(ctx context.Context, state *state.State, key roleconfig.Key) error {
 	if err := wait.Acquire(ctx, s.fetchSlot); err != nil {
 		return err
 	}
@@ -102,7 +102,7 @@ func (s *Service) fetchOnce(ctx context.Context, state *state.State, key runner.
 	return s.storeFile(filepath.Dir(marker), filepath.Base(marker), strings.NewReader(""))
 }
 
-func (s *Service) download(ctx context.Context, from topology.NodeID, key runner.Key) error {
+func (s *Service) download(ctx context.Context, from topology.NodeID, key roleconfig.Key) error {
 	conn, err := s.cfg.Dial(ctx, from)
 	if err != nil {
 		return errFetchInterrupted

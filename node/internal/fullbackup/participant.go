@@ -11,6 +11,7 @@ import (
 
 	"weir/internal/backupfile"
 	"weir/internal/dead"
+	"weir/internal/roleconfig"
 	"weir/internal/state/store"
 	"weir/node/internal/quiesce"
 	"weir/node/internal/runner"
@@ -94,7 +95,7 @@ func (p *participant) settle(ctx context.Context, req request) quiesce.InFlightR
 		all.Progress += resp.Progress
 		all.BusyEdges = append(all.BusyEdges, resp.BusyEdges...)
 		for role, n := range resp.Records {
-			all.Records[roleLabel(runner.Key{Pipeline: pipeline, Role: role})] = n
+			all.Records[roleLabel(roleconfig.Key{Pipeline: pipeline, Role: role})] = n
 		}
 	}
 	for _, key := range p.holder.CommitCheckpoints(ctx) { // A record has settled only once its checkpoint is committed.
@@ -118,7 +119,7 @@ func (p *participant) takeSnapshots(ctx context.Context, shards []shardRequest, 
 		p.snapshots[shardName(req.Pipeline, req.Shard)] = snapshot
 		p.cfg.Hooks.Sometimes("a backup has the snapshot of a shard")
 		// The check comes second, so that it also finds a record that was stored just before the snapshot.
-		key := runner.Key{Pipeline: req.Pipeline, Role: req.Shard.Role}
+		key := roleconfig.Key{Pipeline: req.Pipeline, Role: req.Shard.Role}
 		if err := p.holder.CheckNotAhead(ctx, key, req.Checkpoints); err != nil {
 			return fmt.Errorf("%s: %w", roleLabel(key), err)
 		}

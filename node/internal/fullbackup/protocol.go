@@ -9,8 +9,8 @@ import (
 
 	"weir/consensus/state"
 	"weir/internal/backupfile"
+	"weir/internal/roleconfig"
 	"weir/node/internal/quiesce"
-	"weir/node/internal/runner"
 	"weir/stream/wire"
 	"weir/topology"
 )
@@ -43,12 +43,12 @@ const (
 
 type request struct {
 	Op        operation
-	Hold      []runner.Key    // for opSettle
-	Pipelines []string        // for opSettle and opCopyFiles
-	Shards    []shardRequest  // for opSnapshot
-	Letters   letterSelection // for opSnapshot
-	Role      runner.Key      // for opExportRestored
-	Node      topology.NodeID // for opExportRestored: the node that is to run Role
+	Hold      []roleconfig.Key // for opSettle
+	Pipelines []string         // for opSettle and opCopyFiles
+	Shards    []shardRequest   // for opSnapshot
+	Letters   letterSelection  // for opSnapshot
+	Role      roleconfig.Key   // for opExportRestored
+	Node      topology.NodeID  // for opExportRestored: the node that is to run Role
 }
 
 // letterSelection selects dead letters by their pipeline. The zero value selects all.

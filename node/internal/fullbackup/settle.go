@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"weir/consensus/state"
+	"weir/internal/roleconfig"
 	"weir/node/api"
-	"weir/node/internal/runner"
 	"weir/stream"
 	"weir/stream/wire"
 	"weir/topology"
@@ -15,7 +15,7 @@ import (
 // This file decides what a backup holds next, and whether a cluster state can be saved. It is pure.
 
 // roleLabel returns what messages and reports call a role.
-func roleLabel(key runner.Key) string {
+func roleLabel(key roleconfig.Key) string {
 	if key.Role == "" {
 		return "a replay of pipeline " + key.Pipeline
 	}
@@ -26,9 +26,9 @@ func roleLabel(key runner.Key) string {
 //
 // The output of a stateful role must be held because a window also closes by the clock. It cannot be held any sooner,
 // because the role may ack its input only after its output has been acked.
-func nextHolds(pipelines []state.Pipeline, held map[runner.Key]bool, inFlight map[string]int) (next []runner.Key) {
+func nextHolds(pipelines []state.Pipeline, held map[roleconfig.Key]bool, inFlight map[string]int) (next []roleconfig.Key) {
 	for _, p := range pipelines {
-		keyOf := func(role string) runner.Key { return runner.Key{Pipeline: p.Name, Role: role} }
+		keyOf := func(role string) roleconfig.Key { return roleconfig.Key{Pipeline: p.Name, Role: role} }
 		isSettled := func(role string) bool { return held[keyOf(role)] && inFlight[roleLabel(keyOf(role))] == 0 }
 		isActiveSource := func(role string) bool {
 			r, _ := p.Role(role)

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"weir/consensus/state"
-	"weir/node/internal/runner"
+	"weir/internal/roleconfig"
 	"weir/topology"
 )
 
@@ -23,7 +23,7 @@ func windowPipeline(t *testing.T) state.Pipeline {
 }
 
 func TestSourcesAreHeldFromTheTapsDownstream(t *testing.T) {
-	pipelines, held := []state.Pipeline{windowPipeline(t)}, make(map[runner.Key]bool)
+	pipelines, held := []state.Pipeline{windowPipeline(t)}, make(map[roleconfig.Key]bool)
 	for i, round := range []struct {
 		busy string
 		want []string
@@ -32,7 +32,7 @@ func TestSourcesAreHeldFromTheTapsDownstream(t *testing.T) {
 		{"once", nil}, {"count", []string{"count"}}, {"out", nil},
 	} {
 		var got []string
-		for _, key := range nextHolds(pipelines, held, map[string]int{roleLabel(runner.Key{Pipeline: "p", Role: round.busy}): 1}) {
+		for _, key := range nextHolds(pipelines, held, map[string]int{roleLabel(roleconfig.Key{Pipeline: "p", Role: round.busy}): 1}) {
 			held[key], got = true, append(got, key.Role)
 		}
 		if !slices.Equal(got, round.want) {

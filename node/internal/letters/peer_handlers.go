@@ -8,9 +8,9 @@ import (
 
 	"weir/internal/connector/deadrow"
 	"weir/internal/dead"
+	"weir/internal/roleconfig"
 	"weir/node/api"
 	"weir/node/internal/peers"
-	"weir/node/internal/runner"
 	"weir/topology"
 )
 
@@ -102,7 +102,7 @@ func (ls *Letters) handleDrop(_ context.Context, sel letterSelector) (resp api.D
 // dead letters are large.
 type lockedLetter struct {
 	id   string
-	role runner.Key
+	role roleconfig.Key
 
 	// The remaining fields are set only for a record from within a fork: a dead letter of one branch, or the output of
 	// another branch that was stored with it.
@@ -112,7 +112,7 @@ type lockedLetter struct {
 }
 
 func newLockedLetter(l dead.Letter) lockedLetter {
-	return lockedLetter{l.ID, runner.Key{Pipeline: l.Pipeline, Role: l.Role}, l.Fork, l.SequencePath, l.Part}
+	return lockedLetter{l.ID, roleconfig.Key{Pipeline: l.Pipeline, Role: l.Role}, l.Fork, l.SequencePath, l.Part}
 }
 
 // lockSelected locks the selected dead letters, so that nobody else replays or drops them, and returns them oldest first.

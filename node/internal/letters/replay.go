@@ -19,6 +19,7 @@ import (
 	"weir/internal/jobs"
 	"weir/internal/record/brokermsg"
 	"weir/internal/record/tableslice"
+	"weir/internal/roleconfig"
 	"weir/internal/step"
 	"weir/node/api"
 	"weir/node/internal/runner"
@@ -99,7 +100,7 @@ func (ls *Letters) handleReplay(ctx context.Context, in json.RawMessage, send fu
 		return err
 	}
 	// Group the dead letters by role. Those from within a fork are grouped by pipeline instead.
-	idsByRole, forked := make(map[runner.Key][]string), make(map[string][]lockedLetter)
+	idsByRole, forked := make(map[roleconfig.Key][]string), make(map[string][]lockedLetter)
 	for _, l := range claimed {
 		if l.fork != "" {
 			forked[l.role.Pipeline] = append(forked[l.role.Pipeline], l)
@@ -111,7 +112,7 @@ func (ls *Letters) handleReplay(ctx context.Context, in json.RawMessage, send fu
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var group sync.WaitGroup
-	for _, key := range slices.SortedFunc(maps.Keys(idsByRole), runner.Key.Compare) {
+	for _, key := range slices.SortedFunc(maps.Keys(idsByRole), roleconfig.Key.Compare) {
 		group.Go(func() { r.replayRole(ctx, key, idsByRole[key]) }) // runs until all records are acked, or ctx is done
 	}
 	for _, pipeline := range slices.Sorted(maps.Keys(forked)) {
@@ -144,7 +145,7 @@ func (ls *Letters) handleReplay(ctx context.Context, in json.RawMessage, send fu
 }
 
 // replayRole replays the dead letters of one role.
-func (r *localReplay) replayRole(ctx context.Context, key runner.Key, ids []string) {
+func (r *localReplay) replayRole(ctx context.Context, key roleconfig.Key, ids []string) {
 	p, _ := r.letters.State().Pipeline(key.Pipeline)
 	ids = slices.DeleteFunc(ids, func(id string) bool { return ctx.Err() != nil || !r.checkReplayable(id, p.Pipeline) })
 	// The result of a stateful step or of an upsert depends on the order of the lines.
@@ -159,7 +160,7 @@ func (r *localReplay) replayRole(ctx context.Context, key runner.Key, ids []stri
 //
 // A ticket has the source ID and generation of the injection that issued it. One injection resumes each such generation,
 // and a new one sends the dead letters that have no tickets. wrapReader may replace the reader of these records.
-func (r *localReplay) inject(ctx context.Context, key runner.Key, ids []string, wrapReader func(*letterReader) stream.Reader) {
+func (r *localReplay) inject(ctx context.Context, key roleconfig.Key, ids []string, wrapReader func(*letterReader) stream.Reader) {
 	resumableSources := make(map[uint64]bool) // the source IDs of interrupted replays, which a new injection must avoid
 	for _, t := range r.tickets {
 		resumableSources[t.Source] = true

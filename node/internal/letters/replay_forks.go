@@ -11,6 +11,7 @@ import (
 	"weir/internal/base/wait"
 	"weir/internal/dead"
 	"weir/internal/dead/forkplan"
+	"weir/internal/roleconfig"
 	"weir/node/internal/runner"
 	"weir/stream"
 )
@@ -80,7 +81,7 @@ func (r *localReplay) replayForks(ctx context.Context, pipeline string, locked [
 	for _, merge := range slices.Sorted(maps.Keys(leadIDs)) {
 		group.Go(func() { // runs until all records are acked, or ctx is done
 			// inject starts a temporary source, which sends one record into the pipeline for each lead fragment.
-			r.inject(ctx, runner.Key{Pipeline: pipeline, Role: merge}, leadIDs[merge], func(lr *letterReader) stream.Reader {
+			r.inject(ctx, roleconfig.Key{Pipeline: pipeline, Role: merge}, leadIDs[merge], func(lr *letterReader) stream.Reader {
 				return &forkReader{letterReader: lr, forks: forks}
 			})
 		})

@@ -9,7 +9,7 @@ import (
 	"weir/internal/dead"
 	"weir/internal/record/brokermsg"
 	"weir/internal/responsecache"
-	"weir/node/internal/runner"
+	"weir/internal/roleconfig"
 	"weir/stream"
 	"weir/topology"
 )
@@ -44,11 +44,11 @@ func canReplayUpstream(p topology.Pipeline, l dead.Letter) bool {
 }
 
 // entryRole returns the role at which a dead letter is replayed.
-func (ls *Letters) entryRole(locked lockedLetter) runner.Key {
+func (ls *Letters) entryRole(locked lockedLetter) roleconfig.Key {
 	l, c, err := ls.Store.Get(locked.id) // The replay will report any error.
 	p, _ := ls.State().Pipeline(locked.role.Pipeline)
 	if _, ok := upstreamInput(l, c); err != nil || !ok || !canReplayUpstream(p.Pipeline, l) {
 		return locked.role
 	}
-	return runner.Key{Pipeline: p.Name, Role: l.From}
+	return roleconfig.Key{Pipeline: p.Name, Role: l.From}
 }

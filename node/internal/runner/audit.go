@@ -8,6 +8,7 @@ import (
 
 	"weir/internal/worker/frame"
 	"weir/node/api"
+	"weir/node/internal/hotswap"
 )
 
 // auditor is a handler that can end its processes, and report whether their results can be trusted.
@@ -34,21 +35,13 @@ func (rn *Runner) Audit(ctx context.Context, pipeline string) (result api.Audit)
 
 // audit ends the processes of a role, and waits until the data directory of its run knows what they have read.
 func (rr *roleRunner) audit(ctx context.Context) error {
-	if h, ok := rr.cfg.Handler.(auditor); ok {
+	if h, ok := hotswap.Running(rr.cfg.Handler).(auditor); ok {
 		if err := h.Audit(ctx); err != nil {
 			return err
 		}
 	}
 	if err := rr.cfg.Reads.Flush(ctx); err != nil && ctx.Err() != nil { // Any other error stops the node of that directory.
 		return context.Cause(ctx)
-	}
-	return nil
-}
-
-// Audit forwards to the running handler.
-func (sw *swappableHandler) Audit(ctx context.Context) error {
-	if h, ok := sw.oldestHandler().Handler.(auditor); ok {
-		return h.Audit(ctx)
 	}
 	return nil
 }

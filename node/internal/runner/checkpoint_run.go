@@ -5,13 +5,14 @@ import (
 
 	"weir/consensus/state"
 	"weir/internal/connector"
+	"weir/node/internal/checkpoint"
 	"weir/stream/wire"
 )
 
 // runCheckpoints queues the checkpoints of one partitionRun. Some readers supply an interim read history with them, which
 // covers the input that is acked so far.
 type runCheckpoints struct {
-	proposer *checkpointProposer
+	proposer *checkpoint.Proposer
 	reader   connector.ReaderCapabilities
 
 	mu   sync.Mutex // held until a checkpoint is queued, so that an older history cannot replace a newer one
@@ -23,7 +24,7 @@ func (c *runCheckpoints) advance(mark wire.LowWater) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.last.Next, c.last.Position = mark.Next, mark.Position
-	c.proposer.add(c.withHistoryLocked())
+	c.proposer.Add(c.withHistoryLocked())
 }
 
 // queueDelayedHistory repeats the last checkpoint if the reader has not supplied its current history yet.
@@ -35,7 +36,7 @@ func (c *runCheckpoints) queueDelayedHistory() {
 	defer c.mu.Unlock()
 	c.reader.ExpediteInterim()
 	if checkpoint := c.withHistoryLocked(); len(checkpoint.ReadHistory) > 0 {
-		c.proposer.add(checkpoint)
+		c.proposer.Add(checkpoint)
 	}
 }
 

@@ -10,7 +10,9 @@ import (
 
 	"weir/consensus/state"
 	"weir/internal/base/wait"
+	"weir/internal/roleconfig"
 	"weir/internal/worker"
+	"weir/node/internal/membership"
 	"weir/topology"
 )
 
@@ -162,7 +164,7 @@ func (rn *Runner) othersCanTakeOver(s *state.State, taps []*roleRunner) bool {
 		!slices.ContainsFunc(rn.allRoles(), func(rr *roleRunner) bool {
 			p, _ := s.Pipeline(rr.key.Pipeline)
 			// p.Whole is the pipeline including the removed roles that are still draining.
-			return rr.ctx.Err() == nil && !Served(s, p.WithDraining(), rr.key.Role, rn.Self.ID)
+			return rr.ctx.Err() == nil && !membership.Served(s, p.WithDraining(), rr.key.Role, rn.Self.ID)
 		})
 }
 
@@ -249,10 +251,10 @@ func (rn *Runner) isStuck(s *state.State, rr *roleRunner) bool {
 	}
 	p, _ := s.Pipeline(rr.key.Pipeline)
 	pipeline := p.WithDraining()
-	served := func(role string) bool { return Served(s, pipeline, role, "") }
+	served := func(role string) bool { return membership.Served(s, pipeline, role, "") }
 	downstream := []string{rr.key.Role}
 	for i := 0; i < len(downstream); i++ {
-		local := rn.findRole(Key{p.Name, downstream[i]})
+		local := rn.findRole(roleconfig.Key{Pipeline: p.Name, Role: downstream[i]})
 		if local != nil && local.outlet != nil && slices.ContainsFunc(local.outlet.Stats(), isDisconnected) {
 			return true
 		}
@@ -260,7 +262,7 @@ func (rn *Runner) isStuck(s *state.State, rr *roleRunner) bool {
 			return true
 		}
 		for _, e := range pipeline.Graph.Out(downstream[i]) {
-			to := rn.findRole(Key{p.Name, e.To})
+			to := rn.findRole(roleconfig.Key{Pipeline: p.Name, Role: e.To})
 			// The edges of the role itself (i == 0) were checked through its outlet above. Further downstream, an edge is stuck
 			// if no node in the roster serves its target. There is one exception, because this node keeps its links after leaving
 			// the roster. If both roles of the edge run here, and no node in the roster serves its upstream role either, the
@@ -300,9 +302,4 @@ func (rn *Runner) Withdraw(ctx context.Context) error {
 		return fmt.Errorf("leave the cluster: no leader has responded in time: %w", err)
 	}
 	return nil
-}
-
-// Served reports whether any node of the roster other than except serves a role. An empty except excludes no node.
-func Served(s *state.State, p topology.Pipeline, role string, except topology.NodeID) bool {
-	return slices.ContainsFunc(s.Roster, func(n topology.Node) bool { return n.ID != except && p.ServedBy(n, role) })
 }

@@ -8,6 +8,7 @@ import (
 
 	"weir/consensus/state"
 	"weir/internal/base/wait"
+	"weir/node/internal/membership"
 	"weir/stream"
 )
 
@@ -120,7 +121,7 @@ func (rn *Runner) resultsReturnHere(s *state.State, p state.Pipeline, rr *roleRu
 	return slices.ContainsFunc(rn.allRoles(), func(local *roleRunner) bool {
 		return local.key.Pipeline == p.Name && slices.ContainsFunc(p.Upstream(local.key.Role), func(between string) bool {
 			// Served reports whether a node other than this one serves the role. p.Whole() is the pipeline with its draining roles.
-			return Served(s, p.WithDraining(), between, rn.Self.ID) && slices.Contains(p.Upstream(between), rr.key.Role)
+			return membership.Served(s, p.WithDraining(), between, rn.Self.ID) && slices.Contains(p.Upstream(between), rr.key.Role)
 		})
 	})
 }
@@ -166,7 +167,7 @@ func (rr *roleRunner) hasRemoteTap() bool {
 	return slices.ContainsFunc(p.Upstream(rr.key.Role), func(name string) bool {
 		r, _ := p.Role(name)
 		// Kind.Reads is true of taps and whole-input roles. Put marks the tap of weir put, which no node runs.
-		return r.Kind.IsSource() && !r.Put && Served(s, p.WithDraining(), name, rr.Self.ID)
+		return r.Kind.IsSource() && !r.Put && membership.Served(s, p.WithDraining(), name, rr.Self.ID)
 	})
 }
 

@@ -61,7 +61,7 @@ func (rn *Runner) hasPipeline(pipeline string) bool {
 
 // EndInput tells a role with state that its input has ended, so that it emits what it holds. It returns how many of the
 // role's partitions on this node have had their entire output acked, and a counter that changes with each ack.
-func EndInput(rn *Runner, key Key) (finished int, progress uint64) {
+func EndInput(rn *Runner, key roleconfig.Key) (finished int, progress uint64) {
 	rr := rn.findRole(key)
 	if rr == nil || rr.state == nil || rr.ctx.Err() != nil || !wait.Poll(rr.ready) {
 		return 0, 0

@@ -10,6 +10,7 @@ import (
 	"weir/consensus/state"
 	"weir/internal/jobs"
 	"weir/internal/responsecache"
+	"weir/node/internal/hotswap"
 	"weir/node/internal/quiesce"
 	"weir/node/internal/report"
 	"weir/stream"
@@ -227,7 +228,7 @@ func (rr *roleRunner) configureSlowCalls() {
 	if quota != nil {
 		rr.inlet.LimitCalls(func() int64 {
 			// Calls that are known for certain to repeat earlier ones do not count against the quota.
-			return quota.Left(int64(callStats(handler).Made) - int64(rr.inlet.Repeats().Certain()))
+			return quota.Left(int64(hotswap.CallStats(handler).Made) - int64(rr.inlet.Repeats().Certain()))
 		})
 	}
 }

@@ -11,13 +11,14 @@ import (
 	"context"
 
 	"weir/internal/base/wait"
+	"weir/internal/roleconfig"
 	"weir/topology"
 )
 
 // stopFailedPipeline stops all roles of a pipeline that has failed.
 func (rn *Runner) stopFailedPipeline(p topology.Pipeline, cause error) {
 	for _, r := range p.Roles {
-		switch rr := rn.findRole(Key{p.Name, r.Name}); {
+		switch rr := rn.findRole(roleconfig.Key{Pipeline: p.Name, Role: r.Name}); {
 		case rr == nil:
 		case !rr.finishesCalls():
 			rr.cancel(cause)

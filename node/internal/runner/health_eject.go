@@ -8,6 +8,7 @@ import (
 
 	"weir/consensus/state"
 	"weir/internal/base/wait"
+	"weir/internal/roleconfig"
 	"weir/stream"
 	"weir/topology"
 )
@@ -58,24 +59,10 @@ func hasSlots(s *state.State) bool {
 	})
 }
 
-// pinRoutes sets Pinned on the routes whose slots must stay with their owners, because no node can be ejected from the
-// downstream role. A route describes how an edge distributes its records. pinRoutes modifies routes and returns it.
-func pinRoutes(routes map[topology.Edge]topology.Route, s *state.State, p state.Pipeline) map[topology.Edge]topology.Route {
-	full := p.WithDraining()
-	for e, route := range routes {
-		to, _ := full.Role(e.To)
-		// The slots of a whole-input role never move. Those of any other keyed edge can move only if at least two nodes serve
-		// the role. route.Owners is nil if the edge is not keyed.
-		route.Pinned = to.Kind == topology.KindWhole || route.Owners != nil && countServingNodes(full, e.To, s.Roster) < 2
-		routes[e] = route
-	}
-	return routes
-}
-
 // reviewEjections proposes the ejections and reinstatements that are due. It reports whether it must be called again
 // even if the cluster state does not change.
 func (rn *Runner) reviewEjections(ctx context.Context, s *state.State) (pollAgain bool) {
-	maps.DeleteFunc(rn.backoffs, func(_ Key, b ejectionBackoff) bool { return time.Since(b.retryAt) > backoffResetDelay })
+	maps.DeleteFunc(rn.backoffs, func(_ roleconfig.Key, b ejectionBackoff) bool { return time.Since(b.retryAt) > backoffResetDelay })
 	unreachable := rn.Links.Unreachable()
 	var due []state.Command
 	for _, p := range s.Pipelines {
@@ -84,7 +71,7 @@ func (rn *Runner) reviewEjections(ctx context.Context, s *state.State) (pollAgai
 		}
 		full := p.WithDraining()
 		for _, r := range full.Roles {
-			key := Key{p.Name, r.Name}
+			key := roleconfig.Key{Pipeline: p.Name, Role: r.Name}
 			keyed := r.Assembly != "" || slices.ContainsFunc(full.Keys, func(k topology.EdgeKey) bool { return k.To == r.Name })
 			e, ejected := p.Ejection(r.Name, rn.Self.ID)
 			missing := rn.missingPathsOf(p, r.Name, unreachable)
@@ -148,7 +135,7 @@ func (rn *Runner) peerEjections(s *state.State) (ejections []state.Command) {
 
 // canRejoin reports whether the delay after an ejection has passed, and this node knows of no failure in the role.
 // The first call for an ejection, which is identified by its index in the Raft log, starts that delay.
-func (rn *Runner) canRejoin(key Key, ejectionIndex uint64) bool {
+func (rn *Runner) canRejoin(key roleconfig.Key, ejectionIndex uint64) bool {
 	b := rn.backoffs[key]
 	if b.ejectionIndex != ejectionIndex {
 		b.ejectionIndex = ejectionIndex

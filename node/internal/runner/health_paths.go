@@ -6,6 +6,7 @@ import (
 
 	"weir/consensus/state"
 	"weir/internal/base/wait"
+	"weir/internal/roleconfig"
 	"weir/topology"
 )
 
@@ -69,7 +70,7 @@ func (rn *Runner) missingPathsOf(p state.Pipeline, role string, unreachable map[
 }
 
 // pathEjections returns the ejections that the missing paths of a role call for.
-func (rn *Runner) pathEjections(s *state.State, key Key, missing missingPaths) (ejections []state.Command) {
+func (rn *Runner) pathEjections(s *state.State, key roleconfig.Key, missing missingPaths) (ejections []state.Command) {
 	if missing.cutOffFrom != "" && s.MayEject(key.Pipeline, key.Role, rn.Self.ID) {
 		ejections = append(ejections, state.Withdraw(key.Pipeline, key.Role, rn.Self))
 	} else {
@@ -84,7 +85,7 @@ func (rn *Runner) pathEjections(s *state.State, key Key, missing missingPaths) (
 
 // stopCutOffRole stops a role from which this node is ejected, and which cannot reach the role next. A role with state
 // keeps running, in order to hand over its shards.
-func (rn *Runner) stopCutOffRole(key Key, next string) {
+func (rn *Runner) stopCutOffRole(key roleconfig.Key, next string) {
 	rr := rn.findRole(key)
 	if rr == nil || rr.ctx.Err() != nil || rr.state != nil {
 		return

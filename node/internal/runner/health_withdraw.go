@@ -9,6 +9,7 @@ import (
 	"weir/internal/base/wait"
 	"weir/internal/connector"
 	"weir/internal/failure/health"
+	"weir/node/internal/membership"
 	"weir/stream"
 )
 
@@ -42,10 +43,10 @@ func (rr *roleRunner) tryWithdraw(err error) {
 	}
 	ejected := false
 	// A role may start before its node is in the roster, but only a node in the roster can be ejected. Wait until the state
-	// lists this incarnation of the node (isStateCurrent), or says that it has already left the cluster.
+	// lists this incarnation of the node (IsCurrent), or says that it has already left the cluster.
 	_ = wait.Until(rr.ctx, rr.Consensus.Changed, func() bool {
 		s := rr.Consensus.State()
-		return isStateCurrent(s, rr.Self) || s.HasLeft(rr.Self.ID, rr.Self.Boot)
+		return membership.IsCurrent(s, rr.Self) || s.HasLeft(rr.Self.ID, rr.Self.Boot)
 	})
 	// Propose the ejection until it is committed, or the state machine would reject it.
 	_ = rr.Consensus.ProposeUntil(rr.ctx, state.Withdraw(rr.key.Pipeline, rr.key.Role, rr.Self), func(s *state.State) bool {

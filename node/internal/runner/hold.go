@@ -4,61 +4,24 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"maps"
 	"sync"
 
+	"weir/internal/roleconfig"
 	"weir/internal/state/shardhost"
+	"weir/node/internal/checkpoint"
 	"weir/stream/wire"
 )
 
 // A hold pauses the sources of some roles on this node, for a full backup. Unlike "weir pause", it is not in the Raft
 // log, so it cannot outlast the node that has asked for it, and leaves the user's own pauses alone.
 
-// holdSet counts the holds on each role. The role "" stands for the replays of a pipeline's dead letters.
-type holdSet struct {
-	mu      sync.Mutex // No other lock is acquired while it is held.
-	counts  map[Key]int
-	changed chan struct{} // closed when counts changes; nil while nobody waits for that
-}
-
-// watch reports whether a role is held, and returns a channel that is closed when that may have changed.
-func (h *holdSet) watch(key Key) (bool, <-chan struct{}) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if h.changed == nil {
-		h.changed = make(chan struct{})
-	}
-	return h.counts[key] > 0, h.changed
-}
-
-func (h *holdSet) has(key Key) bool {
-	held, _ := h.watch(key)
-	return held
-}
-
-func (h *holdSet) add(keys []Key, n int) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if h.counts == nil {
-		h.counts = make(map[Key]int)
-	}
-	for _, key := range keys {
-		h.counts[key] += n
-	}
-	maps.DeleteFunc(h.counts, func(_ Key, count int) bool { return count == 0 })
-	if h.changed != nil {
-		close(h.changed)
-		h.changed = nil
-	}
-}
-
 // Holder is the part of a Runner that a full backup uses. Programs that use weir do not need it.
 type Holder struct{ Runner *Runner }
 
 // Hold pauses the sources of the given roles, including those that start later, until release is called.
-func (h Holder) Hold(keys []Key) (release func()) {
+func (h Holder) Hold(keys []roleconfig.Key) (release func()) {
 	change := func(n int) {
-		h.Runner.holds.add(keys, n)
+		h.Runner.holds.Add(keys, n)
 		for _, rr := range h.Runner.allRoles() {
 			rr.mu.Lock()
 			rr.syncSourcePauseLocked()
@@ -70,7 +33,7 @@ func (h Holder) Hold(keys []Key) (release func()) {
 }
 
 // BeforeConnectorStarts sets a function that must succeed before a tap or sink runs. Call it before Runner.Run.
-func (h Holder) BeforeConnectorStarts(prepare func(context.Context, Key) error) {
+func (h Holder) BeforeConnectorStarts(prepare func(context.Context, roleconfig.Key) error) {
 	h.Runner.prepareConnector = prepare
 }
 
@@ -89,11 +52,11 @@ func (h Holder) QueueHistories(pipeline string) {
 
 // CommitCheckpoints makes one attempt to propose the pending checkpoints. It returns the held roles that have acks which
 // the Raft log still lacks.
-func (h Holder) CommitCheckpoints(ctx context.Context) (behind []Key) {
+func (h Holder) CommitCheckpoints(ctx context.Context) (behind []roleconfig.Key) {
 	rn := h.Runner
-	rn.checkpoints.flush(ctx)
+	rn.checkpoints.Flush(ctx)
 	for _, rr := range rn.allRoles() {
-		if rn.holds.has(rr.key) && (rr.queueMissingCheckpoints() || rn.checkpoints.hasUncommitted(rr.key)) {
+		if rn.holds.Has(rr.key) && (rr.queueMissingCheckpoints() || rn.checkpoints.HasUncommitted(rr.key)) {
 			behind = append(behind, rr.key)
 		}
 	}
@@ -110,12 +73,12 @@ func (rr *roleRunner) queueMissingCheckpoints() (missing bool) {
 			continue
 		}
 		claim, mark := p.run.claim, p.run.source.Progress()
-		if mark.Next <= max(claim.Next, rr.checkpoints.lastCommitted(rr.key, claim).Next) {
+		if mark.Next <= max(claim.Next, rr.checkpoints.LastCommitted(rr.key, claim).Next) {
 			continue
 		}
 		missing = true
 		if p.run.source.Stats().Acked == 0 {
-			rr.checkpoints.add(newCheckpoint(rr.key, claim, mark.Next, mark.Position))
+			rr.checkpoints.Add(checkpoint.Of(rr.key, claim, mark.Next, mark.Position))
 		}
 	}
 	return missing
@@ -123,7 +86,7 @@ func (rr *roleRunner) queueMissingCheckpoints() (missing bool) {
 
 // CheckNotAhead returns an error unless the marks cover all records of their sources that a role has in its shards on
 // this node. A role is ahead while a tap that has crashed has yet to send those records again.
-func (h Holder) CheckNotAhead(ctx context.Context, key Key, marks []wire.LowWater) error {
+func (h Holder) CheckNotAhead(ctx context.Context, key roleconfig.Key, marks []wire.LowWater) error {
 	var shards *shardhost.Role
 	if rr := h.Runner.findRole(key); rr != nil && rr.ctx.Err() == nil {
 		shards, _ = rr.state.(*shardhost.Role)

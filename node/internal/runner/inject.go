@@ -13,6 +13,7 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"weir/consensus/state"
+	"weir/internal/roleconfig"
 	"weir/node/api"
 	"weir/node/internal/links"
 	"weir/node/internal/report"
@@ -81,13 +82,13 @@ type injectionRegistry struct {
 	mu         sync.Mutex
 	portsInUse map[string]bool // by "pipeline/role#port"
 	running    map[*Injection]context.CancelFunc
-	stopped    bool                // the node is leaving, and accepts no more injections
-	totals     map[Key]report.Role // stats of finished injections, by the pipeline and tap that "weir put" wrote to
+	stopped    bool                           // the node is leaving, and accepts no more injections
+	totals     map[roleconfig.Key]report.Role // stats of finished injections, by the pipeline and tap that "weir put" wrote to
 }
 
 func newInjectionRegistry(env *nodeEnv) *injectionRegistry {
 	return &injectionRegistry{
-		nodeEnv: env, portsInUse: make(map[string]bool), running: make(map[*Injection]context.CancelFunc), totals: make(map[Key]report.Role),
+		nodeEnv: env, portsInUse: make(map[string]bool), running: make(map[*Injection]context.CancelFunc), totals: make(map[roleconfig.Key]report.Role),
 	}
 }
 
@@ -339,9 +340,9 @@ func (reg *injectionRegistry) syncLoop(linksCtx, syncCtx context.Context, in *In
 			return err
 		}
 		if !in.updateEdges(s, p) {
-			return api.Unavailable.Errorf("%v: send them again", errUndeliverable)
+			return api.Unavailable.Errorf("%v: send them again", links.ErrUndeliverable)
 		}
-		held, holdsChanged := reg.holds.watch(Key{in.Pipeline, in.Tap})
+		held, holdsChanged := reg.holds.Watch(roleconfig.Key{Pipeline: in.Pipeline, Role: in.Tap})
 		in.source.Pause(held || p.Paused || slices.Contains(p.PausedRoles, in.Tap))
 		linkSet.Want(linksCtx, in.outlet, reg.wantedLinks(s, p, in)) // opens and closes links to match
 		select {
@@ -358,8 +359,8 @@ func (reg *injectionRegistry) syncLoop(linksCtx, syncCtx context.Context, in *In
 func (in *Injection) updateEdges(s *state.State, p state.Pipeline) bool {
 	from, _ := p.Role(in.Tap)
 	// Tell the outlet which node owns each slot of a keyed edge. If unhealthy nodes cannot be ejected from the downstream
-	// role, pinRoutes marks the route so that its slots never move to another node.
-	in.outlet.Route(pinRoutes(in.routes(s, p), s, p))
+	// role, PinRoutes marks the route so that its slots never move to another node.
+	in.outlet.Route(links.PinRoutes(in.routes(s, p), s, p))
 	if !in.outlet.Revise(in.edges(p), from.Send) { // replaces the outlet's edges
 		return false
 	}
@@ -368,7 +369,7 @@ func (in *Injection) updateEdges(s *state.State, p state.Pipeline) bool {
 	for i := range closing {
 		closing[i].Port = "" // The graph has this edge without the injection's port.
 	}
-	return !hasUndeliverable(closing, p)
+	return !links.HasUndeliverable(closing, p)
 }
 
 // wantedLinks returns the links that an injection needs. A keyed edge needs one to every node of its role. Other edges
@@ -399,4 +400,17 @@ func (reg *injectionRegistry) wantedLinks(s *state.State, p state.Pipeline, in *
 		}
 	}
 	return want
+}
+
+// started returns the injections whose outlet and source have been created. Both are set only once, so the caller may
+// read them without a lock.
+func (reg *injectionRegistry) started() (all []*Injection) {
+	reg.mu.Lock()
+	defer reg.mu.Unlock()
+	for in := range reg.running {
+		if in.source != nil {
+			all = append(all, in)
+		}
+	}
+	return all
 }

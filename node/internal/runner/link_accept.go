@@ -5,11 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"slices"
 	"sync"
 	"time"
 
-	"weir/consensus/state"
+	"weir/internal/roleconfig"
+	"weir/node/internal/links"
 	"weir/stream"
 	"weir/stream/mux"
 	"weir/stream/wire"
@@ -48,15 +48,15 @@ func (rn *Runner) HandleLink(ctx context.Context, p mux.Peer, c net.Conn) {
 	// An injection link feeds records into a pipeline from outside its running roles. The records are either replayed dead
 	// letters, or lines that a user pushes with the command weir put. pipeline.Whole returns the pipeline including the roles
 	// and edges that are still draining.
-	if pipeline, _ := rn.Consensus.State().Pipeline(l.Pipeline); isInjectionLink(pipeline.WithDraining(), l.From) {
+	if pipeline, _ := rn.Consensus.State().Pipeline(l.Pipeline); links.IsInjection(pipeline.WithDraining(), l.From) {
 		// An injection link is not in the layout, so nothing else would detect the death of its sender. Beat exchanges heartbeats
 		// with the sender until serveCtx is canceled.
 		heartbeats.Go(func() { rn.Links.Beat(serveCtx, p.ID) })
 	}
 	// If the role has restarted on this node, barrier.enter blocks until the links from before the restart have closed.
-	if rr.barrier.enter(serveCtx) {
+	if rr.barrier.Enter(serveCtx) {
 		err = rr.inlet.Serve(serveCtx, l, p.ID)
-		rr.barrier.leave()
+		rr.barrier.Leave()
 	} else {
 		err = l.Refuse(wire.CodeStale, "the role has ended: try again")
 	}
@@ -79,8 +79,8 @@ func (rn *Runner) awaitLinkTarget(ctx context.Context, l *stream.Incoming, sende
 		rn.mu.Unlock()
 		stateChanged := rn.Consensus.Changed()
 		s := rn.Consensus.State()
-		err := rn.validateLink(s, l, sender)
-		rr := rn.findRole(Key{l.Pipeline, l.To})
+		err := links.Validate(s, l, sender, rn.Self.ID)
+		rr := rn.findRole(roleconfig.Key{Pipeline: l.Pipeline, Role: l.To})
 		// The role must be running. If the pipeline runs on a schedule, the role and the sender must also be in the same one of
 		// those runs. Otherwise keep waiting, because the role may start soon.
 		if err == nil && rr != nil && rr.inlet != nil && rr.ctx.Err() == nil && rr.isInSameRun(s, l.Epoch) {
@@ -97,62 +97,4 @@ func (rn *Runner) awaitLinkTarget(ctx context.Context, l *stream.Incoming, sende
 			return nil, fmt.Errorf("sender epoch %d, receiver epoch %d: %w", l.Epoch, s.Epoch, errStaleState)
 		}
 	}
-}
-
-// validateLink returns an error unless s contains the link's edge, and the nodes at both ends serve their roles.
-func (rn *Runner) validateLink(s *state.State, l *stream.Incoming, sender topology.NodeID) error {
-	p, ok := s.Pipeline(l.Pipeline)
-	full := p.WithDraining() // includes the draining roles and edges
-	switch {
-	case !ok:
-		return fmt.Errorf("there is no pipeline %s", l.Pipeline)
-	case p.Failed != nil:
-		return fmt.Errorf("pipeline %s failed: %s", l.Pipeline, p.Failed.Reason)
-	}
-	type endpoint struct {
-		id   topology.NodeID
-		role string
-	}
-	ends := []endpoint{{rn.Self.ID, l.To}}
-	if edge := l.Edge(); isInjectionLink(full, l.From) {
-		if err := validateInjectionLink(s, full, edge, sender); err != nil {
-			return err
-		}
-	} else {
-		ends = append(ends, endpoint{sender, l.From})
-		if !slices.ContainsFunc(full.Graph.Edges, func(e topology.Edge) bool {
-			return e.From == edge.From && e.Port == edge.Port && e.To == edge.To
-		}) {
-			return fmt.Errorf("pipeline %s has no edge %v", l.Pipeline, edge)
-		}
-	}
-	for _, end := range ends {
-		if node, ok := s.Node(end.id); !ok || !full.ServedBy(node, end.role) {
-			return fmt.Errorf("node %s does not serve role %s of pipeline %s", end.id, end.role, l.Pipeline)
-		}
-	}
-	return nil
-}
-
-// isInjectionLink reports whether a link that starts at fromRole carries the records of a dead-letter replay or of weir
-// put. The link of a replay starts at no role. That of weir put starts at a tap that no node serves, and whose field Put
-// is set.
-func isInjectionLink(p topology.Pipeline, fromRole string) bool {
-	role, _ := p.Role(fromRole)
-	return fromRole == "" || role.Put
-}
-
-// validateInjectionLink validates the link of a dead-letter replay or of weir put. Its sender must be in the roster, but
-// need not serve a role.
-func validateInjectionLink(s *state.State, p topology.Pipeline, edge topology.Edge, sender topology.NodeID) error {
-	to, has := p.Role(edge.To)
-	switch {
-	case !has || to.Kind == topology.KindTap:
-		return fmt.Errorf("pipeline %s has no role %s that takes records", p.Name, edge.To)
-	case edge.From != "" && !slices.ContainsFunc(p.Graph.Out(edge.From), func(e topology.Edge) bool { return e.To == edge.To }):
-		return fmt.Errorf("pipeline %s has no edge %s -> %s", p.Name, edge.From, edge.To)
-	case !isInRoster(s, sender):
-		return errors.New("the sending node is not a cluster member")
-	}
-	return nil
 }

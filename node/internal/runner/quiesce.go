@@ -71,7 +71,7 @@ func (rr *roleRunner) unackedRecords() (records int) {
 	for _, p := range rr.partitions {
 		switch {
 		case p.run == nil || p.run.source == nil: // The partition is not being read.
-		case rr.paused || rr.holds.has(rr.key):
+		case rr.paused || rr.holds.Has(rr.key):
 			records += p.run.source.InFlight()
 		// Pausing a pipeline pauses only its taps. A source that still runs belongs to a role with state, and reads that role's
 		// stored output. InFlight never returns 0 for a running source, so use its counters.
@@ -81,17 +81,4 @@ func (rr *roleRunner) unackedRecords() (records int) {
 		}
 	}
 	return records
-}
-
-// started returns the injections whose outlet and source have been created. Both are set only once, so the caller may
-// read them without a lock.
-func (reg *injectionRegistry) started() (all []*Injection) {
-	reg.mu.Lock()
-	defer reg.mu.Unlock()
-	for in := range reg.running {
-		if in.source != nil {
-			all = append(all, in)
-		}
-	}
-	return all
 }

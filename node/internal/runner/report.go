@@ -4,15 +4,14 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"maps"
-	"slices"
 	"time"
 
 	"weir/internal/base/fieldpath"
 	"weir/internal/base/wait"
 	"weir/internal/failure/reasoncode"
 	"weir/node/api"
-	"weir/node/internal/healthreport"
+	"weir/node/internal/hotswap"
+	"weir/node/internal/lag"
 	"weir/node/internal/report"
 	"weir/stream"
 )
@@ -106,27 +105,28 @@ func (rr *roleRunner) report() report.Role {
 	if h, ok := rr.cfg.Handler.(stream.HandlerWaiter); ok {
 		out.Waits = h.Waits()
 	}
-	if h, ok := rr.cfg.Handler.(loadingReporter); ok {
+	running := hotswap.Running(rr.cfg.Handler)
+	if h, ok := running.(loadingReporter); ok {
 		out.Loading, out.EditedModules = h.LoadingTime(), h.EditedModules()
 	}
 	if h, ok := rr.cfg.Handler.(successReporter); ok {
 		out.NoSuccess = !h.Succeeded()
 	}
-	if h, ok := rr.cfg.Handler.(functionReporter); ok {
+	if h, ok := running.(functionReporter); ok {
 		out.IsFunction, out.HasBody = h.DescribeFunction()
 	}
-	if h, ok := rr.cfg.Handler.(interpretedReporter); ok {
+	if h, ok := running.(interpretedReporter); ok {
 		out.Interpreted = h.Interpreted()
 	}
-	if h, ok := rr.cfg.Handler.(stream.StderrCounter); ok {
+	if h, ok := running.(stream.StderrCounter); ok {
 		out.ErrLost = h.ErrLost() // not an error, but the number of stderr lines that could not be emitted
 	}
 	out.LongestFile, out.LongestFileTime = rr.fileScope.LongestRunning()
-	out.Calls = callStats(rr.cfg.Handler)
+	out.Calls = hotswap.CallStats(rr.cfg.Handler)
 	if version, _ := rr.codeVersion.Load().(func() string); version != nil {
 		out.Code = version()
 	}
-	if c, ok := rr.cfg.Handler.(fieldpath.MissingCounter); ok {
+	if c, ok := running.(fieldpath.MissingCounter); ok {
 		out.Fields = c.Missing() // field paths that lines have lacked
 	}
 	if rr.inlet != nil {
@@ -242,88 +242,21 @@ func (rr *roleRunner) reportTap(out *report.Role) {
 		}
 		// SetAside counts the malformed items of input that the tap has skipped.
 		tapStats.SetAside, tapStats.SetAsideReason = p.skipped.Stats()
-		tapStats.Lag, tapStats.LagError = p.lag.status(st, p.done)
+		tapStats.Lag, tapStats.LagError = p.lag.Status(st, p.done)
 		// Lag.Far flags a partition that is far behind. Clear the flag if the lag is only what a downstream sink has buffered
 		// and not yet acked.
-		if tapStats.Lag.Far && rr.outlet.FeedsBuffer() && p.lag.isLagInFlight(st) {
+		if tapStats.Lag.Far && rr.outlet.FeedsBuffer() && p.lag.IsLagInFlight(st) {
 			tapStats.Lag.Far = false
 		}
 		if p.run != nil { // this node is reading the partition
 			// Blocks holds the counters from which the status estimates how much of a large block has been processed.
-			out.Blocks = out.Blocks.Plus(p.lag.lastBlocks())
+			out.Blocks = out.Blocks.Plus(p.lag.LastBlocks())
 		}
 		out.Taps = append(out.Taps, tapStats)
 		out.Records += st.Read
 		out.Lines += st.Lines
 		out.Bytes += st.Bytes
 	}
-}
-
-// markStarted sets the outlet and source of an injection, which makes it appear in reports.
-func (reg *injectionRegistry) markStarted(in *Injection, o *stream.Outlet, s *stream.Source) {
-	reg.mu.Lock()
-	defer reg.mu.Unlock()
-	in.outlet, in.source = o, s
-}
-
-// addToTotals adds the counters of a finished injection to those of earlier ones, and discards its gauges.
-func (reg *injectionRegistry) addToTotals(in *Injection) {
-	// An injection for weir put is reported under the tap that it writes to. A replay of dead letters has no tap, and sends
-	// directly to a role. The pipeline's graph has no edge for that, so a replay is not reported.
-	if in.Tap == "" {
-		return
-	}
-	r := in.report()
-	for i := range r.Edges {
-		r.Edges[i].Links, r.Edges[i].InflightRecords, r.Edges[i].CreditUsed, r.Edges[i].CreditLimit = 0, 0, 0, 0
-		// MemoryLimited describes a link that is limited by memory, and Sick lists unhealthy receivers.
-		r.Edges[i].SuspectRecords, r.Edges[i].RetryRecords, r.Edges[i].WaitingSlots, r.Edges[i].MemoryLimited = 0, 0, 0, report.MemoryLimited{}
-		r.Edges[i].Unhealthy = healthreport.MarkRecovered(r.Edges[i].Unhealthy)
-	}
-	key := Key{in.Pipeline, in.Tap}
-	reg.mu.Lock()
-	defer reg.mu.Unlock()
-	if before, known := reg.totals[key]; known {
-		r = before.Plus(r)
-	}
-	r.Over = true // nothing more is being read
-	reg.totals[key] = r
-}
-
-// report returns a report for each tap that weir put has written to, covering finished and running injections.
-func (reg *injectionRegistry) report() (reports []report.Role) {
-	reg.mu.Lock()
-	all := maps.Clone(reg.totals)
-	running := slices.Collect(maps.Keys(reg.running))
-	running = slices.DeleteFunc(running, func(in *Injection) bool { return in.Tap == "" || in.outlet == nil })
-	reg.mu.Unlock()
-	for _, in := range running {
-		key := Key{in.Pipeline, in.Tap}
-		r, known := all[key]
-		if !known {
-			r = report.Role{Pipeline: in.Pipeline, Role: in.Tap, Tap: true}
-		}
-		r = r.Plus(in.report())
-		r.Over = false
-		all[key] = r
-	}
-	for _, key := range slices.SortedFunc(maps.Keys(all), Key.Compare) {
-		reports = append(reports, all[key])
-	}
-	return reports
-}
-
-func (in *Injection) report() report.Role {
-	st := in.source.Stats()
-	r := report.Role{Pipeline: in.Pipeline, Role: in.Tap, Tap: true, Records: st.Read, Lines: st.Lines, Bytes: st.Bytes}
-	r.Times, r.LacksMemory = in.outlet.Times(), in.outlet.LacksMemory()
-	for _, st := range in.outlet.Stats() {
-		// Concurrent injections tell their edges apart by port names such as "put-1". Remove the name, so that the edge equals
-		// the one in the pipeline's graph.
-		st.Edge.Port = ""
-		r.Edges = append(r.Edges, report.NewEdge(in.Pipeline, st))
-	}
-	return r
 }
 
 // countFailedLines wraps the function that stores dead letters, so that it counts their lines. One dead letter may have
@@ -343,4 +276,13 @@ func (rr *roleRunner) countFailedLines(store func(context.Context, stream.Letter
 		}
 		return err
 	}
+}
+
+// MeasureLag has the taps measure their lag for the next reports; see lag.MeasureAll.
+func (rn *Runner) MeasureLag(maxAge, timeout time.Duration) {
+	var meters []*lag.Meter
+	for _, rr := range rn.allRoles() {
+		meters = append(meters, rr.lag)
+	}
+	lag.MeasureAll(meters, maxAge, timeout)
 }

@@ -3,6 +3,7 @@ package runner
 import (
 	"context"
 
+	"weir/internal/roleconfig"
 	"weir/internal/state"
 	"weir/stream"
 )
@@ -17,7 +18,7 @@ func (rn *Runner) AnswerFlow(_ context.Context, pipeline string) (flow state.Flo
 		// next is the ID of the source's next record, and acked is its low-water mark. blocked means that the source's outlet
 		// is waiting for credit or memory.
 		next, acked, blocked := source.Head()
-		held := rn.holds.has(Key{pipeline, role}) // A held source is silent, but must not count as idle.
+		held := rn.holds.Has(roleconfig.Key{Pipeline: pipeline, Role: role}) // A held source is silent, but must not count as idle.
 		if acked < next.Seq || held {
 			flow.Heads = append(flow.Heads, state.SourceProgress{
 				Role: role, Source: next.Source, Gen: next.Gen, Acked: acked, Next: next.Seq, Blocked: blocked || held,

@@ -6,6 +6,7 @@ import (
 
 	"weir/consensus/state"
 	"weir/internal/base/wait"
+	"weir/internal/roleconfig"
 )
 
 // cleanUpRemoved releases what the runner holds for removed pipelines and roles. Without it, every pipeline that has ever
@@ -17,7 +18,7 @@ func (rn *Runner) cleanUpRemoved(s *state.State) {
 		if _, has := s.Pipeline(role.key.Pipeline); !has && role.ctx.Err() == nil {
 			rn.Log.Info("role ends", "pipeline", role.key.Pipeline, "role", role.key.Role)
 			role.cancel(fmt.Errorf("pipeline %s was removed", role.key.Pipeline))
-			rn.checkpoints.dropPipeline(role.key.Pipeline)
+			rn.checkpoints.DropPipeline(role.key.Pipeline)
 			// The field Answers is the store that holds response caches and output journals. Notify it that the pipeline was
 			// removed, so that it deletes this node's journal entries for the pipeline, in the background.
 			if rn.ResponseCache != nil {
@@ -38,13 +39,13 @@ func (rn *Runner) cleanUpRemoved(s *state.State) {
 	// A node offers to store the shards of the roles that it serves. Forget the offers that no longer apply, such as those
 	// for removed roles.
 	rn.pruneOffersLocked(s)
-	removed := func(key Key) bool {
+	removed := func(key roleconfig.Key) bool {
 		p, _ := s.Pipeline(key.Pipeline)
 		// Whole returns the complete graph, including roles that were removed but are still draining.
 		_, has := p.WithDraining().Role(key.Role)
 		return !has
 	}
-	maps.DeleteFunc(rn.idleReasons, func(key Key, _ error) bool { return removed(key) })
+	maps.DeleteFunc(rn.idleReasons, func(key roleconfig.Key, _ error) bool { return removed(key) })
 	// checkedVersions holds, for each role, the last version of its pipeline in which this node could build it.
-	maps.DeleteFunc(rn.checkedVersions, func(key Key, _ uint64) bool { return removed(key) })
+	maps.DeleteFunc(rn.checkedVersions, func(key roleconfig.Key, _ uint64) bool { return removed(key) })
 }

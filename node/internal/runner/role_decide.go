@@ -3,12 +3,10 @@ package runner
 import (
 	"cmp"
 	"errors"
-	"slices"
 
-	"weir/consensus/state"
 	"weir/internal/failure/reasoncode"
 	"weir/internal/state/shardhost"
-	"weir/topology"
+	"weir/node/internal/links"
 )
 
 // This file decides whether a running role must restart, and where a role with state stores that state. It is pure:
@@ -44,7 +42,7 @@ func decideRoleAction(c roleChanges) (roleAction, error) {
 	case c.nextRunStarted:
 		return restartQuietly, errNextRun
 	case c.undeliverable:
-		return restartWithWarning, errUndeliverable
+		return restartWithWarning, links.ErrUndeliverable
 	case c.rejection != nil:
 		return stopRole, c.rejection
 	case c.programSwitchErr == nil && !c.settingsChanged:
@@ -53,18 +51,6 @@ func decideRoleAction(c roleChanges) (roleAction, error) {
 		return restartAfterDrain, cmp.Or(c.programSwitchErr, errSettingsChanged)
 	}
 	return restartWithWarning, cmp.Or(c.programSwitchErr, errSettingsChanged)
-}
-
-// errUndeliverable reports records that can never be delivered. When an edit removes an edge, the leader waits until
-// the nodes report that the edge is empty, and only then deletes it. But it asks only the nodes in the roster, so a
-// node that was out of the roster at the time may still have records for that edge.
-var errUndeliverable = errors.New("records are on an edge that was removed or changed, and the cluster did not know of them")
-
-// hasUndeliverable reports whether the cluster has already deleted one of closingEdges. These are edges that an edit has
-// removed or changed, and on which this node still has records.
-func hasUndeliverable(closingEdges []topology.Edge, p state.Pipeline) bool {
-	// p.Leaving has the edges that the cluster is still draining.
-	return slices.ContainsFunc(closingEdges, func(e topology.Edge) bool { return !slices.Contains(p.Leaving.Edges, e) })
 }
 
 // storageFacts is what a node knows about the state storage of a role that it has built.

@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"weir/internal/state/shardhost"
+	"weir/node/internal/hotswap"
+	"weir/node/internal/links"
 )
 
 func TestDecideRoleAction(t *testing.T) {
@@ -19,10 +21,10 @@ func TestDecideRoleAction(t *testing.T) {
 		"its last shard has moved":    {roleChanges{shardsMoved: true, rejection: taken}, restartQuietly, shardhost.ErrMoved},
 		"the next run begins":         {roleChanges{nextRunStarted: true}, restartQuietly, errNextRun},
 		"others were first":           {roleChanges{rejection: taken}, stopRole, taken},
-		"it has missed a version":     {roleChanges{undeliverable: true}, restartWithWarning, errUndeliverable},
-		"its pipeline was made again": {roleChanges{undeliverable: true, rejection: taken}, restartWithWarning, errUndeliverable},
+		"it has missed a version":     {roleChanges{undeliverable: true}, restartWithWarning, links.ErrUndeliverable},
+		"its pipeline was made again": {roleChanges{undeliverable: true, rejection: taken}, restartWithWarning, links.ErrUndeliverable},
 		"calls have side effects":     {roleChanges{settingsChanged: true, hasSideEffects: true}, restartAfterDrain, errSettingsChanged},
-		"another program is shipped":  {roleChanges{programSwitchErr: errProgramReplaced}, restartWithWarning, errProgramReplaced},
+		"another program is shipped":  {roleChanges{programSwitchErr: hotswap.ErrReplaced}, restartWithWarning, hotswap.ErrReplaced},
 		"it has other settings":       {roleChanges{settingsChanged: true}, restartWithWarning, errSettingsChanged},
 	} {
 		if got, why := decideRoleAction(c.changes); got != c.want || !errors.Is(why, c.cause) {

@@ -5,6 +5,7 @@ import (
 
 	"weir/internal/record/fileref"
 	"weir/internal/ship/largefile"
+	"weir/node/internal/hotswap"
 	"weir/stream"
 )
 
@@ -39,9 +40,6 @@ func (rr *roleRunner) configureFileRefs(in *stream.InletConfig) {
 }
 
 func consumesFileRefs(h stream.Handler) bool {
-	if sw, ok := h.(*swappableHandler); ok {
-		h = sw.oldestHandler().Handler
-	}
-	consumer, ok := h.(fileref.Consumer)
+	consumer, ok := hotswap.Running(h).(fileref.Consumer)
 	return ok && consumer.ConsumesFileRefs()
 }

@@ -27,10 +27,3 @@ func (rr *roleRunner) preloadOnInput() {
 		h.Preload(rr.ctx)
 	}
 }
-
-// Preload forwards to the running handler.
-func (sw *swappableHandler) Preload(ctx context.Context) {
-	if h, ok := sw.oldestHandler().Handler.(preloader); ok {
-		h.Preload(ctx)
-	}
-}

@@ -2,6 +2,7 @@ package runner
 
 import (
 	"weir/consensus/state"
+	"weir/node/internal/membership"
 	"weir/stream"
 	"weir/topology"
 )
@@ -18,16 +19,6 @@ func (rn *Runner) updateRateLimits(s *state.State, p topology.Pipeline) {
 
 // ratePerNode divides a rate by the number of nodes that serve the role.
 func ratePerNode(rate stream.Rate, p topology.Pipeline, role string, roster []topology.Node) stream.Rate {
-	rate.PerSecond /= float64(max(countServingNodes(p, role, roster), 1))
+	rate.PerSecond /= float64(max(membership.CountServing(p, role, roster), 1))
 	return rate
-}
-
-// countServingNodes returns the number of nodes in roster that serve a role.
-func countServingNodes(p topology.Pipeline, role string, roster []topology.Node) (nodes int) {
-	for _, n := range roster {
-		if p.ServedBy(n, role) {
-			nodes++
-		}
-	}
-	return nodes
 }

@@ -16,7 +16,7 @@ var errNoCacheNode = errors.New("it has remember, which needs a node with --data
 
 // attachResponseCache gives the handler of a role with `remember` access to its response cache, which lets it reuse the
 // response to an earlier, identical request. The handler of a function also gets the reporter for its modules.
-func (env *nodeEnv) attachResponseCache(key Key, cfg roleconfig.Role) error {
+func (env *nodeEnv) attachResponseCache(key roleconfig.Key, cfg roleconfig.Role) error {
 	if h, ok := cfg.Handler.(interface{ ReportImports(importlist.Reporter) }); ok && env.ResponseCache != nil {
 		h.ReportImports(env.ResponseCache.ImportReporter(key.Pipeline, key.Role))
 	}
@@ -40,7 +40,7 @@ func (env *nodeEnv) attachResponseCache(key Key, cfg roleconfig.Role) error {
 
 // ForgetAnswers deletes the cached responses of a role. It also deletes those stored under the given fingerprints, which
 // the role may have used while it had another name. If the store is unavailable, it waits.
-func (rn *Runner) ForgetAnswers(ctx context.Context, key Key, fingerprints ...[16]byte) error {
+func (rn *Runner) ForgetAnswers(ctx context.Context, key roleconfig.Key, fingerprints ...[16]byte) error {
 	return rn.ResponseCache.Forget(ctx, key.Pipeline, key.Role, fingerprints...)
 }
 

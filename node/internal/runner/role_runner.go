@@ -22,6 +22,9 @@ import (
 	"weir/internal/roleconfig"
 	"weir/internal/ship/largefile"
 	"weir/internal/state"
+	"weir/node/internal/hotswap"
+	"weir/node/internal/lag"
+	"weir/node/internal/links"
 	"weir/stream"
 	"weir/topology"
 )
@@ -40,7 +43,7 @@ type routeInputs struct {
 // When a role restarts, Runner replaces its roleRunner with a new one.
 type roleRunner struct {
 	*nodeEnv
-	key        Key
+	key        roleconfig.Key
 	cfg        roleconfig.Role
 	caps       connector.TapCapabilities // the capabilities of cfg.Tap: its optional methods and properties
 	readsLines bool                      // see stream.SourceConfig.ReadsLines
@@ -51,7 +54,7 @@ type roleRunner struct {
 	inlet    *stream.Inlet  // nil for a tap
 	input    state.Input    // stores the incoming records of a sink or a role with state; otherwise nil
 	state    state.Role     // nil unless the role has state
-	lag      *lagMeter      // nil unless the role has a tap that can measure its lag
+	lag      *lag.Meter     // nil unless the role has a tap that can measure its lag
 
 	fileScope *largefile.Scope // the role's scratch files; nil without Config.Files
 
@@ -61,8 +64,8 @@ type roleRunner struct {
 	ctx    context.Context // lifetime of the role and its links
 	cancel context.CancelCauseFunc
 
-	exited  chan struct{} // closed when run has returned
-	barrier linkBarrier   // delays incoming links until those of the role's previous incarnation have closed
+	exited  chan struct{}  // closed when run has returned
+	barrier *links.Barrier // delays incoming links until those of the role's previous incarnation have closed
 
 	readCtx     context.Context // lifetime of a tap's reading; canceled before ctx when the node drains
 	stopReading context.CancelFunc
@@ -108,15 +111,6 @@ type roleRunner struct {
 	blockedReason  string // why the tap cannot send its first record yet, such as a missing leader, or ""
 }
 
-// maxBlockBytes returns the size of the largest block that a handler accepts regardless of "record-max", the pipeline's
-// limit on the size of a record. It returns 0 if that limit applies.
-func maxBlockBytes(h stream.Handler) int {
-	if limiter, ok := h.(interface{ BlockMax() int }); ok {
-		return limiter.BlockMax()
-	}
-	return 0
-}
-
 // maxSliceBytes returns the size of the largest slice of a table that one of the roles may emit, or 0 if none emits any.
 func maxSliceBytes(roles ...topology.Role) int {
 	if slices.ContainsFunc(roles, func(r topology.Role) bool { return r.Records == tableslice.Framing }) {
@@ -128,7 +122,7 @@ func maxSliceBytes(roles ...topology.Role) int {
 // newRoleRunner builds the inlet and outlet of a role, without starting it. The role stops when ctx is done, when its
 // pipeline fails, or when a new version of the pipeline removes it.
 func newRoleRunner(ctx context.Context, env *nodeEnv, s *clusterstate.State, p clusterstate.Pipeline, r topology.Role, cfg roleconfig.Role) *roleRunner {
-	rr := &roleRunner{nodeEnv: env, key: Key{p.Name, r.Name}, cfg: cfg, createdIndex: p.Created, exited: make(chan struct{}), ready: make(chan struct{})}
+	rr := &roleRunner{nodeEnv: env, key: roleconfig.Key{Pipeline: p.Name, Role: r.Name}, cfg: cfg, createdIndex: p.Created, exited: make(chan struct{}), ready: make(chan struct{})}
 	rr.scheduledRunID = p.Round()
 	rr.codeVersion.Store(cfg.CodeVersion)
 	rr.startedAt = time.Now()
@@ -147,7 +141,7 @@ func newRoleRunner(ctx context.Context, env *nodeEnv, s *clusterstate.State, p c
 		rr.cfg.DrainTimeout = max(cfg.DrainTimeout, DrainLost) + cfg.Pauses
 	}
 	if caps.Lags != nil {
-		rr.lag = &lagMeter{requested: make(chan struct{}, 1)}
+		rr.lag = lag.NewMeter()
 	}
 	rr.ctx, rr.cancel = context.WithCancelCause(rr.openFileScope(ctx))
 	rr.readCtx, rr.stopReading = context.WithCancel(rr.ctx)
@@ -178,7 +172,7 @@ func newRoleRunner(ctx context.Context, env *nodeEnv, s *clusterstate.State, p c
 		Role: r.Name, Handler: env.wrapJobHandler(p, r.Name, cfg.Handler), Capacity: cfg.Capacity, HandlerLoops: cfg.HandlerLoops, Procs: cfg.Procs,
 		Outlet: rr.outlet, Attempts: cfg.Attempts, Backoff: cfg.Backoff.OrDefault(), Deadline: cfg.Deadline, Claim: env.claimNumber, Assembly: cfg.Assembly,
 		Dead: rr.countFailedLines(env.deadLetterFunc(p)), Budget: env.Budget,
-		RecordMax: max(cmp.Or(p.RecordMax, stream.RecordBytesMax), maxBlockBytes(cfg.Handler), maxSliceBytes(p.Roles...)),
+		RecordMax: max(cmp.Or(p.RecordMax, stream.RecordBytesMax), hotswap.MaxBlockBytes(cfg.Handler), maxSliceBytes(p.Roles...)),
 		Sharing:   cfg.Sharing, Linger: cfg.Linger, Breaker: breakerConfig(cfg), Log: env.Log, Hooks: env.Hooks,
 	}
 	if r.Kind.IsDestination() { // a sink, or a role that stores its input
@@ -223,8 +217,8 @@ func (rr *roleRunner) applyPipeline(s *clusterstate.State, p clusterstate.Pipeli
 		return false
 	}
 	if routes := (routeInputs{s.Epoch, len(p.Claims)}); rr.outlet != nil && rr.appliedRoutes != routes {
-		// pinRoutes marks the routes whose slots must stay with their owners, because the target role cannot eject a node.
-		rr.outlet.Route(pinRoutes(p.Routes(r.Name, s.Roster), s, p))
+		// PinRoutes marks the routes whose slots must stay with their owners, because the target role cannot eject a node.
+		rr.outlet.Route(links.PinRoutes(p.Routes(r.Name, s.Roster), s, p))
 		rr.appliedRoutes = routes
 	}
 	if rr.outlet != nil && rr.appliedVersion != p.Version {
@@ -258,7 +252,7 @@ func (rr *roleRunner) applyPipeline(s *clusterstate.State, p clusterstate.Pipeli
 			}
 		}
 	}
-	return !hasUndeliverable(rr.outlet.Closing(), p)
+	return !links.HasUndeliverable(rr.outlet.Closing(), p)
 }
 
 // setPaused stops the role from accepting or reading records, or resumes it.
@@ -276,7 +270,7 @@ func (rr *roleRunner) setPaused(paused bool) {
 }
 
 func (rr *roleRunner) mustPauseSourcesLocked() bool {
-	return rr.paused || rr.leaseExpired || rr.holds.has(rr.key)
+	return rr.paused || rr.leaseExpired || rr.holds.Has(rr.key)
 }
 
 // syncSourcePauseLocked pauses or resumes the role's sources.
@@ -322,7 +316,7 @@ func (rr *roleRunner) run() {
 	}
 	defer rr.cancel(nil)
 	// If earlier runs saved their taps' positions in a file, wait until the Raft log has those positions.
-	err := rr.positionFile.restore(rr.ctx)
+	err := rr.positionFile.Restore(rr.ctx)
 	if isConnector := rr.cfg.Handler == nil && rr.state == nil; err == nil && isConnector && rr.prepareConnector != nil {
 		err = rr.prepareConnector(rr.ctx, rr.key)
 	}

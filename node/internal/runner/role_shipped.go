@@ -17,6 +17,7 @@ import (
 	"weir/internal/failure/reasoncode"
 	"weir/internal/project"
 	"weir/internal/roleconfig"
+	"weir/node/internal/hotswap"
 	"weir/node/internal/report"
 	"weir/topology"
 )
@@ -39,10 +40,9 @@ const minFetchRetryDelay, maxFetchRetryDelay = 500 * time.Millisecond, 10 * time
 type Maker = func(topology.Pipeline, topology.Role) (roleconfig.Role, error)
 
 var (
-	errStillFetching   = reasoncode.Errorf(reasoncode.AwaitingFiles, report.Arriving)
-	errStillBuilding   = reasoncode.Errorf(reasoncode.Building, "it is building the project's environment")
-	errStillLoading    = reasoncode.Errorf(reasoncode.AwaitingFiles, "it is checking that the program loads")
-	errProgramReplaced = errors.New("the pipeline has a different program for it")
+	errStillFetching = reasoncode.Errorf(reasoncode.AwaitingFiles, report.Arriving)
+	errStillBuilding = reasoncode.Errorf(reasoncode.Building, "it is building the project's environment")
+	errStillLoading  = reasoncode.Errorf(reasoncode.AwaitingFiles, "it is checking that the program loads")
 )
 
 // shipmentID is everything that a shipped role is built from. When it changes, the role is fetched again.
@@ -121,13 +121,13 @@ func (sh *shipment) build(p topology.Pipeline, r topology.Role) (roleconfig.Role
 	}
 }
 
-// makeSwappable wraps the handler of a shipped role in a swappableHandler, so that a later version can replace it while
+// makeSwappable wraps the handler of a shipped role in a Handler, so that a later version can replace it while
 // the role runs. The returned channel is closed when this handler has been replaced and has exited, so that its files are
 // no longer needed. makeSwappable leaves cfg unchanged if sh is nil or the role has no handler.
 func (sh *shipment) makeSwappable(cfg roleconfig.Role) (_ roleconfig.Role, replaced <-chan struct{}) {
 	if sh != nil && cfg.Handler != nil {
-		sw := new(swappableHandler)
-		cfg.Handler, replaced = sw, sw.swap(cfg.Handler)
+		sw := new(hotswap.Handler)
+		cfg.Handler, replaced = sw, sw.Swap(cfg.Handler)
 	}
 	return cfg, replaced
 }
@@ -143,7 +143,7 @@ func (rn *Runner) usesShippedRole(p state.Pipeline, r topology.Role) bool {
 // returns nil if the role is not shipped to this node.
 func (rn *Runner) ensureShipment(ctx context.Context, p state.Pipeline, r topology.Role) *shipment {
 	// r.Records is the role's framing: whether its records are lines or blocks.
-	key, wanted := Key{p.Name, r.Name}, shipmentID{p.Created, r.Spec, p.BundleOf(r), r.Records}
+	key, wanted := roleconfig.Key{Pipeline: p.Name, Role: r.Name}, shipmentID{p.Created, r.Spec, p.BundleOf(r), r.Records}
 	sh := rn.shipments[key]
 	if sh != nil && (sh.shipmentID != wanted || !rn.usesShippedRole(p, r)) {
 		defer sh.cancel() // The new shipment may first take a reference.
@@ -169,7 +169,7 @@ func (rn *Runner) ensureShipment(ctx context.Context, p state.Pipeline, r topolo
 }
 
 // setOutdatedReason records why a role runs an earlier version than the pipeline has. reason is nil if it does not.
-func (rn *Runner) setOutdatedReason(key Key, reason error) {
+func (rn *Runner) setOutdatedReason(key roleconfig.Key, reason error) {
 	rn.mu.Lock()
 	logged := rn.outdatedReasons[key]
 	if rn.outdatedReasons[key] = reason; reason == nil {
@@ -183,7 +183,7 @@ func (rn *Runner) setOutdatedReason(key Key, reason error) {
 
 // startShipment starts fetching the version id of a role. replaced is the shipment of the version before, or nil.
 func (rn *Runner) startShipment(ctx context.Context, p state.Pipeline, r topology.Role, id shipmentID, replaced *shipment) *shipment {
-	key := Key{p.Name, r.Name}
+	key := roleconfig.Key{Pipeline: p.Name, Role: r.Name}
 	sh := &shipment{shipmentID: id, releasePrevious: func() {}}
 	if replaced != nil && replaced.createdIndex == id.createdIndex {
 		sh.previous = replaced.lastReady()
@@ -243,7 +243,7 @@ func (rn *Runner) startShipment(ctx context.Context, p state.Pipeline, r topolog
 
 // proposeCanStart records in the log whether this node can start a role. It returns when the cluster state agrees, or
 // ctx is done.
-func (env *nodeEnv) proposeCanStart(ctx context.Context, key Key, canStart bool) {
+func (env *nodeEnv) proposeCanStart(ctx context.Context, key roleconfig.Key, canStart bool) {
 	// p.CannotStart lists the nodes that cannot start a shipped role. The command of the same name adds this node, or removes it.
 	_ = env.Consensus.ProposeUntil(ctx, state.CannotStart(key.Pipeline, key.Role, env.Self.ID, !canStart), func(s *state.State) bool {
 		p, exists := s.Pipeline(key.Pipeline)
@@ -267,7 +267,7 @@ func (rn *Runner) switchProgram(rr *roleRunner, sh *shipment, p state.Pipeline, 
 	case sh == nil && rn.configuredIndex(p, r) < 0:
 		return fmt.Errorf("version %d of pipeline %s does not ship it to this node", p.Version, p.Name)
 	case sh == nil, sh.result.Load() != nil && !rr.tryHotSwap(sh, p, r):
-		return errProgramReplaced
+		return hotswap.ErrReplaced
 	}
 	return nil
 }
@@ -276,7 +276,7 @@ func (rn *Runner) switchProgram(rr *roleRunner, sh *shipment, p state.Pipeline, 
 // the new handler needs a differently configured inlet. It also declines if the old program keeps crashing: the new one
 // may be the fix, so the old one should not be left to finish its records.
 func (rr *roleRunner) tryHotSwap(sh *shipment, p state.Pipeline, r topology.Role) bool {
-	sw, ok := rr.cfg.Handler.(*swappableHandler)
+	sw, ok := rr.cfg.Handler.(*hotswap.Handler)
 	// sw.Waits returns why the program cannot take records, and is not empty while the program keeps failing.
 	if !ok || sw.Waits() != "" {
 		return false
@@ -285,7 +285,7 @@ func (rr *roleRunner) tryHotSwap(sh *shipment, p state.Pipeline, r topology.Role
 	if err != nil || !sameInletConfig(rr.cfg, cfg) || rr.attachResponseCache(rr.key, cfg) != nil {
 		return false
 	}
-	rr.retainShipment(sh, sw.swap(cfg.Handler))
+	rr.retainShipment(sh, sw.Swap(cfg.Handler))
 	rr.codeVersion.Store(cfg.CodeVersion)
 	// A slow role journals its outputs under a fingerprint of its program, which cfg.Version computes. Switch to the new one.
 	rr.slowCalls = slowCallConfig{fingerprint: cfg.Version}
@@ -299,7 +299,7 @@ func sameInletConfig(a, b roleconfig.Role) bool {
 	return b.Handler != nil && a.Capacity == b.Capacity && a.HandlerLoops == b.HandlerLoops && a.Procs == b.Procs &&
 		a.Attempts == b.Attempts && a.Backoff == b.Backoff && a.Outage == b.Outage && a.Deadline == b.Deadline && a.Rate == b.Rate && a.Sharing == b.Sharing &&
 		callsSameKindOfService(a.Handler, b.Handler) && consumesFileRefs(a.Handler) == consumesFileRefs(b.Handler) &&
-		maxBlockBytes(a.Handler) == maxBlockBytes(b.Handler) && reflect.DeepEqual(a.Assembly, b.Assembly) && a.NonIdempotent == b.NonIdempotent
+		hotswap.MaxBlockBytes(a.Handler) == hotswap.MaxBlockBytes(b.Handler) && reflect.DeepEqual(a.Assembly, b.Assembly) && a.NonIdempotent == b.NonIdempotent
 }
 
 // retainShipment keeps the files of a shipment until the role exits or replaced is closed.
@@ -317,7 +317,7 @@ func (rr *roleRunner) retainShipment(sh *shipment, replaced <-chan struct{}) {
 
 // cancelUnusedShipments cancels the shipments of removed roles, and of failed pipelines.
 func (rn *Runner) cancelUnusedShipments(s *state.State) {
-	maps.DeleteFunc(rn.shipments, func(key Key, sh *shipment) bool {
+	maps.DeleteFunc(rn.shipments, func(key roleconfig.Key, sh *shipment) bool {
 		p, _ := s.Pipeline(key.Pipeline)
 		_, has := p.WithDraining().Role(key.Role)
 		if !has || p.Failed != nil {

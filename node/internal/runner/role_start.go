@@ -11,6 +11,7 @@ import (
 	"weir/consensus/state"
 	"weir/internal/connector"
 	"weir/internal/roleconfig"
+	"weir/node/internal/links"
 	"weir/topology"
 )
 
@@ -24,7 +25,7 @@ import (
 // reconcileRole makes one role match the cluster state s. If the role is running, it applies the new version of its
 // pipeline, and restarts or stops the role if needed. Otherwise it starts the role if this node serves it.
 func (rn *Runner) reconcileRole(ctx context.Context, s *state.State, p state.Pipeline, r topology.Role) {
-	key := Key{p.Name, r.Name}
+	key := roleconfig.Key{Pipeline: p.Name, Role: r.Name}
 	running, sh := rn.findRole(key), rn.ensureShipment(ctx, p, r)
 	if running != nil && running.ctx.Err() == nil {
 		if running.halt.hasFailed.Load() { // The role wakes Runner.Run when it has finished its calls.
@@ -100,7 +101,7 @@ func (rn *Runner) updateRunningRole(rr *roleRunner, sh *shipment, s *state.State
 //   - The role is an ordered role, which runs on one node, and this node is a standby for it. If the standby could not
 //     take over, a rolling upgrade must learn that before it stops the active node.
 func (rn *Runner) prepareRole(build Maker, s *state.State, p state.Pipeline, r topology.Role, rejection error) (roleconfig.Role, error) {
-	key := Key{p.Name, r.Name}
+	key := roleconfig.Key{Pipeline: p.Name, Role: r.Name}
 	if err := rn.enforceWithdrawalBackoff(rn.findRole(key)); err != nil {
 		return roleconfig.Role{}, err
 	}
@@ -121,7 +122,7 @@ func (rn *Runner) prepareRole(build Maker, s *state.State, p state.Pipeline, r t
 
 // launchRole starts a role, replacing its previous incarnation if there was one. sh is nil unless the role is shipped.
 func (rn *Runner) launchRole(ctx context.Context, built roleconfig.Role, sh *shipment, s *state.State, p state.Pipeline, r topology.Role) {
-	key := Key{p.Name, r.Name}
+	key := roleconfig.Key{Pipeline: p.Name, Role: r.Name}
 	// The previous incarnation's links have closed, but the layout may still list them. Remove them, so that they are
 	// opened again.
 	rn.drainRoleLinks(key)
@@ -140,7 +141,12 @@ func (rn *Runner) launchRole(ctx context.Context, built roleconfig.Role, sh *shi
 		rr.deps = startupDeps{built.StartupSettings(p.WithDraining()), p.Version, p.PlanFingerprint, p.IsEnding()}
 	}
 	// The new incarnation must not accept links until all those of the previous one have closed.
-	rr.initLinkBarrier(rn.findRole(key))
+	var previousBarrier *links.Barrier
+	if previous := rn.findRole(key); previous != nil {
+		previousBarrier = previous.barrier
+	}
+	rr.barrier = links.NewBarrier(previousBarrier)
+	rn.group.Go(func() { rr.barrier.CloseWhenDone(rr.ctx) })
 	// Keep the shipped files for as long as the role runs. The exception is a whole-input role (it has no Handler) in a
 	// long-running pipeline (no command's node is its Owner). Such a role acquires its files each time its program runs.
 	if sh != nil && (built.Handler != nil || p.Owner != "") {
@@ -178,7 +184,7 @@ func (rn *Runner) launchRole(ctx context.Context, built roleconfig.Role, sh *shi
 
 // setIdleReason records why a role is not running, and logs the reason when it changes. harmless means that the user
 // does not need to act.
-func (rn *Runner) setIdleReason(ctx context.Context, key Key, reason error, harmless bool) {
+func (rn *Runner) setIdleReason(ctx context.Context, key roleconfig.Key, reason error, harmless bool) {
 	rn.mu.Lock()
 	logged := rn.idleReasons[key]
 	rn.idleReasons[key] = reason
@@ -203,7 +209,7 @@ func (rn *Runner) makerFor(p state.Pipeline, r topology.Role) func(topology.Pipe
 	case p.PinnedNode != "":
 		return nil
 	case rn.usesShippedRole(p, r):
-		return rn.shipments[Key{p.Name, r.Name}].inUse.build
+		return rn.shipments[roleconfig.Key{Pipeline: p.Name, Role: r.Name}].inUse.build
 	// The pipeline belongs to a command such as `weir run` on another node, its Owner. A local role with the same name is
 	// unrelated, so this node takes part only if the log holds the role's shell command (r.Sh).
 	case p.Owner != "" && p.Owner != rn.Self.ID && r.Sh == "":
@@ -228,7 +234,7 @@ func (rn *Runner) configuredIndex(p state.Pipeline, r topology.Role) int {
 
 // checkCompatible returns an error if this node cannot run a role. The role that it has built may be of another kind
 // than r, the node may lack a required tag, or the same tap or sink may be in use for another pipeline.
-func (rn *Runner) checkCompatible(key Key, r topology.Role, built roleconfig.Role) error {
+func (rn *Runner) checkCompatible(key roleconfig.Key, r topology.Role, built roleconfig.Role) error {
 	// r and built must agree on whether the role is a source of records (Reads), and whether records terminate at it (Ends).
 	// A role with shards is both, because it stores its input and reads its output back.
 	if r.Kind.IsSource() != (built.Tap != nil || built.Shard != nil) || r.Kind.IsDestination() != (built.Sink != nil || built.Shard != nil) {

@@ -3,7 +3,7 @@ package runner
 import (
 	"slices"
 
-	"weir/internal/record/takeover"
+	"weir/internal/roleconfig"
 	"weir/topology"
 )
 
@@ -15,7 +15,7 @@ import (
 func (rn *Runner) updateWorkStealing(p topology.Pipeline, roster []topology.Node) {
 	var index *topology.Index
 	for _, r := range p.Roles {
-		running := rn.findRole(Key{p.Name, r.Name})
+		running := rn.findRole(roleconfig.Key{Pipeline: p.Name, Role: r.Name})
 		if running == nil || running.cfg.Handler == nil {
 			continue
 		}
@@ -29,19 +29,4 @@ func (rn *Runner) updateWorkStealing(p topology.Pipeline, roster []topology.Node
 		hasPeers := slices.ContainsFunc(roster, func(n topology.Node) bool { return n.ID != rn.Self.ID && p.ServedBy(n, r.Name) })
 		running.inlet.Share(hasPeers && !keyedOrLossy) // turns work stealing on or off
 	}
-}
-
-// Hungry reports whether one of the role's processes has read all its input and wants more. Work stealing uses that to
-// tell whether the node is idle.
-//
-// A swappableHandler wraps the handler of a role whose program can be replaced. During a replacement it holds both the
-// old and the new handler. Hungry asks the old one, since that is the one whose processes are running.
-func (sw *swappableHandler) Hungry() bool {
-	h, ok := sw.oldestHandler().Handler.(interface{ Hungry() bool })
-	return !ok || h.Hungry()
-}
-
-// CallSlots forwards to the running handler. It implements takeover.SlotReporter.
-func (sw *swappableHandler) CallSlots() takeover.Slots {
-	return takeover.SlotsOf(sw.oldestHandler().Handler)
 }

@@ -44,7 +44,9 @@ import (
 	"weir/internal/ship/largefile"
 	"weir/internal/state/cachestore"
 	"weir/internal/state/shardhost"
+	"weir/node/internal/checkpoint"
 	"weir/node/internal/links"
+	"weir/node/internal/quiesce"
 	"weir/stream"
 	"weir/topology"
 )
@@ -121,16 +123,16 @@ type nodeEnv struct {
 	Config
 	Jobs             jobs.WorkTracker // tracks the jobs that this node's roles are working on
 	newDeadLines     atomic.Uint64    // the lines of all roles that were offered to Config.MaxDead
-	checkpoints      *checkpointProposer
-	holds            holdSet
-	unfinishedMarks  sync.Map                          // by Key; see tap_unfinished.go
-	ownerChoices     sync.Map                          // Key -> *ownerChoice
-	prepareConnector func(context.Context, Key) error  // see Holder.BeforeConnectorStarts; may be nil
-	positionFile     *positionFile                     // nil if only the Raft log stores positions
-	group            sync.WaitGroup                    // goroutines of roles and their proposals
-	claimNumbers     atomic.Pointer[map[uint64]uint64] // the current claim number of each partition, by source ID
-	findings         chan healthFinding                // changes in how this node rates the health of downstream nodes, queued for reporting
-	reconcileDue     chan struct{}                     // wakes Runner.Run for a change that is not in the cluster state
+	checkpoints      *checkpoint.Proposer
+	holds            quiesce.Holds
+	unfinishedMarks  sync.Map                                    // by Key; see tap_unfinished.go
+	ownerChoices     sync.Map                                    // Key -> *ownerChoice
+	prepareConnector func(context.Context, roleconfig.Key) error // see Holder.BeforeConnectorStarts; may be nil
+	positionFile     *checkpoint.File                            // nil if only the Raft log stores positions
+	group            sync.WaitGroup                              // goroutines of roles and their proposals
+	claimNumbers     atomic.Pointer[map[uint64]uint64]           // the current claim number of each partition, by source ID
+	findings         chan healthFinding                          // changes in how this node rates the health of downstream nodes, queued for reporting
+	reconcileDue     chan struct{}                               // wakes Runner.Run for a change that is not in the cluster state
 }
 
 // Runner makes the roles and links of one node match the cluster state, the result of the Raft log. It runs the roles
@@ -140,10 +142,10 @@ type Runner struct {
 	*nodeEnv
 	injections *injectionRegistry // temporary sources: "weir put", and replays of dead letters
 
-	reconciledEpoch atomic.Uint64 // epoch of the last state that roles and links match
-	reconciledIndex atomic.Uint64 // log index of that state
-	draining        atomic.Bool   // set by StopReading
-	drainRequests   chan Key      // asks Run to drain the links that start at a role
+	reconciledEpoch atomic.Uint64       // epoch of the last state that roles and links match
+	reconciledIndex atomic.Uint64       // log index of that state
+	draining        atomic.Bool         // set by StopReading
+	drainRequests   chan roleconfig.Key // asks Run to drain the links that start at a role
 
 	proposingEjections atomic.Bool   // a Raft proposal that ejects nodes from roles or readmits them is in flight
 	offersChanged      chan struct{} // wakes offerLoop, which sends the leader this node's offer: the roles whose shards it can host
@@ -152,46 +154,37 @@ type Runner struct {
 	// mu protects the fields in this group.
 	mu sync.Mutex
 	// roles includes stopped roles, whose stats are reported until their pipeline is removed.
-	roles           map[Key]*roleRunner
-	rolesChanged    chan struct{}             // closed and replaced when a role starts
-	idleReasons     map[Key]error             // why a role that this node serves is not running
-	outdatedReasons map[Key]error             // why a shipped role runs an earlier version than the pipeline has
-	settings        map[Key]settingsSnapshots // for the roles that take their settings from the cluster's copy of the pipeline
+	roles           map[roleconfig.Key]*roleRunner
+	rolesChanged    chan struct{}                        // closed and replaced when a role starts
+	idleReasons     map[roleconfig.Key]error             // why a role that this node serves is not running
+	outdatedReasons map[roleconfig.Key]error             // why a shipped role runs an earlier version than the pipeline has
+	settings        map[roleconfig.Key]settingsSnapshots // for the roles that take their settings from the cluster's copy of the pipeline
 	// shardOffers has the roles whose shards this node can host, each with the pipeline version that was checked.
-	shardOffers map[Key]uint64
+	shardOffers map[roleconfig.Key]uint64
 
 	// The remaining fields are used only by the goroutine of Run.
 	lastState       *state.State // the state of the previous pass of Run, without its jobs, so as not to keep them in memory
 	layout          topology.Layout
 	links           *links.Set
-	shipments       map[Key]*shipment       // the files of shipped roles that this node is fetching or has fetched
-	startFailed     map[Key]bool            // the roles that could not start under the last state
-	backoffs        map[Key]ejectionBackoff // when this node may try a role again after an ejection
-	checkedVersions map[Key]uint64          // the last pipeline version in which this node could build the role
-}
-
-// Key identifies a role of a pipeline.
-type Key struct{ Pipeline, Role string }
-
-// Compare orders keys by pipeline, then by role.
-func (k Key) Compare(other Key) int {
-	return cmp.Or(cmp.Compare(k.Pipeline, other.Pipeline), cmp.Compare(k.Role, other.Role))
+	shipments       map[roleconfig.Key]*shipment       // the files of shipped roles that this node is fetching or has fetched
+	startFailed     map[roleconfig.Key]bool            // the roles that could not start under the last state
+	backoffs        map[roleconfig.Key]ejectionBackoff // when this node may try a role again after an ejection
+	checkedVersions map[roleconfig.Key]uint64          // the last pipeline version in which this node could build the role
 }
 
 // New returns a Runner that does nothing until Run is called.
 func New(cfg Config) *Runner {
+	file := checkpoint.NewFile(cfg.PositionsFile, cfg.OwnPipeline, cfg.Consensus, cfg.Self)
 	env := &nodeEnv{
-		Config: cfg, checkpoints: newCheckpointProposer(cfg.checkpointAndTrimJournals, cfg.Log),
+		Config: cfg, positionFile: file, checkpoints: checkpoint.NewProposer(cfg.checkpointAndTrimJournals, file, cfg.Log),
 		findings: make(chan healthFinding, maxQueuedFindings), reconcileDue: make(chan struct{}, 1),
 	}
-	env.positionFile = newPositionFile(cfg)
-	env.checkpoints.positionFile = env.positionFile
 	return &Runner{
 		nodeEnv: env, injections: newInjectionRegistry(env), links: cfg.Links.NewSet(),
-		drainRequests: make(chan Key), roles: make(map[Key]*roleRunner), rolesChanged: make(chan struct{}), idleReasons: make(map[Key]error),
-		outdatedReasons: make(map[Key]error),
-		settings:        make(map[Key]settingsSnapshots), shipments: make(map[Key]*shipment), startFailed: make(map[Key]bool), backoffs: make(map[Key]ejectionBackoff),
-		shardOffers: make(map[Key]uint64), offersChanged: make(chan struct{}, 1), checkedVersions: make(map[Key]uint64),
+		drainRequests: make(chan roleconfig.Key), roles: make(map[roleconfig.Key]*roleRunner), rolesChanged: make(chan struct{}), idleReasons: make(map[roleconfig.Key]error),
+		outdatedReasons: make(map[roleconfig.Key]error),
+		settings:        make(map[roleconfig.Key]settingsSnapshots), shipments: make(map[roleconfig.Key]*shipment), startFailed: make(map[roleconfig.Key]bool), backoffs: make(map[roleconfig.Key]ejectionBackoff),
+		shardOffers: make(map[roleconfig.Key]uint64), offersChanged: make(chan struct{}, 1), checkedVersions: make(map[roleconfig.Key]uint64),
 		lastState: jobs.StripJobs(cfg.Consensus.State()),
 	}
 }
@@ -199,12 +192,12 @@ func New(cfg Config) *Runner {
 // Run reconciles roles and links with each new cluster state until ctx is done. Before it returns, it waits for the
 // goroutines of roles, links and checkpoints.
 func (rn *Runner) Run(ctx context.Context) (err error) {
-	defer func() { err = cmp.Or(rn.positionFile.save(), err) }()
+	defer func() { err = cmp.Or(rn.positionFile.Save(), err) }()
 	defer rn.group.Wait()
 	defer rn.links.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	rn.group.Go(func() { rn.checkpoints.run(ctx) }) // runs until cancel
+	rn.group.Go(func() { rn.checkpoints.Run(ctx) }) // runs until cancel
 	if rn.Stores != nil {
 		rn.group.Go(func() { rn.offerLoop(ctx) }) // runs until cancel
 		rn.group.Go(func() { rn.watchDisk(ctx) }) // runs until cancel
@@ -216,7 +209,7 @@ func (rn *Runner) Run(ctx context.Context) (err error) {
 		// Began is the first log index after the last cluster recovery. A change means a recovery, which may have lost entries.
 		if s.Began != old.Began {
 			rn.checkRecoveredLog(ctx, old)
-			rn.checkpoints.resendCommitted()
+			rn.checkpoints.ResendCommitted()
 			continue
 		}
 		rn.reconcile(ctx, s)
@@ -237,7 +230,7 @@ func (rn *Runner) Run(ctx context.Context) (err error) {
 }
 
 // drainRoleLinks drains the links that start at a role of this node, and removes them from the layout.
-func (rn *Runner) drainRoleLinks(key Key) {
+func (rn *Runner) drainRoleLinks(key roleconfig.Key) {
 	rn.layout.Links = slices.DeleteFunc(slices.Clone(rn.layout.Links), func(l topology.Link) bool {
 		matches := l.From == rn.Self.ID && l.Pipeline == key.Pipeline && l.Edge.From == key.Role
 		if matches {
@@ -304,7 +297,7 @@ func (rn *Runner) reconcile(ctx context.Context, s *state.State) {
 
 // openLink opens a link. It reports false if the role at which the link starts is not running here.
 func (rn *Runner) openLink(l topology.Link) bool {
-	rr := rn.findRole(Key{l.Pipeline, l.Edge.From})
+	rr := rn.findRole(roleconfig.Key{Pipeline: l.Pipeline, Role: l.Edge.From})
 	if rr == nil || rr.outlet == nil {
 		return false // reconcileRole has logged the reason.
 	}
@@ -329,7 +322,7 @@ func claimNumbersOf(s *state.State) *map[uint64]uint64 {
 // stopPipeline cancels all roles of a pipeline.
 func (rn *Runner) stopPipeline(p topology.Pipeline, cause error) {
 	for _, r := range p.Roles {
-		if rr := rn.findRole(Key{p.Name, r.Name}); rr != nil {
+		if rr := rn.findRole(roleconfig.Key{Pipeline: p.Name, Role: r.Name}); rr != nil {
 			rr.cancel(cause)
 		}
 	}
@@ -354,7 +347,7 @@ func (rn *Runner) stopRemovedRoles(p topology.Pipeline) {
 }
 
 // findRole returns the latest runner of a role, which may have stopped, or nil if there is none.
-func (rn *Runner) findRole(key Key) *roleRunner {
+func (rn *Runner) findRole(key roleconfig.Key) *roleRunner {
 	rn.mu.Lock()
 	defer rn.mu.Unlock()
 	return rn.roles[key]
@@ -389,7 +382,7 @@ func (rn *Runner) Leaving() bool { return rn.draining.Load() }
 func (rn *Runner) SaveCheckpoints(ctx context.Context) {
 	ctx, cancel := rn.commitContext(ctx)
 	defer cancel()
-	for ctx.Err() == nil && !rn.checkpoints.flush(ctx) {
+	for ctx.Err() == nil && !rn.checkpoints.Flush(ctx) {
 		_ = wait.Sleep(ctx, drainPollInterval) // The loop condition checks ctx.
 	}
 }
@@ -397,7 +390,7 @@ func (rn *Runner) SaveCheckpoints(ctx context.Context) {
 // Peek samples the records that leave this node on an edge. The returned context is canceled when the role stops. The
 // peek is nil if the role is not running here, or does not have the edge yet.
 func (rn *Runner) Peek(pipeline string, edge topology.Edge) (*stream.Peek, context.Context, error) {
-	rr := rn.findRole(Key{pipeline, edge.From})
+	rr := rn.findRole(roleconfig.Key{Pipeline: pipeline, Role: edge.From})
 	if rr == nil || rr.outlet == nil || rr.ctx.Err() != nil {
 		return nil, nil, nil
 	}

@@ -8,6 +8,7 @@ import (
 	"weir/consensus/state"
 	"weir/internal/failure/exitcode"
 	"weir/internal/roleconfig"
+	"weir/node/internal/membership"
 	"weir/node/internal/report"
 	"weir/topology"
 )
@@ -29,7 +30,7 @@ func (rn *Runner) mustWaitForRun(s *state.State, p state.Pipeline, r topology.Ro
 		return false
 	}
 	// Runs.Last has the most recent runs, so it is empty before the first.
-	return len(p.Runs.Last) == 0 || r.Kind == topology.KindTap && (p.BetweenRuns() || !isStateCurrent(s, rn.Self))
+	return len(p.Runs.Last) == 0 || r.Kind == topology.KindTap && (p.BetweenRuns() || !membership.IsCurrent(s, rn.Self))
 }
 
 // runStartError means that a role could not be created for a scheduled run. The leader learns of it from this node's
@@ -50,7 +51,7 @@ func newRunStartError(p state.Pipeline, cause error) error {
 func (rn *Runner) buildRole(factory Maker, p state.Pipeline, r topology.Role) (roleconfig.Role, error) {
 	cfg, err := factory(p.WithDraining(), r) // Whole returns the pipeline including the removed roles that are still draining.
 	if err == nil {
-		err = rn.attachResponseCache(Key{p.Name, r.Name}, cfg)
+		err = rn.attachResponseCache(roleconfig.Key{Pipeline: p.Name, Role: r.Name}, cfg)
 	}
 	switch {
 	case !p.Schedule.Reads(), isStillPreparing(err):

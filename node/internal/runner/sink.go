@@ -14,6 +14,7 @@ import (
 	"weir/internal/base/platform"
 	"weir/internal/base/wait"
 	"weir/internal/connector"
+	"weir/node/internal/membership"
 	"weir/stream"
 )
 
@@ -105,7 +106,7 @@ func (in sinkInput) openFile(sink stream.FileSink) error {
 	// conclude that the file is new only from a recent state, which is one that mentions this incarnation of the node.
 	err = wait.Until(rr.ctx, rr.Consensus.Changed, func() bool {
 		s := rr.Consensus.State()
-		return isOpenedOrRejected(s) || isStateCurrent(s, rr.Self) || s.HasLeft(rr.Self.ID, rr.Self.Boot)
+		return isOpenedOrRejected(s) || membership.IsCurrent(s, rr.Self) || s.HasLeft(rr.Self.ID, rr.Self.Boot)
 	})
 	if err != nil {
 		return err
@@ -157,5 +158,5 @@ func (in sinkInput) proposeFileOpened(file sinkFile) error {
 		return logged || rejection != nil
 	})
 	// A node may keep a copy of the log's checkpoints and opened files on its own disk, in positionFile. Update that too.
-	return errors.Join(err, rejection, rr.positionFile.save())
+	return errors.Join(err, rejection, rr.positionFile.Save())
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"weir/consensus/state"
+	"weir/node/internal/checkpoint"
 	"weir/stream/wire"
 )
 
@@ -68,7 +69,7 @@ func (t *tapRunner) resumeAndMonitorOutput(run *partitionRun) error {
 			if t.sleep(run.ctx, min(interval, maxInputPollInterval)) != nil || t.awaitUpstream(run.ctx) != nil {
 				return
 			}
-			cp := t.role.checkpoints.lastCommitted(t.role.key, run.claim)
+			cp := t.role.checkpoints.LastCommitted(t.role.key, run.claim)
 			if cp.Next > savedNext && t.saveMark(run, wire.LowWater{Gen: cp.Gen, Next: cp.Next, Position: cp.Position}) == nil {
 				savedNext = cp.Next
 				tap.Forget(cp.Position) // lets the tap delete the results before this position
@@ -195,7 +196,7 @@ func (t *tapRunner) resumeFromSavedMark(run *partitionRun) (isMarkCurrent bool, 
 	if mark.Next > 0 && mark.Gen != run.claim.Gen && recoveryIndex < t.role.Consensus.State().Began {
 		return false, t.restoreGeneration(run, state.Claim{Gen: mark.Gen})
 	}
-	run.part.lowWater = newestLowWater(run.claim, run.part.lowWater, mark)
+	run.part.lowWater = checkpoint.Newest(run.claim, run.part.lowWater, mark)
 	// Save nothing in a generation that is about to be replaced. Nor is a leaderless run's position saved: no Raft leader has
 	// confirmed its claim, so the position may be out of date.
 	return !run.leaderless && !t.role.needsNewGeneration(run.part.name) && t.saveMark(run, run.part.lowWater) == nil, nil

@@ -11,6 +11,7 @@ import (
 	"weir/internal/roleconfig"
 	"weir/internal/state"
 	"weir/internal/state/shardhost"
+	"weir/node/internal/membership"
 	"weir/stream"
 	"weir/topology"
 )
@@ -41,7 +42,7 @@ func (rn *Runner) chooseStorage(p clusterstate.Pipeline, r topology.Role, cfg *r
 		cfg.Shard = nil
 	case storageShards:
 		rn.mu.Lock()
-		rn.shardOffers[Key{p.Name, r.Name}] = p.Version
+		rn.shardOffers[roleconfig.Key{Pipeline: p.Name, Role: r.Name}] = p.Version
 		rn.mu.Unlock()
 		wait.Notify(rn.offersChanged)
 	}
@@ -53,7 +54,7 @@ func (rn *Runner) chooseStorage(p clusterstate.Pipeline, r topology.Role, cfg *r
 func (rn *Runner) needsOfferCheck(p clusterstate.Pipeline, role string) bool {
 	rn.mu.Lock()
 	defer rn.mu.Unlock()
-	return len(p.ShardsOf(role)) > 0 && rn.shardOffers[Key{p.Name, role}] != p.Version
+	return len(p.ShardsOf(role)) > 0 && rn.shardOffers[roleconfig.Key{Pipeline: p.Name, Role: role}] != p.Version
 }
 
 // offerLoop keeps this node's offers in the log up to date, until ctx is done.
@@ -84,7 +85,7 @@ func (rn *Runner) offerLoop(ctx context.Context) {
 // pendingOffers returns the commands that bring this node's offers in s up to date. An offer that is marked as leaving
 // asks the leader to move shards away.
 func (rn *Runner) pendingOffers(s *clusterstate.State) (pending []clusterstate.Command) {
-	if !isStateCurrent(s, rn.Self) {
+	if !membership.IsCurrent(s, rn.Self) {
 		return nil
 	}
 	diskBroken := rn.Stores.Broken() != nil
@@ -99,7 +100,7 @@ func (rn *Runner) pendingOffers(s *clusterstate.State) (pending []clusterstate.C
 	}
 	rn.mu.Lock()
 	defer rn.mu.Unlock()
-	for _, key := range slices.SortedFunc(maps.Keys(rn.shardOffers), Key.Compare) {
+	for _, key := range slices.SortedFunc(maps.Keys(rn.shardOffers), roleconfig.Key.Compare) {
 		p, _ := s.Pipeline(key.Pipeline)
 		// A node with a broken disk leaves the role only if another node can host it. Otherwise it keeps its offer, so that the
 		// run fails with the disk's error. EligibleHosts returns the nodes that can accept a replica.
@@ -114,7 +115,7 @@ func (rn *Runner) pendingOffers(s *clusterstate.State) (pending []clusterstate.C
 
 // pruneOffersLocked drops the offers for roles that cannot have shards on this node.
 func (rn *Runner) pruneOffersLocked(s *clusterstate.State) {
-	maps.DeleteFunc(rn.shardOffers, func(key Key, _ uint64) bool {
+	maps.DeleteFunc(rn.shardOffers, func(key roleconfig.Key, _ uint64) bool {
 		p, _ := s.Pipeline(key.Pipeline)
 		r, _ := p.WithDraining().Role(key.Role) // Whole returns the pipeline including its draining roles.
 		// Every role with state has the kind KindWhole, a name that is unrelated to the method Whole.
@@ -133,7 +134,7 @@ func (rn *Runner) awaitShardsMoved(ctx context.Context) {
 		// more shards.
 		leaveOfferPending := rn.Stores != nil && len(s.Roster) > 1 && time.Since(progressAt) < maxOfferRetryDelay && len(rn.pendingOffers(s)) > 0
 		// HandsOver reports whether the node still has a replica that could move.
-		if !isStateCurrent(s, rn.Self) || !leaveOfferPending && !s.HandsOver(rn.Self.ID) {
+		if !membership.IsCurrent(s, rn.Self) || !leaveOfferPending && !s.HandsOver(rn.Self.ID) {
 			return
 		}
 		if isCopyingShard(s, rn.Self.ID) && rn.Consensus.Quorum() {

@@ -13,6 +13,7 @@ import (
 	"weir/consensus/state"
 	"weir/internal/base/wait"
 	"weir/internal/connector"
+	"weir/node/internal/membership"
 	"weir/stream"
 	"weir/topology"
 )
@@ -105,7 +106,7 @@ func (t *tapRunner) run(ctx context.Context) error {
 	if err := t.listPartitions(ctx); err != nil {
 		return err
 	}
-	t.group.Go(func() { t.role.lag.run(ctx, t.measureLags) }) // runs until ctx is done
+	t.group.Go(func() { t.role.lag.Run(ctx, t.measureLags) }) // runs until ctx is done
 	relistErr := make(chan error, 1)
 	if t.role.caps.Growing != nil && t.role.caps.Growing.Grows() {
 		// The goroutine polls for new and deleted partitions until ctx is done. reconcile notices them at the next leaseTick.
@@ -164,7 +165,7 @@ func (t *tapRunner) syncPartitionScheme(ctx context.Context) error {
 		return nil
 	}
 	defer t.setBlockedReason("")
-	for !isStateCurrent(rr.Consensus.State(), rr.Self) && rr.readCtx.Err() == nil {
+	for !membership.IsCurrent(rr.Consensus.State(), rr.Self) && rr.readCtx.Err() == nil {
 		t.setBlockedReason(reasonNoLeader)
 		if err := wait.Sleep(ctx, minRetryDelay); err != nil {
 			return err
@@ -386,7 +387,7 @@ func (t *tapRunner) claimFor(p state.Pipeline, part *tapPartition) (c state.Clai
 	if c, inLog = p.Claim(t.role.key.Role, part.name); inLog {
 		return c, true
 	}
-	gen := cmp.Or(t.role.cfg.Generation, t.role.generationID(p))
+	gen := t.role.generationID(p)
 	// The field All marks the claim as part of a complete listing. The log skips such a claim if the role already has other
 	// partitions, so that only one node's listing is adopted. Partitions from before an edit of the tap would always cause
 	// that, so All stays unset if there are any.

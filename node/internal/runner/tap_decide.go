@@ -3,6 +3,7 @@ package runner
 import (
 	"weir/consensus/state"
 	"weir/internal/connector"
+	"weir/node/internal/membership"
 	"weir/stream"
 	"weir/topology"
 )
@@ -79,7 +80,7 @@ func decidePartition(f partitionFacts) partitionAction {
 		// lostClaim is the number of the newest claim under which this node had to stop reading, for example because it was
 		// fenced off. It is 0 if there is none.
 		wasFenced = c.Number <= partition.lostClaim
-		takenOver = partition.lostClaim > 0 && isInRoster(f.state, c.Holder) && (c.Holder != f.self.ID || c.Boot > f.self.Boot)
+		takenOver = partition.lostClaim > 0 && membership.Has(f.state, c.Holder) && (c.Holder != f.self.ID || c.Boot > f.self.Boot)
 	)
 	switch {
 	// partition.run is set while this node reads the partition. A tap that cannot reread its input (ReadsOnce) needs no claim.
@@ -89,7 +90,7 @@ func decidePartition(f partitionFacts) partitionAction {
 		return doNothing
 	case finished && !mayGetMore:
 		return doMarkDone
-	case finished && !isStateCurrent(f.state, f.self):
+	case finished && !membership.IsCurrent(f.state, f.self):
 		return doNothing
 	case finished && positionMayBeOld:
 		return doRefreshPosition
@@ -112,7 +113,7 @@ func decidePartition(f partitionFacts) partitionAction {
 	case f.caps.Shared && !f.claimInLog:
 		return doAnnounce
 	// The partition is left over from before an edit of the tap (isPrevious), and another node of the role finishes it.
-	case partition.isPrevious && f.claimInLog && c.Holder != f.self.ID && isHolderActive(f.state, c):
+	case partition.isPrevious && f.claimInLog && c.Holder != f.self.ID && membership.IsHolderActive(f.state, c):
 		return doNothing
 	// Do not claim in these cases:
 	//
@@ -124,22 +125,4 @@ func decidePartition(f partitionFacts) partitionAction {
 		return doNothing
 	}
 	return doClaim
-}
-
-// isStateCurrent reports whether s lists the present incarnation of this node. If not, s may have been loaded from
-// disk, and be far behind the log.
-func isStateCurrent(s *state.State, self topology.Node) bool {
-	logged, _ := s.Node(self.ID)
-	return logged.Boot == self.Boot
-}
-
-// isHolderActive reports whether the holder of a claim has neither restarted nor left since it got the claim.
-func isHolderActive(s *state.State, c state.Claim) bool {
-	holder, admitted := s.Node(c.Holder)
-	return admitted && holder.Boot == c.Boot
-}
-
-func isInRoster(s *state.State, id topology.NodeID) bool {
-	_, ok := s.Node(id)
-	return ok
 }

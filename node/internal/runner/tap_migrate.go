@@ -9,6 +9,7 @@ import (
 
 	"weir/consensus/state"
 	"weir/internal/connector"
+	"weir/node/internal/membership"
 	"weir/stream"
 	"weir/stream/wire"
 )
@@ -86,7 +87,7 @@ func (t *tapRunner) addPreviousLocked(s *state.State, p state.Pipeline) (mustWai
 			t.role.partitions = append(t.role.partitions, &tapPartition{name: c.Partition, localName: progressOfClaim(c).Partition, isPrevious: true})
 		}
 	}
-	t.migrated = !mustWait && isStateCurrent(s, t.role.Self) // A state that was loaded from disk may be old, and lack some claims.
+	t.migrated = !mustWait && membership.IsCurrent(s, t.role.Self) // A state that was loaded from disk may be old, and lack some claims.
 	return mustWait
 }
 

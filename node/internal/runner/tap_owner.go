@@ -29,6 +29,7 @@ import (
 
 	"weir/consensus/state"
 	"weir/internal/roleconfig"
+	"weir/node/internal/membership"
 	"weir/topology"
 )
 
@@ -46,7 +47,7 @@ const (
 
 // InputReport is what two nodes of a tap exchange in order to find out whether they have the same input.
 type InputReport struct {
-	Key   Key
+	Key   roleconfig.Key
 	Node  topology.NodeID
 	Paths string
 	Site  string
@@ -85,7 +86,7 @@ func (rn *Runner) AnswerInput(_ context.Context, peer InputReport) (InputReport,
 }
 
 // describe returns this node's report, without the owner.
-func (c *ownerChoice) describe(key Key, self topology.NodeID) InputReport {
+func (c *ownerChoice) describe(key roleconfig.Key, self topology.NodeID) InputReport {
 	c.mu.Lock()
 	input := c.input
 	c.mu.Unlock()
@@ -153,7 +154,7 @@ func (t *tapRunner) tryChooseOwner(choice *ownerChoice, previous string, awaitsS
 	}
 	isAmbiguous := len(ids) > 0 && input.IsOnNetwork()
 	switch {
-	case len(facts.claims) == 0 && !isStateCurrent(s, rr.Self):
+	case len(facts.claims) == 0 && !membership.IsCurrent(s, rr.Self):
 		t.setBlockedReason(reasonNoLeader)
 		return ""
 	case len(facts.claims) == 0 && isAmbiguous:
@@ -251,5 +252,5 @@ func decideOwner(f ownerFacts) string {
 // isStandby reports whether another node with the same local input holds c, so that this node must leave it alone.
 func (t *tapRunner) isStandby(s *state.State, c state.Claim) bool {
 	input := t.role.cfg.LocalInput
-	return input != nil && input.HasStandby.Load() && c.Holder != t.role.Self.ID && isHolderActive(s, c) && (c.Successor == "" || c.Successor == t.owner)
+	return input != nil && input.HasStandby.Load() && c.Holder != t.role.Self.ID && membership.IsHolderActive(s, c) && (c.Successor == "" || c.Successor == t.owner)
 }

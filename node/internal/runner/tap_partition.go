@@ -6,6 +6,8 @@ import (
 	"weir/consensus/state"
 	"weir/internal/connector"
 	"weir/internal/connector/badinput"
+	"weir/node/internal/checkpoint"
+	"weir/node/internal/lag"
 	"weir/stream"
 	"weir/stream/wire"
 	"weir/topology"
@@ -55,7 +57,7 @@ type tapPartition struct {
 	// whether the input has been replaced. Only the reading goroutine uses it.
 	firstRecord wire.LowWater
 
-	lag     lagGauge
+	lag     lag.Gauge
 	skipped badinput.Counter // counts bad input that was skipped
 }
 
@@ -67,7 +69,7 @@ type tapPartition struct {
 // firstRecord. Without it, a different input could be read under the same record IDs, and sinks would drop it as
 // duplicates.
 func (p *tapPartition) resumePoint(c state.Claim, downstream wire.LowWater) wire.LowWater {
-	from := newestLowWater(c, downstream, p.lowWater)
+	from := checkpoint.Newest(c, downstream, p.lowWater)
 	switch {
 	case from.Next > 0:
 	case len(from.Position) > 0:

@@ -12,6 +12,8 @@ import (
 	"weir/consensus/state"
 	"weir/internal/base/wait"
 	"weir/internal/connector"
+	"weir/node/internal/checkpoint"
+	"weir/node/internal/membership"
 	"weir/stream"
 	"weir/stream/wire"
 	"weir/topology"
@@ -67,7 +69,7 @@ func (t *tapRunner) readPartition(run *partitionRun) error {
 	}
 	// A command such as "weir run --join" keeps a local copy of its claims and positions, because the cluster deletes them
 	// when the command exits. On any other node, save does nothing.
-	if err := role.positionFile.save(); err != nil {
+	if err := role.positionFile.Save(); err != nil {
 		return err
 	}
 	id := stream.SourceID(role.key.Pipeline, role.key.Role, run.part.name)
@@ -84,13 +86,13 @@ func (t *tapRunner) readPartition(run *partitionRun) error {
 		defer cfg.Quota.AfterSpent(role.stopReading)() // stop when the quota of --limit is used up
 	}
 	var readerCaps connector.ReaderCapabilities // set once the partition is open
-	checkpoints := &runCheckpoints{proposer: role.checkpoints, last: newCheckpoint(role.key, c, run.acked.Next, run.acked.Position)}
+	checkpoints := &runCheckpoints{proposer: role.checkpoints, last: checkpoint.Of(role.key, c, run.acked.Next, run.acked.Position)}
 	// role.caps holds the tap's optional capabilities. A tap with ReadsOnce cannot read a record again, and so has no
 	// checkpoints.
 	if !role.caps.ReadsOnce {
 		cfg.OnLowWater = func(mark wire.LowWater) {
 			run.part.lowWater, run.acked = mark, mark
-			run.part.lag.recordAck(run.source.Progress())
+			run.part.lag.RecordAck(run.source.Progress())
 			if readerCaps.Acks != nil {
 				readerCaps.Acks.Acked(mark.Position)
 			}
@@ -146,7 +148,7 @@ func (t *tapRunner) readPartition(run *partitionRun) error {
 		role.Hooks.Sometimes("a partition is read on")
 		role.Log.Info("resuming a partition from its checkpoint", "role", role.key.Role, "partition", run.part.name, "next", cfg.Next)
 	}
-	run.part.lag.recordAck(run.acked)
+	run.part.lag.RecordAck(run.acked)
 	readerCaps = connector.ReaderCapabilitiesOf(cfg.Reader)
 	checkpoints.reader = readerCaps
 	if rereadGuard != nil {
@@ -239,8 +241,8 @@ func (t *tapRunner) commitFirstPosition(ctx context.Context, run *partitionRun, 
 		t.setBlockedReason(reasonNoLeader)
 		role.Log.Debug("start of a partition not proposed, trying again", "err", err)
 	}
-	role.positionFile.recordCheckpoint(newCheckpoint(role.key, c, 0, c.Position))
-	if err := role.positionFile.save(); err != nil {
+	role.positionFile.RecordCheckpoint(checkpoint.Of(role.key, c, 0, c.Position))
+	if err := role.positionFile.Save(); err != nil {
 		return err
 	}
 	// leaderless means that the run started without a leader to confirm its claim, because waiting for one timed out.
@@ -304,7 +306,7 @@ func (t *tapRunner) hasEnoughLinks() bool {
 			return s.Spare(topology.Link{Pipeline: p.Name, Edge: e.Edge, From: t.role.Self.ID, To: n.ID})
 		})
 		// p.Whole is the pipeline including the roles that an edit has removed, and that are still draining.
-		return e.Links < min(countServingNodes(p.WithDraining(), e.Edge.To, receivers), enough)
+		return e.Links < min(membership.CountServing(p.WithDraining(), e.Edge.To, receivers), enough)
 	})
 }
 
@@ -399,10 +401,10 @@ func (t *tapRunner) handleRunEnded(ctx context.Context, run *partitionRun) error
 	failed := run.err != nil && !lost && !restarting && !(role.readCtx.Err() != nil && errors.Is(run.err, context.Canceled))
 	role.readFailed = role.readFailed || failed
 	if !role.caps.ReadsOnce && !lost && (done || len(run.history) > 0) {
-		cp := newCheckpoint(role.key, run.claim, run.acked.Next, run.acked.Position)
+		cp := checkpoint.Of(role.key, run.claim, run.acked.Next, run.acked.Position)
 		cp.Done, cp.ReadHistory = done, run.history
 		// Add the checkpoint under mu: whoever sees that reading has ended may flush the checkpoints and stop the node.
-		role.checkpoints.add(cp)
+		role.checkpoints.Add(cp)
 	}
 	role.mu.Unlock()
 	switch {
@@ -414,7 +416,7 @@ func (t *tapRunner) handleRunEnded(ctx context.Context, run *partitionRun) error
 	case failed:
 		saveCtx, cancel := context.WithTimeout(ctx, LeaveTimeout+role.Consensus.CommitSlack())
 		defer cancel()
-		role.checkpoints.flush(saveCtx) // The nodes may be stopped as soon as the pipeline has failed.
+		role.checkpoints.Flush(saveCtx) // The nodes may be stopped as soon as the pipeline has failed.
 		role.failOnError(ctx, run.err)
 		return run.err
 	}

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"weir/consensus/state"
+	"weir/node/internal/membership"
 	"weir/stream"
-	"weir/stream/wire"
 )
 
 // A partition that was read to its end may receive more input, for example when a file grows between two runs. A
@@ -43,9 +43,9 @@ func (t *tapRunner) reconcilePartitionLocked(s *state.State, p state.Pipeline, p
 		return
 	}
 	part.counts.observeClaim(c) // keeps files from being counted twice after the partition has moved
-	// Record once whether the tap had finished before this start of the role. isStateCurrent rules out a state that was
+	// Record once whether the tap had finished before this start of the role. IsCurrent rules out a state that was
 	// loaded from disk, and may be far behind the log.
-	if t.role.prevRunFinished == nil && isStateCurrent(s, t.role.Self) {
+	if t.role.prevRunFinished == nil && membership.IsCurrent(s, t.role.Self) {
 		t.role.prevRunFinished = new(tapHasFinished(p, t.role.key.Role))
 	}
 	// s.Began is the first log index after the latest cluster recovery. A recovery may have rolled the log back to before
@@ -63,7 +63,7 @@ func (t *tapRunner) reconcilePartitionLocked(s *state.State, p state.Pipeline, p
 			part.run.cancel(errRestartRead)
 		}
 	}
-	if inLog && !c.Done && isStateCurrent(s, t.role.Self) {
+	if inLog && !c.Done && membership.IsCurrent(s, t.role.Self) {
 		part.checkedForInput = true // The read in progress will find any new input.
 	}
 	// The log ignores a checkpoint that was made under an outdated claim. If that has happened to this node's final checkpoint,
@@ -205,16 +205,4 @@ func (t *tapRunner) concludeRead(run *partitionRun, historyReader stream.History
 func (t *tapRunner) restoreGeneration(run *partitionRun, last state.Claim) error {
 	t.role.Hooks.Sometimes("the log has forgotten a generation")
 	return t.startGeneration(run, last.Gen, last.ReadHistory)
-}
-
-// newestLowWater returns the highest low-water mark of the claim's generation. The candidates are the claim's own
-// checkpoint and the given marks.
-func newestLowWater(c state.Claim, marks ...wire.LowWater) wire.LowWater {
-	best := wire.LowWater{Gen: c.Gen, Next: c.Next, Position: c.Position}
-	for _, m := range marks {
-		if m.Gen == c.Gen && m.Next > best.Next && len(m.Position) > 0 {
-			best = m
-		}
-	}
-	return best
 }

@@ -7,6 +7,7 @@ import (
 
 	"weir/consensus/state"
 	"weir/internal/base/wait"
+	"weir/node/internal/membership"
 )
 
 // A tap is shared if all nodes of its role see the same partitions. Such a tap retires the partitions whose input was
@@ -77,7 +78,7 @@ func (t *tapRunner) retirableClaims(listed []string) (claims []state.Claim, name
 	for _, c := range p.Claims {
 		// Grows reports whether the tap keeps listing its partitions while it runs. If it does not, the node that holds the claim
 		// would not notice the deletion, so any node may retire the partition.
-		eligible := c.Holder == role.Self.ID || c.Done || !isHolderActive(s, c) || !role.caps.Growing.Grows()
+		eligible := c.Holder == role.Self.ID || c.Done || !membership.IsHolderActive(s, c) || !role.caps.Growing.Grows()
 		if c.Role == role.key.Role && c.Shared && eligible && !keep[c.Partition] {
 			claims = append(claims, c)
 			names = append(names, c.Partition)

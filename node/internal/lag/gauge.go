@@ -1,4 +1,4 @@
-package runner
+package lag
 
 import (
 	"fmt"
@@ -7,6 +7,7 @@ import (
 
 	"weir/consensus/state"
 	"weir/node/api"
+	"weir/node/internal/checkpoint"
 	"weir/node/internal/report"
 	"weir/stream"
 	"weir/stream/wire"
@@ -32,10 +33,10 @@ const (
 	farBehindBytes    = 16 << 10
 )
 
-// lagGauge tracks the lag of one partition, and how fast it changes. Status reports use it to show how far the tap is
+// Gauge tracks the lag of one partition, and how fast it changes. Status reports use it to show how far the tap is
 // behind and to estimate the remaining time. Its methods may be called concurrently, except that only one call of measure
 // may run at a time.
-type lagGauge struct {
+type Gauge struct {
 	mu       sync.Mutex       // protects all fields
 	acked    ackSample        // the newest
 	ackTrend trend[ackSample] // earlier samples of the same generation
@@ -46,7 +47,7 @@ type lagGauge struct {
 	err            error     // from the last measurement
 
 	// blocks holds the figures with which a status report converts the lag into lines, if the tap reads blocks of lines.
-	// measureBlocks sets it. It is zero if the input is unbounded, or if the tap reads single messages from a server.
+	// MeasureBlocks sets it. It is zero if the input is unbounded, or if the tap reads single messages from a server.
 	blocks report.Blocks
 }
 
@@ -82,17 +83,17 @@ func (tr *trend[T]) add(v T, now time.Time, reset bool) {
 	}
 }
 
-// recordAck records the partition's current low-water mark.
-func (g *lagGauge) recordAck(mark wire.LowWater) {
+// RecordAck records the partition's current low-water mark.
+func (g *Gauge) RecordAck(mark wire.LowWater) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.recordAckLocked(mark)
 }
 
-// advanceAck is like recordAck, but ignores a mark that is not ahead of the last one in the same generation. One slow
+// AdvanceAck is like RecordAck, but ignores a mark that is not ahead of the last one in the same generation. One slow
 // record holds back the true low-water mark, and would hide all progress. The caller therefore passes the mark that the
 // partition would have reached if its acks had arrived in order.
-func (g *lagGauge) advanceAck(mark wire.LowWater) {
+func (g *Gauge) AdvanceAck(mark wire.LowWater) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if mark.Gen == g.acked.Gen && mark.Next > g.acked.Next {
@@ -100,29 +101,29 @@ func (g *lagGauge) advanceAck(mark wire.LowWater) {
 	}
 }
 
-func (g *lagGauge) recordAckLocked(mark wire.LowWater) {
+func (g *Gauge) recordAckLocked(mark wire.LowWater) {
 	now := time.Now()
 	reset := mark.Gen != g.acked.Gen || mark.Claim != g.acked.Claim && g.acked.Claim != 0 || now.Sub(g.acked.takenAt) > maxTrendAge
 	g.acked = ackSample{mark, now}
 	g.ackTrend.add(g.acked, now, reset)
 }
 
-// clearLag discards the last result, because another node measures the partition.
-func (g *lagGauge) clearLag() {
+// ClearLag discards the last result, because another node measures the partition.
+func (g *Gauge) ClearLag() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.last, g.err = lagSample{}, nil
 }
 
-// measure takes a new sample for the partition with claim c. lagAfter queries the tap for the lag after a position.
-func (g *lagGauge) measure(c state.Claim, lagAfter func(stream.Position) (stream.Lag, error)) (err error) {
+// Measure takes a new sample for the partition with claim c. lagAfter queries the tap for the lag after a position.
+func (g *Gauge) Measure(c state.Claim, lagAfter func(stream.Position) (stream.Lag, error)) (err error) {
 	now := time.Now()
 	g.mu.Lock()
 	last, acked, oldAck := g.last, g.acked, g.ackTrend.older
 	g.measuringSince = now
 	g.mu.Unlock()
 	// Measure from the claim's checkpoint or from the last recorded mark, whichever is further ahead.
-	cur := lagSample{acked: newestLowWater(c, acked.LowWater), takenAt: now, done: c.Done}
+	cur := lagSample{acked: checkpoint.Newest(c, acked.LowWater), takenAt: now, done: c.Done}
 	if c.Done && last.done && last.acked.Gen == c.Gen {
 		cur.Lag = last.Lag
 	} else {
@@ -154,9 +155,9 @@ func (g *lagGauge) measure(c state.Claim, lagAfter func(stream.Position) (stream
 	return nil
 }
 
-// measureBlocks records how much input is in flight and how much was read, in the lag's unit, and how many lines were
+// MeasureBlocks records how much input is in flight and how much was read, in the lag's unit, and how many lines were
 // read. Status can then convert the lag to lines. It must be called after measure.
-func (g *lagGauge) measureBlocks(source *stream.Source, lagAfter func(stream.Position) (stream.Lag, error)) {
+func (g *Gauge) MeasureBlocks(source *stream.Source, lagAfter func(stream.Position) (stream.Lag, error)) {
 	g.mu.Lock()
 	last := g.last
 	g.mu.Unlock()
@@ -177,7 +178,8 @@ func (g *lagGauge) measureBlocks(source *stream.Source, lagAfter func(stream.Pos
 	g.blocks = blocks
 }
 
-func (g *lagGauge) lastBlocks() report.Blocks {
+// LastBlocks returns what MeasureBlocks has last recorded.
+func (g *Gauge) LastBlocks() report.Blocks {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.blocks
@@ -192,9 +194,9 @@ func ackedPosition(mark wire.LowWater) stream.Position {
 	return mark.Position
 }
 
-// status returns the last lag, and the reason if no newer one is available. st is what this node has read of the
+// Status returns the last lag, and the reason if no newer one is available. st is what this node has read of the
 // partition.
-func (g *lagGauge) status(st stream.SourceStats, done bool) (_ api.Lag, staleReason string) {
+func (g *Gauge) Status(st stream.SourceStats, done bool) (_ api.Lag, staleReason string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	cur, age := g.last, time.Since(g.last.takenAt)
@@ -224,10 +226,10 @@ func (g *lagGauge) status(st stream.SourceStats, done bool) (_ api.Lag, staleRea
 	}), staleReason
 }
 
-// isLagInFlight reports whether the lag of an unbounded input consists only of records that are already in flight. That
+// IsLagInFlight reports whether the lag of an unbounded input consists only of records that are already in flight. That
 // is normal while a sink delays its acks, for example to fill an S3 object. The size of those records is estimated from
 // the mean of all records, so a lag of up to twice the estimate counts.
-func (g *lagGauge) isLagInFlight(st stream.SourceStats) bool {
+func (g *Gauge) IsLagInFlight(st stream.SourceStats) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	cur, inFlight, amountRead := g.last, st.Read-min(st.Acked, st.Read), max(st.Lines, st.Read)

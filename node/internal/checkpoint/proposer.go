@@ -1,4 +1,9 @@
-package runner
+// Package checkpoint stores how far the partitions of a node's taps are acked. A checkpoint is like a committed offset in
+// Kafka.
+//
+// A [Proposer] collects the checkpoints of all taps, and writes them to the Raft log in batches. A command whose pipeline
+// the cluster deletes when it exits also keeps them in a [File], from which its next run restores them.
+package checkpoint
 
 import (
 	"context"
@@ -10,6 +15,8 @@ import (
 
 	"weir/consensus/state"
 	"weir/internal/base/wait"
+	"weir/internal/roleconfig"
+	"weir/stream/wire"
 )
 
 // checkpointInterval is the minimum time between two routine proposals of checkpoints.
@@ -19,18 +26,17 @@ const checkpointInterval = time.Second
 // checkpoints. Names and positions are not counted.
 const maxBatchHistoryBytes = 128 << 10
 
-// checkpointProposer writes the checkpoints of this node's taps to the Raft log. A checkpoint says how far a partition
-// is acked, like a committed offset in Kafka.
+// Proposer writes the checkpoints of this node's taps to the Raft log.
 //
 // Taps produce checkpoints far faster than the log should take them. The proposer therefore keeps only the newest one
 // of each partition, and proposes them in batches once per checkpointInterval. While there is no leader, they stay
 // pending. Its methods may be called concurrently.
-type checkpointProposer struct {
+type Proposer struct {
 	log     *slog.Logger
 	propose func(context.Context, state.Command) error
 	// positionFile also saves the checkpoints on the local disk, for a command such as "weir run --join", whose pipeline
 	// the cluster deletes when the command exits. It is nil on other nodes, and its methods then do nothing.
-	positionFile *positionFile
+	positionFile *File
 
 	checkpointAdded chan struct{}  // signals that pending is not empty
 	partitionDone   chan struct{}  // signals that a partition has finished, so run skips its pause
@@ -44,24 +50,26 @@ type checkpointProposer struct {
 
 type checkpointKey struct{ pipeline, role, partition string }
 
-func newCheckpointProposer(propose func(context.Context, state.Command) error, log *slog.Logger) *checkpointProposer {
-	return &checkpointProposer{
-		log: log, propose: propose, checkpointAdded: make(chan struct{}, 1), partitionDone: make(chan struct{}, 1), flushRequests: make(chan chan bool),
+// NewProposer returns a Proposer that writes to the log with propose. file may be nil.
+func NewProposer(propose func(context.Context, state.Command) error, file *File, log *slog.Logger) *Proposer {
+	return &Proposer{
+		log: log, propose: propose, positionFile: file,
+		checkpointAdded: make(chan struct{}, 1), partitionDone: make(chan struct{}, 1), flushRequests: make(chan chan bool),
 		pending: make(map[checkpointKey]state.Checkpoint), committed: make(map[checkpointKey]state.Checkpoint),
 	}
 }
 
-// newCheckpoint returns the checkpoint of the partition that is read under claim c. key names the tap and its pipeline,
+// Of returns the checkpoint of the partition that is read under claim c. key names the tap and its pipeline,
 // and next is the sequence number of the first unacked record.
-func newCheckpoint(key Key, c state.Claim, next uint64, position []byte) state.Checkpoint {
+func Of(key roleconfig.Key, c state.Claim, next uint64, position []byte) state.Checkpoint {
 	return state.Checkpoint{
 		Pipeline: key.Pipeline, Role: key.Role, Partition: c.Partition, Claim: c.Number, Gen: c.Gen, Next: next, Position: position,
 	}
 }
 
-// add queues a checkpoint for the next proposal. It does not block.
-func (p *checkpointProposer) add(cp state.Checkpoint) {
-	p.positionFile.recordCheckpoint(cp)
+// Add queues a checkpoint for the next proposal. It does not block.
+func (p *Proposer) Add(cp state.Checkpoint) {
+	p.positionFile.RecordCheckpoint(cp)
 	p.mu.Lock()
 	p.pending[checkpointKey{cp.Pipeline, cp.Role, cp.Partition}] = p.mergeWithPendingLocked(cp)
 	p.mu.Unlock()
@@ -73,7 +81,7 @@ func (p *checkpointProposer) add(cp state.Checkpoint) {
 
 // mergeWithPendingLocked returns cp combined with the pending checkpoint of the same partition, claim and generation,
 // so that no progress is lost.
-func (p *checkpointProposer) mergeWithPendingLocked(cp state.Checkpoint) state.Checkpoint {
+func (p *Proposer) mergeWithPendingLocked(cp state.Checkpoint) state.Checkpoint {
 	old, ok := p.pending[checkpointKey{cp.Pipeline, cp.Role, cp.Partition}]
 	if !ok || old.Claim != cp.Claim || old.Gen != cp.Gen {
 		return cp
@@ -88,7 +96,7 @@ func (p *checkpointProposer) mergeWithPendingLocked(cp state.Checkpoint) state.C
 }
 
 // requeue makes checkpoints pending again, except where one of another claim or generation has been added since.
-func (p *checkpointProposer) requeue(batch []state.Checkpoint) {
+func (p *Proposer) requeue(batch []state.Checkpoint) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, cp := range batch {
@@ -103,8 +111,8 @@ func (p *checkpointProposer) requeue(batch []state.Checkpoint) {
 	wait.Notify(p.checkpointAdded)
 }
 
-// run proposes checkpoints until ctx is done.
-func (p *checkpointProposer) run(ctx context.Context) {
+// Run proposes checkpoints until ctx is done.
+func (p *Proposer) Run(ctx context.Context) {
 	for {
 		var flushed chan bool
 		select {
@@ -129,8 +137,8 @@ func (p *checkpointProposer) run(ctx context.Context) {
 }
 
 // proposePending proposes all pending checkpoints, and requeues those that the log does not accept.
-func (p *checkpointProposer) proposePending(ctx context.Context) (allAccepted bool) {
-	if err := p.positionFile.save(); err != nil {
+func (p *Proposer) proposePending(ctx context.Context) (allAccepted bool) {
+	if err := p.positionFile.Save(); err != nil {
 		p.log.Warn("positions not saved, trying again", "err", err)
 	}
 	p.mu.Lock()
@@ -158,12 +166,12 @@ func (p *checkpointProposer) proposePending(ctx context.Context) (allAccepted bo
 	return allAccepted
 }
 
-// hasUncommitted reports whether a role has queued a checkpoint that the log has not accepted yet.
-func (p *checkpointProposer) hasUncommitted(key Key) bool {
+// HasUncommitted reports whether a role has queued a checkpoint that the log has not accepted yet.
+func (p *Proposer) HasUncommitted(key roleconfig.Key) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	all := slices.AppendSeq(slices.Clip(p.proposing), maps.Values(p.pending))
-	return slices.ContainsFunc(all, func(cp state.Checkpoint) bool { return key == Key{cp.Pipeline, cp.Role} })
+	return slices.ContainsFunc(all, func(cp state.Checkpoint) bool { return key == roleconfig.Key{Pipeline: cp.Pipeline, Role: cp.Role} })
 }
 
 // splitIntoBatches groups checkpoints so that each batch fits into one Raft command.
@@ -180,10 +188,10 @@ func splitIntoBatches(all []state.Checkpoint) (batches [][]state.Checkpoint) {
 	return batches
 }
 
-// lastCommitted returns the last checkpoint that the log accepted under a claim, or the zero value if there is none.
+// LastCommitted returns the last checkpoint that the log accepted under a claim, or the zero value if there is none.
 // Callers cannot read it from the cluster state. To save traffic, the log entries with routine checkpoints are not sent
 // to non-voting nodes, so the state of such a node has outdated checkpoints.
-func (p *checkpointProposer) lastCommitted(key Key, c state.Claim) state.Checkpoint {
+func (p *Proposer) LastCommitted(key roleconfig.Key, c state.Claim) state.Checkpoint {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if cp := p.committed[checkpointKey{key.Pipeline, key.Role, c.Partition}]; cp.Claim == c.Number && cp.Gen == c.Gen {
@@ -192,24 +200,24 @@ func (p *checkpointProposer) lastCommitted(key Key, c state.Claim) state.Checkpo
 	return state.Checkpoint{}
 }
 
-// dropPipeline keeps resendCommitted from proposing the checkpoints of a removed pipeline.
-func (p *checkpointProposer) dropPipeline(pipeline string) {
+// DropPipeline keeps ResendCommitted from proposing the checkpoints of a removed pipeline.
+func (p *Proposer) DropPipeline(pipeline string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	maps.DeleteFunc(p.committed, func(key checkpointKey, _ state.Checkpoint) bool { return key.pipeline == pipeline })
 }
 
-// resendCommitted proposes the last accepted checkpoints again. It is needed after the cluster has lost its quorum and
+// ResendCommitted proposes the last accepted checkpoints again. It is needed after the cluster has lost its quorum and
 // started a new log from a surviving node's state, which may lack them.
-func (p *checkpointProposer) resendCommitted() {
+func (p *Proposer) ResendCommitted() {
 	p.mu.Lock()
 	committed := slices.Collect(maps.Values(p.committed))
 	p.mu.Unlock()
 	p.requeue(committed)
 }
 
-// flush makes the run loop propose all pending checkpoints immediately, and waits for that attempt or until ctx is done.
-func (p *checkpointProposer) flush(ctx context.Context) (allAccepted bool) {
+// Flush makes the run loop propose all pending checkpoints immediately, and waits for that attempt or until ctx is done.
+func (p *Proposer) Flush(ctx context.Context) (allAccepted bool) {
 	flushed := make(chan bool, 1) // buffered, because flush may have returned
 	select {
 	case p.flushRequests <- flushed:
@@ -220,4 +228,16 @@ func (p *checkpointProposer) flush(ctx context.Context) (allAccepted bool) {
 	case <-ctx.Done():
 	}
 	return allAccepted
+}
+
+// Newest returns the highest low-water mark of the claim's generation. The candidates are the claim's own
+// checkpoint and the given marks.
+func Newest(c state.Claim, marks ...wire.LowWater) wire.LowWater {
+	best := wire.LowWater{Gen: c.Gen, Next: c.Next, Position: c.Position}
+	for _, m := range marks {
+		if m.Gen == c.Gen && m.Next > best.Next && len(m.Position) > 0 {
+			best = m
+		}
+	}
+	return best
 }

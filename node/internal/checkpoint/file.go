@@ -1,4 +1,4 @@
-package runner
+package checkpoint
 
 import (
 	"bytes"
@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"time"
 
 	"weir/consensus"
 	"weir/consensus/state"
@@ -18,6 +19,8 @@ import (
 	"weir/internal/base/wait"
 	"weir/internal/cluster/positionfile"
 	"weir/internal/failure/exitcode"
+	"weir/internal/roleconfig"
+	"weir/node/internal/membership"
 	"weir/topology"
 )
 
@@ -33,11 +36,14 @@ import (
 // A node of "weir run" or "weir up" finds such a file if it takes over from another subcommand. Its Raft log is durable, so
 // it deletes the file once it has proposed it, and never writes one.
 
+// leaderRetryDelay is the pause between two proposals while there is no leader.
+const leaderRetryDelay = 100 * time.Millisecond
+
 type partitionKey struct{ role, partition string }
 
-// positionFile maintains the file of a command's temporary node. Its methods may be called concurrently. restore,
-// recordCheckpoint and save do nothing on a nil receiver.
-type positionFile struct {
+// File maintains the file of a command's temporary node. Its methods may be called concurrently. restore,
+// RecordCheckpoint and save do nothing on a nil receiver.
+type File struct {
 	path, pipeline string
 	raft           *consensus.Consensus
 	self           topology.Node
@@ -53,17 +59,16 @@ type positionFile struct {
 	opened   []state.Opening
 }
 
-func newPositionFile(cfg Config) *positionFile {
-	if cfg.PositionsFile == "" {
+// NewFile returns the file at path, which holds the positions of one pipeline. It returns nil if path is empty.
+func NewFile(path, pipeline string, raft *consensus.Consensus, self topology.Node) *File {
+	if path == "" {
 		return nil
 	}
-	return &positionFile{
-		path: cfg.PositionsFile, pipeline: cfg.OwnPipeline, raft: cfg.Consensus, self: cfg.Self, claims: make(map[partitionKey]state.Claim),
-	}
+	return &File{path: path, pipeline: pipeline, raft: raft, self: self, claims: make(map[partitionKey]state.Claim)}
 }
 
-// restore returns once the log has the positions that earlier runs saved. Only the first call does the work.
-func (f *positionFile) restore(ctx context.Context) error {
+// Restore returns once the log has the positions that earlier runs saved. Only the first call does the work.
+func (f *File) Restore(ctx context.Context) error {
 	if f == nil {
 		return nil
 	}
@@ -72,7 +77,7 @@ func (f *positionFile) restore(ctx context.Context) error {
 }
 
 // load reads the file, omitting the claims of taps that are no longer in the pipeline.
-func (f *positionFile) load(p state.Pipeline) (positionfile.Positions, error) {
+func (f *File) load(p state.Pipeline) (positionfile.Positions, error) {
 	saved, err := positionfile.Read(f.path)
 	if err != nil {
 		return saved, err
@@ -86,9 +91,9 @@ func (f *positionFile) load(p state.Pipeline) (positionfile.Positions, error) {
 }
 
 // proposeSaved proposes the content of the file to the log.
-func (f *positionFile) proposeSaved(ctx context.Context) error {
+func (f *File) proposeSaved(ctx context.Context) error {
 	// A node with a log starts from its saved state, which may lack the claims of an attempt that was interrupted.
-	if err := wait.Until(ctx, f.raft.Changed, func() bool { return isStateCurrent(f.raft.State(), f.self) }); err != nil {
+	if err := wait.Until(ctx, f.raft.Changed, func() bool { return membership.IsCurrent(f.raft.State(), f.self) }); err != nil {
 		return err
 	}
 	saved, err := f.load(f.replicatedPipeline())
@@ -127,7 +132,7 @@ func (f *positionFile) proposeSaved(ctx context.Context) error {
 // proposeClaim restores a saved claim in three steps. It claims the partition, proposes the saved position as a
 // checkpoint, and claims the partition again. The last step is needed because this node may be an observer. Observers are
 // not sent each checkpoint, and see the latest one only when the partition is next claimed.
-func (f *positionFile) proposeClaim(ctx context.Context, saved state.Claim) error {
+func (f *File) proposeClaim(ctx context.Context, saved state.Claim) error {
 	current, _ := f.replicatedPipeline().Claim(saved.Role, saved.Partition)
 	claim := func() error {
 		// A Claims command must name the number of the claim that it replaces, or 0 for a new one.
@@ -141,7 +146,7 @@ func (f *positionFile) proposeClaim(ctx context.Context, saved state.Claim) erro
 		return err
 	}
 	saved.Number = current.Number
-	checkpoint := newCheckpoint(Key{f.pipeline, saved.Role}, saved, saved.Next, saved.Position)
+	checkpoint := Of(roleconfig.Key{Pipeline: f.pipeline, Role: saved.Role}, saved, saved.Next, saved.Position)
 	checkpoint.Done, checkpoint.ReadHistory = saved.Done, saved.ReadHistory // Ledger is the read history.
 	err := f.proposeAndWait(ctx, state.Checkpoints(checkpoint), nil)
 	// saved.Next is the sequence number of the first unacked record. If it is 0, nothing is acked, and saved.Position has a
@@ -162,9 +167,9 @@ func (f *positionFile) proposeClaim(ctx context.Context, saved state.Claim) erro
 
 // proposeAndWait proposes a command, retrying while there is no leader. Unless applied is nil, it then waits until
 // applied is true for the local cluster state.
-func (f *positionFile) proposeAndWait(ctx context.Context, cmd state.Command, applied func(state.Pipeline) bool) error {
+func (f *File) proposeAndWait(ctx context.Context, cmd state.Command, applied func(state.Pipeline) bool) error {
 	err := f.raft.Propose(ctx, cmd)
-	for errors.Is(err, consensus.ErrNoLeader) && wait.Sleep(ctx, minRetryDelay) == nil {
+	for errors.Is(err, consensus.ErrNoLeader) && wait.Sleep(ctx, leaderRetryDelay) == nil {
 		err = f.raft.Propose(ctx, cmd)
 	}
 	if err != nil || applied == nil {
@@ -173,15 +178,15 @@ func (f *positionFile) proposeAndWait(ctx context.Context, cmd state.Command, ap
 	return wait.Until(ctx, f.raft.Changed, func() bool { return applied(f.replicatedPipeline()) })
 }
 
-func (f *positionFile) replicatedPipeline() state.Pipeline {
+func (f *File) replicatedPipeline() state.Pipeline {
 	p, _ := f.raft.State().Pipeline(f.pipeline)
 	return p
 }
 
-// recordCheckpoint updates the local copy of a claim with a checkpoint, as the Raft log would. It ignores a checkpoint of
+// RecordCheckpoint updates the local copy of a claim with a checkpoint, as the Raft log would. It ignores a checkpoint of
 // another generation (Gen). A checkpoint whose Next is 0 acks nothing, and carries the position after the first record,
 // by which the tap recognizes its input.
-func (f *positionFile) recordCheckpoint(cp state.Checkpoint) {
+func (f *File) RecordCheckpoint(cp state.Checkpoint) {
 	if f == nil {
 		return
 	}
@@ -208,7 +213,7 @@ func (f *positionFile) recordCheckpoint(cp state.Checkpoint) {
 
 // mergeClaimLocked merges a claim from the log. Within one generation it keeps the local position, which is more
 // recent.
-func (f *positionFile) mergeClaimLocked(raftClaim state.Claim) {
+func (f *File) mergeClaimLocked(raftClaim state.Claim) {
 	key := partitionKey{raftClaim.Role, raftClaim.Partition}
 	c, known := f.claims[key]
 	if !known || c.Gen != raftClaim.Gen {
@@ -222,8 +227,8 @@ func (f *positionFile) mergeClaimLocked(raftClaim state.Claim) {
 	f.claims[key] = c
 }
 
-// save writes the recorded checkpoints to the file, along with the log's generations and opened files.
-func (f *positionFile) save() error {
+// Save writes the recorded checkpoints to the file, along with the log's generations and opened files.
+func (f *File) Save() error {
 	if f == nil {
 		return nil
 	}
@@ -241,7 +246,7 @@ func (f *positionFile) save() error {
 
 // current returns the new content of the file. It returns nil until restore has succeeded, because saving any earlier
 // would overwrite positions that this run has not loaded.
-func (f *positionFile) current() *positionfile.Positions {
+func (f *File) current() *positionfile.Positions {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	p := f.replicatedPipeline()

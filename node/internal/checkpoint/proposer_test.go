@@ -1,4 +1,4 @@
-package runner
+package checkpoint
 
 import (
 	"context"
@@ -13,6 +13,7 @@ import (
 
 	"weir/consensus"
 	"weir/consensus/state"
+	"weir/internal/roleconfig"
 )
 
 // fakeLog stands in for the Raft log, and records the checkpoints that are proposed.
@@ -41,19 +42,19 @@ func (l *fakeLog) propose(_ context.Context, c state.Command) error {
 }
 
 func TestCheckpointsAreProposedOncePerSecond(t *testing.T) {
-	put := func(m *checkpointProposer, partition string, claim, gen, next uint64, done bool) {
+	put := func(m *Proposer, partition string, claim, gen, next uint64, done bool) {
 		c := state.Claim{Role: "tap", Partition: partition, Number: claim, Gen: gen}
-		x := newCheckpoint(Key{"p", "tap"}, c, next, nil)
+		x := Of(roleconfig.Key{Pipeline: "p", Role: "tap"}, c, next, nil)
 		x.Done = done
-		m.add(x)
+		m.Add(x)
 		synctest.Wait() // Without this, run could wake at any point between two calls.
 	}
 	for _, tt := range []struct {
 		name string
-		do   func(*checkpointProposer, *fakeLog)
+		do   func(*Proposer, *fakeLog)
 		want []string
 	}{
-		{"the newest of each", func(m *checkpointProposer, _ *fakeLog) {
+		{"the newest of each", func(m *Proposer, _ *fakeLog) {
 			for i := range uint64(2500) { // one per millisecond
 				put(m, "x", 1, 1, i, false)
 				put(m, "y", 1, 1, 2*i, false)
@@ -61,13 +62,13 @@ func TestCheckpointsAreProposedOncePerSecond(t *testing.T) {
 				synctest.Wait()
 			}
 		}, []string{"0s: x 1.1 0", "1s: x 1.1 999, y 1.1 1998", "2s: x 1.1 1999, y 1.1 3998", "3s: x 1.1 2499, y 1.1 4998"}},
-		{"the last of a partition at once", func(m *checkpointProposer, _ *fakeLog) {
+		{"the last of a partition at once", func(m *Proposer, _ *fakeLog) {
 			put(m, "x", 1, 1, 5, false)
 			time.Sleep(time.Millisecond)
 			put(m, "x", 1, 1, 6, false)
 			put(m, "x", 1, 1, 0, true)
 		}, []string{"0s: x 1.1 5", "1ms: x 1.1 6 done"}},
-		{"no leader for a while", func(m *checkpointProposer, l *fakeLog) {
+		{"no leader for a while", func(m *Proposer, l *fakeLog) {
 			l.leaderless.Store(true)
 			put(m, "x", 1, 1, 5, false)
 			put(m, "y", 1, 1, 1, false)
@@ -78,27 +79,27 @@ func TestCheckpointsAreProposedOncePerSecond(t *testing.T) {
 			time.Sleep(time.Second)
 			l.leaderless.Store(false)
 		}, []string{"4s: x 1.1 6, y 1.2 0, z 1.1 7"}},
-		{"the log begins anew", func(m *checkpointProposer, _ *fakeLog) {
+		{"the log begins anew", func(m *Proposer, _ *fakeLog) {
 			put(m, "x", 1, 1, 5, false)
 			put(m, "y", 1, 1, 1, true)
 			time.Sleep(2 * time.Second)
 			put(m, "x", 1, 1, 6, false)
 			put(m, "x", 1, 1, 7, false) // newer than what the old log accepted
-			m.resendCommitted()
+			m.ResendCommitted()
 		}, []string{"0s: x 1.1 5", "0s: y 1.1 1 done", "2s: x 1.1 6", "3s: x 1.1 7, y 1.1 1 done"}},
-		{"settled", func(m *checkpointProposer, _ *fakeLog) {
+		{"settled", func(m *Proposer, _ *fakeLog) {
 			put(m, "x", 1, 1, 5, false)
 			time.Sleep(300 * time.Millisecond)
 			put(m, "x", 1, 1, 6, false)
-			m.flush(context.Background())
+			m.Flush(context.Background())
 		}, []string{"0s: x 1.1 5", "300ms: x 1.1 6"}},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			l := &fakeLog{startedAt: time.Now()}
-			m := newCheckpointProposer(l.propose, slog.New(slog.DiscardHandler))
+			m := NewProposer(l.propose, nil, slog.New(slog.DiscardHandler))
 			ctx, stop := context.WithCancel(t.Context())
 			done := make(chan struct{})
-			go func() { defer close(done); m.run(ctx) }() // runs until stop
+			go func() { defer close(done); m.Run(ctx) }() // runs until stop
 			tt.do(m, l)
 			time.Sleep(5 * time.Second)
 			stop()

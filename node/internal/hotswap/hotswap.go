@@ -1,37 +1,45 @@
-package runner
+// Package hotswap replaces the program of a role while the role keeps running, as weir apply does for a shipped role.
+//
+// The role's inlet has one [Handler] for its entire life. New batches go to the newest program, and the previous one exits
+// once it has finished those that it has. Handler forwards the optional methods that an inlet looks for. For any others,
+// ask [Running].
+package hotswap
 
 import (
 	"context"
+	"errors"
 	"sync"
-	"time"
 
-	"weir/internal/base/fieldpath"
 	"weir/internal/base/wait"
 	"weir/internal/failure/breaker"
+	"weir/internal/record/takeover"
 	"weir/internal/responsecache"
 	"weir/stream"
 )
 
-// swappableHandler is the handler of a shipped role, whose program can be replaced by weir apply. It lets the new
+// ErrReplaced is the cause with which a replaced program is stopped.
+var ErrReplaced = errors.New("the pipeline has a different program for it")
+
+// Handler is the handler of a shipped role, whose program can be replaced by weir apply. It lets the new
 // program take over while the role's links stay open, so no record is resent: each batch is finished by the program
 // that received it. Its methods may be called concurrently.
-type swappableHandler struct {
+type Handler struct {
 	mu       sync.Mutex        // protects the fields below
 	versions []*handlerVersion // oldest first; the last one receives new batches
 
 	pastCalls responsecache.Calls // the calls to programs or endpoints that were made by handlers no longer in versions
 }
 
-// handlerVersion is one of the successive handlers of a swappableHandler.
+// handlerVersion is one of the successive handlers of a Handler.
 type handlerVersion struct {
 	stream.Handler
-	activeBatches int           // protected by swappableHandler.mu
+	activeBatches int           // protected by Handler.mu
 	drained       chan struct{} // closed when it has been replaced and has finished its batches
 	exited        chan struct{} // closed when its processes have exited after that
 }
 
-// swap directs all further batches to h. The returned channel is closed when h has itself been replaced and has exited.
-func (sw *swappableHandler) swap(h stream.Handler) (exited <-chan struct{}) {
+// Swap directs all further batches to h. The returned channel is closed when h has itself been replaced and has exited.
+func (sw *Handler) Swap(h stream.Handler) (exited <-chan struct{}) {
 	v := &handlerVersion{Handler: h, drained: make(chan struct{}), exited: make(chan struct{})}
 	sw.mu.Lock()
 	defer sw.mu.Unlock()
@@ -42,12 +50,12 @@ func (sw *swappableHandler) swap(h stream.Handler) (exited <-chan struct{}) {
 	return v.exited
 }
 
-func (sw *swappableHandler) newestHandlerLocked() *handlerVersion {
+func (sw *Handler) newestHandlerLocked() *handlerVersion {
 	return sw.versions[len(sw.versions)-1]
 }
 
 // Handle passes a batch to the newest handler.
-func (sw *swappableHandler) Handle(ctx context.Context, b *stream.Batch) error {
+func (sw *Handler) Handle(ctx context.Context, b *stream.Batch) error {
 	sw.mu.Lock()
 	v := sw.newestHandlerLocked()
 	v.activeBatches++
@@ -64,7 +72,7 @@ func (sw *swappableHandler) Handle(ctx context.Context, b *stream.Batch) error {
 
 // Run runs the handlers one after another, oldest first. A long-running program therefore starts only after its
 // previous version has exited. That matters because the previous version may hold a file lock or a TCP port.
-func (sw *swappableHandler) Run(ctx context.Context) error {
+func (sw *Handler) Run(ctx context.Context) error {
 	for {
 		v := sw.oldestHandler()
 		runCtx, stop := context.WithCancelCause(ctx)
@@ -73,12 +81,12 @@ func (sw *swappableHandler) Run(ctx context.Context) error {
 			group.Go(func() { _ = h.Run(runCtx) }) // runs until stop is called; its error only repeats the cause of that
 		}
 		_ = wait.For(ctx, v.drained)
-		stop(errProgramReplaced)
+		stop(ErrReplaced)
 		if group.Wait(); ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
 		sw.mu.Lock()
-		sw.pastCalls = sw.pastCalls.Plus(callStats(v.Handler))
+		sw.pastCalls = sw.pastCalls.Plus(CallStats(v.Handler))
 		sw.versions[0], sw.versions = nil, sw.versions[1:]
 		sw.mu.Unlock()
 		close(v.exited)
@@ -86,14 +94,14 @@ func (sw *swappableHandler) Run(ctx context.Context) error {
 }
 
 // oldestHandler returns the handler whose processes are running.
-func (sw *swappableHandler) oldestHandler() *handlerVersion {
+func (sw *Handler) oldestHandler() *handlerVersion {
 	sw.mu.Lock()
 	defer sw.mu.Unlock()
 	return sw.versions[0]
 }
 
 // NumberedPorts forwards to the running handler. It returns nil unless that handler is a portNumberer.
-func (sw *swappableHandler) NumberedPorts() []string {
+func (sw *Handler) NumberedPorts() []string {
 	if h, ok := sw.oldestHandler().Handler.(portNumberer); ok {
 		return h.NumberedPorts()
 	}
@@ -106,85 +114,94 @@ func (sw *swappableHandler) NumberedPorts() []string {
 type portNumberer interface{ NumberedPorts() []string }
 
 // Waits returns why the running handler cannot work at present, or "". It implements stream.HandlerWaiter.
-func (sw *swappableHandler) Waits() string {
+func (sw *Handler) Waits() string {
 	if h, ok := sw.oldestHandler().Handler.(stream.HandlerWaiter); ok {
 		return h.Waits()
 	}
 	return ""
 }
 
-// DescribeFunction forwards to the running handler. It implements functionReporter.
-func (sw *swappableHandler) DescribeFunction() (isFunction, hasBody bool) {
-	if h, ok := sw.oldestHandler().Handler.(functionReporter); ok {
-		return h.DescribeFunction()
-	}
-	return false, false
-}
-
-// LoadingTime forwards to the running handler. It implements loadingReporter.
-func (sw *swappableHandler) LoadingTime() time.Duration {
-	if h, ok := sw.oldestHandler().Handler.(loadingReporter); ok {
-		return h.LoadingTime()
-	}
-	return 0
-}
-
-// EditedModules forwards to the running handler. It implements loadingReporter.
-func (sw *swappableHandler) EditedModules() []string {
-	if h, ok := sw.oldestHandler().Handler.(loadingReporter); ok {
-		return h.EditedModules()
-	}
-	return nil
-}
-
 // CalledService describes what the running handler calls. It implements breaker.Caller.
-func (sw *swappableHandler) CalledService() (breaker.Service, bool) {
+func (sw *Handler) CalledService() (breaker.Service, bool) {
 	return breaker.ServiceOf(sw.oldestHandler().Handler)
-}
-
-// ErrLost returns how many stderr lines the running program could not emit. It implements stream.StderrCounter.
-func (sw *swappableHandler) ErrLost() uint64 {
-	if h, ok := sw.oldestHandler().Handler.(stream.StderrCounter); ok {
-		return h.ErrLost()
-	}
-	return 0
-}
-
-// Missing returns, for each JSON field that the running handler looks up, how many input lines have lacked it. It
-// implements fieldpath.MissingCounter.
-func (sw *swappableHandler) Missing() []fieldpath.Count {
-	if h, ok := sw.oldestHandler().Handler.(fieldpath.MissingCounter); ok {
-		return h.Missing()
-	}
-	return nil
-}
-
-// Interpreted returns the parts of the handler's jq filters that weir cannot compile, and runs in the slower interpreter.
-func (sw *swappableHandler) Interpreted() []string {
-	if h, ok := sw.oldestHandler().Handler.(interpretedReporter); ok {
-		return h.Interpreted()
-	}
-	return nil
 }
 
 // BlockMax returns the size in bytes of the largest block that the handler accepts, or 0 if the setting "record-max"
 // applies. The size is the same for all versions.
-func (sw *swappableHandler) BlockMax() int { return maxBlockBytes(sw.oldestHandler().Handler) }
+func (sw *Handler) BlockMax() int { return MaxBlockBytes(sw.oldestHandler().Handler) }
 
 // TakesGroups reports whether the running program may be given several records at a time.
-func (sw *swappableHandler) TakesGroups() bool {
+func (sw *Handler) TakesGroups() bool {
 	h, ok := sw.oldestHandler().Handler.(interface{ TakesGroups() bool })
 	return ok && h.TakesGroups()
 }
 
 // IsSequential reports whether each process of the running program works on one record at a time.
-func (sw *swappableHandler) IsSequential() bool {
+func (sw *Handler) IsSequential() bool {
 	h, ok := sw.oldestHandler().Handler.(interface{ IsSequential() bool })
 	return ok && h.IsSequential()
 }
 
 // HasDefaultCapacity reports that the settings of the running program leave the number of its records to weir.
-func (sw *swappableHandler) HasDefaultCapacity() bool {
+func (sw *Handler) HasDefaultCapacity() bool {
 	h, ok := sw.oldestHandler().Handler.(interface{ HasDefaultCapacity() bool })
 	return ok && h.HasDefaultCapacity()
+}
+
+// Calls returns the call stats summed over the current handler and all the handlers that it has replaced.
+func (sw *Handler) Calls() responsecache.Calls {
+	sw.mu.Lock()
+	defer sw.mu.Unlock()
+	// pastCalls covers the replaced handlers that have exited. versions holds the current handler, and the replaced ones
+	// that are still finishing their records.
+	sum := sw.pastCalls
+	for _, v := range sw.versions {
+		sum = sum.Plus(CallStats(v.Handler))
+	}
+	return sum
+}
+
+// Hungry reports whether one of the role's processes has read all its input and wants more. Work stealing uses that to
+// tell whether the node is idle.
+func (sw *Handler) Hungry() bool {
+	h, ok := sw.oldestHandler().Handler.(interface{ Hungry() bool })
+	return !ok || h.Hungry()
+}
+
+// CallSlots forwards to the running handler. It implements takeover.SlotReporter.
+func (sw *Handler) CallSlots() takeover.Slots {
+	return takeover.SlotsOf(sw.oldestHandler().Handler)
+}
+
+// CallStats returns, for status reports, how many calls a handler has made to its program or endpoint since it was
+// created. The stats are zero for a handler that makes no such calls.
+func CallStats(h stream.Handler) responsecache.Calls {
+	if counter, ok := h.(interface{ Calls() responsecache.Calls }); ok {
+		return counter.Calls()
+	}
+	return responsecache.Calls{}
+}
+
+// MaxBlockBytes returns the size of the largest block that a handler accepts regardless of "record-max", the pipeline's
+// limit on the size of a record. It returns 0 if that limit applies.
+func MaxBlockBytes(h stream.Handler) int {
+	if limiter, ok := h.(interface{ BlockMax() int }); ok {
+		return limiter.BlockMax()
+	}
+	return 0
+}
+
+// Running returns the handler whose processes are running. That is h itself, unless h is a Handler.
+func Running(h stream.Handler) stream.Handler {
+	if sw, ok := h.(*Handler); ok {
+		return sw.oldestHandler().Handler
+	}
+	return h
+}
+
+// Preload forwards to the running handler, if that can start a process ahead of its first record.
+func (sw *Handler) Preload(ctx context.Context) {
+	if h, ok := sw.oldestHandler().Handler.(interface{ Preload(context.Context) }); ok {
+		h.Preload(ctx)
+	}
 }

@@ -1,4 +1,4 @@
-package runner
+package recovery
 
 import (
 	"fmt"
@@ -66,11 +66,11 @@ func TestCorrectionsAfterRecovery(t *testing.T) {
 			now.Pipelines[0].Failed = new(state.Failure)
 		}
 		var got []string
-		for _, c := range neededCorrections(&old, now, self, tc.late) {
-			if c.cmd.Failure != nil {
+		for _, c := range Corrections(&old, now, self, tc.late) {
+			if c.Cmd.Failure != nil {
 				got = append(got, "fail")
 			}
-			for _, change := range c.cmd.Changes {
+			for _, change := range c.Cmd.Changes {
 				got = append(got, fmt.Sprint(change.Kind, " ", change.Replica.Node))
 			}
 		}

@@ -1,4 +1,4 @@
-package runner
+package lag
 
 import (
 	"context"
@@ -16,7 +16,7 @@ import (
 
 // fakeQueue is an input of entries, with the lag gauge of its partition. A position is the number of entries before it.
 type fakeQueue struct {
-	lagGauge
+	Gauge
 	entries, acked int64
 	finite         bool
 	err            error
@@ -27,13 +27,13 @@ func (q *fakeQueue) simulate(seconds int, arrivals, acks int64) {
 	for range seconds {
 		time.Sleep(time.Second)
 		if q.entries, q.acked = q.entries+arrivals, q.acked+acks; acks > 0 {
-			q.recordAck(wire.LowWater{Gen: 1, Next: uint64(q.acked), Position: strconv.AppendInt(nil, q.acked, 10)})
+			q.RecordAck(wire.LowWater{Gen: 1, Next: uint64(q.acked), Position: strconv.AppendInt(nil, q.acked, 10)})
 		}
 	}
 }
 
 func (q *fakeQueue) measureNow() (api.Lag, string) {
-	_ = q.measure(state.Claim{Gen: 1, Position: []byte("1")}, func(at stream.Position) (stream.Lag, error) { // status returns the error
+	_ = q.Measure(state.Claim{Gen: 1, Position: []byte("1")}, func(at stream.Position) (stream.Lag, error) { // status returns the error
 		acked, _ := strconv.ParseInt(string(at), 10, 64)
 		lag := stream.Lag{Unit: stream.LagEntries, Behind: q.entries - acked}
 		if q.finite {
@@ -41,7 +41,7 @@ func (q *fakeQueue) measureNow() (api.Lag, string) {
 		}
 		return lag, q.err
 	})
-	return q.status(stream.SourceStats{}, false)
+	return q.Status(stream.SourceStats{}, false)
 }
 
 func TestLagTrend(t *testing.T) {
@@ -61,7 +61,7 @@ func TestLagTrend(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			q := &fakeQueue{entries: c.entries, finite: c.finite}
-			q.recordAck(wire.LowWater{Gen: 1})
+			q.RecordAck(wire.LowWater{Gen: 1})
 			for range 12 {
 				if !c.once {
 					q.measureNow()
@@ -95,9 +95,8 @@ func TestHungTapDelaysOnlyOneReport(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const patience = 200 * time.Millisecond
 		rounds := make(chan struct{}, 10) // more capacity than the test can use
-		m := &lagMeter{requested: make(chan struct{}, 1)}
-		rn := &Runner{roles: map[Key]*roleRunner{{"p", "in"}: {lag: m}, {"p", "out"}: {}}}
-		go m.run(t.Context(), func(ctx context.Context) error { // runs until the test ends
+		m := NewMeter()
+		go m.Run(t.Context(), func(ctx context.Context) error { // runs until the test ends
 			rounds <- struct{}{}
 			<-ctx.Done()
 			return ctx.Err()
@@ -105,10 +104,10 @@ func TestHungTapDelaysOnlyOneReport(t *testing.T) {
 		for i, step := range []struct {
 			after, waits time.Duration
 			rounds       int
-		}{{time.Hour, patience, 1}, {time.Second, 0, 1}, {lagTimeout, patience, 2}} {
+		}{{time.Hour, patience, 1}, {time.Second, 0, 1}, {RoundTimeout, patience, 2}} {
 			time.Sleep(step.after)
 			began := time.Now()
-			rn.MeasureLag(time.Second, patience)
+			MeasureAll([]*Meter{m, nil}, time.Second, patience)
 			if took := time.Since(began); took != step.waits || len(rounds) != step.rounds {
 				t.Errorf("report %d waited %s after %d rounds, want %s after %d", i, took, len(rounds), step.waits, step.rounds)
 			}
@@ -120,13 +119,13 @@ func TestHungTapDelaysOnlyOneReport(t *testing.T) {
 func TestLagInFlight(t *testing.T) {
 	for read, want := range map[uint64]bool{0: false, 100: false, 490: true} {
 		q := &fakeQueue{entries: 500}
-		q.recordAck(wire.LowWater{Gen: 1})
+		q.RecordAck(wire.LowWater{Gen: 1})
 		q.measureNow()
-		if got := q.isLagInFlight(stream.SourceStats{Read: read, Lines: read}); got != want {
+		if got := q.IsLagInFlight(stream.SourceStats{Read: read, Lines: read}); got != want {
 			t.Errorf("%d of 500 entries are read: in flight is %v", read, got)
 		}
-		q.recordAck(wire.LowWater{Gen: 1, Next: read})
-		if got := q.isLagInFlight(stream.SourceStats{Read: read, Acked: read, Lines: read}); got != want {
+		q.RecordAck(wire.LowWater{Gen: 1, Next: read})
+		if got := q.IsLagInFlight(stream.SourceStats{Read: read, Acked: read, Lines: read}); got != want {
 			t.Errorf("%d of 500 entries are acked since the measurement: in flight is %v", read, got)
 		}
 	}
@@ -134,10 +133,10 @@ func TestLagInFlight(t *testing.T) {
 
 // The summary of a run requests a status after its node has stopped.
 func TestNobodyWaitsForAStoppedLagMeter(t *testing.T) {
-	m := &lagMeter{requested: make(chan struct{}, 1)}
+	m := NewMeter()
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	m.run(ctx, nil)
+	m.Run(ctx, nil)
 	if m.request(0, time.Second) != nil {
 		t.Error("got a round to wait for, want none")
 	}

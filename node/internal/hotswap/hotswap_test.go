@@ -1,4 +1,4 @@
-package runner
+package hotswap
 
 import (
 	"context"
@@ -36,12 +36,12 @@ func TestSwapLetsEachProgramFinishItsBatches(t *testing.T) {
 		events, release := make(chan string, 8), make(chan struct{}) // events has capacity for all events
 		logEvent := func(text string) { events <- text }
 		ctx, cancel := context.WithCancel(t.Context())
-		r := new(swappableHandler)
-		ended := r.swap(fakeProgram{"old", release, logEvent})
+		r := new(Handler)
+		ended := r.Swap(fakeProgram{"old", release, logEvent})
 		group.Go(func() { _ = r.Run(ctx) })
 		group.Go(func() { _ = r.Handle(ctx, nil) })
 		synctest.Wait()
-		r.swap(fakeProgram{"new", release, logEvent})
+		r.Swap(fakeProgram{"new", release, logEvent})
 		synctest.Wait()
 		close(release)
 		<-ended
@@ -69,8 +69,8 @@ func (fakeFunction) HasDefaultCapacity() bool { return true }
 
 func TestShippedFunctionGetsBulkBatches(t *testing.T) {
 	for want, handler := range map[bool]stream.Handler{true: fakeFunction{}, false: fakeProgram{}} {
-		sw := new(swappableHandler)
-		sw.swap(handler)
+		sw := new(Handler)
+		sw.Swap(handler)
 		if got := []bool{sw.TakesGroups(), sw.IsSequential(), sw.HasDefaultCapacity()}; slices.Contains(got, !want) {
 			t.Errorf("%T: got %v, want all %v", handler, got, want)
 		}
