@@ -48,7 +48,7 @@ func ScratchTableDir(p *plan.Plan, role string) string {
 	if sinks == nil || p.RunMode().DataDir {
 		return ""
 	}
-	return perinput.PerInputHiddenPrefix(sinks.Templates[0]) + ".run"
+	return perinput.ScratchDir(sinks.Templates[0])
 }
 
 // scratchTable returns the table in ScratchTableDir, or nil.

@@ -1,6 +1,6 @@
 package connector
 
-// This file has what a node does for a sink with {input}, and for its tap. Package filetable explains how the two cooperate.
+// This file has what a node does for a sink with {input}, and for its tap. Package file/perinput explains how the two cooperate.
 
 import (
 	"context"

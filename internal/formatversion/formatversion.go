@@ -9,7 +9,7 @@
 //	0.4.0    keyed stores, backlogs, schedules     connector/file/read/legacy_json.go, connector/postgres (short positions)
 //	0.5.0    stored plans and responses            plan/rerun/unfinished.go (hashes of plans), node/internal/runner/sink_file.go
 //	0.6.0    file references                       internal/worker/remember_request_key.go (keys of responses)
-//	0.7.0    tables of files, full backups         connector/file/write/name_claims_legacy.go
+//	0.7.0    tables of files, full backups         connector/file/perrecord/name_claims_legacy.go
 //	0.8.0    marked documents                      stream/journal_replay.go, node/internal/runner/inject.go (no marks)
 //	0.9.0    patched histories                     base/delta, whose small files keep the earlier form
 //	0.10.0   provenance                            plan/rerun/findings.go (results without one)

@@ -1,5 +1,5 @@
 // Package file declares the connector for local files, both as a tap and as a sink: their keys in a pipeline file, their
-// validation, and how they are opened. The subpackages read and write do the actual I/O.
+// validation, and how they are opened. The subpackages do the actual I/O.
 package file
 
 import (

@@ -44,7 +44,7 @@ var SinkKind = connector.Sink[string]{
 			return nil, err
 		}
 		if fileseries.HasInput(path) {
-			return perinput.OpenPerInput(path, func(name string) write.PartitionedConfig { return NewPartitionedConfig(name, env) })
+			return perinput.OpenSink(path, func(name string) write.PartitionedConfig { return NewPartitionedConfig(name, env) })
 		}
 		if env.IsStaged {
 			env.PublishedName = env.ExpandNode(path)

@@ -147,7 +147,7 @@ func (tx *Tx) DeleteInput(tap, path string) { tx.remove(tx.inputs, tx.inputKey(t
 func (tx *Tx) InputPaths(tap string) (paths []string) {
 	tx.each(tx.inputs, func(key, _ []byte) {
 		if stored, isOfTap := strings.CutPrefix(string(key), tap+"\x00"); isOfTap {
-			paths = append(paths, tx.table.loadedPath(stored))
+			paths = append(paths, tx.table.LoadedPath(stored))
 		}
 	})
 	return paths
@@ -168,7 +168,7 @@ func (tx *Tx) MoveInputs(tap string, newPaths map[string]string) {
 }
 
 func (tx *Tx) inputKey(tap, path string) []byte {
-	return []byte(tap + "\x00" + tx.table.storedPath(path))
+	return []byte(tap + "\x00" + tx.table.StoredPath(path))
 }
 
 // Output returns the output at a location.
@@ -210,19 +210,19 @@ func (tx *Tx) AllOutputs(keep func(Output) bool) (all []Output) {
 }
 
 func (tx *Tx) outputKey(location string) []byte {
-	return []byte(FoldName(tx.table.storedPath(location)))
+	return []byte(FoldName(tx.table.StoredPath(location)))
 }
 
-// storedPath replaces the directory of the pipeline file by "./".
-func (t *Table) storedPath(path string) string {
+// StoredPath replaces the directory of the pipeline file by "./".
+func (t *Table) StoredPath(path string) string {
 	if rest, isWithin := strings.CutPrefix(path, t.pipelineDir+"/"); isWithin && t.pipelineDir != "" {
 		return "./" + rest
 	}
 	return path
 }
 
-// loadedPath is the inverse of storedPath.
-func (t *Table) loadedPath(stored string) string {
+// LoadedPath is the inverse of StoredPath.
+func (t *Table) LoadedPath(stored string) string {
 	if rest, isWithin := strings.CutPrefix(stored, "./"); isWithin && t.pipelineDir != "" {
 		return t.pipelineDir + "/" + rest
 	}
@@ -275,7 +275,7 @@ func (t *Table) encodeOutputs(outputs []Output) (b []byte) {
 		for _, n := range [...]uint64{uint64(out.ReadAt), out.Digest, out.ContentDigest, flags} {
 			b = binary.AppendUvarint(b, n)
 		}
-		b = varint.AppendBytes(varint.AppendBytes(b, t.storedPath(out.Location)), t.storedPath(out.Source))
+		b = varint.AppendBytes(varint.AppendBytes(b, t.StoredPath(out.Location)), t.StoredPath(out.Source))
 		if out.AwaitsCheck {
 			b = varint.AppendBytes(b, out.EmptyContent)
 		}
@@ -296,8 +296,8 @@ func (t *Table) decodeOutputs(b []byte) (outputs []Output) {
 		out.IsFromFile, out.IsObsolete = flags&flagFromFile != 0, flags&flagObsolete != 0
 		out.IsPerInput, out.HasNoFile = flags&flagPerInput != 0, flags&flagNoFile != 0
 		out.HasNoRows, out.IsWithheld = flags&flagNoRows != 0, flags&flagWithheld != 0
-		out.Location = t.loadedPath(string(r.Bytes()))
-		out.Source = t.loadedPath(string(r.Bytes()))
+		out.Location = t.LoadedPath(string(r.Bytes()))
+		out.Source = t.LoadedPath(string(r.Bytes()))
 		if out.AwaitsCheck = flags&flagAwaitsCheck != 0; out.AwaitsCheck {
 			out.EmptyContent = string(r.Bytes())
 		}

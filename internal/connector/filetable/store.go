@@ -78,6 +78,11 @@ func All(dataDir, pipelineDir string) (tables []*Table) {
 	return tables
 }
 
+// PerInputDir returns the directory in which package perinput keeps the pipeline's files. The table must not be in memory.
+func (t *Table) PerInputDir() string {
+	return filepath.Join(filepath.Dir(t.path), t.Pipeline+".inputs")
+}
+
 // Tx is a transaction. A write that fails makes the entire transaction fail.
 type Tx struct {
 	table           *Table

@@ -173,7 +173,7 @@ func (d *Dir) RemoveOutputs(role string, locations []string) error {
 		if err := os.Remove(path); err != nil && !isAbsentFile(path) {
 			return err
 		}
-		_ = perinput.DiscardWithheld(path) // A file that stays is hidden.
+		_ = perinput.RemoveWithheldFile(path) // A file that stays is hidden.
 		// Remove fails unless a directory is empty.
 		for dir := filepath.Dir(path); strings.Count(dir, "/") > rootDepth && syscall.Rmdir(dir) == nil; {
 			dir = filepath.Dir(dir)

@@ -163,7 +163,7 @@ func (d *Dir) InspectPublishedInput() (map[string]connector.Inspection, error) {
 // Publish stores p, applies it, and ends the Rebuild.
 func (d *Dir) Publish(p publish.Publication) error {
 	if err := p.Store(filepath.Join(d.Path, publicationFile), d.plan.File().Dir); err != nil {
-		return PublishError(err)
+		return publish.WithRemedy(err)
 	}
 	return d.FinishPublication()
 }
@@ -183,33 +183,23 @@ func (d *Dir) FinishPublication() error {
 			err = p.Apply()
 		}
 		if err != nil {
-			return PublishError(err)
+			return publish.WithRemedy(err)
 		}
 	}
 	pending.Rebuild = nil
 	if err := d.SavePendingUpdate(pending); err != nil {
 		return err
 	}
-	return cmp.Or(d.RemoveRebuildFiles(), PublishError(p.RemoveStaging()))
+	return cmp.Or(d.RemoveRebuildFiles(), publish.WithRemedy(p.RemoveStaging()))
 }
 
 // AbandonPublication forgets the stored publication, and removes its new files. The Rebuild must then begin again.
 func (d *Dir) AbandonPublication() error {
 	p, _ := publish.LoadPublication(filepath.Join(d.Path, publicationFile), d.plan.File().Dir) // A damaged one names no files.
 	if err := p.RemoveStaging(); err != nil {
-		return PublishError(err)
+		return publish.WithRemedy(err)
 	}
 	return removeMatching(d.Path, []string{publicationFile})
-}
-
-// PublishError adds the exit code and the remedy to an error of the disk during a publication. err may be nil.
-func PublishError(err error) error {
-	if _, isDiskErr := errors.AsType[*fs.PathError](err); !isDiskErr {
-		return err
-	} else if errors.Is(err, publish.ErrLost) {
-		return exitcode.Errorf(exitcode.Disk, "%w: run again", err)
-	}
-	return exitcode.Errorf(exitcode.Disk, "%w: fix that, and run again", err)
 }
 
 // RemoveRebuildFiles deletes the files of a Rebuild that has ended.

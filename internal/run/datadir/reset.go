@@ -14,6 +14,7 @@ import (
 	"weir/internal/base/glob"
 	"weir/internal/cluster/callerdir"
 	"weir/internal/connector"
+	"weir/internal/connector/file/perinput"
 	"weir/internal/connector/filetable"
 	"weir/internal/connector/kinds"
 	"weir/internal/dead"
@@ -119,7 +120,7 @@ func (d *Dir) FinishReset(keepDeadLetters bool) (res ResetResult, err error) {
 		err = errors.Join(removeMatching(d.Path, topFilesToDelete), d.pipelineFile.Truncate(0), d.pipelineFile.Sync())
 	}
 	// The output journal shares a directory with the response cache. Delete the journal, but keep the cache.
-	err = errors.Join(err, cachestore.DeleteJournal(cachestore.DirPath(d.Path)), d.FileTable().AbandonInputs())
+	err = errors.Join(err, cachestore.DeleteJournal(cachestore.DirPath(d.Path)), perinput.RestartAll(d.FileTable()))
 	if !keepDeadLetters { // If input is gone, its results cannot be made again, so their names stay protected.
 		err = errors.Join(err, filetable.ReleaseNames(d.Path))
 	}

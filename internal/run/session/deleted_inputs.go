@@ -3,6 +3,7 @@ package session
 import (
 	"slices"
 
+	"weir/internal/connector/file/perinput"
 	"weir/internal/dead"
 	"weir/internal/plan/rerun"
 	"weir/internal/record/fileref"
@@ -29,7 +30,7 @@ func (s *Session) settleDeletedInputs(verdict rerun.Verdict) error {
 
 // dropLettersOfFiles drops the dead letters that descend from the input files which satisfy matches.
 func (s *Session) dropLettersOfFiles(matches func(path string) bool) error {
-	if _, err := s.dropPerInputLetters(func(in datadir.LetterInput) bool { return matches(in.Path) }); err != nil {
+	if _, err := s.dropPerInputLetters(func(in perinput.Origin) bool { return matches(in.Path) }); err != nil {
 		return err
 	}
 	return withDeadLetters(s.DataDir, func(store *datadir.DeadLetters) error {

@@ -14,19 +14,20 @@ import (
 	"weir/internal/assemble"
 	"weir/internal/configkey"
 	"weir/internal/connector"
+	"weir/internal/connector/file/perinput"
 	"weir/internal/connector/filetable"
-	"weir/internal/dead"
 	"weir/internal/failure/exitcode"
 	"weir/internal/plan/rerun"
 	"weir/internal/run/datadir"
 	"weir/node/api"
+	"weir/stream"
 )
 
 // letterOfFile is a dead letter with its input. The input is the zero value unless the tap has a sink with {input}.
 type letterOfFile struct {
 	id, role string
 	lines    uint64
-	datadir.LetterInput
+	perinput.Origin
 }
 
 // lettersWithInputs returns all dead letters of the pipeline.
@@ -35,26 +36,27 @@ func (s *Session) lettersWithInputs() (letters []letterOfFile, _ error) {
 	if err != nil {
 		return nil, err
 	}
-	var all []dead.Letter
-	for _, l := range counted {
-		all = append(all, l.Letter)
+	records := make([]stream.ID, len(counted))
+	for i, l := range counted {
+		id := &records[i]
+		_, _ = fmt.Sscanf(l.Record, "%x-%x-%d", &id.Source, &id.Gen, &id.Seq) // Any other text matches no log.
 	}
-	inputs, err := s.Dir.LetterInputs(all)
-	for _, l := range counted {
-		letters = append(letters, letterOfFile{l.ID, l.Role, l.Lines, inputs[l.ID]})
+	origins, err := perinput.Origins(s.Dir.FileTable(), s.Plan.PerInputTaps(), records)
+	for i, origin := range origins {
+		letters = append(letters, letterOfFile{counted[i].ID, counted[i].Role, counted[i].Lines, origin})
 	}
 	return letters, err
 }
 
 // dropPerInputLetters drops the dead letters of the taps with {input} for which matches returns true.
-func (s *Session) dropPerInputLetters(matches func(datadir.LetterInput) bool) (dropped int, _ error) {
+func (s *Session) dropPerInputLetters(matches func(perinput.Origin) bool) (dropped int, _ error) {
 	if len(s.Plan.PerInputTaps()) == 0 {
 		return 0, nil
 	}
 	letters, err := s.lettersWithInputs()
 	var ids []string
 	for _, l := range letters {
-		if l.Path != "" && matches(l.LetterInput) {
+		if l.Path != "" && matches(l.Origin) {
 			ids = append(ids, l.id)
 		}
 	}
@@ -70,14 +72,14 @@ func (s *Session) dropPerInputLetters(matches func(datadir.LetterInput) bool) (d
 }
 
 func (s *Session) dropLettersOfRedoneFiles() (dropped int, _ error) {
-	return s.dropPerInputLetters(func(in datadir.LetterInput) bool { return in.IsSuperseded })
+	return s.dropPerInputLetters(func(in perinput.Origin) bool { return in.IsSuperseded })
 }
 
 // restartFilesOfEditedRoles prevents that --keep-results leaves an output with the rows of two versions of a role.
 func (s *Session) restartFilesOfEditedRoles(verdict rerun.Verdict) (err error) {
 	for _, tap := range s.Plan.PerInputTaps() {
 		if len(s.KeepResults) > 0 && verdict.Action == rerun.Continue && rerun.RoleHarmedByRepeats(s.Plan, tap) == "" {
-			err = errors.Join(err, s.Dir.RestartUnfinishedFiles(tap))
+			err = errors.Join(err, perinput.Restart(s.Dir.FileTable(), tap))
 		}
 	}
 	return err

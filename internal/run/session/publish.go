@@ -111,7 +111,7 @@ func (s *Session) publish() error {
 		err = all.Check()
 	}
 	if err != nil {
-		return datadir.PublishError(fmt.Errorf("the new output is not published: %w", err))
+		return publish.WithRemedy(fmt.Errorf("the new output is not published: %w", err))
 	}
 	for _, note := range all.Notes {
 		s.notifyRelative(note)
@@ -119,7 +119,7 @@ func (s *Session) publish() error {
 	if s.hasStoredPublication = true; s.DataDir != "" {
 		err = s.Dir.Publish(all)
 	} else {
-		err = datadir.PublishError(publishWithoutDataDir(outputs, parts))
+		err = publish.WithRemedy(publishWithoutDataDir(outputs, parts))
 	}
 	if err != nil {
 		return err

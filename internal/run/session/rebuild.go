@@ -25,6 +25,7 @@ import (
 	"weir/internal/configkey"
 	"weir/internal/connector"
 	"weir/internal/connector/file/diskio"
+	"weir/internal/connector/file/publish"
 	"weir/internal/connector/file/write"
 	"weir/internal/connector/kinds"
 	"weir/internal/failure/exitcode"
@@ -186,7 +187,7 @@ func (s *Session) discardStagingOfRemovedSinks(r *datadir.Rebuild) (err error) {
 			err = cmp.Or(err, write.DiscardStagingOf(strings.ReplaceAll(template, "{node}", node), s.Plan.File().Dir))
 		}
 	}
-	return datadir.PublishError(err)
+	return publish.WithRemedy(err)
 }
 
 // discardAbandonedStaging follows a run whose output is complete, and removes the hidden directories of other runs.

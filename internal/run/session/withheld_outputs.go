@@ -26,7 +26,7 @@ func (s *Session) withheldOutputs() ([]filetable.Output, error) {
 	if !s.withholdsOutputs() {
 		return nil, nil
 	}
-	return s.Dir.PerInputOutputs(func(out filetable.Output) bool { return out.IsWithheld })
+	return perinput.Outputs(s.Dir.FileTable(), func(out filetable.Output) bool { return out.IsWithheld })
 }
 
 // checkedOutput is an output with the number of lines that its latest attempt lacks.
@@ -52,7 +52,7 @@ func (s *Session) checkOutputs() (withheld []checkedOutput, _ error) {
 			fitsTemplate[sink] = fileseries.Matcher(s.Plan.Traits(sink).Sink.File)
 		}
 	}
-	outputs, err := s.Dir.PerInputOutputs(func(out filetable.Output) bool { return out.IsWithheld || byInput[out.Source] != nil })
+	outputs, err := perinput.Outputs(s.Dir.FileTable(), func(out filetable.Output) bool { return out.IsWithheld || byInput[out.Source] != nil })
 	var recorded []filetable.Output
 	for _, out := range outputs {
 		byRole := make(map[string]uint64)
@@ -74,7 +74,7 @@ func (s *Session) checkOutputs() (withheld []checkedOutput, _ error) {
 			recorded = append(recorded, out)
 		}
 	}
-	return withheld, cmp.Or(err, s.Dir.PutOutputs(recorded))
+	return withheld, cmp.Or(err, perinput.PutOutputs(s.Dir.FileTable(), recorded))
 }
 
 // publishWithheld publishes the withheld results that isAllowed selects. It returns the others.
@@ -99,7 +99,7 @@ func (s *Session) publishWithheld(isAllowed func(out checkedOutput, total deadTo
 			kept = append(kept, out.Output)
 		}
 	}
-	lost, err := s.Dir.PublishWithheld(allowed)
+	lost, err := perinput.PublishWithheld(s.Dir.FileTable(), allowed)
 	if len(lost) > 0 && err == nil {
 		err = exitcode.Errorf(exitcode.Disk, "%s", relativeToWorkDir("the new version of "+connector.FormatNames(locationsOf(lost))+
 			" was deleted before it was published: run again without --resume"))
@@ -139,7 +139,7 @@ func (s *Session) endWithheldOutputs() error {
 		kept[i].AwaitsCheck = false
 	}
 	total, err := s.countDead()
-	if err = cmp.Or(err, s.Dir.PutOutputs(kept)); err != nil {
+	if err = cmp.Or(err, perinput.PutOutputs(s.Dir.FileTable(), kept)); err != nil {
 		return err
 	}
 	if len(kept) > 0 {
@@ -152,7 +152,7 @@ func (s *Session) endWithheldOutputs() error {
 // discardWithheldOutputs precedes a start over, which drops the dead letters that checkOutputs would look for.
 func (s *Session) discardWithheldOutputs() error {
 	outputs, _ := s.withheldOutputs() // A start over deletes a table that is damaged.
-	return s.Dir.DiscardWithheld(outputs)
+	return perinput.DiscardWithheld(s.Dir.FileTable(), outputs)
 }
 
 func containsSorted(sorted []string, text string) bool {

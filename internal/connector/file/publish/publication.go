@@ -26,6 +26,7 @@ import (
 	"weir/internal/base/atomicfile"
 	"weir/internal/connector/file/diskio"
 	"weir/internal/connector/filetable"
+	"weir/internal/failure/exitcode"
 )
 
 // coarsestFileTime is the resolution of the modification times on FAT.
@@ -210,4 +211,14 @@ func BackupPath(path string, isHidden bool, isTaken func(path string) bool) stri
 			return backup
 		}
 	}
+}
+
+// WithRemedy adds the exit code and the remedy to an error of the disk during a publication. err may be nil.
+func WithRemedy(err error) error {
+	if _, isDiskErr := errors.AsType[*fs.PathError](err); !isDiskErr {
+		return err
+	} else if errors.Is(err, ErrLost) {
+		return exitcode.Errorf(exitcode.Disk, "%w: run again", err)
+	}
+	return exitcode.Errorf(exitcode.Disk, "%w: fix that, and run again", err)
 }

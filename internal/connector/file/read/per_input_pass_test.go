@@ -4,8 +4,8 @@ import (
 	"errors"
 	"testing"
 
+	"weir/internal/connector/file/perinput"
 	"weir/internal/connector/file/read/filelist"
-	"weir/internal/connector/filetable"
 	"weir/internal/connector/taptest"
 	"weir/stream"
 )
@@ -15,12 +15,12 @@ func TestLoggedFilesContinueWithoutTheLastOnes(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	present, gone := &filetable.LoggedInput{Path: kept.Path, Fingerprint: kept.Hash()}, &filetable.LoggedInput{Path: "/gone"}
+	present, gone := perinput.File{Path: kept.Path, Fingerprint: kept.Hash()}, perinput.File{Path: "/gone"}
 	p := &pass{files: []filelist.File{kept}}
-	if err := p.planLoggedFiles([]*filetable.LoggedInput{present, gone, gone}); err != nil || len(p.tasks) != 1 {
+	if err := p.planLoggedFiles([]perinput.File{present, gone, gone}); err != nil || len(p.tasks) != 1 {
 		t.Errorf("after the last files are gone, got %d tasks and %v, want one task", len(p.tasks), err)
 	}
-	if err := p.planLoggedFiles([]*filetable.LoggedInput{gone, present}); !errors.Is(err, stream.ErrReset) {
+	if err := p.planLoggedFiles([]perinput.File{gone, present}); !errors.Is(err, stream.ErrReset) {
 		t.Errorf("after the first file is gone, got %v, want a reset, since the record IDs of the other would change", err)
 	}
 }

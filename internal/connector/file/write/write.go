@@ -1,5 +1,5 @@
-// Package write implements the sinks that write text: to a single file, to a series of rotating files, to a directory
-// with one file per record, and to an io.Writer.
+// Package write implements the sinks that write text: to a single file, to a series of rotating files, to files that
+// each line selects, and to an io.Writer. It also rebuilds such an output in a hidden directory (Output).
 //
 // A file sink's Write appends the body of each record and a newline, and calls fsync. When it returns nil, the records
 // are acked. A file whose name ends in .gz or .zst is compressed, with one gzip member or zstd frame per Write.

@@ -1,6 +1,6 @@
 package perinput
 
-// This file builds the output of one input in the staging directory of a perInputSink. Text is appended to a staged file as it
+// This file builds the output of one input in the staging directory of a sink. Text is appended to a staged file as it
 // arrives. CSV and Parquet come from a write.RowEncoder that sees only this input, so the columns are the input's own.
 //
 // A Flush would end the sample from which that sink infers the columns, which would then depend on timing. It would also give a small
@@ -56,7 +56,7 @@ type stagedState struct {
 	HasNoRows bool `json:",omitempty"`
 	// HasNoFile is set with IsFinal for a Parquet output without columns.
 	HasNoFile bool `json:",omitempty"`
-	// IsWithheld is set with IsFinal if the earlier output has rows. See input_withheld.go.
+	// IsWithheld is set with IsFinal if the earlier output has rows. See withheld.go.
 	IsWithheld bool `json:",omitempty"`
 	// IsLost is set if some acked rows cannot be published, so that the input must be read again.
 	IsLost bool `json:",omitempty"`
@@ -64,8 +64,8 @@ type stagedState struct {
 
 // stagedOutput is the unpublished output of one input. The sink's lock protects it, and different outputs may be staged concurrently.
 type stagedOutput struct {
-	sink       *perInputSink
-	input      *filetable.LoggedInput
+	sink       *sink
+	input      *loggedInput
 	location   string // the final path
 	stagedPath string // without the number
 	// state describes what was written, which is ahead of the manifest during a commit, and after one has failed.
@@ -118,7 +118,7 @@ func (o *stagedOutput) load(ctx context.Context) error {
 	}
 	cfg := o.sink.configFor(o.location)
 	cfg.Log, cfg.InputTables = o.sink.cfg.Log, nil
-	if o.input.Schema != nil || cfg.InputTypes {
+	if o.input.schema != nil || cfg.InputTypes {
 		cfg.InputTables = o.describeInput
 	}
 	var err error
@@ -141,11 +141,11 @@ func (o *stagedOutput) load(ctx context.Context) error {
 
 // describeInput implements connector.SinkEnv.InputTables with what the tap has logged.
 func (o *stagedOutput) describeInput(context.Context, int) ([]connector.InputTable, error) {
-	if o.input.Schema == nil {
+	if o.input.schema == nil {
 		return nil, nil
 	}
 	var table connector.InputTable
-	err := json.Unmarshal(o.input.Schema, &table)
+	err := json.Unmarshal(o.input.schema, &table)
 	table.Name = o.input.Path
 	return []connector.InputTable{table}, err
 }

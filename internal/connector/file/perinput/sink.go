@@ -1,11 +1,10 @@
 package perinput
 
-// A sink with {input} writes one output for each file that its tap reads. It cannot tell from the records when an output is
-// complete, because a role may drop any of them. The tap can, from the acks, so the sink must ack rows before it publishes them:
+// A sink acks rows before it publishes them, because the tap learns only from the acks that a file is complete:
 //
 //	Write ──> stagedOutput ──Flush──> staged file and manifest ──> ack ──> the tap logs the file's Ack ──> PublishOutputs
 //
-// The filetable.InputLog of the tap says to which file a record belongs, and which files are acked. The manifest has the committed
+// The log of the tap says to which file a record belongs, and which files are acked. The manifest has the committed
 // size of each staged file, and the dedup sets, so a Flush is atomic across all outputs. It is in the data directory, where it
 // outlives the removal of the output's directory: an output whose staged rows are gone is then discarded, and its input read again.
 //
@@ -33,6 +32,7 @@ import (
 	"weir/internal/base/atomicfile"
 	"weir/internal/base/glob"
 	"weir/internal/base/platform"
+	"weir/internal/base/wait"
 	"weir/internal/connector/file/diskio"
 	"weir/internal/connector/file/publish"
 	"weir/internal/connector/file/textformat"
@@ -46,8 +46,8 @@ import (
 // longer for its acks stalls the tap of a large file.
 const singleTextLinger = 5 * time.Millisecond
 
-// inputManifest is the stored state of a perInputSink. Its JSON form may only gain fields.
-type inputManifest struct {
+// manifest is the stored state of a sink. Its JSON form may only gain fields.
+type manifest struct {
 	LogStartedAt int64                  // identifies the log to which Staged belongs
 	Staged       map[int]stagedState    `json:",omitempty"` // by the index of the input in the log
 	Seen         map[uint64]stream.Seen `json:",omitempty"` // the dedup set of each source
@@ -56,21 +56,22 @@ type inputManifest struct {
 	LastTypes  uint64 `json:",omitempty"`
 }
 
-// perInputSink implements stream.BufferedSink, stream.FileSink and connector.Publisher.
-type perInputSink struct {
+// sink implements stream.BufferedSink, stream.FileSink and connector.Publisher.
+type sink struct {
 	cfg write.PartitionedConfig
 	// configFor returns the configuration of a sink that would write only the file at path.
 	configFor  func(path string) write.PartitionedConfig
 	stagingDir string
 	lock       diskio.File
+	self       *participant
 	formats    sync.Pool // of *Format, whose compressor only one goroutine may use
 
 	mu       sync.Mutex // held during I/O, so that a Write waits for a Flush or a publication, and backpressure applies
-	manifest inputManifest
-	log      *filetable.InputLog // nil while the tap has none for this sink
-	sources  map[uint64]bool     // of all logs that the sink has seen
+	manifest manifest
+	log      *inputLog       // nil while the tap has none for this sink
+	sources  map[uint64]bool // of all logs that the sink has seen
 	outputs  map[int]*stagedOutput
-	// finishedAcks counts the first entries of log.Acked, all of which this sink has finished.
+	// finishedAcks counts the first entries of log.acked, all of which this sink has finished.
 	finishedAcks int
 	// warnedOfSchemas is set once two outputs were found to differ in their columns.
 	warnedOfSchemas bool
@@ -83,58 +84,67 @@ type perInputSink struct {
 	linger                  time.Duration // see write.LingerAfter
 }
 
-// PerInputHiddenPrefix returns the start of the paths of the hidden files that belong to a template with {input}.
-func PerInputHiddenPrefix(template string) string {
+// hiddenPrefix returns the start of the paths of the hidden files that belong to a template with {input}.
+func hiddenPrefix(template string) string {
 	dir, rest := fileseries.Series{Name: template}.Split()
 	return filepath.Join(dir, fmt.Sprintf(".weir.%016x", xxh3.HashString(rest.Name)))
 }
 
-// OpenPerInput returns a sink for a template with {input}, and locks the template's files until Close. configFor returns the
+// ScratchDir returns where a run without a data directory keeps the file table of a tap whose first sink has this template.
+func ScratchDir(template string) string { return hiddenPrefix(template) + ".run" }
+
+// OpenSink returns a sink for a template with {input}, and locks the template's files until Close. configFor returns the
 // configuration for a template or a path.
-func OpenPerInput(template string, configFor func(name string) write.PartitionedConfig) (stream.Sink, error) {
-	prefix := PerInputHiddenPrefix(template)
+func OpenSink(template string, configFor func(name string) write.PartitionedConfig) (stream.Sink, error) {
+	prefix := hiddenPrefix(template)
 	lock, err := diskio.LockSeries(diskio.OS{}, prefix, template)
 	if err != nil {
 		return nil, err
 	}
-	s := &perInputSink{cfg: configFor(template), configFor: configFor, stagingDir: prefix + ".staged", lock: lock, linger: write.LingerAfter(0),
+	s := &sink{cfg: configFor(template), configFor: configFor, stagingDir: prefix + ".staged", lock: lock, linger: write.LingerAfter(0),
 		sources: make(map[uint64]bool), dirty: make(map[int]*stagedOutput), rejectedLines: make(map[stream.ID]stream.FailedLines)}
+	s.self = join(logPath(s.cfg.FileTable, s.cfg.InputTap), s.cfg.Role)
 	s.cfg.Log = withoutRepeatedMessages(s.cfg.Log)
 	s.formats.New = func() any { return new(textformat.FormatOf(template, "")) }
 	return s, nil
 }
 
 // Path implements stream.FileSink.
-func (s *perInputSink) Path() string { return s.cfg.Template }
+func (s *sink) Path() string { return s.cfg.Template }
+
+func (s *sink) manifestPath() string {
+	return filepath.Join(s.cfg.FileTable.PerInputDir(), s.cfg.Role+".manifest")
+}
 
 // Begin loads the manifest. A fresh run needs no other treatment, because its tap starts another log.
-func (s *perInputSink) Begin(context.Context, bool) error {
+func (s *sink) Begin(context.Context, bool) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	path := s.cfg.FileTable.ManifestPath(s.cfg.Role)
+	path := s.manifestPath()
 	stored, err := os.ReadFile(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return diskio.ClassifyDiskError(path, err)
 	}
-	if s.manifest = (inputManifest{}); err == nil && json.Unmarshal(stored, &s.manifest) != nil {
+	if s.manifest = (manifest{}); err == nil && json.Unmarshal(stored, &s.manifest) != nil {
 		return &stream.ConfigError{Err: fmt.Errorf("%s is damaged: start over with --from-start", path)}
 	}
 	s.outputs = make(map[int]*stagedOutput)
+	wait.Notify(s.self.called) // PublishOutputs has ignored any earlier call.
 	return nil
 }
 
 // followLog brings s.log up to date. When the tap has started another log, it discards what was staged for the previous one.
-func (s *perInputSink) followLog() error {
-	if s.log != nil && s.log.IsRetired() {
-		_ = s.log.Close() // Nothing depends on its entries any more.
+func (s *sink) followLog() error {
+	if s.log != nil && s.log.isRetired() {
+		_ = s.log.close() // Nothing depends on its entries any more.
 		s.log, s.finishedAcks = nil, 0
 		clear(s.outputs)
 		clear(s.dirty)
 	}
 	if s.log == nil {
-		log, err := s.cfg.FileTable.OpenLog(s.cfg.InputTap)
+		log, err := openLog(s.cfg.FileTable, s.cfg.InputTap)
 		if log == nil || log.SettingsDigest != s.cfg.InputSettingsDigest { // The tap is about to retire a log for other settings.
-			return cmp.Or(err, log.Close())
+			return cmp.Or(err, log.close())
 		}
 		if s.log = log; s.manifest.LogStartedAt != log.StartedAt {
 			s.manifest.LogStartedAt, s.manifest.Staged = log.StartedAt, make(map[int]stagedState)
@@ -144,22 +154,22 @@ func (s *perInputSink) followLog() error {
 	if s.manifest.Staged == nil {
 		s.manifest.Staged = make(map[int]stagedState)
 	}
-	err := s.log.Refresh()
-	for _, source := range s.log.Sources {
+	err := s.log.refresh()
+	for _, source := range s.log.sources {
 		s.sources[source] = true
 	}
 	return err
 }
 
 // removeStagedFiles ignores errors, because no later output has the name of a file that remains.
-func (s *perInputSink) removeStagedFiles() {
+func (s *sink) removeStagedFiles() {
 	for _, path := range glob.FindIn(s.stagingDir, "*") {
 		_ = os.Remove(path)
 	}
 }
 
 // Load implements stream.Sink.
-func (s *perInputSink) Load(_ context.Context, source uint64) ([]byte, error) {
+func (s *sink) Load(_ context.Context, source uint64) ([]byte, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.manifest.Seen[source].Bytes, nil
@@ -167,7 +177,7 @@ func (s *perInputSink) Load(_ context.Context, source uint64) ([]byte, error) {
 
 // Write buffers each record in the output of its file. It drops the records of a file that is acked, which are duplicates, and those
 // of a generation that has ended.
-func (s *perInputSink) Write(ctx context.Context, records []stream.Record, seen stream.Seen) error {
+func (s *sink) Write(ctx context.Context, records []stream.Record, seen stream.Seen) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	runs, err := s.splitByOutput(ctx, records)
@@ -178,7 +188,7 @@ func (s *perInputSink) Write(ctx context.Context, records []stream.Record, seen 
 		s.firstWriteAt = s.lastWrite
 	}
 	for _, run := range runs {
-		s.dirty[run.output.input.Index], run.output.lastWrite = run.output, s.lastWrite
+		s.dirty[run.output.input.index], run.output.lastWrite = run.output, s.lastWrite
 		if err := run.output.add(ctx, run.records, s.rejectedLines); err != nil {
 			return err
 		}
@@ -195,25 +205,25 @@ type outputRun struct {
 }
 
 // splitByOutput does the part of a Write that may be retried: it loads the outputs, but adds nothing to them.
-func (s *perInputSink) splitByOutput(ctx context.Context, records []stream.Record) (runs []outputRun, _ error) {
+func (s *sink) splitByOutput(ctx context.Context, records []stream.Record) (runs []outputRun, _ error) {
 	if err := s.followLog(); err != nil {
 		return nil, err
 	}
 	if !s.sources[records[0].ID.Source] {
 		return nil, stream.Poison(errors.New("it is from no file that the tap is reading, so {input} has no value: use --replay-dead or --redo-file"))
 	}
-	inputOf := func(r *stream.Record) *filetable.LoggedInput {
+	inputOf := func(r *stream.Record) *loggedInput {
 		if s.log == nil || r.ID.Gen != s.log.Gen {
 			return nil
 		}
-		return s.log.InputOf(r.ID.Seq)
+		return s.log.inputOf(r.ID.Seq)
 	}
 	for n := 0; len(records) > 0; records = records[n:] {
 		input := inputOf(&records[0])
 		for n = 1; n < len(records) && inputOf(&records[n]) == input; {
 			n++
 		}
-		if input == nil || input.IsAcked {
+		if input == nil || input.isAcked {
 			continue
 		}
 		output := s.outputOf(input)
@@ -225,21 +235,21 @@ func (s *perInputSink) splitByOutput(ctx context.Context, records []stream.Recor
 	return runs, nil
 }
 
-func (s *perInputSink) outputOf(input *filetable.LoggedInput) *stagedOutput {
-	if s.outputs[input.Index] == nil {
-		s.outputs[input.Index] = &stagedOutput{sink: s, input: input, state: s.manifest.Staged[input.Index],
+func (s *sink) outputOf(input *loggedInput) *stagedOutput {
+	if s.outputs[input.index] == nil {
+		s.outputs[input.index] = &stagedOutput{sink: s, input: input, state: s.manifest.Staged[input.index],
 			location:   fileseries.WithInput(s.cfg.Template, input.Name),
-			stagedPath: filepath.Join(s.stagingDir, fmt.Sprintf("%x-%d", s.log.StartedAt, input.Index))}
-		if o := s.outputs[input.Index]; o.state.IsFinal && o.state.Stamp == (filetable.Stamp{}) {
+			stagedPath: filepath.Join(s.stagingDir, fmt.Sprintf("%x-%d", s.log.StartedAt, input.index))}
+		if o := s.outputs[input.index]; o.state.IsFinal && o.state.Stamp == (filetable.Stamp{}) {
 			o.state.Stamp = publish.LegacyStamp(o.path(), o.location, diskio.IsDirectory(s.stagingDir))
 		}
 	}
-	return s.outputs[input.Index]
+	return s.outputs[input.index]
 }
 
 // Refused implements connector.LineRejecter. A record that Write has not seen has none, since its dead letters were stored
 // before its rows.
-func (s *perInputSink) Refused(r *stream.Record) stream.FailedLines {
+func (s *sink) Refused(r *stream.Record) stream.FailedLines {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.rejectedLines[r.ID]
@@ -247,7 +257,7 @@ func (s *perInputSink) Refused(r *stream.Record) stream.FailedLines {
 
 // Buffered implements stream.BufferedSink. Each Flush ends a row group, so the rows of one large Parquet file wait for as long as
 // more of them keep arriving.
-func (s *perInputSink) Buffered() (bytes int, due time.Time) {
+func (s *sink) Buffered() (bytes int, due time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.dedupUpdates) == 0 {
@@ -266,7 +276,7 @@ func (s *perInputSink) Buffered() (bytes int, due time.Time) {
 }
 
 // Flush implements stream.BufferedSink. It stores either all Writes or none.
-func (s *perInputSink) Flush(ctx context.Context, all bool) (unstored int, _ error) {
+func (s *sink) Flush(ctx context.Context, all bool) (unstored int, _ error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	clear(s.rejectedLines)
@@ -288,7 +298,7 @@ func (s *perInputSink) Flush(ctx context.Context, all bool) (unstored int, _ err
 
 // commit calls stage for each output, in parallel. It then makes their files durable, and saves their states in the manifest
 // together with the updates of the dedup sets. After an error, commit can be repeated.
-func (s *perInputSink) commit(outputs []*stagedOutput, stage func(*stagedOutput) error, dedupUpdates []stream.Seen) error {
+func (s *sink) commit(outputs []*stagedOutput, stage func(*stagedOutput) error, dedupUpdates []stream.Seen) error {
 	if err := (diskio.OS{}).MkdirAll(s.stagingDir); err != nil {
 		return err
 	}
@@ -304,11 +314,11 @@ func (s *perInputSink) commit(outputs []*stagedOutput, stage func(*stagedOutput)
 	next.Staged, next.Seen = maps.Clone(next.Staged), withDedupUpdates(next.Seen, dedupUpdates)
 	var paths []string
 	for _, output := range outputs {
-		next.Staged[output.input.Index], paths = output.state, append(paths, output.path())
+		next.Staged[output.input.index], paths = output.state, append(paths, output.path())
 	}
 	err := diskio.SyncPaths(diskio.OS{}, filepath.Dir(s.stagingDir), paths, []string{s.stagingDir})
 	if err == nil && s.log != nil {
-		err = s.log.Sync()
+		err = s.log.sync()
 	}
 	if err == nil {
 		err = s.saveManifest(next)
@@ -336,9 +346,9 @@ func withDedupUpdates(sets map[uint64]stream.Seen, updates []stream.Seen) map[ui
 	return updated
 }
 
-func (s *perInputSink) saveManifest(next inputManifest) error {
+func (s *sink) saveManifest(next manifest) error {
 	text, _ := json.Marshal(next) // cannot fail for these types
-	if err := atomicfile.Replace(s.cfg.FileTable.ManifestPath(s.cfg.Role), text, true); err != nil {
+	if err := atomicfile.Replace(s.manifestPath(), text, true); err != nil {
 		return err
 	}
 	s.manifest = next
@@ -346,7 +356,7 @@ func (s *perInputSink) saveManifest(next inputManifest) error {
 }
 
 // classifyError retries while the table is busy or the disk is full. It leaves errors other than those of system calls unchanged.
-func (s *perInputSink) classifyError(err error) error {
+func (s *sink) classifyError(err error) error {
 	if errors.Is(err, filetable.ErrBusy) {
 		return stream.Retry(0, err)
 	}
@@ -356,13 +366,14 @@ func (s *perInputSink) classifyError(err error) error {
 	return diskio.ClassifyDiskError(strings.TrimSuffix(s.stagingDir, filepath.Base(s.stagingDir)), err)
 }
 
-// Close publishes the outputs that have become complete since the last poll, and discards the rows that are not acked.
-func (s *perInputSink) Close() (err error) {
+// Close publishes the outputs that have become complete since PublishOutputs has last checked, and discards the rows that are not acked.
+func (s *sink) Close() (err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.lock == nil {
 		return nil
 	}
+	defer s.self.leave()
 	for hasMore := s.outputs != nil; hasMore && err == nil; {
 		hasMore, err = s.publishAcked(context.Background())
 	}
@@ -372,7 +383,7 @@ func (s *perInputSink) Close() (err error) {
 		s.removeStagedFiles()
 	}
 	_ = syscall.Rmdir(s.stagingDir) // fails unless the directory is empty
-	err = errors.Join(err, s.log.Close(), s.lock.Close())
+	err = errors.Join(err, s.log.close(), s.lock.Close())
 	s.lock, s.log = nil, nil
 	return err
 }

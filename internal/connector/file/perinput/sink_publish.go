@@ -1,13 +1,13 @@
 package perinput
 
-// This file publishes the outputs of a perInputSink whose inputs are acked, many at a time:
+// This file publishes the outputs of a sink whose inputs are acked, many at a time:
 //
 //  1. Complete each staged file, and commit it as final. The manifest then has the step of a Publication for it.
-//  2. Apply those steps. A file that would replace rows is withheld instead (input_withheld.go).
+//  2. Apply those steps. A file that would replace rows is withheld instead (withheld.go).
 //  3. Store the outputs in the table, and their inputs as done.
-//  4. Append Finish to the log, and drop the outputs from the manifest.
+//  4. Log "finish", and drop the outputs from the manifest.
 //
-// After a crash, the steps are repeated for each acked input without a Finish, and all of them are idempotent.
+// After a crash, the steps are repeated for each acked input without a "finish", and all of them are idempotent.
 
 import (
 	"cmp"
@@ -17,7 +17,6 @@ import (
 	"slices"
 	"sync"
 	"syscall"
-	"time"
 
 	"github.com/zeebo/xxh3"
 
@@ -28,20 +27,16 @@ import (
 	"weir/stream"
 )
 
-const (
-	// publishPollInterval is how often the sink looks for acked inputs. A poll costs two calls of stat.
-	publishPollInterval = 5 * time.Millisecond
-	// maxPublishedAtOnce limits for how long publishing keeps a Write waiting. That many outputs share a few syncs.
-	maxPublishedAtOnce = 1024
-)
+// maxPublishedAtOnce limits for how long publishing keeps a Write waiting. That many outputs share a few syncs.
+const maxPublishedAtOnce = 1024
 
 // PublishOutputs implements connector.Publisher.
-func (s *perInputSink) PublishOutputs(ctx context.Context) error {
+func (s *sink) PublishOutputs(ctx context.Context) error {
 	for {
 		s.mu.Lock()
 		hasMore, err := s.publishAcked(ctx)
 		s.mu.Unlock()
-		delay := publishPollInterval
+		delay := pollInterval
 		if _, isTransient := stream.RetryAfter(err); isTransient {
 			s.cfg.Log.Warn("sink is waiting", "role", s.cfg.Role, "err", err)
 			delay = write.MaxLinger
@@ -49,6 +44,8 @@ func (s *perInputSink) PublishOutputs(ctx context.Context) error {
 			return err
 		} else if hasMore {
 			delay = 0
+		} else if s.self.isCalledBy(s.cfg.InputTap) {
+			_ = wait.For(ctx, s.self.called) // Sleep returns the same error.
 		}
 		if err := wait.Sleep(ctx, delay); err != nil {
 			return err
@@ -57,17 +54,17 @@ func (s *perInputSink) PublishOutputs(ctx context.Context) error {
 }
 
 // publishAcked publishes some of the outputs whose inputs are acked, and reports whether more are waiting. The caller must hold s.mu.
-func (s *perInputSink) publishAcked(ctx context.Context) (hasMore bool, _ error) {
+func (s *sink) publishAcked(ctx context.Context) (hasMore bool, _ error) {
 	if s.outputs == nil { // The sink has not begun.
 		return false, nil
 	}
 	if err := s.followLog(); err != nil || s.log == nil {
 		return false, s.classifyError(err)
 	}
-	end := min(s.finishedAcks+maxPublishedAtOnce, len(s.log.Acked))
+	end := min(s.finishedAcks+maxPublishedAtOnce, len(s.log.acked))
 	var outputs []*stagedOutput
-	for _, input := range s.log.Acked[s.finishedAcks:end] {
-		if !slices.Contains(input.FinishedBy, s.cfg.Role) {
+	for _, input := range s.log.acked[s.finishedAcks:end] {
+		if !slices.Contains(input.finishedBy, s.cfg.Role) {
 			outputs = append(outputs, s.outputOf(input))
 		}
 	}
@@ -76,11 +73,14 @@ func (s *perInputSink) publishAcked(ctx context.Context) (hasMore bool, _ error)
 			return false, s.classifyError(err)
 		}
 	}
-	s.finishedAcks = end
-	return end < len(s.log.Acked), nil
+	if s.finishedAcks < end {
+		s.finishedAcks = end
+		s.self.wakeOthers()
+	}
+	return end < len(s.log.acked), nil
 }
 
-func (s *perInputSink) publish(ctx context.Context, outputs []*stagedOutput) error {
+func (s *sink) publish(ctx context.Context, outputs []*stagedOutput) error {
 	previous := make(map[string]filetable.Output, len(outputs)) // by location
 	err := s.cfg.FileTable.View(func(tx *filetable.Tx) {
 		for _, o := range outputs {
@@ -126,38 +126,38 @@ func (s *perInputSink) publish(ctx context.Context, outputs []*stagedOutput) err
 		return err
 	}
 	for _, o := range outputs {
-		if err := s.log.AppendFinish(o.input.Index, s.cfg.Role, o.state.IsLost); err != nil {
+		if err := s.log.append(logEntry{Kind: kindFinish, Index: o.input.index, Sink: s.cfg.Role, IsLost: o.state.IsLost}); err != nil {
 			return err
 		}
 	}
-	if err := s.log.Sync(); err != nil {
+	if err := s.log.sync(); err != nil {
 		return err
 	}
 	for _, o := range outputs {
 		s.compareSchema(o)
 		hasWithheldFile := o.state.IsWithheld && !o.state.HasNoFile
 		if previous[o.location].IsWithheld && !hasWithheldFile && !o.state.IsLost {
-			_ = DiscardWithheld(o.location) // A file that stays is hidden, and the table no longer refers to it.
+			_ = RemoveWithheldFile(o.location) // A file that stays is hidden, and the table no longer refers to it.
 		}
 		if o.state.IsLost || o.state.HasNoFile {
 			o.replacedPaths = append(o.replacedPaths, o.path())
 			o.removeReplacedFiles()
 		}
-		delete(s.outputs, o.input.Index)
-		delete(s.dirty, o.input.Index)
-		delete(s.manifest.Staged, o.input.Index)
+		delete(s.outputs, o.input.index)
+		delete(s.dirty, o.input.index)
+		delete(s.manifest.Staged, o.input.index)
 	}
 	return cmp.Or(s.saveManifest(s.manifest), outputErr)
 }
 
 // storeResults records the outputs as those of the present version of their inputs.
-func (s *perInputSink) storeResults(tx *filetable.Tx, outputs []*stagedOutput) {
+func (s *sink) storeResults(tx *filetable.Tx, outputs []*stagedOutput) {
 	// bbolt is slow to insert many keys out of order.
-	for _, o := range slices.SortedFunc(slices.Values(outputs), func(a, b *stagedOutput) int { return a.input.Index - b.input.Index }) {
+	for _, o := range slices.SortedFunc(slices.Values(outputs), func(a, b *stagedOutput) int { return a.input.index - b.input.index }) {
 		if o.state.IsLost {
 			continue
 		}
-		in, version := o.input, filetable.Version{ReadAt: s.log.StartedAt, Digest: xxh3.Hash(o.input.Schema)}
+		in, version := o.input, filetable.Version{ReadAt: s.log.StartedAt, Digest: xxh3.Hash(o.input.schema)}
 		out := filetable.Output{Location: o.location, Source: in.Path, IsFromFile: true, Version: version, IsPerInput: true,
 			HasNoFile: o.state.HasNoFile, HasNoRows: o.state.HasNoRows}
 		if o.state.IsWithheld {
@@ -167,12 +167,12 @@ func (s *perInputSink) storeResults(tx *filetable.Tx, outputs []*stagedOutput) {
 		}
 		tx.PutOutput(out)
 		tx.PutInput(s.cfg.InputTap, in.Path, filetable.Input{Version: version, Status: filetable.Done, Fingerprint: in.Fingerprint,
-			Size: in.Size, CRC: in.CRC})
+			Size: in.size, CRC: in.crc})
 	}
 }
 
 // compareSchema warns if an output has other columns than the one before it, which may be from an earlier run.
-func (s *perInputSink) compareSchema(o *stagedOutput) {
+func (s *sink) compareSchema(o *stagedOutput) {
 	m := &s.manifest
 	if o.typesDigest == 0 || o.state.IsLost {
 		return
