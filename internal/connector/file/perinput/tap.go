@@ -203,6 +203,9 @@ func (g *Generation) EndFile(size int64, crc uint32) error {
 	return nil
 }
 
+// DropFile gives up the open file, if there is one. That file is never acked, so it gets no output in this generation.
+func (g *Generation) DropFile() { g.current = nil }
+
 // Ack reports that a record of a file is acked, or was a gap. With the last one of a file that has ended, the sinks publish it.
 func (g *Generation) Ack(path string) {
 	g.mu.Lock()

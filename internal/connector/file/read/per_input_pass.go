@@ -4,8 +4,8 @@ package read
 // a file is done if its row has its content, and each sink has an output of that version. Any other file is read from its start.
 // The read history is still kept, for inspections and for lag.
 //
-// Package perinput logs the files that have begun. A resumed pass reads only those, under the same record
-// IDs, and leaves the others to the next generation. If one of them has changed, all unfinished files start over.
+// Package perinput logs the files that have begun. A resumed pass reads only those, under the same record IDs, and leaves the
+// others to the next generation. If one of them has changed, all unfinished files start over.
 
 import (
 	"context"

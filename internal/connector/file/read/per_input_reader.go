@@ -95,7 +95,8 @@ func (r *loggingReader) endTasksBefore(ctx context.Context, end int) error {
 		task := &r.src.pass.tasks[r.task]
 		if task.result == nil && r.src.pass.isResumed {
 			return connector.RoutineReset(task.Path + " cannot be read any more, so the unfinished files start over")
-		} else if task.result == nil { // The file could not be opened.
+		} else if task.result == nil { // The file could not be opened, or not be read to its end.
+			r.generation.DropFile()
 			continue
 		}
 		if err := r.beginTask(ctx); err != nil {
