@@ -31,7 +31,7 @@ func TestOverlappingEventsAfterReset(t *testing.T) {
 
 // An object that is converted to documents or events is not split into ranges, which could end within one.
 func TestConvertedObjectsAreNotSplit(t *testing.T) {
-	long := strings.Repeat("1", 2*inputfile.minObjectHeadBytes)
+	long := strings.Repeat("1", 2*minObjectHeadBytes)
 	for want, cfg := range map[string]text.Config{
 		"[" + long + ",2]":                 {JSON: true},
 		long + " 2":                        {JSONPath: ".[]"},
@@ -66,7 +66,7 @@ func TestFileStartedWithoutJSONSplitting(t *testing.T) {
 		{-1, "write a [7][8]/", "[7] [8]"},
 	} {
 		dir, cfg := t.TempDir(), text.Config{}
-		changeFiles(t, dir, "write a [1][2]/[3][4]/[5][6]/")
+		taptest.ChangeFiles(t, dir, "write a [1][2]/[3][4]/[5][6]/")
 		r := fakeRunner{t: t, newTap: func() (stream.Tap, error) { return NewGlobTap([]string{dir + "/*"}, cfg) }}
 		r.run(tc.acked, true)
 		cfg.JSON = true

@@ -1,11 +1,14 @@
-// Package read implements the taps that read local files and objects in a store. It finds the input, records how much
-// of it was read, and detects when it has changed. Package text splits the input into records.
+// Package read implements the taps that read local files and objects in a store. Package text splits their input into records.
 //
 // There are two ways to read:
 //
 //   - A pass reads a fixed set of files once, as one generation of a partition. See NewFileTap, NewGlobTap and
-//     NewObjectsTap.
-//   - A follower reads a log as it grows, across rotations. See NewFollowFileTap and NewFollowGlobTap.
+//     NewObjectsTap. This package plans and runs passes.
+//   - A follower reads a log as it grows, across rotations. NewFollowFileTap and NewFollowGlobTap return taps of package follow.
+//
+// This package also carries progress from one way, path or pattern to another when a tap is edited (positionMigrator). It
+// builds on filelist, which finds the files, inputfile, which opens them, and filepos, readhistory and filecatalog, which
+// record what was read.
 //
 // Progress is stored in two forms. A position says where to resume within a generation. The read history, which package
 // stream calls a ledger, says what all earlier generations have read. If a position no longer fits the input, the tap
@@ -333,7 +336,7 @@ func (s *multiFileSource) openCurrent(pos filepos.Position, partlyRead bool) (er
 	s.tap.compressionRatios.Record(s.paths[s.readIndex], s.file, s.readOffset)
 	if s.pass != nil {
 		s.pass.startTask(s.readIndex)
-		start := filepos.TextID{s.readOffset, s.readCRC}
+		start := filepos.TextID{Size: s.readOffset, Checksum: s.readCRC}
 		s.catalogEntry = filecatalog.Entry{Path: s.paths[s.readIndex], From: start, To: start}
 	}
 	return nil
@@ -429,7 +432,7 @@ func (s *multiFileSource) readCurrent(ctx context.Context, p []byte) (int, error
 	if s.pass != nil {
 		s.readCRC = crc32.Update(s.readCRC, filepos.CRCTable(), p[:n])
 		if s.tap.Config.LedgerDir != "" {
-			s.catalogEntry.AddText(p[:n], filepos.TextID{s.readOffset, s.readCRC}, s.tap.Config.CSV)
+			s.catalogEntry.AddText(p[:n], filepos.TextID{Size: s.readOffset, Checksum: s.readCRC}, s.tap.Config.CSV)
 		}
 		if n == 0 && err == io.EOF {
 			if err := s.checkUnchanged(ctx); err != nil {
@@ -472,7 +475,7 @@ func (s *multiFileSource) Consume(p []byte) stream.Position {
 	if s.pass != nil {
 		// Positions have an inode field, which only a follower needs. A pass packs its progress into that field instead: the CRC
 		// of the current file so far, the number of files left, and the number of directories that it could not list.
-		pos.Inode = filepos.PassProgress{s.posCRC, len(s.paths) - 1 - s.posIndex, s.pass.listing.InaccessibleDirs}.Pack()
+		pos.Inode = filepos.PassProgress{FullCRC: s.posCRC, FilesLeft: len(s.paths) - 1 - s.posIndex, InaccessibleDirs: s.pass.listing.InaccessibleDirs}.Pack()
 	}
 	if s.tap.Patterns != nil && s.posAtFileEnd() {
 		pos.Name += "\x00" // Sort just after this file, so that later changes to it do not matter.

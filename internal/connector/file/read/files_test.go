@@ -109,7 +109,7 @@ func TestFileErrors(t *testing.T) {
 		{"no file at the mark", fileTapFactory(dir + "/no"), positionAt(2), "DIR/no is gone, and 2 bytes of it were read before"},
 		{"foreign mark", fileTapFactory(short), stream.Position("x"), "open tap DIR/short: checkpoint 78: written by a different tap or version"},
 		{"mark of other cuts", fileTapFactory(short), (&filepos.Position{RuleHash: 1, Offset: 2}).Append(nil), "open tap DIR/short: the input is split into records differently than before"},
-		{"damaged mark", fileTapFactory(short), stream.Position{filepos.positionVersion, 16: 0, 17: 0x80}, "open tap DIR/short: checkpoint 030000000000000000000000000000000080: truncated or damaged"},
+		{"damaged mark", fileTapFactory(short), stream.Position{3, 16: 0, 17: 0x80}, "open tap DIR/short: checkpoint 030000000000000000000000000000000080: truncated or damaged"},
 		{"long line", fileTapFactory(dir + "/long"), nil, "DIR/long: the line at byte 6 is longer than 1048576 bytes: raise record-max"},
 		{"no pattern", globTapFactory(), nil, "tap glob: there is no pattern"},
 		{"empty pattern", globTapFactory(dir, ""), nil, `tap glob "": the pattern is empty`},

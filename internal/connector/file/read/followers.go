@@ -1,8 +1,6 @@
 package read
 
 import (
-	"fmt"
-
 	"weir/internal/connector/file/read/filelist"
 	"weir/internal/connector/file/read/follow"
 	"weir/internal/connector/text"
@@ -29,13 +27,7 @@ func NewFollowTap(path string, cfg text.Config) (stream.Tap, error) {
 // NewFollowFileTap is NewFollowTap with an option: with fromEnd, the tap skips the complete lines that exist at its
 // first start.
 func NewFollowFileTap(path string, cfg text.Config, fromEnd bool) (stream.Tap, error) {
-	if err := cfg.Validate(); err != nil {
-		return nil, fmt.Errorf("tap follow %s: %w", path, err)
-	}
-	if text.CompressionByName(path) != "" {
-		return nil, fmt.Errorf("tap follow %s: a compressed file cannot be followed", path)
-	}
-	return follow.NewTap(followSpec(path, nil, cfg, fromEnd)), nil
+	return follow.NewTap(followSpec(path, nil, cfg, fromEnd))
 }
 
 // NewFollowGlobTap returns a tap that follows every file that matches one of the patterns, like tail -F. It picks up new
@@ -48,5 +40,5 @@ func NewFollowGlobTap(patterns []string, cfg text.Config, fromEnd bool) (stream.
 	if err != nil {
 		return nil, err
 	}
-	return follow.NewTap(followSpec(files.Partition, files, cfg, fromEnd)), nil
+	return follow.NewTap(followSpec(files.Partition, files, cfg, fromEnd))
 }

@@ -31,7 +31,7 @@ func newLargeGlob(t *testing.T, storeDir string) *largeGlob {
 	taptest.WriteFile(t, g.dir, "away/b/old", "old\n")
 	for i := range 200 {
 		if i%100 == 0 {
-			changeFiles(t, g.dir, "")
+			taptest.ChangeFiles(t, g.dir, "")
 		}
 		taptest.WriteFile(t, g.dir, fmt.Sprintf("in/a/%03d", (i+100)%200), fmt.Sprintln((i+100)%200))
 	}
@@ -62,12 +62,12 @@ func TestLocalCopyRestoresTruncatedHistory(t *testing.T) {
 		{"write in/c/3 c4/", -1, "c4"},
 		{"", -1, ""},
 	} {
-		changeFiles(t, c.dir, step.change)
+		taptest.ChangeFiles(t, c.dir, step.change)
 		if got := c.runAndTruncate(step.records, true); got != step.want {
 			t.Fatalf("after %q the run reads %.80q, want %q", step.change, got, step.want)
 		}
 	}
-	if kept, _ := filepath.Glob(c.storeDir + "/*/*"); len(kept) > readhistory.maxOlderHistories+2 {
+	if kept, _ := filepath.Glob(c.storeDir + "/*/*"); len(kept) > 4 { // the first and the last of a pass, and two older ones
 		t.Errorf("%d ledgers are on disk", len(kept))
 	}
 }
@@ -83,7 +83,7 @@ func TestTruncatedHistoryOnAnotherNode(t *testing.T) {
 	}
 	c.storeDir = t.TempDir()
 	for _, step := range [][2]string{{"", ""}, {"write in/a/new new/", "new"}, {"append in/a/100 more/;rename away/b in/b", "more old"}} {
-		changeFiles(t, c.dir, step[0])
+		taptest.ChangeFiles(t, c.dir, step[0])
 		if got := c.runAndTruncate(-1, false); got != step[1] {
 			t.Fatalf("after %q the run reads %.80q, want %q", step[0], got, step[1])
 		}
@@ -96,7 +96,7 @@ func TestTruncatedHistorySkipsNoFile(t *testing.T) {
 	for _, change := range []string{"rename away/b in/b", "append in/a/100 more/"} {
 		c := newLargeGlob(t, "")
 		c.runAndTruncate(-1, false)
-		changeFiles(t, c.dir, change)
+		taptest.ChangeFiles(t, c.dir, change)
 		made, _ := c.newTap()
 		tp, part := made.(stream.RereadTap), c.dir+"/in/*/*"
 		unread, _ := tp.Unread(t.Context(), part, c.history)
@@ -105,7 +105,7 @@ func TestTruncatedHistorySkipsNoFile(t *testing.T) {
 			t.Fatalf("%s: unread is %t, and the error %v", change, unread, err)
 		}
 		c.must(os.RemoveAll(c.dir + "/in/a"))
-		changeFiles(t, c.dir, "write in/b/old old/")
+		taptest.ChangeFiles(t, c.dir, "write in/b/old old/")
 		if got := c.runAndTruncate(-1, false); got != "old" {
 			t.Errorf("%s: after the remedy the run reads %q", change, got)
 		}

@@ -14,13 +14,6 @@ import (
 	"weir/stream"
 )
 
-func wantLag(t *testing.T, tp stream.Tap, at stream.Position, behind, total, files int64) {
-	t.Helper()
-	if got, want := taptest.TotalLag(t, tp, at), (stream.Lag{Unit: stream.LagBytes, Behind: behind, Total: total, Files: files}); got != want {
-		t.Errorf("the lag is %+v, want %+v", got, want)
-	}
-}
-
 func runShell(t *testing.T, dir, script string) {
 	t.Helper()
 	cmd := exec.Command("sh", "-ec", script)
@@ -54,7 +47,7 @@ func TestLagOfFiles(t *testing.T) {
 			for _, tp := range []stream.Tap{plain, plain.(stream.RereadTap).SkipHistory(nil)} {
 				_, all := taptest.ReadPositions(t, tp, len(c.want)-1)
 				for i, at := range append([]stream.Position{nil}, all...) {
-					wantLag(t, tp, at, c.want[i][0], c.want[0][0], c.want[i][1])
+					taptest.WantLag(t, tp, at, c.want[i][0], c.want[0][0], c.want[i][1])
 				}
 			}
 		})
@@ -67,8 +60,8 @@ func TestLagOfSeveralPartitions(t *testing.T) {
 		taptest.WriteFile(t, dir, fmt.Sprint(i), strings.Repeat("line\n", 20))
 	}
 	shared, _ := NewGlobTap([]string{dir + "/*"}, text.Config{Shared: true})
-	wantLag(t, shared, nil, 2000, 2000, 20)
-	wantLag(t, &rangesTap{path: dir + "/0", rangeBytes: 30}, nil, 100, 100, 1)
+	taptest.WantLag(t, shared, nil, 2000, 2000, 20)
+	taptest.WantLag(t, &rangesTap{path: dir + "/0", rangeBytes: 30}, nil, 100, 100, 1)
 }
 
 // The lag of a second run is the new input: the rest of a file that has grown, and a new file, but not a renamed one.
@@ -87,7 +80,7 @@ func TestLagOfSecondRun(t *testing.T) {
 	runShell(t, dir, "echo more >>b; mv c renamed; echo newest >d")
 	for total, cfg := range map[int64]text.Config{26: {}, 0: {Watch: true}} {
 		second, _ := NewGlobTap([]string{dir + "/*"}, cfg)
-		wantLag(t, second.(stream.RereadTap).SkipHistory(ledger), nil, 12, total, 2)
+		taptest.WantLag(t, second.(stream.RereadTap).SkipHistory(ledger), nil, 12, total, 2)
 	}
 }
 
@@ -102,13 +95,13 @@ func TestLagOfCompressedFiles(t *testing.T) {
 		packed := taptest.Compress(t, name, content.String())
 		size := int64(len(packed))
 		tp, _ := NewFileTap(taptest.WriteFile(t, t.TempDir(), name, packed), text.Config{})
-		wantLag(t, tp, nil, size, size, 1)
+		taptest.WantLag(t, tp, nil, size, size, 1)
 		r, all := taptest.ReadPositions(t, tp, lines)
 		_, _, _ = r.Next(t.Context()) // Reach EOF.
 		if got := taptest.TotalLag(t, tp, all[lines/4]).Behind; got < size*70/100 || got > size*80/100 {
 			t.Errorf("%s: after a quarter of its lines, %d of %d bytes are left", name, got, size)
 		}
-		wantLag(t, tp, all[lines-1], 0, size, 0)
+		taptest.WantLag(t, tp, all[lines-1], 0, size, 0)
 	}
 }
 
@@ -133,15 +126,15 @@ func TestLagOfFollowedFile(t *testing.T) {
 				taptest.WriteFile(t, dir, "three.gz", taptest.Compress(t, ".gz", "three\n"))
 				tp, _ := NewFollowTap(taptest.WriteFile(t, dir, "logs/log", "one\n"), cfg)
 				_, all := taptest.ReadPositions(t, tp, 1)
-				wantLag(t, tp, all[0], 0, 0, 0)
+				taptest.WantLag(t, tp, all[0], 0, 0, 0)
 				runShell(t, dir+"/logs", "echo two >>log; "+c.script)
-				wantLag(t, tp, all[0], c.behind, 0, c.files)
+				taptest.WantLag(t, tp, all[0], c.behind, 0, c.files)
 				if name != "copied" { // A copy can only be recognized by the text before a position.
-					wantLag(t, tp, nil, c.behind+4, 0, c.files)
+					taptest.WantLag(t, tp, nil, c.behind+4, 0, c.files)
 				}
 				if blocks, ok := tp.(stream.RereadTap); ok {
 					ledger, _ := blocks.ReadHistory(t.Context(), "", nil, all[0])
-					wantLag(t, blocks.SkipHistory(ledger), nil, c.behind, 0, c.files)
+					taptest.WantLag(t, blocks.SkipHistory(ledger), nil, c.behind, 0, c.files)
 				}
 			})
 		}
@@ -151,7 +144,7 @@ func TestLagOfFollowedFile(t *testing.T) {
 func TestLagOfMissingFile(t *testing.T) {
 	dir := t.TempDir()
 	tp, _ := NewFollowTap(dir+"/log", text.Config{})
-	wantLag(t, tp, nil, 0, 0, 0)
+	taptest.WantLag(t, tp, nil, 0, 0, 0)
 	if err := os.Remove(dir); err != nil {
 		t.Fatal(err)
 	}

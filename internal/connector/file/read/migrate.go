@@ -195,9 +195,9 @@ func (pm positionMigrator) AckedHistory(ctx context.Context, progress connector.
 	if key := filepos.HashPath(cmp.Or(pos.Path(), spec.patterns[0])); pos.Offset > 0 && pos.PassProgress().FilesLeft >= 0 {
 		// The file's own ctime is unknown, so the entry gets pos.ageCutoff, the newest ctime that the pass saw. The hash of its
 		// inode, size and mtime is unknown too, and stays 0. The entry keeps what identifies the file after a log rotation. Its
-		// last field counts the bytes after the offset that were already emitted as part of a multi-line event.
-		history.Files[key] = filepos.Entry{filepos.Fingerprint{key, pos.AgeCutoff, 0}, pos.Offset, pos.PassProgress().FullCRC,
-			history.Files[key].RotationIdentity, pos.EventOverlap}
+		// EventOverlap counts the bytes after the offset that were already emitted as part of a multi-line event.
+		history.Files[key] = filepos.Entry{Fingerprint: filepos.Fingerprint{PathHash: key, Ctime: pos.AgeCutoff}, Size: pos.Offset, CRC: pos.PassProgress().FullCRC,
+			RotationIdentity: history.Files[key].RotationIdentity, EventOverlap: pos.EventOverlap}
 	}
 	// The position names only the current file. To find the files before it, list the previous pattern again.
 	if spec.fileRange == nil && (pos.Name == "" || pm.tap.Objects != nil || spec.mayMatch(pos.Path())) {

@@ -111,8 +111,7 @@ func (hm *historyMigration) matchDeparted(ctx context.Context, files []filelist.
 			}
 			matched[departed] = true
 			if e, has := history.Files[f.PathHash]; !hasOffset[f.Inode] && (!has || e.Size < departed.Size || !hm.startsWith(ctx, f.Path, e.AsDeparted())) {
-				history.Files[f.PathHash] = filepos.Entry{Fingerprint: filepos.Fingerprint{f.PathHash, f.Ctime, 0},
-					Size: end.Offset, CRC: end.FullCRC, RotationIdentity: f.RotationIdentity}
+				history.Files[f.PathHash] = f.PartialEntry(end.Offset, end.FullCRC)
 			}
 			return true
 		})

@@ -135,8 +135,7 @@ func (hm *historyMigration) mergeRangeEntries(ctx context.Context, f filelist.Fi
 		prevIncomplete = isParquet && len(prefix.Lookahead) > 0
 	}
 	prefix, err := inputfile.ScanPrefix(ctx, hm.tap.Config, nil, f.Path, 0, size)
-	return filepos.Entry{Fingerprint: filepos.Fingerprint{f.PathHash, f.Ctime, 0}, Size: size,
-		CRC: prefix.End.FullCRC, RotationIdentity: f.RotationIdentity}, true, err
+	return f.PartialEntry(size, prefix.End.FullCRC), true, err
 }
 
 // historyForRange derives the encoded read history of one byte range from fileHistory, that of the entire file. progress
@@ -169,15 +168,14 @@ func (t *rangesTap) historyForRange(ctx context.Context, progress connector.Part
 	// The range ends before the end of the file. Its history covers no more than the lines up to the first one of the next
 	// range.
 	case src.End >= 0:
-		end, err := (&rangeSource{ByteRange: filelist.ByteRange{src.End, -1}, file: src.file}).findFirstLine()
+		end, err := (&rangeSource{ByteRange: filelist.ByteRange{Start: src.End, End: -1}, file: src.file}).findFirstLine()
 		if err != nil {
 			return nil, err
 		}
 		e.Size = min(e.Size, end)
 	}
 	prefix, err := inputfile.ScanPrefix(ctx, src.cfg, nil, t.path, src.lineStart, e.Size)
-	e = filepos.Entry{Fingerprint: filepos.Fingerprint{f.PathHash, f.Ctime, 0}, Size: prefix.End.Offset,
-		CRC: prefix.End.FullCRC, RotationIdentity: f.RotationIdentity}
+	e = f.PartialEntry(prefix.End.Offset, prefix.End.FullCRC)
 	return updateRangeHistory(progress.ReadHistory, e), err
 }
 

@@ -334,7 +334,8 @@ func (hm *historyMigration) offsetToEntry(ctx context.Context, f filelist.File, 
 	}
 	prefix, err := inputfile.ScanPrefix(ctx, inputfile.WithoutJSONSplitting(hm.tap.Config), nil, f.Path, 0, stored.Offset)
 	// EventOverlap counts the bytes beyond the offset that were already emitted as part of a multi-line event.
-	e := filepos.Entry{filepos.Fingerprint{f.PathHash, f.Ctime, 0}, stored.Offset, prefix.End.FullCRC, filelist.RotationIdentityOf(f), stored.EventOverlap}
+	e := f.PartialEntry(stored.Offset, prefix.End.FullCRC)
+	e.EventOverlap, e.RotationIdentity = stored.EventOverlap, filelist.RotationIdentityOf(f)
 	// TrailingSum is a checksum of the text just before the offset.
 	return e, err == nil && prefix.End.Offset == stored.Offset && prefix.End.TrailingSum == stored.TrailingSum
 }

@@ -253,7 +253,7 @@ func TestLineFollowerRecordsDepartedFiles(t *testing.T) {
 	e.run(e.newTap("tail a.log"))
 	e.changeFiles("append a.log 2/;gzip a.log a.log.1.gz;write a.log 3/")
 	claim := &e.claims[0]
-	tap := taptest.Must(NewFollowTap(claim.Partition, text.Config{})).(*follow.followTap)
+	tap := taptest.Must(NewFollowTap(claim.Partition, text.Config{})).(stream.RereadTap)
 	r := taptest.Must(tap.SkipHistory(claim.ReadHistory).Open(t.Context(), claim.Partition, nil))
 	defer r.Close()
 	for line := ""; line != "3"; {
@@ -333,7 +333,7 @@ func TestUnfinishedPassAfterAnEdit(t *testing.T) {
 }
 
 func FuzzSpelling(f *testing.F) {
-	f.Add("/a/*.x /b/{c,d}#7", []byte{follow.formatFileUnacked})
+	f.Add("/a/*.x /b/{c,d}#7", []byte{'w'})
 	f.Add("/a[3-)", filepos.AppendCountPosition(nil, 1, 2))
 	h := positionMigrator{tap: newSingleFileTap("/a", text.Config{}), format: readhistory.Format}
 	f.Fuzz(func(_ *testing.T, partition string, stored []byte) {

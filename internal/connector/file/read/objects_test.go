@@ -92,6 +92,13 @@ func (s *memoryStore) newTap(cfg text.Config, patterns ...string) objectsTap {
 	return taptest.Must(NewObjectsTap(s, patterns, cfg)).(objectsTap)
 }
 
+// These equal the constants of package inputfile.
+const (
+	maxPrefetches      = 32
+	objectHeadBytes    = 256 << 10
+	minObjectHeadBytes = 512
+)
+
 // readResult is what a reader returned up to its first error.
 type readResult struct {
 	bodies    []string
@@ -220,11 +227,11 @@ func TestObjectsThatSeemOldAreRead(t *testing.T) {
 }
 
 func TestObjectReplacedWhileRead(t *testing.T) {
-	content := strings.Repeat("old line\n", 3*inputfile.objectHeadBytes/9)
+	content := strings.Repeat("old line\n", 3*objectHeadBytes/9)
 	for _, shared := range []bool{false, true} {
 		s := &memoryStore{texts: map[string]string{"a": content}}
 		tap := s.newTap(text.Config{Shared: shared, Block: true}, "a")
-		tap.Objects.RangeBytes = 2 * inputfile.objectHeadBytes
+		tap.Objects.RangeBytes = 2 * objectHeadBytes
 		partition := tap.Partition
 		if shared {
 			partition += fmt.Sprint("#", tap.BucketOfHash(filepos.HashPath("s3://b/a")))
@@ -254,12 +261,12 @@ func TestDeniedObjectIsLeftForLaterRun(t *testing.T) {
 
 func TestObjectsArePrefetched(t *testing.T) {
 	s := &memoryStore{texts: map[string]string{}}
-	for i := range 3 * inputfile.maxPrefetches {
+	for i := range 3 * maxPrefetches {
 		s.texts[fmt.Sprint(i)] = "line\n"
 	}
 	tap := s.newTap(text.Config{}, "*")
-	if _ = taptest.Must(tap.Open(t.Context(), tap.Partition, nil)).Close(); s.opened != 1+inputfile.maxPrefetches {
-		t.Errorf("%d objects were opened for the first, want %d", s.opened, 1+inputfile.maxPrefetches)
+	if _ = taptest.Must(tap.Open(t.Context(), tap.Partition, nil)).Close(); s.opened != 1+maxPrefetches {
+		t.Errorf("%d objects were opened for the first, want %d", s.opened, 1+maxPrefetches)
 	}
 }
 
@@ -370,7 +377,7 @@ func TestGrownObjectIsDeniedForAWhile(t *testing.T) {
 }
 
 func TestWatchedObjectIsDeniedWhileRead(t *testing.T) {
-	s := &memoryStore{texts: map[string]string{"a": strings.Repeat("line\n", inputfile.objectHeadBytes), "b": "2\n"}}
+	s := &memoryStore{texts: map[string]string{"a": strings.Repeat("line\n", objectHeadBytes), "b": "2\n"}}
 	tap := s.newTap(text.Config{Watch: true}, "*")
 	r := taptest.Must(tap.Open(t.Context(), tap.Partition, nil))
 	defer r.Close()
@@ -391,7 +398,7 @@ func TestWatchedObjectIsDeniedWhileRead(t *testing.T) {
 	h := readPartition(t, tap.SkipHistory(taptest.Must(tap.ReadHistory(t.Context(), tap.Partition, nil, at))), tap.Partition, nil).expectBodies(t, "2")
 	s.denied = ""
 	rest := readPartition(t, s.newTap(text.Config{Watch: true}, "*").SkipHistory(h.history), tap.Partition, nil)
-	if got := lines + len(rest.bodies); got != inputfile.objectHeadBytes {
-		t.Errorf("read %d lines of %d: %v", got, inputfile.objectHeadBytes, rest.err)
+	if got := lines + len(rest.bodies); got != objectHeadBytes {
+		t.Errorf("read %d lines of %d: %v", got, objectHeadBytes, rest.err)
 	}
 }

@@ -210,7 +210,7 @@ func fingerprintDigest(files ...filelist.File) (sum uint32) {
 func (p *pass) initDigests() {
 	p.digests.Finished = fingerprintDigest(p.alreadyRead...)
 	if p.storeView == nil {
-		p.digests = filepos.Digests{p.digests.Finished + localDigestSeed, p.digests.Finished}
+		p.digests = filepos.Digests{Finished: p.digests.Finished + localDigestSeed, Remaining: p.digests.Finished}
 		return
 	}
 	for _, t := range p.tasks {

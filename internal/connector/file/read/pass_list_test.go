@@ -115,7 +115,7 @@ func TestExcludedFilesKeepTheirHistory(t *testing.T) {
 		{"write c c/", "a", "b c"},
 		{"write d d/", "none", "d"},
 	} {
-		changeFiles(t, dir, step.change)
+		taptest.ChangeFiles(t, dir, step.change)
 		exclude = []string{dir + "/" + step.exclude}
 		if got := strings.Join(r.run(-1, false), " "); got != step.want {
 			t.Errorf("without %s: read %q, want %q", step.exclude, got, step.want)

@@ -22,7 +22,7 @@ func rotateLogs(t *testing.T, dir, script string) {
 	for line := range strings.SplitSeq(script, ";") {
 		verb, rest, _ := strings.Cut(line, " ")
 		if verb != "copy" && verb != "gzip" {
-			changeFiles(t, dir, line)
+			taptest.ChangeFiles(t, dir, line)
 			continue
 		}
 		from, to, _ := strings.Cut(rest, " ")
@@ -35,7 +35,7 @@ func rotateLogs(t *testing.T, dir, script string) {
 			continue
 		}
 		taptest.WriteFile(t, dir, to, taptest.Compress(t, ".gz", string(text)))
-		changeFiles(t, dir, "remove "+from)
+		taptest.ChangeFiles(t, dir, "remove "+from)
 	}
 }
 

@@ -129,8 +129,8 @@ func (t *filesTap) ReadHistory(ctx context.Context, partition string, history []
 // all that text. A position that a pass has written includes one, but that of another reader checksums only the last
 // few KiB. If those still match, the entry takes the checksum of the file's current text.
 func entryUpTo(ctx context.Context, cfg text.Config, f filelist.File, textStart int64, pos filepos.Position) (filepos.Entry, error) {
-	// The 0 is the entry's statHash, a hash of the file's metadata that is set only if the file was read to its end.
-	e := filepos.Entry{filepos.Fingerprint{f.PathHash, f.Ctime, 0}, pos.Offset, pos.PassProgress().FullCRC, f.RotationIdentity, pos.EventOverlap}
+	e := f.PartialEntry(pos.Offset, pos.PassProgress().FullCRC)
+	e.EventOverlap = pos.EventOverlap
 	if pos.PassProgress().FilesLeft >= 0 {
 		return e, nil
 	}

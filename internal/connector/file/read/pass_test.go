@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -127,14 +128,14 @@ func TestSecondRun(t *testing.T) {
 			t.Run(fmt.Sprintf("%s, block %t, shared %t", tc.name, cfg.Block, cfg.Shared), func(t *testing.T) {
 				t.Parallel()
 				dir := t.TempDir()
-				changeFiles(t, dir, "write a a1/a2/a3/;write b b1/b2/b3/;write c c1/c2/c3")
+				taptest.ChangeFiles(t, dir, "write a a1/a2/a3/;write b b1/b2/b3/;write c c1/c2/c3")
 				made := fileTapFactory(dir + "/" + tc.path)
 				if tc.path == "*" {
 					made = globTapFactory(dir + "/*")
 				}
 				r := fakeRunner{t: t, newTap: func() (stream.Tap, error) { return made(cfg) }}
 				r.run(tc.acked, false)
-				changeFiles(t, dir, tc.change)
+				taptest.ChangeFiles(t, dir, tc.change)
 				if got := strings.Join(r.run(-1, false), " "); got != tc.want {
 					t.Errorf("the second run reads %q, want %q", got, tc.want)
 				}
@@ -167,7 +168,7 @@ func TestSecondRunOfOtherFormats(t *testing.T) {
 			r := fakeRunner{t: t, newTap: func() (stream.Tap, error) { return NewGlobTap([]string{dir + "/*"}, tc.cfg) }}
 			var got []string
 			for _, texts := range [][3]string{tc.before, tc.behind} {
-				changeFiles(t, dir, "")
+				taptest.ChangeFiles(t, dir, "")
 				for i, content := range texts {
 					if tc.suffix != "" {
 						content = taptest.Compress(t, tc.suffix, content)
@@ -203,7 +204,7 @@ func TestRunsReadEachLineOnce(t *testing.T) {
 					f, _, _ = filelist.Stat(taptest.WriteFile(t, dir, name, content))
 				}
 			}
-			files, _ := filelist.globReadOrder(dir + "/*")
+			files, _ := filepath.Glob(dir + "/*")
 			for _, path := range files {
 				f, _, _ := filelist.Stat(path)
 				newest = max(newest, f.Ctime)
@@ -221,7 +222,7 @@ func TestRunsReadEachLineOnce(t *testing.T) {
 func TestHistoryFromLegacyPosition(t *testing.T) {
 	for path, want := range map[string]string{"a": "a3", "*": "new"} {
 		dir := t.TempDir()
-		changeFiles(t, dir, "write a a1/a2/;write b b1/")
+		taptest.ChangeFiles(t, dir, "write a a1/a2/;write b b1/")
 		made, change, records := fileTapFactory(dir+"/a"), "append a a3/", 2
 		if path == "*" {
 			made, change, records = globTapFactory(dir+"/*"), "write 0 new/", 3
@@ -234,7 +235,7 @@ func TestHistoryFromLegacyPosition(t *testing.T) {
 		if unread, err := tp.(stream.RereadTap).Unread(t.Context(), dir+"/"+path, r.history); unread || err != nil {
 			t.Errorf("%s: unread is %t, %v", path, unread, err)
 		}
-		changeFiles(t, dir, change)
+		taptest.ChangeFiles(t, dir, change)
 		if got := strings.Join(r.run(-1, false), " "); got != want {
 			t.Errorf("%s: the second run reads %q, want %q", path, got, want)
 		}
@@ -271,27 +272,28 @@ func TestWatch(t *testing.T) {
 			taptest.WriteFile(t, dir, name, name)
 			after(4*time.Second, name)
 		}
-		if len(r.history) > size+readhistory.overlapEntryBytes+30*filepos.DepartedFileBytes {
+		if len(r.history) > size+16+30*filepos.DepartedFileBytes { // 16 bytes mark the start of the departed files.
 			t.Errorf("the ledger of one file has grown from %d to %d bytes", size, len(r.history))
 		}
 	})
 }
 
 func TestPartitionsShareAListing(t *testing.T) {
-	dir := t.TempDir()
-	taptest.WriteFile(t, dir, "a", "")
-	made, _ := NewGlobTap([]string{dir + "/*"}, text.Config{Shared: true})
-	tp := made.(*filesTap)
-	if _, err := tp.Partitions(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	for i := range filelist.MaxBuckets {
-		if _, err := tp.Unread(t.Context(), fmt.Sprint(tp.Partition, "#", i), nil); err != nil {
+	synctest.Test(t, func(t *testing.T) { // The clock stands still, so no listing expires.
+		dir := t.TempDir()
+		taptest.WriteFile(t, dir, "a", "")
+		made, _ := NewGlobTap([]string{dir + "/*"}, text.Config{Shared: true})
+		tp := made.(*filesTap)
+		if _, err := tp.Partitions(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		tp.listings.last.expiresAt = time.Now().Add(time.Hour)
-	}
-	if n := tp.listings.startedSeq.Load(); n > 2 {
-		t.Errorf("%d partitions made %d listings", filelist.MaxBuckets, n)
-	}
+		for i := range filelist.MaxBuckets {
+			if _, err := tp.Unread(t.Context(), fmt.Sprint(tp.Partition, "#", i), nil); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if n := taptest.Must(tp.Listing(false)).Seq; n > 2 {
+			t.Errorf("%d partitions made %d listings", filelist.MaxBuckets, n)
+		}
+	})
 }

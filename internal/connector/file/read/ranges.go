@@ -49,7 +49,7 @@ func splitIntoRanges(size, rangeBytes int64) []filelist.ByteRange {
 	}
 	var ranges []filelist.ByteRange
 	for start := int64(0); start == 0 || start+rangeBytes <= size; start += rangeBytes {
-		ranges = append(ranges, filelist.ByteRange{start, start + rangeBytes})
+		ranges = append(ranges, filelist.ByteRange{Start: start, End: start + rangeBytes})
 	}
 	ranges[len(ranges)-1].End = -1
 	return ranges
@@ -58,7 +58,7 @@ func splitIntoRanges(size, rangeBytes int64) []filelist.ByteRange {
 // partitionName returns the name of the partition for r, such as path[0-1024). A range that covers the entire file is
 // named by the path alone.
 func (t *rangesTap) partitionName(r filelist.ByteRange) string {
-	if r == (filelist.ByteRange{0, -1}) {
+	if r == (filelist.ByteRange{Start: 0, End: -1}) {
 		return glob.EscapeInvalidUTF8(t.path)
 	}
 	end := ""
@@ -72,7 +72,7 @@ func (t *rangesTap) partitionName(r filelist.ByteRange) string {
 func (t *rangesTap) parsePartition(partition string) (r filelist.ByteRange, ok bool) {
 	rest, ok := strings.CutPrefix(partition, glob.EscapeInvalidUTF8(t.path))
 	if rest == "" {
-		return filelist.ByteRange{0, -1}, ok
+		return filelist.ByteRange{Start: 0, End: -1}, ok
 	}
 	start, end, _ := strings.Cut(strings.TrimPrefix(rest, "["), "-")
 	r.Start, _ = strconv.ParseInt(start, 10, 64)

@@ -27,8 +27,8 @@ func TestSplitIntoRanges(t *testing.T) {
 		n    int
 		last filelist.ByteRange
 	}{
-		{0, 1, filelist.ByteRange{0, -1}}, {m, 1, filelist.ByteRange{0, -1}}, {2*m - 1, 1, filelist.ByteRange{0, -1}}, {2 * m, 2, filelist.ByteRange{m, -1}},
-		{64 * m, 64, filelist.ByteRange{63 * m, -1}}, {65 * m, 32, filelist.ByteRange{62 * m, -1}}, {1 << 40, 64, filelist.ByteRange{63 << 34, -1}},
+		{0, 1, filelist.ByteRange{Start: 0, End: -1}}, {m, 1, filelist.ByteRange{Start: 0, End: -1}}, {2*m - 1, 1, filelist.ByteRange{Start: 0, End: -1}}, {2 * m, 2, filelist.ByteRange{Start: m, End: -1}},
+		{64 * m, 64, filelist.ByteRange{Start: 63 * m, End: -1}}, {65 * m, 32, filelist.ByteRange{Start: 62 * m, End: -1}}, {1 << 40, 64, filelist.ByteRange{Start: 63 << 34, End: -1}},
 	} {
 		all := splitIntoRanges(tc.size, minRangeBytes)
 		if len(all) != tc.n || all[len(all)-1] != tc.last {

@@ -4,11 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"pgregory.net/rapid"
 
@@ -18,37 +15,6 @@ import (
 	"weir/internal/tier"
 	"weir/stream"
 )
-
-// changeFiles runs a script of the commands "write NAME TEXT", "append NAME TEXT", "remove NAME", "rename NAME NAME"
-// and "link NAME NAME". The files that it touches get later timestamps than all existing ones.
-func changeFiles(t *testing.T, dir, script string) {
-	t.Helper()
-	time.Sleep(20 * time.Millisecond) // two ticks of the file system's clock
-	for line := range strings.SplitSeq(script, ";") {
-		w := append(strings.Fields(line), "", "", "")
-		path, arg := filepath.Join(dir, w[1]), w[2]
-		var err error
-		switch w[0] {
-		case "write":
-			taptest.WriteFile(t, dir, w[1], strings.ReplaceAll(arg, "/", "\n"))
-		case "append":
-			var f *os.File
-			if f, err = os.OpenFile(path, os.O_APPEND|os.O_WRONLY, 0); err == nil {
-				_, err = f.WriteString(strings.ReplaceAll(arg, "/", "\n"))
-				err = errors.Join(err, f.Close())
-			}
-		case "remove":
-			err = os.Remove(path)
-		case "rename":
-			err = os.Rename(path, filepath.Join(dir, arg))
-		case "link":
-			err = os.Symlink(path, filepath.Join(dir, arg))
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
-}
 
 // The changes to the files between two starts decide whether the second one resumes or resets. Initially there are the
 // files a, b and c with three lines each, of which a given number were acked.
@@ -109,7 +75,7 @@ func TestResumeOrResetAfterFileChanges(t *testing.T) {
 			}
 			at := taptest.PositionAfter(t, tp, tc.acked)
 			if tc.change != "" {
-				changeFiles(t, dir, tc.change)
+				taptest.ChangeFiles(t, dir, tc.change)
 			}
 			got := ""
 			r, err := taptest.Open(t, tp, at)

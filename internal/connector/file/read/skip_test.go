@@ -132,7 +132,7 @@ func TestFollowSkipsLongLine(t *testing.T) {
 		long := strings.Repeat("x", 300<<10)
 		path := taptest.WriteFile(t, t.TempDir(), "log", "1\n"+long)
 		tap := taptest.Must(NewFollowTap(path, text.Config{RecordMax: 100}))
-		time.AfterFunc(time.Second, func() { changeFiles(t, filepath.Dir(path), "append log x/2/") })
+		time.AfterFunc(time.Second, func() { taptest.ChangeFiles(t, filepath.Dir(path), "append log x/2/") })
 		all := readUntilIdle(t, taptest.Must(taptest.Open(t, tap, nil))).expectBodies(t, "1 ! 2")
 		readUntilIdle(t, taptest.Must(taptest.Open(t, tap, all.positions[0]))).expectBodies(t, "! 2")
 		readUntilIdle(t, taptest.Must(taptest.Open(t, tap, all.positions[1]))).expectBodies(t, "2")
@@ -142,13 +142,13 @@ func TestFollowSkipsLongLine(t *testing.T) {
 func TestTapsReportIdleReason(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
-		follow := taptest.Must(NewFollowTap(dir+"/log", text.Config{})).(*follow.followTap)
+		follow := taptest.Must(NewFollowTap(dir+"/log", text.Config{}))
 		watch := taptest.Must(NewGlobTap([]string{dir + "/*"}, text.Config{Watch: true})).(*filesTap)
 		check := func(ofFollow, ofWatch string) {
 			t.Helper()
 			readUntilIdle(t, taptest.Must(taptest.Open(t, follow, nil)))
 			taptest.Must(watch.Unread(t.Context(), watch.Partition, nil))
-			for _, pair := range [][2]string{{follow.Idle(), ofFollow}, {watch.Idle(), ofWatch}} {
+			for _, pair := range [][2]string{{follow.(interface{ Idle() string }).Idle(), ofFollow}, {watch.Idle(), ofWatch}} {
 				if got, want := pair[0], pair[1]; !strings.Contains(got, want) || want == "" && got != "" {
 					t.Errorf("idle for %q, want %q", got, want)
 				}

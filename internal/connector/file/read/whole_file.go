@@ -147,10 +147,10 @@ func (r *wholeFileReader) readRecord(ctx context.Context, path string) (stream.O
 	if sizeErr, tooLarge := errors.AsType[*FileSizeError](err); tooLarge {
 		ref, crc, err := r.referTo(ctx, path, sizeErr)
 		out.Body, out.Header[fileref.Header] = ref.Body(), ref.String()
-		return out, filepos.TextID{ref.Size, crc}, err
+		return out, filepos.TextID{Size: ref.Size, Checksum: crc}, err
 	}
 	out.Body = r.body
-	return out, filepos.TextID{int64(len(r.body)), crc32.Checksum(r.body, filepos.CRCTable())}, err
+	return out, filepos.TextID{Size: int64(len(r.body)), Checksum: crc32.Checksum(r.body, filepos.CRCTable())}, err
 }
 
 // advance moves past the current file or gap, and returns the position after it.

@@ -1,8 +1,8 @@
+// Package filecatalog stores the path of each file that a bounded tap has read, and a sample of its lines.
+//
+// A read history has to fit into the Raft log, so it holds only hashes. The catalog is a local file that adds what is needed to name
+// missing input, and to tell a corrected file from a new one. Positions never depend on it, so it is not synced, and errors are ignored.
 package filecatalog
-
-// A read history has to fit into the Raft log, so it holds only hashes. The catalog is a local file that adds what
-// InspectInput needs besides: the path of each file that a bounded tap has read, and a sample of its lines. Positions
-// never depend on the catalog, so it is not synced, and errors are ignored.
 
 import (
 	"bytes"
@@ -39,6 +39,7 @@ type Entry struct {
 	endsMidLine bool // the last chunk ended within a line
 }
 
+// HashLine returns the hash by which a sample stores a line.
 func HashLine(line []byte) uint32 { return uint32(xxh3.Hash(bytes.TrimRight(line, "\r\n"))) }
 
 // AddText extends the entry by the next chunk of the file, which ends at end. Lines that span two chunks are not sampled.

@@ -1,3 +1,8 @@
+// Package filelist finds the input of a file tap: local files, or the objects of a Store such as S3.
+//
+// A Lister expands the tap's glob patterns, calls stat on each match, and leaves out the pipeline's own outputs. The result is a
+// Listing, which divides the files among the tap's partitions and says which paths cannot be read. The package reads no file's
+// content, and does not know what was read before.
 package filelist
 
 import (
@@ -275,6 +280,13 @@ func (f File) NewEntry(size int64, crc uint32) filepos.Entry {
 	return filepos.Entry{Fingerprint: f.Fingerprint, Size: size, CRC: crc, RotationIdentity: f.RotationIdentity}
 }
 
+// PartialEntry is NewEntry for a file that may have more text, so that the next pass has to look at it.
+func (f File) PartialEntry(size int64, crc uint32) filepos.Entry {
+	e := f.NewEntry(size, crc)
+	e.StatHash = 0
+	return e
+}
+
 // MaxBuckets is the number of hash buckets, and thus of partitions, among which a shared glob divides its files.
 const MaxBuckets = 64
 
@@ -339,6 +351,7 @@ func (t *Lister) FilesForLag(partition string) (_ []File, err error) {
 	return l.Buckets[bucket], nil
 }
 
+// WarnUnreadable logs that a path is skipped.
 func (t *Lister) WarnUnreadable(path string, reason error) {
 	text.Logger(t.Config).Warn("cannot read an input: skipping it until a later run", "file", path, "err", reason)
 }

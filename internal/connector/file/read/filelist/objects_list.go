@@ -245,7 +245,7 @@ func (t *Lister) addToListing(l *Listing, m objectMatch) {
 		}
 		b := t.BucketOfHash(filepos.HashPath(m.Path) + uint64(i))
 		l.Buckets[b] = append(l.Buckets[b], File{
-			Path: path, Name: path, Rank: m.rank, Fingerprint: filepos.Fingerprint{filepos.HashPath(path), max(1, m.Written.UnixNano()), statHash},
+			Path: path, Name: path, Rank: m.rank, Fingerprint: filepos.Fingerprint{PathHash: filepos.HashPath(path), Ctime: max(1, m.Written.UnixNano()), StatHash: statHash},
 			IsRegular: true, IsEmpty: m.Size == 0, Size: extent.End - extent.Start, Object: extent,
 		})
 	}

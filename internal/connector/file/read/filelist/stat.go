@@ -37,8 +37,9 @@ func Stat(path string) (File, os.FileInfo, error) {
 	return f, info, nil
 }
 
+// RotationIdentityOf returns the properties of a local file that survive a log rotation. It takes a system call.
 func RotationIdentityOf(f File) filepos.RotationIdentity {
-	return filepos.RotationIdentity{InodeHash: filepos.FileID{f.Inode, platform.BirthTime(f.Path)}.Hash(), LogPathHash: HashLogPath(f.Path)}
+	return filepos.RotationIdentity{InodeHash: filepos.FileID{Inode: f.Inode, BirthTime: platform.BirthTime(f.Path)}.Hash(), LogPathHash: HashLogPath(f.Path)}
 }
 
 // HashLogPath returns the value for RotationIdentity.logPathHash.
@@ -49,16 +50,18 @@ func HashLogPath(path string) uint32 {
 	return 0
 }
 
+// IdentityOf returns the filepos.Entry.FileIdentity that an entry of f would have.
 func IdentityOf(f File) uint64 {
 	return filepos.Entry{Fingerprint: f.Fingerprint, RotationIdentity: RotationIdentityOf(f)}.FileIdentity()
 }
 
+// InodeOf returns the inode of a local file.
 func InodeOf(info os.FileInfo) uint64 { return info.Sys().(*syscall.Stat_t).Ino }
 
 // IDAt returns the identity of a file. Inodes are reused, so it includes the file's birth (creation) time. If the file
 // system does not record that, the device number takes its place, negated so that it cannot be mistaken for a time.
 func IDAt(path string, info os.FileInfo) filepos.FileID {
-	return filepos.FileID{InodeOf(info), cmp.Or(platform.BirthTime(path), -int64(info.Sys().(*syscall.Stat_t).Dev))}
+	return filepos.FileID{Inode: InodeOf(info), BirthTime: cmp.Or(platform.BirthTime(path), -int64(info.Sys().(*syscall.Stat_t).Dev))}
 }
 
 // StatRegular is os.Stat, but also returns an error, along with the info, if path is not a regular file.

@@ -57,6 +57,7 @@ func (p *Extent) IsRange() bool { return p.Start > 0 || p.End < p.Size }
 // rangePathPrefix starts the synthetic path of every range of an object but the first.
 const rangePathPrefix = "the range at byte "
 
+// RangePathOf returns the path under which a listing has the range of an object that starts at start.
 func RangePathOf(object string, start int64) string {
 	return fmt.Sprintf("%s%d of %s", rangePathPrefix, start, object)
 }

@@ -67,6 +67,7 @@ type ChecksummedOffset struct {
 	EventOverlap text.ConsumedAhead
 }
 
+// Advance moves the offset past b, the next bytes of the text.
 func (o *ChecksummedOffset) Advance(b []byte) {
 	o.TrailingSum.Update(b, o.Offset)
 	o.FullCRC = crc32.Update(o.FullCRC, CRCTable(), b)

@@ -34,6 +34,7 @@ type Fingerprint struct {
 	StatHash uint32 // hash of inode, size and mtime, all of which survive a rename
 }
 
+// Hash returns the value that stands for the fingerprint in digests and in the file table.
 func (fp Fingerprint) Hash() uint64 {
 	var b [8 + 8 + 4]byte
 	binary.LittleEndian.PutUint64(b[:], fp.PathHash)
@@ -81,6 +82,7 @@ func HashPath(path string) uint64 {
 	return h.Sum64()
 }
 
+// Hash64 returns the first 8 bytes of the SHA-256 of b.
 func Hash64(b []byte) uint64 {
 	sum := sha256.Sum256(b)
 	return binary.LittleEndian.Uint64(sum[:])

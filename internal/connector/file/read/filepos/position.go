@@ -1,3 +1,10 @@
+// Package filepos defines the values that say how far a file was read, and whether it is still the same file. It opens no file.
+//
+//   - A Position is where a record ends. It is stored with each checkpoint.
+//   - An Entry is what a read history stores about a file, and a Departed what it keeps once the file has left its path.
+//   - A Fingerprint shows that a file is unchanged without reading it. A TrailingChecksum and a HeadChecksum compare its text.
+//
+// All of them are stored, so their encodings and hashes must not change.
 package filepos
 
 import (
@@ -11,8 +18,6 @@ import (
 	"weir/internal/connector/text"
 	"weir/stream"
 )
-
-// This file defines the position of a file tap and the checksums in it. It does no I/O.
 
 // Position is the decoded form of a file tap's stream.Position: the point in a partition at which a record ends.
 //
@@ -88,7 +93,7 @@ const tagPassEnd = 6
 // after the first row group of a Parquet file.
 const tagRowGroup = 'P'
 
-// Append appends the encoded position to b. ../DESIGN.md describes the format.
+// Append appends the encoded position to b. ../../DESIGN.md describes the format.
 func (p *Position) Append(b []byte) []byte {
 	if p.AtPassEnd {
 		b = append(b, tagPassEnd)
@@ -166,11 +171,13 @@ func Decode(encoded stream.Position) (Position, error) {
 	return p, nil
 }
 
+// AppendEventOverlap appends a as two uint32.
 func AppendEventOverlap(b []byte, a text.ConsumedAhead) []byte {
 	b = binary.LittleEndian.AppendUint32(b, uint32(a[0]))
 	return binary.LittleEndian.AppendUint32(b, uint32(a[1]))
 }
 
+// DecodeEventOverlap is the inverse of AppendEventOverlap. b must have at least 8 bytes.
 func DecodeEventOverlap(b []byte) text.ConsumedAhead {
 	return text.ConsumedAhead{int(binary.LittleEndian.Uint32(b)), int(binary.LittleEndian.Uint32(b[4:]))}
 }
@@ -225,6 +232,7 @@ type Digests struct {
 // byte and the eight bytes of Match.rank. rankPrefixBytes is the length of that prefix.
 const rankPrefixBytes = 1 + 8
 
+// HasRankPrefix reports whether a sort name has a rank before its path.
 func HasRankPrefix(name string) bool { return len(name) > rankPrefixBytes && name[0] == 0 }
 
 // PathFromName returns the path in a sort name. It drops the rank prefix, and the trailing zero byte that marks a
@@ -247,6 +255,7 @@ type PassProgress struct {
 // HasFullCRC reports whether the position was stored with a PassProgress, so that FullCRC is valid.
 func (p PassProgress) HasFullCRC() bool { return p.FilesLeft >= 0 }
 
+// Pack returns the value for Position.Inode.
 func (p PassProgress) Pack() uint64 {
 	return uint64(p.FullCRC)<<32 | uint64(p.InaccessibleDirs)<<filesLeftBits | uint64(p.FilesLeft+1)
 }
@@ -254,6 +263,7 @@ func (p PassProgress) Pack() uint64 {
 // filesLeftBits is the width of PassProgress.filesLeft when packed. It allows 16 million files.
 const filesLeftBits = 24
 
+// PassProgress unpacks the Inode field of a position that a pass has made.
 func (p *Position) PassProgress() PassProgress {
 	return PassProgress{uint32(p.Inode >> 32), int(p.Inode&(1<<filesLeftBits-1)) - 1, uint8(p.Inode >> filesLeftBits)}
 }

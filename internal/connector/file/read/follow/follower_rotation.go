@@ -35,7 +35,7 @@ import (
 //   - inGlob means that the followed path is one of several that a glob matches. A neighboring file with the same text
 //     may then be a different log.
 //
-// ../DESIGN.md describes how rotations are handled.
+// ../../DESIGN.md describes how rotations are handled.
 
 // findCurrentFile looks among the rotated files for the one that the follower has been reading, and returns nil if it
 // is not there. heldFile is that file if the follower still has it open, and is then looked up by inode. Otherwise, or if

@@ -15,12 +15,15 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"weir/internal/connector/file/read"
 	"weir/internal/connector/taptest"
 	"weir/internal/connector/text"
 	"weir/internal/tier"
 	"weir/stream"
 )
+
+func newFileTap(path string, cfg text.Config) (stream.Tap, error) {
+	return NewTap(Spec{Path: path, Config: cfg})
+}
 
 // backgroundFollower collects the records of a following tap in a goroutine.
 type backgroundFollower struct {
@@ -39,7 +42,7 @@ func startFollower(t *testing.T, path string, at stream.Position) *backgroundFol
 // startFollowerWith is startFollower, and passes the reader to inspect before reading starts.
 func startFollowerWith(t *testing.T, path string, at stream.Position, inspect func(stream.Reader)) *backgroundFollower {
 	t.Helper()
-	tp, err := read.NewFollowTap(path, text.Config{})
+	tp, err := newFileTap(path, text.Config{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -69,7 +72,7 @@ func startFollowerWith(t *testing.T, path string, at stream.Position, inspect fu
 }
 
 // runRotationScript runs the commands of a script, each at a different time on the file system's clock, which synctest
-// does not fake. It accepts the commands of changeFiles, and "pack NAME", "latepack NAME", "halfpack NAME", "copy NAME
+// does not fake. It accepts the commands of taptest.ChangeFiles, and "pack NAME", "latepack NAME", "halfpack NAME", "copy NAME
 // NAME", "truncate NAME [SIZE]", "hole NAME KIB TEXT", "date NAME HOURS", "sametime NAME NAME", "loop NAME" and "wait".
 func runRotationScript(t *testing.T, dir, script string) {
 	t.Helper()
@@ -136,7 +139,7 @@ func runRotationScript(t *testing.T, dir, script string) {
 				t.Fatal(err)
 			}
 		default:
-			read.changeFiles(t, dir, line)
+			taptest.ChangeFiles(t, dir, line)
 		}
 	}
 }
@@ -254,7 +257,7 @@ func TestFollowCatchesUp(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		const files = 100
-		at := taptest.PositionAfter(t, taptest.Must(read.NewFollowTap(taptest.WriteFile(t, dir, "log", "line0\n"), text.Config{})), 1)
+		at := taptest.PositionAfter(t, taptest.Must(newFileTap(taptest.WriteFile(t, dir, "log", "line0\n"), text.Config{})), 1)
 		runRotationScript(t, dir, "rename log log.100")
 		var want []string
 		for i := range files {
@@ -297,7 +300,7 @@ func TestFollowRestartsFromFirstPosition(t *testing.T) {
 			dir := t.TempDir()
 			synctest.Test(t, func(t *testing.T) {
 				runRotationScript(t, dir, "write log a1/a2/")
-				tp, err := read.NewFollowTap(dir+"/log", text.Config{})
+				tp, err := newFileTap(dir+"/log", text.Config{})
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -338,7 +341,7 @@ func TestFollowErrors(t *testing.T) {
 		{dir, text.Config{}, dir + " is not a regular file: only those can be followed"},
 		{os.DevNull, text.Config{}, os.DevNull + " is not a regular file: only those can be followed"},
 	} {
-		tp, err := read.NewFollowTap(tc.path, tc.cfg)
+		tp, err := newFileTap(tc.path, tc.cfg)
 		if err == nil {
 			var r stream.Reader
 			if r, err = taptest.Open(t, tp, nil); err == nil {

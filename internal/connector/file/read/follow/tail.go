@@ -306,7 +306,7 @@ func (t *fileTail) addPendingText(p []byte) {
 // checksumPrefix returns the checksum of up to prefixChecksumBytes at the start of text.
 func checksumPrefix(text []byte) filepos.HeadChecksum {
 	text = text[:min(len(text), prefixChecksumBytes)]
-	return filepos.HeadChecksum{int64(len(text)), crc32.Checksum(text, filepos.CRCTable())}
+	return filepos.HeadChecksum{End: int64(len(text)), CRC: crc32.Checksum(text, filepos.CRCTable())}
 }
 
 // expireMissingFile ends the current file, or the tail if it has none, once its path in a glob has been missing for a

@@ -9,7 +9,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"weir/internal/connector/file/read"
 	"weir/internal/connector/taptest"
 	"weir/internal/connector/text"
 	"weir/internal/tier"
@@ -21,7 +20,7 @@ import (
 // blocks.
 func readAvailableBlocks(t *testing.T, path string, history []byte, acked, first stream.Position) (_ []byte, blocks string, positions []stream.Position) {
 	t.Helper()
-	tp := taptest.Must(read.NewFollowTap(path, text.Config{Block: true})).(stream.RereadTap)
+	tp := taptest.Must(newFileTap(path, text.Config{Block: true})).(stream.RereadTap)
 	var err error
 	if acked != nil {
 		_, err = tp.SkipHistory(history).Open(t.Context(), path, acked)
@@ -94,8 +93,8 @@ func TestFollowBlocks(t *testing.T) {
 // A tap of single lines must not continue a generation of blocks, whose sequence numbers are already used.
 func TestLinesDoNotContinueBlockGeneration(t *testing.T) {
 	path := taptest.WriteFile(t, t.TempDir(), "log", "a\nb\n")
-	at := taptest.PositionAfter(t, taptest.Must(read.NewFollowTap(path, text.Config{Block: true})), 1)
-	if _, err := taptest.Open(t, taptest.Must(read.NewFollowTap(path, text.Config{})), at); !errors.Is(err, stream.ErrReset) {
+	at := taptest.PositionAfter(t, taptest.Must(newFileTap(path, text.Config{Block: true})), 1)
+	if _, err := taptest.Open(t, taptest.Must(newFileTap(path, text.Config{})), at); !errors.Is(err, stream.ErrReset) {
 		t.Errorf("%v, want a reset", err)
 	}
 }

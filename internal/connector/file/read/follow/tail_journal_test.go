@@ -1,50 +1,18 @@
 package follow
 
 import (
-	"errors"
 	"maps"
 	"os"
 	"strings"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"weir/internal/base/glob"
-	"weir/internal/connector/file/read"
 	"weir/internal/connector/file/read/filepos"
 	"weir/internal/connector/taptest"
 	"weir/internal/connector/text"
 	"weir/internal/tier"
-	"weir/stream"
 )
-
-func TestFollowedBlocksAreReplayedAfterCrash(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		dir := t.TempDir()
-		path := taptest.WriteFile(t, dir, "log", "1\n")
-		tap := taptest.Must(read.NewFollowTap(path, text.Config{Block: true, RecordMax: 10, LedgerDir: t.TempDir()})).(JournaledTap)
-		read := func(tap stream.Tap, at stream.Position) read.readResult {
-			return read.readUntilIdle(t, taptest.Must(taptest.Open(t, tap, at)))
-		}
-		for i, change := range []string{"append log 2/3/", "append log 4/", "rename log log.1;write log 5/6/"} {
-			time.AfterFunc(time.Duration(i+1)*1010*time.Millisecond, func() { read.changeFiles(t, dir, change) })
-		}
-		const blocks = "1 2\n3 4 5\n6"
-		all := read(tap, nil).expectBodies(t, blocks)
-		read.changeFiles(t, dir, "append log 7/")
-		again := read.readUntilIdle(t, taptest.Must(tap.Again(t.Context(), path, all.positions[0]))).expectBodies(t, blocks)
-		for i, at := range all.positions[:len(all.positions)-1] {
-			read(tap, at).expectBodies(t, strings.Join(all.bodies[i+1:], " "))
-		}
-		read.changeFiles(t, dir, "write log 5/x/")
-		read(tap, all.positions[2]).expectBodies(t, "5\n6")
-		read.changeFiles(t, dir, "write log 5/6/7/")
-		read(tap.SkipHistory(again.history), nil).expectBodies(t, "7")
-		if _, err := taptest.Open(t, tap, all.positions[2]); !errors.Is(err, stream.ErrReset) {
-			t.Errorf("the journal of an earlier generation is still there: %v", err)
-		}
-	})
-}
 
 // The journal drops acked records. Resuming from an earlier checkpoint still gives the later records the same numbers.
 func TestJournalIsBounded(t *testing.T) {

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"weir/internal/base/glob"
-	"weir/internal/connector/file/read"
+	"weir/internal/connector/file/read/filelist"
 	"weir/internal/connector/taptest"
 	"weir/internal/connector/text"
 	"weir/internal/tier"
@@ -63,9 +63,12 @@ func (n *fakeFollowNode) runScript(script string) {
 		case step == "hold":
 			n.withholdAcks = true
 		case step == "start" && strings.Contains(n.pattern, "*"):
-			n.tap = taptest.Must(read.NewFollowGlobTap([]string{glob.Quote(n.dir) + "/" + n.pattern}, n.cfg, n.fromEnd))
+			listerCfg := n.cfg
+			listerCfg.Watch = true
+			files := taptest.Must(filelist.ForPatterns([]string{glob.Quote(n.dir) + "/" + n.pattern}, listerCfg))
+			n.tap = taptest.Must(NewTap(Spec{Path: files.Partition, Glob: files, Config: n.cfg, FromEnd: n.fromEnd}))
 		case step == "start":
-			n.tap = taptest.Must(read.NewFollowFileTap(n.dir+"/"+n.pattern, n.cfg, n.fromEnd))
+			n.tap = taptest.Must(NewTap(Spec{Path: n.dir + "/" + n.pattern, Config: n.cfg, FromEnd: n.fromEnd}))
 		case step != "crash":
 			runRotationScript(n.t, n.dir, step)
 		case n.reader != nil:
@@ -289,10 +292,10 @@ func TestFollowGlobIsFairAndDropsRemovedFiles(t *testing.T) {
 		if i := slices.Index(n.lines, "b1"); i < 0 || i > lineQuotaBytes>>10 || len(n.lines) != 501 {
 			t.Errorf("the quiet file has line %d of %d", i, len(n.lines))
 		}
-		read.wantLag(t, n.tap, n.ackedPosition, 0, 0, 0)
+		taptest.WantLag(t, n.tap, n.ackedPosition, 0, 0, 0)
 		n.runScript("append b.log b2/;write c.log c1/c")
 		time.Sleep(caughtUpPeriod)
-		read.wantLag(t, n.tap, n.ackedPosition, 6, 0, 2)
+		taptest.WantLag(t, n.tap, n.ackedPosition, 6, 0, 2)
 		r := n.reader.(*tailReader)
 		file := r.tailSet.byPath[n.dir+"/a.log"].file
 		n.runScript("wait;remove a.log;rename c.log old;age")
@@ -300,6 +303,6 @@ func TestFollowGlobIsFairAndDropsRemovedFiles(t *testing.T) {
 			t.Errorf("the deleted file gives %v, and the ledger has %q", err, decodeOffsetStore(n.history).entries)
 		}
 		n.runScript("hold;append b.log b3/;write d.log d1/;wait")
-		read.wantLag(t, n.tap, n.ackedPosition, 6, 0, 2)
+		taptest.WantLag(t, n.tap, n.ackedPosition, 6, 0, 2)
 	})
 }

@@ -67,7 +67,7 @@ func (t JournaledTap) Open(ctx context.Context, partition string, position strea
 	case err != nil:
 		return nil, err
 	case t.isLineGeneration(position):
-		// The plain followTap continues such a generation. With untilEnd, stopLinesAtEnd makes its reader stop at the file's end.
+		// The plain followTap continues such a generation. With untilEnd, stopLineGenerationAtEnd makes its reader stop at the file's end.
 		return t.stopLineGenerationAtEnd(t.followTap.Open(ctx, partition, position))
 	case len(position) > 0:
 		return t.openReplayer(position, true)

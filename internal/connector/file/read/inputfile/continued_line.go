@@ -4,8 +4,7 @@ import "weir/internal/connector/text"
 
 // A tap without "follow: true" reads its files in a pass, which takes the end of a file for the end of its last line, and
 // of its last multi-line event. If the file was still being written, that may be wrong, and only the next run can notice:
-// it finds that the appended text continues the line or the event. This file holds the warning for that case, and the
-// code with which a follower resumes such a file.
+// it finds that the appended text continues the line or the event. This file holds the warning for that case.
 
 // growingFileRemedy is the advice in that warning. With these settings, a run leaves an incomplete line or event to the
 // next run.

@@ -1,3 +1,8 @@
+// Package inputfile opens one file or object as the text that a tap splits into records.
+//
+// A File decompresses its content, and converts Parquet and JSON documents to lines. All offsets count that text. An ObjectView lets
+// the same code read the objects of a store. To resume, File.SeekAndVerify checks the few KiB before a position, and ScanPrefix
+// checksums all that was read before. The package never modifies its input.
 package inputfile
 
 import (
@@ -181,7 +186,7 @@ func (in *File) PeekHeadChecksum(textStart int64) filepos.HeadChecksum {
 	if len(in.peeked) == 0 {
 		return filepos.HeadChecksum{}
 	}
-	return filepos.HeadChecksum{textStart + int64(len(in.peeked)), crc32.Checksum(in.peeked, filepos.CRCTable())}
+	return filepos.HeadChecksum{End: textStart + int64(len(in.peeked)), CRC: crc32.Checksum(in.peeked, filepos.CRCTable())}
 }
 
 // peek reads up to n bytes, and stores any error other than EOF for a later Read.
@@ -296,6 +301,7 @@ func (in *File) Seek(offset int64, whence int) (int64, error) {
 	return in.InputFile.Seek(offset, whence)
 }
 
+// Close frees the decoder and closes the file.
 func (in *File) Close() error {
 	if in.decoder != nil {
 		in.decoder.Free()
@@ -348,6 +354,7 @@ func (in *File) ReadTextAt(offset, n int64) []byte {
 	return text[:got]
 }
 
+// ErrCompressed is the reason why a file that needs decoding cannot be followed.
 var ErrCompressed = errors.New("it is compressed, so it does not grow: read it without follow")
 
 // missingFileHint returns a suffix for the error of a missing file that the user may believe to exist, or "".

@@ -127,7 +127,7 @@ func (v *ObjectView) openExtent(ctx context.Context, extent *filelist.Extent) (*
 	}
 	// Download the start of the object, to detect its format. Request it as the range [0, 1), because wrapError reports a
 	// replaced object differently if it is read in ranges.
-	entireObject, err := v.openWithHead(ctx, &filelist.Extent{Object: extent.Object, ByteRange: filelist.ByteRange{0, 1}}, size)
+	entireObject, err := v.openWithHead(ctx, &filelist.Extent{Object: extent.Object, ByteRange: filelist.ByteRange{Start: 0, End: 1}}, size)
 	if err != nil {
 		return nil, err
 	}

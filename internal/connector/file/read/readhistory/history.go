@@ -1,3 +1,7 @@
+// Package readhistory encodes which files the earlier generations of a partition have read, and how far.
+//
+// The encoded History is stored in the Raft log, which truncates a long one. A LocalStore keeps complete copies on the node that
+// wrote them, and History.FindFilesWithLostEntries lets any other node reconstruct what was lost.
 package readhistory
 
 import (
@@ -14,8 +18,6 @@ import (
 	"weir/internal/connector/text"
 )
 
-// This file defines the read history of a partition and its encoding. It does no I/O.
-
 // History records which files the earlier generations of a partition have read, and how far. It lets a later run
 // read only new files, and the new ends of files that have grown.
 //
@@ -31,7 +33,7 @@ type History struct {
 
 // lostEntrySummary summarizes the entries that were lost when an encoded history was truncated.
 type lostEntrySummary struct {
-	digest   uint64 // sum of the hashes of their fileFingerprints, to verify a guess at which files they were
+	digest   uint64 // sum of the hashes of their fingerprints, to verify a guess at which files they were
 	maxCtime int64  // upper bound on their ctimes
 }
 
@@ -129,8 +131,9 @@ func Decode(b []byte) (History, error) {
 		}
 		ctime -= ctimeDelta
 		uint32At := func(i int) uint32 { return binary.LittleEndian.Uint32(b[8+4*i:]) }
-		fp := filepos.Fingerprint{binary.LittleEndian.Uint64(b), ctime, uint32At(0)}
-		h.Files[fp.PathHash] = filepos.Entry{fp, size, uint32At(1), filepos.RotationIdentity{uint32At(2), uint32At(3)}, text.ConsumedAhead{}}
+		fp := filepos.Fingerprint{PathHash: binary.LittleEndian.Uint64(b), Ctime: ctime, StatHash: uint32At(0)}
+		h.Files[fp.PathHash] = filepos.Entry{Fingerprint: fp, Size: size, CRC: uint32At(1),
+			RotationIdentity: filepos.RotationIdentity{InodeHash: uint32At(2), LogPathHash: uint32At(3)}}
 		r.Rest, digest = b[entryFixedBytes:], digest-fp.Hash()
 	}
 	for b = r.Rest; h.LostEntries == nil && len(b) >= overlapEntryBytes; b = b[overlapEntryBytes:] {

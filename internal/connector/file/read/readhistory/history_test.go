@@ -15,10 +15,10 @@ func TestHistoryTruncatedAtAnyLength(t *testing.T) {
 	l := History{Files: make(map[uint64]filepos.Entry)}
 	var files []filelist.File
 	for i := range uint64(20) {
-		files = append(files, filelist.File{Fingerprint: filepos.Fingerprint{i, 1e18 + int64(i/2*i)*1e6, 1}, IsRegular: true})
+		files = append(files, filelist.File{Fingerprint: filepos.Fingerprint{PathHash: i, Ctime: 1e18 + int64(i/2*i)*1e6, StatHash: 1}, IsRegular: true})
 		l.Files[i] = files[i].NewEntry(int64(i)<<20, 0)
 	}
-	whole, stranger := l.Encode(), filelist.File{Fingerprint: filepos.Fingerprint{99, 1e17, 1}, IsRegular: true}
+	whole, stranger := l.Encode(), filelist.File{Fingerprint: filepos.Fingerprint{PathHash: 99, Ctime: 1e17, StatHash: 1}, IsRegular: true}
 	for n := 40; n < len(whole); n++ {
 		cut, err := Decode(whole[:n])
 		if err != nil {
@@ -39,7 +39,7 @@ func TestLargeHistoriesAreStoredAsChanges(t *testing.T) {
 	var committed []byte
 	for pass := range 30 {
 		for len(history.Files) < 1150+20*pass {
-			fp := filepos.Fingerprint{rnd.Uint64(), int64(len(history.Files)), rnd.Uint32()}
+			fp := filepos.Fingerprint{PathHash: rnd.Uint64(), Ctime: int64(len(history.Files)), StatHash: rnd.Uint32()}
 			history.Files[fp.PathHash] = filepos.Entry{Fingerprint: fp, Size: 5}
 		}
 		updated := history.Encode()

@@ -4,19 +4,20 @@ import (
 	"strings"
 	"testing"
 
-	"weir/internal/connector/file/read"
 	"weir/internal/connector/taptest"
 	"weir/internal/connector/text"
 )
 
 // globReadOrder returns the paths that a glob reads, in order.
 func globReadOrder(patterns ...string) (paths []string, err error) {
-	t := taptest.Must(read.NewGlobTap(patterns, text.Config{})).(*read.filesTap)
-	files, _, err := t.listPartition(t.Partition, true, true)
-	for _, f := range InReadOrder(files, "") {
+	l, err := taptest.Must(ForPatterns(patterns, text.Config{})).Listing(true)
+	if err != nil {
+		return nil, err
+	}
+	for _, f := range InReadOrder(l.Buckets[0], "") {
 		paths = append(paths, f.Path)
 	}
-	return paths, err
+	return paths, l.NoMatchErr
 }
 
 // Several patterns are read in the given order, and each file only once.

@@ -1,3 +1,12 @@
+// Package follow implements the taps that read logs as they grow, across rotations, like `tail -F`. NewTap returns one.
+//
+//   - A follower supplies the bytes of one path, and moves from each rotated file to the next.
+//   - A followTap emits a record for each line of one follower. Its generation lasts across restarts.
+//   - A JournaledTap emits blocks or events, or follows a glob. Timing then decides where records end, so it syncs them to a
+//     recordJournal before it sends them. Its tailReader polls a fileTail for each path, and a tailSet manages the tails of a glob.
+//
+// An OffsetStore holds how far each file is acked, and is the read history of these taps. Package read migrates it after an edit,
+// through the functions in migration.go. No reader starts a goroutine.
 package follow
 
 import (
@@ -28,15 +37,21 @@ type Spec struct {
 }
 
 // NewTap returns the tap that s describes.
-func NewTap(s Spec) stream.Tap {
+func NewTap(s Spec) (stream.Tap, error) {
+	if err := s.Config.Validate(); err != nil {
+		return nil, fmt.Errorf("tap follow %s: %w", s.Path, err)
+	}
+	if s.Glob == nil && text.CompressionByName(s.Path) != "" {
+		return nil, fmt.Errorf("tap follow %s: a compressed file cannot be followed", s.Path)
+	}
 	t := s.lineTap()
 	// The scope says whether all nodes of the role see the same files, and whether the input can be read again, which is
 	// always true of a file.
 	t.PartitionScope = text.NewPartitionScope(s.Config.Shared, true)
 	if s.Glob != nil || s.Config.Block || s.Config.Events != nil {
-		return newJournaledFollowTap(t, s.Glob)
+		return newJournaledFollowTap(t, s.Glob), nil
 	}
-	return t
+	return t, nil
 }
 
 func (s Spec) lineTap() *followTap {

@@ -37,7 +37,9 @@ type FileOffset struct {
 	RetiredAt int64
 }
 
-func (o *FileOffset) id() filepos.FileID { return filepos.FileID{o.Inode, o.birthTime} }
+func (o *FileOffset) id() filepos.FileID {
+	return filepos.FileID{Inode: o.Inode, BirthTime: o.birthTime}
+}
 
 // Append appends the offset to b. An encoded Position normally ends with a file name. A Offset has no name,
 // and stores its other fields in that space, so that it can still be decoded as a Position.
@@ -62,7 +64,7 @@ func cutFileOffset(entry string) (offset FileOffset, rest []byte, err error) {
 	r := varint.Reader{Rest: []byte(pos.Name)}
 	pos.Name = ""
 	offset = FileOffset{Position: pos, birthTime: int64(r.Uvarint())}
-	offset.prefixChecksum = filepos.HeadChecksum{int64(min(r.Uvarint(), prefixChecksumBytes)), uint32(r.Uvarint())}
+	offset.prefixChecksum = filepos.HeadChecksum{End: int64(min(r.Uvarint(), prefixChecksumBytes)), CRC: uint32(r.Uvarint())}
 	offset.RetiredAt = int64(r.Uvarint())
 	return offset, r.Rest, err
 }
@@ -173,6 +175,7 @@ func (s *OffsetStore) apply(changes keyValueList) {
 	}
 }
 
+// Departed returns the files that are no longer at their followed path.
 func (s OffsetStore) Departed() filepos.DepartedList {
 	return filepos.DecodeDeparted([]byte(s.entries[keyDeparted]))
 }
@@ -189,7 +192,7 @@ func (s OffsetStore) clone() OffsetStore {
 	return s
 }
 
-// encode serializes the store in its format. ../DESIGN.md describes the layouts.
+// encode serializes the store in its format. ../../DESIGN.md describes the layouts.
 func (s OffsetStore) encode() []byte {
 	if s.format != FormatGlob {
 		encoded := append([]byte{s.format}, s.entries[keySingleFile]...)

@@ -54,7 +54,9 @@ func TestNewOffsetChangesLittleOfEncodedStore(t *testing.T) {
 }
 
 func FuzzGoneList(f *testing.F) {
-	f.Add(filepos.DepartedList{{Size: 1, NoticedAt: 2, TrailingSum: filepos.TrailingChecksum{3, 4}}}.Append(nil))
+	var sum filepos.TrailingChecksum
+	sum.Update(make([]byte, filepos.ChecksumPageBytes+1), 0)
+	f.Add(filepos.DepartedList{{Size: 1, NoticedAt: 2, TrailingSum: sum}}.Append(nil))
 	f.Fuzz(func(t *testing.T, stored []byte) {
 		gone := filepos.DecodeDeparted(stored)
 		pass, _ := readhistory.Decode(readhistory.History{Departed: gone}.Encode())

@@ -1,12 +1,10 @@
-package read
+package inputfile
 
 import (
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
-
-	"weir/internal/connector/file/read/inputfile"
 )
 
 func TestMissingFileHint(t *testing.T) {
@@ -15,7 +13,7 @@ func TestMissingFileHint(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, want := range map[string]string{"link": "a link to gone, which does not exist", "*.txt": "write glob instead of file", "a": "no such file or directory"} {
-		if _, err := inputfile.OpenAnyEncoding(nil, filepath.Join(dir, name)); err == nil || !strings.HasSuffix(err.Error(), want) {
+		if _, err := OpenAnyEncoding(nil, filepath.Join(dir, name)); err == nil || !strings.HasSuffix(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", name, err, want)
 		}
 	}
