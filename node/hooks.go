@@ -12,7 +12,7 @@ import (
 	"weir/consensus/state"
 	"weir/internal/base/wait"
 	"weir/node/internal/links"
-	"weir/node/internal/runner"
+	"weir/node/internal/taps"
 	"weir/stream"
 	"weir/topology"
 )
@@ -51,7 +51,7 @@ type StateSeen struct {
 // Bugs that the simulator can inject into this package and its subpackages.
 const (
 	BugTwoLeaders stream.Bug = "two leaders"
-	BugEpochGen              = runner.BugEpochGen
+	BugEpochGen              = taps.BugEpochGen
 	BugDeaf                  = links.BugDeaf
 )
 

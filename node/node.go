@@ -57,6 +57,7 @@ import (
 	"weir/node/internal/peers"
 	"weir/node/internal/runner"
 	"weir/node/internal/secretrotation"
+	"weir/node/internal/taps"
 	"weir/stream"
 	"weir/stream/mux"
 	"weir/topology"
@@ -236,18 +237,21 @@ func (n *Node) buildComponents() error {
 	n.responseCache = n.newResponseCache()
 	positions := n.cfg.positionsDir()
 	n.runner = runner.New(n.withRemoteExec(runner.Config{
-		// Process builds the roles that registered HTTP workers serve. Stores hosts the shards, and Answers is the response cache.
+		// Process builds the roles that registered HTTP workers serve. Stores hosts the shards.
 		// AskLoads asks peers how many more jobs their roles could start.
 		Process: n.buildProcessorRole, Stores: n.shards, ResponseCache: n.responseCache, AskLoads: n.queryJobCapacity, Files: n.shipping.files,
-		// Expected is the number of nodes, by role, that start together with this one.
-		AskInputs: n.queryTapInputs, Expected: n.cfg.Expected, DataDir: cmp.Or(n.cfg.DataDir, n.cfg.Caller.Path),
+		Taps: taps.NodeConfig{
+			Owner: n.cfg.partitionOwner(n.self.ID), DataDir: cmp.Or(n.cfg.DataDir, n.cfg.Caller.Path),
+			Expected: n.cfg.Expected, AskInputs: n.queryTapInputs,
+			MarkReplaced: func(ctx context.Context, r dead.Replacement) error { return n.deadLetters.MarkReplaced(ctx, r) },
+			InputEnded:   func(ctx context.Context, pipeline, role string) bool { return n.Admin.InputEnded(ctx, pipeline, role) },
+		},
 		// weir run --join starts a temporary node, called the caller, which submits one pipeline to the cluster. n.cfg.Caller is
 		// the data directory of such a node, and is empty on any other. Its field Pass is the name under which the cluster runs
 		// that pipeline. DeadOfCaller stores a dead letter on the caller of its pipeline.
 		PositionsFile: positions.PositionsFile(), OwnPipeline: positions.Pass,
 		DeadOfCaller: func(ctx context.Context, l stream.Letter) error { return n.deadLetters.Write(ctx, l) },
-		// Owner is the prefix for the names of the partitions that only this node can read, such as local files.
-		Self: n.self, Owner: n.cfg.partitionOwner(n.self.ID), Roles: n.cfg.Roles, Consensus: n.consensus, Budget: n.budget, Slack: n.slack.extraWait,
+		Self:         n.self, Roles: n.cfg.Roles, Consensus: n.consensus, Budget: n.budget, Slack: n.slack.extraWait,
 		Links: links.New(links.Config{
 			Resting: n.idle.idleEndedChan, // tells the links that the node is in idle mode, so that they send no heartbeats
 			Self:    n.self, Mux: n.mux, AddrOf: n.peerAddr, State: n.consensus.State, Members: n.gossip.Members, Hooks: n.cfg.Hooks.streamHooks(), Log: n.log,
@@ -258,13 +262,12 @@ func (n *Node) buildComponents() error {
 		DeadBefore: func(pipeline, role string) []stream.Letter { return n.deadLetters.Recent(pipeline, role) },
 		MaxDead:    n.cfg.MaxDead, DeadExists: func(l stream.Letter) bool { return n.deadLetters.Has(l) },
 		DeadLettersForSink: func(pipeline string) replayorder.DeadLetters { return n.deadLetters.ForSink(pipeline) },
-		MarkReplaced:       func(ctx context.Context, r dead.Replacement) error { return n.deadLetters.MarkReplaced(ctx, r) },
-		InputEnded:         func(ctx context.Context, pipeline, role string) bool { return n.Admin.InputEnded(ctx, pipeline, role) },
 		Layout:             n.cfg.Hooks.observeLayout, Hooks: n.cfg.Hooks.streamHooks(), Log: n.log,
 	}))
 	// Kept notifies the simulator of each stored dead letter.
 	n.deadLetters = letters.New(letters.Config{
-		Self: n.self.ID, Store: n.dir.deadLetters, State: n.consensus.State, Peers: n.peers, Runner: n.runner, Kept: n.cfg.Hooks.observeDeadLetter, Log: n.log,
+		Self: n.self.ID, Store: n.dir.deadLetters, State: n.consensus.State, Peers: n.peers,
+		Injections: n.runner.Injections, ResponseCache: n.responseCache, Kept: n.cfg.Hooks.observeDeadLetter, Log: n.log,
 		OwnPipeline: n.cfg.Caller.Pass, Boot: n.self.Boot, Ephemeral: n.cfg.Ephemeral, Files: n.shipping.files,
 	})
 	n.Admin = admin.New(admin.Config{

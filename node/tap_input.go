@@ -9,7 +9,7 @@ import (
 	"weir/internal/failure/exitcode"
 	"weir/node/api"
 	"weir/node/internal/peers"
-	"weir/node/internal/runner"
+	"weir/node/internal/taps"
 	"weir/topology"
 )
 
@@ -17,10 +17,10 @@ import (
 const tapInputCall = "tap/input"
 
 // queryTapInputs implements runner.Config.AskInputs.
-func (n *Node) queryTapInputs(ctx context.Context, ids []topology.NodeID, own runner.InputReport, timeout time.Duration) (
-	map[topology.NodeID]runner.InputReport, []topology.NodeID,
+func (n *Node) queryTapInputs(ctx context.Context, ids []topology.NodeID, own taps.InputReport, timeout time.Duration) (
+	map[topology.NodeID]taps.InputReport, []topology.NodeID,
 ) {
-	reports := make(map[topology.NodeID]runner.InputReport)
+	reports := make(map[topology.NodeID]taps.InputReport)
 	var silent []topology.NodeID
 	var mu sync.Mutex
 	var group sync.WaitGroup
@@ -28,7 +28,7 @@ func (n *Node) queryTapInputs(ctx context.Context, ids []topology.NodeID, own ru
 		group.Go(func() { // bounded by timeout
 			ctx, cancel := n.peers.WithTimeout(ctx, id, timeout)
 			defer cancel()
-			report, err := peers.AskOne[runner.InputReport](ctx, n.peers, id, tapInputCall, own)
+			report, err := peers.AskOne[taps.InputReport](ctx, n.peers, id, tapInputCall, own)
 			// A node of the previous release lacks the call. It shares no input, so nobody needs to wait for it.
 			rejection, isRejected := errors.AsType[*api.Error](err)
 			mu.Lock()

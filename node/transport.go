@@ -114,7 +114,7 @@ func (n *Node) registerHandlers() {
 	handlers[fileOutputsCall] = peers.Once(n.handleFileOutputs)
 	handlers[lastBootCall] = peers.Once(n.handleLastBoot)
 	handlers[tapProgressCall] = peers.Once(n.runner.AnswerFlow)
-	handlers[tapInputCall] = peers.Once(n.runner.AnswerInput)
+	handlers[tapInputCall] = peers.Once(n.runner.TapEnv.AnswerInput)
 	handlers["ship/variables"] = peers.Once(n.shipping.handleVariables)
 	handlers["ship/uv"] = peers.Once(n.shipping.handleUVRequest)
 	handlers["ship/leftovers"] = peers.Once(n.shipping.handleLeftovers)

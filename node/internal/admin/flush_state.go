@@ -13,7 +13,6 @@ import (
 	"weir/internal/roleconfig"
 	"weir/node/api"
 	"weir/node/internal/peers"
-	"weir/node/internal/runner"
 )
 
 // Before --from-start deletes the state of a pipeline, the roles whose input cannot be read again emit what they hold.
@@ -121,6 +120,6 @@ func flushRole(ctx context.Context, cfg *Config, key roleconfig.Key) error {
 }
 
 func (a *Admin) handleEndInput(_ context.Context, key roleconfig.Key) (resp endInputResponse, _ error) {
-	resp.Finished, resp.Progress = runner.EndInput(a.cfg.Runner, key)
+	resp.Finished, resp.Progress = a.cfg.Runner.EndInput(key)
 	return resp, nil
 }

@@ -14,8 +14,8 @@ import (
 	"weir/internal/connector/text"
 	"weir/internal/plan/rerun"
 	"weir/node/api"
+	"weir/node/internal/inject"
 	"weir/node/internal/names"
-	"weir/node/internal/runner"
 	"weir/stream"
 )
 
@@ -58,7 +58,7 @@ func (a *Admin) Put(ctx context.Context, req *api.PutTo, send func(...api.Put) e
 	done := make(chan struct{})
 	go func() { // exits when ctx is done or the body ends
 		defer close(done)
-		injectErr = a.cfg.Runner.Inject(ctx, injection)
+		injectErr = a.cfg.Runner.Injections.Inject(ctx, injection)
 	}()
 	for running := true; running; {
 		if err := send(pr.progress()); err != nil { // the client has disconnected
@@ -90,7 +90,7 @@ func (a *Admin) Put(ctx context.Context, req *api.PutTo, send func(...api.Put) e
 
 // findPutTap finds the put tap that "pipeline" or "pipeline/role" refers to. It returns an injection, a request
 // to this node's runner to emit records on behalf of that tap, and the settings for splitting the input into records.
-func (a *Admin) findPutTap(name string) (*runner.Injection, text.Config, error) {
+func (a *Admin) findPutTap(name string) (*inject.Injection, text.Config, error) {
 	s := a.cfg.Consensus.State()
 	if err := names.Check(s, name); err != nil {
 		return nil, text.Config{}, err
@@ -125,7 +125,7 @@ func (a *Admin) findPutTap(name string) (*runner.Injection, text.Config, error) 
 	if r.Origin {
 		cfg.Origin = new(text.Origin)
 	}
-	return &runner.Injection{Pipeline: pipeline, Tap: r.Name}, cfg, nil
+	return &inject.Injection{Pipeline: pipeline, Tap: r.Name}, cfg, nil
 }
 
 // putReader wraps the reader of a request body, and counts the records and lines that have been read and acked. Done
@@ -133,7 +133,7 @@ func (a *Admin) findPutTap(name string) (*runner.Injection, text.Config, error) 
 // reported as the end of the input, so that the records before it are still processed.
 type putReader struct {
 	stream.Reader
-	injection *runner.Injection
+	injection *inject.Injection
 	// interrupt makes a blocked read of the body fail.
 	interrupt func()
 	// stopAfterFunc cancels the context.AfterFunc that calls interrupt when Next's context ends. It is nil before the first

@@ -8,7 +8,6 @@ import (
 	"context"
 	"encoding/hex"
 
-	"weir/internal/roleconfig"
 	"weir/node/api"
 )
 
@@ -30,7 +29,7 @@ func (a *Admin) clearResponseCache(ctx context.Context, in *clearCacheParams) (*
 	}
 	ctx, cancel := context.WithTimeout(ctx, resetTimeout) // the same limit as for deleting a pipeline's files
 	defer cancel()
-	if err := a.cfg.Runner.ForgetAnswers(ctx, roleconfig.Key{Pipeline: in.Pipeline, Role: in.Role}, fingerprints...); err != nil {
+	if err := a.cfg.Runner.ResponseCache.Forget(ctx, in.Pipeline, in.Role, fingerprints...); err != nil {
 		return nil, api.Conflict.Errorf("the responses of role %s were not deleted, since their store does not respond: %v", in.Role, err)
 	}
 	return api.Reply(struct{}{}, nil)

@@ -7,6 +7,8 @@ package checkpoint
 
 import (
 	"context"
+	"crypto/rand"
+	"encoding/binary"
 	"log/slog"
 	"maps"
 	"slices"
@@ -240,4 +242,11 @@ func Newest(c state.Claim, marks ...wire.LowWater) wire.LowWater {
 		}
 	}
 	return best
+}
+
+// RandomGeneration returns a random generation ID, which is unique in practice.
+func RandomGeneration() uint64 {
+	var b [8]byte
+	_, _ = rand.Read(b[:])
+	return binary.LittleEndian.Uint64(b[:])
 }

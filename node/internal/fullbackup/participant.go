@@ -14,13 +14,11 @@ import (
 	"weir/internal/roleconfig"
 	"weir/internal/state/store"
 	"weir/node/internal/quiesce"
-	"weir/node/internal/runner"
 )
 
 // participant is what one backup holds on one node.
 type participant struct {
 	*Service
-	holder    runner.Holder
 	releases  []func()                   // end the holds
 	snapshots map[string]*store.Snapshot // by shardName
 	letterIDs []string
@@ -29,7 +27,7 @@ type participant struct {
 
 // Serve handles the stream from a coordinator.
 func (s *Service) Serve(ctx context.Context, conn net.Conn) {
-	p := &participant{Service: s, holder: runner.Holder{Runner: s.cfg.Runner}, snapshots: make(map[string]*store.Snapshot)}
+	p := &participant{Service: s, snapshots: make(map[string]*store.Snapshot)}
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
 	defer context.AfterFunc(s.cfg.Shards.Lifetime(), func() { conn.Close() })() // An open snapshot would keep the node from stopping.
@@ -86,19 +84,19 @@ func (p *participant) handle(ctx context.Context, req request, w io.Writer) (res
 
 func (p *participant) settle(ctx context.Context, req request) quiesce.InFlightResponse {
 	if len(req.Hold) > 0 {
-		p.releases = append(p.releases, p.holder.Hold(req.Hold))
+		p.releases = append(p.releases, p.cfg.Runner.Hold(req.Hold))
 	}
 	all := quiesce.InFlightResponse{Records: make(map[string]int)}
 	for _, pipeline := range req.Pipelines {
 		resp := p.cfg.Runner.Quiesce(quiesce.InFlightRequest{Pipeline: pipeline})
-		p.holder.QueueHistories(pipeline)
+		p.cfg.Runner.QueueHistories(pipeline)
 		all.Progress += resp.Progress
 		all.BusyEdges = append(all.BusyEdges, resp.BusyEdges...)
 		for role, n := range resp.Records {
 			all.Records[roleLabel(roleconfig.Key{Pipeline: pipeline, Role: role})] = n
 		}
 	}
-	for _, key := range p.holder.CommitCheckpoints(ctx) { // A record has settled only once its checkpoint is committed.
+	for _, key := range p.cfg.Runner.CommitCheckpoints(ctx) { // A record has settled only once its checkpoint is committed.
 		all.Records[roleLabel(key)] = max(all.Records[roleLabel(key)], 1)
 	}
 	return all
@@ -120,7 +118,7 @@ func (p *participant) takeSnapshots(ctx context.Context, shards []shardRequest, 
 		p.cfg.Hooks.Sometimes("a backup has the snapshot of a shard")
 		// The check comes second, so that it also finds a record that was stored just before the snapshot.
 		key := roleconfig.Key{Pipeline: req.Pipeline, Role: req.Shard.Role}
-		if err := p.holder.CheckNotAhead(ctx, key, req.Checkpoints); err != nil {
+		if err := p.cfg.Runner.CheckNotAhead(ctx, key, req.Checkpoints); err != nil {
 			return fmt.Errorf("%s: %w", roleLabel(key), err)
 		}
 	}

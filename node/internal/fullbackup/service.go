@@ -64,7 +64,7 @@ type Service struct {
 // New returns the Service of a node.
 func New(cfg Config) *Service {
 	s := &Service{cfg, make(chan struct{}, 1), make(chan struct{}, 1)}
-	runner.Holder{Runner: cfg.Runner}.BeforeConnectorStarts(s.fetchRestoredFiles)
+	cfg.Runner.BeforeConnectorStarts(s.fetchRestoredFiles)
 	return s
 }
 

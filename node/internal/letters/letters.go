@@ -29,8 +29,9 @@ import (
 	"weir/internal/dead"
 	"weir/internal/failure/reasoncode"
 	"weir/internal/ship/largefile"
+	"weir/internal/state/cachestore"
+	"weir/node/internal/inject"
 	"weir/node/internal/peers"
-	"weir/node/internal/runner"
 	"weir/stream"
 	"weir/topology"
 )
@@ -50,14 +51,16 @@ const (
 
 // Config holds what Letters needs from its node.
 type Config struct {
-	Self   topology.NodeID
-	Store  *dead.Store // nil if the node has no data directory
-	State  func() *state.State
-	Peers  *peers.Peers
-	Runner *runner.Runner
-	Files  *largefile.Service  // fetches the files that dead letters refer to
-	Kept   func(stream.Letter) // called after each dead letter from this node is stored; may be nil
-	Log    *slog.Logger
+	Self  topology.NodeID
+	Store *dead.Store // nil if the node has no data directory
+	State func() *state.State
+	Peers *peers.Peers
+	Files *largefile.Service  // fetches the files that dead letters refer to
+	Kept  func(stream.Letter) // called after each dead letter from this node is stored; may be nil
+	Log   *slog.Logger
+
+	Injections    *inject.Registry    // sends replayed dead letters into their pipeline
+	ResponseCache *cachestore.Service // has the responses and journal entries that a replay makes obsolete
 
 	// OwnPipeline is set if this node is embedded in a CLI command that runs a pipeline, and has a Store. It names that
 	// pipeline. The node stores all dead letters of that pipeline, and no others.

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"math"
 	"slices"
 	"strings"
 	"sync"
@@ -22,7 +23,7 @@ import (
 	"weir/internal/roleconfig"
 	"weir/internal/step"
 	"weir/node/api"
-	"weir/node/internal/runner"
+	"weir/node/internal/inject"
 	"weir/stream"
 	"weir/topology"
 )
@@ -168,13 +169,14 @@ func (r *localReplay) inject(ctx context.Context, key roleconfig.Key, ids []stri
 	var sources []stream.ID
 	for _, g := range groupByGeneration(ids, r.tickets) {
 		// g.partial means that the generation also has dead letters that were not selected for this replay.
-		injection := &runner.Injection{Pipeline: key.Pipeline, Role: key.Role, ID: g.id, Partial: g.hasUnselected, Resumable: &resumableSources}
+		injection := &inject.Injection{Pipeline: key.Pipeline, Role: key.Role, ID: g.id, Partial: g.hasUnselected, Resumable: &resumableSources}
 		lr := &letterReader{replay: r, injection: injection, replayGeneration: g}
 		injection.Reader = wrapReader(lr)
-		err := r.letters.Runner.Inject(ctx, injection)
+		err := r.letters.Injections.Inject(ctx, injection)
 		r.deleteAcked()
 		if err == nil && !g.hasUnselected && lr.next == len(g.letterIDs) {
-			r.letters.Runner.Replayed(injection) // The generation is finished, so delete its entries from the output journals.
+			// The generation is finished, so delete its entries from the output journals.
+			r.letters.ResponseCache.Passed(injection.Pipeline, injection.ID.Source, injection.ID.Gen, math.MaxUint64)
 		}
 		if injection.Port != "" { // The injection has started.
 			sources = append(sources, injection.ID)
@@ -282,7 +284,7 @@ func (r *localReplay) warnf(format string, args ...any) {
 type letterReader struct {
 	*replayGeneration
 	replay    *localReplay
-	injection *runner.Injection
+	injection *inject.Injection
 	next      int
 }
 

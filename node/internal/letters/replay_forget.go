@@ -31,7 +31,7 @@ func (ls *Letters) forgetResponse(ctx context.Context, pipeline, role, headerVal
 	}
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
-	if err := ls.Runner.ForgetResponse(ctx, pipeline, entry); err != nil {
+	if err := ls.ResponseCache.ForgetEntry(ctx, pipeline, entry); err != nil {
 		ls.Log.Warn("cannot delete the stored response for a dead letter", "pipeline", pipeline, "role", role, "err", err)
 	}
 }

@@ -12,7 +12,7 @@ import (
 	"weir/internal/dead"
 	"weir/internal/dead/forkplan"
 	"weir/internal/roleconfig"
-	"weir/node/internal/runner"
+	"weir/node/internal/inject"
 	"weir/stream"
 )
 
@@ -75,7 +75,7 @@ func (r *localReplay) replayForks(ctx context.Context, pipeline string, locked [
 		r.stats.MissingParts = true
 		r.mu.Unlock()
 		// runner.MergeAgain is a sentence that tells the user what to do instead.
-		r.warnf("%s: %d cannot be replayed, since no node that responds has the other parts of their records: %s", pipeline, incomplete, runner.MergeAgain)
+		r.warnf("%s: %d cannot be replayed, since no node that responds has the other parts of their records: %s", pipeline, incomplete, inject.MergeAgain)
 	}
 	var group sync.WaitGroup
 	for _, merge := range slices.Sorted(maps.Keys(leadIDs)) {

@@ -29,20 +29,3 @@ func (cfg Config) checkpointAndTrimJournals(ctx context.Context, cmd state.Comma
 	}
 	return nil
 }
-
-// trimOldGenerations deletes the journal entries of a partition's earlier generations, if the role still has the claim c.
-func (rr *roleRunner) trimOldGenerations(ctx context.Context, c state.Claim) {
-	p, _ := rr.Consensus.State().Pipeline(rr.key.Pipeline)
-	if logged, _ := p.Claim(c.Role, c.Partition); rr.ResponseCache != nil && logged.Number == c.Number {
-		rr.ResponseCache.BeginGeneration(ctx, p.Name, stream.SourceID(p.Name, c.Role, c.Partition), logged.Gen)
-	}
-}
-
-// Replayed tells the runner that a replay of dead letters has finished, so that it deletes the replay's entries from the
-// output journals. replay is the temporary source that has sent the dead letters into the pipeline again. Call Replayed
-// only after all of them have been removed from the dead letter store.
-func (rn *Runner) Replayed(replay *Injection) {
-	if rn.ResponseCache != nil {
-		rn.ResponseCache.Passed(replay.Pipeline, replay.ID.Source, replay.ID.Gen, math.MaxUint64)
-	}
-}

@@ -81,7 +81,7 @@ func (rn *Runner) Drain(ctx context.Context) error {
 		s := rn.Consensus.State()
 		busyTaps, receiving, done := rn.classifyRoles(s, roles)
 		// Wait for injected records for as long as they keep being acked.
-		injecting := rn.injections.isBusy() && injectionProgress.observe(rn.injections.ackedRecords()) <= DrainIdle
+		injecting := rn.Injections.IsBusy() && injectionProgress.observe(rn.Injections.AckedRecords()) <= DrainIdle
 		if injecting {
 			injectionProgress.warnIfStalled(rn.Log, "put", DrainIdle)
 		}

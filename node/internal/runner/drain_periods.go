@@ -43,10 +43,8 @@ func (rr *roleRunner) pendingWork() (hasInput, hasResults bool) {
 	// from there but are not acked. Call Holds first: a result that leaves the state between the two checks has by then been
 	// counted by its source, whereas in the opposite order both checks could miss it.
 	hasInput, hasResults = rr.state.Holds()
-	rr.mu.Lock()
-	defer rr.mu.Unlock()
-	return hasInput, hasResults || slices.ContainsFunc(rr.partitions, func(p *tapPartition) bool {
-		return p.run != nil && p.run.source != nil && p.run.source.Stats().Read != p.run.source.Stats().Acked
+	return hasInput, hasResults || slices.ContainsFunc(rr.tap.Sources(), func(source *stream.Source) bool {
+		return source.Stats().Read != source.Stats().Acked
 	})
 }
 
@@ -175,20 +173,11 @@ func (rr *roleRunner) hasRemoteTap() bool {
 func (rr *roleRunner) hasVolatileState() bool {
 	p, _ := rr.Consensus.State().Pipeline(rr.key.Pipeline)
 	claimed := slices.ContainsFunc(p.Claims, func(c state.Claim) bool {
-		return c.Role == rr.key.Role && c.Holder == rr.Self.ID && (!c.Done || rr.hasPendingOutput(c.Partition))
+		return c.Role == rr.key.Role && c.Holder == rr.Self.ID && (!c.Done || rr.tap.HasPendingOutput(c.Partition))
 	})
-	// Kept means that the state survives a restart of the node. isInputDone looks at the role's tap half, and so reports that
+	// Kept means that the state survives a restart of the node. IsInputDone looks at the role's tap half, and so reports that
 	// all results have been read and acked.
-	return rr.state != nil && !rr.state.Kept() && claimed && !rr.isInputDone() && rr.ctx.Err() == nil
-}
-
-// hasPendingOutput reports whether a partition of a role with state holds lines that it has not passed on yet.
-func (rr *roleRunner) hasPendingOutput(partition string) bool {
-	if rr.state == nil || rr.state.Tap(partition) == nil {
-		return false
-	}
-	hasInput, hasResults := rr.state.Tap(partition).Holds()
-	return hasInput || hasResults
+	return rr.state != nil && !rr.state.Kept() && claimed && !rr.tap.IsInputDone() && rr.ctx.Err() == nil
 }
 
 // failOnDeparture fails the pipeline because this node is leaving. On quick machines, it gives up after LeaveTimeout.

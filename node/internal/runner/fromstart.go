@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"weir/consensus/state"
 	"weir/internal/base/wait"
@@ -11,13 +12,16 @@ import (
 	"weir/internal/roleconfig"
 )
 
+// exitPollInterval is how often ResetOutput checks whether the roles have exited.
+const exitPollInterval = 100 * time.Millisecond
+
 // ResetOutput deletes the earlier output of a pipeline on this node, for weir apply --from-start. That command removes
 // the pipeline first, so ResetOutput waits until the pipeline's roles have exited. It then has the taps and sinks of
 // the given roles delete what they have stored outside the data directory, and returns their messages for the user.
 // The sinks in keepOutput rename their files instead of deleting them.
 func (rn *Runner) ResetOutput(ctx context.Context, pipeline string, roles, keepOutput []string) (messages []string, _ error) {
 	for rn.hasPipeline(pipeline) {
-		if err := wait.Sleep(ctx, minRetryDelay); err != nil {
+		if err := wait.Sleep(ctx, exitPollInterval); err != nil {
 			return nil, fmt.Errorf("pipeline %s has not ended: %w", pipeline, err)
 		}
 	}
@@ -61,23 +65,11 @@ func (rn *Runner) hasPipeline(pipeline string) bool {
 
 // EndInput tells a role with state that its input has ended, so that it emits what it holds. It returns how many of the
 // role's partitions on this node have had their entire output acked, and a counter that changes with each ack.
-func EndInput(rn *Runner, key roleconfig.Key) (finished int, progress uint64) {
+func (rn *Runner) EndInput(key roleconfig.Key) (finished int, progress uint64) {
 	rr := rn.findRole(key)
 	if rr == nil || rr.state == nil || rr.ctx.Err() != nil || !wait.Poll(rr.ready) {
 		return 0, 0
 	}
 	progress = rr.finishedRecords()
-	rr.mu.Lock()
-	defer rr.mu.Unlock()
-	for _, p := range rr.partitions {
-		if tap, ok := rr.state.Tap(p.name).(interface{ MarkLastRun() }); ok {
-			tap.MarkLastRun()
-		}
-		if p.done && !rr.hasPendingOutput(p.name) {
-			finished++
-		} else if p.run != nil && p.run.source != nil {
-			rr.state.Tap(p.name).End()
-		}
-	}
-	return finished, progress
+	return rr.tap.EndInput(), progress
 }

@@ -164,19 +164,13 @@ func (rr *roleRunner) haltProgress() (n uint64) {
 	if rr.inlet != nil {
 		n = rr.inlet.Stats().Handled
 	}
-	rr.mu.Lock()
-	defer rr.mu.Unlock()
-	for _, p := range rr.partitions {
-		n += p.stats().Acked
-	}
-	return n
+	return n + rr.tap.AckedRecords()
 }
 
 // Reads reports whether records of a pipeline originate on this node: in a tap, a role with state, or a replay of dead
 // letters.
 func (rn *Runner) Reads(pipeline string) bool {
-	// An Injection is a temporary source that brings records into a pipeline, such as a replay of dead letters.
-	return rn.injections.anyRunning(func(in *Injection) bool { return in.isReplayInto(pipeline) }) ||
+	return rn.Injections.ReplaysInto(pipeline) ||
 		slices.ContainsFunc(rn.allRoles(), func(rr *roleRunner) bool { return rr.key.Pipeline == pipeline && rr.cfg.Tap != nil })
 }
 
@@ -187,7 +181,7 @@ func (rn *Runner) Reads(pipeline string) bool {
 // stuckLocally holds those that are blocked according to this node alone. Of these, sources (taps and roles with state)
 // are not marked. longest is the duration of the longest call so far.
 func (rn *Runner) Block(pipeline string, stuckInCluster, stuckLocally map[string]bool, longest time.Duration) {
-	rn.injections.markBlocked(pipeline, stuckInCluster)
+	rn.Injections.MarkBlocked(pipeline, stuckInCluster)
 	for _, rr := range rn.allRoles() {
 		if rr.key.Pipeline != pipeline {
 			continue

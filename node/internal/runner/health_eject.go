@@ -112,8 +112,8 @@ func (rn *Runner) peerEjections(s *state.State) (ejections []state.Command) {
 	// Collect all outlets on this node. Besides those of the roles, there is one for each injection, which is a temporary
 	// source that sends records into a pipeline without a tap, for "weir put" or to replay dead letters.
 	outlets := make(map[*stream.Outlet]string) // the pipeline of each outlet
-	for _, in := range rn.injections.started() {
-		outlets[in.outlet] = in.Pipeline
+	for _, in := range rn.Injections.Started() {
+		outlets[in.Outlet] = in.Pipeline
 	}
 	for _, rr := range rn.allRoles() {
 		if rr.outlet != nil && rr.ctx.Err() == nil {

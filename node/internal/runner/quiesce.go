@@ -23,10 +23,10 @@ func (rn *Runner) Quiesce(req quiesce.InFlightRequest) quiesce.InFlightResponse 
 		}
 	}
 	// An injection feeds records into the pipeline in place of a tap: those from `weir put`, or replayed dead letters.
-	for _, injection := range rn.injections.started() {
+	for _, injection := range rn.Injections.Started() {
 		if req.Covers(injection.Pipeline, injection.Tap) {
-			resp.Records[injection.Tap] += max(injection.outlet.Quiesce(), injection.source.InFlight())
-			resp.BusyEdges = append(resp.BusyEdges, busyEdges(injection.outlet)...)
+			resp.Records[injection.Tap] += max(injection.Outlet.Quiesce(), injection.Source.InFlight())
+			resp.BusyEdges = append(resp.BusyEdges, busyEdges(injection.Outlet)...)
 		}
 	}
 	return resp
@@ -58,27 +58,7 @@ func (rr *roleRunner) flushAndCountInFlight(pipelinePaused bool) (records int) {
 		}
 	}
 	if rr.outlet != nil && (pipelinePaused || rr.inlet == nil) {
-		records = max(records, rr.outlet.Quiesce(), rr.unackedRecords())
-	}
-	return records
-}
-
-// unackedRecords returns how many records the role's sources have in flight, including those that still wait for a
-// link.
-func (rr *roleRunner) unackedRecords() (records int) {
-	rr.mu.Lock()
-	defer rr.mu.Unlock()
-	for _, p := range rr.partitions {
-		switch {
-		case p.run == nil || p.run.source == nil: // The partition is not being read.
-		case rr.paused || rr.holds.Has(rr.key):
-			records += p.run.source.InFlight()
-		// Pausing a pipeline pauses only its taps. A source that still runs belongs to a role with state, and reads that role's
-		// stored output. InFlight never returns 0 for a running source, so use its counters.
-		default:
-			st := p.run.source.Stats()
-			records += int(st.Read - st.Acked)
-		}
+		records = max(records, rr.outlet.Quiesce(), rr.tap.UnackedRecords())
 	}
 	return records
 }

@@ -32,7 +32,7 @@ func (rn *Runner) checkRecoveredLog(ctx context.Context, oldState *state.State) 
 // proposeCorrections proposes corrections until none is needed, and reports whether it has removed a backup. timedOut
 // means that ownerReturnTimeout has passed.
 func (rn *Runner) proposeCorrections(ctx context.Context, oldState *state.State, timedOut bool) (removedBackup bool) {
-	for backoff := (wait.Backoff{Min: minRetryDelay, Max: maxRetryDelay}); ctx.Err() == nil; {
+	for backoff := (wait.Backoff{Min: minProposalDelay, Max: maxProposalDelay}); ctx.Err() == nil; {
 		corrections := recovery.Corrections(oldState, rn.Consensus.State(), rn.Self, timedOut)
 		// Outdated backups are removed only once. A backup that exists after that is a new copy of its owner, and must stay.
 		if removedBackup || timedOut {

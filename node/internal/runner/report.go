@@ -42,7 +42,7 @@ func (rn *Runner) Report(r *report.Node) {
 			r.Roles = append(r.Roles, rr.report())
 		}
 	}
-	r.Roles = append(r.Roles, rn.injections.report()...)
+	r.Roles = append(r.Roles, rn.Injections.Report()...)
 }
 
 // reportIdleRoles adds the reason for each role that this node serves but is not running, or not in its current version.
@@ -163,7 +163,7 @@ func (rr *roleRunner) report() report.Role {
 		rr.reportState(&out)
 	}
 	if out.Tap {
-		rr.reportTap(&out)
+		rr.tap.Report(&out)
 	}
 	return out
 }
@@ -203,62 +203,6 @@ func (rr *roleRunner) reportState(out *report.Role) {
 	}
 }
 
-// reportTap adds to the report what the role has read, in total and for each partition.
-func (rr *roleRunner) reportTap(out *report.Role) {
-	out.Times = out.Times.Plus(rr.outlet.Times())
-	// Done means that all input has been read and acked, by any node. Over means only that this node will read nothing more,
-	// and that what it has read is acked.
-	out.Done, out.Over = rr.isInputDone(), rr.hasStoppedReading()
-	rr.mu.Lock()
-	defer rr.mu.Unlock()
-	out.Waits = cmp.Or(out.Waits, rr.claimRejection, rr.blockedReason)
-	// The node's lease on its claims expires when it cannot reach a leader, which may then give them to another node.
-	if rr.leaseExpired && !rr.paused {
-		out.Waits = cmp.Or(out.Waits, "no leader is reachable, and another node may read its shared partitions by now")
-	}
-	// retiredStats holds the totals of the partitions that the role no longer tracks.
-	out.Records += rr.retiredStats.Read
-	out.Lines += rr.retiredStats.Lines
-	out.Bytes += rr.retiredStats.Bytes
-	var limit api.TapLimit
-	if quota := rr.cfg.Quota; quota != nil && quota.Spent() {
-		limit.Reached = true
-		limit.Lines, limit.OversizeLines = quota.Short()
-	}
-	for _, p := range rr.partitions {
-		st := p.stats()
-		tapStats := api.Tap{Partition: p.name, Read: st.Read, Acked: st.Acked, Done: p.done, Idle: out.Idle, Limit: limit}
-		// Rereads is set for a tap whose finished partitions may receive more input, and such a tap counts the files that it
-		// reads. A file that is open when its partition changes nodes is counted twice, so corrected subtracts one count.
-		if tap := rr.caps.Rereads; tap != nil {
-			tapStats.Files = p.counts.correctedCounts(tap.Input(p.localName))
-		}
-		if rr.caps.Unreadable != nil {
-			tapStats.Files.Unreadable, tapStats.Unreadable = rr.caps.Unreadable(p.localName)
-		}
-		if rr.caps.OpenBytes != nil && p.done {
-			// If the input ends within a line or a multi-line event, the tap leaves that text for the next run. Report its size.
-			tapStats.OpenBytes = rr.caps.OpenBytes()
-		}
-		// SetAside counts the malformed items of input that the tap has skipped.
-		tapStats.SetAside, tapStats.SetAsideReason = p.skipped.Stats()
-		tapStats.Lag, tapStats.LagError = p.lag.Status(st, p.done)
-		// Lag.Far flags a partition that is far behind. Clear the flag if the lag is only what a downstream sink has buffered
-		// and not yet acked.
-		if tapStats.Lag.Far && rr.outlet.FeedsBuffer() && p.lag.IsLagInFlight(st) {
-			tapStats.Lag.Far = false
-		}
-		if p.run != nil { // this node is reading the partition
-			// Blocks holds the counters from which the status estimates how much of a large block has been processed.
-			out.Blocks = out.Blocks.Plus(p.lag.LastBlocks())
-		}
-		out.Taps = append(out.Taps, tapStats)
-		out.Records += st.Read
-		out.Lines += st.Lines
-		out.Bytes += st.Bytes
-	}
-}
-
 // countFailedLines wraps the function that stores dead letters, so that it counts their lines. One dead letter may have
 // many. It returns nil if store is nil.
 func (rr *roleRunner) countFailedLines(store func(context.Context, stream.Letter) error) func(context.Context, stream.Letter) error {
@@ -282,7 +226,7 @@ func (rr *roleRunner) countFailedLines(store func(context.Context, stream.Letter
 func (rn *Runner) MeasureLag(maxAge, timeout time.Duration) {
 	var meters []*lag.Meter
 	for _, rr := range rn.allRoles() {
-		meters = append(meters, rr.lag)
+		meters = append(meters, rr.tap.LagMeter())
 	}
 	lag.MeasureAll(meters, maxAge, timeout)
 }

@@ -27,16 +27,16 @@ func (rn *Runner) AnswerFlow(_ context.Context, pipeline string) (flow state.Flo
 	}
 	// An injection is a temporary source of records. It either serves `weir put`, or replays dead letters. The latter kind
 	// has no tap, and is left out.
-	for _, in := range rn.injections.started() {
+	for _, in := range rn.Injections.Started() {
 		if in.Pipeline == pipeline && in.Tap != "" {
-			addSource(in.Tap, in.source)
+			addSource(in.Tap, in.Source)
 		}
 	}
 	for _, role := range rn.allRoles() {
 		if role.key.Pipeline != pipeline || role.ctx.Err() != nil {
 			continue
 		}
-		for _, source := range role.activeSources() {
+		for _, source := range role.tap.Sources() {
 			addSource(role.key.Role, source)
 		}
 		if role.state == nil { // The role has no state.
@@ -48,16 +48,4 @@ func (rn *Runner) AnswerFlow(_ context.Context, pipeline string) (flow state.Flo
 		}
 	}
 	return flow, nil
-}
-
-// activeSources returns the sources of the partitions that the role is reading.
-func (rr *roleRunner) activeSources() (all []*stream.Source) {
-	rr.mu.Lock()
-	defer rr.mu.Unlock()
-	for _, p := range rr.partitions {
-		if p.run != nil && p.run.source != nil {
-			all = append(all, p.run.source)
-		}
-	}
-	return all
 }

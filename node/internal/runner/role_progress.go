@@ -21,13 +21,8 @@ func (rr *roleRunner) isBusy() bool {
 	// that is shutting down need not wait for that record, provided that the tap can read it again later. That is impossible
 	// if the tap's capabilities (caps) say that its input can be read only once.
 	mayDropWaitingRecord := !rr.caps.ReadsOnce && slices.ContainsFunc(edges, isDisconnected)
-	rr.mu.Lock()
-	defer rr.mu.Unlock()
-	return slices.ContainsFunc(rr.partitions, func(p *tapPartition) bool {
-		if p.run == nil || p.run.source == nil { // this node is not reading the partition
-			return false
-		}
-		st := p.run.source.Stats()
+	return slices.ContainsFunc(rr.tap.Sources(), func(source *stream.Source) bool {
+		st := source.Stats()
 		// A source that is still running counts as busy, unless it has exactly one unacked record and that record may be dropped.
 		return st.Read-st.Acked != 1 || !mayDropWaitingRecord
 	})
@@ -56,30 +51,4 @@ func (rr *roleRunner) finishedRecords() (n uint64) {
 		}
 	}
 	return n
-}
-
-// isInputDone reports whether every partition that the tap has listed on this node has been read to its end, by any node,
-// and acked.
-func (rr *roleRunner) isInputDone() bool {
-	rr.mu.Lock()
-	defer rr.mu.Unlock()
-	if rr.awaitsPartitionsLocked() { // The tap has no partitions at present, but may get new ones.
-		return false
-	}
-	// hasListed is set once the tap has listed its partitions. The output of a role with state is read in partitions too.
-	// Such a partition is not done while the role holds lines that it has not passed on (hasPendingOutput).
-	return rr.hasListed && !slices.ContainsFunc(rr.partitions, func(p *tapPartition) bool { return !p.done || rr.hasPendingOutput(p.name) })
-}
-
-// hasStoppedReading reports whether this node will read nothing more for the role, and all that it read is acked.
-func (rr *roleRunner) hasStoppedReading() bool {
-	rr.mu.Lock()
-	defer rr.mu.Unlock()
-	// readCtx is cancelled when the node starts to drain. Until then, the tap would read any partition that appears.
-	if rr.awaitsPartitionsLocked() && rr.readCtx.Err() == nil {
-		return false
-	}
-	return !rr.readFailed && rr.hasListed && !slices.ContainsFunc(rr.partitions, func(p *tapPartition) bool {
-		return p.run != nil || !p.done && rr.readCtx.Err() == nil
-	})
 }

@@ -1,7 +1,6 @@
 package runner
 
 import (
-	"context"
 	"errors"
 	"time"
 
@@ -36,18 +35,4 @@ func (env *nodeEnv) attachResponseCache(key roleconfig.Key, cfg roleconfig.Role)
 	}
 	h.Remember(open)
 	return nil
-}
-
-// ForgetAnswers deletes the cached responses of a role. It also deletes those stored under the given fingerprints, which
-// the role may have used while it had another name. If the store is unavailable, it waits.
-func (rn *Runner) ForgetAnswers(ctx context.Context, key roleconfig.Key, fingerprints ...[16]byte) error {
-	return rn.ResponseCache.Forget(ctx, key.Pipeline, key.Role, fingerprints...)
-}
-
-// ForgetResponse deletes one response from the cache of a pipeline. If the store is unavailable, it waits.
-func (rn *Runner) ForgetResponse(ctx context.Context, pipeline string, entry responsecache.Entry) error {
-	if rn.ResponseCache == nil {
-		return nil
-	}
-	return rn.ResponseCache.ForgetEntry(ctx, pipeline, entry)
 }

@@ -3,8 +3,6 @@ package runner
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"slices"
@@ -23,8 +21,8 @@ import (
 	"weir/internal/ship/largefile"
 	"weir/internal/state"
 	"weir/node/internal/hotswap"
-	"weir/node/internal/lag"
 	"weir/node/internal/links"
+	"weir/node/internal/taps"
 	"weir/stream"
 	"weir/topology"
 )
@@ -43,10 +41,9 @@ type routeInputs struct {
 // When a role restarts, Runner replaces its roleRunner with a new one.
 type roleRunner struct {
 	*nodeEnv
-	key        roleconfig.Key
-	cfg        roleconfig.Role
-	caps       connector.TapCapabilities // the capabilities of cfg.Tap: its optional methods and properties
-	readsLines bool                      // see stream.SourceConfig.ReadsLines
+	key  roleconfig.Key
+	cfg  roleconfig.Role
+	caps connector.TapCapabilities // the capabilities of cfg.Tap: its optional methods and properties
 	// shipment holds the files that were fetched for a shipped role. If the handler has been replaced while the role ran,
 	// they are those of the newest one. Used only by Runner.Run.
 	shipment *shipment
@@ -54,7 +51,7 @@ type roleRunner struct {
 	inlet    *stream.Inlet  // nil for a tap
 	input    state.Input    // stores the incoming records of a sink or a role with state; otherwise nil
 	state    state.Role     // nil unless the role has state
-	lag      *lag.Meter     // nil unless the role has a tap that can measure its lag
+	tap      *taps.Reader   // has no partitions unless cfg.Tap is set
 
 	fileScope *largefile.Scope // the role's scratch files; nil without Config.Files
 
@@ -77,12 +74,10 @@ type roleRunner struct {
 	failedLines atomic.Uint64 // lines in the dead letters that the role has stored
 	deadLimit   deadLimit
 
-	createdIndex   uint64 // log index at which the pipeline was created
-	scheduledRunID uint64 // for a pipeline that runs on a schedule, changes with each run; otherwise 0
-	// recoveryIndex is the first log index after the latest recovery of the cluster, or 0 if there was none. It is copied
-	// from State.Began when the role starts.
-	recoveryIndex  uint64
+	createdIndex   uint64      // log index at which the pipeline was created
+	scheduledRunID uint64      // for a pipeline that runs on a schedule, changes with each run; otherwise 0
 	appliedVersion uint64      // the pipeline version whose edges the outlet has; used only by Runner.Run
+	paused         bool        // used only by Runner.Run
 	appliedRoutes  routeInputs // the inputs of the outlet's routes; used only by Runner.Run
 
 	startedAt time.Time
@@ -96,19 +91,6 @@ type roleRunner struct {
 	mu            sync.Mutex
 	inboundCtx    context.Context // lifetime of the incoming links
 	cancelInbound context.CancelFunc
-	partitions    []*tapPartition    // only for a role with a tap
-	hasListed     bool               // the tap has listed its partitions
-	retiredStats  stream.SourceStats // totals of the partitions that have been removed from partitions
-	paused        bool
-	// prevRunFinished says whether the tap had read all its input in an earlier run. It is nil until the node has seen an
-	// up-to-date cluster state.
-	prevRunFinished *bool
-	// leaseExpired is set when the node has not heard from a leader for so long that it cannot rely on its claims. Another
-	// node may have taken over its partitions.
-	leaseExpired   bool
-	readFailed     bool   // a partition cannot be read
-	claimRejection string // why the Raft log rejects this node's claims of partitions, or ""
-	blockedReason  string // why the tap cannot send its first record yet, such as a missing leader, or ""
 }
 
 // maxSliceBytes returns the size of the largest slice of a table that one of the roles may emit, or 0 if none emits any.
@@ -126,11 +108,9 @@ func newRoleRunner(ctx context.Context, env *nodeEnv, s *clusterstate.State, p c
 	rr.scheduledRunID = p.Round()
 	rr.codeVersion.Store(cfg.CodeVersion)
 	rr.startedAt = time.Now()
-	rr.readsLines = r.Kind == topology.KindTap && r.Records == "block"
 	// A claim with Next > 0 has a checkpoint, so some input was acked. A pipeline whose taps read on a schedule never counts
 	// as resumed.
 	rr.resumed = !p.Schedule.Reads() && slices.ContainsFunc(p.Claims, func(c clusterstate.Claim) bool { return c.Next > 0 })
-	rr.recoveryIndex = s.Began
 	rr.openState(p, r)
 	cfg = rr.cfg
 	caps := connector.TapCapabilitiesOf(cfg.Tap)
@@ -139,9 +119,6 @@ func newRoleRunner(ctx context.Context, env *nodeEnv, s *clusterstate.State, p c
 		// The tap cannot reread its input, so a drain that times out loses records. Raise Patience, the drain timeout, to at
 		// least DrainLost, the longer default for such taps. Add Pauses, the time that a record may spend waiting for retries.
 		rr.cfg.DrainTimeout = max(cfg.DrainTimeout, DrainLost) + cfg.Pauses
-	}
-	if caps.Lags != nil {
-		rr.lag = lag.NewMeter()
 	}
 	rr.ctx, rr.cancel = context.WithCancelCause(rr.openFileScope(ctx))
 	rr.readCtx, rr.stopReading = context.WithCancel(rr.ctx)
@@ -162,6 +139,11 @@ func newRoleRunner(ctx context.Context, env *nodeEnv, s *clusterstate.State, p c
 			Awaited: caps.Awaited || r.Jobs != nil, Fail: rr.failPipeline, OnHealth: env.healthCallback(p.Name), OnDeadLetter: rr.countDeadPortLines,
 		})
 	}
+	rr.tap = taps.NewReader(env.TapEnv, taps.Config{
+		Key: rr.key, Role: rr.cfg, Outlet: rr.outlet, RoleState: rr.state, StoresInput: rr.input != nil, Ready: rr.ready,
+		IsScheduled: rr.scheduledRunID != 0, ReadsLines: r.Kind == topology.KindTap && r.Records == "block", RecoveryIndex: s.Began,
+		ReadCtx: rr.readCtx, StopReading: rr.stopReading, FailOnError: rr.failOnError,
+	})
 	if r.Kind == topology.KindTap {
 		rr.applyPipeline(s, p, r)
 		return rr
@@ -257,8 +239,6 @@ func (rr *roleRunner) applyPipeline(s *clusterstate.State, p clusterstate.Pipeli
 
 // setPaused stops the role from accepting or reading records, or resumes it.
 func (rr *roleRunner) setPaused(paused bool) {
-	rr.mu.Lock()
-	defer rr.mu.Unlock()
 	if rr.paused == paused {
 		return
 	}
@@ -266,20 +246,7 @@ func (rr *roleRunner) setPaused(paused bool) {
 	if rr.inlet != nil {
 		rr.inlet.Pause(paused)
 	}
-	rr.syncSourcePauseLocked()
-}
-
-func (rr *roleRunner) mustPauseSourcesLocked() bool {
-	return rr.paused || rr.leaseExpired || rr.holds.Has(rr.key)
-}
-
-// syncSourcePauseLocked pauses or resumes the role's sources.
-func (rr *roleRunner) syncSourcePauseLocked() {
-	for _, p := range rr.partitions {
-		if p.run != nil && p.run.source != nil {
-			p.run.source.Pause(rr.mustPauseSourcesLocked())
-		}
-	}
+	rr.tap.SetPaused(paused)
 }
 
 // expectedDynamicRoles is how many roles a node is assumed to run at a time that come from the Raft log instead of from
@@ -330,7 +297,7 @@ func (rr *roleRunner) run() {
 	}
 	if rr.cfg.Tap != nil {
 		group.Go(func() error {
-			err := newTapRunner(rr).run(rr.ctx)
+			err := rr.tap.Run(rr.ctx)
 			<-rr.ctx.Done() // The links must stay open to deliver the last low-water mark.
 			return err
 		})
@@ -360,7 +327,7 @@ func (rr *roleRunner) runInlet() error {
 	if rr.input != nil {
 		// After a recovery of the cluster, a shard must deliver its stored output and start a new generation before it accepts
 		// input. Otherwise new output could reuse the IDs of output that was lost.
-		if err := rr.awaitNewGenerations(); err != nil {
+		if err := rr.tap.AwaitNewGenerations(rr.ctx); err != nil {
 			return err
 		}
 		g.Go(func() { rr.failOnError(rr.ctx, rr.input.Run(rr.ctx)) }) // runs until rr.ctx is done
@@ -373,22 +340,6 @@ func (rr *roleRunner) runInlet() error {
 		return rr.inlet.Run(replayorder.WithDeadLetters(rr.ctx, rr.DeadLettersForSink(rr.key.Pipeline)))
 	}
 	return rr.inlet.Run(rr.ctx)
-}
-
-// generationID returns the ID for a new generation of a source. A generation is one numbering of a partition's records,
-// and its ID is part of every record ID.
-func (env *nodeEnv) generationID(p clusterstate.Pipeline) uint64 {
-	if env.Hooks.Has(BugEpochGen) { // a planted bug that the simulator must find
-		return p.Version
-	}
-	return randomGeneration()
-}
-
-// randomGeneration returns a random generation ID, which is unique in practice.
-func randomGeneration() uint64 {
-	var b [8]byte
-	_, _ = rand.Read(b[:])
-	return binary.LittleEndian.Uint64(b[:])
 }
 
 // failOnError fails the pipeline with err, unless err is nil or ctx is done.

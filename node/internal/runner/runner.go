@@ -36,7 +36,6 @@ import (
 	"weir/consensus"
 	"weir/consensus/state"
 	"weir/internal/base/wait"
-	"weir/internal/dead"
 	"weir/internal/jobs"
 	"weir/internal/jobs/admit"
 	"weir/internal/record/replayorder"
@@ -45,19 +44,21 @@ import (
 	"weir/internal/state/cachestore"
 	"weir/internal/state/shardhost"
 	"weir/node/internal/checkpoint"
+	"weir/node/internal/inject"
 	"weir/node/internal/links"
 	"weir/node/internal/quiesce"
+	"weir/node/internal/taps"
 	"weir/stream"
 	"weir/topology"
 )
 
+// minProposalDelay and maxProposalDelay bound the backoff between two proposals to the Raft log.
+const minProposalDelay, maxProposalDelay = 100 * time.Millisecond, 5 * time.Second
+
 // Config holds what a Runner needs from its node.
 type Config struct {
-	Self topology.Node
-	// Owner is the name under which this node owns the partitions that only it can see, such as local files. The names of
-	// those partitions start with it. A later node with the same Owner may resume them.
-	Owner     string
-	DataDir   string // empty if the node has no data directory
+	Self      topology.Node
+	Taps      taps.NodeConfig
 	Roles     []roleconfig.Role
 	Consensus *consensus.Consensus
 	Links     *links.Opener
@@ -77,8 +78,6 @@ type Config struct {
 	DeadBefore func(pipeline, role string) []stream.Letter
 	// DeadLettersForSink returns the view that the sinks of a pipeline have of its dead letters. It may be nil.
 	DeadLettersForSink func(pipeline string) replayorder.DeadLetters
-	// MarkReplaced marks the dead letters of replaced input on all nodes. It may be nil.
-	MarkReplaced func(context.Context, dead.Replacement) error
 	// MaxDead is the limit of --max-dead, or nil. DeadExists reports whether a dead letter is stored already, and is
 	// required if MaxDead is set. See dead_limit.go.
 	MaxDead    *uint64
@@ -91,15 +90,9 @@ type Config struct {
 	PositionsFile, OwnPipeline string
 	// ResponseCache stores the response caches (for `remember`) and the output journals of roles. It may be nil.
 	ResponseCache *cachestore.Service
-	// Expected has, by role, the number of nodes that are launched together with this one. Taps wait for them to join.
-	Expected map[string]int
-	// InputEnded reports whether a role has received all of its input.
-	InputEnded func(ctx context.Context, pipeline, role string) bool
 	// AskLoads asks other nodes how busy the roles of a pipeline are there. It omits the nodes that take longer than wait to
 	// respond.
 	AskLoads func(ctx context.Context, nodes []topology.NodeID, pipeline string, wait time.Duration) map[topology.NodeID][]admit.Load
-	// AskInputs sends other nodes the input of a tap, and returns their responses, and the nodes that gave none within timeout.
-	AskInputs func(_ context.Context, _ []topology.NodeID, own InputReport, timeout time.Duration) (map[topology.NodeID]InputReport, []topology.NodeID)
 	// Exec builds a role whose shell command is stored in the Raft log. If it is nil, the node runs no such commands.
 	Exec func(topology.Pipeline, topology.Role) (roleconfig.Role, error)
 	// Receive fetches the files of a shipped role, which may take a long time, and returns a function that builds the role.
@@ -113,21 +106,16 @@ type Config struct {
 	Log     *slog.Logger
 }
 
-// BugEpochGen is a planted bug that the simulator must find: sources use the pipeline's version as their generation,
-// instead of a random number.
-const BugEpochGen stream.Bug = "epoch for generation"
-
 // nodeEnv holds the configuration and services that all roles and injections of a node share. An injection is a
 // temporary source of records: those that a user sends with the command "weir put", or replayed dead letters.
 type nodeEnv struct {
 	Config
 	Jobs             jobs.WorkTracker // tracks the jobs that this node's roles are working on
 	newDeadLines     atomic.Uint64    // the lines of all roles that were offered to Config.MaxDead
+	TapEnv           *taps.Env        // what the taps of all roles share
 	checkpoints      *checkpoint.Proposer
 	holds            quiesce.Holds
-	unfinishedMarks  sync.Map                                    // by Key; see tap_unfinished.go
-	ownerChoices     sync.Map                                    // Key -> *ownerChoice
-	prepareConnector func(context.Context, roleconfig.Key) error // see Holder.BeforeConnectorStarts; may be nil
+	prepareConnector func(context.Context, roleconfig.Key) error // see Runner.BeforeConnectorStarts; may be nil
 	positionFile     *checkpoint.File                            // nil if only the Raft log stores positions
 	group            sync.WaitGroup                              // goroutines of roles and their proposals
 	claimNumbers     atomic.Pointer[map[uint64]uint64]           // the current claim number of each partition, by source ID
@@ -140,7 +128,7 @@ type nodeEnv struct {
 // links. Its exported methods may be called concurrently.
 type Runner struct {
 	*nodeEnv
-	injections *injectionRegistry // temporary sources: "weir put", and replays of dead letters
+	Injections *inject.Registry // temporary sources: "weir put", and replays of dead letters
 
 	reconciledEpoch atomic.Uint64       // epoch of the last state that roles and links match
 	reconciledIndex atomic.Uint64       // log index of that state
@@ -179,8 +167,16 @@ func New(cfg Config) *Runner {
 		Config: cfg, positionFile: file, checkpoints: checkpoint.NewProposer(cfg.checkpointAndTrimJournals, file, cfg.Log),
 		findings: make(chan healthFinding, maxQueuedFindings), reconcileDue: make(chan struct{}, 1),
 	}
+	env.TapEnv = &taps.Env{
+		NodeConfig: cfg.Taps, Self: cfg.Self, Consensus: cfg.Consensus, Checkpoints: env.checkpoints, PositionFile: file, Holds: &env.holds,
+		ResponseCache: cfg.ResponseCache, Budget: cfg.Budget, Slack: cfg.Slack, Hooks: cfg.Hooks, Log: cfg.Log,
+	}
+	injections := inject.NewRegistry(inject.Config{
+		Self: cfg.Self.ID, Consensus: cfg.Consensus, Links: cfg.Links, Holds: &env.holds, Budget: cfg.Budget, NumRoles: len(cfg.Roles),
+		Slack: cfg.Slack, OnHealth: env.healthCallback, ProposeFailure: env.proposeFailure, Hooks: cfg.Hooks,
+	})
 	return &Runner{
-		nodeEnv: env, injections: newInjectionRegistry(env), links: cfg.Links.NewSet(),
+		nodeEnv: env, Injections: injections, links: cfg.Links.NewSet(),
 		drainRequests: make(chan roleconfig.Key), roles: make(map[roleconfig.Key]*roleRunner), rolesChanged: make(chan struct{}), idleReasons: make(map[roleconfig.Key]error),
 		outdatedReasons: make(map[roleconfig.Key]error),
 		settings:        make(map[roleconfig.Key]settingsSnapshots), shipments: make(map[roleconfig.Key]*shipment), startFailed: make(map[roleconfig.Key]bool), backoffs: make(map[roleconfig.Key]ejectionBackoff),
@@ -370,7 +366,7 @@ func (rn *Runner) StopReading() bool {
 			rr.stopReading()
 		}
 	}
-	rn.injections.stopReading()
+	rn.Injections.StopReading()
 	wait.Notify(rn.offersChanged)
 	return first
 }

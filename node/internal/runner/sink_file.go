@@ -8,6 +8,7 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"weir/consensus/state"
+	"weir/node/internal/taps"
 )
 
 // A file sink must empty its file when a pipeline starts from scratch, and append to it after a restart. To tell the
@@ -61,9 +62,8 @@ func (f sinkFile) wasOpened(p state.Pipeline) bool {
 	// parent directories, except those within the present directory, where a match would be a different file.
 	tried := make(map[string]bool)
 	for _, c := range p.Claims {
-		// progressOfClaim yields the partition's name without the prefix that names its node. The name may list several absolute
-		// paths, separated by spaces. Take the first.
-		dir, _, _ := strings.Cut(progressOfClaim(c).Partition, " /")
+		// The partition's name may list several absolute paths, separated by spaces. Take the first.
+		dir, _, _ := strings.Cut(taps.LocalName(c), " /")
 		for ; filepath.IsAbs(dir) && !tried[dir]; dir = filepath.Dir(dir) {
 			tried[dir] = true
 			if _, logged := p.OpenedBy(f.hash(filepath.Join(dir, f.relativePath()))); logged && !strings.HasPrefix(dir+"/", f.dir+"/") {
