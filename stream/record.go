@@ -8,7 +8,6 @@ import (
 	"weir/internal/record/document"
 	"weir/internal/record/tableslice"
 	"weir/internal/responsecache"
-	"weir/stream/internal/retry"
 	"weir/topology"
 )
 
@@ -22,10 +21,6 @@ type ID struct {
 	// record's index among the outputs for that input. Bit 0 marks the last of those outputs.
 	Path uint64
 	Sum  uint64 // xxh3 hash of the body; a different body makes a different record
-}
-
-func (id ID) withoutSum() retry.RecordID {
-	return retry.RecordID{Source: id.Source, Gen: id.Gen, Seq: id.Seq, Path: id.Path}
 }
 
 // Out is a record as a tap or a handler produces it. Emit copies its slices.
@@ -53,18 +48,9 @@ func (o *Out) IsIndivisible() bool {
 	return o.IsFile() || o.IsDocument() || tableslice.IsMarked(o.Body, o.Header)
 }
 
-// markedHeader returns the record's headers, with a mark if it is a JSON document, and without one that it has inherited
-// from another body.
-func (o *Out) markedHeader() map[string]string {
-	if o.IsFile() {
-		return o.Header
-	}
-	return document.Mark(o.Body, o.Header, "")
-}
-
-// lineCount returns the number of lines in the body. A file or a document counts as one line, and so does each row of
+// LineCount returns the number of lines in the body. A file or a document counts as one line, and so does each row of
 // a slice.
-func (o *Out) lineCount() uint64 {
+func (o *Out) LineCount() uint64 {
 	if o.Header == nil {
 		return Lines(o.Body)
 	}
@@ -98,23 +84,6 @@ type Record struct {
 	Calls *responsecache.Attempt
 }
 
-// Letter is a dead letter: a record that its role cannot handle, together with the reason.
-type Letter struct {
-	Pipeline, Role string // the role that failed
-	Record         Record // valid only during the call that receives the Letter
-	Reason         string
-	Cause          error  // the error whose text is Reason, or nil if there is only the text
-	Stderr         string // the end of the program's stderr
-
-	// Fork names the fork that the record belongs to, if it failed between a fork and its merge. SequencePath is the record's
-	// sequence path, which is its position within that fork. A dead letter of the merge itself has no SequencePath.
-	Fork         string
-	SequencePath []byte
-	// Part is set if the record has not failed itself, but is the output of one branch of a fork whose other branch has. The
-	// merge named by Role stores it like a dead letter, so that a replay of the failed branch can complete the merge.
-	Part bool
-}
-
 // Defaults for handling records.
 const (
 	// RecordBytesMax is the default limit on the size of a record's body. It is small enough that a send window holds
@@ -123,8 +92,6 @@ const (
 	// AttemptsDefault is the default number of attempts after which a failing record becomes a dead letter.
 	AttemptsDefault = 3
 )
-
-var newline = []byte{'\n'}
 
 // Lines returns the number of lines in a record's body. A block has no final newline.
 func Lines(body []byte) uint64 { return uint64(bytes.Count(body, []byte{'\n'})) + 1 }
@@ -135,3 +102,8 @@ func Lines(body []byte) uint64 { return uint64(bytes.Count(body, []byte{'\n'})) 
 func SourceID(pipeline, role, partition string) uint64 {
 	return xxh3.HashString(topology.FirstPass(pipeline) + "\x00" + role + "\x00" + partition)
 }
+
+// HeaderPartial marks a record that may be merged incompletely. If one branch turns the record into a dead letter, the
+// merge proceeds with the parts from the other branches. A merge that is configured to accept any subset of its branches
+// does that for all records.
+const HeaderPartial = "weir-job-partial"

@@ -2,7 +2,6 @@ package stream
 
 import (
 	"weir/internal/base/fieldpath"
-	"weir/stream/internal/keysplit"
 	"weir/topology"
 )
 
@@ -14,7 +13,7 @@ func KeyFinder(k topology.Key) func(dst []byte, r *Record, line []byte) []byte {
 	return func(dst []byte, r *Record, line []byte) []byte {
 		switch k.Kind {
 		case topology.KeyField:
-			return append(dst, keysplit.NthField(fieldpath.TrimLine(line), k.Field, k.Sep)...)
+			return append(dst, fieldpath.NthField(fieldpath.TrimLine(line), k.Field, k.Sep)...)
 		case topology.KeyJSON:
 			return fieldpath.AppendUnquoted(dst, path.Find(line))
 		case topology.KeyHeader:

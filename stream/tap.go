@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 
-	"weir/stream/internal/meter"
+	"weir/stream/internal/rolectx"
 )
 
 // Position is a position in a partition, like an offset in Kafka. It has at most 4 KiB, and only its tap interprets it.
@@ -158,4 +158,17 @@ type SpoolTap interface {
 
 // Starved marks a Reader as idle, waiting for input, until the returned function is called. Without Starved, all time
 // in Reader.Next counts as busy. ctx must be the context passed to Reader.Next.
-func Starved(ctx context.Context) (done func()) { return meter.MarkIdle(ctx) }
+func Starved(ctx context.Context) (done func()) {
+	if source, ok := rolectx.Value[rolectx.Source](ctx); ok {
+		return source.MarkIdle()
+	}
+	return func() {}
+}
+
+// AskFlush asks every downstream [BufferedSink] to store the records that a Reader has returned so far, because
+// something is waiting for their acks. ctx must be the context passed to Reader.Next.
+func AskFlush(ctx context.Context) {
+	if source, ok := rolectx.Value[rolectx.Source](ctx); ok {
+		source.RequestFlush()
+	}
+}

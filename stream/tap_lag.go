@@ -16,9 +16,8 @@ type LagTap interface {
 	// or nil if none are. An error means that the lag is unknown at the moment, and the zero Lag means that this input has
 	// none.
 	//
-	// If acks arrive out of order, acked is only an estimate: the position that they would have reached in order (see
-	// [Source.Progress]). Records before it may still be unacked, so the tap must not treat it as a checkpoint and discard
-	// the input before it.
+	// If acks arrive out of order, acked is only an estimate: the position that they would have reached in order.
+	// Records before it may still be unacked, so the tap must not treat it as a checkpoint and discard the input before it.
 	Lag(ctx context.Context, partition string, acked Position) (Lag, error)
 }
 

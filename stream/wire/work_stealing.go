@@ -121,3 +121,13 @@ func (r *ShareReader) Read(body []byte) (Share, error) {
 	r.data = nil
 	return s, nil
 }
+
+// The kinds of work that a node can offer to others, as bit flags in the Count of a ShareBehind.
+const (
+	OfferQueued      = 1 << iota // records that no handler has taken
+	OfferLines                   // lines of a block that the handler has not started
+	OfferSpeculative             // running work that may be repeated speculatively
+)
+
+// TaskEndPeerLost is the Count of a ShareOver that ends a stolen task because the link to the other node has closed.
+const TaskEndPeerLost = 1

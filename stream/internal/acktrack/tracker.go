@@ -42,6 +42,12 @@ type Owner interface {
 	IsCancelled(seq uint64) bool
 }
 
+// GroupOwner is the Owner of inputs that an assembling role has delivered together, and that it acks together.
+type GroupOwner interface {
+	// IsPartlyAcked reports whether some of the inputs are acked.
+	IsPartlyAcked() bool
+}
+
 // Slab holds the ack trackers of one batch, so that they are allocated and freed together.
 type Slab struct {
 	Owner    Owner // the same for all trackers

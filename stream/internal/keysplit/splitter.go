@@ -166,7 +166,7 @@ func (ks *Splitter) SlotAndLane(k *topology.Key, r *wire.Record, line []byte) (s
 func (ks *Splitter) extractKey(k *topology.Key, r *wire.Record, line []byte) []byte {
 	switch k.Kind {
 	case topology.KeyField:
-		return NthField(fieldpath.TrimLine(line), k.Field, k.Sep)
+		return fieldpath.NthField(fieldpath.TrimLine(line), k.Field, k.Sep)
 	case topology.KeyJSON:
 		if ks.jsonPath.String() != k.Name {
 			ks.jsonPath = fieldpath.Parse(k.Name)
@@ -201,7 +201,7 @@ func suggestKey(k topology.Key, r *wire.Record, line []byte) string {
 		k.Name = fieldpath.SuggestHeader(k.Name, r.Header)
 	case topology.KeyField:
 		for _, sep := range []string{"\t", ",", ";", "|"} {
-			if len(NthField(fieldpath.TrimLine(line), k.Field, sep)) > 0 {
+			if len(fieldpath.NthField(fieldpath.TrimLine(line), k.Field, sep)) > 0 {
 				return fmt.Sprintf("field:%d with the separator %q", k.Field, sep)
 			}
 		}
@@ -232,38 +232,4 @@ func encodeID(r *wire.Record, path uint64) []byte {
 		id = binary.LittleEndian.AppendUint64(id, n)
 	}
 	return id
-}
-
-// NthField returns field n of a line, counting from 1, or nil if the line has fewer fields. If sep is empty, runs of
-// blanks separate the fields, as in awk.
-func NthField(line []byte, n int, sep string) []byte {
-	if sep == "" {
-		return nthWord(line, n)
-	}
-	for ; n > 1; n-- {
-		_, rest, ok := bytes.Cut(line, []byte(sep))
-		if !ok {
-			return nil
-		}
-		line = rest
-	}
-	line, _, _ = bytes.Cut(line, []byte(sep))
-	return line
-}
-
-func nthWord(line []byte, n int) []byte {
-	isBlank := func(c byte) bool { return c == ' ' || c == '\t' }
-	for i := 0; i < len(line); n-- {
-		for i < len(line) && isBlank(line[i]) {
-			i++
-		}
-		start := i
-		for i < len(line) && !isBlank(line[i]) {
-			i++
-		}
-		if n == 1 {
-			return line[start:i]
-		}
-	}
-	return nil
 }

@@ -7,31 +7,20 @@ import (
 	"weir/stream/wire"
 )
 
-// A Mechanism exchanges frames of its own over every link. Its functions are called for each new link, and return its
-// state at that end. To add one, write a file like this in package stream, and add pingMechanism to the list
-// linkMechanisms in stream/link.go. A frame is its type, the length of its body as a big-endian uint32, and the body.
+// An Attachment exchanges frames of its own over a link, and has the state for that at one end. None of its methods may wait
+// for the peer. To add a pair, write types like these, and add them to the lists in send.Sender.attach and in
+// receive.newReceiver. A frame is its type, the length of its body as a big-endian uint32, and the body.
 //
-//	const typePing wire.Type = 0xf0 // wire/frame.go lists the types in use; older nodes skip those from 0x80
-//
-//	var pingMechanism = link.Mechanism[*Sender, *Receiver]{
-//		AtSender:   func(*Sender) link.Attachment { return new(pingSender) },
-//		AtReceiver: func(*Receiver) link.Attachment { return new(pingReceiver) },
-//	}
+//	const TypePing Type = 0xf0 // in wire/frame.go; older nodes skip the types from 0x80
 //
 //	type pingSender struct{ link.SendOnly }
 //
-//	func (*pingSender) AppendFrames(b []byte) []byte { return append(b, byte(typePing), 0, 0, 0, 1, 'p') }
+//	func (*pingSender) AppendFrames(b []byte) []byte { return append(b, byte(wire.TypePing), 0, 0, 0, 1, 'p') }
 //
 //	type pingReceiver struct{ link.ReceiveOnly }
 //
-//	func (*pingReceiver) Handles(t wire.Type) bool            { return t == typePing }
+//	func (*pingReceiver) Handles(t wire.Type) bool            { return t == wire.TypePing }
 //	func (*pingReceiver) HandleFrame(wire.Type, []byte) error { return nil }
-type Mechanism[Sender, Receiver any] struct {
-	AtSender   func(Sender) Attachment   // runs with the sender's lock, Outlet.mu, held
-	AtReceiver func(Receiver) Attachment // runs with no lock held, as do the methods of its result
-}
-
-// An Attachment is the state of a Mechanism at one end of one link. None of its methods may wait for the peer.
 type Attachment interface {
 	// Handles reports whether incoming frames of type t belong to the attachment.
 	Handles(t wire.Type) bool
@@ -71,15 +60,18 @@ type Attachments struct {
 	gates   []BatchGate
 }
 
-// Add must not be called once the link's reader or writer runs.
-func (as *Attachments) Add(a Attachment) {
-	as.all = append(as.all, a)
-	if p, ok := a.(Poller); ok {
-		as.pollers = append(as.pollers, p)
+// NewAttachments returns the given attachments as a set.
+func NewAttachments(all ...Attachment) Attachments {
+	as := Attachments{all: all}
+	for _, a := range all {
+		if p, ok := a.(Poller); ok {
+			as.pollers = append(as.pollers, p)
+		}
+		if g, ok := a.(BatchGate); ok {
+			as.gates = append(as.gates, g)
+		}
 	}
-	if g, ok := a.(BatchGate); ok {
-		as.gates = append(as.gates, g)
-	}
+	return as
 }
 
 // HandleFrame passes a frame to its attachment. A frame without one is an error, unless its type is skippable.

@@ -1,6 +1,6 @@
 // Package link is the protocol of a link, which carries the records of one edge of a pipeline from a sender to a
-// receiver. It has only state, with no lock, clock or I/O. Package wire encodes the frames, and stream.Sender and
-// stream.Receiver run the loops that read and write them.
+// receiver. It has only state, with no lock, clock or I/O. Package wire encodes the frames, and send.Sender and
+// receive.Receiver run the loops that read and write them.
 //
 // # The path of a record
 //
@@ -47,6 +47,6 @@
 //
 // # Other frames
 //
-// Health, work stealing and all other users of a link's stream are not part of this protocol. Each is a [Mechanism],
+// Health, work stealing and all other users of a link's stream are not part of this protocol. Each is an [Attachment],
 // whose comment shows how to add one.
 package link

@@ -5,6 +5,8 @@ package linkio
 import (
 	"net"
 	"time"
+
+	"weir/stream/internal/link"
 )
 
 // LANRoundTrip is the longest RTT at which the default limits keep a link saturated.
@@ -24,3 +26,17 @@ func RoundTripOf(conn net.Conn) time.Duration {
 	}
 	return 0
 }
+
+// Interrupt makes all current and future reads and writes on conn fail. It is used instead of Close, because a stream
+// must not be closed while another goroutine writes to it.
+func Interrupt(conn net.Conn) { _ = conn.SetDeadline(time.Unix(1, 0)) }
+
+// DistanceFactor returns the factor by which the limits of a link with the given RTT are multiplied. Its maximum is
+// reached at an RTT of 62 ms, and allows 131,072 records in flight.
+func DistanceFactor(rtt time.Duration) int {
+	return 1 + int(min(rtt/LANRoundTrip, link.MaxDistanceFactor-1))
+}
+
+// BufferedSinkRTT is the round-trip time that a BufferedSink advertises. It is longer than that of any real network, so
+// upstream links can recognize it. It also gives them the largest send window.
+const BufferedSinkRTT = time.Minute

@@ -2,6 +2,7 @@ package memory
 
 import (
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"weir/stream/wire"
@@ -147,4 +148,21 @@ func (buf *Buffer) ForEachRecord(f func(seq uint64, r *wire.Record) bool) {
 // MoveTo makes the buffer use data, which is a copy of its bytes.
 func (buf *Buffer) MoveTo(data []byte) {
 	buf.Data, buf.DecodedCount, buf.decoder = data, 0, wire.Batch{}
+}
+
+// SharedBuffer is a pooled Buffer into which several records point. It is reference counted, and safe for concurrent use.
+type SharedBuffer struct {
+	Buffer *Buffer
+	Pool   *BufferPool
+	refs   atomic.Int32
+}
+
+// Retain takes a reference.
+func (s *SharedBuffer) Retain() { s.refs.Add(1) }
+
+// Release drops a reference, and returns the buffer to the pool with the last one.
+func (s *SharedBuffer) Release() {
+	if s.refs.Add(-1) == 0 {
+		s.Pool.Put(s.Buffer)
+	}
 }

@@ -174,3 +174,6 @@ func (held *Held) CountAsReceived(overhead int64) {
 	held.receivedBytes = held.charged + overhead
 	held.set.ReceivedBytes.Add(held.receivedBytes)
 }
+
+// QueuedRecordOverhead is the memory, in bytes, that a waiting record needs in addition to its body.
+const QueuedRecordOverhead = 256

@@ -2,7 +2,6 @@
 package meter
 
 import (
-	"context"
 	"sync"
 	"time"
 )
@@ -82,9 +81,6 @@ func (m *Utilization) Snapshot() Times {
 	return t
 }
 
-// ContextKey is the context key under which a source passes its meter to Reader.Next.
-type ContextKey struct{}
-
 // BlockedEmitters returns how many emitters are waiting for credit or memory.
 func (m *Utilization) BlockedEmitters() int {
 	m.mu.Lock()
@@ -92,12 +88,8 @@ func (m *Utilization) BlockedEmitters() int {
 	return m.blocked
 }
 
-// MarkIdle counts the source whose context is ctx as idle, until done is called.
-func MarkIdle(ctx context.Context) (done func()) {
-	m, ok := ctx.Value(ContextKey{}).(*Utilization)
-	if !ok {
-		return func() {}
-	}
+// MarkIdle counts a source as idle, until done is called.
+func (m *Utilization) MarkIdle() (done func()) {
 	m.AddSources(0, -1)
 	return func() { m.AddSources(0, 1) }
 }

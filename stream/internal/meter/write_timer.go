@@ -122,3 +122,6 @@ func ShortErrorText(err error) string {
 	}
 	return strings.ToValidUTF8(text, "")
 }
+
+// HealthCheckInterval is how often an edge reevaluates its nodes while one of them is suspect.
+const HealthCheckInterval = 100 * time.Millisecond

@@ -23,10 +23,13 @@
 package retry
 
 import (
+	"errors"
 	"time"
 
 	"weir/internal/failure/breaker"
 	"weir/internal/failure/health"
+	"weir/stream"
+	"weir/stream/internal/errclass"
 )
 
 // LocalErrorDelay is the delay before a record is retried after a local error.
@@ -39,6 +42,16 @@ type ErrorClass struct {
 	IsPoison    bool
 	IsConfig    bool
 	After       time.Duration // the delay that a transient error requests
+}
+
+// ClassOf returns the classes in which err is wrapped.
+func ClassOf(err error) (c ErrorClass) {
+	if e, ok := errors.AsType[*errclass.Transient](err); ok {
+		c = ErrorClass{IsTransient: true, IsDoubt: e.UsesAttempt, After: e.After}
+	}
+	_, c.IsConfig = errors.AsType[*stream.ConfigError](err)
+	c.IsPoison = stream.IsPoison(err)
+	return c
 }
 
 // Facts is everything that decides the next step of a failed record.

@@ -1,6 +1,9 @@
 package retry
 
-import "weir/stream/wire"
+import (
+	"weir/stream"
+	"weir/stream/wire"
+)
 
 // maxTrackedFailures limits how many failed records an inlet remembers. It is more than the number of records that
 // the handlers can be working on at one time, as long as those come from only a few links.
@@ -81,3 +84,8 @@ func (h *DeadLetterHistory) RaiseAttempt(r *wire.Record) {
 
 // Reason returns why a record became a dead letter, or nil if it did not.
 func (h *DeadLetterHistory) Reason(id RecordID) error { return h.reasons[id] }
+
+// IDOf returns id without the hash of the body.
+func IDOf(id stream.ID) RecordID {
+	return RecordID{Source: id.Source, Gen: id.Gen, Seq: id.Seq, Path: id.Path}
+}

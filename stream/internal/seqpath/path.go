@@ -217,3 +217,7 @@ func (p Path) WithoutForkIDs() (elems Elements, forks int) {
 	}
 	return elems, forks
 }
+
+// PlaceholderBody is the body of a tombstone that only fills a gap: the output went to another edge group, while other
+// outputs of the same input go to this one. It is not a valid role name.
+const PlaceholderBody = "."

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"weir/stream/internal/meter"
+	"weir/stream"
 )
 
 // PauseGate implements Source.Pause. The reading goroutine passes the gate with each record, and blocks there while the
@@ -40,7 +40,7 @@ func (g *PauseGate) WaitOpen(ctx, readCtx context.Context) error {
 		return nil
 	}
 	// Count the pause as idle time in the source's utilization.
-	defer meter.MarkIdle(readCtx)()
+	defer stream.Starved(readCtx)()
 	for ; g.Closed.Load() && readCtx.Err() == nil; g.PassCount.Add(1) {
 		g.PassCount.Add(-1) // the record has not passed while it waits
 		g.mu.Lock()
