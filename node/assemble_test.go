@@ -14,6 +14,7 @@ import (
 
 	"weir/internal/specfile"
 	"weir/stream"
+	"weir/stream/datapath"
 )
 
 // loadPipelineFile loads text as a pipeline file in dir.
@@ -221,7 +222,7 @@ func TestAssembleRejectsSinkOnTapFile(t *testing.T) {
 func TestRateCountsRequestsOrLines(t *testing.T) {
 	f := loadPipelineFile(t, t.TempDir(), "pipeline: p\ngraph: in -> api, run -> out\nroles:\n  in: {tap: stdin}\n  out: {sink: stdout}\n"+
 		"  api: {http: 'http://127.0.0.1:1/', rate: 30/m}\n  run: {sh: cat, rate: 30/m}\n")
-	for role, want := range map[string]stream.Rate{"api": {PerSecond: 0.5}, "run": {PerSecond: 0.5, Lines: true}} {
+	for role, want := range map[string]datapath.Rate{"api": {PerSecond: 0.5}, "run": {PerSecond: 0.5, Lines: true}} {
 		made, err := Assemble(f, role, AssembleOptions{})
 		if err != nil || made.Rate != want {
 			t.Errorf("role %s: %+v, %v, want %+v", role, made.Rate, err, want)

@@ -14,13 +14,14 @@ import (
 	"weir/node/internal/links"
 	"weir/node/internal/taps"
 	"weir/stream"
+	"weir/stream/datapath"
 	"weir/topology"
 )
 
 // Hooks let the simulator observe a node, and inject a bug to verify that the simulator's checks detect it. No flag or
 // configuration file sets them. Elected, State, Layout and Letter must be set. No function may block.
 type Hooks struct {
-	stream.Hooks
+	datapath.Hooks
 	NoSync  bool                                      // skip fsync: the data directory need not survive a machine crash
 	Machine string                                    // name of the node's machine; all nodes without one share a machine
 	Elected func(term uint64)                         // called when the node becomes the leader of a term
@@ -50,9 +51,9 @@ type StateSeen struct {
 
 // Bugs that the simulator can inject into this package and its subpackages.
 const (
-	BugTwoLeaders stream.Bug = "two leaders"
-	BugEpochGen              = taps.BugEpochGen
-	BugDeaf                  = links.BugDeaf
+	BugTwoLeaders datapath.Bug = "two leaders"
+	BugEpochGen                = taps.BugEpochGen
+	BugDeaf                    = links.BugDeaf
 )
 
 // observeState reports s to the State hook. Like all unexported methods of Hooks, it accepts a nil receiver.
@@ -96,7 +97,7 @@ func (h *Hooks) commitHook() func(string, func() error) error {
 	return h.Commit
 }
 
-func (h *Hooks) streamHooks() *stream.Hooks {
+func (h *Hooks) streamHooks() *datapath.Hooks {
 	if h == nil {
 		return nil
 	}
@@ -112,7 +113,7 @@ func (h *Hooks) consensusHooks(currentState func() *state.State) *consensus.Hook
 		h.observeState(currentState())
 		h.Elected(term)
 	}
-	// The hook Reached, from stream.Hooks, is called with the name of a rare code path when that is taken. ForgetVotes
+	// The hook Reached, from datapath.Hooks, is called with the name of a rare code path when that is taken. ForgetVotes
 	// implements BugTwoLeaders, by letting a voter vote twice in one term.
 	return &consensus.Hooks{Elected: elected, Reached: h.Reached, ForgetVotes: h.Bug == BugTwoLeaders, Wraps: h.Log}
 }

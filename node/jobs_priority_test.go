@@ -17,6 +17,7 @@ import (
 	"weir/internal/tier"
 	"weir/node/api"
 	"weir/stream"
+	"weir/stream/datapath"
 	"weir/topology"
 )
 
@@ -118,7 +119,7 @@ func TestJobWindowBounds(t *testing.T) {
 	w := s.newWorker("w", 2, second, nil)
 	limited := s.newWorker("w", 50, 0, nil)
 	limited.Rate.PerSecond = 2
-	merge := Role{Name: "m", Assembly: new(stream.Assembly), Handler: stream.Each(func(context.Context, stream.Record, stream.Emitter) error { return nil })}
+	merge := Role{Name: "m", Assembly: new(datapath.Assembly), Handler: stream.Each(func(context.Context, stream.Record, stream.Emitter) error { return nil })}
 	for name, tc := range map[string]struct {
 		graph     string
 		workers   []Role

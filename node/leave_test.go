@@ -10,7 +10,7 @@ import (
 	"weir/internal/base/wait"
 	"weir/node/api"
 	"weir/node/internal/runner"
-	"weir/stream"
+	"weir/stream/datapath"
 	"weir/topology"
 )
 
@@ -19,7 +19,7 @@ type slowCommits struct{ isOn atomic.Bool }
 
 func (s *slowCommits) install(cfg *Config) {
 	cfg.Hooks = &Hooks{Elected: func(uint64) {}, State: func(StateSeen) {}, Layout: func(uint64, []topology.Link) {}}
-	cfg.Hooks.Hooks = stream.Hooks{Watch: func(stream.Event) {}, Reached: func(string) {}}
+	cfg.Hooks.Hooks = datapath.Hooks{Watch: func(datapath.Event) {}, Reached: func(string) {}}
 	cfg.Hooks.Log.Propose = func(ctx context.Context, cmd state.Command, next func(context.Context, state.Command) error) error {
 		if s.isOn.Load() {
 			_ = wait.Sleep(ctx, time.Second) // The proposal fails either way.

@@ -59,6 +59,7 @@ import (
 	"weir/node/internal/secretrotation"
 	"weir/node/internal/taps"
 	"weir/stream"
+	"weir/stream/datapath"
 	"weir/stream/mux"
 	"weir/topology"
 )
@@ -74,10 +75,10 @@ type Node struct {
 	dir       *dataDir
 	conn      net.PacketConn
 	log       *slog.Logger
-	budget    *stream.Budget // limits the memory used by unacked records
-	slack     timeoutSlack   // extends timeouts while the machine is overloaded
-	peerSlack peerSlackTable // extends the timeouts for peers that are overloaded
-	idle      idleTracker    // switches to idle mode, in which no heartbeats are sent, while the node holds no records
+	budget    *datapath.Budget // limits the memory used by unacked records
+	slack     timeoutSlack     // extends timeouts while the machine is overloaded
+	peerSlack peerSlackTable   // extends the timeouts for peers that are overloaded
+	idle      idleTracker      // switches to idle mode, in which no heartbeats are sent, while the node holds no records
 
 	pathNotices netpaths.NoticeTable   // on a voter, which nodes lack direct paths
 	currentAddr atomic.Pointer[string] // self.Addr, until the machine gets another address
@@ -131,7 +132,7 @@ func New(cfg Config) (*Node, error) {
 			return nil, errors.Join(err, dir.close())
 		}
 	}
-	n := &Node{cfg: cfg, dir: dir, conn: cfg.Conn, budget: stream.NewBudget(cfg.Memory), leaveRequested: make(chan struct{})}
+	n := &Node{cfg: cfg, dir: dir, conn: cfg.Conn, budget: datapath.NewBudget(cfg.Memory), leaveRequested: make(chan struct{})}
 	n.self = topology.Node{
 		ID: dir.ID, Boot: dir.Boot, Addr: cmp.Or(addr, cfg.Conn.LocalAddr().String()),
 		Roles: roleNames(cfg.Roles), Tags: cfg.Tags, Disk: cfg.DataDir != "",

@@ -24,6 +24,7 @@ import (
 	"weir/node"
 	"weir/node/api"
 	"weir/stream"
+	"weir/stream/datapath"
 	"weir/topology"
 )
 
@@ -115,9 +116,9 @@ func lacksUnread(body []byte) bool {
 
 func (w *pruneObserver) config(t *testing.T, f *specfile.File, opt node.AssembleOptions) node.Config {
 	hooks := &node.Hooks{NoSync: true, Elected: func(uint64) {}, State: func(node.StateSeen) {}, Layout: func(uint64, []topology.Link) {}}
-	hooks.Watch = func(stream.Event) {}
+	hooks.Watch = func(datapath.Event) {}
 	hooks.Reached = func(string) {}
-	hooks.Emitted = func(e topology.Edge, r stream.Peeked) {
+	hooks.Emitted = func(e topology.Edge, r datapath.Peeked) {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		w.pruned = w.pruned || e.To == "last" && lacksUnread(r.Body)

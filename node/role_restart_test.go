@@ -7,8 +7,9 @@ import (
 	"time"
 
 	"weir/consensus/state"
-	"weir/stream"
+	"weir/stream/datapath"
 	"weir/stream/mux"
+	"weir/stream/send"
 	"weir/topology"
 )
 
@@ -20,9 +21,9 @@ func TestLinkEndsWithItsRole(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		ours, theirs := net.Pipe()
 		edge := topology.Edge{From: "tap", To: "sink"}
-		o := stream.NewOutlet(stream.OutletConfig{Pipeline: "p", Role: "tap", Edges: []topology.Edge{edge}, Budget: stream.NewBudget(0)})
+		o := send.NewOutlet(send.OutletConfig{Pipeline: "p", Role: "tap", Edges: []topology.Edge{edge}, Budget: datapath.NewBudget(0)})
 		ended := make(chan error, 1)
-		hello := stream.Hello{Link: topology.Link{Pipeline: "p", Edge: edge, From: n.ID(), To: n.ID()}, Boot: 1, Generation: 1}
+		hello := datapath.Hello{Link: topology.Link{Pipeline: "p", Edge: edge, From: n.ID(), To: n.ID()}, Boot: 1, Generation: 1}
 		go func() { ended <- o.Serve(t.Context(), ours, hello, nil) }() // returns when the role stops
 		go n.runner.HandleLink(t.Context(), mux.Peer{ID: n.ID()}, theirs)
 		time.Sleep(time.Second)

@@ -13,6 +13,7 @@ import (
 	"weir/internal/tier"
 	"weir/node/api"
 	"weir/stream"
+	"weir/stream/datapath"
 	"weir/topology"
 )
 
@@ -36,7 +37,7 @@ func (c *shardCluster) injectDisk(id topology.NodeID) *failingDisk {
 		c.hooks = make(map[topology.NodeID]*Hooks)
 	}
 	c.hooks[id] = &Hooks{
-		Hooks:     stream.Hooks{Watch: func(stream.Event) {}, Reached: func(string) {}},
+		Hooks:     datapath.Hooks{Watch: func(datapath.Event) {}, Reached: func(string) {}},
 		NoSync:    true,
 		Elected:   func(uint64) {},
 		State:     func(StateSeen) {},

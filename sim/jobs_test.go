@@ -22,6 +22,7 @@ import (
 	"weir/node"
 	"weir/node/api"
 	"weir/stream"
+	"weir/stream/datapath"
 	"weir/topology"
 )
 
@@ -117,7 +118,7 @@ func (r *jobHarness) startNode(id string) {
 	if id[0] == 'w' {
 		roles = []node.Role{
 			{Name: "a", Handler: stream.Each(r.handle)}, {Name: "b", Handler: stream.Each(r.handle)},
-			{Name: "c", Handler: stream.Each(r.merge), Assembly: new(stream.Assembly)}, {Name: "sink", Sink: new(jobs.Sink)},
+			{Name: "c", Handler: stream.Each(r.merge), Assembly: new(datapath.Assembly)}, {Name: "sink", Sink: new(jobs.Sink)},
 		}
 	}
 	for i := range roles {

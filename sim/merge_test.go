@@ -15,6 +15,7 @@ import (
 	"weir/node"
 	"weir/node/api"
 	"weir/stream"
+	"weir/stream/datapath"
 )
 
 // mergeGraphs are graphs with one merge. A change from one to another adds a branch, removes one, or inserts a role.
@@ -50,7 +51,7 @@ func runMergeChanges(t *testing.T, seed uint64) (wrong []string) {
 		tc.start("s1", node.Role{Name: "sink", Sink: sink})
 		worker := func(name string) node.Role {
 			if name == "join" {
-				return node.Role{Name: name, Handler: joinHandler, Assembly: &stream.Assembly{}}
+				return node.Role{Name: name, Handler: joinHandler, Assembly: &datapath.Assembly{}}
 			}
 			return node.Role{Name: name, Handler: appendName(name)}
 		}
@@ -123,7 +124,7 @@ func withMergeUnderPut(t *testing.T, f func(tc *testCluster, merge node.Role)) {
 		const n = 3000
 		tc.tapIsPut = true
 		tc.initial = tc.newPipeline(mergeGraphs[0])
-		sink, merge := newCountingSink(), node.Role{Name: "join", Handler: joinHandler, Assembly: &stream.Assembly{}}
+		sink, merge := newCountingSink(), node.Role{Name: "join", Handler: joinHandler, Assembly: &datapath.Assembly{}}
 		slow := stream.Each(func(ctx context.Context, r stream.Record, e stream.Emitter) error {
 			return cmp.Or(sleepCtx(ctx, 100*time.Millisecond), e.Emit(ctx, r.Out))
 		})

@@ -13,6 +13,7 @@ import (
 	"weir/node"
 	"weir/sim/internal/check"
 	"weir/stream"
+	"weir/stream/datapath"
 )
 
 type plantedBug struct {
@@ -39,12 +40,12 @@ var plantedBugs = []plantedBug{
 	{"a second run that reads all again", "I24", rerunScenario, wrapRereadTaps(func(t workloadRereadTap) stream.Tap { return noHistoryTap{t} })},
 
 	{"the acks of both deliveries count", "I1", "graph source -> left, right -> sink\nrole left takes 1ms fails 20%\nrole right takes 50ms",
-		enableBug(stream.BugCounter)},
-	{"lost credit", "I7", "", enableBug(stream.BugLostCredit)},
-	{"generation not fenced", "I5", "length 20s\nat 2s loss 80% on work -> sink", enableBug(stream.BugUnfenced)},
-	{"record freed when written", "I6", "", enableBug(stream.BugFreedEarly)},
-	{"slot opened early", "I17", "keys 10\nlength 20s\nat 8s drain work-1 for 4s", enableBug(stream.BugSlotEarly)},
-	{"uncounted drops", "I21", lossyScenario, enableBug(stream.BugUncounted)},
+		enableBug(datapath.BugCounter)},
+	{"lost credit", "I7", "", enableBug(datapath.BugLostCredit)},
+	{"generation not fenced", "I5", "length 20s\nat 2s loss 80% on work -> sink", enableBug(datapath.BugUnfenced)},
+	{"record freed when written", "I6", "", enableBug(datapath.BugFreedEarly)},
+	{"slot opened early", "I17", "keys 10\nlength 20s\nat 8s drain work-1 for 4s", enableBug(datapath.BugSlotEarly)},
+	{"uncounted drops", "I21", lossyScenario, enableBug(datapath.BugUncounted)},
 	{"a slot with two owners", "I18", wholeInputScenario, plantMisrouting},
 	{"a spool cut at each start", "I1", wholeInputScenario + "\nat 3s restart sort",
 		wrapSinks(func(s fileSink) stream.Sink { return truncatingSpool{s} })},
@@ -52,13 +53,13 @@ var plantedBugs = []plantedBug{
 	{"two parts have changed places", "I20", mergeScenario,
 		corruptMergeParts(func(ps []stream.Record) []stream.Record { return []stream.Record{ps[1], ps[0]} })},
 	{"a part counted twice", "I20", mergeScenario, corruptMergeParts(func(ps []stream.Record) []stream.Record { return append(ps, ps[0]) })},
-	{"a tombstone forgotten", "I1", mergeScenario, enableBug(stream.BugNoVoid)},
-	{"versions mixed in one fork", "I20", graphChangeScenario, enableBug(stream.BugNoShape)},
-	{"orphans kept", "I22", mergeScenario + "\nrole source live 1\nat 3s stall right for 2s\nat 4s restart source", enableBug(stream.BugOrphans)},
+	{"a tombstone forgotten", "I1", mergeScenario, enableBug(datapath.BugNoVoid)},
+	{"versions mixed in one fork", "I20", graphChangeScenario, enableBug(datapath.BugNoShape)},
+	{"orphans kept", "I22", mergeScenario + "\nrole source live 1\nat 3s stall right for 2s\nat 4s restart source", enableBug(datapath.BugOrphans)},
 	{"an order released over a gap", "I19", "role sink keeps order nodes 1",
 		wrapSinks(func(s fileSink) stream.Sink { return reorderingSink{s} })},
-	{"nothing spills", "I8", expandScenario, enableBug(stream.BugNoSpill)},
-	{"a sink without low-water marks", "I15", "", enableBug(stream.BugNoMarks)},
+	{"nothing spills", "I8", expandScenario, enableBug(datapath.BugNoSpill)},
+	{"a sink without low-water marks", "I15", "", enableBug(datapath.BugNoMarks)},
 	{"epoch for generation", "I1", "disks\nrole source live 1\nat 3s restart source", enableBug(node.BugEpochGen)},
 	// All records are inside handlers, and no more follow. Otherwise the sender would notice that its link carries
 	// nothing.
@@ -123,7 +124,7 @@ func (s reorderingSink) Write(ctx context.Context, rs []stream.Record, seen stre
 const wholeInputScenario = "graph source -> work -> sort -> sink\nrole sort mode whole nodes 2\nkeys 10\nlength 8s"
 
 // enableBug switches on a bug that is built into weir's own code, because no wrapper could imitate it.
-func enableBug(b stream.Bug) func(*member, *node.Config) {
+func enableBug(b datapath.Bug) func(*member, *node.Config) {
 	return func(_ *member, c *node.Config) { c.Hooks.Bug = b }
 }
 

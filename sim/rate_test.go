@@ -9,7 +9,7 @@ import (
 	"weir/internal/tier"
 	"weir/node"
 	"weir/node/api"
-	"weir/stream"
+	"weir/stream/datapath"
 )
 
 // The nodes of a role share its rate limit. The total rate stays the same when nodes join or die.
@@ -19,7 +19,7 @@ func TestRateIsShared(t *testing.T) {
 		const rate = 200
 		sink := newCountingSink()
 		work := func() node.Role {
-			return node.Role{Name: "a", Handler: appendName("a"), Rate: stream.Rate{PerSecond: rate}}
+			return node.Role{Name: "a", Handler: appendName("a"), Rate: datapath.Rate{PerSecond: rate}}
 		}
 		tc.start("n1")
 		tc.start("s1", node.Role{Name: "sink", Sink: sink})

@@ -17,7 +17,7 @@ import (
 	"weir/node"
 	"weir/sim/internal/check"
 	"weir/sim/internal/simmodel"
-	"weir/stream"
+	"weir/stream/datapath"
 )
 
 const (
@@ -28,7 +28,7 @@ const (
 
 // runStatefulRole simulates in -> work -> out with real roles. work is the YAML of the stateful role, which runs on the
 // nodes b and c. The input is unbounded if work has the setting "late".
-func runStatefulRole(t *testing.T, work, steps string, bug stream.Bug) *Result {
+func runStatefulRole(t *testing.T, work, steps string, bug datapath.Bug) *Result {
 	t.Helper()
 	dir := t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, "users.csv"), []byte("id,name\n1,Ada\n2,Bo\n"), 0o600); err != nil {
@@ -57,7 +57,7 @@ func runStatefulRole(t *testing.T, work, steps string, bug stream.Bug) *Result {
 	return res
 }
 
-func withBug(bug stream.Bug) func(*member, *node.Config) {
+func withBug(bug datapath.Bug) func(*member, *node.Config) {
 	return func(_ *member, cfg *node.Config) { cfg.Hooks.Bug = bug }
 }
 
@@ -114,7 +114,7 @@ func TestStateRisksAreReported(t *testing.T) {
 
 // stateBugs maps each planted bug to the steps that expose it. In the partition, the previous owner still reaches the
 // tap and the sink, but not the voters.
-var stateBugs = map[stream.Bug]string{
+var stateBugs = map[datapath.Bug]string{
 	shardhost.BugAckBeforeCopy: "at 5s cut owner -> backup for 1s\nat 5.9s wipe owner",
 	shardhost.BugOldOwnerEmits: "bare 3\nlength 20s\nat 5s partition a owner | rest",
 	window.BugWatermarkAhead:   "",
@@ -187,7 +187,7 @@ func TestStatefulSeedsHold(t *testing.T) {
 // keeps emitting is left out, because it needs a longer partition than the seeds generate.
 func TestStatefulSeedsFindBugs(t *testing.T) {
 	tier.In(t, tier.Soak)
-	for _, bug := range []stream.Bug{shardhost.BugAckBeforeCopy, window.BugWatermarkAhead} {
+	for _, bug := range []datapath.Bug{shardhost.BugAckBeforeCopy, window.BugWatermarkAhead} {
 		t.Run(string(bug), func(t *testing.T) {
 			for seed := uint64(1); seed <= 100; seed++ {
 				if hasWrongOutput(Run(Config{Scenario: statefulChaos(t, seed), Seed: seed, injectBug: withBug(bug)})) {

@@ -14,6 +14,7 @@ import (
 	"weir/node"
 	"weir/node/api"
 	"weir/stream"
+	"weir/stream/datapath"
 	"weir/topology"
 )
 
@@ -185,7 +186,7 @@ func TestTapsWithOwnPartitions(t *testing.T) {
 // A replaced input is read from its start in a new generation, so that sinks do not drop its records as duplicates.
 func TestReplacedInputIsANewGeneration(t *testing.T) {
 	tier.In(t, tier.E2E)
-	for _, bug := range []stream.Bug{"", node.BugEpochGen} {
+	for _, bug := range []datapath.Bug{"", node.BugEpochGen} {
 		t.Run(string(bug), func(t *testing.T) {
 			withCluster(t, "tap -> a -> sink", func(tc *testCluster) {
 				tc.dataRoot, tc.bug = t.TempDir(), bug

@@ -21,6 +21,7 @@ import (
 	"weir/sim/internal/check"
 	"weir/sim/internal/load"
 	"weir/stream"
+	"weir/stream/datapath"
 	"weir/topology"
 )
 
@@ -41,7 +42,7 @@ type testCluster struct {
 	diskless  []string                  // nodes that get no data directory even if dataRoot is set
 	tapIsPut  bool                      // newPipeline makes the tap receive its records from "weir put"
 	memory    int64                     // each node's limit in bytes; 0 selects the default
-	bug       stream.Bug                // planted in nodes with data directories; empty for none
+	bug       datapath.Bug              // planted in nodes with data directories; empty for none
 	wraps     consensus.Wraps           // intercepts the consensus layer of nodes with data directories
 	history   *check.History            // the events of nodes with data directories
 }

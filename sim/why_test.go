@@ -14,6 +14,7 @@ import (
 	"weir/node"
 	"weir/node/api"
 	"weir/stream"
+	"weir/stream/datapath"
 	"weir/topology"
 )
 
@@ -69,7 +70,7 @@ func slowRole(name string, perRecord time.Duration, slowSeq uint64) node.Role {
 func TestWhyFindsBottleneck(t *testing.T) {
 	tier.In(t, tier.E2E)
 	const line, fork, ms = "tap -> a -> sink", "tap -> a, b -> join -> sink", time.Millisecond
-	merger := node.Role{Name: "join", Handler: joinHandler, Assembly: new(stream.Assembly)}
+	merger := node.Role{Name: "join", Handler: joinHandler, Assembly: new(datapath.Assembly)}
 	between := fault.Scope{From: []string{"tap"}, To: []string{"a"}, Both: true}
 	far := func(tc *testCluster) {
 		tc.net.Impose(fault.Delay{Base: 100 * ms}, between)
@@ -126,7 +127,7 @@ func TestWhyFindsBottleneck(t *testing.T) {
 				}
 				sink := node.Role{Name: "sink", Sink: newCountingSink()}
 				if r, _ := tc.initial.Role("sink"); r.Assembly != "" {
-					sink.Assembly = &stream.Assembly{Order: true}
+					sink.Assembly = &datapath.Assembly{Order: true}
 				}
 				tc.start("n1")
 				for _, r := range append(c.roles, sink) {

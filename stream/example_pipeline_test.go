@@ -7,6 +7,10 @@ import (
 	"sync"
 
 	"weir/stream"
+	"weir/stream/datapath"
+	"weir/stream/receive"
+	"weir/stream/send"
+	"weir/stream/sinkhandler"
 	"weir/topology"
 )
 
@@ -20,24 +24,24 @@ func run(tap stream.Tap, h stream.Handler, s stream.Sink) error {
 	var g sync.WaitGroup
 	defer g.Wait()
 	defer stop()
-	budget := stream.NewBudget(0)
+	budget := datapath.NewBudget(0)
 	toWork, toOut := topology.Edge{From: "tap", To: "work"}, topology.Edge{From: "work", To: "out"}
-	outlet := func(e topology.Edge) *stream.Outlet {
-		return stream.NewOutlet(stream.OutletConfig{Pipeline: "example", Role: e.From, Edges: []topology.Edge{e}, Budget: budget})
+	outlet := func(e topology.Edge) *send.Outlet {
+		return send.NewOutlet(send.OutletConfig{Pipeline: "example", Role: e.From, Edges: []topology.Edge{e}, Budget: budget})
 	}
 	read, made := outlet(toWork), outlet(toOut)
-	sink := stream.NewSinkHandler(stream.SinkHandlerConfig{Sink: s})
-	work := stream.NewInlet(stream.InletConfig{Role: "work", Handler: h, Outlet: made, Budget: budget})
-	out := stream.NewInlet(stream.InletConfig{Role: "out", Handler: sink, Serial: true, OnLowWater: sink.ForgetBelow, Budget: budget})
-	link := func(from *stream.Outlet, e topology.Edge, to *stream.Inlet) {
+	sink := sinkhandler.New(sinkhandler.Config{Sink: s})
+	work := receive.NewInlet(receive.InletConfig{Role: "work", Handler: h, Outlet: made, Budget: budget})
+	out := receive.NewInlet(receive.InletConfig{Role: "out", Handler: sink, Serial: true, OnLowWater: sink.ForgetBelow, Budget: budget})
+	link := func(from *send.Outlet, e topology.Edge, to *receive.Inlet) {
 		here, there := net.Pipe()
 		g.Go(func() { _ = to.Run(ctx) })
 		g.Go(func() {
-			if l, err := stream.Accept(there); err == nil {
+			if l, err := receive.Accept(there); err == nil {
 				_ = to.Serve(ctx, l, "here")
 			}
 		})
-		hello := stream.Hello{Link: topology.Link{Pipeline: "example", Edge: e, From: "here", To: "here"}, Generation: 1}
+		hello := datapath.Hello{Link: topology.Link{Pipeline: "example", Edge: e, From: "here", To: "here"}, Generation: 1}
 		g.Go(func() { _ = from.Serve(ctx, here, hello, nil) })
 	}
 	link(read, toWork, work)
@@ -49,7 +53,7 @@ func run(tap stream.Tap, h stream.Handler, s stream.Sink) error {
 		if openErr != nil {
 			return openErr
 		}
-		source := stream.NewSource(stream.SourceConfig{
+		source := send.NewSource(send.SourceConfig{
 			ID: stream.SourceID("example", "tap", name), Gen: 1, Partition: name, Reader: r, Outlet: read, Budget: budget,
 		})
 		err = errors.Join(err, source.Run(ctx, ctx), r.Close())

@@ -17,6 +17,7 @@ import (
 	"weir/internal/failure/exitcode"
 	"weir/internal/record/tableslice"
 	"weir/stream"
+	"weir/stream/datapath"
 )
 
 // convertedBlockBytes is the size at which a converter ends a block. Record IDs depend on it, so it must never change.
@@ -47,7 +48,7 @@ func (b *roleBuilder) buildConverter() {
 		c.blockBytes = min(convertedBlockBytes, c.recordMax)
 	}
 	b.result.Handler = stream.Each(c.convert)
-	b.result.Sharing = stream.Sharing{} // The lines of a slice are too many to relay from a helper.
+	b.result.Sharing = datapath.Sharing{} // The lines of a slice are too many to relay from a helper.
 }
 
 // A sliceConverter emits the rows of each slice as a Parquet tap would. It forwards any other record.

@@ -7,6 +7,7 @@ import (
 	"weir/internal/pipefile"
 	"weir/internal/worker"
 	"weir/stream"
+	"weir/stream/datapath"
 	"weir/topology"
 )
 
@@ -21,38 +22,38 @@ const lineRecordsPerProcess = 256
 // LoadLimits controls how much work a node accepts for a role, and how long it waits for that work. Package assemble
 // copies each field to the field of the same name in runner.Role.
 type LoadLimits struct {
-	Capacity     int              // records in flight
-	HandlerLoops int              // concurrent calls of the handler; 0 means up to Capacity
-	Procs        int              // concurrent processes
-	DrainTimeout time.Duration    // drain timeout: how long a departing node waits without progress
-	Pauses       time.Duration    // total retry delay: the longest that one record may back off, summed over all roles
-	Linger       time.Duration    // how long a sink may accumulate records before it writes
-	Rate         stream.Rate      // rate limit across all nodes of the role
-	Assembly     *stream.Assembly // how a merge or an ordered role assembles its input; nil for other roles
-	Sharing      stream.Sharing   // which kinds of work stealing are allowed
+	Capacity     int                // records in flight
+	HandlerLoops int                // concurrent calls of the handler; 0 means up to Capacity
+	Procs        int                // concurrent processes
+	DrainTimeout time.Duration      // drain timeout: how long a departing node waits without progress
+	Pauses       time.Duration      // total retry delay: the longest that one record may back off, summed over all roles
+	Linger       time.Duration      // how long a sink may accumulate records before it writes
+	Rate         datapath.Rate      // rate limit across all nodes of the role
+	Assembly     *datapath.Assembly // how a merge or an ordered role assembles its input; nil for other roles
+	Sharing      datapath.Sharing   // which kinds of work stealing are allowed
 }
 
 // baseLoadLimits returns the limits of a role, ignoring its response cache (the key remember).
 func (p *Plan) baseLoadLimits(name string) LoadLimits {
 	r := p.role(name)
 	// The rate limit counts lines, except for an endpoint, where it counts requests.
-	l := LoadLimits{Capacity: r.Capacity, Rate: stream.Rate{PerSecond: r.Rate, Lines: r.kind != KindEndpoint}}
+	l := LoadLimits{Capacity: r.Capacity, Rate: datapath.Rate{PerSecond: r.Rate, Lines: r.kind != KindEndpoint}}
 	for _, other := range p.roles { // A record may be in any of the roles.
 		l.DrainTimeout = max(l.DrainTimeout, other.Deadline, other.requestTimeout())
 		l.Pauses += stream.Backoff(other.Backoff).OrDefault().Longest(cmp.Or(other.Attempts, stream.AttemptsDefault))
 	}
 	switch r.assemblyMode() {
 	case topology.AssemblyParts:
-		l.Assembly = &stream.Assembly{Any: r.Merge.Any, Timeout: r.Merge.Timeout} // Any: a merge need not have a part from every branch.
+		l.Assembly = &datapath.Assembly{Any: r.Merge.Any, Timeout: r.Merge.Timeout} // Any: a merge need not have a part from every branch.
 	case topology.AssemblyOrder:
-		l.Assembly = &stream.Assembly{Order: true}
+		l.Assembly = &datapath.Assembly{Order: true}
 	}
 	// A built-in step has no side effects, so another node may repeat its work. That excludes stateful steps
 	// (KindOperator), the user's Go functions, and lookups, because each node has its own version of the table.
 	repeatable := r.Step != nil && r.kind != KindOperator && r.stepTraits.Func == "" && r.stepTraits.Table == nil
 	// With work stealing (Sharing), idle nodes may process some lines of a block (Lines), or repeat work that is taking long
 	// (Speculate). Blocks, which is set below, is like Lines for a program that is started once for each block.
-	l.Sharing = stream.Sharing{Lines: r.Mode == topology.KindLine && r.Document == nil, Speculate: r.Speculate || repeatable}
+	l.Sharing = datapath.Sharing{Lines: r.Mode == topology.KindLine && r.Document == nil, Speculate: r.Speculate || repeatable}
 	switch r.kind {
 	case KindSink:
 		l.Linger = p.lingerOf(name)
@@ -77,7 +78,7 @@ func (p *Plan) baseLoadLimits(name string) LoadLimits {
 		l.Sharing.Blocks = p.canSplitBlocks(name)
 	}
 	if r.NonIdempotent() { // A lost helper's chunk would be run again.
-		l.Sharing = stream.Sharing{}
+		l.Sharing = datapath.Sharing{}
 	}
 	if r.callsFunctionOnSlices() { // The keys capacity, threads and batch count the rows within a slice.
 		l.Capacity = min(slicesPerProcess*l.Procs, pipefile.MaxCapacity)

@@ -9,7 +9,7 @@ import (
 	"weir/internal/pipefile"
 	"weir/internal/responsecache"
 	"weir/internal/worker"
-	"weir/stream"
+	"weir/stream/datapath"
 	"weir/topology"
 )
 
@@ -87,7 +87,7 @@ func (p *Plan) LoadLimits(name string) LoadLimits {
 	}
 	limits.Rate.Lines = true // The rate limit counts lines, not records.
 	// Disable work stealing. With `remember`, the handler itself spreads the lines of a block over concurrent calls.
-	limits.Sharing = stream.Sharing{}
+	limits.Sharing = datapath.Sharing{}
 	if !p.CachesResponses(name) {
 		return limits
 	}

@@ -16,6 +16,7 @@ import (
 	"weir/internal/state/shardhost"
 	"weir/internal/worker/readwatch"
 	"weir/stream"
+	"weir/stream/datapath"
 	"weir/topology"
 )
 
@@ -43,16 +44,16 @@ type Role struct {
 	// matters for a Tap that cannot reread its input, whose unacked records would be lost. When its node drains, such a Tap
 	// waits this much longer for acks.
 	Pauses time.Duration
-	// Deadline is how long a Handler may make no progress before its records fail (see stream.InletConfig). 0 means no
+	// Deadline is how long a Handler may make no progress before its records fail (see receive.InletConfig). 0 means no
 	// limit.
 	Deadline time.Duration
 	// DrainTimeout is the drain timeout: how long a departing node waits while the role finishes no record. It is at least
 	// 30 s.
 	DrainTimeout time.Duration
-	Linger       time.Duration    // for a Sink: how long records may wait to fill a batch; see stream.InletConfig
-	Rate         stream.Rate      // for a Handler: the limit for all nodes of the role together; zero means none
-	Assembly     *stream.Assembly // for a Handler or Sink: which records it assembles, to merge or order them; may be nil
-	Sharing      stream.Sharing   // for a Handler: how other nodes may steal its work
+	Linger       time.Duration      // for a Sink: how long records may wait to fill a batch; see receive.InletConfig
+	Rate         datapath.Rate      // for a Handler: the limit for all nodes of the role together; zero means none
+	Assembly     *datapath.Assembly // for a Handler or Sink: which records it assembles, to merge or order them; may be nil
+	Sharing      datapath.Sharing   // for a Handler: how other nodes may steal its work
 	// Program is a hash of what the role runs, or empty if that is unknown. Nodes report it, so that the command "weir plan"
 	// can tell whether they run the program that a pipeline file specifies.
 	Program string
@@ -77,7 +78,7 @@ type Role struct {
 	// an identical Handler. It is non-nil only if calls may be expensive. Such a role has an output journal, and when its
 	// node leaves, it finishes only the calls that it has started. Version is set by weir.
 	Version func() [16]byte
-	// OutputHeader returns the headers for each output of a Handler; see stream.OutletConfig.Stamp. It must be nil in a
+	// OutputHeader returns the headers for each output of a Handler; see send.OutletConfig.Stamp. It must be nil in a
 	// pipeline of jobs. It is set by weir.
 	OutputHeader func(input *stream.Record, header map[string]string, startedAt time.Time) map[string]string
 	// Counted describes the roles downstream of a Tap that accumulate its lines, such as an aggregate. If the Tap reread its

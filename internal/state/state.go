@@ -20,6 +20,8 @@ import (
 
 	"weir/internal/base/fieldpath"
 	"weir/stream"
+	"weir/stream/receive"
+	"weir/stream/sinkhandler"
 	"weir/stream/wire"
 )
 
@@ -27,16 +29,16 @@ import (
 // concurrent use.
 type Input interface {
 	// Attach makes the input the handler of an inlet, the role's receiving end. The inlet may run once Begin has returned.
-	Attach(*stream.InletConfig)
+	Attach(*receive.InletConfig)
 	// Begin blocks until records can be stored. ctx also bounds all later commits.
 	Begin(ctx context.Context) error
 	// Run does the input's background work until ctx is done or that work fails. It must be called after Begin.
 	Run(ctx context.Context) error
 	// TakeLate sets whether the input accepts records that arrive after their source record was acked. That can happen
-	// downstream of a lossy edge, because the tap does not wait for the records on such an edge. See [stream.SinkHandler].
+	// downstream of a lossy edge, because the tap does not wait for the records on such an edge. See [sinkhandler.Handler].
 	TakeLate(on bool)
 	// Handlers returns the handler of each partition, for its statistics. It may return none until Begin has returned.
-	Handlers() []*stream.SinkHandler
+	Handlers() []*sinkhandler.Handler
 	// Missing returns, for each JSON field that the role reads, how many lines lacked it.
 	Missing() []fieldpath.Count
 	// Close closes both halves. The stored state is retained.
@@ -99,7 +101,7 @@ type StepSink interface {
 	// Dropped is as in Role.
 	Dropped() uint64
 
-	// The methods from here on are for the [stream.SinkHandler] that writes to the sink. It uses them to collect the step's
+	// The methods from here on are for the [sinkhandler.Handler] that writes to the sink. It uses them to collect the step's
 	// dead letters, and to delay the acks of the step's input until the output is acked.
 	//
 	// Prepare is called before each Write. origins says where each record comes from in the pipeline's input, and

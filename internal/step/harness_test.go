@@ -12,6 +12,9 @@ import (
 	"testing"
 
 	"weir/stream"
+	"weir/stream/datapath"
+	"weir/stream/receive"
+	"weir/stream/send"
 	"weir/topology"
 )
 
@@ -21,7 +24,7 @@ type testHarness struct {
 	tb              testing.TB
 	ctx             context.Context
 	group           sync.WaitGroup
-	budget          *stream.Budget
+	budget          *datapath.Budget
 	failed          chan string // receives the reason when the run fails
 	storeDeadLetter func(context.Context, stream.Letter) error
 
@@ -32,7 +35,7 @@ type testHarness struct {
 
 func newTestHarness(tb testing.TB) *testHarness {
 	ctx, cancel := context.WithCancel(tb.Context())
-	h := &testHarness{tb: tb, ctx: ctx, budget: stream.NewBudget(0), failed: make(chan string, 1), received: make(map[string][]stream.Record)}
+	h := &testHarness{tb: tb, ctx: ctx, budget: datapath.NewBudget(0), failed: make(chan string, 1), received: make(map[string][]stream.Record)}
 	h.storeDeadLetter = func(_ context.Context, l stream.Letter) error {
 		h.mu.Lock()
 		defer h.mu.Unlock()
@@ -44,21 +47,21 @@ func newTestHarness(tb testing.TB) *testHarness {
 }
 
 // newOutlet creates an outlet whose ports are linked to the given inlets.
-func (h *testHarness) newOutlet(role string, to map[string]*stream.Inlet) *stream.Outlet {
+func (h *testHarness) newOutlet(role string, to map[string]*receive.Inlet) *send.Outlet {
 	var edges []topology.Edge
 	for port := range to {
 		edges = append(edges, topology.Edge{From: role, Port: port, To: role + "-" + port})
 	}
-	o := stream.NewOutlet(stream.OutletConfig{
+	o := send.NewOutlet(send.OutletConfig{
 		Pipeline: "p", Role: role, Edges: edges, Budget: h.budget,
 		Fail: func(_, reason string, exit int) { h.failed <- fmt.Sprintf("%s (exit %d)", reason, exit) },
 	})
 	for _, e := range edges {
 		a, b := net.Pipe()
-		hello := stream.Hello{Link: topology.Link{Pipeline: "p", Edge: e, From: "n", To: "n"}, Boot: 1, Generation: 1}
+		hello := datapath.Hello{Link: topology.Link{Pipeline: "p", Edge: e, From: "n", To: "n"}, Boot: 1, Generation: 1}
 		h.group.Go(func() { _ = o.Serve(h.ctx, a, hello, nil) })
 		h.group.Go(func() {
-			if link, err := stream.Accept(b); err == nil {
+			if link, err := receive.Accept(b); err == nil {
 				_ = to[e.Port].Serve(h.ctx, link, "n")
 			}
 		})
@@ -66,18 +69,18 @@ func (h *testHarness) newOutlet(role string, to map[string]*stream.Inlet) *strea
 	return o
 }
 
-func (h *testHarness) startInlet(cfg stream.InletConfig) *stream.Inlet {
+func (h *testHarness) startInlet(cfg receive.InletConfig) *receive.Inlet {
 	cfg.Budget, cfg.HandlerLoops, cfg.Capacity = h.budget, 1, 256
-	in := stream.NewInlet(cfg)
+	in := receive.NewInlet(cfg)
 	h.group.Go(func() { _ = in.Run(h.ctx) })
 	return in
 }
 
 // startSinks returns an inlet for each port. The inlets store their records in h.received.
-func (h *testHarness) startSinks(ports ...string) map[string]*stream.Inlet {
-	sinks := make(map[string]*stream.Inlet)
+func (h *testHarness) startSinks(ports ...string) map[string]*receive.Inlet {
+	sinks := make(map[string]*receive.Inlet)
 	for _, port := range ports {
-		sinks[port] = h.startInlet(stream.InletConfig{Handler: stream.Each(func(_ context.Context, rec stream.Record, _ stream.Emitter) error {
+		sinks[port] = h.startInlet(receive.InletConfig{Handler: stream.Each(func(_ context.Context, rec stream.Record, _ stream.Emitter) error {
 			h.mu.Lock()
 			defer h.mu.Unlock()
 			rec.Body, rec.Key, rec.Header = slices.Clone(rec.Body), slices.Clone(rec.Key), maps.Clone(rec.Header)
@@ -89,23 +92,23 @@ func (h *testHarness) startSinks(ports ...string) map[string]*stream.Inlet {
 }
 
 // startStep runs a step whose ports are linked to the given inlets, and returns the step's own inlet.
-func (h *testHarness) startStep(cfg Config, to map[string]*stream.Inlet) *stream.Inlet {
+func (h *testHarness) startStep(cfg Config, to map[string]*receive.Inlet) *receive.Inlet {
 	h.tb.Helper()
 	handler, err := New(cfg)
 	if err != nil {
 		h.tb.Fatal(err)
 	}
-	return h.startInlet(stream.InletConfig{Role: cfg.Role, Handler: handler, Outlet: h.newOutlet(cfg.Role, to), Dead: h.storeDeadLetter})
+	return h.startInlet(receive.InletConfig{Role: cfg.Role, Handler: handler, Outlet: h.newOutlet(cfg.Role, to), Dead: h.storeDeadLetter})
 }
 
 // defaultPortOnly returns the port map of a role that has only an edge on its default (unnamed) port.
-func defaultPortOnly(to *stream.Inlet) map[string]*stream.Inlet {
-	return map[string]*stream.Inlet{"": to}
+func defaultPortOnly(to *receive.Inlet) map[string]*receive.Inlet {
+	return map[string]*receive.Inlet{"": to}
 }
 
 // feed sends the records to an inlet n times. It returns "" once all are acked, or else the reason why the run failed.
-func (h *testHarness) feed(to *stream.Inlet, n int, records ...stream.Out) string {
-	source := stream.NewSource(stream.SourceConfig{
+func (h *testHarness) feed(to *receive.Inlet, n int, records ...stream.Out) string {
+	source := send.NewSource(send.SourceConfig{
 		ID: 1, Gen: 1, Reader: &cyclingReader{records: records, n: n * len(records)}, Outlet: h.newOutlet("tap", defaultPortOnly(to)), Budget: h.budget,
 	})
 	done := make(chan error, 1)
@@ -122,7 +125,7 @@ func (h *testHarness) feed(to *stream.Inlet, n int, records ...stream.Out) strin
 }
 
 // run sends the records to an inlet, and waits until all are acked.
-func (h *testHarness) run(to *stream.Inlet, records ...stream.Out) {
+func (h *testHarness) run(to *receive.Inlet, records ...stream.Out) {
 	h.tb.Helper()
 	if reason := h.feed(to, 1, records...); reason != "" {
 		h.tb.Fatal(reason)

@@ -25,6 +25,7 @@ import (
 	"weir/internal/base/fieldpath"
 	"weir/internal/step/window"
 	"weir/stream"
+	"weir/stream/datapath"
 )
 
 const (
@@ -83,7 +84,7 @@ type Config struct {
 	// DeadRow stores an output row of an aggregate as a dead letter, for example because it is too large. It is nil if there is
 	// no store for dead letters.
 	DeadRow func(ctx context.Context, row []byte, reason error) error
-	Hooks   *stream.Hooks // enables planted bugs in tests
+	Hooks   *datapath.Hooks // enables planted bugs in tests
 	// SpillDir is the directory for temporary files. Empty means os.TempDir.
 	SpillDir string
 

@@ -15,6 +15,7 @@ import (
 	"weir/internal/record/brokermsg"
 	"weir/internal/step/aggregate"
 	"weir/stream"
+	"weir/stream/receive"
 )
 
 // checkLines fails the test unless got equals want. A wanted string that ends in "…" matches by prefix.
@@ -200,7 +201,7 @@ func TestLineNumbersSurviveSteps(t *testing.T) {
 			}
 		}
 		last := r.startStep(Config{Role: "last", Settings: Settings{JQ: "error"}}, r.startSinks(""))
-		route := r.startStep(Config{Role: "route", Settings: Settings{Routes: []Route{{"p", ". % 5 > 0"}}}}, map[string]*stream.Inlet{"p": last, "": r.startSinks("")[""]})
+		route := r.startStep(Config{Role: "route", Settings: Settings{Routes: []Route{{"p", ". % 5 > 0"}}}}, map[string]*receive.Inlet{"p": last, "": r.startSinks("")[""]})
 		first := r.startStep(Config{Role: "first", Settings: Settings{JQ: "select(. % 3 > 0) | . as $n | range(. % 4) | $n"}, RecordMax: 50}, defaultPortOnly(route))
 		r.run(first, newBlock("100 my file", lines...))
 		checkLines(t, "letters", r.deadLetterSummaries(), want)
@@ -225,7 +226,7 @@ func TestUnreliableLineNumbersAreOmitted(t *testing.T) {
 			next := defaultPortOnly(r.startStep(Config{Role: "last", Settings: Settings{JQ: "error"}}, r.startSinks("")))
 			if tt.program {
 				echo := stream.Each(func(ctx context.Context, rec stream.Record, e stream.Emitter) error { return e.Emit(ctx, rec.Out) })
-				r.run(r.startInlet(stream.InletConfig{Handler: echo, Outlet: r.newOutlet("echo", next)}), tt.in)
+				r.run(r.startInlet(receive.InletConfig{Handler: echo, Outlet: r.newOutlet("echo", next)}), tt.in)
 			} else {
 				r.run(r.startStep(Config{Settings: Settings{JQ: "."}}, next), tt.in)
 			}
@@ -280,7 +281,7 @@ func TestDeadlineFailsOnlyLinesThatTimeOutTwice(t *testing.T) {
 		s := &stepHandler{cfg: Config{Deadline: DefaultDeadline, RecordMax: 100}}
 		k := &slowProcessor{[]time.Duration{time.Hour, 1, justInTime, justInTime, time.Hour, time.Hour, 1}}
 		s.scratchPool.New = func() any { return newWorker(&s.cfg, k) }
-		in := r.startInlet(stream.InletConfig{Handler: s, Outlet: r.newOutlet("step", r.startSinks("")), Dead: r.storeDeadLetter})
+		in := r.startInlet(receive.InletConfig{Handler: s, Outlet: r.newOutlet("step", r.startSinks("")), Dead: r.storeDeadLetter})
 		r.run(in, newBlock("1", "stalled", "slow", "endless", "quick"))
 		checkLines(t, "outputs", r.bodies(""), []string{"stalled\nslow\nquick"})
 		checkLines(t, "letters", r.deadLetterSummaries(), []string{"endless | line 3 of the input: the filter did not finish within 10s…"})
@@ -302,7 +303,7 @@ func BenchmarkStep(b *testing.B) {
 				if cfg.Parse != nil {
 					line = log
 				}
-				drop := r.startInlet(stream.InletConfig{Handler: stream.Each(func(context.Context, stream.Record, stream.Emitter) error { return nil })})
+				drop := r.startInlet(receive.InletConfig{Handler: stream.Each(func(context.Context, stream.Record, stream.Emitter) error { return nil })})
 				b.ReportAllocs()
 				b.SetBytes(int64(len(line) + 1))
 				if reason := r.feed(r.startStep(cfg, defaultPortOnly(drop)), b.N/lines, newBlock("123456 in.jsonl", slices.Repeat([]string{line}, lines)...)); reason != "" {

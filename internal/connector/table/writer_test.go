@@ -20,7 +20,7 @@ import (
 // deliveryOutcome collects the lines that became dead letters, and those that were deferred.
 type deliveryOutcome struct{ dead, deferred []string }
 
-// deliver writes records the way stream.SinkHandler does: it splits a batch that fails in half, and writes each half.
+// deliver writes records the way sinkhandler.Handler does: it splits a batch that fails in half, and writes each half.
 func (o *deliveryOutcome) deliver(t *testing.T, s stream.Sink, records []stream.Record) {
 	t.Helper()
 	err := s.Write(t.Context(), records, stream.Seen{})

@@ -15,6 +15,7 @@ import (
 
 	"weir/internal/dead"
 	"weir/stream"
+	"weir/stream/receive"
 	"weir/topology"
 )
 
@@ -54,11 +55,11 @@ func (fp *Planner) Plan(fork []dead.Letter) (ids []string, merge string) {
 	}
 	// CompleteFork returns the indexes of fragments that fill each position of the fork exactly once, or nil if one is
 	// missing.
-	for _, i := range stream.CompleteFork(fragments) {
+	for _, i := range receive.CompleteFork(fragments) {
 		merges := fp.mergesOf(fork[i].Role)
 		outermost := slices.DeleteFunc(slices.Clone(merges), func(m string) bool { return len(fp.mergesOf(m)) > 1 }) // a merge that lies on no branch of another
 		// Forks is the number of nested forks that contained the fragment. The graph must still have a merge for each of them.
-		if len(merges) != fragments[i].Forks() || len(outermost) != 1 || merge != "" && merge != outermost[0] {
+		if len(merges) != receive.ForkDepth(fragments[i]) || len(outermost) != 1 || merge != "" && merge != outermost[0] {
 			return nil, ""
 		}
 		ids = append(ids, fork[i].ID)

@@ -17,7 +17,7 @@ package admit
 import (
 	"time"
 
-	"weir/stream"
+	"weir/stream/datapath"
 	"weir/topology"
 )
 
@@ -27,10 +27,10 @@ const minRateInterval = 100 * time.Millisecond
 
 // Load is the load of one role on one node. Nodes exchange it as JSON.
 type Load struct {
-	Role             string
-	stream.Occupancy                // the numbers of busy and free workers, and their speed
-	Age              time.Duration  // median time for which the handlers have held their current records
-	Queued           map[string]int // outputs of this role that wait for a handler, by receiving role
+	Role               string
+	datapath.Occupancy                // the numbers of busy and free workers, and their speed
+	Age                time.Duration  // median time for which the handlers have held their current records
+	Queued             map[string]int // outputs of this role that wait for a handler, by receiving role
 }
 
 // Sample is a snapshot of a pipeline's load, as the job tap observes it.

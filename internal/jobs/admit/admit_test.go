@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"weir/stream"
+	"weir/stream/datapath"
 	"weir/topology"
 )
 
@@ -34,7 +34,7 @@ func parsePipeline(t *testing.T, graph string) topology.Pipeline {
 
 // slowLoad returns the load of a role that takes one second per record.
 func slowLoad(role string, busy, free, queued int) Load {
-	o := stream.Occupancy{Busy: busy, Free: free, Handled: 1, Service: time.Second}
+	o := datapath.Occupancy{Busy: busy, Free: free, Handled: 1, Service: time.Second}
 	return Load{Role: role, Occupancy: o, Queued: map[string]int{role: queued}}
 }
 

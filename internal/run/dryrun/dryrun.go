@@ -31,6 +31,7 @@ import (
 	"weir/node"
 	"weir/node/api"
 	"weir/stream"
+	"weir/stream/datapath"
 	"weir/topology"
 )
 
@@ -130,7 +131,7 @@ func buildDryRoles(p *plan.Plan, env assemble.Env) (roles []node.Role, _ error) 
 			role.Sink = kinds.WithFileRefsOf(p.File().Roles[name].Sink, role.Sink)
 		}
 		if role.NonIdempotent {
-			role.Handler, role.Rate = discardHandler{}, stream.Rate{}
+			role.Handler, role.Rate = discardHandler{}, datapath.Rate{}
 		}
 		roles = append(roles, role)
 	}

@@ -17,11 +17,12 @@ import (
 	"weir/internal/record/fileref"
 	"weir/node"
 	"weir/stream"
+	"weir/stream/datapath"
 	"weir/topology"
 )
 
 // maxLineBytes is how much of each line is shown. `weir peek`, which shows the records on a live edge, has the same limit.
-const maxLineBytes = stream.PeekBytesMax
+const maxLineBytes = datapath.PeekBytesMax
 
 var newline = []byte{'\n'}
 
@@ -55,8 +56,8 @@ func newReport(p *plan.Plan, limit int) *Report {
 // along an edge, and Letter gets each dead letter. The other callbacks do nothing.
 func (r *Report) hooks(ctx context.Context) *node.Hooks {
 	return &node.Hooks{
-		Hooks: stream.Hooks{
-			Emitted: func(e topology.Edge, p stream.Peeked) {
+		Hooks: datapath.Hooks{
+			Emitted: func(e topology.Edge, p datapath.Peeked) {
 				r.progressed.Store(true)
 				p.Out = withRowsAsLines(p.Out)
 				r.edges[e].add(p.ID.Seq, p.Out, "")
@@ -64,7 +65,7 @@ func (r *Report) hooks(ctx context.Context) *node.Hooks {
 					requests.addInput(ctx, p)
 				}
 			},
-			Watch:   func(stream.Event) {},
+			Watch:   func(datapath.Event) {},
 			Reached: func(string) {},
 		},
 		Letter: func(l stream.Letter) {

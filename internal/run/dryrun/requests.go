@@ -7,6 +7,7 @@ import (
 	"weir/internal/pipefile"
 	"weir/internal/worker/callfilter"
 	"weir/stream"
+	"weir/stream/datapath"
 )
 
 // A requestPreview shows what the key body of an endpoint makes of the role's input. It applies the filter itself,
@@ -29,7 +30,7 @@ func newRequestPreview(f *pipefile.File, role string, limit int) *requestPreview
 }
 
 // addInput adds the request for each document of a record.
-func (p *requestPreview) addInput(ctx context.Context, input stream.Peeked) {
+func (p *requestPreview) addInput(ctx context.Context, input datapath.Peeked) {
 	documents, isJSON := jsonl.Values(input.Body)
 	if !isJSON {
 		documents = [][]byte{input.Body} // The filter's error says what is wrong.

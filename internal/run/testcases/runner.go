@@ -20,7 +20,7 @@ import (
 	"weir/internal/run"
 	"weir/node"
 	"weir/node/api"
-	"weir/stream"
+	"weir/stream/datapath"
 	"weir/topology"
 )
 
@@ -197,7 +197,7 @@ func (g *testGraph) buildRole(testPlan *plan.Plan, r topology.Role, dir string, 
 	case r.Kind == topology.KindSink:
 		role := node.Role{Name: r.Name, Sink: write.Discard()}
 		if r.Assembly == topology.AssemblyOrder { // The real sink sorts its records back into input order, so the stub must too.
-			role.Assembly = &stream.Assembly{Order: true}
+			role.Assembly = &datapath.Assembly{Order: true}
 		}
 		return role, nil
 	case mocked:

@@ -26,7 +26,7 @@ import (
 	"weir/internal/base/wait"
 	"weir/internal/state"
 	"weir/internal/state/store"
-	"weir/stream"
+	"weir/stream/datapath"
 	"weir/topology"
 )
 
@@ -45,7 +45,7 @@ type Config struct {
 	NoSync     bool                                                     // skip fsync; for simulations
 	ClusterLog ClusterLog                                               // the cluster's Raft log; unrelated to a tap's read history
 	Dial       func(context.Context, topology.NodeID) (net.Conn, error) // opens a stream to Host.Serve on another node
-	Hooks      *stream.Hooks                                            // switches on planted bugs in the simulator
+	Hooks      *datapath.Hooks                                          // switches on planted bugs in the simulator
 	Fault      func() error                                             // injects disk errors in tests; see store.Config
 	Log        *slog.Logger
 

@@ -12,6 +12,7 @@ import (
 	"weir/internal/state/replica"
 	"weir/internal/state/store"
 	"weir/stream"
+	"weir/stream/sinkhandler"
 	"weir/stream/wire"
 )
 
@@ -20,7 +21,7 @@ import (
 type Instance struct {
 	Tap     stream.SpoolTap // the same interface as for the output of a whole-input role, although a shard has no spool
 	Sink    stream.Sink
-	Handler *stream.SinkHandler // feeds Sink and drops duplicates; each shard has its own, because the dedup set moves with the shard
+	Handler *sinkhandler.Handler // feeds Sink and drops duplicates; each shard has its own, because the dedup set moves with the shard
 
 	stepSink    state.StepSink // Sink, if that is the sink of a stateful step; otherwise nil
 	shardNumber int
@@ -59,7 +60,7 @@ func (r *Role) openInstance(ctx context.Context, sh clusterstate.Shard) (*Instan
 		return nil, err
 	}
 	inst.stepSink, _ = inst.Sink.(state.StepSink)
-	inst.Handler = stream.NewSinkHandler(stream.SinkHandlerConfig{Sink: inst.Sink, Log: log, Hooks: cfg.Hooks})
+	inst.Handler = sinkhandler.New(sinkhandler.Config{Sink: inst.Sink, Log: log, Hooks: cfg.Hooks})
 	return inst, nil
 }
 

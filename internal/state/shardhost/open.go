@@ -7,6 +7,7 @@ import (
 	"weir/internal/state"
 	"weir/internal/state/store"
 	"weir/stream"
+	"weir/stream/datapath"
 )
 
 // Open is the type of the function that starts a stateful role on one shard. It returns a sink that applies the role's
@@ -38,7 +39,7 @@ type Shard struct {
 	// stateful role has received it. The snapshot comes from the last poll of the nodes, and the call triggers another poll.
 	// Flow may be nil.
 	Flow  func() *state.Flow
-	Hooks *stream.Hooks // switches on planted bugs in the simulator
+	Hooks *datapath.Hooks // switches on planted bugs in the simulator
 
 	// Dead stores a dead letter that belongs to no input record. It is nil if there is nowhere to store dead letters.
 	Dead func(context.Context, stream.Letter) error
@@ -46,6 +47,6 @@ type Shard struct {
 
 // Planted bugs, which the simulator switches on to show that its checkers detect them.
 const (
-	BugAckBeforeCopy stream.Bug = "ack before the copy" // The owner acks a commit before it is replicated to the backup.
-	BugOldOwnerEmits stream.Bug = "old owner emits"     // An owner that was replaced continues to commit and emit.
+	BugAckBeforeCopy datapath.Bug = "ack before the copy" // The owner acks a commit before it is replicated to the backup.
+	BugOldOwnerEmits datapath.Bug = "old owner emits"     // An owner that was replaced continues to commit and emit.
 )

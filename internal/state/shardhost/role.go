@@ -13,6 +13,8 @@ import (
 
 	"weir/consensus/state"
 	"weir/stream"
+	"weir/stream/receive"
+	"weir/stream/sinkhandler"
 	"weir/stream/wire"
 	"weir/topology"
 )
@@ -187,7 +189,7 @@ func (r *Role) LowWater(mark wire.LowWater) {
 }
 
 // TakeLate makes all shards accept late records, or stop doing so. A record is late if it arrives after its source
-// record was acked, as it can over a lossy edge. See [stream.SinkHandler.TakeLate].
+// record was acked, as it can over a lossy edge. See [sinkhandler.Handler.TakeLate].
 func (r *Role) TakeLate(on bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -198,7 +200,7 @@ func (r *Role) TakeLate(on bool) {
 }
 
 // Attach makes the role the handler of an inlet, the receiving end of its links.
-func (r *Role) Attach(inlet *stream.InletConfig) {
+func (r *Role) Attach(inlet *receive.InletConfig) {
 	inlet.Handler = r
 	inlet.OnLowWater = r.LowWater
 	inlet.OnFlush = r.OnFlush()
@@ -228,7 +230,7 @@ func (r *Role) OnFlush() func() {
 }
 
 // Handlers returns the handler of each shard, or nil before Begin has returned.
-func (r *Role) Handlers() (handlers []*stream.SinkHandler) {
+func (r *Role) Handlers() (handlers []*sinkhandler.Handler) {
 	for _, inst := range r.Instances() {
 		handlers = append(handlers, inst.Handler)
 	}

@@ -28,11 +28,12 @@ import (
 	"weir/internal/step/aggregate"
 	"weir/internal/step/eventclock"
 	"weir/stream"
+	"weir/stream/datapath"
 )
 
 // BugWatermarkAhead is a deliberate bug that the simulator must detect. With it, the origin that is furthest ahead sets
 // the watermark, ignoring the allowed lateness.
-const BugWatermarkAhead stream.Bug = "watermark runs ahead"
+const BugWatermarkAhead datapath.Bug = "watermark runs ahead"
 
 const (
 	// One line with a wrong time far in the future must not close all windows. If event time jumps forward by more than both
@@ -62,8 +63,8 @@ type Store interface {
 type Config struct {
 	Aggregate *aggregate.Aggregate
 	Window    aggregate.Window
-	Inputs    func() *Inputs // describes the upstream partitions; called often, and the result is never modified
-	Hooks     *stream.Hooks  // enables planted bugs in tests
+	Inputs    func() *Inputs  // describes the upstream partitions; called often, and the result is never modified
+	Hooks     *datapath.Hooks // enables planted bugs in tests
 }
 
 // Windows holds the open windows of one role. Windows either have fixed bounds, or are sessions, which end after a gap

@@ -22,6 +22,10 @@ import (
 	"weir/internal/failure/breaker"
 	"weir/internal/worker"
 	"weir/stream"
+	"weir/stream/datapath"
+	"weir/stream/receive"
+	"weir/stream/send"
+	"weir/stream/sinkhandler"
 	"weir/topology"
 )
 
@@ -195,16 +199,16 @@ var clients = []client{
 	{name: "role with one key and blocks", linesPerRecord: rigBlockLines, isKeyed: true, hasOneKey: true},
 }
 
-func (c client) inletConfig(t *testing.T) stream.InletConfig {
+func (c client) inletConfig(t *testing.T) receive.InletConfig {
 	const url = "http://127.0.0.1:1" // never dialed
-	cfg := stream.InletConfig{Role: "work", Capacity: rigCapacity, Backoff: stream.Backoff{}.OrDefault(), Serial: c.isSink, Attempts: cmp.Or(c.attempts, 3)}
+	cfg := receive.InletConfig{Role: "work", Capacity: rigCapacity, Backoff: stream.Backoff{}.OrDefault(), Serial: c.isSink, Attempts: cmp.Or(c.attempts, 3)}
 	if c.isSink {
 		sink, err := httpconnector.NewSink(httpconnector.SinkConfig{URL: url, Dead: c.deadStatuses, Timeout: rigTimeout, Attempts: cfg.Attempts})
 		if err != nil {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { _ = sink.Close() })
-		cfg.Handler = stream.NewSinkHandler(stream.SinkHandlerConfig{Sink: sink})
+		cfg.Handler = sinkhandler.New(sinkhandler.Config{Sink: sink})
 		cfg.Breaker = c.breakerFor(sink)
 		return cfg
 	}
@@ -252,7 +256,7 @@ func (c client) run(t *testing.T, s *service, lines int) runResult {
 	http.DefaultTransport = original
 
 	res, stopped := runResult{dead: make(map[int]bool)}, make(chan string, 2)
-	cfg.Budget = stream.NewBudget(0)
+	cfg.Budget = datapath.NewBudget(0)
 	cfg.Dead = func(_ context.Context, l stream.Letter) error {
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -262,7 +266,7 @@ func (c client) run(t *testing.T, s *service, lines int) runResult {
 		return nil
 	}
 	edge := topology.Edge{From: "tap", To: "work"}
-	outlet := stream.NewOutlet(stream.OutletConfig{Pipeline: "p", Role: "tap", Budget: cfg.Budget,
+	outlet := send.NewOutlet(send.OutletConfig{Pipeline: "p", Role: "tap", Budget: cfg.Budget,
 		Fail: func(_, reason string, exit int) { stopped <- fmt.Sprintf("%s (exit %d)", reason, exit) }})
 	if c.isKeyed {
 		owners := new(topology.Owners)
@@ -276,21 +280,21 @@ func (c client) run(t *testing.T, s *service, lines int) runResult {
 		outlet.Route(map[topology.Edge]topology.Route{edge: {Key: key, Owners: owners}})
 	}
 	outlet.Revise([]topology.Edge{edge}, "")
-	inlet := stream.NewInlet(cfg)
+	inlet := receive.NewInlet(cfg)
 	if runner, ok := cfg.Handler.(stream.HandlerRunner); ok {
 		group.Go(func() { _ = runner.Run(ctx) })
 	}
 	here, there := net.Pipe()
 	group.Go(func() { _ = inlet.Run(ctx) })
 	group.Go(func() {
-		if l, err := stream.Accept(there); err == nil {
+		if l, err := receive.Accept(there); err == nil {
 			_ = inlet.Serve(ctx, l, "n")
 		}
 	})
 	group.Go(func() {
-		_ = outlet.Serve(ctx, here, stream.Hello{Link: topology.Link{Pipeline: "p", Edge: edge, From: "n", To: "n"}, Generation: 1}, nil)
+		_ = outlet.Serve(ctx, here, datapath.Hello{Link: topology.Link{Pipeline: "p", Edge: edge, From: "n", To: "n"}, Generation: 1}, nil)
 	})
-	source := stream.NewSource(stream.SourceConfig{
+	source := send.NewSource(send.SourceConfig{
 		ID: 1, Gen: 1, Partition: "numbers", Reader: &numberReader{end: lines, perRecord: c.linesPerRecord}, Outlet: outlet, Budget: cfg.Budget,
 	})
 	began := time.Now()

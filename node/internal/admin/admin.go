@@ -26,7 +26,7 @@ import (
 	"weir/node/internal/proposal"
 	"weir/node/internal/report"
 	"weir/node/internal/runner"
-	"weir/stream"
+	"weir/stream/datapath"
 	"weir/topology"
 )
 
@@ -46,7 +46,7 @@ type Config struct {
 	Peers     *peers.Peers
 	Runner    *runner.Runner
 	Letters   *letters.Letters  // the dead letter service
-	Budget    *stream.Budget    // the memory budget for records in flight
+	Budget    *datapath.Budget  // the memory budget for records in flight
 	LogBuffer *logbuffer.Buffer // buffer of recent log lines; if nil, `weir logs` shows nothing from this node
 	// Leave makes the node finish its work and leave the cluster. It returns immediately.
 	Leave func()

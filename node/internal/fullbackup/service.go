@@ -31,7 +31,7 @@ import (
 	"weir/node/api"
 	"weir/node/internal/letters"
 	"weir/node/internal/runner"
-	"weir/stream"
+	"weir/stream/datapath"
 	"weir/topology"
 )
 
@@ -50,7 +50,7 @@ type Config struct {
 	DeadStore   *dead.Store // nil without a data directory
 	Bundles     *ship.Store
 	Dial        func(context.Context, topology.NodeID) (net.Conn, error) // opens a stream to a node's Service.Serve
-	Hooks       *stream.Hooks                                            // may be nil
+	Hooks       *datapath.Hooks                                          // may be nil
 	Log         *slog.Logger
 }
 

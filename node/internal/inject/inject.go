@@ -27,6 +27,8 @@ import (
 	"weir/node/internal/quiesce"
 	"weir/node/internal/report"
 	"weir/stream"
+	"weir/stream/datapath"
+	"weir/stream/send"
 	"weir/topology"
 )
 
@@ -76,8 +78,8 @@ type Injection struct {
 	ID stream.ID
 
 	// The remaining fields are protected by Registry.mu. outlet and source are nil until Inject has created them.
-	outlet  *stream.Outlet
-	source  *stream.Source
+	outlet  *send.Outlet
+	source  *send.Source
 	blocked bool // the records wait at a role that starts no more calls, so the node's drain must not wait for them
 }
 
@@ -87,14 +89,14 @@ type Config struct {
 	Consensus *consensus.Consensus
 	Links     *links.Opener
 	Holds     *quiesce.Holds
-	Budget    *stream.Budget
+	Budget    *datapath.Budget
 	NumRoles  int                  // how many roles of the node share Budget
 	Slack     func() time.Duration // how much to add to timeouts, because the machine is overloaded
 	// OnHealth returns the function through which an outlet of a pipeline reports unhealthy receivers.
 	OnHealth func(pipeline string) func(topology.Edge, health.Finding)
 	// ProposeFailure fails a pipeline, and returns when the cluster state shows that.
 	ProposeFailure func(ctx context.Context, pipeline string, failure state.Failure)
-	Hooks          *stream.Hooks // for the simulator; may be nil
+	Hooks          *datapath.Hooks // for the simulator; may be nil
 }
 
 // Registry tracks the injections of a node.
@@ -307,7 +309,7 @@ func (reg *Registry) Inject(ctx context.Context, in *Injection) error {
 	// Slack extends timeouts on an overloaded node. Share is the outlet's part of the node's memory budget, computed as if
 	// the injection were one more role. A partial injection sends no low-water marks, because a mark would declare the
 	// skipped records acked too.
-	outlet := stream.NewOutlet(stream.OutletConfig{
+	outlet := send.NewOutlet(send.OutletConfig{
 		Slack: reg.Slack, Pieces: pieces,
 		Pipeline: in.Pipeline, Role: in.Tap, Budget: reg.Budget, NoLowWater: in.Partial,
 		Share: reg.Budget.Max() / int64(reg.NumRoles+1), RecordMax: p.RecordMax, Hooks: reg.Hooks, OnHealth: reg.OnHealth(in.Pipeline),
@@ -315,12 +317,12 @@ func (reg *Registry) Inject(ctx context.Context, in *Injection) error {
 			cancel(&pipelineFailure{state.Failure{Reason: reason, ExitCode: exit, Role: role}})
 		},
 	})
-	cfg := stream.SourceConfig{ID: in.ID.Source, Gen: in.ID.Gen, Partition: in.Port, Reader: in.Reader, Outlet: outlet, Budget: reg.Budget}
+	cfg := send.SourceConfig{ID: in.ID.Source, Gen: in.ID.Gen, Partition: in.Port, Reader: in.Reader, Outlet: outlet, Budget: reg.Budget}
 	cfg.ReadsLines = !in.isReplayInto(p.Name) // Releases up to 0.7.0 stored dead letters without the mark of a document.
 	if in.isReplayInto(p.Name) {
 		cfg.Claim = replayClaim
 	}
-	source := stream.NewSource(cfg)
+	source := send.NewSource(cfg)
 	source.Pause(true) // until syncLoop has set the outlet's edges and checked whether the pipeline is paused
 	reg.markStarted(in, outlet, source)
 	defer reg.addToTotals(in)
@@ -429,8 +431,8 @@ func (reg *Registry) wantedLinks(s *state.State, p state.Pipeline, in *Injection
 // Started is an injection that has begun to send.
 type Started struct {
 	Pipeline, Tap string // as in Injection
-	Outlet        *stream.Outlet
-	Source        *stream.Source
+	Outlet        *send.Outlet
+	Source        *send.Source
 }
 
 // Started returns the injections that have begun to send.

@@ -7,11 +7,11 @@ import (
 	"weir/internal/roleconfig"
 	"weir/node/internal/healthreport"
 	"weir/node/internal/report"
-	"weir/stream"
+	"weir/stream/send"
 )
 
 // markStarted sets the outlet and source of an injection, which makes it appear in reports.
-func (reg *Registry) markStarted(in *Injection, o *stream.Outlet, s *stream.Source) {
+func (reg *Registry) markStarted(in *Injection, o *send.Outlet, s *send.Source) {
 	reg.mu.Lock()
 	defer reg.mu.Unlock()
 	in.outlet, in.source = o, s

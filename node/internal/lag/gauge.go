@@ -10,6 +10,7 @@ import (
 	"weir/node/internal/checkpoint"
 	"weir/node/internal/report"
 	"weir/stream"
+	"weir/stream/send"
 	"weir/stream/wire"
 )
 
@@ -157,7 +158,7 @@ func (g *Gauge) Measure(c state.Claim, lagAfter func(stream.Position) (stream.La
 
 // MeasureBlocks records how much input is in flight and how much was read, in the lag's unit, and how many lines were
 // read. Status can then convert the lag to lines. It must be called after measure.
-func (g *Gauge) MeasureBlocks(source *stream.Source, lagAfter func(stream.Position) (stream.Lag, error)) {
+func (g *Gauge) MeasureBlocks(source *send.Source, lagAfter func(stream.Position) (stream.Lag, error)) {
 	g.mu.Lock()
 	last := g.last
 	g.mu.Unlock()
@@ -196,7 +197,7 @@ func ackedPosition(mark wire.LowWater) stream.Position {
 
 // Status returns the last lag, and the reason if no newer one is available. st is what this node has read of the
 // partition.
-func (g *Gauge) Status(st stream.SourceStats, done bool) (_ api.Lag, staleReason string) {
+func (g *Gauge) Status(st send.SourceStats, done bool) (_ api.Lag, staleReason string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	cur, age := g.last, time.Since(g.last.takenAt)
@@ -229,7 +230,7 @@ func (g *Gauge) Status(st stream.SourceStats, done bool) (_ api.Lag, staleReason
 // IsLagInFlight reports whether the lag of an unbounded input consists only of records that are already in flight. That
 // is normal while a sink delays its acks, for example to fill an S3 object. The size of those records is estimated from
 // the mean of all records, so a lag of up to twice the estimate counts.
-func (g *Gauge) IsLagInFlight(st stream.SourceStats) bool {
+func (g *Gauge) IsLagInFlight(st send.SourceStats) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	cur, inFlight, amountRead := g.last, st.Read-min(st.Acked, st.Read), max(st.Lines, st.Read)

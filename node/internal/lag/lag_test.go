@@ -11,6 +11,7 @@ import (
 	"weir/consensus/state"
 	"weir/node/api"
 	"weir/stream"
+	"weir/stream/send"
 	"weir/stream/wire"
 )
 
@@ -41,7 +42,7 @@ func (q *fakeQueue) measureNow() (api.Lag, string) {
 		}
 		return lag, q.err
 	})
-	return q.Status(stream.SourceStats{}, false)
+	return q.Status(send.SourceStats{}, false)
 }
 
 func TestLagTrend(t *testing.T) {
@@ -121,11 +122,11 @@ func TestLagInFlight(t *testing.T) {
 		q := &fakeQueue{entries: 500}
 		q.RecordAck(wire.LowWater{Gen: 1})
 		q.measureNow()
-		if got := q.IsLagInFlight(stream.SourceStats{Read: read, Lines: read}); got != want {
+		if got := q.IsLagInFlight(send.SourceStats{Read: read, Lines: read}); got != want {
 			t.Errorf("%d of 500 entries are read: in flight is %v", read, got)
 		}
 		q.RecordAck(wire.LowWater{Gen: 1, Next: read})
-		if got := q.IsLagInFlight(stream.SourceStats{Read: read, Acked: read, Lines: read}); got != want {
+		if got := q.IsLagInFlight(send.SourceStats{Read: read, Acked: read, Lines: read}); got != want {
 			t.Errorf("%d of 500 entries are acked since the measurement: in flight is %v", read, got)
 		}
 	}

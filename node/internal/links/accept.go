@@ -7,12 +7,12 @@ import (
 
 	"weir/consensus/state"
 	"weir/node/internal/membership"
-	"weir/stream"
+	"weir/stream/receive"
 	"weir/topology"
 )
 
 // Validate returns an error unless s contains the link's edge, and the nodes at both ends serve their roles.
-func Validate(s *state.State, l *stream.Incoming, sender, receiver topology.NodeID) error {
+func Validate(s *state.State, l *receive.Incoming, sender, receiver topology.NodeID) error {
 	p, ok := s.Pipeline(l.Pipeline)
 	full := p.WithDraining() // includes the draining roles and edges
 	switch {

@@ -11,15 +11,15 @@ import (
 
 	"weir/gossip"
 	"weir/internal/base/platform"
-	"weir/stream"
 	"weir/stream/mux"
+	"weir/stream/send"
 	"weir/topology"
 )
 
 const (
-	// minReportedOutage is how long a link must have been failing before status reports it. It equals stream.Silence, the
+	// minReportedOutage is how long a link must have been failing before status reports it. It equals send.Silence, the
 	// time after which a link that carries nothing is closed.
-	minReportedOutage = stream.Silence
+	minReportedOutage = send.Silence
 	// maxFailureGap is the longest time between two errors that count as the same outage. It exceeds one attempt to open the
 	// link plus the backoff before that attempt.
 	maxFailureGap = 3 * maxRetryDelay
@@ -60,15 +60,15 @@ func (op *Opener) markOpening(l topology.Link, now time.Time) {
 
 // recordFailure records why a link failed. start is when this attempt to open and use the link started.
 func (op *Opener) recordFailure(l topology.Link, err error, start, now time.Time) {
-	// A link closes with ErrSilent once it has carried nothing for the duration stream.Silence.
-	silent := errors.Is(err, stream.ErrSilent)
+	// A link closes with ErrSilent once it has carried nothing for the duration send.Silence.
+	silent := errors.Is(err, send.ErrSilent)
 	reason := op.explainFailure(l.To, err)
 	op.mu.Lock()
 	f := op.failures[sendingRoleOf(l)][l]
 	isNewOutage := now.Sub(f.lastAt) > maxFailureGap
 	switch {
 	case silent:
-		f.firstAt = now.Add(-stream.Silence)
+		f.firstAt = now.Add(-send.Silence)
 	case isNewOutage && now.Sub(start) > maxRetryDelay: // An attempt that lasted this long is taken to have worked until now.
 		f.firstAt = now
 	case isNewOutage:
@@ -96,7 +96,7 @@ func (op *Opener) clearFailure(l topology.Link) {
 // Troubles returns messages for weir status about the links of a role that do not work although gossip considers their
 // peers alive. edges has the stats of the role's edges. Links of lossy edges, and those to ejected nodes, are listed
 // separately, because the role does not wait for them. Troubles also forgets the failures of links that work again.
-func (op *Opener) Troubles(pipeline, role string, edges []stream.EdgeStats) (lossless, lossy []string) {
+func (op *Opener) Troubles(pipeline, role string, edges []send.EdgeStats) (lossless, lossy []string) {
 	now := time.Now()
 	p, _ := op.cfg.State().Pipeline(pipeline)
 	alive := make(map[topology.NodeID]bool)
@@ -108,10 +108,10 @@ func (op *Opener) Troubles(pipeline, role string, edges []stream.EdgeStats) (los
 	failures := op.failures[sendingRole{pipeline, role}]
 	for l, f := range failures {
 		// Carrying lists the peers to which the edge has a working link.
-		works := func(st stream.EdgeStats) bool { return st.Edge == l.Edge && slices.Contains(st.Carrying, l.To) }
+		works := func(st send.EdgeStats) bool { return st.Edge == l.Edge && slices.Contains(st.Carrying, l.To) }
 		list := &lossless
 		_, isEjected := p.Ejection(l.Edge.To, l.To)
-		if isEjected || slices.ContainsFunc(edges, func(st stream.EdgeStats) bool { return st.Edge == l.Edge && st.Lossy }) {
+		if isEjected || slices.ContainsFunc(edges, func(st send.EdgeStats) bool { return st.Edge == l.Edge && st.Lossy }) {
 			list = &lossy
 		}
 		switch {
@@ -144,7 +144,7 @@ func (op *Opener) Unreachable() map[topology.NodeID]bool {
 // explainFailure describes why a link to a live peer does not work. It blames the MTU for a timeout only on evidence:
 // the kernel knows that it is too small, or heartbeats, which are small, pass on the same path.
 func (op *Opener) explainFailure(to topology.NodeID, err error) string {
-	timeouts := []error{stream.ErrSilent, mux.ErrNoAnswer, os.ErrDeadlineExceeded, context.DeadlineExceeded}
+	timeouts := []error{send.ErrSilent, mux.ErrNoAnswer, os.ErrDeadlineExceeded, context.DeadlineExceeded}
 	if !slices.ContainsFunc(timeouts, func(timeout error) bool { return errors.Is(err, timeout) }) {
 		return err.Error()
 	}

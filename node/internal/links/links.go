@@ -16,8 +16,9 @@ import (
 	"weir/consensus/state"
 	"weir/gossip"
 	"weir/internal/base/wait"
-	"weir/stream"
+	"weir/stream/datapath"
 	"weir/stream/mux"
+	"weir/stream/send"
 	"weir/topology"
 )
 
@@ -37,7 +38,7 @@ type Config struct {
 	AddrOf  func(topology.NodeID) string
 	State   func() *state.State
 	Members func() []gossip.Member
-	Hooks   *stream.Hooks // for the simulator; may be nil
+	Hooks   *datapath.Hooks // for the simulator; may be nil
 	Log     *slog.Logger
 
 	// Resting tells whether the node is in idle mode, in which it holds no records and so needs no heartbeats. It returns
@@ -48,7 +49,7 @@ type Config struct {
 
 // BugDeaf is a planted bug that the simulator must find: the node is deaf to the death of its peers, because it
 // exchanges no heartbeats with them.
-const BugDeaf stream.Bug = "heartbeat that never fires"
+const BugDeaf datapath.Bug = "heartbeat that never fires"
 
 // Opener opens the links that start at this node, and tracks their failures. Its methods may be called concurrently.
 type Opener struct {
@@ -91,7 +92,7 @@ func (op *Opener) NewSet() *Set {
 func (s *Set) Wait() { s.group.Wait() }
 
 // Open keeps a link of an outlet open until ctx is done or the link is drained. It does not block.
-func (s *Set) Open(ctx context.Context, o *stream.Outlet, l topology.Link) {
+func (s *Set) Open(ctx context.Context, o *send.Outlet, l topology.Link) {
 	previous := s.links[l]
 	ml := &managedLink{drain: make(chan struct{}), done: make(chan struct{})}
 	s.links[l] = ml
@@ -118,7 +119,7 @@ func (s *Set) Drain(l topology.Link) {
 
 // Want reconciles the set with want, the links that should exist. It opens the missing links, drains all others, and
 // updates the heartbeats.
-func (s *Set) Want(ctx context.Context, o *stream.Outlet, want map[topology.Link]bool) {
+func (s *Set) Want(ctx context.Context, o *send.Outlet, want map[topology.Link]bool) {
 	for l := range s.links {
 		if !want[l] {
 			s.Drain(l)
@@ -183,14 +184,14 @@ func (s *Set) afterDrainsTo(peer topology.NodeID, stop context.CancelFunc) {
 }
 
 // reconnectLoop reopens a link whenever it breaks, each time with a new generation, until it is drained or ctx is done.
-func (op *Opener) reconnectLoop(ctx context.Context, o *stream.Outlet, l topology.Link, drain <-chan struct{}) {
+func (op *Opener) reconnectLoop(ctx context.Context, o *send.Outlet, l topology.Link, drain <-chan struct{}) {
 	op.markOpening(l, time.Now())
 	defer op.clearFailure(l)
 	backoff := wait.Backoff{Min: minRetryDelay, Max: maxRetryDelay}
 	for ctx.Err() == nil {
 		start := time.Now()
 		err := op.connectAndServe(ctx, o, l, drain)
-		if errors.Is(err, stream.ErrDrained) {
+		if errors.Is(err, send.ErrDrained) {
 			// Sometimes reports to the simulator that a rare branch was taken, so that it can measure its coverage.
 			op.cfg.Hooks.Sometimes("a link is drained")
 			op.cfg.Log.Debug("link drained", "link", l.Edge, "peer", l.To)
@@ -204,7 +205,7 @@ func (op *Opener) reconnectLoop(ctx context.Context, o *stream.Outlet, l topolog
 		}
 		delay := backoff.Next()
 		op.recordFailure(l, err, start, time.Now())
-		if errors.Is(err, stream.ErrSilent) {
+		if errors.Is(err, send.ErrSilent) {
 			// The peer has not responded, so large packets may be getting lost. Connections over loopback use larger packets than
 			// others, and Narrow makes them fall back to small ones. It has no effect elsewhere.
 			op.cfg.Mux.Narrow(l.To, op.cfg.AddrOf(l.To))
@@ -221,7 +222,7 @@ func (op *Opener) reconnectLoop(ctx context.Context, o *stream.Outlet, l topolog
 }
 
 // connectAndServe opens the link once, and returns when it breaks or is drained.
-func (op *Opener) connectAndServe(ctx context.Context, o *stream.Outlet, l topology.Link, drain <-chan struct{}) error {
+func (op *Opener) connectAndServe(ctx context.Context, o *send.Outlet, l topology.Link, drain <-chan struct{}) error {
 	s := op.cfg.State()
 	if _, ok := s.Node(l.To); !ok {
 		return errors.New("the peer is not a cluster member")
@@ -242,9 +243,9 @@ func (op *Opener) connectAndServe(ctx context.Context, o *stream.Outlet, l topol
 		}
 	})
 	// Hello is the link's first message. The receiver uses Boot and Generation to reject an outdated attempt.
-	hello := stream.Hello{Link: l, Boot: op.cfg.Self.Boot, Generation: op.generation.Add(1), Epoch: s.Epoch}
+	hello := datapath.Hello{Link: l, Boot: op.cfg.Self.Boot, Generation: op.generation.Add(1), Epoch: s.Epoch}
 	err = o.Serve(ctx, conn, hello, drain)
-	if remote, ok := conn.(interface{ RetireConn() }); ok && errors.Is(err, stream.ErrSilent) {
+	if remote, ok := conn.(interface{ RetireConn() }); ok && errors.Is(err, send.ErrSilent) {
 		remote.RetireConn()
 	}
 	return err

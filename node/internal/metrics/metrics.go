@@ -22,6 +22,7 @@ import (
 	"weir/node/internal/healthreport"
 	"weir/node/internal/report"
 	"weir/stream"
+	"weir/stream/send"
 	"weir/topology"
 )
 
@@ -292,7 +293,7 @@ func (out sampleWriter) writeTapLag(node string, r report.Role) {
 }
 
 // writeLatency writes the latency histogram of an edge. The edge measures with fine buckets: countsByBucket maps the index
-// of each to its count, and stream.BucketMax gives its upper bound in microseconds.
+// of each to its count, and send.BucketMax gives its upper bound in microseconds.
 //
 // The exported histogram is coarser, with one bucket for each power of 4 from 64 µs to 67 s. No fine bucket straddles one
 // of these bounds, so the counts are exact. The sum takes each latency to be the upper bound of its fine bucket, which
@@ -301,13 +302,13 @@ func (out sampleWriter) writeLatency(countsByBucket map[int]uint64, labels []str
 	var count, micros uint64
 	for i, n := range countsByBucket {
 		count += n
-		micros += n * stream.BucketMax(i)
+		micros += n * send.BucketMax(i)
 	}
 	buckets := make(map[float64]uint64)
 	for bound := uint64(1 << 6); bound <= 1<<26; bound *= 4 {
 		var below uint64
 		for i, n := range countsByBucket {
-			if stream.BucketMax(i) < bound {
+			if send.BucketMax(i) < bound {
 				below += n
 			}
 		}

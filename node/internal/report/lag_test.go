@@ -6,7 +6,7 @@ import (
 
 	"weir/consensus/state"
 	"weir/node/api"
-	"weir/stream"
+	"weir/stream/datapath"
 	"weir/topology"
 )
 
@@ -59,11 +59,11 @@ func TestProgressWithinABlock(t *testing.T) {
 	}}}
 	s := &state.State{Roster: []topology.Node{{ID: "a", Roles: []string{"in", "out"}}}}
 	tap := Role{
-		Pipeline: "p", Role: "in", Tap: true, Lines: 600, Times: stream.Times{Busy: time.Millisecond},
+		Pipeline: "p", Role: "in", Tap: true, Lines: 600, Times: datapath.Times{Busy: time.Millisecond},
 		Taps:   []api.Tap{{Lag: api.Lag{Unit: "bytes", Behind: 600, Total: 600}}},
 		Blocks: Blocks{InFlight: 600, Read: 600, Lines: 600},
 	}
-	sink := Role{Pipeline: "p", Role: "out", Lines: 150, Times: stream.Times{Handlers: 1, Idle: 30 * time.Second}}
+	sink := Role{Pipeline: "p", Role: "out", Lines: 150, Times: datapath.Times{Handlers: 1, Idle: 30 * time.Second}}
 	got := Survey{
 		Last:     map[topology.NodeID]Node{"a": {Roles: []Role{tap, sink}}},
 		Answered: map[topology.NodeID]bool{"a": true},

@@ -20,8 +20,9 @@ import (
 	"weir/internal/responsecache"
 	"weir/node/api"
 	"weir/node/internal/healthreport"
-	"weir/stream"
+	"weir/stream/datapath"
 	"weir/stream/mux"
+	"weir/stream/send"
 	"weir/topology"
 )
 
@@ -153,13 +154,13 @@ type Role struct {
 
 	Interpreted []string `json:"interpreted,omitempty"` // parts of its jq filters that are interpreted instead of compiled
 
-	Times       stream.Times `json:"times"`                  // how long its handlers were busy, blocked and idle
-	Handled     uint64       `json:"handled,omitempty"`      // records passed to a handler; taps and sinks count theirs in Records
-	Unfinished  int          `json:"unfinished,omitempty"`   // records that are in handlers now
-	Dead        uint64       `json:"dead,omitempty"`         // dead letters created
-	FailedLines uint64       `json:"failed_lines,omitempty"` // lines in those dead letters that have been stored
-	NoSuccess   bool         `json:"no_success,omitempty"`   // it is known that no line has succeeded; false if one has, or if that is unknown
-	LacksMemory bool         `json:"lacks_memory,omitempty"` // the last time that it blocked, it was waiting for memory
+	Times       datapath.Times `json:"times"`                  // how long its handlers were busy, blocked and idle
+	Handled     uint64         `json:"handled,omitempty"`      // records passed to a handler; taps and sinks count theirs in Records
+	Unfinished  int            `json:"unfinished,omitempty"`   // records that are in handlers now
+	Dead        uint64         `json:"dead,omitempty"`         // dead letters created
+	FailedLines uint64         `json:"failed_lines,omitempty"` // lines in those dead letters that have been stored
+	NoSuccess   bool           `json:"no_success,omitempty"`   // it is known that no line has succeeded; false if one has, or if that is unknown
+	LacksMemory bool           `json:"lacks_memory,omitempty"` // the last time that it blocked, it was waiting for memory
 
 	NewDeadLines  uint64 `json:"new_dead_lines,omitempty"`  // lines that count towards --max-dead
 	DeadPortLines uint64 `json:"dead_port_lines,omitempty"` // lines that went to the port "dead"
@@ -209,7 +210,7 @@ type MemoryLimited struct {
 }
 
 // NewEdge builds the report of an edge from the stats of its outlet.
-func NewEdge(pipeline string, st stream.EdgeStats) Edge {
+func NewEdge(pipeline string, st send.EdgeStats) Edge {
 	e := Edge{Acked: st.Acked, Nacked: st.Nacked, Latency: make(map[int]uint64), Edge: api.Edge{
 		Pipeline: pipeline, From: st.Edge.Source(), To: st.Edge.To, Links: st.Links,
 		InflightRecords: int64(st.Inflight), CreditUsed: int64(st.CreditUsed), CreditLimit: int64(st.CreditLimit),

@@ -10,7 +10,7 @@ import (
 	"weir/consensus/state"
 	"weir/gossip"
 	"weir/node/api"
-	"weir/stream"
+	"weir/stream/send"
 	"weir/topology"
 )
 
@@ -181,13 +181,13 @@ func (v Survey) edgeStatus(s *state.State) []api.Edge {
 					}
 				}
 			}
-			var latency [stream.LatencyBuckets]uint64
+			var latency [send.LatencyBuckets]uint64
 			for i, n := range sum.Latency {
 				if i >= 0 && i < len(latency) { // a newer release may report more buckets
 					latency[i] = n
 				}
 			}
-			sum.P99US = int64(stream.Quantile(&latency, 0.99)) // the 99th percentile of the latency, in microseconds
+			sum.P99US = int64(send.Quantile(&latency, 0.99)) // the 99th percentile of the latency, in microseconds
 			sum.CompressionRatio = float64(sum.BatchBytesTotal) / float64(max(sum.WireBytesTotal, 1))
 			sums = append(sums, sum.Edge)
 		}

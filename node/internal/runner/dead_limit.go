@@ -9,6 +9,7 @@ import (
 
 	"weir/consensus/state"
 	"weir/stream"
+	"weir/stream/receive"
 )
 
 // With --max-dead, the command that runs a pipeline polls the sum of the roles' new dead letters, and drains the run
@@ -65,7 +66,7 @@ func (rr *roleRunner) stopAtDeadLimit() bool {
 	return rr.deadLimit.isStopped
 }
 
-// admitDeadLetter is the role's stream.InletConfig.AdmitDeadLetter. A dead letter that exists belongs to a record that an
+// admitDeadLetter is the role's receive.InletConfig.AdmitDeadLetter. A dead letter that exists belongs to a record that an
 // earlier run has left unacked.
 func (rr *roleRunner) admitDeadLetter(l stream.Letter, mayReject bool) bool {
 	return rr.DeadExists(l) || rr.countTowardsDeadLimit(l.Record.Out, mayReject)
@@ -83,14 +84,14 @@ func (rr *roleRunner) shardDeadLetterFunc(p state.Pipeline) func(context.Context
 	}
 }
 
-// countDeadPortLines is the role's stream.OutletConfig.OnDeadLetter.
+// countDeadPortLines is the role's send.OutletConfig.OnDeadLetter.
 func (rr *roleRunner) countDeadPortLines(letter stream.Out) {
 	rr.deadLimit.portLines.Add(failedLinesOf(letter))
 }
 
 // applyDeadLimit connects an inlet to the limit. The lines of a block count only when they are written, so few such
 // writes may be pending. A built-in step also gets small batches, since it finishes all blocks of a batch.
-func (rr *roleRunner) applyDeadLimit(in *stream.InletConfig) {
+func (rr *roleRunner) applyDeadLimit(in *receive.InletConfig) {
 	if rr.MaxDead == nil {
 		return
 	}

@@ -10,6 +10,7 @@ import (
 	"weir/internal/base/wait"
 	"weir/node/internal/membership"
 	"weir/stream"
+	"weir/stream/send"
 )
 
 // This file handles roles with state while their node drains. Such a role has two halves: it stores its input like a
@@ -43,7 +44,7 @@ func (rr *roleRunner) pendingWork() (hasInput, hasResults bool) {
 	// from there but are not acked. Call Holds first: a result that leaves the state between the two checks has by then been
 	// counted by its source, whereas in the opposite order both checks could miss it.
 	hasInput, hasResults = rr.state.Holds()
-	return hasInput, hasResults || slices.ContainsFunc(rr.tap.Sources(), func(source *stream.Source) bool {
+	return hasInput, hasResults || slices.ContainsFunc(rr.tap.Sources(), func(source *send.Source) bool {
 		return source.Stats().Read != source.Stats().Acked
 	})
 }

@@ -13,7 +13,9 @@ import (
 	"weir/node/internal/hotswap"
 	"weir/node/internal/quiesce"
 	"weir/node/internal/report"
-	"weir/stream"
+	"weir/stream/datapath"
+	"weir/stream/send"
+	"weir/stream/sinkhandler"
 	"weir/topology"
 )
 
@@ -103,9 +105,9 @@ func (rn *Runner) Halt(ctx context.Context, req quiesce.HaltRequest) (resp quies
 		}
 		st := rr.inlet.HaltStatus(ctx)
 		switch st.Halt {
-		case stream.HaltHolding: // halted, and keeps its queued records
+		case datapath.HaltHolding: // halted, and keeps its queued records
 			resp.Holding = append(resp.Holding, rr.key.Role)
-		case stream.HaltReturning: // halted, and returns its queued records to their senders
+		case datapath.HaltReturning: // halted, and returns its queued records to their senders
 			resp.Returning = append(resp.Returning, rr.key.Role)
 		default:
 			resp.Open = append(resp.Open, rr.key.Role) // not halted
@@ -113,14 +115,14 @@ func (rn *Runner) Halt(ctx context.Context, req quiesce.HaltRequest) (resp quies
 		// st.Works means that the role is still processing records, and resp.Works that any role is. A halted role that is
 		// still processing has calls in flight, which sets the flag resp.Calls.
 		resp.Works = resp.Works || st.Works
-		if st.Works && st.Halt != stream.HaltNone {
+		if st.Works && st.Halt != datapath.HaltNone {
 			resp.Calls = true
 			longest, _ := rr.inlet.LongestCall()
 			resp.Longest = max(resp.Longest, longest)
 		}
 		// The flag resp.Buffers means that a sink has buffered records. req.Stores is a request to flush them, which the
 		// requesting node makes once all other work has stopped.
-		if rr.input != nil && slices.ContainsFunc(rr.input.Handlers(), func(h *stream.SinkHandler) bool { return h.RecordsUnstored() > 0 }) {
+		if rr.input != nil && slices.ContainsFunc(rr.input.Handlers(), func(h *sinkhandler.Handler) bool { return h.RecordsUnstored() > 0 }) {
 			resp.Buffers = true
 			if req.Stores {
 				rr.inlet.FlushBuffer()
@@ -133,7 +135,7 @@ func (rn *Runner) Halt(ctx context.Context, req quiesce.HaltRequest) (resp quies
 // isOnlyReceiverOf reports whether one of these local roles has no link to another node of rr's role, and would send any
 // returned record back to rr. A node that has left the roster gets no new links.
 func (rr *roleRunner) isOnlyReceiverOf(senders []*roleRunner) bool {
-	isOnlyLink := func(e stream.EdgeStats) bool { return e.Edge.To == rr.key.Role && e.Links == 1 }
+	isOnlyLink := func(e send.EdgeStats) bool { return e.Edge.To == rr.key.Role && e.Links == 1 }
 	return slices.ContainsFunc(senders, func(sender *roleRunner) bool {
 		return sender.outlet != nil && slices.ContainsFunc(sender.outlet.Stats(), isOnlyLink)
 	})
@@ -146,15 +148,15 @@ func (rr *roleRunner) renewHalt(holdsQueue bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.resumeTimer == nil {
-		h.resumeTimer = time.AfterFunc(haltLeaseTimeout, func() { rr.inlet.Halt(stream.HaltNone) })
+		h.resumeTimer = time.AfterFunc(haltLeaseTimeout, func() { rr.inlet.Halt(datapath.HaltNone) })
 		context.AfterFunc(rr.ctx, func() { h.resumeTimer.Stop() })
 	}
 	h.resumeTimer.Reset(haltLeaseTimeout)
 	h.holdsQueue = h.holdsQueue || holdsQueue
 	if h.holdsQueue {
-		rr.inlet.Halt(stream.HaltHolding)
+		rr.inlet.Halt(datapath.HaltHolding)
 	} else {
-		rr.inlet.Halt(stream.HaltReturning)
+		rr.inlet.Halt(datapath.HaltReturning)
 	}
 }
 

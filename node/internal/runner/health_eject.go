@@ -9,7 +9,7 @@ import (
 	"weir/consensus/state"
 	"weir/internal/base/wait"
 	"weir/internal/roleconfig"
-	"weir/stream"
+	"weir/stream/send"
 	"weir/topology"
 )
 
@@ -111,7 +111,7 @@ func (rn *Runner) reviewEjections(ctx context.Context, s *state.State) (pollAgai
 func (rn *Runner) peerEjections(s *state.State) (ejections []state.Command) {
 	// Collect all outlets on this node. Besides those of the roles, there is one for each injection, which is a temporary
 	// source that sends records into a pipeline without a tap, for "weir put" or to replay dead letters.
-	outlets := make(map[*stream.Outlet]string) // the pipeline of each outlet
+	outlets := make(map[*send.Outlet]string) // the pipeline of each outlet
 	for _, in := range rn.Injections.Started() {
 		outlets[in.Outlet] = in.Pipeline
 	}

@@ -10,8 +10,8 @@ import (
 
 	"weir/internal/roleconfig"
 	"weir/node/internal/links"
-	"weir/stream"
 	"weir/stream/mux"
+	"weir/stream/receive"
 	"weir/stream/wire"
 	"weir/topology"
 )
@@ -24,7 +24,7 @@ const catchUpTimeout = 2 * time.Second
 // Each node computes its links from its own copy of the cluster state, so the sender may be ahead of this node. A link
 // that the local state does not allow therefore gets up to catchUpTimeout to become valid before it is rejected.
 func (rn *Runner) HandleLink(ctx context.Context, p mux.Peer, c net.Conn) {
-	l, err := stream.Accept(c)
+	l, err := receive.Accept(c)
 	if err != nil {
 		rn.Log.Debug("link not accepted", "peer", p.ID, "err", err)
 		return
@@ -70,7 +70,7 @@ var errStaleState = errors.New("this node's state is behind: try again")
 
 // awaitLinkTarget returns the running role that a link leads to. It waits up to catchUpTimeout for the role to start,
 // or for a newer cluster state if the sender has one.
-func (rn *Runner) awaitLinkTarget(ctx context.Context, l *stream.Incoming, sender topology.NodeID) (*roleRunner, error) {
+func (rn *Runner) awaitLinkTarget(ctx context.Context, l *receive.Incoming, sender topology.NodeID) (*roleRunner, error) {
 	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
 	for {

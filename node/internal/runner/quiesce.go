@@ -3,7 +3,7 @@ package runner
 import (
 	"weir/internal/base/wait"
 	"weir/node/internal/quiesce"
-	"weir/stream"
+	"weir/stream/send"
 	"weir/topology"
 )
 
@@ -32,7 +32,7 @@ func (rn *Runner) Quiesce(req quiesce.InFlightRequest) quiesce.InFlightResponse 
 	return resp
 }
 
-func busyEdges(outlet *stream.Outlet) (edges []topology.Edge) {
+func busyEdges(outlet *send.Outlet) (edges []topology.Edge) {
 	for _, e := range outlet.Stats() {
 		if e.Inflight > 0 || e.Links == 0 && !e.Lossy {
 			edges = append(edges, e.Edge)

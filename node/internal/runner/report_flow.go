@@ -5,7 +5,7 @@ import (
 
 	"weir/internal/roleconfig"
 	"weir/internal/state"
-	"weir/stream"
+	"weir/stream/send"
 )
 
 // AnswerFlow handles the RPC that asks for a state.Flow: a snapshot of how far the records of a pipeline have advanced on
@@ -14,7 +14,7 @@ import (
 //   - Heads says, for each source with unacked records, how far it has been read and acked.
 //   - Cursors says, for each role with state that takes its input in source order, which record of each source it needs next.
 func (rn *Runner) AnswerFlow(_ context.Context, pipeline string) (flow state.Flow, _ error) {
-	addSource := func(role string, source *stream.Source) {
+	addSource := func(role string, source *send.Source) {
 		// next is the ID of the source's next record, and acked is its low-water mark. blocked means that the source's outlet
 		// is waiting for credit or memory.
 		next, acked, blocked := source.Head()

@@ -7,6 +7,7 @@ import (
 	"weir/internal/ship/largefile"
 	"weir/node/internal/hotswap"
 	"weir/stream"
+	"weir/stream/receive"
 )
 
 // openFileScope lets the role use files that travel by reference, and returns the context in which it finds them. A tap
@@ -26,7 +27,7 @@ func (rr *roleRunner) openFileScope(ctx context.Context) context.Context {
 
 // configureFileRefs tells the inlet whether the role can process references. A sink needs no prefetching, because it
 // downloads several files concurrently, straight to their destination.
-func (rr *roleRunner) configureFileRefs(in *stream.InletConfig) {
+func (rr *roleRunner) configureFileRefs(in *receive.InletConfig) {
 	if rr.fileScope == nil {
 		return
 	}

@@ -3,7 +3,7 @@ package runner
 import (
 	"weir/consensus/state"
 	"weir/node/internal/membership"
-	"weir/stream"
+	"weir/stream/datapath"
 	"weir/topology"
 )
 
@@ -18,7 +18,7 @@ func (rn *Runner) updateRateLimits(s *state.State, p topology.Pipeline) {
 }
 
 // ratePerNode divides a rate by the number of nodes that serve the role.
-func ratePerNode(rate stream.Rate, p topology.Pipeline, role string, roster []topology.Node) stream.Rate {
+func ratePerNode(rate datapath.Rate, p topology.Pipeline, role string, roster []topology.Node) datapath.Rate {
 	rate.PerSecond /= float64(max(membership.CountServing(p, role, roster), 1))
 	return rate
 }

@@ -3,7 +3,7 @@ package runner
 import (
 	"testing"
 
-	"weir/stream"
+	"weir/stream/datapath"
 	"weir/topology"
 )
 
@@ -13,9 +13,9 @@ func TestRateIsDividedAmongNodes(t *testing.T) {
 		return topology.Node{ID: id, Roles: roles, Tags: []string{tag}}
 	}
 	roster := []topology.Node{node("a", "net", "api", "other"), node("b", "net", "p/api"), node("c", "x", "api"), node("d", "net", "other")}
-	rate := stream.Rate{PerSecond: 200, Lines: true}
+	rate := datapath.Rate{PerSecond: 200, Lines: true}
 	for nodes, want := range map[int]float64{4: 100, 1: 200, 0: 200} {
-		if got := ratePerNode(rate, p, "api", roster[:nodes]); got != (stream.Rate{PerSecond: want, Lines: true}) {
+		if got := ratePerNode(rate, p, "api", roster[:nodes]); got != (datapath.Rate{PerSecond: want, Lines: true}) {
 			t.Errorf("of %d nodes each has %+v, want %v", nodes, got, want)
 		}
 	}

@@ -24,6 +24,8 @@ import (
 	"weir/node/internal/links"
 	"weir/node/internal/taps"
 	"weir/stream"
+	"weir/stream/receive"
+	"weir/stream/send"
 	"weir/topology"
 )
 
@@ -47,8 +49,8 @@ type roleRunner struct {
 	// shipment holds the files that were fetched for a shipped role. If the handler has been replaced while the role ran,
 	// they are those of the newest one. Used only by Runner.Run.
 	shipment *shipment
-	outlet   *stream.Outlet // nil for a sink
-	inlet    *stream.Inlet  // nil for a tap
+	outlet   *send.Outlet   // nil for a sink
+	inlet    *receive.Inlet // nil for a tap
 	input    state.Input    // stores the incoming records of a sink or a role with state; otherwise nil
 	state    state.Role     // nil unless the role has state
 	tap      *taps.Reader   // has no partitions unless cfg.Tap is set
@@ -130,7 +132,7 @@ func newRoleRunner(ctx context.Context, env *nodeEnv, s *clusterstate.State, p c
 		}
 		// The outlet derives the IDs of outputs from the name in RoleInIDs. That is the role's own name, except that interchangeable
 		// roles after "send: split" use a common one, so that an output has the same ID whichever of them produces it.
-		rr.outlet = stream.NewOutlet(stream.OutletConfig{
+		rr.outlet = send.NewOutlet(send.OutletConfig{
 			Slack:    env.Slack, // extends timeouts while this process is starved of CPU
 			Pipeline: p.Name, Role: r.Name, RoleInIDs: sendsplit.CanonicalRole(p.Pipeline, r.Name), Budget: env.Budget,
 			// Share is the outlet's memory limit. Stamp adds a header to a job's records, which says that it has passed this role.
@@ -150,7 +152,7 @@ func newRoleRunner(ctx context.Context, env *nodeEnv, s *clusterstate.State, p c
 	}
 	// The inlet calls Claim to look up the newest fencing token of a source, and Dead to store a dead letter. Linger is how
 	// long a sink waits for a batch to grow.
-	in := stream.InletConfig{
+	in := receive.InletConfig{
 		Role: r.Name, Handler: env.wrapJobHandler(p, r.Name, cfg.Handler), Capacity: cfg.Capacity, HandlerLoops: cfg.HandlerLoops, Procs: cfg.Procs,
 		Outlet: rr.outlet, Attempts: cfg.Attempts, Backoff: cfg.Backoff.OrDefault(), Deadline: cfg.Deadline, Claim: env.claimNumber, Assembly: cfg.Assembly,
 		Dead: rr.countFailedLines(env.deadLetterFunc(p)), Budget: env.Budget,
@@ -168,7 +170,7 @@ func newRoleRunner(ctx context.Context, env *nodeEnv, s *clusterstate.State, p c
 	in.BatchRecords, in.BatchBytes = batchLimits(p, r, cfg)
 	rr.configureFileRefs(&in)
 	rr.applyDeadLimit(&in)
-	rr.inlet = stream.NewInlet(in)
+	rr.inlet = receive.NewInlet(in)
 	rr.slowCalls.fingerprint = cfg.Version // identifies the handler, so that only its own stored outputs are reused
 	rr.loadDeadLetters(p)
 	rr.inlet.SetRate(cfg.Rate) // the entire rate limit at first; updateRateLimits later divides it among the nodes

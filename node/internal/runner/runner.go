@@ -49,6 +49,8 @@ import (
 	"weir/node/internal/quiesce"
 	"weir/node/internal/taps"
 	"weir/stream"
+	"weir/stream/datapath"
+	"weir/stream/send"
 	"weir/topology"
 )
 
@@ -62,8 +64,8 @@ type Config struct {
 	Roles     []roleconfig.Role
 	Consensus *consensus.Consensus
 	Links     *links.Opener
-	Stores    *shardhost.Host // hosts the shards of roles with state; nil if no role sets Shard
-	Budget    *stream.Budget  // limits the memory of the records in flight on this node
+	Stores    *shardhost.Host  // hosts the shards of roles with state; nil if no role sets Shard
+	Budget    *datapath.Budget // limits the memory of the records in flight on this node
 	// Files gives roles access to files that travel by reference. If it is nil, no file may exceed a record.
 	Files *largefile.Service
 	// Slack returns how much to add to timeouts, because the machine is overloaded and schedules this process late.
@@ -102,7 +104,7 @@ type Config struct {
 	CheckLoad func(context.Context, topology.Pipeline, topology.Role) error
 	// Process builds a role of a pipeline whose roles all run on this one node, which is called the pipeline's Home.
 	Process func(topology.Pipeline, topology.Role) (roleconfig.Role, error)
-	Hooks   *stream.Hooks // for the simulator; may be nil
+	Hooks   *datapath.Hooks // for the simulator; may be nil
 	Log     *slog.Logger
 }
 
@@ -385,7 +387,7 @@ func (rn *Runner) SaveCheckpoints(ctx context.Context) {
 
 // Peek samples the records that leave this node on an edge. The returned context is canceled when the role stops. The
 // peek is nil if the role is not running here, or does not have the edge yet.
-func (rn *Runner) Peek(pipeline string, edge topology.Edge) (*stream.Peek, context.Context, error) {
+func (rn *Runner) Peek(pipeline string, edge topology.Edge) (*send.Peek, context.Context, error) {
 	rr := rn.findRole(roleconfig.Key{Pipeline: pipeline, Role: edge.From})
 	if rr == nil || rr.outlet == nil || rr.ctx.Err() != nil {
 		return nil, nil, nil

@@ -16,24 +16,26 @@ import (
 	"weir/internal/connector"
 	"weir/node/internal/membership"
 	"weir/stream"
+	"weir/stream/receive"
+	"weir/stream/sinkhandler"
 )
 
 // sinkInput adapts a role's Sink to state.Input, the interface through which a running role (a roleRunner) stores the
 // records that it receives. It also decides whether a file sink starts with an empty file. If the sink fails, it
 // withdraws the node from the role: the role stops here, and other nodes take over its work.
 type sinkInput struct {
-	*stream.SinkHandler
+	*sinkhandler.Handler
 	role *roleRunner
 }
 
 func newSinkInput(rr *roleRunner) sinkInput {
 	// Mark a failed flush as a problem of this node, so that the node withdraws from the role instead of failing the run.
-	cfg := stream.SinkHandlerConfig{Sink: withLocalFlushErrors(rr.cfg.Sink), Log: rr.Log.With("role", rr.key.Role), Hooks: rr.Hooks}
-	return sinkInput{stream.NewSinkHandler(cfg), rr}
+	cfg := sinkhandler.Config{Sink: withLocalFlushErrors(rr.cfg.Sink), Log: rr.Log.With("role", rr.key.Role), Hooks: rr.Hooks}
+	return sinkInput{sinkhandler.New(cfg), rr}
 }
 
-func (in sinkInput) Attach(inlet *stream.InletConfig) {
-	inlet.Handler = in.SinkHandler
+func (in sinkInput) Attach(inlet *receive.InletConfig) {
+	inlet.Handler = in.Handler
 	inlet.OnLowWater = in.ForgetBelow // The sink may remove the IDs below each new low-water mark from its dedup set.
 	inlet.OnFlush = in.OnFlush()
 }
@@ -49,7 +51,7 @@ func (in sinkInput) Begin(context.Context) error {
 // Run runs the sink's background work. If that fails and other nodes can take over, this node withdraws from the role.
 func (in sinkInput) Run(ctx context.Context) error {
 	group, ctx := errgroup.WithContext(ctx)
-	group.Go(func() error { return in.SinkHandler.Run(ctx) })
+	group.Go(func() error { return in.Handler.Run(ctx) })
 	if sink, ok := in.role.cfg.Sink.(connector.Publisher); ok {
 		group.Go(func() error { return sink.PublishOutputs(ctx) })
 	}
@@ -58,7 +60,7 @@ func (in sinkInput) Run(ctx context.Context) error {
 	return err
 }
 
-func (in sinkInput) Handlers() []*stream.SinkHandler { return []*stream.SinkHandler{in.SinkHandler} }
+func (in sinkInput) Handlers() []*sinkhandler.Handler { return []*sinkhandler.Handler{in.Handler} }
 
 // Missing returns, for each JSON field that the sink reads, how many lines did not have it.
 func (in sinkInput) Missing() []fieldpath.Count {

@@ -9,7 +9,7 @@ import (
 
 	"weir/consensus/state"
 	"weir/node/internal/report"
-	"weir/stream"
+	"weir/stream/send"
 	"weir/topology"
 )
 
@@ -29,7 +29,7 @@ const highWaterFileBytes = 16
 // The file is not synced, and errors are ignored, because only a statistic depends on it. Call stop when the source has
 // returned. It removes the file, so that only a crash leaves one behind. A node without a data directory relies on
 // readerLost, which says that the previous reader may have crashed with records in flight.
-func (t *Reader) trackHighWater(cfg *stream.SourceConfig, readerLost bool) (stop func()) {
+func (t *Reader) trackHighWater(cfg *send.SourceConfig, readerLost bool) (stop func()) {
 	p := t.pipeline()
 	if t.caps.ReadsOnce || !slices.ContainsFunc(p.Roles, func(r topology.Role) bool { return report.MakesCalls(r.Kind) }) {
 		return func() {}

@@ -12,6 +12,7 @@ import (
 	"weir/node/internal/lag"
 	"weir/node/internal/membership"
 	"weir/stream"
+	"weir/stream/send"
 )
 
 // maxLagConcurrency is how many partitions of a tap are measured concurrently.
@@ -23,7 +24,7 @@ func (t *Reader) measureLags(ctx context.Context) error {
 	s := t.Consensus.State()
 	p, _ := s.Pipeline(t.Key.Pipeline)
 	claims := make(map[*partitionState]state.Claim)
-	sources := make(map[*partitionState]*stream.Source)
+	sources := make(map[*partitionState]*send.Source)
 	t.mu.Lock()
 	for _, part := range t.partitions {
 		c, _ := p.Claim(t.Key.Role, part.name)

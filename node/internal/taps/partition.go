@@ -9,6 +9,7 @@ import (
 	"weir/node/internal/checkpoint"
 	"weir/node/internal/lag"
 	"weir/stream"
+	"weir/stream/send"
 	"weir/stream/wire"
 	"weir/topology"
 )
@@ -29,10 +30,10 @@ type partitionState struct {
 	// was never made. It is tracked only for taps whose partitions can be deleted.
 	claimSeen bool
 
-	run       *partitionRun      // the current attempt to read the partition; nil unless this node is working on it
-	pastStats stream.SourceStats // totals of earlier attempts
-	lostClaim uint64             // number of the newest claim that this node has lost
-	done      bool               // some node has read it to its end, and all records are acked
+	run       *partitionRun    // the current attempt to read the partition; nil unless this node is working on it
+	pastStats send.SourceStats // totals of earlier attempts
+	lostClaim uint64           // number of the newest claim that this node has lost
+	done      bool             // some node has read it to its end, and all records are acked
 
 	doneGen   uint64 // the generation that is done
 	doneClaim uint64 // number of the claim under which it finished
@@ -81,7 +82,7 @@ func (p *partitionState) resumePoint(c state.Claim, downstream wire.LowWater) wi
 }
 
 // stats returns what this node has read of the partition under all claims.
-func (p *partitionState) stats() stream.SourceStats {
+func (p *partitionState) stats() send.SourceStats {
 	st := p.pastStats
 	if p.run != nil && p.run.source != nil {
 		cur := p.run.source.Stats()
@@ -99,7 +100,7 @@ type partitionRun struct {
 	claim       state.Claim     // Number is 0 if the tap makes no claims
 	ctx         context.Context // canceled with errClaimLost if the claim is lost
 	cancel      context.CancelCauseFunc
-	source      *stream.Source  // nil until the partition is open; protected by Reader.mu
+	source      *send.Source    // nil until the partition is open; protected by Reader.mu
 	checkpoints *runCheckpoints // set together with source
 	leaderless  bool            // no leader has confirmed the claim, so its position may be old
 	readerLost  bool            // the previous reader may have crashed with records in flight

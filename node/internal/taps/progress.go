@@ -5,7 +5,7 @@ import (
 
 	"weir/node/internal/checkpoint"
 	"weir/node/internal/lag"
-	"weir/stream"
+	"weir/stream/send"
 )
 
 // IsInputDone reports whether every partition that the tap has listed on this node has been read to its end, by any node,
@@ -64,7 +64,7 @@ func (t *Reader) UnackedRecords() (records int) {
 }
 
 // Sources returns the sources of the partitions that the role is reading.
-func (t *Reader) Sources() (all []*stream.Source) {
+func (t *Reader) Sources() (all []*send.Source) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, p := range t.partitions {

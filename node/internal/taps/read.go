@@ -16,6 +16,8 @@ import (
 	"weir/node/internal/checkpoint"
 	"weir/node/internal/membership"
 	"weir/stream"
+	"weir/stream/datapath"
+	"weir/stream/send"
 	"weir/stream/wire"
 	"weir/topology"
 )
@@ -51,7 +53,7 @@ func (t *Reader) startRun(ctx context.Context, run *partitionRun, work func(*par
 //
 //  1. It finds the newest low-water mark, below which all records are acked. The mark may come from the Raft log, from
 //     this node, or from downstream nodes.
-//  2. It opens the partition at that mark, and runs a stream.Source that turns each new mark into a checkpoint.
+//  2. It opens the partition at that mark, and runs a send.Source that turns each new mark into a checkpoint.
 //  3. When the source stops, it updates the read history, which claims and checkpoints store in their field Ledger.
 //
 // A mark consists of Next, the sequence number of the first unacked record, and Position, where that record starts. If
@@ -78,7 +80,7 @@ func (t *Reader) readPartition(run *partitionRun) error {
 	if run.acked = (wire.LowWater{Gen: c.Gen}); from.Next > 0 {
 		run.acked = from
 	}
-	cfg := stream.SourceConfig{
+	cfg := send.SourceConfig{
 		ID: id, Gen: c.Gen, Partition: run.part.localName, Outlet: t.Outlet, Budget: t.Budget,
 		Claim: c.Number, Next: from.Next, Position: from.Position, ReceiptsDir: t.receiptsDir(), Quota: t.Role.Quota,
 		ReadsLines: t.ReadsLines,
@@ -177,8 +179,8 @@ func (t *Reader) readPartition(run *partitionRun) error {
 }
 
 // runSource sends the records of an open partition until the read ends, and then closes its reader.
-func (t *Reader) runSource(run *partitionRun, cfg stream.SourceConfig, checkpoints *runCheckpoints) error {
-	source := stream.NewSource(cfg)
+func (t *Reader) runSource(run *partitionRun, cfg send.SourceConfig, checkpoints *runCheckpoints) error {
+	source := send.NewSource(cfg)
 	t.mu.Lock()
 	// The lease expires while no leader is reachable, because another node may then have taken over the partition.
 	source.Pause(t.mustPauseSourcesLocked())
@@ -196,7 +198,7 @@ func (t *Reader) runSource(run *partitionRun, cfg stream.SourceConfig, checkpoin
 }
 
 // openReader opens the partition at the position in cfg, and sets cfg.Reader.
-func (t *Reader) openReader(run *partitionRun, tap stream.Tap, cfg *stream.SourceConfig) (err error) {
+func (t *Reader) openReader(run *partitionRun, tap stream.Tap, cfg *send.SourceConfig) (err error) {
 	ctx := connector.WithFirstID(run.ctx, stream.ID{Source: cfg.ID, Gen: cfg.Gen, Seq: cfg.Next})
 	// If nothing is acked yet, the position is the end of the first record. Start at the beginning, after checking that the
 	// first record still ends there.
@@ -298,7 +300,7 @@ func (t *Reader) hasEnoughLinks() bool {
 	if r, _ := p.Role(t.Key.Role); r.Jobs != nil {
 		enough = 1
 	}
-	return !slices.ContainsFunc(t.Outlet.Stats(), func(e stream.EdgeStats) bool {
+	return !slices.ContainsFunc(t.Outlet.Stats(), func(e send.EdgeStats) bool {
 		// Leave out the nodes to which a link would be a spare that stays unused: the standby nodes of a role that is tied to
 		// another node, and nodes that have withdrawn from the role.
 		receivers := slices.DeleteFunc(slices.Clone(s.Roster), func(n topology.Node) bool {
@@ -388,7 +390,7 @@ func (t *Reader) handleRunEnded(ctx context.Context, run *partitionRun) error {
 	part.pastStats = part.stats()
 	part.run = nil
 	part.counts.lastClaim, part.counts.lastDone, part.counts.openFiles = run.claim, done, run.openFiles
-	lost := context.Cause(run.ctx) == errClaimLost || errors.Is(run.err, stream.ErrFenced) || errors.Is(run.err, errPositionUnconfirmed)
+	lost := context.Cause(run.ctx) == errClaimLost || errors.Is(run.err, send.ErrFenced) || errors.Is(run.err, errPositionUnconfirmed)
 	switch {
 	case lost:
 		part.lostClaim = run.claim.Number
@@ -441,4 +443,4 @@ func (t *Reader) generationID(p clusterstate.Pipeline) uint64 {
 
 // BugEpochGen is a planted bug that the simulator must find: sources use the pipeline's version as their generation,
 // instead of a random number.
-const BugEpochGen stream.Bug = "epoch for generation"
+const BugEpochGen datapath.Bug = "epoch for generation"

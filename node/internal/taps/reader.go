@@ -16,6 +16,7 @@ import (
 	"weir/node/internal/lag"
 	"weir/node/internal/membership"
 	"weir/stream"
+	"weir/stream/send"
 	"weir/topology"
 )
 
@@ -93,8 +94,8 @@ type Reader struct {
 	// mu protects the fields below.
 	mu           sync.Mutex
 	partitions   []*partitionState
-	hasListed    bool               // the tap has listed its partitions
-	retiredStats stream.SourceStats // totals of the partitions that have been removed from partitions
+	hasListed    bool             // the tap has listed its partitions
+	retiredStats send.SourceStats // totals of the partitions that have been removed from partitions
 	paused       bool
 	// prevRunFinished says whether the tap had read all its input in an earlier run. It is nil until the node has seen an
 	// up-to-date cluster state.

@@ -13,6 +13,7 @@ import (
 	"weir/internal/connector"
 	"weir/internal/dead"
 	"weir/stream"
+	"weir/stream/send"
 	"weir/topology"
 )
 
@@ -35,7 +36,7 @@ func rejectionError(message string) error {
 
 // openUnlessHarmful is openReader, but fails if the reader would repeat side effects, or double rows on a schedule. If the
 // reader brings a new version of a file to an upsert table, it first marks the dead letters of the earlier versions.
-func (t *Reader) openUnlessHarmful(run *partitionRun, tap stream.Tap, cfg *stream.SourceConfig, harm connector.RepeatHarm) error {
+func (t *Reader) openUnlessHarmful(run *partitionRun, tap stream.Tap, cfg *send.SourceConfig, harm connector.RepeatHarm) error {
 	partition := run.part.localName
 	p := t.pipeline()
 	mayDouble := p.Schedule.Reads() && harm.Doubled != ""

@@ -12,6 +12,7 @@ import (
 	"weir/internal/state/operator"
 	"weir/internal/state/store"
 	"weir/stream"
+	"weir/stream/send"
 	"weir/stream/wire"
 )
 
@@ -62,7 +63,7 @@ func TestVerifiedFirstRecordStaysUnread(t *testing.T) {
 		var inputAcked atomic.Bool
 		step.AfterOutput(func() { inputAcked.Store(true) })
 		run := &partitionRun{ctx: t.Context(), part: new(partitionState)}
-		if err := runner.openReader(run, tap, &stream.SourceConfig{Position: firstRecordEnd}); err != nil {
+		if err := runner.openReader(run, tap, &send.SourceConfig{Position: firstRecordEnd}); err != nil {
 			t.Fatal(err)
 		}
 		synctest.Wait()

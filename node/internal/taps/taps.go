@@ -25,7 +25,8 @@ import (
 	"weir/internal/state/cachestore"
 	"weir/node/internal/checkpoint"
 	"weir/node/internal/quiesce"
-	"weir/stream"
+	"weir/stream/datapath"
+	"weir/stream/send"
 	"weir/topology"
 )
 
@@ -54,9 +55,9 @@ type Env struct {
 	PositionFile  *checkpoint.File // nil if only the log stores positions
 	Holds         *quiesce.Holds
 	ResponseCache *cachestore.Service // stores the output journals of slow roles; may be nil
-	Budget        *stream.Budget
+	Budget        *datapath.Budget
 	Slack         func() time.Duration // how much to add to timeouts, because the machine is overloaded
-	Hooks         *stream.Hooks        // for the simulator; may be nil
+	Hooks         *datapath.Hooks      // for the simulator; may be nil
 	Log           *slog.Logger
 
 	unfinishedMarks sync.Map // by Key; see unfinished.go
@@ -67,12 +68,12 @@ type Env struct {
 type Config struct {
 	Key         roleconfig.Key
 	Role        roleconfig.Role
-	Outlet      *stream.Outlet
+	Outlet      *send.Outlet
 	RoleState   state.Role      // nil unless the role has state
 	StoresInput bool            // the role is no plain tap, but emits results for the records that it receives
 	Ready       <-chan struct{} // closed when such a role has opened its store
 	IsScheduled bool            // the pipeline runs on a schedule
-	ReadsLines  bool            // see stream.SourceConfig.ReadsLines
+	ReadsLines  bool            // see send.SourceConfig.ReadsLines
 	// RecoveryIndex is the first log index after the latest recovery of the cluster when the role started, or 0.
 	RecoveryIndex uint64
 	// ReadCtx is the lifetime of the reading, and StopReading ends it. Records that were read keep flowing.

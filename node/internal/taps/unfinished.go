@@ -20,12 +20,13 @@ import (
 	"weir/internal/base/atomicfile"
 	"weir/internal/connector"
 	"weir/stream"
+	"weir/stream/send"
 )
 
 const unfinishedMarkFile = "unfinished"
 
 // guardScheduledProgram takes step 3, and prepares cfg for step 1. It does nothing for any other kind of tap.
-func (t *Reader) guardScheduledProgram(cfg *stream.SourceConfig, harm connector.RepeatHarm) error {
+func (t *Reader) guardScheduledProgram(cfg *send.SourceConfig, harm connector.RepeatHarm) error {
 	if !t.caps.ReadsOnce || !t.IsScheduled || harm.SideEffect == "" {
 		return nil
 	}

@@ -6,7 +6,7 @@ import (
 
 	"weir/consensus/state"
 	"weir/node/internal/report"
-	"weir/stream"
+	"weir/stream/datapath"
 	"weir/topology"
 )
 
@@ -16,10 +16,10 @@ func TestInterpretedFilterIsNamedOnlyAtBottleneck(t *testing.T) {
 		{Name: "in", Kind: topology.KindTap}, {Name: "out", Kind: topology.KindSink}, {Name: "w"},
 	}}
 	s := &state.State{Pipelines: []state.Pipeline{{Pipeline: p}}, Roster: []topology.Node{{ID: "n", Roles: []string{"in", "out", "w"}}}}
-	blocked := stream.Times{Handlers: 1, Blocked: Window}
-	busy := stream.Times{Handlers: 1, Busy: Window}
+	blocked := datapath.Times{Handlers: 1, Blocked: Window}
+	busy := datapath.Times{Handlers: 1, Busy: Window}
 	for name, c := range map[string]struct {
-		step, sink                   stream.Times
+		step, sink                   datapath.Times
 		cpuExhausted, limited, named bool
 	}{
 		"busy":      {step: busy, named: true},

@@ -9,7 +9,7 @@ import (
 	"weir/consensus/state"
 	"weir/node/api"
 	"weir/node/internal/report"
-	"weir/stream"
+	"weir/stream/datapath"
 	"weir/topology"
 )
 
@@ -27,9 +27,9 @@ type pipelineLoad struct {
 
 // workStats is the work that a set of handlers did during the period.
 type workStats struct {
-	stream.Times // their total busy, blocked and idle time
-	records      uint64
-	perSecond    float64
+	datapath.Times // their total busy, blocked and idle time
+	records        uint64
+	perSecond      float64
 }
 
 // roleLoad is the activity of a role, summed over its nodes.

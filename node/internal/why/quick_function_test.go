@@ -6,7 +6,7 @@ import (
 
 	"weir/consensus/state"
 	"weir/node/internal/report"
-	"weir/stream"
+	"weir/stream/datapath"
 	"weir/topology"
 )
 
@@ -31,9 +31,9 @@ func TestBlocksAndBodyAreAdvisedForQuickFunction(t *testing.T) {
 		}}
 		s := &state.State{Pipelines: []state.Pipeline{{Pipeline: p}}, Roster: []topology.Node{{ID: "n", Roles: []string{"in", "out", "w"}}}}
 		after := report.Node{ID: "n", Roles: []report.Role{
-			{Pipeline: "p", Role: "in", Tap: true, Records: c.calls, Times: stream.Times{Handlers: 1, Blocked: Window}},
-			{Pipeline: "p", Role: "w", Handled: c.calls, IsFunction: c.isFunction, HasBody: c.hasBody, Times: stream.Times{Handlers: 1, Busy: Window}},
-			{Pipeline: "p", Role: "out", Begun: true, Times: stream.Times{Handlers: 1, Idle: Window}},
+			{Pipeline: "p", Role: "in", Tap: true, Records: c.calls, Times: datapath.Times{Handlers: 1, Blocked: Window}},
+			{Pipeline: "p", Role: "w", Handled: c.calls, IsFunction: c.isFunction, HasBody: c.hasBody, Times: datapath.Times{Handlers: 1, Busy: Window}},
+			{Pipeline: "p", Role: "out", Begun: true, Times: datapath.Times{Handlers: 1, Idle: Window}},
 		}}
 		got := Explain(s, map[topology.NodeID]Sample{"n": {After: after, Took: Window, CPUs: 1}}, "").Limits[0]
 		if strings.Contains(got.Advice, "records: block on in") != c.wantsBlocks || strings.Contains(got.Advice, "body on w") != c.wantsBody {

@@ -9,7 +9,8 @@ import (
 	"weir/internal/failure/health"
 	"weir/node/api"
 	"weir/node/internal/report"
-	"weir/stream"
+	"weir/stream/datapath"
+	"weir/stream/send"
 	"weir/topology"
 )
 
@@ -32,7 +33,7 @@ func TestHungWriteDiagnosis(t *testing.T) {
 		"taken out":      {0, []health.Finding{{Node: "d", Out: true}}, api.CauseNone, "it keeps up"},
 		"owns keys":      {0, []health.Finding{{Node: "d", Out: true, Move: true}}, api.CauseSickNode, "keys wait for node d"},
 	} {
-		edge := report.NewEdge("p", stream.EdgeStats{Edge: graph.Edges[0], Unhealthy: c.found})
+		edge := report.NewEdge("p", send.EdgeStats{Edge: graph.Edges[0], Unhealthy: c.found})
 		samples := make(map[topology.NodeID]Sample)
 		for id, r := range map[topology.NodeID]report.Role{
 			"a": {Pipeline: "p", Role: "in", Tap: true, Edges: []report.Edge{edge}},
@@ -86,7 +87,7 @@ func TestFullResponseCacheDiskIsBlamed(t *testing.T) {
 // Node d is idle during the window, while its busy peer takes 10 ms per record.
 func TestAvoidedSlowNodeIsBlamed(t *testing.T) {
 	on := func(id topology.NodeID, records uint64, perRecord time.Duration) roleInstance {
-		times := stream.Times{Busy: time.Duration(records) * perRecord}
+		times := datapath.Times{Busy: time.Duration(records) * perRecord}
 		return roleInstance{sample: Sample{After: report.Node{ID: id}}, after: report.Role{Handled: records, Times: times}}
 	}
 	peer := on("c", 100, 10*time.Millisecond)

@@ -7,7 +7,7 @@ import (
 	"weir/consensus/state"
 	"weir/node/api"
 	"weir/node/internal/report"
-	"weir/stream"
+	"weir/stream/datapath"
 	"weir/topology"
 )
 
@@ -35,9 +35,9 @@ func TestDiagnosisIncludesLag(t *testing.T) {
 		s := &state.State{
 			Pipelines: []state.Pipeline{{Pipeline: p, Paused: c.paused}}, Roster: []topology.Node{{ID: "n", Roles: []string{"in", "out"}}},
 		}
-		in, out := stream.Times{Handlers: 1, Idle: Window}, stream.Times{Handlers: 1, Idle: Window}
+		in, out := datapath.Times{Handlers: 1, Idle: Window}, datapath.Times{Handlers: 1, Idle: Window}
 		if c.slow {
-			in, out = stream.Times{Handlers: 1, Blocked: Window}, stream.Times{Handlers: 1, Busy: Window}
+			in, out = datapath.Times{Handlers: 1, Blocked: Window}, datapath.Times{Handlers: 1, Busy: Window}
 		}
 		n := report.Node{ID: "n", Roles: []report.Role{
 			{Pipeline: "p", Role: "in", Tap: true, Times: in, Taps: []api.Tap{c.tap}}, {Pipeline: "p", Role: "out", Begun: true, Times: out},
@@ -59,7 +59,7 @@ func TestOpenObjectIsNotABottleneck(t *testing.T) {
 	edge := func(from, to string) []report.Edge {
 		return []report.Edge{{Edge: api.Edge{From: from, To: to, InflightRecords: 250}}}
 	}
-	node := func(buffered uint64, times stream.Times) report.Node {
+	node := func(buffered uint64, times datapath.Times) report.Node {
 		return report.Node{ID: "n", Roles: []report.Role{
 			{Pipeline: "p", Role: "in", Tap: true, Times: times, Edges: edge("in", "work")},
 			{Pipeline: "p", Role: "work", Times: times, Edges: edge("work", "out")},
@@ -67,8 +67,8 @@ func TestOpenObjectIsNotABottleneck(t *testing.T) {
 		}}
 	}
 	for _, buffered := range []uint64{0, 250} {
-		after := node(buffered, stream.Times{Handlers: 1, Busy: Window / 100, Idle: Window})
-		limit := Explain(s, map[topology.NodeID]Sample{"n": {Before: node(buffered, stream.Times{}), After: after, Took: Window}}, "").Limits[0]
+		after := node(buffered, datapath.Times{Handlers: 1, Busy: Window / 100, Idle: Window})
+		limit := Explain(s, map[topology.NodeID]Sample{"n": {Before: node(buffered, datapath.Times{}), After: after, Took: Window}}, "").Limits[0]
 		status := report.Survey{Last: map[topology.NodeID]report.Node{"n": after}}.Pipeline(s, p, nil)
 		const wantText = "out has 250 records in an open object"
 		open := buffered > 0

@@ -7,7 +7,7 @@ import (
 	"weir/consensus/state"
 	"weir/node/api"
 	"weir/node/internal/report"
-	"weir/stream"
+	"weir/stream/datapath"
 	"weir/topology"
 )
 
@@ -20,14 +20,14 @@ func TestTightestRateLimitIsBlamed(t *testing.T) {
 		{Name: "wide", Kind: topology.KindHTTP}, {Name: "narrow", Kind: topology.KindHTTP},
 	}}
 	s := &state.State{Pipelines: []state.Pipeline{{Pipeline: p}}, Roster: []topology.Node{{ID: "n", Roles: graph.Roles()}}}
-	times := func(all, throttled time.Duration, busyPercent time.Duration) stream.Times {
+	times := func(all, throttled time.Duration, busyPercent time.Duration) datapath.Times {
 		busy := all * busyPercent / 100
-		return stream.Times{Handlers: 1, Busy: busy, Idle: all - busy, Paced: throttled}
+		return datapath.Times{Handlers: 1, Busy: busy, Idle: all - busy, Paced: throttled}
 	}
 	node := func(all, wide time.Duration, retries int64) report.Node {
 		edges := []report.Edge{{Edge: api.Edge{From: "in", To: "wide", RetryRecords: retries}}}
 		return report.Node{ID: "n", Roles: []report.Role{
-			{Pipeline: "p", Role: "in", Tap: true, Edges: edges, Times: stream.Times{Handlers: 1, Blocked: all}},
+			{Pipeline: "p", Role: "in", Tap: true, Edges: edges, Times: datapath.Times{Handlers: 1, Blocked: all}},
 			{Pipeline: "p", Role: "wide", RateLimited: true, Times: times(all, wide, 30)},
 			{Pipeline: "p", Role: "narrow", Times: times(all, all*9/10, 20)},
 			{Pipeline: "p", Role: "out", Begun: true, Times: times(all, 0, 0)},

@@ -6,7 +6,7 @@ import (
 
 	"weir/consensus/state"
 	"weir/node/internal/report"
-	"weir/stream"
+	"weir/stream/datapath"
 	"weir/topology"
 )
 
@@ -26,9 +26,9 @@ func TestRowsIsNamedForFewerSlicesThanProcesses(t *testing.T) {
 		var edge report.Edge
 		edge.From, edge.To, edge.InflightRecords = "in", "w", c.inFlight
 		node := report.Node{ID: "n", Roles: []report.Role{
-			{Pipeline: "p", Role: "in", Tap: true, Times: stream.Times{Handlers: c.readingTaps}, Edges: []report.Edge{edge}},
-			{Pipeline: "p", Role: "w", Times: stream.Times{Handlers: 4}},
-			{Pipeline: "p", Role: "out", Begun: true, Times: stream.Times{Handlers: 1}},
+			{Pipeline: "p", Role: "in", Tap: true, Times: datapath.Times{Handlers: c.readingTaps}, Edges: []report.Edge{edge}},
+			{Pipeline: "p", Role: "w", Times: datapath.Times{Handlers: 4}},
+			{Pipeline: "p", Role: "out", Begun: true, Times: datapath.Times{Handlers: 1}},
 		}}
 		got := Explain(s, map[topology.NodeID]Sample{"n": {Before: node, After: node, Took: Window, CPUs: 4}}, "").Limits[0]
 		if strings.Contains(got.Advice, "Lower rows") != c.want {

@@ -8,7 +8,8 @@ import (
 	"weir/consensus/state"
 	"weir/node/api"
 	"weir/node/internal/report"
-	"weir/stream"
+	"weir/stream/datapath"
+	"weir/stream/send"
 	"weir/topology"
 )
 
@@ -25,9 +26,9 @@ func TestBlocksAreAdvisedForProgramPerLine(t *testing.T) {
 		}}
 		s := &state.State{Pipelines: []state.Pipeline{{Pipeline: p}}, Roster: []topology.Node{{ID: "n", Roles: []string{"in", "out", "w"}}}}
 		after := report.Node{ID: "n", Roles: []report.Role{
-			{Pipeline: "p", Role: "in", Tap: true, Records: 50, Times: stream.Times{Handlers: 1, Blocked: Window}},
-			{Pipeline: "p", Role: "w", Handled: 50, Times: stream.Times{Handlers: 1, Busy: Window}},
-			{Pipeline: "p", Role: "out", Begun: true, Times: stream.Times{Handlers: 1, Idle: Window}},
+			{Pipeline: "p", Role: "in", Tap: true, Records: 50, Times: datapath.Times{Handlers: 1, Blocked: Window}},
+			{Pipeline: "p", Role: "w", Handled: 50, Times: datapath.Times{Handlers: 1, Busy: Window}},
+			{Pipeline: "p", Role: "out", Begun: true, Times: datapath.Times{Handlers: 1, Idle: Window}},
 		}}
 		got := Explain(s, map[topology.NodeID]Sample{"n": {After: after, Took: Window, CPUs: 1}}, "").Limits[0]
 		if got.Role != "w" || strings.Contains(got.Advice, "records: block") != c.named {
@@ -59,7 +60,7 @@ func TestStalledPipelineIsNotReportedHealthy(t *testing.T) {
 			Pipelines: []state.Pipeline{{Pipeline: p, Claims: c.claims}}, Roster: []topology.Node{{ID: "n", Roles: []string{"in", "out", "w"}}},
 		}
 		c.edge.From, c.edge.To = "in", "w"
-		times := stream.Times{Handlers: 1}
+		times := datapath.Times{Handlers: 1}
 		n := report.Node{ID: "n", Roles: []report.Role{
 			{Pipeline: "p", Role: "in", Tap: true, Times: times, Idle: c.idle, Edges: []report.Edge{{Edge: c.edge}}},
 			{Pipeline: "p", Role: "w", Tap: true, Times: times}, {Pipeline: "p", Role: "out", Begun: true, Times: times},
@@ -80,20 +81,20 @@ func TestMemoryLimitedLinkIsBlamedFirst(t *testing.T) {
 		Roster:    []topology.Node{{ID: "a", Roles: []string{"in"}}, {ID: "b", Roles: []string{"out"}}},
 	}
 	const trip = 50 * time.Millisecond
-	blocked, busy, idle := stream.Times{Handlers: 1, Blocked: Window}, stream.Times{Handlers: 1, Busy: Window}, stream.Times{Handlers: 1, Idle: Window}
+	blocked, busy, idle := datapath.Times{Handlers: 1, Blocked: Window}, datapath.Times{Handlers: 1, Busy: Window}, datapath.Times{Handlers: 1, Idle: Window}
 	for name, c := range map[string]struct {
-		lowMem    *stream.MemoryLimited
-		tap, sink stream.Times
+		lowMem    *send.MemoryLimited
+		tap, sink datapath.Times
 		cause     api.Cause
 		advice    string
 	}{
-		"sender":        {&stream.MemoryLimited{Peer: "b", RoundTrip: trip}, blocked, idle, api.CauseMemory, "--memory of node a."},
-		"receiver":      {&stream.MemoryLimited{Peer: "b", RoundTrip: trip, AtPeer: true}, blocked, busy, api.CauseMemory, "--memory of node b."},
-		"nothing waits": {&stream.MemoryLimited{Peer: "b", RoundTrip: trip}, idle, idle, api.CauseNone, ""},
+		"sender":        {&send.MemoryLimited{Peer: "b", RoundTrip: trip}, blocked, idle, api.CauseMemory, "--memory of node a."},
+		"receiver":      {&send.MemoryLimited{Peer: "b", RoundTrip: trip, AtPeer: true}, blocked, busy, api.CauseMemory, "--memory of node b."},
+		"nothing waits": {&send.MemoryLimited{Peer: "b", RoundTrip: trip}, idle, idle, api.CauseNone, ""},
 		"slow sink":     {nil, blocked, busy, api.CauseSlowSink, ""},
 		"lost packets":  {nil, blocked, idle, api.CauseNetworkLoss, ""},
 	} {
-		edge := report.NewEdge("p", stream.EdgeStats{Edge: graph.Edges[0], Acked: 50, MemoryLimited: c.lowMem})
+		edge := report.NewEdge("p", send.EdgeStats{Edge: graph.Edges[0], Acked: 50, MemoryLimited: c.lowMem})
 		a := report.Node{ID: "a", Roles: []report.Role{{Pipeline: "p", Role: "in", Tap: true, Times: c.tap, Edges: []report.Edge{edge}}}}
 		if c.tap == blocked {
 			a.Paths = map[topology.NodeID]report.Path{"b": {Sent: 100, Lost: 10}}

@@ -6,7 +6,7 @@ import (
 )
 
 // rareBranches lists the rarely taken code paths in weir. When a node takes one, it reports a label to the simulator by
-// calling the function stream.Hooks.Sometimes. The list measures coverage: a set of runs that never reached a branch has
+// calling the function datapath.Hooks.Sometimes. The list measures coverage: a set of runs that never reached a branch has
 // not tested it.
 //
 // Each entry is the exact label that one such call passes, so a search for it finds the code. A test compares the list

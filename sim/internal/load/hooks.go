@@ -7,6 +7,7 @@ import (
 	"weir/node"
 	"weir/sim/internal/check"
 	"weir/stream"
+	"weir/stream/datapath"
 	"weir/topology"
 )
 
@@ -14,10 +15,10 @@ import (
 // that it opens or closes a link, sends, is granted credit, frees acked records, or removes nacked or canceled ones from
 // the link (Withdrawn). The receiver reports that it accepts or ends a link, dequeues records (Taken) or acks them (Done).
 var linkEventKinds = [...]check.EventKind{
-	stream.EventOpen: check.EventLinkOpen, stream.EventClose: check.EventLinkClose,
-	stream.EventSent: check.EventSent, stream.EventGrant: check.EventGranted, stream.EventFreed: check.EventFreed,
-	stream.EventAccept: check.EventLinkAccept, stream.EventEnd: check.EventLinkEnd,
-	stream.EventTaken: check.EventTaken, stream.EventDone: check.EventDone, stream.EventWithdrawn: check.EventWithdrawn,
+	datapath.EventOpen: check.EventLinkOpen, datapath.EventClose: check.EventLinkClose,
+	datapath.EventSent: check.EventSent, datapath.EventGrant: check.EventGranted, datapath.EventFreed: check.EventFreed,
+	datapath.EventAccept: check.EventLinkAccept, datapath.EventEnd: check.EventLinkEnd,
+	datapath.EventTaken: check.EventTaken, datapath.EventDone: check.EventDone, datapath.EventWithdrawn: check.EventWithdrawn,
 }
 
 // Hooks returns the hooks through which a simulated node reports to the run's history, for the checks to verify later.
@@ -46,9 +47,9 @@ func (w *Workload) Hooks(id topology.NodeID) *node.Hooks {
 func HooksFor(h *check.History, id topology.NodeID) *node.Hooks {
 	var peakBytes atomic.Int64 // the most bytes of records that the node has held so far
 	return &node.Hooks{
-		Hooks: stream.Hooks{
-			Watch:   func(e stream.Event) { recordStreamEvent(h, id, &peakBytes, &e) }, // receives each event of the node's data path
-			Reached: h.Reach,                                                           // counts how often each rare code path is taken
+		Hooks: datapath.Hooks{
+			Watch:   func(e datapath.Event) { recordStreamEvent(h, id, &peakBytes, &e) }, // receives each event of the node's data path
+			Reached: h.Reach,                                                             // counts how often each rare code path is taken
 		},
 		NoSync:  true, // skips fsync
 		Elected: func(term uint64) { h.Add(check.Event{Kind: check.EventElected, Node: id, N: term}) },
@@ -70,21 +71,21 @@ func HooksFor(h *check.History, id topology.NodeID) *node.Hooks {
 
 // recordStreamEvent translates an event of a node's links, sources or sinks, and adds it to the history. Both types of
 // event have general-purpose numbers, Lo and Hi in one and N and M in the other, whose meaning depends on the kind.
-func recordStreamEvent(h *check.History, id topology.NodeID, peakBytes *atomic.Int64, e *stream.Event) {
+func recordStreamEvent(h *check.History, id topology.NodeID, peakBytes *atomic.Int64, e *datapath.Event) {
 	switch e.Kind {
-	case stream.EventSource: // the source with the ID Lo starts reading partition Text, at sequence number Hi
+	case datapath.EventSource: // the source with the ID Lo starts reading partition Text, at sequence number Hi
 		h.Add(check.Event{Kind: check.EventSource, Node: id, Record: e.Lo, N: e.Generation, M: e.Hi, Text: e.Text})
-	case stream.EventClaimed: // the node accepts records that source Lo has read under the claim with the number Hi
+	case datapath.EventClaimed: // the node accepts records that source Lo has read under the claim with the number Hi
 		h.Add(check.Event{Kind: check.EventClaimed, Node: id, Record: e.Lo, N: e.Hi})
-	case stream.EventLowWater: // source Lo has the low-water mark Hi
+	case datapath.EventLowWater: // source Lo has the low-water mark Hi
 		h.Add(check.Event{Kind: check.EventLowWater, Node: id, Record: e.Lo, N: e.Generation, M: e.Hi, Text: e.Text})
-	case stream.EventDropped: // a lossy edge has dropped Hi records
+	case datapath.EventDropped: // a lossy edge has dropped Hi records
 		h.Add(check.Event{Kind: check.EventDropped, Node: id, N: e.Hi, Text: e.Link.Edge.String()})
-	case stream.EventHeld: // the node holds Held bytes of records
+	case datapath.EventHeld: // the node holds Held bytes of records
 		recordPeakMemory(h, id, peakBytes, e.Held)
 	// In this event, Held is not bytes. It counts the records of source Lo in a sink's dedup set, whose sequence numbers
 	// are all below Hi. The history stores that count as Roots.
-	case stream.EventSeen:
+	case datapath.EventSeen:
 		h.Add(check.Event{Kind: check.EventSeen, Node: id, Record: e.Lo, N: e.Generation, M: e.Hi, Roots: uint32(e.Held)})
 	default: // a link event about the records with sequence numbers from Lo to Hi; Again counts resends
 		l := e.Link
@@ -92,7 +93,7 @@ func recordStreamEvent(h *check.History, id topology.NodeID, peakBytes *atomic.I
 		// A check.Life is one incarnation of a link, from its opening to its closing. LifeID gives both ends the same ID for it.
 		incarnationID := h.LifeID(check.Life{Link: l, Boot: e.Boot, Generation: e.Generation})
 		h.Add(check.Event{Kind: linkEventKinds[e.Kind], Node: id, Life: incarnationID, N: e.Lo, M: e.Hi, Again: uint32(e.Again)})
-		if e.Kind == stream.EventSent {
+		if e.Kind == datapath.EventSent {
 			recordPeakMemory(h, id, peakBytes, e.Held)
 		}
 	}

@@ -3,7 +3,7 @@ package load
 import (
 	"time"
 
-	"weir/stream"
+	"weir/stream/datapath"
 	"weir/topology"
 )
 
@@ -59,11 +59,11 @@ type Role struct {
 }
 
 // assemblyConfig returns the stream configuration for a merge or an ordered role, and nil for other roles.
-func (r Role) assemblyConfig() *stream.Assembly {
+func (r Role) assemblyConfig() *datapath.Assembly {
 	if r.Assembly == "" {
 		return nil
 	}
-	return &stream.Assembly{Order: r.Assembly == topology.AssemblyOrder, Any: r.Any}
+	return &datapath.Assembly{Order: r.Assembly == topology.AssemblyOrder, Any: r.Any}
 }
 
 // requiredTags returns the tags that a node must have to work for the role.

@@ -19,6 +19,7 @@ import (
 	"weir/node"
 	"weir/sim/internal/check"
 	"weir/stream"
+	"weir/stream/datapath"
 	"weir/topology"
 )
 
@@ -101,7 +102,7 @@ func New(cfg Config) *Workload {
 		seed: cfg.Seed, history: cfg.History, stopped: make(chan struct{}), crashes: make(chan Crash),
 		// Runs on a cron schedule are reruns too.
 		reruns: cfg.Reruns || cfg.Schedule != "", bodySize: cfg.Size, numKeys: uint64(cfg.Keys),
-		memoryLimit: uint64(cmp.Or(cfg.Memory, stream.MemoryDefault)),
+		memoryLimit: uint64(cmp.Or(cfg.Memory, datapath.MemoryDefault)),
 		pipeline:    topology.Pipeline{Name: pipelineName, Graph: cfg.Graph, Lossy: cfg.Lossy, Schedule: topology.Schedule{Cron: cfg.Schedule}},
 		roles:       make(map[string]Role), forkOf: make(map[string]string), mayReorderOutputs: true, partitions: make(map[string]*partition),
 		failedWrites: make(map[topology.NodeID][]check.Event),

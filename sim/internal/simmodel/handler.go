@@ -15,6 +15,7 @@ import (
 	"weir/internal/failure/breaker"
 	"weir/sim/internal/check"
 	"weir/stream"
+	"weir/stream/receive"
 )
 
 const (
@@ -104,7 +105,7 @@ func (h *instrumentedHandler) handleAndRecord(ctx context.Context, b *stream.Bat
 		emitters[i] = &recorders[i]
 	}
 	// Divert makes the handler's outputs go to the recorders during the call, and reports which records it has nacked.
-	nacked := b.Divert(emitters, func() {
+	nacked := receive.Divert(b, emitters, func() {
 		if h.isProgram {
 			err = h.run.cfg.RealTime.callWithContext(ctx, func(ctx context.Context) error { return h.inner.Handle(ctx, b) })
 		} else {

@@ -16,6 +16,7 @@ import (
 	"weir/sim/internal/check"
 	"weir/sim/internal/load"
 	"weir/stream"
+	"weir/stream/datapath"
 	"weir/topology"
 )
 
@@ -197,11 +198,11 @@ func (r *Run) Equip(cfg *node.Config, faults map[string]*load.Pace, disk *fault.
 	}
 	prevWatch := cfg.Hooks.Watch
 	// The Watch hook receives the node's trace events. EventSource announces that a source has started a generation.
-	cfg.Hooks.Watch = func(e stream.Event) {
+	cfg.Hooks.Watch = func(e datapath.Event) {
 		switch e.Kind {
-		case stream.EventSource:
+		case datapath.EventSource:
 			r.registerSource(inc, e)
-		case stream.EventClose:
+		case datapath.EventClose:
 			r.recordLinkClose(e.Link)
 		}
 		prevWatch(e)
@@ -264,7 +265,7 @@ func (ri roleInstance) wrap(built *node.Role) {
 }
 
 // registerSource records which reader produces the records of the source that e announces.
-func (r *Run) registerSource(inc *incarnation, e stream.Event) {
+func (r *Run) registerSource(inc *incarnation, e datapath.Event) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	partition := e.Text[strings.LastIndexByte(e.Text, ':')+1:]        // Text is the partition's name, which may have the prefix "NODE:".

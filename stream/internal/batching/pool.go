@@ -58,7 +58,7 @@ const (
 	maxIdleBulkLoops = 2 * concurrentBulkBatches
 )
 
-// Config has a role's settings. stream.InletConfig explains those without a comment.
+// Config has a role's settings. receive.InletConfig explains those without a comment.
 type Config struct {
 	Serial                   bool
 	Capacity, HandlerLoops   int

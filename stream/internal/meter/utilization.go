@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// Times converts to stream.Times, which explains the fields.
+// Times converts to datapath.Times, which explains the fields.
 type Times struct {
 	Handlers                   int
 	Busy, Blocked, Idle, Paced time.Duration

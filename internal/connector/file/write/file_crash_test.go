@@ -18,6 +18,7 @@ import (
 	"weir/internal/connector/file/diskio"
 	"weir/internal/tier"
 	"weir/stream"
+	"weir/stream/sinkhandler"
 	"weir/stream/wire"
 )
 
@@ -276,7 +277,7 @@ func (u *fakeUpstream) runSink(t *testing.T, d *crashDisk, bootID string, fresh 
 	if err != nil {
 		return
 	}
-	h := stream.NewSinkHandler(stream.SinkHandlerConfig{Sink: s})
+	h := sinkhandler.New(sinkhandler.Config{Sink: s})
 	for int(u.lowWater) < len(u.records) && !d.isKilled() {
 		rs := u.nextBatch()
 		if len(rs) == 0 {
@@ -297,7 +298,7 @@ func (u *fakeUpstream) runSink(t *testing.T, d *crashDisk, bootID string, fresh 
 
 // deliver passes records to the sink, and returns false if the process was killed. It tolerates a panic in that case,
 // because the test has no emitter to receive the nacks.
-func (u *fakeUpstream) deliver(t *testing.T, h *stream.SinkHandler, d *crashDisk, rs []stream.Record) (ok bool) {
+func (u *fakeUpstream) deliver(t *testing.T, h *sinkhandler.Handler, d *crashDisk, rs []stream.Record) (ok bool) {
 	defer func() {
 		if p := recover(); p != nil && !d.isKilled() {
 			panic(p)

@@ -112,7 +112,7 @@ const (
 	// enough that compactions are rare.
 	minJournalCompactBytes = 1 << 20
 	// maxDedupSources is how many sources keep their dedup sets in a compaction. The most recently written ones are kept.
-	// stream.SinkHandler, which drops the duplicates, tracks the same number in memory.
+	// sinkhandler.Handler, which drops the duplicates, tracks the same number in memory.
 	maxDedupSources = 4096
 )
 
