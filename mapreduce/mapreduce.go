@@ -22,11 +22,10 @@ import (
 	"strings"
 
 	"weir/internal/base/platform"
-	"weir/internal/connector/store"
-	"weir/internal/connector/text"
 	"weir/internal/run"
 	"weir/node"
 	"weir/node/sink"
+	"weir/node/tap"
 	"weir/stream"
 	"weir/topology"
 )
@@ -109,7 +108,7 @@ func Run(ctx context.Context, job Job) error {
 // last Map.
 func (job Job) pipelineConfig(onResult func(header map[string]string, body []byte)) (run.Config, error) {
 	// tap.Stdin reads lines from any io.Reader.
-	lines, err := text.Stdin(job.Input, text.Config{})
+	lines, err := tap.Stdin(job.Input, tap.Config{})
 	if err != nil {
 		return run.Config{}, err
 	}
@@ -137,7 +136,7 @@ func (job Job) pipelineConfig(onResult func(header map[string]string, body []byt
 		for i := range job.Maps {
 			p.Graph.Edges = append(p.Graph.Edges, topology.Edge{From: fmt.Sprintf("map-%d", i+1), Port: topology.PortDead, To: "failures"})
 		}
-		roles = append(roles, node.Role{Name: "failures", Sink: store.DeadLetterSink(func(role, reason string, line []byte) {
+		roles = append(roles, node.Role{Name: "failures", Sink: sink.DeadLetters(func(role, reason string, line []byte) {
 			job.Failed(role, reason, bytes.Clone(line))
 		})})
 		roleSpecs = append(roleSpecs, topology.Role{Name: "failures", Kind: topology.KindSink})

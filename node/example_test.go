@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"time"
 
-	"weir/internal/jobs"
 	"weir/node"
 	"weir/node/api"
+	"weir/node/job"
 	"weir/stream"
 	"weir/topology"
 )
@@ -22,7 +22,7 @@ func ExampleNode_Submit() {
 	n, err := node.New(node.Config{
 		Listen: "127.0.0.1:0",
 		Roles: []node.Role{
-			{Name: "accept", Tap: new(jobs.Tap)}, {Name: "count", Handler: stream.Each(count)}, {Name: "answer", Sink: new(jobs.Sink)},
+			{Name: "accept", Tap: new(job.Tap)}, {Name: "count", Handler: stream.Each(count)}, {Name: "answer", Sink: new(job.Sink)},
 		},
 		Pipelines: []topology.Pipeline{{Name: "sizes", Version: 1, Graph: graph, Roles: []topology.Role{ // sorted by name
 			{Name: "accept", Kind: topology.KindTap, Shared: true, Jobs: &topology.Jobs{Max: 100, History: 100}},

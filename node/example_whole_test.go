@@ -7,10 +7,10 @@ import (
 	"os"
 	"strings"
 
-	"weir/internal/connector/text"
-	"weir/internal/whole"
 	"weir/node"
 	"weir/node/sink"
+	"weir/node/tap"
+	"weir/node/whole"
 	"weir/topology"
 )
 
@@ -32,7 +32,7 @@ func Example_wholeInput() {
 		fmt.Println(err)
 		return
 	}
-	input, _ := text.Stdin(strings.NewReader("one\ntwo\nthree\n"), text.Config{}) // fails only for a file
+	input, _ := tap.Stdin(strings.NewReader("one\ntwo\nthree\n"), tap.Config{}) // fails only for a file
 	graph, _ := topology.Parse("input -> last -> output")
 	ctx, cancel := context.WithCancel(context.Background())
 	n, err := node.New(node.Config{

@@ -175,7 +175,7 @@ type inputReader interface {
 	verify() error
 }
 
-// spoolFile is the part of the sink from sink.OpenFile that the role uses to write its inputs.
+// spoolFile is the part of the sink from write.OpenFile that the role uses to write its inputs.
 type spoolFile interface {
 	stream.Sink
 	// Begin prepares the file for writing. If fresh is set it starts from scratch, and otherwise it resumes.

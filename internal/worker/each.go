@@ -21,7 +21,7 @@ import (
 // reading or printing a byte. It is generous, because it is meant to kill programs that hang, not those that are slow.
 const DeadlineEach = 10 * time.Minute
 
-// headerJob is the header that names the job to which a record belongs. It duplicates job.HeaderJob.
+// headerJob is the header that names the job to which a record belongs. It duplicates jobs.HeaderJob.
 const headerJob = "weir-job"
 
 func belongsToJob(r stream.Record) bool { return r.Header[headerJob] != "" }

@@ -9,7 +9,10 @@
 package sink
 
 import (
+	"io"
+
 	"weir/internal/connector/file/perrecord"
+
 	"weir/internal/connector/file/write"
 	"weir/internal/connector/http"
 	"weir/internal/connector/postgres"
@@ -29,6 +32,7 @@ type (
 	// If Keep is set, it first renames the file to PATH.1, or to the next free number.
 	//
 	// Setting Hasty skips every fsync. Disk is for the simulator, and stays nil. Log is the logger.
+	FileConfig = write.FileConfig
 	// SeriesConfig configures OpenSeries. Path must contain {n}, a sequence number, or {date}, the day in UTC. A file is
 	// rotated after Size bytes or after the duration Every. If both are 0, a Path with {date} rotates daily, and any other
 	// never does. Header is the first line of each file. Log is the logger.
@@ -64,11 +68,17 @@ type (
 	HTTPConfig = http.SinkConfig
 )
 
+// OpenFile opens or creates a file, and locks it until Close. A record that is delivered twice is written once.
+func OpenFile(cfg FileConfig) (stream.Sink, error) { return write.OpenFile(cfg) }
+
 // OpenSeries is like OpenFile, but rotates files by size or by time.
 func OpenSeries(cfg SeriesConfig) (stream.Sink, error) { return write.OpenSeries(cfg) }
 
 // OpenDirectory returns a sink that writes each record to a separate file.
 func OpenDirectory(cfg DirectoryConfig) (stream.Sink, error) { return perrecord.OpenDirectory(cfg) }
+
+// Writer returns a sink that writes to w. Error messages refer to w by name. Close leaves w open.
+func Writer(w io.Writer, name string) stream.Sink { return write.Writer(w, name) }
 
 // Discard returns a sink that drops all records.
 func Discard() stream.Sink { return write.Discard() }
@@ -104,3 +114,9 @@ func HTTP(cfg HTTPConfig) (stream.Sink, error) { return http.NewSink(cfg) }
 // Func returns a sink that calls fn for each record, from a single goroutine. header and body are valid only during the
 // call.
 func Func(fn func(header map[string]string, body []byte)) stream.Sink { return store.FuncSink(fn) }
+
+// DeadLetters returns a sink for an edge that starts at a role's "dead" port. It calls fn for each dead letter, from a
+// single goroutine, with the role that could not handle the record and the reason. body is valid only during the call.
+func DeadLetters(fn func(role, reason string, body []byte)) stream.Sink {
+	return store.DeadLetterSink(fn)
+}
