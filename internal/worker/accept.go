@@ -3,25 +3,20 @@ package worker
 // This file applies a role's key accept. A response is checked before it is merged into its document, journaled, cached
 // or emitted, so a rejected one is an ordinary failed attempt. Each kind of handler has one point for that:
 //
-//	with Remember            cachingHandler.lookUpOrCall, which also checks cached responses
-//	with Batch               batchingHandler.tryBatch
-//	mode each                program.runInSlot, so that bisection finds the rejected lines of a block
-//	mode line and frame      poolHandler.handle
-//	mode whole               Reads
-//	an endpoint              httpHandler.post, likewise within bisection
+//	with Remember            package remember, which also checks cached responses
+//	with Batch               package batch, for each line of a batch
+//	mode each                package each, for each process, so that bisection finds the rejected lines of a block
+//	mode line and frame      package longrun, which buffers the outputs until then
+//	mode whole               package each, when the program has exited
+//	an endpoint              package endpoint, likewise within bisection
 
 import (
 	"bytes"
 	"context"
-	"fmt"
-	"os"
 
 	"weir/internal/base/jsonl"
 	"weir/internal/expr/urltemplate"
 	"weir/internal/worker/callfilter"
-	"weir/internal/worker/calls"
-	"weir/internal/worker/pool"
-	"weir/internal/worker/proc"
 	"weir/stream"
 )
 
@@ -87,85 +82,15 @@ func (c *responseChecker) checkOutputs(ctx context.Context, r *stream.Record, ou
 	return c.check(ctx, r, r.Body, response)
 }
 
-// checkBatch fails the lines of a batch whose responses are rejected. Such a failure does not bisect the batch.
-func (c *responseChecker) checkBatch(ctx context.Context, lines []*batchLine) {
-	for _, l := range lines {
-		if l.err != nil {
-			continue
-		}
-		if err := c.checkOutputs(ctx, &l.record, l.outs); err != nil {
-			l.err = calls.SingleRecordError(err.Error())
-		}
+// CheckOne validates the response to one document.
+func (c *responseChecker) CheckOne(ctx context.Context, response []byte) error {
+	if c == nil {
+		return nil
 	}
+	return c.accept.Check(ctx, response)
 }
 
-// holdForCheck returns a pool.Results that buffers the results for records, in place of b. Once the records are complete,
-// release checks their responses, and passes the outputs or the error of each to b.
-func (p *program) holdForCheck(ctx context.Context, records []stream.Record, b pool.Results) (held pool.Results, release func()) {
-	results := make(heldResults, len(records))
-	for i := range results {
-		results[i].stderrCollector = p.newStderrCollector()
-	}
-	return results, func() {
-		for i := range results {
-			if err := p.emitIfAccepted(ctx, &records[i], &results[i], b.To(i)); err != nil {
-				b.Nack(i, err)
-			}
-		}
-	}
-}
-
-func (p *program) emitIfAccepted(ctx context.Context, r *stream.Record, result *lineResult, em stream.Emitter) error {
-	switch {
-	case result.err != nil:
-		return result.err
-	case ctx.Err() != nil: // The record may never have reached a process.
-		return context.Cause(ctx)
-	}
-	if err := p.checker.checkOutputs(ctx, r, result.outs); err != nil {
-		return err
-	}
-	if err := result.emitTo(ctx, em); err != nil {
-		return err
-	}
-	return p.EmitStderr(ctx, &result.stderr, r, em)
-}
-
-// heldResults implements pool.Results by buffering the outputs and the error of each record.
-type heldResults []lineResult
-
-func (rs heldResults) To(i int) stream.Emitter { return &rs[i] }
-
-func (rs heldResults) Nack(i int, err error) { rs[i].err = err }
-
-// runOnceChecked is runOnce for a whole-input role with accept. The output reaches stdout only if it passes.
-func (p *program) runOnceChecked(ctx context.Context, stdin, stdout *os.File) error {
-	var output limitedBuffer
-	err := p.runOnce(ctx, stdin, &output, nil)
-	if output.overflowed {
-		return &stream.ConfigError{Err: fmt.Errorf("%s printed more than %d bytes, which accept cannot check: use a jq step downstream instead",
-			p.Name, proc.MaxBufferedResponseBytes)}
-	}
-	if err != nil {
-		return err
-	}
-	if err := p.checker.accept.CheckLines(ctx, output.text, 1); err != nil {
-		return err
-	}
-	_, err = stdout.Write(output.text)
-	return err
-}
-
-// limitedBuffer is an io.Writer that collects up to proc.MaxBufferedResponseBytes.
-type limitedBuffer struct {
-	text       []byte
-	overflowed bool
-}
-
-func (b *limitedBuffer) Write(p []byte) (int, error) {
-	if b.overflowed = len(b.text)+len(p) > proc.MaxBufferedResponseBytes; b.overflowed {
-		return 0, bytes.ErrTooLarge
-	}
-	b.text = append(b.text, p...)
-	return len(p), nil
+// CheckAll validates the output of a whole-input role, which must have at least one response. c must not be nil.
+func (c *responseChecker) CheckAll(ctx context.Context, output []byte) error {
+	return c.accept.CheckLines(ctx, output, 1)
 }

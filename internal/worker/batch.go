@@ -12,18 +12,13 @@ import (
 	"weir/internal/base/bisect"
 	"weir/internal/base/jsonl"
 	"weir/internal/base/wait"
+	"weir/internal/failure/breaker"
 	"weir/internal/record/document"
 	"weir/internal/record/takeover"
+	"weir/internal/worker/calls"
 	"weir/internal/worker/pool"
-	"weir/internal/worker/proc"
 	"weir/stream"
 )
-
-// Batch configures how many lines a program or an endpoint receives together.
-type Batch struct {
-	Lines int           // maximum number of lines in a batch
-	Wait  time.Duration // how long a line may wait for its batch to fill
-}
 
 // batchingHandler is the handler of a role that has a Batch, such as a model that is only efficient on many inputs at a
 // time. It splits records into lines, and collects the lines of all concurrent Handle calls in one queue. Run starts a
@@ -36,12 +31,12 @@ type Batch struct {
 // A "batch" in this file is such a set of lines for the target. The stream.Batch that Handle receives is unrelated: it
 // holds the records that the inlet delivers together.
 type batchingHandler struct {
-	*program // for an endpoint, holds only the names and limits
+	*program
 	poolControl
 
 	target     batchTarget
 	queue      *batchQueue
-	document   *Document // how to treat JSON objects in records; nil if records are arbitrary text
+	document   *Splitter // how to treat JSON objects in records; nil if records are arbitrary text
 	tombstones bool      // Kafka tombstones (messages without a value) are emitted unchanged
 	frameMode  bool      // `mode: frame`, in which a line may have any number of outputs, so a block's outputs are not joined
 	readsJSON  bool      // the target expects JSON, so blank lines are not sent to it
@@ -57,12 +52,28 @@ type batchingHandler struct {
 // batchTarget is a program or an endpoint that responds to batches.
 type batchTarget interface {
 	stream.HandlerRunner
-	// sendBatch sends lines to the process with the given index, and stores the outputs or the error in each line. It
-	// calls countCalls whenever the target really gets the lines.
-	sendBatch(ctx context.Context, process int, lines []*batchLine, countCalls func())
-	// awaitsFirstResponse reports whether the target is a program that has never responded. A few consecutive failures
+	// SendBatch sends lines to the process with the given index, and stores the outputs or the error of each in results. It
+	// calls countCalls whenever the target really gets the lines. callerCtx is the context of the first line's handler.
+	SendBatch(ctx, callerCtx context.Context, process int, lines []stream.Record, results Buffers, countCalls func())
+	// AwaitsFirstResponse reports whether the target is a program that has never responded. A few consecutive failures
 	// of such a program stop the role, because the program is then presumed to be broken.
-	awaitsFirstResponse() bool
+	AwaitsFirstResponse() bool
+}
+
+// newProgramBatcher returns the handler of a long-running program that receives batches. docs may be nil.
+func newProgramBatcher(target *poolHandler, cfg Config, docs *Splitter) *batchingHandler {
+	h := newBatchingHandler(target.program, target, *cfg.Batch, target.Procs)
+	h.poolControl, h.document, h.frameMode = target.poolControl, docs, cfg.Frame
+	// Only a program in mode frame that receives plain records, and not documents, gets to see tombstones.
+	h.tombstones = cfg.Tombstones && (cfg.Line || docs != nil)
+	return h
+}
+
+// newEndpointBatcher returns the handler of an endpoint that receives batches. docs may be nil.
+func newEndpointBatcher(target *httpHandler, docs *Splitter, tombstones bool) *batchingHandler {
+	h := newBatchingHandler(target.limits, target, *target.cfg.Batch, target.cfg.Capacity)
+	h.document, h.tombstones, h.readsJSON = docs, tombstones, target.readsJSON
+	return h
 }
 
 func newBatchingHandler(p *program, target batchTarget, size Batch, concurrency int) *batchingHandler {
@@ -150,7 +161,7 @@ func (h *batchingHandler) resolveBatch(ctx context.Context, process int, lines [
 	toBisect := h.tryBatch(ctx, process, fresh)
 	// Until the target has responded once, send lines singly. With a bad first line, bisection would fail every first
 	// half in a row, and the role would be stopped as if its program were broken.
-	for len(toBisect) > 0 && h.target.awaitsFirstResponse() {
+	for len(toBisect) > 0 && h.target.AwaitsFirstResponse() {
 		toBisect[0].awaitRateLimit(1)
 		h.tryBatch(ctx, process, toBisect[:1])
 		toBisect = toBisect[1:]
@@ -184,16 +195,18 @@ func (h *batchingHandler) tryBatch(ctx context.Context, process int, lines []*ba
 		}
 		return nil
 	}
-	for _, l := range lines {
-		l.lineResult = lineResult{stderrCollector: h.newStderrCollector()}
+	records, results := make([]stream.Record, len(lines)), make(Buffers, len(lines))
+	for i, l := range lines {
+		l.lineResult = h.NewBuffer()
+		records[i], results[i] = l.record, &l.lineResult
 	}
-	h.target.sendBatch(ctx, process, lines, func() {
+	h.target.SendBatch(ctx, lines[0].callerCtx, process, records, results, func() {
 		for _, l := range lines {
 			h.calls.Add(&l.record, 1, l.sent) // count one call, as a repetition if the line was sent before
 			l.sent = true
 		}
 	})
-	h.checker.checkBatch(ctx, lines)
+	checkBatch(ctx, h.checker, lines)
 	countIsSuspect := len(lines) > 1 && h.hadCountMismatch.Load() // a concurrent batch may have had the wrong count
 	for _, l := range lines {
 		if l.err == nil && countIsSuspect {
@@ -227,7 +240,7 @@ func (h *batchingHandler) Handle(ctx context.Context, b *stream.Batch) error {
 	handle := withTombstoneBypass(h.tombstones, h.handle)
 	var others sync.WaitGroup
 	defer others.Wait()
-	singleLines := newRecordGroup(b, h.document, h.role)
+	singleLines := newRecordGroup(b, h.document)
 	// Single-line records are collected in singleLines and queued together. Every other record gets a goroutine of its own.
 	defer singleLines.returnToPool()
 	for i, r := range b.Records {
@@ -247,6 +260,17 @@ func (h *batchingHandler) Handle(ctx context.Context, b *stream.Batch) error {
 // while one awaits its response. That is always true here, since the records of all Handle calls share batches.
 func (h *batchingHandler) TakesGroups() bool { return true }
 
+// Hungry reports whether the handler asks for more input, which a program always does, and an endpoint never.
+func (h *batchingHandler) Hungry() bool { return h.pool != nil }
+
+// CallSlots implements takeover.SlotReporter.
+func (h *batchingHandler) CallSlots() takeover.Slots {
+	return takeover.Slots{Calls: len(h.queue.perProcess), BatchLines: h.queue.limits.Lines, UnusedLines: int(h.unusedLines.Load())}
+}
+
+// CalledService describes the target of the batches.
+func (h *batchingHandler) CalledService() (breaker.Service, bool) { return breaker.ServiceOf(h.target) }
+
 // handleLines queues records that are one line each, waits for their results, and emits their outputs.
 func (h *batchingHandler) handleLines(ctx context.Context, records []stream.Record, b pool.Results) error {
 	lines := make([]*batchLine, len(records))
@@ -259,11 +283,7 @@ func (h *batchingHandler) handleLines(ctx context.Context, records []stream.Reco
 		return err
 	}
 	for i, l := range lines {
-		err := l.emitTo(ctx, b.To(i))
-		if err == nil {
-			err = h.EmitStderr(ctx, &l.stderr, &records[i], b.To(i))
-		}
-		if err != nil {
+		if err := h.EmitResult(ctx, &l.lineResult, &records[i], b.To(i)); err != nil {
 			b.Nack(i, err)
 		}
 	}
@@ -290,13 +310,13 @@ func (h *batchingHandler) handle(ctx context.Context, r stream.Record, em stream
 		return nil
 	}
 	var lines []*batchLine
-	collect := withDocuments(h.document, h.role, func(ctx context.Context, r stream.Record, _ stream.Emitter) error {
+	err := h.document.EachRequest(ctx, r, func(r stream.Record) error {
 		l := newBatchLine(ctx, r)
 		l.number = len(lines) + 1
 		lines = append(lines, l)
 		return nil
 	})
-	if err := collect(ctx, r, new(responseCollector)); err != nil {
+	if err != nil {
 		return err
 	}
 	var journal *stream.Parts
@@ -315,14 +335,11 @@ func (h *batchingHandler) handle(ctx context.Context, r stream.Record, em stream
 	if err := retrier.awaitWithRetries(ctx, lines); err != nil {
 		return err
 	}
-	return withDocuments(h.document, h.role, func(ctx context.Context, r stream.Record, em stream.Emitter) error {
+	return h.document.EmitResults(ctx, h.program, r, em, func() *lineResult {
 		l := lines[0]
 		lines = lines[1:]
-		if err := l.emitTo(ctx, em); err != nil {
-			return err
-		}
-		return h.EmitStderr(ctx, &l.stderr, &r, em)
-	})(ctx, r, em)
+		return &l.lineResult
+	})
 }
 
 // handleBlock queues the lines of a block, one batch at a time. Lines that fail permanently go to port dead as dead
@@ -338,9 +355,7 @@ func (h *batchingHandler) handleBlock(ctx context.Context, r *stream.Record, em 
 		releaseSlot = sync.OnceFunc(func() { <-h.blockSlots })
 		defer releaseSlot()
 	}
-	// The type bisector is used here only for its output side, which joins the lines' outputs into one block and collects
-	// their dead letters.
-	joiner := bisector{prog: h.program, record: r, em: em, stdout: new(stdoutBuffer), stderr: &proc.StderrLines{Limit: h.MaxOutput}}
+	joiner := h.NewJoiner(r, em)
 	retrier := lineRetrier{batchingHandler: h}
 	journal := stream.PartsOf(ctx, r) // the output journal for this block's lines
 	// queued holds the lines of the previous iteration. The next lines are queued before these are awaited, because
@@ -353,7 +368,7 @@ func (h *batchingHandler) handleBlock(ctx context.Context, r *stream.Record, em 
 			line.Body, text = splitAfterLines(text, 1)
 			line.ID.Sum += uint64(number) // give each line its own ID, by which an endpoint distinguishes requests
 			if readsJSON := h.readsJSON || h.document != nil; !readsJSON || !jsonl.IsBlank(line.Body) {
-				request, err := h.document.requestForLine(ctx, h.role, line)
+				request, err := h.document.requestForLine(ctx, line)
 				blockLine := line.Body
 				line.Body = request
 				l := newBatchLine(ctx, line)
@@ -371,7 +386,7 @@ func (h *batchingHandler) handleBlock(ctx context.Context, r *stream.Record, em 
 		for _, l := range queued {
 			line, result := l.record, l.lineResult
 			line.Body = l.blockLine
-			h.mergeLineResult(ctx, h.document, line, &result)
+			h.document.mergeLineResult(ctx, h.program, line, &result)
 			if result.err == nil && l.sent { // A line from the journal does not show that the service works.
 				joiner.passLines(ctx, line.Body)
 			}
@@ -387,24 +402,43 @@ func (h *batchingHandler) handleBlock(ctx context.Context, r *stream.Record, em 
 	return h.EmitStderr(ctx, joiner.stderr, r, em)
 }
 
-// addLineResult adds the result of one line to the output of its block. A line that failed permanently becomes a dead
-// letter. If emitSeparately is set, a line may have any number of outputs, which are not joined.
-func (b *bisector) addLineResult(ctx context.Context, line *stream.Record, number int, result *lineResult, emitSeparately bool) error {
-	if b.prog.isPermanentFailure(ctx, result.err, line.Attempt) {
-		return b.failLine(ctx, line.Body, number, result.err)
-	}
-	for stderrLine := range bytes.Lines(result.stderr.Text) {
-		b.stderr.Add(bytes.TrimSuffix(stderrLine, newline))
-	}
-	if emitSeparately || result.err != nil || len(result.outs) == 0 {
-		return result.emitTo(ctx, b.em)
-	}
-	if len(result.outs) > 1 || result.outs[0].IsDocument() { // These must remain records of their own.
-		if err := b.flush(ctx); err != nil {
-			return err
+// enqueueUnjournaled looks up each line of a record in the journal, by its line number. A line with an entry gets its
+// outputs from there, and is done immediately, as is one that has already failed. The others are queued, to be sent to the
+// program or endpoint in a batch.
+func (h *batchingHandler) enqueueUnjournaled(journal *stream.Parts, lines []*batchLine) {
+	h.queue.add(slices.DeleteFunc(slices.Clone(lines), func(l *batchLine) (isDone bool) {
+		l.journal = journal
+		if isDone = l.err != nil; !isDone {
+			l.outs, isDone = journal.Find(l.number, 1)
 		}
-		return result.emitTo(ctx, b.em)
+		if isDone {
+			close(l.done)
+		}
+		return isDone
+	}))
+}
+
+// failHaltedLines fails the lines whose role has halted, without sending them, and returns the remaining lines.
+func failHaltedLines(lines []*batchLine) []*batchLine {
+	return slices.DeleteFunc(slices.Clone(lines), func(l *batchLine) bool {
+		err := l.checkHalted()
+		if err != nil {
+			l.lineResult = lineResult{err: err}
+			l.needsBisect = false // the line is not to blame, so do not split its batch in search of a bad line
+			close(l.done)
+		}
+		return err != nil
+	})
+}
+
+// checkBatch fails the lines of a batch whose responses are rejected. Such a failure does not bisect the batch.
+func checkBatch(ctx context.Context, c *responseChecker, lines []*batchLine) {
+	for _, l := range lines {
+		if l.err != nil {
+			continue
+		}
+		if err := c.checkOutputs(ctx, &l.record, l.outs); err != nil {
+			l.err = calls.SingleRecordError(err.Error())
+		}
 	}
-	b.stdout.buf = append(result.outs[0].Body, '\n')
-	return b.appendOutput(ctx)
 }

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"math"
 	"slices"
@@ -15,7 +14,6 @@ import (
 	"weir/internal/record/takeover"
 	"weir/internal/worker/calls"
 	"weir/internal/worker/endpoint"
-	"weir/internal/worker/proc"
 	"weir/stream"
 )
 
@@ -257,40 +255,4 @@ func isBatchWideError(err error) bool {
 	}
 	// stream.ExitCode returns 0 only for an unclassified error. Only those and poison errors blame the input.
 	return stream.ExitCode(err) == 0 || stream.IsPoison(err)
-}
-
-// lineResult is an emitter that buffers the outputs, the stderr and the error of one line.
-type lineResult struct {
-	outs []stream.Out
-	size int // approximate memory of outs, in bytes
-	err  error
-	stderrCollector
-}
-
-// outputOverheadBytes estimates the memory of a buffered output apart from its body.
-const outputOverheadBytes = 128
-
-// Emit buffers an output with a copy of its body. The key and headers need no copy: they belong to the line, or were
-// decoded for this output.
-func (r *lineResult) Emit(_ context.Context, out stream.Out) error {
-	if r.size > proc.MaxBufferedResponseBytes {
-		return calls.SingleRecordError(fmt.Sprintf("the outputs of one line of a batch have more than %d bytes", proc.MaxBufferedResponseBytes))
-	}
-	out.Body = bytes.Clone(out.Body)
-	r.outs = append(r.outs, out)
-	r.size += len(out.Body) + outputOverheadBytes
-	return nil
-}
-
-// emitTo emits the buffered outputs to em, or returns the line's error if it failed.
-func (r *lineResult) emitTo(ctx context.Context, em stream.Emitter) error {
-	if r.err != nil {
-		return r.err
-	}
-	for _, out := range r.outs {
-		if err := em.Emit(ctx, out); err != nil {
-			return err
-		}
-	}
-	return nil
 }

@@ -23,15 +23,15 @@ type rateLimitedTarget struct {
 
 func (*rateLimitedTarget) Run(context.Context) error { return nil }
 
-func (f *rateLimitedTarget) sendBatch(ctx context.Context, _ int, lines []*batchLine, countCalls func()) {
+func (f *rateLimitedTarget) SendBatch(ctx, _ context.Context, _ int, lines []stream.Record, results Buffers, countCalls func()) {
 	countCalls()
 	f.calls++
-	for _, l := range lines {
+	for i, l := range results {
 		if f.rejects(f.calls) {
 			l.err = stream.Retry(time.Second, errors.New("too many requests"))
 			continue
 		}
-		l.err = l.Emit(ctx, l.record.Out)
+		l.err = l.Emit(ctx, lines[i].Out)
 		f.served++
 	}
 }
@@ -59,8 +59,8 @@ func TestRecordOfManyBatchesOutlastsARateLimit(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			target := &rateLimitedTarget{rejects: c.rejects}
-			h := newBatchingHandler(&program{Program: proc.Program{MaxOutput: 1 << 10, Attempts: 3}}, target, Batch{2, time.Millisecond}, 1)
-			h.document = c.document
+			h := newBatchingHandler(&program{Program: proc.Program{MaxOutput: 1 << 10, Attempts: 3}}, target, Batch{Lines: 2, Wait: time.Millisecond}, 1)
+			h.document = NewSplitter(c.document, "", false)
 			runBatcher(t, h)
 			began := time.Now()
 			got := handleConcurrently(t, h, makeRecords(block))[0]

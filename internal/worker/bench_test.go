@@ -18,11 +18,6 @@ func typicalBlock() []byte {
 	return bytes.Repeat([]byte("one line of a log, not very long, with a number 1234567890 in it\n"), 512<<10/60)[:512<<10]
 }
 
-// discardEmitter drops all outputs.
-type discardEmitter struct{ stream.Emitter }
-
-func (discardEmitter) Emit(context.Context, stream.Out) error { return nil }
-
 // BenchmarkCat measures the cost of a block in mode each. Compare it with BenchmarkBare.
 func BenchmarkCat(b *testing.B) {
 	for _, tc := range []struct {
@@ -39,11 +34,12 @@ func BenchmarkCat(b *testing.B) {
 			if err != nil {
 				b.Fatal(err)
 			}
+			runner := newRunner(p, tc.cfg)
 			body := bytes.TrimSuffix(typicalBlock()[:tc.size], newline)
 			b.SetBytes(int64(len(body)))
 			b.ReportAllocs()
 			for b.Loop() {
-				if err := p.handle(context.Background(), stream.Record{Attempt: 1, Out: stream.Out{Body: body}}, discardEmitter{}); err != nil {
+				if err := runner.HandleOne(context.Background(), stream.Record{Attempt: 1, Out: stream.Out{Body: body}}, discardEmitter{}); err != nil {
 					b.Fatal(err)
 				}
 			}

@@ -1,20 +1,11 @@
 package worker
 
 import (
-	"bytes"
-	"cmp"
 	"context"
 	"errors"
-	"fmt"
-	"maps"
-	"slices"
-	"strconv"
-	"strings"
 	"time"
 
-	"weir/internal/base/jsonl"
 	"weir/internal/failure/breaker"
-	"weir/internal/failure/deadreason"
 	"weir/internal/worker/proc"
 	"weir/stream"
 )
@@ -26,18 +17,12 @@ const (
 	// if one line is bad, and half as many if every other line is.
 	maxLinearLines = 8
 	// maxFailedChunks is how many chunks may fail without any success before a bisection gives up. It applies only if no
-	// chunk of the previous bisected block succeeded either (program.presumedBroken). A program that rejects everything is
+	// chunk of the previous bisected block succeeded either (runner.presumedBroken). A program that rejects everything is
 	// thus tried line by line only once. In a role with a breaker and several attempts, the breaker decides instead.
 	maxFailedChunks = 32
 	// minChunkDeadline is the shortest time without progress that a chunk is allowed, unless the role's deadline is
 	// shorter.
 	minChunkDeadline = 30 * time.Second
-	// maxReasonBytes limits the error text in the header of a line's dead letter, because the headers of a stream.Out
-	// share a size limit.
-	maxReasonBytes = 1 << 10
-	// maxSeparateDeadLetters is how many lines of a block get a dead letter of their own. Further lines share dead
-	// letters, because package stream stores only 65,536 for one record.
-	maxSeparateDeadLetters = 60_000
 )
 
 // errAllChunksFail aborts a bisection in which every chunk fails.
@@ -47,22 +32,16 @@ var errAllChunksFail = errors.New("each part of the block fails")
 // block into a dead letter.
 //
 //  1. It runs the program on each half of the block, and recursively on the halves of each chunk that fails.
-//  2. It joins the output of the chunks that succeed into one record, or several if that exceeds the record limit.
-//  3. It emits each line that fails by itself on port dead.
-//
-// Handlers that already have a result for each line use a bisector only for steps 2 and 3.
+//  2. It passes the output of each chunk that succeeds, and each line that fails by itself, to a Joiner.
 type bisector struct {
-	prog   *program
+	joiner *Joiner
+	prog   *runner
 	record *stream.Record
-	em     stream.Emitter
 	stdout *stdoutBuffer // output of the current chunk
 	stderr *proc.StderrLines
 
-	failedChunks  int // excludes exit code 65 (bad data) and excess output, which do not suggest a broken program
-	anySucceeded  bool
-	pendingOutput []byte       // output of successful chunks that is not yet emitted, newline-terminated
-	deadLetters   []stream.Out // their bodies are slices of the record's body
-	firstErr      error        // the error of the first dead letter
+	failedChunks int // excludes exit code 65 (bad data) and excess output, which do not suggest a broken program
+	anySucceeded bool
 }
 
 // run bisects the record, which has the given number of lines and has failed with blockErr. As soon as it has no more
@@ -81,51 +60,12 @@ func (b *bisector) run(ctx context.Context, blockErr error, lines int, releaseSl
 		b.prog.presumedBroken.Store(allFailed)
 	}
 	if allFailed || errors.Is(err, errAllChunksFail) {
-		return b.deadLetterBlock(ctx, blockErr)
+		return b.joiner.deadLetterBlock(ctx, blockErr)
 	}
 	if err != nil {
 		return err
 	}
-	return b.finish(ctx)
-}
-
-// deadLetterBlock gives up on the entire block. Normally it returns blockErr, which makes the block one dead letter. A
-// block above the size limit of a record (maxOutput) could be neither emitted on port dead nor replayed, so it is split,
-// and emitted as several dead letters.
-func (b *bisector) deadLetterBlock(ctx context.Context, blockErr error) error {
-	blockErr = breaker.Mark(blockErr, breaker.Bad)
-	if len(b.record.Body) < b.prog.MaxOutput {
-		return blockErr
-	}
-	b.deadLetters = nil
-	for text, line := append(slices.Clip(b.record.Body), '\n'), stream.FirstLine(ctx); len(text) > 0; {
-		var head []byte
-		if head, text = b.prog.splitOffRecord(text); head == nil {
-			return blockErr
-		}
-		lines := int(stream.Lines(head))
-		b.addDeadLetter(head, line, blockErr)
-		if lines > 1 {
-			b.deadLetters[len(b.deadLetters)-1].Header[stream.HeaderLine] += "-" + strconv.Itoa(line+lines-1)
-		}
-		line += lines
-	}
-	if err := b.em.EmitBatch(ctx, b.deadLetters); !errors.Is(err, stream.ErrNoEdge) {
-		return err
-	}
-	return blockErr
-}
-
-// finish emits the remaining output, and then the dead letters.
-func (b *bisector) finish(ctx context.Context) error {
-	err := b.flush(ctx)
-	if err == nil && len(b.deadLetters) > 0 {
-		err = b.em.EmitBatch(ctx, b.deadLetters)
-	}
-	if errors.Is(err, stream.ErrNoEdge) { // port dead leads nowhere: it has no edge, and dead letters are not stored
-		return breaker.Mark(fmt.Errorf("line %s of the record: %w", b.deadLetters[0].Header[stream.HeaderLine], b.firstErr), breaker.Bad)
-	}
-	return err
+	return b.joiner.finish(ctx)
 }
 
 // splitAndTry runs the program on both halves of a chunk, or on each of its lines if there are few.
@@ -153,20 +93,6 @@ func (b *bisector) splitAndTry(ctx context.Context, chunk []byte, firstLine, lin
 	return nil
 }
 
-// splitAfterLines splits text after its first n lines, and drops the newline between head and rest. rest is nil if that
-// newline does not exist.
-func splitAfterLines(text []byte, n int) (head, rest []byte) {
-	offset := 0
-	for range n {
-		i := bytes.IndexByte(text[offset:], '\n')
-		if i < 0 {
-			return text, nil
-		}
-		offset += i + 1
-	}
-	return text[:offset-1], text[offset:]
-}
-
 // tryChunk runs the program on one chunk. If the chunk fails permanently, it is split further, or becomes a dead letter
 // if it is a single line.
 func (b *bisector) tryChunk(ctx context.Context, chunk []byte, firstLine, lines int, deadline time.Duration) error {
@@ -177,8 +103,8 @@ func (b *bisector) tryChunk(ctx context.Context, chunk []byte, firstLine, lines 
 	switch {
 	case err == nil:
 		b.anySucceeded = true
-		b.passLines(ctx, chunk)
-		return b.appendLargeOutput(ctx)
+		b.joiner.passLines(ctx, chunk)
+		return b.joiner.appendLargeOutput(ctx, b.stdout.buf)
 	case !b.prog.isPermanentFailure(ctx, err, b.record.Attempt):
 		return err
 	}
@@ -192,94 +118,5 @@ func (b *bisector) tryChunk(ctx context.Context, chunk []byte, firstLine, lines 
 	if lines > 1 {
 		return b.splitAndTry(ctx, chunk, firstLine, lines, deadline)
 	}
-	return b.failLine(ctx, chunk, firstLine, err)
-}
-
-// passLines reports to the role's breaker that the program has handled some lines of the block.
-func (b *bisector) passLines(ctx context.Context, lines []byte) {
-	if guard, _ := breaker.GuardOf[stream.Record](ctx); !jsonl.IsBlank(lines) {
-		guard.Succeeded(b.record)
-	}
-}
-
-// failLine stores a line as a dead letter. It returns an error if the block must wait, because the role's breaker is open.
-func (b *bisector) failLine(ctx context.Context, text []byte, line int, lineErr error) error {
-	b.addDeadLetter(text, line, lineErr)
-	guard, _ := breaker.GuardOf[stream.Record](ctx)
-	return guard.LineFailed(b.record, line, text, lineErr)
-}
-
-// appendOutput appends the current chunk's output to the pending output. It flushes first if the two would not fit into
-// one record.
-func (b *bisector) appendOutput(ctx context.Context) error {
-	printed := b.stdout.buf
-	if len(printed) == 0 {
-		return nil
-	}
-	if len(b.pendingOutput)+len(printed)+1 > b.prog.MaxOutput {
-		if err := b.flush(ctx); err != nil {
-			return err
-		}
-	}
-	b.pendingOutput = append(b.pendingOutput, printed...)
-	if printed[len(printed)-1] != '\n' {
-		b.pendingOutput = append(b.pendingOutput, '\n')
-	}
-	return nil
-}
-
-// appendLargeOutput appends the current chunk's output, which may exceed the size of a record, to the pending output. It
-// emits only full records, so that their boundaries do not depend on how the block was split.
-func (b *bisector) appendLargeOutput(ctx context.Context) error {
-	b.pendingOutput = append(b.pendingOutput, b.stdout.buf...)
-	if len(b.pendingOutput) > 0 && !bytes.HasSuffix(b.pendingOutput, newline) {
-		b.pendingOutput = append(b.pendingOutput, '\n')
-	}
-	for len(b.pendingOutput) > b.prog.MaxOutput {
-		head, rest := b.prog.splitOffRecord(b.pendingOutput)
-		if head == nil {
-			return b.prog.OutputLimitError()
-		}
-		if err := b.em.Emit(ctx, stream.Out{Body: head, Key: b.record.Key, Header: b.record.Header}); err != nil {
-			return err
-		}
-		b.pendingOutput = append(b.pendingOutput[:0], rest...)
-	}
-	return nil
-}
-
-// flush emits the pending output.
-func (b *bisector) flush(ctx context.Context) error {
-	text := b.pendingOutput
-	b.pendingOutput = b.pendingOutput[:0] // the buffer can be reused, because Emit copies
-	return b.prog.emitLines(ctx, text, b.record, b.em)
-}
-
-// addDeadLetter stores a line on which the program fails. finish later emits it on port dead.
-func (b *bisector) addDeadLetter(text []byte, line int, lineErr error) {
-	if n := len(b.deadLetters); n > maxSeparateDeadLetters && len(b.deadLetters[n-1].Body)+1+len(text) < b.prog.MaxOutput {
-		last := &b.deadLetters[n-1]
-		if numbers := last.Header[stream.HeaderLine]; !strings.HasSuffix(numbers, ",...") {
-			last.Header[stream.HeaderLine] = numbers + ",..."
-		}
-		last.Body = append(append(last.Body, '\n'), text...)
-		return
-	}
-	b.firstErr = cmp.Or(b.firstErr, lineErr)
-	header := make(map[string]string)
-	maps.Copy(header, b.record.Header)
-	header[stream.HeaderLine], header[stream.HeaderReason] = strconv.Itoa(line), deadreason.Shorten(lineErr.Error(), maxReasonBytes)
-	header[stream.HeaderRole], header[stream.HeaderAttempts] = b.prog.role, strconv.Itoa(b.record.Attempt)
-	b.deadLetters = append(b.deadLetters, stream.Out{Body: slices.Clip(text), Key: b.record.Key, Header: header, Port: stream.PortDead})
-}
-
-// isPermanentFailure reports whether err is definitely the fault of the input, so that no retry will follow. That is
-// the case if the program exited with code 65, printed too much, or failed on the record's last attempt.
-func (p *program) isPermanentFailure(ctx context.Context, err error, attempt int) bool {
-	if err == nil || ctx.Err() != nil {
-		return false
-	}
-	// This is weir's own exit code for the error's class: 65 for a poison record, and 0 for an unclassified failure.
-	code := stream.ExitCode(err)
-	return code == proc.ExitDataErr || errors.Is(err, proc.ErrOutputTooLarge) || code == 0 && attempt >= p.Attempts
+	return b.joiner.failLine(ctx, chunk, firstLine, err)
 }

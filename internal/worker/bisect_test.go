@@ -14,9 +14,6 @@ import (
 	"weir/stream"
 )
 
-// numberLines returns the numbers 1 to n, one per line.
-func numberLines(n int) string { return strings.Join(seq(n), "\n") }
-
 // A block's bad lines are isolated on its last attempt, or immediately if the program reports bad data. The other lines
 // are emitted as if the bad ones had not been there.
 func TestBisectIsolatesBadLines(t *testing.T) {

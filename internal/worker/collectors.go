@@ -2,9 +2,8 @@ package worker
 
 import (
 	"context"
-	"errors"
 
-	"weir/internal/worker/proc"
+	"weir/internal/worker/pool"
 	"weir/stream"
 )
 
@@ -39,23 +38,38 @@ func (c *responseCollector) Emit(_ context.Context, out stream.Out) error {
 	return nil
 }
 
-// stderrCollector is embedded in emitters that buffer their output. It collects a program's stderr lines, which later go
-// to the role's port `err`. This package sends a program's responses with Emit and its stderr lines with EmitBatch, so
-// every line that arrives through EmitBatch is from stderr.
-type stderrCollector struct{ stderr proc.StderrLines }
-
-// newStderrCollector returns a collector with the same size limit as the program's output records.
-func (p *program) newStderrCollector() stderrCollector {
-	return stderrCollector{proc.StderrLines{Limit: p.MaxOutput}}
-}
-
-// EmitBatch stores a copy of each body.
-func (c *stderrCollector) EmitBatch(_ context.Context, outs []stream.Out) error {
-	for i := range outs {
-		c.stderr.Add(outs[i].Body)
+// holdForCheck returns a pool.Results that buffers the results for records, in place of b. Once the records are complete,
+// release checks their responses, and passes the outputs or the error of each to b.
+func (h *poolHandler) holdForCheck(ctx context.Context, records []stream.Record, b pool.Results) (held pool.Results, release func()) {
+	results := make(heldResults, len(records))
+	for i := range results {
+		results[i] = h.NewBuffer()
 	}
-	return nil
+	return results, func() {
+		for i := range results {
+			if err := h.emitIfAccepted(ctx, &records[i], &results[i], b.To(i)); err != nil {
+				b.Nack(i, err)
+			}
+		}
+	}
 }
 
-// Offer is the non-blocking form of Emit. It exists only because stream.Emitter requires it, and always fails.
-func (*stderrCollector) Offer(stream.Out) error { return errors.ErrUnsupported }
+func (h *poolHandler) emitIfAccepted(ctx context.Context, r *stream.Record, result *lineResult, em stream.Emitter) error {
+	switch {
+	case result.err != nil:
+		return result.err
+	case ctx.Err() != nil: // The record may never have reached a process.
+		return context.Cause(ctx)
+	}
+	if err := h.checker.checkOutputs(ctx, r, result.outs); err != nil {
+		return err
+	}
+	return h.EmitResult(ctx, result, r, em)
+}
+
+// heldResults implements pool.Results by buffering the outputs and the error of each record.
+type heldResults []lineResult
+
+func (rs heldResults) To(i int) stream.Emitter { return &rs[i] }
+
+func (rs heldResults) Nack(i int, err error) { rs[i].err = err }

@@ -49,7 +49,7 @@ func TestNothingOutlivesAFailureOrAJob(t *testing.T) {
 	job := makeRecord("")
 	job.Header = map[string]string{"weir-job": "one"}
 	each := func(r stream.Record) func(Config) {
-		return func(cfg Config) { p, ctx := newTestProgram(t, cfg); _ = p.handle(ctx, r, &fakeEmitter{}) }
+		return func(cfg Config) { p, ctx := newTestProgram(t, cfg); _ = p.HandleOne(ctx, r, &fakeEmitter{}) }
 	}
 	for name, tc := range map[string]struct {
 		exit int
@@ -91,7 +91,7 @@ func TestOnlyItsOwnDescendantsAreKilled(t *testing.T) {
 	defer in.Close()
 	request, response := newExitWatcher(t), newExitWatcher(t)
 	p, running := newTestProgram(t, Config{Sh: fmt.Sprintf("(exec 3>%s; echo up >&3; cat %s >&3) >/dev/null 2>&1 &", response.path, request.path)})
-	if err := p.handle(running, makeRecord(""), &fakeEmitter{}); err != nil {
+	if err := p.HandleOne(running, makeRecord(""), &fakeEmitter{}); err != nil {
 		t.Fatal(err)
 	}
 	response.readLine(t)

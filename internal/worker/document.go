@@ -11,23 +11,15 @@ import (
 	"weir/internal/failure/breaker"
 	"weir/internal/worker/docmerge"
 	"weir/internal/worker/frame"
+	"weir/internal/worker/function"
 	"weir/stream"
 )
 
-// Document is the configuration of a role whose records are JSON objects, which weir calls documents. A response is what
-// the role's program outputs for one document.
-//
-// Merging a response into its document, which this file does, is distinct from a merge role, which joins the branches
-// of a fork.
-type Document struct {
-	Merge bool `json:",omitempty"` // add the response to the object; if false, the response replaces it
-	// Under is the name of the field in which Merge stores the response. If it is empty, the response must be an
-	// object, whose fields are added to the document.
-	Under    string   `json:",omitempty"`
-	Requires []string `json:",omitempty"` // fields that an object must have to be sent to the program
-	// ProtectsFields makes a response that would change a field of the object a *stream.ConfigError.
-	ProtectsFields bool `json:",omitempty"`
-
+// A Splitter splits the records of a role into documents, builds the request for each, and merges the responses. It is
+// immutable. A nil *Splitter belongs to a role whose records are arbitrary text.
+type Splitter struct {
+	Document
+	role             string
 	onePerRecord     bool            // a record with several objects is bad
 	acceptsNonFinite bool            // an object may have NaN and Infinity
 	takesBlocks      bool            // the lines of a record are independent documents
@@ -35,23 +27,35 @@ type Document struct {
 	keepsDigits      func() bool     // Config.KeepsDigits
 }
 
-// restoresNumbers reports whether a merge must undo the rounding of numbers to doubles.
-func (d *Document) restoresNumbers() bool { return d.keepsDigits == nil || !d.keepsDigits() }
-
-// recordFunc processes one record and emits its outputs.
-type recordFunc func(context.Context, stream.Record, stream.Emitter) error
-
-// Func returns a handler in which the Go function f takes the place of a role's program. f receives documents as
-// configured by d, or arbitrary text if d is nil.
-func Func(d *Document, role string, f func(context.Context, stream.Record, stream.Emitter) error) stream.Handler {
-	return stream.Each(withDocuments(d, role, f))
+// NewSplitter returns the Splitter of an endpoint or a Go function, or nil if d is nil.
+func NewSplitter(d *Document, role string, nonIdempotent bool) *Splitter {
+	if d == nil {
+		return nil
+	}
+	return &Splitter{Document: *d, role: role, onePerRecord: nonIdempotent}
 }
+
+// NewProgramSplitter returns the Splitter of a program, or nil if cfg.Document is nil.
+func NewProgramSplitter(cfg Config) (*Splitter, error) {
+	d := NewSplitter(cfg.Document, cfg.Role, cfg.NonIdempotent)
+	if d == nil {
+		return nil, nil
+	}
+	d.takesBlocks = cfg.GetsDocumentBlocks()
+	if cfg.Function != nil && len(cfg.Exec) > 0 && !function.IsJavaScript(cfg.Exec[0]) {
+		d.acceptsNonFinite, d.keepsDigits = true, cfg.KeepsDigits
+	}
+	return d.withBody(cfg.Body)
+}
+
+// restoresNumbers reports whether a merge must undo the rounding of numbers to doubles.
+func (d *Splitter) restoresNumbers() bool { return d.keepsDigits == nil || !d.keepsDigits() }
 
 // withDocuments wraps handle so that it is called once for each JSON object in a record, and so that its responses are
 // merged into that object if d asks for it. A record may contain several objects, or none. An invalid document or
 // response fails the record with a stream.Poison. If d is nil, records are arbitrary text and handle is returned
 // unchanged.
-func withDocuments(d *Document, role string, handle recordFunc) recordFunc {
+func (d *Splitter) withDocuments(handle recordFunc) recordFunc {
 	if d == nil {
 		return handle
 	}
@@ -59,7 +63,7 @@ func withDocuments(d *Document, role string, handle recordFunc) recordFunc {
 	handleDoc := func(ctx context.Context, doc *documentMerger, r stream.Record, em stream.Emitter, rawDoc []byte, isOnlyDocument bool) error {
 		// The program gets the document on one line. Only a file that is a single document, and whose response replaces it,
 		// is passed on unchanged.
-		em = doc.emitterForResponses(d, role, r.Out, rawDoc, em)
+		em = doc.emitterForResponses(d, r.Out, rawDoc, em)
 		if d.Merge || d.body != nil || !r.IsFile() || !isOnlyDocument {
 			request, err := d.request(ctx, doc, nil)
 			if err != nil {
@@ -74,7 +78,7 @@ func withDocuments(d *Document, role string, handle recordFunc) recordFunc {
 	}
 	return func(ctx context.Context, r stream.Record, em stream.Emitter) error {
 		var storage [1]*documentMerger
-		docs, err := appendDocuments(storage[:0], &r, d, role)
+		docs, err := appendDocuments(storage[:0], &r, d)
 		if err != nil {
 			return stream.Poison(err)
 		}
@@ -101,6 +105,37 @@ func withDocuments(d *Document, role string, handle recordFunc) recordFunc {
 		}
 		return combined.flush(ctx)
 	}
+}
+
+// EachRequest calls collect with the request for each document of r, or with r itself if d is nil. It emits nothing.
+func (d *Splitter) EachRequest(ctx context.Context, r stream.Record, collect func(request stream.Record) error) error {
+	return d.withDocuments(func(_ context.Context, r stream.Record, _ stream.Emitter) error { return collect(r) })(ctx, r, discard{})
+}
+
+// EmitResults emits the outputs of r. next returns the result of each request, in the order of EachRequest.
+func (d *Splitter) EmitResults(ctx context.Context, p *program, r stream.Record, em stream.Emitter, next func() *lineResult) error {
+	return d.withDocuments(func(ctx context.Context, r stream.Record, em stream.Emitter) error {
+		return p.EmitResult(ctx, next(), &r, em)
+	})(ctx, r, em)
+}
+
+// discard is an emitter that drops all outputs.
+type discard struct{}
+
+func (discard) Emit(context.Context, stream.Out) error        { return nil }
+func (discard) EmitBatch(context.Context, []stream.Out) error { return nil }
+func (discard) Offer(stream.Out) error                        { return nil }
+
+// Merges reports whether responses are merged into their documents. d may be nil.
+func (d *Splitter) Merges() bool { return d != nil && d.Merge }
+
+// CanMerge reports whether an output consists of responses that can be merged into a document.
+func (d *Splitter) CanMerge(o stream.Out) bool {
+	if bytes.HasPrefix(o.Body, []byte("{")) && jsonl.Valid(o.Body) { // fast path
+		return true
+	}
+	_, err := parseResponses(&stream.Record{Out: o}, d.Under)
+	return err == nil
 }
 
 // documentMerger holds one JSON object of a record. It is also an emitter that merges each response of the program into
@@ -133,7 +168,7 @@ const maxPooledDocumentBytes = 8 << 10
 
 // appendDocuments parses the documents of a record and appends them to docs. It fails if any of them lacks a field that
 // the role requires.
-func appendDocuments(docs []*documentMerger, r *stream.Record, d *Document, role string) ([]*documentMerger, error) {
+func appendDocuments(docs []*documentMerger, r *stream.Record, d *Splitter) ([]*documentMerger, error) {
 	before := len(docs)
 	doc := documentPool.Get().(*documentMerger)
 	// Fast path: the body is exactly one JSON object, which is validated and split into fields in one pass.
@@ -163,7 +198,7 @@ func appendDocuments(docs []*documentMerger, r *stream.Record, d *Document, role
 	for _, doc := range docs[before:] {
 		for _, name := range d.Requires {
 			if doc.fields.IndexOf(name) < 0 {
-				return docs[:before], fmt.Errorf("the document has no %q, which role %s requires", name, role)
+				return docs[:before], fmt.Errorf("the document has no %q, which role %s requires", name, d.role)
 			}
 		}
 	}
@@ -189,12 +224,12 @@ func (doc *documentMerger) release() {
 
 // emitterForResponses returns the emitter to which the responses to the document must go. The caller must call finish once the
 // program has responded.
-func (doc *documentMerger) emitterForResponses(d *Document, role string, input stream.Out, original []byte, em stream.Emitter) stream.Emitter {
+func (doc *documentMerger) emitterForResponses(d *Splitter, input stream.Out, original []byte, em stream.Emitter) stream.Emitter {
 	doc.restoresNumbers = d.Merge && d.restoresNumbers()
 	if !d.Merge {
 		return em
 	}
-	doc.Emitter, doc.responseField, doc.role = em, d.Under, role
+	doc.Emitter, doc.responseField, doc.role = em, d.Under, d.role
 	doc.protectsFields = d.ProtectsFields
 	if input.Body = doc.text; doc.mayBeNonFinite {
 		input.Body = nonFiniteToNull(input.Body)
@@ -334,4 +369,16 @@ func (doc *documentMerger) finish(ctx context.Context) error {
 		return nil
 	}
 	return doc.emitAnnotated(ctx, doc.input, &doc.fields)
+}
+
+// checkNoOverwrite returns an error if the merge of a response has changed a field of its document. Users choose the fields that
+// their own program prints, but a service may add any, such as the id of a completion. Other responses will do the same, so the
+// error stops the role.
+func checkNoOverwrite(before, after *docmerge.Object) error {
+	name, found := docmerge.FirstChangedField(before, after)
+	if !found {
+		return nil
+	}
+	return &stream.ConfigError{Err: fmt.Errorf("the response would replace the field %.100q of the document: "+
+		"to keep both, set under, as in under: response; to replace it, set overwrite: true", name)}
 }

@@ -6,7 +6,7 @@ package worker
 //  2. The runner responds with at least one line for each request, in order. See function.Settings.AlignsResults.
 //  3. Each result is merged into its own document, and the documents are emitted as a block.
 //
-// Nothing is emitted unless all of that succeeds. Otherwise frameBlockHandler sends the lines one by one, so that a bad
+// Nothing is emitted unless all of that succeeds. Otherwise the caller sends the lines one by one, so that a bad
 // line fails alone. With batch or remember, each line is a call of its own anyway, and only the outputs are joined.
 
 import (
@@ -27,55 +27,45 @@ import (
 // errNeedsSingleLines makes a block go line by line before any call.
 var errNeedsSingleLines = stream.Poison(errors.New("the block has a line that is not one document"))
 
-// forBlocks returns a copy of d for which a record of several lines is a block. d may be nil.
-func (d *Document) forBlocks() *Document {
-	if d == nil {
-		return nil
-	}
-	extended := *d
-	extended.takesBlocks = true
-	return &extended
-}
-
 // isBlock reports whether each line of r is a document that succeeds or fails by itself. d may be nil.
-func (d *Document) isBlock(r *stream.Record) bool {
+func (d *Splitter) isBlock(r *stream.Record) bool {
 	return d != nil && d.takesBlocks && hasIndependentLines(r) && !jsonl.Valid(r.Body)
 }
 
 // requestForLine returns what the program gets for one line of a block, or nil for a blank line. If d is nil, that is the
 // line itself.
-func (d *Document) requestForLine(ctx context.Context, role string, line stream.Record) (request []byte, _ error) {
+func (d *Splitter) requestForLine(ctx context.Context, line stream.Record) (request []byte, _ error) {
 	if d == nil {
 		return line.Body, nil
 	}
-	err := withDocuments(d, role, func(_ context.Context, r stream.Record, _ stream.Emitter) error {
+	err := d.EachRequest(ctx, line, func(r stream.Record) error {
 		if request != nil {
 			return stream.Poison(errors.New("a line of a block has several documents"))
 		}
 		request = r.Body
 		return nil
-	})(ctx, line, new(responseCollector))
+	})
 	return request, err
 }
 
 // mergeLineResult replaces the responses to one line of a block by the line's outputs. d may be nil.
-func (p *program) mergeLineResult(ctx context.Context, d *Document, line stream.Record, result *lineResult) {
+func (d *Splitter) mergeLineResult(ctx context.Context, p *program, line stream.Record, result *lineResult) {
 	if d == nil || result.err != nil {
 		return
 	}
 	responses := lineResult{outs: result.outs}
-	result.outs, result.size = nil, 0
-	result.err = withDocuments(d, p.role, func(ctx context.Context, _ stream.Record, em stream.Emitter) error {
+	*result = lineResult{stderrCollector: result.stderrCollector}
+	result.err = d.withDocuments(func(ctx context.Context, _ stream.Record, em stream.Emitter) error {
 		return responses.emitTo(ctx, em)
 	})(ctx, line, result)
 	for _, out := range result.outs {
 		if len(out.Body) >= p.MaxOutput {
-			result.err = p.mergedTooLargeError()
+			result.err = mergedTooLargeError(p)
 		}
 	}
 }
 
-func (p *program) mergedTooLargeError() error {
+func mergedTooLargeError(p *program) error {
 	return stream.Poison(fmt.Errorf("the merged document has more than %d bytes: raise record-max", p.MaxOutput-1))
 }
 
@@ -115,8 +105,16 @@ func (bs documentBlocks) To(i int) stream.Emitter { return bs[i] }
 
 func (bs documentBlocks) Nack(i int, err error) { bs[i].err = err }
 
-// sendDocuments is poolHandler.handle for blocks of documents.
-func (h frameBlockHandler) sendDocuments(ctx context.Context, records []stream.Record, results pool.Results) error {
+// blockMerger builds the requests of a role's blocks, and merges their responses.
+type blockMerger struct {
+	*program
+	document *Splitter
+}
+
+// SendBlocks passes the requests for blocks of documents to submit, and emits the merged blocks to results. It checks each
+// response by the key accept, so submit must not.
+func (d *Splitter) SendBlocks(ctx context.Context, p *program, records []stream.Record, results pool.Results, submit groupFunc) error {
+	h := blockMerger{p, d}
 	blocks := make(documentBlocks, len(records))
 	requests := pool.Subset{Parent: blocks}
 	for i := range records {
@@ -129,7 +127,7 @@ func (h frameBlockHandler) sendDocuments(ctx context.Context, records []stream.R
 		}
 	}
 	if len(requests.Records) > 0 {
-		if err := h.submit(ctx, requests.Records, &requests); err != nil {
+		if err := submit(ctx, requests.Records, &requests); err != nil {
 			return err
 		}
 	}
@@ -145,12 +143,12 @@ func (h frameBlockHandler) sendDocuments(ctx context.Context, records []stream.R
 }
 
 // addDocuments parses the lines of r into b, and builds their requests.
-func (h frameBlockHandler) addDocuments(ctx context.Context, b *documentBlock, r stream.Record) error {
+func (h blockMerger) addDocuments(ctx context.Context, b *documentBlock, r stream.Record) error {
 	var storage [1]*documentMerger
 	blockBytes := len(r.Body)
 	for line := range bytes.SplitSeq(r.Body, newline) {
 		r.Body = line
-		docs, err := appendDocuments(storage[:0], &r, h.document, h.role)
+		docs, err := appendDocuments(storage[:0], &r, h.document)
 		if err != nil || len(docs) > 1 {
 			return errNeedsSingleLines
 		}
@@ -181,7 +179,7 @@ func (h frameBlockHandler) addDocuments(ctx context.Context, b *documentBlock, r
 }
 
 // emitMerged emits the outputs of a block that has its responses.
-func (h frameBlockHandler) emitMerged(ctx context.Context, b *documentBlock, r *stream.Record) error {
+func (h blockMerger) emitMerged(ctx context.Context, b *documentBlock, r *stream.Record) error {
 	buffer := outputBufferPool.Get().(*[]byte)
 	b.output = (*buffer)[:0]
 	defer func() {
@@ -195,7 +193,7 @@ func (h frameBlockHandler) emitMerged(ctx context.Context, b *documentBlock, r *
 }
 
 // mergeResponses fills b.output with the outputs of all documents.
-func (h frameBlockHandler) mergeResponses(ctx context.Context, b *documentBlock, r *stream.Record) error {
+func (h blockMerger) mergeResponses(ctx context.Context, b *documentBlock, r *stream.Record) error {
 	index := -1
 	b.output = slices.Grow(b.output, len(r.Body)+len(b.responses))
 	for line := range bytes.SplitSeq(bytes.TrimSuffix(b.responses, newline), newline) {
@@ -217,7 +215,7 @@ func (h frameBlockHandler) mergeResponses(ctx context.Context, b *documentBlock,
 }
 
 // mergeResponse appends the output for one line of the runner's response, which belongs to the document at index.
-func (h frameBlockHandler) mergeResponse(ctx context.Context, b *documentBlock, index int, response []byte) error {
+func (h blockMerger) mergeResponse(ctx context.Context, b *documentBlock, index int, response []byte) error {
 	d, start := h.document, len(b.output)
 	if string(response) == function.DroppedResult && d.Merge {
 		return nil
@@ -225,10 +223,8 @@ func (h frameBlockHandler) mergeResponse(ctx context.Context, b *documentBlock, 
 	if string(response) == function.DroppedResult || string(response) == function.NoResult {
 		response = nil
 	}
-	if h.checker != nil {
-		if err := h.checker.accept.Check(ctx, response); err != nil {
-			return err
-		}
+	if err := h.checker.CheckOne(ctx, response); err != nil {
+		return err
 	}
 	b.documents.KeepsResponseDigits = d.Merge && !d.restoresNumbers()
 	switch b.response.Reset(); {
@@ -247,8 +243,13 @@ func (h frameBlockHandler) mergeResponse(ctx context.Context, b *documentBlock, 
 		return stream.Poison(fmt.Errorf("role %s gave no JSON object: %.80q", h.role, response))
 	}
 	if len(b.output)-start >= h.MaxOutput {
-		return h.mergedTooLargeError()
+		return mergedTooLargeError(h.program)
 	}
 	b.output = append(b.output, '\n')
 	return nil
+}
+
+// hasIndependentLines reports whether r is a block, whose lines may be sent separately.
+func hasIndependentLines(r *stream.Record) bool {
+	return !r.IsIndivisible() && r.Parts == nil && bytes.Contains(r.Body, newline)
 }

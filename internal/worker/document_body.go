@@ -21,7 +21,7 @@ type requestBuilder struct {
 }
 
 // withBody returns a copy of d that builds each request by a filter, or d itself if the filter is empty. d may be nil.
-func (d *Document) withBody(text string) (*Document, error) {
+func (d *Splitter) withBody(text string) (*Splitter, error) {
 	filter, err := callfilter.CompileBody(text)
 	switch {
 	case err != nil:
@@ -29,14 +29,24 @@ func (d *Document) withBody(text string) (*Document, error) {
 	case filter == nil:
 		return d, nil
 	}
-	extended := *cmp.Or(d, new(Document))
+	extended := *cmp.Or(d, new(Splitter))
 	extended.body = &requestBuilder{filter, callfilter.PickedFields(text), callfilter.SingleField(text)}
 	return &extended, nil
 }
 
+// WithoutBody returns a copy of d whose requests are the entire documents, or nil if they are already. d may be nil.
+func (d *Splitter) WithoutBody() *Splitter {
+	if d == nil || d.body == nil {
+		return nil
+	}
+	entire := *d
+	entire.body = nil
+	return &entire
+}
+
 // request returns the line that the program gets for a document. It may use the memory of scratch, which must be empty. An
 // error of the filter is a stream.Poison.
-func (d *Document) request(ctx context.Context, doc *documentMerger, scratch []byte) ([]byte, error) {
+func (d *Splitter) request(ctx context.Context, doc *documentMerger, scratch []byte) ([]byte, error) {
 	if d.body == nil {
 		return jsonl.ToSingleLine(doc.text), nil
 	}

@@ -1,9 +1,9 @@
 package worker
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -12,6 +12,11 @@ import (
 	"weir/internal/worker/pool"
 	"weir/stream"
 )
+
+// targetTaskDuration is how long a task, a group of lines that is sent to one process together, should take. Responses
+// are cached only when their task ends, so a longer task loses more of them in a crash. A shorter one leaves the process
+// idle between tasks: for a third of the time, if each task is one line that takes 1 ms.
+const targetTaskDuration = 20 * time.Millisecond
 
 // documentsAloneAfterFailure is how many documents a program in "mode: line" receives one at a time after a failure.
 // Documents are otherwise sent in groups. A failed group must be repeated entirely, so such groups have to remain rare.
@@ -26,24 +31,24 @@ const slowDocumentThreshold = time.Millisecond
 // documentGroups is the part of a long-running program's handler that takes JSON documents. It sends records that hold
 // exactly one document in groups, so that the program does not have to wait for weir after each response.
 type documentGroups struct {
-	config   *Document
+	config   *Splitter
 	fallback recordFunc // handles records that are not exactly one document on one line
 }
 
-func newDocumentGroups(h *poolHandler, cfg Config) documentGroups {
+func newDocumentGroups(h *poolHandler, cfg Config, docs *Splitter) documentGroups {
 	// withTombstoneBypass forwards Kafka messages without a value unchanged, if cfg.Tombstones is set.
 	// withJournaledDocuments splits any other record into documents, and sends those that the output journal lacks.
-	return documentGroups{cfg.Document, withTombstoneBypass(cfg.Tombstones, withJournaledDocuments(cfg.Document, cfg.Role, h.handleOne))}
+	return documentGroups{docs, withTombstoneBypass(cfg.Tombstones, docs.withJournaledDocuments(h.handleOne))}
 }
 
-// addOrHandle adds record i of a batch to g. If it cannot, it sends the group, and then handles the record by itself.
-func (d documentGroups) addOrHandle(ctx context.Context, g *recordGroup, i int, send groupFunc) {
+// addOrHandle adds record i of b to g. If it cannot, it sends the group, and then handles the record by itself.
+func (d documentGroups) addOrHandle(ctx context.Context, g *recordGroup, b *stream.Batch, i int, send groupFunc) {
 	if g.tryAdd(ctx, i) {
 		return
 	}
 	g.flush(ctx, send)
-	if err := d.fallback(ctx, g.parent.Records[i], g.parent.To(i)); err != nil {
-		g.parent.Nack(i, err)
+	if err := d.fallback(ctx, b.Records[i], b.To(i)); err != nil {
+		b.Nack(i, err)
 	}
 }
 
@@ -54,14 +59,14 @@ type frameDocumentHandler struct {
 	blocks    frameBlockHandler
 }
 
-func newFrameDocumentHandler(h *frameHandler, cfg Config) *frameDocumentHandler {
-	return &frameDocumentHandler{h, newDocumentGroups(h.poolHandler, cfg), frameBlockHandler{h, cfg.Document}}
+func newFrameDocumentHandler(h *frameHandler, cfg Config, docs *Splitter) *frameDocumentHandler {
+	return &frameDocumentHandler{h, newDocumentGroups(h.poolHandler, cfg, docs), frameBlockHandler{h, docs}}
 }
 
 // Handle sends the documents of b to the program in order.
 func (h *frameDocumentHandler) Handle(ctx context.Context, b *stream.Batch) error {
 	h.beginBatch(b)
-	g := newRecordGroup(b, h.documents.config, h.role)
+	g := newRecordGroup(b, h.documents.config)
 	defer g.returnToPool()
 	send := h.handle
 	for i := 0; i < len(b.Records); {
@@ -70,7 +75,7 @@ func (h *frameDocumentHandler) Handle(ctx context.Context, b *stream.Batch) erro
 			blocks.Add(b.Records, i)
 		}
 		if len(blocks.Records) == 0 {
-			h.documents.addOrHandle(ctx, g, i, send)
+			h.documents.addOrHandle(ctx, g, b, i, send)
 			i++
 			continue
 		}
@@ -98,16 +103,18 @@ type lineDocumentHandler struct {
 	inFailedGroup calls.RecordSet
 }
 
-func newLineDocumentHandler(h *lineHandler, cfg Config) *lineDocumentHandler {
-	return &lineDocumentHandler{poolHandler: h.poolHandler, protocol: h.protocol, documents: newDocumentGroups(h.poolHandler, cfg)}
+func newLineDocumentHandler(h *lineHandler, cfg Config, docs *Splitter) *lineDocumentHandler {
+	return &lineDocumentHandler{poolHandler: h.poolHandler, protocol: h.protocol, documents: newDocumentGroups(h.poolHandler, cfg, docs)}
 }
 
 // Handle sends the documents of b to the program in order.
 func (h *lineDocumentHandler) Handle(ctx context.Context, b *stream.Batch) error {
 	h.beginBatch(b)
-	g := newRecordGroup(b, h.documents.config, h.role)
+	g := newRecordGroup(b, h.documents.config)
 	defer g.returnToPool()
-	send := func(ctx context.Context, _ []stream.Record, _ pool.Results) error { return h.sendLineGroup(ctx, g) }
+	send := func(ctx context.Context, records []stream.Record, _ pool.Results) error {
+		return h.sendLineGroup(ctx, records, g)
+	}
 	// If an edge takes the program's stderr, each stderr line must be attributed to a document. Documents are then sent
 	// alone.
 	wantsStderr := b.HasEdge(stream.PortErr)
@@ -116,8 +123,8 @@ func (h *lineDocumentHandler) Handle(ctx context.Context, b *stream.Batch) error
 		if sendAlone {
 			g.flush(ctx, send)
 		}
-		h.documents.addOrHandle(ctx, g, i, send)
-		if sendAlone || isGroupFull(len(g.records), time.Duration(h.nanosPerDocument.Load()), h.protocol.BlocksOnStdin()) {
+		h.documents.addOrHandle(ctx, g, b, i, send)
+		if sendAlone || isGroupFull(g.Len(), time.Duration(h.nanosPerDocument.Load()), h.protocol.BlocksOnStdin()) {
 			g.flush(ctx, send)
 		}
 	}
@@ -142,29 +149,32 @@ func isGroupFull(documents int, perDoc time.Duration, blocksOnStdin bool) bool {
 // sendLineGroup sends a group to a program in "mode: line". If one of several documents fails, the culprit is unknown.
 // An invalid response may even be a surplus line that has shifted all the others. Every document is therefore retried
 // alone, without using up an attempt.
-func (h *lineDocumentHandler) sendLineGroup(ctx context.Context, g *recordGroup) error {
+func (h *lineDocumentHandler) sendLineGroup(ctx context.Context, records []stream.Record, g *recordGroup) error {
 	startedAt := time.Now()
-	err := h.handle(ctx, g.records, g)
-	h.nanosPerDocument.Store(int64(time.Since(startedAt))/int64(len(g.records)) + 1) // +1, because 0 means unknown
-	firstFailed := slices.IndexFunc(g.results, func(c groupResult) bool { return c.err != nil })
-	if firstFailed < 0 {
-		h.sendAloneRemaining.Add(-int64(len(g.records)))
+	err := h.handle(ctx, records, g)
+	h.nanosPerDocument.Store(int64(time.Since(startedAt))/int64(len(records)) + 1) // +1, because 0 means unknown
+	var firstErr error
+	for i := range records {
+		firstErr = cmp.Or(firstErr, g.Err(i))
+	}
+	if firstErr == nil {
+		h.sendAloneRemaining.Add(-int64(len(records)))
 		return err
 	}
 	h.sendAloneRemaining.Store(documentsAloneAfterFailure)
-	if err != nil || len(g.results) == 1 {
+	if err != nil || len(records) == 1 {
 		return err
 	}
-	retryErr := stream.Retry(0, errors.New(g.results[firstFailed].err.Error())) // 0 lets the sender choose the delay
-	for i := range g.results {
-		result := &g.results[i]
+	retryErr := stream.Retry(0, errors.New(firstErr.Error())) // 0 lets the sender choose the delay
+	for i := range records {
+		err := g.Err(i)
 		// A record with a key (KeySlot is not 0) always goes to the same process, which may keep state for that key.
-		if stateful := g.records[i].KeySlot != 0; stateful && (result.err == nil || stream.IsPoison(result.err)) {
+		if stateful := records[i].KeySlot != 0; stateful && (err == nil || stream.IsPoison(err)) {
 			continue // the process has survived, so a retry would apply the document to that state twice
 		}
-		h.inFailedGroup.Add(g.records[i].ID)
-		if _, isFatal := errors.AsType[*stream.ConfigError](result.err); !isFatal {
-			result.err = retryErr
+		h.inFailedGroup.Add(records[i].ID)
+		if _, isFatal := errors.AsType[*stream.ConfigError](err); !isFatal {
+			g.Nack(i, retryErr)
 			h.calls.WarnOfRerun(ctx)
 		}
 	}

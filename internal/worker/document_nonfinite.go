@@ -8,20 +8,11 @@ import (
 	"regexp"
 
 	"weir/internal/base/jsonl"
+	"weir/internal/worker/docmerge"
 )
 
 // nonFinitePattern also matches strings, so that it finds nothing inside them.
 var nonFinitePattern = regexp.MustCompile(`"(?:[^"\\]|\\.)*"|NaN|-?Infinity`)
-
-// forPythonFunction returns a copy of d that accepts NaN and Infinity, and has Config.KeepsDigits. d may be nil.
-func (d *Document) forPythonFunction(keepsDigits func() bool) *Document {
-	if d == nil {
-		return nil
-	}
-	lenient := *d
-	lenient.acceptsNonFinite, lenient.keepsDigits = true, keepsDigits
-	return &lenient
-}
 
 // nonFiniteToNull returns text with null instead of each NaN and Infinity.
 func nonFiniteToNull(text []byte) []byte {
@@ -52,4 +43,11 @@ func splitNonFiniteObjects(body []byte) (texts [][]byte, ok bool) {
 		}
 	}
 	return texts, true
+}
+
+// Normalize returns a document as a merge would emit it without any change.
+func Normalize(document []byte) []byte {
+	var fields docmerge.Object
+	fields.AddMembers(nonFiniteToNull(jsonl.Trim(document)))
+	return fields.Encode()
 }

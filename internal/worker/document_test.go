@@ -41,11 +41,11 @@ func TestDocumentMergeInEveryMode(t *testing.T) {
 		line, _ := startLine(t, Config{Sh: "while read -r line; do printf '%s\\n' '" + tc.response + "'; done"})
 		frame, _ := startFrame(t, Config{Sh: "while read -r line; do printf '%s\\n' '" + string(framed) + "'; done"})
 		endpoint, _ := startHTTP(t, HTTPConfig{URL: startServer(t, func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, tc.response) })})
-		for mode, handle := range map[string]recordFunc{"each": program.handle, "line": line.handleOne, "frame": frame.handleOne, "http": endpoint.handle} {
+		for mode, handle := range map[string]recordFunc{"each": program.HandleOne, "line": line.handleOne, "frame": frame.handleOne, "http": endpoint.handle} {
 			var em fakeEmitter
 			r := makeRecord(tc.input)
 			r.From = "before"
-			err := withDocuments(tc.doc, "count", handle)(ctx, r, &em)
+			err := NewSplitter(tc.doc, "count", false).withDocuments(handle)(ctx, r, &em)
 			got := ""
 			for _, o := range em.outs {
 				got += string(o.Body)
@@ -83,13 +83,13 @@ func TestSeveralDocuments(t *testing.T) {
 			}
 			_, _ = io.WriteString(w, tc.response)
 		})})
-		for mode, handle := range map[string]recordFunc{"each": program.handle, "frame": frame.handleOne, "http": endpoint.handle} {
+		for mode, handle := range map[string]recordFunc{"each": program.HandleOne, "frame": frame.handleOne, "http": endpoint.handle} {
 			var em fakeEmitter
 			r := makeRecord(tc.input)
 			if tc.file {
 				r.Header = map[string]string{stream.HeaderRecord: stream.RecordFile}
 			}
-			err := withDocuments(&Document{Merge: true, Under: tc.under}, "count", handle)(ctx, r, &em)
+			err := NewSplitter(&Document{Merge: true, Under: tc.under}, "count", false).withDocuments(handle)(ctx, r, &em)
 			var got []string
 			for _, o := range em.outs {
 				got = append(got, string(o.Body))

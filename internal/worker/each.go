@@ -7,6 +7,8 @@ import (
 	"io"
 	"os"
 	"strconv"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"weir/internal/base/pipes"
@@ -17,18 +19,93 @@ import (
 	"weir/stream"
 )
 
-// DeadlineEach is the default for how long a program in mode each, which runs one process per record, may go without
-// reading or printing a byte. It is generous, because it is meant to kill programs that hang, not those that are slow.
-const DeadlineEach = 10 * time.Minute
+// backlogPerProcess is for how many runs of each process large outputs may wait until a downstream role reads them.
+const backlogPerProcess = 2
 
 // headerJob is the header that names the job to which a record belongs. It duplicates jobs.HeaderJob.
 const headerJob = "weir-job"
 
 func belongsToJob(r stream.Record) bool { return r.Header[headerJob] != "" }
 
-// handle implements mode each: it starts a process for one record, feeds it the body, and emits what it prints. If a
+// runner starts the processes of a role that has no pool. It is safe for concurrent use.
+type runner struct {
+	*program
+	files              *fileProgram  // nil if the role takes documents
+	hasDefaultDeadline bool          // the role sets no deadline
+	logsAllStderr      bool          // Config.LogAllStderr
+	processSlots       chan struct{} // semaphore with one slot for each concurrent process
+	slotNumbers        slotNumbers   // the values of WEIR_SLOT that are in use
+	// presumedBroken is set if no line succeeded when a failed block was last bisected to find its bad lines. The program
+	// itself is then probably at fault, so the next bisection gives up early.
+	presumedBroken atomic.Bool
+
+	stdoutBuffers sync.Pool // of *stdoutBuffer
+	stderrTails   sync.Pool // of *proc.Tail
+}
+
+// newRunner returns the runner of a program.
+func newRunner(role *program, cfg Config) *runner {
+	p := &runner{program: role, hasDefaultDeadline: cfg.Deadline == 0, logsAllStderr: cfg.LogAllStderr, processSlots: make(chan struct{}, role.Procs)}
+	if cfg.Document == nil {
+		p.files = newFileProgram(role, cfg)
+	}
+	p.stdoutBuffers.New = func() any { return new(stdoutBuffer) }
+	p.stderrTails.New = func() any { return new(proc.Tail) }
+	return p
+}
+
+// eachHandler is the handler of mode each.
+type eachHandler struct {
+	stream.Handler
+	*runner
+}
+
+// newEachHandler returns the handler of mode each. docs may be nil.
+func newEachHandler(role *program, cfg Config, docs *Splitter) stream.Handler {
+	p := newRunner(role, cfg)
+	return &eachHandler{stream.Each(withTombstoneBypass(cfg.Tombstones, docs.withJournaledDocuments(p.HandleOne))), p}
+}
+
+// ConsumesFileRefs implements fileref.Consumer.
+func (h *eachHandler) ConsumesFileRefs() bool { return h.files != nil }
+
+// Hungry reports whether the handler is waiting for input: another process could start immediately.
+func (p *runner) Hungry() bool { return len(p.processSlots) < cap(p.processSlots) }
+
+// HandleOne runs the program for one record, and emits its outputs once it has succeeded.
+func (p *runner) HandleOne(ctx context.Context, r stream.Record, em stream.Emitter) error {
+	if !p.files.AreNeeded(ctx, &r) {
+		return p.handle(ctx, r, em)
+	}
+	run, err := p.files.Begin(ctx, &r, backlogPerProcess*p.Procs)
+	if err != nil {
+		return err
+	}
+	defer run.close()
+	out := p.stdoutBuffers.Get().(*stdoutBuffer)
+	defer p.recycle(out)
+	stderr := proc.StderrLines{Limit: p.maxPrintedBytes(&r)}
+	if err := wait.Acquire(ctx, p.processSlots); err != nil {
+		return err
+	}
+	err = stream.Sleep(ctx, 0) // fails if the role has halted
+	if err == nil {
+		out.files = run
+		err = p.runProcess(ctx, &r, r.Body, p.Deadline, out, &stderr)
+	}
+	<-p.processSlots
+	if err == nil {
+		err = run.emitOutputs(ctx, out.buf, em)
+	}
+	if err != nil {
+		return err
+	}
+	return p.EmitStderr(ctx, &stderr, &r, em)
+}
+
+// handle implements mode each without files on disk: it starts a process for one record, feeds it the body, and emits what it prints. If a
 // block of several lines fails permanently, it is bisected so that only the bad lines become dead letters.
-func (p *program) handle(ctx context.Context, r stream.Record, em stream.Emitter) error {
+func (p *runner) handle(ctx context.Context, r stream.Record, em stream.Emitter) error {
 	if err := wait.Acquire(ctx, p.processSlots); err != nil {
 		return err
 	}
@@ -43,7 +120,7 @@ func (p *program) handle(ctx context.Context, r stream.Record, em stream.Emitter
 	stderr := proc.StderrLines{Limit: p.maxPrintedBytes(&r)}
 	err := p.runProcess(ctx, &r, r.Body, p.Deadline, out, &stderr)
 	if lines := bytes.Count(r.Body, newline) + 1; lines > 1 && !r.IsIndivisible() && p.isPermanentFailure(ctx, err, r.Attempt) {
-		b := bisector{prog: p, record: &r, em: em, stdout: out, stderr: &stderr}
+		b := bisector{joiner: p.NewJoiner(&r, em), prog: p, record: &r, stdout: out, stderr: &stderr}
 		err = b.run(ctx, err, lines, releaseSlot)
 	} else {
 		releaseSlot()
@@ -64,8 +141,8 @@ func (p *program) handle(ctx context.Context, r stream.Record, em stream.Emitter
 }
 
 // recycle returns a buffer to the pool, unless it has grown too large.
-func (p *program) recycle(out *stdoutBuffer) {
-	if out.resetForReuse(p.maxBlockBytes) {
+func (p *runner) recycle(out *stdoutBuffer) {
+	if out.resetForReuse(p.BlockMax()) {
 		p.stdoutBuffers.Put(out)
 	}
 }
@@ -82,7 +159,7 @@ func (e stderrError) StderrLines() []byte { return e.lines }
 
 // runInSlot runs one process to completion on body, which is r's body or a slice of it. It leaves the process's output
 // in out, and its stderr lines in stderr. slot is the value of WEIR_SLOT.
-func (p *program) runInSlot(ctx context.Context, slot int, r *stream.Record, body []byte, deadline time.Duration, out *stdoutBuffer, stderr *proc.StderrLines) error {
+func (p *runner) runInSlot(ctx context.Context, slot int, r *stream.Record, body []byte, deadline time.Duration, out *stdoutBuffer, stderr *proc.StderrLines) error {
 	ctx, kill := context.WithCancelCause(ctx)
 	defer kill(nil)
 	tail := p.stderrTails.Get().(*proc.Tail)
@@ -104,8 +181,11 @@ func (p *program) runInSlot(ctx context.Context, slot int, r *stream.Record, bod
 	cmd.Stdout = out
 	cmd.Stderr = tail
 	out.prepare(p.maxPrintedBytes(r), cmd.Tree.Kill)
-	if err := out.files.attach(ctx, cmd, out); err != nil {
+	if err := out.files.attach(ctx, cmd, out.lease); err != nil {
 		return err
+	}
+	if limit, spill := out.files.Spill(ctx); spill != nil {
+		out.limit, out.spill = limit, spill
 	}
 
 	_, isFed := cmd.Stdin.(io.WriterTo)
@@ -151,7 +231,7 @@ func (p *program) runInSlot(ctx context.Context, slot int, r *stream.Record, bod
 // classifyExit translates the exit of a process that ran for one record into that record's result. nil acks the record,
 // a stream.Poison makes it a dead letter immediately, and most other errors count as a failed attempt. waitErr is the
 // result of exec.Cmd.Wait.
-func (p *program) classifyExit(ps *os.ProcessState, waitErr error, out *stdoutBuffer, tail *proc.Tail) error {
+func (p *runner) classifyExit(ps *os.ProcessState, waitErr error, out *stdoutBuffer, tail *proc.Tail) error {
 	if out.overflowed {
 		return p.OutputLimitError()
 	}

@@ -18,6 +18,7 @@ type cpuProgress struct {
 	busySamples          int64
 }
 
+// newCPUProgress starts to watch the CPU time that usage returns.
 func newCPUProgress(usage func() (int, time.Duration)) *cpuProgress {
 	return &cpuProgress{usage: usage, startedAt: time.Now(), sampledAt: time.Now()}
 }

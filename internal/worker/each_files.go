@@ -1,8 +1,5 @@
 package worker
 
-// This file extends mode each to files on disk: inputs and outputs above record-max, and the keys `input: path` and
-// `output: files`. Package largefile provides the files.
-
 import (
 	"cmp"
 	"context"
@@ -14,15 +11,12 @@ import (
 	"sync"
 	"syscall"
 
-	"weir/internal/base/wait"
+	"weir/internal/base/pipes"
 	"weir/internal/record/fileref"
 	"weir/internal/ship/largefile"
 	"weir/internal/worker/proc"
 	"weir/stream"
 )
-
-// backlogPerProcess is for how many runs of each process large outputs may wait until a downstream role reads them.
-const backlogPerProcess = 2
 
 var errFilesNeedNode = &stream.ConfigError{Err: errors.New("input: path and output: files work only in a node")}
 
@@ -30,23 +24,20 @@ var errFilesNeedNode = &stream.ConfigError{Err: errors.New("input: path and outp
 type fileProgram struct {
 	*program
 	inputPath, outputFiles bool
-	tombstones             bool            // Config.Tombstones
+	hasDefaultDeadline     bool            // the role sets no deadline
 	needsTextPaths         bool            // paths travel in JSON, so they must be UTF-8
 	stdoutLog              *proc.OutputLog // with outputFiles, stdout is logged like stderr
 	noOutputWarning        sync.Once
 	buffersOutput          bool // accept or remember needs stdout in memory
 }
 
+// newFileProgram returns the files of a role.
 func newFileProgram(p *program, cfg Config) *fileProgram {
 	return &fileProgram{
 		program: p, inputPath: cfg.InputPath, outputFiles: cfg.OutputFiles, stdoutLog: &proc.OutputLog{Log: p.StderrLog.Log, Name: "stdout"},
-		needsTextPaths: cfg.Function != nil, tombstones: cfg.Tombstones, buffersOutput: cfg.Accept != "" || cfg.Remember != nil,
+		needsTextPaths: cfg.Function != nil, hasDefaultDeadline: cfg.Deadline == 0, buffersOutput: cfg.Accept != "" || cfg.Remember != nil,
 	}
 }
-
-// ConsumesFileRefs implements fileref.Consumer. Only mode each has no inner handler. The body of a reference has the file's
-// digest, so the cache key follows the content.
-func (h *cachingHandler) ConsumesFileRefs() bool { return h.inner == nil && h.document == nil }
 
 // fileRun holds the files for one record. One goroutine at a time uses it, except for its method progress.
 type fileRun struct {
@@ -67,42 +58,27 @@ type fileRun struct {
 	spillErr   error
 }
 
-// handle runs the program for one record, and emits its outputs once it has succeeded.
-func (p *fileProgram) handle(ctx context.Context, r stream.Record, em stream.Emitter) error {
-	scope, hasFileKeys := largefile.ScopeOf(ctx), p.inputPath || p.outputFiles
-	switch {
-	case hasFileKeys && scope == nil:
-		return errFilesNeedNode
-	case scope == nil, !hasFileKeys && !r.IsFile():
-		return p.program.handle(ctx, r, em)
+// AreNeeded reports whether a process for r needs a fileRun. p may be nil.
+func (p *fileProgram) AreNeeded(ctx context.Context, r *stream.Record) bool {
+	return p != nil && (p.inputPath || p.outputFiles || r.IsFile() && largefile.ScopeOf(ctx) != nil)
+}
+
+// Begin fetches the content of r, and waits until the large outputs of fewer than maxBacklog runs are unread. It changes the
+// headers of r to those that its outputs inherit. The caller must close the result.
+func (p *fileProgram) Begin(ctx context.Context, r *stream.Record, maxBacklog int) (*fileRun, error) {
+	run := &fileRun{prog: p, scope: largefile.ScopeOf(ctx), record: r}
+	if run.scope == nil {
+		return nil, errFilesNeedNode
 	}
-	run := &fileRun{prog: p, scope: scope, record: &r}
-	defer run.close()
-	if err := run.prepareInput(ctx); err != nil {
-		return err
-	}
-	if err := scope.AwaitBacklog(ctx, backlogPerProcess*cap(p.processSlots)); err != nil {
-		return err
-	}
-	out := p.stdoutBuffers.Get().(*stdoutBuffer)
-	defer p.recycle(out)
-	stderr := proc.StderrLines{Limit: p.maxPrintedBytes(&r)}
-	if err := wait.Acquire(ctx, p.processSlots); err != nil {
-		return err
-	}
-	err := stream.Sleep(ctx, 0) // fails if the role has halted
+	err := run.prepareInput(ctx)
 	if err == nil {
-		out.files = run
-		err = p.runProcess(ctx, &r, r.Body, p.Deadline, out, &stderr)
-	}
-	<-p.processSlots
-	if err == nil {
-		err = run.emitOutputs(ctx, out.buf, em)
+		err = run.scope.AwaitBacklog(ctx, maxBacklog)
 	}
 	if err != nil {
-		return err
+		run.close()
+		return nil, err
 	}
-	return p.EmitStderr(ctx, &stderr, &r, em)
+	return run, nil
 }
 
 // prepareInput gets the record's content. Outputs inherit the record's headers, so it removes those that describe the content.
@@ -145,7 +121,7 @@ func (run *fileRun) ensureWorkspace(ctx context.Context) (err error) {
 }
 
 // attach connects a process that is about to start to the files. A record may get a second process. run may be nil.
-func (run *fileRun) attach(ctx context.Context, cmd *proc.Process, out *stdoutBuffer) error {
+func (run *fileRun) attach(ctx context.Context, cmd *proc.Process, lease *pipes.Lease) error {
 	if run == nil {
 		return nil
 	}
@@ -157,16 +133,12 @@ func (run *fileRun) attach(ctx context.Context, cmd *proc.Process, out *stdoutBu
 		cmd.Stdin, cmd.Env = nil, append(cmd.Env, "WEIR_INPUT="+run.inputCopy.Path)
 		cmd.MayHaveStartedWork = run.prog.Attempts == 1
 	case run.input != nil:
-		if err := run.feedStdin(ctx, cmd, out.lease); err != nil {
+		if err := run.feedStdin(ctx, cmd, lease); err != nil {
 			return err
 		}
 	}
 	run.spilled, run.spillErr = largefile.Output{}, nil
 	if !run.prog.outputFiles {
-		if run.record.IsFile() && !run.prog.buffersOutput {
-			out.limit = run.prog.maxFileBytes()
-			out.spill = func(content io.Reader) error { return run.spillStdout(ctx, content) }
-		}
 		return nil
 	}
 	run.stdoutTail.Prepare(run.prog.stdoutLog, func([]byte) {})
@@ -201,11 +173,17 @@ func fileNameOf(r *stream.Record) string {
 // maxFileBytes returns the size of the largest file that fits into a record.
 func (p *fileProgram) maxFileBytes() int { return p.MaxOutput - len(newline) }
 
-func (run *fileRun) spillStdout(ctx context.Context, content io.Reader) error {
-	if run.spillErr = run.ensureWorkspace(ctx); run.spillErr == nil {
-		run.spilled, run.spillErr = run.workspace.WriteOutput(ctx, content)
+// Spill returns a function that stores a stdout of more than limit bytes on disk, or nil if that is not possible. run may be nil.
+func (run *fileRun) Spill(ctx context.Context) (limit int, spill func(io.Reader) error) {
+	if run == nil || run.prog.outputFiles || !run.record.IsFile() || run.prog.buffersOutput {
+		return 0, nil
 	}
-	return run.spillErr
+	return run.prog.maxFileBytes(), func(content io.Reader) error {
+		if run.spillErr = run.ensureWorkspace(ctx); run.spillErr == nil {
+			run.spilled, run.spillErr = run.workspace.WriteOutput(ctx, content)
+		}
+		return run.spillErr
+	}
 }
 
 // progress returns a number that changes while the process reads its stdin or writes output files. run may be nil.
@@ -241,6 +219,7 @@ func reportsFullDisk(message string) bool {
 	return strings.Contains(strings.ToLower(message), syscall.ENOSPC.Error())
 }
 
+// close removes the files of the run.
 func (run *fileRun) close() {
 	run.closeInput()
 	if run.workspace != nil {

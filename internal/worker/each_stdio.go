@@ -4,14 +4,16 @@ import (
 	"bytes"
 	"errors"
 	"io"
+	"maps"
+	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
 	"weir/internal/base/pipes"
 	"weir/internal/worker/proc"
+	"weir/stream"
 )
-
-var newline = []byte{'\n'}
 
 // stdinWriter feeds a record's body and a final newline to a program's standard input. It is used as exec.Cmd.Stdin,
 // and counts the bytes that it writes, so that a watchdog can distinguish a slow program from a hung one. A program
@@ -163,4 +165,40 @@ func (s spilledStdout) Read(p []byte) (int, error) {
 	s.buffer.bytesRead.Add(int64(n))
 	s.buffer.readErr = proc.IgnoreEOF(err)
 	return n, err
+}
+
+// appendHeaderEnv adds a record's headers to an environment. For example, header mtime becomes WEIR_HEADER_MTIME. It
+// skips values that contain a zero byte, which an environment cannot hold.
+func appendHeaderEnv(env []string, header map[string]string) []string {
+	for _, name := range slices.Sorted(maps.Keys(header)) {
+		if !strings.ContainsRune(header[name], 0) {
+			env = append(env, "WEIR_HEADER_"+strings.Map(envNameRune, name)+"="+header[name])
+		}
+	}
+	return env
+}
+
+// envNameRune maps a character of a header name to one that is valid in the name of an environment variable.
+func envNameRune(r rune) rune {
+	switch {
+	case r >= 'a' && r <= 'z':
+		return r - 'a' + 'A'
+	case r >= 'A' && r <= 'Z', r >= '0' && r <= '9':
+		return r
+	}
+	return '_'
+}
+
+// normalBlockBytes is the size of the largest block that a tap produces for roles that do not take large blocks. Those
+// exceed the usual size limit of a record, so that the program is started less often.
+const normalBlockBytes = 512 << 10
+
+// maxPrintedBytes returns how much a process that was started for r, or for a chunk of r, may print before it is
+// killed. Normally that is one record. The default record limit, 1 MiB, is twice the size of a normal block, so the
+// output for a large block may also be twice the block's size.
+func (p *runner) maxPrintedBytes(r *stream.Record) int {
+	if p.BlockMax() == 0 || r.IsFile() || len(r.Body) <= normalBlockBytes {
+		return p.MaxOutput
+	}
+	return max(p.MaxOutput, 2*len(r.Body))
 }

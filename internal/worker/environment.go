@@ -3,7 +3,6 @@ package worker
 // This file builds the environment variables of a role's processes.
 
 import (
-	"maps"
 	"os"
 	"slices"
 	"strconv"
@@ -62,26 +61,4 @@ func buildEnv(cfg Config) []string {
 	)
 	env = append(env, cfg.Env...) // for duplicate names, os/exec uses the last value
 	return slices.Clip(slices.DeleteFunc(appendThreadEnv(env, cfg.LibraryThreads), dependsOnSlot))
-}
-
-// appendHeaderEnv adds a record's headers to an environment. For example, header mtime becomes WEIR_HEADER_MTIME. It
-// skips values that contain a zero byte, which an environment cannot hold.
-func appendHeaderEnv(env []string, header map[string]string) []string {
-	for _, name := range slices.Sorted(maps.Keys(header)) {
-		if !strings.ContainsRune(header[name], 0) {
-			env = append(env, "WEIR_HEADER_"+strings.Map(envNameRune, name)+"="+header[name])
-		}
-	}
-	return env
-}
-
-// envNameRune maps a character of a header name to one that is valid in the name of an environment variable.
-func envNameRune(r rune) rune {
-	switch {
-	case r >= 'a' && r <= 'z':
-		return r - 'a' + 'A'
-	case r >= 'A' && r <= 'Z', r >= '0' && r <= '9':
-		return r
-	}
-	return '_'
 }

@@ -1,7 +1,6 @@
 package worker
 
 import (
-	"bytes"
 	"context"
 
 	"weir/internal/worker/pool"
@@ -13,7 +12,7 @@ import (
 // block that has failed permanently is sent again line by line, unless the program has already printed an output for it.
 type frameBlockHandler struct {
 	*frameHandler
-	document *Document // nil unless each line is a document; see document_block.go
+	document *Splitter // nil unless each line is a document
 }
 
 // Handle returns when every record has a response or was nacked.
@@ -27,11 +26,12 @@ func (h frameBlockHandler) handle(ctx context.Context, records []stream.Record, 
 	for i := range results {
 		results[i].Emitter = b.To(i)
 	}
-	send := h.poolHandler.handle
+	var batchErr error
 	if h.document != nil {
-		send = h.sendDocuments
+		batchErr = h.document.SendBlocks(ctx, h.program, records, results, h.submit)
+	} else {
+		batchErr = h.poolHandler.handle(ctx, records, results)
 	}
-	batchErr := send(ctx, records, results)
 	for i, result := range results {
 		r, err := &records[i], result.err
 		if err != nil && err != errNeedsSingleLines && hasIndependentLines(r) {
@@ -47,28 +47,24 @@ func (h frameBlockHandler) handle(ctx context.Context, records []stream.Record, 
 	return batchErr
 }
 
-func hasIndependentLines(r *stream.Record) bool {
-	return !r.IsIndivisible() && r.Parts == nil && bytes.Contains(r.Body, newline)
-}
-
 // handleLineByLine sends each line of a block in a frame of its own, and makes dead letters of those that fail. Nothing
 // is emitted until every line is settled, because a retry that succeeds as one block would repeat those outputs.
 func (h frameBlockHandler) handleLineByLine(ctx context.Context, r *stream.Record, em stream.Emitter) error {
 	r.Calls.Discard() // The calls for the failed block count as repeated.
-	outputs := lineResult{stderrCollector: h.newStderrCollector()}
-	joiner := bisector{prog: h.program, record: r, em: &outputs, stderr: &outputs.stderr}
+	outputs := h.NewBuffer()
+	joiner := h.NewJoiner(r, &outputs)
 	for text, number := r.Body, stream.FirstLine(ctx); text != nil; number++ {
-		line, result := *r, lineResult{stderrCollector: h.newStderrCollector()}
+		line, result := *r, h.NewBuffer()
 		line.Body, text = splitAfterLines(text, 1)
 		if err := stream.Pace(ctx, 1); err != nil { // wait for the role's rate limit
 			return err
 		}
 		request := line
-		request.Body, result.err = h.document.requestForLine(ctx, h.role, line)
+		request.Body, result.err = h.document.requestForLine(ctx, line)
 		if result.err == nil && (request.Body != nil || h.document == nil) {
 			result.err = h.handleOne(ctx, request, &result)
 		}
-		if h.mergeLineResult(ctx, h.document, line, &result); result.err == nil {
+		if h.document.mergeLineResult(ctx, h.program, line, &result); result.err == nil {
 			joiner.passLines(ctx, line.Body)
 		}
 		if err := joiner.addLineResult(ctx, &line, number, &result, true); err != nil { // true: outputs are not joined
@@ -82,7 +78,7 @@ func (h frameBlockHandler) handleLineByLine(ctx context.Context, r *stream.Recor
 	if err := outputs.emitTo(ctx, em); err != nil {
 		return err
 	}
-	return h.EmitStderr(ctx, &outputs.stderr, r, em)
+	return h.EmitStderr(ctx, joiner.stderr, r, em)
 }
 
 // blockResults is a pool.Results that passes outputs on, but holds errors back.

@@ -46,7 +46,7 @@ func TestStoppedRoleAwaitsTeardown(t *testing.T) {
 	t.Parallel()
 	cfg := Config{Frame: true, Procs: 1, Dir: t.TempDir(),
 		Sh: frameScript(`echo "{\"id\":$id,\"done\":true}"`) + "; exec >&-; sleep 0.3; : >saved"}
-	p, ctx := newTestProgram(t, cfg)
+	p, ctx := NewRole(t, cfg)
 	p.GracePeriod = 50 * time.Millisecond
 	pool := newFrameHandler(p, cfg)
 	ctx, stop := context.WithCancel(ctx)

@@ -22,18 +22,13 @@ func startFrame(t *testing.T, cfg Config) (*frameHandler, context.Context) {
 	if cfg.Procs == 0 {
 		cfg.Procs = 1
 	}
-	p, ctx := newTestProgram(t, cfg)
+	p, ctx := NewRole(t, cfg)
 	s := newFrameHandler(p, cfg)
 	ctx, cancel := context.WithCancel(ctx)
 	ran := make(chan struct{})
 	go func() { defer close(ran); _ = s.Run(ctx) }() // stopped by cancel
 	t.Cleanup(func() { cancel(); <-ran })
 	return s, ctx
-}
-
-// frameScript returns a shell program for mode frame that runs sh for each request, with $line and $id set.
-func frameScript(sh string) string {
-	return `while read -r line; do id=${line#*:}; id=${id%%,*}; ` + sh + `; done`
 }
 
 // The helper programs in docs/reference/programs.md behave as documented.

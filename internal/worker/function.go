@@ -1,58 +1,30 @@
 package worker
 
 import (
-	"encoding/hex"
+	"cmp"
+	"errors"
 	"fmt"
+	"io/fs"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
+	"time"
 
+	"weir/internal/base/platform"
 	"weir/internal/base/shellcmd"
-	"weir/internal/responsecache/importlist"
-	"weir/internal/responsecache/readlist"
-	"weir/internal/worker/frame"
+	"weir/internal/record/tableslice"
+	"weir/internal/worker/callfilter"
 	"weir/internal/worker/function"
-	"weir/internal/worker/readwatch"
-	"weir/internal/worker/remember"
+	"weir/internal/worker/proc"
 )
 
-// Function selects a Python or JavaScript function in the source file or Python module that Config.Exec names.
-type Function struct {
-	Name        string   // a function, a Python class, or "default" for the default export of a JavaScript module
-	Interpreter []string `json:",omitempty"` // program and arguments; empty means python3 or node
-
-	// Args is a JSON object of keyword arguments, or "". VariableArgs names the texts in it that come from variables.
-	Args         string   `json:",omitempty"`
-	VariableArgs []string `json:",omitempty"`
-	// Input is the library whose table the function takes with Config.Slices: arrow, pandas or polars. If it is empty, the
-	// function takes rows.
-	Input string `json:",omitempty"`
-	// TakesValues and TakesJSON are `input: python` and `input: json`.
-	TakesValues bool `json:",omitempty"`
-	TakesJSON   bool `json:"-"`
-	// Threads, if above 1, is how many calls of a synchronous Python function each process makes concurrently.
-	Threads int `json:"-"`
-	// Shipped is set if the role's files come from another machine, so that a missing one may not have been shipped.
-	Shipped bool `json:"-"`
-	// HasResultPort is set if a function with Config.OutputFiles sends its results to the port "result", instead of ignoring them.
-	HasResultPort bool `json:"-"`
-	// CallerExplains is set if the command that has shipped the role says why a file is missing, so that no hint is needed.
-	CallerExplains bool `json:"-"`
-	// StopsAtBug makes a NameError or ReferenceError stop the run. It is set in a batch.
-	StopsAtBug bool `json:"-"`
-	// ProjectDir, if not "", is the absolute path of a further folder whose Python modules come before installed ones.
-	ProjectDir string `json:"-"`
-	// Reads, if not nil, gets what a Python function reports to have read. It is set by weir.
-	Reads *readwatch.Recorder `json:"-"`
-}
-
-// DescribeFunction reports whether the role calls a function for JSON documents, and whether it has the key body.
-func (p *program) DescribeFunction() (isFunction, hasBody bool) { return p.callsFunction, p.hasBody }
-
-// resolveCommand finds the executable of the role, and sets the arguments and the environment of its processes.
-func (p *program) resolveCommand(cfg Config) (err error) {
-	p.Argv, p.Env = cfg.Exec, buildEnv(cfg)
+// resolveCommand finds the executable of the role, and sets the arguments and the environment of its processes in p,
+// whose limits must be set already.
+func resolveCommand(p *proc.Program, cfg Config) (err error) {
+	p.Argv, p.Env, p.SlotEnv = cfg.Exec, buildEnv(cfg), slotEnvFunc(cfg)
 	if cfg.Sh != "" && cfg.IgnoresPipeFailures {
 		p.Argv = []string{"/bin/sh", "-c", cfg.Sh}
 	} else if cfg.Sh != "" {
@@ -60,14 +32,14 @@ func (p *program) resolveCommand(cfg Config) (err error) {
 	}
 	p.Name = filepath.Base(p.Argv[0])
 	if cfg.Function != nil {
-		return p.resolveFunction(cfg)
+		return resolveFunction(p, cfg)
 	}
-	p.Path, err = cfg.findExecutable(p.Argv[0])
+	p.Path, err = findExecutable(cfg, p.Argv[0])
 	return err
 }
 
 // resolveFunction replaces the command, a source file, by an interpreter that runs the embedded runner.
-func (p *program) resolveFunction(cfg Config) error {
+func resolveFunction(p *proc.Program, cfg Config) error {
 	language, err := function.LanguageOf(cfg.Exec[0])
 	if err != nil {
 		return err
@@ -83,7 +55,7 @@ func (p *program) resolveFunction(cfg Config) error {
 		}
 		interpreter[0] = filepath.Join(home, inHome)
 	}
-	path, err := cfg.findExecutable(interpreter[0])
+	path, err := findExecutable(cfg, interpreter[0])
 	if err != nil && strings.Contains(interpreter[0], "/") {
 		return fmt.Errorf("%w; weir ships no interpreter, so other nodes need it at an absolute path, below ~ or on their PATH", err)
 	} else if err != nil {
@@ -94,7 +66,7 @@ func (p *program) resolveFunction(cfg Config) error {
 		File: cfg.Exec[0], Name: cfg.Function.Name, RecordMax: p.MaxOutput - 1, OneCall: cfg.NonIdempotent, Tombstones: cfg.Tombstones,
 		Args: cfg.Function.Args, VariableArgs: cfg.Function.VariableArgs, Threads: cfg.Function.Threads,
 		OutputFiles: cfg.OutputFiles, StdoutPipe: true, ReportsImports: true, ProjectDir: cfg.Function.ProjectDir,
-		HasResultPort: cfg.Function.HasResultPort, AlignsResults: cfg.getsDocumentBlocks(), Table: tableSettings(cfg, p.Attempts, p.Deadline),
+		HasResultPort: cfg.Function.HasResultPort, AlignsResults: cfg.GetsDocumentBlocks(), Table: tableSettings(cfg, p.Attempts, p.Deadline),
 		Merges: cfg.Document != nil && cfg.Document.Merge, StopsAtBug: cfg.Function.StopsAtBug, GivesBack: cfg.Procs != 1,
 	}
 	if cfg.Function.Shipped && !cfg.Function.CallerExplains {
@@ -106,22 +78,99 @@ func (p *program) resolveFunction(cfg Config) error {
 	return nil
 }
 
-// importHook returns the frame.Runner.OnImports that passes the modules of a function to its tracker.
-func importHook(cfg Config, tracker *remember.ImportTracker) func([]frame.Module) {
-	return func(modules []frame.Module) {
-		for _, m := range modules {
-			if cfg.Function.Shipped && !isShippedModule(cfg, m.Path) { // The way from the shipped files means nothing to the caller.
-				dir, _ := filepath.EvalSymlinks(cfg.Dir) // The process runs there.
-				m.Path = filepath.Join(dir, m.Path)
-			}
-			sum, _ := hex.DecodeString(m.SHA256) // A malformed hash matches no file.
-			tracker.Add(importlist.Module{Path: m.Path, Digest: readlist.DigestOf(sum)})
+// findExecutable is like lookUpExecutable, but searches the PATH in c.Env if there is one.
+func findExecutable(c Config, name string) (string, error) {
+	i := slices.IndexFunc(c.Env, func(kv string) bool { return strings.HasPrefix(kv, "PATH=") })
+	if i < 0 || strings.Contains(name, "/") {
+		return lookUpExecutable(name, c.Dir)
+	}
+	for _, dir := range filepath.SplitList(strings.TrimPrefix(c.Env[i], "PATH=")) {
+		if path, err := lookUpExecutable(cmp.Or(dir, ".")+"/"+name, c.Dir); err == nil {
+			return path, nil
 		}
 	}
+	searched := "the PATH that env sets"
+	if slices.ContainsFunc(c.Env, func(kv string) bool { return strings.HasPrefix(kv, "WEIR_ENV=") }) {
+		searched = "PATH or in the project's environment"
+	}
+	return "", fmt.Errorf("run %s: no program of that name on %s%s", name, searched, notOnPathHint(name, c.Dir))
 }
 
-// isShippedModule reports whether a path, relative to the working directory, stays within that directory or the project.
-func isShippedModule(cfg Config, path string) bool {
-	project := cfg.Function.ProjectDir
-	return filepath.IsLocal(path) || project != "" && strings.HasPrefix(filepath.Join(cfg.Dir, path), project+"/")
+// lookUpExecutable returns the path of the file to run. A name with a slash is relative to dir. Any other name is
+// searched for on PATH.
+func lookUpExecutable(name, dir string) (string, error) {
+	base := filepath.Base(name)
+	if !strings.Contains(name, "/") {
+		path, err := exec.LookPath(name)
+		if errors.Is(err, exec.ErrNotFound) {
+			return "", fmt.Errorf("run %s: no program of that name on PATH%s", base, notOnPathHint(name, dir))
+		}
+		return path, err // exec.ErrDot needs no further explanation
+	}
+	if !filepath.IsAbs(name) {
+		name = filepath.Join(dir, name)
+	}
+	path, err := filepath.Abs(name)
+	if err != nil {
+		return "", fmt.Errorf("run %s: %w", base, err)
+	}
+	switch _, err = exec.LookPath(path); {
+	case errors.Is(err, fs.ErrNotExist):
+		return "", fmt.Errorf("run %s: there is no file %s", base, path)
+	case errors.Is(err, syscall.EISDIR):
+		return "", fmt.Errorf("run %s: %s is a directory", base, path)
+	case errors.Is(err, fs.ErrPermission):
+		return "", fmt.Errorf("run %s: %s is not executable: chmod +x it", base, path)
+	case err != nil:
+		return "", fmt.Errorf("run %s: %w", base, err)
+	}
+	return path, nil
+}
+
+// notOnPathHint returns the text to append to the error for a program that is not on PATH, or "". It recognizes two
+// mistakes: name is a file in dir that lacks the "./" prefix, or name is an entire command line.
+func notOnPathHint(name, dir string) string {
+	info, err := os.Stat(filepath.Join(dir, name))
+	switch isFile := err == nil && info.Mode().IsRegular(); {
+	case isFile && info.Mode()&0o111 != 0:
+		return fmt.Sprintf(": to run the file of that name, write ./%s", name)
+	case isFile:
+		return fmt.Sprintf(": to run the file of that name, write ./%s and chmod +x it, or put its interpreter before it", name)
+	case strings.Contains(name, " "):
+		return ": give the program and each argument separately, as in exec: [PROGRAM, ARG], or use sh: 'COMMAND'"
+	}
+	return ""
+}
+
+// tableSettings returns what the runner must know about a role that takes slices, or nil for any other role.
+func tableSettings(cfg Config, attempts int, deadline time.Duration) *function.TableSettings {
+	if cfg.Slices == nil {
+		return nil
+	}
+	document := cmp.Or(cfg.Document, new(Document))
+	settings := &function.TableSettings{
+		Input: cfg.Function.Input, Merges: document.Merge, Under: document.Under, Concurrency: WindowRecords,
+		Attempts: attempts, MinBackoff: cfg.Slices.Backoff.Min.Seconds(), MaxBackoff: cfg.Slices.Backoff.Max.Seconds(),
+		Deadline: deadline.Seconds(), DetectsOutages: !cfg.Slices.IgnoresOutages, MaxSliceBytes: tableslice.MaxUncompressedBytes,
+	}
+	switch {
+	case cfg.Function.Threads > 1:
+		settings.Concurrency = cfg.Function.Threads
+	case cfg.Capacity > 0:
+		procs := cmp.Or(cfg.Procs, platform.AvailableCPUs())
+		settings.Concurrency = (cfg.Capacity + procs - 1) / procs
+	}
+	if cfg.Batch != nil {
+		settings.Batch, settings.Concurrency = cfg.Batch.Lines, 1
+	}
+	if settings.Input != "" { // The calls that bisect a frame do not overlap.
+		settings.Concurrency = 1
+	}
+	for _, picked := range callfilter.PickedFields(cfg.Body) {
+		settings.Picked = append(settings.Picked, function.PickedColumn{Name: picked.Name, Column: picked.Field})
+	}
+	if column := callfilter.SingleField(cfg.Body); column != "" {
+		settings.Picked, settings.PicksValue = []function.PickedColumn{{Name: column, Column: column}}, true
+	}
+	return settings
 }

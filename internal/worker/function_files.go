@@ -1,71 +1,34 @@
 package worker
 
-// This file gives a function the keys `input: path` and `output: files`. The files are those of mode each (each_files.go),
+// This file gives a function the keys `input: path` and `output: files`. The files are those of mode each,
 // but their paths travel in the record's frame, and the process stays.
 
 import (
+	"bytes"
 	"cmp"
 	"context"
+	"maps"
 
-	"weir/internal/record/takeover"
-	"weir/internal/ship/largefile"
+	"weir/internal/record/document"
 	"weir/internal/worker/frame"
 	"weir/internal/worker/proc"
 	"weir/stream"
 )
 
-// preparedPerCall is how many records have their files for each call that can run: the next is copied while one runs.
-const preparedPerCall = 2
-
-// fileFunctionHandler is the handler of a function that works on files.
-type fileFunctionHandler struct {
-	*poolHandler
-	files    *fileProgram
-	prepared chan struct{} // semaphore for the records that have files on the scratch disk
-}
-
-func newFileFunctionHandler(p *program, cfg Config) *fileFunctionHandler {
-	limit := max(cfg.Capacity, preparedPerCall*cap(p.processSlots)*max(cfg.Function.Threads, 1))
-	return &fileFunctionHandler{newFrameHandler(p, cfg).poolHandler, newFileProgram(p, cfg), make(chan struct{}, limit)}
-}
-
-// ConsumesFileRefs implements fileref.Consumer. Without a path, the function gets the content in its frame.
-func (h *fileFunctionHandler) ConsumesFileRefs() bool { return h.files.inputPath }
-
-// Handle makes one call for each record.
-func (h *fileFunctionHandler) Handle(ctx context.Context, b *stream.Batch) error {
-	h.beginBatch(b)
-	return stream.Each(withTombstoneBypass(h.files.tombstones, h.handleFile)).Handle(ctx, b)
-}
-
-func (h *fileFunctionHandler) handleFile(ctx context.Context, r stream.Record, em stream.Emitter) error {
-	scope := largefile.ScopeOf(ctx)
-	if scope == nil {
-		return errFilesNeedNode
-	}
-	if err := acquireOrReturn(ctx, takeover.Peek(ctx), h.prepared); err != nil {
+// CallFunction creates the files for r, passes r to send with a context that names them, and emits the outputs. maxBacklog is
+// as for Begin.
+func (p *fileProgram) CallFunction(ctx context.Context, r stream.Record, em stream.Emitter, maxBacklog int, send recordFunc) error {
+	run, err := p.Begin(ctx, &r, maxBacklog)
+	if err != nil {
 		return err
 	}
-	defer func() { <-h.prepared }()
-	if err := stream.Sleep(ctx, 0); err != nil { // fails if the role has halted
-		return err
-	}
-	call := &functionFiles{fileRun: fileRun{prog: h.files, scope: scope, record: &r}, ctx: ctx, markFinished: func() {}}
-	defer call.close()
-	if err := call.prepareInput(ctx); err != nil {
-		return err
-	}
-	if err := scope.AwaitBacklog(ctx, cap(h.prepared)); err != nil {
-		return err
-	}
+	defer run.close()
+	call := &functionFiles{fileRun: run, ctx: ctx, markFinished: func() {}}
 	if err := call.createFiles(ctx); err != nil {
 		return err
 	}
-	result, returned := blockResult{Emitter: em}, resultCollector{Emitter: em}
-	if call.outputDir != "" {
-		result.Emitter = &returned
-	}
-	err := h.handleOne(frame.WithFiles(ctx, call), r, &result)
+	returned := resultCollector{Emitter: em, holdsResults: call.outputDir != ""}
+	err = send(frame.WithFiles(ctx, call), r, &returned)
 	call.markFinished()
 	if call.outputDir != "" {
 		blamesDisk := err != nil && !stream.IsPoison(err) && reportsFullDisk(err.Error())
@@ -79,7 +42,7 @@ func (h *fileFunctionHandler) handleFile(ctx context.Context, r stream.Record, e
 			return err
 		}
 		return em.EmitBatch(ctx, returned.results)
-	case !result.hasOutput:
+	case !returned.hasOutput:
 		return call.checkForDiscardedWork(ctx)
 	}
 	return nil
@@ -87,7 +50,7 @@ func (h *fileFunctionHandler) handleFile(ctx context.Context, r stream.Record, e
 
 // functionFiles implements frame.Files for one record.
 type functionFiles struct {
-	fileRun
+	*fileRun
 	ctx          context.Context // of the handler
 	wasAttached  bool
 	markFinished func() // removes the file from the role's status
@@ -121,4 +84,28 @@ func (f *functionFiles) Attach(process *proc.Conn) (a frame.Attachment, err erro
 		return sum + cpu.sample()
 	}
 	return a, nil
+}
+
+// resultPort gets the results of a function with `output: files`, as lines. Its outputs are its files.
+const resultPort = "result"
+
+// resultCollector holds a call's results back until its files are emitted, so that a failure leaves nothing downstream.
+type resultCollector struct {
+	stream.Emitter
+	holdsResults bool // the role has `output: files`
+	results      []stream.Out
+	hasOutput    bool
+}
+
+func (c *resultCollector) Emit(ctx context.Context, out stream.Out) error {
+	if c.hasOutput = true; !c.holdsResults || out.Port != "" {
+		return c.Emitter.Emit(ctx, out)
+	}
+	header := maps.Clone(document.Unmark(out.Header))
+	delete(header, stream.HeaderRecord)
+	// The results of a generator arrive joined, like those for any file.
+	for line := range bytes.SplitSeq(bytes.Clone(bytes.TrimSuffix(out.Body, newline)), newline) {
+		c.results = append(c.results, stream.Out{Body: line, Key: bytes.Clone(out.Key), Header: header, Port: resultPort})
+	}
+	return nil
 }

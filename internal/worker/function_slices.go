@@ -5,7 +5,6 @@ package worker
 // process, and has the input's own columns copied into the outputs and the dead letters.
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,15 +12,11 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
-	"weir/internal/base/platform"
 	"weir/internal/failure/breaker"
 	"weir/internal/failure/deadreason"
 	"weir/internal/record/tableslice"
-	"weir/internal/worker/callfilter"
 	"weir/internal/worker/frame"
-	"weir/internal/worker/function"
 	"weir/stream"
 )
 
@@ -32,52 +27,6 @@ const (
 	badRowsPerPass = 2048
 )
 
-// Slices makes a Python function take records that are slices of a table. Config.Batch, Config.Capacity and
-// Function.Threads then count the rows of a slice, and a process works on one slice at a time.
-type Slices struct {
-	// Backoff is the delay between the attempts of a row. The process waits meanwhile, so zero means no delay.
-	Backoff stream.Backoff
-	// IgnoresOutages makes dead letters of failing rows, however many follow one another.
-	IgnoresOutages bool
-	// DropsEmpty withholds the results that have no rows, and only state their columns.
-	DropsEmpty bool
-	// Open parses a slice. Package plan supplies it, because this package knows no file formats.
-	Open func(body []byte, info tableslice.Info) (tableslice.Source, error)
-}
-
-// tableSettings returns what the runner must know about a role that takes slices, or nil for any other role.
-func tableSettings(cfg Config, attempts int, deadline time.Duration) *function.TableSettings {
-	if cfg.Slices == nil {
-		return nil
-	}
-	document := cmp.Or(cfg.Document, new(Document))
-	settings := &function.TableSettings{
-		Input: cfg.Function.Input, Merges: document.Merge, Under: document.Under, Concurrency: WindowRecords,
-		Attempts: attempts, MinBackoff: cfg.Slices.Backoff.Min.Seconds(), MaxBackoff: cfg.Slices.Backoff.Max.Seconds(),
-		Deadline: deadline.Seconds(), DetectsOutages: !cfg.Slices.IgnoresOutages, MaxSliceBytes: tableslice.MaxUncompressedBytes,
-	}
-	switch {
-	case cfg.Function.Threads > 1:
-		settings.Concurrency = cfg.Function.Threads
-	case cfg.Capacity > 0:
-		procs := cmp.Or(cfg.Procs, platform.AvailableCPUs())
-		settings.Concurrency = (cfg.Capacity + procs - 1) / procs
-	}
-	if cfg.Batch != nil {
-		settings.Batch, settings.Concurrency = cfg.Batch.Lines, 1
-	}
-	if settings.Input != "" { // The calls that bisect a frame do not overlap.
-		settings.Concurrency = 1
-	}
-	for _, picked := range callfilter.PickedFields(cfg.Body) {
-		settings.Picked = append(settings.Picked, function.PickedColumn{Name: picked.Name, Column: picked.Field})
-	}
-	if column := callfilter.SingleField(cfg.Body); column != "" {
-		settings.Picked, settings.PicksValue = []function.PickedColumn{{Name: column, Column: column}}, true
-	}
-	return settings
-}
-
 // sliceFunctionHandler is the handler of a function that takes slices.
 type sliceFunctionHandler struct {
 	*poolHandler
@@ -85,7 +34,8 @@ type sliceFunctionHandler struct {
 	merges bool
 }
 
-func newSliceFunctionHandler(p *program, cfg Config) *sliceFunctionHandler {
+// newSliceFunctionHandler returns the handler of a function with Config.Slices.
+func newSliceFunctionHandler(p *program, cfg Config) stream.Handler {
 	sequential := *cfg.Function
 	sequential.Threads = 0
 	cfg.Function, cfg.Batch, cfg.Capacity = &sequential, nil, 0

@@ -12,10 +12,11 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"time"
 
 	"weir/internal/base/fieldpath"
 	"weir/internal/base/jsonl"
+	"weir/internal/base/varint"
+	"weir/internal/failure/breaker"
 	"weir/internal/record/document"
 	"weir/internal/responsecache"
 	"weir/internal/worker/callfilter"
@@ -24,63 +25,9 @@ import (
 	"weir/stream"
 )
 
-// HTTPConfig configures a role that processes records by sending them to an HTTP endpoint.
-type HTTPConfig struct {
-	// URL must use http or https. A user and password in it are sent as basic authentication. The placeholder
-	// {json:FIELD} in its path or query is replaced by that field of the record, and each line of a block is then a
-	// separate request.
-	URL     string
-	Method  string // empty means POST
-	Header  map[string]string
-	Timeout time.Duration // fails a request that transfers no bytes for this long; 0 means DeadlineDefault
-
-	// Dead lists the HTTP status codes that make a record a dead letter, and Retry those that request a later retry.
-	// Both override the usual meaning of a status.
-	Dead, Retry []int
-
-	// Body, if not empty, is a jq filter that builds each request from a document. The request is sent as application/json,
-	// unless Header sets another type. Body implies a Document, and excludes Batch.
-	Body   string
-	Accept string // a jq filter that each response must pass, as in Config
-
-	Role       string    // the role's name, for error messages
-	Document   *Document // treats records as JSON objects; if nil, they are arbitrary text
-	Tombstones bool      // passes Kafka tombstones (messages without a value) through unchanged
-	// Batch, if not nil, puts the lines of several records into one request, whose response has one line for each.
-	// Otherwise a request holds one record.
-	Batch    *Batch
-	Remember *Remember // configures the response cache; nil disables it
-
-	NonIdempotent, WarnsOfReruns bool         // as in Config
-	Log                          *slog.Logger // receives warnings; nil discards them
-	// SendsCredential declares a credential that the names in URL and Header do not reveal. Status 401 then uses no attempt.
-	SendsCredential bool
-
-	// Attempts is the number of tries per record. Some failures may be the fault of either the endpoint or the record. On the
-	// last try, the record is blamed for them. Zero means stream.AttemptsDefault.
-	Attempts  int
-	Capacity  int // concurrent requests, on reused connections; 0 means stream.CapacityDefault
-	RecordMax int // size limit of a response in bytes; 0 means stream.RecordBytesMax
-}
-
-// HTTP returns a handler that posts each record's body to an endpoint. The response body, minus a final newline, is the
-// output, and an empty response produces none. Indented JSON becomes one line. The header Weir-Id holds the record's
-// ID as 80 hex digits, and is the same on every attempt. Weir-Attempt holds the attempt number.
-//
-// The outcome of a request determines what happens to the record:
-//
-//   - A 2xx status acks it.
-//   - An unreachable endpoint, or a response that asks for a later retry (see endpoint.Client.ClassifyResponse), is a
-//     stream.Retry, which blames no record.
-//   - A status in HTTPConfig.Dead is a stream.Poison, and so is 302 or 303 after any method but GET and HEAD.
-//   - An untrusted certificate is a *stream.ConfigError.
-//   - Everything else is a failed attempt: another status, a redirect that is not followed, a timeout, a truncated or
-//     oversized response, a blank one that claims to be JSON, or one that Accept rejects.
-//
-// The role's circuit breaker keeps records from using their attempts while the endpoint fails all of them.
-//
-// Errors never contain a header, or the URL's user, password, path or query.
-func HTTP(cfg HTTPConfig) (stream.Handler, error) {
+// newEndpointHandler returns the handler that posts each record to an endpoint, as worker.HTTP describes. With cfg.Batch or
+// cfg.Remember, the caller must wrap it.
+func newEndpointHandler(cfg HTTPConfig) (*httpHandler, error) {
 	cfg.Timeout = cmp.Or(cfg.Timeout, DeadlineDefault)
 	cfg.RecordMax = cmp.Or(cfg.RecordMax, stream.RecordBytesMax)
 	cfg.Attempts = cmp.Or(cfg.Attempts, stream.AttemptsDefault)
@@ -95,15 +42,8 @@ func HTTP(cfg HTTPConfig) (stream.Handler, error) {
 		}
 		cfg.Document = cmp.Or(cfg.Document, new(Document))
 	}
-	if cfg.NonIdempotent {
-		cfg.Document = cfg.Document.forNonIdempotentRole()
-	}
 	h := &httpHandler{cfg: cfg, readsJSON: strings.Contains(cfg.URL, "{json:")}
-	h.limits = &program{role: cfg.Role, Program: proc.Program{Name: cfg.Role, MaxOutput: cfg.RecordMax + 1, Attempts: cfg.Attempts}}
-	h.limits.calls.NonIdempotent = cfg.NonIdempotent
-	if cfg.WarnsOfReruns {
-		h.limits.calls.RerunLog = cfg.Log.With("role", cfg.Role)
-	}
+	h.limits, h.Splitter = NewEndpoint(cfg), NewSplitter(cfg.Document, cfg.Role, cfg.NonIdempotent)
 	for name, value := range cfg.Header {
 		h.readsJSON = h.readsJSON || strings.EqualFold(name, "Content-Type") && strings.Contains(value, "json")
 	}
@@ -122,27 +62,22 @@ func HTTP(cfg HTTPConfig) (stream.Handler, error) {
 	if h.limits.checker, err = newResponseChecker(cfg.Accept, h.client.Secrets(), false); err != nil { // false: a block may get one response
 		return nil, err
 	}
-	if cfg.Remember != nil {
-		return h.newCachingHandler(), nil
-	}
-	if cfg.Batch != nil {
-		return h.newBatcher(), nil
-	}
 	// From the outside in: take the batch's records one by one, pass Kafka tombstones through, and, with cfg.Document, make
 	// one call for each JSON document that is not in the output journal yet.
-	h.Handler = stream.Each(withTombstoneBypass(cfg.Tombstones, withJournaledDocuments(cfg.Document, cfg.Role, h.handle)))
+	h.Handler = stream.Each(withTombstoneBypass(cfg.Tombstones, h.Splitter.withJournaledDocuments(h.handle)))
 	return h, nil
 }
 
 // httpHandler is the handler that posts records to an endpoint. Its settings are immutable after construction.
 type httpHandler struct {
 	stream.Handler
-	cfg       HTTPConfig
-	client    *endpoint.Client
-	limits    *program // the type that describes a worker process, reused here only for its names, limits and call counts
-	readsJSON bool     // the URL template or the endpoint parses records as JSON
+	cfg       HTTPConfig // with its defaults filled in
+	limits    *program
+	Splitter  *Splitter // nil if records are arbitrary text
+	readsJSON bool      // the URL template or the endpoint parses records as JSON
 
-	body *callfilter.Body // builds the requests; nil if records are sent as they are
+	client *endpoint.Client
+	body   *callfilter.Body // builds the requests; nil if records are sent as they are
 
 	redirectWarning sync.Once
 }
@@ -228,7 +163,7 @@ func (h *httpHandler) post(ctx context.Context, req *endpoint.Request) ([]byte, 
 	if !r.IsFile() {
 		response = endpoint.FlattenJSON(response, !bytes.Contains(bytes.TrimSuffix(input, newline), newline))
 	}
-	if h.cfg.Batch == nil { // with a Batch, batchingHandler checks the response to each line
+	if h.cfg.Batch == nil { // with a Batch, package batch checks the response to each line
 		err = h.limits.checker.check(ctx, r, input, response)
 	}
 	if err != nil {
@@ -250,7 +185,7 @@ func (h *httpHandler) roundTrip(ctx context.Context, req *endpoint.Request) ([]b
 		"Weir-Attempt": strconv.Itoa(r.Attempt),
 	}
 	resp, connected, err := h.client.Do(ctx, req)
-	if connected && h.cfg.Batch == nil { // with a Batch, batchingHandler counts lines instead
+	if connected && h.cfg.Batch == nil { // with a Batch, package batch counts lines instead
 		h.countRequest(ctx, req)
 	}
 	if err != nil {
@@ -292,3 +227,39 @@ func (h *httpHandler) roundTrip(ctx context.Context, req *endpoint.Request) ([]b
 
 // Calls returns how many requests were made, and how many the response cache saved.
 func (h *httpHandler) Calls() responsecache.Calls { return h.limits.Calls() }
+
+// CalledService describes an endpoint.
+func (h *httpHandler) CalledService() (breaker.Service, bool) {
+	// With batches or a response cache, the client never gets a block.
+	return breaker.Service{IsEndpoint: true, ProbesBlocks: h.cfg.Batch == nil && h.cfg.Remember == nil}, true
+}
+
+// requestKeyPrefix keeps the cache key of a request apart from that of a line, which never contains a newline.
+const requestKeyPrefix = "\nrequest\x00"
+
+// requestContentFunc returns a function that reduces a line to the parts of its request that depend on it. The rest of the
+// request is in the role's fingerprint. A line stands for itself if it is sent as it is, or gives no request.
+func (h *httpHandler) requestContentFunc() func(context.Context, []byte) []byte {
+	filter := h.body
+	if keyFilter, err := callfilter.CompileBody(h.cfg.Remember.KeyBody); err == nil && keyFilter != nil {
+		filter = keyFilter
+	}
+	return func(ctx context.Context, line []byte) []byte {
+		parts, sendsBody, err := h.client.RequestContent(line)
+		if err != nil || sendsBody && filter == nil || jsonl.IsBlank(line) {
+			return line
+		}
+		if sendsBody {
+			body, err := filter.Build(ctx, line)
+			if err != nil {
+				return line
+			}
+			parts = append(parts, body)
+		}
+		content := []byte(requestKeyPrefix)
+		for _, part := range parts {
+			content = varint.AppendBytes(content, part)
+		}
+		return content
+	}
+}

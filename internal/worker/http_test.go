@@ -1,7 +1,6 @@
 package worker
 
 import (
-	"bufio"
 	"bytes"
 	"compress/gzip"
 	"context"
@@ -36,47 +35,6 @@ func startHTTP(t *testing.T, cfg HTTPConfig) (*httpHandler, context.Context) {
 	go func() { defer close(ran); _ = h.Run(ctx) }() // stopped by cancel
 	t.Cleanup(func() { cancel(); <-ran })
 	return h, ctx
-}
-
-// startServer starts a server that handles each request with f, and returns its URL.
-func startServer(t *testing.T, f http.HandlerFunc) string {
-	t.Helper()
-	s := httptest.NewServer(f)
-	t.Cleanup(s.Close)
-	return s.URL
-}
-
-// startRawServer starts a TCP server that reads a request's header and writes text. It then calls more, which runs
-// until the client disconnects, or closes the connection if more is nil.
-func startRawServer(t *testing.T, text string, more func(net.Conn)) string {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	var group sync.WaitGroup
-	group.Go(func() { // stopped by Close
-		for {
-			c, err := l.Accept()
-			if err != nil {
-				return
-			}
-			group.Go(func() { // stopped by the client, which disconnects before the server closes
-				defer c.Close()
-				r, err := http.ReadRequest(bufio.NewReader(c))
-				if err != nil {
-					return
-				}
-				_, _ = io.Copy(io.Discard, r.Body)
-				_, _ = io.WriteString(c, text)
-				if more != nil {
-					more(c)
-				}
-			})
-		}
-	})
-	t.Cleanup(func() { _ = l.Close(); group.Wait() })
-	return "http://" + l.Addr().String()
 }
 
 // TestHTTP checks what is posted, and how the response becomes an output.

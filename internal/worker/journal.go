@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"maps"
-	"slices"
 
 	"weir/stream"
 )
@@ -16,12 +15,10 @@ import (
 
 // withJournaledDocuments returns a handler that invokes call once for each document in a record. In a multi-line record,
 // documents with a journal entry are served from the journal, and the outputs of the others are added to it.
-//
-// cfg has the role's settings for documents, with which withDocuments does the splitting. If cfg is nil, records are
-// plain text and are not split.
-func withJournaledDocuments(cfg *Document, role string, call recordFunc) recordFunc {
-	unjournaled := withDocuments(cfg, role, call)
-	if cfg == nil {
+// If d is nil, records are plain text and are not split.
+func (d *Splitter) withJournaledDocuments(call recordFunc) recordFunc {
+	unjournaled := d.withDocuments(call)
+	if d == nil {
 		return unjournaled
 	}
 	return func(ctx context.Context, r stream.Record, em stream.Emitter) error {
@@ -30,10 +27,10 @@ func withJournaledDocuments(cfg *Document, role string, call recordFunc) recordF
 		}
 		// journal is nil if the role has no output journal. Its method Find may still be called, and then finds nothing.
 		journal, index := stream.PartsOf(ctx, &r), -1
-		return withDocuments(cfg, role, func(ctx context.Context, doc stream.Record, em stream.Emitter) error {
+		return d.withDocuments(func(ctx context.Context, doc stream.Record, em stream.Emitter) error {
 			index++
 			if outs, found := journal.Find(index, 1); found { // 1: each entry covers one document
-				return emitJournaled(ctx, outs, em)
+				return (&lineResult{outs: outs}).emitTo(ctx, em)
 			}
 			// Start no further call if the role has halted. Sleep returns an error in that case, even for a duration of 0.
 			if err := stream.Sleep(ctx, 0); err != nil {
@@ -61,37 +58,4 @@ type recordingEmitter struct {
 func (c *recordingEmitter) Emit(ctx context.Context, o stream.Out) error {
 	c.outs = append(c.outs, stream.Out{Body: bytes.Clone(o.Body), Key: bytes.Clone(o.Key), Header: maps.Clone(o.Header), Port: o.Port})
 	return c.Emitter.Emit(ctx, o)
-}
-
-func emitJournaled(ctx context.Context, outs []stream.Out, em stream.Emitter) error {
-	return (&lineResult{outs: outs}).emitTo(ctx, em)
-}
-
-// enqueueUnjournaled looks up each line of a record in the journal, by its line number. A line with an entry gets its
-// outputs from there, and is done immediately, as is one that has already failed. The others are queued, to be sent to the
-// program or endpoint in a batch.
-func (h *batchingHandler) enqueueUnjournaled(journal *stream.Parts, lines []*batchLine) {
-	h.queue.add(slices.DeleteFunc(slices.Clone(lines), func(l *batchLine) (isDone bool) {
-		l.journal = journal
-		if isDone = l.err != nil; !isDone {
-			l.outs, isDone = journal.Find(l.number, 1)
-		}
-		if isDone {
-			close(l.done)
-		}
-		return isDone
-	}))
-}
-
-// failHaltedLines fails the lines whose role has halted, without sending them, and returns the remaining lines.
-func failHaltedLines(lines []*batchLine) []*batchLine {
-	return slices.DeleteFunc(slices.Clone(lines), func(l *batchLine) bool {
-		err := l.checkHalted()
-		if err != nil {
-			l.lineResult = lineResult{err: err}
-			l.needsBisect = false // the line is not to blame, so do not split its batch in search of a bad line
-			close(l.done)
-		}
-		return err != nil
-	})
 }

@@ -2,7 +2,6 @@ package worker
 
 import (
 	"bytes"
-	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -73,26 +72,5 @@ func TestStderrOfALargeBlock(t *testing.T) {
 		if err := p.handle(ctx, makeRecord(block), &em); err != nil || len(em.outs) != lines {
 			t.Errorf("%s: %d lines at the port err, %v; want %d", sh, len(em.outs), err, lines)
 		}
-	}
-}
-
-// A record may have 65,536 dead letters, but a large block may have more bad lines than that.
-func TestManyBadLinesShareDeadLetters(t *testing.T) {
-	p, _ := newTestProgram(t, Config{Sh: "exit 65", BlockMax: 4 << 20})
-	const lines, line = 200_000, "0123456789"
-	r := makeRecord(strings.Repeat(line+"\ngood\n", lines))
-	b, why := bisector{prog: p, record: &r}, errors.New("bad")
-	for i := range lines {
-		b.addDeadLetter(r.Body[16*i:][:len(line)], 2*i+1, why)
-	}
-	var got []byte
-	for _, o := range b.deadLetters {
-		if got = append(append(got, o.Body...), '\n'); len(o.Body) > stream.RecordBytesMax {
-			t.Errorf("a letter of %d bytes", len(o.Body))
-		}
-	}
-	last := b.deadLetters[len(b.deadLetters)-1].Header[stream.HeaderLine]
-	if len(b.deadLetters) > 1<<16 || string(got) != strings.Repeat(line+"\n", lines) || !strings.HasSuffix(last, ",...") {
-		t.Errorf("%d letters with %d bytes; the last has the lines %s", len(b.deadLetters), len(got), last)
 	}
 }

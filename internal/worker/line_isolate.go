@@ -3,7 +3,9 @@ package worker
 import (
 	"bytes"
 	"context"
+	"slices"
 
+	"weir/internal/record/brokermsg"
 	"weir/internal/worker/pool"
 	"weir/stream"
 )
@@ -65,9 +67,7 @@ func (h *lineHandler) handleLineByLine(ctx context.Context, r *stream.Record, em
 	// The block's results are dropped. Calls counts the lines that the program has processed for r, and Discard reports
 	// them as repeated work in the role's statistics.
 	r.Calls.Discard()
-	// A bisector normally finds bad lines by halving a block. Here it only joins the responses into records, and emits the
-	// dead letters.
-	joiner := bisector{prog: h.program, record: r, em: em, stdout: new(stdoutBuffer)}
+	joiner := h.NewJoiner(r, em)
 	responses := responseCollector{stderrCollector: h.newStderrCollector()}
 	// n is the line number for dead letters. It starts above 1 if r is a chunk of a larger block.
 	for text, n := r.Body, stream.FirstLine(ctx); text != nil; n++ {
@@ -80,8 +80,7 @@ func (h *lineHandler) handleLineByLine(ctx context.Context, r *stream.Record, em
 		switch {
 		case err == nil:
 			joiner.passLines(ctx, line.Body)
-			joiner.stdout.buf = responses.text
-			if err = joiner.appendOutput(ctx); err != nil {
+			if err = joiner.appendOutput(ctx, responses.text); err != nil {
 				return err
 			}
 		case h.isPermanentFailure(ctx, err, r.Attempt):
@@ -96,4 +95,25 @@ func (h *lineHandler) handleLineByLine(ctx context.Context, r *stream.Record, em
 		return err
 	}
 	return h.EmitStderr(ctx, &responses.stderr, r, em)
+}
+
+// handleWithTombstones is the equivalent of withTombstoneBypass for a batch. If h.tombstones is set, it emits the
+// tombstones directly, and sends only the other records to the program. The outputs of records[i] go to the emitter
+// b.To(i).
+func (h *lineHandler) handleWithTombstones(ctx context.Context, records []stream.Record, b pool.Results) error {
+	if !h.tombstones || !slices.ContainsFunc(records, func(r stream.Record) bool { return brokermsg.IsTombstone(r.Body, r.Header) }) {
+		return h.handle(ctx, records, b)
+	}
+	nonTombstones := &pool.Subset{Parent: b} // maps the indexes of the remaining records back to those in b
+	for i, r := range records {
+		if !brokermsg.IsTombstone(r.Body, r.Header) {
+			nonTombstones.Add(records, i)
+		} else if err := b.To(i).Emit(ctx, stream.Out{Key: r.Key, Header: r.Header}); err != nil {
+			return err
+		}
+	}
+	if len(nonTombstones.Records) == 0 {
+		return nil
+	}
+	return h.handle(ctx, nonTombstones.Records, nonTombstones)
 }

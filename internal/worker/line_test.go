@@ -18,41 +18,6 @@ import (
 	"weir/stream"
 )
 
-// fakeBatch is a pool.Results that records the outputs and the nack of each record.
-type fakeBatch struct {
-	emitters []fakeEmitter
-	mu       sync.Mutex
-	nacks    map[int]error
-}
-
-func newFakeBatch(n int) *fakeBatch {
-	return &fakeBatch{emitters: make([]fakeEmitter, n), nacks: make(map[int]error)}
-}
-
-func (f *fakeBatch) To(i int) stream.Emitter { return &f.emitters[i] }
-
-func (f *fakeBatch) Nack(i int, err error) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.nacks[i] = err
-}
-
-// summary formats the result of each record: "x" for an output, or !error for a nack. As in a stream.Batch, the last
-// output of a nacked record is discarded.
-func (f *fakeBatch) summary() string {
-	var b strings.Builder
-	for i := range f.emitters {
-		if n := len(f.emitters[i].outs); n > 0 && f.nacks[i] != nil {
-			f.emitters[i].outs = f.emitters[i].outs[:n-1]
-		}
-		b.WriteString(formatOutputs(&f.emitters[i]))
-		if err := f.nacks[i]; err != nil {
-			fmt.Fprintf(&b, "!%v ", err)
-		}
-	}
-	return b.String()
-}
-
 // startLine runs a program in mode line until the test ends.
 func startLine(t *testing.T, cfg Config) (*lineHandler, context.Context) {
 	t.Helper()
@@ -60,7 +25,7 @@ func startLine(t *testing.T, cfg Config) (*lineHandler, context.Context) {
 	if cfg.Procs == 0 {
 		cfg.Procs = 1
 	}
-	p, ctx := newTestProgram(t, cfg)
+	p, ctx := NewRole(t, cfg)
 	l := newLineHandler(p, cfg)
 	l.protocol.IdleTimeout = 2 * time.Second // on a busy machine, a shell may wait long for a CPU between two lines
 	ctx, cancel := context.WithCancel(ctx)
@@ -68,14 +33,6 @@ func startLine(t *testing.T, cfg Config) (*lineHandler, context.Context) {
 	go func() { defer close(ran); _ = l.Run(ctx) }()
 	t.Cleanup(func() { cancel(); <-ran })
 	return l, ctx
-}
-
-func makeRecords(bodies ...string) []stream.Record {
-	rs := make([]stream.Record, len(bodies))
-	for i, b := range bodies {
-		rs[i] = makeRecord(b)
-	}
-	return rs
 }
 
 const pythonScript = `import sys
@@ -375,7 +332,7 @@ func TestLineShutdownClosesStdinThenKills(t *testing.T) {
 		t.Run(tc.name, func(t *testing.T) {
 			w := newExitWatcher(t)
 			t.Setenv("WATCH", w.path)
-			p, ctx := newTestProgram(t, Config{Sh: tc.sh, Procs: 1})
+			p, ctx := NewRole(t, Config{Sh: tc.sh, Procs: 1})
 			l := newLineHandler(p, Config{Sh: tc.sh})
 			ctx, cancel := context.WithCancelCause(ctx)
 			why := errors.New("the node leaves")
@@ -409,7 +366,7 @@ func TestLineShutdownClosesStdinThenKills(t *testing.T) {
 
 // A batch that arrives while the role is stopping is not retained.
 func TestLineCancelled(t *testing.T) {
-	p, _ := newTestProgram(t, Config{Sh: "cat"})
+	p, _ := NewRole(t, Config{Sh: "cat"})
 	l := newLineHandler(p, Config{Sh: "cat"})
 	ctx, cancel := context.WithCancelCause(t.Context())
 	why := errors.New("why")
@@ -432,7 +389,7 @@ func TestLineNothingStaysOpen(t *testing.T) {
 		return len(files)
 	}
 	round := func() {
-		p, ctx := newTestProgram(t, Config{Exec: []string{"cat"}, Procs: 3})
+		p, ctx := NewRole(t, Config{Exec: []string{"cat"}, Procs: 3})
 		l := newLineHandler(p, Config{Exec: []string{"cat"}})
 		ctx, cancel := context.WithCancel(ctx)
 		ran := make(chan struct{})

@@ -63,9 +63,9 @@ func runMemoryHeavyNode(t *testing.T, group string) {
 	}
 	defer func() { _ = unix.Munmap(ballast) }()
 	p, ctx := newTestProgram(t, Config{Sh: `read x; test "$x" = bad || { echo ok; exit; }; sleep 0.1; exec ` + memoryHogScript})
-	t.Log("handled:", p.handle(ctx, makeRecord("bad"), &fakeEmitter{}))
+	t.Log("handled:", p.HandleOne(ctx, makeRecord("bad"), &fakeEmitter{}))
 	var em fakeEmitter
-	if err := p.handle(ctx, makeRecord("good"), &em); err != nil || formatOutputs(&em) != `"ok"` {
+	if err := p.HandleOne(ctx, makeRecord("good"), &em); err != nil || formatOutputs(&em) != `"ok"` {
 		t.Errorf("emitted %s, error %v", formatOutputs(&em), err)
 	}
 }

@@ -19,11 +19,11 @@ func TestMemoryLimit(t *testing.T) {
 	tier.In(t, tier.E2E)
 	tier.Need(t, "python3")
 	p, ctx := newTestProgram(t, Config{Sh: `ulimit -v 300000; read x; test "$x" = bad || { echo ok; exit; }; exec ` + memoryHogScript})
-	if err := p.handle(ctx, makeRecord("bad"), &fakeEmitter{}); !strings.Contains(errText(err), "MemoryError") {
+	if err := p.HandleOne(ctx, makeRecord("bad"), &fakeEmitter{}); !strings.Contains(errText(err), "MemoryError") {
 		t.Errorf("error %v", err)
 	}
 	var em fakeEmitter
-	if err := p.handle(ctx, makeRecord("good"), &em); err != nil || formatOutputs(&em) != `"ok"` {
+	if err := p.HandleOne(ctx, makeRecord("good"), &em); err != nil || formatOutputs(&em) != `"ok"` {
 		t.Errorf("emitted %s, error %v", formatOutputs(&em), err)
 	}
 }
@@ -55,11 +55,11 @@ func TestEndlessResponseUsesBoundedMemory(t *testing.T) {
 		do   func() error
 		err  string
 	}{
-		{"each", func() error { return each.handle(ctx, makeRecord("a"), discardEmitter{}) }, "printed more than 1048576 bytes for one record"},
+		{"each", func() error { return each.HandleOne(ctx, makeRecord("a"), discardEmitter{}) }, "printed more than 1048576 bytes for one record"},
 		{"line", func() error { return stays(line.poolHandler) }, "printed more than 1048576 bytes for one record"},
 		{"frame", func() error { return stays(frame.poolHandler) }, "is longer than 3211267 bytes"},
 		{"http", func() error { return post.handle(ctx, makeRecord("a"), discardEmitter{}) }, "returned more than 1048576 bytes for one record"},
-		{"stderr", func() error { return stderr.handle(ctx, makeRecord("a"), &fakeEmitter{hasErrEdge: true}) }, ""},
+		{"stderr", func() error { return stderr.HandleOne(ctx, makeRecord("a"), &fakeEmitter{hasErrEdge: true}) }, ""},
 	} {
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)

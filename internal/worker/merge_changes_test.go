@@ -58,7 +58,7 @@ func mergingRoles(responses ...string) branchStep {
 			respond := func(ctx context.Context, _ stream.Record, em stream.Emitter) error {
 				return em.Emit(ctx, stream.Out{Body: []byte(response)})
 			}
-			if err := withDocuments(&Document{Merge: true}, "role", respond)(context.Background(), makeRecord(d.body), &fakeNoter{doc: d}); err != nil {
+			if err := NewSplitter(&Document{Merge: true}, "role", false).withDocuments(respond)(context.Background(), makeRecord(d.body), &fakeNoter{doc: d}); err != nil {
 				return err
 			}
 		}
@@ -110,15 +110,6 @@ func nestedFork(branches ...branchStep) branchStep {
 		}
 		return cmp.Or(err, (&fakeNoter{doc: d}).EmitNoted(context.Background(), stream.Out{Body: []byte(body)}, note))
 	}
-}
-
-// wideObject returns an object with every step-th of the fields f0, f1 and so on.
-func wideObject(fields, step int, value string) string {
-	var members []string
-	for i := 0; i < fields; i += step {
-		members = append(members, fmt.Sprintf(`"f%d":%s`, i, value))
-	}
-	return "{" + strings.Join(members, ",") + "}"
 }
 
 // No case has a conflict, so the result is the same for both orders of the branches.

@@ -2,13 +2,18 @@ package worker
 
 import (
 	"context"
+	"encoding/hex"
+	"path/filepath"
+	"strings"
 	"sync"
 	"time"
 
 	"weir/internal/base/plainlog"
 	"weir/internal/base/shellcmd"
 	"weir/internal/failure/breaker"
+	"weir/internal/record/takeover"
 	"weir/internal/responsecache/importlist"
+	"weir/internal/responsecache/readlist"
 	"weir/internal/worker/frame"
 	"weir/internal/worker/function"
 	"weir/internal/worker/line"
@@ -17,6 +22,24 @@ import (
 	"weir/internal/worker/remember"
 	"weir/stream"
 )
+
+// newLongRunning returns the handler of a program in mode line or frame that has no batches, slices or response cache. docs
+// may be nil.
+func newLongRunning(p *program, cfg Config, docs *Splitter) stream.Handler {
+	switch {
+	case cfg.UsesFiles():
+		return newFileFunctionHandler(p, cfg)
+	case cfg.Line && docs != nil:
+		return newLineDocumentHandler(newLineHandler(p, cfg), cfg, docs)
+	case cfg.Line:
+		return newLineHandler(p, cfg)
+	case docs != nil:
+		return newFrameDocumentHandler(newFrameHandler(p, cfg), cfg, docs)
+	case cfg.Blocks:
+		return frameBlockHandler{frameHandler: newFrameHandler(p, cfg)}
+	}
+	return newFrameHandler(p, cfg)
+}
 
 // poolControl has the methods by which a node runs and inspects a handler's long-running processes. The zero value has no
 // processes.
@@ -64,6 +87,13 @@ func (c poolControl) Audit(ctx context.Context) error {
 	return c.pool.Finish(ctx)
 }
 
+// Preload starts one process of a function ahead of its first record. It does nothing for any other program.
+func (c poolControl) Preload(ctx context.Context) {
+	if c.imports != nil {
+		c.pool.Preload(ctx)
+	}
+}
+
 // beginBatch is called with each batch that the handler receives.
 func (c poolControl) beginBatch(b *stream.Batch) {
 	if c.pool != nil {
@@ -77,8 +107,8 @@ type poolHandler struct {
 	poolControl
 }
 
-func (p *program) poolConfig() pool.Config {
-	return pool.Config{Program: &p.Program, Calls: &p.calls, Procs: cap(p.processSlots), Screen: p.screenResponse}
+func poolConfig(p *program) pool.Config {
+	return pool.Config{Program: &p.Program, Calls: &p.calls, Procs: p.Procs, Screen: p.screenResponse}
 }
 
 // Handle returns when every record has a response, or was nacked because its process exited.
@@ -126,6 +156,18 @@ func (h *poolHandler) Run(ctx context.Context) error {
 // Hungry reports whether the pool is waiting for input.
 func (h *poolHandler) Hungry() bool { return h.pool.Hungry() }
 
+// CallSlots implements takeover.SlotReporter.
+func (h *poolHandler) CallSlots() takeover.Slots { return h.pool.CallSlots() }
+
+// AwaitsFirstResponse reports whether no process of the program has responded yet.
+func (h *poolHandler) AwaitsFirstResponse() bool { return !h.pool.HasResponded() }
+
+// SendBatch implements batch.Target. It submits a batch to one process, and waits for the responses.
+func (h *poolHandler) SendBatch(ctx, callerCtx context.Context, process int, lines []stream.Record, results Buffers, countCalls func()) {
+	h.pool.SubmitBatch(ctx, callerCtx, process, lines, results, countCalls)
+	_, _ = h.imports.Sync(ctx) // An error means that the role is ending, or has too many modules to list.
+}
+
 // CalledService describes a long-running program.
 func (*poolHandler) CalledService() (breaker.Service, bool) {
 	return breaker.Service{KeepsState: true}, true
@@ -138,16 +180,17 @@ type lineHandler struct {
 	tombstones bool // Kafka tombstones (messages without a value) bypass the program
 }
 
+// newLineHandler returns the handler of mode line for records of any text.
 func newLineHandler(p *program, cfg Config) *lineHandler {
 	protocol := line.New(line.Config{
-		Config: p.poolConfig(), Role: cfg.Role, Batched: cfg.Batch != nil, PairsResponses: cfg.pairsResponses(),
+		Config: poolConfig(p), Role: cfg.Role, Batched: cfg.Batch != nil, PairsResponses: pairsResponses(cfg),
 		UnbufferedCommand: shellcmd.UnbufferedHint(cfg.Exec, cfg.Sh), HadCountMismatch: &p.hadCountMismatch,
 	})
 	return &lineHandler{&poolHandler{p, poolControl{pool: protocol.Pool}}, protocol, cfg.Tombstones}
 }
 
 // pairsResponses reports whether each response is merged into its record, or stored under that record.
-func (c Config) pairsResponses() bool {
+func pairsResponses(c Config) bool {
 	return c.Remember != nil || c.Document != nil && c.Document.Merge
 }
 
@@ -157,9 +200,10 @@ type frameHandler struct {
 	protocol *frame.Protocol
 }
 
+// newFrameHandler returns the handler of mode frame for records of any text.
 func newFrameHandler(p *program, cfg Config) *frameHandler {
 	settings := frame.Config{
-		Config: p.poolConfig(), Capacity: cfg.Capacity, Batched: cfg.Batch != nil, EmitsDrops: cfg.pairsResponses(),
+		Config: poolConfig(p), Capacity: cfg.Capacity, Batched: cfg.Batch != nil, EmitsDrops: pairsResponses(cfg),
 		MaxTaskRecords: WindowRecords / 2,
 	}
 	if cfg.Remember != nil { // Only quick lines come in groups, so their frames can share one write.
@@ -169,7 +213,7 @@ func newFrameHandler(p *program, cfg Config) *frameHandler {
 	if cfg.Function != nil {
 		imports = remember.NewImportTracker(p.StderrLog.Log)
 		settings.Runner = &frame.Runner{
-			Node: cfg.Node, LoadTimeout: function.LoadTimeout, UsesFiles: cfg.usesFiles(), TakesSlices: cfg.Slices != nil,
+			Node: cfg.Node, LoadTimeout: function.LoadTimeout, UsesFiles: cfg.UsesFiles(), TakesSlices: cfg.Slices != nil,
 			Threads: cfg.Function.Threads, AllowsThreads: !function.IsJavaScript(cfg.Exec[0]),
 			PrintLog:  &proc.OutputLog{Log: p.StderrLog.Log, Name: "stdout", Level: plainlog.LevelPrint},
 			OnImports: importHook(cfg, imports), Reads: cfg.Function.Reads,
@@ -188,3 +232,38 @@ func (h *frameHandler) IsSequential() bool { return h.protocol.IsSequential() }
 
 // HasDefaultCapacity reports that the role's settings leave the number of its records to weir.
 func (h *frameHandler) HasDefaultCapacity() bool { return h.protocol.HasDefaultCapacity() }
+
+// importHook returns the frame.Runner.OnImports that passes the modules of a function to its tracker.
+func importHook(cfg Config, tracker *remember.ImportTracker) func([]frame.Module) {
+	return func(modules []frame.Module) {
+		for _, m := range modules {
+			if cfg.Function.Shipped && !isShippedModule(cfg, m.Path) { // The way from the shipped files means nothing to the caller.
+				dir, _ := filepath.EvalSymlinks(cfg.Dir) // The process runs there.
+				m.Path = filepath.Join(dir, m.Path)
+			}
+			sum, _ := hex.DecodeString(m.SHA256) // A malformed hash matches no file.
+			tracker.Add(importlist.Module{Path: m.Path, Digest: readlist.DigestOf(sum)})
+		}
+	}
+}
+
+// isShippedModule reports whether a path, relative to the working directory, stays within that directory or the project.
+func isShippedModule(cfg Config, path string) bool {
+	project := cfg.Function.ProjectDir
+	return filepath.IsLocal(path) || project != "" && strings.HasPrefix(filepath.Join(cfg.Dir, path), project+"/")
+}
+
+// loadFunction loads a function in a process that gets no record, and ends that process.
+func loadFunction(ctx context.Context, p *program, cfg Config) error {
+	processes := newFrameHandler(p, cfg).pool
+	var group sync.WaitGroup
+	defer group.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	group.Go(func() { _ = processes.Run(ctx) }) // runs until ctx is done, and only returns its cause
+	if err := processes.Load(ctx); err != nil {
+		return err
+	}
+	_ = processes.Finish(ctx) // The function has loaded, even if its close fails.
+	return nil
+}

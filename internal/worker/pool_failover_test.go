@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -20,7 +19,7 @@ import (
 // The pool expects the role to reject the response "rejected".
 func startPool(t *testing.T, cfg Config) (*poolHandler, func([]stream.Record) *fakeBatch) {
 	t.Helper()
-	p, ctx := newTestProgram(t, cfg)
+	p, ctx := NewRole(t, cfg)
 	p.screenResponse = func(_ context.Context, _ *stream.Record, response []byte) error {
 		if string(response) == "rejected" {
 			return errors.New("not accepted")
@@ -33,7 +32,7 @@ func startPool(t *testing.T, cfg Config) (*poolHandler, func([]stream.Record) *f
 	}
 	run, handle := h.Run, h.handle
 	if cfg.Batch != nil {
-		batcher := h.newBatcher(cfg)
+		batcher := newProgramBatcher(h, cfg, nil)
 		run, handle = batcher.Run, batcher.handleLines
 	}
 	ctx, cancel := context.WithCancel(ctx)
@@ -47,24 +46,6 @@ func startPool(t *testing.T, cfg Config) (*poolHandler, func([]stream.Record) *f
 		}
 		return b
 	}
-}
-
-// outcomes returns a letter for each record: s for success, r for a retry without an attempt, and f for any other failure.
-func (f *fakeBatch) outcomes() string {
-	letters := []byte(strings.Repeat("s", len(f.emitters)))
-	for i, err := range f.nacks {
-		letters[i] = 'f'
-		if _, isRetry := stream.RetryAfter(err); isRetry && !stream.IsDeferred(err) {
-			letters[i] = 'r'
-		}
-	}
-	return string(letters)
-}
-
-func makeKeyedRecord(body string, keySlot int) []stream.Record {
-	records := makeRecords(body)
-	records[0].KeySlot = keySlot
-	return records
 }
 
 // Programs that respond to each record with their slot.

@@ -1,66 +1,14 @@
 package worker
 
 import (
-	"bufio"
 	"context"
 	"errors"
-	"io"
 	"os"
 	"os/exec"
-	"path/filepath"
-	"strings"
-	"syscall"
 	"testing"
-	"time"
 
 	"weir/internal/tier"
 )
-
-// exitWatcher is a named pipe that the programs of a test hold open. It reaches EOF when the last of them exits, which
-// the test can observe without polling.
-type exitWatcher struct {
-	path string
-	file *os.File
-	r    *bufio.Reader
-}
-
-func newExitWatcher(t *testing.T) *exitWatcher {
-	t.Helper()
-	w := &exitWatcher{path: filepath.Join(t.TempDir(), "watch")}
-	if err := syscall.Mkfifo(w.path, 0o600); err != nil {
-		t.Fatal(err)
-	}
-	return w
-}
-
-// readLine waits for a program to open the pipe, and returns the next line that it writes.
-func (w *exitWatcher) readLine(t *testing.T) string {
-	t.Helper()
-	if w.file == nil {
-		f, err := os.Open(w.path) // blocks until a program opens it too
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { _ = f.Close() })
-		w.file, w.r = f, bufio.NewReader(f)
-		if err := f.SetReadDeadline(time.Now().Add(time.Minute)); err != nil {
-			t.Fatal(err)
-		}
-	}
-	line, err := w.r.ReadString('\n')
-	if err != nil {
-		t.Fatal(err)
-	}
-	return strings.TrimSpace(line)
-}
-
-// awaitExit waits until no program holds the pipe open.
-func (w *exitWatcher) awaitExit(t *testing.T) {
-	t.Helper()
-	if _, err := io.Copy(io.Discard, w.r); err != nil {
-		t.Errorf("a program lives on: %v", err)
-	}
-}
 
 // runWatched handles one record with the script sh in a new goroutine. $WATCH is the path of the watcher's pipe.
 func runWatched(t *testing.T, ctx context.Context, sh string, em *fakeEmitter) (*exitWatcher, chan error) {
@@ -69,7 +17,7 @@ func runWatched(t *testing.T, ctx context.Context, sh string, em *fakeEmitter) (
 	t.Setenv("WATCH", w.path)
 	p, _ := newTestProgram(t, Config{Sh: sh})
 	done := make(chan error, 1) // buffered, because a failed test does not read it
-	go func() { done <- p.handle(ctx, makeRecord(""), em) }()
+	go func() { done <- p.HandleOne(ctx, makeRecord(""), em) }()
 	return w, done
 }
 
@@ -128,7 +76,7 @@ func TestDaemons(t *testing.T) {
 func TestNiceness(t *testing.T) {
 	p, ctx := newTestProgram(t, Config{Sh: `while [ $(nice) -lt 5 ]; do :; done; nice`})
 	var em fakeEmitter
-	if err := p.handle(ctx, makeRecord(""), &em); err != nil {
+	if err := p.HandleOne(ctx, makeRecord(""), &em); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -140,7 +88,7 @@ func TestProgramsDieWithTheNode(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		t.Fatal(p.handle(t.Context(), makeRecord(""), &fakeEmitter{}))
+		t.Fatal(newRunner(p, Config{}).HandleOne(t.Context(), makeRecord(""), &fakeEmitter{}))
 	}
 	w := newExitWatcher(t)
 	node := exec.Command(os.Args[0], "-test.run", "^TestProgramsDieWithTheNode$")

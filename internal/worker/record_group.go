@@ -20,8 +20,7 @@ import (
 // index within the group, and pass the record's outputs and error on to the parent batch.
 type recordGroup struct {
 	parent    *stream.Batch
-	docConfig *Document // how the role treats JSON documents; nil if records are arbitrary text
-	role      string
+	docConfig *Splitter // how the role treats JSON documents; nil if records are arbitrary text
 
 	records []stream.Record // in the form in which the program receives them
 	results []groupResult   // parallel to records
@@ -40,9 +39,10 @@ type groupResult struct {
 
 var recordGroupPool = sync.Pool{New: func() any { return new(recordGroup) }}
 
-func newRecordGroup(parent *stream.Batch, docConfig *Document, role string) *recordGroup {
+// newRecordGroup returns an empty group for records of parent. docConfig may be nil.
+func newRecordGroup(parent *stream.Batch, docConfig *Splitter) *recordGroup {
 	g := recordGroupPool.Get().(*recordGroup)
-	g.parent, g.docConfig, g.role = parent, docConfig, role
+	g.parent, g.docConfig = parent, docConfig
 	return g
 }
 
@@ -63,7 +63,7 @@ func (g *recordGroup) tryAdd(ctx context.Context, i int) bool {
 	input, em := *r, g.parent.To(i)
 	if g.docConfig != nil {
 		var storage [1]*documentMerger
-		docs, err := appendDocuments(storage[:0], r, g.docConfig, g.role)
+		docs, err := appendDocuments(storage[:0], r, g.docConfig)
 		defer releaseDocuments(docs)
 		if err != nil || len(docs) != 1 {
 			return false
@@ -102,6 +102,31 @@ func (g *recordGroup) flush(ctx context.Context, handle groupFunc) {
 	g.records, g.docs, g.results = g.records[:0], g.docs[:0], g.results[:0]
 }
 
+// Len returns the number of records in the group.
+func (g *recordGroup) Len() int { return len(g.records) }
+
+// Input returns record i of the group as it arrived.
+func (g *recordGroup) Input(i int) stream.Record { return g.parent.Records[g.results[i].index] }
+
+// Err returns the error with which record i of the group was nacked, or nil.
+func (g *recordGroup) Err(i int) error { return g.results[i].err }
+
+// EmitResult emits the buffered result of record i immediately, so that a document without a response keeps its place among
+// the outputs. Such a document gets the headers of input, which replaces Input(i).
+func (g *recordGroup) EmitResult(ctx context.Context, p *program, i int, input *stream.Record, result *lineResult) error {
+	if g.docConfig != nil {
+		g.docs[i].input.Header = input.Header
+	}
+	err := result.emitTo(ctx, g.To(i))
+	if err == nil && g.docConfig != nil {
+		err = g.docs[i].finish(ctx)
+	}
+	if err != nil {
+		return err
+	}
+	return p.EmitStderr(ctx, &result.stderr, input, g.To(i))
+}
+
 // To returns the emitter for the outputs of record i of the group.
 func (g *recordGroup) To(i int) stream.Emitter {
 	if g.docConfig != nil && g.docConfig.Merge {
@@ -110,4 +135,5 @@ func (g *recordGroup) To(i int) stream.Emitter {
 	return g.results[i].emitter
 }
 
+// Nack fails record i of the group.
 func (g *recordGroup) Nack(i int, err error) { g.results[i].err = err }

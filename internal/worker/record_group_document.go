@@ -71,13 +71,13 @@ func (d *groupDocument) finish(ctx context.Context) error {
 // withMerger parses the document again, and calls use with a documentMerger that stands in for d.
 func (d *groupDocument) withMerger(use func(*documentMerger) error) error {
 	var storage [1]*documentMerger
-	docs, err := appendDocuments(storage[:0], &stream.Record{Out: d.input}, d.group.docConfig, d.group.role)
+	docs, err := appendDocuments(storage[:0], &stream.Record{Out: d.input}, d.group.docConfig)
 	if err != nil {
 		return err
 	}
 	doc := docs[0]
 	defer doc.release()
-	doc.emitterForResponses(d.group.docConfig, d.group.role, d.input, d.input.Body, d.Emitter)
+	doc.emitterForResponses(d.group.docConfig, d.input, d.input.Body, d.Emitter)
 	doc.awaitsResponse = d.awaitsResponse
 	err = use(doc)
 	d.awaitsResponse = doc.awaitsResponse

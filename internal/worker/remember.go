@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"weir/internal/base/jsonl"
+	"weir/internal/failure/breaker"
 	"weir/internal/record/document"
 	"weir/internal/record/takeover"
 	"weir/internal/responsecache"
@@ -22,26 +23,6 @@ import (
 	"weir/internal/worker/remember"
 	"weir/stream"
 )
-
-// Remember configures the response cache of a role (the key remember). Responses are cached per line, so each line is a
-// separate call.
-type Remember struct {
-	Calls  int           // maximum number of lines in flight at the program or endpoint
-	MaxAge time.Duration // age at which a cached response expires; 0 means never
-	// Rated is set if the role has a rate limit. Each line is then sent alone, as soon as the limit allows it.
-	Rated bool
-	// Decide computes the role's fingerprint, a digest of its definition and current files under which responses are
-	// cached. If it is nil, nothing is cached, and the inlet applies the rate limit instead of the handler.
-	Decide func() responsecache.Decider
-	// DecideInRun, if not nil, replaces Decide for a function whose modules the data directory of a run lists.
-	DecideInRun func() responsecache.Decider
-	// ProjectDir is the directory of the pipeline file. Cache keys have the paths of input files relative to it.
-	ProjectDir string
-	// KeyBody, if not empty, replaces the role's Body in cache keys, so that they need not depend on credentials.
-	KeyBody string
-	// OutputsCannotFail is set if no later role makes dead letters, so that no replay needs the cache entry of an output.
-	OutputsCannotFail bool
-}
 
 // storeWaitDivisor limits how long a finished call still occupies its semaphore slot while its response is being stored.
 // The limit is the call's duration divided by storeWaitDivisor. A slow call thus keeps its slot until its response is
@@ -58,12 +39,12 @@ const storeWaitDivisor = 16
 //	Handle ──line──> lookup ──miss──> call slot, rate limit ──> call ──> Store ──> outputs
 //	                   └─────────────────────── hit ──────────────────────────────────┘
 type cachingHandler struct {
-	*program // for an endpoint, holds only the names, limits and call counts
+	*program
 	poolControl
 
 	inner           stream.Handler           // gets no document or tombstone settings, because cachingHandler applies those itself
 	call            recordFunc               // sends one line to inner
-	document        *Document                // the settings of a role that treats records as JSON documents; may be nil
+	document        *Splitter                // the settings of a role that treats records as JSON documents; may be nil
 	tombstones      bool                     // Kafka tombstones (messages without a value) are emitted unchanged
 	cacheKeyFields  remember.VisibleFields   // which parts of a record go into the cache key
 	projectDir      string                   // cache keys have the paths of input files relative to this directory
@@ -85,7 +66,7 @@ type cachingHandler struct {
 	// requestContent reduces a line to what an endpoint receives of it. It is nil for programs and batches.
 	requestContent func(ctx context.Context, line []byte) []byte
 	// keyDocument is document with Remember.KeyBody as its body. It is nil unless a program's body has a credential.
-	keyDocument *Document
+	keyDocument *Splitter
 
 	storeNanos atomic.Int64 // smoothed time that storing a response takes
 
@@ -101,10 +82,11 @@ type cachingHandler struct {
 }
 
 // newProgramCachingHandler returns the handler of a program with Remember.
-func newProgramCachingHandler(p *program, cfg Config) *cachingHandler {
-	h := newCachingHandler(p, *cfg.Remember, cfg.Document, p.StderrLog.Log)
-	h.tombstones = cfg.Tombstones && (!cfg.Frame || cfg.Document != nil)
-	cfg.Document, cfg.Tombstones = nil, false
+func newProgramCachingHandler(p *program, cfg Config, docs *Splitter) *cachingHandler {
+	h := newCachingHandler(p, *cfg.Remember, docs, p.StderrLog.Log)
+	h.useKeyBody(cfg)
+	h.tombstones = cfg.Tombstones && (!cfg.Frame || docs != nil)
+	cfg.Tombstones = false
 	switch {
 	case cfg.Line:
 		lines := newLineHandler(p, cfg)
@@ -116,7 +98,7 @@ func newProgramCachingHandler(p *program, cfg Config) *cachingHandler {
 	case cfg.Frame:
 		h.usePool(newFrameHandler(p, cfg).poolHandler, cfg)
 	default:
-		h.call = p.handle
+		h.call = newRunner(p, cfg).HandleOne
 	}
 	h.batched, h.callsFrames = cfg.Batch != nil, cfg.Frame
 	// In mode line the program receives no headers, and only in mode frame does it receive the record's key.
@@ -132,7 +114,7 @@ func newProgramCachingHandler(p *program, cfg Config) *cachingHandler {
 func (h *cachingHandler) usePool(target *poolHandler, cfg Config) {
 	h.poolControl, h.inner, h.call = target.poolControl, target, target.handleOne
 	if cfg.Batch != nil {
-		batcher := target.newBatcher(cfg)
+		batcher := newProgramBatcher(target, cfg, nil)
 		h.inner, h.call = batcher, batcher.handle
 	}
 	if h.versions != nil {
@@ -141,25 +123,21 @@ func (h *cachingHandler) usePool(target *poolHandler, cfg Config) {
 	}
 }
 
-// newCachingHandler returns the handler of an endpoint with Remember.
-func (h *httpHandler) newCachingHandler() *cachingHandler {
-	c := newCachingHandler(h.limits, *h.cfg.Remember, h.cfg.Document, slog.New(slog.DiscardHandler))
-	c.tombstones = h.cfg.Tombstones
-	c.inner, c.call = h, h.handle
-	c.flattensJSON = true
-	c.batched = h.cfg.Batch != nil
-	c.cacheKeyFields = remember.VisibleFields{Headers: !c.batched}
-	if c.batched {
-		b := h.newBatcher()
-		b.document, b.tombstones = nil, false
-		c.inner, c.call = b, b.handle
+// newEndpointCachingHandler returns the handler of an endpoint with Remember.
+func newEndpointCachingHandler(target *httpHandler) *cachingHandler {
+	h := newCachingHandler(target.limits, *target.cfg.Remember, target.Splitter, slog.New(slog.DiscardHandler))
+	h.tombstones, h.flattensJSON, h.batched = target.cfg.Tombstones, true, target.cfg.Batch != nil
+	h.cacheKeyFields = remember.VisibleFields{Headers: !h.batched}
+	if h.batched {
+		batcher := newEndpointBatcher(target, nil, false)
+		h.inner, h.call = batcher, batcher.handle
 	} else {
-		c.requestContent = h.requestContentFunc()
+		h.inner, h.call, h.requestContent = target, target.handle, target.requestContentFunc()
 	}
-	return c
+	return h
 }
 
-func newCachingHandler(p *program, cfg Remember, d *Document, log *slog.Logger) *cachingHandler {
+func newCachingHandler(p *program, cfg Remember, d *Splitter, log *slog.Logger) *cachingHandler {
 	h := &cachingHandler{program: p, document: d, callSlots: make(chan struct{}, max(cfg.Calls, 1)), largeBlockLock: make(chan struct{}, 1)}
 	h.responses, p.checker = p.checker, nil
 	if cfg.Decide != nil {
@@ -211,7 +189,7 @@ func (h *cachingHandler) Handle(ctx context.Context, b *stream.Batch) error {
 	}
 	var group sync.WaitGroup // its goroutines exit when their records are done, or when ctx is
 	byKeySlot := make(map[int][]int)
-	together := newRecordGroup(b, h.document, h.role)
+	together := newRecordGroup(b, h.document)
 	defer together.returnToPool()
 	for i := range b.Records {
 		if r := &b.Records[i]; h.mustRunInOrder(r) {
@@ -223,8 +201,8 @@ func (h *cachingHandler) Handle(ctx context.Context, b *stream.Batch) error {
 	for _, indexes := range byKeySlot {
 		group.Go(func() { work(indexes) })
 	}
-	together.flush(ctx, func(ctx context.Context, requests []stream.Record, results pool.Results) error {
-		return h.handleGroup(ctx, together, requests, results)
+	together.flush(ctx, func(ctx context.Context, requests []stream.Record, _ pool.Results) error {
+		return h.handleGroup(ctx, together, requests)
 	})
 	group.Wait()
 	return nil
@@ -276,19 +254,19 @@ func (h *cachingHandler) handle(ctx context.Context, r stream.Record, em stream.
 // splitDocuments returns a request for each document of r, or one for r itself if the role does not take documents.
 func (h *cachingHandler) splitDocuments(ctx context.Context, r stream.Record) ([]*lineRequest, error) {
 	var lines []*lineRequest
-	collect := withDocuments(h.document, h.role, func(_ context.Context, r stream.Record, _ stream.Emitter) error {
+	err := h.document.EachRequest(ctx, r, func(r stream.Record) error {
 		lines = append(lines, &lineRequest{record: r})
 		return nil
 	})
-	if err := collect(ctx, r, new(responseCollector)); err != nil {
+	if err != nil {
 		return nil, err
 	}
 	h.keepInputsForRedo(ctx, r, lines)
 	if remaining := lines; h.keyDocument != nil {
-		_ = withDocuments(h.keyDocument, h.role, func(_ context.Context, r stream.Record, _ stream.Emitter) error {
+		_ = h.keyDocument.EachRequest(ctx, r, func(r stream.Record) error {
 			remaining[0].keyRequest, remaining = r.Body, remaining[1:]
 			return nil
-		})(ctx, r, new(responseCollector)) // After an error, the request itself is the key.
+		}) // After an error, the request itself is the key.
 	}
 	return lines, nil
 }
@@ -298,14 +276,11 @@ func (h *cachingHandler) emitDocuments(ctx context.Context, r stream.Record, lin
 	if len(lines) == 1 {
 		h.tagWithCacheEntry(lines[0], &r)
 	}
-	return withDocuments(h.document, h.role, func(ctx context.Context, r stream.Record, em stream.Emitter) error {
+	return h.document.EmitResults(ctx, h.program, r, em, func() *lineResult {
 		l := lines[0]
 		lines = lines[1:]
-		if err := l.emitTo(ctx, em); err != nil {
-			return err
-		}
-		return h.EmitStderr(ctx, &l.stderr, &r, em)
-	})(ctx, r, em)
+		return &l.lineResult
+	})
 }
 
 // resolve obtains the result of a line, from the cache or by a call.
@@ -327,7 +302,7 @@ func (h *cachingHandler) beginLine(l *lineRequest) {
 // endLine completes a line, whose error is err.
 func (h *cachingHandler) endLine(l *lineRequest, err error) {
 	l.err = err
-	if h.document == nil || !h.document.Merge { // Only a merge has a document to drop.
+	if !h.document.Merges() { // Only a merge has a document to drop.
 		l.outs = slices.DeleteFunc(l.outs, func(o stream.Out) bool { return o.Port == frame.PortDrop })
 	}
 	if l.releaseSlot != nil {
@@ -454,7 +429,7 @@ func (h *cachingHandler) callWithSlot(ctx context.Context, l *lineRequest) error
 		if settled {
 			return err
 		}
-		l.lineResult = lineResult{stderrCollector: h.newStderrCollector()}
+		l.lineResult = h.NewBuffer()
 		l.record.Calls.Discard() // count the calls of the failed attempt as repeated
 		h.calls.WarnOfRerun(ctx)
 	}
@@ -497,13 +472,54 @@ func (l *lineRequest) awaitCallAllowed(ctx context.Context) error {
 // replay of the dead letter makes a new call.
 func (h *cachingHandler) causesDeadLetter(outs []stream.Out) bool {
 	return slices.ContainsFunc(outs, func(o stream.Out) bool {
-		if h.document == nil || !h.document.Merge {
-			return o.Port == stream.PortDead
-		}
-		if bytes.HasPrefix(o.Body, []byte("{")) && jsonl.Valid(o.Body) { // fast path
-			return o.Port == stream.PortDead
-		}
-		_, err := parseResponses(&stream.Record{Out: o}, h.document.Under)
-		return err != nil || o.Port == stream.PortDead
+		return o.Port == stream.PortDead || h.document.Merges() && !h.document.CanMerge(o)
 	})
+}
+
+// CallSlots implements takeover.SlotReporter.
+func (h *cachingHandler) CallSlots() takeover.Slots {
+	slots := takeover.Slots{Calls: cap(h.callSlots)}
+	if h.batched || h.callsFrames {
+		slots = takeover.SlotsOf(h.inner)
+	}
+	slots.HasCache, slots.CacheTime = true, 2*time.Duration(h.storeNanos.Load()) // A lookup takes at most as long as a write.
+	return slots
+}
+
+// recordStoreTime updates storeNanos.
+func (h *cachingHandler) recordStoreTime(took time.Duration) {
+	previous := h.storeNanos.Load()
+	h.storeNanos.Store(previous + (int64(took)-previous)/4)
+}
+
+// permit returns the permit to return the record of a line that waits for a call slot, or nil.
+func (l *lineRequest) permit(ctx context.Context) *takeover.Permit {
+	if !l.isEntireRecord {
+		return l.groupPermit
+	}
+	return takeover.Peek(ctx)
+}
+
+// ConsumesFileRefs implements fileref.Consumer. Only mode each has no inner handler. The body of a reference has the file's
+// digest, so the cache key follows the content.
+func (h *cachingHandler) ConsumesFileRefs() bool { return h.inner == nil && h.document == nil }
+
+// CalledService describes the program or the endpoint behind the response cache.
+func (h *cachingHandler) CalledService() (breaker.Service, bool) {
+	s, _ := breaker.ServiceOf(h.inner) // inner is nil in mode each.
+	s.Caches = true
+	return s, true
+}
+
+// checkAndReportCall sets l.err if the key accept rejects the response to a line's call, and tells the role's breaker of a
+// success. It must precede the storing of the response, during which later calls may fail and open the breaker.
+func (h *cachingHandler) checkAndReportCall(ctx context.Context, l *lineRequest) (succeeded bool) {
+	if l.err == nil {
+		l.err = h.responses.checkOutputs(ctx, &l.record, l.outs)
+	}
+	if succeeded = l.err == nil && !h.causesDeadLetter(l.outs); succeeded && !jsonl.IsBlank(l.record.Body) {
+		guard, _ := breaker.GuardOf[stream.Record](ctx)
+		guard.Succeeded(&l.record)
+	}
+	return succeeded
 }

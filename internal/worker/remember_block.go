@@ -10,7 +10,6 @@ import (
 	"weir/internal/base/jsonl"
 	"weir/internal/base/wait"
 	"weir/internal/record/takeover"
-	"weir/internal/worker/proc"
 	"weir/stream"
 )
 
@@ -35,21 +34,19 @@ func (h *cachingHandler) handleBlock(ctx context.Context, r *stream.Record, em s
 				continue
 			}
 			if h.keyDocument != nil {
-				l.keyRequest, _ = h.keyDocument.requestForLine(ctx, h.role, l.record) // After an error, the request itself is the key.
+				l.keyRequest, _ = h.keyDocument.requestForLine(ctx, l.record) // After an error, the request itself is the key.
 			}
-			l.record.Body, l.err = h.document.requestForLine(ctx, h.role, l.record)
+			l.record.Body, l.err = h.document.requestForLine(ctx, l.record)
 			if !yield(l) {
 				return
 			}
 		}
 	}
-	// A bisector normally searches a failed block for its bad lines. Here it only joins the lines' outputs and collects
-	// their dead letters.
-	joiner := bisector{prog: h.program, record: r, em: em, stdout: new(stdoutBuffer), stderr: &proc.StderrLines{Limit: h.MaxOutput}}
+	joiner := h.NewJoiner(r, em)
 	followsFailure := false
 	err := h.resolveAll(ctx, lines, func(l *lineRequest) error {
 		l.record.Body = l.blockLine
-		h.mergeLineResult(ctx, h.document, l.record, &l.lineResult)
+		h.document.mergeLineResult(ctx, h.program, l.record, &l.lineResult)
 		// The breaker learns of failed lines only here, so it must learn again of a call that has succeeded between them.
 		if followsFailure = followsFailure || l.err != nil; followsFailure && l.err == nil && !l.calledAt.IsZero() {
 			joiner.passLines(ctx, l.record.Body)

@@ -9,11 +9,6 @@ import (
 	"weir/stream"
 )
 
-// targetTaskDuration is how long a task, a group of lines that is sent to one process together, should take. Responses
-// are cached only when their task ends, so a longer task loses more of them in a crash. A shorter one leaves the process
-// idle between tasks: for a third of the time, if each task is one line that takes 1 ms.
-const targetTaskDuration = 20 * time.Millisecond
-
 // lineCoalescer keeps a fast long-running program busy when its role uses the response cache. Without it, each line that
 // misses the cache would be sent to the program by itself.
 //

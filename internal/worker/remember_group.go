@@ -25,7 +25,6 @@ import (
 	"weir/internal/record/brokermsg"
 	"weir/internal/record/takeover"
 	"weir/internal/responsecache"
-	"weir/internal/worker/pool"
 	"weir/internal/worker/remember"
 	"weir/stream"
 )
@@ -105,17 +104,17 @@ func (h *cachingHandler) canJoinGroup(r *stream.Record) bool {
 
 // handleGroup is the groupFunc for g, whose records have passed canJoinGroup. It emits the outputs of each record as soon as
 // those before it are resolved.
-func (h *cachingHandler) handleGroup(ctx context.Context, g *recordGroup, requests []stream.Record, results pool.Results) error {
+func (h *cachingHandler) handleGroup(ctx context.Context, g *recordGroup, requests []stream.Record) error {
 	var permit *takeover.Permit
 	if h.IsSequential() { // A large group may turn out to have slow misses, which other nodes should share.
 		permit = takeover.Peek(ctx)
 	}
 	storage, lines := make([]lineRequest, len(requests)), make([]*lineRequest, len(requests))
 	for i := range lines {
-		l, input := &storage[i], &g.parent.Records[g.results[i].index]
+		l, input := &storage[i], g.Input(i)
 		lines[i], l.record, l.blockLine, l.groupPermit = l, requests[i], input.Body, permit
 		if h.keyDocument != nil {
-			l.keyRequest, _ = h.keyDocument.requestForLine(ctx, h.role, *input) // After an error, the request itself is the key.
+			l.keyRequest, _ = h.keyDocument.requestForLine(ctx, input) // After an error, the request itself is the key.
 		}
 		h.beginLine(l)
 	}
@@ -125,19 +124,10 @@ func (h *cachingHandler) handleGroup(ctx context.Context, g *recordGroup, reques
 	var input stream.Record
 	for i, l := range lines {
 		l.ended.Wait()
-		input = g.parent.Records[g.results[i].index]
-		if h.tagWithCacheEntry(l, &input); h.document != nil {
-			g.docs[i].input.Header = input.Header
-		}
-		err := l.emitTo(ctx, results.To(i))
-		if err == nil && h.document != nil {
-			err = g.docs[i].finish(ctx) // A document without a response keeps its place.
-		}
-		if err == nil {
-			err = h.EmitStderr(ctx, &l.stderr, &input, results.To(i))
-		}
-		if err != nil {
-			results.Nack(i, err)
+		input = g.Input(i)
+		h.tagWithCacheEntry(l, &input)
+		if err := g.EmitResult(ctx, h.program, i, &input, &l.lineResult); err != nil {
+			g.Nack(i, err)
 		}
 	}
 	return nil

@@ -8,36 +8,9 @@ import (
 	"testing"
 	"time"
 
-	"weir/internal/responsecache"
 	"weir/internal/tier"
 	"weir/stream"
 )
-
-func (m *mapCache) RecallGroup(_ context.Context, keys []responsecache.Key) ([]responsecache.Lookup, error) {
-	m.groupLookups.Add(1)
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	lookups := make([]responsecache.Lookup, len(keys))
-	for i, key := range keys {
-		if stored, found := m.responses[key]; found {
-			lookups[i] = responsecache.Lookup{Status: responsecache.Hit, Response: stored}
-		} else if m.keyLocks[key] == nil {
-			m.keyLocks[key], lookups[i].Status = make(chan struct{}), responsecache.Miss
-		}
-	}
-	return lookups, nil
-}
-
-func (m *mapCache) StoreGroup(ctx context.Context, keys []responsecache.Key, responses [][]byte) error {
-	m.groupStores.Add(1)
-	for i, key := range keys {
-		responses[i], _ = m.Store(ctx, key, responses[i])
-	}
-	return nil
-}
-
-// echoFrames is a program for mode frame that responds with the body of each request.
-var echoFrames = frameScript(`echo '{"id":'$id',"done":true,"body"'"${line#*\"body\"}"`)
 
 func (h *cachingHandler) setTimePerLine(d time.Duration) {
 	if h.nanosPerFrame.Store(int64(d)); h.coalescer != nil {

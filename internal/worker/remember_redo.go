@@ -47,15 +47,17 @@ func (h *cachingHandler) loadRedo(ctx context.Context, v *remember.Version) (*pe
 
 // keepInputsForRedo gives each of lines its document of r, if the key body has replaced that and a redo may need it.
 func (h *cachingHandler) keepInputsForRedo(ctx context.Context, r stream.Record, lines []*lineRequest) {
-	if redo := h.redo.Load(); h.document == nil || h.document.body == nil || redo != nil && redo.IsEmpty() {
+	if redo := h.redo.Load(); redo != nil && redo.IsEmpty() {
 		return
 	}
-	withoutBody := *h.document
-	withoutBody.body = nil
-	_ = withDocuments(&withoutBody, h.role, func(_ context.Context, r stream.Record, _ stream.Emitter) error {
+	entire := h.document.WithoutBody()
+	if entire == nil {
+		return
+	}
+	_ = entire.EachRequest(ctx, r, func(r stream.Record) error {
 		lines[0].blockLine, lines = slices.Clone(r.Body), lines[1:]
 		return nil
-	})(ctx, r, new(responseCollector)) // The same record was just split without an error.
+	}) // The same record was just split without an error.
 }
 
 // applyRedo deletes the response for a line that the redo selects. A filter that fails on a line does not select it.

@@ -14,7 +14,6 @@ import (
 	"weir/internal/base/jsonl"
 	"weir/internal/record/brokermsg"
 	"weir/internal/responsecache"
-	"weir/internal/worker/docmerge"
 	"weir/internal/worker/remember"
 	"weir/stream"
 )
@@ -44,10 +43,8 @@ func (h *cachingHandler) tagWithCacheEntry(l *lineRequest, r *stream.Record) {
 		l.outs[i].Header = withOptionalHeader(l.outs[i].Header, name, value)
 	}
 	// If a line has several outputs, a second call would duplicate those that have not failed.
-	if h.document != nil && h.document.Merge && len(l.outs) == 1 && jsonl.Valid(l.outs[0].Body) {
-		var input docmerge.Object
-		input.AddMembers(nonFiniteToNull(jsonl.Trim(r.Body)))
-		l.outs[0].Header = withOptionalHeader(l.outs[0].Header, name+responsecache.InputMarkerSuffix, responsecache.InputMarker(input.Encode()))
+	if h.document.Merges() && len(l.outs) == 1 && jsonl.Valid(l.outs[0].Body) {
+		l.outs[0].Header = withOptionalHeader(l.outs[0].Header, name+responsecache.InputMarkerSuffix, responsecache.InputMarker(Normalize(r.Body)))
 	}
 }
 

@@ -9,18 +9,11 @@ import (
 	"slices"
 	"strings"
 
-	"weir/internal/base/jsonl"
-	"weir/internal/base/varint"
 	"weir/internal/responsecache"
-	"weir/internal/worker/callfilter"
 )
 
-const (
-	// headerPath names the file that a record came from. It duplicates text.HeaderPath.
-	headerPath = "path"
-	// requestKeyPrefix keeps the key of a request apart from that of a line, which never contains a newline.
-	requestKeyPrefix = "\nrequest\x00"
-)
+// headerPath names the file that a record came from. It duplicates text.HeaderPath.
+const headerPath = "path"
 
 // requestKey returns the cache key of a line.
 func (h *cachingHandler) requestKey(ctx context.Context, l *lineRequest) responsecache.Key {
@@ -54,33 +47,6 @@ func (h *cachingHandler) withRelativePath(header map[string]string) map[string]s
 		header[headerPath] = path
 	}
 	return header
-}
-
-// requestContentFunc returns a function that reduces a line to the parts of its request that depend on it. The rest of the
-// request is in the role's fingerprint. A line stands for itself if it is sent as it is, or gives no request.
-func (h *httpHandler) requestContentFunc() func(context.Context, []byte) []byte {
-	filter := h.body
-	if keyFilter, err := callfilter.CompileBody(h.cfg.Remember.KeyBody); err == nil && keyFilter != nil {
-		filter = keyFilter
-	}
-	return func(ctx context.Context, line []byte) []byte {
-		parts, sendsBody, err := h.client.RequestContent(line)
-		if err != nil || sendsBody && filter == nil || jsonl.IsBlank(line) {
-			return line
-		}
-		if sendsBody {
-			body, err := filter.Build(ctx, line)
-			if err != nil {
-				return line
-			}
-			parts = append(parts, body)
-		}
-		content := []byte(requestKeyPrefix)
-		for _, part := range parts {
-			content = varint.AppendBytes(content, part)
-		}
-		return content
-	}
 }
 
 // recall looks up l.key, as Memory.Recall does, after any redo. If only the key of release 0.5.0 has a response, that key

@@ -22,66 +22,6 @@ import (
 	"weir/stream"
 )
 
-// mapCache is an in-memory implementation of responsecache.Memory.
-type mapCache struct {
-	beforeStore               func() // if not nil, called before each Store
-	groupLookups, groupStores atomic.Int64
-
-	mu        sync.Mutex
-	responses map[responsecache.Key][]byte
-	keyLocks  map[responsecache.Key]chan struct{}
-}
-
-func newMapCache() *mapCache {
-	return &mapCache{responses: make(map[responsecache.Key][]byte), keyLocks: make(map[responsecache.Key]chan struct{})}
-}
-
-func (m *mapCache) Recall(ctx context.Context, key responsecache.Key) ([]byte, bool, error) {
-	return m.RecallOther(ctx, key, nil)
-}
-
-func (m *mapCache) RecallOther(ctx context.Context, key responsecache.Key, rejected []byte) ([]byte, bool, error) {
-	for {
-		m.mu.Lock()
-		stored, found := m.responses[key]
-		found = found && (rejected == nil || string(stored) != string(rejected))
-		held := m.keyLocks[key]
-		if !found && held == nil {
-			m.keyLocks[key] = make(chan struct{})
-		}
-		m.mu.Unlock()
-		if found || held == nil {
-			return stored, found, nil
-		}
-		if err := wait.For(ctx, held); err != nil {
-			return nil, false, err
-		}
-	}
-}
-
-func (m *mapCache) Store(_ context.Context, key responsecache.Key, text []byte) ([]byte, error) {
-	if m.beforeStore != nil {
-		m.beforeStore()
-	}
-	m.mu.Lock()
-	m.responses[key] = text
-	m.mu.Unlock()
-	m.Release(key)
-	return text, nil
-}
-
-func (m *mapCache) Release(key responsecache.Key) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	close(m.keyLocks[key])
-	delete(m.keyLocks, key)
-}
-
-// fixedRemember returns a cache configuration for a role whose files never change.
-func fixedRemember(calls int) *Remember {
-	return &Remember{Calls: calls, Decide: func() responsecache.Decider { return responsecache.Decider{Changed: func() string { return "" }} }}
-}
-
 // runCachingHandler runs a handler until the test ends.
 func runCachingHandler(t *testing.T, handler stream.Handler, err error, open responsecache.Opener) *cachingHandler {
 	t.Helper()
@@ -95,8 +35,6 @@ func runCachingHandler(t *testing.T, handler stream.Handler, err error, open res
 	t.Cleanup(group.Wait)
 	return h
 }
-
-func (m *mapCache) open(responsecache.Decider, time.Duration) responsecache.Memory { return m }
 
 // handleAndSummarize handles a record, and returns its outputs or its error as text.
 func handleAndSummarize(t *testing.T, h *cachingHandler, r stream.Record) string {

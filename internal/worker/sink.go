@@ -2,17 +2,19 @@ package worker
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
 
+	"weir/internal/failure/breaker"
 	"weir/internal/worker/proc"
 	"weir/stream"
 )
 
-// NewSink resolves the program's executable and returns a sink that runs it once for each batch of records. The bodies,
+// newProgramSink returns a sink that runs a program once for each batch of records. The bodies,
 // each followed by a newline, are its standard input. A record that is a file is passed alone, byte for byte. The
-// program's stdout is logged like its stderr. A sink ignores the fields of cfg that select a long-running program (Line,
+// program's stdout is logged like its stderr. A sink ignores the settings that select a long-running program (Line,
 // Frame), the number of processes (Procs), further successful exit codes (OK), and the number of attempts (Attempts).
 //
 // Exit code 0 acks the batch. Whether the data is durable by then is up to the program. The records of a failed batch are
@@ -22,13 +24,9 @@ import (
 //   - 65: some record of the batch is bad. The batch is split to find it, and it becomes a dead letter.
 //   - 126 and 127: the run stops.
 //   - Any other: a failed attempt for every record, after which each is retried alone. The same happens if the program
-//     neither reads nor prints a byte for cfg.Deadline.
-func NewSink(cfg Config) (stream.Sink, error) {
-	p, err := newProgram(cfg)
-	if err != nil {
-		return nil, err
-	}
-	return &programSink{program: p, stdoutLog: &proc.OutputLog{Log: p.StderrLog.Log, Name: "stdout"}}, nil
+//     neither reads nor prints a byte for its deadline.
+func newProgramSink(p *program) stream.Sink {
+	return &programSink{program: p, stdoutLog: &proc.OutputLog{Log: p.StderrLog.Log, Name: "stdout"}}
 }
 
 // maxRetainedSinkBytes is the size of the largest batch buffer that is reused for the next batch.
@@ -122,3 +120,16 @@ func (s *programSink) runProcess(ctx context.Context, r *stream.Record, stdin *s
 
 // Close does nothing, because no process runs between writes.
 func (*programSink) Close() error { return nil }
+
+// checkSinkTimeout tells the role's breaker if a sink's program is unavailable. Such a write is retried in place, so the
+// inlet never sees its failure. checkSinkTimeout returns writeErr, unless the run must stop.
+func checkSinkTimeout(ctx context.Context, r *stream.Record, writeErr error) error {
+	if _, isRetry := stream.RetryAfter(writeErr); !isRetry {
+		return writeErr
+	}
+	guard, _ := breaker.GuardOf[stream.Record](ctx)
+	if d := guard.CallFailed(r, writeErr); d.Action == breaker.Stop {
+		return breaker.MarkDecided(errors.New(writeErr.Error()), d)
+	}
+	return writeErr
+}

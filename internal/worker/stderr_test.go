@@ -2,24 +2,10 @@ package worker
 
 import (
 	"bytes"
-	"io"
-	"log/slog"
 	"strings"
 	"testing"
 	"time"
 )
-
-// newLineLogger returns a logger that writes one line per entry, with only the attributes that this package sets.
-func newLineLogger(w io.Writer) *slog.Logger {
-	return slog.New(slog.NewTextHandler(w, &slog.HandlerOptions{
-		ReplaceAttr: func(_ []string, a slog.Attr) slog.Attr {
-			if a.Key == slog.TimeKey || a.Key == slog.LevelKey {
-				return slog.Attr{}
-			}
-			return a
-		},
-	}))
-}
 
 // A program that floods stderr neither blocks nor fills the log.
 func TestStderrFlood(t *testing.T) {

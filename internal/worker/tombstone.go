@@ -5,10 +5,8 @@ package worker
 
 import (
 	"context"
-	"slices"
 
 	"weir/internal/record/brokermsg"
-	"weir/internal/worker/pool"
 	"weir/stream"
 )
 
@@ -32,25 +30,4 @@ func withTombstoneBypass(enabled bool, handle recordFunc) recordFunc {
 		}
 		return handle(ctx, r, em)
 	}
-}
-
-// handleWithTombstones is the equivalent of withTombstoneBypass for a batch. If h.tombstones is set, it emits the
-// tombstones directly, and sends only the other records to the program. The outputs of records[i] go to the emitter
-// b.To(i).
-func (h *lineHandler) handleWithTombstones(ctx context.Context, records []stream.Record, b pool.Results) error {
-	if !h.tombstones || !slices.ContainsFunc(records, func(r stream.Record) bool { return brokermsg.IsTombstone(r.Body, r.Header) }) {
-		return h.handle(ctx, records, b)
-	}
-	nonTombstones := &pool.Subset{Parent: b} // maps the indexes of the remaining records back to those in b
-	for i, r := range records {
-		if !brokermsg.IsTombstone(r.Body, r.Header) {
-			nonTombstones.Add(records, i)
-		} else if err := b.To(i).Emit(ctx, stream.Out{Key: r.Key, Header: r.Header}); err != nil {
-			return err
-		}
-	}
-	if len(nonTombstones.Records) == 0 {
-		return nil
-	}
-	return h.handle(ctx, nonTombstones.Records, nonTombstones)
 }

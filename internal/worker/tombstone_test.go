@@ -17,7 +17,7 @@ func TestTombstonesBypassPrograms(t *testing.T) {
 	}
 	p, ctx := newTestProgram(t, cfg)
 	for i, want := range []string{"<a>", "", "<>"} {
-		if err := withTombstoneBypass(true, p.handle)(ctx, records[i], eachResults.To(i)); err != nil {
+		if err := withTombstoneBypass(true, p.HandleOne)(ctx, records[i], eachResults.To(i)); err != nil {
 			t.Fatal(err)
 		}
 		for _, b := range []*fakeBatch{lineResults, eachResults} {

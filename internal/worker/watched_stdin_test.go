@@ -25,7 +25,7 @@ func TestReadingStdinConsumesSingleAttempt(t *testing.T) {
 		cfg := Config{Sh: tc.sh, Attempts: tc.attempts}
 		p, ctx := newTestProgram(t, cfg)
 		l, _ := startLine(t, cfg)
-		for mode, handle := range map[string]func(context.Context, stream.Record, stream.Emitter) error{"each": p.handle, "line": l.handleOne} {
+		for mode, handle := range map[string]func(context.Context, stream.Record, stream.Emitter) error{"each": p.HandleOne, "line": l.handleOne} {
 			if err := handle(ctx, makeRecord(tc.body), new(fakeEmitter)); !health.IsLocal(err) || health.IsWorkStarted(err) != tc.started {
 				t.Errorf("%q in mode %s with %d attempts: %#v", tc.sh, mode, tc.attempts, err)
 			}

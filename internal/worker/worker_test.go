@@ -9,41 +9,17 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"weir/stream"
 )
 
-// newTestProgram returns a program and a context with a timeout, so that a hung program fails the test.
-func newTestProgram(t *testing.T, cfg Config) (*program, context.Context) {
+func newTestProgram(t *testing.T, cfg Config) (*runner, context.Context) {
 	t.Helper()
-	p, err := newProgram(cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	t.Cleanup(cancel)
-	return p, ctx
-}
-
-func makeRecord(body string) stream.Record {
-	return stream.Record{Attempt: 1, Out: stream.Out{Body: []byte(body)}}
-}
-
-// formatOutputs returns the emitted bodies, each quoted and preceded by its port and line number, if any.
-func formatOutputs(f *fakeEmitter) string {
-	var b strings.Builder
-	for _, o := range f.outs {
-		if b.WriteString(o.Port); o.Header["weir-line"] != "" {
-			b.WriteString(o.Header["weir-line"] + ":")
-		}
-		fmt.Fprintf(&b, "%q", o.Body)
-	}
-	return b.String()
+	role, ctx := NewRole(t, cfg)
+	return newRunner(role, cfg), ctx
 }
 
 func TestHandle(t *testing.T) {
@@ -97,13 +73,6 @@ func TestHandle(t *testing.T) {
 	}
 }
 
-func errText(err error) string {
-	if err == nil {
-		return ""
-	}
-	return err.Error()
-}
-
 // A handler is reused for many records, and nothing of one record may leak into the next.
 func TestHandlerReuseLeaksNoState(t *testing.T) {
 	p, ctx := newTestProgram(t, Config{Sh: "cat; echo >&2 heard; read x || test -z \"$FAIL\""})
@@ -142,14 +111,6 @@ func TestBlocksGiveSameOutputAsShellPipe(t *testing.T) {
 			t.Errorf("blocks of %d lines: got %d bytes, the pipe gives %d", size, got.Len(), len(whole))
 		}
 	}
-}
-
-func seq(n int) []string {
-	lines := make([]string, n)
-	for i := range lines {
-		lines[i] = strconv.Itoa(i + 1)
-	}
-	return lines
 }
 
 func TestKeyAndHeaderArePreserved(t *testing.T) {
@@ -203,7 +164,7 @@ func TestConfigErrors(t *testing.T) {
 			tc.cfg.Dir = dir
 			p, err := newProgram(tc.cfg)
 			if err == nil {
-				err = p.handle(t.Context(), makeRecord(""), &fakeEmitter{})
+				err = newRunner(p, tc.cfg).handle(t.Context(), makeRecord(""), &fakeEmitter{})
 			}
 			want := strings.ReplaceAll(tc.err, "DIR", dir)
 			for _, part := range strings.Split(want, "…") {
@@ -245,13 +206,6 @@ func TestEnvironment(t *testing.T) {
 	if got, want := formatOutputs(&em), `"enrich facebook n3 2 1 kept none"`; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
-}
-
-// makeFileRecord returns a record that holds an entire file.
-func makeFileRecord(name, body string) stream.Record {
-	r := makeRecord(body)
-	r.Header = map[string]string{stream.HeaderRecord: stream.RecordFile, "name": name}
-	return r
 }
 
 // A program receives the bytes of a file without an added newline, and its output is kept byte for byte.

@@ -1,0 +1,89 @@
+package worker
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+
+	"weir/internal/worker/calls"
+	"weir/internal/worker/proc"
+	"weir/stream"
+)
+
+// lineResult is an emitter that buffers the outputs, the stderr and the error of one line.
+type lineResult struct {
+	outs []stream.Out
+	size int // approximate memory of outs, in bytes
+	err  error
+	stderrCollector
+}
+
+// outputOverheadBytes estimates the memory of a buffered output apart from its body.
+const outputOverheadBytes = 128
+
+// Emit buffers an output with a copy of its body. The key and headers need no copy: they belong to the line, or were
+// decoded for this output.
+func (r *lineResult) Emit(_ context.Context, out stream.Out) error {
+	if r.size > proc.MaxBufferedResponseBytes {
+		return calls.SingleRecordError(fmt.Sprintf("the outputs of one line of a batch have more than %d bytes", proc.MaxBufferedResponseBytes))
+	}
+	out.Body = bytes.Clone(out.Body)
+	r.outs = append(r.outs, out)
+	r.size += len(out.Body) + outputOverheadBytes
+	return nil
+}
+
+// emitTo emits the buffered outputs to em, or returns the line's error if it failed.
+func (r *lineResult) emitTo(ctx context.Context, em stream.Emitter) error {
+	if r.err != nil {
+		return r.err
+	}
+	for _, out := range r.outs {
+		if err := em.Emit(ctx, out); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// NewBuffer returns an empty buffer with the limits of the role.
+func (p *program) NewBuffer() lineResult { return lineResult{stderrCollector: p.newStderrCollector()} }
+
+// EmitResult emits the buffered outputs for r and then its stderr lines, or returns its error.
+func (p *program) EmitResult(ctx context.Context, result *lineResult, r *stream.Record, em stream.Emitter) error {
+	if err := result.emitTo(ctx, em); err != nil {
+		return err
+	}
+	return p.EmitStderr(ctx, &result.stderr, r, em)
+}
+
+// Buffers implements pool.Results by storing the outputs and the error of each record in its buffer.
+type Buffers []*lineResult
+
+// To returns the emitter for the outputs of record i.
+func (bs Buffers) To(i int) stream.Emitter { return bs[i] }
+
+// Nack fails record i.
+func (bs Buffers) Nack(i int, err error) { bs[i].err = err }
+
+// stderrCollector is embedded in emitters that buffer their output. It collects a program's stderr lines, which later go
+// to the role's port `err`. This package sends a program's responses with Emit and its stderr lines with EmitBatch, so
+// every line that arrives through EmitBatch is from stderr.
+type stderrCollector struct{ stderr proc.StderrLines }
+
+// newStderrCollector returns a collector with the same size limit as the program's output records.
+func (p *program) newStderrCollector() stderrCollector {
+	return stderrCollector{proc.StderrLines{Limit: p.MaxOutput}}
+}
+
+// EmitBatch stores a copy of each body.
+func (c *stderrCollector) EmitBatch(_ context.Context, outs []stream.Out) error {
+	for i := range outs {
+		c.stderr.Add(outs[i].Body)
+	}
+	return nil
+}
+
+// Offer is the non-blocking form of Emit. It exists only because stream.Emitter requires it, and always fails.
+func (*stderrCollector) Offer(stream.Out) error { return errors.ErrUnsupported }

@@ -1,0 +1,44 @@
+package worker
+
+import (
+	"context"
+
+	"weir/internal/record/takeover"
+	"weir/stream"
+)
+
+// preparedPerCall is how many records have their files for each call that can run: the next is copied while one runs.
+const preparedPerCall = 2
+
+// fileFunctionHandler is the handler of a function that works on files.
+type fileFunctionHandler struct {
+	*poolHandler
+	files                 *fileProgram
+	inputPath, tombstones bool          // as in Config
+	prepared              chan struct{} // semaphore for the records that have files on the scratch disk
+}
+
+func newFileFunctionHandler(p *program, cfg Config) *fileFunctionHandler {
+	limit := max(cfg.Capacity, preparedPerCall*p.Procs*max(cfg.Function.Threads, 1))
+	return &fileFunctionHandler{newFrameHandler(p, cfg).poolHandler, newFileProgram(p, cfg), cfg.InputPath, cfg.Tombstones, make(chan struct{}, limit)}
+}
+
+// ConsumesFileRefs implements fileref.Consumer. Without a path, the function gets the content in its frame.
+func (h *fileFunctionHandler) ConsumesFileRefs() bool { return h.inputPath }
+
+// Handle makes one call for each record.
+func (h *fileFunctionHandler) Handle(ctx context.Context, b *stream.Batch) error {
+	h.beginBatch(b)
+	return stream.Each(withTombstoneBypass(h.tombstones, h.handleFile)).Handle(ctx, b)
+}
+
+func (h *fileFunctionHandler) handleFile(ctx context.Context, r stream.Record, em stream.Emitter) error {
+	if err := acquireOrReturn(ctx, takeover.Peek(ctx), h.prepared); err != nil {
+		return err
+	}
+	defer func() { <-h.prepared }()
+	if err := stream.Sleep(ctx, 0); err != nil { // fails if the role has halted
+		return err
+	}
+	return h.files.CallFunction(ctx, r, em, cap(h.prepared), h.handleOne)
+}

@@ -1,0 +1,68 @@
+package worker
+
+import (
+	"maps"
+	"testing"
+
+	"weir/internal/record/brokermsg"
+	"weir/internal/responsecache"
+	"weir/internal/worker/remember"
+	"weir/stream"
+)
+
+func TestAcceptRepairsTheCache(t *testing.T) {
+	url, cache := startCountingServer(t), newMapCache()
+	for _, step := range []struct{ accept, line, want string }{
+		{"", "a", `"a1"`}, {"", "b", `"b2"`},
+		{`. != "a1"`, "a", `"a3"`}, {`. != "a1"`, "b", `"b2"`},
+		{"false", "a", "failed"}, {"false", "c", "failed"}, // A wrong filter destroys nothing, and nothing that it rejects is stored.
+		{"", "a", `"a3"`}, {"", "c", `"c6"`},
+	} {
+		handler, err := HTTP(HTTPConfig{URL: url, Accept: step.accept, Remember: fixedRemember(1)})
+		if got := handleAndSummarize(t, runCachingHandler(t, handler, err, cache.open), makeRecord(step.line)); got != step.want {
+			t.Errorf("%+v: got %s", step, got)
+		}
+	}
+}
+
+func TestReplayReplacesCachedResponse(t *testing.T) {
+	cache := newMapCache()
+	handler, err := HTTP(HTTPConfig{URL: startCountingServer(t), Role: "model", Remember: fixedRemember(1)})
+	h := runCachingHandler(t, handler, err, cache.open)
+	for _, step := range []struct {
+		replay           uint64 // the generation of the replay; 0 for a record from a tap
+		from, body, want string
+	}{
+		{0, "in", "a", `"a1"`},
+		{1, "upstream", "a", `"a1"`},
+		{1, "", "a\na", `"a1\na1"`},
+		{1, "", "a", `"a2"`}, {1, "", "a", `"a2"`}, {0, "in", "a", `"a2"`},
+		{2, "", "a", `"a3"`},
+	} {
+		r := makeRecord(step.body)
+		if r.From, r.ID.Gen = step.from, step.replay; step.replay != 0 {
+			r.Header = map[string]string{brokermsg.HeaderDeadLetterID: "x"}
+		}
+		if got := handleAndSummarize(t, h, r); got != step.want {
+			t.Errorf("%+v: got %s", step, got)
+		}
+	}
+	var em fakeEmitter
+	_ = h.handle(t.Context(), makeRecord("a"), &em)
+	if entry, _ := responsecache.ParseEntry(em.outs[0].Header["weir-response-model"]); cache.responses[entry.Key] == nil {
+		t.Errorf("the headers %v name no cached response", em.outs[0].Header)
+	}
+}
+
+func TestIndentedCachedResponseIsOneLine(t *testing.T) {
+	cache, r := newMapCache(), makeRecord("a")
+	handler, err := HTTP(HTTPConfig{URL: startCountingServer(t), Remember: fixedRemember(1)})
+	h := runCachingHandler(t, handler, err, cache.open)
+	handleAndSummarize(t, h, r)
+	for key := range maps.Keys(cache.responses) {
+		cache.responses[key] = remember.EncodeResponse([]stream.Out{{Body: []byte("[\n  1\n]")}}, &r)
+	}
+	if got := handleAndSummarize(t, h, r); got != `"[1]"` {
+		t.Errorf("got %s", got)
+	}
+}
