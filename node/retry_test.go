@@ -14,6 +14,7 @@ import (
 
 	"weir/internal/tier"
 	"weir/internal/worker"
+	"weir/internal/worker/workerconfig"
 	"weir/node/api"
 	"weir/node/sink"
 	"weir/stream"
@@ -68,7 +69,7 @@ func runAgainstEndpoint(t *testing.T, asSink bool, status statusFunc) (accepted,
 		if asSink {
 			roles[0].Sink, err = sink.HTTP(sink.HTTPConfig{URL: "http://127.0.0.1/c4nary", Attempts: stream.AttemptsDefault})
 		} else {
-			roles[0].Handler, err = worker.HTTP(worker.HTTPConfig{URL: "http://127.0.0.1/c4nary"})
+			roles[0].Handler, err = worker.HTTP(workerconfig.HTTPConfig{URL: "http://127.0.0.1/c4nary"})
 			roles = append(roles, Role{Name: "out", Sink: newCountingSink()})
 		}
 		if http.DefaultTransport = usual; err != nil {

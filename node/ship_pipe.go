@@ -7,7 +7,7 @@ import (
 	"weir/internal/assemble/cmdchain"
 	"weir/internal/base/platform"
 	"weir/internal/pipefile"
-	"weir/internal/worker"
+	"weir/internal/worker/workerconfig"
 	"weir/node/internal/runner"
 	"weir/topology"
 )
@@ -37,7 +37,7 @@ func (sh *shipManager) buildPipeRole(p topology.Pipeline, r topology.Role, dir s
 	// NewSteps prepares each shell command for running. Despite the name, no built-in steps are involved. The logger also
 	// collects warnings for the user who runs `weir pipe`.
 	log := sh.warnings.loggerFor(sh.Node, p, true) // true: the caller must get all of stderr
-	commands, err := chain.NewSteps(worker.Config{Dir: dir, Pipeline: p.Name, Node: string(sh.self.ID), Log: log})
+	commands, err := chain.NewSteps(workerconfig.Config{Dir: dir, Pipeline: p.Name, Node: string(sh.self.ID), Log: log})
 	// Run the requested number of processes, or else one for each CPU.
 	numProcesses := min(cmp.Or(max(chain.Procs, 0), platform.AvailableCPUs()), pipefile.MaxCapacity)
 	return Role{

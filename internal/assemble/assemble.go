@@ -22,6 +22,7 @@ import (
 	"weir/internal/roleconfig"
 	"weir/internal/whole"
 	"weir/internal/worker"
+	"weir/internal/worker/workerconfig"
 	"weir/stream"
 	"weir/topology"
 )
@@ -173,7 +174,7 @@ func (b *roleBuilder) build() (err error) {
 }
 
 // programConfig returns the plan's configuration of the role's program, completed with the node's name and logger.
-func (b *roleBuilder) programConfig() worker.Config {
+func (b *roleBuilder) programConfig() workerconfig.Config {
 	cfg := b.plan.ProgramConfig(b.name)
 	cfg.Node = string(b.Node)
 	cfg.Log = b.Log

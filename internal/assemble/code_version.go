@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"weir/internal/plan"
-	"weir/internal/worker"
+	"weir/internal/worker/workerconfig"
 	"weir/topology"
 )
 
@@ -23,7 +23,7 @@ func CodeHash(definition, files string) string {
 
 // trackCodeVersion keeps b.codeVersion up to date for a program of a long-running node. The node's own files may be edited at
 // any time, and take effect when a process starts, so they are hashed again then.
-func (b *roleBuilder) trackCodeVersion(cfg *worker.Config) {
+func (b *roleBuilder) trackCodeVersion(cfg *workerconfig.Config) {
 	if !b.followsProjectEdits || b.plan.RunMode().Place != plan.LongRunning {
 		return
 	}

@@ -15,8 +15,8 @@ import (
 	"weir/internal/connector/parquet"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
-	"weir/internal/worker"
 	"weir/internal/worker/function"
+	"weir/internal/worker/workerconfig"
 )
 
 // describeTimeout limits the time for reading the footers of a function's input, which may be objects in S3.
@@ -33,7 +33,7 @@ func ShipColumnTypes(f *pipefile.File) {
 }
 
 // passColumnTypes gives each process of cfg the types of its columns.
-func (b *roleBuilder) passColumnTypes(cfg *worker.Config) {
+func (b *roleBuilder) passColumnTypes(cfg *workerconfig.Config) {
 	if cfg.Function == nil {
 		return
 	}

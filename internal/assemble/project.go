@@ -15,8 +15,8 @@ import (
 	"weir/internal/project"
 	"weir/internal/project/environment"
 	"weir/internal/ship"
-	"weir/internal/worker"
 	"weir/internal/worker/function"
+	"weir/internal/worker/workerconfig"
 	"weir/stream"
 )
 
@@ -112,7 +112,7 @@ func (b *roleBuilder) openProject() (err error) {
 }
 
 // chooseVirtualenv makes a Python function use the .venv beside the pipeline file, as uv does, unless the user has chosen otherwise.
-func (b *roleBuilder) chooseVirtualenv(cfg *worker.Config) {
+func (b *roleBuilder) chooseVirtualenv(cfg *workerconfig.Config) {
 	f := b.plan.File()
 	if cfg.Function == nil || function.IsJavaScript(cfg.Exec[0]) || f.IsShipped() {
 		return

@@ -3,12 +3,12 @@ package assemble
 import (
 	"os/exec"
 
-	"weir/internal/worker"
 	"weir/internal/worker/readwatch"
+	"weir/internal/worker/workerconfig"
 )
 
 // recordReads makes the role's Recorder see each process of cfg. The node activates it in a run with a data directory.
-func (b *roleBuilder) recordReads(cfg *worker.Config) {
+func (b *roleBuilder) recordReads(cfg *workerconfig.Config) {
 	f := b.plan.File()
 	if b.result.Reads == nil { // A whole-input role may be configured more than once.
 		b.result.Reads = &readwatch.Recorder{IsFunction: cfg.Function != nil, NewScope: func() readwatch.Scope {

@@ -34,8 +34,8 @@ import (
 	"weir/internal/pipefile/roleversion"
 	"weir/internal/step"
 	"weir/internal/step/window"
-	"weir/internal/worker"
 	"weir/internal/worker/function"
+	"weir/internal/worker/workerconfig"
 	"weir/topology"
 )
 
@@ -81,8 +81,8 @@ type Role struct {
 	Tap  *kinds.Tap
 	Sink *kinds.Sink
 
-	Function *worker.Function `json:",omitempty"` // if not nil, Exec is only the source file or module of this function
-	Threads  int              `json:",omitempty"` // concurrent calls of a synchronous Python function in each process; 0 means 1
+	Function *workerconfig.Function `json:",omitempty"` // if not nil, Exec is only the source file or module of this function
+	Threads  int                    `json:",omitempty"` // concurrent calls of a synchronous Python function in each process; 0 means 1
 
 	Env map[string]configkey.Secret `json:",omitempty"` // environment of the role's program, or of the program of its tap or sink
 
@@ -90,7 +90,7 @@ type Role struct {
 
 	Files []string `json:",omitempty"` // patterns, relative to Dir, of files that the program needs
 
-	Document *worker.Document // how JSON documents are handled; nil if records are arbitrary text
+	Document *workerconfig.Document // how JSON documents are handled; nil if records are arbitrary text
 
 	Merge *Merge // how the role joins the parts of a fork; nil if it is not a merge
 	Order bool   // records must arrive in the order in which their tap read them
@@ -120,7 +120,7 @@ type Role struct {
 
 	Rows int `json:",omitempty"` // the most rows in a slice of a tap with `records: table`; 0 means Tap.Rows, or the default
 
-	Batch *worker.Batch `json:",omitempty"` // nil if a program or an endpoint gets records as they arrive
+	Batch *workerconfig.Batch `json:",omitempty"` // nil if a program or an endpoint gets records as they arrive
 
 	Remember *Remember `json:",omitempty"` // response cache of a program or an endpoint; nil if there is none
 
@@ -244,7 +244,7 @@ func (f *File) CheckVariables(roles ...string) error {
 // fillModeDefaults fills in the defaults of Mode, OK and Document.
 func (r *Role) fillModeDefaults() {
 	if r.Body != "" && r.Document == nil {
-		r.Document = new(worker.Document)
+		r.Document = new(workerconfig.Document)
 	}
 	if r.stepTraits().Stateful {
 		r.makeStateful()
@@ -268,25 +268,25 @@ func (f *File) definition(role string) roleversion.List {
 	}
 	r.fillModeDefaults()
 	text, _ := stablejson.Marshal(struct { // cannot fail for these field types
-		Exec   []string         `json:",omitempty"`
-		Sh     string           `json:",omitempty"`
-		Docs   *worker.Document `json:",omitempty"`
-		HTTP   *http.Endpoint   `json:",omitempty"`
-		Tap    *kinds.Tap       `json:",omitempty"`
-		Sink   *kinds.Sink      `json:",omitempty"`
-		Merge  *Merge           `json:",omitempty"`
-		Mode   topology.Kind    `json:",omitempty"`
-		Every  time.Duration    `json:",omitempty"`
-		Zone   string           `json:",omitempty"`
-		OK     []int            `json:",omitempty"`
-		Rate   float64          `json:",omitempty"`
-		Origin bool             `json:",omitempty"`
-		Step   *step.Settings   `json:",omitempty"`
-		Env    []string         `json:",omitempty"`
-		Body   string           `json:",omitempty"`
-		Input  bool             `json:",omitempty"`
-		Output bool             `json:",omitempty"`
-		Func   *worker.Function `json:",omitempty"`
+		Exec   []string               `json:",omitempty"`
+		Sh     string                 `json:",omitempty"`
+		Docs   *workerconfig.Document `json:",omitempty"`
+		HTTP   *http.Endpoint         `json:",omitempty"`
+		Tap    *kinds.Tap             `json:",omitempty"`
+		Sink   *kinds.Sink            `json:",omitempty"`
+		Merge  *Merge                 `json:",omitempty"`
+		Mode   topology.Kind          `json:",omitempty"`
+		Every  time.Duration          `json:",omitempty"`
+		Zone   string                 `json:",omitempty"`
+		OK     []int                  `json:",omitempty"`
+		Rate   float64                `json:",omitempty"`
+		Origin bool                   `json:",omitempty"`
+		Step   *step.Settings         `json:",omitempty"`
+		Env    []string               `json:",omitempty"`
+		Body   string                 `json:",omitempty"`
+		Input  bool                   `json:",omitempty"`
+		Output bool                   `json:",omitempty"`
+		Func   *workerconfig.Function `json:",omitempty"`
 	}{r.Exec, r.Sh, r.Document, r.HTTP, r.Tap, r.Sink, r.Merge, r.Mode, r.Every, r.Zone, r.OK, r.Rate, r.Origin, r.Step, r.Environ(), r.Body,
 		r.InputPath, r.OutputFiles, r.Function})
 	h := fnv.New64a()

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"weir/internal/configkey"
-	"weir/internal/worker"
+	"weir/internal/worker/workerconfig"
 )
 
 const (
@@ -28,14 +28,14 @@ const (
 // most MaxCapacity lines, the most records that a role can process concurrently on one node.
 //
 // TuningOnly declares that changing a setting does not affect the pipeline's results.
-var batchType = configkey.Object[worker.Batch]{
-	Keys: func(b *worker.Batch) configkey.Set {
+var batchType = configkey.Object[workerconfig.Batch]{
+	Keys: func(b *workerconfig.Batch) configkey.Set {
 		return configkey.Set{
 			"lines": configkey.Count(MaxCapacity).Bind(&b.Lines, configkey.TuningOnly, "The maximum number of lines in a batch."),
 			"wait":  configkey.Duration(maxBatchWait).Bind(&b.Wait, configkey.TuningOnly, "How long a line waits for its batch to fill (default: 50ms)."),
 		}
 	},
-	Default: worker.Batch{Wait: defaultBatchWait},
+	Default: workerconfig.Batch{Wait: defaultBatchWait},
 	Needs:   []string{"lines"}, // the required keys
 	Example: "{lines: 256, wait: 50ms}",
 }.Type()

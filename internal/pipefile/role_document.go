@@ -2,7 +2,7 @@ package pipefile
 
 import (
 	"weir/internal/configkey"
-	"weir/internal/worker"
+	"weir/internal/worker/workerconfig"
 	"weir/topology"
 )
 
@@ -10,7 +10,7 @@ import (
 // of the document, and can merge its program's response into the document instead of replacing it. The help texts call
 // the response an answer. configkey.ChangesResults marks a key whose edit changes what the role emits.
 func (r *Role) documentKeys() configkey.Set {
-	var doc worker.Document
+	var doc workerconfig.Document
 	var output string
 	var overwrites bool
 	// r.Document stays nil, so that records are treated as arbitrary text, unless a key needs them to be documents.

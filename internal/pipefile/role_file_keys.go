@@ -4,8 +4,8 @@ import (
 	"cmp"
 
 	"weir/internal/configkey"
-	"weir/internal/worker"
 	"weir/internal/worker/function"
+	"weir/internal/worker/workerconfig"
 	"weir/topology"
 )
 
@@ -17,7 +17,7 @@ func (r *Role) inputType() configkey.Type[bool] {
 		if err != nil || word == "stdin" || word == "path" {
 			return word == "path", err
 		}
-		switch r.Function = cmp.Or(r.Function, new(worker.Function)); word {
+		switch r.Function = cmp.Or(r.Function, new(workerconfig.Function)); word {
 		case "python":
 			r.Function.TakesValues = true
 		case "json":

@@ -11,8 +11,8 @@ import (
 
 	"weir/internal/configkey"
 	"weir/internal/connector/program"
-	"weir/internal/worker"
 	"weir/internal/worker/function"
+	"weir/internal/worker/workerconfig"
 	"weir/topology"
 )
 
@@ -23,15 +23,15 @@ const maxThreads = 1024
 func (r *Role) functionKeys() configkey.Set {
 	readFunction := func(d *configkey.Decoder, n configkey.Node, key string) ([]string, error) {
 		file, name, err := readFunctionReference(d, n, key)
-		r.Function = cmp.Or(r.Function, new(worker.Function))
+		r.Function = cmp.Or(r.Function, new(workerconfig.Function))
 		r.Function.Name, r.Mode = name, cmp.Or(r.Mode, topology.KindFrame)
 		if function.IsModule(file) {
 			return []string{file}, err
 		}
 		return []string{d.ResolvePath(file)}, err
 	}
-	readInterpreter := func(d *configkey.Decoder, n configkey.Node, key string) (_ *worker.Function, err error) {
-		f := cmp.Or(r.Function, new(worker.Function))
+	readInterpreter := func(d *configkey.Decoder, n configkey.Node, key string) (_ *workerconfig.Function, err error) {
+		f := cmp.Or(r.Function, new(workerconfig.Function))
 		f.Interpreter, err = program.ReadArgv(d, configkey.AsList(n), key, "[.venv/bin/python]")
 		if err != nil {
 			return nil, err
@@ -41,8 +41,8 @@ func (r *Role) functionKeys() configkey.Set {
 		}
 		return f, nil
 	}
-	readArguments := func(d *configkey.Decoder, n configkey.Node, key string) (_ *worker.Function, err error) {
-		f := cmp.Or(r.Function, new(worker.Function))
+	readArguments := func(d *configkey.Decoder, n configkey.Node, key string) (_ *workerconfig.Function, err error) {
+		f := cmp.Or(r.Function, new(workerconfig.Function))
 		f.Args, f.VariableArgs, err = readArgs(d, n, key)
 		return f, err
 	}
@@ -86,7 +86,7 @@ func checkFunctionKeys(d *configkey.Decoder, subject string, r Role, keyNodes ma
 
 // FunctionWithoutCredentials returns the function of a role, or nil. Its arguments have a placeholder for each variable
 // that is a credential.
-func (f *File) FunctionWithoutCredentials(role string) *worker.Function {
+func (f *File) FunctionWithoutCredentials(role string) *workerconfig.Function {
 	original := f.Roles[role].Function
 	if original == nil || original.Args == "" {
 		return original

@@ -19,7 +19,7 @@ import (
 	"weir/internal/base/shellcmd"
 	"weir/internal/configkey"
 	"weir/internal/step"
-	"weir/internal/worker"
+	"weir/internal/worker/workerconfig"
 	"weir/topology"
 )
 
@@ -256,7 +256,7 @@ func (r Role) withSettingsOf(settings Role) Role {
 // responseProtocolDiff returns a key that makes two roles interpret the responses of the same program differently, or
 // "" if there is none.
 func (r Role) responseProtocolDiff(other Role) string {
-	a, b := cmp.Or(r.Document, new(worker.Document)), cmp.Or(other.Document, new(worker.Document))
+	a, b := cmp.Or(r.Document, new(workerconfig.Document)), cmp.Or(other.Document, new(workerconfig.Document))
 	switch {
 	case r.Mode != other.Mode:
 		return "mode"

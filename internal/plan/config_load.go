@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"weir/internal/pipefile"
-	"weir/internal/worker"
+	"weir/internal/worker/workerconfig"
 	"weir/stream"
 	"weir/stream/datapath"
 	"weir/topology"
@@ -94,7 +94,7 @@ func (r *roleInfo) frameRecordsPerProcess() int {
 	if r.NonIdempotent() {
 		return max(r.Threads, 1)
 	}
-	return max(r.Threads, worker.WindowRecords)
+	return max(r.Threads, workerconfig.WindowRecords)
 }
 
 // requestTimeout returns the timeout that the file sets for the requests of an endpoint or an HTTP sink, or 0.

@@ -8,7 +8,7 @@ import (
 	"weir/internal/connector"
 	"weir/internal/pipefile"
 	"weir/internal/responsecache"
-	"weir/internal/worker"
+	"weir/internal/worker/workerconfig"
 	"weir/stream/datapath"
 	"weir/topology"
 )
@@ -40,13 +40,13 @@ func (p *Plan) CheckResponseCache(names ...string) error {
 }
 
 // responseCacheConfig returns the worker's settings for the response cache, or nil if the role has no `remember`.
-func (p *Plan) responseCacheConfig(name string) *worker.Remember {
+func (p *Plan) responseCacheConfig(name string) *workerconfig.Remember {
 	r := p.role(name)
 	if !r.wantsResponseCache() {
 		return nil
 	}
 	// Rated means that the role has a rate limit.
-	cfg := &worker.Remember{Calls: r.maxConcurrentCalls(p.baseLoadLimits(name)), MaxAge: r.Remember.MaxAge, Rated: r.Rate > 0}
+	cfg := &workerconfig.Remember{Calls: r.maxConcurrentCalls(p.baseLoadLimits(name)), MaxAge: r.Remember.MaxAge, Rated: r.Rate > 0}
 	if p.CachesResponses(name) {
 		// The hook Decide computes the role's fingerprint, a hash of its command and files. Responses are cached under the
 		// fingerprint, so that an edit invalidates them.

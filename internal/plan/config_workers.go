@@ -10,7 +10,7 @@ import (
 	"weir/internal/failure/breaker"
 	"weir/internal/pipefile"
 	"weir/internal/step"
-	"weir/internal/worker"
+	"weir/internal/worker/workerconfig"
 	"weir/stream"
 	"weir/topology"
 )
@@ -32,10 +32,10 @@ func (p *Plan) StepConfig(name string) step.Config {
 }
 
 // ProgramConfig returns the configuration of a role's program. It lacks the node's name and logger.
-func (p *Plan) ProgramConfig(name string) worker.Config {
+func (p *Plan) ProgramConfig(name string) workerconfig.Config {
 	r := p.role(name)
 	// OK lists the exit codes that count as success.
-	cfg := worker.Config{Exec: r.Exec, Sh: r.Sh, Dir: p.file.Dir, Env: r.Environ(), OK: r.OK, Pipeline: p.file.Pipeline.Name, Role: name}
+	cfg := workerconfig.Config{Exec: r.Exec, Sh: r.Sh, Dir: p.file.Dir, Env: r.Environ(), OK: r.OK, Pipeline: p.file.Pipeline.Name, Role: name}
 	cfg.Accept = r.Accept
 	cfg.LibraryThreads, cfg.MaxMemory = p.threadsPerProcess(name), r.Resources.Memory
 	if r.Resources.GPUs > 0 {
@@ -73,10 +73,10 @@ func (p *Plan) ProgramConfig(name string) worker.Config {
 }
 
 // EndpointConfig returns the configuration of a role that sends HTTP requests.
-func (p *Plan) EndpointConfig(name string) worker.HTTPConfig {
+func (p *Plan) EndpointConfig(name string) workerconfig.HTTPConfig {
 	r := p.role(name)
 	// Dead and Retry list the HTTP status codes that make a record a dead letter, or cause a retry.
-	return worker.HTTPConfig{
+	return workerconfig.HTTPConfig{
 		URL: string(r.HTTP.URL), Header: r.HTTP.Headers(), Method: r.HTTP.Method, Timeout: r.HTTP.Timeout, Dead: r.HTTP.Dead, Retry: r.HTTP.Retry,
 		Role: name, Document: r.Document, Batch: r.Batch, Attempts: r.Attempts, Capacity: r.Requests(), Body: r.Body, Accept: r.Accept,
 		Tombstones: p.PassesTombstones(name), RecordMax: p.file.Pipeline.RecordMax, Remember: p.responseCacheConfig(name),
@@ -85,9 +85,9 @@ func (p *Plan) EndpointConfig(name string) worker.HTTPConfig {
 }
 
 // MergeConfig returns the configuration of a merge that runs no program.
-func (p *Plan) MergeConfig(name string) worker.MergeConfig {
+func (p *Plan) MergeConfig(name string) workerconfig.MergeConfig {
 	m := p.role(name).Merge
-	return worker.MergeConfig{
+	return workerconfig.MergeConfig{
 		Object: m.As == "object", Array: m.As == "array", Conflict: m.Conflict, Sep: m.Sep,
 		Lines: p.MergeReceivesBlocks(name), Tombstones: p.PassesTombstones(name), RecordMax: p.file.Pipeline.RecordMax,
 	}

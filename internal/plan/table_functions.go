@@ -9,9 +9,9 @@ import (
 
 	"weir/internal/connector/parquet"
 	"weir/internal/record/tableslice"
-	"weir/internal/worker"
 	"weir/internal/worker/callfilter"
 	"weir/internal/worker/function"
+	"weir/internal/worker/workerconfig"
 	"weir/stream"
 	"weir/topology"
 )
@@ -27,14 +27,14 @@ func (r *roleInfo) callsFunctionOnSlices() bool {
 }
 
 // sliceSettings returns the worker.Config.Slices of a role.
-func (p *Plan) sliceSettings(name string) *worker.Slices {
+func (p *Plan) sliceSettings(name string) *workerconfig.Slices {
 	r := p.role(name)
 	if !r.callsFunctionOnSlices() {
 		return nil
 	}
 	backoff := stream.Backoff(r.Backoff)
 	backoff.Max = max(backoff.Min, backoff.Max)
-	return &worker.Slices{Backoff: backoff, IgnoresOutages: r.Outage.IsOff, DropsEmpty: p.dropsEmptySlices(name), Open: parquet.OpenSlice}
+	return &workerconfig.Slices{Backoff: backoff, IgnoresOutages: r.Outage.IsOff, DropsEmpty: p.dropsEmptySlices(name), Open: parquet.OpenSlice}
 }
 
 // dropsEmptySlices reports whether a role's slices may reach a node of release 0.11.0 that fails on one without rows. There, a

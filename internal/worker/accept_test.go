@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"weir/internal/tier"
+	"weir/internal/worker/workerconfig"
 	"weir/stream"
 )
 
@@ -55,10 +56,10 @@ func TestAcceptFailsTheAttempt(t *testing.T) {
 	tier.Slow(t)
 	const accept = `. != "bad"`
 	frame := frameScript(`l=${line#*'"body":"'}; echo '{"id":'$id',"body":"'${l%%'"'*}'","done":true}'`)
-	batch := &Batch{Lines: 1, Wait: time.Millisecond}
-	for _, remember := range []*Remember{nil, fixedRemember(1)} {
+	batch := &workerconfig.Batch{Lines: 1, Wait: time.Millisecond}
+	for _, remember := range []*workerconfig.Remember{nil, fixedRemember(1)} {
 		handlers := make(map[string]recordFunc)
-		for name, cfg := range map[string]Config{
+		for name, cfg := range map[string]workerconfig.Config{
 			"each":        {Sh: "cat"},
 			"line":        {Sh: "cat", Line: true},
 			"frame":       {Sh: frame, Frame: true},
@@ -69,8 +70,8 @@ func TestAcceptFailsTheAttempt(t *testing.T) {
 			h, err := New(cfg)
 			handlers[name] = runRecordFunc(t, h, err)
 		}
-		for name, batch := range map[string]*Batch{"http": nil, "http batch": batch} {
-			h, err := HTTP(HTTPConfig{URL: startEchoServer(t), Batch: batch, Accept: accept, Remember: remember})
+		for name, batch := range map[string]*workerconfig.Batch{"http": nil, "http batch": batch} {
+			h, err := HTTP(workerconfig.HTTPConfig{URL: startEchoServer(t), Batch: batch, Accept: accept, Remember: remember})
 			handlers[name] = runRecordFunc(t, h, err)
 		}
 		for name, handle := range handlers {
@@ -85,7 +86,7 @@ func TestAcceptFailsTheAttempt(t *testing.T) {
 }
 
 func TestAcceptFindsTheLineWithoutResponse(t *testing.T) {
-	p, ctx := newTestProgram(t, Config{Sh: "grep -v lost | cat", Accept: ". != null", Blocks: true, Attempts: 1})
+	p, ctx := newTestProgram(t, workerconfig.Config{Sh: "grep -v lost | cat", Accept: ". != null", Blocks: true, Attempts: 1})
 	var em fakeEmitter
 	err := p.HandleOne(ctx, makeRecord("a\nlost\n\nb"), &em)
 	if got, want := formatOutputs(&em), `"a\n\nb"dead2:"lost"`; got != want || err != nil {
@@ -114,8 +115,8 @@ func TestBodyBuildsTheRequest(t *testing.T) {
 			fmt.Fprintf(z, "{\n  \"path\": %q,\n  \"got\": %s\n}\n", r.URL.Path, body)
 		}
 	})
-	handler, err := HTTP(HTTPConfig{URL: url + "/{json:id}", Header: map[string]string{"Accept-Encoding": "gzip"}, RecordMax: 200,
-		Body: "{q: (.text | if . == 0 then error end)}", Document: &Document{Merge: true}, Remember: fixedRemember(1)})
+	handler, err := HTTP(workerconfig.HTTPConfig{URL: url + "/{json:id}", Header: map[string]string{"Accept-Encoding": "gzip"}, RecordMax: 200,
+		Body: "{q: (.text | if . == 0 then error end)}", Document: &workerconfig.Document{Merge: true}, Remember: fixedRemember(1)})
 	handle := runRecordFunc(t, handler, err)
 	for document, want := range map[string]string{
 		`{"id":7,"text":"a"}`:     `{"id":7,"text":"a","path":"/7","got":{"q":"a"}}`,

@@ -17,6 +17,7 @@ import (
 	"weir/internal/record/takeover"
 	"weir/internal/worker/calls"
 	"weir/internal/worker/pool"
+	"weir/internal/worker/workerconfig"
 	"weir/stream"
 )
 
@@ -61,7 +62,7 @@ type batchTarget interface {
 }
 
 // newProgramBatcher returns the handler of a long-running program that receives batches. docs may be nil.
-func newProgramBatcher(target *poolHandler, cfg Config, docs *Splitter) *batchingHandler {
+func newProgramBatcher(target *poolHandler, cfg workerconfig.Config, docs *Splitter) *batchingHandler {
 	h := newBatchingHandler(target.program, target, *cfg.Batch, target.Procs)
 	h.poolControl, h.document, h.frameMode = target.poolControl, docs, cfg.Frame
 	// Only a program in mode frame that receives plain records, and not documents, gets to see tombstones.
@@ -76,7 +77,7 @@ func newEndpointBatcher(target *httpHandler, docs *Splitter, tombstones bool) *b
 	return h
 }
 
-func newBatchingHandler(p *program, target batchTarget, size Batch, concurrency int) *batchingHandler {
+func newBatchingHandler(p *program, target batchTarget, size workerconfig.Batch, concurrency int) *batchingHandler {
 	return &batchingHandler{program: p, target: target, queue: newBatchQueue(size, concurrency), blockSlots: make(chan struct{}, 2*concurrency)}
 }
 

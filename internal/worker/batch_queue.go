@@ -14,6 +14,7 @@ import (
 	"weir/internal/record/takeover"
 	"weir/internal/worker/calls"
 	"weir/internal/worker/endpoint"
+	"weir/internal/worker/workerconfig"
 	"weir/stream"
 )
 
@@ -21,8 +22,8 @@ import (
 // is released when it is full or when its oldest line has waited for Batch.Wait. Lines with a key always go to the same
 // process. The queue has no limit of its own, because the role's capacity bounds the records in flight.
 type batchQueue struct {
-	limits     Batch           // how many lines fill a batch, and how long a line may wait
-	linesAdded []chan struct{} // for each process, signals that it should check the queue again
+	limits     workerconfig.Batch // how many lines fill a batch, and how long a line may wait
+	linesAdded []chan struct{}    // for each process, signals that it should check the queue again
 
 	mu               sync.Mutex     // protects the fields below
 	waitingProcesses int            // those that are in nextBatch
@@ -40,7 +41,7 @@ const (
 	fillPollInterval = 5 * time.Millisecond
 )
 
-func newBatchQueue(limits Batch, processes int) *batchQueue {
+func newBatchQueue(limits workerconfig.Batch, processes int) *batchQueue {
 	q := &batchQueue{limits: limits, perProcess: make([][]*batchLine, processes)}
 	for range processes {
 		q.linesAdded = append(q.linesAdded, make(chan struct{}, 1))

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"weir/internal/worker/proc"
+	"weir/internal/worker/workerconfig"
 	"weir/stream"
 )
 
@@ -47,19 +48,19 @@ func TestRecordOfManyBatchesOutlastsARateLimit(t *testing.T) {
 	everyThird := func(call int) bool { return call%3 == 0 }
 	for name, c := range map[string]struct {
 		rejects  func(call int) bool
-		document *Document
+		document *workerconfig.Document
 		want     string
 		served   int
 		waits    bool
 	}{
 		"lines":            {everyThird, nil, fmt.Sprintf("%q", block), 40, true},
-		"documents":        {everyThird, new(Document), strings.Repeat(`"{}"`, 40), 40, true},
+		"documents":        {everyThird, new(workerconfig.Document), strings.Repeat(`"{}"`, 40), 40, true},
 		"an outage":        {func(call int) bool { return call > 1 }, nil, "failed", 2, true},
 		"nothing is begun": {func(int) bool { return true }, nil, "failed", 0, false},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			target := &rateLimitedTarget{rejects: c.rejects}
-			h := newBatchingHandler(&program{Program: proc.Program{MaxOutput: 1 << 10, Attempts: 3}}, target, Batch{Lines: 2, Wait: time.Millisecond}, 1)
+			h := newBatchingHandler(&program{Program: proc.Program{MaxOutput: 1 << 10, Attempts: 3}}, target, workerconfig.Batch{Lines: 2, Wait: time.Millisecond}, 1)
 			h.document = NewSplitter(c.document, "", false)
 			runBatcher(t, h)
 			began := time.Now()

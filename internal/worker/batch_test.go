@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"weir/internal/tier"
+	"weir/internal/worker/workerconfig"
 	"weir/stream"
 )
 
@@ -43,7 +44,7 @@ func serveBatchRequest(w http.ResponseWriter, r *http.Request) {
 }
 
 // startBatcher runs a batchingHandler for the target "line", "frame" or "http" until the test ends.
-func startBatcher(t *testing.T, target string, cfg Config) *batchingHandler {
+func startBatcher(t *testing.T, target string, cfg workerconfig.Config) *batchingHandler {
 	t.Helper()
 	cfg.Sh, cfg.Line = lineBatchScript, true
 	if target == "frame" {
@@ -52,7 +53,7 @@ func startBatcher(t *testing.T, target string, cfg Config) *batchingHandler {
 	}
 	h, err := New(cfg)
 	if target == "http" {
-		h, err = HTTP(HTTPConfig{URL: startServer(t, serveBatchRequest), Dead: []int{http.StatusBadRequest}, Batch: cfg.Batch})
+		h, err = HTTP(workerconfig.HTTPConfig{URL: startServer(t, serveBatchRequest), Dead: []int{http.StatusBadRequest}, Batch: cfg.Batch})
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -86,23 +87,23 @@ func TestBatchResultsForEachTarget(t *testing.T) {
 	tier.Slow(t)
 	for _, c := range []struct {
 		name, targets string
-		size          Batch
+		size          workerconfig.Batch
 		records, want string
 	}{
-		{"records share one", "line frame http", Batch{3, time.Hour}, "a||c", `"a/3"|"/3"|"c/3"`},
-		{"a short one", "line frame http", Batch{3, time.Millisecond}, "a", `"a/1"`},
-		{"blocks", "line http", Batch{2, time.Hour}, "a\nb\nc|d", `"a/2\nb/2\nc/2"|"d/2"`},
-		{"blocks", "frame", Batch{2, time.Hour}, "a\nb\nc|d", `"a/2""b/2""c/2"|"d/2"`},
-		{"a bad record", "line frame http", Batch{2, time.Hour}, "bad|b", `poison|"b/1"`},
-		{"a bad line", "line http", Batch{4, time.Hour}, "a\nb\nc\nd\ne\nbad\ng\nh", `"a/4\nb/4\nc/4\nd/4\ne/1\ng/2\nh/2"dead6:"bad"`},
-		{"a missing answer", "line", Batch{2, time.Hour}, "a\nmute", `failed`},
-		{"a missing answer", "http", Batch{2, time.Hour}, "mute|b", `|"b/1"`},
-		{"an error repeats nothing", "frame", Batch{2, time.Hour}, "wrong|b", `failed|"b/2"`},
+		{"records share one", "line frame http", workerconfig.Batch{3, time.Hour}, "a||c", `"a/3"|"/3"|"c/3"`},
+		{"a short one", "line frame http", workerconfig.Batch{3, time.Millisecond}, "a", `"a/1"`},
+		{"blocks", "line http", workerconfig.Batch{2, time.Hour}, "a\nb\nc|d", `"a/2\nb/2\nc/2"|"d/2"`},
+		{"blocks", "frame", workerconfig.Batch{2, time.Hour}, "a\nb\nc|d", `"a/2""b/2""c/2"|"d/2"`},
+		{"a bad record", "line frame http", workerconfig.Batch{2, time.Hour}, "bad|b", `poison|"b/1"`},
+		{"a bad line", "line http", workerconfig.Batch{4, time.Hour}, "a\nb\nc\nd\ne\nbad\ng\nh", `"a/4\nb/4\nc/4\nd/4\ne/1\ng/2\nh/2"dead6:"bad"`},
+		{"a missing answer", "line", workerconfig.Batch{2, time.Hour}, "a\nmute", `failed`},
+		{"a missing answer", "http", workerconfig.Batch{2, time.Hour}, "mute|b", `|"b/1"`},
+		{"an error repeats nothing", "frame", workerconfig.Batch{2, time.Hour}, "wrong|b", `failed|"b/2"`},
 	} {
 		for target := range strings.FieldsSeq(c.targets) {
 			t.Run(c.name+"/"+target, func(t *testing.T) {
 				t.Parallel()
-				h := startBatcher(t, target, Config{Batch: &c.size, Procs: 1})
+				h := startBatcher(t, target, workerconfig.Config{Batch: &c.size, Procs: 1})
 				if got := strings.Join(handleConcurrently(t, h, makeRecords(strings.Split(c.records, "|")...)), "|"); got != c.want {
 					t.Errorf("got %s, want %s", got, c.want)
 				}
@@ -113,7 +114,7 @@ func TestBatchResultsForEachTarget(t *testing.T) {
 
 // Plain bisection would crash eight processes before the first response, which stops a role.
 func TestBatchBeginsWithBadLine(t *testing.T) {
-	h := startBatcher(t, "line", Config{Batch: &Batch{128, time.Hour}, Procs: 1})
+	h := startBatcher(t, "line", workerconfig.Config{Batch: &workerconfig.Batch{128, time.Hour}, Procs: 1})
 	got := handleConcurrently(t, h, makeRecords("bad\n"+numberLines(127)))[0]
 	if strings.Count(got, "/") != 127 || !strings.HasSuffix(got, `dead1:"bad"`) {
 		t.Error(got)
@@ -121,7 +122,7 @@ func TestBatchBeginsWithBadLine(t *testing.T) {
 }
 
 func TestBatchOfDocuments(t *testing.T) {
-	h := startBatcher(t, "line", Config{Batch: &Batch{3, time.Hour}, Document: &Document{Merge: true}})
+	h := startBatcher(t, "line", workerconfig.Config{Batch: &workerconfig.Batch{3, time.Hour}, Document: &workerconfig.Document{Merge: true}})
 	got := fmt.Sprint(handleConcurrently(t, h, makeRecords("{\"a\":1}\n{\"a\":2}", "{\n}")))
 	if want := fmt.Sprintf("[%q%q %q]", `{"a":1,"n":3}`, `{"a":2,"n":3}`, `{"n":3}`); got != want {
 		t.Errorf("got %s, want %s", got, want)
@@ -129,7 +130,7 @@ func TestBatchOfDocuments(t *testing.T) {
 }
 
 func TestBatchKeepsKeysWithTheirProcess(t *testing.T) {
-	h := startBatcher(t, "line", Config{Batch: &Batch{2, time.Hour}, Procs: 2})
+	h := startBatcher(t, "line", workerconfig.Config{Batch: &workerconfig.Batch{2, time.Hour}, Procs: 2})
 	records := makeRecords(strings.Fields(strings.Repeat("pid ", 16))...)
 	for i := range records {
 		records[i].KeySlot = 1 + i%2
@@ -153,11 +154,15 @@ func TestBatchStopsTrustingCounts(t *testing.T) {
 		while [ $((n -= 1)) -ge 0 ]; do read -r l; case $l in mute) ;; twice) out="$out $l $l";; *) out="$out $l";; esac; done
 		printf '%s\n' ${out:?}
 	done`
-	for name, start := range map[string]func(*Batch) (stream.Handler, error){
-		"line": func(b *Batch) (stream.Handler, error) { return New(Config{Sh: script, Line: true, Procs: 1, Batch: b}) },
-		"http": func(b *Batch) (stream.Handler, error) { return HTTP(HTTPConfig{URL: endpoint, Batch: b}) },
+	for name, start := range map[string]func(*workerconfig.Batch) (stream.Handler, error){
+		"line": func(b *workerconfig.Batch) (stream.Handler, error) {
+			return New(workerconfig.Config{Sh: script, Line: true, Procs: 1, Batch: b})
+		},
+		"http": func(b *workerconfig.Batch) (stream.Handler, error) {
+			return HTTP(workerconfig.HTTPConfig{URL: endpoint, Batch: b})
+		},
 	} {
-		handler, err := start(&Batch{3, time.Hour})
+		handler, err := start(&workerconfig.Batch{3, time.Hour})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"weir/internal/worker/workerconfig"
 	"weir/stream"
 )
 
@@ -22,12 +23,12 @@ func typicalBlock() []byte {
 func BenchmarkCat(b *testing.B) {
 	for _, tc := range []struct {
 		name string
-		cfg  Config
+		cfg  workerconfig.Config
 		size int
 	}{
-		{"exec/512KiB", Config{Exec: []string{"cat"}}, 512 << 10},
-		{"sh/512KiB", Config{Sh: "cat"}, 512 << 10},
-		{"exec/100B", Config{Exec: []string{"cat"}}, 100},
+		{"exec/512KiB", workerconfig.Config{Exec: []string{"cat"}}, 512 << 10},
+		{"sh/512KiB", workerconfig.Config{Sh: "cat"}, 512 << 10},
+		{"exec/100B", workerconfig.Config{Exec: []string{"cat"}}, 100},
 	} {
 		b.Run(tc.name, func(b *testing.B) {
 			p, err := newProgram(tc.cfg)
@@ -73,11 +74,11 @@ func BenchmarkLine(b *testing.B) {
 		{"512KiB", strings.TrimSuffix(string(typicalBlock()), "\n"), 1},
 	} {
 		b.Run(tc.name, func(b *testing.B) {
-			p, err := newProgram(Config{Exec: []string{"cat"}})
+			p, err := newProgram(workerconfig.Config{Exec: []string{"cat"}})
 			if err != nil {
 				b.Fatal(err)
 			}
-			l := newLineHandler(p, Config{Exec: []string{"cat"}, Procs: 1})
+			l := newLineHandler(p, workerconfig.Config{Exec: []string{"cat"}, Procs: 1})
 			ctx, cancel := context.WithCancel(b.Context())
 			ran := make(chan struct{})
 			go func() { defer close(ran); _ = l.Run(ctx) }()
@@ -109,7 +110,7 @@ func (discardBatch) Nack(int, error) {}
 
 // BenchmarkFrame measures mode frame for a batch of 50 records of 100 bytes, with sed as the program.
 func BenchmarkFrame(b *testing.B) {
-	cfg := Config{Exec: []string{"sed", "-u", `s/"attempt":1,//; s/}$/,"done":true}/`}, Frame: true, Procs: 1}
+	cfg := workerconfig.Config{Exec: []string{"sed", "-u", `s/"attempt":1,//; s/}$/,"done":true}/`}, Frame: true, Procs: 1}
 	p, err := newProgram(cfg)
 	if err != nil {
 		b.Fatal(err)
@@ -138,7 +139,7 @@ func BenchmarkFrame(b *testing.B) {
 func BenchmarkHTTP(b *testing.B) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { _, _ = io.Copy(w, r.Body) }))
 	defer server.Close()
-	h, err := newHTTPHandler(HTTPConfig{URL: server.URL})
+	h, err := newHTTPHandler(workerconfig.HTTPConfig{URL: server.URL})
 	if err != nil {
 		b.Fatal(err)
 	}

@@ -11,6 +11,7 @@ import (
 
 	"weir/internal/base/pipes"
 	"weir/internal/tier"
+	"weir/internal/worker/workerconfig"
 	"weir/stream"
 )
 
@@ -46,7 +47,7 @@ func TestBisectIsolatesBadLines(t *testing.T) {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
 			log := filepath.Join(t.TempDir(), "runs")
-			cfg := Config{Sh: strings.ReplaceAll(runs, "$RUNS", log) + tc.sh}
+			cfg := workerconfig.Config{Sh: strings.ReplaceAll(runs, "$RUNS", log) + tc.sh}
 			if tc.name == "too much" {
 				cfg.RecordMax = 12
 			}
@@ -78,7 +79,7 @@ func TestBisectIsolatesBadLines(t *testing.T) {
 func TestBisectEveryOtherLine(t *testing.T) {
 	tier.In(t, tier.E2E)
 	t.Parallel()
-	p, ctx := newTestProgram(t, Config{Sh: `while read x; do test $(($x % 2)) = 0 || exit 65; echo $x; done`})
+	p, ctx := newTestProgram(t, workerconfig.Config{Sh: `while read x; do test $(($x % 2)) = 0 || exit 65; echo $x; done`})
 	var em fakeEmitter
 	if err := p.handle(ctx, makeRecord(numberLines(300)), &em); err != nil {
 		t.Fatal(err)
@@ -92,7 +93,7 @@ func TestBisectEveryOtherLine(t *testing.T) {
 func TestBisectGivesUpEarlyOnBrokenProgram(t *testing.T) {
 	t.Parallel()
 	log := filepath.Join(t.TempDir(), "runs")
-	p, ctx := newTestProgram(t, Config{Sh: "echo run >>" + log + `; while read x; do test $x -gt 50 || exit 4; echo $x; done`})
+	p, ctx := newTestProgram(t, workerconfig.Config{Sh: "echo run >>" + log + `; while read x; do test $x -gt 50 || exit 4; echo $x; done`})
 	r := makeRecord(numberLines(50))
 	r.Attempt = 3
 	runs := 0
@@ -115,7 +116,7 @@ func TestBisectGivesUpEarlyOnBrokenProgram(t *testing.T) {
 
 // A dead letter names its line and the reason, and keeps the record's own metadata.
 func TestBisectDeadLetterNamesLineAndReason(t *testing.T) {
-	p, ctx := newTestProgram(t, Config{Sh: `read x; echo "no $x" >&2; test "$x" = b && exit 65; read y && exit 65; echo "$x"`, Role: "r"})
+	p, ctx := newTestProgram(t, workerconfig.Config{Sh: `read x; echo "no $x" >&2; test "$x" = b && exit 65; read y && exit 65; echo "$x"`, Role: "r"})
 	r := makeRecord("a\nb")
 	r.Key, r.Header = []byte("k"), map[string]string{"path": "f"}
 	em := fakeEmitter{hasErrEdge: true}
@@ -136,7 +137,7 @@ func TestBisectDeadLetterNamesLineAndReason(t *testing.T) {
 
 // If dead letters are not stored, the run stops with an error that names the line.
 func TestBisectWithoutDeadLetterStoreFails(t *testing.T) {
-	p, ctx := newTestProgram(t, Config{Sh: `x=$(cat); case $x in *bad*) exit 65;; esac; echo "$x"`})
+	p, ctx := newTestProgram(t, workerconfig.Config{Sh: `x=$(cat); case $x in *bad*) exit 65;; esac; echo "$x"`})
 	em := fakeEmitter{noDeadLetterStore: true}
 	err := p.handle(ctx, makeRecord("a\nb\nbad"), &em)
 	if got, want := errText(err), "line 3 of the record: sh: exit 65"; got != want || stream.ExitCode(err) != 65 {
@@ -147,7 +148,7 @@ func TestBisectWithoutDeadLetterStoreFails(t *testing.T) {
 // The error reflects what the exit code means for the record.
 func TestExitCodes(t *testing.T) {
 	for code, want := range map[int]int{1: 0, 65: 65, 75: 75, 126: 78, 127: 78} {
-		p, ctx := newTestProgram(t, Config{Sh: fmt.Sprintf("echo oh >&2; exit %d", code)})
+		p, ctx := newTestProgram(t, workerconfig.Config{Sh: fmt.Sprintf("echo oh >&2; exit %d", code)})
 		err := p.handle(ctx, makeRecord("a"), &fakeEmitter{})
 		if got := stream.ExitCode(err); got != want {
 			t.Errorf("exit %d is an error with code %d, want %d", code, got, want)
@@ -176,7 +177,7 @@ func TestDeadlineKillsHungButNotSlowProgram(t *testing.T) {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
 			w := newExitWatcher(t)
-			p, ctx := newTestProgram(t, Config{Sh: "exec 3>" + w.path + "; echo up >&3; " + tc.sh, Deadline: 2500 * time.Millisecond})
+			p, ctx := newTestProgram(t, workerconfig.Config{Sh: "exec 3>" + w.path + "; echo up >&3; " + tc.sh, Deadline: 2500 * time.Millisecond})
 			em := fakeEmitter{hasErrEdge: true}
 			done := make(chan error, 1)
 			go func() { done <- p.handle(ctx, makeRecord(tc.in), &em) }() // returns at the program's deadline
@@ -196,7 +197,7 @@ func TestDeadlineKillsHungButNotSlowProgram(t *testing.T) {
 func TestBisectIsolatesHangingLine(t *testing.T) {
 	tier.In(t, tier.E2E)
 	t.Parallel()
-	p, ctx := newTestProgram(t, Config{Sh: `while read x; do test "$x" = 3 && sleep 600; echo "$x"; done`, Deadline: time.Second})
+	p, ctx := newTestProgram(t, workerconfig.Config{Sh: `while read x; do test "$x" = 3 && sleep 600; echo "$x"; done`, Deadline: time.Second})
 	r := makeRecord(numberLines(4))
 	r.Attempt = 3
 	em := fakeEmitter{hasErrEdge: true}
@@ -220,7 +221,7 @@ func TestStderrFollowsOutputOnErrPort(t *testing.T) {
 		{"seq 5000 >&2", `err"` + strings.Join(seq(5000), `"err"`) + `"`, 0, 0},
 		{"seq 100 >&2", `err"` + strings.Join(seq(5), `"err"`) + `"`, 10, 95},
 	} {
-		p, ctx := newTestProgram(t, Config{Sh: tc.sh, RecordMax: tc.max})
+		p, ctx := newTestProgram(t, workerconfig.Config{Sh: tc.sh, RecordMax: tc.max})
 		em := fakeEmitter{hasErrEdge: true}
 		_ = p.handle(ctx, makeRecord("a"), &em)
 		if got := formatOutputs(&em); got != tc.want {

@@ -8,6 +8,7 @@ import (
 
 	"weir/internal/base/wait"
 	"weir/internal/responsecache"
+	"weir/internal/worker/workerconfig"
 )
 
 // mapCache is an in-memory implementation of responsecache.Memory.
@@ -91,6 +92,6 @@ func newMapCache() *mapCache {
 }
 
 // fixedRemember returns a cache configuration for a role whose files never change.
-func fixedRemember(calls int) *Remember {
-	return &Remember{Calls: calls, Decide: func() responsecache.Decider { return responsecache.Decider{Changed: func() string { return "" }} }}
+func fixedRemember(calls int) *workerconfig.Remember {
+	return &workerconfig.Remember{Calls: calls, Decide: func() responsecache.Decider { return responsecache.Decider{Changed: func() string { return "" }} }}
 }

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"weir/internal/tier"
+	"weir/internal/worker/workerconfig"
 	"weir/stream"
 )
 
@@ -48,25 +49,37 @@ func TestCancelEndsAllDescendants(t *testing.T) {
 func TestNothingOutlivesAFailureOrAJob(t *testing.T) {
 	job := makeRecord("")
 	job.Header = map[string]string{"weir-job": "one"}
-	each := func(r stream.Record) func(Config) {
-		return func(cfg Config) { p, ctx := newTestProgram(t, cfg); _ = p.HandleOne(ctx, r, &fakeEmitter{}) }
+	each := func(r stream.Record) func(workerconfig.Config) {
+		return func(cfg workerconfig.Config) {
+			p, ctx := newTestProgram(t, cfg)
+			_ = p.HandleOne(ctx, r, &fakeEmitter{})
+		}
 	}
 	for name, tc := range map[string]struct {
 		exit int
-		run  func(Config)
+		run  func(workerconfig.Config)
 	}{
 		"each":  {3, each(makeRecord(""))},
 		"a job": {0, each(job)},
-		"line":  {3, func(cfg Config) { l, ctx := startLine(t, cfg); _ = l.handleOne(ctx, makeRecord(""), &fakeEmitter{}) }},
-		"sink":  {0, func(cfg Config) { s, _ := NewSink(cfg); _ = s.Write(t.Context(), []stream.Record{job}, stream.Seen{}) }},
-		"tap":   {3, func(cfg Config) { run, _ := Prints(cfg); _ = run(t.Context(), os.Stdout, func() bool { return false }) }},
-		"whole": {3, func(cfg Config) { run, _ := Reads(cfg); _ = run(t.Context(), os.Stdin, os.Stdout) }},
+		"line": {3, func(cfg workerconfig.Config) {
+			l, ctx := startLine(t, cfg)
+			_ = l.handleOne(ctx, makeRecord(""), &fakeEmitter{})
+		}},
+		"sink": {0, func(cfg workerconfig.Config) {
+			s, _ := NewSink(cfg)
+			_ = s.Write(t.Context(), []stream.Record{job}, stream.Seen{})
+		}},
+		"tap": {3, func(cfg workerconfig.Config) {
+			run, _ := Prints(cfg)
+			_ = run(t.Context(), os.Stdout, func() bool { return false })
+		}},
+		"whole": {3, func(cfg workerconfig.Config) { run, _ := Reads(cfg); _ = run(t.Context(), os.Stdin, os.Stdout) }},
 	} {
 		w, up := newExitWatcher(t), newExitWatcher(t)
 		done := make(chan struct{})
 		go func() {
 			defer close(done)
-			tc.run(Config{Sh: fmt.Sprintf("exec 4>%s; (%s 3>%s &); read -r up <%[3]s; echo $up >&4; exit %d", w.path, detachedCommand(), up.path, tc.exit)})
+			tc.run(workerconfig.Config{Sh: fmt.Sprintf("exec 4>%s; (%s 3>%s &); read -r up <%[3]s; echo $up >&4; exit %d", w.path, detachedCommand(), up.path, tc.exit)})
 		}()
 		if got := w.readLine(t); got != "up" {
 			t.Errorf("%s: the runaway said %q", name, got)
@@ -90,7 +103,7 @@ func TestOnlyItsOwnDescendantsAreKilled(t *testing.T) {
 	defer other.Wait()
 	defer in.Close()
 	request, response := newExitWatcher(t), newExitWatcher(t)
-	p, running := newTestProgram(t, Config{Sh: fmt.Sprintf("(exec 3>%s; echo up >&3; cat %s >&3) >/dev/null 2>&1 &", response.path, request.path)})
+	p, running := newTestProgram(t, workerconfig.Config{Sh: fmt.Sprintf("(exec 3>%s; echo up >&3; cat %s >&3) >/dev/null 2>&1 &", response.path, request.path)})
 	if err := p.HandleOne(running, makeRecord(""), &fakeEmitter{}); err != nil {
 		t.Fatal(err)
 	}
@@ -110,7 +123,7 @@ func TestOnlyItsOwnDescendantsAreKilled(t *testing.T) {
 // The deadline is much shorter than the grace period during which a daemon may hold stderr open.
 func TestLeftoverDaemonDoesNotTriggerDeadline(t *testing.T) {
 	tier.Slow(t)
-	p, ctx := newTestProgram(t, Config{Sh: "sleep 600 >/dev/null &"})
+	p, ctx := newTestProgram(t, workerconfig.Config{Sh: "sleep 600 >/dev/null &"})
 	cmd := p.NewProcess(ctx, 0)
 	cmd.Stderr = io.Discard
 	if err := cmd.Start(); err != nil {

@@ -12,13 +12,14 @@ import (
 	"weir/internal/worker/docmerge"
 	"weir/internal/worker/frame"
 	"weir/internal/worker/function"
+	"weir/internal/worker/workerconfig"
 	"weir/stream"
 )
 
 // A Splitter splits the records of a role into documents, builds the request for each, and merges the responses. It is
 // immutable. A nil *Splitter belongs to a role whose records are arbitrary text.
 type Splitter struct {
-	Document
+	workerconfig.Document
 	role             string
 	onePerRecord     bool            // a record with several objects is bad
 	acceptsNonFinite bool            // an object may have NaN and Infinity
@@ -28,7 +29,7 @@ type Splitter struct {
 }
 
 // NewSplitter returns the Splitter of an endpoint or a Go function, or nil if d is nil.
-func NewSplitter(d *Document, role string, nonIdempotent bool) *Splitter {
+func NewSplitter(d *workerconfig.Document, role string, nonIdempotent bool) *Splitter {
 	if d == nil {
 		return nil
 	}
@@ -36,7 +37,7 @@ func NewSplitter(d *Document, role string, nonIdempotent bool) *Splitter {
 }
 
 // NewProgramSplitter returns the Splitter of a program, or nil if cfg.Document is nil.
-func NewProgramSplitter(cfg Config) (*Splitter, error) {
+func NewProgramSplitter(cfg workerconfig.Config) (*Splitter, error) {
 	d := NewSplitter(cfg.Document, cfg.Role, cfg.NonIdempotent)
 	if d == nil {
 		return nil, nil

@@ -10,6 +10,7 @@ import (
 	"weir/internal/worker/calls"
 	"weir/internal/worker/line"
 	"weir/internal/worker/pool"
+	"weir/internal/worker/workerconfig"
 	"weir/stream"
 )
 
@@ -35,7 +36,7 @@ type documentGroups struct {
 	fallback recordFunc // handles records that are not exactly one document on one line
 }
 
-func newDocumentGroups(h *poolHandler, cfg Config, docs *Splitter) documentGroups {
+func newDocumentGroups(h *poolHandler, cfg workerconfig.Config, docs *Splitter) documentGroups {
 	// withTombstoneBypass forwards Kafka messages without a value unchanged, if cfg.Tombstones is set.
 	// withJournaledDocuments splits any other record into documents, and sends those that the output journal lacks.
 	return documentGroups{docs, withTombstoneBypass(cfg.Tombstones, docs.withJournaledDocuments(h.handleOne))}
@@ -59,7 +60,7 @@ type frameDocumentHandler struct {
 	blocks    frameBlockHandler
 }
 
-func newFrameDocumentHandler(h *frameHandler, cfg Config, docs *Splitter) *frameDocumentHandler {
+func newFrameDocumentHandler(h *frameHandler, cfg workerconfig.Config, docs *Splitter) *frameDocumentHandler {
 	return &frameDocumentHandler{h, newDocumentGroups(h.poolHandler, cfg, docs), frameBlockHandler{h, docs}}
 }
 
@@ -103,7 +104,7 @@ type lineDocumentHandler struct {
 	inFailedGroup calls.RecordSet
 }
 
-func newLineDocumentHandler(h *lineHandler, cfg Config, docs *Splitter) *lineDocumentHandler {
+func newLineDocumentHandler(h *lineHandler, cfg workerconfig.Config, docs *Splitter) *lineDocumentHandler {
 	return &lineDocumentHandler{poolHandler: h.poolHandler, protocol: h.protocol, documents: newDocumentGroups(h.poolHandler, cfg, docs)}
 }
 

@@ -9,14 +9,15 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/worker/workerconfig"
 	"weir/stream"
 )
 
 func TestDocumentMergeInEveryMode(t *testing.T) {
-	merge, under := &Document{Merge: true}, &Document{Merge: true, Under: `a "key"`}
-	needs := &Document{Merge: true, Requires: []string{"a", "b.c"}}
+	merge, under := &workerconfig.Document{Merge: true}, &workerconfig.Document{Merge: true, Under: `a "key"`}
+	needs := &workerconfig.Document{Merge: true, Requires: []string{"a", "b.c"}}
 	for _, tc := range []struct {
-		doc             *Document
+		doc             *workerconfig.Document
 		input, response string // response is what the program prints; empty for nothing
 		want            string
 	}{
@@ -33,14 +34,14 @@ func TestDocumentMergeInEveryMode(t *testing.T) {
 		{under, `{"a":1}`, `1}{"b":2`, `!role count gave no JSON value: "1}{\"b\":2"`},
 		{needs, `{"a":null,"b.c":1}`, `{"d":2}`, `{"a":null,"b.c":1,"d":2}`},
 		{needs, `{"a":1,"b":{"c":1}}`, `{}`, `!the document has no "b.c", which role count requires`},
-		{&Document{Requires: []string{"a"}}, `{"a":1}`, `text`, `text`},
-		{&Document{Requires: []string{"a"}}, `{}`, `text`, `!the document has no "a", which role count requires`},
+		{&workerconfig.Document{Requires: []string{"a"}}, `{"a":1}`, `text`, `text`},
+		{&workerconfig.Document{Requires: []string{"a"}}, `{}`, `text`, `!the document has no "a", which role count requires`},
 	} {
 		framed, _ := json.Marshal(map[string]any{"id": 1, "done": true, "body": tc.response})
-		program, ctx := newTestProgram(t, Config{Exec: []string{"printf", "%s", tc.response}})
-		line, _ := startLine(t, Config{Sh: "while read -r line; do printf '%s\\n' '" + tc.response + "'; done"})
-		frame, _ := startFrame(t, Config{Sh: "while read -r line; do printf '%s\\n' '" + string(framed) + "'; done"})
-		endpoint, _ := startHTTP(t, HTTPConfig{URL: startServer(t, func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, tc.response) })})
+		program, ctx := newTestProgram(t, workerconfig.Config{Exec: []string{"printf", "%s", tc.response}})
+		line, _ := startLine(t, workerconfig.Config{Sh: "while read -r line; do printf '%s\\n' '" + tc.response + "'; done"})
+		frame, _ := startFrame(t, workerconfig.Config{Sh: "while read -r line; do printf '%s\\n' '" + string(framed) + "'; done"})
+		endpoint, _ := startHTTP(t, workerconfig.HTTPConfig{URL: startServer(t, func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, tc.response) })})
 		for mode, handle := range map[string]recordFunc{"each": program.HandleOne, "line": line.handleOne, "frame": frame.handleOne, "http": endpoint.handle} {
 			var em fakeEmitter
 			r := makeRecord(tc.input)
@@ -74,10 +75,10 @@ func TestSeveralDocuments(t *testing.T) {
 		{"n", `{"a":1}`, "1\n2", true, []string{"{\"a\":1,\"n\":1}\n{\"a\":1,\"n\":2}\n"}},
 	} {
 		framed, _ := json.Marshal(map[string]any{"done": true, "body": tc.response})
-		program, ctx := newTestProgram(t, Config{Exec: []string{"printf", "%s", tc.response}})
-		frame, _ := startFrame(t, Config{Sh: `i=0; while read -r line; do printf '{"id":%d,%s\n' $((i+=1)) '` + string(framed[1:]) + "'; done"})
+		program, ctx := newTestProgram(t, workerconfig.Config{Exec: []string{"printf", "%s", tc.response}})
+		frame, _ := startFrame(t, workerconfig.Config{Sh: `i=0; while read -r line; do printf '{"id":%d,%s\n' $((i+=1)) '` + string(framed[1:]) + "'; done"})
 		var ids sync.Map
-		endpoint, _ := startHTTP(t, HTTPConfig{URL: startServer(t, func(w http.ResponseWriter, q *http.Request) {
+		endpoint, _ := startHTTP(t, workerconfig.HTTPConfig{URL: startServer(t, func(w http.ResponseWriter, q *http.Request) {
 			if _, again := ids.LoadOrStore(q.Header.Get("Weir-Id"), true); again {
 				t.Errorf("two documents of %q have one ID", tc.input)
 			}
@@ -89,7 +90,7 @@ func TestSeveralDocuments(t *testing.T) {
 			if tc.file {
 				r.Header = map[string]string{stream.HeaderRecord: stream.RecordFile}
 			}
-			err := NewSplitter(&Document{Merge: true, Under: tc.under}, "count", false).withDocuments(handle)(ctx, r, &em)
+			err := NewSplitter(&workerconfig.Document{Merge: true, Under: tc.under}, "count", false).withDocuments(handle)(ctx, r, &em)
 			var got []string
 			for _, o := range em.outs {
 				got = append(got, string(o.Body))

@@ -16,6 +16,7 @@ import (
 	"weir/internal/ship/largefile"
 	"weir/internal/worker/calls"
 	"weir/internal/worker/proc"
+	"weir/internal/worker/workerconfig"
 	"weir/stream"
 )
 
@@ -44,7 +45,7 @@ type runner struct {
 }
 
 // newRunner returns the runner of a program.
-func newRunner(role *program, cfg Config) *runner {
+func newRunner(role *program, cfg workerconfig.Config) *runner {
 	p := &runner{program: role, hasDefaultDeadline: cfg.Deadline == 0, logsAllStderr: cfg.LogAllStderr, processSlots: make(chan struct{}, role.Procs)}
 	if cfg.Document == nil {
 		p.files = newFileProgram(role, cfg)
@@ -61,7 +62,7 @@ type eachHandler struct {
 }
 
 // newEachHandler returns the handler of mode each. docs may be nil.
-func newEachHandler(role *program, cfg Config, docs *Splitter) stream.Handler {
+func newEachHandler(role *program, cfg workerconfig.Config, docs *Splitter) stream.Handler {
 	p := newRunner(role, cfg)
 	return &eachHandler{stream.Each(withTombstoneBypass(cfg.Tombstones, docs.withJournaledDocuments(p.HandleOne))), p}
 }

@@ -15,6 +15,7 @@ import (
 	"weir/internal/record/fileref"
 	"weir/internal/ship/largefile"
 	"weir/internal/worker/proc"
+	"weir/internal/worker/workerconfig"
 	"weir/stream"
 )
 
@@ -32,7 +33,7 @@ type fileProgram struct {
 }
 
 // newFileProgram returns the files of a role.
-func newFileProgram(p *program, cfg Config) *fileProgram {
+func newFileProgram(p *program, cfg workerconfig.Config) *fileProgram {
 	return &fileProgram{
 		program: p, inputPath: cfg.InputPath, outputFiles: cfg.OutputFiles, stdoutLog: &proc.OutputLog{Log: p.StderrLog.Log, Name: "stdout"},
 		needsTextPaths: cfg.Function != nil, hasDefaultDeadline: cfg.Deadline == 0, buffersOutput: cfg.Accept != "" || cfg.Remember != nil,

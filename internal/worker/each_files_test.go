@@ -8,6 +8,7 @@ import (
 
 	"weir/internal/tier"
 	"weir/internal/worker/proc"
+	"weir/internal/worker/workerconfig"
 )
 
 func TestCPUProgressPostponesTheDeadline(t *testing.T) {
@@ -22,9 +23,9 @@ func TestCPUProgressPostponesTheDeadline(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			startedAt, stalled := time.Now(), make(chan struct{})
 			cpu := newCPUProgress(func() (int, time.Duration) { return 1, tc.cpuTime(time.Since(startedAt)) })
-			defer proc.Watch(DeadlineEach, cpu.sample, func() { close(stalled) })()
+			defer proc.Watch(workerconfig.DeadlineEach, cpu.sample, func() { close(stalled) })()
 			<-stalled
-			if got := time.Since(startedAt); (got - tc.idleFrom - DeadlineEach).Abs() > DeadlineEach/proc.TicksPerDeadline {
+			if got := time.Since(startedAt); (got - tc.idleFrom - workerconfig.DeadlineEach).Abs() > workerconfig.DeadlineEach/proc.TicksPerDeadline {
 				t.Errorf("%s: killed after %v", name, got)
 			}
 		})
@@ -35,7 +36,7 @@ func TestBusyProgramOutlastsOnlyTheDefaultDeadline(t *testing.T) {
 	tier.In(t, tier.E2E)
 	for _, configured := range []time.Duration{0, time.Hour} {
 		// The child computes until it has used two seconds of CPU time.
-		p, ctx := newTestProgram(t, Config{Sh: "(ulimit -c 0; ulimit -t 2; while :; do :; done); true", Deadline: configured})
+		p, ctx := newTestProgram(t, workerconfig.Config{Sh: "(ulimit -c 0; ulimit -t 2; while :; do :; done); true", Deadline: configured})
 		p.Deadline = time.Second
 		err := p.handle(ctx, makeFileRecord("a", ""), &fakeEmitter{})
 		if configured == 0 && err != nil || configured != 0 && !strings.Contains(errText(err), "deadline") {

@@ -7,12 +7,13 @@ import (
 	"time"
 
 	"weir/internal/worker/blame"
+	"weir/internal/worker/workerconfig"
 )
 
 // In mode each, concurrent processes have different slots, and later ones reuse them.
 func TestSlotsOfModeEach(t *testing.T) {
 	t.Parallel()
-	p, ctx := newTestProgram(t, Config{Procs: 2, Dir: t.TempDir(),
+	p, ctx := newTestProgram(t, workerconfig.Config{Procs: 2, Dir: t.TempDir(),
 		Sh: `touch slot$WEIR_SLOT; until [ -e slot0 -a -e slot1 ]; do sleep 0.01; done; echo $WEIR_SLOT`})
 	var em fakeEmitter
 	var group sync.WaitGroup
@@ -28,7 +29,7 @@ func TestSlotsOfModeEach(t *testing.T) {
 // The test holds slot 0, so that each record first gets the broken slot 1.
 func TestBrokenSlotOfModeEachStopsCostingAttempts(t *testing.T) {
 	t.Parallel()
-	p, ctx := newTestProgram(t, Config{Procs: 2, Sh: `[ $WEIR_SLOT = 0 ] && cat`})
+	p, ctx := newTestProgram(t, workerconfig.Config{Procs: 2, Sh: `[ $WEIR_SLOT = 0 ] && cat`})
 	var em fakeEmitter
 	r := makeRecord("a")
 	if err := p.handle(ctx, r, &em); err != nil {

@@ -10,13 +10,14 @@ import (
 
 	"weir/internal/base/resources"
 	"weir/internal/configkey"
+	"weir/internal/worker/workerconfig"
 )
 
 // threadVariables set the size of the thread pools of OpenMP and the common BLAS libraries.
 var threadVariables = []string{"OMP_NUM_THREADS", "OPENBLAS_NUM_THREADS", "MKL_NUM_THREADS"}
 
 // slotEnvFunc returns the proc.Program.SlotEnv for the variables that differ between the processes of a role.
-func slotEnvFunc(cfg Config) func(slot int) []string {
+func slotEnvFunc(cfg workerconfig.Config) func(slot int) []string {
 	templates := slices.DeleteFunc(slices.Clone(cfg.Env), func(entry string) bool { return !dependsOnSlot(entry) })
 	return func(slot int) (env []string) {
 		for _, template := range templates {
@@ -49,7 +50,7 @@ func appendThreadEnv(env []string, threads int) []string {
 
 // buildEnv returns the environment of a role's processes. It is based on the node's own, without the cluster's secret
 // and the user's token.
-func buildEnv(cfg Config) []string {
+func buildEnv(cfg workerconfig.Config) []string {
 	env := slices.DeleteFunc(os.Environ(), func(kv string) bool {
 		return strings.HasPrefix(kv, "WEIR_SECRET=") || strings.HasPrefix(kv, "WEIR_TOKEN=")
 	})

@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"weir/internal/tier"
+	"weir/internal/worker/workerconfig"
 	"weir/stream"
 )
 
@@ -107,7 +108,7 @@ type discardEmitter struct{ stream.Emitter }
 func (discardEmitter) Emit(context.Context, stream.Out) error { return nil }
 
 // NewRole returns a program and a context with a timeout, so that a hung program fails the test.
-func NewRole(t *testing.T, cfg Config) (*program, context.Context) {
+func NewRole(t *testing.T, cfg workerconfig.Config) (*program, context.Context) {
 	t.Helper()
 	p, err := newProgram(cfg)
 	if err != nil {

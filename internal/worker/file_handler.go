@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"weir/internal/record/takeover"
+	"weir/internal/worker/workerconfig"
 	"weir/stream"
 )
 
@@ -18,7 +19,7 @@ type fileFunctionHandler struct {
 	prepared              chan struct{} // semaphore for the records that have files on the scratch disk
 }
 
-func newFileFunctionHandler(p *program, cfg Config) *fileFunctionHandler {
+func newFileFunctionHandler(p *program, cfg workerconfig.Config) *fileFunctionHandler {
 	limit := max(cfg.Capacity, preparedPerCall*p.Procs*max(cfg.Function.Threads, 1))
 	return &fileFunctionHandler{newFrameHandler(p, cfg).poolHandler, newFileProgram(p, cfg), cfg.InputPath, cfg.Tombstones, make(chan struct{}, limit)}
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"weir/internal/base/platform"
+	"weir/internal/worker/workerconfig"
 	"weir/stream"
 )
 
@@ -24,7 +25,7 @@ type gatedProgram struct {
 	calls sync.WaitGroup
 }
 
-func startGated(t *testing.T, cfg Config) *gatedProgram {
+func startGated(t *testing.T, cfg workerconfig.Config) *gatedProgram {
 	cfg.Dir = t.TempDir()
 	cfg.Sh += frameScript(`body=${line##*:\"}; body=${body%%\"*}; : >began-$body
 		case $body in slow*) until [ -e release ]; do sleep 0.01; done;; esac
@@ -80,7 +81,7 @@ func handleOrFail(t *testing.T, ctx context.Context, pool *frameHandler, records
 
 func TestIdleProcessGetsTheRecord(t *testing.T) {
 	t.Parallel()
-	g := startGated(t, Config{Procs: 2})
+	g := startGated(t, workerconfig.Config{Procs: 2})
 	g.submitAsync(g.ctx, "slow")
 	g.await("the slow call has begun", func() bool { return g.began() == 1 })
 	for _, body := range seq(20) {
@@ -93,7 +94,7 @@ func TestIdleProcessGetsTheRecord(t *testing.T) {
 
 func TestGroupOfSlowRecordsIsShared(t *testing.T) {
 	t.Parallel()
-	g := startGated(t, Config{Procs: 3})
+	g := startGated(t, workerconfig.Config{Procs: 3})
 	g.submitAsync(g.ctx, "slow1", "slow2", "slow3", "slow4", "slow5", "slow6")
 	g.await("each process has a call", func() bool { return g.began() == 3 })
 }
@@ -102,13 +103,13 @@ func TestGroupOfSlowRecordsIsShared(t *testing.T) {
 func TestWaitingRecordsAreWithdrawn(t *testing.T) {
 	t.Parallel()
 	for name, tc := range map[string]struct {
-		cfg  Config
+		cfg  workerconfig.Config
 		want int
 	}{
-		"by default":         {Config{}, 2},
-		"capacity of procs":  {Config{Capacity: 1}, 1},
-		"not idempotent":     {Config{NonIdempotent: true, Capacity: 10}, 1},
-		"during the loading": {Config{Sh: "until [ -e release ]; do sleep 0.01; done; "}, 0},
+		"by default":         {workerconfig.Config{}, 2},
+		"capacity of procs":  {workerconfig.Config{Capacity: 1}, 1},
+		"not idempotent":     {workerconfig.Config{NonIdempotent: true, Capacity: 10}, 1},
+		"during the loading": {workerconfig.Config{Sh: "until [ -e release ]; do sleep 0.01; done; "}, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if tc.want == 0 && !platform.HasCheapProcessState {
@@ -142,13 +143,13 @@ var gatherScript = frameScript(`set -- "$@" $id
 func TestGatheringProgramFillsItsWindow(t *testing.T) {
 	t.Parallel()
 	for name, tc := range map[string]struct {
-		cfg              Config
+		cfg              workerconfig.Config
 		records, attempt int
 	}{
-		"the default window":         {Config{}, WindowRecords, 1},
-		"a larger capacity":          {Config{Capacity: 200}, 200, 1},
-		"a single attempt":           {Config{Attempts: 1}, 8, 1},
-		"retries, without any crash": {Config{}, 8, 3},
+		"the default window":         {workerconfig.Config{}, workerconfig.WindowRecords, 1},
+		"a larger capacity":          {workerconfig.Config{Capacity: 200}, 200, 1},
+		"a single attempt":           {workerconfig.Config{Attempts: 1}, 8, 1},
+		"retries, without any crash": {workerconfig.Config{}, 8, 3},
 	} {
 		t.Run(name, func(t *testing.T) {
 			tc.cfg.Sh, tc.cfg.Env = gatherScript, []string{"WANT=" + strconv.Itoa(tc.records)}
@@ -169,7 +170,7 @@ func TestGatheringProgramFillsItsWindow(t *testing.T) {
 // Records may reach their last attempt on other nodes, or by errors, and then share a process that one of them kills.
 func TestSharedCrashUsesNoLastAttempt(t *testing.T) {
 	t.Parallel()
-	pool, ctx := startFrame(t, Config{Dir: t.TempDir(), Sh: `if mkdir first; then read -r a; read -r b; exit 3; fi 2>&-; ` +
+	pool, ctx := startFrame(t, workerconfig.Config{Dir: t.TempDir(), Sh: `if mkdir first; then read -r a; read -r b; exit 3; fi 2>&-; ` +
 		frameScript(`case $line in *bad*) exit 3;; esac; echo "{\"id\":$id,\"done\":true}"`)})
 	records := makeRecords("bad", "good")
 	for i := range records {
@@ -200,7 +201,7 @@ func TestFunctionGetsWhatItCanStart(t *testing.T) {
 		{"generator.mjs", fmt.Sprintf(js, "async function*", "await setTimeout(10)"), 3},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			g := startFunctionRole(t, Config{}, tc.source)
+			g := startFunctionRole(t, workerconfig.Config{}, tc.source)
 			ctx, cancel := context.WithCancel(g.ctx)
 			b := g.submitAsync(ctx, "1", "2", "3")
 			g.await("the calls have begun", func() bool { return g.began() == tc.want })

@@ -4,11 +4,12 @@ import (
 	"testing"
 
 	"weir/internal/record/document"
+	"weir/internal/worker/workerconfig"
 	"weir/stream"
 )
 
 func TestFailedFrameBlockIsRetriedLineByLine(t *testing.T) {
-	pool, ctx := startFrame(t, Config{Sh: frameScript(`case $line in
+	pool, ctx := startFrame(t, workerconfig.Config{Sh: frameScript(`case $line in
 		*partial*) echo '{"id":'$id',"body":"first"}'; echo '{"id":'$id',"error":"no","poison":true}';;
 		*poison*) echo '{"id":'$id',"error":"no","poison":true}';;
 		*fail*) echo '{"id":'$id',"error":"no"}';;

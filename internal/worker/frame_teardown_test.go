@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"weir/internal/tier"
+	"weir/internal/worker/workerconfig"
 )
 
 func TestFrameTeardown(t *testing.T) {
@@ -26,7 +27,7 @@ func TestFrameTeardown(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			var log bytes.Buffer
-			pool, ctx := startFrame(t, Config{Dir: t.TempDir(), Log: newLineLogger(&log), Deadline: tc.deadline,
+			pool, ctx := startFrame(t, workerconfig.Config{Dir: t.TempDir(), Log: newLineLogger(&log), Deadline: tc.deadline,
 				Sh: frameScript(`echo "{\"id\":$id,\"done\":true}"`) + "; " + tc.sh})
 			handleOrFail(t, ctx, pool, makeRecords("a"))
 			if err := pool.Audit(ctx); err != nil {
@@ -44,7 +45,7 @@ func TestFrameTeardown(t *testing.T) {
 
 func TestStoppedRoleAwaitsTeardown(t *testing.T) {
 	t.Parallel()
-	cfg := Config{Frame: true, Procs: 1, Dir: t.TempDir(),
+	cfg := workerconfig.Config{Frame: true, Procs: 1, Dir: t.TempDir(),
 		Sh: frameScript(`echo "{\"id\":$id,\"done\":true}"`) + "; exec >&-; sleep 0.3; : >saved"}
 	p, ctx := NewRole(t, cfg)
 	p.GracePeriod = 50 * time.Millisecond

@@ -12,11 +12,12 @@ import (
 	"time"
 
 	"weir/internal/tier"
+	"weir/internal/worker/workerconfig"
 	"weir/stream"
 )
 
 // startFrame runs a program in mode frame until the test ends.
-func startFrame(t *testing.T, cfg Config) (*frameHandler, context.Context) {
+func startFrame(t *testing.T, cfg workerconfig.Config) (*frameHandler, context.Context) {
 	t.Helper()
 	cfg.Frame = true
 	if cfg.Procs == 0 {
@@ -49,7 +50,7 @@ func TestFrameExamples(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			s, ctx := startFrame(t, Config{Exec: []string{path}})
+			s, ctx := startFrame(t, workerconfig.Config{Exec: []string{path}})
 			in := strings.Split(tc.in, "\n")
 			for range 2 { // the second round reuses the running process
 				b := newFakeBatch(len(in))
@@ -71,7 +72,7 @@ func TestFrameExamples(t *testing.T) {
 
 // The test covers the request that a program reads, and every field of a response.
 func TestFrameEnvelope(t *testing.T) {
-	s, ctx := startFrame(t, Config{Sh: `read -r line; printf '{"id":1,"body64":"%s"}\n{"id":1,"done":true}\n' $(printf %s "$line" | base64 | tr -d '\n'); ` +
+	s, ctx := startFrame(t, workerconfig.Config{Sh: `read -r line; printf '{"id":1,"body64":"%s"}\n{"id":1,"done":true}\n' $(printf %s "$line" | base64 | tr -d '\n'); ` +
 		`read -r line; printf '{"id":2,"body64":"%s"}\n' $(printf %s "$line" | base64 | tr -d '\n'); ` +
 		`echo '{"id":2,"body":"","key":"k2","header":{"h":"2"},"port":"p"}'; echo '{"id":2}'; echo '{"id":2,"body":"x","done":true}'; cat >/dev/null`})
 	rs := makeRecords("a\n\"b\u2028<", "\xff\x00")
@@ -98,7 +99,7 @@ x k  map[h:1 path:\xff]
 
 // A program that merges receives parts instead of a body.
 func TestFrameParts(t *testing.T) {
-	s, ctx := startFrame(t, Config{Sh: `read -r line; printf '{"id":1,"body64":"%s","done":true}\n' $(printf %s "$line" | base64 | tr -d '\n'); cat >/dev/null`})
+	s, ctx := startFrame(t, workerconfig.Config{Sh: `read -r line; printf '{"id":1,"body64":"%s","done":true}\n' $(printf %s "$line" | base64 | tr -d '\n'); cat >/dev/null`})
 	part := func(role, body string) stream.Record {
 		return stream.Record{From: role, Out: stream.Out{Body: []byte(body)}}
 	}
@@ -114,7 +115,7 @@ func TestFrameParts(t *testing.T) {
 
 // An error response fails only its own record, with the error class that the program chose.
 func TestFrameFailures(t *testing.T) {
-	s, ctx := startFrame(t, Config{Sh: frameScript(`case $line in
+	s, ctx := startFrame(t, workerconfig.Config{Sh: frameScript(`case $line in
 		*plain*) echo "{\"id\":$id,\"error\":\"oh\"}";;
 		*retry*) echo "{\"id\":$id,\"error\":\"oh\",\"retry\":true}";;
 		*poison*) echo "{\"id\":$id,\"error\":\"oh\",\"poison\":true}";;
@@ -180,7 +181,7 @@ func TestFrameErrors(t *testing.T) {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
 			w := newExitWatcher(t)
-			cfg := Config{Sh: "exec 3>" + w.path + "; echo up >&3; " + tc.sh}
+			cfg := workerconfig.Config{Sh: "exec 3>" + w.path + "; echo up >&3; " + tc.sh}
 			if tc.want == timeoutResult { // in the other cases, a deadline as short as the grace period would race with it
 				cfg.Deadline = 2 * time.Second
 			}
@@ -218,7 +219,7 @@ func TestFrameErrors(t *testing.T) {
 // deadline kills the process, regardless of the others.
 func TestFrameResponsesInAnyOrder(t *testing.T) {
 	t.Parallel()
-	s, ctx := startFrame(t, Config{Sh: `read a; read b; read c; echo '{"id":3,"body":"c","done":true}'; echo '{"id":1,"body":"a"}'; ` +
+	s, ctx := startFrame(t, workerconfig.Config{Sh: `read a; read b; read c; echo '{"id":3,"body":"c","done":true}'; echo '{"id":1,"body":"a"}'; ` +
 		`echo '{"id":2,"done":true}'; echo '{"id":1,"done":true}'; cat >/dev/null`})
 	b := newFakeBatch(3)
 	if err := s.handle(ctx, makeRecords("a", "b", "c"), b); err != nil {
@@ -240,7 +241,7 @@ func TestFrameDeadline(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
-			s, ctx := startFrame(t, Config{Sh: tc.sh, Deadline: 2 * time.Second})
+			s, ctx := startFrame(t, workerconfig.Config{Sh: tc.sh, Deadline: 2 * time.Second})
 			b := newFakeBatch(3)
 			if err := s.handle(ctx, makeRecords("a", "b", "c"), b); err != nil {
 				t.Fatal(err)
@@ -256,7 +257,7 @@ func TestFrameDeadline(t *testing.T) {
 func TestFrameDetectsSkippedRecord(t *testing.T) {
 	tier.Slow(t)
 	t.Parallel()
-	s, ctx := startFrame(t, Config{Sh: `read -r a; ` + frameScript(`sleep 0.3; echo "{\"id\":$id,\"done\":true}"`), Deadline: 2 * time.Second})
+	s, ctx := startFrame(t, workerconfig.Config{Sh: `read -r a; ` + frameScript(`sleep 0.3; echo "{\"id\":$id,\"done\":true}"`), Deadline: 2 * time.Second})
 	b := newFakeBatch(20)
 	if err := s.handle(ctx, makeRecords(seq(20)...), b); err != nil {
 		t.Fatal(err)
@@ -296,12 +297,12 @@ func TestDeadlinePausesWhileWaitingForCredit(t *testing.T) {
 	t.Parallel()
 	for name, start := range map[string]func() (*poolHandler, context.Context){
 		"line": func() (*poolHandler, context.Context) {
-			l, ctx := startLine(t, Config{Exec: []string{"cat"}, Deadline: time.Second})
+			l, ctx := startLine(t, workerconfig.Config{Exec: []string{"cat"}, Deadline: time.Second})
 			l.pool.MarkResponded()
 			return l.poolHandler, ctx
 		},
 		"frame": func() (*poolHandler, context.Context) {
-			f, ctx := startFrame(t, Config{Sh: frameScript(`echo "{\"id\":$id,\"body\":\"$id\",\"done\":true}"`), Deadline: time.Second})
+			f, ctx := startFrame(t, workerconfig.Config{Sh: frameScript(`echo "{\"id\":$id,\"body\":\"$id\",\"done\":true}"`), Deadline: time.Second})
 			return f.poolHandler, ctx
 		},
 	} {
@@ -320,7 +321,7 @@ func TestDeadlinePausesWhileWaitingForCredit(t *testing.T) {
 func TestFrameRetriesSuspectsAlone(t *testing.T) {
 	t.Parallel()
 	// On the first attempt the program reads one more record before it dies, so that it certainly holds two.
-	s, ctx := startFrame(t, Config{Sh: frameScript(`case $line in *'"attempt":2'*bad*) exit 3;; *bad*) read -r line; exit 3;; esac
+	s, ctx := startFrame(t, workerconfig.Config{Sh: frameScript(`case $line in *'"attempt":2'*bad*) exit 3;; *bad*) read -r line; exit 3;; esac
 		echo "{\"id\":$id,\"body\":\"$id\",\"done\":true}"`)})
 	rs := makeRecords("a", "bad", "b", "c")
 	b := newFakeBatch(len(rs))
@@ -351,7 +352,7 @@ func TestFrameManyRecordsAcrossProcesses(t *testing.T) {
 for l in sys.stdin:
 	r = json.loads(l)
 	print(json.dumps({"id": r["id"], "body": r["body"], "done": True}), flush=True)`
-	s, ctx := startFrame(t, Config{Exec: []string{"python3", "-c", echo}, Procs: 3})
+	s, ctx := startFrame(t, workerconfig.Config{Exec: []string{"python3", "-c", echo}, Procs: 3})
 	var group sync.WaitGroup
 	for g := range 4 {
 		group.Go(func() {
@@ -384,8 +385,8 @@ for l in sys.stdin:
 func TestPoolStderrGoesWithOldestRecord(t *testing.T) {
 	tier.Slow(t)
 	t.Parallel()
-	frame, fctx := startFrame(t, Config{Sh: frameScript(`echo "on $id" >&2; sleep 0.3; echo "{\"id\":$id,\"body\":\"$id\",\"done\":true}"`)})
-	line, lctx := startLine(t, Config{Sh: `while read x; do echo "on $x" >&2; sleep 0.3; echo "$x"; done`})
+	frame, fctx := startFrame(t, workerconfig.Config{Sh: frameScript(`echo "on $id" >&2; sleep 0.3; echo "{\"id\":$id,\"body\":\"$id\",\"done\":true}"`)})
+	line, lctx := startLine(t, workerconfig.Config{Sh: `while read x; do echo "on $x" >&2; sleep 0.3; echo "$x"; done`})
 	for name, do := range map[string]func(b *fakeBatch) error{
 		"frame": func(b *fakeBatch) error { return frame.handle(fctx, makeRecords("1", "2"), b) },
 		"line":  func(b *fakeBatch) error { return line.handle(lctx, makeRecords("1", "2"), b) },
@@ -407,7 +408,7 @@ func TestFrameRestartsBackOff(t *testing.T) {
 	tier.Slow(t)
 	t.Parallel()
 	var log bytes.Buffer
-	s, ctx := startFrame(t, Config{Sh: `read -r line; exit 3`, Log: newLineLogger(&log)})
+	s, ctx := startFrame(t, workerconfig.Config{Sh: `read -r line; exit 3`, Log: newLineLogger(&log)})
 	s.pool.MarkResponded()
 	begin := time.Now()
 	for range 4 {
@@ -433,7 +434,7 @@ func TestFrameRestartsBackOff(t *testing.T) {
 func TestFrameNeverEndsARecord(t *testing.T) {
 	tier.In(t, tier.E2E)
 	t.Parallel()
-	s, ctx := startFrame(t, Config{Sh: frameScript(`echo "{\"id\":$id,\"body\":\"x\"}"`), Deadline: 50 * time.Millisecond})
+	s, ctx := startFrame(t, workerconfig.Config{Sh: frameScript(`echo "{\"id\":$id,\"body\":\"x\"}"`), Deadline: 50 * time.Millisecond})
 	for kills := 1; ; kills++ {
 		b := newFakeBatch(2)
 		if err := s.handle(ctx, makeRecords("a", "b"), b); err != nil {

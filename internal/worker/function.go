@@ -19,11 +19,12 @@ import (
 	"weir/internal/worker/callfilter"
 	"weir/internal/worker/function"
 	"weir/internal/worker/proc"
+	"weir/internal/worker/workerconfig"
 )
 
 // resolveCommand finds the executable of the role, and sets the arguments and the environment of its processes in p,
 // whose limits must be set already.
-func resolveCommand(p *proc.Program, cfg Config) (err error) {
+func resolveCommand(p *proc.Program, cfg workerconfig.Config) (err error) {
 	p.Argv, p.Env, p.SlotEnv = cfg.Exec, buildEnv(cfg), slotEnvFunc(cfg)
 	if cfg.Sh != "" && cfg.IgnoresPipeFailures {
 		p.Argv = []string{"/bin/sh", "-c", cfg.Sh}
@@ -39,7 +40,7 @@ func resolveCommand(p *proc.Program, cfg Config) (err error) {
 }
 
 // resolveFunction replaces the command, a source file, by an interpreter that runs the embedded runner.
-func resolveFunction(p *proc.Program, cfg Config) error {
+func resolveFunction(p *proc.Program, cfg workerconfig.Config) error {
 	language, err := function.LanguageOf(cfg.Exec[0])
 	if err != nil {
 		return err
@@ -79,7 +80,7 @@ func resolveFunction(p *proc.Program, cfg Config) error {
 }
 
 // findExecutable is like lookUpExecutable, but searches the PATH in c.Env if there is one.
-func findExecutable(c Config, name string) (string, error) {
+func findExecutable(c workerconfig.Config, name string) (string, error) {
 	i := slices.IndexFunc(c.Env, func(kv string) bool { return strings.HasPrefix(kv, "PATH=") })
 	if i < 0 || strings.Contains(name, "/") {
 		return lookUpExecutable(name, c.Dir)
@@ -143,13 +144,13 @@ func notOnPathHint(name, dir string) string {
 }
 
 // tableSettings returns what the runner must know about a role that takes slices, or nil for any other role.
-func tableSettings(cfg Config, attempts int, deadline time.Duration) *function.TableSettings {
+func tableSettings(cfg workerconfig.Config, attempts int, deadline time.Duration) *function.TableSettings {
 	if cfg.Slices == nil {
 		return nil
 	}
-	document := cmp.Or(cfg.Document, new(Document))
+	document := cmp.Or(cfg.Document, new(workerconfig.Document))
 	settings := &function.TableSettings{
-		Input: cfg.Function.Input, Merges: document.Merge, Under: document.Under, Concurrency: WindowRecords,
+		Input: cfg.Function.Input, Merges: document.Merge, Under: document.Under, Concurrency: workerconfig.WindowRecords,
 		Attempts: attempts, MinBackoff: cfg.Slices.Backoff.Min.Seconds(), MaxBackoff: cfg.Slices.Backoff.Max.Seconds(),
 		Deadline: deadline.Seconds(), DetectsOutages: !cfg.Slices.IgnoresOutages, MaxSliceBytes: tableslice.MaxUncompressedBytes,
 	}

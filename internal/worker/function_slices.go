@@ -17,6 +17,7 @@ import (
 	"weir/internal/failure/deadreason"
 	"weir/internal/record/tableslice"
 	"weir/internal/worker/frame"
+	"weir/internal/worker/workerconfig"
 	"weir/stream"
 )
 
@@ -30,12 +31,12 @@ const (
 // sliceFunctionHandler is the handler of a function that takes slices.
 type sliceFunctionHandler struct {
 	*poolHandler
-	slices *Slices
+	slices *workerconfig.Slices
 	merges bool
 }
 
 // newSliceFunctionHandler returns the handler of a function with Config.Slices.
-func newSliceFunctionHandler(p *program, cfg Config) stream.Handler {
+func newSliceFunctionHandler(p *program, cfg workerconfig.Config) stream.Handler {
 	sequential := *cfg.Function
 	sequential.Threads = 0
 	cfg.Function, cfg.Batch, cfg.Capacity = &sequential, nil, 0

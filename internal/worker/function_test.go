@@ -15,6 +15,7 @@ import (
 	"weir/internal/tier"
 	"weir/internal/worker/frame"
 	"weir/internal/worker/pool"
+	"weir/internal/worker/workerconfig"
 	"weir/stream"
 )
 
@@ -27,7 +28,7 @@ def await_file(name):
 `
 
 // startFunctionRole runs the function f of a Python or JavaScript source until the test ends.
-func startFunctionRole(t *testing.T, cfg Config, source string) *gatedProgram {
+func startFunctionRole(t *testing.T, cfg workerconfig.Config, source string) *gatedProgram {
 	file, interpreter := "tasks.mjs", "node"
 	if !strings.Contains(source, "export ") {
 		file, interpreter, source = "tasks.py", "python3", pythonPrelude+source
@@ -35,7 +36,7 @@ func startFunctionRole(t *testing.T, cfg Config, source string) *gatedProgram {
 	tier.Need(t, interpreter)
 	cfg.Dir, cfg.Exec, cfg.Node = t.TempDir(), []string{file}, "n1"
 	if cfg.Function == nil {
-		cfg.Function = &Function{Name: "f"}
+		cfg.Function = &workerconfig.Function{Name: "f"}
 	}
 	if err := os.WriteFile(filepath.Join(cfg.Dir, file), []byte(source), 0o600); err != nil {
 		t.Fatal(err)
@@ -62,7 +63,7 @@ func (g *gatedProgram) call(attempt int, bodies ...string) *fakeBatch {
 func TestLoadingFunctionHoldsNoRecord(t *testing.T) {
 	tier.Slow(t)
 	t.Parallel()
-	g := startFunctionRole(t, Config{Procs: 2}, `
+	g := startFunctionRole(t, workerconfig.Config{Procs: 2}, `
 try: os.mkdir("first")
 except FileExistsError: mark("second")
 else: mark("slow"); time.sleep(600)
@@ -83,7 +84,7 @@ def f(n): return n`)
 func TestFailureDoesNotWaitForIdleLoader(t *testing.T) {
 	tier.Slow(t)
 	t.Parallel()
-	g := startFunctionRole(t, Config{Procs: 2}, "if os.environ['WEIR_SLOT'] == '1': time.sleep(600)\ndef f(n): raise ValueError")
+	g := startFunctionRole(t, workerconfig.Config{Procs: 2}, "if os.environ['WEIR_SLOT'] == '1': time.sleep(600)\ndef f(n): raise ValueError")
 	ctx, cancel := context.WithCancel(g.ctx)
 	g.calls.Go(func() { _ = g.handle(ctx, makeKeyedRecord("1", 1), newFakeBatch(1)) })
 	g.await("slot 1 loads", func() bool { return g.LoadingTime() > 0 })
@@ -98,7 +99,7 @@ func TestFailureDoesNotWaitForIdleLoader(t *testing.T) {
 func TestUnusedProcessIsReplacedAfterEdit(t *testing.T) {
 	tier.Slow(t)
 	t.Parallel()
-	g := startFunctionRole(t, Config{},
+	g := startFunctionRole(t, workerconfig.Config{},
 		"is_old = not os.path.exists('release')\nmark('loading')\nawait_file('release')\ndef f(n): return is_old")
 	ctx, cancel := context.WithCancel(g.ctx)
 	g.submitAsync(ctx, "1")
@@ -115,7 +116,7 @@ func TestUnusedProcessIsReplacedAfterEdit(t *testing.T) {
 func TestLoadingFunctionReturnsRecords(t *testing.T) {
 	tier.Slow(t)
 	t.Parallel()
-	g := startFunctionRole(t, Config{}, "await_file('release')\ndef f(n): return n")
+	g := startFunctionRole(t, workerconfig.Config{}, "await_file('release')\ndef f(n): return n")
 	ctx := takeover.WithCheck(g.ctx, func() bool { return true })
 	for _, body := range []string{"1", "2"} {
 		if err := g.handleOne(ctx, makeRecord(body), new(fakeEmitter)); !errors.Is(err, takeover.ErrLoading) {
@@ -148,7 +149,7 @@ func TestFailureToLoadBlamesNoRecord(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			g := startFunctionRole(t, Config{}, tc.source)
+			g := startFunctionRole(t, workerconfig.Config{}, tc.source)
 			b, starts := g.call(1, "1"), 1
 			for ; b.outcomes() == "r"; starts++ {
 				b = g.call(1, "1")
@@ -165,7 +166,7 @@ func TestFailureToLoadBlamesNoRecord(t *testing.T) {
 func TestFailedRetriesKeepTheProcess(t *testing.T) {
 	tier.Slow(t)
 	t.Parallel()
-	g := startFunctionRole(t, Config{}, "mark('loads')\ndef f(n):\n    if n: time.sleep(0.2); raise ValueError(n)")
+	g := startFunctionRole(t, workerconfig.Config{}, "mark('loads')\ndef f(n):\n    if n: time.sleep(0.2); raise ValueError(n)")
 	g.call(1, "0")
 	for attempt := 2; attempt <= 3; attempt++ {
 		if got := g.call(attempt, seq(8)...).outcomes(); got != "ffffffff" {
@@ -181,7 +182,7 @@ func TestFailedRetriesKeepTheProcess(t *testing.T) {
 func TestLastAttemptAvoidsFailingProcess(t *testing.T) {
 	tier.Slow(t)
 	t.Parallel()
-	g := startFunctionRole(t, Config{Procs: 2}, "def f(n):\n    assert n == 0 or os.environ['WEIR_SLOT'] == '0'")
+	g := startFunctionRole(t, workerconfig.Config{Procs: 2}, "def f(n):\n    assert n == 0 or os.environ['WEIR_SLOT'] == '0'")
 	for _, records := range [][]stream.Record{makeKeyedRecord("0", 1), makeKeyedRecord("0", 2), makeKeyedRecord("1", 1)} {
 		handleOrFail(t, g.ctx, g.frameHandler, records)
 	}
@@ -195,15 +196,15 @@ func TestOverdueAsyncCall(t *testing.T) {
 	t.Parallel()
 	const python = "mark('loads')\nlock = None\nasync def f(n):\n    global lock\n    lock = lock or asyncio.Lock()\n    "
 	for name, tc := range map[string]struct {
-		cfg          Config
+		cfg          workerconfig.Config
 		source, want string
 		loads        int
 	}{
-		"is cancelled":     {Config{}, python + "await asyncio.sleep(600 if n == 1 else 0)", "was cancelled", 1},
-		"holds a lock":     {Config{}, python + "async with lock: await asyncio.sleep(600 if n == 1 else 0)", "was cancelled", 1},
-		"has side effects": {Config{NonIdempotent: true}, python + "await asyncio.sleep(600 if n == 1 else 0)", "was killed", 2},
-		"blocks its loop":  {Config{Capacity: 1}, python + "time.sleep(600 if n == 1 else 0)", "was killed", 2},
-		"in JavaScript": {Config{}, `import fs from "node:fs"; fs.appendFileSync("loads", "\n");
+		"is cancelled":     {workerconfig.Config{}, python + "await asyncio.sleep(600 if n == 1 else 0)", "was cancelled", 1},
+		"holds a lock":     {workerconfig.Config{}, python + "async with lock: await asyncio.sleep(600 if n == 1 else 0)", "was cancelled", 1},
+		"has side effects": {workerconfig.Config{NonIdempotent: true}, python + "await asyncio.sleep(600 if n == 1 else 0)", "was killed", 2},
+		"blocks its loop":  {workerconfig.Config{Capacity: 1}, python + "time.sleep(600 if n == 1 else 0)", "was killed", 2},
+		"in JavaScript": {workerconfig.Config{}, `import fs from "node:fs"; fs.appendFileSync("loads", "\n");
 			export async function f(n) { if (n === 1) await new Promise(() => {}); }`, "was cancelled", 1},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -225,7 +226,7 @@ func TestOverdueAsyncCall(t *testing.T) {
 func TestProcessWhoseCallsKeepHangingIsReplaced(t *testing.T) {
 	tier.Slow(t)
 	t.Parallel()
-	g := startFunctionRole(t, Config{Deadline: 400 * time.Millisecond}, `let lock = Promise.resolve();
+	g := startFunctionRole(t, workerconfig.Config{Deadline: 400 * time.Millisecond}, `let lock = Promise.resolve();
 		export const f = (n) => (lock = lock.then(() => (n === 0 ? new Promise(() => {}) : n)));`)
 	for n := 0; g.call(1, strconv.Itoa(n)).outcomes() != "s"; n++ {
 	}
@@ -245,7 +246,7 @@ func TestFailingCloseFailsTheAudit(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			g := startFunctionRole(t, Config{Deadline: tc.deadline}, "def f(n): pass\ndef close(): "+tc.body)
+			g := startFunctionRole(t, workerconfig.Config{Deadline: tc.deadline}, "def f(n): pass\ndef close(): "+tc.body)
 			g.call(1, "1")
 			for range 2 { // The failure lasts, because the request may be repeated.
 				err := g.Audit(g.ctx)
@@ -261,7 +262,7 @@ func TestThreadsMakeConcurrentCalls(t *testing.T) {
 	tier.Slow(t)
 	t.Parallel()
 	for _, isNonIdempotent := range []bool{false, true} {
-		cfg := Config{Function: &Function{Name: "f", Threads: 4}, NonIdempotent: isNonIdempotent}
+		cfg := workerconfig.Config{Function: &workerconfig.Function{Name: "f", Threads: 4}, NonIdempotent: isNonIdempotent}
 		g := startFunctionRole(t, cfg, "def f(n):\n    mark(f'began-{n}'); await_file('release')")
 		ctx, cancel := context.WithCancel(g.ctx)
 		b := g.submitAsync(ctx, seq(9)...)
@@ -278,7 +279,7 @@ func TestThreadsMakeConcurrentCalls(t *testing.T) {
 func TestOverdueThreadLetsOthersFinish(t *testing.T) {
 	tier.Slow(t)
 	t.Parallel()
-	g := startFunctionRole(t, Config{Function: &Function{Name: "f", Threads: 2}, Deadline: 2 * time.Second}, `mark('loads')
+	g := startFunctionRole(t, workerconfig.Config{Function: &workerconfig.Function{Name: "f", Threads: 2}, Deadline: 2 * time.Second}, `mark('loads')
 def f(n, context):
     mark(f'began-{n}')
     if n == 1: time.sleep(600)
@@ -291,11 +292,11 @@ def f(n, context):
 func TestLoadMakesNoCall(t *testing.T) {
 	tier.Slow(t)
 	t.Parallel()
-	g := startFunctionRole(t, Config{}, "mark('loads')\ndef f(n): mark('calls')")
+	g := startFunctionRole(t, workerconfig.Config{}, "mark('loads')\ndef f(n): mark('calls')")
 	if err := errors.Join(g.pool.Load(g.ctx), g.pool.Load(g.ctx)); err != nil || g.marks("loads") != 1 || g.marks("calls") != 0 {
 		t.Errorf("got %v after %d loads and %d calls, want one load", err, g.marks("loads"), g.marks("calls"))
 	}
-	broken := startFunctionRole(t, Config{}, "import shop_missing")
+	broken := startFunctionRole(t, workerconfig.Config{}, "import shop_missing")
 	if err := broken.pool.Load(broken.ctx); !errors.Is(err, pool.ErrCannotLoad) {
 		t.Errorf("got %v, want a failure to load", err)
 	}
@@ -305,7 +306,7 @@ func TestLoadMakesNoCall(t *testing.T) {
 func TestWaitingRecordsAreGivenBack(t *testing.T) {
 	tier.Slow(t)
 	t.Parallel()
-	g := startFunctionRole(t, Config{Procs: 3}, `
+	g := startFunctionRole(t, workerconfig.Config{Procs: 3}, `
 def f(n):
     mark("calls")
     if n in (2000, 2001, 2002):

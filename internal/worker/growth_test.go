@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"weir/internal/tier"
+	"weir/internal/worker/workerconfig"
 )
 
 func TestCostGrowsLinearly(t *testing.T) {
@@ -20,14 +21,17 @@ func TestCostGrowsLinearly(t *testing.T) {
 		return func() { must(h(t.Context(), makeRecord(body), &fakeEmitter{hasErrEdge: true})) }
 	}
 	each := func(sh, body string) func() {
-		p, _ := newTestProgram(t, Config{Sh: sh})
+		p, _ := newTestProgram(t, workerconfig.Config{Sh: sh})
 		return handles(p.HandleOne, body)
 	}
-	line := func(body string) func() { l, _ := startLine(t, Config{Sh: "cat"}); return handles(l.handleOne, body) }
+	line := func(body string) func() {
+		l, _ := startLine(t, workerconfig.Config{Sh: "cat"})
+		return handles(l.handleOne, body)
+	}
 	parses := func(answer string) func() {
 		dir := t.TempDir()
 		must(os.WriteFile(filepath.Join(dir, "rest"), []byte(strings.TrimPrefix(answer, `{"id":1,`)+"\n"), 0o600))
-		frames, _ := startFrame(t, Config{Dir: dir, RecordMax: 64 << 20, Sh: frameScript(`printf '{"id":%s,"done":true,' $id; cat rest`)})
+		frames, _ := startFrame(t, workerconfig.Config{Dir: dir, RecordMax: 64 << 20, Sh: frameScript(`printf '{"id":%s,"done":true,' $id; cat rest`)})
 		return handles(frames.handleOne, "a")
 	}
 	lines := func(n int) string { return strings.Repeat("{\"a\":1}\n", n) + "{}" }

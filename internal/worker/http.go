@@ -22,13 +22,14 @@ import (
 	"weir/internal/worker/callfilter"
 	"weir/internal/worker/endpoint"
 	"weir/internal/worker/proc"
+	"weir/internal/worker/workerconfig"
 	"weir/stream"
 )
 
 // newEndpointHandler returns the handler that posts each record to an endpoint, as worker.HTTP describes. With cfg.Batch or
 // cfg.Remember, the caller must wrap it.
-func newEndpointHandler(cfg HTTPConfig) (*httpHandler, error) {
-	cfg.Timeout = cmp.Or(cfg.Timeout, DeadlineDefault)
+func newEndpointHandler(cfg workerconfig.HTTPConfig) (*httpHandler, error) {
+	cfg.Timeout = cmp.Or(cfg.Timeout, workerconfig.DeadlineDefault)
 	cfg.RecordMax = cmp.Or(cfg.RecordMax, stream.RecordBytesMax)
 	cfg.Attempts = cmp.Or(cfg.Attempts, stream.AttemptsDefault)
 	cfg.Capacity = cmp.Or(cfg.Capacity, stream.CapacityDefault)
@@ -40,7 +41,7 @@ func newEndpointHandler(cfg HTTPConfig) (*httpHandler, error) {
 		if cfg.Batch != nil {
 			return nil, errors.New("worker: fields Body and Batch: only one of them may be set")
 		}
-		cfg.Document = cmp.Or(cfg.Document, new(Document))
+		cfg.Document = cmp.Or(cfg.Document, new(workerconfig.Document))
 	}
 	h := &httpHandler{cfg: cfg, readsJSON: strings.Contains(cfg.URL, "{json:")}
 	h.limits, h.Splitter = NewEndpoint(cfg), NewSplitter(cfg.Document, cfg.Role, cfg.NonIdempotent)
@@ -71,7 +72,7 @@ func newEndpointHandler(cfg HTTPConfig) (*httpHandler, error) {
 // httpHandler is the handler that posts records to an endpoint. Its settings are immutable after construction.
 type httpHandler struct {
 	stream.Handler
-	cfg       HTTPConfig // with its defaults filled in
+	cfg       workerconfig.HTTPConfig // with its defaults filled in
 	limits    *program
 	Splitter  *Splitter // nil if records are arbitrary text
 	readsJSON bool      // the URL template or the endpoint parses records as JSON

@@ -20,11 +20,12 @@ import (
 
 	"weir/internal/servertest"
 	"weir/internal/tier"
+	"weir/internal/worker/workerconfig"
 	"weir/stream"
 )
 
 // startHTTP runs a handler for cfg until the test ends.
-func startHTTP(t *testing.T, cfg HTTPConfig) (*httpHandler, context.Context) {
+func startHTTP(t *testing.T, cfg workerconfig.HTTPConfig) (*httpHandler, context.Context) {
 	t.Helper()
 	h, err := newHTTPHandler(cfg)
 	if err != nil {
@@ -57,7 +58,7 @@ func TestHTTP(t *testing.T) {
 		}
 	})
 	url = strings.Replace(url, "http://", "http://me:secret@", 1) + "/in?x=1"
-	h, ctx := startHTTP(t, HTTPConfig{URL: url, Header: map[string]string{"content-type": "application/json"}})
+	h, ctx := startHTTP(t, workerconfig.HTTPConfig{URL: url, Header: map[string]string{"content-type": "application/json"}})
 	id := strings.Repeat("000000000000000a", 5)
 	for in, want := range map[string]string{
 		"empty": "", "newline": `""`, "lines": `"a\nb\n"`, "created": `"new"`,
@@ -89,7 +90,7 @@ func TestHTTPStatus(t *testing.T) {
 		w.WriteHeader(status)
 		fmt.Fprint(w, "because\n of it "+strings.Repeat("x", 1000))
 	})
-	h, ctx := startHTTP(t, HTTPConfig{URL: url + "/?token=secret"})
+	h, ctx := startHTTP(t, workerconfig.HTTPConfig{URL: url + "/?token=secret"})
 	for status, want := range map[int]int{
 		200: 0, 204: 0, 307: 1, 301: 1, 304: 1, 400: 1, 413: 1, 422: 1, 401: 75, 303: 65, 403: 1, 404: 1, 408: 75, 425: 75, 429: 75, 503: 75,
 		500: 1, 502: 75, 504: 1,
@@ -121,7 +122,7 @@ func TestHTTPBlock(t *testing.T) {
 			}
 			_, _ = w.Write(bytes.ToUpper(body))
 		})
-		h, ctx := startHTTP(t, HTTPConfig{URL: url})
+		h, ctx := startHTTP(t, workerconfig.HTTPConfig{URL: url})
 		r := makeRecord("a\nbad\nc\nd\nbad\n" + strings.Repeat("e\n", 20) + "f")
 		r.Attempt = tc.attempt
 		var em fakeEmitter
@@ -150,7 +151,7 @@ func TestHTTPResendsAtMostOnce(t *testing.T) {
 			together.Done()
 			together.Wait()
 		})
-		h, ctx := startHTTP(t, HTTPConfig{URL: url + "/{json:id}", Method: method})
+		h, ctx := startHTTP(t, workerconfig.HTTPConfig{URL: url + "/{json:id}", Method: method})
 		var group sync.WaitGroup
 		for range 8 {
 			group.Go(func() { _ = h.handle(ctx, makeRecord(`{"id":1}`), discardEmitter{}) })
@@ -180,7 +181,7 @@ func TestHTTPURLPlaceholders(t *testing.T) {
 		}
 		fmt.Fprintln(w, r.Method, r.RequestURI, r.ContentLength)
 	})
-	h, ctx := startHTTP(t, HTTPConfig{URL: url + "/u/{json:id}", Method: "get", Dead: []int{404}, Retry: []int{409}})
+	h, ctx := startHTTP(t, workerconfig.HTTPConfig{URL: url + "/u/{json:id}", Method: "get", Dead: []int{404}, Retry: []int{409}})
 	r := makeRecord(`{"id":"a/b"}` + "\n" + `{"id":".."}` + "\n" + `{"id":"gone"}` + "\n{}")
 	var em fakeEmitter
 	if err := h.handle(ctx, r, &em); stream.ExitCode(err) != 75 || len(em.outs) > 0 {
@@ -198,7 +199,7 @@ func TestHTTPURLPlaceholders(t *testing.T) {
 // A response may be as large as the record limit.
 func TestHTTPRecordMax(t *testing.T) {
 	url := startServer(t, func(w http.ResponseWriter, r *http.Request) { _, _ = io.Copy(w, r.Body) })
-	h, ctx := startHTTP(t, HTTPConfig{URL: url, RecordMax: 8})
+	h, ctx := startHTTP(t, workerconfig.HTTPConfig{URL: url, RecordMax: 8})
 	for in, want := range map[string]string{
 		"12345678": `"12345678"`, "12345678\n": `"12345678"`, "123456789": "", "12345678\nx": "", "12345678\n\n": "",
 	} {
@@ -266,7 +267,7 @@ func TestHTTPBadEndpoints(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
-			h, ctx := startHTTP(t, HTTPConfig{URL: startRawServer(t, tc.response, tc.more), Timeout: time.Second})
+			h, ctx := startHTTP(t, workerconfig.HTTPConfig{URL: startRawServer(t, tc.response, tc.more), Timeout: time.Second})
 			var em fakeEmitter
 			err := h.handle(ctx, makeRecord("a"), &em)
 			if got := errText(err); !strings.Contains(got, tc.err) || tc.err == "" && got != "" {
@@ -286,7 +287,7 @@ func TestHTTPBadEndpoints(t *testing.T) {
 func TestHTTPUnreachableEndpointBlamesNoRecord(t *testing.T) {
 	addr := servertest.FreeAddr()
 	for _, url := range []string{"http://" + addr, "https://" + addr, "http://no..host"} { // the last name fails without a DNS query
-		h, ctx := startHTTP(t, HTTPConfig{URL: url})
+		h, ctx := startHTTP(t, workerconfig.HTTPConfig{URL: url})
 		if err := h.handle(ctx, makeRecord("a"), &fakeEmitter{}); stream.ExitCode(err) != 75 || !strings.Contains(err.Error(), "the server cannot be reached (") {
 			t.Errorf("error %v with code %d", err, stream.ExitCode(err))
 		}
@@ -296,7 +297,7 @@ func TestHTTPUnreachableEndpointBlamesNoRecord(t *testing.T) {
 // If the server closes a reused connection, the request is resent on another without counting an attempt.
 func TestHTTPStaleConnections(t *testing.T) {
 	url := startRawServer(t, "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok", func(c net.Conn) { _, _ = c.Read(make([]byte, 1)) })
-	h, ctx := startHTTP(t, HTTPConfig{URL: url, Capacity: 1})
+	h, ctx := startHTTP(t, workerconfig.HTTPConfig{URL: url, Capacity: 1})
 	for i := range 500 {
 		if err := h.handle(ctx, makeRecord("a"), discardEmitter{}); err != nil {
 			t.Fatalf("record %d: %v", i, err)
@@ -332,7 +333,7 @@ func TestHTTPReusesAndClosesConnections(t *testing.T) {
 	}
 	s.Start()
 	defer s.Close()
-	h, err := newHTTPHandler(HTTPConfig{URL: s.URL, Capacity: 4})
+	h, err := newHTTPHandler(workerconfig.HTTPConfig{URL: s.URL, Capacity: 4})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -367,7 +368,7 @@ func TestHTTPReusesAndClosesConnections(t *testing.T) {
 
 func TestHTTPConfigErrors(t *testing.T) {
 	for _, url := range []string{"", "x", "ftp://h/", "http://", "http://me:secret@[::1", "unix:/x"} {
-		_, err := HTTP(HTTPConfig{URL: url})
+		_, err := HTTP(workerconfig.HTTPConfig{URL: url})
 		if !errors.As(err, new(*stream.ConfigError)) || strings.Contains(err.Error(), "secret") {
 			t.Errorf("%q: %v", url, err)
 		}
@@ -376,14 +377,14 @@ func TestHTTPConfigErrors(t *testing.T) {
 	s.Config.ErrorLog = log.New(io.Discard, "", 0)
 	s.StartTLS()
 	defer s.Close()
-	h, ctx := startHTTP(t, HTTPConfig{URL: s.URL})
+	h, ctx := startHTTP(t, workerconfig.HTTPConfig{URL: s.URL})
 	if err := h.handle(ctx, makeRecord("a"), discardEmitter{}); !errors.As(err, new(*stream.ConfigError)) {
 		t.Errorf("a certificate that nobody signed: %v", err)
 	}
 }
 
 // newHTTPHandler is like HTTP, but returns the concrete type for tests that inspect it.
-func newHTTPHandler(cfg HTTPConfig) (*httpHandler, error) {
+func newHTTPHandler(cfg workerconfig.HTTPConfig) (*httpHandler, error) {
 	h, err := HTTP(cfg)
 	p, _ := h.(*httpHandler)
 	return p, err

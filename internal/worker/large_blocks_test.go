@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"weir/internal/tier"
+	"weir/internal/worker/workerconfig"
 	"weir/stream"
 )
 
@@ -29,7 +30,7 @@ func TestLargeBlock(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			runs := filepath.Join(t.TempDir(), "runs")
-			p, ctx := newTestProgram(t, Config{Sh: "echo >>" + runs + "; " + tc.sh, BlockMax: 4 << 20})
+			p, ctx := newTestProgram(t, workerconfig.Config{Sh: "echo >>" + runs + "; " + tc.sh, BlockMax: 4 << 20})
 			r := makeRecord(block)
 			r.Header = map[string]string{"host": "h"}
 			var em fakeEmitter
@@ -52,7 +53,7 @@ func TestLargeBlock(t *testing.T) {
 
 // The dead letters of a large block that fails entirely are small enough to be replayed.
 func TestFailedLargeBlockBecomesSeveralDeadLetters(t *testing.T) {
-	p, ctx := newTestProgram(t, Config{Sh: "exit 3", RecordMax: 4, BlockMax: 100, Attempts: 1})
+	p, ctx := newTestProgram(t, workerconfig.Config{Sh: "exit 3", RecordMax: 4, BlockMax: 100, Attempts: 1})
 	var em fakeEmitter
 	if err := p.handle(ctx, makeRecord("a\nb\ncde\n\n"), &em); err != nil || formatOutputs(&em) != `dead1-2:"a\nb"dead3-4:"cde\n"dead5:""` {
 		t.Errorf("%s, %v", formatOutputs(&em), err)
@@ -67,7 +68,7 @@ func TestStderrOfALargeBlock(t *testing.T) {
 	const lines = 2048
 	block := strings.Repeat(strings.Repeat("x", 1023)+"\n", lines-1) + "last"
 	for _, sh := range []string{"cat >&2", `[ "$(tee /dev/stderr | wc -l)" -lt 2048 ] || exit 65`} {
-		p, ctx := newTestProgram(t, Config{Sh: sh, BlockMax: 4 << 20})
+		p, ctx := newTestProgram(t, workerconfig.Config{Sh: sh, BlockMax: 4 << 20})
 		em := fakeEmitter{hasErrEdge: true}
 		if err := p.handle(ctx, makeRecord(block), &em); err != nil || len(em.outs) != lines {
 			t.Errorf("%s: %d lines at the port err, %v; want %d", sh, len(em.outs), err, lines)

@@ -7,6 +7,7 @@ import (
 
 	"weir/internal/base/platform"
 	"weir/internal/tier"
+	"weir/internal/worker/workerconfig"
 )
 
 // A skipped line and a surplus one leave the count right. No record may get the response to another, in either order.
@@ -17,7 +18,7 @@ func TestLockstepShiftsNoResponse(t *testing.T) {
 		t.Skip("this system does not show whether a process has finished a line")
 	}
 	const script = `while read x; do case $x in mute) ;; twice) echo $x; echo $x;; late) echo $x; sleep 0.05; echo $x;; *) echo $x;; esac; done`
-	for _, cfg := range []Config{{Document: &Document{Merge: true}}, {Remember: &Remember{}}} {
+	for _, cfg := range []workerconfig.Config{{Document: &workerconfig.Document{Merge: true}}, {Remember: &workerconfig.Remember{}}} {
 		for _, input := range []string{"a mute b twice c", "a twice b mute c", "late b mute"} {
 			t.Run(input, func(t *testing.T) {
 				t.Parallel()
@@ -39,7 +40,7 @@ func TestLockstepShiftsNoResponse(t *testing.T) {
 
 func TestLockstepSendsRecordsOfAnySize(t *testing.T) {
 	t.Parallel()
-	_, handle := startPool(t, Config{Line: true, Procs: 1, Exec: []string{"cat"}, Remember: &Remember{}})
+	_, handle := startPool(t, workerconfig.Config{Line: true, Procs: 1, Exec: []string{"cat"}, Remember: &workerconfig.Remember{}})
 	bodies := []string{"a", strings.Repeat("x", 300_000), "", strings.Repeat("y", 4<<10-1), "b\nc", "d"}
 	b := handle(makeRecords(bodies...))
 	for i, body := range bodies {
@@ -53,7 +54,7 @@ func TestLockstepSendsRecordsOfAnySize(t *testing.T) {
 func TestLockstepContinuesAfterStdinIsClosed(t *testing.T) {
 	tier.Slow(t)
 	t.Parallel()
-	_, handle := startPool(t, Config{Line: true, Procs: 1, Remember: &Remember{},
+	_, handle := startPool(t, workerconfig.Config{Line: true, Procs: 1, Remember: &workerconfig.Remember{},
 		Sh: `while read x; do [ $x != slow ] || read never; echo $x; done`})
 	if got := handle(makeRecords("a", "slow", "b", "c")).summary(); got != `"a""slow""b""c"` {
 		t.Errorf("got %s", got)
@@ -64,7 +65,7 @@ func TestLockstepContinuesAfterStdinIsClosed(t *testing.T) {
 func TestLineSlowFirstResponse(t *testing.T) {
 	tier.Slow(t)
 	t.Parallel()
-	l, ctx := startLine(t, Config{Sh: `while read x; do sleep 0.2; echo "$x"; done`})
+	l, ctx := startLine(t, workerconfig.Config{Sh: `while read x; do sleep 0.2; echo "$x"; done`})
 	l.protocol.FirstResponseTimeout = 20 * time.Millisecond
 	b := newFakeBatch(1)
 	if err := l.handle(ctx, makeRecords("a"), b); err != nil || b.summary() != `"a"` {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"weir/internal/tier"
+	"weir/internal/worker/workerconfig"
 	"weir/stream"
 )
 
@@ -14,7 +15,7 @@ import (
 func TestLineSlowProcessGetsFullDeadlineOnceRoleResponds(t *testing.T) {
 	tier.In(t, tier.E2E)
 	t.Parallel()
-	l, ctx := startLine(t, Config{Procs: 2, Sh: `while read x; do test "$x" = slow && sleep 3; echo "$x"; done`})
+	l, ctx := startLine(t, workerconfig.Config{Procs: 2, Sh: `while read x; do test "$x" = slow && sleep 3; echo "$x"; done`})
 	l.protocol.FirstResponseTimeout = time.Second
 	slow, fast := newFakeBatch(1), newFakeBatch(1)
 	var done sync.WaitGroup
@@ -30,7 +31,7 @@ func TestLineSlowProcessGetsFullDeadlineOnceRoleResponds(t *testing.T) {
 // retried line by line.
 func TestLineExit65BlamesOnlyIsolatedLines(t *testing.T) {
 	t.Parallel()
-	l, ctx := startLine(t, Config{Sh: `while read x; do test "$x" = bad && exit 65; echo "$x"; done`})
+	l, ctx := startLine(t, workerconfig.Config{Sh: `while read x; do test "$x" = bad && exit 65; echo "$x"; done`})
 	l.protocol.SilenceTimeout = time.Minute // so that a slow program is not suspected of skipping a line
 	for _, tc := range []struct {
 		body    string
@@ -67,7 +68,7 @@ func TestLineMiscountFailsTaskAndIsolatesBadLine(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
-			l, ctx := startLine(t, Config{Sh: tc.sh})
+			l, ctx := startLine(t, workerconfig.Config{Sh: tc.sh})
 			if err := l.handle(ctx, makeRecords("first"), newFakeBatch(1)); err != nil {
 				t.Fatal(err)
 			}
@@ -101,7 +102,7 @@ func TestLineMiscountFailsTaskAndIsolatesBadLine(t *testing.T) {
 // Port err receives every stderr line, including the last, although stderr and the response use different pipes.
 func TestLineEmitsAllStderrOnErrPort(t *testing.T) {
 	t.Parallel()
-	l, ctx := startLine(t, Config{Sh: `while read x; do seq 300 >&2; echo "$x"; done`})
+	l, ctx := startLine(t, workerconfig.Config{Sh: `while read x; do seq 300 >&2; echo "$x"; done`})
 	for range 5 {
 		b := newFakeBatch(2)
 		b.emitters[0].hasErrEdge, b.emitters[1].hasErrEdge = true, true
@@ -126,7 +127,7 @@ func TestLineBlockLosesOnlyBadLines(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
-			l, ctx := startLine(t, Config{Sh: tc.sh, RecordMax: 20})
+			l, ctx := startLine(t, workerconfig.Config{Sh: tc.sh, RecordMax: 20})
 			rs := makeRecords("a\nbad1\n\nbad2\nb")
 			for rs[0].Attempt = 1; ; rs[0].Attempt++ {
 				b := newFakeBatch(1)

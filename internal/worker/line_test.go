@@ -15,11 +15,12 @@ import (
 	"weir/internal/base/pipes"
 	"weir/internal/tier"
 	"weir/internal/worker/pool"
+	"weir/internal/worker/workerconfig"
 	"weir/stream"
 )
 
 // startLine runs a program in mode line until the test ends.
-func startLine(t *testing.T, cfg Config) (*lineHandler, context.Context) {
+func startLine(t *testing.T, cfg workerconfig.Config) (*lineHandler, context.Context) {
 	t.Helper()
 	cfg.Line = true
 	if cfg.Procs == 0 {
@@ -44,18 +45,18 @@ func TestLinePrograms(t *testing.T) {
 	t.Parallel()
 	for _, tc := range []struct {
 		name string
-		cfg  Config
+		cfg  workerconfig.Config
 		in   []string
 		want string
 	}{
-		{"cat", Config{Exec: []string{"cat"}}, []string{"a", "", "b\x00\r"}, `"a""""b\x00\r"`},
-		{"blocks", Config{Exec: []string{"cat"}}, []string{"a\nb", "c", "\n\n", "d\n"}, `"a\nb""c""\n\n""d\n"`},
-		{"sed", Config{Exec: []string{"sed", "-u", "s/a/b/"}}, []string{"a", "aa\nca"}, `"b""ba\ncb"`},
-		{"awk that counts", Config{Exec: []string{"mawk", "-Winteractive", "{print NR, $0}"}}, []string{"a", "b", "c\nd"}, `"1 a""2 b""3 c\n4 d"`},
-		{"python", Config{Exec: []string{"python3", "-c", pythonScript}}, []string{"a", "b"}, `"A""B"`},
-		{"jq", Config{Exec: []string{"jq", "--unbuffered", "-c", ".a"}}, []string{`{"a":1}`, `{"b":2}`}, `"1""null"`},
-		{"perl", Config{Exec: []string{"perl", "-pe", "$| = 1; s/a/b/"}}, []string{"a"}, `"b"`},
-		{"a shell's pipe", Config{Sh: "sed -u s/a/b/ | sed -u s/b/c/"}, []string{"a", "b"}, `"c""c"`},
+		{"cat", workerconfig.Config{Exec: []string{"cat"}}, []string{"a", "", "b\x00\r"}, `"a""""b\x00\r"`},
+		{"blocks", workerconfig.Config{Exec: []string{"cat"}}, []string{"a\nb", "c", "\n\n", "d\n"}, `"a\nb""c""\n\n""d\n"`},
+		{"sed", workerconfig.Config{Exec: []string{"sed", "-u", "s/a/b/"}}, []string{"a", "aa\nca"}, `"b""ba\ncb"`},
+		{"awk that counts", workerconfig.Config{Exec: []string{"mawk", "-Winteractive", "{print NR, $0}"}}, []string{"a", "b", "c\nd"}, `"1 a""2 b""3 c\n4 d"`},
+		{"python", workerconfig.Config{Exec: []string{"python3", "-c", pythonScript}}, []string{"a", "b"}, `"A""B"`},
+		{"jq", workerconfig.Config{Exec: []string{"jq", "--unbuffered", "-c", ".a"}}, []string{`{"a":1}`, `{"b":2}`}, `"1""null"`},
+		{"perl", workerconfig.Config{Exec: []string{"perl", "-pe", "$| = 1; s/a/b/"}}, []string{"a"}, `"b"`},
+		{"a shell's pipe", workerconfig.Config{Sh: "sed -u s/a/b/ | sed -u s/b/c/"}, []string{"a", "b"}, `"c""c"`},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			if len(tc.cfg.Exec) > 0 {
@@ -104,7 +105,7 @@ func TestLineErrors(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
-			l, ctx := startLine(t, Config{Sh: tc.sh})
+			l, ctx := startLine(t, workerconfig.Config{Sh: tc.sh})
 			if strings.Contains(tc.want, "for 1s") {
 				l.protocol.FirstResponseTimeout = time.Second
 			}
@@ -130,7 +131,7 @@ func TestLineErrors(t *testing.T) {
 func TestLineRecordMax(t *testing.T) {
 	t.Parallel()
 	for _, in := range []string{"1234567", "123\n567", "12345678", "1\n12345678", "1\n3\n5\n78"} {
-		l, ctx := startLine(t, Config{Exec: []string{"cat"}, RecordMax: 7})
+		l, ctx := startLine(t, workerconfig.Config{Exec: []string{"cat"}, RecordMax: 7})
 		b := newFakeBatch(1)
 		if err := l.handle(ctx, makeRecords(in), b); err != nil {
 			t.Fatal(err)
@@ -165,7 +166,7 @@ func TestLineSlowPrograms(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
-			l, ctx := startLine(t, Config{Sh: tc.sh, Deadline: max(tc.deadline, 0)})
+			l, ctx := startLine(t, workerconfig.Config{Sh: tc.sh, Deadline: max(tc.deadline, 0)})
 			switch tc.deadline {
 			case 0:
 				l.protocol.FirstResponseTimeout = 500 * time.Millisecond
@@ -188,7 +189,7 @@ func TestLineLargeVolumeStaysInOrder(t *testing.T) {
 	tier.Slow(t)
 	t.Parallel()
 	for _, procs := range []int{1, 3} {
-		l, ctx := startLine(t, Config{Exec: []string{"cat"}, Procs: procs, RecordMax: 8 << 20})
+		l, ctx := startLine(t, workerconfig.Config{Exec: []string{"cat"}, Procs: procs, RecordMax: 8 << 20})
 		l.pool.MarkResponded()
 		var group sync.WaitGroup
 		for g := range 4 {
@@ -231,7 +232,7 @@ func TestLineRestarts(t *testing.T) {
 			t.Errorf("the log has %s", got)
 		}
 	})
-	l, ctx := startLine(t, Config{Sh: `read x; test -e ` + broken + ` && exit 3; echo "$$ $x"`, Log: newLineLogger(&log), Role: "r"})
+	l, ctx := startLine(t, workerconfig.Config{Sh: `read x; test -e ` + broken + ` && exit 3; echo "$$ $x"`, Log: newLineLogger(&log), Role: "r"})
 	pids := make(map[string]bool)
 	for len(pids) < 4 {
 		b := newFakeBatch(1)
@@ -262,7 +263,7 @@ func TestLineRestarts(t *testing.T) {
 // A record that has failed before is sent alone, so that a crash it causes affects no other record.
 func TestLineRetriedRecordRunsAlone(t *testing.T) {
 	t.Parallel()
-	l, ctx := startLine(t, Config{Sh: `while read x; do test "$x" = bad && exit 3; echo "$x"; done`})
+	l, ctx := startLine(t, workerconfig.Config{Sh: `while read x; do test "$x" = bad && exit 3; echo "$x"; done`})
 	l.protocol.SilenceTimeout = time.Minute // so that a slow program is not suspected of skipping a line
 	rs := makeRecords("a", "bad", "b", "c")
 	b := newFakeBatch(len(rs))
@@ -287,7 +288,7 @@ func TestLineRetriedRecordRunsAlone(t *testing.T) {
 // A record that a process has no space for is not blamed for its exit. The next process receives it.
 func TestUnsentTaskMovesToNextProcess(t *testing.T) {
 	t.Parallel()
-	s, ctx := startFrame(t, Config{Sh: `if head -n 1 | grep -q bad; then exit 3; fi
+	s, ctx := startFrame(t, workerconfig.Config{Sh: `if head -n 1 | grep -q bad; then exit 3; fi
 		echo '{"id":1,"body":"good","done":true}'; cat >/dev/null`})
 	s.pool.MarkResponded()
 	b := handleOrFail(t, ctx, s, makeRecords("bad", strings.Repeat("x", pool.MaxInFlightBytes)))
@@ -300,7 +301,7 @@ func TestUnsentTaskMovesToNextProcess(t *testing.T) {
 func TestLineProgramThatNeverRespondsStopsRun(t *testing.T) {
 	tier.Slow(t)
 	t.Parallel()
-	l, ctx := startLine(t, Config{Sh: `read x; echo "no module" >&2; exit 1`})
+	l, ctx := startLine(t, workerconfig.Config{Sh: `read x; echo "no module" >&2; exit 1`})
 	for starts := 1; ; starts++ {
 		b := newFakeBatch(1)
 		if err := l.handle(ctx, makeRecords("a"), b); err != nil {
@@ -332,8 +333,8 @@ func TestLineShutdownClosesStdinThenKills(t *testing.T) {
 		t.Run(tc.name, func(t *testing.T) {
 			w := newExitWatcher(t)
 			t.Setenv("WATCH", w.path)
-			p, ctx := NewRole(t, Config{Sh: tc.sh, Procs: 1})
-			l := newLineHandler(p, Config{Sh: tc.sh})
+			p, ctx := NewRole(t, workerconfig.Config{Sh: tc.sh, Procs: 1})
+			l := newLineHandler(p, workerconfig.Config{Sh: tc.sh})
 			ctx, cancel := context.WithCancelCause(ctx)
 			why := errors.New("the node leaves")
 			done := make(chan error, 2) // buffered, because a failed test does not read it
@@ -366,8 +367,8 @@ func TestLineShutdownClosesStdinThenKills(t *testing.T) {
 
 // A batch that arrives while the role is stopping is not retained.
 func TestLineCancelled(t *testing.T) {
-	p, _ := NewRole(t, Config{Sh: "cat"})
-	l := newLineHandler(p, Config{Sh: "cat"})
+	p, _ := NewRole(t, workerconfig.Config{Sh: "cat"})
+	l := newLineHandler(p, workerconfig.Config{Sh: "cat"})
 	ctx, cancel := context.WithCancelCause(t.Context())
 	why := errors.New("why")
 	cancel(why)
@@ -389,8 +390,8 @@ func TestLineNothingStaysOpen(t *testing.T) {
 		return len(files)
 	}
 	round := func() {
-		p, ctx := NewRole(t, Config{Exec: []string{"cat"}, Procs: 3})
-		l := newLineHandler(p, Config{Exec: []string{"cat"}})
+		p, ctx := NewRole(t, workerconfig.Config{Exec: []string{"cat"}, Procs: 3})
+		l := newLineHandler(p, workerconfig.Config{Exec: []string{"cat"}})
 		ctx, cancel := context.WithCancel(ctx)
 		ran := make(chan struct{})
 		go func() { defer close(ran); _ = l.Run(ctx) }()

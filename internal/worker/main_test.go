@@ -8,6 +8,7 @@ import (
 	"go.uber.org/goleak"
 
 	"weir/internal/tier"
+	"weir/internal/worker/workerconfig"
 )
 
 func TestMain(m *testing.M) {
@@ -28,7 +29,7 @@ func TestNothingStaysOpen(t *testing.T) {
 		}
 		return len(files)
 	}
-	programs := []Config{
+	programs := []workerconfig.Config{
 		{Exec: []string{"cat"}},
 		{Exec: []string{"true"}},
 		{Sh: "echo x; exit 3"},

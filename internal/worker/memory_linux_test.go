@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"weir/internal/tier"
+	"weir/internal/worker/workerconfig"
 )
 
 // When the node and its program together run out of memory, the program is killed and its record fails, even though the
@@ -62,7 +63,7 @@ func runMemoryHeavyNode(t *testing.T, group string) {
 		t.Fatal(err)
 	}
 	defer func() { _ = unix.Munmap(ballast) }()
-	p, ctx := newTestProgram(t, Config{Sh: `read x; test "$x" = bad || { echo ok; exit; }; sleep 0.1; exec ` + memoryHogScript})
+	p, ctx := newTestProgram(t, workerconfig.Config{Sh: `read x; test "$x" = bad || { echo ok; exit; }; sleep 0.1; exec ` + memoryHogScript})
 	t.Log("handled:", p.HandleOne(ctx, makeRecord("bad"), &fakeEmitter{}))
 	var em fakeEmitter
 	if err := p.HandleOne(ctx, makeRecord("good"), &em); err != nil || formatOutputs(&em) != `"ok"` {

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"weir/internal/tier"
+	"weir/internal/worker/workerconfig"
 )
 
 // memoryHogScript allocates memory until it is stopped.
@@ -18,7 +19,7 @@ while True: x.append(bytearray(1 << 20))'`
 func TestMemoryLimit(t *testing.T) {
 	tier.In(t, tier.E2E)
 	tier.Need(t, "python3")
-	p, ctx := newTestProgram(t, Config{Sh: `ulimit -v 300000; read x; test "$x" = bad || { echo ok; exit; }; exec ` + memoryHogScript})
+	p, ctx := newTestProgram(t, workerconfig.Config{Sh: `ulimit -v 300000; read x; test "$x" = bad || { echo ok; exit; }; exec ` + memoryHogScript})
 	if err := p.HandleOne(ctx, makeRecord("bad"), &fakeEmitter{}); !strings.Contains(errText(err), "MemoryError") {
 		t.Errorf("error %v", err)
 	}
@@ -32,11 +33,11 @@ func TestMemoryLimit(t *testing.T) {
 func TestEndlessResponseUsesBoundedMemory(t *testing.T) {
 	tier.In(t, tier.E2E)
 	const much = "head -c 268435456 /dev/zero | tr '\\0' x"
-	each, ctx := newTestProgram(t, Config{Sh: much})
-	line, _ := startLine(t, Config{Sh: "read x; " + much})
-	frame, _ := startFrame(t, Config{Sh: "head -c 1 >/dev/null; " + much}) // waits for a request before it responds
-	stderr, _ := newTestProgram(t, Config{Sh: "exec >&2; " + much})
-	post, _ := startHTTP(t, HTTPConfig{URL: startRawServer(t, "HTTP/1.1 200 OK\r\n\r\n", func(c net.Conn) {
+	each, ctx := newTestProgram(t, workerconfig.Config{Sh: much})
+	line, _ := startLine(t, workerconfig.Config{Sh: "read x; " + much})
+	frame, _ := startFrame(t, workerconfig.Config{Sh: "head -c 1 >/dev/null; " + much}) // waits for a request before it responds
+	stderr, _ := newTestProgram(t, workerconfig.Config{Sh: "exec >&2; " + much})
+	post, _ := startHTTP(t, workerconfig.HTTPConfig{URL: startRawServer(t, "HTTP/1.1 200 OK\r\n\r\n", func(c net.Conn) {
 		for p := make([]byte, 1<<20); ; {
 			if _, err := c.Write(p); err != nil {
 				return

@@ -6,11 +6,12 @@ import (
 
 	"weir/internal/worker/docmerge"
 	"weir/internal/worker/proc"
+	"weir/internal/worker/workerconfig"
 	"weir/stream"
 )
 
 // newMergeHandler returns the handler of a merge role, which combines the Parts of each record.
-func newMergeHandler(cfg MergeConfig) stream.Handler {
+func newMergeHandler(cfg workerconfig.MergeConfig) stream.Handler {
 	// stream.Each calls the function for each record of a batch. withTombstoneBypass implements cfg.Tombstones.
 	return stream.Each(withTombstoneBypass(cfg.Tombstones, func(ctx context.Context, r stream.Record, e stream.Emitter) error {
 		if docmerge.HasNoResult(docmerge.Config(cfg), r.Parts) {

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"weir/internal/worker/docmerge"
+	"weir/internal/worker/workerconfig"
 	"weir/stream"
 )
 
@@ -58,7 +59,7 @@ func mergingRoles(responses ...string) branchStep {
 			respond := func(ctx context.Context, _ stream.Record, em stream.Emitter) error {
 				return em.Emit(ctx, stream.Out{Body: []byte(response)})
 			}
-			if err := NewSplitter(&Document{Merge: true}, "role", false).withDocuments(respond)(context.Background(), makeRecord(d.body), &fakeNoter{doc: d}); err != nil {
+			if err := NewSplitter(&workerconfig.Document{Merge: true}, "role", false).withDocuments(respond)(context.Background(), makeRecord(d.body), &fakeNoter{doc: d}); err != nil {
 				return err
 			}
 		}

@@ -9,6 +9,7 @@ import (
 
 	"weir/internal/tier"
 	"weir/internal/worker/docmerge"
+	"weir/internal/worker/workerconfig"
 	"weir/stream"
 )
 
@@ -50,7 +51,7 @@ func TestMergeCostGrowsLinearly(t *testing.T) {
 			}
 		},
 		"outputs of a document": func(n int) func() {
-			return handles(NewSplitter(&Document{Merge: true}, "role", false).withDocuments(func(ctx context.Context, _ stream.Record, em stream.Emitter) error {
+			return handles(NewSplitter(&workerconfig.Document{Merge: true}, "role", false).withDocuments(func(ctx context.Context, _ stream.Record, em stream.Emitter) error {
 				for i := range n {
 					must(em.Emit(ctx, stream.Out{Body: fmt.Appendf(nil, `{"i":%d}`, i)}))
 				}

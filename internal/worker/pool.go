@@ -20,12 +20,13 @@ import (
 	"weir/internal/worker/pool"
 	"weir/internal/worker/proc"
 	"weir/internal/worker/remember"
+	"weir/internal/worker/workerconfig"
 	"weir/stream"
 )
 
 // newLongRunning returns the handler of a program in mode line or frame that has no batches, slices or response cache. docs
 // may be nil.
-func newLongRunning(p *program, cfg Config, docs *Splitter) stream.Handler {
+func newLongRunning(p *program, cfg workerconfig.Config, docs *Splitter) stream.Handler {
 	switch {
 	case cfg.UsesFiles():
 		return newFileFunctionHandler(p, cfg)
@@ -181,7 +182,7 @@ type lineHandler struct {
 }
 
 // newLineHandler returns the handler of mode line for records of any text.
-func newLineHandler(p *program, cfg Config) *lineHandler {
+func newLineHandler(p *program, cfg workerconfig.Config) *lineHandler {
 	protocol := line.New(line.Config{
 		Config: poolConfig(p), Role: cfg.Role, Batched: cfg.Batch != nil, PairsResponses: pairsResponses(cfg),
 		UnbufferedCommand: shellcmd.UnbufferedHint(cfg.Exec, cfg.Sh), HadCountMismatch: &p.hadCountMismatch,
@@ -190,7 +191,7 @@ func newLineHandler(p *program, cfg Config) *lineHandler {
 }
 
 // pairsResponses reports whether each response is merged into its record, or stored under that record.
-func pairsResponses(c Config) bool {
+func pairsResponses(c workerconfig.Config) bool {
 	return c.Remember != nil || c.Document != nil && c.Document.Merge
 }
 
@@ -201,13 +202,13 @@ type frameHandler struct {
 }
 
 // newFrameHandler returns the handler of mode frame for records of any text.
-func newFrameHandler(p *program, cfg Config) *frameHandler {
+func newFrameHandler(p *program, cfg workerconfig.Config) *frameHandler {
 	settings := frame.Config{
 		Config: poolConfig(p), Capacity: cfg.Capacity, Batched: cfg.Batch != nil, EmitsDrops: pairsResponses(cfg),
-		MaxTaskRecords: WindowRecords / 2,
+		MaxTaskRecords: workerconfig.WindowRecords / 2,
 	}
 	if cfg.Remember != nil { // Only quick lines come in groups, so their frames can share one write.
-		settings.MaxTaskRecords = WindowRecords
+		settings.MaxTaskRecords = workerconfig.WindowRecords
 	}
 	var imports *remember.ImportTracker
 	if cfg.Function != nil {
@@ -234,7 +235,7 @@ func (h *frameHandler) IsSequential() bool { return h.protocol.IsSequential() }
 func (h *frameHandler) HasDefaultCapacity() bool { return h.protocol.HasDefaultCapacity() }
 
 // importHook returns the frame.Runner.OnImports that passes the modules of a function to its tracker.
-func importHook(cfg Config, tracker *remember.ImportTracker) func([]frame.Module) {
+func importHook(cfg workerconfig.Config, tracker *remember.ImportTracker) func([]frame.Module) {
 	return func(modules []frame.Module) {
 		for _, m := range modules {
 			if cfg.Function.Shipped && !isShippedModule(cfg, m.Path) { // The way from the shipped files means nothing to the caller.
@@ -248,13 +249,13 @@ func importHook(cfg Config, tracker *remember.ImportTracker) func([]frame.Module
 }
 
 // isShippedModule reports whether a path, relative to the working directory, stays within that directory or the project.
-func isShippedModule(cfg Config, path string) bool {
+func isShippedModule(cfg workerconfig.Config, path string) bool {
 	project := cfg.Function.ProjectDir
 	return filepath.IsLocal(path) || project != "" && strings.HasPrefix(filepath.Join(cfg.Dir, path), project+"/")
 }
 
 // loadFunction loads a function in a process that gets no record, and ends that process.
-func loadFunction(ctx context.Context, p *program, cfg Config) error {
+func loadFunction(ctx context.Context, p *program, cfg workerconfig.Config) error {
 	processes := newFrameHandler(p, cfg).pool
 	var group sync.WaitGroup
 	defer group.Wait()

@@ -12,12 +12,13 @@ import (
 
 	"weir/internal/tier"
 	"weir/internal/worker/pool"
+	"weir/internal/worker/workerconfig"
 	"weir/stream"
 )
 
 // startPool runs a long-running program until the test ends. It returns its pool, and a function that handles records.
 // The pool expects the role to reject the response "rejected".
-func startPool(t *testing.T, cfg Config) (*poolHandler, func([]stream.Record) *fakeBatch) {
+func startPool(t *testing.T, cfg workerconfig.Config) (*poolHandler, func([]stream.Record) *fakeBatch) {
 	t.Helper()
 	p, ctx := NewRole(t, cfg)
 	p.screenResponse = func(_ context.Context, _ *stream.Record, response []byte) error {
@@ -59,17 +60,17 @@ const (
 func TestUnreadRecordsUseNoAttempt(t *testing.T) {
 	t.Parallel()
 	for _, tc := range []struct {
-		cfg  Config
+		cfg  workerconfig.Config
 		want string
 	}{
-		{Config{Line: true, Sh: "exit 1"}, "rrr"},
-		{Config{Line: true, Sh: "exit 65"}, "rrr"},
-		{Config{Line: true, Sh: "read x; exit 1"}, "frr"},
-		{Config{Line: true, Sh: "read x; echo $x; read x; exit 1", Attempts: 1}, "ffr"},
-		{Config{Frame: true, Sh: "exit 1"}, "rrr"},
+		{workerconfig.Config{Line: true, Sh: "exit 1"}, "rrr"},
+		{workerconfig.Config{Line: true, Sh: "exit 65"}, "rrr"},
+		{workerconfig.Config{Line: true, Sh: "read x; exit 1"}, "frr"},
+		{workerconfig.Config{Line: true, Sh: "read x; echo $x; read x; exit 1", Attempts: 1}, "ffr"},
+		{workerconfig.Config{Frame: true, Sh: "exit 1"}, "rrr"},
 		// The third record may be left for the next process, which reads nothing.
-		{Config{Frame: true, Sh: "mkdir first && read x && read x; exit 1", Dir: t.TempDir()}, "ffr"},
-		{Config{Line: true, Sh: "exit 1", Batch: &Batch{3, time.Hour}}, "rrr"},
+		{workerconfig.Config{Frame: true, Sh: "mkdir first && read x && read x; exit 1", Dir: t.TempDir()}, "ffr"},
+		{workerconfig.Config{Line: true, Sh: "exit 1", Batch: &workerconfig.Batch{3, time.Hour}}, "rrr"},
 	} {
 		tc.cfg.Procs = 1
 		_, handle := startPool(t, tc.cfg)
@@ -83,18 +84,18 @@ func TestUnreadRecordsUseNoAttempt(t *testing.T) {
 func TestBrokenProcessCostsNoAttempts(t *testing.T) {
 	tier.Slow(t)
 	t.Parallel()
-	single := &Batch{1, time.Hour}
+	single := &workerconfig.Batch{1, time.Hour}
 	for name, tc := range map[string]struct {
-		cfg    Config
+		cfg    workerconfig.Config
 		broken string
 	}{
-		"does not start":        {Config{Line: true, Sh: printSlotLines, Attempts: 1}, "exit 1"},
-		"dies at a line":        {Config{Line: true, Sh: printSlotLines}, "read x; exit 1"},
-		"dies at a batch":       {Config{Line: true, Sh: printSlotBatches, Batch: single}, "read n; read x; exit 1"},
-		"is rejected":           {Config{Line: true, Sh: printSlotLines}, "WEIR_SLOT=rejected"},
-		"is rejected in frames": {Config{Frame: true, Sh: printSlotFrames}, "WEIR_SLOT=rejected"},
-		"fails each frame":      {Config{Frame: true, Sh: printSlotFrames}, failAllFrames + "; exit"},
-		"fails each batch":      {Config{Frame: true, Sh: printSlotFrames, Batch: single}, failAllFrames + "; exit"},
+		"does not start":        {workerconfig.Config{Line: true, Sh: printSlotLines, Attempts: 1}, "exit 1"},
+		"dies at a line":        {workerconfig.Config{Line: true, Sh: printSlotLines}, "read x; exit 1"},
+		"dies at a batch":       {workerconfig.Config{Line: true, Sh: printSlotBatches, Batch: single}, "read n; read x; exit 1"},
+		"is rejected":           {workerconfig.Config{Line: true, Sh: printSlotLines}, "WEIR_SLOT=rejected"},
+		"is rejected in frames": {workerconfig.Config{Frame: true, Sh: printSlotFrames}, "WEIR_SLOT=rejected"},
+		"fails each frame":      {workerconfig.Config{Frame: true, Sh: printSlotFrames}, failAllFrames + "; exit"},
+		"fails each batch":      {workerconfig.Config{Frame: true, Sh: printSlotFrames, Batch: single}, failAllFrames + "; exit"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -126,7 +127,7 @@ func exists(dir, name string) bool {
 // A record that also fails in a working process is to blame itself.
 func TestBadRecordFailsInWorkingProcess(t *testing.T) {
 	t.Parallel()
-	_, handle := startPool(t, Config{Line: true, Procs: 2, Sh: `while read x; do [ $x != bad ] || exit 3; echo $x; done`})
+	_, handle := startPool(t, workerconfig.Config{Line: true, Procs: 2, Sh: `while read x; do [ $x != bad ] || exit 3; echo $x; done`})
 	handle(makeKeyedRecord("first", 2))
 	for range 2 {
 		if b := handle(makeRecords("bad")); b.outcomes() != "f" {
@@ -139,7 +140,7 @@ func TestBadRecordFailsInWorkingProcess(t *testing.T) {
 func TestProcessThatFailsEverythingIsReplaced(t *testing.T) {
 	tier.Slow(t)
 	t.Parallel()
-	_, handle := startPool(t, Config{Frame: true, Procs: 1, Dir: t.TempDir(),
+	_, handle := startPool(t, workerconfig.Config{Frame: true, Procs: 1, Dir: t.TempDir(),
 		Sh: "if mkdir first 2>/dev/null; then " + failAllFrames + "; exit; fi; " + printSlotFrames})
 	for i := 0; handle(makeRecords(fmt.Sprint(i))).summary() != `"0"`; i++ {
 		time.Sleep(pool.MinBackoff) // only to save CPU
@@ -150,7 +151,7 @@ func TestProcessThatFailsEverythingIsReplaced(t *testing.T) {
 func TestProgramThatNeverStartsStopsRun(t *testing.T) {
 	tier.In(t, tier.E2E)
 	t.Parallel()
-	_, handle := startPool(t, Config{Line: true, Procs: 64, Sh: "exit 1"})
+	_, handle := startPool(t, workerconfig.Config{Line: true, Procs: 64, Sh: "exit 1"})
 	for starts := 1; ; starts++ {
 		b := handle(makeRecords("a"))
 		if errors.As(b.nacks[0], new(*stream.ConfigError)) {
@@ -167,7 +168,7 @@ func TestProgramThatNeverStartsStopsRun(t *testing.T) {
 func TestRoleOutlastsFailedStartsWhileSiblingLoads(t *testing.T) {
 	tier.In(t, tier.E2E)
 	t.Parallel()
-	_, handle := startPool(t, Config{Line: true, Procs: 2, Sh: `[ $WEIR_SLOT = 0 ] || exit 1; sleep 5; ` + printSlotLines})
+	_, handle := startPool(t, workerconfig.Config{Line: true, Procs: 2, Sh: `[ $WEIR_SLOT = 0 ] || exit 1; sleep 5; ` + printSlotLines})
 	var loading sync.WaitGroup
 	defer loading.Wait()
 	loading.Go(func() { handle(makeKeyedRecord("first", 2)) })

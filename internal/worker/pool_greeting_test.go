@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"weir/internal/tier"
+	"weir/internal/worker/workerconfig"
 )
 
 // What a program prints before it reads is logged in every mode, and shifts no response.
@@ -16,16 +17,16 @@ func TestGreetingIsLogged(t *testing.T) {
 	const echoBatches = `while read n; do while [ $((n -= 1)) -ge 0 ]; do read l; echo "$l"; done; done`
 	for _, tc := range []struct {
 		name  string
-		cfg   Config
+		cfg   workerconfig.Config
 		first string
 	}{
-		{"line", Config{Line: true, Sh: "echo hello; exec cat"}, "a"},
-		{"without a newline", Config{Line: true, Sh: "printf hello; exec cat"}, "a"},
-		{"before an empty line", Config{Line: true, Sh: "echo hello; exec cat"}, ""},
-		{"late in a pipeline", Config{Line: true, Sh: "cat | { sleep 0.03; echo hello; exec cat; }"}, "a"},
-		{"frame", Config{Frame: true, Sh: "echo hello; exec " + echoFrames}, "a"},
-		{"batch", Config{Line: true, Batch: &Batch{2, time.Hour}, Sh: "echo hello; " + echoBatches}, "a"},
-		{"batch of frames", Config{Frame: true, Batch: &Batch{2, time.Hour}, Sh: "echo hello; exec " + echoFrames}, "a"},
+		{"line", workerconfig.Config{Line: true, Sh: "echo hello; exec cat"}, "a"},
+		{"without a newline", workerconfig.Config{Line: true, Sh: "printf hello; exec cat"}, "a"},
+		{"before an empty line", workerconfig.Config{Line: true, Sh: "echo hello; exec cat"}, ""},
+		{"late in a pipeline", workerconfig.Config{Line: true, Sh: "cat | { sleep 0.03; echo hello; exec cat; }"}, "a"},
+		{"frame", workerconfig.Config{Frame: true, Sh: "echo hello; exec " + echoFrames}, "a"},
+		{"batch", workerconfig.Config{Line: true, Batch: &workerconfig.Batch{2, time.Hour}, Sh: "echo hello; " + echoBatches}, "a"},
+		{"batch of frames", workerconfig.Config{Frame: true, Batch: &workerconfig.Batch{2, time.Hour}, Sh: "echo hello; exec " + echoFrames}, "a"},
 	} {
 		t.Run(tc.name, func(t *testing.T) { checkGreeting(t, tc.cfg, tc.first) })
 	}
@@ -46,13 +47,13 @@ func TestGreetingOfRealPrograms(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			tier.Need(t, argv[0])
-			checkGreeting(t, Config{Line: true, Exec: argv}, "first")
+			checkGreeting(t, workerconfig.Config{Line: true, Exec: argv}, "first")
 		})
 	}
 }
 
 // checkGreeting sends first and another line to a program that prints "hello" and then echoes its input.
-func checkGreeting(t *testing.T, cfg Config, first string) {
+func checkGreeting(t *testing.T, cfg workerconfig.Config, first string) {
 	var log bytes.Buffer
 	t.Cleanup(func() { // runs after the role has stopped writing
 		if !strings.Contains(log.String(), `msg="stdout before the first read" role=r line=hello`) {

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"weir/internal/failure/breaker"
+	"weir/internal/worker/workerconfig"
 	"weir/stream"
 )
 
@@ -17,7 +18,7 @@ func (fixedGuard) Succeeded(*stream.Record)        {}
 
 // With remember, a role takes many more records than it makes calls, so most of them are waiting when its breaker opens.
 func TestOpenBreakerHoldsCacheMisses(t *testing.T) {
-	for name, cfg := range map[string]Config{
+	for name, cfg := range map[string]workerconfig.Config{
 		"each":  {Sh: "cat"},
 		"line":  {Sh: "cat", Line: true},
 		"frame": {Sh: `while read -r l; do echo "$l" | sed 's/"attempt":[0-9]*/"done":true/'; done`, Frame: true},

@@ -6,11 +6,13 @@ import (
 	"path/filepath"
 	"testing"
 	"time"
+
+	"weir/internal/worker/workerconfig"
 )
 
 func TestHungryOnlyWhenInputIsRead(t *testing.T) {
 	dir := t.TempDir()
-	s, ctx := startFrame(t, Config{Dir: dir, Sh: "until [ -e read ]; do sleep 0.01; done; while read -r line; do :; done"})
+	s, ctx := startFrame(t, workerconfig.Config{Dir: dir, Sh: "until [ -e read ]; do sleep 0.01; done; while read -r line; do :; done"})
 	await := func(hungry bool) {
 		for s.Hungry() != hungry {
 			select {

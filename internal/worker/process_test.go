@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"weir/internal/tier"
+	"weir/internal/worker/workerconfig"
 )
 
 // runWatched handles one record with the script sh in a new goroutine. $WATCH is the path of the watcher's pipe.
@@ -15,7 +16,7 @@ func runWatched(t *testing.T, ctx context.Context, sh string, em *fakeEmitter) (
 	t.Helper()
 	w := newExitWatcher(t)
 	t.Setenv("WATCH", w.path)
-	p, _ := newTestProgram(t, Config{Sh: sh})
+	p, _ := newTestProgram(t, workerconfig.Config{Sh: sh})
 	done := make(chan error, 1) // buffered, because a failed test does not read it
 	go func() { done <- p.HandleOne(ctx, makeRecord(""), em) }()
 	return w, done
@@ -74,7 +75,7 @@ func TestDaemons(t *testing.T) {
 }
 
 func TestNiceness(t *testing.T) {
-	p, ctx := newTestProgram(t, Config{Sh: `while [ $(nice) -lt 5 ]; do :; done; nice`})
+	p, ctx := newTestProgram(t, workerconfig.Config{Sh: `while [ $(nice) -lt 5 ]; do :; done; nice`})
 	var em fakeEmitter
 	if err := p.HandleOne(ctx, makeRecord(""), &em); err != nil {
 		t.Fatal(err)
@@ -84,11 +85,11 @@ func TestNiceness(t *testing.T) {
 // When a node is killed, its programs and their descendants die with it.
 func TestProgramsDieWithTheNode(t *testing.T) {
 	if path := os.Getenv("WEIR_TEST_DIE"); path != "" { // this subprocess plays the node
-		p, err := newProgram(Config{Sh: "exec 3>" + path + "; (" + detachedCommand() + " &); exec sleep 600"})
+		p, err := newProgram(workerconfig.Config{Sh: "exec 3>" + path + "; (" + detachedCommand() + " &); exec sleep 600"})
 		if err != nil {
 			t.Fatal(err)
 		}
-		t.Fatal(newRunner(p, Config{}).HandleOne(t.Context(), makeRecord(""), &fakeEmitter{}))
+		t.Fatal(newRunner(p, workerconfig.Config{}).HandleOne(t.Context(), makeRecord(""), &fakeEmitter{}))
 	}
 	w := newExitWatcher(t)
 	node := exec.Command(os.Args[0], "-test.run", "^TestProgramsDieWithTheNode$")

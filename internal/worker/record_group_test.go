@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 
+	"weir/internal/worker/workerconfig"
 	"weir/stream"
 )
 
@@ -15,7 +16,7 @@ func FuzzGroupDocument(f *testing.F) {
 		}
 	}
 	f.Fuzz(func(t *testing.T, document, response string) {
-		d, r := &Splitter{Document: Document{Merge: true}, role: "role", acceptsNonFinite: true}, makeRecord(document)
+		d, r := &Splitter{Document: workerconfig.Document{Merge: true}, role: "role", acceptsNonFinite: true}, makeRecord(document)
 		docs, err := appendDocuments(nil, &r, d)
 		if err != nil || len(docs) != 1 {
 			t.Skip("a group has only records of exactly one document")

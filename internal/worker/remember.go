@@ -21,6 +21,7 @@ import (
 	"weir/internal/worker/line"
 	"weir/internal/worker/pool"
 	"weir/internal/worker/remember"
+	"weir/internal/worker/workerconfig"
 	"weir/stream"
 )
 
@@ -82,7 +83,7 @@ type cachingHandler struct {
 }
 
 // newProgramCachingHandler returns the handler of a program with Remember.
-func newProgramCachingHandler(p *program, cfg Config, docs *Splitter) *cachingHandler {
+func newProgramCachingHandler(p *program, cfg workerconfig.Config, docs *Splitter) *cachingHandler {
 	h := newCachingHandler(p, *cfg.Remember, docs, p.StderrLog.Log)
 	h.useKeyBody(cfg)
 	h.tombstones = cfg.Tombstones && (!cfg.Frame || docs != nil)
@@ -111,7 +112,7 @@ func newProgramCachingHandler(p *program, cfg Config, docs *Splitter) *cachingHa
 }
 
 // usePool directs the calls to a long-running program.
-func (h *cachingHandler) usePool(target *poolHandler, cfg Config) {
+func (h *cachingHandler) usePool(target *poolHandler, cfg workerconfig.Config) {
 	h.poolControl, h.inner, h.call = target.poolControl, target, target.handleOne
 	if cfg.Batch != nil {
 		batcher := newProgramBatcher(target, cfg, nil)
@@ -137,7 +138,7 @@ func newEndpointCachingHandler(target *httpHandler) *cachingHandler {
 	return h
 }
 
-func newCachingHandler(p *program, cfg Remember, d *Splitter, log *slog.Logger) *cachingHandler {
+func newCachingHandler(p *program, cfg workerconfig.Remember, d *Splitter, log *slog.Logger) *cachingHandler {
 	h := &cachingHandler{program: p, document: d, callSlots: make(chan struct{}, max(cfg.Calls, 1)), largeBlockLock: make(chan struct{}, 1)}
 	h.responses, p.checker = p.checker, nil
 	if cfg.Decide != nil {

@@ -7,6 +7,7 @@ import (
 	"weir/internal/record/brokermsg"
 	"weir/internal/responsecache"
 	"weir/internal/worker/remember"
+	"weir/internal/worker/workerconfig"
 	"weir/stream"
 )
 
@@ -18,7 +19,7 @@ func TestAcceptRepairsTheCache(t *testing.T) {
 		{"false", "a", "failed"}, {"false", "c", "failed"}, // A wrong filter destroys nothing, and nothing that it rejects is stored.
 		{"", "a", `"a3"`}, {"", "c", `"c6"`},
 	} {
-		handler, err := HTTP(HTTPConfig{URL: url, Accept: step.accept, Remember: fixedRemember(1)})
+		handler, err := HTTP(workerconfig.HTTPConfig{URL: url, Accept: step.accept, Remember: fixedRemember(1)})
 		if got := handleAndSummarize(t, runCachingHandler(t, handler, err, cache.open), makeRecord(step.line)); got != step.want {
 			t.Errorf("%+v: got %s", step, got)
 		}
@@ -27,7 +28,7 @@ func TestAcceptRepairsTheCache(t *testing.T) {
 
 func TestReplayReplacesCachedResponse(t *testing.T) {
 	cache := newMapCache()
-	handler, err := HTTP(HTTPConfig{URL: startCountingServer(t), Role: "model", Remember: fixedRemember(1)})
+	handler, err := HTTP(workerconfig.HTTPConfig{URL: startCountingServer(t), Role: "model", Remember: fixedRemember(1)})
 	h := runCachingHandler(t, handler, err, cache.open)
 	for _, step := range []struct {
 		replay           uint64 // the generation of the replay; 0 for a record from a tap
@@ -56,7 +57,7 @@ func TestReplayReplacesCachedResponse(t *testing.T) {
 
 func TestIndentedCachedResponseIsOneLine(t *testing.T) {
 	cache, r := newMapCache(), makeRecord("a")
-	handler, err := HTTP(HTTPConfig{URL: startCountingServer(t), Remember: fixedRemember(1)})
+	handler, err := HTTP(workerconfig.HTTPConfig{URL: startCountingServer(t), Remember: fixedRemember(1)})
 	h := runCachingHandler(t, handler, err, cache.open)
 	handleAndSummarize(t, h, r)
 	for key := range maps.Keys(cache.responses) {

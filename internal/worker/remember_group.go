@@ -26,13 +26,14 @@ import (
 	"weir/internal/record/takeover"
 	"weir/internal/responsecache"
 	"weir/internal/worker/remember"
+	"weir/internal/worker/workerconfig"
 	"weir/stream"
 )
 
 // These are the times per line up to which responses wait for each other before they are stored. A group then takes at
 // most about targetTaskDuration. It has a quarter of the role's capacity, which in mode line is 16 to 20 lines.
 const (
-	quickFrameThreshold = targetTaskDuration / WindowRecords
+	quickFrameThreshold = targetTaskDuration / workerconfig.WindowRecords
 	quickLineThreshold  = time.Millisecond
 )
 
@@ -155,7 +156,7 @@ func (h *cachingHandler) resolveGroup(ctx context.Context, lines []*lineRequest)
 			h.callCoalescedGroup(ctx, misses)
 			return
 		}
-		size := min(len(misses), cap(h.callSlots), WindowRecords)
+		size := min(len(misses), cap(h.callSlots), workerconfig.WindowRecords)
 		h.startChunk(ctx, &group, misses[:size])
 		misses = misses[size:]
 	}

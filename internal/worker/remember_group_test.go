@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"weir/internal/tier"
+	"weir/internal/worker/workerconfig"
 	"weir/stream"
 )
 
@@ -36,7 +37,7 @@ func (h *cachingHandler) resolveRecords(ctx context.Context, records []stream.Re
 
 // The group has a hit, a cached response that accept rejects, a new one that it rejects, and the same line twice.
 func TestOnlyQuickResponsesAreStoredInGroups(t *testing.T) {
-	for _, cfg := range []Config{{Sh: echoFrames, Frame: true}, {Exec: []string{"cat"}, Line: true}} {
+	for _, cfg := range []workerconfig.Config{{Sh: echoFrames, Frame: true}, {Exec: []string{"cat"}, Line: true}} {
 		for perLine, wantStores := range map[time.Duration]int64{0: 0, time.Microsecond: 1, time.Second: 0} {
 			t.Run(fmt.Sprint("frame=", cfg.Frame, ",", perLine), func(t *testing.T) {
 				cfg.Procs, cfg.Remember, cfg.Accept = 1, fixedRemember(2), `. != "bad"`
@@ -70,7 +71,7 @@ func TestOnlyQuickResponsesAreStoredInGroups(t *testing.T) {
 
 func TestGroupsOfABlockKeepOrderAndBoundUnstoredCalls(t *testing.T) {
 	const calls = 8
-	handler, err := New(Config{Sh: echoFrames, Frame: true, Procs: 2, Remember: fixedRemember(calls)})
+	handler, err := New(workerconfig.Config{Sh: echoFrames, Frame: true, Procs: 2, Remember: fixedRemember(calls)})
 	cache := newMapCache()
 	h := runCachingHandler(t, handler, err, cache.open)
 	h.setTimePerLine(time.Microsecond)
@@ -96,23 +97,23 @@ func TestGroupsOfABlockKeepOrderAndBoundUnstoredCalls(t *testing.T) {
 func TestSlowLineHoldsBackOnlyItsChunk(t *testing.T) {
 	const chunks = 3
 	program := frameScript(`case $line in *slow*) ;; *) echo '{"id":'$id',"done":true}';; esac`)
-	handler, err := New(Config{Sh: program, Frame: true, Procs: 1, Remember: fixedRemember(chunks * WindowRecords)})
-	cache, stored := newMapCache(), make(chan struct{}, chunks*WindowRecords)
+	handler, err := New(workerconfig.Config{Sh: program, Frame: true, Procs: 1, Remember: fixedRemember(chunks * workerconfig.WindowRecords)})
+	cache, stored := newMapCache(), make(chan struct{}, chunks*workerconfig.WindowRecords)
 	cache.beforeStore = func() { stored <- struct{}{} }
 	h := runCachingHandler(t, handler, err, cache.open)
 	h.setTimePerLine(time.Microsecond)
 	var bodies []string
-	for i := range chunks*WindowRecords - 1 {
+	for i := range chunks*workerconfig.WindowRecords - 1 {
 		bodies = append(bodies, fmt.Sprint(i))
 	}
 	var group sync.WaitGroup
 	t.Cleanup(group.Wait)
 	group.Go(func() { h.resolveRecords(t.Context(), makeRecords(append(bodies, "slow")...)) })
-	for count := range (chunks - 1) * WindowRecords {
+	for count := range (chunks - 1) * workerconfig.WindowRecords {
 		select {
 		case <-stored:
-		case <-time.After(DeadlineDefault / 2):
-			t.Fatalf("%d responses are stored, want %d", count, (chunks-1)*WindowRecords)
+		case <-time.After(workerconfig.DeadlineDefault / 2):
+			t.Fatalf("%d responses are stored, want %d", count, (chunks-1)*workerconfig.WindowRecords)
 		}
 	}
 }
@@ -120,18 +121,18 @@ func TestSlowLineHoldsBackOnlyItsChunk(t *testing.T) {
 func TestOnlyCheapCallsMayExceedTheCapacity(t *testing.T) {
 	tier.Need(t, "python3")
 	for name, tc := range map[string]struct {
-		cfg     Config
+		cfg     workerconfig.Config
 		perLine time.Duration
 		want    bool
 	}{
 		"only hits":      {want: true},
 		"cheap":          {perLine: cheapCallThreshold, want: true},
 		"merely quick":   {perLine: quickFrameThreshold},
-		"capacity":       {cfg: Config{Capacity: 8}},
-		"non-idempotent": {cfg: Config{NonIdempotent: true}},
+		"capacity":       {cfg: workerconfig.Config{Capacity: 8}},
+		"non-idempotent": {cfg: workerconfig.Config{NonIdempotent: true}},
 	} {
 		cfg := tc.cfg
-		cfg.Exec, cfg.Function, cfg.Frame, cfg.Remember = []string{"tasks.py"}, &Function{Name: "f"}, true, fixedRemember(8)
+		cfg.Exec, cfg.Function, cfg.Frame, cfg.Remember = []string{"tasks.py"}, &workerconfig.Function{Name: "f"}, true, fixedRemember(8)
 		handler, err := New(cfg)
 		if err != nil {
 			t.Fatal(err)

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"weir/internal/responsecache"
+	"weir/internal/worker/workerconfig"
 )
 
 // headerPath names the file that a record came from. It duplicates text.HeaderPath.
@@ -33,7 +34,7 @@ func (h *cachingHandler) requestKey(ctx context.Context, l *lineRequest) respons
 
 // useKeyBody keeps the credentials in a program's body out of its cache keys. That is not possible in mode line, where
 // storedResponses must derive each key from what the process has received.
-func (h *cachingHandler) useKeyBody(cfg Config) {
+func (h *cachingHandler) useKeyBody(cfg workerconfig.Config) {
 	if text := cfg.Remember.KeyBody; text != "" && text != cfg.Body && !cfg.Line {
 		h.keyDocument, _ = h.document.withBody(text) // If the placeholder is invalid there, the requests are the keys.
 	}

@@ -8,11 +8,12 @@ import (
 	"testing"
 
 	"weir/internal/worker/remember"
+	"weir/internal/worker/workerconfig"
 	"weir/stream"
 )
 
 // newCountingEndpoint returns the handler of an endpoint that responds with the number of the call.
-func newCountingEndpoint(t *testing.T, cfg HTTPConfig, cache *mapCache) *cachingHandler {
+func newCountingEndpoint(t *testing.T, cfg workerconfig.HTTPConfig, cache *mapCache) *cachingHandler {
 	var calls atomic.Int64
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, calls.Add(1)) }))
 	t.Cleanup(server.Close)
@@ -23,15 +24,15 @@ func newCountingEndpoint(t *testing.T, cfg HTTPConfig, cache *mapCache) *caching
 
 func TestEqualRequestsShareOneCall(t *testing.T) {
 	for _, c := range []struct {
-		cfg    HTTPConfig
+		cfg    workerconfig.HTTPConfig
 		shared bool
 	}{
-		{HTTPConfig{URL: "/{json:user}", Method: "GET"}, true},
-		{HTTPConfig{URL: "/{json:user}?o={json:order}", Method: "GET"}, false},
-		{HTTPConfig{URL: "/{json:user}"}, false},
-		{HTTPConfig{Body: "{user}"}, true},
-		{HTTPConfig{Body: "{order}"}, false},
-		{HTTPConfig{URL: "/{json:order}", Body: "{user}"}, false},
+		{workerconfig.HTTPConfig{URL: "/{json:user}", Method: "GET"}, true},
+		{workerconfig.HTTPConfig{URL: "/{json:user}?o={json:order}", Method: "GET"}, false},
+		{workerconfig.HTTPConfig{URL: "/{json:user}"}, false},
+		{workerconfig.HTTPConfig{Body: "{user}"}, true},
+		{workerconfig.HTTPConfig{Body: "{order}"}, false},
+		{workerconfig.HTTPConfig{URL: "/{json:order}", Body: "{user}"}, false},
 	} {
 		h := newCountingEndpoint(t, c.cfg, newMapCache())
 		first, second := handleAndSummarize(t, h, makeRecord(`{"user":1,"order":1}`)), handleAndSummarize(t, h, makeRecord(`{"user":1,"order":2}`))
@@ -44,7 +45,7 @@ func TestEqualRequestsShareOneCall(t *testing.T) {
 func TestResponseUnderLineKeyStaysValid(t *testing.T) {
 	cache, r := newMapCache(), makeRecord(`{"user":1}`)
 	cache.responses[remember.VisibleFields{Headers: true}.CacheKey(&r)] = remember.EncodeResponse([]stream.Out{{Body: []byte("old")}}, &r)
-	h := newCountingEndpoint(t, HTTPConfig{URL: "/{json:user}", Method: "GET"}, cache)
+	h := newCountingEndpoint(t, workerconfig.HTTPConfig{URL: "/{json:user}", Method: "GET"}, cache)
 	handleAndSummarize(t, h, r)
 	if calls := h.Calls(); calls.Made != 0 || calls.Remembered != 1 || len(cache.keyLocks) > 0 {
 		t.Errorf("got %+v and %d key locks, want one cache hit and no lock", calls, len(cache.keyLocks))

@@ -19,6 +19,7 @@ import (
 	"weir/internal/failure/breaker"
 	"weir/internal/responsecache"
 	"weir/internal/worker/remember"
+	"weir/internal/worker/workerconfig"
 	"weir/stream"
 )
 
@@ -51,8 +52,8 @@ func TestRememberCallsOnceForEachLine(t *testing.T) {
 	const line = count + `[ "$l" = bad ] && exit 65; echo "$l$n"`
 	const frame = `while read -r l; do ` + count + `id=${l#*:}; id=${id%%,*}; l=${l#*'"body":"'}; l=${l%%'"'*}
 		if [ $l = bad ]; then echo '{"id":'$id',"error":"no","poison":true}'; else echo '{"id":'$id',"body":"'$l$n'","done":true}'; fi; done`
-	batch := &Batch{Lines: 1, Wait: time.Millisecond}
-	programs := map[string]Config{
+	batch := &workerconfig.Batch{Lines: 1, Wait: time.Millisecond}
+	programs := map[string]workerconfig.Config{
 		"each":        {Sh: `read l; ` + line},
 		"line":        {Sh: `while read l; do ` + line + `; done`, Line: true},
 		"frame":       {Sh: frame, Frame: true},
@@ -82,9 +83,9 @@ func TestRememberCallsOnceForEachLine(t *testing.T) {
 			check(t, runCachingHandler(t, handler, err, newMapCache().open), joined)
 		})
 	}
-	for name, batch := range map[string]*Batch{"http": nil, "http batch": batch} {
+	for name, batch := range map[string]*workerconfig.Batch{"http": nil, "http batch": batch} {
 		t.Run(name, func(t *testing.T) {
-			handler, err := HTTP(HTTPConfig{URL: startCountingServer(t), Batch: batch, Remember: fixedRemember(4)})
+			handler, err := HTTP(workerconfig.HTTPConfig{URL: startCountingServer(t), Batch: batch, Remember: fixedRemember(4)})
 			check(t, runCachingHandler(t, handler, err, newMapCache().open), `"b4\na1\nb4"`)
 		})
 	}
@@ -112,7 +113,7 @@ func writeScript(t *testing.T, path, text string) {
 }
 
 func TestRememberKeepsTheOtherLinesOfAFailedBlock(t *testing.T) {
-	handler, err := New(Config{Sh: `read l; [ $l != bad ] && echo $l`, Attempts: 2, Remember: fixedRemember(1)})
+	handler, err := New(workerconfig.Config{Sh: `read l; [ $l != bad ] && echo $l`, Attempts: 2, Remember: fixedRemember(1)})
 	h := runCachingHandler(t, handler, err, newMapCache().open)
 	r := makeRecord("bad\n1\n2\n3\n4\n5")
 	first := handleAndSummarize(t, h, r)
@@ -126,7 +127,7 @@ func TestRememberKeepsTheOtherLinesOfAFailedBlock(t *testing.T) {
 
 // Fast lines are coalesced into shared tasks, and a bad line does not fail the others.
 func TestFastLinesShareATask(t *testing.T) {
-	handler, err := New(Config{Sh: `while read l; do [ $l = 90 ] && exit 65; echo $l; done`, Line: true, Procs: 1, Remember: fixedRemember(1)})
+	handler, err := New(workerconfig.Config{Sh: `while read l; do [ $l = 90 ] && exit 65; echo $l; done`, Line: true, Procs: 1, Remember: fixedRemember(1)})
 	h := runCachingHandler(t, handler, err, newMapCache().open)
 	good := &lineRequest{record: makeRecord("1")}
 	bad := &lineRequest{record: makeRecord("90")}
@@ -155,7 +156,7 @@ func TestFastLinesShareATask(t *testing.T) {
 // A response that cannot be merged is a failure, so a replay of its dead letter must make a new call.
 func TestRememberDoesNotCacheUnmergeableResponse(t *testing.T) {
 	memory := newMapCache()
-	handler, err := HTTP(HTTPConfig{URL: startCountingServer(t), Document: &Document{Merge: true}, Remember: fixedRemember(1)})
+	handler, err := HTTP(workerconfig.HTTPConfig{URL: startCountingServer(t), Document: &workerconfig.Document{Merge: true}, Remember: fixedRemember(1)})
 	got := handleAndSummarize(t, runCachingHandler(t, handler, err, memory.open), makeRecord(`{"a":1}`))
 	if got != "failed" || len(memory.responses)+len(memory.keyLocks) > 0 {
 		t.Errorf("got %s, %d answers and %d holds; want a failure and none", got, len(memory.responses), len(memory.keyLocks))
@@ -174,7 +175,7 @@ func TestSlowStoreDelaysOutputsButNotCalls(t *testing.T) {
 		storing.Done()
 		storing.Wait() // all three calls are made while the first response waits to be stored
 	}
-	handler, err := HTTP(HTTPConfig{URL: startCountingServer(t), Capacity: 1, Remember: fixedRemember(1)})
+	handler, err := HTTP(workerconfig.HTTPConfig{URL: startCountingServer(t), Capacity: 1, Remember: fixedRemember(1)})
 	h := runCachingHandler(t, handler, err, memory.open)
 	var lines sync.WaitGroup
 	for _, line := range []string{"a", "b", "c"} {
@@ -195,7 +196,7 @@ func (c *successCounter) Succeeded(*stream.Record) { c.successes++ }
 func TestSuccessIsReportedBeforeItIsStored(t *testing.T) {
 	memory, guard, beforeStore := newMapCache(), new(successCounter), 0
 	memory.beforeStore = func() { beforeStore = guard.successes }
-	handler, err := HTTP(HTTPConfig{URL: startCountingServer(t), Capacity: 1, Remember: fixedRemember(1)})
+	handler, err := HTTP(workerconfig.HTTPConfig{URL: startCountingServer(t), Capacity: 1, Remember: fixedRemember(1)})
 	h := runCachingHandler(t, handler, err, memory.open)
 	for range 2 { // The second is a cache hit.
 		if err := h.handle(breaker.WithGuard[stream.Record](t.Context(), guard), makeRecord("a"), new(fakeEmitter)); err != nil {
@@ -276,7 +277,7 @@ func TestNoCallStartsWhileCacheIsUnreachable(t *testing.T) {
 }
 
 // rememberByScript returns a cache configuration whose fingerprint is a script's text. Each text gets its own cache.
-func rememberByScript(path string) (*Remember, responsecache.Opener, map[[16]byte]*mapCache) {
+func rememberByScript(path string) (*workerconfig.Remember, responsecache.Opener, map[[16]byte]*mapCache) {
 	read := func() (text [16]byte) {
 		all, _ := os.ReadFile(path)
 		copy(text[:], all)
@@ -293,12 +294,12 @@ func rememberByScript(path string) (*Remember, responsecache.Opener, map[[16]byt
 		}
 		return memories[d.Digest]
 	}
-	return &Remember{Calls: 1, Decide: decide}, open, memories
+	return &workerconfig.Remember{Calls: 1, Decide: decide}, open, memories
 }
 
 func TestResponseIsNotCachedUnderEditedScript(t *testing.T) {
 	const stays = `. ./v; while read l; do [ $l = exit ] && exit 65; echo $v; done`
-	for name, cfg := range map[string]Config{"each": {Sh: `. ./v; echo $v`}, "line": {Sh: stays, Line: true}} {
+	for name, cfg := range map[string]workerconfig.Config{"each": {Sh: `. ./v; echo $v`}, "line": {Sh: stays, Line: true}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			cfg.Dir, cfg.Procs = t.TempDir(), 2
@@ -333,7 +334,7 @@ func TestResponseIsNotCachedUnderEditedScript(t *testing.T) {
 func TestAProgramThatWritesItsOwnFileIsStopped(t *testing.T) {
 	dir := t.TempDir()
 	settings, open, _ := rememberByScript(filepath.Join(dir, "calls"))
-	handler, err := New(Config{Sh: `echo >>calls`, Dir: dir, Remember: settings})
+	handler, err := New(workerconfig.Config{Sh: `echo >>calls`, Dir: dir, Remember: settings})
 	h := runCachingHandler(t, handler, err, open)
 	for range remember.MaxUnusedVersions + 1 {
 		err = h.handle(t.Context(), makeRecord("a"), new(fakeEmitter))

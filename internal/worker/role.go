@@ -15,6 +15,7 @@ import (
 	"weir/internal/responsecache"
 	"weir/internal/worker/calls"
 	"weir/internal/worker/proc"
+	"weir/internal/worker/workerconfig"
 	"weir/stream"
 )
 
@@ -54,16 +55,16 @@ type program struct {
 
 // newProgram validates cfg and resolves its command. If the program is missing or not executable, the error is a
 // *stream.ConfigError.
-func newProgram(cfg Config) (*program, error) {
+func newProgram(cfg workerconfig.Config) (*program, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, fmt.Errorf("worker: %w", err)
 	}
 	p := &program{role: cfg.Role, Procs: cmp.Or(cfg.Procs, platform.AvailableCPUs()), maxBlockBytes: cfg.BlockMax}
 	p.Dir, p.GracePeriod, p.BeforeStart, p.MaxMemory = cfg.Dir, terminationGrace, cfg.BeforeStart, cfg.MaxMemory
-	p.Deadline, p.Attempts = cmp.Or(cfg.Deadline, DeadlineEach), cmp.Or(cfg.Attempts, stream.AttemptsDefault)
+	p.Deadline, p.Attempts = cmp.Or(cfg.Deadline, workerconfig.DeadlineEach), cmp.Or(cfg.Attempts, stream.AttemptsDefault)
 	p.MaxOutput = cmp.Or(cfg.RecordMax, stream.RecordBytesMax) + 1
 	if cfg.Deadline == 0 && (cfg.Line || cfg.Frame) && !cfg.UsesFiles() {
-		p.Deadline = DeadlineDefault
+		p.Deadline = workerconfig.DeadlineDefault
 	}
 	err := resolveCommand(&p.Program, cfg)
 	if err != nil {
@@ -93,7 +94,7 @@ func newProgram(cfg Config) (*program, error) {
 }
 
 // NewEndpoint returns the Role of an endpoint, still without its checker. The defaults of cfg must be filled in.
-func NewEndpoint(cfg HTTPConfig) *program {
+func NewEndpoint(cfg workerconfig.HTTPConfig) *program {
 	p := &program{role: cfg.Role, Program: proc.Program{Name: cfg.Role, MaxOutput: cfg.RecordMax + 1, Attempts: cfg.Attempts}}
 	p.calls.NonIdempotent = cfg.NonIdempotent
 	if cfg.WarnsOfReruns {

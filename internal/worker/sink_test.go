@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"weir/internal/tier"
+	"weir/internal/worker/workerconfig"
 	"weir/stream"
 )
 
@@ -52,7 +53,7 @@ func TestSinkProgram(t *testing.T) {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
 			dir := t.TempDir()
-			s, err := NewSink(Config{Sh: tc.sh, Dir: dir, Role: "r"})
+			s, err := NewSink(workerconfig.Config{Sh: tc.sh, Dir: dir, Role: "r"})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -77,7 +78,7 @@ func TestSinkProgram(t *testing.T) {
 
 func TestSinkProgramLogs(t *testing.T) {
 	var log bytes.Buffer
-	s, err := NewSink(Config{Sh: "echo said; echo warned >&2", Role: "r", Log: slog.New(slog.NewTextHandler(&log, nil))})
+	s, err := NewSink(workerconfig.Config{Sh: "echo said; echo warned >&2", Role: "r", Log: slog.New(slog.NewTextHandler(&log, nil))})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -94,7 +95,7 @@ func TestSinkProgramLogs(t *testing.T) {
 // A program that does not exit is killed with its descendants when its role stops.
 func TestSinkProgramCancelled(t *testing.T) {
 	dir := t.TempDir()
-	s, err := NewSink(Config{Sh: "trap '' TERM; echo >started; sleep 600", Dir: dir})
+	s, err := NewSink(workerconfig.Config{Sh: "trap '' TERM; echo >started; sleep 600", Dir: dir})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -122,7 +123,7 @@ func TestSinkProgramCancelled(t *testing.T) {
 // A hung program is killed with its descendants, and its records fail.
 func TestSinkProgramHangs(t *testing.T) {
 	tier.In(t, tier.E2E)
-	s, err := NewSink(Config{Sh: "cat >/dev/null; sleep 600", Deadline: 300 * time.Millisecond})
+	s, err := NewSink(workerconfig.Config{Sh: "cat >/dev/null; sleep 600", Deadline: 300 * time.Millisecond})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -136,7 +137,7 @@ func TestSinkProgramHangs(t *testing.T) {
 }
 
 func TestSinkProgramMissing(t *testing.T) {
-	if _, err := NewSink(Config{Exec: []string{"no-such-program-x"}}); stream.ExitCode(err) != 78 {
+	if _, err := NewSink(workerconfig.Config{Exec: []string{"no-such-program-x"}}); stream.ExitCode(err) != 78 {
 		t.Errorf("error %v (%d)", err, stream.ExitCode(err))
 	}
 }

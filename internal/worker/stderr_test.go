@@ -5,12 +5,14 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"weir/internal/worker/workerconfig"
 )
 
 // A program that floods stderr neither blocks nor fills the log.
 func TestStderrFlood(t *testing.T) {
 	var log bytes.Buffer
-	p, ctx := newTestProgram(t, Config{Sh: "yes something is wrong | head -c 20000000 >&2; echo fine", Role: "parser", Log: newLineLogger(&log)})
+	p, ctx := newTestProgram(t, workerconfig.Config{Sh: "yes something is wrong | head -c 20000000 >&2; echo fine", Role: "parser", Log: newLineLogger(&log)})
 	began := time.Now()
 	var em fakeEmitter
 	if err := p.handle(ctx, makeRecord(""), &em); err != nil {

@@ -4,10 +4,11 @@ import (
 	"testing"
 
 	"weir/internal/record/brokermsg"
+	"weir/internal/worker/workerconfig"
 )
 
 func TestTombstonesBypassPrograms(t *testing.T) {
-	cfg := Config{Sh: `while read -r line; do echo "<$line>"; done`, Tombstones: true}
+	cfg := workerconfig.Config{Sh: `while read -r line; do echo "<$line>"; done`, Tombstones: true}
 	records := makeRecords("a", "", "")
 	records[1].Header = map[string]string{brokermsg.HeaderValue: brokermsg.ValueNull}
 	lineResults, eachResults := newFakeBatch(3), newFakeBatch(3)

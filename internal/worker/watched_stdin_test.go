@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"weir/internal/failure/health"
+	"weir/internal/worker/workerconfig"
 	"weir/stream"
 )
 
@@ -22,7 +23,7 @@ func TestReadingStdinConsumesSingleAttempt(t *testing.T) {
 		{"head -c 1 >/dev/null; exit 126", large, 1, true},
 		{"read line; exit 127", "a", 2, false},
 	} {
-		cfg := Config{Sh: tc.sh, Attempts: tc.attempts}
+		cfg := workerconfig.Config{Sh: tc.sh, Attempts: tc.attempts}
 		p, ctx := newTestProgram(t, cfg)
 		l, _ := startLine(t, cfg)
 		for mode, handle := range map[string]func(context.Context, stream.Record, stream.Emitter) error{"each": p.HandleOne, "line": l.handleOne} {

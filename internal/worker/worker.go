@@ -32,6 +32,7 @@ import (
 	"slices"
 
 	"weir/internal/worker/proc"
+	"weir/internal/worker/workerconfig"
 	"weir/stream"
 )
 
@@ -40,9 +41,9 @@ type ExitError = proc.ExitError
 
 // New resolves the program's executable and returns the handler for the configured mode. If the program is missing or
 // not executable, the error is a *stream.ConfigError.
-func New(cfg Config) (stream.Handler, error) {
+func New(cfg workerconfig.Config) (stream.Handler, error) {
 	if cfg.Body != "" {
-		cfg.Document = cmp.Or(cfg.Document, new(Document))
+		cfg.Document = cmp.Or(cfg.Document, new(workerconfig.Document))
 	}
 	docs, err := NewProgramSplitter(cfg)
 	if err != nil {
@@ -83,7 +84,7 @@ func New(cfg Config) (stream.Handler, error) {
 // The role's circuit breaker keeps records from using their attempts while the endpoint fails all of them.
 //
 // Errors never contain a header, or the URL's user, password, path or query.
-func HTTP(cfg HTTPConfig) (stream.Handler, error) {
+func HTTP(cfg workerconfig.HTTPConfig) (stream.Handler, error) {
 	h, err := newEndpointHandler(cfg)
 	switch {
 	case err != nil:
@@ -98,13 +99,13 @@ func HTTP(cfg HTTPConfig) (stream.Handler, error) {
 
 // Func returns a handler in which the Go function f takes the place of a role's program. f receives documents as
 // configured by d, or arbitrary text if d is nil.
-func Func(d *Document, role string, f func(context.Context, stream.Record, stream.Emitter) error) stream.Handler {
+func Func(d *workerconfig.Document, role string, f func(context.Context, stream.Record, stream.Emitter) error) stream.Handler {
 	return stream.Each(NewSplitter(d, role, false).withDocuments(f))
 }
 
 // Merge returns a handler that combines the Parts of each record as cfg specifies. Parts that cannot be combined fail
 // the record with a stream.Poison that names the role they came from.
-func Merge(cfg MergeConfig) stream.Handler { return newMergeHandler(cfg) }
+func Merge(cfg workerconfig.MergeConfig) stream.Handler { return newMergeHandler(cfg) }
 
 // Prints prepares a program that only produces data, as for a tap. It returns a function that runs the program once,
 // without input. The program prints to stdout, a file that the caller closes.
@@ -116,7 +117,7 @@ func Merge(cfg MergeConfig) stream.Handler { return newMergeHandler(cfg) }
 // The function returns nil for exit code 0 and the codes in cfg.OK. Any other exit is an error, as is a command that cannot
 // be run, which gives a *stream.ConfigError. The function terminates the program and its descendants when ctx is done. It
 // must be used by one goroutine only.
-func Prints(cfg Config) (func(ctx context.Context, stdout *os.File, readRemaining func() (stillOpen bool)) error, error) {
+func Prints(cfg workerconfig.Config) (func(ctx context.Context, stdout *os.File, readRemaining func() (stillOpen bool)) error, error) {
 	p, err := newProgram(cfg)
 	if err != nil {
 		return nil, err
@@ -130,7 +131,7 @@ func Prints(cfg Config) (func(ctx context.Context, stdout *os.File, readRemainin
 // Reads prepares a program that consumes a complete input, as for a whole-input role. It returns a function that runs the
 // program once, with stdin as its entire input, and waits for it to exit. The caller owns the files stdin and stdout.
 // Errors are as for Prints, and exit code 75 (EX_TEMPFAIL) is a stream.Retry. The function is safe for concurrent use.
-func Reads(cfg Config) (func(ctx context.Context, stdin, stdout *os.File) error, error) {
+func Reads(cfg workerconfig.Config) (func(ctx context.Context, stdin, stdout *os.File) error, error) {
 	p, err := newProgram(cfg)
 	if err != nil {
 		return nil, err
@@ -139,7 +140,7 @@ func Reads(cfg Config) (func(ctx context.Context, stdin, stdout *os.File) error,
 }
 
 // NewSink resolves the program's executable and returns a sink that runs it once for each batch of records.
-func NewSink(cfg Config) (stream.Sink, error) {
+func NewSink(cfg workerconfig.Config) (stream.Sink, error) {
 	p, err := newProgram(cfg)
 	if err != nil {
 		return nil, err
@@ -154,7 +155,7 @@ func NewSink(cfg Config) (stream.Sink, error) {
 //   - Any other long-running program must get as far as waiting for input.
 //
 // A program that runs once for each input is not started, since it would take an empty input for a real one.
-func TryLoad(ctx context.Context, cfg Config) error {
+func TryLoad(ctx context.Context, cfg workerconfig.Config) error {
 	cfg.Procs = 1
 	p, err := newProgram(cfg)
 	if err == nil && cfg.Sh != "" {
@@ -172,8 +173,8 @@ func TryLoad(ctx context.Context, cfg Config) error {
 }
 
 // checkShellSyntax makes the shell parse cfg.Sh without running it.
-func checkShellSyntax(ctx context.Context, cfg Config) error {
-	cfg = Config{Sh: cfg.Sh, IgnoresPipeFailures: true}
+func checkShellSyntax(ctx context.Context, cfg workerconfig.Config) error {
+	cfg = workerconfig.Config{Sh: cfg.Sh, IgnoresPipeFailures: true}
 	shell, err := newProgram(cfg)
 	if err != nil {
 		return err

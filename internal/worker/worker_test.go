@@ -13,10 +13,11 @@ import (
 	"sync"
 	"testing"
 
+	"weir/internal/worker/workerconfig"
 	"weir/stream"
 )
 
-func newTestProgram(t *testing.T, cfg Config) (*runner, context.Context) {
+func newTestProgram(t *testing.T, cfg workerconfig.Config) (*runner, context.Context) {
 	t.Helper()
 	role, ctx := NewRole(t, cfg)
 	return newRunner(role, cfg), ctx
@@ -26,38 +27,38 @@ func TestHandle(t *testing.T) {
 	big := strings.Repeat("0123456789abcde\n", 40_000) + "end" // 640 KB: more than a pipe holds at first, and less than after it has grown
 	for _, tc := range []struct {
 		name string
-		cfg  Config
+		cfg  workerconfig.Config
 		in   string
 		want string // the emitted bodies, quoted
 		err  string // the error's text
 	}{
-		{"cat", Config{Exec: []string{"cat"}}, "a\nb", `"a\nb"`, ""},
-		{"empty line", Config{Exec: []string{"cat"}}, "", `""`, ""},
-		{"block of empty lines", Config{Exec: []string{"cat"}}, "\n\n", `"\n\n"`, ""},
-		{"large", Config{Exec: []string{"cat"}}, big, fmt.Sprintf("%q", big), ""},
-		{"pipe of filters", Config{Sh: "grep 7 | sed s/7/x/"}, "7\n8\n17", `"x\n1x"`, ""},
-		{"arguments as they are", Config{Exec: []string{"printf", "%s", "a b 'c' $HOME"}}, "", `"a b 'c' $HOME"`, ""},
-		{"nothing printed", Config{Exec: []string{"true"}}, "a", "", ""},
-		{"only one newline stripped", Config{Sh: `printf 'a\n\n'`}, "", `"a\n"`, ""},
-		{"no final newline", Config{Sh: "printf a"}, "", `"a"`, ""},
-		{"NULs", Config{Sh: `printf 'a\000b\n\000'`}, "", `"a\x00b\n\x00"`, ""},
-		{"NULs in", Config{Exec: []string{"cat"}}, "a\x00\x00b", `"a\x00\x00b"`, ""},
-		{"reads a part", Config{Exec: []string{"head", "-1"}}, "first\n" + big + big + big, `"first"`, ""},
-		{"closes stdin", Config{Sh: "exec <&-; echo done"}, big + big, `"done"`, ""},
-		{"never reads", Config{Exec: []string{"echo", "hi"}}, big + big, `"hi"`, ""},
-		{"no match", Config{Exec: []string{"grep", "z"}}, "a", "", "grep: exit 1"},
-		{"no match, and ok", Config{Exec: []string{"grep", "z"}, OK: []int{1}}, "a", "", ""},
-		{"ok with output", Config{Sh: "echo some; exit 3", OK: []int{1, 3}}, "a", `"some"`, ""},
-		{"fails after output", Config{Sh: "echo some; exit 4"}, "a", "", "sh: exit 4"},
-		{"stderr in the error", Config{Sh: "echo 'grep: Unmatched [' >&2; exit 2"}, "a", "", "sh: exit 2: grep: Unmatched ["},
-		{"stderr is no answer", Config{Sh: "echo warning >&2; echo answer"}, "a", `"answer"`, ""},
-		{"killed", Config{Sh: "echo oh >&2; kill -SEGV $$"}, "a", "", "sh: killed by SIGSEGV: oh"},
-		{"at the limit", Config{Sh: "printf 12345678; echo", RecordMax: 8}, "", `"12345678"`, ""},
-		{"above the limit", Config{Sh: "printf 123456789", RecordMax: 8}, "", "", "sh: printed more than 8 bytes for one record and was killed: raise record-max"},
-		{"above by a line", Config{Sh: "printf 123456789; echo", RecordMax: 8}, "", "", "sh: printed more than 8 bytes for one record and was killed: raise record-max"},
-		{"endless", Config{Exec: []string{"yes"}}, "", "", "yes: printed more than 1048576 bytes for one record and was killed: raise record-max"},
-		{"endless without newline", Config{Exec: []string{"cat", "/dev/zero"}}, "", "", "cat: printed more than 1048576 bytes for one record and was killed: raise record-max"},
-		{"endless behind a shell that ignores signals", Config{Sh: "trap '' TERM PIPE; yes; sleep 600"}, "", "", "sh: printed more than 1048576 bytes for one record and was killed: raise record-max"},
+		{"cat", workerconfig.Config{Exec: []string{"cat"}}, "a\nb", `"a\nb"`, ""},
+		{"empty line", workerconfig.Config{Exec: []string{"cat"}}, "", `""`, ""},
+		{"block of empty lines", workerconfig.Config{Exec: []string{"cat"}}, "\n\n", `"\n\n"`, ""},
+		{"large", workerconfig.Config{Exec: []string{"cat"}}, big, fmt.Sprintf("%q", big), ""},
+		{"pipe of filters", workerconfig.Config{Sh: "grep 7 | sed s/7/x/"}, "7\n8\n17", `"x\n1x"`, ""},
+		{"arguments as they are", workerconfig.Config{Exec: []string{"printf", "%s", "a b 'c' $HOME"}}, "", `"a b 'c' $HOME"`, ""},
+		{"nothing printed", workerconfig.Config{Exec: []string{"true"}}, "a", "", ""},
+		{"only one newline stripped", workerconfig.Config{Sh: `printf 'a\n\n'`}, "", `"a\n"`, ""},
+		{"no final newline", workerconfig.Config{Sh: "printf a"}, "", `"a"`, ""},
+		{"NULs", workerconfig.Config{Sh: `printf 'a\000b\n\000'`}, "", `"a\x00b\n\x00"`, ""},
+		{"NULs in", workerconfig.Config{Exec: []string{"cat"}}, "a\x00\x00b", `"a\x00\x00b"`, ""},
+		{"reads a part", workerconfig.Config{Exec: []string{"head", "-1"}}, "first\n" + big + big + big, `"first"`, ""},
+		{"closes stdin", workerconfig.Config{Sh: "exec <&-; echo done"}, big + big, `"done"`, ""},
+		{"never reads", workerconfig.Config{Exec: []string{"echo", "hi"}}, big + big, `"hi"`, ""},
+		{"no match", workerconfig.Config{Exec: []string{"grep", "z"}}, "a", "", "grep: exit 1"},
+		{"no match, and ok", workerconfig.Config{Exec: []string{"grep", "z"}, OK: []int{1}}, "a", "", ""},
+		{"ok with output", workerconfig.Config{Sh: "echo some; exit 3", OK: []int{1, 3}}, "a", `"some"`, ""},
+		{"fails after output", workerconfig.Config{Sh: "echo some; exit 4"}, "a", "", "sh: exit 4"},
+		{"stderr in the error", workerconfig.Config{Sh: "echo 'grep: Unmatched [' >&2; exit 2"}, "a", "", "sh: exit 2: grep: Unmatched ["},
+		{"stderr is no answer", workerconfig.Config{Sh: "echo warning >&2; echo answer"}, "a", `"answer"`, ""},
+		{"killed", workerconfig.Config{Sh: "echo oh >&2; kill -SEGV $$"}, "a", "", "sh: killed by SIGSEGV: oh"},
+		{"at the limit", workerconfig.Config{Sh: "printf 12345678; echo", RecordMax: 8}, "", `"12345678"`, ""},
+		{"above the limit", workerconfig.Config{Sh: "printf 123456789", RecordMax: 8}, "", "", "sh: printed more than 8 bytes for one record and was killed: raise record-max"},
+		{"above by a line", workerconfig.Config{Sh: "printf 123456789; echo", RecordMax: 8}, "", "", "sh: printed more than 8 bytes for one record and was killed: raise record-max"},
+		{"endless", workerconfig.Config{Exec: []string{"yes"}}, "", "", "yes: printed more than 1048576 bytes for one record and was killed: raise record-max"},
+		{"endless without newline", workerconfig.Config{Exec: []string{"cat", "/dev/zero"}}, "", "", "cat: printed more than 1048576 bytes for one record and was killed: raise record-max"},
+		{"endless behind a shell that ignores signals", workerconfig.Config{Sh: "trap '' TERM PIPE; yes; sleep 600"}, "", "", "sh: printed more than 1048576 bytes for one record and was killed: raise record-max"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			p, ctx := newTestProgram(t, tc.cfg)
@@ -75,7 +76,7 @@ func TestHandle(t *testing.T) {
 
 // A handler is reused for many records, and nothing of one record may leak into the next.
 func TestHandlerReuseLeaksNoState(t *testing.T) {
-	p, ctx := newTestProgram(t, Config{Sh: "cat; echo >&2 heard; read x || test -z \"$FAIL\""})
+	p, ctx := newTestProgram(t, workerconfig.Config{Sh: "cat; echo >&2 heard; read x || test -z \"$FAIL\""})
 	for i := range 20 {
 		in := strings.Repeat("x", (i*7919)%100_000)
 		var em fakeEmitter
@@ -95,7 +96,7 @@ func TestBlocksGiveSameOutputAsShellPipe(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p, ctx := newTestProgram(t, Config{Sh: sh, OK: []int{1}})
+	p, ctx := newTestProgram(t, workerconfig.Config{Sh: sh, OK: []int{1}})
 	for _, size := range []int{70, 333, 1000} {
 		var em fakeEmitter
 		for lines := range slices.Chunk(seq(1000), size) {
@@ -114,7 +115,7 @@ func TestBlocksGiveSameOutputAsShellPipe(t *testing.T) {
 }
 
 func TestKeyAndHeaderArePreserved(t *testing.T) {
-	p, ctx := newTestProgram(t, Config{Exec: []string{"cat"}})
+	p, ctx := newTestProgram(t, workerconfig.Config{Exec: []string{"cat"}})
 	r := makeRecord("a")
 	r.Key, r.Header = []byte("k"), map[string]string{"path": "f"}
 	var em fakeEmitter
@@ -138,27 +139,27 @@ func TestConfigErrors(t *testing.T) {
 	file("badbang", "#!/no/such/interpreter\n", 0o755)
 	for _, tc := range []struct {
 		name string
-		cfg  Config
+		cfg  workerconfig.Config
 		err  string // DIR stands for dir, and … for the shell's own message
 	}{
-		{"nothing", Config{}, "worker: fields Exec and Sh: one of them must name a program"},
-		{"both", Config{Exec: []string{"a"}, Sh: "b"}, "worker: fields Exec and Sh: only one of them may be set"},
-		{"no name", Config{Exec: []string{""}}, "worker: field Exec: the program's name is empty"},
-		{"negative procs", Config{Sh: "a", Procs: -1}, "worker: field Procs: -1 is negative"},
-		{"line with codes", Config{Sh: "a", Line: true, OK: []int{1}}, "worker: field OK: a long-running program does not ack by exit code"},
-		{"negative deadline", Config{Sh: "a", Line: true, Deadline: -1}, "worker: field Deadline: -1ns is negative"},
-		{"bad code", Config{Sh: "a", OK: []int{256}}, "worker: OK: 256 is not an exit code: 0 to 255"},
-		{"not on PATH", Config{Exec: []string{"no-such-program"}}, "run no-such-program: no program of that name on PATH"},
-		{"file without ./", Config{Exec: []string{"nobang"}}, "run nobang: no program of that name on PATH: to run the file of that name, write ./nobang"},
-		{"script without ./", Config{Exec: []string{"plain.sh"}}, "run plain.sh: no program of that name on PATH: …write ./plain.sh and chmod +x it…"},
-		{"command line as a name", Config{Exec: []string{"grep a"}}, "run grep a: no program of that name on PATH: …exec: [PROGRAM, ARG]…"},
-		{"no file", Config{Exec: []string{"./no.sh"}}, "run no.sh: there is no file DIR/no.sh"},
-		{"directory", Config{Exec: []string{"../" + filepath.Base(dir)}}, "run " + filepath.Base(dir) + ": DIR is a directory"},
-		{"not executable", Config{Exec: []string{"./plain.sh"}}, "run plain.sh: DIR/plain.sh is not executable: chmod +x it"},
-		{"no interpreter line", Config{Exec: []string{"./nobang"}}, "run nobang: DIR/nobang cannot be executed on this machine: check its #! line"},
-		{"bad interpreter line", Config{Exec: []string{"./badbang"}}, "run badbang: fork/exec DIR/badbang: no such file or directory: the program, the interpreter in its #! line or its directory is gone"},
-		{"shell finds nothing", Config{Sh: "no-such-program"}, "sh: exit 127, program not found: …no-such-program…"},
-		{"shell may not run it", Config{Sh: "./plain.sh"}, "sh: exit 126, program not executable: …./plain.sh…"},
+		{"nothing", workerconfig.Config{}, "worker: fields Exec and Sh: one of them must name a program"},
+		{"both", workerconfig.Config{Exec: []string{"a"}, Sh: "b"}, "worker: fields Exec and Sh: only one of them may be set"},
+		{"no name", workerconfig.Config{Exec: []string{""}}, "worker: field Exec: the program's name is empty"},
+		{"negative procs", workerconfig.Config{Sh: "a", Procs: -1}, "worker: field Procs: -1 is negative"},
+		{"line with codes", workerconfig.Config{Sh: "a", Line: true, OK: []int{1}}, "worker: field OK: a long-running program does not ack by exit code"},
+		{"negative deadline", workerconfig.Config{Sh: "a", Line: true, Deadline: -1}, "worker: field Deadline: -1ns is negative"},
+		{"bad code", workerconfig.Config{Sh: "a", OK: []int{256}}, "worker: OK: 256 is not an exit code: 0 to 255"},
+		{"not on PATH", workerconfig.Config{Exec: []string{"no-such-program"}}, "run no-such-program: no program of that name on PATH"},
+		{"file without ./", workerconfig.Config{Exec: []string{"nobang"}}, "run nobang: no program of that name on PATH: to run the file of that name, write ./nobang"},
+		{"script without ./", workerconfig.Config{Exec: []string{"plain.sh"}}, "run plain.sh: no program of that name on PATH: …write ./plain.sh and chmod +x it…"},
+		{"command line as a name", workerconfig.Config{Exec: []string{"grep a"}}, "run grep a: no program of that name on PATH: …exec: [PROGRAM, ARG]…"},
+		{"no file", workerconfig.Config{Exec: []string{"./no.sh"}}, "run no.sh: there is no file DIR/no.sh"},
+		{"directory", workerconfig.Config{Exec: []string{"../" + filepath.Base(dir)}}, "run " + filepath.Base(dir) + ": DIR is a directory"},
+		{"not executable", workerconfig.Config{Exec: []string{"./plain.sh"}}, "run plain.sh: DIR/plain.sh is not executable: chmod +x it"},
+		{"no interpreter line", workerconfig.Config{Exec: []string{"./nobang"}}, "run nobang: DIR/nobang cannot be executed on this machine: check its #! line"},
+		{"bad interpreter line", workerconfig.Config{Exec: []string{"./badbang"}}, "run badbang: fork/exec DIR/badbang: no such file or directory: the program, the interpreter in its #! line or its directory is gone"},
+		{"shell finds nothing", workerconfig.Config{Sh: "no-such-program"}, "sh: exit 127, program not found: …no-such-program…"},
+		{"shell may not run it", workerconfig.Config{Sh: "./plain.sh"}, "sh: exit 126, program not executable: …./plain.sh…"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			tc.cfg.Dir = dir
@@ -182,7 +183,7 @@ func TestConfigErrors(t *testing.T) {
 
 // Exit code 127 acks like any other code if the user lists it as OK.
 func TestExit127OK(t *testing.T) {
-	p, ctx := newTestProgram(t, Config{Sh: "exit 127", OK: []int{127}})
+	p, ctx := newTestProgram(t, workerconfig.Config{Sh: "exit 127", OK: []int{127}})
 	if err := p.handle(ctx, makeRecord(""), &fakeEmitter{}); err != nil {
 		t.Error(err)
 	}
@@ -193,7 +194,7 @@ func TestEnvironment(t *testing.T) {
 	t.Setenv("WEIR_TOKEN", "mine")
 	t.Setenv("WEIR_ROLE", "of another")
 	t.Setenv("MINE", "kept")
-	p, ctx := newTestProgram(t, Config{
+	p, ctx := newTestProgram(t, workerconfig.Config{
 		Sh:       `echo $WEIR_PIPELINE $WEIR_ROLE $WEIR_NODE $WEIR_ATTEMPT $PYTHONUNBUFFERED $MINE ${WEIR_SECRET-none}$WEIR_TOKEN`,
 		Pipeline: "enrich", Role: "facebook", Node: "n3",
 	})
@@ -217,7 +218,7 @@ func TestFileIsPassedByteForByte(t *testing.T) {
 		{`cat; echo "$WEIR_HEADER_NAME"`, "a\n", "a\na b.png\n", ""},
 		{"cat; exit 65", "a\nb\nc", "", "sh: exit 65"}, // a file is not bisected
 	} {
-		p, ctx := newTestProgram(t, Config{Sh: tc.sh})
+		p, ctx := newTestProgram(t, workerconfig.Config{Sh: tc.sh})
 		em := fakeEmitter{hasErrEdge: true}
 		err := p.handle(ctx, makeFileRecord("a b.png", tc.in), &em)
 		if errText(err) != tc.err {
@@ -228,7 +229,7 @@ func TestFileIsPassedByteForByte(t *testing.T) {
 		}
 	}
 
-	p, ctx := newTestProgram(t, Config{Sh: "cat; echo said >&2"})
+	p, ctx := newTestProgram(t, workerconfig.Config{Sh: "cat; echo said >&2"})
 	em := fakeEmitter{hasErrEdge: true}
 	if err := p.handle(ctx, makeFileRecord("a", "body"), &em); err != nil {
 		t.Fatal(err)
@@ -253,7 +254,7 @@ func TestDir(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, "words"), []byte("x"), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	for _, cfg := range []Config{
+	for _, cfg := range []workerconfig.Config{
 		{Exec: []string{"./f.sh", "words"}, Dir: dir},
 		{Sh: "./f.sh words", Dir: dir},
 	} {
@@ -272,7 +273,7 @@ func TestProcs(t *testing.T) {
 	dir := t.TempDir()
 	const procs = 2
 	const sh = `mkdir $$; until [ -e .met ] || [ $(ls | wc -l) -ge 2 ]; do sleep 0.01; done; ls | wc -l; touch .met; sleep 0.05; rmdir $$`
-	p, ctx := newTestProgram(t, Config{Sh: sh, Dir: dir, Procs: procs})
+	p, ctx := newTestProgram(t, workerconfig.Config{Sh: sh, Dir: dir, Procs: procs})
 	var em fakeEmitter
 	var wg sync.WaitGroup
 	for range 4 * procs {
@@ -293,7 +294,7 @@ func TestProcs(t *testing.T) {
 }
 
 func TestCancelBeforeASlotIsFree(t *testing.T) {
-	p, _ := newTestProgram(t, Config{Exec: []string{"cat"}, Procs: 1})
+	p, _ := newTestProgram(t, workerconfig.Config{Exec: []string{"cat"}, Procs: 1})
 	p.processSlots <- struct{}{}
 	ctx, cancel := context.WithCancelCause(t.Context())
 	why := errors.New("why")

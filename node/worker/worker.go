@@ -7,6 +7,7 @@ import (
 	"os"
 
 	"weir/internal/worker"
+	"weir/internal/worker/workerconfig"
 	"weir/stream"
 )
 
@@ -24,33 +25,33 @@ import (
 //
 // Only weir sets IgnoresPipeFailures, Slices, BeforeStart, KeepsDigits, Remember, WarnsOfReruns, SplitsOutput, GPUs,
 // LibraryThreads, MaxMemory, BlockMax, Tombstones and LogAllStderr. For what they do, use node.Assemble with a pipeline file.
-type Config = worker.Config
+type Config = workerconfig.Config
 
 // HTTPConfig specifies an endpoint by the URL, Method (default POST), Header and Timeout of its requests. The status codes
 // in Dead make a record a dead letter, and those in Retry cause a later retry. Capacity is the number of concurrent
 // requests. Body, Accept, Role, Document, Batch, NonIdempotent, Attempts, RecordMax and Log are as in Config.
 //
 // Only weir sets Tombstones, Remember, WarnsOfReruns and SendsCredential.
-type HTTPConfig = worker.HTTPConfig
+type HTTPConfig = workerconfig.HTTPConfig
 
 // These types are parts of a configuration.
 type (
 	// Batch sends up to Lines lines together. A line waits at most Wait for its batch to fill.
-	Batch = worker.Batch
+	Batch = workerconfig.Batch
 	// Document configures a role whose records are JSON objects, which must have the fields in Requires. Merge adds the
 	// response to the object, instead of replacing it: in the field Under, or else field by field. With ProtectsFields, a
 	// response that would change a field stops the run.
-	Document = worker.Document
+	Document = workerconfig.Document
 	// Function selects the function or class called Name. Interpreter replaces python3 or node, Args is a JSON object of
 	// keyword arguments, and Threads is the number of concurrent calls in a Python process.
 	//
 	// Only weir sets VariableArgs, Input, TakesValues, TakesJSON, Shipped, HasResultPort, CallerExplains, StopsAtBug,
 	// ProjectDir and Reads.
-	Function = worker.Function
+	Function = workerconfig.Function
 	// MergeConfig configures Merge. The parts are joined as the members of an Object, as the elements of an Array, or else as
 	// texts with the separator Sep. With Conflict, two different changes of one member are an error. Lines merges blocks line
 	// by line, into records of at most RecordMax bytes. With Tombstones, a Kafka message without a value is the result.
-	MergeConfig = worker.MergeConfig
+	MergeConfig = workerconfig.MergeConfig
 )
 
 // ExitError reports that the program called Name has failed. Code is its exit code, or -1 if Signal killed it. Last is the

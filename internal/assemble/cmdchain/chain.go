@@ -20,6 +20,7 @@ import (
 	"weir/internal/base/wait"
 	"weir/internal/connector/text"
 	"weir/internal/worker"
+	"weir/internal/worker/workerconfig"
 	"weir/stream"
 )
 
@@ -94,7 +95,7 @@ func Run(ctx context.Context, in, out *os.File, steps ...Step) error {
 
 // newCommandStep returns a step that runs the command of cfg once. If the command fails, the step returns a
 // *CommandError.
-func newCommandStep(cfg worker.Config) (Step, error) {
+func newCommandStep(cfg workerconfig.Config) (Step, error) {
 	// worker.Reads returns a function that executes the program with a file as its entire input, and waits until it exits.
 	run, err := worker.Reads(cfg)
 	// The command's process inherits the ends of its pipes, so they must stay in blocking mode.

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"weir/internal/worker"
+	"weir/internal/worker/workerconfig"
 	"weir/stream"
 )
 
@@ -30,7 +31,7 @@ type Command struct {
 
 // NewStep returns a Step that runs the command once. In this package a Step is one element of a shell pipeline, not a
 // built-in role. cfg identifies the pipeline and the node, and provides the logger.
-func (c Command) NewStep(cfg worker.Config) (Step, error) {
+func (c Command) NewStep(cfg workerconfig.Config) (Step, error) {
 	// cfg normally describes the program of a role. Sh is its shell command, and Role is the name that appears in messages.
 	cfg.Sh, cfg.OK, cfg.Role = c.Text, c.OK, cmp.Or(c.Name, "command")
 	cfg.LogAllStderr, cfg.IgnoresPipeFailures = true, true
@@ -100,7 +101,7 @@ func ParsePipeSpec(spec string) (s PipeSpec, err error) {
 }
 
 // NewSteps returns a step for each command.
-func (s PipeSpec) NewSteps(cfg worker.Config) (steps []Step, err error) {
+func (s PipeSpec) NewSteps(cfg workerconfig.Config) (steps []Step, err error) {
 	for _, c := range s.Commands {
 		step, err := c.NewStep(cfg)
 		if err != nil {

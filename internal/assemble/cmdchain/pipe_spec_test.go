@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"weir/internal/worker"
+	"weir/internal/worker/workerconfig"
 )
 
 func TestScriptWithoutShebangFallsBackToShell(t *testing.T) {
@@ -14,7 +14,7 @@ func TestScriptWithoutShebangFallsBackToShell(t *testing.T) {
 	if err := os.WriteFile(tool, []byte("read -r code; exit $code\n"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	step, err := Command{Text: tool, Argv: []string{tool}}.NewStep(worker.Config{})
+	step, err := Command{Text: tool, Argv: []string{tool}}.NewStep(workerconfig.Config{})
 	if err != nil {
 		t.Fatal(err)
 	}

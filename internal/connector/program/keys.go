@@ -8,6 +8,7 @@ import (
 	"weir/internal/configkey"
 	"weir/internal/connector"
 	"weir/internal/worker"
+	"weir/internal/worker/workerconfig"
 	"weir/stream"
 )
 
@@ -69,8 +70,8 @@ func newSinkKind[S any](name, doc string, value configkey.Type[S], toProgram fun
 	}
 }
 
-func workerConfig(p connector.Program, env connector.Env) worker.Config {
-	return worker.Config{
+func workerConfig(p connector.Program, env connector.Env) workerconfig.Config {
+	return workerconfig.Config{
 		Exec: p.Exec, Sh: p.Sh, Dir: env.Dir, Env: env.Environ, BeforeStart: env.BeforeStart,
 		Pipeline: env.Pipeline, Role: env.Role, Node: env.Node, Log: env.Log,
 	}

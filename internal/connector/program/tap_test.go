@@ -18,12 +18,13 @@ import (
 	"weir/internal/connector/text"
 	"weir/internal/tier"
 	"weir/internal/worker"
+	"weir/internal/worker/workerconfig"
 	"weir/stream"
 )
 
 func openProgram(t *testing.T, sh string, cfg text.Config) stream.Reader {
 	t.Helper()
-	run, err := worker.Prints(worker.Config{Sh: sh, OK: []int{1}, Log: cfg.Log})
+	run, err := worker.Prints(workerconfig.Config{Sh: sh, OK: []int{1}, Log: cfg.Log})
 	if err != nil {
 		t.Fatal(err)
 	}

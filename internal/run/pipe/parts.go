@@ -9,7 +9,7 @@ import (
 	"weir/internal/assemble/cmdchain"
 	"weir/internal/base/shellcmd"
 	"weir/internal/run"
-	"weir/internal/worker"
+	"weir/internal/worker/workerconfig"
 )
 
 // CommandLine holds the commands given to `weir pipe`, and the flags that override how they run.
@@ -169,7 +169,7 @@ func (p Part) NewStep(cfg Config, cluster *run.Cluster, nodeProcs int, patterns 
 		cfg.Pure = cfg.Pure && st.Scope == shellcmd.PerLine
 	}
 	var err error
-	if cfg.Commands, err = pipeSpec.NewSteps(worker.Config{Pipeline: pipelineName, Node: pipelineName, Log: cfg.Log}); err != nil {
+	if cfg.Commands, err = pipeSpec.NewSteps(workerconfig.Config{Pipeline: pipelineName, Node: pipelineName, Log: cfg.Log}); err != nil {
 		return cmdchain.Step{}, err
 	}
 	if p.RunsOnce() {

@@ -21,6 +21,7 @@ import (
 	httpconnector "weir/internal/connector/http"
 	"weir/internal/failure/breaker"
 	"weir/internal/worker"
+	"weir/internal/worker/workerconfig"
 	"weir/stream"
 	"weir/stream/datapath"
 	"weir/stream/receive"
@@ -184,14 +185,14 @@ type client struct {
 	nonIdempotent  bool
 	limits         breaker.Limits
 	attempts       int // 0 means 3
-	batch          *worker.Batch
+	batch          *workerconfig.Batch
 }
 
 var clients = []client{
 	{name: "role", linesPerRecord: 1},
 	{name: "keyed role", linesPerRecord: 1, isKeyed: true},
 	{name: "role with blocks", linesPerRecord: rigBlockLines},
-	{name: "role with batches", linesPerRecord: 1, batch: &worker.Batch{Lines: 4, Wait: 10 * time.Millisecond}},
+	{name: "role with batches", linesPerRecord: 1, batch: &workerconfig.Batch{Lines: 4, Wait: 10 * time.Millisecond}},
 	{name: "sink", linesPerRecord: 1, isSink: true},
 	{name: "sink with blocks", linesPerRecord: rigBlockLines, isSink: true},
 	{name: "role with one key", linesPerRecord: 1, isKeyed: true, hasOneKey: true},
@@ -213,7 +214,7 @@ func (c client) inletConfig(t *testing.T) receive.InletConfig {
 		return cfg
 	}
 	var err error
-	if cfg.Handler, err = worker.HTTP(worker.HTTPConfig{
+	if cfg.Handler, err = worker.HTTP(workerconfig.HTTPConfig{
 		URL: url, Dead: c.deadStatuses, Timeout: rigTimeout, Capacity: rigCapacity, Batch: c.batch, Attempts: cfg.Attempts,
 		Retry: c.retryStatuses, NonIdempotent: c.nonIdempotent,
 	}); err != nil {

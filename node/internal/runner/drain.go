@@ -11,7 +11,7 @@ import (
 	"weir/consensus/state"
 	"weir/internal/base/wait"
 	"weir/internal/roleconfig"
-	"weir/internal/worker"
+	"weir/internal/worker/workerconfig"
 	"weir/node/internal/membership"
 	"weir/topology"
 )
@@ -28,11 +28,11 @@ const (
 	// DrainIdle is how long a draining node waits for a role that is not stuck but finishes no record. If the wait times
 	// out, other nodes reread or resend the records. The value is the default time for which a long-running program may be
 	// silent before it is killed.
-	DrainIdle = worker.DeadlineDefault
+	DrainIdle = workerconfig.DeadlineDefault
 	// DrainLost is the longer wait that replaces DrainIdle for a tap that cannot reread its input, because giving up loses
 	// its records. The value is the default time for which a program may be silent in "mode: each", which starts a process
 	// for each record.
-	DrainLost = worker.DeadlineEach
+	DrainLost = workerconfig.DeadlineEach
 	// lossyDrainTimeout is how long a draining node waits for its lossy edges after it has finished everything else.
 	lossyDrainTimeout = time.Second
 	// drainWarnInterval is the time between two warnings about a role that makes no progress.

@@ -11,7 +11,7 @@ import (
 	"weir/internal/pipefile"
 	"weir/internal/plan"
 	"weir/internal/run/testcases"
-	"weir/internal/worker"
+	"weir/internal/worker/workerconfig"
 	"weir/node"
 	"weir/stream"
 	"weir/topology"
@@ -77,7 +77,7 @@ func (p *Pipeline) buildRole(name string, env assemble.Env) (node.Role, error) {
 		// Remove the time for which the role waits for a batch to fill. Virtual time stands still while a program has records,
 		// so that wait would never end, and no more records would come.
 		if r.Batch != nil {
-			r.Batch = &worker.Batch{Lines: r.Batch.Lines}
+			r.Batch = &workerconfig.Batch{Lines: r.Batch.Lines}
 			nodePlan = nodePlan.WithRole(name, r)
 		}
 		return assemble.BuildRole(nodePlan, name, env)
