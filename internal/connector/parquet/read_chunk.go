@@ -183,3 +183,26 @@ func gunzip(dst, data []byte) (int, error) {
 	}
 	return n, err
 }
+
+// readAheadBudgetBytes is roughly how much of a row group is read ahead, over all of its columns. If a row group is
+// smaller than this budget, each column is read in full, one after the other. The file is then read sequentially, so an
+// object store can serve it with a single request.
+const readAheadBudgetBytes = 16 << 20
+
+// VerifyChunk checks the headers and checksums of a chunk's pages, without decompressing them. The chunk must lie within file.
+func VerifyChunk(file []byte, m *chunkMetadata) error {
+	pages := chunkReader{buf: file[firstPageOffset(m):][:m.TotalCompressedSize]}
+	for entries := int64(0); entries < m.NumValues; {
+		h, _, err := pages.nextPage()
+		if err != nil {
+			return err
+		}
+		entries += entriesOf(h)
+	}
+	return nil
+}
+
+// entriesOf returns the number of entries in a page, which is 0 for a dictionary. At most one of the two headers is set.
+func entriesOf(h *format.PageHeader) int64 {
+	return int64(h.DataPageHeader.V.NumValues) + int64(h.DataPageHeaderV2.V.NumValues)
+}

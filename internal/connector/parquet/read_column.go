@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"io"
 	"math/bits"
 
 	"github.com/parquet-go/parquet-go/format"
@@ -45,7 +46,7 @@ type columnReader struct {
 
 // startChunk moves the cursor to the start of a column chunk, reusing the buffers. If the chunk is valid but unsupported,
 // the error is a rejectionError, whose text is shown to the user after the file's name.
-func (c *columnReader) startChunk(in Input, chunkInfo *columnChunk) error {
+func (c *columnReader) startChunk(file io.ReaderAt, fileSize int64, chunkInfo *columnChunk) error {
 	m := &chunkInfo.MetaData
 	first := firstPageOffset(m)
 	switch {
@@ -53,10 +54,10 @@ func (c *columnReader) startChunk(in Input, chunkInfo *columnChunk) error {
 		return rejectionError(fmt.Sprintf("has the encrypted column %q: name the others in columns", c.name))
 	case chunkInfo.FilePath != "":
 		return rejectionError("has only the metadata of other Parquet files: leave it out of the pattern")
-	case m.Type != c.typ || first < 0 || m.TotalCompressedSize < 0 || m.TotalCompressedSize > in.Size-first:
+	case m.Type != c.typ || first < 0 || m.TotalCompressedSize < 0 || m.TotalCompressedSize > fileSize-first:
 		return fmt.Errorf("the footer is wrong about the column %q", c.name)
 	}
-	c.chunk = chunkReader{file: in.File, codec: m.Codec, offset: first, unreadBytes: m.TotalCompressedSize,
+	c.chunk = chunkReader{file: file, codec: m.Codec, offset: first, unreadBytes: m.TotalCompressedSize,
 		buf: c.chunk.buf[:0], decompressed: c.chunk.decompressed}
 	c.remainingEntries = m.NumValues
 	c.nextEntry = len(c.defs)
@@ -64,6 +65,26 @@ func (c *columnReader) startChunk(in Input, chunkInfo *columnChunk) error {
 	return nil
 }
 
+// SetReadAhead sets the size of a read from the file, unless a page needs more. It must follow startChunk.
+func (c *columnReader) SetReadAhead(bytes int64) { c.chunk.readAheadBytes = bytes }
+
+// ShareReadAhead gives the chunk its share of readAheadBudgetBytes, among chunks that have totalBytes together.
+func (c *columnReader) ShareReadAhead(totalBytes int64) {
+	c.chunk.readAheadBytes = c.chunk.unreadBytes / (1 + totalBytes/readAheadBudgetBytes)
+}
+
+// SkipToEnd drops the remaining entries of the chunk without reading them.
+func (c *columnReader) SkipToEnd() { c.nextEntry, c.remainingEntries = len(c.defs), 0 }
+
+// CheckEnd returns an error unless the cursor has passed all entries. It is called after the last row of a row group.
+func (c *columnReader) CheckEnd() error {
+	if !c.atEnd() {
+		return fmt.Errorf("the column %q has more values than rows", c.name)
+	}
+	return nil
+}
+
+// atEnd reports whether the cursor has passed all entries of its chunk.
 func (c *columnReader) atEnd() bool { return c.nextEntry == len(c.defs) && c.remainingEntries == 0 }
 
 // ensureEntry makes sure that the cursor is at an entry, reading further pages if necessary.
@@ -203,4 +224,36 @@ func (c *columnReader) readEntries(n int, reps, defs []byte, encoding format.Enc
 		}
 	}
 	return err
+}
+
+// skipRows moves the cursor from the start of a row to that of the nth row after it, which the chunk must have.
+func (c *columnReader) skipRows(n int64) error {
+	for {
+		// Outside lists, each entry is a row, so a page need not be decoded to count its rows.
+		for c.maxLevels.rep == 0 && c.nextEntry == len(c.defs) && c.remainingEntries > 0 {
+			h, data, err := c.chunk.nextPage()
+			if err != nil {
+				return err
+			}
+			entries := entriesOf(h)
+			if entries > 0 && entries <= n {
+				n, c.remainingEntries = n-entries, c.remainingEntries-entries
+			} else if err := c.decodePage(h, data); err != nil {
+				return err
+			}
+		}
+		if err := c.ensureEntry(); err != nil {
+			return err
+		}
+		for ; c.nextEntry < len(c.defs); c.nextEntry++ {
+			if c.reps[c.nextEntry] == 0 {
+				if n--; n < 0 {
+					return nil
+				}
+			}
+			if c.defs[c.nextEntry] == c.maxLevels.def {
+				c.nextValue++
+			}
+		}
+	}
 }

@@ -35,3 +35,8 @@ type chunkMetadata struct {
 	DataPageOffset       int64                   `thrift:"9,required"`
 	DictionaryPageOffset int64                   `thrift:"11,optional"`
 }
+
+type keyValue struct {
+	Key   string `thrift:"1,required"`
+	Value string `thrift:"2,writezero"`
+}

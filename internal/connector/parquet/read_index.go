@@ -13,18 +13,8 @@ import (
 
 // An indexColumn computes the values of a range index.
 type indexColumn struct {
-	rangeIndex
-	node *schemaNode
-}
-
-// namedRangeIndex returns the file's index and its name, or "" unless that is a range with a name.
-func (r *Reader) namedRangeIndex() (rangeIndex, string) {
-	schema := &tableSchema{root: new(tableField)}
-	if i := slices.IndexFunc(r.footer.KeyValues, func(p keyValue) bool { return p.Key == pandasKey }); i >= 0 {
-		schema.adoptPandasMetadata(r.footer.KeyValues[i].Value)
-	}
-	index, _ := schema.pandas.rangeIndex()
-	return index, index.nameFor(r.footer.NumRows)
+	start, step int64
+	node        *schemaNode
 }
 
 // addIndexColumn adds a named range index to root, unless that has a column of the same name. The splitter does so for slices.
@@ -33,14 +23,14 @@ func (r *Reader) addIndexColumn(root *schemaNode) error {
 	if use == text.DropRangeIndex && !selectsColumns || r.in.SliceRows > 0 {
 		return nil
 	}
-	index, name := r.namedRangeIndex()
+	name, start, step := namedRangeIndex(&r.footer)
 	switch {
 	case name == "" || slices.ContainsFunc(root.children, func(n *schemaNode) bool { return n.name == name }):
 	case use == text.RejectRangeIndex && !selectsColumns:
 		return rejectionError(fmt.Sprintf("has the index %.60q, which pandas has stored in no column: "+
 			"set index: true on the tap to read it, or index: false to drop it", name))
 	default:
-		r.index = &indexColumn{index, &schemaNode{isScalar: true}}
+		r.index = &indexColumn{start, step, &schemaNode{isScalar: true}}
 		r.index.node.rename(name)
 		root.addChild(r.index.node)
 	}
@@ -50,6 +40,6 @@ func (r *Reader) addIndexColumn(root *schemaNode) error {
 // moveTo gives the column the value that it has in a row of the file. c may be nil.
 func (c *indexColumn) moveTo(row int64) {
 	if c != nil {
-		c.node.constant = strconv.AppendInt(c.node.constant[:0], c.Start+row*c.Step, 10)
+		c.node.constant = strconv.AppendInt(c.node.constant[:0], c.start+row*c.step, 10)
 	}
 }

@@ -136,7 +136,9 @@ func bytesRenderer(e *format.SchemaElement, width int) renderer {
 	case *format.JsonType:
 		return appendCompactJSON
 	case *format.DecimalType:
-		return func(dst, v []byte) []byte { return insertDecimalPoint(appendBigInt(dst, v), len(dst), t) }
+		return func(dst, v []byte) []byte {
+			return insertDecimalPoint(DecodeTwosComplement(v).Append(dst, 10), len(dst), t)
+		}
 	case *format.UUIDType:
 		if width == 16 {
 			return func(dst, v []byte) []byte {
@@ -222,13 +224,13 @@ func decodeFloat16(v []byte) float64 {
 	return math.Copysign(f, float64(int16(half))) // int16(half) is negative if the sign bit is set.
 }
 
-// appendBigInt appends a big-endian two's complement integer in decimal.
-func appendBigInt(dst, v []byte) []byte {
+// DecodeTwosComplement decodes a big-endian two's complement integer.
+func DecodeTwosComplement(v []byte) *big.Int {
 	n := new(big.Int).SetBytes(v)
 	if len(v) > 0 && v[0] >= 0x80 {
 		n.Sub(n, new(big.Int).Lsh(big.NewInt(1), uint(8*len(v))))
 	}
-	return n.Append(dst, 10)
+	return n
 }
 
 // insertDecimalPoint turns the integer at dst[start:] into a decimal with t.Scale digits after the point. If t has few

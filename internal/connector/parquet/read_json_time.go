@@ -63,8 +63,11 @@ func appendDate(dst, raw []byte) []byte {
 // appendInt96 appends a legacy timestamp of Spark and Impala, which consists of the nanoseconds within the day and the
 // Julian day number.
 func appendInt96(dst, raw []byte) []byte {
-	t := time.Unix((decodeInt(raw[8:])-julianEpoch)*secondsPerDay, decodeInt(raw[:8]))
-	return append(appendTimestamp(append(dst, '"'), t), '"')
+	return append(appendTimestamp(append(dst, '"'), decodeInt96(raw)), '"')
+}
+
+func decodeInt96(raw []byte) time.Time {
+	return time.Unix((decodeInt(raw[8:])-julianEpoch)*secondsPerDay, decodeInt(raw[:8]))
 }
 
 func appendTimestamp(dst []byte, t time.Time) []byte {

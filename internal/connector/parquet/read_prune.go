@@ -1,42 +1,11 @@
 package parquet
 
-import (
-	"math"
-	"slices"
-
-	"weir/internal/record/fieldprune"
-)
+import "math"
 
 // minUnprunedRows is how many rows at the start of a file are exempt from pruning. The Reader converts the rows of a Parquet
 // file to JSON lines, and pruning speeds that up by leaving out the columns that no downstream step reads. But steps examine
 // their first lines in order to warn about mistakes such as a misspelled field, and need complete rows for that.
 const minUnprunedRows = 1000
-
-// withOnlyFields prunes the schema whose root is n. It returns a root with only the needed fields, in their existing
-// order, or with just the first field if none is needed.
-//
-// It returns n unchanged in two cases:
-//
-//   - The file lacks a needed field. A step then warns of a misspelling, and needs the other fields to suggest a name.
-//   - A needed field has nested values, and a jq step may combine nested objects into one (needed.Merges). The jq
-//     interpreter loses the order of such an object's members, and weir estimates it from the entire input line. Pruning
-//     could therefore change the step's output.
-func (n *schemaNode) withOnlyFields(needed fieldprune.Columns) *schemaNode {
-	names := needed.Fields
-	for _, name := range names {
-		i := slices.IndexFunc(n.children, func(child *schemaNode) bool { return child.name == name })
-		if i < 0 || needed.Merges && !n.children[i].isScalar {
-			return n
-		}
-	}
-	root := &schemaNode{form: formObject}
-	for i, child := range n.children {
-		if slices.Contains(names, child.name) || i == 0 && len(names) == 0 {
-			root.addChild(child)
-		}
-	}
-	return root
-}
 
 // planPruning computes the pruned schema, and disables pruning if the file has nothing to skip. r.in.Pruning lists the
 // needed fields. Its Gate is a switch with which the node can turn pruning off while the tap runs. The Gate is nil if

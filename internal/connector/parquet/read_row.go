@@ -33,42 +33,10 @@ func (r *Reader) skipRows(n int64) error {
 	r.rowsLeft, r.pos.Row = r.rowsLeft-n, r.pos.Row+n
 	for _, c := range r.root.columns {
 		if r.rowsLeft == 0 {
-			c.nextEntry, c.remainingEntries = len(c.defs), 0
+			c.SkipToEnd()
 		} else if err := c.skipRows(n); err != nil {
 			return err
 		}
 	}
 	return nil
-}
-
-// skipRows moves the cursor from the start of a row to that of the nth row after it, which the chunk must have.
-func (c *columnReader) skipRows(n int64) error {
-	for {
-		// Outside lists, each entry is a row, so a page need not be decoded to count its rows.
-		for c.maxLevels.rep == 0 && c.nextEntry == len(c.defs) && c.remainingEntries > 0 {
-			h, data, err := c.chunk.nextPage()
-			if err != nil {
-				return err
-			}
-			entries := int64(h.DataPageHeader.V.NumValues) + int64(h.DataPageHeaderV2.V.NumValues) // A dictionary has neither header.
-			if entries > 0 && entries <= n {
-				n, c.remainingEntries = n-entries, c.remainingEntries-entries
-			} else if err := c.decodePage(h, data); err != nil {
-				return err
-			}
-		}
-		if err := c.ensureEntry(); err != nil {
-			return err
-		}
-		for ; c.nextEntry < len(c.defs); c.nextEntry++ {
-			if c.reps[c.nextEntry] == 0 {
-				if n--; n < 0 {
-					return nil
-				}
-			}
-			if c.defs[c.nextEntry] == c.maxLevels.def {
-				c.nextValue++
-			}
-		}
-	}
 }

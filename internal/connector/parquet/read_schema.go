@@ -11,6 +11,7 @@ import (
 
 	"weir/internal/base/colname"
 	"weir/internal/base/hivepath"
+	"weir/internal/record/fieldprune"
 )
 
 // maxSchemaDepth limits the nesting of a schema, so that definition and repetition levels fit into a byte.
@@ -294,4 +295,30 @@ func (n *schemaNode) appendMapEntry(dst []byte) ([]byte, error) {
 		dst = appendString(dst[:start], slices.Clone(dst[start:]))
 	}
 	return n.children[1].appendJSON(append(dst, ':'))
+}
+
+// withOnlyFields prunes the schema whose root is n. It returns a root with only the needed fields, in their existing
+// order, or with just the first field if none is needed.
+//
+// It returns n unchanged in two cases:
+//
+//   - The file lacks a needed field. A step then warns of a misspelling, and needs the other fields to suggest a name.
+//   - A needed field has nested values, and a jq step may combine nested objects into one (needed.Merges). The jq
+//     interpreter loses the order of such an object's members, and weir estimates it from the entire input line. Pruning
+//     could therefore change the step's output.
+func (n *schemaNode) withOnlyFields(needed fieldprune.Columns) *schemaNode {
+	names := needed.Fields
+	for _, name := range names {
+		i := slices.IndexFunc(n.children, func(child *schemaNode) bool { return child.name == name })
+		if i < 0 || needed.Merges && !n.children[i].isScalar {
+			return n
+		}
+	}
+	root := &schemaNode{form: formObject}
+	for i, child := range n.children {
+		if slices.Contains(names, child.name) || i == 0 && len(names) == 0 {
+			root.addChild(child)
+		}
+	}
+	return root
 }

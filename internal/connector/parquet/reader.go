@@ -1,20 +1,18 @@
 package parquet
 
 import (
+	"bytes"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"sort"
 
 	"weir/internal/base/hivepath"
+	"weir/internal/connector"
 	"weir/internal/connector/text"
 	"weir/internal/record/fieldprune"
 )
-
-// readAheadBudgetBytes is roughly how much of a row group is read ahead, over all of its columns. If a row group is
-// smaller than this budget, each column is read in full, one after the other. The file is then read sequentially, so an
-// object store can serve it with a single request.
-const readAheadBudgetBytes = 16 << 20
 
 // Input describes the file that a Reader reads, and which parts of it.
 type Input struct {
@@ -183,7 +181,8 @@ func (r *Reader) readMetadata() error {
 	}
 	r.planPruning() // sets fullRoot and prunedRoot
 	if r.in.SliceRows > 0 {
-		r.splitter, err = newSplitter(r.in, r.root)
+		storesIndex := text.RangeIndexUseOf(r.in.Text) == text.ReadRangeIndex
+		r.splitter, err = newSplitter(io.NewSectionReader(r.in.File, 0, r.in.Size), r.root, r.in.SliceRows, storesIndex)
 	}
 	return err
 }
@@ -220,8 +219,8 @@ func (r *Reader) appendNextRow() error {
 
 func (r *Reader) startNextGroup() error {
 	for _, c := range r.root.columns {
-		if !c.atEnd() {
-			return fmt.Errorf("the column %q has more values than rows", c.name)
+		if err := c.CheckEnd(); err != nil {
+			return err
 		}
 	}
 	if len(r.pendingGroups) == 0 {
@@ -247,13 +246,62 @@ func (r *Reader) startNextGroup() error {
 func (r *Reader) rewindColumns() error {
 	size := int64(0)
 	for _, c := range r.root.columns {
-		if err := c.startChunk(r.in, &r.group.Columns[c.index]); err != nil {
+		if err := c.startChunk(r.in.File, r.in.Size, &r.group.Columns[c.index]); err != nil {
 			return err
 		}
-		size += c.chunk.unreadBytes
+		size += r.group.Columns[c.index].MetaData.TotalCompressedSize
 	}
 	for _, c := range r.root.columns {
-		c.chunk.readAheadBytes = c.chunk.unreadBytes / (1 + size/readAheadBudgetBytes)
+		c.ShareReadAhead(size)
 	}
 	return nil
+}
+
+// Schema returns the columns of the rows in the form of connector.InputTable.Schema, or nil if the file has none. It must
+// be called before Read.
+func (r *Reader) Schema() ([]byte, error) {
+	switch r.ensureOpen(); {
+	case r.err == io.EOF:
+		return nil, nil
+	case r.err != nil:
+		return nil, r.err
+	}
+	return json.Marshal(schemaFromNode(r.root))
+}
+
+// Describe returns the file as one table, or as none if it has no columns. It must be called before Read.
+func (r *Reader) Describe() ([]connector.InputTable, error) {
+	schema, err := r.Schema()
+	if schema == nil {
+		return nil, err
+	}
+	table := connector.InputTable{Name: r.in.Name, Schema: schema, LegacyTimestamps: r.root.legacyTimestampPaths("")}
+	describeArrowTypes(&table, &r.footer, r.root)
+	return []connector.InputTable{table}, nil
+}
+
+// appendNextSlice appends the frame of the current row group's next slice to r.lines.
+func (r *Reader) appendNextSlice() error {
+	start := len(r.lines)
+	file, info, err := r.splitter.appendSlice(text.StartSliceFrame(r.lines))
+	if err != nil {
+		return err
+	}
+	r.lines = text.FinishSliceFrame(file, start, info)
+	r.rowsLeft -= info.Rows
+	r.pos.Row += info.Rows
+	r.pos.Offset += int64(len(r.lines) - start)
+	return nil
+}
+
+// FirstRows returns a file with at most limit rows from the start of a slice that has rows. name describes it in errors.
+func FirstRows(slice []byte, name string, limit int) ([]byte, error) {
+	r := NewReader(Input{File: bytes.NewReader(slice), Name: name, Size: int64(len(slice)), SliceRows: limit})
+	if r.ensureOpen(); r.err == nil {
+		r.setErr(r.appendNextRow())
+	}
+	if r.err != nil {
+		return nil, r.err
+	}
+	return text.SliceInFrame(r.lines), nil
 }

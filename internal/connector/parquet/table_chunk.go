@@ -53,7 +53,7 @@ type chunkBuilder struct {
 	pages            []byte // the finished data pages
 	metadata         tableChunkMetadata
 	minimum, maximum int64 // of signed integers; in the wrong order while there are none
-	scratch          pageWriter
+	scratch          struct{ uncompressed, compressed []byte }
 	value            []byte // the last converted value
 	file             []byte // the result of finish
 }
@@ -329,52 +329,4 @@ func (b *chunkBuilder) finish() storedChunk {
 		m.Statistics.MinValue, m.Statistics.MaxValue = encode(b.minimum), encode(b.maximum)
 	}
 	return storedChunk{tableChunk{MetaData: *m}, sectionOf(data)}
-}
-
-// appendLevelRuns appends definition or repetition levels, with their length. Parquet omits them if maxLevel is 0.
-func appendLevelRuns(dst, levels []uint8, maxLevel uint8) []byte {
-	if maxLevel == 0 {
-		return dst
-	}
-	start := len(dst) + 4
-	dst = appendRuns(append(dst, 0, 0, 0, 0), levels, bits.Len8(maxLevel))
-	binary.LittleEndian.PutUint32(dst[start-4:], uint32(len(dst)-start))
-	return dst
-}
-
-// appendRuns is the inverse of decodeRLE. A run of one number starts wherever a group of eight has only that number.
-func appendRuns[T uint8 | uint32](dst []byte, numbers []T, bitWidth int) []byte {
-	const group = 8
-	runLength := func(start, limit int) (n int) {
-		for n = 1; n < limit && start+n < len(numbers) && numbers[start+n] == numbers[start]; {
-			n++
-		}
-		return n
-	}
-	for start := 0; start < len(numbers); {
-		if n := runLength(start, len(numbers)); n >= group {
-			dst = binary.AppendUvarint(dst, uint64(n)<<1)
-			dst = binary.LittleEndian.AppendUint32(dst, uint32(numbers[start]))[:len(dst)+(bitWidth+7)/8]
-			start += n
-			continue
-		}
-		end := start + group
-		for end < len(numbers) && runLength(end, group) < group {
-			end += group
-		}
-		dst = binary.AppendUvarint(dst, uint64((end-start)/group)<<1|1)
-		paddedLength := len(dst) + (end-start)/group*bitWidth
-		pendingBits, numBits := uint64(0), 0
-		for _, number := range numbers[start:min(end, len(numbers))] {
-			pendingBits |= uint64(number) << numBits
-			if numBits += bitWidth; numBits >= 32 {
-				dst = binary.LittleEndian.AppendUint32(dst, uint32(pendingBits))
-				pendingBits, numBits = pendingBits>>32, numBits-32
-			}
-		}
-		dst = binary.LittleEndian.AppendUint32(dst, uint32(pendingBits))
-		dst = append(dst, make([]byte, max(paddedLength-len(dst), 0))...)[:paddedLength]
-		start = end
-	}
-	return dst
 }

@@ -68,7 +68,7 @@ func (e *sliceEncoding) appendDivided(outputs []connector.NamedRows, p tablePart
 	var names []string
 	var rejections []rejection
 	indexByName := make(map[string]int)
-	err := p.forEachLine(func(row int, line []byte) {
+	err := p.forEachLine(e.lines, func(row int, line []byte) {
 		name, err := rows.Name, misfits[row]
 		if err == nil && rows.NameOf != nil {
 			name, err = rows.NameOf(line)
@@ -113,12 +113,12 @@ func (e *sliceEncoding) appendDivided(outputs []connector.NamedRows, p tablePart
 }
 
 // forEachLine calls visit with each row as a tap would emit it. The line is valid only during the call.
-func (p *tablePart) forEachLine(visit func(row int, line []byte)) error {
+func (p *tablePart) forEachLine(codec LineCodec, visit func(row int, line []byte)) error {
 	file, err := encodeTable(p.schema, *p)
 	if err != nil {
 		return err
 	}
-	lines := bufio.NewScanner(NewReader(Input{File: bytes.NewReader(file), Name: p.name, Size: int64(len(file))}))
+	lines := bufio.NewScanner(codec.NewReader(sectionOf(file), p.name))
 	lines.Buffer(make([]byte, text.MinReadBytes), math.MaxInt) // The Reader limits a row.
 	for row := 0; lines.Scan(); row++ {
 		visit(row, lines.Bytes())
@@ -162,9 +162,9 @@ func (p *tablePart) divideRows(destinations []int, count int) ([]tablePart, erro
 	return parts, nil
 }
 
-// declaredSchema returns the schema of the declared columns, which must not be empty.
-func declaredSchema(columns []connector.Column) (*tableSchema, error) {
-	file, err := NewEncoding(columns).NewRowBuffer().Finish()
+// declaredSchema returns the schema of an encoding, which must have declared columns.
+func declaredSchema(declared connector.FileEncoding) (*tableSchema, error) {
+	file, err := declared.NewRowBuffer().Finish()
 	if err != nil {
 		return nil, err
 	}
@@ -269,8 +269,7 @@ func (e *sliceEncoding) declaredColumnsOf(p *tablePart) (columns []*tableField, 
 // convertThroughJSON returns a part with the given columns. Each has the values of the source of its name, or else nulls.
 func (e *sliceEncoding) convertThroughJSON(p *tablePart, sources []*tableField, columns []connector.Column) (_ tablePart,
 	misfits map[int]error, _ error) {
-	rows := NewEncoding(columns).NewRowBuffer().(*rowBuffer)
-	rows.readsParquet, rows.observeValue = true, e.warnIfRounded
+	rows := e.lines.NewConverter(columns, e.warnIfRounded)
 	misfits = make(map[int]error)
 	add := func(row int, line []byte) {
 		if err := rows.Add(line); err != nil {
@@ -281,7 +280,7 @@ func (e *sliceEncoding) convertThroughJSON(p *tablePart, sources []*tableField, 
 		for row := range int(p.rows) {
 			add(row, []byte("{}"))
 		}
-	} else if err := (&tablePart{p.schema.withColumns(sources), p.chunks, p.rows, p.name}).forEachLine(add); err != nil {
+	} else if err := (&tablePart{p.schema.withColumns(sources), p.chunks, p.rows, p.name}).forEachLine(e.lines, add); err != nil {
 		return tablePart{}, nil, err
 	}
 	file, err := rows.Finish()

@@ -5,10 +5,6 @@ package parquet
 // filters. The struct tags give the field numbers of the Parquet specification.
 
 import (
-	"errors"
-	"io"
-	"reflect"
-
 	"github.com/parquet-go/parquet-go/deprecated"
 	"github.com/parquet-go/parquet-go/encoding/thrift"
 	"github.com/parquet-go/parquet-go/format"
@@ -73,11 +69,6 @@ type chunkStatistics struct {
 	IsMinExact thrift.Null[bool]   `thrift:"8,optional"`
 }
 
-type keyValue struct {
-	Key   string `thrift:"1,required"`
-	Value string `thrift:"2,writezero"`
-}
-
 // typeDefinedOrder is the encoded format.ColumnOrder by which a column's minimum and maximum follow from its type.
 const typeDefinedOrder rawStruct = "\x1c\x00\x00"
 
@@ -107,36 +98,4 @@ func encodeElement(d format.SchemaElement) tableElement {
 		e.LogicalType = rawStruct(encoded)
 	}
 	return e
-}
-
-// rawStruct is a Thrift struct that stays in its compact encoding. It implements thrift.Value, and is "" if it is absent.
-type rawStruct string
-
-func (rawStruct) Type() thrift.Type { return thrift.STRUCT }
-
-func (rawStruct) NullFunc() thrift.NullFunc {
-	return func(v reflect.Value) bool { return v.Len() == 0 }
-}
-
-func (rawStruct) EncodeFunc(thrift.EncodeFuncCache) thrift.EncodeFunc {
-	return func(w thrift.Writer, v reflect.Value, _ thrift.Flags) error {
-		_, err := io.WriteString(w.Writer(), v.String())
-		return err
-	}
-}
-
-func (rawStruct) DecodeFunc(cache thrift.DecodeFuncCache) thrift.DecodeFunc {
-	skipFields := thrift.DecodeFuncFor[struct{}](cache)
-	return func(r thrift.Reader, v reflect.Value, flags thrift.Flags) error {
-		input, ok := r.(*boundedThriftReader)
-		if !ok {
-			return errors.New("only unmarshalThrift can decode a rawStruct")
-		}
-		start := input.BytesRead()
-		if err := skipFields(r, reflect.ValueOf(new(struct{})).Elem(), flags); err != nil {
-			return err
-		}
-		v.SetString(string(input.data[start:input.BytesRead()]))
-		return nil
-	}
 }

@@ -7,8 +7,8 @@ import (
 	"bytes"
 	"cmp"
 	"errors"
+	"fmt"
 	"io"
-	"io/fs"
 	"log/slog"
 	"slices"
 	"sync"
@@ -26,9 +26,25 @@ type SliceOptions struct {
 	Log         *slog.Logger       // for warnings; may be nil
 }
 
+// A LineCodec converts between Parquet and JSON lines. A sink of slices needs it to look at single rows, and to declare types.
+type LineCodec interface {
+	// NewEncoding returns the encoding of lines with the declared columns, or with inferred ones if there are none.
+	NewEncoding(columns []connector.Column) connector.FileEncoding
+	// NewInputEncoding returns the encoding of lines with `types: input`.
+	NewInputEncoding(overrides []connector.Column) connector.FileEncoding
+	// NewReader returns the lines of a file. name describes it in errors.
+	NewReader(file *io.SectionReader, name string) io.Reader
+	// NewConverter returns a buffer that gives such lines the declared columns.
+	NewConverter(columns []connector.Column, observe ValueObserver) connector.RowBuffer
+}
+
+// A ValueObserver is called with the text of each value that has fit its column.
+type ValueObserver func(column *fieldSchema, path string, text []byte)
+
 // sliceEncoding implements connector.SliceEncoding.
 type sliceEncoding struct {
 	SliceOptions
+	lines    LineCodec
 	declared func() (*tableSchema, error) // returns the schema of Columns
 	// series is the merged schema of all slices, if IsSeries is set. It is nil until the first has arrived.
 	series *tableSchema
@@ -40,15 +56,15 @@ type sliceEncoding struct {
 	roundedColumns *sync.Map
 }
 
-// NewSliceEncoding returns the encoding of a sink that receives slices.
-func NewSliceEncoding(o SliceOptions) connector.SliceEncoding {
-	return &sliceEncoding{SliceOptions: o, empty: NewEncoding(o.Columns), roundedColumns: new(sync.Map),
-		declared: sync.OnceValues(func() (*tableSchema, error) { return declaredSchema(o.Columns) })}
+// NewSinkEncoding returns the encoding of a sink that receives slices.
+func NewSinkEncoding(o SliceOptions, lines LineCodec) connector.SliceEncoding {
+	return &sliceEncoding{SliceOptions: o, lines: lines, empty: lines.NewEncoding(o.Columns), roundedColumns: new(sync.Map),
+		declared: sync.OnceValues(func() (*tableSchema, error) { return declaredSchema(lines.NewEncoding(o.Columns)) })}
 }
 
 // ForPublishedFile implements connector.SliceEncoding.
 func (e *sliceEncoding) ForPublishedFile() connector.FileEncoding {
-	published := &sliceEncoding{SliceOptions: e.SliceOptions, declared: e.declared, roundedColumns: e.roundedColumns}
+	published := &sliceEncoding{SliceOptions: e.SliceOptions, lines: e.lines, declared: e.declared, roundedColumns: e.roundedColumns}
 	published.isPublished.Store(true)
 	return published
 }
@@ -56,9 +72,9 @@ func (e *sliceEncoding) ForPublishedFile() connector.FileEncoding {
 // LineEncoding implements connector.SliceEncoding.
 func (e *sliceEncoding) LineEncoding() connector.Encoding {
 	if e.KeepsOthers {
-		return NewEncoding(nil)
+		return e.lines.NewEncoding(nil)
 	}
-	return NewEncoding(e.Columns)
+	return e.lines.NewEncoding(e.Columns)
 }
 
 // Schema returns the columns of a series, as a file without rows. Any other file has the columns of its own slices.
@@ -104,7 +120,7 @@ func (e *sliceEncoding) ChooseSchema(_ [][]byte, inputs []connector.InputTable, 
 	for i := range inputs {
 		inputs[i].LostTypes = nil // A file without rows loses no value.
 	}
-	e.empty = NewInputEncoding(e.Columns)
+	e.empty = e.lines.NewInputEncoding(e.Columns)
 	return e.empty.ChooseSchema(nil, inputs, log)
 }
 
@@ -235,8 +251,12 @@ func (e *sliceEncoding) AppendableSuffix(file *io.SectionReader, newFiles []*io.
 	return appendLinkedFooter(suffix.Bytes(), t.footer, link)
 }
 
-// isIOError reports whether an error comes from the disk or the object store, and not from a file's content.
-func isIOError(err error) bool {
-	_, ok := errors.AsType[*fs.PathError](err)
-	return ok
+// warnIfRounded logs the first value of each column that its declared type rounds.
+func (e *sliceEncoding) warnIfRounded(s *fieldSchema, path string, text []byte) {
+	if _, hasWarned := e.roundedColumns.Load(path); hasWarned || e.Log == nil || !s.rounds(text) {
+		return
+	}
+	e.roundedColumns.Store(path, true)
+	e.Log.Warn("the declared type of a column rounds its values", "column", path, "type", s.typeName(),
+		"value", fmt.Sprintf("%.60s", text), "remedy", "to keep them, declare text, or omit the column from columns and set types: input")
 }

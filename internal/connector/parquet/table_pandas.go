@@ -177,3 +177,14 @@ func (s *tableSchema) encodePandasMetadata() string {
 	}
 	return string(marshalVerbatim(members))
 }
+
+// namedRangeIndex returns the name, the first value and the step of the index that a footer has for pandas. The name is ""
+// unless that is a range with a name.
+func namedRangeIndex(footer *fileFooter) (name string, start, step int64) {
+	schema := &tableSchema{root: new(tableField)}
+	if i := slices.IndexFunc(footer.KeyValues, func(p keyValue) bool { return p.Key == pandasKey }); i >= 0 {
+		schema.adoptPandasMetadata(footer.KeyValues[i].Value)
+	}
+	index, _ := schema.pandas.rangeIndex()
+	return index.nameFor(footer.NumRows), index.Start, index.Step
+}

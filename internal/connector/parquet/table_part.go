@@ -25,10 +25,6 @@ type storedChunk struct {
 	file *io.SectionReader
 }
 
-func sectionOf(data []byte) *io.SectionReader {
-	return io.NewSectionReader(bytes.NewReader(data), 0, int64(len(data)))
-}
-
 // openTable returns the schema of a file, and its row groups in order. The schema is nil if the file has no columns.
 func openTable(file *io.SectionReader, name string) (*tableSchema, []tablePart, error) {
 	footer, _, err := readFooter[tableFooter](file, file.Size())
@@ -193,8 +189,8 @@ func (p *tablePart) newCursor(leaf tableLeaf) (*chunkCursor, error) {
 	if entries := chunk.MetaData.NumValues; entries < p.rows || c.maxLevels.rep == 0 && entries != p.rows {
 		return nil, fmt.Errorf("the column %q has %d values for %d rows", c.reader.name, entries, p.rows)
 	}
-	err := c.reader.startChunk(Input{File: chunk.file, Size: chunk.file.Size()}, &columnChunk{FilePath: chunk.FilePath, MetaData: chunk.MetaData.location()})
-	c.reader.chunk.readAheadBytes = chunkReadAheadBytes
+	err := c.reader.startChunk(chunk.file, chunk.file.Size(), &columnChunk{FilePath: chunk.FilePath, MetaData: chunk.MetaData.location()})
+	c.reader.SetReadAhead(chunkReadAheadBytes)
 	return c, err
 }
 
@@ -254,14 +250,6 @@ func (c *chunkCursor) copyStep(b *chunkBuilder, rows int) error {
 			}
 		}
 		r.nextEntry, r.nextValue = end, r.nextValue+values
-	}
-	return nil
-}
-
-// checkEnd returns an error unless the cursor has passed all entries. It is called after the part's last row.
-func (c *chunkCursor) checkEnd() error {
-	if !c.reader.atEnd() {
-		return fmt.Errorf("the column %q has more values than rows", c.reader.name)
 	}
 	return nil
 }

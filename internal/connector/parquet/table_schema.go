@@ -75,7 +75,7 @@ func (f *tableField) setElement(e tableElement) {
 		Precision: e.Precision, FieldID: f.element.FieldID, LogicalType: e.LogicalType}
 	f.valueType = valueType{kind: s.Kind, precision: s.Precision, scale: s.Scale, secondDigits: s.SecondDigits, width: s.Width}
 	switch _, isInteger := decoded.LogicalType.Value.(*format.IntType); {
-	case !s.canBeStoredAs(e):
+	case !canBeStoredAs(&s, e):
 		f.valueType = valueType{kind: kindByPhysicalType[e.Type.V], annotation: e.LogicalType + "?"}
 	case e.LogicalType == "" && s.Kind == kindTimestamp: // A converted type alone means UTC.
 		f.valueType.kind = kindTimestampTZ
@@ -86,7 +86,7 @@ func (f *tableField) setElement(e tableElement) {
 }
 
 // canBeStoredAs reports whether the physical type of an element is valid for the type s that its annotation claims.
-func (s *fieldSchema) canBeStoredAs(e tableElement) bool {
+func canBeStoredAs(s *fieldSchema, e tableElement) bool {
 	if s.Kind == kindDecimal {
 		hasDigits := 0 <= s.Scale && s.Scale <= s.Precision && s.Precision <= maxDecimalPrecision
 		return hasDigits && slices.Contains([]format.Type{format.Int32, format.Int64, format.ByteArray, format.FixedLenByteArray}, e.Type.V)
@@ -244,6 +244,15 @@ func sortedByKey(pairs []keyValue) []keyValue {
 	pairs = slices.Clone(pairs)
 	slices.SortStableFunc(pairs, func(a, b keyValue) int { return strings.Compare(a.Key, b.Key) })
 	return slices.CompactFunc(pairs, func(a, b keyValue) bool { return a.Key == b.Key })
+}
+
+// columnsByFirstChunk returns the top-level fields by the chunk index of their first leaf.
+func (s *tableSchema) columnsByFirstChunk() map[int]*tableField {
+	columns := make(map[int]*tableField)
+	for _, f := range s.root.children {
+		columns[f.firstLeaf().chunkIndex] = f
+	}
+	return columns
 }
 
 // withColumns returns a schema that has other top-level fields.

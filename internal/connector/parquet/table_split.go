@@ -1,6 +1,6 @@
 package parquet
 
-// This file makes a Reader present a file as slices instead of lines. A row group that fits into a slice is copied without
+// This file presents a file as slices instead of lines. A row group that fits into a slice is copied without
 // decoding it. A larger one is split into ranges of rows, with a cursor for each column that holds one page at a time.
 
 import (
@@ -16,7 +16,6 @@ import (
 
 	"github.com/parquet-go/parquet-go/format"
 
-	"weir/internal/connector/text"
 	"weir/internal/record/tableslice"
 )
 
@@ -50,31 +49,18 @@ type splitter struct {
 	chunkFiles  [][]byte      // the chunks of the last slice, by leaf, whose memory the next slice reuses
 }
 
-func newSplitter(in Input, selection *schemaNode) (*splitter, error) {
-	schema, parts, err := openTable(io.NewSectionReader(in.File, 0, in.Size), "")
+// newSplitter returns the splitter of a file. Its slices have the children of selection as their columns, and at most maxRows rows.
+// With storesIndex, a named range index of pandas becomes a column too.
+func newSplitter(file *io.SectionReader, selection *schemaNode, maxRows int, storesIndex bool) (*splitter, error) {
+	schema, parts, err := openTable(file, "")
 	if schema != nil {
 		schema.isOfTap = true
 	}
-	s := &splitter{maxRows: int64(in.SliceRows), selection: selection, parts: parts, firstRows: []int64{0}}
-	s.storesIndex = text.RangeIndexUseOf(in.Text) == text.ReadRangeIndex
+	s := &splitter{maxRows: int64(maxRows), selection: selection, storesIndex: storesIndex, parts: parts, firstRows: []int64{0}}
 	for i, p := range parts {
 		s.firstRows = append(s.firstRows, s.firstRows[i]+p.rows)
 	}
 	return s, err
-}
-
-// appendNextSlice appends the frame of the current row group's next slice to r.lines.
-func (r *Reader) appendNextSlice() error {
-	start := len(r.lines)
-	file, info, err := r.splitter.appendSlice(text.StartSliceFrame(r.lines))
-	if err != nil {
-		return err
-	}
-	r.lines = text.FinishSliceFrame(file, start, info)
-	r.rowsLeft -= info.Rows
-	r.pos.Row += info.Rows
-	r.pos.Offset += int64(len(r.lines) - start)
-	return nil
 }
 
 // startGroup moves to the first row of the row group with the given index.
@@ -100,10 +86,7 @@ func (s *splitter) startGroup(index int) error {
 
 // selectColumns gives the current part the columns of s.selection.
 func (s *splitter) selectColumns() error {
-	byFirstChunk := make(map[int]*tableField)
-	for _, f := range s.part.schema.root.children {
-		byFirstChunk[f.firstLeaf().chunkIndex] = f
-	}
+	byFirstChunk := s.part.schema.columnsByFirstChunk()
 	var columns []*tableField
 	for _, n := range s.selection.children {
 		if n.constant != nil {
@@ -181,13 +164,8 @@ func verifyChecksums(slice []byte) error {
 	}
 	for _, chunk := range footer.RowGroups[0].Columns {
 		m := chunk.MetaData.location()
-		pages := chunkReader{buf: slice[firstPageOffset(&m):][:m.TotalCompressedSize]}
-		for entries := int64(0); entries < m.NumValues; {
-			h, _, err := pages.nextPage()
-			if err != nil {
-				return fmt.Errorf("column %q: %w", chunk.MetaData.Path[0], err)
-			}
-			entries += int64(h.DataPageHeader.V.NumValues) + int64(h.DataPageHeaderV2.V.NumValues) // At most one is set.
+		if err := VerifyChunk(slice, &m); err != nil {
+			return fmt.Errorf("column %q: %w", chunk.MetaData.Path[0], err)
 		}
 	}
 	return nil
@@ -229,7 +207,7 @@ func (s *splitter) encodeRows(rows int64) (tablePart, error) {
 		b.file = s.chunkFiles[i]
 		err := s.cursors[i].copyRows(b, rows)
 		if err == nil && s.doneRows+rows == s.part.rows {
-			err = s.cursors[i].checkEnd()
+			err = s.cursors[i].reader.CheckEnd()
 		}
 		if err != nil {
 			return slice, err
@@ -269,23 +247,11 @@ func (s *splitter) ensureCursors() error {
 		if err != nil {
 			return err
 		}
-		c.reader.chunk.readAheadBytes = c.reader.chunk.unreadBytes / (1 + stored/readAheadBudgetBytes)
+		c.reader.ShareReadAhead(stored)
 		if err := c.copyRows(nil, s.doneRows); err != nil {
 			return err
 		}
 		s.cursors = append(s.cursors, c)
 	}
 	return nil
-}
-
-// FirstRows returns a file with at most limit rows from the start of a slice that has rows. name describes it in errors.
-func FirstRows(slice []byte, name string, limit int) ([]byte, error) {
-	r := NewReader(Input{File: bytes.NewReader(slice), Name: name, Size: int64(len(slice)), SliceRows: limit})
-	if r.ensureOpen(); r.err == nil {
-		r.setErr(r.appendNextRow())
-	}
-	if r.err != nil {
-		return nil, r.err
-	}
-	return text.SliceInFrame(r.lines), nil
 }

@@ -353,11 +353,7 @@ func converterFor(from, to *tableField) valueConverter {
 // decodeUnscaled returns an integer, or the digits of a decimal.
 func (f *tableField) decodeUnscaled(value []byte) *big.Int {
 	if t := f.element.Type.V; t != format.Int32 && t != format.Int64 {
-		n := new(big.Int).SetBytes(value)
-		if len(value) > 0 && value[0] >= 0x80 {
-			n.Sub(n, new(big.Int).Lsh(big.NewInt(1), uint(8*len(value))))
-		}
-		return n
+		return DecodeTwosComplement(value)
 	}
 	if r, isInteger := integerRanges[f.valueType.kind]; isInteger && !r.isSigned {
 		return new(big.Int).SetUint64(uint64(decodeInt(value)) & (1<<(8*len(value)) - 1))
@@ -373,18 +369,6 @@ func exactDouble(numerator, denominator *big.Int) (_ float64, isExact bool) {
 	return new(big.Rat).SetFrac(numerator, denominator).Float64()
 }
 
-func appendTwosComplement(dst []byte, n *big.Int, width int) (_ []byte, fits bool) {
-	if n.BitLen() >= 8*width {
-		return dst, false
-	}
-	if n.Sign() < 0 {
-		n.Add(n, new(big.Int).Lsh(big.NewInt(1), uint(8*width)))
-	}
-	dst = append(dst, make([]byte, width)...)
-	n.FillBytes(dst[len(dst)-width:])
-	return dst, true
-}
-
 // decodeFloat decodes a float of two or four bytes.
 func decodeFloat(value []byte) float64 {
 	if len(value) == 2 {
@@ -398,20 +382,4 @@ func appendFloatBits(dst []byte, f float64, kind typeKind) []byte {
 		return binary.LittleEndian.AppendUint32(dst, math.Float32bits(float32(f)))
 	}
 	return binary.LittleEndian.AppendUint64(dst, math.Float64bits(f))
-}
-
-// appendTicksAsInt96 appends a timestamp, which counts ticks since 1970, as the nanoseconds of a day and the number of that day.
-func appendTicksAsInt96(dst []byte, ticks int64, tick time.Duration) []byte {
-	ticksPerDay := int64(24 * time.Hour / tick)
-	day, rest := ticks/ticksPerDay, ticks%ticksPerDay
-	if rest < 0 {
-		day, rest = day-1, rest+ticksPerDay
-	}
-	return binary.LittleEndian.AppendUint32(binary.LittleEndian.AppendUint64(dst, uint64(rest*int64(tick))), uint32(day+julianEpoch))
-}
-
-// appendInt96AsNanos converts the nanoseconds of a day and the number of that day. Only the years 1678 to 2261 fit.
-func appendInt96AsNanos(dst, value []byte) (_ []byte, fits bool) {
-	t := time.Unix((decodeInt(value[8:])-julianEpoch)*secondsPerDay, decodeInt(value[:8]))
-	return binary.LittleEndian.AppendUint64(dst, uint64(t.UnixNano())), time.Unix(0, t.UnixNano()).Equal(t)
 }

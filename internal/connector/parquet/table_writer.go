@@ -9,7 +9,6 @@ import (
 	"io"
 	"math"
 
-	"weir/internal/connector/text"
 	"weir/internal/record/tableslice"
 )
 
@@ -39,7 +38,7 @@ func writeTable(w io.Writer, schema *tableSchema, parts ...tablePart) error {
 	if err := t.writeParts(parts); err != nil {
 		return err
 	}
-	return t.writeFooter()
+	return WriteFooter(w, t.footer, len(t.footer.RowGroups))
 }
 
 // encodeTable returns the file that writeTable writes.
@@ -136,7 +135,7 @@ func joinChunks(leaf tableLeaf, parts []tablePart) (storedChunk, error) {
 			return p.chunks[c.field.chunkIndex], nil
 		}
 		if err == nil {
-			err = cmp.Or(c.copyRows(b, p.rows), c.checkEnd())
+			err = cmp.Or(c.copyRows(b, p.rows), c.reader.CheckEnd())
 		}
 		if err != nil {
 			return storedChunk{}, wrapReadError(p.name, err)
@@ -144,17 +143,3 @@ func joinChunks(leaf tableLeaf, parts []tablePart) (storedChunk, error) {
 	}
 	return b.finish(), nil
 }
-
-func (t *tableWriter) writeFooter() error {
-	footer, err := appendFooter(nil, t.footer)
-	if err != nil {
-		return err
-	}
-	if len(footer) > maxFooterBytes || len(t.footer.RowGroups) > math.MaxInt16 {
-		return errFileFull
-	}
-	_, err = t.w.Write(footer)
-	return err
-}
-
-var errFileFull = text.BadDataErrorf("the Parquet file has no room for more row groups: put {n} in the name")

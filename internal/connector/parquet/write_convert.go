@@ -230,11 +230,7 @@ func (s *fieldSchema) appendDecimal(dst, text []byte) ([]byte, bool) {
 	if !ok {
 		return dst, false
 	}
-	width := wideDecimalBytes(s.Precision)
-	if n.Sign() < 0 { // Convert to two's complement.
-		n.Add(n, new(big.Int).Lsh(big.NewInt(1), uint(8*width)))
-	}
-	return append(dst, n.FillBytes(make([]byte, width))...), true
+	return appendTwosComplement(dst, n, wideDecimalBytes(s.Precision))
 }
 
 // parseShortDecimal is the fast path of appendDecimal, for a number without an exponent whose digits all fit into an int64
@@ -266,4 +262,17 @@ func wideDecimalBytes(precision int) int {
 		return 32
 	}
 	return 16
+}
+
+// appendTwosComplement appends n as width big-endian bytes. It may change n.
+func appendTwosComplement(dst []byte, n *big.Int, width int) (_ []byte, fits bool) {
+	if n.BitLen() >= 8*width {
+		return dst, false
+	}
+	if n.Sign() < 0 {
+		n.Add(n, new(big.Int).Lsh(big.NewInt(1), uint(8*width)))
+	}
+	dst = append(dst, make([]byte, width)...)
+	n.FillBytes(dst[len(dst)-width:])
+	return dst, true
 }

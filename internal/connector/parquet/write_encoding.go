@@ -3,6 +3,7 @@ package parquet
 import (
 	"encoding/json"
 	"errors"
+	"log/slog"
 	"slices"
 
 	"github.com/parquet-go/parquet-go/encoding/thrift"
@@ -20,6 +21,7 @@ type fileEncoding struct {
 	// are converted to the type of their column.
 	columnsDeclared bool
 	root            *fieldSchema           // a struct whose fields are the columns; nil while they are not known
+	layout          *outputField           // root, prepared for parsing rows
 	schemaJSON      []byte                 // root as JSON, which the sink stores so that it uses the same columns after a restart
 	schema          []format.SchemaElement // root as the schema of a Parquet footer
 	metadata        []format.KeyValue      // the keys of that footer
@@ -29,6 +31,20 @@ type fileEncoding struct {
 	// an existing output, which take the place of inference.
 	usesInputTypes     bool
 	overrides, earlier *fieldSchema
+}
+
+// outputField is a field of the columns, with the values that depend on its position among them.
+type outputField struct {
+	*fieldSchema
+	children    []*outputField // parallel to Fields
+	indexByName map[string]int // index into children; only for a struct
+
+	jsonKey                string // the name as a JSON key, with its colon
+	displayPath            string // the field's path, for messages
+	isDeclared             bool   // the user has declared the type, of this field or of one around it
+	id                     int    // index into fileEncoding.schema
+	levels                        // Parquet's definition and repetition levels, which encode nesting, for a non-null value
+	firstColumn, endColumn int    // the half-open range of the field's leaf columns
 }
 
 // leafColumn describes a column of primitive values in the files that are written.
@@ -49,28 +65,12 @@ func NewEncoding(columns []connector.Column) connector.FileEncoding {
 	return e
 }
 
-func parseColumns(columns []connector.Column) *fieldSchema {
-	root := &fieldSchema{Kind: kindStruct}
-	for _, c := range columns {
-		s, err := parseType(c.Type, 0) // at nesting depth 0
-		if err != nil {
-			s = &fieldSchema{Kind: kindJSON} // JSON can hold any value.
-		}
-		root.addField(c.Name, s)
-	}
-	return root
-}
-
 // Schema returns the columns in the form that RestoreSchema accepts, or nil while they are not known.
 func (e *fileEncoding) Schema() []byte { return e.schemaJSON }
 
 // InferSchema derives the columns from sample lines alone. Lines that are not JSON objects are ignored.
 func (e *fileEncoding) InferSchema(lines [][]byte) {
-	root := e.observeLines(lines)
-	for _, f := range root.Fields {
-		f.finishInference()
-	}
-	e.setSchema(root)
+	e.setSchema(Infer(lines, e.usesInputTypes))
 }
 
 // RestoreSchema adopts the columns that Schema returned before a restart. With `types: input`, columns that were chosen
@@ -97,16 +97,16 @@ func (e *fileEncoding) setSchema(root *fieldSchema) {
 	}
 	e.root = root
 	e.schemaJSON, _ = json.Marshal(root) // Marshaling strings, numbers and lists cannot fail.
-	root.isDeclared = e.columnsDeclared
-	e.addToSchema(root, []string{"schema"}, levels{})
+	e.layout = &outputField{fieldSchema: root, isDeclared: e.columnsDeclared}
+	e.addToSchema(e.layout, []string{"schema"}, levels{})
 	e.schema[0].RepetitionType = thrift.New(format.Required) // All fields are optional, except for the root and the keys of maps.
-	e.metadata = e.arrowMetadata()
+	e.metadata = arrowMetadata(root, e.schema)
 }
 
-// addToSchema appends a field and its descendants to e.schema and e.leafColumns, depth first. In each fieldSchema, it
+// addToSchema appends a field and its descendants to e.schema and e.leafColumns, depth first. In each outputField, it
 // also fills in the values that depend on the field's position in the schema, such as the range of its leaf columns. lv
 // holds the field's definition and repetition levels. A list gets Parquet's standard three-level structure.
-func (e *fileEncoding) addToSchema(field *fieldSchema, path []string, lv levels) {
+func (e *fileEncoding) addToSchema(field *outputField, path []string, lv levels) {
 	element := field.schemaElement()
 	element.Name = path[len(path)-1]
 	field.jsonKey = string(appendString(nil, []byte(field.Name))) + ":"
@@ -115,22 +115,23 @@ func (e *fileEncoding) addToSchema(field *fieldSchema, path []string, lv levels)
 	field.firstColumn = len(e.leafColumns)
 	e.schema = append(e.schema, element)
 	for _, f := range field.Fields {
-		f.isDeclared = field.isDeclared || f.Origin == originColumns
+		field.children = append(field.children, &outputField{fieldSchema: f, isDeclared: field.isDeclared || f.Origin == originColumns})
 	}
 	switch field.Kind {
 	case kindStruct:
-		field.indexFields()
-		for _, f := range field.Fields {
+		field.indexByName = make(map[string]int, len(field.children))
+		for i, f := range field.children {
+			field.indexByName[f.Name] = i
 			f.displayPath = field.displayPath + fieldpath.JQSelector(f.Name)
 			e.addToSchema(f, append(path, f.Name), levels{lv.def + 1, lv.rep})
 		}
 	case kindList:
 		e.schema = append(e.schema, format.SchemaElement{Name: "list", RepetitionType: thrift.New(format.Repeated), NumChildren: thrift.New[int32](1)})
-		field.Fields[0].displayPath = field.displayPath + "[]"
-		e.addToSchema(field.Fields[0], append(path, "list", "element"), levels{lv.def + 2, lv.rep + 1})
+		field.children[0].displayPath = field.displayPath + "[]"
+		e.addToSchema(field.children[0], append(path, "list", "element"), levels{lv.def + 2, lv.rep + 1})
 	case kindMap:
 		e.schema = append(e.schema, format.SchemaElement{Name: "key_value", RepetitionType: thrift.New(format.Repeated), NumChildren: thrift.New[int32](2)})
-		key, value := field.Fields[0], field.Fields[1]
+		key, value := field.children[0], field.children[1]
 		key.displayPath, value.displayPath = "a key of "+field.displayPath, field.displayPath+"[]"
 		e.addToSchema(key, append(path, "key_value", "key"), levels{lv.def + 1, lv.rep + 1})
 		e.schema[key.id].RepetitionType = thrift.New(format.Required)
@@ -141,4 +142,20 @@ func (e *fileEncoding) addToSchema(field *fieldSchema, path []string, lv levels)
 		e.leafColumns = append(e.leafColumns, leafColumn{lv, typ, slices.Clone(path[1:]), hasBounds})
 	}
 	field.endColumn = len(e.leafColumns)
+}
+
+// maxFallbackWarnings is how many columns are named in a warning of their own for having become JSON.
+const maxFallbackWarnings = 20
+
+// warnOfFallbacks names the fields within s that inference has made JSON. warnings counts those named so far, and
+// the result is the new count.
+func (s *outputField) warnOfFallbacks(log *slog.Logger, warnings int) int {
+	if reason := s.FallbackReason(); reason != "" && warnings < maxFallbackWarnings {
+		log.Warn("a column is stored as JSON text: set its type with columns on the sink", "column", s.displayPath, "reason", reason)
+		return warnings + 1
+	}
+	for _, f := range s.children {
+		warnings = f.warnOfFallbacks(log, warnings)
+	}
+	return warnings
 }

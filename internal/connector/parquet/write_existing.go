@@ -10,9 +10,7 @@ package parquet
 
 import (
 	"bufio"
-	"bytes"
 	"encoding/json"
-	"fmt"
 	"io"
 	"iter"
 	"reflect"
@@ -53,70 +51,6 @@ func (e *fileEncoding) writesTypesOf(root *fieldSchema) bool {
 	return err == nil && reflect.DeepEqual(own, root)
 }
 
-// schemaFromFile translates the schema in a Parquet footer into a fieldSchema. It fails if weir cannot write one of the
-// types.
-func schemaFromFile(schema []format.SchemaElement) (*fieldSchema, error) {
-	tree, err := buildSchemaTree(schema)
-	if err != nil {
-		return nil, err
-	}
-	root := schemaFromNode(tree)
-	for _, f := range root.Fields {
-		if !f.isValid(1) { // Top-level fields are at depth 1.
-			return nil, fmt.Errorf("weir does not write the type of its column %.60q", f.Name)
-		}
-	}
-	return root, nil
-}
-
-// schemaFromNode translates n, a field in the schema of an existing file. n.form is the JSON shape of the field's values,
-// and the result's Kind is the column type that weir would write. If there is no such type, the result fails isValid.
-func schemaFromNode(n *schemaNode) *fieldSchema {
-	s := new(fieldSchema)
-	switch {
-	case n.form == formPrimitive && n.element == nil: // The value comes from the file's path, and has no type.
-	case n.form == formObject:
-		s.Kind = kindStruct
-		for _, child := range n.children {
-			field := schemaFromNode(child)
-			if child.hasVariant { // weir cannot write Parquet's VARIANT type.
-				field = new(fieldSchema)
-			}
-			s.addField(child.name, field)
-		}
-	case n.form == formList:
-		s.Kind = kindList
-		s.addField("", schemaFromNode(n.children[0]))
-	case n.form == formMap:
-		s.Kind = kindMap
-		s.addField("key", schemaFromNode(n.children[0].children[0]))
-		s.addField("value", schemaFromNode(n.children[0].children[1]))
-	default:
-		*s = schemaFromLeaf(n.element)
-	}
-	return s
-}
-
-// findMissingField returns the name of a field that old has and s lacks, at any depth, or "" if there is none.
-func (s *fieldSchema) findMissingField(old *fieldSchema) string {
-	// If the type has changed, there are no fields to compare, and none can be lost silently. Either the new type holds the
-	// entire old value, as a JSON column does, or the conversion of that value will fail.
-	if s.Kind != old.Kind {
-		return ""
-	}
-	for _, f := range old.Fields {
-		i := slices.IndexFunc(s.Fields, func(own *fieldSchema) bool { return own.Name == f.Name })
-		if i < 0 {
-			return f.Name
-		}
-		name := s.Fields[i].findMissingField(f)
-		if name != "" {
-			return name
-		}
-	}
-	return ""
-}
-
 // convertFile rewrites an existing file, whose columns are oldSchema, so that it has the sink's declared columns. It
 // decodes the rows to JSON lines and encodes them again. Only one row group is in memory at a time: each is yielded as a
 // complete Parquet file, and the caller joins those. convertFile fails rather than lose a value.
@@ -134,7 +68,7 @@ func (e *fileEncoding) convertFile(file *io.SectionReader, oldSchema []format.Sc
 		for more := true; more; {
 			var converted []byte
 			converted, more, err = e.convertNextRowGroup(lines)
-			if !yield(io.NewSectionReader(bytes.NewReader(converted), 0, int64(len(converted))), err) || err != nil {
+			if !yield(sectionOf(converted), err) || err != nil {
 				return
 			}
 		}

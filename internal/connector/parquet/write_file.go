@@ -8,10 +8,6 @@ import (
 	"weir/internal/connector"
 )
 
-// createdBy marks the files that weir wrote. weir adds rows to an existing file only if it has this mark. The version
-// number in it is that of the file layout. Parquet readers ignore a file's statistics if the mark has no version number.
-const createdBy = "weir version 1.0.0"
-
 // Finish encodes the rows that the buffer has collected as a complete Parquet file with one row group. The buffer's
 // column data is released. Parquet flattens nested fields, and stores only the leaves of the schema tree as columns.
 func (b *rowBuffer) Finish() ([]byte, error) {

@@ -5,7 +5,6 @@ package parquet
 import (
 	"cmp"
 	"fmt"
-	"log/slog"
 	"strconv"
 
 	"weir/internal/base/fieldpath"
@@ -20,8 +19,6 @@ const (
 	// maxColumnsPerField is the most leaf columns that are inferred for one field. An object with more is most likely a
 	// map, and is stored as JSON.
 	maxColumnsPerField = 200
-	// maxFallbackWarnings is how many columns are named in a warning of their own for having become JSON.
-	maxFallbackWarnings = 20
 )
 
 // observations is what inference has seen of a field. The values are slices of the sample.
@@ -34,10 +31,20 @@ type observations struct {
 	fallbackReason string
 }
 
+// Infer returns a struct with the fields of those lines that are JSON objects, in types that hold all their values.
+// isTable lifts the limit on their number to maxInputColumns.
+func Infer(lines [][]byte, isTable bool) *fieldSchema {
+	root := observeLines(lines, isTable)
+	for _, f := range root.Fields {
+		f.finishInference()
+	}
+	return root
+}
+
 // observeLines returns a struct with the fields of those lines that are JSON objects. Each field needs finishInference.
-func (e *fileEncoding) observeLines(lines [][]byte) *fieldSchema {
+func observeLines(lines [][]byte, isTable bool) *fieldSchema {
 	root := &fieldSchema{Kind: kindStruct}
-	if e.usesInputTypes {
+	if isTable {
 		root.observed.maxFields = maxInputColumns
 	}
 	for _, line := range lines {
@@ -146,15 +153,5 @@ func (s *fieldSchema) finishInference() (columns int) {
 	return 1
 }
 
-// warnOfFallbacks names the fields within s that inference has made JSON. warnings counts those named so far, and
-// the result is the new count.
-func (s *fieldSchema) warnOfFallbacks(log *slog.Logger, warnings int) int {
-	if reason := s.observed.fallbackReason; reason != "" && warnings < maxFallbackWarnings {
-		log.Warn("a column is stored as JSON text: set its type with columns on the sink", "column", s.displayPath, "reason", reason)
-		return warnings + 1
-	}
-	for _, f := range s.Fields {
-		warnings = f.warnOfFallbacks(log, warnings)
-	}
-	return warnings
-}
+// FallbackReason says why inference has made the field JSON, or is "".
+func (s *fieldSchema) FallbackReason() string { return s.observed.fallbackReason }

@@ -1,37 +1,20 @@
 package parquet
 
-// With `types: input`, a column has the type that the Reader sees in the input. This file has the exceptions. Neither
-// changes the columns of an existing output.
+// With `types: input`, a column has the type that the Reader sees in the input. This file combines the types of the
+// inputs with those of sample rows. There are two exceptions, neither of which changes the columns of an existing output.
 //
 //   - A timestamp that has only a converted type is an instant in UTC, although the Reader prints it without an offset.
 //   - An aggregate's sum that is named like an input column gets the widest type of that kind.
 
 import (
+	"cmp"
+	"encoding/json"
+	"fmt"
 	"slices"
 
 	"weir/internal/base/fieldpath"
+	"weir/internal/connector"
 )
-
-// legacyTimestampPaths returns the path of each timestamp below n that has only a converted type. The paths are those of the
-// fieldSchema that schemaFromNode returns.
-func (n *schemaNode) legacyTimestampPaths(path string) (paths []string) {
-	switch n.form {
-	case formPrimitive:
-		if n.element != nil && n.element.LogicalType.Value == nil && schemaFromLeaf(n.element).Kind == kindTimestamp {
-			return []string{path}
-		}
-	case formObject:
-		for _, child := range n.children {
-			paths = append(paths, child.legacyTimestampPaths(childPath(path, child.name))...)
-		}
-	case formList:
-		return n.children[0].legacyTimestampPaths(childPath(path, ""))
-	case formMap:
-		entry := n.children[0].children
-		return append(entry[0].legacyTimestampPaths(childPath(path, "key")), entry[1].legacyTimestampPaths(childPath(path, "value"))...)
-	}
-	return paths
-}
 
 func childPath(parent, name string) string { return parent + fieldpath.JQSelector(name) }
 
@@ -72,5 +55,153 @@ func (s *fieldSchema) widenForSum(earlier *fieldSchema) {
 		s.Precision = max(s.Precision, int128Precision)
 	case s.Kind != kindBigint && s.Kind != kindUBigint && s.Kind != kindDouble: // The input has no number, so the sample decides.
 		*s = fieldSchema{Name: s.Name}
+	}
+}
+
+// ColumnsOf returns the top-level columns of an input, with their types as the key `columns` spells them.
+func ColumnsOf(input connector.InputTable) (columns []connector.Column) {
+	root := parseInputTable(input)
+	root.resolveLegacyTimestamps(nil)
+	for _, f := range root.Fields {
+		columns = append(columns, connector.Column{Name: f.Name, Type: f.typeName()})
+	}
+	return columns
+}
+
+// parseInputTable returns the columns of an input. One that weir cannot write has an empty Kind.
+func parseInputTable(input connector.InputTable) *fieldSchema {
+	root := &fieldSchema{Kind: kindStruct}
+	_ = json.Unmarshal(input.Schema, root) // Reader.Schema has encoded it, unless it is empty.
+	for i, f := range root.Fields {
+		if !f.isValid(1) { // Top-level fields are at depth 1.
+			root.Fields[i] = &fieldSchema{Name: f.Name}
+		}
+	}
+	if len(input.LegacyTimestamps) > 0 {
+		paths := make(map[string]bool)
+		for _, path := range input.LegacyTimestamps {
+			paths[path] = true
+		}
+		root.markLegacyTimestamps("", paths)
+	}
+	var traitsByPath map[string]arrowTraits
+	if json.Unmarshal(input.ArrowTraits, &traitsByPath) == nil {
+		root.setTraits("", traitsByPath)
+	}
+	for _, c := range input.Columns {
+		f, err := parseType(c.Type, 0)
+		if err != nil {
+			f = new(fieldSchema)
+		}
+		root.addField(c.Name, f)
+	}
+	return root
+}
+
+// InferField returns the type of a top-level field whose type in the input does not apply: that in earlier, which may be nil, or
+// else one that holds its values in lines.
+func InferField(lines [][]byte, name string, earlier *fieldSchema) *fieldSchema {
+	return combineField(new(fieldSchema), observeLines(lines, true).field(name), earlier.field(name))
+}
+
+// Combine returns the columns for the fields of sample lines, with the types that they have in inputs. The inputs need not agree
+// about the fields of overrides. earlier has the columns of an existing output, or is nil.
+func Combine(lines [][]byte, inputs []connector.InputTable, overrides, earlier *fieldSchema) (*fieldSchema, error) {
+	sample, tables := observeLines(lines, true), make([]*fieldSchema, len(inputs))
+	for i, input := range inputs {
+		tables[i] = parseInputTable(input)
+	}
+	// If the sample has all columns of some input, then nothing has removed columns, and the others are yet to come.
+	keepsAll := len(sample.Fields) == 0 || slices.ContainsFunc(tables, sample.hasFieldsOf)
+	union, firstInput := &fieldSchema{Kind: kindStruct}, make(map[string]string)
+	for i, table := range tables {
+		for _, f := range table.Fields {
+			if slices.Contains(inputs[i].Sums, f.Name) {
+				f.Arrow = arrowTraits{}
+				f.widenForSum(earlier.field(f.Name))
+			}
+			switch known := union.field(f.Name); {
+			case sample.field(f.Name) == nil && !keepsAll:
+			case known == nil:
+				union.addField(f.Name, f)
+				firstInput[f.Name] = inputs[i].Name
+			case overrides.field(f.Name) == nil && !known.unify(f):
+				if known.typeName() == f.typeName() {
+					return nil, fmt.Errorf("the column %.60q has another extension type in %s than in %s: choose its type with columns on the sink",
+						f.Name, inputs[i].Name, firstInput[f.Name])
+				}
+				return nil, fmt.Errorf("the column %.60q is %.100s in %s, but %.100s in %s: choose its type with columns on the sink",
+					f.Name, known.typeName(), firstInput[f.Name], f.typeName(), inputs[i].Name)
+			}
+		}
+	}
+	union.resolveLegacyTimestamps(earlier)
+	root := &fieldSchema{Kind: kindStruct, Origin: originInput}
+	root.addCombinedFields(union.Fields, sample, earlier)
+	return root, nil
+}
+
+// hasFieldsOf reports whether the struct s has a field for each one of other.
+func (s *fieldSchema) hasFieldsOf(other *fieldSchema) bool {
+	return !slices.ContainsFunc(other.Fields, func(f *fieldSchema) bool { return s.field(f.Name) == nil })
+}
+
+// unify reports whether two inputs agree about the type of a field. Where s has no type, it takes that of other.
+func (s *fieldSchema) unify(other *fieldSchema) bool {
+	switch {
+	case other.Kind == "" || other.Kind == kindNull:
+		return true
+	case s.Kind == "" || s.Kind == kindNull, s.isLegacyTimestamp && s.agreesWithLegacyTimestamp(other):
+		*s = *other
+		return true
+	case other.isLegacyTimestamp:
+		return other.agreesWithLegacyTimestamp(s)
+	case !s.Arrow.unify(other.Arrow):
+		return false
+	case len(s.Fields) == 0:
+		return s.typeName() == other.typeName()
+	}
+	return s.Kind == other.Kind && slices.EqualFunc(s.Fields, other.Fields, func(a, b *fieldSchema) bool { return a.Name == b.Name && a.unify(b) })
+}
+
+// addCombinedFields adds the typed fields to s, followed by the other fields of sample. earlier may be nil.
+func (s *fieldSchema) addCombinedFields(typed []*fieldSchema, sample, earlier *fieldSchema) {
+	for _, f := range typed {
+		s.addField(f.Name, combineField(f, cmp.Or(sample.field(f.Name), new(fieldSchema)), earlier.field(f.Name)))
+	}
+	for _, f := range slices.Concat(cmp.Or(earlier, sample).Fields, sample.Fields) { // An existing output decides the order.
+		if seen := sample.field(f.Name); seen != nil && s.field(f.Name) == nil {
+			s.addField(f.Name, combineField(new(fieldSchema), seen, earlier.field(f.Name)))
+		}
+	}
+}
+
+// combineField returns the type of a field from its type in the input, whose Kind may be empty, and its values in the sample.
+// earlier may be nil.
+func combineField(input, sample, earlier *fieldSchema) *fieldSchema {
+	hasValues := sample.Kind != "" || sample.observed.nonFinite != nil
+	switch isUntyped := input.Kind == "" || input.Kind == kindNull && hasValues; {
+	case isUntyped && earlier != nil && earlier.Kind != kindNull:
+		return earlier
+	case isUntyped:
+		sample.finishInference()
+		return sample
+	case input.Kind == sample.Kind && len(sample.Fields) > 0: // Roles may have added or removed nested fields too.
+		combined := &fieldSchema{Kind: input.Kind, Origin: originInput}
+		remaining := slices.DeleteFunc(slices.Clone(input.Fields), func(f *fieldSchema) bool { return sample.field(f.Name) == nil })
+		combined.addCombinedFields(remaining, sample, earlier)
+		if len(remaining) == len(input.Fields) && len(combined.Fields) == len(input.Fields) {
+			combined.Arrow = input.Arrow
+		}
+		return combined
+	}
+	input.markAsInput()
+	return input
+}
+
+func (s *fieldSchema) markAsInput() {
+	s.Origin = originInput
+	for _, f := range s.Fields {
+		f.markAsInput()
 	}
 }

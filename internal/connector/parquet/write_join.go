@@ -2,11 +2,8 @@ package parquet
 
 import (
 	"bytes"
-	"errors"
 	"io"
-	"io/fs"
 	"iter"
-	"math"
 	"reflect"
 	"slices"
 
@@ -15,14 +12,9 @@ import (
 	"weir/internal/connector/text"
 )
 
-const (
-	// minAppendInPlaceBytes is the smallest file that is appended to in place. Copying a smaller one costs about as much as
-	// reading its footer.
-	minAppendInPlaceBytes = 256 << 10
-	// Appending in place leaves the old footer inside the file. Once the footers take up more than 1/obsoleteFooterDivisor
-	// of its size, about 3%, the file is copied instead.
-	obsoleteFooterDivisor = 32
-)
+// Appending in place leaves the old footer inside the file. Once the footers take up more than 1/obsoleteFooterDivisor
+// of its size, about 3%, the file is copied instead.
+const obsoleteFooterDivisor = 32
 
 // Join concatenates files into one Parquet file, which it writes to w. A Parquet file ends with a footer that holds its
 // metadata, so a sink cannot simply append to it. To add rows, the sink writes them to new files. It then either joins
@@ -99,13 +91,11 @@ func rowGroupBytes(g format.RowGroup) (size int64) {
 	return size
 }
 
-var errForeignFile = text.BadDataErrorf("weir adds rows only to a complete Parquet file of its own: move it away, or put {n} in the name")
-
 // readOwnFooter reads the footer of a file that weir wrote, and returns errForeignFile for any other file. It also
 // checks that the column chunks of each row group are contiguous, as they are in all files that weir writes.
 func readOwnFooter(f *io.SectionReader) (*format.FileMetaData, error) {
 	meta, footerOffset, err := readFooter[format.FileMetaData](f, f.Size())
-	if _, isIOErr := errors.AsType[*fs.PathError](err); isIOErr {
+	if isIOError(err) {
 		return nil, err
 	}
 	if err != nil || meta.CreatedBy != createdBy {
@@ -167,15 +157,7 @@ func copyRowGroups(w io.Writer, offset int64, merged *format.FileMetaData, files
 			}
 		}
 	}
-	footer, err := appendFooter(nil, merged)
-	if err != nil {
-		return err
-	}
-	if len(footer) > maxFooterBytes || len(merged.RowGroups) > math.MaxInt16 {
-		return errFileFull
-	}
-	_, err = w.Write(footer)
-	return err
+	return WriteFooter(w, merged, len(merged.RowGroups))
 }
 
 // byteRange is a range of bytes in a file.

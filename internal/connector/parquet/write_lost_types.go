@@ -6,8 +6,6 @@ package parquet
 import (
 	"encoding/base64"
 	"encoding/json"
-	"fmt"
-	"maps"
 	"slices"
 
 	"github.com/parquet-go/parquet-go/format"
@@ -23,35 +21,16 @@ const (
 	lostLogicalType = "geometry or another logical type that weir does not write"
 )
 
-// typesWithMeaning lists those. The tables that earlier releases have stored also name types that the sink need not stop at.
-var typesWithMeaning = []string{lostDuration, lostPeriod, lostOrder, lostLogicalType}
+// WouldLoseMeaning reports whether a description in connector.InputTable.LostTypes is one of those. The tables that earlier releases
+// have stored also name types that the sink need not stop at.
+func WouldLoseMeaning(lostType string) bool {
+	return slices.Contains([]string{lostDuration, lostPeriod, lostOrder, lostLogicalType}, lostType)
+}
 
 const (
 	extensionNameKey     = arrowExtensionPrefix + "name"
 	extensionMetadataKey = arrowExtensionPrefix + "metadata"
 )
-
-// arrowTraits is what Arrow's schema adds to the Parquet type of a field. The size of offsets, as in large_string, changes no
-// value and is left out.
-type arrowTraits struct {
-	TimeZone          string `json:"time_zone,omitempty"`
-	IsCategorical     bool   `json:"categorical,omitempty"`
-	Length            int    `json:"length,omitempty"` // of each list; 0 if that varies
-	Extension         string `json:"extension,omitempty"`
-	ExtensionMetadata string `json:"extension_metadata,omitempty"` // in base64
-}
-
-// unify keeps the traits that two inputs share. It reports false if their extension types differ.
-func (t *arrowTraits) unify(other arrowTraits) bool {
-	if t.TimeZone != other.TimeZone {
-		t.TimeZone = ""
-	}
-	if t.Length != other.Length {
-		t.Length = 0
-	}
-	t.IsCategorical = t.IsCategorical && other.IsCategorical
-	return t.Extension == other.Extension && t.ExtensionMetadata == other.ExtensionMetadata
-}
 
 // tableSchemaOf returns the schema of a footer with those elements and keys.
 func tableSchemaOf(elements []format.SchemaElement, keys []keyValue) (*tableSchema, error) {
@@ -62,19 +41,16 @@ func tableSchemaOf(elements []format.SchemaElement, keys []keyValue) (*tableSche
 	return parseTableSchema(footer)
 }
 
-// describeArrowTypes sets LostTypes and ArrowTraits in table, for the selected columns.
-func (r *Reader) describeArrowTypes(table *connector.InputTable) {
-	schema, err := tableSchemaOf(r.footer.Schema, r.footer.KeyValues)
+// describeArrowTypes sets LostTypes and ArrowTraits in table, for the children of selection, which are columns of footer.
+func describeArrowTypes(table *connector.InputTable, footer *fileFooter, selection *schemaNode) {
+	schema, err := tableSchemaOf(footer.Schema, footer.KeyValues)
 	if err != nil { // `records: table` could not read the file either.
 		return
 	}
-	byFirstChunk := make(map[int]*tableField)
-	for _, f := range schema.root.children {
-		byFirstChunk[f.firstLeaf().chunkIndex] = f
-	}
+	byFirstChunk := schema.columnsByFirstChunk()
 	table.LostTypes = make(map[string]string)
 	traitsByPath := make(map[string]arrowTraits)
-	for _, n := range r.root.children {
+	for _, n := range selection.children {
 		if len(n.columns) == 0 { // The column is from the file's path, or is its index.
 			continue
 		}
@@ -147,38 +123,17 @@ func (f *tableField) collectTraits(path string, traitsByPath map[string]arrowTra
 	}
 }
 
-// setTraits gives s and each field within it the traits of its path, or none.
-func (s *fieldSchema) setTraits(path string, traitsByPath map[string]arrowTraits) {
-	s.Arrow = traitsByPath[path]
-	for _, f := range s.Fields {
-		f.setTraits(childPath(path, f.Name), traitsByPath)
-	}
-}
-
-// rejectLostTypes returns an error if a column of root has a lost type in an input, unless the user has declared that column.
-func (e *fileEncoding) rejectLostTypes(root *fieldSchema, inputs []connector.InputTable) error {
-	for _, input := range inputs {
-		for _, column := range slices.Sorted(maps.Keys(input.LostTypes)) {
-			typeName := input.LostTypes[column]
-			if root.field(column) != nil && e.overrides.field(column) == nil && slices.Contains(typesWithMeaning, typeName) {
-				return fmt.Errorf("the column %.60q has a %s, whose values would lose their meaning: set records: table on the tap, "+
-					"and have only Python functions before the sink, or choose its type with columns on the sink", column, typeName)
-			}
-		}
-	}
-	return nil
-}
-
-// arrowMetadata returns the keys of a footer that state each fieldSchema.Arrow, or nil if no field has any.
-func (e *fileEncoding) arrowMetadata() []format.KeyValue {
-	if !e.root.contains(func(f *fieldSchema) bool { return f.Arrow != arrowTraits{} }) {
+// arrowMetadata returns the keys of a footer that state each fieldSchema.Arrow, or nil if no field of root has any.
+// elements is the schema with which root is written.
+func arrowMetadata(root *fieldSchema, elements []format.SchemaElement) []format.KeyValue {
+	if !root.contains(func(f *fieldSchema) bool { return f.Arrow != arrowTraits{} }) {
 		return nil
 	}
-	schema, err := tableSchemaOf(e.schema, nil)
+	schema, err := tableSchemaOf(elements, nil)
 	if err != nil { // The schema has two fields of one name, so Arrow's readers reject the file anyway.
 		return nil
 	}
-	schema.root.adoptTraits(e.root)
+	schema.root.adoptTraits(root)
 	return []format.KeyValue{{Key: arrowSchemaKey, Value: encodeArrowSchema(schema.root, nil)}}
 }
 

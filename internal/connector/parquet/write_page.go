@@ -6,9 +6,7 @@ import (
 	"hash/crc32"
 	"math/bits"
 	"slices"
-	"sync"
 
-	"github.com/klauspost/compress/zstd"
 	"github.com/parquet-go/parquet-go/encoding/rle"
 	"github.com/parquet-go/parquet-go/encoding/thrift"
 	"github.com/parquet-go/parquet-go/format"
@@ -24,14 +22,6 @@ import (
 // minEarlyPageBytes is how many bytes of values a column needs before EncodePending turns them into a page, ahead of
 // Finish. Smaller pages compress worse.
 const minEarlyPageBytes = 32 << 10
-
-// zstdEncoder is shared by all sinks, so its memory does not grow with the number of files being written. It compresses at
-// most one page per core at a time, and its small compression window keeps the memory for each of them low.
-var zstdEncoder = sync.OnceValue(func() *zstd.Encoder {
-	e, _ := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithWindowSize(512<<10),
-		zstd.WithLowerEncoderMem(true)) // The options are valid.
-	return e
-})
 
 // encodedPage is a compressed data page of one column of a Parquet file that is being written. It holds only complete
 // rows.
@@ -133,16 +123,6 @@ func (w *pageWriter) appendLevels(levels []uint8, maxLevel uint8) error {
 	runs, err := (&rle.Encoding{BitWidth: bits.Len8(maxLevel)}).EncodeLevels(nil, levels)
 	w.uncompressed = appendLengthPrefixed(w.uncompressed, runs)
 	return err
-}
-
-func packBits(dst, booleans []byte) []byte {
-	for i, b := range booleans {
-		if i%8 == 0 {
-			dst = append(dst, 0)
-		}
-		dst[len(dst)-1] |= b << (i % 8)
-	}
-	return dst
 }
 
 // pageStatistics counts the nulls among a column's pending entries. For integers and times it also finds the minimum

@@ -5,7 +5,6 @@ package parquet
 
 import (
 	"bytes"
-	"fmt"
 	"math"
 	"strconv"
 )
@@ -35,14 +34,4 @@ func fitsDouble(number []byte) bool {
 		return bytes.HasSuffix(strconv.AppendFloat(nil, f, 'f', 0, 64), digits)
 	}
 	return !losesDigits(number, f)
-}
-
-// warnIfRounded logs the first value of each column that its declared type rounds.
-func (e *sliceEncoding) warnIfRounded(s *fieldSchema, text []byte) {
-	if _, hasWarned := e.roundedColumns.Load(s.displayPath); hasWarned || e.Log == nil || !s.rounds(text) {
-		return
-	}
-	e.roundedColumns.Store(s.displayPath, true)
-	e.Log.Warn("the declared type of a column rounds its values", "column", s.displayPath, "type", s.typeName(),
-		"value", fmt.Sprintf("%.60s", text), "remedy", "to keep them, declare text, or omit the column from columns and set types: input")
 }

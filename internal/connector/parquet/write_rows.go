@@ -31,11 +31,11 @@ type rowBuffer struct {
 	// readsParquet is set if the lines are the rows of an existing output, which spell all bytes as a blob.
 	readsParquet bool
 	// observeValue is called for each value that has fit its column. It may be nil.
-	observeValue func(s *fieldSchema, text []byte)
+	observeValue ValueObserver
 
 	unparsed   []byte // the rest of the line that is being added
 	numObjects int64  // JSON objects started so far; gives each one an ID
-	// lastObjectByField holds, for each fieldSchema.id, the ID of the last JSON object that had the field. Comparing it with
+	// lastObjectByField holds, for each outputField.id, the ID of the last JSON object that had the field. Comparing it with
 	// the current object's ID reveals duplicate and missing fields.
 	lastObjectByField []int64
 }
@@ -71,7 +71,7 @@ func (b *rowBuffer) Add(line []byte) error {
 	b.unparsed = jsonl.Trim(line)
 	err := errNotRow
 	if b.consume('{') {
-		err = b.parseObject(b.root, 0)
+		err = b.parseObject(b.layout, 0)
 	}
 	if err == nil && len(b.unparsed) > 0 {
 		err = errNotRow
@@ -145,7 +145,7 @@ func (b *rowBuffer) scanValue() (value, text []byte) {
 }
 
 // appendLevels adds an entry with the given levels to each leaf column of a field.
-func (b *rowBuffer) appendLevels(s *fieldSchema, def, rep uint8) {
+func (b *rowBuffer) appendLevels(s *outputField, def, rep uint8) {
 	for i := s.firstColumn; i < s.endColumn; i++ {
 		c := &b.columns[i]
 		c.defs = append(c.defs, def)
@@ -157,7 +157,7 @@ func (b *rowBuffer) appendLevels(s *fieldSchema, def, rep uint8) {
 
 // parseValue consumes the value of field s, and appends it to the field's columns. rep is the repetition level of its
 // first entry.
-func (b *rowBuffer) parseValue(s *fieldSchema, rep uint8) error {
+func (b *rowBuffer) parseValue(s *outputField, rep uint8) error {
 	switch {
 	case s.Kind == kindStruct && b.consume('{'):
 		return b.parseObject(s, rep)
@@ -174,7 +174,7 @@ func (b *rowBuffer) parseValue(s *fieldSchema, rep uint8) error {
 		b.appendLevels(s, s.def-1, rep) // A definition level of s.def-1 says that the parent of s is present, but s is not.
 		return nil
 	}
-	c, converter := &b.columns[s.firstColumn], s
+	c, converter := &b.columns[s.firstColumn], s.fieldSchema
 	if b.readsParquet && s.Kind == kindBytea {
 		converter = &fieldSchema{Kind: kindBlob}
 	}
@@ -183,16 +183,16 @@ func (b *rowBuffer) parseValue(s *fieldSchema, rep uint8) error {
 		return b.typeMismatchError(s, value)
 	}
 	if b.observeValue != nil {
-		b.observeValue(s, text)
+		b.observeValue(s.fieldSchema, s.displayPath, text)
 	}
 	c.data = data
 	b.appendLevels(s, s.def, rep)
 	return nil
 }
 
-func (b *rowBuffer) typeMismatchError(s *fieldSchema, value []byte) error {
+func (b *rowBuffer) typeMismatchError(s *outputField, value []byte) error {
 	name := string(s.Kind)
-	if len(s.Fields) == 0 {
+	if len(s.children) == 0 {
 		name = s.typeName()
 	}
 	switch {
@@ -208,13 +208,13 @@ func (b *rowBuffer) typeMismatchError(s *fieldSchema, value []byte) error {
 }
 
 // parseList consumes a JSON array whose opening bracket has been read.
-func (b *rowBuffer) parseList(s *fieldSchema, rep uint8) error {
+func (b *rowBuffer) parseList(s *outputField, rep uint8) error {
 	length := 0
 	for ; !b.consume(']'); length++ {
 		if length > 0 && !b.consume(',') {
 			return errNotRow
 		}
-		if err := b.parseValue(s.Fields[0], rep); err != nil {
+		if err := b.parseValue(s.children[0], rep); err != nil {
 			return err
 		}
 		rep = s.rep + 1 // Further elements continue this list.
@@ -230,7 +230,7 @@ func (b *rowBuffer) parseList(s *fieldSchema, rep uint8) error {
 }
 
 // parseMap consumes a JSON object whose opening brace has been read, and whose members are the entries of a map.
-func (b *rowBuffer) parseMap(s *fieldSchema, rep uint8) error {
+func (b *rowBuffer) parseMap(s *outputField, rep uint8) error {
 	if b.consume('}') {
 		b.appendLevels(s, s.def, rep)
 		return nil
@@ -240,10 +240,10 @@ func (b *rowBuffer) parseMap(s *fieldSchema, rep uint8) error {
 		if quoted == nil || quoted[0] != '"' || !b.consume(':') {
 			return errNotRow
 		}
-		if err := b.addMapKey(s.Fields[0], quoted, text, rep); err != nil {
+		if err := b.addMapKey(s.children[0], quoted, text, rep); err != nil {
 			return err
 		}
-		if err := b.parseValue(s.Fields[1], rep); err != nil || b.consume('}') {
+		if err := b.parseValue(s.children[1], rep); err != nil || b.consume('}') {
 			return err
 		}
 		if !b.consume(',') {
@@ -254,7 +254,7 @@ func (b *rowBuffer) parseMap(s *fieldSchema, rep uint8) error {
 }
 
 // addMapKey appends the name of a member as a key. The name of a key that is not a string is its JSON text.
-func (b *rowBuffer) addMapKey(key *fieldSchema, quoted, text []byte, rep uint8) error {
+func (b *rowBuffer) addMapKey(key *outputField, quoted, text []byte, rep uint8) error {
 	rest := b.unparsed
 	defer func() { b.unparsed = rest }()
 	b.unparsed = quoted
@@ -265,7 +265,7 @@ func (b *rowBuffer) addMapKey(key *fieldSchema, quoted, text []byte, rep uint8) 
 }
 
 // parseObject consumes a JSON object whose opening brace has been read. Missing fields become null.
-func (b *rowBuffer) parseObject(s *fieldSchema, rep uint8) error {
+func (b *rowBuffer) parseObject(s *outputField, rep uint8) error {
 	b.numObjects++
 	objectID := b.numObjects
 	for n, next := 0, 0; !b.consume('}'); n++ {
@@ -279,7 +279,7 @@ func (b *rowBuffer) parseObject(s *fieldSchema, rep uint8) error {
 		if i < 0 {
 			continue
 		}
-		f := s.Fields[i]
+		f := s.children[i]
 		if b.lastObjectByField[f.id] == objectID {
 			return fmt.Errorf("the line has %s twice, and a column holds one value", f.displayPath)
 		}
@@ -289,7 +289,7 @@ func (b *rowBuffer) parseObject(s *fieldSchema, rep uint8) error {
 		}
 		next = i + 1
 	}
-	for _, f := range s.Fields {
+	for _, f := range s.children {
 		if b.lastObjectByField[f.id] != objectID {
 			b.appendLevels(f, s.def, rep)
 		}
@@ -302,12 +302,12 @@ func (b *rowBuffer) parseObject(s *fieldSchema, rep uint8) error {
 //
 // A member that is not in the schema is dropped if the user has declared the columns, or if its value is null. In that
 // case parseMemberName consumes the value too, and returns -1. Any other unknown member is an error.
-func (b *rowBuffer) parseMemberName(s *fieldSchema, expected int) (int, error) {
+func (b *rowBuffer) parseMemberName(s *outputField, expected int) (int, error) {
 	if b.peek() != '"' {
 		return 0, errNotRow
 	}
-	if expected < len(s.Fields) {
-		if key := s.Fields[expected].jsonKey; len(b.unparsed) > len(key) && string(b.unparsed[:len(key)]) == key {
+	if expected < len(s.children) {
+		if key := s.children[expected].jsonKey; len(b.unparsed) > len(key) && string(b.unparsed[:len(key)]) == key {
 			b.unparsed = b.unparsed[len(key):]
 			return expected, nil
 		}

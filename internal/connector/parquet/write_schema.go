@@ -10,13 +10,18 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
+
+	"weir/internal/connector"
 )
 
 const (
 	// maxNestingDepth is how deeply lists and structs may nest. Anything deeper is inferred as JSON.
 	maxNestingDepth = 16
+	// maxBlobWidth is the size of the largest page that is read, into which a value of fixed width must fit.
+	maxBlobWidth = 256 << 20
 	// These are the most decimal digits that fit into 32, 16 and 8 bytes.
 	maxDecimalPrecision = 76
 	int128Precision     = 38
@@ -99,14 +104,6 @@ type fieldSchema struct {
 	observed    observations   // what inference has seen of the field's values
 	// isLegacyTimestamp is set if the type is from an input that marks the column only with a converted type.
 	isLegacyTimestamp bool
-
-	// The fields below are set when the schema is prepared for writing a file, by fileEncoding.addToSchema.
-	jsonKey                string // the name as a JSON key, with its colon
-	displayPath            string // the field's path, for error messages
-	isDeclared             bool   // the user has declared the type, of this field or of one around it
-	id                     int    // index into fileEncoding.schema
-	levels                        // Parquet's definition and repetition levels, which encode nesting, for a non-null value
-	firstColumn, endColumn int    // the half-open range of the field's leaf columns
 }
 
 func (s *fieldSchema) addField(name string, f *fieldSchema) {
@@ -203,7 +200,7 @@ func (s *fieldSchema) isValid(depth int) bool {
 	if s == nil || depth > maxNestingDepth+1 || s.Precision > maxDecimalPrecision || s.Scale < 0 || s.Scale > s.Precision {
 		return false
 	}
-	if s.Width < 0 || s.Width > maxPageBytes {
+	if s.Width < 0 || s.Width > maxBlobWidth {
 		return false
 	}
 	for _, f := range s.Fields {
@@ -242,7 +239,10 @@ func (s *fieldSchema) field(name string) *fieldSchema {
 		return nil
 	}
 	if s.indexByName == nil { // The schema was decoded from JSON.
-		s.indexFields()
+		s.indexByName = make(map[string]int, len(s.Fields))
+		for i, f := range s.Fields {
+			s.indexByName[f.Name] = i
+		}
 	}
 	if i, found := s.indexByName[name]; found {
 		return s.Fields[i]
@@ -250,9 +250,64 @@ func (s *fieldSchema) field(name string) *fieldSchema {
 	return nil
 }
 
-func (s *fieldSchema) indexFields() {
-	s.indexByName = make(map[string]int, len(s.Fields))
-	for i, f := range s.Fields {
-		s.indexByName[f.Name] = i
+// arrowTraits is what Arrow's schema adds to the Parquet type of a field. The size of offsets, as in large_string, changes no
+// value and is left out.
+type arrowTraits struct {
+	TimeZone          string `json:"time_zone,omitempty"`
+	IsCategorical     bool   `json:"categorical,omitempty"`
+	Length            int    `json:"length,omitempty"` // of each list; 0 if that varies
+	Extension         string `json:"extension,omitempty"`
+	ExtensionMetadata string `json:"extension_metadata,omitempty"` // in base64
+}
+
+// unify keeps the traits that two inputs share. It reports false if their extension types differ.
+func (t *arrowTraits) unify(other arrowTraits) bool {
+	if t.TimeZone != other.TimeZone {
+		t.TimeZone = ""
 	}
+	if t.Length != other.Length {
+		t.Length = 0
+	}
+	t.IsCategorical = t.IsCategorical && other.IsCategorical
+	return t.Extension == other.Extension && t.ExtensionMetadata == other.ExtensionMetadata
+}
+
+// setTraits gives s and each field within it the traits of its path, or none.
+func (s *fieldSchema) setTraits(path string, traitsByPath map[string]arrowTraits) {
+	s.Arrow = traitsByPath[path]
+	for _, f := range s.Fields {
+		f.setTraits(childPath(path, f.Name), traitsByPath)
+	}
+}
+
+func parseColumns(columns []connector.Column) *fieldSchema {
+	root := &fieldSchema{Kind: kindStruct}
+	for _, c := range columns {
+		s, err := parseType(c.Type, 0) // at nesting depth 0
+		if err != nil {
+			s = &fieldSchema{Kind: kindJSON} // JSON can hold any value.
+		}
+		root.addField(c.Name, s)
+	}
+	return root
+}
+
+// findMissingField returns the name of a field that old has and s lacks, at any depth, or "" if there is none.
+func (s *fieldSchema) findMissingField(old *fieldSchema) string {
+	// If the type has changed, there are no fields to compare, and none can be lost silently. Either the new type holds the
+	// entire old value, as a JSON column does, or the conversion of that value will fail.
+	if s.Kind != old.Kind {
+		return ""
+	}
+	for _, f := range old.Fields {
+		i := slices.IndexFunc(s.Fields, func(own *fieldSchema) bool { return own.Name == f.Name })
+		if i < 0 {
+			return f.Name
+		}
+		name := s.Fields[i].findMissingField(f)
+		if name != "" {
+			return name
+		}
+	}
+	return ""
 }

@@ -176,3 +176,19 @@ func appendIntervalValue(dst []byte, text string) (_ []byte, fits bool) {
 	}
 	return dst, scanner.isComplete() && months == int64(int32(months)) && clock%time.Millisecond == 0 && clock.Milliseconds() <= math.MaxUint32
 }
+
+// appendTicksAsInt96 appends a timestamp, which counts ticks since 1970, as the nanoseconds of a day and the number of that day.
+func appendTicksAsInt96(dst []byte, ticks int64, tick time.Duration) []byte {
+	ticksPerDay := int64(24 * time.Hour / tick)
+	day, rest := ticks/ticksPerDay, ticks%ticksPerDay
+	if rest < 0 {
+		day, rest = day-1, rest+ticksPerDay
+	}
+	return binary.LittleEndian.AppendUint32(binary.LittleEndian.AppendUint64(dst, uint64(rest*int64(tick))), uint32(day+julianEpoch))
+}
+
+// appendInt96AsNanos converts the nanoseconds of a day and the number of that day. Only the years 1678 to 2261 fit.
+func appendInt96AsNanos(dst, value []byte) (_ []byte, fits bool) {
+	t := decodeInt96(value)
+	return binary.LittleEndian.AppendUint64(dst, uint64(t.UnixNano())), time.Unix(0, t.UnixNano()).Equal(t)
+}

@@ -1,0 +1,139 @@
+package parquet
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"math"
+
+	"github.com/parquet-go/parquet-go/encoding/thrift"
+
+	"weir/internal/connector/text"
+	"weir/stream"
+)
+
+const (
+	magic          = "PAR1"
+	magicEncrypted = "PARE"
+	// trailerBytes is the size of what follows the footer: the footer's length and the magic number.
+	trailerBytes = 8
+	// maxFooterBytes limits the footer to a size that is enough for half a million column chunks.
+	maxFooterBytes = 64 << 20
+)
+
+// A rejectionError says why a file cannot be read and what the user can do about it. Its text continues a sentence that
+// starts with the file's name.
+type rejectionError string
+
+func (r rejectionError) Error() string { return string(r) }
+
+// describeError turns an error from reading the named file into a message for the user. Errors of the disk or the
+// object store both arrive as a *fs.PathError, and are returned unchanged, as is that of a text.TypeCheck. Anything else
+// that is not a rejectionError is reported as a damaged file.
+func describeError(name string, err error) error {
+	if _, isConfigErr := errors.AsType[*stream.ConfigError](err); isConfigErr || isIOError(err) {
+		return err
+	}
+	if rejection, ok := errors.AsType[rejectionError](err); ok {
+		return text.BadDataErrorf("%s %v", name, rejection)
+	}
+	return text.BadDataErrorf("%s is a damaged Parquet file (%.200v): copy or write it again", name, err)
+}
+
+// isIOError reports whether an error comes from the disk or the object store, and not from a file's content.
+func isIOError(err error) bool {
+	_, ok := errors.AsType[*fs.PathError](err)
+	return ok
+}
+
+// readFooter returns the metadata of a file, and the offset at which the metadata starts. T is format.FileMetaData for
+// all of the metadata, fileFooter for only the fields that are needed to read the rows, or another struct with some of them.
+func readFooter[T any](f io.ReaderAt, size int64) (*T, int64, error) {
+	var trailer [trailerBytes]byte
+	if size > trailerBytes {
+		if err := readFullAt(f, trailer[:], size-trailerBytes); err != nil {
+			return nil, 0, err
+		}
+	}
+	length := int64(binary.LittleEndian.Uint32(trailer[:]))
+	start := size - trailerBytes - length
+	switch {
+	case string(trailer[4:]) == magicEncrypted:
+		return nil, 0, rejectionError("is an encrypted Parquet file: decrypt it first")
+	case string(trailer[4:]) != magic:
+		return nil, 0, rejectionError("lacks the footer of a Parquet file, so it is truncated or is still being written: read it when it is complete")
+	case start < int64(len(magic)):
+		return nil, 0, errors.New("its footer is longer than the file")
+	case length > maxFooterBytes:
+		return nil, 0, rejectionError(fmt.Sprintf("has a Parquet footer above %d MiB: write it with fewer row groups", maxFooterBytes>>20))
+	}
+	data := make([]byte, length)
+	if err := readFullAt(f, data, start); err != nil {
+		return nil, 0, err
+	}
+	meta := new(T)
+	if _, err := unmarshalThrift(data, meta); err != nil {
+		return nil, 0, errors.New("its footer cannot be decoded")
+	}
+	return meta, start, nil
+}
+
+// appendFooter appends the end of a file: the metadata, its length, and the magic number.
+func appendFooter[T any](dst []byte, meta *T) ([]byte, error) {
+	footer, err := thrift.Marshal(new(thrift.CompactProtocol), meta)
+	dst = append(dst, footer...)
+	dst = binary.LittleEndian.AppendUint32(dst, uint32(len(footer)))
+	return append(dst, magic...), err
+}
+
+// WriteFooter ends a file that has the given number of row groups. It returns errFileFull if readers could not open the result.
+func WriteFooter[T any](w io.Writer, meta *T, rowGroups int) error {
+	footer, err := appendFooter(nil, meta)
+	if err != nil {
+		return err
+	}
+	if len(footer) > maxFooterBytes || rowGroups > math.MaxInt16 {
+		return errFileFull
+	}
+	_, err = w.Write(footer)
+	return err
+}
+
+// readFullAt fills p from the given offset. A short read gives io.ErrUnexpectedEOF.
+func readFullAt(f io.ReaderAt, p []byte, offset int64) error {
+	switch n, err := f.ReadAt(p, offset); {
+	case n == len(p):
+		return nil
+	case err == io.EOF:
+		return io.ErrUnexpectedEOF
+	default:
+		return err
+	}
+}
+
+// recoverAsError, when deferred, turns a panic into an error. The decoders of parquet-go index out of range on some
+// damaged inputs.
+func recoverAsError(err *error) {
+	if p := recover(); p != nil {
+		*err = fmt.Errorf("%v", p)
+	}
+}
+
+func sectionOf(data []byte) *io.SectionReader {
+	return io.NewSectionReader(bytes.NewReader(data), 0, int64(len(data)))
+}
+
+// createdBy marks the files that weir wrote. weir adds rows to an existing file only if it has this mark. The version
+// number in it is that of the file layout. Parquet readers ignore a file's statistics if the mark has no version number.
+const createdBy = "weir version 1.0.0"
+
+var errForeignFile = text.BadDataErrorf("weir adds rows only to a complete Parquet file of its own: move it away, or put {n} in the name")
+
+var errFileFull = text.BadDataErrorf("the Parquet file has no room for more row groups: put {n} in the name")
+
+// minAppendInPlaceBytes is the smallest file that is appended to in place. Copying a smaller one costs about as much as
+// reading its footer.
+const minAppendInPlaceBytes = 256 << 10
