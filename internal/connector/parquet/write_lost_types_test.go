@@ -144,7 +144,7 @@ func TestInputsMustAgreeOnExtensionTypes(t *testing.T) {
 func TestFileWithoutSlicesGetsColumnsOfAnyType(t *testing.T) {
 	file := fileWithArrowTypes(t)
 	inputs := taptest.Must(NewReader(Input{File: bytes.NewReader(file), Size: int64(len(file))}).Describe())
-	if err := new(sliceEncoding).ChooseSchema(nil, inputs, slog.New(slog.DiscardHandler)); err != nil {
+	if err := newSliceSink().ChooseSchema(nil, inputs, slog.New(slog.DiscardHandler)); err != nil {
 		t.Error(err)
 	}
 }
