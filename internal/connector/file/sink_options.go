@@ -37,8 +37,8 @@ func NewPartitionedConfig(name string, env connector.SinkEnv) write.PartitionedC
 	return cfg
 }
 
-func sliceOptions(name string, env connector.SinkEnv) parquet.SliceOptions {
-	o := parquet.SliceOptions{Columns: env.Columns, KeepsOthers: env.InputTypes, Log: env.Log,
+func sliceOptions(name string, env connector.SinkEnv) parquet.SinkOptions {
+	o := parquet.SinkOptions{Columns: env.Columns, KeepsOthers: env.InputTypes, Log: env.Log,
 		IsSeries: fileseries.Series{Name: name}.Numbered() && !strings.Contains(name, "{input}")}
 	if env.Hive {
 		o.Omitted = write.HiveKeys(env.Dir, name)

@@ -16,7 +16,7 @@ var fixedWidthTypes = strings.Fields("integer bigint uinteger ubigint float16 re
 
 // checkValueSurvives renders raw bytes as a tap does, and expects the same bytes from the sink.
 func checkValueSurvives(t *testing.T, typeIndex uint8, raw []byte) {
-	s := taptest.Must(parseType(fixedWidthTypes[int(typeIndex)%len(fixedWidthTypes)], 0))
+	s := taptest.Must(Parse(fixedWidthTypes[int(typeIndex)%len(fixedWidthTypes)], 0))
 	render, width := rendererOf(new(s.schemaElement()))
 	want := appendLengthPrefixed(nil, raw)
 	if width > 0 {
@@ -61,7 +61,7 @@ func FuzzConvertedText(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, text string) {
 		for _, name := range append([]string{"time", "time(3)", "int96", "bytea", "tinyint", "decimal(50,2)"}, fixedWidthTypes...) {
-			s := taptest.Must(parseType(name, 0))
+			s := taptest.Must(Parse(name, 0))
 			_, width := rendererOf(new(s.schemaElement()))
 			if got, fits := s.appendConverted(nil, appendString(nil, []byte(text)), []byte(text), true); fits && width > 0 && len(got) != width {
 				t.Fatalf("%q as %s has %d bytes, want %d", text, name, len(got), width)

@@ -50,7 +50,7 @@ func isIOError(err error) bool {
 }
 
 // readFooter returns the metadata of a file, and the offset at which the metadata starts. T is format.FileMetaData for
-// all of the metadata, fileFooter for only the fields that are needed to read the rows, or another struct with some of them.
+// all of the metadata, Footer for only the fields that are needed to read the rows, or another struct with some of them.
 func readFooter[T any](f io.ReaderAt, size int64) (*T, int64, error) {
 	var trailer [trailerBytes]byte
 	if size > trailerBytes {

@@ -90,7 +90,7 @@ func TestReaderAddsHiveColumns(t *testing.T) {
 
 func TestReaderAcceptsMetadataKeyWithoutValue(t *testing.T) {
 	file := encodeFile(t, inferredEncoding(`{"n":1}`).NewRowBuffer(), `{"n":1}`)
-	meta, start, err := readFooter[fileFooter](sectionOf(file), int64(len(file)))
+	meta, start, err := readFooter[Footer](sectionOf(file), int64(len(file)))
 	if err != nil {
 		t.Fatal(err)
 	}

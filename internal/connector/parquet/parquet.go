@@ -5,7 +5,7 @@
 // sequence of compressed pages. A page has the column's values, along with small integers, called levels, that record
 // where nulls and list boundaries occur. The file ends in a footer with the metadata. Data flows through these types:
 //
-//	reading: file ──> chunkReader (pages) ──> columnReader (levels, values) ──> schemaNode (nesting) ──> Reader
+//	reading: file ──> chunkReader (pages) ──> columnReader (levels, values) ──> Node (nesting) ──> Reader
 //	writing: line ──> rowBuffer (levels, values), guided by a tree of fieldSchema ──> file
 //
 // The package takes the metadata types and the encodings from parquet-go, but neither its file reader nor its writer.
@@ -22,7 +22,7 @@ import (
 )
 
 // NewSliceEncoding returns the encoding of a sink that receives slices.
-func NewSliceEncoding(o SliceOptions) connector.SliceEncoding {
+func NewSliceEncoding(o SinkOptions) connector.SliceEncoding {
 	return NewSinkEncoding(o, lineCodec{})
 }
 

@@ -2,10 +2,10 @@ package parquet
 
 import "github.com/parquet-go/parquet-go/format"
 
-// fileFooter is the subset of a Parquet footer (format.FileMetaData in parquet-go) that reading requires. The other
+// Footer is the subset of a Parquet footer (format.FileMetaData in parquet-go) that reading requires. The other
 // fields are skipped, because parquet-go rejects some valid content in them, such as a metadata key without a value.
 // The footer is encoded with Thrift, and the struct tags give the field numbers of the Parquet specification.
-type fileFooter struct {
+type Footer struct {
 	Schema    []format.SchemaElement `thrift:"2,required"`
 	NumRows   int64                  `thrift:"3,required"`
 	RowGroups []rowGroup             `thrift:"4,required"`

@@ -14,23 +14,23 @@ import (
 // An indexColumn computes the values of a range index.
 type indexColumn struct {
 	start, step int64
-	node        *schemaNode
+	node        *Node
 }
 
 // addIndexColumn adds a named range index to root, unless that has a column of the same name. The splitter does so for slices.
-func (r *Reader) addIndexColumn(root *schemaNode) error {
+func (r *Reader) addIndexColumn(root *Node) error {
 	use, selectsColumns := text.RangeIndexUseOf(r.in.Text), len(r.in.Columns) > 0
 	if use == text.DropRangeIndex && !selectsColumns || r.in.SliceRows > 0 {
 		return nil
 	}
 	name, start, step := namedRangeIndex(&r.footer)
 	switch {
-	case name == "" || slices.ContainsFunc(root.children, func(n *schemaNode) bool { return n.name == name }):
+	case name == "" || slices.ContainsFunc(root.children, func(n *Node) bool { return n.name == name }):
 	case use == text.RejectRangeIndex && !selectsColumns:
 		return rejectionError(fmt.Sprintf("has the index %.60q, which pandas has stored in no column: "+
 			"set index: true on the tap to read it, or index: false to drop it", name))
 	default:
-		r.index = &indexColumn{start, step, &schemaNode{isScalar: true}}
+		r.index = &indexColumn{start, step, &Node{isScalar: true}}
 		r.index.node.rename(name)
 		root.addChild(r.index.node)
 	}

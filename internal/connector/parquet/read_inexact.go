@@ -21,14 +21,14 @@ func (r *Reader) watchInexactValues() {
 	}
 }
 
-func (r *Reader) watchLeaves(n, column *schemaNode) {
+func (r *Reader) watchLeaves(n, column *Node) {
 	for _, child := range n.children {
 		r.watchLeaves(child, column)
 	}
 	if n.form != formPrimitive || n.element == nil {
 		return
 	}
-	switch t := schemaFromLeaf(n.element); t.Kind {
+	switch t := FromElement(n.element); t.Kind {
 	case kindText, kindEnum, kindJSON:
 		r.watchText(n.columns[0], column.name)
 	case kindDouble, kindReal, kindFloat16:
@@ -57,7 +57,7 @@ func (r *Reader) watchText(c *columnReader, column string) {
 
 // watchNumbers runs the tap's text.TypeCheck at the first inexact value of c. It sets r.valueErr if that fails, or if the value
 // is a NaN or an infinity that may reach a function without its type.
-func (r *Reader) watchNumbers(c *columnReader, column *schemaNode, isInexact func(value []byte) bool) {
+func (r *Reader) watchNumbers(c *columnReader, column *Node, isInexact func(value []byte) bool) {
 	mayLoseType := text.MayLoseType(r.in.Text, column.name)
 	if text.TypeCheckOf(r.in.Text) == nil && !mayLoseType {
 		return
@@ -66,7 +66,7 @@ func (r *Reader) watchNumbers(c *columnReader, column *schemaNode, isInexact fun
 	c.renderJSON = func(dst, raw []byte) []byte {
 		rendered := render(dst, raw)
 		if value := rendered[len(dst):]; !isChecked && isInexact(value) {
-			isChecked, r.valueErr = true, cmp.Or(r.valueErr, r.checkTypes([]*schemaNode{column}, true))
+			isChecked, r.valueErr = true, cmp.Or(r.valueErr, r.checkTypes([]*Node{column}, true))
 			if r.valueErr == nil && isQuoted(value) && mayLoseType {
 				r.valueErr = fmt.Errorf("%s: %w", r.in.Name, text.NonFiniteError(column.name, value, nonFiniteRemedy))
 			}
@@ -78,12 +78,12 @@ func (r *Reader) watchNumbers(c *columnReader, column *schemaNode, isInexact fun
 const nonFiniteRemedy = "let the column reach the function from a tap, past no program and no step that renames it or computes with it"
 
 // checkTypes runs the tap's text.TypeCheck, if it has one, for some top-level columns.
-func (r *Reader) checkTypes(columns []*schemaNode, hasInexactValue bool) error {
+func (r *Reader) checkTypes(columns []*Node, hasInexactValue bool) error {
 	check := text.TypeCheckOf(r.in.Text)
 	if check == nil {
 		return nil
 	}
-	schema, _ := json.Marshal(schemaFromNode(&schemaNode{form: formObject, children: columns})) // These types cannot cause an error.
+	schema, _ := json.Marshal(TypeOf(&Node{form: formObject, children: columns})) // These types cannot cause an error.
 	return check(r.in.Name, schema, hasInexactValue)
 }
 

@@ -22,28 +22,28 @@ var (
 	errInconsistentLevels = errors.New("the columns disagree about its nesting")
 )
 
-// jsonForm is the kind of JSON value that a schemaNode produces.
-type jsonForm uint8
+// Form is the kind of JSON value that a Node produces.
+type Form uint8
 
 const (
-	formPrimitive jsonForm = iota
+	formPrimitive Form = iota
 	formObject
 	formList // The only child is the element.
 	formMap  // The only child is a group of key and value.
 )
 
-// schemaNode is a field in the schema of a Parquet file that is being read. Parquet stores nested data as flat leaf
+// Node is a field in the schema of a Parquet file that is being read. Parquet stores nested data as flat leaf
 // columns, whose entries carry a definition level (how much of the path is present) and a repetition level (which list
 // an entry continues). A tree of schemaNodes reverses that: each node reassembles its JSON value from the columns below
 // it.
-type schemaNode struct {
+type Node struct {
 	name       string
 	jsonKey    []byte // the name as a JSON key, with its colon
-	form       jsonForm
+	form       Form
 	defLevel   uint8 // an entry with a lower definition level means that the field is null; for a list, this level means empty
 	repLevel   uint8 // an entry with this repetition level continues the list
 	listDepth  uint8 // the number of enclosing lists
-	children   []*schemaNode
+	children   []*Node
 	columns    []*columnReader // all leaf columns below the node
 	hasVariant bool            // the field is or contains a value of type VARIANT
 	isScalar   bool            // the field's JSON is never an object or an array
@@ -58,20 +58,20 @@ type schemaParser struct {
 	numColumns int
 }
 
-// buildSchemaTree returns the root of the tree for a file's schema. Here and below, the text of a rejectionError
+// ParseSchema returns the root of the tree for a file's schema. Here and below, the text of a rejectionError
 // continues a sentence that starts with the file's name.
-func buildSchemaTree(schema []format.SchemaElement) (*schemaNode, error) {
+func ParseSchema(schema []format.SchemaElement) (*Node, error) {
 	if len(schema) < 2 {
 		return nil, rejectionError("is a Parquet file without columns: leave it out")
 	}
 	p := schemaParser{remaining: schema[1:]}
-	root := new(schemaNode)
+	root := new(Node)
 	return root, p.parseGroup(root, &schema[0], levels{}, 0)
 }
 
 // parseGroup makes n an object, and parses the children of the group element e into it. groupLevels holds the
 // definition and repetition levels of the group.
-func (p *schemaParser) parseGroup(n *schemaNode, e *format.SchemaElement, groupLevels levels, depth int) error {
+func (p *schemaParser) parseGroup(n *Node, e *format.SchemaElement, groupLevels levels, depth int) error {
 	if e.NumChildren.V <= 0 || depth > maxSchemaDepth {
 		return errInvalidSchema
 	}
@@ -89,7 +89,7 @@ func (p *schemaParser) parseGroup(n *schemaNode, e *format.SchemaElement, groupL
 
 // parseField parses the next element and its descendants. lv holds the levels of the parent. A repeated field becomes a
 // list.
-func (p *schemaParser) parseField(lv levels, depth int) (*schemaNode, error) {
+func (p *schemaParser) parseField(lv levels, depth int) (*Node, error) {
 	if len(p.remaining) == 0 {
 		return nil, errInvalidSchema
 	}
@@ -101,7 +101,7 @@ func (p *schemaParser) parseField(lv levels, depth int) (*schemaNode, error) {
 	if e.RepetitionType.V == format.Repeated {
 		lv.rep++
 	}
-	n := &schemaNode{element: e, name: e.Name, jsonKey: append(appendString(nil, []byte(e.Name)), ':'), defLevel: lv.def, listDepth: lv.rep}
+	n := &Node{element: e, name: e.Name, jsonKey: append(appendString(nil, []byte(e.Name)), ':'), defLevel: lv.def, listDepth: lv.rep}
 	if e.Type.Valid && e.NumChildren.V == 0 {
 		render, width := rendererOf(e)
 		if render == nil {
@@ -120,12 +120,12 @@ func (p *schemaParser) parseField(lv levels, depth int) (*schemaNode, error) {
 	if e.RepetitionType.V != format.Repeated {
 		return n, nil
 	}
-	list := &schemaNode{name: n.name, jsonKey: n.jsonKey, form: formList, defLevel: lv.def - 1, repLevel: lv.rep, listDepth: lv.rep - 1}
+	list := &Node{name: n.name, jsonKey: n.jsonKey, form: formList, defLevel: lv.def - 1, repLevel: lv.rep, listDepth: lv.rep - 1}
 	list.addChild(n)
 	return list, nil
 }
 
-func (n *schemaNode) addChild(child *schemaNode) {
+func (n *Node) addChild(child *Node) {
 	n.children = append(n.children, child)
 	n.columns = append(n.columns, child.columns...)
 	n.hasVariant = n.hasVariant || child.hasVariant
@@ -134,7 +134,7 @@ func (n *schemaNode) addChild(child *schemaNode) {
 // unwrapListOrMap turns a group around a single repeated field into a list or a map, if the group is annotated as one.
 // Older writers omit the inner group around a list's element. As Parquet's compatibility rules prescribe, that case is
 // recognized by the name of the repeated field.
-func (n *schemaNode) unwrapListOrMap(e *format.SchemaElement) {
+func (n *Node) unwrapListOrMap(e *format.SchemaElement) {
 	_, isList := e.LogicalType.Value.(*format.ListType)
 	_, isMap := e.LogicalType.Value.(*format.MapType)
 	isMap = isMap || hasConvertedType(e, deprecated.Map, deprecated.MapKeyValue)
@@ -156,18 +156,18 @@ func (n *schemaNode) unwrapListOrMap(e *format.SchemaElement) {
 
 // addPathColumns adds to a root node the columns that come from key=value directories in the file's path, unless the file
 // has columns of those names.
-func (n *schemaNode) addPathColumns(columns []hivepath.Column) {
+func (n *Node) addPathColumns(columns []hivepath.Column) {
 	for _, c := range columns {
-		if !slices.ContainsFunc(n.children, func(child *schemaNode) bool { return child.name == c.Name }) {
+		if !slices.ContainsFunc(n.children, func(child *Node) bool { return child.name == c.Name }) {
 			// c.Key is the name as a JSON string.
-			n.addChild(&schemaNode{name: c.Name, jsonKey: append(slices.Clip(c.Key), ':'), isScalar: true, constant: c.Value})
+			n.addChild(&Node{name: c.Name, jsonKey: append(slices.Clip(c.Key), ':'), isScalar: true, constant: c.Value})
 		}
 	}
 }
 
 // selectFields returns a root with only the named fields, in the given order, or n itself if there are no names. The
 // fields take the letter case of the names. It rejects unknown names, and selected fields that contain a VARIANT.
-func (n *schemaNode) selectFields(names []string) (*schemaNode, error) {
+func (n *Node) selectFields(names []string) (*Node, error) {
 	var available []string
 	for _, child := range n.children {
 		available = append(available, child.name)
@@ -178,7 +178,7 @@ func (n *schemaNode) selectFields(names []string) (*schemaNode, error) {
 	}
 	root := n
 	if len(names) > 0 {
-		root = &schemaNode{form: formObject}
+		root = &Node{form: formObject}
 	}
 	for _, name := range names {
 		i := slices.Index(available, name)
@@ -198,14 +198,14 @@ func (n *schemaNode) selectFields(names []string) (*schemaNode, error) {
 	return root, nil
 }
 
-func (n *schemaNode) rename(name string) {
+func (n *Node) rename(name string) {
 	if name != n.name {
 		n.name, n.jsonKey = name, append(appendString(nil, []byte(name)), ':')
 	}
 }
 
 // appendJSON consumes the node's next value from its columns, and appends it as JSON.
-func (n *schemaNode) appendJSON(dst []byte) ([]byte, error) {
+func (n *Node) appendJSON(dst []byte) ([]byte, error) {
 	if len(n.columns) == 0 {
 		return append(dst, n.constant...), nil
 	}
@@ -228,15 +228,15 @@ func (n *schemaNode) appendJSON(dst []byte) ([]byte, error) {
 	case def == n.defLevel:
 		return append(dst, "{}"...), n.skipNullOrEmpty(def)
 	case n.form == formList:
-		return n.appendElements(append(dst, '['), (*schemaNode).appendJSON, ']')
+		return n.appendElements(append(dst, '['), (*Node).appendJSON, ']')
 	}
-	return n.appendElements(append(dst, '{'), (*schemaNode).appendMapEntry, '}')
+	return n.appendElements(append(dst, '{'), (*Node).appendMapEntry, '}')
 }
 
 // skipNullOrEmpty consumes the entries that stand for a null or an empty list, which have the definition level def. Each
 // column normally has exactly one such entry. But for a null array of fixed length, DuckDB writes one for each element,
 // and skipNullOrEmpty consumes them all.
-func (n *schemaNode) skipNullOrEmpty(def uint8) error {
+func (n *Node) skipNullOrEmpty(def uint8) error {
 	for _, c := range n.columns {
 		if err := c.ensureEntry(); err != nil {
 			return err
@@ -256,7 +256,7 @@ func (n *schemaNode) skipNullOrEmpty(def uint8) error {
 	return nil
 }
 
-func (n *schemaNode) appendObject(dst []byte) (_ []byte, err error) {
+func (n *Node) appendObject(dst []byte) (_ []byte, err error) {
 	separator := byte('{')
 	for _, child := range n.children {
 		dst = append(append(dst, separator), child.jsonKey...)
@@ -269,7 +269,7 @@ func (n *schemaNode) appendObject(dst []byte) (_ []byte, err error) {
 }
 
 // appendElements appends the elements of a non-empty list or map, followed by the closing bracket.
-func (n *schemaNode) appendElements(dst []byte, appendElement func(*schemaNode, []byte) ([]byte, error), closing byte) (_ []byte, err error) {
+func (n *Node) appendElements(dst []byte, appendElement func(*Node, []byte) ([]byte, error), closing byte) (_ []byte, err error) {
 	first := n.columns[0]
 	for len(dst) <= maxPageBytes { // the limit on the size of a page applies to a row too
 		dst, err = appendElement(n.children[0], dst)
@@ -285,7 +285,7 @@ func (n *schemaNode) appendElements(dst []byte, appendElement func(*schemaNode, 
 }
 
 // appendMapEntry appends one key and value of a map. A key that is not a string is converted into one.
-func (n *schemaNode) appendMapEntry(dst []byte) ([]byte, error) {
+func (n *Node) appendMapEntry(dst []byte) ([]byte, error) {
 	start := len(dst)
 	dst, err := n.children[0].appendJSON(dst)
 	if err != nil {
@@ -306,15 +306,15 @@ func (n *schemaNode) appendMapEntry(dst []byte) ([]byte, error) {
 //   - A needed field has nested values, and a jq step may combine nested objects into one (needed.Merges). The jq
 //     interpreter loses the order of such an object's members, and weir estimates it from the entire input line. Pruning
 //     could therefore change the step's output.
-func (n *schemaNode) withOnlyFields(needed fieldprune.Columns) *schemaNode {
+func (n *Node) withOnlyFields(needed fieldprune.Columns) *Node {
 	names := needed.Fields
 	for _, name := range names {
-		i := slices.IndexFunc(n.children, func(child *schemaNode) bool { return child.name == name })
+		i := slices.IndexFunc(n.children, func(child *Node) bool { return child.name == name })
 		if i < 0 || needed.Merges && !n.children[i].isScalar {
 			return n
 		}
 	}
-	root := &schemaNode{form: formObject}
+	root := &Node{form: formObject}
 	for i, child := range n.children {
 		if slices.Contains(names, child.name) || i == 0 && len(names) == 0 {
 			root.addChild(child)

@@ -41,8 +41,8 @@ type RowPosition struct{ Row, Offset int64 }
 // it like any other file. The tap's checkpoints count the bytes of these lines, so their format must never change.
 type Reader struct {
 	in            Input
-	footer        fileFooter    // without its row groups
-	root          *schemaNode   // the fields that are output; nil until the footer has been read
+	footer        Footer        // without its row groups
+	root          *Node         // the fields that are output; nil until the footer has been read
 	pendingGroups []rowGroup    // the row groups that have not been started
 	group         *rowGroup     // the current row group
 	rowsLeft      int64         // in the current row group
@@ -53,7 +53,7 @@ type Reader struct {
 	// fullRoot is the schema with all selected columns. prunedRoot omits those that no downstream step reads. root is one
 	// of the two. The pipeline may switch pruning off during a run, if it turns out to need complete rows, and never
 	// switches it on again.
-	fullRoot, prunedRoot *schemaNode
+	fullRoot, prunedRoot *Node
 	recheckPruningAt     int64 // the output offset at which to choose again between fullRoot and prunedRoot
 
 	splitter *splitter    // nil unless the output is slices
@@ -138,15 +138,15 @@ func (r *Reader) ensureOpen() {
 
 // readMetadata reads the footer, and selects the row groups and the columns to read.
 func (r *Reader) readMetadata() error {
-	meta, footerOffset, err := readFooter[fileFooter](r.in.File, r.in.Size)
+	meta, footerOffset, err := readFooter[Footer](r.in.File, r.in.Size)
 	if err != nil {
 		return err
 	}
 	if len(meta.Schema) == 1 && meta.NumRows == 0 { // pandas writes such a file, without columns, for an empty data frame.
 		return io.EOF
 	}
-	r.footer = fileFooter{Schema: meta.Schema, NumRows: meta.NumRows, KeyValues: meta.KeyValues}
-	root, err := buildSchemaTree(meta.Schema)
+	r.footer = Footer{Schema: meta.Schema, NumRows: meta.NumRows, KeyValues: meta.KeyValues}
+	root, err := ParseSchema(meta.Schema)
 	if err != nil {
 		return err
 	}
@@ -266,7 +266,7 @@ func (r *Reader) Schema() ([]byte, error) {
 	case r.err != nil:
 		return nil, r.err
 	}
-	return json.Marshal(schemaFromNode(r.root))
+	return json.Marshal(TypeOf(r.root))
 }
 
 // Describe returns the file as one table, or as none if it has no columns. It must be called before Read.
@@ -275,7 +275,7 @@ func (r *Reader) Describe() ([]connector.InputTable, error) {
 	if schema == nil {
 		return nil, err
 	}
-	table := connector.InputTable{Name: r.in.Name, Schema: schema, LegacyTimestamps: r.root.legacyTimestampPaths("")}
+	table := connector.InputTable{Name: r.in.Name, Schema: schema, LegacyTimestamps: r.root.LegacyTimestampPaths("")}
 	describeArrowTypes(&table, &r.footer, r.root)
 	return []connector.InputTable{table}, nil
 }

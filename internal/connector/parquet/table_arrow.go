@@ -64,7 +64,7 @@ type arrowParameter struct {
 
 // arrowTypes has the form and the parameters of each type.
 var arrowTypes = map[arrowTypeID]struct {
-	form       jsonForm
+	form       Form
 	parameters []arrowParameter
 }{
 	arrowNull: {}, arrowBool: {},
@@ -107,7 +107,7 @@ type arrowDictionary struct {
 }
 
 // arrowStorageByKind has the Arrow type of each kind that has no parameters of its own.
-var arrowStorageByKind = map[typeKind]arrowStorage{
+var arrowStorageByKind = map[Kind]arrowStorage{
 	kindNull: {id: arrowNull}, kindBoolean: {id: arrowBool}, kindText: {id: arrowUTF8}, kindJSON: {id: arrowUTF8},
 	kindEnum: {id: arrowBinary}, kindDate: {id: arrowDate}, kindInt96: {id: arrowTimestamp, parameters: [3]int32{3}},
 	kindFloat16: {id: arrowFloat}, kindReal: {id: arrowFloat, parameters: [3]int32{1}}, kindDouble: {id: arrowFloat, parameters: [3]int32{2}},

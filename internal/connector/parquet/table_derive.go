@@ -27,8 +27,8 @@ type sliceSource struct {
 	rowNumbers []int64 // nil if they are unknown
 }
 
-// OpenSlice returns the source for a slice. It uses the memory of body.
-func OpenSlice(body []byte, info tableslice.Info) (tableslice.Source, error) {
+// Open returns the source for a slice. It uses the memory of body.
+func Open(body []byte, info tableslice.Info) (tableslice.Source, error) {
 	part, metadata, err := openOnlyPart(body)
 	if err != nil {
 		return nil, err

@@ -23,7 +23,7 @@ func linesOfFile(t *testing.T, file []byte) []string {
 }
 
 func deriveOne(t *testing.T, body []byte, info tableslice.Info, result tableslice.Result) tableslice.Output {
-	source, err := OpenSlice(body, info)
+	source, err := Open(body, info)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -66,7 +66,7 @@ func TestRowsKeepTheirNumbersThroughSeveralFunctions(t *testing.T) {
 	body := fileOfLines(t, []string{`{"id":0}`, `{"id":1}`, `{"id":2}`, `{"id":3}`})
 	info := tableslice.Info{Rows: 4, FirstRow: 100, File: "a"}
 	thinned := deriveOne(t, body, info, tableslice.Result{Sources: []int32{1, 1, 3}, Merges: true})
-	source, err := OpenSlice(thinned.Body, thinned.Info)
+	source, err := Open(thinned.Body, thinned.Info)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -92,7 +92,7 @@ func FuzzDerive(f *testing.F) {
 		if got := decodeRowNumbers(numbers, 3); got != nil && (len(got) != 3 || slices.Min(got) < 0) {
 			t.Errorf("got the row numbers %v", got)
 		}
-		source, err := OpenSlice(body, tableslice.Info{})
+		source, err := Open(body, tableslice.Info{})
 		if err != nil {
 			return
 		}

@@ -1,6 +1,6 @@
 package parquet
 
-// This file declares the footer as slices of tables need it. Unlike fileFooter, it has all that must survive when column
+// This file declares the footer as slices of tables need it. Unlike Footer, it has all that must survive when column
 // chunks are copied into another file. It omits what copying makes wrong, such as the offsets of page indexes and of bloom
 // filters. The struct tags give the field numbers of the Parquet specification.
 

@@ -17,8 +17,8 @@ import (
 	"weir/internal/connector"
 )
 
-// SliceOptions configures the encoding of a sink that receives slices.
-type SliceOptions struct {
+// SinkOptions configures the encoding of a sink that receives slices.
+type SinkOptions struct {
 	Columns     []connector.Column // the declared columns, whose types the caller has validated with CheckType
 	KeepsOthers bool               // Columns overrides single types, and does not list all columns
 	Omitted     []string           // the columns that the names of directories hold instead
@@ -39,11 +39,11 @@ type LineCodec interface {
 }
 
 // A ValueObserver is called with the text of each value that has fit its column.
-type ValueObserver func(column *fieldSchema, path string, text []byte)
+type ValueObserver func(column *Field, path string, text []byte)
 
 // sliceEncoding implements connector.SliceEncoding.
 type sliceEncoding struct {
-	SliceOptions
+	SinkOptions
 	lines    LineCodec
 	declared func() (*tableSchema, error) // returns the schema of Columns
 	// series is the merged schema of all slices, if IsSeries is set. It is nil until the first has arrived.
@@ -57,14 +57,14 @@ type sliceEncoding struct {
 }
 
 // NewSinkEncoding returns the encoding of a sink that receives slices.
-func NewSinkEncoding(o SliceOptions, lines LineCodec) connector.SliceEncoding {
-	return &sliceEncoding{SliceOptions: o, lines: lines, empty: lines.NewEncoding(o.Columns), roundedColumns: new(sync.Map),
+func NewSinkEncoding(o SinkOptions, lines LineCodec) connector.SliceEncoding {
+	return &sliceEncoding{SinkOptions: o, lines: lines, empty: lines.NewEncoding(o.Columns), roundedColumns: new(sync.Map),
 		declared: sync.OnceValues(func() (*tableSchema, error) { return declaredSchema(lines.NewEncoding(o.Columns)) })}
 }
 
 // ForPublishedFile implements connector.SliceEncoding.
 func (e *sliceEncoding) ForPublishedFile() connector.FileEncoding {
-	published := &sliceEncoding{SliceOptions: e.SliceOptions, lines: e.lines, declared: e.declared, roundedColumns: e.roundedColumns}
+	published := &sliceEncoding{SinkOptions: e.SinkOptions, lines: e.lines, declared: e.declared, roundedColumns: e.roundedColumns}
 	published.isPublished.Store(true)
 	return published
 }
@@ -252,7 +252,7 @@ func (e *sliceEncoding) AppendableSuffix(file *io.SectionReader, newFiles []*io.
 }
 
 // warnIfRounded logs the first value of each column that its declared type rounds.
-func (e *sliceEncoding) warnIfRounded(s *fieldSchema, path string, text []byte) {
+func (e *sliceEncoding) warnIfRounded(s *Field, path string, text []byte) {
 	if _, hasWarned := e.roundedColumns.Load(path); hasWarned || e.Log == nil || !s.rounds(text) {
 		return
 	}

@@ -58,7 +58,7 @@ func TestMergedMetadataIsTrueOrConflicts(t *testing.T) {
 				}
 			}
 		}
-		declared := NewSliceEncoding(SliceOptions{Columns: parseTestColumns("v blob"), KeepsOthers: true})
+		declared := NewSliceEncoding(SinkOptions{Columns: parseTestColumns("v blob"), KeepsOthers: true})
 		if _, err := flush(declared, withKey(file, c.key, c.a), withKey(file, c.key, c.b)); err != nil {
 			t.Errorf("a declared type does not resolve the conflict: %v", err)
 		}
@@ -146,7 +146,7 @@ func TestNamedIndexSurvivesDroppedRows(t *testing.T) {
 	file := withSchema(declaredFile(t, "a bigint", `{"a":1}`, `{"a":2}`, `{"a":3}`), func(s *tableSchema) {
 		s.adoptPandasMetadata(`{"columns":[],"index_columns":[{"kind":"range","name":"id","start":7,"stop":10,"step":1}]}`)
 	})
-	wantLines(t, taptest.Must(OpenSlice(file, tableslice.Info{})).Body(), `{"a":1,"id":7}`, `{"a":2,"id":8}`, `{"a":3,"id":9}`)
+	wantLines(t, taptest.Must(Open(file, tableslice.Info{})).Body(), `{"a":1,"id":7}`, `{"a":2,"id":8}`, `{"a":3,"id":9}`)
 	output := deriveOne(t, file, tableslice.Info{}, tableslice.Result{Sources: []int32{0, 2}, Merges: true})
 	wantLines(t, output.Body, `{"a":1,"id":7}`, `{"a":3,"id":9}`)
 }

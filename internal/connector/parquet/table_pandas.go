@@ -180,7 +180,7 @@ func (s *tableSchema) encodePandasMetadata() string {
 
 // namedRangeIndex returns the name, the first value and the step of the index that a footer has for pandas. The name is ""
 // unless that is a range with a name.
-func namedRangeIndex(footer *fileFooter) (name string, start, step int64) {
+func namedRangeIndex(footer *Footer) (name string, start, step int64) {
 	schema := &tableSchema{root: new(tableField)}
 	if i := slices.IndexFunc(footer.KeyValues, func(p keyValue) bool { return p.Key == pandasKey }); i >= 0 {
 		schema.adoptPandasMetadata(footer.KeyValues[i].Value)

@@ -82,7 +82,7 @@ func (f *tableField) standsFor(original *tableField) bool {
 	if t.kind == kindInt96 {
 		return f.arrow.id == arrowTimestamp && f.valueType.isTime() && f.arrow.timeZone == original.arrow.timeZone
 	}
-	isLost := t.annotation != "" || slices.Contains([]typeKind{kindInterval, kindEnum, kindTime, kindTimeTZ}, t.kind)
+	isLost := t.annotation != "" || slices.Contains([]Kind{kindInterval, kindEnum, kindTime, kindTimeTZ}, t.kind)
 	isStoredAlike := f.element.Type == original.element.Type && converterFor(f, original) == nil
 	return isLost && isStoredAlike && f.valueType.annotation == "" && f.arrow.arrowStorage == original.arrow.arrowStorage
 }

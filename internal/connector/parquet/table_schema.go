@@ -35,7 +35,7 @@ type tableSchema struct {
 // A tableField is a column, or a part of a nested one.
 type tableField struct {
 	name       string
-	form       jsonForm
+	form       Form
 	isOptional bool
 	children   []*tableField // the fields of a struct, the element of a list, or the key and the value of a map
 	// element has the types of a primitive field, the annotation of a struct, and the ID of any field. It has neither a name,
@@ -58,19 +58,19 @@ type tableField struct {
 
 // valueType is the comparable part of the fieldSchema of a primitive field.
 type valueType struct {
-	kind                                  typeKind
+	kind                                  Kind
 	precision, scale, secondDigits, width int
-	annotation                            rawStruct // a logical type that has no typeKind, such as GEOMETRY
+	annotation                            rawStruct // a logical type that has no Kind, such as GEOMETRY
 }
 
-func (t valueType) fieldSchema() *fieldSchema {
-	return &fieldSchema{Kind: t.kind, Precision: t.precision, Scale: t.scale, SecondDigits: t.secondDigits, Width: t.width}
+func (t valueType) fieldSchema() *Field {
+	return &Field{Kind: t.kind, Precision: t.precision, Scale: t.scale, SecondDigits: t.secondDigits, Width: t.width}
 }
 
 // setElement sets the type of a primitive field, and the Arrow type that follows from it.
 func (f *tableField) setElement(e tableElement) {
 	decoded := e.decoded()
-	s := schemaFromLeaf(&decoded)
+	s := FromElement(&decoded)
 	f.element = tableElement{Type: e.Type, TypeLength: e.TypeLength, ConvertedType: e.ConvertedType, Scale: e.Scale,
 		Precision: e.Precision, FieldID: f.element.FieldID, LogicalType: e.LogicalType}
 	f.valueType = valueType{kind: s.Kind, precision: s.Precision, scale: s.Scale, secondDigits: s.SecondDigits, width: s.Width}
@@ -86,7 +86,7 @@ func (f *tableField) setElement(e tableElement) {
 }
 
 // canBeStoredAs reports whether the physical type of an element is valid for the type s that its annotation claims.
-func canBeStoredAs(s *fieldSchema, e tableElement) bool {
+func canBeStoredAs(s *Field, e tableElement) bool {
 	if s.Kind == kindDecimal {
 		hasDigits := 0 <= s.Scale && s.Scale <= s.Precision && s.Precision <= maxDecimalPrecision
 		return hasDigits && slices.Contains([]format.Type{format.Int32, format.Int64, format.ByteArray, format.FixedLenByteArray}, e.Type.V)
@@ -162,7 +162,7 @@ func parseTableSchema(footer *tableFooter) (*tableSchema, error) {
 		decoded[i] = e.decoded()
 		elements[&decoded[i]] = e
 	}
-	tree, err := buildSchemaTree(decoded)
+	tree, err := ParseSchema(decoded)
 	if err != nil {
 		return nil, err
 	}
@@ -175,8 +175,8 @@ func parseTableSchema(footer *tableFooter) (*tableSchema, error) {
 	return s, nil
 }
 
-// newTableField converts a node of the reader's tree. elements has the original of each schemaNode.element.
-func newTableField(n *schemaNode, elements map[*format.SchemaElement]tableElement) (*tableField, error) {
+// newTableField converts a node of the reader's tree. elements has the original of each Node.element.
+func newTableField(n *Node, elements map[*format.SchemaElement]tableElement) (*tableField, error) {
 	e := elements[n.element] // zero for the root, and for the list that a repeated field implies
 	f := &tableField{name: n.name, form: n.form, isOptional: e.Repetition.V == format.Optional}
 	f.element.FieldID = e.FieldID
@@ -315,8 +315,8 @@ func (f *tableField) hasIndexPositions() bool {
 
 // The annotations and inner groups of Parquet's standard lists and maps, by form.
 var (
-	repeatedGroupNames = map[jsonForm]string{formList: "list", formMap: "key_value"}
-	repeatedElements   = map[jsonForm]tableElement{
+	repeatedGroupNames = map[Form]string{formList: "list", formMap: "key_value"}
+	repeatedElements   = map[Form]tableElement{
 		formList: encodeElement(format.SchemaElement{ConvertedType: thrift.New(deprecated.List), LogicalType: format.LogicalType{Value: new(format.ListType)}}),
 		formMap:  encodeElement(format.SchemaElement{ConvertedType: thrift.New(deprecated.Map), LogicalType: format.LogicalType{Value: new(format.MapType)}}),
 	}

@@ -33,7 +33,7 @@ const (
 // A splitter makes the slices of one file.
 type splitter struct {
 	maxRows     int64
-	selection   *schemaNode // the columns that the slices have
+	selection   *Node       // the columns that the slices have
 	storesIndex bool        // a named range index becomes a column, which the lines of a converter then have
 	parts       []tablePart // all row groups of the file
 	firstRows   []int64     // the number of rows before each of them, and then that of all rows
@@ -51,7 +51,7 @@ type splitter struct {
 
 // newSplitter returns the splitter of a file. Its slices have the children of selection as their columns, and at most maxRows rows.
 // With storesIndex, a named range index of pandas becomes a column too.
-func newSplitter(file *io.SectionReader, selection *schemaNode, maxRows int, storesIndex bool) (*splitter, error) {
+func newSplitter(file *io.SectionReader, selection *Node, maxRows int, storesIndex bool) (*splitter, error) {
 	schema, parts, err := openTable(file, "")
 	if schema != nil {
 		schema.isOfTap = true

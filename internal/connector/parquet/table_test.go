@@ -109,7 +109,7 @@ func joinSeparately(e connector.SliceEncoding, slices ...[]byte) (file []byte, _
 	return file, nil
 }
 
-func newSliceSink() connector.SliceEncoding { return NewSliceEncoding(SliceOptions{}) }
+func newSliceSink() connector.SliceEncoding { return NewSliceEncoding(SinkOptions{}) }
 
 func schemaOf(file []byte) *tableSchema {
 	schema, _, _ := openTable(sectionOf(file), "")
@@ -327,7 +327,7 @@ func TestPublishedTypesAreFinal(t *testing.T) {
 	first := declaredFile(t, "v bigint; w text", `{"v":1}`)
 	for columns, wantErr := range map[string]bool{"v integer": false, "w null": false, "v double": true, "v bigint; w date": false, "x text": true} {
 		next := declaredFile(t, columns, `{"v":2}`)
-		series, restored := NewSliceEncoding(SliceOptions{IsSeries: true}), NewSliceEncoding(SliceOptions{IsSeries: true})
+		series, restored := NewSliceEncoding(SinkOptions{IsSeries: true}), NewSliceEncoding(SinkOptions{IsSeries: true})
 		taptest.Must(flush(series, first))
 		if err := restored.RestoreSchema(series.Schema()); err != nil {
 			t.Fatal(err)
@@ -353,7 +353,7 @@ func TestPublishedTypesAreFinal(t *testing.T) {
 
 func TestDivideAppliesColumnsAndNames(t *testing.T) {
 	slice := declaredFile(t, "app text; n double; at timestamp", `{"app":"a","n":1}`, `{"app":"b","n":2.5}`, `{"n":3}`, `{"app":"b","n":4}`, `{"app":"a"}`)
-	e := NewSliceEncoding(SliceOptions{Columns: parseTestColumns("n integer; new date"), KeepsOthers: true, Omitted: []string{"app"}})
+	e := NewSliceEncoding(SinkOptions{Columns: parseTestColumns("n integer; new date"), KeepsOthers: true, Omitted: []string{"app"}})
 	var rejected []int
 	outputs := taptest.Must(e.Divide(slice, "the slice", connector.RowRouter{
 		NameOf: func(line []byte) (string, error) {
@@ -375,7 +375,7 @@ func TestDivideAppliesColumnsAndNames(t *testing.T) {
 	if got, want := schemaOf(file).root.typeName(), "struct(n integer, at timestamp, new date)"; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
-	listed := NewSliceEncoding(SliceOptions{Columns: parseTestColumns("n text")})
+	listed := NewSliceEncoding(SinkOptions{Columns: parseTestColumns("n text")})
 	if err := listed.Join(io.Discard, []*io.SectionReader{sectionOf(slice)}); err == nil || !strings.Contains(err.Error(), `has the column "app"`) {
 		t.Errorf("joining a file with unlisted columns: got %v", err)
 	}

@@ -41,11 +41,11 @@ type integerRange struct {
 }
 
 var (
-	integerRanges = map[typeKind]integerRange{
+	integerRanges = map[Kind]integerRange{
 		kindTinyint: {8, true}, kindSmallint: {16, true}, kindInteger: {32, true}, kindBigint: {64, true},
 		kindUTinyint: {8, false}, kindUSmallint: {16, false}, kindUInteger: {32, false}, kindUBigint: {64, false},
 	}
-	floatBits = map[typeKind]int{kindFloat16: 16, kindReal: 32, kindDouble: 64}
+	floatBits = map[Kind]int{kindFloat16: 16, kindReal: 32, kindDouble: 64}
 )
 
 // A typeConflict says that a column cannot have one type for all rows.
@@ -283,7 +283,7 @@ func (t valueType) withoutInt96() valueType {
 }
 
 func (t valueType) isTime() bool {
-	return slices.Contains([]typeKind{kindTime, kindTimeTZ, kindTimestamp, kindTimestampTZ}, t.kind)
+	return slices.Contains([]Kind{kindTime, kindTimeTZ, kindTimestamp, kindTimestampTZ}, t.kind)
 }
 
 func (t valueType) tick() time.Duration { return t.fieldSchema().tick() }
@@ -377,7 +377,7 @@ func decodeFloat(value []byte) float64 {
 	return float64(math.Float32frombits(binary.LittleEndian.Uint32(value)))
 }
 
-func appendFloatBits(dst []byte, f float64, kind typeKind) []byte {
+func appendFloatBits(dst []byte, f float64, kind Kind) []byte {
 	if kind == kindReal {
 		return binary.LittleEndian.AppendUint32(dst, math.Float32bits(float32(f)))
 	}

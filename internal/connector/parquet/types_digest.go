@@ -9,7 +9,7 @@ import (
 
 // TypesDigest returns a hash of the names and types of a file's columns, or 0 if they cannot be read.
 func TypesDigest(file *io.SectionReader) uint64 {
-	meta, _, err := readFooter[fileFooter](file, file.Size())
+	meta, _, err := readFooter[Footer](file, file.Size())
 	if err != nil || len(meta.Schema) == 0 {
 		return 0
 	}

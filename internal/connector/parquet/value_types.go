@@ -11,7 +11,7 @@ import (
 )
 
 // valueClasses names the scalar kinds that are not text in Python. Kinds of one class have the same conversion.
-var valueClasses = map[typeKind]string{
+var valueClasses = map[Kind]string{
 	kindBoolean: "boolean", kindTinyint: "integer", kindSmallint: "integer", kindInteger: "integer", kindBigint: "integer",
 	kindUTinyint: "integer", kindUSmallint: "integer", kindUInteger: "integer", kindUBigint: "integer",
 	kindFloat16: "float", kindReal: "float", kindDouble: "float", kindBlob: "bytes", kindUUID: "uuid", kindDate: "date",
@@ -23,12 +23,12 @@ var valueClasses = map[typeKind]string{
 // ["decimal", SCALE], ["list", TYPE], ["map", TYPE, TYPE], or for a struct a map like the result. Within a list, nil stands
 // for a type without a conversion. hasLongNumbers reports whether a double may round some number of any column.
 func ValueTypes(inputs []connector.InputTable, isWanted func(column string, hasFloats bool) bool) (types map[string]any, hasLongNumbers bool, _ error) {
-	union, firstInput := &fieldSchema{Kind: kindStruct}, make(map[string]string)
+	union, firstInput := &Field{Kind: kindStruct}, make(map[string]string)
 	for _, input := range inputs {
 		for _, f := range parseInputTable(input).Fields {
-			hasLongNumbers = hasLongNumbers || f.contains((*fieldSchema).mayExceedDouble)
-			switch known := union.field(f.Name); {
-			case !isWanted(f.Name, f.contains((*fieldSchema).isFloat)):
+			hasLongNumbers = hasLongNumbers || f.contains((*Field).mayExceedDouble)
+			switch known := union.Lookup(f.Name); {
+			case !isWanted(f.Name, f.contains((*Field).isFloat)):
 			case known == nil:
 				union.addField(f.Name, f)
 				firstInput[f.Name] = input.Name
@@ -42,9 +42,9 @@ func ValueTypes(inputs []connector.InputTable, isWanted func(column string, hasF
 }
 
 // unifyValues widens s so that its conversion also suits the values of other, and reports whether that is possible.
-func (s *fieldSchema) unifyValues(other *fieldSchema) bool {
-	isUntyped := func(f *fieldSchema) bool { return f.Kind == "" || f.Kind == kindNull }
-	widens := func(narrow, wide *fieldSchema) bool {
+func (s *Field) unifyValues(other *Field) bool {
+	isUntyped := func(f *Field) bool { return f.Kind == "" || f.Kind == kindNull }
+	widens := func(narrow, wide *Field) bool {
 		isFractional := wide.isFloat() || wide.Kind == kindDecimal
 		return isUntyped(narrow) || valueClasses[narrow.Kind] == "integer" && isFractional
 	}
@@ -60,7 +60,7 @@ func (s *fieldSchema) unifyValues(other *fieldSchema) bool {
 	}
 	s.Scale = max(s.Scale, other.Scale)
 	for _, f := range other.Fields {
-		if known := s.field(f.Name); known == nil {
+		if known := s.Lookup(f.Name); known == nil {
 			s.addField(f.Name, f)
 		} else if !known.unifyValues(f) {
 			return false
@@ -70,7 +70,7 @@ func (s *fieldSchema) unifyValues(other *fieldSchema) bool {
 }
 
 // valueType returns the type of s in the form of ValueTypes, or nil if its values need no conversion.
-func (s *fieldSchema) valueType() any {
+func (s *Field) valueType() any {
 	switch class := valueClasses[s.Kind]; s.Kind {
 	case kindDecimal:
 		return []any{"decimal", s.Scale}
@@ -98,7 +98,7 @@ func (s *fieldSchema) valueType() any {
 	return nil
 }
 
-func (s *fieldSchema) fieldValueTypes() map[string]any {
+func (s *Field) fieldValueTypes() map[string]any {
 	types := make(map[string]any)
 	for _, f := range s.Fields {
 		if t := f.valueType(); t != nil {
@@ -109,12 +109,12 @@ func (s *fieldSchema) fieldValueTypes() map[string]any {
 }
 
 // contains reports whether s or a field within it matches.
-func (s *fieldSchema) contains(matches func(*fieldSchema) bool) bool {
-	return matches(s) || slices.ContainsFunc(s.Fields, func(f *fieldSchema) bool { return f.contains(matches) })
+func (s *Field) contains(matches func(*Field) bool) bool {
+	return matches(s) || slices.ContainsFunc(s.Fields, func(f *Field) bool { return f.contains(matches) })
 }
 
-func (s *fieldSchema) isFloat() bool { return valueClasses[s.Kind] == "float" }
+func (s *Field) isFloat() bool { return valueClasses[s.Kind] == "float" }
 
-func (s *fieldSchema) mayExceedDouble() bool {
+func (s *Field) mayExceedDouble() bool {
 	return s.Precision > doublePrecision || s.Kind == kindJSON
 }

@@ -24,7 +24,7 @@ import (
 // If the user declared the type, a number or a boolean may also be given as a string, because logs and CSV provide only
 // strings. If the type was inferred from earlier lines or comes from the input, a value fits only if the conversion loses
 // nothing, not even its quotes.
-func (s *fieldSchema) appendConverted(dst, value, text []byte, typeDeclared bool) (_ []byte, fits bool) {
+func (s *Field) appendConverted(dst, value, text []byte, typeDeclared bool) (_ []byte, fits bool) {
 	quoted := value[0] == '"'
 	// A number or a boolean may be quoted only if its type was declared.
 	quotingOK := typeDeclared || !quoted
@@ -80,7 +80,7 @@ func (s *fieldSchema) appendConverted(dst, value, text []byte, typeDeclared bool
 }
 
 // isSpelledAsString reports whether a tap gives all values of the type as JSON strings.
-func (s *fieldSchema) isSpelledAsString() bool {
+func (s *Field) isSpelledAsString() bool {
 	switch s.Kind {
 	case kindText, kindEnum, kindUUID, kindBlob, kindBytea, kindDate, kindTime, kindTimeTZ, kindTimestamp, kindTimestampTZ, kindInt96, kindInterval:
 		return true
@@ -126,7 +126,7 @@ func isNonFinite(value []byte) bool {
 }
 
 // appendFloatValue is appendConverted for the floating-point types.
-func (s *fieldSchema) appendFloatValue(dst, value, text []byte, typeDeclared bool) (_ []byte, fits bool) {
+func (s *Field) appendFloatValue(dst, value, text []byte, typeDeclared bool) (_ []byte, fits bool) {
 	bitSize := 64
 	if s.Kind == kindReal {
 		bitSize = 32
@@ -217,7 +217,7 @@ func shiftDecimalPoint(number []byte, shift, precision int) string {
 
 // appendDecimal appends a decimal as Parquet stores it: multiplied by 10^Scale, which makes it an integer. That is written
 // as an int64 if the column's precision allows, and otherwise as 16 or 32 big-endian bytes.
-func (s *fieldSchema) appendDecimal(dst, text []byte) ([]byte, bool) {
+func (s *Field) appendDecimal(dst, text []byte) ([]byte, bool) {
 	if n, ok := parseShortDecimal(text, s.Scale, s.Precision); ok {
 		return binary.LittleEndian.AppendUint64(dst, uint64(n)), true
 	}

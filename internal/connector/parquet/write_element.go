@@ -13,7 +13,7 @@ import (
 
 // An integerType is an integer that needs an annotation, because its physical type has another range.
 type integerType struct {
-	kind typeKind
+	kind Kind
 	format.IntType
 	legacy deprecated.ConvertedType
 }
@@ -28,39 +28,39 @@ var integerTypes = []integerType{
 }
 
 // integerTypeOf returns the entry of integerTypes for a kind, which must have one.
-func integerTypeOf(kind typeKind) *integerType {
+func integerTypeOf(kind Kind) *integerType {
 	return &integerTypes[slices.IndexFunc(integerTypes, func(t integerType) bool { return t.kind == kind })]
 }
 
 // kindByPhysicalType has the kind of a column that has no annotation.
-var kindByPhysicalType = map[format.Type]typeKind{
+var kindByPhysicalType = map[format.Type]Kind{
 	format.Boolean: kindBoolean, format.Int32: kindInteger, format.Int64: kindBigint, format.Int96: kindInt96,
 	format.Float: kindReal, format.Double: kindDouble, format.ByteArray: kindBlob, format.FixedLenByteArray: kindBlob,
 }
 
-// schemaFromLeaf returns the type that holds the values of a column. It is the inverse of schemaElement.
-func schemaFromLeaf(e *format.SchemaElement) fieldSchema {
+// FromElement returns the type that holds the values of a column. It is the inverse of schemaElement.
+func FromElement(e *format.SchemaElement) Field {
 	switch t := logicalType(e).(type) {
 	case *format.IntType:
 		if i := slices.IndexFunc(integerTypes, func(known integerType) bool { return known.IntType == *t }); i >= 0 {
-			return fieldSchema{Kind: integerTypes[i].kind}
+			return Field{Kind: integerTypes[i].kind}
 		}
 	case *format.StringType:
-		return fieldSchema{Kind: kindText}
+		return Field{Kind: kindText}
 	case *format.EnumType:
-		return fieldSchema{Kind: kindEnum}
+		return Field{Kind: kindEnum}
 	case *format.JsonType:
-		return fieldSchema{Kind: kindJSON}
+		return Field{Kind: kindJSON}
 	case *format.UUIDType:
-		return fieldSchema{Kind: kindUUID}
+		return Field{Kind: kindUUID}
 	case *format.Float16Type:
-		return fieldSchema{Kind: kindFloat16}
+		return Field{Kind: kindFloat16}
 	case *format.NullType:
-		return fieldSchema{Kind: kindNull}
+		return Field{Kind: kindNull}
 	case *format.DateType:
-		return fieldSchema{Kind: kindDate}
+		return Field{Kind: kindDate}
 	case *format.DecimalType:
-		return fieldSchema{Kind: kindDecimal, Precision: int(t.Precision), Scale: int(t.Scale)}
+		return Field{Kind: kindDecimal, Precision: int(t.Precision), Scale: int(t.Scale)}
 	case *format.TimeType:
 		return timeSchema(kindTime, kindTimeTZ, t.IsAdjustedToUTC, t.Unit)
 	case *format.TimestampType:
@@ -68,15 +68,15 @@ func schemaFromLeaf(e *format.SchemaElement) fieldSchema {
 	}
 	switch {
 	case hasConvertedType(e, deprecated.Interval):
-		return fieldSchema{Kind: kindInterval}
+		return Field{Kind: kindInterval}
 	case e.Type.V == format.FixedLenByteArray:
-		return fieldSchema{Kind: kindBlob, Width: int(e.TypeLength.V)}
+		return Field{Kind: kindBlob, Width: int(e.TypeLength.V)}
 	}
-	return fieldSchema{Kind: kindByPhysicalType[e.Type.V]}
+	return Field{Kind: kindByPhysicalType[e.Type.V]}
 }
 
-func timeSchema(localKind, utcKind typeKind, isUTC bool, unit format.TimeUnit) fieldSchema {
-	s := fieldSchema{Kind: localKind}
+func timeSchema(localKind, utcKind Kind, isUTC bool, unit format.TimeUnit) Field {
+	s := Field{Kind: localKind}
 	if isUTC {
 		s.Kind = utcKind
 	}
@@ -90,7 +90,7 @@ func timeSchema(localKind, utcKind typeKind, isUTC bool, unit format.TimeUnit) f
 }
 
 // tick returns the unit in which a column counts time.
-func (s *fieldSchema) tick() time.Duration {
+func (s *Field) tick() time.Duration {
 	switch s.SecondDigits {
 	case 3:
 		return time.Millisecond
@@ -123,7 +123,7 @@ func (e *elementBuilder) annotate(logical format.LogicalTypeValue, legacy ...dep
 
 // schemaElement returns the field's entry in a Parquet schema. Its Type stays unset for a struct, a list, a map, an unknown
 // kind, and a decimal without a precision.
-func (s *fieldSchema) schemaElement() format.SchemaElement {
+func (s *Field) schemaElement() format.SchemaElement {
 	e := elementBuilder{format.SchemaElement{RepetitionType: thrift.New(format.Optional)}}
 	switch s.Kind {
 	case kindStruct:
@@ -186,7 +186,7 @@ func (s *fieldSchema) schemaElement() format.SchemaElement {
 }
 
 // describeTime makes e the element of a time of day or a timestamp.
-func (e *elementBuilder) describeTime(s *fieldSchema) {
+func (e *elementBuilder) describeTime(s *Field) {
 	var unit format.TimeUnit
 	var legacyTime, legacyTimestamp []deprecated.ConvertedType // Nanoseconds have no converted type.
 	timeStorage := format.Int64

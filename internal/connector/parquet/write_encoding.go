@@ -20,7 +20,7 @@ type fileEncoding struct {
 	// columnsDeclared is set if the user listed the columns. Fields that are not listed are then dropped, and JSON strings
 	// are converted to the type of their column.
 	columnsDeclared bool
-	root            *fieldSchema           // a struct whose fields are the columns; nil while they are not known
+	root            *Field                 // a struct whose fields are the columns; nil while they are not known
 	layout          *outputField           // root, prepared for parsing rows
 	schemaJSON      []byte                 // root as JSON, which the sink stores so that it uses the same columns after a restart
 	schema          []format.SchemaElement // root as the schema of a Parquet footer
@@ -30,12 +30,12 @@ type fileEncoding struct {
 	// usesInputTypes is set for `types: input`. overrides then has the declared columns, and earlier may have the columns of
 	// an existing output, which take the place of inference.
 	usesInputTypes     bool
-	overrides, earlier *fieldSchema
+	overrides, earlier *Field
 }
 
 // outputField is a field of the columns, with the values that depend on its position among them.
 type outputField struct {
-	*fieldSchema
+	*Field
 	children    []*outputField // parallel to Fields
 	indexByName map[string]int // index into children; only for a struct
 
@@ -76,7 +76,7 @@ func (e *fileEncoding) InferSchema(lines [][]byte) {
 // RestoreSchema adopts the columns that Schema returned before a restart. With `types: input`, columns that were chosen
 // without the input's types only serve ChooseSchema.
 func (e *fileEncoding) RestoreSchema(schema []byte) error {
-	root := new(fieldSchema)
+	root := new(Field)
 	if json.Unmarshal(schema, root) != nil || root.Kind != kindStruct || !root.isValid(0) { // 0 is the nesting depth.
 		return errors.New("the stored columns are not those of a Parquet sink")
 	}
@@ -91,13 +91,13 @@ func (e *fileEncoding) RestoreSchema(schema []byte) error {
 func (e *fileEncoding) NewRowBuffer() connector.RowBuffer { return &rowBuffer{fileEncoding: e} }
 
 // setSchema makes the fields of root the columns, unless root has none.
-func (e *fileEncoding) setSchema(root *fieldSchema) {
+func (e *fileEncoding) setSchema(root *Field) {
 	if len(root.Fields) == 0 {
 		return
 	}
 	e.root = root
 	e.schemaJSON, _ = json.Marshal(root) // Marshaling strings, numbers and lists cannot fail.
-	e.layout = &outputField{fieldSchema: root, isDeclared: e.columnsDeclared}
+	e.layout = &outputField{Field: root, isDeclared: e.columnsDeclared}
 	e.addToSchema(e.layout, []string{"schema"}, levels{})
 	e.schema[0].RepetitionType = thrift.New(format.Required) // All fields are optional, except for the root and the keys of maps.
 	e.metadata = arrowMetadata(root, e.schema)
@@ -115,7 +115,7 @@ func (e *fileEncoding) addToSchema(field *outputField, path []string, lv levels)
 	field.firstColumn = len(e.leafColumns)
 	e.schema = append(e.schema, element)
 	for _, f := range field.Fields {
-		field.children = append(field.children, &outputField{fieldSchema: f, isDeclared: field.isDeclared || f.Origin == originColumns})
+		field.children = append(field.children, &outputField{Field: f, isDeclared: field.isDeclared || f.Origin == originColumns})
 	}
 	switch field.Kind {
 	case kindStruct:

@@ -26,16 +26,16 @@ const convertedRowGroupBytes = 16 << 20
 
 // HasColumn reports whether the sink writes a top-level column of that name.
 func (e *fileEncoding) HasColumn(column string) bool {
-	return e.root != nil && slices.ContainsFunc(e.root.Fields, func(f *fieldSchema) bool { return f.Name == column })
+	return e.root != nil && slices.ContainsFunc(e.root.Fields, func(f *Field) bool { return f.Name == column })
 }
 
 // SchemaOf returns the columns of an existing file as a JSON-encoded fieldSchema, or nil if the file has no rows.
 func (e *fileEncoding) SchemaOf(_ string, file *io.SectionReader) ([]byte, error) {
-	meta, _, err := readFooter[fileFooter](file, file.Size())
+	meta, _, err := readFooter[Footer](file, file.Size())
 	if err != nil || meta.NumRows == 0 {
 		return nil, err
 	}
-	root, err := schemaFromFile(meta.Schema)
+	root, err := TypeOfFile(meta.Schema)
 	switch {
 	case err != nil:
 		return nil, err
@@ -45,9 +45,9 @@ func (e *fileEncoding) SchemaOf(_ string, file *io.SectionReader) ([]byte, error
 	return json.Marshal(root)
 }
 
-// writesTypesOf reports whether the sink's files have the same columns as a file for which schemaFromFile returned root.
-func (e *fileEncoding) writesTypesOf(root *fieldSchema) bool {
-	own, err := schemaFromFile(e.schema)
+// writesTypesOf reports whether the sink's files have the same columns as a file for which TypeOfFile returned root.
+func (e *fileEncoding) writesTypesOf(root *Field) bool {
+	own, err := TypeOfFile(e.schema)
 	return err == nil && reflect.DeepEqual(own, root)
 }
 
@@ -56,7 +56,7 @@ func (e *fileEncoding) writesTypesOf(root *fieldSchema) bool {
 // complete Parquet file, and the caller joins those. convertFile fails rather than lose a value.
 func (e *fileEncoding) convertFile(file *io.SectionReader, oldSchema []format.SchemaElement) iter.Seq2[*io.SectionReader, error] {
 	return func(yield func(*io.SectionReader, error) bool) {
-		old, err := schemaFromFile(oldSchema)
+		old, err := TypeOfFile(oldSchema)
 		if err == nil && e.root.findMissingField(old) != "" {
 			err = text.BadDataErrorf("the Parquet file has the column %.60q: add that to columns, or move the file away", e.root.findMissingField(old))
 		}

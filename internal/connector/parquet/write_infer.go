@@ -33,7 +33,7 @@ type observations struct {
 
 // Infer returns a struct with the fields of those lines that are JSON objects, in types that hold all their values.
 // isTable lifts the limit on their number to maxInputColumns.
-func Infer(lines [][]byte, isTable bool) *fieldSchema {
+func Infer(lines [][]byte, isTable bool) *Field {
 	root := observeLines(lines, isTable)
 	for _, f := range root.Fields {
 		f.finishInference()
@@ -42,8 +42,8 @@ func Infer(lines [][]byte, isTable bool) *fieldSchema {
 }
 
 // observeLines returns a struct with the fields of those lines that are JSON objects. Each field needs finishInference.
-func observeLines(lines [][]byte, isTable bool) *fieldSchema {
-	root := &fieldSchema{Kind: kindStruct}
+func observeLines(lines [][]byte, isTable bool) *Field {
+	root := &Field{Kind: kindStruct}
 	if isTable {
 		root.observed.maxFields = maxInputColumns
 	}
@@ -57,7 +57,7 @@ func observeLines(lines [][]byte, isTable bool) *fieldSchema {
 
 // kindOf returns the kind of a valid, non-null JSON value. finishInference decides later whether a double preserves the
 // digits of the field's numbers.
-func kindOf(value []byte) typeKind {
+func kindOf(value []byte) Kind {
 	switch value[0] {
 	case '{':
 		return kindStruct
@@ -76,7 +76,7 @@ func kindOf(value []byte) typeKind {
 
 // observe widens the inferred type so that it also holds value, which must be valid JSON. Conflicting types widen to
 // JSON.
-func (s *fieldSchema) observe(value []byte, depth int) {
+func (s *Field) observe(value []byte, depth int) {
 	if value[0] == 'n' || s.Kind == kindJSON { // null
 		return
 	}
@@ -108,7 +108,7 @@ func (s *fieldSchema) observe(value []byte, depth int) {
 		}
 		if !known {
 			i = len(s.Fields)
-			s.addField(string(name), new(fieldSchema))
+			s.addField(string(name), new(Field))
 		}
 		s.Fields[i].observe(child, depth+1)
 	}
@@ -116,13 +116,13 @@ func (s *fieldSchema) observe(value []byte, depth int) {
 
 func describeConflict(a, b []byte) string { return fmt.Sprintf("it has both %.60s and %.60s", a, b) }
 
-func (s *fieldSchema) fallBackToJSON(reason string) {
-	*s = fieldSchema{Name: s.Name, Kind: kindJSON, observed: observations{fallbackReason: reason}}
+func (s *Field) fallBackToJSON(reason string) {
+	*s = Field{Name: s.Name, Kind: kindJSON, observed: observations{fallbackReason: reason}}
 }
 
 // finishInference chooses the final type of a field, and returns its number of leaf columns. If the samples revealed no
 // type, the field becomes JSON, which accepts any value.
-func (s *fieldSchema) finishInference() (columns int) {
+func (s *Field) finishInference() (columns int) {
 	seen := s.observed
 	switch {
 	case seen.nonFinite != nil && (s.Kind == "" || s.Kind == kindText):
@@ -154,4 +154,4 @@ func (s *fieldSchema) finishInference() (columns int) {
 }
 
 // FallbackReason says why inference has made the field JSON, or is "".
-func (s *fieldSchema) FallbackReason() string { return s.observed.fallbackReason }
+func (s *Field) FallbackReason() string { return s.observed.fallbackReason }

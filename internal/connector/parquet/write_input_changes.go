@@ -19,7 +19,7 @@ import (
 func childPath(parent, name string) string { return parent + fieldpath.JQSelector(name) }
 
 // markLegacyTimestamps sets isLegacyTimestamp in the fields below s that have one of the paths.
-func (s *fieldSchema) markLegacyTimestamps(path string, paths map[string]bool) {
+func (s *Field) markLegacyTimestamps(path string, paths map[string]bool) {
 	s.isLegacyTimestamp = paths[path]
 	for _, f := range s.Fields {
 		f.markLegacyTimestamps(childPath(path, f.Name), paths)
@@ -28,23 +28,23 @@ func (s *fieldSchema) markLegacyTimestamps(path string, paths map[string]bool) {
 
 // agreesWithLegacyTimestamp reports whether other is a timestamp in the unit of s, which must be a legacy one. Older writers
 // used the converted type for local times too, so another input may decide that question.
-func (s *fieldSchema) agreesWithLegacyTimestamp(other *fieldSchema) bool {
+func (s *Field) agreesWithLegacyTimestamp(other *Field) bool {
 	return (other.Kind == kindTimestamp || other.Kind == kindTimestampTZ) && other.SecondDigits == s.SecondDigits
 }
 
 // resolveLegacyTimestamps makes those below s instants, unless they are local times in earlier, which may be nil.
-func (s *fieldSchema) resolveLegacyTimestamps(earlier *fieldSchema) {
+func (s *Field) resolveLegacyTimestamps(earlier *Field) {
 	if s.isLegacyTimestamp && (earlier == nil || earlier.Kind != kindTimestamp) {
 		s.Kind = kindTimestampTZ
 	}
 	for _, f := range s.Fields {
-		f.resolveLegacyTimestamps(earlier.field(f.Name))
+		f.resolveLegacyTimestamps(earlier.Lookup(f.Name))
 	}
 }
 
 // widenForSum gives s a type that holds the sum of many of its values, unless earlier, which may be nil, has the narrow one.
-func (s *fieldSchema) widenForSum(earlier *fieldSchema) {
-	narrowIntegers := []typeKind{kindTinyint, kindSmallint, kindInteger, kindUTinyint, kindUSmallint, kindUInteger}
+func (s *Field) widenForSum(earlier *Field) {
+	narrowIntegers := []Kind{kindTinyint, kindSmallint, kindInteger, kindUTinyint, kindUSmallint, kindUInteger}
 	switch {
 	case earlier != nil && earlier.typeName() == s.typeName():
 	case slices.Contains(narrowIntegers, s.Kind):
@@ -54,7 +54,7 @@ func (s *fieldSchema) widenForSum(earlier *fieldSchema) {
 	case s.Kind == kindDecimal:
 		s.Precision = max(s.Precision, int128Precision)
 	case s.Kind != kindBigint && s.Kind != kindUBigint && s.Kind != kindDouble: // The input has no number, so the sample decides.
-		*s = fieldSchema{Name: s.Name}
+		*s = Field{Name: s.Name}
 	}
 }
 
@@ -69,12 +69,12 @@ func ColumnsOf(input connector.InputTable) (columns []connector.Column) {
 }
 
 // parseInputTable returns the columns of an input. One that weir cannot write has an empty Kind.
-func parseInputTable(input connector.InputTable) *fieldSchema {
-	root := &fieldSchema{Kind: kindStruct}
+func parseInputTable(input connector.InputTable) *Field {
+	root := &Field{Kind: kindStruct}
 	_ = json.Unmarshal(input.Schema, root) // Reader.Schema has encoded it, unless it is empty.
 	for i, f := range root.Fields {
 		if !f.isValid(1) { // Top-level fields are at depth 1.
-			root.Fields[i] = &fieldSchema{Name: f.Name}
+			root.Fields[i] = &Field{Name: f.Name}
 		}
 	}
 	if len(input.LegacyTimestamps) > 0 {
@@ -89,9 +89,9 @@ func parseInputTable(input connector.InputTable) *fieldSchema {
 		root.setTraits("", traitsByPath)
 	}
 	for _, c := range input.Columns {
-		f, err := parseType(c.Type, 0)
+		f, err := Parse(c.Type, 0)
 		if err != nil {
-			f = new(fieldSchema)
+			f = new(Field)
 		}
 		root.addField(c.Name, f)
 	}
@@ -100,32 +100,32 @@ func parseInputTable(input connector.InputTable) *fieldSchema {
 
 // InferField returns the type of a top-level field whose type in the input does not apply: that in earlier, which may be nil, or
 // else one that holds its values in lines.
-func InferField(lines [][]byte, name string, earlier *fieldSchema) *fieldSchema {
-	return combineField(new(fieldSchema), observeLines(lines, true).field(name), earlier.field(name))
+func InferField(lines [][]byte, name string, earlier *Field) *Field {
+	return combineField(new(Field), observeLines(lines, true).Lookup(name), earlier.Lookup(name))
 }
 
 // Combine returns the columns for the fields of sample lines, with the types that they have in inputs. The inputs need not agree
 // about the fields of overrides. earlier has the columns of an existing output, or is nil.
-func Combine(lines [][]byte, inputs []connector.InputTable, overrides, earlier *fieldSchema) (*fieldSchema, error) {
-	sample, tables := observeLines(lines, true), make([]*fieldSchema, len(inputs))
+func Combine(lines [][]byte, inputs []connector.InputTable, overrides, earlier *Field) (*Field, error) {
+	sample, tables := observeLines(lines, true), make([]*Field, len(inputs))
 	for i, input := range inputs {
 		tables[i] = parseInputTable(input)
 	}
 	// If the sample has all columns of some input, then nothing has removed columns, and the others are yet to come.
 	keepsAll := len(sample.Fields) == 0 || slices.ContainsFunc(tables, sample.hasFieldsOf)
-	union, firstInput := &fieldSchema{Kind: kindStruct}, make(map[string]string)
+	union, firstInput := &Field{Kind: kindStruct}, make(map[string]string)
 	for i, table := range tables {
 		for _, f := range table.Fields {
 			if slices.Contains(inputs[i].Sums, f.Name) {
 				f.Arrow = arrowTraits{}
-				f.widenForSum(earlier.field(f.Name))
+				f.widenForSum(earlier.Lookup(f.Name))
 			}
-			switch known := union.field(f.Name); {
-			case sample.field(f.Name) == nil && !keepsAll:
+			switch known := union.Lookup(f.Name); {
+			case sample.Lookup(f.Name) == nil && !keepsAll:
 			case known == nil:
 				union.addField(f.Name, f)
 				firstInput[f.Name] = inputs[i].Name
-			case overrides.field(f.Name) == nil && !known.unify(f):
+			case overrides.Lookup(f.Name) == nil && !known.unify(f):
 				if known.typeName() == f.typeName() {
 					return nil, fmt.Errorf("the column %.60q has another extension type in %s than in %s: choose its type with columns on the sink",
 						f.Name, inputs[i].Name, firstInput[f.Name])
@@ -136,18 +136,18 @@ func Combine(lines [][]byte, inputs []connector.InputTable, overrides, earlier *
 		}
 	}
 	union.resolveLegacyTimestamps(earlier)
-	root := &fieldSchema{Kind: kindStruct, Origin: originInput}
+	root := &Field{Kind: kindStruct, Origin: originInput}
 	root.addCombinedFields(union.Fields, sample, earlier)
 	return root, nil
 }
 
 // hasFieldsOf reports whether the struct s has a field for each one of other.
-func (s *fieldSchema) hasFieldsOf(other *fieldSchema) bool {
-	return !slices.ContainsFunc(other.Fields, func(f *fieldSchema) bool { return s.field(f.Name) == nil })
+func (s *Field) hasFieldsOf(other *Field) bool {
+	return !slices.ContainsFunc(other.Fields, func(f *Field) bool { return s.Lookup(f.Name) == nil })
 }
 
 // unify reports whether two inputs agree about the type of a field. Where s has no type, it takes that of other.
-func (s *fieldSchema) unify(other *fieldSchema) bool {
+func (s *Field) unify(other *Field) bool {
 	switch {
 	case other.Kind == "" || other.Kind == kindNull:
 		return true
@@ -161,24 +161,24 @@ func (s *fieldSchema) unify(other *fieldSchema) bool {
 	case len(s.Fields) == 0:
 		return s.typeName() == other.typeName()
 	}
-	return s.Kind == other.Kind && slices.EqualFunc(s.Fields, other.Fields, func(a, b *fieldSchema) bool { return a.Name == b.Name && a.unify(b) })
+	return s.Kind == other.Kind && slices.EqualFunc(s.Fields, other.Fields, func(a, b *Field) bool { return a.Name == b.Name && a.unify(b) })
 }
 
 // addCombinedFields adds the typed fields to s, followed by the other fields of sample. earlier may be nil.
-func (s *fieldSchema) addCombinedFields(typed []*fieldSchema, sample, earlier *fieldSchema) {
+func (s *Field) addCombinedFields(typed []*Field, sample, earlier *Field) {
 	for _, f := range typed {
-		s.addField(f.Name, combineField(f, cmp.Or(sample.field(f.Name), new(fieldSchema)), earlier.field(f.Name)))
+		s.addField(f.Name, combineField(f, cmp.Or(sample.Lookup(f.Name), new(Field)), earlier.Lookup(f.Name)))
 	}
 	for _, f := range slices.Concat(cmp.Or(earlier, sample).Fields, sample.Fields) { // An existing output decides the order.
-		if seen := sample.field(f.Name); seen != nil && s.field(f.Name) == nil {
-			s.addField(f.Name, combineField(new(fieldSchema), seen, earlier.field(f.Name)))
+		if seen := sample.Lookup(f.Name); seen != nil && s.Lookup(f.Name) == nil {
+			s.addField(f.Name, combineField(new(Field), seen, earlier.Lookup(f.Name)))
 		}
 	}
 }
 
 // combineField returns the type of a field from its type in the input, whose Kind may be empty, and its values in the sample.
 // earlier may be nil.
-func combineField(input, sample, earlier *fieldSchema) *fieldSchema {
+func combineField(input, sample, earlier *Field) *Field {
 	hasValues := sample.Kind != "" || sample.observed.nonFinite != nil
 	switch isUntyped := input.Kind == "" || input.Kind == kindNull && hasValues; {
 	case isUntyped && earlier != nil && earlier.Kind != kindNull:
@@ -187,8 +187,8 @@ func combineField(input, sample, earlier *fieldSchema) *fieldSchema {
 		sample.finishInference()
 		return sample
 	case input.Kind == sample.Kind && len(sample.Fields) > 0: // Roles may have added or removed nested fields too.
-		combined := &fieldSchema{Kind: input.Kind, Origin: originInput}
-		remaining := slices.DeleteFunc(slices.Clone(input.Fields), func(f *fieldSchema) bool { return sample.field(f.Name) == nil })
+		combined := &Field{Kind: input.Kind, Origin: originInput}
+		remaining := slices.DeleteFunc(slices.Clone(input.Fields), func(f *Field) bool { return sample.Lookup(f.Name) == nil })
 		combined.addCombinedFields(remaining, sample, earlier)
 		if len(remaining) == len(input.Fields) && len(combined.Fields) == len(input.Fields) {
 			combined.Arrow = input.Arrow
@@ -199,7 +199,7 @@ func combineField(input, sample, earlier *fieldSchema) *fieldSchema {
 	return input
 }
 
-func (s *fieldSchema) markAsInput() {
+func (s *Field) markAsInput() {
 	s.Origin = originInput
 	for _, f := range s.Fields {
 		f.markAsInput()

@@ -54,7 +54,7 @@ func (e *fileEncoding) ChooseSchema(lines [][]byte, inputs []connector.InputTabl
 }
 
 // inferChangedColumns infers the columns of root that some value in the sample does not fit, because a role has changed their type.
-func (e *fileEncoding) inferChangedColumns(root *fieldSchema, lines [][]byte) {
+func (e *fileEncoding) inferChangedColumns(root *Field, lines [][]byte) {
 	if fitsAll(root.Fields, lines) {
 		return
 	}
@@ -66,33 +66,33 @@ func (e *fileEncoding) inferChangedColumns(root *fieldSchema, lines [][]byte) {
 	}
 	for i, f := range root.Fields {
 		own := linesByField[f.Name]
-		if fitsAll([]*fieldSchema{f}, own) {
+		if fitsAll([]*Field{f}, own) {
 			continue
 		}
-		if f.setTraits("", nil); !fitsAll([]*fieldSchema{f}, own) { // A role may have changed only the length of a list.
+		if f.setTraits("", nil); !fitsAll([]*Field{f}, own) { // A role may have changed only the length of a list.
 			root.Fields[i] = InferField(own, f.Name, e.earlier)
 		}
 	}
 }
 
 // fitsAll reports whether each line is a valid row of the columns.
-func fitsAll(columns []*fieldSchema, lines [][]byte) bool {
+func fitsAll(columns []*Field, lines [][]byte) bool {
 	if len(columns) == 0 {
 		return true
 	}
 	trial := &fileEncoding{usesInputTypes: true}
-	trial.setSchema(&fieldSchema{Kind: kindStruct, Origin: originInput, Fields: columns})
+	trial.setSchema(&Field{Kind: kindStruct, Origin: originInput, Fields: columns})
 	rows := trial.NewRowBuffer()
 	return !slices.ContainsFunc(lines, func(line []byte) bool { return rows.Add(line) != nil })
 }
 
 // withOverrides applies the key `columns` of a sink with `types: input` to root. A column that root lacks comes last.
-func (e *fileEncoding) withOverrides(root *fieldSchema) *fieldSchema {
+func (e *fileEncoding) withOverrides(root *Field) *Field {
 	if e.overrides == nil {
 		return root
 	}
 	for _, f := range e.overrides.Fields {
-		if known := root.field(f.Name); known != nil {
+		if known := root.Lookup(f.Name); known != nil {
 			*known = *f
 		} else {
 			root.addField(f.Name, f)
@@ -102,11 +102,11 @@ func (e *fileEncoding) withOverrides(root *fieldSchema) *fieldSchema {
 }
 
 // rejectLostTypes returns an error if a column of root has a lost type in an input, unless the user has declared that column.
-func (e *fileEncoding) rejectLostTypes(root *fieldSchema, inputs []connector.InputTable) error {
+func (e *fileEncoding) rejectLostTypes(root *Field, inputs []connector.InputTable) error {
 	for _, input := range inputs {
 		for _, column := range slices.Sorted(maps.Keys(input.LostTypes)) {
 			typeName := input.LostTypes[column]
-			if root.field(column) != nil && e.overrides.field(column) == nil && WouldLoseMeaning(typeName) {
+			if root.Lookup(column) != nil && e.overrides.Lookup(column) == nil && WouldLoseMeaning(typeName) {
 				return fmt.Errorf("the column %.60q has a %s, whose values would lose their meaning: set records: table on the tap, "+
 					"and have only Python functions before the sink, or choose its type with columns on the sink", column, typeName)
 			}

@@ -103,8 +103,8 @@ func TestMapKeysKeepTheirTypes(t *testing.T) {
 		"integer": `{"m":{"1":1,"-2":null}}`, "text": `{"m":{"1":1,"null":2}}`, "double": `{"m":{"NaN":1,"0.5":2}}`,
 		"date": `{"m":{"2026-01-02":1}}`, "integer[]": `{"m":{"[1,2]":1,"[]":2}}`,
 	} {
-		e, root := new(fileEncoding), &fieldSchema{Kind: kindStruct}
-		root.addField("m", &fieldSchema{Kind: kindMap, Fields: []*fieldSchema{taptest.Must(parseType(key, 0)), {Kind: kindBigint}}})
+		e, root := new(fileEncoding), &Field{Kind: kindStruct}
+		root.addField("m", &Field{Kind: kindMap, Fields: []*Field{taptest.Must(Parse(key, 0)), {Kind: kindBigint}}})
 		e.setSchema(root)
 		wantLines(t, encodeFile(t, e.NewRowBuffer(), row, `{"m":{}}`, `{}`), row, `{"m":{}}`, `{"m":null}`)
 	}

@@ -56,7 +56,7 @@ func (e *fileEncoding) needsConversion(meta *format.FileMetaData) bool {
 	if !e.columnsDeclared && !e.usesInputTypes || meta.NumRows == 0 {
 		return false
 	}
-	root, err := schemaFromFile(meta.Schema)
+	root, err := TypeOfFile(meta.Schema)
 	return err != nil || !e.writesTypesOf(root)
 }
 

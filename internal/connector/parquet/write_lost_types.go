@@ -42,7 +42,7 @@ func tableSchemaOf(elements []format.SchemaElement, keys []keyValue) (*tableSche
 }
 
 // describeArrowTypes sets LostTypes and ArrowTraits in table, for the children of selection, which are columns of footer.
-func describeArrowTypes(table *connector.InputTable, footer *fileFooter, selection *schemaNode) {
+func describeArrowTypes(table *connector.InputTable, footer *Footer, selection *Node) {
 	schema, err := tableSchemaOf(footer.Schema, footer.KeyValues)
 	if err != nil { // `records: table` could not read the file either.
 		return
@@ -107,7 +107,7 @@ func (f *tableField) traits() (t arrowTraits) {
 	return t
 }
 
-// collectTraits adds the traits of f and of the fields within it. The paths are those of the fieldSchema that schemaFromNode returns.
+// collectTraits adds the traits of f and of the fields within it. The paths are those of the fieldSchema that TypeOf returns.
 func (f *tableField) collectTraits(path string, traitsByPath map[string]arrowTraits) {
 	if t := f.traits(); t != (arrowTraits{}) {
 		traitsByPath[path] = t
@@ -125,8 +125,8 @@ func (f *tableField) collectTraits(path string, traitsByPath map[string]arrowTra
 
 // arrowMetadata returns the keys of a footer that state each fieldSchema.Arrow, or nil if no field of root has any.
 // elements is the schema with which root is written.
-func arrowMetadata(root *fieldSchema, elements []format.SchemaElement) []format.KeyValue {
-	if !root.contains(func(f *fieldSchema) bool { return f.Arrow != arrowTraits{} }) {
+func arrowMetadata(root *Field, elements []format.SchemaElement) []format.KeyValue {
+	if !root.contains(func(f *Field) bool { return f.Arrow != arrowTraits{} }) {
 		return nil
 	}
 	schema, err := tableSchemaOf(elements, nil)
@@ -138,7 +138,7 @@ func arrowMetadata(root *fieldSchema, elements []format.SchemaElement) []format.
 }
 
 // adoptTraits changes the Arrow types of f, which describes the field that is written for s.
-func (f *tableField) adoptTraits(s *fieldSchema) {
+func (f *tableField) adoptTraits(s *Field) {
 	if s.Arrow.TimeZone != "" && f.arrow.id == arrowTimestamp {
 		f.arrow.timeZone = s.Arrow.TimeZone
 	}

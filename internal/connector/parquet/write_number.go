@@ -73,9 +73,9 @@ func (n *numberStats) observe(number []byte) {
 
 // losslessType returns the column type for numbers that fit neither a 64-bit integer nor a double. That is a decimal if
 // one has enough digits, and otherwise a JSON column, which stores the numbers as text.
-func (n numberStats) losslessType() fieldSchema {
+func (n numberStats) losslessType() Field {
 	if n.integerDigits+n.fractionDigits > int128Precision {
-		return fieldSchema{Kind: kindJSON}
+		return Field{Kind: kindJSON}
 	}
-	return fieldSchema{Kind: kindDecimal, Precision: int128Precision, Scale: n.fractionDigits}
+	return Field{Kind: kindDecimal, Precision: int128Precision, Scale: n.fractionDigits}
 }

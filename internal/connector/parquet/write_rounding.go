@@ -10,7 +10,7 @@ import (
 )
 
 // rounds reports whether the column's type changes a value that it has accepted. text is as for appendConverted.
-func (s *fieldSchema) rounds(text []byte) bool {
+func (s *Field) rounds(text []byte) bool {
 	var buf [8]byte
 	isExact := true
 	switch s.Kind {

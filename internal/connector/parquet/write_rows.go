@@ -174,16 +174,16 @@ func (b *rowBuffer) parseValue(s *outputField, rep uint8) error {
 		b.appendLevels(s, s.def-1, rep) // A definition level of s.def-1 says that the parent of s is present, but s is not.
 		return nil
 	}
-	c, converter := &b.columns[s.firstColumn], s.fieldSchema
+	c, converter := &b.columns[s.firstColumn], s.Field
 	if b.readsParquet && s.Kind == kindBytea {
-		converter = &fieldSchema{Kind: kindBlob}
+		converter = &Field{Kind: kindBlob}
 	}
 	data, fits := converter.appendConverted(c.data, value, text, s.isDeclared)
 	if !fits {
 		return b.typeMismatchError(s, value)
 	}
 	if b.observeValue != nil {
-		b.observeValue(s.fieldSchema, s.displayPath, text)
+		b.observeValue(s.Field, s.displayPath, text)
 	}
 	c.data = data
 	b.appendLevels(s, s.def, rep)

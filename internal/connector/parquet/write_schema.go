@@ -30,64 +30,64 @@ const (
 	doublePrecision = 15
 )
 
-// typeKind is a column type without its parameters. The values appear in stored schemas, and must not change.
-type typeKind string
+// Kind is a column type without its parameters. The values appear in stored schemas, and must not change.
+type Kind string
 
 const (
-	kindBoolean     typeKind = "boolean"
-	kindInteger     typeKind = "integer"
-	kindBigint      typeKind = "bigint"
-	kindReal        typeKind = "real"
-	kindDouble      typeKind = "double"
-	kindDecimal     typeKind = "decimal"
-	kindText        typeKind = "text"
-	kindDate        typeKind = "date"
-	kindTimestamp   typeKind = "timestamp"
-	kindTimestampTZ typeKind = "timestamptz"
-	kindJSON        typeKind = "json"
-	kindList        typeKind = "list"
-	kindStruct      typeKind = "struct"
+	kindBoolean     Kind = "boolean"
+	kindInteger     Kind = "integer"
+	kindBigint      Kind = "bigint"
+	kindReal        Kind = "real"
+	kindDouble      Kind = "double"
+	kindDecimal     Kind = "decimal"
+	kindText        Kind = "text"
+	kindDate        Kind = "date"
+	kindTimestamp   Kind = "timestamp"
+	kindTimestampTZ Kind = "timestamptz"
+	kindJSON        Kind = "json"
+	kindList        Kind = "list"
+	kindStruct      Kind = "struct"
 
-	kindTinyint   typeKind = "tinyint"
-	kindSmallint  typeKind = "smallint"
-	kindUTinyint  typeKind = "utinyint"
-	kindUSmallint typeKind = "usmallint"
-	kindUInteger  typeKind = "uinteger"
-	kindUBigint   typeKind = "ubigint"
-	kindFloat16   typeKind = "float16"
-	kindEnum      typeKind = "enum"
-	kindUUID      typeKind = "uuid"
-	kindBlob      typeKind = "blob"  // bytes, spelled as a Parquet tap spells them
-	kindBytea     typeKind = "bytea" // bytes, spelled as a Postgres tap spells them
-	kindTime      typeKind = "time"
-	kindTimeTZ    typeKind = "timetz"
-	kindInt96     typeKind = "int96" // the legacy timestamp of Spark and Impala
-	kindInterval  typeKind = "interval"
-	kindNull      typeKind = "null" // holds no value; pyarrow gives this type to the elements of empty lists
-	kindMap       typeKind = "map"
+	kindTinyint   Kind = "tinyint"
+	kindSmallint  Kind = "smallint"
+	kindUTinyint  Kind = "utinyint"
+	kindUSmallint Kind = "usmallint"
+	kindUInteger  Kind = "uinteger"
+	kindUBigint   Kind = "ubigint"
+	kindFloat16   Kind = "float16"
+	kindEnum      Kind = "enum"
+	kindUUID      Kind = "uuid"
+	kindBlob      Kind = "blob"  // bytes, spelled as a Parquet tap spells them
+	kindBytea     Kind = "bytea" // bytes, spelled as a Postgres tap spells them
+	kindTime      Kind = "time"
+	kindTimeTZ    Kind = "timetz"
+	kindInt96     Kind = "int96" // the legacy timestamp of Spark and Impala
+	kindInterval  Kind = "interval"
+	kindNull      Kind = "null" // holds no value; pyarrow gives this type to the elements of empty lists
+	kindMap       Kind = "map"
 )
 
-// typeOrigin says where a field's type comes from, which decides what fits it. The values appear in stored schemas.
-type typeOrigin string
+// Origin says where a field's type comes from, which decides what fits it. The values appear in stored schemas.
+type Origin string
 
 const (
-	originSample  typeOrigin = ""
-	originInput   typeOrigin = "input"
-	originColumns typeOrigin = "columns"
+	originSample  Origin = ""
+	originInput   Origin = "input"
+	originColumns Origin = "columns"
 )
 
 // typeAliases maps the type names of other tools to kinds.
-var typeAliases = map[string]typeKind{
+var typeAliases = map[string]Kind{
 	"bool": kindBoolean, "int32": kindInteger, "int": kindBigint, "int64": kindBigint, "float": kindDouble, "float64": kindDouble,
 	"float32": kindReal, "string": kindText, "varchar": kindText,
 }
 
-// fieldSchema is the type of a field that is written to Parquet, along with any nested fields. Every field is nullable.
+// Field is the type of a field that is written to Parquet, along with any nested fields. Every field is nullable.
 // The exported fields are the form in which a sink stores its schema.
-type fieldSchema struct {
-	Name   string         `json:"name,omitempty"`
-	Kind   typeKind       `json:"kind"`             // "" during inference, while only nulls have been seen
-	Fields []*fieldSchema `json:"fields,omitempty"` // the fields of a struct, the one element of a list, or a map's key and value
+type Field struct {
+	Name   string   `json:"name,omitempty"`
+	Kind   Kind     `json:"kind"`             // "" during inference, while only nulls have been seen
+	Fields []*Field `json:"fields,omitempty"` // the fields of a struct, the one element of a list, or a map's key and value
 
 	Precision int `json:"precision,omitempty"` // the total digits of a decimal
 	Scale     int `json:"scale,omitempty"`     // the digits after its point
@@ -96,7 +96,7 @@ type fieldSchema struct {
 	Width        int `json:"width,omitempty"`         // the bytes of each value of a blob; 0 if that varies
 
 	// Origin is set only in a sink with `types: input`, where the root has originInput too.
-	Origin typeOrigin `json:"origin,omitempty"`
+	Origin Origin `json:"origin,omitempty"`
 	// Arrow is what such a sink copies from the Arrow schema of its input.
 	Arrow arrowTraits `json:"arrow,omitzero"`
 
@@ -106,7 +106,7 @@ type fieldSchema struct {
 	isLegacyTimestamp bool
 }
 
-func (s *fieldSchema) addField(name string, f *fieldSchema) {
+func (s *Field) addField(name string, f *Field) {
 	if s.indexByName == nil {
 		s.indexByName = make(map[string]int)
 	}
@@ -120,7 +120,7 @@ var errUnknownType = errors.New("use boolean, integer, bigint, real, double, dec
 
 // CheckType returns an error unless name is a valid column type.
 func CheckType(name string) error {
-	_, err := parseType(name, 0)
+	_, err := Parse(name, 0)
 	return err
 }
 
@@ -129,22 +129,22 @@ var (
 	preciseTimeType = regexp.MustCompile(`^(time(?:stamp)?(?:tz)?)\(([369])\)$`)
 )
 
-// parseType parses a declared type, such as "text[]" or "decimal(18,2)". depth is its nesting depth.
-func parseType(text string, depth int) (*fieldSchema, error) {
+// Parse parses a declared type, such as "text[]" or "decimal(18,2)". depth is its nesting depth.
+func Parse(text string, depth int) (*Field, error) {
 	text = strings.TrimSpace(text)
 	lower := strings.ToLower(text)
 	if depth > maxNestingDepth {
 		return nil, fmt.Errorf("types nest at most %d deep: use json", maxNestingDepth)
 	}
 	if inner, ok := strings.CutSuffix(text, "[]"); ok {
-		element, err := parseType(inner, depth+1)
-		return &fieldSchema{Kind: kindList, Fields: []*fieldSchema{element}}, err
+		element, err := Parse(inner, depth+1)
+		return &Field{Kind: kindList, Fields: []*Field{element}}, err
 	}
 	if strings.HasPrefix(lower, "struct(") && strings.HasSuffix(lower, ")") {
 		return parseStruct(text[len("struct("):len(text)-1], depth)
 	}
 	if m := decimalType.FindStringSubmatch(lower); m != nil {
-		s := &fieldSchema{Kind: kindDecimal}
+		s := &Field{Kind: kindDecimal}
 		s.Precision, _ = strconv.Atoi(m[1]) // On overflow, the result is the largest int.
 		s.Scale, _ = strconv.Atoi(m[2])
 		if s.Precision < 1 || s.Precision > maxDecimalPrecision || s.Scale > s.Precision {
@@ -153,21 +153,21 @@ func parseType(text string, depth int) (*fieldSchema, error) {
 		return s, nil
 	}
 	if m := preciseTimeType.FindStringSubmatch(lower); m != nil {
-		return &fieldSchema{Kind: typeKind(m[1]), SecondDigits: map[string]int{"3": 3, "9": 9}[m[2]]}, nil
+		return &Field{Kind: Kind(m[1]), SecondDigits: map[string]int{"3": 3, "9": 9}[m[2]]}, nil
 	}
 	if k, ok := typeAliases[lower]; ok {
-		return &fieldSchema{Kind: k}, nil
+		return &Field{Kind: k}, nil
 	}
 	// Accept the name if it is that of a primitive kind. Only those have a valid Type in their Parquet schema element.
-	if s := (&fieldSchema{Kind: typeKind(lower)}); s.schemaElement().Type.Valid {
+	if s := (&Field{Kind: Kind(lower)}); s.schemaElement().Type.Valid {
 		return s, nil
 	}
 	return nil, errUnknownType
 }
 
 // parseStruct parses the field list of a struct type, such as "a text, b decimal(9,2)".
-func parseStruct(fields string, depth int) (*fieldSchema, error) {
-	s := &fieldSchema{Kind: kindStruct}
+func parseStruct(fields string, depth int) (*Field, error) {
+	s := &Field{Kind: kindStruct}
 	start, parenDepth := 0, 0
 	for i, c := range fields + "," {
 		switch {
@@ -178,7 +178,7 @@ func parseStruct(fields string, depth int) (*fieldSchema, error) {
 		case c == ',' && parenDepth == 0:
 			name, text, _ := strings.Cut(strings.TrimSpace(fields[start:i]), " ")
 			name = strings.Trim(name, `"`)
-			f, err := parseType(text, depth+1)
+			f, err := Parse(text, depth+1)
 			if err != nil {
 				return nil, err
 			}
@@ -196,7 +196,7 @@ func parseStruct(fields string, depth int) (*fieldSchema, error) {
 }
 
 // isValid reports whether the field can be written. It checks schemas that come from storage or from existing files.
-func (s *fieldSchema) isValid(depth int) bool {
+func (s *Field) isValid(depth int) bool {
 	if s == nil || depth > maxNestingDepth+1 || s.Precision > maxDecimalPrecision || s.Scale < 0 || s.Scale > s.Precision {
 		return false
 	}
@@ -215,7 +215,7 @@ func (s *fieldSchema) isValid(depth int) bool {
 }
 
 // typeName returns the field's type for a message, in the syntax of a declaration where there is one.
-func (s *fieldSchema) typeName() string {
+func (s *Field) typeName() string {
 	switch {
 	case s.Kind == kindDecimal:
 		return fmt.Sprintf("decimal(%d,%d)", s.Precision, s.Scale)
@@ -233,8 +233,8 @@ func (s *fieldSchema) typeName() string {
 	return fmt.Sprintf("%s(%s)", s.Kind, strings.Join(fields, ", "))
 }
 
-// field returns the field of a struct that has the given name, or nil. s may be nil.
-func (s *fieldSchema) field(name string) *fieldSchema {
+// Lookup returns the field of a struct that has the given name, or nil. s may be nil.
+func (s *Field) Lookup(name string) *Field {
 	if s == nil {
 		return nil
 	}
@@ -273,19 +273,19 @@ func (t *arrowTraits) unify(other arrowTraits) bool {
 }
 
 // setTraits gives s and each field within it the traits of its path, or none.
-func (s *fieldSchema) setTraits(path string, traitsByPath map[string]arrowTraits) {
+func (s *Field) setTraits(path string, traitsByPath map[string]arrowTraits) {
 	s.Arrow = traitsByPath[path]
 	for _, f := range s.Fields {
 		f.setTraits(childPath(path, f.Name), traitsByPath)
 	}
 }
 
-func parseColumns(columns []connector.Column) *fieldSchema {
-	root := &fieldSchema{Kind: kindStruct}
+func parseColumns(columns []connector.Column) *Field {
+	root := &Field{Kind: kindStruct}
 	for _, c := range columns {
-		s, err := parseType(c.Type, 0) // at nesting depth 0
+		s, err := Parse(c.Type, 0) // at nesting depth 0
 		if err != nil {
-			s = &fieldSchema{Kind: kindJSON} // JSON can hold any value.
+			s = &Field{Kind: kindJSON} // JSON can hold any value.
 		}
 		root.addField(c.Name, s)
 	}
@@ -293,14 +293,14 @@ func parseColumns(columns []connector.Column) *fieldSchema {
 }
 
 // findMissingField returns the name of a field that old has and s lacks, at any depth, or "" if there is none.
-func (s *fieldSchema) findMissingField(old *fieldSchema) string {
+func (s *Field) findMissingField(old *Field) string {
 	// If the type has changed, there are no fields to compare, and none can be lost silently. Either the new type holds the
 	// entire old value, as a JSON column does, or the conversion of that value will fail.
 	if s.Kind != old.Kind {
 		return ""
 	}
 	for _, f := range old.Fields {
-		i := slices.IndexFunc(s.Fields, func(own *fieldSchema) bool { return own.Name == f.Name })
+		i := slices.IndexFunc(s.Fields, func(own *Field) bool { return own.Name == f.Name })
 		if i < 0 {
 			return f.Name
 		}

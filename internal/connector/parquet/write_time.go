@@ -111,7 +111,7 @@ func appendDateValue(dst, text []byte) (_ []byte, fits bool) {
 }
 
 // appendTimestampValue appends a timestamp. Digits beyond the column's unit fit only if mayTruncate is set.
-func (s *fieldSchema) appendTimestampValue(dst, text []byte, mayTruncate bool) (_ []byte, fits bool) {
+func (s *Field) appendTimestampValue(dst, text []byte, mayTruncate bool) (_ []byte, fits bool) {
 	if sign := infinitySign(text); sign != 0 {
 		return binary.LittleEndian.AppendUint64(dst, uint64(sign*math.MaxInt64)), true
 	}
@@ -137,7 +137,7 @@ func appendInt96Value(dst, text []byte) (_ []byte, fits bool) {
 }
 
 // appendTimeValue is like appendTimestampValue, for a time of day.
-func (s *fieldSchema) appendTimeValue(dst, text []byte, mayTruncate bool) (_ []byte, fits bool) {
+func (s *Field) appendTimeValue(dst, text []byte, mayTruncate bool) (_ []byte, fits bool) {
 	scanner := timeScanner{rest: text}
 	clock := scanner.timeOfDay(2)
 	scanner.skipUTC()

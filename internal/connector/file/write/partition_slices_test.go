@@ -44,7 +44,7 @@ func TestSlicesAreExactlyOnceAcrossCrashes(t *testing.T) {
 	}
 	seals := 0
 	cfg := PartitionedConfig{Template: "dir/out.parquet", SinkEnv: connector.SinkEnv{GetsSlices: true},
-		Encoding: func() connector.FileEncoding { return parquet.NewSliceEncoding(parquet.SliceOptions{}) },
+		Encoding: func() connector.FileEncoding { return parquet.NewSliceEncoding(parquet.SinkOptions{}) },
 		SealingSuffix: func(file *io.SectionReader) ([]byte, error) {
 			suffix, err := parquet.SealingSuffix(file)
 			seals += min(len(suffix), 1)
