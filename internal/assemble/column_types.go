@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"weir/internal/connector"
-	"weir/internal/connector/parquet"
+	"weir/internal/connector/parquet/coltype"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
 	"weir/internal/worker/function"
@@ -104,7 +104,7 @@ func resultTypes(p *plan.Plan, role string, inputs []connector.InputTable) *func
 		reaching.Names = nil
 	}
 	// A later function that needs a column on which the inputs disagree does not start.
-	types, _, _ := parquet.ValueTypes(inputs, func(column string, hasFloats bool) bool {
+	types, _, _ := coltype.ValueTypes(inputs, func(column string, hasFloats bool) bool {
 		return hasFloats && reaching.Has(column) && !untyped.Has(column)
 	})
 	return &function.ResultTypes{Fields: reaching.Names, Type: types}
@@ -148,7 +148,7 @@ func startsWithParquet(ctx context.Context, p *plan.Plan, tap string) bool {
 func argumentColumns(p *plan.Plan, role string, inputs []connector.InputTable) function.Columns {
 	picked, single := p.PickedColumns(role)
 	takesValues := p.File().Roles[role].TakesValues()
-	types, hasLongNumbers, err := parquet.ValueTypes(inputs, func(column string, hasFloats bool) bool {
+	types, hasLongNumbers, err := coltype.ValueTypes(inputs, func(column string, hasFloats bool) bool {
 		isPicked := slices.ContainsFunc(picked, func(c function.PickedColumn) bool { return c.Column == column })
 		return (takesValues || hasFloats) && (isPicked || picked == nil && cmp.Or(single, column) == column)
 	})

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"weir/internal/connector/parquet"
+	"weir/internal/connector/parquet/pqslice"
 	"weir/internal/record/tableslice"
 	"weir/internal/worker/callfilter"
 	"weir/internal/worker/function"
@@ -34,7 +34,7 @@ func (p *Plan) sliceSettings(name string) *workerconfig.Slices {
 	}
 	backoff := stream.Backoff(r.Backoff)
 	backoff.Max = max(backoff.Min, backoff.Max)
-	return &workerconfig.Slices{Backoff: backoff, IgnoresOutages: r.Outage.IsOff, DropsEmpty: p.dropsEmptySlices(name), Open: parquet.Open}
+	return &workerconfig.Slices{Backoff: backoff, IgnoresOutages: r.Outage.IsOff, DropsEmpty: p.dropsEmptySlices(name), Open: pqslice.Open}
 }
 
 // dropsEmptySlices reports whether a role's slices may reach a node of release 0.11.0 that fails on one without rows. There, a

@@ -10,6 +10,8 @@ import (
 	"weir/internal/connector/file/write"
 	"weir/internal/connector/fileseries"
 	"weir/internal/connector/parquet"
+	"weir/internal/connector/parquet/coltype"
+	"weir/internal/connector/parquet/pqslice"
 )
 
 // NewPartitionedConfig returns the configuration of a partitioned sink, which is one that chooses a file for each line,
@@ -32,13 +34,13 @@ func NewPartitionedConfig(name string, env connector.SinkEnv) write.PartitionedC
 		cfg.Encoding = func() connector.FileEncoding { return parquet.NewEncoding(env.Columns) }
 	}
 	if cfg.Encoding != nil { // An earlier run with slices may have left a hidden file.
-		cfg.SealingSuffix = parquet.SealingSuffix
+		cfg.SealingSuffix = pqslice.SealingSuffix
 	}
 	return cfg
 }
 
-func sliceOptions(name string, env connector.SinkEnv) parquet.SinkOptions {
-	o := parquet.SinkOptions{Columns: env.Columns, KeepsOthers: env.InputTypes, Log: env.Log,
+func sliceOptions(name string, env connector.SinkEnv) pqslice.SinkOptions {
+	o := pqslice.SinkOptions{Columns: env.Columns, KeepsOthers: env.InputTypes, Log: env.Log,
 		IsSeries: fileseries.Series{Name: name}.Numbered() && !strings.Contains(name, "{input}")}
 	if env.Hive {
 		o.Omitted = write.HiveKeys(env.Dir, name)
@@ -50,7 +52,7 @@ func sliceOptions(name string, env connector.SinkEnv) parquet.SinkOptions {
 // For example, the key "columns" requires a name that ends in .parquet. n is the sink's mapping in the pipeline file.
 func CheckPartitionedOptions(d *configkey.Decoder, n configkey.Node, name string, o *connector.SinkOptions) error {
 	for _, c := range o.Columns {
-		if err := parquet.CheckType(c.Type); err != nil {
+		if err := coltype.CheckType(c.Type); err != nil {
 			return d.Errorf(configkey.ValueOf(configkey.ValueOf(n, "columns"), c.Name), "column %s: %v", configkey.Truncate(c.Name), err)
 		}
 	}

@@ -14,6 +14,7 @@ import (
 
 	"weir/internal/base/hivepath"
 	"weir/internal/connector"
+	"weir/internal/connector/parquet/pqfile"
 	"weir/internal/connector/taptest"
 	"weir/internal/connector/text"
 )
@@ -56,7 +57,7 @@ func TestSchemaOfMatchesWrittenSchema(t *testing.T) {
 		encodings = append(encodings, NewEncoding([]connector.Column{{Name: "v", Type: c[0]}}))
 	}
 	for _, e := range encodings {
-		got, err := e.(connector.SeriesEncoding).SchemaOf("", sectionOf(encodeFile(t, e.NewRowBuffer(), "{}")))
+		got, err := e.(connector.SeriesEncoding).SchemaOf("", pqfile.SectionOf(encodeFile(t, e.NewRowBuffer(), "{}")))
 		if err != nil || !bytes.Equal(got, e.Schema()) {
 			t.Errorf("got %s, %v; want %s", got, err, e.Schema())
 		}
@@ -69,7 +70,7 @@ func TestJoinConvertsToDeclaredColumns(t *testing.T) {
 	for typ, wantErr := range map[string]string{"struct(b double, a int)": "", "struct(a int)": `the column "b"`, "date": "does not fit"} {
 		e := NewEncoding([]connector.Column{{Name: "o", Type: typ}, {Name: "id", Type: "double"}})
 		var out bytes.Buffer
-		err := e.Join(&out, []*io.SectionReader{sectionOf(old), sectionOf(encodeFile(t, e.NewRowBuffer(), `{"id":0.5}`))})
+		err := e.Join(&out, []*io.SectionReader{pqfile.SectionOf(old), pqfile.SectionOf(encodeFile(t, e.NewRowBuffer(), `{"id":0.5}`))})
 		if wantErr == "" {
 			wantLines(t, out.Bytes(), `{"o":{"b":2.0,"a":1},"id":1.0}`, `{"o":null,"id":0.5}`)
 		} else if err == nil || !strings.Contains(err.Error(), wantErr) {
@@ -81,7 +82,7 @@ func TestJoinConvertsToDeclaredColumns(t *testing.T) {
 func TestReaderAddsHiveColumns(t *testing.T) {
 	file := encodeFile(t, inferredEncoding(`{"n":1}`).NewRowBuffer(), `{"n":1}`)
 	for want, columns := range map[string][]string{`{"n":1,"app":"web"}`: nil, `{"app":"web","n":1}`: {"app", "n"}, `{"app":"web"}`: {"app"}} {
-		got, err := io.ReadAll(NewReader(Input{File: sectionOf(file), Size: int64(len(file)), Columns: columns, Hive: hivepath.ParseColumns("n=2/app=web/f")}))
+		got, err := io.ReadAll(NewReader(Input{File: pqfile.SectionOf(file), Size: int64(len(file)), Columns: columns, Hive: hivepath.ParseColumns("n=2/app=web/f")}))
 		if string(got) != want+"\n" || err != nil {
 			t.Errorf("got %s, %v; want %s", got, err, want)
 		}
@@ -90,27 +91,27 @@ func TestReaderAddsHiveColumns(t *testing.T) {
 
 func TestReaderAcceptsMetadataKeyWithoutValue(t *testing.T) {
 	file := encodeFile(t, inferredEncoding(`{"n":1}`).NewRowBuffer(), `{"n":1}`)
-	meta, start, err := readFooter[Footer](sectionOf(file), int64(len(file)))
+	meta, start, err := pqfile.ReadFooter[pqfile.Footer](pqfile.SectionOf(file), int64(len(file)))
 	if err != nil {
 		t.Fatal(err)
 	}
 	end := taptest.Must(thrift.Marshal(new(thrift.CompactProtocol), meta))
 	end = append(end[:len(end)-1], "\x19\x1c\x18\x01k\x00\x00"...) // Field 5 is a list of one struct, which has only a key.
-	file = slices.Concat(file[:start], end, binary.LittleEndian.AppendUint32(nil, uint32(len(end))), []byte(magic))
+	file = slices.Concat(file[:start], end, binary.LittleEndian.AppendUint32(nil, uint32(len(end))), []byte(pqfile.Magic))
 	wantLines(t, file, `{"n":1}`)
 }
 
 func TestEncryptedFirstColumnIsRejected(t *testing.T) {
 	file := encodeFile(t, inferredEncoding(`{"n":1}`).NewRowBuffer(), `{"n":1}`)
-	meta, start, err := readFooter[format.FileMetaData](sectionOf(file), int64(len(file)))
+	meta, start, err := pqfile.ReadFooter[format.FileMetaData](pqfile.SectionOf(file), int64(len(file)))
 	if err != nil {
 		t.Fatal(err)
 	}
 	meta.RowGroups[0].Columns[0].CryptoMetadata.Value = new(format.EncryptionWithFooterKey)
-	file = taptest.Must(appendFooter(file[:start], meta))
-	copy(file[len(magic):], "\x80\x00\x00\x00")
+	file = taptest.Must(pqfile.AppendFooter(file[:start], meta))
+	copy(file[len(pqfile.Magic):], "\x80\x00\x00\x00")
 	_, err = readLines(file)
-	if !text.IsParquet(sectionOf(file)) || err == nil || !strings.Contains(err.Error(), "encrypted") {
+	if !text.IsParquet(pqfile.SectionOf(file)) || err == nil || !strings.Contains(err.Error(), "encrypted") {
 		t.Errorf("it is not refused as encrypted Parquet: %v", err)
 	}
 }
@@ -118,7 +119,7 @@ func TestEncryptedFirstColumnIsRejected(t *testing.T) {
 func FuzzHadoopLZ4(f *testing.F) {
 	f.Add([]byte("abcabcabcabcabcabcabcabcabcabc"))
 	f.Fuzz(func(t *testing.T, page []byte) {
-		c := chunkReader{codec: format.Lz4}
+		c := pqfile.chunkReader{codec: format.Lz4}
 		_, _ = c.decompress(page, 64)
 		block := make([]byte, lz4.CompressBlockBound(len(page)))
 		block = block[:taptest.Must(lz4.CompressBlock(page, block, nil))]

@@ -5,7 +5,7 @@
 // sequence of compressed pages. A page has the column's values, along with small integers, called levels, that record
 // where nulls and list boundaries occur. The file ends in a footer with the metadata. Data flows through these types:
 //
-//	reading: file ──> chunkReader (pages) ──> columnReader (levels, values) ──> Node (nesting) ──> Reader
+//	reading: file ──> chunkReader (pages) ──> ColumnReader (levels, values) ──> Node (nesting) ──> Reader
 //	writing: line ──> rowBuffer (levels, values), guided by a tree of fieldSchema ──> file
 //
 // The package takes the metadata types and the encodings from parquet-go, but neither its file reader nor its writer.
@@ -19,11 +19,12 @@ import (
 	"io"
 
 	"weir/internal/connector"
+	"weir/internal/connector/parquet/pqslice"
 )
 
 // NewSliceEncoding returns the encoding of a sink that receives slices.
-func NewSliceEncoding(o SinkOptions) connector.SliceEncoding {
-	return NewSinkEncoding(o, lineCodec{})
+func NewSliceEncoding(o pqslice.SinkOptions) connector.SliceEncoding {
+	return pqslice.NewSinkEncoding(o, lineCodec{})
 }
 
 // lineCodec implements LineCodec.
@@ -39,6 +40,6 @@ func (lineCodec) NewReader(file *io.SectionReader, name string) io.Reader {
 	return NewReader(Input{File: file, Name: name, Size: file.Size()})
 }
 
-func (lineCodec) NewConverter(c []connector.Column, observe ValueObserver) connector.RowBuffer {
+func (lineCodec) NewConverter(c []connector.Column, observe pqslice.ValueObserver) connector.RowBuffer {
 	return &rowBuffer{fileEncoding: NewEncoding(c).(*fileEncoding), readsParquet: true, observeValue: observe}
 }

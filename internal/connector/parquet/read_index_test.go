@@ -7,6 +7,7 @@ import (
 
 	"github.com/parquet-go/parquet-go/format"
 
+	"weir/internal/connector/parquet/pqfile"
 	"weir/internal/connector/taptest"
 	"weir/internal/connector/text"
 )
@@ -14,17 +15,17 @@ import (
 func TestNamedRangeIndexIsRead(t *testing.T) {
 	group := fileWithRows(t, "n bigint", `{"n":1}`, `{"n":2}`)
 	var joined bytes.Buffer
-	if err := NewEncoding(columnsOf("n bigint")).Join(&joined, []*io.SectionReader{sectionOf(group), sectionOf(group)}); err != nil {
+	if err := NewEncoding(columnsOf("n bigint")).Join(&joined, []*io.SectionReader{pqfile.SectionOf(group), pqfile.SectionOf(group)}); err != nil {
 		t.Fatal(err)
 	}
-	meta, footerOffset, err := readFooter[format.FileMetaData](bytes.NewReader(joined.Bytes()), int64(joined.Len()))
+	meta, footerOffset, err := pqfile.ReadFooter[format.FileMetaData](bytes.NewReader(joined.Bytes()), int64(joined.Len()))
 	if err != nil {
 		t.Fatal(err)
 	}
 	meta.KeyValueMetadata = []format.KeyValue{
-		{Key: pandasKey, Value: `{"columns":[],"index_columns":[{"kind":"range","name":"id","start":40,"stop":0,"step":-10}]}`},
+		{Key: pqslice.pandasKey, Value: `{"columns":[],"index_columns":[{"kind":"range","name":"id","start":40,"stop":0,"step":-10}]}`},
 	}
-	file := taptest.Must(appendFooter(joined.Bytes()[:footerOffset], meta))
+	file := taptest.Must(pqfile.AppendFooter(joined.Bytes()[:footerOffset], meta))
 	secondGroup := meta.RowGroups[1].Columns[0].MetaData.DataPageOffset
 	reads := text.WithRangeIndex(text.Config{}, text.ReadRangeIndex)
 	for _, c := range []struct {

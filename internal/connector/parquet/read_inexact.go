@@ -10,45 +10,47 @@ import (
 	"strconv"
 	"unicode/utf8"
 
+	"weir/internal/connector/parquet/coltype"
+	"weir/internal/connector/parquet/pqfile"
 	"weir/internal/connector/text"
 )
 
 // watchInexactValues makes the selected columns reject text that is not UTF-8, and the numbers that would not reach a
 // function exactly.
 func (r *Reader) watchInexactValues() {
-	for _, column := range r.root.children {
+	for _, column := range r.root.Children {
 		r.watchLeaves(column, column)
 	}
 }
 
-func (r *Reader) watchLeaves(n, column *Node) {
-	for _, child := range n.children {
+func (r *Reader) watchLeaves(n, column *pqfile.Node) {
+	for _, child := range n.Children {
 		r.watchLeaves(child, column)
 	}
-	if n.form != formPrimitive || n.element == nil {
+	if n.Form != pqfile.FormPrimitive || n.Element == nil {
 		return
 	}
-	switch t := FromElement(n.element); t.Kind {
-	case kindText, kindEnum, kindJSON:
-		r.watchText(n.columns[0], column.name)
-	case kindDouble, kindReal, kindFloat16:
-		r.watchNumbers(n.columns[0], column, isQuoted)
-	case kindDecimal:
-		if t.Precision > doublePrecision {
-			r.watchNumbers(n.columns[0], column, exceedsDouble)
+	switch t := coltype.FromElement(n.Element); t.Kind {
+	case coltype.KindText, coltype.KindEnum, coltype.KindJSON:
+		r.watchText(n.Columns[0], column.Name)
+	case coltype.KindDouble, coltype.KindReal, coltype.KindFloat16:
+		r.watchNumbers(n.Columns[0], column, isQuoted)
+	case coltype.KindDecimal:
+		if t.Precision > coltype.DoublePrecision {
+			r.watchNumbers(n.Columns[0], column, exceedsDouble)
 		}
 	}
 }
 
 // watchText sets r.valueErr, unless the tap has `encoding: utf-8`, which asks for the replacement of invalid bytes.
-func (r *Reader) watchText(c *columnReader, column string) {
+func (r *Reader) watchText(c *pqfile.ColumnReader, column string) {
 	if r.in.Text.Encoding != "" {
 		return
 	}
-	render := c.renderJSON
-	c.renderJSON = func(dst, raw []byte) []byte {
+	render := c.RenderJSON
+	c.RenderJSON = func(dst, raw []byte) []byte {
 		if !utf8.Valid(raw) && r.valueErr == nil {
-			r.valueErr = rejectionError(fmt.Sprintf("has text that is not UTF-8 in the column %.60q: name the others in columns, "+
+			r.valueErr = pqfile.RejectionError(fmt.Sprintf("has text that is not UTF-8 in the column %.60q: name the others in columns, "+
 				"or to replace the invalid bytes, set encoding: utf-8 on a tap without records: table", column))
 		}
 		return render(dst, raw)
@@ -57,18 +59,18 @@ func (r *Reader) watchText(c *columnReader, column string) {
 
 // watchNumbers runs the tap's text.TypeCheck at the first inexact value of c. It sets r.valueErr if that fails, or if the value
 // is a NaN or an infinity that may reach a function without its type.
-func (r *Reader) watchNumbers(c *columnReader, column *Node, isInexact func(value []byte) bool) {
-	mayLoseType := text.MayLoseType(r.in.Text, column.name)
+func (r *Reader) watchNumbers(c *pqfile.ColumnReader, column *pqfile.Node, isInexact func(value []byte) bool) {
+	mayLoseType := text.MayLoseType(r.in.Text, column.Name)
 	if text.TypeCheckOf(r.in.Text) == nil && !mayLoseType {
 		return
 	}
-	render, isChecked := c.renderJSON, false
-	c.renderJSON = func(dst, raw []byte) []byte {
+	render, isChecked := c.RenderJSON, false
+	c.RenderJSON = func(dst, raw []byte) []byte {
 		rendered := render(dst, raw)
 		if value := rendered[len(dst):]; !isChecked && isInexact(value) {
-			isChecked, r.valueErr = true, cmp.Or(r.valueErr, r.checkTypes([]*Node{column}, true))
+			isChecked, r.valueErr = true, cmp.Or(r.valueErr, r.checkTypes([]*pqfile.Node{column}, true))
 			if r.valueErr == nil && isQuoted(value) && mayLoseType {
-				r.valueErr = fmt.Errorf("%s: %w", r.in.Name, text.NonFiniteError(column.name, value, nonFiniteRemedy))
+				r.valueErr = fmt.Errorf("%s: %w", r.in.Name, text.NonFiniteError(column.Name, value, nonFiniteRemedy))
 			}
 		}
 		return rendered
@@ -78,12 +80,12 @@ func (r *Reader) watchNumbers(c *columnReader, column *Node, isInexact func(valu
 const nonFiniteRemedy = "let the column reach the function from a tap, past no program and no step that renames it or computes with it"
 
 // checkTypes runs the tap's text.TypeCheck, if it has one, for some top-level columns.
-func (r *Reader) checkTypes(columns []*Node, hasInexactValue bool) error {
+func (r *Reader) checkTypes(columns []*pqfile.Node, hasInexactValue bool) error {
 	check := text.TypeCheckOf(r.in.Text)
 	if check == nil {
 		return nil
 	}
-	schema, _ := json.Marshal(TypeOf(&Node{form: formObject, children: columns})) // These types cannot cause an error.
+	schema, _ := json.Marshal(pqfile.TypeOf(&pqfile.Node{Form: pqfile.FormObject, Children: columns})) // These types cannot cause an error.
 	return check(r.in.Name, schema, hasInexactValue)
 }
 
@@ -93,7 +95,7 @@ func isQuoted(value []byte) bool { return value[0] == '"' }
 // exceedsDouble reports whether a number without an exponent is printed as another after it was parsed as a double.
 func exceedsDouble(number []byte) bool {
 	significant := bytes.Trim(number, "-0.")
-	if len(significant)-bytes.Count(significant, []byte(".")) <= doublePrecision {
+	if len(significant)-bytes.Count(significant, []byte(".")) <= coltype.DoublePrecision {
 		return false
 	}
 	double, err := strconv.ParseFloat(string(number), 64)

@@ -11,6 +11,8 @@ import (
 	"github.com/parquet-go/parquet-go/format"
 
 	"weir/internal/connector"
+	"weir/internal/connector/parquet/coltype"
+	"weir/internal/connector/parquet/pqfile"
 	"weir/internal/connector/taptest"
 	"weir/internal/connector/text"
 	"weir/stream"
@@ -30,12 +32,12 @@ func fileWithRows(t *testing.T, columns string, lines ...string) []byte {
 func TestTextThatIsNotUTF8IsRejected(t *testing.T) {
 	// A blob has the same pages as text, so only the footer needs to change.
 	blobs := fileWithRows(t, "n bigint; s blob", `{"n":1,"s":"a\\xFFb"}`)
-	meta, start, err := readFooter[format.FileMetaData](bytes.NewReader(blobs), int64(len(blobs)))
+	meta, start, err := pqfile.ReadFooter[format.FileMetaData](bytes.NewReader(blobs), int64(len(blobs)))
 	if err != nil {
 		t.Fatal(err)
 	}
 	meta.Schema[2].LogicalType.Value = new(format.StringType)
-	file := taptest.Must(appendFooter(blobs[:start], meta))
+	file := taptest.Must(pqfile.AppendFooter(blobs[:start], meta))
 	for _, c := range []struct {
 		in   Input
 		want string
@@ -67,7 +69,7 @@ func TestTypesAreCheckedForTheFileAndForEachInexactColumn(t *testing.T) {
 		cfg := text.WithTypeCheck(text.Config{}, func(_ string, schema []byte, hasInexactValue bool) error {
 			subject := "all"
 			if hasInexactValue {
-				subject = ColumnsOf(connector.InputTable{Schema: schema})[0].Name
+				subject = coltype.ColumnsOf(connector.InputTable{Schema: schema})[0].Name
 			}
 			if checked = append(checked, subject); subject == rejected {
 				return rejection

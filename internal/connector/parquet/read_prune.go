@@ -12,8 +12,8 @@ const minUnprunedRows = 1000
 // pruning is off from the start.
 func (r *Reader) planPruning() {
 	r.fullRoot = r.root
-	r.prunedRoot = r.root.withOnlyFields(r.in.Pruning)
-	if r.in.Pruning.Gate == nil || r.totalRows <= minUnprunedRows || len(r.prunedRoot.children) == len(r.fullRoot.children) {
+	r.prunedRoot = r.root.WithOnlyFields(r.in.Pruning)
+	if r.in.Pruning.Gate == nil || r.totalRows <= minUnprunedRows || len(r.prunedRoot.Children) == len(r.fullRoot.Children) {
 		r.recheckPruningAt = math.MaxInt64 // Never reconsider.
 	}
 }
@@ -47,7 +47,7 @@ func (r *Reader) stopPruning() error {
 	err := r.rewindColumns()
 	var row []byte
 	for rowsRead := r.group.NumRows - r.rowsLeft; rowsRead > 0 && err == nil; rowsRead-- {
-		row, err = r.root.appendObject(row[:0])
+		row, err = r.root.AppendObject(row[:0])
 	}
 	return err
 }

@@ -31,10 +31,10 @@ func (r *Reader) skipRows(n int64) error {
 	}
 	n = min(n, r.rowsLeft)
 	r.rowsLeft, r.pos.Row = r.rowsLeft-n, r.pos.Row+n
-	for _, c := range r.root.columns {
+	for _, c := range r.root.Columns {
 		if r.rowsLeft == 0 {
 			c.SkipToEnd()
-		} else if err := c.skipRows(n); err != nil {
+		} else if err := c.SkipRows(n); err != nil {
 			return err
 		}
 	}

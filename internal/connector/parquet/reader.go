@@ -10,6 +10,8 @@ import (
 
 	"weir/internal/base/hivepath"
 	"weir/internal/connector"
+	"weir/internal/connector/parquet/pqfile"
+	"weir/internal/connector/parquet/pqslice"
 	"weir/internal/connector/text"
 	"weir/internal/record/fieldprune"
 )
@@ -41,24 +43,24 @@ type RowPosition struct{ Row, Offset int64 }
 // it like any other file. The tap's checkpoints count the bytes of these lines, so their format must never change.
 type Reader struct {
 	in            Input
-	footer        Footer        // without its row groups
-	root          *Node         // the fields that are output; nil until the footer has been read
-	pendingGroups []rowGroup    // the row groups that have not been started
-	group         *rowGroup     // the current row group
-	rowsLeft      int64         // in the current row group
-	pos           RowPosition   // of the next row
-	groupStarts   []RowPosition // of the row groups started so far
-	totalRows     int64         // in all selected row groups
+	footer        pqfile.Footer     // without its row groups
+	root          *pqfile.Node      // the fields that are output; nil until the footer has been read
+	pendingGroups []pqfile.RowGroup // the row groups that have not been started
+	group         *pqfile.RowGroup  // the current row group
+	rowsLeft      int64             // in the current row group
+	pos           RowPosition       // of the next row
+	groupStarts   []RowPosition     // of the row groups started so far
+	totalRows     int64             // in all selected row groups
 
 	// fullRoot is the schema with all selected columns. prunedRoot omits those that no downstream step reads. root is one
 	// of the two. The pipeline may switch pruning off during a run, if it turns out to need complete rows, and never
 	// switches it on again.
-	fullRoot, prunedRoot *Node
+	fullRoot, prunedRoot *pqfile.Node
 	recheckPruningAt     int64 // the output offset at which to choose again between fullRoot and prunedRoot
 
-	splitter *splitter    // nil unless the output is slices
-	valueErr error        // set once a column has decoded a value that stops the tap
-	index    *indexColumn // nil unless the file has a range index of pandas that may be selected
+	splitter *pqslice.Splitter // nil unless the output is slices
+	valueErr error             // set once a column has decoded a value that stops the tap
+	index    *indexColumn      // nil unless the file has a range index of pandas that may be selected
 
 	lines         []byte // buffered output
 	returnedBytes int    // bytes of lines that Read has already returned
@@ -125,7 +127,7 @@ func (r *Reader) Read(p []byte) (int, error) {
 
 func (r *Reader) setErr(err error) {
 	if err != nil && err != io.EOF {
-		err = describeError(r.in.Name, err)
+		err = pqfile.DescribeError(r.in.Name, err)
 	}
 	r.err = err
 }
@@ -138,27 +140,27 @@ func (r *Reader) ensureOpen() {
 
 // readMetadata reads the footer, and selects the row groups and the columns to read.
 func (r *Reader) readMetadata() error {
-	meta, footerOffset, err := readFooter[Footer](r.in.File, r.in.Size)
+	meta, footerOffset, err := pqfile.ReadFooter[pqfile.Footer](r.in.File, r.in.Size)
 	if err != nil {
 		return err
 	}
 	if len(meta.Schema) == 1 && meta.NumRows == 0 { // pandas writes such a file, without columns, for an empty data frame.
 		return io.EOF
 	}
-	r.footer = Footer{Schema: meta.Schema, NumRows: meta.NumRows, KeyValues: meta.KeyValues}
-	root, err := ParseSchema(meta.Schema)
+	r.footer = pqfile.Footer{Schema: meta.Schema, NumRows: meta.NumRows, KeyValues: meta.KeyValues}
+	root, err := pqfile.ParseSchema(meta.Schema)
 	if err != nil {
 		return err
 	}
 	rows := int64(0)
 	for i, g := range meta.RowGroups {
-		g.index, g.firstRow = i, rows
-		if len(g.Columns) != len(root.columns) || g.NumRows < 0 {
+		g.Index, g.FirstRow = i, rows
+		if len(g.Columns) != len(root.Columns) || g.NumRows < 0 {
 			return errors.New("a row group does not fit the schema")
 		}
 		rows += g.NumRows
 		// Clamping puts each row group into exactly one byte range, even if its offset is damaged.
-		groupOffset := min(max(0, firstPageOffset(&g.Columns[0].MetaData)), footerOffset)
+		groupOffset := min(max(0, pqfile.FirstPageOffset(&g.Columns[0].MetaData)), footerOffset)
 		if g.NumRows > 0 && r.in.First <= groupOffset && groupOffset < r.in.End {
 			r.pendingGroups = append(r.pendingGroups, g)
 			r.totalRows += g.NumRows
@@ -167,22 +169,22 @@ func (r *Reader) readMetadata() error {
 	if rows < meta.NumRows {
 		return fmt.Errorf("its row groups have %d of %d rows", rows, meta.NumRows)
 	}
-	root.addPathColumns(r.in.Hive)
+	root.AddPathColumns(r.in.Hive)
 	if err := r.addIndexColumn(root); err != nil {
 		return err
 	}
-	r.root, err = root.selectFields(r.in.Columns)
+	r.root, err = root.SelectFields(r.in.Columns)
 	if err != nil {
 		return err
 	}
 	r.watchInexactValues()
-	if why := text.MissingUpsertedField(r.in.Text, "schema", r.root.describeColumns()); why != "" && rows > 0 {
-		return rejectionError(why)
+	if why := text.MissingUpsertedField(r.in.Text, "schema", r.root.DescribeColumns()); why != "" && rows > 0 {
+		return pqfile.RejectionError(why)
 	}
 	r.planPruning() // sets fullRoot and prunedRoot
 	if r.in.SliceRows > 0 {
 		storesIndex := text.RangeIndexUseOf(r.in.Text) == text.ReadRangeIndex
-		r.splitter, err = newSplitter(io.NewSectionReader(r.in.File, 0, r.in.Size), r.root, r.in.SliceRows, storesIndex)
+		r.splitter, err = pqslice.NewSplitter(io.NewSectionReader(r.in.File, 0, r.in.Size), r.root, r.in.SliceRows, storesIndex)
 	}
 	return err
 }
@@ -202,8 +204,8 @@ func (r *Reader) appendNextRow() error {
 			return err
 		}
 	}
-	r.index.moveTo(r.group.firstRow + r.group.NumRows - r.rowsLeft)
-	lines, err := r.root.appendObject(r.lines)
+	r.index.moveTo(r.group.FirstRow + r.group.NumRows - r.rowsLeft)
+	lines, err := r.root.AppendObject(r.lines)
 	if err != nil {
 		return fmt.Errorf("row %d: %w", r.pos.Row+1, err)
 	}
@@ -218,7 +220,7 @@ func (r *Reader) appendNextRow() error {
 }
 
 func (r *Reader) startNextGroup() error {
-	for _, c := range r.root.columns {
+	for _, c := range r.root.Columns {
 		if err := c.CheckEnd(); err != nil {
 			return err
 		}
@@ -227,7 +229,7 @@ func (r *Reader) startNextGroup() error {
 		return io.EOF
 	}
 	if r.group == nil {
-		if err := r.checkTypes(r.root.children, false); err != nil {
+		if err := r.checkTypes(r.root.Children, false); err != nil {
 			return err
 		}
 	}
@@ -236,7 +238,7 @@ func (r *Reader) startNextGroup() error {
 	r.rowsLeft = r.group.NumRows
 	r.groupStarts = append(r.groupStarts, r.pos)
 	if r.splitter != nil {
-		return r.splitter.startGroup(r.group.index)
+		return r.splitter.StartGroup(r.group.Index)
 	}
 	return r.rewindColumns()
 }
@@ -245,13 +247,13 @@ func (r *Reader) startNextGroup() error {
 // them in proportion to their sizes. Parquet calls the data of one column in one row group a chunk.
 func (r *Reader) rewindColumns() error {
 	size := int64(0)
-	for _, c := range r.root.columns {
-		if err := c.startChunk(r.in.File, r.in.Size, &r.group.Columns[c.index]); err != nil {
+	for _, c := range r.root.Columns {
+		if err := c.StartChunk(r.in.File, r.in.Size, &r.group.Columns[c.Index]); err != nil {
 			return err
 		}
-		size += r.group.Columns[c.index].MetaData.TotalCompressedSize
+		size += r.group.Columns[c.Index].MetaData.TotalCompressedSize
 	}
-	for _, c := range r.root.columns {
+	for _, c := range r.root.Columns {
 		c.ShareReadAhead(size)
 	}
 	return nil
@@ -266,7 +268,7 @@ func (r *Reader) Schema() ([]byte, error) {
 	case r.err != nil:
 		return nil, r.err
 	}
-	return json.Marshal(TypeOf(r.root))
+	return json.Marshal(pqfile.TypeOf(r.root))
 }
 
 // Describe returns the file as one table, or as none if it has no columns. It must be called before Read.
@@ -276,14 +278,14 @@ func (r *Reader) Describe() ([]connector.InputTable, error) {
 		return nil, err
 	}
 	table := connector.InputTable{Name: r.in.Name, Schema: schema, LegacyTimestamps: r.root.LegacyTimestampPaths("")}
-	describeArrowTypes(&table, &r.footer, r.root)
+	pqslice.DescribeArrowTypes(&table, &r.footer, r.root)
 	return []connector.InputTable{table}, nil
 }
 
 // appendNextSlice appends the frame of the current row group's next slice to r.lines.
 func (r *Reader) appendNextSlice() error {
 	start := len(r.lines)
-	file, info, err := r.splitter.appendSlice(text.StartSliceFrame(r.lines))
+	file, info, err := r.splitter.AppendSlice(text.StartSliceFrame(r.lines))
 	if err != nil {
 		return err
 	}

@@ -11,6 +11,9 @@ import (
 
 	"weir/internal/base/fieldpath"
 	"weir/internal/connector"
+	"weir/internal/connector/parquet/coltype"
+	"weir/internal/connector/parquet/pqfile"
+	"weir/internal/connector/parquet/pqslice"
 )
 
 // fileEncoding implements connector.FileEncoding, through which a sink converts JSON lines to Parquet files. It holds the
@@ -20,7 +23,7 @@ type fileEncoding struct {
 	// columnsDeclared is set if the user listed the columns. Fields that are not listed are then dropped, and JSON strings
 	// are converted to the type of their column.
 	columnsDeclared bool
-	root            *Field                 // a struct whose fields are the columns; nil while they are not known
+	root            *coltype.Field         // a struct whose fields are the columns; nil while they are not known
 	layout          *outputField           // root, prepared for parsing rows
 	schemaJSON      []byte                 // root as JSON, which the sink stores so that it uses the same columns after a restart
 	schema          []format.SchemaElement // root as the schema of a Parquet footer
@@ -30,12 +33,12 @@ type fileEncoding struct {
 	// usesInputTypes is set for `types: input`. overrides then has the declared columns, and earlier may have the columns of
 	// an existing output, which take the place of inference.
 	usesInputTypes     bool
-	overrides, earlier *Field
+	overrides, earlier *coltype.Field
 }
 
 // outputField is a field of the columns, with the values that depend on its position among them.
 type outputField struct {
-	*Field
+	*coltype.Field
 	children    []*outputField // parallel to Fields
 	indexByName map[string]int // index into children; only for a struct
 
@@ -43,7 +46,7 @@ type outputField struct {
 	displayPath            string // the field's path, for messages
 	isDeclared             bool   // the user has declared the type, of this field or of one around it
 	id                     int    // index into fileEncoding.schema
-	levels                        // Parquet's definition and repetition levels, which encode nesting, for a non-null value
+	pqfile.Levels                 // Parquet's definition and repetition levels, which encode nesting, for a non-null value
 	firstColumn, endColumn int    // the half-open range of the field's leaf columns
 }
 
@@ -51,7 +54,7 @@ type outputField struct {
 type leafColumn struct {
 	// levels holds the column's maximum definition level (how many fields on its path are optional or repeated) and
 	// repetition level (how many lists enclose it).
-	levels
+	pqfile.Levels
 	typ       format.Type
 	path      []string
 	hasBounds bool // the values sort as signed integers, so the statistics include their minimum and maximum
@@ -61,7 +64,7 @@ type leafColumn struct {
 // there are no columns, they are inferred later.
 func NewEncoding(columns []connector.Column) connector.FileEncoding {
 	e := &fileEncoding{columnsDeclared: len(columns) > 0}
-	e.setSchema(parseColumns(columns))
+	e.setSchema(coltype.ParseColumns(columns))
 	return e
 }
 
@@ -70,17 +73,17 @@ func (e *fileEncoding) Schema() []byte { return e.schemaJSON }
 
 // InferSchema derives the columns from sample lines alone. Lines that are not JSON objects are ignored.
 func (e *fileEncoding) InferSchema(lines [][]byte) {
-	e.setSchema(Infer(lines, e.usesInputTypes))
+	e.setSchema(coltype.Infer(lines, e.usesInputTypes))
 }
 
 // RestoreSchema adopts the columns that Schema returned before a restart. With `types: input`, columns that were chosen
 // without the input's types only serve ChooseSchema.
 func (e *fileEncoding) RestoreSchema(schema []byte) error {
-	root := new(Field)
-	if json.Unmarshal(schema, root) != nil || root.Kind != kindStruct || !root.isValid(0) { // 0 is the nesting depth.
+	root := new(coltype.Field)
+	if json.Unmarshal(schema, root) != nil || root.Kind != coltype.KindStruct || !root.IsValid(0) { // 0 is the nesting depth.
 		return errors.New("the stored columns are not those of a Parquet sink")
 	}
-	if e.usesInputTypes && root.Origin != originInput {
+	if e.usesInputTypes && root.Origin != coltype.OriginInput {
 		e.earlier = root
 		return nil
 	}
@@ -91,54 +94,54 @@ func (e *fileEncoding) RestoreSchema(schema []byte) error {
 func (e *fileEncoding) NewRowBuffer() connector.RowBuffer { return &rowBuffer{fileEncoding: e} }
 
 // setSchema makes the fields of root the columns, unless root has none.
-func (e *fileEncoding) setSchema(root *Field) {
+func (e *fileEncoding) setSchema(root *coltype.Field) {
 	if len(root.Fields) == 0 {
 		return
 	}
 	e.root = root
 	e.schemaJSON, _ = json.Marshal(root) // Marshaling strings, numbers and lists cannot fail.
 	e.layout = &outputField{Field: root, isDeclared: e.columnsDeclared}
-	e.addToSchema(e.layout, []string{"schema"}, levels{})
+	e.addToSchema(e.layout, []string{"schema"}, pqfile.Levels{})
 	e.schema[0].RepetitionType = thrift.New(format.Required) // All fields are optional, except for the root and the keys of maps.
-	e.metadata = arrowMetadata(root, e.schema)
+	e.metadata = pqslice.ArrowMetadata(root, e.schema)
 }
 
 // addToSchema appends a field and its descendants to e.schema and e.leafColumns, depth first. In each outputField, it
 // also fills in the values that depend on the field's position in the schema, such as the range of its leaf columns. lv
 // holds the field's definition and repetition levels. A list gets Parquet's standard three-level structure.
-func (e *fileEncoding) addToSchema(field *outputField, path []string, lv levels) {
-	element := field.schemaElement()
+func (e *fileEncoding) addToSchema(field *outputField, path []string, lv pqfile.Levels) {
+	element := field.SchemaElement()
 	element.Name = path[len(path)-1]
-	field.jsonKey = string(appendString(nil, []byte(field.Name))) + ":"
+	field.jsonKey = string(coltype.AppendString(nil, []byte(field.Name))) + ":"
 	field.id = len(e.schema)
-	field.levels = lv
+	field.Levels = lv
 	field.firstColumn = len(e.leafColumns)
 	e.schema = append(e.schema, element)
 	for _, f := range field.Fields {
-		field.children = append(field.children, &outputField{Field: f, isDeclared: field.isDeclared || f.Origin == originColumns})
+		field.children = append(field.children, &outputField{Field: f, isDeclared: field.isDeclared || f.Origin == coltype.OriginColumns})
 	}
 	switch field.Kind {
-	case kindStruct:
+	case coltype.KindStruct:
 		field.indexByName = make(map[string]int, len(field.children))
 		for i, f := range field.children {
 			field.indexByName[f.Name] = i
 			f.displayPath = field.displayPath + fieldpath.JQSelector(f.Name)
-			e.addToSchema(f, append(path, f.Name), levels{lv.def + 1, lv.rep})
+			e.addToSchema(f, append(path, f.Name), pqfile.Levels{lv.Def + 1, lv.Rep})
 		}
-	case kindList:
+	case coltype.KindList:
 		e.schema = append(e.schema, format.SchemaElement{Name: "list", RepetitionType: thrift.New(format.Repeated), NumChildren: thrift.New[int32](1)})
 		field.children[0].displayPath = field.displayPath + "[]"
-		e.addToSchema(field.children[0], append(path, "list", "element"), levels{lv.def + 2, lv.rep + 1})
-	case kindMap:
+		e.addToSchema(field.children[0], append(path, "list", "element"), pqfile.Levels{lv.Def + 2, lv.Rep + 1})
+	case coltype.KindMap:
 		e.schema = append(e.schema, format.SchemaElement{Name: "key_value", RepetitionType: thrift.New(format.Repeated), NumChildren: thrift.New[int32](2)})
 		key, value := field.children[0], field.children[1]
 		key.displayPath, value.displayPath = "a key of "+field.displayPath, field.displayPath+"[]"
-		e.addToSchema(key, append(path, "key_value", "key"), levels{lv.def + 1, lv.rep + 1})
+		e.addToSchema(key, append(path, "key_value", "key"), pqfile.Levels{lv.Def + 1, lv.Rep + 1})
 		e.schema[key.id].RepetitionType = thrift.New(format.Required)
-		e.addToSchema(value, append(path, "key_value", "value"), levels{lv.def + 2, lv.rep + 1})
+		e.addToSchema(value, append(path, "key_value", "value"), pqfile.Levels{lv.Def + 2, lv.Rep + 1})
 	default:
 		typ := element.Type.V
-		hasBounds := typ == format.Int32 && field.Kind != kindUInteger || typ == format.Int64 && field.Kind != kindUBigint
+		hasBounds := typ == format.Int32 && field.Kind != coltype.KindUInteger || typ == format.Int64 && field.Kind != coltype.KindUBigint
 		e.leafColumns = append(e.leafColumns, leafColumn{lv, typ, slices.Clone(path[1:]), hasBounds})
 	}
 	field.endColumn = len(e.leafColumns)

@@ -18,6 +18,8 @@ import (
 
 	"github.com/parquet-go/parquet-go/format"
 
+	"weir/internal/connector/parquet/coltype"
+	"weir/internal/connector/parquet/pqfile"
 	"weir/internal/connector/text"
 )
 
@@ -26,16 +28,16 @@ const convertedRowGroupBytes = 16 << 20
 
 // HasColumn reports whether the sink writes a top-level column of that name.
 func (e *fileEncoding) HasColumn(column string) bool {
-	return e.root != nil && slices.ContainsFunc(e.root.Fields, func(f *Field) bool { return f.Name == column })
+	return e.root != nil && slices.ContainsFunc(e.root.Fields, func(f *coltype.Field) bool { return f.Name == column })
 }
 
 // SchemaOf returns the columns of an existing file as a JSON-encoded fieldSchema, or nil if the file has no rows.
 func (e *fileEncoding) SchemaOf(_ string, file *io.SectionReader) ([]byte, error) {
-	meta, _, err := readFooter[Footer](file, file.Size())
+	meta, _, err := pqfile.ReadFooter[pqfile.Footer](file, file.Size())
 	if err != nil || meta.NumRows == 0 {
 		return nil, err
 	}
-	root, err := TypeOfFile(meta.Schema)
+	root, err := pqfile.TypeOfFile(meta.Schema)
 	switch {
 	case err != nil:
 		return nil, err
@@ -46,8 +48,8 @@ func (e *fileEncoding) SchemaOf(_ string, file *io.SectionReader) ([]byte, error
 }
 
 // writesTypesOf reports whether the sink's files have the same columns as a file for which TypeOfFile returned root.
-func (e *fileEncoding) writesTypesOf(root *Field) bool {
-	own, err := TypeOfFile(e.schema)
+func (e *fileEncoding) writesTypesOf(root *coltype.Field) bool {
+	own, err := pqfile.TypeOfFile(e.schema)
 	return err == nil && reflect.DeepEqual(own, root)
 }
 
@@ -56,9 +58,9 @@ func (e *fileEncoding) writesTypesOf(root *Field) bool {
 // complete Parquet file, and the caller joins those. convertFile fails rather than lose a value.
 func (e *fileEncoding) convertFile(file *io.SectionReader, oldSchema []format.SchemaElement) iter.Seq2[*io.SectionReader, error] {
 	return func(yield func(*io.SectionReader, error) bool) {
-		old, err := TypeOfFile(oldSchema)
-		if err == nil && e.root.findMissingField(old) != "" {
-			err = text.BadDataErrorf("the Parquet file has the column %.60q: add that to columns, or move the file away", e.root.findMissingField(old))
+		old, err := pqfile.TypeOfFile(oldSchema)
+		if err == nil && e.root.FindMissingField(old) != "" {
+			err = text.BadDataErrorf("the Parquet file has the column %.60q: add that to columns, or move the file away", e.root.FindMissingField(old))
 		}
 		if err != nil {
 			yield(nil, err)
@@ -68,7 +70,7 @@ func (e *fileEncoding) convertFile(file *io.SectionReader, oldSchema []format.Sc
 		for more := true; more; {
 			var converted []byte
 			converted, more, err = e.convertNextRowGroup(lines)
-			if !yield(sectionOf(converted), err) || err != nil {
+			if !yield(pqfile.SectionOf(converted), err) || err != nil {
 				return
 			}
 		}

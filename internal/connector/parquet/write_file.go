@@ -6,6 +6,8 @@ import (
 	"github.com/parquet-go/parquet-go/format"
 
 	"weir/internal/connector"
+	"weir/internal/connector/parquet/coltype"
+	"weir/internal/connector/parquet/pqfile"
 )
 
 // Finish encodes the rows that the buffer has collected as a complete Parquet file with one row group. The buffer's
@@ -14,13 +16,13 @@ func (b *rowBuffer) Finish() ([]byte, error) {
 	// The schema tree, b.root, is nil if no columns were declared and none could be inferred from a row. Readers reject a
 	// file without columns, so write one with a placeholder column and no rows.
 	if b.root == nil {
-		return NewEncoding([]connector.Column{{Name: "empty", Type: string(kindText)}}).NewRowBuffer().Finish()
+		return NewEncoding([]connector.Column{{Name: "empty", Type: string(coltype.KindText)}}).NewRowBuffer().Finish()
 	}
-	file := []byte(magic)
-	meta := &format.FileMetaData{Version: 1, Schema: b.schema, NumRows: b.numRows, CreatedBy: createdBy, KeyValueMetadata: b.metadata}
+	file := []byte(pqfile.Magic)
+	meta := &format.FileMetaData{Version: 1, Schema: b.schema, NumRows: b.numRows, CreatedBy: pqfile.CreatedBy, KeyValueMetadata: b.metadata}
 	meta.ColumnOrders = slices.Repeat([]format.ColumnOrder{{Value: new(format.TypeDefinedOrder)}}, len(b.leafColumns))
 	if b.numRows == 0 {
-		return appendFooter(file, meta)
+		return pqfile.AppendFooter(file, meta)
 	}
 	group := format.RowGroup{NumRows: b.numRows}
 	size := 0
@@ -43,7 +45,7 @@ func (b *rowBuffer) Finish() ([]byte, error) {
 	b.columns = nil
 	b.writer = pageWriter{}
 	meta.RowGroups = append(meta.RowGroups, group)
-	return appendFooter(file, meta)
+	return pqfile.AppendFooter(file, meta)
 }
 
 // appendColumnChunk appends the pages of one column to file, and returns the chunk's metadata for the footer.

@@ -8,13 +8,14 @@ import (
 	"github.com/parquet-go/parquet-go/format"
 
 	"weir/internal/connector"
+	"weir/internal/connector/parquet/pqfile"
 	"weir/internal/connector/taptest"
 )
 
 // describeInput returns the description of a file with the given columns. With isLegacy, it has no logical types.
 func describeInput(t *testing.T, columns string, isLegacy bool) connector.InputTable {
 	file := fileWithRows(t, columns, "{}")
-	meta, footerOffset, err := readFooter[format.FileMetaData](bytes.NewReader(file), int64(len(file)))
+	meta, footerOffset, err := pqfile.ReadFooter[format.FileMetaData](bytes.NewReader(file), int64(len(file)))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -23,7 +24,7 @@ func describeInput(t *testing.T, columns string, isLegacy bool) connector.InputT
 			meta.Schema[i].LogicalType = format.LogicalType{}
 		}
 	}
-	file = taptest.Must(appendFooter(bytes.Clone(file[:footerOffset]), meta))
+	file = taptest.Must(pqfile.AppendFooter(bytes.Clone(file[:footerOffset]), meta))
 	return taptest.Must(NewReader(Input{File: bytes.NewReader(file), Name: "in", Size: int64(len(file))}).Describe())[0]
 }
 
@@ -41,7 +42,7 @@ func chosenTypes(t *testing.T, earlier, line string, inputs ...connector.InputTa
 	if err := e.NewRowBuffer().Add([]byte(line)); err != nil {
 		return err.Error()
 	}
-	return e.(*fileEncoding).root.typeName()
+	return e.(*fileEncoding).root.TypeName()
 }
 
 func TestLegacyTimestampsAreInstants(t *testing.T) {

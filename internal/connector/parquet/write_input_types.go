@@ -20,14 +20,16 @@ import (
 	"weir/internal/base/fieldpath"
 	"weir/internal/base/jsonl"
 	"weir/internal/connector"
+	"weir/internal/connector/parquet/coltype"
+	"weir/internal/connector/parquet/pqslice"
 )
 
 // NewInputEncoding returns the encoding of a sink with `types: input`. overrides are its declared columns, whose types the
 // caller must have validated with CheckType.
 func NewInputEncoding(overrides []connector.Column) connector.FileEncoding {
-	e := &fileEncoding{usesInputTypes: true, overrides: parseColumns(overrides)}
+	e := &fileEncoding{usesInputTypes: true, overrides: coltype.ParseColumns(overrides)}
 	for _, f := range e.overrides.Fields {
-		f.Origin = originColumns
+		f.Origin = coltype.OriginColumns
 	}
 	return e
 }
@@ -35,7 +37,7 @@ func NewInputEncoding(overrides []connector.Column) connector.FileEncoding {
 // ChooseSchema implements connector.FileEncoding. Without lines, a sink with `types: input` gets all columns of the inputs.
 func (e *fileEncoding) ChooseSchema(lines [][]byte, inputs []connector.InputTable, log *slog.Logger) error {
 	if e.usesInputTypes {
-		root, err := Combine(lines, inputs, e.overrides, e.earlier)
+		root, err := coltype.Combine(lines, inputs, e.overrides, e.earlier)
 		if err != nil {
 			return err
 		}
@@ -54,40 +56,40 @@ func (e *fileEncoding) ChooseSchema(lines [][]byte, inputs []connector.InputTabl
 }
 
 // inferChangedColumns infers the columns of root that some value in the sample does not fit, because a role has changed their type.
-func (e *fileEncoding) inferChangedColumns(root *Field, lines [][]byte) {
+func (e *fileEncoding) inferChangedColumns(root *coltype.Field, lines [][]byte) {
 	if fitsAll(root.Fields, lines) {
 		return
 	}
 	linesByField := make(map[string][][]byte) // Each of these lines has only that field.
 	for _, line := range lines {
 		for name, value := range fieldpath.Members(jsonl.FixUnicode(jsonl.Trim(line))) {
-			linesByField[string(name)] = append(linesByField[string(name)], fmt.Appendf(nil, "{%s:%s}", appendString(nil, name), value))
+			linesByField[string(name)] = append(linesByField[string(name)], fmt.Appendf(nil, "{%s:%s}", coltype.AppendString(nil, name), value))
 		}
 	}
 	for i, f := range root.Fields {
 		own := linesByField[f.Name]
-		if fitsAll([]*Field{f}, own) {
+		if fitsAll([]*coltype.Field{f}, own) {
 			continue
 		}
-		if f.setTraits("", nil); !fitsAll([]*Field{f}, own) { // A role may have changed only the length of a list.
-			root.Fields[i] = InferField(own, f.Name, e.earlier)
+		if f.SetTraits("", nil); !fitsAll([]*coltype.Field{f}, own) { // A role may have changed only the length of a list.
+			root.Fields[i] = coltype.InferField(own, f.Name, e.earlier)
 		}
 	}
 }
 
 // fitsAll reports whether each line is a valid row of the columns.
-func fitsAll(columns []*Field, lines [][]byte) bool {
+func fitsAll(columns []*coltype.Field, lines [][]byte) bool {
 	if len(columns) == 0 {
 		return true
 	}
 	trial := &fileEncoding{usesInputTypes: true}
-	trial.setSchema(&Field{Kind: kindStruct, Origin: originInput, Fields: columns})
+	trial.setSchema(&coltype.Field{Kind: coltype.KindStruct, Origin: coltype.OriginInput, Fields: columns})
 	rows := trial.NewRowBuffer()
 	return !slices.ContainsFunc(lines, func(line []byte) bool { return rows.Add(line) != nil })
 }
 
 // withOverrides applies the key `columns` of a sink with `types: input` to root. A column that root lacks comes last.
-func (e *fileEncoding) withOverrides(root *Field) *Field {
+func (e *fileEncoding) withOverrides(root *coltype.Field) *coltype.Field {
 	if e.overrides == nil {
 		return root
 	}
@@ -95,18 +97,18 @@ func (e *fileEncoding) withOverrides(root *Field) *Field {
 		if known := root.Lookup(f.Name); known != nil {
 			*known = *f
 		} else {
-			root.addField(f.Name, f)
+			root.AddField(f.Name, f)
 		}
 	}
 	return root
 }
 
 // rejectLostTypes returns an error if a column of root has a lost type in an input, unless the user has declared that column.
-func (e *fileEncoding) rejectLostTypes(root *Field, inputs []connector.InputTable) error {
+func (e *fileEncoding) rejectLostTypes(root *coltype.Field, inputs []connector.InputTable) error {
 	for _, input := range inputs {
 		for _, column := range slices.Sorted(maps.Keys(input.LostTypes)) {
 			typeName := input.LostTypes[column]
-			if root.Lookup(column) != nil && e.overrides.Lookup(column) == nil && WouldLoseMeaning(typeName) {
+			if root.Lookup(column) != nil && e.overrides.Lookup(column) == nil && pqslice.WouldLoseMeaning(typeName) {
 				return fmt.Errorf("the column %.60q has a %s, whose values would lose their meaning: set records: table on the tap, "+
 					"and have only Python functions before the sink, or choose its type with columns on the sink", column, typeName)
 			}

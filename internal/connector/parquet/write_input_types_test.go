@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"weir/internal/connector"
+	"weir/internal/connector/parquet/coltype"
 	"weir/internal/connector/taptest"
 	"weir/internal/failure/reasoncode"
 )
@@ -33,7 +34,7 @@ func chooseSchema(e connector.FileEncoding, lines string, inputs ...string) (col
 	if err := e.ChooseSchema(bytes.Fields([]byte(lines)), tables, slog.New(slog.NewTextHandler(&logged, nil))); err != nil {
 		return err.Error(), logged.String()
 	}
-	return e.(*fileEncoding).root.typeName(), logged.String()
+	return e.(*fileEncoding).root.TypeName(), logged.String()
 }
 
 func TestColumnsFollowInput(t *testing.T) {
@@ -86,7 +87,7 @@ func TestInputTypeChangesNoValue(t *testing.T) {
 
 func TestInputMayHaveMoreColumnsThanAreInferred(t *testing.T) {
 	var columns, members []string
-	for i := range maxInferredFields + 1 {
+	for i := range coltype.maxInferredFields + 1 {
 		columns, members = append(columns, fmt.Sprintf("c%d tinyint", i)), append(members, fmt.Sprintf(`"c%d":1`, i))
 	}
 	row := "{" + strings.Join(members, ",") + "}"
@@ -103,8 +104,8 @@ func TestMapKeysKeepTheirTypes(t *testing.T) {
 		"integer": `{"m":{"1":1,"-2":null}}`, "text": `{"m":{"1":1,"null":2}}`, "double": `{"m":{"NaN":1,"0.5":2}}`,
 		"date": `{"m":{"2026-01-02":1}}`, "integer[]": `{"m":{"[1,2]":1,"[]":2}}`,
 	} {
-		e, root := new(fileEncoding), &Field{Kind: kindStruct}
-		root.addField("m", &Field{Kind: kindMap, Fields: []*Field{taptest.Must(Parse(key, 0)), {Kind: kindBigint}}})
+		e, root := new(fileEncoding), &coltype.Field{Kind: coltype.KindStruct}
+		root.AddField("m", &coltype.Field{Kind: coltype.KindMap, Fields: []*coltype.Field{taptest.Must(coltype.Parse(key, 0)), {Kind: coltype.KindBigint}}})
 		e.setSchema(root)
 		wantLines(t, encodeFile(t, e.NewRowBuffer(), row, `{"m":{}}`, `{}`), row, `{"m":{}}`, `{"m":null}`)
 	}

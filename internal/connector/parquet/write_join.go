@@ -9,6 +9,7 @@ import (
 
 	"github.com/parquet-go/parquet-go/format"
 
+	"weir/internal/connector/parquet/pqfile"
 	"weir/internal/connector/text"
 )
 
@@ -24,10 +25,10 @@ const obsoleteFooterDivisor = 32
 // preserve all of their metadata. If the pipeline file declares the sink's columns, Join converts the rows of any file
 // with different columns to the declared ones.
 func (e *fileEncoding) Join(w io.Writer, files []*io.SectionReader) error {
-	if _, err := io.WriteString(w, magic); err != nil {
+	if _, err := io.WriteString(w, pqfile.Magic); err != nil {
 		return err
 	}
-	return copyRowGroups(w, int64(len(magic)), &format.FileMetaData{Version: 1, Schema: e.schema, CreatedBy: createdBy}, e.withDeclaredColumns(files))
+	return copyRowGroups(w, int64(len(pqfile.Magic)), &format.FileMetaData{Version: 1, Schema: e.schema, CreatedBy: pqfile.CreatedBy}, e.withDeclaredColumns(files))
 }
 
 // withDeclaredColumns yields the files in order. A file whose columns differ from the declared ones is replaced with
@@ -56,7 +57,7 @@ func (e *fileEncoding) needsConversion(meta *format.FileMetaData) bool {
 	if !e.columnsDeclared && !e.usesInputTypes || meta.NumRows == 0 {
 		return false
 	}
-	root, err := TypeOfFile(meta.Schema)
+	root, err := pqfile.TypeOfFile(meta.Schema)
 	return err != nil || !e.writesTypesOf(root)
 }
 
@@ -64,7 +65,7 @@ func (e *fileEncoding) needsConversion(meta *format.FileMetaData) bool {
 // as a gap between row groups, which readers never look at. The result is nil if Join is the better choice: if the file
 // is small, has too many such gaps, or needs conversion.
 func (e *fileEncoding) AppendableSuffix(file *io.SectionReader, newFiles []*io.SectionReader) ([]byte, error) {
-	if file.Size() < minAppendInPlaceBytes {
+	if file.Size() < pqfile.MinAppendInPlaceBytes {
 		return nil, nil
 	}
 	meta, err := readOwnFooter(file)
@@ -91,26 +92,26 @@ func rowGroupBytes(g format.RowGroup) (size int64) {
 	return size
 }
 
-// readOwnFooter reads the footer of a file that weir wrote, and returns errForeignFile for any other file. It also
+// readOwnFooter reads the footer of a file that weir wrote, and returns ErrForeignFile for any other file. It also
 // checks that the column chunks of each row group are contiguous, as they are in all files that weir writes.
 func readOwnFooter(f *io.SectionReader) (*format.FileMetaData, error) {
-	meta, footerOffset, err := readFooter[format.FileMetaData](f, f.Size())
-	if isIOError(err) {
+	meta, footerOffset, err := pqfile.ReadFooter[format.FileMetaData](f, f.Size())
+	if pqfile.IsIOError(err) {
 		return nil, err
 	}
-	if err != nil || meta.CreatedBy != createdBy {
-		return nil, errForeignFile
+	if err != nil || meta.CreatedBy != pqfile.CreatedBy {
+		return nil, pqfile.ErrForeignFile
 	}
-	offset := int64(len(magic))
+	offset := int64(len(pqfile.Magic))
 	for _, g := range meta.RowGroups {
 		if len(g.Columns) == 0 {
-			return nil, errForeignFile
+			return nil, pqfile.ErrForeignFile
 		}
 		offset = max(offset, g.Columns[0].MetaData.DataPageOffset) // Skip an obsolete footer that precedes the row group.
 		for i := range g.Columns {
 			chunk := &g.Columns[i].MetaData
 			if chunk.DataPageOffset != offset || chunk.TotalCompressedSize < 0 || chunk.TotalCompressedSize > footerOffset-offset {
-				return nil, errForeignFile
+				return nil, pqfile.ErrForeignFile
 			}
 			offset += chunk.TotalCompressedSize
 		}
@@ -157,7 +158,7 @@ func copyRowGroups(w io.Writer, offset int64, merged *format.FileMetaData, files
 			}
 		}
 	}
-	return WriteFooter(w, merged, len(merged.RowGroups))
+	return pqfile.WriteFooter(w, merged, len(merged.RowGroups))
 }
 
 // byteRange is a range of bytes in a file.

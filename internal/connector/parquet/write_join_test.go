@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"weir/internal/connector/parquet/pqfile"
 	"weir/internal/connector/taptest"
 	"weir/stream"
 )
@@ -15,7 +16,7 @@ import (
 func TestExtendingStopsAtWasteLimit(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	var lines []string
-	for range minAppendInPlaceBytes / 7 {
+	for range pqfile.MinAppendInPlaceBytes / 7 {
 		lines = append(lines, fmt.Sprintf(`{"n":%d}`, random.Int64()))
 	}
 	e := inferredEncoding(lines[0])

@@ -12,6 +12,8 @@ import (
 	"github.com/parquet-go/parquet-go/format"
 
 	"weir/internal/connector"
+	"weir/internal/connector/parquet/coltype"
+	"weir/internal/connector/parquet/pqfile"
 )
 
 // This file encodes the pages of a Parquet file. The file's rows are collected in a rowBuffer, column by column. Each entry
@@ -88,13 +90,13 @@ func (w *pageWriter) flushPage(leaf leafColumn, c *columnBuffer) {
 		return
 	}
 	w.uncompressed = w.uncompressed[:0]
-	levelsErr := cmp.Or(w.appendLevels(c.reps, leaf.rep), w.appendLevels(c.defs, leaf.def))
+	levelsErr := cmp.Or(w.appendLevels(c.reps, leaf.Rep), w.appendLevels(c.defs, leaf.Def))
 	if leaf.typ == format.Boolean {
-		w.uncompressed = packBits(w.uncompressed, c.data)
+		w.uncompressed = pqfile.PackBits(w.uncompressed, c.data)
 	} else {
 		w.uncompressed = append(w.uncompressed, c.data...)
 	}
-	w.compressed = zstdEncoder().EncodeAll(w.uncompressed, slices.Grow(w.compressed[:0], 1<<10)) // Without a buffer, zstd allocates the size of its input.
+	w.compressed = pqfile.ZstdEncoder().EncodeAll(w.uncompressed, slices.Grow(w.compressed[:0], 1<<10)) // Without a buffer, zstd allocates the size of its input.
 	stats := pageStatistics(leaf, c)
 	header, err := thrift.Marshal(new(thrift.CompactProtocol), &format.PageHeader{
 		Type:                 format.DataPage,
@@ -121,14 +123,14 @@ func (w *pageWriter) appendLevels(levels []uint8, maxLevel uint8) error {
 		return nil
 	}
 	runs, err := (&rle.Encoding{BitWidth: bits.Len8(maxLevel)}).EncodeLevels(nil, levels)
-	w.uncompressed = appendLengthPrefixed(w.uncompressed, runs)
+	w.uncompressed = coltype.AppendLengthPrefixed(w.uncompressed, runs)
 	return err
 }
 
 // pageStatistics counts the nulls among a column's pending entries. For integers and times it also finds the minimum
 // and the maximum, which let queries skip row groups.
 func pageStatistics(leaf leafColumn, c *columnBuffer) format.Statistics {
-	present := bytes.Count(c.defs, []byte{leaf.def}) // Only entries at the maximum definition level have a value.
+	present := bytes.Count(c.defs, []byte{leaf.Def}) // Only entries at the maximum definition level have a value.
 	s := format.Statistics{NullCount: int64(len(c.defs) - present)}
 	if present == 0 || !leaf.hasBounds {
 		return s
@@ -143,10 +145,10 @@ func pageStatistics(leaf leafColumn, c *columnBuffer) format.Statistics {
 
 // extendBounds widens the minimum and maximum in s to include the little-endian integer v.
 func extendBounds(s *format.Statistics, v []byte) {
-	if s.MinValue == nil || decodeInt(v) < decodeInt(s.MinValue) {
+	if s.MinValue == nil || coltype.DecodeInt(v) < coltype.DecodeInt(s.MinValue) {
 		s.MinValue = v
 	}
-	if s.MaxValue == nil || decodeInt(v) > decodeInt(s.MaxValue) {
+	if s.MaxValue == nil || coltype.DecodeInt(v) > coltype.DecodeInt(s.MaxValue) {
 		s.MaxValue = v
 	}
 }

@@ -9,6 +9,8 @@ import (
 	"github.com/parquet-go/parquet-go/format"
 
 	"weir/internal/connector"
+	"weir/internal/connector/parquet/coltype"
+	"weir/internal/connector/parquet/pqfile"
 )
 
 // buildChunkedFile assembles a file from large and small chunks, with single rows and rejected lines between them. It
@@ -41,12 +43,12 @@ func TestChunksKeepOrderAndStatistics(t *testing.T) {
 	if got, err := readLines(file); err != nil || got != strings.Join(lines, "\n")+"\n" {
 		t.Errorf("other rows are read: %v", err)
 	}
-	meta, _, err := readFooter[format.FileMetaData](bytes.NewReader(file), int64(len(file)))
+	meta, _, err := pqfile.ReadFooter[format.FileMetaData](bytes.NewReader(file), int64(len(file)))
 	if err != nil {
 		t.Fatal(err)
 	}
 	nulls := len(slices.DeleteFunc(lines, func(line string) bool { return line != nestedRows[1] }))
-	if s := meta.RowGroups[0].Columns[0].MetaData.Statistics; s.NullCount != int64(nulls) || decodeInt(s.MinValue) != -1<<63 || decodeInt(s.MaxValue) != 1 {
+	if s := meta.RowGroups[0].Columns[0].MetaData.Statistics; s.NullCount != int64(nulls) || coltype.DecodeInt(s.MinValue) != -1<<63 || coltype.DecodeInt(s.MaxValue) != 1 {
 		t.Errorf("got %+v", s)
 	}
 }

@@ -9,6 +9,8 @@ import (
 	"weir/internal/base/fieldpath"
 	"weir/internal/base/jsonl"
 	"weir/internal/base/rawjson"
+	"weir/internal/connector/parquet/coltype"
+	"weir/internal/connector/parquet/pqslice"
 	"weir/internal/failure/reasoncode"
 )
 
@@ -31,7 +33,7 @@ type rowBuffer struct {
 	// readsParquet is set if the lines are the rows of an existing output, which spell all bytes as a blob.
 	readsParquet bool
 	// observeValue is called for each value that has fit its column. It may be nil.
-	observeValue ValueObserver
+	observeValue pqslice.ValueObserver
 
 	unparsed   []byte // the rest of the line that is being added
 	numObjects int64  // JSON objects started so far; gives each one an ID
@@ -149,7 +151,7 @@ func (b *rowBuffer) appendLevels(s *outputField, def, rep uint8) {
 	for i := s.firstColumn; i < s.endColumn; i++ {
 		c := &b.columns[i]
 		c.defs = append(c.defs, def)
-		if b.leafColumns[i].rep > 0 { // the column is inside a list
+		if b.leafColumns[i].Rep > 0 { // the column is inside a list
 			c.reps = append(c.reps, rep)
 		}
 	}
@@ -159,11 +161,11 @@ func (b *rowBuffer) appendLevels(s *outputField, def, rep uint8) {
 // first entry.
 func (b *rowBuffer) parseValue(s *outputField, rep uint8) error {
 	switch {
-	case s.Kind == kindStruct && b.consume('{'):
+	case s.Kind == coltype.KindStruct && b.consume('{'):
 		return b.parseObject(s, rep)
-	case s.Kind == kindList && b.consume('['):
+	case s.Kind == coltype.KindList && b.consume('['):
 		return b.parseList(s, rep)
-	case s.Kind == kindMap && b.consume('{'):
+	case s.Kind == coltype.KindMap && b.consume('{'):
 		return b.parseMap(s, rep)
 	}
 	value, text := b.scanValue()
@@ -171,14 +173,14 @@ func (b *rowBuffer) parseValue(s *outputField, rep uint8) error {
 	case value == nil:
 		return errNotRow
 	case value[0] == 'n': // null
-		b.appendLevels(s, s.def-1, rep) // A definition level of s.def-1 says that the parent of s is present, but s is not.
+		b.appendLevels(s, s.Def-1, rep) // A definition level of s.def-1 says that the parent of s is present, but s is not.
 		return nil
 	}
 	c, converter := &b.columns[s.firstColumn], s.Field
-	if b.readsParquet && s.Kind == kindBytea {
-		converter = &Field{Kind: kindBlob}
+	if b.readsParquet && s.Kind == coltype.KindBytea {
+		converter = &coltype.Field{Kind: coltype.KindBlob}
 	}
-	data, fits := converter.appendConverted(c.data, value, text, s.isDeclared)
+	data, fits := converter.AppendConverted(c.data, value, text, s.isDeclared)
 	if !fits {
 		return b.typeMismatchError(s, value)
 	}
@@ -186,19 +188,19 @@ func (b *rowBuffer) parseValue(s *outputField, rep uint8) error {
 		b.observeValue(s.Field, s.displayPath, text)
 	}
 	c.data = data
-	b.appendLevels(s, s.def, rep)
+	b.appendLevels(s, s.Def, rep)
 	return nil
 }
 
 func (b *rowBuffer) typeMismatchError(s *outputField, value []byte) error {
 	name := string(s.Kind)
 	if len(s.children) == 0 {
-		name = s.typeName()
+		name = s.TypeName()
 	}
 	switch {
 	case s.isDeclared:
 		return fmt.Errorf("%s is %.60s, which does not fit the type %s: convert it with jq, or change columns", s.displayPath, value, name)
-	case s.Origin == originInput:
+	case s.Origin == coltype.OriginInput:
 		return reasoncode.Errorf(reasoncode.InferredSchema, "%s is %.60s, but %s %s: set another type with columns on the sink",
 			s.displayPath, value, reasoncode.InputTypePhrase, name)
 	}
@@ -217,10 +219,10 @@ func (b *rowBuffer) parseList(s *outputField, rep uint8) error {
 		if err := b.parseValue(s.children[0], rep); err != nil {
 			return err
 		}
-		rep = s.rep + 1 // Further elements continue this list.
+		rep = s.Rep + 1 // Further elements continue this list.
 	}
 	if length == 0 {
-		b.appendLevels(s, s.def, rep)
+		b.appendLevels(s, s.Def, rep)
 	}
 	if s.Arrow.Length > 0 && length != s.Arrow.Length {
 		return reasoncode.Errorf(reasoncode.InferredSchema, "%s has %d items, but %s list of %d: set another type with columns on the sink",
@@ -232,7 +234,7 @@ func (b *rowBuffer) parseList(s *outputField, rep uint8) error {
 // parseMap consumes a JSON object whose opening brace has been read, and whose members are the entries of a map.
 func (b *rowBuffer) parseMap(s *outputField, rep uint8) error {
 	if b.consume('}') {
-		b.appendLevels(s, s.def, rep)
+		b.appendLevels(s, s.Def, rep)
 		return nil
 	}
 	for {
@@ -249,7 +251,7 @@ func (b *rowBuffer) parseMap(s *outputField, rep uint8) error {
 		if !b.consume(',') {
 			return errNotRow
 		}
-		rep = s.rep + 1 // Further entries continue this map.
+		rep = s.Rep + 1 // Further entries continue this map.
 	}
 }
 
@@ -258,7 +260,7 @@ func (b *rowBuffer) addMapKey(key *outputField, quoted, text []byte, rep uint8) 
 	rest := b.unparsed
 	defer func() { b.unparsed = rest }()
 	b.unparsed = quoted
-	if !key.isSpelledAsString() && json.Valid(text) && string(jsonl.Trim(text)) != "null" {
+	if !key.IsSpelledAsString() && json.Valid(text) && string(jsonl.Trim(text)) != "null" {
 		b.unparsed = text
 	}
 	return b.parseValue(key, rep)
@@ -291,7 +293,7 @@ func (b *rowBuffer) parseObject(s *outputField, rep uint8) error {
 	}
 	for _, f := range s.children {
 		if b.lastObjectByField[f.id] != objectID {
-			b.appendLevels(f, s.def, rep)
+			b.appendLevels(f, s.Def, rep)
 		}
 	}
 	return nil

@@ -10,6 +10,7 @@ import (
 
 	"weir/internal/base/jsonl"
 	"weir/internal/connector"
+	"weir/internal/connector/parquet/coltype"
 	"weir/stream"
 )
 
@@ -93,7 +94,7 @@ func TestDeclaredTypes(t *testing.T) {
 		}
 	}
 	for _, name := range []string{"", "list", "struct", "decimal", "decimal(77,0)", "struct()", "struct(a int, a int)", "struct((a int)", "x[]"} {
-		if CheckType(name) == nil {
+		if coltype.CheckType(name) == nil {
 			t.Errorf("the type %q is accepted", name)
 		}
 	}
@@ -102,7 +103,7 @@ func TestDeclaredTypes(t *testing.T) {
 func TestInferenceLosesNothing(t *testing.T) {
 	deep := strings.Repeat("[", 300) + strings.Repeat("]", 300)
 	wide := `{"k":0`
-	for i := range maxInferredFields + 1 {
+	for i := range coltype.maxInferredFields + 1 {
 		wide += fmt.Sprintf(`,"k%d":1`, i)
 	}
 	for _, values := range [][]string{{"18446744073709551615"}, {"{}"}, {"[]"}, {"null"}, {deep}, {wide + "}"}} {

@@ -14,7 +14,7 @@ import (
 
 	"weir/internal/base/fieldpath"
 	"weir/internal/base/jsonl"
-	"weir/internal/connector/parquet"
+	"weir/internal/connector/parquet/coltype"
 	"weir/internal/connector/table"
 	"weir/internal/expr/jq"
 	"weir/stream"
@@ -104,7 +104,7 @@ func (s *sink) statedTypes(ctx context.Context) map[string]string {
 	inputs, _ := s.inputTables(ctx, 1) // Without them, the JSON decides.
 	types := make(map[string]string)
 	for _, input := range inputs {
-		for _, c := range parquet.ColumnsOf(input) {
+		for _, c := range coltype.ColumnsOf(input) {
 			if strings.HasPrefix(c.Type, "decimal") && strings.HasSuffix(c.Type, ")") {
 				c.Type = "decimal"
 			}

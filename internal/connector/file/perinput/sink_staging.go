@@ -28,7 +28,7 @@ import (
 	"weir/internal/connector/file/textformat"
 	"weir/internal/connector/file/write"
 	"weir/internal/connector/filetable"
-	"weir/internal/connector/parquet"
+	"weir/internal/connector/parquet/pqfile"
 	"weir/stream"
 )
 
@@ -395,7 +395,7 @@ func (o *stagedOutput) sealParquet(staged *io.SectionReader) (err error) {
 		return err
 	}
 	return o.readFile(func(sealed *io.SectionReader) error {
-		o.typesDigest = parquet.TypesDigest(sealed)
+		o.typesDigest = pqfile.TypesDigest(sealed)
 		return nil
 	})
 }

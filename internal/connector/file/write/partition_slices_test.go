@@ -11,6 +11,7 @@ import (
 
 	"weir/internal/connector"
 	"weir/internal/connector/parquet"
+	"weir/internal/connector/parquet/pqslice"
 	"weir/internal/record/tableslice"
 	"weir/internal/tier"
 	"weir/stream"
@@ -44,9 +45,9 @@ func TestSlicesAreExactlyOnceAcrossCrashes(t *testing.T) {
 	}
 	seals := 0
 	cfg := PartitionedConfig{Template: "dir/out.parquet", SinkEnv: connector.SinkEnv{GetsSlices: true},
-		Encoding: func() connector.FileEncoding { return parquet.NewSliceEncoding(parquet.SinkOptions{}) },
+		Encoding: func() connector.FileEncoding { return parquet.NewSliceEncoding(pqslice.SinkOptions{}) },
 		SealingSuffix: func(file *io.SectionReader) ([]byte, error) {
-			suffix, err := parquet.SealingSuffix(file)
+			suffix, err := pqslice.SealingSuffix(file)
 			seals += min(len(suffix), 1)
 			return suffix, err
 		}}

@@ -1,0 +1,157 @@
+package coltype
+
+// This file infers the types of columns from sample rows. It does no I/O.
+
+import (
+	"cmp"
+	"fmt"
+	"strconv"
+
+	"weir/internal/base/fieldpath"
+	"weir/internal/base/jsonl"
+)
+
+const (
+	// maxInferredFields is the most fields that are inferred for one JSON object. Further ones are ignored.
+	maxInferredFields = 2000
+	// maxInputColumns replaces maxInferredFields for the rows of a sink with `types: input`, which must have all of a table.
+	maxInputColumns = 50_000
+	// maxColumnsPerField is the most leaf columns that are inferred for one field. An object with more is most likely a
+	// map, and is stored as JSON.
+	maxColumnsPerField = 200
+)
+
+// observations is what inference has seen of a field. The values are slices of the sample.
+type observations struct {
+	numbers   numberStats
+	first     []byte // the value that gave the field its kind
+	nonFinite []byte // a string that spells NaN or an infinity, and so fits both text and a double
+	maxFields int    // replaces maxInferredFields, unless it is 0
+	// fallbackReason says why the field has become JSON.
+	fallbackReason string
+}
+
+// Infer returns a struct with the fields of those lines that are JSON objects, in types that hold all their values.
+// isTable lifts the limit on their number to maxInputColumns.
+func Infer(lines [][]byte, isTable bool) *Field {
+	root := observeLines(lines, isTable)
+	for _, f := range root.Fields {
+		f.finishInference()
+	}
+	return root
+}
+
+// observeLines returns a struct with the fields of those lines that are JSON objects. Each field needs finishInference.
+func observeLines(lines [][]byte, isTable bool) *Field {
+	root := &Field{Kind: KindStruct}
+	if isTable {
+		root.observed.maxFields = maxInputColumns
+	}
+	for _, line := range lines {
+		if line = jsonl.FixUnicode(jsonl.Trim(line)); jsonl.Valid(line) && line[0] == '{' {
+			root.observe(line, 0) // 0 is the nesting depth.
+		}
+	}
+	return root
+}
+
+// kindOf returns the kind of a valid, non-null JSON value. finishInference decides later whether a double preserves the
+// digits of the field's numbers.
+func kindOf(value []byte) Kind {
+	switch value[0] {
+	case '{':
+		return KindStruct
+	case '[':
+		return KindList
+	case '"':
+		return KindText
+	case 't', 'f':
+		return KindBoolean
+	}
+	if _, err := strconv.ParseInt(string(value), 10, 64); err == nil {
+		return KindBigint
+	}
+	return KindDouble
+}
+
+// observe widens the inferred type so that it also holds value, which must be valid JSON. Conflicting types widen to
+// JSON.
+func (s *Field) observe(value []byte, depth int) {
+	if value[0] == 'n' || s.Kind == KindJSON { // null
+		return
+	}
+	if isNonFinite(value) {
+		s.observed.nonFinite = value
+		return
+	}
+	k := kindOf(value)
+	if k == KindBigint || k == KindDouble {
+		s.observed.numbers.observe(value)
+	}
+	switch mixesIntAndFloat := k == KindBigint && s.Kind == KindDouble || k == KindDouble && s.Kind == KindBigint; {
+	case depth > maxNestingDepth:
+		s.fallBackToJSON(fmt.Sprintf("it is nested more than %d deep", maxNestingDepth))
+		return
+	case s.Kind == "":
+		s.Kind, s.observed.first = k, value
+	case mixesIntAndFloat:
+		s.Kind = KindDouble
+	case s.Kind != k:
+		s.fallBackToJSON(describeConflict(s.observed.first, value))
+		return
+	}
+	// For an array, Members yields all elements with an empty name, so they widen the list's single element type.
+	for name, child := range fieldpath.Members(value) {
+		i, known := s.indexByName[string(name)]
+		if !known && len(s.Fields) == cmp.Or(s.observed.maxFields, maxInferredFields) {
+			continue
+		}
+		if !known {
+			i = len(s.Fields)
+			s.AddField(string(name), new(Field))
+		}
+		s.Fields[i].observe(child, depth+1)
+	}
+}
+
+func describeConflict(a, b []byte) string { return fmt.Sprintf("it has both %.60s and %.60s", a, b) }
+
+func (s *Field) fallBackToJSON(reason string) {
+	*s = Field{Name: s.Name, Kind: KindJSON, observed: observations{fallbackReason: reason}}
+}
+
+// finishInference chooses the final type of a field, and returns its number of leaf columns. If the samples revealed no
+// type, the field becomes JSON, which accepts any value.
+func (s *Field) finishInference() (columns int) {
+	seen := s.observed
+	switch {
+	case seen.nonFinite != nil && (s.Kind == "" || s.Kind == KindText):
+		s.Kind = KindText
+	case seen.nonFinite != nil && (s.Kind == KindBigint || s.Kind == KindDouble) && !seen.numbers.exceedsDouble:
+		s.Kind = KindDouble
+	case seen.nonFinite != nil:
+		s.fallBackToJSON(describeConflict(seen.first, seen.nonFinite))
+	case s.Kind == KindDouble && seen.numbers.exceedsDouble:
+		name := s.Name
+		*s = seen.numbers.losslessType()
+		s.Name = name
+		if s.Kind == KindJSON {
+			s.fallBackToJSON(fmt.Sprintf("its numbers need more than %d digits", int128Precision))
+		}
+	}
+	for _, f := range s.Fields {
+		columns += f.finishInference()
+	}
+	switch {
+	case columns > maxColumnsPerField:
+		s.fallBackToJSON(fmt.Sprintf("it has more than %d nested fields", maxColumnsPerField))
+	case columns == 0 && !s.SchemaElement().Type.Valid:
+		s.fallBackToJSON("it is null or empty in all of the first rows")
+	default:
+		return max(columns, 1)
+	}
+	return 1
+}
+
+// FallbackReason says why inference has made the field JSON, or is "".
+func (s *Field) FallbackReason() string { return s.observed.fallbackReason }

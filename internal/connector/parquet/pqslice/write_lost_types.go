@@ -1,0 +1,160 @@
+package pqslice
+
+// A sink with `types: input` writes Parquet's own types, and the metadata of Arrow or pandas may say more about a column. The
+// sink copies the ArrowTraits of each field, at any depth. It stops at any other such type, whose values would lose their meaning.
+
+import (
+	"encoding/base64"
+	"encoding/json"
+	"slices"
+
+	"github.com/parquet-go/parquet-go/format"
+
+	"weir/internal/connector"
+	"weir/internal/connector/parquet/coltype"
+	"weir/internal/connector/parquet/pqfile"
+)
+
+// The descriptions in connector.InputTable.LostTypes. They appear in stored schemas, and must not change.
+const (
+	lostDuration    = "duration"
+	lostPeriod      = "pandas.period"
+	lostOrder       = "categorical with an order"
+	lostLogicalType = "geometry or another logical type that weir does not write"
+)
+
+// WouldLoseMeaning reports whether a description in connector.InputTable.LostTypes is one of those. The tables that earlier releases
+// have stored also name types that the sink need not stop at.
+func WouldLoseMeaning(lostType string) bool {
+	return slices.Contains([]string{lostDuration, lostPeriod, lostOrder, lostLogicalType}, lostType)
+}
+
+const (
+	extensionNameKey     = arrowExtensionPrefix + "name"
+	extensionMetadataKey = arrowExtensionPrefix + "metadata"
+)
+
+// tableSchemaOf returns the schema of a footer with those elements and keys.
+func tableSchemaOf(elements []format.SchemaElement, keys []pqfile.KeyValue) (*tableSchema, error) {
+	footer := &tableFooter{KeyValues: keys}
+	for _, e := range elements {
+		footer.Schema = append(footer.Schema, encodeElement(e))
+	}
+	return parseTableSchema(footer)
+}
+
+// DescribeArrowTypes sets LostTypes and ArrowTraits in table, for the children of selection, which are columns of footer.
+func DescribeArrowTypes(table *connector.InputTable, footer *pqfile.Footer, selection *pqfile.Node) {
+	schema, err := tableSchemaOf(footer.Schema, footer.KeyValues)
+	if err != nil { // `records: table` could not read the file either.
+		return
+	}
+	byFirstChunk := schema.columnsByFirstChunk()
+	table.LostTypes = make(map[string]string)
+	traitsByPath := make(map[string]coltype.ArrowTraits)
+	for _, n := range selection.Children {
+		if len(n.Columns) == 0 { // The column is from the file's path, or is its index.
+			continue
+		}
+		if column := byFirstChunk[n.Columns[0].Index]; column != nil {
+			if typeName := column.lostType(); typeName != "" {
+				table.LostTypes[n.Name] = typeName
+			}
+			column.collectTraits(coltype.ChildPath("", n.Name), traitsByPath)
+		}
+	}
+	if len(traitsByPath) > 0 {
+		table.ArrowTraits, _ = json.Marshal(traitsByPath) // These types cannot cause an error.
+	}
+}
+
+// lostType describes the first type in f that the sink cannot write, or returns "".
+func (f *tableField) lostType() string {
+	switch {
+	case f.traits().Extension == lostPeriod:
+		return lostPeriod
+	case f.arrow.id == arrowDuration:
+		return lostDuration
+	case f.arrow.dictionary.isOrdered:
+		return lostOrder
+	case f.valueType.annotation != "", f.geoEntry != "":
+		return lostLogicalType
+	}
+	for _, child := range f.children {
+		if typeName := child.lostType(); typeName != "" {
+			return typeName
+		}
+	}
+	return ""
+}
+
+func (f *tableField) traits() (t coltype.ArrowTraits) {
+	if !slices.Contains([]string{"UTC", "Etc/UTC", "+00:00"}, f.arrow.timeZone) {
+		t.TimeZone = f.arrow.timeZone
+	}
+	if f.arrow.id == arrowFixedList {
+		t.Length = int(f.arrow.parameters[0])
+	}
+	kind := f.valueType.kind
+	t.IsCategorical = f.arrow.dictionary.indexBits > 0 && (kind == coltype.KindText || kind == coltype.KindBlob) // Readers restore no others.
+	for _, p := range f.arrow.metadata {
+		switch {
+		case kind == coltype.KindUUID, kind == coltype.KindJSON: // Parquet has these types itself.
+		case p.Key == extensionNameKey:
+			t.Extension = p.Value
+		case p.Key == extensionMetadataKey:
+			t.ExtensionMetadata = base64.StdEncoding.EncodeToString([]byte(p.Value))
+		}
+	}
+	return t
+}
+
+// collectTraits adds the traits of f and of the fields within it. The paths are those of the fieldSchema that TypeOf returns.
+func (f *tableField) collectTraits(path string, traitsByPath map[string]coltype.ArrowTraits) {
+	if t := f.traits(); t != (coltype.ArrowTraits{}) {
+		traitsByPath[path] = t
+	}
+	for i, child := range f.children {
+		name := child.name
+		if f.form == pqfile.FormList {
+			name = ""
+		} else if f.form == pqfile.FormMap {
+			name = []string{"key", "value"}[i]
+		}
+		child.collectTraits(coltype.ChildPath(path, name), traitsByPath)
+	}
+}
+
+// ArrowMetadata returns the keys of a footer that state each fieldSchema.Arrow, or nil if no field of root has any.
+// elements is the schema with which root is written.
+func ArrowMetadata(root *coltype.Field, elements []format.SchemaElement) []format.KeyValue {
+	if !root.Contains(func(f *coltype.Field) bool { return f.Arrow != coltype.ArrowTraits{} }) {
+		return nil
+	}
+	schema, err := tableSchemaOf(elements, nil)
+	if err != nil { // The schema has two fields of one name, so Arrow's readers reject the file anyway.
+		return nil
+	}
+	schema.root.adoptTraits(root)
+	return []format.KeyValue{{Key: arrowSchemaKey, Value: encodeArrowSchema(schema.root, nil)}}
+}
+
+// adoptTraits changes the Arrow types of f, which describes the field that is written for s.
+func (f *tableField) adoptTraits(s *coltype.Field) {
+	if s.Arrow.TimeZone != "" && f.arrow.id == arrowTimestamp {
+		f.arrow.timeZone = s.Arrow.TimeZone
+	}
+	if s.Arrow.IsCategorical {
+		f.arrow.dictionary = arrowDictionary{indexBits: 32, isSigned: true}
+	}
+	if s.Arrow.Length > 0 && f.form == pqfile.FormList {
+		f.arrow.id, f.arrow.parameters[0] = arrowFixedList, int32(s.Arrow.Length)
+	}
+	if s.Arrow.Extension != "" {
+		metadata, _ := base64.StdEncoding.DecodeString(s.Arrow.ExtensionMetadata) // traits has encoded it.
+		f.arrow.metadata = []pqfile.KeyValue{{extensionMetadataKey, string(metadata)}, {extensionNameKey, s.Arrow.Extension}}
+	}
+	for i := range min(len(f.children), len(s.Fields)) {
+		f.children[i].adoptTraits(s.Fields[i])
+	}
+}
