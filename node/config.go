@@ -46,7 +46,7 @@ type Config struct {
 	// Join lists the host:port addresses of some nodes of the cluster to join, the seed nodes. If it is empty, the node
 	// creates a new cluster that consists only of itself.
 	Join []string
-	// JoinWait is how long Run tries to find a cluster before it fails with a [JoinError]. 0 means forever.
+	// JoinWait is how long Run tries to find a cluster before it fails. 0 means forever.
 	JoinWait time.Duration
 	// Secret is the cluster's shared secret of 32 bytes. If it is nil, a random one is generated, and Join must be empty.
 	Secret []byte

@@ -44,13 +44,13 @@ const (
 var errSeedHasNoCluster = errors.New(
 	"it belongs to no cluster yet: unless the nodes have --expect, run weir cluster init on one of them")
 
-// JoinError reports why a node found no cluster within Config.JoinWait.
-type JoinError struct{ reason string }
+// joinError reports why a node found no cluster within Config.JoinWait.
+type joinError struct{ reason string }
 
-func (e *JoinError) Error() string { return e.reason }
+func (e *joinError) Error() string { return e.reason }
 
 // ExitCode returns EX_UNAVAILABLE from sysexits.h.
-func (e *JoinError) ExitCode() int { return 69 }
+func (e *joinError) ExitCode() int { return 69 }
 
 // monitorJoin explains to the user why a starting node is not in a cluster yet. Gossip and consensus do the actual
 // joining. Meanwhile monitorJoin probes the seeds to find the reason for the delay. It logs each reason when it first
@@ -58,7 +58,7 @@ func (e *JoinError) ExitCode() int { return 69 }
 //
 // With --expect N, N nodes bootstrap a new cluster together. monitorJoin then also runs that bootstrap in the background.
 //
-// If Config.JoinWait is set, the reasons are not logged, and the last one is returned as a *JoinError after that time.
+// If Config.JoinWait is set, the reasons are not logged, and the last one is returned as a *joinError after that time.
 func (n *Node) monitorJoin(ctx context.Context) error {
 	if n.consensus.State().LogID != 0 { // the node has a Raft log, so it already belongs to a cluster
 		return n.warnWhileLeaderless(ctx)
@@ -93,7 +93,7 @@ func (n *Node) monitorJoin(ctx context.Context) error {
 		case n.cfg.JoinWait > 0 && time.Since(startedAt) < n.cfg.JoinWait && !n.isSecretRejected(causes):
 			continue
 		case n.cfg.JoinWait > 0:
-			return &JoinError{cmp.Or(reason, fmt.Sprintf("%d nodes have not formed a cluster", n.cfg.Expect))}
+			return &joinError{cmp.Or(reason, fmt.Sprintf("%d nodes have not formed a cluster", n.cfg.Expect))}
 		case time.Since(loggedAt) > repeatWarningInterval:
 			loggedReasons, loggedAt = nil, time.Now()
 		}

@@ -5,11 +5,14 @@
 //
 //	gossip ── orchestrator (on the leader) ──> log ──> State ──> runner: what runs here, and who connects to whom
 //
-// Each subpackage has one job:
+// The parts are below node/internal. These are the main ones:
 //
 //	orchestrator  decides, on the leader, which nodes are in the cluster, which vote, and which read what
-//	runner        runs this node's roles and their links, as the State prescribes
-//	links         opens links and keeps them open
+//	runner        starts, restarts and drains this node's roles, as the State prescribes
+//	taps          claims and reads the partitions of a tap
+//	checkpoint    stores how far each partition is acked
+//	inject        sends records in from outside the taps: weir put, and replayed dead letters
+//	links         opens links, keeps them open, and validates incoming ones
 //	letters       stores, lists and replays dead letters
 //	admin         serves the requests of users and peers, and changes the cluster on their behalf
 //	peers         carries calls from node to node
@@ -43,7 +46,6 @@ import (
 	"weir/internal/base/wait"
 	"weir/internal/dead"
 	"weir/internal/page"
-	"weir/internal/record/replayorder"
 	"weir/internal/state/cachestore"
 	"weir/internal/state/shardhost"
 	"weir/node/api"
@@ -52,13 +54,13 @@ import (
 	"weir/node/internal/jobserver/processor"
 	"weir/node/internal/letters"
 	"weir/node/internal/links"
+	"weir/node/internal/membership"
 	"weir/node/internal/netpaths"
 	"weir/node/internal/orchestrator"
 	"weir/node/internal/peers"
 	"weir/node/internal/runner"
 	"weir/node/internal/secretrotation"
 	"weir/node/internal/taps"
-	"weir/stream"
 	"weir/stream/datapath"
 	"weir/stream/mux"
 	"weir/topology"
@@ -220,17 +222,12 @@ func (n *Node) buildComponents() error {
 	n.gossip, err = gossip.New(gossip.Config{
 		Self: gossip.Member{
 			ID: n.self.ID, Addr: n.self.Addr, Boot: n.self.Boot, Roles: n.self.Roles, Tags: n.self.Tags, Disk: n.self.Disk,
-			// Rules is the newest feature version that this node supports.
 			Host: n.hostName(), Zone: n.cfg.Zone, Version: Version, FeatureVersion: state.NewestFeatureVersion(),
 		},
 		Net: gossipTransport{n.mux}, Secret: n.cfg.Secret, Seeds: n.cfg.Join, Log: n.log, ClusterEnds: n.isClusterStopping,
 	})
 	if err != nil {
 		return err
-	}
-	var writeDeadLetter func(context.Context, stream.Letter) error // if nil, a record that a role cannot handle fails its pipeline
-	if n.cfg.DeadLetters {
-		writeDeadLetter = func(ctx context.Context, l stream.Letter) error { return n.deadLetters.Write(ctx, l) }
 	}
 	n.peers = peers.New(peers.Config{Self: n.self.ID, Mux: n.mux, AddrOf: n.peerAddr, State: n.consensus.State, Log: n.log})
 	n.shipping = newShipManager(n)
@@ -249,21 +246,15 @@ func (n *Node) buildComponents() error {
 		},
 		// weir run --join starts a temporary node, called the caller, which submits one pipeline to the cluster. n.cfg.Caller is
 		// the data directory of such a node, and is empty on any other. Its field Pass is the name under which the cluster runs
-		// that pipeline. DeadOfCaller stores a dead letter on the caller of its pipeline.
+		// that pipeline.
 		PositionsFile: positions.PositionsFile(), OwnPipeline: positions.Pass,
-		DeadOfCaller: func(ctx context.Context, l stream.Letter) error { return n.deadLetters.Write(ctx, l) },
-		Self:         n.self, Roles: n.cfg.Roles, Consensus: n.consensus, Budget: n.budget, Slack: n.slack.extraWait,
+		Self: n.self, Roles: n.cfg.Roles, Consensus: n.consensus, Budget: n.budget, Slack: n.slack.extraWait,
 		Links: links.New(links.Config{
 			Resting: n.idle.idleEndedChan, // tells the links that the node is in idle mode, so that they send no heartbeats
 			Self:    n.self, Mux: n.mux, AddrOf: n.peerAddr, State: n.consensus.State, Members: n.gossip.Members, Hooks: n.cfg.Hooks.streamHooks(), Log: n.log,
 		}),
-		// Dead stores a dead letter, and DeadWaits explains why one cannot be stored yet. DeadBefore gives a role that restarts
-		// the dead letters that it produced before the restart.
-		Dead: writeDeadLetter, DeadWaits: func(pipeline, role string) string { return n.deadLetters.WaitsOf(pipeline, role) },
-		DeadBefore: func(pipeline, role string) []stream.Letter { return n.deadLetters.Recent(pipeline, role) },
-		MaxDead:    n.cfg.MaxDead, DeadExists: func(l stream.Letter) bool { return n.deadLetters.Has(l) },
-		DeadLettersForSink: func(pipeline string) replayorder.DeadLetters { return n.deadLetters.ForSink(pipeline) },
-		Layout:             n.cfg.Hooks.observeLayout, Hooks: n.cfg.Hooks.streamHooks(), Log: n.log,
+		StoresDeadLetters: n.cfg.DeadLetters, MaxDead: n.cfg.MaxDead,
+		Layout: n.cfg.Hooks.observeLayout, Hooks: n.cfg.Hooks.streamHooks(), Log: n.log,
 	}))
 	// Kept notifies the simulator of each stored dead letter.
 	n.deadLetters = letters.New(letters.Config{
@@ -271,9 +262,9 @@ func (n *Node) buildComponents() error {
 		Injections: n.runner.Injections, ResponseCache: n.responseCache, Kept: n.cfg.Hooks.observeDeadLetter, Log: n.log,
 		OwnPipeline: n.cfg.Caller.Pass, Boot: n.self.Boot, Ephemeral: n.cfg.Ephemeral, Files: n.shipping.files,
 	})
+	n.runner.DeadLetters = n.deadLetters
 	n.Admin = admin.New(admin.Config{
-		// ClusterNow returns the cluster's current name.
-		Self: n.self, ClusterNow: n.mux.ClusterID, Consensus: n.consensus, Gossip: n.gossip, Peers: n.peers, Runner: n.runner, Letters: n.deadLetters,
+		Self: n.self, ClusterName: n.mux.ClusterID, Consensus: n.consensus, Gossip: n.gossip, Peers: n.peers, Runner: n.runner, Letters: n.deadLetters,
 		Budget: n.budget, LogBuffer: n.cfg.LogBuffer, Leave: n.requestLeave, Log: n.log, NoRelay: n.cfg.NoRelay,
 		Version: Version, DataDir: n.cfg.DataDir, Simulated: n.isSimulated(), Paths: n.mux.Paths, Slack: n.slack.extraWait,
 		// Expects is true if the node was started with --expect N, to create a cluster once N nodes are present. Supervised is true
@@ -284,7 +275,7 @@ func (n *Node) buildComponents() error {
 	// Here, Log is the Raft log, and Slog is the logger.
 	n.processors = processor.New(processor.Config{Self: n.self.ID, Log: n.consensus, Jobs: n.Admin, Peers: n.peers, Slog: n.log})
 	n.orchestrator = orchestrator.New(orchestrator.Config{
-		// Consensus serves as both the Raft log (Ledger) and the API for changing voters (Electorate).
+		// Consensus serves as both the Raft log and the API for changing voters (Electorate).
 		Self: n.self.ID, Voters: n.cfg.Voters, Members: n.gossip, ClusterLog: n.consensus, Electorate: n.consensus,
 		// Places returns the zone and machine of each node. Together is the number of nodes that are launched at the same time,
 		// which the leader adds to the roster all at once.
@@ -538,8 +529,7 @@ func (n *Node) announceToGossip(ctx context.Context) error {
 // waitForAdmission waits until the roster lists this incarnation of the node.
 func (n *Node) waitForAdmission(ctx context.Context) error {
 	return wait.Until(ctx, n.consensus.Changed, func() bool {
-		self, admitted := n.consensus.State().Node(n.self.ID)
-		return admitted && self.Boot == n.self.Boot
+		return membership.IsCurrent(n.consensus.State(), n.self)
 	})
 }
 

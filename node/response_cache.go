@@ -19,7 +19,7 @@ func (n *Node) newResponseCache() *cachestore.Service {
 		// true, and the service keeps both responses and output journals there. Otherwise Dir is in the node's data directory
 		// and holds only output journals, while the responses are in replicated shards.
 		Self: n.self.ID, Dir: cmp.Or(n.cfg.AnswersDir, cachestore.DirPath(n.cfg.DataDir)), OfRun: n.cfg.AnswersDir != "", NoSync: n.dir.noSync,
-		// Ledger gives the service access to the Raft log, and Stores hosts the cache's replicated shards.
+		// Stores hosts the cache's replicated shards.
 		ClusterLog: n.consensus, Stores: n.shards, Log: n.log,
 		Dial: n.dialer(mux.KindAnswers),
 		// Beat exchanges heartbeats with a peer to detect its death. None are needed while this node is idle, which means that

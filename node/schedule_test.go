@@ -12,7 +12,9 @@ import (
 	"time"
 
 	"weir/consensus/state"
+	"weir/internal/assemble"
 	"weir/internal/base/wait"
+	"weir/internal/connector/drivers"
 	"weir/internal/specfile"
 	"weir/internal/tier"
 	"weir/node/api"
@@ -77,7 +79,7 @@ func (c *loopbackCluster) start(id topology.NodeID, roles ...string) (stop func(
 		cfg.Log = slog.New(slog.NewTextHandler(c.t.Output(), nil))
 	}
 	for _, name := range roles {
-		role, err := Adopting(c.file, "p/"+name, AssembleOptions{Node: id, DataDir: cfg.DataDir, Keep: true, Log: cfg.Log})
+		role, err := assembleAdopting(c.file, "p/"+name, AssembleOptions{Node: id, DataDir: cfg.DataDir, Keep: true, Log: cfg.Log})
 		c.must(err)
 		cfg.Roles = append(cfg.Roles, role)
 	}
@@ -221,7 +223,7 @@ func TestScheduledWholeRoleNeedsDisk(t *testing.T) {
 	tier.Slow(t)
 	roles := singleStagePipeline("{tap: {sh: echo 1}}", "{dedupe: {key: .}}")
 	c := newLoopbackCluster(t, leapDaySchedule+roles)
-	if _, err := Adopting(c.file, "work", AssembleOptions{}); err == nil || !strings.Contains(err.Error(), "--data-dir") {
+	if _, err := assembleAdopting(c.file, "work", AssembleOptions{}); err == nil || !strings.Contains(err.Error(), "--data-dir") {
 		t.Errorf("the role is assembled with %v", err)
 	}
 	c.parse(roles) // Only the cluster knows of the schedule.
@@ -334,4 +336,10 @@ func TestScheduleSubmitsItsDocument(t *testing.T) {
 	if run.State != state.RunDone || run.Job != job.ID || string(job.Results[0].Body) != `{"a":1}` {
 		t.Errorf("the run is %+v, and its job %+v", run, job)
 	}
+}
+
+// assembleAdopting is like Assemble, but the node rebuilds the role with the cluster's settings for each run.
+func assembleAdopting(f *specfile.File, role string, opt AssembleOptions) (Role, error) {
+	drivers.Register()
+	return assemble.BuildAdoptingRole(opt.buildPlan(f), role, opt.buildEnv())
 }

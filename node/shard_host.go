@@ -11,8 +11,8 @@ import (
 // divided into shards, and a node hosts a shard either as its owner or as its backup.
 func (n *Node) newShardHost() *shardhost.Host {
 	cfg := shardhost.Config{
-		// Ledger is the Raft log. AskFlow polls the nodes for how far their taps have read. A windowed aggregate needs that when
-		// a tap's partition delivers nothing, to tell whether it has no new records or whether they are delayed on their way.
+		// AskFlow polls the nodes for how far their taps have read. A windowed aggregate needs that when a tap's partition
+		// delivers nothing, to tell whether it has no new records or whether they are delayed on their way.
 		Self: n.self, NoSync: n.dir.noSync, ClusterLog: n.consensus, Hooks: n.cfg.Hooks.streamHooks(), Log: n.log, AskFlow: n.queryTapProgress,
 		Dial: n.dialer(mux.KindReplica),
 	}

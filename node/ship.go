@@ -120,8 +120,8 @@ type shipManager struct {
 	files *largefile.Service // serves the files above record-max that records refer to
 
 	failedBuilds     sync.Map // buildID -> error, for each build of an environment that has failed recently
-	readyVersions    sync.Map // runner.Key -> *roleVersion, the last one that prepareRole has prepared
-	loadedCode       sync.Map // runner.Key -> codeID, the last one that checkLoad has loaded
+	readyVersions    sync.Map // roleconfig.Key -> *roleVersion, the last one that prepareRole has prepared
+	loadedCode       sync.Map // roleconfig.Key -> codeID, the last one that checkLoad has loaded
 	pendingLoads     singleflight.Group
 	reportedWarnings sync.Map               // the set of each recent reportedWarning
 	offerUV          func() (string, error) // see newUVOffer

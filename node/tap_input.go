@@ -16,7 +16,7 @@ import (
 // tapInputCall is the peer call by which the nodes of a tap compare their files.
 const tapInputCall = "tap/input"
 
-// queryTapInputs implements runner.Config.AskInputs.
+// queryTapInputs implements taps.NodeConfig.AskInputs.
 func (n *Node) queryTapInputs(ctx context.Context, ids []topology.NodeID, own taps.InputReport, timeout time.Duration) (
 	map[topology.NodeID]taps.InputReport, []topology.NodeID,
 ) {

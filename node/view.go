@@ -56,3 +56,6 @@ func (n *Node) View() View {
 	}
 	return v
 }
+
+// StateChanged returns a channel that is closed at the next change of the cluster state.
+func (n *Node) StateChanged() <-chan struct{} { return n.consensus.Changed() }

@@ -101,7 +101,7 @@ type formerRole struct {
 	err   error
 }
 
-// adopt is runner.Role.Adopt. The result has the hash of the present role, which that apply expects.
+// adopt is roleconfig.Role.Adopt. The result has the hash of the present role, which that apply expects.
 func (f *formerRole) adopt(withheld []string, clusterPipeline topology.Pipeline, r topology.Role) (roleconfig.Role, error) {
 	f.once.Do(func() {
 		var file *pipefile.File
@@ -128,8 +128,9 @@ func isEditOf(inFile, logged topology.Role) bool {
 	return !inFile.SameSettings(logged) || hasOtherFraming
 }
 
-// StartupDependencies returns the hook runner.Role.StartupSettings for a role that the node rebuilds at each start. The hook
-// encodes what the role reads from the Raft log only at startup, and the node restarts the role when that changes.
+// StartupDependencies returns the hook roleconfig.Role.StartupSettings for a role that the node rebuilds at each start.
+// The hook encodes what the role reads from the Raft log only at startup, and the node restarts the role when that
+// changes.
 func StartupDependencies(p *plan.Plan, name string) func(topology.Pipeline) string {
 	return func(clusterPipeline topology.Pipeline) string {
 		withheld := rerun.DefaultsToWithhold(p.File(), clusterPipeline.PlanFingerprint)
@@ -137,7 +138,7 @@ func StartupDependencies(p *plan.Plan, name string) func(topology.Pipeline) stri
 	}
 }
 
-// fileDigestsFunc returns the hook runner.Role.Digests, which hashes the files of a role's program. A program with
+// fileDigestsFunc returns the hook roleconfig.Role.Digests, which hashes the files of a role's program. A program with
 // `mode: line` or `mode: frame` keeps running and reads its files only at startup, so its hashes are computed once. Any
 // other program reads its files on each invocation.
 func fileDigestsFunc(f *pipefile.File, name string) func() map[string]string {

@@ -81,8 +81,8 @@ func (b *roleBuilder) buildTap() error {
 	})
 }
 
-// harmOfRepeatsFunc returns the hook runner.Role.HarmOfRepeats. A cluster's stored plan takes precedence over this node's
-// file, because "weir apply" may have changed the roles downstream.
+// harmOfRepeatsFunc returns the hook roleconfig.Role.HarmOfRepeats. A cluster's stored plan takes precedence over this
+// node's file, because "weir apply" may have changed the roles downstream.
 func (b *roleBuilder) harmOfRepeatsFunc() func(topology.Pipeline) connector.RepeatHarm {
 	fromFile := sync.OnceValue(func() rerun.Fingerprint { return rerun.FingerprintOf(b.plan) })
 	return func(logged topology.Pipeline) connector.RepeatHarm {

@@ -149,7 +149,7 @@ func matchesAnyFile(template string) bool {
 	return template != "" && len(glob.FindIn("", glob.JoinByWildcards(namePlaceholder.Split(template, -1)))) > 0
 }
 
-// inspect implements runner.Role.Inspect.
+// inspect implements roleconfig.Role.Inspect.
 func (b *roleBuilder) inspect(ctx context.Context, claims []state.Claim) connector.Inspection {
 	stored := StoredProgress{Pipeline: b.plan.File().Pipeline.Name, Claims: claims}
 	if b.DataDir != "" {

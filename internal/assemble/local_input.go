@@ -15,8 +15,8 @@ import (
 	"weir/internal/roleconfig"
 )
 
-// localInput returns runner.Role.LocalInput. That is nil except for a tap of files, on a long-running node, whose role does not
-// state `shared`.
+// localInput returns roleconfig.Role.LocalInput. That is nil except for a tap of files, on a long-running node, whose
+// role does not state `shared`.
 func (b *roleBuilder) localInput() *roleconfig.LocalInput {
 	r := b.plan.File().Roles[b.name]
 	t := kinds.TapTraits(r.Tap)
@@ -37,8 +37,8 @@ func (b *roleBuilder) localInput() *roleconfig.LocalInput {
 	}
 }
 
-// describeSite implements runner.LocalInput.Site. It identifies the directories instead of the files, which rotation replaces.
-// The containers of a machine have its boot ID, and see the same device and inode where they share a volume.
+// describeSite implements roleconfig.LocalInput.Site. It identifies the directories instead of the files, which rotation
+// replaces. The containers of a machine have its boot ID, and see the same device and inode where they share a volume.
 func describeSite(dirs []string) string {
 	site := platform.BootID()
 	if site == "" {

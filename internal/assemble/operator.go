@@ -33,8 +33,8 @@ func (b *roleBuilder) openOperator(stateStore store.Store, shard shardhost.Shard
 	// If the role's framing (Records) is lines, the step must emit each output line as a record of its own.
 	cfg.OneToOne = shard.Records == plan.Lines
 	// Endless tells the step that its input is unbounded. The keys of a dedupe expire only over unbounded input, so
-	// LoggedKeysExpire answers that question for the graph in the Raft log. raftPipeline.Whole() is that graph, including
-	// the roles and edges that are still draining after an edit.
+	// LoggedKeysExpire answers that question for the graph in the Raft log. That graph includes the roles and edges that are
+	// still draining after an edit.
 	cfg.Endless = b.plan.LoggedKeysExpire(raftPipeline.WithDraining(), b.name) && !inputTracker.stdinIsFile
 	cfg.Inputs = inputTracker.currentInputs
 	cfg.Flow = shard.Flow // reports which records are in flight to the step

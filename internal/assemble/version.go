@@ -9,10 +9,9 @@ import (
 	"weir/internal/plan"
 )
 
-// versionFunc returns the hook runner.Role.Version, which hashes everything that determines a role's outputs. A role
-// with that hook journals its outputs to avoid repeating expensive calls, and the hash identifies the code that
-// produced them. The result is nil for roles whose calls are never expensive: all but programs, endpoints and Go
-// functions.
+// versionFunc returns the hook roleconfig.Role.Version, which hashes everything that determines a role's outputs. A role
+// with that hook journals its outputs to avoid repeating expensive calls, and the hash identifies the code that produced
+// them. The result is nil for roles whose calls are never expensive: all but programs, endpoints and Go functions.
 func versionFunc(p *plan.Plan, name string) func() [16]byte {
 	kind := p.Kind(name)
 	isGoFunc := kind == plan.KindStep && p.Traits(name).Step.Func != ""

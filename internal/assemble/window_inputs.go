@@ -181,7 +181,7 @@ func (w *windowInputTracker) claimedPartitions(p state.Pipeline, role topology.R
 			}
 		}
 		if kind == window.KindFollowed {
-			list := w.fileListOf(part.Source, c.ReadHistory) // Ledger is the partition's read history.
+			list := w.fileListOf(part.Source, c.ReadHistory)
 			part.FileVersion = list.version
 			part.Files = list.files
 		}
@@ -207,9 +207,9 @@ func isAbandoned(s *state.State, p state.Pipeline, c state.Claim) bool {
 	if c.Shared { // Every node of the role can read the partition.
 		return false
 	}
-	// Holder is the claim's node, and Boot its incarnation. GaveUp reports whether that node was declared lost. Heir is
-	// set if the cluster was restored from a backup, and another node is to continue the partition. Number is the index
-	// of the log entry that made the claim.
+	// Holder is the claim's node, and Boot its incarnation. GaveUp reports whether that node was declared lost. Successor is
+	// set if the cluster was restored from a backup, and another node is to continue the partition. Number is the index of
+	// the log entry that made the claim.
 	return s.GaveUp(c.Holder) && c.Successor == "" || slices.ContainsFunc(p.Claims, func(other state.Claim) bool {
 		return other.Role == c.Role && other.Holder == c.Holder && other.Boot != c.Boot && other.Number > c.Number
 	})

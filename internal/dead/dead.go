@@ -1,5 +1,5 @@
 // Package dead stores dead letters: records that a role could not handle, each with the reason, until a user replays or
-// drops them. Programs that use weir do not need this package.
+// drops them.
 //
 // A Store is one bbolt file. Put returns once the dead letter would survive a power failure. It is idempotent: the same
 // record of the same role is one dead letter, however often the role fails on it. Only the disk bounds the number of

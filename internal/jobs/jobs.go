@@ -86,7 +86,7 @@ func hasEnded(jobs *state.Jobs, number uint64) bool {
 // proposeRetryDelay is the pause before a failed proposal is repeated.
 const proposeRetryDelay = 100 * time.Millisecond
 
-// proposeUpdates commits job updates to the log, in batches. Each update, a state.News, reports a result of a job, a
+// proposeUpdates commits job updates to the log, in batches. Each update, a state.JobUpdate, reports a result of a job, a
 // failure, or that the job has ended. proposeUpdates retries until ctx is done. Updates that the log rejects permanently,
 // as for a deleted pipeline, are dropped.
 //

@@ -122,8 +122,7 @@ func (r *releaser) adjustOpenLimit(ctx context.Context, p state.Pipeline) time.D
 // computeOpenLimit polls the workers, and updates r.openLimit and the poll interval.
 func (r *releaser) computeOpenLimit(ctx context.Context, p state.Pipeline) {
 	commitWait := min(commitsPerJob*r.commitLatency, maxLookahead)
-	// The sample is the sizer's input. p.Whole returns the pipeline including its draining roles. Ended is the number of jobs
-	// acked so far, and Ahead is the lookahead.
+	// The sample is the sizer's input. Ended is the number of jobs acked so far, and Ahead is the lookahead.
 	sample := admit.Sample{At: time.Now(), Pipeline: p.WithDraining(), Ended: r.ackedCount.Load(), Ahead: max(commitWait, minLookahead)}
 	sample.Waiting = p.Jobs.Backlog.Ready() > 0
 	sent := r.lastEmitted.Load()
@@ -165,7 +164,7 @@ func (r *releaser) proposeRelease(ctx context.Context, before *state.Jobs) {
 	defer cancel()
 	_ = wait.Until(ctx, r.tap.log.Moved, func() bool {
 		after := r.tap.currentJobs()
-		// Window is the limit, Turns counts the jobs that have become ready, and Last numbers the most recently opened job.
+		// Window is the limit, ReadyCount counts the jobs that have become ready, and Last numbers the most recently opened job.
 		return after.Window != before.Window || after.ReadyCount != before.ReadyCount || after.Last != before.Last || after.Backlog.Len() < before.Backlog.Len()
 	})
 }

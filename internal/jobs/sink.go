@@ -81,7 +81,7 @@ func (s *Sink) Close() error { return nil }
 // A record normally carries its job number in a header. But a merge that received no output from any branch has no
 // headers to pass on, so its output has only an ID.
 func numberFromRecordID(p state.Pipeline, id stream.ID) uint64 {
-	for _, r := range p.WithDraining().Roles { // Whole adds the removed roles that are still draining
+	for _, r := range p.WithDraining().Roles {
 		if r.Jobs == nil || id.Source != stream.SourceID(p.Name, r.Name, jobsPartition) {
 			continue
 		}

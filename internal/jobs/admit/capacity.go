@@ -87,8 +87,8 @@ func newLoadGraph(sample Sample, completionRate float64) *loadGraph {
 	}
 	for _, r := range g.roles {
 		r.computeUpstream()
-		// Ends is true of a sink or a whole-input role, which stores records and passes none on. Its time per record falls as
-		// its batches grow, so assume that it can at least keep up with the jobs that finish.
+		// IsDestination is true of a sink or a whole-input role, which stores records and passes none on. Its time per record
+		// falls as its batches grow, so assume that it can at least keep up with the jobs that finish.
 		if r.Kind.IsDestination() {
 			r.throughput = max(r.throughput, completionRate)
 		}

@@ -2,8 +2,6 @@
 // send a request to any node. That node reads its copy of the replicated state, proposes changes to the Raft log, and
 // queries its peers for whatever only they know. Each operation runs in the goroutine of the HTTP request, or of the RPC
 // from a peer, that asked for it.
-//
-// Programs that use weir do not need this package.
 package admin
 
 import (
@@ -33,7 +31,6 @@ import (
 // Config holds the parts of a node that an Admin depends on.
 type Config struct {
 	Self      topology.Node
-	Cluster   string // name of the cluster
 	Version   string // version of the weir binary
 	DataDir   string // empty if the node has no data directory
 	NoRelay   bool   // the node forwards no packets for other nodes
@@ -60,23 +57,15 @@ type Config struct {
 	// so the node does not log it.
 	Supervised bool
 
-	// ClusterNow returns the current name of the cluster. The name is derived from the cluster's secret, so it changes when
-	// the secret is rotated. If ClusterNow is nil, the name is Cluster.
-	ClusterNow func() string
+	// ClusterName returns the current name of the cluster. The name is derived from the cluster's secret, so it changes when
+	// the secret is rotated.
+	ClusterName func() string
 
 	// Voters is the number of voters that the cluster should have.
 	Voters int
 	// ClusterReplaced returns an error that explains why the node's cluster no longer exists, or nil if there is no
 	// sign of that. The field may be nil.
 	ClusterReplaced func() error
-}
-
-// clusterName returns the current name of the cluster.
-func (c *Config) clusterName() string {
-	if c.ClusterNow == nil {
-		return c.Cluster
-	}
-	return c.ClusterNow()
 }
 
 // Admin serves the administrative requests of clients and peers on one node. It changes pipelines and nodes itself, and
@@ -136,18 +125,6 @@ func (a *Admin) Submit(ctx context.Context, j api.Submit) (api.Job, error) {
 // SubmitAll submits several jobs and preserves their order. It returns a job or an error for each.
 func (a *Admin) SubmitAll(ctx context.Context, batch []api.Submit) ([]api.Job, []error) {
 	return a.jobs.SubmitAll(ctx, batch)
-}
-
-// RetryAll retries the jobs of a pipeline that are currently in the given state, such as "failed". It returns the
-// number of retried jobs, even with an error.
-func (a *Admin) RetryAll(ctx context.Context, pipeline, state string) (int, error) {
-	return a.jobs.RetryAll(ctx, pipeline, state)
-}
-
-// CancelAll cancels the jobs of a pipeline that are currently in the given state, such as "scheduled". It returns the
-// number of cancelled jobs, even with an error.
-func (a *Admin) CancelAll(ctx context.Context, pipeline, state string) (int, error) {
-	return a.jobs.CancelAll(ctx, pipeline, state)
 }
 
 // Wait blocks until the job named "ID" or "PIPELINE/ID" has ended, and returns it. If ctx is done first, Wait returns

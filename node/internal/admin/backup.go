@@ -63,7 +63,7 @@ func (a *Admin) checkBackup() error {
 // the backup as stale.
 func (a *Admin) writeBackup(ctx context.Context, w io.Writer) error {
 	writeState, stale := a.cfg.Consensus.StreamBackup(ctx)
-	return api.Backup{Cluster: a.cfg.clusterName(), TakenMS: time.Now().UnixMilli(), Stale: stale}.Stream(w, writeState)
+	return api.Backup{Cluster: a.cfg.ClusterName(), TakenMS: time.Now().UnixMilli(), Stale: stale}.Stream(w, writeState)
 }
 
 // backupOmissions returns one sentence for each pipeline that has state outside the Raft log, which a backup therefore
@@ -146,7 +146,7 @@ func (a *Admin) restoreBackup(ctx context.Context, body *api.Feed, keepAlive fun
 	defer cancel()
 	switch err = a.cfg.Consensus.Restore(ctx, s, a.livePeerAddrs()...); {
 	case errors.Is(err, consensus.ErrNotEmpty), errors.Is(err, consensus.ErrInitialised):
-		return r, api.Conflict.Errorf("cluster %s is not changed: %v%s", a.cfg.clusterName(), err,
+		return r, api.Conflict.Errorf("cluster %s is not changed: %v%s", a.cfg.ClusterName(), err,
 			fullbackup.OldNodesHint(a.cfg.Consensus, a.cfg.Gossip.Members()))
 	case errors.Is(err, consensus.ErrNoLeader):
 		return r, a.proposer.Explain(err)

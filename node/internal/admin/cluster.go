@@ -31,7 +31,7 @@ func (a *Admin) Init(ctx context.Context) (api.Cluster, error) {
 	defer cancel()
 	raftLogID, err := a.cfg.Consensus.Init(ctx, a.livePeerAddrs()...)
 	// The field Log of the response is the ID of the new Raft log.
-	created := api.Cluster{Node: string(a.cfg.Self.ID), Cluster: a.cfg.clusterName(), Log: fmt.Sprintf("%016x", raftLogID)}
+	created := api.Cluster{Node: string(a.cfg.Self.ID), Cluster: a.cfg.ClusterName(), Log: fmt.Sprintf("%016x", raftLogID)}
 	switch {
 	case errors.Is(err, consensus.ErrInitialised):
 		return created, api.Conflict.Errorf("cluster %s: %v", created.Cluster, err)
@@ -85,8 +85,8 @@ func (a *Admin) Evict(ctx context.Context, req api.Evict) (api.Evicted, error) {
 			knownIDs = append(knownIDs, sh.Owner.Node, sh.Backup.Node)
 		}
 	}
-	// The response cache of the roles with `remember` is sharded like a pipeline's state, and s.Answers describes its shards.
-	// out.Notes collects the warnings for the user.
+	// The response cache of the roles with `remember` is sharded like a pipeline's state, and s.ResponseCache describes its
+	// shards. out.Notes collects the warnings for the user.
 	if s.ResponseCache != nil && len(rolesLosingState(s, *s.ResponseCache, id)) > 0 {
 		out.Notes = append(out.Notes, fmt.Sprintf("node %s had the last copy of the stored responses: roles will repeat those calls", id))
 	}

@@ -68,8 +68,7 @@ func (a *Admin) resolveNode(name string) topology.NodeID {
 // checkSafeToDrain returns an error if node id is a responding voter, or the last responding node that serves some
 // role. It is only called while there is no quorum, when neither a vote nor a role can be moved to another node.
 func (a *Admin) checkSafeToDrain(ctx context.Context, s *state.State, id topology.NodeID) error {
-	// Find the roles that have no responding node, first with node id and then without it. report.Deserted lists such
-	// roles. p.Whole is the pipeline together with its removed roles that are still draining.
+	// Find the roles that have no responding node, first with node id and then without it.
 	reports := a.monitor.pollNodes(ctx, s)
 	liveVoters, responded := reports.Voters(s), reports.Answered
 	alreadyDown := make(map[string][]string)

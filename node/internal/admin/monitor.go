@@ -96,8 +96,8 @@ func (m *monitor) fetchReports(ctx context.Context, ids []topology.NodeID, req r
 func (m *monitor) localReport() report.Node {
 	raft := m.cfg.Consensus
 	// Held is the size of the records in flight, and Memory its limit. Server is the node's Raft server ID, and Index and
-	// Hash identify its copy of the replicated state. Heard is the time since its last contact with a leader, and Recovers
-	// is set while it runs a recovery. Dead counts its dead letters, and Paths has the network stats for each peer.
+	// Hash identify its copy of the replicated state. Recovers is set while it runs a recovery. Dead counts its dead letters,
+	// and Paths has the network stats for each peer.
 	r := report.Node{
 		ID: m.cfg.Self.ID, Boot: m.cfg.Self.Boot, ClockMS: time.Now().UnixMilli(),
 		Held: m.cfg.Budget.Held(), Memory: m.cfg.Budget.Max(),
@@ -119,7 +119,7 @@ func (m *monitor) clusterStatus(ctx context.Context) (api.Status, error) {
 	m.exchangeEndedReports(ctx, fresh)
 	survey, clockOffsets := m.mergeHistory(s, fresh), wrongClocks(fresh)
 	st := survey.Status(s, m.cfg.Self.ID, m.cfg.Gossip.Members(), m.cfg.Consensus.Quorum())
-	st.Cluster, st.FeatureVersion = m.cfg.clusterName(), s.FeatureVersion                             // Rules is the feature version
+	st.Cluster, st.FeatureVersion = m.cfg.ClusterName(), s.FeatureVersion
 	addLocationsAndRisks(&st, s, gossip.Places(m.cfg.Gossip.Members(), m.cfg.Simulated), survey.Last) // Places: each node's machine and zone
 	if s.LogID != 0 {
 		st.LogID = strconv.FormatUint(s.LogID, 16)

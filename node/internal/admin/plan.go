@@ -46,7 +46,7 @@ func (a *Admin) planRevision(ctx context.Context, r api.Revision, isPreview bool
 		return api.Plan{}, api.BadConfig.Errorf("the pipeline's fingerprint has %d bytes; the limit is %d", len(r.Pipeline.PlanFingerprint), topology.PlanFingerprintBytesMax)
 	}
 	// A processor is an external HTTP worker that registers itself. A pipeline that uses processors runs on a single node,
-	// named in Home, and is created through a different API.
+	// named in PinnedNode, and is created through a different API.
 	if r.Pipeline.PinnedNode != "" || r.Pipeline.HasProcessors() {
 		return api.Plan{}, api.BadConfig.Errorf("only POST /action makes pipelines with processors or a home")
 	}
@@ -207,8 +207,8 @@ func editChangesProgramHash(prev, r topology.Role) bool {
 	// A built-in step that takes its input in order, such as a window or a dedupe, emits results while the input arrives.
 	// It is stored as a whole-input role, but unlike the others it adopts new settings while it runs.
 	isStreamingStep := r.Assembly == topology.AssemblyOrder && k.Name != ""
-	// The hash of a running tap, sink or other whole-input role does not change. Kind.Reads is true for taps, Kind.Ends for
-	// sinks, and both for whole-input roles.
+	// The hash of a running tap, sink or other whole-input role does not change. Kind.IsSource is true for taps,
+	// Kind.IsDestination for sinks, and both for whole-input roles.
 	if prev.Settings == nil || r.Settings == nil || prev.Kind != r.Kind || (r.Kind.IsSource() || r.Kind.IsDestination()) && !isStreamingStep {
 		return false
 	}

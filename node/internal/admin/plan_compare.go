@@ -75,7 +75,7 @@ func pipelineProgress(p state.Pipeline, fingerprint rerun.Fingerprint) (progress
 	// A claim is retired when the input of its partition no longer exists. It still shows that the role has read something.
 	for _, c := range slices.Concat(p.Claims, p.Retired.Claims) {
 		claimed[c.Role] = true
-		// A tap has read something if it has an acked sequence number (Next), a position, or a read history (Ledger).
+		// A tap has read something if it has an acked sequence number (Next), a position, or a read history.
 		hasRead[c.Role] = hasRead[c.Role] || c.Next > 0 || len(c.Position) > 0 || len(c.ReadHistory) > 0
 	}
 	for _, shard := range p.Shards {

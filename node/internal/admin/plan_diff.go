@@ -147,8 +147,8 @@ func diffEdges(old *topology.Index, oldGraph topology.Graph, p topology.Pipeline
 // diffBranchOrder describes the roles whose branches are still the same but in a different order. It only considers
 // branches that lead to a merge or an ordered role, because there the order affects the output.
 func diffBranchOrder(old, p topology.Pipeline) (list []string) {
-	// AllSequencePaths describes, for each edge, what it adds to the sequence paths of its records. All that matters here is the
-	// field Way, which is nonzero if the edge leads to a merge or an ordered role.
+	// AllSequencePaths describes, for each edge, what it adds to the sequence paths of its records. All that matters here is
+	// the field ForkPath, which is nonzero if the edge leads to a merge or an ordered role.
 	sequencePaths, before, after := p.AllSequencePaths(), old.Index(), p.Index()
 	for _, r := range p.Roles {
 		branches := func(x *topology.Index) (to []string) {

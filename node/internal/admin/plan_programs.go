@@ -63,7 +63,7 @@ func (a *Admin) fileMismatches(ctx context.Context, s *state.State, revision api
 
 // isShippedTo reports whether node n serves role r from its shipped Spec, and not from a local pipeline file.
 func isShippedTo(n topology.Node, r topology.Role) bool {
-	// A node with the tag TagExec allows shipped programs. r.Lacks returns "" if the node has all tags that r requires.
+	// A node with the tag TagExec allows shipped programs.
 	return r.Spec != "" && slices.Contains(n.Tags, topology.TagExec) && r.MissingTag(n) == ""
 }
 

@@ -48,7 +48,7 @@ func (r *quorumRecovery) run(ctx context.Context, req api.Recover) (api.Recovery
 	if s.LogID == 0 { // the node has no Raft log
 		return api.Recovery{}, api.Conflict.Errorf(proposal.NoClusterMessage)
 	}
-	out := api.Recovery{Cluster: r.cfg.clusterName(), Node: string(r.cfg.Self.ID)}
+	out := api.Recovery{Cluster: r.cfg.ClusterName(), Node: string(r.cfg.Self.ID)}
 	if req.Cluster != "" {
 		if req.Cluster != out.Cluster {
 			return out, api.Misplaced.Errorf("this is cluster %s, not %s: nothing is changed", out.Cluster, req.Cluster) // Misplaced is the error class of a request that was meant for another cluster
@@ -117,8 +117,8 @@ func checkQuorumLost(s *state.State, survey report.Survey) error {
 }
 
 // describeNodes describes all voters and roster nodes for the user. An api.Left says what remains of one node after the
-// loss of the quorum. For a node that responds, it includes the time since the last contact with a leader (Heard in its
-// report), which shows how stale its state may be.
+// loss of the quorum. For a node that responds, it includes the time since the last contact with a leader, which shows
+// how stale its state may be.
 func describeNodes(s *state.State, survey report.Survey) (nodes []api.Left) {
 	voters := survey.Voters(s)
 	for _, id := range slices.Sorted(slices.Values(allNodes(s))) {

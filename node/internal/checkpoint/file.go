@@ -84,7 +84,7 @@ func (f *File) load(p state.Pipeline) (positionfile.Positions, error) {
 	}
 	saved.Claims = slices.DeleteFunc(saved.Claims, func(c state.Claim) bool {
 		r, exists := p.Role(c.Role)
-		return !exists || !r.Kind.IsSource() // Reads holds for a source of records: a tap, or a whole-input role.
+		return !exists || !r.Kind.IsSource()
 	})
 	slices.SortStableFunc(saved.Claims, func(a, b state.Claim) int { return cmp.Compare(a.Number, b.Number) })
 	return saved, nil
@@ -147,7 +147,7 @@ func (f *File) proposeClaim(ctx context.Context, saved state.Claim) error {
 	}
 	saved.Number = current.Number
 	checkpoint := Of(roleconfig.Key{Pipeline: f.pipeline, Role: saved.Role}, saved, saved.Next, saved.Position)
-	checkpoint.Done, checkpoint.ReadHistory = saved.Done, saved.ReadHistory // Ledger is the read history.
+	checkpoint.Done, checkpoint.ReadHistory = saved.Done, saved.ReadHistory
 	err := f.proposeAndWait(ctx, state.Checkpoints(checkpoint), nil)
 	// saved.Next is the sequence number of the first unacked record. If it is 0, nothing is acked, and saved.Position has a
 	// different meaning: it is the position after the first record, by which the tap recognizes its input. The log ignores
@@ -220,7 +220,7 @@ func (f *File) mergeClaimLocked(raftClaim state.Claim) {
 		c = raftClaim
 	}
 	c.Number = raftClaim.Number
-	// The previous claim's number (Before) and the holder mean nothing to a later run, so they are not saved.
+	// The previous claim's number and the holder mean nothing to a later run, so they are not saved.
 	c.PreviousNumber = 0
 	c.Holder = ""
 	c.Boot = 0

@@ -24,8 +24,8 @@ import (
 // checkpointInterval is the minimum time between two routine proposals of checkpoints.
 const checkpointInterval = time.Second
 
-// maxBatchHistoryBytes limits the total size of the read histories (Checkpoint.Ledger) in a command with several
-// checkpoints. Names and positions are not counted.
+// maxBatchHistoryBytes limits the total size of the read histories in a command with several checkpoints. Names and
+// positions are not counted.
 const maxBatchHistoryBytes = 128 << 10
 
 // Proposer writes the checkpoints of this node's taps to the Raft log.
@@ -92,7 +92,7 @@ func (p *Proposer) mergeWithPendingLocked(cp state.Checkpoint) state.Checkpoint 
 		cp.Next, cp.Position = old.Next, old.Position
 	}
 	if cp.Done = cp.Done || old.Done; len(cp.ReadHistory) == 0 {
-		cp.ReadHistory = old.ReadHistory // Ledger is the read history
+		cp.ReadHistory = old.ReadHistory
 	}
 	return cp
 }

@@ -1,8 +1,6 @@
 // Package host reads resource statistics of this machine, of this process, and of the programs that it runs. It uses
 // /proc on Linux, and ps elsewhere. A value that cannot be read is reported as 0. All functions are safe for
 // concurrent use.
-//
-// Programs that use weir do not need this package.
 package host
 
 import (

@@ -212,7 +212,6 @@ func (in *Injection) edges(p state.Pipeline) (edges []topology.Edge) {
 		}
 		return edges
 	}
-	// Whole returns the complete pipeline, including the roles and edges that are still draining after an edit.
 	for _, e := range p.WithDraining().Graph.Out(in.Tap) {
 		if !p.Closed(e) { // A closed edge is draining, and takes no new records.
 			edges = append(edges, topology.Edge{From: in.Tap, Port: in.Port, To: e.To})

@@ -1,5 +1,4 @@
 // Package letters stores, lists, replays and drops dead letters, which are records that a role could not process.
-// Programs that use weir do not need this package.
 //
 // A node with a data directory stores its own dead letters until it leaves. It then moves them to another node, which
 // is called a handover. A node without a data directory, or an ephemeral node such as a spot instance, sends them to a

@@ -157,7 +157,7 @@ func (r *localReplay) replayRole(ctx context.Context, key roleconfig.Key, ids []
 }
 
 // inject sends a record into the pipeline for each dead letter, and counts those that fail again. The records enter
-// through a runner.Injection, a temporary source with its own links to the role.
+// through a inject.Injection, a temporary source with its own links to the role.
 //
 // A ticket has the source ID and generation of the injection that issued it. One injection resumes each such generation,
 // and a new one sends the dead letters that have no tickets. wrapReader may replace the reader of these records.

@@ -74,7 +74,6 @@ func (r *localReplay) replayForks(ctx context.Context, pipeline string, locked [
 		r.mu.Lock()
 		r.stats.MissingParts = true
 		r.mu.Unlock()
-		// runner.MergeAgain is a sentence that tells the user what to do instead.
 		r.warnf("%s: %d cannot be replayed, since no node that responds has the other parts of their records: %s", pipeline, incomplete, inject.MergeAgain)
 	}
 	var group sync.WaitGroup

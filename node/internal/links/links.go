@@ -1,5 +1,5 @@
-// Package links opens the links that start at a node, and reopens them when they break. It also explains why a link
-// does not work. Programs that use weir do not need this package.
+// Package links opens the links that start at a node, and reopens them when they break. It also explains why a link does
+// not work.
 //
 // A link is a QUIC stream that carries the records of one edge from one node to another. A Set has a goroutine for each
 // link, and one for the heartbeats with each peer. Canceling their context stops them, and Set.Wait waits for them.
@@ -192,7 +192,6 @@ func (op *Opener) reconnectLoop(ctx context.Context, o *send.Outlet, l topology.
 		start := time.Now()
 		err := op.connectAndServe(ctx, o, l, drain)
 		if errors.Is(err, send.ErrDrained) {
-			// Sometimes reports to the simulator that a rare branch was taken, so that it can measure its coverage.
 			op.cfg.Hooks.Sometimes("a link is drained")
 			op.cfg.Log.Debug("link drained", "link", l.Edge, "peer", l.To)
 			return

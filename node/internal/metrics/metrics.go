@@ -1,8 +1,6 @@
 // Package metrics exports the status reports of nodes in the Prometheus text format. It keeps no counters of its own, but
 // derives all values from those reports at each scrape, and so adds no work for each record. Label values are the names
 // of nodes, pipelines and roles, so the cluster state bounds their cardinality.
-//
-// Programs that use weir do not need this package.
 package metrics
 
 import (

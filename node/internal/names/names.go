@@ -1,7 +1,5 @@
 // Package names looks up pipelines, roles, edges and nodes by the names that users type. If a name is unknown, the
 // error suggests a similar one. All errors have the type *api.Error.
-//
-// Programs that use weir do not need this package.
 package names
 
 import (
@@ -63,7 +61,6 @@ func Role(s *state.State, name string) (role string, err error) {
 		return role, Check(s, name)
 	}
 	for _, p := range s.Pipelines {
-		// p.Whole() is the pipeline together with the roles that an update has removed but that are still draining.
 		if _, has := p.WithDraining().Role(name); has {
 			return name, nil
 		}

@@ -14,8 +14,8 @@ import (
 // Once every node involved has seen the change and reports nothing in flight, finishDraining proposes the command
 // Settle, which deletes them.
 func (o *Orchestrator) finishDraining(ctx context.Context) {
-	s := o.cfg.ClusterLog.State() // Ledger is the Raft log.
-	// Select the draining pipelines. Ends reports whether a pipeline is being removed, or has leaving roles or edges.
+	s := o.cfg.ClusterLog.State()
+	// Select the draining pipelines.
 	draining := slices.DeleteFunc(slices.Clone(s.Pipelines), func(p state.Pipeline) bool { return !p.IsEnding() })
 	if len(draining) == 0 {
 		return
@@ -84,7 +84,7 @@ func isDrained(p state.Pipeline, reports []report.Node) bool {
 			if _, has := graph.Role(role.Role); role.Pipeline != p.Name || !has { // A role that has been deleted may still be reported.
 				continue
 			}
-			// Leaves reports whether a role is leaving. A tap is Over when it has finished reading and all its records are acked.
+			// A tap is Over when it has finished reading and all its records are acked.
 			if role.Tap && p.IsLeaving(role.Role) && !role.Over {
 				return false
 			}

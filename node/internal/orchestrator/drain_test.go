@@ -11,7 +11,7 @@ import (
 	"weir/topology"
 )
 
-// fixedStateLog is a Ledger whose State never changes. It counts proposals.
+// fixedStateLog is a ClusterLog whose State never changes. It counts proposals.
 type fixedStateLog struct {
 	ClusterLog
 	state    *state.State

@@ -25,7 +25,7 @@ type ephemeralNode struct {
 // node, such as a spot instance, may disappear for good. Other nodes are expected to return, so the cluster waits for
 // the data on them until an administrator evicts them.
 func (o *Orchestrator) expireEphemeralNodes(ctx context.Context, members map[topology.NodeID]memberInfo, now time.Time) {
-	s := o.cfg.ClusterLog.State() // cfg.Ledger is the Raft log.
+	s := o.cfg.ClusterLog.State()
 	o.trackEphemeralNodes(s, members, now)
 	for id, e := range o.ephemerals {
 		m, inGossip := members[id]

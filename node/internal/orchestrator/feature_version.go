@@ -21,7 +21,7 @@ func targetFeatureVersion(s *state.State) int {
 
 // raiseFeatureVersion raises the cluster's feature version when a newer one is due.
 func (o *Orchestrator) raiseFeatureVersion(ctx context.Context) {
-	s := o.cfg.ClusterLog.State() // Ledger is the Raft log.
+	s := o.cfg.ClusterLog.State()
 	if version := targetFeatureVersion(s); version != s.FeatureVersion {
 		if err := o.cfg.ClusterLog.Propose(ctx, state.RaiseFeatureVersion(version)); err != nil {
 			o.cfg.Log.Info("feature version not raised, trying again", "err", err)

@@ -23,7 +23,7 @@ const (
 // reading, unless that node responds promptly. An unresponsive previous leader has already been silent for an entire
 // election, and gossip would need several more seconds to declare it dead. takeOverJobs runs once in each term.
 func (o *Orchestrator) takeOverJobs(ctx context.Context, members map[topology.NodeID]memberInfo) {
-	s := o.cfg.ClusterLog.State() // Ledger is the Raft log.
+	s := o.cfg.ClusterLog.State()
 	// s.Recent lists the latest elections, oldest first.
 	if s.Leader != o.cfg.Self || s.Term == o.jobTakeoverTerm || len(s.Recent) < 2 {
 		return

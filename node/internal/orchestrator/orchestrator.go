@@ -1,5 +1,4 @@
 // Package orchestrator makes the cluster-wide decisions on the Raft leader, like the controller of a Kafka cluster.
-// Programs that use weir do not need this package.
 //
 // The leader runs a loop, each pass of which is called a round. It compares the replicated State with what gossip and
 // the nodes report, and proposes commands to reconcile the two. It:

@@ -28,7 +28,7 @@ func (o *Orchestrator) assignPartitions(ctx context.Context, members map[topolog
 	// First deal with the partitions that were local to a node which has been declared lost. No other node can read them, so
 	// they are retired, which means that their pipelines stop waiting for them.
 	o.retirePartitions(ctx)
-	s := o.cfg.ClusterLog.State() // cfg.Ledger is the Raft log.
+	s := o.cfg.ClusterLog.State()
 	// A node is alive if gossip says so, or if it has recently responded to a direct ping from the orchestrator.
 	alive := func(id topology.NodeID) bool {
 		return id == o.cfg.Self || members[id].state == gossip.StateAlive || now.Sub(o.probedAliveAt[id]) < probeValidity

@@ -12,7 +12,7 @@ import (
 // files on its disk. No other node can read those partitions. To retire one is to move its claim from the pipeline's
 // Claims to its Retired list, so that the pipeline can finish without that partition.
 func (o *Orchestrator) retirePartitions(ctx context.Context) {
-	s := o.cfg.ClusterLog.State() // Ledger is the Raft log.
+	s := o.cfg.ClusterLog.State()
 	for _, p := range s.Pipelines {
 		// The limit for checkpoints in one command applies to claims too.
 		for batch := range slices.Chunk(claimsToRetire(s, p), state.CheckpointsMax) {
@@ -41,7 +41,6 @@ func claimsToRetire(s *state.State, p state.Pipeline) (claims []state.Claim) {
 		if c.Shared || !s.Orphaned(c) {
 			continue
 		}
-		// p.Whole returns the pipeline including the removed roles that are still draining.
 		if role, _ := p.WithDraining().Role(c.Role); role.Kind == topology.KindTap {
 			claims = append(claims, c)
 		}

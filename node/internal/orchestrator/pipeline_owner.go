@@ -29,7 +29,7 @@ const (
 
 // checkOwnedPipelines removes the pipelines whose owner is gone, and fails the owned pipelines that cannot start.
 func (o *Orchestrator) checkOwnedPipelines(ctx context.Context, members map[topology.NodeID]memberInfo, now time.Time) {
-	s, prev := o.cfg.ClusterLog.State(), o.problemSince // Ledger is the Raft log.
+	s, prev := o.cfg.ClusterLog.State(), o.problemSince
 	// problemSince holds the time at which each problem was first seen. It is rebuilt on each call, so that a problem which
 	// has gone away is forgotten.
 	o.problemSince = make(map[pipelineProblem]time.Time)

@@ -15,9 +15,9 @@ import (
 // safe for concurrent use.
 func (o *Orchestrator) Steps() uint64 { return o.progress.Load() }
 
-// installProgressCounters wraps the Raft log (cfg.Ledger) and the function that fetches status reports, so that each
-// proposal and each fetch counts as progress. Counting only loop iterations would not do: one iteration can contain any
-// number of these, and so may take long although nothing is stuck.
+// installProgressCounters wraps the Raft log and the function that fetches status reports, so that each proposal and each
+// fetch counts as progress. Counting only loop iterations would not do: one iteration can contain any number of these,
+// and so may take long although nothing is stuck.
 func (o *Orchestrator) installProgressCounters() {
 	o.cfg.ClusterLog = proposalCountingLog{o.cfg.ClusterLog, &o.progress}
 	reports := o.cfg.Reports
@@ -27,7 +27,7 @@ func (o *Orchestrator) installProgressCounters() {
 	}
 }
 
-// proposalCountingLog counts each proposal as progress. In this package, Ledger is the interface to the Raft log.
+// proposalCountingLog counts each proposal as progress.
 type proposalCountingLog struct {
 	ClusterLog
 	progress *atomic.Uint64

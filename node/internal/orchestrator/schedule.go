@@ -27,7 +27,7 @@ const maxClockWait = 24 * time.Hour
 // that are due. The time of the next run is stored in the log, so a schedule survives a change of leader.
 func (o *Orchestrator) reconcileSchedules(ctx context.Context) {
 	o.endCompletedRuns(ctx)
-	for _, p := range o.cfg.ClusterLog.State().Pipelines { // Ledger is the Raft log.
+	for _, p := range o.cfg.ClusterLog.State().Pipelines {
 		if c, due := dueCommand(p, time.Now()); due {
 			o.proposeRunChange(ctx, c)
 		}
@@ -54,7 +54,6 @@ func dueCommand(p state.Pipeline, now time.Time) (_ state.Command, due bool) {
 		if from > now.Add(maxClockWait).UnixMilli() {
 			from = now.UnixMilli()
 		}
-		// Arm records the next start time.
 		return state.SetFirstDue(p, schedule.Next(time.UnixMilli(from)).UnixMilli()), true
 	}
 	latest := schedule.Latest(time.UnixMilli(p.Runs.NextMS), now)

@@ -37,8 +37,8 @@ func (o *Orchestrator) reconcileShards(ctx context.Context, now time.Time) {
 		return now.Sub(o.offerWaitSince[offer]) - o.cfg.Slack() // Slack discounts time lost to overload of this machine.
 	}
 	isReachable := o.newReachabilityCheck(ctx)
-	// Visit every pipeline that can have shards. That includes the response cache, which is stored like a pipeline. In
-	// this package, cfg.Ledger is the Raft log, and cfg.Places returns the zone and machine of each node.
+	// Visit every pipeline that can have shards. That includes the response cache, which is stored like a pipeline.
+	// cfg.Places returns the zone and machine of each node.
 	for _, p := range o.cfg.ClusterLog.State().Sharded() {
 		for _, shard := range p.Shards {
 			// The planner handles all shards of a role together, so run it only for shard 0 of each role.

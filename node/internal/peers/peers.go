@@ -11,8 +11,6 @@
 //
 // A handler runs in the goroutine of its stream. AskAll and Follow start one goroutine for each peer, and wait for
 // all of them.
-//
-// Programs that use weir do not need this package.
 package peers
 
 import (

@@ -98,7 +98,6 @@ func (d *HaltDetector) Observe(statuses map[topology.NodeID]HaltResponse, comple
 // a stateful role.
 func HaltableRoles(p topology.Pipeline, canResend func(source topology.Role) bool) (roles []string) {
 	index := p.Index()
-	// Kind.Reads is true for the kinds of roles in which new records originate.
 	isSource := func(name string) bool {
 		r, _ := p.Role(name)
 		return r.Kind.IsSource()

@@ -128,7 +128,7 @@ func storesResponseCache(s *state.State, p state.Pipeline, id topology.NodeID) b
 	switch {
 	case p.Owner != "": // p belongs to a CLI command, whose node p.Owner has the cache
 		return id == p.Owner
-	case s.ResponseCache != nil: // Answers is the cluster-wide response cache, which is stored in shards
+	case s.ResponseCache != nil: // The cluster-wide response cache is stored in shards
 		return slices.ContainsFunc(s.ResponseCache.Shards, func(sh state.Shard) bool { return sh.Owner.Node == id })
 	}
 	return true // the nodes of `weir run` and `weir up` share one data directory

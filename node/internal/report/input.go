@@ -20,7 +20,6 @@ import (
 func (survey Survey) InputEnded(s *state.State, p state.Pipeline, role string) bool {
 	sources := 0
 	for _, name := range p.Upstream(role) {
-		// p.Whole is unrelated to whole-input roles. It returns the entire pipeline, including removed roles that still drain.
 		r, _ := p.WithDraining().Role(name)
 		if !r.Kind.IsSource() { // Reads is true only of a source.
 			continue

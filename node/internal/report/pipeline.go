@@ -29,7 +29,7 @@ import (
 // provides some of them in unreachable, one for each role whose nodes do not respond.
 func (v Survey) Pipeline(s *state.State, p state.Pipeline, unreachable []string) api.Pipeline {
 	// Ending lists the roles and edges that are draining, Missing the fields that most lines lack, Dead the dead letter
-	// counts, and Sick the unhealthy nodes.
+	// counts, and Unhealthy the unhealthy nodes.
 	out := api.Pipeline{
 		Name: p.Name, Version: p.Version, Graph: p.Graph.String(), Roles: p.Graph.Roles(), State: "running", Paused: Paused(p), Ending: drainingParts(p),
 		Taps: v.partitionStatus(s, p), Missing: v.missingFields(p.Pipeline), Dead: v.deadLetterCounts(s, p.Name),

@@ -20,7 +20,7 @@ func Refused(s *state.State, n Node) map[string]string {
 		for _, r := range p.Roles {
 			name := p.Name + "/" + r.Name
 			// The node is expected to run a role if its roster entry lists the role, or if it has all tags that the role requires.
-			// Lacks returns a missing tag, or "". The tags matter because a shipped role is sent to nodes without them too.
+			// The tags matter because a shipped role is sent to nodes without them too.
 			assigned := entry.Serves(p.Name, r.Name) || r.MissingTag(entry) == ""
 			// n.Idle says why a role is not running. Count only the reasons for which somebody has to fix this node.
 			if assigned && reasoncode.IsNodeFault(n.IdleCode(name)) {

@@ -3,8 +3,6 @@
 //
 // Each node produces a Node. The reports of all nodes form a Survey, and Survey.Status computes what `weir status`
 // displays. All code here is pure, except for History, which caches the last report of each node.
-//
-// Programs that use weir do not need this package.
 package report
 
 import (

@@ -29,12 +29,12 @@ func TakesPart(n topology.Node, p state.Pipeline) bool {
 	return slices.ContainsFunc(p.Roles, func(r topology.Role) bool { return p.ServedBy(n, r.Name) })
 }
 
-// RunFinished reports whether all input of the current run has been read and acked. It is false while a node of p has
-// not responded to the poll, or while p or a part of it is draining, which p.Ends reports.
+// RunFinished reports whether all input of the current run has been read and acked. It is false while a node of p has not
+// responded to the poll, or while p or a part of it is draining.
 func (v Survey) RunFinished(s *state.State, p state.Pipeline) bool {
 	unresponsive := func(n topology.Node) bool { return TakesPart(n, p) && !v.Answered[n.ID] }
-	// Kind.Reads is true of the roles at which records originate: taps and whole-input roles. sourceEnded reports whether
-	// all partitions of such a role are done. For the current run, that first requires hasJoinedRun.
+	// sourceEnded reports whether all partitions of such a role are done. For the current run, that first requires
+	// hasJoinedRun.
 	isActiveSource := func(r topology.Role) bool { return r.Kind.IsSource() && !v.sourceEnded(s, p, r) }
 	return p.Runs.Running() && !p.IsEnding() && !slices.ContainsFunc(s.Roster, unresponsive) && !slices.ContainsFunc(p.Roles, isActiveSource)
 }

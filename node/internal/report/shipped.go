@@ -51,7 +51,7 @@ func (v Survey) rolesOfNode(s *state.State, n topology.Node) []string {
 	var shipped []string
 	for _, r := range v.Last[n.ID].Roles {
 		p, _ := s.Pipeline(r.Pipeline)
-		role, _ := p.WithDraining().Role(r.Role) // Whole includes removed roles that are still draining
+		role, _ := p.WithDraining().Role(r.Role)
 		// A role is shipped either as a definition, in Spec, or as a shell command, in Sh. Put is true for a tap whose records
 		// come from the command `weir put`. No node of the cluster runs such a tap, so it is not listed. Nor are the roles that
 		// the node was started with, for which Serves is true, because n.Roles already has them.

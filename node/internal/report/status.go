@@ -53,7 +53,7 @@ func (v Survey) Status(s *state.State, self topology.NodeID, members []gossip.Me
 		var unreachable []string
 		if !quorum { // without a leader, nothing removes dead nodes from the roster
 			// Consider only the roles whose acks the taps wait for. Those downstream of a lossy edge cannot block the pipeline,
-			// because the edge drops records. p.Whole is the pipeline together with its removed roles that are still draining.
+			// because the edge drops records.
 			needed, _ := splitLossy(p.WithDraining())
 			for _, role := range UnreachableRoles(s, needed, v.Answered) { // roles none of whose nodes responded
 				unreachable = append(unreachable, fmt.Sprintf("no node of role %s responds", role))

@@ -69,7 +69,7 @@ func (rr *roleRunner) stopAtDeadLimit() bool {
 // admitDeadLetter is the role's receive.InletConfig.AdmitDeadLetter. A dead letter that exists belongs to a record that an
 // earlier run has left unacked.
 func (rr *roleRunner) admitDeadLetter(l stream.Letter, mayReject bool) bool {
-	return rr.DeadExists(l) || rr.countTowardsDeadLimit(l.Record.Out, mayReject)
+	return rr.DeadLetters.Has(l) || rr.countTowardsDeadLimit(l.Record.Out, mayReject)
 }
 
 // shardDeadLetterFunc returns the function that stores the dead letters of a shard, which do not pass the inlet.

@@ -115,7 +115,6 @@ func (rn *Runner) classifyRoles(s *state.State, roles map[*roleRunner]*drainProg
 		if roles[rr] == nil {
 			roles[rr] = newDrainProgress(rr.finishedRecords())
 		}
-		// Fed reports whether any node other than the given one has a link to the role.
 		hasSenders := rr.inlet != nil && rr.inlet.HasRemoteInput(rn.Self.ID)
 		if hasSenders || rr.isBusy() {
 			roles[rr].busyAt = time.Now()
@@ -163,7 +162,6 @@ func (rn *Runner) othersCanTakeOver(s *state.State, taps []*roleRunner) bool {
 	return !slices.ContainsFunc(taps, func(rr *roleRunner) bool { return !rr.caps.Shared }) &&
 		!slices.ContainsFunc(rn.allRoles(), func(rr *roleRunner) bool {
 			p, _ := s.Pipeline(rr.key.Pipeline)
-			// p.Whole is the pipeline including the removed roles that are still draining.
 			return rr.ctx.Err() == nil && !membership.Served(s, p.WithDraining(), rr.key.Role, rn.Self.ID)
 		})
 }
@@ -236,8 +234,8 @@ func (rr *roleRunner) drainTimeout() time.Duration {
 	if rr.caps.ReadsOnce || rr.isComputingWindow() {
 		base = DrainLost
 	}
-	// Deadline is how long the role's handler may make no progress before its records fail. Patience is the drain timeout
-	// in the role's configuration. callTimeout is how long the calls that a halted role has already started may take.
+	// Deadline is how long the role's handler may make no progress before its records fail. callTimeout is how long the calls
+	// that a halted role has already started may take.
 	return max(base, rr.cfg.Deadline, rr.cfg.DrainTimeout, time.Duration(rr.halt.callTimeout.Load()))
 }
 

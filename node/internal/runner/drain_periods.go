@@ -119,7 +119,7 @@ func (rn *Runner) flushWindows(s *state.State, roles map[*roleRunner]*drainProgr
 func (rn *Runner) resultsReturnHere(s *state.State, p state.Pipeline, rr *roleRunner) bool {
 	return slices.ContainsFunc(rn.allRoles(), func(local *roleRunner) bool {
 		return local.key.Pipeline == p.Name && slices.ContainsFunc(p.Upstream(local.key.Role), func(between string) bool {
-			// Served reports whether a node other than this one serves the role. p.Whole() is the pipeline with its draining roles.
+			// Served reports whether a node other than this one serves the role.
 			return membership.Served(s, p.WithDraining(), between, rn.Self.ID) && slices.Contains(p.Upstream(between), rr.key.Role)
 		})
 	})
@@ -165,7 +165,7 @@ func (rr *roleRunner) hasRemoteTap() bool {
 	p, _ := s.Pipeline(rr.key.Pipeline)
 	return slices.ContainsFunc(p.Upstream(rr.key.Role), func(name string) bool {
 		r, _ := p.Role(name)
-		// Kind.Reads is true of taps and whole-input roles. Put marks the tap of weir put, which no node runs.
+		// Put marks the tap of weir put, which no node runs.
 		return r.Kind.IsSource() && !r.Put && membership.Served(s, p.WithDraining(), name, rr.Self.ID)
 	})
 }

@@ -38,7 +38,7 @@ func (rn *Runner) ResetOutput(ctx context.Context, pipeline string, roles, keepO
 		// Another pipeline may use the same configured role, rn.Roles[i], in which case its output must stay. inUse reports
 		// whether pipeline p does.
 		inUse := func(p state.Pipeline) bool {
-			r, has := p.WithDraining().Role(name) // Whole includes the roles that an update has removed, but that are still draining
+			r, has := p.WithDraining().Role(name)
 			return has && rn.configuredIndex(p, r) == i
 		}
 		switch {

@@ -208,8 +208,8 @@ func (rr *roleRunner) configureSlowCalls() {
 		return
 	}
 	var journal responsecache.Journal
-	// rr.Answers is the store for both output journals and response caches. A role with a response cache (cfg.Remembers)
-	// needs no journal, unless its calls must not be repeated even after an edit.
+	// A role with a response cache (cfg.Remembers) needs no journal, unless its calls must not be repeated even after an
+	// edit.
 	needsJournal := !rr.cfg.Remembers || rr.cfg.NonIdempotent
 	if needsJournal && rr.canJournal() {
 		journal = rr.ResponseCache.Journal(rr.key.Pipeline, rr.key.Role, rr.slowCalls.fingerprint())
@@ -232,7 +232,7 @@ func (rr *roleRunner) configureSlowCalls() {
 // canJournal reports whether some node can store an output journal for the role. It passes a zero fingerprint, because
 // computing the real one reads the role's files.
 func (rr *roleRunner) canJournal() bool {
-	return rr.ResponseCache != nil && rr.ResponseCache.Journal(rr.key.Pipeline, rr.key.Role, [16]byte{}) != nil
+	return rr.ResponseCache.Journal(rr.key.Pipeline, rr.key.Role, [16]byte{}) != nil
 }
 
 // reportHalt adds the counts of repeated and avoided calls and the halt status to a role's report. A run needs them

@@ -38,11 +38,8 @@ func (rn *Runner) watchDisk(ctx context.Context) {
 // diskProblem returns the status entry for an unhealthy disk, which says why this node cannot store state or cached
 // responses. It returns the zero value if the disk is healthy.
 func (rn *Runner) diskProblem() api.SickDisk {
-	var problem store.DiskStatus
-	if rn.Stores != nil {
-		problem = rn.Stores.Trouble() // the disk's status; "" if it is healthy
-	}
-	if problem == "" && rn.ResponseCache != nil { // Answers is the response cache.
+	problem := rn.Stores.Trouble() // the disk's status; "" if it is healthy
+	if problem == "" {
 		problem = rn.ResponseCache.Trouble()
 	}
 	disk := api.SickDisk{Node: string(rn.Self.ID), Cause: string(problem)}

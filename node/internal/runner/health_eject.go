@@ -122,7 +122,7 @@ func (rn *Runner) peerEjections(s *state.State) (ejections []state.Command) {
 	}
 	for outlet, pipeline := range outlets {
 		for _, st := range outlet.Stats() {
-			// Sick lists the edge's unhealthy receivers. Move is set for those whose slots should be reassigned.
+			// Move is set for those whose slots should be reassigned.
 			for _, f := range st.Unhealthy {
 				if n, _ := s.Node(topology.NodeID(f.Node)); f.Move && s.MayEject(pipeline, st.Edge.To, n.ID) {
 					ejections = append(ejections, state.Eject(pipeline, st.Edge.To, n))

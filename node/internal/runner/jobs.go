@@ -84,13 +84,17 @@ func (env *nodeEnv) deadLetterFunc(p state.Pipeline) func(context.Context, strea
 		owner, _ := env.Consensus.State().Node(p.Owner)
 		// The caller advertises its data directory with the tag TagKeeps.
 		if slices.Contains(owner.Tags, topology.TagKeeps) {
-			return env.DeadOfCaller // sends a dead letter to the caller
+			return env.DeadLetters.Write // sends a dead letter to the caller
 		}
 		return nil
 	}
+	var write func(context.Context, stream.Letter) error
+	if env.StoresDeadLetters {
+		write = env.DeadLetters.Write
+	}
 	if jobs.HasJobTap(p.Pipeline) {
 		// A dead letter of a job is also committed as that job's failure.
-		return jobs.WithJobFailures(env.Consensus, string(env.Self.ID), env.Dead)
+		return jobs.WithJobFailures(env.Consensus, string(env.Self.ID), write)
 	}
-	return env.Dead // the default store for dead letters
+	return write
 }

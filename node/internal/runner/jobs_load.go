@@ -33,7 +33,7 @@ func (c jobTapCluster) Loads(ctx context.Context, p topology.Pipeline) []admit.L
 			others = append(others, n.ID)
 		}
 	}
-	if len(others) == 0 || c.runner.AskLoads == nil {
+	if len(others) == 0 {
 		return loads
 	}
 	// AskLoads is an RPC to the other nodes, each of which responds with the result of its AnswerLoads.

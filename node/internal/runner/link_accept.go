@@ -35,7 +35,7 @@ func (rn *Runner) HandleLink(ctx context.Context, p mux.Peer, c net.Conn) {
 		code := wire.CodeRefused
 		if errors.Is(err, errStaleState) {
 			code = wire.CodeStale
-			rn.Hooks.Sometimes("a link is refused because our state is behind") // Sometimes tells the simulator that a rare branch was reached.
+			rn.Hooks.Sometimes("a link is refused because our state is behind")
 		}
 		_ = l.Refuse(code, err.Error()) // The peer retries even if the rejection is lost.
 		return
@@ -46,8 +46,7 @@ func (rn *Runner) HandleLink(ctx context.Context, p mux.Peer, c net.Conn) {
 	defer context.AfterFunc(rr.linkContext(), cancel)()
 	var heartbeats sync.WaitGroup
 	// An injection link feeds records into a pipeline from outside its running roles. The records are either replayed dead
-	// letters, or lines that a user pushes with the command weir put. pipeline.Whole returns the pipeline including the roles
-	// and edges that are still draining.
+	// letters, or lines that a user pushes with the command weir put.
 	if pipeline, _ := rn.Consensus.State().Pipeline(l.Pipeline); links.IsInjection(pipeline.WithDraining(), l.From) {
 		// An injection link is not in the layout, so nothing else would detect the death of its sender. Beat exchanges heartbeats
 		// with the sender until serveCtx is canceled.

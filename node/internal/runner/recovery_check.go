@@ -44,7 +44,7 @@ func (rn *Runner) proposeCorrections(ctx context.Context, oldState *state.State,
 		for _, c := range corrections {
 			if c.FailedPipeline != nil {
 				rn.Hooks.Sometimes("a recovered log names outdated state")
-				rn.stopPipeline(c.FailedPipeline.WithDraining(), recovery.ErrOutdatedReplica) // Whole is the definition including draining roles.
+				rn.stopPipeline(c.FailedPipeline.WithDraining(), recovery.ErrOutdatedReplica)
 				rn.checkpoints.DropPipeline(c.FailedPipeline.Name)
 			}
 		}

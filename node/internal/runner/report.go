@@ -86,7 +86,7 @@ func (rr *roleRunner) report() report.Role {
 	// DeadWaits is why the role's dead letters cannot be stored yet. Round identifies the current run of a pipeline with a
 	// cron schedule. Remembers means that the role has a response cache, and Resumed that it continues an earlier run.
 	out := report.Role{
-		Pipeline: rr.key.Pipeline, Role: rr.key.Role, Tap: rr.cfg.Tap != nil, DeadWaits: rr.DeadWaits(rr.key.Pipeline, rr.key.Role),
+		Pipeline: rr.key.Pipeline, Role: rr.key.Role, Tap: rr.cfg.Tap != nil, DeadWaits: rr.DeadLetters.WaitsOf(rr.key.Pipeline, rr.key.Role),
 		Round: rr.scheduledRunID, Remembers: rr.cfg.Remembers, StartedMS: rr.startedAt.UnixMilli(), Resumed: rr.resumed,
 	}
 	if rr.outlet != nil {
@@ -143,7 +143,6 @@ func (rr *roleRunner) report() report.Role {
 		if st.Hangs {
 			out.Stuck = st.Stuck
 		}
-		// st.Rests is true if records are waiting for the role's rate limit.
 		out.Waits, out.RateLimited = cmp.Or(out.Waits, st.Waits), st.IsThrottled
 	}
 	// rr.caps holds the capabilities, or optional methods, of the role's tap. Its Idle explains why the tap has no input.

@@ -19,11 +19,9 @@ func (rn *Runner) cleanUpRemoved(s *state.State) {
 			rn.Log.Info("role ends", "pipeline", role.key.Pipeline, "role", role.key.Role)
 			role.cancel(fmt.Errorf("pipeline %s was removed", role.key.Pipeline))
 			rn.checkpoints.DropPipeline(role.key.Pipeline)
-			// The field Answers is the store that holds response caches and output journals. Notify it that the pipeline was
-			// removed, so that it deletes this node's journal entries for the pipeline, in the background.
-			if rn.ResponseCache != nil {
-				rn.ResponseCache.Removed(role.key.Pipeline)
-			}
+			// Notify the store of output journals that the pipeline was removed, so that it deletes this node's journal entries for
+			// the pipeline, in the background.
+			rn.ResponseCache.Removed(role.key.Pipeline)
 		}
 	}
 	rn.mu.Lock()
@@ -41,7 +39,6 @@ func (rn *Runner) cleanUpRemoved(s *state.State) {
 	rn.pruneOffersLocked(s)
 	removed := func(key roleconfig.Key) bool {
 		p, _ := s.Pipeline(key.Pipeline)
-		// Whole returns the complete graph, including roles that were removed but are still draining.
 		_, has := p.WithDraining().Role(key.Role)
 		return !has
 	}

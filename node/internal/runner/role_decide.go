@@ -10,7 +10,7 @@ import (
 )
 
 // This file decides whether a running role must restart, and where a role with state stores that state. It is pure:
-// role_start.go and state_shards.go collect the facts and carry out the decisions.
+// role_start.go and role_shards.go collect the facts and carry out the decisions.
 
 // roleChanges describes how a new cluster state affects a running role.
 type roleChanges struct {

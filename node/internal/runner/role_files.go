@@ -13,9 +13,6 @@ import (
 // openFileScope lets the role use files that travel by reference, and returns the context in which it finds them. A tap
 // serves its files from the start, because a replay may need one that this run does not read.
 func (rr *roleRunner) openFileScope(ctx context.Context) context.Context {
-	if rr.Files == nil {
-		return ctx
-	}
 	rr.fileScope = rr.Files.NewScope(rr.key.Pipeline)
 	if tap, ok := rr.cfg.Tap.(largefile.Tap); ok {
 		if inputs, ok := tap.FileInputs(); ok {
@@ -28,9 +25,6 @@ func (rr *roleRunner) openFileScope(ctx context.Context) context.Context {
 // configureFileRefs tells the inlet whether the role can process references. A sink needs no prefetching, because it
 // downloads several files concurrently, straight to their destination.
 func (rr *roleRunner) configureFileRefs(in *receive.InletConfig) {
-	if rr.fileScope == nil {
-		return
-	}
 	if sink, ok := rr.cfg.Sink.(fileref.Consumer); ok {
 		in.ConsumesFileRefs = sink.ConsumesFileRefs()
 	}

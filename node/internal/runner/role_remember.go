@@ -16,7 +16,7 @@ var errNoCacheNode = errors.New("it has remember, which needs a node with --data
 // attachResponseCache gives the handler of a role with `remember` access to its response cache, which lets it reuse the
 // response to an earlier, identical request. The handler of a function also gets the reporter for its modules.
 func (env *nodeEnv) attachResponseCache(key roleconfig.Key, cfg roleconfig.Role) error {
-	if h, ok := cfg.Handler.(interface{ ReportImports(importlist.Reporter) }); ok && env.ResponseCache != nil {
+	if h, ok := cfg.Handler.(interface{ ReportImports(importlist.Reporter) }); ok {
 		h.ReportImports(env.ResponseCache.ImportReporter(key.Pipeline, key.Role))
 	}
 	h, ok := cfg.Handler.(interface{ Remember(responsecache.Opener) })
@@ -24,13 +24,12 @@ func (env *nodeEnv) attachResponseCache(key roleconfig.Key, cfg roleconfig.Role)
 		return nil
 	}
 	// The handler opens its cache by calling open with a fingerprint, a hash of everything besides the input line that
-	// determines a response. env.Answers is the store of all response caches. Its method Memory returns the cache of one
-	// role, or nil if no node can store it.
+	// determines a response. OpenCache returns the cache of one role, or nil if no node can store it.
 	open := func(fingerprint responsecache.Decider, maxAge time.Duration) responsecache.Memory {
 		return env.ResponseCache.OpenCache(key.Pipeline, key.Role, fingerprint, maxAge)
 	}
 	// Open a cache with dummy arguments, only to test whether some node can store one.
-	if env.ResponseCache == nil || open(responsecache.Decider{}, 0) == nil {
+	if open(responsecache.Decider{}, 0) == nil {
 		return errNoCacheNode
 	}
 	h.Remember(open)

@@ -55,7 +55,7 @@ type roleRunner struct {
 	state    state.Role     // nil unless the role has state
 	tap      *taps.Reader   // has no partitions unless cfg.Tap is set
 
-	fileScope *largefile.Scope // the role's scratch files; nil without Config.Files
+	fileScope *largefile.Scope // the role's scratch files
 
 	// shardsChanged reports whether the Raft log assigns this node other shards than the role started with.
 	shardsChanged func(clusterstate.Pipeline) bool
@@ -118,8 +118,8 @@ func newRoleRunner(ctx context.Context, env *nodeEnv, s *clusterstate.State, p c
 	caps := connector.TapCapabilitiesOf(cfg.Tap)
 	rr.caps = caps
 	if caps.ReadsOnce {
-		// The tap cannot reread its input, so a drain that times out loses records. Raise Patience, the drain timeout, to at
-		// least DrainLost, the longer default for such taps. Add Pauses, the time that a record may spend waiting for retries.
+		// The tap cannot reread its input, so a drain that times out loses records. Raise that timeout to at least DrainLost, the
+		// longer default for such taps. Add Pauses, the time that a record may spend waiting for retries.
 		rr.cfg.DrainTimeout = max(cfg.DrainTimeout, DrainLost) + cfg.Pauses
 	}
 	rr.ctx, rr.cancel = context.WithCancelCause(rr.openFileScope(ctx))
@@ -182,11 +182,10 @@ func newRoleRunner(ctx context.Context, env *nodeEnv, s *clusterstate.State, p c
 // preserves the order within each key: such a record must not succeed after later records with the same key.
 func (rr *roleRunner) loadDeadLetters(p clusterstate.Pipeline) {
 	keyed := slices.ContainsFunc(p.Keys, func(k topology.EdgeKey) bool { return k.Edge.To == rr.key.Role })
-	if !keyed || rr.cfg.Assembly != nil || rr.DeadBefore == nil {
+	if !keyed || rr.cfg.Assembly != nil {
 		return
 	}
-	// DeadBefore returns the role's dead letters from before the restart.
-	for _, l := range rr.DeadBefore(p.Name, rr.key.Role) {
+	for _, l := range rr.DeadLetters.Recent(p.Name, rr.key.Role) {
 		rr.inlet.Remember(l) // If the record arrives again, it stays a dead letter.
 	}
 }
@@ -206,15 +205,14 @@ func (rr *roleRunner) applyPipeline(s *clusterstate.State, p clusterstate.Pipeli
 		rr.appliedRoutes = routes
 	}
 	if rr.outlet != nil && rr.appliedVersion != p.Version {
-		// Give the outlet the edges that still accept new records. Whole returns the pipeline including the edges that are
-		// draining, and Closed is true for those that accept none.
+		// Give the outlet the edges that still accept new records.
 		open := slices.DeleteFunc(p.WithDraining().Graph.Out(r.Name), p.Closed)
 		if !rr.outlet.Revise(open, r.Send) { // fails if an edge in use would change its key, or whether it is lossy
 			return false
 		}
 		rr.appliedVersion = p.Version
 	}
-	// Stop reading if the role is being removed (Leaves), or if it is a tap that must wait for the next scheduled run.
+	// Stop reading if the role is being removed, or if it is a tap that must wait for the next scheduled run.
 	if p.IsLeaving(r.Name) || r.Kind == topology.KindTap && p.BetweenRuns() {
 		rr.stopReading()
 	}
@@ -263,7 +261,7 @@ func (rr *roleRunner) memoryShare() int64 {
 	}
 	shares := len(rr.Roles)
 	// Roles come from the log if the node is allowed to run shell commands from it (Exec is set). They also do if the
-	// pipeline calls HTTP workers that register themselves, in which case its Home node runs all its roles.
+	// pipeline calls HTTP workers that register themselves, in which case its pinned node runs all its roles.
 	if p, _ := rr.Consensus.State().Pipeline(rr.key.Pipeline); rr.Exec != nil || p.PinnedNode != "" {
 		shares += expectedDynamicRoles
 	}
@@ -276,10 +274,8 @@ func (rr *roleRunner) memoryShare() int64 {
 // run runs the role until its context is done.
 func (rr *roleRunner) run() {
 	defer close(rr.exited)
-	if rr.fileScope != nil {
-		defer rr.fileScope.Close()
-	}
-	if rr.cfg.Reads != nil && rr.ResponseCache != nil {
+	defer rr.fileScope.Close()
+	if rr.cfg.Reads != nil {
 		stop := rr.cfg.Reads.Attach(rr.ResponseCache.ImportReporter(rr.key.Pipeline, rr.key.Role))
 		defer stop()
 	}
@@ -338,10 +334,7 @@ func (rr *roleRunner) runInlet() error {
 		g.Go(func() { _ = h.Run(rr.ctx) }) // runs until rr.ctx is done, and only returns its cause
 	}
 	g.Go(rr.preloadOnInput) // runs at most until rr.ctx is done
-	if rr.DeadLettersForSink != nil {
-		return rr.inlet.Run(replayorder.WithDeadLetters(rr.ctx, rr.DeadLettersForSink(rr.key.Pipeline)))
-	}
-	return rr.inlet.Run(rr.ctx)
+	return rr.inlet.Run(replayorder.WithDeadLetters(rr.ctx, rr.DeadLetters.ForSink(rr.key.Pipeline)))
 }
 
 // failOnError fails the pipeline with err, unless err is nil or ctx is done.

@@ -26,8 +26,8 @@ type settingsSnapshots struct {
 }
 
 // adoptFunc returns the function that rebuilds a role with the pipeline's settings (Role.Adopt). It returns nil if the
-// role has no such function or is not configured on this node. It also returns nil for a pipeline with a Home, which is
-// a single node that runs all its roles.
+// role has no such function or is not configured on this node. It also returns nil for a pipeline with a PinnedNode,
+// which is a single node that runs all its roles.
 func (rn *Runner) adoptFunc(p state.Pipeline, r topology.Role) func(topology.Pipeline, topology.Role) (roleconfig.Role, error) {
 	if i := rn.configuredIndex(p, r); i >= 0 && p.PinnedNode == "" {
 		return rn.Roles[i].Adopt
@@ -51,8 +51,7 @@ func (rn *Runner) needsNewSettings(rr *roleRunner, p state.Pipeline, r topology.
 	if !tracked || rr.cfg.Handler == nil || r.Settings == nil || r.SameSettings(snapshots.latest) || r.SameSettings(snapshots.atStart) {
 		return false
 	}
-	// Rebuild the role only to find out whether that works. p.Whole is the pipeline's definition, including any removed
-	// roles and edges that are still draining.
+	// Rebuild the role only to find out whether that works.
 	cfg, err := rn.adoptFunc(p, r)(p.WithDraining(), r)
 	if err == nil {
 		err = rn.checkCompatible(rr.key, r, cfg)
@@ -79,7 +78,6 @@ type startupDeps struct {
 // again, and a record that is still on an old edge would then travel along the new edges as well.
 func (rn *Runner) startupDepsChanged(rr *roleRunner, p state.Pipeline, r topology.Role) bool {
 	prev := rr.deps
-	// p.Ends reports whether some part of the pipeline is draining.
 	if rr.cfg.StartupSettings == nil || p.IsEnding() || prev.version == p.Version && prev.storedPlan == p.PlanFingerprint && !prev.wasDraining {
 		return false
 	}

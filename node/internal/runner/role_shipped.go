@@ -135,7 +135,6 @@ func (sh *shipment) makeSwappable(cfg roleconfig.Role) (_ roleconfig.Role, repla
 // usesShippedRole reports whether this node serves a role from its Spec. That takes precedence over a role of the same
 // name in the node's own pipeline file.
 func (rn *Runner) usesShippedRole(p state.Pipeline, r topology.Role) bool {
-	// p.Home, if set, is the one node that runs the entire pipeline. r.Lacks returns a required tag that this node lacks.
 	return r.Spec != "" && rn.Receive != nil && p.PinnedNode == "" && r.MissingTag(rn.Self) == ""
 }
 
@@ -210,7 +209,6 @@ func (rn *Runner) startShipment(ctx context.Context, p state.Pipeline, r topolog
 		defer sh.releasePrevious()
 		defer sh.unref()
 		for backoff := (wait.Backoff{Min: minFetchRetryDelay, Max: maxFetchRetryDelay}); ctx.Err() == nil; {
-			// p.Whole is the complete pipeline, including the roles that are still draining.
 			maker, release, err := rn.Receive(receiveCtx, p.WithDraining(), r)
 			if err == nil && p.Owner == "" { // A run, which has an Owner, is no service to protect.
 				sh.isLoading.Store(true)

@@ -136,8 +136,6 @@ func (rn *Runner) launchRole(ctx context.Context, built roleconfig.Role, sh *shi
 	// Record what the role has derived from the pipeline, so that it can be restarted if that changes. The role's function
 	// StartupSettings returns a summary of those values.
 	if built.StartupSettings != nil {
-		// Whole returns the pipeline including its draining roles and edges, and Ends reports whether it has any. PlanFingerprint is the
-		// pipeline's stored plan.
 		rr.deps = startupDeps{built.StartupSettings(p.WithDraining()), p.Version, p.PlanFingerprint, p.IsEnding()}
 	}
 	// The new incarnation must not accept links until all those of the previous one have closed.
@@ -202,8 +200,8 @@ func (rn *Runner) setIdleReason(ctx context.Context, key roleconfig.Key, reason 
 func (rn *Runner) makerFor(p state.Pipeline, r topology.Role) func(topology.Pipeline, topology.Role) (roleconfig.Role, error) {
 	i := rn.configuredIndex(p, r)
 	switch {
-	// A pipeline of HTTP workers that register themselves runs entirely on one node, its Home. rn.Process builds the roles
-	// that call those workers.
+	// A pipeline of HTTP workers that register themselves runs entirely on one node, its PinnedNode. rn.Process builds the
+	// roles that call those workers.
 	case p.PinnedNode == rn.Self.ID:
 		return rn.Process
 	case p.PinnedNode != "":
@@ -235,8 +233,8 @@ func (rn *Runner) configuredIndex(p state.Pipeline, r topology.Role) int {
 // checkCompatible returns an error if this node cannot run a role. The role that it has built may be of another kind
 // than r, the node may lack a required tag, or the same tap or sink may be in use for another pipeline.
 func (rn *Runner) checkCompatible(key roleconfig.Key, r topology.Role, built roleconfig.Role) error {
-	// r and built must agree on whether the role is a source of records (Reads), and whether records terminate at it (Ends).
-	// A role with shards is both, because it stores its input and reads its output back.
+	// r and built must agree on whether the role is a source of records, and whether records terminate at it. A role with
+	// shards is both, because it stores its input and reads its output back.
 	if r.Kind.IsSource() != (built.Tap != nil || built.Shard != nil) || r.Kind.IsDestination() != (built.Sink != nil || built.Shard != nil) {
 		return fmt.Errorf("this node has a different kind of role from the cluster's %s", r.Kind)
 	}

@@ -1,24 +1,19 @@
-// Package runner runs a node's share of all pipelines: its roles, and the links that start at them. Programs that use
-// weir do not need this package.
+// Package runner runs a node's share of all pipelines: its roles, and the links that start at them.
 //
 // The runner keeps making what runs on the node match what should run. Its input is the cluster state
 // (state.State), which is the result of applying the Raft log. For each new state, such as the one after
 // "weir apply", Runner.reconcile starts and stops roles, and opens and drains links. In this package "the log" always
 // means the Raft log.
 //
-// The files are grouped by prefix:
+// A running role leaves the reading of its tap to package taps, and the work on each link to package links. The files
+// here are grouped by prefix:
 //
-//	role_*        starting, reconfiguring and stopping one role
-//	tap_*         claiming and reading the partitions of a tap
-//	sink*         running a sink, and deciding whether its file starts empty
-//	state_*       roles with state: their shards and their output
-//	checkpoint_*  storing how far each partition is acked
-//	link_*        accepting links from other nodes
-//	health_*      moving work away from unhealthy nodes
-//	recovery_*    repairs after a cluster recovery has lost log entries
-//	drain*        graceful shutdown
-//	halt*         finishing the calls of slow roles when a run is stopped or fails
-//	report*       status reports
+//	role_*    starting, reconfiguring and stopping one role
+//	sink*     running a sink, and deciding whether its file starts empty
+//	health_*  moving work away from unhealthy nodes
+//	drain*    graceful shutdown
+//	halt*     finishing the calls of slow roles when a run is stopped or fails
+//	report*   status reports
 package runner
 
 import (
@@ -64,33 +59,21 @@ type Config struct {
 	Roles     []roleconfig.Role
 	Consensus *consensus.Consensus
 	Links     *links.Opener
-	Stores    *shardhost.Host  // hosts the shards of roles with state; nil if no role sets Shard
+	Stores    *shardhost.Host  // hosts the shards of roles with state
 	Budget    *datapath.Budget // limits the memory of the records in flight on this node
-	// Files gives roles access to files that travel by reference. If it is nil, no file may exceed a record.
+	// Files gives roles access to files that travel by reference.
 	Files *largefile.Service
 	// Slack returns how much to add to timeouts, because the machine is overloaded and schedules this process late.
 	Slack func() time.Duration
-	// Dead stores a dead letter. If it is nil, the pipeline fails instead.
-	Dead func(context.Context, stream.Letter) error
-	// DeadWaits returns the reason why dead letters of a role cannot be stored yet, or "" if none is waiting.
-	DeadWaits func(pipeline, role string) string
 	// Layout is called with each newly computed layout, which is the set of links that this node takes part in.
 	Layout func(epoch uint64, layout topology.Layout)
-	// DeadBefore returns the dead letters that a role produced before it was restarted, oldest first. It may be nil.
-	DeadBefore func(pipeline, role string) []stream.Letter
-	// DeadLettersForSink returns the view that the sinks of a pipeline have of its dead letters. It may be nil.
-	DeadLettersForSink func(pipeline string) replayorder.DeadLetters
-	// MaxDead is the limit of --max-dead, or nil. DeadExists reports whether a dead letter is stored already, and is
-	// required if MaxDead is set. See dead_limit.go.
-	MaxDead    *uint64
-	DeadExists func(stream.Letter) bool
-	// DeadOfCaller stores a dead letter on the pipeline's caller. The caller is the node inside the command, such as
-	// "weir run", that is running the pipeline.
-	DeadOfCaller func(context.Context, stream.Letter) error
+	// StoresDeadLetters enables dead letters. Without it, a record that a role cannot handle fails its pipeline.
+	StoresDeadLetters bool
+	MaxDead           *uint64 // the limit of --max-dead, or nil; see dead_limit.go
 	// PositionsFile and OwnPipeline are set on a pipeline's caller, and on a node that takes over from another subcommand.
 	// OwnPipeline names the pipeline, and the file stores its read positions. Without the file, only the Raft log has them.
 	PositionsFile, OwnPipeline string
-	// ResponseCache stores the response caches (for `remember`) and the output journals of roles. It may be nil.
+	// ResponseCache stores the response caches (for `remember`) and the output journals of roles.
 	ResponseCache *cachestore.Service
 	// AskLoads asks other nodes how busy the roles of a pipeline are there. It omits the nodes that take longer than wait to
 	// respond.
@@ -102,16 +85,31 @@ type Config struct {
 	Receive func(context.Context, topology.Pipeline, topology.Role) (maker Maker, release func(), err error)
 	// CheckLoad returns why a version of a shipped role cannot start or load on this node. It is set together with Receive.
 	CheckLoad func(context.Context, topology.Pipeline, topology.Role) error
-	// Process builds a role of a pipeline whose roles all run on this one node, which is called the pipeline's Home.
+	// Process builds a role of a pipeline whose roles all run on this one node, the pipeline's PinnedNode.
 	Process func(topology.Pipeline, topology.Role) (roleconfig.Role, error)
 	Hooks   *datapath.Hooks // for the simulator; may be nil
 	Log     *slog.Logger
 }
 
-// nodeEnv holds the configuration and services that all roles and injections of a node share. An injection is a
-// temporary source of records: those that a user sends with the command "weir put", or replayed dead letters.
+// DeadLetters is what roles need from the node's dead-letter service.
+type DeadLetters interface {
+	// Write stores a dead letter, on whichever node keeps those of its pipeline.
+	Write(context.Context, stream.Letter) error
+	// Has reports whether a dead letter is stored already.
+	Has(stream.Letter) bool
+	// WaitsOf returns the reason why dead letters of a role cannot be stored yet, or "" if none is waiting.
+	WaitsOf(pipeline, role string) string
+	// Recent returns the dead letters that a role produced before it was restarted, oldest first.
+	Recent(pipeline, role string) []stream.Letter
+	// ForSink returns the view that the sinks of a pipeline have of its dead letters.
+	ForSink(pipeline string) replayorder.DeadLetters
+}
+
+// nodeEnv holds the configuration and services that all roles of a node share.
 type nodeEnv struct {
 	Config
+	// DeadLetters must be set before Run. It is not in Config, because that service needs Runner.Injections.
+	DeadLetters      DeadLetters
 	Jobs             jobs.WorkTracker // tracks the jobs that this node's roles are working on
 	newDeadLines     atomic.Uint64    // the lines of all roles that were offered to Config.MaxDead
 	TapEnv           *taps.Env        // what the taps of all roles share
@@ -196,10 +194,8 @@ func (rn *Runner) Run(ctx context.Context) (err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	rn.group.Go(func() { rn.checkpoints.Run(ctx) }) // runs until cancel
-	if rn.Stores != nil {
-		rn.group.Go(func() { rn.offerLoop(ctx) }) // runs until cancel
-		rn.group.Go(func() { rn.watchDisk(ctx) }) // runs until cancel
-	}
+	rn.group.Go(func() { rn.offerLoop(ctx) })       // runs until cancel
+	rn.group.Go(func() { rn.watchDisk(ctx) })       // runs until cancel
 	for {
 		changed := rn.Consensus.Changed()
 		s, old := rn.Consensus.State(), rn.lastState
@@ -326,8 +322,8 @@ func (rn *Runner) stopPipeline(p topology.Pipeline, cause error) {
 	}
 }
 
-// stopRemovedRoles cancels the roles that a pipeline no longer has. It cancels all of them if another node has become
-// the pipeline's Home, the one node that serves all its roles.
+// stopRemovedRoles cancels the roles that a pipeline no longer has. It cancels all of them if another node has become the
+// one node that serves all its roles.
 func (rn *Runner) stopRemovedRoles(p topology.Pipeline) {
 	for _, rr := range rn.allRoles() {
 		if rr.key.Pipeline != p.Name || rr.ctx.Err() != nil {

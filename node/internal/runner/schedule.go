@@ -49,7 +49,7 @@ func newRunStartError(p state.Pipeline, cause error) error {
 // buildRole creates a role with factory, and attaches its response cache. In a pipeline with scheduled runs, an error
 // becomes a runStartError.
 func (rn *Runner) buildRole(factory Maker, p state.Pipeline, r topology.Role) (roleconfig.Role, error) {
-	cfg, err := factory(p.WithDraining(), r) // Whole returns the pipeline including the removed roles that are still draining.
+	cfg, err := factory(p.WithDraining(), r)
 	if err == nil {
 		err = rn.attachResponseCache(roleconfig.Key{Pipeline: p.Name, Role: r.Name}, cfg)
 	}
@@ -79,7 +79,7 @@ func (rr *roleRunner) recordRunHadDeadLetter(ctx context.Context) error {
 		return nil
 	}
 	p, _ := rr.Consensus.State().Pipeline(rr.key.Pipeline)
-	// The command stores a deferred failure, called a flaw: the run continues, but is reported as failed when it ends.
+	// The command stores a deferred failure: the run continues, but is reported as failed when it ends.
 	cmd := state.DeferRunFailure(p, state.Failure{Reason: "lines failed: see weir dead list", ExitCode: exitcode.Data})
 	return rr.Consensus.ProposeUntil(ctx, cmd, func(s *state.State) bool {
 		latest, _ := s.Pipeline(p.Name)

@@ -71,9 +71,9 @@ func decidePartition(f partitionFacts) partitionAction {
 		// A tap has the capability Rereads if its finished partitions may get more input. The node checks for that once, or
 		// continually if the input is Watched, which means that the tap keeps waiting for new files.
 		mayGetMore = f.caps.Rereads != nil && (!partition.checkedForInput || f.input.Watched)
-		// If the claim has no read history in Ledger, the check for new input starts from the position, which may be old on this
-		// node. doRefreshPosition records the number of the present claim in staleClaim, and proposes a new one. The position
-		// is up to date once that new claim has arrived.
+		// If the claim has no read history, the check for new input starts from the position, which may be old on this node.
+		// doRefreshPosition records the number of the present claim in firstDoneClaim, and proposes a new one. The position is up
+		// to date once that new claim has arrived.
 		positionMayBeOld = len(c.ReadHistory) == 0 && (partition.firstDoneClaim == 0 || partition.firstDoneClaim == c.Number)
 		sameNodeID       = f.claimInLog && c.Holder == f.self.ID
 		ours             = sameNodeID && c.Boot == f.self.Boot

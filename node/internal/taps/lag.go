@@ -46,10 +46,9 @@ func (t *Reader) measureLags(ctx context.Context) error {
 	var group errgroup.Group
 	group.SetLimit(maxLagConcurrency)
 	for part, c := range claims {
-		// caps holds the tap's optional interfaces. Lags is the one that measures lag. Rereads is set if the tap keeps a read
-		// history.
+		// Lags is the one that measures lag. Rereads is set if the tap keeps a read history.
 		lags := t.caps.Lags
-		// Measure only new input. SkipHistory returns a tap that skips what the partition's read history (Ledger) covers.
+		// Measure only new input. SkipHistory returns a tap that skips what the partition's read history covers.
 		if t.caps.Rereads != nil {
 			lags = connector.TapCapabilitiesOf(t.caps.Rereads.SkipHistory(c.ReadHistory)).Lags
 		}

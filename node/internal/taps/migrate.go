@@ -16,8 +16,8 @@ import (
 
 // Position migration keeps a tap from reading its input again after the user edits its path or pattern. Such an edit
 // gives the tap partitions with new names, while the Raft log still has the claims of the old ones. In this file,
-// "previous" describes a partition, claim or generation from before the edit. Each claim has a read history, the field
-// Ledger, which says what input its generations have read.
+// "previous" describes a partition, claim or generation from before the edit. Each claim has a read history, which says
+// what input its generations have read.
 //
 //  1. The tap finishes the previous partitions that are incomplete, so that their histories cover all that was read.
 //  2. Only then does it claim its own partitions, whose histories are derived from the previous ones.
@@ -26,7 +26,7 @@ import (
 // the higher claim number has read it later.
 //
 // The connector's part of the work is behind the interface connector.PositionMigrator. A role lists the optional
-// capabilities of its tap in the field caps, and caps.Heir is the migrator, or nil if the tap has none.
+// capabilities of its tap in the field caps, and caps.Migrator is the migrator, or nil if the tap has none.
 //
 // A tap or a claim is Shared if all nodes of the role see the same input. Otherwise the input is local to one node, and
 // the log names each partition NODE:PARTITION.
@@ -59,8 +59,8 @@ func (t *Reader) previousClaims(p state.Pipeline) (claims []state.Claim) {
 		return nil
 	}
 	for _, c := range p.Claims {
-		// t.owner is the NODE in the names of this node's local partitions. c.Heir is unrelated to the migrator: it names the
-		// node that took the partition over after a restore from backup.
+		// t.owner is the NODE in the names of this node's local partitions. c.Successor names the node that took the partition
+		// over after a restore from backup.
 		visible := c.Shared || t.caps.Shared || c.Successor == t.owner || strings.HasPrefix(c.Partition, t.owner+":")
 		if c.Role != t.Key.Role || !visible {
 			continue
@@ -175,7 +175,7 @@ func (t *Reader) concludePreviousRead(run *partitionRun, reader stream.HistoryRe
 	case err != nil || !run.source.Stats().Done:
 		return err
 	}
-	// Ledger returns the read history up to the acked position. true says that the generation was read to its end.
+	// true says that the generation was read to its end.
 	history, err := reader.ReadHistory(run.ctx, run.acked.Position, true)
 	if err != nil {
 		return err

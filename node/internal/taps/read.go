@@ -54,7 +54,7 @@ func (t *Reader) startRun(ctx context.Context, run *partitionRun, work func(*par
 //  1. It finds the newest low-water mark, below which all records are acked. The mark may come from the Raft log, from
 //     this node, or from downstream nodes.
 //  2. It opens the partition at that mark, and runs a send.Source that turns each new mark into a checkpoint.
-//  3. When the source stops, it updates the read history, which claims and checkpoints store in their field Ledger.
+//  3. When the source stops, it updates the read history, which claims and checkpoints store.
 //
 // A mark consists of Next, the sequence number of the first unacked record, and Position, where that record starts. If
 // Next is 0, Position is instead where the first record ends, which serves to recognize the input.
@@ -90,8 +90,7 @@ func (t *Reader) readPartition(run *partitionRun) error {
 	}
 	var readerCaps connector.ReaderCapabilities // set once the partition is open
 	checkpoints := &runCheckpoints{proposer: t.Checkpoints, last: checkpoint.Of(t.Key, c, run.acked.Next, run.acked.Position)}
-	// t.caps holds the tap's optional capabilities. A tap with ReadsOnce cannot read a record again, and so has no
-	// checkpoints.
+	// A tap with ReadsOnce cannot read a record again, and so has no checkpoints.
 	if !t.caps.ReadsOnce {
 		cfg.OnLowWater = func(mark wire.LowWater) {
 			run.part.lowWater, run.acked = mark, mark
@@ -147,7 +146,6 @@ func (t *Reader) readPartition(run *partitionRun) error {
 	if cfg.Next == 0 {
 		cfg.Position = nil // The position was the end of the first record, and only served to verify the input.
 	} else {
-		// Sometimes reports branch coverage to the simulator.
 		t.Hooks.Sometimes("a partition is read on")
 		t.Log.Info("resuming a partition from its checkpoint", "role", t.Key.Role, "partition", run.part.name, "next", cfg.Next)
 	}
@@ -275,7 +273,7 @@ func (t *Reader) setBlockedReason(reason string) {
 // downstreamLowWater returns the highest low-water mark that downstream nodes know for a source, if it was read under
 // an earlier claim. It waits up to downstreamMarkTimeout for the links to those nodes.
 func (t *Reader) downstreamLowWater(ctx context.Context, c state.Claim, source uint64) (mark wire.LowWater) {
-	if c.PreviousNumber == 0 { // Before is the number of the previous claim, so there was none.
+	if c.PreviousNumber == 0 { // There was no previous claim.
 		return mark
 	}
 	for range int(downstreamMarkTimeout / linkPollInterval) {
@@ -306,7 +304,6 @@ func (t *Reader) hasEnoughLinks() bool {
 		receivers := slices.DeleteFunc(slices.Clone(s.Roster), func(n topology.Node) bool {
 			return s.Spare(topology.Link{Pipeline: p.Name, Edge: e.Edge, From: t.Self.ID, To: n.ID})
 		})
-		// p.Whole is the pipeline including the roles that an edit has removed, and that are still draining.
 		return e.Links < min(membership.CountServing(p.WithDraining(), e.Edge.To, receivers), enough)
 	})
 }
@@ -427,7 +424,7 @@ func (t *Reader) handleRunEnded(ctx context.Context, run *partitionRun) error {
 // trimOldGenerations deletes the journal entries of a partition's earlier generations, if the role still has the claim c.
 func (t *Reader) trimOldGenerations(ctx context.Context, c state.Claim) {
 	p := t.pipeline()
-	if logged, _ := p.Claim(c.Role, c.Partition); t.ResponseCache != nil && logged.Number == c.Number {
+	if logged, _ := p.Claim(c.Role, c.Partition); logged.Number == c.Number {
 		t.ResponseCache.BeginGeneration(ctx, p.Name, stream.SourceID(p.Name, c.Role, c.Partition), logged.Gen)
 	}
 }

@@ -52,10 +52,10 @@ var (
 	errPositionUnconfirmed = errors.New("the position waits for a leader")
 )
 
-// Reader reads the partitions of one tap role on this node. Its loop lists the partitions, proposes claims for them
-// to the Raft log, and starts a goroutine for each one that this node may read. In this file, "the log" is the Raft log,
-// and a "logged" partition is one that has a claim there. A partitionRun is one attempt to read a partition under one
-// claim. Methods whose names end in Locked need t.mu.
+// Reader reads the partitions of one tap role on this node. Its loop lists the partitions, proposes claims for them to
+// the Raft log, and starts a goroutine for each one that this node may read. In this file, "the log" is the Raft log, and
+// a "logged" partition is one that has a claim there. A partitionRun is one attempt to read a partition under one claim.
+// Methods whose names end in Locked need mu.
 //
 // A partition is shared if all nodes of the role can read it, as with Kafka. The leader then assigns it to one node.
 // Any other partition, such as a local file, is local to one node. t.caps holds the tap's capabilities: whether its
@@ -332,7 +332,6 @@ func (t *Reader) reconcile(ctx context.Context) {
 	t.syncSourcePauseLocked() // pauses or resumes reading, now that leaseExpired may have changed
 	t.mu.Unlock()
 	if changed && expired {
-		// Sometimes reports to the simulator that a rare branch was reached.
 		t.Hooks.Sometimes("a shared partition is not read without a leader")
 		t.Log.Warn("no leader is reachable: pausing shared partitions, since another node may own them", "role", t.Key.Role)
 	}
@@ -378,18 +377,19 @@ func (t *Reader) applyDecisionLocked(ctx context.Context, facts partitionFacts) 
 	case doReadLeaderless:
 		t.Hooks.Sometimes("a partition is read on without a leader")
 		// The position in the cluster state may be out of date. A reader that takes over from an earlier claim, whose number is
-		// in Before, first asks the downstream nodes for their low-water marks. Set Before, so that this reader does so too.
+		// in PreviousNumber, first asks the downstream nodes for their low-water marks. Set it, so that this reader does so too.
 		c.PreviousNumber = c.Number
 		part.run = t.startRun(ctx, &partitionRun{part: part, claim: c, leaderless: true}, t.readPartition)
 	// The partition is finished, but this node may have missed its last checkpoint. A new claim brings the newest position to
-	// all nodes. staleClaim remembers the claim whose position cannot be trusted.
+	// all nodes. firstDoneClaim remembers the claim whose position cannot be trusted.
 	case doRefreshPosition:
 		part.firstDoneClaim = c.Number
 		fallthrough
 	case doClaim:
 		c.Holder = facts.self.ID
 		c.Boot = facts.self.Boot
-		// After a restore from backup, Heir names the node that takes over another node's local partition. That is now this node.
+		// After a restore from backup, Successor names the node that takes over another node's local partition. That is now this
+		// node.
 		if c.Successor != "" {
 			c.Successor = t.owner
 		}
@@ -437,7 +437,7 @@ func (t *Reader) claimFor(p state.Pipeline, part *partitionState) (c state.Claim
 
 // isLeaseExpired reports whether the leader may have given this node's shared partitions to another node.
 func (t *Reader) isLeaseExpired(s *state.State, p state.Pipeline) bool {
-	r, _ := p.WithDraining().Role(t.Key.Role) // Whole includes the roles that are draining.
+	r, _ := p.WithDraining().Role(t.Key.Role)
 	// With "takeover: never" in the pipeline file, the leader does not reassign the partitions of an unresponsive node.
 	if !t.caps.Shared || r.Takeover == topology.TakeoverNever {
 		return false

@@ -16,7 +16,6 @@ import (
 func (t *Reader) receiptsDir() string {
 	s := t.Consensus.State()
 	p, _ := s.Pipeline(t.Key.Pipeline)
-	// p.Whole() is the complete pipeline, including the roles that an edit has removed and that are still draining.
 	if r, _ := p.Role(t.Key.Role); t.DataDir == "" || t.caps.ReadsOnce || r.Jobs != nil || mustResendInOrder(p.WithDraining(), t.Key.Role) {
 		return ""
 	}

@@ -81,7 +81,6 @@ func (t *Reader) switchGeneration(run *partitionRun) error {
 	if t.ReadCtx.Err() != nil {
 		return nil
 	}
-	// Sometimes reports to the simulator that a rare branch was reached.
 	t.Hooks.Sometimes("the output of a shard begins a generation after a recovery")
 	// The first argument is the recovery index to store with the mark.
 	err := t.saveMarkAt(0, run, wire.LowWater{Gen: t.RecoveryIndex, Next: max(run.acked.Next, 1), Position: run.acked.Position})

@@ -72,7 +72,7 @@ func (t *Reader) openUnlessHarmful(run *partitionRun, tap stream.Tap, cfg *send.
 			return errors.Join(err, cfg.Reader.Close())
 		}
 	}
-	if len(replaced.Roles) > 0 && t.MarkReplaced != nil {
+	if len(replaced.Roles) > 0 {
 		replaced.ExceptRecords = currentRecordPrefixes(p, t.Key.Role)
 		if err := t.MarkReplaced(run.ctx, replaced); err != nil {
 			return errors.Join(err, cfg.Reader.Close())

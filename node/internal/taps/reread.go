@@ -11,9 +11,9 @@ import (
 )
 
 // A partition that was read to its end may receive more input, for example when a file grows between two runs. A
-// stream.RereadTap reads that input as a new generation, with its own record IDs. It skips what is in the read history
-// (Claim.Ledger), which the Raft log stores for the earlier generations. A watched partition never finishes: it is
-// polled for new files, and starts a generation whenever there are some.
+// stream.RereadTap reads that input as a new generation, with its own record IDs. It skips what is in the read history,
+// which the Raft log stores for the earlier generations. A watched partition never finishes: it is polled for new files,
+// and starts a generation whenever there are some.
 //
 // In this file, t.caps holds the capabilities of the tap. caps.Rereads is its stream.RereadTap, or nil.
 // caps.Shared means that all nodes of the role see the same partitions. A partitionRun is one attempt to read a
@@ -129,7 +129,6 @@ func (t *Reader) finishGeneration(run *partitionRun, history []byte, checkUnread
 		run.done = err == nil
 		return err
 	}
-	// Sometimes is a coverage marker, by which the simulator checks that its scenarios reach this case.
 	t.Hooks.Sometimes("a finished partition has more input")
 	return t.startGeneration(run, t.nextGenerationID(), history)
 }

@@ -12,7 +12,8 @@ import (
 // In the Raft log, a local partition is named NODE:NAME, where NAME is the tap's own name for it (localName). Nodes may
 // have different names after a restore, so a partition's NODE may no longer exist. Another node whose tap has the same
 // NAME then continues from that partition's checkpoint, and the first to claim it is recorded as its successor
-// (Claim.Heir). If a node with the old name returns, it takes the partition back, and the successor starts one of its own.
+// (Claim.Successor). If a node with the old name returns, it takes the partition back, and the successor starts one of
+// its own.
 func (t *Reader) takeOverRestoredLocked(p state.Pipeline) {
 	// There is nothing to take over if every node can read the tap's partitions (Shared), or if the tap cannot resume
 	// (ReadsOnce). A Reader also reads the results of a role with state. Such a role has an inlet, and is skipped too.

@@ -29,7 +29,7 @@ type deletionCheck struct {
 // just listed, and the server is asked only about those in the log that are missing from it. retireDeleted returns when
 // the cluster state reflects the change, or the attempt has failed. Calls must not be concurrent.
 func (t *Reader) retireDeleted(ctx context.Context, listed []string) {
-	// caps holds the tap's optional capabilities. Deleted asks the server which of some partitions it has deleted.
+	// Deleted asks the server which of some partitions it has deleted.
 	if t.caps.Deleted == nil {
 		return
 	}
@@ -143,7 +143,7 @@ func (t *Reader) awaitsPartitionsLocked() bool {
 // local partition that looks new may be one whose position was lost.
 func (t *Reader) warnIfPositionLost(c state.Claim) {
 	p := t.pipeline()
-	isNew := c.PreviousNumber == 0 && len(c.Position) == 0 && len(c.ReadHistory) == 0 // Before is the previous claim's number, and Ledger the read history.
+	isNew := c.PreviousNumber == 0 && len(c.Position) == 0 && len(c.ReadHistory) == 0
 	// ReadsOnce marks a tap that stores no positions at all. A role with an inlet is no real tap, but emits the output of a
 	// whole-input role.
 	if p.Retired.Forgotten > 0 && isNew && !c.Shared && !t.caps.ReadsOnce && !t.StoresInput {

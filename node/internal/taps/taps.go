@@ -42,7 +42,7 @@ type NodeConfig struct {
 	InputEnded func(ctx context.Context, pipeline, role string) bool
 	// AskInputs sends other nodes the input of a tap, and returns their responses, and the nodes that gave none within timeout.
 	AskInputs func(_ context.Context, _ []topology.NodeID, own InputReport, timeout time.Duration) (map[topology.NodeID]InputReport, []topology.NodeID)
-	// MarkReplaced marks the dead letters of replaced input on all nodes. It may be nil.
+	// MarkReplaced marks the dead letters of replaced input on all nodes.
 	MarkReplaced func(context.Context, dead.Replacement) error
 }
 
@@ -54,7 +54,7 @@ type Env struct {
 	Checkpoints   *checkpoint.Proposer
 	PositionFile  *checkpoint.File // nil if only the log stores positions
 	Holds         *quiesce.Holds
-	ResponseCache *cachestore.Service // stores the output journals of slow roles; may be nil
+	ResponseCache *cachestore.Service // stores the output journals of slow roles
 	Budget        *datapath.Budget
 	Slack         func() time.Duration // how much to add to timeouts, because the machine is overloaded
 	Hooks         *datapath.Hooks      // for the simulator; may be nil

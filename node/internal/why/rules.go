@@ -92,7 +92,6 @@ func (p *pipelineLoad) findBottleneck(status api.Pipeline) api.Limit {
 		{p.blockingRoles, []bottleneckRule{p.checkPaused, p.checkLostInputNode, p.checkNoNode, checkUnhealthyDisk, checkEjectedKeyOwner, checkHungWrite, checkLoading,
 			checkFewSlices}},
 		{candidates, []bottleneckRule{checkLinkMemory, p.checkSaturated, p.checkRateLimit}},
-		// Kind.Reads is true of the sources: taps and whole-input roles.
 		{p.rolesWhere(func(r *roleLoad) bool { return r.isUnderPressure() || r.holdsRecords() || r.Kind.IsSource() }),
 			[]bottleneckRule{checkReportedWait, checkPacketLoss}},
 		{candidates, []bottleneckRule{checkHotKey, checkSlowBranch, checkSenderMemory, checkAllProcessesBusy, checkSlowRecords, checkSlowLink}},

@@ -25,8 +25,8 @@ const (
 
 // onlySeemsBusy reports whether the role is busy with batches, but would receive no more input if it were faster.
 func (r *roleLoad) onlySeemsBusy() bool {
-	// Sinks and whole-input roles store their records in batches; Kind.Ends is true of both. Other roles work in batches if
-	// they have the setting "batch".
+	// Sinks and whole-input roles store their records in batches; Kind.IsDestination is true of both. Other roles work in
+	// batches if they have the setting "batch".
 	isBatching := r.Kind.IsDestination() || r.Kind == topology.KindWhole || r.Settings["batch"] != ""
 	// The role must be busy for a significant fraction of its time on some node. minBlocked only serves as that fraction.
 	return isBatching && len(r.instances) > 0 && r.busiestInstance().busy() >= minBlocked && r.isInputLimited(make(map[*roleLoad]bool))
@@ -60,7 +60,7 @@ func (e *edgeLoad) isLimitedElsewhere(memo map[*roleLoad]bool) bool {
 		return false
 	// The sender waits for this edge, but that alone does not make the edge the limit: a role further upstream may be slower
 	// still, so that the wait costs no throughput. The sender's own input therefore decides. A source of records, for which
-	// Kind.Reads is true, has no input, so its wait does cost throughput.
+	// Kind.IsSource is true, has no input, so its wait does cost throughput.
 	case e.blocked() >= minEdgeBlocked:
 		return !sender.Kind.IsSource() && sender.isInputLimited(memo)
 	case sender.blocked() >= minBlocked: // the sender waits for another branch

@@ -10,8 +10,6 @@
 // If records are waiting and no role is busy, something else is holding them back: a pause, a retry, a key that most
 // records share, memory or the network. measure.go computes the load from the samples, and rules.go has the rules that
 // interpret it.
-//
-// Programs that use weir do not need this package.
 package why
 
 import (

@@ -7,8 +7,8 @@
 //     a role for each name: jobs -> a -> b -> result.
 //  4. Each of those roles calls a processor of its name with POST /process.
 //
-// The registry and the pipelines are in the Raft log, so any node can serve these requests. All roles of such a
-// pipeline run on a single node, which the pipeline's field Home names.
+// The registry and the pipelines are in the Raft log, so any node can serve these requests. All roles of such a pipeline
+// run on a single node, which the pipeline's field PinnedNode names.
 //
 // Run watches the calls to processors that are in progress, and starts a goroutine for each health check. A call runs in
 // the goroutine of its role, and an API handler runs in the goroutine of its request.

@@ -66,24 +66,12 @@ type jobRef struct {
 	attempt int
 }
 
-// RetryAll retries the jobs of a pipeline that are currently in the given state, oldest first. It returns the number of
-// retried jobs, even with an error.
-func (m *Manager) RetryAll(ctx context.Context, pipeline, jobState string) (int, error) {
-	return m.runBulk(ctx, bulkRetry, pipeline, jobState, func(...api.JobsChanged) error { return nil })
-}
-
-// CancelAll cancels the jobs of a pipeline that are currently in the given state. It returns the number of cancelled
-// jobs, even with an error.
-func (m *Manager) CancelAll(ctx context.Context, pipeline, jobState string) (int, error) {
-	return m.runBulk(ctx, bulkCancel, pipeline, jobState, func(...api.JobsChanged) error { return nil })
-}
-
 // runBulk runs op, and calls report after each log entry. It selects the jobs only once, so it terminates even if more
 // jobs keep entering the state. The batch size is halved while the log is out of space, and doubled after a success.
-func (m *Manager) runBulk(ctx context.Context, op bulkOp, pipeline, jobState string, report func(...api.JobsChanged) error) (int, error) {
+func (m *Manager) runBulk(ctx context.Context, op bulkOp, pipeline, jobState string, report func(...api.JobsChanged) error) error {
 	remaining, err := m.selectJobs(ctx, op, pipeline, jobState)
 	if err != nil {
-		return 0, err
+		return err
 	}
 	progress := api.JobsChanged{Of: len(remaining)} // The field Of holds the total, as in "3 of 10 jobs changed".
 	for size, progressAt := maxBulkBatch, time.Now(); len(remaining) > 0; {
@@ -102,11 +90,11 @@ func (m *Manager) runBulk(ctx context.Context, op bulkOp, pipeline, jobState str
 			err = report(progress)
 		}
 		if err != nil {
-			return progress.Changed, err
+			return err
 		}
 	}
 	progress.Done = true
-	return progress.Changed, report(progress)
+	return report(progress)
 }
 
 // selectJobs returns the jobs that a listing would show for the given state, in the order in which op changes them.

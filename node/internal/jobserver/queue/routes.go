@@ -162,8 +162,7 @@ type bulkRequest struct {
 // bulkHandler returns the handler for a bulk retry or cancel, which streams its progress to the client.
 func (m *Manager) bulkHandler(op bulkOp) func(context.Context, *bulkRequest, func(...api.JobsChanged) error) error {
 	return func(ctx context.Context, in *bulkRequest, report func(...api.JobsChanged) error) error {
-		_, err := m.runBulk(ctx, op, in.Pipeline, in.State, report)
-		return err
+		return m.runBulk(ctx, op, in.Pipeline, in.State, report)
 	}
 }
 

@@ -90,7 +90,7 @@ func (rn *Runner) pendingOffers(s *clusterstate.State) (pending []clusterstate.C
 	}
 	diskBroken := rn.Stores.Broken() != nil
 	unavailable := rn.draining.Load() || rn.diskUnhealthy.Load()
-	// The response cache has a shard too. The cluster state lists it as a pseudo-pipeline, s.Answers.
+	// The response cache has a shard too. The cluster state lists it as a pseudo-pipeline, s.ResponseCache.
 	if s.ResponseCache != nil {
 		h, isHost := s.ResponseCache.Host(clusterstate.ResponseCacheName, rn.Self.ID)
 		leaving := unavailable || diskBroken
@@ -117,8 +117,8 @@ func (rn *Runner) pendingOffers(s *clusterstate.State) (pending []clusterstate.C
 func (rn *Runner) pruneOffersLocked(s *clusterstate.State) {
 	maps.DeleteFunc(rn.shardOffers, func(key roleconfig.Key, _ uint64) bool {
 		p, _ := s.Pipeline(key.Pipeline)
-		r, _ := p.WithDraining().Role(key.Role) // Whole returns the pipeline including its draining roles.
-		// Every role with state has the kind KindWhole, a name that is unrelated to the method Whole.
+		r, _ := p.WithDraining().Role(key.Role)
+		// Every role with state has the kind KindWhole.
 		return r.Kind != topology.KindWhole || p.Spooled(key.Role) || !p.WithDraining().ServedBy(rn.Self, key.Role)
 	})
 }
@@ -132,7 +132,7 @@ func (rn *Runner) awaitShardsMoved(ctx context.Context) {
 		s := rn.Consensus.State()
 		// Wait briefly for the offers that mark this node as leaving. Until they are in the log, the leader may assign the node
 		// more shards.
-		leaveOfferPending := rn.Stores != nil && len(s.Roster) > 1 && time.Since(progressAt) < maxOfferRetryDelay && len(rn.pendingOffers(s)) > 0
+		leaveOfferPending := len(s.Roster) > 1 && time.Since(progressAt) < maxOfferRetryDelay && len(rn.pendingOffers(s)) > 0
 		// HandsOver reports whether the node still has a replica that could move.
 		if !membership.IsCurrent(s, rn.Self) || !leaveOfferPending && !s.HandsOver(rn.Self.ID) {
 			return

@@ -12,10 +12,7 @@ import (
 // role journals its outputs so that a redelivered record does not repeat its call. Records before a committed checkpoint
 // are never read again, so their entries can be deleted.
 func (cfg Config) checkpointAndTrimJournals(ctx context.Context, cmd state.Command) error {
-	err := cfg.Consensus.Propose(ctx, cmd)
-	// cfg.Answers is the node's store for the outputs of slow roles. It holds both the response cache and the output
-	// journals, but only the journals are trimmed here.
-	if err != nil || cfg.ResponseCache == nil {
+	if err := cfg.Consensus.Propose(ctx, cmd); err != nil {
 		return err
 	}
 	for _, cp := range cmd.Checkpoints {
