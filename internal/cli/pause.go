@@ -9,8 +9,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"weir/internal/base/terminal"
-	"weir/internal/cluster/runmonitor"
 	"weir/internal/failure/exitcode"
+	"weir/internal/run/runmonitor"
 	"weir/node/api"
 )
 

@@ -8,10 +8,10 @@ import (
 	"unicode/utf8"
 
 	"weir/internal/base/terminal"
-	"weir/internal/cluster/runmonitor"
 	"weir/internal/connector/kinds"
 	"weir/internal/pipefile"
 	"weir/internal/run"
+	"weir/internal/run/runmonitor"
 	"weir/node/api"
 )
 

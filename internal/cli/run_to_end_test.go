@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"weir/internal/failure/exitcode"
-	"weir/node"
+	"weir/internal/run/runmonitor"
 	"weir/node/api"
 )
 
@@ -79,7 +79,7 @@ func TestRunToEnd(t *testing.T) {
 				if tt.interrupt > 0 {
 					time.AfterFunc(tt.interrupt, func() { cancel(exitcode.ErrInterrupted) })
 				}
-				err := attachExitCode(node.RunToEnd(ctx, n, "p", 20*time.Millisecond, nil))
+				err := attachExitCode(runmonitor.RunToEnd(ctx, n, "p", 20*time.Millisecond, nil))
 				code, text := exitcode.OK, ""
 				var coded *exitcode.Error
 				if errors.As(err, &coded) {

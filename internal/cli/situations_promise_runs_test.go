@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"weir/internal/cluster/runmonitor"
 	"weir/internal/failure/exitcode"
+	"weir/internal/run/runmonitor"
 	"weir/internal/servertest"
 	"weir/node/api"
 )

@@ -11,11 +11,12 @@ import (
 
 	"weir/internal/assemble"
 	"weir/internal/cluster/callerdir"
-	"weir/internal/cluster/runmonitor"
 	"weir/internal/connector/kinds"
 	"weir/internal/connector/text"
 	"weir/internal/failure/exitcode"
 	"weir/internal/plan"
+	"weir/internal/run/runmonitor"
+	runrunmonitor "weir/internal/run/runmonitor"
 	"weir/node"
 	"weir/node/api"
 	"weir/topology"
@@ -93,7 +94,7 @@ func (cfg Config) roleNames() []string {
 func watchPipeline(ctx context.Context, src runmonitor.StatusSource, pipeline string, onStatus runmonitor.StatusHandler) error {
 	p, err := runmonitor.Watch(ctx, src, pipeline, onStatus)
 	if p.State == "failed" {
-		return &node.FailedError{Pipeline: p}
+		return &runrunmonitor.FailedError{Pipeline: p}
 	}
 	return err
 }

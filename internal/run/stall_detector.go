@@ -7,9 +7,9 @@ import (
 	"strings"
 	"time"
 
-	"weir/internal/cluster/runmonitor"
 	"weir/internal/failure/exitcode"
 	"weir/internal/failure/reasoncode"
+	"weir/internal/run/runmonitor"
 	"weir/node/api"
 	"weir/topology"
 )

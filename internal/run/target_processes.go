@@ -7,7 +7,7 @@ import (
 	"syscall"
 	"time"
 
-	"weir/internal/cluster/runmonitor"
+	"weir/internal/run/runmonitor"
 	"weir/internal/run/supervisor"
 	"weir/node/api"
 )

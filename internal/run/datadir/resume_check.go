@@ -18,11 +18,11 @@ import (
 	"path/filepath"
 	"slices"
 
-	"weir/internal/cluster/runmonitor"
 	"weir/internal/failure/exitcode"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
 	"weir/internal/plan/rerun"
+	"weir/internal/run/runmonitor"
 	"weir/node/api"
 )
 

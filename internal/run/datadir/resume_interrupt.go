@@ -4,7 +4,7 @@ import (
 	"maps"
 	"slices"
 
-	"weir/internal/cluster/runmonitor"
+	"weir/internal/run/runmonitor"
 	"weir/node/api"
 )
 

@@ -11,13 +11,13 @@ import (
 	"weir/internal/assemble"
 	"weir/internal/base/atomicfile"
 	"weir/internal/base/glob"
-	"weir/internal/cluster/runmonitor"
 	"weir/internal/connector/kinds"
 	"weir/internal/failure/exitcode"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
 	"weir/internal/plan/rerun"
-	"weir/node"
+	"weir/internal/run/runmonitor"
+	runrunmonitor "weir/internal/run/runmonitor"
 	"weir/node/api"
 )
 
@@ -257,7 +257,7 @@ func (d *Dir) EndRun(outcome RunOutcome, err error) error {
 	// take it, because in the others that status may be out of date.
 	usedByStatus := usedRoles(d.plan, d.previous.retainedRoles(*next.PlanFingerprint, d.previous.Used), outcome.Status)
 	readInput := runmonitor.PipelineOf(outcome.Status, d.plan.Pipeline().Name).RecordsIn > 0
-	_, pipelineFailed := errors.AsType[*node.FailedError](err)
+	_, pipelineFailed := errors.AsType[*runrunmonitor.FailedError](err)
 	exitErr, hasCode := errors.AsType[*exitcode.Error](err)
 	configError := hasCode && exitErr.Code == exitcode.Config || exitcode.FromProcessError(err) == exitcode.Config
 	switch {

@@ -12,6 +12,7 @@ import (
 	"weir/internal/connector/text"
 	"weir/internal/pipefile"
 	"weir/internal/run"
+	"weir/internal/run/runmonitor"
 	"weir/internal/specfile"
 	"weir/node"
 	"weir/stream"
@@ -74,7 +75,7 @@ func (r *parallelRun) runOnCluster(ctx context.Context, w *orderedWriter) error 
 	localRoles := []node.Role{{Name: p.Name + "/input", Tap: r}, {Name: p.Name + "/write", Sink: w}}
 	// Hasty makes an interrupt abort the run, without draining the records in flight.
 	err := run.Run(ctx, run.Config{Pipeline: p, Node: node.Config{Roles: localRoles, Memory: r.cfg.Memory, Log: r.cfg.Log}, Hasty: true}, cluster)
-	if failed, ok := errors.AsType[*node.FailedError](err); ok { // Strip the role's name, which the user has never seen.
+	if failed, ok := errors.AsType[*runmonitor.FailedError](err); ok { // Strip the role's name, which the user has never seen.
 		failed.Pipeline.Reason = strings.TrimPrefix(failed.Pipeline.Reason, "role "+commandRoleName+": ")
 	}
 	return err

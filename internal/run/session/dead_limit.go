@@ -7,11 +7,11 @@ import (
 	"fmt"
 	"slices"
 
-	"weir/internal/cluster/runmonitor"
 	"weir/internal/dead"
 	"weir/internal/failure/exitcode"
 	"weir/internal/plan"
 	"weir/internal/run/datadir"
+	"weir/internal/run/runmonitor"
 	"weir/node/api"
 	"weir/topology"
 )

@@ -14,11 +14,11 @@ import (
 	"time"
 
 	"weir/internal/assemble"
-	"weir/internal/cluster/runmonitor"
 	"weir/internal/failure/exitcode"
 	"weir/internal/plan"
 	"weir/internal/run"
 	"weir/internal/run/datadir"
+	"weir/internal/run/runmonitor"
 	"weir/internal/state/cachestore"
 	"weir/internal/worker/function"
 	"weir/node/api"

@@ -18,13 +18,14 @@ import (
 	"time"
 
 	"weir/internal/cluster/callerdir"
-	"weir/internal/cluster/runmonitor"
 	"weir/internal/connector/kinds"
 	"weir/internal/failure/exitcode"
 	"weir/internal/failure/reasoncode"
 	"weir/internal/plan"
 	"weir/internal/plan/rerun"
 	"weir/internal/run/datadir"
+	"weir/internal/run/runmonitor"
+	runrunmonitor "weir/internal/run/runmonitor"
 	"weir/internal/run/supervisor"
 	"weir/node"
 	"weir/node/api"
@@ -300,7 +301,7 @@ func (s *Session) finishRun(out supervisor.Outcome) error {
 	replayErr := s.replay.finish(&stats, s.Verb.Notify)
 	p := runmonitor.PipelineOf(st, s.Name)
 	// The run fails if the taps have skipped files that they could not read.
-	unreadErr := node.Unreadable(p)
+	unreadErr := runrunmonitor.Unreadable(p)
 	s.outcome.AllFailed = s.hasAllFailed(st, stats) && !s.hasAllowedDead()
 	publishErr := s.endRebuild(s.outcome.Complete && unreadErr == nil && !s.outcome.AllFailed && !s.Dir.HasSuspectResults())
 	fileTableErr := s.applyFileTable(&stats)

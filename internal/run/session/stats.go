@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
-	"weir/internal/cluster/runmonitor"
 	"weir/internal/run/datadir"
+	"weir/internal/run/runmonitor"
 	"weir/internal/run/supervisor"
 	"weir/node/api"
 	"weir/topology"

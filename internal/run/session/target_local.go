@@ -12,11 +12,11 @@ import (
 	"time"
 
 	"weir/internal/base/platform"
-	"weir/internal/cluster/runmonitor"
 	"weir/internal/failure/exitcode"
 	"weir/internal/plan"
 	"weir/internal/run"
 	"weir/internal/run/datadir"
+	"weir/internal/run/runmonitor"
 	"weir/internal/run/supervisor"
 	"weir/internal/state/cachestore"
 	"weir/node"

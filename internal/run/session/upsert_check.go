@@ -7,11 +7,11 @@ import (
 	"slices"
 
 	"weir/internal/assemble"
-	"weir/internal/cluster/runmonitor"
 	"weir/internal/connector"
 	"weir/internal/connector/kinds"
 	"weir/internal/failure/exitcode"
 	"weir/internal/plan/rerun"
+	"weir/internal/run/runmonitor"
 	"weir/internal/state/upsertcheck"
 	"weir/node/api"
 	"weir/stream"

@@ -4,9 +4,9 @@ import (
 	"context"
 	"slices"
 
-	"weir/internal/cluster/runmonitor"
 	"weir/internal/failure/exitcode"
-	"weir/node"
+	"weir/internal/run/runmonitor"
+	runrunmonitor "weir/internal/run/runmonitor"
 	"weir/node/api"
 )
 
@@ -82,7 +82,7 @@ func (s *Supervisor) onFinalStatus(st api.Status, err error) {
 			s.Grace = cleanGracePeriod
 		}
 		if p.State == "failed" {
-			s.stop(&node.FailedError{Pipeline: p})
+			s.stop(&runrunmonitor.FailedError{Pipeline: p})
 		}
 	}
 	s.advanceDrain()

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
-	"weir/internal/cluster/runmonitor"
 	"weir/internal/plan"
+	"weir/internal/run/runmonitor"
 	"weir/node/api"
 )
 

@@ -1,4 +1,4 @@
-package node
+package runmonitor
 
 import (
 	"context"
@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"time"
 
-	"weir/internal/cluster/runmonitor"
 	"weir/node/api"
 )
 
@@ -76,7 +75,7 @@ func RunToEnd(ctx context.Context, n runnable, pipeline string, interval time.Du
 		defer close(stopped)
 		runErr = n.Run(ctx)
 	}()
-	source := runmonitor.StatusSource{Status: n.Status, Ended: stopped}
+	source := StatusSource{Status: n.Status, Ended: stopped}
 	// Pause returns the delay before the next poll.
 	source.Pause = func(sinceLogChange time.Duration) time.Duration {
 		return min(max(sinceLogChange/pollBackoffDivisor, minPollInterval), interval)
@@ -84,9 +83,9 @@ func RunToEnd(ctx context.Context, n runnable, pipeline string, interval time.Du
 	if n, ok := n.(observable); ok {
 		source.Changed, source.Audit = n.StateChanged, n.Audit
 	}
-	p, err := runmonitor.Watch(ctx, source, pipeline, onStatus)
+	p, err := Watch(ctx, source, pipeline, onStatus)
 	switch {
-	case errors.Is(err, runmonitor.ErrStoppedEarly): // The node stopped by itself, or is draining because ctx is done.
+	case errors.Is(err, ErrStoppedEarly): // The node stopped by itself, or is draining because ctx is done.
 		<-stopped
 		return errors.Join(runErr, context.Cause(ctx))
 	case p.State == "failed":
