@@ -1,18 +1,13 @@
-// Package parquet converts the rows of Parquet files into JSON lines, and JSON lines into Parquet files. For
-// `records: table`, it also splits files into slices and joins those again, which DESIGN.md describes.
+// Package parquet converts the rows of Parquet files into JSON lines (Reader), and JSON lines into Parquet files (NewEncoding).
 //
-// A Parquet file divides its rows into row groups. Each column of a row group is stored as a column chunk, which is a
-// sequence of compressed pages. A page has the column's values, along with small integers, called levels, that record
-// where nulls and list boundaries occur. The file ends in a footer with the metadata. Data flows through these types:
+//	reading: file ──> pqfile.ColumnReader (levels, values) ──> pqfile.Node (nesting) ──> Reader
+//	writing: line ──> rowBuffer (levels, values), guided by a tree of coltype.Field ──> file
 //
-//	reading: file ──> chunkReader (pages) ──> ColumnReader (levels, values) ──> Node (nesting) ──> Reader
-//	writing: line ──> rowBuffer (levels, values), guided by a tree of fieldSchema ──> file
+// Package coltype has the types of columns, and pqfile the file format. For `records: table`, a Reader outputs slices instead of
+// lines. Package pqslice makes and joins those, which DESIGN.md describes.
 //
-// The package takes the metadata types and the encodings from parquet-go, but neither its file reader nor its writer.
-// That reader allocates whatever a damaged file claims to need, and a damaged LZ4 page makes it allocate until the
-// process dies. That writer cannot roll back a row that turns out not to fit the schema.
-//
-// The package opens no files and starts no goroutines.
+// The writer is weir's own, because that of parquet-go cannot roll back a row that turns out not to fit the schema. None of these
+// packages opens a file or starts a goroutine.
 package parquet
 
 import (

@@ -23,7 +23,7 @@ func TestNamedRangeIndexIsRead(t *testing.T) {
 		t.Fatal(err)
 	}
 	meta.KeyValueMetadata = []format.KeyValue{
-		{Key: pqslice.pandasKey, Value: `{"columns":[],"index_columns":[{"kind":"range","name":"id","start":40,"stop":0,"step":-10}]}`},
+		{Key: "pandas", Value: `{"columns":[],"index_columns":[{"kind":"range","name":"id","start":40,"stop":0,"step":-10}]}`},
 	}
 	file := taptest.Must(pqfile.AppendFooter(joined.Bytes()[:footerOffset], meta))
 	secondGroup := meta.RowGroups[1].Columns[0].MetaData.DataPageOffset

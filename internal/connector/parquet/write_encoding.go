@@ -126,19 +126,19 @@ func (e *fileEncoding) addToSchema(field *outputField, path []string, lv pqfile.
 		for i, f := range field.children {
 			field.indexByName[f.Name] = i
 			f.displayPath = field.displayPath + fieldpath.JQSelector(f.Name)
-			e.addToSchema(f, append(path, f.Name), pqfile.Levels{lv.Def + 1, lv.Rep})
+			e.addToSchema(f, append(path, f.Name), pqfile.Levels{Def: lv.Def + 1, Rep: lv.Rep})
 		}
 	case coltype.KindList:
 		e.schema = append(e.schema, format.SchemaElement{Name: "list", RepetitionType: thrift.New(format.Repeated), NumChildren: thrift.New[int32](1)})
 		field.children[0].displayPath = field.displayPath + "[]"
-		e.addToSchema(field.children[0], append(path, "list", "element"), pqfile.Levels{lv.Def + 2, lv.Rep + 1})
+		e.addToSchema(field.children[0], append(path, "list", "element"), pqfile.Levels{Def: lv.Def + 2, Rep: lv.Rep + 1})
 	case coltype.KindMap:
 		e.schema = append(e.schema, format.SchemaElement{Name: "key_value", RepetitionType: thrift.New(format.Repeated), NumChildren: thrift.New[int32](2)})
 		key, value := field.children[0], field.children[1]
 		key.displayPath, value.displayPath = "a key of "+field.displayPath, field.displayPath+"[]"
-		e.addToSchema(key, append(path, "key_value", "key"), pqfile.Levels{lv.Def + 1, lv.Rep + 1})
+		e.addToSchema(key, append(path, "key_value", "key"), lv.InList())
 		e.schema[key.id].RepetitionType = thrift.New(format.Required)
-		e.addToSchema(value, append(path, "key_value", "value"), pqfile.Levels{lv.Def + 2, lv.Rep + 1})
+		e.addToSchema(value, append(path, "key_value", "value"), pqfile.Levels{Def: lv.Def + 2, Rep: lv.Rep + 1})
 	default:
 		typ := element.Type.V
 		hasBounds := typ == format.Int32 && field.Kind != coltype.KindUInteger || typ == format.Int64 && field.Kind != coltype.KindUBigint

@@ -87,7 +87,7 @@ func TestInputTypeChangesNoValue(t *testing.T) {
 
 func TestInputMayHaveMoreColumnsThanAreInferred(t *testing.T) {
 	var columns, members []string
-	for i := range coltype.maxInferredFields + 1 {
+	for i := range maxInferredFields + 1 {
 		columns, members = append(columns, fmt.Sprintf("c%d tinyint", i)), append(members, fmt.Sprintf(`"c%d":1`, i))
 	}
 	row := "{" + strings.Join(members, ",") + "}"

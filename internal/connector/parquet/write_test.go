@@ -14,6 +14,9 @@ import (
 	"weir/stream"
 )
 
+// maxInferredFields equals the limit of package coltype.
+const maxInferredFields = 2000
+
 func inferredEncoding(lines ...string) connector.FileEncoding {
 	e := NewEncoding(nil)
 	var first [][]byte
@@ -103,7 +106,7 @@ func TestDeclaredTypes(t *testing.T) {
 func TestInferenceLosesNothing(t *testing.T) {
 	deep := strings.Repeat("[", 300) + strings.Repeat("]", 300)
 	wide := `{"k":0`
-	for i := range coltype.maxInferredFields + 1 {
+	for i := range maxInferredFields + 1 {
 		wide += fmt.Sprintf(`,"k%d":1`, i)
 	}
 	for _, values := range [][]string{{"18446744073709551615"}, {"{}"}, {"[]"}, {"null"}, {deep}, {wide + "}"}} {

@@ -16,6 +16,7 @@ var ZstdEncoder = sync.OnceValue(func() *zstd.Encoder {
 	return e
 })
 
+// PackBits appends booleans, which have one byte each, as single bits.
 func PackBits(dst, booleans []byte) []byte {
 	for i, b := range booleans {
 		if i%8 == 0 {

@@ -1,3 +1,12 @@
+// Package pqfile decodes the Parquet file format, and has the parts of it that all of weir's writers share.
+//
+// A Parquet file divides its rows into row groups. Each column of a row group is stored as a column chunk, which is a sequence of
+// compressed pages. A page has the column's values, along with small integers, called levels, that record where nulls and list
+// boundaries occur. The file ends in a footer with the metadata. ReadFooter decodes that, a ColumnReader is a cursor over one
+// chunk, and a tree of Nodes assembles the JSON of a row from those cursors.
+//
+// The package takes the metadata types and the encodings from parquet-go, but not its file reader. That allocates whatever a
+// damaged file claims to need, and a damaged LZ4 page makes it allocate until the process dies.
 package pqfile
 
 import (
@@ -122,6 +131,7 @@ func RecoverAsError(err *error) {
 	}
 }
 
+// SectionOf presents data as a file.
 func SectionOf(data []byte) *io.SectionReader {
 	return io.NewSectionReader(bytes.NewReader(data), 0, int64(len(data)))
 }
@@ -130,8 +140,10 @@ func SectionOf(data []byte) *io.SectionReader {
 // number in it is that of the file layout. Parquet readers ignore a file's statistics if the mark has no version number.
 const CreatedBy = "weir version 1.0.0"
 
+// ErrForeignFile rejects an existing file whose metadata a sink could not preserve.
 var ErrForeignFile = text.BadDataErrorf("weir adds rows only to a complete Parquet file of its own: move it away, or put {n} in the name")
 
+// ErrFileFull reports that a footer would exceed what readers accept.
 var ErrFileFull = text.BadDataErrorf("the Parquet file has no room for more row groups: put {n} in the name")
 
 // MinAppendInPlaceBytes is the smallest file that is appended to in place. Copying a smaller one costs about as much as

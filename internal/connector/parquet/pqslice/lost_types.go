@@ -152,7 +152,7 @@ func (f *tableField) adoptTraits(s *coltype.Field) {
 	}
 	if s.Arrow.Extension != "" {
 		metadata, _ := base64.StdEncoding.DecodeString(s.Arrow.ExtensionMetadata) // traits has encoded it.
-		f.arrow.metadata = []pqfile.KeyValue{{extensionMetadataKey, string(metadata)}, {extensionNameKey, s.Arrow.Extension}}
+		f.arrow.metadata = []pqfile.KeyValue{{Key: extensionMetadataKey, Value: string(metadata)}, {Key: extensionNameKey, Value: s.Arrow.Extension}}
 	}
 	for i := range min(len(f.children), len(s.Fields)) {
 		f.children[i].adoptTraits(s.Fields[i])

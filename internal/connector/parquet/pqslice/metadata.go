@@ -91,7 +91,7 @@ func (s *tableSchema) currentMetadata() []pqfile.KeyValue {
 			return
 		}
 		if pairs = slices.DeleteFunc(pairs, func(p pqfile.KeyValue) bool { return p.Key == key }); len(after) > 0 {
-			pairs = sortedByKey(append(pairs, pqfile.KeyValue{key, string(marshalVerbatim(value))}))
+			pairs = sortedByKey(append(pairs, pqfile.KeyValue{Key: key, Value: string(marshalVerbatim(value))}))
 		}
 	}
 	geo, features := geoMetadata{s.geo, jsonObject{}}, featuresMetadata{}

@@ -17,6 +17,7 @@ type ValueBuffer struct {
 	Offsets []uint32 // has one more element than there are values
 }
 
+// Count returns the number of values.
 func (v *ValueBuffer) Count() int {
 	if v.Width > 0 {
 		return len(v.Data) / v.Width
@@ -24,6 +25,7 @@ func (v *ValueBuffer) Count() int {
 	return max(0, len(v.Offsets)-1)
 }
 
+// ValueAt returns the value with the index i, without copying it.
 func (v *ValueBuffer) ValueAt(i int) []byte {
 	if v.Width > 0 {
 		return v.Data[i*v.Width:][:v.Width]

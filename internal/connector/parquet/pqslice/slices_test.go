@@ -3,6 +3,7 @@ package pqslice
 import (
 	"bytes"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -14,7 +15,6 @@ import (
 	"github.com/parquet-go/parquet-go/format"
 
 	"weir/internal/connector"
-	"weir/internal/connector/parquet"
 	"weir/internal/connector/parquet/coltype"
 	"weir/internal/connector/parquet/pqfile"
 	"weir/internal/connector/taptest"
@@ -25,7 +25,7 @@ import (
 
 // declaredFile returns a file with the given lines. columns has the form "name type; name type".
 func declaredFile(t testing.TB, columns string, lines ...string) []byte {
-	return parquet.encodeFile(t, parquet.NewEncoding(parseTestColumns(columns)).NewRowBuffer(), lines...)
+	return encodeFile(t, NewEncoding(parseTestColumns(columns)).NewRowBuffer(), lines...)
 }
 
 func parseTestColumns(text string) (columns []connector.Column) {
@@ -66,9 +66,9 @@ func dictionaryFile(dictionary arrowDictionary, values []string, indexes ...uint
 }
 
 // split returns the slices of a file.
-func split(file []byte, in parquet.Input) (all [][]byte, _ error) {
+func split(file []byte, in Input) (all [][]byte, _ error) {
 	in.File, in.Size, in.Name = bytes.NewReader(file), int64(len(file)), "f"
-	frames, err := io.ReadAll(io.LimitReader(parquet.NewReader(in), 8*tableslice.MaxBytes))
+	frames, err := io.ReadAll(io.LimitReader(NewReader(in), 8*tableslice.MaxBytes))
 	for len(frames) > 0 {
 		n := len(text.StartSliceFrame(nil)) + int(binary.LittleEndian.Uint64(frames)) + 1
 		all, frames = append(all, text.SliceInFrame(frames[:n])), frames[n:]
@@ -112,7 +112,7 @@ func joinSeparately(e connector.SliceEncoding, slices ...[]byte) (file []byte, _
 	return file, nil
 }
 
-func newSliceSink() connector.SliceEncoding { return parquet.NewSliceEncoding(SinkOptions{}) }
+func newSliceSink() connector.SliceEncoding { return NewSliceEncoding(SinkOptions{}) }
 
 func schemaOf(file []byte) *tableSchema {
 	schema, _, _ := openTable(pqfile.SectionOf(file), "")
@@ -127,26 +127,35 @@ func footerOf(file []byte) *tableFooter {
 // sampleFile returns a file with several pages in each column, which end at different rows.
 func sampleFile(t testing.TB, rows int) []byte {
 	random := rand.New(rand.NewPCG(1, 2))
-	b := parquet.NewEncoding(parseTestColumns("id bigint; ok boolean; s text; l struct(a integer[], b double)[]")).NewRowBuffer().(*parquet.rowBuffer)
+	var lines []string
 	for i := range rows {
 		list := []string{"null", "[]", "[null]", `[{"a":[]},{"a":[1,null,3],"b":0.5}]`}[random.IntN(4)]
-		if err := b.Add(fmt.Appendf(nil, `{"id":%d,"ok":%v,"s":"%s","l":%s}`, i, i%3 == 0, strings.Repeat("x", i%9), list)); err != nil {
-			t.Fatal(err)
-		}
-		if k := random.IntN(100); k < len(b.columns) {
-			b.writer.flushPage(b.leafColumns[k], &b.columns[k])
-		}
+		lines = append(lines, fmt.Sprintf(`{"id":%d,"ok":%v,"s":"%s","l":%s}`, i, i%3 == 0, strings.Repeat("x", i%9), list))
 	}
-	return taptest.Must(b.Finish())
+	schema, parts, _ := openTable(pqfile.SectionOf(declaredFile(t, "id bigint; ok boolean; s text; l struct(a integer[], b double)[]", lines...)), "")
+	part := parts[0]
+	for _, leaf := range schema.leaves() {
+		b, c := newChunkBuilder(leaf, tableslice.MaxBytes), taptest.Must(part.newCursor(leaf))
+		for range rows {
+			if err := c.copyRows(b, 1); err != nil {
+				t.Fatal(err)
+			}
+			if random.IntN(100) == 0 {
+				b.flushPage()
+			}
+		}
+		part.chunks[leaf.chunkIndex] = b.finish()
+	}
+	return taptest.Must(encodeTable(schema, part))
 }
 
 func TestNamedRangeIndexBecomesColumn(t *testing.T) {
 	file := withSchema(declaredFile(t, "a bigint", `{"a":1}`, `{"a":2}`, `{"a":3}`), func(s *tableSchema) {
 		s.adoptPandasMetadata(`{"columns":[{"name":"a"}],"index_columns":[{"kind":"range","name":"id","start":9,"stop":4,"step":-2}]}`)
 	})
-	parts := taptest.Must(split(file, parquet.Input{SliceRows: 2}))
+	parts := taptest.Must(split(file, Input{SliceRows: 2}))
 	joined := taptest.Must(flush(newSliceSink(), parts[1], parts[0]))
-	parquet.wantLines(t, joined, `{"a":3,"id":5}`, `{"a":1,"id":9}`, `{"a":2,"id":7}`)
+	wantLines(t, joined, `{"a":3,"id":5}`, `{"a":1,"id":9}`, `{"a":2,"id":7}`)
 	if got := string(schemaOf(joined).pandas["index_columns"]); got != `["id"]` {
 		t.Errorf("the index is %s, want the column id", got)
 	}
@@ -157,7 +166,7 @@ func TestUnknownLogicalTypeSurvives(t *testing.T) {
 	file := rewritten(declaredFile(t, "v blob", `{"v":"a"}`, `{"v":"b"}`), func(f *tableFooter) {
 		f.Schema[1].LogicalType, f.Schema[1].FieldID = future, thrift.New[int32](0)
 	})
-	joined := taptest.Must(flush(newSliceSink(), taptest.Must(split(file, parquet.Input{SliceRows: 1}))...))
+	joined := taptest.Must(flush(newSliceSink(), taptest.Must(split(file, Input{SliceRows: 1}))...))
 	if got, want := footerOf(joined).Schema[1], footerOf(file).Schema[1]; got != want {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
@@ -181,9 +190,9 @@ func TestLegacyListIsJoinedWithStandardOne(t *testing.T) {
 		f.Schema = []tableElement{f.Schema[0], f.Schema[3]}
 		f.Schema[1].Repetition = thrift.New(format.Repeated)
 	})
-	parts := taptest.Must(split(legacy, parquet.Input{SliceRows: 1}))
-	parquet.wantLines(t, parts[0], `{"v":[7,8]}`)
-	parquet.wantLines(t, taptest.Must(flush(newSliceSink(), append(parts, standard)...)), `{"v":[7,8]}`, `{"v":[]}`, `{"v":[1,null]}`, `{"v":null}`)
+	parts := taptest.Must(split(legacy, Input{SliceRows: 1}))
+	wantLines(t, parts[0], `{"v":[7,8]}`)
+	wantLines(t, taptest.Must(flush(newSliceSink(), append(parts, standard)...)), `{"v":[7,8]}`, `{"v":[]}`, `{"v":[1,null]}`, `{"v":null}`)
 }
 
 func TestCategoriesKeepTheirOrder(t *testing.T) {
@@ -197,9 +206,9 @@ func TestCategoriesKeepTheirOrder(t *testing.T) {
 		return string(c.reader.Dictionary.Data)
 	}
 	for dictionary, want := range map[arrowDictionary]string{narrow: "zba", {}: "ab"} {
-		parts := taptest.Must(split(dictionaryFile(dictionary, []string{"z", "b", "a"}, 2, 1, 2), parquet.Input{SliceRows: 1}))
+		parts := taptest.Must(split(dictionaryFile(dictionary, []string{"z", "b", "a"}, 2, 1, 2), Input{SliceRows: 1}))
 		joined := taptest.Must(flush(newSliceSink(), parts...))
-		parquet.wantLines(t, joined, `{"v":"a"}`, `{"v":"b"}`, `{"v":"a"}`)
+		wantLines(t, joined, `{"v":"a"}`, `{"v":"b"}`, `{"v":"a"}`)
 		if got := categoriesOf(joined); got != want || schemaOf(joined).root.children[0].arrow.dictionary != dictionary {
 			t.Errorf("%+v: the dictionary is %q, want %q", dictionary, got, want)
 		}
@@ -274,7 +283,7 @@ func TestTypesDoNotDependOnOrder(t *testing.T) {
 					}
 					continue
 				}
-				rows := strings.Join(slices.Sorted(strings.SplitSeq(strings.TrimSpace(taptest.Must(parquet.readLines(file))), "\n")), " ")
+				rows := strings.Join(slices.Sorted(strings.SplitSeq(strings.TrimSpace(taptest.Must(readLines(file))), "\n")), " ")
 				if got := schemaOf(file).root.typeName(); got != "struct("+c.want+")" || rows != c.rows {
 					t.Errorf("%q: got %s with %s, want %s with %s", c.slices, got, rows, c.want, c.rows)
 				}
@@ -291,7 +300,7 @@ func TestMergingIsCommutativeAndAssociative(t *testing.T) {
 	}
 	for typ, arrows := range map[string][]arrowType{
 		"text": {{arrowStorage: arrowStorage{id: arrowLargeUTF8}}, {arrowStorage: arrowStorage{id: arrowUTF8View}},
-			{arrowStorage{id: arrowUTF8}, arrowDictionary{8, true, true}, []pqfile.KeyValue{{"k", "v"}}, 1},
+			{arrowStorage{id: arrowUTF8}, arrowDictionary{8, true, true}, []pqfile.KeyValue{{Key: "k", Value: "v"}}, 1},
 			{arrowStorage{id: arrowUTF8}, arrowDictionary{8, true, true}, nil, 2}, {arrowStorage{id: arrowUTF8}, arrowDictionary{32, false, false}, nil, 0}},
 		"bigint":      {{arrowStorage: arrowStorage{id: arrowDuration}}},
 		"timestamptz": {{arrowStorage: arrowStorage{arrowTimestamp, [3]int32{2}, "Europe/Berlin"}}},
@@ -330,7 +339,7 @@ func TestPublishedTypesAreFinal(t *testing.T) {
 	first := declaredFile(t, "v bigint; w text", `{"v":1}`)
 	for columns, wantErr := range map[string]bool{"v integer": false, "w null": false, "v double": true, "v bigint; w date": false, "x text": true} {
 		next := declaredFile(t, columns, `{"v":2}`)
-		series, restored := parquet.NewSliceEncoding(SinkOptions{IsSeries: true}), parquet.NewSliceEncoding(SinkOptions{IsSeries: true})
+		series, restored := NewSliceEncoding(SinkOptions{IsSeries: true}), NewSliceEncoding(SinkOptions{IsSeries: true})
 		taptest.Must(flush(series, first))
 		if err := restored.RestoreSchema(series.Schema()); err != nil {
 			t.Fatal(err)
@@ -356,17 +365,17 @@ func TestPublishedTypesAreFinal(t *testing.T) {
 
 func TestDivideAppliesColumnsAndNames(t *testing.T) {
 	slice := declaredFile(t, "app text; n double; at timestamp", `{"app":"a","n":1}`, `{"app":"b","n":2.5}`, `{"n":3}`, `{"app":"b","n":4}`, `{"app":"a"}`)
-	e := parquet.NewSliceEncoding(SinkOptions{Columns: parseTestColumns("n integer; new date"), KeepsOthers: true, Omitted: []string{"app"}})
+	e := NewSliceEncoding(SinkOptions{Columns: parseTestColumns("n integer; new date"), KeepsOthers: true, Omitted: []string{"app"}})
 	var rejected []int
 	outputs := taptest.Must(e.Divide(slice, "the slice", connector.RowRouter{
 		NameOf: func(line []byte) (string, error) {
 			if bytes.HasPrefix(line, []byte(`{"app":null`)) {
-				return "", parquet.errNotRow
+				return "", errors.New("the row has no name")
 			}
 			return string(line[8:9]), nil
 		},
 		Reject: func(index int, row []byte, _ error) {
-			parquet.wantLines(t, row, strings.Split(taptest.Must(parquet.readLines(slice)), "\n")[index])
+			wantLines(t, row, strings.Split(taptest.Must(readLines(slice)), "\n")[index])
 			rejected = append(rejected, index)
 		},
 	}))
@@ -374,11 +383,11 @@ func TestDivideAppliesColumnsAndNames(t *testing.T) {
 		t.Fatalf("got %+v, and the rejected rows %v", outputs, rejected)
 	}
 	file := taptest.Must(outputs[0].Rows.Finish())
-	parquet.wantLines(t, file, `{"n":1,"at":null,"new":null}`, `{"n":null,"at":null,"new":null}`)
+	wantLines(t, file, `{"n":1,"at":null,"new":null}`, `{"n":null,"at":null,"new":null}`)
 	if got, want := schemaOf(file).root.typeName(), "struct(n integer, at timestamp, new date)"; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
-	listed := parquet.NewSliceEncoding(SinkOptions{Columns: parseTestColumns("n text")})
+	listed := NewSliceEncoding(SinkOptions{Columns: parseTestColumns("n text")})
 	if err := listed.Join(io.Discard, []*io.SectionReader{pqfile.SectionOf(slice)}); err == nil || !strings.Contains(err.Error(), `has the column "app"`) {
 		t.Errorf("joining a file with unlisted columns: got %v", err)
 	}
@@ -396,11 +405,11 @@ func TestAppendedFileIsUnreadableUntilSealed(t *testing.T) {
 		suffix := taptest.Must(e.AppendableSuffix(pqfile.SectionOf(file), []*io.SectionReader{pqfile.SectionOf(declaredFile(t, "v text", want[i+1]))}))
 		file, sizes = append(file, suffix...), append(sizes, len(suffix))
 	}
-	if _, err := parquet.readLines(file); err == nil || sizes[0] == 0 || sizes[4] > sizes[0]+4 {
+	if _, err := readLines(file); err == nil || sizes[0] == 0 || sizes[4] > sizes[0]+4 {
 		t.Errorf("reading gives %v, and the suffixes have %v bytes", err, sizes)
 	}
 	sealed := append(slices.Clone(file), taptest.Must(SealingSuffix(pqfile.SectionOf(file)))...)
-	parquet.wantLines(t, sealed, want...)
+	wantLines(t, sealed, want...)
 	if again := taptest.Must(SealingSuffix(pqfile.SectionOf(sealed))); again != nil {
 		t.Error("a complete file is sealed again")
 	}

@@ -10,7 +10,6 @@ import (
 	"testing"
 
 	"weir/internal/connector"
-	"weir/internal/connector/parquet"
 	"weir/internal/connector/parquet/pqfile"
 	"weir/internal/connector/taptest"
 	"weir/internal/record/tableslice"
@@ -18,7 +17,7 @@ import (
 )
 
 func withKey(file []byte, key, value string) []byte {
-	return rewritten(file, func(f *tableFooter) { f.KeyValues = append(f.KeyValues, pqfile.KeyValue{key, value}) })
+	return rewritten(file, func(f *tableFooter) { f.KeyValues = append(f.KeyValues, pqfile.KeyValue{Key: key, Value: value}) })
 }
 
 func valueOfKey(file []byte, key string) string {
@@ -60,7 +59,7 @@ func TestMergedMetadataIsTrueOrConflicts(t *testing.T) {
 				}
 			}
 		}
-		declared := parquet.NewSliceEncoding(SinkOptions{Columns: parseTestColumns("v blob"), KeepsOthers: true})
+		declared := NewSliceEncoding(SinkOptions{Columns: parseTestColumns("v blob"), KeepsOthers: true})
 		if _, err := flush(declared, withKey(file, c.key, c.a), withKey(file, c.key, c.b)); err != nil {
 			t.Errorf("a declared type does not resolve the conflict: %v", err)
 		}
@@ -71,7 +70,7 @@ func TestDifferentExtensionsConflict(t *testing.T) {
 	period := func(unit string) []byte {
 		return withSchema(declaredFile(t, "v bigint", `{"v":1}`), func(s *tableSchema) {
 			s.hasArrow = true
-			s.root.children[0].arrow.metadata = []pqfile.KeyValue{{arrowExtensionPrefix + "metadata", unit}, {arrowExtensionPrefix + "name", "pandas.period"}}
+			s.root.children[0].arrow.metadata = []pqfile.KeyValue{{Key: arrowExtensionPrefix + "metadata", Value: unit}, {Key: arrowExtensionPrefix + "name", Value: "pandas.period"}}
 		})
 	}
 	if _, err := flush(newSliceSink(), period("M"), period("D")); err == nil || !strings.Contains(err.Error(), "pandas.period D") {
@@ -84,7 +83,7 @@ func TestMetadataFollowsTheColumns(t *testing.T) {
 	geo := geoJSON(`"covering":{"bbox":{"xmin":["box","xmin"]}},"encoding":"WKB"`)
 	file := withKey(withKey(declaredFile(t, "v blob; box bigint", `{"v":"a","box":1}`), geoKey, geo), avroKey, avro)
 	selected := func(columns ...string) []byte {
-		return taptest.Must(split(file, parquet.Input{SliceRows: 9, Columns: columns}))[0]
+		return taptest.Must(split(file, Input{SliceRows: 9, Columns: columns}))[0]
 	}
 	merged := func(columns, line string) []byte {
 		return deriveOne(t, file, tableslice.Info{}, tableslice.Result{File: declaredFile(t, columns, line), Sources: []int32{0}, Merges: true}).Body
@@ -148,9 +147,9 @@ func TestNamedIndexSurvivesDroppedRows(t *testing.T) {
 	file := withSchema(declaredFile(t, "a bigint", `{"a":1}`, `{"a":2}`, `{"a":3}`), func(s *tableSchema) {
 		s.adoptPandasMetadata(`{"columns":[],"index_columns":[{"kind":"range","name":"id","start":7,"stop":10,"step":1}]}`)
 	})
-	parquet.wantLines(t, taptest.Must(Open(file, tableslice.Info{})).Body(), `{"a":1,"id":7}`, `{"a":2,"id":8}`, `{"a":3,"id":9}`)
+	wantLines(t, taptest.Must(Open(file, tableslice.Info{})).Body(), `{"a":1,"id":7}`, `{"a":2,"id":8}`, `{"a":3,"id":9}`)
 	output := deriveOne(t, file, tableslice.Info{}, tableslice.Result{Sources: []int32{0, 2}, Merges: true})
-	parquet.wantLines(t, output.Body, `{"a":1,"id":7}`, `{"a":3,"id":9}`)
+	wantLines(t, output.Body, `{"a":1,"id":7}`, `{"a":3,"id":9}`)
 }
 
 func TestResultWithoutRowsStatesTheColumns(t *testing.T) {
@@ -193,7 +192,7 @@ func TestCopiedPagesAreVerified(t *testing.T) {
 	file := dictionaryFile(arrowDictionary{}, []string{"intact"}, 0, 0)
 	damaged := bytes.Replace(file, []byte("intact"), []byte("broken"), 1)
 	for _, rows := range []int{1, 2} {
-		if _, err := split(damaged, parquet.Input{SliceRows: rows}); stream.ExitCode(err) != 65 || !strings.Contains(err.Error(), "checksum") {
+		if _, err := split(damaged, Input{SliceRows: rows}); stream.ExitCode(err) != 65 || !strings.Contains(err.Error(), "checksum") {
 			t.Errorf("rows: %d: got the error %v, want one about the checksum", rows, err)
 		}
 	}

@@ -76,7 +76,8 @@ const typeDefinedOrder pqfile.RawStruct = "\x1c\x00\x00"
 
 // location returns the subset of the metadata that a ColumnReader needs.
 func (m *tableChunkMetadata) location() pqfile.ChunkMetadata {
-	return pqfile.ChunkMetadata{m.Type, m.Codec, m.NumValues, m.TotalCompressedSize, m.DataPageOffset, m.DictionaryPageOffset}
+	return pqfile.ChunkMetadata{Type: m.Type, Codec: m.Codec, NumValues: m.NumValues,
+		TotalCompressedSize: m.TotalCompressedSize, DataPageOffset: m.DataPageOffset, DictionaryPageOffset: m.DictionaryPageOffset}
 }
 
 // decoded returns the element in the form of parquet-go, which lacks a logical type that it does not know.

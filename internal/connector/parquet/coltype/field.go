@@ -1,3 +1,8 @@
+// Package coltype defines the types of Parquet columns, and converts their values to and from JSON. It does no I/O.
+//
+// A Field is a type, with any nested fields. It comes from a declaration (Parse), from sample lines (Infer), from the element of a
+// footer (FromElement), or from the tables that a pipeline reads (Combine). RendererOf turns a column's binary values into JSON,
+// and Field.AppendConverted turns them back. Checkpoints count the bytes of that JSON, so its form must never change.
 package coltype
 
 // This file defines the types of the columns that a Parquet sink writes, and parses the user's declarations of them. It
@@ -106,6 +111,7 @@ type Field struct {
 	isLegacyTimestamp bool
 }
 
+// AddField appends f to the fields of s, under the given name.
 func (s *Field) AddField(name string, f *Field) {
 	if s.indexByName == nil {
 		s.indexByName = make(map[string]int)
@@ -280,6 +286,7 @@ func (s *Field) SetTraits(path string, traitsByPath map[string]ArrowTraits) {
 	}
 }
 
+// ParseColumns returns a struct of the declared columns.
 func ParseColumns(columns []connector.Column) *Field {
 	root := &Field{Kind: KindStruct}
 	for _, c := range columns {

@@ -7,10 +7,10 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/klauspost/compress/zstd"
 	"github.com/parquet-go/parquet-go/encoding/thrift"
 	"github.com/parquet-go/parquet-go/format"
 
-	"weir/internal/connector/parquet"
 	"weir/internal/connector/parquet/pqfile"
 	"weir/internal/connector/taptest"
 	"weir/internal/record/tableslice"
@@ -29,14 +29,17 @@ func fuzzSeeds(t testing.TB) [][]byte {
 
 // uncompressed returns a file of one row group with pages that have neither compression nor checksums.
 func uncompressed(file []byte) []byte {
+	decoder := taptest.Must(zstd.NewReader(nil))
+	defer decoder.Close()
 	footer, out := footerOf(file), []byte(pqfile.Magic)
 	for i := range footer.RowGroups[0].Columns {
 		m := &footer.RowGroups[0].Columns[i].MetaData
 		location, start := m.location(), int64(len(out))
-		r := pqfile.chunkReader{file: bytes.NewReader(file), codec: m.Codec, offset: pqfile.FirstPageOffset(&location), unreadBytes: m.TotalCompressedSize}
-		for r.unreadBytes > 0 || r.pos < len(r.buf) {
-			h, data, _ := r.nextPage()
-			data = taptest.Must(r.decompress(data, int(h.UncompressedPageSize)))
+		for pages := file[pqfile.FirstPageOffset(&location):][:m.TotalCompressedSize]; len(pages) > 0; {
+			h := new(format.PageHeader)
+			pages = pages[taptest.Must(pqfile.UnmarshalThrift(pages, h)):]
+			data := taptest.Must(decoder.DecodeAll(pages[:h.CompressedPageSize], nil))
+			pages = pages[h.CompressedPageSize:]
 			h.CompressedPageSize, h.CRC = h.UncompressedPageSize, 0
 			out = slices.Concat(out, taptest.Must(thrift.Marshal(new(thrift.CompactProtocol), h)), data)
 		}
@@ -58,9 +61,9 @@ func checkSplitsSafely(t *testing.T, file []byte) {
 	if claimsManyRows(file) {
 		return
 	}
-	want, readErr := parquet.readLines(file)
+	want, readErr := readLines(file)
 	for _, limit := range []int{2, tableslice.DefaultRows} {
-		parts, err := split(file, parquet.Input{SliceRows: limit})
+		parts, err := split(file, Input{SliceRows: limit})
 		if err != nil && stream.ExitCode(err) != 65 {
 			t.Fatal(err)
 		}
@@ -69,7 +72,7 @@ func checkSplitsSafely(t *testing.T, file []byte) {
 		}
 		var got strings.Builder
 		for _, slice := range parts {
-			lines, err := parquet.readLines(slice)
+			lines, err := readLines(slice)
 			if got.WriteString(lines); err != nil {
 				t.Fatalf("rows: %d: a slice of a readable file: %v", limit, err)
 			}
@@ -89,12 +92,12 @@ func checkJoinsSafely(t *testing.T, a, b []byte) {
 	if code := stream.ExitCode(err); err != nil && code != 65 && code != 78 {
 		t.Fatal(err)
 	}
-	first, errA := parquet.readLines(a)
-	second, errB := parquet.readLines(b)
+	first, errA := readLines(a)
+	second, errB := readLines(b)
 	if err != nil || errA != nil || errB != nil {
 		return
 	}
-	if got, err := parquet.readLines(joined); err != nil || strings.Count(got, "\n") != strings.Count(first+second, "\n") {
+	if got, err := readLines(joined); err != nil || strings.Count(got, "\n") != strings.Count(first+second, "\n") {
 		t.Fatalf("got %q, %v from %q and %q", got, err, first, second)
 	}
 }
@@ -129,7 +132,7 @@ func FuzzJoiner(f *testing.F) {
 // FuzzArrowSchema checks that whatever is adopted from a schema survives encoding.
 func FuzzArrowSchema(f *testing.F) {
 	file := fuzzSeeds(f)[0]
-	f.Add(taptest.Must(base64.StdEncoding.DecodeString(encodeArrowSchema(schemaOf(file).root, []pqfile.KeyValue{{"k", "v"}}))))
+	f.Add(taptest.Must(base64.StdEncoding.DecodeString(encodeArrowSchema(schemaOf(file).root, []pqfile.KeyValue{{Key: "k", Value: "v"}}))))
 	f.Fuzz(func(t *testing.T, message []byte) {
 		first, second := schemaOf(file), schemaOf(file)
 		want := encodeArrowSchema(first.root, first.adoptArrowSchema(base64.StdEncoding.EncodeToString(message)))

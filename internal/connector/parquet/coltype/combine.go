@@ -16,6 +16,7 @@ import (
 	"weir/internal/connector"
 )
 
+// ChildPath returns the path of a nested field, as connector.InputTable spells it. The root has the path "".
 func ChildPath(parent, name string) string { return parent + fieldpath.JQSelector(name) }
 
 // markLegacyTimestamps sets isLegacyTimestamp in the fields below s that have one of the paths.

@@ -172,6 +172,7 @@ func toFloat16(f float64) (half uint16, isExact bool) {
 	return sign | (uint16(exponent-smallestExponent)<<10 + uint16(significand)), significand == math.Trunc(significand)
 }
 
+// AppendLengthPrefixed appends data after its length of four bytes, as the PLAIN encoding stores a byte array.
 func AppendLengthPrefixed(dst, data []byte) []byte {
 	return append(binary.LittleEndian.AppendUint32(dst, uint32(len(data))), data...)
 }

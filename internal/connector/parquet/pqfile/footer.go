@@ -27,6 +27,7 @@ type ColumnChunk struct {
 	CryptoMetadata format.ColumnCryptoMetaData `thrift:"8,optional"` // set if the column is encrypted
 }
 
+// ChunkMetadata says where the pages of a column chunk are, and how they are compressed.
 type ChunkMetadata struct {
 	Type                 format.Type             `thrift:"1,required"`
 	Codec                format.CompressionCodec `thrift:"4,required"`
@@ -36,6 +37,7 @@ type ChunkMetadata struct {
 	DictionaryPageOffset int64                   `thrift:"11,optional"`
 }
 
+// KeyValue is one key of the metadata in a footer.
 type KeyValue struct {
 	Key   string `thrift:"1,required"`
 	Value string `thrift:"2,writezero"`

@@ -11,11 +11,11 @@ import (
 )
 
 func fileOfLines(t testing.TB, lines []string) []byte {
-	return parquet.encodeFile(t, parquet.inferredEncoding(lines...).NewRowBuffer(), lines...)
+	return encodeFile(t, inferredEncoding(lines...).NewRowBuffer(), lines...)
 }
 
 func linesOfFile(t *testing.T, file []byte) []string {
-	text, err := parquet.readLines(file)
+	text, err := readLines(file)
 	if err != nil {
 		t.Fatal(err)
 	}

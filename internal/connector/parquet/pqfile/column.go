@@ -22,6 +22,9 @@ const maxPageEntries = 64 << 20
 // the entry continues, or 0 if the entry starts a row.
 type Levels struct{ Def, Rep uint8 }
 
+// InList returns the levels of the elements of a list or map that has the levels l.
+func (l Levels) InList() Levels { return Levels{l.Def + 1, l.Rep + 1} }
+
 // ColumnReader is a cursor over the entries of one leaf column of a Parquet file. Such a file is divided into row groups.
 // A row group stores each column as one column chunk, which is a sequence of pages. The reader decodes a page at a time.
 //

@@ -126,6 +126,7 @@ func (p *schemaParser) parseField(lv Levels, depth int) (*Node, error) {
 	return list, nil
 }
 
+// AddChild appends a field to an object.
 func (n *Node) AddChild(child *Node) {
 	n.Children = append(n.Children, child)
 	n.Columns = append(n.Columns, child.Columns...)
@@ -199,6 +200,7 @@ func (n *Node) SelectFields(names []string) (*Node, error) {
 	return root, nil
 }
 
+// Rename changes the name that the field has in JSON.
 func (n *Node) Rename(name string) {
 	if name != n.Name {
 		n.Name, n.jsonKey = name, append(coltype.AppendString(nil, []byte(name)), ':')
@@ -257,6 +259,7 @@ func (n *Node) skipNullOrEmpty(def uint8) error {
 	return nil
 }
 
+// AppendObject consumes the next value of an object, such as a row, from its columns, and appends it as JSON.
 func (n *Node) AppendObject(dst []byte) (_ []byte, err error) {
 	separator := byte('{')
 	for _, child := range n.Children {

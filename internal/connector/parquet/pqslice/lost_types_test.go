@@ -11,7 +11,6 @@ import (
 	"github.com/parquet-go/parquet-go/format"
 
 	"weir/internal/connector"
-	"weir/internal/connector/parquet"
 	"weir/internal/connector/parquet/pqfile"
 	"weir/internal/connector/taptest"
 )
@@ -19,7 +18,7 @@ import (
 // fileWithArrowTypes returns a file whose metadata has a type for each column that Parquet's schema cannot express, except
 // for those named plain and utc.
 func fileWithArrowTypes(t *testing.T) []byte {
-	file := parquet.fileWithRows(t, "waited bigint; zoned timestamptz; utc timestamptz; kind text; plain text; nested struct(d bigint)[]; period bigint; "+
+	file := declaredFile(t, "waited bigint; zoned timestamptz; utc timestamptz; kind text; plain text; nested struct(d bigint)[]; period bigint; "+
 		"rank text; zones timestamptz[]; pair real[]; span struct(left bigint, right bigint); shape blob", "{}")
 	schema, _, err := openTable(pqfile.SectionOf(file), "in")
 	if err != nil {
@@ -34,8 +33,8 @@ func fileWithArrowTypes(t *testing.T) []byte {
 	column("zones").firstLeaf().arrow.timeZone = "Asia/Tokyo"
 	column("plain").arrow.id = arrowLargeUTF8
 	column("pair").arrow.arrowStorage = arrowStorage{id: arrowFixedList, parameters: [3]int32{2}}
-	column("span").arrow.metadata = []pqfile.KeyValue{{extensionMetadataKey, "\xff"}, {extensionNameKey, "pandas.interval"}}
-	column("period").arrow.metadata = []pqfile.KeyValue{{arrowExtensionPrefix + "name", "pandas.period"}}
+	column("span").arrow.metadata = []pqfile.KeyValue{{Key: extensionMetadataKey, Value: "\xff"}, {Key: extensionNameKey, Value: "pandas.interval"}}
+	column("period").arrow.metadata = []pqfile.KeyValue{{Key: arrowExtensionPrefix + "name", Value: "pandas.period"}}
 
 	meta, footerOffset, err := pqfile.ReadFooter[format.FileMetaData](bytes.NewReader(file), int64(len(file)))
 	if err != nil {
@@ -49,7 +48,7 @@ func fileWithArrowTypes(t *testing.T) []byte {
 }
 
 func describeColumnsOf(file []byte, selected ...string) []connector.InputTable {
-	return taptest.Must(parquet.NewReader(parquet.Input{File: bytes.NewReader(file), Size: int64(len(file)), Columns: selected}).Describe())
+	return taptest.Must(NewReader(Input{File: bytes.NewReader(file), Size: int64(len(file)), Columns: selected}).Describe())
 }
 
 func TestTypesThatCannotBeKeptAreRejected(t *testing.T) {
@@ -68,7 +67,7 @@ func TestTypesThatCannotBeKeptAreRejected(t *testing.T) {
 		{[]string{"WAITED"}, "", "{}", `"WAITED" has a duration`},
 	} {
 		inputs := describeColumnsOf(file, c.selected...)
-		err := parquet.NewInputEncoding(parquet.columnsOf(c.overrides)).ChooseSchema([][]byte{[]byte(c.line)}, append(inputs, inputs...), slog.New(slog.DiscardHandler))
+		err := NewInputEncoding(parseTestColumns(c.overrides)).ChooseSchema([][]byte{[]byte(c.line)}, append(inputs, inputs...), slog.New(slog.DiscardHandler))
 		if (err == nil) != (c.rejected == "") || !strings.Contains(fmt.Sprint(err), c.rejected) {
 			t.Errorf("%+v: got %v", c, err)
 		}
@@ -78,7 +77,7 @@ func TestTypesThatCannotBeKeptAreRejected(t *testing.T) {
 // writeWithInputTypes returns the file that a resumed sink writes for a line, which was also its sample, and the sink's encoding.
 func writeWithInputTypes(t *testing.T, inputs []connector.InputTable, line string) ([]byte, connector.FileEncoding) {
 	t.Helper()
-	chosen, resumed := parquet.NewInputEncoding(nil), parquet.NewInputEncoding(nil)
+	chosen, resumed := NewInputEncoding(nil), NewInputEncoding(nil)
 	if err := chosen.ChooseSchema([][]byte{[]byte(line)}, inputs, slog.New(slog.DiscardHandler)); err != nil {
 		t.Fatal(err)
 	}
@@ -136,8 +135,8 @@ func TestNoFileClaimsALengthThatSomeListLacks(t *testing.T) {
 }
 
 func TestInputsMustAgreeOnExtensionTypes(t *testing.T) {
-	inputs := append(describeColumnsOf(fileWithArrowTypes(t), "span"), describeColumnsOf(parquet.fileWithRows(t, "span struct(left bigint, right bigint)", "{}"))...)
-	err := parquet.NewInputEncoding(nil).ChooseSchema(nil, inputs, slog.New(slog.DiscardHandler))
+	inputs := append(describeColumnsOf(fileWithArrowTypes(t), "span"), describeColumnsOf(declaredFile(t, "span struct(left bigint, right bigint)", "{}"))...)
+	err := NewInputEncoding(nil).ChooseSchema(nil, inputs, slog.New(slog.DiscardHandler))
 	if want := `"span" has another extension type`; !strings.Contains(fmt.Sprint(err), want) {
 		t.Errorf("got %v, want %s", err, want)
 	}
@@ -145,7 +144,7 @@ func TestInputsMustAgreeOnExtensionTypes(t *testing.T) {
 
 func TestFileWithoutSlicesGetsColumnsOfAnyType(t *testing.T) {
 	file := fileWithArrowTypes(t)
-	inputs := taptest.Must(parquet.NewReader(parquet.Input{File: bytes.NewReader(file), Size: int64(len(file))}).Describe())
+	inputs := taptest.Must(NewReader(Input{File: bytes.NewReader(file), Size: int64(len(file))}).Describe())
 	if err := newSliceSink().ChooseSchema(nil, inputs, slog.New(slog.DiscardHandler)); err != nil {
 		t.Error(err)
 	}

@@ -1,3 +1,11 @@
+// Package pqslice implements `records: table`, where a record is a slice: a complete Parquet file with some rows of the input.
+//
+//   - A Splitter divides a tap's file into slices, whose bytes must never change.
+//   - Open gives a function its input slice, and builds the outputs from its results.
+//   - NewSinkEncoding merges the schemas of slices, and joins them into a sink's file.
+//
+// All three copy column chunks where they can, and otherwise move binary values without JSON. They keep the metadata of Arrow,
+// pandas, GeoParquet and Hugging Face true, which the Reader and the writer of lines also consult here. ../DESIGN.md has the rules.
 package pqslice
 
 // This file opens the row groups of a file as tableParts, and reads their columns as those of another schema.
@@ -132,7 +140,7 @@ func (p *tablePart) sourceOf(leaf tableLeaf) (s leafSource) {
 		}
 		if f.isRepeated() {
 			s.newDefs, def = append(s.newDefs, def), def+1
-			s.maxLevels = pqfile.Levels{s.maxLevels.Def + 1, s.maxLevels.Rep + 1}
+			s.maxLevels = s.maxLevels.InList()
 			s.maxRep++
 		}
 	}
@@ -150,7 +158,7 @@ func (s *leafSource) findTemplate(parent, child *tableField) {
 			s.maxLevels.Def++
 		}
 		if f.isRepeated() {
-			s.maxLevels = pqfile.Levels{s.maxLevels.Def + 1, s.maxLevels.Rep + 1}
+			s.maxLevels = s.maxLevels.InList()
 		}
 		if f.form == pqfile.FormPrimitive {
 			s.field = f

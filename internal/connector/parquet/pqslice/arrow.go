@@ -280,7 +280,7 @@ func collectArrowTypes(types map[*tableField]arrowType, fields []*tableField, ar
 
 func readArrowMetadata(tables []flatTable) (pairs []pqfile.KeyValue) {
 	for _, t := range tables {
-		pairs = append(pairs, pqfile.KeyValue{t.text(0), t.text(1)})
+		pairs = append(pairs, pqfile.KeyValue{Key: t.text(0), Value: t.text(1)})
 	}
 	return sortedByKey(pairs)
 }

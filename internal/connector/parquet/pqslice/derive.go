@@ -211,7 +211,7 @@ func (s *sliceSource) encode(part tablePart, sources []int32) (output tableslice
 	}
 	schema := *part.schema
 	if numbers == nil || !areConsecutive(numbers) {
-		schema.metadata = sortedByKey(append(slices.Clip(schema.metadata), pqfile.KeyValue{inputRowsKey, encodeRowNumbers(numbers)}))
+		schema.metadata = sortedByKey(append(slices.Clip(schema.metadata), pqfile.KeyValue{Key: inputRowsKey, Value: encodeRowNumbers(numbers)}))
 	}
 	output.Body, err = encodeTable(&schema, part)
 	return output, err

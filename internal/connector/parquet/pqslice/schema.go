@@ -287,10 +287,10 @@ func (s *tableSchema) newFooter() *tableFooter {
 		footer.KeyValues = s.currentMetadata()
 	}
 	if s.pandas != nil {
-		footer.KeyValues = append(footer.KeyValues, pqfile.KeyValue{pandasKey, s.encodePandasMetadata()})
+		footer.KeyValues = append(footer.KeyValues, pqfile.KeyValue{Key: pandasKey, Value: s.encodePandasMetadata()})
 	}
 	if s.hasArrow {
-		footer.KeyValues = append(footer.KeyValues, pqfile.KeyValue{arrowSchemaKey, encodeArrowSchema(s.root, footer.KeyValues)})
+		footer.KeyValues = append(footer.KeyValues, pqfile.KeyValue{Key: arrowSchemaKey, Value: encodeArrowSchema(s.root, footer.KeyValues)})
 	}
 	var positions []int
 	areIndexes := s.root.hasIndexPositions()
@@ -302,7 +302,7 @@ func (s *tableSchema) newFooter() *tableFooter {
 	})
 	if !areIndexes {
 		text, _ := json.Marshal(positions) // Integers can always be encoded.
-		footer.KeyValues = append(footer.KeyValues, pqfile.KeyValue{positionsKey, string(text)})
+		footer.KeyValues = append(footer.KeyValues, pqfile.KeyValue{Key: positionsKey, Value: string(text)})
 	}
 	return footer
 }
@@ -376,7 +376,7 @@ func appendLeaves(leaves []tableLeaf, parent tableLeaf) []tableLeaf {
 			l.maxLevels.Def++
 		}
 		if f.isRepeated() {
-			l.maxLevels = pqfile.Levels{l.maxLevels.Def + 1, l.maxLevels.Rep + 1}
+			l.maxLevels = l.maxLevels.InList()
 			l.path = append(l.path, repeatedGroupNames[f.form])
 		}
 		if f.form == pqfile.FormPrimitive {
