@@ -20,7 +20,7 @@ const stepRecordsPerCore = 512
 const lineRecordsPerProcess = 256
 
 // LoadLimits controls how much work a node accepts for a role, and how long it waits for that work. Package assemble
-// copies each field to the field of the same name in runner.Role.
+// copies each field to the field of the same name in roleconfig.Role.
 type LoadLimits struct {
 	Capacity     int                // records in flight
 	HandlerLoops int                // concurrent calls of the handler; 0 means up to Capacity

@@ -16,7 +16,6 @@ import (
 	"weir/internal/failure/exitcode"
 	"weir/internal/plan"
 	"weir/internal/run/runmonitor"
-	runrunmonitor "weir/internal/run/runmonitor"
 	"weir/node"
 	"weir/node/api"
 	"weir/topology"
@@ -94,7 +93,7 @@ func (cfg Config) roleNames() []string {
 func watchPipeline(ctx context.Context, src runmonitor.StatusSource, pipeline string, onStatus runmonitor.StatusHandler) error {
 	p, err := runmonitor.Watch(ctx, src, pipeline, onStatus)
 	if p.State == "failed" {
-		return &runrunmonitor.FailedError{Pipeline: p}
+		return &runmonitor.FailedError{Pipeline: p}
 	}
 	return err
 }

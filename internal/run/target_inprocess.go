@@ -10,7 +10,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"weir/internal/run/runmonitor"
-	runrunmonitor "weir/internal/run/runmonitor"
 	"weir/node"
 	"weir/node/api"
 	"weir/topology"
@@ -75,7 +74,7 @@ func (t InProcess) run(ctx context.Context, cfg Config) (err error) {
 	var g errgroup.Group
 	// RunToEnd runs the first node until the pipeline ends, and calls this function with each status that it polls. The
 	// polling loop is in package node because only that package can poll as soon as the node's Raft log changes.
-	err = runrunmonitor.RunToEnd(runCtx, t.Node, p.Name, cmp.Or(t.Every, inProcessPollInterval), func(st api.Status) error {
+	err = runmonitor.RunToEnd(runCtx, t.Node, p.Name, cmp.Or(t.Every, inProcessPollInterval), func(st api.Status) error {
 		// Start the additional nodes once the pipeline appears in the status. Before that, there is no cluster to join.
 		for ; startedNodes < wantedNodes && runmonitor.PipelineOf(st, p.Name).State != ""; startedNodes++ {
 			cfg.Node.ID = topology.NodeID(fmt.Sprintf("%s-%d", t.Node.ID(), startedNodes+1))

@@ -17,7 +17,6 @@ import (
 	"weir/internal/plan"
 	"weir/internal/plan/rerun"
 	"weir/internal/run/runmonitor"
-	runrunmonitor "weir/internal/run/runmonitor"
 	"weir/node/api"
 )
 
@@ -257,7 +256,7 @@ func (d *Dir) EndRun(outcome RunOutcome, err error) error {
 	// take it, because in the others that status may be out of date.
 	usedByStatus := usedRoles(d.plan, d.previous.retainedRoles(*next.PlanFingerprint, d.previous.Used), outcome.Status)
 	readInput := runmonitor.PipelineOf(outcome.Status, d.plan.Pipeline().Name).RecordsIn > 0
-	_, pipelineFailed := errors.AsType[*runrunmonitor.FailedError](err)
+	_, pipelineFailed := errors.AsType[*runmonitor.FailedError](err)
 	exitErr, hasCode := errors.AsType[*exitcode.Error](err)
 	configError := hasCode && exitErr.Code == exitcode.Config || exitcode.FromProcessError(err) == exitcode.Config
 	switch {

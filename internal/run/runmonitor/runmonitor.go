@@ -1,6 +1,6 @@
 // Package runmonitor provides the polling loop that follows a pipeline until it finishes or fails. All run modes share
-// this loop, whether their nodes run in this process, in child processes or on a cluster. The package starts no nodes
-// and no goroutines.
+// this loop, whether their nodes run in this process, in child processes or on a cluster. Only [RunToEnd] runs a node
+// itself.
 package runmonitor
 
 import (

@@ -12,7 +12,6 @@ import (
 	"weir/internal/pipefile"
 	"weir/internal/run"
 	"weir/internal/run/runmonitor"
-	runrunmonitor "weir/internal/run/runmonitor"
 	"weir/node"
 	"weir/node/api"
 )
@@ -46,7 +45,7 @@ func (s *Session) handleFailure(p api.Pipeline, quorum bool) error {
 		return s.failureError(p)
 	case time.Since(s.Began) > ResumeTimeout: // Began is the start time of this run.
 		p.Reason += fmt.Sprintf("; cannot resume from data directory %q: start over with --from-start", s.DataDir)
-		return &runrunmonitor.FailedError{Pipeline: p}
+		return &runmonitor.FailedError{Pipeline: p}
 	// The file cannot be applied yet, so wait for the next status. Resumes becomes true once applying it would resume the
 	// pipeline instead of restarting it.
 	case !p.Resumes || !quorum:
@@ -88,7 +87,7 @@ func (s *Session) failureError(p api.Pipeline) error {
 		p.Reason += fmt.Sprintf("; when that is fixed, the next run with --data-dir %s resumes; after an edit of a role, add --update or --resume",
 			s.DataDir)
 	}
-	return &runrunmonitor.FailedError{Pipeline: p}
+	return &runmonitor.FailedError{Pipeline: p}
 }
 
 // applyEditInProcess commits an edited pipeline to the Raft log of the single node of `weir run`. It starts the node

@@ -25,7 +25,6 @@ import (
 	"weir/internal/plan/rerun"
 	"weir/internal/run/datadir"
 	"weir/internal/run/runmonitor"
-	runrunmonitor "weir/internal/run/runmonitor"
 	"weir/internal/run/supervisor"
 	"weir/node"
 	"weir/node/api"
@@ -301,7 +300,7 @@ func (s *Session) finishRun(out supervisor.Outcome) error {
 	replayErr := s.replay.finish(&stats, s.Verb.Notify)
 	p := runmonitor.PipelineOf(st, s.Name)
 	// The run fails if the taps have skipped files that they could not read.
-	unreadErr := runrunmonitor.Unreadable(p)
+	unreadErr := runmonitor.Unreadable(p)
 	s.outcome.AllFailed = s.hasAllFailed(st, stats) && !s.hasAllowedDead()
 	publishErr := s.endRebuild(s.outcome.Complete && unreadErr == nil && !s.outcome.AllFailed && !s.Dir.HasSuspectResults())
 	fileTableErr := s.applyFileTable(&stats)

@@ -10,7 +10,6 @@ import (
 	"weir/internal/failure/exitcode"
 	"weir/internal/run"
 	"weir/internal/run/runmonitor"
-	runrunmonitor "weir/internal/run/runmonitor"
 	"weir/internal/run/supervisor"
 	"weir/internal/state/cachestore"
 	"weir/node/api"
@@ -68,7 +67,7 @@ func (s *Session) RunOnCluster(ctx context.Context, cfg run.Config, target run.C
 		return s.awaitReplay(p, st.Quorum)
 	}
 	result.Err = run.Run(ctx, cfg, target)
-	failed, ok := errors.AsType[*runrunmonitor.FailedError](result.Err)
+	failed, ok := errors.AsType[*runmonitor.FailedError](result.Err)
 	if ok && s.DataDir != "" {
 		failed.Pipeline.Name = s.Name
 		result.Err = s.failureError(failed.Pipeline)

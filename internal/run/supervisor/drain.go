@@ -6,7 +6,6 @@ import (
 
 	"weir/internal/failure/exitcode"
 	"weir/internal/run/runmonitor"
-	runrunmonitor "weir/internal/run/runmonitor"
 	"weir/node/api"
 )
 
@@ -82,7 +81,7 @@ func (s *Supervisor) onFinalStatus(st api.Status, err error) {
 			s.Grace = cleanGracePeriod
 		}
 		if p.State == "failed" {
-			s.stop(&runrunmonitor.FailedError{Pipeline: p})
+			s.stop(&runmonitor.FailedError{Pipeline: p})
 		}
 	}
 	s.advanceDrain()
