@@ -40,7 +40,7 @@ func (s *callRecorder) handler(callTime time.Duration) stream.Handler {
 		s.at = append(s.at, time.Now())
 		s.mu.Unlock()
 		time.Sleep(callTime)
-		return appendBang.(perRecordHandler)(ctx, r, e)
+		return handleOne(ctx, appendBang, r, e)
 	})
 }
 

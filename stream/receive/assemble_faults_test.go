@@ -13,56 +13,9 @@ import (
 
 	"weir/stream"
 	"weir/stream/datapath"
-	"weir/stream/internal/assembly"
-	"weir/stream/internal/link"
-	"weir/stream/internal/seqpath"
-	"weir/stream/send"
 	"weir/stream/sinkhandler"
 	"weir/topology"
 )
-
-// If all records of a pending batch move to another link, and its link closes before the batch is written, its buffer
-// is freed.
-func TestUnwrittenBufferOfMovedRecordsIsFreed(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		b := datapath.NewBudget(0)
-		o := send.NewOutlet(send.OutletConfig{Pipeline: "p", Role: "a", Budget: b})
-		edge := topology.Edge{From: "a", To: "m"}
-		owners := func(id topology.NodeID) map[topology.Edge]topology.Route {
-			var ow topology.Owners
-			for i := range ow {
-				ow[i] = id
-			}
-			return map[topology.Edge]topology.Route{edge: {Key: topology.Key{Kind: topology.KeyFork}, Owners: &ow, SequencePath: topology.SequencePath{ForkPath: 1, For: "m"}}}
-		}
-		o.Route(owners("m1"))
-		o.Revise([]topology.Edge{edge}, "")
-		e := o.findEdge(edge)
-		mk := func(id topology.NodeID) *send.Sender {
-			return &send.Sender{outlet: o, edge: e, peer: id, wakeWriter: make(chan struct{}, 1), link: link.NewSendState[windowEntry](100)}
-		}
-		s1, s2 := mk("m1"), mk("m2")
-		o.addSender(s1, 3)
-		sl := b.Slabs.Get(1, &assembly.Group{slabs: &b.Slabs}, 0)
-		it := send.Output{ackParent: ackParent{tracker: &sl.Trackers[0]}, Position: seqpath.Position{ParentPath: seqpath.Root, Last: true}}
-		it.Record.Body, it.Record.Attempt, it.Record.Path = []byte("x"), 1, 7
-		if err := o.Emit(context.Background(), []send.Output{it}); err != nil {
-			t.Fatal(err)
-		}
-		o.addSender(s2, 3)
-		o.Route(owners("m2"))
-		o.removeSender(s1, true)
-		// Node m2 acks the record.
-		c, _, _ := s2.takePending(nil)
-		s2.finishWrite(c, 0)
-		o.mu.Lock()
-		s2.releaseAcked(struct{ Lo, Hi uint64 }{0, 1}, time.Now(), nil)
-		o.mu.Unlock()
-		if b.Held() != 0 {
-			t.Errorf("%d bytes are held when all is acked", b.Held())
-		}
-	})
-}
 
 // The dead letters of a role can be forked and merged.
 func TestDeadLettersAreForked(t *testing.T) {

@@ -3,7 +3,7 @@ package receive
 import (
 	"context"
 	"errors"
-	"net"
+	"fmt"
 	"reflect"
 	"slices"
 	"strings"
@@ -17,12 +17,9 @@ import (
 	"weir/stream/internal/acktrack"
 	"weir/stream/internal/assembly"
 	"weir/stream/internal/handlercall"
-	"weir/stream/internal/link"
-	"weir/stream/internal/linkio"
 	"weir/stream/internal/memory"
 	"weir/stream/internal/seqpath"
 	"weir/stream/internal/watermark"
-	"weir/stream/send"
 	"weir/stream/wire"
 	"weir/topology"
 )
@@ -100,7 +97,7 @@ func TestOrderWhileBisecting(t *testing.T) {
 func TestLossyBranchDoesNotBlockOrderedRole(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cl, _ := newTaggingCluster(t, "tap -> sink, log", map[string]testRole{"sink": sinkRole(discardSink{}, &datapath.Assembly{Order: true}), "log": sinkRole(discardSink{}, nil)})
-		cl.tap.cfg.Share = 1
+		cl.tap.Config().Share = 1
 		cl.startAll()
 		synctest.Wait()
 		routes := cl.routes("tap")
@@ -130,37 +127,6 @@ func TestNackDuringGraphChange(t *testing.T) {
 	cl.waitForSource(done)
 }
 
-// injectRecord puts an arbitrary record on the tap's first link, as a faulty peer might.
-func (cl *testCluster) injectRecord(r wire.Record) {
-	synctest.Wait()
-	defer synctest.Wait()
-	cl.tap.mu.Lock()
-	defer cl.tap.mu.Unlock()
-	if e := cl.tap.edges[0]; len(e.senders) > 0 { // the previous record may have closed the link
-		r.Keyed = e.keyed != nil
-		e.senders[0].appendRecord(&r, ackParent{tracker: &acktrack.Tracker{Refs: 9, Slab: &acktrack.Slab{Owner: &assembly.Group{}}}}, wire.RecordBytes(&r))
-	}
-}
-
-// A peer sends one record for each of many generations, each far ahead of its position in the order.
-func TestRingsAreBounded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		cl, _ := newTaggingCluster(t, "tap -> order -> sink", nil)
-		cl.startAll()
-		defer cl.rig.stop()
-		for gen := range uint64(5) {
-			cl.injectRecord(wire.Record{Source: 1, Gen: gen, Seq: maxTotalRingSize - 1, Attempt: 1, SequencePath: seqpath.Root})
-		}
-		places := 0
-		for _, q := range cl.nodes["order1"].in.assembly.cursors {
-			places += cap(q.ring)
-		}
-		if places > maxTotalRingSize {
-			t.Errorf("the rings have %d places for 5 records", places)
-		}
-	})
-}
-
 // FuzzForgedTrails makes a peer send three records with arbitrary sequence paths. No node may panic.
 func FuzzForgedTrails(f *testing.F) {
 	graphs := []string{"tap -> a -> order -> sink", "tap -> order -> sink", "tap -> merge, a; a -> merge -> order -> sink",
@@ -176,29 +142,12 @@ func FuzzForgedTrails(f *testing.F) {
 			cl, _ := newTaggingCluster(t, graphs[int(graph)%len(graphs)], nil)
 			cl.startAll()
 			defer cl.rig.stop()
-			for _, trail := range [][]byte{a, b, c} {
-				cl.injectRecord(wire.Record{Source: 1, Suspect: suspect, Attempt: uint64(attempt), SequencePath: trail})
+			for i, trail := range [][]byte{a, b, c} {
+				cl.injectRecord(t, i, wire.Record{Source: 1, Suspect: suspect, Attempt: uint64(attempt), SequencePath: trail})
 			}
 			time.Sleep(5 * time.Second) // virtual time: the senders scan, and send their tombstones
 		})
 	})
-}
-
-// A link breaks just as its sender reports that all records of the next batch are cancelled. Nothing else would free
-// that batch.
-func TestCancelledBatchIsFreed(t *testing.T) {
-	o := send.NewOutlet(send.OutletConfig{Pipeline: "p", Role: "a", Budget: datapath.NewBudget(0)})
-	o.Revise([]topology.Edge{{From: "a", To: "b"}}, "")
-	conn, _ := net.Pipe()
-	conn.Close()
-	s := &send.Sender{outlet: o, edge: o.edges[0], conn: conn, writer: linkio.NewFrameWriter(conn, nil)}
-	o.addSender(s, 1)
-	s.appendRecord(&wire.Record{Attempt: 1}, ackParent{tracker: new(acktrack.Tracker)}, 0)
-	s.cancelRecord(0)
-	err := s.writeLoop(t.Context())
-	if o.removeSender(s, false); err == nil || o.Config().Budget.Held() != 0 {
-		t.Errorf("%d bytes are held after %v", o.Config().Budget.Held(), err)
-	}
 }
 
 // Each put is a generation of its own. A merge with a timeout must not retain the forks of all of them.
@@ -211,7 +160,7 @@ func TestMergeEvictsShortGenerations(t *testing.T) {
 		}
 		time.Sleep(time.Minute) // virtual time: the next low-water mark triggers the eviction
 		cl.waitForSource(cl.startSource(100, &numberedReader{n: 1}))
-		if n := len(cl.nodes["merge1"].in.assembly.groups); n > 10 {
+		if n := privateField(cl.nodes["merge1"].in.assembly.Assembler, "groups").Len(); n > 10 {
 			t.Errorf("it has %d groups", n)
 		}
 	})
@@ -233,7 +182,7 @@ func TestMergeEvictsTimedOutForks(t *testing.T) {
 		}
 		time.Sleep(time.Minute) // virtual time: the next low-water mark triggers the eviction
 		cl.waitForSource(cl.startSource(100, &numberedReader{n: 1}))
-		if n := len(cl.nodes["merge1"].in.assembly.groups); n > 1 {
+		if n := privateField(cl.nodes["merge1"].in.assembly.Assembler, "groups").Len(); n > 1 {
 			t.Errorf("it has %d groups", n)
 		}
 	})
@@ -261,30 +210,6 @@ func TestMergeRetainsGenerationWithoutMark(t *testing.T) {
 			t.Errorf("rows %q", got)
 		}
 	})
-}
-
-// A send window has more gaps than a CANCEL frame has ranges. The frame must be valid, and the sender must know that
-// another one is needed.
-func TestCancelOfManyRanges(t *testing.T) {
-	o := send.NewOutlet(send.OutletConfig{Pipeline: "p", Role: "a", Budget: datapath.NewBudget(0)})
-	o.Revise([]topology.Edge{{From: "a", To: "b"}}, "")
-	s := &send.Sender{outlet: o, edge: o.edges[0]}
-	s.link.ExtraRecords = wire.RangesMax
-	o.addSender(s, 1)
-	for seq := range uint64(2*wire.RangesMax + 2) {
-		s.appendRecord(&wire.Record{Attempt: 1}, ackParent{tracker: new(acktrack.Tracker)}, 0)
-		if seq%2 == 1 {
-			s.cancelRecord(seq)
-		}
-	}
-	for _, cut := range []bool{true, false} {
-		c, err := wire.ParseCancel(s.cancel.AppendFrames(nil)[wire.HeaderBytes:])
-		if err != nil || s.cancel.isTruncated != cut || link.RangeSet(c.Seqs).Contains(s.link.Next()-1) == cut {
-			t.Fatalf("%d ranges, cut %v: %v", len(c.Seqs), s.cancel.isTruncated, err)
-		}
-		s.cancelRecord(s.link.Base())
-		s.cancelRecord(s.link.Base())
-	}
 }
 
 // The outputs of a block may exceed the memory budget, as long as those of each line are within the limit. A merge is
@@ -330,10 +255,23 @@ func TestMergeCountsBookkeepingOfWaitingParts(t *testing.T) {
 		for _, n := range cl.nodes {
 			counted += n.in.heldBuffers.ReceivedBytes.Load()
 		}
-		needed := reflect.TypeFor[assembly.Group]().Size() + reflect.TypeFor[Part]().Size() + reflect.TypeFor[acktrack.Tracker]().Size()
+		needed := reflect.TypeFor[assembly.Group]().Size() + reflect.TypeFor[assembly.Part]().Size() + reflect.TypeFor[acktrack.Tracker]().Size()
 		if counted < int64(needed) {
 			t.Errorf("a waiting part needs %d bytes in addition to its buffer, but %d are counted", needed, counted)
 		}
 		cl.waitForSource(done)
 	})
+}
+
+// injectRecord sends r to the first role after the tap, as if it came from the tap. It opens link number n for that, because an
+// earlier record may have closed its link.
+func (cl *testCluster) injectRecord(t *testing.T, n int, r wire.Record) {
+	edge := cl.pipeline.Graph.Out("tap")[0]
+	r.Keyed = cl.routes("tap")[edge].Owners != nil
+	s := newScriptedSender(t, cl.rig, cl.nodes[topology.NodeID(edge.To+"1")].in, topology.NodeID(fmt.Sprint("forger", n)), 1)
+	buf := memory.NewBuffer(wire.BatchPrefix)
+	buf.AppendRecord(0, &r)
+	buf.FinishFrame(false)
+	_, _ = s.conn.Write(buf.Data) // The receiver may close the link first.
+	synctest.Wait()
 }

@@ -3,7 +3,7 @@ package receive
 import (
 	"context"
 	"errors"
-	"maps"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -221,7 +221,8 @@ func TestLatePartAtOuterMergeDoesNotWait(t *testing.T) {
 		time.Sleep(time.Second)
 		inner := cl.nodes["inner1"].in
 		inner.mu.Lock()
-		delete(inner.assembly.groups, slices.Collect(maps.Keys(inner.assembly.groups))[0])
+		groups := privateField(inner.assembly.Assembler, "groups")
+		groups.SetMapIndex(groups.MapKeys()[0], reflect.Value{}) // The merge forgets one of its two forks.
 		inner.mu.Unlock()
 		for _, id := range []topology.NodeID{"outer1", "f1", "c1"} {
 			cl.kill(id)

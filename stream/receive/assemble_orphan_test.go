@@ -21,7 +21,7 @@ import (
 
 // startSource starts a generation of the tap's source.
 func (cl *testCluster) startSource(gen uint64, reader stream.Reader) chan error {
-	s := send.NewSource(send.SourceConfig{ID: 1, Gen: gen, Partition: "test", Reader: reader, Outlet: cl.tap, Budget: cl.tap.cfg.Budget})
+	s := send.NewSource(send.SourceConfig{ID: 1, Gen: gen, Partition: "test", Reader: reader, Outlet: cl.tap, Budget: cl.tap.Config().Budget})
 	done := make(chan error, 1)
 	cl.rig.group.Go(func() { done <- s.Run(cl.rig.ctx, cl.rig.ctx) })
 	return done
@@ -52,9 +52,9 @@ func (cl *testCluster) waitingCount() (n int) {
 	for _, w := range cl.nodes {
 		w.in.mu.Lock()
 		if g := w.in.assembly; g != nil {
-			n += len(g.groups)
-			for _, q := range g.cursors {
-				n += q.ringCount
+			n += privateField(g.Assembler, "groups").Len()
+			for _, cursor := range privateField(g.Assembler, "cursors").Seq2() {
+				n += int(cursor.Elem().FieldByName("ringCount").Int())
 			}
 		}
 		w.in.mu.Unlock()
@@ -207,7 +207,7 @@ func TestOrderEvictsOldGenerations(t *testing.T) {
 			time.Sleep(time.Second)
 		}
 		cl.rig.stop()
-		if n := len(cl.nodes["sink1"].in.assembly.cursors); n > watermark.MaxMarksPerSource || len(out.all) != 500 {
+		if n := privateField(cl.nodes["sink1"].in.assembly.Assembler, "cursors").Len(); n > watermark.MaxMarksPerSource || len(out.all) != 500 {
 			t.Errorf("%d rows, and %d generations remembered", len(out.all), n)
 		}
 	})

@@ -12,9 +12,7 @@ import (
 
 	"weir/stream"
 	"weir/stream/datapath"
-	"weir/stream/send"
 	"weir/stream/sinkhandler"
-	"weir/topology"
 )
 
 // These tests change the graph while merges and ordered roles are running.
@@ -143,19 +141,4 @@ func TestEdgeGroupsSwapNumbers(t *testing.T) {
 			t.Errorf("%d of 1001 rows", len(out.all))
 		}
 	})
-}
-
-// A removed edge may be added again with a key that it did not have, or without the key that it had.
-func TestReopenedEdgeMayChangeKind(t *testing.T) {
-	e := topology.Edge{From: "a", To: "out"}
-	o := send.NewOutlet(send.OutletConfig{Pipeline: "p", Role: "a", Budget: datapath.NewBudget(0)})
-	keyed := topology.Route{Key: topology.Key{Kind: topology.KeyAll}, Owners: new(topology.Owners)}
-	for _, route := range []topology.Route{keyed, {Lossy: topology.LossyNewest}, keyed} {
-		o.Route(map[topology.Edge]topology.Route{e: route})
-		o.Revise([]topology.Edge{e}, "")
-		if got := o.findEdge(e); (got.keyed != nil) != (route == keyed) || (got.lossy != nil) == (route == keyed) {
-			t.Errorf("with %+v the edge is keyed: %v, lossy: %v", route, got.keyed != nil, got.lossy != nil)
-		}
-		o.Revise(nil, "")
-	}
 }

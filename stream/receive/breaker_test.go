@@ -14,8 +14,6 @@ import (
 	"weir/internal/failure/breaker"
 	"weir/stream"
 	"weir/stream/datapath"
-	"weir/stream/send"
-	"weir/topology"
 )
 
 // gappedReader returns ten records, waits for gap, and returns ten more.
@@ -105,20 +103,5 @@ func TestStretchOfBadRecordsInGroupsFinishes(t *testing.T) {
 				t.Errorf("bad records from %d: got %d dead letters, want %d", firstBad, got, badRecords)
 			}
 		})
-	}
-}
-
-// A postponed suspect keeps returning to the quarantine. Once it has been tried, it must not keep a batch waiting.
-func TestQuarantinedRecordCountsAsTried(t *testing.T) {
-	for _, isTried := range []bool{false, true} {
-		o := send.NewOutlet(send.OutletConfig{Pipeline: "p", Role: "a", Budget: datapath.NewBudget(0)})
-		o.Revise([]topology.Edge{{From: "a", To: "b"}}, "")
-		s := &send.Sender{outlet: o, edge: o.edges[0]}
-		var suspect unassignedRecord
-		suspect.failure = &deliveryFailure{isTried: isTried}
-		s.edge.quarantine.readyToSend = []unassignedRecord{suspect}
-		if got := s.hasUntriedRecord(); got == isTried {
-			t.Errorf("isTried is %v: got hasUntriedRecord %v, want %v", isTried, got, !isTried)
-		}
 	}
 }

@@ -1,10 +1,8 @@
 package receive
 
 import (
-	"bytes"
 	"context"
 	"errors"
-	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -14,31 +12,17 @@ import (
 	"weir/stream"
 	"weir/stream/datapath"
 	"weir/stream/internal/acktrack"
-	"weir/stream/internal/admission"
 	"weir/stream/internal/errclass"
-	"weir/stream/internal/journal"
 	"weir/stream/internal/link"
-	"weir/stream/internal/meter"
-	"weir/stream/send"
 	"weir/stream/wire"
-	"weir/topology"
 )
-
-// newDetachedBatch returns a batch that belongs to no inlet, with one record for each body.
-func newDetachedBatch(bodies ...string) *stream.Batch {
-	b := &stream.Batch{outlet: send.NewOutlet(send.OutletConfig{Role: "f", Edges: []topology.Edge{{From: "f", To: "g"}}, Budget: datapath.NewBudget(0)})}
-	for i, body := range bodies {
-		b.add(&wire.Record{Seq: uint64(i), Claim: 1, Attempt: 1, Body: []byte(body)}, &acktrack.Tracker{Slab: &acktrack.Slab{Owner: linkOwner{new(Receiver)}}})
-	}
-	return b
-}
 
 func TestDeadlineCountsFromLastProgress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		start := time.Now()
 		var abandonedAfter time.Duration
-		abandon := func(context.Context, *stream.Batch, error) { abandonedAfter = time.Since(start) }
-		call := withDeadline(time.Minute, abandon, func(ctx context.Context, b *stream.Batch) error {
+		abandon := func(context.Context, *handlerBatch, error) { abandonedAfter = time.Since(start) }
+		call := withDeadline(time.Minute, abandon, func(ctx context.Context, b *handlerBatch) error {
 			time.AfterFunc(30*time.Second-1, b.Progress)
 			<-ctx.Done()
 			return nil
@@ -49,29 +33,9 @@ func TestDeadlineCountsFromLastProgress(t *testing.T) {
 	})
 }
 
-func TestJournalWrappersSkipStoredRecords(t *testing.T) {
-	lock, cost := newDispatchLock(), &meter.CallCost{Enabled: true, AlwaysSlow: true}
-	journal := &journal.Journal{lock: lock, cost: cost, rate: new(admission.RateLimit), halt: &admission.Halt{lock: lock}, store: newMapJournal()}
-	var called []string
-	call := journal.withReplay(journal.withStorage(stream.Each(func(ctx context.Context, r stream.Record, e stream.Emitter) error {
-		called = append(called, string(r.Body))
-		return e.Emit(ctx, stream.Out{Body: bytes.ToUpper(r.Body)})
-	}).Handle))
-	for _, b := range []*stream.Batch{newDetachedBatch("a"), newDetachedBatch("a", "b"), newDetachedBatch("a", "b")} {
-		journal.attach(b)
-		err := call(t.Context(), b)
-		if got := string(b.emitters[0].pendingOutput.Body); err != nil || got != "A" {
-			t.Errorf("got the output %q and the error %v, want A and none", got, err)
-		}
-	}
-	if !slices.Equal(called, []string{"a", "b"}) || journal.savedCalls != 3 {
-		t.Errorf("called for %q and saved %d calls, want a, b and 3", called, journal.savedCalls)
-	}
-}
-
 func TestFileRefCallsTakeOnlyReferences(t *testing.T) {
 	errDiverted, errPassedOn := errors.New("diverted"), errors.New("passed on")
-	failWith := func(err error) callFunc { return func(context.Context, *stream.Batch) error { return err } }
+	failWith := func(err error) callFunc { return func(context.Context, *handlerBatch) error { return err } }
 	cfg, b := new(InletConfig), newDetachedBatch("a")
 	call := fileRefCalls{cfg: cfg, prefetch: func() {}, call: failWith(errDiverted)}.divertFrom(failWith(errPassedOn))
 	if err := call(t.Context(), b); err != errPassedOn {
@@ -85,9 +49,18 @@ func TestFileRefCallsTakeOnlyReferences(t *testing.T) {
 	if err := call(t.Context(), b); err != errDiverted {
 		t.Errorf("a reference: got %v, want %v", err, errDiverted)
 	}
-	receiver, _ := inboundLink(b.trackers[0])
+	receiver, _ := inboundLink(b.Trackers[0])
 	receiver.cancel.seqs.Store(&link.RangeSet{{Hi: 1}})
 	if err := call(t.Context(), b); err != errclass.ErrHalted {
 		t.Errorf("a reference that nobody awaits: got %v, want %v", err, errclass.ErrHalted)
 	}
+}
+
+// newDetachedBatch returns the batch of an inlet that does not run.
+func newDetachedBatch(bodies ...string) *handlerBatch {
+	b := NewInlet(InletConfig{Budget: datapath.NewBudget(0), Deadline: time.Minute}).newBatch()
+	for i, body := range bodies {
+		b.add(&wire.Record{Seq: uint64(i), Claim: 1, Attempt: 1, Body: []byte(body)}, &acktrack.Tracker{Slab: &acktrack.Slab{Owner: linkOwner{new(Receiver)}}})
+	}
+	return b
 }

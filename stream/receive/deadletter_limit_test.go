@@ -43,7 +43,7 @@ func TestStopIntake(t *testing.T) {
 		if taken.Load() > records/10 || stored.Load() != taken.Load() {
 			t.Errorf("the role took %d records, and stored %d dead letters", taken.Load(), stored.Load())
 		}
-		if st := in.HaltStatus(r.ctx); st != (HaltStatus{Halt: HaltHolding}) || !in.Halted() {
+		if st := in.HaltStatus(r.ctx); st != (HaltStatus{Halt: datapath.HaltHolding}) || !in.Halted() {
 			t.Errorf("got %+v, want an idle role that holds its queue", st)
 		}
 	})

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -199,7 +198,7 @@ func TestUnstorableDeadLetterStopsRun(t *testing.T) {
 		b := datapath.NewBudget(0)
 		tap := r.outlet("tap", b, "", "map")
 		stopped := make(chan string, 1)
-		tap.cfg.Fail = func(_, reason string, _ int) { stopped <- reason }
+		tap.Config().Fail = func(_, reason string, _ int) { stopped <- reason }
 		in := r.inlet(InletConfig{Role: "map", Budget: b,
 			Dead:    func(context.Context, stream.Letter) error { return errors.New("no such table") },
 			Handler: stream.Each(func(context.Context, stream.Record, stream.Emitter) error { return stream.Poison(errors.New("bad")) })})
@@ -250,24 +249,6 @@ func TestPortDead(t *testing.T) {
 		}
 		r.stop()
 	})
-}
-
-// Dead letter headers that exceed the size limit are truncated, and never rejected.
-func TestDeadLetterHeaderIsTruncated(t *testing.T) {
-	own := map[string]string{}
-	for i := range 32 {
-		own[strconv.Itoa(i)] = "x"
-	}
-	big := map[string]string{"big": strings.Repeat("z", 4000)}
-	for _, l := range []stream.Letter{
-		{Role: "r", Reason: strings.Repeat("y", 9000), Record: stream.Record{Out: stream.Out{Header: big}}},
-		{Role: "r", Reason: "why", Record: stream.Record{Out: stream.Out{Header: own}}},
-	} {
-		h := (&pendingDeadLetter{Letter: l}).buildHeader()
-		if h[stream.HeaderRole] != "r" || len(h[stream.HeaderReason]) == 0 {
-			t.Errorf("headers %.100q", fmt.Sprint(h))
-		}
-	}
 }
 
 // A Retry error uses no attempt. The record is redelivered after the requested delay and an exponential backoff, to

@@ -137,3 +137,36 @@ func TestFirstResultWins(t *testing.T) {
 		})
 	}
 }
+
+// statefulSink is an in-memory Sink that stores its dedup set. If reject is set, it can make a Write fail.
+type statefulSink struct {
+	written    []string
+	dedupState map[uint64][]byte
+	calls      int
+	reject     func(rs []stream.Record) error
+}
+
+func (k *statefulSink) Load(_ context.Context, source uint64) ([]byte, error) {
+	return k.dedupState[source], nil
+}
+
+func (k *statefulSink) Write(ctx context.Context, rs []stream.Record, seen stream.Seen) error {
+	k.calls++
+	if k.reject != nil {
+		if err := k.reject(rs); err != nil {
+			return err
+		}
+	}
+	for _, r := range rs {
+		k.written = append(k.written, string(r.Body))
+	}
+	if seen.Whole {
+		k.dedupState[seen.Source] = nil
+	}
+	k.dedupState[seen.Source] = append(k.dedupState[seen.Source], seen.Bytes...)
+	return nil
+}
+
+func (k *statefulSink) Close() error { return nil }
+
+func newStatefulSink() *statefulSink { return &statefulSink{dedupState: make(map[uint64][]byte)} }

@@ -19,8 +19,6 @@ import (
 	"weir/internal/tier"
 	"weir/stream"
 	"weir/stream/datapath"
-	"weir/stream/internal/acktrack"
-	"weir/stream/internal/link"
 	"weir/stream/send"
 	"weir/stream/wire"
 	"weir/topology"
@@ -421,35 +419,6 @@ func TestPoisonRecordOfKey(t *testing.T) {
 		}
 		kc.rig.stop()
 	})
-}
-
-// An emitter releases the lock while it splits a large record, so the edge may change in the meantime. If the edge is
-// still open, it must get the record, because the outlet does not return to it once another edge has taken its copy.
-func TestKeyChangesDuringSplit(t *testing.T) {
-	edge := topology.Edge{From: "a", To: "b"}
-	keyedBy := func(kind topology.KeyKind) topology.Route {
-		return topology.Route{Key: topology.Key{Kind: kind}, Owners: new(topology.Owners)}
-	}
-	for name, route := range map[string]topology.Route{"another key": keyedBy(topology.KeyRecord), "no key": {}} {
-		o := send.NewOutlet(send.OutletConfig{Budget: datapath.NewBudget(0)})
-		revise := func(route topology.Route) {
-			o.Route(map[topology.Edge]topology.Route{edge: route})
-			o.Revise([]topology.Edge{edge}, topology.SendCopy)
-		}
-		revise(keyedBy(topology.KeyLine))
-		e := o.findEdge(edge)
-		before := e.kind
-		revise(route)
-		s := &send.Sender{outlet: o, edge: e, peer: "n", link: link.NewSendState[windowEntry](1)}
-		e.senders = append(e.senders, s)
-
-		o.mu.Lock()
-		sent, err := before.emitRecord(t.Context(), wire.Record{Attempt: 1, Body: make([]byte, 2*maxLockedSplitBytes)}, ackParent{tracker: new(acktrack.Tracker)})
-		o.mu.Unlock()
-		if !sent || err != nil || e.unackedCount() != 1 {
-			t.Errorf("%s: sent %t, error %v, and the edge has %d records; want it to have the record", name, sent, err, e.unackedCount())
-		}
-	}
 }
 
 // The ack of a dead letter is lost, and the record is redelivered. It stays a dead letter, although the handler would

@@ -82,7 +82,7 @@ func TestExpandingHandlerWaitsForCredit(t *testing.T) {
 			return err
 		})
 		cl, out := newTaggingCluster(t, "tap -> a -> b -> sink", map[string]testRole{"a": {handler: many, capacity: 1}, "b": {handler: passThrough, capacity: 1}})
-		cl.budget = NewBudget(1 << 20)
+		cl.budget = datapath.NewBudget(1 << 20)
 		cl.startAll()
 		cl.nodes["b1"].in.Pause(true)
 		done := cl.startSource(1, &numberedReader{n: 1})

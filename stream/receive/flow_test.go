@@ -16,7 +16,9 @@ import (
 	"time"
 
 	"weir/stream"
+	"weir/stream/datapath"
 	"weir/stream/internal/link"
+	"weir/stream/send"
 	"weir/stream/sinkhandler"
 	"weir/topology"
 )
@@ -43,20 +45,20 @@ func (r *testRig) stop() {
 	r.group.Wait()
 }
 
-func (r *testRig) outlet(role string, b *Budget, send topology.Send, to ...string) *Outlet {
+func (r *testRig) outlet(role string, b *datapath.Budget, mode topology.Send, to ...string) *send.Outlet {
 	var edges []topology.Edge
 	for _, role2 := range to {
 		edges = append(edges, topology.Edge{From: role, To: role2})
 	}
-	return NewOutlet(OutletConfig{
-		Pipeline: "p", Role: role, Edges: edges, Send: send, Budget: b,
+	return send.NewOutlet(send.OutletConfig{
+		Pipeline: "p", Role: role, Edges: edges, Send: mode, Budget: b,
 		Fail: func(_, reason string, exit int) { r.failed <- fmt.Sprintf("%s (exit %d)", reason, exit) },
 	})
 }
 
 func (r *testRig) inlet(cfg InletConfig) *Inlet {
 	if cfg.Budget == nil {
-		cfg.Budget = NewBudget(0)
+		cfg.Budget = datapath.NewBudget(0)
 	}
 	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	in := NewInlet(cfg)
@@ -76,26 +78,26 @@ type testLink struct {
 	drained chan error
 }
 
-func (r *testRig) link(o *Outlet, from, to string, in *Inlet, node topology.NodeID) *testLink {
+func (r *testRig) link(o *send.Outlet, from, to string, in *Inlet, node topology.NodeID) *testLink {
 	return r.linkFrom("n0", o, from, to, in, node)
 }
 
-func (r *testRig) linkFrom(self topology.NodeID, o *Outlet, from, to string, in *Inlet, node topology.NodeID) *testLink {
+func (r *testRig) linkFrom(self topology.NodeID, o *send.Outlet, from, to string, in *Inlet, node topology.NodeID) *testLink {
 	return r.linkOf(self, o, topology.Edge{From: from, To: to}, in, node)
 }
 
-func (r *testRig) linkOf(self topology.NodeID, o *Outlet, edge topology.Edge, in *Inlet, node topology.NodeID) *testLink {
+func (r *testRig) linkOf(self topology.NodeID, o *send.Outlet, edge topology.Edge, in *Inlet, node topology.NodeID) *testLink {
 	return r.linkServed(r.ctx, self, o, edge, in, node)
 }
 
 // linkServed opens a link whose receiving end is served until ctx is done.
 func (r *testRig) linkServed(
-	ctx context.Context, self topology.NodeID, o *Outlet, edge topology.Edge, in *Inlet, node topology.NodeID,
+	ctx context.Context, self topology.NodeID, o *send.Outlet, edge topology.Edge, in *Inlet, node topology.NodeID,
 ) *testLink {
 	a, b := r.pipe()
 	l := &testLink{drain: make(chan struct{}), drained: make(chan error, 1)}
 	l.sever = func() { a.Close(); b.Close() }
-	h := Hello{Link: topology.Link{Pipeline: "p", Edge: edge, From: self, To: node}, Boot: 1, Generation: r.gen.Add(1)}
+	h := datapath.Hello{Link: topology.Link{Pipeline: "p", Edge: edge, From: self, To: node}, Boot: 1, Generation: r.gen.Add(1)}
 	r.group.Go(func() { l.drained <- o.Serve(r.ctx, a, h, l.drain) })
 	r.group.Go(func() {
 		inc, err := Accept(b)
@@ -106,8 +108,8 @@ func (r *testRig) linkServed(
 	return l
 }
 
-func (r *testRig) source(o *Outlet, b *Budget, reader stream.Reader) (*Source, chan error) {
-	s := NewSource(SourceConfig{ID: 1, Gen: 1, Partition: "test", Reader: reader, Outlet: o, Budget: b})
+func (r *testRig) source(o *send.Outlet, b *datapath.Budget, reader stream.Reader) (*send.Source, chan error) {
+	s := send.NewSource(send.SourceConfig{ID: 1, Gen: 1, Partition: "test", Reader: reader, Outlet: o, Budget: b})
 	done := make(chan error, 1)
 	r.group.Go(func() { done <- s.Run(r.ctx, r.ctx) })
 	return s, done
@@ -205,7 +207,7 @@ func withBang(s string) string { return s + "!" }
 func TestRecordsFlowFromTapToSink(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTestRig(t)
-		b := NewBudget(0)
+		b := datapath.NewBudget(0)
 		tap := r.outlet("tap", b, "", "map")
 		mid := r.outlet("map", b, "", "sink")
 		in := r.inlet(InletConfig{Role: "map", Handler: appendBang, Outlet: mid, Budget: b})
@@ -230,7 +232,7 @@ func TestRecordsFlowFromTapToSink(t *testing.T) {
 			t.Errorf("sink: %+v", st)
 		}
 		time.Sleep(50 * time.Millisecond) // virtual time: lets the last low-water mark arrive
-		for _, o := range []*Outlet{tap, mid} {
+		for _, o := range []*send.Outlet{tap, mid} {
 			if st := o.Stats()[0]; st.Inflight != 0 || st.CreditUsed != 0 || st.Records != n ||
 				st.Deliveries != n || st.Redelivered != 0 || st.Pinned != 0 {
 				t.Errorf("%s: %+v", o.Config().Role, st)
@@ -256,13 +258,13 @@ func sum(ns []uint64) (total uint64) {
 func TestBrokenLinksLoseNoRecords(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTestRig(t)
-		b := NewBudget(0)
+		b := datapath.NewBudget(0)
 		tap := r.outlet("tap", b, "", "map")
 		m := newMemorySink()
 		sink, h := r.sink("sink", m)
 		slow := stream.Each(func(ctx context.Context, rec stream.Record, e stream.Emitter) error {
 			time.Sleep(time.Millisecond)
-			return appendBang.(perRecordHandler)(ctx, rec, e)
+			return handleOne(ctx, appendBang, rec, e)
 		})
 		var links []*testLink
 		var ins []*Inlet
@@ -307,7 +309,7 @@ func TestBrokenLinksLoseNoRecords(t *testing.T) {
 func TestBackpressure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTestRig(t)
-		b := NewBudget(0)
+		b := datapath.NewBudget(0)
 		tap := r.outlet("tap", b, "", "sink")
 		m := newMemorySink()
 		m.stalled = make(chan struct{})
@@ -337,7 +339,7 @@ func TestBackpressure(t *testing.T) {
 func TestNackedRecordGoesToAnotherNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTestRig(t)
-		b := NewBudget(0)
+		b := datapath.NewBudget(0)
 		tap := r.outlet("tap", b, "", "map")
 		var mu sync.Mutex
 		attempts := map[string][]string{}
@@ -380,7 +382,7 @@ func TestNackedRecordGoesToAnotherNode(t *testing.T) {
 func TestConfigErrorStopsRun(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTestRig(t)
-		b := NewBudget(0)
+		b := datapath.NewBudget(0)
 		tap := r.outlet("tap", b, "", "map")
 		in := r.inlet(InletConfig{Role: "map", Budget: b, Handler: stream.Each(func(context.Context, stream.Record, stream.Emitter) error {
 			return &stream.ConfigError{errors.New("nosuch: not found")}
@@ -401,7 +403,7 @@ func TestFanOut(t *testing.T) {
 		t.Run(string(send), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				r := newTestRig(t)
-				b := NewBudget(0)
+				b := datapath.NewBudget(0)
 				tap := r.outlet("tap", b, send, "a", "b")
 				ma, mb := newMemorySink(), newMemorySink()
 				ia, _ := r.sink("a", ma)
@@ -435,7 +437,7 @@ func TestFanOut(t *testing.T) {
 func TestDrainedLinkRedeliversNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTestRig(t)
-		b := NewBudget(0)
+		b := datapath.NewBudget(0)
 		tap := r.outlet("tap", b, "", "sink")
 		m := newMemorySink()
 		sink, _ := r.sink("sink", m)
@@ -446,7 +448,7 @@ func TestDrainedLinkRedeliversNothing(t *testing.T) {
 			time.Sleep(time.Microsecond)
 		}
 		close(first.drain)
-		if err := <-first.drained; !errors.Is(err, ErrDrained) {
+		if err := <-first.drained; !errors.Is(err, send.ErrDrained) {
 			t.Errorf("drained link ended with %v", err)
 		}
 		r.link(tap, "tap", "sink", sink, "n1")
@@ -464,7 +466,7 @@ func TestDrainedLinkRedeliversNothing(t *testing.T) {
 func TestNewerLinkGenerationWins(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTestRig(t)
-		b := NewBudget(0)
+		b := datapath.NewBudget(0)
 		tap := r.outlet("tap", b, "", "sink")
 		m := newMemorySink()
 		m.stalled = make(chan struct{})
@@ -483,7 +485,7 @@ func TestNewerLinkGenerationWins(t *testing.T) {
 		}
 		r.gen.Add(^uint64(1)) // simulate a delayed HELLO
 		late := r.link(tap, "tap", "sink", sink, "n1")
-		var refused *Refused
+		var refused *datapath.Refused
 		if err := <-late.drained; !errors.As(err, &refused) {
 			t.Errorf("an older generation: %v, want a refusal", err)
 		}
@@ -495,3 +497,9 @@ func TestNewerLinkGenerationWins(t *testing.T) {
 		r.stop()
 	})
 }
+
+type discardSink struct{}
+
+func (discardSink) Load(context.Context, uint64) ([]byte, error)              { return nil, nil }
+func (discardSink) Write(context.Context, []stream.Record, stream.Seen) error { return nil }
+func (discardSink) Close() error                                              { return nil }

@@ -8,13 +8,14 @@ import (
 	"time"
 
 	"weir/stream"
+	"weir/stream/datapath"
 )
 
 // A handler that reuses its header map must not change an earlier output.
 func TestHeadersAreCopied(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTestRig(t)
-		b := NewBudget(0)
+		b := datapath.NewBudget(0)
 		tap := r.outlet("tap", b, "", "map")
 		mid := r.outlet("map", b, "", "sink")
 		in := r.inlet(InletConfig{Role: "map", Budget: b, Outlet: mid, Handler: stream.Each(func(ctx context.Context, _ stream.Record, e stream.Emitter) error {
@@ -46,7 +47,7 @@ func TestHeadersAreCopied(t *testing.T) {
 func TestFailedEmitNacksRecord(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTestRig(t)
-		b := NewBudget(0)
+		b := datapath.NewBudget(0)
 		tap := r.outlet("tap", b, "", "map")
 		mid := r.outlet("map", b, "", "sink")
 		m := newMemorySink()

@@ -12,7 +12,11 @@ import (
 	"weir/internal/base/wait"
 	"weir/internal/failure/health"
 	"weir/stream"
+	"weir/stream/datapath"
+	"weir/stream/internal/acktrack"
 	"weir/stream/internal/handlercall"
+	"weir/stream/send"
+	"weir/stream/wire"
 )
 
 // flakyRecord is the number of the record that fails twice on healthy nodes.
@@ -83,7 +87,7 @@ func TestShortStreakOfKeysHoldsEachFailure(t *testing.T) {
 			h.streakStartedAt = time.Now().Add(-failureHoldTimeout)
 			verdict := time.AfterFunc(failureHoldTimeout/2, func() { h.worstStatus.Store(uint32(health.Ejected)) })
 			defer verdict.Stop()
-			if got := h.awaitRefundDecision(t.Context(), &stream.Batch{hasKeyed: true}, func() bool { return false }); got != want {
+			if got := h.awaitRefundDecision(t.Context(), &handlerBatch{Batch: handlercall.Batch{HasKeyed: true}}, func() bool { return false }); got != want {
 				t.Errorf("after a streak of %d, the record keeps its attempt: %t, want %t", streak, got, want)
 			}
 		})
@@ -104,7 +108,7 @@ func TestOwnerThatRecoversRefundsAHeldFailure(t *testing.T) {
 				h.stats.Streak, h.lastSuccessStartedAt = 0, time.Now()
 				h.worstStatus.Store(uint32(health.Healthy))
 			})
-			if got := h.awaitRefundDecision(t.Context(), &stream.Batch{hasKeyed: true}, func() bool { return false }); got != want {
+			if got := h.awaitRefundDecision(t.Context(), &handlerBatch{Batch: handlercall.Batch{HasKeyed: true}}, func() bool { return false }); got != want {
 				t.Errorf("after a streak of %d, the record keeps its attempt: %t, want %t", streak, got, want)
 			}
 		})
@@ -149,8 +153,8 @@ func TestNodeBreaksAtTheLastAttemptOfABlock(t *testing.T) {
 				}
 				return wait.Sleep(ctx, 20*time.Millisecond)
 			})
-			budget := NewBudget(0)
-			out := NewOutlet(OutletConfig{Pipeline: "p", Role: "work", Budget: budget})
+			budget := datapath.NewBudget(0)
+			out := send.NewOutlet(send.OutletConfig{Pipeline: "p", Role: "work", Budget: budget})
 			defer out.Close()
 			hr.linkNode(node, hr.inlet(InletConfig{Role: "work", Handler: work, Capacity: 1, Attempts: 3, Backoff: stream.Backoff{}.OrDefault(),
 				Outlet: out, Budget: budget, Dead: hr.dead.Dead}))
@@ -187,14 +191,12 @@ func TestHeldFailureEndsOnAnIdleNode(t *testing.T) {
 // the evidence.
 func TestStreakGrowsBeyondNumberOfKeys(t *testing.T) {
 	for keys, want := range map[int]uint64{1: 1, 2: 3 * 2, 3: 3 * 3} {
-		in := &Inlet{cfg: InletConfig{Attempts: 2}}
+		in := NewInlet(InletConfig{Attempts: 2, Budget: datapath.NewBudget(0)})
 		in.health.stats.Passed, in.health.manyKeysUntil = 9, 40
 		for range 3 {
 			for attempt := 1; attempt <= 2; attempt++ {
 				for slot := range keys {
-					b := &stream.Batch{inlet: in, hasKeyed: true, Records: []stream.Record{{Attempt: attempt}}}
-					b.emitters = []*handlercall.Emitter{{batch: b, Slot: uint8(slot), nackErr: errNoModel}}
-					in.health.recordCall(b)
+					recordKeyedCall(in, slot, attempt, errNoModel)
 				}
 			}
 		}
@@ -208,11 +210,9 @@ func TestStreakGrowsBeyondNumberOfKeys(t *testing.T) {
 // key must still count exactly once.
 func TestStreakSurvivesLateSuccesses(t *testing.T) {
 	for lateAfter := range 2 * health.MinFailedKeys {
-		in := &Inlet{cfg: InletConfig{Attempts: 3}}
+		in := NewInlet(InletConfig{Attempts: 3, Budget: datapath.NewBudget(0)})
 		call := func(slot, attempt int, err error) {
-			b := &stream.Batch{inlet: in, hasKeyed: true, Records: []stream.Record{{Attempt: attempt}}}
-			b.emitters = []*handlercall.Emitter{{batch: b, Slot: uint8(slot), nackErr: err}}
-			in.health.recordCall(b)
+			recordKeyedCall(in, slot, attempt, err)
 		}
 		call(0, 1, nil)
 		for i := range 3 * health.MinFailedKeys {
@@ -262,4 +262,12 @@ func TestLastAttemptThatOutlastsItsLink(t *testing.T) {
 			t.Errorf("ejected %q with the dead letters %q, want w0 and none", hr.ejectedNodes(), hr.dead.all())
 		}
 	})
+}
+
+// recordKeyedCall adds a call with one keyed record, and the result err, to the health stats of an inlet that does not run.
+func recordKeyedCall(in *Inlet, slot, attempt int, err error) {
+	b := in.newBatch()
+	b.add(&wire.Record{Attempt: uint64(attempt), Keyed: true, Slot: uint8(slot)}, &acktrack.Tracker{Slab: &acktrack.Slab{Owner: linkOwner{new(Receiver)}}})
+	b.Nack(0, err)
+	in.health.recordCall(b)
 }

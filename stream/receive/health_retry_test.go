@@ -41,7 +41,7 @@ func TestBackoffAppliesOnlyToSharedFaults(t *testing.T) {
 			})
 			hr.run(&intervalReader{numberedReader{n: 1}, time.Second + 7*time.Millisecond})
 			took := tries[len(tries)-1].Sub(tries[0])
-			if broken == 1 && took > 10*time.Millisecond || broken == 3 && took < 3*defaultMinBackoff {
+			if broken == 1 && took > 10*time.Millisecond || broken == 3 && took < 3*(stream.Backoff{}).OrDefault().Min {
 				t.Errorf("with %d broken nodes, %d tries took %v", broken, len(tries), took)
 			}
 		})
@@ -83,7 +83,7 @@ func TestAbandonedBatchIsNotWrittenAndCostsNoAttempt(t *testing.T) {
 			h := sinkhandler.New(sinkhandler.Config{Sink: sink})
 			hr.linkNode(0, hr.inlet(InletConfig{Role: "work", Handler: h, Serial: true, Attempts: 1, Dead: hr.dead.Dead}))
 			returns := time.Now().Add(time.Minute)
-			time.AfterFunc(time.Second, h.writeTimer.Abandon)
+			time.AfterFunc(time.Second, h.WriteTimer().Abandon)
 			_, stopped := hr.run(&numberedReader{n: 1})
 			if stopped != "" || len(hr.dead.stored) > 0 || len(sink.stored) != 1 || !sink.stored[0].After(returns) {
 				t.Errorf("stored at %v, with %d letters; stopped: %q", sink.stored, len(hr.dead.stored), stopped)

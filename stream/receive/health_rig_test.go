@@ -12,6 +12,8 @@ import (
 	"weir/internal/base/wait"
 	"weir/internal/failure/health"
 	"weir/stream"
+	"weir/stream/datapath"
+	"weir/stream/send"
 	"weir/topology"
 )
 
@@ -20,8 +22,8 @@ import (
 type healthRig struct {
 	*testRig
 	edge   topology.Edge
-	out    *Outlet
-	budget *Budget
+	out    *send.Outlet
+	budget *datapath.Budget
 	dead   deadLetterStore
 	keyed  bool
 	size   int
@@ -37,13 +39,13 @@ type healthRig struct {
 func healthNodeID(i int) topology.NodeID { return topology.NodeID(fmt.Sprint("w", i)) }
 
 func newHealthRig(t *testing.T, size int, keyed bool) *healthRig {
-	hr := &healthRig{testRig: newTestRig(t), edge: topology.Edge{From: "tap", To: "work"}, budget: NewBudget(0), keyed: keyed, size: size,
+	hr := &healthRig{testRig: newTestRig(t), edge: topology.Edge{From: "tap", To: "work"}, budget: datapath.NewBudget(0), keyed: keyed, size: size,
 		runs: make(map[int]int), slotless: make(map[topology.NodeID]bool)}
 	t.Cleanup(func() {
 		hr.stop()
 		hr.out.Close()
 	})
-	hr.out = NewOutlet(OutletConfig{Pipeline: "p", Role: "tap", Budget: hr.budget, OnHealth: hr.onFinding,
+	hr.out = send.NewOutlet(send.OutletConfig{Pipeline: "p", Role: "tap", Budget: hr.budget, OnHealth: hr.onFinding,
 		Fail: func(_, reason string, _ int) { hr.failed <- reason }})
 	hr.reassignSlots("", false)
 	hr.out.Revise([]topology.Edge{hr.edge}, "")

@@ -13,6 +13,8 @@ import (
 	"weir/internal/failure/health"
 	"weir/internal/tier"
 	"weir/stream"
+	"weir/stream/datapath"
+	"weir/stream/send"
 	"weir/topology"
 )
 
@@ -125,7 +127,7 @@ func TestIdleSenderLearnsOfARecovery(t *testing.T) {
 	onBothEdges(t, "after 20 s", 3, func(t *testing.T, hr *healthRig) {
 		mended := time.Now().Add(20 * time.Second)
 		hr.startWorkers(3, func(node, _ int) error { return errIf(node == 0 && time.Now().Before(mended), errNoModel) })
-		idle := NewOutlet(OutletConfig{Pipeline: "p", Role: "tap", Budget: NewBudget(0)})
+		idle := send.NewOutlet(send.OutletConfig{Pipeline: "p", Role: "tap", Budget: datapath.NewBudget(0)})
 		defer idle.Close()
 		idle.Revise([]topology.Edge{hr.edge}, "")
 		hr.source(hr.out, hr.budget, &intervalReader{numberedReader{n: 1000}, 100 * time.Millisecond})

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"weir/stream"
+	"weir/stream/datapath"
 	"weir/stream/internal/retry"
 	"weir/topology"
 )
@@ -47,7 +48,7 @@ func TestQueuedRedeliveryOfDeadLetterStaysDead(t *testing.T) {
 
 // Only newer dead letters evict one from the history. Failed attempts do not.
 func TestDeadLetterHistoryEvictsOldest(t *testing.T) {
-	in := NewInlet(InletConfig{Budget: NewBudget(0)})
+	in := NewInlet(InletConfig{Budget: datapath.NewBudget(0)})
 	for seq := range uint64(retry.MaxTrackedDeadLetters + 1) {
 		in.Remember(stream.Letter{Record: stream.Record{ID: stream.ID{Seq: seq, Sum: 7}}, Reason: "bad"})
 		in.failedAttempts.Add(retry.RecordID{Source: 1, Seq: seq}, 1)

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"weir/stream"
+	"weir/stream/datapath"
+	"weir/stream/send"
 	"weir/topology"
 )
 
@@ -19,7 +21,7 @@ func TestOlderClaimIsFenced(t *testing.T) {
 		t.Run(by, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				r := newTestRig(t)
-				b := NewBudget(0)
+				b := datapath.NewBudget(0)
 				m := newMemorySink()
 				sink, _ := r.sink("sink", m)
 				var known atomic.Uint64
@@ -31,10 +33,10 @@ func TestOlderClaimIsFenced(t *testing.T) {
 					return known.Load()
 				}})
 				r.linkFrom("n1", mid, "map", "sink", sink, "n9")
-				read := func(node topology.NodeID, claim, next uint64, reader stream.Reader) (*Source, chan error) {
+				read := func(node topology.NodeID, claim, next uint64, reader stream.Reader) (*send.Source, chan error) {
 					tap := r.outlet("tap", b, "", "map")
 					r.linkFrom(node, tap, "tap", "map", in, "n1")
-					s := NewSource(SourceConfig{
+					s := send.NewSource(send.SourceConfig{
 						ID: 1, Gen: 1, Claim: claim, Next: next, Partition: "test", Reader: reader, Outlet: tap, Budget: b,
 					})
 					done := make(chan error, 1)
@@ -54,7 +56,7 @@ func TestOlderClaimIsFenced(t *testing.T) {
 				}
 				select {
 				case err := <-zombied:
-					if !errors.Is(err, ErrFenced) {
+					if !errors.Is(err, send.ErrFenced) {
 						t.Errorf("the older claim ended with %v", err)
 					}
 				case <-time.After(time.Minute):

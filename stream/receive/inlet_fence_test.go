@@ -4,6 +4,8 @@ import (
 	"errors"
 	"testing"
 	"testing/synctest"
+
+	"weir/stream/datapath"
 )
 
 // A delayed HELLO frame is rejected even after the newer generation has closed. The simulator found this case with 95%
@@ -11,7 +13,7 @@ import (
 func TestLateGeneration(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTestRig(t)
-		tap := r.outlet("tap", NewBudget(0), "", "sink")
+		tap := r.outlet("tap", datapath.NewBudget(0), "", "sink")
 		sink, _ := r.sink("sink", newMemorySink())
 		r.gen.Store(7)
 		newer := r.link(tap, "tap", "sink", sink, "n1")
@@ -23,7 +25,7 @@ func TestLateGeneration(t *testing.T) {
 		late := r.link(tap, "tap", "sink", sink, "n1")
 		synctest.Wait()
 		r.stop()
-		var refused *Refused
+		var refused *datapath.Refused
 		if err := <-late.drained; !errors.As(err, &refused) {
 			t.Errorf("an older generation: %v, want a refusal", err)
 		}

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"weir/stream"
+	"weir/stream/datapath"
 	"weir/stream/internal/linkio"
 	"weir/stream/internal/memory"
 	"weir/stream/wire"
@@ -51,7 +52,7 @@ func TestOneLoopKeepsOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const n = 3000
 		r := newTestRig(t)
-		b := NewBudget(0)
+		b := datapath.NewBudget(0)
 		tap, work := r.outlet("tap", b, "", "work"), r.outlet("work", b, "", "sink")
 		in := r.inlet(InletConfig{Role: "work", Outlet: work, Budget: b, HandlerLoops: 1,
 			Handler: stream.Each(func(ctx context.Context, rec stream.Record, em stream.Emitter) error {
@@ -80,7 +81,7 @@ func TestStoppedInletStartsNoCall(t *testing.T) {
 	for range 20 { // The handler loop races with the goroutine that closes the inlet.
 		synctest.Test(t, func(t *testing.T) {
 			r := newTestRig(t)
-			b := NewBudget(0)
+			b := datapath.NewBudget(0)
 			tap := r.outlet("tap", b, "", "sink")
 			in := r.inlet(InletConfig{Role: "sink", Budget: b, Serial: true,
 				Handler: stream.Each(func(ctx context.Context, rec stream.Record, _ stream.Emitter) error {
@@ -104,7 +105,7 @@ func TestStoppedInletStartsNoCall(t *testing.T) {
 func TestSlowRecordDoesNotBlockOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTestRig(t)
-		b := NewBudget(0)
+		b := datapath.NewBudget(0)
 		tap := r.outlet("tap", b, "", "sink")
 		release := make(chan struct{})
 		var handled atomic.Int64
@@ -204,7 +205,7 @@ func (s *slowSink) Write(ctx context.Context, rs []stream.Record, seen stream.Se
 func TestSinkCoalescesBatches(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTestRig(t)
-		b := NewBudget(0)
+		b := datapath.NewBudget(0)
 		tap := r.outlet("tap", b, "", "sink")
 		s := &slowSink{memorySink: newMemorySink()}
 		in, _ := r.sink("sink", s)
@@ -212,7 +213,7 @@ func TestSinkCoalescesBatches(t *testing.T) {
 		wide, carry := newBufferedConn(r.ctx, near)
 		r.group.Go(carry)
 		link := topology.Link{Pipeline: "p", Edge: topology.Edge{From: "tap", To: "sink"}, From: "n0", To: "n1"}
-		h := Hello{Link: link, Boot: 1, Generation: 1}
+		h := datapath.Hello{Link: link, Boot: 1, Generation: 1}
 		r.group.Go(func() { _ = tap.Serve(r.ctx, wide, h, nil) })
 		r.group.Go(func() {
 			if inc, err := Accept(far); err == nil {

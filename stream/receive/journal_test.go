@@ -16,9 +16,8 @@ import (
 	"weir/internal/responsecache"
 	"weir/internal/tier"
 	"weir/stream"
-	"weir/stream/internal/captured"
-	"weir/stream/internal/seqpath"
-	"weir/stream/wire"
+	"weir/stream/datapath"
+	"weir/stream/send"
 )
 
 // mapJournal is an in-memory output journal.
@@ -68,7 +67,7 @@ type expensiveRole struct {
 	journal  *mapJournal
 	callTime time.Duration
 	cfg      InletConfig
-	rate     Rate
+	rate     datapath.Rate
 	fails    func(stream.Record) bool
 	calls    atomic.Int64
 
@@ -99,7 +98,7 @@ func (jr *expensiveRole) call(ctx context.Context, r stream.Record, e stream.Emi
 // start starts a run.
 func (jr *expensiveRole) start(t *testing.T, reader stream.Reader) {
 	jr.testRig, jr.written, jr.done = newTestRig(t), make(map[stream.ID]stream.Out), make(chan error, 1)
-	b := NewBudget(0)
+	b := datapath.NewBudget(0)
 	tap, mid := jr.outlet("tap", b, "", "map"), jr.outlet("map", b, "", "sink")
 	cfg := jr.cfg
 	cfg.Role, cfg.Outlet, cfg.Budget = "map", mid, b
@@ -120,7 +119,7 @@ func (jr *expensiveRole) start(t *testing.T, reader stream.Reader) {
 	})})
 	jr.link(mid, "map", "sink", sink, "n2")
 	jr.link(tap, "tap", "map", jr.in, "n1")
-	s := NewSource(SourceConfig{ID: 1, Gen: 1, Claim: 1, Partition: "test", Reader: reader, Outlet: tap, Budget: b})
+	s := send.NewSource(send.SourceConfig{ID: 1, Gen: 1, Claim: 1, Partition: "test", Reader: reader, Outlet: tap, Budget: b})
 	jr.group.Go(func() { jr.done <- s.Run(jr.ctx, jr.ctx) })
 }
 
@@ -139,7 +138,7 @@ func TestJournalReplaysOutputs(t *testing.T) {
 	for name, jr := range map[string]*expensiveRole{
 		"slow":       {callTime: 20 * time.Millisecond, cfg: InletConfig{Capacity: 4}},
 		"in batches": {callTime: 2 * time.Millisecond, cfg: InletConfig{HandlerLoops: 1}},
-		"rate":       {rate: Rate{PerSecond: 5}},
+		"rate":       {rate: datapath.Rate{PerSecond: 5}},
 		"deadline":   {callTime: time.Second, cfg: InletConfig{Deadline: time.Minute}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -171,7 +170,7 @@ func TestCheapRoleSkipsJournal(t *testing.T) {
 		jr := &expensiveRole{journal: newMapJournal(), cfg: InletConfig{Capacity: 1}, callTime: 10 * time.Microsecond}
 		jr.start(t, &numberedReader{n: 1000})
 		time.Sleep(time.Millisecond)
-		jr.in.Halt(HaltHolding)
+		jr.in.Halt(datapath.HaltHolding)
 		if written := jr.finish(t); len(written) != 3000 || jr.journal.lookups > 1 {
 			t.Errorf("got %d outputs and %d lookups, want 3000 in spite of the halt, and 1", len(written), jr.journal.lookups)
 		}
@@ -195,7 +194,7 @@ func TestSlowJournalServesOnlySlowerCalls(t *testing.T) {
 // During a halt, the calls in flight finish even if nothing downstream takes their outputs. Only a call that has failed
 // is made again.
 func TestHaltRepeatsNoCall(t *testing.T) {
-	for _, how := range []Halt{HaltHolding, HaltReturning} {
+	for _, how := range []datapath.Halt{datapath.HaltHolding, datapath.HaltReturning} {
 		for _, stalled := range []chan struct{}{nil, make(chan struct{})} {
 			synctest.Test(t, func(t *testing.T) {
 				jr := &expensiveRole{journal: newMapJournal(), callTime: time.Second, cfg: InletConfig{Capacity: 4}, stalled: stalled}
@@ -224,22 +223,11 @@ func TestHaltRepeatsNoCall(t *testing.T) {
 	}
 }
 
-func FuzzDecodeOutputs(f *testing.F) {
-	f.Add(captured.Encode(nil))
-	f.Add(captured.Encode([]wire.Record{captured.Clone(&stream.Out{Port: "p", Body: []byte("b"), Header: map[string]string{"h": "v"}}, seqpath.Path(nil).AppendAnnotation([]byte("n")))}))
-	f.Fuzz(func(t *testing.T, data []byte) {
-		outputs, ok := captured.Decode(data)
-		for i := 0; ok && i < len(outputs); i++ {
-			captured.Unpack(&outputs[i])
-		}
-	})
-}
-
 // A halt stops a block of slow lines between two lines, and the next run resumes there.
 func TestHaltWithinBlock(t *testing.T) {
 	for _, loops := range []int{1, 3} {
 		synctest.Test(t, func(t *testing.T) {
-			jr := &expensiveRole{journal: newMapJournal(), cfg: InletConfig{HandlerLoops: loops, Sharing: Sharing{Lines: true}}}
+			jr := &expensiveRole{journal: newMapJournal(), cfg: InletConfig{HandlerLoops: loops, Sharing: datapath.Sharing{Lines: true}}}
 			jr.cfg.Handler = stream.Each(func(ctx context.Context, r stream.Record, e stream.Emitter) error {
 				jr.calls.Add(int64(r.LineCount()))
 				time.Sleep(time.Duration(r.LineCount()) * time.Second)
@@ -247,7 +235,7 @@ func TestHaltWithinBlock(t *testing.T) {
 			})
 			jr.start(t, &blockReader{numberedReader{n: 4}})
 			time.Sleep(2500 * time.Millisecond)
-			jr.in.Halt(HaltHolding)
+			jr.in.Halt(datapath.HaltHolding)
 			calls := jr.calls.Load()
 			time.Sleep(time.Second)
 			if st := jr.in.HaltStatus(jr.ctx); st.Works || jr.calls.Load() != calls {

@@ -26,7 +26,9 @@ import (
 
 	"weir/internal/tier"
 	"weir/stream"
+	"weir/stream/datapath"
 	"weir/stream/mux"
+	"weir/stream/send"
 	"weir/stream/wire"
 	"weir/topology"
 )
@@ -52,7 +54,7 @@ func TestMain(m *testing.M) {
 type benchProcess struct {
 	mux    *mux.Mux
 	id     topology.NodeID
-	budget *Budget
+	budget *datapath.Budget
 	cancel context.CancelFunc
 	ctx    context.Context
 	group  sync.WaitGroup
@@ -72,7 +74,7 @@ func newBenchProcess(id topology.NodeID, secret []byte) (*benchProcess, string, 
 	if err != nil {
 		return nil, "", err
 	}
-	s := &benchProcess{mux: m, id: id, budget: NewBudget(0), inlets: make(map[string]*Inlet)}
+	s := &benchProcess{mux: m, id: id, budget: datapath.NewBudget(0), inlets: make(map[string]*Inlet)}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	m.Handle(mux.KindLink, func(ctx context.Context, p mux.Peer, c net.Conn) {
 		l, err := Accept(c)
@@ -96,9 +98,9 @@ func (s *benchProcess) close() {
 }
 
 // outlet creates a role's outlet, with one link to the role named to on peer.
-func (s *benchProcess) outlet(ctx context.Context, pipeline, role, to string, peer topology.NodeID, addr string, dropAcks bool) *Outlet {
+func (s *benchProcess) outlet(ctx context.Context, pipeline, role, to string, peer topology.NodeID, addr string, dropAcks bool) *send.Outlet {
 	e := topology.Edge{From: role, To: to}
-	o := NewOutlet(OutletConfig{
+	o := send.NewOutlet(send.OutletConfig{
 		Pipeline: pipeline, Role: role, Budget: s.budget, DropAcks: dropAcks,
 	})
 	if s.keyed {
@@ -112,7 +114,7 @@ func (s *benchProcess) outlet(ctx context.Context, pipeline, role, to string, pe
 				return
 			}
 			l := topology.Link{Pipeline: pipeline, Edge: e, From: s.id, To: peer}
-			_ = o.Serve(ctx, conn, Hello{Link: l, Boot: 1, Generation: s.gen.Add(1)}, nil)
+			_ = o.Serve(ctx, conn, datapath.Hello{Link: l, Boot: 1, Generation: s.gen.Add(1)}, nil)
 		}
 	})
 	return o
@@ -121,7 +123,7 @@ func (s *benchProcess) outlet(ctx context.Context, pipeline, role, to string, pe
 // copier is a handler that emits its input unchanged.
 var copier = stream.Each(func(ctx context.Context, r stream.Record, e stream.Emitter) error { return e.Emit(ctx, r.Out) })
 
-func (s *benchProcess) inlet(role string, h stream.Handler, out *Outlet, dropAcks bool) {
+func (s *benchProcess) inlet(role string, h stream.Handler, out *send.Outlet, dropAcks bool) {
 	in := NewInlet(InletConfig{
 		Role: role, Handler: h, Outlet: out, Budget: s.budget, Capacity: 512,
 		Log: slog.New(slog.DiscardHandler), dropAcks: dropAcks,
@@ -234,7 +236,7 @@ func (h *hopBench) run(t testing.TB, n, size int, d time.Duration, dropAcks bool
 	o := h.outlet(ctx, "bench", fmt.Sprint("tap", h.gen.Add(1)), to+name, "far", h.addr, dropAcks)
 	r := &fixedSizeReader{body: make([]byte, size)}
 	_, _ = rand.Read(r.body)
-	s := NewSource(SourceConfig{ID: h.gen.Load(), Gen: 1, Reader: r, Outlet: o, Budget: h.budget})
+	s := send.NewSource(send.SourceConfig{ID: h.gen.Load(), Gen: 1, Reader: r, Outlet: o, Budget: h.budget})
 	start := time.Now()
 	timer := time.AfterFunc(d, func() { r.stop.Store(true) })
 	defer timer.Stop()
@@ -396,7 +398,7 @@ func TestKeyedFigures(t *testing.T) {
 		role := fmt.Sprint("tap", h.gen.Add(1))
 		h.keyed = keyed
 		o := h.outlet(ctx, "bench", role, "sink", "far", h.addr, false)
-		s := NewSource(SourceConfig{ID: h.gen.Load(), Gen: 1, Reader: r, Outlet: o, Budget: h.budget})
+		s := send.NewSource(send.SourceConfig{ID: h.gen.Load(), Gen: 1, Reader: r, Outlet: o, Budget: h.budget})
 		defer time.AfterFunc(d, func() { r.stop.Store(true) }).Stop()
 		start := time.Now()
 		if err := s.Run(h.ctx, h.ctx); err != nil {

@@ -13,6 +13,8 @@ import (
 
 	"weir/internal/tier"
 	"weir/stream"
+	"weir/stream/datapath"
+	"weir/stream/send"
 	"weir/topology"
 )
 
@@ -37,7 +39,7 @@ type wideRun struct {
 // runWide sends records through two roles in series, each with the given number of nodes.
 func runWide(t *testing.T, nodes int, reader stream.Reader, records int, callTime func(stream.Record) time.Duration) (run wideRun) {
 	synctest.Test(t, func(t *testing.T) {
-		r, writes, budget := newTestRig(t), new(atomic.Int64), NewBudget(0)
+		r, writes, budget := newTestRig(t), new(atomic.Int64), datapath.NewBudget(0)
 		defer r.stop()
 		r.pipe = func() (net.Conn, net.Conn) {
 			a, b := net.Pipe()
@@ -49,7 +51,7 @@ func runWide(t *testing.T, nodes int, reader stream.Reader, records int, callTim
 		sink := newMemorySink()
 		last, _ := r.sink("sink", sink)
 		next := []*Inlet{last}
-		connect := func(node int, from, to string, b *Budget) *Outlet {
+		connect := func(node int, from, to string, b *datapath.Budget) *send.Outlet {
 			o := r.outlet(from, b, "", to)
 			for i, in := range next {
 				r.linkFrom(topology.NodeID(fmt.Sprint(from, node)), o, from, to, in, topology.NodeID(fmt.Sprint(to, i)))
@@ -59,7 +61,7 @@ func runWide(t *testing.T, nodes int, reader stream.Reader, records int, callTim
 		for _, e := range []topology.Edge{{From: "b", To: "sink"}, {From: "a", To: "b"}} {
 			inlets := make([]*Inlet, nodes)
 			for i := range inlets {
-				b := NewBudget(0)
+				b := datapath.NewBudget(0)
 				inlets[i] = r.inlet(InletConfig{Role: e.From, Handler: handler, Budget: b, Outlet: connect(i, e.From, e.To, b)})
 				inlets[i].Share(true)
 			}

@@ -20,8 +20,10 @@ import (
 
 	"weir/internal/tier"
 	"weir/stream"
+	"weir/stream/datapath"
 	"weir/stream/internal/link"
 	"weir/stream/internal/linkio"
+	"weir/stream/send"
 	"weir/stream/wire"
 	"weir/topology"
 )
@@ -121,16 +123,16 @@ func (s *sampleData) Handle(_ context.Context, b *stream.Batch) error {
 // wanRun is a tap and a sink on two distant nodes.
 type wanRun struct {
 	r          *testRig
-	tap        *Outlet
+	tap        *send.Outlet
 	sink       *Inlet
-	tapBudget  *Budget
-	sinkBudget *Budget
+	tapBudget  *datapath.Budget
+	sinkBudget *datapath.Budget
 	unread     *atomic.Int64
 	compress   topology.Compression
 }
 
 func newWANRun(t *testing.T, rtt, perByte time.Duration) *wanRun {
-	f := &wanRun{r: newTestRig(t), tapBudget: NewBudget(0), sinkBudget: NewBudget(0)}
+	f := &wanRun{r: newTestRig(t), tapBudget: datapath.NewBudget(0), sinkBudget: datapath.NewBudget(0)}
 	f.unread = f.r.useWAN(rtt, perByte)
 	return f
 }
@@ -183,7 +185,7 @@ func TestCompression(t *testing.T) {
 
 // The last compressed part of a batch may have any size.
 func TestLastCompressedPartOfAnySize(t *testing.T) {
-	b, text := NewBudget(0), newSampleData(0, 0, true).data
+	b, text := datapath.NewBudget(0), newSampleData(0, 0, true).data
 	for _, with := range []wire.Codec{wire.CodecS2, wire.CodecZstd} {
 		for _, last := range []int{1, 2, 15, 255, 256, 1024, 1025, 64 << 10, wire.PartBytes - 1, wire.PartBytes} {
 			c, body := b.Codecs.Get(), text[:wire.PartBytes+last]
@@ -223,7 +225,7 @@ func TestCompressedBatchWithWrongSizeIsRejected(t *testing.T) {
 	} {
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)
-		_, err := readCompressedBatch(bufio.NewReader(bytes.NewReader(frames)), NewBudget(0), stream.RecordBytesMax)
+		_, err := readCompressedBatch(bufio.NewReader(bytes.NewReader(frames)), datapath.NewBudget(0), stream.RecordBytesMax)
 		runtime.ReadMemStats(&after)
 		if !errors.Is(err, wire.ErrBad) && !errors.Is(err, wire.ErrLarge) || after.TotalAlloc-before.TotalAlloc > 1<<30 {
 			t.Errorf("%s: %v, after %d bytes were allocated", name, err, after.TotalAlloc-before.TotalAlloc)
@@ -262,7 +264,7 @@ func (h delayedHandler) Handle(ctx context.Context, b *stream.Batch) error {
 func TestDistanceDownstream(t *testing.T) {
 	tier.Slow(t)
 	synctest.Test(t, func(t *testing.T) {
-		r, b, s := newTestRig(t), NewBudget(0), newSampleData(200_000, 100, false)
+		r, b, s := newTestRig(t), datapath.NewBudget(0), newSampleData(200_000, 100, false)
 		tap, mid := r.outlet("tap", b, "", "map"), r.outlet("map", b, "", "sink")
 		r.link(tap, "tap", "map", r.inlet(InletConfig{Role: "map", Outlet: mid, Budget: b, Capacity: 2048,
 			Handler: delayedHandler{passThrough}}), "n1")
@@ -284,13 +286,13 @@ func TestDistantLinkStaysWithinBudget(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			f := newWANRun(t, 50*time.Millisecond, 5)
 			if atPeer {
-				f.sinkBudget = NewBudget(1 << 20)
+				f.sinkBudget = datapath.NewBudget(1 << 20)
 			} else {
-				f.tapBudget = NewBudget(1 << 20)
+				f.tapBudget = datapath.NewBudget(1 << 20)
 			}
 			f.start(newSampleData(1<<20, 16<<10, false))
 			time.Sleep(1500 * time.Millisecond)
-			if c := f.tap.Stats()[0].MemoryLimited; c == nil || *c != (MemoryLimited{"n1", 50 * time.Millisecond, atPeer}) {
+			if c := f.tap.Stats()[0].MemoryLimited; c == nil || *c != (send.MemoryLimited{"n1", 50 * time.Millisecond, atPeer}) {
 				t.Errorf("with little memory at the peer: %v, the link is cramped: %+v", atPeer, c)
 			}
 			f.sink.Pause(true)

@@ -13,6 +13,7 @@ import (
 
 	"weir/internal/tier"
 	"weir/stream"
+	"weir/stream/datapath"
 	"weir/stream/internal/link"
 	"weir/stream/sinkhandler"
 	"weir/topology"
@@ -100,12 +101,12 @@ func TestBufferedSink(t *testing.T) {
 					s.interval = neverDue
 				}
 				cl := newTestCluster(t, test.graph, map[string]testRole{
-					"a": {handler: passThrough}, "b": {handler: passThrough}, "slow": {handler: slow, capacity: 1}, "merge": {handler: joinWithCommas, gather: &Assembly{}},
-					"order": {handler: slow, gather: &Assembly{Order: true}}, "sink": sinkRole(s, nil), "other": sinkRole(discardSink{}, nil),
+					"a": {handler: passThrough}, "b": {handler: passThrough}, "slow": {handler: slow, capacity: 1}, "merge": {handler: joinWithCommas, gather: &datapath.Assembly{}},
+					"order": {handler: slow, gather: &datapath.Assembly{Order: true}}, "sink": sinkRole(s, nil), "other": sinkRole(discardSink{}, nil),
 				})
-				cl.budget = NewBudget(test.memory)
+				cl.budget = datapath.NewBudget(test.memory)
 				cl.tap = cl.outlet("tap")
-				cl.tap.cfg.Share, cl.tap.cfg.Awaited = cl.budget.Max()/2, test.awaited
+				cl.tap.Config().Share, cl.tap.Config().Awaited = cl.budget.Max()/2, test.awaited
 				cl.startAll()
 				if test.reader == nil {
 					test.reader = &numberedReader{n: test.n}
@@ -145,7 +146,7 @@ func TestInputEndWaitsForALateRecord(t *testing.T) {
 					s := &countingBufferedSink{Sink: discardSink{}, interval: neverDue}
 					cl := newTestCluster(t, graph, map[string]testRole{
 						"a": {handler: passThrough}, "b": {handler: passThrough}, "late": {handler: late, capacity: 1},
-						"order": {handler: passThrough, gather: &Assembly{Order: true}}, "sink": sinkRole(s, nil),
+						"order": {handler: passThrough, gather: &datapath.Assembly{Order: true}}, "sink": sinkRole(s, nil),
 					})
 					cl.startAll()
 					if nodes == 2 {
@@ -165,7 +166,7 @@ func TestInputEndWaitsForALateRecord(t *testing.T) {
 func TestBufferedSinkDrains(t *testing.T) {
 	for _, fails := range []error{nil, &stream.ConfigError{errors.New("no bucket")}} {
 		synctest.Test(t, func(t *testing.T) {
-			r, b := newTestRig(t), NewBudget(0)
+			r, b := newTestRig(t), datapath.NewBudget(0)
 			defer r.stop()
 			h := sinkhandler.New(sinkhandler.Config{Sink: &countingBufferedSink{Sink: discardSink{}, interval: neverDue, fails: fails}})
 			ended := make(chan error, 1)

@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 
 	"weir/stream"
+	"weir/stream/datapath"
 	"weir/stream/internal/linkio"
 	"weir/stream/wire"
 	"weir/topology"
@@ -20,7 +21,7 @@ import (
 func TestCompressesAheadInOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const batches, size = linkio.MaxQueuedParts + 3, 64 << 10
-		b, text := NewBudget(0), newSampleData(0, 0, true).data
+		b, text := datapath.NewBudget(0), newSampleData(0, 0, true).data
 		near, far := net.Pipe()
 		defer far.Close()
 		f := linkio.NewFrameWriter(wanConn{Conn: near}, &b.Codecs)
@@ -67,7 +68,7 @@ func (c partFailingConn) Write(p []byte) (int, error) {
 // error.
 func TestFailedPartClosesLink(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r, b := newTestRig(t), NewBudget(0)
+		r, b := newTestRig(t), datapath.NewBudget(0)
 		defer r.stop()
 		tap := r.outlet("tap", b, "", "sink")
 		r.source(tap, b, newSampleData(1, 2*linkio.MinAutoCompressBytes, true))
@@ -77,7 +78,7 @@ func TestFailedPartClosesLink(t *testing.T) {
 			_, _ = far.Write(wire.HelloOK{Version: wire.Version, Limit: 1}.Append(nil))
 			_, _ = io.Copy(io.Discard, far)
 		}()
-		hello := Hello{Link: topology.Link{Edge: topology.Edge{From: "tap", To: "sink"}, To: "n1"}}
+		hello := datapath.Hello{Link: topology.Link{Edge: topology.Edge{From: "tap", To: "sink"}, To: "n1"}}
 		if err := tap.Serve(t.Context(), partFailingConn{wanConn{Conn: near}}, hello, nil); !errors.Is(err, io.ErrShortWrite) {
 			t.Errorf("the link ended with %v", err)
 		}

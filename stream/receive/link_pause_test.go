@@ -8,13 +8,14 @@ import (
 
 	"weir/internal/failure/breaker"
 	"weir/stream"
+	"weir/stream/datapath"
 	"weir/topology"
 )
 
 func TestPauseReachesOtherNodes(t *testing.T) {
 	for pause, want := range map[time.Duration]time.Duration{8 * time.Second: 8 * time.Second, time.Hour: maxRelayedPause} {
 		synctest.Test(t, func(t *testing.T) {
-			r, budget := newTestRig(t), NewBudget(0)
+			r, budget := newTestRig(t), datapath.NewBudget(0)
 			defer r.stop()
 			tap := r.outlet("tap", budget, "", "call")
 			var relays []breaker.PauseRelay

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"weir/stream"
+	"weir/stream/datapath"
 	"weir/stream/internal/linkio"
 	"weir/stream/internal/memory"
 	"weir/stream/wire"
@@ -18,7 +19,7 @@ import (
 // node's budget. All records arrive when the role continues.
 func TestUnreadBytesOfAllLinksFitBudget(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r, budget, resume := newTestRig(t), NewBudget(1<<20), make(chan struct{})
+		r, budget, resume := newTestRig(t), datapath.NewBudget(1<<20), make(chan struct{})
 		unread := r.useWAN(time.Millisecond, 5)
 		const links, records = 12, 40
 		stall := stream.Each(func(_ context.Context, rec stream.Record, _ stream.Emitter) error {
@@ -30,7 +31,7 @@ func TestUnreadBytesOfAllLinksFitBudget(t *testing.T) {
 		in := r.inlet(InletConfig{Role: "sink", Handler: stall, Serial: true, Capacity: 2048, Budget: budget, Deadline: time.Hour})
 		var sources []chan error
 		for i := range links {
-			tapBudget := NewBudget(0)
+			tapBudget := datapath.NewBudget(0)
 			tap := r.outlet("tap", tapBudget, "", "sink")
 			r.linkFrom(topology.NodeID(fmt.Sprint("tap", i)), tap, "tap", "sink", in, "n1")
 			_, done := r.source(tap, tapBudget, newSampleData(records, 32<<10, false))
@@ -55,7 +56,7 @@ func TestUnreadBytesOfAllLinksFitBudget(t *testing.T) {
 
 // Idle links do not slow down a busy one on a LAN.
 func TestBusyLinkReservesFullWindow(t *testing.T) {
-	budget, now := NewBudget(0), time.Now()
+	budget, now := datapath.NewBudget(0), time.Now()
 	budget.Memory.InboundLinks.Add(255)
 	window := linkio.NewReceiveWindow(memory.ReceiveWindows{Budget: &budget.Memory}, true, now)
 	base := window.Size()

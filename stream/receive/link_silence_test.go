@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"weir/stream"
+	"weir/stream/datapath"
+	"weir/stream/send"
 	"weir/topology"
 )
 
@@ -38,7 +40,7 @@ func (s *lossyConn) Write(p []byte) (int, error) {
 func TestSilentLink(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTestRig(t)
-		b := NewBudget(0)
+		b := datapath.NewBudget(0)
 		tap := r.outlet("tap", b, "", "work")
 		slow := stream.Each(func(context.Context, stream.Record, stream.Emitter) error { time.Sleep(time.Minute); return nil })
 		in := r.inlet(InletConfig{Role: "work", Handler: slow, Capacity: 1, Deadline: time.Hour})
@@ -46,7 +48,7 @@ func TestSilentLink(t *testing.T) {
 		path, narrow := &lossyConn{Conn: here}, &lossyConn{Conn: there, pause: 200 * time.Millisecond}
 		ended := make(chan error, 1)
 		link := topology.Link{Pipeline: "p", Edge: topology.Edge{From: "tap", To: "work"}, From: "n0", To: "n1"}
-		r.group.Go(func() { ended <- tap.Serve(r.ctx, path, Hello{Link: link, Boot: 1, Generation: 1}, nil) })
+		r.group.Go(func() { ended <- tap.Serve(r.ctx, path, datapath.Hello{Link: link, Boot: 1, Generation: 1}, nil) })
 		r.group.Go(func() {
 			if inc, err := Accept(narrow); err == nil {
 				_ = in.Serve(r.ctx, inc, "n0")
@@ -66,7 +68,7 @@ func TestSilentLink(t *testing.T) {
 		}
 		began := time.Now()
 		err := <-ended
-		if took := time.Since(began); !errors.Is(err, ErrSilent) || took > 5*time.Minute {
+		if took := time.Since(began); !errors.Is(err, send.ErrSilent) || took > 5*time.Minute {
 			t.Errorf("after %s: %v", took, err)
 		}
 		if st := tap.Stats()[0]; st.Suspects != 0 || len(st.Carrying) != 0 {

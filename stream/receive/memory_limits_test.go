@@ -20,10 +20,12 @@ import (
 
 	"weir/internal/tier"
 	"weir/stream"
+	"weir/stream/datapath"
 	"weir/stream/internal/link"
 	"weir/stream/internal/linkio"
 	"weir/stream/internal/memory"
 	"weir/stream/internal/meter"
+	"weir/stream/send"
 	"weir/stream/wire"
 	"weir/topology"
 )
@@ -37,7 +39,7 @@ func TestAllocations(t *testing.T) {
 	const stretch, stretches, bound = 50_000, 20, 0.25 // bound is in allocations per record
 	r := newTestRig(t)
 	defer r.stop()
-	b := NewBudget(0)
+	b := datapath.NewBudget(0)
 	tap := r.outlet("tap", b, "", "map")
 	mid := r.outlet("map", b, "", "sink")
 	in := r.inlet(InletConfig{Role: "map", Handler: copier, Outlet: mid, Budget: b, Capacity: 512})
@@ -93,9 +95,9 @@ func TestMemory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const memory, size, n = 2 << 20, 700 << 10, 300
 		r := newTestRig(t)
-		b := NewBudget(memory)
+		b := datapath.NewBudget(memory)
 		tap := r.outlet("tap", b, "", "map")
-		tap.cfg.Share = memory / 2
+		tap.Config().Share = memory / 2
 		mid := r.outlet("map", b, "", "sink")
 		in := r.inlet(InletConfig{Role: "map", Handler: copier, Outlet: mid, Budget: b})
 		slow := r.inlet(InletConfig{Role: "sink", Budget: b, Capacity: 1, Handler: stream.Each(func(context.Context, stream.Record, stream.Emitter) error {
@@ -129,12 +131,12 @@ func TestRetriedRecordsPinLittleMemory(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			const memory = 2 << 20
 			r := newTestRig(t)
-			b := NewBudget(memory)
+			b := datapath.NewBudget(memory)
 			tap := r.outlet("tap", b, "", "sink")
-			tap.cfg.Share = memory / 2
+			tap.Config().Share = memory / 2
 			var well atomic.Bool
 			for i := range 2 {
-				in := r.inlet(InletConfig{Role: "sink", Budget: NewBudget(0), Capacity: 4096,
+				in := r.inlet(InletConfig{Role: "sink", Budget: datapath.NewBudget(0), Capacity: 4096,
 					Handler: stream.Each(func(context.Context, stream.Record, stream.Emitter) error {
 						if !well.Load() {
 							return stream.Retry(0, errors.New("away"))
@@ -170,7 +172,7 @@ func TestStuckRecordsAreCompacted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const memory, n = 1 << 20, 20_000
 		r := newTestRig(t)
-		b := NewBudget(memory)
+		b := datapath.NewBudget(memory)
 		tap := r.outlet("tap", b, "", "sink")
 		release := make(chan struct{})
 		var stuck atomic.Int64
@@ -225,13 +227,13 @@ func TestHostileReceiver(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				r := newTestRig(t)
-				b := NewBudget(0)
+				b := datapath.NewBudget(0)
 				tap := r.outlet("tap", b, "", "sink")
 				ours, theirs := net.Pipe()
 				ended := make(chan error, 1)
 				r.group.Go(func() {
 					link := topology.Link{Pipeline: "p", Edge: topology.Edge{From: "tap", To: "sink"}, To: "bad"}
-					ended <- tap.Serve(r.ctx, ours, Hello{Link: link}, nil)
+					ended <- tap.Serve(r.ctx, ours, datapath.Hello{Link: link}, nil)
 				})
 				r.group.Go(func() {
 					l, err := Accept(theirs)
@@ -359,7 +361,7 @@ func TestSlowWorker(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			const workers, capacity, n = 4, 8, 20_000
 			r := newTestRig(t)
-			b := NewBudget(0)
+			b := datapath.NewBudget(0)
 			tap := r.outlet("tap", b, "", "map")
 			var mu sync.Mutex
 			var others meter.LatencyHistogram
@@ -387,7 +389,7 @@ func TestSlowWorker(t *testing.T) {
 			if err := <-done; err != nil {
 				t.Fatal(err)
 			}
-			p99 = Quantile(&others.Counts, 0.99)
+			p99 = send.Quantile(&others.Counts, 0.99)
 			r.stop()
 		})
 		return perSecond, p99

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"weir/stream"
-	"weir/topology"
+	"weir/stream/datapath"
 )
 
 // expansionSink is a sink that expects the bodies from expandedBody, in order.
@@ -61,13 +61,13 @@ func runExpansion(t *testing.T, dir string, log *slog.Logger, meanwhile func(*te
 			}
 			return nil
 		})
-		cl, _ := newTaggingCluster(t, "tap -> a -> sink", map[string]testRole{"a": {handler: expand}, "sink": sinkRole(out, &Assembly{Order: true})})
-		cl.budget = NewBudget(1 << 20)
+		cl, _ := newTaggingCluster(t, "tap -> a -> sink", map[string]testRole{"a": {handler: expand}, "sink": sinkRole(out, &datapath.Assembly{Order: true})})
+		cl.budget = datapath.NewBudget(1 << 20)
 		cl.budget.SpillTo(dir, log)
-		cl.hooks = &Hooks{Reached: func(string) {}, Watch: func(e Event) {
+		cl.hooks = &datapath.Hooks{Reached: func(string) {}, Watch: func(e datapath.Event) {
 			mu.Lock()
 			defer mu.Unlock()
-			if e.Kind == EventSent || e.Kind == EventHeld {
+			if e.Kind == datapath.EventSent || e.Kind == datapath.EventHeld {
 				held = max(held, e.Held)
 			}
 		}}
@@ -115,8 +115,8 @@ func TestFailedSpillLosesNothing(t *testing.T) {
 }
 
 // newSpillingBudget returns a budget so small that everything spills.
-func newSpillingBudget(t *testing.T) *Budget {
-	b := NewBudget(1)
+func newSpillingBudget(t *testing.T) *datapath.Budget {
+	b := datapath.NewBudget(1)
 	b.SpillTo(t.TempDir(), nil)
 	return b
 }
@@ -134,7 +134,7 @@ func TestSpillOutlivesAStuckHandler(t *testing.T) {
 			}
 			return nil
 		})
-		cl, _ := newTaggingCluster(t, "tap -> a -> sink", map[string]testRole{"a": {handler: stuck, gather: &Assembly{Order: true}, deadline: time.Second}})
+		cl, _ := newTaggingCluster(t, "tap -> a -> sink", map[string]testRole{"a": {handler: stuck, gather: &datapath.Assembly{Order: true}, deadline: time.Second}})
 		cl.startAll()
 		cl.kill("a1")
 		cl.budget = newSpillingBudget(t) // applies only to this node
@@ -153,32 +153,10 @@ func TestSpillOutlivesAStuckHandler(t *testing.T) {
 	})
 }
 
-// The spilled buffers of a closed outlet are freed when its last link closes, even if that link is lossy.
-func TestSpillEndsWithALossyLink(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		r, b := newTestRig(t), newSpillingBudget(t)
-		o := r.outlet("tap", b, "", "sink")
-		o.Route(map[topology.Edge]topology.Route{{From: "tap", To: "sink"}: {Lossy: topology.LossyNewest}})
-		o.Revise([]topology.Edge{{From: "tap", To: "sink"}}, "")
-		l := r.link(o, "tap", "sink", r.inlet(InletConfig{Role: "sink", Handler: passThrough}), "n1")
-		synctest.Wait()
-		if _, x := o.held.HoldOrSpill(make([]byte, 100), nil); !x.OnDisk() || o.edges[0].lossy == nil {
-			t.Error("nothing has spilled, or the edge is not lossy")
-		}
-		o.Close()
-		l.sever()
-		<-l.drained
-		if n := b.Memory.Spill.Bytes.Load(); n != 0 {
-			t.Errorf("%d bytes are still spilled", n)
-		}
-		r.stop()
-	})
-}
-
 // A node whose records are all on disk must not enter idle mode.
 func TestSpilledIsNotEmpty(t *testing.T) {
 	b := newSpillingBudget(t)
-	_, x := (*Hooks)(nil).NewHeldSet(b).HoldOrSpill(make([]byte, 100), nil)
+	_, x := (*datapath.Hooks)(nil).NewHeldSet(b).HoldOrSpill(make([]byte, 100), nil)
 	if b.Held() != 0 || b.Empty() {
 		t.Errorf("with a spilled buffer, %d bytes are held; empty: %v", b.Held(), b.Empty())
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"weir/stream"
+	"weir/stream/datapath"
 	"weir/stream/internal/link"
 	"weir/topology"
 )
@@ -28,7 +29,7 @@ func (r *pacedReader) Next(ctx context.Context) (stream.Out, stream.Position, er
 func TestPauseInlet(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTestRig(t)
-		b := NewBudget(0)
+		b := datapath.NewBudget(0)
 		tap := r.outlet("tap", b, "", "sink")
 		m := newMemorySink()
 		sink, h := r.sink("sink", m)
@@ -66,7 +67,7 @@ func TestPauseInlet(t *testing.T) {
 func TestPauseIdleInlet(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTestRig(t)
-		b := NewBudget(0)
+		b := datapath.NewBudget(0)
 		tap := r.outlet("tap", b, "", "sink")
 		m := newMemorySink()
 		sink, h := r.sink("sink", m)
@@ -93,7 +94,7 @@ func TestPauseIdleInlet(t *testing.T) {
 func TestPauseSource(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTestRig(t)
-		b := NewBudget(0)
+		b := datapath.NewBudget(0)
 		tap := r.outlet("tap", b, "", "sink")
 		m := newMemorySink()
 		sink, _ := r.sink("sink", m)
@@ -127,7 +128,7 @@ func TestPauseSource(t *testing.T) {
 func TestReviseWhileRecordsFlow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTestRig(t)
-		b := NewBudget(0)
+		b := datapath.NewBudget(0)
 		tap := r.outlet("tap", b, "", "a")
 		to := func(roles ...string) (edges []topology.Edge) {
 			for _, role := range roles {
@@ -198,7 +199,7 @@ func TestReviseWhileBlocked(t *testing.T) {
 			t.Run(name+" "+string(send), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					r := newTestRig(t)
-					b := NewBudget(0)
+					b := datapath.NewBudget(0)
 					tap := r.outlet("tap", b, send) // only b will ever have a node
 					tap.Revise(versions[0], send)
 					m := newMemorySink()
@@ -229,7 +230,7 @@ func TestReviseWhileBlocked(t *testing.T) {
 func TestReviseFailsBlockedEmitWithoutEdge(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTestRig(t)
-		b := NewBudget(0)
+		b := datapath.NewBudget(0)
 		tap := r.outlet("tap", b, "", "a")
 		s, done := r.source(tap, b, &numberedReader{n: 1})
 		synctest.Wait() // role a has no node yet
@@ -247,7 +248,7 @@ func TestOutletCloseReleasesMemory(t *testing.T) {
 	for _, before := range []bool{true, false} {
 		synctest.Test(t, func(t *testing.T) {
 			r := newTestRig(t)
-			b := NewBudget(0)
+			b := datapath.NewBudget(0)
 			tap := r.outlet("tap", b, "", "map")
 			var n atomic.Int64
 			in := r.inlet(InletConfig{Role: "map", Capacity: 10, Handler: stream.Each(func(ctx context.Context, _ stream.Record, _ stream.Emitter) error {

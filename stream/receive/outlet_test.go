@@ -12,9 +12,11 @@ import (
 	"time"
 
 	"weir/stream"
+	"weir/stream/datapath"
 	"weir/stream/internal/link"
 	"weir/stream/internal/memory"
 	"weir/stream/internal/seqpath"
+	"weir/stream/send"
 	"weir/stream/wire"
 	"weir/topology"
 )
@@ -23,7 +25,7 @@ import (
 func TestFreedMemoryWakesAll(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTestRig(t)
-		b := NewBudget(300 << 10)
+		b := datapath.NewBudget(300 << 10)
 		one := r.outlet("one", b, "", "full")
 		two := r.outlet("two", b, "", "free")
 		m := newMemorySink()
@@ -67,13 +69,13 @@ func (c throttledConn) Write(p []byte) (int, error) {
 func TestBusyLinkDrains(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTestRig(t)
-		b := NewBudget(0)
+		b := datapath.NewBudget(0)
 		tap := r.outlet("tap", b, "", "sink")
 		in := r.inlet(InletConfig{Role: "sink", Handler: discardHandler, Budget: b, Capacity: 2048})
 		ours, theirs := net.Pipe()
 		drain, drained := make(chan struct{}), make(chan error, 1)
 		link := topology.Link{Pipeline: "p", Edge: topology.Edge{From: "tap", To: "sink"}, From: "n0", To: "n1"}
-		h := Hello{Link: link, Boot: 1, Generation: 1}
+		h := datapath.Hello{Link: link, Boot: 1, Generation: 1}
 		r.group.Go(func() { drained <- tap.Serve(r.ctx, throttledConn{ours}, h, drain) })
 		r.group.Go(func() {
 			if l, err := Accept(theirs); err == nil {
@@ -85,7 +87,7 @@ func TestBusyLinkDrains(t *testing.T) {
 		close(drain)
 		select {
 		case err := <-drained:
-			if !errors.Is(err, ErrDrained) {
+			if !errors.Is(err, send.ErrDrained) {
 				t.Errorf("ended with %v", err)
 			}
 		case <-time.After(time.Minute):
@@ -114,9 +116,9 @@ func TestRecordLargerThanWindow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const size = link.MaxWindowBytes + 1<<20
 		r := newTestRig(t)
-		b := NewBudget(1 << 20)
+		b := datapath.NewBudget(1 << 20)
 		tap := r.outlet("tap", b, "", "map")
-		tap.cfg.RecordMax = 2 * link.MaxWindowBytes
+		tap.Config().RecordMax = 2 * link.MaxWindowBytes
 		var got atomic.Int64
 		in := r.inlet(InletConfig{Role: "map", Budget: b, RecordMax: 2 * link.MaxWindowBytes,
 			Handler: stream.Each(func(_ context.Context, rec stream.Record, _ stream.Emitter) error {
@@ -139,7 +141,7 @@ func TestRecordLargerThanWindow(t *testing.T) {
 func TestBranchWithoutConsumerBlocks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTestRig(t)
-		b := NewBudget(0)
+		b := datapath.NewBudget(0)
 		tap := r.outlet("tap", b, "", "here", "nowhere")
 		r.link(tap, "tap", "here", r.inlet(InletConfig{Role: "here", Handler: discardHandler, Budget: b}), "n1")
 		s, done := r.source(tap, b, &numberedReader{n: 100_000})
@@ -163,7 +165,7 @@ func TestBranchWithoutConsumerBlocks(t *testing.T) {
 func TestRecordIsRetainedUntilAckedEndToEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTestRig(t)
-		b := NewBudget(0)
+		b := datapath.NewBudget(0)
 		tap := r.outlet("tap", b, "", "map")
 		stalled := newMemorySink()
 		stalled.stalled = make(chan struct{})
@@ -199,7 +201,7 @@ func TestRecordIsRetainedUntilAckedEndToEnd(t *testing.T) {
 func TestCreditReturnsBeforeAck(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTestRig(t)
-		b := NewBudget(0)
+		b := datapath.NewBudget(0)
 		tap := r.outlet("tap", b, "", "map")
 		mid := r.outlet("map", b, "", "sink")
 		in := r.inlet(InletConfig{Role: "map", Handler: appendBang, Outlet: mid, Budget: b, Capacity: 8})
@@ -223,10 +225,10 @@ func TestCreditReturnsBeforeAck(t *testing.T) {
 
 // An Output that escapes to the heap would cost every Emit and Offer an allocation, for any kind of edge.
 func TestItemsStayOnTheStack(t *testing.T) {
-	o := NewOutlet(OutletConfig{Edges: []topology.Edge{{From: "a", To: "b"}}, Budget: NewBudget(0)})
+	o := send.NewOutlet(send.OutletConfig{Edges: []topology.Edge{{From: "a", To: "b"}}, Budget: datapath.NewBudget(0)})
 	ctx := t.Context()
 	allocs := testing.AllocsPerRun(10, func() {
-		items := [1]Output{{Position: seqpath.Position{NoOutput: true}}}
+		items := [1]send.Output{{Position: seqpath.Position{NoOutput: true}}}
 		if emitted, offered := o.Emit(ctx, items[:]), o.TryEmit(&items[0]); emitted != nil || offered != stream.ErrBusy {
 			t.Errorf("without a link: emit %v, offer %v", emitted, offered)
 		}

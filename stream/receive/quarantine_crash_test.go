@@ -15,9 +15,10 @@ import (
 
 	"weir/internal/tier"
 	"weir/stream"
+	"weir/stream/datapath"
 	"weir/stream/internal/admission"
 	"weir/stream/internal/errclass"
-	"weir/stream/internal/link"
+	"weir/stream/send"
 	"weir/stream/sinkhandler"
 	"weir/topology"
 )
@@ -25,9 +26,9 @@ import (
 // crashingRole is a role whose nodes crash and restart.
 type crashingRole struct {
 	rig          *testRig
-	tap          *Outlet
+	tap          *send.Outlet
 	sink         *Inlet
-	budget       *Budget
+	budget       *datapath.Budget
 	handler      func(node topology.NodeID, kill func()) stream.Handler
 	deadLetters  deadLetterStore
 	restartDelay time.Duration // from a crash to the next start
@@ -70,7 +71,7 @@ func (cr *crashingRole) runNode(node topology.NodeID) {
 
 func newCrashingRole(t *testing.T, nodes int, handler func(topology.NodeID, func()) stream.Handler) (*crashingRole, *memorySink) {
 	cr := &crashingRole{
-		rig: newTestRig(t), budget: NewBudget(0), handler: handler, restartDelay: 500 * time.Millisecond,
+		rig: newTestRig(t), budget: datapath.NewBudget(0), handler: handler, restartDelay: 500 * time.Millisecond,
 		kills: make(map[topology.NodeID]func()),
 	}
 	cr.tap = cr.rig.outlet("tap", cr.budget, "", "map")
@@ -215,7 +216,7 @@ func TestBrokenLinksPoisonNoRecord(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				r := newTestRig(t)
-				b := NewBudget(0)
+				b := datapath.NewBudget(0)
 				tap, mid := r.outlet("tap", b, "", "map"), r.outlet("map", b, "", "sink")
 				store := newMemorySink()
 				sink, _ := r.sink("sink", store)
@@ -265,7 +266,7 @@ func TestBrokenLinksPoisonNoRecord(t *testing.T) {
 func TestGracefulCloseCreatesNoSuspects(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTestRig(t)
-		b := NewBudget(0)
+		b := datapath.NewBudget(0)
 		tap := r.outlet("tap", b, "", "map")
 		release := make(chan struct{})
 		stuck := stream.Each(func(ctx context.Context, _ stream.Record, _ stream.Emitter) error {
@@ -296,10 +297,11 @@ func TestGracefulCloseCreatesNoSuspects(t *testing.T) {
 func TestManySuspectsAreBatched(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTestRig(t)
-		b := NewBudget(0)
+		b := datapath.NewBudget(0)
 		tap := r.outlet("tap", b, "", "sink")
 		m := newMemorySink()
 		var links []*testLink
+		var ins []*Inlet
 		for i := range 2 {
 			h := sinkhandler.New(sinkhandler.Config{Sink: m})
 			slow := handlerFunc(func(ctx context.Context, b *stream.Batch) error {
@@ -307,19 +309,14 @@ func TestManySuspectsAreBatched(t *testing.T) {
 				return h.Handle(ctx, b)
 			})
 			in := r.inlet(InletConfig{Role: "sink", Handler: slow, Serial: true, OnLowWater: h.ForgetBelow, Budget: b})
+			ins = append(ins, in)
 			links = append(links, r.link(tap, "tap", "sink", in, topology.NodeID(fmt.Sprint("n", i))))
 		}
 		_, done := r.source(tap, b, &numberedReader{n: 100_000})
-		for inHand := uint64(0); inHand < 1000; time.Sleep(time.Millisecond) {
-			tap.mu.Lock()
-			inHand = 0
-			for _, s := range tap.edges[0].senders {
-				if s.peer == "n0" {
-					inHand = s.link.TakenBelow() - s.link.Base()
-				}
-			}
-			tap.mu.Unlock()
+		for ins[0].Stats().Unfinished < 1000 {
+			time.Sleep(time.Millisecond)
 		}
+		synctest.Wait() // The sender learns that they are taken.
 		links[0].sever()
 		<-links[0].drained
 		suspects := tap.Stats()[0].Suspects
@@ -338,67 +335,6 @@ func TestManySuspectsAreBatched(t *testing.T) {
 			t.Fatal(err)
 		}
 		m.check(t, 100_000, identity)
-		r.stop()
-	})
-}
-
-// Each isolated suspect gets a node of its own, with as many in parallel as there are nodes. A tap that is briefly
-// partitioned from all nodes, and again while its suspects are in flight, recovers quickly.
-func TestIsolatedSuspectIsAloneOnItsNode(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		const nodes, takes = 3, time.Second
-		r := newTestRig(t)
-		b := NewBudget(0)
-		tap := r.outlet("tap", b, "", "map")
-		slow := stream.Each(func(context.Context, stream.Record, stream.Emitter) error { time.Sleep(takes); return nil })
-		var ins [nodes]*Inlet
-		var links [nodes]*testLink
-		for i := range ins {
-			ins[i] = r.inlet(InletConfig{Role: "map", Handler: slow, Budget: b, Capacity: 60}) // a capacity that yields enough isolated suspects
-			links[i] = r.link(tap, "tap", "map", ins[i], topology.NodeID(fmt.Sprint("n", i)))
-		}
-		_, done := r.source(tap, b, &numberedReader{n: 500})
-		for range 2 {
-			time.Sleep(takes * 3 / 2)
-			for _, l := range links {
-				l.sever()
-			}
-			for i := range links {
-				<-links[i].drained
-				links[i] = r.link(tap, "tap", "map", ins[i], topology.NodeID(fmt.Sprint("n", i)))
-			}
-		}
-		lonely, start := 0, time.Now()
-		for tap.Stats()[0].Suspects > 0 {
-			tap.mu.Lock()
-			waiting := 0
-			for _, u := range tap.edges[0].quarantine.readyToSend {
-				if u.crashes.state == stateIsolated {
-					waiting++
-				}
-			}
-			lonely = max(lonely, waiting)
-			for _, s := range tap.edges[0].senders {
-				for seq := s.link.Base(); seq < s.link.Next(); seq++ {
-					sl := s.link.At(seq)
-					if x := sl.crashes; x != nil && x.state == stateIsolated && s.link.Stage(seq) == link.Unhandled && s.suspects.count > 1 {
-						t.Errorf("at %v an isolated suspect is on %s with %d others", time.Since(start), s.peer, s.suspects.count-1)
-					}
-				}
-			}
-			tap.mu.Unlock()
-			time.Sleep(time.Millisecond)
-		}
-		// Other suspects come before and after the isolated ones. maxSerialSuspects of them take suspectIntervalBusy
-		// each.
-		if took, most := time.Since(start), 30*time.Second+time.Duration(lonely)*takes/nodes; lonely < 50 || took > most {
-			t.Errorf("with %d isolated suspects it took %v, want %v at most", lonely, took, most)
-		} else {
-			t.Logf("with %d isolated suspects it took %v", lonely, took)
-		}
-		if err := <-done; err != nil {
-			t.Fatal(err)
-		}
 		r.stop()
 	})
 }

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"weir/stream"
+	"weir/stream/datapath"
+	"weir/stream/send"
 	"weir/stream/wire"
 	"weir/topology"
 )
@@ -31,9 +33,9 @@ func TestPoisonRecordOfOtherSenderSparesGoodRecord(t *testing.T) {
 // deadLettersOfCrashingNode sends one record from each of the named roles to a node that restarts after each crash. Only the
 // record of the role "good" is harmless. It returns the roles whose records became dead letters.
 func deadLettersOfCrashingNode(t *testing.T, attempts int, senders []string) (roles []string) {
-	r, budget := newTestRig(t), NewBudget(0)
+	r, budget := newTestRig(t), datapath.NewBudget(0)
 	defer r.stop()
-	var taps []*Outlet
+	var taps []*send.Outlet
 	for _, role := range senders {
 		taps = append(taps, r.outlet(role, budget, "", "map"))
 		r.source(taps[len(taps)-1], budget, &numberedReader{n: 1})
@@ -123,16 +125,19 @@ func TestExclusiveRunSharesNodeWithNoRecord(t *testing.T) {
 // The sender confirms the end of an exclusive run, so the records that follow it do not wait for a timeout.
 func TestExclusiveRunIsConfirmedAfterUnreadBatches(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r, budget := newTestRig(t), NewBudget(0)
+		r, budget := newTestRig(t), datapath.NewBudget(0)
 		defer r.stop()
 		tap := r.outlet("tap", budget, "", "map")
 		// Each call takes virtual time, so that unread batches accumulate.
 		slow := stream.Each(func(context.Context, stream.Record, stream.Emitter) error { time.Sleep(time.Millisecond); return nil })
-		r.link(tap, "tap", "map", r.inlet(InletConfig{Role: "map", Handler: slow, Budget: budget}), "n1")
+		in := r.inlet(InletConfig{Role: "map", Handler: slow, Budget: budget})
+		r.link(tap, "tap", "map", in, "n1")
 		synctest.Wait()
-		tap.mu.Lock()
-		tap.edges[0].senders[0].suspects.sendTrialFrame(wire.Trial{Seq: 500})
-		tap.mu.Unlock()
+		for _, receiver := range in.links { // as if the sender had requested an exclusive run
+			if err := receiver.suspects.handleTrialFrame(wire.Trial{Seq: 500}.Append(nil)[wire.HeaderBytes:]); err != nil {
+				t.Fatal(err)
+			}
+		}
 		start := time.Now()
 		_, done := r.source(tap, budget, &numberedReader{n: 1000})
 		if err := <-done; err != nil || time.Since(start) >= takenAckTimeout {

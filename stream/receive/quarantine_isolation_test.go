@@ -9,6 +9,7 @@ import (
 
 	"weir/internal/base/wait"
 	"weir/stream"
+	"weir/stream/datapath"
 	"weir/topology"
 )
 
@@ -53,14 +54,14 @@ func TestPoisonRecordAtAssemblingRole(t *testing.T) {
 					return ctx.Err()
 				}
 				out := &crashingSink{beforeWrite: meet}
-				cl, _ := newTaggingCluster(t, c.graph, map[string]testRole{"sink": sinkRole(&out.rowSink, &Assembly{Order: true})})
+				cl, _ := newTaggingCluster(t, c.graph, map[string]testRole{"sink": sinkRole(&out.rowSink, &datapath.Assembly{Order: true})})
 				victim := cl.roles[c.victim]
-				if work, ok := victim.handler.(perRecordHandler); ok {
+				if work := victim.handler; work != nil {
 					victim.handler = stream.Each(func(ctx context.Context, r stream.Record, e stream.Emitter) error {
 						if err := meet(ctx, r); err != nil {
 							return err
 						}
-						return work(ctx, r, e)
+						return handleOne(ctx, work, r, e)
 					})
 				} else {
 					victim = sinkRole(out, victim.gather)

@@ -10,25 +10,8 @@ import (
 	"time"
 
 	"weir/stream"
+	"weir/stream/datapath"
 )
-
-func TestBackoffBounds(t *testing.T) {
-	for _, b := range []stream.Backoff{{}, {time.Second, 10 * time.Minute}, {time.Second, time.Second}, {time.Millisecond, 1<<63 - 1}, stream.Backoff{}.OrDefault()} {
-		before := b.Min
-		for attempt := 1; attempt <= 100; attempt++ {
-			least, most := b.delayRange(attempt)
-			if pause := b.Pause(attempt); least < before || most > b.Max || pause < least || pause > most || b.Min < b.Max && least == most {
-				t.Fatalf("%v after attempt %d: %v of %v to %v", b, attempt, pause, least, most)
-			}
-			before = least
-		}
-	}
-	first, _ := stream.Backoff{}.OrDefault().delayRange(1)
-	second, _ := stream.Backoff{}.OrDefault().delayRange(stream.AttemptsDefault - 1)
-	if first+second < 4*time.Second {
-		t.Errorf("the attempts of a record may be over in %v", first+second)
-	}
-}
 
 // A record in backoff occupies no handler and misses no deadline. A Doubt error uses up all attempts except the last.
 func TestBackoffHoldsNoHandler(t *testing.T) {
@@ -39,7 +22,7 @@ func TestBackoffHoldsNoHandler(t *testing.T) {
 		deadLetters int
 	}{{failed, []int{1, 2, 3}, 1}, {stream.Doubt(0, failed), []int{1, 2, 3, 3, 3}, 0}} {
 		synctest.Test(t, func(t *testing.T) {
-			r, b, start := newTestRig(t), NewBudget(0), time.Now()
+			r, b, start := newTestRig(t), datapath.NewBudget(0), time.Now()
 			tap := r.outlet("tap", b, "", "map")
 			var g deadLetterStore
 			var attempts []int
@@ -86,7 +69,7 @@ func (s *deferringSink) Write(ctx context.Context, rs []stream.Record, seen stre
 
 func TestSinkDefersOneRecord(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r, b := newTestRig(t), NewBudget(0)
+		r, b := newTestRig(t), datapath.NewBudget(0)
 		tap := r.outlet("tap", b, "", "sink")
 		in, h := r.sink("sink", &deferringSink{newMemorySink(), time.Now()})
 		r.link(tap, "tap", "sink", in, "n1")
@@ -103,7 +86,7 @@ func TestSinkDefersOneRecord(t *testing.T) {
 // Extra work that handlers announce with Pace shares the rate limit with their records.
 func TestPaceSharesRateLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r, b := newTestRig(t), NewBudget(0)
+		r, b := newTestRig(t), datapath.NewBudget(0)
 		tap := r.outlet("tap", b, "", "map")
 		var mu sync.Mutex
 		var at []time.Time
@@ -118,7 +101,7 @@ func TestPaceSharesRateLimit(t *testing.T) {
 			}
 			return err
 		})})
-		in.SetRate(Rate{PerSecond: 5})
+		in.SetRate(datapath.Rate{PerSecond: 5})
 		r.link(tap, "tap", "map", in, "n1")
 		_, done := r.source(tap, b, &numberedReader{n: 10})
 		<-done

@@ -10,13 +10,14 @@ import (
 	"time"
 
 	"weir/stream"
+	"weir/stream/datapath"
 )
 
 // A record whose link closes each time before its failure is reported must not be retried forever.
 func TestFailuresOutliveLinks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTestRig(t)
-		b := NewBudget(0)
+		b := datapath.NewBudget(0)
 		tap := r.outlet("tap", b, "", "sink")
 		var tries []int
 		began, ended := make(chan struct{}), make(chan struct{})
@@ -49,7 +50,7 @@ func TestFailuresOutliveLinks(t *testing.T) {
 func TestNackedRecordDoesNotBlockOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTestRig(t)
-		b := NewBudget(0)
+		b := datapath.NewBudget(0)
 		tap := r.outlet("tap", b, "", "map")
 		release := make(chan struct{})
 		hung := r.inlet(InletConfig{Role: "map", Budget: b, Capacity: 1,

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"weir/stream"
+	"weir/stream/datapath"
 	"weir/stream/sinkhandler"
 	"weir/topology"
 )
@@ -50,7 +51,7 @@ func TestLingerCoalescesFastWrites(t *testing.T) {
 		{"nor is a flood", 20_000, time.Microsecond, 15, 40, linger + 3*time.Millisecond},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			r, b, sink := newTestRig(t), NewBudget(0), new(fsyncSink)
+			r, b, sink := newTestRig(t), datapath.NewBudget(0), new(fsyncSink)
 			defer r.stop()
 			tap := r.outlet("tap", b, topology.Send(""), "sink")
 			r.link(tap, "tap", "sink", r.inlet(InletConfig{Role: "sink", Handler: sinkhandler.New(sinkhandler.Config{Sink: sink}), Serial: true, Linger: linger}), "n1")
@@ -79,7 +80,7 @@ func (r *lockstepReader) Next(ctx context.Context) (stream.Out, stream.Position,
 func TestLingerSparesASenderThatWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const records = 1000
-		r, b, sink := newTestRig(t), NewBudget(0), new(fsyncSink)
+		r, b, sink := newTestRig(t), datapath.NewBudget(0), new(fsyncSink)
 		defer r.stop()
 		tap := r.outlet("tap", b, topology.Send(""), "sink")
 		handler := sinkhandler.New(sinkhandler.Config{Sink: sink})

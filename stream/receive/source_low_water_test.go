@@ -9,7 +9,10 @@ import (
 	"testing/synctest"
 	"time"
 
+	"weir/internal/base/wait"
 	"weir/stream"
+	"weir/stream/datapath"
+	"weir/stream/send"
 	"weir/stream/wire"
 )
 
@@ -33,7 +36,7 @@ func TestRestartedSourceResumesFromKnownMark(t *testing.T) {
 		var position stream.Position
 		reads := uint64(0)
 		for life := 0; ; life++ {
-			b := NewBudget(0)
+			b := datapath.NewBudget(0)
 			o := r.outlet("tap", b, "", "sink")
 			l := r.link(o, "tap", "sink", sink, "n1")
 			synctest.Wait()
@@ -46,7 +49,7 @@ func TestRestartedSourceResumesFromKnownMark(t *testing.T) {
 				}
 			}
 			var last atomic.Uint64
-			s := NewSource(SourceConfig{
+			s := send.NewSource(send.SourceConfig{
 				ID: 77, Gen: gen, Claim: uint64(life), Next: next, Position: position, Partition: "p", Outlet: o, Budget: b,
 				Reader: &numberedReader{n: n, at: int(next)},
 				OnLowWater: func(m wire.LowWater) {
@@ -62,7 +65,7 @@ func TestRestartedSourceResumesFromKnownMark(t *testing.T) {
 				for last.Load() < next+5000 && !s.Stats().Done {
 					time.Sleep(time.Millisecond)
 				}
-				sourceOwner{s}.Fence()
+				wait.Notify(privateField(s, "fenced").Interface().(chan struct{})) // as if a receiver had rejected its claim
 			}
 			err := <-done
 			reads += s.Stats().Read
@@ -78,7 +81,7 @@ func TestRestartedSourceResumesFromKnownMark(t *testing.T) {
 				}
 				continue
 			}
-			if !errors.Is(err, ErrFenced) {
+			if !errors.Is(err, send.ErrFenced) {
 				t.Fatal(err)
 			}
 		}
@@ -99,7 +102,7 @@ func TestFinalMarkIsSent(t *testing.T) {
 	for range 50 {
 		synctest.Test(t, func(t *testing.T) {
 			r := newTestRig(t)
-			b := NewBudget(0)
+			b := datapath.NewBudget(0)
 			tap := r.outlet("tap", b, "", "sink")
 			var last atomic.Uint64
 			in := r.inlet(InletConfig{Role: "sink", Handler: discardHandler, Budget: b, OnLowWater: func(m wire.LowWater) { last.Store(m.Next) }})
@@ -119,7 +122,7 @@ func TestFinalMarkIsSent(t *testing.T) {
 func TestMarkStopsAtAGap(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTestRig(t)
-		b := NewBudget(0)
+		b := datapath.NewBudget(0)
 		tap := r.outlet("tap", b, "", "map")
 		release := make(chan struct{})
 		in := r.inlet(InletConfig{Role: "map", Budget: b, Handler: stream.Each(func(ctx context.Context, rec stream.Record, _ stream.Emitter) error {
@@ -130,7 +133,7 @@ func TestMarkStopsAtAGap(t *testing.T) {
 		})})
 		r.link(tap, "tap", "map", in, "n1")
 		var mark atomic.Uint64
-		s := NewSource(SourceConfig{ID: 1, Gen: 1, Partition: "test", Reader: &numberedReader{n: 5000}, Outlet: tap, Budget: b,
+		s := send.NewSource(send.SourceConfig{ID: 1, Gen: 1, Partition: "test", Reader: &numberedReader{n: 5000}, Outlet: tap, Budget: b,
 			OnLowWater: func(m wire.LowWater) { mark.Store(m.Next) }})
 		done := make(chan error, 1)
 		r.group.Go(func() { done <- s.Run(r.ctx, r.ctx) })

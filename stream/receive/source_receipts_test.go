@@ -10,7 +10,9 @@ import (
 	"time"
 
 	"weir/stream"
+	"weir/stream/datapath"
 	"weir/stream/internal/sourcestate"
+	"weir/stream/send"
 )
 
 // A source is killed while its first record is unacked. Its successor sends only the records that were not acked, or
@@ -35,10 +37,10 @@ func TestReceiptsSkipAckedRecords(t *testing.T) {
 			start := func(t *testing.T, graph string, gen uint64, input textReader, work stream.Handler) (*testCluster, *rowSink, chan error) {
 				out, done := &rowSink{}, make(chan error, 1)
 				cl := newTestCluster(t, graph, map[string]testRole{
-					"work": {handler: work, capacity: 8}, "sink": sinkRole(out, nil), "ordered": sinkRole(out, &Assembly{Order: true}),
+					"work": {handler: work, capacity: 8}, "sink": sinkRole(out, nil), "ordered": sinkRole(out, &datapath.Assembly{Order: true}),
 				})
 				cl.startAll()
-				s := NewSource(SourceConfig{ID: 1, Gen: gen, Reader: &input, Outlet: cl.tap, Budget: cl.budget, ReceiptsDir: dir})
+				s := send.NewSource(send.SourceConfig{ID: 1, Gen: gen, Reader: &input, Outlet: cl.tap, Budget: cl.budget, ReceiptsDir: dir})
 				cl.rig.group.Go(func() { done <- s.Run(cl.rig.ctx, cl.rig.ctx) })
 				return cl, out, done
 			}

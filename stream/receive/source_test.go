@@ -8,6 +8,8 @@ import (
 	"testing/synctest"
 
 	"weir/stream"
+	"weir/stream/datapath"
+	"weir/stream/send"
 	"weir/stream/sinkhandler"
 	"weir/stream/wire"
 )
@@ -29,7 +31,7 @@ func TestSourceDrainsBeforeBadInput(t *testing.T) {
 		r := newTestRig(t)
 		m := newMemorySink()
 		sink, _ := r.sink("sink", &delayedSink{m})
-		b := NewBudget(0)
+		b := datapath.NewBudget(0)
 		o := r.outlet("tap", b, "", "sink")
 		r.link(o, "tap", "sink", sink, "n1")
 		_, done := r.source(o, b, &badInputReader{numberedReader{n: 5000}})
@@ -47,11 +49,11 @@ func TestSourceReportsFinalMarkOnBadInput(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			r := newTestRig(t)
 			sink, _ := r.sink("sink", newMemorySink())
-			b := NewBudget(0)
+			b := datapath.NewBudget(0)
 			o := r.outlet("tap", b, "", "sink")
 			r.link(o, "tap", "sink", sink, "n1")
 			var last uint64
-			s := NewSource(SourceConfig{
+			s := send.NewSource(send.SourceConfig{
 				ID: 1, Gen: 1, Reader: &badInputReader{numberedReader{n: 500}}, Outlet: o, Budget: b,
 				OnLowWater: func(m wire.LowWater) { last = m.Next },
 			})
@@ -79,7 +81,7 @@ func (r *identicalReader) Next(ctx context.Context) (stream.Out, stream.Position
 
 // Records skipped with ErrGone keep their sequence numbers, so a sink does not mistake later records for duplicates.
 func TestSkippedRecordsKeepTheirNumbers(t *testing.T) {
-	for _, gather := range []*Assembly{nil, {Order: true}} {
+	for _, gather := range []*datapath.Assembly{nil, {Order: true}} {
 		synctest.Test(t, func(t *testing.T) {
 			out := newMemorySink()
 			sink := testRole{sink: sinkhandler.New(sinkhandler.Config{Sink: out}), gather: gather}

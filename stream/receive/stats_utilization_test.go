@@ -8,6 +8,7 @@ import (
 
 	"weir/internal/tier"
 	"weir/stream"
+	"weir/stream/datapath"
 )
 
 // timedReader is a Reader that takes some time for each record, either because reading is slow or because it waits for
@@ -60,7 +61,7 @@ func TestTimes(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				r, b := newTestRig(t), NewBudget(0)
+				r, b := newTestRig(t), datapath.NewBudget(0)
 				tap, out := r.outlet("tap", b, "", "work"), r.outlet("work", b, "", "sink")
 				work := r.inlet(InletConfig{Role: "work", Outlet: out, Budget: b, Capacity: 4,
 					Handler: stream.Each(func(ctx context.Context, rec stream.Record, e stream.Emitter) error {
@@ -77,9 +78,9 @@ func TestTimes(t *testing.T) {
 				r.link(out, "work", "sink", sink, "n2")
 				r.source(tap, b, tt.tap)
 				time.Sleep(period)
-				before := []Times{tap.Times(), work.Times(), sink.Times()}
+				before := []datapath.Times{tap.Times(), work.Times(), sink.Times()}
 				time.Sleep(period)
-				after := []Times{tap.Times(), work.Times(), sink.Times()}
+				after := []datapath.Times{tap.Times(), work.Times(), sink.Times()}
 				r.stop()
 				for i, want := range []string{tt.first, tt.mid, tt.end} {
 					a, b := after[i], before[i]

@@ -5,14 +5,15 @@ import (
 	"testing"
 	"time"
 
+	"weir/stream/datapath"
 	"weir/stream/internal/errclass"
 )
 
 func TestProcessesShareABlock(t *testing.T) {
 	for mode, cfg := range map[string]InletConfig{
-		"each":        {Capacity: 8, Procs: 8, Sharing: Sharing{Blocks: true}},
-		"one attempt": {Capacity: 8, Procs: 8, Attempts: 1, Sharing: Sharing{Blocks: true}},
-		"line":        {Capacity: 512, Procs: 8, HandlerLoops: 8, Sharing: Sharing{Lines: true}},
+		"each":        {Capacity: 8, Procs: 8, Sharing: datapath.Sharing{Blocks: true}},
+		"one attempt": {Capacity: 8, Procs: 8, Attempts: 1, Sharing: datapath.Sharing{Blocks: true}},
+		"line":        {Capacity: 512, Procs: 8, HandlerLoops: 8, Sharing: datapath.Sharing{Lines: true}},
 	} {
 		t.Run(mode, func(t *testing.T) {
 			c := stealScenario{cfg: cfg, lineTimes: []time.Duration{300}, lines: 40, block: 40, concurrent: true}
@@ -20,26 +21,26 @@ func TestProcessesShareABlock(t *testing.T) {
 			if c.took < 1500*time.Millisecond || c.took > 1600*time.Millisecond || c.started.Load() != 40 {
 				t.Errorf("five rounds of 0.3 s took %v, and began %d lines", c.took, c.started.Load())
 			}
-			c.cfg.Sharing = Sharing{}
+			c.cfg.Sharing = datapath.Sharing{}
 			c.checkSameAsSingleNode(t)
 		})
 	}
 }
 
 func TestNodesShareABlockOfModeEach(t *testing.T) {
-	cfg := InletConfig{Capacity: 2, Procs: 2, Sharing: Sharing{Blocks: true}}
+	cfg := InletConfig{Capacity: 2, Procs: 2, Sharing: datapath.Sharing{Blocks: true}}
 	c := stealScenario{cfg: cfg, lineTimes: []time.Duration{300, 300, 300, 300}, lines: 40, block: 40, concurrent: true}
 	c.run(t)
 	if c.took > 2200*time.Millisecond || c.started.Load() != 40 {
 		t.Errorf("five rounds of 0.3 s took %v, and began %d lines", c.took, c.started.Load())
 	}
-	c.cfg.Sharing = Sharing{}
+	c.cfg.Sharing = datapath.Sharing{}
 	c.checkSameAsSingleNode(t)
 }
 
 func TestRetriedBlockIsShared(t *testing.T) {
 	failed := false
-	c := stealScenario{cfg: InletConfig{Capacity: 8, Procs: 8, Sharing: Sharing{Blocks: true}}, lineTimes: []time.Duration{300}, lines: 40, block: 40, concurrent: true}
+	c := stealScenario{cfg: InletConfig{Capacity: 8, Procs: 8, Sharing: datapath.Sharing{Blocks: true}}, lineTimes: []time.Duration{300}, lines: 40, block: 40, concurrent: true}
 	c.before = func(_ int, line string) error {
 		if line != "line 20" || failed {
 			return nil

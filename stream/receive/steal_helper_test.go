@@ -7,9 +7,12 @@ import (
 	"testing"
 
 	"weir/stream"
+	"weir/stream/datapath"
 	"weir/stream/internal/acktrack"
 	"weir/stream/internal/captured"
+	"weir/stream/internal/handlercall"
 	"weir/stream/internal/seqpath"
+	"weir/stream/send"
 	"weir/stream/wire"
 	"weir/topology"
 )
@@ -20,11 +23,11 @@ type batchHandlerFunc func(context.Context, *stream.Batch) error
 func (f batchHandlerFunc) Handle(ctx context.Context, b *stream.Batch) error { return f(ctx, b) }
 
 // newTwoRecordTask returns an inlet with several ports, and a batch of two records that come from a fork.
-func newTwoRecordTask(t *testing.T, h stream.Handler) (*Inlet, *stream.Batch) {
-	budget := NewBudget(0)
+func newTwoRecordTask(t *testing.T, h stream.Handler) (*Inlet, *handlerBatch) {
+	budget := datapath.NewBudget(0)
 	edges := []topology.Edge{{From: "f", To: "a"}, {From: "f", Port: "big", To: "b"}, {From: "f", Port: stream.PortDead, To: "c"}}
 	in := NewInlet(InletConfig{
-		Role: "f", Handler: h, Budget: budget, Outlet: NewOutlet(OutletConfig{Role: "f", Edges: edges, Budget: budget}),
+		Role: "f", Handler: h, Budget: budget, Outlet: send.NewOutlet(send.OutletConfig{Role: "f", Edges: edges, Budget: budget}),
 		Dead: func(context.Context, stream.Letter) error { t.Error("a helper has kept a letter"); return nil },
 	})
 	forked := append([]byte{0, seqpath.ElemFork}, make([]byte, 9)...)
@@ -37,7 +40,7 @@ func TestHelperOutputsEqualLocalOutputs(t *testing.T) {
 	h := batchHandlerFunc(func(ctx context.Context, b *stream.Batch) (err error) {
 		for i, r := range b.Records {
 			err = errors.Join(err, b.To(i).Emit(ctx, stream.Out{Body: r.Body, Port: "big", Key: []byte("k")}),
-				b.emitters[i].EmitNoted(ctx, stream.Out{Header: map[string]string{stream.HeaderAt: b.At(i), "a": "b"}}, r.Body))
+				b.To(i).(stream.Annotator).EmitNoted(ctx, stream.Out{Header: map[string]string{stream.HeaderAt: b.At(i), "a": "b"}}, r.Body))
 		}
 		return err
 	})
@@ -49,21 +52,19 @@ func TestHelperOutputsEqualLocalOutputs(t *testing.T) {
 		return records
 	}
 	in, owner := newTwoRecordTask(t, h)
-	stolen := must(captured.DecodeTask(captured.EncodeTask(wire.ShareLoan, 1, owner.inputRecords())))
+	stolen := must(captured.DecodeTask(captured.EncodeTask(wire.ShareLoan, 1, owner.InputRecords())))
 	outputs, _, runErr := in.stealer.runCaptured(t.Context(), new(Receiver), stolen)
 	if runErr != nil {
 		t.Fatal(runErr)
 	}
 	done := chunkedBatch{chunks: []*workChunk{{outputs: must(captured.DecodeTask(captured.EncodeTask(wire.ShareResult, 1, outputs)))}}}
 	_, alone := newTwoRecordTask(t, h)
-	if err := errors.Join(done.emitOutputs(t.Context(), owner), h(t.Context(), alone)); err != nil {
+	if err := errors.Join(done.emitOutputs(t.Context(), owner), h(t.Context(), &alone.Batch.Batch)); err != nil {
 		t.Fatal(err)
 	}
-	for i, want := range alone.emitters {
-		got := owner.emitters[i]
-		if !reflect.DeepEqual(got.appendDeferredItems(nil)[1].pos.Annotation, want.appendDeferredItems(nil)[1].pos.Annotation) || !reflect.DeepEqual(got.deferred, want.deferred) || len(got.annotations) != 1 {
-			t.Errorf("record %d: %v with notes %v, want %v with %v", i, got.deferred, got.annotations, want.deferred, want.annotations)
-		}
+	got, want := must(owner.CapturedOutputs(false)), must(alone.CapturedOutputs(false))
+	if !reflect.DeepEqual(got, want) || len(got) != 4 || got[1].SequencePath == nil || got[3].SequencePath == nil {
+		t.Errorf("got the outputs %+v, want %+v: two for each record, the second with a note", got, want)
 	}
 }
 
@@ -79,7 +80,7 @@ func TestHelperCreatesNoDeadLetter(t *testing.T) {
 		"a port without an edge": func(ctx context.Context, b *stream.Batch) error { return b.To(1).Emit(ctx, stream.Out{Port: "none"}) },
 	} {
 		in, owner := newTwoRecordTask(t, h)
-		if _, _, err := in.stealer.runCaptured(t.Context(), new(Receiver), owner.inputRecords()); !errors.Is(err, errCapturedFailure) {
+		if _, _, err := in.stealer.runCaptured(t.Context(), new(Receiver), owner.InputRecords()); !errors.Is(err, handlercall.ErrCapturedFailure) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

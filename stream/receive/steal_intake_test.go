@@ -14,6 +14,8 @@ import (
 	"weir/internal/base/wait"
 	"weir/internal/record/takeover"
 	"weir/stream"
+	"weir/stream/datapath"
+	"weir/stream/send"
 	"weir/topology"
 )
 
@@ -85,7 +87,7 @@ func TestBatchesGoToFreeProcesses(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				r, b := newTestRig(t), NewBudget(0)
+				r, b := newTestRig(t), datapath.NewBudget(0)
 				defer r.stop()
 				tap := r.outlet("tap", b, "", "work")
 				var nodes []*slottedNode
@@ -132,7 +134,7 @@ func TestBatchesGoToFreeProcesses(t *testing.T) {
 // The slots of finished records are free, although their outputs wait for credit.
 func TestBackpressureLeavesSlotsFree(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r, b := newTestRig(t), NewBudget(0)
+		r, b := newTestRig(t), datapath.NewBudget(0)
 		defer r.stop()
 		n := &slottedNode{lines: 10, callTime: time.Second, waiting: make(chan chan struct{}), emits: true}
 		go n.runProcess(t.Context())
@@ -155,7 +157,7 @@ func TestBackpressureLeavesSlotsFree(t *testing.T) {
 func TestCallsDoNotWaitForJournal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const records, callTime = 50, 100 * time.Millisecond
-		r, b, journal := newTestRig(t), NewBudget(0), newMapJournal()
+		r, b, journal := newTestRig(t), datapath.NewBudget(0), newMapJournal()
 		defer r.stop()
 		journal.lookupTime = callTime / 2
 		var calls atomic.Int32
@@ -170,7 +172,7 @@ func TestCallsDoNotWaitForJournal(t *testing.T) {
 			r.link(tap, "tap", "work", in, "w0")
 			synctest.Wait()
 			start := time.Now()
-			source := NewSource(SourceConfig{ID: 1, Gen: 1, Claim: 1, Reader: &numberedReader{n: records}, Outlet: tap, Budget: b})
+			source := send.NewSource(send.SourceConfig{ID: 1, Gen: 1, Claim: 1, Reader: &numberedReader{n: records}, Outlet: tap, Budget: b})
 			if err := source.Run(r.ctx, r.ctx); err != nil {
 				t.Fatal(err)
 			}
@@ -188,7 +190,7 @@ func TestCallsDoNotWaitForJournal(t *testing.T) {
 // An upstream role sends an output and fails. The copy from its retry is called on one node while the original waits on another.
 func TestOriginalOfRetriedOutputIsLookedUpAtItsCall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r, b, journal := newTestRig(t), NewBudget(0), newMapJournal()
+		r, b, journal := newTestRig(t), datapath.NewBudget(0), newMapJournal()
 		defer r.stop()
 		tap, mid := r.outlet("tap", b, "", "split"), r.outlet("split", b, "", "mail")
 		split := r.inlet(InletConfig{Role: "split", Outlet: mid, Handler: stream.Each(func(ctx context.Context, rec stream.Record, e stream.Emitter) error {
@@ -219,11 +221,11 @@ func TestOriginalOfRetriedOutputIsLookedUpAtItsCall(t *testing.T) {
 		}
 		mid.AnnounceInput()
 		waiting := start("w0")
-		waiting.Halt(HaltHolding)
+		waiting.Halt(datapath.HaltHolding)
 		time.AfterFunc(time.Second/4, func() { start("w1") })
-		time.AfterFunc(3*time.Second/2, func() { waiting.Halt(HaltNone) })
+		time.AfterFunc(3*time.Second/2, func() { waiting.Halt(datapath.HaltNone) })
 		synctest.Wait()
-		source := NewSource(SourceConfig{ID: 1, Gen: 1, Claim: 1, Reader: &numberedReader{n: 1}, Outlet: tap, Budget: b})
+		source := send.NewSource(send.SourceConfig{ID: 1, Gen: 1, Claim: 1, Reader: &numberedReader{n: 1}, Outlet: tap, Budget: b})
 		err := source.Run(r.ctx, r.ctx)
 		if time.Sleep(time.Minute); err != nil || mails.Load() != 1 {
 			t.Errorf("got %v after %d mails, want one", err, mails.Load())
@@ -234,7 +236,7 @@ func TestOriginalOfRetriedOutputIsLookedUpAtItsCall(t *testing.T) {
 // An early lookup has missed, but the call of a lost link's node ends while the redelivered record waits in the queue.
 func TestRedeliveredRecordIsLookedUpAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r, b, journal := newTestRig(t), NewBudget(0), newMapJournal()
+		r, b, journal := newTestRig(t), datapath.NewBudget(0), newMapJournal()
 		defer r.stop()
 		tap := r.outlet("tap", b, "", "work")
 		var calls atomic.Int32
@@ -250,7 +252,7 @@ func TestRedeliveredRecordIsLookedUpAgain(t *testing.T) {
 			synctest.Wait()
 		}
 		time.AfterFunc(100*time.Millisecond, links[0].sever)
-		source := NewSource(SourceConfig{ID: 1, Gen: 1, Claim: 1, Reader: &numberedReader{n: 2}, Outlet: tap, Budget: b})
+		source := send.NewSource(send.SourceConfig{ID: 1, Gen: 1, Claim: 1, Reader: &numberedReader{n: 2}, Outlet: tap, Budget: b})
 		if err := source.Run(r.ctx, r.ctx); err != nil || calls.Load() != 2 {
 			t.Errorf("got %v after %d calls for 2 records", err, calls.Load())
 		}

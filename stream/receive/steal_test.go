@@ -19,6 +19,8 @@ import (
 	"weir/internal/record/takeover"
 	"weir/internal/tier"
 	"weir/stream"
+	"weir/stream/datapath"
+	"weir/stream/send"
 	"weir/topology"
 )
 
@@ -37,7 +39,7 @@ type stealScenario struct {
 	took    time.Duration
 	started atomic.Int64 // lines whose processing has started
 	outputs map[stream.ID]string
-	stats   EdgeStats
+	stats   send.EdgeStats
 }
 
 // scenarioNode is the handler of one node.
@@ -107,8 +109,8 @@ func (c *stealScenario) run(t *testing.T) {
 			c.outputs[rec.ID] = string(rec.Body)
 			return nil
 		})})
-		b := NewBudget(0)
-		tapBudget := NewBudget(c.tapMemory)
+		b := datapath.NewBudget(0)
+		tapBudget := datapath.NewBudget(c.tapMemory)
 		tap := r.outlet("tap", tapBudget, "", "work")
 		var links []*testLink
 		for i := range c.lineTimes {
@@ -142,7 +144,7 @@ func (c *stealScenario) run(t *testing.T) {
 		c.stats = tap.Stats()[0]
 		mu.Lock()
 		defer mu.Unlock()
-		held := b.Held() + tapBudget.Held() + tapBudget.stolenBytes.Load()
+		held := b.Held() + tapBudget.Held() + stolenBytes(tapBudget)
 		if arrived != c.lines || held != 0 || c.stats.Deliveries != c.stats.Records+c.stats.Redelivered {
 			t.Errorf("%d of %d lines arrived, and %d bytes are held: %+v", arrived, c.lines, held, c.stats)
 		}
@@ -158,7 +160,7 @@ func (c *stealScenario) checkSameAsSingleNode(t *testing.T) {
 }
 
 var (
-	lineModeConfig  = InletConfig{Capacity: 64, Procs: 1, HandlerLoops: 1, Sharing: Sharing{Lines: true}}
+	lineModeConfig  = InletConfig{Capacity: 64, Procs: 1, HandlerLoops: 1, Sharing: datapath.Sharing{Lines: true}}
 	eachModeConfig  = InletConfig{Capacity: 1, Procs: 1}
 	frameModeConfig = InletConfig{Capacity: 64, Procs: 1}
 )
@@ -208,7 +210,7 @@ func TestRecallSparesProgramWithFreeCapacity(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				r := newTestRig(t)
 				defer r.stop()
-				b := NewBudget(0)
+				b := datapath.NewBudget(0)
 				cfg := frameModeConfig
 				cfg.Role = "work"
 				cfg.Outlet = r.outlet("work", b, "", "end")
@@ -339,9 +341,9 @@ func TestStolenTasksAreBoundedByMemory(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			w := stealScenario{cfg: eachModeConfig, lineTimes: []time.Duration{10, 10}, lines: 1000, block: 1000, tapMemory: c.tap}
 			w.cfg.Sharing.Speculate = true
-			w.cfg.Budget = NewBudget(c.workers)
-			if w.run(t); w.started.Load() != c.begun || w.cfg.Budget.stolenBytes.Load() != 0 {
-				t.Errorf("it began %d lines, and %d bytes are still lent", w.started.Load(), w.cfg.Budget.stolenBytes.Load())
+			w.cfg.Budget = datapath.NewBudget(c.workers)
+			if w.run(t); w.started.Load() != c.begun || stolenBytes(w.cfg.Budget) != 0 {
+				t.Errorf("it began %d lines, and %d bytes are still lent", w.started.Load(), stolenBytes(w.cfg.Budget))
 			}
 		})
 	}

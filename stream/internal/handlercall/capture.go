@@ -24,7 +24,7 @@ func (b *Batch) CapturedOutputs(allowDeadLetters bool) (outputs []wire.Record, e
 		// Unrouted outputs have no edge, and become dead letters.
 		hasDeadLetter := e.unrouted != nil || slices.ContainsFunc(e.deferred, func(o stream.Out) bool { return o.Port == stream.PortDead })
 		if e.nackErr != nil || hasDeadLetter && !allowDeadLetters {
-			return nil, cmp.Or(e.nackErr, errCapturedFailure)
+			return nil, cmp.Or(e.nackErr, ErrCapturedFailure)
 		}
 		for k, o := range slices.Concat(e.deferred, e.unrouted) {
 			outputs = append(outputs, captured.Pack(i, o, e.annotations[k]))
@@ -50,9 +50,9 @@ func (e *Emitter) EmitCaptured(ctx context.Context, r *wire.Record) error {
 	return nil
 }
 
-// errCapturedFailure means that a handler produced a dead letter while its outputs were being captured for another
+// ErrCapturedFailure means that a handler produced a dead letter while its outputs were being captured for another
 // node. Only the owner of a record may decide that it is a dead letter.
-var errCapturedFailure = errors.New("a part of the work has failed")
+var ErrCapturedFailure = errors.New("a part of the work has failed")
 
 // InputRecords returns the records of the batch in the form in which they arrived.
 func (b *Batch) InputRecords() []wire.Record {

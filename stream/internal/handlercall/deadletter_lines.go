@@ -55,8 +55,8 @@ func (b *Batch) DeadLetterLines(ctx context.Context, i int, lines stream.FailedL
 func (b *Batch) PoisonLine(ctx context.Context, i int, l stream.FailedLine) error {
 	// A batch that only collects outputs, for work stealing, cannot write dead letters.
 	if b.CaptureOnly {
-		b.Nack(i, errCapturedFailure)
-		return errCapturedFailure
+		b.Nack(i, ErrCapturedFailure)
+		return ErrCapturedFailure
 	}
 	if !b.role.DeadLetters.HasDestination() {
 		err := &errclass.BadData{Err: &stream.ConfigError{Err: l.Err}}

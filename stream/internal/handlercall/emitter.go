@@ -464,7 +464,7 @@ func (e *Emitter) RetainFiles(release func()) error {
 	case b.IsProbe: // a breaker's probe with one line of a block, whose outputs are discarded
 		release()
 	default: // Work for another node is never acked here.
-		return errCapturedFailure
+		return ErrCapturedFailure
 	}
 	return nil
 }

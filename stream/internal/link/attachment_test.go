@@ -30,10 +30,8 @@ func (e *echo) AppendFrames(frames []byte) []byte {
 }
 
 func TestAttachments(t *testing.T) {
-	var as Attachments
 	first := &echo{frameType: 'a'}
-	as.Add(first)
-	as.Add(&echo{frameType: 'b'})
+	as := NewAttachments(first, &echo{frameType: 'b'})
 	for _, c := range []struct {
 		frameType wire.Type
 		want      error

@@ -1,6 +1,6 @@
 // Package retry decides what happens to a record that has failed, and remembers earlier failures.
 //
-// Decide is pure, and TestDecideNextStep in package stream is its specification. Inlet.handleFailedRecord collects the
+// Decide is pure, and TestDecideNextStep is its specification. receive.Inlet.handleFailedRecord collects the
 // facts, and carries out the step.
 //
 // The handler classifies its error:

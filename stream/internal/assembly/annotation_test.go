@@ -1,11 +1,10 @@
-package receive
+package assembly
 
 import (
 	"bytes"
 	"slices"
 	"testing"
 
-	"weir/stream/internal/assembly"
 	"weir/stream/internal/seqpath"
 )
 
@@ -52,7 +51,7 @@ func TestAnnotationSizeIsBounded(t *testing.T) {
 // Parts with annotations are assembled like any others. A part that is redelivered with a different annotation replaces
 // the first.
 func TestAnnotatedPartsCompleteGroup(t *testing.T) {
-	var g assembly.Group
+	var g Group
 	for i, tc := range []struct {
 		branch int
 		note   string

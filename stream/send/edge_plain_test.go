@@ -1,4 +1,4 @@
-package receive
+package send
 
 import (
 	"testing"
@@ -6,7 +6,6 @@ import (
 	"weir/stream/datapath"
 	"weir/stream/internal/acktrack"
 	"weir/stream/internal/link"
-	"weir/stream/send"
 	"weir/stream/wire"
 	"weir/topology"
 )
@@ -15,9 +14,9 @@ import (
 // would add a full batch.
 func TestRetryMakesNoRoomForNewRecords(t *testing.T) {
 	b := datapath.NewBudget(1 << 20)
-	o := send.NewOutlet(send.OutletConfig{Pipeline: "p", Role: "a", Budget: b, Edges: []topology.Edge{{From: "a", To: "b"}}})
+	o := NewOutlet(OutletConfig{Pipeline: "p", Role: "a", Budget: b, Edges: []topology.Edge{{From: "a", To: "b"}}})
 	e := o.edges[0]
-	o.addSender(&send.Sender{outlet: o, edge: e, peer: "n1", link: link.NewSendState[windowEntry](link.MaxLANCredit)}, 1)
+	o.addSender(&Sender{outlet: o, edge: e, peer: "n1", link: link.NewSendState[windowEntry](link.MaxLANCredit)}, 1)
 	r := wire.Record{Attempt: 1, Body: make([]byte, 2<<10)}
 	for b.Held() < b.Max() {
 		e.plain.retries = append(e.plain.retries, o.newUnassigned(&r, ackParent{tracker: new(acktrack.Tracker)}))
@@ -35,9 +34,9 @@ func TestRetryMakesNoRoomForNewRecords(t *testing.T) {
 // buffers, and not add to them.
 func TestNackedRecordsAreNotHeldTwice(t *testing.T) {
 	b := datapath.NewBudget(1 << 20)
-	o := send.NewOutlet(send.OutletConfig{Pipeline: "p", Role: "a", Budget: b, Edges: []topology.Edge{{From: "a", To: "b"}}})
+	o := NewOutlet(OutletConfig{Pipeline: "p", Role: "a", Budget: b, Edges: []topology.Edge{{From: "a", To: "b"}}})
 	defer o.Close()
-	s := &send.Sender{outlet: o, edge: o.edges[0], peer: "n1", link: link.NewSendState[windowEntry](link.MaxLANCredit)}
+	s := &Sender{outlet: o, edge: o.edges[0], peer: "n1", link: link.NewSendState[windowEntry](link.MaxLANCredit)}
 	o.addSender(s, 1)
 	r := wire.Record{Attempt: 1, Body: make([]byte, 2<<10)}
 	need := wire.RecordBytes(&r)

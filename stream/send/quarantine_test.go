@@ -1,10 +1,11 @@
-package receive
+package send
 
 import (
 	"slices"
 	"testing"
 	"time"
 
+	"weir/stream/datapath"
 	"weir/stream/internal/link"
 	"weir/stream/wire"
 	"weir/topology"
@@ -150,4 +151,19 @@ func sendStateWith(t *testing.T, sent, taken uint64) (s link.SendState[windowEnt
 		t.Fatal(err)
 	}
 	return s
+}
+
+// A postponed suspect keeps returning to the quarantine. Once it has been tried, it must not keep a batch waiting.
+func TestQuarantinedRecordCountsAsTried(t *testing.T) {
+	for _, isTried := range []bool{false, true} {
+		o := NewOutlet(OutletConfig{Pipeline: "p", Role: "a", Budget: datapath.NewBudget(0)})
+		o.Revise([]topology.Edge{{From: "a", To: "b"}}, "")
+		s := &Sender{outlet: o, edge: o.edges[0]}
+		var suspect unassignedRecord
+		suspect.failure = &deliveryFailure{isTried: isTried}
+		s.edge.quarantine.readyToSend = []unassignedRecord{suspect}
+		if got := s.hasUntriedRecord(); got == isTried {
+			t.Errorf("isTried is %v: got hasUntriedRecord %v, want %v", isTried, got, !isTried)
+		}
+	}
 }

@@ -1,4 +1,4 @@
-package receive
+package assembly
 
 import (
 	"flag"
@@ -14,13 +14,10 @@ import (
 
 	"weir/stream/datapath"
 	"weir/stream/internal/acktrack"
-	"weir/stream/internal/assembly"
-	"weir/stream/internal/link"
 	"weir/stream/internal/memory"
 	"weir/stream/internal/seqpath"
 	"weir/stream/internal/watermark"
 	"weir/stream/wire"
-	"weir/topology"
 )
 
 var updateScripts = flag.Bool("update", false, "rewrite the outputs in testdata/gather")
@@ -71,36 +68,80 @@ func TestAssemblerScripts(t *testing.T) {
 // assemblerScript takes the role of the inlet around an assembler.
 type assemblerScript struct {
 	t             *testing.T
-	in            *Inlet // only its cfg is used
-	assembler     *assembler
-	links         map[linkKey]*Receiver
-	received      []*receivedBatch // one for each record, in order of arrival
-	delivered     []queuedRecord
+	budget        *datapath.Budget
+	assembler     *Assembler
+	links         map[string]*scriptLink // by the sender's role
+	received      []*scriptRecord        // in order of arrival
+	delivered     []func()               // each finishes the call for one delivered record, and acks it
 	tickRequested bool
 	out           []string
 }
 
-func (s *assemblerScript) CanDeliverNow(*wire.Record) bool { return false }
-func (s *assemblerScript) DeliverNow(*wire.Record, *acktrack.Tracker, *receivedBatch, *assembly.Group) {
-	s.t.Fatal("takes has not allowed it")
+// scriptLink is the acktrack.Owner of the records of one link.
+type scriptLink struct {
+	from     string
+	records  []*scriptRecord // by link sequence number
+	isClosed bool
 }
-func (s *assemblerScript) RequestTick() { s.tickRequested = s.assembler.Timeout > 0 }
 
-func (s *assemblerScript) Queue(w queuedRecord) {
-	s.delivered = append(s.delivered, w)
-	what := string(w.rec.Body)
-	switch kind := seqpath.Path(w.rec.SequencePath).TombstoneKind(); {
+func (l *scriptLink) Fence()                  {}
+func (l *scriptLink) IsCancelled(uint64) bool { return l.isClosed }
+
+func (l *scriptLink) Ack(lo, hi uint64) {
+	for _, r := range l.records[lo:hi] {
+		r.isNewlyAcked = true
+	}
+}
+
+type scriptRecord struct {
+	body         string
+	buffer       memory.SharedBuffer
+	isNewlyAcked bool
+}
+
+// isHeld reports whether the record's buffer has a reference other than the script's own.
+func (r *scriptRecord) isHeld() bool {
+	r.buffer.Buffer = memory.NewBuffer(memory.BufferCapacityFor(0))
+	r.buffer.Buffer.Unacked = 1 // The pool resets a buffer that returns to it.
+	r.buffer.Release()
+	defer r.buffer.Retain()
+	return r.buffer.Buffer.Unacked == 1
+}
+
+func (s *assemblerScript) Origin(t *acktrack.Tracker) (pipeline, role string) {
+	return "", t.Slab.Owner.(*scriptLink).from
+}
+
+func (s *assemblerScript) DeliverNow(*wire.Record, *acktrack.Tracker, *memory.SharedBuffer, *Group) {
+	s.t.Fatal("CanDeliverNow has not allowed it")
+}
+
+func (s *assemblerScript) CanDeliverNow(*wire.Record) bool { return false }
+func (s *assemblerScript) RequestTick()                    { s.tickRequested = s.assembler.Timeout > 0 }
+
+func (s *assemblerScript) Queue(r *wire.Record, t *acktrack.Tracker, buf *memory.SharedBuffer, group *Group) {
+	s.delivered = append(s.delivered, func() {
+		if buf != nil {
+			buf.Release()
+		}
+		for i := 0; group != nil && i < len(group.dataParts); i++ {
+			group.dataParts[i].release()
+		}
+		s.budget.Slabs.ReleaseOne(t)
+	})
+	what := string(r.Body)
+	switch kind := seqpath.Path(r.SequencePath).TombstoneKind(); {
 	case kind != 0:
 		what = "tombstone " + scriptTombstones[kind]
-	case w.group != nil && w.group.rejectErr != nil:
-		what = "dead letter: " + w.group.rejectErr.Error()
-	case w.group != nil:
+	case group != nil && group.rejectErr != nil:
+		what = "dead letter: " + group.rejectErr.Error()
+	case group != nil:
 		what = "merged"
-		for _, p := range w.group.dataParts {
+		for _, p := range group.dataParts {
 			what += " " + string(p.Record.Body)
 		}
 	}
-	s.out = append(s.out, fmt.Sprintf("root %d: %s", w.rec.Seq, what))
+	s.out = append(s.out, fmt.Sprintf("root %d: %s", r.Seq, what))
 }
 
 var scriptTombstones = []string{seqpath.TombstoneNoOutput: "nothing", seqpath.TombstoneDeadLetter: "letter", seqpath.TombstoneDone: "done"}
@@ -125,7 +166,7 @@ func (s *assemblerScript) do(command string, args []string) {
 	case "merge", "order":
 		s.begin(command == "order", args)
 	case "add":
-		s.add(s.links[scriptLink(args[0])], s.number(args[1]), args[2:len(args)-1], args[len(args)-1])
+		s.add(s.links[args[0]], s.number(args[1]), args[2:len(args)-1], args[len(args)-1])
 	case "mark":
 		s.assembler.RecordLowWater(wire.LowWater{Next: s.number(args[0])}, time.Time{})
 	case "tick":
@@ -134,25 +175,16 @@ func (s *assemblerScript) do(command string, args []string) {
 			s.assembler.Tick(maps.Keys(s.links))
 		}
 	case "end":
-		r := s.links[scriptLink(args[0])]
-		r.cancel.seqs.Store(&link.RangeSet{{Hi: r.link.Next()}})
-		s.open(args[0])
+		s.links[args[0]].isClosed = true
+		s.links[args[0]] = &scriptLink{from: args[0]}
 		s.assembler.DropOrphans()
 	case "ack":
-		for _, w := range s.delivered {
-			if w.received != nil {
-				w.received.release(s.in.cfg.Budget)
-			}
-			if w.group != nil {
-				for i := range w.group.dataParts {
-					w.group.dataParts[i].release()
-				}
-			}
-			s.in.cfg.Budget.Slabs.ReleaseOne(w.tracker)
+		for _, finish := range s.delivered {
+			finish()
 		}
 		s.delivered = nil
 	case "held":
-		s.report("held", func(bl *receivedBatch) bool { return bl.refs.Load() != 1 })
+		s.report("held", (*scriptRecord).isHeld)
 	default:
 		s.t.Fatalf("unknown command %q", command)
 	}
@@ -168,20 +200,11 @@ func (s *assemblerScript) begin(order bool, options []string) {
 			limit = s.number(n)
 		}
 	}
-	*s = assemblerScript{t: s.t, out: s.out, links: make(map[linkKey]*Receiver)}
-	s.in = &Inlet{cfg: InletConfig{Assembly: gather, Budget: &datapath.Budget{Memory: memory.Budget{Limit: int64(limit)}}}}
-	s.assembler = assembly.New(&s.in.cfg, make(watermark.Low), s)
-	s.open("a")
-	s.open("b")
+	*s = assemblerScript{t: s.t, out: s.out, budget: datapath.NewBudget(int64(limit)), links: map[string]*scriptLink{"a": {from: "a"}, "b": {from: "b"}}}
+	s.assembler = New(*gather, s.budget, nil, make(watermark.Low), s)
 }
 
-func scriptLink(from string) linkKey { return linkKey{edge: topology.Edge{From: from}} }
-
-func (s *assemblerScript) open(from string) {
-	s.links[scriptLink(from)] = &Receiver{inlet: s.in, key: scriptLink(from)}
-}
-
-func (s *assemblerScript) add(r *Receiver, root uint64, steps []string, body string) {
+func (s *assemblerScript) add(l *scriptLink, root uint64, steps []string, body string) {
 	t := seqpath.Path{0}
 	if s.assembler.Order {
 		t = seqpath.Path{seqpath.OrderedFlag}
@@ -201,27 +224,26 @@ func (s *assemblerScript) add(r *Receiver, root uint64, steps []string, body str
 			s.t.Fatalf("unknown step %q", step)
 		}
 	}
-	bl := &receivedBatch{receiver: r, remaining: 1, decoder: wire.Batch{First: r.link.Next(), Count: 1}, slab: s.in.cfg.Budget.Slabs.Get(1, linkOwner{r}, r.link.Next())}
-	bl.rec = wire.Record{Seq: root, Attempt: 1, SequencePath: t, Body: []byte(body)}
-	bl.refs.Store(1) // the script's own reference
-	r.link.Receive(1)
-	s.received = append(s.received, bl)
-	s.assembler.Add(bl)
+	r := &scriptRecord{body: body, buffer: memory.SharedBuffer{Pool: new(memory.BufferPool)}}
+	r.buffer.Retain() // the script's own reference
+	tracker := &s.budget.Slabs.Get(1, l, uint64(len(l.records))).Trackers[0]
+	l.records, s.received = append(l.records, r), append(s.received, r)
+	s.assembler.Add(&wire.Record{Seq: root, Attempt: 1, SequencePath: t, Body: []byte(body)}, tracker, &r.buffer)
 }
 
 // reportAcks lists the records that were acked since the last call.
 func (s *assemblerScript) reportAcks() {
-	s.report("acked", func(bl *receivedBatch) bool { return bl.receiver.acks.Acked.Contains(bl.decoder.First) })
-	for _, bl := range s.received {
-		bl.receiver.acks.Acked = nil
+	s.report("acked", func(r *scriptRecord) bool { return r.isNewlyAcked })
+	for _, r := range s.received {
+		r.isNewlyAcked = false
 	}
 }
 
-func (s *assemblerScript) report(label string, is func(*receivedBatch) bool) {
+func (s *assemblerScript) report(label string, is func(*scriptRecord) bool) {
 	var bodies []string
-	for _, bl := range s.received {
-		if is(bl) {
-			bodies = append(bodies, string(bl.rec.Body))
+	for _, r := range s.received {
+		if is(r) {
+			bodies = append(bodies, r.body)
 		}
 	}
 	if len(bodies) > 0 {
@@ -235,4 +257,22 @@ func (s *assemblerScript) number(word string) uint64 {
 		s.t.Fatal(err)
 	}
 	return n
+}
+
+// A peer sends one record for each of many generations, each far ahead of its position in the order.
+func TestRingsAreBounded(t *testing.T) {
+	s := &assemblerScript{t: t}
+	s.begin(true, nil)
+	for gen := range uint64(5) {
+		buf := new(memory.SharedBuffer)
+		r := wire.Record{Source: 1, Gen: gen, Seq: maxTotalRingSize - 1, Attempt: 1, SequencePath: seqpath.Root}
+		s.assembler.Add(&r, &s.budget.Slabs.Get(1, s.links["a"], gen).Trackers[0], buf)
+	}
+	entries := 0
+	for _, cursor := range s.assembler.cursors {
+		entries += cap(cursor.ring)
+	}
+	if entries == 0 || entries > maxTotalRingSize {
+		t.Errorf("the rings have %d entries for 5 records, want 1 to %d", entries, maxTotalRingSize)
+	}
 }

@@ -1,4 +1,4 @@
-package receive
+package assembly
 
 import (
 	"slices"
@@ -7,7 +7,6 @@ import (
 	"pgregory.net/rapid"
 
 	"weir/internal/tier"
-	"weir/stream/internal/assembly"
 	"weir/stream/internal/seqpath"
 )
 
@@ -31,7 +30,7 @@ func TestGroupIsCompleteExactlyWithAllParts(t *testing.T) {
 		for range rapid.IntRange(1, 3).Draw(t, "hops") {
 			made = randomOutputs(t, made)
 		}
-		var g assembly.Group
+		var g Group
 		for i, at := range rapid.Permutation(indices(len(made))).Draw(t, "order") {
 			if g.isComplete() {
 				t.Fatalf("whole with %d of %d parts", i, len(made))
@@ -65,7 +64,7 @@ func indices(n int) []int {
 func TestLaterAttemptReplacesEarlierParts(t *testing.T) {
 	tier.In(t, tier.Default, tier.Soak)
 	rapid.Check(t, func(t *rapid.T) {
-		var g assembly.Group
+		var g Group
 		for range 2 {
 			n := rapid.IntRange(1, 4).Draw(t, "outputs")
 			for i := range n {

@@ -1,4 +1,4 @@
-package receive
+package sinkhandler
 
 import (
 	"context"
@@ -15,7 +15,6 @@ import (
 	"weir/stream"
 	"weir/stream/internal/handlercall"
 	"weir/stream/internal/watermark"
-	"weir/stream/sinkhandler"
 	"weir/stream/wire"
 )
 
@@ -54,26 +53,23 @@ func newStatefulSink() *statefulSink { return &statefulSink{dedupState: make(map
 
 // batchOf returns a batch of records from one source and generation, each given as "seq=body".
 func batchOf(source, gen uint64, records ...string) *stream.Batch {
-	b := new(stream.Batch)
+	b := new(handlercall.Batch)
+	b.Init(handlercall.NewRole(handlercall.Config{}))
 	for _, r := range records {
 		var seq uint64
 		at, body, _ := strings.Cut(r, "=")
 		if _, err := fmt.Sscan(at, &seq); err != nil {
 			panic(err)
 		}
-		b.Records = append(b.Records, stream.Record{
-			ID:  stream.ID{Source: source, Gen: gen, Seq: seq, Path: 1, Sum: xxh3.HashString(body)},
-			Out: stream.Out{Body: []byte(body)},
-		})
-		b.emitters = append(b.emitters, new(handlercall.Emitter))
+		b.Add(&wire.Record{Source: source, Gen: gen, Seq: seq, Path: 1, Body: []byte(body)}, nil, "")
+		b.Records[b.Len()-1].ID.Sum = xxh3.HashString(body)
 	}
-	return b
+	return &b.Batch
 }
 
-// nackedIndices returns the indices of the records that were nacked individually.
 func nackedIndices(b *stream.Batch) (at []int) {
-	for i, e := range b.emitters {
-		if e.nackErr != nil {
+	for i := range b.Records {
+		if handlercall.Of(b).IsNacked(i) {
 			at = append(at, i)
 		}
 	}
@@ -83,7 +79,7 @@ func nackedIndices(b *stream.Batch) (at []int) {
 // A sink drops exactly the records that it has written before, also across restarts.
 func TestSinkWritesOnce(t *testing.T) {
 	k := newStatefulSink()
-	h := sinkhandler.New(sinkhandler.Config{Sink: k})
+	h := New(Config{Sink: k})
 	handle := func(b *stream.Batch) {
 		t.Helper()
 		if err := h.Handle(t.Context(), b); err != nil || len(nackedIndices(b)) > 0 {
@@ -102,7 +98,7 @@ func TestSinkWritesOnce(t *testing.T) {
 	h.ForgetBelow(wire.LowWater{Source: 1, Gen: 7, Next: 3})  // a mark never decreases
 	handle(batchOf(1, 7, "5=late too"))
 	st := h.Stats()
-	h = sinkhandler.New(sinkhandler.Config{Sink: k})         // restart
+	h = New(Config{Sink: k})                                 // restart
 	h.ForgetBelow(wire.LowWater{Source: 1, Gen: 7, Next: 2}) // an older mark arrives before the first record
 	handle(batchOf(1, 7, "2=c", "9=late", "10=k"))
 	handle(batchOf(1, 8, "0=a of 8", "1=b of 8"))
@@ -111,7 +107,7 @@ func TestSinkWritesOnce(t *testing.T) {
 	if !slices.Equal(k.written, want) {
 		t.Errorf("written %q, want %q", k.written, want)
 	}
-	if st != (sinkhandler.Stats{Records: 9, Lines: 9, Duplicates: 8, Nondeterministic: 1, Held: 3}) {
+	if st != (Stats{Records: 9, Lines: 9, Duplicates: 8, Nondeterministic: 1, Held: 3}) {
 		t.Errorf("before the start: %+v", st)
 	}
 	if got := h.BytesWritten(); got != uint64(len("b of 8\n")) {
@@ -127,7 +123,7 @@ func TestSinkWritesDuplicateOfRejectedRecord(t *testing.T) {
 	k := newStatefulSink()
 	fail := errors.New("no")
 	k.reject = func([]stream.Record) error { return fail }
-	h := sinkhandler.New(sinkhandler.Config{Sink: k})
+	h := New(Config{Sink: k})
 	b := batchOf(1, 1, "0=a", "1=b", "0=a")
 	if err := h.Handle(t.Context(), b); err != nil || !slices.Equal(nackedIndices(b), []int{0, 1, 2}) {
 		t.Errorf("a samePending of one that was refused is acked: nacked %v, %v", nackedIndices(b), err)
@@ -154,7 +150,7 @@ func TestSinkFindsPoison(t *testing.T) {
 		}
 		return nil
 	}
-	h := sinkhandler.New(sinkhandler.Config{Sink: k})
+	h := New(Config{Sink: k})
 	var rs, want []string
 	var bad []int
 	for i := range 1000 {
@@ -170,8 +166,8 @@ func TestSinkFindsPoison(t *testing.T) {
 	if err := h.Handle(t.Context(), b); err != nil {
 		t.Fatal(err)
 	}
-	if !slices.Equal(nackedIndices(b), bad) || !stream.IsPoison(b.emitters[417].nackErr) {
-		t.Errorf("nacked %v, want %v, as poison: %v", nackedIndices(b), bad, b.emitters[417].nackErr)
+	if !slices.Equal(nackedIndices(b), bad) || !stream.IsPoison(handlercall.Of(b).Err(417)) {
+		t.Errorf("nacked %v, want %v, as poison: %v", nackedIndices(b), bad, handlercall.Of(b).Err(417))
 	}
 	if !slices.Equal(k.written, want) {
 		t.Errorf("written %d, want %d in order", len(k.written), len(want))
@@ -179,7 +175,7 @@ func TestSinkFindsPoison(t *testing.T) {
 	if k.calls > 100 {
 		t.Errorf("%d Writes for %d bad ones of 1000", k.calls, len(bad))
 	}
-	h = sinkhandler.New(sinkhandler.Config{Sink: k})
+	h = New(Config{Sink: k})
 	b = batchOf(1, 1, rs...)
 	if err := h.Handle(t.Context(), b); err != nil || !slices.Equal(nackedIndices(b), bad) || len(k.written) != len(want) {
 		t.Errorf("again: nacked %v, written %d, %v", nackedIndices(b), len(k.written), err)
@@ -190,7 +186,7 @@ func TestSinkFindsPoison(t *testing.T) {
 func TestSinkCountsOnlyWrittenLines(t *testing.T) {
 	k := newStatefulSink()
 	k.reject = func([]stream.Record) error { return stream.PoisonLines(errors.New("no"), []byte("b\nd"), "2,4") }
-	h := sinkhandler.New(sinkhandler.Config{Sink: k})
+	h := New(Config{Sink: k})
 	if err := h.Handle(t.Context(), batchOf(1, 1, "0=a\nb\nc\nd\ne")); err != nil {
 		t.Fatal(err)
 	}
@@ -214,7 +210,7 @@ func TestSinkRetriesUnavailableStore(t *testing.T) {
 			}
 			return nil
 		}
-		h := sinkhandler.New(sinkhandler.Config{Sink: k})
+		h := New(Config{Sink: k})
 		done := make(chan error, 1)
 		go func() { done <- h.Handle(t.Context(), batchOf(1, 1, "0=a", "1=b")) }() // returns when the store has space
 		time.Sleep(10 * time.Second)
@@ -239,8 +235,8 @@ func TestSinkRetriesUnavailableStore(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		b := batchOf(1, 1, "2=c")
-		if err := h.Handle(ctx, b); err != nil || !errors.Is(b.emitters[0].nackErr, context.DeadlineExceeded) {
-			t.Errorf("%v, nack %v", err, b.emitters[0].nackErr)
+		if err := h.Handle(ctx, b); err != nil || !errors.Is(handlercall.Of(b).Err(0), context.DeadlineExceeded) {
+			t.Errorf("%v, nack %v", err, handlercall.Of(b).Err(0))
 		}
 		start = time.Time{}
 		if err := h.Handle(t.Context(), batchOf(1, 1, "2=c")); err != nil || len(k.written) != 3 {
@@ -253,7 +249,7 @@ func TestSinkRetriesUnavailableStore(t *testing.T) {
 func TestCorruptDedupStateStopsRun(t *testing.T) {
 	k := newStatefulSink()
 	k.dedupState[1] = []byte{99}
-	err := sinkhandler.New(sinkhandler.Config{Sink: k}).Handle(t.Context(), batchOf(1, 1, "0=a"))
+	err := New(Config{Sink: k}).Handle(t.Context(), batchOf(1, 1, "0=a"))
 	if _, ok := errors.AsType[*stream.ConfigError](err); !ok || stream.ExitCode(err) != 65 ||
 		err.Error() != "the sink's deduplication state cannot be read: it was written by another version of weir" {
 		t.Errorf("code %d: %v", stream.ExitCode(err), err)
@@ -264,7 +260,7 @@ func TestCorruptDedupStateStopsRun(t *testing.T) {
 // sink that stores them.
 func TestSinkEvictsAndReloadsSources(t *testing.T) {
 	k := newStatefulSink()
-	h := sinkhandler.New(sinkhandler.Config{Sink: k})
+	h := New(Config{Sink: k})
 	for source := range uint64(watermark.MaxSources + 10) {
 		if err := h.Handle(t.Context(), batchOf(source, 1, "0=a")); err != nil {
 			t.Fatal(err)
@@ -283,8 +279,8 @@ func TestSinkEvictsAndReloadsSources(t *testing.T) {
 // that a link delivers and 100,000 records in flight.
 func BenchmarkSinkHandler(b *testing.B) {
 	const n = 1024
-	h := sinkhandler.New(sinkhandler.Config{Sink: discardSink{}})
-	batch := &stream.Batch{Records: make([]stream.Record, n), emitters: make([]*handlercall.Emitter, n)}
+	h := New(Config{Sink: discardSink{}})
+	batch := batchOf(1, 1, slices.Repeat([]string{"0="}, n)...)
 	for i := range batch.Records {
 		batch.Records[i] = stream.Record{ID: stream.ID{Source: 1, Gen: 1, Path: 1}, Out: stream.Out{Body: make([]byte, 128)}}
 	}

@@ -1,4 +1,4 @@
-package receive
+package assembly
 
 import (
 	"slices"
@@ -47,10 +47,10 @@ func FuzzCompleteFork(f *testing.F) {
 	f.Add([]byte(branchPath(seqpath.Root, 7, 0, 2)), []byte(branchPath(seqpath.Root, 7, 1, 2)))
 	f.Fuzz(func(t *testing.T, a, b []byte) {
 		pieces := make([]stream.Letter, 2)
-		pieces[0].setForkPosition(a)
-		pieces[1].setForkPosition(b)
+		SetForkPosition(&pieces[0], a)
+		SetForkPosition(&pieces[1], b)
 		for _, i := range CompleteFork(pieces) {
-			if ForkDepth(pieces[i]) == 0 || pieces[i].Fork == "" {
+			if _, forks := seqpath.Path(pieces[i].SequencePath).WithoutForkIDs(); forks == 0 || pieces[i].Fork == "" {
 				t.Errorf("piece %d completes a fork, and is within none", i)
 			}
 		}
