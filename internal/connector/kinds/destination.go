@@ -1,11 +1,13 @@
 package kinds
 
 import (
+	"cmp"
 	"fmt"
 	"strconv"
 	"strings"
 
 	"weir/internal/base/fieldpath"
+	"weir/internal/connector/table"
 )
 
 // DescribeDestination names the table or stream to which a sink writes, for use in a message. s is the sink's
@@ -26,18 +28,13 @@ func DescribeDestination(s *Sink) string {
 // the row to update. appendKey appends the values that a line has for those columns to dst, formatted as in user="ann".
 // tableID combines the names of the table and of the key columns, so two sinks have the same tableID only if both match.
 func UpsertKeyFunc(s *Sink) (tableID string, appendKey func(dst, line []byte, header map[string]string) []byte) {
-	var columns map[string]string // maps each column to where its value comes from, such as "json:PATH" or "header:NAME"
-	var keyColumns []string
-	if s.SQLite != nil {
-		tableID, columns, keyColumns = s.SQLite.Table, s.SQLite.Columns, s.SQLite.Upsert
-	} else if s.Postgres != nil {
-		tableID, columns, keyColumns = s.Postgres.Table, s.Postgres.Columns, s.Postgres.Upsert
-	}
+	settings := cmp.Or(s.tableSettings(), new(table.Settings))
+	columns, keyColumns := settings.Columns, settings.Upsert
 	paths := make([]fieldpath.Path, len(keyColumns))
 	for i, name := range keyColumns {
 		paths[i] = fieldpath.Parse(strings.TrimPrefix(columns[name], "json:"))
 	}
-	return fmt.Sprint(tableID, keyColumns), func(dst, line []byte, header map[string]string) []byte {
+	return fmt.Sprint(settings.Table, keyColumns), func(dst, line []byte, header map[string]string) []byte {
 		for i, name := range keyColumns {
 			if i > 0 {
 				dst = append(dst, ' ')

@@ -15,7 +15,7 @@ const tableQueryTimeout = 10 * time.Second
 // InspectTable finds out whether the table of a sink has rows. databaseFiles lists the files of a SQLite sink, which
 // may have one for each node. The result is zero for a sink without a table.
 func InspectTable(ctx context.Context, s *Sink, databaseFiles []string) (result connector.Inspection) {
-	if s.Postgres == nil && s.SQLite == nil {
+	if s.tableSettings() == nil {
 		return result
 	}
 	ctx, cancel := context.WithTimeout(ctx, tableQueryTimeout)

@@ -12,7 +12,7 @@ import (
 	"weir/internal/connector/http"
 	"weir/internal/connector/kafka/kafkaconfig"
 	"weir/internal/connector/s3/s3config"
-	tables "weir/internal/connector/table"
+	"weir/internal/connector/table"
 )
 
 // HeaderFidelity says whether the records of a test, dry run or simulation carry the same headers and routing keys as in
@@ -33,10 +33,8 @@ func RejectFuncOf(s *Sink, headers HeaderFidelity) (connector.RejectFunc, error)
 	}
 	traits, env := SinkTraits(s), connector.SinkEnv{Env: connector.Env{Node: "node"}, SinkOptions: s.options()}
 	switch {
-	case s.Postgres != nil:
-		return tableRejectFunc(s.Postgres.Columns, s.Postgres.Upsert, headers), nil
-	case s.SQLite != nil:
-		return tableRejectFunc(s.SQLite.Columns, s.SQLite.Upsert, headers), nil
+	case s.tableSettings() != nil:
+		return tableRejectFunc(*s.tableSettings(), headers), nil
 	case s.Kafka != nil:
 		return kafkaconfig.NewRejectFunc(s.Kafka, env), nil
 	case s.HTTP != nil:
@@ -58,12 +56,11 @@ func RejectFuncOf(s *Sink, headers HeaderFidelity) (connector.RejectFunc, error)
 	return nil, nil
 }
 
-// tableRejectFunc returns the validation of a database sink. columns maps each column to the source of its value, such
-// as "header:NAME". uniqueKey lists the columns that identify a row, and a line without a value for one of them is
+// tableRejectFunc returns the validation of a database sink. A line without a value for one of the Upsert columns is
 // rejected. With UnknownHeaders, the columns that are filled from headers are exempt from that rule.
-func tableRejectFunc(columns map[string]string, uniqueKey []string, headers HeaderFidelity) connector.RejectFunc {
+func tableRejectFunc(s table.Settings, headers HeaderFidelity) connector.RejectFunc {
 	if headers == UnknownHeaders {
-		uniqueKey = slices.DeleteFunc(slices.Clone(uniqueKey), func(name string) bool { return strings.HasPrefix(columns[name], "header:") })
+		s.Upsert = slices.DeleteFunc(slices.Clone(s.Upsert), func(name string) bool { return strings.HasPrefix(s.Columns[name], "header:") })
 	}
-	return tables.NewLineValidator(tables.NewConfig("", columns, uniqueKey, connector.SinkEnv{}))
+	return table.NewLineValidator(s.Config(connector.SinkEnv{}))
 }

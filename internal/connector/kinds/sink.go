@@ -14,6 +14,7 @@ import (
 	"weir/internal/connector/redis/redisconfig"
 	"weir/internal/connector/s3/s3config"
 	"weir/internal/connector/sqlite/sqliteconfig"
+	"weir/internal/connector/table"
 	"weir/stream"
 )
 
@@ -66,6 +67,17 @@ func (s *Sink) Series() fileseries.Series {
 		return fileseries.Series{} // An S3 sink writes no local files.
 	}
 	return s.options().Series(s.File)
+}
+
+// tableSettings returns the settings of a Postgres or SQLite sink, or nil for any other.
+func (s *Sink) tableSettings() *table.Settings {
+	switch {
+	case s.Postgres != nil:
+		return &s.Postgres.Settings
+	case s.SQLite != nil:
+		return &s.SQLite.Settings
+	}
+	return nil
 }
 
 func (s *Sink) options() connector.SinkOptions {

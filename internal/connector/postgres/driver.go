@@ -31,7 +31,7 @@ func (Driver) OpenTap(s *postgresconfig.TapSettings, env connector.TapEnv) (stre
 
 // OpenSink implements postgresconfig.Driver.
 func (Driver) OpenSink(s *postgresconfig.SinkSettings, env connector.SinkEnv) (stream.Sink, error) {
-	cfg := table.NewConfig(s.Table, s.Columns, s.Upsert, env)
+	cfg := s.Config(env)
 	sink, err := NewSink(string(s.URL), cfg)
 	return table.WarnOfNullColumns(sink, cfg.Columns, env.Log), err
 }

@@ -12,7 +12,7 @@ type Driver struct{}
 
 // OpenSink implements sqliteconfig.Driver.
 func (Driver) OpenSink(s *sqliteconfig.SinkSettings, env connector.SinkEnv) (stream.Sink, error) {
-	cfg := table.NewConfig(s.Table, s.Columns, s.Upsert, env)
+	cfg := s.Config(env)
 	// The wrapper warns of a column that is always NULL, since the name of its header or field is probably misspelled.
 	return table.WarnOfNullColumns(NewSink(env.ExpandNode(s.File), cfg), cfg.Columns, env.Log), nil
 }

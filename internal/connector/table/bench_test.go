@@ -6,23 +6,25 @@ import (
 	"strings"
 	"testing"
 
+	"weir/internal/connector/postgres"
+	"weir/internal/connector/sqlite"
 	"weir/internal/connector/store/storetest"
+	"weir/internal/connector/table"
 	"weir/internal/record/replayorder"
 	"weir/internal/servertest"
-	"weir/node/sink"
 	"weir/stream"
 )
 
 // BenchmarkTables writes three fields of JSON lines to each kind of table. Each Write has eight blocks of 3,000 lines.
 func BenchmarkTables(b *testing.B) {
 	const blocks, lines = 8, 3000
-	columns := []sink.Column{{Name: "url", JSON: "url"}, {Name: "status", JSON: "status"}, {Name: "country", JSON: "user.country"}}
+	columns := []table.Column{{Name: "url", JSON: "url"}, {Name: "status", JSON: "status"}, {Name: "country", JSON: "user.country"}}
 	for name, open := range map[string]func(*testing.B) (stream.Sink, error){
 		"postgres": func(b *testing.B) (stream.Sink, error) {
-			return sink.Postgres(servertest.Postgres(b).URL(), "t", columns...)
+			return newPostgresSink(servertest.Postgres(b).URL(), "t", columns...)
 		},
 		"sqlite": func(b *testing.B) (stream.Sink, error) {
-			return sink.SQLite(filepath.Join(b.TempDir(), "x.db"), "t", columns...), nil
+			return newSQLiteSink(filepath.Join(b.TempDir(), "x.db"), "t", columns...), nil
 		},
 	} {
 		b.Run(name, func(b *testing.B) {
@@ -59,9 +61,9 @@ func BenchmarkUpsert(b *testing.B) {
 		b.Run(name, func(b *testing.B) {
 			cfg := upsertConfig(fmt.Sprint("t", i), "id")
 			cfg.Role = cfg.Table
-			s, err := sink.OpenSQLite(filepath.Join(b.TempDir(), "x.db"), cfg), error(nil)
+			s, err := sqlite.NewSink(filepath.Join(b.TempDir(), "x.db"), cfg), error(nil)
 			if strings.HasPrefix(name, "postgres") {
-				s, err = sink.OpenPostgres(url, cfg)
+				s, err = postgres.NewSink(url, cfg)
 			}
 			if err != nil {
 				b.Fatal(err)
@@ -90,15 +92,15 @@ func BenchmarkUpsert(b *testing.B) {
 // the size of the block.
 func BenchmarkRefused(b *testing.B) {
 	path, url := filepath.Join(b.TempDir(), "x.db"), servertest.Postgres(b).URL()
-	column := sink.Column{Name: "n", JSON: "n"}
-	postgres, err := sink.Postgres(url, "t", column)
+	column := table.Column{Name: "n", JSON: "n"}
+	postgres, err := newPostgresSink(url, "t", column)
 	if err != nil {
 		b.Fatal(err)
 	}
 	for _, store := range []struct {
 		driver, name string
 		sink         stream.Sink
-	}{{"sqlite", path, sink.SQLite(path, "t", column)}, {"pgx", url, postgres}} {
+	}{{"sqlite", path, newSQLiteSink(path, "t", column)}, {"pgx", url, postgres}} {
 		execSQL(b, openSQL(b, store.driver, store.name), `CREATE TABLE t (id bytea, line int, n int CHECK (n % 10 <> 9), UNIQUE (id, line))`)
 		for _, n := range []int{1000, 10_000} {
 			b.Run(fmt.Sprint(store.driver, "/", n), func(b *testing.B) {

@@ -13,7 +13,6 @@ import (
 	"weir/internal/connector/table"
 	"weir/internal/servertest"
 	"weir/internal/tier"
-	"weir/node/sink"
 	"weir/stream"
 )
 
@@ -34,9 +33,9 @@ func queryString(t *testing.T, db *sql.DB, query string) (got string) {
 }
 
 // testBulkWrites writes blocks that are large enough for COPY in Postgres, and for multi-row statements in SQLite.
-func testBulkWrites(t *testing.T, db *sql.DB, idType string, open func(table string, columns ...sink.Column) stream.Sink) {
+func testBulkWrites(t *testing.T, db *sql.DB, idType string, open func(table string, columns ...table.Column) stream.Sink) {
 	execSQL(t, db, `CREATE TABLE bulk (id `+idType+`, line integer, n integer CHECK (n <> 100), PRIMARY KEY (id, line))`)
-	s := open("bulk", sink.Column{Name: "n", JSON: "n"})
+	s := open("bulk", table.Column{Name: "n", JSON: "n"})
 	const summarySQL = `SELECT count(*) || ' rows of ' || count(DISTINCT id) || ', wrong: ' || count(CASE WHEN n <> line THEN 1 END) FROM bulk`
 
 	// Blocks and single lines share statements, and some records are delivered twice.
@@ -74,8 +73,8 @@ func testBulkWrites(t *testing.T, db *sql.DB, idType string, open func(table str
 func TestSQLiteBulk(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "x.db")
 	db := openSQL(t, "sqlite", path)
-	open := func(table string, columns ...sink.Column) stream.Sink {
-		s := sink.SQLite(path, table, columns...)
+	open := func(table string, columns ...table.Column) stream.Sink {
+		s := newSQLiteSink(path, table, columns...)
 		t.Cleanup(func() { _ = s.Close() })
 		return s
 	}
@@ -97,15 +96,15 @@ func TestPostgresBulk(t *testing.T) {
 	t.Parallel()
 	url := servertest.Postgres(t).URL()
 	db := openSQL(t, "pgx", url)
-	openAs := func(url, table string, columns ...sink.Column) stream.Sink {
-		s, err := sink.Postgres(url, table, columns...)
+	openAs := func(url, table string, columns ...table.Column) stream.Sink {
+		s, err := newPostgresSink(url, table, columns...)
 		if err != nil {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { _ = s.Close() })
 		return s
 	}
-	open := func(table string, columns ...sink.Column) stream.Sink { return openAs(url, table, columns...) }
+	open := func(table string, columns ...table.Column) stream.Sink { return openAs(url, table, columns...) }
 	testBulkWrites(t, db, "bytea", open)
 	t.Run("COPY stores what INSERT does", func(t *testing.T) { testCopyMatchesInsert(t, db, open) })
 
@@ -138,7 +137,7 @@ func TestPostgresBulk(t *testing.T) {
 
 // testCopyMatchesInsert writes each value twice, and expects the same result: once in a block that uses INSERT, and
 // once in a block that uses COPY where that is safe.
-func testCopyMatchesInsert(t *testing.T, db *sql.DB, open func(table string, columns ...sink.Column) stream.Sink) {
+func testCopyMatchesInsert(t *testing.T, db *sql.DB, open func(table string, columns ...table.Column) stream.Sink) {
 	execSQL(t, db, `CREATE DOMAIN short AS varchar(2); CREATE TYPE mood AS ENUM ('up', 'down');
 		CREATE FUNCTION mood(text) RETURNS mood LANGUAGE sql AS $$ SELECT 'down'::mood $$; CREATE CAST (text AS mood) WITH FUNCTION mood(text)`)
 	for _, tc := range []struct{ kind, values, by string }{
@@ -161,7 +160,7 @@ func testCopyMatchesInsert(t *testing.T, db *sql.DB, open func(table string, col
 		for value := range strings.FieldsSeq(tc.values) {
 			lines = append(lines, "{\"v\":\t"+value+"}")
 		}
-		s := open("typed", sink.Column{Name: "v", JSON: "v"}, sink.Column{Name: "raw"})
+		s := open("typed", table.Column{Name: "v", JSON: "v"}, table.Column{Name: "raw"})
 		var got []string
 		for _, times := range []int{1, postgres.MinCopyRows} {
 			execSQL(t, db, `DELETE FROM typed`)

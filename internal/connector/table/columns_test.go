@@ -8,10 +8,12 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"weir/internal/connector/postgres"
+	"weir/internal/connector/sqlite"
 	"weir/internal/connector/store/storetest"
+	"weir/internal/connector/table"
 	"weir/internal/servertest"
 	"weir/internal/tier"
-	"weir/node/sink"
 	"weir/stream"
 )
 
@@ -27,7 +29,7 @@ const wantHeaderRows = "a h 7,b h 7,c - -"
 
 func TestSQLiteHeaderColumns(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "x.db")
-	s := sink.SQLite(path, "t", sink.Column{Name: "host", Header: "host"}, sink.Column{Name: "raw"}, sink.Column{Name: "start", Header: "line"})
+	s := newSQLiteSink(path, "t", table.Column{Name: "host", Header: "host"}, table.Column{Name: "raw"}, table.Column{Name: "start", Header: "line"})
 	for range 2 {
 		if err := s.Write(t.Context(), recordsWithHeaders(), stream.Seen{}); err != nil {
 			t.Fatal(err)
@@ -51,7 +53,7 @@ func TestSQLiteHeaderColumns(t *testing.T) {
 	if err := s.Close(); err != nil {
 		t.Error(err)
 	}
-	other := sink.SQLite(path, "t", sink.Column{Name: "nosuch", Header: "host"})
+	other := newSQLiteSink(path, "t", table.Column{Name: "nosuch", Header: "host"})
 	if err := other.Write(t.Context(), recordsWithHeaders(), stream.Seen{}); stream.ExitCode(err) != 78 || !strings.Contains(err.Error(), "nosuch") {
 		t.Errorf("a column that is not there: %v", err)
 	}
@@ -72,9 +74,9 @@ func TestPostgresHeaderColumns(t *testing.T) {
 	if _, err := conn.Exec(t.Context(), `CREATE TABLE typed (id bytea, line int, raw varchar(9), host text, start bigint, PRIMARY KEY (id, line))`); err != nil {
 		t.Fatal(err)
 	}
-	columns := []sink.Column{{Name: "host", Header: "host"}, {Name: "raw"}, {Name: "start", Header: "line"}}
+	columns := []table.Column{{Name: "host", Header: "host"}, {Name: "raw"}, {Name: "start", Header: "line"}}
 	for _, table := range []string{"made", "typed"} {
-		s, err := sink.Postgres(server.URL(), table, columns...)
+		s, err := newPostgresSink(server.URL(), table, columns...)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -99,7 +101,7 @@ func TestPostgresHeaderColumns(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	other, err := sink.Postgres(server.URL(), "typed", slices.Concat(columns, []sink.Column{{Name: "nosuch", Header: "x"}})...)
+	other, err := newPostgresSink(server.URL(), "typed", slices.Concat(columns, []table.Column{{Name: "nosuch", Header: "x"}})...)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -122,7 +124,7 @@ var typedLines = []struct{ line, sqlite, postgres string }{
 	{`null`, "", ""},
 }
 
-var typedColumns = []sink.Column{{Name: "id", JSON: "user.id"}, {Name: "name", JSON: "user.name"}, {Name: "ok", JSON: "ok"},
+var typedColumns = []table.Column{{Name: "id", JSON: "user.id"}, {Name: "name", JSON: "user.name"}, {Name: "ok", JSON: "ok"},
 	{Name: "price", JSON: "price"}, {Name: "tags", JSON: "tags"}}
 
 // writeTypedLines writes typedLines as one record, twice. Each Write must reject lines with an error that contains
@@ -146,7 +148,7 @@ func writeTypedLines(t *testing.T, s stream.Sink, wantError string) {
 func TestSQLiteJSONColumns(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "x.db")
 	db := openSQL(t, "sqlite", path)
-	s := sink.SQLite(path, "t", typedColumns...)
+	s := newSQLiteSink(path, "t", typedColumns...)
 	defer s.Close()
 	writeTypedLines(t, s, "needs a JSON object")
 	for i, want := range typedLines {
@@ -177,7 +179,7 @@ func TestPostgresJSONColumns(t *testing.T) {
 		PRIMARY KEY (weir_id, weir_line))`); err != nil {
 		t.Fatal(err)
 	}
-	s, err := sink.Postgres(server.URL(), "t", typedColumns...)
+	s, err := newPostgresSink(server.URL(), "t", typedColumns...)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -191,4 +193,12 @@ func TestPostgresJSONColumns(t *testing.T) {
 			t.Errorf("%s: got %s, %v, want %s", want.line, got, err, want.postgres)
 		}
 	}
+}
+
+func newSQLiteSink(path, name string, columns ...table.Column) stream.Sink {
+	return sqlite.NewSink(path, table.Config{Table: name, Columns: columns})
+}
+
+func newPostgresSink(url, name string, columns ...table.Column) (stream.Sink, error) {
+	return postgres.NewSink(url, table.Config{Table: name, Columns: columns})
 }

@@ -22,10 +22,25 @@ const maxColumns = 256
 // column holds the line itself, a header of the line's record, or a JSON field of the line.
 var columnSourceKinds = []string{"body", "header", "json"}
 
-// ConfigKeys declares the keys of a pipeline file that the Postgres and SQLite sinks share: "table", "columns" and
-// "upsert". The table name may have up to maxNameParts dot-separated parts. The valid values of "upsert" depend on
-// "columns", so the caller decodes it afterwards with DecodeUpsert.
-func ConfigKeys(name *string, maxNameParts int, columns *map[string]string) configkey.Set {
+// Settings holds the settings of a pipeline file that the Postgres and SQLite sinks share.
+type Settings struct {
+	Table string
+	// Columns maps each column to where its value comes from: "body" for the entire line, "header:NAME" for a header of the
+	// record, or "json:FIELD" for a field of the line. If it is empty, the line goes into a column named "body".
+	Columns map[string]string `json:",omitempty"`
+	// Upsert lists the Columns that form the table's unique key. A line then updates the row that has its key.
+	Upsert []string `json:",omitempty"`
+}
+
+// Traits returns the traits that all database sinks have. A redelivered line is never stored twice, because the table has
+// a unique index: on the Upsert columns, or else on the record's ID and the line's index.
+func (s *Settings) Traits() connector.SinkTraits {
+	return connector.SinkTraits{Repeats: connector.DuplicatesNever, Stores: connector.StoresRows, Upserts: len(s.Upsert) > 0, Columns: s.Columns}
+}
+
+// Keys declares the keys "table", "columns" and "upsert". The table name may have up to maxNameParts dot-separated parts.
+// The valid values of "upsert" depend on "columns", so the caller decodes it afterwards with DecodeUpsert.
+func (s *Settings) Keys(maxNameParts int) configkey.Set {
 	checkName := func(d *configkey.Decoder, n configkey.Node, text string) error {
 		names := strings.Split(text, ".")
 		for _, name := range names {
@@ -39,8 +54,8 @@ func ConfigKeys(name *string, maxNameParts int, columns *map[string]string) conf
 	// edit either directs the output to another place (ChangesLocation), or changes how lines are written from then on
 	// (ChangesResults).
 	return configkey.Set{
-		"table": configkey.Text.WithCheck(checkName).Bind(name, configkey.ChangesLocation, "The name of the table."),
-		"columns": configkey.NewType(configkey.MapOf(configkey.TextSchema), decodeColumns).Bind(columns,
+		"table": configkey.Text.WithCheck(checkName).Bind(&s.Table, configkey.ChangesLocation, "The name of the table."),
+		"columns": configkey.NewType(configkey.MapOf(configkey.TextSchema), decodeColumns).Bind(&s.Columns,
 			configkey.ChangesResults, "Maps each column to its source: body, header:NAME or json:FIELD."),
 		// Deferred accepts the key without decoding it. DecodeUpsert looks it up again, so the variable here is never read.
 		"upsert": configkey.Deferred(configkey.TextOrListSchema).Bind(new(configkey.Node), configkey.ChangesResults,
@@ -75,37 +90,36 @@ func decodeColumns(d *configkey.Decoder, n configkey.Node, _ string) (map[string
 	return columns, err
 }
 
-// DecodeUpsert decodes the setting "upsert" in the sink's mapping: the columns that form the table's unique key. It
-// returns nil if the setting is absent.
-func DecodeUpsert(d *configkey.Decoder, sinkNode configkey.Node, columns map[string]string) ([]string, error) {
+// DecodeUpsert sets s.Upsert from the key "upsert" of the sink's mapping, if that is present.
+func (s *Settings) DecodeUpsert(d *configkey.Decoder, sinkNode configkey.Node) (err error) {
 	n := configkey.ValueOf(sinkNode, "upsert")
 	if n == nil {
-		return nil, nil
+		return nil
 	}
-	if len(columns) == 0 {
-		return nil, d.Errorf(n, "upsert requires columns, as in {columns: {id: json:id, name: json:name}, upsert: [id]}")
+	if len(s.Columns) == 0 {
+		return d.Errorf(n, "upsert requires columns, as in {columns: {id: json:id, name: json:name}, upsert: [id]}")
 	}
 	if _, isScalar := configkey.Scalar(n); isScalar {
 		n = configkey.AsList(n)
 	}
 	listed := make(map[string]bool)
-	return configkey.DecodeList(d, n, "upsert", "[id]", func(v configkey.Node) (string, error) {
-		name, err := d.Enum(v, "a column of upsert", slices.Sorted(maps.Keys(columns)))
+	s.Upsert, err = configkey.DecodeList(d, n, "upsert", "[id]", func(v configkey.Node) (string, error) {
+		name, err := d.Enum(v, "a column of upsert", slices.Sorted(maps.Keys(s.Columns)))
 		if listed[name] {
 			err = d.Errorf(v, "upsert names the column %s twice", name)
 		}
 		listed[name] = true
 		return name, err
 	})
+	return err
 }
 
-// NewConfig converts the decoded settings of a sink to a Config. The columns are sorted by name.
-func NewConfig(name string, columns map[string]string, upsert []string, env connector.SinkEnv) Config {
-	// Endless is true if the sink's input is unbounded.
-	cfg := Config{Table: name, Upsert: upsert, Role: env.QualifiedRole(), Endless: env.Endless, Log: env.Log, InputTables: env.InputTables}
-	for _, name := range slices.Sorted(maps.Keys(columns)) {
+// Config converts the settings to the Config of a sink in env. The columns are sorted by name.
+func (s *Settings) Config(env connector.SinkEnv) Config {
+	cfg := Config{Table: s.Table, Upsert: s.Upsert, Role: env.QualifiedRole(), Endless: env.Endless, Log: env.Log, InputTables: env.InputTables}
+	for _, name := range slices.Sorted(maps.Keys(s.Columns)) {
 		c := Column{Name: name}
-		switch source, rest, _ := strings.Cut(columns[name], ":"); source {
+		switch source, rest, _ := strings.Cut(s.Columns[name], ":"); source {
 		case "header":
 			c.Header = rest
 		case "json":

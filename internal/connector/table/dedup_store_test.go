@@ -7,14 +7,14 @@ import (
 	"math/rand/v2"
 	"testing"
 
-	"weir/node/sink"
+	"weir/internal/connector/table"
 	"weir/stream"
 )
 
 // testLargeDedupSet covers a dedup set that grows to megabytes, as it does while one slow record is unacked. A
 // transaction must not rewrite all of it. A restarted sink must load all of it, but nothing from before the last
 // complete replacement, even if another node wrote that replacement.
-func testLargeDedupSet(t *testing.T, db *sql.DB, open func(sink.TableConfig) stream.Sink) {
+func testLargeDedupSet(t *testing.T, db *sql.DB, open func(table.Config) stream.Sink) {
 	const writes, partBytes, rewrittenMax = 120, 6 << 10, 64 << 10
 	cfg := upsertConfig("long_progress", "id")
 	cfg.Role = "p/long"

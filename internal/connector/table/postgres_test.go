@@ -12,10 +12,10 @@ import (
 
 	"weir/internal/connector/postgres"
 	"weir/internal/connector/store/storetest"
+	"weir/internal/connector/table"
 	"weir/internal/failure/exitcode"
 	"weir/internal/servertest"
 	"weir/internal/tier"
-	"weir/node/sink"
 	"weir/stream"
 )
 
@@ -28,10 +28,10 @@ type postgresFixture struct {
 const plainTableSQL = "CREATE TABLE t (id bytea, line int, body text, PRIMARY KEY (id, line)); GRANT INSERT ON t TO loader; "
 
 // openSink empties the database, runs setupSQL, and opens a sink.
-func (db postgresFixture) openSink(t *testing.T, setupSQL string, cfg sink.TableConfig) stream.Sink {
+func (db postgresFixture) openSink(t *testing.T, setupSQL string, cfg table.Config) stream.Sink {
 	t.Helper()
 	execSQL(t, db.DB, "DROP SCHEMA public CASCADE; CREATE SCHEMA public; GRANT USAGE ON SCHEMA public TO loader; "+setupSQL)
-	s, err := sink.OpenPostgres(db.url, cfg)
+	s, err := postgres.NewSink(db.url, cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -59,7 +59,7 @@ func TestPostgresTables(t *testing.T) {
 		user + servertest.FreeAddr() + "," + server.Addr + "/postgres",
 		fmt.Sprintf("host=%s port=%s user=weir password='%s' dbname=postgres", server.Dir, port, servertest.PostgresPassword),
 	} {
-		if err := (postgresFixture{db.DB, address}).openSink(t, "", sink.TableConfig{Table: "t"}).Write(t.Context(), storetest.NumberedRecords(0, 1), stream.Seen{}); err != nil {
+		if err := (postgresFixture{db.DB, address}).openSink(t, "", table.Config{Table: "t"}).Write(t.Context(), storetest.NumberedRecords(0, 1), stream.Seen{}); err != nil {
 			t.Errorf("%s: %v", address, err)
 		}
 	}
@@ -110,7 +110,7 @@ func (db postgresFixture) testOverlongValuesAreRejected(t *testing.T) {
 			upsert []string
 			key    string
 		}{{1, nil, ""}, {postgres.MinCopyRows, nil, ""}, {1, []string{"k"}, "; ALTER TABLE t DROP id, DROP line, ADD UNIQUE (k)"}} {
-			cfg := sink.TableConfig{Table: "t", Columns: []sink.Column{{Name: "k"}, {Name: "v", JSON: "v"}}, Upsert: mode.upsert}
+			cfg := table.Config{Table: "t", Columns: []table.Column{{Name: "k"}, {Name: "v", JSON: "v"}}, Upsert: mode.upsert}
 			s := db.openSink(t, types+"ALTER TABLE t ADD k text, ADD v "+kind+mode.key, cfg)
 			good, bad, f := fmt.Sprintf(`{"v":"`+form+`"}`, "10"), fmt.Sprintf(`{"v":"`+form+`"}`, "101"), new(deliveryOutcome)
 			f.deliver(t, s, blockOf(append(slices.Repeat([]string{good}, mode.lines), bad)...))
@@ -136,7 +136,7 @@ func (db postgresFixture) testDedupInEachKindOfTable(t *testing.T) {
 		{"v", view + "CREATE RULE r AS ON INSERT TO v DO INSTEAD INSERT INTO t VALUES (new.id, new.line, new.body)"},
 		{"v", view + strings.Replace(pgTriggerSQL("INSERT INTO t VALUES (new.*)"), "BEFORE INSERT ON t", "INSTEAD OF INSERT ON v", 1)},
 	} {
-		s := db.openSink(t, tc.prepare, sink.TableConfig{Table: tc.table})
+		s := db.openSink(t, tc.prepare, table.Config{Table: tc.table})
 		rs := append(blockOf(numberedJSONLines(postgres.MinCopyRows)...), storetest.NumberedRecords(0, 4)...)
 		for _, some := range [][]stream.Record{rs[:3], rs[1:], rs[4:]} {
 			if err := s.Write(t.Context(), some, stream.Seen{}); err != nil {
@@ -152,7 +152,7 @@ func (db postgresFixture) testDedupInEachKindOfTable(t *testing.T) {
 func (db postgresFixture) testNameCaseAndUpsertKey(t *testing.T) {
 	const grant = `; CREATE TABLE weir_seen (sink text, source text, seen bytea, PRIMARY KEY (sink, source));
 		GRANT SELECT, INSERT, UPDATE ON ALL TABLES IN SCHEMA public TO loader`
-	cfg := sink.TableConfig{Table: "Public.Orders", Columns: []sink.Column{{Name: "OrderID", JSON: "n"}, {Name: "Raw"}}, Upsert: []string{"OrderID"}}
+	cfg := table.Config{Table: "Public.Orders", Columns: []table.Column{{Name: "OrderID", JSON: "n"}, {Name: "Raw"}}, Upsert: []string{"OrderID"}}
 	for prepare, filled := range map[string]string{
 		`CREATE TABLE Orders (OrderID int UNIQUE, Raw text)`:                                        `Orders`,
 		`CREATE TABLE Orders (OrderID int); CREATE TABLE "Orders" ("OrderID" int UNIQUE, raw text)`: `"Orders"`,
@@ -174,7 +174,7 @@ func (db postgresFixture) testNameCaseAndUpsertKey(t *testing.T) {
 func (db postgresFixture) testStatementTimeouts(t *testing.T) {
 	s := db.openSink(t, plainTableSQL+"ALTER TABLE t ADD at timestamptz DEFAULT statement_timestamp();"+pgTriggerSQL(`
 		IF new.body = 'x' OR (SELECT count(*) FROM t WHERE at = new.at) >= 50 THEN PERFORM pg_cancel_backend(pg_backend_pid()), pg_sleep(60); END IF`),
-		sink.TableConfig{Table: "t"})
+		table.Config{Table: "t"})
 	f := new(deliveryOutcome)
 	f.deliver(t, s, blockOf(numberedJSONLines(200)...))
 	f.deliver(t, s, blockOf("a", "x"))

@@ -9,10 +9,10 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"weir/internal/connector/table"
 	"weir/internal/failure/reasoncode"
 	"weir/internal/record/brokermsg"
 	"weir/internal/record/replayorder"
-	"weir/node/sink"
 	"weir/stream"
 )
 
@@ -118,7 +118,7 @@ const unknown = "row, and a dead letter"
 
 var replayTables atomic.Int64
 
-func newReplayScenario(t *testing.T, db *sql.DB, open func(sink.TableConfig) stream.Sink, schema string) *replayScenario {
+func newReplayScenario(t *testing.T, db *sql.DB, open func(table.Config) stream.Sink, schema string) *replayScenario {
 	cfg := upsertConfig(fmt.Sprint("replays", replayTables.Add(1)), "id")
 	cfg.Role = cfg.Table
 	s := &replayScenario{t: t, db: db, table: cfg.Table, key: "1", open: func() stream.Sink { return open(cfg) }, sink: open(cfg)}
@@ -148,7 +148,7 @@ func at(seq uint64) string { return replayorder.Position{Source: 1, Seq: seq}.St
 
 // testReplaySpellings replays line 5 after an earlier or a later line with another spelling. The later line repeats the
 // values of line 3, so that only the identity of the key shows that it has written the row.
-func testReplaySpellings(t *testing.T, db *sql.DB, open func(sink.TableConfig) stream.Sink, spellings []keySpelling) {
+func testReplaySpellings(t *testing.T, db *sql.DB, open func(table.Config) stream.Sink, spellings []keySpelling) {
 	for _, spelling := range spellings {
 		for seq, want := range map[uint64]string{4: "replayed", 6: "row, skipped"} {
 			for _, isNoticed := range []bool{true, false} {
@@ -165,7 +165,7 @@ func testReplaySpellings(t *testing.T, db *sql.DB, open func(sink.TableConfig) s
 }
 
 // testEntriesAreDeleted checks that key entries stay while a dead letter exists, and no longer.
-func testEntriesAreDeleted(t *testing.T, db *sql.DB, open func(sink.TableConfig) stream.Sink) {
+func testEntriesAreDeleted(t *testing.T, db *sql.DB, open func(table.Config) stream.Sink) {
 	s := newReplayScenario(t, db, open, `CREATE TABLE TABLE_NAME (id integer UNIQUE, name text)`)
 	for i, exist := range []bool{true, true, false} {
 		s.exist = exist
@@ -180,7 +180,7 @@ func testEntriesAreDeleted(t *testing.T, db *sql.DB, open func(sink.TableConfig)
 }
 
 // testPostgresReplay covers what only Postgres has: keys that the table changes or cannot parse, and concurrent writers.
-func testPostgresReplay(t *testing.T, db *sql.DB, open func(sink.TableConfig) stream.Sink) {
+func testPostgresReplay(t *testing.T, db *sql.DB, open func(table.Config) stream.Sink) {
 	for _, usual := range []string{"1", "1.04"} {
 		s := newReplayScenario(t, db, open, `CREATE TABLE TABLE_NAME (id numeric(5, 1) UNIQUE, name text)`)
 		s.key, s.exist = usual, true
@@ -224,7 +224,7 @@ func testPostgresReplay(t *testing.T, db *sql.DB, open func(sink.TableConfig) st
 	}
 }
 
-func testReplayOrder(t *testing.T, db *sql.DB, open func(sink.TableConfig) stream.Sink) {
+func testReplayOrder(t *testing.T, db *sql.DB, open func(table.Config) stream.Sink) {
 	const update = `UPDATE TABLE_NAME SET name = 'row'`
 	for _, tt := range []struct {
 		name, want string

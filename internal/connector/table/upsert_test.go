@@ -14,15 +14,17 @@ import (
 
 	_ "github.com/jackc/pgx/v5/stdlib"
 
+	"weir/internal/connector/postgres"
+	"weir/internal/connector/sqlite"
 	"weir/internal/connector/store/storetest"
+	"weir/internal/connector/table"
 	"weir/internal/servertest"
 	"weir/internal/tier"
-	"weir/node/sink"
 	"weir/stream"
 )
 
-func upsertConfig(table string, key ...string) sink.TableConfig {
-	return sink.TableConfig{Table: table, Columns: []sink.Column{{Name: "id", JSON: "id"}, {Name: "name", JSON: "name"}}, Upsert: key, Role: "p/out"}
+func upsertConfig(name string, key ...string) table.Config {
+	return table.Config{Table: name, Columns: []table.Column{{Name: "id", JSON: "id"}, {Name: "name", JSON: "name"}}, Upsert: key, Role: "p/out"}
 }
 
 // blockOf returns a single record that holds lines. Different lines give it a different ID.
@@ -49,7 +51,7 @@ func execSQL(t testing.TB, db *sql.DB, text string) {
 	}
 }
 
-func testUpsert(t *testing.T, db *sql.DB, open func(sink.TableConfig) stream.Sink) {
+func testUpsert(t *testing.T, db *sql.DB, open func(table.Config) stream.Sink) {
 	expectRows := func(query, want string) {
 		t.Helper()
 		var got string
@@ -57,7 +59,7 @@ func testUpsert(t *testing.T, db *sql.DB, open func(sink.TableConfig) stream.Sin
 			t.Errorf("%s: %q, %v, want %q", query, got, err, want)
 		}
 	}
-	write := func(cfg sink.TableConfig, seen stream.Seen, lines ...string) error {
+	write := func(cfg table.Config, seen stream.Seen, lines ...string) error {
 		s := open(cfg)
 		defer s.Close()
 		return s.Write(t.Context(), blockOf(lines...), seen)
@@ -113,7 +115,7 @@ func testUpsert(t *testing.T, db *sql.DB, open func(sink.TableConfig) stream.Sin
 // testRejectedBlockRedelivery covers a block with a rejected line that is delivered again, because the sink died before
 // it reported that line. The block must not overwrite later rows, and must report the same lines, even if the table
 // would accept them by then.
-func testRejectedBlockRedelivery(t *testing.T, db *sql.DB, open func(sink.TableConfig) stream.Sink) {
+func testRejectedBlockRedelivery(t *testing.T, db *sql.DB, open func(table.Config) stream.Sink) {
 	write := func(rs []stream.Record) error {
 		s := open(upsertConfig("again", "id"))
 		defer s.Close()
@@ -153,7 +155,7 @@ func testRejectedBlockRedelivery(t *testing.T, db *sql.DB, open func(sink.TableC
 func TestSQLiteUpsert(t *testing.T) {
 	tier.Slow(t)
 	path := filepath.Join(t.TempDir(), "x.db")
-	db, open := openSQL(t, "sqlite", path), func(cfg sink.TableConfig) stream.Sink { return sink.OpenSQLite(path, cfg) }
+	db, open := openSQL(t, "sqlite", path), func(cfg table.Config) stream.Sink { return sqlite.NewSink(path, cfg) }
 	testUpsert(t, db, open)
 	testRejectedBlockRedelivery(t, db, open)
 	testLargeDedupSet(t, db, open)
@@ -167,14 +169,14 @@ func TestPostgresUpsert(t *testing.T) {
 	t.Parallel()
 	url := servertest.Postgres(t).URL()
 	db := openSQL(t, "pgx", url)
-	open := func(url string, cfg sink.TableConfig) stream.Sink {
-		s, err := sink.OpenPostgres(url, cfg)
+	open := func(url string, cfg table.Config) stream.Sink {
+		s, err := postgres.NewSink(url, cfg)
 		if err != nil {
 			t.Fatal(err)
 		}
 		return s
 	}
-	openAsOwner := func(cfg sink.TableConfig) stream.Sink { return open(url, cfg) }
+	openAsOwner := func(cfg table.Config) stream.Sink { return open(url, cfg) }
 	testUpsert(t, db, openAsOwner)
 	testRejectedBlockRedelivery(t, db, openAsOwner)
 	testLargeDedupSet(t, db, openAsOwner)

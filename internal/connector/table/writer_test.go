@@ -9,11 +9,11 @@ import (
 	"strings"
 	"testing"
 
+	"weir/internal/connector/sqlite"
 	"weir/internal/connector/store/storetest"
 	"weir/internal/connector/table"
 	"weir/internal/failure/exitcode"
 	"weir/internal/tier"
-	"weir/node/sink"
 	"weir/stream"
 )
 
@@ -121,7 +121,7 @@ func TestSQLiteErrorAttribution(t *testing.T) {
 	for _, tc := range all {
 		tc.run(t, db, func(prepare string) stream.Sink {
 			execSQL(t, db, "BEGIN; DROP TABLE IF EXISTS t; CREATE TABLE t (id, line, body, UNIQUE (id, line)); "+prepare+"; COMMIT")
-			return sink.OpenSQLite(path, tc.tableConfig())
+			return sqlite.NewSink(path, tc.tableConfig())
 		})
 	}
 }
@@ -140,11 +140,11 @@ func afterTriggerCases(before, after func(when string) string) []attributionCase
 }
 
 // tableConfig returns the sink configuration for the table t.
-func (tc attributionCase) tableConfig() sink.TableConfig {
+func (tc attributionCase) tableConfig() table.Config {
 	if strings.HasPrefix(tc.name, "upsert") {
-		return sink.TableConfig{Table: "t", Columns: []sink.Column{{Name: "body"}}, Upsert: []string{"body"}}
+		return table.Config{Table: "t", Columns: []table.Column{{Name: "body"}}, Upsert: []string{"body"}}
 	}
-	return sink.TableConfig{Table: "t"}
+	return table.Config{Table: "t"}
 }
 
 // A blank line produces no row, so its success does not show that the table accepts rows.
@@ -153,7 +153,7 @@ func TestBlankLinesAreNotEvidence(t *testing.T) {
 		path := filepath.Join(t.TempDir(), "x.db")
 		execSQL(t, openSQL(t, "sqlite", path), "CREATE TABLE t (id, line, a, UNIQUE (id, line)); "+
 			"CREATE TRIGGER g BEFORE INSERT ON t WHEN EXISTS (SELECT 1 FROM t) BEGIN SELECT RAISE(ABORT, 'full'); END")
-		s, outcome := sink.SQLite(path, "t", sink.Column{Name: "a", JSON: "a"}), new(deliveryOutcome)
+		s, outcome := newSQLiteSink(path, "t", table.Column{Name: "a", JSON: "a"}), new(deliveryOutcome)
 		for i, body := range writes {
 			rs := storetest.NumberedRecords(i, i+1)
 			rs[0].Body = []byte(body)
@@ -171,7 +171,7 @@ func TestFailingTableStopsOnlyBoundedRun(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "x.db")
 	execSQL(t, openSQL(t, "sqlite", path), "CREATE TABLE t (id, line, body, UNIQUE (id, line)); CREATE TRIGGER g BEFORE INSERT ON t BEGIN SELECT RAISE(ABORT, 'closed'); END")
 	for endless, want := range map[bool]int{false: exitcode.Config, true: exitcode.Busy} {
-		s := sink.OpenSQLite(path, sink.TableConfig{Table: "t", Endless: endless})
+		s := sqlite.NewSink(path, table.Config{Table: "t", Endless: endless})
 		table.ExhaustRetryBudget(s)
 		if err := s.Write(t.Context(), storetest.NumberedRecords(0, 2), stream.Seen{}); stream.ExitCode(err) != want || !strings.Contains(err.Error(), "closed") {
 			t.Errorf("endless %v: %v, want exit code %d", endless, err, want)
@@ -183,7 +183,7 @@ func TestFailingTableStopsOnlyBoundedRun(t *testing.T) {
 // A blank line in JSON input becomes neither a row nor a dead letter, even in a block that has a bad line.
 func TestBlankJSONLinesAreSkipped(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "x.db")
-	s := sink.SQLite(path, "t", sink.Column{Name: "n", JSON: "n"})
+	s := newSQLiteSink(path, "t", table.Column{Name: "n", JSON: "n"})
 	defer s.Close()
 	for _, lines := range [][]string{{""}, {"\ufeff", `{"n":1}`, "\r"}} {
 		if err := s.Write(t.Context(), blockOf(lines...), stream.Seen{}); err != nil {

@@ -142,19 +142,13 @@ func decodeCursor(d *configkey.Decoder, n configkey.Node, _ string) ([]string, e
 
 // SinkSettings is the configuration of a postgres sink in a pipeline file.
 type SinkSettings struct {
-	URL   connector.URL
-	Table string // TABLE or SCHEMA.TABLE
-
-	// Columns maps each column to its source, as written in the file: body, header:NAME or json:FIELD. If it is empty,
-	// there is a single column named body.
-	Columns map[string]string `json:",omitempty"`
-	// Upsert lists the Columns that form the table's unique key. A line then updates the row that has its key.
-	Upsert []string `json:",omitempty"`
+	URL connector.URL
+	table.Settings
 }
 
 func (s *SinkSettings) configKeys() configkey.Set {
 	// The table name may have 2 parts, SCHEMA.NAME.
-	return table.ConfigKeys(&s.Table, 2, &s.Columns).With(configkey.Set{"url": urlConfigKey(&s.URL, configkey.ChangesLocation)})
+	return s.Keys(2).With(configkey.Set{"url": urlConfigKey(&s.URL, configkey.ChangesLocation)})
 }
 
 // SinkKind defines the postgres sink, which inserts each line as a row of a table.
@@ -165,17 +159,10 @@ var SinkKind = connector.Sink[*SinkSettings]{
 		Keys:    (*SinkSettings).configKeys,
 		Needs:   []string{"url", "table"},
 		Example: "{url: 'postgres://${USER}:${PASSWORD}@db.example/app', table: lines}",
-		Check: func(d *configkey.Decoder, n configkey.Node, s *SinkSettings) (err error) {
-			s.Upsert, err = table.DecodeUpsert(d, n, s.Columns)
-			return err
-		},
+		Check:   func(d *configkey.Decoder, n configkey.Node, s *SinkSettings) error { return s.DecodeUpsert(d, n) },
 	}.Type(),
-	Traits: func(s *SinkSettings, _ connector.SinkOptions) connector.SinkTraits {
-		// A redelivered record is never stored twice, because the table has a unique index: on the record ID and line number, or
-		// on the Upsert columns.
-		return connector.SinkTraits{Repeats: connector.DuplicatesNever, Stores: connector.StoresRows, Upserts: len(s.Upsert) > 0, Columns: s.Columns}
-	},
-	Open: connector.ViaDriver(&Slot, Driver.OpenSink),
+	Traits: func(s *SinkSettings, _ connector.SinkOptions) connector.SinkTraits { return s.Traits() },
+	Open:   connector.ViaDriver(&Slot, Driver.OpenSink),
 }
 
 // LookupSettings is the configuration of the Postgres table that a lookup step reads.
