@@ -41,7 +41,7 @@ type TapCapabilities struct {
 	// Lags is set if the tap can report its lag.
 	Lags stream.LagTap
 	// Migrator is the tap's position migrator. When an edit of the pipeline renames the tap's partitions, it carries over what
-	// was read under the old names. The tap supplies it through a method named Heir.
+	// was read under the old names. The tap supplies it through a method named Migrator.
 	Migrator PositionMigrator
 
 	// Conform makes a tap with Shared divide its input into the same partitions as the other nodes of its role. It is called

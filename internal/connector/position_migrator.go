@@ -12,7 +12,7 @@ type PartitionProgress struct {
 	Partition string
 	// ReadHistory is the partition's read history: a description of what earlier generations have read.
 	ReadHistory []byte
-	// Position is the progress of the current generation. It is empty if Ledger covers everything that was read.
+	// Position is the progress of the current generation. It is empty if ReadHistory covers everything that was read.
 	Position stream.Position
 	// Acked means that the records before Position are acked. If it is false, no record is acked yet, but Position may still
 	// be set: a tap stores the end of a generation's first record before sending it, to detect later that the input was

@@ -33,7 +33,7 @@ func ResetState(ctx context.Context, c StateClearer, keepOutput bool, report fun
 // It is about as many as a person will read.
 const maxListedNames = 20
 
-// FormatNames joins names with commas for a message. SkipHistory maxListedNames, it gives only the number of remaining
+// FormatNames joins names with commas for a message. Beyond maxListedNames, it gives only the number of remaining
 // names.
 func FormatNames(names []string) string {
 	if len(names) > maxListedNames {

@@ -21,7 +21,7 @@ import (
 // When the watermark passes a timer and the next pane does not continue the session, the session's fragments are merged
 // into an output row and deleted.
 
-// maxPointDeletes is the most keys of a session that are deleted individually. SkipHistory that, range deletions are used,
+// maxPointDeletes is the most keys of a session that are deleted individually. Beyond that, range deletions are used,
 // which slow down later reads but need no memory.
 const maxPointDeletes = 4096
 

@@ -26,7 +26,6 @@ type Driver interface {
 var Slot = connector.DriverSlot[Driver]{Kind: "kafka"}
 
 // KafkaTopic holds the settings that the tap and the sink share: the topic, its brokers, and how to connect to them.
-// The name repeats the package's, but cannot change: it is in the released API as the name of an embedded field.
 type KafkaTopic struct {
 	Brokers []string // HOST:PORT
 	Topic   string

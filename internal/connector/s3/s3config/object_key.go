@@ -21,7 +21,7 @@ func RecordObjectKey(nameExpander *fileseries.NameExpander, r *stream.Record, no
 		return "", "", err
 	}
 	// The prefix has no per-record placeholder, so no record can direct its object to a key outside of it.
-	prefix, template := SplitObjectKey(string(key))
+	prefix, template := splitObjectKey(string(key))
 	name, err = perrecord.ExpandFileName(template, r)
 	if err == nil && !utf8.ValidString(name) {
 		err = fmt.Errorf("its object cannot be called %q, which is not UTF-8", name)
@@ -45,8 +45,8 @@ func NewRecordKeyValidator(address string, env connector.SinkEnv) connector.Reje
 	})
 }
 
-// SplitObjectKey splits a key template into its leading directories that do not depend on the record, and the rest.
-func SplitObjectKey(key string) (prefix, name string) {
+// splitObjectKey splits a key template into its leading directories that do not depend on the record, and the rest.
+func splitObjectKey(key string) (prefix, name string) {
 	// {date} and {node} do not depend on the record. Hide them from the search for the first placeholder, with text of equal
 	// length so that the offsets remain valid for key.
 	masked := strings.NewReplacer("{date}", "------", "{node}", "------").Replace(key)
