@@ -73,10 +73,10 @@ func TestApacheKafka(t *testing.T) {
 		assertFailsWith(t, writeWithRetry(t, newSink(t, f.topic(), nil), recordsOf("a")), 65, "a compacted topic needs one")
 	})
 	t.Run("ACLs", func(t *testing.T) {
-		assertPermissions(t, newApacheCluster(t, addr, 1, nil), topicAt(saslAddr, &kafkaconfig.SASL{"plain", "limited", "hunter2"}))
+		assertPermissions(t, newApacheCluster(t, addr, 1, nil), topicAt(saslAddr, &kafkaconfig.SASL{Mechanism: "plain", User: "limited", Password: "hunter2"}))
 	})
 	t.Run("quotas", func(t *testing.T) {
-		assertQuotasAreNamed(t, newApacheCluster(t, addr, 1, nil), topicAt(saslAddr, &kafkaconfig.SASL{"plain", "u", "hunter2"}))
+		assertQuotasAreNamed(t, newApacheCluster(t, addr, 1, nil), topicAt(saslAddr, &kafkaconfig.SASL{Mechanism: "plain", User: "u", Password: "hunter2"}))
 	})
 }
 

@@ -47,7 +47,7 @@ func assertSASL(t *testing.T, topic kafkaconfig.KafkaTopic) {
 	rejections.Go(func() { assertTapAndSinkRejected(t, topic, "set sasl") })
 	for _, m := range mechanisms {
 		right, wrong := topic, topic
-		right.SASL, wrong.SASL = &kafkaconfig.SASL{m, "u", "hunter2"}, &kafkaconfig.SASL{m, "u", "hunter3"}
+		right.SASL, wrong.SASL = &kafkaconfig.SASL{Mechanism: m, User: "u", Password: "hunter2"}, &kafkaconfig.SASL{Mechanism: m, User: "u", Password: "hunter3"}
 		rejections.Go(func() { assertTapAndSinkRejected(t, wrong, "the broker rejects the login") })
 		assertRoundTrip(t, right)
 	}

@@ -20,7 +20,7 @@ import (
 )
 
 func newSink(t *testing.T, topic kafkaconfig.KafkaTopic, key *topology.Key) *Sink {
-	s := must(NewSink(kafkaconfig.SinkSettings{topic, key}, nil))
+	s := must(NewSink(kafkaconfig.SinkSettings{KafkaTopic: topic, Key: key}, nil))
 	t.Cleanup(func() { s.Close() })
 	return s
 }
