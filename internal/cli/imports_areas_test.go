@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"maps"
 	"os"
 	"regexp"
 	"slices"
@@ -47,15 +48,45 @@ func readAreaOrder(t *testing.T) (order []string) {
 	return order
 }
 
-// areaOf returns the area of the package in the given directory of the repository.
+// areaOf returns the area of the package in the given directory: its top-level folder, or its folder in internal.
 func areaOf(dir string) string {
-	isOmitted := func(name string) bool { return name == "" || name == "." || name == "internal" }
-	switch names := slices.DeleteFunc(strings.Split(dir, "/"), isOmitted); {
-	case len(names) == 0:
+	area, _, _ := strings.Cut(strings.TrimPrefix(dir, "internal/"), "/")
+	if area == "" || area == "." {
 		return "weir"
-	case len(names) > 1 && (names[0] == "node" || names[0] == "sim"):
-		return names[0] + "/" + names[1]
-	default:
-		return names[0]
+	}
+	return area
+}
+
+// TestPackageSizes keeps each package small enough to read, and the contract of a role apart from the data path.
+func TestPackageSizes(t *testing.T) {
+	const maxLines, maxContractLines = 7000, 2500
+	lines := make(map[string]int)
+	for _, f := range readModuleSources(t) {
+		if !f.isTest {
+			lines[f.pkg] += f.allLines
+		}
+	}
+	for pkg, n := range lines {
+		// cli has a short file for each subcommand, and the compiler of jq shares its types with all its parts.
+		if n > maxLines && pkg != "internal/cli" && pkg != "internal/expr/jq" {
+			t.Errorf("package %s has %d lines: split it by its jobs, since the limit is %d", pkg, n, maxLines)
+		}
+	}
+	if lines["stream"] > maxContractLines {
+		t.Errorf("package stream has %d lines, want at most %d", lines["stream"], maxContractLines)
+	}
+}
+
+// TestImportablePackages limits what another module can import, and so come to depend on.
+func TestImportablePackages(t *testing.T) {
+	const limit = 24
+	importable := make(map[string]bool)
+	for _, f := range readModuleSources(t) {
+		if !f.isTest && !f.isMain && !isInternal(f.pkg) {
+			importable[f.pkg] = true
+		}
+	}
+	if len(importable) > limit {
+		t.Errorf("%d packages are importable, want at most %d: %q", len(importable), limit, slices.Sorted(maps.Keys(importable)))
 	}
 }

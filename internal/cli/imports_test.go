@@ -342,7 +342,9 @@ func TestImportRulesForbidKnownEdges(t *testing.T) {
 type sourceFile struct {
 	path, pkg string
 	isTest    bool
-	lines     int
+	isMain    bool
+	lines     int // without comments
+	allLines  int
 	imports   []string
 	funcLines map[string]int // the length of the longest function with each name
 }
@@ -387,12 +389,13 @@ func readSourceFile(path string) (sourceFile, error) {
 		return s, err
 	}
 	lines := slices.Collect(strings.Lines(string(text)))
-	s.lines = countCodeLines(lines)
+	s.lines, s.allLines = countCodeLines(lines), len(lines)
 	set := token.NewFileSet()
 	file, err := parser.ParseFile(set, path, text, parser.SkipObjectResolution)
 	if err != nil {
 		return s, err
 	}
+	s.isMain = file.Name.Name == "main"
 	for _, imp := range file.Imports {
 		name, err := strconv.Unquote(imp.Path.Value)
 		if err != nil {
