@@ -4,7 +4,7 @@ package parquet
 // sink's `columns`, the sink converts an existing file to those before it adds rows. Otherwise the sink adopts the
 // columns of the existing file.
 //
-// A fileEncoding holds the columns with which a sink writes JSON lines as Parquet. They form a tree of fieldSchemas, whose
+// A fileEncoding holds the columns with which a sink writes JSON lines as Parquet. They form a tree of coltype.Fields, whose
 // root is nil until the columns are known. HasColumn and SchemaOf implement connector.SeriesEncoding, which lets a sink
 // continue the sequence of files that an earlier run has written.
 
@@ -31,7 +31,7 @@ func (e *fileEncoding) HasColumn(column string) bool {
 	return e.root != nil && slices.ContainsFunc(e.root.Fields, func(f *coltype.Field) bool { return f.Name == column })
 }
 
-// SchemaOf returns the columns of an existing file as a JSON-encoded fieldSchema, or nil if the file has no rows.
+// SchemaOf returns the columns of an existing file as a JSON-encoded coltype.Field, or nil if the file has no rows.
 func (e *fileEncoding) SchemaOf(_ string, file *io.SectionReader) ([]byte, error) {
 	meta, _, err := pqfile.ReadFooter[pqfile.Footer](file, file.Size())
 	if err != nil || meta.NumRows == 0 {

@@ -21,13 +21,12 @@ import (
 )
 
 // positionMigrator carries a role's progress over an edit of its tap. It implements connector.PositionMigrator for all
-// taps of this package:
+// file taps:
 //
 //   - filesTap reads files one after another, in a pass. With `shared: true`, several nodes divide the files of a glob: a
 //     hash of each path selects a bucket, and each bucket is a partition.
 //   - rangesTap splits one file into byte ranges, each of which is a partition.
-//   - followTap follows one growing file, and emits a record per line.
-//   - JournaledTap follows files, and journals its records so that it can resend them after a restart.
+//   - The taps of package follow read growing files. A follow.JournaledTap journals its records, so that it can resend them.
 //
 // A partition is named after its path or pattern, and taps that follow files store their progress in other formats than
 // the rest. If the user changes the path, moves the directory or adds the key `follow`, the tap therefore has no usable
@@ -46,11 +45,11 @@ type positionMigrator struct {
 	format byte
 
 	ranges         *rangesTap // set if the edited tap is a rangesTap
-	isLineFollower bool       // the tap is a plain followTap, which cannot replay a journal
+	isLineFollower bool       // the tap follows single lines, and cannot replay a journal
 	fromEnd        bool       // the tap has `from: end`
 }
 
-// Migrator returns the tap's position migrator. Each of the four taps has this method, through which the runner finds it.
+// Migrator returns the tap's position migrator. Each file tap has this method, through which the runner finds it.
 func (t *filesTap) Migrator() connector.PositionMigrator {
 	return positionMigrator{tap: t, format: readhistory.Format}
 }

@@ -91,7 +91,7 @@ func (hm *historyMigration) entryToOffset(ctx context.Context, f filelist.File, 
 		return follow.FileOffset{}, err
 	case !reformatsJSON:
 		stored.Offset = prefix.End.Offset
-		// The offset comes from a pass, which unlike a follower may stop within a line or a multi-line event. atPassEnd warns
+		// The offset comes from a pass, which unlike a follower may stop within a line or a multi-line event. AtPassEnd warns
 		// the follower that this may have happened.
 		stored.AtPassEnd = prefix.LastLineEnd != prefix.End || hm.tap.Config.Events != nil
 	// lookahead holds the characters that follow the part that was read, so the file was not read to its end.

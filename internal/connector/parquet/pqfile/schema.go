@@ -35,7 +35,7 @@ const (
 
 // Node is a field in the schema of a Parquet file that is being read. Parquet stores nested data as flat leaf
 // columns, whose entries carry a definition level (how much of the path is present) and a repetition level (which list
-// an entry continues). A tree of schemaNodes reverses that: each node reassembles its JSON value from the columns below
+// an entry continues). A tree of Nodes reverses that: each node reassembles its JSON value from the columns below
 // it.
 type Node struct {
 	Name       string
@@ -53,7 +53,7 @@ type Node struct {
 	Constant []byte // the JSON value of a field that comes from the file's path or its range index, rather than from a column
 }
 
-// schemaParser builds a tree of schemaNodes from the elements of a Parquet schema, which are listed depth first.
+// schemaParser builds a tree of Nodes from the elements of a Parquet schema, which are listed depth first.
 type schemaParser struct {
 	remaining  []format.SchemaElement
 	numColumns int

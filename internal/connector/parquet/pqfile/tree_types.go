@@ -37,7 +37,7 @@ func TypeOf(n *Node) *coltype.Field {
 	return s
 }
 
-// TypeOfFile translates the schema in a Parquet footer into a fieldSchema. It fails if weir cannot write one of the
+// TypeOfFile translates the schema in a Parquet footer into a coltype.Field. It fails if weir cannot write one of the
 // types.
 func TypeOfFile(schema []format.SchemaElement) (*coltype.Field, error) {
 	tree, err := ParseSchema(schema)
@@ -54,7 +54,7 @@ func TypeOfFile(schema []format.SchemaElement) (*coltype.Field, error) {
 }
 
 // LegacyTimestampPaths returns the path of each timestamp below n that has only a converted type. The paths are those of the
-// fieldSchema that TypeOf returns.
+// coltype.Field that TypeOf returns.
 func (n *Node) LegacyTimestampPaths(path string) (paths []string) {
 	switch n.Form {
 	case FormPrimitive:

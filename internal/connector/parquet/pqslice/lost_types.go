@@ -109,7 +109,7 @@ func (f *tableField) traits() (t coltype.ArrowTraits) {
 	return t
 }
 
-// collectTraits adds the traits of f and of the fields within it. The paths are those of the fieldSchema that TypeOf returns.
+// collectTraits adds the traits of f and of the fields within it. The paths are those of the coltype.Field that TypeOf returns.
 func (f *tableField) collectTraits(path string, traitsByPath map[string]coltype.ArrowTraits) {
 	if t := f.traits(); t != (coltype.ArrowTraits{}) {
 		traitsByPath[path] = t
@@ -125,7 +125,7 @@ func (f *tableField) collectTraits(path string, traitsByPath map[string]coltype.
 	}
 }
 
-// ArrowMetadata returns the keys of a footer that state each fieldSchema.Arrow, or nil if no field of root has any.
+// ArrowMetadata returns the keys of a footer that state each coltype.Field.Arrow, or nil if no field of root has any.
 // elements is the schema with which root is written.
 func ArrowMetadata(root *coltype.Field, elements []format.SchemaElement) []format.KeyValue {
 	if !root.Contains(func(f *coltype.Field) bool { return f.Arrow != coltype.ArrowTraits{} }) {

@@ -59,7 +59,7 @@ type tableField struct {
 	chunkIndex int
 }
 
-// valueType is the comparable part of the fieldSchema of a primitive field.
+// valueType is the comparable part of the coltype.Field of a primitive field.
 type valueType struct {
 	kind                                  coltype.Kind
 	precision, scale, secondDigits, width int

@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	// catalogName is the catalog's name in the tap's directory. Each of its lines is a catalogEntry.
+	// catalogName is the catalog's name in the tap's directory. Each of its lines is a Entry.
 	catalogName = "catalog"
 	// A catalog of maxCatalogBytes, which is about 40,000 files, replaces the one named oldCatalogName.
 	maxCatalogBytes = 16 << 20

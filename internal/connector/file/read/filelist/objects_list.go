@@ -156,7 +156,7 @@ type objectMatch struct {
 }
 
 // matchPatterns returns the objects that the patterns match, by path. If a pattern matches nothing, it stores an error in
-// l.noMatchErr. With warnOfMissing, it logs a warning if only some of the names in a pattern's braces exist.
+// l.NoMatchErr. With warnOfMissing, it logs a warning if only some of the names in a pattern's braces exist.
 func (t *Lister) matchPatterns(ctx context.Context, l *Listing, warnOfMissing bool) (map[string]objectMatch, error) {
 	all := make(map[string]objectMatch)
 	for i, pattern := range t.Patterns {

@@ -42,7 +42,7 @@ func RotationIdentityOf(f File) filepos.RotationIdentity {
 	return filepos.RotationIdentity{InodeHash: filepos.FileID{Inode: f.Inode, BirthTime: platform.BirthTime(f.Path)}.Hash(), LogPathHash: HashLogPath(f.Path)}
 }
 
-// HashLogPath returns the value for RotationIdentity.logPathHash.
+// HashLogPath returns the value for RotationIdentity.LogPathHash.
 func HashLogPath(path string) uint32 {
 	if log := logrotate.OriginalPath(path); log != "" {
 		return uint32(filepos.HashPath(log))

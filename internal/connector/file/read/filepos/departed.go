@@ -93,7 +93,7 @@ func (l DepartedList) Append(b []byte) []byte {
 	return b
 }
 
-// DecodeDeparted is the inverse of DepartedList.appendTo. If b is truncated, it returns the complete entries.
+// DecodeDeparted is the inverse of DepartedList.Append. If b is truncated, it returns the complete entries.
 func DecodeDeparted(b []byte) (l DepartedList) {
 	for ; len(b) >= DepartedFileBytes && b[0] == 0; b = b[DepartedFileBytes:] {
 		uint32At := func(i int) uint32 { return binary.BigEndian.Uint32(b[2*8+4*i:]) }

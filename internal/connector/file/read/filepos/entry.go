@@ -14,7 +14,7 @@ import (
 
 // Entry records how much of one file was read.
 type Entry struct {
-	Fingerprint        // taken before the file was read; statHash is 0 unless it was read to its end
+	Fingerprint        // taken before the file was read; StatHash is 0 unless it was read to its end
 	Size        int64  // bytes of text that were read, from the start
 	CRC         uint32 // CRC-32C of that text
 	// RotationIdentity recognizes the file after a log rotation has renamed it, say from app.log to app.log.1. It has
@@ -55,7 +55,7 @@ type FileID struct {
 	BirthTime int64 // the negated device number if the file system has no birth times
 }
 
-// Hash returns the value for RotationIdentity.inodeHash.
+// Hash returns the value for RotationIdentity.InodeHash.
 func (id FileID) Hash() uint32 {
 	if id.BirthTime <= 0 {
 		return 0

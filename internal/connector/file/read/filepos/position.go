@@ -122,7 +122,7 @@ func (p *Position) Append(b []byte) []byte {
 	return append(b, p.Name...)
 }
 
-// Decode is the inverse of Position.appendTo. An empty position is an error.
+// Decode is the inverse of Position.Append. An empty position is an error.
 func Decode(encoded stream.Position) (Position, error) {
 	const fixedBytes = 1 + 4*4
 	encoded, atPassEnd := bytes.CutPrefix(encoded, []byte{tagPassEnd})
@@ -220,10 +220,10 @@ func (p *Position) Path() string { return PathFromName(p.Name) }
 // Digests holds sums of the hashes of fingerprints. Each position of a pass over several files has them.
 type Digests struct {
 	// Finished covers the files before the position that this generation has read, except those that were already in the
-	// read history when the reader started. For local files, it includes localDigestSeed.
+	// read history when the reader started. For local files, it includes a seed, so that it is never 0.
 	Finished uint32
 	// Remaining covers the object that the position is in, and all later ones that the pass reads. For local files, it
-	// instead covers the finished files that remain outside the history if the reader stops cleanly: pass.alreadyRead.
+	// instead covers the finished files that remain outside the history if the reader stops cleanly.
 	Remaining uint32
 }
 
@@ -260,7 +260,7 @@ func (p PassProgress) Pack() uint64 {
 	return uint64(p.FullCRC)<<32 | uint64(p.InaccessibleDirs)<<filesLeftBits | uint64(p.FilesLeft+1)
 }
 
-// filesLeftBits is the width of PassProgress.filesLeft when packed. It allows 16 million files.
+// filesLeftBits is the width of PassProgress.FilesLeft when packed. It allows 16 million files.
 const filesLeftBits = 24
 
 // PassProgress unpacks the Inode field of a position that a pass has made.

@@ -195,7 +195,7 @@ func (fl *follower) poll(ctx context.Context, p []byte) (int, error) {
 		}
 	}
 	for !fl.reachedInitialSize() {
-		// atPassEnd means that pos is where an earlier run without "follow: true" reached the end of the file, possibly
+		// AtPassEnd means that pos is where an earlier run without "follow: true" reached the end of the file, possibly
 		// within a line. Wait until the file has grown. continueAfterPass then moves back to the start of that line if
 		// necessary. A file with a decoder, such as a compressed one, is not waited for.
 		if fl.pos.AtPassEnd {
@@ -265,7 +265,7 @@ func (fl *follower) switchToFile(in *inputfile.File) {
 	fl.loadPrefix()
 	fl.hasPartialLine = false
 	fl.idleReasons.partialLineSince.Delete(fl.path)
-	// partitionOffset counts the bytes read across all of the log's files, so it is 0 only in the very first position.
+	// PartitionOffset counts the bytes read across all of the log's files, so it is 0 only in the very first position.
 	// That position also gets a checksum of the start of the file (head), which reveals later whether the file was
 	// replaced.
 	if fl.pos.PartitionOffset == 0 {
@@ -397,7 +397,7 @@ func (fl *follower) searchAndResume() error {
 	case err != nil:
 		return err
 	case in != nil:
-		// Files that were rotated before the current one must not be read again. pos.ageCutoff identifies them, either by a
+		// Files that were rotated before the current one must not be read again. pos.AgeCutoff identifies them, either by a
 		// time or, despite its name, by their checksums packed into one integer. If it holds a time, and the current file is
 		// still at the path, then all rotated files are older, and their checksums can replace the time.
 		if !logrotate.OlderFilesSummary(fl.pos.AgeCutoff).HasChecksums() && filelist.PathNamesFile(fl.path, in.Info) {
@@ -473,7 +473,7 @@ func (fl *follower) rewind() error {
 	return nil
 }
 
-// continueAfterPass is called when a follower starts where a pass ended (fl.pos.atPassEnd), and the file has grown. That
+// continueAfterPass is called when a follower starts where a pass ended (fl.pos.AtPassEnd), and the file has grown. That
 // position may be in the middle of a line. The follower moves to the offset at which another pass would resume, which
 // may be the start of that line.
 func (fl *follower) continueAfterPass(ctx context.Context) error {

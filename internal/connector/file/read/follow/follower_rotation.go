@@ -27,7 +27,7 @@ import (
 // Timestamps are unreliable for both, so the follower uses inodes and checksums. It relies on these fields:
 //
 //   - path is the followed path, such as app.log.
-//   - pos is its position. Despite its name, pos.ageCutoff holds no time here, but a logrotate.OlderFilesSummary, which
+//   - pos is its position. Despite its name, pos.AgeCutoff holds no time here, but a logrotate.OlderFilesSummary, which
 //     identifies the rotated files that came before the current file.
 //   - prefix holds the first bytes of the current file, by which a copy of that file can be recognized.
 //   - successor is the next file, or nil. It is opened in advance, as soon as a new file appears at path.
@@ -135,7 +135,7 @@ func (fl *follower) startNextFile() error {
 		fl.copiedInode = 0
 	}
 	fl.pos.Offset, fl.pos.TrailingSum = 0, filepos.TrailingChecksum{}
-	// Clear the state that describes the previous file. atPassEnd says that a run that did not follow the log stopped at the
+	// Clear the state that describes the previous file. AtPassEnd says that a run that did not follow the log stopped at the
 	// end of that file, and head is the checksum of the file's start.
 	fl.pos.AtPassEnd = false
 	fl.pos.Head = filepos.HeadChecksum{}

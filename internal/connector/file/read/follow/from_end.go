@@ -22,7 +22,7 @@ func OffsetAfterLastLine(in *inputfile.File) FileOffset {
 		last = bytes.LastIndexByte(in.ReadTextAt(from, offset-from), '\n')
 		offset = from + int64(last) + 1
 	}
-	// ageCutoff tells the follower which rotated files, such as app.log.1, precede this file and must not be read. They are
+	// AgeCutoff tells the follower which rotated files, such as app.log.1, precede this file and must not be read. They are
 	// the ones that were last modified before that time.
 	pos := filepos.Position{PartitionOffset: offset, Offset: offset, TrailingSum: in.ChecksumAt(offset),
 		Inode: filelist.InodeOf(in.Info), AgeCutoff: in.Info.ModTime().UnixNano()}
@@ -44,7 +44,7 @@ func EndOffset(path string) FileOffset {
 	end := OffsetAfterLastLine(in)
 	// When a follower resumes, it normally finds its file by the checksums of the text before the offset. It can then tell
 	// which rotated files are older than that one. At offset 0 there is no such text, so record now which rotated files exist.
-	// The field ageCutoff is reused for that: instead of a time, it holds a summary of those files, packed into an integer.
+	// The field AgeCutoff is reused for that: instead of a time, it holds a summary of those files, packed into an integer.
 	if end.Offset == 0 {
 		end.AgeCutoff = int64(new(logrotate.DirCache).CurrentOlderFiles(path))
 	}

@@ -129,7 +129,7 @@ func followerLag(ctx context.Context, fl *follower, fromFileStart bool) (lag str
 		next, err = fl.openNext(in)
 		in, offset = next.File, 0
 		// Record which rotated files are older than this one, so that the next call finds the one after it. A follower's position
-		// keeps a summary of those files, packed into an integer, in its field ageCutoff.
+		// keeps a summary of those files, packed into an integer, in its field AgeCutoff.
 		fl.pos.AgeCutoff = int64(next.olderFiles)
 	}
 	if in == nil && (err == nil || errors.Is(err, fs.ErrNotExist)) {

@@ -141,7 +141,7 @@ func FormatOf(progress connector.PartitionProgress) byte {
 
 // isFollowerPosition reports whether a follower made p, rather than a pass. No field says so, but there are three signs:
 //
-//   - ruleHash, which identifies the framing, is zero. Only a JournaledTap leaves it so.
+//   - RuleHash, which identifies the framing, is zero. Only a JournaledTap leaves it so.
 //   - The file name is skippedTextMarker. A followTap stores that when `from: end` has made it skip the existing text.
 //   - There is an inode and no file name, as in all other positions of a followTap. A pass over a single file stores no
 //     name either, and packs its PassProgress into the inode field. But it has no further files to read, so the low 32

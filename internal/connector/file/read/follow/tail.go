@@ -104,7 +104,7 @@ func newFileTail(r *tailReader, path string, from FileOffset) *fileTail {
 		t.inGlob = true
 		t.dirCache = &r.dirCache
 		t.wasReadByGlob = func(f *logrotate.File) bool { return r.tailSet.canSkipRotatedFile(path, f) }
-		// The size of a tap's blocks grows with partitionOffset, the number of bytes that it has read. Start with a large
+		// The size of a tap's blocks grows with PartitionOffset, the number of bytes that it has read. Start with a large
 		// number, since tiny first blocks for each file would only cost time.
 		t.pos.PartitionOffset = max(t.pos.PartitionOffset, text.MinReadBytes)
 		cfg.Spread = nil // Remove the limiter that shrinks blocks so that all workers get some.
@@ -215,7 +215,7 @@ func (t *fileTail) readOrSwitchFile(ctx context.Context, p []byte) (int, error) 
 // text.ErrRewind.
 func (t *fileTail) openNextFile() error {
 	set := t.reader.tailSet
-	// The follower skips rotated files that were written before ageCutoff. The set knows which files were read only from the
+	// The follower skips rotated files that were written before AgeCutoff. The set knows which files were read only from the
 	// time trackedSince on, so a new tail skips any older ones.
 	if set != nil && t.pos.AgeCutoff == 0 {
 		t.pos.AgeCutoff = set.trackedSince
@@ -374,7 +374,7 @@ func (t *fileTail) queueOffsetUpdate(madeRecord bool) {
 		return
 	}
 	offset, key := t.pending[0].FileOffset, keySingleFile
-	// Omit ruleHash, the hash of the framing settings. It serves to split text into the same records a second time, which a
+	// Omit RuleHash, the hash of the framing settings. It serves to split text into the same records a second time, which a
 	// tail never does. Also omit head, a checksum that only the first position of a generation needs.
 	offset.RuleHash = 0
 	offset.Head = filepos.HeadChecksum{}

@@ -214,7 +214,7 @@ func (t incrementalFollowTap) openLines(ctx context.Context, partition string, p
 	if errors.Is(err, stream.ErrReset) { // The file of that offset no longer exists.
 		r, err = t.followTap.Open(ctx, partition, nil)
 		if err == nil && !t.fromEnd {
-			// In a follower's position, ageCutoff describes which rotated files are older than the position's file. These count as
+			// In a follower's position, AgeCutoff describes which rotated files are older than the position's file. These count as
 			// read, so reading starts with the files after the lost one.
 			followerOf(r).pos.AgeCutoff = from.AgeCutoff
 		}

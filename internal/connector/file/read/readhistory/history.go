@@ -23,7 +23,7 @@ import (
 //
 // The encoded history is stored in the Raft log, which truncates it if space is short. The encoding is designed so that
 // a prefix can still be decoded, and has a summary of the entries that were lost. With LostEntries and
-// oldestUnreadCtime, a later run can then try to work out which of the files without an entry were already read.
+// OldestUnreadCtime, a later run can then try to work out which of the files without an entry were already read.
 type History struct {
 	Files             map[uint64]filepos.Entry // by path hash
 	OldestUnreadCtime int64                    // ctime of the oldest file that remains to be read; 0 if there is none
@@ -51,7 +51,7 @@ const (
 	// historyHeaderBytes is the size of the header: the format byte, the ID, and the sum of the hashes of all fingerprints.
 	// Subtracting the entries that survive a truncation from that sum gives lostEntrySummary.digest.
 	historyHeaderBytes = historyIDEnd + 8
-	// entryFixedBytes is the size of an entry's pathHash, statHash, crc and RotationIdentity.
+	// entryFixedBytes is the size of an entry's PathHash, StatHash, crc and RotationIdentity.
 	entryFixedBytes = 8 + 4*4
 	// overlapEntryBytes is the size of a path hash with its EventOverlap. These pairs follow all entries, where older
 	// releases ignore them.

@@ -154,7 +154,7 @@ func (h History) FindFilesWithLostEntries(partition string, files []filelist.Fil
 		return known || !f.IsRegular || f.Ctime > h.LostEntries.maxCtime
 	})
 	// Some of the old files may not have been read yet when the history was saved. Those have a ctime of at least
-	// h.oldestUnreadCtime, and a name from the point on that reading had reached. That point was either currentName or the
+	// h.OldestUnreadCtime, and a name from the point on that reading had reached. That point was either currentName or the
 	// very beginning, so try both against the digest.
 	for _, readUpTo := range []string{currentName, ""} {
 		// Leave out the files that were still waiting to be read then.
