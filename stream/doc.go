@@ -1,4 +1,4 @@
-// Package stream defines the code that runs in a pipeline, and moves records between its roles.
+// Package stream defines the code that runs in a pipeline, and what that code receives.
 //
 // A Go program implements up to three interfaces, and passes them to package weir, which runs them. Each has a runnable
 // example:
@@ -41,8 +41,6 @@
 //
 // # The data path
 //
-// Most programs need nothing else from this package. A node uses the rest: each of its roles has an [Inlet] for the links
-// that lead to it, and an [Outlet] for those that lead away. A link connects a [Sender] to a [Receiver] over a byte stream
-// that the caller opens, so the package knows nothing about the cluster. Package internal/link explains the protocol and
-// its backpressure, and DESIGN.md has the call paths and the lock order.
+// This package only states the contract. The packages below it move the records, and no handler, tap or sink needs them.
+// Package weir/stream/datapath has their map.
 package stream

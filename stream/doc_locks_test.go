@@ -69,7 +69,7 @@ func analyzeLocks(t *testing.T) *lockAnalyzer {
 	}
 	build.Default.GOROOT = strings.TrimSpace(string(goroot)) // the importer needs it, and -trimpath omits it from the binary
 	r.external, r.packages = importer.ForCompiler(r.fset, "source", nil), make(map[string]*types.Package)
-	if _, err := r.Import(streamPackage); err != nil {
+	if _, err := r.Import(streamPackage + "/receive"); err != nil { // It imports the rest of the data path.
 		t.Fatal(err)
 	}
 	// The result for recursive functions depends on where the analysis enters them, so fix the order.
@@ -189,7 +189,7 @@ func (r *lockAnalyzer) visitCall(c *ast.CallExpr, h *lockState) {
 		fn, _ := r.info.Uses[f.Sel].(*types.Func)
 		ours := fn != nil && fn.Pkg() != nil && r.packages[fn.Pkg().Path()] != nil
 		if s := r.info.Selections[f]; ours && s != nil && types.IsInterface(s.Recv()) {
-			callees = r.byName[fn.Name()]
+			callees = r.implementations(fn)
 		} else if fn != nil {
 			callees = append(callees, fn)
 		}
@@ -199,6 +199,13 @@ func (r *lockAnalyzer) visitCall(c *ast.CallExpr, h *lockState) {
 			r.recordOrder(acquisition{x.lock, strings.TrimSpace(x.released + " " + strings.Join(h.released, " "))}, h, c)
 		}
 	}
+}
+
+// implementations returns the methods that a call of an interface's method may reach.
+func (r *lockAnalyzer) implementations(method *types.Func) []*types.Func {
+	return slices.DeleteFunc(slices.Clone(r.byName[method.Name()]), func(fn *types.Func) bool {
+		return !types.Identical(fn.Type(), method.Type()) // Identical ignores the receivers.
+	})
 }
 
 // recordOrder records that a lock is acquired while the locks in h are held.
@@ -226,8 +233,12 @@ func (r *lockAnalyzer) lockOf(c *ast.CallExpr) string {
 		owner = p.Elem()
 	}
 	name := owner.(*types.Named).Obj().Name()
-	// Inlet embeds a dispatchLock, and the two owners of acks embed their Receiver or Source.
-	sameLock := map[string]string{"dispatchLock": "Inlet", "linkOwner": "Receiver", "sourceOwner": "Source"}
+	// The parts of an inlet point to its mutex, which is the only admission.Mutex.
+	if strings.HasSuffix(r.info.Types[mu].Type.String(), "admission.Mutex") {
+		return "Inlet.mu"
+	}
+	// The two owners of acks embed their Receiver or Source.
+	sameLock := map[string]string{"linkOwner": "Receiver", "sourceOwner": "Source"}
 	return cmp.Or(sameLock[name], name) + "." + mu.Sel.Name
 }
 

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -33,10 +34,11 @@ func TestDesignNamesExist(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	below, _ := filepath.Glob("*/*.go")
 	internal, _ := filepath.Glob("internal/*/*.go")
 	declared := make(map[string]bool)
 	fset := token.NewFileSet()
-	for _, file := range append(files, internal...) {
+	for _, file := range slices.Concat(files, below, internal) {
 		if strings.HasSuffix(file, "_test.go") {
 			continue
 		}

@@ -16,7 +16,7 @@ import (
 	"weir/stream/wire"
 )
 
-// A file above record-max travels as a reference: a small record from which a handler fetches the content. This package
+// A file above record-max travels as a reference: a small record from which a handler fetches the content. The data path
 // never touches such a file. It keeps references from the handlers that would mistake them for content, and tells a
 // handler when the files that it has emitted may be deleted. internal/ship/largefile/DESIGN.md has the entire design.
 

@@ -17,7 +17,7 @@ import (
 )
 
 // An inlet counts the successes and failures of its handler, and reports these health stats to its senders in VITALS
-// frames. The senders compare them across nodes (health_edge.go), and reply with the node's health status in STANDING
+// frames. The senders compare them across nodes (package send), and reply with the node's health status in STANDING
 // frames. Senders cannot collect the stats themselves: dead letters and tombstones are acked like any other record, and
 // a keyed record, one that arrives over a keyed edge, is retried on the same node without a nack.
 //

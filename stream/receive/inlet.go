@@ -394,7 +394,7 @@ func (in *Inlet) handleLowWater(m wire.LowWater) {
 
 // Times returns how long the role's handlers have been busy, blocked and idle.
 func (in *Inlet) Times() datapath.Times {
-	t := datapath.Times(in.pool.Meter.Snapshot())
+	t := in.pool.Meter.Snapshot()
 	t.Paced = in.rate.ThrottledTime() * time.Duration(t.Handlers) // time spent waiting for the rate limit
 	return t
 }

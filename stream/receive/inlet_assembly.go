@@ -61,7 +61,7 @@ func (ai *assemblyIntake) CanDeliverNow(r *wire.Record) bool {
 	b, queue := ai.filling, &ai.inlet.keyed.slots[r.Slot]
 	// The slot must have no records in its queue, and none in a handler (busyLanes). A record may need a batch of its own if it
 	// is retried, gets only one attempt, or is suspected of crashing a node. A tombstone, which has a nonzero kind in its
-	// sequence path (SequencePath), is never passed to a handler.
+	// sequence path, is never passed to a handler.
 	return b != nil && !b.runsAlone && len(queue.records) == 0 && queue.busyLanes == 0 && r.Attempt == 1 &&
 		!ai.inlet.cfg.singleAttempt() && seqpath.Path(r.SequencePath).TombstoneKind() == 0 &&
 		!r.Suspect && b.hasCapacity() && !b.isFromOtherSource(r) && !b.isolatesFileRef(r)

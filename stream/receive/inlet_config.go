@@ -65,7 +65,7 @@ type InletConfig struct {
 	PrefetchFile func(header map[string]string)
 	// OnLowWater is called with each new low-water mark. It must not block.
 	OnLowWater func(wire.LowWater)
-	// OnFlush is set for a [BufferedSink]. It is called when an upstream role is waiting for the acks of the records
+	// OnFlush is set for a [stream.BufferedSink]. It is called when an upstream role is waiting for the acks of the records
 	// handled so far. It must not block.
 	OnFlush func()
 	// Attempts is how often a record may fail before it becomes a dead letter. 0 means AttemptsDefault.

@@ -12,7 +12,7 @@ import (
 //
 //   - plainIntake takes records in the order of their arrival.
 //   - keyedIntake keeps the records of each key in order (inlet_keyed.go).
-//   - assemblyIntake holds records for a merge or an ordered role (assemble_intake.go).
+//   - assemblyIntake holds records for a merge or an ordered role (inlet_assembly.go).
 //
 // An inlet that is neither a merge nor ordered starts with plainIntake. Because an edge can get a key at any time, the
 // inlet switches permanently to keyedIntake when the first keyed record arrives.
@@ -55,7 +55,7 @@ func (b *handlerBatch) isFromOtherSource(r *wire.Record) bool {
 // that are suspected of crashing nodes share a batch only with other suspects that arrived in the same frame, rb.
 func (b *handlerBatch) tryAddNext(rb *receivedBatch) bool {
 	r := &rb.rec
-	if seqpath.Path(r.SequencePath).TombstoneKind() != 0 { // the sequence path (SequencePath) marks the record as a tombstone
+	if seqpath.Path(r.SequencePath).TombstoneKind() != 0 { // the sequence path marks the record as a tombstone
 		b.tombstones = append(b.tombstones, tombstoneRecord{*r, rb.take()}) // take consumes the record, and returns its ack tracker
 		return true
 	}

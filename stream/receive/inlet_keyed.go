@@ -88,7 +88,7 @@ func (k *keyedIntake) fillBatch(b *handlerBatch, now time.Time) {
 func (k *keyedIntake) admitRecord(rb *receivedBatch, b *handlerBatch) bool {
 	r := &rb.rec
 	switch queue := &k.slots[r.Slot]; {
-	case !r.Keyed || seqpath.Path(r.SequencePath).TombstoneKind() != 0: // the sequence path (SequencePath) marks tombstones
+	case !r.Keyed || seqpath.Path(r.SequencePath).TombstoneKind() != 0: // the sequence path marks tombstones
 		return b.tryAddNext(rb)
 	case k.mustDelayLastAttempt(r, b.inlet): // it failed on this node before, on another link
 		k.enqueue(newQueuedRecord(rb.receiver, *r, rb.take()))

@@ -380,7 +380,7 @@ func (in *Inlet) forwardTombstones(ctx context.Context, b *handlerBatch) {
 			item := send.Output{Record: tomb.rec, Tracker: tomb.tracker}
 			item.Record.Path = idpath.Child(tomb.rec.Path, o.RoleHash(), 0, true) // derive the ID, as the input's only output
 			item.Record.Keyed, item.Record.Slot, item.Record.Lane, item.Record.Attempt = false, 0, 0, 1
-			// The tombstone keeps its kind and its sequence path (SequencePath).
+			// The tombstone keeps its kind and its sequence path.
 			item.Position = seqpath.Position{ParentPath: tomb.rec.SequencePath, NoOutput: true, TombstoneKind: seqpath.Path(tomb.rec.SequencePath).TombstoneKind(), Last: true}
 			if err := o.Emit(ctx, []send.Output{item}); err != nil {
 				return // the role is stopping, and the senders still have the tombstones

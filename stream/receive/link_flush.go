@@ -68,14 +68,14 @@ func (in *Inlet) announceDownstreamRTT() {
 	}
 }
 
-// FlushBuffer asks the role's [BufferedSink], if it has one, to store its buffered records.
+// FlushBuffer asks the role's [stream.BufferedSink], if it has one, to store its buffered records.
 func (in *Inlet) FlushBuffer() {
 	if in.cfg.OnFlush != nil {
 		in.cfg.OnFlush()
 	}
 }
 
-// Quiesce returns the number of records that are in handlers. If the role is a paused [BufferedSink] and has none,
+// Quiesce returns the number of records that are in handlers. If the role is a paused [stream.BufferedSink] and has none,
 // Quiesce asks it to store its buffer. After StopIntake, the request also goes to the sinks downstream.
 func (in *Inlet) Quiesce() (records int) {
 	in.mu.Lock()

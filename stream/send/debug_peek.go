@@ -86,7 +86,7 @@ func (p *Peek) sample(r *wire.Record) {
 	}
 	if !p.forwardsToHook {
 		p.samples = append(p.samples, peeked)
-	} else if seqpath.Path(r.SequencePath).TombstoneKind() == 0 { // skip tombstones, which the sequence path (SequencePath) marks
+	} else if seqpath.Path(r.SequencePath).TombstoneKind() == 0 { // skip tombstones, which the sequence path marks
 		peeked.Body = bytes.Clone(r.Body)
 		p.outlet.cfg.Hooks.Emitted(p.edge.spec, peeked)
 	}

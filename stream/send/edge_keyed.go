@@ -78,7 +78,7 @@ func (k *keyedEdge) emitRecord(ctx context.Context, r wire.Record, parent ackPar
 	case changed && k.edge.usesFastPath: // the edge is still open, is not lossy, and leads to no merge or ordered role
 		return k.edge.kind.emitRecord(ctx, r, parent)
 	// If the edge has become lossy, or now leads to a merge or an ordered role, do not send the record here. The caller,
-	// Outlet.emit, serves such edges after the others.
+	// Outlet.Emit, serves such edges after the others.
 	case changed || k.edge.closed:
 		return false, nil
 	}
@@ -127,7 +127,7 @@ func (k *keyedEdge) sendAccepted(r wire.Record, parent ackParent) {
 	ks := keysplit.Pool.Get().(*keysplit.Splitter)
 	defer keysplit.Pool.Put(ks)
 	parts := ks.Split(&k.key, &r)
-	if len(parts) > 1 && r.SequencePath != nil { // parts with a sequence path (SequencePath) are acked together
+	if len(parts) > 1 && r.SequencePath != nil { // parts with a sequence path are acked together
 		parent.ackGroup = cmp.Or(parent.ackGroup, new(seqpath.AckGroup))
 	}
 	for i := range parts {

@@ -68,7 +68,7 @@ type edgeCopy struct {
 // toRecord builds the record to send for this copy of item.
 func (c *edgeCopy) toRecord(item *Output) wire.Record {
 	r := c.edge.withForkPath(item.Record) // records in the lineage which edge this copy took
-	r.SequencePath = c.seqPath            // the wire's name for the sequence path
+	r.SequencePath = c.seqPath
 	if c.tombstoneBody != nil {
 		r.Key, r.Header, r.At, r.Body = nil, nil, "", c.tombstoneBody // a tombstone has no key, headers or input location
 	}

@@ -15,7 +15,7 @@ import (
 // for more records, and turns them into dead letters. If its disk hangs, it holds its records forever. Each sender detects
 // such nodes on its own, so no quorum is needed:
 //
-//  1. Each receiver reports the health stats of its handler (health_stats.go).
+//  1. Each receiver reports the health stats of its handler (package receive).
 //  2. edgeHealth uses package health to compare each node with its peers, the other nodes of the edge. A node that fails
 //     while a peer does not becomes suspect (health.Suspect), and with enough evidence it is ejected (health.Ejected).
 //  3. Each link acts on the status of its node (health_link.go). An unhealthy node receives only probes.

@@ -51,7 +51,7 @@ type sourceCounts struct {
 // feedsBufferedSink reports whether a BufferedSink is downstream of the link.
 func (s *Sender) feedsBufferedSink() bool { return s.distance.rtt >= linkio.BufferedSinkRTT }
 
-// FeedsBuffer reports whether a [BufferedSink] is downstream, and therefore delays the acks of the outlet's records.
+// FeedsBuffer reports whether a [stream.BufferedSink] is downstream, and therefore delays the acks of the outlet's records.
 func (o *Outlet) FeedsBuffer() bool { return o.DownstreamRTT() >= linkio.BufferedSinkRTT }
 
 // RequestFlush requests a FLUSH on each link that has unacked records for a BufferedSink.
@@ -201,7 +201,7 @@ func (o *Outlet) ForwardInputEnd() {
 
 // Quiesce returns the number of the outlet's unacked records. It does not wait for them, so after a pause the caller polls it,
 // like the inlets, sinks and sources, until all have none. It may also
-// ask the downstream [BufferedSink]s, which collect records before they store them, to flush.
+// ask the downstream [stream.BufferedSink]s, which collect records before they store them, to flush.
 //
 // Normally only a tap's outlet starts that request, and each later role forwards it after its last record. If every role
 // started one, the sink would store many small objects. A lossy edge needs its own request, because no tap waits for the

@@ -71,8 +71,8 @@ func (s *Sender) isGroupAcked(entry *windowEntry) bool {
 // sendDoneTombstone queues a done tombstone with the same sequence path as a parked record.
 func (e *outboundEdge) sendDoneTombstone(entry *windowEntry, seq uint64) {
 	var r wire.Record
-	// Send no tombstone for a record that is itself a done tombstone. The kind of a tombstone is stored in its sequence path,
-	// SequencePath. Each fork adds seqpath.TombstoneForkLevel to the kind, and the matching merge subtracts it, so only the remainder counts.
+	// Send no tombstone for a record that is itself a done tombstone. The kind of a tombstone is stored in its sequence path.
+	// Each fork adds seqpath.TombstoneForkLevel to the kind, and the matching merge subtracts it, so only the remainder counts.
 	if entry.buffer.DecodeRecord(seq, &r); seqpath.Path(r.SequencePath).TombstoneKind()%seqpath.TombstoneForkLevel == seqpath.TombstoneDone {
 		return // otherwise done tombstones would multiply while the downstream role does not ack them
 	}

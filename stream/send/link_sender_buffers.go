@@ -98,7 +98,6 @@ func (s *Sender) appendRecord(r *wire.Record, parent ackParent, size int) {
 	bytes := s.pending.AppendRecord(s.link.Next(), r)
 	entry := s.link.Add()
 	entry.ackParent = parent
-	// SequencePath is the record's sequence path.
 	entry.buffer, entry.bytes, entry.keyed, entry.slot, entry.sequenced = s.pending, uint32(bytes), r.Keyed, r.Slot, r.SequencePath != nil
 	s.pending.HasSequenced = s.pending.HasSequenced || entry.sequenced
 	if r.Keyed {

@@ -41,7 +41,7 @@ type OutletConfig struct {
 	// BlockMax is the maximum size in bytes of a tap's blocks, if they may exceed RecordMax. If it is set, only Share
 	// limits the bytes in a send window, because every worker needs a block.
 	BlockMax int
-	// Awaited declares that a client waits for the ack of each record of this tap. A [BufferedSink], which normally
+	// Awaited declares that a client waits for the ack of each record of this tap. A [stream.BufferedSink], which normally
 	// collects records before it stores and acks them, must then not delay the acks.
 	Awaited bool
 	// Fail is called once, with the reason, when the run must stop because a record has failed too often or a role can

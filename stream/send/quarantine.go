@@ -124,7 +124,6 @@ func (q *quarantine) queuedCount() int { return len(q.readyToSend) + len(q.pendi
 // blocksOrderedRole reports whether a downstream ordered role is waiting for the next suspect. It ignores isolated
 // suspects, which may wait a long time for a free node.
 func (q *quarantine) blocksOrderedRole() bool {
-	// SequencePath encodes the record's position for downstream merges and ordered roles.
 	return len(q.readyToSend) > 0 && q.readyToSend[0].crashes.state == stateSuspect && seqpath.Path(q.readyToSend[0].rec.SequencePath).IsOrdered()
 }
 

@@ -97,7 +97,7 @@ func BucketMax(i int) uint64 { return meter.BucketMax(i) }
 func Quantile(counts *[LatencyBuckets]uint64, q float64) uint64 { return meter.Quantile(counts, q) }
 
 // Times returns how long the sources of a tap have been reading, blocked and idle.
-func (o *Outlet) Times() datapath.Times { return datapath.Times(o.meter.Snapshot()) }
+func (o *Outlet) Times() datapath.Times { return o.meter.Snapshot() }
 
 // Queued returns, for each downstream role, the number of records that are waiting for a handler. Records that wait for
 // a retry are not counted.

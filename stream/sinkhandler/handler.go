@@ -40,7 +40,7 @@ type Config struct {
 	Hooks *datapath.Hooks // nil except in the simulator
 }
 
-// Handler is the Handler that writes the records of an inlet to a Sink, each exactly once. It drops records that
+// Handler is the stream.Handler that writes the records of an inlet to a Sink, each exactly once. It drops records that
 // the sink has already written (package dedup). If the sink stores its dedup set, that includes records from before a
 // restart. While a Write is being retried, all later ones wait.
 //
@@ -460,7 +460,7 @@ func totalBytes(lines stream.FailedLines) (n int) {
 }
 
 // HandlePart is like Handle, but writes only the records of b with the given indices, which must be ascending. It
-// overwrites indices. Several SinkHandlers may each handle a part of the same batch concurrently, as the shards of a
+// overwrites indices. Several Handlers may each handle a part of the same batch concurrently, as the shards of a
 // stateful role do. The sink must not be a [stream.BufferedSink].
 func (h *Handler) HandlePart(ctx context.Context, b *stream.Batch, indices []int) error {
 	h.writeTimer.PrepareContext(ctx)

@@ -16,7 +16,7 @@ import (
 )
 
 // A role that calls a program or an endpoint has a circuit breaker, so that an outage does not turn its records into dead
-// letters. Package breaker makes the decisions, and this file applies them:
+// letters. Package breaker makes the decisions, and the rule in this file applies them:
 //
 //  1. The inlet reports each success and failure. The breaker may retry a failed record without using an attempt.
 //  2. While the breaker is open, the inlet takes one record at a time, whenever a probe is due. The other records stay in

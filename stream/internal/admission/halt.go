@@ -14,7 +14,7 @@ import (
 // so they either go to another node or are read again by the next run. Cheap roles ignore a halt; meter.CallCost
 // decides which roles are slow.
 
-// Halt is the Rule that implements a halt. Protected by Inlet.mu.
+// Halt is the Rule that stops a slow role from starting calls. Protected by Inlet.mu.
 type Halt struct {
 	mu     *Mutex
 	isSlow func() bool

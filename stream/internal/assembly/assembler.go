@@ -56,7 +56,7 @@ type Output interface {
 // records that they wait for, which may have to arrive on the same link.
 //
 // The assembler is a state machine without goroutines or a clock, so that test scripts (testdata/gather) can drive it.
-// Its inputs are the methods add, RecordLowWater, tick and DropOrphans. It passes records to out, and acks to the links
+// Its inputs are the methods Add, RecordLowWater, Tick and DropOrphans. It passes records to out, and acks to the links
 // on which the records arrived. In an inlet, it is protected by Inlet.mu.
 type Assembler struct {
 	datapath.Assembly
@@ -113,7 +113,7 @@ func (a *Assembler) Add(r *wire.Record, t *acktrack.Tracker, buf *memory.SharedB
 	}
 	buf.Retain()
 	if a.Order {
-		p.elems = seqpath.Path(p.Record.SequencePath).Elements() // SequencePath is the sequence path
+		p.elems = seqpath.Path(p.Record.SequencePath).Elements()
 		a.addToOrder(p)
 		return
 	}

@@ -62,7 +62,7 @@ func (g *Group) reset() {
 // Part is a record that waits for other records. The slices in Record point into Buffer.
 type Part struct {
 	Record  wire.Record
-	elems   seqpath.Elements     // the elements of the record's sequence path (Record.SequencePath), by which parts are sorted
+	elems   seqpath.Elements     // the elements of the record's sequence path, by which parts are sorted
 	Tracker *acktrack.Tracker    // a reference count; releasing its last reference acks the record
 	Buffer  *memory.SharedBuffer // nil once the part has released it
 }
@@ -132,7 +132,7 @@ func (g *Group) replaceRange(p *Part, from, to int) {
 // adjustTotals updates the group's counters for a part that is added (sign 1) or removed (sign -1).
 func (g *Group) adjustTotals(p *Part, sign int) {
 	g.bytes += sign * (len(p.Record.Body) + memory.QueuedRecordOverhead)
-	if seqpath.Path(p.Record.SequencePath).TombstoneKind() != 0 { // SequencePath is the sequence path, and kind 0 an ordinary record
+	if seqpath.Path(p.Record.SequencePath).TombstoneKind() != 0 { // kind 0 is an ordinary record
 		g.tombstones += sign
 	}
 }

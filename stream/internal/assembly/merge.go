@@ -25,7 +25,7 @@ const TicksPerTimeout = 8
 // once it is complete.
 //
 // In this file, a fork is one record that an upstream role has copied to several branches. A merge joins what the
-// branches made of it. Forks may be nested, so a part's sequence path (SequencePath) is split at the innermost one. The elements
+// branches made of it. Forks may be nested, so a part's sequence path is split at the innermost one. The elements
 // after the split (elems) give the part's position within that fork. The prefix before it becomes the sequence path of
 // the merged record.
 //

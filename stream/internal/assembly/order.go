@@ -68,7 +68,7 @@ func (a *Assembler) tryDeliverDirect(r *wire.Record, t *acktrack.Tracker) bool {
 		return false
 	}
 	cursor := a.cursorFor(r)
-	// SequencePath is the sequence path. The fast path takes only the sole descendant of the next source record.
+	// The fast path takes only the sole descendant of the next source record.
 	if r.Seq != cursor.nextSeq || r.SequencePath == nil || !seqpath.Path(r.SequencePath).Elements().IsOnlyDescendant() || a.groups[cursor.groupIDFor(r.Seq)] != nil ||
 		cursor.ringCount > 0 && a.ringEntry(cursor, r.Seq).Tracker != nil {
 		return false
@@ -191,7 +191,8 @@ func (a *Assembler) deliverGroup(id groupID, group *Group) {
 	default:
 		group.unacked.Store(int32(n))
 		var trackers []acktrack.Tracker // the unused rest of a slab, an array of trackers that is allocated in one piece
-		for i, p := range group.parts {
+		for i := range group.parts {
+			p := &group.parts[i]
 			if len(trackers) == 0 {
 				trackers = group.slabs.Get(min(n-i, maxSlabTrackers), group, uint64(i)).Trackers[:min(n-i, maxSlabTrackers)]
 			}

@@ -45,7 +45,7 @@ func forkName(id stream.ID, p seqpath.Path) string {
 	return fmt.Sprintf("%016x-%016x-%d-%016x", id.Source, id.Gen, id.Seq, xxh3.Hash(p[1:len(p)-len(rest)]))
 }
 
-// SetForkPosition sets the dead letter's fork name (Fork) and sequence path (SequencePath) from p, if the record is
+// SetForkPosition sets the dead letter's fork name (Fork) and sequence path from p, if the record is
 // within a fork.
 func SetForkPosition(l *stream.Letter, p seqpath.Path) {
 	l.SequencePath = p.FromOutermostFork()

@@ -4,10 +4,10 @@
 // the input, and the output journal stores them for a redelivery. Both represent an output as a wire.Record, and
 // repurpose its fields:
 //
-//	Seq    the index of the input in its batch
+//	Seq           the index of the input in its batch
 //	SequencePath  the output's annotation
-//	Path   the length of the port name
-//	Body   the port name, followed by the output's body
+//	Path          the length of the port name
+//	Body          the port name, followed by the output's body
 //
 // An annotation is a short byte string that a handler attaches to an output for a downstream merge. It travels inside
 // the output's sequence path, and therefore has the type seqpath.Path.
@@ -28,8 +28,7 @@ import (
 // MaxRecords limits the number of records in the input or in the result of a stolen task.
 const MaxRecords = 1 << 17
 
-// MaxBytes limits the total output of a split block. The same limit applies to a block that is not
-// split.
+// MaxBytes limits the total output of a split block, and the outputs of one record in the journal.
 const MaxBytes = 64 << 20
 
 // PortFailure marks a journaled output that holds the reason why its record is a dead letter. No role can have a port of

@@ -29,12 +29,12 @@ import (
 //
 // The exported fields describe the input, and are constant during a call. The others are protected by Batch.mu.
 type Emitter struct {
-	IsKeyed  bool // the input came on a keyed edge, so slot and lane are valid
+	IsKeyed  bool // the input came on a keyed edge, so Slot and Lane are valid
 	Slot     uint8
 	Lane     uint8                 // hash bucket of the key within the slot
 	Group    *assembly.Group       // if the input is the result of a merge, the parts that it was joined from; otherwise nil
 	SeqPath  seqpath.Path          // of the input
-	Location string                // line number and file at which the input starts; see HeaderAt
+	Location string                // line number and file at which the input starts; see stream.HeaderAt
 	Calls    responsecache.Attempt // counts the program or endpoint calls of this attempt; Record.Calls points here
 
 	batch *Batch

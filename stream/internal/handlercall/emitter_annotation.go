@@ -37,7 +37,7 @@ func (e *Emitter) Notes(part int) ([][]byte, bool) {
 	if e.Group == nil || part >= len(e.Group.DataParts()) {
 		return nil, false
 	}
-	return seqpath.Path(e.Group.DataParts()[part].Record.SequencePath).Annotations() // SequencePath is the sequence path
+	return seqpath.Path(e.Group.DataParts()[part].Record.SequencePath).Annotations()
 }
 
 // ForkLines returns the number of lines, and of non-blank lines, that a merged record had at its fork. Both are

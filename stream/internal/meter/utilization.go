@@ -4,15 +4,11 @@ package meter
 import (
 	"sync"
 	"time"
+
+	"weir/stream/datapath"
 )
 
-// Times converts to datapath.Times, which explains the fields.
-type Times struct {
-	Handlers                   int
-	Busy, Blocked, Idle, Paced time.Duration
-}
-
-// Utilization accumulates the Times of a role. It reads the clock when a handler starts or finishes a batch, and
+// Utilization accumulates the datapath.Times of a role. It reads the clock when a handler starts or finishes a batch, and
 // when an emitter blocks or unblocks, but never for each record. It is safe for concurrent use.
 type Utilization struct {
 	mu           sync.Mutex
@@ -21,7 +17,7 @@ type Utilization struct {
 	working      int     // handlers that have work
 	busyFraction float64 // fraction of the role's capacity that is in use, from 0 to 1
 	blocked      int     // emitters that are waiting for credit or memory
-	times        Times
+	times        datapath.Times
 }
 
 func NewUtilization() *Utilization { return &Utilization{updatedAt: time.Now()} }
@@ -72,7 +68,8 @@ func (m *Utilization) AddSources(sourcesDelta, readingDelta int) {
 	m.busyFraction = float64(m.working) / float64(max(m.Handlers, 1))
 }
 
-func (m *Utilization) Snapshot() Times {
+// Snapshot returns the times up to now.
+func (m *Utilization) Snapshot() datapath.Times {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.advance(time.Now())

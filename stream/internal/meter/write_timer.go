@@ -36,7 +36,7 @@ type WriteTimer struct {
 	slowestAt   time.Time     // when that call ended
 
 	// Ctx is the context for the calls of Sink.Write, unless the sink buffers its records. It is derived from parentCtx, and
-	// Abandon cancels it. Only the goroutine in SinkHandler.Handle sets it, and that goroutine may therefore read it without
+	// Abandon cancels it. Only the goroutine in sinkhandler.Handler.Handle sets it, and that goroutine may therefore read it without
 	// mu.
 	parentCtx, Ctx context.Context
 	cancel         context.CancelCauseFunc

@@ -8,7 +8,7 @@ import (
 
 // Path gives the position of a record among all descendants of its source record or fork. An assembling role (a
 // merge or an ordered role) uses it to sort records, and to tell when none is missing, without knowing the graph or any
-// counts. Exported fields call it a SequencePath.
+// counts.
 //
 // The first byte gives the record's kind, which says whether it is an ordinary record or a tombstone. It is followed by
 // varint elements. For each output, a role appends these to the path of its input, in order:

@@ -11,7 +11,7 @@ import (
 
 // High holds the high-water marks that a role knows. The high-water mark of a source, which reads one partition of
 // a tap, is the first sequence number that it has not sent. The marks serve only a statistic: how many expensive calls
-// to programs or endpoints were repeated because records were redelivered (stream/slowrole_repeats.go).
+// to programs or endpoints were repeated because records were redelivered (stream/receive/call_repeats.go).
 //
 // When a link closes, its sender knows which records may have been processed already. When a tap's node is lost, no
 // sender survives to know that, so the marks are replicated:
