@@ -99,8 +99,8 @@ func newOutboundEdge(o *Outlet, edge topology.Edge) *outboundEdge {
 // open opens the edge as the kind that route specifies. If the kind and its settings are unchanged, the edge keeps its
 // state.
 func (e *outboundEdge) open(route topology.Route) {
-	// route.SequencePath has the settings for sequence paths. Its field ForkPath is 0 if the edge's records need none. route.Lossy says
-	// which records a lossy edge drops, and is "" for any other edge.
+	// route.SequencePath.ForkPath is 0 if the edge's records need no sequence paths. route.Lossy says which
+	// records a lossy edge drops, and is "" for any other edge.
 	e.closed, e.sequencing, e.usesFastPath = false, route.SequencePath, route.Lossy == "" && route.SequencePath.ForkPath == 0
 	e.compression = route.Compress
 	e.splitByID = route.ByID

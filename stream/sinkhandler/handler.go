@@ -333,8 +333,8 @@ func (h *Handler) writeWithRetry(ctx context.Context, records []stream.Record, s
 	return err
 }
 
-// RetryWhileUnavailable calls do, and retries it with backoff for as long as it reports with a [stream.Retry] error that the sink's destination
-// is unavailable, or until ctx is done. In the meantime, Stats reports why the sink is waiting.
+// RetryWhileUnavailable calls do, and retries it with backoff for as long as it reports with a [stream.Retry] error
+// that the sink's destination is unavailable, or until ctx is done. In the meantime, Stats reports why the sink is waiting.
 func (h *Handler) RetryWhileUnavailable(ctx context.Context, do func() error) error {
 	defer h.writeTimer.Finish(false) // false: the call has stored no records
 	return h.retryWithTimer(ctx, do)

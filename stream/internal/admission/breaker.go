@@ -303,7 +303,8 @@ func (br *Breaker) OutageReason() string {
 	return ""
 }
 
-// inputEndPollInterval is how often an open breaker asks whether the input has ended. The response takes one interval for each upstream role.
+// inputEndPollInterval is how often an open breaker asks whether the input has ended. The response takes one interval
+// for each upstream role.
 const inputEndPollInterval = 100 * time.Millisecond
 
 // pollInputEnd updates the breaker, and repeats itself for as long as the breaker needs that.
