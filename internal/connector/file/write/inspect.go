@@ -21,15 +21,15 @@ import (
 func (o Output) Inspect() (connector.WrittenFiles, error) {
 	switch {
 	case o.isPartitioned():
-		return InspectPartitioned(o.Template, o.Pipeline)
+		return inspectPartitioned(o.Template, o.Pipeline)
 	case o.isRotating():
-		return InspectSeries(o.Template, o.Pipeline)
+		return inspectSeries(o.Template, o.Pipeline)
 	}
-	return InspectFile(o.Template)
+	return inspectFile(o.Template)
 }
 
-// InspectFile describes the output of a sink with a single file.
-func InspectFile(path string) (written connector.WrittenFiles, _ error) {
+// inspectFile describes the output of a sink with a single file.
+func inspectFile(path string) (written connector.WrittenFiles, _ error) {
 	info, statErr := os.Stat(path)
 	if statErr == nil && !info.Mode().IsRegular() {
 		return connector.WrittenFiles{HasRecord: true}, nil
@@ -54,21 +54,20 @@ func InspectFile(path string) (written connector.WrittenFiles, _ error) {
 	return written, err
 }
 
-// InspectSeries describes the output of a sink with rotating files.
-func InspectSeries(template, pipeline string) (connector.WrittenFiles, error) {
+// inspectSeries describes the output of a sink with rotating files.
+func inspectSeries(template, pipeline string) (connector.WrittenFiles, error) {
 	dir, series := fileseries.Series{Name: template}.Split()
 	list := newWrittenFileList(diskio.OS{}, dir, series.Name, sinkRemovalInfo{pipeline: pipeline})
 	return list.inspect(func(name string) string { return name })
 }
 
-// InspectPartitioned describes the output of a sink that OpenPartitioned returns.
-func InspectPartitioned(template, pipeline string) (connector.WrittenFiles, error) {
+// inspectPartitioned describes the output of a sink that OpenPartitioned returns.
+func inspectPartitioned(template, pipeline string) (connector.WrittenFiles, error) {
 	if info, err := os.Stat(template); err == nil && !info.Mode().IsRegular() {
 		return connector.WrittenFiles{HasRecord: true}, nil
 	}
 	dir, relName := splitTemplate(fileseries.Series{Name: template})
-	s := partitionedFileSink{partitionedSink: &partitionedSink{manifest: manifest{disk: diskio.OS{}, path: filepath.Join(dir, manifestName(relName))}}}
-	m, series := &s.manifest, fileseries.Series{Name: relName}
+	m, series := &manifest{disk: diskio.OS{}, path: filepath.Join(dir, manifestName(relName))}, fileseries.Series{Name: relName}
 	if err := m.read(); err != nil {
 		return connector.WrittenFiles{}, err
 	}
@@ -84,7 +83,7 @@ func InspectPartitioned(template, pipeline string) (connector.WrittenFiles, erro
 		}
 		candidates := []string{name, pending[name]}
 		if m.Hidden[name] {
-			candidates = []string{s.hiddenName(name), pending[s.hiddenName(name)], name}
+			candidates = []string{m.hiddenName(name), pending[m.hiddenName(name)], name}
 		}
 		if i := slices.IndexFunc(candidates, func(c string) bool { return c != "" && m.disk.Exists(filepath.Join(dir, c)) }); i >= 0 {
 			return candidates[i]

@@ -273,7 +273,7 @@ func (s *partitionedFileSink) stage(ctx context.Context, partitions []*partition
 func (s *partitionedFileSink) prepareAppendFile(ctx context.Context, p *partition, now time.Time) error {
 	m := &s.manifest
 	if m.Hidden[p.name] {
-		p.appendFile = s.hiddenName(p.name)
+		p.appendFile = s.manifest.hiddenName(p.name)
 	}
 	if p.appendFile != "" && (!p.rotateAt.IsZero() && !now.Before(p.rotateAt) || !m.disk.Exists(s.pathOf(p.appendFile))) {
 		p.appendFile = ""
@@ -291,7 +291,7 @@ func (s *partitionedFileSink) prepareAppendFile(ctx context.Context, p *partitio
 			return s.writtenFiles.add(p.name, mixedOwnership)
 		}
 	}
-	if p.appendFile == "" || s.immutableFiles && p.appendFile != s.hiddenName(p.name) {
+	if p.appendFile == "" || s.immutableFiles && p.appendFile != s.manifest.hiddenName(p.name) {
 		return nil
 	}
 	return diskio.WithFile(m.disk, s.pathOf(p.appendFile), func(f diskio.File, size int64) (err error) {

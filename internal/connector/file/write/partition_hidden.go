@@ -44,7 +44,7 @@ func (s *partitionedFileSink) AbandonOutput() { s.hasFailed = true }
 func (s *partitionedFileSink) discardHidden() error {
 	m := &s.manifest
 	for name := range m.Hidden {
-		if path := s.pathOf(s.hiddenName(name)); m.disk.Exists(path) {
+		if path := s.pathOf(s.manifest.hiddenName(name)); m.disk.Exists(path) {
 			if err := m.disk.Remove(path); err != nil {
 				return err
 			}
@@ -56,8 +56,8 @@ func (s *partitionedFileSink) discardHidden() error {
 }
 
 // hiddenName returns the name under which a file is stored while it is hidden.
-func (s *partitionedFileSink) hiddenName(name string) string {
-	return fmt.Sprintf("%s.%x", filepath.Base(s.manifest.path), xxh3.HashString128(name).Bytes())
+func (m *manifest) hiddenName(name string) string {
+	return fmt.Sprintf("%s.%x", filepath.Base(m.path), xxh3.HashString128(name).Bytes())
 }
 
 // CheckNoHiddenOutput returns an error if a closed sink has left rows in a hidden file, which happens if the sink is
@@ -82,7 +82,7 @@ func (s *partitionedFileSink) storageName(name string) string {
 		m.Hidden = make(map[string]bool)
 	}
 	m.Hidden[name] = true
-	return s.hiddenName(name)
+	return s.manifest.hiddenName(name)
 }
 
 // publishHidden renames the hidden files to their final names. The caller must first have called recoverOutputs, which
@@ -99,7 +99,7 @@ func (s *partitionedFileSink) publishHidden() error {
 	if err := s.sealHidden(); err != nil {
 		return err
 	}
-	if err := s.renameIntoPlace(files, func(i int) string { return s.pathOf(s.hiddenName(files[i].Name)) }); err != nil {
+	if err := s.renameIntoPlace(files, func(i int) string { return s.pathOf(s.manifest.hiddenName(files[i].Name)) }); err != nil {
 		return err
 	}
 	m.Hidden = nil

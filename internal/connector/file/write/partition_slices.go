@@ -157,7 +157,7 @@ func (s *partitionedFileSink) sealHidden() error {
 		return nil
 	}
 	for name := range m.Hidden {
-		hidden := s.hiddenName(name)
+		hidden := s.manifest.hiddenName(name)
 		if !m.disk.Exists(s.pathOf(hidden)) { // The file was published before a crash.
 			continue
 		}

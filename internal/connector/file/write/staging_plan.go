@@ -103,9 +103,9 @@ func (o Output) planOldFiles(p *publish.Publication, l outputLayout, own map[str
 		}
 	}
 	if o.isPartitioned() && r.KeepsCopies { // A killed run has left acked rows in hidden files.
-		s := partitionedFileSink{partitionedSink: &partitionedSink{manifest: publishedManifest(l)}}
-		for _, name := range slices.Sorted(maps.Keys(s.manifest.Hidden)) {
-			p.KeepBackup(filepath.Join(l.dir, s.hiddenName(name)), filepath.Join(l.dir, name), reasonInputMissing, !r.ShowsCopies, false)
+		m := publishedManifest(l)
+		for _, name := range slices.Sorted(maps.Keys(m.Hidden)) {
+			p.KeepBackup(filepath.Join(l.dir, m.hiddenName(name)), filepath.Join(l.dir, name), reasonInputMissing, !r.ShowsCopies, false)
 		}
 	}
 	if len(removals) > 0 {
