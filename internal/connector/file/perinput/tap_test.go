@@ -99,8 +99,9 @@ func TestOutputAppearsOnlyAfterItsAck(t *testing.T) {
 				time.Sleep(10 * pollInterval)
 				r.wantOutput("")
 				g.Ack("/in/a.log")
-				r.must(g.Finish(t.Context()))
+				time.Sleep(10 * pollInterval)
 				r.wantOutput("row\n")
+				r.must(g.Finish(t.Context()))
 				r.must(r.tap.Table.View(func(tx *filetable.Tx) {
 					if row := tx.Input("in", "/in/a.log"); !r.tap.HasOutputs(tx, "/in/a.log", "a", row) {
 						t.Errorf("the input has the row %+v and no output, want it done", row)

@@ -62,7 +62,7 @@ type FileConfig struct {
 // locked, compressed or synced, and the sink has no Begin method. Opening a named pipe blocks until it has a reader.
 func OpenFile(cfg FileConfig) (stream.Sink, error) {
 	if cfg.Disk == nil {
-		cfg.Disk = diskio.OS{cfg.Hasty}
+		cfg.Disk = diskio.OS{SkipSync: cfg.Hasty}
 		cfg.bootID = platform.BootID()
 		if info, err := os.Stat(cfg.Path); err == nil && !info.Mode().IsRegular() && !info.IsDir() {
 			f, err := os.OpenFile(cfg.Path, os.O_WRONLY|syscall.O_NOCTTY, 0)
