@@ -20,16 +20,16 @@ import (
 	"weir/stream"
 )
 
-// responseChecker validates the responses of a program or an endpoint. A nil *responseChecker accepts everything.
-type responseChecker struct {
+// Checker validates the responses of a program or an endpoint. A nil *Checker accepts everything.
+type Checker struct {
 	accept *callfilter.Accept
 	// expectsResponsePerLine is set if each line of a record should get a response, so that a shorter output lacks one.
 	// Otherwise one response may cover the entire record.
 	expectsResponsePerLine bool
 }
 
-// newResponseChecker returns the checker for a filter, or nil if the filter is empty.
-func newResponseChecker(filter string, secrets urltemplate.Secrets, expectsResponsePerLine bool) (*responseChecker, error) {
+// NewChecker returns the checker for a filter, or nil if the filter is empty.
+func NewChecker(filter string, secrets urltemplate.Secrets, expectsResponsePerLine bool) (*Checker, error) {
 	accept, err := callfilter.CompileAccept(filter, secrets)
 	switch {
 	case err != nil:
@@ -37,11 +37,11 @@ func newResponseChecker(filter string, secrets urltemplate.Secrets, expectsRespo
 	case accept == nil:
 		return nil, nil
 	}
-	return &responseChecker{accept, expectsResponsePerLine}, nil
+	return &Checker{accept, expectsResponsePerLine}, nil
 }
 
 // check validates the response to request, which is r's body or a slice of it. A blank line needs no response.
-func (c *responseChecker) check(ctx context.Context, r *stream.Record, request, response []byte) error {
+func (c *Checker) check(ctx context.Context, r *stream.Record, request, response []byte) error {
 	if c == nil {
 		return nil
 	}
@@ -65,7 +65,7 @@ func (c *responseChecker) check(ctx context.Context, r *stream.Record, request, 
 
 // checkOutputs validates the outputs that were produced for r. Outputs to a named port pass, because the program has
 // classified those itself.
-func (c *responseChecker) checkOutputs(ctx context.Context, r *stream.Record, outs []stream.Out) error {
+func (c *Checker) checkOutputs(ctx context.Context, r *stream.Record, outs []stream.Out) error {
 	if c == nil {
 		return nil
 	}
@@ -83,7 +83,7 @@ func (c *responseChecker) checkOutputs(ctx context.Context, r *stream.Record, ou
 }
 
 // CheckOne validates the response to one document.
-func (c *responseChecker) CheckOne(ctx context.Context, response []byte) error {
+func (c *Checker) CheckOne(ctx context.Context, response []byte) error {
 	if c == nil {
 		return nil
 	}
@@ -91,6 +91,6 @@ func (c *responseChecker) CheckOne(ctx context.Context, response []byte) error {
 }
 
 // CheckAll validates the output of a whole-input role, which must have at least one response. c must not be nil.
-func (c *responseChecker) CheckAll(ctx context.Context, output []byte) error {
+func (c *Checker) CheckAll(ctx context.Context, output []byte) error {
 	return c.accept.CheckLines(ctx, output, 1)
 }

@@ -18,14 +18,14 @@ import (
 
 // startEchoServer starts an endpoint that responds with the request's body.
 func startEchoServer(t *testing.T) string {
-	return startServer(t, func(w http.ResponseWriter, r *http.Request) {
+	return StartServer(t, func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
 		_, _ = w.Write(body)
 	})
 }
 
 // runRecordFunc runs a handler until the test ends, and returns the function by which it handles one record.
-func runRecordFunc(t *testing.T, handler stream.Handler, err error) recordFunc {
+func runRecordFunc(t *testing.T, handler stream.Handler, err error) Func0 {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
@@ -36,29 +36,29 @@ func runRecordFunc(t *testing.T, handler stream.Handler, err error) recordFunc {
 		t.Cleanup(group.Wait)
 	}
 	switch h := handler.(type) {
-	case *cachingHandler:
-		h.Remember(newMapCache().open)
-		return h.handle
-	case *batchingHandler:
-		return h.handle
-	case *httpHandler:
-		return h.handle
+	case *Handler0:
+		h.Remember(NewCache().Open)
+		return h.HandleOne
+	case *Handler8:
+		return h.HandleOne
+	case *Handler6:
+		return h.HandleOne
 	case *eachHandler:
 		return h.handle
 	case *lineHandler:
-		return h.handleOne
+		return h.HandleOne
 	}
-	return handler.(*frameHandler).handleOne
+	return handler.(*frameHandler).HandleOne
 }
 
 // Each target responds to a line with that line.
 func TestAcceptFailsTheAttempt(t *testing.T) {
 	tier.Slow(t)
 	const accept = `. != "bad"`
-	frame := frameScript(`l=${line#*'"body":"'}; echo '{"id":'$id',"body":"'${l%%'"'*}'","done":true}'`)
+	frame := FrameScript(`l=${line#*'"body":"'}; echo '{"id":'$id',"body":"'${l%%'"'*}'","done":true}'`)
 	batch := &workerconfig.Batch{Lines: 1, Wait: time.Millisecond}
-	for _, remember := range []*workerconfig.Remember{nil, fixedRemember(1)} {
-		handlers := make(map[string]recordFunc)
+	for _, remember := range []*workerconfig.Remember{nil, FixedRemember(1)} {
+		handlers := make(map[string]Func0)
 		for name, cfg := range map[string]workerconfig.Config{
 			"each":        {Sh: "cat"},
 			"line":        {Sh: "cat", Line: true},
@@ -75,11 +75,11 @@ func TestAcceptFailsTheAttempt(t *testing.T) {
 			handlers[name] = runRecordFunc(t, h, err)
 		}
 		for name, handle := range handlers {
-			var em fakeEmitter
-			rejected, accepted := handle(t.Context(), makeRecord("bad"), &em), handle(t.Context(), makeRecord("good"), &em)
-			if !strings.HasSuffix(errText(rejected), `accept rejected the response "bad"`) || stream.ExitCode(rejected) != 0 ||
-				accepted != nil || formatOutputs(&em) != `"good"` {
-				t.Errorf("%s, remember %v: got %v, %v and the outputs %s", name, remember != nil, rejected, accepted, formatOutputs(&em))
+			var em Emitter
+			rejected, accepted := handle(t.Context(), Record("bad"), &em), handle(t.Context(), Record("good"), &em)
+			if !strings.HasSuffix(ErrText(rejected), `accept rejected the response "bad"`) || stream.ExitCode(rejected) != 0 ||
+				accepted != nil || Format(&em) != `"good"` {
+				t.Errorf("%s, remember %v: got %v, %v and the outputs %s", name, remember != nil, rejected, accepted, Format(&em))
 			}
 		}
 	}
@@ -87,9 +87,9 @@ func TestAcceptFailsTheAttempt(t *testing.T) {
 
 func TestAcceptFindsTheLineWithoutResponse(t *testing.T) {
 	p, ctx := newTestProgram(t, workerconfig.Config{Sh: "grep -v lost | cat", Accept: ". != null", Blocks: true, Attempts: 1})
-	var em fakeEmitter
-	err := p.HandleOne(ctx, makeRecord("a\nlost\n\nb"), &em)
-	if got, want := formatOutputs(&em), `"a\n\nb"dead2:"lost"`; got != want || err != nil {
+	var em Emitter
+	err := p.HandleOne(ctx, Record("a\nlost\n\nb"), &em)
+	if got, want := Format(&em), `"a\n\nb"dead2:"lost"`; got != want || err != nil {
 		t.Errorf("got %s, %v, want %s", got, err, want)
 	}
 }
@@ -97,7 +97,7 @@ func TestAcceptFindsTheLineWithoutResponse(t *testing.T) {
 // The endpoint behaves like the API of a model: it needs JSON, and indents and compresses all that it sends.
 func TestBodyBuildsTheRequest(t *testing.T) {
 	var requests atomic.Int32
-	url := startServer(t, func(w http.ResponseWriter, r *http.Request) {
+	url := StartServer(t, func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
 		w.Header().Set("Content-Type", "application/json")
 		w.Header().Set("Content-Encoding", "gzip")
@@ -116,7 +116,7 @@ func TestBodyBuildsTheRequest(t *testing.T) {
 		}
 	})
 	handler, err := HTTP(workerconfig.HTTPConfig{URL: url + "/{json:id}", Header: map[string]string{"Accept-Encoding": "gzip"}, RecordMax: 200,
-		Body: "{q: (.text | if . == 0 then error end)}", Document: &workerconfig.Document{Merge: true}, Remember: fixedRemember(1)})
+		Body: "{q: (.text | if . == 0 then error end)}", Document: &workerconfig.Document{Merge: true}, Remember: FixedRemember(1)})
 	handle := runRecordFunc(t, handler, err)
 	for document, want := range map[string]string{
 		`{"id":7,"text":"a"}`:     `{"id":7,"text":"a","path":"/7","got":{"q":"a"}}`,
@@ -125,10 +125,10 @@ func TestBodyBuildsTheRequest(t *testing.T) {
 		`{"id":7,"text":"bomb"}`:  "returned more than 200 bytes",
 		`{"id":7,"text":0}`:       ": body: ",
 	} {
-		var em fakeEmitter
-		got := errText(handle(t.Context(), makeRecord(document), &em))
-		if len(em.outs) > 0 {
-			got = string(em.outs[0].Body)
+		var em Emitter
+		got := ErrText(handle(t.Context(), Record(document), &em))
+		if len(em.Outs) > 0 {
+			got = string(em.Outs[0].Body)
 		}
 		if !strings.Contains(got, want) {
 			t.Errorf("%s: got %s, want %s", document, got, want)

@@ -21,7 +21,7 @@ import (
 	"weir/stream"
 )
 
-// batchingHandler is the handler of a role that has a Batch, such as a model that is only efficient on many inputs at a
+// Handler8 is the handler of a role that has a Batch, such as a model that is only efficient on many inputs at a
 // time. It splits records into lines, and collects the lines of all concurrent Handle calls in one queue. Run starts a
 // goroutine for each process or concurrent request, which takes batches from the queue and sends them to the target,
 // that is, to the role's program or endpoint.
@@ -31,11 +31,11 @@ import (
 //
 // A "batch" in this file is such a set of lines for the target. The stream.Batch that Handle receives is unrelated: it
 // holds the records that the inlet delivers together.
-type batchingHandler struct {
-	*program
-	poolControl
+type Handler8 struct {
+	*Role
+	Control
 
-	target     batchTarget
+	target     Target
 	queue      *batchQueue
 	document   *Splitter // how to treat JSON objects in records; nil if records are arbitrary text
 	tombstones bool      // Kafka tombstones (messages without a value) are emitted unchanged
@@ -50,8 +50,8 @@ type batchingHandler struct {
 	singleLinesWarning sync.Once
 }
 
-// batchTarget is a program or an endpoint that responds to batches.
-type batchTarget interface {
+// Target is a program or an endpoint that responds to batches.
+type Target interface {
 	stream.HandlerRunner
 	// SendBatch sends lines to the process with the given index, and stores the outputs or the error of each in results. It
 	// calls countCalls whenever the target really gets the lines. callerCtx is the context of the first line's handler.
@@ -61,28 +61,28 @@ type batchTarget interface {
 	AwaitsFirstResponse() bool
 }
 
-// newProgramBatcher returns the handler of a long-running program that receives batches. docs may be nil.
-func newProgramBatcher(target *poolHandler, cfg workerconfig.Config, docs *Splitter) *batchingHandler {
-	h := newBatchingHandler(target.program, target, *cfg.Batch, target.Procs)
-	h.poolControl, h.document, h.frameMode = target.poolControl, docs, cfg.Frame
+// ForProgram9 returns the handler of a long-running program that receives batches. docs may be nil.
+func ForProgram9(target *Handler4, cfg workerconfig.Config, docs *Splitter) *Handler8 {
+	h := newBatchingHandler(target.Role, target, *cfg.Batch, target.Procs)
+	h.Control, h.document, h.frameMode = target.Control, docs, cfg.Frame
 	// Only a program in mode frame that receives plain records, and not documents, gets to see tombstones.
 	h.tombstones = cfg.Tombstones && (cfg.Line || docs != nil)
 	return h
 }
 
-// newEndpointBatcher returns the handler of an endpoint that receives batches. docs may be nil.
-func newEndpointBatcher(target *httpHandler, docs *Splitter, tombstones bool) *batchingHandler {
-	h := newBatchingHandler(target.limits, target, *target.cfg.Batch, target.cfg.Capacity)
+// ForEndpoint9 returns the handler of an endpoint that receives batches. docs may be nil.
+func ForEndpoint9(target *Handler6, docs *Splitter, tombstones bool) *Handler8 {
+	h := newBatchingHandler(target.Role, target, *target.Config.Batch, target.Config.Capacity)
 	h.document, h.tombstones, h.readsJSON = docs, tombstones, target.readsJSON
 	return h
 }
 
-func newBatchingHandler(p *program, target batchTarget, size workerconfig.Batch, concurrency int) *batchingHandler {
-	return &batchingHandler{program: p, target: target, queue: newBatchQueue(size, concurrency), blockSlots: make(chan struct{}, 2*concurrency)}
+func newBatchingHandler(p *Role, target Target, size workerconfig.Batch, concurrency int) *Handler8 {
+	return &Handler8{Role: p, target: target, queue: newBatchQueue(size, concurrency), blockSlots: make(chan struct{}, 2*concurrency)}
 }
 
 // Run sends batches until ctx is done.
-func (h *batchingHandler) Run(ctx context.Context) error {
+func (h *Handler8) Run(ctx context.Context) error {
 	var group sync.WaitGroup
 	defer group.Wait()
 	for process := range h.queue.perProcess { // the queue has one list for each process
@@ -104,7 +104,7 @@ func (h *batchingHandler) Run(ctx context.Context) error {
 
 // fillFirstBatch returns the first batch of a process, in place of lines. The lines that arrive while a function loads join
 // them. If the role has other nodes, so do those that this node takes over within firstBatchDelay.
-func (h *batchingHandler) fillFirstBatch(ctx context.Context, process int, lines []*batchLine) []*batchLine {
+func (h *Handler8) fillFirstBatch(ctx context.Context, process int, lines []*batchLine) []*batchLine {
 	if isFunction := h.imports != nil; isFunction && len(lines) > 0 && !h.pool.IsLoaded(process) {
 		var err error
 		if lines, err = h.awaitLoad(ctx, process, lines); err != nil { // The batch meets that error itself.
@@ -124,7 +124,7 @@ func (h *batchingHandler) fillFirstBatch(ctx context.Context, process int, lines
 
 // awaitLoad loads a process for lines, and returns the lines that it has by then. If the load is slow and other nodes could
 // take them, they go back to their sender. The process then waits with one line at a time, so that no batches travel around.
-func (h *batchingHandler) awaitLoad(ctx context.Context, process int, lines []*batchLine) ([]*batchLine, error) {
+func (h *Handler8) awaitLoad(ctx context.Context, process int, lines []*batchLine) ([]*batchLine, error) {
 	err := h.pool.LoadProcess(ctx, lines[0].callerCtx, process)
 	unused := int64(h.queue.limits.Lines - 1)
 	h.unusedLines.Add(unused)
@@ -148,7 +148,7 @@ func (h *batchingHandler) awaitLoad(ctx context.Context, process int, lines []*b
 //
 // Once the target has responded with a wrong number of lines, every line is sent alone. In a batch, such a target might
 // skip one response and add another, and the count would not show that those between them have shifted.
-func (h *batchingHandler) resolveBatch(ctx context.Context, process int, lines []*batchLine) {
+func (h *Handler8) resolveBatch(ctx context.Context, process int, lines []*batchLine) {
 	var fresh []*batchLine
 	for _, l := range lines {
 		switch {
@@ -184,12 +184,12 @@ var errCountNotTrusted = errors.New("another batch got a response with the wrong
 
 // tryBatch sends one batch. It returns the lines whose failure may have been caused by another line of the batch. All
 // other lines are marked as done.
-func (h *batchingHandler) tryBatch(ctx context.Context, process int, lines []*batchLine) (toBisect []*batchLine) {
+func (h *Handler8) tryBatch(ctx context.Context, process int, lines []*batchLine) (toBisect []*batchLine) {
 	lines = failHaltedLines(lines) // If the role has halted, no new call may start.
 	if len(lines) == 0 {
 		return nil
 	}
-	if len(lines) > 1 && h.hadCountMismatch.Load() {
+	if len(lines) > 1 && h.HadCountMismatch.Load() {
 		h.warnOfSingleLines()
 		for i := range lines {
 			h.tryBatch(ctx, process, lines[i:i+1])
@@ -198,17 +198,17 @@ func (h *batchingHandler) tryBatch(ctx context.Context, process int, lines []*ba
 	}
 	records, results := make([]stream.Record, len(lines)), make(Buffers, len(lines))
 	for i, l := range lines {
-		l.lineResult = h.NewBuffer()
-		records[i], results[i] = l.record, &l.lineResult
+		l.Buffer = h.NewBuffer()
+		records[i], results[i] = l.record, &l.Buffer
 	}
 	h.target.SendBatch(ctx, lines[0].callerCtx, process, records, results, func() {
 		for _, l := range lines {
-			h.calls.Add(&l.record, 1, l.sent) // count one call, as a repetition if the line was sent before
+			h.Tracker.Add(&l.record, 1, l.sent) // count one call, as a repetition if the line was sent before
 			l.sent = true
 		}
 	})
-	checkBatch(ctx, h.checker, lines)
-	countIsSuspect := len(lines) > 1 && h.hadCountMismatch.Load() // a concurrent batch may have had the wrong count
+	checkBatch(ctx, h.Checker, lines)
+	countIsSuspect := len(lines) > 1 && h.HadCountMismatch.Load() // a concurrent batch may have had the wrong count
 	for _, l := range lines {
 		if l.err == nil && countIsSuspect {
 			l.err = errCountNotTrusted
@@ -218,7 +218,7 @@ func (h *batchingHandler) tryBatch(ctx context.Context, process int, lines []*ba
 		}
 		l.needsBisect = len(lines) > 1 && ctx.Err() == nil && isBatchWideError(l.err)
 		if l.needsBisect {
-			h.calls.WarnOfRerun(ctx)
+			h.Tracker.WarnOfRerun(ctx)
 		} else {
 			close(l.done)
 		}
@@ -227,7 +227,7 @@ func (h *batchingHandler) tryBatch(ctx context.Context, process int, lines []*ba
 }
 
 // warnOfSingleLines tells the user, once, why the role has become slow. An endpoint has no logger.
-func (h *batchingHandler) warnOfSingleLines() {
+func (h *Handler8) warnOfSingleLines() {
 	if h.StderrLog != nil {
 		h.singleLinesWarning.Do(func() {
 			h.StderrLog.Log.Warn("a batch got a response with the wrong number of lines, so each batch now has one line: fix the program, or use mode: frame")
@@ -236,14 +236,14 @@ func (h *batchingHandler) warnOfSingleLines() {
 }
 
 // Handle processes all records of b concurrently, so that they can share a batch.
-func (h *batchingHandler) Handle(ctx context.Context, b *stream.Batch) error {
+func (h *Handler8) Handle(ctx context.Context, b *stream.Batch) error {
 	h.beginBatch(b)
-	handle := withTombstoneBypass(h.tombstones, h.handle)
+	handle := withTombstoneBypass(h.tombstones, h.HandleOne)
 	var others sync.WaitGroup
 	defer others.Wait()
-	singleLines := newRecordGroup(b, h.document)
+	singleLines := NewGroup(b, h.document)
 	// Single-line records are collected in singleLines and queued together. Every other record gets a goroutine of its own.
-	defer singleLines.returnToPool()
+	defer singleLines.Release()
 	for i, r := range b.Records {
 		if !singleLines.tryAdd(ctx, i) {
 			others.Go(func() { // exits when the record has its responses, or when ctx is done
@@ -253,27 +253,27 @@ func (h *batchingHandler) Handle(ctx context.Context, b *stream.Batch) error {
 			})
 		}
 	}
-	singleLines.flush(ctx, h.handleLines)
+	singleLines.flush(ctx, h.HandleLines)
 	return nil
 }
 
 // TakesGroups reports whether the handler may be given several records at a time, because it can work on the others
 // while one awaits its response. That is always true here, since the records of all Handle calls share batches.
-func (h *batchingHandler) TakesGroups() bool { return true }
+func (h *Handler8) TakesGroups() bool { return true }
 
 // Hungry reports whether the handler asks for more input, which a program always does, and an endpoint never.
-func (h *batchingHandler) Hungry() bool { return h.pool != nil }
+func (h *Handler8) Hungry() bool { return h.pool != nil }
 
 // CallSlots implements takeover.SlotReporter.
-func (h *batchingHandler) CallSlots() takeover.Slots {
+func (h *Handler8) CallSlots() takeover.Slots {
 	return takeover.Slots{Calls: len(h.queue.perProcess), BatchLines: h.queue.limits.Lines, UnusedLines: int(h.unusedLines.Load())}
 }
 
 // CalledService describes the target of the batches.
-func (h *batchingHandler) CalledService() (breaker.Service, bool) { return breaker.ServiceOf(h.target) }
+func (h *Handler8) CalledService() (breaker.Service, bool) { return breaker.ServiceOf(h.target) }
 
-// handleLines queues records that are one line each, waits for their results, and emits their outputs.
-func (h *batchingHandler) handleLines(ctx context.Context, records []stream.Record, b pool.Results) error {
+// HandleLines queues records that are one line each, waits for their results, and emits their outputs.
+func (h *Handler8) HandleLines(ctx context.Context, records []stream.Record, b pool.Results) error {
 	lines := make([]*batchLine, len(records))
 	for i, r := range records {
 		lines[i] = newBatchLine(ctx, r)
@@ -284,16 +284,16 @@ func (h *batchingHandler) handleLines(ctx context.Context, records []stream.Reco
 		return err
 	}
 	for i, l := range lines {
-		if err := h.EmitResult(ctx, &l.lineResult, &records[i], b.To(i)); err != nil {
+		if err := h.EmitResult(ctx, &l.Buffer, &records[i], b.To(i)); err != nil {
 			b.Nack(i, err)
 		}
 	}
 	return nil
 }
 
-// handle processes one record and returns once its outputs are emitted. It iterates over the record's documents twice,
+// HandleOne processes one record and returns once its outputs are emitted. It iterates over the record's documents twice,
 // so that they can share batches: first to queue them all, and then to emit their responses.
-func (h *batchingHandler) handle(ctx context.Context, r stream.Record, em stream.Emitter) error {
+func (h *Handler8) HandleOne(ctx context.Context, r stream.Record, em stream.Emitter) error {
 	if h.document.isBlock(&r) {
 		return h.handleBlock(ctx, &r, em)
 	}
@@ -332,20 +332,20 @@ func (h *batchingHandler) handle(ctx context.Context, r stream.Record, em stream
 			return err
 		}
 	}
-	retrier := lineRetrier{batchingHandler: h}
+	retrier := lineRetrier{Handler8: h}
 	if err := retrier.awaitWithRetries(ctx, lines); err != nil {
 		return err
 	}
-	return h.document.EmitResults(ctx, h.program, r, em, func() *lineResult {
+	return h.document.EmitResults(ctx, h.Role, r, em, func() *Buffer {
 		l := lines[0]
 		lines = lines[1:]
-		return &l.lineResult
+		return &l.Buffer
 	})
 }
 
 // handleBlock queues the lines of a block, one batch at a time. Lines that fail permanently go to port dead as dead
 // letters. Any other failure fails the entire block.
-func (h *batchingHandler) handleBlock(ctx context.Context, r *stream.Record, em stream.Emitter) error {
+func (h *Handler8) handleBlock(ctx context.Context, r *stream.Record, em stream.Emitter) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	releaseSlot := func() {}
@@ -357,7 +357,7 @@ func (h *batchingHandler) handleBlock(ctx context.Context, r *stream.Record, em 
 		defer releaseSlot()
 	}
 	joiner := h.NewJoiner(r, em)
-	retrier := lineRetrier{batchingHandler: h}
+	retrier := lineRetrier{Handler8: h}
 	journal := stream.PartsOf(ctx, r) // the output journal for this block's lines
 	// queued holds the lines of the previous iteration. The next lines are queued before these are awaited, because
 	// these may need them to fill a batch.
@@ -385,13 +385,13 @@ func (h *batchingHandler) handleBlock(ctx context.Context, r *stream.Record, em 
 			return err
 		}
 		for _, l := range queued {
-			line, result := l.record, l.lineResult
+			line, result := l.record, l.Buffer
 			line.Body = l.blockLine
-			h.document.mergeLineResult(ctx, h.program, line, &result)
+			h.document.MergeLine(ctx, h.Role, line, &result)
 			if result.err == nil && l.sent { // A line from the journal does not show that the service works.
 				joiner.passLines(ctx, line.Body)
 			}
-			if err := joiner.addLineResult(ctx, &line, l.number, &result, h.frameMode && h.document == nil); err != nil {
+			if err := joiner.AddLine(ctx, &line, l.number, &result, h.frameMode && h.document == nil); err != nil {
 				return err
 			}
 		}
@@ -406,7 +406,7 @@ func (h *batchingHandler) handleBlock(ctx context.Context, r *stream.Record, em 
 // enqueueUnjournaled looks up each line of a record in the journal, by its line number. A line with an entry gets its
 // outputs from there, and is done immediately, as is one that has already failed. The others are queued, to be sent to the
 // program or endpoint in a batch.
-func (h *batchingHandler) enqueueUnjournaled(journal *stream.Parts, lines []*batchLine) {
+func (h *Handler8) enqueueUnjournaled(journal *stream.Parts, lines []*batchLine) {
 	h.queue.add(slices.DeleteFunc(slices.Clone(lines), func(l *batchLine) (isDone bool) {
 		l.journal = journal
 		if isDone = l.err != nil; !isDone {
@@ -424,7 +424,7 @@ func failHaltedLines(lines []*batchLine) []*batchLine {
 	return slices.DeleteFunc(slices.Clone(lines), func(l *batchLine) bool {
 		err := l.checkHalted()
 		if err != nil {
-			l.lineResult = lineResult{err: err}
+			l.Buffer = Buffer{err: err}
 			l.needsBisect = false // the line is not to blame, so do not split its batch in search of a bad line
 			close(l.done)
 		}
@@ -433,7 +433,7 @@ func failHaltedLines(lines []*batchLine) []*batchLine {
 }
 
 // checkBatch fails the lines of a batch whose responses are rejected. Such a failure does not bisect the batch.
-func checkBatch(ctx context.Context, c *responseChecker, lines []*batchLine) {
+func checkBatch(ctx context.Context, c *Checker, lines []*batchLine) {
 	for _, l := range lines {
 		if l.err != nil {
 			continue

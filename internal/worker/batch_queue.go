@@ -205,7 +205,7 @@ func (q *batchQueue) oldestListLocked(process int) *[]*batchLine {
 // batchLine is one line that is queued or in flight. It owns a copy of its record, because the handler that queued it
 // may return first.
 type batchLine struct {
-	lineResult // the handler may read it once done is closed
+	Buffer // the handler may read it once done is closed
 
 	record    stream.Record
 	number    int       // line number within its block, starting at 1

@@ -17,14 +17,14 @@ const maxLineRetries = 8
 // per minute.
 const maxLineRetryDelay = 2 * time.Minute
 
-// lineRetrier resends individual lines of one record. A batchingHandler splits each record into lines, and sends them in
+// lineRetrier resends individual lines of one record. A Handler8 splits each record into lines, and sends them in
 // batches to its target, a program or an HTTP endpoint. The lineRetrier waits for the results, and requeues the lines that
 // the target asks to retry later, as with HTTP 429. It does so only once some line of the record has finished.
 //
 // Nacking the record instead would restart it from its first line. A record that needs more batches than a rate limit
 // allows in a row would then never complete.
 type lineRetrier struct {
-	*batchingHandler
+	*Handler8
 	// madeProgress is set once a line has succeeded or failed permanently.
 	madeProgress bool
 }

@@ -17,7 +17,7 @@ import (
 
 // rateLimitedTarget echoes lines, except in the calls that it rejects with a request to retry later.
 type rateLimitedTarget struct {
-	batchTarget
+	Target
 	rejects       func(call int) bool
 	calls, served int
 }
@@ -37,7 +37,7 @@ func (f *rateLimitedTarget) SendBatch(ctx, _ context.Context, _ int, lines []str
 	}
 }
 
-func runBatcher(t *testing.T, h *batchingHandler) {
+func runBatcher(t *testing.T, h *Handler8) {
 	var group sync.WaitGroup
 	group.Go(func() { _ = h.Run(t.Context()) })
 	t.Cleanup(group.Wait)
@@ -60,11 +60,11 @@ func TestRecordOfManyBatchesOutlastsARateLimit(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			target := &rateLimitedTarget{rejects: c.rejects}
-			h := newBatchingHandler(&program{Program: proc.Program{MaxOutput: 1 << 10, Attempts: 3}}, target, workerconfig.Batch{Lines: 2, Wait: time.Millisecond}, 1)
+			h := newBatchingHandler(&Role{Program: proc.Program{MaxOutput: 1 << 10, Attempts: 3}}, target, workerconfig.Batch{Lines: 2, Wait: time.Millisecond}, 1)
 			h.document = NewSplitter(c.document, "", false)
 			runBatcher(t, h)
 			began := time.Now()
-			got := handleConcurrently(t, h, makeRecords(block))[0]
+			got := handleConcurrently(t, h, Records(block))[0]
 			took := time.Since(began)
 			synctest.Wait()
 			if got != c.want || target.served != c.served || (took >= time.Second) != c.waits || took >= time.Minute {

@@ -43,8 +43,8 @@ func serveBatchRequest(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// startBatcher runs a batchingHandler for the target "line", "frame" or "http" until the test ends.
-func startBatcher(t *testing.T, target string, cfg workerconfig.Config) *batchingHandler {
+// startBatcher runs a Handler8 for the target "line", "frame" or "http" until the test ends.
+func startBatcher(t *testing.T, target string, cfg workerconfig.Config) *Handler8 {
 	t.Helper()
 	cfg.Sh, cfg.Line = lineBatchScript, true
 	if target == "frame" {
@@ -53,26 +53,26 @@ func startBatcher(t *testing.T, target string, cfg workerconfig.Config) *batchin
 	}
 	h, err := New(cfg)
 	if target == "http" {
-		h, err = HTTP(workerconfig.HTTPConfig{URL: startServer(t, serveBatchRequest), Dead: []int{http.StatusBadRequest}, Batch: cfg.Batch})
+		h, err = HTTP(workerconfig.HTTPConfig{URL: StartServer(t, serveBatchRequest), Dead: []int{http.StatusBadRequest}, Batch: cfg.Batch})
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
-	runBatcher(t, h.(*batchingHandler))
-	return h.(*batchingHandler)
+	runBatcher(t, h.(*Handler8))
+	return h.(*Handler8)
 }
 
 // handleConcurrently handles the records concurrently, and returns a summary of each result.
-func handleConcurrently(t *testing.T, h *batchingHandler, records []stream.Record) []string {
+func handleConcurrently(t *testing.T, h *Handler8, records []stream.Record) []string {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	got := make([]string, len(records))
 	var group sync.WaitGroup
 	for i, r := range records {
 		group.Go(func() {
-			em := new(fakeEmitter)
-			err := h.handle(ctx, r, em)
-			if got[i] = formatOutputs(em); stream.IsPoison(err) {
+			em := new(Emitter)
+			err := h.HandleOne(ctx, r, em)
+			if got[i] = Format(em); stream.IsPoison(err) {
 				got[i] += "poison"
 			} else if err != nil {
 				got[i] += "failed"
@@ -104,7 +104,7 @@ func TestBatchResultsForEachTarget(t *testing.T) {
 			t.Run(c.name+"/"+target, func(t *testing.T) {
 				t.Parallel()
 				h := startBatcher(t, target, workerconfig.Config{Batch: &c.size, Procs: 1})
-				if got := strings.Join(handleConcurrently(t, h, makeRecords(strings.Split(c.records, "|")...)), "|"); got != c.want {
+				if got := strings.Join(handleConcurrently(t, h, Records(strings.Split(c.records, "|")...)), "|"); got != c.want {
 					t.Errorf("got %s, want %s", got, c.want)
 				}
 			})
@@ -115,7 +115,7 @@ func TestBatchResultsForEachTarget(t *testing.T) {
 // Plain bisection would crash eight processes before the first response, which stops a role.
 func TestBatchBeginsWithBadLine(t *testing.T) {
 	h := startBatcher(t, "line", workerconfig.Config{Batch: &workerconfig.Batch{128, time.Hour}, Procs: 1})
-	got := handleConcurrently(t, h, makeRecords("bad\n"+numberLines(127)))[0]
+	got := handleConcurrently(t, h, Records("bad\n"+NumberLines(127)))[0]
 	if strings.Count(got, "/") != 127 || !strings.HasSuffix(got, `dead1:"bad"`) {
 		t.Error(got)
 	}
@@ -123,7 +123,7 @@ func TestBatchBeginsWithBadLine(t *testing.T) {
 
 func TestBatchOfDocuments(t *testing.T) {
 	h := startBatcher(t, "line", workerconfig.Config{Batch: &workerconfig.Batch{3, time.Hour}, Document: &workerconfig.Document{Merge: true}})
-	got := fmt.Sprint(handleConcurrently(t, h, makeRecords("{\"a\":1}\n{\"a\":2}", "{\n}")))
+	got := fmt.Sprint(handleConcurrently(t, h, Records("{\"a\":1}\n{\"a\":2}", "{\n}")))
 	if want := fmt.Sprintf("[%q%q %q]", `{"a":1,"n":3}`, `{"a":2,"n":3}`, `{"n":3}`); got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
@@ -131,7 +131,7 @@ func TestBatchOfDocuments(t *testing.T) {
 
 func TestBatchKeepsKeysWithTheirProcess(t *testing.T) {
 	h := startBatcher(t, "line", workerconfig.Config{Batch: &workerconfig.Batch{2, time.Hour}, Procs: 2})
-	records := makeRecords(strings.Fields(strings.Repeat("pid ", 16))...)
+	records := Records(strings.Fields(strings.Repeat("pid ", 16))...)
 	for i := range records {
 		records[i].KeySlot = 1 + i%2
 	}
@@ -146,7 +146,7 @@ func TestBatchKeepsKeysWithTheirProcess(t *testing.T) {
 // The first batch has a wrong count. In the second, "mute" and "twice" would cancel out, and "b" would get a response
 // to "twice".
 func TestBatchStopsTrustingCounts(t *testing.T) {
-	endpoint := startServer(t, func(w http.ResponseWriter, r *http.Request) {
+	endpoint := StartServer(t, func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
 		_, _ = io.WriteString(w, strings.NewReplacer("mute\n", "", "twice\n", "twice\ntwice\n").Replace(string(body)))
 	})
@@ -166,14 +166,14 @@ func TestBatchStopsTrustingCounts(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		h := handler.(*batchingHandler)
+		h := handler.(*Handler8)
 		runBatcher(t, h)
 		for _, bodies := range [][]string{{"a", "b", "c"}, {"a", "b", "twice"}, {"mute", "b", "twice"}} {
-			results := newFakeBatch(len(bodies))
-			if err := h.handleLines(t.Context(), makeRecords(bodies...), results); err != nil {
+			results := NewResults(len(bodies))
+			if err := h.HandleLines(t.Context(), Records(bodies...), results); err != nil {
 				t.Fatal(err)
 			}
-			if got := formatOutputs(&results.emitters[1]); got != `"b"` {
+			if got := Format(&results.Emitters[1]); got != `"b"` {
 				t.Errorf("%s: in %q, b got %s", name, bodies, got)
 			}
 		}

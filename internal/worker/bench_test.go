@@ -31,16 +31,16 @@ func BenchmarkCat(b *testing.B) {
 		{"exec/100B", workerconfig.Config{Exec: []string{"cat"}}, 100},
 	} {
 		b.Run(tc.name, func(b *testing.B) {
-			p, err := newProgram(tc.cfg)
+			p, err := NewProgram(tc.cfg)
 			if err != nil {
 				b.Fatal(err)
 			}
-			runner := newRunner(p, tc.cfg)
+			runner := NewRunner(p, tc.cfg)
 			body := bytes.TrimSuffix(typicalBlock()[:tc.size], newline)
 			b.SetBytes(int64(len(body)))
 			b.ReportAllocs()
 			for b.Loop() {
-				if err := runner.HandleOne(context.Background(), stream.Record{Attempt: 1, Out: stream.Out{Body: body}}, discardEmitter{}); err != nil {
+				if err := runner.HandleOne(context.Background(), stream.Record{Attempt: 1, Out: stream.Out{Body: body}}, Discard{}); err != nil {
 					b.Fatal(err)
 				}
 			}
@@ -74,7 +74,7 @@ func BenchmarkLine(b *testing.B) {
 		{"512KiB", strings.TrimSuffix(string(typicalBlock()), "\n"), 1},
 	} {
 		b.Run(tc.name, func(b *testing.B) {
-			p, err := newProgram(workerconfig.Config{Exec: []string{"cat"}})
+			p, err := NewProgram(workerconfig.Config{Exec: []string{"cat"}})
 			if err != nil {
 				b.Fatal(err)
 			}
@@ -84,13 +84,13 @@ func BenchmarkLine(b *testing.B) {
 			go func() { defer close(ran); _ = l.Run(ctx) }()
 			rs := make([]stream.Record, tc.n)
 			for i := range rs {
-				rs[i] = makeRecord(tc.body)
+				rs[i] = Record(tc.body)
 			}
 			b.SetBytes(int64(tc.n * len(tc.body)))
 			b.ReportAllocs()
 			b.RunParallel(func(pb *testing.PB) {
 				for pb.Next() {
-					if err := l.handle(ctx, rs, discardBatch{}); err != nil {
+					if err := l.HandleRecords(ctx, rs, discardBatch{}); err != nil {
 						b.Fatal(err)
 					}
 				}
@@ -104,14 +104,14 @@ func BenchmarkLine(b *testing.B) {
 // discardBatch is a pool.Results that drops all outputs and errors.
 type discardBatch struct{}
 
-func (discardBatch) To(int) stream.Emitter { return discardEmitter{} }
+func (discardBatch) To(int) stream.Emitter { return Discard{} }
 
 func (discardBatch) Nack(int, error) {}
 
 // BenchmarkFrame measures mode frame for a batch of 50 records of 100 bytes, with sed as the program.
 func BenchmarkFrame(b *testing.B) {
 	cfg := workerconfig.Config{Exec: []string{"sed", "-u", `s/"attempt":1,//; s/}$/,"done":true}/`}, Frame: true, Procs: 1}
-	p, err := newProgram(cfg)
+	p, err := NewProgram(cfg)
 	if err != nil {
 		b.Fatal(err)
 	}
@@ -121,12 +121,12 @@ func BenchmarkFrame(b *testing.B) {
 	go func() { defer close(ran); _ = s.Run(ctx) }() // stopped by cancel
 	rs := make([]stream.Record, 50)
 	for i := range rs {
-		rs[i] = makeRecord(string(typicalBlock()[:100]))
+		rs[i] = Record(string(typicalBlock()[:100]))
 	}
 	b.ReportAllocs()
 	b.RunParallel(func(pb *testing.PB) {
 		for pb.Next() {
-			if err := s.handle(ctx, rs, discardBatch{}); err != nil {
+			if err := s.HandleRecords(ctx, rs, discardBatch{}); err != nil {
 				b.Fatal(err)
 			}
 		}
@@ -144,11 +144,11 @@ func BenchmarkHTTP(b *testing.B) {
 		b.Fatal(err)
 	}
 	defer h.client.Close()
-	r := makeRecord(string(typicalBlock()[:100]))
+	r := Record(string(typicalBlock()[:100]))
 	b.ReportAllocs()
 	b.RunParallel(func(pb *testing.PB) {
 		for pb.Next() {
-			if err := h.handle(b.Context(), r, discardEmitter{}); err != nil {
+			if err := h.HandleOne(b.Context(), r, Discard{}); err != nil {
 				b.Fatal(err)
 			}
 		}

@@ -35,7 +35,7 @@ var errAllChunksFail = errors.New("each part of the block fails")
 //  2. It passes the output of each chunk that succeeds, and each line that fails by itself, to a Joiner.
 type bisector struct {
 	joiner *Joiner
-	prog   *runner
+	runner *Runner
 	record *stream.Record
 	stdout *stdoutBuffer // output of the current chunk
 	stderr *proc.StderrLines
@@ -47,20 +47,20 @@ type bisector struct {
 // run bisects the record, which has the given number of lines and has failed with blockErr. As soon as it has no more
 // processes to run, it calls releaseSlot, which frees the caller's slot in the semaphore for concurrent processes.
 func (b *bisector) run(ctx context.Context, blockErr error, lines int, releaseSlot func()) error {
-	if b.prog.calls.NonIdempotent { // The record is one message, and not a block.
+	if b.runner.Tracker.NonIdempotent { // The record is one message, and not a block.
 		releaseSlot()
 		return blockErr
 	}
 	*b.stderr = proc.StderrLines{Limit: b.stderr.Limit} // discard the block's stderr, which the chunks will print again
 	// The record may itself be a chunk of a larger block, so its lines are numbered from stream.FirstLine.
-	err := b.splitAndTry(ctx, b.record.Body, stream.FirstLine(ctx), lines, b.prog.Deadline)
+	err := b.splitAndTry(ctx, b.record.Body, stream.FirstLine(ctx), lines, b.runner.Deadline)
 	releaseSlot()
 	allFailed := err == nil && !b.anySucceeded && b.failedChunks > 0
 	if b.anySucceeded || allFailed {
-		b.prog.presumedBroken.Store(allFailed)
+		b.runner.presumedBroken.Store(allFailed)
 	}
 	if allFailed || errors.Is(err, errAllChunksFail) {
-		return b.joiner.deadLetterBlock(ctx, blockErr)
+		return b.joiner.FailBlock(ctx, blockErr)
 	}
 	if err != nil {
 		return err
@@ -99,20 +99,20 @@ func (b *bisector) tryChunk(ctx context.Context, chunk []byte, firstLine, lines 
 	if err := stream.Pace(ctx, lines); err != nil { // wait for the role's rate limit
 		return err
 	}
-	err := b.prog.runProcess(ctx, b.record, chunk, deadline, b.stdout, b.stderr)
+	err := b.runner.runProcess(ctx, b.record, chunk, deadline, b.stdout, b.stderr)
 	switch {
 	case err == nil:
 		b.anySucceeded = true
 		b.joiner.passLines(ctx, chunk)
-		return b.joiner.appendLargeOutput(ctx, b.stdout.buf)
-	case !b.prog.isPermanentFailure(ctx, err, b.record.Attempt):
+		return b.joiner.AppendLarge(ctx, b.stdout.buf)
+	case !b.runner.isPermanentFailure(ctx, err, b.record.Attempt):
 		return err
 	}
 	if stream.ExitCode(err) != proc.ExitDataErr && !errors.Is(err, proc.ErrOutputTooLarge) {
 		b.failedChunks++
 	}
 	_, isGuarded := breaker.GuardOf[stream.Record](ctx)
-	if b.failedChunks >= maxFailedChunks && !b.anySucceeded && b.prog.presumedBroken.Load() && (!isGuarded || b.prog.Attempts == 1) {
+	if b.failedChunks >= maxFailedChunks && !b.anySucceeded && b.runner.presumedBroken.Load() && (!isGuarded || b.runner.Attempts == 1) {
 		return errAllChunksFail
 	}
 	if lines > 1 {

@@ -32,10 +32,10 @@ func TestBisectIsolatesBadLines(t *testing.T) {
 		{"first attempt", "grep bad && exit 3; cat", "a\nbad\nc", 1, "", "sh: exit 3", 1},
 		{"last attempt", `x=$(cat); case $x in *bad*) exit 3;; esac; echo "$x"`, "a\nbad\nc\nd\n", 3, `"a\nc\nd\n"dead2:"bad"`, "", 9},
 		{"at once", `x=$(cat); case $x in *bad*) exit 65;; esac; echo "$x"`, "bad\nb\nc", 1, `"b\nc"dead1:"bad"`, "", 7},
-		{"two of ten", `x=$(cat); case "$x" in *[37]*) exit 65;; esac; echo "$x"`, numberLines(10), 1, `"1\n2\n4\n5\n6\n8\n9\n10"dead3:"3"dead7:"7"`, "", 17},
+		{"two of ten", `x=$(cat); case "$x" in *[37]*) exit 65;; esac; echo "$x"`, NumberLines(10), 1, `"1\n2\n4\n5\n6\n8\n9\n10"dead3:"3"dead7:"7"`, "", 17},
 		{"alone", "exit 65", "a", 1, "", "sh: exit 65", 1},
 		{"all of few", "cat >/dev/null; exit 65", "a\nb", 1, `dead1:"a"dead2:"b"`, "", 3},
-		{"all of some", "cat >/dev/null; exit 4", numberLines(9), 3, "", "sh: exit 4", 12},
+		{"all of some", "cat >/dev/null; exit 4", NumberLines(9), 3, "", "sh: exit 4", 12},
 		{"nothing printed for some", "grep -v 2 || exit 65", "1\n2\n3", 1, `"1\n3"`, "", 1},
 		{"prints nothing", "! grep -q 2 || exit 65", "1\n2\n3", 1, `dead2:"2"`, "", 5},
 		{"no final newline", `x=$(cat); case $x in *bad*) exit 65;; esac; printf %s "$x"`, "a\nbad\nc\nd", 1, `"a\nc\nd"dead2:"bad"`, "", 7},
@@ -52,13 +52,13 @@ func TestBisectIsolatesBadLines(t *testing.T) {
 				cfg.RecordMax = 12
 			}
 			p, ctx := newTestProgram(t, cfg)
-			r := makeRecord(tc.in)
+			r := Record(tc.in)
 			r.Attempt = tc.attempt
-			var em fakeEmitter
-			if err := p.handle(ctx, r, &em); errText(err) != tc.err {
-				t.Errorf("error %q, want %q", errText(err), tc.err)
+			var em Emitter
+			if err := p.handle(ctx, r, &em); ErrText(err) != tc.err {
+				t.Errorf("error %q, want %q", ErrText(err), tc.err)
 			}
-			if got := formatOutputs(&em); got != tc.want {
+			if got := Format(&em); got != tc.want {
 				t.Errorf("emitted %s, want %s", got, tc.want)
 			}
 			text, err := os.ReadFile(log)
@@ -80,12 +80,12 @@ func TestBisectEveryOtherLine(t *testing.T) {
 	tier.In(t, tier.E2E)
 	t.Parallel()
 	p, ctx := newTestProgram(t, workerconfig.Config{Sh: `while read x; do test $(($x % 2)) = 0 || exit 65; echo $x; done`})
-	var em fakeEmitter
-	if err := p.handle(ctx, makeRecord(numberLines(300)), &em); err != nil {
+	var em Emitter
+	if err := p.handle(ctx, Record(NumberLines(300)), &em); err != nil {
 		t.Fatal(err)
 	}
-	if good := strings.Count(string(em.outs[0].Body), "\n") + 1; good != 150 || len(em.outs) != 151 {
-		t.Errorf("%d lines went on, %d are letters", good, len(em.outs)-1)
+	if good := strings.Count(string(em.Outs[0].Body), "\n") + 1; good != 150 || len(em.Outs) != 151 {
+		t.Errorf("%d lines went on, %d are letters", good, len(em.Outs)-1)
 	}
 }
 
@@ -94,11 +94,11 @@ func TestBisectGivesUpEarlyOnBrokenProgram(t *testing.T) {
 	t.Parallel()
 	log := filepath.Join(t.TempDir(), "runs")
 	p, ctx := newTestProgram(t, workerconfig.Config{Sh: "echo run >>" + log + `; while read x; do test $x -gt 50 || exit 4; echo $x; done`})
-	r := makeRecord(numberLines(50))
+	r := Record(NumberLines(50))
 	r.Attempt = 3
 	runs := 0
 	for i, most := range []int{1 + 2*50, 1 + maxFailedChunks} {
-		if got := errText(p.handle(ctx, r, &fakeEmitter{})); got != "sh: exit 4" {
+		if got := ErrText(p.handle(ctx, r, &Emitter{})); got != "sh: exit 4" {
 			t.Errorf("block %d: error %q", i, got)
 		}
 		said, _ := os.ReadFile(log)
@@ -108,26 +108,26 @@ func TestBisectGivesUpEarlyOnBrokenProgram(t *testing.T) {
 		runs = strings.Count(string(said), "run")
 	}
 	r.Body = []byte("1\n51")
-	em := fakeEmitter{}
-	if err := p.handle(ctx, r, &em); err != nil || formatOutputs(&em) != `"51"dead1:"1"` || p.presumedBroken.Load() {
-		t.Errorf("emitted %s, error %v; it counts as broken: %v", formatOutputs(&em), err, p.presumedBroken.Load())
+	em := Emitter{}
+	if err := p.handle(ctx, r, &em); err != nil || Format(&em) != `"51"dead1:"1"` || p.presumedBroken.Load() {
+		t.Errorf("emitted %s, error %v; it counts as broken: %v", Format(&em), err, p.presumedBroken.Load())
 	}
 }
 
 // A dead letter names its line and the reason, and keeps the record's own metadata.
 func TestBisectDeadLetterNamesLineAndReason(t *testing.T) {
 	p, ctx := newTestProgram(t, workerconfig.Config{Sh: `read x; echo "no $x" >&2; test "$x" = b && exit 65; read y && exit 65; echo "$x"`, Role: "r"})
-	r := makeRecord("a\nb")
+	r := Record("a\nb")
 	r.Key, r.Header = []byte("k"), map[string]string{"path": "f"}
-	em := fakeEmitter{hasErrEdge: true}
+	em := Emitter{HasErrEdge: true}
 	if err := p.handle(ctx, r, &em); err != nil {
 		t.Fatal(err)
 	}
-	got := fmt.Sprintf("%s %v %s", em.outs[1].Port, em.outs[1].Header, em.outs[1].Key)
+	got := fmt.Sprintf("%s %v %s", em.Outs[1].Port, em.Outs[1].Header, em.Outs[1].Key)
 	if want := "dead map[path:f weir-attempts:1 weir-line:2 weir-reason:sh: exit 65: no b weir-role:r] k"; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
-	if got, want := formatOutputs(&em), `"a"dead2:"b"err"no a"err"no b"`; got != want {
+	if got, want := Format(&em), `"a"dead2:"b"err"no a"err"no b"`; got != want {
 		t.Errorf("emitted %s, want %s", got, want)
 	}
 	if len(r.Header) != 1 {
@@ -138,9 +138,9 @@ func TestBisectDeadLetterNamesLineAndReason(t *testing.T) {
 // If dead letters are not stored, the run stops with an error that names the line.
 func TestBisectWithoutDeadLetterStoreFails(t *testing.T) {
 	p, ctx := newTestProgram(t, workerconfig.Config{Sh: `x=$(cat); case $x in *bad*) exit 65;; esac; echo "$x"`})
-	em := fakeEmitter{noDeadLetterStore: true}
-	err := p.handle(ctx, makeRecord("a\nb\nbad"), &em)
-	if got, want := errText(err), "line 3 of the record: sh: exit 65"; got != want || stream.ExitCode(err) != 65 {
+	em := Emitter{NoDeadLetterStore: true}
+	err := p.handle(ctx, Record("a\nb\nbad"), &em)
+	if got, want := ErrText(err), "line 3 of the record: sh: exit 65"; got != want || stream.ExitCode(err) != 65 {
 		t.Errorf("error %q with code %d, want %q", got, stream.ExitCode(err), want)
 	}
 }
@@ -149,7 +149,7 @@ func TestBisectWithoutDeadLetterStoreFails(t *testing.T) {
 func TestExitCodes(t *testing.T) {
 	for code, want := range map[int]int{1: 0, 65: 65, 75: 75, 126: 78, 127: 78} {
 		p, ctx := newTestProgram(t, workerconfig.Config{Sh: fmt.Sprintf("echo oh >&2; exit %d", code)})
-		err := p.handle(ctx, makeRecord("a"), &fakeEmitter{})
+		err := p.handle(ctx, Record("a"), &Emitter{})
 		if got := stream.ExitCode(err); got != want {
 			t.Errorf("exit %d is an error with code %d, want %d", code, got, want)
 		}
@@ -176,19 +176,19 @@ func TestDeadlineKillsHungButNotSlowProgram(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
-			w := newExitWatcher(t)
-			p, ctx := newTestProgram(t, workerconfig.Config{Sh: "exec 3>" + w.path + "; echo up >&3; " + tc.sh, Deadline: 2500 * time.Millisecond})
-			em := fakeEmitter{hasErrEdge: true}
+			w := NewExitWatcher(t)
+			p, ctx := newTestProgram(t, workerconfig.Config{Sh: "exec 3>" + w.Path + "; echo up >&3; " + tc.sh, Deadline: 2500 * time.Millisecond})
+			em := Emitter{HasErrEdge: true}
 			done := make(chan error, 1)
-			go func() { done <- p.handle(ctx, makeRecord(tc.in), &em) }() // returns at the program's deadline
-			w.readLine(t)
-			if err := <-done; errText(err) != tc.err {
-				t.Errorf("error %q, want %q", errText(err), tc.err)
+			go func() { done <- p.handle(ctx, Record(tc.in), &em) }() // returns at the program's deadline
+			w.ReadLine(t)
+			if err := <-done; ErrText(err) != tc.err {
+				t.Errorf("error %q, want %q", ErrText(err), tc.err)
 			}
-			if got := formatOutputs(&em); got != tc.want {
+			if got := Format(&em); got != tc.want {
 				t.Errorf("emitted %s, want %s", got, tc.want)
 			}
-			w.awaitExit(t)
+			w.AwaitExit(t)
 		})
 	}
 }
@@ -198,13 +198,13 @@ func TestBisectIsolatesHangingLine(t *testing.T) {
 	tier.In(t, tier.E2E)
 	t.Parallel()
 	p, ctx := newTestProgram(t, workerconfig.Config{Sh: `while read x; do test "$x" = 3 && sleep 600; echo "$x"; done`, Deadline: time.Second})
-	r := makeRecord(numberLines(4))
+	r := Record(NumberLines(4))
 	r.Attempt = 3
-	em := fakeEmitter{hasErrEdge: true}
+	em := Emitter{HasErrEdge: true}
 	if err := p.handle(ctx, r, &em); err != nil {
 		t.Fatal(err)
 	}
-	if got, want := formatOutputs(&em), `"1\n2\n4"dead3:"3"`; got != want {
+	if got, want := Format(&em), `"1\n2\n4"dead3:"3"`; got != want {
 		t.Errorf("emitted %s, want %s", got, want)
 	}
 }
@@ -218,13 +218,13 @@ func TestStderrFollowsOutputOnErrPort(t *testing.T) {
 	}{
 		{"echo a >&2; echo b; printf c >&2", `"b"err"a"err"c"`, 0, 0},
 		{"echo a >&2; exit 1", ``, 0, 0},
-		{"seq 5000 >&2", `err"` + strings.Join(seq(5000), `"err"`) + `"`, 0, 0},
-		{"seq 100 >&2", `err"` + strings.Join(seq(5), `"err"`) + `"`, 10, 95},
+		{"seq 5000 >&2", `err"` + strings.Join(Seq(5000), `"err"`) + `"`, 0, 0},
+		{"seq 100 >&2", `err"` + strings.Join(Seq(5), `"err"`) + `"`, 10, 95},
 	} {
 		p, ctx := newTestProgram(t, workerconfig.Config{Sh: tc.sh, RecordMax: tc.max})
-		em := fakeEmitter{hasErrEdge: true}
-		_ = p.handle(ctx, makeRecord("a"), &em)
-		if got := formatOutputs(&em); got != tc.want {
+		em := Emitter{HasErrEdge: true}
+		_ = p.handle(ctx, Record("a"), &em)
+		if got := Format(&em); got != tc.want {
 			t.Errorf("%s: emitted %.200s, want %.200s", tc.sh, got, tc.want)
 		}
 		if got := p.ErrLost(); got != tc.lost {

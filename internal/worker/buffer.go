@@ -11,8 +11,8 @@ import (
 	"weir/stream"
 )
 
-// lineResult is an emitter that buffers the outputs, the stderr and the error of one line.
-type lineResult struct {
+// Buffer is an emitter that buffers the outputs, the stderr and the error of one line.
+type Buffer struct {
 	outs []stream.Out
 	size int // approximate memory of outs, in bytes
 	err  error
@@ -24,7 +24,7 @@ const outputOverheadBytes = 128
 
 // Emit buffers an output with a copy of its body. The key and headers need no copy: they belong to the line, or were
 // decoded for this output.
-func (r *lineResult) Emit(_ context.Context, out stream.Out) error {
+func (r *Buffer) Emit(_ context.Context, out stream.Out) error {
 	if r.size > proc.MaxBufferedResponseBytes {
 		return calls.SingleRecordError(fmt.Sprintf("the outputs of one line of a batch have more than %d bytes", proc.MaxBufferedResponseBytes))
 	}
@@ -35,7 +35,7 @@ func (r *lineResult) Emit(_ context.Context, out stream.Out) error {
 }
 
 // emitTo emits the buffered outputs to em, or returns the line's error if it failed.
-func (r *lineResult) emitTo(ctx context.Context, em stream.Emitter) error {
+func (r *Buffer) emitTo(ctx context.Context, em stream.Emitter) error {
 	if r.err != nil {
 		return r.err
 	}
@@ -48,10 +48,10 @@ func (r *lineResult) emitTo(ctx context.Context, em stream.Emitter) error {
 }
 
 // NewBuffer returns an empty buffer with the limits of the role.
-func (p *program) NewBuffer() lineResult { return lineResult{stderrCollector: p.newStderrCollector()} }
+func (p *Role) NewBuffer() Buffer { return Buffer{stderrCollector: p.newStderrCollector()} }
 
 // EmitResult emits the buffered outputs for r and then its stderr lines, or returns its error.
-func (p *program) EmitResult(ctx context.Context, result *lineResult, r *stream.Record, em stream.Emitter) error {
+func (p *Role) EmitResult(ctx context.Context, result *Buffer, r *stream.Record, em stream.Emitter) error {
 	if err := result.emitTo(ctx, em); err != nil {
 		return err
 	}
@@ -59,7 +59,7 @@ func (p *program) EmitResult(ctx context.Context, result *lineResult, r *stream.
 }
 
 // Buffers implements pool.Results by storing the outputs and the error of each record in its buffer.
-type Buffers []*lineResult
+type Buffers []*Buffer
 
 // To returns the emitter for the outputs of record i.
 func (bs Buffers) To(i int) stream.Emitter { return bs[i] }
@@ -73,7 +73,7 @@ func (bs Buffers) Nack(i int, err error) { bs[i].err = err }
 type stderrCollector struct{ stderr proc.StderrLines }
 
 // newStderrCollector returns a collector with the same size limit as the program's output records.
-func (p *program) newStderrCollector() stderrCollector {
+func (p *Role) newStderrCollector() stderrCollector {
 	return stderrCollector{proc.StderrLines{Limit: p.MaxOutput}}
 }
 

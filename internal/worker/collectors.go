@@ -27,9 +27,9 @@ type responseCollector struct {
 }
 
 // collect sends r to a process of the pool and returns the record's error. The response replaces c.text.
-func (c *responseCollector) collect(ctx context.Context, h *poolHandler, r stream.Record) error {
+func (c *responseCollector) collect(ctx context.Context, h *Handler4, r stream.Record) error {
 	c.text = nil
-	return h.handleOne(ctx, r, c)
+	return h.HandleOne(ctx, r, c)
 }
 
 // Emit appends a copy of the body to c.text.
@@ -40,7 +40,7 @@ func (c *responseCollector) Emit(_ context.Context, out stream.Out) error {
 
 // holdForCheck returns a pool.Results that buffers the results for records, in place of b. Once the records are complete,
 // release checks their responses, and passes the outputs or the error of each to b.
-func (h *poolHandler) holdForCheck(ctx context.Context, records []stream.Record, b pool.Results) (held pool.Results, release func()) {
+func (h *Handler4) holdForCheck(ctx context.Context, records []stream.Record, b pool.Results) (held pool.Results, release func()) {
 	results := make(heldResults, len(records))
 	for i := range results {
 		results[i] = h.NewBuffer()
@@ -54,21 +54,21 @@ func (h *poolHandler) holdForCheck(ctx context.Context, records []stream.Record,
 	}
 }
 
-func (h *poolHandler) emitIfAccepted(ctx context.Context, r *stream.Record, result *lineResult, em stream.Emitter) error {
+func (h *Handler4) emitIfAccepted(ctx context.Context, r *stream.Record, result *Buffer, em stream.Emitter) error {
 	switch {
 	case result.err != nil:
 		return result.err
 	case ctx.Err() != nil: // The record may never have reached a process.
 		return context.Cause(ctx)
 	}
-	if err := h.checker.checkOutputs(ctx, r, result.outs); err != nil {
+	if err := h.Checker.checkOutputs(ctx, r, result.outs); err != nil {
 		return err
 	}
 	return h.EmitResult(ctx, result, r, em)
 }
 
 // heldResults implements pool.Results by buffering the outputs and the error of each record.
-type heldResults []lineResult
+type heldResults []Buffer
 
 func (rs heldResults) To(i int) stream.Emitter { return &rs[i] }
 

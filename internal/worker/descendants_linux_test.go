@@ -11,9 +11,9 @@ import (
 func TestCancelEndsAnOrphanWithoutEnvironment(t *testing.T) {
 	const marked = `while grep -q '^Max file locks *unlimited' /proc/$$/limits; do :; done; `
 	ctx, cancel := context.WithCancel(t.Context())
-	w, done := runWatched(t, ctx, "exec 3>$WATCH; "+marked+"(env -i "+detachedCommand()+" &); sleep 600", &fakeEmitter{})
-	w.readLine(t)
+	w, done := runWatched(t, ctx, "exec 3>$WATCH; "+marked+"(env -i "+detachedCommand()+" &); sleep 600", &Emitter{})
+	w.ReadLine(t)
 	cancel()
 	<-done
-	w.awaitExit(t)
+	w.AwaitExit(t)
 }

@@ -36,34 +36,34 @@ func TestCancelEndsAllDescendants(t *testing.T) {
 	for name, sh := range detachingScripts() {
 		t.Run(name, func(t *testing.T) {
 			ctx, cancel := context.WithCancel(t.Context())
-			w, done := runWatched(t, ctx, "exec 3>$WATCH; "+sh, &fakeEmitter{})
-			w.readLine(t)
+			w, done := runWatched(t, ctx, "exec 3>$WATCH; "+sh, &Emitter{})
+			w.ReadLine(t)
 			cancel()
 			<-done
-			w.awaitExit(t)
+			w.AwaitExit(t)
 		})
 	}
 }
 
 // Every kind of role kills a program's leftover descendants when the program fails, and when it ran for a job.
 func TestNothingOutlivesAFailureOrAJob(t *testing.T) {
-	job := makeRecord("")
+	job := Record("")
 	job.Header = map[string]string{"weir-job": "one"}
 	each := func(r stream.Record) func(workerconfig.Config) {
 		return func(cfg workerconfig.Config) {
 			p, ctx := newTestProgram(t, cfg)
-			_ = p.HandleOne(ctx, r, &fakeEmitter{})
+			_ = p.HandleOne(ctx, r, &Emitter{})
 		}
 	}
 	for name, tc := range map[string]struct {
 		exit int
 		run  func(workerconfig.Config)
 	}{
-		"each":  {3, each(makeRecord(""))},
+		"each":  {3, each(Record(""))},
 		"a job": {0, each(job)},
 		"line": {3, func(cfg workerconfig.Config) {
 			l, ctx := startLine(t, cfg)
-			_ = l.handleOne(ctx, makeRecord(""), &fakeEmitter{})
+			_ = l.HandleOne(ctx, Record(""), &Emitter{})
 		}},
 		"sink": {0, func(cfg workerconfig.Config) {
 			s, _ := NewSink(cfg)
@@ -75,25 +75,25 @@ func TestNothingOutlivesAFailureOrAJob(t *testing.T) {
 		}},
 		"whole": {3, func(cfg workerconfig.Config) { run, _ := Reads(cfg); _ = run(t.Context(), os.Stdin, os.Stdout) }},
 	} {
-		w, up := newExitWatcher(t), newExitWatcher(t)
+		w, up := NewExitWatcher(t), NewExitWatcher(t)
 		done := make(chan struct{})
 		go func() {
 			defer close(done)
-			tc.run(workerconfig.Config{Sh: fmt.Sprintf("exec 4>%s; (%s 3>%s &); read -r up <%[3]s; echo $up >&4; exit %d", w.path, detachedCommand(), up.path, tc.exit)})
+			tc.run(workerconfig.Config{Sh: fmt.Sprintf("exec 4>%s; (%s 3>%s &); read -r up <%[3]s; echo $up >&4; exit %d", w.Path, detachedCommand(), up.Path, tc.exit)})
 		}()
-		if got := w.readLine(t); got != "up" {
+		if got := w.ReadLine(t); got != "up" {
 			t.Errorf("%s: the runaway said %q", name, got)
 		}
 		<-done
-		w.awaitExit(t)
+		w.AwaitExit(t)
 	}
 }
 
 // Cancelling one run does not affect the descendants of other runs, or processes that weir did not start.
 func TestOnlyItsOwnDescendantsAreKilled(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
-	w, done := runWatched(t, ctx, "exec 3>$WATCH; echo up >&3; sleep 600", &fakeEmitter{})
-	w.readLine(t)
+	w, done := runWatched(t, ctx, "exec 3>$WATCH; echo up >&3; sleep 600", &Emitter{})
+	w.ReadLine(t)
 	other := exec.Command("cat")
 	in, _ := other.StdinPipe()
 	out, _ := other.StdoutPipe()
@@ -102,20 +102,20 @@ func TestOnlyItsOwnDescendantsAreKilled(t *testing.T) {
 	}
 	defer other.Wait()
 	defer in.Close()
-	request, response := newExitWatcher(t), newExitWatcher(t)
-	p, running := newTestProgram(t, workerconfig.Config{Sh: fmt.Sprintf("(exec 3>%s; echo up >&3; cat %s >&3) >/dev/null 2>&1 &", response.path, request.path)})
-	if err := p.HandleOne(running, makeRecord(""), &fakeEmitter{}); err != nil {
+	request, response := NewExitWatcher(t), NewExitWatcher(t)
+	p, running := newTestProgram(t, workerconfig.Config{Sh: fmt.Sprintf("(exec 3>%s; echo up >&3; cat %s >&3) >/dev/null 2>&1 &", response.Path, request.Path)})
+	if err := p.HandleOne(running, Record(""), &Emitter{}); err != nil {
 		t.Fatal(err)
 	}
-	response.readLine(t)
+	response.ReadLine(t)
 	cancel()
 	<-done
 	_, _ = io.WriteString(in, "here\n")
 	if got, err := bufio.NewReader(out).ReadString('\n'); got != "here\n" {
 		t.Errorf("another process says %q, %v", got, err)
 	}
-	go os.WriteFile(request.path, []byte("here\n"), 0) // returns when the daemon reads
-	if got := response.readLine(t); got != "here" {
+	go os.WriteFile(request.Path, []byte("here\n"), 0) // returns when the daemon reads
+	if got := response.ReadLine(t); got != "here" {
 		t.Errorf("the daemon of another run says %q", got)
 	}
 }
@@ -136,7 +136,7 @@ func TestLeftoverDaemonDoesNotTriggerDeadline(t *testing.T) {
 	}
 	stop := cmd.StartWatchdog(time.Millisecond, func() int64 { return 0 }, func(err error) { t.Errorf("it has exited, and: %v", err) })
 	defer stop()
-	if err := <-done; !strings.Contains(errText(err), "WaitDelay") {
+	if err := <-done; !strings.Contains(ErrText(err), "WaitDelay") {
 		t.Errorf("the wait ended with %v", err)
 	}
 }

@@ -52,11 +52,11 @@ func NewProgramSplitter(cfg workerconfig.Config) (*Splitter, error) {
 // restoresNumbers reports whether a merge must undo the rounding of numbers to doubles.
 func (d *Splitter) restoresNumbers() bool { return d.keepsDigits == nil || !d.keepsDigits() }
 
-// withDocuments wraps handle so that it is called once for each JSON object in a record, and so that its responses are
+// Wrap wraps handle so that it is called once for each JSON object in a record, and so that its responses are
 // merged into that object if d asks for it. A record may contain several objects, or none. An invalid document or
 // response fails the record with a stream.Poison. If d is nil, records are arbitrary text and handle is returned
 // unchanged.
-func (d *Splitter) withDocuments(handle recordFunc) recordFunc {
+func (d *Splitter) Wrap(handle Func0) Func0 {
 	if d == nil {
 		return handle
 	}
@@ -110,12 +110,12 @@ func (d *Splitter) withDocuments(handle recordFunc) recordFunc {
 
 // EachRequest calls collect with the request for each document of r, or with r itself if d is nil. It emits nothing.
 func (d *Splitter) EachRequest(ctx context.Context, r stream.Record, collect func(request stream.Record) error) error {
-	return d.withDocuments(func(_ context.Context, r stream.Record, _ stream.Emitter) error { return collect(r) })(ctx, r, discard{})
+	return d.Wrap(func(_ context.Context, r stream.Record, _ stream.Emitter) error { return collect(r) })(ctx, r, discard{})
 }
 
 // EmitResults emits the outputs of r. next returns the result of each request, in the order of EachRequest.
-func (d *Splitter) EmitResults(ctx context.Context, p *program, r stream.Record, em stream.Emitter, next func() *lineResult) error {
-	return d.withDocuments(func(ctx context.Context, r stream.Record, em stream.Emitter) error {
+func (d *Splitter) EmitResults(ctx context.Context, p *Role, r stream.Record, em stream.Emitter, next func() *Buffer) error {
+	return d.Wrap(func(ctx context.Context, r stream.Record, em stream.Emitter) error {
 		return p.EmitResult(ctx, next(), &r, em)
 	})(ctx, r, em)
 }

@@ -48,14 +48,14 @@ func (d *Splitter) requestForLine(ctx context.Context, line stream.Record) (requ
 	return request, err
 }
 
-// mergeLineResult replaces the responses to one line of a block by the line's outputs. d may be nil.
-func (d *Splitter) mergeLineResult(ctx context.Context, p *program, line stream.Record, result *lineResult) {
+// MergeLine replaces the responses to one line of a block by the line's outputs. d may be nil.
+func (d *Splitter) MergeLine(ctx context.Context, p *Role, line stream.Record, result *Buffer) {
 	if d == nil || result.err != nil {
 		return
 	}
-	responses := lineResult{outs: result.outs}
-	*result = lineResult{stderrCollector: result.stderrCollector}
-	result.err = d.withDocuments(func(ctx context.Context, _ stream.Record, em stream.Emitter) error {
+	responses := Buffer{outs: result.outs}
+	*result = Buffer{stderrCollector: result.stderrCollector}
+	result.err = d.Wrap(func(ctx context.Context, _ stream.Record, em stream.Emitter) error {
 		return responses.emitTo(ctx, em)
 	})(ctx, line, result)
 	for _, out := range result.outs {
@@ -65,7 +65,7 @@ func (d *Splitter) mergeLineResult(ctx context.Context, p *program, line stream.
 	}
 }
 
-func mergedTooLargeError(p *program) error {
+func mergedTooLargeError(p *Role) error {
 	return stream.Poison(fmt.Errorf("the merged document has more than %d bytes: raise record-max", p.MaxOutput-1))
 }
 
@@ -107,13 +107,13 @@ func (bs documentBlocks) Nack(i int, err error) { bs[i].err = err }
 
 // blockMerger builds the requests of a role's blocks, and merges their responses.
 type blockMerger struct {
-	*program
+	*Role
 	document *Splitter
 }
 
 // SendBlocks passes the requests for blocks of documents to submit, and emits the merged blocks to results. It checks each
 // response by the key accept, so submit must not.
-func (d *Splitter) SendBlocks(ctx context.Context, p *program, records []stream.Record, results pool.Results, submit groupFunc) error {
+func (d *Splitter) SendBlocks(ctx context.Context, p *Role, records []stream.Record, results pool.Results, submit SendFunc) error {
 	h := blockMerger{p, d}
 	blocks := make(documentBlocks, len(records))
 	requests := pool.Subset{Parent: blocks}
@@ -223,7 +223,7 @@ func (h blockMerger) mergeResponse(ctx context.Context, b *documentBlock, index 
 	if string(response) == function.DroppedResult || string(response) == function.NoResult {
 		response = nil
 	}
-	if err := h.checker.CheckOne(ctx, response); err != nil {
+	if err := h.Checker.CheckOne(ctx, response); err != nil {
 		return err
 	}
 	b.documents.KeepsResponseDigits = d.Merge && !d.restoresNumbers()
@@ -240,10 +240,10 @@ func (h blockMerger) mergeResponse(ctx context.Context, b *documentBlock, index 
 	case d.Under == "" && b.response.TryAddMembers(response):
 		b.output = b.documents.AppendMerged(b.output, index, &b.response)
 	default:
-		return stream.Poison(fmt.Errorf("role %s gave no JSON object: %.80q", h.role, response))
+		return stream.Poison(fmt.Errorf("role %s gave no JSON object: %.80q", h.RoleName, response))
 	}
 	if len(b.output)-start >= h.MaxOutput {
-		return mergedTooLargeError(h.program)
+		return mergedTooLargeError(h.Role)
 	}
 	b.output = append(b.output, '\n')
 	return nil

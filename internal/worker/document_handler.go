@@ -33,17 +33,17 @@ const slowDocumentThreshold = time.Millisecond
 // exactly one document in groups, so that the program does not have to wait for weir after each response.
 type documentGroups struct {
 	config   *Splitter
-	fallback recordFunc // handles records that are not exactly one document on one line
+	fallback Func0 // handles records that are not exactly one document on one line
 }
 
-func newDocumentGroups(h *poolHandler, cfg workerconfig.Config, docs *Splitter) documentGroups {
+func newDocumentGroups(h *Handler4, cfg workerconfig.Config, docs *Splitter) documentGroups {
 	// withTombstoneBypass forwards Kafka messages without a value unchanged, if cfg.Tombstones is set.
-	// withJournaledDocuments splits any other record into documents, and sends those that the output journal lacks.
-	return documentGroups{docs, withTombstoneBypass(cfg.Tombstones, docs.withJournaledDocuments(h.handleOne))}
+	// WrapJournaled splits any other record into documents, and sends those that the output journal lacks.
+	return documentGroups{docs, withTombstoneBypass(cfg.Tombstones, docs.WrapJournaled(h.HandleOne))}
 }
 
 // addOrHandle adds record i of b to g. If it cannot, it sends the group, and then handles the record by itself.
-func (d documentGroups) addOrHandle(ctx context.Context, g *recordGroup, b *stream.Batch, i int, send groupFunc) {
+func (d documentGroups) addOrHandle(ctx context.Context, g *Group, b *stream.Batch, i int, send SendFunc) {
 	if g.tryAdd(ctx, i) {
 		return
 	}
@@ -61,15 +61,15 @@ type frameDocumentHandler struct {
 }
 
 func newFrameDocumentHandler(h *frameHandler, cfg workerconfig.Config, docs *Splitter) *frameDocumentHandler {
-	return &frameDocumentHandler{h, newDocumentGroups(h.poolHandler, cfg, docs), frameBlockHandler{h, docs}}
+	return &frameDocumentHandler{h, newDocumentGroups(h.Handler4, cfg, docs), frameBlockHandler{h, docs}}
 }
 
 // Handle sends the documents of b to the program in order.
 func (h *frameDocumentHandler) Handle(ctx context.Context, b *stream.Batch) error {
 	h.beginBatch(b)
-	g := newRecordGroup(b, h.documents.config)
-	defer g.returnToPool()
-	send := h.handle
+	g := NewGroup(b, h.documents.config)
+	defer g.Release()
+	send := h.HandleRecords
 	for i := 0; i < len(b.Records); {
 		blocks := pool.Subset{Parent: b}
 		for ; i < len(b.Records) && h.documents.config.isBlock(&b.Records[i]); i++ {
@@ -94,7 +94,7 @@ func (h *frameDocumentHandler) Handle(ctx context.Context, b *stream.Batch) erro
 // lineDocumentHandler is the handler of documents in mode line. Responses are matched to documents only by their order, and
 // one failure invalidates the entire group. Groups are therefore kept short, and are avoided after a failure.
 type lineDocumentHandler struct {
-	*poolHandler
+	*Handler4
 	protocol           *line.Protocol
 	documents          documentGroups
 	nanosPerDocument   atomic.Int64 // time per document in the last group; 0 if unknown
@@ -105,14 +105,14 @@ type lineDocumentHandler struct {
 }
 
 func newLineDocumentHandler(h *lineHandler, cfg workerconfig.Config, docs *Splitter) *lineDocumentHandler {
-	return &lineDocumentHandler{poolHandler: h.poolHandler, protocol: h.protocol, documents: newDocumentGroups(h.poolHandler, cfg, docs)}
+	return &lineDocumentHandler{Handler4: h.Handler4, protocol: h.protocol, documents: newDocumentGroups(h.Handler4, cfg, docs)}
 }
 
 // Handle sends the documents of b to the program in order.
 func (h *lineDocumentHandler) Handle(ctx context.Context, b *stream.Batch) error {
 	h.beginBatch(b)
-	g := newRecordGroup(b, h.documents.config)
-	defer g.returnToPool()
+	g := NewGroup(b, h.documents.config)
+	defer g.Release()
 	send := func(ctx context.Context, records []stream.Record, _ pool.Results) error {
 		return h.sendLineGroup(ctx, records, g)
 	}
@@ -137,7 +137,7 @@ func (h *lineDocumentHandler) Handle(ctx context.Context, b *stream.Batch) error
 // recent failure, and for a document that was in a failed group. It holds permanently once the program has printed too
 // many or too few responses: the program might omit one and add another, which the count for a group would not reveal.
 func (h *lineDocumentHandler) mustSendAlone(r *stream.Record) bool {
-	return h.calls.NonIdempotent || h.hadCountMismatch.Load() || h.sendAloneRemaining.Load() > 0 || h.inFailedGroup.Contains(r.ID)
+	return h.Tracker.NonIdempotent || h.HadCountMismatch.Load() || h.sendAloneRemaining.Load() > 0 || h.inFailedGroup.Contains(r.ID)
 }
 
 // isGroupFull reports whether a group with this many documents should be sent without adding another. The program
@@ -150,9 +150,9 @@ func isGroupFull(documents int, perDoc time.Duration, blocksOnStdin bool) bool {
 // sendLineGroup sends a group to a program in "mode: line". If one of several documents fails, the culprit is unknown.
 // An invalid response may even be a surplus line that has shifted all the others. Every document is therefore retried
 // alone, without using up an attempt.
-func (h *lineDocumentHandler) sendLineGroup(ctx context.Context, records []stream.Record, g *recordGroup) error {
+func (h *lineDocumentHandler) sendLineGroup(ctx context.Context, records []stream.Record, g *Group) error {
 	startedAt := time.Now()
-	err := h.handle(ctx, records, g)
+	err := h.HandleRecords(ctx, records, g)
 	h.nanosPerDocument.Store(int64(time.Since(startedAt))/int64(len(records)) + 1) // +1, because 0 means unknown
 	var firstErr error
 	for i := range records {
@@ -176,7 +176,7 @@ func (h *lineDocumentHandler) sendLineGroup(ctx context.Context, records []strea
 		h.inFailedGroup.Add(records[i].ID)
 		if _, isFatal := errors.AsType[*stream.ConfigError](err); !isFatal {
 			g.Nack(i, retryErr)
-			h.calls.WarnOfRerun(ctx)
+			h.Tracker.WarnOfRerun(ctx)
 		}
 	}
 	return nil

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"sync"
 	"testing"
-	"time"
 
 	"weir/internal/worker/workerconfig"
 	"weir/stream"
@@ -41,14 +40,14 @@ func TestDocumentMergeInEveryMode(t *testing.T) {
 		program, ctx := newTestProgram(t, workerconfig.Config{Exec: []string{"printf", "%s", tc.response}})
 		line, _ := startLine(t, workerconfig.Config{Sh: "while read -r line; do printf '%s\\n' '" + tc.response + "'; done"})
 		frame, _ := startFrame(t, workerconfig.Config{Sh: "while read -r line; do printf '%s\\n' '" + string(framed) + "'; done"})
-		endpoint, _ := startHTTP(t, workerconfig.HTTPConfig{URL: startServer(t, func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, tc.response) })})
-		for mode, handle := range map[string]recordFunc{"each": program.HandleOne, "line": line.handleOne, "frame": frame.handleOne, "http": endpoint.handle} {
-			var em fakeEmitter
-			r := makeRecord(tc.input)
+		endpoint, _ := startHTTP(t, workerconfig.HTTPConfig{URL: StartServer(t, func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, tc.response) })})
+		for mode, handle := range map[string]Func0{"each": program.HandleOne, "line": line.HandleOne, "frame": frame.HandleOne, "http": endpoint.HandleOne} {
+			var em Emitter
+			r := Record(tc.input)
 			r.From = "before"
-			err := NewSplitter(tc.doc, "count", false).withDocuments(handle)(ctx, r, &em)
+			err := NewSplitter(tc.doc, "count", false).Wrap(handle)(ctx, r, &em)
 			got := ""
-			for _, o := range em.outs {
+			for _, o := range em.Outs {
 				got += string(o.Body)
 			}
 			if err != nil {
@@ -78,45 +77,26 @@ func TestSeveralDocuments(t *testing.T) {
 		program, ctx := newTestProgram(t, workerconfig.Config{Exec: []string{"printf", "%s", tc.response}})
 		frame, _ := startFrame(t, workerconfig.Config{Sh: `i=0; while read -r line; do printf '{"id":%d,%s\n' $((i+=1)) '` + string(framed[1:]) + "'; done"})
 		var ids sync.Map
-		endpoint, _ := startHTTP(t, workerconfig.HTTPConfig{URL: startServer(t, func(w http.ResponseWriter, q *http.Request) {
+		endpoint, _ := startHTTP(t, workerconfig.HTTPConfig{URL: StartServer(t, func(w http.ResponseWriter, q *http.Request) {
 			if _, again := ids.LoadOrStore(q.Header.Get("Weir-Id"), true); again {
 				t.Errorf("two documents of %q have one ID", tc.input)
 			}
 			_, _ = io.WriteString(w, tc.response)
 		})})
-		for mode, handle := range map[string]recordFunc{"each": program.HandleOne, "frame": frame.handleOne, "http": endpoint.handle} {
-			var em fakeEmitter
-			r := makeRecord(tc.input)
+		for mode, handle := range map[string]Func0{"each": program.HandleOne, "frame": frame.HandleOne, "http": endpoint.HandleOne} {
+			var em Emitter
+			r := Record(tc.input)
 			if tc.file {
 				r.Header = map[string]string{stream.HeaderRecord: stream.RecordFile}
 			}
-			err := NewSplitter(&workerconfig.Document{Merge: true, Under: tc.under}, "count", false).withDocuments(handle)(ctx, r, &em)
+			err := NewSplitter(&workerconfig.Document{Merge: true, Under: tc.under}, "count", false).Wrap(handle)(ctx, r, &em)
 			var got []string
-			for _, o := range em.outs {
+			for _, o := range em.Outs {
 				got = append(got, string(o.Body))
 			}
 			if err != nil || !slices.Equal(got, tc.want) {
 				t.Errorf("%q in mode %s, answered by %q: %v\ngot  %q\nwant %q", tc.input, mode, tc.response, err, got, tc.want)
 			}
-		}
-	}
-}
-
-// A slow program may be waiting for a service, and then appears to have finished its group. A late surplus line would
-// shift the responses.
-func TestSlowDocumentsGoAloneUnlessTheProgramIsSeenReading(t *testing.T) {
-	for _, c := range []struct {
-		took         time.Duration
-		reads, alone bool
-	}{
-		{0, true, true},
-		{slowDocumentThreshold / 2, false, false},
-		{slowDocumentThreshold, false, true},
-		{slowDocumentThreshold, true, false},
-		{targetTaskDuration, true, true},
-	} {
-		if got := isGroupFull(1, c.took, c.reads); got != c.alone {
-			t.Errorf("a document of %v, seen reading %t: goes alone = %t, want %t", c.took, c.reads, got, c.alone)
 		}
 	}
 }

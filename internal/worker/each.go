@@ -28,10 +28,10 @@ const headerJob = "weir-job"
 
 func belongsToJob(r stream.Record) bool { return r.Header[headerJob] != "" }
 
-// runner starts the processes of a role that has no pool. It is safe for concurrent use.
-type runner struct {
-	*program
-	files              *fileProgram  // nil if the role takes documents
+// Runner starts the processes of a role that has no pool. It is safe for concurrent use.
+type Runner struct {
+	*Role
+	files              *Files        // nil if the role takes documents
 	hasDefaultDeadline bool          // the role sets no deadline
 	logsAllStderr      bool          // Config.LogAllStderr
 	processSlots       chan struct{} // semaphore with one slot for each concurrent process
@@ -44,11 +44,11 @@ type runner struct {
 	stderrTails   sync.Pool // of *proc.Tail
 }
 
-// newRunner returns the runner of a program.
-func newRunner(role *program, cfg workerconfig.Config) *runner {
-	p := &runner{program: role, hasDefaultDeadline: cfg.Deadline == 0, logsAllStderr: cfg.LogAllStderr, processSlots: make(chan struct{}, role.Procs)}
+// NewRunner returns the runner of a program.
+func NewRunner(role *Role, cfg workerconfig.Config) *Runner {
+	p := &Runner{Role: role, hasDefaultDeadline: cfg.Deadline == 0, logsAllStderr: cfg.LogAllStderr, processSlots: make(chan struct{}, role.Procs)}
 	if cfg.Document == nil {
-		p.files = newFileProgram(role, cfg)
+		p.files = New1(role, cfg)
 	}
 	p.stdoutBuffers.New = func() any { return new(stdoutBuffer) }
 	p.stderrTails.New = func() any { return new(proc.Tail) }
@@ -58,23 +58,23 @@ func newRunner(role *program, cfg workerconfig.Config) *runner {
 // eachHandler is the handler of mode each.
 type eachHandler struct {
 	stream.Handler
-	*runner
+	*Runner
 }
 
-// newEachHandler returns the handler of mode each. docs may be nil.
-func newEachHandler(role *program, cfg workerconfig.Config, docs *Splitter) stream.Handler {
-	p := newRunner(role, cfg)
-	return &eachHandler{stream.Each(withTombstoneBypass(cfg.Tombstones, docs.withJournaledDocuments(p.HandleOne))), p}
+// NewHandler2 returns the handler of mode each. docs may be nil.
+func NewHandler2(role *Role, cfg workerconfig.Config, docs *Splitter) stream.Handler {
+	p := NewRunner(role, cfg)
+	return &eachHandler{stream.Each(withTombstoneBypass(cfg.Tombstones, docs.WrapJournaled(p.HandleOne))), p}
 }
 
 // ConsumesFileRefs implements fileref.Consumer.
 func (h *eachHandler) ConsumesFileRefs() bool { return h.files != nil }
 
 // Hungry reports whether the handler is waiting for input: another process could start immediately.
-func (p *runner) Hungry() bool { return len(p.processSlots) < cap(p.processSlots) }
+func (p *Runner) Hungry() bool { return len(p.processSlots) < cap(p.processSlots) }
 
 // HandleOne runs the program for one record, and emits its outputs once it has succeeded.
-func (p *runner) HandleOne(ctx context.Context, r stream.Record, em stream.Emitter) error {
+func (p *Runner) HandleOne(ctx context.Context, r stream.Record, em stream.Emitter) error {
 	if !p.files.AreNeeded(ctx, &r) {
 		return p.handle(ctx, r, em)
 	}
@@ -106,7 +106,7 @@ func (p *runner) HandleOne(ctx context.Context, r stream.Record, em stream.Emitt
 
 // handle implements mode each without files on disk: it starts a process for one record, feeds it the body, and emits what it prints. If a
 // block of several lines fails permanently, it is bisected so that only the bad lines become dead letters.
-func (p *runner) handle(ctx context.Context, r stream.Record, em stream.Emitter) error {
+func (p *Runner) handle(ctx context.Context, r stream.Record, em stream.Emitter) error {
 	if err := wait.Acquire(ctx, p.processSlots); err != nil {
 		return err
 	}
@@ -121,7 +121,7 @@ func (p *runner) handle(ctx context.Context, r stream.Record, em stream.Emitter)
 	stderr := proc.StderrLines{Limit: p.maxPrintedBytes(&r)}
 	err := p.runProcess(ctx, &r, r.Body, p.Deadline, out, &stderr)
 	if lines := bytes.Count(r.Body, newline) + 1; lines > 1 && !r.IsIndivisible() && p.isPermanentFailure(ctx, err, r.Attempt) {
-		b := bisector{joiner: p.NewJoiner(&r, em), prog: p, record: &r, stdout: out, stderr: &stderr}
+		b := bisector{joiner: p.NewJoiner(&r, em), runner: p, record: &r, stdout: out, stderr: &stderr}
 		err = b.run(ctx, err, lines, releaseSlot)
 	} else {
 		releaseSlot()
@@ -142,7 +142,7 @@ func (p *runner) handle(ctx context.Context, r stream.Record, em stream.Emitter)
 }
 
 // recycle returns a buffer to the pool, unless it has grown too large.
-func (p *runner) recycle(out *stdoutBuffer) {
+func (p *Runner) recycle(out *stdoutBuffer) {
 	if out.resetForReuse(p.BlockMax()) {
 		p.stdoutBuffers.Put(out)
 	}
@@ -160,13 +160,13 @@ func (e stderrError) StderrLines() []byte { return e.lines }
 
 // runInSlot runs one process to completion on body, which is r's body or a slice of it. It leaves the process's output
 // in out, and its stderr lines in stderr. slot is the value of WEIR_SLOT.
-func (p *runner) runInSlot(ctx context.Context, slot int, r *stream.Record, body []byte, deadline time.Duration, out *stdoutBuffer, stderr *proc.StderrLines) error {
+func (p *Runner) runInSlot(ctx context.Context, slot int, r *stream.Record, body []byte, deadline time.Duration, out *stdoutBuffer, stderr *proc.StderrLines) error {
 	ctx, kill := context.WithCancelCause(ctx)
 	defer kill(nil)
 	tail := p.stderrTails.Get().(*proc.Tail)
 	defer p.stderrTails.Put(tail)
 	tail.Prepare(p.StderrLog, stderr.Add)
-	tail.File = fileNameOf(r)
+	tail.File = NameOf(r)
 
 	// The enlargement of pipe buffers is limited across processes. The lease is the permission for this one.
 	out.lease = pipes.Take()
@@ -196,11 +196,11 @@ func (p *runner) runInSlot(ctx context.Context, slot int, r *stream.Record, body
 	}
 	// Count each line, or the file, as one call in the role's statistics. A run on a slice of the body is part of a
 	// bisection, so its calls count as repeats.
-	p.calls.Add(r, calls.Needed(r, body), len(body) < len(r.Body))
+	p.Tracker.Add(r, calls.Needed(r, body), len(body) < len(r.Body))
 	if tail.File != "" {
 		defer largefile.ScopeOf(ctx).MarkRunning(tail.File)()
 	}
-	var cpu *cpuProgress
+	var cpu *CPUProgress
 	if p.hasDefaultDeadline && (r.IsFile() || out.files != nil) {
 		cpu = newCPUProgress(cmd.Tree.Usage)
 	}
@@ -211,7 +211,7 @@ func (p *runner) runInSlot(ctx context.Context, slot int, r *stream.Record, body
 	stop()
 	tail.Flush()
 	if p.ExitedOK(cmd.ProcessState) || out.overflowed {
-		p.calls.MarkCarriedOut(r)
+		p.Tracker.MarkCarriedOut(r)
 	}
 	if ctx.Err() != nil {
 		return fmt.Errorf("run %s: %w", p.Name, context.Cause(ctx))
@@ -223,7 +223,7 @@ func (p *runner) runInSlot(ctx context.Context, slot int, r *stream.Record, body
 		return p.OutputLimitError()
 	}
 	if err = p.classifyExit(cmd.ProcessState, err, out, tail); err == nil {
-		return p.checker.check(ctx, r, body, out.buf)
+		return p.Checker.check(ctx, r, body, out.buf)
 	}
 	// If the process failed after it may have begun work, mark the error so that no other node runs the record again.
 	return cmd.MarkIfStarted(err)
@@ -232,7 +232,7 @@ func (p *runner) runInSlot(ctx context.Context, slot int, r *stream.Record, body
 // classifyExit translates the exit of a process that ran for one record into that record's result. nil acks the record,
 // a stream.Poison makes it a dead letter immediately, and most other errors count as a failed attempt. waitErr is the
 // result of exec.Cmd.Wait.
-func (p *runner) classifyExit(ps *os.ProcessState, waitErr error, out *stdoutBuffer, tail *proc.Tail) error {
+func (p *Runner) classifyExit(ps *os.ProcessState, waitErr error, out *stdoutBuffer, tail *proc.Tail) error {
 	if out.overflowed {
 		return p.OutputLimitError()
 	}

@@ -9,9 +9,9 @@ const (
 	maxBusyTime = 24 * time.Hour
 )
 
-// cpuProgress counts CPU time as progress, because a program may compute for hours on a file before it writes anything. A role
+// CPUProgress counts CPU time as progress, because a program may compute for hours on a file before it writes anything. A role
 // that sets a deadline does without, and can so still catch an endless loop early.
-type cpuProgress struct {
+type CPUProgress struct {
 	usage                func() (processes int, cpuTime time.Duration)
 	startedAt, sampledAt time.Time
 	cpuTime              time.Duration // at sampledAt
@@ -19,12 +19,12 @@ type cpuProgress struct {
 }
 
 // newCPUProgress starts to watch the CPU time that usage returns.
-func newCPUProgress(usage func() (int, time.Duration)) *cpuProgress {
-	return &cpuProgress{usage: usage, startedAt: time.Now(), sampledAt: time.Now()}
+func newCPUProgress(usage func() (int, time.Duration)) *CPUProgress {
+	return &CPUProgress{usage: usage, startedAt: time.Now(), sampledAt: time.Now()}
 }
 
 // sample returns a number that has grown if the program was busy since the previous call. c may be nil.
-func (c *cpuProgress) sample() int64 {
+func (c *CPUProgress) sample() int64 {
 	if c == nil {
 		return 0
 	}

@@ -32,7 +32,7 @@ type outputEntry struct {
 }
 
 // emitOutputs emits what a successful process has produced.
-func (run *fileRun) emitOutputs(ctx context.Context, stdout []byte, em stream.Emitter) error {
+func (run *Run) emitOutputs(ctx context.Context, stdout []byte, em stream.Emitter) error {
 	r := run.record
 	if run.outputDir != "" {
 		return run.emitOutputDir(ctx, em)
@@ -44,7 +44,7 @@ func (run *fileRun) emitOutputs(ctx context.Context, stdout []byte, em stream.Em
 	}
 	switch {
 	case !r.IsFile():
-		return run.prog.emitLines(ctx, stdout, r, em)
+		return run.files.emitLines(ctx, stdout, r, em)
 	case run.spilled.Path == "":
 		return em.Emit(ctx, stream.Out{Body: stdout, Key: r.Key, Header: r.Header})
 	}
@@ -58,7 +58,7 @@ func (run *fileRun) emitOutputs(ctx context.Context, stdout []byte, em stream.Em
 }
 
 // publish returns references to outputs above record-max.
-func (run *fileRun) publish(ctx context.Context, em stream.Emitter, outputs []largefile.Output) (refs []fileref.Ref, err error) {
+func (run *Run) publish(ctx context.Context, em stream.Emitter, outputs []largefile.Output) (refs []fileref.Ref, err error) {
 	if len(outputs) == 0 {
 		return nil, nil
 	}
@@ -68,23 +68,23 @@ func (run *fileRun) publish(ctx context.Context, em stream.Emitter, outputs []la
 		err = stream.Poison(errors.New("this role cannot send it"))
 	}
 	if stream.IsPoison(err) {
-		err = fmt.Errorf("%s: an output exceeds record-max: %w", run.prog.Name, err)
+		err = fmt.Errorf("%s: an output exceeds record-max: %w", run.files.Name, err)
 	}
 	return refs, err
 }
 
 // emitOutputDir emits each file in $WEIR_OUTPUT. It checks all of them first, so that a failure leaves nothing downstream.
-func (run *fileRun) emitOutputDir(ctx context.Context, em stream.Emitter) error {
-	entries, err := listOutputDir(run.outputDir, int64(run.prog.maxFileBytes()))
+func (run *Run) emitOutputDir(ctx context.Context, em stream.Emitter) error {
+	entries, err := listOutputDir(run.outputDir, int64(run.files.maxFileBytes()))
 	if err != nil {
-		return stream.Poison(fmt.Errorf("%s: %w", run.prog.Name, err))
+		return stream.Poison(fmt.Errorf("%s: %w", run.files.Name, err))
 	}
 	if len(entries) == 0 {
 		if err := run.checkForDiscardedWork(ctx); err != nil {
 			return err
 		}
-		run.prog.noOutputWarning.Do(func() {
-			run.prog.StderrLog.Log.Warn("a program with output: files has succeeded without any output: write its results into $WEIR_OUTPUT",
+		run.files.noOutputWarning.Do(func() {
+			run.files.StderrLog.Log.Warn("a program with output: files has succeeded without any output: write its results into $WEIR_OUTPUT",
 				"input", cmp.Or(fileref.Describe(run.record.Header), "a line"))
 		})
 	}

@@ -21,9 +21,9 @@ import (
 
 var errFilesNeedNode = &stream.ConfigError{Err: errors.New("input: path and output: files work only in a node")}
 
-// fileProgram is a program in mode each that has no documents, or a function, and so can work on files of any size.
-type fileProgram struct {
-	*program
+// Files is a program in mode each that has no documents, or a function, and so can work on files of any size.
+type Files struct {
+	*Role
 	inputPath, outputFiles bool
 	hasDefaultDeadline     bool            // the role sets no deadline
 	needsTextPaths         bool            // paths travel in JSON, so they must be UTF-8
@@ -32,17 +32,17 @@ type fileProgram struct {
 	buffersOutput          bool // accept or remember needs stdout in memory
 }
 
-// newFileProgram returns the files of a role.
-func newFileProgram(p *program, cfg workerconfig.Config) *fileProgram {
-	return &fileProgram{
-		program: p, inputPath: cfg.InputPath, outputFiles: cfg.OutputFiles, stdoutLog: &proc.OutputLog{Log: p.StderrLog.Log, Name: "stdout"},
+// New1 returns the files of a role.
+func New1(p *Role, cfg workerconfig.Config) *Files {
+	return &Files{
+		Role: p, inputPath: cfg.InputPath, outputFiles: cfg.OutputFiles, stdoutLog: &proc.OutputLog{Log: p.StderrLog.Log, Name: "stdout"},
 		needsTextPaths: cfg.Function != nil, hasDefaultDeadline: cfg.Deadline == 0, buffersOutput: cfg.Accept != "" || cfg.Remember != nil,
 	}
 }
 
-// fileRun holds the files for one record. One goroutine at a time uses it, except for its method progress.
-type fileRun struct {
-	prog      *fileProgram
+// Run holds the files for one record. One goroutine at a time uses it, except for its method progress.
+type Run struct {
+	files     *Files
 	scope     *largefile.Scope
 	record    *stream.Record
 	workspace *largefile.Workspace // nil until it is needed
@@ -59,15 +59,15 @@ type fileRun struct {
 	spillErr   error
 }
 
-// AreNeeded reports whether a process for r needs a fileRun. p may be nil.
-func (p *fileProgram) AreNeeded(ctx context.Context, r *stream.Record) bool {
+// AreNeeded reports whether a process for r needs a Run. p may be nil.
+func (p *Files) AreNeeded(ctx context.Context, r *stream.Record) bool {
 	return p != nil && (p.inputPath || p.outputFiles || r.IsFile() && largefile.ScopeOf(ctx) != nil)
 }
 
 // Begin fetches the content of r, and waits until the large outputs of fewer than maxBacklog runs are unread. It changes the
 // headers of r to those that its outputs inherit. The caller must close the result.
-func (p *fileProgram) Begin(ctx context.Context, r *stream.Record, maxBacklog int) (*fileRun, error) {
-	run := &fileRun{prog: p, scope: largefile.ScopeOf(ctx), record: r}
+func (p *Files) Begin(ctx context.Context, r *stream.Record, maxBacklog int) (*Run, error) {
+	run := &Run{files: p, scope: largefile.ScopeOf(ctx), record: r}
 	if run.scope == nil {
 		return nil, errFilesNeedNode
 	}
@@ -83,7 +83,7 @@ func (p *fileProgram) Begin(ctx context.Context, r *stream.Record, maxBacklog in
 }
 
 // prepareInput gets the record's content. Outputs inherit the record's headers, so it removes those that describe the content.
-func (run *fileRun) prepareInput(ctx context.Context) error {
+func (run *Run) prepareInput(ctx context.Context) error {
 	r := run.record
 	if fileref.In(r.Header) {
 		run.refHeader = r.Header
@@ -93,28 +93,28 @@ func (run *fileRun) prepareInput(ctx context.Context) error {
 	delete(r.Header, fileref.Header)
 	delete(r.Header, fileref.HeaderAttributes)
 	dir, name := path.Split(r.Header[fileref.HeaderName])
-	if dir != "" && run.prog.outputFiles { // An earlier role has put the input into a subdirectory, where the outputs belong too.
+	if dir != "" && run.files.outputFiles { // An earlier role has put the input into a subdirectory, where the outputs belong too.
 		r.Header[fileref.HeaderDir], r.Header[fileref.HeaderName] = path.Join(r.Header[fileref.HeaderDir], dir), name
 	}
 	return run.openInput(ctx)
 }
 
 // openInput fetches the content of a reference, unless it is open already.
-func (run *fileRun) openInput(ctx context.Context) (err error) {
+func (run *Run) openInput(ctx context.Context) (err error) {
 	if run.refHeader != nil && run.input == nil {
 		run.input, err = run.scope.Open(ctx, run.refHeader)
 	}
 	return err
 }
 
-func (run *fileRun) closeInput() {
+func (run *Run) closeInput() {
 	if run.input != nil {
 		run.input.Close()
 		run.input = nil
 	}
 }
 
-func (run *fileRun) ensureWorkspace(ctx context.Context) (err error) {
+func (run *Run) ensureWorkspace(ctx context.Context) (err error) {
 	if run.workspace == nil {
 		run.workspace, err = run.scope.NewWorkspace(ctx)
 	}
@@ -122,7 +122,7 @@ func (run *fileRun) ensureWorkspace(ctx context.Context) (err error) {
 }
 
 // attach connects a process that is about to start to the files. A record may get a second process. run may be nil.
-func (run *fileRun) attach(ctx context.Context, cmd *proc.Process, lease *pipes.Lease) error {
+func (run *Run) attach(ctx context.Context, cmd *proc.Process, lease *pipes.Lease) error {
 	if run == nil {
 		return nil
 	}
@@ -130,30 +130,30 @@ func (run *fileRun) attach(ctx context.Context, cmd *proc.Process, lease *pipes.
 		return err
 	}
 	switch {
-	case run.prog.inputPath:
+	case run.files.inputPath:
 		cmd.Stdin, cmd.Env = nil, append(cmd.Env, "WEIR_INPUT="+run.inputCopy.Path)
-		cmd.MayHaveStartedWork = run.prog.Attempts == 1
+		cmd.MayHaveStartedWork = run.files.Attempts == 1
 	case run.input != nil:
 		if err := run.feedStdin(ctx, cmd, lease); err != nil {
 			return err
 		}
 	}
 	run.spilled, run.spillErr = largefile.Output{}, nil
-	if !run.prog.outputFiles {
+	if !run.files.outputFiles {
 		return nil
 	}
-	run.stdoutTail.Prepare(run.prog.stdoutLog, func([]byte) {})
-	run.stdoutTail.File = fileNameOf(run.record)
+	run.stdoutTail.Prepare(run.files.stdoutLog, func([]byte) {})
+	run.stdoutTail.File = NameOf(run.record)
 	cmd.Stdout, cmd.Env = &run.stdoutTail, append(cmd.Env, "WEIR_OUTPUT="+run.outputDir)
 	return nil
 }
 
 // createFiles creates the copy of the input and the directory for the outputs, where the role has them.
-func (run *fileRun) createFiles(ctx context.Context) (err error) {
-	if run.prog.inputPath {
+func (run *Run) createFiles(ctx context.Context) (err error) {
+	if run.files.inputPath {
 		err = run.placeInput(ctx)
 	}
-	if err != nil || !run.prog.outputFiles {
+	if err != nil || !run.files.outputFiles {
 		return err
 	}
 	if err := run.ensureWorkspace(ctx); err != nil {
@@ -163,8 +163,8 @@ func (run *fileRun) createFiles(ctx context.Context) (err error) {
 	return cmp.Or(err, run.workspace.CheckSpace(false))
 }
 
-// fileNameOf names the file of a record in the log and the status. It returns "" for a record of lines.
-func fileNameOf(r *stream.Record) string {
+// NameOf names the file of a record in the log and the status. It returns "" for a record of lines.
+func NameOf(r *stream.Record) string {
 	if !r.IsFile() {
 		return ""
 	}
@@ -172,14 +172,14 @@ func fileNameOf(r *stream.Record) string {
 }
 
 // maxFileBytes returns the size of the largest file that fits into a record.
-func (p *fileProgram) maxFileBytes() int { return p.MaxOutput - len(newline) }
+func (p *Files) maxFileBytes() int { return p.MaxOutput - len(newline) }
 
 // Spill returns a function that stores a stdout of more than limit bytes on disk, or nil if that is not possible. run may be nil.
-func (run *fileRun) Spill(ctx context.Context) (limit int, spill func(io.Reader) error) {
-	if run == nil || run.prog.outputFiles || !run.record.IsFile() || run.prog.buffersOutput {
+func (run *Run) Spill(ctx context.Context) (limit int, spill func(io.Reader) error) {
+	if run == nil || run.files.outputFiles || !run.record.IsFile() || run.files.buffersOutput {
 		return 0, nil
 	}
-	return run.prog.maxFileBytes(), func(content io.Reader) error {
+	return run.files.maxFileBytes(), func(content io.Reader) error {
 		if run.spillErr = run.ensureWorkspace(ctx); run.spillErr == nil {
 			run.spilled, run.spillErr = run.workspace.WriteOutput(ctx, content)
 		}
@@ -188,7 +188,7 @@ func (run *fileRun) Spill(ctx context.Context) (limit int, spill func(io.Reader)
 }
 
 // progress returns a number that changes while the process reads its stdin or writes output files. run may be nil.
-func (run *fileRun) progress(cmd *proc.Process) (sum int64) {
+func (run *Run) progress(cmd *proc.Process) (sum int64) {
 	if run == nil {
 		return 0
 	}
@@ -203,7 +203,7 @@ func (run *fileRun) progress(cmd *proc.Process) (sum int64) {
 
 // finish is called when the process has exited. It returns an error if the input or the scratch disk has failed, whatever
 // the exit code says. run may be nil.
-func (run *fileRun) finish(cmd *proc.Process, stderr *proc.Tail) error {
+func (run *Run) finish(cmd *proc.Process, stderr *proc.Tail) error {
 	if run == nil {
 		return nil
 	}
@@ -221,7 +221,7 @@ func reportsFullDisk(message string) bool {
 }
 
 // close removes the files of the run.
-func (run *fileRun) close() {
+func (run *Run) close() {
 	run.closeInput()
 	if run.workspace != nil {
 		run.workspace.Close()

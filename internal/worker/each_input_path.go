@@ -27,13 +27,13 @@ const (
 )
 
 // placeInput creates $WEIR_INPUT.
-func (run *fileRun) placeInput(ctx context.Context) (err error) {
+func (run *Run) placeInput(ctx context.Context) (err error) {
 	r := run.record
 	_, name := path.Split(r.Header[fileref.HeaderName])
 	if name == "" || name == "." || name == ".." || len(name) > maxInputNameBytes || strings.ContainsRune(name, 0) {
 		name = defaultInputName
 	}
-	if run.prog.needsTextPaths {
+	if run.files.needsTextPaths {
 		name = strings.ToValidUTF8(name, "_")
 	}
 	body := r.Body
@@ -53,21 +53,21 @@ func (run *fileRun) placeInput(ctx context.Context) (err error) {
 
 // checkForDiscardedWork is called if a program has succeeded without output. It fails if the result seems to be in the
 // directory of $WEIR_INPUT, which is about to be deleted.
-func (run *fileRun) checkForDiscardedWork(ctx context.Context) error {
+func (run *Run) checkForDiscardedWork(ctx context.Context) error {
 	if run.inputCopy == nil {
 		return nil
 	}
 	work, err := run.inputCopy.FindWork(ctx)
 	if err != nil {
-		return fmt.Errorf("%s: check $WEIR_INPUT for changes: %w", run.prog.Name, err)
+		return fmt.Errorf("%s: check $WEIR_INPUT for changes: %w", run.files.Name, err)
 	} else if work == "" {
 		return nil
 	}
 	remedy := "move the result into $WEIR_OUTPUT"
-	if !run.prog.outputFiles {
+	if !run.files.outputFiles {
 		remedy = "print the result, or set output: files and " + remedy
 	}
-	return stream.Poison(fmt.Errorf("%s has %s, a temporary copy, but gave no output: %s", run.prog.Name, work, remedy))
+	return stream.Poison(fmt.Errorf("%s has %s, a temporary copy, but gave no output: %s", run.files.Name, work, remedy))
 }
 
 // stdinFeed writes a large file to the stdin of one process. It stops early if the file changes. Its fields belong to the
@@ -81,7 +81,7 @@ type stdinFeed struct {
 
 // feedStdin connects a process that is about to start to the input. The first chunk is read beforehand, so that a program
 // that ignores stdin may change the original immediately.
-func (run *fileRun) feedStdin(ctx context.Context, cmd *proc.Process, lease *pipes.Lease) error {
+func (run *Run) feedStdin(ctx context.Context, cmd *proc.Process, lease *pipes.Lease) error {
 	feed := &stdinFeed{content: run.input.NewReader(ctx), chunk: make([]byte, stdinChunkBytes)}
 	feed.readChunk()
 	run.stdinFeed, cmd.WatchesStdin = feed, true

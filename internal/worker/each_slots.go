@@ -97,7 +97,7 @@ func (s *slotNumbers) isBroken(number int) bool {
 
 // runProcess is runInSlot for any free slot. If that slot seems broken and another works, a failure does not count, and
 // the process is run again there.
-func (p *runner) runProcess(ctx context.Context, r *stream.Record, body []byte, deadline time.Duration, out *stdoutBuffer, stderr *proc.StderrLines) error {
+func (p *Runner) runProcess(ctx context.Context, r *stream.Record, body []byte, deadline time.Duration, out *stdoutBuffer, stderr *proc.StderrLines) error {
 	runAndRelease := func(slot int) error {
 		defer p.slotNumbers.release(slot)
 		err := p.runInSlot(ctx, slot, r, body, deadline, out, stderr)
@@ -105,7 +105,7 @@ func (p *runner) runProcess(ctx context.Context, r *stream.Record, body []byte, 
 			p.slotNumbers.recordOutcome(slot, r.ID, err)
 		}
 		if _, stopsRun := errors.AsType[*stream.ConfigError](err); err != nil && !stopsRun && calls.Needed(r, body) > 1 {
-			p.calls.WarnOfRerun(ctx)
+			p.Tracker.WarnOfRerun(ctx)
 		}
 		return err
 	}

@@ -15,13 +15,13 @@ func TestSlotsOfModeEach(t *testing.T) {
 	t.Parallel()
 	p, ctx := newTestProgram(t, workerconfig.Config{Procs: 2, Dir: t.TempDir(),
 		Sh: `touch slot$WEIR_SLOT; until [ -e slot0 -a -e slot1 ]; do sleep 0.01; done; echo $WEIR_SLOT`})
-	var em fakeEmitter
+	var em Emitter
 	var group sync.WaitGroup
 	for range 6 {
-		group.Go(func() { _ = p.handle(ctx, makeRecord("a"), &em) })
+		group.Go(func() { _ = p.handle(ctx, Record("a"), &em) })
 	}
 	group.Wait()
-	if got := formatOutputs(&em); len(em.outs) != 6 || strings.Trim(got, `"01`) != "" {
+	if got := Format(&em); len(em.Outs) != 6 || strings.Trim(got, `"01`) != "" {
 		t.Errorf("got %s", got)
 	}
 }
@@ -30,8 +30,8 @@ func TestSlotsOfModeEach(t *testing.T) {
 func TestBrokenSlotOfModeEachStopsCostingAttempts(t *testing.T) {
 	t.Parallel()
 	p, ctx := newTestProgram(t, workerconfig.Config{Procs: 2, Sh: `[ $WEIR_SLOT = 0 ] && cat`})
-	var em fakeEmitter
-	r := makeRecord("a")
+	var em Emitter
+	r := Record("a")
 	if err := p.handle(ctx, r, &em); err != nil {
 		t.Fatal(err)
 	}

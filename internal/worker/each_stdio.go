@@ -96,7 +96,7 @@ type stdoutBuffer struct {
 	overflowed bool   // the program exceeded limit
 	readErr    error  // set if the pipe was closed on our side before EOF
 
-	files *fileRun // connects the process to files on disk; nil for plain text
+	files *Run // connects the process to files on disk; nil for plain text
 	// spill, if not nil, consumes an output that exceeds limit. The program is killed only if spill fails.
 	spill func(io.Reader) error
 
@@ -196,7 +196,7 @@ const normalBlockBytes = 512 << 10
 // maxPrintedBytes returns how much a process that was started for r, or for a chunk of r, may print before it is
 // killed. Normally that is one record. The default record limit, 1 MiB, is twice the size of a normal block, so the
 // output for a large block may also be twice the block's size.
-func (p *runner) maxPrintedBytes(r *stream.Record) int {
+func (p *Runner) maxPrintedBytes(r *stream.Record) int {
 	if p.BlockMax() == 0 || r.IsFile() || len(r.Body) <= normalBlockBytes {
 		return p.MaxOutput
 	}

@@ -13,15 +13,15 @@ const preparedPerCall = 2
 
 // fileFunctionHandler is the handler of a function that works on files.
 type fileFunctionHandler struct {
-	*poolHandler
-	files                 *fileProgram
+	*Handler4
+	files                 *Files
 	inputPath, tombstones bool          // as in Config
 	prepared              chan struct{} // semaphore for the records that have files on the scratch disk
 }
 
-func newFileFunctionHandler(p *program, cfg workerconfig.Config) *fileFunctionHandler {
+func newFileFunctionHandler(p *Role, cfg workerconfig.Config) *fileFunctionHandler {
 	limit := max(cfg.Capacity, preparedPerCall*p.Procs*max(cfg.Function.Threads, 1))
-	return &fileFunctionHandler{newFrameHandler(p, cfg).poolHandler, newFileProgram(p, cfg), cfg.InputPath, cfg.Tombstones, make(chan struct{}, limit)}
+	return &fileFunctionHandler{newFrameHandler(p, cfg).Handler4, New1(p, cfg), cfg.InputPath, cfg.Tombstones, make(chan struct{}, limit)}
 }
 
 // ConsumesFileRefs implements fileref.Consumer. Without a path, the function gets the content in its frame.
@@ -41,5 +41,5 @@ func (h *fileFunctionHandler) handleFile(ctx context.Context, r stream.Record, e
 	if err := stream.Sleep(ctx, 0); err != nil { // fails if the role has halted
 		return err
 	}
-	return h.files.CallFunction(ctx, r, em, cap(h.prepared), h.handleOne)
+	return h.files.CallFunction(ctx, r, em, cap(h.prepared), h.HandleOne)
 }

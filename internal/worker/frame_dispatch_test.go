@@ -27,7 +27,7 @@ type gatedProgram struct {
 
 func startGated(t *testing.T, cfg workerconfig.Config) *gatedProgram {
 	cfg.Dir = t.TempDir()
-	cfg.Sh += frameScript(`body=${line##*:\"}; body=${body%%\"*}; : >began-$body
+	cfg.Sh += FrameScript(`body=${line##*:\"}; body=${body%%\"*}; : >began-$body
 		case $body in slow*) until [ -e release ]; do sleep 0.01; done;; esac
 		echo "{\"id\":$id,\"body\":\"$WEIR_SLOT\",\"done\":true}"`)
 	pool, ctx := startFrame(t, cfg)
@@ -37,10 +37,10 @@ func startGated(t *testing.T, cfg workerconfig.Config) *gatedProgram {
 }
 
 // submitAsync submits records in the background. The result is valid after release.
-func (g *gatedProgram) submitAsync(ctx context.Context, bodies ...string) *fakeBatch {
-	b := newFakeBatch(len(bodies))
+func (g *gatedProgram) submitAsync(ctx context.Context, bodies ...string) *Results {
+	b := NewResults(len(bodies))
 	g.calls.Go(func() {
-		if err := g.handle(ctx, makeRecords(bodies...), b); err != nil {
+		if err := g.HandleRecords(ctx, Records(bodies...), b); err != nil {
 			b.Nack(len(bodies)-1, err)
 		}
 	})
@@ -70,10 +70,10 @@ func (g *gatedProgram) await(what string, isTrue func() bool) {
 	}
 }
 
-func handleOrFail(t *testing.T, ctx context.Context, pool *frameHandler, records []stream.Record) *fakeBatch {
+func handleOrFail(t *testing.T, ctx context.Context, pool *frameHandler, records []stream.Record) *Results {
 	t.Helper()
-	b := newFakeBatch(len(records))
-	if err := pool.handle(ctx, records, b); err != nil {
+	b := NewResults(len(records))
+	if err := pool.HandleRecords(ctx, records, b); err != nil {
 		t.Fatal(err)
 	}
 	return b
@@ -84,10 +84,10 @@ func TestIdleProcessGetsTheRecord(t *testing.T) {
 	g := startGated(t, workerconfig.Config{Procs: 2})
 	g.submitAsync(g.ctx, "slow")
 	g.await("the slow call has begun", func() bool { return g.began() == 1 })
-	for _, body := range seq(20) {
+	for _, body := range Seq(20) {
 		g.await("both want a task", func() bool { return g.pool.SlotsWantingTasks() == 2 })
-		if b := handleOrFail(t, g.ctx, g.frameHandler, makeRecords(body)); len(b.nacks) > 0 {
-			t.Fatalf("record %s waited behind the slow one: %s", body, b.summary())
+		if b := handleOrFail(t, g.ctx, g.frameHandler, Records(body)); len(b.Nacks) > 0 {
+			t.Fatalf("record %s waited behind the slow one: %s", body, b.Summary())
 		}
 	}
 }
@@ -126,10 +126,10 @@ func TestWaitingRecordsAreWithdrawn(t *testing.T) {
 			})
 			cancel()
 			g.release()
-			if g.began() != tc.want || int(g.Calls().Made) != tc.want || !errors.Is(b.nacks[4], context.Canceled) {
-				t.Errorf("%d calls began and %d were counted, want %d: %s", g.began(), g.Calls().Made, tc.want, b.summary())
+			if g.began() != tc.want || int(g.Calls().Made) != tc.want || !errors.Is(b.Nacks[4], context.Canceled) {
+				t.Errorf("%d calls began and %d were counted, want %d: %s", g.began(), g.Calls().Made, tc.want, b.Summary())
 			}
-			if got := handleOrFail(t, g.ctx, g.frameHandler, makeRecords("e")).summary(); got != `"0"` {
+			if got := handleOrFail(t, g.ctx, g.frameHandler, Records("e")).Summary(); got != `"0"` {
 				t.Errorf("the next record: got %s", got)
 			}
 		})
@@ -137,7 +137,7 @@ func TestWaitingRecordsAreWithdrawn(t *testing.T) {
 }
 
 // gatherScript responds only when it has read $WANT records.
-var gatherScript = frameScript(`set -- "$@" $id
+var gatherScript = FrameScript(`set -- "$@" $id
 	if [ $# = $WANT ]; then for id; do echo "{\"id\":$id,\"done\":true}"; done; set --; fi`)
 
 func TestGatheringProgramFillsItsWindow(t *testing.T) {
@@ -154,13 +154,13 @@ func TestGatheringProgramFillsItsWindow(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			tc.cfg.Sh, tc.cfg.Env = gatherScript, []string{"WANT=" + strconv.Itoa(tc.records)}
 			pool, ctx := startFrame(t, tc.cfg)
-			records := makeRecords(seq(tc.records)...)
+			records := Records(Seq(tc.records)...)
 			for i := range records {
 				records[i].Attempt = tc.attempt
 			}
 			for range 2 {
-				if b := handleOrFail(t, ctx, pool, records); len(b.nacks) > 0 {
-					t.Fatalf("%d records failed, the first with %v", len(b.nacks), b.nacks[0])
+				if b := handleOrFail(t, ctx, pool, records); len(b.Nacks) > 0 {
+					t.Fatalf("%d records failed, the first with %v", len(b.Nacks), b.Nacks[0])
 				}
 			}
 		})
@@ -171,16 +171,16 @@ func TestGatheringProgramFillsItsWindow(t *testing.T) {
 func TestSharedCrashUsesNoLastAttempt(t *testing.T) {
 	t.Parallel()
 	pool, ctx := startFrame(t, workerconfig.Config{Dir: t.TempDir(), Sh: `if mkdir first; then read -r a; read -r b; exit 3; fi 2>&-; ` +
-		frameScript(`case $line in *bad*) exit 3;; esac; echo "{\"id\":$id,\"done\":true}"`)})
-	records := makeRecords("bad", "good")
+		FrameScript(`case $line in *bad*) exit 3;; esac; echo "{\"id\":$id,\"done\":true}"`)})
+	records := Records("bad", "good")
 	for i := range records {
 		records[i].ID.Seq, records[i].Attempt = uint64(i), stream.AttemptsDefault
 	}
-	if b := handleOrFail(t, ctx, pool, records); !stream.IsDeferred(b.nacks[0]) || !stream.IsDeferred(b.nacks[1]) {
-		t.Fatalf("got %s, want both deferred", b.summary())
+	if b := handleOrFail(t, ctx, pool, records); !stream.IsDeferred(b.Nacks[0]) || !stream.IsDeferred(b.Nacks[1]) {
+		t.Fatalf("got %s, want both deferred", b.Summary())
 	}
-	if b := handleOrFail(t, ctx, pool, records); len(b.nacks) != 1 || b.nacks[0] == nil || stream.IsDeferred(b.nacks[0]) {
-		t.Errorf("got %s, want only the first to fail for good", b.summary())
+	if b := handleOrFail(t, ctx, pool, records); len(b.Nacks) != 1 || b.Nacks[0] == nil || stream.IsDeferred(b.Nacks[0]) {
+		t.Errorf("got %s, want only the first to fail for good", b.Summary())
 	}
 }
 
@@ -207,8 +207,8 @@ func TestFunctionGetsWhatItCanStart(t *testing.T) {
 			g.await("the calls have begun", func() bool { return g.began() == tc.want })
 			cancel()
 			g.release()
-			if g.began() != tc.want || len(b.nacks) != 3-tc.want || g.IsSequential() != (tc.want == 1) {
-				t.Errorf("%d calls began, want %d; sequential: %v; %s", g.began(), tc.want, g.IsSequential(), b.summary())
+			if g.began() != tc.want || len(b.Nacks) != 3-tc.want || g.IsSequential() != (tc.want == 1) {
+				t.Errorf("%d calls began, want %d; sequential: %v; %s", g.began(), tc.want, g.IsSequential(), b.Summary())
 			}
 		})
 	}

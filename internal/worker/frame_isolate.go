@@ -28,14 +28,14 @@ func (h frameBlockHandler) handle(ctx context.Context, records []stream.Record, 
 	}
 	var batchErr error
 	if h.document != nil {
-		batchErr = h.document.SendBlocks(ctx, h.program, records, results, h.submit)
+		batchErr = h.document.SendBlocks(ctx, h.Role, records, results, h.submit)
 	} else {
-		batchErr = h.poolHandler.handle(ctx, records, results)
+		batchErr = h.Handler4.HandleRecords(ctx, records, results)
 	}
 	for i, result := range results {
 		r, err := &records[i], result.err
 		if err != nil && err != errNeedsSingleLines && hasIndependentLines(r) {
-			h.calls.WarnOfRerun(ctx)
+			h.Tracker.WarnOfRerun(ctx)
 		}
 		if !result.hasOutput && h.isPermanentFailure(ctx, err, r.Attempt) && hasIndependentLines(r) {
 			err = h.handleLineByLine(ctx, r, b.To(i))
@@ -62,16 +62,16 @@ func (h frameBlockHandler) handleLineByLine(ctx context.Context, r *stream.Recor
 		request := line
 		request.Body, result.err = h.document.requestForLine(ctx, line)
 		if result.err == nil && (request.Body != nil || h.document == nil) {
-			result.err = h.handleOne(ctx, request, &result)
+			result.err = h.HandleOne(ctx, request, &result)
 		}
-		if h.document.mergeLineResult(ctx, h.program, line, &result); result.err == nil {
+		if h.document.MergeLine(ctx, h.Role, line, &result); result.err == nil {
 			joiner.passLines(ctx, line.Body)
 		}
-		if err := joiner.addLineResult(ctx, &line, number, &result, true); err != nil { // true: outputs are not joined
+		if err := joiner.AddLine(ctx, &line, number, &result, true); err != nil { // true: outputs are not joined
 			return err
 		}
 	}
-	joiner.em = em
+	joiner.Emitter = em
 	if err := joiner.finish(ctx); err != nil {
 		return err
 	}

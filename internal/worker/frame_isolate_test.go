@@ -9,7 +9,7 @@ import (
 )
 
 func TestFailedFrameBlockIsRetriedLineByLine(t *testing.T) {
-	pool, ctx := startFrame(t, workerconfig.Config{Sh: frameScript(`case $line in
+	pool, ctx := startFrame(t, workerconfig.Config{Sh: FrameScript(`case $line in
 		*partial*) echo '{"id":'$id',"body":"first"}'; echo '{"id":'$id',"error":"no","poison":true}';;
 		*poison*) echo '{"id":'$id',"error":"no","poison":true}';;
 		*fail*) echo '{"id":'$id',"error":"no"}';;
@@ -27,11 +27,11 @@ func TestFailedFrameBlockIsRetriedLineByLine(t *testing.T) {
 		{"a\npartial", 1, `"first"`, true},
 		{"[\n\"poison\"]", 1, "", true},
 	} {
-		records, b := makeRecords(tc.body), newFakeBatch(1)
+		records, b := Records(tc.body), NewResults(1)
 		records[0].Attempt, records[0].Header = tc.attempt, document.Mark(records[0].Body, nil, "")
 		err := frameBlockHandler{frameHandler: pool}.handle(ctx, records, b)
-		if got := formatOutputs(&b.emitters[0]); err != nil || got != tc.want || (b.nacks[0] != nil) != tc.isNacked {
-			t.Errorf("%+v: got %s, nack %v, error %v", tc, got, b.nacks[0], err)
+		if got := Format(&b.Emitters[0]); err != nil || got != tc.want || (b.Nacks[0] != nil) != tc.isNacked {
+			t.Errorf("%+v: got %s, nack %v, error %v", tc, got, b.Nacks[0], err)
 		}
 	}
 }

@@ -27,9 +27,9 @@ func TestFrameTeardown(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			var log bytes.Buffer
-			pool, ctx := startFrame(t, workerconfig.Config{Dir: t.TempDir(), Log: newLineLogger(&log), Deadline: tc.deadline,
-				Sh: frameScript(`echo "{\"id\":$id,\"done\":true}"`) + "; " + tc.sh})
-			handleOrFail(t, ctx, pool, makeRecords("a"))
+			pool, ctx := startFrame(t, workerconfig.Config{Dir: t.TempDir(), Log: NewLineLogger(&log), Deadline: tc.deadline,
+				Sh: FrameScript(`echo "{\"id\":$id,\"done\":true}"`) + "; " + tc.sh})
+			handleOrFail(t, ctx, pool, Records("a"))
 			if err := pool.Audit(ctx); err != nil {
 				t.Fatal(err)
 			}
@@ -46,14 +46,14 @@ func TestFrameTeardown(t *testing.T) {
 func TestStoppedRoleAwaitsTeardown(t *testing.T) {
 	t.Parallel()
 	cfg := workerconfig.Config{Frame: true, Procs: 1, Dir: t.TempDir(),
-		Sh: frameScript(`echo "{\"id\":$id,\"done\":true}"`) + "; exec >&-; sleep 0.3; : >saved"}
+		Sh: FrameScript(`echo "{\"id\":$id,\"done\":true}"`) + "; exec >&-; sleep 0.3; : >saved"}
 	p, ctx := NewRole(t, cfg)
 	p.GracePeriod = 50 * time.Millisecond
 	pool := newFrameHandler(p, cfg)
 	ctx, stop := context.WithCancel(ctx)
 	go func() { // Run returns only after stop.
 		defer stop()
-		_ = pool.handle(ctx, makeRecords("a"), newFakeBatch(1)) // After a failure, nothing is saved.
+		_ = pool.HandleRecords(ctx, Records("a"), NewResults(1)) // After a failure, nothing is saved.
 	}()
 	_ = pool.Run(ctx)
 	if _, err := os.Stat(filepath.Join(pool.Dir, "saved")); err != nil {

@@ -53,14 +53,14 @@ func TestFrameExamples(t *testing.T) {
 			s, ctx := startFrame(t, workerconfig.Config{Exec: []string{path}})
 			in := strings.Split(tc.in, "\n")
 			for range 2 { // the second round reuses the running process
-				b := newFakeBatch(len(in))
-				if err := s.handle(ctx, makeRecords(in...), b); err != nil {
+				b := NewResults(len(in))
+				if err := s.HandleRecords(ctx, Records(in...), b); err != nil {
 					t.Fatal(err)
 				}
-				if got := b.summary(); got != tc.want {
+				if got := b.Summary(); got != tc.want {
 					t.Errorf("got  %s\nwant %s", got, tc.want)
 				}
-				for _, err := range b.nacks {
+				for _, err := range b.Nacks {
 					if stream.ExitCode(err) != 65 {
 						t.Errorf("%v is not poison", err)
 					}
@@ -75,15 +75,15 @@ func TestFrameEnvelope(t *testing.T) {
 	s, ctx := startFrame(t, workerconfig.Config{Sh: `read -r line; printf '{"id":1,"body64":"%s"}\n{"id":1,"done":true}\n' $(printf %s "$line" | base64 | tr -d '\n'); ` +
 		`read -r line; printf '{"id":2,"body64":"%s"}\n' $(printf %s "$line" | base64 | tr -d '\n'); ` +
 		`echo '{"id":2,"body":"","key":"k2","header":{"h":"2"},"port":"p"}'; echo '{"id":2}'; echo '{"id":2,"body":"x","done":true}'; cat >/dev/null`})
-	rs := makeRecords("a\n\"b\u2028<", "\xff\x00")
+	rs := Records("a\n\"b\u2028<", "\xff\x00")
 	rs[1].Attempt, rs[1].Key, rs[1].Header = 2, []byte("k"), map[string]string{"h": "1", "path": "\xff"}
-	b := newFakeBatch(2)
-	if err := s.handle(ctx, rs, b); err != nil {
+	b := NewResults(2)
+	if err := s.HandleRecords(ctx, rs, b); err != nil {
 		t.Fatal(err)
 	}
 	var got strings.Builder
-	for i := range b.emitters {
-		for _, o := range b.emitters[i].outs {
+	for i := range b.Emitters {
+		for _, o := range b.Emitters[i].Outs {
 			fmt.Fprintf(&got, "%s %s %s %v\n", o.Body, o.Key, o.Port, o.Header)
 		}
 	}
@@ -103,34 +103,34 @@ func TestFrameParts(t *testing.T) {
 	part := func(role, body string) stream.Record {
 		return stream.Record{From: role, Out: stream.Out{Body: []byte(body)}}
 	}
-	b := newFakeBatch(1)
-	if err := s.handle(ctx, []stream.Record{{Attempt: 1, Parts: []stream.Record{part("a", "x"), part("b", "\xff")}}}, b); err != nil {
+	b := NewResults(1)
+	if err := s.HandleRecords(ctx, []stream.Record{{Attempt: 1, Parts: []stream.Record{part("a", "x"), part("b", "\xff")}}}, b); err != nil {
 		t.Fatal(err)
 	}
 	const want = `{"id":1,"attempt":1,"parts":[{"role":"a","body":"x"},{"role":"b","body64":"/w=="}]}`
-	if outs := b.emitters[0].outs; len(outs) != 1 || string(outs[0].Body) != want {
+	if outs := b.Emitters[0].Outs; len(outs) != 1 || string(outs[0].Body) != want {
 		t.Errorf("got %q, want %s", outs, want)
 	}
 }
 
 // An error response fails only its own record, with the error class that the program chose.
 func TestFrameFailures(t *testing.T) {
-	s, ctx := startFrame(t, workerconfig.Config{Sh: frameScript(`case $line in
+	s, ctx := startFrame(t, workerconfig.Config{Sh: FrameScript(`case $line in
 		*plain*) echo "{\"id\":$id,\"error\":\"oh\"}";;
 		*retry*) echo "{\"id\":$id,\"error\":\"oh\",\"retry\":true}";;
 		*poison*) echo "{\"id\":$id,\"error\":\"oh\",\"poison\":true}";;
 		*) echo "{\"id\":$id,\"done\":true}";; esac`)})
-	b := newFakeBatch(4)
-	if err := s.handle(ctx, makeRecords("plain", "retry", "none", "poison"), b); err != nil {
+	b := NewResults(4)
+	if err := s.HandleRecords(ctx, Records("plain", "retry", "none", "poison"), b); err != nil {
 		t.Fatal(err)
 	}
 	for i, want := range map[int]int{0: 0, 1: 75, 3: 65} {
-		if err := b.nacks[i]; errText(err) != "sh: oh" || stream.ExitCode(err) != want {
+		if err := b.Nacks[i]; ErrText(err) != "sh: oh" || stream.ExitCode(err) != want {
 			t.Errorf("record %d: error %v with code %d, want %d", i, err, stream.ExitCode(err), want)
 		}
 	}
-	if b.nacks[2] != nil {
-		t.Errorf("record 2: error %v", b.nacks[2])
+	if b.Nacks[2] != nil {
+		t.Errorf("record 2: error %v", b.Nacks[2])
 	}
 }
 
@@ -180,36 +180,36 @@ func TestFrameErrors(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
-			w := newExitWatcher(t)
-			cfg := workerconfig.Config{Sh: "exec 3>" + w.path + "; echo up >&3; " + tc.sh}
+			w := NewExitWatcher(t)
+			cfg := workerconfig.Config{Sh: "exec 3>" + w.Path + "; echo up >&3; " + tc.sh}
 			if tc.want == timeoutResult { // in the other cases, a deadline as short as the grace period would race with it
 				cfg.Deadline = 2 * time.Second
 			}
 			s, ctx := startFrame(t, cfg)
-			b := newFakeBatch(2)
+			b := NewResults(2)
 			done := make(chan error, 1)
-			go func() { done <- s.handle(ctx, makeRecords("a", "b"), b) }() // returns when the program exits
-			w.readLine(t)
+			go func() { done <- s.HandleRecords(ctx, Records("a", "b"), b) }() // returns when the program exits
+			w.ReadLine(t)
 			if err := <-done; err != nil {
 				t.Fatal(err)
 			}
-			w.awaitExit(t)
-			if tc.config != errors.As(b.nacks[1], new(*stream.ConfigError)) {
-				t.Errorf("%v: a ConfigError: %v", b.nacks[1], !tc.config)
+			w.AwaitExit(t)
+			if tc.config != errors.As(b.Nacks[1], new(*stream.ConfigError)) {
+				t.Errorf("%v: a ConfigError: %v", b.Nacks[1], !tc.config)
 			}
 			want, both := strings.CutSuffix(tc.want, "~")
 			if both {
 				want += want
 			}
-			if got := b.summary(); got != want {
+			if got := b.Summary(); got != want {
 				t.Errorf("got  %s\nwant %s", got, want)
 			}
 			if !tc.config {
 				return
 			}
-			b = newFakeBatch(1) // must not wait for a process that will never start
-			if err := s.handle(ctx, makeRecords("c"), b); err != nil || !errors.As(b.nacks[0], new(*stream.ConfigError)) {
-				t.Errorf("the next one: %v, %v", err, b.nacks[0])
+			b = NewResults(1) // must not wait for a process that will never start
+			if err := s.HandleRecords(ctx, Records("c"), b); err != nil || !errors.As(b.Nacks[0], new(*stream.ConfigError)) {
+				t.Errorf("the next one: %v, %v", err, b.Nacks[0])
 			}
 		})
 	}
@@ -221,11 +221,11 @@ func TestFrameResponsesInAnyOrder(t *testing.T) {
 	t.Parallel()
 	s, ctx := startFrame(t, workerconfig.Config{Sh: `read a; read b; read c; echo '{"id":3,"body":"c","done":true}'; echo '{"id":1,"body":"a"}'; ` +
 		`echo '{"id":2,"done":true}'; echo '{"id":1,"done":true}'; cat >/dev/null`})
-	b := newFakeBatch(3)
-	if err := s.handle(ctx, makeRecords("a", "b", "c"), b); err != nil {
+	b := NewResults(3)
+	if err := s.HandleRecords(ctx, Records("a", "b", "c"), b); err != nil {
 		t.Fatal(err)
 	}
-	if got := b.summary(); got != `"a""c"` {
+	if got := b.Summary(); got != `"a""c"` {
 		t.Errorf("got %s", got)
 	}
 }
@@ -235,18 +235,18 @@ func TestFrameDeadline(t *testing.T) {
 	tier.In(t, tier.E2E)
 	t.Parallel()
 	for _, tc := range []struct{ name, sh, want string }{
-		{"one after the other", frameScript(`sleep 0.8; echo "{\"id\":$id,\"body\":\"$id\",\"done\":true}"`), `"1""2""3"`},
-		{"slow, with signs", frameScript(`sleep 0.7; echo "{\"id\":$id}"; sleep 0.7; echo "{\"id\":$id}"; sleep 0.7; echo "{\"id\":$id,\"done\":true}"`), ``},
-		{"answers all but one", `read -r a; ` + frameScript(`sleep 0.4; echo "{\"id\":$id,\"body\":\"$id\",\"done\":true}"`) + `; sleep 600`, timeoutResult + `"2""3"`},
+		{"one after the other", FrameScript(`sleep 0.8; echo "{\"id\":$id,\"body\":\"$id\",\"done\":true}"`), `"1""2""3"`},
+		{"slow, with signs", FrameScript(`sleep 0.7; echo "{\"id\":$id}"; sleep 0.7; echo "{\"id\":$id}"; sleep 0.7; echo "{\"id\":$id,\"done\":true}"`), ``},
+		{"answers all but one", `read -r a; ` + FrameScript(`sleep 0.4; echo "{\"id\":$id,\"body\":\"$id\",\"done\":true}"`) + `; sleep 600`, timeoutResult + `"2""3"`},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
 			s, ctx := startFrame(t, workerconfig.Config{Sh: tc.sh, Deadline: 2 * time.Second})
-			b := newFakeBatch(3)
-			if err := s.handle(ctx, makeRecords("a", "b", "c"), b); err != nil {
+			b := NewResults(3)
+			if err := s.HandleRecords(ctx, Records("a", "b", "c"), b); err != nil {
 				t.Fatal(err)
 			}
-			if got := b.summary(); got != tc.want {
+			if got := b.Summary(); got != tc.want {
 				t.Errorf("got  %s\nwant %s", got, tc.want)
 			}
 		})
@@ -257,19 +257,19 @@ func TestFrameDeadline(t *testing.T) {
 func TestFrameDetectsSkippedRecord(t *testing.T) {
 	tier.Slow(t)
 	t.Parallel()
-	s, ctx := startFrame(t, workerconfig.Config{Sh: `read -r a; ` + frameScript(`sleep 0.3; echo "{\"id\":$id,\"done\":true}"`), Deadline: 2 * time.Second})
-	b := newFakeBatch(20)
-	if err := s.handle(ctx, makeRecords(seq(20)...), b); err != nil {
+	s, ctx := startFrame(t, workerconfig.Config{Sh: `read -r a; ` + FrameScript(`sleep 0.3; echo "{\"id\":$id,\"done\":true}"`), Deadline: 2 * time.Second})
+	b := NewResults(20)
+	if err := s.HandleRecords(ctx, Records(Seq(20)...), b); err != nil {
 		t.Fatal(err)
 	}
-	if n := len(b.nacks); n < 2 || n == 20 || b.nacks[0] == nil {
+	if n := len(b.Nacks); n < 2 || n == 20 || b.Nacks[0] == nil {
 		t.Errorf("%d of 20 failed, want some, the first of them", n)
 	}
 }
 
 // backpressuredBatch is a batch whose outputs must wait for credit.
 type backpressuredBatch struct {
-	*fakeBatch
+	*Results
 	creditDelay time.Duration
 }
 
@@ -279,7 +279,7 @@ type backpressuredEmitter struct {
 }
 
 func (b backpressuredBatch) To(i int) stream.Emitter {
-	return backpressuredEmitter{b.fakeBatch.To(i), b.creditDelay}
+	return backpressuredEmitter{b.Results.To(i), b.creditDelay}
 }
 
 func (e backpressuredEmitter) Emit(ctx context.Context, o stream.Out) error {
@@ -295,23 +295,23 @@ func (e backpressuredEmitter) Emit(ctx context.Context, o stream.Out) error {
 func TestDeadlinePausesWhileWaitingForCredit(t *testing.T) {
 	tier.In(t, tier.E2E)
 	t.Parallel()
-	for name, start := range map[string]func() (*poolHandler, context.Context){
-		"line": func() (*poolHandler, context.Context) {
+	for name, start := range map[string]func() (*Handler4, context.Context){
+		"line": func() (*Handler4, context.Context) {
 			l, ctx := startLine(t, workerconfig.Config{Exec: []string{"cat"}, Deadline: time.Second})
 			l.pool.MarkResponded()
-			return l.poolHandler, ctx
+			return l.Handler4, ctx
 		},
-		"frame": func() (*poolHandler, context.Context) {
-			f, ctx := startFrame(t, workerconfig.Config{Sh: frameScript(`echo "{\"id\":$id,\"body\":\"$id\",\"done\":true}"`), Deadline: time.Second})
-			return f.poolHandler, ctx
+		"frame": func() (*Handler4, context.Context) {
+			f, ctx := startFrame(t, workerconfig.Config{Sh: FrameScript(`echo "{\"id\":$id,\"body\":\"$id\",\"done\":true}"`), Deadline: time.Second})
+			return f.Handler4, ctx
 		},
 	} {
 		s, ctx := start()
-		b := backpressuredBatch{newFakeBatch(3), 1700 * time.Millisecond}
-		if err := s.handle(ctx, makeRecords("1", "2", "3"), b); err != nil {
+		b := backpressuredBatch{NewResults(3), 1700 * time.Millisecond}
+		if err := s.HandleRecords(ctx, Records("1", "2", "3"), b); err != nil {
 			t.Fatal(err)
 		}
-		if got := b.summary(); got != `"1""2""3"` {
+		if got := b.Summary(); got != `"1""2""3"` {
 			t.Errorf("%s: got %s", name, got)
 		}
 	}
@@ -321,25 +321,25 @@ func TestDeadlinePausesWhileWaitingForCredit(t *testing.T) {
 func TestFrameRetriesSuspectsAlone(t *testing.T) {
 	t.Parallel()
 	// On the first attempt the program reads one more record before it dies, so that it certainly holds two.
-	s, ctx := startFrame(t, workerconfig.Config{Sh: frameScript(`case $line in *'"attempt":2'*bad*) exit 3;; *bad*) read -r line; exit 3;; esac
+	s, ctx := startFrame(t, workerconfig.Config{Sh: FrameScript(`case $line in *'"attempt":2'*bad*) exit 3;; *bad*) read -r line; exit 3;; esac
 		echo "{\"id\":$id,\"body\":\"$id\",\"done\":true}"`)})
-	rs := makeRecords("a", "bad", "b", "c")
-	b := newFakeBatch(len(rs))
-	if err := s.handle(ctx, rs, b); err != nil {
+	rs := Records("a", "bad", "b", "c")
+	b := NewResults(len(rs))
+	if err := s.HandleRecords(ctx, rs, b); err != nil {
 		t.Fatal(err)
 	}
-	if got := b.summary(); !strings.HasPrefix(got, `"1"!sh: exit 3 `) || len(b.nacks) < 2 {
+	if got := b.Summary(); !strings.HasPrefix(got, `"1"!sh: exit 3 `) || len(b.Nacks) < 2 {
 		t.Fatalf("got %s", got)
 	}
 	for i := range rs {
 		rs[i].Attempt = 2
 	}
-	b = newFakeBatch(len(rs))
-	if err := s.handle(ctx, rs, b); err != nil {
+	b = NewResults(len(rs))
+	if err := s.HandleRecords(ctx, rs, b); err != nil {
 		t.Fatal(err)
 	}
-	if len(b.nacks) != 1 || b.nacks[1] == nil {
-		t.Errorf("again got %s", b.summary())
+	if len(b.Nacks) != 1 || b.Nacks[1] == nil {
+		t.Errorf("again got %s", b.Summary())
 	}
 }
 
@@ -364,14 +364,14 @@ for l in sys.stdin:
 				if g == 0 && n == 1 {
 					in[50] = strings.Repeat("é", stream.RecordBytesMax/2)
 				}
-				b := newFakeBatch(len(in))
-				if err := s.handle(ctx, makeRecords(in...), b); err != nil {
+				b := NewResults(len(in))
+				if err := s.HandleRecords(ctx, Records(in...), b); err != nil {
 					t.Error(err)
 					return
 				}
 				for i, want := range in {
-					if o := b.emitters[i].outs; len(o) != 1 || string(o[0].Body) != want {
-						t.Errorf("record %d of batch %d: %d outputs, error %v", i, n, len(o), b.nacks[i])
+					if o := b.Emitters[i].Outs; len(o) != 1 || string(o[0].Body) != want {
+						t.Errorf("record %d of batch %d: %d outputs, error %v", i, n, len(o), b.Nacks[i])
 						return
 					}
 				}
@@ -385,18 +385,18 @@ for l in sys.stdin:
 func TestPoolStderrGoesWithOldestRecord(t *testing.T) {
 	tier.Slow(t)
 	t.Parallel()
-	frame, fctx := startFrame(t, workerconfig.Config{Sh: frameScript(`echo "on $id" >&2; sleep 0.3; echo "{\"id\":$id,\"body\":\"$id\",\"done\":true}"`)})
+	frame, fctx := startFrame(t, workerconfig.Config{Sh: FrameScript(`echo "on $id" >&2; sleep 0.3; echo "{\"id\":$id,\"body\":\"$id\",\"done\":true}"`)})
 	line, lctx := startLine(t, workerconfig.Config{Sh: `while read x; do echo "on $x" >&2; sleep 0.3; echo "$x"; done`})
-	for name, do := range map[string]func(b *fakeBatch) error{
-		"frame": func(b *fakeBatch) error { return frame.handle(fctx, makeRecords("1", "2"), b) },
-		"line":  func(b *fakeBatch) error { return line.handle(lctx, makeRecords("1", "2"), b) },
+	for name, do := range map[string]func(b *Results) error{
+		"frame": func(b *Results) error { return frame.HandleRecords(fctx, Records("1", "2"), b) },
+		"line":  func(b *Results) error { return line.handle(lctx, Records("1", "2"), b) },
 	} {
-		b := newFakeBatch(2)
-		b.emitters[0].hasErrEdge, b.emitters[1].hasErrEdge = true, true
+		b := NewResults(2)
+		b.Emitters[0].HasErrEdge, b.Emitters[1].HasErrEdge = true, true
 		if err := do(b); err != nil {
 			t.Fatal(err)
 		}
-		got := b.summary() // the second record's stderr may be read before the first response, since they use different pipes
+		got := b.Summary() // the second record's stderr may be read before the first response, since they use different pipes
 		if got != `"1"err"on 1""2"err"on 2"` && got != `"1"err"on 1"err"on 2""2"` {
 			t.Errorf("%s: got %s", name, got)
 		}
@@ -408,11 +408,11 @@ func TestFrameRestartsBackOff(t *testing.T) {
 	tier.Slow(t)
 	t.Parallel()
 	var log bytes.Buffer
-	s, ctx := startFrame(t, workerconfig.Config{Sh: `read -r line; exit 3`, Log: newLineLogger(&log)})
+	s, ctx := startFrame(t, workerconfig.Config{Sh: `read -r line; exit 3`, Log: NewLineLogger(&log)})
 	s.pool.MarkResponded()
 	begin := time.Now()
 	for range 4 {
-		if err := s.handle(ctx, makeRecords("a"), newFakeBatch(1)); err != nil {
+		if err := s.HandleRecords(ctx, Records("a"), NewResults(1)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -434,13 +434,13 @@ func TestFrameRestartsBackOff(t *testing.T) {
 func TestFrameNeverEndsARecord(t *testing.T) {
 	tier.In(t, tier.E2E)
 	t.Parallel()
-	s, ctx := startFrame(t, workerconfig.Config{Sh: frameScript(`echo "{\"id\":$id,\"body\":\"x\"}"`), Deadline: 50 * time.Millisecond})
+	s, ctx := startFrame(t, workerconfig.Config{Sh: FrameScript(`echo "{\"id\":$id,\"body\":\"x\"}"`), Deadline: 50 * time.Millisecond})
 	for kills := 1; ; kills++ {
-		b := newFakeBatch(2)
-		if err := s.handle(ctx, makeRecords("a", "b"), b); err != nil {
+		b := NewResults(2)
+		if err := s.HandleRecords(ctx, Records("a", "b"), b); err != nil {
 			t.Fatalf("after %d kills: %v", kills, err)
 		}
-		if errors.As(b.nacks[0], new(*stream.ConfigError)) {
+		if errors.As(b.Nacks[0], new(*stream.ConfigError)) {
 			return
 		}
 	}

@@ -22,9 +22,9 @@ import (
 	"weir/internal/worker/workerconfig"
 )
 
-// resolveCommand finds the executable of the role, and sets the arguments and the environment of its processes in p,
+// Resolve finds the executable of the role, and sets the arguments and the environment of its processes in p,
 // whose limits must be set already.
-func resolveCommand(p *proc.Program, cfg workerconfig.Config) (err error) {
+func Resolve(p *proc.Program, cfg workerconfig.Config) (err error) {
 	p.Argv, p.Env, p.SlotEnv = cfg.Exec, buildEnv(cfg), slotEnvFunc(cfg)
 	if cfg.Sh != "" && cfg.IgnoresPipeFailures {
 		p.Argv = []string{"/bin/sh", "-c", cfg.Sh}

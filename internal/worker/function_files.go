@@ -17,13 +17,13 @@ import (
 
 // CallFunction creates the files for r, passes r to send with a context that names them, and emits the outputs. maxBacklog is
 // as for Begin.
-func (p *fileProgram) CallFunction(ctx context.Context, r stream.Record, em stream.Emitter, maxBacklog int, send recordFunc) error {
+func (p *Files) CallFunction(ctx context.Context, r stream.Record, em stream.Emitter, maxBacklog int, send Func0) error {
 	run, err := p.Begin(ctx, &r, maxBacklog)
 	if err != nil {
 		return err
 	}
 	defer run.close()
-	call := &functionFiles{fileRun: run, ctx: ctx, markFinished: func() {}}
+	call := &functionFiles{Run: run, ctx: ctx, markFinished: func() {}}
 	if err := call.createFiles(ctx); err != nil {
 		return err
 	}
@@ -50,7 +50,7 @@ func (p *fileProgram) CallFunction(ctx context.Context, r stream.Record, em stre
 
 // functionFiles implements frame.Files for one record.
 type functionFiles struct {
-	*fileRun
+	*Run
 	ctx          context.Context // of the handler
 	wasAttached  bool
 	markFinished func() // removes the file from the role's status
@@ -65,15 +65,15 @@ func (f *functionFiles) Attach(process *proc.Conn) (a frame.Attachment, err erro
 		if err := f.createFiles(f.ctx); err != nil {
 			return a, err
 		}
-	} else if name := fileNameOf(f.record); name != "" {
+	} else if name := NameOf(f.record); name != "" {
 		f.markFinished = f.scope.MarkRunning(name)
 	}
 	f.wasAttached = true
 	if a.Directory = f.outputDir; f.inputCopy != nil {
 		a.Path = f.inputCopy.Path
 	}
-	var cpu *cpuProgress
-	if f.prog.hasDefaultDeadline {
+	var cpu *CPUProgress
+	if f.files.hasDefaultDeadline {
 		cpu = newCPUProgress(process.Tree.Usage)
 	}
 	directory := f.outputDir

@@ -30,17 +30,17 @@ const (
 
 // sliceFunctionHandler is the handler of a function that takes slices.
 type sliceFunctionHandler struct {
-	*poolHandler
+	*Handler4
 	slices *workerconfig.Slices
 	merges bool
 }
 
-// newSliceFunctionHandler returns the handler of a function with Config.Slices.
-func newSliceFunctionHandler(p *program, cfg workerconfig.Config) stream.Handler {
+// NewSliceHandler returns the handler of a function with Config.Slices.
+func NewSliceHandler(p *Role, cfg workerconfig.Config) stream.Handler {
 	sequential := *cfg.Function
 	sequential.Threads = 0
 	cfg.Function, cfg.Batch, cfg.Capacity = &sequential, nil, 0
-	return &sliceFunctionHandler{newFrameHandler(p, cfg).poolHandler, cfg.Slices, cfg.Document != nil && cfg.Document.Merge}
+	return &sliceFunctionHandler{newFrameHandler(p, cfg).Handler4, cfg.Slices, cfg.Document != nil && cfg.Document.Merge}
 }
 
 // CalledService keeps the breaker from probing with a line of a slice, which has none.
@@ -57,7 +57,7 @@ func (h *sliceFunctionHandler) Handle(ctx context.Context, b *stream.Batch) erro
 func (h *sliceFunctionHandler) handleSlice(ctx context.Context, r stream.Record, em stream.Emitter) error {
 	input, isSlice := tableslice.Of(r.Body, r.Header)
 	if !isSlice {
-		return stream.Poison(fmt.Errorf("role %s takes slices of a table, and this record is none", h.role))
+		return stream.Poison(fmt.Errorf("role %s takes slices of a table, and this record is none", h.RoleName))
 	}
 	source, err := h.slices.Open(r.Body, input)
 	if err != nil {
@@ -67,7 +67,7 @@ func (h *sliceFunctionHandler) handleSlice(ctx context.Context, r stream.Record,
 	// A report of each call costs more than a small function, so only a slice that has failed before gets them.
 	call := &frame.SliceCall{Request: frame.SliceRequest{ReportsCalls: r.Attempt > 1}}
 	for range maxCrashesPerSlice {
-		err := h.handleOne(frame.WithSliceCall(ctx, call), r, em)
+		err := h.HandleOne(frame.WithSliceCall(ctx, call), r, em)
 		switch {
 		case err == nil && call.Unusable != "":
 			return h.stopRun(input, errors.New(call.Unusable))
@@ -169,7 +169,7 @@ func (h *sliceFunctionHandler) deadLettersFor(r *stream.Record, badRows []frame.
 			location += fmt.Sprintf(", and %d more", o.Info.Rows-1)
 		}
 		header[stream.HeaderReason] = deadreason.Shorten(location+": "+h.Name+": "+first.Error, maxReasonBytes)
-		header[stream.HeaderRole], header[stream.HeaderAttempts] = h.role, strconv.Itoa(first.Attempts)
+		header[stream.HeaderRole], header[stream.HeaderAttempts] = h.RoleName, strconv.Itoa(first.Attempts)
 		letters = append(letters, stream.Out{Body: o.Body, Key: r.Key, Header: header, Port: stream.PortDead})
 		badRows = badRows[o.Info.Rows:]
 	}

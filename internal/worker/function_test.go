@@ -52,8 +52,8 @@ func (g *gatedProgram) marks(name string) int {
 	return len(text)
 }
 
-func (g *gatedProgram) call(attempt int, bodies ...string) *fakeBatch {
-	records := makeRecords(bodies...)
+func (g *gatedProgram) call(attempt int, bodies ...string) *Results {
+	records := Records(bodies...)
 	for i := range records {
 		records[i].Attempt = attempt
 	}
@@ -72,7 +72,7 @@ def f(n): return n`)
 	g.await("the first process loads", func() bool { return g.marks("slow") > 0 && g.LoadingTime() > 0 })
 	second := g.submitAsync(g.ctx, "2")
 	g.calls.Wait()
-	if got := first.summary() + second.summary(); got != `"1""2"` || g.Calls().Made != 2 {
+	if got := first.Summary() + second.Summary(); got != `"1""2"` || g.Calls().Made != 2 {
 		t.Errorf("got %s in %d calls, want both results in 2", got, g.Calls().Made)
 	}
 	if err := g.Audit(g.ctx); err != nil || g.LoadingTime() > 0 {
@@ -86,12 +86,12 @@ func TestFailureDoesNotWaitForIdleLoader(t *testing.T) {
 	t.Parallel()
 	g := startFunctionRole(t, workerconfig.Config{Procs: 2}, "if os.environ['WEIR_SLOT'] == '1': time.sleep(600)\ndef f(n): raise ValueError")
 	ctx, cancel := context.WithCancel(g.ctx)
-	g.calls.Go(func() { _ = g.handle(ctx, makeKeyedRecord("1", 1), newFakeBatch(1)) })
+	g.calls.Go(func() { _ = g.HandleRecords(ctx, KeyedRecord("1", 1), NewResults(1)) })
 	g.await("slot 1 loads", func() bool { return g.LoadingTime() > 0 })
 	cancel()
 	g.calls.Wait()
-	if b := handleOrFail(t, g.ctx, g.frameHandler, makeKeyedRecord("2", 2)); b.outcomes() != "f" {
-		t.Errorf("got %s, want a failed attempt", b.summary())
+	if b := handleOrFail(t, g.ctx, g.frameHandler, KeyedRecord("2", 2)); b.Outcomes() != "f" {
+		t.Errorf("got %s, want a failed attempt", b.Summary())
 	}
 }
 
@@ -108,8 +108,8 @@ func TestUnusedProcessIsReplacedAfterEdit(t *testing.T) {
 	g.calls.Wait()
 	g.pool.MarkOutdated()
 	next := g.submitAsync(g.ctx, "2")
-	if g.release(); next.summary() != `"false"` {
-		t.Errorf("got %s, want the response of a new process", next.summary())
+	if g.release(); next.Summary() != `"false"` {
+		t.Errorf("got %s, want the response of a new process", next.Summary())
 	}
 }
 
@@ -119,19 +119,19 @@ func TestLoadingFunctionReturnsRecords(t *testing.T) {
 	g := startFunctionRole(t, workerconfig.Config{}, "await_file('release')\ndef f(n): return n")
 	ctx := takeover.WithCheck(g.ctx, func() bool { return true })
 	for _, body := range []string{"1", "2"} {
-		if err := g.handleOne(ctx, makeRecord(body), new(fakeEmitter)); !errors.Is(err, takeover.ErrLoading) {
+		if err := g.HandleOne(ctx, Record(body), new(Emitter)); !errors.Is(err, takeover.ErrLoading) {
 			t.Errorf("with other nodes: got %v, want the record returned", err)
 		}
 	}
 	ctx, cancel := context.WithCancel(g.ctx)
 	withdrawn := g.submitAsync(ctx, "3")
 	cancel()
-	if g.calls.Wait(); !errors.Is(withdrawn.nacks[0], context.Canceled) {
-		t.Errorf("a cancelled record: got %s", withdrawn.summary())
+	if g.calls.Wait(); !errors.Is(withdrawn.Nacks[0], context.Canceled) {
+		t.Errorf("a cancelled record: got %s", withdrawn.Summary())
 	}
 	last := g.submitAsync(g.ctx, "4")
-	if g.release(); last.summary() != `"4"` || g.Calls().Made != 1 {
-		t.Errorf("without other nodes: got %s after %d calls", last.summary(), g.Calls().Made)
+	if g.release(); last.Summary() != `"4"` || g.Calls().Made != 1 {
+		t.Errorf("without other nodes: got %s after %d calls", last.Summary(), g.Calls().Made)
 	}
 }
 
@@ -151,10 +151,10 @@ func TestFailureToLoadBlamesNoRecord(t *testing.T) {
 			t.Parallel()
 			g := startFunctionRole(t, workerconfig.Config{}, tc.source)
 			b, starts := g.call(1, "1"), 1
-			for ; b.outcomes() == "r"; starts++ {
+			for ; b.Outcomes() == "r"; starts++ {
 				b = g.call(1, "1")
 			}
-			err := b.nacks[0]
+			err := b.Nacks[0]
 			want := regexp.MustCompile(`^cannot load tasks.\w+:f on node n1 with ` + tc.want)
 			if !errors.As(err, new(*stream.ConfigError)) || !want.MatchString(err.Error()) || (starts > 1) != tc.isRestarted {
 				t.Errorf("after %d starts: got %v, want a ConfigError that matches %v", starts, err, want)
@@ -169,7 +169,7 @@ func TestFailedRetriesKeepTheProcess(t *testing.T) {
 	g := startFunctionRole(t, workerconfig.Config{}, "mark('loads')\ndef f(n):\n    if n: time.sleep(0.2); raise ValueError(n)")
 	g.call(1, "0")
 	for attempt := 2; attempt <= 3; attempt++ {
-		if got := g.call(attempt, seq(8)...).outcomes(); got != "ffffffff" {
+		if got := g.call(attempt, Seq(8)...).Outcomes(); got != "ffffffff" {
 			t.Fatalf("attempt %d: got %s", attempt, got)
 		}
 	}
@@ -183,10 +183,10 @@ func TestLastAttemptAvoidsFailingProcess(t *testing.T) {
 	tier.Slow(t)
 	t.Parallel()
 	g := startFunctionRole(t, workerconfig.Config{Procs: 2}, "def f(n):\n    assert n == 0 or os.environ['WEIR_SLOT'] == '0'")
-	for _, records := range [][]stream.Record{makeKeyedRecord("0", 1), makeKeyedRecord("0", 2), makeKeyedRecord("1", 1)} {
+	for _, records := range [][]stream.Record{KeyedRecord("0", 1), KeyedRecord("0", 2), KeyedRecord("1", 1)} {
 		handleOrFail(t, g.ctx, g.frameHandler, records)
 	}
-	if got := g.call(stream.AttemptsDefault, seq(20)...).outcomes(); strings.Trim(got, "s") != "" {
+	if got := g.call(stream.AttemptsDefault, Seq(20)...).Outcomes(); strings.Trim(got, "s") != "" {
 		t.Errorf("got %s, want only successes", got)
 	}
 }
@@ -212,8 +212,8 @@ func TestOverdueAsyncCall(t *testing.T) {
 			tc.cfg.Deadline = 2 * time.Second
 			g := startFunctionRole(t, tc.cfg, tc.source)
 			b := g.call(1, "1", "2", "3")
-			if b.outcomes() != "fss" || !strings.Contains(b.summary(), tc.want) {
-				t.Errorf("got %s: %s; want only the first to fail, with %q", b.outcomes(), b.summary(), tc.want)
+			if b.Outcomes() != "fss" || !strings.Contains(b.Summary(), tc.want) {
+				t.Errorf("got %s: %s; want only the first to fail, with %q", b.Outcomes(), b.Summary(), tc.want)
 			}
 			if got := g.marks("loads"); got != tc.loads {
 				t.Errorf("the module was loaded %d times, want %d", got, tc.loads)
@@ -228,7 +228,7 @@ func TestProcessWhoseCallsKeepHangingIsReplaced(t *testing.T) {
 	t.Parallel()
 	g := startFunctionRole(t, workerconfig.Config{Deadline: 400 * time.Millisecond}, `let lock = Promise.resolve();
 		export const f = (n) => (lock = lock.then(() => (n === 0 ? new Promise(() => {}) : n)));`)
-	for n := 0; g.call(1, strconv.Itoa(n)).outcomes() != "s"; n++ {
+	for n := 0; g.call(1, strconv.Itoa(n)).Outcomes() != "s"; n++ {
 	}
 }
 
@@ -250,7 +250,7 @@ func TestFailingCloseFailsTheAudit(t *testing.T) {
 			g.call(1, "1")
 			for range 2 { // The failure lasts, because the request may be repeated.
 				err := g.Audit(g.ctx)
-				if errors.Is(err, frame.ErrCloseFailed) != (tc.want != "") || !strings.Contains(errText(err), tc.want) {
+				if errors.Is(err, frame.ErrCloseFailed) != (tc.want != "") || !strings.Contains(ErrText(err), tc.want) {
 					t.Errorf("got %v, want %q", err, tc.want)
 				}
 			}
@@ -265,12 +265,12 @@ func TestThreadsMakeConcurrentCalls(t *testing.T) {
 		cfg := workerconfig.Config{Function: &workerconfig.Function{Name: "f", Threads: 4}, NonIdempotent: isNonIdempotent}
 		g := startFunctionRole(t, cfg, "def f(n):\n    mark(f'began-{n}'); await_file('release')")
 		ctx, cancel := context.WithCancel(g.ctx)
-		b := g.submitAsync(ctx, seq(9)...)
+		b := g.submitAsync(ctx, Seq(9)...)
 		g.await("each thread has a call", func() bool { return g.began() == 4 })
 		g.await("the node wants no more records", func() bool { return !g.Hungry() })
 		cancel()
-		if g.release(); g.began() != 4 || !strings.HasPrefix(b.outcomes(), "ssss") {
-			t.Errorf("%d calls began, with the outcomes %s; want the others withdrawn", g.began(), b.outcomes())
+		if g.release(); g.began() != 4 || !strings.HasPrefix(b.Outcomes(), "ssss") {
+			t.Errorf("%d calls began, with the outcomes %s; want the others withdrawn", g.began(), b.Outcomes())
 		}
 	}
 }
@@ -284,8 +284,8 @@ def f(n, context):
     mark(f'began-{n}')
     if n == 1: time.sleep(600)
     for _ in range(40 if n == 2 else 0): time.sleep(0.1); context.heartbeat()`)
-	if b := g.call(1, "1", "2", "3"); b.outcomes() != "fss" || g.marks("loads") != 2 || g.marks("began-2") != 1 {
-		t.Errorf("got %s, %d loads and %d calls for the second record; want fss, 2 and 1", b.outcomes(), g.marks("loads"), g.marks("began-2"))
+	if b := g.call(1, "1", "2", "3"); b.Outcomes() != "fss" || g.marks("loads") != 2 || g.marks("began-2") != 1 {
+		t.Errorf("got %s, %d loads and %d calls for the second record; want fss, 2 and 1", b.Outcomes(), g.marks("loads"), g.marks("began-2"))
 	}
 }
 
@@ -319,8 +319,8 @@ def f(n):
 	}
 	b := g.call(1, bodies...)
 	for i := range bodies {
-		if outs := b.emitters[i].outs; len(outs) != 1 || string(outs[0].Body) != `{"n":`+bodies[i]+`}` || b.nacks[i] != nil {
-			t.Fatalf("record %d got %v and the error %v, want its own result", i, outs, b.nacks[i])
+		if outs := b.Emitters[i].Outs; len(outs) != 1 || string(outs[0].Body) != `{"n":`+bodies[i]+`}` || b.Nacks[i] != nil {
+			t.Fatalf("record %d got %v and the error %v, want its own result", i, outs, b.Nacks[i])
 		}
 	}
 	if made, counted := g.marks("calls"), g.Calls().Made; made != len(bodies) || counted != uint64(len(bodies)) {

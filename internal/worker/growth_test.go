@@ -17,8 +17,8 @@ func TestCostGrowsLinearly(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	handles := func(h recordFunc, body string) func() {
-		return func() { must(h(t.Context(), makeRecord(body), &fakeEmitter{hasErrEdge: true})) }
+	handles := func(h Func0, body string) func() {
+		return func() { must(h(t.Context(), Record(body), &Emitter{HasErrEdge: true})) }
 	}
 	each := func(sh, body string) func() {
 		p, _ := newTestProgram(t, workerconfig.Config{Sh: sh})
@@ -26,13 +26,13 @@ func TestCostGrowsLinearly(t *testing.T) {
 	}
 	line := func(body string) func() {
 		l, _ := startLine(t, workerconfig.Config{Sh: "cat"})
-		return handles(l.handleOne, body)
+		return handles(l.HandleOne, body)
 	}
 	parses := func(answer string) func() {
 		dir := t.TempDir()
 		must(os.WriteFile(filepath.Join(dir, "rest"), []byte(strings.TrimPrefix(answer, `{"id":1,`)+"\n"), 0o600))
-		frames, _ := startFrame(t, workerconfig.Config{Dir: dir, RecordMax: 64 << 20, Sh: frameScript(`printf '{"id":%s,"done":true,' $id; cat rest`)})
-		return handles(frames.handleOne, "a")
+		frames, _ := startFrame(t, workerconfig.Config{Dir: dir, RecordMax: 64 << 20, Sh: FrameScript(`printf '{"id":%s,"done":true,' $id; cat rest`)})
+		return handles(frames.HandleOne, "a")
 	}
 	lines := func(n int) string { return strings.Repeat("{\"a\":1}\n", n) + "{}" }
 	CheckLinearGrowth(t, map[string]func(n int) func(){
@@ -42,6 +42,6 @@ func TestCostGrowsLinearly(t *testing.T) {
 		"lines, mode each":   func(n int) func() { return each("cat", lines(10*n)) },
 		"lines, mode line":   func(n int) func() { return line(lines(10 * n)) },
 		"lines of stderr":    func(n int) func() { return each("cat >&2", lines(10*n)) },
-		"headers of a frame": func(n int) func() { return parses(`{"id":1,"body":"","header":` + wideObject(2*n, 1, `""`) + `}`) },
+		"headers of a frame": func(n int) func() { return parses(`{"id":1,"body":"","header":` + WideObject(2*n, 1, `""`) + `}`) },
 	})
 }

@@ -26,9 +26,9 @@ import (
 	"weir/stream"
 )
 
-// newEndpointHandler returns the handler that posts each record to an endpoint, as worker.HTTP describes. With cfg.Batch or
+// NewHandler7 returns the handler that posts each record to an endpoint, as worker.HTTP describes. With cfg.Batch or
 // cfg.Remember, the caller must wrap it.
-func newEndpointHandler(cfg workerconfig.HTTPConfig) (*httpHandler, error) {
+func NewHandler7(cfg workerconfig.HTTPConfig) (*Handler6, error) {
 	cfg.Timeout = cmp.Or(cfg.Timeout, workerconfig.DeadlineDefault)
 	cfg.RecordMax = cmp.Or(cfg.RecordMax, stream.RecordBytesMax)
 	cfg.Attempts = cmp.Or(cfg.Attempts, stream.AttemptsDefault)
@@ -43,8 +43,8 @@ func newEndpointHandler(cfg workerconfig.HTTPConfig) (*httpHandler, error) {
 		}
 		cfg.Document = cmp.Or(cfg.Document, new(workerconfig.Document))
 	}
-	h := &httpHandler{cfg: cfg, readsJSON: strings.Contains(cfg.URL, "{json:")}
-	h.limits, h.Splitter = NewEndpoint(cfg), NewSplitter(cfg.Document, cfg.Role, cfg.NonIdempotent)
+	h := &Handler6{Config: cfg, readsJSON: strings.Contains(cfg.URL, "{json:")}
+	h.Role, h.Splitter = NewEndpoint(cfg), NewSplitter(cfg.Document, cfg.Role, cfg.NonIdempotent)
 	for name, value := range cfg.Header {
 		h.readsJSON = h.readsJSON || strings.EqualFold(name, "Content-Type") && strings.Contains(value, "json")
 	}
@@ -60,20 +60,20 @@ func newEndpointHandler(cfg workerconfig.HTTPConfig) (*httpHandler, error) {
 	if h.body, err = callfilter.CompileBody(cfg.Body); err != nil {
 		return nil, &stream.ConfigError{Err: err}
 	}
-	if h.limits.checker, err = newResponseChecker(cfg.Accept, h.client.Secrets(), false); err != nil { // false: a block may get one response
+	if h.Role.Checker, err = NewChecker(cfg.Accept, h.client.Secrets(), false); err != nil { // false: a block may get one response
 		return nil, err
 	}
 	// From the outside in: take the batch's records one by one, pass Kafka tombstones through, and, with cfg.Document, make
 	// one call for each JSON document that is not in the output journal yet.
-	h.Handler = stream.Each(withTombstoneBypass(cfg.Tombstones, h.Splitter.withJournaledDocuments(h.handle)))
+	h.Handler = stream.Each(withTombstoneBypass(cfg.Tombstones, h.Splitter.WrapJournaled(h.HandleOne)))
 	return h, nil
 }
 
-// httpHandler is the handler that posts records to an endpoint. Its settings are immutable after construction.
-type httpHandler struct {
+// Handler6 is the handler that posts records to an endpoint. Its settings are immutable after construction.
+type Handler6 struct {
 	stream.Handler
-	cfg       workerconfig.HTTPConfig // with its defaults filled in
-	limits    *program
+	Config    workerconfig.HTTPConfig // with its defaults filled in
+	Role      *Role
 	Splitter  *Splitter // nil if records are arbitrary text
 	readsJSON bool      // the URL template or the endpoint parses records as JSON
 
@@ -84,22 +84,22 @@ type httpHandler struct {
 }
 
 // Run blocks until ctx is done, and then closes the connections.
-func (h *httpHandler) Run(ctx context.Context) error {
+func (h *Handler6) Run(ctx context.Context) error {
 	<-ctx.Done()
 	h.client.Close()
 	return context.Cause(ctx)
 }
 
-// handle posts one record. The client may send a block in several chunks, whose responses are joined into one output,
+// HandleOne posts one record. The client may send a block in several chunks, whose responses are joined into one output,
 // or into several if they exceed the record limit. A document is an output of its own.
-func (h *httpHandler) handle(ctx context.Context, r stream.Record, em stream.Emitter) error {
+func (h *Handler6) HandleOne(ctx context.Context, r stream.Record, em stream.Emitter) error {
 	if h.readsJSON && !r.IsFile() {
 		if jsonl.IsBlank(r.Body) {
 			return nil
 		}
 		r.Body = fieldpath.TrimLine(r.Body) // remove a byte order mark and a trailing CR
 	}
-	if h.cfg.NonIdempotent && h.client.NeedsSeveralRequests(&r) {
+	if h.Config.NonIdempotent && h.client.NeedsSeveralRequests(&r) {
 		return stream.Poison(errSeveralCalls)
 	}
 	var pending *stream.Out // the responses that are not emitted yet
@@ -113,7 +113,7 @@ func (h *httpHandler) handle(ctx context.Context, r stream.Record, em stream.Emi
 			next.Header = document.Mark(next.Body, r.Header, contentType)
 		}
 		canJoin := pending != nil && !pending.IsDocument() && !next.IsDocument()
-		if canJoin && len(pending.Body)+1+len(next.Body) <= h.cfg.RecordMax {
+		if canJoin && len(pending.Body)+1+len(next.Body) <= h.Config.RecordMax {
 			pending.Body = append(append(pending.Body, '\n'), next.Body...)
 			return nil
 		}
@@ -132,17 +132,17 @@ func (h *httpHandler) handle(ctx context.Context, r stream.Record, em stream.Emi
 // countRequest updates the role's counts of calls made and calls repeated. The client may resend a failed block in halves
 // to find the line at fault, and those requests count as repeats. With placeholders in the URL, a request for part of a
 // block is no repeat, because each line is a call of its own.
-func (h *httpHandler) countRequest(ctx context.Context, req *endpoint.Request) {
+func (h *Handler6) countRequest(ctx context.Context, req *endpoint.Request) {
 	// req.Part is the range of lines that the request covers, or "" for the entire record.
-	isRepeat := req.Part != "" && !strings.Contains(h.cfg.URL, "{json:")
-	h.limits.calls.Add(req.Record, 1, isRepeat)
+	isRepeat := req.Part != "" && !strings.Contains(h.Config.URL, "{json:")
+	h.Role.Tracker.Add(req.Record, 1, isRepeat)
 	if isRepeat {
-		h.limits.calls.WarnOfRerun(ctx)
+		h.Role.Tracker.WarnOfRerun(ctx)
 	}
 }
 
 // post makes one call, and returns the response if it is good.
-func (h *httpHandler) post(ctx context.Context, req *endpoint.Request) ([]byte, error) {
+func (h *Handler6) post(ctx context.Context, req *endpoint.Request) ([]byte, error) {
 	r, input := req.Record, req.Body()
 	switch {
 	case h.body != nil:
@@ -164,8 +164,8 @@ func (h *httpHandler) post(ctx context.Context, req *endpoint.Request) ([]byte, 
 	if !r.IsFile() {
 		response = endpoint.FlattenJSON(response, !bytes.Contains(bytes.TrimSuffix(input, newline), newline))
 	}
-	if h.cfg.Batch == nil { // with a Batch, package batch checks the response to each line
-		err = h.limits.checker.check(ctx, r, input, response)
+	if h.Config.Batch == nil { // with a Batch, package batch checks the response to each line
+		err = h.Role.Checker.check(ctx, r, input, response)
 	}
 	if err != nil {
 		return nil, err
@@ -174,11 +174,11 @@ func (h *httpHandler) post(ctx context.Context, req *endpoint.Request) ([]byte, 
 }
 
 // roundTrip sends one request, and returns the response body if the status is 2xx.
-func (h *httpHandler) roundTrip(ctx context.Context, req *endpoint.Request) ([]byte, error) {
+func (h *Handler6) roundTrip(ctx context.Context, req *endpoint.Request) ([]byte, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	// req.Moved counts the body bytes transferred in both directions. Cancel the request if it stops growing.
-	defer proc.Watch(h.cfg.Timeout, req.Moved.Load, func() { cancel(fmt.Errorf("no data was sent or received for %v", h.cfg.Timeout)) })()
+	defer proc.Watch(h.Config.Timeout, req.Moved.Load, func() { cancel(fmt.Errorf("no data was sent or received for %v", h.Config.Timeout)) })()
 
 	r, id := req.Record, req.Record.ID
 	req.Header = map[string]string{
@@ -186,7 +186,7 @@ func (h *httpHandler) roundTrip(ctx context.Context, req *endpoint.Request) ([]b
 		"Weir-Attempt": strconv.Itoa(r.Attempt),
 	}
 	resp, connected, err := h.client.Do(ctx, req)
-	if connected && h.cfg.Batch == nil { // with a Batch, package batch counts lines instead
+	if connected && h.Config.Batch == nil { // with a Batch, package batch counts lines instead
 		h.countRequest(ctx, req)
 	}
 	if err != nil {
@@ -202,11 +202,11 @@ func (h *httpHandler) roundTrip(ctx context.Context, req *endpoint.Request) ([]b
 	if err := h.client.ClassifyResponse(req, resp); err != nil {
 		return nil, err
 	}
-	if req.TemporaryTarget != "" && h.cfg.Remember != nil {
+	if req.TemporaryTarget != "" && h.Config.Remember != nil {
 		r.Calls.MarkUncacheable()
 		h.redirectWarning.Do(func() {
-			h.cfg.Log.Warn("responses that come through a temporary redirect are passed on, but not remembered: "+
-				"if it leads to a login page, renew the credential", "role", h.cfg.Role, "target", req.TemporaryTarget)
+			h.Config.Log.Warn("responses that come through a temporary redirect are passed on, but not remembered: "+
+				"if it leads to a login page, renew the credential", "role", h.Config.Role, "target", req.TemporaryTarget)
 		})
 	}
 	limit := h.maxResponseSize(r)
@@ -227,22 +227,22 @@ func (h *httpHandler) roundTrip(ctx context.Context, req *endpoint.Request) ([]b
 }
 
 // Calls returns how many requests were made, and how many the response cache saved.
-func (h *httpHandler) Calls() responsecache.Calls { return h.limits.Calls() }
+func (h *Handler6) Calls() responsecache.Calls { return h.Role.Calls() }
 
 // CalledService describes an endpoint.
-func (h *httpHandler) CalledService() (breaker.Service, bool) {
+func (h *Handler6) CalledService() (breaker.Service, bool) {
 	// With batches or a response cache, the client never gets a block.
-	return breaker.Service{IsEndpoint: true, ProbesBlocks: h.cfg.Batch == nil && h.cfg.Remember == nil}, true
+	return breaker.Service{IsEndpoint: true, ProbesBlocks: h.Config.Batch == nil && h.Config.Remember == nil}, true
 }
 
 // requestKeyPrefix keeps the cache key of a request apart from that of a line, which never contains a newline.
 const requestKeyPrefix = "\nrequest\x00"
 
-// requestContentFunc returns a function that reduces a line to the parts of its request that depend on it. The rest of the
+// RequestContentFunc returns a function that reduces a line to the parts of its request that depend on it. The rest of the
 // request is in the role's fingerprint. A line stands for itself if it is sent as it is, or gives no request.
-func (h *httpHandler) requestContentFunc() func(context.Context, []byte) []byte {
+func (h *Handler6) RequestContentFunc() func(context.Context, []byte) []byte {
 	filter := h.body
-	if keyFilter, err := callfilter.CompileBody(h.cfg.Remember.KeyBody); err == nil && keyFilter != nil {
+	if keyFilter, err := callfilter.CompileBody(h.Config.Remember.KeyBody); err == nil && keyFilter != nil {
 		filter = keyFilter
 	}
 	return func(ctx context.Context, line []byte) []byte {

@@ -25,7 +25,7 @@ import (
 )
 
 // startHTTP runs a handler for cfg until the test ends.
-func startHTTP(t *testing.T, cfg workerconfig.HTTPConfig) (*httpHandler, context.Context) {
+func startHTTP(t *testing.T, cfg workerconfig.HTTPConfig) (*Handler6, context.Context) {
 	t.Helper()
 	h, err := newHTTPHandler(cfg)
 	if err != nil {
@@ -40,7 +40,7 @@ func startHTTP(t *testing.T, cfg workerconfig.HTTPConfig) (*httpHandler, context
 
 // TestHTTP checks what is posted, and how the response becomes an output.
 func TestHTTP(t *testing.T) {
-	url := startServer(t, func(w http.ResponseWriter, r *http.Request) {
+	url := StartServer(t, func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
 		user, password, _ := r.BasicAuth()
 		switch string(body) {
@@ -65,25 +65,25 @@ func TestHTTP(t *testing.T) {
 		"":     "", // an empty line is not JSON, so no request is made
 		"\xff": `"POST /in?x=1 application/json \"\\xff\" ` + id + ` 2 me secret"`,
 	} {
-		r := makeRecord(in)
+		r := Record(in)
 		r.ID, r.Attempt = stream.ID{Source: 10, Gen: 10, Seq: 10, Path: 10, Sum: 10}, 2
 		r.Key, r.Header = []byte("k"), map[string]string{"h": "1"}
-		var em fakeEmitter
-		if err := h.handle(ctx, r, &em); err != nil {
+		var em Emitter
+		if err := h.HandleOne(ctx, r, &em); err != nil {
 			t.Fatal(err)
 		}
-		if got := formatOutputs(&em); got != want {
+		if got := Format(&em); got != want {
 			t.Errorf("%q: got %s, want %s", in, got, want)
 		}
-		if len(em.outs) > 0 && (string(em.outs[0].Key) != "k" || em.outs[0].Header["h"] != "1") {
-			t.Errorf("%q: key and header are %+v", in, em.outs[0])
+		if len(em.Outs) > 0 && (string(em.Outs[0].Key) != "k" || em.Outs[0].Header["h"] != "1") {
+			t.Errorf("%q: key and header are %+v", in, em.Outs[0])
 		}
 	}
 }
 
 // TestHTTPStatus checks what each status code means for the record.
 func TestHTTPStatus(t *testing.T) {
-	url := startServer(t, func(w http.ResponseWriter, r *http.Request) {
+	url := StartServer(t, func(w http.ResponseWriter, r *http.Request) {
 		var status int
 		_, _ = fmt.Fscan(r.Body, &status)
 		w.Header().Set("Location", "/elsewhere")
@@ -95,8 +95,8 @@ func TestHTTPStatus(t *testing.T) {
 		200: 0, 204: 0, 307: 1, 301: 1, 304: 1, 400: 1, 413: 1, 422: 1, 401: 75, 303: 65, 403: 1, 404: 1, 408: 75, 425: 75, 429: 75, 503: 75,
 		500: 1, 502: 75, 504: 1,
 	} {
-		var em fakeEmitter
-		err := h.handle(ctx, makeRecord(fmt.Sprint(status)), &em)
+		var em Emitter
+		err := h.HandleOne(ctx, Record(fmt.Sprint(status)), &em)
 		got := stream.ExitCode(err)
 		if err != nil && got == 0 {
 			got = 1
@@ -104,7 +104,7 @@ func TestHTTPStatus(t *testing.T) {
 		if got != want {
 			t.Errorf("%d: code %d, want %d", status, got, want)
 		}
-		if said := errText(err); strings.Contains(said, "secret") || len(said) > 400 ||
+		if said := ErrText(err); strings.Contains(said, "secret") || len(said) > 400 ||
 			status >= 400 && !strings.HasPrefix(said, fmt.Sprintf("post %s: %d %s", url, status, http.StatusText(status))) || status >= 400 && !strings.Contains(said, ": because of it xxx") {
 			t.Errorf("%d: %s", status, said)
 		}
@@ -115,7 +115,7 @@ func TestHTTPStatus(t *testing.T) {
 // letter.
 func TestHTTPBlock(t *testing.T) {
 	for name, tc := range map[string]struct{ status, attempt int }{"refused": {422, 3}, "a fault at the last attempt": {500, 3}, "too large": {413, 1}} {
-		url := startServer(t, func(w http.ResponseWriter, r *http.Request) {
+		url := StartServer(t, func(w http.ResponseWriter, r *http.Request) {
 			body, _ := io.ReadAll(r.Body)
 			if tc.status == 413 && len(body) > 20 || tc.status != 413 && bytes.Contains(body, []byte("bad")) {
 				w.WriteHeader(tc.status)
@@ -123,15 +123,15 @@ func TestHTTPBlock(t *testing.T) {
 			_, _ = w.Write(bytes.ToUpper(body))
 		})
 		h, ctx := startHTTP(t, workerconfig.HTTPConfig{URL: url})
-		r := makeRecord("a\nbad\nc\nd\nbad\n" + strings.Repeat("e\n", 20) + "f")
+		r := Record("a\nbad\nc\nd\nbad\n" + strings.Repeat("e\n", 20) + "f")
 		r.Attempt = tc.attempt
-		var em fakeEmitter
-		err := h.handle(ctx, r, &em)
+		var em Emitter
+		err := h.HandleOne(ctx, r, &em)
 		want := "A\nC\nD\n" + strings.Repeat("E\n", 20) + "F"
 		if tc.status == 413 {
 			want = strings.ToUpper(string(r.Body))
 		}
-		if got := formatOutputs(&em); got != strconv.Quote(want) || stream.IsPoison(err) != (tc.status != 413) {
+		if got := Format(&em); got != strconv.Quote(want) || stream.IsPoison(err) != (tc.status != 413) {
 			t.Errorf("%s: emitted %s, error %v", name, got, err)
 		}
 	}
@@ -143,7 +143,7 @@ func TestHTTPResendsAtMostOnce(t *testing.T) {
 		var bad atomic.Int32
 		var together sync.WaitGroup
 		together.Add(8)
-		url := startServer(t, func(_ http.ResponseWriter, r *http.Request) {
+		url := StartServer(t, func(_ http.ResponseWriter, r *http.Request) {
 			if r.URL.Path == "/bad" {
 				bad.Add(1)
 				panic(http.ErrAbortHandler)
@@ -154,12 +154,12 @@ func TestHTTPResendsAtMostOnce(t *testing.T) {
 		h, ctx := startHTTP(t, workerconfig.HTTPConfig{URL: url + "/{json:id}", Method: method})
 		var group sync.WaitGroup
 		for range 8 {
-			group.Go(func() { _ = h.handle(ctx, makeRecord(`{"id":1}`), discardEmitter{}) })
+			group.Go(func() { _ = h.HandleOne(ctx, Record(`{"id":1}`), Discard{}) })
 		}
 		group.Wait()
-		r := makeRecord(`{"id":"bad"}`)
+		r := Record(`{"id":"bad"}`)
 		for r.Attempt = 1; r.Attempt <= 3; r.Attempt++ {
-			if err := h.handle(ctx, r, discardEmitter{}); err == nil || stream.ExitCode(err) != 0 {
+			if err := h.HandleOne(ctx, r, Discard{}); err == nil || stream.ExitCode(err) != 0 {
 				t.Errorf("%s: error %v, want a failed attempt", method, err)
 			}
 		}
@@ -172,7 +172,7 @@ func TestHTTPResendsAtMostOnce(t *testing.T) {
 // Each line of a block has its own URL, and a line that has a response is not requested again.
 func TestHTTPURLPlaceholders(t *testing.T) {
 	var asked atomic.Int32
-	url := startServer(t, func(w http.ResponseWriter, r *http.Request) {
+	url := StartServer(t, func(w http.ResponseWriter, r *http.Request) {
 		n := asked.Add(1)
 		if r.URL.Path == "/u/gone" {
 			w.WriteHeader(http.StatusNotFound)
@@ -182,13 +182,13 @@ func TestHTTPURLPlaceholders(t *testing.T) {
 		fmt.Fprintln(w, r.Method, r.RequestURI, r.ContentLength)
 	})
 	h, ctx := startHTTP(t, workerconfig.HTTPConfig{URL: url + "/u/{json:id}", Method: "get", Dead: []int{404}, Retry: []int{409}})
-	r := makeRecord(`{"id":"a/b"}` + "\n" + `{"id":".."}` + "\n" + `{"id":"gone"}` + "\n{}")
-	var em fakeEmitter
-	if err := h.handle(ctx, r, &em); stream.ExitCode(err) != 75 || len(em.outs) > 0 {
-		t.Fatalf("error %v, emitted %s; want it later", err, formatOutputs(&em))
+	r := Record(`{"id":"a/b"}` + "\n" + `{"id":".."}` + "\n" + `{"id":"gone"}` + "\n{}")
+	var em Emitter
+	if err := h.HandleOne(ctx, r, &em); stream.ExitCode(err) != 75 || len(em.Outs) > 0 {
+		t.Fatalf("error %v, emitted %s; want it later", err, Format(&em))
 	}
-	err := h.handle(ctx, r, &em)
-	if got, want := formatOutputs(&em), strconv.Quote("GET /u/a%2Fb 0\nGET /u/%2E%2E 0"); got != want || asked.Load() != 4 {
+	err := h.HandleOne(ctx, r, &em)
+	if got, want := Format(&em), strconv.Quote("GET /u/a%2Fb 0\nGET /u/%2E%2E 0"); got != want || asked.Load() != 4 {
 		t.Errorf("emitted %s after %d requests, want %s after 4", got, asked.Load(), want)
 	}
 	if !stream.IsPoison(err) || !strings.HasPrefix(err.Error(), "line 3 of the record: get "+url+": 404 Not Found") {
@@ -198,14 +198,14 @@ func TestHTTPURLPlaceholders(t *testing.T) {
 
 // A response may be as large as the record limit.
 func TestHTTPRecordMax(t *testing.T) {
-	url := startServer(t, func(w http.ResponseWriter, r *http.Request) { _, _ = io.Copy(w, r.Body) })
+	url := StartServer(t, func(w http.ResponseWriter, r *http.Request) { _, _ = io.Copy(w, r.Body) })
 	h, ctx := startHTTP(t, workerconfig.HTTPConfig{URL: url, RecordMax: 8})
 	for in, want := range map[string]string{
 		"12345678": `"12345678"`, "12345678\n": `"12345678"`, "123456789": "", "12345678\nx": "", "12345678\n\n": "",
 	} {
-		var em fakeEmitter
-		err := h.handle(ctx, makeRecord(in), &em)
-		if got := formatOutputs(&em); got != want || (err == nil) != (want != "") {
+		var em Emitter
+		err := h.HandleOne(ctx, Record(in), &em)
+		if got := Format(&em); got != want || (err == nil) != (want != "") {
 			t.Errorf("%q: emitted %s, error %v", in, got, err)
 		}
 	}
@@ -267,16 +267,16 @@ func TestHTTPBadEndpoints(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
-			h, ctx := startHTTP(t, workerconfig.HTTPConfig{URL: startRawServer(t, tc.response, tc.more), Timeout: time.Second})
-			var em fakeEmitter
-			err := h.handle(ctx, makeRecord("a"), &em)
-			if got := errText(err); !strings.Contains(got, tc.err) || tc.err == "" && got != "" {
+			h, ctx := startHTTP(t, workerconfig.HTTPConfig{URL: StartRawServer(t, tc.response, tc.more), Timeout: time.Second})
+			var em Emitter
+			err := h.HandleOne(ctx, Record("a"), &em)
+			if got := ErrText(err); !strings.Contains(got, tc.err) || tc.err == "" && got != "" {
 				t.Errorf("error %q, want %q", got, tc.err)
 			}
 			if code := stream.ExitCode(err); code != 0 {
 				t.Errorf("it is no attempt: code %d", code)
 			}
-			if got := formatOutputs(&em); got != tc.want {
+			if got := Format(&em); got != tc.want {
 				t.Errorf("emitted %s, want %s", got, tc.want)
 			}
 		})
@@ -288,7 +288,7 @@ func TestHTTPUnreachableEndpointBlamesNoRecord(t *testing.T) {
 	addr := servertest.FreeAddr()
 	for _, url := range []string{"http://" + addr, "https://" + addr, "http://no..host"} { // the last name fails without a DNS query
 		h, ctx := startHTTP(t, workerconfig.HTTPConfig{URL: url})
-		if err := h.handle(ctx, makeRecord("a"), &fakeEmitter{}); stream.ExitCode(err) != 75 || !strings.Contains(err.Error(), "the server cannot be reached (") {
+		if err := h.HandleOne(ctx, Record("a"), &Emitter{}); stream.ExitCode(err) != 75 || !strings.Contains(err.Error(), "the server cannot be reached (") {
 			t.Errorf("error %v with code %d", err, stream.ExitCode(err))
 		}
 	}
@@ -296,10 +296,10 @@ func TestHTTPUnreachableEndpointBlamesNoRecord(t *testing.T) {
 
 // If the server closes a reused connection, the request is resent on another without counting an attempt.
 func TestHTTPStaleConnections(t *testing.T) {
-	url := startRawServer(t, "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok", func(c net.Conn) { _, _ = c.Read(make([]byte, 1)) })
+	url := StartRawServer(t, "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok", func(c net.Conn) { _, _ = c.Read(make([]byte, 1)) })
 	h, ctx := startHTTP(t, workerconfig.HTTPConfig{URL: url, Capacity: 1})
 	for i := range 500 {
-		if err := h.handle(ctx, makeRecord("a"), discardEmitter{}); err != nil {
+		if err := h.HandleOne(ctx, Record("a"), Discard{}); err != nil {
 			t.Fatalf("record %d: %v", i, err)
 		}
 	}
@@ -342,7 +342,7 @@ func TestHTTPReusesAndClosesConnections(t *testing.T) {
 	for range 4 {
 		group.Go(func() {
 			for range 100 {
-				if err := h.handle(ctx, makeRecord(strings.Repeat("x", 100_000)), discardEmitter{}); err != nil {
+				if err := h.HandleOne(ctx, Record(strings.Repeat("x", 100_000)), Discard{}); err != nil {
 					t.Error(err)
 				}
 			}
@@ -361,7 +361,7 @@ func TestHTTPReusesAndClosesConnections(t *testing.T) {
 		t.Errorf("Run: %v", err)
 	}
 	gone.Wait() // hangs if a connection stays open
-	if err := h.handle(ctx, makeRecord("a"), discardEmitter{}); !errors.Is(err, why) {
+	if err := h.HandleOne(ctx, Record("a"), Discard{}); !errors.Is(err, why) {
 		t.Errorf("after the end: %v", err)
 	}
 }
@@ -378,14 +378,14 @@ func TestHTTPConfigErrors(t *testing.T) {
 	s.StartTLS()
 	defer s.Close()
 	h, ctx := startHTTP(t, workerconfig.HTTPConfig{URL: s.URL})
-	if err := h.handle(ctx, makeRecord("a"), discardEmitter{}); !errors.As(err, new(*stream.ConfigError)) {
+	if err := h.HandleOne(ctx, Record("a"), Discard{}); !errors.As(err, new(*stream.ConfigError)) {
 		t.Errorf("a certificate that nobody signed: %v", err)
 	}
 }
 
 // newHTTPHandler is like HTTP, but returns the concrete type for tests that inspect it.
-func newHTTPHandler(cfg workerconfig.HTTPConfig) (*httpHandler, error) {
+func newHTTPHandler(cfg workerconfig.HTTPConfig) (*Handler6, error) {
 	h, err := HTTP(cfg)
-	p, _ := h.(*httpHandler)
+	p, _ := h.(*Handler6)
 	return p, err
 }

@@ -31,10 +31,10 @@ const (
 // into a dead letter. It joins the output of the lines that succeed into one record, or several if that exceeds the record
 // limit, and emits each line that fails on port dead.
 type Joiner struct {
-	prog   *program
-	record *stream.Record // the block
-	em     stream.Emitter
-	stderr *proc.StderrLines // receives the stderr lines of addLineResult; the caller emits them
+	role    *Role
+	record  *stream.Record // the block
+	Emitter stream.Emitter
+	stderr  *proc.StderrLines // receives the stderr lines of AddLine; the caller emits them
 
 	pendingOutput []byte       // output of successful lines that is not yet emitted, newline-terminated
 	deadLetters   []stream.Out // their bodies are slices of the record's body
@@ -42,29 +42,29 @@ type Joiner struct {
 }
 
 // NewJoiner returns a Joiner that emits the outputs of the block r to em.
-func (p *program) NewJoiner(r *stream.Record, em stream.Emitter) *Joiner {
-	return &Joiner{prog: p, record: r, em: em, stderr: &proc.StderrLines{Limit: p.MaxOutput}}
+func (p *Role) NewJoiner(r *stream.Record, em stream.Emitter) *Joiner {
+	return &Joiner{role: p, record: r, Emitter: em, stderr: &proc.StderrLines{Limit: p.MaxOutput}}
 }
 
-// addLineResult adds the result of one line to the output of its block. A line that failed permanently becomes a dead
+// AddLine adds the result of one line to the output of its block. A line that failed permanently becomes a dead
 // letter. If emitSeparately is set, a line may have any number of outputs, which are not joined.
-func (j *Joiner) addLineResult(ctx context.Context, line *stream.Record, number int, result *lineResult, emitSeparately bool) error {
-	if j.prog.isPermanentFailure(ctx, result.err, line.Attempt) {
+func (j *Joiner) AddLine(ctx context.Context, line *stream.Record, number int, result *Buffer, emitSeparately bool) error {
+	if j.role.isPermanentFailure(ctx, result.err, line.Attempt) {
 		return j.failLine(ctx, line.Body, number, result.err)
 	}
 	for stderrLine := range bytes.Lines(result.stderr.Text) {
 		j.stderr.Add(bytes.TrimSuffix(stderrLine, newline))
 	}
 	if emitSeparately || result.err != nil || len(result.outs) == 0 {
-		return result.emitTo(ctx, j.em)
+		return result.emitTo(ctx, j.Emitter)
 	}
 	if len(result.outs) > 1 || result.outs[0].IsDocument() { // These must remain records of their own.
 		if err := j.flush(ctx); err != nil {
 			return err
 		}
-		return result.emitTo(ctx, j.em)
+		return result.emitTo(ctx, j.Emitter)
 	}
-	return j.appendOutput(ctx, append(result.outs[0].Body, '\n'))
+	return j.Append(ctx, append(result.outs[0].Body, '\n'))
 }
 
 // passLines reports to the role's breaker that the program has handled some lines of the block.
@@ -81,13 +81,13 @@ func (j *Joiner) failLine(ctx context.Context, text []byte, line int, lineErr er
 	return guard.LineFailed(j.record, line, text, lineErr)
 }
 
-// appendOutput appends the output of some lines to the pending output. It flushes first if the two would not fit into
+// Append appends the output of some lines to the pending output. It flushes first if the two would not fit into
 // one record.
-func (j *Joiner) appendOutput(ctx context.Context, printed []byte) error {
+func (j *Joiner) Append(ctx context.Context, printed []byte) error {
 	if len(printed) == 0 {
 		return nil
 	}
-	if len(j.pendingOutput)+len(printed)+1 > j.prog.MaxOutput {
+	if len(j.pendingOutput)+len(printed)+1 > j.role.MaxOutput {
 		if err := j.flush(ctx); err != nil {
 			return err
 		}
@@ -99,19 +99,19 @@ func (j *Joiner) appendOutput(ctx context.Context, printed []byte) error {
 	return nil
 }
 
-// appendLargeOutput appends the output of some lines, which may exceed the size of a record, to the pending output. It
+// AppendLarge appends the output of some lines, which may exceed the size of a record, to the pending output. It
 // emits only full records, so that their boundaries do not depend on how the block was split.
-func (j *Joiner) appendLargeOutput(ctx context.Context, printed []byte) error {
+func (j *Joiner) AppendLarge(ctx context.Context, printed []byte) error {
 	j.pendingOutput = append(j.pendingOutput, printed...)
 	if len(j.pendingOutput) > 0 && !bytes.HasSuffix(j.pendingOutput, newline) {
 		j.pendingOutput = append(j.pendingOutput, '\n')
 	}
-	for len(j.pendingOutput) > j.prog.MaxOutput {
-		head, rest := j.prog.splitOffRecord(j.pendingOutput)
+	for len(j.pendingOutput) > j.role.MaxOutput {
+		head, rest := j.role.splitOffRecord(j.pendingOutput)
 		if head == nil {
-			return j.prog.OutputLimitError()
+			return j.role.OutputLimitError()
 		}
-		if err := j.em.Emit(ctx, stream.Out{Body: head, Key: j.record.Key, Header: j.record.Header}); err != nil {
+		if err := j.Emitter.Emit(ctx, stream.Out{Body: head, Key: j.record.Key, Header: j.record.Header}); err != nil {
 			return err
 		}
 		j.pendingOutput = append(j.pendingOutput[:0], rest...)
@@ -123,12 +123,12 @@ func (j *Joiner) appendLargeOutput(ctx context.Context, printed []byte) error {
 func (j *Joiner) flush(ctx context.Context) error {
 	text := j.pendingOutput
 	j.pendingOutput = j.pendingOutput[:0] // the buffer can be reused, because Emit copies
-	return j.prog.emitLines(ctx, text, j.record, j.em)
+	return j.role.emitLines(ctx, text, j.record, j.Emitter)
 }
 
 // addDeadLetter stores a line on which the program fails. finish later emits it on port dead.
 func (j *Joiner) addDeadLetter(text []byte, line int, lineErr error) {
-	if n := len(j.deadLetters); n > maxSeparateDeadLetters && len(j.deadLetters[n-1].Body)+1+len(text) < j.prog.MaxOutput {
+	if n := len(j.deadLetters); n > maxSeparateDeadLetters && len(j.deadLetters[n-1].Body)+1+len(text) < j.role.MaxOutput {
 		last := &j.deadLetters[n-1]
 		if numbers := last.Header[stream.HeaderLine]; !strings.HasSuffix(numbers, ",...") {
 			last.Header[stream.HeaderLine] = numbers + ",..."
@@ -140,22 +140,22 @@ func (j *Joiner) addDeadLetter(text []byte, line int, lineErr error) {
 	header := make(map[string]string)
 	maps.Copy(header, j.record.Header)
 	header[stream.HeaderLine], header[stream.HeaderReason] = strconv.Itoa(line), deadreason.Shorten(lineErr.Error(), maxReasonBytes)
-	header[stream.HeaderRole], header[stream.HeaderAttempts] = j.prog.role, strconv.Itoa(j.record.Attempt)
+	header[stream.HeaderRole], header[stream.HeaderAttempts] = j.role.RoleName, strconv.Itoa(j.record.Attempt)
 	j.deadLetters = append(j.deadLetters, stream.Out{Body: slices.Clip(text), Key: j.record.Key, Header: header, Port: stream.PortDead})
 }
 
-// deadLetterBlock gives up on the entire block. Normally it returns blockErr, which makes the block one dead letter. A
+// FailBlock gives up on the entire block. Normally it returns blockErr, which makes the block one dead letter. A
 // block above the size limit of a record (MaxOutput) could be neither emitted on port dead nor replayed, so it is split,
 // and emitted as several dead letters.
-func (j *Joiner) deadLetterBlock(ctx context.Context, blockErr error) error {
+func (j *Joiner) FailBlock(ctx context.Context, blockErr error) error {
 	blockErr = breaker.Mark(blockErr, breaker.Bad)
-	if len(j.record.Body) < j.prog.MaxOutput {
+	if len(j.record.Body) < j.role.MaxOutput {
 		return blockErr
 	}
 	j.deadLetters = nil
 	for text, line := append(slices.Clip(j.record.Body), '\n'), stream.FirstLine(ctx); len(text) > 0; {
 		var head []byte
-		if head, text = j.prog.splitOffRecord(text); head == nil {
+		if head, text = j.role.splitOffRecord(text); head == nil {
 			return blockErr
 		}
 		lines := int(stream.Lines(head))
@@ -165,7 +165,7 @@ func (j *Joiner) deadLetterBlock(ctx context.Context, blockErr error) error {
 		}
 		line += lines
 	}
-	if err := j.em.EmitBatch(ctx, j.deadLetters); !errors.Is(err, stream.ErrNoEdge) {
+	if err := j.Emitter.EmitBatch(ctx, j.deadLetters); !errors.Is(err, stream.ErrNoEdge) {
 		return err
 	}
 	return blockErr
@@ -175,7 +175,7 @@ func (j *Joiner) deadLetterBlock(ctx context.Context, blockErr error) error {
 func (j *Joiner) finish(ctx context.Context) error {
 	err := j.flush(ctx)
 	if err == nil && len(j.deadLetters) > 0 {
-		err = j.em.EmitBatch(ctx, j.deadLetters)
+		err = j.Emitter.EmitBatch(ctx, j.deadLetters)
 	}
 	if errors.Is(err, stream.ErrNoEdge) { // port dead leads nowhere: it has no edge, and dead letters are not stored
 		return breaker.Mark(fmt.Errorf("line %s of the record: %w", j.deadLetters[0].Header[stream.HeaderLine], j.firstErr), breaker.Bad)
@@ -199,7 +199,7 @@ func splitAfterLines(text []byte, n int) (head, rest []byte) {
 
 // splitOffRecord splits text after as many complete lines as fit into one record, or after the first if the role splits
 // its output. head has no final newline. It is nil if the first line is too long.
-func (p *program) splitOffRecord(text []byte) (head, rest []byte) {
+func (p *Role) splitOffRecord(text []byte) (head, rest []byte) {
 	if p.splitsOutput {
 		if head, rest, _ = bytes.Cut(text, newline); len(head) < p.MaxOutput {
 			return head, rest
@@ -216,7 +216,7 @@ func (p *program) splitOffRecord(text []byte) (head, rest []byte) {
 }
 
 // allLinesFit reports whether every line of text fits into a record.
-func (p *program) allLinesFit(text []byte) bool {
+func (p *Role) allLinesFit(text []byte) bool {
 	for len(text) > 0 {
 		var head []byte
 		if head, text = p.splitOffRecord(text); head == nil {
@@ -227,7 +227,7 @@ func (p *program) allLinesFit(text []byte) bool {
 }
 
 // emitLines emits the text that was printed for r, in as few records as possible.
-func (p *program) emitLines(ctx context.Context, text []byte, r *stream.Record, em stream.Emitter) error {
+func (p *Role) emitLines(ctx context.Context, text []byte, r *stream.Record, em stream.Emitter) error {
 	if p.splitsOutput && proc.IsDocumentOutput(text, r.Header) {
 		return em.Emit(ctx, stream.Out{Body: bytes.TrimSuffix(text, newline), Key: r.Key, Header: r.Header})
 	}

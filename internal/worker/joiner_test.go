@@ -12,7 +12,7 @@ import (
 
 // A record may have 65,536 dead letters, but a large block may have more bad lines than that.
 func TestManyBadLinesShareDeadLetters(t *testing.T) {
-	p := &program{Program: proc.Program{MaxOutput: stream.RecordBytesMax + 1}}
+	p := &Role{Program: proc.Program{MaxOutput: stream.RecordBytesMax + 1}}
 	const lines, line = 200_000, "0123456789"
 	r := stream.Record{Attempt: 1, Out: stream.Out{Body: bytes.Repeat([]byte(line+"\ngood\n"), lines)}}
 	b, why := p.NewJoiner(&r, nil), errors.New("bad")

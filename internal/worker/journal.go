@@ -13,11 +13,11 @@ import (
 // individually, and stops making calls once the role has halted. A stream.Parts is the journal of these partial results
 // for one record. It is unrelated to the parts of a merge.
 
-// withJournaledDocuments returns a handler that invokes call once for each document in a record. In a multi-line record,
+// WrapJournaled returns a handler that invokes call once for each document in a record. In a multi-line record,
 // documents with a journal entry are served from the journal, and the outputs of the others are added to it.
 // If d is nil, records are plain text and are not split.
-func (d *Splitter) withJournaledDocuments(call recordFunc) recordFunc {
-	unjournaled := d.withDocuments(call)
+func (d *Splitter) WrapJournaled(call Func0) Func0 {
+	unjournaled := d.Wrap(call)
 	if d == nil {
 		return unjournaled
 	}
@@ -27,10 +27,10 @@ func (d *Splitter) withJournaledDocuments(call recordFunc) recordFunc {
 		}
 		// journal is nil if the role has no output journal. Its method Find may still be called, and then finds nothing.
 		journal, index := stream.PartsOf(ctx, &r), -1
-		return d.withDocuments(func(ctx context.Context, doc stream.Record, em stream.Emitter) error {
+		return d.Wrap(func(ctx context.Context, doc stream.Record, em stream.Emitter) error {
 			index++
 			if outs, found := journal.Find(index, 1); found { // 1: each entry covers one document
-				return (&lineResult{outs: outs}).emitTo(ctx, em)
+				return (&Buffer{outs: outs}).emitTo(ctx, em)
 			}
 			// Start no further call if the role has halted. Sleep returns an error in that case, even for a duration of 0.
 			if err := stream.Sleep(ctx, 0); err != nil {

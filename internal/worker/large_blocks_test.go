@@ -31,14 +31,14 @@ func TestLargeBlock(t *testing.T) {
 		t.Run(tc.name, func(t *testing.T) {
 			runs := filepath.Join(t.TempDir(), "runs")
 			p, ctx := newTestProgram(t, workerconfig.Config{Sh: "echo >>" + runs + "; " + tc.sh, BlockMax: 4 << 20})
-			r := makeRecord(block)
+			r := Record(block)
 			r.Header = map[string]string{"host": "h"}
-			var em fakeEmitter
+			var em Emitter
 			if err := p.handle(ctx, r, &em); err != nil {
 				t.Fatal(err)
 			}
 			var got [][]byte
-			for _, o := range em.outs {
+			for _, o := range em.Outs {
 				if got = append(got, o.Body); len(o.Body) > stream.RecordBytesMax || o.Port != "" || len(o.Header) != 1 || o.Header["host"] != "h" {
 					t.Errorf("an output of %d bytes on port %q with the headers %v", len(o.Body), o.Port, o.Header)
 				}
@@ -54,11 +54,11 @@ func TestLargeBlock(t *testing.T) {
 // The dead letters of a large block that fails entirely are small enough to be replayed.
 func TestFailedLargeBlockBecomesSeveralDeadLetters(t *testing.T) {
 	p, ctx := newTestProgram(t, workerconfig.Config{Sh: "exit 3", RecordMax: 4, BlockMax: 100, Attempts: 1})
-	var em fakeEmitter
-	if err := p.handle(ctx, makeRecord("a\nb\ncde\n\n"), &em); err != nil || formatOutputs(&em) != `dead1-2:"a\nb"dead3-4:"cde\n"dead5:""` {
-		t.Errorf("%s, %v", formatOutputs(&em), err)
+	var em Emitter
+	if err := p.handle(ctx, Record("a\nb\ncde\n\n"), &em); err != nil || Format(&em) != `dead1-2:"a\nb"dead3-4:"cde\n"dead5:""` {
+		t.Errorf("%s, %v", Format(&em), err)
 	}
-	if err := p.handle(ctx, makeRecord("a\nb\ncde"), &fakeEmitter{noDeadLetterStore: true}); errText(err) != "sh: exit 3" {
+	if err := p.handle(ctx, Record("a\nb\ncde"), &Emitter{NoDeadLetterStore: true}); ErrText(err) != "sh: exit 3" {
 		t.Errorf("where nobody keeps letters: %v", err)
 	}
 }
@@ -69,9 +69,9 @@ func TestStderrOfALargeBlock(t *testing.T) {
 	block := strings.Repeat(strings.Repeat("x", 1023)+"\n", lines-1) + "last"
 	for _, sh := range []string{"cat >&2", `[ "$(tee /dev/stderr | wc -l)" -lt 2048 ] || exit 65`} {
 		p, ctx := newTestProgram(t, workerconfig.Config{Sh: sh, BlockMax: 4 << 20})
-		em := fakeEmitter{hasErrEdge: true}
-		if err := p.handle(ctx, makeRecord(block), &em); err != nil || len(em.outs) != lines {
-			t.Errorf("%s: %d lines at the port err, %v; want %d", sh, len(em.outs), err, lines)
+		em := Emitter{HasErrEdge: true}
+		if err := p.handle(ctx, Record(block), &em); err != nil || len(em.Outs) != lines {
+			t.Errorf("%s: %d lines at the port err, %v; want %d", sh, len(em.Outs), err, lines)
 		}
 	}
 }

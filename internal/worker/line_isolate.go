@@ -21,12 +21,12 @@ func (h *lineHandler) Handle(ctx context.Context, b *stream.Batch) error {
 // so a single bad line fails its entire block. A block that arrives alone, and is being retried or has only one
 // attempt, therefore goes to handleLineByLine, which can isolate the bad lines.
 func (h *lineHandler) handle(ctx context.Context, records []stream.Record, b pool.Results) error {
-	if h.calls.NonIdempotent {
+	if h.Tracker.NonIdempotent {
 		return h.handleSingleLines(ctx, records, b)
 	}
 	r := &records[0]
 	if len(records) > 1 || r.Attempt == 1 && h.Attempts > 1 || bytes.IndexByte(r.Body, '\n') < 0 {
-		return h.poolHandler.handle(ctx, records, b)
+		return h.Handler4.HandleRecords(ctx, records, b)
 	}
 	if err := h.handleLineByLine(ctx, r, b.To(0)); err != nil {
 		b.Nack(0, err)
@@ -47,7 +47,7 @@ func (h *lineHandler) handleSingleLines(ctx context.Context, records []stream.Re
 	if len(singles.Records) == 0 {
 		return nil
 	}
-	return h.poolHandler.handle(ctx, singles.Records, singles)
+	return h.Handler4.HandleRecords(ctx, singles.Records, singles)
 }
 
 // handleLineByLine first tries the entire block. If that fails permanently, it sends the lines to the program one at a
@@ -55,7 +55,7 @@ func (h *lineHandler) handleSingleLines(ctx context.Context, records []stream.Re
 func (h *lineHandler) handleLineByLine(ctx context.Context, r *stream.Record, em stream.Emitter) error {
 	// A responseCollector runs records through the program, and buffers its responses and its stderr instead of emitting them.
 	block := responseCollector{stderrCollector: h.newStderrCollector()}
-	if err := block.collect(ctx, h.poolHandler, *r); !h.isPermanentFailure(ctx, err, r.Attempt) {
+	if err := block.collect(ctx, h.Handler4, *r); !h.isPermanentFailure(ctx, err, r.Attempt) {
 		if err == nil {
 			err = h.protocol.EmitResponses(ctx, block.text, r, em)
 		}
@@ -76,11 +76,11 @@ func (h *lineHandler) handleLineByLine(ctx context.Context, r *stream.Record, em
 		if err := stream.Pace(ctx, 1); err != nil { // wait for the role's rate limit
 			return err
 		}
-		err := responses.collect(ctx, h.poolHandler, line)
+		err := responses.collect(ctx, h.Handler4, line)
 		switch {
 		case err == nil:
 			joiner.passLines(ctx, line.Body)
-			if err = joiner.appendOutput(ctx, responses.text); err != nil {
+			if err = joiner.Append(ctx, responses.text); err != nil {
 				return err
 			}
 		case h.isPermanentFailure(ctx, err, r.Attempt):

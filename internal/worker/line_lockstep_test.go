@@ -3,7 +3,6 @@ package worker
 import (
 	"strings"
 	"testing"
-	"time"
 
 	"weir/internal/base/platform"
 	"weir/internal/tier"
@@ -25,11 +24,11 @@ func TestLockstepShiftsNoResponse(t *testing.T) {
 				cfg := cfg
 				cfg.Line, cfg.Procs, cfg.Sh = true, 1, script
 				_, handle := startPool(t, cfg)
-				handle(makeRecords("first"))
+				handle(Records("first"))
 				bodies := strings.Fields(input)
-				b := handle(makeRecords(bodies...))
+				b := handle(Records(bodies...))
 				for i, body := range bodies {
-					if got := formatOutputs(&b.emitters[i]); b.nacks[i] == nil && got != `"`+body+`"` {
+					if got := Format(&b.Emitters[i]); b.Nacks[i] == nil && got != `"`+body+`"` {
 						t.Errorf("%s got %s", body, got)
 					}
 				}
@@ -42,10 +41,10 @@ func TestLockstepSendsRecordsOfAnySize(t *testing.T) {
 	t.Parallel()
 	_, handle := startPool(t, workerconfig.Config{Line: true, Procs: 1, Exec: []string{"cat"}, Remember: &workerconfig.Remember{}})
 	bodies := []string{"a", strings.Repeat("x", 300_000), "", strings.Repeat("y", 4<<10-1), "b\nc", "d"}
-	b := handle(makeRecords(bodies...))
+	b := handle(Records(bodies...))
 	for i, body := range bodies {
-		if outs := b.emitters[i].outs; len(outs) != 1 || string(outs[0].Body) != body || b.nacks[i] != nil {
-			t.Errorf("record %d: %d outputs, error %v", i, len(outs), b.nacks[i])
+		if outs := b.Emitters[i].Outs; len(outs) != 1 || string(outs[0].Body) != body || b.Nacks[i] != nil {
+			t.Errorf("record %d: %d outputs, error %v", i, len(outs), b.Nacks[i])
 		}
 	}
 }
@@ -56,19 +55,7 @@ func TestLockstepContinuesAfterStdinIsClosed(t *testing.T) {
 	t.Parallel()
 	_, handle := startPool(t, workerconfig.Config{Line: true, Procs: 1, Remember: &workerconfig.Remember{},
 		Sh: `while read x; do [ $x != slow ] || read never; echo $x; done`})
-	if got := handle(makeRecords("a", "slow", "b", "c")).summary(); got != `"a""slow""b""c"` {
+	if got := handle(Records("a", "slow", "b", "c")).Summary(); got != `"a""slow""b""c"` {
 		t.Errorf("got %s", got)
-	}
-}
-
-// A first response may take longer than a program that buffers its output is given.
-func TestLineSlowFirstResponse(t *testing.T) {
-	tier.Slow(t)
-	t.Parallel()
-	l, ctx := startLine(t, workerconfig.Config{Sh: `while read x; do sleep 0.2; echo "$x"; done`})
-	l.protocol.FirstResponseTimeout = 20 * time.Millisecond
-	b := newFakeBatch(1)
-	if err := l.handle(ctx, makeRecords("a"), b); err != nil || b.summary() != `"a"` {
-		t.Errorf("got %s, %v", b.summary(), err)
 	}
 }

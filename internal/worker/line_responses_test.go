@@ -17,12 +17,12 @@ func TestLineSlowProcessGetsFullDeadlineOnceRoleResponds(t *testing.T) {
 	t.Parallel()
 	l, ctx := startLine(t, workerconfig.Config{Procs: 2, Sh: `while read x; do test "$x" = slow && sleep 3; echo "$x"; done`})
 	l.protocol.FirstResponseTimeout = time.Second
-	slow, fast := newFakeBatch(1), newFakeBatch(1)
+	slow, fast := NewResults(1), NewResults(1)
 	var done sync.WaitGroup
-	done.Go(func() { _ = l.handle(ctx, makeRecords("slow"), slow) })
-	done.Go(func() { _ = l.handle(ctx, makeRecords("fast"), fast) })
+	done.Go(func() { _ = l.handle(ctx, Records("slow"), slow) })
+	done.Go(func() { _ = l.handle(ctx, Records("fast"), fast) })
 	done.Wait()
-	if got, want := slow.summary()+fast.summary(), `"slow""fast"`; got != want {
+	if got, want := slow.Summary()+fast.Summary(), `"slow""fast"`; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }
@@ -44,13 +44,13 @@ func TestLineExit65BlamesOnlyIsolatedLines(t *testing.T) {
 		{"a\nbad\nb", 1, false, "!sh: exit 65 "},
 		{"a\nbad\nb", 2, false, `"a\nb"dead2:"bad"`},
 	} {
-		rs, b := makeRecords(tc.body), newFakeBatch(1)
+		rs, b := Records(tc.body), NewResults(1)
 		rs[0].Attempt = tc.attempt
 		if err := l.handle(ctx, rs, b); err != nil {
 			t.Fatal(err)
 		}
-		if got := b.summary(); got != tc.want || stream.IsPoison(b.nacks[0]) != tc.poison {
-			t.Errorf("%q at attempt %d became %s, poison %t; want %s, %t", tc.body, tc.attempt, got, stream.IsPoison(b.nacks[0]), tc.want, tc.poison)
+		if got := b.Summary(); got != tc.want || stream.IsPoison(b.Nacks[0]) != tc.poison {
+			t.Errorf("%q at attempt %d became %s, poison %t; want %s, %t", tc.body, tc.attempt, got, stream.IsPoison(b.Nacks[0]), tc.want, tc.poison)
 		}
 	}
 }
@@ -69,23 +69,23 @@ func TestLineMiscountFailsTaskAndIsolatesBadLine(t *testing.T) {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
 			l, ctx := startLine(t, workerconfig.Config{Sh: tc.sh})
-			if err := l.handle(ctx, makeRecords("first"), newFakeBatch(1)); err != nil {
+			if err := l.handle(ctx, Records("first"), NewResults(1)); err != nil {
 				t.Fatal(err)
 			}
 			for _, step := range []struct {
 				attempt int
 				want    string
 			}{{1, "!~!~!~!~"}, {2, `"a"!~"b""c"`}} {
-				rs := makeRecords("a", "bad", "b", "c")
+				rs := Records("a", "bad", "b", "c")
 				for i := range rs {
 					rs[i].Attempt = step.attempt
 				}
-				b := newFakeBatch(len(rs))
+				b := NewResults(len(rs))
 				if err := l.handle(ctx, rs, b); err != nil {
 					t.Fatal(err)
 				}
-				got := b.summary()
-				for i, err := range b.nacks {
+				got := b.Summary()
+				for i, err := range b.Nacks {
 					if !strings.HasPrefix(err.Error(), tc.why) {
 						t.Errorf("record %d: %v", i, err)
 					}
@@ -104,12 +104,12 @@ func TestLineEmitsAllStderrOnErrPort(t *testing.T) {
 	t.Parallel()
 	l, ctx := startLine(t, workerconfig.Config{Sh: `while read x; do seq 300 >&2; echo "$x"; done`})
 	for range 5 {
-		b := newFakeBatch(2)
-		b.emitters[0].hasErrEdge, b.emitters[1].hasErrEdge = true, true
-		if err := l.handle(ctx, makeRecords("a", "b"), b); err != nil {
+		b := NewResults(2)
+		b.Emitters[0].HasErrEdge, b.Emitters[1].HasErrEdge = true, true
+		if err := l.handle(ctx, Records("a", "b"), b); err != nil {
 			t.Fatal(err)
 		}
-		if n := strings.Count(b.summary(), `err"`); n != 600 {
+		if n := strings.Count(b.Summary(), `err"`); n != 600 {
 			t.Errorf("%d lines of stderr came, want 600", n)
 		}
 	}
@@ -128,16 +128,16 @@ func TestLineBlockLosesOnlyBadLines(t *testing.T) {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
 			l, ctx := startLine(t, workerconfig.Config{Sh: tc.sh, RecordMax: 20})
-			rs := makeRecords("a\nbad1\n\nbad2\nb")
+			rs := Records("a\nbad1\n\nbad2\nb")
 			for rs[0].Attempt = 1; ; rs[0].Attempt++ {
-				b := newFakeBatch(1)
+				b := NewResults(1)
 				if err := l.handle(ctx, rs, b); err != nil {
 					t.Fatal(err)
 				}
-				if b.nacks[0] != nil && rs[0].Attempt < 3 {
+				if b.Nacks[0] != nil && rs[0].Attempt < 3 {
 					continue
 				}
-				if got := b.summary(); got != tc.want {
+				if got := b.Summary(); got != tc.want {
 					t.Errorf("got %s, want %s", got, tc.want)
 				}
 				return

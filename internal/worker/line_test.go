@@ -64,11 +64,11 @@ func TestLinePrograms(t *testing.T) {
 			}
 			l, ctx := startLine(t, tc.cfg)
 			for range 2 { // the second round reuses the running process
-				b := newFakeBatch(len(tc.in))
-				if err := l.handle(ctx, makeRecords(tc.in...), b); err != nil {
+				b := NewResults(len(tc.in))
+				if err := l.handle(ctx, Records(tc.in...), b); err != nil {
 					t.Fatal(err)
 				}
-				if got := b.summary(); got != tc.want && !strings.Contains(tc.name, "counts") {
+				if got := b.Summary(); got != tc.want && !strings.Contains(tc.name, "counts") {
 					t.Errorf("got %s, want %s", got, tc.want)
 				}
 			}
@@ -110,17 +110,17 @@ func TestLineErrors(t *testing.T) {
 				l.protocol.FirstResponseTimeout = time.Second
 			}
 			l.protocol.SilenceTimeout = time.Minute // so that a slow program is not suspected of skipping a line
-			b := newFakeBatch(len(tc.in))
-			if err := l.handle(ctx, makeRecords(tc.in...), b); err != nil {
+			b := NewResults(len(tc.in))
+			if err := l.handle(ctx, Records(tc.in...), b); err != nil {
 				t.Fatal(err)
 			}
-			if tc.config != errors.As(b.nacks[0], new(*stream.ConfigError)) {
-				t.Errorf("%v: a ConfigError: %v", b.nacks[0], !tc.config)
+			if tc.config != errors.As(b.Nacks[0], new(*stream.ConfigError)) {
+				t.Errorf("%v: a ConfigError: %v", b.Nacks[0], !tc.config)
 			}
 			last, _, _ := strings.Cut(tc.want, "!~")
 			_, last, _ = strings.Cut(last, "!")
 			want := strings.ReplaceAll(tc.want, "~", last)
-			if got := b.summary(); !strings.HasPrefix(got, want) {
+			if got := b.Summary(); !strings.HasPrefix(got, want) {
 				t.Errorf("got  %s\nwant %s", got, want)
 			}
 		})
@@ -132,8 +132,8 @@ func TestLineRecordMax(t *testing.T) {
 	t.Parallel()
 	for _, in := range []string{"1234567", "123\n567", "12345678", "1\n12345678", "1\n3\n5\n78"} {
 		l, ctx := startLine(t, workerconfig.Config{Exec: []string{"cat"}, RecordMax: 7})
-		b := newFakeBatch(1)
-		if err := l.handle(ctx, makeRecords(in), b); err != nil {
+		b := NewResults(1)
+		if err := l.handle(ctx, Records(in), b); err != nil {
 			t.Fatal(err)
 		}
 		want := fmt.Sprintf("%q", in)
@@ -142,7 +142,7 @@ func TestLineRecordMax(t *testing.T) {
 		} else if len(in) > 7 {
 			want = "!cat: printed more than 7 bytes for one record and was killed: raise record-max "
 		}
-		if got := b.summary(); got != want {
+		if got := b.Summary(); got != want {
 			t.Errorf("got %s, want %s", got, want)
 		}
 	}
@@ -173,11 +173,11 @@ func TestLineSlowPrograms(t *testing.T) {
 			case -1:
 				l.protocol.FirstResponseTimeout = 50 * time.Millisecond
 			}
-			b := newFakeBatch(3)
-			if err := l.handle(ctx, makeRecords("a", "b", "c"), b); err != nil {
+			b := NewResults(3)
+			if err := l.handle(ctx, Records("a", "b", "c"), b); err != nil {
 				t.Fatal(err)
 			}
-			if got := b.summary(); !strings.HasPrefix(got, tc.want) {
+			if got := b.Summary(); !strings.HasPrefix(got, tc.want) {
 				t.Errorf("got  %s\nwant %s", got, tc.want)
 			}
 		})
@@ -202,14 +202,14 @@ func TestLineLargeVolumeStaysInOrder(t *testing.T) {
 					if n == 10 {
 						in[50] = strings.Repeat("0123456789abcde\n", 100_000) // 1.6 MB
 					}
-					b := newFakeBatch(len(in))
-					if err := l.handle(ctx, makeRecords(in...), b); err != nil {
+					b := NewResults(len(in))
+					if err := l.handle(ctx, Records(in...), b); err != nil {
 						t.Error(err)
 						return
 					}
 					for i, want := range in {
-						if o := b.emitters[i].outs; len(o) != 1 || string(o[0].Body) != want {
-							t.Errorf("record %d of batch %d: %d outputs, error %v", i, n, len(o), b.nacks[i])
+						if o := b.Emitters[i].Outs; len(o) != 1 || string(o[0].Body) != want {
+							t.Errorf("record %d of batch %d: %d outputs, error %v", i, n, len(o), b.Nacks[i])
 							return
 						}
 					}
@@ -232,15 +232,15 @@ func TestLineRestarts(t *testing.T) {
 			t.Errorf("the log has %s", got)
 		}
 	})
-	l, ctx := startLine(t, workerconfig.Config{Sh: `read x; test -e ` + broken + ` && exit 3; echo "$$ $x"`, Log: newLineLogger(&log), Role: "r"})
+	l, ctx := startLine(t, workerconfig.Config{Sh: `read x; test -e ` + broken + ` && exit 3; echo "$$ $x"`, Log: NewLineLogger(&log), Role: "r"})
 	pids := make(map[string]bool)
 	for len(pids) < 4 {
-		b := newFakeBatch(1)
-		if err := l.handle(ctx, makeRecords("a"), b); err != nil {
+		b := NewResults(1)
+		if err := l.handle(ctx, Records("a"), b); err != nil {
 			t.Fatal(err)
 		}
-		if len(b.nacks) == 0 { // the record did not go to a process that was about to exit
-			pids[b.summary()] = true
+		if len(b.Nacks) == 0 { // the record did not go to a process that was about to exit
+			pids[b.Summary()] = true
 		}
 	}
 	if l.Waits() != "" {
@@ -251,7 +251,7 @@ func TestLineRestarts(t *testing.T) {
 	}
 	begin := time.Now()
 	for range 5 {
-		if err := l.handle(ctx, makeRecords("a"), newFakeBatch(1)); err != nil {
+		if err := l.handle(ctx, Records("a"), NewResults(1)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -265,22 +265,22 @@ func TestLineRetriedRecordRunsAlone(t *testing.T) {
 	t.Parallel()
 	l, ctx := startLine(t, workerconfig.Config{Sh: `while read x; do test "$x" = bad && exit 3; echo "$x"; done`})
 	l.protocol.SilenceTimeout = time.Minute // so that a slow program is not suspected of skipping a line
-	rs := makeRecords("a", "bad", "b", "c")
-	b := newFakeBatch(len(rs))
+	rs := Records("a", "bad", "b", "c")
+	b := NewResults(len(rs))
 	if err := l.handle(ctx, rs, b); err != nil {
 		t.Fatal(err)
 	}
-	if got, want := b.summary(), strings.Repeat("!sh: exit 3 ", 4); got != want {
+	if got, want := b.Summary(), strings.Repeat("!sh: exit 3 ", 4); got != want {
 		t.Fatalf("got %s, want %s", got, want)
 	}
 	for i := range rs {
 		rs[i].Attempt = 2
 	}
-	b = newFakeBatch(len(rs))
+	b = NewResults(len(rs))
 	if err := l.handle(ctx, rs, b); err != nil {
 		t.Fatal(err)
 	}
-	if got, want := b.summary(), `"a"!sh: exit 3 "b""c"`; got != want {
+	if got, want := b.Summary(), `"a"!sh: exit 3 "b""c"`; got != want {
 		t.Errorf("again got %s, want %s", got, want)
 	}
 }
@@ -291,8 +291,8 @@ func TestUnsentTaskMovesToNextProcess(t *testing.T) {
 	s, ctx := startFrame(t, workerconfig.Config{Sh: `if head -n 1 | grep -q bad; then exit 3; fi
 		echo '{"id":1,"body":"good","done":true}'; cat >/dev/null`})
 	s.pool.MarkResponded()
-	b := handleOrFail(t, ctx, s, makeRecords("bad", strings.Repeat("x", pool.MaxInFlightBytes)))
-	if got, want := b.summary(), `!sh: exit 3 "good"`; got != want {
+	b := handleOrFail(t, ctx, s, Records("bad", strings.Repeat("x", pool.MaxInFlightBytes)))
+	if got, want := b.Summary(), `!sh: exit 3 "good"`; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }
@@ -303,17 +303,17 @@ func TestLineProgramThatNeverRespondsStopsRun(t *testing.T) {
 	t.Parallel()
 	l, ctx := startLine(t, workerconfig.Config{Sh: `read x; echo "no module" >&2; exit 1`})
 	for starts := 1; ; starts++ {
-		b := newFakeBatch(1)
-		if err := l.handle(ctx, makeRecords("a"), b); err != nil {
+		b := NewResults(1)
+		if err := l.handle(ctx, Records("a"), b); err != nil {
 			t.Fatal(err)
 		}
-		if !errors.As(b.nacks[0], new(*stream.ConfigError)) {
+		if !errors.As(b.Nacks[0], new(*stream.ConfigError)) {
 			continue
 		}
 		if starts < 4 {
 			t.Errorf("only %d starts", starts)
 		}
-		if got, want := b.nacks[0].Error(), "sh: exit 1: no module; it was restarted repeatedly and never responded: try running it manually, or set attempts: 1 if the first records are bad"; got != want {
+		if got, want := b.Nacks[0].Error(), "sh: exit 1: no module; it was restarted repeatedly and never responded: try running it manually, or set attempts: 1 if the first records are bad"; got != want {
 			t.Errorf("got %s, want %s", got, want)
 		}
 		return
@@ -331,34 +331,34 @@ func TestLineShutdownClosesStdinThenKills(t *testing.T) {
 		{"not reading", `exec 3>$WATCH; read x; echo "$x"; echo up >&3; exec sleep 600`, "up"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			w := newExitWatcher(t)
-			t.Setenv("WATCH", w.path)
+			w := NewExitWatcher(t)
+			t.Setenv("WATCH", w.Path)
 			p, ctx := NewRole(t, workerconfig.Config{Sh: tc.sh, Procs: 1})
 			l := newLineHandler(p, workerconfig.Config{Sh: tc.sh})
 			ctx, cancel := context.WithCancelCause(ctx)
 			why := errors.New("the node leaves")
 			done := make(chan error, 2) // buffered, because a failed test does not read it
 			go func() { done <- l.Run(ctx) }()
-			first, rest := newFakeBatch(1), newFakeBatch(1)
+			first, rest := NewResults(1), NewResults(1)
 			go func() {
-				_ = l.handle(ctx, makeRecords("a"), first)
+				_ = l.handle(ctx, Records("a"), first)
 				if tc.name == "not reading" {
-					_ = l.handle(ctx, makeRecords(strings.Repeat("x", 3*pipes.Size)), rest)
+					_ = l.handle(ctx, Records(strings.Repeat("x", 3*pipes.Size)), rest)
 				} else {
 					cancel(why)
 				}
 				done <- nil
 			}()
 			if tc.name == "not reading" {
-				w.readLine(t)
+				w.ReadLine(t)
 				cancel(why)
-			} else if got := w.readLine(t); got != tc.wantLine {
+			} else if got := w.ReadLine(t); got != tc.wantLine {
 				t.Errorf("said %q, want %q", got, tc.wantLine)
 			}
 			<-done
 			<-done
-			w.awaitExit(t)
-			if got := first.summary(); got != `"a"` {
+			w.AwaitExit(t)
+			if got := first.Summary(); got != `"a"` {
 				t.Errorf("first got %s", got)
 			}
 		})
@@ -372,7 +372,7 @@ func TestLineCancelled(t *testing.T) {
 	ctx, cancel := context.WithCancelCause(t.Context())
 	why := errors.New("why")
 	cancel(why)
-	if err := l.handle(ctx, makeRecords("a"), newFakeBatch(1)); !errors.Is(err, why) {
+	if err := l.handle(ctx, Records("a"), NewResults(1)); !errors.Is(err, why) {
 		t.Errorf("error %v, want %v", err, why)
 	}
 	if err := l.Run(ctx); !errors.Is(err, why) {
@@ -396,7 +396,7 @@ func TestLineNothingStaysOpen(t *testing.T) {
 		ran := make(chan struct{})
 		go func() { defer close(ran); _ = l.Run(ctx) }()
 		for range 10 {
-			if err := l.handle(ctx, makeRecords("a", "b"), newFakeBatch(2)); err != nil {
+			if err := l.handle(ctx, Records("a", "b"), NewResults(2)); err != nil {
 				t.Error(err)
 			}
 		}
@@ -408,5 +408,36 @@ func TestLineNothingStaysOpen(t *testing.T) {
 	round()
 	if after := open(); after > before {
 		t.Errorf("%d files are open, %d were before", after, before)
+	}
+}
+
+// A first response may take longer than a program that buffers its output is given.
+func TestLineSlowFirstResponse(t *testing.T) {
+	tier.Slow(t)
+	t.Parallel()
+	l, ctx := startLine(t, workerconfig.Config{Sh: `while read x; do sleep 0.2; echo "$x"; done`})
+	l.protocol.FirstResponseTimeout = 20 * time.Millisecond
+	b := NewResults(1)
+	if err := l.handle(ctx, Records("a"), b); err != nil || b.Summary() != `"a"` {
+		t.Errorf("got %s, %v", b.Summary(), err)
+	}
+}
+
+// A slow program may be waiting for a service, and then appears to have finished its group. A late surplus line would
+// shift the responses.
+func TestSlowDocumentsGoAloneUnlessTheProgramIsSeenReading(t *testing.T) {
+	for _, c := range []struct {
+		took         time.Duration
+		reads, alone bool
+	}{
+		{0, true, true},
+		{slowDocumentThreshold / 2, false, false},
+		{slowDocumentThreshold, false, true},
+		{slowDocumentThreshold, true, false},
+		{targetTaskDuration, true, true},
+	} {
+		if got := isGroupFull(1, c.took, c.reads); got != c.alone {
+			t.Errorf("a document of %v, seen reading %t: goes alone = %t, want %t", c.took, c.reads, got, c.alone)
+		}
 	}
 }

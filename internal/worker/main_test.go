@@ -44,7 +44,7 @@ func TestNothingStaysOpen(t *testing.T) {
 		for _, cfg := range programs {
 			p, ctx := newTestProgram(t, cfg)
 			for range 4 {
-				wg.Go(func() { _ = p.HandleOne(ctx, makeRecord("a"), &fakeEmitter{}) })
+				wg.Go(func() { _ = p.HandleOne(ctx, Record("a"), &Emitter{}) })
 			}
 		}
 		wg.Wait()

@@ -64,9 +64,9 @@ func runMemoryHeavyNode(t *testing.T, group string) {
 	}
 	defer func() { _ = unix.Munmap(ballast) }()
 	p, ctx := newTestProgram(t, workerconfig.Config{Sh: `read x; test "$x" = bad || { echo ok; exit; }; sleep 0.1; exec ` + memoryHogScript})
-	t.Log("handled:", p.HandleOne(ctx, makeRecord("bad"), &fakeEmitter{}))
-	var em fakeEmitter
-	if err := p.HandleOne(ctx, makeRecord("good"), &em); err != nil || formatOutputs(&em) != `"ok"` {
-		t.Errorf("emitted %s, error %v", formatOutputs(&em), err)
+	t.Log("handled:", p.HandleOne(ctx, Record("bad"), &Emitter{}))
+	var em Emitter
+	if err := p.HandleOne(ctx, Record("good"), &em); err != nil || Format(&em) != `"ok"` {
+		t.Errorf("emitted %s, error %v", Format(&em), err)
 	}
 }

@@ -20,12 +20,12 @@ func TestMemoryLimit(t *testing.T) {
 	tier.In(t, tier.E2E)
 	tier.Need(t, "python3")
 	p, ctx := newTestProgram(t, workerconfig.Config{Sh: `ulimit -v 300000; read x; test "$x" = bad || { echo ok; exit; }; exec ` + memoryHogScript})
-	if err := p.HandleOne(ctx, makeRecord("bad"), &fakeEmitter{}); !strings.Contains(errText(err), "MemoryError") {
+	if err := p.HandleOne(ctx, Record("bad"), &Emitter{}); !strings.Contains(ErrText(err), "MemoryError") {
 		t.Errorf("error %v", err)
 	}
-	var em fakeEmitter
-	if err := p.HandleOne(ctx, makeRecord("good"), &em); err != nil || formatOutputs(&em) != `"ok"` {
-		t.Errorf("emitted %s, error %v", formatOutputs(&em), err)
+	var em Emitter
+	if err := p.HandleOne(ctx, Record("good"), &em); err != nil || Format(&em) != `"ok"` {
+		t.Errorf("emitted %s, error %v", Format(&em), err)
 	}
 }
 
@@ -37,37 +37,37 @@ func TestEndlessResponseUsesBoundedMemory(t *testing.T) {
 	line, _ := startLine(t, workerconfig.Config{Sh: "read x; " + much})
 	frame, _ := startFrame(t, workerconfig.Config{Sh: "head -c 1 >/dev/null; " + much}) // waits for a request before it responds
 	stderr, _ := newTestProgram(t, workerconfig.Config{Sh: "exec >&2; " + much})
-	post, _ := startHTTP(t, workerconfig.HTTPConfig{URL: startRawServer(t, "HTTP/1.1 200 OK\r\n\r\n", func(c net.Conn) {
+	post, _ := startHTTP(t, workerconfig.HTTPConfig{URL: StartRawServer(t, "HTTP/1.1 200 OK\r\n\r\n", func(c net.Conn) {
 		for p := make([]byte, 1<<20); ; {
 			if _, err := c.Write(p); err != nil {
 				return
 			}
 		}
 	})})
-	stays := func(s *poolHandler) error {
-		b := newFakeBatch(1)
-		if err := s.handle(ctx, makeRecords("a"), b); err != nil {
+	stays := func(s *Handler4) error {
+		b := NewResults(1)
+		if err := s.HandleRecords(ctx, Records("a"), b); err != nil {
 			return err
 		}
-		return b.nacks[0]
+		return b.Nacks[0]
 	}
 	for _, tc := range []struct {
 		name string
 		do   func() error
 		err  string
 	}{
-		{"each", func() error { return each.HandleOne(ctx, makeRecord("a"), discardEmitter{}) }, "printed more than 1048576 bytes for one record"},
-		{"line", func() error { return stays(line.poolHandler) }, "printed more than 1048576 bytes for one record"},
-		{"frame", func() error { return stays(frame.poolHandler) }, "is longer than 3211267 bytes"},
-		{"http", func() error { return post.handle(ctx, makeRecord("a"), discardEmitter{}) }, "returned more than 1048576 bytes for one record"},
-		{"stderr", func() error { return stderr.HandleOne(ctx, makeRecord("a"), &fakeEmitter{hasErrEdge: true}) }, ""},
+		{"each", func() error { return each.HandleOne(ctx, Record("a"), Discard{}) }, "printed more than 1048576 bytes for one record"},
+		{"line", func() error { return stays(line.Handler4) }, "printed more than 1048576 bytes for one record"},
+		{"frame", func() error { return stays(frame.Handler4) }, "is longer than 3211267 bytes"},
+		{"http", func() error { return post.HandleOne(ctx, Record("a"), Discard{}) }, "returned more than 1048576 bytes for one record"},
+		{"stderr", func() error { return stderr.HandleOne(ctx, Record("a"), &Emitter{HasErrEdge: true}) }, ""},
 	} {
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)
 		err := tc.do()
 		runtime.ReadMemStats(&after)
-		if !strings.Contains(errText(err), tc.err) || tc.err == "" && err != nil {
-			t.Errorf("%s: error %.200q", tc.name, errText(err))
+		if !strings.Contains(ErrText(err), tc.err) || tc.err == "" && err != nil {
+			t.Errorf("%s: error %.200q", tc.name, ErrText(err))
 		}
 		if took := after.TotalAlloc - before.TotalAlloc; took > 32<<20 {
 			t.Errorf("%s: %d MiB", tc.name, took>>20)

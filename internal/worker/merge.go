@@ -10,8 +10,8 @@ import (
 	"weir/stream"
 )
 
-// newMergeHandler returns the handler of a merge role, which combines the Parts of each record.
-func newMergeHandler(cfg workerconfig.MergeConfig) stream.Handler {
+// NewMergeHandler returns the handler of a merge role, which combines the Parts of each record.
+func NewMergeHandler(cfg workerconfig.MergeConfig) stream.Handler {
 	// stream.Each calls the function for each record of a batch. withTombstoneBypass implements cfg.Tombstones.
 	return stream.Each(withTombstoneBypass(cfg.Tombstones, func(ctx context.Context, r stream.Record, e stream.Emitter) error {
 		if docmerge.HasNoResult(docmerge.Config(cfg), r.Parts) {

@@ -25,7 +25,7 @@ type forkedDocument struct {
 
 // fakeNoter is the emitter of a role within a branch, or of a merge. It implements stream.Annotator.
 type fakeNoter struct {
-	fakeEmitter
+	Emitter
 	doc   *forkedDocument // nil if there is no downstream merge
 	parts []forkedDocument
 }
@@ -59,7 +59,7 @@ func mergingRoles(responses ...string) branchStep {
 			respond := func(ctx context.Context, _ stream.Record, em stream.Emitter) error {
 				return em.Emit(ctx, stream.Out{Body: []byte(response)})
 			}
-			if err := NewSplitter(&workerconfig.Document{Merge: true}, "role", false).withDocuments(respond)(context.Background(), makeRecord(d.body), &fakeNoter{doc: d}); err != nil {
+			if err := NewSplitter(&workerconfig.Document{Merge: true}, "role", false).Wrap(respond)(context.Background(), Record(d.body), &fakeNoter{doc: d}); err != nil {
 				return err
 			}
 		}
@@ -141,8 +141,8 @@ func TestMergeKeepsEachChange(t *testing.T) {
 		"a change before a fork":  {doc, chain(update, nestedFork(score, cat)), cat, both},
 		"a fork changes back":     {doc, chain(mergingRoles(`{"m":"1"}`), nestedFork(mergingRoles(`{"m":"old"}`), score)), update, both},
 		"a rewrite in a fork":     {doc, nestedFork(replacingRole(`{"s":5}`), mergingRoles("")), replacingRole(changed), both},
-		"thousands overwritten":   {wideObject(5000, 1, "0"), mergingRoles(wideObject(5000, 1, "1")), cat, wideObject(5000, 1, "1")},
-		"thousands, scattered":    {wideObject(5000, 1, "0"), mergingRoles(wideObject(5000, 2, "1")), mergingRoles(""), ""},
+		"thousands overwritten":   {WideObject(5000, 1, "0"), mergingRoles(WideObject(5000, 1, "1")), cat, WideObject(5000, 1, "1")},
+		"thousands, scattered":    {WideObject(5000, 1, "0"), mergingRoles(WideObject(5000, 2, "1")), mergingRoles(""), ""},
 	} {
 		if tc.want == "" {
 			tc.want, _, _ = forkAndMerge(tc.doc, nil, false, tc.a)
@@ -178,17 +178,17 @@ func TestMergeConflicts(t *testing.T) {
 		{[]branchStep{mergingRoles(`{"m":1}`), chain(), replacingRole(`{"m":2}`)}, `{"m":2}`, `roles a and c gave two values of "m": 1 and 2`},
 	} {
 		got, _, _ := forkAndMerge(`{"m":0}`, nil, false, tc.branches...)
-		if _, _, err := forkAndMerge(`{"m":0}`, nil, true, tc.branches...); got != tc.last || errText(err) != tc.fail {
-			t.Errorf("got %s and %q, want %s and %q", got, errText(err), tc.last, tc.fail)
+		if _, _, err := forkAndMerge(`{"m":0}`, nil, true, tc.branches...); got != tc.last || ErrText(err) != tc.fail {
+			t.Errorf("got %s and %q, want %s and %q", got, ErrText(err), tc.last, tc.fail)
 		}
 	}
 }
 
 // If the annotations do not fit, the merge fails instead of silently losing a change, and the suggested remedy works.
 func TestMergeRejectsAmbiguousChanges(t *testing.T) {
-	doc, a, b := wideObject(5000, 1, "0"), mergingRoles(wideObject(5000, 2, "1")), mergingRoles(wideObject(5000, 3, "1"))
-	if _, _, err := forkAndMerge(doc, nil, false, a, b); !strings.Contains(errText(err), "add an edge from the fork to the merge") {
-		t.Errorf("error %q", errText(err))
+	doc, a, b := WideObject(5000, 1, "0"), mergingRoles(WideObject(5000, 2, "1")), mergingRoles(WideObject(5000, 3, "1"))
+	if _, _, err := forkAndMerge(doc, nil, false, a, b); !strings.Contains(ErrText(err), "add an edge from the fork to the merge") {
+		t.Errorf("error %q", ErrText(err))
 	}
 	want, _, _ := forkAndMerge(doc, nil, false, chain(a, b))
 	if got, _, err := forkAndMerge(doc, nil, true, a, b, chain()); got != want || err != nil {
@@ -231,7 +231,7 @@ func TestMergeAgainstAModel(t *testing.T) {
 	}
 	for seed := range uint64(2000) {
 		steps, m := fork(rand.New(rand.NewPCG(seed, 0)), 3)
-		doc := wideObject(3, 1, "0")
+		doc := WideObject(3, 1, "0")
 		if got, _, err := forkAndMerge(doc, nil, false, steps...); err != nil || !maps.Equal(parseFields(t, got), m(parseFields(t, doc))) {
 			t.Fatalf("seed %d: got %s, %v; want %v", seed, got, err, m(parseFields(t, doc)))
 		}
@@ -265,14 +265,14 @@ func TestMergeAfterReplacingPrograms(t *testing.T) {
 		"changed before an answer":    {chain(sets("f0", "7"), one), chain(sets("z", "1"), two), false, false},
 		"changed before and by one":   {chain(sets("f0", "7"), mergingRoles(`{"f0":8}`)), chain(sets("z", "1"), two), false, false},
 	} {
-		for doc, decidable := range map[string]bool{wideObject(64, 1, "0"): tc.small, wideObject(65, 1, "0"): tc.wide} {
+		for doc, decidable := range map[string]bool{WideObject(64, 1, "0"): tc.small, WideObject(65, 1, "0"): tc.wide} {
 			want := forkedDocument{body: doc}
 			if err := chain(tc.a, tc.b)(&want); err != nil {
 				t.Fatal(err)
 			}
 			got, _, err := forkAndMerge(doc, nil, false, tc.a, tc.b)
-			if rejected := strings.Contains(errText(err), "add an edge from the fork to the merge"); rejected == decidable {
-				t.Errorf("%s, %d bytes: the error is %q", name, len(doc), errText(err))
+			if rejected := strings.Contains(ErrText(err), "add an edge from the fork to the merge"); rejected == decidable {
+				t.Errorf("%s, %d bytes: the error is %q", name, len(doc), ErrText(err))
 			} else if rejected {
 				got, _, _ = forkAndMerge(doc, nil, false, tc.a, tc.b, chain())
 			}

@@ -26,37 +26,37 @@ func TestMergeCostGrowsLinearly(t *testing.T) {
 	changes := func(old, value string) func() {
 		return merges(`{"v":`+old+`}`, mergingRoles(`{"v":`+value+`}`), mergingRoles(`{"s":1}`))
 	}
-	handles := func(h recordFunc, body string) func() {
-		return func() { must(h(t.Context(), makeRecord(body), &fakeEmitter{hasErrEdge: true})) }
+	handles := func(h Func0, body string) func() {
+		return func() { must(h(t.Context(), Record(body), &Emitter{HasErrEdge: true})) }
 	}
 	lines := func(n int) string { return strings.Repeat("{\"a\":1}\n", n) + "{}" }
 	nested := func(n int, v string) string { return strings.Repeat(`{"a":`, n) + v + strings.Repeat("}", n) }
 	CheckLinearGrowth(t, map[string]func(n int) func(){
 		"bytes of a field": func(n int) func() { return changes(`"`+strings.Repeat(`x\n`, 30*n)+`"`, "1") },
 		"fields of a document": func(n int) func() {
-			return merges(wideObject(n, 1, "0"), mergingRoles(wideObject(n, 1, "1")), mergingRoles(`{"s":1}`))
+			return merges(WideObject(n, 1, "0"), mergingRoles(WideObject(n, 1, "1")), mergingRoles(`{"s":1}`))
 		},
 		"nesting": func(n int) func() { return changes(nested(n/2, "1"), nested(n/2, "2")) },
 		"branches": func(n int) func() {
-			return merges(wideObject(20, 1, "0"), slices.Repeat([]branchStep{mergingRoles(`{"f1":1}`)}, n/150)...)
+			return merges(WideObject(20, 1, "0"), slices.Repeat([]branchStep{mergingRoles(`{"f1":1}`)}, n/150)...)
 		},
 		"parts of a merge": func(n int) func() {
-			return merges(wideObject(20, 1, "0"), slices.Repeat([]branchStep{mergingRoles(`{"f1":1}`)}, n/10)...)
+			return merges(WideObject(20, 1, "0"), slices.Repeat([]branchStep{mergingRoles(`{"f1":1}`)}, n/10)...)
 		},
 		"lines of a merge": func(n int) func() {
-			parts := []stream.Record{makeRecord(lines(n)), makeRecord(lines(n))}
+			parts := []stream.Record{Record(lines(n)), Record(lines(n))}
 			return func() {
 				_, _, err := docmerge.Combine(docmerge.Config{Object: true, Lines: true}, parts, nil)
 				must(err)
 			}
 		},
 		"outputs of a document": func(n int) func() {
-			return handles(NewSplitter(&workerconfig.Document{Merge: true}, "role", false).withDocuments(func(ctx context.Context, _ stream.Record, em stream.Emitter) error {
+			return handles(NewSplitter(&workerconfig.Document{Merge: true}, "role", false).Wrap(func(ctx context.Context, _ stream.Record, em stream.Emitter) error {
 				for i := range n {
 					must(em.Emit(ctx, stream.Out{Body: fmt.Appendf(nil, `{"i":%d}`, i)}))
 				}
 				return nil
-			}), wideObject(20, 1, "0"))
+			}), WideObject(20, 1, "0"))
 		},
 	})
 }

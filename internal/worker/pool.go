@@ -24,9 +24,9 @@ import (
 	"weir/stream"
 )
 
-// newLongRunning returns the handler of a program in mode line or frame that has no batches, slices or response cache. docs
+// NewHandler5 returns the handler of a program in mode line or frame that has no batches, slices or response cache. docs
 // may be nil.
-func newLongRunning(p *program, cfg workerconfig.Config, docs *Splitter) stream.Handler {
+func NewHandler5(p *Role, cfg workerconfig.Config, docs *Splitter) stream.Handler {
 	switch {
 	case cfg.UsesFiles():
 		return newFileFunctionHandler(p, cfg)
@@ -42,22 +42,22 @@ func newLongRunning(p *program, cfg workerconfig.Config, docs *Splitter) stream.
 	return newFrameHandler(p, cfg)
 }
 
-// poolControl has the methods by which a node runs and inspects a handler's long-running processes. The zero value has no
+// Control has the methods by which a node runs and inspects a handler's long-running processes. The zero value has no
 // processes.
-type poolControl struct {
+type Control struct {
 	pool    *pool.Pool
 	imports *remember.ImportTracker // nil unless the program is a function
 }
 
 // ReportImports connects a function to the data directory of its run. The node calls it before each start of the role.
-func (c poolControl) ReportImports(reporter importlist.Reporter) {
+func (c Control) ReportImports(reporter importlist.Reporter) {
 	if c.imports != nil {
 		c.imports.Reset(reporter)
 	}
 }
 
 // Waits returns the reason why a process of the role is waiting to be restarted, or "" if none is.
-func (c poolControl) Waits() string {
+func (c Control) Waits() string {
 	if c.pool == nil {
 		return ""
 	}
@@ -65,7 +65,7 @@ func (c poolControl) Waits() string {
 }
 
 // LoadingTime returns for how long a process of the role's function has been loading, or 0 if none is.
-func (c poolControl) LoadingTime() time.Duration {
+func (c Control) LoadingTime() time.Duration {
 	if c.pool == nil {
 		return 0
 	}
@@ -73,12 +73,12 @@ func (c poolControl) LoadingTime() time.Duration {
 }
 
 // EditedModules returns the modules of which the processes of a function have loaded different versions.
-func (c poolControl) EditedModules() []string { return c.imports.EditedModules() }
+func (c Control) EditedModules() []string { return c.imports.EditedModules() }
 
 // Audit ends the input of each process, and waits until its responses are final. It returns an error if responses may have
 // gone to the wrong records, or if the close of a function has failed, or else the cause of ctx. It may be called again to
 // continue the wait.
-func (c poolControl) Audit(ctx context.Context) error {
+func (c Control) Audit(ctx context.Context) error {
 	if c.pool == nil {
 		return nil
 	}
@@ -89,38 +89,38 @@ func (c poolControl) Audit(ctx context.Context) error {
 }
 
 // Preload starts one process of a function ahead of its first record. It does nothing for any other program.
-func (c poolControl) Preload(ctx context.Context) {
+func (c Control) Preload(ctx context.Context) {
 	if c.imports != nil {
 		c.pool.Preload(ctx)
 	}
 }
 
 // beginBatch is called with each batch that the handler receives.
-func (c poolControl) beginBatch(b *stream.Batch) {
+func (c Control) beginBatch(b *stream.Batch) {
 	if c.pool != nil {
 		c.pool.SetProbed(b.Probe())
 	}
 }
 
-// poolHandler is what the handlers of long-running programs have in common. It passes records to the pool as they are.
-type poolHandler struct {
-	*program
-	poolControl
+// Handler4 is what the handlers of long-running programs have in common. It passes records to the pool as they are.
+type Handler4 struct {
+	*Role
+	Control
 }
 
-func poolConfig(p *program) pool.Config {
-	return pool.Config{Program: &p.Program, Calls: &p.calls, Procs: p.Procs, Screen: p.screenResponse}
+func poolConfig(p *Role) pool.Config {
+	return pool.Config{Program: &p.Program, Calls: &p.Tracker, Procs: p.Procs, Screen: p.ScreenResponse}
 }
 
 // Handle returns when every record has a response, or was nacked because its process exited.
-func (h *poolHandler) Handle(ctx context.Context, b *stream.Batch) error {
+func (h *Handler4) Handle(ctx context.Context, b *stream.Batch) error {
 	h.beginBatch(b)
-	return h.handle(ctx, b.Records, b)
+	return h.HandleRecords(ctx, b.Records, b)
 }
 
-// handle is Handle for any records. results receives their outputs and errors, by index.
-func (h *poolHandler) handle(ctx context.Context, records []stream.Record, results pool.Results) error {
-	if h.checker != nil {
+// HandleRecords is Handle for any records. results receives their outputs and errors, by index.
+func (h *Handler4) HandleRecords(ctx context.Context, records []stream.Record, results pool.Results) error {
+	if h.Checker != nil {
 		var release func()
 		results, release = h.holdForCheck(ctx, records, results)
 		defer release()
@@ -129,7 +129,7 @@ func (h *poolHandler) handle(ctx context.Context, records []stream.Record, resul
 }
 
 // submit is handle without the check of the key accept.
-func (h *poolHandler) submit(ctx context.Context, records []stream.Record, results pool.Results) error {
+func (h *Handler4) submit(ctx context.Context, records []stream.Record, results pool.Results) error {
 	if err := h.pool.Submit(ctx, records, results); err != nil {
 		return err
 	}
@@ -137,17 +137,17 @@ func (h *poolHandler) submit(ctx context.Context, records []stream.Record, resul
 	return err
 }
 
-// handleOne sends a single record to a process, and returns the record's error.
-func (h *poolHandler) handleOne(ctx context.Context, r stream.Record, em stream.Emitter) error {
+// HandleOne sends a single record to a process, and returns the record's error.
+func (h *Handler4) HandleOne(ctx context.Context, r stream.Record, em stream.Emitter) error {
 	b := singleRecordBatch{em: em}
-	if err := h.handle(ctx, []stream.Record{r}, &b); err != nil {
+	if err := h.HandleRecords(ctx, []stream.Record{r}, &b); err != nil {
 		return err
 	}
 	return b.err
 }
 
 // Run runs the processes until ctx is done.
-func (h *poolHandler) Run(ctx context.Context) error {
+func (h *Handler4) Run(ctx context.Context) error {
 	var reporter sync.WaitGroup
 	defer reporter.Wait()
 	reporter.Go(func() { h.imports.Run(ctx, h.pool.Load) })
@@ -155,39 +155,39 @@ func (h *poolHandler) Run(ctx context.Context) error {
 }
 
 // Hungry reports whether the pool is waiting for input.
-func (h *poolHandler) Hungry() bool { return h.pool.Hungry() }
+func (h *Handler4) Hungry() bool { return h.pool.Hungry() }
 
 // CallSlots implements takeover.SlotReporter.
-func (h *poolHandler) CallSlots() takeover.Slots { return h.pool.CallSlots() }
+func (h *Handler4) CallSlots() takeover.Slots { return h.pool.CallSlots() }
 
 // AwaitsFirstResponse reports whether no process of the program has responded yet.
-func (h *poolHandler) AwaitsFirstResponse() bool { return !h.pool.HasResponded() }
+func (h *Handler4) AwaitsFirstResponse() bool { return !h.pool.HasResponded() }
 
 // SendBatch implements batch.Target. It submits a batch to one process, and waits for the responses.
-func (h *poolHandler) SendBatch(ctx, callerCtx context.Context, process int, lines []stream.Record, results Buffers, countCalls func()) {
+func (h *Handler4) SendBatch(ctx, callerCtx context.Context, process int, lines []stream.Record, results Buffers, countCalls func()) {
 	h.pool.SubmitBatch(ctx, callerCtx, process, lines, results, countCalls)
 	_, _ = h.imports.Sync(ctx) // An error means that the role is ending, or has too many modules to list.
 }
 
 // CalledService describes a long-running program.
-func (*poolHandler) CalledService() (breaker.Service, bool) {
+func (*Handler4) CalledService() (breaker.Service, bool) {
 	return breaker.Service{KeepsState: true}, true
 }
 
 // lineHandler is the handler of mode line.
 type lineHandler struct {
-	*poolHandler
+	*Handler4
 	protocol   *line.Protocol
 	tombstones bool // Kafka tombstones (messages without a value) bypass the program
 }
 
 // newLineHandler returns the handler of mode line for records of any text.
-func newLineHandler(p *program, cfg workerconfig.Config) *lineHandler {
+func newLineHandler(p *Role, cfg workerconfig.Config) *lineHandler {
 	protocol := line.New(line.Config{
 		Config: poolConfig(p), Role: cfg.Role, Batched: cfg.Batch != nil, PairsResponses: pairsResponses(cfg),
-		UnbufferedCommand: shellcmd.UnbufferedHint(cfg.Exec, cfg.Sh), HadCountMismatch: &p.hadCountMismatch,
+		UnbufferedCommand: shellcmd.UnbufferedHint(cfg.Exec, cfg.Sh), HadCountMismatch: &p.HadCountMismatch,
 	})
-	return &lineHandler{&poolHandler{p, poolControl{pool: protocol.Pool}}, protocol, cfg.Tombstones}
+	return &lineHandler{&Handler4{p, Control{pool: protocol.Pool}}, protocol, cfg.Tombstones}
 }
 
 // pairsResponses reports whether each response is merged into its record, or stored under that record.
@@ -197,12 +197,12 @@ func pairsResponses(c workerconfig.Config) bool {
 
 // frameHandler is the handler of mode frame.
 type frameHandler struct {
-	*poolHandler
+	*Handler4
 	protocol *frame.Protocol
 }
 
 // newFrameHandler returns the handler of mode frame for records of any text.
-func newFrameHandler(p *program, cfg workerconfig.Config) *frameHandler {
+func newFrameHandler(p *Role, cfg workerconfig.Config) *frameHandler {
 	settings := frame.Config{
 		Config: poolConfig(p), Capacity: cfg.Capacity, Batched: cfg.Batch != nil, EmitsDrops: pairsResponses(cfg),
 		MaxTaskRecords: workerconfig.WindowRecords / 2,
@@ -221,7 +221,7 @@ func newFrameHandler(p *program, cfg workerconfig.Config) *frameHandler {
 		}
 	}
 	protocol := frame.New(settings)
-	return &frameHandler{&poolHandler{p, poolControl{protocol.Pool, imports}}, protocol}
+	return &frameHandler{&Handler4{p, Control{protocol.Pool, imports}}, protocol}
 }
 
 // TakesGroups reports that the handler may be given several records at a time, because a process can work on the others
@@ -255,7 +255,7 @@ func isShippedModule(cfg workerconfig.Config, path string) bool {
 }
 
 // loadFunction loads a function in a process that gets no record, and ends that process.
-func loadFunction(ctx context.Context, p *program, cfg workerconfig.Config) error {
+func loadFunction(ctx context.Context, p *Role, cfg workerconfig.Config) error {
 	processes := newFrameHandler(p, cfg).pool
 	var group sync.WaitGroup
 	defer group.Wait()

@@ -60,9 +60,9 @@ func checkGreeting(t *testing.T, cfg workerconfig.Config, first string) {
 			t.Errorf("the log has %.300s", log.String())
 		}
 	})
-	cfg.Procs, cfg.Role, cfg.Log = 1, "r", newLineLogger(&log)
+	cfg.Procs, cfg.Role, cfg.Log = 1, "r", NewLineLogger(&log)
 	_, handle := startPool(t, cfg)
-	if got, want := handle(makeRecords(first, "b")).summary(), `"`+first+`""b"`; got != want {
+	if got, want := handle(Records(first, "b")).Summary(), `"`+first+`""b"`; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }

@@ -24,22 +24,22 @@ func TestOpenBreakerHoldsCacheMisses(t *testing.T) {
 		"frame": {Sh: `while read -r l; do echo "$l" | sed 's/"attempt":[0-9]*/"done":true/'; done`, Frame: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			cfg.Remember = fixedRemember(1)
+			cfg.Remember = FixedRemember(1)
 			handler, err := New(cfg)
-			h := runCachingHandler(t, handler, err, newMapCache().open)
-			handleAndSummarize(t, h, makeRecord("stored"))
+			h := runCachingHandler(t, handler, err, NewCache().Open)
+			handleAndSummarize(t, h, Record("stored"))
 
 			ctx := breaker.WithGuard[stream.Record](t.Context(), fixedGuard{isOpen: true})
-			if err := h.handle(ctx, makeRecord("stored"), new(responseCollector)); err != nil {
+			if err := h.HandleOne(ctx, Record("stored"), new(responseCollector)); err != nil {
 				t.Errorf("a stored response: got %v, want no error", err)
 			}
 			for _, body := range []string{"new", "stored\nother"} {
-				err := h.handle(ctx, makeRecord(body), new(responseCollector))
+				err := h.HandleOne(ctx, Record(body), new(responseCollector))
 				if d, _ := breaker.DecisionOf(err); d.Action != breaker.Hold || h.Calls().Made != 1 {
 					t.Errorf("%q: got %v after %d calls, want it held after 1", body, err, h.Calls().Made)
 				}
 			}
-			if got := handleAndSummarize(t, h, makeRecord("new")); got != `"new"` {
+			if got := handleAndSummarize(t, h, Record("new")); got != `"new"` {
 				t.Errorf(`after the outage: got %s, want "new"`, got)
 			}
 		})

@@ -22,7 +22,7 @@ func TestHungryOnlyWhenInputIsRead(t *testing.T) {
 			}
 		}
 	}
-	go func() { _ = s.handle(ctx, makeRecords("a"), newFakeBatch(1)) }() // returns when the program exits
+	go func() { _ = s.HandleRecords(ctx, Records("a"), NewResults(1)) }() // returns when the program exits
 	await(false)
 	if err := os.WriteFile(filepath.Join(dir, "read"), nil, 0o600); err != nil {
 		t.Fatal(err)

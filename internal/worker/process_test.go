@@ -12,13 +12,13 @@ import (
 )
 
 // runWatched handles one record with the script sh in a new goroutine. $WATCH is the path of the watcher's pipe.
-func runWatched(t *testing.T, ctx context.Context, sh string, em *fakeEmitter) (*exitWatcher, chan error) {
+func runWatched(t *testing.T, ctx context.Context, sh string, em *Emitter) (*ExitWatcher, chan error) {
 	t.Helper()
-	w := newExitWatcher(t)
-	t.Setenv("WATCH", w.path)
+	w := NewExitWatcher(t)
+	t.Setenv("WATCH", w.Path)
 	p, _ := newTestProgram(t, workerconfig.Config{Sh: sh})
 	done := make(chan error, 1) // buffered, because a failed test does not read it
-	go func() { done <- p.HandleOne(ctx, makeRecord(""), em) }()
+	go func() { done <- p.HandleOne(ctx, Record(""), em) }()
 	return w, done
 }
 
@@ -31,8 +31,8 @@ func TestCancelEndsTheGroup(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			ctx, cancel := context.WithCancelCause(t.Context())
-			w, done := runWatched(t, ctx, tc.sh, &fakeEmitter{})
-			if got := w.readLine(t); got != "up" {
+			w, done := runWatched(t, ctx, tc.sh, &Emitter{})
+			if got := w.ReadLine(t); got != "up" {
 				t.Fatalf("said %q", got)
 			}
 			cause := errors.New("the node leaves")
@@ -41,11 +41,11 @@ func TestCancelEndsTheGroup(t *testing.T) {
 				t.Errorf("error %v, want %v", err, cause)
 			}
 			if tc.wantLine != "" {
-				if got := w.readLine(t); got != tc.wantLine {
+				if got := w.ReadLine(t); got != tc.wantLine {
 					t.Errorf("said %q, want %q", got, tc.wantLine)
 				}
 			}
-			w.awaitExit(t)
+			w.AwaitExit(t)
 		})
 	}
 }
@@ -60,24 +60,24 @@ func TestDaemons(t *testing.T) {
 		{"holds neither, and lives on", `sleep 0.3 >/dev/null 2>&1 & echo hi`, `"hi"`, ""},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			var em fakeEmitter
+			var em Emitter
 			w, done := runWatched(t, t.Context(), "exec 3>$WATCH; echo up >&3; "+tc.sh, &em)
-			w.readLine(t)
-			if err := <-done; errText(err) != tc.err {
-				t.Errorf("error %q, want %q", errText(err), tc.err)
+			w.ReadLine(t)
+			if err := <-done; ErrText(err) != tc.err {
+				t.Errorf("error %q, want %q", ErrText(err), tc.err)
 			}
-			if got := formatOutputs(&em); got != tc.want {
+			if got := Format(&em); got != tc.want {
 				t.Errorf("emitted %s, want %s", got, tc.want)
 			}
-			w.awaitExit(t)
+			w.AwaitExit(t)
 		})
 	}
 }
 
 func TestNiceness(t *testing.T) {
 	p, ctx := newTestProgram(t, workerconfig.Config{Sh: `while [ $(nice) -lt 5 ]; do :; done; nice`})
-	var em fakeEmitter
-	if err := p.HandleOne(ctx, makeRecord(""), &em); err != nil {
+	var em Emitter
+	if err := p.HandleOne(ctx, Record(""), &em); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -85,22 +85,22 @@ func TestNiceness(t *testing.T) {
 // When a node is killed, its programs and their descendants die with it.
 func TestProgramsDieWithTheNode(t *testing.T) {
 	if path := os.Getenv("WEIR_TEST_DIE"); path != "" { // this subprocess plays the node
-		p, err := newProgram(workerconfig.Config{Sh: "exec 3>" + path + "; (" + detachedCommand() + " &); exec sleep 600"})
+		p, err := NewProgram(workerconfig.Config{Sh: "exec 3>" + path + "; (" + detachedCommand() + " &); exec sleep 600"})
 		if err != nil {
 			t.Fatal(err)
 		}
-		t.Fatal(newRunner(p, workerconfig.Config{}).HandleOne(t.Context(), makeRecord(""), &fakeEmitter{}))
+		t.Fatal(NewRunner(p, workerconfig.Config{}).HandleOne(t.Context(), Record(""), &Emitter{}))
 	}
-	w := newExitWatcher(t)
+	w := NewExitWatcher(t)
 	node := exec.Command(os.Args[0], "-test.run", "^TestProgramsDieWithTheNode$")
-	node.Env = append(os.Environ(), "WEIR_TEST_DIE="+w.path)
+	node.Env = append(os.Environ(), "WEIR_TEST_DIE="+w.Path)
 	if err := node.Start(); err != nil {
 		t.Fatal(err)
 	}
-	w.readLine(t)
+	w.ReadLine(t)
 	if err := node.Process.Kill(); err != nil {
 		t.Fatal(err)
 	}
 	_ = node.Wait()
-	w.awaitExit(t)
+	w.AwaitExit(t)
 }

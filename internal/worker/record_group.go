@@ -12,15 +12,15 @@ import (
 	"weir/stream"
 )
 
-// recordGroup collects records of a stream.Batch that are sent to a program or an endpoint together, which is cheaper
+// Group collects records of a stream.Batch that are sent to a program or an endpoint together, which is cheaper
 // than a call for each. Every record in it is a single line, and also a single JSON document if the role takes
 // documents.
 //
 // The group also receives the results. Its methods To and Nack, which make up the interface pool.Results, take a record's
 // index within the group, and pass the record's outputs and error on to the parent batch.
-type recordGroup struct {
-	parent    *stream.Batch
-	docConfig *Splitter // how the role treats JSON documents; nil if records are arbitrary text
+type Group struct {
+	parent   *stream.Batch
+	splitter *Splitter // how the role treats JSON documents; nil if records are arbitrary text
 
 	records []stream.Record // in the form in which the program receives them
 	results []groupResult   // parallel to records
@@ -37,17 +37,17 @@ type groupResult struct {
 	err     error
 }
 
-var recordGroupPool = sync.Pool{New: func() any { return new(recordGroup) }}
+var recordGroupPool = sync.Pool{New: func() any { return new(Group) }}
 
-// newRecordGroup returns an empty group for records of parent. docConfig may be nil.
-func newRecordGroup(parent *stream.Batch, docConfig *Splitter) *recordGroup {
-	g := recordGroupPool.Get().(*recordGroup)
-	g.parent, g.docConfig = parent, docConfig
+// NewGroup returns an empty group for records of parent. docConfig may be nil.
+func NewGroup(parent *stream.Batch, docConfig *Splitter) *Group {
+	g := recordGroupPool.Get().(*Group)
+	g.parent, g.splitter = parent, docConfig
 	return g
 }
 
-// returnToPool makes the group, which must be empty, available for reuse.
-func (g *recordGroup) returnToPool() {
+// Release makes the group, which must be empty, available for reuse.
+func (g *Group) Release() {
 	g.parent = nil
 	recordGroupPool.Put(g)
 }
@@ -55,20 +55,20 @@ func (g *recordGroup) returnToPool() {
 // tryAdd adds record i of the parent batch to the group. It returns false if the record is a file or multi-line, or is
 // not exactly one document that the role accepts. It also returns false for a blank record, such as one that was read
 // from a Kafka message without a value.
-func (g *recordGroup) tryAdd(ctx context.Context, i int) bool {
+func (g *Group) tryAdd(ctx context.Context, i int) bool {
 	r := &g.parent.Records[i]
 	if r.IsFile() || jsonl.IsBlank(r.Body) || bytes.IndexByte(r.Body, '\n') >= 0 {
 		return false
 	}
 	input, em := *r, g.parent.To(i)
-	if g.docConfig != nil {
+	if g.splitter != nil {
 		var storage [1]*documentMerger
-		docs, err := appendDocuments(storage[:0], r, g.docConfig)
+		docs, err := appendDocuments(storage[:0], r, g.splitter)
 		defer releaseDocuments(docs)
 		if err != nil || len(docs) != 1 {
 			return false
 		}
-		if input.Body, err = g.docConfig.request(ctx, docs[0], nil); err != nil {
+		if input.Body, err = g.splitter.request(ctx, docs[0], nil); err != nil {
 			return false
 		}
 		g.addDocument(docs[0], r, em)
@@ -78,17 +78,17 @@ func (g *recordGroup) tryAdd(ctx context.Context, i int) bool {
 	return true
 }
 
-// groupFunc processes several records. Its error applies to all that have none of their own.
-type groupFunc func(context.Context, []stream.Record, pool.Results) error
+// SendFunc processes several records. Its error applies to all that have none of their own.
+type SendFunc func(context.Context, []stream.Record, pool.Results) error
 
 // flush passes the records to handle, and then empties the group. Each record that failed is nacked in the parent batch.
-func (g *recordGroup) flush(ctx context.Context, handle groupFunc) {
+func (g *Group) flush(ctx context.Context, handle SendFunc) {
 	if len(g.records) == 0 {
 		return
 	}
 	err := handle(ctx, g.records, g)
 	for i, res := range g.results {
-		if res.err = cmp.Or(res.err, err); res.err == nil && g.docConfig != nil {
+		if res.err = cmp.Or(res.err, err); res.err == nil && g.splitter != nil {
 			res.err = g.docs[i].finish(ctx) // emits the document unchanged if it got no response to merge
 		}
 		if res.err != nil {
@@ -103,22 +103,22 @@ func (g *recordGroup) flush(ctx context.Context, handle groupFunc) {
 }
 
 // Len returns the number of records in the group.
-func (g *recordGroup) Len() int { return len(g.records) }
+func (g *Group) Len() int { return len(g.records) }
 
 // Input returns record i of the group as it arrived.
-func (g *recordGroup) Input(i int) stream.Record { return g.parent.Records[g.results[i].index] }
+func (g *Group) Input(i int) stream.Record { return g.parent.Records[g.results[i].index] }
 
 // Err returns the error with which record i of the group was nacked, or nil.
-func (g *recordGroup) Err(i int) error { return g.results[i].err }
+func (g *Group) Err(i int) error { return g.results[i].err }
 
 // EmitResult emits the buffered result of record i immediately, so that a document without a response keeps its place among
 // the outputs. Such a document gets the headers of input, which replaces Input(i).
-func (g *recordGroup) EmitResult(ctx context.Context, p *program, i int, input *stream.Record, result *lineResult) error {
-	if g.docConfig != nil {
+func (g *Group) EmitResult(ctx context.Context, p *Role, i int, input *stream.Record, result *Buffer) error {
+	if g.splitter != nil {
 		g.docs[i].input.Header = input.Header
 	}
 	err := result.emitTo(ctx, g.To(i))
-	if err == nil && g.docConfig != nil {
+	if err == nil && g.splitter != nil {
 		err = g.docs[i].finish(ctx)
 	}
 	if err != nil {
@@ -128,12 +128,12 @@ func (g *recordGroup) EmitResult(ctx context.Context, p *program, i int, input *
 }
 
 // To returns the emitter for the outputs of record i of the group.
-func (g *recordGroup) To(i int) stream.Emitter {
-	if g.docConfig != nil && g.docConfig.Merge {
+func (g *Group) To(i int) stream.Emitter {
+	if g.splitter != nil && g.splitter.Merge {
 		return &g.docs[i]
 	}
 	return g.results[i].emitter
 }
 
 // Nack fails record i of the group.
-func (g *recordGroup) Nack(i int, err error) { g.results[i].err = err }
+func (g *Group) Nack(i int, err error) { g.results[i].err = err }

@@ -8,12 +8,12 @@ import (
 	"weir/stream"
 )
 
-// groupDocument is the emitter that merges the responses to one document of a recordGroup. It has the same effect as a
+// groupDocument is the emitter that merges the responses to one document of a Group. It has the same effect as a
 // documentMerger, but keeps only the document's text, since a thousand parsed documents would not fit into the CPU's cache.
 // The usual response has only new fields, and is appended to that text. For any other, the document is parsed again.
 type groupDocument struct {
 	stream.Emitter
-	group          *recordGroup
+	group          *Group
 	index          int        // in the group
 	input          stream.Out // the record as it arrived
 	isAppendable   bool       // group.texts has the document, and no rule of the role needs its fields
@@ -29,8 +29,8 @@ type appendScratch struct {
 var appendScratchPool = sync.Pool{New: func() any { return new(appendScratch) }}
 
 // addDocument appends the groupDocument for doc, which was parsed from r. em receives its outputs.
-func (g *recordGroup) addDocument(doc *documentMerger, r *stream.Record, em stream.Emitter) {
-	d := g.docConfig
+func (g *Group) addDocument(doc *documentMerger, r *stream.Record, em stream.Emitter) {
+	d := g.splitter
 	annotator, _ := em.(stream.Annotator)
 	_, feedsMerge := docmerge.AnnotationCapacity(annotator)
 	if d.Merge {
@@ -71,13 +71,13 @@ func (d *groupDocument) finish(ctx context.Context) error {
 // withMerger parses the document again, and calls use with a documentMerger that stands in for d.
 func (d *groupDocument) withMerger(use func(*documentMerger) error) error {
 	var storage [1]*documentMerger
-	docs, err := appendDocuments(storage[:0], &stream.Record{Out: d.input}, d.group.docConfig)
+	docs, err := appendDocuments(storage[:0], &stream.Record{Out: d.input}, d.group.splitter)
 	if err != nil {
 		return err
 	}
 	doc := docs[0]
 	defer doc.release()
-	doc.emitterForResponses(d.group.docConfig, d.input, d.input.Body, d.Emitter)
+	doc.emitterForResponses(d.group.splitter, d.input, d.input.Body, d.Emitter)
 	doc.awaitsResponse = d.awaitsResponse
 	err = use(doc)
 	d.awaitsResponse = doc.awaitsResponse

@@ -16,18 +16,18 @@ func FuzzGroupDocument(f *testing.F) {
 		}
 	}
 	f.Fuzz(func(t *testing.T, document, response string) {
-		d, r := &Splitter{Document: workerconfig.Document{Merge: true}, role: "role", acceptsNonFinite: true}, makeRecord(document)
+		d, r := &Splitter{Document: workerconfig.Document{Merge: true}, role: "role", acceptsNonFinite: true}, Record(document)
 		docs, err := appendDocuments(nil, &r, d)
 		if err != nil || len(docs) != 1 {
 			t.Skip("a group has only records of exactly one document")
 		}
-		var alone, grouped fakeEmitter
-		g := newRecordGroup(nil, d)
+		var alone, grouped Emitter
+		g := NewGroup(nil, d)
 		g.addDocument(docs[0], &r, &grouped)
 		docs[0].emitterForResponses(d, r.Out, r.Body, &alone)
 		out := stream.Out{Body: []byte(response)}
-		want := fmt.Sprint(docs[0].Emit(t.Context(), out), docs[0].finish(t.Context()), alone.outs)
-		if got := fmt.Sprint(g.To(0).Emit(t.Context(), out), g.docs[0].finish(t.Context()), grouped.outs); got != want {
+		want := fmt.Sprint(docs[0].Emit(t.Context(), out), docs[0].finish(t.Context()), alone.Outs)
+		if got := fmt.Sprint(g.To(0).Emit(t.Context(), out), g.docs[0].finish(t.Context()), grouped.Outs); got != want {
 			t.Errorf("got %s, want %s", got, want)
 		}
 	})

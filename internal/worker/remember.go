@@ -31,7 +31,7 @@ import (
 // more than repeating it.
 const storeWaitDivisor = 16
 
-// cachingHandler is the handler of a role with remember. It wraps the handler of a program or an endpoint, and calls it
+// Handler0 is the handler of a role with remember. It wraps the handler of a program or an endpoint, and calls it
 // only for lines that are not in the response cache, so that an expensive call is paid for once.
 //
 // A semaphore limits the concurrent calls. A line takes one of its slots only after a cache miss, and holds it at most
@@ -39,12 +39,12 @@ const storeWaitDivisor = 16
 //
 //	Handle ──line──> lookup ──miss──> call slot, rate limit ──> call ──> Store ──> outputs
 //	                   └─────────────────────── hit ──────────────────────────────────┘
-type cachingHandler struct {
-	*program
-	poolControl
+type Handler0 struct {
+	*Role
+	Control
 
-	inner           stream.Handler           // gets no document or tombstone settings, because cachingHandler applies those itself
-	call            recordFunc               // sends one line to inner
+	inner           stream.Handler           // gets no document or tombstone settings, because Handler0 applies those itself
+	call            Func0                    // sends one line to inner
 	document        *Splitter                // the settings of a role that treats records as JSON documents; may be nil
 	tombstones      bool                     // Kafka tombstones (messages without a value) are emitted unchanged
 	cacheKeyFields  remember.VisibleFields   // which parts of a record go into the cache key
@@ -57,7 +57,7 @@ type cachingHandler struct {
 
 	// responses checks new and cached responses against the key accept. inner does not, so a rejection fails only its own
 	// line, also in a shared task. May be nil.
-	responses    *responseChecker
+	responses    *Checker
 	tagsOutputs  bool                  // see tagWithCacheEntry
 	flattensJSON bool                  // an endpoint's cached responses may be indented, if release 0.5.0 stored them
 	replayed     remember.ReplayedKeys // the lines that a replay of dead letters has requested again
@@ -82,8 +82,8 @@ type cachingHandler struct {
 	groupState
 }
 
-// newProgramCachingHandler returns the handler of a program with Remember.
-func newProgramCachingHandler(p *program, cfg workerconfig.Config, docs *Splitter) *cachingHandler {
+// ForProgram0 returns the handler of a program with Remember.
+func ForProgram0(p *Role, cfg workerconfig.Config, docs *Splitter) *Handler0 {
 	h := newCachingHandler(p, *cfg.Remember, docs, p.StderrLog.Log)
 	h.useKeyBody(cfg)
 	h.tombstones = cfg.Tombstones && (!cfg.Frame || docs != nil)
@@ -91,15 +91,15 @@ func newProgramCachingHandler(p *program, cfg workerconfig.Config, docs *Splitte
 	switch {
 	case cfg.Line:
 		lines := newLineHandler(p, cfg)
-		h.usePool(lines.poolHandler, cfg)
+		h.usePool(lines.Handler4, cfg)
 		h.splitsDocuments, lines.protocol.TrackResponses = true, h.trackResponses
 		if mayShareTasks := cfg.Batch == nil && !cfg.Remember.Rated && !cfg.NonIdempotent; mayShareTasks && p.Attempts > 1 && h.versions != nil {
-			h.coalescer = &lineCoalescer{target: lines.poolHandler, waiting: make(chan waitingLine)}
+			h.coalescer = &lineCoalescer{target: lines.Handler4, waiting: make(chan waitingLine)}
 		}
 	case cfg.Frame:
-		h.usePool(newFrameHandler(p, cfg).poolHandler, cfg)
+		h.usePool(newFrameHandler(p, cfg).Handler4, cfg)
 	default:
-		h.call = newRunner(p, cfg).HandleOne
+		h.call = NewRunner(p, cfg).HandleOne
 	}
 	h.batched, h.callsFrames = cfg.Batch != nil, cfg.Frame
 	// In mode line the program receives no headers, and only in mode frame does it receive the record's key.
@@ -112,11 +112,11 @@ func newProgramCachingHandler(p *program, cfg workerconfig.Config, docs *Splitte
 }
 
 // usePool directs the calls to a long-running program.
-func (h *cachingHandler) usePool(target *poolHandler, cfg workerconfig.Config) {
-	h.poolControl, h.inner, h.call = target.poolControl, target, target.handleOne
+func (h *Handler0) usePool(target *Handler4, cfg workerconfig.Config) {
+	h.Control, h.inner, h.call = target.Control, target, target.HandleOne
 	if cfg.Batch != nil {
-		batcher := newProgramBatcher(target, cfg, nil)
-		h.inner, h.call = batcher, batcher.handle
+		batcher := ForProgram9(target, cfg, nil)
+		h.inner, h.call = batcher, batcher.HandleOne
 	}
 	if h.versions != nil {
 		h.versions.Pool = &remember.ProcessVersions{Responded: &h.pool.RespondedProcesses, MarkOutdated: h.pool.MarkOutdated}
@@ -124,23 +124,23 @@ func (h *cachingHandler) usePool(target *poolHandler, cfg workerconfig.Config) {
 	}
 }
 
-// newEndpointCachingHandler returns the handler of an endpoint with Remember.
-func newEndpointCachingHandler(target *httpHandler) *cachingHandler {
-	h := newCachingHandler(target.limits, *target.cfg.Remember, target.Splitter, slog.New(slog.DiscardHandler))
-	h.tombstones, h.flattensJSON, h.batched = target.cfg.Tombstones, true, target.cfg.Batch != nil
+// ForEndpoint0 returns the handler of an endpoint with Remember.
+func ForEndpoint0(target *Handler6) *Handler0 {
+	h := newCachingHandler(target.Role, *target.Config.Remember, target.Splitter, slog.New(slog.DiscardHandler))
+	h.tombstones, h.flattensJSON, h.batched = target.Config.Tombstones, true, target.Config.Batch != nil
 	h.cacheKeyFields = remember.VisibleFields{Headers: !h.batched}
 	if h.batched {
-		batcher := newEndpointBatcher(target, nil, false)
-		h.inner, h.call = batcher, batcher.handle
+		batcher := ForEndpoint9(target, nil, false)
+		h.inner, h.call = batcher, batcher.HandleOne
 	} else {
-		h.inner, h.call, h.requestContent = target, target.handle, target.requestContentFunc()
+		h.inner, h.call, h.requestContent = target, target.HandleOne, target.RequestContentFunc()
 	}
 	return h
 }
 
-func newCachingHandler(p *program, cfg workerconfig.Remember, d *Splitter, log *slog.Logger) *cachingHandler {
-	h := &cachingHandler{program: p, document: d, callSlots: make(chan struct{}, max(cfg.Calls, 1)), largeBlockLock: make(chan struct{}, 1)}
-	h.responses, p.checker = p.checker, nil
+func newCachingHandler(p *Role, cfg workerconfig.Remember, d *Splitter, log *slog.Logger) *Handler0 {
+	h := &Handler0{Role: p, document: d, callSlots: make(chan struct{}, max(cfg.Calls, 1)), largeBlockLock: make(chan struct{}, 1)}
+	h.responses, p.Checker = p.Checker, nil
 	if cfg.Decide != nil {
 		h.versions = &remember.VersionTracker{Fingerprint: cfg.Decide, RunFingerprint: cfg.Decide, MaxAge: cfg.MaxAge, Log: log}
 		if cfg.DecideInRun != nil {
@@ -153,10 +153,10 @@ func newCachingHandler(p *program, cfg workerconfig.Remember, d *Splitter, log *
 }
 
 // Remember connects the handler to its response cache. The node calls it before each start of the role.
-func (h *cachingHandler) Remember(open responsecache.Opener) { h.versions.Reset(open) }
+func (h *Handler0) Remember(open responsecache.Opener) { h.versions.Reset(open) }
 
 // Run runs the inner handler's processes or connections until ctx is done.
-func (h *cachingHandler) Run(ctx context.Context) error {
+func (h *Handler0) Run(ctx context.Context) error {
 	if runner, ok := h.inner.(stream.HandlerRunner); ok {
 		return runner.Run(ctx)
 	}
@@ -165,18 +165,18 @@ func (h *cachingHandler) Run(ctx context.Context) error {
 }
 
 // Hungry reports whether the handler is waiting for input, which means that another call could start immediately.
-func (h *cachingHandler) Hungry() bool {
+func (h *Handler0) Hungry() bool {
 	return len(h.callSlots) < cap(h.callSlots) && (h.pool == nil || h.batched || h.pool.Hungry())
 }
 
 // mustRunInOrder reports whether the lines of r must wait for earlier lines with the same key. r.KeySlot is the hash
 // bucket of the key, or 0 if the record came over an edge without a key.
-func (h *cachingHandler) mustRunInOrder(r *stream.Record) bool { return r.KeySlot != 0 && !h.batched }
+func (h *Handler0) mustRunInOrder(r *stream.Record) bool { return r.KeySlot != 0 && !h.batched }
 
 // Handle processes the records of b concurrently, except that records with the same key run in order.
-func (h *cachingHandler) Handle(ctx context.Context, b *stream.Batch) error {
+func (h *Handler0) Handle(ctx context.Context, b *stream.Batch) error {
 	h.beginBatch(b)
-	handle := withTombstoneBypass(h.tombstones, h.handle)
+	handle := withTombstoneBypass(h.tombstones, h.HandleOne)
 	work := func(indexes []int) {
 		for _, i := range indexes {
 			if err := handle(ctx, b.Records[i], b.To(i)); err != nil {
@@ -190,8 +190,8 @@ func (h *cachingHandler) Handle(ctx context.Context, b *stream.Batch) error {
 	}
 	var group sync.WaitGroup // its goroutines exit when their records are done, or when ctx is
 	byKeySlot := make(map[int][]int)
-	together := newRecordGroup(b, h.document)
-	defer together.returnToPool()
+	together := NewGroup(b, h.document)
+	defer together.Release()
 	for i := range b.Records {
 		if r := &b.Records[i]; h.mustRunInOrder(r) {
 			byKeySlot[r.KeySlot] = append(byKeySlot[r.KeySlot], i)
@@ -211,10 +211,10 @@ func (h *cachingHandler) Handle(ctx context.Context, b *stream.Batch) error {
 
 // lineRequest is one line to look up or call for, together with its result.
 type lineRequest struct {
-	lineResult
+	Buffer
 	record      stream.Record
 	blockLine   []byte            // the line from which record.Body was built, in a block or during a redo
-	keyRequest  []byte            // replaces record.Body in the cache key; nil without cachingHandler.keyDocument
+	keyRequest  []byte            // replaces record.Body in the cache key; nil without Handler0.keyDocument
 	calledAt    time.Time         // when the line began to wait for its call; zero after a cache hit
 	number      int               // line number within its block, starting at 1
 	version     *remember.Version // the role version whose cache was searched; nil if nothing is cached
@@ -227,9 +227,9 @@ type lineRequest struct {
 	ended          sync.WaitGroup         // waits from beginLine until endLine
 }
 
-// handle processes one record and returns once its outputs are emitted. It iterates over the record's documents twice:
+// HandleOne processes one record and returns once its outputs are emitted. It iterates over the record's documents twice:
 // first to resolve them all concurrently, and then to emit their responses.
-func (h *cachingHandler) handle(ctx context.Context, r stream.Record, em stream.Emitter) error {
+func (h *Handler0) HandleOne(ctx context.Context, r stream.Record, em stream.Emitter) error {
 	if h.document.isBlock(&r) {
 		return h.handleBlock(ctx, &r, em)
 	}
@@ -253,7 +253,7 @@ func (h *cachingHandler) handle(ctx context.Context, r stream.Record, em stream.
 }
 
 // splitDocuments returns a request for each document of r, or one for r itself if the role does not take documents.
-func (h *cachingHandler) splitDocuments(ctx context.Context, r stream.Record) ([]*lineRequest, error) {
+func (h *Handler0) splitDocuments(ctx context.Context, r stream.Record) ([]*lineRequest, error) {
 	var lines []*lineRequest
 	err := h.document.EachRequest(ctx, r, func(r stream.Record) error {
 		lines = append(lines, &lineRequest{record: r})
@@ -273,19 +273,19 @@ func (h *cachingHandler) splitDocuments(ctx context.Context, r stream.Record) ([
 }
 
 // emitDocuments emits the results of lines, which splitDocuments has returned for r.
-func (h *cachingHandler) emitDocuments(ctx context.Context, r stream.Record, lines []*lineRequest, em stream.Emitter) error {
+func (h *Handler0) emitDocuments(ctx context.Context, r stream.Record, lines []*lineRequest, em stream.Emitter) error {
 	if len(lines) == 1 {
 		h.tagWithCacheEntry(lines[0], &r)
 	}
-	return h.document.EmitResults(ctx, h.program, r, em, func() *lineResult {
+	return h.document.EmitResults(ctx, h.Role, r, em, func() *Buffer {
 		l := lines[0]
 		lines = lines[1:]
-		return &l.lineResult
+		return &l.Buffer
 	})
 }
 
 // resolve obtains the result of a line, from the cache or by a call.
-func (h *cachingHandler) resolve(ctx context.Context, l *lineRequest) {
+func (h *Handler0) resolve(ctx context.Context, l *lineRequest) {
 	h.beginLine(l)
 	h.endLine(l, h.lookUpOrCall(ctx, l))
 }
@@ -294,14 +294,14 @@ func (h *cachingHandler) resolve(ctx context.Context, l *lineRequest) {
 //
 // For the role's statistics, record.Calls counts the pending calls: those whose responses are not stored yet, so that a
 // retry would repeat them. The line gets its own counter, and endLine moves what is still pending to the record's.
-func (h *cachingHandler) beginLine(l *lineRequest) {
+func (h *Handler0) beginLine(l *lineRequest) {
 	l.ended.Add(1)
 	l.stderrCollector = h.newStderrCollector()
 	l.recordCalls, l.record.Calls = l.record.Calls, l.record.Calls.ForLine()
 }
 
 // endLine completes a line, whose error is err.
-func (h *cachingHandler) endLine(l *lineRequest, err error) {
+func (h *Handler0) endLine(l *lineRequest, err error) {
 	l.err = err
 	if !h.document.Merges() { // Only a merge has a document to drop.
 		l.outs = slices.DeleteFunc(l.outs, func(o stream.Out) bool { return o.Port == frame.PortDrop })
@@ -315,7 +315,7 @@ func (h *cachingHandler) endLine(l *lineRequest, err error) {
 
 // lookUpOrCall serves a line from the cache, or makes the call and stores its response. A cache miss locks the key on
 // all nodes, so every path after it must call Store or Release.
-func (h *cachingHandler) lookUpOrCall(ctx context.Context, l *lineRequest) error {
+func (h *Handler0) lookUpOrCall(ctx context.Context, l *lineRequest) error {
 	if h.versions == nil {
 		return h.callAndCheck(ctx, l)
 	}
@@ -332,7 +332,7 @@ func (h *cachingHandler) lookUpOrCall(ctx context.Context, l *lineRequest) error
 }
 
 // callAndStore makes the call for a line whose lookup has missed, and stores the response in place of rejected, if any.
-func (h *cachingHandler) callAndStore(ctx context.Context, l *lineRequest, rejected []byte) error {
+func (h *Handler0) callAndStore(ctx context.Context, l *lineRequest, rejected []byte) error {
 	l.err = h.callWithSlot(ctx, l)
 	h.storing.RLock()
 	defer h.storing.RUnlock()
@@ -359,7 +359,7 @@ func (h *cachingHandler) callAndStore(ctx context.Context, l *lineRequest, rejec
 
 // responseToStore checks the result of a line's call, and returns its encoding. If the result must not be cached, it
 // releases the line's key and returns nil. It sets l.err if the response is unusable.
-func (h *cachingHandler) responseToStore(ctx context.Context, l *lineRequest, mayStore func() bool) []byte {
+func (h *Handler0) responseToStore(ctx context.Context, l *lineRequest, mayStore func() bool) []byte {
 	if succeeded := h.checkAndReportCall(ctx, l); succeeded && !l.record.Calls.IsUncacheable() && mayStore() {
 		response := remember.EncodeResponse(l.outs, &l.record)
 		if len(response) <= responsecache.MaxResponseBytes {
@@ -372,14 +372,14 @@ func (h *cachingHandler) responseToStore(ctx context.Context, l *lineRequest, ma
 }
 
 // mayStore reports whether the responses of calls that have just returned belong to their lines, and to version v.
-func (h *cachingHandler) mayStore(ctx context.Context, v *remember.Version) bool {
+func (h *Handler0) mayStore(ctx context.Context, v *remember.Version) bool {
 	mayBeShifted := h.pool != nil && errors.Is(h.pool.Failure(), line.ErrSurplus)
 	return !mayBeShifted && h.versions.IsStillCurrent(ctx, v)
 }
 
 // lookUp puts the cached response for a line into l.outs, and reports whether there is a usable one. rejected is not nil
 // if the cache has a response that the caller must replace.
-func (h *cachingHandler) lookUp(ctx context.Context, l *lineRequest) (hit bool, rejected []byte, err error) {
+func (h *Handler0) lookUp(ctx context.Context, l *lineRequest) (hit bool, rejected []byte, err error) {
 	stored, found, err := h.recall(ctx, l)
 	replacer, canReplace := l.version.Cache.(responsecache.Replacer)
 	for ; err == nil; stored, found, err = replacer.RecallOther(ctx, l.key, rejected) {
@@ -391,7 +391,7 @@ func (h *cachingHandler) lookUp(ctx context.Context, l *lineRequest) (hit bool, 
 			return false, nil, err
 		}
 		if !h.mustCallForReplay(l) && h.responses.checkOutputs(ctx, &l.record, l.outs) == nil {
-			h.calls.AddCacheHit()
+			h.Tracker.AddCacheHit()
 			return true, nil, nil
 		}
 		isSecondLookup := rejected != nil
@@ -404,7 +404,7 @@ func (h *cachingHandler) lookUp(ctx context.Context, l *lineRequest) (hit bool, 
 }
 
 // decodeInto sets the outputs of a line to a cached response.
-func (h *cachingHandler) decodeInto(l *lineRequest, stored []byte) (err error) {
+func (h *Handler0) decodeInto(l *lineRequest, stored []byte) (err error) {
 	l.outs, err = remember.DecodeResponse(stored, &l.record)
 	if h.flattensJSON && !l.record.IsFile() {
 		for i := range l.outs {
@@ -415,14 +415,14 @@ func (h *cachingHandler) decodeInto(l *lineRequest, stored []byte) (err error) {
 }
 
 // callAndCheck makes the call for a line, and fails if the key accept rejects the response.
-func (h *cachingHandler) callAndCheck(ctx context.Context, l *lineRequest) error {
+func (h *Handler0) callAndCheck(ctx context.Context, l *lineRequest) error {
 	l.err = h.callWithSlot(ctx, l)
 	h.checkAndReportCall(ctx, l)
 	return l.err
 }
 
 // callWithSlot makes the call for a line, once a call slot is free and the rate limit allows it.
-func (h *cachingHandler) callWithSlot(ctx context.Context, l *lineRequest) error {
+func (h *Handler0) callWithSlot(ctx context.Context, l *lineRequest) error {
 	l.calledAt = time.Now()
 	if h.coalescer.canCoalesce(&l.record) {
 		// settled is false if the shared call gave no final result, and the line must be retried alone.
@@ -430,9 +430,9 @@ func (h *cachingHandler) callWithSlot(ctx context.Context, l *lineRequest) error
 		if settled {
 			return err
 		}
-		l.lineResult = h.NewBuffer()
+		l.Buffer = h.NewBuffer()
 		l.record.Calls.Discard() // count the calls of the failed attempt as repeated
-		h.calls.WarnOfRerun(ctx)
+		h.Tracker.WarnOfRerun(ctx)
 	}
 	if err := acquireOrReturn(ctx, l.permit(ctx), h.callSlots); err != nil {
 		return err
@@ -448,7 +448,7 @@ func (h *cachingHandler) callWithSlot(ctx context.Context, l *lineRequest) error
 }
 
 // finishCall is called when a call has returned. It limits how long the call's slots wait for the store.
-func (h *cachingHandler) finishCall(startedAt time.Time, linesPerSlot int, releaseSlots func()) {
+func (h *Handler0) finishCall(startedAt time.Time, linesPerSlot int, releaseSlots func()) {
 	took := time.Since(startedAt)
 	h.recordCallTime(took / time.Duration(linesPerSlot))
 	time.AfterFunc(took/storeWaitDivisor, releaseSlots)
@@ -471,14 +471,14 @@ func (l *lineRequest) awaitCallAllowed(ctx context.Context) error {
 
 // causesDeadLetter reports whether outs will make their line a dead letter. Such a response is not cached, so that a
 // replay of the dead letter makes a new call.
-func (h *cachingHandler) causesDeadLetter(outs []stream.Out) bool {
+func (h *Handler0) causesDeadLetter(outs []stream.Out) bool {
 	return slices.ContainsFunc(outs, func(o stream.Out) bool {
 		return o.Port == stream.PortDead || h.document.Merges() && !h.document.CanMerge(o)
 	})
 }
 
 // CallSlots implements takeover.SlotReporter.
-func (h *cachingHandler) CallSlots() takeover.Slots {
+func (h *Handler0) CallSlots() takeover.Slots {
 	slots := takeover.Slots{Calls: cap(h.callSlots)}
 	if h.batched || h.callsFrames {
 		slots = takeover.SlotsOf(h.inner)
@@ -488,7 +488,7 @@ func (h *cachingHandler) CallSlots() takeover.Slots {
 }
 
 // recordStoreTime updates storeNanos.
-func (h *cachingHandler) recordStoreTime(took time.Duration) {
+func (h *Handler0) recordStoreTime(took time.Duration) {
 	previous := h.storeNanos.Load()
 	h.storeNanos.Store(previous + (int64(took)-previous)/4)
 }
@@ -503,10 +503,10 @@ func (l *lineRequest) permit(ctx context.Context) *takeover.Permit {
 
 // ConsumesFileRefs implements fileref.Consumer. Only mode each has no inner handler. The body of a reference has the file's
 // digest, so the cache key follows the content.
-func (h *cachingHandler) ConsumesFileRefs() bool { return h.inner == nil && h.document == nil }
+func (h *Handler0) ConsumesFileRefs() bool { return h.inner == nil && h.document == nil }
 
 // CalledService describes the program or the endpoint behind the response cache.
-func (h *cachingHandler) CalledService() (breaker.Service, bool) {
+func (h *Handler0) CalledService() (breaker.Service, bool) {
 	s, _ := breaker.ServiceOf(h.inner) // inner is nil in mode each.
 	s.Caches = true
 	return s, true
@@ -514,7 +514,7 @@ func (h *cachingHandler) CalledService() (breaker.Service, bool) {
 
 // checkAndReportCall sets l.err if the key accept rejects the response to a line's call, and tells the role's breaker of a
 // success. It must precede the storing of the response, during which later calls may fail and open the breaker.
-func (h *cachingHandler) checkAndReportCall(ctx context.Context, l *lineRequest) (succeeded bool) {
+func (h *Handler0) checkAndReportCall(ctx context.Context, l *lineRequest) (succeeded bool) {
 	if l.err == nil {
 		l.err = h.responses.checkOutputs(ctx, &l.record, l.outs)
 	}

@@ -12,24 +12,24 @@ import (
 )
 
 func TestAcceptRepairsTheCache(t *testing.T) {
-	url, cache := startCountingServer(t), newMapCache()
+	url, cache := startCountingServer(t), NewCache()
 	for _, step := range []struct{ accept, line, want string }{
 		{"", "a", `"a1"`}, {"", "b", `"b2"`},
 		{`. != "a1"`, "a", `"a3"`}, {`. != "a1"`, "b", `"b2"`},
 		{"false", "a", "failed"}, {"false", "c", "failed"}, // A wrong filter destroys nothing, and nothing that it rejects is stored.
 		{"", "a", `"a3"`}, {"", "c", `"c6"`},
 	} {
-		handler, err := HTTP(workerconfig.HTTPConfig{URL: url, Accept: step.accept, Remember: fixedRemember(1)})
-		if got := handleAndSummarize(t, runCachingHandler(t, handler, err, cache.open), makeRecord(step.line)); got != step.want {
+		handler, err := HTTP(workerconfig.HTTPConfig{URL: url, Accept: step.accept, Remember: FixedRemember(1)})
+		if got := handleAndSummarize(t, runCachingHandler(t, handler, err, cache.Open), Record(step.line)); got != step.want {
 			t.Errorf("%+v: got %s", step, got)
 		}
 	}
 }
 
 func TestReplayReplacesCachedResponse(t *testing.T) {
-	cache := newMapCache()
-	handler, err := HTTP(workerconfig.HTTPConfig{URL: startCountingServer(t), Role: "model", Remember: fixedRemember(1)})
-	h := runCachingHandler(t, handler, err, cache.open)
+	cache := NewCache()
+	handler, err := HTTP(workerconfig.HTTPConfig{URL: startCountingServer(t), Role: "model", Remember: FixedRemember(1)})
+	h := runCachingHandler(t, handler, err, cache.Open)
 	for _, step := range []struct {
 		replay           uint64 // the generation of the replay; 0 for a record from a tap
 		from, body, want string
@@ -40,7 +40,7 @@ func TestReplayReplacesCachedResponse(t *testing.T) {
 		{1, "", "a", `"a2"`}, {1, "", "a", `"a2"`}, {0, "in", "a", `"a2"`},
 		{2, "", "a", `"a3"`},
 	} {
-		r := makeRecord(step.body)
+		r := Record(step.body)
 		if r.From, r.ID.Gen = step.from, step.replay; step.replay != 0 {
 			r.Header = map[string]string{brokermsg.HeaderDeadLetterID: "x"}
 		}
@@ -48,20 +48,20 @@ func TestReplayReplacesCachedResponse(t *testing.T) {
 			t.Errorf("%+v: got %s", step, got)
 		}
 	}
-	var em fakeEmitter
-	_ = h.handle(t.Context(), makeRecord("a"), &em)
-	if entry, _ := responsecache.ParseEntry(em.outs[0].Header["weir-response-model"]); cache.responses[entry.Key] == nil {
-		t.Errorf("the headers %v name no cached response", em.outs[0].Header)
+	var em Emitter
+	_ = h.HandleOne(t.Context(), Record("a"), &em)
+	if entry, _ := responsecache.ParseEntry(em.Outs[0].Header["weir-response-model"]); cache.Responses[entry.Key] == nil {
+		t.Errorf("the headers %v name no cached response", em.Outs[0].Header)
 	}
 }
 
 func TestIndentedCachedResponseIsOneLine(t *testing.T) {
-	cache, r := newMapCache(), makeRecord("a")
-	handler, err := HTTP(workerconfig.HTTPConfig{URL: startCountingServer(t), Remember: fixedRemember(1)})
-	h := runCachingHandler(t, handler, err, cache.open)
+	cache, r := NewCache(), Record("a")
+	handler, err := HTTP(workerconfig.HTTPConfig{URL: startCountingServer(t), Remember: FixedRemember(1)})
+	h := runCachingHandler(t, handler, err, cache.Open)
 	handleAndSummarize(t, h, r)
-	for key := range maps.Keys(cache.responses) {
-		cache.responses[key] = remember.EncodeResponse([]stream.Out{{Body: []byte("[\n  1\n]")}}, &r)
+	for key := range maps.Keys(cache.Responses) {
+		cache.Responses[key] = remember.EncodeResponse([]stream.Out{{Body: []byte("[\n  1\n]")}}, &r)
 	}
 	if got := handleAndSummarize(t, h, r); got != `"[1]"` {
 		t.Errorf("got %s", got)

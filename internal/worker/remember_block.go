@@ -15,8 +15,8 @@ import (
 
 // handleBlock resolves each line of a block. Lines that fail permanently go to port dead as dead letters. Any other
 // failure fails the entire block.
-func (h *cachingHandler) handleBlock(ctx context.Context, r *stream.Record, em stream.Emitter) error {
-	if h.calls.NonIdempotent {
+func (h *Handler0) handleBlock(ctx context.Context, r *stream.Record, em stream.Emitter) error {
+	if h.Tracker.NonIdempotent {
 		return stream.Poison(errSeveralCalls)
 	}
 	lines := func(yield func(*lineRequest) bool) {
@@ -46,14 +46,14 @@ func (h *cachingHandler) handleBlock(ctx context.Context, r *stream.Record, em s
 	followsFailure := false
 	err := h.resolveAll(ctx, lines, func(l *lineRequest) error {
 		l.record.Body = l.blockLine
-		h.document.mergeLineResult(ctx, h.program, l.record, &l.lineResult)
+		h.document.MergeLine(ctx, h.Role, l.record, &l.Buffer)
 		// The breaker learns of failed lines only here, so it must learn again of a call that has succeeded between them.
 		if followsFailure = followsFailure || l.err != nil; followsFailure && l.err == nil && !l.calledAt.IsZero() {
 			joiner.passLines(ctx, l.record.Body)
 			followsFailure = false
 		}
 		// cacheKeyFields.Key is set only in mode frame, where a line may have several outputs that are not joined.
-		return joiner.addLineResult(ctx, &l.record, l.number, &l.lineResult, h.cacheKeyFields.Key && h.document == nil)
+		return joiner.AddLine(ctx, &l.record, l.number, &l.Buffer, h.cacheKeyFields.Key && h.document == nil)
 	})
 	if err == nil {
 		err = joiner.finish(ctx)
@@ -67,7 +67,7 @@ func (h *cachingHandler) handleBlock(ctx context.Context, r *stream.Record, em s
 // resolveAll resolves lines concurrently, and passes them to consume in order until it returns an error. If that error
 // concerns only one line, the later lines are still resolved, so that the record's next attempt finds them in the
 // cache.
-func (h *cachingHandler) resolveAll(ctx context.Context, lines iter.Seq[*lineRequest], consume func(*lineRequest) error) (err error) {
+func (h *Handler0) resolveAll(ctx context.Context, lines iter.Seq[*lineRequest], consume func(*lineRequest) error) (err error) {
 	takeover.Claim(ctx)               // No line may return the record, since the others may have had calls.
 	var pending []chan []*lineRequest // each has capacity 1, so that its goroutine never blocks
 	var group []*lineRequest          // lines that are not started yet

@@ -12,10 +12,10 @@ import (
 // lineCoalescer keeps a fast long-running program busy when its role uses the response cache. Without it, each line that
 // misses the cache would be sent to the program by itself.
 //
-// Coalescing works like a group commit. Every call must acquire the semaphore cachingHandler.callSlots. A line that
+// Coalescing works like a group commit. Every call must acquire the semaphore Handler0.callSlots. A line that
 // acquires it becomes the leader of a task, and takes along the lines that are still waiting for the semaphore.
 type lineCoalescer struct {
-	target       *poolHandler
+	target       *Handler4
 	waiting      chan waitingLine // unbuffered; whoever receives a line must report its outcome
 	nanosPerLine atomic.Int64     // time per line in the last task; 0 if unknown
 }
@@ -45,7 +45,7 @@ func (c *lineCoalescer) callWithWaiters(ctx context.Context, leader *lineRequest
 		records[i] = l.record
 	}
 	startedAt := time.Now()
-	err = c.target.handle(ctx, records, lines)
+	err = c.target.HandleRecords(ctx, records, lines)
 	c.nanosPerLine.Store(int64(time.Since(startedAt)) / int64(len(lines)))
 	for _, l := range lines {
 		if err == nil {
@@ -79,7 +79,7 @@ func (ls taskLines) Nack(i int, err error) { ls[i].err = err }
 
 // callCoalesced makes the call for a line that may share a task, as the leader or as a waiter. done is false if the
 // shared task failed, and the line must be retried alone.
-func (h *cachingHandler) callCoalesced(ctx context.Context, l *lineRequest) (done bool, err error) {
+func (h *Handler0) callCoalesced(ctx context.Context, l *lineRequest) (done bool, err error) {
 	w := waitingLine{l, make(chan bool, 1)}
 	overdue, stop := l.permit(ctx).Overdue()
 	defer stop()

@@ -24,13 +24,13 @@ const (
 // storedResponses lists the cache keys of the lines that one process in mode line has responded to, so that its responses
 // can be deleted if it fails the audit. It implements line.StoredResponses.
 type storedResponses struct {
-	handler *cachingHandler
+	handler *Handler0
 	cache   responsecache.Deleter
 	keys    []responsecache.Key
 }
 
 // trackResponses returns the list for a new process, which runs the newest version of the role's files.
-func (h *cachingHandler) trackResponses() line.StoredResponses {
+func (h *Handler0) trackResponses() line.StoredResponses {
 	if h.versions == nil {
 		return nil
 	}

@@ -44,7 +44,7 @@ const (
 	cheapLinesPerSlot = 4
 )
 
-// groupState is the part of a cachingHandler that serves groups.
+// groupState is the part of a Handler0 that serves groups.
 type groupState struct {
 	allowsGroups bool // the role is a long-running program without batches or a rate limit
 	setsCapacity bool // the role has the key capacity
@@ -55,28 +55,28 @@ type groupState struct {
 }
 
 // TakesGroups reports whether the handler may be given many records at a time. It does not block.
-func (h *cachingHandler) TakesGroups() bool { return h.mayBeQuick() || h.IsSequential() }
+func (h *Handler0) TakesGroups() bool { return h.mayBeQuick() || h.IsSequential() }
 
 // mayBeQuick reports whether lines may form groups, and no call has been too slow for that.
-func (h *cachingHandler) mayBeQuick() bool {
+func (h *Handler0) mayBeQuick() bool {
 	isQuick, isMeasured := h.callSpeed()
 	return h.allowsGroups && (isQuick || !isMeasured)
 }
 
 // IsSequential reports whether the role is a synchronous function. Its lines share their lookups even if they are not quick.
-func (h *cachingHandler) IsSequential() bool {
+func (h *Handler0) IsSequential() bool {
 	return h.allowsGroups && h.callsFrames && h.pool.CallSlots().Calls == h.pool.Procs
 }
 
 // HasDefaultCapacity reports whether the role may have more records than its capacity: it is a synchronous function whose
 // calls were cheap, or which has had only cache hits.
-func (h *cachingHandler) HasDefaultCapacity() bool {
-	isLimited := h.setsCapacity || h.calls.NonIdempotent
+func (h *Handler0) HasDefaultCapacity() bool {
+	isLimited := h.setsCapacity || h.Tracker.NonIdempotent
 	return !isLimited && h.IsSequential() && time.Duration(h.nanosPerFrame.Load()) <= cheapCallThreshold
 }
 
 // callSpeed reports whether recent calls were quick enough for groups, and whether there has been any call.
-func (h *cachingHandler) callSpeed() (isQuick, isMeasured bool) {
+func (h *Handler0) callSpeed() (isQuick, isMeasured bool) {
 	nanos, threshold := h.nanosPerFrame.Load(), quickFrameThreshold
 	if h.coalescer != nil {
 		nanos, threshold = h.coalescer.nanosPerLine.Load(), quickLineThreshold
@@ -86,7 +86,7 @@ func (h *cachingHandler) callSpeed() (isQuick, isMeasured bool) {
 
 // recordCallTime updates nanosPerFrame. The caller still holds its slots. took includes the time that the call was queued
 // after those that hold the other slots.
-func (h *cachingHandler) recordCallTime(took time.Duration) {
+func (h *Handler0) recordCallTime(took time.Duration) {
 	if !h.allowsGroups {
 		return
 	}
@@ -98,14 +98,14 @@ func (h *cachingHandler) recordCallTime(took time.Duration) {
 }
 
 // canJoinGroup reports whether r is a single line that needs no special treatment.
-func (h *cachingHandler) canJoinGroup(r *stream.Record) bool {
+func (h *Handler0) canJoinGroup(r *stream.Record) bool {
 	return r.Attempt == 1 && r.KeySlot == 0 && r.Parts == nil && !r.IsFile() && !remember.EntersAsReplay(r) &&
 		!bytes.Contains(r.Body, newline) && !brokermsg.IsTombstone(r.Body, r.Header)
 }
 
-// handleGroup is the groupFunc for g, whose records have passed canJoinGroup. It emits the outputs of each record as soon as
+// handleGroup is the SendFunc for g, whose records have passed canJoinGroup. It emits the outputs of each record as soon as
 // those before it are resolved.
-func (h *cachingHandler) handleGroup(ctx context.Context, g *recordGroup, requests []stream.Record) error {
+func (h *Handler0) handleGroup(ctx context.Context, g *Group, requests []stream.Record) error {
 	var permit *takeover.Permit
 	if h.IsSequential() { // A large group may turn out to have slow misses, which other nodes should share.
 		permit = takeover.Peek(ctx)
@@ -127,7 +127,7 @@ func (h *cachingHandler) handleGroup(ctx context.Context, g *recordGroup, reques
 		l.ended.Wait()
 		input = g.Input(i)
 		h.tagWithCacheEntry(l, &input)
-		if err := g.EmitResult(ctx, h.program, i, &input, &l.lineResult); err != nil {
+		if err := g.EmitResult(ctx, h.Role, i, &input, &l.Buffer); err != nil {
 			g.Nack(i, err)
 		}
 	}
@@ -136,7 +136,7 @@ func (h *cachingHandler) handleGroup(ctx context.Context, g *recordGroup, reques
 
 // resolveGroup obtains the results of any one line, or of several for which canJoinGroup is true. The caller has called
 // beginLine for each.
-func (h *cachingHandler) resolveGroup(ctx context.Context, lines []*lineRequest) {
+func (h *Handler0) resolveGroup(ctx context.Context, lines []*lineRequest) {
 	if len(lines) == 1 {
 		h.endLine(lines[0], h.lookUpOrCall(ctx, lines[0]))
 		return
@@ -167,7 +167,7 @@ func (h *cachingHandler) resolveGroup(ctx context.Context, lines []*lineRequest)
 
 // lookUpGroup completes the lines that have a usable response in the cache. The caller holds the key locks of misses.
 // others must be looked up separately, which also reports any error.
-func (h *cachingHandler) lookUpGroup(ctx context.Context, lines []*lineRequest) (misses, others []*lineRequest) {
+func (h *Handler0) lookUpGroup(ctx context.Context, lines []*lineRequest) (misses, others []*lineRequest) {
 	v, err := h.versions.Current(ctx)
 	if err != nil {
 		return nil, lines
@@ -189,7 +189,7 @@ func (h *cachingHandler) lookUpGroup(ctx context.Context, lines []*lineRequest) 
 	for i, l := range lines {
 		switch status := lookups[i].Status; {
 		case status == responsecache.Hit && h.decodeInto(l, lookups[i].Response) == nil && h.responses.checkOutputs(ctx, &l.record, l.outs) == nil:
-			h.calls.AddCacheHit()
+			h.Tracker.AddCacheHit()
 			h.endLine(l, nil)
 		case status != responsecache.Miss:
 			l.outs, others = nil, append(others, l)
@@ -205,7 +205,7 @@ func (h *cachingHandler) lookUpGroup(ctx context.Context, lines []*lineRequest) 
 
 // callCoalescedGroup calls and stores lines in mode line, where the coalescer forms the tasks and retries the lines of a
 // failed one.
-func (h *cachingHandler) callCoalescedGroup(ctx context.Context, lines []*lineRequest) {
+func (h *Handler0) callCoalescedGroup(ctx context.Context, lines []*lineRequest) {
 	var calls sync.WaitGroup
 	for _, l := range lines {
 		calls.Go(func() { l.err = h.callWithSlot(ctx, l) })
@@ -215,7 +215,7 @@ func (h *cachingHandler) callCoalescedGroup(ctx context.Context, lines []*lineRe
 }
 
 // startChunk waits for the call slots of lines in mode frame. It then calls and stores them on a goroutine of group.
-func (h *cachingHandler) startChunk(ctx context.Context, group *sync.WaitGroup, lines taskLines) {
+func (h *Handler0) startChunk(ctx context.Context, group *sync.WaitGroup, lines taskLines) {
 	linesPerSlot := 1
 	if h.HasDefaultCapacity() {
 		linesPerSlot = cheapLinesPerSlot
@@ -241,7 +241,7 @@ func (h *cachingHandler) startChunk(ctx context.Context, group *sync.WaitGroup, 
 }
 
 // acquireSlots acquires n call slots. The caller must call release at least once, even after an error.
-func (h *cachingHandler) acquireSlots(ctx context.Context, n int) (release func(), err error) {
+func (h *Handler0) acquireSlots(ctx context.Context, n int) (release func(), err error) {
 	acquired := 0
 	release = sync.OnceFunc(func() {
 		for range acquired {
@@ -261,7 +261,7 @@ func (h *cachingHandler) acquireSlots(ctx context.Context, n int) (release func(
 }
 
 // storeGroup stores the good responses of lines that have had their calls, and completes all the lines.
-func (h *cachingHandler) storeGroup(ctx context.Context, lines []*lineRequest) {
+func (h *Handler0) storeGroup(ctx context.Context, lines []*lineRequest) {
 	h.storing.RLock()
 	defer h.storing.RUnlock()
 	v := lines[0].version

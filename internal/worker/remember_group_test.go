@@ -13,15 +13,15 @@ import (
 	"weir/stream"
 )
 
-func (h *cachingHandler) setTimePerLine(d time.Duration) {
+func (h *Handler0) setTimePerLine(d time.Duration) {
 	if h.nanosPerFrame.Store(int64(d)); h.coalescer != nil {
 		h.coalescer.nanosPerLine.Store(int64(d))
 	}
 }
 
 // resolveRecords resolves records as one group.
-func (h *cachingHandler) resolveRecords(ctx context.Context, records []stream.Record) *fakeBatch {
-	lines, b := make([]*lineRequest, len(records)), newFakeBatch(len(records))
+func (h *Handler0) resolveRecords(ctx context.Context, records []stream.Record) *Results {
+	lines, b := make([]*lineRequest, len(records)), NewResults(len(records))
 	for i := range records {
 		lines[i] = &lineRequest{record: records[i]}
 		h.beginLine(lines[i])
@@ -37,32 +37,32 @@ func (h *cachingHandler) resolveRecords(ctx context.Context, records []stream.Re
 
 // The group has a hit, a cached response that accept rejects, a new one that it rejects, and the same line twice.
 func TestOnlyQuickResponsesAreStoredInGroups(t *testing.T) {
-	for _, cfg := range []workerconfig.Config{{Sh: echoFrames, Frame: true}, {Exec: []string{"cat"}, Line: true}} {
+	for _, cfg := range []workerconfig.Config{{Sh: EchoFrames, Frame: true}, {Exec: []string{"cat"}, Line: true}} {
 		for perLine, wantStores := range map[time.Duration]int64{0: 0, time.Microsecond: 1, time.Second: 0} {
 			t.Run(fmt.Sprint("frame=", cfg.Frame, ",", perLine), func(t *testing.T) {
-				cfg.Procs, cfg.Remember, cfg.Accept = 1, fixedRemember(2), `. != "bad"`
+				cfg.Procs, cfg.Remember, cfg.Accept = 1, FixedRemember(2), `. != "bad"`
 				handler, err := New(cfg)
-				cache := newMapCache()
-				h := runCachingHandler(t, handler, err, cache.open)
-				records := makeRecords("hit", "stale", "bad", "a", "b", "a")
+				cache := NewCache()
+				h := runCachingHandler(t, handler, err, cache.Open)
+				records := Records("hit", "stale", "bad", "a", "b", "a")
 				for i, response := range []string{"\x00\x03old", "\x00\x03bad"} {
-					cache.responses[h.requestKey(t.Context(), &lineRequest{record: records[i]})] = []byte(response)
+					cache.Responses[h.requestKey(t.Context(), &lineRequest{record: records[i]})] = []byte(response)
 				}
 				h.setTimePerLine(perLine)
 				b := h.resolveRecords(t.Context(), records)
 				for i, want := range []string{`"old"`, `"stale"`, "", `"a"`, `"b"`, `"a"`} {
-					if got := formatOutputs(&b.emitters[i]); got != want || (b.nacks[i] != nil) != (want == "") {
-						t.Errorf("record %d gave %s and %v, want %s", i, got, b.nacks[i], want)
+					if got := Format(&b.Emitters[i]); got != want || (b.Nacks[i] != nil) != (want == "") {
+						t.Errorf("record %d gave %s and %v, want %s", i, got, b.Nacks[i], want)
 					}
 				}
 				if got := h.Calls(); got.Made != 4 || got.Remembered != 2 {
 					t.Errorf("got %+v, want 4 made and 2 remembered", got)
 				}
-				if lookups, stores := cache.groupLookups.Load(), cache.groupStores.Load(); lookups != 1 || stores != wantStores {
+				if lookups, stores := cache.GroupLookups.Load(), cache.GroupStores.Load(); lookups != 1 || stores != wantStores {
 					t.Errorf("%d group lookups and %d group stores, want 1 and %d", lookups, stores, wantStores)
 				}
-				if len(cache.responses) != 4 || len(cache.keyLocks) > 0 || len(h.callSlots) > 0 {
-					t.Errorf("%d responses are cached, with %d locks and %d slots left", len(cache.responses), len(cache.keyLocks), len(h.callSlots))
+				if len(cache.Responses) != 4 || len(cache.KeyLocks) > 0 || len(h.callSlots) > 0 {
+					t.Errorf("%d responses are cached, with %d locks and %d slots left", len(cache.Responses), len(cache.KeyLocks), len(h.callSlots))
 				}
 			})
 		}
@@ -71,15 +71,15 @@ func TestOnlyQuickResponsesAreStoredInGroups(t *testing.T) {
 
 func TestGroupsOfABlockKeepOrderAndBoundUnstoredCalls(t *testing.T) {
 	const calls = 8
-	handler, err := New(workerconfig.Config{Sh: echoFrames, Frame: true, Procs: 2, Remember: fixedRemember(calls)})
-	cache := newMapCache()
-	h := runCachingHandler(t, handler, err, cache.open)
+	handler, err := New(workerconfig.Config{Sh: EchoFrames, Frame: true, Procs: 2, Remember: FixedRemember(calls)})
+	cache := NewCache()
+	h := runCachingHandler(t, handler, err, cache.Open)
 	h.setTimePerLine(time.Microsecond)
-	cache.beforeStore = func() {
+	cache.BeforeStore = func() {
 		h.setTimePerLine(time.Microsecond)
-		cache.mu.Lock()
-		defer cache.mu.Unlock()
-		if unstored := int(h.Calls().Made) - len(cache.responses); unstored > 2*calls+1 {
+		cache.Mu.Lock()
+		defer cache.Mu.Unlock()
+		if unstored := int(h.Calls().Made) - len(cache.Responses); unstored > 2*calls+1 {
 			t.Errorf("a crash would repeat %d calls", unstored)
 		}
 	}
@@ -87,20 +87,20 @@ func TestGroupsOfABlockKeepOrderAndBoundUnstoredCalls(t *testing.T) {
 	for i := range 203 {
 		lines = append(lines, fmt.Sprint(i))
 	}
-	got := handleAndSummarize(t, h, makeRecord(strings.Join(lines, "\n")))
-	if want := `"` + strings.Join(lines, `""`) + `"`; got != want || cache.groupStores.Load() == 0 {
-		t.Errorf("got %s after %d group stores", got, cache.groupStores.Load())
+	got := handleAndSummarize(t, h, Record(strings.Join(lines, "\n")))
+	if want := `"` + strings.Join(lines, `""`) + `"`; got != want || cache.GroupStores.Load() == 0 {
+		t.Errorf("got %s after %d group stores", got, cache.GroupStores.Load())
 	}
 }
 
 // The call for the group's last line never ends. Only the responses of its own chunk may wait for it.
 func TestSlowLineHoldsBackOnlyItsChunk(t *testing.T) {
 	const chunks = 3
-	program := frameScript(`case $line in *slow*) ;; *) echo '{"id":'$id',"done":true}';; esac`)
-	handler, err := New(workerconfig.Config{Sh: program, Frame: true, Procs: 1, Remember: fixedRemember(chunks * workerconfig.WindowRecords)})
-	cache, stored := newMapCache(), make(chan struct{}, chunks*workerconfig.WindowRecords)
-	cache.beforeStore = func() { stored <- struct{}{} }
-	h := runCachingHandler(t, handler, err, cache.open)
+	program := FrameScript(`case $line in *slow*) ;; *) echo '{"id":'$id',"done":true}';; esac`)
+	handler, err := New(workerconfig.Config{Sh: program, Frame: true, Procs: 1, Remember: FixedRemember(chunks * workerconfig.WindowRecords)})
+	cache, stored := NewCache(), make(chan struct{}, chunks*workerconfig.WindowRecords)
+	cache.BeforeStore = func() { stored <- struct{}{} }
+	h := runCachingHandler(t, handler, err, cache.Open)
 	h.setTimePerLine(time.Microsecond)
 	var bodies []string
 	for i := range chunks*workerconfig.WindowRecords - 1 {
@@ -108,7 +108,7 @@ func TestSlowLineHoldsBackOnlyItsChunk(t *testing.T) {
 	}
 	var group sync.WaitGroup
 	t.Cleanup(group.Wait)
-	group.Go(func() { h.resolveRecords(t.Context(), makeRecords(append(bodies, "slow")...)) })
+	group.Go(func() { h.resolveRecords(t.Context(), Records(append(bodies, "slow")...)) })
 	for count := range (chunks - 1) * workerconfig.WindowRecords {
 		select {
 		case <-stored:
@@ -132,12 +132,12 @@ func TestOnlyCheapCallsMayExceedTheCapacity(t *testing.T) {
 		"non-idempotent": {cfg: workerconfig.Config{NonIdempotent: true}},
 	} {
 		cfg := tc.cfg
-		cfg.Exec, cfg.Function, cfg.Frame, cfg.Remember = []string{"tasks.py"}, &workerconfig.Function{Name: "f"}, true, fixedRemember(8)
+		cfg.Exec, cfg.Function, cfg.Frame, cfg.Remember = []string{"tasks.py"}, &workerconfig.Function{Name: "f"}, true, FixedRemember(8)
 		handler, err := New(cfg)
 		if err != nil {
 			t.Fatal(err)
 		}
-		h := handler.(*cachingHandler)
+		h := handler.(*Handler0)
 		if h.setTimePerLine(tc.perLine); h.HasDefaultCapacity() != tc.want {
 			t.Errorf("%s: got %t, want %t", name, !tc.want, tc.want)
 		}

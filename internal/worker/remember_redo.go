@@ -22,7 +22,7 @@ type pendingRedo struct {
 }
 
 // loadRedo returns the redo of the run, or nil if it has none. Concurrent first calls may each ask the store.
-func (h *cachingHandler) loadRedo(ctx context.Context, v *remember.Version) (*pendingRedo, error) {
+func (h *Handler0) loadRedo(ctx context.Context, v *remember.Version) (*pendingRedo, error) {
 	redo := h.redo.Load()
 	if cache, supportsRedo := v.Cache.(responsecache.Redoer); redo == nil && supportsRedo {
 		stored, err := cache.PendingRedo(ctx)
@@ -46,7 +46,7 @@ func (h *cachingHandler) loadRedo(ctx context.Context, v *remember.Version) (*pe
 }
 
 // keepInputsForRedo gives each of lines its document of r, if the key body has replaced that and a redo may need it.
-func (h *cachingHandler) keepInputsForRedo(ctx context.Context, r stream.Record, lines []*lineRequest) {
+func (h *Handler0) keepInputsForRedo(ctx context.Context, r stream.Record, lines []*lineRequest) {
 	if redo := h.redo.Load(); redo != nil && redo.IsEmpty() {
 		return
 	}
@@ -61,7 +61,7 @@ func (h *cachingHandler) keepInputsForRedo(ctx context.Context, r stream.Record,
 }
 
 // applyRedo deletes the response for a line that the redo selects. A filter that fails on a line does not select it.
-func (h *cachingHandler) applyRedo(ctx context.Context, l *lineRequest) error {
+func (h *Handler0) applyRedo(ctx context.Context, l *lineRequest) error {
 	redo, err := h.loadRedo(ctx, l.version)
 	if redo == nil {
 		return err

@@ -27,17 +27,17 @@ const (
 
 // mustCallForReplay reports whether a replay needs a new response in place of the cached one in l.outs. In a record of
 // several lines or documents, most cached responses belong to those that have not failed, and remain in use.
-func (h *cachingHandler) mustCallForReplay(l *lineRequest) bool {
+func (h *Handler0) mustCallForReplay(l *lineRequest) bool {
 	return remember.EntersAsReplay(&l.record) && (l.isEntireRecord || h.causesDeadLetter(l.outs)) && !h.replayed.Contains(&l.record, l.key)
 }
 
 // tagWithCacheEntry adds the header that names l's cache entry to its outputs. r gets the header too, because output:
 // merge emits r itself if there is no response.
-func (h *cachingHandler) tagWithCacheEntry(l *lineRequest, r *stream.Record) {
-	if !h.tagsOutputs || l.version == nil || l.err != nil || h.calls.NonIdempotent { // The header allows a replay to repeat the call.
+func (h *Handler0) tagWithCacheEntry(l *lineRequest, r *stream.Record) {
+	if !h.tagsOutputs || l.version == nil || l.err != nil || h.Tracker.NonIdempotent { // The header allows a replay to repeat the call.
 		return
 	}
-	name, value := brokermsg.HeaderResponsePrefix+h.role, responsecache.Entry{Fingerprint: l.version.Digest, Key: l.key}.String()
+	name, value := brokermsg.HeaderResponsePrefix+h.RoleName, responsecache.Entry{Fingerprint: l.version.Digest, Key: l.key}.String()
 	r.Header = withOptionalHeader(r.Header, name, value)
 	for i := range l.outs {
 		l.outs[i].Header = withOptionalHeader(l.outs[i].Header, name, value)

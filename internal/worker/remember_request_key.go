@@ -17,7 +17,7 @@ import (
 const headerPath = "path"
 
 // requestKey returns the cache key of a line.
-func (h *cachingHandler) requestKey(ctx context.Context, l *lineRequest) responsecache.Key {
+func (h *Handler0) requestKey(ctx context.Context, l *lineRequest) responsecache.Key {
 	r := l.record
 	if l.keyRequest != nil {
 		r.Body = l.keyRequest
@@ -34,14 +34,14 @@ func (h *cachingHandler) requestKey(ctx context.Context, l *lineRequest) respons
 
 // useKeyBody keeps the credentials in a program's body out of its cache keys. That is not possible in mode line, where
 // storedResponses must derive each key from what the process has received.
-func (h *cachingHandler) useKeyBody(cfg workerconfig.Config) {
+func (h *Handler0) useKeyBody(cfg workerconfig.Config) {
 	if text := cfg.Remember.KeyBody; text != "" && text != cfg.Body && !cfg.Line {
 		h.keyDocument, _ = h.document.withBody(text) // If the placeholder is invalid there, the requests are the keys.
 	}
 }
 
 // withRelativePath returns header with a path that stays the same when the project's folder moves.
-func (h *cachingHandler) withRelativePath(header map[string]string) map[string]string {
+func (h *Handler0) withRelativePath(header map[string]string) map[string]string {
 	folder := h.projectDir
 	if path, inFolder := strings.CutPrefix(header[headerPath], folder+"/"); inFolder && folder != "" {
 		header = maps.Clone(header)
@@ -52,7 +52,7 @@ func (h *cachingHandler) withRelativePath(header map[string]string) map[string]s
 
 // recall looks up l.key, as Memory.Recall does, after any redo. If only the key of release 0.5.0 has a response, that key
 // becomes l.key.
-func (h *cachingHandler) recall(ctx context.Context, l *lineRequest) (stored []byte, found bool, err error) {
+func (h *Handler0) recall(ctx context.Context, l *lineRequest) (stored []byte, found bool, err error) {
 	if err := h.applyRedo(ctx, l); err != nil {
 		return nil, false, err
 	}

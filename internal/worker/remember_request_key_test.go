@@ -13,13 +13,13 @@ import (
 )
 
 // newCountingEndpoint returns the handler of an endpoint that responds with the number of the call.
-func newCountingEndpoint(t *testing.T, cfg workerconfig.HTTPConfig, cache *mapCache) *cachingHandler {
+func newCountingEndpoint(t *testing.T, cfg workerconfig.HTTPConfig, cache *Cache) *Handler0 {
 	var calls atomic.Int64
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, calls.Add(1)) }))
 	t.Cleanup(server.Close)
-	cfg.URL, cfg.Remember = server.URL+cfg.URL, fixedRemember(1)
+	cfg.URL, cfg.Remember = server.URL+cfg.URL, FixedRemember(1)
 	handler, err := HTTP(cfg)
-	return runCachingHandler(t, handler, err, cache.open)
+	return runCachingHandler(t, handler, err, cache.Open)
 }
 
 func TestEqualRequestsShareOneCall(t *testing.T) {
@@ -34,8 +34,8 @@ func TestEqualRequestsShareOneCall(t *testing.T) {
 		{workerconfig.HTTPConfig{Body: "{order}"}, false},
 		{workerconfig.HTTPConfig{URL: "/{json:order}", Body: "{user}"}, false},
 	} {
-		h := newCountingEndpoint(t, c.cfg, newMapCache())
-		first, second := handleAndSummarize(t, h, makeRecord(`{"user":1,"order":1}`)), handleAndSummarize(t, h, makeRecord(`{"user":1,"order":2}`))
+		h := newCountingEndpoint(t, c.cfg, NewCache())
+		first, second := handleAndSummarize(t, h, Record(`{"user":1,"order":1}`)), handleAndSummarize(t, h, Record(`{"user":1,"order":2}`))
 		if first == "failed" || (first == second) != c.shared {
 			t.Errorf("URL %q and body %q: got %s and %s, want one call: %v", c.cfg.URL, c.cfg.Body, first, second, c.shared)
 		}
@@ -43,18 +43,18 @@ func TestEqualRequestsShareOneCall(t *testing.T) {
 }
 
 func TestResponseUnderLineKeyStaysValid(t *testing.T) {
-	cache, r := newMapCache(), makeRecord(`{"user":1}`)
-	cache.responses[remember.VisibleFields{Headers: true}.CacheKey(&r)] = remember.EncodeResponse([]stream.Out{{Body: []byte("old")}}, &r)
+	cache, r := NewCache(), Record(`{"user":1}`)
+	cache.Responses[remember.VisibleFields{Headers: true}.CacheKey(&r)] = remember.EncodeResponse([]stream.Out{{Body: []byte("old")}}, &r)
 	h := newCountingEndpoint(t, workerconfig.HTTPConfig{URL: "/{json:user}", Method: "GET"}, cache)
 	handleAndSummarize(t, h, r)
-	if calls := h.Calls(); calls.Made != 0 || calls.Remembered != 1 || len(cache.keyLocks) > 0 {
-		t.Errorf("got %+v and %d key locks, want one cache hit and no lock", calls, len(cache.keyLocks))
+	if calls := h.Calls(); calls.Made != 0 || calls.Remembered != 1 || len(cache.KeyLocks) > 0 {
+		t.Errorf("got %+v and %d key locks, want one cache hit and no lock", calls, len(cache.KeyLocks))
 	}
 }
 
 func TestRequestKeyIgnoresProjectDir(t *testing.T) {
 	keyOf := func(dir, name string) [16]byte {
-		h := cachingHandler{cacheKeyFields: remember.VisibleFields{Headers: true}, projectDir: dir}
+		h := Handler0{cacheKeyFields: remember.VisibleFields{Headers: true}, projectDir: dir}
 		return h.requestKey(t.Context(), &lineRequest{record: stream.Record{Out: stream.Out{Header: map[string]string{headerPath: dir + name}}}})
 	}
 	if key := keyOf("/old", "/a"); key != keyOf("/new", "/a") || key == keyOf("/old", "/b") {

@@ -24,12 +24,12 @@ import (
 )
 
 // runCachingHandler runs a handler until the test ends.
-func runCachingHandler(t *testing.T, handler stream.Handler, err error, open responsecache.Opener) *cachingHandler {
+func runCachingHandler(t *testing.T, handler stream.Handler, err error, open responsecache.Opener) *Handler0 {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
 	}
-	h := handler.(*cachingHandler)
+	h := handler.(*Handler0)
 	h.Remember(open)
 	var group sync.WaitGroup
 	group.Go(func() { _ = h.Run(t.Context()) })
@@ -38,12 +38,12 @@ func runCachingHandler(t *testing.T, handler stream.Handler, err error, open res
 }
 
 // handleAndSummarize handles a record, and returns its outputs or its error as text.
-func handleAndSummarize(t *testing.T, h *cachingHandler, r stream.Record) string {
-	em := new(fakeEmitter)
-	if err := h.handle(t.Context(), r, em); err != nil {
+func handleAndSummarize(t *testing.T, h *Handler0, r stream.Record) string {
+	em := new(Emitter)
+	if err := h.HandleOne(t.Context(), r, em); err != nil {
 		return "failed"
 	}
-	return formatOutputs(em)
+	return Format(em)
 }
 
 // Each target responds to a line with the number of the call, and fails on the line "bad".
@@ -60,9 +60,9 @@ func TestRememberCallsOnceForEachLine(t *testing.T) {
 		"line batch":  {Sh: `while read size; do read l; ` + line + `; done`, Line: true, Batch: batch},
 		"frame batch": {Sh: frame, Frame: true, Batch: batch},
 	}
-	check := func(t *testing.T, h *cachingHandler, joined string) {
+	check := func(t *testing.T, h *Handler0, joined string) {
 		for _, step := range [][2]string{{"a", `"a1"`}, {"a", `"a1"`}, {"bad", "failed"}, {"bad", "failed"}, {"b\na\nb", joined}} {
-			if got := handleAndSummarize(t, h, makeRecord(step[0])); got != step[1] {
+			if got := handleAndSummarize(t, h, Record(step[0])); got != step[1] {
 				t.Errorf("%q gave %s, want %s", step[0], got, step[1])
 			}
 		}
@@ -73,20 +73,20 @@ func TestRememberCallsOnceForEachLine(t *testing.T) {
 	for name, cfg := range programs {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			cfg.Dir, cfg.Procs, cfg.Remember = t.TempDir(), 1, fixedRemember(1)
+			cfg.Dir, cfg.Procs, cfg.Remember = t.TempDir(), 1, FixedRemember(1)
 			writeScript(t, filepath.Join(cfg.Dir, "n"), "0")
 			handler, err := New(cfg)
 			joined := `"b4\na1\nb4"`
 			if cfg.Frame {
 				joined = `"b4""a1""b4"`
 			}
-			check(t, runCachingHandler(t, handler, err, newMapCache().open), joined)
+			check(t, runCachingHandler(t, handler, err, NewCache().Open), joined)
 		})
 	}
 	for name, batch := range map[string]*workerconfig.Batch{"http": nil, "http batch": batch} {
 		t.Run(name, func(t *testing.T) {
-			handler, err := HTTP(workerconfig.HTTPConfig{URL: startCountingServer(t), Batch: batch, Remember: fixedRemember(4)})
-			check(t, runCachingHandler(t, handler, err, newMapCache().open), `"b4\na1\nb4"`)
+			handler, err := HTTP(workerconfig.HTTPConfig{URL: startCountingServer(t), Batch: batch, Remember: FixedRemember(4)})
+			check(t, runCachingHandler(t, handler, err, NewCache().Open), `"b4\na1\nb4"`)
 		})
 	}
 }
@@ -95,7 +95,7 @@ func TestRememberCallsOnceForEachLine(t *testing.T) {
 // "bad".
 func startCountingServer(t *testing.T) string {
 	var requests atomic.Int64
-	return startServer(t, func(w http.ResponseWriter, r *http.Request) {
+	return StartServer(t, func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
 		line := strings.TrimSpace(string(body))
 		if line == "bad" {
@@ -113,9 +113,9 @@ func writeScript(t *testing.T, path, text string) {
 }
 
 func TestRememberKeepsTheOtherLinesOfAFailedBlock(t *testing.T) {
-	handler, err := New(workerconfig.Config{Sh: `read l; [ $l != bad ] && echo $l`, Attempts: 2, Remember: fixedRemember(1)})
-	h := runCachingHandler(t, handler, err, newMapCache().open)
-	r := makeRecord("bad\n1\n2\n3\n4\n5")
+	handler, err := New(workerconfig.Config{Sh: `read l; [ $l != bad ] && echo $l`, Attempts: 2, Remember: FixedRemember(1)})
+	h := runCachingHandler(t, handler, err, NewCache().Open)
+	r := Record("bad\n1\n2\n3\n4\n5")
 	first := handleAndSummarize(t, h, r)
 	made := h.Calls().Made
 	r.Attempt++
@@ -127,13 +127,13 @@ func TestRememberKeepsTheOtherLinesOfAFailedBlock(t *testing.T) {
 
 // Fast lines are coalesced into shared tasks, and a bad line does not fail the others.
 func TestFastLinesShareATask(t *testing.T) {
-	handler, err := New(workerconfig.Config{Sh: `while read l; do [ $l = 90 ] && exit 65; echo $l; done`, Line: true, Procs: 1, Remember: fixedRemember(1)})
-	h := runCachingHandler(t, handler, err, newMapCache().open)
-	good := &lineRequest{record: makeRecord("1")}
-	bad := &lineRequest{record: makeRecord("90")}
+	handler, err := New(workerconfig.Config{Sh: `while read l; do [ $l = 90 ] && exit 65; echo $l; done`, Line: true, Procs: 1, Remember: FixedRemember(1)})
+	h := runCachingHandler(t, handler, err, NewCache().Open)
+	good := &lineRequest{record: Record("1")}
+	bad := &lineRequest{record: Record("90")}
 	h.coalescer.waiting = make(chan waitingLine, 1) // buffered, so that the second line is certain to be waiting
 	p := waitingLine{good, make(chan bool, 1)}
-	for _, own := range []*lineRequest{{record: makeRecord("2")}, bad} {
+	for _, own := range []*lineRequest{{record: Record("2")}, bad} {
 		h.coalescer.nanosPerLine.Store(1)
 		h.coalescer.waiting <- p
 		alone, err := h.coalescer.callWithWaiters(t.Context(), own)
@@ -143,9 +143,9 @@ func TestFastLinesShareATask(t *testing.T) {
 	}
 	h.coalescer.waiting = make(chan waitingLine)
 	var lines sync.WaitGroup
-	for _, line := range seq(100) {
+	for _, line := range Seq(100) {
 		lines.Go(func() {
-			if got := handleAndSummarize(t, h, makeRecord(line)); got != `"`+line+`"` && line != "90" || line == "90" && got != "failed" {
+			if got := handleAndSummarize(t, h, Record(line)); got != `"`+line+`"` && line != "90" || line == "90" && got != "failed" {
 				t.Errorf("line %s gave %s", line, got)
 			}
 		})
@@ -155,31 +155,31 @@ func TestFastLinesShareATask(t *testing.T) {
 
 // A response that cannot be merged is a failure, so a replay of its dead letter must make a new call.
 func TestRememberDoesNotCacheUnmergeableResponse(t *testing.T) {
-	memory := newMapCache()
-	handler, err := HTTP(workerconfig.HTTPConfig{URL: startCountingServer(t), Document: &workerconfig.Document{Merge: true}, Remember: fixedRemember(1)})
-	got := handleAndSummarize(t, runCachingHandler(t, handler, err, memory.open), makeRecord(`{"a":1}`))
-	if got != "failed" || len(memory.responses)+len(memory.keyLocks) > 0 {
-		t.Errorf("got %s, %d answers and %d holds; want a failure and none", got, len(memory.responses), len(memory.keyLocks))
+	memory := NewCache()
+	handler, err := HTTP(workerconfig.HTTPConfig{URL: startCountingServer(t), Document: &workerconfig.Document{Merge: true}, Remember: FixedRemember(1)})
+	got := handleAndSummarize(t, runCachingHandler(t, handler, err, memory.Open), Record(`{"a":1}`))
+	if got != "failed" || len(memory.Responses)+len(memory.KeyLocks) > 0 {
+		t.Errorf("got %s, %d answers and %d holds; want a failure and none", got, len(memory.Responses), len(memory.KeyLocks))
 	}
 }
 
 func TestSlowStoreDelaysOutputsButNotCalls(t *testing.T) {
-	memory := newMapCache()
+	memory := NewCache()
 	var storing sync.WaitGroup
 	storing.Add(3)
-	em := new(fakeEmitter)
-	memory.beforeStore = func() {
-		if got := formatOutputs(em); got != "" {
+	em := new(Emitter)
+	memory.BeforeStore = func() {
+		if got := Format(em); got != "" {
 			t.Errorf("%s went on before it was stored", got)
 		}
 		storing.Done()
 		storing.Wait() // all three calls are made while the first response waits to be stored
 	}
-	handler, err := HTTP(workerconfig.HTTPConfig{URL: startCountingServer(t), Capacity: 1, Remember: fixedRemember(1)})
-	h := runCachingHandler(t, handler, err, memory.open)
+	handler, err := HTTP(workerconfig.HTTPConfig{URL: startCountingServer(t), Capacity: 1, Remember: FixedRemember(1)})
+	h := runCachingHandler(t, handler, err, memory.Open)
 	var lines sync.WaitGroup
 	for _, line := range []string{"a", "b", "c"} {
-		lines.Go(func() { _ = h.handle(t.Context(), makeRecord(line), em) })
+		lines.Go(func() { _ = h.HandleOne(t.Context(), Record(line), em) })
 	}
 	lines.Wait()
 }
@@ -194,12 +194,12 @@ func (c *successCounter) Succeeded(*stream.Record) { c.successes++ }
 
 // A success that waited for a slow store would close a breaker that later calls have opened.
 func TestSuccessIsReportedBeforeItIsStored(t *testing.T) {
-	memory, guard, beforeStore := newMapCache(), new(successCounter), 0
-	memory.beforeStore = func() { beforeStore = guard.successes }
-	handler, err := HTTP(workerconfig.HTTPConfig{URL: startCountingServer(t), Capacity: 1, Remember: fixedRemember(1)})
-	h := runCachingHandler(t, handler, err, memory.open)
+	memory, guard, beforeStore := NewCache(), new(successCounter), 0
+	memory.BeforeStore = func() { beforeStore = guard.successes }
+	handler, err := HTTP(workerconfig.HTTPConfig{URL: startCountingServer(t), Capacity: 1, Remember: FixedRemember(1)})
+	h := runCachingHandler(t, handler, err, memory.Open)
 	for range 2 { // The second is a cache hit.
-		if err := h.handle(breaker.WithGuard[stream.Record](t.Context(), guard), makeRecord("a"), new(fakeEmitter)); err != nil {
+		if err := h.HandleOne(breaker.WithGuard[stream.Record](t.Context(), guard), Record("a"), new(Emitter)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -212,13 +212,13 @@ func TestSuccessIsReportedBeforeItIsStored(t *testing.T) {
 func TestSlowCallIsInFlightUntilStored(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var unstored atomic.Int32
-		memory := newMapCache()
-		memory.beforeStore = func() {
+		memory := NewCache()
+		memory.BeforeStore = func() {
 			time.Sleep(10 * time.Millisecond) // virtual time
 			unstored.Add(-1)
 		}
-		h := newCachingHandler(new(program), *fixedRemember(2), nil, nil)
-		h.Remember(memory.open)
+		h := newCachingHandler(new(Role), *FixedRemember(2), nil, nil)
+		h.Remember(memory.Open)
 		h.call = func(ctx context.Context, _ stream.Record, _ stream.Emitter) error {
 			if n := unstored.Add(1); n > 2 {
 				t.Errorf("%d calls have no stored answer, want at most 2", n)
@@ -226,8 +226,8 @@ func TestSlowCallIsInFlightUntilStored(t *testing.T) {
 			return wait.Sleep(ctx, time.Second)
 		}
 		var lines sync.WaitGroup
-		for _, line := range seq(6) {
-			lines.Go(func() { h.resolve(t.Context(), &lineRequest{record: makeRecord(line)}) })
+		for _, line := range Seq(6) {
+			lines.Go(func() { h.resolve(t.Context(), &lineRequest{record: Record(line)}) })
 		}
 		lines.Wait()
 	})
@@ -257,15 +257,15 @@ func (*unreachableCache) Release(responsecache.Key) {}
 func TestNoCallStartsWhileCacheIsUnreachable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		memory := new(unreachableCache)
-		h := newCachingHandler(new(program), *fixedRemember(2), nil, nil)
+		h := newCachingHandler(new(Role), *FixedRemember(2), nil, nil)
 		h.Remember(func(responsecache.Decider, time.Duration) responsecache.Memory { return memory })
 		var calls atomic.Int32
 		h.call = func(ctx context.Context, _ stream.Record, _ stream.Emitter) error {
 			calls.Add(1)
 			return wait.Sleep(ctx, time.Second)
 		}
-		for _, line := range seq(20) {
-			go h.resolve(t.Context(), &lineRequest{record: makeRecord(line)})
+		for _, line := range Seq(20) {
+			go h.resolve(t.Context(), &lineRequest{record: Record(line)})
 		}
 		synctest.Wait()
 		memory.lost.Store(true)
@@ -277,7 +277,7 @@ func TestNoCallStartsWhileCacheIsUnreachable(t *testing.T) {
 }
 
 // rememberByScript returns a cache configuration whose fingerprint is a script's text. Each text gets its own cache.
-func rememberByScript(path string) (*workerconfig.Remember, responsecache.Opener, map[[16]byte]*mapCache) {
+func rememberByScript(path string) (*workerconfig.Remember, responsecache.Opener, map[[16]byte]*Cache) {
 	read := func() (text [16]byte) {
 		all, _ := os.ReadFile(path)
 		copy(text[:], all)
@@ -287,10 +287,10 @@ func rememberByScript(path string) (*workerconfig.Remember, responsecache.Opener
 		before := read()
 		return responsecache.Decider{Digest: before, Changed: func() string { return map[bool]string{true: path}[read() != before] }}
 	}
-	memories := make(map[[16]byte]*mapCache)
+	memories := make(map[[16]byte]*Cache)
 	open := func(d responsecache.Decider, _ time.Duration) responsecache.Memory {
 		if memories[d.Digest] == nil {
-			memories[d.Digest] = newMapCache()
+			memories[d.Digest] = NewCache()
 		}
 		return memories[d.Digest]
 	}
@@ -313,18 +313,18 @@ func TestResponseIsNotCachedUnderEditedScript(t *testing.T) {
 				if line == "edit" {
 					writeScript(t, script, "v=new")
 				}
-				r := makeRecord(line)
+				r := Record(line)
 				r.KeySlot = 1 + i%2
 				handleAndSummarize(t, h, r)
 			}
 			for digest, memory := range memories {
-				for _, stored := range memory.responses {
+				for _, stored := range memory.Responses {
 					if !strings.Contains(string(stored), string(digest[2:5])) {
 						t.Errorf("the answer %q is stored under %s", stored, digest[:5])
 					}
 				}
 			}
-			if memory := memories[[16]byte{'v', '=', 'n', 'e', 'w'}]; memory == nil || len(memory.responses) < 2 {
+			if memory := memories[[16]byte{'v', '=', 'n', 'e', 'w'}]; memory == nil || len(memory.Responses) < 2 {
 				t.Error("the answers of the new script are not stored")
 			}
 		})
@@ -337,7 +337,7 @@ func TestAProgramThatWritesItsOwnFileIsStopped(t *testing.T) {
 	handler, err := New(workerconfig.Config{Sh: `echo >>calls`, Dir: dir, Remember: settings})
 	h := runCachingHandler(t, handler, err, open)
 	for range remember.MaxUnusedVersions + 1 {
-		err = h.handle(t.Context(), makeRecord("a"), new(fakeEmitter))
+		err = h.HandleOne(t.Context(), Record("a"), new(Emitter))
 	}
 	if stream.ExitCode(err) != 78 || !strings.Contains(err.Error(), "calls changes with each call") {
 		t.Errorf("got %v, want a refusal that names the file", err)
@@ -348,7 +348,7 @@ func TestCacheKeys(t *testing.T) {
 	with := func(key, name, value string) *stream.Record {
 		return &stream.Record{Out: stream.Out{Body: []byte("a"), Key: []byte(key), Header: map[string]string{name: value}}}
 	}
-	plain := makeRecord("a")
+	plain := Record("a")
 	each, frame := remember.VisibleFields{Headers: true}, remember.VisibleFields{Headers: true, Key: true}
 	if got := fmt.Sprintf("%x", each.CacheKey(&plain)); got != "16b7de529da4f96b7610c3a1a2b6fe66" {
 		t.Errorf("the key is %s: another one than in the last release loses all answers", got)

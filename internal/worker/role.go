@@ -28,24 +28,24 @@ var newline = []byte{'\n'}
 var errSeveralCalls = errors.New("the record needs several calls, which idempotent: false forbids: " +
 	"put a step {jq: .} before this role, which makes a record of each document, or send each line as a record")
 
-// recordFunc processes one record and emits its outputs.
-type recordFunc func(context.Context, stream.Record, stream.Emitter) error
+// Func0 processes one record and emits its outputs.
+type Func0 func(context.Context, stream.Record, stream.Emitter) error
 
-// program holds what all calls of a role share: the resolved command, the limits and the counters. For an endpoint, Program
+// Role holds what all calls of a role share: the resolved command, the limits and the counters. For an endpoint, Program
 // has only a name and limits. The handlers embed it. Its settings are immutable once the handler is built, and all other
 // fields are safe for concurrent use.
-type program struct {
+type Role struct {
 	proc.Program
-	calls calls.Tracker
-	role  string
-	Procs int // how many processes may run concurrently; 0 for an endpoint
+	Tracker  calls.Tracker
+	RoleName string
+	Procs    int // how many processes may run concurrently; 0 for an endpoint
 
-	checker *responseChecker // nil without Accept, and with Remember, whose handler checks the responses itself
-	// screenResponse becomes pool.Config.Screen. Unlike checker, it also applies with Remember.
-	screenResponse func(ctx context.Context, r *stream.Record, response []byte) error
-	// hadCountMismatch is set once the program or endpoint has responded to some lines with more or fewer lines. Equal
+	Checker *Checker // nil without Accept, and with Remember, whose handler checks the responses itself
+	// ScreenResponse becomes pool.Config.Screen. Unlike checker, it also applies with Remember.
+	ScreenResponse func(ctx context.Context, r *stream.Record, response []byte) error
+	// HadCountMismatch is set once the program or endpoint has responded to some lines with more or fewer lines. Equal
 	// counts then no longer prove that each response belongs to its line.
-	hadCountMismatch atomic.Bool
+	HadCountMismatch atomic.Bool
 
 	maxBlockBytes int  // Config.BlockMax
 	splitsOutput  bool // Config.SplitsOutput
@@ -53,28 +53,28 @@ type program struct {
 	hasBody       bool // Config.Body is set
 }
 
-// newProgram validates cfg and resolves its command. If the program is missing or not executable, the error is a
+// NewProgram validates cfg and resolves its command. If the program is missing or not executable, the error is a
 // *stream.ConfigError.
-func newProgram(cfg workerconfig.Config) (*program, error) {
+func NewProgram(cfg workerconfig.Config) (*Role, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, fmt.Errorf("worker: %w", err)
 	}
-	p := &program{role: cfg.Role, Procs: cmp.Or(cfg.Procs, platform.AvailableCPUs()), maxBlockBytes: cfg.BlockMax}
+	p := &Role{RoleName: cfg.Role, Procs: cmp.Or(cfg.Procs, platform.AvailableCPUs()), maxBlockBytes: cfg.BlockMax}
 	p.Dir, p.GracePeriod, p.BeforeStart, p.MaxMemory = cfg.Dir, terminationGrace, cfg.BeforeStart, cfg.MaxMemory
 	p.Deadline, p.Attempts = cmp.Or(cfg.Deadline, workerconfig.DeadlineEach), cmp.Or(cfg.Attempts, stream.AttemptsDefault)
 	p.MaxOutput = cmp.Or(cfg.RecordMax, stream.RecordBytesMax) + 1
 	if cfg.Deadline == 0 && (cfg.Line || cfg.Frame) && !cfg.UsesFiles() {
 		p.Deadline = workerconfig.DeadlineDefault
 	}
-	err := resolveCommand(&p.Program, cfg)
+	err := Resolve(&p.Program, cfg)
 	if err != nil {
 		return nil, &stream.ConfigError{Err: err}
 	}
-	if p.checker, err = newResponseChecker(cfg.Accept, nil, cfg.Line || cfg.Blocks); err != nil {
+	if p.Checker, err = NewChecker(cfg.Accept, nil, cfg.Line || cfg.Blocks); err != nil {
 		return nil, err
 	}
-	if checker := p.checker; checker != nil {
-		p.screenResponse = func(ctx context.Context, r *stream.Record, response []byte) error {
+	if checker := p.Checker; checker != nil {
+		p.ScreenResponse = func(ctx context.Context, r *stream.Record, response []byte) error {
 			return checker.check(ctx, r, r.Body, response)
 		}
 	}
@@ -87,38 +87,38 @@ func newProgram(cfg workerconfig.Config) (*program, error) {
 	p.GreetingLog = &proc.OutputLog{Log: log, Name: "stdout before the first read", Level: slog.LevelWarn}
 	p.callsFunction, p.hasBody = cfg.Function != nil && !cfg.UsesFiles(), cfg.Body != ""
 	if cfg.WarnsOfReruns {
-		p.calls.RerunLog = log
+		p.Tracker.RerunLog = log
 	}
-	p.calls.NonIdempotent, p.splitsOutput = cfg.NonIdempotent, cfg.SplitsOutput
+	p.Tracker.NonIdempotent, p.splitsOutput = cfg.NonIdempotent, cfg.SplitsOutput
 	return p, nil
 }
 
 // NewEndpoint returns the Role of an endpoint, still without its checker. The defaults of cfg must be filled in.
-func NewEndpoint(cfg workerconfig.HTTPConfig) *program {
-	p := &program{role: cfg.Role, Program: proc.Program{Name: cfg.Role, MaxOutput: cfg.RecordMax + 1, Attempts: cfg.Attempts}}
-	p.calls.NonIdempotent = cfg.NonIdempotent
+func NewEndpoint(cfg workerconfig.HTTPConfig) *Role {
+	p := &Role{RoleName: cfg.Role, Program: proc.Program{Name: cfg.Role, MaxOutput: cfg.RecordMax + 1, Attempts: cfg.Attempts}}
+	p.Tracker.NonIdempotent = cfg.NonIdempotent
 	if cfg.WarnsOfReruns {
-		p.calls.RerunLog = cfg.Log.With("role", cfg.Role)
+		p.Tracker.RerunLog = cfg.Log.With("role", cfg.Role)
 	}
 	return p
 }
 
 // Calls returns how many calls were made, and how many the response cache saved, since the handler was created.
-func (p *program) Calls() responsecache.Calls { return p.calls.Totals() }
+func (p *Role) Calls() responsecache.Calls { return p.Tracker.Totals() }
 
 // DescribeFunction reports whether the role calls a function for JSON documents, and whether it has the key body.
-func (p *program) DescribeFunction() (isFunction, hasBody bool) { return p.callsFunction, p.hasBody }
+func (p *Role) DescribeFunction() (isFunction, hasBody bool) { return p.callsFunction, p.hasBody }
 
 // BlockMax returns the size in bytes of the largest block that the program accepts, if blocks may exceed the record
 // limit. Otherwise it returns 0.
-func (p *program) BlockMax() int { return p.maxBlockBytes }
+func (p *Role) BlockMax() int { return p.maxBlockBytes }
 
 // CalledService implements breaker.Caller, so that the role has a circuit breaker.
-func (*program) CalledService() (breaker.Service, bool) { return breaker.Service{}, true }
+func (*Role) CalledService() (breaker.Service, bool) { return breaker.Service{}, true }
 
 // isPermanentFailure reports whether err is definitely the fault of the input, so that no retry will follow. That is
 // the case if the program exited with code 65, printed too much, or failed on the record's last attempt.
-func (p *program) isPermanentFailure(ctx context.Context, err error, attempt int) bool {
+func (p *Role) isPermanentFailure(ctx context.Context, err error, attempt int) bool {
 	if err == nil || ctx.Err() != nil {
 		return false
 	}

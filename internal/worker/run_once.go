@@ -13,7 +13,7 @@ import (
 )
 
 // runOnce runs one process to completion. stdin and readRemaining may be nil. See worker.Prints for readRemaining.
-func (p *runner) runOnce(ctx context.Context, stdin io.Reader, stdout io.Writer, readRemaining func() bool) error {
+func (p *Runner) runOnce(ctx context.Context, stdin io.Reader, stdout io.Writer, readRemaining func() bool) error {
 	tail := p.stderrTails.Get().(*proc.Tail) // keeps the end of the program's stderr, for error messages
 	defer p.stderrTails.Put(tail)
 	slot := p.slotNumbers.acquire()
@@ -50,15 +50,15 @@ func (p *runner) runOnce(ctx context.Context, stdin io.Reader, stdout io.Writer,
 }
 
 // logStderrLine logs a line without a rate limit. The log's handler may block until ctx is done.
-func (p *runner) logStderrLine(ctx context.Context, line []byte) {
+func (p *Runner) logStderrLine(ctx context.Context, line []byte) {
 	if len(line) > 0 {
 		p.StderrLog.Log.WarnContext(ctx, "stderr", "line", string(bytes.TrimRight(line, "\r")))
 	}
 }
 
-// runOnceChecked is runOnce for a whole-input role. With the key accept, the output reaches stdout only if it passes.
-func (p *runner) runOnceChecked(ctx context.Context, stdin, stdout *os.File) error {
-	if p.checker == nil {
+// RunWhole is runOnce for a whole-input role. With the key accept, the output reaches stdout only if it passes.
+func (p *Runner) RunWhole(ctx context.Context, stdin, stdout *os.File) error {
+	if p.Checker == nil {
 		return p.runOnce(ctx, stdin, stdout, nil)
 	}
 	var output limitedBuffer
@@ -70,7 +70,7 @@ func (p *runner) runOnceChecked(ctx context.Context, stdin, stdout *os.File) err
 	if err != nil {
 		return err
 	}
-	if err := p.checker.CheckAll(ctx, output.text); err != nil {
+	if err := p.Checker.CheckAll(ctx, output.text); err != nil {
 		return err
 	}
 	_, err = stdout.Write(output.text)

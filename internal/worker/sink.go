@@ -12,7 +12,7 @@ import (
 	"weir/stream"
 )
 
-// newProgramSink returns a sink that runs a program once for each batch of records. The bodies,
+// NewSink3 returns a sink that runs a program once for each batch of records. The bodies,
 // each followed by a newline, are its standard input. A record that is a file is passed alone, byte for byte. The
 // program's stdout is logged like its stderr. A sink ignores the settings that select a long-running program (Line,
 // Frame), the number of processes (Procs), further successful exit codes (OK), and the number of attempts (Attempts).
@@ -25,8 +25,8 @@ import (
 //   - 126 and 127: the run stops.
 //   - Any other: a failed attempt for every record, after which each is retried alone. The same happens if the program
 //     neither reads nor prints a byte for its deadline.
-func newProgramSink(p *program) stream.Sink {
-	return &programSink{program: p, stdoutLog: &proc.OutputLog{Log: p.StderrLog.Log, Name: "stdout"}}
+func NewSink3(p *Role) stream.Sink {
+	return &programSink{Role: p, stdoutLog: &proc.OutputLog{Log: p.StderrLog.Log, Name: "stdout"}}
 }
 
 // maxRetainedSinkBytes is the size of the largest batch buffer that is reused for the next batch.
@@ -34,7 +34,7 @@ const maxRetainedSinkBytes = 4 << 20
 
 // programSink implements stream.Sink by piping records into a new process for each write.
 type programSink struct {
-	*program
+	*Role
 	stdoutLog *proc.OutputLog
 
 	buf []byte

@@ -20,7 +20,7 @@ import (
 func sinkRecords(bodies ...string) []stream.Record {
 	var rs []stream.Record
 	for _, b := range bodies {
-		rs = append(rs, makeRecord(b))
+		rs = append(rs, Record(b))
 	}
 	return rs
 }
@@ -38,7 +38,7 @@ func TestSinkProgram(t *testing.T) {
 		err  string
 	}{
 		{"lines", "cat >out", sinkRecords("a", "", "b\nc"), "a\n\nb\nc\n", 0, ""},
-		{"files", `cat >>out; echo " $WEIR_HEADER_NAME" >>out`, []stream.Record{makeFileRecord("x", "a\n"), makeFileRecord("y", "")}, "a\n x\n y\n", 0, ""},
+		{"files", `cat >>out; echo " $WEIR_HEADER_NAME" >>out`, []stream.Record{FileRecord("x", "a\n"), FileRecord("y", "")}, "a\n x\n y\n", 0, ""},
 		{"more than a pipe holds", "cat >out; echo done", sinkRecords(big, big), big + "\n" + big + "\n", 0, ""},
 		{"prints all", "tee out", sinkRecords(big), big + "\n", 0, ""},
 		{"reads nothing", "exec <&-; sleep .1; echo >out", sinkRecords(big), "\n", 0, ""},

@@ -12,13 +12,13 @@ import (
 // A program that floods stderr neither blocks nor fills the log.
 func TestStderrFlood(t *testing.T) {
 	var log bytes.Buffer
-	p, ctx := newTestProgram(t, workerconfig.Config{Sh: "yes something is wrong | head -c 20000000 >&2; echo fine", Role: "parser", Log: newLineLogger(&log)})
+	p, ctx := newTestProgram(t, workerconfig.Config{Sh: "yes something is wrong | head -c 20000000 >&2; echo fine", Role: "parser", Log: NewLineLogger(&log)})
 	began := time.Now()
-	var em fakeEmitter
-	if err := p.handle(ctx, makeRecord(""), &em); err != nil {
+	var em Emitter
+	if err := p.handle(ctx, Record(""), &em); err != nil {
 		t.Fatal(err)
 	}
-	if got := formatOutputs(&em); got != `"fine"` {
+	if got := Format(&em); got != `"fine"` {
 		t.Errorf("emitted %s", got)
 	}
 	seconds := int(time.Since(began)/time.Second) + 1

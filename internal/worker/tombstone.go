@@ -12,7 +12,7 @@ import (
 
 // withTombstoneBypass wraps handle so that it never sees tombstones, which are emitted unchanged instead. enabled is the
 // role's setting for that. If it is false, handle is returned as it is.
-func withTombstoneBypass(enabled bool, handle recordFunc) recordFunc {
+func withTombstoneBypass(enabled bool, handle Func0) Func0 {
 	if !enabled {
 		return handle
 	}

@@ -9,9 +9,9 @@ import (
 
 func TestTombstonesBypassPrograms(t *testing.T) {
 	cfg := workerconfig.Config{Sh: `while read -r line; do echo "<$line>"; done`, Tombstones: true}
-	records := makeRecords("a", "", "")
+	records := Records("a", "", "")
 	records[1].Header = map[string]string{brokermsg.HeaderValue: brokermsg.ValueNull}
-	lineResults, eachResults := newFakeBatch(3), newFakeBatch(3)
+	lineResults, eachResults := NewResults(3), NewResults(3)
 	l, ctx := startLine(t, cfg)
 	if err := l.handleWithTombstones(ctx, records, lineResults); err != nil {
 		t.Fatal(err)
@@ -21,8 +21,8 @@ func TestTombstonesBypassPrograms(t *testing.T) {
 		if err := withTombstoneBypass(true, p.HandleOne)(ctx, records[i], eachResults.To(i)); err != nil {
 			t.Fatal(err)
 		}
-		for _, b := range []*fakeBatch{lineResults, eachResults} {
-			if outs := b.emitters[i].outs; len(outs) != 1 || string(outs[0].Body) != want {
+		for _, b := range []*Results{lineResults, eachResults} {
+			if outs := b.Emitters[i].Outs; len(outs) != 1 || string(outs[0].Body) != want {
 				t.Errorf("record %d gives %q, want %q", i, outs, want)
 			}
 		}

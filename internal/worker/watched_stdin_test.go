@@ -26,12 +26,12 @@ func TestReadingStdinConsumesSingleAttempt(t *testing.T) {
 		cfg := workerconfig.Config{Sh: tc.sh, Attempts: tc.attempts}
 		p, ctx := newTestProgram(t, cfg)
 		l, _ := startLine(t, cfg)
-		for mode, handle := range map[string]func(context.Context, stream.Record, stream.Emitter) error{"each": p.HandleOne, "line": l.handleOne} {
-			if err := handle(ctx, makeRecord(tc.body), new(fakeEmitter)); !health.IsLocal(err) || health.IsWorkStarted(err) != tc.started {
+		for mode, handle := range map[string]func(context.Context, stream.Record, stream.Emitter) error{"each": p.HandleOne, "line": l.HandleOne} {
+			if err := handle(ctx, Record(tc.body), new(Emitter)); !health.IsLocal(err) || health.IsWorkStarted(err) != tc.started {
 				t.Errorf("%q in mode %s with %d attempts: %#v", tc.sh, mode, tc.attempts, err)
 			}
 		}
-		if err := l.handleOne(ctx, makeRecord("next"), new(fakeEmitter)); !health.IsLocal(err) || health.IsWorkStarted(err) {
+		if err := l.HandleOne(ctx, Record("next"), new(Emitter)); !health.IsLocal(err) || health.IsWorkStarted(err) {
 			t.Errorf("%q, for a record that no process got: %#v", tc.sh, err)
 		}
 	}

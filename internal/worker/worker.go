@@ -49,22 +49,22 @@ func New(cfg workerconfig.Config) (stream.Handler, error) {
 	if err != nil {
 		return nil, err
 	}
-	p, err := newProgram(cfg)
+	p, err := NewProgram(cfg)
 	switch {
 	case err != nil:
 		return nil, err
 	case cfg.Slices != nil:
-		return newSliceFunctionHandler(p, cfg), nil
+		return NewSliceHandler(p, cfg), nil
 	case cfg.Remember != nil:
-		return newProgramCachingHandler(p, cfg, docs), nil
+		return ForProgram0(p, cfg, docs), nil
 	case cfg.Batch != nil && cfg.Line:
-		return newProgramBatcher(newLineHandler(p, cfg).poolHandler, cfg, docs), nil
+		return ForProgram9(newLineHandler(p, cfg).Handler4, cfg, docs), nil
 	case cfg.Batch != nil:
-		return newProgramBatcher(newFrameHandler(p, cfg).poolHandler, cfg, docs), nil
+		return ForProgram9(newFrameHandler(p, cfg).Handler4, cfg, docs), nil
 	case cfg.Line || cfg.Frame:
-		return newLongRunning(p, cfg, docs), nil
+		return NewHandler5(p, cfg, docs), nil
 	}
-	return newEachHandler(p, cfg, docs), nil
+	return NewHandler2(p, cfg, docs), nil
 }
 
 // HTTP returns a handler that posts each record's body to an endpoint. The response body, minus a final newline, is the
@@ -85,14 +85,14 @@ func New(cfg workerconfig.Config) (stream.Handler, error) {
 //
 // Errors never contain a header, or the URL's user, password, path or query.
 func HTTP(cfg workerconfig.HTTPConfig) (stream.Handler, error) {
-	h, err := newEndpointHandler(cfg)
+	h, err := NewHandler7(cfg)
 	switch {
 	case err != nil:
 		return nil, err
 	case cfg.Remember != nil:
-		return newEndpointCachingHandler(h), nil
+		return ForEndpoint0(h), nil
 	case cfg.Batch != nil:
-		return newEndpointBatcher(h, h.Splitter, cfg.Tombstones), nil
+		return ForEndpoint9(h, h.Splitter, cfg.Tombstones), nil
 	}
 	return h, nil
 }
@@ -100,12 +100,12 @@ func HTTP(cfg workerconfig.HTTPConfig) (stream.Handler, error) {
 // Func returns a handler in which the Go function f takes the place of a role's program. f receives documents as
 // configured by d, or arbitrary text if d is nil.
 func Func(d *workerconfig.Document, role string, f func(context.Context, stream.Record, stream.Emitter) error) stream.Handler {
-	return stream.Each(NewSplitter(d, role, false).withDocuments(f))
+	return stream.Each(NewSplitter(d, role, false).Wrap(f))
 }
 
 // Merge returns a handler that combines the Parts of each record as cfg specifies. Parts that cannot be combined fail
 // the record with a stream.Poison that names the role they came from.
-func Merge(cfg workerconfig.MergeConfig) stream.Handler { return newMergeHandler(cfg) }
+func Merge(cfg workerconfig.MergeConfig) stream.Handler { return NewMergeHandler(cfg) }
 
 // Prints prepares a program that only produces data, as for a tap. It returns a function that runs the program once,
 // without input. The program prints to stdout, a file that the caller closes.
@@ -118,11 +118,11 @@ func Merge(cfg workerconfig.MergeConfig) stream.Handler { return newMergeHandler
 // be run, which gives a *stream.ConfigError. The function terminates the program and its descendants when ctx is done. It
 // must be used by one goroutine only.
 func Prints(cfg workerconfig.Config) (func(ctx context.Context, stdout *os.File, readRemaining func() (stillOpen bool)) error, error) {
-	p, err := newProgram(cfg)
+	p, err := NewProgram(cfg)
 	if err != nil {
 		return nil, err
 	}
-	once := newRunner(p, cfg)
+	once := NewRunner(p, cfg)
 	return func(ctx context.Context, stdout *os.File, readRemaining func() bool) error {
 		return once.runOnce(ctx, nil, stdout, readRemaining)
 	}, nil
@@ -132,20 +132,20 @@ func Prints(cfg workerconfig.Config) (func(ctx context.Context, stdout *os.File,
 // program once, with stdin as its entire input, and waits for it to exit. The caller owns the files stdin and stdout.
 // Errors are as for Prints, and exit code 75 (EX_TEMPFAIL) is a stream.Retry. The function is safe for concurrent use.
 func Reads(cfg workerconfig.Config) (func(ctx context.Context, stdin, stdout *os.File) error, error) {
-	p, err := newProgram(cfg)
+	p, err := NewProgram(cfg)
 	if err != nil {
 		return nil, err
 	}
-	return newRunner(p, cfg).runOnceChecked, nil
+	return NewRunner(p, cfg).RunWhole, nil
 }
 
 // NewSink resolves the program's executable and returns a sink that runs it once for each batch of records.
 func NewSink(cfg workerconfig.Config) (stream.Sink, error) {
-	p, err := newProgram(cfg)
+	p, err := NewProgram(cfg)
 	if err != nil {
 		return nil, err
 	}
-	return newProgramSink(p), nil
+	return NewSink3(p), nil
 }
 
 // TryLoad returns why the program of cfg cannot work, as far as that shows without a record:
@@ -157,7 +157,7 @@ func NewSink(cfg workerconfig.Config) (stream.Sink, error) {
 // A program that runs once for each input is not started, since it would take an empty input for a real one.
 func TryLoad(ctx context.Context, cfg workerconfig.Config) error {
 	cfg.Procs = 1
-	p, err := newProgram(cfg)
+	p, err := NewProgram(cfg)
 	if err == nil && cfg.Sh != "" {
 		err = checkShellSyntax(ctx, cfg)
 	}
@@ -175,10 +175,10 @@ func TryLoad(ctx context.Context, cfg workerconfig.Config) error {
 // checkShellSyntax makes the shell parse cfg.Sh without running it.
 func checkShellSyntax(ctx context.Context, cfg workerconfig.Config) error {
 	cfg = workerconfig.Config{Sh: cfg.Sh, IgnoresPipeFailures: true}
-	shell, err := newProgram(cfg)
+	shell, err := NewProgram(cfg)
 	if err != nil {
 		return err
 	}
 	shell.Argv = slices.Insert(shell.Argv, 1, "-n")
-	return newRunner(shell, cfg).runOnce(ctx, nil, io.Discard, nil)
+	return NewRunner(shell, cfg).runOnce(ctx, nil, io.Discard, nil)
 }

@@ -25,24 +25,24 @@ import (
 	"weir/stream"
 )
 
-// fakeEmitter records all outputs.
-type fakeEmitter struct {
-	hasErrEdge, noDeadLetterStore bool
+// Emitter records all outputs.
+type Emitter struct {
+	HasErrEdge, NoDeadLetterStore bool
 
 	mu   sync.Mutex
-	outs []stream.Out
+	Outs []stream.Out
 }
 
-func (f *fakeEmitter) Emit(_ context.Context, o stream.Out) error {
+func (f *Emitter) Emit(_ context.Context, o stream.Out) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	o.Body = bytes.Clone(o.Body)
-	f.outs = append(f.outs, o)
+	f.Outs = append(f.Outs, o)
 	return nil
 }
 
-func (f *fakeEmitter) EmitBatch(ctx context.Context, outs []stream.Out) error {
-	if outs[0].Port == "err" && !f.hasErrEdge || outs[0].Port == "dead" && f.noDeadLetterStore {
+func (f *Emitter) EmitBatch(ctx context.Context, outs []stream.Out) error {
+	if outs[0].Port == "err" && !f.HasErrEdge || outs[0].Port == "dead" && f.NoDeadLetterStore {
 		return fmt.Errorf("no: %w", stream.ErrNoEdge)
 	}
 	for _, o := range outs {
@@ -53,43 +53,43 @@ func (f *fakeEmitter) EmitBatch(ctx context.Context, outs []stream.Out) error {
 	return nil
 }
 
-func (f *fakeEmitter) Offer(o stream.Out) error { return f.Emit(context.Background(), o) }
+func (f *Emitter) Offer(o stream.Out) error { return f.Emit(context.Background(), o) }
 
-// fakeBatch is a pool.Results that records the outputs and the nack of each record.
-type fakeBatch struct {
-	emitters []fakeEmitter
+// Results is a pool.Results that records the outputs and the nack of each record.
+type Results struct {
+	Emitters []Emitter
 	mu       sync.Mutex
-	nacks    map[int]error
+	Nacks    map[int]error
 }
 
-func (f *fakeBatch) To(i int) stream.Emitter { return &f.emitters[i] }
+func (f *Results) To(i int) stream.Emitter { return &f.Emitters[i] }
 
-func (f *fakeBatch) Nack(i int, err error) {
+func (f *Results) Nack(i int, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.nacks[i] = err
+	f.Nacks[i] = err
 }
 
-// summary formats the result of each record: "x" for an output, or !error for a nack. As in a stream.Batch, the last
+// Summary formats the result of each record: "x" for an output, or !error for a nack. As in a stream.Batch, the last
 // output of a nacked record is discarded.
-func (f *fakeBatch) summary() string {
+func (f *Results) Summary() string {
 	var b strings.Builder
-	for i := range f.emitters {
-		if n := len(f.emitters[i].outs); n > 0 && f.nacks[i] != nil {
-			f.emitters[i].outs = f.emitters[i].outs[:n-1]
+	for i := range f.Emitters {
+		if n := len(f.Emitters[i].Outs); n > 0 && f.Nacks[i] != nil {
+			f.Emitters[i].Outs = f.Emitters[i].Outs[:n-1]
 		}
-		b.WriteString(formatOutputs(&f.emitters[i]))
-		if err := f.nacks[i]; err != nil {
+		b.WriteString(Format(&f.Emitters[i]))
+		if err := f.Nacks[i]; err != nil {
 			fmt.Fprintf(&b, "!%v ", err)
 		}
 	}
 	return b.String()
 }
 
-// outcomes returns a letter for each record: s for success, r for a retry without an attempt, and f for any other failure.
-func (f *fakeBatch) outcomes() string {
-	letters := []byte(strings.Repeat("s", len(f.emitters)))
-	for i, err := range f.nacks {
+// Outcomes returns a letter for each record: s for success, r for a retry without an attempt, and f for any other failure.
+func (f *Results) Outcomes() string {
+	letters := []byte(strings.Repeat("s", len(f.Emitters)))
+	for i, err := range f.Nacks {
 		letters[i] = 'f'
 		if _, isRetry := stream.RetryAfter(err); isRetry && !stream.IsDeferred(err) {
 			letters[i] = 'r'
@@ -98,19 +98,19 @@ func (f *fakeBatch) outcomes() string {
 	return string(letters)
 }
 
-func newFakeBatch(n int) *fakeBatch {
-	return &fakeBatch{emitters: make([]fakeEmitter, n), nacks: make(map[int]error)}
+func NewResults(n int) *Results {
+	return &Results{Emitters: make([]Emitter, n), Nacks: make(map[int]error)}
 }
 
-// discardEmitter drops all outputs.
-type discardEmitter struct{ stream.Emitter }
+// Discard drops all outputs.
+type Discard struct{ stream.Emitter }
 
-func (discardEmitter) Emit(context.Context, stream.Out) error { return nil }
+func (Discard) Emit(context.Context, stream.Out) error { return nil }
 
 // NewRole returns a program and a context with a timeout, so that a hung program fails the test.
-func NewRole(t *testing.T, cfg workerconfig.Config) (*program, context.Context) {
+func NewRole(t *testing.T, cfg workerconfig.Config) (*Role, context.Context) {
 	t.Helper()
-	p, err := newProgram(cfg)
+	p, err := NewProgram(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -119,35 +119,35 @@ func NewRole(t *testing.T, cfg workerconfig.Config) (*program, context.Context) 
 	return p, ctx
 }
 
-func makeRecord(body string) stream.Record {
+func Record(body string) stream.Record {
 	return stream.Record{Attempt: 1, Out: stream.Out{Body: []byte(body)}}
 }
 
-func makeRecords(bodies ...string) []stream.Record {
+func Records(bodies ...string) []stream.Record {
 	rs := make([]stream.Record, len(bodies))
 	for i, b := range bodies {
-		rs[i] = makeRecord(b)
+		rs[i] = Record(b)
 	}
 	return rs
 }
 
-// makeFileRecord returns a record that holds an entire file.
-func makeFileRecord(name, body string) stream.Record {
-	r := makeRecord(body)
+// FileRecord returns a record that holds an entire file.
+func FileRecord(name, body string) stream.Record {
+	r := Record(body)
 	r.Header = map[string]string{stream.HeaderRecord: stream.RecordFile, "name": name}
 	return r
 }
 
-func makeKeyedRecord(body string, keySlot int) []stream.Record {
-	records := makeRecords(body)
+func KeyedRecord(body string, keySlot int) []stream.Record {
+	records := Records(body)
 	records[0].KeySlot = keySlot
 	return records
 }
 
-// formatOutputs returns the emitted bodies, each quoted and preceded by its port and line number, if any.
-func formatOutputs(f *fakeEmitter) string {
+// Format returns the emitted bodies, each quoted and preceded by its port and line number, if any.
+func Format(f *Emitter) string {
 	var b strings.Builder
-	for _, o := range f.outs {
+	for _, o := range f.Outs {
 		if b.WriteString(o.Port); o.Header["weir-line"] != "" {
 			b.WriteString(o.Header["weir-line"] + ":")
 		}
@@ -156,14 +156,14 @@ func formatOutputs(f *fakeEmitter) string {
 	return b.String()
 }
 
-func errText(err error) string {
+func ErrText(err error) string {
 	if err == nil {
 		return ""
 	}
 	return err.Error()
 }
 
-func seq(n int) []string {
+func Seq(n int) []string {
 	lines := make([]string, n)
 	for i := range lines {
 		lines[i] = strconv.Itoa(i + 1)
@@ -171,11 +171,11 @@ func seq(n int) []string {
 	return lines
 }
 
-// numberLines returns the numbers 1 to n, one per line.
-func numberLines(n int) string { return strings.Join(seq(n), "\n") }
+// NumberLines returns the numbers 1 to n, one per line.
+func NumberLines(n int) string { return strings.Join(Seq(n), "\n") }
 
-// wideObject returns an object with every step-th of the fields f0, f1 and so on.
-func wideObject(fields, step int, value string) string {
+// WideObject returns an object with every step-th of the fields f0, f1 and so on.
+func WideObject(fields, step int, value string) string {
 	var members []string
 	for i := 0; i < fields; i += step {
 		members = append(members, fmt.Sprintf(`"f%d":%s`, i, value))
@@ -183,25 +183,25 @@ func wideObject(fields, step int, value string) string {
 	return "{" + strings.Join(members, ",") + "}"
 }
 
-// frameScript returns a shell program for mode frame that runs sh for each request, with $line and $id set.
-func frameScript(sh string) string {
+// FrameScript returns a shell program for mode frame that runs sh for each request, with $line and $id set.
+func FrameScript(sh string) string {
 	return `while read -r line; do id=${line#*:}; id=${id%%,*}; ` + sh + `; done`
 }
 
-// echoFrames is a program for mode frame that responds with the body of each request.
-var echoFrames = frameScript(`echo '{"id":'$id',"done":true,"body"'"${line#*\"body\"}"`)
+// EchoFrames is a program for mode frame that responds with the body of each request.
+var EchoFrames = FrameScript(`echo '{"id":'$id',"done":true,"body"'"${line#*\"body\"}"`)
 
-// startServer starts a server that handles each request with f, and returns its URL.
-func startServer(t *testing.T, f http.HandlerFunc) string {
+// StartServer starts a server that handles each request with f, and returns its URL.
+func StartServer(t *testing.T, f http.HandlerFunc) string {
 	t.Helper()
 	s := httptest.NewServer(f)
 	t.Cleanup(s.Close)
 	return s.URL
 }
 
-// startRawServer starts a TCP server that reads a request's header and writes text. It then calls more, which runs
+// StartRawServer starts a TCP server that reads a request's header and writes text. It then calls more, which runs
 // until the client disconnects, or closes the connection if more is nil.
-func startRawServer(t *testing.T, text string, more func(net.Conn)) string {
+func StartRawServer(t *testing.T, text string, more func(net.Conn)) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -232,8 +232,8 @@ func startRawServer(t *testing.T, text string, more func(net.Conn)) string {
 	return "http://" + l.Addr().String()
 }
 
-// newLineLogger returns a logger that writes one line per entry, with only the attributes that this package sets.
-func newLineLogger(w io.Writer) *slog.Logger {
+// NewLineLogger returns a logger that writes one line per entry, with only the attributes that this package sets.
+func NewLineLogger(w io.Writer) *slog.Logger {
 	return slog.New(slog.NewTextHandler(w, &slog.HandlerOptions{
 		ReplaceAttr: func(_ []string, a slog.Attr) slog.Attr {
 			if a.Key == slog.TimeKey || a.Key == slog.LevelKey {
@@ -244,28 +244,28 @@ func newLineLogger(w io.Writer) *slog.Logger {
 	}))
 }
 
-// exitWatcher is a named pipe that the programs of a test hold open. It reaches EOF when the last of them exits, which
+// ExitWatcher is a named pipe that the programs of a test hold open. It reaches EOF when the last of them exits, which
 // the test can observe without polling.
-type exitWatcher struct {
-	path string
+type ExitWatcher struct {
+	Path string
 	file *os.File
 	r    *bufio.Reader
 }
 
-func newExitWatcher(t *testing.T) *exitWatcher {
+func NewExitWatcher(t *testing.T) *ExitWatcher {
 	t.Helper()
-	w := &exitWatcher{path: filepath.Join(t.TempDir(), "watch")}
-	if err := syscall.Mkfifo(w.path, 0o600); err != nil {
+	w := &ExitWatcher{Path: filepath.Join(t.TempDir(), "watch")}
+	if err := syscall.Mkfifo(w.Path, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	return w
 }
 
-// readLine waits for a program to open the pipe, and returns the next line that it writes.
-func (w *exitWatcher) readLine(t *testing.T) string {
+// ReadLine waits for a program to open the pipe, and returns the next line that it writes.
+func (w *ExitWatcher) ReadLine(t *testing.T) string {
 	t.Helper()
 	if w.file == nil {
-		f, err := os.Open(w.path) // blocks until a program opens it too
+		f, err := os.Open(w.Path) // blocks until a program opens it too
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -282,8 +282,8 @@ func (w *exitWatcher) readLine(t *testing.T) string {
 	return strings.TrimSpace(line)
 }
 
-// awaitExit waits until no program holds the pipe open.
-func (w *exitWatcher) awaitExit(t *testing.T) {
+// AwaitExit waits until no program holds the pipe open.
+func (w *ExitWatcher) AwaitExit(t *testing.T) {
 	t.Helper()
 	if _, err := io.Copy(io.Discard, w.r); err != nil {
 		t.Errorf("a program lives on: %v", err)

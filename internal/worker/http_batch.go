@@ -16,17 +16,17 @@ import (
 
 // AwaitsFirstResponse reports false. Failures before the first response can stop a role that runs a program, but never
 // one that calls an endpoint.
-func (h *httpHandler) AwaitsFirstResponse() bool { return false }
+func (h *Handler6) AwaitsFirstResponse() bool { return false }
 
 // SendBatch implements batch.Target. It posts the lines in one request. The response must have one line for each, or be empty.
-func (h *httpHandler) SendBatch(ctx, callerCtx context.Context, _ int, lines []stream.Record, results Buffers, countCalls func()) {
+func (h *Handler6) SendBatch(ctx, callerCtx context.Context, _ int, lines []stream.Record, results Buffers, countCalls func()) {
 	countCalls()
 	guard, _ := breaker.GuardOf[stream.Record](callerCtx)
 	ctx = breaker.WithPauseRelay(breaker.WithGuard(ctx, guard), breaker.PauseRelayOf(callerCtx))
 	response, err := h.client.DeliverBatch(ctx, h.joinRequest(lines), len(lines))
 	text := bytes.TrimSuffix(response, newline)
 	if n := bytes.Count(text, newline) + 1; len(response) > 0 && n != len(lines) {
-		h.limits.hadCountMismatch.Store(true)
+		h.Role.HadCountMismatch.Store(true)
 		err = fmt.Errorf("the endpoint responded to a batch of %d with %d lines: it must return one line per input line", len(lines), n)
 	}
 	for i, l := range results {
@@ -35,8 +35,8 @@ func (h *httpHandler) SendBatch(ctx, callerCtx context.Context, _ int, lines []s
 		switch {
 		case err != nil || len(response) == 0:
 			l.err = err
-		case len(body) > h.cfg.RecordMax:
-			l.err = calls.SingleRecordError(fmt.Sprintf("returned more than %d bytes for one record: raise record-max", h.cfg.RecordMax))
+		case len(body) > h.Config.RecordMax:
+			l.err = calls.SingleRecordError(fmt.Sprintf("returned more than %d bytes for one record: raise record-max", h.Config.RecordMax))
 		default:
 			l.err = l.Emit(ctx, stream.Out{Body: body, Key: lines[i].Key, Header: lines[i].Header})
 		}
@@ -44,7 +44,7 @@ func (h *httpHandler) SendBatch(ctx, callerCtx context.Context, _ int, lines []s
 }
 
 // joinRequest joins the lines of a batch into one record, whose ID is derived from the IDs of all the lines.
-func (h *httpHandler) joinRequest(lines []stream.Record) *stream.Record {
+func (h *Handler6) joinRequest(lines []stream.Record) *stream.Record {
 	r := &stream.Record{ID: lines[0].ID}
 	sum := fnv.New64a()
 	for _, l := range lines {
@@ -62,9 +62,9 @@ func (h *httpHandler) joinRequest(lines []stream.Record) *stream.Record {
 }
 
 // maxResponseSize returns the size limit, in bytes, of the response to request r.
-func (h *httpHandler) maxResponseSize(r *stream.Record) int {
-	if h.cfg.Batch == nil {
-		return h.cfg.RecordMax
+func (h *Handler6) maxResponseSize(r *stream.Record) int {
+	if h.Config.Batch == nil {
+		return h.Config.RecordMax
 	}
-	return int(min(int64(bytes.Count(r.Body, newline))*int64(h.cfg.RecordMax+1)-1, proc.MaxBufferedResponseBytes))
+	return int(min(int64(bytes.Count(r.Body, newline))*int64(h.Config.RecordMax+1)-1, proc.MaxBufferedResponseBytes))
 }

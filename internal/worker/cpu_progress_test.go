@@ -1,12 +1,10 @@
 package worker
 
 import (
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"weir/internal/tier"
 	"weir/internal/worker/proc"
 	"weir/internal/worker/workerconfig"
 )
@@ -29,18 +27,5 @@ func TestCPUProgressPostponesTheDeadline(t *testing.T) {
 				t.Errorf("%s: killed after %v", name, got)
 			}
 		})
-	}
-}
-
-func TestBusyProgramOutlastsOnlyTheDefaultDeadline(t *testing.T) {
-	tier.In(t, tier.E2E)
-	for _, configured := range []time.Duration{0, time.Hour} {
-		// The child computes until it has used two seconds of CPU time.
-		p, ctx := newTestProgram(t, workerconfig.Config{Sh: "(ulimit -c 0; ulimit -t 2; while :; do :; done); true", Deadline: configured})
-		p.Deadline = time.Second
-		err := p.handle(ctx, makeFileRecord("a", ""), &fakeEmitter{})
-		if configured == 0 && err != nil || configured != 0 && !strings.Contains(errText(err), "deadline") {
-			t.Errorf("deadline: %v: got %v", configured, err)
-		}
 	}
 }

@@ -12,15 +12,17 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
+	"weir/internal/tier"
 	"weir/internal/worker/workerconfig"
 	"weir/stream"
 )
 
-func newTestProgram(t *testing.T, cfg workerconfig.Config) (*runner, context.Context) {
+func newTestProgram(t *testing.T, cfg workerconfig.Config) (*Runner, context.Context) {
 	t.Helper()
 	role, ctx := NewRole(t, cfg)
-	return newRunner(role, cfg), ctx
+	return NewRunner(role, cfg), ctx
 }
 
 func TestHandle(t *testing.T) {
@@ -62,12 +64,12 @@ func TestHandle(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			p, ctx := newTestProgram(t, tc.cfg)
-			var em fakeEmitter
-			err := p.handle(ctx, makeRecord(tc.in), &em)
-			if errText(err) != tc.err {
-				t.Errorf("error %q, want %q", errText(err), tc.err)
+			var em Emitter
+			err := p.handle(ctx, Record(tc.in), &em)
+			if ErrText(err) != tc.err {
+				t.Errorf("error %q, want %q", ErrText(err), tc.err)
 			}
-			if got := formatOutputs(&em); got != tc.want {
+			if got := Format(&em); got != tc.want {
 				t.Errorf("emitted %.100s, want %.100s", got, tc.want)
 			}
 		})
@@ -79,11 +81,11 @@ func TestHandlerReuseLeaksNoState(t *testing.T) {
 	p, ctx := newTestProgram(t, workerconfig.Config{Sh: "cat; echo >&2 heard; read x || test -z \"$FAIL\""})
 	for i := range 20 {
 		in := strings.Repeat("x", (i*7919)%100_000)
-		var em fakeEmitter
-		if err := p.handle(ctx, makeRecord(in), &em); err != nil {
+		var em Emitter
+		if err := p.handle(ctx, Record(in), &em); err != nil {
 			t.Fatal(err)
 		}
-		if got := formatOutputs(&em); got != fmt.Sprintf("%q", in) {
+		if got := Format(&em); got != fmt.Sprintf("%q", in) {
 			t.Fatalf("record %d: got %d bytes, want %d", i, len(got), len(in))
 		}
 	}
@@ -98,14 +100,14 @@ func TestBlocksGiveSameOutputAsShellPipe(t *testing.T) {
 	}
 	p, ctx := newTestProgram(t, workerconfig.Config{Sh: sh, OK: []int{1}})
 	for _, size := range []int{70, 333, 1000} {
-		var em fakeEmitter
-		for lines := range slices.Chunk(seq(1000), size) {
-			if err := p.handle(ctx, makeRecord(strings.Join(lines, "\n")), &em); err != nil {
+		var em Emitter
+		for lines := range slices.Chunk(Seq(1000), size) {
+			if err := p.handle(ctx, Record(strings.Join(lines, "\n")), &em); err != nil {
 				t.Fatal(err)
 			}
 		}
 		var got strings.Builder
-		for _, o := range em.outs {
+		for _, o := range em.Outs {
 			fmt.Fprintf(&got, "%s\n", o.Body)
 		}
 		if got.String() != string(whole) {
@@ -116,13 +118,13 @@ func TestBlocksGiveSameOutputAsShellPipe(t *testing.T) {
 
 func TestKeyAndHeaderArePreserved(t *testing.T) {
 	p, ctx := newTestProgram(t, workerconfig.Config{Exec: []string{"cat"}})
-	r := makeRecord("a")
+	r := Record("a")
 	r.Key, r.Header = []byte("k"), map[string]string{"path": "f"}
-	var em fakeEmitter
+	var em Emitter
 	if err := p.handle(ctx, r, &em); err != nil {
 		t.Fatal(err)
 	}
-	if o := em.outs[0]; string(o.Key) != "k" || o.Header["path"] != "f" {
+	if o := em.Outs[0]; string(o.Key) != "k" || o.Header["path"] != "f" {
 		t.Errorf("emitted %+v", o)
 	}
 }
@@ -163,19 +165,19 @@ func TestConfigErrors(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			tc.cfg.Dir = dir
-			p, err := newProgram(tc.cfg)
+			p, err := NewProgram(tc.cfg)
 			if err == nil {
-				err = newRunner(p, tc.cfg).handle(t.Context(), makeRecord(""), &fakeEmitter{})
+				err = NewRunner(p, tc.cfg).handle(t.Context(), Record(""), &Emitter{})
 			}
 			want := strings.ReplaceAll(tc.err, "DIR", dir)
 			for _, part := range strings.Split(want, "…") {
-				if !strings.Contains(errText(err), part) {
-					t.Errorf("error %q, want %q", errText(err), want)
+				if !strings.Contains(ErrText(err), part) {
+					t.Errorf("error %q, want %q", ErrText(err), want)
 				}
 			}
 			var ce *stream.ConfigError
 			if !strings.HasPrefix(want, "worker:") && !errors.As(err, &ce) {
-				t.Errorf("%q is no ConfigError", errText(err))
+				t.Errorf("%q is no ConfigError", ErrText(err))
 			}
 		})
 	}
@@ -184,7 +186,7 @@ func TestConfigErrors(t *testing.T) {
 // Exit code 127 acks like any other code if the user lists it as OK.
 func TestExit127OK(t *testing.T) {
 	p, ctx := newTestProgram(t, workerconfig.Config{Sh: "exit 127", OK: []int{127}})
-	if err := p.handle(ctx, makeRecord(""), &fakeEmitter{}); err != nil {
+	if err := p.handle(ctx, Record(""), &Emitter{}); err != nil {
 		t.Error(err)
 	}
 }
@@ -198,13 +200,13 @@ func TestEnvironment(t *testing.T) {
 		Sh:       `echo $WEIR_PIPELINE $WEIR_ROLE $WEIR_NODE $WEIR_ATTEMPT $PYTHONUNBUFFERED $MINE ${WEIR_SECRET-none}$WEIR_TOKEN`,
 		Pipeline: "enrich", Role: "facebook", Node: "n3",
 	})
-	r := makeRecord("")
+	r := Record("")
 	r.Attempt = 2
-	var em fakeEmitter
+	var em Emitter
 	if err := p.handle(ctx, r, &em); err != nil {
 		t.Fatal(err)
 	}
-	if got, want := formatOutputs(&em), `"enrich facebook n3 2 1 kept none"`; got != want {
+	if got, want := Format(&em), `"enrich facebook n3 2 1 kept none"`; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }
@@ -219,22 +221,22 @@ func TestFileIsPassedByteForByte(t *testing.T) {
 		{"cat; exit 65", "a\nb\nc", "", "sh: exit 65"}, // a file is not bisected
 	} {
 		p, ctx := newTestProgram(t, workerconfig.Config{Sh: tc.sh})
-		em := fakeEmitter{hasErrEdge: true}
-		err := p.handle(ctx, makeFileRecord("a b.png", tc.in), &em)
-		if errText(err) != tc.err {
-			t.Errorf("%s: error %q, want %q", tc.sh, errText(err), tc.err)
+		em := Emitter{HasErrEdge: true}
+		err := p.handle(ctx, FileRecord("a b.png", tc.in), &em)
+		if ErrText(err) != tc.err {
+			t.Errorf("%s: error %q, want %q", tc.sh, ErrText(err), tc.err)
 		}
-		if err == nil && (len(em.outs) != 1 || string(em.outs[0].Body) != tc.want || !em.outs[0].IsFile()) {
-			t.Errorf("%s of %q: %q, want the file %q", tc.sh, tc.in, em.outs, tc.want)
+		if err == nil && (len(em.Outs) != 1 || string(em.Outs[0].Body) != tc.want || !em.Outs[0].IsFile()) {
+			t.Errorf("%s of %q: %q, want the file %q", tc.sh, tc.in, em.Outs, tc.want)
 		}
 	}
 
 	p, ctx := newTestProgram(t, workerconfig.Config{Sh: "cat; echo said >&2"})
-	em := fakeEmitter{hasErrEdge: true}
-	if err := p.handle(ctx, makeFileRecord("a", "body"), &em); err != nil {
+	em := Emitter{HasErrEdge: true}
+	if err := p.handle(ctx, FileRecord("a", "body"), &em); err != nil {
 		t.Fatal(err)
 	}
-	if said := em.outs[len(em.outs)-1]; said.Port != stream.PortErr || said.IsFile() || said.Header["name"] != "a" {
+	if said := em.Outs[len(em.Outs)-1]; said.Port != stream.PortErr || said.IsFile() || said.Header["name"] != "a" {
 		t.Errorf("port err gets %v, want a line of text with the name of the file", said)
 	}
 }
@@ -259,11 +261,11 @@ func TestDir(t *testing.T) {
 		{Sh: "./f.sh words", Dir: dir},
 	} {
 		p, ctx := newTestProgram(t, cfg)
-		var em fakeEmitter
-		if err := p.handle(ctx, makeRecord(""), &em); err != nil {
+		var em Emitter
+		if err := p.handle(ctx, Record(""), &em); err != nil {
 			t.Fatal(err)
 		}
-		if got, want := formatOutputs(&em), `"#!/bin/sh\ncat f.sh $1\nx"`; got != want {
+		if got, want := Format(&em), `"#!/bin/sh\ncat f.sh $1\nx"`; got != want {
 			t.Errorf("got %s, want %s", got, want)
 		}
 	}
@@ -274,18 +276,18 @@ func TestProcs(t *testing.T) {
 	const procs = 2
 	const sh = `mkdir $$; until [ -e .met ] || [ $(ls | wc -l) -ge 2 ]; do sleep 0.01; done; ls | wc -l; touch .met; sleep 0.05; rmdir $$`
 	p, ctx := newTestProgram(t, workerconfig.Config{Sh: sh, Dir: dir, Procs: procs})
-	var em fakeEmitter
+	var em Emitter
 	var wg sync.WaitGroup
 	for range 4 * procs {
 		wg.Go(func() {
-			if err := p.handle(ctx, makeRecord(""), &em); err != nil {
+			if err := p.handle(ctx, Record(""), &em); err != nil {
 				t.Error(err)
 			}
 		})
 	}
 	wg.Wait()
 	most := ""
-	for _, o := range em.outs {
+	for _, o := range em.Outs {
 		most = max(most, string(bytes.TrimSpace(o.Body)))
 	}
 	if most != "2" {
@@ -299,7 +301,20 @@ func TestCancelBeforeASlotIsFree(t *testing.T) {
 	ctx, cancel := context.WithCancelCause(t.Context())
 	why := errors.New("why")
 	cancel(why)
-	if err := p.handle(ctx, makeRecord(""), &fakeEmitter{}); !errors.Is(err, why) {
+	if err := p.handle(ctx, Record(""), &Emitter{}); !errors.Is(err, why) {
 		t.Errorf("error %v, want %v", err, why)
+	}
+}
+
+func TestBusyProgramOutlastsOnlyTheDefaultDeadline(t *testing.T) {
+	tier.In(t, tier.E2E)
+	for _, configured := range []time.Duration{0, time.Hour} {
+		// The child computes until it has used two seconds of CPU time.
+		p, ctx := newTestProgram(t, workerconfig.Config{Sh: "(ulimit -c 0; ulimit -t 2; while :; do :; done); true", Deadline: configured})
+		p.Deadline = time.Second
+		err := p.handle(ctx, FileRecord("a", ""), &Emitter{})
+		if configured == 0 && err != nil || configured != 0 && !strings.Contains(ErrText(err), "deadline") {
+			t.Errorf("deadline: %v: got %v", configured, err)
+		}
 	}
 }
