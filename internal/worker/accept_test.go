@@ -2,6 +2,7 @@ package worker
 
 import (
 	"compress/gzip"
+	"context"
 	"fmt"
 	"io"
 	"net/http"
@@ -12,20 +13,23 @@ import (
 	"time"
 
 	"weir/internal/tier"
+	"weir/internal/worker/callee"
+	"weir/internal/worker/remember"
 	"weir/internal/worker/workerconfig"
+	"weir/internal/worker/workertest"
 	"weir/stream"
 )
 
 // startEchoServer starts an endpoint that responds with the request's body.
 func startEchoServer(t *testing.T) string {
-	return StartServer(t, func(w http.ResponseWriter, r *http.Request) {
+	return workertest.StartServer(t, func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
 		_, _ = w.Write(body)
 	})
 }
 
 // runRecordFunc runs a handler until the test ends, and returns the function by which it handles one record.
-func runRecordFunc(t *testing.T, handler stream.Handler, err error) Func0 {
+func runRecordFunc(t *testing.T, handler stream.Handler, err error) callee.Func {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
@@ -35,30 +39,22 @@ func runRecordFunc(t *testing.T, handler stream.Handler, err error) Func0 {
 		group.Go(func() { _ = runner.Run(t.Context()) })
 		t.Cleanup(group.Wait)
 	}
-	switch h := handler.(type) {
-	case *Handler0:
-		h.Remember(NewCache().Open)
-		return h.HandleOne
-	case *Handler8:
-		return h.HandleOne
-	case *Handler6:
-		return h.HandleOne
-	case *eachHandler:
-		return h.handle
-	case *lineHandler:
-		return h.HandleOne
+	if h, ok := handler.(*remember.Handler); ok {
+		h.Remember(workertest.NewCache().Open)
 	}
-	return handler.(*frameHandler).HandleOne
+	return handler.(interface {
+		HandleOne(context.Context, stream.Record, stream.Emitter) error
+	}).HandleOne
 }
 
 // Each target responds to a line with that line.
 func TestAcceptFailsTheAttempt(t *testing.T) {
 	tier.Slow(t)
 	const accept = `. != "bad"`
-	frame := FrameScript(`l=${line#*'"body":"'}; echo '{"id":'$id',"body":"'${l%%'"'*}'","done":true}'`)
+	frame := workertest.FrameScript(`l=${line#*'"body":"'}; echo '{"id":'$id',"body":"'${l%%'"'*}'","done":true}'`)
 	batch := &workerconfig.Batch{Lines: 1, Wait: time.Millisecond}
-	for _, remember := range []*workerconfig.Remember{nil, FixedRemember(1)} {
-		handlers := make(map[string]Func0)
+	for _, remember := range []*workerconfig.Remember{nil, workertest.FixedRemember(1)} {
+		handlers := make(map[string]callee.Func)
 		for name, cfg := range map[string]workerconfig.Config{
 			"each":        {Sh: "cat"},
 			"line":        {Sh: "cat", Line: true},
@@ -75,11 +71,11 @@ func TestAcceptFailsTheAttempt(t *testing.T) {
 			handlers[name] = runRecordFunc(t, h, err)
 		}
 		for name, handle := range handlers {
-			var em Emitter
-			rejected, accepted := handle(t.Context(), Record("bad"), &em), handle(t.Context(), Record("good"), &em)
-			if !strings.HasSuffix(ErrText(rejected), `accept rejected the response "bad"`) || stream.ExitCode(rejected) != 0 ||
-				accepted != nil || Format(&em) != `"good"` {
-				t.Errorf("%s, remember %v: got %v, %v and the outputs %s", name, remember != nil, rejected, accepted, Format(&em))
+			var em workertest.Emitter
+			rejected, accepted := handle(t.Context(), workertest.Record("bad"), &em), handle(t.Context(), workertest.Record("good"), &em)
+			if !strings.HasSuffix(workertest.ErrText(rejected), `accept rejected the response "bad"`) || stream.ExitCode(rejected) != 0 ||
+				accepted != nil || workertest.Format(&em) != `"good"` {
+				t.Errorf("%s, remember %v: got %v, %v and the outputs %s", name, remember != nil, rejected, accepted, workertest.Format(&em))
 			}
 		}
 	}
@@ -87,9 +83,9 @@ func TestAcceptFailsTheAttempt(t *testing.T) {
 
 func TestAcceptFindsTheLineWithoutResponse(t *testing.T) {
 	p, ctx := newTestProgram(t, workerconfig.Config{Sh: "grep -v lost | cat", Accept: ". != null", Blocks: true, Attempts: 1})
-	var em Emitter
-	err := p.HandleOne(ctx, Record("a\nlost\n\nb"), &em)
-	if got, want := Format(&em), `"a\n\nb"dead2:"lost"`; got != want || err != nil {
+	var em workertest.Emitter
+	err := p.HandleOne(ctx, workertest.Record("a\nlost\n\nb"), &em)
+	if got, want := workertest.Format(&em), `"a\n\nb"dead2:"lost"`; got != want || err != nil {
 		t.Errorf("got %s, %v, want %s", got, err, want)
 	}
 }
@@ -97,7 +93,7 @@ func TestAcceptFindsTheLineWithoutResponse(t *testing.T) {
 // The endpoint behaves like the API of a model: it needs JSON, and indents and compresses all that it sends.
 func TestBodyBuildsTheRequest(t *testing.T) {
 	var requests atomic.Int32
-	url := StartServer(t, func(w http.ResponseWriter, r *http.Request) {
+	url := workertest.StartServer(t, func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
 		w.Header().Set("Content-Type", "application/json")
 		w.Header().Set("Content-Encoding", "gzip")
@@ -116,7 +112,7 @@ func TestBodyBuildsTheRequest(t *testing.T) {
 		}
 	})
 	handler, err := HTTP(workerconfig.HTTPConfig{URL: url + "/{json:id}", Header: map[string]string{"Accept-Encoding": "gzip"}, RecordMax: 200,
-		Body: "{q: (.text | if . == 0 then error end)}", Document: &workerconfig.Document{Merge: true}, Remember: FixedRemember(1)})
+		Body: "{q: (.text | if . == 0 then error end)}", Document: &workerconfig.Document{Merge: true}, Remember: workertest.FixedRemember(1)})
 	handle := runRecordFunc(t, handler, err)
 	for document, want := range map[string]string{
 		`{"id":7,"text":"a"}`:     `{"id":7,"text":"a","path":"/7","got":{"q":"a"}}`,
@@ -125,8 +121,8 @@ func TestBodyBuildsTheRequest(t *testing.T) {
 		`{"id":7,"text":"bomb"}`:  "returned more than 200 bytes",
 		`{"id":7,"text":0}`:       ": body: ",
 	} {
-		var em Emitter
-		got := ErrText(handle(t.Context(), Record(document), &em))
+		var em workertest.Emitter
+		got := workertest.ErrText(handle(t.Context(), workertest.Record(document), &em))
 		if len(em.Outs) > 0 {
 			got = string(em.Outs[0].Body)
 		}

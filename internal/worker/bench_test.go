@@ -3,14 +3,15 @@ package worker
 import (
 	"bytes"
 	"context"
-	"io"
-	"net/http"
-	"net/http/httptest"
 	"os/exec"
 	"strings"
 	"testing"
 
+	"weir/internal/worker/callee"
+	"weir/internal/worker/each"
+	"weir/internal/worker/longrun"
 	"weir/internal/worker/workerconfig"
+	"weir/internal/worker/workertest"
 	"weir/stream"
 )
 
@@ -31,16 +32,16 @@ func BenchmarkCat(b *testing.B) {
 		{"exec/100B", workerconfig.Config{Exec: []string{"cat"}}, 100},
 	} {
 		b.Run(tc.name, func(b *testing.B) {
-			p, err := NewProgram(tc.cfg)
+			p, err := callee.NewProgram(tc.cfg)
 			if err != nil {
 				b.Fatal(err)
 			}
-			runner := NewRunner(p, tc.cfg)
-			body := bytes.TrimSuffix(typicalBlock()[:tc.size], newline)
+			runner := each.NewRunner(p, tc.cfg)
+			body := bytes.TrimSuffix(typicalBlock()[:tc.size], []byte("\n"))
 			b.SetBytes(int64(len(body)))
 			b.ReportAllocs()
 			for b.Loop() {
-				if err := runner.HandleOne(context.Background(), stream.Record{Attempt: 1, Out: stream.Out{Body: body}}, Discard{}); err != nil {
+				if err := runner.HandleOne(context.Background(), stream.Record{Attempt: 1, Out: stream.Out{Body: body}}, workertest.Discard{}); err != nil {
 					b.Fatal(err)
 				}
 			}
@@ -74,17 +75,17 @@ func BenchmarkLine(b *testing.B) {
 		{"512KiB", strings.TrimSuffix(string(typicalBlock()), "\n"), 1},
 	} {
 		b.Run(tc.name, func(b *testing.B) {
-			p, err := NewProgram(workerconfig.Config{Exec: []string{"cat"}})
+			p, err := callee.NewProgram(workerconfig.Config{Exec: []string{"cat"}})
 			if err != nil {
 				b.Fatal(err)
 			}
-			l := newLineHandler(p, workerconfig.Config{Exec: []string{"cat"}, Procs: 1})
+			l := longrun.NewLineHandler(p, workerconfig.Config{Exec: []string{"cat"}, Procs: 1})
 			ctx, cancel := context.WithCancel(b.Context())
 			ran := make(chan struct{})
 			go func() { defer close(ran); _ = l.Run(ctx) }()
 			rs := make([]stream.Record, tc.n)
 			for i := range rs {
-				rs[i] = Record(tc.body)
+				rs[i] = workertest.Record(tc.body)
 			}
 			b.SetBytes(int64(tc.n * len(tc.body)))
 			b.ReportAllocs()
@@ -104,24 +105,24 @@ func BenchmarkLine(b *testing.B) {
 // discardBatch is a pool.Results that drops all outputs and errors.
 type discardBatch struct{}
 
-func (discardBatch) To(int) stream.Emitter { return Discard{} }
+func (discardBatch) To(int) stream.Emitter { return workertest.Discard{} }
 
 func (discardBatch) Nack(int, error) {}
 
 // BenchmarkFrame measures mode frame for a batch of 50 records of 100 bytes, with sed as the program.
 func BenchmarkFrame(b *testing.B) {
 	cfg := workerconfig.Config{Exec: []string{"sed", "-u", `s/"attempt":1,//; s/}$/,"done":true}/`}, Frame: true, Procs: 1}
-	p, err := NewProgram(cfg)
+	p, err := callee.NewProgram(cfg)
 	if err != nil {
 		b.Fatal(err)
 	}
-	s := newFrameHandler(p, cfg)
+	s := longrun.NewFrameHandler(p, cfg)
 	ctx, cancel := context.WithCancel(b.Context())
 	ran := make(chan struct{})
 	go func() { defer close(ran); _ = s.Run(ctx) }() // stopped by cancel
 	rs := make([]stream.Record, 50)
 	for i := range rs {
-		rs[i] = Record(string(typicalBlock()[:100]))
+		rs[i] = workertest.Record(string(typicalBlock()[:100]))
 	}
 	b.ReportAllocs()
 	b.RunParallel(func(pb *testing.PB) {
@@ -133,24 +134,4 @@ func BenchmarkFrame(b *testing.B) {
 	})
 	cancel()
 	<-ran
-}
-
-// BenchmarkHTTP measures a record of 100 bytes that an in-process endpoint echoes.
-func BenchmarkHTTP(b *testing.B) {
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { _, _ = io.Copy(w, r.Body) }))
-	defer server.Close()
-	h, err := newHTTPHandler(workerconfig.HTTPConfig{URL: server.URL})
-	if err != nil {
-		b.Fatal(err)
-	}
-	defer h.client.Close()
-	r := Record(string(typicalBlock()[:100]))
-	b.ReportAllocs()
-	b.RunParallel(func(pb *testing.PB) {
-		for pb.Next() {
-			if err := h.HandleOne(b.Context(), r, Discard{}); err != nil {
-				b.Fatal(err)
-			}
-		}
-	})
 }

@@ -15,6 +15,7 @@ import (
 
 	"weir/internal/tier"
 	"weir/internal/worker/workerconfig"
+	"weir/internal/worker/workertest"
 	"weir/stream"
 )
 
@@ -36,7 +37,7 @@ func TestCancelEndsAllDescendants(t *testing.T) {
 	for name, sh := range detachingScripts() {
 		t.Run(name, func(t *testing.T) {
 			ctx, cancel := context.WithCancel(t.Context())
-			w, done := runWatched(t, ctx, "exec 3>$WATCH; "+sh, &Emitter{})
+			w, done := runWatched(t, ctx, "exec 3>$WATCH; "+sh, &workertest.Emitter{})
 			w.ReadLine(t)
 			cancel()
 			<-done
@@ -47,23 +48,23 @@ func TestCancelEndsAllDescendants(t *testing.T) {
 
 // Every kind of role kills a program's leftover descendants when the program fails, and when it ran for a job.
 func TestNothingOutlivesAFailureOrAJob(t *testing.T) {
-	job := Record("")
+	job := workertest.Record("")
 	job.Header = map[string]string{"weir-job": "one"}
 	each := func(r stream.Record) func(workerconfig.Config) {
 		return func(cfg workerconfig.Config) {
 			p, ctx := newTestProgram(t, cfg)
-			_ = p.HandleOne(ctx, r, &Emitter{})
+			_ = p.HandleOne(ctx, r, &workertest.Emitter{})
 		}
 	}
 	for name, tc := range map[string]struct {
 		exit int
 		run  func(workerconfig.Config)
 	}{
-		"each":  {3, each(Record(""))},
+		"each":  {3, each(workertest.Record(""))},
 		"a job": {0, each(job)},
 		"line": {3, func(cfg workerconfig.Config) {
 			l, ctx := startLine(t, cfg)
-			_ = l.HandleOne(ctx, Record(""), &Emitter{})
+			_ = l.HandleOne(ctx, workertest.Record(""), &workertest.Emitter{})
 		}},
 		"sink": {0, func(cfg workerconfig.Config) {
 			s, _ := NewSink(cfg)
@@ -75,7 +76,7 @@ func TestNothingOutlivesAFailureOrAJob(t *testing.T) {
 		}},
 		"whole": {3, func(cfg workerconfig.Config) { run, _ := Reads(cfg); _ = run(t.Context(), os.Stdin, os.Stdout) }},
 	} {
-		w, up := NewExitWatcher(t), NewExitWatcher(t)
+		w, up := workertest.NewExitWatcher(t), workertest.NewExitWatcher(t)
 		done := make(chan struct{})
 		go func() {
 			defer close(done)
@@ -92,7 +93,7 @@ func TestNothingOutlivesAFailureOrAJob(t *testing.T) {
 // Cancelling one run does not affect the descendants of other runs, or processes that weir did not start.
 func TestOnlyItsOwnDescendantsAreKilled(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
-	w, done := runWatched(t, ctx, "exec 3>$WATCH; echo up >&3; sleep 600", &Emitter{})
+	w, done := runWatched(t, ctx, "exec 3>$WATCH; echo up >&3; sleep 600", &workertest.Emitter{})
 	w.ReadLine(t)
 	other := exec.Command("cat")
 	in, _ := other.StdinPipe()
@@ -102,9 +103,9 @@ func TestOnlyItsOwnDescendantsAreKilled(t *testing.T) {
 	}
 	defer other.Wait()
 	defer in.Close()
-	request, response := NewExitWatcher(t), NewExitWatcher(t)
+	request, response := workertest.NewExitWatcher(t), workertest.NewExitWatcher(t)
 	p, running := newTestProgram(t, workerconfig.Config{Sh: fmt.Sprintf("(exec 3>%s; echo up >&3; cat %s >&3) >/dev/null 2>&1 &", response.Path, request.Path)})
-	if err := p.HandleOne(running, Record(""), &Emitter{}); err != nil {
+	if err := p.HandleOne(running, workertest.Record(""), &workertest.Emitter{}); err != nil {
 		t.Fatal(err)
 	}
 	response.ReadLine(t)
@@ -136,7 +137,7 @@ func TestLeftoverDaemonDoesNotTriggerDeadline(t *testing.T) {
 	}
 	stop := cmd.StartWatchdog(time.Millisecond, func() int64 { return 0 }, func(err error) { t.Errorf("it has exited, and: %v", err) })
 	defer stop()
-	if err := <-done; !strings.Contains(ErrText(err), "WaitDelay") {
+	if err := <-done; !strings.Contains(workertest.ErrText(err), "WaitDelay") {
 		t.Errorf("the wait ended with %v", err)
 	}
 }

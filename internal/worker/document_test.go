@@ -8,7 +8,10 @@ import (
 	"sync"
 	"testing"
 
+	"weir/internal/worker/callee"
+	"weir/internal/worker/docmerge"
 	"weir/internal/worker/workerconfig"
+	"weir/internal/worker/workertest"
 	"weir/stream"
 )
 
@@ -40,12 +43,12 @@ func TestDocumentMergeInEveryMode(t *testing.T) {
 		program, ctx := newTestProgram(t, workerconfig.Config{Exec: []string{"printf", "%s", tc.response}})
 		line, _ := startLine(t, workerconfig.Config{Sh: "while read -r line; do printf '%s\\n' '" + tc.response + "'; done"})
 		frame, _ := startFrame(t, workerconfig.Config{Sh: "while read -r line; do printf '%s\\n' '" + string(framed) + "'; done"})
-		endpoint, _ := startHTTP(t, workerconfig.HTTPConfig{URL: StartServer(t, func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, tc.response) })})
-		for mode, handle := range map[string]Func0{"each": program.HandleOne, "line": line.HandleOne, "frame": frame.HandleOne, "http": endpoint.HandleOne} {
-			var em Emitter
-			r := Record(tc.input)
+		endpoint, _ := startHTTP(t, workerconfig.HTTPConfig{URL: workertest.StartServer(t, func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, tc.response) })})
+		for mode, handle := range map[string]callee.Func{"each": program.HandleOne, "line": line.HandleOne, "frame": frame.HandleOne, "http": endpoint.HandleOne} {
+			var em workertest.Emitter
+			r := workertest.Record(tc.input)
 			r.From = "before"
-			err := NewSplitter(tc.doc, "count", false).Wrap(handle)(ctx, r, &em)
+			err := docmerge.NewSplitter(tc.doc, "count", false).Wrap(handle)(ctx, r, &em)
 			got := ""
 			for _, o := range em.Outs {
 				got += string(o.Body)
@@ -77,19 +80,19 @@ func TestSeveralDocuments(t *testing.T) {
 		program, ctx := newTestProgram(t, workerconfig.Config{Exec: []string{"printf", "%s", tc.response}})
 		frame, _ := startFrame(t, workerconfig.Config{Sh: `i=0; while read -r line; do printf '{"id":%d,%s\n' $((i+=1)) '` + string(framed[1:]) + "'; done"})
 		var ids sync.Map
-		endpoint, _ := startHTTP(t, workerconfig.HTTPConfig{URL: StartServer(t, func(w http.ResponseWriter, q *http.Request) {
+		endpoint, _ := startHTTP(t, workerconfig.HTTPConfig{URL: workertest.StartServer(t, func(w http.ResponseWriter, q *http.Request) {
 			if _, again := ids.LoadOrStore(q.Header.Get("Weir-Id"), true); again {
 				t.Errorf("two documents of %q have one ID", tc.input)
 			}
 			_, _ = io.WriteString(w, tc.response)
 		})})
-		for mode, handle := range map[string]Func0{"each": program.HandleOne, "frame": frame.HandleOne, "http": endpoint.HandleOne} {
-			var em Emitter
-			r := Record(tc.input)
+		for mode, handle := range map[string]callee.Func{"each": program.HandleOne, "frame": frame.HandleOne, "http": endpoint.HandleOne} {
+			var em workertest.Emitter
+			r := workertest.Record(tc.input)
 			if tc.file {
 				r.Header = map[string]string{stream.HeaderRecord: stream.RecordFile}
 			}
-			err := NewSplitter(&workerconfig.Document{Merge: true, Under: tc.under}, "count", false).Wrap(handle)(ctx, r, &em)
+			err := docmerge.NewSplitter(&workerconfig.Document{Merge: true, Under: tc.under}, "count", false).Wrap(handle)(ctx, r, &em)
 			var got []string
 			for _, o := range em.Outs {
 				got = append(got, string(o.Body))

@@ -7,7 +7,9 @@ import (
 	"testing"
 
 	"weir/internal/tier"
+	"weir/internal/worker/callee"
 	"weir/internal/worker/workerconfig"
+	"weir/internal/worker/workertest"
 )
 
 func TestCostGrowsLinearly(t *testing.T) {
@@ -17,8 +19,8 @@ func TestCostGrowsLinearly(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	handles := func(h Func0, body string) func() {
-		return func() { must(h(t.Context(), Record(body), &Emitter{HasErrEdge: true})) }
+	handles := func(h callee.Func, body string) func() {
+		return func() { must(h(t.Context(), workertest.Record(body), &workertest.Emitter{HasErrEdge: true})) }
 	}
 	each := func(sh, body string) func() {
 		p, _ := newTestProgram(t, workerconfig.Config{Sh: sh})
@@ -31,17 +33,19 @@ func TestCostGrowsLinearly(t *testing.T) {
 	parses := func(answer string) func() {
 		dir := t.TempDir()
 		must(os.WriteFile(filepath.Join(dir, "rest"), []byte(strings.TrimPrefix(answer, `{"id":1,`)+"\n"), 0o600))
-		frames, _ := startFrame(t, workerconfig.Config{Dir: dir, RecordMax: 64 << 20, Sh: FrameScript(`printf '{"id":%s,"done":true,' $id; cat rest`)})
+		frames, _ := startFrame(t, workerconfig.Config{Dir: dir, RecordMax: 64 << 20, Sh: workertest.FrameScript(`printf '{"id":%s,"done":true,' $id; cat rest`)})
 		return handles(frames.HandleOne, "a")
 	}
 	lines := func(n int) string { return strings.Repeat("{\"a\":1}\n", n) + "{}" }
-	CheckLinearGrowth(t, map[string]func(n int) func(){
-		"bytes, mode each":   func(n int) func() { return each("cat", strings.Repeat("x", 100*n)) },
-		"bytes, mode line":   func(n int) func() { return line(strings.Repeat("x", 100*n)) },
-		"bytes of a frame":   func(n int) func() { return parses(`{"id":1,"body":"` + strings.Repeat(`\u00e9xxxx`, 10*n) + `"}`) },
-		"lines, mode each":   func(n int) func() { return each("cat", lines(10*n)) },
-		"lines, mode line":   func(n int) func() { return line(lines(10 * n)) },
-		"lines of stderr":    func(n int) func() { return each("cat >&2", lines(10*n)) },
-		"headers of a frame": func(n int) func() { return parses(`{"id":1,"body":"","header":` + WideObject(2*n, 1, `""`) + `}`) },
+	workertest.CheckLinearGrowth(t, map[string]func(n int) func(){
+		"bytes, mode each": func(n int) func() { return each("cat", strings.Repeat("x", 100*n)) },
+		"bytes, mode line": func(n int) func() { return line(strings.Repeat("x", 100*n)) },
+		"bytes of a frame": func(n int) func() { return parses(`{"id":1,"body":"` + strings.Repeat(`\u00e9xxxx`, 10*n) + `"}`) },
+		"lines, mode each": func(n int) func() { return each("cat", lines(10*n)) },
+		"lines, mode line": func(n int) func() { return line(lines(10 * n)) },
+		"lines of stderr":  func(n int) func() { return each("cat >&2", lines(10*n)) },
+		"headers of a frame": func(n int) func() {
+			return parses(`{"id":1,"body":"","header":` + workertest.WideObject(2*n, 1, `""`) + `}`)
+		},
 	})
 }

@@ -7,6 +7,7 @@ import (
 	"weir/internal/base/platform"
 	"weir/internal/tier"
 	"weir/internal/worker/workerconfig"
+	"weir/internal/worker/workertest"
 )
 
 // A skipped line and a surplus one leave the count right. No record may get the response to another, in either order.
@@ -24,11 +25,11 @@ func TestLockstepShiftsNoResponse(t *testing.T) {
 				cfg := cfg
 				cfg.Line, cfg.Procs, cfg.Sh = true, 1, script
 				_, handle := startPool(t, cfg)
-				handle(Records("first"))
+				handle(workertest.Records("first"))
 				bodies := strings.Fields(input)
-				b := handle(Records(bodies...))
+				b := handle(workertest.Records(bodies...))
 				for i, body := range bodies {
-					if got := Format(&b.Emitters[i]); b.Nacks[i] == nil && got != `"`+body+`"` {
+					if got := workertest.Format(&b.Emitters[i]); b.Nacks[i] == nil && got != `"`+body+`"` {
 						t.Errorf("%s got %s", body, got)
 					}
 				}
@@ -41,7 +42,7 @@ func TestLockstepSendsRecordsOfAnySize(t *testing.T) {
 	t.Parallel()
 	_, handle := startPool(t, workerconfig.Config{Line: true, Procs: 1, Exec: []string{"cat"}, Remember: &workerconfig.Remember{}})
 	bodies := []string{"a", strings.Repeat("x", 300_000), "", strings.Repeat("y", 4<<10-1), "b\nc", "d"}
-	b := handle(Records(bodies...))
+	b := handle(workertest.Records(bodies...))
 	for i, body := range bodies {
 		if outs := b.Emitters[i].Outs; len(outs) != 1 || string(outs[0].Body) != body || b.Nacks[i] != nil {
 			t.Errorf("record %d: %d outputs, error %v", i, len(outs), b.Nacks[i])
@@ -55,7 +56,7 @@ func TestLockstepContinuesAfterStdinIsClosed(t *testing.T) {
 	t.Parallel()
 	_, handle := startPool(t, workerconfig.Config{Line: true, Procs: 1, Remember: &workerconfig.Remember{},
 		Sh: `while read x; do [ $x != slow ] || read never; echo $x; done`})
-	if got := handle(Records("a", "slow", "b", "c")).Summary(); got != `"a""slow""b""c"` {
+	if got := handle(workertest.Records("a", "slow", "b", "c")).Summary(); got != `"a""slow""b""c"` {
 		t.Errorf("got %s", got)
 	}
 }

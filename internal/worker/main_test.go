@@ -9,6 +9,7 @@ import (
 
 	"weir/internal/tier"
 	"weir/internal/worker/workerconfig"
+	"weir/internal/worker/workertest"
 )
 
 func TestMain(m *testing.M) {
@@ -44,7 +45,7 @@ func TestNothingStaysOpen(t *testing.T) {
 		for _, cfg := range programs {
 			p, ctx := newTestProgram(t, cfg)
 			for range 4 {
-				wg.Go(func() { _ = p.HandleOne(ctx, Record("a"), &Emitter{}) })
+				wg.Go(func() { _ = p.HandleOne(ctx, workertest.Record("a"), &workertest.Emitter{}) })
 			}
 		}
 		wg.Wait()

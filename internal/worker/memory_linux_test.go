@@ -17,6 +17,7 @@ import (
 
 	"weir/internal/tier"
 	"weir/internal/worker/workerconfig"
+	"weir/internal/worker/workertest"
 )
 
 // When the node and its program together run out of memory, the program is killed and its record fails, even though the
@@ -64,9 +65,9 @@ func runMemoryHeavyNode(t *testing.T, group string) {
 	}
 	defer func() { _ = unix.Munmap(ballast) }()
 	p, ctx := newTestProgram(t, workerconfig.Config{Sh: `read x; test "$x" = bad || { echo ok; exit; }; sleep 0.1; exec ` + memoryHogScript})
-	t.Log("handled:", p.HandleOne(ctx, Record("bad"), &Emitter{}))
-	var em Emitter
-	if err := p.HandleOne(ctx, Record("good"), &em); err != nil || Format(&em) != `"ok"` {
-		t.Errorf("emitted %s, error %v", Format(&em), err)
+	t.Log("handled:", p.HandleOne(ctx, workertest.Record("bad"), &workertest.Emitter{}))
+	var em workertest.Emitter
+	if err := p.HandleOne(ctx, workertest.Record("good"), &em); err != nil || workertest.Format(&em) != `"ok"` {
+		t.Errorf("emitted %s, error %v", workertest.Format(&em), err)
 	}
 }

@@ -7,7 +7,9 @@ import (
 	"testing"
 
 	"weir/internal/tier"
+	"weir/internal/worker/longrun"
 	"weir/internal/worker/workerconfig"
+	"weir/internal/worker/workertest"
 )
 
 // memoryHogScript allocates memory until it is stopped.
@@ -20,12 +22,12 @@ func TestMemoryLimit(t *testing.T) {
 	tier.In(t, tier.E2E)
 	tier.Need(t, "python3")
 	p, ctx := newTestProgram(t, workerconfig.Config{Sh: `ulimit -v 300000; read x; test "$x" = bad || { echo ok; exit; }; exec ` + memoryHogScript})
-	if err := p.HandleOne(ctx, Record("bad"), &Emitter{}); !strings.Contains(ErrText(err), "MemoryError") {
+	if err := p.HandleOne(ctx, workertest.Record("bad"), &workertest.Emitter{}); !strings.Contains(workertest.ErrText(err), "MemoryError") {
 		t.Errorf("error %v", err)
 	}
-	var em Emitter
-	if err := p.HandleOne(ctx, Record("good"), &em); err != nil || Format(&em) != `"ok"` {
-		t.Errorf("emitted %s, error %v", Format(&em), err)
+	var em workertest.Emitter
+	if err := p.HandleOne(ctx, workertest.Record("good"), &em); err != nil || workertest.Format(&em) != `"ok"` {
+		t.Errorf("emitted %s, error %v", workertest.Format(&em), err)
 	}
 }
 
@@ -37,16 +39,16 @@ func TestEndlessResponseUsesBoundedMemory(t *testing.T) {
 	line, _ := startLine(t, workerconfig.Config{Sh: "read x; " + much})
 	frame, _ := startFrame(t, workerconfig.Config{Sh: "head -c 1 >/dev/null; " + much}) // waits for a request before it responds
 	stderr, _ := newTestProgram(t, workerconfig.Config{Sh: "exec >&2; " + much})
-	post, _ := startHTTP(t, workerconfig.HTTPConfig{URL: StartRawServer(t, "HTTP/1.1 200 OK\r\n\r\n", func(c net.Conn) {
+	post, _ := startHTTP(t, workerconfig.HTTPConfig{URL: workertest.StartRawServer(t, "HTTP/1.1 200 OK\r\n\r\n", func(c net.Conn) {
 		for p := make([]byte, 1<<20); ; {
 			if _, err := c.Write(p); err != nil {
 				return
 			}
 		}
 	})})
-	stays := func(s *Handler4) error {
-		b := NewResults(1)
-		if err := s.HandleRecords(ctx, Records("a"), b); err != nil {
+	stays := func(s *longrun.Handler) error {
+		b := workertest.NewResults(1)
+		if err := s.HandleRecords(ctx, workertest.Records("a"), b); err != nil {
 			return err
 		}
 		return b.Nacks[0]
@@ -56,18 +58,20 @@ func TestEndlessResponseUsesBoundedMemory(t *testing.T) {
 		do   func() error
 		err  string
 	}{
-		{"each", func() error { return each.HandleOne(ctx, Record("a"), Discard{}) }, "printed more than 1048576 bytes for one record"},
-		{"line", func() error { return stays(line.Handler4) }, "printed more than 1048576 bytes for one record"},
-		{"frame", func() error { return stays(frame.Handler4) }, "is longer than 3211267 bytes"},
-		{"http", func() error { return post.HandleOne(ctx, Record("a"), Discard{}) }, "returned more than 1048576 bytes for one record"},
-		{"stderr", func() error { return stderr.HandleOne(ctx, Record("a"), &Emitter{HasErrEdge: true}) }, ""},
+		{"each", func() error { return each.HandleOne(ctx, workertest.Record("a"), workertest.Discard{}) }, "printed more than 1048576 bytes for one record"},
+		{"line", func() error { return stays(line.Handler) }, "printed more than 1048576 bytes for one record"},
+		{"frame", func() error { return stays(frame.Handler) }, "is longer than 3211267 bytes"},
+		{"http", func() error { return post.HandleOne(ctx, workertest.Record("a"), workertest.Discard{}) }, "returned more than 1048576 bytes for one record"},
+		{"stderr", func() error {
+			return stderr.HandleOne(ctx, workertest.Record("a"), &workertest.Emitter{HasErrEdge: true})
+		}, ""},
 	} {
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)
 		err := tc.do()
 		runtime.ReadMemStats(&after)
-		if !strings.Contains(ErrText(err), tc.err) || tc.err == "" && err != nil {
-			t.Errorf("%s: error %.200q", tc.name, ErrText(err))
+		if !strings.Contains(workertest.ErrText(err), tc.err) || tc.err == "" && err != nil {
+			t.Errorf("%s: error %.200q", tc.name, workertest.ErrText(err))
 		}
 		if took := after.TotalAlloc - before.TotalAlloc; took > 32<<20 {
 			t.Errorf("%s: %d MiB", tc.name, took>>20)

@@ -11,37 +11,40 @@ import (
 	"time"
 
 	"weir/internal/tier"
+	"weir/internal/worker/batch"
+	"weir/internal/worker/longrun"
 	"weir/internal/worker/pool"
 	"weir/internal/worker/workerconfig"
+	"weir/internal/worker/workertest"
 	"weir/stream"
 )
 
 // startPool runs a long-running program until the test ends. It returns its pool, and a function that handles records.
 // The pool expects the role to reject the response "rejected".
-func startPool(t *testing.T, cfg workerconfig.Config) (*Handler4, func([]stream.Record) *Results) {
+func startPool(t *testing.T, cfg workerconfig.Config) (*longrun.Handler, func([]stream.Record) *workertest.Results) {
 	t.Helper()
-	p, ctx := NewRole(t, cfg)
+	p, ctx := workertest.NewRole(t, cfg)
 	p.ScreenResponse = func(_ context.Context, _ *stream.Record, response []byte) error {
 		if string(response) == "rejected" {
 			return errors.New("not accepted")
 		}
 		return nil
 	}
-	h := newFrameHandler(p, cfg).Handler4
+	h := longrun.NewFrameHandler(p, cfg).Handler
 	if cfg.Line {
-		h = newLineHandler(p, cfg).Handler4
+		h = longrun.NewLineHandler(p, cfg).Handler
 	}
 	run, handle := h.Run, h.HandleRecords
 	if cfg.Batch != nil {
-		batcher := ForProgram9(h, cfg, nil)
+		batcher := batch.ForProgram(h, cfg, nil)
 		run, handle = batcher.Run, batcher.HandleLines
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	var running sync.WaitGroup
 	running.Go(func() { _ = run(ctx) })
 	t.Cleanup(func() { cancel(); running.Wait() })
-	return h, func(records []stream.Record) *Results {
-		b := NewResults(len(records))
+	return h, func(records []stream.Record) *workertest.Results {
+		b := workertest.NewResults(len(records))
 		if err := handle(ctx, records, b); err != nil {
 			t.Fatal(err)
 		}
@@ -74,7 +77,7 @@ func TestUnreadRecordsUseNoAttempt(t *testing.T) {
 	} {
 		tc.cfg.Procs = 1
 		_, handle := startPool(t, tc.cfg)
-		if b := handle(Records("a", "b", "c")); b.Outcomes() != tc.want {
+		if b := handle(workertest.Records("a", "b", "c")); b.Outcomes() != tc.want {
 			t.Errorf("%q: got %s, want %s: %s", tc.cfg.Sh, b.Outcomes(), tc.want, b.Summary())
 		}
 	}
@@ -102,15 +105,15 @@ func TestBrokenProcessCostsNoAttempts(t *testing.T) {
 			tc.cfg.Procs, tc.cfg.Dir = 2, t.TempDir()
 			tc.cfg.Sh = `if [ $WEIR_SLOT = 1 ]; then : >started; ` + tc.broken + "; fi; " + tc.cfg.Sh
 			_, handle := startPool(t, tc.cfg)
-			handle(KeyedRecord("first", 2))
+			handle(workertest.KeyedRecord("first", 2))
 			for i := 0; i < 4 || !exists(tc.cfg.Dir, "started"); i++ {
-				if got := handle(Records(fmt.Sprint(i))).Summary(); got != `"0"` {
+				if got := handle(workertest.Records(fmt.Sprint(i))).Summary(); got != `"0"` {
 					t.Fatalf("record %d: %s", i, got)
 				}
 			}
-			b := handle(KeyedRecord("keyed", 1))
+			b := handle(workertest.KeyedRecord("keyed", 1))
 			for b.Outcomes() == "r" {
-				b = handle(KeyedRecord("keyed", 1))
+				b = handle(workertest.KeyedRecord("keyed", 1))
 			}
 			if got := b.Summary(); got != `"0"` {
 				t.Errorf("a record with a key of the broken slot: %s", got)
@@ -128,9 +131,9 @@ func exists(dir, name string) bool {
 func TestBadRecordFailsInWorkingProcess(t *testing.T) {
 	t.Parallel()
 	_, handle := startPool(t, workerconfig.Config{Line: true, Procs: 2, Sh: `while read x; do [ $x != bad ] || exit 3; echo $x; done`})
-	handle(KeyedRecord("first", 2))
+	handle(workertest.KeyedRecord("first", 2))
 	for range 2 {
-		if b := handle(Records("bad")); b.Outcomes() != "f" {
+		if b := handle(workertest.Records("bad")); b.Outcomes() != "f" {
 			t.Errorf("got %s", b.Summary())
 		}
 	}
@@ -142,7 +145,7 @@ func TestProcessThatFailsEverythingIsReplaced(t *testing.T) {
 	t.Parallel()
 	_, handle := startPool(t, workerconfig.Config{Frame: true, Procs: 1, Dir: t.TempDir(),
 		Sh: "if mkdir first 2>/dev/null; then " + failAllFrames + "; exit; fi; " + printSlotFrames})
-	for i := 0; handle(Records(fmt.Sprint(i))).Summary() != `"0"`; i++ {
+	for i := 0; handle(workertest.Records(fmt.Sprint(i))).Summary() != `"0"`; i++ {
 		time.Sleep(pool.MinBackoff) // only to save CPU
 	}
 }
@@ -153,7 +156,7 @@ func TestProgramThatNeverStartsStopsRun(t *testing.T) {
 	t.Parallel()
 	_, handle := startPool(t, workerconfig.Config{Line: true, Procs: 64, Sh: "exit 1"})
 	for starts := 1; ; starts++ {
-		b := handle(Records("a"))
+		b := handle(workertest.Records("a"))
 		if errors.As(b.Nacks[0], new(*stream.ConfigError)) {
 			return
 		}
@@ -171,10 +174,10 @@ func TestRoleOutlastsFailedStartsWhileSiblingLoads(t *testing.T) {
 	_, handle := startPool(t, workerconfig.Config{Line: true, Procs: 2, Sh: `[ $WEIR_SLOT = 0 ] || exit 1; sleep 5; ` + printSlotLines})
 	var loading sync.WaitGroup
 	defer loading.Wait()
-	loading.Go(func() { handle(KeyedRecord("first", 2)) })
-	b := handle(KeyedRecord("a", 1))
+	loading.Go(func() { handle(workertest.KeyedRecord("first", 2)) })
+	b := handle(workertest.KeyedRecord("a", 1))
 	for b.Outcomes() == "r" {
-		b = handle(KeyedRecord("a", 1))
+		b = handle(workertest.KeyedRecord("a", 1))
 	}
 	if got := b.Summary(); got != `"0"` {
 		t.Errorf("got %s", got)

@@ -8,6 +8,7 @@ import (
 
 	"weir/internal/tier"
 	"weir/internal/worker/workerconfig"
+	"weir/internal/worker/workertest"
 )
 
 // What a program prints before it reads is logged in every mode, and shifts no response.
@@ -60,9 +61,9 @@ func checkGreeting(t *testing.T, cfg workerconfig.Config, first string) {
 			t.Errorf("the log has %.300s", log.String())
 		}
 	})
-	cfg.Procs, cfg.Role, cfg.Log = 1, "r", NewLineLogger(&log)
+	cfg.Procs, cfg.Role, cfg.Log = 1, "r", workertest.NewLineLogger(&log)
 	_, handle := startPool(t, cfg)
-	if got, want := handle(Records(first, "b")).Summary(), `"`+first+`""b"`; got != want {
+	if got, want := handle(workertest.Records(first, "b")).Summary(), `"`+first+`""b"`; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }

@@ -8,17 +8,20 @@ import (
 	"testing"
 
 	"weir/internal/tier"
+	"weir/internal/worker/callee"
+	"weir/internal/worker/each"
 	"weir/internal/worker/workerconfig"
+	"weir/internal/worker/workertest"
 )
 
 // runWatched handles one record with the script sh in a new goroutine. $WATCH is the path of the watcher's pipe.
-func runWatched(t *testing.T, ctx context.Context, sh string, em *Emitter) (*ExitWatcher, chan error) {
+func runWatched(t *testing.T, ctx context.Context, sh string, em *workertest.Emitter) (*workertest.ExitWatcher, chan error) {
 	t.Helper()
-	w := NewExitWatcher(t)
+	w := workertest.NewExitWatcher(t)
 	t.Setenv("WATCH", w.Path)
 	p, _ := newTestProgram(t, workerconfig.Config{Sh: sh})
 	done := make(chan error, 1) // buffered, because a failed test does not read it
-	go func() { done <- p.HandleOne(ctx, Record(""), em) }()
+	go func() { done <- p.HandleOne(ctx, workertest.Record(""), em) }()
 	return w, done
 }
 
@@ -31,7 +34,7 @@ func TestCancelEndsTheGroup(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			ctx, cancel := context.WithCancelCause(t.Context())
-			w, done := runWatched(t, ctx, tc.sh, &Emitter{})
+			w, done := runWatched(t, ctx, tc.sh, &workertest.Emitter{})
 			if got := w.ReadLine(t); got != "up" {
 				t.Fatalf("said %q", got)
 			}
@@ -60,13 +63,13 @@ func TestDaemons(t *testing.T) {
 		{"holds neither, and lives on", `sleep 0.3 >/dev/null 2>&1 & echo hi`, `"hi"`, ""},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			var em Emitter
+			var em workertest.Emitter
 			w, done := runWatched(t, t.Context(), "exec 3>$WATCH; echo up >&3; "+tc.sh, &em)
 			w.ReadLine(t)
-			if err := <-done; ErrText(err) != tc.err {
-				t.Errorf("error %q, want %q", ErrText(err), tc.err)
+			if err := <-done; workertest.ErrText(err) != tc.err {
+				t.Errorf("error %q, want %q", workertest.ErrText(err), tc.err)
 			}
-			if got := Format(&em); got != tc.want {
+			if got := workertest.Format(&em); got != tc.want {
 				t.Errorf("emitted %s, want %s", got, tc.want)
 			}
 			w.AwaitExit(t)
@@ -76,8 +79,8 @@ func TestDaemons(t *testing.T) {
 
 func TestNiceness(t *testing.T) {
 	p, ctx := newTestProgram(t, workerconfig.Config{Sh: `while [ $(nice) -lt 5 ]; do :; done; nice`})
-	var em Emitter
-	if err := p.HandleOne(ctx, Record(""), &em); err != nil {
+	var em workertest.Emitter
+	if err := p.HandleOne(ctx, workertest.Record(""), &em); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -85,13 +88,13 @@ func TestNiceness(t *testing.T) {
 // When a node is killed, its programs and their descendants die with it.
 func TestProgramsDieWithTheNode(t *testing.T) {
 	if path := os.Getenv("WEIR_TEST_DIE"); path != "" { // this subprocess plays the node
-		p, err := NewProgram(workerconfig.Config{Sh: "exec 3>" + path + "; (" + detachedCommand() + " &); exec sleep 600"})
+		p, err := callee.NewProgram(workerconfig.Config{Sh: "exec 3>" + path + "; (" + detachedCommand() + " &); exec sleep 600"})
 		if err != nil {
 			t.Fatal(err)
 		}
-		t.Fatal(NewRunner(p, workerconfig.Config{}).HandleOne(t.Context(), Record(""), &Emitter{}))
+		t.Fatal(each.NewRunner(p, workerconfig.Config{}).HandleOne(t.Context(), workertest.Record(""), &workertest.Emitter{}))
 	}
-	w := NewExitWatcher(t)
+	w := workertest.NewExitWatcher(t)
 	node := exec.Command(os.Args[0], "-test.run", "^TestProgramsDieWithTheNode$")
 	node.Env = append(os.Environ(), "WEIR_TEST_DIE="+w.Path)
 	if err := node.Start(); err != nil {

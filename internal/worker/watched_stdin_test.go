@@ -7,6 +7,7 @@ import (
 
 	"weir/internal/failure/health"
 	"weir/internal/worker/workerconfig"
+	"weir/internal/worker/workertest"
 	"weir/stream"
 )
 
@@ -27,11 +28,11 @@ func TestReadingStdinConsumesSingleAttempt(t *testing.T) {
 		p, ctx := newTestProgram(t, cfg)
 		l, _ := startLine(t, cfg)
 		for mode, handle := range map[string]func(context.Context, stream.Record, stream.Emitter) error{"each": p.HandleOne, "line": l.HandleOne} {
-			if err := handle(ctx, Record(tc.body), new(Emitter)); !health.IsLocal(err) || health.IsWorkStarted(err) != tc.started {
+			if err := handle(ctx, workertest.Record(tc.body), new(workertest.Emitter)); !health.IsLocal(err) || health.IsWorkStarted(err) != tc.started {
 				t.Errorf("%q in mode %s with %d attempts: %#v", tc.sh, mode, tc.attempts, err)
 			}
 		}
-		if err := l.HandleOne(ctx, Record("next"), new(Emitter)); !health.IsLocal(err) || health.IsWorkStarted(err) {
+		if err := l.HandleOne(ctx, workertest.Record("next"), new(workertest.Emitter)); !health.IsLocal(err) || health.IsWorkStarted(err) {
 			t.Errorf("%q, for a record that no process got: %#v", tc.sh, err)
 		}
 	}

@@ -1,27 +1,13 @@
-// Package worker runs external programs and HTTP endpoints as the handlers of a role. It starts either one process for
-// each record, or long-running processes that handle many.
+// Package worker builds the handlers that run external programs and call HTTP endpoints. It only composes the packages
+// below it, which DESIGN.md lists. The settings are in package workerconfig.
 //
-// A record is one line or a block of complete lines. In mode each, the record's body and a final newline are the
-// program's standard input. What the program prints, minus one final newline, is the output record. Printing nothing
-// emits nothing, and exit code 0 acks. Any filter that treats each line independently is therefore a worker, and a
-// large input needs few processes.
+// A record is one line or a block of complete lines. It passes through these layers, of which the first two are optional:
 //
-//	Record ──stdin──> program ──stdout──> Emit
-//	                     └──────stderr──> log, and the last of it in the error
+//	remember ──cache misses──> batch ──> longrun (mode line or frame), or endpoint
+//	    └────────────────────> each (a process for every record)
 //
-// In mode line, a long-running process reads line after line and responds to each with one line, in order. The
-// responses to the lines of a block form one record. In mode frame, the process reads and prints JSON Lines. Each
-// request has an ID, and may get any number of outputs, in any order and on any port.
-//
-//	Handle ──> pool ──task──> session (line or frame) ──stdin──> program ──stdout──> session ──> Emit
-//
-// This package turns a role's records into calls: it splits documents and blocks, forms batches, and caches responses. The
-// packages proc, pool, line, frame and blame below internal/worker run the processes.
-//
-// Retrying a failed record is left to its sender, and the package never interprets stderr. Run starts a goroutine for
-// each process of mode line or frame. The goroutines of os/exec have finished when Handle or Run returns. All
-// descendants of a program are killed when its run fails or is cancelled, when it ran for a job, and at the latest when
-// the node's process exits. DESIGN.md has the details.
+// The outermost layer splits records into JSON documents and merges the responses (docmerge), if the role asks for that.
+// Retrying a failed record is left to its sender, and no layer interprets stderr.
 package worker
 
 import (
@@ -31,7 +17,14 @@ import (
 	"os"
 	"slices"
 
+	"weir/internal/worker/batch"
+	"weir/internal/worker/callee"
+	"weir/internal/worker/docmerge"
+	"weir/internal/worker/each"
+	"weir/internal/worker/endpoint"
+	"weir/internal/worker/longrun"
 	"weir/internal/worker/proc"
+	"weir/internal/worker/remember"
 	"weir/internal/worker/workerconfig"
 	"weir/stream"
 )
@@ -45,26 +38,26 @@ func New(cfg workerconfig.Config) (stream.Handler, error) {
 	if cfg.Body != "" {
 		cfg.Document = cmp.Or(cfg.Document, new(workerconfig.Document))
 	}
-	docs, err := NewProgramSplitter(cfg)
+	docs, err := docmerge.NewProgramSplitter(cfg)
 	if err != nil {
 		return nil, err
 	}
-	p, err := NewProgram(cfg)
+	p, err := callee.NewProgram(cfg)
 	switch {
 	case err != nil:
 		return nil, err
 	case cfg.Slices != nil:
-		return NewSliceHandler(p, cfg), nil
+		return longrun.NewSliceHandler(p, cfg), nil
 	case cfg.Remember != nil:
-		return ForProgram0(p, cfg, docs), nil
+		return remember.ForProgram(p, cfg, docs), nil
 	case cfg.Batch != nil && cfg.Line:
-		return ForProgram9(newLineHandler(p, cfg).Handler4, cfg, docs), nil
+		return batch.ForProgram(longrun.NewLineHandler(p, cfg).Handler, cfg, docs), nil
 	case cfg.Batch != nil:
-		return ForProgram9(newFrameHandler(p, cfg).Handler4, cfg, docs), nil
+		return batch.ForProgram(longrun.NewFrameHandler(p, cfg).Handler, cfg, docs), nil
 	case cfg.Line || cfg.Frame:
-		return NewHandler5(p, cfg, docs), nil
+		return longrun.NewHandler(p, cfg, docs), nil
 	}
-	return NewHandler2(p, cfg, docs), nil
+	return each.NewHandler(p, cfg, docs), nil
 }
 
 // HTTP returns a handler that posts each record's body to an endpoint. The response body, minus a final newline, is the
@@ -85,14 +78,14 @@ func New(cfg workerconfig.Config) (stream.Handler, error) {
 //
 // Errors never contain a header, or the URL's user, password, path or query.
 func HTTP(cfg workerconfig.HTTPConfig) (stream.Handler, error) {
-	h, err := NewHandler7(cfg)
+	h, err := endpoint.NewHandler(cfg)
 	switch {
 	case err != nil:
 		return nil, err
 	case cfg.Remember != nil:
-		return ForEndpoint0(h), nil
+		return remember.ForEndpoint(h), nil
 	case cfg.Batch != nil:
-		return ForEndpoint9(h, h.Splitter, cfg.Tombstones), nil
+		return batch.ForEndpoint(h, h.Splitter, cfg.Tombstones), nil
 	}
 	return h, nil
 }
@@ -100,12 +93,12 @@ func HTTP(cfg workerconfig.HTTPConfig) (stream.Handler, error) {
 // Func returns a handler in which the Go function f takes the place of a role's program. f receives documents as
 // configured by d, or arbitrary text if d is nil.
 func Func(d *workerconfig.Document, role string, f func(context.Context, stream.Record, stream.Emitter) error) stream.Handler {
-	return stream.Each(NewSplitter(d, role, false).Wrap(f))
+	return stream.Each(docmerge.NewSplitter(d, role, false).Wrap(f))
 }
 
 // Merge returns a handler that combines the Parts of each record as cfg specifies. Parts that cannot be combined fail
 // the record with a stream.Poison that names the role they came from.
-func Merge(cfg workerconfig.MergeConfig) stream.Handler { return NewMergeHandler(cfg) }
+func Merge(cfg workerconfig.MergeConfig) stream.Handler { return docmerge.NewMergeHandler(cfg) }
 
 // Prints prepares a program that only produces data, as for a tap. It returns a function that runs the program once,
 // without input. The program prints to stdout, a file that the caller closes.
@@ -118,13 +111,13 @@ func Merge(cfg workerconfig.MergeConfig) stream.Handler { return NewMergeHandler
 // be run, which gives a *stream.ConfigError. The function terminates the program and its descendants when ctx is done. It
 // must be used by one goroutine only.
 func Prints(cfg workerconfig.Config) (func(ctx context.Context, stdout *os.File, readRemaining func() (stillOpen bool)) error, error) {
-	p, err := NewProgram(cfg)
+	p, err := callee.NewProgram(cfg)
 	if err != nil {
 		return nil, err
 	}
-	once := NewRunner(p, cfg)
+	once := each.NewRunner(p, cfg)
 	return func(ctx context.Context, stdout *os.File, readRemaining func() bool) error {
-		return once.runOnce(ctx, nil, stdout, readRemaining)
+		return once.RunOnce(ctx, nil, stdout, readRemaining)
 	}, nil
 }
 
@@ -132,20 +125,20 @@ func Prints(cfg workerconfig.Config) (func(ctx context.Context, stdout *os.File,
 // program once, with stdin as its entire input, and waits for it to exit. The caller owns the files stdin and stdout.
 // Errors are as for Prints, and exit code 75 (EX_TEMPFAIL) is a stream.Retry. The function is safe for concurrent use.
 func Reads(cfg workerconfig.Config) (func(ctx context.Context, stdin, stdout *os.File) error, error) {
-	p, err := NewProgram(cfg)
+	p, err := callee.NewProgram(cfg)
 	if err != nil {
 		return nil, err
 	}
-	return NewRunner(p, cfg).RunWhole, nil
+	return each.NewRunner(p, cfg).RunWhole, nil
 }
 
 // NewSink resolves the program's executable and returns a sink that runs it once for each batch of records.
 func NewSink(cfg workerconfig.Config) (stream.Sink, error) {
-	p, err := NewProgram(cfg)
+	p, err := callee.NewProgram(cfg)
 	if err != nil {
 		return nil, err
 	}
-	return NewSink3(p), nil
+	return each.NewSink(p), nil
 }
 
 // TryLoad returns why the program of cfg cannot work, as far as that shows without a record:
@@ -157,7 +150,7 @@ func NewSink(cfg workerconfig.Config) (stream.Sink, error) {
 // A program that runs once for each input is not started, since it would take an empty input for a real one.
 func TryLoad(ctx context.Context, cfg workerconfig.Config) error {
 	cfg.Procs = 1
-	p, err := NewProgram(cfg)
+	p, err := callee.NewProgram(cfg)
 	if err == nil && cfg.Sh != "" {
 		err = checkShellSyntax(ctx, cfg)
 	}
@@ -165,7 +158,7 @@ func TryLoad(ctx context.Context, cfg workerconfig.Config) error {
 	case err != nil:
 		return err
 	case cfg.Function != nil:
-		return loadFunction(ctx, p, cfg)
+		return longrun.LoadFunction(ctx, p, cfg)
 	case cfg.Line || cfg.Frame:
 		return p.TryStart(ctx)
 	}
@@ -175,10 +168,10 @@ func TryLoad(ctx context.Context, cfg workerconfig.Config) error {
 // checkShellSyntax makes the shell parse cfg.Sh without running it.
 func checkShellSyntax(ctx context.Context, cfg workerconfig.Config) error {
 	cfg = workerconfig.Config{Sh: cfg.Sh, IgnoresPipeFailures: true}
-	shell, err := NewProgram(cfg)
+	shell, err := callee.NewProgram(cfg)
 	if err != nil {
 		return err
 	}
 	shell.Argv = slices.Insert(shell.Argv, 1, "-n")
-	return NewRunner(shell, cfg).runOnce(ctx, nil, io.Discard, nil)
+	return each.NewRunner(shell, cfg).RunOnce(ctx, nil, io.Discard, nil)
 }

@@ -1,5 +1,3 @@
-// Package docmerge merges JSON documents: a response into its document, and the results of a fork's branches into one
-// record. It performs no I/O.
 package docmerge
 
 import (
@@ -10,19 +8,12 @@ import (
 	"slices"
 
 	"weir/internal/base/jsonl"
+	"weir/internal/worker/workerconfig"
 	"weir/stream"
 )
 
-// Config has the fields of worker.MergeConfig, which describes them.
-type Config struct {
-	Object, Conflict, Array bool
-	Sep                     string
-	Lines                   bool
-	RecordMax               int
-	Tombstones              bool
-}
-
-var lineEnd = []byte{'\n'}
+// Config has the methods that combine the parts of a record.
+type Config workerconfig.MergeConfig
 
 // forkInfo describes the block that the fork sent. The emitter that package stream passes to a handler implements it.
 type forkInfo interface {
@@ -142,7 +133,7 @@ func splitByBranch(parts []stream.Record, fork forkInfo, forkLines int) (branche
 			branches = append(branches, branchLines{role: p.From})
 		}
 		last := &branches[len(branches)-1]
-		last.lines = append(last.lines, bytes.Split(p.Body, lineEnd)...)
+		last.lines = append(last.lines, bytes.Split(p.Body, newline)...)
 	}
 	return branches
 }
@@ -199,5 +190,5 @@ func (cfg Config) mergeByLine(parts []stream.Record, fork forkInfo, combine func
 		}
 		out = append(append(out, body...), '\n')
 	}
-	return bytes.TrimSuffix(out, lineEnd), nil
+	return bytes.TrimSuffix(out, newline), nil
 }

@@ -2,6 +2,8 @@
 // and splits a rejected block in halves until it has found the bad lines. It also keeps the requests within what
 // the endpoint can take.
 //
+// Handler is the handler of an http role. It is built on Client, which sinks and the callbacks of jobs use too.
+//
 // Client.Deliver passes a record, or a range of its lines, to the caller's function Config.Post. That function sends it
 // with Client.Do, and turns a failed response into an error with Client.ClassifyResponse. The role's breaker then decides
 // whether the error uses an attempt.

@@ -1,6 +1,3 @@
-// Package remember defines what a role with `remember` stores, and when that applies: the cache key of a line, the
-// encoding of its response, the versions of the role's files, and the modules that a function has imported. Package worker
-// makes the calls.
 package remember
 
 import (
@@ -14,6 +11,7 @@ import (
 	"time"
 
 	"weir/internal/responsecache"
+	"weir/internal/worker/longrun"
 	"weir/stream"
 )
 
@@ -71,7 +69,7 @@ type VersionTracker struct {
 	Fingerprint func() responsecache.Decider // computes the fingerprint of the files
 	// RunFingerprint replaces Fingerprint while Imports, which may be nil, is reporting.
 	RunFingerprint func() responsecache.Decider
-	Imports        *ImportTracker
+	Imports        *longrun.ImportTracker
 	MaxAge         time.Duration // age at which a cached response expires; 0 means never
 	Log            *slog.Logger
 	Pool           *ProcessVersions // nil if every call reads the files again
@@ -210,7 +208,7 @@ func (t *VersionTracker) beginListedVersion(isEdit bool) responsecache.Decider {
 		_, _ = rand.Read(namespace[:]) // never fails
 		fingerprint.Digest, fingerprint.Family = namespace, nil
 	}
-	t.Imports.beginVersion(ofFiles, namespace)
+	t.Imports.BeginVersion(ofFiles, namespace)
 	return fingerprint
 }
 

@@ -1,3 +1,5 @@
+// Package workerconfig has the settings of a role that runs a program, calls an HTTP endpoint or merges branches. Packages
+// pipefile and plan fill them in, and package worker builds a handler from them.
 package workerconfig
 
 import (

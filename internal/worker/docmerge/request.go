@@ -1,0 +1,73 @@
+package docmerge
+
+// With the key body, a program gets only a part of each document. The request takes the document's place before anything
+// else sees it, so batches and the response cache need no special case. A merge still uses the entire document.
+
+import (
+	"cmp"
+	"context"
+
+	"weir/internal/base/jsonl"
+	"weir/internal/worker/callfilter"
+	"weir/stream"
+)
+
+// A requestBuilder is the compiled key body of a program.
+type requestBuilder struct {
+	filter *callfilter.Body
+	picked []callfilter.PickedField // nil unless the filter only picks fields, whose bytes are then copied
+	field  string                   // "" unless the filter is only this field, whose bytes are then the request, even if they are null
+}
+
+// WithBody returns a copy of d that builds each request by a filter, or d itself if the filter is empty. d may be nil.
+func (d *Splitter) WithBody(text string) (*Splitter, error) {
+	filter, err := callfilter.CompileBody(text)
+	switch {
+	case err != nil:
+		return nil, &stream.ConfigError{Err: err}
+	case filter == nil:
+		return d, nil
+	}
+	extended := *cmp.Or(d, new(Splitter))
+	extended.body = &requestBuilder{filter, callfilter.PickedFields(text), callfilter.SingleField(text)}
+	return &extended, nil
+}
+
+// WithoutBody returns a copy of d whose requests are the entire documents, or nil if they are already. d may be nil.
+func (d *Splitter) WithoutBody() *Splitter {
+	if d == nil || d.body == nil {
+		return nil
+	}
+	entire := *d
+	entire.body = nil
+	return &entire
+}
+
+// request returns the line that the program gets for a document. It may use the memory of scratch, which must be empty. An
+// error of the filter is a stream.Poison.
+func (d *Splitter) request(ctx context.Context, doc *documentMerger, scratch []byte) ([]byte, error) {
+	if d.body == nil {
+		return jsonl.ToSingleLine(doc.text), nil
+	}
+	isSingleField := d.body.field != "" && doc.fields.IndexOf(d.body.field) >= 0
+	switch copiesBytes := isSingleField || d.body.picked != nil; {
+	case !copiesBytes && doc.mayBeNonFinite:
+		return d.body.filter.Build(ctx, nonFiniteToNull(doc.text))
+	case !copiesBytes:
+		return d.body.filter.Build(ctx, doc.text)
+	}
+	fields := &doc.fields
+	if doc.mayBeNonFinite { // doc.fields has null instead.
+		fields = new(Object)
+		fields.AddMembers(doc.text)
+	}
+	if isSingleField {
+		return jsonl.ToSingleLine(fields.AppendValue(scratch, d.body.field)), nil
+	}
+	separator := byte('{')
+	for _, p := range d.body.picked {
+		scratch = append(append(append(scratch, separator, '"'), p.Name...), `":`...)
+		scratch, separator = fields.AppendValue(scratch, p.Field), ','
+	}
+	return jsonl.ToSingleLine(append(scratch, '}')), nil
+}

@@ -1,0 +1,74 @@
+package remember
+
+// A response is cached under what the program or endpoint receives. Release 0.5.0 used the entire line and the absolute
+// path of its file instead. Where the two keys differ, a miss is followed by a lookup of that older key.
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"strings"
+
+	"weir/internal/responsecache"
+	"weir/internal/worker/workerconfig"
+)
+
+// headerPath names the file that a record came from. It duplicates text.HeaderPath.
+const headerPath = "path"
+
+// requestKey returns the cache key of a line.
+func (h *Handler) requestKey(ctx context.Context, l *lineRequest) responsecache.Key {
+	r := l.record
+	if l.keyRequest != nil {
+		r.Body = l.keyRequest
+	}
+	if h.requestContent != nil {
+		r.Body = h.requestContent(ctx, r.Body)
+	}
+	r.Header, r.Parts = h.withRelativePath(r.Header), slices.Clone(r.Parts)
+	for i := range r.Parts {
+		r.Parts[i].Header = h.withRelativePath(r.Parts[i].Header)
+	}
+	return h.cacheKeyFields.CacheKey(&r)
+}
+
+// useKeyBody keeps the credentials in a program's body out of its cache keys. That is not possible in mode line, where
+// storedResponses must derive each key from what the process has received.
+func (h *Handler) useKeyBody(cfg workerconfig.Config) {
+	if text := cfg.Remember.KeyBody; text != "" && text != cfg.Body && !cfg.Line {
+		h.keyDocument, _ = h.document.WithBody(text) // If the placeholder is invalid there, the requests are the keys.
+	}
+}
+
+// withRelativePath returns header with a path that stays the same when the project's folder moves.
+func (h *Handler) withRelativePath(header map[string]string) map[string]string {
+	folder := h.projectDir
+	if path, inFolder := strings.CutPrefix(header[headerPath], folder+"/"); inFolder && folder != "" {
+		header = maps.Clone(header)
+		header[headerPath] = path
+	}
+	return header
+}
+
+// recall looks up l.key, as Memory.Recall does, after any redo. If only the key of release 0.5.0 has a response, that key
+// becomes l.key.
+func (h *Handler) recall(ctx context.Context, l *lineRequest) (stored []byte, found bool, err error) {
+	if err := h.applyRedo(ctx, l); err != nil {
+		return nil, false, err
+	}
+	cache := l.version.Cache
+	if stored, found, err = cache.Recall(ctx, l.key); found || err != nil {
+		return stored, found, err
+	}
+	lineKey := h.cacheKeyFields.CacheKey(&l.record)
+	if lineKey == l.key {
+		return nil, false, nil
+	}
+	if stored, found, err = cache.Recall(ctx, lineKey); found || err != nil {
+		cache.Release(l.key)
+		l.key = lineKey
+	} else {
+		cache.Release(lineKey)
+	}
+	return stored, found, err
+}
