@@ -41,8 +41,8 @@ const leaderRetryDelay = 100 * time.Millisecond
 
 type partitionKey struct{ role, partition string }
 
-// File maintains the file of a command's temporary node. Its methods may be called concurrently. restore,
-// RecordCheckpoint and save do nothing on a nil receiver.
+// File maintains the file of a command's temporary node. Its methods may be called concurrently. Restore,
+// RecordCheckpoint and Save do nothing on a nil receiver.
 type File struct {
 	path, pipeline string
 	raft           *consensus.Consensus

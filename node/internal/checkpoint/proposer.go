@@ -41,8 +41,8 @@ type Proposer struct {
 	positionFile *File
 
 	checkpointAdded chan struct{}  // signals that pending is not empty
-	partitionDone   chan struct{}  // signals that a partition has finished, so run skips its pause
-	flushRequests   chan chan bool // run proposes all of pending, then reports on the channel whether that succeeded
+	partitionDone   chan struct{}  // signals that a partition has finished, so Run skips its pause
+	flushRequests   chan chan bool // Run proposes all of pending, then reports on the channel whether that succeeded
 
 	mu        sync.Mutex
 	pending   map[checkpointKey]state.Checkpoint // not yet in the log; protected by mu

@@ -29,17 +29,17 @@ const (
 
 // Meter schedules the measurement rounds of one tap. A role that cannot measure lag has a nil Meter.
 type Meter struct {
-	requested chan struct{} // signals run to start a round
+	requested chan struct{} // signals Run to start a round
 
 	// mu protects the fields below.
 	mu        sync.Mutex
-	running   bool          // the tap has listed its partitions, and run is active
+	running   bool          // the tap has listed its partitions, and Run is active
 	startedAt time.Time     // start of the last round
 	duration  time.Duration // how long a round takes: the shorter of the last two, so that a single stall is ignored
 	roundDone chan struct{} // closed when the current round ends; nil between rounds
 }
 
-// NewMeter returns a Meter that starts no round until run is called.
+// NewMeter returns a Meter that starts no round until Run is called.
 func NewMeter() *Meter { return &Meter{requested: make(chan struct{}, 1)} }
 
 // Run calls round once for each request, until ctx is done.
