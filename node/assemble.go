@@ -7,7 +7,6 @@ import (
 	"weir/internal/assemble"
 	"weir/internal/base/shellcmd"
 	"weir/internal/connector/drivers"
-	"weir/internal/connector/text"
 	"weir/internal/jobs"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
@@ -26,11 +25,7 @@ type AssembleOptions struct {
 	// Keep preserves the output of an earlier run: a sink renames that file instead of replacing it.
 	Keep  bool
 	Log   *slog.Logger // nil = discard
-	Funcs funcsHolder  // a [Funcs] with the code for roles that have the key `go`; nil rejects such roles
-
-	// Memory is the memory limit of each node, in bytes. Set it only if all nodes of the pipeline are in this process and
-	// use these options, and leave it 0 otherwise. Taps then size their blocks to fit the input and the machine.
-	Memory int64
+	Funcs Funcs        // the code for roles that have the key `go`; nil rejects such roles
 
 	// Prune is an optimization that lets roles omit the JSON fields that no later step reads. Set it only if a single node
 	// runs all roles as Assemble returned them, and stores no dead letters, which would lack those fields. It has no effect
@@ -42,12 +37,7 @@ type AssembleOptions struct {
 	// for byte, even if it runs on several nodes.
 	Together bool
 
-	// Spread limits the size of a tap's blocks, so that the input is spread over all workers of a cluster. It is for runs
-	// that are never resumed, and may be nil.
-	Spread *text.BlockSizeLimiter
-
-	// Whole is a hook with which the simulator changes the settings of a role in `mode: whole`, such as its disk. It may be
-	// nil.
+	// Whole is a hook with which tests change the settings of a role in `mode: whole`, such as its disk. It may be nil.
 	Whole interface{ Adapt(*whole.Config) }
 }
 
@@ -58,34 +48,24 @@ type AssembleOptions struct {
 // role closes it. An aggregate consists of two roles: one computes partial results, and the other their total. The
 // second is in the field With of the returned Role, which lists companion roles that the node must run too.
 //
-// A pipeline with a cron schedule needs [Adopting] instead. A tap lists its input only once, so it has to be rebuilt
-// for each run in order to find new input.
+// A pipeline with a cron schedule needs weir.Pipeline.Join instead. A tap lists its input only once, so it has to be
+// rebuilt for each run in order to find new input.
 func Assemble(f *specfile.File, role string, opt AssembleOptions) (Role, error) {
 	drivers.Register()
 	return assemble.BuildRole(opt.buildPlan(f), role, opt.buildEnv())
 }
 
-// Adopting is like [Assemble], but builds a role that adopts the cluster's version of the pipeline: wherever the
-// settings in the Raft log differ from f, those of the log apply. The node may rebuild such a role, and does so for each
-// run of a schedule, so changes that the caller makes to the returned Role do not persist.
-func Adopting(f *specfile.File, role string, opt AssembleOptions) (Role, error) {
-	drivers.Register()
-	return assemble.BuildAdoptingRole(opt.buildPlan(f), role, opt.buildEnv())
-}
-
 func (opt AssembleOptions) buildPlan(f *specfile.File) *plan.Plan {
 	return plan.New((*pipefile.File)(f), plan.RunMode{
 		Machine: assemble.ThisMachine(), DataDir: opt.DataDir != "", Keep: opt.Keep,
-		Memory: opt.Memory, Spread: opt.Spread != nil, Prune: opt.Prune, Together: opt.Together,
+		Prune: opt.Prune, Together: opt.Together,
 	})
 }
 
 func (opt AssembleOptions) buildEnv() assemble.Env {
-	env := assemble.Env{Node: opt.Node, DataDir: opt.DataDir, Stdin: opt.Stdin, Stdout: opt.Stdout, Log: opt.Log, Spread: opt.Spread, Whole: opt.Whole}
-	if opt.Funcs != nil {
-		env.Funcs = opt.Funcs.funcMap()
+	return assemble.Env{
+		Node: opt.Node, DataDir: opt.DataDir, Stdin: opt.Stdin, Stdout: opt.Stdout, Log: opt.Log, Funcs: opt.Funcs, Whole: opt.Whole,
 	}
-	return env
 }
 
 // buildCommandRole builds a role from a shell command that is stored in the Raft log. Only weir mapreduce of an

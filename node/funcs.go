@@ -2,7 +2,6 @@ package node
 
 import (
 	"weir/internal/assemble"
-	"weir/internal/specfile"
 	"weir/stream"
 )
 
@@ -21,14 +20,3 @@ type Funcs map[string]stream.Handler
 //
 // Its type is func(ctx context.Context, line []byte, emit func(out []byte)) error.
 type Lines = assemble.Lines
-
-// funcsHolder is the type of the field AssembleOptions.Funcs. Code that compares AssembleOptions with == must continue to
-// compile. A map field would prevent that, but an interface field that holds the map does not.
-type funcsHolder interface{ funcMap() Funcs }
-
-func (fs Funcs) funcMap() Funcs { return fs }
-
-// Check returns a *stream.ConfigError if a role of f needs Go code that fs cannot provide.
-func (fs Funcs) Check(f *specfile.File) error {
-	return assemble.CheckFuncs(AssembleOptions{}.buildPlan(f), fs)
-}

@@ -44,6 +44,7 @@ import (
 	"weir/consensus/state"
 	"weir/gossip"
 	"weir/internal/base/wait"
+	"weir/internal/connector/drivers"
 	"weir/internal/dead"
 	"weir/internal/page"
 	"weir/internal/state/cachestore"
@@ -113,6 +114,7 @@ type Node struct {
 
 // New validates cfg, opens the data directory and binds the UDP socket. It starts no goroutines.
 func New(cfg Config) (*Node, error) {
+	drivers.Register() // for the roles that are shipped to the node
 	cfg.Roles = withCompanionRoles(cfg.Roles)
 	if err := cfg.validate(); err != nil {
 		return nil, err

@@ -6,11 +6,11 @@
 //	0.1.0    data directory, Raft log, journals
 //	0.2.0    jobs and tokens
 //	0.3.0    backups, read histories               consensus/state (feature version 0), internal/whole (no checksums)
-//	0.4.0    keyed stores, backlogs, schedules     connector/file/read/legacy_json.go, connector/postgres (short positions)
+//	0.4.0    keyed stores, backlogs, schedules     connector/file/read/inputfile/legacy_json.go, connector/postgres (short positions)
 //	0.5.0    stored plans and responses            plan/rerun/unfinished.go (hashes of plans), node/internal/runner/sink_file.go
 //	0.6.0    file references                       internal/worker/remember_request_key.go (keys of responses)
 //	0.7.0    tables of files, full backups         connector/file/perrecord/name_claims_legacy.go
-//	0.8.0    marked documents                      stream/journal_replay.go, node/internal/runner/inject.go (no marks)
+//	0.8.0    marked documents                      stream/internal/journal/journal.go, node/internal/inject/inject.go (no marks)
 //	0.9.0    patched histories                     base/delta, whose small files keep the earlier form
 //	0.10.0   provenance                            plan/rerun/findings.go (results without one)
 //	0.11.0   slices, {input} and publications      plan/rerun/edits.go (versions of roles), internal/dead/replaced.go

@@ -19,7 +19,7 @@ const (
 	// exitDenied is the exit code of a command that lacks permission (EX_NOPERM in sysexits.h).
 	exitDenied = 77
 	// rejectionBurst is the burst size of the rate limit on rejections, which refills at one per second. Within the
-	// limit, a rejection is logged and explained to the client. SkipHistory it, the client gets a bare 429 and the rejection
+	// limit, a rejection is logged and explained to the client. Beyond it, the client gets a bare 429 and the rejection
 	// is only counted.
 	rejectionBurst = 30
 	// rejectLingerTimeout is how long the server keeps reading a rejected request. Closing a connection with unread

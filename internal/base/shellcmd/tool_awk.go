@@ -117,7 +117,7 @@ type awkGroup struct {
 	argIndex       int
 }
 
-// peek returns the token at offset n from the current one. SkipHistory either end of the program it returns ";".
+// peek returns the token at offset n from the current one. Beyond either end of the program it returns ";".
 func (a *awkAnalyzer) peek(n int) string {
 	if i := a.pos + n; i >= 0 && i < len(a.tokens) {
 		return a.tokens[i]

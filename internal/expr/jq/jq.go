@@ -23,18 +23,18 @@ const (
 	defaultMaxOutputBytes = 64 << 20
 	// maxOutputs limits the number of outputs of a filter for one line. Each costs 32 bytes in addition to its text.
 	maxOutputs = 1_000_000
-	// maxStackValues limits the number of values, 32 bytes each, that compiled code holds at one time. SkipHistory it, the
+	// maxStackValues limits the number of values, 32 bytes each, that compiled code holds at one time. Beyond it, the
 	// Run falls back to gojq, which streams its values.
 	maxStackValues = 1 << 18
 	// maxScratchBytes, plus four times the length of the line, limits the JSON text of the new values that compiled code
-	// builds in one Run. SkipHistory that, the Run falls back to gojq.
+	// builds in one Run. Beyond that, the Run falls back to gojq.
 	maxScratchBytes = 16 << 20
 	// maxScanBytes, plus scanBytesPerLineByte for each byte of the line, limits the text that compiled code may scan in one
 	// Run to find object members and array elements. Without the limit, a loop over $array[$i] would be quadratic in the
-	// length of the line. SkipHistory it, the Run falls back to gojq, whose decoded values can be indexed directly.
+	// length of the line. Beyond it, the Run falls back to gojq, whose decoded values can be indexed directly.
 	maxScanBytes, scanBytesPerLineByte = 4 << 20, 64
 	// Compiled code holds jq variables as JSON text, which must be decoded each time an uncompiled subexpression needs them.
-	// maxVariableDecodeBytes, plus twice the length of the line, limits how much is decoded in one Run. SkipHistory that, the Run
+	// maxVariableDecodeBytes, plus twice the length of the line, limits how much is decoded in one Run. Beyond that, the Run
 	// falls back to gojq, which decodes each value only once.
 	maxVariableDecodeBytes = 1 << 10
 	// maxRetainedBufferBytes is the largest buffer that a Machine retains once its lines are short again.

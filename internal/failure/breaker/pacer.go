@@ -17,7 +17,7 @@ const (
 	minSteadyCycle     = 500 * time.Millisecond
 	doublingRequests   = 150
 	doublingClosures   = 30
-	// maxGrowth is the factor by which the rate may grow in one cycle. SkipHistory it, the limit is taken to be gone.
+	// maxGrowth is the factor by which the rate may grow in one cycle. Beyond it, the limit is taken to be gone.
 	maxGrowth = 256
 	// limiterLag is how long an endpoint may take to notice too high a rate, as with a window of one second.
 	limiterLag = time.Second

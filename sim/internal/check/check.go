@@ -208,7 +208,7 @@ func newCheckedRun(h *History, x Expect) *checkedRun {
 	return &checkedRun{history: h, expect: x, violationCounts: make(map[string]int), checkCounts: make(map[string]uint64)}
 }
 
-// report records a violation of the property with the given code. SkipHistory maxViolationsPerProperty it only counts it.
+// report records a violation of the property with the given code. Beyond maxViolationsPerProperty it only counts it.
 func (r *checkedRun) report(code string, at time.Duration, filter eventFilter, format string, args ...any) {
 	r.violationCounts[code]++
 	if r.violationCounts[code] <= maxViolationsPerProperty {

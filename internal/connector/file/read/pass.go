@@ -179,8 +179,9 @@ func (p *pass) recordPartialFile(pos filepos.Position) {
 	//
 	// Its last field, EventOverlap, counts bytes after the offset that were already emitted and must not be emitted again.
 	// Such bytes exist if a log interleaves the lines of two multi-line events, one from stdout and one from stderr.
-	e := filepos.Entry{filepos.Fingerprint{key, pos.AgeCutoff, 0}, pos.Offset, pos.PassProgress().FullCRC,
-		filepos.RotationIdentity{p.oldEntries[key].InodeHash, filelist.HashLogPath(pos.Path())}, pos.EventOverlap}
+	e := filepos.Entry{Fingerprint: filepos.Fingerprint{PathHash: key, Ctime: pos.AgeCutoff}, Size: pos.Offset,
+		CRC:              pos.PassProgress().FullCRC,
+		RotationIdentity: filepos.RotationIdentity{InodeHash: p.oldEntries[key].InodeHash, LogPathHash: filelist.HashLogPath(pos.Path())}, EventOverlap: pos.EventOverlap}
 	if slices.ContainsFunc(p.candidates, func(f filelist.File) bool { return f.PathHash == key && f.IsRegular }) {
 		p.history.Files[key] = e
 	}
@@ -297,7 +298,7 @@ func (p *pass) resumeAt(ctx context.Context, from filepos.Position) error {
 		return text.ResetErrorf("%s is gone or was read to its end", from.Path())
 	}
 	t := &p.tasks[current]
-	start := filepos.ChecksummedOffset{from.Offset, from.TrailingSum, progress.FullCRC, from.EventOverlap}
+	start := filepos.ChecksummedOffset{Offset: from.Offset, TrailingSum: from.TrailingSum, FullCRC: progress.FullCRC, EventOverlap: from.EventOverlap}
 	// The current file may have changed since the earlier reader listed it. If it has grown, the records of all later files
 	// would get other numbers, so it must be the last file. The text that was already read must also be the same.
 	if t.IsRegular && (progress.FilesLeft < 0 || !p.wasListed(t.File, from)) {

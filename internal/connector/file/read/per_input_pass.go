@@ -183,7 +183,8 @@ func (t incrementalTap) resumeLoggedPass(ctx context.Context, partition string, 
 	if fromStart {
 		from = filepos.Position{RuleHash: from.RuleHash}
 	} else if from.Offset > 0 {
-		p.tasks[0].from = filepos.ChecksummedOffset{from.Offset, from.TrailingSum, from.PassProgress().FullCRC, from.EventOverlap}
+		p.tasks[0].from = filepos.ChecksummedOffset{Offset: from.Offset, TrailingSum: from.TrailingSum,
+			FullCRC: from.PassProgress().FullCRC, EventOverlap: from.EventOverlap}
 	}
 	return t.newLoggingReader(p, generation, from)
 }
