@@ -385,7 +385,7 @@ func TestConfigErrorStopsRun(t *testing.T) {
 		b := datapath.NewBudget(0)
 		tap := r.outlet("tap", b, "", "map")
 		in := r.inlet(InletConfig{Role: "map", Budget: b, Handler: stream.Each(func(context.Context, stream.Record, stream.Emitter) error {
-			return &stream.ConfigError{errors.New("nosuch: not found")}
+			return &stream.ConfigError{Err: errors.New("nosuch: not found")}
 		})})
 		r.link(tap, "tap", "map", in, "n1")
 		r.source(tap, b, &numberedReader{n: 1})

@@ -20,7 +20,7 @@ import (
 
 var (
 	errNoModel   = errors.New("cannot open the model")
-	errNoProgram = &stream.ConfigError{health.MarkLocal(errors.New("program not found"))}
+	errNoProgram = &stream.ConfigError{Err: health.MarkLocal(errors.New("program not found"))}
 )
 
 // onBothEdges runs a test once on a plain edge and once on a keyed edge.

@@ -164,7 +164,7 @@ func TestInputEndWaitsForALateRecord(t *testing.T) {
 
 // No record is acked or counted before it is stored, and a draining link makes the sink store its buffer.
 func TestBufferedSinkDrains(t *testing.T) {
-	for _, fails := range []error{nil, &stream.ConfigError{errors.New("no bucket")}} {
+	for _, fails := range []error{nil, &stream.ConfigError{Err: errors.New("no bucket")}} {
 		synctest.Test(t, func(t *testing.T) {
 			r, b := newTestRig(t), datapath.NewBudget(0)
 			defer r.stop()

@@ -62,7 +62,7 @@ func Accept(conn net.Conn) (*Incoming, error) {
 	counter.Count.Store(uint64(r.Buffered())) // the receive window counts from the end of the HELLO frame
 	l := &Incoming{Hello: h, conn: conn, counter: counter, reader: r}
 	if err := link.CheckVersions(h); err != nil {
-		return nil, errors.Join(&datapath.Refused{wire.CodeVersion, err.Error()}, l.Refuse(wire.CodeVersion, err.Error()))
+		return nil, errors.Join(&datapath.Refused{Code: wire.CodeVersion, Text: err.Error()}, l.Refuse(wire.CodeVersion, err.Error()))
 	}
 	return l, nil
 }

@@ -28,7 +28,7 @@ func TestBackoffHoldsNoHandler(t *testing.T) {
 			var attempts []int
 			var at []time.Duration
 			in := r.inlet(InletConfig{
-				Role: "map", Budget: b, Capacity: 1, Dead: g.Dead, Deadline: time.Second, Backoff: stream.Backoff{time.Minute, time.Hour},
+				Role: "map", Budget: b, Capacity: 1, Dead: g.Dead, Deadline: time.Second, Backoff: stream.Backoff{Min: time.Minute, Max: time.Hour},
 				Handler: stream.Each(func(_ context.Context, rec stream.Record, _ stream.Emitter) error {
 					if rec.ID.Seq > 0 {
 						if time.Since(start) > time.Second {

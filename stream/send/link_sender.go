@@ -167,7 +167,7 @@ func (o *Outlet) handshake(conn net.Conn, r *bufio.Reader, h datapath.Hello) (ok
 	case err != nil:
 		return ok, err
 	case rejection != nil:
-		return ok, &datapath.Refused{rejection.Code, rejection.Text}
+		return ok, &datapath.Refused{Code: rejection.Code, Text: rejection.Text}
 	}
 	o.recordKnownMarks(ok.LowWater)
 	return ok, conn.SetDeadline(time.Time{})

@@ -27,8 +27,8 @@ func TestDecideNextStep(t *testing.T) {
 	breakerSays := func(a breaker.Action) fact {
 		return func(f *Facts) { f.Breaker = breaker.Decision{Action: a, Delay: time.Minute, Reason: outage} }
 	}
-	config := health.MarkNonLocal(&stream.ConfigError{plain})
-	local := health.MarkLocal(&stream.ConfigError{plain})
+	config := health.MarkNonLocal(&stream.ConfigError{Err: plain})
+	local := health.MarkLocal(&stream.ConfigError{Err: plain})
 	started := health.MarkWorkStarted(local)
 
 	for _, c := range []struct {
