@@ -124,7 +124,7 @@ func (b *roleBuilder) chooseVirtualenv(cfg *workerconfig.Config) {
 	}
 }
 
-// beforeStart returns the worker.Config.BeforeStart of the role, or nil. Only a long-running node needs one: a run keeps the
+// beforeStart returns the workerconfig.Config.BeforeStart of the role, or nil. Only a long-running node needs one: a run keeps the
 // environment with which it has started.
 func (b *roleBuilder) beforeStart() func(*exec.Cmd) error {
 	if b.project == nil || !b.followsProjectEdits {

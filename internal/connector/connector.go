@@ -74,7 +74,7 @@ type Env struct {
 	Environ []string     // the value of the role's key "env", as NAME=VALUE entries
 	Log     *slog.Logger // never nil
 
-	BeforeStart func(*exec.Cmd) error // the worker.Config.BeforeStart of a program; may be nil
+	BeforeStart func(*exec.Cmd) error // the workerconfig.Config.BeforeStart of a program; may be nil
 }
 
 // ExpandNode replaces the placeholder {node} in name with the node's ID.

@@ -87,7 +87,7 @@ func (p *Plan) canSplitBlocks(name string) bool {
 	return !needsAllLines && slices.ContainsFunc(commands, func(c shellcmd.Command) bool { return c.Scope != shellcmd.PerLine })
 }
 
-// largeBlockLimit returns worker.Config.BlockMax for a program: the size in bytes up to which it must accept blocks, or
+// largeBlockLimit returns workerconfig.Config.BlockMax for a program: the size in bytes up to which it must accept blocks, or
 // 0 if no tap sends it blocks that exceed `record-max`.
 func (p *Plan) largeBlockLimit(name string) int {
 	for _, e := range p.index.In(name) {

@@ -26,7 +26,7 @@ func (r *roleInfo) callsFunctionOnSlices() bool {
 	return r.Function != nil && r.Records == tableslice.Framing
 }
 
-// sliceSettings returns the worker.Config.Slices of a role.
+// sliceSettings returns the workerconfig.Config.Slices of a role.
 func (p *Plan) sliceSettings(name string) *workerconfig.Slices {
 	r := p.role(name)
 	if !r.callsFunctionOnSlices() {

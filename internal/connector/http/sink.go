@@ -56,7 +56,7 @@ const (
 // that is delivered twice is posted twice with the same key.
 //
 // A 2xx response acks the record. Whether the record is durable by then is up to the endpoint. The sink retries if it
-// cannot connect, or if the response calls for a retry (see post.Outcome), and it honors Retry-After.
+// cannot connect, or if the response calls for a retry, and it honors Retry-After.
 // An untrusted certificate is a *stream.ConfigError.
 // Errors never show a header, or the user, password, path or query of the URL.
 //

@@ -50,7 +50,7 @@ type Role struct {
 	Procs    int // how many processes may run concurrently; 0 for an endpoint
 
 	Checker *Checker // nil without Accept, and with Remember, whose handler checks the responses itself
-	// ScreenResponse becomes pool.Config.Screen. Unlike checker, it also applies with Remember.
+	// ScreenResponse becomes pool.Config.Screen. Unlike Checker, it also applies with Remember.
 	ScreenResponse func(ctx context.Context, r *stream.Record, response []byte) error
 	// HadCountMismatch is set once the program or endpoint has responded to some lines with more or fewer lines. Equal
 	// counts then no longer prove that each response belongs to its line.
@@ -102,7 +102,7 @@ func NewProgram(cfg workerconfig.Config) (*Role, error) {
 	return p, nil
 }
 
-// NewEndpoint returns the Role of an endpoint, still without its checker. The defaults of cfg must be filled in.
+// NewEndpoint returns the Role of an endpoint, still without its Checker. The defaults of cfg must be filled in.
 func NewEndpoint(cfg workerconfig.HTTPConfig) *Role {
 	p := &Role{RoleName: cfg.Role, Program: proc.Program{Name: cfg.Role, MaxOutput: cfg.RecordMax + 1, Attempts: cfg.Attempts}}
 	p.Tracker.NonIdempotent = cfg.NonIdempotent

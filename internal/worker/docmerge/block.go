@@ -2,10 +2,10 @@ package docmerge
 
 import "weir/internal/base/jsonl"
 
-// A Block holds the documents of a record or of a group while they wait for their responses. It keeps only their text, which needs much
+// documentTexts holds the documents of a record or of a group while they wait for their responses. It keeps only their text, which needs much
 // less memory than an Object for each. A response that has only new fields is appended to that text, without parsing the
 // document again. The zero value is empty.
-type Block struct {
+type documentTexts struct {
 	// KeepsResponseDigits is set if the program rounds no number, so that any difference is a change.
 	KeepsResponseDigits bool
 
@@ -14,12 +14,12 @@ type Block struct {
 	keys     map[string]struct{} // the keys of all documents
 	lastKeys []string            // those of the last document, which the next one usually shares
 
-	document, merged Object // scratch space for AppendMerged
-	encoded          []byte // scratch space
+	document, merged jsonObject // scratch space for AppendMerged
+	encoded          []byte     // scratch space
 }
 
 // Add appends a document. source is the text from which it was parsed, or nil, and must not change until Reset.
-func (b *Block) Add(document *Object, source []byte) {
+func (b *documentTexts) Add(document *jsonObject, source []byte) {
 	if len(source) != document.encodedSize() { // The source has white space, or a name twice.
 		source = document.Encode()
 	}
@@ -36,10 +36,10 @@ func (b *Block) Add(document *Object, source []byte) {
 }
 
 // Text returns document i.
-func (b *Block) Text(i int) []byte { return b.texts[i] }
+func (b *documentTexts) Text(i int) []byte { return b.texts[i] }
 
 // AppendMerged appends document i with the fields of response.
-func (b *Block) AppendMerged(dst []byte, i int, response *Object) []byte {
+func (b *documentTexts) AppendMerged(dst []byte, i int, response *jsonObject) []byte {
 	if b.CanAppend(i, response) {
 		return b.AppendWithFields(dst, i, response)
 	}
@@ -57,12 +57,12 @@ func (b *Block) AppendMerged(dst []byte, i int, response *Object) []byte {
 }
 
 // CanAppend reports whether AppendWithFields gives the merged document. Both may be called concurrently.
-func (b *Block) CanAppend(i int, response *Object) bool {
+func (b *documentTexts) CanAppend(i int, response *jsonObject) bool {
 	return len(b.Text(i)) > len("{}") && len(response.members) > 0 && !b.mayOverwrite(response)
 }
 
 // AppendWithFields appends document i, followed by the fields of response.
-func (b *Block) AppendWithFields(dst []byte, i int, response *Object) []byte {
+func (b *documentTexts) AppendWithFields(dst []byte, i int, response *jsonObject) []byte {
 	text := b.Text(i)
 	dst = append(dst, text[:len(text)-1]...)
 	start := len(dst)
@@ -72,7 +72,7 @@ func (b *Block) AppendWithFields(dst []byte, i int, response *Object) []byte {
 }
 
 // mayOverwrite reports whether some document has a field of response.
-func (b *Block) mayOverwrite(response *Object) bool {
+func (b *documentTexts) mayOverwrite(response *jsonObject) bool {
 	for i := range response.members {
 		if _, found := b.keys[response.members[i].key]; found {
 			return true
@@ -82,7 +82,7 @@ func (b *Block) mayOverwrite(response *Object) bool {
 }
 
 // Reset empties the block, and keeps its buffers.
-func (b *Block) Reset() {
+func (b *documentTexts) Reset() {
 	clear(b.keys)
 	clear(b.texts)
 	b.texts, b.lastKeys = b.texts[:0], b.lastKeys[:0]

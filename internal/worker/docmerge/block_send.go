@@ -72,12 +72,12 @@ func mergedTooLargeError(p *callee.Role) error {
 // A documentBlock is a block whose requests are in flight. It is also the emitter that collects their responses.
 type documentBlock struct {
 	stream.Emitter
-	documents Block  // empty without Document.Merge
-	count     int    // of the requests
-	requests  []byte // newline-terminated, as are responses and output
+	documents documentTexts // empty without Document.Merge
+	count     int           // of the requests
+	requests  []byte        // newline-terminated, as are responses and output
 	responses []byte
-	output    []byte // borrowed from outputBufferPool during emitMerged
-	response  Object // scratch space
+	output    []byte     // borrowed from outputBufferPool during emitMerged
+	response  jsonObject // scratch space
 	err       error
 }
 

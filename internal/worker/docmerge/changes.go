@@ -66,7 +66,7 @@ func diffMembers(before, after []jsonMember) changeSet {
 // record's first annotation gets field hashes. capacity is the number of bytes that are left for annotations, so it is
 // below the maximum for all later ones, and their result is nil.
 func hashFields(document []jsonMember, capacity int) (hashes []uint32) {
-	if capacity < MaxAnnotationBytes || len(document) > maxHashedFields {
+	if capacity < annotationBytesMax || len(document) > maxHashedFields {
 		return nil
 	}
 	hashes = make([]uint32, len(document))
@@ -119,9 +119,9 @@ const (
 	// minAnnotationBytes is the size of the smallest annotation, one element of a sequence path. Each annotation leaves
 	// that much space free, so that a later one can at least record that it did not fit.
 	minAnnotationBytes = 7
-	// MaxAnnotationBytes is the space that package stream allows for all annotations of a record. maxHashedFields is
+	// annotationBytesMax is the space that package stream allows for all annotations of a record. maxHashedFields is
 	// how many field hashes one annotation may hold, which take less than half of that space.
-	MaxAnnotationBytes, maxHashedFields = 560, 64
+	annotationBytesMax, maxHashedFields = 560, 64
 )
 
 // encodeAnnotation serializes as much of the change set as fits into capacity bytes. Old values may use only half of
@@ -147,7 +147,7 @@ func (c *changeSet) encodeAnnotation(capacity int) []byte {
 	}
 	rangesEnd := len(b)
 	// The appended 0 is the number of field hashes, which is overwritten if they are included.
-	if b = append(b, 0); capacity >= MaxAnnotationBytes && len(b)+4*len(c.baseFieldHashes)+minAnnotationBytes <= capacity {
+	if b = append(b, 0); capacity >= annotationBytesMax && len(b)+4*len(c.baseFieldHashes)+minAnnotationBytes <= capacity {
 		b[rangesEnd] = byte(len(c.baseFieldHashes))
 		for _, hash := range c.baseFieldHashes {
 			b = binary.BigEndian.AppendUint32(b, hash)
@@ -309,8 +309,8 @@ func appendCanonical(dst, value []byte, depth int) []byte {
 // stringEscaper escapes only backslashes and quotes, so a JSON string without escapes is already canonical.
 var stringEscaper = strings.NewReplacer(`\`, `\\`, `"`, `\"`)
 
-// AnnotateChanges returns an annotation of at most capacity bytes that describes how a role has changed a document.
-func AnnotateChanges(before, after *Object, beforeText, afterText []byte, capacity int) []byte {
+// annotateChanges returns an annotation of at most capacity bytes that describes how a role has changed a document.
+func annotateChanges(before, after *jsonObject, beforeText, afterText []byte, capacity int) []byte {
 	c := diffMembers(before.members, after.members)
 	// The merge role never sees the document as it was at the fork. With the body hashes, it checks that each role's input
 	// was the previous role's output. With the field hashes, it recognizes the values that the fields had originally.
@@ -318,9 +318,9 @@ func AnnotateChanges(before, after *Object, beforeText, afterText []byte, capaci
 	return c.encodeAnnotation(capacity)
 }
 
-// FirstChangedField returns the name of the first field of before that has another value in after, which must start with
+// firstChangedField returns the name of the first field of before that has another value in after, which must start with
 // the same fields. Another spelling of the same value is no change.
-func FirstChangedField(before, after *Object) (name string, found bool) {
+func firstChangedField(before, after *jsonObject) (name string, found bool) {
 	for i, m := range before.members {
 		if value := after.members[i].value; value != m.value && canonicalJSON(value) != canonicalJSON(m.value) {
 			return m.key, true

@@ -12,8 +12,8 @@ import (
 	"weir/stream"
 )
 
-// Config has the methods that combine the parts of a record.
-type Config workerconfig.MergeConfig
+// combiner has the methods that combine the parts of a record.
+type combiner workerconfig.MergeConfig
 
 // forkInfo describes the block that the fork sent. The emitter that package stream passes to a handler implements it.
 type forkInfo interface {
@@ -23,10 +23,10 @@ type forkInfo interface {
 	Branch(part int) int
 }
 
-func (cfg Config) mergesJSON() bool { return cfg.Object || cfg.Array }
+func (cfg combiner) mergesJSON() bool { return cfg.Object || cfg.Array }
 
-// HasNoResult reports whether the parts of a JSON merge are a blank line that the branches have passed through.
-func HasNoResult(cfg Config, parts []stream.Record) bool {
+// hasNoResult reports whether the parts of a JSON merge are a blank line that the branches have passed through.
+func hasNoResult(cfg combiner, parts []stream.Record) bool {
 	return cfg.mergesJSON() && allBlank(parts)
 }
 
@@ -34,9 +34,9 @@ func allBlank(parts []stream.Record) bool {
 	return !slices.ContainsFunc(parts, func(p stream.Record) bool { return !jsonl.IsBlank(p.Body) })
 }
 
-// Combine merges the parts. The output has the headers of all parts, and the key of the first part that has one.
+// combineParts merges the parts. The output has the headers of all parts, and the key of the first part that has one.
 // annotation, if not nil, describes the changed fields for an enclosing merge. annotator may be nil.
-func Combine(cfg Config, parts []stream.Record, annotator stream.Annotator) (out stream.Out, annotation []byte, err error) {
+func combineParts(cfg combiner, parts []stream.Record, annotator stream.Annotator) (out stream.Out, annotation []byte, err error) {
 	combine := cfg.joinTexts
 	switch {
 	case cfg.Object:
@@ -69,7 +69,7 @@ func Combine(cfg Config, parts []stream.Record, annotator stream.Annotator) (out
 	return out, annotation, err
 }
 
-func (cfg Config) joinTexts(parts []stream.Record) ([]byte, error) {
+func (cfg combiner) joinTexts(parts []stream.Record) ([]byte, error) {
 	bodies := make([][]byte, len(parts))
 	for i, p := range parts {
 		bodies[i] = p.Body
@@ -91,12 +91,12 @@ func joinAsArray(parts []stream.Record) ([]byte, error) {
 
 // mergeObjects combines the changes that the branches made to a JSON object. annotator supplies the parts' annotations,
 // which record those changes, and may be nil. The returned annotation is for an enclosing merge.
-func (cfg Config) mergeObjects(parts []stream.Record, annotator stream.Annotator) (body, annotation []byte, err error) {
+func (cfg combiner) mergeObjects(parts []stream.Record, annotator stream.Annotator) (body, annotation []byte, err error) {
 	om, err := newObjectMerge(parts, annotator)
 	if err != nil {
 		return nil, nil, err
 	}
-	maxAnnotationBytes, feedsMerge := AnnotationCapacity(annotator)
+	maxAnnotationBytes, feedsMerge := annotationCapacity(annotator)
 	// The output needs no annotation if no enclosing merge would read it, or if none of the parts has one.
 	if !feedsMerge || !om.annotated {
 		merged, err := om.merge(nil, cfg.Conflict) // nil: no members have to come first
@@ -109,9 +109,9 @@ func (cfg Config) mergeObjects(parts []stream.Record, annotator stream.Annotator
 	return body, changes.encodeAnnotation(maxAnnotationBytes), err
 }
 
-// AnnotationCapacity returns how many bytes the annotation of an output may have, and whether there is a merge downstream
+// annotationCapacity returns how many bytes the annotation of an output may have, and whether there is a merge downstream
 // that would receive it. annotator may be nil.
-func AnnotationCapacity(annotator stream.Annotator) (bytes int, feedsMerge bool) {
+func annotationCapacity(annotator stream.Annotator) (bytes int, feedsMerge bool) {
 	if annotator == nil {
 		return 0, false
 	}
@@ -140,7 +140,7 @@ func splitByBranch(parts []stream.Record, fork forkInfo, forkLines int) (branche
 
 // alignBranches returns the lines of each branch, such that equal indexes correspond to the same line of the fork's
 // block. It fails if the line counts do not match. fork may be nil.
-func (cfg Config) alignBranches(parts []stream.Record, fork forkInfo) ([]branchLines, error) {
+func (cfg combiner) alignBranches(parts []stream.Record, fork forkInfo) ([]branchLines, error) {
 	const remedy = "must emit one line per input line, or set records: line at the tap"
 	var forkLines, nonBlank int
 	if fork != nil {
@@ -170,7 +170,7 @@ func (cfg Config) alignBranches(parts []stream.Record, fork forkInfo) ([]branchL
 }
 
 // mergeByLine merges the first lines of all branches, then the second lines, and so on.
-func (cfg Config) mergeByLine(parts []stream.Record, fork forkInfo, combine func([]stream.Record) ([]byte, error)) ([]byte, error) {
+func (cfg combiner) mergeByLine(parts []stream.Record, fork forkInfo, combine func([]stream.Record) ([]byte, error)) ([]byte, error) {
 	branches, err := cfg.alignBranches(parts, fork)
 	if err != nil {
 		return nil, err

@@ -9,9 +9,9 @@ import (
 )
 
 func TestMerge(t *testing.T) {
-	object, fail, lines := Config{Object: true}, Config{Object: true, Conflict: true}, Config{Object: true, Lines: true}
+	object, fail, lines := combiner{Object: true}, combiner{Object: true, Conflict: true}, combiner{Object: true, Lines: true}
 	for _, tc := range []struct {
-		cfg   Config
+		cfg   combiner
 		parts []string // bodies from the roles a, b and c
 		want  string
 	}{
@@ -22,17 +22,17 @@ func TestMerge(t *testing.T) {
 		{object, []string{`{"a":1`}, `role a gave no JSON object: "{\"a\":1"`},
 		{fail, []string{`{"a":1,"b":2}`, `{"a":1}`}, `{"a":1,"b":2}`},
 		{fail, []string{`{"a":1,"b":2}`, `{"a":1}`, `{"b":3}`}, `roles a and c gave two values of "b": 2 and 3`},
-		{Config{Array: true}, []string{`{"a":1}`, ` "b" `, `1.0`}, `[{"a":1},"b",1.0]`},
-		{Config{Array: true}, []string{`1`, `b`}, `role b gave no JSON value: "b"`},
+		{combiner{Array: true}, []string{`{"a":1}`, ` "b" `, `1.0`}, `[{"a":1},"b",1.0]`},
+		{combiner{Array: true}, []string{`1`, `b`}, `role b gave no JSON value: "b"`},
 		{fail, []string{`{"a": {"x": 1, "y": 2}}`, `{"a":{"y":2,"x":1}}`}, `{"a":{"y":2,"x":1}}`},
-		{Config{Array: true}, []string{strings.Repeat("[", 16<<20)}, `role a gave no JSON value: "` + strings.Repeat("[", 80) + `"`},
+		{combiner{Array: true}, []string{strings.Repeat("[", 16<<20)}, `role a gave no JSON value: "` + strings.Repeat("[", 80) + `"`},
 		{object, []string{"\ufeff{\"a\":1}\r", "{\"b\":1}\n\n{\"c\":1}"}, `{"a":1,"b":1,"c":1}`},
-		{object, []string{"{\"b\":1}\n{\"b\":2}"}, `role a gave 2 documents as one record, with several values of "b": use merge: array, or ` + SplitDocumentsHint},
-		{Config{Array: true}, []string{"\ufeff1\r", "[\n2]\n3"}, `[1,[2],3]`},
+		{object, []string{"{\"b\":1}\n{\"b\":2}"}, `role a gave 2 documents as one record, with several values of "b": use merge: array, or ` + splitDocumentsHint},
+		{combiner{Array: true}, []string{"\ufeff1\r", "[\n2]\n3"}, `[1,[2],3]`},
 		{lines, []string{"\n{\"a\":1}\r\n\r", "\n{\"b\":1}\n"}, `{"a":1,"b":1}`},
 		{lines, []string{"{\"a\":1}\n\n{\"a\":2}", "{\"b\":1}\n{\"b\":2}"}, "{\"a\":1,\"b\":1}\n{\"a\":2,\"b\":2}"},
-		{Config{Sep: "\n"}, []string{"a\nb", "c"}, "a\nb\nc"},
-		{Config{Sep: "; ", Lines: true}, []string{"a\nb", "c\nd"}, "a; c\nb; d"},
+		{combiner{Sep: "\n"}, []string{"a\nb", "c"}, "a\nb\nc"},
+		{combiner{Sep: "; ", Lines: true}, []string{"a\nb", "c\nd"}, "a; c\nb; d"},
 		{lines, []string{"{\"a\":1}\n{\"a\":2}", "{\"b\":1}\n{\"b\":2}"}, "{\"a\":1,\"b\":1}\n{\"a\":2,\"b\":2}"},
 		{lines, []string{"{}\n{}", "{}\nno"}, `line 2: role b gave no JSON object: "no"`},
 		{lines, []string{"{}\n{}", "{}"}, "role a gave 2 lines of a block and role b 1: " +
@@ -42,7 +42,7 @@ func TestMerge(t *testing.T) {
 		for i, body := range tc.parts {
 			parts = append(parts, stream.Record{From: string(rune('a' + i)), Out: stream.Out{Body: []byte(body)}})
 		}
-		out, _, err := Combine(tc.cfg, parts, nil)
+		out, _, err := combineParts(tc.cfg, parts, nil)
 		got := string(out.Body)
 		if err != nil {
 			got = err.Error()
@@ -59,7 +59,7 @@ func TestMergeHeaders(t *testing.T) {
 		return stream.Record{Out: stream.Out{Key: []byte(key), Header: header}}
 	}
 	first := map[string]string{stream.HeaderRecord: stream.RecordFile, "name": "a"}
-	out, _, _ := Combine(Config{}, []stream.Record{part("k", first), part("l", map[string]string{"name": "b"})}, nil)
+	out, _, _ := combineParts(combiner{}, []stream.Record{part("k", first), part("l", map[string]string{"name": "b"})}, nil)
 	if got := fmt.Sprintf("%s %v", out.Key, out.Header); got != "k map[name:b weir-record:file]" || first["name"] != "a" {
 		t.Errorf("it has %s; the part has %v", got, first)
 	}
@@ -94,7 +94,7 @@ func TestMergeAlignsLinesWithForkedBlock(t *testing.T) {
 		for p := range strings.SplitSeq(tc.parts, " ") {
 			parts = append(parts, stream.Record{From: p[:1], Out: stream.Out{Body: []byte(p[1:])}})
 		}
-		out, _, err := Combine(Config{Array: true, Lines: true}, parts, fakeFork{lines: tc.lines, nonBlank: tc.filled})
+		out, _, err := combineParts(combiner{Array: true, Lines: true}, parts, fakeFork{lines: tc.lines, nonBlank: tc.filled})
 		got := string(out.Body)
 		if err != nil {
 			got, _, _ = strings.Cut(err.Error(), ":")

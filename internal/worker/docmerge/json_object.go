@@ -19,8 +19,8 @@ type jsonMember struct {
 	rawName, value string // raw JSON text, with quotes and escapes
 }
 
-// Object holds members in the order in which their names first appeared. For duplicate names, the last value wins.
-type Object struct {
+// jsonObject holds members in the order in which their names first appeared. For duplicate names, the last value wins.
+type jsonObject struct {
 	members []jsonMember
 	index   map[string]int // maps a key to its position in members; nil while there are at most maxLinearSearchMembers
 	// knownNames counts the members whose names are still in the capacity of members after a Reset. The next object usually
@@ -31,8 +31,8 @@ type Object struct {
 // maxLinearSearchMembers is the number of members up to which a linear search is faster than building a map.
 const maxLinearSearchMembers = 32
 
-// ParseValues splits a record's body into its JSON values.
-func ParseValues(r *stream.Record) ([][]byte, error) {
+// parseValues splits a record's body into its JSON values.
+func parseValues(r *stream.Record) ([][]byte, error) {
 	texts, ok := jsonl.Values(r.Body)
 	if !ok {
 		return nil, notJSONError(r, "value")
@@ -40,8 +40,8 @@ func ParseValues(r *stream.Record) ([][]byte, error) {
 	return texts, nil
 }
 
-// ParseObjects is like ParseValues, but requires every value to be an object.
-func ParseObjects(r *stream.Record) ([][]byte, error) {
+// parseObjects is like parseValues, but requires every value to be an object.
+func parseObjects(r *stream.Record) ([][]byte, error) {
 	texts, ok := jsonl.Values(r.Body)
 	if !ok || slices.ContainsFunc(texts, func(text []byte) bool { return text[0] != '{' }) {
 		return nil, notJSONError(r, "object")
@@ -56,13 +56,13 @@ func notJSONError(r *stream.Record, expected string) error {
 
 // parseMergeInput parses one input of a merge role, and returns the members of all JSON objects in it. If two objects
 // have different values for the same member, they are evidently separate documents in one record, and that is an error.
-func parseMergeInput(r *stream.Record) (Object, error) {
-	var o Object
+func parseMergeInput(r *stream.Record) (jsonObject, error) {
+	var o jsonObject
 	if o.TryAddMembers(r.Body) {
 		return o, nil
 	}
-	o = Object{}
-	texts, err := ParseObjects(r)
+	o = jsonObject{}
+	texts, err := parseObjects(r)
 	if err == nil && len(texts) == 0 {
 		err = notJSONError(r, "object")
 	}
@@ -72,7 +72,7 @@ func parseMergeInput(r *stream.Record) (Object, error) {
 		for i, m := range earlierMembers {
 			if canonicalJSON(m.value) != canonicalJSON(o.members[i].value) {
 				return o, fmt.Errorf("role %s gave %d documents as one record, with several values of %s: use merge: array, or %s",
-					r.From, len(texts), m.rawName, SplitDocumentsHint)
+					r.From, len(texts), m.rawName, splitDocumentsHint)
 			}
 		}
 	}
@@ -80,17 +80,17 @@ func parseMergeInput(r *stream.Record) (Object, error) {
 }
 
 // AddMembers adds the members of text, which must be a valid JSON object.
-func (o *Object) AddMembers(text []byte) { o.scan(text, func([]byte) bool { return true }) }
+func (o *jsonObject) AddMembers(text []byte) { o.scan(text, func([]byte) bool { return true }) }
 
 // TryAddMembers adds the members of text if it is exactly one JSON object, without surrounding white space. Otherwise
 // it returns false, and leaves o in an undefined state.
 //
 // With a separate pass for validation, a run with `output: merge` and batches takes 1.25 times the CPU time.
-func (o *Object) TryAddMembers(text []byte) bool { return o.scan(text, jsonl.Valid) }
+func (o *jsonObject) TryAddMembers(text []byte) bool { return o.scan(text, jsonl.Valid) }
 
 // scan adds the members of text, and reports whether text is exactly one valid JSON object. It checks simple values
 // itself, in the same pass. It passes arrays, nested objects and strings with escapes to isValid.
-func (o *Object) scan(text []byte, isValid func([]byte) bool) bool {
+func (o *jsonObject) scan(text []byte, isValid func([]byte) bool) bool {
 	if len(text) < 2 || text[0] != '{' {
 		return false
 	}
@@ -151,7 +151,7 @@ func (o *Object) scan(text []byte, isValid func([]byte) bool) bool {
 }
 
 // expectedName returns the raw name that the next member had before the last Reset, or "" if that is not known.
-func (o *Object) expectedName() string {
+func (o *jsonObject) expectedName() string {
 	if next := len(o.members); next < o.knownNames {
 		return o.members[:next+1][next].rawName
 	}
@@ -170,7 +170,7 @@ func decodeName(rawName string) string {
 const initialMemberCapacity = 12
 
 // IndexOf returns the index of the member with the given key, or -1.
-func (o *Object) IndexOf(key string) int {
+func (o *jsonObject) IndexOf(key string) int {
 	if o.index == nil {
 		for i := range o.members {
 			if o.members[i].key == key {
@@ -184,7 +184,7 @@ func (o *Object) IndexOf(key string) int {
 }
 
 // put adds a member, or replaces the one with the same key, and returns its index.
-func (o *Object) put(m jsonMember) int {
+func (o *jsonObject) put(m jsonMember) int {
 	if i := o.IndexOf(m.key); i >= 0 {
 		o.members[i] = m
 		return i
@@ -203,15 +203,15 @@ func (o *Object) put(m jsonMember) int {
 }
 
 // CopyFrom replaces the contents of o with a copy of other.
-func (o *Object) CopyFrom(other *Object) {
-	*o = Object{members: append(o.members[:0], other.members...), index: maps.Clone(other.index)}
+func (o *jsonObject) CopyFrom(other *jsonObject) {
+	*o = jsonObject{members: append(o.members[:0], other.members...), index: maps.Clone(other.index)}
 }
 
 // Encode returns the object as one line of JSON.
-func (o *Object) Encode() []byte { return o.AppendEncoded(make([]byte, 0, o.encodedSize())) }
+func (o *jsonObject) Encode() []byte { return o.AppendEncoded(make([]byte, 0, o.encodedSize())) }
 
 // encodedSize returns the length of the members and their punctuation.
-func (o *Object) encodedSize() int {
+func (o *jsonObject) encodedSize() int {
 	size := 1
 	for i := range o.members {
 		size += len(o.members[i].rawName) + len(o.members[i].value) + 2
@@ -220,7 +220,7 @@ func (o *Object) encodedSize() int {
 }
 
 // AppendEncoded is like Encode, but uses the buffer out, which must be empty.
-func (o *Object) AppendEncoded(out []byte) []byte {
+func (o *jsonObject) AppendEncoded(out []byte) []byte {
 	out = append(out, '{')
 	for i := range o.members {
 		if i > 0 {
@@ -231,22 +231,22 @@ func (o *Object) AppendEncoded(out []byte) []byte {
 	return jsonl.ToSingleLine(append(out, '}'))
 }
 
-// SplitDocumentsHint tells the user how to turn the documents of one record into separate records.
-const SplitDocumentsHint = "put a step {jq: .} before the fork, which makes a record of each"
+// splitDocumentsHint tells the user how to turn the documents of one record into separate records.
+const splitDocumentsHint = "put a step {jq: .} before the fork, which makes a record of each"
 
 // Reset empties the object, and keeps its buffer.
-func (o *Object) Reset() {
-	*o = Object{members: o.members[:0], knownNames: min(len(o.members), maxLinearSearchMembers)}
+func (o *jsonObject) Reset() {
+	*o = jsonObject{members: o.members[:0], knownNames: min(len(o.members), maxLinearSearchMembers)}
 }
 
 // SetField adds or replaces a member, whose value is JSON text.
-func (o *Object) SetField(name string, value []byte) {
+func (o *jsonObject) SetField(name string, value []byte) {
 	rawName, _ := json.Marshal(name) // encoding a string cannot fail
 	o.put(jsonMember{name, string(rawName), string(value)})
 }
 
 // AppendValue appends the JSON text of a field's value, which is null if there is no such field.
-func (o *Object) AppendValue(dst []byte, key string) []byte {
+func (o *jsonObject) AppendValue(dst []byte, key string) []byte {
 	if i := o.IndexOf(key); i >= 0 {
 		return append(dst, o.members[i].value...)
 	}

@@ -29,7 +29,7 @@ func addObjectSeeds(f *testing.F) {
 func FuzzObject(f *testing.F) {
 	addObjectSeeds(f)
 	f.Fuzz(func(t *testing.T, text []byte) {
-		var o Object
+		var o jsonObject
 		var want map[string]json.RawMessage
 		valid := bytes.HasPrefix(text, []byte("{")) && bytes.HasSuffix(text, []byte("}")) && utf8.Valid(text) && json.Unmarshal(text, &want) == nil
 		if got := o.TryAddMembers(text); got != valid {
@@ -62,7 +62,7 @@ func FuzzReusedObject(f *testing.F) {
 		}
 	}
 	f.Fuzz(func(t *testing.T, earlier, text []byte) {
-		var reused, fresh Object
+		var reused, fresh jsonObject
 		reused.TryAddMembers(earlier)
 		reused.Reset()
 		got, want := reused.TryAddMembers(text), fresh.TryAddMembers(text)

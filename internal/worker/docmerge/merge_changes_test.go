@@ -34,7 +34,7 @@ func (n *fakeNoter) NoteRoom() (int, bool) {
 	if n.doc == nil {
 		return 0, false
 	}
-	return MaxAnnotationBytes - len(slices.Concat(n.doc.annotations...)), true
+	return annotationBytesMax - len(slices.Concat(n.doc.annotations...)), true
 }
 
 func (n *fakeNoter) EmitNoted(_ context.Context, o stream.Out, note []byte) error {
@@ -98,7 +98,7 @@ func forkAndMerge(body string, outer *forkedDocument, conflict bool, branches ..
 		}
 		n.parts, parts = append(n.parts, d), append(parts, stream.Record{From: string(rune('a' + i)), Out: stream.Out{Body: []byte(d.body)}})
 	}
-	out, note, err := Combine(Config{Object: true, Conflict: conflict}, parts, n)
+	out, note, err := combineParts(combiner{Object: true, Conflict: conflict}, parts, n)
 	return string(out.Body), note, err
 }
 
@@ -243,7 +243,7 @@ func TestMergeAgainstAModel(t *testing.T) {
 func TestMergeAfterReplacingPrograms(t *testing.T) {
 	sets := func(name, value string) branchStep {
 		return func(d *forkedDocument) error {
-			var o Object
+			var o jsonObject
 			o.AddMembers([]byte(d.body))
 			o.SetField(name, []byte(value))
 			return replacingRole(string(o.Encode()))(d)

@@ -47,7 +47,7 @@ func TestMergeCostGrowsLinearly(t *testing.T) {
 		"lines of a merge": func(n int) func() {
 			parts := []stream.Record{workertest.Record(lines(n)), workertest.Record(lines(n))}
 			return func() {
-				_, _, err := Combine(Config{Object: true, Lines: true}, parts, nil)
+				_, _, err := combineParts(combiner{Object: true, Lines: true}, parts, nil)
 				must(err)
 			}
 		},

@@ -14,14 +14,14 @@ import (
 func NewMergeHandler(cfg workerconfig.MergeConfig) stream.Handler {
 	// stream.Each calls the function for each record of a batch. WithTombstoneBypass implements cfg.Tombstones.
 	return stream.Each(callee.WithTombstoneBypass(cfg.Tombstones, func(ctx context.Context, r stream.Record, e stream.Emitter) error {
-		if HasNoResult(Config(cfg), r.Parts) {
+		if hasNoResult(combiner(cfg), r.Parts) {
 			return nil
 		}
 		// An annotation is metadata that a role in a branch attaches to its output, to tell the merge which fields it has
 		// changed. Package stream calls it a note. Through stream.Annotator, the merge reads the annotations of its parts. If its
 		// fork lies within a branch of another fork, it also annotates its own output for the enclosing merge.
 		annotator, _ := e.(stream.Annotator)
-		out, annotation, err := Combine(Config(cfg), r.Parts, annotator)
+		out, annotation, err := combineParts(combiner(cfg), r.Parts, annotator)
 		switch {
 		case err != nil:
 			return stream.Poison(err)

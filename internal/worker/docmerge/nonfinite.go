@@ -46,7 +46,7 @@ func splitNonFiniteObjects(body []byte) (texts [][]byte, ok bool) {
 
 // Normalize returns a document as a merge would emit it without any change.
 func Normalize(document []byte) []byte {
-	var fields Object
+	var fields jsonObject
 	fields.AddMembers(nonFiniteToNull(jsonl.Trim(document)))
 	return fields.Encode()
 }

@@ -13,7 +13,7 @@ import (
 
 // RestoreNumbers gives each number that has come back equal as a double its digits from original, at any depth. o must start
 // with the fields of original. Two integers are the exception: programs keep those exact, so a difference is a change.
-func (o *Object) RestoreNumbers(original *Object) {
+func (o *jsonObject) RestoreNumbers(original *jsonObject) {
 	for i := range original.members {
 		if before, after := original.members[i].value, &o.members[i].value; before != *after && mayHaveNumbers(before) {
 			*after = string(appendRestored(nil, []byte(before), []byte(*after), maxCanonicalDepth))

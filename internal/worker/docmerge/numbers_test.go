@@ -8,13 +8,13 @@ import (
 
 // mergeBothWays merges a response as for a single line and as for a block, and fails if the two differ.
 func mergeBothWays(t *testing.T, document, response string) string {
-	var original, merged, result Object
+	var original, merged, result jsonObject
 	original.AddMembers([]byte(document))
 	result.AddMembers([]byte(response))
 	merged.CopyFrom(&original)
 	merged.AddMembers([]byte(response))
 	merged.RestoreNumbers(&original)
-	var block Block
+	var block documentTexts
 	block.Add(&original, []byte(document))
 	if inBlock := block.AppendMerged(nil, 0, &result); string(inBlock) != string(merged.Encode()) {
 		t.Fatalf("%s with %s gives %s in a block, but %s alone", document, response, inBlock, merged.Encode())
@@ -53,7 +53,7 @@ func FuzzMergeOfNumbers(f *testing.F) {
 	f.Fuzz(func(t *testing.T, document, response string) {
 		var got, want map[string]any
 		for _, text := range []string{document, response} {
-			if !new(Object).TryAddMembers([]byte(text)) || json.Unmarshal([]byte(text), &want) != nil {
+			if !new(jsonObject).TryAddMembers([]byte(text)) || json.Unmarshal([]byte(text), &want) != nil {
 				return
 			}
 		}

@@ -29,7 +29,7 @@ func decodeValue(text string) (value any) {
 // base, so they have the indexes from baseFields on. The hash baseBodyHash identifies the base, and is 0 if that is
 // unknown.
 type mergeBranch struct {
-	Object
+	jsonObject
 	changeSet      // the changes since the last role that left no annotation
 	role           string
 	hasFullHistory bool   // changeSet covers the entire path from the fork's document
@@ -63,7 +63,7 @@ func newObjectMerge(parts []stream.Record, annotator stream.Annotator) (*objectM
 		if err != nil {
 			return nil, err
 		}
-		om.branches[i] = mergeBranch{Object: o, role: parts[i].From}
+		om.branches[i] = mergeBranch{jsonObject: o, role: parts[i].From}
 		if annotator != nil {
 			// followsFork means that the fork sent its document directly to the role that made the first annotation or, if
 			// there is none, directly to the merge.
@@ -130,8 +130,8 @@ func valuesDiffer(values []fieldValue) bool {
 // merge returns the object with the changes of all branches. leadingFields come first, and the other fields follow in
 // order of first appearance. If two branches changed a field to different values, the later one wins, or the merge
 // fails if failOnConflict is set.
-func (om *objectMerge) merge(leadingFields []jsonMember, failOnConflict bool) (Object, error) {
-	var merged Object
+func (om *objectMerge) merge(leadingFields []jsonMember, failOnConflict bool) (jsonObject, error) {
+	var merged jsonObject
 	for _, m := range leadingFields {
 		merged.put(m)
 	}
@@ -217,7 +217,7 @@ func (om *objectMerge) firstFullHistoryBranch() *mergeBranch {
 
 // mergeNested is like merge, for a fork that lies within a branch of another fork. It also returns the changes since
 // the inner fork, which the outer merge needs.
-func (om *objectMerge) mergeNested(failOnConflict bool) (Object, changeSet, error) {
+func (om *objectMerge) mergeNested(failOnConflict bool) (jsonObject, changeSet, error) {
 	b := om.firstFullHistoryBranch()
 	if b == nil {
 		merged, err := om.merge(nil, failOnConflict)

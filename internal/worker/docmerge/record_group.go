@@ -27,7 +27,7 @@ type Group struct {
 	// docs has the document of each record, into which the program's responses are merged if the role asks for that. It is
 	// parallel to records, or empty if docConfig is nil.
 	docs  []groupDocument
-	texts Block // parallel to docs, or empty without Document.Merge
+	texts documentTexts // parallel to docs, or empty without Document.Merge
 }
 
 // groupResult receives the outputs and the error of one record in a group.

@@ -21,7 +21,7 @@ type groupDocument struct {
 
 // appendScratch is pooled, because the readers of several processes may merge the documents of one group.
 type appendScratch struct {
-	response Object
+	response jsonObject
 	output   []byte
 }
 
@@ -31,7 +31,7 @@ var appendScratchPool = sync.Pool{New: func() any { return new(appendScratch) }}
 func (g *Group) addDocument(doc *documentMerger, r *stream.Record, em stream.Emitter) {
 	d := g.splitter
 	annotator, _ := em.(stream.Annotator)
-	_, feedsMerge := AnnotationCapacity(annotator)
+	_, feedsMerge := annotationCapacity(annotator)
 	if d.Merge {
 		g.texts.Add(&doc.fields, doc.text)
 	}

@@ -58,7 +58,7 @@ func (d *Splitter) request(ctx context.Context, doc *documentMerger, scratch []b
 	}
 	fields := &doc.fields
 	if doc.mayBeNonFinite { // doc.fields has null instead.
-		fields = new(Object)
+		fields = new(jsonObject)
 		fields.AddMembers(doc.text)
 	}
 	if isSingleField {

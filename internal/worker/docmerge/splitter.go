@@ -100,9 +100,9 @@ func (d *Splitter) Wrap(handle callee.Func) callee.Func {
 		// from each branch. The emitter shows whether this role is in such a branch: only there does it accept annotations
 		// (stream.Annotator), the metadata that tells the merge role what a branch has changed.
 		annotator, _ := em.(stream.Annotator)
-		if _, feedsMerge := AnnotationCapacity(annotator); feedsMerge && len(docs) > 1 {
+		if _, feedsMerge := annotationCapacity(annotator); feedsMerge && len(docs) > 1 {
 			return stream.Poison(fmt.Errorf("role %s emitted %d documents as one record, which the merge would combine into one: %s",
-				r.From, len(docs), SplitDocumentsHint))
+				r.From, len(docs), splitDocumentsHint))
 		}
 		combined := &multiDocumentEmitter{Emitter: em}
 		for _, doc := range docs {
@@ -152,7 +152,7 @@ func (d *Splitter) CanMerge(o stream.Out) bool {
 // that object, and forwards the result.
 type documentMerger struct {
 	text           []byte
-	fields         Object
+	fields         jsonObject
 	mayBeNonFinite bool // text may have NaN or Infinity where fields has null
 
 	// The fields from here to awaitsResponse are set by emitterForResponses.
@@ -164,8 +164,8 @@ type documentMerger struct {
 	input               stream.Out // the output if there is no response: the document on one line
 	awaitsResponse      bool       // Document.Merge is set, and nothing has been emitted yet
 
-	merged     Object // the document merged with the latest response
-	mergedText []byte // merged, encoded as one line
+	merged     jsonObject // the document merged with the latest response
+	mergedText []byte     // merged, encoded as one line
 }
 
 // documentPool reuses documentMergers, because allocating their buffers would cost more than the rest of their
@@ -185,7 +185,7 @@ func appendDocuments(docs []*documentMerger, r *stream.Record, d *Splitter) ([]*
 	if doc.text = r.Body; doc.fields.TryAddMembers(r.Body) {
 		docs = append(docs, doc)
 	} else {
-		texts, err := ParseObjects(r)
+		texts, err := parseObjects(r)
 		var isNonFinite bool
 		if err != nil && d.acceptsNonFinite {
 			texts, isNonFinite = splitNonFiniteObjects(r.Body)
@@ -343,14 +343,14 @@ func (doc *documentMerger) Emit(ctx context.Context, o stream.Out) error {
 // must be objects otherwise.
 func parseResponses(output *stream.Record, responseField string) ([][]byte, error) {
 	if responseField != "" {
-		return ParseValues(output)
+		return parseValues(output)
 	}
-	return ParseObjects(output)
+	return parseObjects(output)
 }
 
 // emitAnnotated emits the resulting document. Between a fork and its merge role, it attaches an annotation: a few bytes
 // of record metadata that tell the merge role which fields have changed.
-func (doc *documentMerger) emitAnnotated(ctx context.Context, o stream.Out, fields *Object) error {
+func (doc *documentMerger) emitAnnotated(ctx context.Context, o stream.Out, fields *jsonObject) error {
 	doc.awaitsResponse = false
 	if doc.protectsFields {
 		if err := checkNoOverwrite(&doc.fields, fields); err != nil {
@@ -358,11 +358,11 @@ func (doc *documentMerger) emitAnnotated(ctx context.Context, o stream.Out, fiel
 		}
 	}
 	annotator, _ := doc.Emitter.(stream.Annotator)
-	capacity, feedsMerge := AnnotationCapacity(annotator)
+	capacity, feedsMerge := annotationCapacity(annotator)
 	if !feedsMerge {
 		return doc.Emitter.Emit(ctx, o)
 	}
-	return annotator.EmitNoted(ctx, o, AnnotateChanges(&doc.fields, fields, doc.original, o.Body, capacity))
+	return annotator.EmitNoted(ctx, o, annotateChanges(&doc.fields, fields, doc.original, o.Body, capacity))
 }
 
 // EmitBatch forwards the program's stderr lines. These follow its responses, so the document is finished first.
@@ -384,8 +384,8 @@ func (doc *documentMerger) finish(ctx context.Context) error {
 // checkNoOverwrite returns an error if the merge of a response has changed a field of its document. Users choose the fields that
 // their own program prints, but a service may add any, such as the id of a completion. Other responses will do the same, so the
 // error stops the role.
-func checkNoOverwrite(before, after *Object) error {
-	name, found := FirstChangedField(before, after)
+func checkNoOverwrite(before, after *jsonObject) error {
+	name, found := firstChangedField(before, after)
 	if !found {
 		return nil
 	}

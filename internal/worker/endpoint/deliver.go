@@ -12,7 +12,6 @@ import (
 	"weir/internal/base/fieldpath"
 	"weir/internal/failure/breaker"
 	"weir/internal/record/document"
-	"weir/internal/worker/post"
 	"weir/stream"
 )
 
@@ -44,11 +43,11 @@ var newline = []byte{'\n'}
 //
 // If the block must be retried, the results of its finished parts are cached, so that they are not posted again.
 func (c *Client) Deliver(ctx context.Context, r *stream.Record, onResponse func(response []byte) error) error {
-	return c.DeliverTyped(ctx, r, func(response []byte, _ string) error { return onResponse(response) })
+	return c.deliverTyped(ctx, r, func(response []byte, _ string) error { return onResponse(response) })
 }
 
-// DeliverTyped is like Deliver, and also passes the Content-Type of each response.
-func (c *Client) DeliverTyped(ctx context.Context, r *stream.Record, onResponse func(response []byte, contentType string) error) error {
+// deliverTyped is like Deliver, and also passes the Content-Type of each response.
+func (c *Client) deliverTyped(ctx context.Context, r *stream.Record, onResponse func(response []byte, contentType string) error) error {
 	d := deliveryAttempt{Client: c, record: r, onResponse: onResponse, isLastAttempt: r.Attempt >= c.cfg.Attempts}
 	if c.NeedsNoRequest(r) {
 		return nil
@@ -84,9 +83,9 @@ func isOneRequest(r *stream.Record) bool {
 	return r.IsIndivisible() || !bytes.Contains(r.Body, newline)
 }
 
-// DeliverBatch posts a record that the caller has assembled from the given number of lines, and returns the response
+// deliverBatch posts a record that the caller has assembled from the given number of lines, and returns the response
 // body. The caller bisects a failed batch itself, unless IsOutage says that this would be useless.
-func (c *Client) DeliverBatch(ctx context.Context, r *stream.Record, lines int) ([]byte, error) {
+func (c *Client) deliverBatch(ctx context.Context, r *stream.Record, lines int) ([]byte, error) {
 	d := deliveryAttempt{Client: c, record: r}
 	response, err := d.post(ctx, r.Body, "")
 	class, _ := breaker.Classify(err)
@@ -102,7 +101,7 @@ type outageError string
 
 func (e outageError) Error() string { return string(e) }
 
-// IsOutage reports whether an error of DeliverBatch is more likely the endpoint's fault than that of any line.
+// IsOutage reports whether an error of deliverBatch is more likely the endpoint's fault than that of any line.
 func IsOutage(err error) bool {
 	_, ok := errors.AsType[outageError](err)
 	return ok
@@ -255,7 +254,7 @@ func (d *deliveryAttempt) postParts(ctx context.Context) error {
 	if d.url.HasFields() {
 		return d.postEachLine(ctx)
 	}
-	var rejected post.Refused
+	var rejected rejectedLines
 	// Sift calls the function for a range of lines, at first for all of them. It bisects each range that is rejected, and
 	// collects the bad lines in rejected. Its arguments 0 and nil mean that the lines start the block and are untried.
 	err := rejected.Sift(d.lines, 0, nil, func(lo, hi int) error {
@@ -271,7 +270,7 @@ func (d *deliveryAttempt) postParts(ctx context.Context) error {
 // postEachLine sends one request per line. A line that must be retried does not keep later lines from being posted,
 // unless the endpoint is ordered or the error affects all requests.
 func (d *deliveryAttempt) postEachLine(ctx context.Context) error {
-	var rejected post.Refused
+	var rejected rejectedLines
 	var retryErr error
 	for i := range d.lines {
 		if fieldpath.IsBlank(d.lines[i]) {

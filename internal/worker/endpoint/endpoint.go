@@ -33,7 +33,6 @@ import (
 	"weir/internal/expr/urltemplate"
 	"weir/internal/failure/breaker"
 	"weir/internal/failure/health"
-	"weir/internal/worker/post"
 	"weir/stream"
 )
 
@@ -108,7 +107,7 @@ func New(cfg Config) (*Client, error) {
 // would keep using it forever.
 func NewTransport(timeout time.Duration) *http.Transport {
 	t := http.DefaultTransport.(*http.Transport).Clone()
-	t.MaxResponseHeaderBytes = post.HeaderBytesMax
+	t.MaxResponseHeaderBytes = maxHeaderBytes
 	t.HTTP2 = &http.HTTP2Config{SendPingTimeout: min(timeout/2, maxPingTimeout), PingTimeout: min(timeout, maxPingTimeout)}
 	return t
 }
@@ -282,7 +281,7 @@ func (c *Client) newHTTPRequest(ctx context.Context, q *Request, progress *reque
 		req.SetBasicAuth(u.Username(), password)
 	}
 	req.Header.Set("User-Agent", "weir")
-	post.SetHeaders(req.Header, q.Record.Header)
+	setHeaders(req.Header, q.Record.Header)
 	for _, header := range [...]map[string]string{c.cfg.Header, q.Header} {
 		for name, value := range header {
 			req.Header.Set(name, value)
@@ -311,7 +310,7 @@ func (c *Client) ClassifyResponse(q *Request, resp *http.Response) error {
 	case status >= 500 && status != http.StatusServiceUnavailable: // A gateway may have given up on a server that is still working.
 		c.conflicts.markUnsettled(q.idempotencyKey())
 	case status == http.StatusConflict && !slices.Contains(c.cfg.Dead, status) && !slices.Contains(c.cfg.Retry, status) && c.isOwnConflict(q):
-		delay := max(post.RetryAfter(resp, time.Now()), conflictRetryDelay)
+		delay := max(parseRetryAfter(resp, time.Now()), conflictRetryDelay)
 		// The wait is no outage.
 		return breaker.MarkDecided(stream.Defer(delay, errors.New(err.Error())), breaker.Decision{Action: breaker.Hold, Delay: delay})
 	}

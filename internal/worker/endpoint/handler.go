@@ -100,11 +100,11 @@ func (h *Handler) HandleOne(ctx context.Context, r stream.Record, em stream.Emit
 		}
 		r.Body = fieldpath.TrimLine(r.Body) // remove a byte order mark and a trailing CR
 	}
-	if h.Config.NonIdempotent && h.client.NeedsSeveralRequests(&r) {
+	if h.Config.NonIdempotent && h.client.needsSeveralRequests(&r) {
 		return stream.Poison(callee.ErrSeveralCalls)
 	}
 	var pending *stream.Out // the responses that are not emitted yet
-	err := h.client.DeliverTyped(ctx, &r, func(response []byte, contentType string) error {
+	err := h.client.deliverTyped(ctx, &r, func(response []byte, contentType string) error {
 		next := stream.Out{Body: slices.Clip(response), Key: r.Key, Header: r.Header}
 		if !r.IsFile() {
 			if len(response) == 0 {
@@ -221,7 +221,7 @@ func (h *Handler) roundTrip(ctx context.Context, req *Request) ([]byte, error) {
 		return nil, fmt.Errorf("the response was truncated after %d bytes", len(body))
 	case err != nil:
 		return nil, fmt.Errorf("read the response: %w", err)
-	case IsBlankJSON(resp, body):
+	case isBlankJSON(resp, body):
 		return nil, errors.New("the response claims to be JSON, but is blank")
 	}
 	return body, nil
@@ -247,7 +247,7 @@ func (h *Handler) RequestContentFunc() func(context.Context, []byte) []byte {
 		filter = keyFilter
 	}
 	return func(ctx context.Context, line []byte) []byte {
-		parts, sendsBody, err := h.client.RequestContent(line)
+		parts, sendsBody, err := h.client.requestContent(line)
 		if err != nil || sendsBody && filter == nil || jsonl.IsBlank(line) {
 			return line
 		}

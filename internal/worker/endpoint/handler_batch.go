@@ -24,7 +24,7 @@ func (h *Handler) SendBatch(ctx, callerCtx context.Context, _ int, lines []strea
 	countCalls()
 	guard, _ := breaker.GuardOf[stream.Record](callerCtx)
 	ctx = breaker.WithPauseRelay(breaker.WithGuard(ctx, guard), breaker.PauseRelayOf(callerCtx))
-	response, err := h.client.DeliverBatch(ctx, h.joinRequest(lines), len(lines))
+	response, err := h.client.deliverBatch(ctx, h.joinRequest(lines), len(lines))
 	text := bytes.TrimSuffix(response, newline)
 	if n := bytes.Count(text, newline) + 1; len(response) > 0 && n != len(lines) {
 		h.Role.HadCountMismatch.Store(true)

@@ -7,14 +7,14 @@ import (
 	"weir/stream"
 )
 
-// NeedsSeveralRequests reports whether a record has several lines, each of which fills in the URL's fields.
-func (c *Client) NeedsSeveralRequests(r *stream.Record) bool {
+// needsSeveralRequests reports whether a record has several lines, each of which fills in the URL's fields.
+func (c *Client) needsSeveralRequests(r *stream.Record) bool {
 	return c.url.HasFields() && !r.IsIndivisible() && bytes.Contains(jsonl.Trim(r.Body), newline)
 }
 
-// RequestContent describes what the request for a line contains of it: the values of the URL's fields, and whether the
+// requestContent describes what the request for a line contains of it: the values of the URL's fields, and whether the
 // method sends a body.
-func (c *Client) RequestContent(line []byte) (urlFields [][]byte, sendsBody bool, err error) {
+func (c *Client) requestContent(line []byte) (urlFields [][]byte, sendsBody bool, err error) {
 	urlFields, err = c.url.FieldValues(line)
 	return urlFields, c.hasBody(), err
 }

@@ -94,10 +94,10 @@ func newDecoder(body *bufio.Reader, encoding string) (io.ReadCloser, error) {
 	return nil, fmt.Errorf("weir cannot decode the Content-Encoding %.40q: name only gzip, deflate or zstd in the header Accept-Encoding", encoding)
 }
 
-// IsBlankJSON reports whether a successful response claims to be JSON, but its body is blank. Some services send the
+// isBlankJSON reports whether a successful response claims to be JSON, but its body is blank. Some services send the
 // status and blank lines to keep the connection open, and then give up. An empty body is regular after HEAD, and with a
 // status such as 202 or 204.
-func IsBlankJSON(resp *http.Response, body []byte) bool {
+func isBlankJSON(resp *http.Response, body []byte) bool {
 	if !jsonl.IsBlank(body) || len(body) == 0 && (resp.StatusCode != http.StatusOK || resp.Request.Method == http.MethodHead) {
 		return false
 	}

@@ -76,7 +76,7 @@ func TestIsBlankJSON(t *testing.T) {
 		{"HEAD", 200, "application/json", "", false},
 	} {
 		resp := &http.Response{StatusCode: c.status, Header: http.Header{"Content-Type": {c.contentType}}, Request: &http.Request{Method: c.method}}
-		if got := IsBlankJSON(resp, []byte(c.body)); got != c.want {
+		if got := isBlankJSON(resp, []byte(c.body)); got != c.want {
 			t.Errorf("%+v: got %v", c, got)
 		}
 	}

@@ -10,7 +10,6 @@ import (
 
 	"weir/internal/expr/urltemplate"
 	"weir/internal/failure/breaker"
-	"weir/internal/worker/post"
 	"weir/stream"
 )
 
@@ -38,18 +37,18 @@ type StatusPolicy struct {
 // Classify returns nil for a 2xx response. Otherwise it returns an error, with secrets redacted, that has the breaker.Class
 // of the status and the response's Retry-After. A Bad status is a stream.Poison, and an Unavailable one a stream.Retry.
 func (p StatusPolicy) Classify(resp *http.Response, body []byte) error {
-	status, pause := resp.StatusCode, post.RetryAfter(resp, time.Now())
+	status, pause := resp.StatusCode, parseRetryAfter(resp, time.Now())
 	if status/100 == 2 {
 		return nil
 	}
 	text := p.Secrets.Redact(string(body[:min(len(body), maxErrorBodyBytes)]))
-	text = text[:min(len(text), post.AnswerShown)] // Keep only as many bytes as an error message shows.
+	text = text[:min(len(text), maxExcerptBytes)] // Keep only as many bytes as an error message shows.
 	redacted := &http.Response{StatusCode: status, Status: p.Secrets.Redact(resp.Status), Header: resp.Header}
 	plain := redacted.Status
 	if words := strings.Fields(strings.ToValidUTF8(text, "?")); len(words) > 0 {
 		plain += ": " + strings.Join(words, " ")
 	}
-	outcome := post.Outcome(redacted, []byte(text), time.Now()) // Outcome adds a hint for a status such as 401.
+	outcome := classifyStatus(redacted, []byte(text), time.Now()) // Outcome adds a hint for a status such as 401.
 	_, asksForRetry := stream.RetryAfter(outcome)
 	mayBeCarriedOut := (status == http.StatusFound || status == http.StatusSeeOther) && !onlyReads(resp.Request.Method)
 	var err error
@@ -66,7 +65,7 @@ func (p StatusPolicy) Classify(resp *http.Response, body []byte) error {
 		err = fmt.Errorf("%s (%w)", plain, breaker.ErrUncertain)
 	case status/100 == 3:
 		return fmt.Errorf("%s: %s", redacted.Status, p.Secrets.Redact(describeRedirect(resp)))
-	case asksForRetry && !post.IsRefusal(status), pause > 0, slices.Contains(outageStatuses, status):
+	case asksForRetry && !rejectsEveryRequest(status), pause > 0, slices.Contains(outageStatuses, status):
 		err = stream.Retry(pause, errors.New(outcome.Error()))
 	default:
 		err = errors.New(outcome.Error())

@@ -11,13 +11,14 @@ import (
 
 	"weir/internal/worker/pool"
 	"weir/internal/worker/proc"
+	"weir/internal/worker/workerconfig"
 	"weir/stream"
 )
 
 // These constants limit how many unanswered records a process may have.
 const (
 	// WindowRecords applies unless the role sets a capacity.
-	WindowRecords = 64
+	WindowRecords = workerconfig.WindowRecords
 	// maxSequentialWindow replaces WindowRecords for a synchronous function, which only gets what it will soon complete.
 	maxSequentialWindow = 512
 )

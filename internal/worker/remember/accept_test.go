@@ -61,7 +61,7 @@ func TestIndentedCachedResponseIsOneLine(t *testing.T) {
 	h := runCachingHandler(t, handler, err, cache.Open)
 	handleAndSummarize(t, h, r)
 	for key := range maps.Keys(cache.Responses) {
-		cache.Responses[key] = EncodeResponse([]stream.Out{{Body: []byte("[\n  1\n]")}}, &r)
+		cache.Responses[key] = encodeResponse([]stream.Out{{Body: []byte("[\n  1\n]")}}, &r)
 	}
 	if got := handleAndSummarize(t, h, r); got != `"[1]"` {
 		t.Errorf("got %s", got)

@@ -18,13 +18,13 @@ import (
 	"weir/stream"
 )
 
-// VisibleFields specifies whether a program or an endpoint receives a record's headers and the record's own key, besides
+// visibleFields specifies whether a program or an endpoint receives a record's headers and the record's own key, besides
 // its body. Only what it receives can affect the response, so only that goes into the cache key.
-type VisibleFields struct{ Headers, Key bool }
+type visibleFields struct{ Headers, Key bool }
 
 // CacheKey hashes everything in a record that may affect its response. Input is untrusted, so the hash must be
 // collision-resistant.
-func (v VisibleFields) CacheKey(r *stream.Record) responsecache.Key {
+func (v visibleFields) CacheKey(r *stream.Record) responsecache.Key {
 	var onStack [1 << 10]byte // enough for most lines
 	content := v.appendContent(slices.Grow(onStack[:0], len(r.Body)+16), &r.Out)
 	for i := range r.Parts { // the inputs of a merge role, each with the role that produced it
@@ -36,7 +36,7 @@ func (v VisibleFields) CacheKey(r *stream.Record) responsecache.Key {
 
 // appendContent appends what the program or endpoint sees of a record. A stream.Out holds a record's body, key and
 // headers, for inputs as well as outputs.
-func (v VisibleFields) appendContent(b []byte, o *stream.Out) []byte {
+func (v visibleFields) appendContent(b []byte, o *stream.Out) []byte {
 	b = varint.AppendBytes(b, o.Body)
 	if v.Key {
 		b = varint.AppendBytes(b, o.Key)
@@ -80,8 +80,8 @@ const (
 
 var errBadCachedResponse = &stream.ConfigError{Err: errors.New("a stored response is damaged, or of a later release: drop the role's responses with --forget")}
 
-// EncodeResponse encodes the outputs that were produced for r.
-func EncodeResponse(outs []stream.Out, r *stream.Record) []byte {
+// encodeResponse encodes the outputs that were produced for r.
+func encodeResponse(outs []stream.Out, r *stream.Record) []byte {
 	b := []byte{}
 	for _, o := range outs {
 		start := len(b)
@@ -116,9 +116,9 @@ func diffHeaders(before, after map[string]string) (removed, set map[string]strin
 	return removed, set
 }
 
-// DecodeResponse returns the outputs of a cached response, which inherit their key and headers from r. They share
+// decodeResponse returns the outputs of a cached response, which inherit their key and headers from r. They share
 // memory with stored and with r.
-func DecodeResponse(stored []byte, r *stream.Record) (outs []stream.Out, err error) {
+func decodeResponse(stored []byte, r *stream.Record) (outs []stream.Out, err error) {
 	in := varint.Reader{Rest: stored}
 	for len(in.Rest) > 0 {
 		flags := in.Uvarint()

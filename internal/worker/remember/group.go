@@ -100,7 +100,7 @@ func (h *Handler) recordCallTime(took time.Duration) {
 
 // canJoinGroup reports whether r is a single line that needs no special treatment.
 func (h *Handler) canJoinGroup(r *stream.Record) bool {
-	return r.Attempt == 1 && r.KeySlot == 0 && r.Parts == nil && !r.IsFile() && !EntersAsReplay(r) &&
+	return r.Attempt == 1 && r.KeySlot == 0 && r.Parts == nil && !r.IsFile() && !entersAsReplay(r) &&
 		!bytes.Contains(r.Body, newline) && !brokermsg.IsTombstone(r.Body, r.Header)
 }
 

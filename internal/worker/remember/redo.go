@@ -21,7 +21,7 @@ type pendingRedo struct {
 }
 
 // loadRedo returns the redo of the run, or nil if it has none. Concurrent first calls may each ask the store.
-func (h *Handler) loadRedo(ctx context.Context, v *Version) (*pendingRedo, error) {
+func (h *Handler) loadRedo(ctx context.Context, v *roleVersion) (*pendingRedo, error) {
 	redo := h.redo.Load()
 	if cache, supportsRedo := v.Cache.(responsecache.Redoer); redo == nil && supportsRedo {
 		stored, err := cache.PendingRedo(ctx)

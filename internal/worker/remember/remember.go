@@ -56,20 +56,20 @@ type Handler struct {
 	call            callee.Func        // sends one line to inner
 	document        *docmerge.Splitter // the settings of a role that treats records as JSON documents; may be nil
 	tombstones      bool               // Kafka tombstones (messages without a value) are emitted unchanged
-	cacheKeyFields  VisibleFields      // which parts of a record go into the cache key
+	cacheKeyFields  visibleFields      // which parts of a record go into the cache key
 	projectDir      string             // cache keys have the paths of input files relative to this directory
 	splitsDocuments bool               // the program takes lines, even those of a document
 	batched         bool               // the role sends lines to its program or endpoint in batches
 	callsFrames     bool               // the role is a function, or a program in mode frame
 	coalescer       *lineCoalescer     // groups waiting lines into one write to the program; nil if each is sent alone
-	versions        *VersionTracker    // tracks edits of the role's files, each of which starts a new version; nil if nothing is cached
+	versions        *versionTracker    // tracks edits of the role's files, each of which starts a new version; nil if nothing is cached
 
 	// responses checks new and cached responses against the key accept. inner does not, so a rejection fails only its own
 	// line, also in a shared task. May be nil.
 	responses    *callee.Checker
 	tagsOutputs  bool         // see tagWithCacheEntry
 	flattensJSON bool         // an endpoint's cached responses may be indented, if release 0.5.0 stored them
-	replayed     ReplayedKeys // the lines that a replay of dead letters has requested again
+	replayed     replayedKeys // the lines that a replay of dead letters has requested again
 
 	redo atomic.Pointer[pendingRedo] // nil until the store was asked for it
 
@@ -112,7 +112,7 @@ func ForProgram(p *callee.Role, cfg workerconfig.Config, docs *docmerge.Splitter
 	}
 	h.batched, h.callsFrames = cfg.Batch != nil, cfg.Frame
 	// In mode line the program receives no headers, and only in mode frame does it receive the record's key.
-	h.cacheKeyFields = VisibleFields{Headers: !cfg.Line, Key: cfg.Frame}
+	h.cacheKeyFields = visibleFields{Headers: !cfg.Line, Key: cfg.Frame}
 	if h.versions != nil {
 		h.allowsGroups = h.coalescer != nil || cfg.Frame && !h.batched && !cfg.Remember.Rated
 		h.setsCapacity, h.slotsLock = cfg.Capacity > 0, make(chan struct{}, 1)
@@ -128,7 +128,7 @@ func (h *Handler) usePool(target *longrun.Handler, cfg workerconfig.Config) {
 		h.inner, h.call = batcher, batcher.HandleOne
 	}
 	if h.versions != nil {
-		h.versions.Pool = &ProcessVersions{Responded: &h.Pool.RespondedProcesses, MarkOutdated: h.Pool.MarkOutdated}
+		h.versions.Pool = &processVersions{Responded: &h.Pool.RespondedProcesses, MarkOutdated: h.Pool.MarkOutdated}
 		h.versions.Imports = h.Imports
 	}
 }
@@ -137,7 +137,7 @@ func (h *Handler) usePool(target *longrun.Handler, cfg workerconfig.Config) {
 func ForEndpoint(target *endpoint.Handler) *Handler {
 	h := newCachingHandler(target.Role, *target.Config.Remember, target.Splitter, slog.New(slog.DiscardHandler))
 	h.tombstones, h.flattensJSON, h.batched = target.Config.Tombstones, true, target.Config.Batch != nil
-	h.cacheKeyFields = VisibleFields{Headers: !h.batched}
+	h.cacheKeyFields = visibleFields{Headers: !h.batched}
 	if h.batched {
 		batcher := batch.ForEndpoint(target, nil, false)
 		h.inner, h.call = batcher, batcher.HandleOne
@@ -151,7 +151,7 @@ func newCachingHandler(p *callee.Role, cfg workerconfig.Remember, d *docmerge.Sp
 	h := &Handler{Role: p, document: d, callSlots: make(chan struct{}, max(cfg.Calls, 1)), largeBlockLock: make(chan struct{}, 1)}
 	h.responses, p.Checker = p.Checker, nil
 	if cfg.Decide != nil {
-		h.versions = &VersionTracker{Fingerprint: cfg.Decide, RunFingerprint: cfg.Decide, MaxAge: cfg.MaxAge, Log: log}
+		h.versions = &versionTracker{Fingerprint: cfg.Decide, RunFingerprint: cfg.Decide, MaxAge: cfg.MaxAge, Log: log}
 		if cfg.DecideInRun != nil {
 			h.versions.RunFingerprint = cfg.DecideInRun
 		}
@@ -222,12 +222,12 @@ func (h *Handler) Handle(ctx context.Context, b *stream.Batch) error {
 type lineRequest struct {
 	callee.Buffer
 	record      stream.Record
-	blockLine   []byte    // the line from which record.Body was built, in a block or during a redo
-	keyRequest  []byte    // replaces record.Body in the cache key; nil without Handler.keyDocument
-	calledAt    time.Time // when the line began to wait for its call; zero after a cache hit
-	number      int       // line number within its block, starting at 1
-	version     *Version  // the role version whose cache was searched; nil if nothing is cached
-	releaseSlot func()    // releases the line's call slot; nil if it took none
+	blockLine   []byte       // the line from which record.Body was built, in a block or during a redo
+	keyRequest  []byte       // replaces record.Body in the cache key; nil without Handler.keyDocument
+	calledAt    time.Time    // when the line began to wait for its call; zero after a cache hit
+	number      int          // line number within its block, starting at 1
+	version     *roleVersion // the role version whose cache was searched; nil if nothing is cached
+	releaseSlot func()       // releases the line's call slot; nil if it took none
 
 	key            responsecache.Key      // set together with version
 	isEntireRecord bool                   // the record has no other line or document
@@ -349,7 +349,7 @@ func (h *Handler) callAndStore(ctx context.Context, l *lineRequest, rejected []b
 	if response == nil {
 		return l.Err
 	}
-	if EntersAsReplay(&l.record) {
+	if entersAsReplay(&l.record) {
 		h.replayed.Add(&l.record, l.key)
 	}
 	startedAt := time.Now()
@@ -370,7 +370,7 @@ func (h *Handler) callAndStore(ctx context.Context, l *lineRequest, rejected []b
 // releases the line's key and returns nil. It sets l.err if the response is unusable.
 func (h *Handler) responseToStore(ctx context.Context, l *lineRequest, mayStore func() bool) []byte {
 	if succeeded := h.checkAndReportCall(ctx, l); succeeded && !l.record.Calls.IsUncacheable() && mayStore() {
-		response := EncodeResponse(l.Outs, &l.record)
+		response := encodeResponse(l.Outs, &l.record)
 		if len(response) <= responsecache.MaxResponseBytes {
 			return response
 		}
@@ -381,7 +381,7 @@ func (h *Handler) responseToStore(ctx context.Context, l *lineRequest, mayStore 
 }
 
 // mayStore reports whether the responses of calls that have just returned belong to their lines, and to version v.
-func (h *Handler) mayStore(ctx context.Context, v *Version) bool {
+func (h *Handler) mayStore(ctx context.Context, v *roleVersion) bool {
 	mayBeShifted := h.Pool != nil && errors.Is(h.Pool.Failure(), line.ErrSurplus)
 	return !mayBeShifted && h.versions.IsStillCurrent(ctx, v)
 }
@@ -414,7 +414,7 @@ func (h *Handler) lookUp(ctx context.Context, l *lineRequest) (hit bool, rejecte
 
 // decodeInto sets the outputs of a line to a cached response.
 func (h *Handler) decodeInto(l *lineRequest, stored []byte) (err error) {
-	l.Outs, err = DecodeResponse(stored, &l.record)
+	l.Outs, err = decodeResponse(stored, &l.record)
 	if h.flattensJSON && !l.record.IsFile() {
 		for i := range l.Outs {
 			l.Outs[i].Body = endpoint.FlattenJSON(l.Outs[i].Body, true) // true: the request was one line

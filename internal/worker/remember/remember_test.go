@@ -339,7 +339,7 @@ func TestAProgramThatWritesItsOwnFileIsStopped(t *testing.T) {
 	settings, open, _ := rememberByScript(filepath.Join(dir, "calls"))
 	handler, err := newProgramHandler(workerconfig.Config{Sh: `echo >>calls`, Dir: dir, Remember: settings})
 	h := runCachingHandler(t, handler, err, open)
-	for range MaxUnusedVersions + 1 {
+	for range maxUnusedVersions + 1 {
 		err = h.HandleOne(t.Context(), workertest.Record("a"), new(workertest.Emitter))
 	}
 	if stream.ExitCode(err) != 78 || !strings.Contains(err.Error(), "calls changes with each call") {
@@ -352,20 +352,20 @@ func TestCacheKeys(t *testing.T) {
 		return &stream.Record{Out: stream.Out{Body: []byte("a"), Key: []byte(key), Header: map[string]string{name: value}}}
 	}
 	plain := workertest.Record("a")
-	each, frame := VisibleFields{Headers: true}, VisibleFields{Headers: true, Key: true}
+	each, frame := visibleFields{Headers: true}, visibleFields{Headers: true, Key: true}
 	if got := fmt.Sprintf("%x", each.CacheKey(&plain)); got != "16b7de529da4f96b7610c3a1a2b6fe66" {
 		t.Errorf("the key is %s: another one than in the last release loses all answers", got)
 	}
 	for _, c := range []struct {
-		sees VisibleFields
+		sees visibleFields
 		r    *stream.Record
 		same bool
 	}{
 		{each, with("k", "weir-job", "7"), true},
 		{each, with("", "mtime", "now"), true},
 		{each, with("", "path", "a.txt"), false},
-		{VisibleFields{}, with("k", "path", "a.txt"), true},
-		{VisibleFields{}, with("", stream.HeaderRecord, stream.RecordFile), false},
+		{visibleFields{}, with("k", "path", "a.txt"), true},
+		{visibleFields{}, with("", stream.HeaderRecord, stream.RecordFile), false},
 		{frame, with("k", "weir-job", "7"), false},
 		{frame, &stream.Record{Out: plain.Out, Parts: []stream.Record{plain}}, false},
 	} {
@@ -378,7 +378,7 @@ func TestCacheKeys(t *testing.T) {
 func TestCachedResponseTakesHeadersOfNewRecord(t *testing.T) {
 	first := &stream.Record{Out: stream.Out{Key: []byte("k1"), Header: map[string]string{"weir-job": "1", "gone": "x"}}}
 	next := &stream.Record{Out: stream.Out{Key: []byte("k2"), Header: map[string]string{"weir-job": "2", "gone": "x"}}}
-	stored := EncodeResponse([]stream.Out{
+	stored := encodeResponse([]stream.Out{
 		{Body: []byte("a"), Key: first.Key, Header: first.Header},
 		{Body: []byte("b"), Key: []byte("own"), Header: map[string]string{"weir-job": "1", "new": "y"}, Port: "p"},
 	}, first)
@@ -389,7 +389,7 @@ func TestCachedResponseTakesHeadersOfNewRecord(t *testing.T) {
 		{Body: []byte("a"), Key: next.Key, Header: next.Header},
 		{Body: []byte("b"), Key: []byte("own"), Header: map[string]string{"weir-job": "2", "new": "y"}, Port: "p"},
 	}
-	if got, err := DecodeResponse(stored, next); err != nil || !reflect.DeepEqual(got, want) {
+	if got, err := decodeResponse(stored, next); err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("got %q, %v; want %q", got, err, want)
 	}
 }
@@ -398,11 +398,11 @@ func FuzzDecodeAnswer(f *testing.F) {
 	f.Add([]byte("\x00\x01a\a\x01b\x01p\x03own\x01\x04gone\x00\x01\x03new\x01y"))
 	r := &stream.Record{Out: stream.Out{Key: []byte("k"), Header: map[string]string{"gone": "x"}}}
 	f.Fuzz(func(t *testing.T, stored []byte) {
-		outs, err := DecodeResponse(stored, r)
+		outs, err := decodeResponse(stored, r)
 		if err != nil {
 			return
 		}
-		again, err := DecodeResponse(EncodeResponse(outs, r), r)
+		again, err := decodeResponse(encodeResponse(outs, r), r)
 		if err != nil || fmt.Sprintf("%q", again) != fmt.Sprintf("%q", outs) {
 			t.Errorf("got %q, %v; want %q", again, err, outs)
 		}

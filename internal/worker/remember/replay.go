@@ -28,7 +28,7 @@ const (
 // mustCallForReplay reports whether a replay needs a new response in place of the cached one in l.outs. In a record of
 // several lines or documents, most cached responses belong to those that have not failed, and remain in use.
 func (h *Handler) mustCallForReplay(l *lineRequest) bool {
-	return EntersAsReplay(&l.record) && (l.isEntireRecord || h.causesDeadLetter(l.Outs)) && !h.replayed.Contains(&l.record, l.key)
+	return entersAsReplay(&l.record) && (l.isEntireRecord || h.causesDeadLetter(l.Outs)) && !h.replayed.Contains(&l.record, l.key)
 }
 
 // tagWithCacheEntry adds the header that names l's cache entry to its outputs. r gets the header too, because output:

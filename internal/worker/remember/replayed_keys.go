@@ -8,18 +8,18 @@ import (
 	"weir/stream"
 )
 
-// maxReplayedKeys limits ReplayedKeys, which is cleared when it is full. A key that is lost costs one more call.
+// maxReplayedKeys limits replayedKeys, which is cleared when it is full. A key that is lost costs one more call.
 const maxReplayedKeys = 1 << 16
 
-// EntersAsReplay reports whether r is a dead letter that is being replayed into this role. Its descendants have the
+// entersAsReplay reports whether r is a dead letter that is being replayed into this role. Its descendants have the
 // same header, but come from a role.
-func EntersAsReplay(r *stream.Record) bool {
+func entersAsReplay(r *stream.Record) bool {
 	return r.From == "" && r.Header[brokermsg.HeaderDeadLetterID] != ""
 }
 
-// ReplayedKeys is the set of cache keys that have had their call in a replay, so that equal dead letters share one. The
+// replayedKeys is the set of cache keys that have had their call in a replay, so that equal dead letters share one. The
 // zero value is ready to use, and safe for concurrent use.
-type ReplayedKeys struct {
+type replayedKeys struct {
 	mu   sync.Mutex
 	keys map[replayedKey]bool // protected by mu
 }
@@ -29,7 +29,8 @@ type replayedKey struct {
 	key        responsecache.Key
 }
 
-func (s *ReplayedKeys) Add(r *stream.Record, key responsecache.Key) {
+// Add records that the replay of r has made a call for key.
+func (s *replayedKeys) Add(r *stream.Record, key responsecache.Key) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.keys == nil || len(s.keys) == maxReplayedKeys {
@@ -38,7 +39,8 @@ func (s *ReplayedKeys) Add(r *stream.Record, key responsecache.Key) {
 	s.keys[replayedKey{r.ID.Gen, key}] = true
 }
 
-func (s *ReplayedKeys) Contains(r *stream.Record, key responsecache.Key) bool {
+// Contains reports whether the replay of r has made a call for key.
+func (s *replayedKeys) Contains(r *stream.Record, key responsecache.Key) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.keys[replayedKey{r.ID.Gen, key}]

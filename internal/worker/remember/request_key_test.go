@@ -44,7 +44,7 @@ func TestEqualRequestsShareOneCall(t *testing.T) {
 
 func TestResponseUnderLineKeyStaysValid(t *testing.T) {
 	cache, r := workertest.NewCache(), workertest.Record(`{"user":1}`)
-	cache.Responses[VisibleFields{Headers: true}.CacheKey(&r)] = EncodeResponse([]stream.Out{{Body: []byte("old")}}, &r)
+	cache.Responses[visibleFields{Headers: true}.CacheKey(&r)] = encodeResponse([]stream.Out{{Body: []byte("old")}}, &r)
 	h := newCountingEndpoint(t, workerconfig.HTTPConfig{URL: "/{json:user}", Method: "GET"}, cache)
 	handleAndSummarize(t, h, r)
 	if calls := h.Calls(); calls.Made != 0 || calls.Remembered != 1 || len(cache.KeyLocks) > 0 {
@@ -54,7 +54,7 @@ func TestResponseUnderLineKeyStaysValid(t *testing.T) {
 
 func TestRequestKeyIgnoresProjectDir(t *testing.T) {
 	keyOf := func(dir, name string) [16]byte {
-		h := Handler{cacheKeyFields: VisibleFields{Headers: true}, projectDir: dir}
+		h := Handler{cacheKeyFields: visibleFields{Headers: true}, projectDir: dir}
 		return h.requestKey(t.Context(), &lineRequest{record: stream.Record{Out: stream.Out{Header: map[string]string{headerPath: dir + name}}}})
 	}
 	if key := keyOf("/old", "/a"); key != keyOf("/new", "/a") || key == keyOf("/old", "/b") {

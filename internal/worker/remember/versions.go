@@ -22,15 +22,15 @@ const (
 	// cacheLivenessPeriod is how long a reply from the cache counts as proof that it is reachable. A role with 1,000
 	// calls per second gets replies more often than that, and never needs a test lookup.
 	cacheLivenessPeriod = 10 * time.Millisecond
-	// MaxUnusedVersions is how many times in a row a role's files may change before a single response has been cached for
+	// maxUnusedVersions is how many times in a row a role's files may change before a single response has been cached for
 	// them. No person edits that often, so the program itself must be writing them.
-	MaxUnusedVersions = 8
+	maxUnusedVersions = 8
 )
 
 var errNoCache = errors.New("it has remember, which needs a node with --data-dir")
 
-// Version is the state of a role's files, such as its script, between two edits.
-type Version struct {
+// roleVersion is the state of a role's files, such as its script, between two edits.
+type roleVersion struct {
 	// Decider is the fingerprint of the files. Its Digest is their hash, and its Changed returns a file that was edited since.
 	responsecache.Decider
 	Cache       responsecache.Memory      // the cached responses that these files produced
@@ -38,12 +38,12 @@ type Version struct {
 }
 
 // RecordReply records that the cache has just replied.
-func (v *Version) RecordReply() { v.lastReplyAt.Store(new(time.Now())) }
+func (v *roleVersion) RecordReply() { v.lastReplyAt.Store(new(time.Now())) }
 
 // AwaitCache blocks until the cache has replied within cacheLivenessPeriod. It precedes an expensive call of the program
 // or endpoint, for which a line may have queued a long time. If the cache became unreachable meanwhile, the response
 // could not be stored, and the call would be paid for twice.
-func (v *Version) AwaitCache(ctx context.Context) error {
+func (v *roleVersion) AwaitCache(ctx context.Context) error {
 	if time.Since(*v.lastReplyAt.Load()) < cacheLivenessPeriod {
 		return nil
 	}
@@ -59,32 +59,32 @@ func (v *Version) AwaitCache(ctx context.Context) error {
 	return nil
 }
 
-// VersionTracker follows the edits of a role's files, so that a response is never cached under the fingerprint of files
+// versionTracker follows the edits of a role's files, so that a response is never cached under the fingerprint of files
 // that did not produce it.
 //
 // A process reads its files when it starts. In `mode: each`, an edit therefore takes effect with the next call. For a
 // long-running program, it takes effect once a new process has responded, and all older processes are then replaced.
 // The methods are safe for concurrent use.
-type VersionTracker struct {
+type versionTracker struct {
 	Fingerprint func() responsecache.Decider // computes the fingerprint of the files
 	// RunFingerprint replaces Fingerprint while Imports, which may be nil, is reporting.
 	RunFingerprint func() responsecache.Decider
 	Imports        *longrun.ImportTracker
 	MaxAge         time.Duration // age at which a cached response expires; 0 means never
 	Log            *slog.Logger
-	Pool           *ProcessVersions // nil if every call reads the files again
+	Pool           *processVersions // nil if every call reads the files again
 
 	mu               sync.Mutex // protects the fields below; held while files are read, since calls must wait for that
 	openCache        responsecache.Opener
-	newestVersion    *Version  // nil until the first line
-	checkedAt        time.Time // when the last check of the files started
-	respondedAtCheck uint64    // how many of the pool's processes had responded at that check
-	unusedVersions   int       // consecutive versions under which nothing was stored
-	changedFile      string    // the file whose change started the newest version
+	newestVersion    *roleVersion // nil until the first line
+	checkedAt        time.Time    // when the last check of the files started
+	respondedAtCheck uint64       // how many of the pool's processes had responded at that check
+	unusedVersions   int          // consecutive versions under which nothing was stored
+	changedFile      string       // the file whose change started the newest version
 }
 
 // Reset prepares the tracker for a start of the role, with the function that opens its cache.
-func (t *VersionTracker) Reset(openCache responsecache.Opener) {
+func (t *versionTracker) Reset(openCache responsecache.Opener) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.openCache = openCache
@@ -93,7 +93,7 @@ func (t *VersionTracker) Reset(openCache responsecache.Opener) {
 }
 
 // Current returns the version to use for the next line.
-func (t *VersionTracker) Current(ctx context.Context) (*Version, error) {
+func (t *versionTracker) Current(ctx context.Context) (*roleVersion, error) {
 	for {
 		v, err := t.currentByFiles()
 		if err != nil || !t.Imports.IsReporting() {
@@ -110,7 +110,7 @@ func (t *VersionTracker) Current(ctx context.Context) (*Version, error) {
 }
 
 // survives reports whether v is still the newest version. If conflict names a module, it starts a new one instead.
-func (t *VersionTracker) survives(v *Version, conflict string) bool {
+func (t *versionTracker) survives(v *roleVersion, conflict string) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if v == t.newestVersion && conflict != "" {
@@ -119,13 +119,13 @@ func (t *VersionTracker) survives(v *Version, conflict string) bool {
 	return v == t.newestVersion
 }
 
-func (t *VersionTracker) currentByFiles() (*Version, error) {
+func (t *versionTracker) currentByFiles() (*roleVersion, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	switch {
 	case t.openCache == nil:
 		return nil, &stream.ConfigError{Err: errNoCache}
-	case t.unusedVersions >= MaxUnusedVersions:
+	case t.unusedVersions >= maxUnusedVersions:
 		return nil, &stream.ConfigError{Err: fmt.Errorf("its file %s changes with each call, so no response can be stored: "+
 			"if the program writes that file, leave its name out of the role", t.changedFile)}
 	case t.newestVersion == nil || t.newestVersion.Cache == nil:
@@ -141,7 +141,7 @@ func (t *VersionTracker) currentByFiles() (*Version, error) {
 
 // IsStillCurrent reports whether a call that has just returned was served by the files of version v. If so, the data
 // directory lists every module that the call has imported.
-func (t *VersionTracker) IsStillCurrent(ctx context.Context, v *Version) bool {
+func (t *versionTracker) IsStillCurrent(ctx context.Context, v *roleVersion) bool {
 	endedAt := time.Now()
 	if conflict, err := t.Imports.Sync(ctx); err != nil || conflict != "" && !t.survives(v, conflict) {
 		return false
@@ -160,7 +160,7 @@ func (t *VersionTracker) IsStillCurrent(ctx context.Context, v *Version) bool {
 
 // checkFilesLocked starts a new version if the files have changed. It skips the check if there was one after asOf or,
 // for a long-running program, if no new process has responded since the last one.
-func (t *VersionTracker) checkFilesLocked(asOf time.Time) {
+func (t *versionTracker) checkFilesLocked(asOf time.Time) {
 	if t.Pool != nil {
 		processes := t.Pool.Responded.Load()
 		if processes == t.respondedAtCheck {
@@ -176,7 +176,7 @@ func (t *VersionTracker) checkFilesLocked(asOf time.Time) {
 	}
 }
 
-func (t *VersionTracker) handleEditLocked(file string) {
+func (t *versionTracker) handleEditLocked(file string) {
 	t.Log.Warn("a file of the role has changed, so its stored responses no longer apply", "file", file)
 	t.unusedVersions++
 	t.changedFile = file
@@ -184,7 +184,7 @@ func (t *VersionTracker) handleEditLocked(file string) {
 }
 
 // newVersionLocked fingerprints the files, opens the matching cache, and marks all running processes as outdated.
-func (t *VersionTracker) newVersionLocked(isEdit bool) {
+func (t *versionTracker) newVersionLocked(isEdit bool) {
 	t.checkedAt = time.Now()
 	var fingerprint responsecache.Decider
 	listsModules := t.Imports.IsReporting()
@@ -193,7 +193,7 @@ func (t *VersionTracker) newVersionLocked(isEdit bool) {
 	} else {
 		fingerprint = t.Fingerprint()
 	}
-	t.newestVersion = &Version{Decider: fingerprint, Cache: t.openCache(fingerprint, t.MaxAge)}
+	t.newestVersion = &roleVersion{Decider: fingerprint, Cache: t.openCache(fingerprint, t.MaxAge)}
 	if t.Pool != nil && (isEdit || !listsModules) { // The list vouches for a process that was started only to make it.
 		t.Pool.MarkOutdated()
 	}
@@ -201,7 +201,7 @@ func (t *VersionTracker) newVersionLocked(isEdit bool) {
 
 // beginListedVersion returns the fingerprint for a function whose modules are listed. Its Digest is random after an edit,
 // because a fingerprint does not cover modules, and may thus have the responses of other code.
-func (t *VersionTracker) beginListedVersion(isEdit bool) responsecache.Decider {
+func (t *versionTracker) beginListedVersion(isEdit bool) responsecache.Decider {
 	fingerprint := t.RunFingerprint()
 	ofFiles, namespace := fingerprint.Digest, [16]byte{}
 	if isEdit {
@@ -212,14 +212,14 @@ func (t *VersionTracker) beginListedVersion(isEdit bool) responsecache.Decider {
 	return fingerprint
 }
 
-// ProcessVersions connects a VersionTracker to the processes of a long-running program.
-type ProcessVersions struct {
+// processVersions connects a versionTracker to the processes of a long-running program.
+type processVersions struct {
 	Responded    *atomic.Uint64 // counts the processes that have responded
 	MarkOutdated func()         // makes the pool replace all running processes
 }
 
 // Newest returns the latest version without checking the files, or nil before the first line.
-func (t *VersionTracker) Newest() *Version {
+func (t *versionTracker) Newest() *roleVersion {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.newestVersion

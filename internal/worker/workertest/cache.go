@@ -21,6 +21,7 @@ type Cache struct {
 	KeyLocks  map[responsecache.Key]chan struct{}
 }
 
+// RecallGroup implements responsecache.GroupMemory.
 func (m *Cache) RecallGroup(_ context.Context, keys []responsecache.Key) ([]responsecache.Lookup, error) {
 	m.GroupLookups.Add(1)
 	m.Mu.Lock()
@@ -36,6 +37,7 @@ func (m *Cache) RecallGroup(_ context.Context, keys []responsecache.Key) ([]resp
 	return lookups, nil
 }
 
+// StoreGroup implements responsecache.GroupMemory.
 func (m *Cache) StoreGroup(ctx context.Context, keys []responsecache.Key, responses [][]byte) error {
 	m.GroupStores.Add(1)
 	for i, key := range keys {
@@ -44,10 +46,12 @@ func (m *Cache) StoreGroup(ctx context.Context, keys []responsecache.Key, respon
 	return nil
 }
 
+// Recall implements responsecache.Memory.
 func (m *Cache) Recall(ctx context.Context, key responsecache.Key) ([]byte, bool, error) {
 	return m.RecallOther(ctx, key, nil)
 }
 
+// RecallOther implements responsecache.Replacer.
 func (m *Cache) RecallOther(ctx context.Context, key responsecache.Key, rejected []byte) ([]byte, bool, error) {
 	for {
 		m.Mu.Lock()
@@ -67,6 +71,7 @@ func (m *Cache) RecallOther(ctx context.Context, key responsecache.Key, rejected
 	}
 }
 
+// Store implements responsecache.Memory.
 func (m *Cache) Store(_ context.Context, key responsecache.Key, text []byte) ([]byte, error) {
 	if m.BeforeStore != nil {
 		m.BeforeStore()
@@ -78,6 +83,7 @@ func (m *Cache) Store(_ context.Context, key responsecache.Key, text []byte) ([]
 	return text, nil
 }
 
+// Release implements responsecache.Memory.
 func (m *Cache) Release(key responsecache.Key) {
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
@@ -85,8 +91,10 @@ func (m *Cache) Release(key responsecache.Key) {
 	delete(m.KeyLocks, key)
 }
 
+// Open is a responsecache.Opener that returns m for every version.
 func (m *Cache) Open(responsecache.Decider, time.Duration) responsecache.Memory { return m }
 
+// NewCache returns an empty cache.
 func NewCache() *Cache {
 	return &Cache{Responses: make(map[responsecache.Key][]byte), KeyLocks: make(map[responsecache.Key]chan struct{})}
 }

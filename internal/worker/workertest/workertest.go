@@ -35,6 +35,7 @@ type Emitter struct {
 	Outs []stream.Out
 }
 
+// Emit records a copy of o.
 func (f *Emitter) Emit(_ context.Context, o stream.Out) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -43,6 +44,7 @@ func (f *Emitter) Emit(_ context.Context, o stream.Out) error {
 	return nil
 }
 
+// EmitBatch records outs, unless their port has no edge.
 func (f *Emitter) EmitBatch(ctx context.Context, outs []stream.Out) error {
 	if outs[0].Port == "err" && !f.HasErrEdge || outs[0].Port == "dead" && f.NoDeadLetterStore {
 		return fmt.Errorf("no: %w", stream.ErrNoEdge)
@@ -55,6 +57,7 @@ func (f *Emitter) EmitBatch(ctx context.Context, outs []stream.Out) error {
 	return nil
 }
 
+// Offer is Emit.
 func (f *Emitter) Offer(o stream.Out) error { return f.Emit(context.Background(), o) }
 
 // Results is a pool.Results that records the outputs and the nack of each record.
@@ -64,8 +67,10 @@ type Results struct {
 	Nacks    map[int]error
 }
 
+// To returns the emitter of record i.
 func (f *Results) To(i int) stream.Emitter { return &f.Emitters[i] }
 
+// Nack records the error of record i.
 func (f *Results) Nack(i int, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -100,6 +105,7 @@ func (f *Results) Outcomes() string {
 	return string(letters)
 }
 
+// NewResults returns the results for n records.
 func NewResults(n int) *Results {
 	return &Results{Emitters: make([]Emitter, n), Nacks: make(map[int]error)}
 }
@@ -121,10 +127,12 @@ func NewRole(t *testing.T, cfg workerconfig.Config) (*callee.Role, context.Conte
 	return p, ctx
 }
 
+// Record returns a record in its first attempt.
 func Record(body string) stream.Record {
 	return stream.Record{Attempt: 1, Out: stream.Out{Body: []byte(body)}}
 }
 
+// Records returns a Record for each body.
 func Records(bodies ...string) []stream.Record {
 	rs := make([]stream.Record, len(bodies))
 	for i, b := range bodies {
@@ -140,6 +148,7 @@ func FileRecord(name, body string) stream.Record {
 	return r
 }
 
+// KeyedRecord returns one record that has arrived over a keyed edge.
 func KeyedRecord(body string, keySlot int) []stream.Record {
 	records := Records(body)
 	records[0].KeySlot = keySlot
@@ -158,6 +167,7 @@ func Format(f *Emitter) string {
 	return b.String()
 }
 
+// ErrText returns the text of err, or "" for nil.
 func ErrText(err error) string {
 	if err == nil {
 		return ""
@@ -165,6 +175,7 @@ func ErrText(err error) string {
 	return err.Error()
 }
 
+// Seq returns the numbers 1 to n.
 func Seq(n int) []string {
 	lines := make([]string, n)
 	for i := range lines {
@@ -254,6 +265,7 @@ type ExitWatcher struct {
 	r    *bufio.Reader
 }
 
+// NewExitWatcher creates the pipe.
 func NewExitWatcher(t *testing.T) *ExitWatcher {
 	t.Helper()
 	w := &ExitWatcher{Path: filepath.Join(t.TempDir(), "watch")}

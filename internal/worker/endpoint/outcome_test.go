@@ -1,4 +1,4 @@
-package post
+package endpoint
 
 import (
 	"net/http"
@@ -19,15 +19,15 @@ func TestOutcomeClassifiesStatusCodes(t *testing.T) {
 		if slices.Contains([]int{401, 402, 403, 404, 405, 407, 408, 410, 414, 415, 421, 423, 425, 426, 429, 431}, status) {
 			want = 75
 		}
-		err := Outcome(resp, nil, now)
+		err := classifyStatus(resp, nil, now)
 		if delay, _ := stream.RetryAfter(err); stream.ExitCode(err) != want || want == 75 && delay != 9*time.Second {
 			t.Errorf("%d: %v (%d), after %v; want %d", status, err, stream.ExitCode(err), delay, want)
 		}
 	}
-	if err := Outcome(&http.Response{StatusCode: 101}, nil, now); err == nil || stream.ExitCode(err) != 0 {
+	if err := classifyStatus(&http.Response{StatusCode: 101}, nil, now); err == nil || stream.ExitCode(err) != 0 {
 		t.Errorf("101: %v (%d), want an attempt", err, stream.ExitCode(err))
 	}
-	err := Outcome(&http.Response{StatusCode: 404, Status: "404 Not Found"}, []byte("<html>\n  why"), now)
+	err := classifyStatus(&http.Response{StatusCode: 404, Status: "404 Not Found"}, []byte("<html>\n  why"), now)
 	if delay, _ := stream.RetryAfter(err); delay != minEndpointRejectionDelay || err.Error() != "404 Not Found (check the url): <html> why" {
 		t.Errorf("%v, after %v", err, delay)
 	}
@@ -47,7 +47,7 @@ func TestRetryAfter(t *testing.T) {
 		{"Sun, 22 Nov 2026 07:00:00 GMT", "Sun, 22 Nov 2026 06:00:00 GMT", time.Hour},
 		{"Sun, 22 Nov 2026 09:00:00 GMT", "Sun, 22 Nov 2026 08:59:00 GMT", time.Minute},
 	} {
-		if got := RetryAfter(&http.Response{Header: http.Header{"Retry-After": {tc.text}, "Date": {tc.date}}}, now); got != tc.want {
+		if got := parseRetryAfter(&http.Response{Header: http.Header{"Retry-After": {tc.text}, "Date": {tc.date}}}, now); got != tc.want {
 			t.Errorf("%q at %q: %v, want %v", tc.text, tc.date, got, tc.want)
 		}
 	}
@@ -59,7 +59,7 @@ func FuzzRetryAfterInMilliseconds(f *testing.F) {
 		f.Add(text)
 	}
 	delayFor := func(text string) time.Duration {
-		return RetryAfter(&http.Response{Header: http.Header{"Retry-After": {"1"}, "Retry-After-Ms": {text}}}, time.Time{})
+		return parseRetryAfter(&http.Response{Header: http.Header{"Retry-After": {"1"}, "Retry-After-Ms": {text}}}, time.Time{})
 	}
 	if got := delayFor("250"); got != 250*time.Millisecond {
 		f.Errorf("250 ms gives %v", got)

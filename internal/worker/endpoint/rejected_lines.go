@@ -1,4 +1,4 @@
-package post
+package endpoint
 
 import (
 	"bytes"
@@ -15,10 +15,10 @@ import (
 // 4 KiB (see stream.Out).
 const maxLineNumbersBytes = 1 << 10
 
-// Refused is the set of rejected lines of a block. When a destination rejects a block because of a few bad lines, the
+// rejectedLines is the set of rejected lines of a block. When a destination rejects a block because of a few bad lines, the
 // method Sift finds those by bisection, so that all other lines are delivered and only the bad ones become a dead
 // letter. The zero value is empty.
-type Refused struct {
+type rejectedLines struct {
 	lines    [][]byte
 	ranges   [][2]int // first and last line number, from 1, of each run of consecutive rejected lines
 	firstErr error    // why the first line was rejected
@@ -32,7 +32,7 @@ type Refused struct {
 //
 // firstIndex is the zero-based index of lines[0] within its block. allLinesErr is the error if the caller has already
 // tried all the lines together, in which case Sift does not repeat that call. Otherwise it is nil.
-func (r *Refused) Sift(lines [][]byte, firstIndex int, allLinesErr error, deliver func(lo, hi int) error) error {
+func (r *rejectedLines) Sift(lines [][]byte, firstIndex int, allLinesErr error, deliver func(lo, hi int) error) error {
 	// The callback returns true if its range was rejected. Search then calls it for each half, unless the range is a
 	// single line.
 	return bisect.Search(0, len(lines), func(lo, hi int) (bool, error) {
@@ -50,7 +50,7 @@ func (r *Refused) Sift(lines [][]byte, firstIndex int, allLinesErr error, delive
 	})
 }
 
-func (r *Refused) add(line []byte, number int, cause error) {
+func (r *rejectedLines) add(line []byte, number int, cause error) {
 	r.firstErr = cmp.Or(r.firstErr, cause)
 	r.lines = append(r.lines, line)
 	if n := len(r.ranges); n > 0 && r.ranges[n-1][1] == number-1 {
@@ -61,7 +61,7 @@ func (r *Refused) add(line []byte, number int, cause error) {
 }
 
 // Err returns a stream.Poison that carries the rejected lines and their numbers, or nil if there are none.
-func (r *Refused) Err() error {
+func (r *rejectedLines) Err() error {
 	if len(r.lines) == 0 {
 		return nil
 	}

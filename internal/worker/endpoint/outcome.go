@@ -1,14 +1,10 @@
-// Package post classifies the response of an HTTP endpoint to a posted record: success, retry later, bad record, or
-// configuration error. HTTP worker roles and HTTP sinks share it, so that they interpret responses identically. The
-// package does no I/O. Programs that use weir do not need this package.
-package post
+package endpoint
 
 import (
 	"errors"
 	"fmt"
 	"math"
 	"net/http"
-	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -18,11 +14,11 @@ import (
 )
 
 const (
-	// HeaderBytesMax is the maximum size of a response's headers, in bytes.
-	HeaderBytesMax = 64 << 10
-	// AnswerShown is the length of a response excerpt: how many bytes of the body of a non-2xx response are included in
+	// maxHeaderBytes is the maximum size of a response's headers, in bytes.
+	maxHeaderBytes = 64 << 10
+	// maxExcerptBytes is the length of a response excerpt: how many bytes of the body of a non-2xx response are included in
 	// an error message.
-	AnswerShown = 200
+	maxExcerptBytes = 200
 	// minEndpointRejectionDelay is the shortest delay before a retry after a status in endpointRejectionHints. It is long,
 	// because a person has to fix the cause.
 	minEndpointRejectionDelay = 5 * time.Second
@@ -53,25 +49,15 @@ var endpointRejectionHints = map[int]string{
 	http.StatusNetworkAuthenticationRequired: "log in to the network first",
 }
 
-// Name returns the name by which error messages refer to an endpoint: its scheme and host. Any other part of a URL,
-// including its path, may be secret. For an unusable URL, Name returns a *stream.ConfigError.
-func Name(rawURL string) (string, error) {
-	u, err := url.Parse(rawURL)
-	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" { // Do not quote the URL, which may contain a password.
-		return "", &stream.ConfigError{Err: errors.New("http: the URL cannot be parsed: write it as https://HOST/PATH")}
-	}
-	return "post " + u.Scheme + "://" + u.Host, nil
-}
-
-// Outcome classifies a response by its status code. bodyPrefix is the start of its body, for the error message.
+// classifyStatus classifies a response by its status code. bodyPrefix is the start of its body, for the error message.
 //
 //   - 2xx returns nil.
 //   - A redirect is a *stream.ConfigError, because following it would lose the request's body.
 //   - 408, 423, 425, 429, 503 and 507 are a stream.Retry, with the delay from Retry-After if there is one.
-//   - A status for which IsRefusal is true is also a stream.Retry, with a delay of at least 5 s.
+//   - A status for which rejectsEveryRequest is true is also a stream.Retry, with a delay of at least 5 s.
 //   - Any other 4xx is a stream.Poison, which blames the record.
 //   - Everything else is a plain error, since either the endpoint or the record may be at fault.
-func Outcome(resp *http.Response, bodyPrefix []byte, now time.Time) error {
+func classifyStatus(resp *http.Response, bodyPrefix []byte, now time.Time) error {
 	err := errors.New(resp.Status)
 	hint, endpointRejected := endpointRejectionHints[resp.StatusCode]
 	if endpointRejected {
@@ -80,7 +66,7 @@ func Outcome(resp *http.Response, bodyPrefix []byte, now time.Time) error {
 	if text := strings.Join(strings.Fields(strings.ToValidUTF8(string(bodyPrefix), "?")), " "); text != "" {
 		err = fmt.Errorf("%w: %s", err, text)
 	}
-	delay := RetryAfter(resp, now)
+	delay := parseRetryAfter(resp, now)
 	switch status := resp.StatusCode; {
 	case status >= 200 && status < 300:
 		return nil
@@ -96,14 +82,14 @@ func Outcome(resp *http.Response, bodyPrefix []byte, now time.Time) error {
 	return err
 }
 
-// IsRefusal reports whether a status code means that the endpoint rejects the URL or the client, as 401 and 404 do,
+// rejectsEveryRequest reports whether a status code means that the endpoint rejects the URL or the client, as 401 and 404 do,
 // rather than a particular record. Some endpoints nevertheless use such a code to reject a single record.
-func IsRefusal(status int) bool { return endpointRejectionHints[status] != "" }
+func rejectsEveryRequest(status int) bool { return endpointRejectionHints[status] != "" }
 
-// RetryAfter returns the delay from a response's header retry-after-ms or Retry-After, or 0 if there is none. Retry-After
+// parseRetryAfter returns the delay from a response's header retry-after-ms or Retry-After, or 0 if there is none. Retry-After
 // holds seconds, which may have a fraction, or a date (RFC 9110, section 10.2.3). A date is by the endpoint's clock, so it
 // is compared with the response's Date header if there is one, and with now otherwise.
-func RetryAfter(resp *http.Response, now time.Time) time.Duration {
+func parseRetryAfter(resp *http.Response, now time.Time) time.Duration {
 	if delay, ok := parseDelay(resp.Header.Get("Retry-After-Ms"), time.Millisecond); ok {
 		return delay
 	}
@@ -130,9 +116,9 @@ func parseDelay(text string, unit time.Duration) (time.Duration, bool) {
 	return time.Duration(math.Round(n * float64(unit))), true
 }
 
-// SetHeaders copies the headers of a record to a request, each as Weir-Header-NAME. Values are percent-encoded like a
+// setHeaders copies the headers of a record to a request, each as Weir-Header-NAME. Values are percent-encoded like a
 // URL path, because HTTP headers cannot carry arbitrary bytes. Names that HTTP does not allow are skipped.
-func SetHeaders(dst http.Header, recordHeaders map[string]string) {
+func setHeaders(dst http.Header, recordHeaders map[string]string) {
 	for name, value := range recordHeaders {
 		if name == "" || strings.ContainsFunc(name, func(c rune) bool {
 			return (c < 'a' || c > 'z') && (c < 'A' || c > 'Z') && (c < '0' || c > '9') && !strings.ContainsRune("-_.", c)

@@ -1,4 +1,4 @@
-package post
+package endpoint
 
 import (
 	"bytes"
@@ -23,7 +23,7 @@ func TestSiftDeliversAllGoodLines(t *testing.T) {
 		func(int) bool { return true },
 	} {
 		delivered, tries := make([]int, n), 0
-		var rejected Refused
+		var rejected rejectedLines
 		err := rejected.Sift(lines, 0, nil, func(lo, hi int) error {
 			tries++
 			for i := lo; i < hi; i++ {
@@ -60,7 +60,7 @@ func TestSiftDeliversAllGoodLines(t *testing.T) {
 // If the destination becomes unavailable, Sift stops and returns that error.
 func TestSiftStopsOnTransientError(t *testing.T) {
 	errUnavailable, tries := errors.New("away"), 0
-	var rejected Refused
+	var rejected rejectedLines
 	err := rejected.Sift(make([][]byte, 10), 0, stream.Poison(errors.New("all")), func(int, int) error {
 		if tries++; tries == 3 {
 			return errUnavailable
