@@ -134,7 +134,7 @@ func (f *inode) undo(c *fileChange) {
 	f.data = f.data[:c.oldSize]
 }
 
-// Mount is the access of one node process to a Disk, and implements sink.Disk. End revokes it, so that the remaining
+// Mount is the access of one node process to a Disk, and implements diskio.Disk. End revokes it, so that the remaining
 // goroutines of a dead node cannot write.
 type Mount struct {
 	disk             *Disk
@@ -146,7 +146,7 @@ type Mount struct {
 	tornRaftLog *tornLog
 }
 
-// diskFile is an open file on a Disk. It implements sink.File.
+// diskFile is an open file on a Disk. It implements diskio.File.
 type diskFile struct {
 	mount *Mount
 	path  string

@@ -13,7 +13,7 @@ import (
 // is how long a write to a shard store may take before its node counts as unhealthy.
 const hungSyncThreshold = 10 * time.Second
 
-// System returns a sink.Disk that is backed by the operating system's real files.
+// System returns a diskio.Disk that is backed by the operating system's real files.
 //
 // A simulated node normally uses an in-memory Disk, which it accesses through a Mount, but some code needs real files.
 // Those cannot grow while the simulated disk is full. Their syncs only wait for its latency, and simulated power cuts
@@ -37,7 +37,7 @@ func (m *Mount) StateDisk() error {
 	return nil
 }
 
-// osDisk implements sink.Disk with real files. It consults the simulated disk only to learn whether that is full or slow.
+// osDisk implements diskio.Disk with real files. It consults the simulated disk only to learn whether that is full or slow.
 type osDisk struct{ mount *Mount }
 
 func (d osDisk) Open(path string) (diskio.File, error) {

@@ -54,7 +54,7 @@ func (s *ConcatSink) sinkFor(reducer [2]uint64) (stream.Sink, error) {
 	}
 	if s.sinks[reducer] == nil {
 		f := new(spillbuffer.File)
-		// An empty write creates the file. Do that here, where a failure can be retried. The sink that sink.Writer returns
+		// An empty write creates the file. Do that here, where a failure can be retried. The sink that write.Writer returns
 		// treats every write error as fatal.
 		if _, err := f.Write(nil); err != nil {
 			return nil, diskio.ClassifyDiskError(os.TempDir(), err) // The error is retryable if the disk is full, and otherwise fatal.

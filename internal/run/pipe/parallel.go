@@ -71,7 +71,7 @@ func NewParallelStep(cfg Config) cmdchain.Step {
 		splitCfg := text.Config{RecordMax: cfg.RecordMax, Workers: cfg.Procs, BlockMax: int(maxBlockBytes)}
 		if cfg.deployment != nil {
 			// On a cluster, Procs is not the number of workers, so the block size cannot be derived from it. A block size limiter
-			// (tap.Spread) instead makes blocks small enough that every worker gets some. text.RemainingBytes tells it how many bytes of input
+			// (text.BlockSizeLimiter) instead makes blocks small enough that every worker gets some. text.RemainingBytes tells it how many bytes of input
 			// remain.
 			splitCfg.Workers, splitCfg.Spread = 0, text.NewBlockSizeLimiter(text.RemainingBytes(in))
 		}
