@@ -73,7 +73,7 @@ func TestUnreadRecordsUseNoAttempt(t *testing.T) {
 		{workerconfig.Config{Frame: true, Sh: "exit 1"}, "rrr"},
 		// The third record may be left for the next process, which reads nothing.
 		{workerconfig.Config{Frame: true, Sh: "mkdir first && read x && read x; exit 1", Dir: t.TempDir()}, "ffr"},
-		{workerconfig.Config{Line: true, Sh: "exit 1", Batch: &workerconfig.Batch{3, time.Hour}}, "rrr"},
+		{workerconfig.Config{Line: true, Sh: "exit 1", Batch: &workerconfig.Batch{Lines: 3, Wait: time.Hour}}, "rrr"},
 	} {
 		tc.cfg.Procs = 1
 		_, handle := startPool(t, tc.cfg)
@@ -87,7 +87,7 @@ func TestUnreadRecordsUseNoAttempt(t *testing.T) {
 func TestBrokenProcessCostsNoAttempts(t *testing.T) {
 	tier.Slow(t)
 	t.Parallel()
-	single := &workerconfig.Batch{1, time.Hour}
+	single := &workerconfig.Batch{Lines: 1, Wait: time.Hour}
 	for name, tc := range map[string]struct {
 		cfg    workerconfig.Config
 		broken string

@@ -26,8 +26,8 @@ func TestGreetingIsLogged(t *testing.T) {
 		{"before an empty line", workerconfig.Config{Line: true, Sh: "echo hello; exec cat"}, ""},
 		{"late in a pipeline", workerconfig.Config{Line: true, Sh: "cat | { sleep 0.03; echo hello; exec cat; }"}, "a"},
 		{"frame", workerconfig.Config{Frame: true, Sh: "echo hello; exec " + echoFrames}, "a"},
-		{"batch", workerconfig.Config{Line: true, Batch: &workerconfig.Batch{2, time.Hour}, Sh: "echo hello; " + echoBatches}, "a"},
-		{"batch of frames", workerconfig.Config{Frame: true, Batch: &workerconfig.Batch{2, time.Hour}, Sh: "echo hello; exec " + echoFrames}, "a"},
+		{"batch", workerconfig.Config{Line: true, Batch: &workerconfig.Batch{Lines: 2, Wait: time.Hour}, Sh: "echo hello; " + echoBatches}, "a"},
+		{"batch of frames", workerconfig.Config{Frame: true, Batch: &workerconfig.Batch{Lines: 2, Wait: time.Hour}, Sh: "echo hello; exec " + echoFrames}, "a"},
 	} {
 		t.Run(tc.name, func(t *testing.T) { checkGreeting(t, tc.cfg, tc.first) })
 	}

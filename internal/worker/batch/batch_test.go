@@ -102,15 +102,15 @@ func TestBatchResultsForEachTarget(t *testing.T) {
 		size          workerconfig.Batch
 		records, want string
 	}{
-		{"records share one", "line frame http", workerconfig.Batch{3, time.Hour}, "a||c", `"a/3"|"/3"|"c/3"`},
-		{"a short one", "line frame http", workerconfig.Batch{3, time.Millisecond}, "a", `"a/1"`},
-		{"blocks", "line http", workerconfig.Batch{2, time.Hour}, "a\nb\nc|d", `"a/2\nb/2\nc/2"|"d/2"`},
-		{"blocks", "frame", workerconfig.Batch{2, time.Hour}, "a\nb\nc|d", `"a/2""b/2""c/2"|"d/2"`},
-		{"a bad record", "line frame http", workerconfig.Batch{2, time.Hour}, "bad|b", `poison|"b/1"`},
-		{"a bad line", "line http", workerconfig.Batch{4, time.Hour}, "a\nb\nc\nd\ne\nbad\ng\nh", `"a/4\nb/4\nc/4\nd/4\ne/1\ng/2\nh/2"dead6:"bad"`},
-		{"a missing answer", "line", workerconfig.Batch{2, time.Hour}, "a\nmute", `failed`},
-		{"a missing answer", "http", workerconfig.Batch{2, time.Hour}, "mute|b", `|"b/1"`},
-		{"an error repeats nothing", "frame", workerconfig.Batch{2, time.Hour}, "wrong|b", `failed|"b/2"`},
+		{"records share one", "line frame http", workerconfig.Batch{Lines: 3, Wait: time.Hour}, "a||c", `"a/3"|"/3"|"c/3"`},
+		{"a short one", "line frame http", workerconfig.Batch{Lines: 3, Wait: time.Millisecond}, "a", `"a/1"`},
+		{"blocks", "line http", workerconfig.Batch{Lines: 2, Wait: time.Hour}, "a\nb\nc|d", `"a/2\nb/2\nc/2"|"d/2"`},
+		{"blocks", "frame", workerconfig.Batch{Lines: 2, Wait: time.Hour}, "a\nb\nc|d", `"a/2""b/2""c/2"|"d/2"`},
+		{"a bad record", "line frame http", workerconfig.Batch{Lines: 2, Wait: time.Hour}, "bad|b", `poison|"b/1"`},
+		{"a bad line", "line http", workerconfig.Batch{Lines: 4, Wait: time.Hour}, "a\nb\nc\nd\ne\nbad\ng\nh", `"a/4\nb/4\nc/4\nd/4\ne/1\ng/2\nh/2"dead6:"bad"`},
+		{"a missing answer", "line", workerconfig.Batch{Lines: 2, Wait: time.Hour}, "a\nmute", `failed`},
+		{"a missing answer", "http", workerconfig.Batch{Lines: 2, Wait: time.Hour}, "mute|b", `|"b/1"`},
+		{"an error repeats nothing", "frame", workerconfig.Batch{Lines: 2, Wait: time.Hour}, "wrong|b", `failed|"b/2"`},
 	} {
 		for target := range strings.FieldsSeq(c.targets) {
 			t.Run(c.name+"/"+target, func(t *testing.T) {
@@ -126,7 +126,7 @@ func TestBatchResultsForEachTarget(t *testing.T) {
 
 // Plain bisection would crash eight processes before the first response, which stops a role.
 func TestBatchBeginsWithBadLine(t *testing.T) {
-	h := startBatcher(t, "line", workerconfig.Config{Batch: &workerconfig.Batch{128, time.Hour}, Procs: 1})
+	h := startBatcher(t, "line", workerconfig.Config{Batch: &workerconfig.Batch{Lines: 128, Wait: time.Hour}, Procs: 1})
 	got := handleConcurrently(t, h, workertest.Records("bad\n"+workertest.NumberLines(127)))[0]
 	if strings.Count(got, "/") != 127 || !strings.HasSuffix(got, `dead1:"bad"`) {
 		t.Error(got)
@@ -134,7 +134,7 @@ func TestBatchBeginsWithBadLine(t *testing.T) {
 }
 
 func TestBatchOfDocuments(t *testing.T) {
-	h := startBatcher(t, "line", workerconfig.Config{Batch: &workerconfig.Batch{3, time.Hour}, Document: &workerconfig.Document{Merge: true}})
+	h := startBatcher(t, "line", workerconfig.Config{Batch: &workerconfig.Batch{Lines: 3, Wait: time.Hour}, Document: &workerconfig.Document{Merge: true}})
 	got := fmt.Sprint(handleConcurrently(t, h, workertest.Records("{\"a\":1}\n{\"a\":2}", "{\n}")))
 	if want := fmt.Sprintf("[%q%q %q]", `{"a":1,"n":3}`, `{"a":2,"n":3}`, `{"n":3}`); got != want {
 		t.Errorf("got %s, want %s", got, want)
@@ -142,7 +142,7 @@ func TestBatchOfDocuments(t *testing.T) {
 }
 
 func TestBatchKeepsKeysWithTheirProcess(t *testing.T) {
-	h := startBatcher(t, "line", workerconfig.Config{Batch: &workerconfig.Batch{2, time.Hour}, Procs: 2})
+	h := startBatcher(t, "line", workerconfig.Config{Batch: &workerconfig.Batch{Lines: 2, Wait: time.Hour}, Procs: 2})
 	records := workertest.Records(strings.Fields(strings.Repeat("pid ", 16))...)
 	for i := range records {
 		records[i].KeySlot = 1 + i%2
