@@ -3,6 +3,7 @@ package read
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"math"
 	"slices"
@@ -231,8 +232,13 @@ func (p *pass) planTasks(ctx context.Context, candidates []listedFile, from *fil
 			continue
 		}
 		p.ageCutoff = max(p.ageCutoff, f.ctime)
+		e, wasRead := p.history.files[f.pathHash]
 		if err := p.addTask(ctx, f); err != nil {
 			return err
+		}
+		if wasRead && p.mayMissCorrection(f, e) {
+			return &stream.ConfigError{Err: fmt.Errorf("%s has changed, perhaps only in columns that an earlier run has skipped, "+
+				"which weir cannot compare: run again with --update", f.path)}
 		}
 	}
 	p.ageCutoff = max(0, min(p.ageCutoff, oldestDeferred-1))
@@ -241,6 +247,14 @@ func (p *pass) planTasks(ctx context.Context, candidates []listedFile, from *fil
 	}
 	p.initDigests()
 	return nil
+}
+
+// mayMissCorrection reports whether f has changed since e was recorded, and is not read again in full, although the checksum of
+// e covers only some of the columns that the tap emits. It must follow addTask.
+func (p *pass) mayMissCorrection(f listedFile, e historyEntry) bool {
+	last := len(p.tasks) - 1
+	isReadAgain := last >= 0 && p.tasks[last].path == f.path && p.tasks[last].from.offset == 0
+	return text.IsWidened(p.tap.cfg) && f.ctime > e.ctime && !isReadAgain && IsParquet(f.path)
 }
 
 // addTask adds a task for the part of f that the history does not cover, if there is any.
@@ -316,9 +330,10 @@ func (p *pass) resumeAt(ctx context.Context, from filePosition) error {
 	t := &p.tasks[current]
 	start := checksummedOffset{from.offset, from.trailingSum, progress.fullCRC, from.eventOverlap}
 	// The current file may have changed since the earlier reader listed it. If it has grown, the records of all later files
-	// would get other numbers, so it must be the last file. The text that was already read must also be the same.
+	// would get other numbers, so it must be the last file. The text that was already read must also be the same, which
+	// the checksum of widened rows cannot show.
 	if t.isRegular && (progress.filesLeft < 0 || !p.wasListed(t.listedFile, from)) {
-		if progress.filesLeft > 0 {
+		if progress.filesLeft > 0 || text.IsWidened(p.tap.cfg) {
 			return text.ResetErrorf("%s was changed since the files were listed", t.path)
 		}
 		prefix, err := scanRecordedPrefix(ctx, p.tap.cfg, p.storeView, t.path, historyEntry{size: from.offset, crc: progress.fullCRC})
