@@ -149,7 +149,7 @@ func (b *Batch) Nack(i int, err error) {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if e := b.emitters[i]; !e.closed {
+	if e := b.emitters[i]; !e.closed && e.nackErr != errReturned {
 		e.nackErr = err
 	}
 }

@@ -84,7 +84,7 @@ func (in *Inlet) settleBatch(ctx context.Context, b *Batch) (handled int, retryE
 		if reason == nil && b.emitters[i].unrouted != nil { // outputs for ports without an edge become dead letters
 			in.deadLetters.writeUnrouted(ctx, b, i)
 		}
-		nacked := reason != nil && !in.handleFailedRecord(ctx, b, i, reason)
+		nacked := reason == errReturned || reason != nil && !in.handleFailedRecord(ctx, b, i, reason)
 		if nacked {
 			if _, retry := RetryAfter(reason); retry && !b.call.skipped && !errors.Is(reason, takeover.ErrLoading) {
 				retryErr = reason

@@ -146,6 +146,33 @@ func (ws *workStealer) mayReturn(b *Batch) bool {
 	return !isTest && !b.hasKeyed && ws.inlet.rate.PerSecond == 0
 }
 
+// ReturnUnstarted gives record i back to its sender now, since the batch's other calls may take hours. The record must have had
+// no call and no output, and uses no attempt. Only a handler that has claimed the batch's takeover.Permit may call it.
+func (b *Batch) ReturnUnstarted(i int) {
+	if b.fullBatch != nil {
+		b.fullBatch.ReturnUnstarted(b.journaling[i].discardOutputs())
+		return
+	}
+	in := b.inlet
+	in.mu.Lock() // Correct the estimates by which the handler got too many records, or they would return in bulk.
+	in.stealer.lookahead.RecordCall(in.stealer.slots(), takeover.MaxWait, 1)
+	in.pool.ServiceTime = max(in.pool.ServiceTime, takeover.MaxWait)
+	in.mu.Unlock()
+	b.mu.Lock()
+	e := b.emitters[i]
+	if e.closed || e.nackErr != nil {
+		b.mu.Unlock()
+		return
+	}
+	e.nackErr = errReturned
+	receiver, seq := inboundLink(b.trackers[i])
+	b.mu.Unlock()
+	receiver.nack(wire.Nack{Seq: seq, Code: wire.CodeRetry, Exit: exitLoading, Reason: errReturned.Error()})
+}
+
+// errReturned is the result of a record whose nack ReturnUnstarted has sent.
+var errReturned = Retry(0, takeover.ErrBusy)
+
 // limitsIntake reports whether a returned record would stay in the queue if it came here again. It acquires Inlet.mu.
 func (ws *workStealer) limitsIntake() bool {
 	ws.inlet.mu.Lock()

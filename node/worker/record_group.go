@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"weir/internal/base/jsonl"
+	"weir/internal/record/takeover"
 	"weir/internal/worker/docmerge"
 	"weir/internal/worker/pool"
 	"weir/stream"
@@ -111,3 +112,9 @@ func (g *recordGroup) To(i int) stream.Emitter {
 }
 
 func (g *recordGroup) Nack(i int, err error) { g.results[i].err = err }
+
+// ReturnUnstarted implements pool.Returner. The error keeps flush from emitting the record's document.
+func (g *recordGroup) ReturnUnstarted(i int) {
+	g.Nack(i, stream.Retry(0, takeover.ErrBusy))
+	g.parent.ReturnUnstarted(g.results[i].index)
+}

@@ -69,6 +69,13 @@ func (t *Tracker) Add(r *stream.Record, calls uint64, isRepeat bool) {
 	}
 }
 
+// Withdraw undoes Add for a record that leaves this node before its calls have started.
+func (t *Tracker) Withdraw(r *stream.Record) {
+	calls := Needed(r, r.Body)
+	t.made.Add(-calls)
+	r.Calls.Take(calls)
+}
+
 // AddCacheHit counts a call that the response cache has saved.
 func (t *Tracker) AddCacheHit() { t.cacheHits.Add(1) }
 

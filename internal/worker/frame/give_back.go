@@ -4,7 +4,7 @@ package frame
 // while others are idle. A runner therefore gives back what has waited in it for about 100 ms:
 //
 //  1. The runner sends {"runner":"returned","from":ID}, and starts no request from that ID on, unless it is pinned.
-//  2. The session moves those calls to the pool's shared queue. They use no attempt.
+//  2. The session moves those calls to the pool's shared queue, from which they may go on to other nodes. They use no attempt.
 //  3. The session's next write starts with resumeLine. The runner discards the requests that are not pinned until then.
 //
 // The runner thus need not read its pipe during a call. A request is pinned if no other process may get it.

@@ -83,6 +83,9 @@ func (q *Queue) AwaitRecords(ctx context.Context, measure func(pending *Task) Sp
 			pause = minPipePoll
 		case pollElapsed:
 			pause = min(2*pause, maxPipePoll)
+			if q.pending != nil && q.pool.returnIfOverdue(*q.pending) {
+				q.pending = nil
+			}
 		case outputEnded:
 			return 0
 		}

@@ -53,6 +53,7 @@ func (p *Pool) submitTo(ctx context.Context, queue chan Task, records []stream.R
 	defer s.open.Wait() // the records are valid only until we return
 	all := Task{Records: records, submission: s, isMovable: queue == p.sharedTasks}
 	permit := takeover.Claim(ctx)
+	s.permit = permit
 	for from := 0; from < len(records); permit = nil { // A later task may follow one that has started.
 		t := all.Slice(from, from+p.protocol.TaskSize(records[from:]))
 		from += len(t.Records)

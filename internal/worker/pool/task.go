@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"weir/internal/record/takeover"
 	"weir/internal/worker/calls"
 	"weir/stream"
 )
@@ -15,6 +16,10 @@ type Results interface {
 	To(i int) stream.Emitter // returns the emitter for the outputs of record i
 	Nack(i int, err error)
 }
+
+// Returner is implemented by Results whose records are entire records of a stream.Batch, and so can go back to their sender one
+// by one. Returning a line of a block would repeat the calls for its other lines.
+type Returner interface{ ReturnUnstarted(i int) }
 
 // A Task is a sequence of adjacent records for one process. Its owner must end it exactly once, by Done or NackAll, or pass
 // it on. The records are valid until then.
@@ -37,6 +42,8 @@ type submission struct {
 	submittedAt time.Time
 	countBatch  func() // counts the calls of a batch; nil for any other task
 	isLoadOnly  bool   // the task needs a process that is ready, but no call
+
+	permit *takeover.Permit // nil unless the records may go back to their sender
 }
 
 // Unanswered is a task that a process has not completed.
