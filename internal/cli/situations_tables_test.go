@@ -254,6 +254,14 @@ func runTableScenarios(t *testing.T, binary string, count uint64) {
 			parallelWithNodes(t, nodesPerSituation)
 			runTableScenario(t, seed, binary, tableGenerator.newDefaultPipeline)
 		})
+		t.Run(fmt.Sprint(seed, ",pruned"), func(t *testing.T) {
+			parallelWithNodes(t, nodesPerSituation)
+			runPrunedScenario(t, seed, binary)
+		})
+		t.Run(fmt.Sprint(seed, ",quick then slow"), func(t *testing.T) {
+			parallelWithNodes(t, nodesPerSituation)
+			runQuickThenSlowScenario(t, seed, binary)
+		})
 		if *situationPyarrow != "" {
 			t.Run(fmt.Sprint(seed, ",slices"), func(t *testing.T) {
 				parallelWithNodes(t, nodesPerSituation)
