@@ -73,6 +73,9 @@ type BatchControl interface {
 	//   - Any other error is a failed attempt. After the role's Backoff, the record goes to another node, whose handler
 	//     receives it in a batch of its own. It becomes a dead letter when it has failed too often.
 	Nack(i int, err error)
+	// ReturnUnstarted gives record i back to its sender now, since the batch's other calls may take hours. The record must have had
+	// no call and no output, and uses no attempt. Only a handler that has claimed the batch's takeover.Permit may call it.
+	ReturnUnstarted(i int)
 	// PoisonLine creates a dead letter from a copy of one line of record i. The outputs for the other lines proceed
 	// normally, and the record is acked once all its dead letters are stored. Call PoisonLine at most once per line. It
 	// blocks while too many dead letters are pending.

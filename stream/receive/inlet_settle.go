@@ -14,6 +14,7 @@ import (
 	"weir/stream"
 	"weir/stream/internal/acktrack"
 	"weir/stream/internal/errclass"
+	"weir/stream/internal/handlercall"
 	"weir/stream/internal/recordconv"
 	"weir/stream/internal/retry"
 	"weir/stream/wire"
@@ -82,7 +83,7 @@ func (in *Inlet) settleBatch(ctx context.Context, b *handlerBatch) (handled int,
 			handled++
 			in.role.DeadLetters.WriteUnrouted(ctx, &b.Batch, i) // Outputs for ports without an edge become dead letters.
 		}
-		nacked := reason != nil && !in.handleFailedRecord(ctx, b, i, reason)
+		nacked := reason == handlercall.ErrReturned || reason != nil && !in.handleFailedRecord(ctx, b, i, reason)
 		if nacked {
 			if _, retry := stream.RetryAfter(reason); retry && !b.call.IsSkipped && !errors.Is(reason, takeover.ErrLoading) {
 				retryErr = reason

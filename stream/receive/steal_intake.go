@@ -4,6 +4,9 @@ import (
 	"time"
 
 	"weir/internal/record/takeover"
+	"weir/stream/internal/acktrack"
+	"weir/stream/internal/handlercall"
+	"weir/stream/internal/retry"
 	"weir/stream/wire"
 )
 
@@ -144,6 +147,18 @@ func (ws *workStealer) reportBatchSize(b *handlerBatch) {
 func (ws *workStealer) mayReturn(b *handlerBatch) bool {
 	isTest := b.hasSuspects || b.call.IsProbe || b.Records[0].Attempt > 1
 	return !isTest && !b.HasKeyed && ws.inlet.rate.PerSecond == 0
+}
+
+// prepareReturn returns a function that gives an unstarted record back to its sender.
+func (in *Inlet) prepareReturn(t *acktrack.Tracker) func() {
+	receiver, seq := inboundLink(t)
+	return func() {
+		in.mu.Lock() // Correct the estimates by which the handler got too many records, or they would return in bulk.
+		in.stealer.lookahead.RecordCall(in.stealer.slots(), takeover.MaxWait, 1)
+		in.pool.ServiceTime = max(in.pool.ServiceTime, takeover.MaxWait)
+		in.mu.Unlock()
+		receiver.nack(wire.Nack{Seq: seq, Code: wire.CodeRetry, Exit: retry.ExitLoading, Reason: handlercall.ErrReturned.Error()})
+	}
 }
 
 // limitsIntake reports whether a returned record would stay in the queue if it came here again. It acquires Inlet.mu.

@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"weir/internal/base/jsonl"
+	"weir/internal/record/takeover"
 	"weir/internal/worker/callee"
 	"weir/internal/worker/pool"
 	"weir/stream"
@@ -137,3 +138,9 @@ func (g *Group) To(i int) stream.Emitter {
 
 // Nack fails record i of the group.
 func (g *Group) Nack(i int, err error) { g.results[i].err = err }
+
+// ReturnUnstarted implements pool.Returner. The error keeps Flush from emitting the record's document.
+func (g *Group) ReturnUnstarted(i int) {
+	g.Nack(i, stream.Retry(0, takeover.ErrBusy))
+	g.parent.ReturnUnstarted(g.results[i].index)
+}

@@ -1,6 +1,9 @@
 package handlercall
 
-import "weir/stream"
+import (
+	"weir/internal/record/takeover"
+	"weir/stream"
+)
 
 // This file has the methods of stream.BatchControl, except PoisonLine. That interface documents them.
 
@@ -11,9 +14,26 @@ func (b *Batch) To(i int) stream.Emitter { return b.emitters[i] }
 func (b *Batch) Nack(i int, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if e := b.emitters[i]; !e.closed {
+	if e := b.emitters[i]; !e.closed && e.nackErr != ErrReturned {
 		e.nackErr = err
 	}
+}
+
+// ErrReturned is the result of a record whose nack ReturnUnstarted has sent.
+var ErrReturned = stream.Retry(0, takeover.ErrBusy)
+
+// ReturnUnstarted implements stream.BatchControl.
+func (b *Batch) ReturnUnstarted(i int) {
+	b.mu.Lock()
+	e := b.emitters[i]
+	if e.closed || e.nackErr != nil {
+		b.mu.Unlock()
+		return
+	}
+	e.nackErr = ErrReturned
+	sendNack := b.role.PrepareReturn(b.Trackers[i]) // The tracker may be reused once the lock is released.
+	b.mu.Unlock()
+	sendNack()
 }
 
 // Progress implements stream.BatchControl.

@@ -27,6 +27,8 @@ type Config struct {
 	WantsLines          bool        // the handler gets a document as plain lines
 	HasDeadline         bool        // calls have a Watchdog
 	IsUnhealthy         func() bool // the senders find this node suspect, or have ejected it
+	// PrepareReturn returns a function that gives a record back to its sender. Only that function may acquire locks.
+	PrepareReturn func(*acktrack.Tracker) func()
 
 	StoreDeadLetter    func(context.Context, stream.Letter) error // may be nil
 	AdmitDeadLetter    func(l stream.Letter, mayReject bool) bool // may be nil

@@ -53,6 +53,7 @@ func (v *view) To(i int) stream.Emitter { return v.emitters[i] }
 func (v *view) At(i int) string         { return v.Batch.At(v.emitters[i].index) }
 func (v *view) IsNacked(i int) bool     { return v.Batch.IsNacked(v.emitters[i].index) }
 func (v *view) Nack(i int, err error)   { v.Batch.Nack(v.emitters[i].discardOutputs(), err) }
+func (v *view) ReturnUnstarted(i int)   { v.Batch.ReturnUnstarted(v.emitters[i].discardOutputs()) }
 
 func (v *view) PoisonLine(ctx context.Context, i int, l stream.FailedLine) error {
 	return v.Batch.PoisonLine(ctx, v.emitters[i].discardOutputs(), l)

@@ -3,6 +3,7 @@ package read
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"math"
 	"slices"
@@ -215,8 +216,13 @@ func (p *pass) planTasks(ctx context.Context, candidates []filelist.File, from *
 			continue
 		}
 		p.ageCutoff = max(p.ageCutoff, f.Ctime)
+		e, wasRead := p.history.Files[f.PathHash]
 		if err := p.addTask(ctx, f); err != nil {
 			return err
+		}
+		if wasRead && p.mayMissCorrection(f, e) {
+			return &stream.ConfigError{Err: fmt.Errorf("%s has changed, perhaps only in columns that an earlier run has skipped, "+
+				"which weir cannot compare: run again with --update", f.Path)}
 		}
 	}
 	p.ageCutoff = max(0, min(p.ageCutoff, oldestDeferred-1))
@@ -225,6 +231,14 @@ func (p *pass) planTasks(ctx context.Context, candidates []filelist.File, from *
 	}
 	p.initDigests()
 	return nil
+}
+
+// mayMissCorrection reports whether f has changed since e was recorded, and is not read again in full, although the checksum of
+// e covers only some of the columns that the tap emits. It must follow addTask.
+func (p *pass) mayMissCorrection(f filelist.File, e filepos.Entry) bool {
+	last := len(p.tasks) - 1
+	isReadAgain := last >= 0 && p.tasks[last].Path == f.Path && p.tasks[last].from.Offset == 0
+	return text.IsWidened(p.tap.Config) && f.Ctime > e.Ctime && !isReadAgain && inputfile.IsParquet(f.Path)
 }
 
 // addTask adds a task for the part of f that the history does not cover, if there is any.
@@ -300,9 +314,10 @@ func (p *pass) resumeAt(ctx context.Context, from filepos.Position) error {
 	t := &p.tasks[current]
 	start := filepos.ChecksummedOffset{Offset: from.Offset, TrailingSum: from.TrailingSum, FullCRC: progress.FullCRC, EventOverlap: from.EventOverlap}
 	// The current file may have changed since the earlier reader listed it. If it has grown, the records of all later files
-	// would get other numbers, so it must be the last file. The text that was already read must also be the same.
+	// would get other numbers, so it must be the last file. The text that was already read must also be the same, which
+	// the checksum of widened rows cannot show.
 	if t.IsRegular && (progress.FilesLeft < 0 || !p.wasListed(t.File, from)) {
-		if progress.FilesLeft > 0 {
+		if progress.FilesLeft > 0 || text.IsWidened(p.tap.Config) {
 			return text.ResetErrorf("%s was changed since the files were listed", t.Path)
 		}
 		prefix, err := inputfile.ScanRecordedPrefix(ctx, p.tap.Config, p.storeView, t.Path, filepos.Entry{Size: from.Offset, CRC: progress.FullCRC})
