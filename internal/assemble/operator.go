@@ -39,7 +39,9 @@ func (b *roleBuilder) openOperator(stateStore store.Store, shard shardhost.Shard
 	cfg.Inputs = inputTracker.currentInputs
 	cfg.Flow = shard.Flow // reports which records are in flight to the step
 	cfg.DeadRow = deadRowHandler(shard)
-	cfg.Hooks = shard.Hooks
+	if shard.Hooks != nil {
+		cfg.PlantedBug = string(shard.Hooks.Bug)
+	}
 	cfg.SpillDir = b.DataDir
 	op, err := step.NewOperator(cfg)
 	if err != nil {

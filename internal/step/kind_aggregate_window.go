@@ -40,7 +40,7 @@ func newWindowOperator(cfg *Config) (operator.Operator, error) {
 		return nil, err
 	}
 	cfg.guardNumbers(a.Program())
-	windows := window.New(window.Config{Aggregate: a, Window: *cfg.Aggregate.Window, Inputs: cfg.Inputs, Hooks: cfg.Hooks})
+	windows := window.New(window.Config{Aggregate: a, Window: *cfg.Aggregate.Window, Inputs: cfg.Inputs, PlantedBug: cfg.PlantedBug})
 	op := &windowOperator{Windows: windows, MissingCounter: a, cfg: cfg}
 	op.worker = newWorker(cfg, op)
 	return op, nil

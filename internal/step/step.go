@@ -25,7 +25,6 @@ import (
 	"weir/internal/base/fieldpath"
 	"weir/internal/step/window"
 	"weir/stream"
-	"weir/stream/datapath"
 )
 
 const (
@@ -83,8 +82,8 @@ type Config struct {
 	Flow func() *window.Flow
 	// DeadRow stores an output row of an aggregate as a dead letter, for example because it is too large. It is nil if there is
 	// no store for dead letters.
-	DeadRow func(ctx context.Context, row []byte, reason error) error
-	Hooks   *datapath.Hooks // enables planted bugs in tests
+	DeadRow    func(ctx context.Context, row []byte, reason error) error
+	PlantedBug string // set only by the simulator and by tests
 	// SpillDir is the directory for temporary files. Empty means os.TempDir.
 	SpillDir string
 

@@ -130,7 +130,7 @@ func (w *Windows) Advance(st Store, input AdvanceInput, output Output) (more boo
 // are probably wrong.
 func (w *Windows) computeWatermark(scan *originScan, now int64) int64 {
 	switch {
-	case w.cfg.Hooks.Has(BugWatermarkAhead): // a planted bug for the simulator: use the time of the fastest origin
+	case w.cfg.PlantedBug == BugWatermarkAhead: // a planted bug for the simulator: use the time of the fastest origin
 		return scan.latest
 	// minTime is the event time of the slowest active origin. maxPlausible is the greatest time that is not suspected of
 	// coming from a wrong clock.

@@ -28,12 +28,11 @@ import (
 	"weir/internal/step/aggregate"
 	"weir/internal/step/eventclock"
 	"weir/stream"
-	"weir/stream/datapath"
 )
 
 // BugWatermarkAhead is a deliberate bug that the simulator must detect. With it, the origin that is furthest ahead sets
 // the watermark, ignoring the allowed lateness.
-const BugWatermarkAhead datapath.Bug = "watermark runs ahead"
+const BugWatermarkAhead = "watermark runs ahead"
 
 const (
 	// One line with a wrong time far in the future must not close all windows. If event time jumps forward by more than both
@@ -61,10 +60,10 @@ type Store interface {
 
 // Config describes the windows of a role.
 type Config struct {
-	Aggregate *aggregate.Aggregate
-	Window    aggregate.Window
-	Inputs    func() *Inputs  // describes the upstream partitions; called often, and the result is never modified
-	Hooks     *datapath.Hooks // enables planted bugs in tests
+	Aggregate  *aggregate.Aggregate
+	Window     aggregate.Window
+	Inputs     func() *Inputs // describes the upstream partitions; called often, and the result is never modified
+	PlantedBug string         // set only by the simulator and by tests
 }
 
 // Windows holds the open windows of one role. Windows either have fixed bounds, or are sessions, which end after a gap

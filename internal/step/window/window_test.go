@@ -17,7 +17,6 @@ import (
 	"weir/internal/step/aggregate"
 	"weir/internal/tier"
 	"weir/stream"
-	"weir/stream/datapath"
 )
 
 var (
@@ -76,7 +75,7 @@ func TestRowsDependOnlyOnInput(t *testing.T) {
 			r := newTestHarness(t, w, make([]Kind, 3), "distinct(.v)", "collect(.v)", "top(2; .v; .t)", "quantile(0.5; .v)", "mean(.v)")
 			planted := round == 3
 			if planted {
-				r.cfg.Hooks = &datapath.Hooks{Bug: BugWatermarkAhead}
+				r.cfg.PlantedBug = BugWatermarkAhead
 			}
 			r.addInterleaved(rng, partitions)
 			early := len(r.rows)
