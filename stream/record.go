@@ -8,6 +8,7 @@ import (
 	"weir/internal/record/document"
 	"weir/internal/record/tableslice"
 	"weir/internal/responsecache"
+	"weir/stream/wire"
 	"weir/topology"
 )
 
@@ -36,6 +37,9 @@ const (
 	HeaderRecord = "weir-record"
 	RecordFile   = "file"
 )
+
+// CheckSize returns an error if the key or the headers exceed their limits.
+func (o *Out) CheckSize() error { return (&wire.Record{Key: o.Key, Header: o.Header}).Check() }
 
 // IsFile reports whether the body is an entire file.
 func (o *Out) IsFile() bool { return o.Header != nil && o.Header[HeaderRecord] == RecordFile }

@@ -13,7 +13,6 @@ import (
 	"weir/internal/record/brokermsg"
 	"weir/internal/record/document"
 	"weir/stream"
-	"weir/stream/wire"
 )
 
 // convertRecord converts a Kafka message into a stream.Out, the form in which a tap emits a weir record.
@@ -57,7 +56,7 @@ func (r *partitionReader) convertRecord(msg *kgo.Record) (stream.Out, error) {
 	if out.Key == nil && out.Header == nil {
 		return out, nil
 	}
-	err := (&wire.Record{Key: out.Key, Header: out.Header}).Check() // Checks weir's size limits for keys and headers.
+	err := out.CheckSize()
 	switch {
 	case err == nil:
 		return out, nil
@@ -124,12 +123,12 @@ func (r *partitionReader) copyHeader(h kgo.RecordHeader) {
 // trimOversized makes a record fit weir's limits. It omits a key that is too large, and every header that does not fit
 // together with the ones before it.
 func (r *partitionReader) trimOversized(msg *kgo.Record, out stream.Out, valueForm string) stream.Out {
-	if (&wire.Record{Key: out.Key}).Check() != nil {
+	if (&stream.Out{Key: out.Key}).CheckSize() != nil {
 		out.Key = nil
 	}
 	out.Header = r.resetHeaders(msg, out.Body, valueForm)
 	for _, h := range msg.Headers {
-		if r.copyHeader(h); (&wire.Record{Header: out.Header}).Check() != nil {
+		if r.copyHeader(h); (&stream.Out{Header: out.Header}).CheckSize() != nil {
 			delete(out.Header, h.Key)
 		}
 	}
