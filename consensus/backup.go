@@ -47,7 +47,7 @@ func (c *Consensus) Backup(ctx context.Context) (backup []byte, stale bool, err 
 func (c *Consensus) StreamBackup(ctx context.Context) (write func(io.Writer) error, stale bool) {
 	s, stale := c.LeaderState(ctx)
 	return func(w io.Writer) error {
-		encoded, err := state.Encode(s.BackupContent()) // Lasting returns the part that does not depend on the current nodes.
+		encoded, err := state.Encode(s.BackupContent())
 		if err != nil {
 			return err
 		}

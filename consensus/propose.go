@@ -57,7 +57,7 @@ type proposeResponse struct {
 // leader. It returns:
 //
 //   - nil once the leader has applied the command.
-//   - A Refusal if the state machine rejects the command.
+//   - A Rejection if the state machine rejects the command.
 //   - ErrNoLeader if no leader is found within 3 s, or before ctx is done. An overload extends that time to 6.5 s, and
 //     slow disks or long paths to at most 20 s. The command may still have been appended.
 //
@@ -263,7 +263,7 @@ func (c *Consensus) HandlePropose(ctx context.Context, from topology.NodeID, con
 }
 
 // proposeForPeer validates a command from a peer and appends it. The validation is essential, because a log entry that
-// cannot be applied stops every node. The error is a Refusal if, and only if, the command is at fault.
+// cannot be applied stops every node. The error is a Rejection if, and only if, the command is at fault.
 func (c *Consensus) proposeForPeer(encoded []byte) error {
 	var cmd state.Command
 	if err := json.Unmarshal(encoded, &cmd); err != nil {

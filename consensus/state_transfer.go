@@ -31,10 +31,10 @@ func (c *Consensus) receiveState(from wire.TransferConn, size int64) (*state.Sta
 // a frame as sendWatchFrame describes.
 func (c *Consensus) Receiving() bool { return c.incomingStates.Load() > 0 }
 
-// sendWatchFrame writes a frame to a watch stream, by which an observer follows the log. If the frame's State could
-// exceed the frame size limit, the State is streamed after the frame instead. That applies if the State has backlogs.
-// It also applies if its feature version, the field Rules, is newer than the one that introduced backlogs,
-// because newer versions store large amounts of job data outside the backlogs too.
+// sendWatchFrame writes a frame to a watch stream, by which an observer follows the log. If the frame's State could exceed
+// the frame size limit, the State is streamed after the frame instead. That applies if the State has backlogs. It also
+// applies if its feature version is newer than the one that introduced backlogs, because newer versions store large amounts
+// of job data outside the backlogs too.
 func sendWatchFrame(conn net.Conn, f watchFrame) error {
 	if err := conn.SetWriteDeadline(time.Now().Add(watchWriteTimeout)); err != nil {
 		return err

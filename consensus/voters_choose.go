@@ -60,8 +60,7 @@ func SpreadVoters(
 ) Change {
 	return nextVoterChange(s, self, nodeLiveness{alive, left, storeLost, unresponsive}, target, func(size int) []topology.NodeID {
 		ranked := rankCandidates(s, alive, true)
-		// Compare two selections: one that retains the current voters, and one that is free to replace them. s.Votes reports
-		// whether a node is a voter.
+		// Compare two selections: one that retains the current voters, and one that is free to replace them.
 		keepingVoters := spreadOverLocations(s, ranked, locations, size, s.IsVoter)
 		fromScratch := spreadOverLocations(s, ranked, locations, size, func(topology.NodeID) bool { return false })
 		size = min(size, len(ranked))

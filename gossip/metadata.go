@@ -29,7 +29,7 @@ const (
 	flagVoter   = 1 << 0
 	flagLeaving = 1 << 1 // the member is leaving the cluster on purpose
 	flagDisk    = 1 << 2 // the member has a data directory
-	// featureVersionShift is the position of Member.Rules, the feature version, in the upper five bits of the flags.
+	// featureVersionShift is the position of Member.FeatureVersion in the upper five bits of the flags.
 	featureVersionShift = 3
 )
 

@@ -23,7 +23,7 @@ func (n *Node) createPipelines(ctx context.Context) error {
 	// Upgrade the pipelines that already existed.
 	for _, p := range n.cfg.Pipelines {
 		existing, _ := n.consensus.State().Pipeline(p.Name)
-		// A pipeline that was created by an older release has no stored plan (PlanFingerprint). Proposing the same pipeline again adds one.
+		// A pipeline that was created by an older release has no stored plan. Proposing the same pipeline again adds one.
 		// That needs a leader, so first wait until Quorum reports one. Moved signals changes to the state.
 		if existing.PlanFingerprint == "" && p.PlanFingerprint != "" && wait.Until(ctx, n.consensus.Moved, n.consensus.Quorum) == nil {
 			_ = n.consensus.Propose(ctx, n.createCommand(ctx, p)) // the next start or apply retries

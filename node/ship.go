@@ -195,8 +195,7 @@ func (sh *shipManager) prepareRole(ctx context.Context, p topology.Pipeline, r t
 	forgetVersion := sh.recordReadyVersion(version)
 	return func(topology.Pipeline, topology.Role) (Role, error) {
 		role, err := assemble.BuildRole(rolePlan, p.Name+"/"+r.Name, env)
-		// StartupSettings returns the role's start-up dependencies: an encoding of what it reads from the pipeline in the Raft log only
-		// when it starts. The runner restarts the role when they change.
+		// The runner restarts the role when they change.
 		role.StartupSettings = assemble.StartupDependencies(rolePlan, r.Name)
 		if kind := rolePlan.Kind(r.Name); p.Owner == "" && (kind == plan.KindProgram || kind == plan.KindWhole) {
 			role.CodeVersion = func() string { return sh.runningCode(version) }

@@ -457,10 +457,10 @@ func (c *simCluster) voters() (running []*member, total int) {
 	return running, len(best.Voters)
 }
 
-// canStopSafely reports whether m's node can be stopped without the risk of losing the Raft quorum for good. That is
-// always so for a node with a data directory, which still has its vote after a restart. A node without one loses its vote.
-// It may stop if it neither is a voter nor is about to become one (View.Stands). It may also stop if there are at least
-// three voters, all of them are running, and no node is draining.
+// canStopSafely reports whether m's node can be stopped without the risk of losing the Raft quorum for good. That is always
+// so for a node with a data directory, which still has its vote after a restart. A node without one loses its vote. It may
+// stop if it neither is a voter nor is about to become one (View.IsVoter). It may also stop if there are at least three
+// voters, all of them are running, and no node is draining.
 func (c *simCluster) canStopSafely(m *member) bool {
 	if c.dataRoot != "" {
 		return true

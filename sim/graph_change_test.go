@@ -234,8 +234,7 @@ func TestCallsWithoutLeader(t *testing.T) {
 	})
 }
 
-// View.Stands, which says that a node is a voter or about to become one, is true before any node lists the node as a
-// voter. simCluster.canStopSafely relies on this.
+// View.IsVoter is true before any node lists the node as a voter. simCluster.canStopSafely relies on this.
 func TestViewAnnouncesUpcomingVoter(t *testing.T) {
 	withCluster(t, "tap -> a -> sink", func(tc *testCluster) {
 		for i := range 5 {

@@ -37,7 +37,6 @@ func Fit(text string, shape Shape) string {
 		}
 	}
 	classes, hasRoleStatement := roleClasses(text), make(map[string]bool)
-	// Assembly is set for a role that merges branches or keeps records in order.
 	hasMergeOrOrder := slices.ContainsFunc(shape.Roles, func(r load.Role) bool { return r.Assembly != "" })
 	var b strings.Builder
 	for line := range strings.Lines(text) {
@@ -184,7 +183,7 @@ func ShapeOf(f *specfile.File) Shape {
 		s.Roles = append(s.Roles, load.Role{
 			Name: name, Kind: kind, Nodes: roleSpec.Nodes, Capacity: roleSpec.Capacity, Send: roleSpec.Send,
 			Takes: defaultServiceTime(kind), Every: roleSpec.Every,
-			// For a merge (AssemblyParts), Any lets it proceed with missing parts. The simulated workers emit an output for each record.
+			// For a merge, Any lets it proceed with missing parts. The simulated workers emit an output for each record.
 			Assembly: role.Assembly, Any: role.Assembly == topology.AssemblyParts,
 		})
 	}

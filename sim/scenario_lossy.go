@@ -22,7 +22,7 @@ func (p *scenarioParser) parseLossy(words []string, overrides Shape) error {
 	}
 	graph, err := topology.Parse(strings.Join(words[1:], " "))
 	for _, e := range graph.Edges {
-		p.s.Lossy = append(p.s.Lossy, topology.EdgeLossy{Edge: e, DropPolicy: topology.Lossy(words[0])}) // Drops is "newest" or "oldest"
+		p.s.Lossy = append(p.s.Lossy, topology.EdgeLossy{Edge: e, DropPolicy: topology.Lossy(words[0])})
 	}
 	return err
 }

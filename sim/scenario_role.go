@@ -108,7 +108,7 @@ func checkRole(r *load.Role, s *Scenario) error {
 	switch {
 	case r.Tagged > r.Nodes:
 		return fail("tagged %d, but the role has %d nodes", r.Tagged, r.Nodes)
-	case r.Assembly == topology.AssemblyParts && !r.Any && !s.Disks: // AssemblyParts marks a merge; Disks gives the nodes data directories
+	case r.Assembly == topology.AssemblyParts && !r.Any && !s.Disks:
 		return fail("merges all makes dead letters, which need disks: add a line \"disks\"")
 	case r.Drops*float64(len(s.Roles)) > 1:
 		return fail("no record is dropped by two roles, so each of %d can drop at most %d%%", len(s.Roles), 100/len(s.Roles))

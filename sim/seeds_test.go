@@ -95,7 +95,7 @@ func TestQuarantineBesideBusyNode(t *testing.T) {
 	}
 }
 
-// Keys that share a slot catch up after many faults. See also stream.TestKeysOfASlotDoNotTakeTurns.
+// Keys that share a slot catch up after many faults. See also receive.TestKeysOfASlotDoNotTakeTurns.
 func TestKeysCatchUp(t *testing.T) {
 	tier.In(t, tier.Soak)
 	const seed = 9310080

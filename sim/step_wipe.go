@@ -147,7 +147,7 @@ func (d *scenarioDriver) canWipe(m *member) bool {
 		})
 	}
 	lostVoters := slices.DeleteFunc(slices.Clone(view.Voters), survives)
-	// Keep a majority of the voters, and spare a node that is about to become a voter (Stands).
+	// Keep a majority of the voters, and spare a node that is about to become a voter.
 	if 2*len(lostVoters) >= len(view.Voters) || m.current.node.View().IsVoter && !slices.Contains(view.Voters, m.current.id) {
 		return false
 	}

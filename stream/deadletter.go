@@ -27,8 +27,8 @@ type Letter struct {
 	Cause          error  // the error whose text is Reason, or nil if there is only the text
 	Stderr         string // the end of the program's stderr
 
-	// Fork names the fork that the record belongs to, if it failed between a fork and its merge. SequencePath is the record's
-	// sequence path, which is its position within that fork. A dead letter of the merge itself has no SequencePath.
+	// Fork names the fork that the record belongs to, if it failed between a fork and its merge. SequencePath is the
+	// record's position within that fork. A dead letter of the merge itself has no SequencePath.
 	Fork         string
 	SequencePath []byte
 	// Part is set if the record has not failed itself, but is the output of one branch of a fork whose other branch has. The

@@ -110,7 +110,6 @@ type EdgeKey struct {
 // role has an implicit key, which brings the records that belong together to one node.
 func (p Pipeline) Key(e Edge) (Key, bool) {
 	to, _ := p.Role(e.To)
-	// to.Assembly says whether the target is a merge, an ordered role or neither.
 	if key, ok := to.Assembly.implicitKey(); ok {
 		return key, true
 	}

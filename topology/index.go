@@ -30,7 +30,7 @@ func (p Pipeline) Index() *Index {
 		x.routingKeys[k.Edge] = k.Key
 	}
 	for _, l := range p.Lossy {
-		x.lossy[l.Edge] = l.DropPolicy // Drops is the edge's drop policy.
+		x.lossy[l.Edge] = l.DropPolicy
 	}
 	for _, c := range p.Compress {
 		x.compression[c.Edge] = c.Compression // With is the edge's compression mode.

@@ -72,10 +72,10 @@ func (p Pipeline) HasProcessors() bool {
 	return slices.ContainsFunc(p.Roles, func(r Role) bool { return r.Processor != "" })
 }
 
-// ServedBy reports whether node n runs a role of the pipeline. The node must either list the role in Node.Roles, or
-// accept the role's shipped command through TagExec. It must also have the tags that the role requires, and must not
-// have failed to start the role (Pipeline.CannotStart). If the pipeline is confined to one node (Pipeline.Home), that node
-// alone runs all roles.
+// ServedBy reports whether node n runs a role of the pipeline. The node must either list the role in Node.Roles, or accept
+// the role's shipped command through TagExec. It must also have the tags that the role requires, and must not have failed
+// to start the role (Pipeline.CannotStart). If the pipeline is confined to one node (Pipeline.PinnedNode), that node alone
+// runs all roles.
 func (p Pipeline) ServedBy(n Node, role string) bool {
 	if p.PinnedNode != "" {
 		return n.ID == p.PinnedNode
@@ -85,7 +85,6 @@ func (p Pipeline) ServedBy(n Node, role string) bool {
 	// name do not take part. The exception is a whole-input role, which may run on any node that lists it.
 	servesByName := n.Serves(p.Name, role) && (p.Owner == "" || n.ID == p.Owner || r.Kind == KindWhole)
 	acceptsShipped := (r.Sh != "" || r.Spec != "") && slices.Contains(n.Tags, TagExec)
-	// r.Lacks returns a tag that the role requires and the node does not have, or "".
 	return (servesByName || acceptsShipped) && r.MissingTag(n) == "" && !slices.Contains(p.CannotStart, CannotStart{role, n.ID})
 }
 

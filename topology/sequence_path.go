@@ -32,11 +32,12 @@ const (
 // have yet to reach its fork.
 type SequencePath struct {
 	// The outbound edges of a role that lead to a common assembling role form an edge group. The records that leave through
-	// the edges of one group are numbered together in their sequence paths. Way is the number of this edge's group, from 1.
+	// the edges of one group are numbered together in their sequence paths. ForkPath is the number of this edge's group,
+	// from 1.
 	ForkPath int `json:"way"`
 	// For names the assembling roles that wait for this edge's records, separated by spaces. It omits a merge whose fork is
 	// the role at which the edge starts. For identifies the group by names, so it stays the same if the pipeline file lists
-	// the edges in another order, whereas Way may change.
+	// the edges in another order, whereas ForkPath may change.
 	For string `json:"for,omitempty"`
 	// Fork is set if the edge starts at the fork of a merge, and is one of the branches that lead to that merge.
 	Fork bool `json:"fork,omitempty"`
@@ -53,7 +54,8 @@ func (p Pipeline) SequencePaths(role string) map[Edge]SequencePath {
 	return paths
 }
 
-// AllSequencePaths returns the combined Trails of all roles. It costs little more than a single call of Trails.
+// AllSequencePaths returns the combined SequencePaths of all roles. It costs little more than a single call of
+// SequencePaths.
 func (p Pipeline) AllSequencePaths() map[Edge]SequencePath {
 	paths, index := make(map[Edge]SequencePath), p.Index()
 	assemblers := p.findAssemblers(index)
@@ -110,7 +112,6 @@ func (a assembler) isFedBy(e Edge) bool {
 		return false
 	}
 	toKind, toUpstream := a.upstreamKinds[e.To]
-	// Kind.Ends is true of the roles at which records terminate.
 	return e.To == a.Name || toUpstream && !toKind.IsDestination()
 }
 
@@ -157,7 +158,7 @@ func (p Pipeline) findAssemblers(index *Index) (assemblers []assembler) {
 				a.forkRole = role
 				break
 			}
-			// Kind.Reads is true of a tap and of a whole-input role. Records originate there, so the search goes no further.
+			// Records originate at a source, so the search goes no further.
 			if !index.kinds[role].IsSource() {
 				frontier--
 				addInputs(role)

@@ -208,9 +208,9 @@ type Pipeline struct {
 
 	Schedule Schedule `json:"schedule,omitzero"` // when to start a run or to submit a job, as in cron; zero means never
 
-	// PinnedNode is the only node that serves the pipeline's roles. It is set if the pipeline uses processors (Role.Processor).
-	// Those do the work outside the cluster, so more nodes would only add network hops. If Home is empty, each node serves
-	// the roles that it lists.
+	// PinnedNode is the only node that serves the pipeline's roles. It is set if the pipeline uses processors
+	// (Role.Processor). Those do the work outside the cluster, so more nodes would only add network hops. If PinnedNode is
+	// empty, each node serves the roles that it lists.
 	PinnedNode NodeID `json:"home,omitempty"`
 
 	// Bundle is the hash of the shipped files, which form the working directory of the roles that have a Spec. It is empty if

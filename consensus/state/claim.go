@@ -61,9 +61,9 @@ type Claim struct {
 	// current generation, and covers all of it if Done is set. Only the tap interprets it.
 	ReadHistory []byte `json:"ledger,omitempty"`
 
-	// Successor names the node that took over this partition after the cluster was restored from a backup. A partition that is
-	// local to one node is called NODE:NAME, and the nodes of a restored cluster may have other names. Heir is the NODE
-	// prefix of the new reader. Until a node takes over, Heir is the placeholder Vacant.
+	// Successor names the node that took over this partition after the cluster was restored from a backup. A partition that
+	// is local to one node is called NODE:NAME, and the nodes of a restored cluster may have other names. Successor is the
+	// NODE prefix of the new reader. Until a node takes over, Successor is the placeholder Vacant.
 	Successor string `json:"heir,omitempty"`
 
 	// All is used only in a Claims command, and means that the command lists all partitions of the role. The claim is
@@ -149,8 +149,7 @@ func (s *State) applyClaims(name string, claims []Claim) error {
 	p := *target
 	p.Claims = slices.Clone(p.Claims)
 	for _, c := range claims {
-		// Only a role that emits source records (Kind.Reads) has partitions. p.Whole is the complete pipeline, including the
-		// roles that an update has removed but that are still draining.
+		// Only a role that emits source records has partitions.
 		if r, ok := p.WithDraining().Role(c.Role); !ok || !r.Kind.IsSource() {
 			return fmt.Errorf("claim %s: pipeline %s has no tap %s", c.Partition, name, c.Role)
 		}
@@ -255,7 +254,8 @@ func (s *State) applyReset(name string, claims []Claim, gen uint64) error {
 	}
 	c.Gen, c.Next, c.Position, c.Done = gen, 0, nil, false
 	c.Delivered = false
-	// Reset leaves Ledger empty, which keeps the stored read history. Continue, a variant of Reset, supplies a new one.
+	// Reset leaves ReadHistory empty, which keeps the stored read history. Continue, a variant of Reset, supplies a new
+	// one.
 	s.setReadHistory(c, claims[0].ReadHistory)
 	return nil
 }

@@ -81,8 +81,8 @@ func (s *State) applyPatched(e *Entry, c Command) (rejection error) {
 	return nil
 }
 
-// mapHistories returns a copy of c in which convert has replaced each Ledger that is not empty. current is the claim that
-// s has on the same partition, or the zero value.
+// mapHistories returns a copy of c in which convert has replaced each read history that is not empty. current is the claim
+// that s has on the same partition, or the zero value.
 func (s *State) mapHistories(c Command, convert func(current Claim, value []byte) []byte) Command {
 	replace := func(pipeline, role, partition string, value *[]byte) {
 		if len(*value) > 0 {

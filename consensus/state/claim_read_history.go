@@ -16,7 +16,7 @@ const (
 	minHistoryBytes      = 64
 )
 
-// KeepsReadHistories reports whether claims store read histories. They do from feature version 1 (State.Rules) on.
+// KeepsReadHistories reports whether claims store read histories. They do from feature version 1 on.
 func (s *State) KeepsReadHistories() bool { return s.FeatureVersion >= 1 }
 
 // Continue returns a Raft command that starts generation gen of the partition claimed by c. Like the command from

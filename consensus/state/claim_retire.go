@@ -21,7 +21,7 @@ const (
 	kindRetirePartitions Kind = "retire"
 
 	// maxRetiredBytes limits the retired claims of all pipelines together. It is enough for about 3,000 followed files, or
-	// for one claim whose read history, the field Ledger, has the maximum size.
+	// for one claim whose read history has the maximum size.
 	maxRetiredBytes = 1 << 20
 	// claimOverhead is the number of bytes that JSON field names and numbers add to a claim.
 	claimOverhead = 200
@@ -162,7 +162,7 @@ func (s *State) reconcileRetired() {
 			continue
 		}
 		p := s.mutablePipeline(pipeline.Name)
-		// Drop the claims of deleted taps. A removed tap that is still draining counts as present, and p.Whole includes it.
+		// Drop the claims of deleted taps. A removed tap that is still draining counts as present.
 		p.Retired.Claims = pruneClaims(p.WithDraining(), p.Retired.Claims)
 		// An error means that a claim stays retired because the limits on claims are reached. It can be ignored here, since the
 		// holder gets the same error when it tries to claim the partition.

@@ -29,16 +29,16 @@ type Command struct {
 	// Claims holds the claims on partitions that the constructor Claims makes. It holds one existing claim for Begin, which
 	// stores the first position of a generation, and for Reset, which restarts the partition in a new generation.
 	Claims      []Claim      `json:"claims,omitempty"`
-	Checkpoints []Checkpoint `json:"marks,omitempty"`     // Checkpoints: how far partitions are acked
-	Gen         uint64       `json:"gen,omitempty"`       // Reset: the new generation
-	Jobs        []Job        `json:"jobs,omitempty"`      // Submit: the jobs to add; Retry: the one job to run again
-	JobUpdates  []JobUpdate  `json:"news,omitempty"`      // Tell: updates to jobs, such as results and failures
+	Checkpoints []Checkpoint `json:"marks,omitempty"` // Checkpoints: how far partitions are acked
+	Gen         uint64       `json:"gen,omitempty"`   // Reset: the new generation
+	Jobs        []Job        `json:"jobs,omitempty"`  // Submit: the jobs to add; Retry: the one job to run again
+	JobUpdates  []JobUpdate  `json:"news,omitempty"`
 	Processor   *Processor   `json:"processor,omitempty"` // Register: an HTTP worker that registers itself
 	Token       *Token       `json:"token,omitempty"`     // Grant, Revoke: an access token for the API
 	Rotation    *Rotation    `json:"rotation,omitempty"`  // Rotate: the next phase of a change of the cluster's secret
 	LogID       uint64       `json:"log_id,omitempty"`    // Lead: the identifier to give the Raft log, if it is new
-	// FeatureVersion is a feature version. Raise sets it to upgrade the cluster. In a Lead command, it is the version with which a
-	// new log starts.
+	// FeatureVersion is a feature version. RaiseFeatureVersion sets it to upgrade the cluster. In a Lead command, it is the
+	// version with which a new log starts.
 	FeatureVersion int `json:"rules,omitempty"`
 
 	Changes []ShardChange `json:"changes,omitempty"` // Regroup: changes to the replica sets of shards

@@ -8,8 +8,7 @@ import (
 	"weir/topology"
 )
 
-// The feature version makes rolling upgrades safe. It is stored in State.Rules, and the word "Rules" in other exported
-// names also means a feature version.
+// The feature version makes rolling upgrades safe. It is stored in State.FeatureVersion.
 //
 // A log entry must mean the same to every release that ever applies it, or the nodes' States would diverge. A new kind
 // of command, a new meaning of a command or a new field of the State therefore takes effect only from a certain
@@ -33,8 +32,8 @@ func RaiseFeatureVersion(version int) Command {
 	return Command{Version: commandVersion, Kind: kindRaiseFeatureVersion, FeatureVersion: version}
 }
 
-// raiseFeatureVersion applies Raise, and never lowers the version. State.Version increases with it, so that an older
-// release rejects the State when it finds it in a store or a snapshot.
+// raiseFeatureVersion applies RaiseFeatureVersion, and never lowers the version. State.Version increases with it, so that
+// an older release rejects the State when it finds it in a store or a snapshot.
 func (s *State) raiseFeatureVersion(version int) error {
 	if version > NewestFeatureVersion() {
 		return fmt.Errorf("entry %d: %w: it requires feature version %d", s.Index, ErrCannotApply, version)

@@ -9,13 +9,13 @@ import (
 // until that delivery succeeds or is abandoned.
 //
 // Jobs.Ended is a bounded history of the jobs that have ended. A job leaves it when newer ones push it out, or when it is
-// retried, which starts a new attempt. If its callback is still pending then, it moves to Jobs.Calling, the list of jobs
-// that are retained only for their callbacks.
+// retried, which starts a new attempt. If its callback is still pending then, it moves to Jobs.PendingCallbacks, the list
+// of jobs that are retained only for their callbacks.
 //
 // The jobs in that list count against the byte limit for open jobs, which are the jobs that the pipeline is still
 // processing. Slow callbacks thus apply backpressure to new jobs and results, and the State stays within its limits.
 
-// retainsForCallbacks reports whether the cluster's feature version (State.Rules) supports Jobs.Calling.
+// retainsForCallbacks reports whether the cluster's feature version supports Jobs.PendingCallbacks.
 func (s *State) retainsForCallbacks() bool { return s.FeatureVersion >= 1 }
 
 // callbackPending reports whether the job has a callback that is neither delivered nor abandoned. j.Called holds that
@@ -53,8 +53,8 @@ func (s *State) CallbacksUseCapacity() bool {
 	return slices.ContainsFunc(s.Pipelines, func(p Pipeline) bool { return p.Jobs != nil && len(p.Jobs.PendingCallbacks) > 0 })
 }
 
-// retainForCallback adds a job that has left the history to j.Calling, if its callback is pending. Earlier States are
-// immutable and may share the slice's array, so Clip makes append copy it.
+// retainForCallback adds a job that has left the history to j.PendingCallbacks, if its callback is pending. Earlier States
+// are immutable and may share the slice's array, so Clip makes append copy it.
 func (j *Jobs) retainForCallback(job *Job) {
 	if job.callbackPending() {
 		j.PendingCallbacks, j.openBytes = append(slices.Clip(j.PendingCallbacks), job), j.openBytes+job.accountedBytes()
@@ -75,8 +75,8 @@ func (j *Jobs) recordCallbackOutcome(update JobUpdate) {
 	}
 }
 
-// removeRetained removes the job at index i of j.Calling. The caller must have cloned the slice, because earlier States
-// may share it.
+// removeRetained removes the job at index i of j.PendingCallbacks. The caller must have cloned the slice, because earlier
+// States may share it.
 func (j *Jobs) removeRetained(i int) {
 	j.openBytes -= j.PendingCallbacks[i].accountedBytes()
 	if j.PendingCallbacks = slices.Delete(j.PendingCallbacks, i, i+1); len(j.PendingCallbacks) == 0 {

@@ -20,8 +20,8 @@ type idHash uint16
 func hashID(id string) idHash { return idHash(xxh3.HashString(id)) }
 
 // cloneHistory prepares the history for modification, by cloning the slices that it shares with the previous State. It
-// reserves capacity for extraJobs further jobs. It also clones j.Calling, which holds the jobs that were dropped from the
-// history before the HTTP callback that reports their result was made.
+// reserves capacity for extraJobs further jobs. It also clones j.PendingCallbacks, which holds the jobs that were dropped
+// from the history before the HTTP callback that reports their result was made.
 func (j *Jobs) cloneHistory(extraJobs int) {
 	j.Ended = cloneWithCapacity(j.Ended, extraJobs)
 	j.endedHashes = cloneWithCapacity(j.endedHashes, extraJobs)

@@ -15,8 +15,8 @@ import (
 //
 //  1. A Release command, which carries the current time, finds the job due. A job without a delay starts out ready.
 //  2. Fewer jobs are open than the limit Jobs.Window allows. The job gets its Number, and the tap reads it.
-//  3. A job update, whose type is named News, reports that the job has ended. The job moves to Jobs.Ended, a list of
-//     limited size that is called the job history.
+//  3. A JobUpdate reports that the job has ended. The job moves to Jobs.Ended, a list of limited size that is called the
+//     job history.
 //
 // A job may have a callback: a URL to which it is posted once it has ended. Until that has happened, the job is
 // retained, and counts against the same size limit as the open jobs.
@@ -219,7 +219,7 @@ func (q *queueEditor) addAttempt(job Job, limits topology.Jobs) error {
 	}
 	q.Tickets++
 	if job.AtMS <= job.AcceptedMS {
-		q.ReadyCount++ // Turns counts the jobs that have become ready, which gives them their order
+		q.ReadyCount++
 		w.readySeq = q.ReadyCount
 	}
 	q.Backlog.add(w)
@@ -272,7 +272,7 @@ func (q *queueEditor) addRetry(prev, next Job, limits topology.Jobs) error {
 	return err
 }
 
-// removeEnded removes jobs from the history, and from the jobs that are retained for their callbacks (Jobs.Calling).
+// removeEnded removes jobs from the history, and from the jobs that are retained for their callbacks.
 func (q *queueEditor) removeEnded(remove map[*Job]bool) {
 	q.cloneHistory(0)
 	q.Ended = slices.DeleteFunc(q.Ended, func(job *Job) bool {

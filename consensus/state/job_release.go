@@ -47,7 +47,7 @@ func (q *queueEditor) applyRelease(maxOpen int, nowMS int64) {
 // makeReady queues a scheduled job after the ready jobs of the same priority.
 func (q *queueEditor) makeReady(w *waitingJob, nowMS int64) {
 	q.Backlog.remove(w)
-	// Turns counts the jobs that have become ready, and so gives each its position in the queue.
+	// The count gives each job its position in the queue.
 	q.ReadyCount++
 	ready := *w
 	ready.readySeq = q.ReadyCount

@@ -36,8 +36,8 @@ func (j *Jobs) UnmarshalJSON(b []byte) error {
 	if err := json.Unmarshal(b, (*plain)(j)); err != nil {
 		return err
 	}
-	// A job may have a callback, a URL to notify when the job ends. If the job is evicted from the history before that
-	// URL has been called, it moves to the list j.Calling. Such jobs count as open.
+	// A job may have a callback, a URL to notify when the job ends. If the job is evicted from the history before that URL
+	// has been called, it moves to the list j.PendingCallbacks. Such jobs count as open.
 	for _, job := range slices.Concat(j.Open, j.PendingCallbacks) {
 		j.openBytes += job.accountedBytes()
 	}
@@ -79,13 +79,13 @@ func (s *State) trimHistory() {
 			}
 		}
 		jobs := *largest.Jobs                     // copy, so that the previous State is not modified
-		jobs.evictOldest(s.retainsForCallbacks()) // The argument is true if the cluster's feature version supports Jobs.Calling.
+		jobs.evictOldest(s.retainsForCallbacks()) // The argument is true if the cluster's feature version supports Jobs.PendingCallbacks.
 		largest.Jobs = &jobs
 	}
 }
 
-// evictOldest removes the oldest job from the history. If keepForCallback is set, a job whose callback is still
-// pending moves to j.Calling.
+// evictOldest removes the oldest job from the history. If keepForCallback is set, a job whose callback is still pending
+// moves to j.PendingCallbacks.
 //
 // An earlier State may share the backing array of j.Ended, so the job cannot be cleared from it, and stays in memory. To
 // bound that waste, the slice is cloned once such jobs take more bytes than the remaining ones.
@@ -125,8 +125,7 @@ func submissionBytes(id, callback string, docBytes int) int {
 	return jobOverhead + len(id) + base64.StdEncoding.EncodedLen(docBytes) + jsonStringBytes(callback)
 }
 
-// Bytes returns an upper bound on the size that n adds to its job. A News is an update to one job, such as a result or
-// a failure.
+// Bytes returns an upper bound on the size that n adds to its job.
 func (n JobUpdate) Bytes() int {
 	return n.Result.accountedBytes() + n.Failure.accountedBytes() + stepsBytes(n.Steps)
 }

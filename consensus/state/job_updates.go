@@ -7,9 +7,9 @@ import (
 	"weir/topology"
 )
 
-// This file applies job updates, which have the type News. The nodes that process a job send updates in Raft commands of
-// the kind Tell, to report the job's results, its failure and finally its end. A job is open while it is being processed.
-// Results and failures accumulate on the open job, and the end moves the job to Jobs.Ended, the history of ended jobs.
+// This file applies job updates. The nodes that process a job send them in UpdateJobs commands, to report the job's
+// results, its failure and finally its end. A job is open while it is being processed. Results and failures accumulate on
+// the open job, and the end moves the job to Jobs.Ended, the history of ended jobs.
 //
 // A job's Steps list the roles that have processed and forwarded one of its records. They have nothing to do with built-in
 // steps such as jq. An update may add to that list.
@@ -21,7 +21,7 @@ import (
 // detect duplicates.
 const maxResultsPerJob = 1000
 
-// applyJobUpdates applies the updates of one Tell command to the named pipeline, and returns the jobs that they have
+// applyJobUpdates applies the updates of one UpdateJobs command to the named pipeline, and returns the jobs that they have
 // ended. Apart from callback outcomes, it ignores updates for jobs that are not open.
 //
 // The total size of open jobs is limited. If a result does not fit, the command is rejected with ErrBusy. Other updates
@@ -32,7 +32,7 @@ func (s *State) applyJobUpdates(pipeline string, updates []JobUpdate) (ended end
 	if err != nil {
 		return ended, err
 	}
-	jobs, definition := p.Jobs, p.WithDraining() // Whole returns the pipeline's complete definition, including draining roles
+	jobs, definition := p.Jobs, p.WithDraining()
 	// Only the end of a job and the outcome of a callback modify the history. Clone it first, since the previous State shares it.
 	if slices.ContainsFunc(updates, func(u JobUpdate) bool { return u.Ended != "" || u.Called != "" }) {
 		jobs.cloneHistory(len(updates))
@@ -64,8 +64,8 @@ func (s *State) applyJobUpdates(pipeline string, updates []JobUpdate) (ended end
 		ended = endedJobBatch{pipeline, append(ended.jobs, &job)}
 	}
 	for limits := jobLimits(definition); limits != nil && len(jobs.Ended) > limits.History; {
-		// Remove the oldest job from the history. If its callback is still pending, the job moves to Jobs.Calling, provided that
-		// the cluster's feature version supports this.
+		// Remove the oldest job from the history. If its callback is still pending, the job moves to Jobs.PendingCallbacks,
+		// provided that the cluster's feature version supports this.
 		jobs.evictOldest(s.retainsForCallbacks())
 	}
 	s.trimHistory() // enforces the limit in bytes on the histories of all pipelines together
@@ -130,7 +130,7 @@ func (j *Job) skippedRoles(p topology.Pipeline) []string {
 			switch r, _ := p.Role(e.To); {
 			// Not skipped: a role on the failed role's port "err", a role already listed, and one that has forwarded a record.
 			case i == 0 && e.Port == "err", slices.Contains(unreached, e.To), j.wasForwardedBy(e.To):
-			// Skipped: a merge (AssemblyParts), and a role that has no reachable input left.
+			// Skipped: a merge, and a role that has no reachable input left.
 			case r.Assembly == topology.AssemblyParts, !slices.ContainsFunc(p.Graph.In(e.To), isReachable):
 				unreached = append(unreached, e.To)
 			}

@@ -18,8 +18,8 @@ import (
 //  2. Open: it is in progress. Opening a job gives it a Number, and makes it available to the tap.
 //  3. Ended: it is in the history, a bounded list of finished jobs.
 //
-// A job may have a callback, an HTTP POST that announces its end. If the job is dropped from the history before that
-// POST is made, it waits in a fourth collection, Calling.
+// A job may have a callback, an HTTP POST that announces its end. If the job is dropped from the history before that POST
+// is made, it waits in a fourth collection, PendingCallbacks.
 //
 // The commands Submit and Retry, which this file implements, skip the Backlog and open jobs immediately. They occur
 // only in stored logs, apart from Probe. job_queue.go has the commands that use the Backlog.
@@ -27,7 +27,7 @@ import (
 const (
 	// JobBytesMax is the maximum size of a job's document, and also of all its results together.
 	JobBytesMax = 64 << 10
-	// JobUpdatesMax is the maximum number of job updates (News) in one command.
+	// JobUpdatesMax is the maximum number of job updates in one command.
 	JobUpdatesMax = 256
 )
 
@@ -132,7 +132,7 @@ type Jobs struct {
 
 	IDs *JobIDs `json:"ids,omitempty"` // IDs of jobs dropped from Ended, kept to detect repeated submissions; nil if none
 
-	openBytes, endedBytes int      // sizes of Open plus Calling, and of Ended
+	openBytes, endedBytes int      // sizes of Open plus PendingCallbacks, and of Ended
 	evictedBytes          int      // size of the jobs that were dropped from Ended, but are still in its backing array
 	endedHashes           []idHash // hash of the ID of each job in Ended
 	evictedFailures       []*Job   // see EvictedFailures
@@ -358,7 +358,7 @@ func (s *State) applyRetry(name string, refs []Job) error {
 	if current != nil && (current.Number > refs[0].Number || current.Number == 0) {
 		return nil // duplicate command: a later attempt exists
 	}
-	// Remove the ended attempt from the collection that holds it, which is either Ended or Calling.
+	// Remove the ended attempt from the collection that holds it, which is either Ended or PendingCallbacks.
 	if i := slices.Index(jobs.Ended, current); i >= 0 {
 		jobs.Ended, jobs.endedBytes = slices.Delete(jobs.Ended, i, i+1), jobs.endedBytes-current.accountedBytes()
 		jobs.rehashHistory()
@@ -369,7 +369,7 @@ func (s *State) applyRetry(name string, refs []Job) error {
 	}
 	prev, next := *current, *current
 	prev.Retried, next.AcceptedMS = true, refs[0].AcceptedMS
-	// If the cluster's feature version supports Jobs.Calling, the old attempt waits there for a pending callback.
+	// If the cluster's feature version supports Jobs.PendingCallbacks, the old attempt waits there for a pending callback.
 	if s.retainsForCallbacks() {
 		jobs.retainForCallback(&prev)
 	}

@@ -293,8 +293,8 @@ func (s *State) Resumes(p Pipeline) bool {
 	// Find the roles that still need their stored input. Unfinished lists none for a failed pipeline, so it is called on a
 	// copy that is not marked as failed.
 	unfinished := Pipeline{Pipeline: p.Pipeline, Claims: p.Claims}.Unfinished()
-	// No failed pipeline resumes while the feature version, s.Rules, is 0. Otherwise it resumes if the input of all those
-	// roles has survived. Without shards, that requires a data directory on the role's node, which Disk reports.
+	// No failed pipeline resumes while the feature version is 0. Otherwise it resumes if the input of all those roles has
+	// survived. Without shards, that requires a data directory on the role's node, which Disk reports.
 	return s.FeatureVersion >= 1 && !slices.ContainsFunc(p.Claims, func(c Claim) bool {
 		holder, _ := s.Node(c.Holder)
 		return slices.Contains(unfinished, c.Role) && !holder.Disk

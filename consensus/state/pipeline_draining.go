@@ -61,7 +61,6 @@ func removedParts(old, next topology.Pipeline) (l Leaving) {
 
 // removedSequencePaths returns the sequence path settings of the edges that are in old but not in next.
 func removedSequencePaths(old Pipeline, next topology.Pipeline) (paths []edgeSequencePath) {
-	// old.Whole() is the complete old pipeline, including the roles and edges that were already draining.
 	oldPaths, before, after := old.allSequencePaths(), old.WithDraining().Index(), next.Index()
 	for _, role := range old.WithDraining().Graph.Roles() {
 		for _, e := range before.Out(role) {

@@ -14,9 +14,9 @@ import (
 
 // preserveFraming returns the roles of next, the new version of the pipeline old, with framings that are safe to use.
 //
-// If next gives a role a different framing, and the change is not safe, there are two outcomes. A role that works with
-// both lines and blocks (Role.AnyRecords) keeps the one that it has. For any other role, and for one that has been
-// reading its input as entire files, preserveFraming returns an error.
+// If next gives a role a different framing, and the change is not safe, there are two outcomes. A role that works with both
+// lines and blocks (Role.FlexibleFraming) keeps the one that it has. For any other role, and for one that has been reading
+// its input as entire files, preserveFraming returns an error.
 //
 // isRunning means that nodes serve the pipeline's roles. resumes means that the new version continues from the stored
 // positions.

@@ -37,20 +37,18 @@ func (s *State) Revise(p topology.Pipeline) (Pipeline, error) {
 	if err != nil {
 		return Pipeline{}, err
 	}
-	// CannotStart lists the nodes that have failed to start a role from shipped files. Keep the entries that still apply to p.
+	// Keep the entries of CannotStart that still apply to p.
 	p.Version, p.Roles, p.CannotStart = 1, roles, filterUnfit(old.CannotStart, p)
 	// Drop the fields that the cluster's feature version does not include.
 	if p = s.stripUnsupported(p); !exists {
 		return Pipeline{Pipeline: p, Created: s.Index}, nil // Created is the index of this log entry
 	}
 	if old.Failed == nil && samePipeline(old.Pipeline, p) {
-		// PlanFingerprint describes the settings that the stored positions, state and output depend on. It is not part of a version, so it
-		// is updated in place.
+		// The fingerprint is not part of a version, so it is updated in place.
 		old.PlanFingerprint = cmp.Or(p.PlanFingerprint, old.PlanFingerprint)
 		return old, nil
 	}
 	p.Version = old.Version + 1
-	// RoleOwners says which node runs each ordered role.
 	next := Pipeline{Pipeline: p, Created: old.Created, Paused: old.Paused, PausedAt: old.PausedAt, RoleOwners: old.RoleOwners, Jobs: old.Jobs}
 	next.Runs = old.runsForSchedule(p.Schedule) // the state of the scheduled runs
 	if old.Failed == nil {
@@ -91,8 +89,7 @@ func (s *State) Revise(p topology.Pipeline) (Pipeline, error) {
 		return Pipeline{}, unsafeErrorf("pipeline %s: %v, or %s", p.Name, err, restartHint)
 	}
 	for _, r := range p.Roles {
-		// If a role in which records originate, such as a tap (Kind.Reads), was removed and is still draining (Leaves), it cannot
-		// be added again yet.
+		// If a source role, such as a tap, was removed and is still draining, it cannot be added again yet.
 		if r.Kind.IsSource() && old.IsLeaving(r.Name) {
 			return Pipeline{}, fmt.Errorf("pipeline %s: role %s is still draining: apply again when weir status no longer shows it",
 				p.Name, r.Name)
@@ -130,8 +127,8 @@ func pinOldBundles(draining []topology.Role, before topology.Pipeline) {
 func checkAssemblers(old Pipeline, p topology.Pipeline) error {
 	oldWithDraining, before, after := old.WithDraining(), assemblersByRole(old.allSequencePaths()), assemblersByRole(p.AllSequencePaths())
 	for _, r := range p.Roles {
-		// Skip new roles, which hold no records. Also skip the roles in which records originate (Kind.Reads), because they give a
-		// record its sequence path only when they send it.
+		// Skip new roles, which hold no records. Also skip the roles in which records originate, because they give a record
+		// its sequence path only when they send it.
 		if _, existed := oldWithDraining.Role(r.Name); !existed || r.Kind.IsSource() {
 			continue
 		}
@@ -199,7 +196,7 @@ func checkLiveUpdate(old, p topology.Pipeline) error {
 			return unsafeErrorf("pipeline %s: role %s cannot have %d instead of %d nodes while it runs, since keys would move without their earlier lines: %s",
 				p.Name, r.Name, r.Nodes, prev.Nodes, restartHint)
 		}
-		if existed && prev.Assembly != r.Assembly { // Assembly is the assembly mode: merge, order or none
+		if existed && prev.Assembly != r.Assembly {
 			return unsafeErrorf("pipeline %s: role %s cannot gain or lose merge or order while it runs, "+
 				"since records in flight would arrive out of order: give it another name, or %s", p.Name, r.Name, restartHint)
 		}
@@ -224,14 +221,14 @@ func checkLiveUpdate(old, p topology.Pipeline) error {
 
 // endpointKind returns k if records originate or terminate at roles of that kind, and "" otherwise.
 func endpointKind(k topology.Kind) topology.Kind {
-	if k.IsSource() || k.IsDestination() { // Reads: the role emits source records; Ends: it stores its input and acks it
+	if k.IsSource() || k.IsDestination() {
 		return k
 	}
 	return ""
 }
 
-// samePipeline reports whether two definitions are equivalent. It ignores the version, the stored plan (PlanFingerprint) and the
-// order of edges, except for the order of the branches that lead to a merge or an ordered role.
+// samePipeline reports whether two definitions are equivalent. It ignores the version, the stored plan and the order of
+// edges, except for the order of the branches that lead to a merge or an ordered role.
 func samePipeline(a, b topology.Pipeline) bool {
 	a.Graph.Edges, b.Graph.Edges = sortedEdges(a), sortedEdges(b)
 	a.Version, b.Version = 0, 0
@@ -249,8 +246,8 @@ func samePipeline(a, b topology.Pipeline) bool {
 // sortedEdges returns p's edges in a canonical order. Branches to a merge or an ordered role keep their relative order.
 func sortedEdges(p topology.Pipeline) []topology.Edge {
 	paths := p.AllSequencePaths()
-	// Edges that leave the same port are sorted by targetKey. It is the same for all edges that lead to an assembling role, so
-	// the stable sort keeps their order. Such an edge has a group number, Way, of at least 1.
+	// Edges that leave the same port are sorted by targetKey. It is the same for all edges that lead to an assembling role,
+	// so the stable sort keeps their order. Such an edge has a group number, ForkPath, of at least 1.
 	targetKey := func(e topology.Edge) string {
 		if paths[e].ForkPath > 0 {
 			return ""

@@ -148,7 +148,7 @@ func (p Pipeline) MayStart() error {
 	return nil
 }
 
-// applyRunCommand applies Arm, StartDue, StartNow, DeferRunFailure or EndRun.
+// applyRunCommand applies SetFirstDue, StartDue, StartNow, DeferRunFailure or EndRun.
 func (s *State) applyRunCommand(c Command) error {
 	p := s.mutablePipeline(c.Name)
 	if p == nil || c.Run == nil || p.Created != c.Run.Created {

@@ -41,7 +41,7 @@ func (s *State) applyUnfit(c Command) {
 	if c.Paused {
 		others = append(others, entry)
 	}
-	p.CannotStart = filterUnfit(others, p.WithDraining()) // Whole returns the pipeline including the removed roles that are still draining.
+	p.CannotStart = filterUnfit(others, p.WithDraining())
 	s.Epoch++
 }
 
@@ -58,9 +58,9 @@ func filterUnfit(all []topology.CannotStart, p topology.Pipeline) (kept []topolo
 
 // checkShipping returns an error if p cannot replace old, the pipeline of the same name. There are two possible reasons.
 //
-// The cluster's feature version (s.Rules) may be too old for shipped roles. Or the two pipelines may have different
-// owners. A pipeline that a command runs once, as "weir run --join" does, has that command's node as its Owner, and
-// a long-running pipeline has none.
+// The cluster's feature version may be too old for shipped roles. Or the two pipelines may have different owners. A
+// pipeline that a command runs once, as "weir run --join" does, has that command's node as its Owner, and a long-running
+// pipeline has none.
 func (s *State) checkShipping(old Pipeline, p topology.Pipeline) error {
 	switch {
 	case s.FeatureVersion < 1 && (p.Ships() || p.Bundle != "" || p.Owner != ""): // feature version 1 introduced shipping and one-off runs

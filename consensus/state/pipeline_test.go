@@ -395,7 +395,7 @@ func TestReviseMergeTwice(t *testing.T) {
 	}
 }
 
-// Releases before 0.5.0 drop the stored plan (PlanFingerprint), so it must not affect anything on which all nodes have to agree.
+// Releases before 0.5.0 drop the stored plan, so it must not affect anything on which all nodes have to agree.
 func TestStoredPlanDoesNotAffectVersionOrHash(t *testing.T) {
 	bare := parsePipeline(t, "tap -> sink", tapAndSink)
 	with := func(p topology.Pipeline, basis string) topology.Pipeline {

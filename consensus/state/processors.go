@@ -81,7 +81,7 @@ func (s *State) applyRegister(p *Processor) error {
 	return nil
 }
 
-// assignProcessorNodes gives each processor pipeline the one node that runs all its roles (Pipeline.Home), and each
+// assignProcessorNodes gives each processor pipeline the one node that runs all its roles (Pipeline.PinnedNode), and each
 // processor a node that checks its health. An assignment lasts as long as its node is in the roster. New ones go to the
 // node that has the fewest.
 func (s *State) assignProcessorNodes() {

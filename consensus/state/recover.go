@@ -48,8 +48,8 @@ func Recovered(states []*State, server Server, random uint32) *State {
 	next.Gaps = append(slices.Clone(next.Gaps[max(0, len(next.Gaps)+1-maxGaps):]), Gap{After: next.Index, Before: next.Began})
 	next.Index = next.Began
 	next.advanceShardEpochs()
-	// Renumber the jobs only if the feature version (Rules) allows it. At version 0, a node takes a job's number from its
-	// record's sequence number alone, so the numbers cannot jump.
+	// Renumber the jobs only if the feature version allows it. At version 0, a node takes a job's number from its record's
+	// sequence number alone, so the numbers cannot jump.
 	if next.FeatureVersion >= 1 {
 		next.restartJobs()
 	}
@@ -111,7 +111,7 @@ func (j *Jobs) Base() uint64 {
 // restartJobs starts a new series of job numbers in each pipeline that has a job tap.
 func (s *State) restartJobs() {
 	for _, p := range s.Pipelines {
-		for _, r := range p.WithDraining().Roles { // Whole also includes the removed roles that are still draining.
+		for _, r := range p.WithDraining().Roles {
 			if r.Jobs != nil {
 				s.restartPipelineJobs(p.Name, r.Name)
 			}

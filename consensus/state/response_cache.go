@@ -10,10 +10,10 @@ import (
 // Long-running pipelines share one response cache, in which roles with `remember` store their responses ("answers" in
 // exported names). This file tracks which nodes hold that cache.
 //
-// The cache is a single shard, a replicated unit of role state. Shards always belong to a role of a pipeline, so the
-// cache has a pseudo-pipeline, State.Answers, which is not in State.Pipelines. That pipeline has no graph, cannot be
-// removed and never fails. A role's hosts are the nodes that may be given a replica of its shards. The hosts of the
-// cache are all nodes that have a data directory.
+// The cache is a single shard, a replicated unit of role state. Shards always belong to a role of a pipeline, so the cache
+// has a pseudo-pipeline, State.ResponseCache, which is not in State.Pipelines. That pipeline has no graph, cannot be
+// removed and never fails. A role's hosts are the nodes that may be given a replica of its shards. The hosts of the cache
+// are all nodes that have a data directory.
 
 const (
 	// ResponseCacheName is the name of the pseudo-pipeline and of its only role. A pipeline file cannot use this name.
@@ -22,8 +22,8 @@ const (
 	kindCreateResponseCache Kind = "keep_answers"
 )
 
-// CreateResponseCache returns a command that creates the response cache, State.Answers, if it does not exist. The command
-// raises the cluster's feature version to formatversion.ResponseCache.
+// CreateResponseCache returns a command that creates the response cache if it does not exist. The command raises the
+// cluster's feature version to formatversion.ResponseCache.
 func CreateResponseCache() Command {
 	return Command{Version: commandVersion, Kind: kindCreateResponseCache}
 }

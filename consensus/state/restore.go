@@ -20,8 +20,8 @@ import (
 // A restore must therefore decide for each pipeline whether it can resume, must start over, or has to fail.
 // A full backup comes with the content of all shards, so each pipeline resumes.
 
-// Vacant is a value for Claim.Heir, which names the node that is to take over a claim. It marks a restored claim that any
-// node may take over, and that none has yet. It is not a valid node name.
+// Vacant is a value for Claim.Successor. It marks a restored claim that any node may take over, and that none has yet. It
+// is not a valid node name.
 const Vacant = "*"
 
 // BackupContent returns the content of a backup: the part of the State that is independent of its nodes. It excludes
@@ -77,9 +77,9 @@ func (sh Shard) HasContent() bool { return sh.Owner.Store != 0 && !sh.Lost }
 
 func restored(backup *State, generationOffset uint64, isFull bool) (s *State, warnings []string) {
 	s = backup.BackupContent()
-	// Use the lowest feature version (Rules) that the backup needs, starting from the baseline, BaselineFeatureVersion. The versions
-	// between the baseline and formatversion.Backlogs add only node ejections and shards. Ejections are not restored, and if there are
-	// shards, the loop below raises the version again.
+	// Use the lowest feature version that the backup needs, starting from the baseline, BaselineFeatureVersion. The
+	// versions between the baseline and formatversion.Backlogs add only node ejections and shards. Ejections are not
+	// restored, and if there are shards, the loop below raises the version again.
 	if s.FeatureVersion < formatversion.Backlogs {
 		s.FeatureVersion = BaselineFeatureVersion
 	}
@@ -204,7 +204,7 @@ func (p Pipeline) roleWithRetainedState() string {
 	var storedPlan struct { // a subset of rerun.Fingerprint, the stored plan
 		Roles map[string]struct{ Keeps string }
 	}
-	// PlanFingerprint holds the stored plan. If there is none, Keeps is empty below, and the role's place in the graph decides instead.
+	// Without a fingerprint, Keeps is empty below, and the role's place in the graph decides instead.
 	_ = json.Unmarshal([]byte(p.PlanFingerprint), &storedPlan)
 	for _, c := range p.Claims {
 		if !p.isWholeRoleOutput(c) {
@@ -219,8 +219,8 @@ func (p Pipeline) roleWithRetainedState() string {
 	return ""
 }
 
-// feedsOrderedRole reports whether a role, or any role downstream of it, must get its records in order (AssemblyOrder).
-// Stateful steps and sinks with "upsert" are such roles, so this is a sign of state that outlasts a run.
+// feedsOrderedRole reports whether a role, or any role downstream of it, must get its records in order. Stateful steps and
+// sinks with "upsert" are such roles, so this is a sign of state that outlasts a run.
 func (p Pipeline) feedsOrderedRole(role string) bool {
 	downstream := p.Index().Downstream(nil, role)
 	return slices.ContainsFunc(p.Roles, func(r topology.Role) bool {
@@ -248,7 +248,7 @@ func (p *Pipeline) unassignClaims(r topology.Role, generationOffset uint64) (nod
 		if c.Role != r.Name {
 			continue
 		}
-		// Clear the holder, its boot number, the number of the previous claim (Before) and the successor (Heir).
+		// Clear the holder, its boot number, the number of the previous claim and the successor.
 		if c.Holder, c.Boot, c.PreviousNumber, c.Successor = "", 0, 0, ""; !c.Shared && len(nodes) == 1 {
 			c.Successor = Vacant
 		}

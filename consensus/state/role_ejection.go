@@ -65,15 +65,14 @@ func (p Pipeline) Ejection(role string, id topology.NodeID) (Ejection, bool) {
 // MayEject reports whether a node is currently eligible to own slots of a role, and another node could take them over.
 func (s *State) MayEject(pipeline, role string, id topology.NodeID) bool {
 	p, _ := s.Pipeline(pipeline)
-	// Pipeline.Whole returns the complete pipeline, including the roles that an edit has removed and that still drain.
 	r, exists := p.WithDraining().Role(role)
 	// A role with shards can be owned only by nodes that can accept a replica, because they are neither draining nor
-	// ejected. EligibleHosts lists those nodes. If there are at least two, any one of them can be spared.
+	// ejected. If at least two hosts are eligible, any one of them can be spared.
 	if hosts := p.EligibleHosts(role); len(hosts) > 1 {
 		return slices.Contains(hosts, id)
 	}
-	// Taps and whole-input roles read their own input (Kind.Reads). They have no slots to move, since their nodes get
-	// work by claiming partitions.
+	// Taps and whole-input roles read their own input. They have no slots to move, since their nodes get work by claiming
+	// partitions.
 	if _, ejected := p.Ejection(role, id); ejected || !exists || r.Kind.IsSource() {
 		return false
 	}

@@ -17,13 +17,12 @@ import (
 // claims on the role, as they do on the partitions of a tap. The role is pinned to the first Role.Nodes nodes that do
 // so, even if they die, and records wait until there are that many.
 //
-// An ordered role, which processes records in the order of their tap, has a single owner. Pipeline.RoleOwners maps each
-// such role to its owner. Another node takes over when the owner is ejected as unhealthy or leaves the roster.
+// An ordered role, which processes records in the order of their tap, has a single owner. Another node takes over when the
+// owner is ejected as unhealthy or leaves the roster.
 
 // assignOrderedRoles chooses an owner for each ordered role. The current owner keeps the role while it is eligible.
 func (s *State) assignOrderedRoles() {
 	for i, p := range s.Pipelines {
-		// Whole returns the pipeline's definition, including the roles and edges that were removed but are still draining.
 		withDraining, owners := p.WithDraining(), make(map[string]topology.NodeID)
 		for _, r := range withDraining.Roles {
 			// An ordered role is one whose field Assembly is AssemblyOrder. A whole-input role (KindWhole) may have that value too, but
@@ -127,7 +126,6 @@ func (p Pipeline) OwnersOf(name string, roster []topology.Node) *topology.Owners
 // Routes returns the routing settings of a role's outbound edges, including draining ones. It omits edges that have
 // only default settings.
 func (p Pipeline) Routes(role string, roster []topology.Node) map[topology.Edge]topology.Route {
-	// Trails returns, for each edge, how the sequence paths of its records are built.
 	withDraining, paths := p.WithDraining(), p.SequencePaths(role)
 	for _, t := range p.Leaving.Trails { // Leaving holds the draining edges, which keep their sequence path settings.
 		paths[t.Edge] = t.SequencePath

@@ -85,7 +85,6 @@ func (p Pipeline) Spooled(role string) bool {
 
 // Copies returns the desired number of replicas of each shard of a role. A role with too few nodes has fewer.
 func (p Pipeline) Copies(role string) int {
-	// Whole returns the complete pipeline, including removed roles that are still draining.
 	r, _ := p.WithDraining().Role(role)
 	if n, _ := strconv.Atoi(r.Settings["copies"]); n == 1 {
 		return 1
@@ -198,8 +197,8 @@ func (s *State) applyReplicaChanges(cmd Command) {
 		if sh == old {
 			continue
 		}
-		// The response cache (State.Answers) has shards too. Losing one fails no pipeline, since roles can repeat their requests,
-		// so an empty shard replaces it.
+		// The response cache (State.ResponseCache) has shards too. Losing one fails no pipeline, since roles can repeat
+		// their requests, so an empty shard replaces it.
 		if sh.Lost && p == s.ResponseCache {
 			sh = Shard{Role: sh.Role, CreatedIndex: s.Index}
 		}

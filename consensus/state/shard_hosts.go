@@ -63,8 +63,7 @@ func (p Pipeline) EligibleHosts(role string) (ids []topology.NodeID) {
 // output is acked.
 func (p Pipeline) Obsolete(sh Shard) bool {
 	// p.Owner has nothing to do with the owner of a shard. It is set only if the pipeline runs once, for a CLI command, and
-	// is that command's node. Leaves reports that the role is being removed from the pipeline, and Emitted that the shard's
-	// input has ended and all its output is acked.
+	// is that command's node. Emitted reports that the shard's input has ended and all its output is acked.
 	return (p.Owner != "" || p.IsLeaving(sh.Role)) && p.Emitted(sh)
 }
 
@@ -100,7 +99,6 @@ func (s *State) applyHostOffer(c Command) error {
 // addHost adds or replaces a host, and creates the shards of its role if there are none yet. index is that of the
 // current log entry.
 func (p *Pipeline) addHost(h Host, index uint64) {
-	// Whole returns the pipeline including the roles that an edit has removed, but that still have records in flight.
 	role, _ := p.WithDraining().Role(h.Role)
 	// Only a whole-input role (KindWhole) gets shards, and only if it has not begun to use spool files.
 	if role.Kind != topology.KindWhole || p.Spooled(h.Role) {
@@ -119,7 +117,7 @@ func (p *Pipeline) addHost(h Host, index uint64) {
 	}
 	if len(shards) == 0 {
 		for i := range shardCount(role) {
-			p.Shards = append(p.Shards, Shard{Role: h.Role, Number: i, CreatedIndex: index, Epoch: index}) // CreatedIndex is the log index of the shard's creation
+			p.Shards = append(p.Shards, Shard{Role: h.Role, Number: i, CreatedIndex: index, Epoch: index})
 		}
 	}
 }

@@ -32,7 +32,6 @@ func BuildAdoptingRole(p *plan.Plan, role string, env Env) (roleconfig.Role, err
 		return roleconfig.Role{}, err
 	}
 	fromFile.Digests = fileDigestsFunc(p.File(), name)
-	// The hook StartupSettings lists the role's startup dependencies: what it reads from the Raft log only at startup.
 	fromFile.StartupSettings = StartupDependencies(p, name)
 	former := &formerRole{plan: p, name: role, env: env, present: fromFile}
 	logger := cmp.Or(env.Log, slog.New(slog.DiscardHandler))

@@ -186,10 +186,10 @@ func (b *roleBuilder) programConfig() workerconfig.Config {
 	return cfg
 }
 
-// openWithFraming opens a tap or a role in mode: whole with the plan's framing (lines, blocks or files). The cluster's
-// Raft log may later require blocks instead of lines or vice versa, so it also installs the role's Cut hook, which
-// reopens the role with a given framing. If the framing is unchanged, the hook returns the same tap and sink again,
-// because a new tap would not know that it has been opened before.
+// openWithFraming opens a tap or a role in mode: whole with the plan's framing (lines, blocks or files). The cluster's Raft
+// log may later require blocks instead of lines or vice versa, so it also installs the role's BuildForFraming hook, which
+// reopens the role with a given framing. If the framing is unchanged, the hook returns the same tap and sink again, because
+// a new tap would not know that it has been opened before.
 func (b *roleBuilder) openWithFraming(open func(framing string) (stream.Tap, stream.Sink, error)) error {
 	r := b.plan.File().Roles[b.name]
 	current := r.Records // Records is the role's framing.

@@ -65,7 +65,6 @@ func (w *windowInputTracker) currentInputs() *window.Inputs {
 	pipeline := p.WithDraining() // includes the roles and edges that are still draining
 	index := pipeline.Index()
 	upstream := index.Upstream(nil, w.shard.Role)
-	// PlanFingerprint is a fingerprint of the plan from which the pipeline was applied.
 	if graph := (graphVersion{p.Version, p.PlanFingerprint, len(pipeline.Graph.Edges)}); graph != w.cachedGraph {
 		w.cachedGraph = graph
 		w.feeds = w.plan.LoggedFeeds(pipeline, w.shard.Role) // derived from the graph that is in the Raft log

@@ -67,7 +67,7 @@ loaded the new version. If none can, it changes nothing and exits 78.`,
 			return api.Plan{}, err
 		}
 		// If the version after the apply (Next) is the current one, the pipeline is unchanged. The revision must still be
-		// submitted if it carries a fingerprint (PlanFingerprint), because that may have changed without causing a new version.
+		// submitted if it carries a fingerprint, because that may have changed without causing a new version.
 		if plan.Version == plan.Next && rev.Pipeline.PlanFingerprint == "" {
 			return plan, nil
 		}
@@ -121,8 +121,7 @@ func setUpRevisionCommand(cmd *cobra.Command, request *rerun.Request,
 				rev.Programs[name+"/"+file] = digest
 			}
 		}
-		// PlanFingerprint is a fingerprint of the settings that the pipeline's positions, state and output depend on. The cluster
-		// stores it, and compares later edits with it.
+		// The cluster stores the fingerprint, and compares later edits with it.
 		rev.Pipeline.PlanFingerprint = rerun.EncodedFingerprint(f)
 		response, sendErr := send(cmd, client.addr, f, rev, files)
 		// A plan from the cluster always names its pipeline. If no plan has arrived, there is nothing to print.

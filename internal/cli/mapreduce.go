@@ -165,7 +165,7 @@ func runMapReduce(cmd *cobra.Command, cfg mapReduceConfig, f *pipefile.File) err
 	runCfg.Adapt = func(name string, role *node.Role) {
 		switch {
 		case name == "input" && cfg.isPassThrough():
-			// Forward raw chunks of stdin. Cut would rebuild the role with a tap that splits lines or blocks, so clear it.
+			// Forward raw chunks of stdin. BuildForFraming would bring back a tap that splits lines or blocks, so clear it.
 			role.Tap, role.BuildForFraming = pipe.NewChunkTap(os.Stdin, cmp.Or(f.Pipeline.RecordMax, int(defaultMaxRecordBytes))), nil
 		case name == "output":
 			role.Sink = output

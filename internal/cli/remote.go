@@ -76,7 +76,8 @@ func (rf remoteFlags) withCluster(ctx context.Context, stderr io.Writer, fn func
 	if rf.remoteFlagName() == "" {
 		return fn(nil)
 	}
-	// The run calls Say to print a message for the user. When it ends, it calls Sick once for each node that was unhealthy.
+	// The run calls Say to print a message for the user. When it ends, it calls OnUnhealthy once for each node that was
+	// unhealthy.
 	c := &run.Cluster{Say: func(msg string) { fmt.Fprintf(stderr, "weir: %s\n", terminal.Sanitize(msg)) }}
 	c.OnUnhealthy = func(n api.SickNode) { c.Say(formatUnhealthyNode(n, "")) }
 	if len(rf.On) > 0 {

@@ -77,11 +77,10 @@ func (cfg *startConfig) resumeFailedPipeline(ctx context.Context, n *node.Node, 
 			// the settings on the edges of f, such as compression, because it cannot apply f until then. That takes a moment after
 			// an upgrade.
 			case err != nil || !st.Quorum || len(st.Nodes) == 1 && !session.SupportsEdgeSettings(st, f):
-			// The pipeline has failed although this process has read no record, so the failure predates the restart. p.Resumes is true
-			// if applying the file would resume the pipeline instead of starting it over.
+			// The pipeline has failed although this process has read no record, so the failure predates the restart.
 			case p.State == "failed" && len(st.Nodes) == 1 && p.RecordsIn == 0 && p.Resumes:
-				// A revision is a request to apply the file, as `weir apply` does. Version makes it fail if the pipeline has changed in
-				// the meantime. PlanFingerprint is a fingerprint of the file's plan, with which later edits are compared.
+				// A revision is a request to apply the file, as `weir apply` does. Version makes it fail if the pipeline
+				// has changed in the meantime.
 				rev := session.NewRevision(f)
 				rev.Version = p.Version
 				rev.Pipeline.PlanFingerprint = rerun.EncodedFingerprint(f)

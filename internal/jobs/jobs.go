@@ -86,9 +86,9 @@ func hasEnded(jobs *state.Jobs, number uint64) bool {
 // proposeRetryDelay is the pause before a failed proposal is repeated.
 const proposeRetryDelay = 100 * time.Millisecond
 
-// proposeUpdates commits job updates to the log, in batches. Each update, a state.JobUpdate, reports a result of a job, a
-// failure, or that the job has ended. proposeUpdates retries until ctx is done. Updates that the log rejects permanently,
-// as for a deleted pipeline, are dropped.
+// proposeUpdates commits job updates to the log, in batches. Each update reports a result of a job, a failure, or that the
+// job has ended. proposeUpdates retries until ctx is done. Updates that the log rejects permanently, as for a deleted
+// pipeline, are dropped.
 //
 // The space for results in the replicated state is limited, and Propose returns ErrBusy while it is full. If a batch
 // finds no space within spaceTimeout, its jobs fail, with state.NoCapacity as the reason.
@@ -96,7 +96,7 @@ func proposeUpdates(ctx context.Context, log Log, pipeline string, updates []sta
 	var fullSince time.Time // when the log first had no space for the current batch
 	for len(updates) > 0 {
 		batch := updates[:updateBatchLen(updates)]
-		err := log.Propose(ctx, state.UpdateJobs(pipeline, batch...)) // Tell builds the Raft command that carries the updates
+		err := log.Propose(ctx, state.UpdateJobs(pipeline, batch...))
 		if errors.Is(err, state.ErrBusy) {
 			if fullSince = cmp.Or(fullSince, time.Now()); !awaitResultSpace(ctx, log, &fullSince) && ctx.Err() == nil {
 				for i, n := range batch { // replace each update with a failure, which the log always accepts

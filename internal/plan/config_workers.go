@@ -103,7 +103,6 @@ func (p *Plan) ByteExactOutput(name string) (exact, sharesSink bool) {
 	r := p.role(name)
 	splitsByKey := func(e topology.Edge) bool {
 		key, keyed := p.index.Key(e)
-		// Gathers is true for the implicit key of a merge or an ordered role, which splits nothing.
 		return keyed && !key.IsForAssembly()
 	}
 	for _, e := range p.index.Out(name) {

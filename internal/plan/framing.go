@@ -33,7 +33,7 @@ type framing struct {
 // setDefaultFramings fills in the framing of each role for which the file sets none. It handles the roles where records
 // originate first and the steps second, because the framing of a step depends on that of its taps.
 func (p *Plan) setDefaultFramings() {
-	// There are two passes. Kind().Reads() selects the roles of the first: taps, and roles in "mode: whole".
+	// There are two passes. The first takes the sources: taps, and roles in "mode: whole".
 	for _, isInPass := range []func(*roleInfo) bool{func(r *roleInfo) bool { return r.Kind().IsSource() }, (*roleInfo).isFramingStep} {
 		for name, r := range p.roles {
 			if isInPass(r) && r.Records == "" {

@@ -43,8 +43,7 @@ func parseStoredFeeds(basis string) (f storedFeeds) {
 // whole-input role or other stateful step whose lines reach the step, directly or through a dedupe.
 func (p *Plan) LoggedFeeds(logged topology.Pipeline, name string) map[string]window.Feed {
 	index := logged.Index()
-	fingerprint := parseStoredFeeds(logged.PlanFingerprint) // PlanFingerprint is the encoded fingerprint. Without one, only the node's file describes the taps.
-	// Kind.Reads is true for the roles at which records originate: taps, whole-input roles and stateful steps.
+	fingerprint := parseStoredFeeds(logged.PlanFingerprint) // Without a fingerprint, only the node's file describes the taps.
 	isRecordSource := func(role string) bool { return loggedRole(logged, role).Kind.IsSource() }
 	// Of those, a dedupe only forwards the lines that it receives, so the search for feeds continues upstream of it. The
 	// trait Stateful identifies a dedupe here. A window does not have it, because it is a kind of aggregate.

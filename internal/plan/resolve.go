@@ -65,7 +65,7 @@ func (r *roleInfo) toTopologyRole(name string) topology.Role {
 	role := topology.Role{
 		// Records is the framing, and AnyRecords says that both lines and blocks would work.
 		Name: name, Kind: r.Kind(), Records: r.Records, FlexibleFraming: r.AnyRecords,
-		// Needs has the tags that a node must have. Assembly says whether the role is a merge or an ordered role.
+		// Needs has the tags that a node must have.
 		Send: r.Send, Needs: r.Needs, Assembly: r.assemblyMode(),
 		// Shared and Takeover control whether, and after how long, another node may read a tap's partition. Put marks a tap
 		// that no node serves, because "weir put" supplies its records.

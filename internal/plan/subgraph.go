@@ -72,7 +72,7 @@ func (p *Plan) InjectedInput(name string) (framing string, key topology.Key, key
 		return p.role(name).Records, key, false
 	}
 	key, keyed = p.index.Key(in[0])
-	// An edge into a merge or an ordered role has a key that weir adds itself (Gathers). Report only keys from the file.
+	// An edge into a merge or an ordered role has a key that weir adds itself. Report only keys from the file.
 	keyed = keyed && !key.IsForAssembly()
 	// The field Records is the framing of a role's output. A tap or a whole-input role (isRecordSource) chooses that framing.
 	// Any other role either emits lines or keeps the framing of its input, and in the latter case the answer lies further

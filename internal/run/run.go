@@ -63,7 +63,7 @@ type Target interface {
 }
 
 // Run runs a pipeline on target until the pipeline finishes or fails, or until cfg.Look ends the run. A failed
-// pipeline is reported as a *node.FailedError. Nothing is left running when Run returns.
+// pipeline is reported as a *runmonitor.FailedError. Nothing is left running when Run returns.
 //
 // Canceling ctx interrupts the run. Run then returns the context's cause, or exitcode.ErrInterrupted if the target is
 // LocalProcesses.

@@ -33,7 +33,7 @@ func isRemoteRole(r topology.Role) bool { return r.Spec != "" || r.Sh != "" }
 func EligibleNodes(r topology.Role, st api.Status) []api.Node {
 	return slices.DeleteFunc(slices.Clone(st.Nodes), func(n api.Node) bool {
 		isLive := n.State == "alive" || n.State == "suspect" && st.Quorum
-		return !isLive || !slices.Contains(n.Tags, topology.TagExec) || r.MissingTag(topology.Node{Tags: n.Tags}) != "" // Lacks returns a missing tag.
+		return !isLive || !slices.Contains(n.Tags, topology.TagExec) || r.MissingTag(topology.Node{Tags: n.Tags}) != ""
 	})
 }
 

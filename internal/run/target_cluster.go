@@ -385,7 +385,7 @@ func (r *clusterRun) logWarnings(ctx context.Context, final bool) {
 	r.warningsPolledAt = time.Now()
 }
 
-// reportUnhealthyNodes calls r.Sick for each node that was unhealthy.
+// reportUnhealthyNodes calls r.OnUnhealthy for each node that was unhealthy.
 func (r *clusterRun) reportUnhealthyNodes(ctx context.Context) {
 	if r.OnUnhealthy == nil {
 		return

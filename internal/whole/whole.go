@@ -71,7 +71,7 @@ type Config struct {
 	Log *slog.Logger
 
 	// Exact requests that the sinks write the program's output byte for byte, without adding a final newline. Set it only if
-	// the results go, in order, to sinks that understand write.HeaderNoNewline, the header that suppresses that newline.
+	// the results go, in order, to sinks that understand textformat.HeaderNoNewline, the header that suppresses that newline.
 	Exact bool
 	// Beside means that this role shares its sinks with another role or node. A text result then always ends with a newline,
 	// so that its last line is not joined to the first line of the other output.

@@ -87,7 +87,7 @@ func (s *pathSelector) next() net.Addr {
 func (s *pathSelector) extraHeadStart() time.Duration {
 	extra := s.m.slackFor(s.target.id)
 	usesLoopback := len(s.given) > 0 && isLoopback(s.given[0]) && isLoopback(s.m.cfg.Conn.LocalAddr())
-	if usesLoopback && len(s.m.external.peers()) == 0 { // SkipHistory an ssh session, loopback is that of another machine.
+	if usesLoopback && len(s.m.external.peers()) == 0 { // Beyond an ssh session, loopback is that of another machine.
 		extra += loopbackHeadStart
 	}
 	return min(extra, handshakeTimeout-tunnelDelay) // The search must start before the dial fails.

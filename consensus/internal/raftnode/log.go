@@ -15,7 +15,7 @@ var (
 	ErrNotLeader = errors.New("this node is not the leader")
 )
 
-// Apply appends an encoded command to the log, and waits until it is applied. It returns a state.Refusal if the state
+// Apply appends an encoded command to the log, and waits until it is applied. It returns a state.Rejection if the state
 // machine rejects the command. After ErrNoLeader, the command may still commit.
 func (v *Voter) Apply(encoded []byte) error {
 	f := v.raft.Apply(encoded, awaitMainLoop.Timeout(v.transport.latencies.Slowest(), 0))

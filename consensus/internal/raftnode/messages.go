@@ -34,9 +34,9 @@ type Request struct {
 	Timeout  *raft.TimeoutNowRequest      `json:"timeout,omitempty"`
 	Snapshot *raft.InstallSnapshotRequest `json:"snapshot,omitempty"` // the encoded State follows the frame
 	Start    bool                         `json:"stand,omitempty"`    // asks a node that is to become a voter to start its Raft server
-	// StartedAt accompanies Start. A recovery from quorum loss replaces the Raft log with a new one, and Began is the first
-	// index of the caller's log, or 0 if there was no recovery. The receiver rejects the request if its own value differs,
-	// because one of the two nodes is then still on a log that has been replaced.
+	// StartedAt accompanies Start. A recovery from quorum loss replaces the Raft log with a new one, and StartedAt is the
+	// first index of the caller's log, or 0 if there was no recovery. The receiver rejects the request if its own value
+	// differs, because one of the two nodes is then still on a log that has been replaced.
 	StartedAt uint64 `json:"began,omitempty"`
 
 	// TestDisk asks the node to respond after a test write to its disk. A leader whose own disk hangs sends it, to find a

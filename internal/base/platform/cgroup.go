@@ -24,7 +24,7 @@ func memoryLimit(root fs.FS) (bytes int64, isLimited bool) {
 	const unlimited = math.MaxInt64 / 2 // cgroup v1 has a greater number in place of "max"
 	bytes = unlimited
 	for _, dir := range cgroupDirs(root, "memory") {
-		// SkipHistory memory.high, the kernel slows the process almost to a halt. The last name is that of cgroup v1.
+		// Beyond memory.high, the kernel slows the process almost to a halt. The last name is that of cgroup v1.
 		for _, name := range []string{"memory.max", "memory.high", "memory.limit_in_bytes"} {
 			if limit, _ := strconv.ParseInt(strings.TrimSpace(readSetting(root, dir, name)), 10, 64); limit > 0 {
 				bytes = min(bytes, limit)

@@ -20,7 +20,7 @@ const minReadTimeout = 20 * time.Millisecond
 // An EventJoiner decides which lines form an event. The EventReader buffers the input for it, collects the events into
 // records, and ends an event whose next line does not arrive in time. An event never spans two files.
 //
-// An event may have one of these defects, which is in the field Flaw of the joiner's result:
+// An event may have one of these defects:
 //
 //   - A line does not match the log format.
 //   - The first line is too long (DefectLineTooLong).

@@ -57,9 +57,9 @@ func hasReplacedBytes(text, eventJSON []byte) bool {
 	return bytes.Contains(eventJSON, replacementChar) && !utf8.Valid(text)
 }
 
-// checkEvent updates the statistics for an event that is being added to the record, and warns if needed. text is the
-// input from the event's first line on. result is what the joiner found out about the event: Reach is the offset in text
-// at which it ends, and Flaw is its defect, or 0 if it has none.
+// checkEvent updates the statistics for an event that is being added to the record, and warns if needed. text is the input
+// from the event's first line on. result is what the joiner found out about the event: Reach is the offset in text at which
+// it ends.
 func (r *EventReader) checkEvent(text, eventJSON []byte, result JoinResult) {
 	if hasReplacedBytes(text[:result.Reach], eventJSON) { // Nothing can read an unbounded log again, so the event is kept.
 		name, _ := r.src.Location()

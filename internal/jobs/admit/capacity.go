@@ -71,7 +71,7 @@ func newLoadGraph(sample Sample, completionRate float64) *loadGraph {
 		from, to := g.roles[e.From], g.roles[e.To]
 		from.ports[e.Port] = append(from.ports[e.Port], to)
 		to.inputs = append(to.inputs, from)
-		if _, keyed := p.Key(e); keyed && to.Assembly == "" { // an empty Assembly means neither a merge nor an ordered role
+		if _, keyed := p.Key(e); keyed && to.Assembly == "" {
 			to.hasKeyedInput = true
 		}
 	}

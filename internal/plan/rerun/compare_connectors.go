@@ -27,7 +27,7 @@ const applyRemedy = "or weir apply that file, which may need --from-start"
 // pipeline in the Raft log (logged) has only a fingerprint of those settings, so a node may be started with an edit
 // that nobody has applied to the cluster.
 func CheckLocalFile(p *plan.Plan, logged topology.Pipeline, name string) error {
-	oldPlan, hasFingerprint := ParseFingerprint(logged.PlanFingerprint) // PlanFingerprint is the encoded fingerprint.
+	oldPlan, hasFingerprint := ParseFingerprint(logged.PlanFingerprint)
 	// KeyValues is nil if the file was built in Go, and so has no keys to compare.
 	if kind := p.Kind(name); !hasFingerprint || kind != oldPlan.Roles[name].Kind || kind != plan.KindTap && kind != plan.KindSink || p.File().KeyValues(name) == nil {
 		return nil

@@ -72,7 +72,7 @@ func (d *planDiff) checkRecordIDs(dest string) string {
 // returns r with a warning added. framingOf returns the framing that a role will use. oldPlan is zero if no fingerprint
 // was stored.
 func (r CompareResult) checkFraming(oldPlan Fingerprint, framingOf func(role string) string) CompareResult {
-	// PlanFingerprint is the fingerprint of the new plan. LinesFor is the reason why a role should emit single lines, if any.
+	// LinesFor is the reason why a role should emit single lines, if any.
 	for _, name := range slices.Sorted(maps.Keys(r.PlanFingerprint.Roles)) {
 		reason := r.PlanFingerprint.Roles[name].LinesFor
 		if reason == "" || framingOf(name) != plan.Blocks {

@@ -78,7 +78,6 @@ func portTargets(index *topology.Index, e topology.Edge) (targets []string) {
 // outbound edges as the others. The shared IDs cannot collide, because the split sends each record to only one role.
 func areInterchangeable(p topology.Pipeline, index *topology.Index, roles []string) bool {
 	for _, name := range roles {
-		// Kind.Ends is true of sinks and whole-input roles, at which records terminate.
 		if r, _ := p.Role(name); r.Kind.IsDestination() || len(index.In(name)) != 1 || len(index.Out(name)) != len(index.Out(roles[0])) {
 			return false
 		}

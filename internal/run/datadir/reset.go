@@ -66,7 +66,7 @@ func (d *Dir) ResetPending() bool {
 // PreviousPipelineName returns the name that the pipeline had in the last run, or "" if that is unknown.
 func (d *Dir) PreviousPipelineName() string {
 	if prev, err := d.loadResumeState(); err == nil && prev.PlanFingerprint != nil {
-		return prev.PlanFingerprint.Pipeline // PlanFingerprint is the stored summary of that run's plan.
+		return prev.PlanFingerprint.Pipeline
 	}
 	return ""
 }

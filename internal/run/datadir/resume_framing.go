@@ -30,7 +30,7 @@ func (d *Dir) planWithPreviousFraming(prev resumeState) *plan.Plan {
 		return d.plan
 	}
 	framing := make(map[string]string)
-	// PlanFingerprint is a stored summary of the previous run's plan. For each role, its field Records names the framing.
+	// For each role, the fingerprint's field Records names the framing.
 	if prev.PlanFingerprint != nil {
 		for name, r := range prev.PlanFingerprint.Roles {
 			framing[name] = r.Records

@@ -168,7 +168,7 @@ func sampleTaps(ctx context.Context, f *pipefile.File, roles []node.Role, cfg Co
 		s := &tapSample{role: role.Name, tap: role.Tap, traits: kinds.TapTraits(r.Tap), emitsBlocks: r.Records == "block"}
 		samples = append(samples, s)
 		roles[i].Tap = s
-		// Cut is a function that builds the role anew for another framing. That would bring back the real tap, so remove it.
+		// BuildForFraming would bring back the real tap, so remove it.
 		roles[i].BuildForFraming = nil
 		g.Go(func() error { // stopped by ctx
 			err := s.readSample(ctx, cfg)

@@ -165,13 +165,12 @@ func (s *tapSample) readPartition(ctx context.Context, partition string, dst cha
 	}
 	var history []byte
 	for {
-		// SkipHistory returns a tap that skips what history covers. Its reader ends with a routine reset if it needs to be reopened
-		// with an updated history, as after a log rotation. That is not a failure.
+		// The reader of SkipHistory's tap ends with a routine reset if it needs to be reopened with an updated history, as
+		// after a log rotation. That is not a failure.
 		pos, err := readGeneration(ctx, rereader.SkipHistory(history), partition, dst)
 		if !connector.IsRoutineReset(err) {
 			return err
 		}
-		// Ledger returns the read history, extended by everything before pos.
 		if history, err = rereader.ReadHistory(ctx, partition, history, pos); err != nil {
 			return err
 		}

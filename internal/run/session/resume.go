@@ -161,8 +161,8 @@ func NewRevision(f *pipefile.File) api.Revision {
 }
 
 // SupportsEdgeSettings reports whether the cluster's Raft log can represent the edges of f. Compressed edges need the
-// cluster's feature version, which is st.Rules, to be above 0. If the data directory is from an older release, the
-// version is 0 at first, and is raised shortly after the nodes start.
+// cluster's feature version to be above 0. If the data directory is from an older release, the version is 0 at first, and
+// is raised shortly after the nodes start.
 func SupportsEdgeSettings(st api.Status, f *pipefile.File) bool {
 	return st.FeatureVersion > 0 || len(f.Pipeline.Compress) == 0
 }

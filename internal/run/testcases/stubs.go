@@ -99,8 +99,7 @@ func (g *testGraph) buildStubTap(testPlan *plan.Plan, name, dir string, env asse
 		testPlan = testPlan.WithDiscardSink(sink)
 	}
 	role, err := assemble.BuildRole(testPlan.WithRole(name, stub, edges...), name, env)
-	// Cut is a function with which the node could rebuild the tap for another framing. The stub must keep the framing that
-	// was chosen above.
+	// The stub must keep the framing that was chosen above.
 	role.BuildForFraming = nil
 	if testPlan.ReceivesJobs(input.Role) {
 		role.Tap = jobIDTap{role.Tap}

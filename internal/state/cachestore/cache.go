@@ -40,7 +40,7 @@ func (s *Service) OpenCache(pipeline, role string, fingerprint responsecache.Dec
 // pipeline uses a replicated shard, and a single run uses a store in its own directory. s.scope tells them apart: it
 // returns the prefix that separates a long-running pipeline's entries from those of others, and "" for a single run.
 func (s *Service) cacheRoute(pipeline string) func() storeLocation {
-	roster := s.cfg.ClusterLog.State().Roster // cfg.Ledger is the Raft log
+	roster := s.cfg.ClusterLog.State().Roster
 	switch longRunning := s.scope(pipeline) != ""; {
 	case longRunning && slices.ContainsFunc(roster, hasDisk):
 		return s.shardStore.locate
@@ -73,7 +73,7 @@ func (s *Service) sendDelete(ctx context.Context, pipeline string, m message) er
 	if s.scope(pipeline) != "" {
 		route = s.shardStore.locate
 	}
-	// State.Answers is nil if the shard of the response cache was never created.
+	// State.ResponseCache is nil if the shard of the response cache was never created.
 	if route == nil || s.scope(pipeline) != "" && s.cfg.ClusterLog.State().ResponseCache == nil {
 		return nil
 	}

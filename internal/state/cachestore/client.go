@@ -216,7 +216,7 @@ func (s *Service) warnWaiting() {
 	if !due {
 		return
 	}
-	owner := cacheShard(s.cfg.ClusterLog.State()).Owner.Node // cfg.Ledger is the Raft log
+	owner := cacheShard(s.cfg.ClusterLog.State()).Owner.Node
 	if owner == "" {
 		s.cfg.Log.Warn("calls wait, since no node with the stored responses can be reached")
 		return

@@ -69,7 +69,7 @@ func (s *Service) Journal(pipeline, role string, digest [16]byte) responsecache.
 	// started the run has one. The argument false, here and below, means that a missing store is not created.
 	hasStore := s.cfg.OfRun || s.locateRunStore(pipeline, false).node != ""
 	if scope != "" { // a long-running pipeline, for which any node with a disk will do
-		hasStore = slices.ContainsFunc(s.cfg.ClusterLog.State().Roster, hasDisk) // cfg.Ledger is the Raft log
+		hasStore = slices.ContainsFunc(s.cfg.ClusterLog.State().Roster, hasDisk)
 	}
 	if !hasStore {
 		return nil

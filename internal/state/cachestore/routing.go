@@ -34,7 +34,7 @@ const (
 // pipeline's name, or "" for a single run. The store of a single run has only one pipeline, and a later command must find
 // the entries even if it runs the pipeline under another name.
 func (s *Service) scope(pipeline string) string {
-	p, _ := s.cfg.ClusterLog.State().Pipeline(pipeline) // cfg.Ledger is the Raft log
+	p, _ := s.cfg.ClusterLog.State().Pipeline(pipeline)
 	// OfRun is set if this node was started for a single run, and uses that run's data directory. A node of a cluster recognizes
 	// a single run by its Owner, which is the node of the CLI command that started it.
 	if s.cfg.OfRun || p.Owner != "" {

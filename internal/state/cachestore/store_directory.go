@@ -18,8 +18,7 @@ import (
 	"weir/topology"
 )
 
-// DirName is the name of the store's subdirectory in a data directory. "Answers", here and in messages, are the cached
-// responses.
+// DirName is the name of the store's subdirectory in a data directory. Messages call the cached responses "answers".
 const DirName = "answers"
 
 // DirPath returns the path of the store in a data directory, or "" if dataDir is empty.

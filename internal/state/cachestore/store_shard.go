@@ -37,7 +37,7 @@ func cacheShard(current *state.State) state.Shard {
 
 // locate returns the location of the shard's owner. If the shard does not exist yet, it triggers its creation.
 func (sh *shardStore) locate() storeLocation {
-	state := sh.service.cfg.ClusterLog.State() // Here, Ledger is this node's access to the Raft log, not a read history.
+	state := sh.service.cfg.ClusterLog.State()
 	if state.ResponseCache == nil {
 		wait.Notify(sh.creationNeeded)
 	}

@@ -62,14 +62,14 @@ func (r *Role) runProgressPoller(ctx context.Context) {
 // upstreamSourceNodes returns the other nodes that may be reading input for this role. If clients push records into an
 // upstream role with the command `weir put`, that is every node.
 func (r *Role) upstreamSourceNodes() (others []topology.NodeID) {
-	s := r.host.cfg.ClusterLog.State() // Here, Ledger is the cluster's Raft log.
+	s := r.host.cfg.ClusterLog.State()
 	p, _ := s.Pipeline(r.cfg.Pipeline.Name)
 	pipeline := p.WithDraining()                                // the graph including the roles that are draining
 	upstream := pipeline.Index().Upstream(nil, r.cfg.Role.Name) // nil: the search stops at no role
 	for _, n := range s.Roster {
 		isUpstreamSource := func(role topology.Role) bool {
-			// Source records come from `weir put`, or from a role on node n for which Kind.Reads is true. Such a role is a tap, or a
-			// whole-input role, whose output counts as new source records.
+			// Source records come from `weir put`, or from a source role on node n. Such a role is a tap, or a whole-input
+			// role, whose output counts as new source records.
 			return upstream[role.Name] && (role.Put || role.Kind.IsSource() && pipeline.ServedBy(n, role.Name))
 		}
 		if n.ID != r.host.cfg.Self.ID && slices.ContainsFunc(pipeline.Roles, isUpstreamSource) {

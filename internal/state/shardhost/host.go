@@ -157,7 +157,7 @@ func (h *Host) setDiskStatus(status store.DiskStatus) {
 }
 
 // storeName returns the name of a shard's store, which is the same on all nodes. It includes the index of the log entry
-// that created the shard (CreatedIndex), so a pipeline that starts over gets new stores.
+// that created the shard, so a pipeline that starts over gets new stores.
 func storeName(pipeline string, sh clusterstate.Shard) string {
 	return fmt.Sprintf("%s/%s/%d/%d", pipeline, sh.Role, sh.Number, sh.CreatedIndex)
 }

@@ -123,7 +123,6 @@ func (hr *hostedReplica) updateGroup(sh state.Shard) {
 // proposeChange proposes a change of the shard's replica group to the Raft log.
 func (hr *hostedReplica) proposeChange(ctx context.Context, c replica.Change) error {
 	sh := hr.shard.Load()
-	// cfg.Ledger is the Raft log. state.Regroup builds the command that changes a replica group.
 	return hr.host.cfg.ClusterLog.Propose(ctx, state.Regroup(hr.pipeline, sh.Role, state.ShardChange{
 		Kind:    changeKinds[c.Kind],
 		Number:  sh.Number,

@@ -216,7 +216,7 @@ func (r *Role) OnFlush() func() {
 	// The state is not durable if the node has no data directory, or if the pipeline ends with the CLI command that started
 	// it, whose node is then its Owner.
 	durable := r.host.cfg.Dir != "" && r.cfg.Pipeline.Owner == ""
-	// AssemblyOrder, which means ordered input, marks a stateful step. Whole includes the roles that are draining.
+	// AssemblyOrder, which means ordered input, marks a stateful step.
 	if durable && !HasStatefulStepDownstream(r.cfg.Pipeline.WithDraining(), r.cfg.Role.Name) || r.cfg.Role.Assembly != topology.AssemblyOrder {
 		return nil
 	}

@@ -159,7 +159,7 @@ func (r *Role) Stalled() string {
 
 // currentShards returns the role's shards as the Raft log has them at present, or nil if their ownership has changed.
 func (r *Role) currentShards() []clusterstate.Shard {
-	p, _ := r.host.cfg.ClusterLog.State().Pipeline(r.cfg.Pipeline.Name) // Here, Ledger is the cluster's Raft log.
+	p, _ := r.host.cfg.ClusterLog.State().Pipeline(r.cfg.Pipeline.Name)
 	// Current reports whether this node still owns the shards that the Role was created with.
 	if !r.Current(p) {
 		return nil

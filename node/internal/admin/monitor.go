@@ -305,7 +305,7 @@ func (m *monitor) serveMetrics(ctx context.Context, in *metricsParams) ([]byte, 
 		Version: m.cfg.Version, State: raft.State(), Leads: raft.ConfirmedLeader(), Quorum: raft.Quorum(), Members: m.cfg.Gossip.Members(),
 		Reports: map[topology.NodeID]report.Node{self: m.reportFor(reportRequest{Lag: true})},
 	}
-	if s := out.State; all || len(s.Roster) <= maxFullScrapeNodes || s.IsVoter(self) { // Votes reports whether a node is a voter.
+	if s := out.State; all || len(s.Roster) <= maxFullScrapeNodes || s.IsVoter(self) {
 		reports := m.fetchReports(ctx, allNodes(s), reportRequest{Lag: all})
 		out.Pipelines = m.history.Keep(s, reports).Status(s, self, out.Members, out.Quorum).Pipelines
 		if all {

@@ -41,7 +41,6 @@ func (a *Admin) planRevision(ctx context.Context, r api.Revision, isPreview bool
 	if err := cmp.Or(r.Pipeline.Validate(), checkCron(r.Pipeline.Schedule)); err != nil {
 		return api.Plan{}, api.BadConfig.Errorf("%s", err.Error())
 	}
-	// PlanFingerprint is the pipeline's fingerprint: a summary of what its stored positions and state depend on.
 	if len(r.Pipeline.PlanFingerprint) > topology.PlanFingerprintBytesMax {
 		return api.Plan{}, api.BadConfig.Errorf("the pipeline's fingerprint has %d bytes; the limit is %d", len(r.Pipeline.PlanFingerprint), topology.PlanFingerprintBytesMax)
 	}
@@ -127,7 +126,7 @@ func (a *Admin) Apply(ctx context.Context, r api.Revision) (api.Plan, error) {
 	old, _ := s.Pipeline(r.Pipeline.Name)
 	r.Pipeline, _ = capShardCounts(s, r.Pipeline)
 	r.Pipeline.PlanFingerprint = a.basisToStore(ctx, s, old, r.Pipeline)
-	// Nothing needs to be proposed if both the pipeline and its fingerprint (PlanFingerprint) are unchanged.
+	// Nothing needs to be proposed if both the pipeline and its fingerprint are unchanged.
 	if old.Version == r.Version && plan.Version == plan.Next && (r.Pipeline.PlanFingerprint == "" || r.Pipeline.PlanFingerprint == old.PlanFingerprint) {
 		return plan, nil
 	}

@@ -18,7 +18,7 @@ func capShardCounts(cluster *state.State, p topology.Pipeline) (_ topology.Pipel
 	deployed, _ := cluster.Pipeline(p.Name)
 	p.Roles = slices.Clone(p.Roles)
 	for i, r := range p.Roles {
-		// The state survives only if cluster.Resumes, which means that the pipeline resumes. A failed one may have to start over.
+		// The state survives only if the pipeline resumes. A failed one may have to start over.
 		if shards := len(deployed.ShardsOf(r.Name)); shards > 0 && r.Nodes > shards && cluster.Resumes(deployed) {
 			p.Roles[i].Nodes = shards
 			warnings = append(warnings, fmt.Sprintf("the state of role %s stays divided for nodes: %d; --from-start redistributes it", r.Name, shards))

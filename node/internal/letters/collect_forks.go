@@ -39,7 +39,7 @@ func (ls *Letters) collectForks(ctx context.Context, target string) {
 	pipeline, _, _ := strings.Cut(target, "/")
 	hasMerge := func(p state.Pipeline) bool {
 		selected := pipeline == "" || p.Name == pipeline
-		return selected && slices.ContainsFunc(p.Roles, func(r topology.Role) bool { return r.Assembly == topology.AssemblyParts }) // AssemblyParts marks a merge
+		return selected && slices.ContainsFunc(p.Roles, func(r topology.Role) bool { return r.Assembly == topology.AssemblyParts })
 	}
 	if !slices.ContainsFunc(ls.State().Pipelines, hasMerge) {
 		return

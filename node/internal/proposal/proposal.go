@@ -40,10 +40,10 @@ type Proposer struct {
 // elapses or ctx is done before that, Propose still returns nil, because the command is committed.
 func (p Proposer) Propose(ctx context.Context, cmd state.Command, isVisible func(*state.State) bool) error {
 	err := p.Log.Propose(ctx, cmd)
-	// A Refusal means that the state machine rejected the command. It becomes api.NotYet, which is HTTP 409: the current
-	// state does not allow the command, but a later one may.
+	// A Rejection by the state machine becomes api.NotYet, which is HTTP 409: the current state does not allow the command,
+	// but a later one may.
 	//
-	// The exception is ErrBusy, the Refusal that says that the job queue is full. Explain converts that one.
+	// The exception is ErrBusy, the Rejection that says that the job queue is full. Explain converts that one.
 	if rejection, ok := errors.AsType[state.Rejection](err); ok && !errors.Is(err, state.ErrBusy) {
 		return api.NotYet.Errorf("%s", string(rejection))
 	}

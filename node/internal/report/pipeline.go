@@ -98,7 +98,6 @@ func (v Survey) Pipeline(s *state.State, p state.Pipeline, unreachable []string)
 	needed, lossy := splitLossy(p.Pipeline)
 	switch reason := cmp.Or(v.describeNotRunning(s, needed), strings.Join(blockingWaits, "; ")); {
 	case p.Failed != nil:
-		// Resumes says whether the next `weir apply` resumes the pipeline from its positions, instead of starting it over.
 		out.State, out.Reason, out.ExitCode, out.Resumes = "failed", p.Failed.Reason, p.Failed.ExitCode, s.Resumes(p)
 		out.FinishingCalls = v.isFinishingCalls(p.Name)
 	case len(confirmed) > 0 && len(confirmed) == countSourcesAndSinks(p.Pipeline) && !unfinished && !p.BetweenRuns():
@@ -169,8 +168,8 @@ func splitLossy(p topology.Pipeline) (needed, lossy topology.Pipeline) {
 
 // describeNotRunning describes the roles of p that run on no node, and why. It returns "" if all of them run.
 func (v Survey) describeNotRunning(s *state.State, p topology.Pipeline) string {
-	// p.CannotStart lists the nodes that have failed to start a role. Clear it, so that such a role does not count as unserved.
-	// Those nodes report a more specific reason, which notRunningReasons returns.
+	// Clear CannotStart, so that a role that nodes have failed to start does not count as unserved. Those nodes report a
+	// more specific reason, which notRunningReasons returns.
 	p.CannotStart = nil
 	if unserved := Unserved(s, p); len(unserved) > 0 {
 		return "no node serves " + strings.Join(unserved, ", ")

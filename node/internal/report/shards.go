@@ -41,7 +41,7 @@ func describeUnderReplicated(p state.Pipeline, shards []api.Shard) (msgs []strin
 		suffix := ": start another node that serves it"
 		if sh.Candidate != "" {
 			suffix = " until node " + sh.Candidate + " has caught up"
-		} else if len(p.EligibleHosts(sh.Role)) > 1 { // EligibleHosts are the nodes that can accept a replica.
+		} else if len(p.EligibleHosts(sh.Role)) > 1 {
 			suffix = " yet"
 		} else if other := unavailableHost(p, sh); other != "" {
 			suffix = " while node " + other + " cannot store one"

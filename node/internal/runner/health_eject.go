@@ -54,7 +54,7 @@ func (b *ejectionBackoff) extend(now time.Time) {
 func hasSlots(s *state.State) bool {
 	return slices.ContainsFunc(s.Pipelines, func(p state.Pipeline) bool {
 		full := p.WithDraining() // including the removed roles and edges that are still draining
-		// Records are routed by slot on keyed edges, and into a merge or an ordered role (Assembly).
+		// Records are routed by slot on keyed edges, and into a merge or an ordered role.
 		return len(full.Keys) > 0 || slices.ContainsFunc(full.Roles, func(r topology.Role) bool { return r.Assembly != "" })
 	})
 }

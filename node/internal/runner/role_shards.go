@@ -102,8 +102,8 @@ func (rn *Runner) pendingOffers(s *clusterstate.State) (pending []clusterstate.C
 	defer rn.mu.Unlock()
 	for _, key := range slices.SortedFunc(maps.Keys(rn.shardOffers), roleconfig.Key.Compare) {
 		p, _ := s.Pipeline(key.Pipeline)
-		// A node with a broken disk leaves the role only if another node can host it. Otherwise it keeps its offer, so that the
-		// run fails with the disk's error. EligibleHosts returns the nodes that can accept a replica.
+		// A node with a broken disk leaves the role only if another node can host it. Otherwise it keeps its offer, so that
+		// the run fails with the disk's error.
 		hasOtherHost := slices.ContainsFunc(p.EligibleHosts(key.Role), func(id topology.NodeID) bool { return id != rn.Self.ID })
 		leaving := unavailable || diskBroken && hasOtherHost
 		if h, offered := p.Host(key.Role, rn.Self.ID); p.Failed == nil && (!offered || h.Leaving != leaving) {

@@ -105,7 +105,7 @@ func (rn *Runner) prepareRole(build Maker, s *state.State, p state.Pipeline, r t
 	if err := rn.enforceWithdrawalBackoff(rn.findRole(key)); err != nil {
 		return roleconfig.Role{}, err
 	}
-	needsStandbyCheck := r.Assembly == topology.AssemblyOrder && rn.checkedVersions[key] != p.Version // AssemblyOrder marks an ordered role.
+	needsStandbyCheck := r.Assembly == topology.AssemblyOrder && rn.checkedVersions[key] != p.Version
 	if rejection != nil && !needsStandbyCheck && !rn.needsOfferCheck(p, r.Name) {
 		return roleconfig.Role{}, rejection
 	}
@@ -238,7 +238,6 @@ func (rn *Runner) checkCompatible(key roleconfig.Key, r topology.Role, built rol
 	if r.Kind.IsSource() != (built.Tap != nil || built.Shard != nil) || r.Kind.IsDestination() != (built.Sink != nil || built.Shard != nil) {
 		return fmt.Errorf("this node has a different kind of role from the cluster's %s", r.Kind)
 	}
-	// Assembly is set for a merge or an ordered role.
 	if (r.Assembly != "") != (built.Assembly != nil) {
 		return errors.New("the cluster's role merges or keeps an order, and this node's does not, or the reverse: start the node with the same file")
 	}

@@ -48,7 +48,7 @@ func (t *Reader) measureLags(ctx context.Context) error {
 	for part, c := range claims {
 		// Lags is the one that measures lag. Rereads is set if the tap keeps a read history.
 		lags := t.caps.Lags
-		// Measure only new input. SkipHistory returns a tap that skips what the partition's read history covers.
+		// Measure only new input.
 		if t.caps.Rereads != nil {
 			lags = connector.TapCapabilitiesOf(t.caps.Rereads.SkipHistory(c.ReadHistory)).Lags
 		}

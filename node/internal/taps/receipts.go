@@ -30,10 +30,10 @@ func (t *Reader) receiptsDir() string {
 	return filepath.Join(t.DataDir, "receipts")
 }
 
-// mustResendInOrder reports whether a tap must resend all records after its checkpoint, including acked ones. That is
-// so if a downstream role depends on their order, because it has a keyed edge or takes its input in the order of the tap
-// (AssemblyOrder). If such a role keeps the last value that it gets, resending only an old record would overwrite a newer
-// one. The search stops at roles with state, which drop the records that they already have. The function is pure.
+// mustResendInOrder reports whether a tap must resend all records after its checkpoint, including acked ones. That is so if
+// a downstream role depends on their order, because it has a keyed edge or takes its input in the order of the tap. If such
+// a role keeps the last value that it gets, resending only an old record would overwrite a newer one. The search stops at
+// roles with state, which drop the records that they already have. The function is pure.
 func mustResendInOrder(p topology.Pipeline, tap string) bool {
 	hasState := func(name string) bool {
 		r, _ := p.Role(name)

@@ -33,7 +33,7 @@ func (t *Reader) needsNewGeneration(partition string) bool {
 	// The shard saves the low-water mark of its output with its state, along with the recovery index at that time. The shard
 	// has already switched if the mark was saved since the last recovery, or is in the new generation.
 	mark, markRecoveryIndex := t.loadMark(partition)
-	// CreatedIndex is the log index at which a shard was created. One that was created after the recovery has no outdated replica.
+	// A shard that was created after the recovery has no outdated replica.
 	return len(shards) > 0 && shards[0].CreatedIndex < t.RecoveryIndex && markRecoveryIndex < t.RecoveryIndex && mark.Gen != t.RecoveryIndex
 }
 

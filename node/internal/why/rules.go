@@ -245,7 +245,7 @@ func (p *pipelineLoad) checkSaturated(r *roleLoad) *api.Limit {
 	if isComputing {
 		limit.Advice += p.adviseQuickFunction(r)
 	}
-	// Mention a merge (AssemblyParts) that is waiting for r.
+	// Mention a merge that is waiting for r.
 	if m, waits := find(p.blockingRoles, func(m *roleLoad) bool { return m.Assembly == topology.AssemblyParts && m.awaitsBranchOf(r) }); waits {
 		limit.Text += fmt.Sprintf(" The merge at %s waits for this branch.", m.Name)
 	}
@@ -421,7 +421,7 @@ func checkPacketLoss(r *roleLoad) *api.Limit {
 // checkSlowBranch detects a merge or an ordered role whose records are waiting for a few others, which an upstream role
 // is still working on.
 func checkSlowBranch(r *roleLoad) *api.Limit {
-	if r.Assembly == "" || !r.holdsRecords() { // Assembly is empty unless the role merges or orders
+	if r.Assembly == "" || !r.holdsRecords() {
 		return nil
 	}
 	// Find an upstream role that holds records because it is working on them, and not because it is blocked.

@@ -21,8 +21,8 @@ const secondOutputSuffix = "+"
 // planFate decides whether a record fails, hangs, crashes its node, is dropped or is doubled at role r, which is the
 // last role of path.
 func (w *Workload) planFate(r Role, number uint64, path string) (f check.Fate) {
-	// A role whose Assembly is AssemblyParts is a merge. It dead-letters a record immediately if a branch that it needs has
-	// dropped the record, and so has sent it a tombstone instead of a part.
+	// A merge dead-letters a record immediately if a branch that it needs has dropped the record, and so has sent it a
+	// tombstone instead of a part.
 	if r.Assembly == topology.AssemblyParts && w.mergeTombstoneReason(r, number, path, nil) == tombstoneDropped {
 		return check.Fate{Poison: true, AtOnce: true} // a permanent failure without retries
 	}

@@ -111,8 +111,8 @@ func New(cfg Config) *Workload {
 	for _, r := range cfg.Roles {
 		maxNodes = max(maxNodes, r.Nodes)
 		w.roles[r.Name], optional[r.Name] = r, r.Optional
-		// Shared marks a tap whose nodes all see the same partitions, and Takeover is how long one of those waits for a failed
-		// reader. Assembly is empty unless the role is a merge or an ordered role.
+		// Shared marks a tap whose nodes all see the same partitions, and Takeover is how long one of those waits for a
+		// failed reader.
 		w.pipeline.Roles = append(w.pipeline.Roles, topology.Role{
 			Name: r.Name, Kind: r.Kind, Nodes: r.wholeInputNodes(), Send: r.Send, Needs: r.requiredTags(), Shared: r.Shared, Takeover: r.Takeover,
 			Assembly: r.Assembly,

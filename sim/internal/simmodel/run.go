@@ -161,7 +161,7 @@ func (r *Run) Pipeline() topology.Pipeline {
 	if len(r.pipeline.opt.Samples) == 0 {
 		p.Keys = slices.Clone(p.Keys)
 		for i, k := range p.Keys {
-			if !k.Key.IsForAssembly() { // Gathers is true of the implicit keys of merges and ordered roles, which stay unchanged
+			if !k.Key.IsForAssembly() {
 				p.Keys[i].Key = topology.Key{Kind: topology.KeyField, Field: 1, Sep: "\t", Whole: k.Key.Whole}
 			}
 		}
@@ -244,7 +244,7 @@ func (ri *roleInstance) build(cfg *node.Config) (built node.Role, err error) {
 // It does the same for the companion roles in built.With, which run on the same node.
 func (ri roleInstance) wrap(built *node.Role) {
 	ri.role = built.Name
-	built.BuildForFraming = nil // Cut would rebuild the role for another framing, but a modelled tap always emits the same records.
+	built.BuildForFraming = nil // BuildForFraming would rebuild the role for another framing, but a modelled tap always emits the same records.
 	switch impl := ri.run.pipeline.implOf(ri.role); {
 	case impl == implModelTap:
 		built.Tap = &modelTap{ri}

@@ -9,7 +9,7 @@
 // Each part needs its own value for two fields:
 //
 //   - Record.Path is the ID path, a hash that identifies a record among the descendants of its source record.
-//   - Record.SequencePath is the sequence path, which only records bound for a merge or an ordered role have.
+//   - Record.SequencePath is set only in records bound for a merge or an ordered role.
 package keysplit
 
 import (

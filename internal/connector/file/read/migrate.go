@@ -28,10 +28,10 @@ import (
 //   - rangesTap splits one file into byte ranges, each of which is a partition.
 //   - The taps of package follow read growing files. A follow.JournaledTap journals its records, so that it can resend them.
 //
-// A partition is named after its path or pattern, and taps that follow files store their progress in other formats than
-// the rest. If the user changes the path, moves the directory or adds the key `follow`, the tap therefore has no usable
-// record of what was read. The Raft log still has a connector.PartitionProgress for each earlier partition, with its
-// position and, in the field Ledger, its read history. The runner migrates those in three steps:
+// A partition is named after its path or pattern, and taps that follow files store their progress in other formats than the
+// rest. If the user changes the path, moves the directory or adds the key `follow`, the tap therefore has no usable record
+// of what was read. The Raft log still has a connector.PartitionProgress for each earlier partition, with its position and
+// its read history. The runner migrates those in three steps:
 //
 //  1. It calls Classify to learn whether a partition is the tap's own, a previous one that the edit has replaced, or
 //     unrelated.

@@ -26,9 +26,9 @@ import (
 //
 // A fileObservation is what one stored partition says about one file, in any of these forms.
 
-// encodeForFollower returns the encoded offset store with which a following tap continues. Each file starts at its
-// value in offsets, or else just after its entry in history. progress is what the log has stored for the partition that
-// is being migrated, with its read history in the field Ledger.
+// encodeForFollower returns the encoded offset store with which a following tap continues. Each file starts at its value in
+// offsets, or else just after its entry in history. progress is what the log has stored for the partition that is being
+// migrated, with its read history.
 func (hm *historyMigration) encodeForFollower(ctx context.Context, progress connector.PartitionProgress, files []filelist.File,
 	history readhistory.History, offsets map[string]follow.FileOffset) ([]byte, error) {
 	store := hm.newOffsets
@@ -138,8 +138,8 @@ func (hm *historyMigration) mergeRangeEntries(ctx context.Context, f filelist.Fi
 	return f.PartialEntry(size, prefix.End.FullCRC), true, err
 }
 
-// historyForRange derives the encoded read history of one byte range from fileHistory, that of the entire file. progress
-// is what the log has stored for the range's partition, and progress.Ledger is its read history so far.
+// historyForRange derives the encoded read history of one byte range from fileHistory, that of the entire file. progress is
+// what the log has stored for the range's partition.
 func (t *rangesTap) historyForRange(ctx context.Context, progress connector.PartitionProgress, fileHistory readhistory.History) ([]byte, error) {
 	e, known := fileHistory.Files[filepos.HashPath(t.path)]
 	// Discard a stored history that is not an encoded History, such as the offsets of a follower.

@@ -104,7 +104,7 @@ func (pm positionMigrator) MergeHistories(ctx context.Context, dir string, ownPr
 	if err != nil {
 		return nil, err
 	}
-	// Ledger is the partition's stored read history, and Format is the history format of a tap without "follow".
+	// Format is the history format of a tap without "follow".
 	if len(ownProgress.ReadHistory) == 0 && pm.format == readhistory.Format && l.NoMatchErr != nil && !pm.tap.Config.Watch && !slices.ContainsFunc(hm.baseDirs, isMissing) {
 		// The pattern has never been read and matches no file, which is an error. Opening the partition will report it.
 		return nil, nil

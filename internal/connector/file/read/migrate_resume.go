@@ -52,7 +52,7 @@ func (pm positionMigrator) ResumePrevious(ctx context.Context, pipelineDir strin
 	case (pos.Name == "") != (t.Patterns == nil && !t.Config.Files):
 		return nil
 	}
-	// Translate the previous read history (Ledger) to the current paths.
+	// Translate the previous read history to the current paths.
 	history, err := pm.MergeHistories(ctx, pipelineDir, connector.PartitionProgress{Partition: t.Partition},
 		[]connector.PartitionProgress{{Partition: previous.Partition, ReadHistory: previous.ReadHistory}})
 	if err != nil {

@@ -28,7 +28,7 @@ import (
 //  1. newPass lists the files, and selects as candidates those whose fingerprints are not in the history.
 //  2. matchEntries gives renamed and rotated files the history entries of their former paths.
 //  3. planTasks compares the candidates with their entries, and decides where to start reading each.
-//  4. After the reader has stopped, Ledger returns the updated history.
+//  4. After the reader has stopped, ReadHistory returns the updated history.
 //
 // A generation can have several readers in turn: after a crash, a new one resumes at the position of the earlier
 // reader. Sinks deduplicate by sequence number, so the new reader must give each number to the same record as before.
@@ -47,7 +47,7 @@ type pass struct {
 	oldEntries           map[uint64]filepos.Entry // entries of initialHistory, by path hash
 	history              readhistory.History      // the history being built; it has entries only for files that still exist
 	candidates           []filelist.File          // files that initialHistory does not cover
-	alreadyRead          []filelist.File          // candidates that an earlier reader of this generation has finished; Ledger adds them to history
+	alreadyRead          []filelist.File          // candidates that an earlier reader of this generation has finished; ReadHistory adds them to history
 	tasks                []fileTask               // sorted by name
 	// ageCutoff is a ctime that separates this generation's files from the next one's: every file that is left for the
 	// next generation has a later ctime. Positions store it.
@@ -472,7 +472,7 @@ func (p *pass) recordFileAsRead(ctx context.Context, f filelist.File) error {
 	return err
 }
 
-// passReader adds the methods of a pass, such as Ledger, to the reader of its records.
+// passReader adds the methods of a pass, such as ReadHistory, to the reader of its records.
 type passReader struct {
 	stream.Reader
 	*pass

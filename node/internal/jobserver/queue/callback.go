@@ -156,7 +156,7 @@ func (cs *Callbacks) hasWork() bool {
 // proposeOutcomes commits the outcomes of callbacks to the log. After an error, the next scan proposes the rest again.
 func (cs *Callbacks) proposeOutcomes(ctx context.Context, pipeline string, updates []state.JobUpdate) {
 	for batch := range slices.Chunk(updates, state.JobUpdatesMax) {
-		if err := cs.raftLog.Propose(ctx, state.UpdateJobs(pipeline, batch...)); err != nil { // Tell is the command for job updates
+		if err := cs.raftLog.Propose(ctx, state.UpdateJobs(pipeline, batch...)); err != nil {
 			cs.logger.Debug("outcomes of callbacks not proposed, trying again", "pipeline", pipeline, "err", err)
 			return
 		}

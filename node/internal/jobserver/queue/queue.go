@@ -208,8 +208,7 @@ func (m *Manager) Cancel(ctx context.Context, name string) (api.Job, error) {
 	if job.Ended() {
 		return api.Job{}, alreadyEndedError(job.ID, string(job.State))
 	}
-	// To cancel an open job, propose a status update that ends it. state.JobUpdate is such an update, and state.UpdateJobs
-	// builds the command for it.
+	// To cancel an open job, propose a status update that ends it.
 	update := state.JobUpdate{Number: job.Number, Ended: state.JobCancelled, AtMS: time.Now().UnixMilli()}
 	c := state.UpdateJobs(pipeline, update)
 	if job.Number == 0 { // the job is still in the backlog

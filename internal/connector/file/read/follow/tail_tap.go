@@ -41,7 +41,7 @@ import (
 //   - formatFileUnacked is for a single file of which nothing is acked. It only identifies the file to start in.
 //
 // The tap asks for a new generation by returning the error connector.RoutineReset, called a reset. The node then calls
-// the method Ledger for the read history, stores it in the Raft log, and opens the tap again.
+// ReadHistory, stores the result in the Raft log, and opens the tap again.
 type JournaledTap struct {
 	*followTap
 	globLister      *filelist.Lister                 // finds the files of a glob; nil if the tap follows a single path
@@ -71,8 +71,8 @@ func (t JournaledTap) Open(ctx context.Context, partition string, position strea
 		return t.stopLineGenerationAtEnd(t.followTap.Open(ctx, partition, position))
 	case len(position) > 0:
 		return t.openReplayer(position, true)
-	// This is the first start, since format 0 means that no offsets are stored. The current ends of the files must be stored
-	// before anything is read. The reset makes the node call Ledger, which returns them.
+	// This is the first start, since format 0 means that no offsets are stored. The current ends of the files must be
+	// stored before anything is read. The reset makes the node call ReadHistory, which returns them.
 	case t.fromEnd && t.LoadOffsets(t.history).format == 0:
 		return nil, connector.RoutineReset("the ends of the followed files are recorded first")
 	}
@@ -186,7 +186,7 @@ func (t JournaledTap) SkipHistory(history []byte) stream.Tap {
 }
 
 // ReadHistory returns the read history for the next generation after a reset. At the first start with fromEnd, that holds
-// the current ends of the files. Ledger implements stream.RereadTap.
+// the current ends of the files. ReadHistory implements stream.RereadTap.
 func (t JournaledTap) ReadHistory(_ context.Context, _ string, history []byte, position stream.Position) ([]byte, error) {
 	switch first := t.firstPosition.Swap(nil); {
 	case len(position) > 0:
