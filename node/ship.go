@@ -195,7 +195,7 @@ func (sh *shipManager) prepareRole(ctx context.Context, p topology.Pipeline, r t
 	forgetVersion := sh.recordReadyVersion(version)
 	return func(topology.Pipeline, topology.Role) (Role, error) {
 		role, err := assemble.BuildRole(rolePlan, p.Name+"/"+r.Name, env)
-		// The runner restarts the role when they change.
+		// The runner restarts the role when one of its startup settings changes.
 		role.StartupSettings = assemble.StartupDependencies(rolePlan, r.Name)
 		if kind := rolePlan.Kind(r.Name); p.Owner == "" && (kind == plan.KindProgram || kind == plan.KindWhole) {
 			role.CodeVersion = func() string { return sh.runningCode(version) }

@@ -18,7 +18,7 @@ import (
 // This file determines which edges need sequence paths, and rejects graphs in which an assembling role would wait
 // forever.
 
-// Assembly is the assembly mode of a role. It selects which records the role waits for.
+// Assembly selects which records a role waits for.
 type Assembly string
 
 // The assembly modes.

@@ -122,8 +122,8 @@ type Role struct {
 	// the role, those that ask for it first get it.
 	Nodes int `json:"nodes,omitempty"`
 
-	// Assembly is the assembly mode: whether the role waits for related records in order to merge or order them. It is
-	// empty for a role that does neither.
+	// Assembly says whether the role waits for related records in order to merge or order them. It is empty for a role that
+	// does neither.
 	Assembly Assembly `json:"gather,omitempty"`
 
 	// Settings holds the remaining keys of the pipeline file that affect the role's behavior, such as "output" and

@@ -57,8 +57,8 @@ type Claim struct {
 	// became Done. Whole-input roles emit their results before a run finishes, so none still holds this generation's input.
 	Delivered bool `json:"delivered,omitempty"`
 
-	// ReadHistory is the read history of the partition: what earlier generations have read. It may also cover part of the
-	// current generation, and covers all of it if Done is set. Only the tap interprets it.
+	// ReadHistory describes what earlier generations have read of the partition. It may also cover part of the current
+	// generation, and covers all of it if Done is set. Only the tap interprets it.
 	ReadHistory []byte `json:"ledger,omitempty"`
 
 	// Successor names the node that took over this partition after the cluster was restored from a backup. A partition that
@@ -149,7 +149,7 @@ func (s *State) applyClaims(name string, claims []Claim) error {
 	p := *target
 	p.Claims = slices.Clone(p.Claims)
 	for _, c := range claims {
-		// Only a role that emits source records has partitions.
+		// Only a source role has partitions. One that an update has removed keeps them while it drains.
 		if r, ok := p.WithDraining().Role(c.Role); !ok || !r.Kind.IsSource() {
 			return fmt.Errorf("claim %s: pipeline %s has no tap %s", c.Partition, name, c.Role)
 		}

@@ -37,8 +37,8 @@ type Command struct {
 	Token       *Token       `json:"token,omitempty"`     // Grant, Revoke: an access token for the API
 	Rotation    *Rotation    `json:"rotation,omitempty"`  // Rotate: the next phase of a change of the cluster's secret
 	LogID       uint64       `json:"log_id,omitempty"`    // Lead: the identifier to give the Raft log, if it is new
-	// FeatureVersion is a feature version. RaiseFeatureVersion sets it to upgrade the cluster. In a Lead command, it is the
-	// version with which a new log starts.
+	// FeatureVersion is the version to which RaiseFeatureVersion upgrades the cluster. In a Lead command, it is the version
+	// with which a new log starts.
 	FeatureVersion int `json:"rules,omitempty"`
 
 	Changes []ShardChange `json:"changes,omitempty"` // Regroup: changes to the replica sets of shards

@@ -75,8 +75,8 @@ func (s *State) applyJobUpdates(pipeline string, updates []JobUpdate) (ended end
 	return ended, nil
 }
 
-// NoCapacity means "out of space". It is the failure reason of a job whose result, or whose real failure reason, did not
-// fit into the State. Every open job may get this text, so it must be short.
+// NoCapacity is the failure reason of a job whose result, or whose real failure reason, did not fit into the State. Every
+// open job may get this text, so it must be short.
 const NoCapacity = "the cluster had no room for the outcome"
 
 // applyUpdate merges one update into the job. It ignores duplicate results and steps, and keeps only the first failure.

@@ -24,7 +24,7 @@ type Leaving struct {
 	Trails []edgeSequencePath `json:"trails,omitempty"`
 }
 
-// edgeSequencePath pairs an edge with its sequence path settings, whose type is topology.SequencePath.
+// edgeSequencePath pairs an edge with its sequence path settings.
 type edgeSequencePath struct {
 	topology.Edge
 	topology.SequencePath

@@ -57,7 +57,7 @@ type Runs struct {
 	SucceededMS int64 `json:"succeeded_ms,omitempty"` // when the last successful run ended
 	Last        []Run `json:"last,omitempty"`         // the most recent runs, oldest first
 
-	// DeferredFailure is a deferred failure: an error that does not stop the current run, but makes it count as failed when it ends.
+	// DeferredFailure is an error that does not stop the current run, but makes it count as failed when it ends.
 	DeferredFailure Failure `json:"flaw,omitzero"`
 }
 

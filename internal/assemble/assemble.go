@@ -105,8 +105,7 @@ func BuildRole(p *plan.Plan, role string, env Env) (roleconfig.Role, error) {
 	b := &roleBuilder{Env: env, plan: p, name: name, result: roleconfig.Role{
 		Name: role, Dir: f.Dir, Program: f.ProgramHash(name), Attempts: r.Attempts, Backoff: stream.Backoff(r.Backoff),
 		Capacity: limits.Capacity, HandlerLoops: limits.HandlerLoops, Procs: limits.Procs,
-		// Pauses is the total retry delay of a record. Assembly configures a merge or an ordered role, and Sharing configures
-		// work stealing.
+		// Pauses is the total retry delay of a record. Sharing configures work stealing.
 		DrainTimeout: limits.DrainTimeout, Pauses: limits.Pauses, Rate: limits.Rate, Assembly: limits.Assembly, Sharing: limits.Sharing,
 		Linger: limits.Linger, Remembers: p.CachesResponses(name), OnOutage: p.OutagePolicy(), Outage: r.Outage,
 	}}

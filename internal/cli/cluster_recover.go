@@ -82,8 +82,8 @@ func writeRecoveryTable(b *strings.Builder, r api.Recovery) {
 		case n.Voter:
 			vote = "votes"
 		}
-		// AgeMS is the age of its copy of the state, measured from its last contact with a leader. It is negative if the
-		// node has had no such contact since it started.
+		// AgeMS is the age of the node's copy of the state, measured from its last contact with a leader. It is negative if
+		// the node has had no such contact since it started.
 		switch {
 		case n.Responded && n.AgeMS < 0:
 			reachable, age = "yes", "from before its start"

@@ -10,7 +10,7 @@ import (
 type PartitionProgress struct {
 	// Partition is the name that the partition had in the tap that read it.
 	Partition string
-	// ReadHistory is the partition's read history: a description of what earlier generations have read.
+	// ReadHistory describes what earlier generations have read.
 	ReadHistory []byte
 	// Position is the progress of the current generation. It is empty if ReadHistory covers everything that was read.
 	Position stream.Position

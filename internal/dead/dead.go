@@ -60,7 +60,7 @@ type Letter struct {
 
 	// Fork is the name of the fork, for a record that failed between a fork and its merge.
 	Fork string `json:"fork,omitempty"`
-	// SequencePath is the sequence path of such a record.
+	// SequencePath is the position of such a record within its fork.
 	SequencePath []byte `json:"trail,omitempty"`
 	// Part marks an entry that has not failed itself. When one branch of a fork fails, the merge stores the results of the
 	// other branches, its parts, here. A replay of the failed branch can then complete the merge. Parts are neither listed

@@ -8,7 +8,7 @@
 //	0.3.0    backups, read histories               consensus/state (feature version 0), internal/whole (no checksums)
 //	0.4.0    keyed stores, backlogs, schedules     connector/file/read/inputfile/legacy_json.go, connector/postgres (short positions)
 //	0.5.0    stored plans and responses            plan/rerun/unfinished.go (hashes of plans), node/internal/runner/sink_file.go
-//	0.6.0    file references                       internal/worker/remember_request_key.go (keys of responses)
+//	0.6.0    file references                       internal/worker/remember/request_key.go (keys of responses)
 //	0.7.0    tables of files, full backups         connector/file/perrecord/name_claims_legacy.go
 //	0.8.0    marked documents                      stream/internal/journal/journal.go, node/internal/inject/inject.go (no marks)
 //	0.9.0    patched histories                     base/delta, whose small files keep the earlier form

@@ -175,8 +175,8 @@ func (p *Plan) blockSourceOf(role string) string {
 	return p.findUpstreamSource(role, "blocks", func(from string) bool { return p.role(from).Records == Blocks }) // Records is the framing of a role's output.
 }
 
-// isRecordSource reports whether records originate at a role. Aggregates and stateful steps count as whole-input roles
-// there.
+// isRecordSource reports whether records originate at a role. Aggregates and stateful steps count as whole-input roles, and
+// so as sources.
 func (p *Plan) isRecordSource(role string) bool { return p.role(role).Kind().IsSource() }
 
 // MergeReceivesBlocks reports whether blocks of lines reach a merge.

@@ -87,7 +87,7 @@ type Record struct{ Source, Gen, Seq, Path, Sum uint64 }
 type Piece struct {
 	First   int    // index of the first line
 	Lines   int    // number of lines, or 0 if the chunk covers the entire record
-	Outputs []byte // in an encoding that package stream defines
+	Outputs []byte // in an encoding that the data path defines
 }
 
 // Journal stores the outputs of one role for records that are not yet acked, so that a redelivered record does not

@@ -47,8 +47,7 @@ type Role struct {
 	// Deadline is how long a Handler may make no progress before its records fail (see receive.InletConfig). 0 means no
 	// limit.
 	Deadline time.Duration
-	// DrainTimeout is the drain timeout: how long a departing node waits while the role finishes no record. It is at least
-	// 30 s.
+	// DrainTimeout is how long a departing node waits while the role finishes no record. It is at least 30 s.
 	DrainTimeout time.Duration
 	Linger       time.Duration      // for a Sink: how long records may wait to fill a batch; see receive.InletConfig
 	Rate         datapath.Rate      // for a Handler: the limit for all nodes of the role together; zero means none

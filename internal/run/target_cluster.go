@@ -78,7 +78,7 @@ type Cluster struct {
 	// Say is a callback that prints a notice for the user. The run continues afterwards.
 	Say func(msg string)
 
-	// OnUnhealthy is a callback that reports unhealthy nodes. It is called once for each at the end of the run, and may be nil.
+	// OnUnhealthy is called once for each unhealthy node at the end of the run, and may be nil.
 	OnUnhealthy func(api.SickNode)
 	// Applying and Drained are callbacks, and may be nil. Applying is called just before the pipeline is applied, when no
 	// role can have started. Drained is called if the run has drained, or halted its slow roles, after an interrupt.

@@ -72,8 +72,7 @@ func (t InProcess) run(ctx context.Context, cfg Config) (err error) {
 	cfg.Node.Pipelines, cfg.Node.Join = nil, []string{t.Node.Addr()} // The additional nodes join the first one.
 	additionalCtx, stopAdditional := context.WithCancelCause(context.WithoutCancel(ctx))
 	var g errgroup.Group
-	// RunToEnd runs the first node until the pipeline ends, and calls this function with each status that it polls. The
-	// polling loop is in package node because only that package can poll as soon as the node's Raft log changes.
+	// RunToEnd runs the first node until the pipeline ends, and calls this function with each status that it polls.
 	err = runmonitor.RunToEnd(runCtx, t.Node, p.Name, cmp.Or(t.Every, inProcessPollInterval), func(st api.Status) error {
 		// Start the additional nodes once the pipeline appears in the status. Before that, there is no cluster to join.
 		for ; startedNodes < wantedNodes && runmonitor.PipelineOf(st, p.Name).State != ""; startedNodes++ {

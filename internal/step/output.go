@@ -87,8 +87,8 @@ func (w *worker) flushOnPortChange(ctx context.Context) error {
 	return nil
 }
 
-// NumberedPorts returns the order of ports in which package stream must number the step's outputs, or nil if the order
-// of emission will do.
+// NumberedPorts returns the order of ports in which the data path must number the step's outputs, or nil if the order of
+// emission will do.
 //
 // An output's ID depends on its number among the outputs of its record. Releases up to 0.4.0 emitted all outputs for one
 // port before those for the next, and a sink may have stored the resulting IDs. A step that emits in input order

@@ -244,7 +244,6 @@ type Pipeline struct {
 	// NoCopy has the warnings about under-replicated state.
 	NoCopy []string `json:"no_copy,omitempty" doc:"a sentence for each role whose state lacks its second copy"`
 
-	// Unhealthy lists the unhealthy nodes.
 	Unhealthy []SickNode `json:"sick_nodes,omitempty" doc:"one for each role and node, also if it has recovered"`
 
 	Schedule *Schedule `json:"schedule,omitempty" doc:"absent if it has none"`

@@ -19,8 +19,8 @@ const (
 	// throughput. It is also the amount of memory that a stalled stream pins at its receiver.
 	initialStreamWindow = 512 << 10
 	// maxStreamWindow is how far QUIC may grow the window of a stream that is read faster than one window per round trip.
-	// A stream that carries a link is further limited by the link's own flow control window, and package stream counts that
-	// window against the receiver's memory budget.
+	// A stream that carries a link is further limited by the link's own flow control window, and package receive counts
+	// that window against the receiver's memory budget.
 	maxStreamWindow = 32 << 20
 	// maxStreams is how many streams each side may open on one connection.
 	maxStreams = 64

@@ -90,8 +90,7 @@ func (o *Outlet) DownstreamRTT() time.Duration {
 	return time.Duration(o.maxRTT.Load())
 }
 
-// MemoryLimited describes a memory-limited link: a long-distance link that could carry more if one of its nodes had a larger
-// memory budget.
+// MemoryLimited describes a long-distance link that could carry more if one of its nodes had a larger memory budget.
 type MemoryLimited struct {
 	Peer      topology.NodeID
 	RoundTrip time.Duration // from the sender to the sinks

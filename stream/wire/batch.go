@@ -13,7 +13,7 @@ type Record struct {
 	// that partition's generation, and Claim is its reader's fencing token.
 	Source, Gen, Claim uint64
 	// Seq is the sequence number of the root. Path is a hash of how the record was derived from the root, and tells its
-	// descendants apart. It is unrelated to the sequence path in SequencePath.
+	// descendants apart. It is unrelated to SequencePath.
 	Seq, Path uint64
 	Attempt   uint64 // delivery attempt, starting at 1
 	// Suspect is set if the record may have crashed a node. The receiver reports when it has dequeued such a record, and

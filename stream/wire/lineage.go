@@ -9,8 +9,8 @@ import "encoding/binary"
 type Lineage struct {
 	// Origin is a hash of the source record's body. It is never 0 in a known lineage.
 	Origin uint32
-	// ForkPath is the fork path. It distinguishes the copies that forks have made of the source record, and is 0 if the
-	// record has passed no fork.
+	// ForkPath distinguishes the copies that forks have made of the source record, and is 0 if the record has passed no
+	// fork.
 	ForkPath uint32
 	// Share is the record's weight. A source record has weight 0, and each role splits a record's weight into
 	// pseudo-random parts for its outputs, which add up to that weight modulo 2^64. An only descendant thus has weight 0

@@ -117,7 +117,7 @@ type JoinResult struct {
 	// Wait is a timeout that applies when more input is needed. Once Reach has not moved for this long, the caller
 	// should pass InputIdle. Wait is 0 if the event has no line yet.
 	Wait time.Duration
-	// Defect is the event's defect, if any.
+	// Defect is 0 if the event has none.
 	Defect EventDefect
 
 	attrsBytes int // bytes of the event's JSON that hold the Docker container's tag and labels ("attrs")

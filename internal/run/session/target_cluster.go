@@ -20,7 +20,7 @@ import (
 // roles.
 func (s *Session) RunOnCluster(ctx context.Context, cfg run.Config, target run.Cluster) error {
 	var result supervisor.Outcome
-	// Omit the callback, because the summary already lists them.
+	// The summary already lists the unhealthy nodes.
 	target.OnUnhealthy = nil
 	target.JoinWait = s.Watchdog.Timeout
 	cfg.Plan, cfg.Node.Socket = s.Plan, s.Socket

@@ -27,7 +27,6 @@ func (reg *Registry) addToTotals(in *Injection) {
 	r := in.report()
 	for i := range r.Edges {
 		r.Edges[i].Links, r.Edges[i].InflightRecords, r.Edges[i].CreditUsed, r.Edges[i].CreditLimit = 0, 0, 0, 0
-		// MemoryLimited describes a link that is limited by memory, and Unhealthy lists unhealthy receivers.
 		r.Edges[i].SuspectRecords, r.Edges[i].RetryRecords, r.Edges[i].WaitingSlots, r.Edges[i].MemoryLimited = 0, 0, 0, report.MemoryLimited{}
 		r.Edges[i].Unhealthy = healthreport.MarkRecovered(r.Edges[i].Unhealthy)
 	}

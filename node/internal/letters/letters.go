@@ -136,9 +136,9 @@ type wireLetter struct {
 // Write stores a dead letter on the disk of this node or of another one. It retries until it succeeds or ctx is done,
 // and status shows why it is waiting. Concurrent calls share their writes.
 func (ls *Letters) Write(ctx context.Context, l stream.Letter) error {
-	// Fork, SequencePath (the sequence path) and Part are set for a record on a branch between a fork and its merge. If Part is
-	// true, the record has not failed. It is the output of a successful branch, and is stored so that a replay of the
-	// failed branch can complete the merge.
+	// Fork, SequencePath and Part are set for a record on a branch between a fork and its merge. If Part is true, the
+	// record has not failed. It is the output of a successful branch, and is stored so that a replay of the failed branch
+	// can complete the merge.
 	w := wireLetter{
 		Letter: dead.Letter{
 			TimeMS: time.Now().UnixMilli(), Pipeline: l.Pipeline, Role: l.Role, Node: string(ls.Self), From: l.Record.From, Port: l.Record.Port,

@@ -17,7 +17,7 @@ import (
 )
 
 // This file replays the dead letters that arose between a fork and its merge. Package forkplan explains their fragments,
-// and selects those to send. This file reads them, and package stream sends them.
+// and selects those to send. This file reads them, and the data path sends them.
 
 // filterIDs returns the IDs of the stored parts if wantParts is true, and otherwise those of the dead letters.
 func filterIDs(all []dead.Letter, wantParts bool) (ids []string) {

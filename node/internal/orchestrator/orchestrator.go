@@ -67,8 +67,7 @@ type Membership interface {
 	Members() []gossip.Member
 }
 
-// ClusterLog is the cluster's Raft log, and has nothing to do with a tap's read history. It is implemented by
-// consensus.Consensus.
+// ClusterLog is the part of the Raft log that the orchestrator uses. It is implemented by consensus.Consensus.
 type ClusterLog interface {
 	State() *state.State
 	Changed() <-chan struct{}

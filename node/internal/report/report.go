@@ -199,8 +199,8 @@ type Edge struct {
 	Blocked time.Duration `json:"blocked,omitempty"` // total time during which at least one emitter waited for the edge
 }
 
-// MemoryLimited describes a memory-limited link: one with a high latency that could carry more if one of its nodes had more
-// memory for records in flight. The zero value means that there is no such link.
+// MemoryLimited describes a link with a high latency that could carry more if one of its nodes had more memory for records
+// in flight. The zero value means that there is no such link.
 type MemoryLimited struct {
 	Peer      topology.NodeID `json:"peer"`
 	RoundTrip time.Duration   `json:"round_trip"`        // from the sender to the sinks and back

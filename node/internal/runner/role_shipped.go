@@ -242,7 +242,6 @@ func (rn *Runner) startShipment(ctx context.Context, p state.Pipeline, r topolog
 // proposeCanStart records in the log whether this node can start a role. It returns when the cluster state agrees, or
 // ctx is done.
 func (env *nodeEnv) proposeCanStart(ctx context.Context, key roleconfig.Key, canStart bool) {
-	// Add this node to p.CannotStart, or remove it.
 	_ = env.Consensus.ProposeUntil(ctx, state.CannotStart(key.Pipeline, key.Role, env.Self.ID, !canStart), func(s *state.State) bool {
 		p, exists := s.Pipeline(key.Pipeline)
 		return !exists || slices.Contains(p.CannotStart, topology.CannotStart{Role: key.Role, Node: env.Self.ID}) != canStart

@@ -11,9 +11,9 @@ import (
 	"weir/topology"
 )
 
-// linkEventKinds maps the link events of package stream to the corresponding events of the history. The sender reports
-// that it opens or closes a link, sends, is granted credit, frees acked records, or removes nacked or canceled ones from
-// the link (Withdrawn). The receiver reports that it accepts or ends a link, dequeues records (Taken) or acks them (Done).
+// linkEventKinds maps the link events of the data path to the corresponding events of the history. The sender reports that
+// it opens or closes a link, sends, is granted credit, frees acked records, or removes nacked or canceled ones from the
+// link (Withdrawn). The receiver reports that it accepts or ends a link, dequeues records (Taken) or acks them (Done).
 var linkEventKinds = [...]check.EventKind{
 	datapath.EventOpen: check.EventLinkOpen, datapath.EventClose: check.EventLinkClose,
 	datapath.EventSent: check.EventSent, datapath.EventGrant: check.EventGranted, datapath.EventFreed: check.EventFreed,

@@ -12,7 +12,7 @@ import (
 // The sink recognizes a complete result by the lineage that each record carries, which has three fields:
 //
 //   - Origin is a hash of the source record's body.
-//   - ForkPath is the fork path, a hash of the branches that the record took. Each fork path has its own result.
+//   - ForkPath is a hash of the branches that the record took. Each fork path has its own result.
 //   - Share is a weight. The weights of a result's records add up to 0 modulo 2^64, so a sole output has the weight 0.
 //
 // The dedup set stores three parts of a record's ID: Seq, the sequence number of its source record; Path, the ID path,
@@ -52,7 +52,7 @@ func (s *Set) CheckAndMark(id *ID, lineage wire.Lineage) Outcome {
 	var complete *seqSet
 	priorOutcome := New
 	if lineage.Origin != 0 { // 0 means that the record has no lineage
-		complete = g.completeResults(lineage.ForkPath) // ForkPath is the fork path
+		complete = g.completeResults(lineage.ForkPath)
 		if lineage.Share == 0 && g.tryMarkSoleOutput(id, complete, lineage.Origin) {
 			return New
 		}

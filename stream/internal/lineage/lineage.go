@@ -4,7 +4,7 @@
 // one complete result for a source record, so that it can drop any later result. A wire.Lineage has three main fields:
 //
 //   - Origin is a hash of the source record's body.
-//   - ForkPath is the fork path: the sum of the hashes of the fork edges that the record took.
+//   - ForkPath is the sum of the hashes of the fork edges that the record took.
 //   - Share is the record's weight.
 //
 // A source record has weight 0, and the weights of a record's outputs add up to its own weight, modulo 2^64. Each

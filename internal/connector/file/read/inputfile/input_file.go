@@ -33,8 +33,8 @@ func OpenUndecoded(objects *ObjectView, path string) (text.InputFile, error) {
 	return os.Open(path)
 }
 
-// File is an open file or object, as all taps of this package read it. Read returns its text: compressed files are
-// decompressed, and Parquet or JSON documents are converted to lines. The offsets in positions count that text.
+// File is an open file or object, as all file taps read it. Read returns its text: compressed files are decompressed, and
+// Parquet or JSON documents are converted to lines. The offsets in positions count that text.
 type File struct {
 	text.InputFile
 	// Info describes the file at the time it was opened.
