@@ -10,7 +10,7 @@ const maxColumnsBytes = 120 << 10
 
 // Columns tells a runner how to convert the JSON of typed rows. The zero value converts nothing.
 type Columns struct {
-	// Type is that of the function's argument, in the form of parquet.ValueTypes.
+	// Type is that of the function's argument, in the form of coltype.ValueTypes.
 	Type any `json:"type"`
 	// OnlyNumbers makes the runner convert only what JSON cannot carry: NaN, infinity, and the numbers of KeepsDigits. Without
 	// it, a Python function gets its own value for each type.
@@ -27,7 +27,7 @@ type Columns struct {
 // number only where Type has a float, so the runner rejects one elsewhere in the fields that reach such a function.
 type ResultTypes struct {
 	Fields []string `json:"fields"` // nil stands for the entire result
-	Type   any      `json:"type"`   // in the form of parquet.ValueTypes
+	Type   any      `json:"type"`   // in the form of coltype.ValueTypes
 }
 
 // UnknownColumns returns the Columns of a function whose types cannot be found.
