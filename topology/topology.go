@@ -122,8 +122,8 @@ type Role struct {
 	// the role, those that ask for it first get it.
 	Nodes int `json:"nodes,omitempty"`
 
-	// Assembly is the assembly mode: whether the role waits for related records in order to merge or order them. It is
-	// empty for a role that does neither.
+	// Assembly says whether the role waits for related records in order to merge or order them. It is empty for a role that
+	// does neither.
 	Assembly Assembly `json:"gather,omitempty"`
 
 	// Settings holds the remaining keys of the pipeline file that affect the role's behavior, such as "output" and
@@ -208,9 +208,9 @@ type Pipeline struct {
 
 	Schedule Schedule `json:"schedule,omitzero"` // when to start a run or to submit a job, as in cron; zero means never
 
-	// PinnedNode is the only node that serves the pipeline's roles. It is set if the pipeline uses processors (Role.Processor).
-	// Those do the work outside the cluster, so more nodes would only add network hops. If Home is empty, each node serves
-	// the roles that it lists.
+	// PinnedNode is the only node that serves the pipeline's roles. It is set if the pipeline uses processors
+	// (Role.Processor). Those do the work outside the cluster, so more nodes would only add network hops. If PinnedNode is
+	// empty, each node serves the roles that it lists.
 	PinnedNode NodeID `json:"home,omitempty"`
 
 	// Bundle is the hash of the shipped files, which form the working directory of the roles that have a Spec. It is empty if

@@ -57,7 +57,7 @@ type Runs struct {
 	SucceededMS int64 `json:"succeeded_ms,omitempty"` // when the last successful run ended
 	Last        []Run `json:"last,omitempty"`         // the most recent runs, oldest first
 
-	// DeferredFailure is a deferred failure: an error that does not stop the current run, but makes it count as failed when it ends.
+	// DeferredFailure is an error that does not stop the current run, but makes it count as failed when it ends.
 	DeferredFailure Failure `json:"flaw,omitzero"`
 }
 
@@ -148,7 +148,7 @@ func (p Pipeline) MayStart() error {
 	return nil
 }
 
-// applyRunCommand applies Arm, StartDue, StartNow, DeferRunFailure or EndRun.
+// applyRunCommand applies SetFirstDue, StartDue, StartNow, DeferRunFailure or EndRun.
 func (s *State) applyRunCommand(c Command) error {
 	p := s.mutablePipeline(c.Name)
 	if p == nil || c.Run == nil || p.Created != c.Run.Created {

@@ -105,8 +105,7 @@ func BuildRole(p *plan.Plan, role string, env Env) (roleconfig.Role, error) {
 	b := &roleBuilder{Env: env, plan: p, name: name, result: roleconfig.Role{
 		Name: role, Dir: f.Dir, Program: f.ProgramHash(name), Attempts: r.Attempts, Backoff: stream.Backoff(r.Backoff),
 		Capacity: limits.Capacity, HandlerLoops: limits.HandlerLoops, Procs: limits.Procs,
-		// Pauses is the total retry delay of a record. Assembly configures a merge or an ordered role, and Sharing configures
-		// work stealing.
+		// Pauses is the total retry delay of a record. Sharing configures work stealing.
 		DrainTimeout: limits.DrainTimeout, Pauses: limits.Pauses, Rate: limits.Rate, Assembly: limits.Assembly, Sharing: limits.Sharing,
 		Linger: limits.Linger, Remembers: p.CachesResponses(name), OnOutage: p.OutagePolicy(), Outage: r.Outage,
 	}}
@@ -186,10 +185,10 @@ func (b *roleBuilder) programConfig() workerconfig.Config {
 	return cfg
 }
 
-// openWithFraming opens a tap or a role in mode: whole with the plan's framing (lines, blocks or files). The cluster's
-// Raft log may later require blocks instead of lines or vice versa, so it also installs the role's Cut hook, which
-// reopens the role with a given framing. If the framing is unchanged, the hook returns the same tap and sink again,
-// because a new tap would not know that it has been opened before.
+// openWithFraming opens a tap or a role in mode: whole with the plan's framing (lines, blocks or files). The cluster's Raft
+// log may later require blocks instead of lines or vice versa, so it also installs the role's BuildForFraming hook, which
+// reopens the role with a given framing. If the framing is unchanged, the hook returns the same tap and sink again, because
+// a new tap would not know that it has been opened before.
 func (b *roleBuilder) openWithFraming(open func(framing string) (stream.Tap, stream.Sink, error)) error {
 	r := b.plan.File().Roles[b.name]
 	current := r.Records // Records is the role's framing.
