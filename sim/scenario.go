@@ -170,7 +170,7 @@ const (
 	maxRate          = 100_000
 	maxSteps         = 10_000 // each repetition of an "every" step counts
 	maxKeys          = 1_000_000
-	maxRecordSize    = 512 << 10 // bytes: half of the largest record that package stream accepts
+	maxRecordSize    = 512 << 10 // bytes: half of the largest record that the data path accepts
 	minMemory        = 1 << 20   // bytes: the smallest memory limit that package node accepts
 )
 

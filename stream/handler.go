@@ -51,7 +51,7 @@ const CapacityDefault = 50
 // methods, most of which come from [BatchControl], are safe for concurrent use until Handle returns.
 //
 // Outputs are normally sent while the handler runs. If a merge or an ordered role is downstream, they are deferred: held
-// in memory until the handler returns.
+// in memory until the handler returns. A test that makes its own Batch must set BatchControl.
 type Batch struct {
 	Records []Record
 	BatchControl

@@ -103,11 +103,11 @@ const WholeRuns = "runs now"
 // tap must also accept a truncated ledger, because the cluster stores only the first bytes if it is short of space.
 type RereadTap interface {
 	// SkipHistory returns a tap that skips the input in the read history. Its readers are [HistoryReader]s.
-	SkipHistory(ledger []byte) Tap
+	SkipHistory(history []byte) Tap
 	// Unread reports whether a partition may have input that is not in the read history.
-	Unread(ctx context.Context, partition string, ledger []byte) (bool, error)
-	// ReadHistory returns the read history extended by what SkipHistory(ledger) has read up to the position at.
-	ReadHistory(ctx context.Context, partition string, ledger []byte, at Position) ([]byte, error)
+	Unread(ctx context.Context, partition string, history []byte) (bool, error)
+	// ReadHistory returns the read history extended by what SkipHistory(history) has read up to the position at.
+	ReadHistory(ctx context.Context, partition string, history []byte, at Position) ([]byte, error)
 	// Input describes the input of a partition. It returns the zero value if the tap has no such partition.
 	Input(partition string) Input
 }

@@ -60,7 +60,7 @@ func (t Times) Since(earlier Times) Times {
 	return Times{t.Handlers, t.Busy - earlier.Busy, t.Blocked - earlier.Blocked, t.Idle - earlier.Idle, t.Paced - earlier.Paced}
 }
 
-// Occupancy describes the current load of an inlet, and how many more records it could start.
+// Occupancy describes the current load of an inlet, and how many more records it could start. Nodes exchange it as JSON.
 type Occupancy struct {
 	Busy int // records that are in handlers
 	// Free is the number of records that could start now. It is negative if the role is overloaded: -n means that n of the
@@ -68,7 +68,7 @@ type Occupancy struct {
 	Free int
 	// WaitingForOrder is the number of queued records that must wait for earlier ones, because they have the same key or the role
 	// is ordered.
-	WaitingForOrder int
+	WaitingForOrder int           `json:"Lined"`
 	Handled         uint64        // records handled so far
 	Service         time.Duration // service time: how long a handler has recently needed for each record
 	Rate            float64       // rate limit in records per second; 0 if there is none

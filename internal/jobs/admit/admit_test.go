@@ -1,6 +1,7 @@
 package admit
 
 import (
+	"encoding/json"
 	"testing"
 	"time"
 
@@ -99,5 +100,13 @@ func TestLimitOverSeriesOfSamples(t *testing.T) {
 		if got, _ := s.Next(sample); got != c.want {
 			t.Errorf("%s: the limit is %d, want %d", c.name, got, c.want)
 		}
+	}
+}
+
+// A node must understand the loads of the previous release, which has these keys.
+func TestLoadKeys(t *testing.T) {
+	const want = `{"Role":"","Busy":0,"Free":0,"Lined":0,"Handled":0,"Service":0,"Rate":0,"Age":0,"Queued":null}`
+	if got, err := json.Marshal(Load{}); err != nil || string(got) != want {
+		t.Errorf("got %s and the error %v, want %s", got, err, want)
 	}
 }

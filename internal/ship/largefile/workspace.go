@@ -29,7 +29,7 @@ const (
 )
 
 // Workspace is the scratch directory for one run of a program. One goroutine at a time may use it. Its errors have a class
-// of package stream.
+// of the data path.
 type Workspace struct {
 	scope   *Scope
 	scratch *ship.Scratch

@@ -23,7 +23,7 @@ const (
 	// share a size limit.
 	MaxReasonBytes = 1 << 10
 	// MaxSeparateDeadLetters is how many lines of a block get a dead letter of their own. Further lines share dead
-	// letters, because package stream stores only 65,536 for one record.
+	// letters, because the data path stores only 65,536 for one record.
 	MaxSeparateDeadLetters = 60_000
 )
 

@@ -49,7 +49,7 @@ func Needed(r *stream.Record, body []byte) uint64 {
 }
 
 // Tracker counts a role's calls, so that users can see what a run has cost. Each call is also added to the record's own
-// counter, stream.Record.Calls, from which package stream works out how many were repeats. The zero value is ready to
+// counter, stream.Record.Calls, from which the data path works out how many were repeats. The zero value is ready to
 // use, and safe for concurrent use.
 type Tracker struct {
 	NonIdempotent bool         // no record may be run again because of another

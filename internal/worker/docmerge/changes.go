@@ -119,7 +119,7 @@ const (
 	// minAnnotationBytes is the size of the smallest annotation, one element of a sequence path. Each annotation leaves
 	// that much space free, so that a later one can at least record that it did not fit.
 	minAnnotationBytes = 7
-	// annotationBytesMax is the space that package stream allows for all annotations of a record. maxHashedFields is
+	// annotationBytesMax is the space that the data path allows for all annotations of a record. maxHashedFields is
 	// how many field hashes one annotation may hold, which take less than half of that space.
 	annotationBytesMax, maxHashedFields = 560, 64
 )

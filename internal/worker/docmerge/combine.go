@@ -15,7 +15,7 @@ import (
 // combiner has the methods that combine the parts of a record.
 type combiner workerconfig.MergeConfig
 
-// forkInfo describes the block that the fork sent. The emitter that package stream passes to a handler implements it.
+// forkInfo describes the block that the fork sent. The emitter that the data path passes to a handler implements it.
 type forkInfo interface {
 	// ForkLines returns how many lines the fork sent, and how many of them were not blank. Both are 0 if unknown.
 	ForkLines() (lines, nonBlank int)

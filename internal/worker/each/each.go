@@ -164,7 +164,7 @@ func (p *Runner) recycle(out *stdoutBuffer) {
 }
 
 // stderrError is a failure together with the program's stderr lines. If the failed record is a chunk of a larger block,
-// package stream sends the lines to port err, as it would for the entire block.
+// the data path sends the lines to port err, as it would for the entire block.
 type stderrError struct {
 	error
 	lines []byte

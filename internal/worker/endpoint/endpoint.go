@@ -8,7 +8,7 @@
 // with Client.Do, and turns a failed response into an error with Client.ClassifyResponse. The role's breaker then decides
 // whether the error uses an attempt.
 //
-// The package never sleeps to retry a failure: a record that must be retried goes back to package stream. It starts no
+// The package never sleeps to retry a failure: a record that must be retried goes back to the data path. It starts no
 // goroutines.
 package endpoint
 

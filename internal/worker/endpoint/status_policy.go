@@ -21,7 +21,7 @@ const maxErrorBodyBytes = 4 << 10
 // Those above 520 are in no standard, but widely used.
 var outageStatuses = []int{http.StatusBadGateway, 521, 522, 523, 529, 530}
 
-// A StatusPolicy maps an endpoint's HTTP responses to errors that tell package stream whether to retry a record or make
+// A StatusPolicy maps an endpoint's HTTP responses to errors that tell the data path whether to retry a record or make
 // it a dead letter.
 type StatusPolicy struct {
 	// Dead lists the statuses that make a dead letter, and Retry those that cause a later retry. Both override the

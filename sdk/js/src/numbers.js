@@ -56,7 +56,7 @@ export class RowCodec {
 /**
  * Throws a TypeError if value has a NaN or an infinity that a later function would get as text.
  * @param {unknown} value
- * @param {unknown} type In the form of parquet.ValueTypes.
+ * @param {unknown} type In the form of coltype.ValueTypes.
  * @param {string} path
  * @param {string[] | null} fields Those of value that the function gets, or null for all.
  */
@@ -76,7 +76,7 @@ function rejectUntypedFloats(value, type, path, fields) {
 
 /**
  * Turns the texts of NaN and infinity into numbers wherever the type has a float. It changes value in place, and returns it.
- * @param {unknown} type In the form of parquet.ValueTypes.
+ * @param {unknown} type In the form of coltype.ValueTypes.
  * @param {unknown} value
  * @returns {unknown}
  */

@@ -1,6 +1,6 @@
 """Converts between the JSON of a Parquet tap and Python's own values, for a function that gets no slices.
 
-weir states the types of the columns (parquet.ValueTypes). A field that is named like a column is converted only if it
+weir states the types of the columns (coltype.ValueTypes). A field that is named like a column is converted only if it
 is spelled as the tap spells that type, and if Python can hold its value. Anything else stays as it is, so no conversion
 fails or loses anything. Results get the tap's spellings, so a column that the function leaves alone does not change.
 """
