@@ -302,7 +302,7 @@ func TestTimelineMatchesGoldenFile(t *testing.T) {
 		}
 		tl.Samples = append(tl.Samples, s)
 	}
-	tl.Elections = []timeline.Election{{time.Second, "bare-1", 2}, {12 * time.Second, "work-1", 4}}
+	tl.Elections = []timeline.Election{{At: time.Second, Leader: "bare-1", Term: 2}, {At: 12 * time.Second, Leader: "work-1", Term: 4}}
 	tl.Faults = []timeline.Span{
 		{Text: "loss 5%", To: 60 * time.Second},
 		{Text: "kill leader (bare-1)", From: 10 * time.Second, To: 10 * time.Second},

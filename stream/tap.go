@@ -98,9 +98,9 @@ type WholeTap interface {
 const WholeRuns = "runs now"
 
 // RereadTap may be implemented by a Tap whose input can change after it was read. Each generation of a partition then
-// reads only what earlier generations have not. Between generations, the cluster stores a ledger, which is the
-// partition's read history in a format that only the tap interprets. A nil ledger means that nothing has been read. The
-// tap must also accept a truncated ledger, because the cluster stores only the first bytes if it is short of space.
+// reads only what earlier generations have not. Between generations, the cluster stores the
+// partition's read history, in a format that only the tap interprets. A nil history means that nothing has been read. The
+// tap must also accept a truncated history, because the cluster stores only the first bytes if it is short of space.
 type RereadTap interface {
 	// SkipHistory returns a tap that skips the input in the read history. Its readers are [HistoryReader]s.
 	SkipHistory(history []byte) Tap

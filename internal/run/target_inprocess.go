@@ -91,3 +91,6 @@ func (t InProcess) run(ctx context.Context, cfg Config) (err error) {
 	}
 	return err
 }
+
+// RunToEnd audits a node only if it has these methods.
+var _ runmonitor.Observable = (*node.Node)(nil)

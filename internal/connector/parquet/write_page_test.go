@@ -2,6 +2,9 @@ package parquet
 
 import (
 	"bytes"
+	"fmt"
+	"math/rand/v2"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -11,6 +14,7 @@ import (
 	"weir/internal/connector"
 	"weir/internal/connector/parquet/coltype"
 	"weir/internal/connector/parquet/pqfile"
+	"weir/internal/connector/taptest"
 )
 
 // buildChunkedFile assembles a file from large and small chunks, with single rows and rejected lines between them. It
@@ -57,4 +61,23 @@ func TestDuckDBReadsChunkedFile(t *testing.T) {
 	t.Chdir(t.TempDir())
 	file, _ := buildChunkedFile(t)
 	compareWithDuckDB(t, file)
+}
+
+// Package pqslice pins the slices of this file, and this test the encoding of its lines.
+func TestEncodingNeverChanges(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 2))
+	b := NewEncoding(columnsOf("id bigint; ok boolean; s text; l struct(a integer[], b double)[]")).NewRowBuffer().(*rowBuffer)
+	for i := range 6000 {
+		list := []string{"null", "[]", "[null]", `[{"a":[]},{"a":[1,null,3],"b":0.5}]`}[random.IntN(4)]
+		if err := b.Add(fmt.Appendf(nil, `{"id":%d,"ok":%v,"s":"%s","l":%s}`, i, i%3 == 0, strings.Repeat("x", i%9), list)); err != nil {
+			t.Fatal(err)
+		}
+		if k := random.IntN(100); k < len(b.columns) {
+			b.writer.flushPage(b.leafColumns[k], &b.columns[k])
+		}
+	}
+	got, want := taptest.Must(b.Finish()), taptest.Must(os.ReadFile("pqslice/testdata/sample.parquet"))
+	if !bytes.Equal(got, want) {
+		t.Errorf("the file has %d bytes, which differ from the %d of the sample", len(got), len(want))
+	}
 }

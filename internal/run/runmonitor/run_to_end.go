@@ -55,8 +55,8 @@ type runnable interface {
 	Run(ctx context.Context) error
 }
 
-// observable is a runnable that also reports changes in its Raft log, and audits its programs.
-type observable interface {
+// Observable is a runnable that also reports changes in its Raft log, and audits its programs.
+type Observable interface {
 	StateChanged() <-chan struct{}
 	Audit(ctx context.Context, pipeline string) api.Audit
 }
@@ -80,7 +80,7 @@ func RunToEnd(ctx context.Context, n runnable, pipeline string, interval time.Du
 	source.Pause = func(sinceLogChange time.Duration) time.Duration {
 		return min(max(sinceLogChange/pollBackoffDivisor, minPollInterval), interval)
 	}
-	if n, ok := n.(observable); ok {
+	if n, ok := n.(Observable); ok {
 		source.Changed, source.Audit = n.StateChanged, n.Audit
 	}
 	p, err := Watch(ctx, source, pipeline, onStatus)

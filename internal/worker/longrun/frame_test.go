@@ -47,7 +47,7 @@ func TestFrameExamples(t *testing.T) {
 	} {
 		t.Run(tc.program, func(t *testing.T) {
 			tier.Need(t, tc.needs)
-			path, err := filepath.Abs("../../examples/frame/" + tc.program)
+			path, err := filepath.Abs("../../../examples/frame/" + tc.program)
 			if err != nil {
 				t.Fatal(err)
 			}

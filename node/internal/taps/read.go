@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"weir/consensus/state"
-	clusterstate "weir/consensus/state"
 	"weir/internal/base/wait"
 	"weir/internal/connector"
 	"weir/node/internal/checkpoint"
@@ -431,7 +430,7 @@ func (t *Reader) trimOldGenerations(ctx context.Context, c state.Claim) {
 
 // generationID returns the ID for a new generation of a source. A generation is one numbering of a partition's records,
 // and its ID is part of every record ID.
-func (t *Reader) generationID(p clusterstate.Pipeline) uint64 {
+func (t *Reader) generationID(p state.Pipeline) uint64 {
 	if t.Hooks.Has(BugEpochGen) { // a planted bug that the simulator must find
 		return p.Version
 	}

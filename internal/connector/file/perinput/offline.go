@@ -139,11 +139,12 @@ func Origins(table *filetable.Table, taps []string, records []stream.ID) (_ []Or
 			o.IsSuperseded = publishedAt[o.Path] != nil && !slices.Contains(publishedAt[o.Path], o.ReadAt)
 		}
 	}
+	var removeErr error
 	for _, path := range glob.FindIn(table.PerInputDir(), "*.retired") {
 		var gen uint64
 		if _, scanErr := fmt.Sscanf(filepath.Base(path), "%x.retired", &gen); scanErr == nil && logs[gen] == nil {
-			err = cmp.Or(err, os.Remove(path))
+			removeErr = errors.Join(removeErr, os.Remove(path))
 		}
 	}
-	return origins, err
+	return origins, cmp.Or(err, removeErr)
 }
