@@ -24,7 +24,21 @@ const (
 	minMemoryBytes = 1 << 20
 )
 
-// Role is one stage of a pipeline that a node can run: a tap, a handler or a sink.
+// Role is one stage of a pipeline that a node can run: a tap, a handler or a sink. [Assemble] builds one from a pipeline
+// file. To build your own, set Name, and one of Tap, Handler and Sink. A role that needs its entire input has a Sink and a Tap.
+//
+//   - Name is "role", which matches that role in any pipeline, or "pipeline/role".
+//   - Capacity is how many records are processed concurrently (default 50), in at most HandlerLoops calls. Procs is the number
+//     of child processes to which the Handler passes them, if any.
+//   - Attempts is how often a record may fail before it becomes a dead letter (default 3), and Backoff its wait between attempts.
+//   - Deadline is how long a Handler may make no progress before its records fail. 0 means no limit.
+//   - DrainTimeout is how long a departing node waits while the role finishes no record. It is at least 30 s.
+//   - Linger is how long the records of a Sink may wait to fill a batch.
+//   - With lists further roles that a node serves whenever it serves this one.
+//
+// Only weir sets OnOutage, Outage, Pauses, Rate, Assembly, Sharing, Program, Digests, CodeVersion, Inspect, Remembers, Reads,
+// NonIdempotent, Version, OutputHeader, Counted, HarmOfRepeats, Pruning, LocalInput, FileTable, Quota, CallQuota, Dir, Adopt,
+// StartupSettings, BuildForFraming and Shard.
 type Role = roleconfig.Role
 
 // Config configures a [Node]. The zero value describes a single-node cluster on port 7411 that has no roles and stores

@@ -1,5 +1,5 @@
 // Package simcmd implements "weir sim": it chooses a scenario and a pipeline from the command line, runs them with
-// package sim, and reports the results.
+// package sim, and reports the results. Programs that use weir do not need this package.
 package simcmd
 
 import (
