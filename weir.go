@@ -22,12 +22,13 @@ import (
 	"weir/internal/base/plainlog"
 	"weir/internal/base/terminal"
 	"weir/internal/cli"
+	"weir/internal/connector/drivers"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
 	"weir/internal/plan/rerun"
 	"weir/internal/run"
+	"weir/internal/specfile"
 	"weir/node"
-	"weir/node/spec"
 	"weir/stream"
 	"weir/topology"
 )
@@ -132,8 +133,8 @@ func (p Pipeline) Node(cfg Config, roles ...string) (*node.Node, error) {
 	cfg.ID, cfg.DeadLetters = cmp.Or(cfg.ID, storedID, node.NewID(f.Pipeline.Name)), true
 	definition := f.Pipeline
 	// The plan's fingerprint is a digest of the settings that stored positions, state and output depend on. The cluster
-	// stores it in the field Basis, so that it can check whether a later edit is compatible with that data.
-	definition.Basis = rerun.FingerprintOf(clusterPlan).Encode()
+	// stores it in the field PlanFingerprint, so that it can check whether a later edit is compatible with that data.
+	definition.PlanFingerprint = rerun.FingerprintOf(clusterPlan).Encode()
 	cfg.Pipelines = append(slices.Clone(cfg.Pipelines), definition)
 	// If the cluster already has a different definition of the pipeline, BuildAdoptingRole makes the roles adopt that one
 	// instead of the file's.
@@ -143,6 +144,7 @@ func (p Pipeline) Node(cfg Config, roles ...string) (*node.Node, error) {
 // buildNode calls build for each of the named roles of the plan, and creates a node that serves them.
 func (p Pipeline) buildNode(pl *plan.Plan, cfg Config, roles []string,
 	build func(*plan.Plan, string, assemble.Env) (node.Role, error)) (n *node.Node, err error) {
+	drivers.Register()
 	cfg.Log = cmp.Or(cfg.Log, p.logger())
 	env := assemble.Env{Node: cfg.ID, DataDir: cfg.DataDir, Stdin: p.Stdin, Stdout: p.Stdout, Log: cfg.Log, Funcs: p.Funcs}
 	for _, name := range roles {
@@ -176,12 +178,12 @@ func (p Pipeline) logger() *slog.Logger {
 }
 
 // loadFile parses the pipeline and lints it. It returns the errors that weir lint would report, and logs the warnings.
-func (p Pipeline) loadFile() (f *spec.File, err error) {
+func (p Pipeline) loadFile() (f *specfile.File, err error) {
 	switch {
 	case p.File != "" && p.Text == "" && p.Graph == "":
-		f, err = spec.Load(p.File, p.Set)
+		f, err = specfile.Load(p.File, p.Set)
 	case p.Text != "" && p.File == "" && p.Graph == "":
-		f, err = spec.Parse("(text)", []byte(p.Text), p.Set)
+		f, err = specfile.Parse("(text)", []byte(p.Text), p.Set)
 	case p.Graph != "" && p.File == "" && p.Text == "":
 		f, err = fileFromGraph(p.Graph)
 	default:
@@ -191,7 +193,7 @@ func (p Pipeline) loadFile() (f *spec.File, err error) {
 		return nil, err
 	}
 	for _, problem := range f.Lint() {
-		if problem.Severity == spec.SeverityError {
+		if problem.Severity == plan.SeverityError {
 			err = errors.Join(err, errors.New(problem.String()))
 		} else {
 			p.logger().Warn(problem.String())
@@ -201,7 +203,7 @@ func (p Pipeline) loadFile() (f *spec.File, err error) {
 }
 
 // fileFromGraph generates the pipeline file that is equivalent to a graph. The pipeline is named main.
-func fileFromGraph(graph string) (*spec.File, error) {
+func fileFromGraph(graph string) (*specfile.File, error) {
 	g, err := topology.Parse(graph)
 	if err != nil {
 		return nil, fmt.Errorf("graph: %w", err)
@@ -218,5 +220,5 @@ func fileFromGraph(graph string) (*spec.File, error) {
 		}
 	}
 	text, _ := json.Marshal(map[string]any{"pipeline": "main", "graph": graph, "roles": roles}) // cannot fail for strings
-	return spec.Parse("(graph)", text, nil)
+	return specfile.Parse("(graph)", text, nil)
 }

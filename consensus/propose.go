@@ -57,7 +57,7 @@ type proposeResponse struct {
 // leader. It returns:
 //
 //   - nil once the leader has applied the command.
-//   - A Refusal if the state machine rejects the command.
+//   - A Rejection if the state machine rejects the command.
 //   - ErrNoLeader if no leader is found within 3 s, or before ctx is done. An overload extends that time to 6.5 s, and
 //     slow disks or long paths to at most 20 s. The command may still have been appended.
 //
@@ -111,7 +111,7 @@ func (c *Consensus) ProposeUntil(ctx context.Context, cmd state.Command, done fu
 		}
 		if err := c.Propose(ctx, cmd); err != nil {
 			c.log.Debug("proposal failed, retrying", "err", err)
-			if _, rejected := errors.AsType[state.Refusal](err); rejected {
+			if _, rejected := errors.AsType[state.Rejection](err); rejected {
 				changed = nil // A rejected command is a log entry too, and would trigger an immediate retry.
 			}
 		}
@@ -150,7 +150,7 @@ func (c *Consensus) proposeOnce(ctx context.Context, encoded []byte, timeouts ma
 		case err != nil:
 			lastErr = fmt.Errorf("%w (%s: %v)", ErrNoLeader, server.Node(), err)
 		case resp.Refused != "":
-			return state.Refusal(resp.Refused)
+			return state.Rejection(resp.Refused)
 		case !resp.NotLeader:
 			return nil
 		}
@@ -220,8 +220,8 @@ func (c *Consensus) proposeLocally(encoded []byte) error {
 	}
 	// A log that was stored by release 0.1.0 or 0.2.0 is migrated before its first new command. Only the replay of stored
 	// entries thus happens at feature version 0.
-	if c.State().Rules < state.RulesNow {
-		raise, _ := json.Marshal(state.Raise(state.RulesNow)) // cannot fail: the command has only numbers and strings
+	if c.State().FeatureVersion < state.BaselineFeatureVersion {
+		raise, _ := json.Marshal(state.RaiseFeatureVersion(state.BaselineFeatureVersion)) // cannot fail: the command has only numbers and strings
 		if err := v.Apply(raise); err != nil {
 			return err
 		}
@@ -250,7 +250,7 @@ func (c *Consensus) HandlePropose(ctx context.Context, from topology.NodeID, con
 	}
 	var resp proposeResponse
 	err := c.proposeForPeer(req.Command)
-	if rejection, isRejected := errors.AsType[state.Refusal](err); isRejected {
+	if rejection, isRejected := errors.AsType[state.Rejection](err); isRejected {
 		resp.Refused = string(rejection)
 	} else if err != nil { // This node does not lead, or has failed, as when its disk does.
 		c.log.Debug("cannot commit a proposal", "peer", from, "err", err)
@@ -263,17 +263,17 @@ func (c *Consensus) HandlePropose(ctx context.Context, from topology.NodeID, con
 }
 
 // proposeForPeer validates a command from a peer and appends it. The validation is essential, because a log entry that
-// cannot be applied stops every node. The error is a Refusal if, and only if, the command is at fault.
+// cannot be applied stops every node. The error is a Rejection if, and only if, the command is at fault.
 func (c *Consensus) proposeForPeer(encoded []byte) error {
 	var cmd state.Command
 	if err := json.Unmarshal(encoded, &cmd); err != nil {
-		return state.Refusal(fmt.Sprintf("decode proposal: %v", err))
+		return state.Rejection(fmt.Sprintf("decode proposal: %v", err))
 	}
 	if len(encoded) > state.EntryBytesMax {
-		return state.Refusal(fmt.Sprintf("the proposal holds %d bytes; the limit is %d", len(encoded), state.EntryBytesMax))
+		return state.Rejection(fmt.Sprintf("the proposal holds %d bytes; the limit is %d", len(encoded), state.EntryBytesMax))
 	}
 	if err := state.CheckProposal(cmd); err != nil {
-		return state.Refusal(err.Error())
+		return state.Rejection(err.Error())
 	}
 	return c.proposeLocally(encoded)
 }

@@ -12,14 +12,15 @@ import (
 	"strings"
 	"testing"
 
-	"weir/node/spec"
+	"weir/internal/specfile"
 	"weir/stream"
+	"weir/stream/datapath"
 )
 
 // loadPipelineFile loads text as a pipeline file in dir.
-func loadPipelineFile(t *testing.T, dir, text string) *spec.File {
+func loadPipelineFile(t *testing.T, dir, text string) *specfile.File {
 	t.Helper()
-	f, err := spec.Parse(filepath.Join(dir, "p.yaml"), []byte(text), nil)
+	f, err := specfile.Parse(filepath.Join(dir, "p.yaml"), []byte(text), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -221,7 +222,7 @@ func TestAssembleRejectsSinkOnTapFile(t *testing.T) {
 func TestRateCountsRequestsOrLines(t *testing.T) {
 	f := loadPipelineFile(t, t.TempDir(), "pipeline: p\ngraph: in -> api, run -> out\nroles:\n  in: {tap: stdin}\n  out: {sink: stdout}\n"+
 		"  api: {http: 'http://127.0.0.1:1/', rate: 30/m}\n  run: {sh: cat, rate: 30/m}\n")
-	for role, want := range map[string]stream.Rate{"api": {PerSecond: 0.5}, "run": {PerSecond: 0.5, Lines: true}} {
+	for role, want := range map[string]datapath.Rate{"api": {PerSecond: 0.5}, "run": {PerSecond: 0.5, Lines: true}} {
 		made, err := Assemble(f, role, AssembleOptions{})
 		if err != nil || made.Rate != want {
 			t.Errorf("role %s: %+v, %v, want %+v", role, made.Rate, err, want)

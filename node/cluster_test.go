@@ -14,8 +14,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"weir/internal/fault"
 	"weir/node/api"
-	"weir/sim/fault"
 	"weir/stream"
 	"weir/topology"
 )

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"weir/internal/cluster/callerdir"
-	"weir/node/admin"
+	"weir/internal/cluster/logbuffer"
+	"weir/internal/roleconfig"
 	"weir/node/api"
-	"weir/node/runner"
 	"weir/topology"
 )
 
@@ -24,8 +24,22 @@ const (
 	minMemoryBytes = 1 << 20
 )
 
-// Role is one stage of a pipeline that a node can run: a tap, a handler or a sink.
-type Role = runner.Role
+// Role is one stage of a pipeline that a node can run: a tap, a handler or a sink. [Assemble] builds one from a pipeline
+// file. To build your own, set Name, and one of Tap, Handler and Sink. A role that needs its entire input has a Sink and a Tap.
+//
+//   - Name is "role", which matches that role in any pipeline, or "pipeline/role".
+//   - Capacity is how many records are processed concurrently (default 50), in at most HandlerLoops calls. Procs is the number
+//     of child processes to which the Handler passes them, if any.
+//   - Attempts is how often a record may fail before it becomes a dead letter (default 3), and Backoff its wait between attempts.
+//   - Deadline is how long a Handler may make no progress before its records fail. 0 means no limit.
+//   - DrainTimeout is how long a departing node waits while the role finishes no record. It is at least 30 s.
+//   - Linger is how long the records of a Sink may wait to fill a batch.
+//   - With lists further roles that a node serves whenever it serves this one.
+//
+// Only weir sets OnOutage, Outage, Pauses, Rate, Assembly, Sharing, Program, Digests, CodeVersion, Inspect, Remembers, Reads,
+// NonIdempotent, Version, OutputHeader, Counted, HarmOfRepeats, Pruning, LocalInput, FileTable, Quota, CallQuota, Dir, Adopt,
+// StartupSettings, BuildForFraming and Shard.
+type Role = roleconfig.Role
 
 // Config configures a [Node]. The zero value describes a single-node cluster on port 7411 that has no roles and stores
 // nothing on disk.
@@ -46,7 +60,7 @@ type Config struct {
 	// Join lists the host:port addresses of some nodes of the cluster to join, the seed nodes. If it is empty, the node
 	// creates a new cluster that consists only of itself.
 	Join []string
-	// JoinWait is how long Run tries to find a cluster before it fails with a [JoinError]. 0 means forever.
+	// JoinWait is how long Run tries to find a cluster before it fails. 0 means forever.
 	JoinWait time.Duration
 	// Secret is the cluster's shared secret of 32 bytes. If it is nil, a random one is generated, and Join must be empty.
 	Secret []byte
@@ -78,8 +92,8 @@ type Config struct {
 	Hooks *Hooks
 	// Log receives the node's log messages. If it is nil, they are discarded.
 	Log *slog.Logger
-	// Logbook is a buffer of the recent lines of Log, which weir logs reads. If it is nil, no lines are retained.
-	Logbook *admin.Logbook
+	// LogBuffer is a buffer of the recent lines of Log, which weir logs reads. If it is nil, no lines are retained.
+	LogBuffer *logbuffer.Buffer
 
 	// Expect is the number of nodes that are needed to create a new cluster, like Consul's bootstrap_expect. The cluster is
 	// created as soon as this many nodes with the same Expect have found each other through Join, provided that none of them

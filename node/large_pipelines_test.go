@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"weir/consensus/state"
+	"weir/internal/specfile"
 	"weir/internal/tier"
-	"weir/node/spec"
 	"weir/topology"
 )
 
@@ -86,7 +86,7 @@ var growthDimensions = map[string]struct {
 func processLargeFile(t testing.TB, dimension string, n int, done func(step string)) {
 	text := growthDimensions[dimension].file(n)
 	done("")
-	f, err := spec.Parse("/p.yaml", text, nil)
+	f, err := specfile.Parse("/p.yaml", text, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -101,7 +101,7 @@ func processLargeFile(t testing.TB, dimension string, n int, done func(step stri
 		t.Error(err)
 	}
 	done("validate")
-	p.AllTrails()
+	p.AllSequencePaths()
 	done("trails")
 	roster := []topology.Node{{ID: "n", Roles: p.Graph.Roles()}}
 	for i := 1; dimension == "nodes" && i < n; i++ {

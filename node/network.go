@@ -11,7 +11,7 @@ import (
 	"weir/internal/base/wait"
 	"weir/node/api"
 	"weir/node/internal/netpaths"
-	"weir/node/peers"
+	"weir/node/internal/peers"
 	"weir/stream/mux"
 	"weir/topology"
 )
@@ -70,7 +70,7 @@ func (d muxDirectory) Relays(peer topology.NodeID) (voters, others []topology.No
 		switch isAlive := m.State == gossip.StateAlive; {
 		case m.ID == peer && !isAlive && !inRoster:
 			return nil, nil
-		case isAlive && !s.Votes(m.ID):
+		case isAlive && !s.IsVoter(m.ID):
 			others = append(others, m.ID)
 		}
 	}

@@ -8,10 +8,12 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/connector/redis"
+	"weir/internal/connector/text"
+	"weir/internal/servertest"
+	"weir/internal/servertest/redistest"
 	"weir/internal/tier"
-	"weir/node/servertest"
 	"weir/node/sink"
-	"weir/node/tap"
 	"weir/stream"
 )
 
@@ -34,7 +36,7 @@ func checkRedisRoundTrip(t *testing.T, sinkURL, tapURL, name string) {
 	if err != nil {
 		t.Fatalf("%s: %v", sinkURL, err)
 	}
-	in, err := tap.Redis(tap.RedisStream{URL: tapURL, Stream: name, Field: "body"}, tap.Config{})
+	in, err := redis.NewTap(redis.Stream{URL: tapURL, Stream: name, Field: "body"}, text.Config{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -51,7 +53,7 @@ func checkRedisRoundTrip(t *testing.T, sinkURL, tapURL, name string) {
 
 func redisDo(t *testing.T, s *servertest.Server, command string) {
 	t.Helper()
-	c := servertest.RedisClient(t, s.URL())
+	c := redistest.Client(t, s.URL())
 	if err := c.Do(t.Context(), c.B().Arbitrary(strings.Fields(command)...).Build()).Error(); err != nil {
 		t.Fatal(command, ": ", err)
 	}

@@ -13,6 +13,7 @@ import (
 	"weir/internal/tier"
 	"weir/node/api"
 	"weir/stream"
+	"weir/stream/datapath"
 	"weir/topology"
 )
 
@@ -36,7 +37,7 @@ func (c *shardCluster) injectDisk(id topology.NodeID) *failingDisk {
 		c.hooks = make(map[topology.NodeID]*Hooks)
 	}
 	c.hooks[id] = &Hooks{
-		Hooks:     stream.Hooks{Watch: func(stream.Event) {}, Reached: func(string) {}},
+		Hooks:     datapath.Hooks{Watch: func(datapath.Event) {}, Reached: func(string) {}},
 		NoSync:    true,
 		Elected:   func(uint64) {},
 		State:     func(StateSeen) {},
@@ -121,12 +122,12 @@ func TestResponseCacheMovesOffFullDisk(t *testing.T) {
 		c.start("a", "b")
 		c.waitSettled("a", "b")
 		voter := c.nodes[0]
-		c.must(voter.consensus.Propose(c.ctx, state.KeepAnswers()))
-		c.must(voter.consensus.Propose(c.ctx, state.Offer(state.AnswersName, state.AnswersName, voter.self, true)))
+		c.must(voter.consensus.Propose(c.ctx, state.CreateResponseCache()))
+		c.must(voter.consensus.Propose(c.ctx, state.Offer(state.ResponseCacheName, state.ResponseCacheName, voter.self, true)))
 		voter.runner.StopReading() // The voter then keeps declining replicas, so the cache is on the other two nodes.
 		var sh state.Shard
 		hasBackup := func(api.Status) bool {
-			sh = voter.consensus.State().Answers.Shards[0]
+			sh = voter.consensus.State().ResponseCache.Shards[0]
 			return disks[sh.Owner.Node] != nil && disks[sh.Backup.Node] != nil
 		}
 		c.waitFor("the answers have a copy", hasBackup)

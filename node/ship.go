@@ -19,11 +19,11 @@ import (
 	"weir/internal/plan"
 	"weir/internal/ship"
 	"weir/internal/ship/largefile"
+	"weir/internal/specfile"
+	"weir/internal/whole"
 	"weir/node/api"
-	"weir/node/peers"
-	"weir/node/runner"
-	"weir/node/spec"
-	"weir/node/whole"
+	"weir/node/internal/peers"
+	"weir/node/internal/runner"
 	"weir/stream"
 	"weir/stream/mux"
 	"weir/topology"
@@ -54,13 +54,13 @@ const variablesTimeout = 10 * time.Second
 // Shipment holds what the roles of a pipeline file need on other nodes beyond the contents of the Raft log: files, and
 // the values of variables.
 type Shipment struct {
-	file   *spec.File
+	file   *specfile.File
 	bundle *ship.Bundle // nil if the roles need no files
 }
 
 // Pack prepares f to run on the nodes with AllowExec. It stores the roles' definitions in f.Pipeline, and reads and
 // hashes the files that the roles need.
-func Pack(f *spec.File) (*Shipment, error) {
+func Pack(f *specfile.File) (*Shipment, error) {
 	assemble.ShipColumnTypes((*pipefile.File)(f))
 	patterns, err := f.Ship()
 	s := &Shipment{file: f}
@@ -120,8 +120,8 @@ type shipManager struct {
 	files *largefile.Service // serves the files above record-max that records refer to
 
 	failedBuilds     sync.Map // buildID -> error, for each build of an environment that has failed recently
-	readyVersions    sync.Map // runner.Key -> *roleVersion, the last one that prepareRole has prepared
-	loadedCode       sync.Map // runner.Key -> codeID, the last one that checkLoad has loaded
+	readyVersions    sync.Map // roleconfig.Key -> *roleVersion, the last one that prepareRole has prepared
+	loadedCode       sync.Map // roleconfig.Key -> codeID, the last one that checkLoad has loaded
 	pendingLoads     singleflight.Group
 	reportedWarnings sync.Map               // the set of each recent reportedWarning
 	offerUV          func() (string, error) // see newUVOffer
@@ -195,9 +195,8 @@ func (sh *shipManager) prepareRole(ctx context.Context, p topology.Pipeline, r t
 	forgetVersion := sh.recordReadyVersion(version)
 	return func(topology.Pipeline, topology.Role) (Role, error) {
 		role, err := assemble.BuildRole(rolePlan, p.Name+"/"+r.Name, env)
-		// Premises returns the role's start-up dependencies: an encoding of what it reads from the pipeline in the Raft log only
-		// when it starts. The runner restarts the role when they change.
-		role.Premises = assemble.StartupDependencies(rolePlan, r.Name)
+		// The runner restarts the role when one of its startup settings changes.
+		role.StartupSettings = assemble.StartupDependencies(rolePlan, r.Name)
 		if kind := rolePlan.Kind(r.Name); p.Owner == "" && (kind == plan.KindProgram || kind == plan.KindWhole) {
 			role.CodeVersion = func() string { return sh.runningCode(version) }
 		}
@@ -257,7 +256,7 @@ func (sh *shipManager) loadShippedPlan(ctx context.Context, p topology.Pipeline,
 	// how they behave. Together means that they write the records of each source contiguously, without interleaving them.
 	mode := plan.RunMode{Machine: assemble.ThisMachine(), DataDir: p.Owner == "" && sh.cfg.DataDir != "", Together: r.Settings == nil}
 	for _, other := range p.Roles {
-		if other.Lacks(sh.self) == "" {
+		if other.MissingTag(sh.self) == "" {
 			mode.ServedRoles = append(mode.ServedRoles, other.Name)
 		}
 	}
@@ -320,7 +319,7 @@ func (sh *shipManager) acquireWorkDir(ctx context.Context, key workDirKey) (dir 
 func (sh *shipManager) latestProgramRunner(initial topology.Pipeline, initialRole topology.Role) whole.Run {
 	return func(ctx context.Context, stdin, stdout *os.File) error {
 		stored, _ := sh.consensus.State().Pipeline(initial.Name)
-		p := stored.Whole() // includes removed roles that are still draining; unrelated to `mode: whole`
+		p := stored.WithDraining() // includes removed roles that are still draining; unrelated to `mode: whole`
 		r, _ := p.Role(initialRole.Name)
 		if r.Spec == "" || r.Kind != initialRole.Kind {
 			p, r = initial, initialRole
@@ -368,7 +367,7 @@ func (sh *shipManager) resolveVariables(ctx context.Context, p topology.Pipeline
 func (sh *shipManager) handleVariables(_ context.Context, req api.Place) (map[string][]byte, error) {
 	values := make(map[string][]byte)
 	if f, offered := sh.offers.Load(topology.FirstPass(req.Pipeline)); offered {
-		for name, value := range f.(*spec.File).Variables(req.Role) {
+		for name, value := range f.(*specfile.File).Variables(req.Role) {
 			values[name] = []byte(value)
 		}
 	}

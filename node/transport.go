@@ -13,7 +13,7 @@ import (
 	"weir/internal/base/wait"
 	"weir/internal/jobs/admit"
 	"weir/internal/state"
-	"weir/node/peers"
+	"weir/node/internal/peers"
 	"weir/stream/mux"
 	"weir/topology"
 )
@@ -103,8 +103,8 @@ func (n *Node) registerHandlers() {
 	n.mux.Handle(mux.KindPropose, withPeerID(n.consensus.HandlePropose))
 	// Collect the RPC handlers by call name, starting with those for administration, for registered HTTP workers
 	// (processors), and for rotating the cluster's secret. peers.Once adapts a function to a handler with a single response.
-	handlers := n.Answers()
-	maps.Copy(handlers, n.processors.Answers())
+	handlers := n.PeerHandlers()
+	maps.Copy(handlers, n.processors.PeerHandlers())
 	maps.Copy(handlers, n.rotator.PeerHandlers())
 	handlers[haltRPCName] = peers.Once(n.runner.Halt)
 	handlers[jobCapacityCall] = peers.Once(n.runner.AnswerLoads)
@@ -114,7 +114,7 @@ func (n *Node) registerHandlers() {
 	handlers[fileOutputsCall] = peers.Once(n.handleFileOutputs)
 	handlers[lastBootCall] = peers.Once(n.handleLastBoot)
 	handlers[tapProgressCall] = peers.Once(n.runner.AnswerFlow)
-	handlers[tapInputCall] = peers.Once(n.runner.AnswerInput)
+	handlers[tapInputCall] = peers.Once(n.runner.TapEnv.AnswerInput)
 	handlers["ship/variables"] = peers.Once(n.shipping.handleVariables)
 	handlers["ship/uv"] = peers.Once(n.shipping.handleUVRequest)
 	handlers["ship/leftovers"] = peers.Once(n.shipping.handleLeftovers)

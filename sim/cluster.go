@@ -13,13 +13,13 @@ import (
 	"sync/atomic"
 	"time"
 
+	"weir/internal/base/draw"
 	"weir/internal/base/wait"
-	"weir/internal/simmodel"
+	"weir/internal/fault"
 	"weir/node"
-	"weir/sim/check"
-	"weir/sim/draw"
-	"weir/sim/fault"
-	"weir/sim/load"
+	"weir/sim/internal/check"
+	"weir/sim/internal/load"
+	"weir/sim/internal/simmodel"
 	"weir/topology"
 )
 
@@ -457,10 +457,10 @@ func (c *simCluster) voters() (running []*member, total int) {
 	return running, len(best.Voters)
 }
 
-// canStopSafely reports whether m's node can be stopped without the risk of losing the Raft quorum for good. That is
-// always so for a node with a data directory, which still has its vote after a restart. A node without one loses its vote.
-// It may stop if it neither is a voter nor is about to become one (View.Stands). It may also stop if there are at least
-// three voters, all of them are running, and no node is draining.
+// canStopSafely reports whether m's node can be stopped without the risk of losing the Raft quorum for good. That is always
+// so for a node with a data directory, which still has its vote after a restart. A node without one loses its vote. It may
+// stop if it neither is a voter nor is about to become one (View.IsVoter). It may also stop if there are at least three
+// voters, all of them are running, and no node is draining.
 func (c *simCluster) canStopSafely(m *member) bool {
 	if c.dataRoot != "" {
 		return true
@@ -468,5 +468,5 @@ func (c *simCluster) canStopSafely(m *member) bool {
 	running, total := c.voters()
 	// A draining node may just have been made a voter.
 	isDraining := func(other *member) bool { return other.draining != nil && !wait.Poll(other.draining.done) }
-	return !m.current.node.View().Stands || len(running) == total && total >= 3 && !slices.ContainsFunc(c.members, isDraining)
+	return !m.current.node.View().IsVoter || len(running) == total && total >= 3 && !slices.ContainsFunc(c.members, isDraining)
 }

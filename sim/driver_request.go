@@ -6,9 +6,9 @@ import (
 	"slices"
 	"time"
 
+	"weir/internal/base/draw"
 	"weir/node"
-	"weir/sim/check"
-	"weir/sim/draw"
+	"weir/sim/internal/check"
 )
 
 // requestPollInterval is how often the driver, which executes a scenario's steps, checks for the response to an API

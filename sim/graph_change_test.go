@@ -13,7 +13,7 @@ import (
 	"weir/internal/tier"
 	"weir/node"
 	"weir/node/api"
-	"weir/sim/check"
+	"weir/sim/internal/check"
 	"weir/topology"
 )
 
@@ -234,8 +234,7 @@ func TestCallsWithoutLeader(t *testing.T) {
 	})
 }
 
-// View.Stands, which says that a node is a voter or about to become one, is true before any node lists the node as a
-// voter. simCluster.canStopSafely relies on this.
+// View.IsVoter is true before any node lists the node as a voter. simCluster.canStopSafely relies on this.
 func TestViewAnnouncesUpcomingVoter(t *testing.T) {
 	withCluster(t, "tap -> a -> sink", func(tc *testCluster) {
 		for i := range 5 {
@@ -250,7 +249,7 @@ func TestViewAnnouncesUpcomingVoter(t *testing.T) {
 			stands := make(map[topology.NodeID]bool)
 			for id, n := range tc.nodes {
 				v := n.View()
-				all, stands[topology.NodeID(id)] = append(all, v), v.Stands
+				all, stands[topology.NodeID(id)] = append(all, v), v.IsVoter
 			}
 			for _, v := range all {
 				for _, id := range v.Voters {

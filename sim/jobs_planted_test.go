@@ -12,7 +12,6 @@ import (
 	"weir/consensus/state"
 	"weir/internal/jobs"
 	"weir/internal/tier"
-	"weir/node/job"
 	"weir/stream"
 )
 
@@ -24,7 +23,7 @@ var plantedJobBugs = []struct {
 	{"the result of an older attempt is taken", "want that of attempt", plantStaleResults},
 	{"compaction forgets accepted jobs", "not linearizable", func(r *jobHarness) { r.wraps.Snapshot = withoutOpenJobs }},
 	{"a job runs after its refusal", "was refused, and done", plantResubmitRejected},
-	{"two homes", "has two roots", func(r *jobHarness) { r.tap = duplicatingJobTap{new(job.Tap)} }},
+	{"two homes", "has two roots", func(r *jobHarness) { r.tap = duplicatingJobTap{new(jobs.Tap)} }},
 }
 
 func TestChecksFindPlantedJobBugs(t *testing.T) {
@@ -50,12 +49,12 @@ type proposeFunc = func(context.Context, state.Command) error
 func plantStaleResults(r *jobHarness) {
 	var first sync.Map // by job ID
 	r.wraps.Propose = func(ctx context.Context, c state.Command, next proposeFunc) error {
-		c.News = slices.Clone(c.News)
-		for i, n := range c.News {
+		c.JobUpdates = slices.Clone(c.JobUpdates)
+		for i, n := range c.JobUpdates {
 			if n.Result != nil {
 				id, _ := r.ids.Load(n.Number)
 				old, _ := first.LoadOrStore(id, &state.JobResult{ID: n.Result.ID, Body: slices.Clone(n.Result.Body)})
-				c.News[i].Result = old.(*state.JobResult)
+				c.JobUpdates[i].Result = old.(*state.JobResult)
 			}
 		}
 		return next(ctx, c)
@@ -90,10 +89,10 @@ func plantResubmitRejected(r *jobHarness) {
 
 // duplicatingJobTap is a faulty tap with two partitions, each of which has all jobs. The leader assigns them to two
 // nodes.
-type duplicatingJobTap struct{ *job.Tap }
+type duplicatingJobTap struct{ *jobs.Tap }
 
 func (t duplicatingJobTap) In(log jobs.Log, pipeline string) stream.Tap {
-	return duplicatingJobTap{t.Tap.In(log, pipeline).(*job.Tap)}
+	return duplicatingJobTap{t.Tap.In(log, pipeline).(*jobs.Tap)}
 }
 
 func (t duplicatingJobTap) Partitions(ctx context.Context) ([]string, error) {

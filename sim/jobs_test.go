@@ -15,14 +15,14 @@ import (
 	"github.com/anishathalye/porcupine"
 
 	"weir/consensus/state"
+	"weir/internal/base/draw"
+	"weir/internal/fault"
 	"weir/internal/jobs"
 	"weir/internal/tier"
 	"weir/node"
 	"weir/node/api"
-	"weir/node/job"
-	"weir/sim/draw"
-	"weir/sim/fault"
 	"weir/stream"
+	"weir/stream/datapath"
 	"weir/topology"
 )
 
@@ -79,12 +79,12 @@ func runJobs(t *testing.T, seed uint64, n int, prepare, injectFaults func(*jobHa
 			case "tap":
 				r.Jobs = &topology.Jobs{Max: maxOpenJobs, History: 10 * n}
 			case "c":
-				r.Kind, r.Gather = topology.KindMerge, topology.GatherParts
+				r.Kind, r.Assembly = topology.KindMerge, topology.AssemblyParts
 			}
 		}
 		ctx, cancel := context.WithCancel(context.Background())
 		defer cancel()
-		r := &jobHarness{testCluster: tc, seed: seed, tap: new(job.Tap), ctx: ctx, jobs: make(map[string]*jobHistory)}
+		r := &jobHarness{testCluster: tc, seed: seed, tap: new(jobs.Tap), ctx: ctx, jobs: make(map[string]*jobHistory)}
 		tc.wraps.Snapshot = func(s *state.State) *state.State { return s } // setting this hook makes the voters compact their logs often
 		if prepare != nil {
 			prepare(r)
@@ -118,7 +118,7 @@ func (r *jobHarness) startNode(id string) {
 	if id[0] == 'w' {
 		roles = []node.Role{
 			{Name: "a", Handler: stream.Each(r.handle)}, {Name: "b", Handler: stream.Each(r.handle)},
-			{Name: "c", Handler: stream.Each(r.merge), Gather: new(stream.Gather)}, {Name: "sink", Sink: new(job.Sink)},
+			{Name: "c", Handler: stream.Each(r.merge), Assembly: new(datapath.Assembly)}, {Name: "sink", Sink: new(jobs.Sink)},
 		}
 	}
 	for i := range roles {
@@ -193,7 +193,7 @@ func (r *jobHarness) mayEndAs(id, state string) bool {
 
 // handle processes a job. The result is either the number of the attempt, or "true", which many other jobs have too.
 func (r *jobHarness) handle(ctx context.Context, in stream.Record, out stream.Emitter) error {
-	id, number := in.Header[job.HeaderJob], in.Header[job.HeaderJob+"-number"]
+	id, number := in.Header[jobs.HeaderJob], in.Header[jobs.HeaderJob+"-number"]
 	r.ids.Store(jobs.NumberOf(&in), id)
 	r.updateHistory(id, func(j *jobHistory) {
 		j.handled = append(j.handled, number)
@@ -218,7 +218,7 @@ func (r *jobHarness) handle(ctx context.Context, in stream.Record, out stream.Em
 // merge combines the results of both branches. It emits "false" if they belong to different attempts.
 func (r *jobHarness) merge(ctx context.Context, in stream.Record, out stream.Emitter) error {
 	a, b := in.Parts[0], in.Parts[1]
-	if number := job.HeaderJob + "-number"; a.Header[number] != b.Header[number] {
+	if number := jobs.HeaderJob + "-number"; a.Header[number] != b.Header[number] {
 		a.Body = []byte("false")
 	}
 	return out.Emit(ctx, stream.Out{Body: a.Body})

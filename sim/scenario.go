@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"weir/internal/base/cron"
-	"weir/internal/simmodel"
-	"weir/sim/draw"
-	"weir/sim/load"
+	"weir/internal/base/draw"
+	"weir/sim/internal/load"
+	"weir/sim/internal/simmodel"
 	"weir/topology"
 )
 
@@ -170,7 +170,7 @@ const (
 	maxRate          = 100_000
 	maxSteps         = 10_000 // each repetition of an "every" step counts
 	maxKeys          = 1_000_000
-	maxRecordSize    = 512 << 10 // bytes: half of the largest record that package stream accepts
+	maxRecordSize    = 512 << 10 // bytes: half of the largest record that the data path accepts
 	minMemory        = 1 << 20   // bytes: the smallest memory limit that package node accepts
 )
 
@@ -468,9 +468,9 @@ func (s *Scenario) validationWorkload() *load.Workload {
 }
 
 // checkMergesAndOrderedRoles checks that the graph is valid for the roles that merge or keep order, which are those with
-// Gather set. For example, a merge needs a fork upstream.
+// Assembly set. For example, a merge needs a fork upstream.
 func (s *Scenario) checkMergesAndOrderedRoles() error {
-	if !slices.ContainsFunc(s.Roles, func(r load.Role) bool { return r.Gather != "" }) {
+	if !slices.ContainsFunc(s.Roles, func(r load.Role) bool { return r.Assembly != "" }) {
 		return nil
 	}
 	if ps, ok := errors.AsType[topology.Problems](s.validationWorkload().Pipeline().Validate()); ok {

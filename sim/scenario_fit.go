@@ -6,10 +6,10 @@ import (
 	"strings"
 
 	"weir/internal/plan"
-	"weir/internal/simmodel"
-	"weir/node/spec"
-	"weir/sim/check"
-	"weir/sim/load"
+	"weir/internal/specfile"
+	"weir/sim/internal/check"
+	"weir/sim/internal/load"
+	"weir/sim/internal/simmodel"
 	"weir/topology"
 )
 
@@ -37,8 +37,7 @@ func Fit(text string, shape Shape) string {
 		}
 	}
 	classes, hasRoleStatement := roleClasses(text), make(map[string]bool)
-	// Gather is set for a role that merges branches or keeps records in order.
-	hasMergeOrOrder := slices.ContainsFunc(shape.Roles, func(r load.Role) bool { return r.Gather != "" })
+	hasMergeOrOrder := slices.ContainsFunc(shape.Roles, func(r load.Role) bool { return r.Assembly != "" })
 	var b strings.Builder
 	for line := range strings.Lines(text) {
 		words := strings.Fields(line)
@@ -156,7 +155,7 @@ func classOf(kind topology.Kind) string {
 //     sets, and a scenario may have no disks to store those.
 //   - If a role chooses among several named ports, each of them gets all records.
 //   - An aggregate runs as two roles, of which the second combines the partial results. That role gets its own nodes.
-func ShapeOf(f *spec.File) Shape {
+func ShapeOf(f *specfile.File) Shape {
 	s := Shape{About: simmodel.DescribeSynthetic(f)}
 	p := simmodel.PlanOf(f)
 	// Simulated workers emit only to the default port, so StubGraph moves the edges of the named ports there. It also
@@ -177,15 +176,15 @@ func ShapeOf(f *spec.File) Shape {
 		role, _ := f.Pipeline.Role(name)
 		if p.Kind(name) == plan.KindOperator { // Like a worker, a stateful role such as dedupe emits while input still arrives.
 			kind = topology.KindGo
-			role.Gather = ""
+			role.Assembly = ""
 		}
 		// Takes is the time that the role needs for a record. Every is the interval at which a whole-input role runs its program,
 		// if it does so periodically.
 		s.Roles = append(s.Roles, load.Role{
 			Name: name, Kind: kind, Nodes: roleSpec.Nodes, Capacity: roleSpec.Capacity, Send: roleSpec.Send,
 			Takes: defaultServiceTime(kind), Every: roleSpec.Every,
-			// For a merge (GatherParts), Any lets it proceed with missing parts. The simulated workers emit an output for each record.
-			Gather: role.Gather, Any: role.Gather == topology.GatherParts,
+			// For a merge, Any lets it proceed with missing parts. The simulated workers emit an output for each record.
+			Assembly: role.Assembly, Any: role.Assembly == topology.AssemblyParts,
 		})
 	}
 	return s

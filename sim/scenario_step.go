@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"weir/sim/internal/timeline"
 	"weir/topology"
 )
 
@@ -170,7 +171,7 @@ func (p *scenarioParser) parseStep(words []string) (err error) {
 	}
 	st.text = strings.Join(words, " ")
 	if st.duration > 0 {
-		st.text += " for " + formatDuration(st.duration)
+		st.text += " for " + timeline.FormatDuration(st.duration)
 	}
 	return p.appendSteps(st, every, until)
 }
@@ -472,16 +473,4 @@ func (p *scenarioParser) checkDisjoint(groups [][]stepTarget) error {
 		}
 	}
 	return nil
-}
-
-// formatDuration formats d without trailing zero units: 1m instead of 1m0s.
-func formatDuration(d time.Duration) string {
-	s := d.String()
-	if strings.HasSuffix(s, "m0s") {
-		s = strings.TrimSuffix(s, "0s")
-	}
-	if strings.HasSuffix(s, "h0m") {
-		s = strings.TrimSuffix(s, "0m")
-	}
-	return s
 }

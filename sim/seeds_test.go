@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"weir/internal/tier"
-	"weir/sim/check"
+	"weir/sim/internal/check"
 )
 
 // TestSeeds repeats runs that have found a bug. A seed does not determine the order of goroutines, so such a run may
@@ -95,7 +95,7 @@ func TestQuarantineBesideBusyNode(t *testing.T) {
 	}
 }
 
-// Keys that share a slot catch up after many faults. See also stream.TestKeysOfASlotDoNotTakeTurns.
+// Keys that share a slot catch up after many faults. See also receive.TestKeysOfASlotDoNotTakeTurns.
 func TestKeysCatchUp(t *testing.T) {
 	tier.In(t, tier.Soak)
 	const seed = 9310080

@@ -15,13 +15,13 @@ import (
 	"time"
 
 	"weir/consensus"
+	"weir/internal/fault"
 	"weir/node"
 	"weir/node/api"
-	"weir/node/runner"
-	"weir/sim/check"
-	"weir/sim/fault"
-	"weir/sim/load"
+	"weir/sim/internal/check"
+	"weir/sim/internal/load"
 	"weir/stream"
+	"weir/stream/datapath"
 	"weir/topology"
 )
 
@@ -42,7 +42,7 @@ type testCluster struct {
 	diskless  []string                  // nodes that get no data directory even if dataRoot is set
 	tapIsPut  bool                      // newPipeline makes the tap receive its records from "weir put"
 	memory    int64                     // each node's limit in bytes; 0 selects the default
-	bug       stream.Bug                // planted in nodes with data directories; empty for none
+	bug       datapath.Bug              // planted in nodes with data directories; empty for none
 	wraps     consensus.Wraps           // intercepts the consensus layer of nodes with data directories
 	history   *check.History            // the events of nodes with data directories
 }
@@ -103,7 +103,7 @@ func (tc *testCluster) newPipeline(graph string) topology.Pipeline {
 			}
 			r := topology.Role{Name: name, Kind: kind, Put: tc.tapIsPut && name == "tap"}
 			if name == "join" {
-				r.Gather = topology.GatherParts
+				r.Assembly = topology.AssemblyParts
 			}
 			p.Roles = append(p.Roles, r)
 		}
@@ -215,7 +215,7 @@ func (tc *testCluster) leave(ids ...string) {
 }
 
 // leaveTimeout is how long nodes may take to drain while the pipeline keeps working.
-const leaveTimeout = 4 * runner.DrainQuiet
+const leaveTimeout = 4 * stuckDrainTimeout
 
 // waitFor polls the status of node id until cond is true, and returns that status. It fails the test after a minute,
 // with what as the description of the condition.

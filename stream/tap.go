@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 
-	"weir/stream/internal/meter"
+	"weir/stream/internal/rolectx"
 )
 
 // Position is a position in a partition, like an offset in Kafka. It has at most 4 KiB, and only its tap interprets it.
@@ -98,26 +98,26 @@ type WholeTap interface {
 const WholeRuns = "runs now"
 
 // RereadTap may be implemented by a Tap whose input can change after it was read. Each generation of a partition then
-// reads only what earlier generations have not. Between generations, the cluster stores a ledger, which is the
-// partition's read history in a format that only the tap interprets. A nil ledger means that nothing has been read. The
-// tap must also accept a truncated ledger, because the cluster stores only the first bytes if it is short of space.
+// reads only what earlier generations have not. Between generations, the cluster stores the
+// partition's read history, in a format that only the tap interprets. A nil history means that nothing has been read. The
+// tap must also accept a truncated history, because the cluster stores only the first bytes if it is short of space.
 type RereadTap interface {
-	// Beyond returns a tap that skips the input in the read history. Its readers are [LedgerReader]s.
-	Beyond(ledger []byte) Tap
+	// SkipHistory returns a tap that skips the input in the read history. Its readers are [HistoryReader]s.
+	SkipHistory(history []byte) Tap
 	// Unread reports whether a partition may have input that is not in the read history.
-	Unread(ctx context.Context, partition string, ledger []byte) (bool, error)
-	// Ledger returns the read history extended by what Beyond(ledger) has read up to the position at.
-	Ledger(ctx context.Context, partition string, ledger []byte, at Position) ([]byte, error)
+	Unread(ctx context.Context, partition string, history []byte) (bool, error)
+	// ReadHistory returns the read history extended by what SkipHistory(history) has read up to the position at.
+	ReadHistory(ctx context.Context, partition string, history []byte, at Position) ([]byte, error)
 	// Input describes the input of a partition. It returns the zero value if the tap has no such partition.
 	Input(partition string) Input
 }
 
-// LedgerReader is the Reader of a [RereadTap].
-type LedgerReader interface {
-	// Ledger returns the partition's read history, and is called after Close. If done is set, all records are acked, and the
+// HistoryReader is the Reader of a [RereadTap].
+type HistoryReader interface {
+	// ReadHistory returns the partition's read history, and is called after Close. If done is set, all records are acked, and the
 	// history covers the entire input. Otherwise it reaches at most up to the position at, and may omit what the reader could
 	// only find out with extra work. The same generation may later continue with such a partial history.
-	Ledger(ctx context.Context, at Position, done bool) ([]byte, error)
+	ReadHistory(ctx context.Context, at Position, done bool) ([]byte, error)
 }
 
 // Input describes the files of a partition, and what this process has done with them.
@@ -158,4 +158,17 @@ type SpoolTap interface {
 
 // Starved marks a Reader as idle, waiting for input, until the returned function is called. Without Starved, all time
 // in Reader.Next counts as busy. ctx must be the context passed to Reader.Next.
-func Starved(ctx context.Context) (done func()) { return meter.MarkIdle(ctx) }
+func Starved(ctx context.Context) (done func()) {
+	if source, ok := rolectx.Value[rolectx.Source](ctx); ok {
+		return source.MarkIdle()
+	}
+	return func() {}
+}
+
+// AskFlush asks every downstream [BufferedSink] to store the records that a Reader has returned so far, because
+// something is waiting for their acks. ctx must be the context passed to Reader.Next.
+func AskFlush(ctx context.Context) {
+	if source, ok := rolectx.Value[rolectx.Source](ctx); ok {
+		source.RequestFlush()
+	}
+}

@@ -84,9 +84,9 @@ func ParseKey(text string) (Key, error) {
 	return Key{}, fmt.Errorf("%q is not a valid key: write field:2, json:user.id, header:NAME or line", text)
 }
 
-// Gathers reports whether the key is the implicit key of an edge into an assembling role. Such a role, a merge or an
+// IsForAssembly reports whether the key is the implicit key of an edge into an assembling role. Such a role, a merge or an
 // ordered role, must receive all records that belong together on one node.
-func (k Key) Gathers() bool { return k.Kind == KeyFork || k.Kind == KeyAll }
+func (k Key) IsForAssembly() bool { return k.Kind == KeyFork || k.Kind == KeyAll }
 
 func (k Key) String() string {
 	switch {
@@ -110,8 +110,7 @@ type EdgeKey struct {
 // role has an implicit key, which brings the records that belong together to one node.
 func (p Pipeline) Key(e Edge) (Key, bool) {
 	to, _ := p.Role(e.To)
-	// to.Gather says whether the target is a merge, an ordered role or neither.
-	if key, ok := to.Gather.implicitKey(); ok {
+	if key, ok := to.Assembly.implicitKey(); ok {
 		return key, true
 	}
 	i := slices.IndexFunc(p.Keys, func(k EdgeKey) bool { return k.Edge == e })
@@ -123,11 +122,11 @@ func (p Pipeline) Key(e Edge) (Key, bool) {
 
 // implicitKey returns the key that a merge or an ordered role implies for its inbound edges, or false for any other
 // role.
-func (g Gather) implicitKey() (Key, bool) {
+func (g Assembly) implicitKey() (Key, bool) {
 	switch g {
-	case GatherParts: // a merge
+	case AssemblyParts: // a merge
 		return Key{Kind: KeyFork}, true
-	case GatherOrder: // an ordered role
+	case AssemblyOrder: // an ordered role
 		return Key{Kind: KeyAll}, true
 	}
 	return Key{}, false
@@ -160,10 +159,10 @@ func (p Pipeline) OwnersOf(role string, roster []Node) *Owners {
 // Route holds the settings that a sender needs to deliver the records of one edge: the key and the slot owners, the
 // sequence path configuration, the drop policy and the compression mode.
 type Route struct {
-	Key    Key
-	Owners *Owners // nil if the edge is not keyed
-	Trail  Trail   // the sequence paths that downstream merges and ordered roles need
-	Lossy  Lossy   // the drop policy; "" if the edge is not lossy
+	Key          Key
+	Owners       *Owners      // nil if the edge is not keyed
+	SequencePath SequencePath // the sequence paths that downstream merges and ordered roles need
+	Lossy        Lossy        // the drop policy; "" if the edge is not lossy
 
 	Compress Compression
 

@@ -21,7 +21,7 @@ const (
 	kindRetirePartitions Kind = "retire"
 
 	// maxRetiredBytes limits the retired claims of all pipelines together. It is enough for about 3,000 followed files, or
-	// for one claim whose read history, the field Ledger, has the maximum size.
+	// for one claim whose read history has the maximum size.
 	maxRetiredBytes = 1 << 20
 	// claimOverhead is the number of bytes that JSON field names and numbers add to a claim.
 	claimOverhead = 200
@@ -81,7 +81,7 @@ func (s *State) Orphaned(c Claim) bool { return s.GaveUp(c.Holder) && s.HasLeft(
 func (p *Pipeline) retireClaim(i int) {
 	c := p.Claims[i]
 	if c.Shared && c.Holder != "" { // Unassign a shared partition. The leader assigns it anew if it comes back.
-		c.Before = c.Number // For the next holder, this claim is the one that came before.
+		c.PreviousNumber = c.Number // For the next holder, this claim is the one that came before.
 		c.Holder = ""
 		c.Boot = 0
 	}
@@ -110,7 +110,7 @@ func (s *State) trimRetired() {
 
 func claimsSize(claims []Claim) (bytes int) {
 	for _, c := range claims {
-		bytes += claimOverhead + len(c.Role) + len(c.Partition) + len(c.Position) + len(c.Ledger)
+		bytes += claimOverhead + len(c.Role) + len(c.Partition) + len(c.Position) + len(c.ReadHistory)
 	}
 	return bytes
 }
@@ -162,8 +162,8 @@ func (s *State) reconcileRetired() {
 			continue
 		}
 		p := s.mutablePipeline(pipeline.Name)
-		// Drop the claims of deleted taps. A removed tap that is still draining counts as present, and p.Whole includes it.
-		p.Retired.Claims = pruneClaims(p.Whole(), p.Retired.Claims)
+		// Drop the claims of deleted taps. A removed tap that is still draining counts as present.
+		p.Retired.Claims = pruneClaims(p.WithDraining(), p.Retired.Claims)
 		// An error means that a claim stays retired because the limits on claims are reached. It can be ignored here, since the
 		// holder gets the same error when it tries to claim the partition.
 		_ = s.reviveClaims(p, func(c Claim) bool {

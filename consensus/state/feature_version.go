@@ -8,8 +8,7 @@ import (
 	"weir/topology"
 )
 
-// The feature version makes rolling upgrades safe. It is stored in State.Rules, and the word "Rules" in other exported
-// names also means a feature version.
+// The feature version makes rolling upgrades safe. It is stored in State.FeatureVersion.
 //
 // A log entry must mean the same to every release that ever applies it, or the nodes' States would diverge. A new kind
 // of command, a new meaning of a command or a new field of the State therefore takes effect only from a certain
@@ -18,35 +17,35 @@ import (
 // The previous release supports all present versions. A new one must not be proposed before every node has announced
 // it in gossip.
 
-// RulesNow is the feature version of a new cluster. Higher versions are adopted only on demand.
-const RulesNow = formatversion.Baseline
+// BaselineFeatureVersion is the feature version of a new cluster. Higher versions are adopted only on demand.
+const BaselineFeatureVersion = formatversion.Baseline
 
-// NewestRules returns the newest feature version that this release supports.
-func NewestRules() int { return formatversion.NewestFeature }
+// NewestFeatureVersion returns the newest feature version that this release supports.
+func NewestFeatureVersion() int { return formatversion.NewestFeature }
 
 // NewestVersion returns the highest storage format version (State.Version) that this release can read.
-func NewestVersion() int { return VersionFirst + NewestRules() }
+func NewestVersion() int { return VersionFirst + NewestFeatureVersion() }
 
-// Raise returns a command that raises the cluster's feature version. All nodes must support the new version, because an
+// RaiseFeatureVersion returns a command that raises the cluster's feature version. All nodes must support the new version, because an
 // older release stops at this entry.
-func Raise(version int) Command {
-	return Command{Version: commandVersion, Kind: kindRaiseFeatureVersion, Rules: version}
+func RaiseFeatureVersion(version int) Command {
+	return Command{Version: commandVersion, Kind: kindRaiseFeatureVersion, FeatureVersion: version}
 }
 
-// raiseFeatureVersion applies Raise, and never lowers the version. State.Version increases with it, so that an older
-// release rejects the State when it finds it in a store or a snapshot.
+// raiseFeatureVersion applies RaiseFeatureVersion, and never lowers the version. State.Version increases with it, so that
+// an older release rejects the State when it finds it in a store or a snapshot.
 func (s *State) raiseFeatureVersion(version int) error {
-	if version > NewestRules() {
+	if version > NewestFeatureVersion() {
 		return fmt.Errorf("entry %d: %w: it requires feature version %d", s.Index, ErrCannotApply, version)
 	}
-	s.Rules = max(s.Rules, version)
-	s.Version = VersionFirst + s.Rules
+	s.FeatureVersion = max(s.FeatureVersion, version)
+	s.Version = VersionFirst + s.FeatureVersion
 	return nil
 }
 
 // stripUnsupported returns p without the fields that the current feature version does not include.
 func (s *State) stripUnsupported(p topology.Pipeline) topology.Pipeline {
-	if s.Rules < 1 { // feature version 1 introduced edge compression and role settings
+	if s.FeatureVersion < 1 { // feature version 1 introduced edge compression and role settings
 		p.Compress, p.Roles = nil, slices.Clone(p.Roles)
 		for i := range p.Roles {
 			p.Roles[i].Settings = nil

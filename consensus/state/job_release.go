@@ -47,10 +47,10 @@ func (q *queueEditor) applyRelease(maxOpen int, nowMS int64) {
 // makeReady queues a scheduled job after the ready jobs of the same priority.
 func (q *queueEditor) makeReady(w *waitingJob, nowMS int64) {
 	q.Backlog.remove(w)
-	// Turns counts the jobs that have become ready, and so gives each its position in the queue.
-	q.Turns++
+	// The count gives each job its position in the queue.
+	q.ReadyCount++
 	ready := *w
-	ready.readySeq = q.Turns
+	ready.readySeq = q.ReadyCount
 	ready.notBeforeMS = min(w.notBeforeMS, nowMS) // the job's timeout counts from this time
 	q.Backlog.add(&ready)
 }

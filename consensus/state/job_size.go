@@ -36,9 +36,9 @@ func (j *Jobs) UnmarshalJSON(b []byte) error {
 	if err := json.Unmarshal(b, (*plain)(j)); err != nil {
 		return err
 	}
-	// A job may have a callback, a URL to notify when the job ends. If the job is evicted from the history before that
-	// URL has been called, it moves to the list j.Calling. Such jobs count as open.
-	for _, job := range slices.Concat(j.Open, j.Calling) {
+	// A job may have a callback, a URL to notify when the job ends. If the job is evicted from the history before that URL
+	// has been called, it moves to the list j.PendingCallbacks. Such jobs count as open.
+	for _, job := range slices.Concat(j.Open, j.PendingCallbacks) {
 		j.openBytes += job.accountedBytes()
 	}
 	for _, job := range j.Ended {
@@ -48,9 +48,9 @@ func (j *Jobs) UnmarshalJSON(b []byte) error {
 	return nil
 }
 
-// HasRoomForResults reports whether there is enough free space for one more Raft log entry with job results, however
+// HasCapacityForResults reports whether there is enough free space for one more Raft log entry with job results, however
 // large that entry is.
-func (s *State) HasRoomForResults() bool {
+func (s *State) HasCapacityForResults() bool {
 	open, _ := s.totalJobBytes()
 	return open+EntryBytesMax <= maxOpenBytes
 }
@@ -79,13 +79,13 @@ func (s *State) trimHistory() {
 			}
 		}
 		jobs := *largest.Jobs                     // copy, so that the previous State is not modified
-		jobs.evictOldest(s.retainsForCallbacks()) // The argument is true if the cluster's feature version supports Jobs.Calling.
+		jobs.evictOldest(s.retainsForCallbacks()) // The argument is true if the cluster's feature version supports Jobs.PendingCallbacks.
 		largest.Jobs = &jobs
 	}
 }
 
-// evictOldest removes the oldest job from the history. If keepForCallback is set, a job whose callback is still
-// pending moves to j.Calling.
+// evictOldest removes the oldest job from the history. If keepForCallback is set, a job whose callback is still pending
+// moves to j.PendingCallbacks.
 //
 // An earlier State may share the backing array of j.Ended, so the job cannot be cleared from it, and stays in memory. To
 // bound that waste, the slice is cloned once such jobs take more bytes than the remaining ones.
@@ -125,9 +125,8 @@ func submissionBytes(id, callback string, docBytes int) int {
 	return jobOverhead + len(id) + base64.StdEncoding.EncodedLen(docBytes) + jsonStringBytes(callback)
 }
 
-// Bytes returns an upper bound on the size that n adds to its job. A News is an update to one job, such as a result or
-// a failure.
-func (n News) Bytes() int {
+// Bytes returns an upper bound on the size that n adds to its job.
+func (n JobUpdate) Bytes() int {
 	return n.Result.accountedBytes() + n.Failure.accountedBytes() + stepsBytes(n.Steps)
 }
 

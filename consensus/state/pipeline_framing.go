@@ -14,9 +14,9 @@ import (
 
 // preserveFraming returns the roles of next, the new version of the pipeline old, with framings that are safe to use.
 //
-// If next gives a role a different framing, and the change is not safe, there are two outcomes. A role that works with
-// both lines and blocks (Role.AnyRecords) keeps the one that it has. For any other role, and for one that has been
-// reading its input as entire files, preserveFraming returns an error.
+// If next gives a role a different framing, and the change is not safe, there are two outcomes. A role that works with both
+// lines and blocks (Role.FlexibleFraming) keeps the one that it has. For any other role, and for one that has been reading
+// its input as entire files, preserveFraming returns an error.
 //
 // isRunning means that nodes serve the pipeline's roles. resumes means that the new version continues from the stored
 // positions.
@@ -32,7 +32,7 @@ func preserveFraming(old Pipeline, next topology.Pipeline, isRunning, resumes bo
 		// Nothing needs to be done if the framing is unchanged or unset, or if the change is safe. It is safe if the pipeline
 		// starts over, or if the pipeline has stopped or failed and the role has no partly read input.
 		case prev.Records == r.Records || prev.Records == "" || r.Records == "" || !resumes || (!isRunning || old.Failed != nil) && !partlyRead:
-		case r.AnyRecords && prev.Records != "file" && prev.Records != "table":
+		case r.FlexibleFraming && prev.Records != "file" && prev.Records != "table":
 			r.Records = prev.Records
 		case partlyRead:
 			return nil, reasoncode.Wrap(reasoncode.NeedsFromStart,
@@ -44,7 +44,7 @@ func preserveFraming(old Pipeline, next topology.Pipeline, isRunning, resumes bo
 		}
 		// The flag has served its purpose. Clear it, because roles are compared with the stored ones to detect an edit, and a
 		// difference in this flag alone must not create a new version of the pipeline.
-		r.AnyRecords = false
+		r.FlexibleFraming = false
 	}
 	return roles, nil
 }

@@ -13,10 +13,10 @@ func withSchedule(t *testing.T, s *State, document string) *State {
 	p := s.Pipelines[0].Pipeline
 	p.Schedule = topology.Schedule{Cron: "@daily", Document: document}
 	s = applyExpecting(t, s, Apply(p, p.Version), nil)
-	if s.Rules != formatversion.Backlogs {
-		t.Fatalf("a schedule leaves the rules at %d", s.Rules)
+	if s.FeatureVersion != formatversion.Backlogs {
+		t.Fatalf("a schedule leaves the rules at %d", s.FeatureVersion)
 	}
-	return applyExpecting(t, s, Arm(s.Pipelines[0], 100), nil)
+	return applyExpecting(t, s, SetFirstDue(s.Pipelines[0], 100), nil)
 }
 
 func TestRunCommandsAreIdempotent(t *testing.T) {
@@ -63,7 +63,7 @@ func TestChangedScheduleDropsItsDueTime(t *testing.T) {
 func TestDeferredFailureAffectsOnlyItsRun(t *testing.T) {
 	s := withSchedule(t, mustApply(t, &State{}, applyWithTaps("a")), "")
 	s = mustApply(t, s, StartNow(s.Pipelines[0], 1))
-	deferFailure := FlawRun(s.Pipelines[0], Failure{Reason: "dead letters", ExitCode: 65})
+	deferFailure := DeferRunFailure(s.Pipelines[0], Failure{Reason: "dead letters", ExitCode: 65})
 	for _, want := range []RunState{RunFailed, RunDone} {
 		s = mustApply(t, mustApply(t, mustApply(t, s, deferFailure), EndRun(s.Pipelines[0], 2, "")), deferFailure)
 		if run := s.Pipelines[0].Runs.Newest(); run.State != want {

@@ -81,7 +81,7 @@ func (s *State) applyRegister(p *Processor) error {
 	return nil
 }
 
-// assignProcessorNodes gives each processor pipeline the one node that runs all its roles (Pipeline.Home), and each
+// assignProcessorNodes gives each processor pipeline the one node that runs all its roles (Pipeline.PinnedNode), and each
 // processor a node that checks its health. An assignment lasts as long as its node is in the roster. New ones go to the
 // node that has the fewest.
 func (s *State) assignProcessorNodes() {
@@ -104,7 +104,7 @@ func (s *State) assignProcessorNodes() {
 	s.Pipelines, s.Processors = slices.Clone(s.Pipelines), slices.Clone(s.Processors)
 	for i := range s.Pipelines {
 		if p := &s.Pipelines[i]; p.HasProcessors() {
-			countOrCollect(&p.Home)
+			countOrCollect(&p.PinnedNode)
 		}
 	}
 	for i := range s.Processors {

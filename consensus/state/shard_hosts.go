@@ -47,9 +47,9 @@ func (p Pipeline) Host(role string, id topology.NodeID) (Host, bool) {
 	return Host{}, false
 }
 
-// Takers returns the eligible hosts of a role, sorted by ID: those that can accept a replica, because they are neither
+// EligibleHosts returns the eligible hosts of a role, sorted by ID: those that can accept a replica, because they are neither
 // draining nor ejected as unhealthy.
-func (p Pipeline) Takers(role string) (ids []topology.NodeID) {
+func (p Pipeline) EligibleHosts(role string) (ids []topology.NodeID) {
 	for _, h := range p.Hosts {
 		if _, ejected := p.Ejection(role, h.Node); h.Role == role && !h.Leaving && !ejected {
 			ids = append(ids, h.Node)
@@ -63,9 +63,8 @@ func (p Pipeline) Takers(role string) (ids []topology.NodeID) {
 // output is acked.
 func (p Pipeline) Obsolete(sh Shard) bool {
 	// p.Owner has nothing to do with the owner of a shard. It is set only if the pipeline runs once, for a CLI command, and
-	// is that command's node. Leaves reports that the role is being removed from the pipeline, and Emitted that the shard's
-	// input has ended and all its output is acked.
-	return (p.Owner != "" || p.Leaves(sh.Role)) && p.Emitted(sh)
+	// is that command's node. Emitted reports that the shard's input has ended and all its output is acked.
+	return (p.Owner != "" || p.IsLeaving(sh.Role)) && p.Emitted(sh)
 }
 
 // HandsOver reports whether a node still has a replica to hand over, which is one that another node could take. A
@@ -77,7 +76,7 @@ func (s *State) HandsOver(id topology.NodeID) bool {
 			if sh.Owner.Node != id && sh.Backup.Node != id || p.Failed != nil || p.Obsolete(sh) {
 				continue
 			}
-			if slices.ContainsFunc(p.Takers(sh.Role), func(other topology.NodeID) bool { return other != id && other != sh.Owner.Node }) {
+			if slices.ContainsFunc(p.EligibleHosts(sh.Role), func(other topology.NodeID) bool { return other != id && other != sh.Owner.Node }) {
 				return true
 			}
 		}
@@ -100,8 +99,7 @@ func (s *State) applyHostOffer(c Command) error {
 // addHost adds or replaces a host, and creates the shards of its role if there are none yet. index is that of the
 // current log entry.
 func (p *Pipeline) addHost(h Host, index uint64) {
-	// Whole returns the pipeline including the roles that an edit has removed, but that still have records in flight.
-	role, _ := p.Whole().Role(h.Role)
+	role, _ := p.WithDraining().Role(h.Role)
 	// Only a whole-input role (KindWhole) gets shards, and only if it has not begun to use spool files.
 	if role.Kind != topology.KindWhole || p.Spooled(h.Role) {
 		return
@@ -119,7 +117,7 @@ func (p *Pipeline) addHost(h Host, index uint64) {
 	}
 	if len(shards) == 0 {
 		for i := range shardCount(role) {
-			p.Shards = append(p.Shards, Shard{Role: h.Role, Number: i, Born: index, Epoch: index}) // Born is the log index of the shard's creation
+			p.Shards = append(p.Shards, Shard{Role: h.Role, Number: i, CreatedIndex: index, Epoch: index})
 		}
 	}
 }
@@ -131,7 +129,7 @@ func (s *State) pruneShards() {
 		if len(p.Shards) == 0 {
 			continue
 		}
-		withRemovedRoles := p.Whole() // includes removed roles as long as they have records in flight
+		withRemovedRoles := p.WithDraining() // includes removed roles as long as they have records in flight
 		isRemoved := func(role string) bool {
 			r, _ := withRemovedRoles.Role(role)
 			return r.Kind != topology.KindWhole

@@ -10,7 +10,7 @@ import (
 	"weir/internal/pipefile"
 	"weir/internal/plan"
 	"weir/internal/plan/rerun"
-	"weir/node/runner"
+	"weir/internal/roleconfig"
 	"weir/stream"
 	"weir/topology"
 )
@@ -21,19 +21,18 @@ import (
 //
 // The node also rebuilds such a role for each run of a cron schedule. Changes that the caller makes to the returned
 // Role are lost in a rebuild.
-func BuildAdoptingRole(p *plan.Plan, role string, env Env) (runner.Role, error) {
+func BuildAdoptingRole(p *plan.Plan, role string, env Env) (roleconfig.Role, error) {
 	name := nameInPlan(p, role)
 	if err := cmp.Or(p.CheckScheduledRole(name), p.CheckStatePersists(name), p.CheckResponseCache(name)); err != nil {
-		return runner.Role{}, &stream.ConfigError{Err: err}
+		return roleconfig.Role{}, &stream.ConfigError{Err: err}
 	}
 	env.followsProjectEdits = true
 	fromFile, err := BuildRole(p, role, env)
 	if err != nil {
-		return runner.Role{}, err
+		return roleconfig.Role{}, err
 	}
 	fromFile.Digests = fileDigestsFunc(p.File(), name)
-	// The hook Premises lists the role's startup dependencies: what it reads from the Raft log only at startup.
-	fromFile.Premises = StartupDependencies(p, name)
+	fromFile.StartupSettings = StartupDependencies(p, name)
 	former := &formerRole{plan: p, name: role, env: env, present: fromFile}
 	logger := cmp.Or(env.Log, slog.New(slog.DiscardHandler))
 	declared, declaredInFile := p.File().Pipeline.Role(name)
@@ -42,12 +41,12 @@ func BuildAdoptingRole(p *plan.Plan, role string, env Env) (runner.Role, error) 
 	result.With = nil
 	for _, companion := range fromFile.With {
 		if companion, err = BuildAdoptingRole(p, companion.Name, env); err != nil {
-			return runner.Role{}, err
+			return roleconfig.Role{}, err
 		}
 		result.With = append(result.With, companion)
 	}
-	result.Adopt = func(clusterPipeline topology.Pipeline, r topology.Role) (runner.Role, error) {
-		if withheld := rerun.DefaultsToWithhold(p.File(), clusterPipeline.Basis); len(withheld) > 0 {
+	result.Adopt = func(clusterPipeline topology.Pipeline, r topology.Role) (roleconfig.Role, error) {
+		if withheld := rerun.DefaultsToWithhold(p.File(), clusterPipeline.PlanFingerprint); len(withheld) > 0 {
 			return former.adopt(withheld, clusterPipeline, r)
 		}
 		// The Raft log has only a hash of the settings of a tap or sink, so those cannot be adopted. They can only be checked.
@@ -80,7 +79,7 @@ func BuildAdoptingRole(p *plan.Plan, role string, env Env) (runner.Role, error) 
 				"pipeline", clusterPipeline.Name, "role", r.Name)
 		}
 		rebuilt, err := rebuildRole(adopted, r.Name, fromFile, env)
-		rebuilt.Premises = fromFile.Premises
+		rebuilt.StartupSettings = fromFile.StartupSettings
 		if !settingsChanged {
 			rebuilt.Program = fromFile.Program // the hash of what the role runs
 		}
@@ -94,15 +93,15 @@ type formerRole struct {
 	plan    *plan.Plan
 	name    string
 	env     Env
-	present runner.Role // the role with all defaults
+	present roleconfig.Role // the role with all defaults
 
 	once  sync.Once
-	built runner.Role
+	built roleconfig.Role
 	err   error
 }
 
-// adopt is runner.Role.Adopt. The result has the hash of the present role, which that apply expects.
-func (f *formerRole) adopt(withheld []string, clusterPipeline topology.Pipeline, r topology.Role) (runner.Role, error) {
+// adopt is roleconfig.Role.Adopt. The result has the hash of the present role, which that apply expects.
+func (f *formerRole) adopt(withheld []string, clusterPipeline topology.Pipeline, r topology.Role) (roleconfig.Role, error) {
 	f.once.Do(func() {
 		var file *pipefile.File
 		file, f.err = f.plan.File().WithoutDefaults(withheld)
@@ -117,27 +116,28 @@ func (f *formerRole) adopt(withheld []string, clusterPipeline topology.Pipeline,
 		return f.present, f.err
 	}
 	adopted, err := f.built.Adopt(clusterPipeline, r)
-	adopted.Program, adopted.Premises = f.present.Program, f.present.Premises
+	adopted.Program, adopted.StartupSettings = f.present.Program, f.present.StartupSettings
 	return adopted, err
 }
 
 // isEditOf reports whether "weir plan" would show that a file's role has other settings than the cluster's. A role that
 // can use either framing keeps the one that it runs with, so that is no difference.
 func isEditOf(inFile, logged topology.Role) bool {
-	hasOtherFraming := inFile.Records != logged.Records && !inFile.AnyRecords
+	hasOtherFraming := inFile.Records != logged.Records && !inFile.FlexibleFraming
 	return !inFile.SameSettings(logged) || hasOtherFraming
 }
 
-// StartupDependencies returns the hook runner.Role.Premises for a role that the node rebuilds at each start. The hook
-// encodes what the role reads from the Raft log only at startup, and the node restarts the role when that changes.
+// StartupDependencies returns the hook roleconfig.Role.StartupSettings for a role that the node rebuilds at each start.
+// The hook encodes what the role reads from the Raft log only at startup, and the node restarts the role when that
+// changes.
 func StartupDependencies(p *plan.Plan, name string) func(topology.Pipeline) string {
 	return func(clusterPipeline topology.Pipeline) string {
-		withheld := rerun.DefaultsToWithhold(p.File(), clusterPipeline.Basis)
+		withheld := rerun.DefaultsToWithhold(p.File(), clusterPipeline.PlanFingerprint)
 		return p.StartupDependencies(clusterPipeline, name) + strings.Join(withheld, ",")
 	}
 }
 
-// fileDigestsFunc returns the hook runner.Role.Digests, which hashes the files of a role's program. A program with
+// fileDigestsFunc returns the hook roleconfig.Role.Digests, which hashes the files of a role's program. A program with
 // `mode: line` or `mode: frame` keeps running and reads its files only at startup, so its hashes are computed once. Any
 // other program reads its files on each invocation.
 func fileDigestsFunc(f *pipefile.File, name string) func() map[string]string {
@@ -150,7 +150,7 @@ func fileDigestsFunc(f *pipefile.File, name string) func() map[string]string {
 
 // rebuildRole builds the role current again from a plan with different settings. A sink that writes files is reused,
 // because it holds the locks on them.
-func rebuildRole(p *plan.Plan, name string, current runner.Role, env Env) (runner.Role, error) {
+func rebuildRole(p *plan.Plan, name string, current roleconfig.Role, env Env) (roleconfig.Role, error) {
 	holdsLocks := kinds.SinkTraits(p.File().Roles[name].Sink).Locks
 	if holdsLocks {
 		// Build the role with a placeholder sink, which opens no files.

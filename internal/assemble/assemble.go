@@ -15,13 +15,14 @@ import (
 
 	"weir/internal/base/platform"
 	"weir/internal/base/resources"
+	"weir/internal/connector/text"
 	"weir/internal/failure/exitcode"
 	"weir/internal/plan"
 	"weir/internal/project"
-	"weir/node/runner"
-	"weir/node/tap"
-	"weir/node/whole"
-	"weir/node/worker"
+	"weir/internal/roleconfig"
+	"weir/internal/whole"
+	"weir/internal/worker"
+	"weir/internal/worker/workerconfig"
 	"weir/stream"
 	"weir/topology"
 )
@@ -45,7 +46,7 @@ type Env struct {
 	HidesCopies bool
 	// Spread, if not nil, is a block size policy. It chooses how many lines a tap puts into each record, so that the
 	// input can be distributed over the workers of a cluster.
-	Spread *tap.Spread
+	Spread *text.BlockSizeLimiter
 	// Whole, if not nil, lets the simulator modify the configuration of a role in mode: whole, such as its disk.
 	Whole interface{ Adapt(*whole.Config) }
 	// WholeRun, if not nil, replaces the program of a role in mode: whole.
@@ -77,7 +78,7 @@ type roleBuilder struct {
 	Env
 	plan   *plan.Plan
 	name   string // the role's name, without the pipeline prefix
-	result runner.Role
+	result roleconfig.Role
 
 	project *project.Environment // nil unless the role runs a program of a project
 
@@ -90,36 +91,35 @@ type roleBuilder struct {
 // When BuildRole returns, the file of a sink is open and locked, but unmodified. The node that runs the role closes it.
 // An aggregate may run as two roles: the first computes partial results, and the second combines them. The result is
 // then the first role, and its field With holds the second.
-func BuildRole(p *plan.Plan, role string, env Env) (runner.Role, error) {
+func BuildRole(p *plan.Plan, role string, env Env) (roleconfig.Role, error) {
 	f, name := p.File(), nameInPlan(p, role)
 	r, ok := f.Roles[name]
 	if !ok {
 		available := strings.Join(p.DeclaredRoles(), ", ")
-		return runner.Role{}, usageError(fmt.Sprintf("pipeline %s has no role %s: it has %s", f.Pipeline.Name, name, available))
+		return roleconfig.Role{}, usageError(fmt.Sprintf("pipeline %s has no role %s: it has %s", f.Pipeline.Name, name, available))
 	}
 	if err := cmp.Or(f.CheckVariables(name), checkInputIsNotOutput(f, r)); err != nil {
-		return runner.Role{}, err
+		return roleconfig.Role{}, err
 	}
 	limits := p.LoadLimits(name)
-	b := &roleBuilder{Env: env, plan: p, name: name, result: runner.Role{
+	b := &roleBuilder{Env: env, plan: p, name: name, result: roleconfig.Role{
 		Name: role, Dir: f.Dir, Program: f.ProgramHash(name), Attempts: r.Attempts, Backoff: stream.Backoff(r.Backoff),
 		Capacity: limits.Capacity, HandlerLoops: limits.HandlerLoops, Procs: limits.Procs,
-		// Patience is the drain timeout, and Pauses is the total retry delay of a record. Gather configures a merge or an
-		// ordered role, and Sharing configures work stealing.
-		Patience: limits.Patience, Pauses: limits.Pauses, Rate: limits.Rate, Gather: limits.Gather, Sharing: limits.Sharing,
+		// Pauses is the total retry delay of a record. Sharing configures work stealing.
+		DrainTimeout: limits.DrainTimeout, Pauses: limits.Pauses, Rate: limits.Rate, Assembly: limits.Assembly, Sharing: limits.Sharing,
 		Linger: limits.Linger, Remembers: p.CachesResponses(name), OnOutage: p.OutagePolicy(), Outage: r.Outage,
 	}}
 	b.result.NonIdempotent = r.NonIdempotent()
 	b.result.Version = versionFunc(p, name) // Version returns a hash of everything that determines the role's outputs.
 	b.result.Inspect = b.inspect
 	if err := b.build(); err != nil {
-		return runner.Role{}, fmt.Errorf("role %s: %w", name, err)
+		return roleconfig.Role{}, fmt.Errorf("role %s: %w", name, err)
 	}
 	if b.codeVersion.Load() != nil {
 		b.result.CodeVersion = func() string { return *b.codeVersion.Load() }
 	}
 	if err := b.addConverters(); err != nil {
-		return runner.Role{}, err
+		return roleconfig.Role{}, err
 	}
 	return b.result, nil
 }
@@ -173,7 +173,7 @@ func (b *roleBuilder) build() (err error) {
 }
 
 // programConfig returns the plan's configuration of the role's program, completed with the node's name and logger.
-func (b *roleBuilder) programConfig() worker.Config {
+func (b *roleBuilder) programConfig() workerconfig.Config {
 	cfg := b.plan.ProgramConfig(b.name)
 	cfg.Node = string(b.Node)
 	cfg.Log = b.Log
@@ -185,10 +185,10 @@ func (b *roleBuilder) programConfig() worker.Config {
 	return cfg
 }
 
-// openWithFraming opens a tap or a role in mode: whole with the plan's framing (lines, blocks or files). The cluster's
-// Raft log may later require blocks instead of lines or vice versa, so it also installs the role's Cut hook, which
-// reopens the role with a given framing. If the framing is unchanged, the hook returns the same tap and sink again,
-// because a new tap would not know that it has been opened before.
+// openWithFraming opens a tap or a role in mode: whole with the plan's framing (lines, blocks or files). The cluster's Raft
+// log may later require blocks instead of lines or vice versa, so it also installs the role's BuildForFraming hook, which
+// reopens the role with a given framing. If the framing is unchanged, the hook returns the same tap and sink again, because
+// a new tap would not know that it has been opened before.
 func (b *roleBuilder) openWithFraming(open func(framing string) (stream.Tap, stream.Sink, error)) error {
 	r := b.plan.File().Roles[b.name]
 	current := r.Records // Records is the role's framing.
@@ -197,7 +197,7 @@ func (b *roleBuilder) openWithFraming(open func(framing string) (stream.Tap, str
 	if err != nil || tap == nil || current == plan.Files || current == plan.Tables {
 		return err
 	}
-	b.result.Cut = func(framing string) (stream.Tap, stream.Sink, error) {
+	b.result.BuildForFraming = func(framing string) (stream.Tap, stream.Sink, error) {
 		if r.Records == plan.Lines && !r.AnyRecords && framing == plan.Blocks { // AnyRecords is set if the role accepts either framing.
 			return nil, nil, errors.New(
 				"it was started with records: block, but this file needs lines: write records: block there, or start over with --from-start")

@@ -8,11 +8,11 @@ import (
 	"strings"
 
 	"weir/internal/connector"
-	"weir/internal/connector/file/read"
+	"weir/internal/connector/file/read/filelist"
 	"weir/internal/connector/kinds"
 	"weir/internal/failure/exitcode"
 	"weir/internal/plan"
-	"weir/node/runner"
+	"weir/internal/roleconfig"
 	"weir/stream"
 	"weir/topology"
 )
@@ -108,11 +108,11 @@ func checkInputExists(tap connector.TapTraits) error {
 		_, err := os.Stat(tap.File)
 		return err
 	}
-	return read.CheckPatternsMatch(tap.Globs)
+	return filelist.CheckPatternsMatch(tap.Globs)
 }
 
 // add registers the tap or sink of a role, if it can be reset.
-func (e *ExternalState) add(name string, built runner.Role) {
+func (e *ExternalState) add(name string, built roleconfig.Role) {
 	if tap, ok := built.Tap.(connector.StateClearer); ok {
 		e.taps = append(e.taps, resettableConnector{tap, name, nil})
 	}

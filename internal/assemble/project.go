@@ -16,7 +16,7 @@ import (
 	"weir/internal/project/environment"
 	"weir/internal/ship"
 	"weir/internal/worker/function"
-	"weir/node/worker"
+	"weir/internal/worker/workerconfig"
 	"weir/stream"
 )
 
@@ -112,7 +112,7 @@ func (b *roleBuilder) openProject() (err error) {
 }
 
 // chooseVirtualenv makes a Python function use the .venv beside the pipeline file, as uv does, unless the user has chosen otherwise.
-func (b *roleBuilder) chooseVirtualenv(cfg *worker.Config) {
+func (b *roleBuilder) chooseVirtualenv(cfg *workerconfig.Config) {
 	f := b.plan.File()
 	if cfg.Function == nil || function.IsJavaScript(cfg.Exec[0]) || f.IsShipped() {
 		return
@@ -124,7 +124,7 @@ func (b *roleBuilder) chooseVirtualenv(cfg *worker.Config) {
 	}
 }
 
-// beforeStart returns the worker.Config.BeforeStart of the role, or nil. Only a long-running node needs one: a run keeps the
+// beforeStart returns the workerconfig.Config.BeforeStart of the role, or nil. Only a long-running node needs one: a run keeps the
 // environment with which it has started.
 func (b *roleBuilder) beforeStart() func(*exec.Cmd) error {
 	if b.project == nil || !b.followsProjectEdits {

@@ -4,11 +4,11 @@ import (
 	"os/exec"
 
 	"weir/internal/worker/readwatch"
-	"weir/node/worker"
+	"weir/internal/worker/workerconfig"
 )
 
 // recordReads makes the role's Recorder see each process of cfg. The node activates it in a run with a data directory.
-func (b *roleBuilder) recordReads(cfg *worker.Config) {
+func (b *roleBuilder) recordReads(cfg *workerconfig.Config) {
 	f := b.plan.File()
 	if b.result.Reads == nil { // A whole-input role may be configured more than once.
 		b.result.Reads = &readwatch.Recorder{IsFunction: cfg.Function != nil, NewScope: func() readwatch.Scope {

@@ -12,14 +12,14 @@ import (
 	"time"
 
 	"weir/internal/base/atomicfile"
-	"weir/internal/connector/file/write"
+	"weir/internal/connector/file/diskio"
+	"weir/internal/connector/text"
 	"weir/internal/plan"
 	"weir/internal/state/shardhost"
 	"weir/internal/state/store"
 	"weir/internal/step"
-	"weir/node/tap"
-	"weir/node/whole"
-	"weir/node/worker"
+	"weir/internal/whole"
+	"weir/internal/worker"
 	"weir/stream"
 )
 
@@ -67,7 +67,7 @@ func (b *roleBuilder) wholeConfig(dir, framing string) (whole.Config, error) {
 	latePolicy := b.plan.LateInputPolicy(b.name)
 	cfg := whole.Config{
 		Node: string(b.Node), Every: r.Every, Zone: zone, Attempts: r.Attempts, Backoff: stream.Backoff(r.Backoff).OrDefault(), Log: b.Log,
-		Tap: tap.Config{Block: framing == plan.Blocks, RecordMax: f.Pipeline.RecordMax, Log: b.Log},
+		Tap: text.Config{Block: framing == plan.Blocks, RecordMax: f.Pipeline.RecordMax, Log: b.Log},
 		// More input may arrive after a result. The next result then either covers only the new input, or replaces the previous
 		// result in the table of a sink with `upsert` (Replaces). For the latter, the role may retain all earlier input, and
 		// include it in each result (Accumulates).
@@ -132,7 +132,7 @@ func (b *roleBuilder) configureTotal(cfg *whole.Config, settings *step.Settings)
 	cfg.Print = func(ctx context.Context, partials io.Reader, rows io.Writer) error {
 		err := total.AddUp(ctx, partials, rows, dir)
 		if spillErr, ok := errors.AsType[*fs.PathError](err); ok {
-			return write.ClassifyDiskError(spillErr.Path, err) // This makes the role wait if the disk is full.
+			return diskio.ClassifyDiskError(spillErr.Path, err) // This makes the role wait if the disk is full.
 		}
 		return err
 	}

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"weir/consensus/state"
-	"weir/internal/connector/file/read"
+	"weir/internal/connector/file/read/follow"
 	"weir/internal/plan"
 	"weir/internal/state/operator"
 	"weir/internal/state/shardhost"
@@ -62,11 +62,10 @@ func (w *windowInputTracker) currentInputs() *window.Inputs {
 		return w.inputs
 	}
 	p, _ := s.Pipeline(w.shard.Pipeline)
-	pipeline := p.Whole() // includes the roles and edges that are still draining
+	pipeline := p.WithDraining() // includes the roles and edges that are still draining
 	index := pipeline.Index()
 	upstream := index.Upstream(nil, w.shard.Role)
-	// Basis is a fingerprint of the plan from which the pipeline was applied.
-	if graph := (graphVersion{p.Version, p.Basis, len(pipeline.Graph.Edges)}); graph != w.cachedGraph {
+	if graph := (graphVersion{p.Version, p.PlanFingerprint, len(pipeline.Graph.Edges)}); graph != w.cachedGraph {
 		w.cachedGraph = graph
 		w.feeds = w.plan.LoggedFeeds(pipeline, w.shard.Role) // derived from the graph that is in the Raft log
 	}
@@ -94,15 +93,15 @@ func (w *windowInputTracker) currentInputs() *window.Inputs {
 // Each partition lists the legs of the path that its lines take. A leg leads from a role that originates records to the
 // next stateful role, so each dedupe step on the path adds one.
 func (w *windowInputTracker) upstreamPartitions(p state.Pipeline, index *topology.Index, to string) (partitions []window.Partition) {
-	pipeline := p.Whole()
+	pipeline := p.WithDraining()
 	isRecordSource := func(name string) bool {
 		r, _ := pipeline.Role(name)
-		return r.Kind.Reads() // true for a tap, a role in mode: whole, and a stateful step
+		return r.Kind.IsSource() // true for a tap, a role in mode: whole, and a stateful step
 	}
 	for _, name := range slices.Sorted(maps.Keys(index.Upstream(isRecordSource, to))) {
 		role, _ := pipeline.Role(name)
 		switch feed := w.feeds[name]; {
-		case !role.Kind.Reads():
+		case !role.Kind.IsSource():
 		case feed.Dedupes:
 			dedupeOutput := w.claimedPartitions(p, role)[0] // the partition from which the dedupe step emits its output
 			leg := window.Leg{From: name, To: to}           // one hop of the lines' path, from a record source to the next stateful role
@@ -181,7 +180,7 @@ func (w *windowInputTracker) claimedPartitions(p state.Pipeline, role topology.R
 			}
 		}
 		if kind == window.KindFollowed {
-			list := w.fileListOf(part.Source, c.Ledger) // Ledger is the partition's read history.
+			list := w.fileListOf(part.Source, c.ReadHistory)
 			part.FileVersion = list.version
 			part.Files = list.files
 		}
@@ -207,10 +206,10 @@ func isAbandoned(s *state.State, p state.Pipeline, c state.Claim) bool {
 	if c.Shared { // Every node of the role can read the partition.
 		return false
 	}
-	// Holder is the claim's node, and Boot its incarnation. GaveUp reports whether that node was declared lost. Heir is
-	// set if the cluster was restored from a backup, and another node is to continue the partition. Number is the index
-	// of the log entry that made the claim.
-	return s.GaveUp(c.Holder) && c.Heir == "" || slices.ContainsFunc(p.Claims, func(other state.Claim) bool {
+	// Holder is the claim's node, and Boot its incarnation. GaveUp reports whether that node was declared lost. Successor is
+	// set if the cluster was restored from a backup, and another node is to continue the partition. Number is the index of
+	// the log entry that made the claim.
+	return s.GaveUp(c.Holder) && c.Successor == "" || slices.ContainsFunc(p.Claims, func(other state.Claim) bool {
 		return other.Role == c.Role && other.Holder == c.Holder && other.Boot != c.Boot && other.Number > c.Number
 	})
 }
@@ -230,7 +229,7 @@ func supersedes(kind window.Kind, c, previous state.Claim) bool {
 // fileListOf returns the files in the read history of a source, decoding it only if it has changed.
 func (w *windowInputTracker) fileListOf(source uint64, readHistory []byte) cachedFileList {
 	if !bytes.Equal(w.fileLists[source].readHistory, readHistory) {
-		version, files := read.FollowedFiles(readHistory)
+		version, files := follow.FollowedFiles(readHistory)
 		w.fileLists[source] = cachedFileList{readHistory, version, files}
 	}
 	return w.fileLists[source]

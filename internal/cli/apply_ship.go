@@ -15,8 +15,8 @@ import (
 	"weir/internal/failure/exitcode"
 	"weir/internal/pipefile"
 	"weir/internal/ship"
+	"weir/internal/specfile"
 	"weir/node/api"
-	"weir/node/spec"
 )
 
 // maxHashesPerRequest is how many files one request checks for presence on the node. That many hashes fill a quarter
@@ -31,7 +31,7 @@ func packBundle(f *pipefile.File) (*ship.Bundle, error) {
 	// Ship sends nothing yet. It embeds the role definitions in f.Pipeline, and returns the glob patterns of the files that
 	// the roles need.
 	assemble.ShipColumnTypes(f)
-	patterns, err := (*spec.File)(f).Ship()
+	patterns, err := (*specfile.File)(f).Ship()
 	if err != nil {
 		return nil, err
 	}
@@ -103,7 +103,6 @@ func uploadBundle(cmd *cobra.Command, addr, pipeline string, b *ship.Bundle) err
 // streamBundle streams b to the node at addr, leaving out the files whose hashes are in storedHashes.
 func streamBundle(ctx context.Context, addr, pipeline string, b *ship.Bundle, storedHashes []string) (api.Uploaded, error) {
 	return uploadToNode[api.Uploaded](ctx, addr, api.Path("POST /v1/pipelines/%s/files", pipeline), func(w io.Writer) error {
-		_, err := b.WriteUpload(w, storedHashes)
-		return err
+		return b.WriteUpload(w, storedHashes)
 	})
 }

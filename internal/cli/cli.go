@@ -14,7 +14,7 @@
 //	weir bench                 measure throughput, compared with raw QUIC and TLS
 //
 // Most files are named after the subcommand that they implement. Pipelines are run by internal/run and its subpackages,
-// simulations by internal/cli/simcmd, and the processes of "weir bench" by internal/cli/benchmark. internal/base/terminal
+// simulations by sim/simcmd, and the processes of "weir bench" by internal/cli/benchmark. internal/base/terminal
 // renders tables and progress lines, and internal/failure/exitcode defines the exit codes.
 package cli
 
@@ -33,6 +33,7 @@ import (
 	"weir/internal/base/gctune"
 	"weir/internal/base/platform"
 	"weir/internal/base/terminal"
+	"weir/internal/connector/drivers"
 	"weir/internal/failure/exitcode"
 	"weir/node"
 )
@@ -113,6 +114,7 @@ func executeCommand(root *cobra.Command, args []string, stdout, stderr io.Writer
 
 // newRootCommand returns the weir command with all its subcommands.
 func newRootCommand(funcs node.Funcs) *cobra.Command {
+	drivers.Register()
 	var showVersion bool
 	root := &cobra.Command{
 		Use:   "weir",

@@ -14,8 +14,10 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/servertest"
+	"weir/internal/servertest/kafkatest"
+	"weir/internal/servertest/miniotest"
 	"weir/internal/tier"
-	"weir/node/servertest"
 )
 
 // A snippet is an sh code block in the documentation. If the next block has the language "output", the snippet must
@@ -193,13 +195,13 @@ func newDocsEnv(t *testing.T, root string, snippets []snippet) docsEnv {
 		e.env = append(e.env, "REDIS_URL="+servertest.Redis(t).URL())
 	}
 	if strings.Contains(all, "${BUCKET}") {
-		e.env = append(append(e.env, servertest.MinIO(t, "docs").Env()...), "BUCKET=docs")
+		e.env = append(append(e.env, miniotest.Start(t, "docs").Env()...), "BUCKET=docs")
 	}
 	if strings.Contains(all, "$BROKER") {
 		tier.Need(t, "kcat")
 		broker := servertest.KafkaFake(t).Addr
-		servertest.KafkaTopicNamed(t, []string{broker}, "orders")
-		servertest.KafkaTopicNamed(t, []string{broker}, "large-orders")
+		kafkatest.CreateTopic(t, []string{broker}, "orders")
+		kafkatest.CreateTopic(t, []string{broker}, "large-orders")
 		e.env = append(e.env, "BROKER="+broker)
 	}
 	return e

@@ -16,145 +16,6 @@ import (
 	"weir/internal/tier"
 )
 
-// importRules lists, for each package of this module, the other packages that it may import. The rules keep all imports
-// pointing in one direction. A test fails on any import that is not listed, so a new package needs a row.
-//
-// If two packages need the same thing, it is either a basic concept that belongs in topology, or really two things.
-const importRules = `
-internal/tier                      <-
-topology                           <-
-stream/wire                        <-
-stream/mux/internal/tunnel         <- topology
-stream/mux                         <- topology, stream/mux/internal/tunnel
-stream/internal/*                  <- topology, stream/wire
-stream/internal/batching           <- stream/internal/link, stream/internal/meter
-stream/internal/keysplit           <- stream/internal/idpath, stream/internal/lineage, stream/internal/seqpath
-stream/internal/sourcestate        <- stream/internal/meter
-stream/internal/watermark          <- stream/internal/dedup
-stream                             <- topology, stream/wire, stream/internal/*
-gossip                             <- topology
-internal/record/sendsplit          <- topology
-consensus/state                    <- topology, internal/record/sendsplit
-consensus/internal/wire            <-
-consensus/internal/logstore        <- consensus/state
-consensus/internal/raftnode        <- topology, consensus/state, consensus/internal/logstore, consensus/internal/wire
-consensus                          <- topology, consensus/state, consensus/internal/*
-internal/cluster/positionfile      <- consensus/state
-internal/base/*                    <-
-internal/state                     <- stream, stream/wire
-internal/state/*                   <- stream, stream/wire, internal/state, internal/state/store
-internal/state/shardhost           <- topology, consensus/state, internal/state/replica
-internal/state/cachestore          <- topology, stream, consensus/state, internal/state/*
-internal/expr/*                    <- internal/expr/pattern
-internal/step, internal/step/*     <- topology, stream, internal/expr/*, internal/step/*, internal/state, internal/state/operator, internal/state/store, internal/connector/*
-node/post                          <- stream
-node/pipes                         <-
-internal/worker/blame              <-
-internal/worker/calls              <- stream
-internal/worker/proc               <- stream, node/pipes
-internal/worker/pool               <- stream, node/pipes, internal/worker/blame, internal/worker/calls, internal/worker/proc
-internal/worker/line               <- stream, internal/worker/calls, internal/worker/proc, internal/worker/pool
-internal/worker/frame              <- stream, internal/worker/readwatch, internal/worker/calls, internal/worker/proc, internal/worker/pool
-internal/worker/endpoint           <- stream, node/post, internal/worker/calls
-internal/worker/callfilter         <- stream, internal/expr/jq
-sdk                                <-
-internal/worker/function           <- sdk
-internal/worker/docmerge           <- stream
-internal/worker/remember           <- stream
-internal/worker/readwatch          <-
-node/worker                        <- internal/worker/*, internal/ship/largefile, stream, node/post, node/pipes
-internal/connector                 <- topology, stream, internal/connector/text, internal/connector/csv, internal/connector/filetable
-internal/connector/*               <- internal/ship/largefile, topology, stream, stream/wire, internal/connector, internal/connector/*, internal/expr/*, internal/worker/endpoint, node/post, node/pipes, node/worker, internal/jobs, consensus/state
-internal/project                   <-
-internal/project/environment       <- internal/project, internal/ship
-internal/pipefile/casefile         <- internal/expr/jq
-internal/pipefile/roleversion      <-
-internal/pipefile                  <- topology, internal/project, internal/worker/function, internal/pipefile/casefile, internal/pipefile/roleversion, internal/connector, internal/connector/*, internal/step, internal/expr/jq, internal/step/kind, internal/step/window, node/worker
-internal/plan                      <- internal/worker/callfilter, internal/worker/function, internal/step/lookup, topology, stream, internal/pipefile, internal/connector, internal/connector/*, internal/step, internal/step/window, node/worker
-internal/plan/rerun                <- topology, internal/plan, internal/pipefile, internal/pipefile/roleversion, internal/connector, internal/connector/*, internal/step, internal/step/window
-node/spec                          <- topology, internal/pipefile, internal/plan
-node/tap, node/sink                <- stream, internal/connector/*
-node/bench                         <- stream
-internal/assemble/cmdchain         <- stream, node/pipes, node/tap, node/worker, internal/connector/text
-internal/ship                      <- topology, stream/mux
-internal/ship/largefile            <- topology, stream, internal/ship
-node/servertest                    <- internal/tier
-node/servertest/kfake              <-
-node/servertest/s3cat              <-
-node/servertest/withservers        <- node/servertest
-node/whole                         <- stream, node/sink, node/tap, node/pipes, internal/connector/file/write, internal/state/store
-node/dead                          <- stream/wire
-internal/jobs/admit                <- topology, stream
-internal/jobs                      <- internal/jobs/admit, topology, stream, consensus/state
-node/job                           <- internal/jobs
-node/api                           <- topology, internal/jobs, node/dead
-internal/cluster/runmonitor        <- node/api
-node/page                          <- topology
-node/internal/healthreport         <- node/api
-node/internal/netpaths             <- topology, consensus/state, stream/mux, node/api
-node/internal/quiesce              <- topology
-node/report                        <- node/internal/healthreport, topology, stream, stream/mux, gossip, consensus/state, node/api
-node/host                          <- node/api
-node/why                           <- topology, stream, consensus/state, node/api, node/report
-node/metrics                       <- node/internal/healthreport, node/api, topology, stream, gossip, consensus/state, node/report
-node/peers                         <- topology, consensus/state, stream/mux, node/api
-node/orchestrator                  <- node/internal/netpaths, topology, gossip, consensus, node/report, consensus/state, internal/jobs
-node/names                         <- topology, consensus/state, node/api
-node/links                         <- topology, stream, stream/mux, gossip, consensus/state
-node/runner                        <- internal/project, internal/worker/readwatch, internal/worker/frame, node/dead, internal/connector/filetable, internal/ship/largefile, internal/cluster/positionfile, internal/state/cachestore, internal/record/sendsplit, node/internal/quiesce, internal/jobs/admit, node/internal/healthreport, topology, stream, stream/mux, stream/wire, consensus, consensus/state, node/api, node/report, node/worker, node/links, internal/jobs, internal/connector, internal/state, internal/state/shardhost, internal/state/store, internal/step
-internal/cluster/proposal          <- gossip, consensus, consensus/state, node/api
-node/internal/secretrotation       <- topology, gossip, consensus, consensus/state, stream/mux, node/api, node/peers, internal/cluster/proposal
-internal/jobserver/processor       <- internal/cluster/proposal, topology, stream, consensus/state, node/api, internal/jobs, node/peers, internal/worker/endpoint
-internal/jobserver/queue           <- topology, gossip, consensus, node/api, internal/jobs, node/names, node/peers, internal/jobserver/processor, internal/cluster/proposal, internal/worker/endpoint, consensus/state, node/orchestrator, node/report
-internal/connector/deadrow         <- internal/connector/parquet, node/dead
-node/letters                       <- internal/connector/deadrow, internal/ship/largefile, internal/step, topology, stream, consensus/state, node/api, node/dead, internal/jobs, node/names, node/peers, node/runner
-node/internal/fullbackup           <- internal/connector, internal/connector/filetable, topology, stream, stream/wire, gossip, consensus, consensus/state, node/api, node/dead, node/letters, node/runner, node/internal/quiesce, internal/cluster/proposal, internal/ship, internal/state/*
-node/admin                         <- node/internal/fullbackup, internal/connector/text, internal/connector, internal/pipefile, internal/plan, internal/plan/rerun, node/internal/quiesce, node/internal/healthreport, internal/jobserver/queue, internal/cluster/proposal, topology, stream, gossip, consensus, consensus/state, node/api, internal/jobs, node/dead, node/letters, node/names, node/orchestrator, node/peers, node/report, node/runner, node/tap, node/host, node/why, node/metrics, internal/step
-internal/assemble                  <- internal/worker/function, internal/worker/readwatch, internal/project, internal/project/environment, internal/ship, topology, stream, consensus/state, internal/pipefile, internal/plan, internal/plan/rerun, internal/connector, internal/connector/*, internal/state/*, internal/step, internal/step/window, internal/jobs, node/runner, node/sink, node/tap, node/whole, node/worker
-node                               <- all of the above
-internal/run/ssh                   <- topology, node
-internal/run/supervisor            <- internal/state/cachestore, node, node/api, internal/plan, internal/connector/kinds, internal/cluster/runmonitor
-internal/run                       <- topology, node, node/api, node/report, node/spec, node/tap, internal/plan, internal/assemble, internal/connector/kinds, internal/cluster/runmonitor, internal/run/ssh, internal/run/supervisor, internal/connector/text
-internal/run/datadir               <- stream, internal/pipefile/roleversion, internal/connector/file/write, internal/connector/deadrow, internal/connector/filetable, internal/assemble, internal/cluster/positionfile, internal/state/cachestore, topology, consensus, consensus/state, internal/state/upsertcheck, node, node/api, node/dead, internal/pipefile, internal/plan, internal/plan/rerun, internal/connector, internal/connector/kinds, internal/cluster/runmonitor
-internal/run/session               <- internal/connector/file/write, internal/worker/function, internal/worker/callfilter, node/admin, internal/connector/filetable, internal/state/cachestore, topology, node, node/api, node/dead, node/letters, internal/pipefile, internal/plan, internal/plan/rerun, internal/assemble, stream, internal/state/upsertcheck, internal/connector, internal/connector/kinds, internal/cluster/runmonitor, internal/run, internal/run/datadir, internal/run/supervisor
-internal/run/testcases             <- internal/ship/largefile, topology, stream, node, node/api, node/job, node/spec, node/worker, internal/worker/callfilter, internal/worker/endpoint, internal/connector/*, internal/step, internal/expr/jq, internal/pipefile/casefile, internal/run, internal/pipefile, internal/plan, internal/assemble
-internal/run/dryrun                <- internal/ship/largefile, topology, stream, node, node/api, node/spec, internal/connector, internal/connector/kinds, internal/run, internal/pipefile, internal/plan, internal/assemble, internal/worker/callfilter
-internal/run/pipe                  <- topology, stream, node, node/spec, internal/run, internal/assemble/cmdchain, node/pipes, node/sink, node/tap, node/worker, internal/connector/text, internal/connector/kinds, internal/connector/file/write
-mapreduce                          <- topology, stream, node, node/sink, node/tap, internal/run
-sim/draw                           <-
-sim/fault                          <- stream, node/sink, sim/draw
-sim/check                          <- topology
-sim/load                           <- topology, stream, node, node/dead, node/sink, node/whole, sim/draw, sim/fault, sim/check
-internal/simmodel                  <- topology, stream, node, node/api, node/spec, node/whole, node/worker, internal/connector, internal/connector/kinds, internal/run/testcases, consensus/state, stream/wire, internal/state, internal/state/shardhost, internal/state/operator, internal/state/store, sim/fault, sim/check, sim/load, internal/pipefile, internal/plan, internal/assemble
-internal/simmodel/*                <-
-sim/internal/exactbuild            <-
-sim                                <- internal/simmodel, internal/connector/kinds, consensus, consensus/state, topology, stream, node, node/api, node/links, node/runner, node/spec, sim/draw, sim/fault, sim/check, sim/load, internal/plan
-internal/cli/simpage               <- internal/simmodel, node/api, node/page, sim, sim/check
-internal/cli/simcmd                <- topology, node, node/api, node/spec, sim, sim/check, internal/simmodel, internal/simmodel/*, internal/cli/simpage, internal/pipefile, internal/plan, internal/run/testcases
-internal/cli/benchmark             <- topology, node, node/api, node/bench
-internal/cli                       <- topology, internal/cli/*, internal/run, internal/run/*, internal/cluster/runmonitor, internal/assemble/cmdchain, internal/ship, internal/pipefile/casefile, internal/connector, internal/connector/file, internal/connector/kinds, node, node/*, internal/pipefile, internal/plan, internal/plan/rerun, internal/assemble, internal/connector/text
-cmd/weir, cmd/node, cmd/weir-sim   <- internal/cli
-internal/compat                    <-
-.                                  <- topology, stream, node, node/spec, internal/cli, internal/run, internal/pipefile, internal/plan, internal/plan/rerun, internal/assemble
-examples/library                   <-
-examples/users, bench/loop         <-
-bench/internal/driver              <-
-bench, bench/links, bench/sick     <- bench/internal/driver
-bench/nexmark, bench/queues        <- bench/internal/driver
-bench/failover                     <- bench/internal/driver
-packaging                          <-
-`
-
-// leafPackages may be imported by every package outside internal/base, and import only each other and internal/base.
-// Unlike internal/base, they know about weir.
-const leafPackages = `
-internal/connector/badinput, internal/cli/benchharness, internal/failure/breaker, internal/record/brokermsg, internal/cluster/callerdir, internal/record/chunksize
-internal/configkey, internal/connector/fileseries, internal/failure/exitcode, internal/record/fieldprune, internal/record/fileref, internal/failure/health
-internal/backupfile, internal/failure/reasoncode, internal/record/linelimit, internal/record/outputsplit, internal/responsecache, internal/cluster/secretfile
-internal/failure/deadreason, internal/expr/urltemplate, internal/record/document, internal/record/takeover, internal/responsecache/importlist
-internal/record/tableslice, internal/formatversion, internal/responsecache/readlist, internal/record/replayorder
-`
-
 // matchesPackage reports whether list includes pkg. The entry DIR/* matches all packages below DIR.
 func matchesPackage(list []string, pkg string) bool {
 	return slices.ContainsFunc(list, func(entry string) bool {
@@ -181,71 +42,6 @@ func allowedImports(table map[string][]string, pkg string) (allowed []string, kn
 	return append(allowed, "internal/base/*"), known
 }
 
-// moduleRules lists, for each third-party module, the packages that may import it. A large dependency is confined to
-// one package, so that replacing it affects only that package. A new module needs a row, and a good reason.
-const moduleRules = `
-github.com/hashicorp/memberlist    <- gossip
-github.com/hashicorp/raft          <- consensus, consensus/internal/logstore, consensus/internal/raftnode
-github.com/hashicorp/go-hclog      <- consensus
-go.etcd.io/bbolt                   <- consensus/internal/logstore, node/dead, internal/connector/filetable
-github.com/cockroachdb/pebble      <- internal/state/store
-github.com/quic-go/quic-go         <- stream/mux, node/bench, bench/links
-github.com/klauspost/compress      <- internal/backupfile, stream/internal/linkio, internal/worker/endpoint, internal/connector/*, bench/links
-github.com/parquet-go/parquet-go   <- internal/connector/parquet
-github.com/andybalholm/brotli      <- internal/connector/parquet
-github.com/golang/snappy           <- internal/connector/parquet
-github.com/pierrec/lz4             <- internal/connector/parquet
-go.yaml.in/yaml                    <- internal/configkey
-github.com/DataDog/sketches-go     <- internal/step/aggregate
-github.com/compose-spec            <- internal/pipefile
-github.com/git-pkgs/gitignore      <- internal/project
-github.com/sirupsen/logrus         <- internal/pipefile
-github.com/itchyny/gojq            <- internal/expr/jq
-github.com/itchyny/timefmt-go      <- internal/expr/jq
-github.com/robfig/cron             <- internal/base/cron
-mvdan.cc/sh                        <- internal/base/glob, internal/base/shellcmd
-github.com/bmatcuk/doublestar      <- internal/base/glob
-github.com/pelletier/go-toml       <- internal/project, packaging
-golang.org/x/text                  <- internal/project, internal/configkey, internal/connector/csv, internal/connector/text, internal/connector/filetable
-github.com/spf13/cobra             <- internal/cli, internal/cli/simcmd
-github.com/spf13/pflag             <- internal/cli
-github.com/minio/minio-go          <- node/servertest, node/servertest/s3cat
-github.com/aws/aws-sdk-go-v2       <- internal/connector/s3
-github.com/aws/smithy-go           <- internal/connector/s3
-github.com/twmb/franz-go           <- internal/connector/kafka, node/servertest, node/servertest/kfake, bench/nexmark
-github.com/jackc/pgx               <- internal/connector/postgres, bench/queues
-github.com/redis/rueidis           <- internal/connector/redis, node/servertest
-modernc.org/sqlite                 <- internal/connector/sqlite
-github.com/google/btree            <- consensus/state
-github.com/zeebo/xxh3              <- internal/record/document, internal/record/tableslice, stream/internal/*, internal/worker/docmerge, internal/ship/largefile, consensus/state, stream, stream/wire, internal/assemble, node, node/runner, node/worker, internal/connector/*, internal/run/ssh, internal/state/upsertcheck, internal/step, internal/step/dedupe
-github.com/tidwall/gjson           <- stream, internal/expr/urltemplate, internal/base/jsonl
-github.com/danielgtaylor/huma      <- node/api
-github.com/prometheus              <- node/metrics, node/host, internal/base/platform
-golang.org/x/net                   <- stream/mux, internal/connector/http
-golang.org/x/time                  <- node/api
-golang.org/x/sync                  <- *
-golang.org/x/sys                   <- *
-github.com/goreleaser/nfpm         <- packaging
-github.com/google/go-containerregistry <- packaging
-golang.org/x/crypto/chacha20poly1305 <- gossip
-golang.org/x/crypto/x509roots      <- packaging
-github.com/hibiken/asynq           <- bench/queues
-github.com/riverqueue              <- bench/queues
-github.com/nats-io                 <- bench/links
-google.golang.org/grpc             <- bench/links
-github.com/anishathalye            <- tests
-github.com/chromedp                <- tests
-github.com/getkin/kin-openapi      <- tests
-github.com/google/go-cmp           <- tests
-github.com/hashicorp/go-metrics    <- tests
-github.com/rogpeppe/go-internal    <- tests
-github.com/santhosh-tekuri         <- tests
-go.uber.org/goleak                 <- tests
-k8s.io                             <- tests
-sigs.k8s.io                        <- tests
-pgregory.net/rapid                 <- tests
-`
-
 const (
 	// maxFileLines is the length above which a file must be split. Comment lines count neither here nor in a function.
 	maxFileLines = 500
@@ -256,7 +52,7 @@ const (
 // TestImportRules enforces importRules and moduleRules. Test files may import any package of this module: they exercise
 // several packages together, and nothing imports them.
 func TestImportRules(t *testing.T) {
-	mayImport, mayUse := parseImportRules(importRules), parseRuleTable(moduleRules)
+	mayImport, mayUse := parseRuleTable(importRules), parseRuleTable(moduleRules)
 	for _, f := range readModuleSources(t) {
 		allowed, known := allowedImports(mayImport, f.pkg)
 		if !known {
@@ -270,7 +66,7 @@ func TestImportRules(t *testing.T) {
 				}
 				continue
 			}
-			if imp == "testing" && !f.isTest && f.pkg != "sim" && f.pkg != "internal/tier" {
+			if imp == "testing" && !f.isTest && f.pkg != "sim/internal/virtualtime" && f.pkg != "internal/tier" {
 				t.Errorf("%s imports testing outside a test", f.path)
 			}
 			if first, _, _ := strings.Cut(imp, "/"); !strings.Contains(first, ".") {
@@ -313,25 +109,32 @@ func TestFileAndFunctionSizes(t *testing.T) {
 
 // TestImportRulesForbidKnownEdges tests the rules themselves, with imports that they must forbid and must allow.
 func TestImportRulesForbidKnownEdges(t *testing.T) {
-	rules := parseImportRules(importRules)
+	rules := parseRuleTable(importRules)
+	isBelow := func(pkg string, dirs ...string) bool {
+		return slices.ContainsFunc(dirs, func(dir string) bool { return strings.HasPrefix(pkg+"/", dir+"/") })
+	}
+	fronts := []string{"node/tap", "node/sink", "node/worker", "node/whole", "node/job", "node/spec"}
+	for from, allowed := range rules {
+		for _, to := range allowed {
+			switch {
+			case isBelow(from, "internal/connector", "internal/step", "internal/worker", "internal/whole") && strings.HasPrefix(to, "stream/"):
+				t.Errorf("the table lets %s import %s, but a role needs only package stream", from, to)
+			case isBelow(from, "internal", "node", "sim") && slices.Contains(fronts, to):
+				t.Errorf("the table lets %s import %s, which only publishes names of internal", from, to)
+			case isBelow(from, "stream", "sim") && !isBelow(from, "stream/mux") && to == "stream/mux":
+				t.Errorf("the table lets %s import the transport, which only a node connects", from)
+			}
+		}
+	}
 	for from, to := range map[string]string{
-		"topology": "stream", "stream": "stream/mux", "gossip": "consensus", "node/spec": "stream",
-		"node/api": "node", "node": "sim", "sim": "stream/mux", "internal/cli": "stream", "node/worker": "node/tap",
-		"internal/base/*": "stream", "internal/connector/*": "node/spec",
+		"topology": "stream", "stream": "stream/send", "stream/send": "stream/receive", "gossip": "consensus", "node/spec": "stream",
+		"node/api": "node", "node": "sim", "internal/cli": "stream/receive", "internal/base/*": "stream",
 	} {
 		if matchesPackage(rules[from], to) {
 			t.Errorf("the table lets %s import %s", from, to)
 		}
 	}
-	for from, allowed := range rules {
-		isRunPackage := func(to string) bool { return strings.HasPrefix(to+"/", "internal/run/") }
-		if (from == "node" || matchesPackage(rules["node"], from)) && slices.ContainsFunc(allowed, isRunPackage) {
-			t.Errorf("the table lets %s import a package of internal/run, which runs nodes", from)
-		}
-	}
-	for from, to := range map[string]string{
-		"stream": "stream/wire", "node": "stream/mux", "node/tap": "stream", "internal/cli": "node/sink", "sim": "node",
-	} {
+	for from, to := range map[string]string{"stream/send": "stream/wire", "node": "stream/mux", "node/tap": "stream", "sim": "node"} {
 		if !matchesPackage(rules[from], to) {
 			t.Errorf("the table does not let %s import %s", from, to)
 		}
@@ -342,7 +145,9 @@ func TestImportRulesForbidKnownEdges(t *testing.T) {
 type sourceFile struct {
 	path, pkg string
 	isTest    bool
-	lines     int
+	isMain    bool
+	lines     int // without comments
+	allLines  int
 	imports   []string
 	funcLines map[string]int // the length of the longest function with each name
 }
@@ -380,19 +185,20 @@ func readModuleSources(t *testing.T) []sourceFile {
 }
 
 func readSourceFile(path string) (sourceFile, error) {
-	suite := slices.Contains([]string{"storetest", "taptest"}, filepath.Base(filepath.Dir(path))) // These packages hold test suites that several packages share.
+	suite := slices.Contains([]string{"storetest", "taptest", "workertest"}, filepath.Base(filepath.Dir(path))) // These packages hold test suites that several packages share.
 	s := sourceFile{isTest: suite || strings.HasSuffix(path, "_test.go"), funcLines: make(map[string]int)}
 	text, err := os.ReadFile(path)
 	if err != nil {
 		return s, err
 	}
 	lines := slices.Collect(strings.Lines(string(text)))
-	s.lines = countCodeLines(lines)
+	s.lines, s.allLines = countCodeLines(lines), len(lines)
 	set := token.NewFileSet()
 	file, err := parser.ParseFile(set, path, text, parser.SkipObjectResolution)
 	if err != nil {
 		return s, err
 	}
+	s.isMain = file.Name.Name == "main"
 	for _, imp := range file.Imports {
 		name, err := strconv.Unquote(imp.Path.Value)
 		if err != nil {
@@ -427,20 +233,6 @@ func parseRuleTable(text string) map[string][]string {
 		for _, name := range splitNames(left) {
 			table[name] = splitNames(right)
 		}
-	}
-	return table
-}
-
-// parseImportRules is like parseRuleTable, but expands "all of the above".
-func parseImportRules(text string) map[string][]string {
-	table := parseRuleTable(text)
-	var above []string
-	for line := range strings.Lines(strings.TrimSpace(text)) {
-		left, right, _ := strings.Cut(line, "<-")
-		if strings.TrimSpace(right) == "all of the above" {
-			table[strings.TrimSpace(left)] = slices.Clone(above)
-		}
-		above = append(above, splitNames(left)...)
 	}
 	return table
 }

@@ -19,9 +19,9 @@ import (
 	"github.com/chromedp/cdproto/emulation"
 	"github.com/chromedp/chromedp"
 
+	"weir/internal/servertest"
 	"weir/internal/tier"
 	"weir/node/api"
-	"weir/node/servertest"
 )
 
 // A browserTab is a tab of Debian's chromium, with which a test operates a node's status page.
@@ -102,7 +102,7 @@ func (b browserTab) useToken(token string) {
 // nor a text in it may overflow horizontally. With -artifacts, go test keeps a screenshot of each layout.
 func (b browserTab) checkAccessibility() {
 	b.t.Helper()
-	axe, err := os.ReadFile(filepath.Join(repoRoot, "node", "page", "testdata", "axe.min.js"))
+	axe, err := os.ReadFile(filepath.Join(repoRoot, "internal", "page", "testdata", "axe.min.js"))
 	if err != nil {
 		b.t.Fatal(err)
 	}

@@ -12,6 +12,7 @@ import (
 
 	"weir/internal/assemble"
 	"weir/internal/cluster/callerdir"
+	"weir/internal/cluster/logbuffer"
 	"weir/internal/failure/exitcode"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
@@ -20,7 +21,6 @@ import (
 	"weir/internal/run/datadir"
 	"weir/internal/run/session"
 	"weir/node"
-	"weir/node/admin"
 	"weir/node/api"
 )
 
@@ -184,7 +184,7 @@ func (r *pipelineRunner) loadCheckTarget(ctx context.Context, remote remoteFlags
 			return check(ctx, cfg, run.InProcess{})
 		}
 		return remote.withCluster(ctx, r.con, func(cluster *run.Cluster) error {
-			cluster.Say, cluster.Sick, cluster.JoinWait = func(string) {}, nil, r.watchdog.Timeout // The run itself reports the same.
+			cluster.Say, cluster.OnUnhealthy, cluster.JoinWait = func(string) {}, nil, r.watchdog.Timeout // The run itself reports the same.
 			return check(ctx, cfg, *cluster)
 		})
 	}
@@ -192,9 +192,8 @@ func (r *pipelineRunner) loadCheckTarget(ctx context.Context, remote remoteFlags
 
 // localNodeConfig returns the configuration of the node in this process, as the flags specify it.
 func (r *pipelineRunner) localNodeConfig() run.Config {
-	// A Logbook is a log handler that retains the recent lines for "weir logs".
-	logBuffer := admin.NewLogbook(newLogHandler(r.con, r.LogLevel))
-	cfg := node.Config{Memory: int64(r.Memory), HTTP: r.HTTP, Log: slog.New(logBuffer), Logbook: logBuffer}
+	logBuffer := logbuffer.New(newLogHandler(r.con, r.LogLevel))
+	cfg := node.Config{Memory: int64(r.Memory), HTTP: r.HTTP, Log: slog.New(logBuffer), LogBuffer: logBuffer}
 	if r.DataDir != "" {
 		// Broken is called when the data directory can no longer be written.
 		cfg.Broken = func(err error) {

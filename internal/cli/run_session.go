@@ -23,6 +23,7 @@ import (
 	"weir/internal/base/terminal"
 	"weir/internal/base/wait"
 	"weir/internal/connector/kinds"
+	"weir/internal/dead"
 	"weir/internal/failure/exitcode"
 	"weir/internal/pipefile"
 	"weir/internal/plan/rerun"
@@ -32,7 +33,6 @@ import (
 	"weir/internal/run/supervisor"
 	"weir/node"
 	"weir/node/api"
-	"weir/node/dead"
 	"weir/topology"
 )
 
@@ -328,7 +328,7 @@ func (r *pipelineRunner) Summary(stats session.RunStats, st api.Status, kill sup
 			writeOutputPaths(&r.notices, s.Plan.File(), s.Nodes)
 		}
 	}
-	warnUnhealthyNodes(&r.notices, stats.Sick)
+	warnUnhealthyNodes(&r.notices, stats.Unhealthy)
 	warnMissingFields(&r.notices, stats.Missing)
 	writeNondeterminismWarning(r.con.Out, "weir: warning: ", stats.Nondeterministic)
 	writeSkippedInput(r.con.Out, "weir: warning: ", findPipeline(st, stats.Pipeline))

@@ -10,10 +10,10 @@ import (
 	"testing"
 	"time"
 
-	"weir/internal/cluster/runmonitor"
 	"weir/internal/failure/exitcode"
+	"weir/internal/run/runmonitor"
+	"weir/internal/servertest"
 	"weir/node/api"
-	"weir/node/servertest"
 )
 
 // This file starts and stops the pipeline of a promise scenario, in each run mode.

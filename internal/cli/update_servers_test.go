@@ -5,8 +5,9 @@ import (
 	"os/exec"
 	"testing"
 
+	"weir/internal/servertest"
+	"weir/internal/servertest/kafkatest"
 	"weir/internal/tier"
-	"weir/node/servertest"
 )
 
 // updateScriptPrelude defines the commands of a script that checks updates. "pipeline TAP SINK" writes a pipeline that multiplies
@@ -115,7 +116,7 @@ numbers() { kcat -C -q -e -b "$BROKER" -t "$TOPIC" | jq .n; }
 			update 0 'starting over' --allow-duplicates; expect '1 10 2 20' numbers`,
 	} {
 		t.Run(name, func(t *testing.T) {
-			runUpdateScript(t, prelude+script, "BROKER="+brokers[0], "TOPIC="+servertest.KafkaTopic(t, brokers))
+			runUpdateScript(t, prelude+script, "BROKER="+brokers[0], "TOPIC="+kafkatest.NewTopic(t, brokers))
 		})
 	}
 }

@@ -86,24 +86,24 @@ func hasEnded(jobs *state.Jobs, number uint64) bool {
 // proposeRetryDelay is the pause before a failed proposal is repeated.
 const proposeRetryDelay = 100 * time.Millisecond
 
-// proposeUpdates commits job updates to the log, in batches. Each update, a state.News, reports a result of a job, a
-// failure, or that the job has ended. proposeUpdates retries until ctx is done. Updates that the log rejects permanently,
-// as for a deleted pipeline, are dropped.
+// proposeUpdates commits job updates to the log, in batches. Each update reports a result of a job, a failure, or that the
+// job has ended. proposeUpdates retries until ctx is done. Updates that the log rejects permanently, as for a deleted
+// pipeline, are dropped.
 //
 // The space for results in the replicated state is limited, and Propose returns ErrBusy while it is full. If a batch
-// finds no space within spaceTimeout, its jobs fail, with state.NoRoom as the reason.
-func proposeUpdates(ctx context.Context, log Log, pipeline string, updates []state.News) error {
+// finds no space within spaceTimeout, its jobs fail, with state.NoCapacity as the reason.
+func proposeUpdates(ctx context.Context, log Log, pipeline string, updates []state.JobUpdate) error {
 	var fullSince time.Time // when the log first had no space for the current batch
 	for len(updates) > 0 {
 		batch := updates[:updateBatchLen(updates)]
-		err := log.Propose(ctx, state.Tell(pipeline, batch...)) // Tell builds the Raft command that carries the updates
+		err := log.Propose(ctx, state.UpdateJobs(pipeline, batch...))
 		if errors.Is(err, state.ErrBusy) {
 			if fullSince = cmp.Or(fullSince, time.Now()); !awaitResultSpace(ctx, log, &fullSince) && ctx.Err() == nil {
 				for i, n := range batch { // replace each update with a failure, which the log always accepts
-					batch[i] = state.News{Number: n.Number, Failure: &state.JobFailure{Reason: state.NoRoom}}
+					batch[i] = state.JobUpdate{Number: n.Number, Failure: &state.JobFailure{Reason: state.NoCapacity}}
 				}
 			}
-		} else if _, rejected := errors.AsType[state.Refusal](err); err == nil || rejected {
+		} else if _, rejected := errors.AsType[state.Rejection](err); err == nil || rejected {
 			fullSince = time.Time{}
 			updates = updates[len(batch):]
 			continue
@@ -127,7 +127,7 @@ const spaceTimeout = 30 * time.Second
 func awaitResultSpace(ctx context.Context, log Log, fullSince *time.Time) bool {
 	for ctx.Err() == nil && time.Since(*fullSince) < spaceTimeout {
 		changed, s := log.Moved(), log.State()
-		if s.HasRoomForResults() {
+		if s.HasCapacityForResults() {
 			return true
 		}
 		select {
@@ -135,7 +135,7 @@ func awaitResultSpace(ctx context.Context, log Log, fullSince *time.Time) bool {
 		case <-time.After(spaceTimeout - time.Since(*fullSince)):
 		case <-ctx.Done():
 		}
-		if s.CallbacksTakeRoom() { // jobs that await their callbacks occupy some of the space
+		if s.CallbacksUseCapacity() { // jobs that await their callbacks occupy some of the space
 			*fullSince = time.Now()
 		}
 	}
@@ -151,8 +151,8 @@ const maxUpdateBatchBytes = 512 << 10
 const WriteBytes = maxUpdateBatchBytes / 2
 
 // updateBatchLen returns how many of the leading updates fit into one command.
-func updateBatchLen(updates []state.News) (n int) {
-	for bytes := 0; n < min(len(updates), state.NewsMax) && bytes < maxUpdateBatchBytes; n++ {
+func updateBatchLen(updates []state.JobUpdate) (n int) {
+	for bytes := 0; n < min(len(updates), state.JobUpdatesMax) && bytes < maxUpdateBatchBytes; n++ {
 		bytes += updates[n].Bytes()
 	}
 	return n

@@ -27,12 +27,12 @@
 //     each record on only one of its edges.
 //   - consensus/state decides which edges must drain after an edit, and which roles a job or a restore from a backup
 //     affects.
-//   - node/runner decides when a role has drained, when its input has ended, and where replayed records enter.
+//   - node/internal/runner decides when a role has drained, when its input has ended, and where replayed records enter.
 //   - node/internal/quiesce decides which roles may halt without draining.
 //   - internal/assemble and internal/state/shardhost find the partitions and nodes that feed a stateful step.
-//   - node/admin, node/report and node/why describe edits, status and bottlenecks.
+//   - node/internal/admin, node/internal/report and node/internal/why describe edits, status and bottlenecks.
 //
-// In addition, the packages below internal/run and internal/simmodel draw their own conclusions from Plan.Upstream and
+// In addition, the packages below internal/run and sim/internal/simmodel draw their own conclusions from Plan.Upstream and
 // Plan.Downstream.
 package plan
 
@@ -184,14 +184,14 @@ func (r *roleInfo) inputPatterns() []string {
 func (r *roleInfo) readsFiles() bool { return r.tapTraits.File != "" || len(r.inputPatterns()) > 0 }
 
 // assemblyMode returns which records the role waits for before it processes one. A merge waits for the other parts of
-// the fork (GatherParts), and an ordered role for the records that the tap read earlier (GatherOrder). The result is ""
+// the fork (AssemblyParts), and an ordered role for the records that the tap read earlier (AssemblyOrder). The result is ""
 // for a role that waits for neither.
-func (r *roleInfo) assemblyMode() topology.Gather {
+func (r *roleInfo) assemblyMode() topology.Assembly {
 	switch {
 	case r.Merge != nil:
-		return topology.GatherParts
+		return topology.AssemblyParts
 	case r.Order:
-		return topology.GatherOrder
+		return topology.AssemblyOrder
 	}
 	return ""
 }

@@ -7,11 +7,11 @@ import (
 	"slices"
 	"strings"
 
-	"weir/internal/connector/parquet"
+	"weir/internal/connector/parquet/pqslice"
 	"weir/internal/record/tableslice"
 	"weir/internal/worker/callfilter"
 	"weir/internal/worker/function"
-	"weir/node/worker"
+	"weir/internal/worker/workerconfig"
 	"weir/stream"
 	"weir/topology"
 )
@@ -26,15 +26,15 @@ func (r *roleInfo) callsFunctionOnSlices() bool {
 	return r.Function != nil && r.Records == tableslice.Framing
 }
 
-// sliceSettings returns the worker.Config.Slices of a role.
-func (p *Plan) sliceSettings(name string) *worker.Slices {
+// sliceSettings returns the workerconfig.Config.Slices of a role.
+func (p *Plan) sliceSettings(name string) *workerconfig.Slices {
 	r := p.role(name)
 	if !r.callsFunctionOnSlices() {
 		return nil
 	}
 	backoff := stream.Backoff(r.Backoff)
 	backoff.Max = max(backoff.Min, backoff.Max)
-	return &worker.Slices{Backoff: backoff, IgnoresOutages: r.Outage.IsOff, DropsEmpty: p.dropsEmptySlices(name), Open: parquet.OpenSlice}
+	return &workerconfig.Slices{Backoff: backoff, IgnoresOutages: r.Outage.IsOff, DropsEmpty: p.dropsEmptySlices(name), Open: pqslice.Open}
 }
 
 // dropsEmptySlices reports whether a role's slices may reach a node of release 0.11.0 that fails on one without rows. There, a
@@ -103,7 +103,7 @@ func (p *Plan) tableConflictOf(name string) (conflict, remedy string) {
 		return "both under and " + input, "return a column of structs instead"
 	}
 	for _, e := range p.index.In(name) {
-		if key, isKeyed := p.index.Key(e); isKeyed && !key.Gathers() {
+		if key, isKeyed := p.index.Key(e); isKeyed && !key.IsForAssembly() {
 			return "the key of " + e.String(), useLines
 		}
 	}

@@ -11,14 +11,13 @@ import (
 
 	"weir/internal/assemble"
 	"weir/internal/cluster/callerdir"
-	"weir/internal/cluster/runmonitor"
 	"weir/internal/connector/kinds"
 	"weir/internal/connector/text"
 	"weir/internal/failure/exitcode"
 	"weir/internal/plan"
+	"weir/internal/run/runmonitor"
 	"weir/node"
 	"weir/node/api"
-	"weir/node/tap"
 	"weir/topology"
 )
 
@@ -64,7 +63,7 @@ type Target interface {
 }
 
 // Run runs a pipeline on target until the pipeline finishes or fails, or until cfg.Look ends the run. A failed
-// pipeline is reported as a *node.FailedError. Nothing is left running when Run returns.
+// pipeline is reported as a *runmonitor.FailedError. Nothing is left running when Run returns.
 //
 // Canceling ctx interrupts the run. Run then returns the context's cause, or exitcode.ErrInterrupted if the target is
 // LocalProcesses.
@@ -94,7 +93,7 @@ func (cfg Config) roleNames() []string {
 func watchPipeline(ctx context.Context, src runmonitor.StatusSource, pipeline string, onStatus runmonitor.StatusHandler) error {
 	p, err := runmonitor.Watch(ctx, src, pipeline, onStatus)
 	if p.State == "failed" {
-		return &node.FailedError{Pipeline: p}
+		return &runmonitor.FailedError{Pipeline: p}
 	}
 	return err
 }
@@ -104,7 +103,7 @@ func watchPipeline(ctx context.Context, src runmonitor.StatusSource, pipeline st
 //
 // On a cluster, each tap may also get a block size limiter (tap.Spread), which keeps blocks small enough for all workers
 // to stay busy. Whenever the number of workers changes, the caller must pass it to SetWorkers of each of sizeLimiters.
-func (cfg Config) newNode(number int) (n *node.Node, sizeLimiters []*tap.Spread, err error) {
+func (cfg Config) newNode(number int) (n *node.Node, sizeLimiters []*text.BlockSizeLimiter, err error) {
 	nodeCfg, env := cfg.Node, cfg.Env
 	env.Node, env.DataDir, env.Log = nodeCfg.ID, nodeCfg.DataDir, nodeCfg.Log
 	// "weir run --join" takes part in a cluster through a temporary node. If the command has a --data-dir, the field Caller
@@ -122,7 +121,7 @@ func (cfg Config) newNode(number int) (n *node.Node, sizeLimiters []*tap.Spread,
 		// RunMode.Spread says whether taps get block size limiters. A limiter needs the number of bytes that the tap has left to
 		// read, or 0 if that is unknown.
 		if onCluster && r.Tap != nil && cfg.Plan.RunMode().Spread {
-			size := tap.Size(r.Tap)
+			size := kinds.InputSize(r.Tap)
 			if kinds.TapTraits(r.Tap).Stdin {
 				size = text.RemainingBytes(os.Stdin)
 			}

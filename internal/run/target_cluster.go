@@ -15,14 +15,14 @@ import (
 	"weir/internal/base/platform"
 	"weir/internal/base/wait"
 	"weir/internal/cluster/callerdir"
-	"weir/internal/cluster/runmonitor"
+	"weir/internal/connector/text"
 	"weir/internal/failure/exitcode"
 	"weir/internal/plan"
+	"weir/internal/run/runmonitor"
 	"weir/internal/run/ssh"
+	"weir/internal/specfile"
 	"weir/node"
 	"weir/node/api"
-	"weir/node/spec"
-	"weir/node/tap"
 	"weir/topology"
 )
 
@@ -78,8 +78,8 @@ type Cluster struct {
 	// Say is a callback that prints a notice for the user. The run continues afterwards.
 	Say func(msg string)
 
-	// Sick is a callback that reports unhealthy nodes. It is called once for each at the end of the run, and may be nil.
-	Sick func(api.SickNode)
+	// OnUnhealthy is called once for each unhealthy node at the end of the run, and may be nil.
+	OnUnhealthy func(api.SickNode)
 	// Applying and Drained are callbacks, and may be nil. Applying is called just before the pipeline is applied, when no
 	// role can have started. Drained is called if the run has drained, or halted its slow roles, after an interrupt.
 	Applying, Drained func()
@@ -90,7 +90,7 @@ type Cluster struct {
 	// which adapts the block size of one tap to the number of workers. If Config.Plan is set, the run builds both from it,
 	// so only code without a plan sets them.
 	Shipment *node.Shipment
-	Spreads  []*tap.Spread
+	Spreads  []*text.BlockSizeLimiter
 }
 
 // clusterRun holds the state of one run on a cluster.
@@ -119,7 +119,7 @@ func (c Cluster) run(ctx context.Context, cfg Config) (err error) {
 		packed := cfg.Plan.File().Clone()
 		packed.ShipCallerView()
 		packed.Pipeline.Name = cmp.Or(cfg.Node.Caller.Pass, packed.Pipeline.Name)
-		if r.Shipment, err = node.Pack((*spec.File)(packed)); err != nil {
+		if r.Shipment, err = node.Pack((*specfile.File)(packed)); err != nil {
 			return err
 		}
 		r.pipeline = packed.Pipeline
@@ -385,9 +385,9 @@ func (r *clusterRun) logWarnings(ctx context.Context, final bool) {
 	r.warningsPolledAt = time.Now()
 }
 
-// reportUnhealthyNodes calls r.Sick for each node that was unhealthy.
+// reportUnhealthyNodes calls r.OnUnhealthy for each node that was unhealthy.
 func (r *clusterRun) reportUnhealthyNodes(ctx context.Context) {
-	if r.Sick == nil {
+	if r.OnUnhealthy == nil {
 		return
 	}
 	// The reports that the other nodes have already sent are sufficient. With a canceled context, Status uses those and
@@ -395,8 +395,8 @@ func (r *clusterRun) reportUnhealthyNodes(ctx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
 	cancel()
 	st, _ := r.node.Status(ctx) // The only possible error is that of ctx.
-	for _, n := range runmonitor.PipelineOf(st, r.pipeline.Name).Sick {
-		r.Sick(n)
+	for _, n := range runmonitor.PipelineOf(st, r.pipeline.Name).Unhealthy {
+		r.OnUnhealthy(n)
 	}
 }
 

@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"weir/internal/cluster/runmonitor"
+	"weir/internal/run/runmonitor"
 	"weir/node"
 	"weir/node/api"
 	"weir/topology"
@@ -72,9 +72,8 @@ func (t InProcess) run(ctx context.Context, cfg Config) (err error) {
 	cfg.Node.Pipelines, cfg.Node.Join = nil, []string{t.Node.Addr()} // The additional nodes join the first one.
 	additionalCtx, stopAdditional := context.WithCancelCause(context.WithoutCancel(ctx))
 	var g errgroup.Group
-	// RunToEnd runs the first node until the pipeline ends, and calls this function with each status that it polls. The
-	// polling loop is in package node because only that package can poll as soon as the node's Raft log changes.
-	err = node.RunToEnd(runCtx, t.Node, p.Name, cmp.Or(t.Every, inProcessPollInterval), func(st api.Status) error {
+	// RunToEnd runs the first node until the pipeline ends, and calls this function with each status that it polls.
+	err = runmonitor.RunToEnd(runCtx, t.Node, p.Name, cmp.Or(t.Every, inProcessPollInterval), func(st api.Status) error {
 		// Start the additional nodes once the pipeline appears in the status. Before that, there is no cluster to join.
 		for ; startedNodes < wantedNodes && runmonitor.PipelineOf(st, p.Name).State != ""; startedNodes++ {
 			cfg.Node.ID = topology.NodeID(fmt.Sprintf("%s-%d", t.Node.ID(), startedNodes+1))
@@ -92,3 +91,6 @@ func (t InProcess) run(ctx context.Context, cfg Config) (err error) {
 	}
 	return err
 }
+
+// RunToEnd audits a node only if it has these methods.
+var _ runmonitor.Observable = (*node.Node)(nil)

@@ -8,11 +8,10 @@ package tap
 import (
 	"io"
 
-	"weir/internal/connector/csv"
 	"weir/internal/connector/file/read"
+	"weir/internal/connector/file/read/filelist"
 	"weir/internal/connector/generate"
 	"weir/internal/connector/http"
-	"weir/internal/connector/kinds"
 	"weir/internal/connector/program"
 	"weir/internal/connector/redis"
 	"weir/internal/connector/text"
@@ -24,7 +23,7 @@ import (
 //   - Block groups complete lines into blocks of BlockBytes bytes each.
 //   - Workers is the number of handlers that process the blocks concurrently. If BlockBytes is 0, the tap chooses a block
 //     size that gives each of them 16 blocks of the input, up to a size of BlockMax bytes.
-//   - Spread, if set, reduces the block size further, so that all workers of a cluster get blocks.
+//   - Spread, if set, reduces the block size further, so that all workers of a cluster get blocks. Only weir sets it.
 //   - Files makes each file one record.
 //   - RecordMax is the maximum size of a record in bytes. 0 means stream.RecordBytesMax.
 //   - CSV converts rows to JSON objects, with the settings in Dialect. Columns selects the CSV or Parquet columns to read.
@@ -50,11 +49,9 @@ type (
 	// Origin adds two headers to each record, which say where it was read: the machine, Host, and the file, Path. If Path is
 	// empty, the actual name of the file or other input is used.
 	Origin = text.Origin
-	// Spread is a limit on the block size, which keeps blocks small enough that all workers of a cluster get some.
-	Spread = text.BlockSizeLimiter
 	// Store is the object store that Objects reads from. Its methods List, Stat and Open access the objects. A fourth, Away,
 	// reports an outage: while the store is unavailable, it returns the error that is being retried.
-	Store = read.Store
+	Store = filelist.Store
 	// Generated configures Generate: the number of Records (0 for unbounded), their Size in bytes, and their Rate per
 	// second (0 for unlimited).
 	Generated = generate.Lines
@@ -71,22 +68,6 @@ type (
 	// After the program has exited, the function must call awaitOutput, which waits until the tap has read the remaining
 	// output. stillOpen reports whether a leftover child process still holds stdout open.
 	RunProgram = program.RunFunc
-)
-
-// These errors report invalid input, so reading it again does not help.
-type (
-	// DataError reports that the line at byte Offset of File is longer than RecordMax bytes.
-	DataError = text.DataError
-	// DamagedError reports that File, whose Kind is gzip or zstd, is corrupt at byte Offset. Err is the cause.
-	DamagedError = text.DamagedError
-	// EncodingError reports that File is in UTF-16.
-	EncodingError = text.EncodingError
-	// RowError reports that the CSV row at Line of File is invalid, or the entire file if Line is 0. Why is the reason.
-	RowError = csv.RowError
-	// FileSizeError reports that File has Size bytes, which exceeds RecordMax.
-	FileSizeError = read.FileSizeError
-	// EntryError reports that the entry with this ID in a Redis Stream cannot become a record. Why is the reason.
-	EntryError = redis.EntryError
 )
 
 // File returns a tap that reads one file to its end.
@@ -121,12 +102,3 @@ func HTTP(in HTTPListen, cfg Config) (stream.Tap, error) { return http.NewTap(in
 
 // Redis returns a tap that turns each entry of a Redis stream into a record.
 func Redis(in RedisStream, cfg Config) (stream.Tap, error) { return redis.NewTap(in, cfg) }
-
-// Size returns how many bytes a tap will read. It returns 0 if the tap is unbounded or the size is unknown, as for
-// compressed files and CSV.
-func Size(t *kinds.Tap) int64 {
-	if traits := kinds.TapTraits(t); traits.Size != nil && !traits.Endless && !t.CSV && t.Events == nil && t.JSON == "" {
-		return traits.Size()
-	}
-	return 0
-}

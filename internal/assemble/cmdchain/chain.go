@@ -16,11 +16,11 @@ import (
 	"sync/atomic"
 	"syscall"
 
+	"weir/internal/base/pipes"
 	"weir/internal/base/wait"
 	"weir/internal/connector/text"
-	"weir/node/pipes"
-	"weir/node/tap"
-	"weir/node/worker"
+	"weir/internal/worker"
+	"weir/internal/worker/workerconfig"
 	"weir/stream"
 )
 
@@ -95,7 +95,7 @@ func Run(ctx context.Context, in, out *os.File, steps ...Step) error {
 
 // newCommandStep returns a step that runs the command of cfg once. If the command fails, the step returns a
 // *CommandError.
-func newCommandStep(cfg worker.Config) (Step, error) {
+func newCommandStep(cfg workerconfig.Config) (Step, error) {
 	// worker.Reads returns a function that executes the program with a file as its entire input, and waits until it exits.
 	run, err := worker.Reads(cfg)
 	// The command's process inherits the ends of its pipes, so they must stay in blocking mode.
@@ -155,7 +155,7 @@ func CopyStep() Step {
 	return Step{Pure: true, Run: func(ctx context.Context, in, out *os.File) error {
 		// io.Copy would not stop reading when ctx is done, so this borrows the reader with which taps split input into blocks,
 		// text.BlockSplitter. Its method Rest copies all remaining input without splitting it.
-		return text.NewBlockSplitter(in, tap.Config{}).Rest(ctx, out)
+		return text.NewBlockSplitter(in, text.Config{}).Rest(ctx, out)
 	}}
 }
 

@@ -9,7 +9,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"weir/node/servertest"
+	"weir/internal/connector/kafka/kafkaconfig"
+	"weir/internal/servertest/kafkatest"
 )
 
 // apacheAdmin implements brokerAdmin for Apache Kafka. The broker applies changes asynchronously, so the methods wait for them.
@@ -22,7 +23,7 @@ type apacheAdmin struct {
 // newApacheCluster deletes the topics of the previous test, and with them the offsets of all groups. Tests must therefore
 // use the broker one at a time.
 func newApacheCluster(t testing.TB, addr string, partitions int32, configs map[string]string) *testCluster {
-	a := apacheAdmin{t, addr, servertest.KafkaClient(t, []string{addr})}
+	a := apacheAdmin{t, addr, kafkatest.Client(t, []string{addr})}
 	for _, topic := range must(kmsg.NewPtrMetadataRequest().RequestWith(testContext(t), a.client)).Topics {
 		if !topic.IsInternal {
 			check(t, a.DeleteTopic(*topic.Topic))
@@ -30,7 +31,7 @@ func newApacheCluster(t testing.TB, addr string, partitions int32, configs map[s
 	}
 	f := &testCluster{brokerAdmin: a, t: t}
 	eventually(t, "the group g has no offsets", func() bool {
-		topics, err := f.newTap(TapConfig{TapSettings: TapSettings{Group: "g"}}).committedTopics(t.Context())
+		topics, err := f.newTap(TapConfig{TapSettings: kafkaconfig.TapSettings{Group: "g"}}).committedTopics(t.Context())
 		return err == nil && len(topics) == 0
 	})
 	check(t, a.CreateTopic("t", partitions, configs))

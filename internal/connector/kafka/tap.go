@@ -18,12 +18,13 @@ import (
 
 	"weir/internal/base/wait"
 	"weir/internal/connector"
+	"weir/internal/connector/kafka/kafkaconfig"
 	"weir/stream"
 )
 
 // TapConfig specifies which topic a tap reads, and how it turns Kafka values into records. Topic is required.
 type TapConfig struct {
-	TapSettings
+	kafkaconfig.TapSettings
 	// NoCommit keeps the tap from committing offsets to the consumer group. It is set if a downstream role acks records
 	// that it keeps only until the run ends, since the next run must then read them again.
 	NoCommit   bool
@@ -90,7 +91,7 @@ type tapOnce struct{ groupCheck, compactionWarning sync.Once }
 // Keys of Tap.waitReasons that are not partition numbers.
 const (
 	waitKeyListing       = -1 // listing partitions or topics is being retried
-	waitKeyTooManyTopics = -2 // the patterns match more than maxTopics topics
+	waitKeyTooManyTopics = -2 // the patterns match more than MaxTopics topics
 )
 
 // NewTap creates a tap. It does not connect to the brokers yet.
@@ -209,8 +210,8 @@ func (t *Tap) Again(ctx context.Context, partition string, first stream.Position
 	return r, err
 }
 
-// Beyond implements stream.RereadTap. It returns a tap that continues after the given read history.
-func (t *Tap) Beyond(history []byte) stream.Tap { return tapWithHistory{t, history} }
+// SkipHistory implements stream.RereadTap. It returns a tap that continues after the given read history.
+func (t *Tap) SkipHistory(history []byte) stream.Tap { return tapWithHistory{t, history} }
 
 // tapWithHistory is a Tap that starts a new generation where the previous one ended. The read history of a Kafka
 // partition is the encoded last position of the previous generation, or nil.
@@ -244,8 +245,8 @@ func (t tapWithHistory) Open(_ context.Context, partition string, after stream.P
 	return r, nil
 }
 
-// Ledger implements stream.RereadTap. It returns the read history up to a position, which is that position itself.
-func (t *Tap) Ledger(_ context.Context, _ string, history []byte, position stream.Position) ([]byte, error) {
+// ReadHistory implements stream.RereadTap. It returns the read history up to a position, which is that position itself.
+func (t *Tap) ReadHistory(_ context.Context, _ string, history []byte, position stream.Position) ([]byte, error) {
 	if _, ok := parsePosition(position); ok {
 		return slices.Clone(position), nil
 	}

@@ -9,10 +9,10 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"weir/internal/connector/kafka/kafkaconfig"
 	"weir/internal/record/brokermsg"
 	"weir/internal/record/document"
 	"weir/stream"
-	"weir/stream/wire"
 )
 
 // convertRecord converts a Kafka message into a stream.Out, the form in which a tap emits a weir record.
@@ -56,7 +56,7 @@ func (r *partitionReader) convertRecord(msg *kgo.Record) (stream.Out, error) {
 	if out.Key == nil && out.Header == nil {
 		return out, nil
 	}
-	err := (&wire.Record{Key: out.Key, Header: out.Header}).Check() // Checks weir's size limits for keys and headers.
+	err := out.CheckSize()
 	switch {
 	case err == nil:
 		return out, nil
@@ -79,7 +79,7 @@ func (r *partitionReader) resetHeaders(msg *kgo.Record, body []byte, valueForm s
 	}
 	// HeaderSingle marks a value that is one item although it has newlines: a line with its final newline, or a multi-line
 	// JSON document. If a program turns that item into several, a sink such as Kafka writes each as a message of its own.
-	if valueForm != "" && valueForm != brokermsg.ValueNull && isSingleLineOrDocument(&stream.Out{Body: body, Header: r.header}) {
+	if valueForm != "" && valueForm != brokermsg.ValueNull && kafkaconfig.IsSingleLineOrDocument(&stream.Out{Body: body, Header: r.header}) {
 		r.header[brokermsg.HeaderSingle] = "true"
 	}
 	if valueForm != "" { // HTML and XML get no HeaderSingle, so they remain one message even after a program has edited them.
@@ -123,12 +123,12 @@ func (r *partitionReader) copyHeader(h kgo.RecordHeader) {
 // trimOversized makes a record fit weir's limits. It omits a key that is too large, and every header that does not fit
 // together with the ones before it.
 func (r *partitionReader) trimOversized(msg *kgo.Record, out stream.Out, valueForm string) stream.Out {
-	if (&wire.Record{Key: out.Key}).Check() != nil {
+	if (&stream.Out{Key: out.Key}).CheckSize() != nil {
 		out.Key = nil
 	}
 	out.Header = r.resetHeaders(msg, out.Body, valueForm)
 	for _, h := range msg.Headers {
-		if r.copyHeader(h); (&wire.Record{Header: out.Header}).Check() != nil {
+		if r.copyHeader(h); (&stream.Out{Header: out.Header}).CheckSize() != nil {
 			delete(out.Header, h.Key)
 		}
 	}

@@ -11,11 +11,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"weir/internal/connector/badinput"
+	"weir/internal/connector/kafka/kafkaconfig"
 	"weir/internal/record/document"
 	"weir/stream"
 )
 
-var untilEnd = TapSettings{UntilEnd: true}
+var untilEnd = kafkaconfig.TapSettings{UntilEnd: true}
 
 func TestDocumentsBecomeLines(t *testing.T) {
 	t.Parallel()
@@ -83,7 +84,7 @@ func TestTruncationByNewLeaderStartsNewGeneration(t *testing.T) {
 	defer r.Close()
 	end := readAndAck(t, r, -1)
 	equal(t, "a reset", errors.Is(end.err, stream.ErrReset), true)
-	equal(t, "the next generation", readToEnd(t, tap.Beyond(end.lastPosition()), "t/0", nil).String(), "_ x y")
+	equal(t, "the next generation", readToEnd(t, tap.SkipHistory(end.lastPosition()), "t/0", nil).String(), "_ x y")
 	f.log.assertContains(t, "has truncated")
 
 }

@@ -7,11 +7,12 @@ import (
 
 	"weir/internal/connector"
 	"weir/internal/connector/file"
+	"weir/internal/connector/file/perrecord"
 	"weir/internal/connector/file/write"
 	"weir/internal/connector/http"
-	"weir/internal/connector/kafka"
-	"weir/internal/connector/s3"
-	tables "weir/internal/connector/table"
+	"weir/internal/connector/kafka/kafkaconfig"
+	"weir/internal/connector/s3/s3config"
+	"weir/internal/connector/table"
 )
 
 // HeaderFidelity says whether the records of a test, dry run or simulation carry the same headers and routing keys as in
@@ -32,12 +33,10 @@ func RejectFuncOf(s *Sink, headers HeaderFidelity) (connector.RejectFunc, error)
 	}
 	traits, env := SinkTraits(s), connector.SinkEnv{Env: connector.Env{Node: "node"}, SinkOptions: s.options()}
 	switch {
-	case s.Postgres != nil:
-		return tableRejectFunc(s.Postgres.Columns, s.Postgres.Upsert, headers), nil
-	case s.SQLite != nil:
-		return tableRejectFunc(s.SQLite.Columns, s.SQLite.Upsert, headers), nil
+	case s.tableSettings() != nil:
+		return tableRejectFunc(*s.tableSettings(), headers), nil
 	case s.Kafka != nil:
-		return kafka.NewRejectFunc(s.Kafka, env), nil
+		return kafkaconfig.NewRejectFunc(s.Kafka, env), nil
 	case s.HTTP != nil:
 		return http.RejectFunc(string(s.HTTP.URL)), nil
 	// A sink that writes a file or object for each record has a template for its name, RecordName. The template may use the
@@ -45,9 +44,9 @@ func RejectFuncOf(s *Sink, headers HeaderFidelity) (connector.RejectFunc, error)
 	case traits.RecordName != "" && headers == UnknownHeaders:
 		return nil, nil
 	case traits.RecordName != "" && s.S3 != nil:
-		return s3.NewRecordKeyValidator(s.S3.Address, env), nil
+		return s3config.NewRecordKeyValidator(s.S3.Address, env), nil
 	case traits.RecordName != "":
-		return write.DirectoryRejectFunc(s.Name), nil
+		return perrecord.DirectoryRejectFunc(s.Name), nil
 	// The sink parses each line as JSON, in order to encode it or to choose its output file. s.Time names a field of the
 	// line whose date goes into the file's name.
 	case traits.ReadsJSON || s.Time != "":
@@ -57,12 +56,11 @@ func RejectFuncOf(s *Sink, headers HeaderFidelity) (connector.RejectFunc, error)
 	return nil, nil
 }
 
-// tableRejectFunc returns the validation of a database sink. columns maps each column to the source of its value, such
-// as "header:NAME". uniqueKey lists the columns that identify a row, and a line without a value for one of them is
+// tableRejectFunc returns the validation of a database sink. A line without a value for one of the Upsert columns is
 // rejected. With UnknownHeaders, the columns that are filled from headers are exempt from that rule.
-func tableRejectFunc(columns map[string]string, uniqueKey []string, headers HeaderFidelity) connector.RejectFunc {
+func tableRejectFunc(s table.Settings, headers HeaderFidelity) connector.RejectFunc {
 	if headers == UnknownHeaders {
-		uniqueKey = slices.DeleteFunc(slices.Clone(uniqueKey), func(name string) bool { return strings.HasPrefix(columns[name], "header:") })
+		s.Upsert = slices.DeleteFunc(slices.Clone(s.Upsert), func(name string) bool { return strings.HasPrefix(s.Columns[name], "header:") })
 	}
-	return tables.NewLineValidator(tables.NewConfig("", columns, uniqueKey, connector.SinkEnv{}))
+	return table.NewLineValidator(s.Config(connector.SinkEnv{}))
 }

@@ -6,14 +6,15 @@ import (
 	"weir/internal/base/cron"
 	"weir/internal/configkey"
 	"weir/internal/connector"
-	"weir/internal/connector/file/write"
+	"weir/internal/connector/file/perrecord"
 	"weir/internal/connector/fileseries"
 	"weir/internal/connector/http"
-	"weir/internal/connector/kafka"
-	"weir/internal/connector/postgres"
-	"weir/internal/connector/redis"
-	"weir/internal/connector/s3"
-	"weir/internal/connector/sqlite"
+	"weir/internal/connector/kafka/kafkaconfig"
+	"weir/internal/connector/postgres/postgresconfig"
+	"weir/internal/connector/redis/redisconfig"
+	"weir/internal/connector/s3/s3config"
+	"weir/internal/connector/sqlite/sqliteconfig"
+	"weir/internal/connector/table"
 	"weir/stream"
 )
 
@@ -35,14 +36,14 @@ type Sink struct {
 	Discard bool `json:",omitempty"`
 	Result  bool `json:",omitempty"` // return records as the results of jobs
 
-	Postgres *postgres.SinkSettings `json:",omitempty"`
-	SQLite   *sqlite.SinkSettings   `json:",omitempty"`
-	Redis    *redis.SinkSettings    `json:",omitempty"`
-	HTTP     *http.Endpoint         `json:",omitempty"`
-	S3       *s3.SinkSettings       `json:",omitempty"`
-	Kafka    *kafka.SinkSettings    `json:",omitempty"`
-	Exec     []string               `json:",omitempty"` // a program to run for each batch, given as for a role
-	Sh       string                 `json:",omitempty"` // like Exec, but a shell command
+	Postgres *postgresconfig.SinkSettings `json:",omitempty"`
+	SQLite   *sqliteconfig.SinkSettings   `json:",omitempty"`
+	Redis    *redisconfig.SinkSettings    `json:",omitempty"`
+	HTTP     *http.Endpoint               `json:",omitempty"`
+	S3       *s3config.SinkSettings       `json:",omitempty"`
+	Kafka    *kafkaconfig.SinkSettings    `json:",omitempty"`
+	Exec     []string                     `json:",omitempty"` // a program to run for each batch, given as for a role
+	Sh       string                       `json:",omitempty"` // like Exec, but a shell command
 
 	Other settingsByKind `json:",omitempty"` // a kind without a field of its own; only a pipeline file can set it
 
@@ -66,6 +67,17 @@ func (s *Sink) Series() fileseries.Series {
 		return fileseries.Series{} // An S3 sink writes no local files.
 	}
 	return s.options().Series(s.File)
+}
+
+// tableSettings returns the settings of a Postgres or SQLite sink, or nil for any other.
+func (s *Sink) tableSettings() *table.Settings {
+	switch {
+	case s.Postgres != nil:
+		return &s.Postgres.Settings
+	case s.SQLite != nil:
+		return &s.SQLite.Settings
+	}
+	return nil
 }
 
 func (s *Sink) options() connector.SinkOptions {
@@ -129,8 +141,8 @@ func OpenSink(s *Sink, env connector.SinkEnv) (stream.Sink, error) {
 	}
 	env.SinkOptions = s.options()
 	sink, err := Sinks.open(s, "sink", env)
-	if naming, ok := sink.(write.NamingSink); ok && err == nil {
-		return write.ClaimNames(naming, SinkTraits(s).RecordName, env)
+	if naming, ok := sink.(perrecord.NamingSink); ok && err == nil {
+		return perrecord.ClaimNames(naming, SinkTraits(s).RecordName, env)
 	}
 	return sink, err
 }

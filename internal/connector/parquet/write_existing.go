@@ -4,15 +4,13 @@ package parquet
 // sink's `columns`, the sink converts an existing file to those before it adds rows. Otherwise the sink adopts the
 // columns of the existing file.
 //
-// A fileEncoding holds the columns with which a sink writes JSON lines as Parquet. They form a tree of fieldSchemas, whose
+// A fileEncoding holds the columns with which a sink writes JSON lines as Parquet. They form a tree of coltype.Fields, whose
 // root is nil until the columns are known. HasColumn and SchemaOf implement connector.SeriesEncoding, which lets a sink
 // continue the sequence of files that an earlier run has written.
 
 import (
 	"bufio"
-	"bytes"
 	"encoding/json"
-	"fmt"
 	"io"
 	"iter"
 	"reflect"
@@ -20,6 +18,8 @@ import (
 
 	"github.com/parquet-go/parquet-go/format"
 
+	"weir/internal/connector/parquet/coltype"
+	"weir/internal/connector/parquet/pqfile"
 	"weir/internal/connector/text"
 )
 
@@ -28,16 +28,16 @@ const convertedRowGroupBytes = 16 << 20
 
 // HasColumn reports whether the sink writes a top-level column of that name.
 func (e *fileEncoding) HasColumn(column string) bool {
-	return e.root != nil && slices.ContainsFunc(e.root.Fields, func(f *fieldSchema) bool { return f.Name == column })
+	return e.root != nil && slices.ContainsFunc(e.root.Fields, func(f *coltype.Field) bool { return f.Name == column })
 }
 
-// SchemaOf returns the columns of an existing file as a JSON-encoded fieldSchema, or nil if the file has no rows.
+// SchemaOf returns the columns of an existing file as a JSON-encoded coltype.Field, or nil if the file has no rows.
 func (e *fileEncoding) SchemaOf(_ string, file *io.SectionReader) ([]byte, error) {
-	meta, _, err := readFooter[fileFooter](file, file.Size())
+	meta, _, err := pqfile.ReadFooter[pqfile.Footer](file, file.Size())
 	if err != nil || meta.NumRows == 0 {
 		return nil, err
 	}
-	root, err := schemaFromFile(meta.Schema)
+	root, err := pqfile.TypeOfFile(meta.Schema)
 	switch {
 	case err != nil:
 		return nil, err
@@ -47,74 +47,10 @@ func (e *fileEncoding) SchemaOf(_ string, file *io.SectionReader) ([]byte, error
 	return json.Marshal(root)
 }
 
-// writesTypesOf reports whether the sink's files have the same columns as a file for which schemaFromFile returned root.
-func (e *fileEncoding) writesTypesOf(root *fieldSchema) bool {
-	own, err := schemaFromFile(e.schema)
+// writesTypesOf reports whether the sink's files have the same columns as a file for which TypeOfFile returned root.
+func (e *fileEncoding) writesTypesOf(root *coltype.Field) bool {
+	own, err := pqfile.TypeOfFile(e.schema)
 	return err == nil && reflect.DeepEqual(own, root)
-}
-
-// schemaFromFile translates the schema in a Parquet footer into a fieldSchema. It fails if weir cannot write one of the
-// types.
-func schemaFromFile(schema []format.SchemaElement) (*fieldSchema, error) {
-	tree, err := buildSchemaTree(schema)
-	if err != nil {
-		return nil, err
-	}
-	root := schemaFromNode(tree)
-	for _, f := range root.Fields {
-		if !f.isValid(1) { // Top-level fields are at depth 1.
-			return nil, fmt.Errorf("weir does not write the type of its column %.60q", f.Name)
-		}
-	}
-	return root, nil
-}
-
-// schemaFromNode translates n, a field in the schema of an existing file. n.form is the JSON shape of the field's values,
-// and the result's Kind is the column type that weir would write. If there is no such type, the result fails isValid.
-func schemaFromNode(n *schemaNode) *fieldSchema {
-	s := new(fieldSchema)
-	switch {
-	case n.form == formPrimitive && n.element == nil: // The value comes from the file's path, and has no type.
-	case n.form == formObject:
-		s.Kind = kindStruct
-		for _, child := range n.children {
-			field := schemaFromNode(child)
-			if child.hasVariant { // weir cannot write Parquet's VARIANT type.
-				field = new(fieldSchema)
-			}
-			s.addField(child.name, field)
-		}
-	case n.form == formList:
-		s.Kind = kindList
-		s.addField("", schemaFromNode(n.children[0]))
-	case n.form == formMap:
-		s.Kind = kindMap
-		s.addField("key", schemaFromNode(n.children[0].children[0]))
-		s.addField("value", schemaFromNode(n.children[0].children[1]))
-	default:
-		*s = schemaFromLeaf(n.element)
-	}
-	return s
-}
-
-// findMissingField returns the name of a field that old has and s lacks, at any depth, or "" if there is none.
-func (s *fieldSchema) findMissingField(old *fieldSchema) string {
-	// If the type has changed, there are no fields to compare, and none can be lost silently. Either the new type holds the
-	// entire old value, as a JSON column does, or the conversion of that value will fail.
-	if s.Kind != old.Kind {
-		return ""
-	}
-	for _, f := range old.Fields {
-		i := slices.IndexFunc(s.Fields, func(own *fieldSchema) bool { return own.Name == f.Name })
-		if i < 0 {
-			return f.Name
-		}
-		name := s.Fields[i].findMissingField(f)
-		if name != "" {
-			return name
-		}
-	}
-	return ""
 }
 
 // convertFile rewrites an existing file, whose columns are oldSchema, so that it has the sink's declared columns. It
@@ -122,9 +58,9 @@ func (s *fieldSchema) findMissingField(old *fieldSchema) string {
 // complete Parquet file, and the caller joins those. convertFile fails rather than lose a value.
 func (e *fileEncoding) convertFile(file *io.SectionReader, oldSchema []format.SchemaElement) iter.Seq2[*io.SectionReader, error] {
 	return func(yield func(*io.SectionReader, error) bool) {
-		old, err := schemaFromFile(oldSchema)
-		if err == nil && e.root.findMissingField(old) != "" {
-			err = text.BadDataErrorf("the Parquet file has the column %.60q: add that to columns, or move the file away", e.root.findMissingField(old))
+		old, err := pqfile.TypeOfFile(oldSchema)
+		if err == nil && e.root.FindMissingField(old) != "" {
+			err = text.BadDataErrorf("the Parquet file has the column %.60q: add that to columns, or move the file away", e.root.FindMissingField(old))
 		}
 		if err != nil {
 			yield(nil, err)
@@ -134,7 +70,7 @@ func (e *fileEncoding) convertFile(file *io.SectionReader, oldSchema []format.Sc
 		for more := true; more; {
 			var converted []byte
 			converted, more, err = e.convertNextRowGroup(lines)
-			if !yield(io.NewSectionReader(bytes.NewReader(converted), 0, int64(len(converted))), err) || err != nil {
+			if !yield(pqfile.SectionOf(converted), err) || err != nil {
 				return
 			}
 		}

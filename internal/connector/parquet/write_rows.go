@@ -9,6 +9,8 @@ import (
 	"weir/internal/base/fieldpath"
 	"weir/internal/base/jsonl"
 	"weir/internal/base/rawjson"
+	"weir/internal/connector/parquet/coltype"
+	"weir/internal/connector/parquet/pqslice"
 	"weir/internal/failure/reasoncode"
 )
 
@@ -31,11 +33,11 @@ type rowBuffer struct {
 	// readsParquet is set if the lines are the rows of an existing output, which spell all bytes as a blob.
 	readsParquet bool
 	// observeValue is called for each value that has fit its column. It may be nil.
-	observeValue func(s *fieldSchema, text []byte)
+	observeValue pqslice.ValueObserver
 
 	unparsed   []byte // the rest of the line that is being added
 	numObjects int64  // JSON objects started so far; gives each one an ID
-	// lastObjectByField holds, for each fieldSchema.id, the ID of the last JSON object that had the field. Comparing it with
+	// lastObjectByField holds, for each outputField.id, the ID of the last JSON object that had the field. Comparing it with
 	// the current object's ID reveals duplicate and missing fields.
 	lastObjectByField []int64
 }
@@ -71,7 +73,7 @@ func (b *rowBuffer) Add(line []byte) error {
 	b.unparsed = jsonl.Trim(line)
 	err := errNotRow
 	if b.consume('{') {
-		err = b.parseObject(b.root, 0)
+		err = b.parseObject(b.layout, 0)
 	}
 	if err == nil && len(b.unparsed) > 0 {
 		err = errNotRow
@@ -145,11 +147,11 @@ func (b *rowBuffer) scanValue() (value, text []byte) {
 }
 
 // appendLevels adds an entry with the given levels to each leaf column of a field.
-func (b *rowBuffer) appendLevels(s *fieldSchema, def, rep uint8) {
+func (b *rowBuffer) appendLevels(s *outputField, def, rep uint8) {
 	for i := s.firstColumn; i < s.endColumn; i++ {
 		c := &b.columns[i]
 		c.defs = append(c.defs, def)
-		if b.leafColumns[i].rep > 0 { // the column is inside a list
+		if b.leafColumns[i].Rep > 0 { // the column is inside a list
 			c.reps = append(c.reps, rep)
 		}
 	}
@@ -157,13 +159,13 @@ func (b *rowBuffer) appendLevels(s *fieldSchema, def, rep uint8) {
 
 // parseValue consumes the value of field s, and appends it to the field's columns. rep is the repetition level of its
 // first entry.
-func (b *rowBuffer) parseValue(s *fieldSchema, rep uint8) error {
+func (b *rowBuffer) parseValue(s *outputField, rep uint8) error {
 	switch {
-	case s.Kind == kindStruct && b.consume('{'):
+	case s.Kind == coltype.KindStruct && b.consume('{'):
 		return b.parseObject(s, rep)
-	case s.Kind == kindList && b.consume('['):
+	case s.Kind == coltype.KindList && b.consume('['):
 		return b.parseList(s, rep)
-	case s.Kind == kindMap && b.consume('{'):
+	case s.Kind == coltype.KindMap && b.consume('{'):
 		return b.parseMap(s, rep)
 	}
 	value, text := b.scanValue()
@@ -171,34 +173,34 @@ func (b *rowBuffer) parseValue(s *fieldSchema, rep uint8) error {
 	case value == nil:
 		return errNotRow
 	case value[0] == 'n': // null
-		b.appendLevels(s, s.def-1, rep) // A definition level of s.def-1 says that the parent of s is present, but s is not.
+		b.appendLevels(s, s.Def-1, rep) // A definition level of s.def-1 says that the parent of s is present, but s is not.
 		return nil
 	}
-	c, converter := &b.columns[s.firstColumn], s
-	if b.readsParquet && s.Kind == kindBytea {
-		converter = &fieldSchema{Kind: kindBlob}
+	c, converter := &b.columns[s.firstColumn], s.Field
+	if b.readsParquet && s.Kind == coltype.KindBytea {
+		converter = &coltype.Field{Kind: coltype.KindBlob}
 	}
-	data, fits := converter.appendConverted(c.data, value, text, s.isDeclared)
+	data, fits := converter.AppendConverted(c.data, value, text, s.isDeclared)
 	if !fits {
 		return b.typeMismatchError(s, value)
 	}
 	if b.observeValue != nil {
-		b.observeValue(s, text)
+		b.observeValue(s.Field, s.displayPath, text)
 	}
 	c.data = data
-	b.appendLevels(s, s.def, rep)
+	b.appendLevels(s, s.Def, rep)
 	return nil
 }
 
-func (b *rowBuffer) typeMismatchError(s *fieldSchema, value []byte) error {
+func (b *rowBuffer) typeMismatchError(s *outputField, value []byte) error {
 	name := string(s.Kind)
-	if len(s.Fields) == 0 {
-		name = s.typeName()
+	if len(s.children) == 0 {
+		name = s.TypeName()
 	}
 	switch {
 	case s.isDeclared:
 		return fmt.Errorf("%s is %.60s, which does not fit the type %s: convert it with jq, or change columns", s.displayPath, value, name)
-	case s.Origin == originInput:
+	case s.Origin == coltype.OriginInput:
 		return reasoncode.Errorf(reasoncode.InferredSchema, "%s is %.60s, but %s %s: set another type with columns on the sink",
 			s.displayPath, value, reasoncode.InputTypePhrase, name)
 	}
@@ -208,19 +210,19 @@ func (b *rowBuffer) typeMismatchError(s *fieldSchema, value []byte) error {
 }
 
 // parseList consumes a JSON array whose opening bracket has been read.
-func (b *rowBuffer) parseList(s *fieldSchema, rep uint8) error {
+func (b *rowBuffer) parseList(s *outputField, rep uint8) error {
 	length := 0
 	for ; !b.consume(']'); length++ {
 		if length > 0 && !b.consume(',') {
 			return errNotRow
 		}
-		if err := b.parseValue(s.Fields[0], rep); err != nil {
+		if err := b.parseValue(s.children[0], rep); err != nil {
 			return err
 		}
-		rep = s.rep + 1 // Further elements continue this list.
+		rep = s.Rep + 1 // Further elements continue this list.
 	}
 	if length == 0 {
-		b.appendLevels(s, s.def, rep)
+		b.appendLevels(s, s.Def, rep)
 	}
 	if s.Arrow.Length > 0 && length != s.Arrow.Length {
 		return reasoncode.Errorf(reasoncode.InferredSchema, "%s has %d items, but %s list of %d: set another type with columns on the sink",
@@ -230,9 +232,9 @@ func (b *rowBuffer) parseList(s *fieldSchema, rep uint8) error {
 }
 
 // parseMap consumes a JSON object whose opening brace has been read, and whose members are the entries of a map.
-func (b *rowBuffer) parseMap(s *fieldSchema, rep uint8) error {
+func (b *rowBuffer) parseMap(s *outputField, rep uint8) error {
 	if b.consume('}') {
-		b.appendLevels(s, s.def, rep)
+		b.appendLevels(s, s.Def, rep)
 		return nil
 	}
 	for {
@@ -240,32 +242,32 @@ func (b *rowBuffer) parseMap(s *fieldSchema, rep uint8) error {
 		if quoted == nil || quoted[0] != '"' || !b.consume(':') {
 			return errNotRow
 		}
-		if err := b.addMapKey(s.Fields[0], quoted, text, rep); err != nil {
+		if err := b.addMapKey(s.children[0], quoted, text, rep); err != nil {
 			return err
 		}
-		if err := b.parseValue(s.Fields[1], rep); err != nil || b.consume('}') {
+		if err := b.parseValue(s.children[1], rep); err != nil || b.consume('}') {
 			return err
 		}
 		if !b.consume(',') {
 			return errNotRow
 		}
-		rep = s.rep + 1 // Further entries continue this map.
+		rep = s.Rep + 1 // Further entries continue this map.
 	}
 }
 
 // addMapKey appends the name of a member as a key. The name of a key that is not a string is its JSON text.
-func (b *rowBuffer) addMapKey(key *fieldSchema, quoted, text []byte, rep uint8) error {
+func (b *rowBuffer) addMapKey(key *outputField, quoted, text []byte, rep uint8) error {
 	rest := b.unparsed
 	defer func() { b.unparsed = rest }()
 	b.unparsed = quoted
-	if !key.isSpelledAsString() && json.Valid(text) && string(jsonl.Trim(text)) != "null" {
+	if !key.IsSpelledAsString() && json.Valid(text) && string(jsonl.Trim(text)) != "null" {
 		b.unparsed = text
 	}
 	return b.parseValue(key, rep)
 }
 
 // parseObject consumes a JSON object whose opening brace has been read. Missing fields become null.
-func (b *rowBuffer) parseObject(s *fieldSchema, rep uint8) error {
+func (b *rowBuffer) parseObject(s *outputField, rep uint8) error {
 	b.numObjects++
 	objectID := b.numObjects
 	for n, next := 0, 0; !b.consume('}'); n++ {
@@ -279,7 +281,7 @@ func (b *rowBuffer) parseObject(s *fieldSchema, rep uint8) error {
 		if i < 0 {
 			continue
 		}
-		f := s.Fields[i]
+		f := s.children[i]
 		if b.lastObjectByField[f.id] == objectID {
 			return fmt.Errorf("the line has %s twice, and a column holds one value", f.displayPath)
 		}
@@ -289,9 +291,9 @@ func (b *rowBuffer) parseObject(s *fieldSchema, rep uint8) error {
 		}
 		next = i + 1
 	}
-	for _, f := range s.Fields {
+	for _, f := range s.children {
 		if b.lastObjectByField[f.id] != objectID {
-			b.appendLevels(f, s.def, rep)
+			b.appendLevels(f, s.Def, rep)
 		}
 	}
 	return nil
@@ -302,12 +304,12 @@ func (b *rowBuffer) parseObject(s *fieldSchema, rep uint8) error {
 //
 // A member that is not in the schema is dropped if the user has declared the columns, or if its value is null. In that
 // case parseMemberName consumes the value too, and returns -1. Any other unknown member is an error.
-func (b *rowBuffer) parseMemberName(s *fieldSchema, expected int) (int, error) {
+func (b *rowBuffer) parseMemberName(s *outputField, expected int) (int, error) {
 	if b.peek() != '"' {
 		return 0, errNotRow
 	}
-	if expected < len(s.Fields) {
-		if key := s.Fields[expected].jsonKey; len(b.unparsed) > len(key) && string(b.unparsed[:len(key)]) == key {
+	if expected < len(s.children) {
+		if key := s.children[expected].jsonKey; len(b.unparsed) > len(key) && string(b.unparsed[:len(key)]) == key {
 			b.unparsed = b.unparsed[len(key):]
 			return expected, nil
 		}

@@ -10,8 +10,12 @@ import (
 
 	"weir/internal/base/jsonl"
 	"weir/internal/connector"
+	"weir/internal/connector/parquet/coltype"
 	"weir/stream"
 )
+
+// maxInferredFields equals the limit of package coltype.
+const maxInferredFields = 2000
 
 func inferredEncoding(lines ...string) connector.FileEncoding {
 	e := NewEncoding(nil)
@@ -93,7 +97,7 @@ func TestDeclaredTypes(t *testing.T) {
 		}
 	}
 	for _, name := range []string{"", "list", "struct", "decimal", "decimal(77,0)", "struct()", "struct(a int, a int)", "struct((a int)", "x[]"} {
-		if CheckType(name) == nil {
+		if coltype.CheckType(name) == nil {
 			t.Errorf("the type %q is accepted", name)
 		}
 	}

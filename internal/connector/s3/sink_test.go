@@ -17,7 +17,8 @@ import (
 	"time"
 
 	"weir/internal/connector"
-	"weir/internal/connector/file/write"
+	"weir/internal/connector/file/textformat"
+	"weir/internal/connector/s3/s3config"
 	"weir/stream"
 )
 
@@ -223,7 +224,7 @@ func TestSinkWithoutConditionalUploads(t *testing.T) {
 		b.bodies[key] = "other"
 		return 0, "", false
 	}
-	own, err := SinkKind.Open(&SinkSettings{"s3://bkt/{node}-{n}"}, connector.SinkEnv{Env: connector.Env{Node: "a"}})
+	own, err := Driver{}.OpenSink(&s3config.SinkSettings{Address: "s3://bkt/{node}-{n}"}, connector.SinkEnv{Env: connector.Env{Node: "a"}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -275,7 +276,7 @@ func TestSinkStoresRecordsAsObjects(t *testing.T) {
 	b.expectObjects(t, map[string]string{"out/empty": "", "out/a b/{date}+%41?#ж.gz": "new"})
 
 	s = openSink(t, SinkConfig{Address: "s3://bkt/{stem}.gz"})
-	packed := write.FormatOf(".gz", "").CompressFile([]byte("text"))
+	packed := textformat.FormatOf(".gz", "").CompressFile([]byte("text"))
 	if err := s.Write(t.Context(), slices.Concat(named(".", "a.txt", "text"), named(".", "b.gz", string(packed))), stream.Seen{}); err != nil {
 		t.Fatal(err)
 	}

@@ -1,10 +1,11 @@
 package admit
 
 import (
+	"encoding/json"
 	"testing"
 	"time"
 
-	"weir/stream"
+	"weir/stream/datapath"
 	"weir/topology"
 )
 
@@ -34,7 +35,7 @@ func parsePipeline(t *testing.T, graph string) topology.Pipeline {
 
 // slowLoad returns the load of a role that takes one second per record.
 func slowLoad(role string, busy, free, queued int) Load {
-	o := stream.Occupancy{Busy: busy, Free: free, Handled: 1, Service: time.Second}
+	o := datapath.Occupancy{Busy: busy, Free: free, Handled: 1, Service: time.Second}
 	return Load{Role: role, Occupancy: o, Queued: map[string]int{role: queued}}
 }
 
@@ -99,5 +100,13 @@ func TestLimitOverSeriesOfSamples(t *testing.T) {
 		if got, _ := s.Next(sample); got != c.want {
 			t.Errorf("%s: the limit is %d, want %d", c.name, got, c.want)
 		}
+	}
+}
+
+// A node must understand the loads of the previous release, which has these keys.
+func TestLoadKeys(t *testing.T) {
+	const want = `{"Role":"","Busy":0,"Free":0,"Lined":0,"Handled":0,"Service":0,"Rate":0,"Age":0,"Queued":null}`
+	if got, err := json.Marshal(Load{}); err != nil || string(got) != want {
+		t.Errorf("got %s and the error %v, want %s", got, err, want)
 	}
 }

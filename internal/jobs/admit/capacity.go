@@ -71,7 +71,7 @@ func newLoadGraph(sample Sample, completionRate float64) *loadGraph {
 		from, to := g.roles[e.From], g.roles[e.To]
 		from.ports[e.Port] = append(from.ports[e.Port], to)
 		to.inputs = append(to.inputs, from)
-		if _, keyed := p.Key(e); keyed && to.Gather == "" { // an empty Gather means neither a merge nor an ordered role
+		if _, keyed := p.Key(e); keyed && to.Assembly == "" {
 			to.hasKeyedInput = true
 		}
 	}
@@ -87,9 +87,9 @@ func newLoadGraph(sample Sample, completionRate float64) *loadGraph {
 	}
 	for _, r := range g.roles {
 		r.computeUpstream()
-		// Ends is true of a sink or a whole-input role, which stores records and passes none on. Its time per record falls as
-		// its batches grow, so assume that it can at least keep up with the jobs that finish.
-		if r.Kind.Ends() {
+		// IsDestination is true of a sink or a whole-input role, which stores records and passes none on. Its time per record
+		// falls as its batches grow, so assume that it can at least keep up with the jobs that finish.
+		if r.Kind.IsDestination() {
 			r.throughput = max(r.throughput, completionRate)
 		}
 	}
@@ -100,7 +100,7 @@ func newLoadGraph(sample Sample, completionRate float64) *loadGraph {
 func (r *roleLoad) addLoad(l Load) {
 	r.busy += l.Busy
 	r.free += l.Free
-	r.queued += l.Lined // records that are lined up behind earlier ones, because of a key or an ordering
+	r.queued += l.WaitingForOrder // records that are lined up behind earlier ones, because of a key or an ordering
 	r.handled += l.Handled
 	// Service is the recent time per record, and Age is how long the handlers have held their current records.
 	r.serviceTime = max(r.serviceTime, l.Service, l.Age)
@@ -157,7 +157,7 @@ func (r *roleLoad) downstreamCapacity(maxWait time.Duration, memo map[*roleLoad]
 			spare := to.downstreamCapacity(maxWait, memo)
 			smallest = min(smallest, spare)
 			sum += spare
-			if !to.Kind.Ends() {
+			if !to.Kind.IsDestination() {
 				r.downstreamTime = max(r.downstreamTime, to.downstreamTime+to.serviceTime)
 			}
 		}
@@ -181,7 +181,7 @@ func (r *roleLoad) ownCapacity(maxWait time.Duration) int {
 	switch {
 	case r.Kind == topology.KindTap:
 		return unlimited
-	case r.Kind.Ends():
+	case r.Kind.IsDestination():
 		return sinkBatchRecords + finishedByThen - r.queued
 	case r.hasKeyedInput && r.free > 0: // queued records wait for their keys, and a new job may have another key
 		return r.free + finishedByThen - r.incoming

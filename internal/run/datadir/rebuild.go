@@ -17,7 +17,7 @@ import (
 	"weir/internal/base/atomicfile"
 	"weir/internal/base/glob"
 	"weir/internal/connector"
-	"weir/internal/connector/file/write"
+	"weir/internal/connector/file/publish"
 	"weir/internal/connector/kinds"
 	"weir/internal/failure/exitcode"
 	"weir/internal/failure/reasoncode"
@@ -85,8 +85,8 @@ func (d *Dir) followMove(r *Rebuild) {
 
 // publishedProgress is the progress of the last run before a Rebuild.
 type publishedProgress struct {
-	Basis  rerun.Fingerprint `json:"basis"`
-	Claims []state.Claim     `json:"claims"`
+	PlanFingerprint rerun.Fingerprint `json:"basis"`
+	Claims          []state.Claim     `json:"claims"`
 }
 
 // OutputName returns how a Rebuild names the output of a file sink.
@@ -119,7 +119,7 @@ func (d *Dir) SavePublishedProgress() error {
 		return nil
 	}
 	prev, _ := d.loadResumeState() // Without it, the verdict has already found the input unverified.
-	basis := *cmp.Or(prev.Basis, new(rerun.Fingerprint))
+	basis := *cmp.Or(prev.PlanFingerprint, new(rerun.Fingerprint))
 	stored, _, _ := d.loadProgress(cmp.Or(basis.Pipeline, d.plan.File().Pipeline.Name))
 	basis.Pipeline = stored.Pipeline
 	dir := filepath.Join(d.Path, publishedDir)
@@ -149,8 +149,8 @@ func (d *Dir) InspectPublishedInput() (map[string]connector.Inspection, error) {
 		return nil, reasoncode.Wrap(reasoncode.NeedsFromStart, exitcode.Errorf(exitcode.Disk,
 			"--data-dir: cannot tell from which input the output was made (%w): start over with --from-start", err))
 	}
-	facts := rerun.Facts{Request: rerun.Request{Update: true}, Old: progress.Basis, New: rerun.FingerprintOf(d.plan)}
-	stored := assemble.StoredProgress{Pipeline: progress.Basis.Pipeline, Claims: progress.Claims, NodeDirs: glob.FindIn(dir, "*")}
+	facts := rerun.Facts{Request: rerun.Request{Update: true}, Old: progress.PlanFingerprint, New: rerun.FingerprintOf(d.plan)}
+	stored := assemble.StoredProgress{Pipeline: progress.PlanFingerprint.Pipeline, Claims: progress.Claims, NodeDirs: glob.FindIn(dir, "*")}
 	inspections := make(map[string]connector.Inspection)
 	for _, name := range d.plan.Roles() {
 		if kinds.TapUpdate(d.plan.File().Roles[name].Tap) == connector.InputCompared {
@@ -161,16 +161,16 @@ func (d *Dir) InspectPublishedInput() (map[string]connector.Inspection, error) {
 }
 
 // Publish stores p, applies it, and ends the Rebuild.
-func (d *Dir) Publish(p write.Publication) error {
+func (d *Dir) Publish(p publish.Publication) error {
 	if err := p.Store(filepath.Join(d.Path, publicationFile), d.plan.File().Dir); err != nil {
-		return PublishError(err)
+		return publish.WithRemedy(err)
 	}
 	return d.FinishPublication()
 }
 
 // FinishPublication applies the stored publication, if there is one, and ends the Rebuild. The directory must be locked.
 func (d *Dir) FinishPublication() error {
-	p, err := write.LoadPublication(filepath.Join(d.Path, publicationFile), d.plan.File().Dir)
+	p, err := publish.LoadPublication(filepath.Join(d.Path, publicationFile), d.plan.File().Dir)
 	if d.Path == "" || errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -183,33 +183,23 @@ func (d *Dir) FinishPublication() error {
 			err = p.Apply()
 		}
 		if err != nil {
-			return PublishError(err)
+			return publish.WithRemedy(err)
 		}
 	}
 	pending.Rebuild = nil
 	if err := d.SavePendingUpdate(pending); err != nil {
 		return err
 	}
-	return cmp.Or(d.RemoveRebuildFiles(), PublishError(p.RemoveStaging()))
+	return cmp.Or(d.RemoveRebuildFiles(), publish.WithRemedy(p.RemoveStaging()))
 }
 
 // AbandonPublication forgets the stored publication, and removes its new files. The Rebuild must then begin again.
 func (d *Dir) AbandonPublication() error {
-	p, _ := write.LoadPublication(filepath.Join(d.Path, publicationFile), d.plan.File().Dir) // A damaged one names no files.
+	p, _ := publish.LoadPublication(filepath.Join(d.Path, publicationFile), d.plan.File().Dir) // A damaged one names no files.
 	if err := p.RemoveStaging(); err != nil {
-		return PublishError(err)
+		return publish.WithRemedy(err)
 	}
 	return removeMatching(d.Path, []string{publicationFile})
-}
-
-// PublishError adds the exit code and the remedy to an error of the disk during a publication. err may be nil.
-func PublishError(err error) error {
-	if _, isDiskErr := errors.AsType[*fs.PathError](err); !isDiskErr {
-		return err
-	} else if errors.Is(err, write.ErrLost) {
-		return exitcode.Errorf(exitcode.Disk, "%w: run again", err)
-	}
-	return exitcode.Errorf(exitcode.Disk, "%w: fix that, and run again", err)
 }
 
 // RemoveRebuildFiles deletes the files of a Rebuild that has ended.

@@ -14,13 +14,14 @@ import (
 	"weir/internal/base/glob"
 	"weir/internal/cluster/callerdir"
 	"weir/internal/connector"
+	"weir/internal/connector/file/perinput"
 	"weir/internal/connector/filetable"
 	"weir/internal/connector/kinds"
+	"weir/internal/dead"
 	"weir/internal/failure/exitcode"
 	"weir/internal/state/cachestore"
 	"weir/internal/state/upsertcheck"
 	"weir/node/api"
-	"weir/node/dead"
 )
 
 // resetMarkerFile exists while a reset is in progress. A reset implements --from-start: it deletes what earlier runs
@@ -64,8 +65,8 @@ func (d *Dir) ResetPending() bool {
 
 // PreviousPipelineName returns the name that the pipeline had in the last run, or "" if that is unknown.
 func (d *Dir) PreviousPipelineName() string {
-	if prev, err := d.loadResumeState(); err == nil && prev.Basis != nil {
-		return prev.Basis.Pipeline // Basis is the stored summary of that run's plan.
+	if prev, err := d.loadResumeState(); err == nil && prev.PlanFingerprint != nil {
+		return prev.PlanFingerprint.Pipeline
 	}
 	return ""
 }
@@ -119,7 +120,7 @@ func (d *Dir) FinishReset(keepDeadLetters bool) (res ResetResult, err error) {
 		err = errors.Join(removeMatching(d.Path, topFilesToDelete), d.pipelineFile.Truncate(0), d.pipelineFile.Sync())
 	}
 	// The output journal shares a directory with the response cache. Delete the journal, but keep the cache.
-	err = errors.Join(err, cachestore.DeleteJournal(cachestore.DirPath(d.Path)), d.FileTable().AbandonInputs())
+	err = errors.Join(err, cachestore.DeleteJournal(cachestore.DirPath(d.Path)), perinput.RestartAll(d.FileTable()))
 	if !keepDeadLetters { // If input is gone, its results cannot be made again, so their names stay protected.
 		err = errors.Join(err, filetable.ReleaseNames(d.Path))
 	}

@@ -31,6 +31,7 @@ import (
 	"weir/node"
 	"weir/node/api"
 	"weir/stream"
+	"weir/stream/datapath"
 	"weir/topology"
 )
 
@@ -130,7 +131,7 @@ func buildDryRoles(p *plan.Plan, env assemble.Env) (roles []node.Role, _ error) 
 			role.Sink = kinds.WithFileRefsOf(p.File().Roles[name].Sink, role.Sink)
 		}
 		if role.NonIdempotent {
-			role.Handler, role.Rate = discardHandler{}, stream.Rate{}
+			role.Handler, role.Rate = discardHandler{}, datapath.Rate{}
 		}
 		roles = append(roles, role)
 	}
@@ -167,8 +168,8 @@ func sampleTaps(ctx context.Context, f *pipefile.File, roles []node.Role, cfg Co
 		s := &tapSample{role: role.Name, tap: role.Tap, traits: kinds.TapTraits(r.Tap), emitsBlocks: r.Records == "block"}
 		samples = append(samples, s)
 		roles[i].Tap = s
-		// Cut is a function that builds the role anew for another framing. That would bring back the real tap, so remove it.
-		roles[i].Cut = nil
+		// BuildForFraming would bring back the real tap, so remove it.
+		roles[i].BuildForFraming = nil
 		g.Go(func() error { // stopped by ctx
 			err := s.readSample(ctx, cfg)
 			if err != nil && ctx.Err() == nil {

@@ -6,16 +6,14 @@ import (
 	"os"
 
 	"weir/internal/assemble/cmdchain"
-
-	"weir/internal/connector/file/write"
+	"weir/internal/connector/file/textformat"
 	"weir/internal/connector/text"
-	"weir/node/tap"
 	"weir/stream"
 )
 
 // NewChunkTap returns a tap that reads f once, as raw bytes, in records of at most maxRecordBytes.
 func NewChunkTap(f *os.File, maxRecordBytes int) *ChunkTap {
-	return &ChunkTap{input: text.NewBlockSplitter(f, tap.Config{}), buf: make([]byte, min(maxRecordBytes, cmdchain.ChunkBytes))}
+	return &ChunkTap{input: text.NewBlockSplitter(f, text.Config{}), buf: make([]byte, min(maxRecordBytes, cmdchain.ChunkBytes))}
 }
 
 // ChunkTap is a tap (source) that passes a file through as raw bytes. Each record holds the bytes of one read, so it may
@@ -37,7 +35,7 @@ func (t *ChunkTap) Next(ctx context.Context) (stream.Out, stream.Position, error
 	n, err := t.input.Read(ctx, t.buf)
 	t.started = true
 	// write.NoNewlineHeader returns the header that tells a sink to append no newline to this record.
-	return stream.Out{Body: t.buf[:n], Header: write.NoNewlineHeader()}, nil, err
+	return stream.Out{Body: t.buf[:n], Header: textformat.NoNewlineHeader()}, nil, err
 }
 
 // nonReplayableTap implements the methods that are common to taps whose input, such as stdin, can be read only once.

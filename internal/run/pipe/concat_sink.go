@@ -5,8 +5,8 @@ import (
 	"os"
 
 	"weir/internal/base/spillbuffer"
+	"weir/internal/connector/file/diskio"
 	"weir/internal/connector/file/write"
-	"weir/node/sink"
 	"weir/stream"
 )
 
@@ -24,7 +24,7 @@ type ConcatSink struct {
 
 // NewConcatSink returns a ConcatSink that writes to os.Stdout.
 func NewConcatSink() *ConcatSink {
-	return &ConcatSink{Sink: sink.Writer(os.Stdout, "stdout"), sinks: make(map[[2]uint64]stream.Sink)}
+	return &ConcatSink{Sink: write.Writer(os.Stdout, "stdout"), sinks: make(map[[2]uint64]stream.Sink)}
 }
 
 // Write implements stream.Sink. It passes each group of consecutive records from one reducer to that reducer's sink.
@@ -54,13 +54,13 @@ func (s *ConcatSink) sinkFor(reducer [2]uint64) (stream.Sink, error) {
 	}
 	if s.sinks[reducer] == nil {
 		f := new(spillbuffer.File)
-		// An empty write creates the file. Do that here, where a failure can be retried. The sink that sink.Writer returns
+		// An empty write creates the file. Do that here, where a failure can be retried. The sink that write.Writer returns
 		// treats every write error as fatal.
 		if _, err := f.Write(nil); err != nil {
-			return nil, write.ClassifyDiskError(os.TempDir(), err) // The error is retryable if the disk is full, and otherwise fatal.
+			return nil, diskio.ClassifyDiskError(os.TempDir(), err) // The error is retryable if the disk is full, and otherwise fatal.
 		}
 		s.files = append(s.files, f)
-		s.sinks[reducer] = sink.Writer(f, os.TempDir())
+		s.sinks[reducer] = write.Writer(f, os.TempDir())
 	}
 	return s.sinks[reducer], nil
 }

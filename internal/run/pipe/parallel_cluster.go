@@ -9,10 +9,12 @@ import (
 
 	"weir/internal/assemble/cmdchain"
 	"weir/internal/connector/kinds"
+	"weir/internal/connector/text"
+	"weir/internal/pipefile"
 	"weir/internal/run"
+	"weir/internal/run/runmonitor"
+	"weir/internal/specfile"
 	"weir/node"
-	"weir/node/spec"
-	"weir/node/tap"
 	"weir/stream"
 	"weir/topology"
 )
@@ -41,7 +43,7 @@ func prepareDeployment(cluster run.Cluster, pipeSpec cmdchain.PipeSpec, patterns
 		return nil, err
 	}
 	// Describe the step as a pipeline file, only so that the code for such files can find what has to be shipped.
-	f := &spec.File{Pipeline: topology.Pipeline{Name: run.UniquePipelineName(pipelineName), Graph: graph}, Files: patterns, Roles: map[string]spec.Role{
+	f := &specfile.File{Pipeline: topology.Pipeline{Name: run.UniquePipelineName(pipelineName), Graph: graph}, Files: patterns, Roles: map[string]pipefile.Role{
 		"input": {Tap: &kinds.Tap{Stdin: true}}, commandRoleName: {Sh: strings.Join(texts, "\n")}, "write": {Sink: &kinds.Sink{Stdout: true}},
 	}}
 	if f.Dir, err = os.Getwd(); err != nil {
@@ -61,7 +63,7 @@ func prepareDeployment(cluster run.Cluster, pipeSpec cmdchain.PipeSpec, patterns
 func (r *parallelRun) runOnCluster(ctx context.Context, w *orderedWriter) error {
 	cluster, prepared := r.cfg.deployment.cluster, r.cfg.deployment.pipeline
 	// A Spread is a limit on the block size. The run keeps adjusting it, so that all workers of the cluster get blocks.
-	cluster.Spreads = []*tap.Spread{r.blockSizeCap}
+	cluster.Spreads = []*text.BlockSizeLimiter{r.blockSizeCap}
 	cluster.PollsHosts = true
 	p := topology.Pipeline{Name: prepared.Name, Bundle: prepared.Bundle, Graph: prepared.Graph, RecordMax: max(r.cfg.RecordMax, stream.RecordBytesMax)}
 	p.Roles = []topology.Role{
@@ -73,7 +75,7 @@ func (r *parallelRun) runOnCluster(ctx context.Context, w *orderedWriter) error 
 	localRoles := []node.Role{{Name: p.Name + "/input", Tap: r}, {Name: p.Name + "/write", Sink: w}}
 	// Hasty makes an interrupt abort the run, without draining the records in flight.
 	err := run.Run(ctx, run.Config{Pipeline: p, Node: node.Config{Roles: localRoles, Memory: r.cfg.Memory, Log: r.cfg.Log}, Hasty: true}, cluster)
-	if failed, ok := errors.AsType[*node.FailedError](err); ok { // Strip the role's name, which the user has never seen.
+	if failed, ok := errors.AsType[*runmonitor.FailedError](err); ok { // Strip the role's name, which the user has never seen.
 		failed.Pipeline.Reason = strings.TrimPrefix(failed.Pipeline.Reason, "role "+commandRoleName+": ")
 	}
 	return err

@@ -24,6 +24,8 @@ import (
 
 	"weir/internal/configkey"
 	"weir/internal/connector"
+	"weir/internal/connector/file/diskio"
+	"weir/internal/connector/file/publish"
 	"weir/internal/connector/file/write"
 	"weir/internal/connector/kinds"
 	"weir/internal/failure/exitcode"
@@ -185,7 +187,7 @@ func (s *Session) discardStagingOfRemovedSinks(r *datadir.Rebuild) (err error) {
 			err = cmp.Or(err, write.DiscardStagingOf(strings.ReplaceAll(template, "{node}", node), s.Plan.File().Dir))
 		}
 	}
-	return datadir.PublishError(err)
+	return publish.WithRemedy(err)
 }
 
 // discardAbandonedStaging follows a run whose output is complete, and removes the hidden directories of other runs.
@@ -202,7 +204,7 @@ func (s *Session) discardAbandonedStaging() {
 // diskError gives an error of the disk its exit code. err may be nil.
 func diskError(output write.Output, err error) error {
 	if _, isDiskErr := errors.AsType[syscall.Errno](err); isDiskErr {
-		return write.ClassifyDiskError(output.Template, err)
+		return diskio.ClassifyDiskError(output.Template, err)
 	}
 	return err
 }

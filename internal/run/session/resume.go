@@ -7,11 +7,11 @@ import (
 	"slices"
 	"time"
 
-	"weir/internal/cluster/runmonitor"
 	"weir/internal/failure/exitcode"
 	"weir/internal/failure/reasoncode"
 	"weir/internal/pipefile"
 	"weir/internal/run"
+	"weir/internal/run/runmonitor"
 	"weir/node"
 	"weir/node/api"
 )
@@ -45,10 +45,10 @@ func (s *Session) handleFailure(p api.Pipeline, quorum bool) error {
 		return s.failureError(p)
 	case time.Since(s.Began) > ResumeTimeout: // Began is the start time of this run.
 		p.Reason += fmt.Sprintf("; cannot resume from data directory %q: start over with --from-start", s.DataDir)
-		return &node.FailedError{Pipeline: p}
-	// The file cannot be applied yet, so wait for the next status. GoesOn becomes true once applying it would resume the
+		return &runmonitor.FailedError{Pipeline: p}
+	// The file cannot be applied yet, so wait for the next status. Resumes becomes true once applying it would resume the
 	// pipeline instead of restarting it.
-	case !p.GoesOn || !quorum:
+	case !p.Resumes || !quorum:
 		return nil
 	}
 	applied, err := s.applyFile(p)
@@ -87,7 +87,7 @@ func (s *Session) failureError(p api.Pipeline) error {
 		p.Reason += fmt.Sprintf("; when that is fixed, the next run with --data-dir %s resumes; after an edit of a role, add --update or --resume",
 			s.DataDir)
 	}
-	return &node.FailedError{Pipeline: p}
+	return &runmonitor.FailedError{Pipeline: p}
 }
 
 // applyEditInProcess commits an edited pipeline to the Raft log of the single node of `weir run`. It starts the node
@@ -161,8 +161,8 @@ func NewRevision(f *pipefile.File) api.Revision {
 }
 
 // SupportsEdgeSettings reports whether the cluster's Raft log can represent the edges of f. Compressed edges need the
-// cluster's feature version, which is st.Rules, to be above 0. If the data directory is from an older release, the
-// version is 0 at first, and is raised shortly after the nodes start.
+// cluster's feature version to be above 0. If the data directory is from an older release, the version is 0 at first, and
+// is raised shortly after the nodes start.
 func SupportsEdgeSettings(st api.Status, f *pipefile.File) bool {
-	return st.Rules > 0 || len(f.Pipeline.Compress) == 0
+	return st.FeatureVersion > 0 || len(f.Pipeline.Compress) == 0
 }

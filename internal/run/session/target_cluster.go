@@ -7,12 +7,11 @@ import (
 	"slices"
 	"time"
 
-	"weir/internal/cluster/runmonitor"
 	"weir/internal/failure/exitcode"
 	"weir/internal/run"
+	"weir/internal/run/runmonitor"
 	"weir/internal/run/supervisor"
 	"weir/internal/state/cachestore"
-	"weir/node"
 	"weir/node/api"
 )
 
@@ -21,8 +20,8 @@ import (
 // roles.
 func (s *Session) RunOnCluster(ctx context.Context, cfg run.Config, target run.Cluster) error {
 	var result supervisor.Outcome
-	// target.Sick is the callback for unhealthy nodes. Omit it, because the summary already lists them.
-	target.Sick = nil
+	// The summary already lists the unhealthy nodes.
+	target.OnUnhealthy = nil
 	target.JoinWait = s.Watchdog.Timeout
 	cfg.Plan, cfg.Node.Socket = s.Plan, s.Socket
 	// Caller is the data directory of the temporary node, in which it stores its tap positions and dead letters.
@@ -68,7 +67,7 @@ func (s *Session) RunOnCluster(ctx context.Context, cfg run.Config, target run.C
 		return s.awaitReplay(p, st.Quorum)
 	}
 	result.Err = run.Run(ctx, cfg, target)
-	failed, ok := errors.AsType[*node.FailedError](result.Err)
+	failed, ok := errors.AsType[*runmonitor.FailedError](result.Err)
 	if ok && s.DataDir != "" {
 		failed.Pipeline.Name = s.Name
 		result.Err = s.failureError(failed.Pipeline)

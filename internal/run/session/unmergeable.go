@@ -3,9 +3,9 @@ package session
 import (
 	"slices"
 
+	"weir/internal/dead"
+	"weir/internal/dead/forkplan"
 	"weir/internal/run/datadir"
-	"weir/node/dead"
-	"weir/node/letters"
 	"weir/topology"
 )
 
@@ -16,7 +16,7 @@ import (
 // Call CountUnmergeable after all nodes have stopped.
 func (s *Session) CountUnmergeable() int {
 	// Only a pipeline with a merge, the role that assembles the parts of a fork, can have such dead letters.
-	if !slices.ContainsFunc(s.Plan.Pipeline().Roles, func(r topology.Role) bool { return r.Gather == topology.GatherParts }) {
+	if !slices.ContainsFunc(s.Plan.Pipeline().Roles, func(r topology.Role) bool { return r.Assembly == topology.AssemblyParts }) {
 		return 0
 	}
 	store, err := datadir.OpenDeadLetters(s.DataDir)
@@ -26,6 +26,5 @@ func (s *Session) CountUnmergeable() int {
 	defer store.Close()
 	// Load the dead letters together with the parts that merges have stored.
 	all, _ := store.All(dead.Filter{Name: s.Name, Parts: true})
-	// Stranded counts the unmergeable dead letters among them.
-	return letters.Stranded(s.Plan.Pipeline(), all)
+	return forkplan.CountUnmergeable(s.Plan.Pipeline(), all)
 }

@@ -21,15 +21,15 @@ import (
 	"weir/internal/assemble"
 	"weir/internal/base/glob"
 	"weir/internal/base/jsonl"
-	"weir/internal/connector/file/read"
-	"weir/internal/connector/file/write"
+	"weir/internal/connector/file/read/inputfile"
+	"weir/internal/connector/file/textformat"
 	"weir/internal/connector/kinds"
 	"weir/internal/connector/store"
+	"weir/internal/jobs"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
 	"weir/internal/record/fileref"
 	"weir/node"
-	"weir/node/job"
 	"weir/stream"
 	"weir/topology"
 )
@@ -39,12 +39,12 @@ import (
 func SampleTap(t *kinds.Tap, path string) *kinds.Tap {
 	// Events joins the lines of a multi-line event, such as a stack trace. With Hive, key=value directories in the path
 	// become columns.
-	sample := &kinds.Tap{File: path, CSV: t.CSV, Dialect: t.Dialect, Events: t.Events, JSON: t.JSON, Hive: t.Hive && (!t.HiveBelowPattern || read.IsParquet(path))}
+	sample := &kinds.Tap{File: path, CSV: t.CSV, Dialect: t.Dialect, Events: t.Events, JSON: t.JSON, Hive: t.Hive && (!t.HiveBelowPattern || inputfile.IsParquet(path))}
 	if path != "" { // Inline text is always UTF-8.
 		sample.Encoding = t.Encoding
 	}
 	// Only Parquet and CSV have columns. A sample in any other format already contains the rows as t would emit them.
-	if t.CSV || read.IsParquet(path) {
+	if t.CSV || inputfile.IsParquet(path) {
 		sample.Columns, sample.Index = t.Columns, t.Index
 	}
 	return sample
@@ -99,9 +99,8 @@ func (g *testGraph) buildStubTap(testPlan *plan.Plan, name, dir string, env asse
 		testPlan = testPlan.WithDiscardSink(sink)
 	}
 	role, err := assemble.BuildRole(testPlan.WithRole(name, stub, edges...), name, env)
-	// Cut is a function with which the node could rebuild the tap for another framing. The stub must keep the framing that
-	// was chosen above.
-	role.Cut = nil
+	// The stub must keep the framing that was chosen above.
+	role.BuildForFraming = nil
 	if testPlan.ReceivesJobs(input.Role) {
 		role.Tap = jobIDTap{role.Tap}
 	}
@@ -116,7 +115,7 @@ func (g *testGraph) withSampleTypes(p *plan.Plan, function string) *plan.Plan {
 	}
 	for _, name := range p.FileTapsWithTypes(function) {
 		r, sample := g.file.Roles[name], g.inputsByTap[name].File
-		if r.Tap = SampleTap(r.Tap, sample); !read.IsParquet(sample) {
+		if r.Tap = SampleTap(r.Tap, sample); !inputfile.IsParquet(sample) {
 			r.Tap = new(kinds.Tap)
 		}
 		p = p.WithRole(name, r)
@@ -144,7 +143,7 @@ func (r *jobIDReader) Next(ctx context.Context) (stream.Out, stream.Position, er
 	out, pos, err := r.Reader.Next(ctx)
 	if err == nil {
 		r.numJobs++
-		out.Header = map[string]string{job.HeaderJob: fmt.Sprintf("test-%d", r.numJobs)}
+		out.Header = map[string]string{jobs.HeaderJob: fmt.Sprintf("test-%d", r.numJobs)}
 	}
 	return out, pos, err
 }
@@ -218,7 +217,7 @@ func (c *collectingSink) Write(ctx context.Context, records []stream.Record, _ s
 			}
 			c.files = append(c.files, fileRecord{r.ID, content})
 		} else {
-			c.textBySource[r.ID.Source] = write.AppendText(c.textBySource[r.ID.Source], &r)
+			c.textBySource[r.ID.Source] = textformat.AppendText(c.textBySource[r.ID.Source], &r)
 		}
 	}
 	return nil

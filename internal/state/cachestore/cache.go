@@ -22,11 +22,6 @@ type roleCache struct {
 	isLongRunning bool // the store is a shard
 }
 
-// Memory is OpenCache for a fingerprint without a family.
-func (s *Service) Memory(pipeline, role string, fingerprint [16]byte, maxAge time.Duration) responsecache.Memory {
-	return s.OpenCache(pipeline, role, responsecache.Decider{Digest: fingerprint}, maxAge)
-}
-
 // OpenCache returns the response cache of a role, or nil if its pipeline has nowhere to store one. For a long-running
 // pipeline, some node must have a data directory, and none may run a release without this package.
 //
@@ -45,7 +40,7 @@ func (s *Service) OpenCache(pipeline, role string, fingerprint responsecache.Dec
 // pipeline uses a replicated shard, and a single run uses a store in its own directory. s.scope tells them apart: it
 // returns the prefix that separates a long-running pipeline's entries from those of others, and "" for a single run.
 func (s *Service) cacheRoute(pipeline string) func() storeLocation {
-	roster := s.cfg.Ledger.State().Roster // cfg.Ledger is the Raft log
+	roster := s.cfg.ClusterLog.State().Roster
 	switch longRunning := s.scope(pipeline) != ""; {
 	case longRunning && slices.ContainsFunc(roster, hasDisk):
 		return s.shardStore.locate
@@ -78,8 +73,8 @@ func (s *Service) sendDelete(ctx context.Context, pipeline string, m message) er
 	if s.scope(pipeline) != "" {
 		route = s.shardStore.locate
 	}
-	// State.Answers is nil if the shard of the response cache was never created.
-	if route == nil || s.scope(pipeline) != "" && s.cfg.Ledger.State().Answers == nil {
+	// State.ResponseCache is nil if the shard of the response cache was never created.
+	if route == nil || s.scope(pipeline) != "" && s.cfg.ClusterLog.State().ResponseCache == nil {
 		return nil
 	}
 	_, err := s.sendWithRetry(ctx, route, m)

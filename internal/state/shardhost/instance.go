@@ -12,6 +12,7 @@ import (
 	"weir/internal/state/replica"
 	"weir/internal/state/store"
 	"weir/stream"
+	"weir/stream/sinkhandler"
 	"weir/stream/wire"
 )
 
@@ -20,7 +21,7 @@ import (
 type Instance struct {
 	Tap     stream.SpoolTap // the same interface as for the output of a whole-input role, although a shard has no spool
 	Sink    stream.Sink
-	Handler *stream.SinkHandler // feeds Sink and drops duplicates; each shard has its own, because the dedup set moves with the shard
+	Handler *sinkhandler.Handler // feeds Sink and drops duplicates; each shard has its own, because the dedup set moves with the shard
 
 	stepSink    state.StepSink // Sink, if that is the sink of a stateful step; otherwise nil
 	shardNumber int
@@ -51,16 +52,15 @@ func (r *Role) openInstance(ctx context.Context, sh clusterstate.Shard) (*Instan
 		Records:  r.cfg.Role.Records,                                            // the framing of the output
 		Kept:     func() bool { return r.host.isDurable(*hosted.shard.Load()) }, // whether the state is durable
 		Dead:     r.cfg.Dead,                                                    // stores a dead letter
-		State:    cfg.Ledger.State,                                              // Ledger is the Raft log here, and State returns its current state
+		State:    cfg.ClusterLog.State,                                          // the current state of the Raft log
 		Flow:     r.progressPoller.snapshot,                                     // returns a snapshot of how far the pipeline's sources have been read and acked
 		Hooks:    cfg.Hooks,
-		Log:      log,
 	})
 	if err != nil {
 		return nil, err
 	}
 	inst.stepSink, _ = inst.Sink.(state.StepSink)
-	inst.Handler = stream.NewSinkHandler(stream.SinkHandlerConfig{Sink: inst.Sink, Log: log, Hooks: cfg.Hooks})
+	inst.Handler = sinkhandler.New(sinkhandler.Config{Sink: inst.Sink, Log: log, Hooks: cfg.Hooks})
 	return inst, nil
 }
 

@@ -13,6 +13,8 @@ import (
 
 	"weir/consensus/state"
 	"weir/stream"
+	"weir/stream/receive"
+	"weir/stream/sinkhandler"
 	"weir/stream/wire"
 	"weir/topology"
 )
@@ -86,8 +88,8 @@ func (r *Role) ownedShards(p state.Pipeline) []state.Shard {
 // other node has owned one of them in between.
 func (r *Role) Current(p state.Pipeline) bool {
 	return slices.EqualFunc(r.shards, r.ownedShards(p), func(a, b state.Shard) bool {
-		// Born is the log index at which the shard was created, and Term changes with each new owner.
-		return a.Number == b.Number && a.Born == b.Born && a.Term == b.Term
+		// CreatedIndex is the log index at which the shard was created, and Term changes with each new owner.
+		return a.Number == b.Number && a.CreatedIndex == b.CreatedIndex && a.Term == b.Term
 	})
 }
 
@@ -187,7 +189,7 @@ func (r *Role) LowWater(mark wire.LowWater) {
 }
 
 // TakeLate makes all shards accept late records, or stop doing so. A record is late if it arrives after its source
-// record was acked, as it can over a lossy edge. See [stream.SinkHandler.TakeLate].
+// record was acked, as it can over a lossy edge. See [sinkhandler.Handler.TakeLate].
 func (r *Role) TakeLate(on bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -198,7 +200,7 @@ func (r *Role) TakeLate(on bool) {
 }
 
 // Attach makes the role the handler of an inlet, the receiving end of its links.
-func (r *Role) Attach(inlet *stream.InletConfig) {
+func (r *Role) Attach(inlet *receive.InletConfig) {
 	inlet.Handler = r
 	inlet.OnLowWater = r.LowWater
 	inlet.OnFlush = r.OnFlush()
@@ -214,8 +216,8 @@ func (r *Role) OnFlush() func() {
 	// The state is not durable if the node has no data directory, or if the pipeline ends with the CLI command that started
 	// it, whose node is then its Owner.
 	durable := r.host.cfg.Dir != "" && r.cfg.Pipeline.Owner == ""
-	// GatherOrder, which means ordered input, marks a stateful step. Whole includes the roles that are draining.
-	if durable && !HasStatefulStepDownstream(r.cfg.Pipeline.Whole(), r.cfg.Role.Name) || r.cfg.Role.Gather != topology.GatherOrder {
+	// AssemblyOrder, which means ordered input, marks a stateful step.
+	if durable && !HasStatefulStepDownstream(r.cfg.Pipeline.WithDraining(), r.cfg.Role.Name) || r.cfg.Role.Assembly != topology.AssemblyOrder {
 		return nil
 	}
 	return func() {
@@ -228,7 +230,7 @@ func (r *Role) OnFlush() func() {
 }
 
 // Handlers returns the handler of each shard, or nil before Begin has returned.
-func (r *Role) Handlers() (handlers []*stream.SinkHandler) {
+func (r *Role) Handlers() (handlers []*sinkhandler.Handler) {
 	for _, inst := range r.Instances() {
 		handlers = append(handlers, inst.Handler)
 	}
@@ -240,7 +242,7 @@ func HasStatefulStepDownstream(p topology.Pipeline, role string) bool {
 	downstream := p.Index().Downstream(nil, role) // nil: the search stops at no role
 	return slices.ContainsFunc(p.Roles, func(r topology.Role) bool {
 		// The graph has no separate kind for a stateful step. Such a step is a whole-input role with ordered input.
-		return downstream[r.Name] && r.Kind == topology.KindWhole && r.Gather == topology.GatherOrder
+		return downstream[r.Name] && r.Kind == topology.KindWhole && r.Assembly == topology.AssemblyOrder
 	})
 }
 

@@ -206,8 +206,21 @@ func ReadState(f io.ReaderAt) (saved *state.State, summary api.Restored, _ error
 		return nil, summary, classifyReadError(cmp.Or(err, io.ErrUnexpectedEOF))
 	}
 	summary = api.Restored{Pipelines: len(saved.Pipelines), Tokens: len(saved.Tokens), TakenMS: header.TakenMS}
-	_, summary.Notes = state.RestoredInFull(saved, 0, func(_ string, sh state.Shard) (state.Replica, uint64) { return sh.Owner, sh.Born })
+	_, summary.Notes = state.RestoredInFull(saved, 0, func(_ string, sh state.Shard) (state.Replica, uint64) { return sh.Owner, sh.CreatedIndex })
 	return saved, summary, nil
+}
+
+// ReadPlainState decodes the state in a plain backup. It returns the initial State of the restored cluster and a summary for
+// the user.
+func ReadPlainState(current io.Reader) (*state.State, api.Restored, error) {
+	s, warnings, err := consensus.DecodeBackup(current)
+	switch {
+	case errors.Is(err, state.ErrCannotApply):
+		return nil, api.Restored{}, api.BadData.Errorf("the backup was made by a newer weir: restore it with that one")
+	case err != nil:
+		return nil, api.Restored{}, api.BadData.Errorf("the backup cannot be read: %v", err)
+	}
+	return s, api.Restored{Pipelines: len(s.Pipelines), Tokens: len(s.Tokens), Notes: warnings}, nil
 }
 
 // classifyReadError blames the backup for a failure to decode it, unless the disk has failed.
@@ -222,7 +235,7 @@ func classifyReadError(err error) error {
 type loader struct {
 	*Service
 	saved *state.State
-	// born replaces Shard.Born, so that the restored stores do not get the names of stores that the cluster already has.
+	// born replaces Shard.CreatedIndex, so that the restored stores do not get the names of stores that the cluster already has.
 	born         uint64
 	shards       *shardhost.Import
 	storeIDs     map[string]uint64 // by shardName
@@ -304,7 +317,7 @@ func (l *loader) loadSection(ctx context.Context, s backupfile.Section, r io.Rea
 }
 
 func (l *loader) loadShard(ctx context.Context, pipeline string, sh state.Shard, r io.Reader) error {
-	sh.Born = l.born
+	sh.CreatedIndex = l.born
 	local, err := l.shards.Add(pipeline, sh)
 	if err != nil {
 		return err

@@ -25,13 +25,13 @@ import (
 	"weir/consensus/state"
 	"weir/gossip"
 	"weir/internal/connector"
+	"weir/internal/dead"
 	"weir/internal/ship"
 	"weir/internal/state/shardhost"
 	"weir/node/api"
-	"weir/node/dead"
-	"weir/node/letters"
-	"weir/node/runner"
-	"weir/stream"
+	"weir/node/internal/letters"
+	"weir/node/internal/runner"
+	"weir/stream/datapath"
 	"weir/topology"
 )
 
@@ -50,7 +50,7 @@ type Config struct {
 	DeadStore   *dead.Store // nil without a data directory
 	Bundles     *ship.Store
 	Dial        func(context.Context, topology.NodeID) (net.Conn, error) // opens a stream to a node's Service.Serve
-	Hooks       *stream.Hooks                                            // may be nil
+	Hooks       *datapath.Hooks                                          // may be nil
 	Log         *slog.Logger
 }
 
@@ -64,7 +64,7 @@ type Service struct {
 // New returns the Service of a node.
 func New(cfg Config) *Service {
 	s := &Service{cfg, make(chan struct{}, 1), make(chan struct{}, 1)}
-	runner.Holder{Runner: cfg.Runner}.BeforeConnectorStarts(s.fetchRestoredFiles)
+	cfg.Runner.BeforeConnectorStarts(s.fetchRestoredFiles)
 	return s
 }
 
@@ -91,7 +91,7 @@ func shardName(pipeline string, sh state.Shard) string {
 
 // describeShard returns what messages call the content of a shard.
 func describeShard(pipeline string, sh state.Shard) string {
-	if pipeline == state.AnswersName {
+	if pipeline == state.ResponseCacheName {
 		return "the responses that remember has stored"
 	}
 	return "the state of role " + pipeline + "/" + sh.Role

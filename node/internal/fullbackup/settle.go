@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"weir/consensus/state"
+	"weir/internal/roleconfig"
 	"weir/node/api"
-	"weir/node/runner"
 	"weir/stream"
 	"weir/stream/wire"
 	"weir/topology"
@@ -15,7 +15,7 @@ import (
 // This file decides what a backup holds next, and whether a cluster state can be saved. It is pure.
 
 // roleLabel returns what messages and reports call a role.
-func roleLabel(key runner.Key) string {
+func roleLabel(key roleconfig.Key) string {
 	if key.Role == "" {
 		return "a replay of pipeline " + key.Pipeline
 	}
@@ -26,19 +26,19 @@ func roleLabel(key runner.Key) string {
 //
 // The output of a stateful role must be held because a window also closes by the clock. It cannot be held any sooner,
 // because the role may ack its input only after its output has been acked.
-func nextHolds(pipelines []state.Pipeline, held map[runner.Key]bool, inFlight map[string]int) (next []runner.Key) {
+func nextHolds(pipelines []state.Pipeline, held map[roleconfig.Key]bool, inFlight map[string]int) (next []roleconfig.Key) {
 	for _, p := range pipelines {
-		keyOf := func(role string) runner.Key { return runner.Key{Pipeline: p.Name, Role: role} }
+		keyOf := func(role string) roleconfig.Key { return roleconfig.Key{Pipeline: p.Name, Role: role} }
 		isSettled := func(role string) bool { return held[keyOf(role)] && inFlight[roleLabel(keyOf(role))] == 0 }
 		isActiveSource := func(role string) bool {
 			r, _ := p.Role(role)
-			return r.Kind.Reads() && !isSettled(role)
+			return r.Kind.IsSource() && !isSettled(role)
 		}
 		if !held[keyOf("")] {
 			next = append(next, keyOf(""))
 		}
 		for _, r := range p.Roles {
-			if !r.Kind.Reads() || held[keyOf(r.Name)] {
+			if !r.Kind.IsSource() || held[keyOf(r.Name)] {
 				continue
 			}
 			if r.Kind == topology.KindTap || isSettled("") && !slices.ContainsFunc(p.Upstream(r.Name), isActiveSource) {
@@ -51,8 +51,8 @@ func nextHolds(pipelines []state.Pipeline, held map[runner.Key]bool, inFlight ma
 
 // savedState returns the part of s that a full backup contains.
 func savedState(s *state.State) *state.State {
-	saved := s.Lasting()
-	saved.Answers = s.Answers
+	saved := s.BackupContent()
+	saved.ResponseCache = s.ResponseCache
 	return saved
 }
 
@@ -63,7 +63,7 @@ type part struct {
 }
 
 func nextPart(s *state.State, earlier []string) part {
-	for _, p := range s.Lasting().Pipelines {
+	for _, p := range s.BackupContent().Pipelines {
 		if len(p.Shards) > 0 && !slices.Contains(earlier, p.Name) {
 			return part{p.Name, earlier}
 		}
@@ -78,7 +78,7 @@ func (pt part) selectFrom(s *state.State) *state.State {
 		return pt.held != "" && p.Name != pt.held || slices.Contains(pt.earlier, p.Name)
 	})
 	if pt.held != "" {
-		saved.Answers = nil
+		saved.ResponseCache = nil
 	}
 	return saved
 }
@@ -100,7 +100,7 @@ func waitingRolesHint(p state.Pipeline, busy []topology.Edge) (hint string) {
 // checkSavable returns an error if some state of s is out of a backup's reach.
 func checkSavable(s *state.State) error {
 	for _, p := range savedState(s).Sharded() {
-		if p.Ends() {
+		if p.IsEnding() {
 			return api.NotYet.Errorf("pipeline %s is still draining what an edit has removed: try again afterwards", p.Name)
 		}
 		for _, r := range p.Roles {
@@ -111,7 +111,7 @@ func checkSavable(s *state.State) error {
 		}
 		for _, c := range p.Claims {
 			// The log's copy of such a history may be older than the shards.
-			hasLocalHistory := len(c.Ledger) > 0 && !c.Shared && !c.Done && c.Holder != "" && !s.HasLeft(c.Holder, c.Boot)
+			hasLocalHistory := len(c.ReadHistory) > 0 && !c.Shared && !c.Done && c.Holder != "" && !s.HasLeft(c.Holder, c.Boot)
 			if _, inRoster := s.Node(c.Holder); hasLocalHistory && !inRoster && len(p.Shards) > 0 {
 				return api.NotYet.Errorf("node %s has the read history of role %s/%s, and is down: "+
 					"start it, or give it up with weir cluster evict", c.Holder, p.Name, c.Role)

@@ -28,7 +28,7 @@ func NeededPeers(s *state.State, self topology.NodeID) map[topology.NodeID]strin
 	needed := make(map[topology.NodeID]string)
 	for _, n := range s.Roster {
 		switch {
-		case s.Votes(self) && s.Votes(n.ID):
+		case s.IsVoter(self) && s.IsVoter(n.ID):
 			needed[n.ID] = "votes"
 		case self == s.Leader || n.ID == s.Leader:
 			needed[n.ID] = "leader"
@@ -39,7 +39,7 @@ func NeededPeers(s *state.State, self topology.NodeID) map[topology.NodeID]strin
 		if p.Failed != nil {
 			continue
 		}
-		running = append(running, p.Whole())
+		running = append(running, p.WithDraining())
 		for _, shard := range p.Shards {
 			if shard.Owner.Node == self || shard.Backup.Node == self {
 				needed[shard.Owner.Node], needed[shard.Backup.Node] = "state", "state"

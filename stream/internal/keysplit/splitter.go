@@ -9,7 +9,7 @@
 // Each part needs its own value for two fields:
 //
 //   - Record.Path is the ID path, a hash that identifies a record among the descendants of its source record.
-//   - Record.Trail is the sequence path, which only records bound for a merge or an ordered role have.
+//   - Record.SequencePath is set only in records bound for a merge or an ordered role.
 package keysplit
 
 import (
@@ -54,7 +54,7 @@ func (ks *Splitter) Split(k *topology.Key, r *wire.Record) []wire.Record {
 	// Each slot is divided into finer hash buckets, called lanes, which a receiver may process concurrently. Lane 0 means
 	// that the record may have any key of its slot.
 	ks.parts[0].Keyed, ks.parts[0].Lane = true, 0
-	if k.Gathers() { // the edge leads to a merge or an ordered role
+	if k.IsForAssembly() { // the edge leads to a merge or an ordered role
 		ks.parts[0].Slot = assemblySlot(k, r)
 		return ks.parts
 	}
@@ -79,7 +79,7 @@ func (ks *Splitter) Split(k *topology.Key, r *wire.Record) []wire.Record {
 		ks.parts[0].Slot = ks.lineSlots[0]
 		return ks.parts
 	}
-	if r.Trail != nil { // the record has a sequence path
+	if r.SequencePath != nil { // the record has a sequence path
 		ks.splitAtSlotChanges(r)
 	} else {
 		ks.splitBySlot(r, &bytesPerSlot, slots)
@@ -97,7 +97,7 @@ func (ks *Splitter) splitAtSlotChanges(r *wire.Record) {
 	// path therefore includes a digest of the body. The digest also covers the slots, because another release of weir may
 	// compute other slots for the same lines.
 	digest := xxh3.HashSeed(r.Body, xxh3.Hash(ks.lineSlots))
-	basePath := slices.Clip(slices.Clip(seqpath.Path(r.Trail)).AppendDigest(digest)) // clipped, so that each append copies it
+	basePath := slices.Clip(slices.Clip(seqpath.Path(r.SequencePath)).AppendDigest(digest)) // clipped, so that each append copies it
 	for i, slot := range ks.lineSlots {
 		line, after, more := bytes.Cut(rest, newline)
 		end := len(r.Body) - len(rest) + len(line)
@@ -110,7 +110,7 @@ func (ks *Splitter) splitAtSlotChanges(r *wire.Record) {
 		// derives from slot numbers. The lowest bit of an ID path marks a handler's last output for an input. If r has that bit,
 		// only its last part inherits it.
 		part.Path = idpath.Child(r.Path, 0, topology.Slots+len(ks.parts), !more && r.Path&1 == 1)
-		part.Trail = basePath.AppendIndex(len(ks.parts), !more)
+		part.SequencePath = basePath.AppendIndex(len(ks.parts), !more)
 		ks.parts, start = append(ks.parts, part), end+1
 	}
 }
@@ -166,7 +166,7 @@ func (ks *Splitter) SlotAndLane(k *topology.Key, r *wire.Record, line []byte) (s
 func (ks *Splitter) extractKey(k *topology.Key, r *wire.Record, line []byte) []byte {
 	switch k.Kind {
 	case topology.KeyField:
-		return NthField(fieldpath.TrimLine(line), k.Field, k.Sep)
+		return fieldpath.NthField(fieldpath.TrimLine(line), k.Field, k.Sep)
 	case topology.KeyJSON:
 		if ks.jsonPath.String() != k.Name {
 			ks.jsonPath = fieldpath.Parse(k.Name)
@@ -201,7 +201,7 @@ func suggestKey(k topology.Key, r *wire.Record, line []byte) string {
 		k.Name = fieldpath.SuggestHeader(k.Name, r.Header)
 	case topology.KeyField:
 		for _, sep := range []string{"\t", ",", ";", "|"} {
-			if len(NthField(fieldpath.TrimLine(line), k.Field, sep)) > 0 {
+			if len(fieldpath.NthField(fieldpath.TrimLine(line), k.Field, sep)) > 0 {
 				return fmt.Sprintf("field:%d with the separator %q", k.Field, sep)
 			}
 		}
@@ -218,7 +218,7 @@ func assemblySlot(k *topology.Key, r *wire.Record) uint8 {
 	if k.Kind == topology.KeyAll { // the key of an ordered role
 		return 0
 	}
-	_, forkID, _, ok := seqpath.Path(r.Trail).SplitAtLastFork()
+	_, forkID, _, ok := seqpath.Path(r.SequencePath).SplitAtLastFork()
 	if !ok { // the record has not passed through a fork
 		forkID = r.Path
 	}
@@ -232,38 +232,4 @@ func encodeID(r *wire.Record, path uint64) []byte {
 		id = binary.LittleEndian.AppendUint64(id, n)
 	}
 	return id
-}
-
-// NthField returns field n of a line, counting from 1, or nil if the line has fewer fields. If sep is empty, runs of
-// blanks separate the fields, as in awk.
-func NthField(line []byte, n int, sep string) []byte {
-	if sep == "" {
-		return nthWord(line, n)
-	}
-	for ; n > 1; n-- {
-		_, rest, ok := bytes.Cut(line, []byte(sep))
-		if !ok {
-			return nil
-		}
-		line = rest
-	}
-	line, _, _ = bytes.Cut(line, []byte(sep))
-	return line
-}
-
-func nthWord(line []byte, n int) []byte {
-	isBlank := func(c byte) bool { return c == ' ' || c == '\t' }
-	for i := 0; i < len(line); n-- {
-		for i < len(line) && isBlank(line[i]) {
-			i++
-		}
-		start := i
-		for i < len(line) && !isBlank(line[i]) {
-			i++
-		}
-		if n == 1 {
-			return line[start:i]
-		}
-	}
-	return nil
 }

@@ -2,18 +2,13 @@
 package meter
 
 import (
-	"context"
 	"sync"
 	"time"
+
+	"weir/stream/datapath"
 )
 
-// Times converts to stream.Times, which explains the fields.
-type Times struct {
-	Handlers                   int
-	Busy, Blocked, Idle, Paced time.Duration
-}
-
-// Utilization accumulates the Times of a role. It reads the clock when a handler starts or finishes a batch, and
+// Utilization accumulates the datapath.Times of a role. It reads the clock when a handler starts or finishes a batch, and
 // when an emitter blocks or unblocks, but never for each record. It is safe for concurrent use.
 type Utilization struct {
 	mu           sync.Mutex
@@ -22,7 +17,7 @@ type Utilization struct {
 	working      int     // handlers that have work
 	busyFraction float64 // fraction of the role's capacity that is in use, from 0 to 1
 	blocked      int     // emitters that are waiting for credit or memory
-	times        Times
+	times        datapath.Times
 }
 
 func NewUtilization() *Utilization { return &Utilization{updatedAt: time.Now()} }
@@ -73,7 +68,8 @@ func (m *Utilization) AddSources(sourcesDelta, readingDelta int) {
 	m.busyFraction = float64(m.working) / float64(max(m.Handlers, 1))
 }
 
-func (m *Utilization) Snapshot() Times {
+// Snapshot returns the times up to now.
+func (m *Utilization) Snapshot() datapath.Times {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.advance(time.Now())
@@ -82,9 +78,6 @@ func (m *Utilization) Snapshot() Times {
 	return t
 }
 
-// ContextKey is the context key under which a source passes its meter to Reader.Next.
-type ContextKey struct{}
-
 // BlockedEmitters returns how many emitters are waiting for credit or memory.
 func (m *Utilization) BlockedEmitters() int {
 	m.mu.Lock()
@@ -92,12 +85,8 @@ func (m *Utilization) BlockedEmitters() int {
 	return m.blocked
 }
 
-// MarkIdle counts the source whose context is ctx as idle, until done is called.
-func MarkIdle(ctx context.Context) (done func()) {
-	m, ok := ctx.Value(ContextKey{}).(*Utilization)
-	if !ok {
-		return func() {}
-	}
+// MarkIdle counts a source as idle, until done is called.
+func (m *Utilization) MarkIdle() (done func()) {
 	m.AddSources(0, -1)
 	return func() { m.AddSources(0, 1) }
 }

@@ -39,7 +39,7 @@ func TestConvertedObjectsAreNotSplit(t *testing.T) {
 	} {
 		cfg.Shared = true
 		tap := (&memoryStore{texts: map[string]string{"a": "[" + long + ",\n2]\n"}}).newTap(cfg, "*")
-		tap.objects.rangeBytes = 100
+		tap.Objects.RangeBytes = 100
 		var got []string
 		for _, partition := range taptest.Must(tap.Partitions(t.Context())) {
 			got = append(got, readPartition(t, tap, partition, nil).bodies...)
@@ -66,12 +66,12 @@ func TestFileStartedWithoutJSONSplitting(t *testing.T) {
 		{-1, "write a [7][8]/", "[7] [8]"},
 	} {
 		dir, cfg := t.TempDir(), text.Config{}
-		changeFiles(t, dir, "write a [1][2]/[3][4]/[5][6]/")
+		taptest.ChangeFiles(t, dir, "write a [1][2]/[3][4]/[5][6]/")
 		r := fakeRunner{t: t, newTap: func() (stream.Tap, error) { return NewGlobTap([]string{dir + "/*"}, cfg) }}
 		r.run(tc.acked, true)
 		cfg.JSON = true
 		if tc.acked == 1 { // Without a checkpoint, the generation is read again.
-			tap := taptest.Must(r.newTap()).(stream.RereadTap).Beyond(nil)
+			tap := taptest.Must(r.newTap()).(stream.RereadTap).SkipHistory(nil)
 			r.must(taptest.Must(tap.(stream.Comparer).Again(t.Context(), dir+"/*", r.position)).Close())
 		}
 		rotateLogs(t, dir, tc.change)

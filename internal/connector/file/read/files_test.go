@@ -16,6 +16,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"weir/internal/connector/file/read/filepos"
 	"weir/internal/connector/taptest"
 	"weir/internal/connector/text"
 	"weir/internal/tier"
@@ -107,8 +108,8 @@ func TestFileErrors(t *testing.T) {
 		{"another text before the mark", fileTapFactory(short), positionAt(2), "DIR/short was replaced after 2 bytes of it were read"},
 		{"no file at the mark", fileTapFactory(dir + "/no"), positionAt(2), "DIR/no is gone, and 2 bytes of it were read before"},
 		{"foreign mark", fileTapFactory(short), stream.Position("x"), "open tap DIR/short: checkpoint 78: written by a different tap or version"},
-		{"mark of other cuts", fileTapFactory(short), (&filePosition{ruleHash: 1, offset: 2}).appendTo(nil), "open tap DIR/short: the input is split into records differently than before"},
-		{"damaged mark", fileTapFactory(short), stream.Position{positionVersion, 16: 0, 17: 0x80}, "open tap DIR/short: checkpoint 030000000000000000000000000000000080: truncated or damaged"},
+		{"mark of other cuts", fileTapFactory(short), (&filepos.Position{RuleHash: 1, Offset: 2}).Append(nil), "open tap DIR/short: the input is split into records differently than before"},
+		{"damaged mark", fileTapFactory(short), stream.Position{3, 16: 0, 17: 0x80}, "open tap DIR/short: checkpoint 030000000000000000000000000000000080: truncated or damaged"},
 		{"long line", fileTapFactory(dir + "/long"), nil, "DIR/long: the line at byte 6 is longer than 1048576 bytes: raise record-max"},
 		{"no pattern", globTapFactory(), nil, "tap glob: there is no pattern"},
 		{"empty pattern", globTapFactory(dir, ""), nil, `tap glob "": the pattern is empty`},
@@ -124,9 +125,9 @@ func TestFileErrors(t *testing.T) {
 				if err == nil {
 					var r stream.Reader
 					at := tc.at
-					if p, err := decodePosition(at); err == nil && p.ruleHash != 1 {
-						p.ruleHash = text.NewFramingRule(cfg, text.FrameGrowingBlocks).Hash()
-						at = p.appendTo(nil)
+					if p, err := filepos.Decode(at); err == nil && p.RuleHash != 1 {
+						p.RuleHash = text.NewFramingRule(cfg, text.FrameGrowingBlocks).Hash()
+						at = p.Append(nil)
 					}
 					if r, err = taptest.Open(t, tp, at); err == nil {
 						_, _, err = taptest.ReadAll(r)
@@ -288,28 +289,8 @@ func TestCancelledReader(t *testing.T) {
 
 // positionAt returns a position at offset, without checksums, for a file that has not actually been read.
 func positionAt(offset int64) stream.Position {
-	p := filePosition{ruleHash: text.NewFramingRule(text.Config{}, text.FrameGrowingBlocks).Hash(), offset: offset, partitionOffset: offset}
-	return p.appendTo(nil)
-}
-
-func TestPositionRoundTrip(t *testing.T) {
-	for _, p := range []filePosition{{}, {ruleHash: 1, partitionOffset: 1 << 60, offset: 1 << 50, trailingSum: trailingChecksum{3, 4}, ageCutoff: 1 << 60, inode: 1 << 63, name: "a/b"}} {
-		got, err := decodePosition(p.appendTo(nil))
-		if err != nil || got != p {
-			t.Errorf("%v came back as %v, %v", p, got, err)
-		}
-	}
-}
-
-func FuzzParseMark(f *testing.F) {
-	f.Add([]byte((&filePosition{name: "x"}).appendTo(nil)))
-	f.Add([]byte{positionVersion, 12: 0, 13: 0x80})
-	f.Fuzz(func(t *testing.T, m []byte) {
-		p, err := decodePosition(m)
-		if err == nil && (p.offset < 0 || p.partitionOffset < 0 || p.ageCutoff < 0) {
-			t.Errorf("%x is read as %v", m, p)
-		}
-	})
+	p := filepos.Position{RuleHash: text.NewFramingRule(text.Config{}, text.FrameGrowingBlocks).Hash(), Offset: offset, PartitionOffset: offset}
+	return p.Append(nil)
 }
 
 func TestFileTapHasOnePartition(t *testing.T) {
@@ -376,52 +357,5 @@ func TestGlobUnreadableDirectory(t *testing.T) {
 	n, got := tp.(*filesTap).Unreadable(dir + "/**")
 	if want := dir + "/in: the directory cannot be listed: permission denied"; err != nil || n != 1 || got != want {
 		t.Errorf("%d unreadable, %q, error %v; want %q", n, got, err, want)
-	}
-}
-
-// globReadOrder returns the paths that a glob reads, in order.
-func globReadOrder(patterns ...string) (paths []string, err error) {
-	t := taptest.Must(NewGlobTap(patterns, text.Config{})).(*filesTap)
-	files, _, err := t.listPartition(t.partition, true, true)
-	for _, f := range inReadOrder(files, "") {
-		paths = append(paths, f.path)
-	}
-	return paths, err
-}
-
-// Several patterns are read in the given order, and each file only once.
-func TestGlobPatterns(t *testing.T) {
-	dir := t.TempDir()
-	for _, name := range []string{"b", "a", "B", "sub/a", ".hidden", "a.b"} {
-		taptest.WriteFile(t, dir, name, "")
-	}
-	for _, tc := range []struct{ patterns, want string }{
-		{"b a", "b a"},
-		{"{b,a}", "b a"},
-		{"a *", "a B a.b b"},
-		{"* a", "B a a.b b"},
-		{"**", "B a a.b b sub/a"},
-		{"**/a", "a sub/a"},
-		{"s*/* [ab]", "sub/a a b"},
-		{"[^a]", "B b"},
-		{".h*", ".hidden"},
-		{"sub//a", "sub/a"},
-		{`\a`, "a"},
-	} {
-		var patterns []string
-		for p := range strings.FieldsSeq(tc.patterns) {
-			patterns = append(patterns, dir+"/"+p)
-		}
-		got, err := globReadOrder(patterns...)
-		if err != nil {
-			t.Errorf("%s: %v", tc.patterns, err)
-		}
-		if names := strings.ReplaceAll(strings.Join(got, " "), dir+"/", ""); names != tc.want {
-			t.Errorf("%s: got %s, want %s", tc.patterns, names, tc.want)
-		}
-	}
-	t.Chdir(dir)
-	if got, err := globReadOrder("*/a", "./b"); err != nil || strings.Join(got, " ") != "sub/a ./b" {
-		t.Errorf("relative: got %s, %v", got, err)
 	}
 }

@@ -12,23 +12,26 @@ import (
 
 	"weir/internal/base/glob"
 	"weir/internal/connector"
+	"weir/internal/connector/file/read/filelist"
+	"weir/internal/connector/file/read/filepos"
+	"weir/internal/connector/file/read/follow"
+	"weir/internal/connector/file/read/readhistory"
 	"weir/internal/connector/text"
 	"weir/stream"
 )
 
 // positionMigrator carries a role's progress over an edit of its tap. It implements connector.PositionMigrator for all
-// taps of this package:
+// file taps:
 //
 //   - filesTap reads files one after another, in a pass. With `shared: true`, several nodes divide the files of a glob: a
 //     hash of each path selects a bucket, and each bucket is a partition.
 //   - rangesTap splits one file into byte ranges, each of which is a partition.
-//   - followTap follows one growing file, and emits a record per line.
-//   - journaledFollowTap follows files, and journals its records so that it can resend them after a restart.
+//   - The taps of package follow read growing files. A follow.JournaledTap journals its records, so that it can resend them.
 //
-// A partition is named after its path or pattern, and taps that follow files store their progress in other formats than
-// the rest. If the user changes the path, moves the directory or adds the key `follow`, the tap therefore has no usable
-// record of what was read. The Raft log still has a connector.PartitionProgress for each earlier partition, with its
-// position and, in the field Ledger, its read history. The runner migrates those in three steps:
+// A partition is named after its path or pattern, and taps that follow files store their progress in other formats than the
+// rest. If the user changes the path, moves the directory or adds the key `follow`, the tap therefore has no usable record
+// of what was read. The Raft log still has a connector.PartitionProgress for each earlier partition, with its position and
+// its read history. The runner migrates those in three steps:
 //
 //  1. It calls Classify to learn whether a partition is the tap's own, a previous one that the edit has replaced, or
 //     unrelated.
@@ -37,48 +40,47 @@ import (
 //  3. It merges those histories into one for each new partition.
 type positionMigrator struct {
 	tap *filesTap // lists the files of the edited tap
-	// format is the encoding of the read history that the tap uses: formatPass without the key `follow`, formatFileAcked for
-	// one followed file, or formatGlob for a followed glob.
+	// format is the encoding of the read history that the tap uses: Format without the key `follow`, FormatFileAcked for
+	// one followed file, or FormatGlob for a followed glob.
 	format byte
 
 	ranges         *rangesTap // set if the edited tap is a rangesTap
-	isLineFollower bool       // the tap is a plain followTap, which cannot replay a journal
+	isLineFollower bool       // the tap follows single lines, and cannot replay a journal
 	fromEnd        bool       // the tap has `from: end`
 }
 
-// Heir returns the tap's position migrator. Each of the four taps has this method, through which the runner finds it.
-func (t *filesTap) Heir() connector.PositionMigrator {
-	return positionMigrator{tap: t, format: formatPass}
+// Migrator returns the tap's position migrator. Each file tap has this method, through which the runner finds it.
+func (t *filesTap) Migrator() connector.PositionMigrator {
+	return positionMigrator{tap: t, format: readhistory.Format}
 }
 
-func (t *rangesTap) Heir() connector.PositionMigrator {
-	return positionMigrator{tap: newSingleFileTap(t.path, t.cfg), format: formatPass, ranges: t}
+func (t *rangesTap) Migrator() connector.PositionMigrator {
+	return positionMigrator{tap: newSingleFileTap(t.path, t.cfg), format: readhistory.Format, ranges: t}
 }
 
-func (t *followTap) Heir() connector.PositionMigrator {
-	return positionMigrator{tap: newSingleFileTap(t.path, t.cfg), format: formatFileAcked, isLineFollower: true}
-}
-
-func (t journaledFollowTap) Heir() connector.PositionMigrator {
-	if t.globLister == nil {
-		return positionMigrator{tap: newSingleFileTap(t.path, t.cfg), format: formatFileAcked}
+// followSpec describes a following tap, with its position migrator. files is nil if the tap follows a single path.
+func followSpec(path string, files *filelist.Lister, cfg text.Config, fromEnd bool) follow.Spec {
+	newMigrator := func(isJournaled bool) connector.PositionMigrator {
+		if files == nil {
+			return positionMigrator{tap: newSingleFileTap(path, cfg), format: follow.FormatFileAcked, isLineFollower: !isJournaled}
+		}
+		all := &filelist.Lister{Config: files.Config, Partition: path, Patterns: files.Patterns, BaseDirs: files.BaseDirs}
+		all.Config.Shared = false // All files of a followed glob are one partition.
+		all.Config.Log = nil      // The reader reports what it skips.
+		return positionMigrator{tap: &filesTap{Lister: all}, format: follow.FormatGlob, fromEnd: fromEnd}
 	}
-	cfg := t.globLister.cfg
-	cfg.Shared = false // All files of a followed glob are one partition.
-	cfg.Log = nil      // The reader reports what it skips.
-	return positionMigrator{tap: &filesTap{cfg: cfg, partition: t.path, patterns: t.globLister.patterns, baseDirs: t.globLister.baseDirs},
-		format: formatGlob, fromEnd: t.fromEnd}
+	return follow.Spec{Path: path, Glob: files, Config: cfg, FromEnd: fromEnd, NewMigrator: newMigrator}
 }
 
 func newSingleFileTap(path string, cfg text.Config) *filesTap {
-	return &filesTap{cfg: cfg, partition: glob.EscapeInvalidUTF8(path), path: path}
+	return &filesTap{Lister: filelist.ForFile(path, cfg)}
 }
 
 // partitionSpec is what the name of a partition reveals about its input.
 type partitionSpec struct {
-	patterns     []string   // a plain path counts as one pattern
-	bucketSuffix string     // such as "#7", for a partition of a shared glob
-	fileRange    *byteRange // set for a range of a file
+	patterns     []string            // a plain path counts as one pattern
+	bucketSuffix string              // such as "#7", for a partition of a shared glob
+	fileRange    *filelist.ByteRange // set for a range of a file
 }
 
 // partitionSuffixRE matches the bucket number or the byte range at the end of a partition name.
@@ -86,10 +88,10 @@ var partitionSuffixRE = regexp.MustCompile(`(#[0-9]{1,2})$|\[([0-9]+)-([0-9]*)\)
 
 // pathRoot returns the prefix of all paths of the tap: a slash, or the scheme of its object store.
 func (pm positionMigrator) pathRoot() string {
-	if pm.tap.objects == nil {
+	if pm.tap.Objects == nil {
 		return "/"
 	}
-	scheme, _, _ := strings.Cut(pm.tap.partition, "://")
+	scheme, _, _ := strings.Cut(pm.tap.Partition, "://")
 	return scheme + "://"
 }
 
@@ -100,9 +102,9 @@ func (pm positionMigrator) parsePartitionName(partition string) (s partitionSpec
 		partition = strings.TrimSuffix(partition, m[0])
 		s.bucketSuffix = m[1]
 		if s.bucketSuffix == "" {
-			s.fileRange = &byteRange{end: -1}
-			s.fileRange.start, _ = strconv.ParseInt(m[2], 10, 64)
-			s.fileRange.end, _ = strconv.ParseInt(cmp.Or(m[3], "-1"), 10, 64)
+			s.fileRange = &filelist.ByteRange{End: -1}
+			s.fileRange.Start, _ = strconv.ParseInt(m[2], 10, 64)
+			s.fileRange.End, _ = strconv.ParseInt(cmp.Or(m[3], "-1"), 10, 64)
 		}
 	}
 	for rest := range strings.SplitSeq(strings.TrimPrefix(partition, pm.pathRoot()), " "+pm.pathRoot()) {
@@ -127,44 +129,14 @@ func (s partitionSpec) mayMatch(path string) bool {
 	return slices.ContainsFunc(s.patterns, func(p string) bool { return isBelow(partitionSpec{patterns: []string{p}}.baseDir(), path) })
 }
 
-// historyFormat returns the format of the history that a partition has or will produce, or 0 if it has read nothing.
-func historyFormat(progress connector.PartitionProgress) byte {
-	pos, err := decodePosition(progress.Position)
-	switch {
-	// Every position of a followed glob ends with a generation ID and a record number, which take serialBytes.
-	case len(progress.Position) > serialBytes && progress.Position[0] == formatGlob:
-		return formatGlob
-	case err == nil && pos.isFollowerPosition():
-		return formatFileAcked
-	case err == nil:
-		return formatPass
-	case len(progress.Ledger) == 0:
-		return 0
-	case progress.Ledger[0] == formatFileUnacked: // a single followed file of which nothing is acked yet
-		return formatFileAcked
-	}
-	return progress.Ledger[0]
-}
-
-// isFollowerPosition reports whether a follower made p, rather than a pass. No field says so, but there are three signs:
-//
-//   - ruleHash, which identifies the framing, is zero. Only a journaledFollowTap leaves it so.
-//   - The file name is skippedTextMarker. A followTap stores that when `from: end` has made it skip the existing text.
-//   - There is an inode and no file name, as in all other positions of a followTap. A pass over a single file stores no
-//     name either, and packs its passProgress into the inode field. But it has no further files to read, so the low 32
-//     bits of that field have one known value, which rules it out.
-func (p *filePosition) isFollowerPosition() bool {
-	return p.ruleHash == 0 || p.name == skippedTextMarker || p.name == "" && p.inode != 0 && uint32(p.inode) != uint32(passProgress{}.pack())
-}
-
 // Classify implements connector.PositionMigrator. A partition with the tap's own name still counts as a previous one if
 // its history or position has a different format.
 func (pm positionMigrator) Classify(progress connector.PartitionProgress) connector.Relation {
-	_, isOwnName := pm.tap.bucketOfPartition(progress.Partition)
+	_, isOwnName := pm.tap.BucketOfPartition(progress.Partition)
 	if pm.ranges != nil {
 		_, isOwnName = pm.ranges.parsePartition(progress.Partition)
 	}
-	switch format := historyFormat(progress); {
+	switch format := follow.FormatOf(progress); {
 	case !isOwnName && !strings.HasPrefix(progress.Partition, pm.pathRoot()):
 		return connector.RelationUnrelated
 	case !isOwnName, format != 0 && format != pm.format, !pm.canOpenAt(progress.Position):
@@ -178,85 +150,81 @@ func (pm positionMigrator) Classify(progress connector.PartitionProgress) connec
 // from before its directory was moved.
 func (pm positionMigrator) canOpenAt(position stream.Position) bool {
 	t := pm.tap
-	pos, err := decodePosition(position)
+	pos, err := filepos.Decode(position)
 	switch {
-	case err != nil, t.objects != nil:
+	case err != nil, t.Objects != nil:
 		return true
-	case pm.format != formatPass:
-		return !pm.isLineFollower || pos.ruleHash != 0 // A zero ruleHash marks the position of a journaledFollowTap.
-	case t.patterns == nil:
-		return pos.name == "" || t.cfg.Files && pos.filePath() == t.path // cfg.Files means that each file is one record.
+	case pm.format != readhistory.Format:
+		return !pm.isLineFollower || pos.RuleHash != 0 // A zero ruleHash marks the position of a JournaledTap.
+	case t.Patterns == nil:
+		return pos.Name == "" || t.Config.Files && pos.Path() == t.Path // cfg.Files means that each file is one record.
 	}
-	return pos.name != "" && slices.ContainsFunc(t.baseDirs, func(base string) bool { return !filepath.IsAbs(base) || isBelow(base, pos.filePath()) })
+	return pos.Name != "" && slices.ContainsFunc(t.BaseDirs, func(base string) bool { return !filepath.IsAbs(base) || isBelow(base, pos.Path()) })
 }
 
 // followTapFor returns a tap that gives access to the journal and the offsets of a followed partition.
-func (pm positionMigrator) followTapFor(progress connector.PartitionProgress) journaledFollowTap {
-	t := newJournaledFollowTap(&followTap{cfg: pm.tap.cfg, path: progress.Partition}, nil)
-	if historyFormat(progress) == formatGlob {
-		t.globLister = pm.tap
+func (pm positionMigrator) followTapFor(progress connector.PartitionProgress) follow.JournaledTap {
+	var files *filelist.Lister
+	if follow.FormatOf(progress) == follow.FormatGlob {
+		files = pm.tap.Lister
 	}
-	t.history = progress.Ledger
-	return t
+	return follow.Previous(followSpec(progress.Partition, files, pm.tap.Config, false), progress.ReadHistory)
 }
 
 // AckedHistory implements connector.PositionMigrator. It returns the partition's read history, extended by everything
 // before its acked position.
 func (pm positionMigrator) AckedHistory(ctx context.Context, progress connector.PartitionProgress) ([]byte, error) {
-	if historyFormat(progress) != formatPass && len(progress.Position) > 0 {
-		t := pm.followTapFor(progress)
-		pos, _ := decodePosition(progress.Position)
-		// A position after text that `from: end` has skipped counts as acked, since that text must never be read.
-		return t.saveOffsets(t.recoverJournal(progress.Ledger, progress.Position, progress.Acked || pos.name == skippedTextMarker).offsets)
+	if follow.FormatOf(progress) != readhistory.Format && len(progress.Position) > 0 {
+		return pm.followTapFor(progress).AckedHistory(progress.Position, progress.Acked)
 	}
-	pos, err := decodePosition(progress.Position)
+	pos, err := filepos.Decode(progress.Position)
 	if err != nil || !progress.Acked {
-		return progress.Ledger, nil
+		return progress.ReadHistory, nil
 	}
 	// LedgerDir holds this node's complete copies of the histories that the Raft log has truncated.
-	store := &localHistoryStore{dir: pm.tap.cfg.LedgerDir}
-	initial := store.restore(progress.Partition, progress.Ledger)
-	history, err := decodeHistory(initial)
-	if err != nil || history.lostEntries != nil {
-		return progress.Ledger, nil // The history is incomplete. The runner rejects it when it merges the histories.
+	store := &readhistory.LocalStore{Dir: pm.tap.Config.LedgerDir}
+	initial := store.Restore(progress.Partition, progress.ReadHistory)
+	history, err := readhistory.Decode(initial)
+	if err != nil || history.LostEntries != nil {
+		return progress.ReadHistory, nil // The history is incomplete. The runner rejects it when it merges the histories.
 	}
 	spec := pm.parsePartitionName(progress.Partition)
 	// Add an entry for the file in which the position lies, which was partly read. That needs the checksum of all text
 	// before the position. A position without such a checksum has a negative filesLeft.
-	if key := hashPath(cmp.Or(pos.filePath(), spec.patterns[0])); pos.offset > 0 && pos.progress().filesLeft >= 0 {
+	if key := filepos.HashPath(cmp.Or(pos.Path(), spec.patterns[0])); pos.Offset > 0 && pos.PassProgress().FilesLeft >= 0 {
 		// The file's own ctime is unknown, so the entry gets pos.ageCutoff, the newest ctime that the pass saw. The hash of its
 		// inode, size and mtime is unknown too, and stays 0. The entry keeps what identifies the file after a log rotation. Its
-		// last field counts the bytes after the offset that were already emitted as part of a multi-line event.
-		history.files[key] = historyEntry{fileFingerprint{key, pos.ageCutoff, 0}, pos.offset, pos.progress().fullCRC,
-			history.files[key].rotationIdentity, pos.eventOverlap}
+		// EventOverlap counts the bytes after the offset that were already emitted as part of a multi-line event.
+		history.Files[key] = filepos.Entry{Fingerprint: filepos.Fingerprint{PathHash: key, Ctime: pos.AgeCutoff}, Size: pos.Offset, CRC: pos.PassProgress().FullCRC,
+			RotationIdentity: history.Files[key].RotationIdentity, EventOverlap: pos.EventOverlap}
 	}
 	// The position names only the current file. To find the files before it, list the previous pattern again.
-	if spec.fileRange == nil && (pos.name == "" || pm.tap.objects != nil || spec.mayMatch(pos.filePath())) {
-		listed, err := pm.previousTap(spec, pos).Ledger(ctx, progress.Partition, initial, progress.Position)
+	if spec.fileRange == nil && (pos.Name == "" || pm.tap.Objects != nil || spec.mayMatch(pos.Path())) {
+		listed, err := pm.previousTap(spec, pos).ReadHistory(ctx, progress.Partition, initial, progress.Position)
 		if err != nil && ctx.Err() != nil {
 			return nil, err
 		}
-		fromListing, _ := decodeHistory(listed)
-		maps.Copy(history.files, fromListing.files)
-		history.departed = history.departed.withFiles(maxDeparted, fromListing.departed...) // the files that recently disappeared or were replaced
+		fromListing, _ := readhistory.Decode(listed)
+		maps.Copy(history.Files, fromListing.Files)
+		history.Departed = history.Departed.WithFiles(filepos.MaxDeparted, fromListing.Departed...) // the files that recently disappeared or were replaced
 	}
-	updated := history.encode()
-	_ = store.save(progress.Partition, initial, updated) // If this fails and the copy is needed later, the migration reports that it is missing.
+	updated := history.Encode()
+	_ = store.Save(progress.Partition, initial, updated) // If this fails and the copy is needed later, the migration reports that it is missing.
 	return updated, nil
 }
 
 // previousTap reconstructs the tap whose pass made pos.
-func (pm positionMigrator) previousTap(spec partitionSpec, pos filePosition) stream.RereadTap {
-	cfg := pm.tap.cfg
+func (pm positionMigrator) previousTap(spec partitionSpec, pos filepos.Position) stream.RereadTap {
+	cfg := pm.tap.Config
 	cfg.Shared = spec.bucketSuffix != ""
 	cfg.Watch = false
 	cfg.Log = nil
-	t := &filesTap{cfg: cfg, partition: strings.Join(spec.patterns, " "), patterns: spec.patterns}
-	switch current := pm.tap.objects; {
-	case pos.name == "":
-		return newSingleFileTap(t.partition, cfg)
+	t := &filesTap{Lister: &filelist.Lister{Config: cfg, Partition: strings.Join(spec.patterns, " "), Patterns: spec.patterns}}
+	switch current := pm.tap.Objects; {
+	case pos.Name == "":
+		return newSingleFileTap(t.Partition, cfg)
 	case current != nil:
-		t.objects = &objectStoreState{store: current.store, isOutput: current.isOutput, rangeBytes: current.rangeBytes, listPermit: make(chan struct{}, 1)}
+		t.Objects = filelist.NewObjectSource(current.Store, cfg, current.RangeBytes)
 		return objectsTap{incrementalTap{filesTap: t}}
 	}
 	return t

@@ -12,6 +12,9 @@ import (
 	"time"
 
 	"weir/internal/connector"
+	"weir/internal/connector/file/read/filepos"
+	"weir/internal/connector/file/read/follow"
+	"weir/internal/connector/file/read/readhistory"
 	"weir/internal/connector/taptest"
 	"weir/internal/connector/text"
 	"weir/internal/tier"
@@ -39,7 +42,7 @@ func (role *fakeRole) run(tap stream.Tap) string {
 		at := slices.IndexFunc(role.claims, func(c fakeClaim) bool { return c.Partition == partition && c.shared == can.Shared })
 		var later []connector.PartitionProgress
 		for _, c := range role.claims[at+1:] {
-			if c.shared != can.Shared || can.Heir.Classify(connector.PartitionProgress{Partition: c.Partition}) == connector.RelationPrevious {
+			if c.shared != can.Shared || can.Migrator.Classify(connector.PartitionProgress{Partition: c.Partition}) == connector.RelationPrevious {
 				later = append(later, c.PartitionProgress)
 			}
 		}
@@ -47,14 +50,14 @@ func (role *fakeRole) run(tap stream.Tap) string {
 			own = role.claims[at]
 			role.claims = slices.Delete(role.claims, at, at+1)
 		}
-		if len(later) > 0 || can.Heir.Classify(own.PartitionProgress) == connector.RelationPrevious {
+		if len(later) > 0 || can.Migrator.Classify(own.PartitionProgress) == connector.RelationPrevious {
 			var err error
-			if own.Ledger, err = can.Heir.MergeHistories(ctx, role.dir, own.PartitionProgress, later); err != nil {
+			if own.ReadHistory, err = can.Migrator.MergeHistories(ctx, role.dir, own.PartitionProgress, later); err != nil {
 				return err.Error()
 			}
 		}
 		var read []string
-		read, own.Ledger = role.ackAll(taptest.Must(can.Rereads.Beyond(own.Ledger).Open(ctx, partition, nil)))
+		read, own.ReadHistory = role.ackAll(taptest.Must(can.Rereads.SkipHistory(own.ReadHistory).Open(ctx, partition, nil)))
 		lines = append(lines, read...)
 		role.claims = append(role.claims, own)
 	}
@@ -68,7 +71,7 @@ func (role *fakeRole) ackAll(r stream.Reader) (lines []string, ledger []byte) {
 		switch {
 		case err == io.EOF:
 			_ = r.Close()
-			return lines, taptest.Must(r.(stream.LedgerReader).Ledger(role.t.Context(), nil, true))
+			return lines, taptest.Must(r.(stream.HistoryReader).ReadHistory(role.t.Context(), nil, true))
 		case err == nil:
 			lines = append(lines, strings.Split(string(out.Body), "\n")...)
 		case !errors.Is(err, stream.ErrGap):
@@ -96,9 +99,9 @@ func (role *fakeRole) newTap(spec string) stream.Tap {
 		tap.(*rangesTap).rangeBytes = 3
 		return tap
 	case "tail":
-		return StopAtEnd(taptest.Must(NewFollowTap(paths[0], text.Config{})))
+		return follow.StopAtEnd(taptest.Must(NewFollowTap(paths[0], text.Config{})))
 	case "tails":
-		return StopAtEnd(taptest.Must(NewFollowGlobTap(paths, text.Config{}, false)))
+		return follow.StopAtEnd(taptest.Must(NewFollowGlobTap(paths, text.Config{}, false)))
 	}
 	return taptest.Must(NewGlobTap(paths, text.Config{Shared: words[0] == "shared"}))
 }
@@ -250,8 +253,8 @@ func TestLineFollowerRecordsDepartedFiles(t *testing.T) {
 	e.run(e.newTap("tail a.log"))
 	e.changeFiles("append a.log 2/;gzip a.log a.log.1.gz;write a.log 3/")
 	claim := &e.claims[0]
-	tap := taptest.Must(NewFollowTap(claim.Partition, text.Config{})).(*followTap)
-	r := taptest.Must(tap.Beyond(claim.Ledger).Open(t.Context(), claim.Partition, nil))
+	tap := taptest.Must(NewFollowTap(claim.Partition, text.Config{})).(stream.RereadTap)
+	r := taptest.Must(tap.SkipHistory(claim.ReadHistory).Open(t.Context(), claim.Partition, nil))
 	defer r.Close()
 	for line := ""; line != "3"; {
 		out, at, err := r.Next(t.Context())
@@ -266,33 +269,11 @@ func TestLineFollowerRecordsDepartedFiles(t *testing.T) {
 		t.Error("the ledger has a file whose lines are not acked")
 	}
 	can.Acks.Acked(claim.Position)
-	claim.Ledger = can.Interim()
+	claim.ReadHistory = can.Interim()
 	claim.Acked = true
 	if got := e.run(e.newTap("glob a*")); got != "" {
 		t.Errorf("a wider glob reads %q again", got)
 	}
-}
-
-func TestDepartedListKeepsNewest(t *testing.T) {
-	var l departedList
-	for size := range int64(5) {
-		l = l.withFiles(3, departedFile{size: size}, departedFile{size: size})
-	}
-	if want := (departedList{{size: 2}, {size: 3}, {size: 4}}); !slices.Equal(l, want) {
-		t.Errorf("got %v, want %v", l, want)
-	}
-}
-
-func FuzzGoneList(f *testing.F) {
-	f.Add(departedList{{size: 1, noticedAt: 2, trailingSum: trailingChecksum{3, 4}}}.appendTo(nil))
-	f.Fuzz(func(t *testing.T, stored []byte) {
-		gone := decodeDeparted(stored)
-		pass, _ := decodeHistory(readHistory{departed: gone}.encode())
-		followed := decodeOffsetStore(offsetStore{format: formatFileAcked, entries: map[string]string{keyDeparted: string(gone.appendTo(nil))}}.encode())
-		if !slices.Equal(pass.departed, gone) || !slices.Equal(followed.departed(), gone) {
-			t.Errorf("got %v and %v, want %v", pass.departed, followed.departed(), gone)
-		}
-	})
 }
 
 func TestRangesWithGapsAreRejected(t *testing.T) {
@@ -314,7 +295,7 @@ func TestEditsOfObjectPatterns(t *testing.T) {
 		want    string
 	}{{"*.x", false, "1 2 3 4"}, {"*", true, "5"}, {"a*", true, ""}, {"[ab]*", false, ""}} {
 		tap := s.newTap(text.Config{Shared: step.shared}, step.pattern)
-		tap.objects.rangeBytes = 3
+		tap.Objects.RangeBytes = 3
 		if got := e.run(tap); got != step.want {
 			t.Fatalf("%s reads %q, want %q", step.pattern, got, step.want)
 		}
@@ -329,19 +310,19 @@ func TestUnfinishedPassAfterAnEdit(t *testing.T) {
 		e := &fakeRole{t: t, dir: filepath.Join(t.TempDir(), "p")}
 		e.changeFiles("write a.x 1/2;write b.x 3/;write c.x 4/5/;write a.y 6/")
 		old := e.newTap("glob *.x").(*filesTap)
-		marks := readPartition(t, old.Beyond(nil), old.partition, nil).positions
+		marks := readPartition(t, old.SkipHistory(nil), old.Partition, nil).positions
 		e.changeFiles(script)
 		for i, mark := range marks {
-			r := connector.PartitionProgress{Partition: old.partition, Position: mark, Acked: true}
+			r := connector.PartitionProgress{Partition: old.Partition, Position: mark, Acked: true}
 			if script == "" {
 				wider := e.newTap("glob *").(*filesTap)
-				e.claims = []fakeClaim{{PartitionProgress: connector.PartitionProgress{Partition: r.Partition, Ledger: taptest.Must(wider.Heir().AckedHistory(t.Context(), r))}}}
+				e.claims = []fakeClaim{{PartitionProgress: connector.PartitionProgress{Partition: r.Partition, ReadHistory: taptest.Must(wider.Migrator().AckedHistory(t.Context(), r))}}}
 				if got, want := e.run(wider), strings.Join(append(slices.Clone(all[i+1:]), "6"), " "); got != want {
 					t.Errorf("after %d records, a wider glob reads %q, want %q", i+1, got, want)
 				}
 				continue
 			}
-			h := readPartition(t, e.newTap("glob *.x").(*filesTap).Heir().ResumePrevious(t.Context(), e.dir, r), r.Partition, mark)
+			h := readPartition(t, e.newTap("glob *.x").(*filesTap).Migrator().ResumePrevious(t.Context(), e.dir, r), r.Partition, mark)
 			if !strings.Contains(script, "write") {
 				h.expectBodies(t, strings.Join(all[i+1:], " "))
 			} else if !errors.Is(h.err, stream.ErrReset) {
@@ -352,11 +333,11 @@ func TestUnfinishedPassAfterAnEdit(t *testing.T) {
 }
 
 func FuzzSpelling(f *testing.F) {
-	f.Add("/a/*.x /b/{c,d}#7", []byte{formatFileUnacked})
-	f.Add("/a[3-)", AppendCountPosition(nil, 1, 2))
-	h := positionMigrator{tap: newSingleFileTap("/a", text.Config{}), format: formatPass}
+	f.Add("/a/*.x /b/{c,d}#7", []byte{'w'})
+	f.Add("/a[3-)", filepos.AppendCountPosition(nil, 1, 2))
+	h := positionMigrator{tap: newSingleFileTap("/a", text.Config{}), format: readhistory.Format}
 	f.Fuzz(func(_ *testing.T, partition string, stored []byte) {
 		dirAndAncestors(h.parsePartitionName(partition).baseDir())
-		h.Classify(connector.PartitionProgress{Partition: partition, Ledger: stored, Position: stored})
+		h.Classify(connector.PartitionProgress{Partition: partition, ReadHistory: stored, Position: stored})
 	})
 }

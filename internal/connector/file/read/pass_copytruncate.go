@@ -3,11 +3,13 @@ package read
 import (
 	"context"
 	"slices"
-	"strings"
 	"time"
 
 	"weir/internal/base/wait"
 	"weir/internal/connector/file/logrotate"
+	"weir/internal/connector/file/read/filelist"
+	"weir/internal/connector/file/read/filepos"
+	"weir/internal/connector/file/read/inputfile"
 	"weir/internal/connector/text"
 )
 
@@ -19,27 +21,30 @@ import (
 // on a slow disk.
 const copyTruncateTimeout = time.Minute
 
+// copyPollInterval is how often the files are listed during that wait.
+const copyPollInterval = 200 * time.Millisecond
+
 // newPassAfterRotation lists the files of a partition once no copytruncate rotation is in progress. It returns a new
 // pass, and the files that the read history does not cover. If the pass resumes an interrupted generation, currentName
 // is the file in which reading had stopped. Otherwise it is "".
-func (t incrementalTap) newPassAfterRotation(ctx context.Context, partition, currentName string) (*pass, []listedFile, error) {
+func (t incrementalTap) newPassAfterRotation(ctx context.Context, partition, currentName string) (*pass, []filelist.File, error) {
 	for startedAt := time.Now(); ; {
 		// The argument true forces a fresh listing instead of a cached one.
 		p, candidates, err := t.newPass(partition, t.history, true, currentName)
 		// There is no need to wait if the tap reads a single file instead of patterns, or reads an object store. Nor is there if
 		// it watches for new files, since it then reads only files that have stopped changing. Whole files are not logs.
-		if err != nil || t.patterns == nil || t.objects != nil || t.cfg.Watch || text.TracksEachFile(t.cfg) || time.Since(startedAt) > copyTruncateTimeout {
+		if err != nil || t.Patterns == nil || t.Objects != nil || t.Config.Watch || text.TracksEachFile(t.Config) || time.Since(startedAt) > copyTruncateTimeout {
 			return p, candidates, err
 		}
-		hasCopyInProgress := func(files []listedFile) bool {
-			return slices.ContainsFunc(files, func(f listedFile) bool { return t.isCopyInProgress(ctx, p.listing, f) })
+		hasCopyInProgress := func(files []filelist.File) bool {
+			return slices.ContainsFunc(files, func(f filelist.File) bool { return t.isCopyInProgress(ctx, p.listing, f) })
 		}
 		// If several nodes divide a glob, its files are hashed by path into buckets, one for each partition. The copy may
 		// be in any bucket.
-		if !slices.ContainsFunc(p.listing.buckets[:], hasCopyInProgress) {
+		if !slices.ContainsFunc(p.listing.Buckets[:], hasCopyInProgress) {
 			return p, candidates, nil
 		}
-		if err := wait.Sleep(ctx, followPollInterval); err != nil {
+		if err := wait.Sleep(ctx, copyPollInterval); err != nil {
 			return nil, nil, err
 		}
 	}
@@ -47,23 +52,22 @@ func (t incrementalTap) newPassAfterRotation(ctx context.Context, partition, cur
 
 // isCopyInProgress reports whether f looks like a fresh copy of a listed log: it was just written, its name is that of
 // the log plus a number or date, and it starts with the same text.
-func (t *filesTap) isCopyInProgress(ctx context.Context, l *fileListing, f listedFile) bool {
-	// A file that has not changed for watchQuietPeriod, a few seconds, is no longer being copied.
-	if !f.isRegular || time.Since(time.Unix(0, f.ctime)).Abs() >= watchQuietPeriod {
+func (t *filesTap) isCopyInProgress(ctx context.Context, l *filelist.Listing, f filelist.File) bool {
+	// A file that has not changed for WatchQuietPeriod, a few seconds, is no longer being copied.
+	if !f.IsRegular || time.Since(time.Unix(0, f.Ctime)).Abs() >= filelist.WatchQuietPeriod {
 		return false
 	}
-	logPath := logrotate.OriginalPath(f.path)
-	files := l.buckets[t.bucketOfHash(hashPath(logPath))]
-	i, listed := slices.BinarySearchFunc(files, logPath, func(f listedFile, path string) int { return strings.Compare(f.path, path) })
-	if !listed || !files[i].isRegular || f.isEmpty || files[i].size < f.size {
+	logPath := logrotate.OriginalPath(f.Path)
+	log, listed := filelist.Find(l.Buckets[t.BucketOfHash(filepos.HashPath(logPath))], logPath)
+	if !listed || !log.IsRegular || f.IsEmpty || log.Size < f.Size {
 		return false
 	}
 	// Checksum the first bytes of the supposed copy, and then the same number of bytes of the log.
-	copied, err := scanPrefix(ctx, text.Config{}, nil, f.path, 0, min(f.size, maxHeadBytes))
+	copied, err := inputfile.ScanPrefix(ctx, text.Config{}, nil, f.Path, 0, min(f.Size, filepos.MaxHeadBytes))
 	if err != nil {
 		return false // The reader reports the error.
 	}
-	original, err := scanPrefix(ctx, text.Config{}, nil, logPath, 0, copied.end.offset)
+	original, err := inputfile.ScanPrefix(ctx, text.Config{}, nil, logPath, 0, copied.End.Offset)
 	// The scans agree if they end at the same offset with the same checksums.
-	return err == nil && original.end == copied.end
+	return err == nil && original.End == copied.End
 }

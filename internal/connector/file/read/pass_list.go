@@ -18,6 +18,8 @@ import (
 	"sync"
 
 	"weir/internal/base/atomicfile"
+	"weir/internal/connector/file/read/filelist"
+	"weir/internal/connector/file/read/filepos"
 	"weir/internal/connector/text"
 )
 
@@ -52,23 +54,23 @@ func decodePassList(b []byte) *passList {
 type passListStore struct{ byPartition sync.Map }
 
 func (p *pass) listPath() string {
-	return filepath.Join(p.tap.cfg.LedgerDir, fmt.Sprintf("%016x.pass", hashPath(p.partition)))
+	return filepath.Join(p.tap.Config.LedgerDir, fmt.Sprintf("%016x.pass", filepos.HashPath(p.partition)))
 }
 
 // keepsList reports whether the pass has a list and a digest of its own. A position verifies the text of a single file, and
 // the digests of objects leave no doubt either.
 func (p *pass) keepsList() bool {
-	return p.storeView == nil && (p.tap.patterns != nil || p.tap.cfg.Files)
+	return p.storeView == nil && (p.tap.Patterns != nil || p.tap.Config.Files)
 }
 
 // loadList sets p.list if this node has the list of the generation of pos.
-func (p *pass) loadList(pos filePosition) {
+func (p *pass) loadList(pos filepos.Position) {
 	stored, _ := p.tap.passLists.byPartition.Load(p.partition)
 	b, _ := stored.([]byte)
-	if b == nil && p.tap.cfg.LedgerDir != "" {
+	if b == nil && p.tap.Config.LedgerDir != "" {
 		b, _ = os.ReadFile(p.listPath()) // An unreadable list counts as missing.
 	}
-	if l := decodePassList(b); l != nil && l.ageCutoff == pos.ageCutoff && pos.progress().filesLeft < l.length {
+	if l := decodePassList(b); l != nil && l.ageCutoff == pos.AgeCutoff && pos.PassProgress().FilesLeft < l.length {
 		p.list = l
 		p.tap.passLists.byPartition.Store(p.partition, b)
 	}
@@ -81,13 +83,13 @@ func (p *pass) saveList() {
 	}
 	b := binary.LittleEndian.AppendUint64(nil, uint64(p.ageCutoff))
 	for _, f := range p.alreadyRead {
-		b = binary.LittleEndian.AppendUint64(b, f.hash())
+		b = binary.LittleEndian.AppendUint64(b, f.Hash())
 	}
 	for _, t := range p.tasks {
-		b = binary.LittleEndian.AppendUint64(b, t.hash())
+		b = binary.LittleEndian.AppendUint64(b, t.Hash())
 	}
 	p.tap.passLists.byPartition.Store(p.partition, b)
-	if dir := p.tap.cfg.LedgerDir; dir != "" {
+	if dir := p.tap.Config.LedgerDir; dir != "" {
 		p.discardListOnError(errors.Join(os.MkdirAll(dir, 0o700), atomicfile.Replace(p.listPath(), b, false)))
 	}
 }
@@ -99,9 +101,9 @@ func (p *pass) markSkippedInList(i int) {
 		return
 	}
 	p.tasks[i].skipped = true
-	mark := binary.LittleEndian.AppendUint64(nil, p.tasks[i].hash())
+	mark := binary.LittleEndian.AppendUint64(nil, p.tasks[i].Hash())
 	p.tap.passLists.byPartition.Store(p.partition, append(stored.([]byte), mark...))
-	if p.tap.cfg.LedgerDir == "" {
+	if p.tap.Config.LedgerDir == "" {
 		return
 	}
 	if file, err := os.OpenFile(p.listPath(), os.O_WRONLY|os.O_APPEND, 0); err == nil {
@@ -114,69 +116,69 @@ func (p *pass) markSkippedInList(i int) {
 // discardListOnError removes the stored list if a write has failed, because it is out of date then.
 func (p *pass) discardListOnError(err error) {
 	if err != nil {
-		text.Logger(p.tap.cfg).Warn("cannot save the list of files to read: after a crash, some may be read twice",
+		text.Logger(p.tap.Config).Warn("cannot save the list of files to read: after a crash, some may be read twice",
 			"err", errors.Join(err, os.RemoveAll(p.listPath())))
 	}
 }
 
 // wasListed reports whether the generation of pos includes f, and f has not changed since. pos must come from
 // verifyPosition.
-func (p *pass) wasListed(f listedFile, pos filePosition) bool {
+func (p *pass) wasListed(f filelist.File, pos filepos.Position) bool {
 	if p.list == nil {
-		return f.ctime <= pos.ageCutoff
+		return f.Ctime <= pos.AgeCutoff
 	}
-	_, listed := p.list.indexes[f.hash()]
+	_, listed := p.list.indexes[f.Hash()]
 	return listed
 }
 
 // verifyPosition loads the list of the generation that an earlier reader has left at pos, and returns pos. Without a list,
 // it clears the position's ageCutoff, unless the old files before the position are verifiably those that were read.
-func (p *pass) verifyPosition(pos filePosition) filePosition {
+func (p *pass) verifyPosition(pos filepos.Position) filepos.Position {
 	if p.keepsList() {
 		p.loadList(pos)
 	}
 	if p.list != nil {
 		return pos
 	}
-	old := slices.DeleteFunc(slices.Clone(p.candidates), func(f listedFile) bool { return f.name >= pos.name || f.ctime > pos.ageCutoff })
+	old := slices.DeleteFunc(slices.Clone(p.candidates), func(f filelist.File) bool { return f.Name >= pos.Name || f.Ctime > pos.AgeCutoff })
 	var verified bool
 	switch digest := fingerprintDigest(old...); {
 	case len(old) == 0:
 		verified = true
 	case p.storeView != nil:
-		verified = digest == pos.digests.finished
-	case pos.digests != (fileDigests{}):
+		verified = digest == pos.Digests.Finished
+	case pos.Digests != (filepos.Digests{}):
 		// If the earlier reader has stopped cleanly, its own files are in the history now.
-		verified = digest+localDigestSeed == pos.digests.finished || digest == pos.digests.remaining
+		verified = digest+localDigestSeed == pos.Digests.Finished || digest == pos.Digests.Remaining
 	default:
 		verified = p.fitsPositionWithoutDigest(old, pos)
 	}
 	if !verified {
-		pos.ageCutoff = 0
+		pos.AgeCutoff = 0
 	}
 	return pos
 }
 
 // fitsPositionWithoutDigest reports whether old, the files before pos that the history lacks, agree with the little that
 // a release up to 0.6.0 has recorded: how much the generation has read, and which directories it could not list.
-func (p *pass) fitsPositionWithoutDigest(old []listedFile, pos filePosition) bool {
-	amountRead := pos.partitionOffset - pos.offset // files if each is a record, and otherwise bytes
-	if p.listing.inaccessibleDirs < pos.progress().inaccessibleDirs || amountRead <= 0 || p.tap.cfg.Files && int64(len(old)) > amountRead {
+func (p *pass) fitsPositionWithoutDigest(old []filelist.File, pos filepos.Position) bool {
+	amountRead := pos.PartitionOffset - pos.Offset // files if each is a record, and otherwise bytes
+	if p.listing.InaccessibleDirs < pos.PassProgress().InaccessibleDirs || amountRead <= 0 || p.tap.Config.Files && int64(len(old)) > amountRead {
 		return false
 	}
 	var amountBefore, filesBefore int64
-	var last listedFile
+	var last filelist.File
 	for _, f := range p.files {
-		if f.name < pos.name && f.ctime <= pos.ageCutoff {
-			amountBefore, filesBefore, last = amountBefore+f.size, filesBefore+1, f
+		if f.Name < pos.Name && f.Ctime <= pos.AgeCutoff {
+			amountBefore, filesBefore, last = amountBefore+f.Size, filesBefore+1, f
 		}
 	}
 	// If the history lacks the last finished file too, the reader was killed before it could record any.
-	if last.path == old[len(old)-1].path {
+	if last.Path == old[len(old)-1].Path {
 		return true
 	}
 	// After a clean stop, the history lacks only what a reader before that one has finished, so the amounts must add up.
-	if p.tap.cfg.Files {
+	if p.tap.Config.Files {
 		return filesBefore == amountRead
 	}
 	return amountBefore <= amountRead && amountRead <= amountBefore+filesBefore // Each file may have gained a final newline.
@@ -187,62 +189,52 @@ func (p *pass) fitsPositionWithoutDigest(old []listedFile, pos filePosition) boo
 func (p *pass) insertGaps(n int) {
 	tasks, first := make([]fileTask, n), p.list.length-n
 	for _, t := range p.tasks {
-		if i, listed := p.list.indexes[t.hash()]; listed && i >= first {
+		if i, listed := p.list.indexes[t.Hash()]; listed && i >= first {
 			tasks[i-first] = t
 		}
 	}
 	p.tasks, p.ageCutoff = tasks, p.list.ageCutoff
 }
 
-// fileDigests holds sums of the hashes of fingerprints. Each position of a pass over several files has them.
-type fileDigests struct {
-	// finished covers the files before the position that this generation has read, except those that were already in the
-	// read history when the reader started. For local files, it includes localDigestSeed.
-	finished uint32
-	// remaining covers the object that the position is in, and all later ones that the pass reads. For local files, it
-	// instead covers the finished files that remain outside the history if the reader stops cleanly: pass.alreadyRead.
-	remaining uint32
-}
-
 // localDigestSeed distinguishes the digest of no files from the absence of a digest, in the positions of older releases.
 const localDigestSeed = 1
 
-func fingerprintDigest(files ...listedFile) (sum uint32) {
+func fingerprintDigest(files ...filelist.File) (sum uint32) {
 	for _, f := range files {
-		sum += uint32(f.hash())
+		sum += uint32(f.Hash())
 	}
 	return sum
 }
 
 // initDigests computes the digests at the start of the planned tasks.
 func (p *pass) initDigests() {
-	p.digests.finished = fingerprintDigest(p.alreadyRead...)
+	p.digests.Finished = fingerprintDigest(p.alreadyRead...)
 	if p.storeView == nil {
-		p.digests = fileDigests{p.digests.finished + localDigestSeed, p.digests.finished}
+		p.digests = filepos.Digests{Finished: p.digests.Finished + localDigestSeed, Remaining: p.digests.Finished}
 		return
 	}
 	for _, t := range p.tasks {
-		p.digests.remaining += fingerprintDigest(t.listedFile)
+		p.digests.Remaining += fingerprintDigest(t.File)
 	}
 }
 
 // digestsAt returns the digests for a position with the given file name. It updates them incrementally, so name must
 // never decrease between calls.
-func (p *pass) digestsAt(name string) fileDigests {
+func (p *pass) digestsAt(name string) filepos.Digests {
 	if p.storeView == nil && !p.keepsList() {
-		return fileDigests{}
+		return filepos.Digests{}
 	}
 	// A file that was written again with the same content needs no reading, and counts as finished.
-	for ; len(p.metadataChanged) > 0 && p.metadataChanged[0].name < name; p.metadataChanged = p.metadataChanged[1:] {
-		p.digests.finished += fingerprintDigest(p.metadataChanged[0])
+	for ; len(p.metadataChanged) > 0 && p.metadataChanged[0].Name < name; p.metadataChanged = p.metadataChanged[1:] {
+		p.digests.Finished += fingerprintDigest(p.metadataChanged[0])
 	}
-	for ; p.digestedTasks < len(p.tasks) && p.tasks[p.digestedTasks].name < name; p.digestedTasks++ {
+	for ; p.digestedTasks < len(p.tasks) && p.tasks[p.digestedTasks].Name < name; p.digestedTasks++ {
 		t := p.tasks[p.digestedTasks]
 		if p.storeView != nil {
-			p.digests.remaining -= fingerprintDigest(t.listedFile)
+			p.digests.Remaining -= fingerprintDigest(t.File)
 		}
 		if t.result != nil { // The file was read to its end.
-			p.digests.finished += fingerprintDigest(t.listedFile)
+			p.digests.Finished += fingerprintDigest(t.File)
 		}
 	}
 	return p.digests

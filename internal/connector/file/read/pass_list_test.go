@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"weir/internal/connector/file/read/filepos"
 	"weir/internal/connector/taptest"
 	"weir/internal/connector/text"
 	"weir/stream"
@@ -59,10 +60,10 @@ func TestPositionWithoutDigest(t *testing.T) {
 		{true, false, false}, {true, true, false}, {true, false, true}, {true, true, true},
 	} {
 		r, dir, got := newInterruptedRun(t, text.Config{Files: c.files}, c.killed)
-		pos, err := decodePosition(r.position)
+		pos, err := filepos.Decode(r.position)
 		r.must(err)
-		pos.digests = fileDigests{}
-		r.position = pos.appendTo(nil)
+		pos.Digests = filepos.Digests{}
+		r.position = pos.Append(nil)
 		want := "12345"
 		if c.moved {
 			r.must(os.Rename(dir+"/old", dir+"/in/a"))
@@ -88,7 +89,7 @@ func TestSkippedFileIsNotFinished(t *testing.T) {
 	r := fakeRunner{t: t, newTap: func() (stream.Tap, error) { return NewGlobTap([]string{dir + "/in/**"}, cfg) }}
 	tap, err := r.newTap()
 	r.must(err)
-	reader, err := tap.(stream.RereadTap).Beyond(nil).Open(t.Context(), dir+"/in/**", nil)
+	reader, err := tap.(stream.RereadTap).SkipHistory(nil).Open(t.Context(), dir+"/in/**", nil)
 	r.must(err)
 	r.must(os.Rename(dir+"/in/b", dir+"/b"))
 	for range 2 {
@@ -114,7 +115,7 @@ func TestExcludedFilesKeepTheirHistory(t *testing.T) {
 		{"write c c/", "a", "b c"},
 		{"write d d/", "none", "d"},
 	} {
-		changeFiles(t, dir, step.change)
+		taptest.ChangeFiles(t, dir, step.change)
 		exclude = []string{dir + "/" + step.exclude}
 		if got := strings.Join(r.run(-1, false), " "); got != step.want {
 			t.Errorf("without %s: read %q, want %q", step.exclude, got, step.want)

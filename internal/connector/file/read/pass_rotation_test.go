@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"weir/internal/base/platform"
+	"weir/internal/connector/file/read/filelist"
 	"weir/internal/connector/taptest"
 	"weir/internal/connector/text"
 	"weir/internal/tier"
@@ -21,7 +22,7 @@ func rotateLogs(t *testing.T, dir, script string) {
 	for line := range strings.SplitSeq(script, ";") {
 		verb, rest, _ := strings.Cut(line, " ")
 		if verb != "copy" && verb != "gzip" {
-			changeFiles(t, dir, line)
+			taptest.ChangeFiles(t, dir, line)
 			continue
 		}
 		from, to, _ := strings.Cut(rest, " ")
@@ -34,7 +35,7 @@ func rotateLogs(t *testing.T, dir, script string) {
 			continue
 		}
 		taptest.WriteFile(t, dir, to, taptest.Compress(t, ".gz", string(text)))
-		changeFiles(t, dir, "remove "+from)
+		taptest.ChangeFiles(t, dir, "remove "+from)
 	}
 }
 
@@ -113,8 +114,8 @@ func TestPassWaitsForTheTruncation(t *testing.T) {
 		rotateLogs(t, dir, "write app.log 1/")
 		r.run(-1, false)
 		rotateLogs(t, dir, "append app.log 2/;copy app.log app.log.1")
-		copied, _, _ := statFile(dir + "/app.log.1")
-		time.Sleep(time.Until(time.Unix(0, copied.ctime))) // Advance the synctest clock to that of the file system.
+		copied, _, _ := filelist.Stat(dir + "/app.log.1")
+		time.Sleep(time.Until(time.Unix(0, copied.Ctime))) // Advance the synctest clock to that of the file system.
 		time.AfterFunc(1100*time.Millisecond, func() { rotateLogs(t, dir, "write app.log 3/") })
 		if got := strings.Join(r.run(-1, false), " "); got != "3 2" {
 			t.Errorf("read %q", got)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -14,6 +15,8 @@ import (
 
 	"pgregory.net/rapid"
 
+	"weir/internal/connector/file/read/filelist"
+	"weir/internal/connector/file/read/filepos"
 	"weir/internal/connector/taptest"
 	"weir/internal/connector/text"
 	"weir/internal/tier"
@@ -53,9 +56,9 @@ func (r *fakeRunner) run(records int, killed bool) (lines []string) {
 		if r.must(err); !unread && r.position == nil {
 			return lines
 		}
-		in, err := tp.Beyond(r.history).Open(ctx, part, r.position)
+		in, err := tp.SkipHistory(r.history).Open(ctx, part, r.position)
 		if errors.Is(err, stream.ErrReset) {
-			r.history, err = tp.Ledger(ctx, part, r.history, r.position)
+			r.history, err = tp.ReadHistory(ctx, part, r.history, r.position)
 			r.must(err)
 			r.position = nil
 			r.resets++
@@ -76,7 +79,7 @@ func (r *fakeRunner) run(records int, killed bool) (lines []string) {
 			r.must(err)
 		}
 		if done || !killed {
-			r.history, err = in.(stream.LedgerReader).Ledger(ctx, r.position, done)
+			r.history, err = in.(stream.HistoryReader).ReadHistory(ctx, r.position, done)
 			r.must(err)
 		}
 		if !done {
@@ -125,14 +128,14 @@ func TestSecondRun(t *testing.T) {
 			t.Run(fmt.Sprintf("%s, block %t, shared %t", tc.name, cfg.Block, cfg.Shared), func(t *testing.T) {
 				t.Parallel()
 				dir := t.TempDir()
-				changeFiles(t, dir, "write a a1/a2/a3/;write b b1/b2/b3/;write c c1/c2/c3")
+				taptest.ChangeFiles(t, dir, "write a a1/a2/a3/;write b b1/b2/b3/;write c c1/c2/c3")
 				made := fileTapFactory(dir + "/" + tc.path)
 				if tc.path == "*" {
 					made = globTapFactory(dir + "/*")
 				}
 				r := fakeRunner{t: t, newTap: func() (stream.Tap, error) { return made(cfg) }}
 				r.run(tc.acked, false)
-				changeFiles(t, dir, tc.change)
+				taptest.ChangeFiles(t, dir, tc.change)
 				if got := strings.Join(r.run(-1, false), " "); got != tc.want {
 					t.Errorf("the second run reads %q, want %q", got, tc.want)
 				}
@@ -165,7 +168,7 @@ func TestSecondRunOfOtherFormats(t *testing.T) {
 			r := fakeRunner{t: t, newTap: func() (stream.Tap, error) { return NewGlobTap([]string{dir + "/*"}, tc.cfg) }}
 			var got []string
 			for _, texts := range [][3]string{tc.before, tc.behind} {
-				changeFiles(t, dir, "")
+				taptest.ChangeFiles(t, dir, "")
 				for i, content := range texts {
 					if tc.suffix != "" {
 						content = taptest.Compress(t, tc.suffix, content)
@@ -197,14 +200,14 @@ func TestRunsReadEachLineOnce(t *testing.T) {
 					content += want[len(want)-1] + "\n"
 				}
 				content = content[:len(content)-rapid.IntRange(0, 1).Draw(rt, "no newline")]
-				for f := (listedFile{}); f.ctime <= newest; { // Repeat until the file system's clock has advanced.
-					f, _, _ = statFile(taptest.WriteFile(t, dir, name, content))
+				for f := (filelist.File{}); f.Ctime <= newest; { // Repeat until the file system's clock has advanced.
+					f, _, _ = filelist.Stat(taptest.WriteFile(t, dir, name, content))
 				}
 			}
-			files, _ := globReadOrder(dir + "/*")
+			files, _ := filepath.Glob(dir + "/*")
 			for _, path := range files {
-				f, _, _ := statFile(path)
-				newest = max(newest, f.ctime)
+				f, _, _ := filelist.Stat(path)
+				newest = max(newest, f.Ctime)
 			}
 			got = append(got, r.run(rapid.IntRange(1, 9).Draw(rt, "records"), rapid.Bool().Draw(rt, "killed"))...)
 		}
@@ -219,7 +222,7 @@ func TestRunsReadEachLineOnce(t *testing.T) {
 func TestHistoryFromLegacyPosition(t *testing.T) {
 	for path, want := range map[string]string{"a": "a3", "*": "new"} {
 		dir := t.TempDir()
-		changeFiles(t, dir, "write a a1/a2/;write b b1/")
+		taptest.ChangeFiles(t, dir, "write a a1/a2/;write b b1/")
 		made, change, records := fileTapFactory(dir+"/a"), "append a a3/", 2
 		if path == "*" {
 			made, change, records = globTapFactory(dir+"/*"), "write 0 new/", 3
@@ -227,12 +230,12 @@ func TestHistoryFromLegacyPosition(t *testing.T) {
 		r := fakeRunner{t: t, newTap: func() (stream.Tap, error) { return made(text.Config{}) }}
 		tp, err := r.newTap()
 		r.must(err)
-		r.history, err = tp.(stream.RereadTap).Ledger(t.Context(), dir+"/"+path, nil, taptest.PositionAfter(t, tp, records))
+		r.history, err = tp.(stream.RereadTap).ReadHistory(t.Context(), dir+"/"+path, nil, taptest.PositionAfter(t, tp, records))
 		r.must(err)
 		if unread, err := tp.(stream.RereadTap).Unread(t.Context(), dir+"/"+path, r.history); unread || err != nil {
 			t.Errorf("%s: unread is %t, %v", path, unread, err)
 		}
-		changeFiles(t, dir, change)
+		taptest.ChangeFiles(t, dir, change)
 		if got := strings.Join(r.run(-1, false), " "); got != want {
 			t.Errorf("%s: the second run reads %q, want %q", path, got, want)
 		}
@@ -269,27 +272,28 @@ func TestWatch(t *testing.T) {
 			taptest.WriteFile(t, dir, name, name)
 			after(4*time.Second, name)
 		}
-		if len(r.history) > size+overlapEntryBytes+30*departedFileBytes {
+		if len(r.history) > size+16+30*filepos.DepartedFileBytes { // 16 bytes mark the start of the departed files.
 			t.Errorf("the ledger of one file has grown from %d to %d bytes", size, len(r.history))
 		}
 	})
 }
 
 func TestPartitionsShareAListing(t *testing.T) {
-	dir := t.TempDir()
-	taptest.WriteFile(t, dir, "a", "")
-	made, _ := NewGlobTap([]string{dir + "/*"}, text.Config{Shared: true})
-	tp := made.(*filesTap)
-	if _, err := tp.Partitions(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	for i := range maxBuckets {
-		if _, err := tp.Unread(t.Context(), fmt.Sprint(tp.partition, "#", i), nil); err != nil {
+	synctest.Test(t, func(t *testing.T) { // The clock stands still, so no listing expires.
+		dir := t.TempDir()
+		taptest.WriteFile(t, dir, "a", "")
+		made, _ := NewGlobTap([]string{dir + "/*"}, text.Config{Shared: true})
+		tp := made.(*filesTap)
+		if _, err := tp.Partitions(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		tp.listings.last.expiresAt = time.Now().Add(time.Hour)
-	}
-	if n := tp.listings.startedSeq.Load(); n > 2 {
-		t.Errorf("%d partitions made %d listings", maxBuckets, n)
-	}
+		for i := range filelist.MaxBuckets {
+			if _, err := tp.Unread(t.Context(), fmt.Sprint(tp.Partition, "#", i), nil); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if n := taptest.Must(tp.Listing(false)).Seq; n > 2 {
+			t.Errorf("%d partitions made %d listings", filelist.MaxBuckets, n)
+		}
+	})
 }

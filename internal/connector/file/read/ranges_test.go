@@ -13,6 +13,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"weir/internal/connector/file/read/filelist"
 	"weir/internal/connector/taptest"
 	"weir/internal/connector/text"
 	"weir/internal/tier"
@@ -24,10 +25,10 @@ func TestSplitIntoRanges(t *testing.T) {
 	for _, tc := range []struct {
 		size int64
 		n    int
-		last byteRange
+		last filelist.ByteRange
 	}{
-		{0, 1, byteRange{0, -1}}, {m, 1, byteRange{0, -1}}, {2*m - 1, 1, byteRange{0, -1}}, {2 * m, 2, byteRange{m, -1}},
-		{64 * m, 64, byteRange{63 * m, -1}}, {65 * m, 32, byteRange{62 * m, -1}}, {1 << 40, 64, byteRange{63 << 34, -1}},
+		{0, 1, filelist.ByteRange{Start: 0, End: -1}}, {m, 1, filelist.ByteRange{Start: 0, End: -1}}, {2*m - 1, 1, filelist.ByteRange{Start: 0, End: -1}}, {2 * m, 2, filelist.ByteRange{Start: m, End: -1}},
+		{64 * m, 64, filelist.ByteRange{Start: 63 * m, End: -1}}, {65 * m, 32, filelist.ByteRange{Start: 62 * m, End: -1}}, {1 << 40, 64, filelist.ByteRange{Start: 63 << 34, End: -1}},
 	} {
 		all := splitIntoRanges(tc.size, minRangeBytes)
 		if len(all) != tc.n || all[len(all)-1] != tc.last {
@@ -115,7 +116,7 @@ func TestSharedGlob(t *testing.T) {
 		t.Fatal(err)
 	}
 	parts, err := tp.Partitions(t.Context())
-	if err != nil || len(parts) < 32 || len(parts) > maxBuckets {
+	if err != nil || len(parts) < 32 || len(parts) > filelist.MaxBuckets {
 		t.Fatalf("%d partitions, %v", len(parts), err)
 	}
 	var got []string
@@ -178,10 +179,10 @@ func TestRangeHeadChecksum(t *testing.T) {
 func TestReaderOfARangeCountsOnce(t *testing.T) {
 	tp := &rangesTap{cfg: text.Config{Shared: true}, path: taptest.WriteFile(t, t.TempDir(), "f", "1\n2\n3\n4\n"), rangeBytes: 4}
 	part := taptest.Must(tp.Partitions(t.Context()))[0]
-	first := taptest.Must(tp.Beyond(nil).Open(t.Context(), part, nil))
+	first := taptest.Must(tp.SkipHistory(nil).Open(t.Context(), part, nil))
 	defer first.Close()
 	_, marks, _ := taptest.ReadAll(first)
-	again := taptest.Must(tp.Beyond(nil).(stream.Comparer).Again(t.Context(), part, marks[0]))
+	again := taptest.Must(tp.SkipHistory(nil).(stream.Comparer).Again(t.Context(), part, marks[0]))
 	defer again.Close()
 	if bodies, _, err := taptest.ReadAll(again); len(bodies) != 2 || err != nil {
 		t.Errorf("the second reader has %q, and the error %v", bodies, err)

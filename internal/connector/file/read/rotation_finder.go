@@ -5,13 +5,14 @@ package read
 
 import (
 	"context"
-	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
 
 	"weir/internal/connector/file/logrotate"
+	"weir/internal/connector/file/read/filelist"
+	"weir/internal/connector/file/read/filepos"
 	"weir/internal/connector/text"
 )
 
@@ -25,23 +26,23 @@ type rotationFinder struct {
 }
 
 // wasRotated reports whether a file beside f, with a name such as NAME.1, starts with the text that t has read at f's path.
-func (r *rotationFinder) wasRotated(ctx context.Context, t *filesTap, f listedFile, old departedFile) bool {
-	if f.object != nil {
+func (r *rotationFinder) wasRotated(ctx context.Context, t *filesTap, f filelist.File, old filepos.Departed) bool {
+	if f.Object != nil {
 		return false
 	}
-	dir := filepath.Dir(f.path)
+	dir := filepath.Dir(f.Path)
 	r.listDir(dir)
-	candidates := r.rotated[filepath.Clean(f.path)]
+	candidates := r.rotated[filepath.Clean(f.Path)]
 	slices.SortFunc(candidates, func(a, b fs.FileInfo) int { return b.ModTime().Compare(a.ModTime()) })
 	return slices.ContainsFunc(candidates[:min(len(candidates), maxComparedRotations)], func(info fs.FileInfo) bool {
-		f.path = filepath.Join(dir, info.Name())
+		f.Path = filepath.Join(dir, info.Name())
 		content, err := t.openCounted(nil, f)
 		if err != nil {
 			return false
 		}
 		defer content.Close()
-		var scanned checksummedOffset
-		return scanned.readUpTo(ctx, content, old.size, make([]byte, text.MinReadBytes)) && old.matchesTextUpTo(scanned)
+		var scanned filepos.ChecksummedOffset
+		return scanned.ReadUpTo(ctx, content, old.Size, make([]byte, text.MinReadBytes)) && old.MatchesTextUpTo(scanned)
 	})
 }
 
@@ -64,16 +65,4 @@ func (r *rotationFinder) listDir(dir string) {
 			r.rotated[log] = append(r.rotated[log], info)
 		}
 	}
-}
-
-// readUpTo advances c over content, and reports whether it has reached the offset end.
-func (c *checksummedOffset) readUpTo(ctx context.Context, content io.Reader, end int64, buf []byte) bool {
-	for c.offset < end {
-		n, err := io.ReadFull(content, buf[:min(int64(len(buf)), end-c.offset)])
-		if err != nil || ctx.Err() != nil {
-			return false
-		}
-		c.advance(buf[:n])
-	}
-	return true
 }

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"weir/internal/connector/badinput"
+	"weir/internal/connector/file/read/filelist"
 	"weir/internal/connector/taptest"
 	"weir/internal/connector/text"
 	"weir/internal/tier"
@@ -36,7 +37,7 @@ func readUntilIdle(t *testing.T, r stream.Reader) (result readResult) {
 		out, mark, err := r.Next(ctx)
 		switch after, _ := tally.Stats(); {
 		case err == io.EOF:
-			result.history, result.err = r.(stream.LedgerReader).Ledger(ctx, last, true)
+			result.history, result.err = r.(stream.HistoryReader).ReadHistory(ctx, last, true)
 			return result
 		case errors.Is(err, context.DeadlineExceeded):
 			return result
@@ -57,16 +58,16 @@ func newWatchTap(t *testing.T, onDisk bool, cfg text.Config, texts map[string]st
 	cfg.Watch = true
 	if !onDisk {
 		tap := (&memoryStore{texts: texts}).newTap(cfg, "*")
-		return tap, tap.partition
+		return tap, tap.Partition
 	}
 	dir := t.TempDir()
 	for name, content := range texts {
 		taptest.WriteFile(t, dir, name, content)
 	}
 	tap := taptest.Must(NewGlobTap([]string{dir + "/*"}, cfg)).(*filesTap)
-	taptest.Must(tap.currentListing(true))
-	time.Sleep(watchQuietPeriod)
-	return tap, tap.partition
+	taptest.Must(tap.Listing(true))
+	time.Sleep(filelist.WatchQuietPeriod)
+	return tap, tap.Partition
 }
 
 // A watching tap continues after each kind of bad input. It yields the same records from any position, and afterwards
@@ -99,14 +100,14 @@ func TestWatchSkipsBadInput(t *testing.T) {
 			t.Run(fmt.Sprint(name, way), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					tap, part := newWatchTap(t, way%2 == 0, tc.cfg, map[string]string{"a": tc.a, "b": tc.b, "c": tc.c})
-					all := readUntilIdle(t, taptest.Must(tap.Beyond(nil).Open(t.Context(), part, nil)))
+					all := readUntilIdle(t, taptest.Must(tap.SkipHistory(nil).Open(t.Context(), part, nil)))
 					if got := strings.NewReplacer("\n", " ", `{"k":"`, "", `","v":"a"}`, "").Replace(strings.Join(all.bodies, " ")); got != tc.want {
 						t.Fatalf("read %.200q, want %q", got, tc.want)
 					}
-					again := taptest.Must(tap.Beyond(nil).(stream.Comparer).Again(t.Context(), part, all.positions[0]))
+					again := taptest.Must(tap.SkipHistory(nil).(stream.Comparer).Again(t.Context(), part, all.positions[0]))
 					readUntilIdle(t, again).expectBodies(t, strings.Join(all.bodies, " "))
 					for i, at := range append([]stream.Position{nil}, all.positions...) {
-						rest := readUntilIdle(t, taptest.Must(tap.Beyond(nil).Open(t.Context(), part, at))).expectBodies(t, strings.Join(all.bodies[i:], " "))
+						rest := readUntilIdle(t, taptest.Must(tap.SkipHistory(nil).Open(t.Context(), part, at))).expectBodies(t, strings.Join(all.bodies[i:], " "))
 						if taptest.Must(tap.Unread(t.Context(), part, rest.history)) {
 							t.Errorf("after a restart at record %d, input is left", i)
 						}
@@ -121,9 +122,9 @@ func TestRestOfRepairedObjectIsRead(t *testing.T) {
 	packed := taptest.Compress(t, ".gz", "1\n2")
 	s := &memoryStore{texts: map[string]string{"a": packed[:len(packed)-4]}}
 	tap := s.newTap(text.Config{Watch: true}, "*")
-	first := readUntilIdle(t, taptest.Must(tap.Open(t.Context(), tap.partition, nil))).expectBodies(t, "1 !")
+	first := readUntilIdle(t, taptest.Must(tap.Open(t.Context(), tap.Partition, nil))).expectBodies(t, "1 !")
 	s.put("a", taptest.Compress(t, ".gz", "1\n2\n3\n"))
-	readUntilIdle(t, taptest.Must(tap.Beyond(first.history).Open(t.Context(), tap.partition, nil))).expectBodies(t, "2 3")
+	readUntilIdle(t, taptest.Must(tap.SkipHistory(first.history).Open(t.Context(), tap.Partition, nil))).expectBodies(t, "2 3")
 }
 
 func TestFollowSkipsLongLine(t *testing.T) {
@@ -131,7 +132,7 @@ func TestFollowSkipsLongLine(t *testing.T) {
 		long := strings.Repeat("x", 300<<10)
 		path := taptest.WriteFile(t, t.TempDir(), "log", "1\n"+long)
 		tap := taptest.Must(NewFollowTap(path, text.Config{RecordMax: 100}))
-		time.AfterFunc(time.Second, func() { changeFiles(t, filepath.Dir(path), "append log x/2/") })
+		time.AfterFunc(time.Second, func() { taptest.ChangeFiles(t, filepath.Dir(path), "append log x/2/") })
 		all := readUntilIdle(t, taptest.Must(taptest.Open(t, tap, nil))).expectBodies(t, "1 ! 2")
 		readUntilIdle(t, taptest.Must(taptest.Open(t, tap, all.positions[0]))).expectBodies(t, "! 2")
 		readUntilIdle(t, taptest.Must(taptest.Open(t, tap, all.positions[1]))).expectBodies(t, "2")
@@ -141,13 +142,13 @@ func TestFollowSkipsLongLine(t *testing.T) {
 func TestTapsReportIdleReason(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
-		follow := taptest.Must(NewFollowTap(dir+"/log", text.Config{})).(*followTap)
+		follow := taptest.Must(NewFollowTap(dir+"/log", text.Config{}))
 		watch := taptest.Must(NewGlobTap([]string{dir + "/*"}, text.Config{Watch: true})).(*filesTap)
 		check := func(ofFollow, ofWatch string) {
 			t.Helper()
 			readUntilIdle(t, taptest.Must(taptest.Open(t, follow, nil)))
-			taptest.Must(watch.Unread(t.Context(), watch.partition, nil))
-			for _, pair := range [][2]string{{follow.Idle(), ofFollow}, {watch.Idle(), ofWatch}} {
+			taptest.Must(watch.Unread(t.Context(), watch.Partition, nil))
+			for _, pair := range [][2]string{{follow.(interface{ Idle() string }).Idle(), ofFollow}, {watch.Idle(), ofWatch}} {
 				if got, want := pair[0], pair[1]; !strings.Contains(got, want) || want == "" && got != "" {
 					t.Errorf("idle for %q, want %q", got, want)
 				}

@@ -2,52 +2,20 @@ package read
 
 import (
 	"errors"
-	"fmt"
 	"io/fs"
 	"maps"
-	"os"
-	"path/filepath"
 	"slices"
-	"strings"
 	"syscall"
 
-	"golang.org/x/sys/unix"
-
 	"weir/internal/base/glob"
-	"weir/internal/connector/text"
+	"weir/internal/connector/file/read/filelist"
+	"weir/internal/connector/file/read/filepos"
 	"weir/stream"
 )
 
 // This file handles input that cannot be read. A tap first makes a listing of the files that match its glob patterns, and
 // then reads them. A file that cannot be opened does not stop the others. The tap reports it in the status and gives it
 // no entry in the read history (the record of what has been read), so a later run tries it again.
-
-// checkReadable returns why a listed file cannot be opened, or nil if it can. info and err are the results of a stat of
-// its path.
-func checkReadable(f listedFile, info os.FileInfo, err error) error {
-	switch {
-	// If the file does not exist but f has a change time, that time is the one of a symbolic link at its path.
-	case errors.Is(err, fs.ErrNotExist) && f.ctime != 0:
-		return errors.New("it is a link to a file that does not exist")
-	case err != nil:
-		return unwrapPathError(err)
-	case info.IsDir():
-		return errors.New("it is a directory: add /* to read its files")
-	case info.Mode()&fs.ModeSocket != 0:
-		return errors.New("it is a socket")
-	case !f.isRegular || unix.Access(f.path, unix.R_OK) == nil:
-		return nil
-	}
-	file, err := os.Open(f.path) // access(2) ignores capabilities, so try for real.
-	if err != nil {
-		return unwrapPathError(err)
-	}
-	return file.Close()
-}
-
-func (t *filesTap) warnUnreadable(path string, reason error) {
-	text.Logger(t.cfg).Warn("cannot read an input: skipping it until a later run", "file", path, "err", reason)
-}
 
 // Unreadable returns how many files and directories of a partition were skipped because they cannot be read, and
 // describes the first of them. The node calls it to build the tap's status.
@@ -83,14 +51,14 @@ func (s *inputStats) setUnreadable(partition, path string, reason error) {
 // recordUnreadable stores those unreadable paths of a listing that belong to a partition. Files are assigned to partitions
 // by the hash of their path, and bucket is the hash bucket of this partition. A tap that watches for new files lists them
 // repeatedly, so it also forgets the paths that are no longer unreadable.
-func (t *filesTap) recordUnreadable(partition string, bucket uint64, l *fileListing) {
-	if t.cfg.Watch {
+func (t *filesTap) recordUnreadable(partition string, bucket uint64, l *filelist.Listing) {
+	if t.Config.Watch {
 		t.inputStats.mu.Lock()
-		maps.DeleteFunc(t.unreadable[partition], func(path string, _ error) bool { return l.unreadable[path] == nil })
+		maps.DeleteFunc(t.unreadable[partition], func(path string, _ error) bool { return l.Unreadable[path] == nil })
 		t.inputStats.mu.Unlock()
 	}
-	for path, reason := range l.unreadable {
-		if t.bucketOfHash(hashPath(path)) == bucket {
+	for path, reason := range l.Unreadable {
+		if t.BucketOfHash(filepos.HashPath(path)) == bucket {
 			t.setUnreadable(partition, path, reason)
 		}
 	}
@@ -103,22 +71,22 @@ func (p *pass) skipOnOpenError(i int, err error) bool {
 		return true
 	}
 	pathErr, ok := errors.AsType[*fs.PathError](err)
-	if !ok || pathErr.Op != "open" || p.tap.patterns == nil { // A tap without patterns has only one file, and cannot skip it.
+	if !ok || pathErr.Op != "open" || p.tap.Patterns == nil { // A tap without patterns has only one file, and cannot skip it.
 		return false
 	}
 	fileErrors := []error{fs.ErrNotExist, fs.ErrPermission, syscall.ENOTDIR, syscall.ELOOP, syscall.ENXIO}
 	if !slices.ContainsFunc(fileErrors, func(e error) bool { return errors.Is(pathErr.Err, e) }) {
 		return false // The problem is with the machine, such as too many open files.
 	}
-	p.tap.warnUnreadable(p.tasks[i].path, pathErr.Err)
-	p.tap.setUnreadable(p.partition, p.tasks[i].path, pathErr.Err)
+	p.tap.WarnUnreadable(p.tasks[i].Path, pathErr.Err)
+	p.tap.setUnreadable(p.partition, p.tasks[i].Path, pathErr.Err)
 	p.markSkippedInList(i)
 	return true
 }
 
 // Endless reports whether the tap is unbounded, as a watching tap is. Such a tap skips bad input instead of failing.
 // Endless implements text.UnboundedSource.
-func (s *multiFileSource) Endless() bool { return s.pass != nil && s.tap.cfg.Watch }
+func (s *multiFileSource) Endless() bool { return s.pass != nil && s.tap.Config.Watch }
 
 // SkipFile abandons the rest of the current file, and returns the position after it. The read history records only the
 // part of the file that became records, so the rest is read once the file is repaired. SkipFile implements
@@ -128,10 +96,10 @@ func (s *multiFileSource) SkipFile() stream.Position {
 	// posIndex is then the index of the file to abandon.
 	s.Location()
 	_ = s.Close()
-	s.pass.finishTask(s.posIndex, s.pos.offset, s.posCRC)
+	s.pass.finishTask(s.posIndex, s.pos.Offset, s.posCRC)
 	// finishedSizes has the sizes of the files that have been read to their end. Pretend that this file ends here. Consume,
 	// which advances the position, then needs no further bytes to return the position just after the file.
-	s.finishedSizes = []int64{s.pos.offset}
+	s.finishedSizes = []int64{s.pos.Offset}
 	position := s.Consume(nil)
 	s.readIndex = s.posIndex + 1
 	s.readOffset = 0
@@ -146,31 +114,17 @@ func (s *multiFileSource) SkipFile() stream.Position {
 // retainUnlistedEntries keeps the history entries of files that may still exist although the listing could not see
 // them, or has excluded them. Without their entries, those files would be read again once they are listed. unmatched holds, by path
 // hash, the entries that belong to no listed file.
-func (p *pass) retainUnlistedEntries(unmatched map[uint64]historyEntry) {
+func (p *pass) retainUnlistedEntries(unmatched map[uint64]filepos.Entry) {
 	unlisted := make(map[uint64]bool)
-	for path := range p.listing.unreadable {
-		unlisted[hashPath(path)] = true
+	for path := range p.listing.Unreadable {
+		unlisted[filepos.HashPath(path)] = true
 	}
-	for _, key := range p.listing.excluded {
+	for _, key := range p.listing.Excluded {
 		unlisted[key] = true
 	}
 	for key, e := range unmatched {
-		if _, has := p.history.files[key]; !has && (p.listing.inaccessibleDirs > 0 || unlisted[key]) {
-			p.history.files[key] = e
+		if _, has := p.history.Files[key]; !has && (p.listing.InaccessibleDirs > 0 || unlisted[key]) {
+			p.history.Files[key] = e
 		}
 	}
-}
-
-// missingFileHint returns a suffix for the error of a missing file that the user may believe to exist, or "".
-func missingFileHint(path string, err error) string {
-	if !errors.Is(err, fs.ErrNotExist) {
-		return ""
-	}
-	if target, err := os.Readlink(path); err == nil {
-		return fmt.Sprintf(": it is a link to %s, which does not exist", target)
-	}
-	if strings.ContainsAny(filepath.Base(path), "*?") {
-		return ": for a pattern, write glob instead of file"
-	}
-	return ""
 }

@@ -11,8 +11,10 @@ import (
 	"strings"
 	"time"
 
-	"weir/internal/base/glob"
 	"weir/internal/connector/badinput"
+	"weir/internal/connector/file/read/filecatalog"
+	"weir/internal/connector/file/read/filepos"
+	"weir/internal/connector/file/read/inputfile"
 	"weir/internal/connector/filetable"
 	"weir/internal/connector/text"
 	"weir/internal/record/fileref"
@@ -55,11 +57,11 @@ type wholeFileReader struct {
 	// pass tracks this scan for the read history, and is nil if the tap keeps none. pass.tasks has an entry for each file
 	// of the scan, so its last len(names) entries correspond to names.
 	pass          *pass
-	pos           filePosition // just after the last record
-	encodedPos    []byte       // reused buffer for the encoded pos
+	pos           filepos.Position // just after the last record
+	encodedPos    []byte           // reused buffer for the encoded pos
 	body          []byte
-	storeView     *objectView  // access to the object store; nil for local files
-	stopRowWriter func() error // set if pass is
+	storeView     *inputfile.ObjectView // access to the object store; nil for local files
+	stopRowWriter func() error          // set if pass is
 }
 
 // Next returns the next file as a record. The body and the position are valid until the next call. In place of a file
@@ -80,27 +82,27 @@ func (r *wholeFileReader) Next(ctx context.Context) (stream.Out, stream.Position
 
 // readNextFile returns the record of the current file, or stream.ErrGap if that file is not to be sent.
 func (r *wholeFileReader) readNextFile(ctx context.Context) (stream.Out, error) {
-	p, path := r.pass, pathFromName(r.names[0])
+	p, path := r.pass, filepos.PathFromName(r.names[0])
 	if p == nil {
 		out, _, err := r.readRecord(ctx, path)
 		out.Header[filetable.HeaderVersion] = r.tap.nextVersion(path, filetable.Version{}, out.Body).String()
 		return out, err
 	}
 	i, old := len(p.tasks)-len(r.names), p.rows[path]
-	isSkippable := old.Status == filetable.Done && text.TrackingOf(r.tap.cfg).SkipsFinished
+	isSkippable := old.Status == filetable.Done && text.TrackingOf(r.tap.Config).SkipsFinished
 	switch {
 	// In a resumed generation, an ack receipt or a sink may know the file's ID. The next generation redoes it with a new one.
 	case path == "", old.Status == filetable.Redo && p.isResumed:
 		return stream.Out{}, stream.ErrGap
 	case r.storeView != nil:
-		r.storeView.startPrefetches(p.tasks[i+1:])
-	case isSkippable && old.Fingerprint == p.tasks[i].hash():
+		p.prefetchAfter(i)
+	case isSkippable && old.Fingerprint == p.tasks[i].Hash():
 		p.finishTask(i, old.Size, old.CRC)
 		return stream.Out{}, stream.ErrGap
 	}
 	out, content, err := r.readRecord(ctx, path)
 	_, isTooLarge := errors.AsType[*FileSizeError](err)
-	isBadInput := isTooLarge && r.tap.cfg.Watch
+	isBadInput := isTooLarge && r.tap.Config.Watch
 	switch {
 	case isBadInput:
 		badinput.Report(ctx, err)
@@ -110,22 +112,22 @@ func (r *wholeFileReader) readNextFile(ctx context.Context) (stream.Out, error) 
 		return out, err
 	}
 	p.finishTask(i, content.Size, content.Checksum)
-	row := filetable.Input{Version: r.tap.nextVersion(path, old.Version, out.Body), Status: filetable.Done, Fingerprint: p.tasks[i].hash(),
+	row := filetable.Input{Version: r.tap.nextVersion(path, old.Version, out.Body), Status: filetable.Done, Fingerprint: p.tasks[i].Hash(),
 		Size: content.Size, CRC: content.Checksum}
 	if isBadInput || isSkippable && row.Digest == old.Digest || row.Digest == old.writtenDigest {
 		p.rowWriter.put(path, row)
 		return stream.Out{}, stream.ErrGap
 	}
 	p.startTask(i)
-	catalogEntry{Path: path, To: content}.appendToCatalog(r.tap.cfg.LedgerDir)
-	p.rowWriter.markSent(r.pos.partitionOffset+1, path, row)
+	filecatalog.Entry{Path: path, To: content}.Save(r.tap.Config.LedgerDir)
+	p.rowWriter.markSent(r.pos.PartitionOffset+1, path, row)
 	out.Header[filetable.HeaderVersion] = row.Version.String()
 	return out, nil
 }
 
 // readRecord reads a file, and also returns its size and checksum for the read history. The record has headers even if
 // there is an error.
-func (r *wholeFileReader) readRecord(ctx context.Context, path string) (stream.Out, textID, error) {
+func (r *wholeFileReader) readRecord(ctx context.Context, path string) (stream.Out, filepos.TextID, error) {
 	info, err := r.readBody(path)
 	out := stream.Out{Header: map[string]string{
 		stream.HeaderRecord: stream.RecordFile, text.HeaderPath: path, headerName: filepath.Base(path), headerDir: r.tap.relativeDir(path),
@@ -137,7 +139,7 @@ func (r *wholeFileReader) readRecord(ctx context.Context, path string) (stream.O
 		}
 	}
 	// Add the configured headers that say where the record came from.
-	for key, value := range text.OriginHeader(r.tap.cfg.Origin, path, 0) {
+	for key, value := range text.OriginHeader(r.tap.Config.Origin, path, 0) {
 		if key != text.HeaderPath && key != text.HeaderLine {
 			out.Header[key] = value
 		}
@@ -145,44 +147,44 @@ func (r *wholeFileReader) readRecord(ctx context.Context, path string) (stream.O
 	if sizeErr, tooLarge := errors.AsType[*FileSizeError](err); tooLarge {
 		ref, crc, err := r.referTo(ctx, path, sizeErr)
 		out.Body, out.Header[fileref.Header] = ref.Body(), ref.String()
-		return out, textID{ref.Size, crc}, err
+		return out, filepos.TextID{Size: ref.Size, Checksum: crc}, err
 	}
 	out.Body = r.body
-	return out, textID{int64(len(r.body)), crc32.Checksum(r.body, castagnoliTable())}, err
+	return out, filepos.TextID{Size: int64(len(r.body)), Checksum: crc32.Checksum(r.body, filepos.CRCTable())}, err
 }
 
 // advance moves past the current file or gap, and returns the position after it.
 func (r *wholeFileReader) advance() stream.Position {
 	if r.names[0] != "" {
-		r.pos.name = r.names[0] + "\x00"
+		r.pos.Name = r.names[0] + "\x00"
 	}
 	r.names = r.names[1:]
-	r.pos.head = headChecksum{}
-	if r.pos.partitionOffset == 0 {
+	r.pos.Head = filepos.HeadChecksum{}
+	if r.pos.PartitionOffset == 0 {
 		// Mark this position as the first of its generation. A tap refuses to resume from a first position if any file has
 		// changed. It recognizes one by a non-empty head, which normally is a checksum of the start of the input. Only the mark
 		// is needed here, so any nonzero length will do.
-		r.pos.head.end = 1
+		r.pos.Head.End = 1
 	}
-	r.pos.partitionOffset++ // Count files rather than bytes, since files may be empty.
+	r.pos.PartitionOffset++ // Count files rather than bytes, since files may be empty.
 	if r.pass != nil {
 		// The position's inode field is otherwise unused here, so it stores how far the pass has got.
-		r.pos.inode = passProgress{filesLeft: len(r.names), inaccessibleDirs: r.pass.listing.inaccessibleDirs}.pack()
-		r.pos.digests = r.pass.digestsAt(r.pos.name)
+		r.pos.Inode = filepos.PassProgress{FilesLeft: len(r.names), InaccessibleDirs: r.pass.listing.InaccessibleDirs}.Pack()
+		r.pos.Digests = r.pass.digestsAt(r.pos.Name)
 	}
-	r.encodedPos = r.pos.appendTo(r.encodedPos[:0])
+	r.encodedPos = r.pos.Append(r.encodedPos[:0])
 	return r.encodedPos
 }
 
 // readBody reads an entire file into r.body, and returns its metadata.
 func (r *wholeFileReader) readBody(path string) (fs.FileInfo, error) {
-	f, err := openUndecoded(r.storeView, path)
+	f, err := inputfile.OpenUndecoded(r.storeView, path)
 	if err != nil {
 		return nil, fmt.Errorf("read the input: %w", err)
 	}
 	defer f.Close() // The file is only read.
 	info, err := f.Stat()
-	switch maxBytes := text.MaxRecordBytes(r.tap.cfg); {
+	switch maxBytes := text.MaxRecordBytes(r.tap.Config); {
 	case err != nil:
 		return nil, fmt.Errorf("read the input: %w", err)
 	case !info.Mode().IsRegular():
@@ -210,7 +212,7 @@ func (r *wholeFileReader) readBody(path string) (fs.FileInfo, error) {
 // If several patterns lead to the file, the deepest such directory is used.
 func (t *filesTap) relativeDir(path string) string {
 	dir, deepest := ".", -1
-	for _, base := range t.baseDirs {
+	for _, base := range t.BaseDirs {
 		rest, err := filepath.Rel(base, filepath.Dir(path))
 		if err == nil && rest != ".." && !strings.HasPrefix(rest, "../") && len(base) > deepest {
 			dir, deepest = rest, len(base)
@@ -219,23 +221,10 @@ func (t *filesTap) relativeDir(path string) string {
 	return dir
 }
 
-// PatternBaseDir returns the directory in which the wildcards or braces of a pattern start.
-func PatternBaseDir(pattern string) string {
-	alternatives, _ := glob.ExpandBraces(pattern) // The pattern has been validated.
-	common, _ := glob.LiteralPrefix(alternatives[0])
-	for _, alternative := range alternatives[1:] {
-		for literal, _ := glob.LiteralPrefix(alternative); !strings.HasPrefix(literal, common); {
-			common = common[:len(common)-1]
-		}
-	}
-	// Append a character, so that Dir drops the partial name before the wildcard even if that is empty.
-	return filepath.Dir(common + "x")
-}
-
 // Done marks the file before position as done in the table.
 func (r *wholeFileReader) Done(position stream.Position, _ error) {
-	if pos, err := decodePosition(position); err == nil && r.pass != nil {
-		r.pass.rowWriter.markAcked(pos.partitionOffset)
+	if pos, err := filepos.Decode(position); err == nil && r.pass != nil {
+		r.pass.rowWriter.markAcked(pos.PartitionOffset)
 	}
 }
 
@@ -249,7 +238,7 @@ func (r *wholeFileReader) Close() error {
 
 // readBeyondListedSize appends the rest of an object that is longer than its listing says to r.body.
 func (r *wholeFileReader) readBeyondListedSize(f text.InputFile) error {
-	maxBytes := text.MaxRecordBytes(r.tap.cfg)
+	maxBytes := text.MaxRecordBytes(r.tap.Config)
 	rest, err := io.ReadAll(io.LimitReader(f, int64(maxBytes+1-len(r.body))))
 	r.body = append(r.body, rest...)
 	if err == nil && len(r.body) > maxBytes {

@@ -11,10 +11,13 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"syscall"
 
 	"weir/internal/base/platform"
 	"weir/internal/connector"
+	"weir/internal/connector/file/diskio"
+	"weir/internal/connector/file/textformat"
 	"weir/internal/failure/health"
 	"weir/stream"
 )
@@ -29,7 +32,7 @@ type FileConfig struct {
 	Keep   bool         // preserve the output of another run: a fresh run renames it to PATH.1, or to the next free number
 	Header string       // the first line of the file, or "" for none
 	Hasty  bool         // skip fsync, for a file that is of no use after a power failure
-	Disk   Disk         // nil means the operating system's file system
+	Disk   diskio.Disk  // nil means the operating system's file system
 	Log    *slog.Logger // nil discards the log
 
 	// bootID identifies the current boot of the machine. While it is unchanged there has been no power failure, so even
@@ -59,15 +62,15 @@ type FileConfig struct {
 // locked, compressed or synced, and the sink has no Begin method. Opening a named pipe blocks until it has a reader.
 func OpenFile(cfg FileConfig) (stream.Sink, error) {
 	if cfg.Disk == nil {
-		cfg.Disk = osDisk{cfg.Hasty}
+		cfg.Disk = diskio.OS{SkipSync: cfg.Hasty}
 		cfg.bootID = platform.BootID()
 		if info, err := os.Stat(cfg.Path); err == nil && !info.Mode().IsRegular() && !info.IsDir() {
 			f, err := os.OpenFile(cfg.Path, os.O_WRONLY|syscall.O_NOCTTY, 0)
 			if err != nil {
-				return nil, newDiskError(cfg.Path, err)
+				return nil, diskio.NewDiskError(cfg.Path, err)
 			}
 			// The header line waits in the buffer, and goes out with the first Write.
-			return &writerSink{w: f, name: cfg.Path, closer: f, buf: FormatOf("", cfg.Header).header}, nil
+			return &writerSink{w: f, name: cfg.Path, closer: f, buf: textformat.FormatOf("", cfg.Header).Header()}, nil
 		}
 	}
 	s := newFileSink(cfg)
@@ -75,7 +78,7 @@ func OpenFile(cfg FileConfig) (stream.Sink, error) {
 		return nil, err
 	}
 	resolvedPath := cfg.Path
-	if _, ok := cfg.Disk.(osDisk); ok { // For a symlink such as /dev/stdout, the journal goes next to the target.
+	if _, ok := cfg.Disk.(diskio.OS); ok { // For a symlink such as /dev/stdout, the journal goes next to the target.
 		if target, err := filepath.EvalSymlinks(cfg.Path); err == nil {
 			resolvedPath = target
 		}
@@ -96,17 +99,17 @@ func OpenFile(cfg FileConfig) (stream.Sink, error) {
 // bytes are truncated, and their records are redelivered. The file and the dedup set therefore always agree. Text that
 // the journal's markers show to be another process's change is kept instead (see hasExternalChange).
 type fileSink struct {
-	Format  // the header line and the compression
-	cfg     FileConfig
-	journal *journal
+	textformat.Format // the header line and the compression
+	cfg               FileConfig
+	journal           *journal
 	// ownedByRotatingSink is set if the file is one of a series that a rotatingSink writes. That sink stores its own state in
 	// the journal's metadata field, which the fileSink must then leave alone.
 	ownedByRotatingSink bool
 
-	f        File  // open and locked, or nil when closed
-	started  bool  // Begin has run, so size is valid
-	fatalErr error // set when a failure leaves the sink unusable, as after a failed rollback
-	size     int64 // bytes in the file, all of them durable
+	f        diskio.File // open and locked, or nil when closed
+	started  bool        // Begin has run, so size is valid
+	fatalErr error       // set when a failure leaves the sink unusable, as after a failed rollback
+	size     int64       // bytes in the file, all of them durable
 	// sizeWithoutText is the size up to which the file has no text yet, and so still needs its header. It is 0, except that a
 	// compressed file starts with an empty gzip or zstd frame.
 	sizeWithoutText int64
@@ -116,9 +119,9 @@ type fileSink struct {
 
 func newFileSink(cfg FileConfig) *fileSink {
 	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
-	s := &fileSink{cfg: cfg, Format: FormatOf(cfg.Path, cfg.Header)}
-	if s.compressor != nil && cfg.Header != "" {
-		s.sizeWithoutText = int64(len(s.compressor.compress(nil, nil)))
+	s := &fileSink{cfg: cfg, Format: textformat.FormatOf(cfg.Path, cfg.Header)}
+	if s.IsCompressed() && cfg.Header != "" {
+		s.sizeWithoutText = int64(len(s.AppendFrame(nil, nil)))
 	}
 	return s
 }
@@ -130,7 +133,7 @@ func (s *fileSink) openAndLock() error {
 	}
 	f, err := s.cfg.Disk.Open(s.cfg.Path)
 	if err != nil {
-		return newDiskError(s.cfg.Path, err)
+		return diskio.NewDiskError(s.cfg.Path, err)
 	}
 	if err := f.Lock(); err != nil {
 		_ = f.Close() // Nothing was written.
@@ -283,8 +286,8 @@ func (s *fileSink) truncateAndRewriteJournal(size int64) (int64, error) {
 			return 0, err
 		}
 	}
-	if s.compressor != nil && size == 0 {
-		s.compressed = s.compressor.compress(s.compressed[:0], nil)
+	if s.IsCompressed() && size == 0 {
+		s.compressed = s.AppendFrame(s.compressed[:0], nil)
 		if _, err := s.f.WriteAt(s.compressed, 0); err != nil {
 			return 0, err
 		}
@@ -303,9 +306,9 @@ func (s *fileSink) findAppendOffset(ctx context.Context, keepPartialLine bool) (
 	if err != nil {
 		return 0, err
 	}
-	if s.compressor != nil {
-		size, err := s.compressor.validPrefixSize(ctx, s.f, length)
-		if damaged, ok := errors.AsType[*DamagedError](err); ok {
+	if s.IsCompressed() {
+		size, err := s.ValidPrefixSize(ctx, s.f, length)
+		if damaged, ok := errors.AsType[*textformat.DamagedError](err); ok {
 			damaged.Path = s.cfg.Path
 		}
 		return size, err
@@ -320,7 +323,7 @@ func (s *fileSink) findAppendOffset(ctx context.Context, keepPartialLine bool) (
 
 // classifyError converts an error from the file or its journal into the error that the sink reports to its caller.
 func (s *fileSink) classifyError(err error) error {
-	if _, ok := errors.AsType[*DamagedError](err); ok || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
+	if _, ok := errors.AsType[*textformat.DamagedError](err); ok || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
 		return err
 	}
 	if errors.Is(err, health.ErrAbandoned) { // The node was ejected during the Write, and its records were rerouted.
@@ -329,10 +332,10 @@ func (s *fileSink) classifyError(err error) error {
 	if configErr, ok := err.(*stream.ConfigError); ok { // The disk is not at fault.
 		return configErr
 	}
-	if diskErr, ok := errors.AsType[*DiskError](err); ok { // openAndLock has already wrapped the error.
+	if diskErr, ok := errors.AsType[*diskio.DiskError](err); ok { // openAndLock has already wrapped the error.
 		err = diskErr.Err
 	}
-	return ClassifyDiskError(s.cfg.Path, err)
+	return diskio.ClassifyDiskError(s.cfg.Path, err)
 }
 
 // lastLineEnd returns the offset after the last newline in the first length bytes of f, or 0 if there is none.
@@ -497,3 +500,37 @@ func (s *fileSink) Close() error {
 	}
 	return nil
 }
+
+// joinLines returns prefix followed by the records as lines of text, which is valid until the next call.
+func (s *fileSink) joinLines(prefix []byte, records []stream.Record) (text []byte, documents textformat.DocumentSpans) {
+	if max(cap(s.buf), cap(s.compressed)) > maxRetainedTextBytes {
+		s.buf, s.compressed = nil, nil
+	}
+	s.buf = append(slices.Grow(s.buf[:0], len(prefix)+textformat.MaxTextSize(records)), prefix...)
+	for i := range records {
+		before := len(s.buf)
+		s.buf = s.AppendText(s.buf, &records[i])
+		documents.Append(len(s.buf)-before, records[i].IsDocument())
+	}
+	return s.buf, documents
+}
+
+// encodeRecords returns the bytes to append to the file for the records: with the header if the file has no text yet,
+// and compressed if the format requires it.
+func (s *fileSink) encodeRecords(records []stream.Record) []byte {
+	var header []byte
+	// The file has no lines yet. Its size need not be 0, because even an empty text takes some bytes when compressed.
+	if s.size <= s.sizeWithoutText {
+		header = s.Header()
+	}
+	text, _ := s.joinLines(header, records)
+	if !s.IsCompressed() {
+		return text
+	}
+	s.compressed = s.AppendFrame(s.compressed[:0], text)
+	return s.compressed
+}
+
+// maxRetainedTextBytes is the largest text buffer that is reused for the next Write. It is twice the usual size of a
+// Write whose records are blocks of lines.
+const maxRetainedTextBytes = 8 << 20

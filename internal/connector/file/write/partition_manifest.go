@@ -2,9 +2,7 @@ package write
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"hash/crc32"
 	"io"
@@ -12,9 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 
-	"golang.org/x/sync/errgroup"
-
-	"weir/internal/base/platform"
+	"weir/internal/connector/file/diskio"
 	"weir/stream"
 )
 
@@ -35,7 +31,7 @@ import (
 // The version is 2 if the tables are in a log of their own, and otherwise 1.
 type manifest struct {
 	manifestState
-	disk diskWithDirs
+	disk diskio.DirDisk
 	path string // "" if the manifest exists only in memory
 
 	logged    manifestTables // the tables as the log has them
@@ -115,6 +111,11 @@ func (m *manifest) damagedError() error {
 
 func (m *manifest) dir() string { return filepath.Dir(m.path) }
 
+// syncPaths makes the content of files, and the entries of dirs, durable.
+func (m *manifest) syncPaths(files, dirs []string) error {
+	return diskio.SyncPaths(m.disk, m.dir(), files, dirs)
+}
+
 // stagedPath returns the path of the temporary file for output i of a commit.
 func (m *manifest) stagedPath(commit int64, i int) string {
 	return fmt.Sprintf("%s.%d.%d", m.path, commit, i)
@@ -167,7 +168,7 @@ func (m *manifest) rollBackUncommitted() error {
 		if !m.disk.Exists(path) {
 			continue
 		}
-		if err := withFile(m.disk, path, func(f File, size int64) error { return f.Truncate(min(size, m.Undo[name])) }); err != nil {
+		if err := diskio.WithFile(m.disk, path, func(f diskio.File, size int64) error { return f.Truncate(min(size, m.Undo[name])) }); err != nil {
 			return err
 		}
 		truncated = append(truncated, path)
@@ -235,7 +236,7 @@ func (m *manifest) save() (err error) {
 	}
 	body, _ := json.Marshal(stored) // Marshaling strings and numbers cannot fail.
 	tempPath := m.path + ".new"
-	if err := m.createFile(tempPath, writeBytes(slices.Concat(m.header(body), newline, body))); err != nil {
+	if err := m.createFile(tempPath, diskio.WriteBytes(slices.Concat(m.header(body), newline, body))); err != nil {
 		return err
 	}
 	if err := m.syncPaths(append(unsynced, tempPath), nil); err != nil {
@@ -247,47 +248,9 @@ func (m *manifest) save() (err error) {
 	return m.disk.SyncDir(m.dir())
 }
 
-// maxIndividualSyncs is the most files and directories that are synced one by one. Beyond that, it is faster to sync
-// the entire file system.
-const maxIndividualSyncs = 32
-
-// syncPaths makes the content of files, and the entries of dirs, durable.
-func (m *manifest) syncPaths(files, dirs []string) error {
-	if _, isOSDisk := m.disk.(osDisk); isOSDisk && len(files)+len(dirs) > maxIndividualSyncs {
-		if err := platform.SyncFileSystem(m.dir()); !errors.Is(err, errors.ErrUnsupported) {
-			return err
-		}
-	}
-	var g errgroup.Group
-	g.SetLimit(maxConcurrentFiles)
-	for _, path := range files {
-		if m.disk.Exists(path) {
-			g.Go(func() error { return withFile(m.disk, path, func(f File, _ int64) error { return f.Sync() }) })
-		}
-	}
-	for _, dir := range dirs {
-		g.Go(func() error { return m.disk.SyncDir(dir) })
-	}
-	return g.Wait()
-}
-
-// withFile opens or creates a file, calls fn, and closes the file again. A partitioned sink thus holds no open files,
-// however many partitions it has.
-func withFile(disk Disk, path string, fn func(f File, size int64) error) error {
-	f, err := disk.Open(path)
-	if err != nil {
-		return err
-	}
-	size, err := f.Size()
-	if err == nil {
-		err = fn(f, size)
-	}
-	return cmp.Or(err, f.Close())
-}
-
 // createFile creates or empties a file, and lets writeContent fill it. It does not sync.
 func (m *manifest) createFile(path string, writeContent func(io.Writer) error) error {
-	return withFile(m.disk, path, func(f File, size int64) error {
+	return diskio.WithFile(m.disk, path, func(f diskio.File, size int64) error {
 		if size > 0 {
 			if err := f.Truncate(0); err != nil {
 				return err
@@ -298,18 +261,10 @@ func (m *manifest) createFile(path string, writeContent func(io.Writer) error) e
 }
 
 func (m *manifest) readFile(path string) (data []byte, _ error) {
-	err := withFile(m.disk, path, func(f File, size int64) error {
+	err := diskio.WithFile(m.disk, path, func(f diskio.File, size int64) error {
 		data = make([]byte, size)
 		_, err := io.ReadFull(io.NewSectionReader(f, 0, size), data)
 		return err
 	})
 	return data, err
-}
-
-// writeBytes returns a writeContent function that writes data.
-func writeBytes(data []byte) func(io.Writer) error {
-	return func(w io.Writer) error {
-		_, err := w.Write(data)
-		return err
-	}
 }

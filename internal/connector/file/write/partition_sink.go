@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"iter"
@@ -12,15 +11,13 @@ import (
 	"maps"
 	"math"
 	"slices"
-	"syscall"
 	"time"
-
-	"golang.org/x/sync/errgroup"
 
 	"weir/internal/base/hivepath"
 	"weir/internal/base/jsonl"
-	"weir/internal/base/platform"
 	"weir/internal/connector"
+	"weir/internal/connector/file/diskio"
+	"weir/internal/connector/file/textformat"
 	"weir/internal/connector/fileseries"
 	"weir/internal/record/document"
 	"weir/stream"
@@ -33,18 +30,23 @@ const (
 	maxPartitions        = 10_000
 	partitionIdleTimeout = 10 * time.Minute
 	// Lines for local text or CSV files, which can be appended to, are buffered for lingerFactor times the duration of
-	// the last flush, but at least minLinger and at most maxLinger. A few lines are thus stored promptly, while a heavy
+	// the last flush, but at least minLinger and at most MaxLinger. A few lines are thus stored promptly, while a heavy
 	// load on many files does not spend most of its time on syncs.
 	lingerFactor = 4
 	minLinger    = 50 * time.Millisecond
-	maxLinger    = time.Second
+	MaxLinger    = time.Second
 	// maxSpareBufferRatio limits the reuse of text buffers: a buffer is kept for the next flush only if its capacity is
 	// at most this multiple of its content.
 	maxSpareBufferRatio = 4
-	// defaultFlushInterval is how long lines are buffered by default for Parquet files and objects, which cannot be
+	// DefaultFlushInterval is how long lines are buffered by default for Parquet files and objects, which cannot be
 	// appended to.
-	defaultFlushInterval = time.Minute
+	DefaultFlushInterval = time.Minute
 )
+
+// LingerAfter returns how long lines for files that can be appended to are buffered, given the duration of the last flush.
+func LingerAfter(flush time.Duration) time.Duration {
+	return min(max(lingerFactor*flush, minLinger), MaxLinger)
+}
 
 // PartitionedConfig configures a sink that routes each line to a file or object based on its fields or time, or encodes
 // lines as CSV or Parquet, or both.
@@ -58,7 +60,7 @@ type PartitionedConfig struct {
 	// SealingSuffix returns the bytes that a hidden Parquet file needs at its end before it is published. It may be nil.
 	SealingSuffix func(file *io.SectionReader) ([]byte, error)
 
-	disk diskWithDirs // nil means the operating system's file system
+	disk diskio.DirDisk // nil means the operating system's file system
 }
 
 // A partitionTarget is the storage behind a partitionedSink: local files, an object store, or a pipe.
@@ -100,7 +102,7 @@ type partitionedSink struct {
 	fatalErr         error                 // once set, every Write and Flush returns it
 	encoding         connector.Encoding    // converts JSON lines to CSV or Parquet; nil for plain text
 	inferringColumns bool                  // the encoding has no columns yet
-	format           Format                // the header line and the compression of text files
+	format           textformat.Format     // the header line and the compression of text files
 	partitions       map[string]*partition // by name
 	linger           time.Duration         // how long lines for appendable files are buffered; see lingerFactor
 	spareBuffers     map[*partition][]byte // the text buffers that the last Flush emptied, for reuse
@@ -129,9 +131,9 @@ type partitionedSink struct {
 type partition struct {
 	name       string
 	lastUsedAt time.Time
-	buffers    []connector.RowBuffer // more than one only for Parquet, where each buffer becomes a file
-	encoded    [][]byte              // the results of finishing the buffers
-	documents  DocumentSpans         // within encoded, if that is plain text
+	buffers    []connector.RowBuffer    // more than one only for Parquet, where each buffer becomes a file
+	encoded    [][]byte                 // the results of finishing the buffers
+	documents  textformat.DocumentSpans // within encoded, if that is plain text
 
 	isDirty bool // the partition is in partitionedSink.dirty
 	// During a parallel Write, the partition's lines form a linked list in partitionedSink.routedLines. firstLine and
@@ -149,7 +151,7 @@ func newPartitionedSink(cfg PartitionedConfig, template string) *partitionedSink
 	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	zone := cfg.NameZone()
 	return &partitionedSink{
-		cfg: cfg, timeZone: zone, format: FormatOf(template, cfg.Header), manifest: manifest{disk: cmp.Or[diskWithDirs](cfg.disk, osDisk{})},
+		cfg: cfg, timeZone: zone, format: textformat.FormatOf(template, cfg.Header), manifest: manifest{disk: cmp.Or[diskio.DirDisk](cfg.disk, diskio.OS{})},
 		nameExpander:    fileseries.NewNameExpander(template, cfg.Time, fileseries.PathAlphabet).WithZone(zone),
 		workerExpanders: newWorkerExpanders(template, cfg.Time, zone),
 		maxOutputBytes:  cmp.Or(cfg.Rotate.Size, math.MaxInt64), immutableFiles: cfg.Encoding != nil, linger: minLinger,
@@ -288,7 +290,7 @@ func (s *partitionedSink) flushDeadline(now time.Time) time.Time {
 	case !s.immutableFiles: // The input is unbounded, so do not wait long for a full sample.
 		return now.Add(unboundedSampleTimeout)
 	case s.cfg.Rotate.Every == 0:
-		return now.Add(defaultFlushInterval)
+		return now.Add(DefaultFlushInterval)
 	}
 	return s.periodEnd(now)
 }
@@ -304,7 +306,7 @@ func (s *partitionedSink) periodEnd(now time.Time) time.Time {
 func (s *partitionedSink) forEachRow(r *stream.Record, now time.Time, add func(name, row []byte) error) (failed stream.FailedLines) {
 	readsJSON := s.encoding != nil || s.readsFields()
 	index := -1
-	for line, text := range linesOf(r, readsJSON || s.format.compacts(r)) {
+	for line, text := range linesOf(r, readsJSON || s.format.Compacts(r)) {
 		index++
 		if readsJSON && s.skipsLine(line) {
 			continue
@@ -459,119 +461,6 @@ func (s *partitionedSink) newPartition(name string, now time.Time) *partition {
 	// Escape directory values that query engines would misread, such as app=null.
 	s.partitions[name] = &partition{name: s.hiveLayout.EscapeForReaders(name)}
 	return s.partitions[name]
-}
-
-// Buffered implements stream.BufferedSink.
-func (s *partitionedSink) Buffered() (bytes int, due time.Time) { return s.bufferedBytes, s.flushAt }
-
-// Flush implements stream.BufferedSink. It stores all buffered Writes if all is set, and returns how many are not stored
-// yet. Without all, a sink may store just the Writes that it considers ready. This sink then stores none, because the
-// lines of different Writes are mixed in the same buffers.
-func (s *partitionedSink) Flush(ctx context.Context, all bool) (unstored int, err error) {
-	clear(s.rejectedLines)
-	if !all || len(s.dedupUpdates) == 0 || s.fatalErr != nil {
-		return len(s.dedupUpdates), s.fatalErr
-	}
-	startedAt := time.Now()
-	if err := s.commitBuffered(ctx); err != nil {
-		return len(s.dedupUpdates), s.classifyError(err)
-	}
-	s.linger = min(max(lingerFactor*time.Since(startedAt), minLinger), maxLinger)
-	s.resetBuffers()
-	return 0, nil
-}
-
-// commitBuffered stages, commits and publishes the buffered rows. After a failed attempt it first recovers as from a
-// crash, which also shows whether that attempt got as far as its commit.
-func (s *partitionedSink) commitBuffered(ctx context.Context) error {
-	m := &s.manifest
-	if s.attemptedCommit == 0 {
-		s.inferAndDrainSample()
-		err := s.checkSchema(ctx)
-		if err != nil {
-			return err
-		}
-		s.fatalErr = cmp.Or(s.fatalErr, s.encodeBuffers())
-		if s.fatalErr != nil {
-			return s.fatalErr
-		}
-		s.attemptedCommit = m.Commit + 1
-	} else if err := s.recoverOutputs(ctx); err != nil || m.Commit == s.attemptedCommit {
-		return err
-	}
-	if err := s.target.stage(ctx, s.dirty); err != nil {
-		return err
-	}
-	if s.encoding != nil {
-		m.Schema = s.encoding.Schema()
-	}
-	if err := m.commit(s.dedupUpdates); err != nil {
-		return err
-	}
-	return s.publish(ctx)
-}
-
-// encodeBuffers finishes the row buffers of all dirty partitions in parallel.
-func (s *partitionedSink) encodeBuffers() error {
-	var g errgroup.Group
-	g.SetLimit(platform.WorkerCount())
-	for _, p := range s.dirty {
-		p.encoded = make([][]byte, len(p.buffers))
-		for i, rows := range p.buffers {
-			g.Go(func() (err error) {
-				p.encoded[i], err = rows.Finish()
-				return err
-			})
-		}
-		p.buffers = nil
-	}
-	return g.Wait()
-}
-
-// splitIntoFiles turns the encoded data of a partition into the contents of new files or objects, each within the
-// size limit.
-func (s *partitionedSink) splitIntoFiles(format Format, data [][]byte, documents DocumentSpans) (bodies [][]byte) {
-	if s.cfg.Encoding != nil { // Each Parquet buffer is already a complete file.
-		return data
-	}
-	for text := data[0]; len(text) > 0; {
-		var body []byte
-		body, text = format.FitLines(text, documents, s.maxOutputBytes, true) // true: a new file, which gets the header
-		bodies = append(bodies, body)
-	}
-	return bodies
-}
-
-// resetBuffers discards everything that was buffered since the last Flush.
-func (s *partitionedSink) resetBuffers() {
-	s.spareBuffers = make(map[*partition][]byte)
-	for _, p := range s.dirty {
-		if !s.immutableFiles && len(p.encoded) > 0 && cap(p.encoded[0]) <= maxSpareBufferRatio*len(p.encoded[0]) {
-			s.spareBuffers[p] = p.encoded[0]
-		}
-		p.buffers = nil
-		p.encoded, p.documents = nil, DocumentSpans{}
-		p.isDirty = false
-	}
-	clear(s.workerChunks[:])
-	s.sample = rowSample{}
-	s.dirty = nil
-	s.dedupUpdates = nil
-	s.bufferedBytes = 0
-	s.flushAt = time.Time{}
-	s.attemptedCommit = 0
-}
-
-// classifyError turns a system call error into a stream.Retry if the disk is full, and otherwise into a *DiskError that
-// stops the run. It leaves other errors, and those that are already classified, unchanged.
-func (s *partitionedSink) classifyError(err error) error {
-	if _, isDiskErr := errors.AsType[syscall.Errno](err); !isDiskErr || errors.As(err, new(*stream.ConfigError)) {
-		return err
-	}
-	if _, retry := stream.RetryAfter(err); retry {
-		return err
-	}
-	return ClassifyDiskError(s.cfg.Template, err)
 }
 
 // Close discards the buffered rows. They have not been acked, so they will be redelivered.

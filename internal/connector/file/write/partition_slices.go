@@ -14,6 +14,7 @@ import (
 
 	"weir/internal/base/gctune"
 	"weir/internal/connector"
+	"weir/internal/connector/file/diskio"
 	"weir/internal/record/tableslice"
 	"weir/stream"
 )
@@ -156,11 +157,11 @@ func (s *partitionedFileSink) sealHidden() error {
 		return nil
 	}
 	for name := range m.Hidden {
-		hidden := s.hiddenName(name)
+		hidden := s.manifest.hiddenName(name)
 		if !m.disk.Exists(s.pathOf(hidden)) { // The file was published before a crash.
 			continue
 		}
-		err := withFile(m.disk, s.pathOf(hidden), func(f File, size int64) error {
+		err := diskio.WithFile(m.disk, s.pathOf(hidden), func(f diskio.File, size int64) error {
 			suffix, err := s.cfg.SealingSuffix(io.NewSectionReader(f, 0, size))
 			if err != nil || suffix == nil {
 				return err
