@@ -207,7 +207,7 @@ for run; do
 	# A run that needs a server calls this script again, under a command that provides one.
 	case ${SERVED:-}$run in
 	s3 | kafka)
-		SERVED=1 TMPDIR=$top go run -C "$here" weir/node/servertest/withservers sh "$here/make.sh" "$release" "$weir" "$run"
+		SERVED=1 TMPDIR=$top go run -C "$here" weir/internal/servertest/withservers sh "$here/make.sh" "$release" "$weir" "$run"
 		continue
 		;;
 	table | query) # pg_virtualenv gives each server the same name, so make only one of these at a time
