@@ -69,7 +69,7 @@ func analyzeLocks(t *testing.T) *lockAnalyzer {
 	}
 	build.Default.GOROOT = strings.TrimSpace(string(goroot)) // the importer needs it, and -trimpath omits it from the binary
 	r.external, r.packages = importer.ForCompiler(r.fset, "source", nil), make(map[string]*types.Package)
-	if _, err := r.Import(streamPackage + "/receive"); err != nil { // It imports the rest of the data path.
+	if _, err := r.Import(streamPackage + "/receive"); err != nil { // Package receive imports the rest of the data path.
 		t.Fatal(err)
 	}
 	// The result for recursive functions depends on where the analysis enters them, so fix the order.

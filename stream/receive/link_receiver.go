@@ -123,7 +123,7 @@ func newReceiver(in *Inlet, l *Incoming, from topology.NodeID, stop context.Canc
 		capacityFreed: make(chan struct{}, 1), wakeWriter: make(chan struct{}, 1), urgentWrite: make(chan struct{}, 1),
 	}
 	r.suspects.receiver, r.cancel.receiver, r.steal.receiver, r.inputEnd.receiver, r.pause.receiver, r.health.receiver = r, r, r, r, r, r
-	r.attachments = link.NewAttachments( // They write their frames in this order.
+	r.attachments = link.NewAttachments( // The attachments write their frames in this order.
 		flushReceiver{inlet: in}, // FLUSH
 		&r.suspects,              // TAKEN-ACK and TRIAL
 		&r.cancel,                // CANCEL

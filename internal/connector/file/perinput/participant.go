@@ -32,7 +32,7 @@ func join(logPath, role string) *participant {
 	participants.mu.Lock()
 	participants.all = append(participants.all, p)
 	participants.mu.Unlock()
-	p.wakeOthers() // They stop polling now, and so might miss the last entry of a predecessor in another process.
+	p.wakeOthers() // The other participants stop polling now, and so might miss the last entry of a predecessor in another process.
 	return p
 }
 

@@ -96,7 +96,7 @@ func TestOutputAppearsOnlyAfterItsAck(t *testing.T) {
 				r.must(err)
 				defer g.Close()
 				r.send(g)
-				time.Sleep(10 * pollInterval)
+				time.Sleep(10 * pollInterval) // The clock is virtual, so this and later sleeps let the sink finish its polls.
 				r.wantOutput("")
 				g.Ack("/in/a.log")
 				time.Sleep(10 * pollInterval)
