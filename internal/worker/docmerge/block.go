@@ -1,6 +1,9 @@
 package docmerge
 
-import "weir/internal/base/jsonl"
+import (
+	"weir/internal/base/jsonl"
+	"weir/internal/worker/proc"
+)
 
 // documentTexts holds the documents of a record or of a group while they wait for their responses. It keeps only their text, which needs much
 // less memory than an Object for each. A response that has only new fields is appended to that text, without parsing the
@@ -9,7 +12,8 @@ type documentTexts struct {
 	// KeepsResponseDigits is set if the program rounds no number, so that any difference is a change.
 	KeepsResponseDigits bool
 
-	texts [][]byte // the documents as Encode returns them
+	texts     [][]byte // the documents as Encode returns them
+	compacted []byte   // the memory of the texts from which AddMatched has removed spaces
 
 	keys     map[string]struct{} // the keys of all documents
 	lastKeys []string            // those of the last document, which the next one usually shares
@@ -35,12 +39,22 @@ func (b *documentTexts) Add(document *jsonObject, source []byte) {
 	}
 }
 
+// AddMatched appends a document that has just matched shape, which must be that of a document that Add has stored.
+// text must not change until Reset.
+func (b *documentTexts) AddMatched(shape *objectShape, text []byte) {
+	if start := len(b.compacted); !shape.IsCompact() {
+		b.compacted = shape.AppendCompact(b.compacted, text)
+		text = b.compacted[start:]
+	}
+	b.texts = append(b.texts, text)
+}
+
 // Text returns document i.
 func (b *documentTexts) Text(i int) []byte { return b.texts[i] }
 
 // AppendMerged appends document i with the fields of response.
 func (b *documentTexts) AppendMerged(dst []byte, i int, response *jsonObject) []byte {
-	if b.CanAppend(i, response) {
+	if b.CanAppend(i, response.members) {
 		return b.AppendWithFields(dst, i, response)
 	}
 	b.document.Reset()
@@ -57,8 +71,8 @@ func (b *documentTexts) AppendMerged(dst []byte, i int, response *jsonObject) []
 }
 
 // CanAppend reports whether AppendWithFields gives the merged document. Both may be called concurrently.
-func (b *documentTexts) CanAppend(i int, response *jsonObject) bool {
-	return len(b.Text(i)) > len("{}") && len(response.members) > 0 && !b.mayOverwrite(response)
+func (b *documentTexts) CanAppend(i int, response []jsonMember) bool {
+	return len(b.Text(i)) > len("{}") && len(response) > 0 && !b.mayOverwrite(response)
 }
 
 // AppendWithFields appends document i, followed by the fields of response.
@@ -71,10 +85,18 @@ func (b *documentTexts) AppendWithFields(dst []byte, i int, response *jsonObject
 	return dst
 }
 
+// AppendWithMatched is AppendWithFields for a response that has just matched shape.
+func (b *documentTexts) AppendWithMatched(dst []byte, i int, shape *objectShape, response []byte) []byte {
+	text := b.Text(i)
+	merged := shape.AppendCompact(append(dst, text[:len(text)-1]...), response)
+	merged[len(dst)+len(text)-1] = ',' // in place of the response's opening brace
+	return merged
+}
+
 // mayOverwrite reports whether some document has a field of response.
-func (b *documentTexts) mayOverwrite(response *jsonObject) bool {
-	for i := range response.members {
-		if _, found := b.keys[response.members[i].key]; found {
+func (b *documentTexts) mayOverwrite(response []jsonMember) bool {
+	for i := range response {
+		if _, found := b.keys[response[i].key]; found {
 			return true
 		}
 	}
@@ -85,5 +107,8 @@ func (b *documentTexts) mayOverwrite(response *jsonObject) bool {
 func (b *documentTexts) Reset() {
 	clear(b.keys)
 	clear(b.texts)
-	b.texts, b.lastKeys = b.texts[:0], b.lastKeys[:0]
+	if cap(b.compacted) > proc.MaxRetainedBufferBytes {
+		b.compacted = nil
+	}
+	b.texts, b.compacted, b.lastKeys = b.texts[:0], b.compacted[:0], b.lastKeys[:0]
 }

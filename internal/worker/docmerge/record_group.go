@@ -4,12 +4,14 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"slices"
 	"sync"
 
 	"weir/internal/base/jsonl"
 	"weir/internal/record/takeover"
 	"weir/internal/worker/callee"
 	"weir/internal/worker/pool"
+	"weir/internal/worker/proc"
 	"weir/stream"
 )
 
@@ -26,24 +28,26 @@ type Group struct {
 	records []stream.Record // in the form in which the program receives them
 	results []groupResult   // parallel to records
 	// docs has the document of each record, into which the program's responses are merged if the role asks for that. It is
-	// parallel to records, or empty if docConfig is nil.
+	// parallel to records, or empty if splitter is nil.
 	docs  []groupDocument
 	texts documentTexts // parallel to docs, or empty without Document.Merge
+	shape objectShape   // of the last document in docs that was parsed
+
+	requests []byte // the memory of the requests that addMatchedDocument has built
 }
 
-// groupResult receives the outputs and the error of one record in a group.
+// groupResult receives the error of one record in a group.
 type groupResult struct {
-	emitter stream.Emitter
-	index   int // index of the record in the parent batch
-	err     error
+	index int // index of the record in the parent batch
+	err   error
 }
 
 var recordGroupPool = sync.Pool{New: func() any { return new(Group) }}
 
-// NewGroup returns an empty group for records of parent. docConfig may be nil.
-func NewGroup(parent *stream.Batch, docConfig *Splitter) *Group {
+// NewGroup returns an empty group for records of parent. splitter may be nil.
+func NewGroup(parent *stream.Batch, splitter *Splitter) *Group {
 	g := recordGroupPool.Get().(*Group)
-	g.parent, g.splitter = parent, docConfig
+	g.parent, g.splitter = parent, splitter
 	return g
 }
 
@@ -58,25 +62,64 @@ func (g *Group) Release() {
 // from a Kafka message without a value.
 func (g *Group) TryAdd(ctx context.Context, i int) bool {
 	r := &g.parent.Records[i]
-	if r.IsFile() || jsonl.IsBlank(r.Body) || bytes.IndexByte(r.Body, '\n') >= 0 {
+	request := bytes.TrimSuffix(r.Body, []byte{'\r'})
+	switch {
+	case r.IsFile():
 		return false
-	}
-	input, em := *r, g.parent.To(i)
-	if g.splitter != nil {
-		var storage [1]*documentMerger
-		docs, err := appendDocuments(storage[:0], r, g.splitter)
-		defer releaseDocuments(docs)
-		if err != nil || len(docs) != 1 {
+	case g.shape.Matches(request):
+		request = g.addMatchedDocument(i, request)
+	case jsonl.IsBlank(r.Body) || bytes.IndexByte(r.Body, '\n') >= 0:
+		return false
+	case g.splitter == nil:
+		request = r.Body
+	default:
+		var err error
+		if request, err = g.parseAndAddDocument(ctx, i); err != nil {
 			return false
 		}
-		if input.Body, err = g.splitter.request(ctx, docs[0], nil); err != nil {
-			return false
-		}
-		g.addDocument(docs[0], r, em)
 	}
-	g.records = append(g.records, input)
-	g.results = append(g.results, groupResult{emitter: em, index: i})
+	g.records = append(g.records, *r)
+	g.records[len(g.records)-1].Body = request
+	g.results = append(g.results, groupResult{index: i})
 	return true
+}
+
+// addMatchedDocument adds text, the document of record i of the parent batch, and returns its request.
+func (g *Group) addMatchedDocument(i int, text []byte) (request []byte) {
+	if g.splitter.Merge {
+		g.texts.AddMatched(&g.shape, text)
+	}
+	g.addDocument(i, false)
+	if g.splitter.body == nil {
+		return text
+	}
+	start := len(g.requests)
+	g.requests = g.splitter.body.appendPicked(g.requests, func(dst []byte, key string) []byte {
+		return g.shape.AppendValue(dst, text, key)
+	})
+	return slices.Clip(g.requests[start:])
+}
+
+// parseAndAddDocument adds the only document of record i of the parent batch, and returns its request.
+func (g *Group) parseAndAddDocument(ctx context.Context, i int) (request []byte, _ error) {
+	var storage [1]*documentMerger
+	docs, err := appendDocuments(storage[:0], &g.parent.Records[i], g.splitter)
+	defer releaseDocuments(docs)
+	if err != nil || len(docs) != 1 {
+		return nil, ErrNeedsSingleLines
+	}
+	doc := docs[0]
+	if request, err = g.splitter.request(ctx, doc, nil); err != nil {
+		return nil, err
+	}
+	if g.splitter.Merge {
+		g.texts.Add(&doc.fields, doc.text)
+	}
+	if body := g.splitter.body; body == nil || body.picked != nil && body.field == "" { // Any other body needs the parsed fields.
+		g.shape.Adopt(&doc.fields)
+	}
+	g.addDocument(i, doc.mayBeNonFinite)
+	return request, nil
 }
 
 // SendFunc processes several records. Its error applies to all that have none of their own.
@@ -97,6 +140,10 @@ func (g *Group) Flush(ctx context.Context, handle SendFunc) {
 		}
 	}
 	g.texts.Reset()
+	g.shape.Reset()
+	if g.requests = g.requests[:0]; cap(g.requests) > proc.MaxRetainedBufferBytes {
+		g.requests = nil
+	}
 	clear(g.records)
 	clear(g.docs)
 	clear(g.results)
@@ -116,7 +163,7 @@ func (g *Group) Err(i int) error { return g.results[i].err }
 // the outputs. Such a document gets the headers of input, which replaces Input(i).
 func (g *Group) EmitResult(ctx context.Context, p *callee.Role, i int, input *stream.Record, result *callee.Buffer) error {
 	if g.splitter != nil {
-		g.docs[i].input.Header = input.Header
+		g.docs[i].header = input.Header
 	}
 	err := result.EmitTo(ctx, g.To(i))
 	if err == nil && g.splitter != nil {
@@ -133,7 +180,7 @@ func (g *Group) To(i int) stream.Emitter {
 	if g.splitter != nil && g.splitter.Merge {
 		return &g.docs[i]
 	}
-	return g.results[i].emitter
+	return g.parent.To(g.results[i].index)
 }
 
 // Nack fails record i of the group.

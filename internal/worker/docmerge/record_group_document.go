@@ -13,31 +13,29 @@ import (
 type groupDocument struct {
 	stream.Emitter
 	group          *Group
-	index          int        // in the group
-	input          stream.Out // the record as it arrived
-	isAppendable   bool       // group.texts has the document, and no rule of the role needs its fields
-	awaitsResponse bool       // Document.Merge is set, and nothing has been emitted yet
+	index          int               // in the group
+	header         map[string]string // for the document if it has no response
+	isAppendable   bool              // group.texts has the document, and no rule of the role needs its fields
+	awaitsResponse bool              // Document.Merge is set, and nothing has been emitted yet
 }
 
 // appendScratch is pooled, because the readers of several processes may merge the documents of one group.
 type appendScratch struct {
+	shape    objectShape // of the last response that was parsed
 	response jsonObject
 	output   []byte
 }
 
 var appendScratchPool = sync.Pool{New: func() any { return new(appendScratch) }}
 
-// addDocument appends the groupDocument for doc, which was parsed from r. em receives its outputs.
-func (g *Group) addDocument(doc *documentMerger, r *stream.Record, em stream.Emitter) {
-	d := g.splitter
+// addDocument appends the groupDocument for record i of the parent batch.
+func (g *Group) addDocument(i int, mayBeNonFinite bool) {
+	d, em := g.splitter, g.parent.To(i)
 	annotator, _ := em.(stream.Annotator)
 	_, feedsMerge := annotationCapacity(annotator)
-	if d.Merge {
-		g.texts.Add(&doc.fields, doc.text)
-	}
 	g.docs = append(g.docs, groupDocument{
-		Emitter: em, group: g, index: len(g.docs), input: r.Out, awaitsResponse: d.Merge,
-		isAppendable: d.Under == "" && !d.ProtectsFields && !doc.mayBeNonFinite && !feedsMerge,
+		Emitter: em, group: g, index: len(g.docs), header: g.parent.Records[i].Header, awaitsResponse: d.Merge,
+		isAppendable: d.Under == "" && !d.ProtectsFields && !mayBeNonFinite && !feedsMerge,
 	})
 }
 
@@ -45,14 +43,30 @@ func (d *groupDocument) Emit(ctx context.Context, o stream.Out) error {
 	if d.isAppendable && o.Port == "" {
 		scratch := appendScratchPool.Get().(*appendScratch)
 		defer appendScratchPool.Put(scratch)
-		response, texts := &scratch.response, &d.group.texts
-		if response.Reset(); response.TryAddMembers(o.Body) && texts.CanAppend(d.index, response) {
-			scratch.output = texts.AppendWithFields(scratch.output[:0], d.index, response)
+		if scratch.merge(&d.group.texts, d.index, o.Body) {
 			o.Body, d.awaitsResponse = scratch.output, false
 			return d.Emitter.Emit(ctx, o)
 		}
 	}
 	return d.withMerger(func(doc *documentMerger) error { return doc.Emit(ctx, o) })
+}
+
+// merge sets s.output to document i, followed by the fields of response. It reports false if that is not the merged document.
+func (s *appendScratch) merge(texts *documentTexts, i int, response []byte) bool {
+	if s.shape.Matches(response) {
+		if !texts.CanAppend(i, s.shape.members) {
+			return false
+		}
+		s.output = texts.AppendWithMatched(s.output[:0], i, &s.shape, response)
+		return true
+	}
+	s.response.Reset()
+	if hasLineBreak(response) || !s.response.TryAddMembers(response) || !texts.CanAppend(i, s.response.members) {
+		return false
+	}
+	s.shape.Adopt(&s.response)
+	s.output = texts.AppendWithFields(s.output[:0], i, &s.response)
+	return true
 }
 
 func (d *groupDocument) EmitBatch(ctx context.Context, outs []stream.Out) error {
@@ -70,13 +84,15 @@ func (d *groupDocument) finish(ctx context.Context) error {
 // withMerger parses the document again, and calls use with a documentMerger that stands in for d.
 func (d *groupDocument) withMerger(use func(*documentMerger) error) error {
 	var storage [1]*documentMerger
-	docs, err := appendDocuments(storage[:0], &stream.Record{Out: d.input}, d.group.splitter)
+	input := d.group.Input(d.index).Out
+	input.Header = d.header
+	docs, err := appendDocuments(storage[:0], &stream.Record{Out: input}, d.group.splitter)
 	if err != nil {
 		return err
 	}
 	doc := docs[0]
 	defer doc.release()
-	doc.emitterForResponses(d.group.splitter, d.input, d.input.Body, d.Emitter)
+	doc.emitterForResponses(d.group.splitter, input, input.Body, d.Emitter)
 	doc.awaitsResponse = d.awaitsResponse
 	err = use(doc)
 	d.awaitsResponse = doc.awaitsResponse

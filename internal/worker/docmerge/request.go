@@ -64,10 +64,15 @@ func (d *Splitter) request(ctx context.Context, doc *documentMerger, scratch []b
 	if isSingleField {
 		return jsonl.ToSingleLine(fields.AppendValue(scratch, d.body.field)), nil
 	}
+	return jsonl.ToSingleLine(d.body.appendPicked(scratch, fields.AppendValue)), nil
+}
+
+// appendPicked appends the object with the picked fields. appendValue appends the JSON text of a field of the document.
+func (b *requestBuilder) appendPicked(dst []byte, appendValue func(dst []byte, key string) []byte) []byte {
 	separator := byte('{')
-	for _, p := range d.body.picked {
-		scratch = append(append(append(scratch, separator, '"'), p.Name...), `":`...)
-		scratch, separator = fields.AppendValue(scratch, p.Field), ','
+	for _, p := range b.picked {
+		dst = append(append(append(dst, separator, '"'), p.Name...), `":`...)
+		dst, separator = appendValue(dst, p.Field), ','
 	}
-	return jsonl.ToSingleLine(append(scratch, '}')), nil
+	return append(dst, '}')
 }

@@ -73,14 +73,14 @@ func (h *frameDocumentHandler) Handle(ctx context.Context, b *stream.Batch) erro
 	defer g.Release()
 	send := h.HandleRecords
 	for i := 0; i < len(b.Records); {
-		blocks := pool.Subset{Parent: b}
-		for ; i < len(b.Records) && h.documents.config.IsBlock(&b.Records[i]); i++ {
-			blocks.Add(b.Records, i)
-		}
-		if len(blocks.Records) == 0 {
+		if !h.documents.config.IsBlock(&b.Records[i]) {
 			h.documents.addOrHandle(ctx, g, b, i, send)
 			i++
 			continue
+		}
+		blocks := pool.Subset{Parent: b}
+		for ; i < len(b.Records) && h.documents.config.IsBlock(&b.Records[i]); i++ {
+			blocks.Add(b.Records, i)
 		}
 		g.Flush(ctx, send)
 		if err := h.blocks.handle(ctx, blocks.Records, &blocks); err != nil {
