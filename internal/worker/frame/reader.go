@@ -15,6 +15,7 @@ import (
 	"weir/internal/record/brokermsg"
 	"weir/internal/record/document"
 	"weir/internal/record/replayorder"
+	"weir/internal/worker/pool"
 	"weir/internal/worker/proc"
 	"weir/stream"
 )
@@ -30,7 +31,12 @@ type readerState struct {
 	line            []byte // the line being read
 	completedInRead int    // final responses since the last finishRead
 	lastID          uint64 // of the previous response
+	hasSucceeded    bool   // the previous response has completed its call, without an error
 	runner          runnerReport
+
+	// tasks and bodies are scratch space for handleBufferedSuccesses.
+	tasks  []pool.Task
+	bodies [][]byte
 }
 
 // readResponses reads and emits responses until the program closes its output or violates the protocol.
@@ -50,10 +56,13 @@ func (s *session) readResponses(ctx context.Context, stdout *pipereader.Reader) 
 			err = s.handleRunnerMessage(ctx, r.line)
 		case s.isLoadingFunction(): // A launcher or a start-up file of the interpreter has printed something.
 			_, _ = s.conn.NewGreetingLogger().Write(append(r.line, '\n'))
-		case s.cfg.Runner != nil && r.line[0] == shortFormPrefix:
+		case s.cfg.Runner != nil && r.line[0] == shortResponsePrefix:
 			var resp response
 			if resp, err = parseShortResponse(r.line, r.lastID); err == nil {
 				err = s.handleResponse(ctx, &resp)
+			}
+			if err == nil && r.hasSucceeded && s.cfg.Screen == nil && !s.cfg.Calls.NonIdempotent {
+				s.handleBufferedSuccesses(ctx, lines)
 			}
 		default:
 			var resp *response
@@ -123,7 +132,7 @@ func (s *session) readLine(lines *bufio.Reader) bool {
 // handleResponse emits a response's output, and ends the call if the response is its last. It returns an error only if the
 // response violates the protocol.
 func (s *session) handleResponse(ctx context.Context, resp *response) error {
-	s.reader.lastID = resp.ID
+	s.reader.lastID, s.reader.hasSucceeded = resp.ID, false
 	s.mu.Lock()
 	i := s.window.find(resp.ID) // stays valid, because only this goroutine removes calls
 	if i < 0 {
@@ -197,6 +206,7 @@ func (s *session) endCall(ctx context.Context, c *call, resp *response, isOldest
 	s.health.RecordResult(c.record(), cmp.Or(err, c.rejection))
 	switch {
 	case err == nil:
+		s.reader.hasSucceeded = true
 		s.health.RecordProgress()
 		s.warnOfUnusedCapacity()
 	case resp.Error != nil || c.isWithheld:

@@ -166,10 +166,11 @@ func (s *session) write(t pool.Task, files *attachedFiles, skip int) bool {
 	var slice []byte // A task has at most one.
 	isRunner, maxBodyBytes := s.cfg.Runner != nil, int64(s.cfg.MaxOutput)
 	isPinned := isRunner && (!t.IsMovable() || files != nil)
-	for i := range t.Records {
-		r := &t.Records[i]
+	for i, single := range t.Singles() {
 		s.lastID++
-		c := call{Task: t.Slice(i, i+1), id: s.lastID, cost: s.cost(r, minCost), stdinOffset: taskOffset, files: files}
+		added = append(added, call{})
+		c, r := &added[i], &t.Records[i] // Filling the call in place saves a copy.
+		c.Task, c.id, c.cost, c.stdinOffset, c.files = single, s.lastID, s.cost(r, minCost), taskOffset, files
 		c.isRetry, c.isPinned = r.Attempt > 1, isPinned
 		var last *bool
 		if s.cfg.Batched { // The records of a batch are read together or not at all.
@@ -179,17 +180,15 @@ func (s *session) write(t pool.Task, files *attachedFiles, skip int) bool {
 		}
 		switch {
 		case s.takesSlices():
-			slice = s.writeSliceRequest(&c)
+			slice = s.writeSliceRequest(c)
 		case isRunner && !isPinned && hasShortForm(r):
 			writeShortRequest(&s.requestBuf, r)
 		default:
 			writeRequest(&s.requestBuf, c.id, r, last, files, isPinned)
 			maxBodyBytes = max(maxBodyBytes, int64(s.cfg.MaxResponseSize(r)))
 		}
-		added = append(added, c)
 	}
 	s.maxBodyBytes.Store(max(s.maxBodyBytes.Load(), maxBodyBytes))
-	t.Done()
 	s.mu.Lock()
 	s.window.add(added)
 	s.queue.SetInFlight(len(s.window.calls))

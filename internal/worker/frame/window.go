@@ -61,10 +61,11 @@ func (w *window) add(added []call) {
 		w.calls = append(w.storage[:0], w.calls...)
 		clear(w.storage[count:])
 	}
-	for _, c := range added {
-		c.startedAt = w.now
-		w.calls, w.cost = append(w.calls, c), w.cost+c.cost
+	for i := range added {
+		added[i].startedAt = w.now
+		w.cost += added[i].cost
 	}
+	w.calls = append(w.calls, added...)
 }
 
 // find returns the index of the call with an ID, or -1.
@@ -95,6 +96,18 @@ func (w *window) remove(i int) {
 	copy(w.calls[1:], w.calls[:i]) // i is usually 0, so moving the later calls would cost more.
 	w.calls[0] = call{}
 	w.calls = w.calls[1:]
+}
+
+// removeOldest is recordResponse and remove for the first count calls, which have just had their final responses.
+// None may be overdue.
+func (w *window) removeOldest(count int) {
+	for i := range w.calls[:count] {
+		w.cost -= w.calls[i].cost
+	}
+	clear(w.calls[:count])
+	if w.calls = w.calls[count:]; count > 0 && len(w.calls) > 0 {
+		w.calls[0].respondedAt = w.now
+	}
 }
 
 // tick advances the clock, and returns the IDs of the calls that have now missed their deadline. A deadline may have started

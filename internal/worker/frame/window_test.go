@@ -2,6 +2,7 @@ package frame
 
 import (
 	"maps"
+	"reflect"
 	"testing"
 	"time"
 
@@ -41,6 +42,24 @@ func TestCallDeadlines(t *testing.T) {
 		}
 		if !maps.Equal(got, tc.want) || w.overdue != len(w.calls) || w.cost != len(w.calls) {
 			t.Errorf("%s: got %v, want %v; %d calls are left, %d overdue", name, got, tc.want, len(w.calls), w.overdue)
+		}
+	}
+}
+
+func TestRemoveOldestIsRemovalOneByOne(t *testing.T) {
+	for count := range 4 {
+		var together, oneByOne window
+		for _, w := range []*window{&together, &oneByOne} {
+			w.add([]call{{id: 1, cost: 1}, {id: 2, cost: 2}, {id: 3, cost: 4}})
+			w.tick()
+		}
+		together.removeOldest(count)
+		for range count {
+			oneByOne.recordResponse(0)
+			oneByOne.remove(0)
+		}
+		if !reflect.DeepEqual(together, oneByOne) {
+			t.Errorf("%d calls: got %+v, want %+v", count, together, oneByOne)
 		}
 	}
 }

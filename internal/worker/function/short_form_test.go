@@ -30,7 +30,7 @@ func TestShortForm(t *testing.T) {
 				}
 				var requests strings.Builder
 				for _, e := range exchanges {
-					requests.WriteString("+" + e.body + "\n")
+					requests.WriteString(" " + e.body + "\n")
 				}
 				settings := Settings{File: "testdata/tasks." + suffix, Name: c.function, RecordMax: 1024}
 				stdout, _, _ := runRunner(t, "", settings, requests.String())
@@ -57,7 +57,7 @@ def f(d):
   return { d };
 }`
 	for file, source := range map[string]string{"slow.py": python, "slow.mjs": javaScript} {
-		for form, third := range map[string]string{"a block": "+3", "frames": `{"id":3,"attempt":2,"body":"3"}`} {
+		for form, third := range map[string]string{"a block": " 3", "frames": `{"id":3,"attempt":2,"body":"3"}`} {
 			t.Run(file+" "+form, func(t *testing.T) {
 				t.Parallel()
 				dir := t.TempDir()
@@ -68,9 +68,9 @@ def f(d):
 				}
 				write(file, source)
 				d := startDialogue(t, runnerCommand(t, dir, Settings{File: file, Name: "f", RecordMax: 1024, GivesBack: true}))
-				fmt.Fprintf(d.input, "+\"slow\"\n+2\n%s\n", third)
+				fmt.Fprintf(d.input, " \"slow\"\n 2\n%s\n", third)
 				d.await(`{"runner":"returned","from":2}`)
-				fmt.Fprint(d.input, "+4\n"+`{"id":5,"attempt":1,"pinned":true,"body":"5"}`+"\n+6\n-\n+7\n")
+				fmt.Fprint(d.input, " 4\n"+`{"id":5,"attempt":1,"pinned":true,"body":"5"}`+"\n 6\n-\n 7\n")
 				write("release", "")
 				d.finish()
 

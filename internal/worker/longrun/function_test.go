@@ -81,6 +81,51 @@ def f(n): return n`)
 	}
 }
 
+// rejectingResults has a record whose output cannot be emitted.
+type rejectingResults struct {
+	*workertest.Results
+	rejected int
+}
+
+type rejectingEmitter struct{ stream.Emitter }
+
+func (rejectingEmitter) Emit(context.Context, stream.Out) error { return stream.ErrNoEdge }
+
+func (r rejectingResults) To(i int) stream.Emitter {
+	if i == r.rejected {
+		return rejectingEmitter{}
+	}
+	return r.Results.To(i)
+}
+
+// Quick calls respond together, but each record has its own result and one call.
+func TestQuickCallsEndSeparately(t *testing.T) {
+	tier.Slow(t)
+	t.Parallel()
+	g := startFunctionRole(t, workerconfig.Config{Attempts: 3}, `
+def f(n):
+    if n % 100 == 0: raise ValueError
+    return None if n % 70 == 0 else {"n": n}`)
+	records := workertest.Records(workertest.Seq(5000)...)
+	results := rejectingResults{workertest.NewResults(len(records)), 4444}
+	if err := g.HandleRecords(g.ctx, records, results); err != nil {
+		t.Fatal(err)
+	}
+	for i := range records {
+		n := i + 1
+		want, wantsNack := strconv.Quote(`{"n":`+strconv.Itoa(n)+`}`), n%100 == 0 || i == results.rejected
+		if wantsNack || n%70 == 0 {
+			want = ""
+		}
+		if got := workertest.Format(&results.Emitters[i]); got != want || (results.Nacks[i] != nil) != wantsNack {
+			t.Fatalf("record %d: got %s and the error %v, want %s and a nack: %t", n, got, results.Nacks[i], want, wantsNack)
+		}
+	}
+	if made := g.Calls().Made; made != uint64(len(records)) {
+		t.Errorf("got %d calls, want %d", made, len(records))
+	}
+}
+
 // The first failure of a process waits for the outcome of another, unless that has lost its task.
 func TestFailureDoesNotWaitForIdleLoader(t *testing.T) {
 	tier.Slow(t)

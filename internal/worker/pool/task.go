@@ -2,6 +2,7 @@ package pool
 
 import (
 	"context"
+	"iter"
 	"slices"
 	"sync"
 	"time"
@@ -62,6 +63,16 @@ func (t *Task) Nack(i int, err error) { t.results.Nack(t.offset+i, err) }
 // Done ends the task.
 func (t *Task) Done() { t.open.Done() }
 
+// EndTasks is Done for each task. Adjacent tasks of one submission share the cost.
+func EndTasks(tasks []Task) {
+	for from, to := 0, 1; from < len(tasks); to++ {
+		if to == len(tasks) || tasks[to].submission != tasks[from].submission {
+			tasks[from].open.Add(from - to)
+			from = to
+		}
+	}
+}
+
 // NackAll fails all records, and ends the task.
 func (t *Task) NackAll(err error) {
 	for i := range t.Records {
@@ -76,6 +87,19 @@ func (t *Task) Slice(from, to int) Task {
 	part.Records, part.offset = t.Records[from:to], t.offset+from
 	t.open.Add(1)
 	return part
+}
+
+// Singles yields a task for each record. Those take the place of t, and each must be ended, so the caller must take all.
+func (t *Task) Singles() iter.Seq2[int, Task] {
+	return func(yield func(int, Task) bool) {
+		t.open.Add(len(t.Records) - 1)
+		single := *t
+		for i := range t.Records {
+			if single.Records, single.offset = t.Records[i:i+1], t.offset+i; !yield(i, single) {
+				return
+			}
+		}
+	}
 }
 
 // Context returns the context with which the task was submitted.

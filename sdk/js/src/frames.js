@@ -18,7 +18,7 @@ const HEARTBEAT_MS = 20;
 // A request that has waited this long for synchronous calls goes back to weir, once the current call has returned.
 const GIVE_BACK_MS = 100;
 // internal/worker/frame explains these, in short_form.go and give_back.go.
-const SHORT_FORM = "+";
+const SHORT_REQUEST = " ";
 const RESUME_LINE = "-";
 
 /**
@@ -65,7 +65,7 @@ export function readRequests({ handle, cancel }, givesBack) {
         continue;
       }
       /** @type {Frame | {cancel: number}} */
-      const frame = line[0] === SHORT_FORM ? { id: lastId + 1, attempt: 1, body: line.slice(1) } : JSON.parse(line);
+      const frame = line[0] === SHORT_REQUEST ? { id: lastId + 1, attempt: 1, body: line.slice(1) } : JSON.parse(line);
       if ("cancel" in frame) {
         cancel(frame.cancel);
         continue;

@@ -90,16 +90,16 @@ class Caller:
     def handle_block(self, block: Block) -> Call | None:
         """Do what begin does for each request of a block that is not given back. Return a call that suspends."""
         channel, function, encode_result = self._channel, self._target.function, self._encode
-        take_body, decode = block.unstarted.popleft, bytes_decoder(block.decode)
+        take_line, decode = block.unstarted.popleft, bytes_decoder(block.decode)
         outputs: list[str] = []  # For the requests just before the current one.
         for frame_id in count(block.first_id):
             try:
-                body = take_body()
-                document = decode(body)
+                line = take_line()
+                document = decode(line)
             except IndexError:
                 break
             except (ValueError, RecursionError):
-                rest = self.handle([frame := short_frame(frame_id, body)], block.decode)
+                rest = self.handle([frame := short_frame(frame_id, line)], block.decode)
             else:
                 try:
                     result = function(document)
@@ -110,9 +110,9 @@ class Caller:
                         continue
                 except BaseException as error:
                     channel.complete_before(frame_id, outputs)
-                    self._fail([short_frame(frame_id, body)], error)
+                    self._fail([short_frame(frame_id, line)], error)
                     continue
-                rest = self._finish_call(frame := short_frame(frame_id, body), result, document, block.decode)
+                rest = self._finish_call(frame := short_frame(frame_id, line), result, document, block.decode)
             channel.complete_before(frame_id, outputs)
             if not run_until_suspended(rest):
                 return Call(frame, rest)

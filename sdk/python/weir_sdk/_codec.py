@@ -57,8 +57,8 @@ def _decode_with_orjson(text: str) -> object:
 
 
 def bytes_decoder(decode: Decoder) -> Callable[[bytes], Any]:
-    """Return the fastest form of decode for UTF-8. It may raise ValueError for a document that decode accepts."""
-    return orjson.loads if decode is _decode_with_orjson else lambda data: decode(data.decode())
+    """Return the fastest form of decode for UTF-8 after a space. It may raise ValueError where decode does not."""
+    return orjson.loads if decode is _decode_with_orjson else lambda line: decode(line[1:].decode())
 
 
 def decode_if_reproducible(text: str) -> object:

@@ -31,7 +31,7 @@ _HEARTBEAT_SECONDS = 0.02
 # A request that has waited for one to two such periods goes back to weir. A pipe normally has 32 ms of work at most.
 _GIVE_BACK_SECONDS = 0.1
 # internal/worker/frame explains these, in short_form.go and give_back.go.
-_SHORT_FORM = b"+"
+_SHORT_REQUEST = b" "
 _RESUME_LINE = b"-"
 
 
@@ -73,13 +73,13 @@ class Block(NamedTuple):
 
     first_id: int
     size: int
-    unstarted: deque[bytes]  # The caller takes bodies from the left, and the watchdog from the right.
+    unstarted: deque[bytes]  # The caller takes lines from the left, and the watchdog from the right.
     decode: Decoder
 
 
-def short_frame(frame_id: int, body: bytes) -> Frame:
+def short_frame(frame_id: int, line: bytes) -> Frame:
     """Return the usual form of a request in the short form."""
-    return {"id": frame_id, "attempt": 1, "body": body.decode()}
+    return {"id": frame_id, "attempt": 1, "body": line[1:].decode()}
 
 
 def to_os_path(text: str) -> str:
@@ -164,17 +164,17 @@ class Channel:
     def _queue(self, data: bytes, allows_block: bool) -> None:
         decode: Decoder = decode_exactly if self._batch else decoder_for(data)
         decode_body = self.adapt_decoder(decode, None if self._batch else data) if self.adapt_decoder else decode
-        if allows_block and data.startswith(_SHORT_FORM) and not self._is_discarding:
-            bodies = data[1:].split(b"\n" + _SHORT_FORM)
-            if len(bodies) > data.count(b"\n"):  # All lines have the short form.
-                self.block = Block(self._last_id + 1, len(bodies), deque(bodies), decode_body)
-                self._last_id += len(bodies)
-                return
-        for line in data.split(b"\n"):
+        lines = data.split(b"\n")
+        # The short form sorts first, so if the greatest line has it, all do.
+        if allows_block and not self._is_discarding and max(lines).startswith(_SHORT_REQUEST):
+            self.block = Block(self._last_id + 1, len(lines), deque(lines), decode_body)
+            self._last_id += len(lines)
+            return
+        for line in lines:
             if line == _RESUME_LINE:
                 self._is_discarding = False
                 continue
-            frame = short_frame(self._last_id + 1, line[1:]) if line.startswith(_SHORT_FORM) else decode(line.decode())
+            frame = short_frame(self._last_id + 1, line) if line.startswith(_SHORT_REQUEST) else decode(line.decode())
             self._last_id = frame.get("id", self._last_id)
             if "pinned" in frame:
                 self._may_give_back = False
@@ -191,8 +191,8 @@ class Channel:
             self._may_give_back = False
             if block := self.block:
                 first_id = block.first_id + block.size - len(block.unstarted)  # The watchdog has taken all, or none.
-                for frame_id, body in enumerate(block.unstarted, first_id):
-                    self.requests.append(([short_frame(frame_id, body)], block.decode))
+                for frame_id, line in enumerate(block.unstarted, first_id):
+                    self.requests.append(([short_frame(frame_id, line)], block.decode))
 
     def _watch_queue(self) -> None:
         """Give back the requests that wait behind a long call. This runs in its own thread until the process ends."""
