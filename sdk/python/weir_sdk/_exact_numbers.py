@@ -23,7 +23,8 @@ _PREFIX = os.urandom(16).hex()
 _QUOTED_NUMBER = re.compile(f'"{_PREFIX}([^"]+)"(:?)')
 # A double preserves 15 digits, unless the exponent has three.
 _MANY_DIGITS = b"0" * 16
-_LONG_EXPONENT = re.compile(rb"[eE][+-]?\d{3}")
+_LONG_EXPONENT = b"e000"
+_DIGITS_AND_EXPONENTS = bytes(ord("e") if byte in b"eE" else NUMBER_SHAPES[byte] for byte in range(256))
 # Postgres prints some large doubles with more digits than they need, and a decimal never with an exponent.
 _LARGE_DOUBLE = re.compile(r"-?\d\.\d{,16}e\+\d\d")
 _RESULT_REMEDY = "return None instead, set records: table on the tap, or set input: json on that function"
@@ -80,7 +81,10 @@ def exact_decoder(make_decimal: Callable[[str], Decimal]) -> Decoder:
 
 def may_have_long_number(data: bytes | None) -> bool:
     """Report whether a float may round some number in data. None stands for unknown data."""
-    return data is None or _MANY_DIGITS in data.translate(NUMBER_SHAPES, b".") or bool(_LONG_EXPONENT.search(data))
+    if data is None:
+        return True
+    shapes = data.translate(_DIGITS_AND_EXPONENTS, b".+-")
+    return _MANY_DIGITS in shapes or _LONG_EXPONENT in shapes
 
 
 def make_decoder_adapter(columns: Columns) -> Callable[[Decoder, bytes | None], Decoder]:
