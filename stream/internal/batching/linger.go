@@ -19,9 +19,9 @@ const (
 	// minLingerRecords is the fewest records that a Write must have for the flow to count as fast.
 	minLingerRecords = 4
 	// The delay ends early once maxLingerRecords or maxLingerBytes are queued, because that is enough for an efficient
-	// Write. Both are a small fraction of a sender's window.
-	maxLingerRecords = link.MaxWindowRecords / 4
-	maxLingerBytes   = link.MaxWindowBytes / 8
+	// Write. Both leave the sender space in its window to continue during that Write.
+	maxLingerRecords = link.MaxWindowRecords / 2
+	maxLingerBytes   = link.MaxWindowBytes / 4
 	// After maxStalls in a row, lingering is suspended for suspendedDelays times the delay. A sender that waits for each ack
 	// thus loses 4 % of its time.
 	maxStalls       = 4
