@@ -83,12 +83,9 @@ type Attempt struct {
 	unrepeatable, uncacheable atomic.Bool
 }
 
-// Reset starts a new attempt, which counts its repeated calls in repeats.
+// Reset starts a new attempt, which counts its repeated calls in repeats. No other goroutine may be using a.
 func (a *Attempt) Reset(repeats *Repeats, redelivered bool) {
-	a.repeats, a.redelivered = repeats, redelivered
-	a.pending.Store(0)
-	a.unrepeatable.Store(false)
-	a.uncacheable.Store(false)
+	*a = Attempt{repeats: repeats, redelivered: redelivered}
 }
 
 // ForLine returns a new Attempt with the same settings and no pending calls, to track one line of a block separately.

@@ -76,9 +76,13 @@ func (in *Inlet) settleBatch(ctx context.Context, b *handlerBatch) (handled int,
 	}
 	in.breaker.ReportHandled(b.Records, b.Err, b.journaled.Replayed == b.Len())
 	acks := acktrack.Releaser{Slabs: &in.cfg.Budget.Slabs}
+	var awaitingAcks handledRange
 	for i, t := range b.Trackers {
 		reason := b.Err(i)
 		r, seq := inboundLink(t)
+		if reason != nil || b.Emitter(i).HasUnrouted() { // Writing a dead letter may block.
+			awaitingAcks.report()
+		}
 		if reason == nil {
 			handled++
 			in.role.DeadLetters.WriteUnrouted(ctx, &b.Batch, i) // Outputs for ports without an edge become dead letters.
@@ -96,11 +100,33 @@ func (in *Inlet) settleBatch(ctx context.Context, b *handlerBatch) (handled int,
 		// If the record still waits for the acks of its outputs, tell the sender that it was handled. t may be reused after
 		// release, so its receiver r and its number seq were read earlier.
 		if !acks.Release(t) && !nacked {
-			r.reportHandled(seq, seq+1)
+			awaitingAcks.add(r, seq)
 		}
 	}
+	awaitingAcks.report()
 	acks.Flush()
 	return handled, retryErr
+}
+
+// handledRange coalesces the reports for consecutive records of one link whose handler has returned.
+type handledRange struct {
+	receiver *Receiver
+	lo, hi   uint64 // not reported yet
+}
+
+func (h *handledRange) add(r *Receiver, seq uint64) {
+	if r != h.receiver || seq != h.hi {
+		h.report()
+		h.receiver, h.lo = r, seq
+	}
+	h.hi = seq + 1
+}
+
+func (h *handledRange) report() {
+	if h.lo < h.hi {
+		h.receiver.reportHandled(h.lo, h.hi)
+		h.lo = h.hi
+	}
 }
 
 // retryStatus remembers why records are waiting for a retry, for Inlet.Stats and the log.

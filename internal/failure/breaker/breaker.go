@@ -233,8 +233,11 @@ func (b *Breaker) Succeed(id ID) {
 
 // Finish drops the history of a record that its handler has completed. It reports whether all its lines have passed.
 func (b *Breaker) Finish(id ID) (isClean bool) {
-	h := b.records[id]
-	b.Drop(id)
+	var h *history
+	if len(b.records)+len(b.search.skipped) > 0 { // Both are usually empty, and the lookups would then be most of the cost.
+		h = b.records[id]
+		b.Drop(id)
+	}
 	// The stretch of bad records ends here, if there was one. The earlier ones stay exempt, in whatever order they return.
 	if h != nil && h.isExempt && !h.hasDeadLines {
 		for other, history := range b.records {

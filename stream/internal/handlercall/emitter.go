@@ -168,6 +168,9 @@ func (e *Emitter) storeUnrouted(o *stream.Out, err error) error {
 	return nil
 }
 
+// HasUnrouted reports whether the input has outputs for ports without an edge. The emitter must be closed.
+func (e *Emitter) HasUnrouted() bool { return e.unrouted != nil }
+
 // Emit implements stream.Emitter.
 func (e *Emitter) Emit(ctx context.Context, o stream.Out) error {
 	e.batch.mu.Lock()
