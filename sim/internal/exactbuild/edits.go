@@ -4,6 +4,7 @@ import (
 	_ "embed"
 	"fmt"
 	"io/fs"
+	"regexp"
 	"strings"
 )
 
@@ -44,8 +45,7 @@ var edits = []edit{
 	{"context/context.go", "", "for child := range c.children", "for _, child := range sortedByRank(c.children)"},
 
 	// Maps have fixed hashes. See also mapSeedFiles.
-	{"runtime/alg.go", "", "hashkey[i] = uintptr(bootstrapRand())", "hashkey[i] = uintptr(exact.outside.next())"},
-	{"runtime/alg.go", "", "key[i] = bootstrapRand()", "key[i] = exact.outside.next()"},
+	{"internal/runtime/maps/runtime.go", "", "bootstrapRand runtime.bootstrapRand", "bootstrapRand runtime.exactHashKey"},
 	{"runtime/rand.go", "maps_rand", "return rand()", "return exactMapOrder()"},
 	{"internal/sync/hashtriemap.go", "", "uintptr(runtime_rand())", "0"},
 	{"internal/runtime/maps/table.go", "", "it.entryOffset = rand()", "$0; if m.dirLen > 0 && m.used > 1 { exactTraceRange(typ.Key) }"},
@@ -53,7 +53,7 @@ var edits = []edit{
 	// Random numbers are seeded.
 	{"math/rand/rand.go", "", "runtime_rand runtime.rand", "runtime_rand runtime.exactRand"},
 	{"math/rand/v2/rand.go", "", "runtime_rand runtime.rand", "runtime_rand runtime.exactRand"},
-	{"hash/maphash/maphash_runtime.go", "", "runtime_rand runtime.rand", "runtime_rand runtime.exactRand"},
+	{"hash/maphash/maphash.go", "", "runtime_rand runtime.rand", "runtime_rand runtime.exactRand"},
 	{"crypto/internal/sysrand/rand.go", "", `"os"`, `$0; "runtime"`},
 	{"crypto/internal/sysrand/rand.go", "Read", "(b []byte) {", "$0 if runtime.ExactRead(b) { return }"},
 
@@ -71,6 +71,9 @@ var edits = []edit{
 // maps on the stack by itself, so the seed is masked wherever it is used.
 var mapSeedFiles = []string{"map.go", "runtime.go", "runtime_fast32.go", "runtime_fast64.go", "runtime_faststr.go", "table.go"}
 
+// mapSeedArgument matches a map's seed in the arguments of a call.
+var mapSeedArgument = regexp.MustCompile(`m\.seed([,)])`)
+
 // editSources returns the contents of all edited and added files, by their paths in src, which is GOROOT/src.
 func editSources(src fs.FS) (map[string]string, error) {
 	files := map[string]string{"runtime/exact.go": runtimeFile, "context/exact.go": contextFile}
@@ -80,10 +83,10 @@ func editSources(src fs.FS) (map[string]string, error) {
 		if err != nil {
 			return nil, err
 		}
-		if !strings.Contains(string(text), "m.seed)") {
+		if !mapSeedArgument.Match(text) {
 			return nil, fmt.Errorf("%s does not use a map's seed", path)
 		}
-		files[path] = strings.ReplaceAll(string(text), "m.seed)", "m.seed&0)")
+		files[path] = mapSeedArgument.ReplaceAllString(string(text), "m.seed&0$1")
 	}
 	files["internal/runtime/maps/runtime.go"] += "\n//go:linkname exactTraceRange\nfunc exactTraceRange(*abi.Type)\n"
 	for _, e := range edits {

@@ -24,9 +24,9 @@ func main() {
 
 const (
 	// supportedGo is the release for which the edits are written.
-	supportedGo = "go1.26"
+	supportedGo = "go1.27"
 	// fallbackToolchain is a patch release that the edits are known to fit.
-	fallbackToolchain = supportedGo + ".8"
+	fallbackToolchain = supportedGo + ".5"
 )
 
 // build compiles the main package pkg with the edited sources, and writes the program to output.
