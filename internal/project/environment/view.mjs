@@ -27,21 +27,8 @@ function parentInView(parentURL) {
 
 // Each hook repeats a failed resolution without the view, so that the error names the user's own file.
 
-/**
- * The hook for ES modules before Node.js 22.15, which runs in a thread of its own.
- * @type {import("node:module").ResolveHook}
- */
-export async function resolve(specifier, context, next) {
-  const { parentURL } = context;
-  try {
-    return await next(specifier, { ...context, parentURL: parentInView(parentURL) });
-  } catch {
-    return next(specifier, { ...context, parentURL });
-  }
-}
-
 /** @type {import("node:module").ResolveHookSync} */
-function resolveSync(specifier, context, next) {
+function resolve(specifier, context, next) {
   const { parentURL } = context;
   try {
     return next(specifier, { ...context, parentURL: parentInView(parentURL) });
@@ -67,8 +54,5 @@ function hookRequire() {
   Reflect.set(Module, "_resolveFilename", resolveInView);
 }
 
-if (!import.meta.url.endsWith("?thread")) {
-  hookRequire();
-  if (Module.registerHooks) Module.registerHooks({ resolve: resolveSync });
-  else Module.register(`${import.meta.url}?thread`);
-}
+hookRequire();
+Module.registerHooks({ resolve });

@@ -108,7 +108,7 @@ func TestOldInterpreterIsNamed(t *testing.T) {
 	// The interpreters that a machine has are rarely old, so a module that they load first makes them look old.
 	dir := writeFiles(t, map[string]string{
 		"sitecustomize.py": "import sys; sys.version_info = (3, 8, 0)",
-		"old.cjs":          "delete require('module').register",
+		"old.cjs":          "Object.defineProperty(process.versions, 'node', {value: '24.0.0'})",
 	})
 	for file, interpreter := range map[string][]string{
 		"f.py":  {"env", "PYTHONPATH=" + dir, "python3"},

@@ -2,25 +2,24 @@
 //
 // weir passes the modules' source and the role's settings in two variables, and imports this file from a data
 // URL. Its resolve hook turns the other files into data URLs too. An import of weir-sdk finds those, unless the package is
-// installed. There is no load hook, because some releases of Node give CommonJS a reduced require as soon as one exists.
+// installed.
 
 import { createHash } from "node:crypto";
 import { readFileSync } from "node:fs";
 import module from "node:module";
 import { relative, resolve as resolvePath } from "node:path";
 import { fileURLToPath } from "node:url";
-import { MessageChannel } from "node:worker_threads";
 
 // Stack traces show the embedded files below this URL.
 const BASE_URL = "weir:/sdk/";
 const DATA_URL_PREFIX = "data:text/javascript,/*weir*/";
 
 /**
- * The state of the hook, which older releases of Node run on a thread of its own.
+ * The state of the hook.
  * @typedef {object} Embedded
  * @property {Record<string, string>} sources
  * @property {boolean} isInstalled
- * @property {import("node:worker_threads").MessagePort} [imports] Gets the user's modules, if weir wants to know them.
+ * @property {import("./imports.js").Import[]} [imports] Gets the user's modules, if weir wants to know them.
  */
 /** @type {Embedded} */
 let embedded = { sources: {}, isInstalled: false };
@@ -28,13 +27,8 @@ const projectDirectory = process.cwd();
 /** @type {Set<string>} */
 const seenPaths = new Set();
 
-/** @param {Embedded} data */
-export function initialize(data) {
-  embedded = data;
-}
-
 /** @type {import("node:module").ResolveHookSync} */
-export function resolve(specifier, context, next) {
+function resolve(specifier, context, next) {
   if (specifier === "weir-sdk" && !embedded.isInstalled) {
     return { url: dataURLOf("index.js"), shortCircuit: true };
   }
@@ -43,44 +37,29 @@ export function resolve(specifier, context, next) {
   }
   const resolved = next(specifier, context);
   if (!embedded.imports) return resolved;
-  /** @param {import("node:module").ResolveFnOutput} result */
-  const observe = (result) => {
-    if (result.url.startsWith("file:")) postImport(fileURLToPath(result.url));
-    // Node has resolved any link on the way, which may get another target later.
-    if (specifier.startsWith(".") && context.parentURL?.startsWith("file:")) {
-      postImport(resolvePath(fileURLToPath(context.parentURL), "..", specifier));
-    }
-    return result;
-  };
-  // On the hook's own thread, next is async.
-  return resolved instanceof Promise ? /** @type {never} */ (resolved.then(observe)) : observe(resolved);
+  if (resolved.url.startsWith("file:")) recordImport(fileURLToPath(resolved.url));
+  // Node has resolved any link on the way, which may get another target later.
+  if (specifier.startsWith(".") && context.parentURL?.startsWith("file:")) {
+    recordImport(resolvePath(fileURLToPath(context.parentURL), "..", specifier));
+  }
+  return resolved;
 }
 
 /**
- * Posts the hash of a file that Node is about to load, unless it is part of an installed package. If the file is edited in
+ * Records the hash of a file that Node is about to load, unless it is part of an installed package. If the file is edited in
  * between, the hash is that of the older text, so weir still finds that the file has changed.
  * @param {string} file
  */
-function postImport(file) {
+function recordImport(file) {
   if (seenPaths.has(file)) return;
   seenPaths.add(file);
   const path = relative(projectDirectory, file);
   if (path.split("/").includes("node_modules")) return;
   try {
-    embedded.imports?.postMessage({ path, sha256: createHash("sha256").update(readFileSync(file)).digest("hex") });
+    embedded.imports?.push({ path, sha256: createHash("sha256").update(readFileSync(file)).digest("hex") });
   } catch {
     seenPaths.delete(file); // Node reports a file that it cannot read.
   }
-}
-
-/** Before registerHooks, require passed no hook. */
-function observeRequire() {
-  const prototype = /** @type {{load(file: string): void}} */ (/** @type {unknown} */ (module.prototype));
-  const { load } = prototype;
-  prototype.load = function (file) {
-    postImport(file);
-    return load.call(this, file);
-  };
 }
 
 /** @param {string} name */
@@ -93,23 +72,15 @@ export async function start(sources) {
   /** @type {import("./calls.js").Settings} */
   const settings = JSON.parse(String(process.env.WEIR_RUNNER_SETTINGS)).settings;
   removeTracesOfEval();
-  const isInstalled = isInstalledFor(settings.file);
-  const imports = settings.reports_imports ? new MessageChannel() : undefined;
-  const threadImports = settings.reports_imports && !module.registerHooks ? new MessageChannel() : undefined;
-  initialize({ sources, isInstalled, imports: imports?.port1 });
-  if (module.registerHooks) {
-    module.registerHooks({ resolve });
-  } else {
-    const port = threadImports?.port1;
-    module.register(import.meta.url, { data: { ...embedded, imports: port }, transferList: port ? [port] : [] });
-    if (imports) observeRequire();
-  }
+  embedded = {
+    sources,
+    isInstalled: isInstalledFor(settings.file),
+    imports: settings.reports_imports ? [] : undefined,
+  };
+  module.registerHooks({ resolve });
   /** @type {typeof import("./runner.js")} */
   const runner = await import(dataURLOf("runner.js"));
-  await runner.main(
-    settings,
-    [imports, threadImports].flatMap((channel) => channel?.port2 ?? []),
-  );
+  await runner.main(settings, embedded.imports ?? []);
 }
 
 /** Makes the process look as if Node had started it with a file. */

@@ -1,6 +1,7 @@
 // Converts between JSON and JavaScript values. An integer that a number cannot hold exactly is a BigInt.
 //
-// Node 20's JSON cannot do that itself. Such a number therefore passes through it as a string with a random prefix.
+// A reviver of JSON.parse could read each number's source, but takes up to twice as long for a document that only seems to
+// have such a number. decode therefore finds them itself, and passes them through as strings with a random prefix.
 
 import { randomUUID } from "node:crypto";
 import { types } from "node:util";
@@ -8,7 +9,6 @@ import { types } from "node:util";
 import { BadDocument } from "./worker.js";
 
 const NUMBER_PREFIX = randomUUID();
-const QUOTED_NUMBER = new RegExp(`"${NUMBER_PREFIX}([^"]+)"`, "g");
 const INTEGER = /^-?\d+$/;
 const LONG_INTEGER = /(?<![\d.])\d{16}/;
 // A number preserves 15 digits, unless the exponent has three.
@@ -104,7 +104,7 @@ export function encode(value) {
  */
 export function encodeWithSpecialFloats(value) {
   return encodeWith(function (key, item) {
-    if (Object.is(item, -0)) return `${NUMBER_PREFIX}-0`;
+    if (Object.is(item, -0)) return JSON.rawJSON("-0");
     return typeof item === "number" && !Number.isFinite(item) ? String(item) : convert.call(this, key, item);
   }, value);
 }
@@ -122,7 +122,7 @@ function encodeWith(replacer, value) {
     throw error instanceof Unrepresentable ? new TypeError(`${error.message}, at ${pathOfFailure(value)}`) : error;
   }
   if (text === undefined) throw new TypeError(`JSON has no ${typeof value}`);
-  return text.includes(NUMBER_PREFIX) ? text.replace(QUOTED_NUMBER, "$1") : text;
+  return text;
 }
 
 /**
@@ -134,7 +134,7 @@ function encodeWith(replacer, value) {
  */
 function convert(key, value) {
   if (typeof value === "bigint" || (typeof value === "string" && this[key] instanceof LongNumber))
-    return `${NUMBER_PREFIX}${value}`;
+    return JSON.rawJSON(String(value));
   if (typeof value === "function" || typeof value === "symbol") {
     throw new Unrepresentable(`JSON has no ${typeof value}`);
   }

@@ -3,6 +3,7 @@
 
 /* global require */
 {
+  const MIN_MAJOR_VERSION = 26;
   const INPUT_FD = 3;
   const OUTPUT_FD = 4;
   const EXIT_NOT_LOADABLE = 78;
@@ -22,8 +23,8 @@
   const version = `Node.js ${process.versions.node}`;
   // A launcher may have printed half a line.
   writeSync(OUTPUT_FD, `\n${JSON.stringify({ runner: "started", interpreter: process.execPath, version })}\n`);
-  if (!require("module").register) {
-    const error = `${version} is too old: a function needs Node.js 18.19, 20.6 or later`;
+  if (parseInt(process.versions.node) < MIN_MAJOR_VERSION) {
+    const error = `${version} is too old: a function needs Node.js ${MIN_MAJOR_VERSION} or later`;
     writeSync(OUTPUT_FD, `${JSON.stringify({ runner: "failed", error })}\n`);
     process.exit(EXIT_NOT_LOADABLE);
   }

@@ -6,7 +6,7 @@ import { pathToFileURL } from "node:url";
 
 import { formatError, isMissingModule } from "./failures.js";
 
-const TYPESCRIPT_REMEDY = "TypeScript needs Node.js 22.18, or interpreter: [node, --import, tsx]";
+const TYPESCRIPT_REMEDY = "this TypeScript file needs interpreter: [node, --import, tsx]";
 
 /** The function does not exist as named, or does not compile. The message is the complete report. */
 export class NotLoadable extends Error {}

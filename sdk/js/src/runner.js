@@ -17,10 +17,10 @@ const EXIT_TRY_LATER = 75;
 /**
  * Serves the role's function until weir closes the input, and then ends the process.
  * @param {import("./calls.js").Settings} settings
- * @param {import("node:worker_threads").MessagePort[]} importPorts
+ * @param {import("./imports.js").Import[]} imports
  */
-export async function main(settings, importPorts) {
-  watchImports(importPorts);
+export async function main(settings, imports) {
+  watchImports(imports);
   process.on("exit", flush);
   /** @type {import("./numbers.js").Columns | null} */
   const columns = JSON.parse(process.env.WEIR_RUNNER_COLUMNS ?? "null");
