@@ -14,7 +14,7 @@ jobs:
     runs-on: ubuntu-latest
     # .ci/run installs Debian's packages, which it does only as root. The image has the Go version of go.mod.
     container:
-      image: golang:1.26-bookworm
+      image: golang:1.27-bookworm
       options: --init # Tests kill process trees, whose orphans need a parent that reaps them.
     timeout-minutes: 60
     steps:
@@ -24,11 +24,14 @@ jobs:
       - name: Install the tools of the next steps
         run: |
           apt-get update
-          apt-get install -y --no-install-recommends bzip2 python3-venv zstd
+          apt-get install -y --no-install-recommends bzip2 zstd
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - uses: actions/setup-node@v4 # ESLint needs a newer Node than Debian has.
+      - uses: actions/setup-python@v5
         with:
-          node-version: 22
+          python-version-file: .python-version
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 26
       - uses: mamba-org/setup-micromamba@v2 # .ci/run installs MinIO, DuckDB and uv with it.
         with:
           init-shell: none

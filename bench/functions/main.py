@@ -99,7 +99,7 @@ def _print_row(tool: _Tool, pool: _Tool, max_node_mib: int = _MAX_NODE_MIB) -> N
     runs = tool.measurements
     seconds = median(run.seconds for run in runs)
     # A machine's speed drifts, so each run is compared with the pool's run of the same round.
-    rounds = list(zip(runs, pool.measurements))
+    rounds = list(zip(runs, pool.measurements, strict=False))  # Some tools have fewer runs.
     ratio = median(run.seconds / base.seconds for run, base in rounds)
     working_ratio = median(run.working_seconds / base.working_seconds for run, base in rounds)
     cpu_ratio = median(run.cpu_seconds / base.cpu_seconds for run, base in rounds)

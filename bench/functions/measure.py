@@ -94,7 +94,7 @@ class OutputChecker:
         if [doc["id"] for doc in docs] != list(range(self._rows)):
             raise RunError(f"got {len(docs)} rows, want each of {self._rows} once")
         self._expected = self._expected or docs
-        for got, want in zip(docs, self._expected):
+        for got, want in zip(docs, self._expected, strict=True):
             if got != want and not _differs_by_rounding(got, want):
                 raise RunError(f"got {got!s:.300}, want {want!s:.300}")
 
