@@ -104,7 +104,7 @@ var (
 	formatBuiltins = map[string]unaryFunc{
 		"": toString, "@text": toString, "@json": toJSON, "@sh": toShell,
 		"@base64": onStringified(toBase64), "@base64d": onString(fromBase64), "@uri": escapeFormat(uriEscapes()), "@urid": onString(fromURI),
-		"@html": escapeFormat(&[256]string{'<': "&lt;", '>': "&gt;", '&': "&amp;", '\'': "&apos;", '"': "&quot;"}),
+		"@html": escapeFormat(&[256]string{'<': "&lt;", '>': "&gt;", '&': "&amp;", '\'': "&apos;", '"': "&quot;", 0: `\0`}),
 		"@csv":  rowFormat(',', `"`, "", &[256]string{'"': `""`, 0: `\0`}),
 		"@tsv":  rowFormat('\t', "", "", &[256]string{'\t': `\t`, '\r': `\r`, '\n': `\n`, '\\': `\\`, 0: `\0`}),
 	}

@@ -289,11 +289,10 @@ func (m *Machine) AppendMerged(dst, object []byte) ([]byte, error) {
 func addValues(m *Machine, l, r Value) Value {
 	kind := l.Kind()
 	switch {
-	// Adding null yields the other operand, except that jq reformats a number, so that 1.0 becomes 1.
 	case kind == Null:
-		return m.canonicalNumber(r)
+		return r
 	case r.Kind() == Null:
-		return m.canonicalNumber(l)
+		return l
 	case kind != r.Kind() || kind <= Number: // different types, or two booleans or two numbers, whose kinds sort before String
 		return m.applyArithmetic(gojq.OpAdd, l, r)
 	case kind != String && r.isEmpty():

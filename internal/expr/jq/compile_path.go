@@ -26,21 +26,31 @@ func (c *compiler) compileSuffix(t *gojq.Term, inputPath *pathNode) *expr {
 	if last.Index != nil {
 		return c.compileIndex(head, last.Index, inputPath)
 	}
-	// The suffix is a question mark, which suppresses errors only in the last step of a path. Split off the leading steps,
-	// so that only that last step remains in head.
-	leadingSteps := identityExpr(inputPath)
-	if len(head.SuffixList) > 0 {
-		if rest, step := splitLastSuffix(head); step.Index != nil {
-			leadingSteps, head = c.compileQuery(&gojq.Query{Term: rest}, inputPath), &gojq.Term{Type: gojq.TermTypeIndex, Index: step.Index}
-		}
+	// The suffix is a question mark, which suppresses errors only in the last step of a path.
+	leadingSteps, step := splitLastIndex(head)
+	if step == nil {
+		try := &gojq.Term{Type: gojq.TermTypeTry, Try: &gojq.Try{Body: &gojq.Query{Term: head}}}
+		return c.compileQuery(&gojq.Query{Term: try}, inputPath)
 	}
-	if head.Type == gojq.TermTypeIndex && len(head.SuffixList) == 0 {
-		if name, ok := constantName(head.Index); ok {
-			return pipeExpr(leadingSteps, c.compileMember(name, leadingSteps.outputPath, true))
-		}
+	name, ok := constantName(step)
+	if !ok {
+		return c.compileIndex(leadingSteps, step, inputPath) // If the step fails, gojq reruns the filter and suppresses the error.
 	}
-	try := &gojq.Term{Type: gojq.TermTypeTry, Try: &gojq.Try{Body: &gojq.Query{Term: head}}}
-	return pipeExpr(leadingSteps, c.compileQuery(&gojq.Query{Term: try}, leadingSteps.outputPath))
+	subject := identityExpr(inputPath)
+	if leadingSteps != nil {
+		subject = c.compileQuery(&gojq.Query{Term: leadingSteps}, inputPath)
+	}
+	return pipeExpr(subject, c.compileMember(name, subject.outputPath, true))
+}
+
+// splitLastIndex splits a term such as .a.b[0] into .a.b and [0]. leadingSteps is nil if the term is a single step, and
+// index is nil if the term does not end in one.
+func splitLastIndex(t *gojq.Term) (leadingSteps *gojq.Term, index *gojq.Index) {
+	if len(t.SuffixList) == 0 {
+		return nil, t.Index
+	}
+	leadingSteps, last := splitLastSuffix(t)
+	return leadingSteps, last.Index
 }
 
 // splitLastSuffix returns a copy of t without its last suffix, and that suffix.

@@ -22,7 +22,7 @@ const iterateFuncName, tryIterateFuncName = "_each_", "_each_or_none_"
 //   - The test ". >= []" is true for arrays and objects, which sort after all other values in jq.
 //
 // Before a builtin such as add is redefined, an alias such as _add_ is defined, through which the new version calls the
-// original. gojq calls _tobase64 for @base64 and recurse for "..", so redefining those functions covers that syntax too.
+// original. @base64 becomes a call of _tobase64, and ".." one of recurse, so redefining those functions covers that syntax too.
 //
 // User filters cannot refer to $_codec or the helpers. parseFilter validates each filter without them, and so rejects
 // these names as undefined.

@@ -107,11 +107,11 @@ var checkedDefinitions = sync.OnceValues(func() (defs []*gojq.Query, options []g
 func rewriteWithLimits(q *gojq.Query) (*gojq.Query, []gojq.CompilerOption) {
 	q = parenQuery(copyWithLimits(reflect.ValueOf(q)).Interface().(*gojq.Query))
 	used := map[string]bool{}
-	// markUsed records the function or format that a syntax node refers to. It skips regex searches with constant
+	// markUsed records the function that a syntax node refers to. It skips regex searches with constant
 	// arguments, which copyWithLimits has already given a check.
 	markUsed := func(node any) {
 		if f := referenceAsCall(node); f != nil && constantRegexCheck(f) == nil {
-			used[strings.Replace(nameAndArity(f), "@", "_to", 1)] = true // gojq calls _tocsv for @csv.
+			used[nameAndArity(f)] = true
 		}
 	}
 	walkSyntax(q, markUsed)
@@ -126,7 +126,7 @@ func rewriteWithLimits(q *gojq.Query) (*gojq.Query, []gojq.CompilerOption) {
 }
 
 // copyWithLimits deep-copies a syntax tree, and adds checks to its operators, constant regex searches and computed
-// indexes. It rewrites children before their parents.
+// indexes. It also turns formats into calls. It rewrites children before their parents.
 func copyWithLimits(v reflect.Value) reflect.Value {
 	if v.Kind() != reflect.Slice && v.Kind() != reflect.Pointer || v.IsNil() {
 		return v
@@ -148,7 +148,17 @@ func copyWithLimits(v reflect.Value) reflect.Value {
 		node.FuncDefs = nil
 		*node = *withOperatorCheck(*node)
 		node.FuncDefs = defs
+	case *gojq.String:
+		for i, part := range node.Queries {
+			if part.Term.Str == nil { // an interpolation, as opposed to literal text
+				node.Queries[i] = parenQuery(binaryQuery(part, gojq.OpPipe, callQuery(formatFuncName(node.Format))))
+			}
+		}
+		node.Format = ""
 	case *gojq.Term:
+		if node.Type == gojq.TermTypeFormat {
+			*node = gojq.Term{Type: gojq.TermTypeFunc, Func: &gojq.Func{Name: formatFuncName(node.Format)}, SuffixList: node.SuffixList}
+		}
 		if check := constantRegexCheck(node.Func); check != nil {
 			checked := binaryQuery(check, gojq.OpPipe, callQuery(node.Func.Name, node.Func.Args...))
 			*node = gojq.Term{Type: gojq.TermTypeQuery, Query: checked, SuffixList: node.SuffixList}
@@ -159,6 +169,18 @@ func copyWithLimits(v reflect.Value) reflect.Value {
 		}
 	}
 	return node
+}
+
+// formatFuncName returns the builtin that implements a format such as @csv. The format "" is plain interpolation. gojq's own
+// formats ignore definitions that shadow the builtin, so they would bypass both the checks and the prelude.
+func formatFuncName(format string) string {
+	switch format {
+	case "", "@text":
+		return "tostring"
+	case "@json":
+		return "tojson"
+	}
+	return "_to" + strings.TrimPrefix(format, "@")
 }
 
 // constantRegexCheck returns the check for a call of a regex builtin whose arguments are all constant and have no class
