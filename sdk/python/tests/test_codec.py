@@ -35,7 +35,7 @@ REORDERED.move_to_end("a")
 VALUES = [
     (REORDERED, {"b": 2, "a": 1}),
     (numpy.array([(1, "2030-01-02")], dtype="int8,datetime64[ns]"), [[1, "2030-01-02T00:00:00"]]),
-    ([numpy.datetime64("2030-01-02"), numpy.timedelta64("NaT"), numpy.longdouble(0.5)], ["2030-01-02", None, 0.5]),
+    ([numpy.datetime64("2030-01-02"), numpy.timedelta64("NaT", "s"), numpy.longdouble(0.5)], ["2030-01-02", None, 0.5]),
     (numpy.float32(0.1), float(numpy.float32(0.1))),
     ([numpy.float64(0.1), numpy.int64(2**62), numpy.bool_(True), numpy.str_("a")], [0.1, 2**62, True, "a"]),
     (numpy.array([[1, numpy.nan], [3, numpy.inf]], dtype="float32").T, [[1.0, 3.0], [None, None]]),
@@ -129,7 +129,7 @@ class ParquetValuesTest(unittest.TestCase):
             columns = {"type": ["list", kind], "keeps_digits": False}
             decode, converted = _parquet_values.make_decoder_adapter(columns)(_codec.decode_exactly, None), 0
             texts = ["".join(generator.choices(tokens, k=generator.randint(1, 4))) for _ in range(5000)]
-            for text in [*texts, "2026-01-02 03:04:00", "2026-01-02 03:04:10.5+00"]:
+            for text in [*texts, "2026-01-02 03:04:00", "2026-01-02 03:04:10.5+00", "2026-01-02 24:00:00"]:
                 values = decode(json.dumps([text]))
                 converted += not isinstance(values[0], str)
                 self.assertEqual(json.loads(_parquet_values.encode_row(values)), [text], kind)

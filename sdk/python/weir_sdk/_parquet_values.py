@@ -31,7 +31,8 @@ _MICROSECOND_DIGITS = 6
 _PARSES_ANY_ISO_FORMAT = sys.version_info >= (3, 11)  # Earlier releases parse only what isoformat writes.
 
 _DATE = re.compile(r"\d{4}-\d\d-\d\d", re.ASCII)
-_CLOCK = r"\d\d:\d\d:\d\d)(?:\.(\d{1,9}))?(\+00)?"
+# 24:00:00 stays text, since Python 3.14 would parse it as 00:00:00.
+_CLOCK = r"(?!24)\d\d:\d\d:\d\d)(?:\.(\d{1,9}))?(\+00)?"
 _TIME = re.compile("(" + _CLOCK, re.ASCII)
 _TIMESTAMP = re.compile(r"(\d{4}-\d\d-\d\d " + _CLOCK, re.ASCII)
 _TRAILING_ZEROS = re.compile(r"(\.\d*[1-9])0+\b")
