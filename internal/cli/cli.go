@@ -152,6 +152,7 @@ Exit codes: 0 done, 1 failed, 2 usage, 3 plan found changes, 65 bad data, 69 unr
 	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return explainFlagError("--%s %s", err) })
 	defaultHelp := root.HelpFunc()
 	root.SetHelpFunc(func(cmd *cobra.Command, args []string) {
+		shortenBoolUsage(cmd.Flags())
 		if cmd.HasParent() {
 			defaultHelp(cmd, args)
 			return

@@ -75,7 +75,7 @@ func TestCommandsPage(t *testing.T) {
 	shared := sharedFlags(commands)
 	page := new(strings.Builder)
 	page.WriteString(strings.ReplaceAll(commandsIntro, "'", "`"))
-	fmt.Fprintf(page, "\n## Shared flags\n\nThe usage line of each command names the shared flags that it takes.\n\n```text\n%s```\n", shared.FlagUsagesWrapped(120))
+	fmt.Fprintf(page, "\n## Shared flags\n\nThe usage line of each command names the shared flags that it takes.\n\n```text\n%s```\n", shortenBoolUsage(shared).FlagUsagesWrapped(120))
 	for _, cmd := range commands {
 		if cmd.Example == "" {
 			t.Errorf("%s has no example", cmd.CommandPath())
@@ -149,5 +149,5 @@ func writeCommandSection(page *strings.Builder, cmd *cobra.Command, shared *pfla
 		details = "\n" + cmd.Long + "\n"
 	}
 	fmt.Fprintf(page, "\n%s %s\n\n%s.\n\n", strings.Repeat("#", len(path)), cmd.CommandPath(), summary)
-	fmt.Fprintf(page, "```text\n%s\n%s%s```\n", usage, own.FlagUsagesWrapped(120), details)
+	fmt.Fprintf(page, "```text\n%s\n%s%s```\n", usage, shortenBoolUsage(own).FlagUsagesWrapped(120), details)
 }

@@ -70,12 +70,18 @@ func explainFlagError(format string, err error) error {
 		reason = errors.New("expected a number")
 	case "duration":
 		reason = errors.New("expected a duration, such as 1s or 500ms; the largest unit is h")
-	case "bool":
-		if errors.Is(reason, strconv.ErrSyntax) { // --replay-dead also takes IDs, and has its own message.
-			reason = errors.New("expected true or false")
-		}
 	}
 	return fmt.Errorf(format+": %w", invalid.GetFlag().Name, invalid.GetValue(), reason)
+}
+
+// shortenBoolUsage changes flags so that their usage shows "--json" instead of pflag's "--json[=true|false]", and returns them.
+func shortenBoolUsage(flags *pflag.FlagSet) *pflag.FlagSet {
+	flags.VisitAll(func(f *pflag.Flag) {
+		if f.Value.Type() == "bool" {
+			f.Value = struct{ pflag.Value }{f.Value} // hides the method IsBoolFlag
+		}
+	})
+	return flags
 }
 
 // removeFlagEnvVars returns a copy of env without the variables that setFlagsFromEnv would read for flags. A parent's

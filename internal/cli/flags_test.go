@@ -73,7 +73,7 @@ func TestUsage(t *testing.T) {
 		{"up a --log-level loud", 2, "weir: --log-level loud: choose debug, info, warn or error\n"},
 		{"up a --voters many", 2, "weir: --voters many: expected a number\n"},
 		{"up a --kill-orchestrator soon", 2, "weir: --kill-orchestrator soon: expected a duration, such as 1s or 500ms; the largest unit is h\n"},
-		{"up a --json=maybe", 2, "weir: --json maybe: expected true or false\n"},
+		{"up a --json=maybe", 2, "weir: --json maybe: must be true or false\n"},
 		{"up a --data-dir=", 2, "weir: --data-dir is empty: give it a value, or leave it out\n"},
 		{"status --addr=", 2, "weir: --addr is empty: give it a value, or leave it out\n"},
 		{"drain ''", 2, "weir: argument 1 is empty: give it a value, or leave it out\n"},

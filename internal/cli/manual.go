@@ -92,7 +92,7 @@ func formatManFlag(f *pflag.Flag) string {
 		flag.DefValue = "one per CPU"
 	}
 	flagSet.AddFlag(&flag)
-	synopsis, usage, _ := strings.Cut(strings.TrimSpace(flagSet.FlagUsages()), "  ")
+	synopsis, usage, _ := strings.Cut(strings.TrimSpace(shortenBoolUsage(flagSet).FlagUsages()), "  ")
 	return fmt.Sprintf(".TP\n\\fB%s\\fR\n%s\n", escapeRoff(synopsis), escapeRoff(strings.TrimSpace(usage)))
 }
 
