@@ -68,6 +68,7 @@ func (b benchRunner) printCompressibility(ctx context.Context, dataKind string) 
 	}
 	var s2Bytes, zstdBytes float64
 	for chunk := range slices.Chunk(corpus, chunkBytes) {
+		//lint:ignore SA1019 s2 is deprecated, but links compress with it.
 		s2Bytes += float64(len(s2.Encode(nil, chunk)))
 		zstdBytes += float64(len(encoder.EncodeAll(chunk, nil)))
 	}

@@ -38,6 +38,7 @@ func (p *CodecPool) put(c *PartCodec) { p.partCodecs.Put(c) }
 func (c *PartCodec) Compress(algorithm wire.Codec, src []byte, batchBytes int) []byte {
 	var frame []byte
 	if algorithm == wire.CodecS2 {
+		//lint:ignore SA1019 s2 is deprecated, but CodecS2 is part of the protocol that nodes of different releases share.
 		frame = c.buf[:wire.PartPrefix+len(s2.Encode(c.buf[wire.PartPrefix:], src))]
 	} else {
 		encoder, _ := c.pool.encoders.Get().(*zstd.Encoder)
