@@ -10,7 +10,7 @@ running=
 trap '[ -z "$running" ] || kill "$running" || true; wait; rm -rf "$dir"' EXIT
 export XDG_RUNTIME_DIR=$dir/run # keeps the API socket apart from those of your other nodes
 mkdir -p "$dir/run" "$dir/examples/embed" "$dir/docs"
-cp embed.py pyproject.toml uv.lock weir.yaml "$dir/examples/embed"
+cp .python-version embed.py pyproject.toml uv.lock weir.yaml "$dir/examples/embed"
 cp -r ../../docs/reference "$dir/docs"
 if [ -n "${WEIR:-}" ]; then cp "$WEIR" "$dir/weir"; else go build -o "$dir/weir" ../../cmd/weir; fi
 run=$(sed -n 's/^\$ //p' README.md)
