@@ -151,20 +151,6 @@ func (m *Machine) newFloat(f float64) Value {
 	return m.finishValue(start, flagMaybeFloat)
 }
 
-// canonicalNumber returns the result of adding null to v. In jq that yields v, except that a number loses its original
-// spelling, so that 1.0 becomes 1.
-func (m *Machine) canonicalNumber(v Value) Value {
-	switch {
-	case v.Kind() != Number:
-		return v
-	case string(v.text) == "-0":
-		return m.fallBack()
-	case isInteger(v.text):
-		return v
-	}
-	return m.newFloat(parseNumber(v.text).f)
-}
-
 // applyArithmetic applies + - * / or % to two numbers. It also dispatches - * and / for strings, arrays and
 // objects.
 func (m *Machine) applyArithmetic(op gojq.Operator, left, right Value) Value {
