@@ -554,4 +554,4 @@ func (n *Node) notifyAdmitted(ctx context.Context) error {
 }
 
 // Version is the release of this program, as announced through gossip.
-const Version = "0.12.0"
+const Version = "0.13.0"
