@@ -5,6 +5,7 @@ import (
 
 	"github.com/zeebo/xxh3"
 
+	"weir/internal/record/docbuffer"
 	"weir/internal/record/document"
 	"weir/internal/record/tableslice"
 	"weir/internal/responsecache"
@@ -29,6 +30,9 @@ type Out struct {
 	Body, Key []byte
 	Header    map[string]string // usually nil; at most 32 entries and 4 KiB
 	Port      string            // "" for the default port
+	// Buffers has the bytes and arrays to which Body refers. Only weir's own handlers and sinks get or set any, and all others get
+	// arrays as JSON. An output may also refer to the buffers of its input without listing them.
+	Buffers *docbuffer.Set
 }
 
 // HeaderRecord is the header that gives the type of a record. The value RecordFile means that the body is an entire

@@ -203,7 +203,7 @@ internal/connector/badinput, internal/cli/benchharness, internal/failure/breaker
 internal/configkey, internal/connector/fileseries, internal/failure/exitcode, internal/record/fieldprune, internal/record/fileref, internal/failure/health
 internal/backupfile, internal/failure/reasoncode, internal/record/linelimit, internal/record/outputsplit, internal/responsecache, internal/cluster/secretfile
 internal/failure/deadreason, internal/expr/urltemplate, internal/record/document, internal/record/takeover, internal/responsecache/importlist
-internal/record/tableslice, internal/formatversion, internal/responsecache/readlist, internal/record/replayorder
+internal/record/tableslice, internal/formatversion, internal/responsecache/readlist, internal/record/replayorder, internal/record/docbuffer
 `
 
 // moduleRules lists, for each third-party module, the packages that may import it. A large dependency is confined to
@@ -242,7 +242,7 @@ github.com/jackc/pgx               <- internal/connector/postgres, bench/queues
 github.com/redis/rueidis           <- internal/connector/redis, internal/servertest/redistest
 modernc.org/sqlite                 <- internal/connector/sqlite
 github.com/google/btree            <- consensus/state
-github.com/zeebo/xxh3              <- internal/record/document, internal/record/tableslice, stream/internal/*, internal/worker/docmerge, internal/ship/largefile, consensus/state, stream, internal/assemble, node, node/internal/runner, internal/connector/*, internal/run/ssh, internal/state/upsertcheck, internal/step/dedupe, node/internal/inject, stream/receive, stream/send
+github.com/zeebo/xxh3              <- internal/record/document, internal/record/docbuffer, internal/record/tableslice, stream/internal/*, internal/worker/docmerge, internal/ship/largefile, consensus/state, stream, internal/assemble, node, node/internal/runner, internal/connector/*, internal/run/ssh, internal/state/upsertcheck, internal/step/dedupe, node/internal/inject, stream/receive, stream/send
 github.com/tidwall/gjson           <- internal/expr/urltemplate, internal/base/jsonl
 github.com/danielgtaylor/huma      <- node/api
 github.com/prometheus              <- node/internal/metrics, node/internal/host, internal/base/platform
