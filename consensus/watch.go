@@ -62,14 +62,12 @@ var (
 // watchRequest is the first and only message that an observer sends on a watch stream. It normally starts a watch. If
 // it holds a query or a Paxos ballot instead, the response is a single frame.
 type watchRequest struct {
-	Version        int    `json:"version"`
-	LogID          uint64 `json:"log_id"`
-	Index          uint64 `json:"index"`
-	Began          uint64 `json:"began,omitempty"` // first log index after the sender's last recovery; ignored by release 0.11.0
-	FeatureVersion int    `json:"rules,omitempty"` // the newest feature version that the observer supports; read by release 0.11.0
-	Ask            string `json:"ask,omitempty"`   // the kind of query, if any: queryHashes, queryState or queryNewest
-	IdleHeartbeats bool   `json:"rests,omitempty"` // always set, since release 0.11.0 needs it to use idle mode
-	Brief          bool   `json:"brief,omitempty"` // status only: send neither entries nor the State
+	Version int    `json:"version"`
+	LogID   uint64 `json:"log_id"`
+	Index   uint64 `json:"index"`
+	Began   uint64 `json:"began,omitempty"` // first log index after the sender's last recovery
+	Ask     string `json:"ask,omitempty"`   // the kind of query, if any: queryHashes, queryState or queryNewest
+	Brief   bool   `json:"brief,omitempty"` // status only: send neither entries nor the State
 
 	// Ballot is a Paxos message. The nodes of a new cluster use Paxos to agree on its first voters.
 	Ballot *paxosBallot `json:"ballot,omitempty"`
@@ -77,7 +75,7 @@ type watchRequest struct {
 
 // newWatchRequest returns the request of a node whose current State is s.
 func newWatchRequest(s *state.State) watchRequest {
-	return watchRequest{Version: watchVersion, LogID: s.LogID, Index: s.Index, Began: s.Began, FeatureVersion: state.NewestFeatureVersion(), IdleHeartbeats: true}
+	return watchRequest{Version: watchVersion, LogID: s.LogID, Index: s.Index, Began: s.Began}
 }
 
 // watchFrame is a message from the watched node: its status, plus any new entries.

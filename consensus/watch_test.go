@@ -99,7 +99,7 @@ func TestNewClusterHasBaselineFeatureVersion(t *testing.T) {
 func TestNewObserverReceivesCurrentState(t *testing.T) {
 	withTestNetwork(t, func(t *testing.T, net *testNetwork) {
 		m := net.startCluster(1, 1)[0]
-		if f := m.nextWatchFrame(watchRequest{Version: watchVersion, FeatureVersion: state.BaselineFeatureVersion}, 0); f.State == nil || len(f.Entries) > 0 {
+		if f := m.nextWatchFrame(watchRequest{Version: watchVersion}, 0); f.State == nil || len(f.Entries) > 0 {
 			t.Errorf("it gets %d entries, and the State %v", len(f.Entries), f.State)
 		}
 	})

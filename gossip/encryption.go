@@ -1,7 +1,6 @@
 package gossip
 
 import (
-	"crypto/aes"
 	"crypto/cipher"
 	"crypto/fips140"
 	"crypto/hkdf"
@@ -19,22 +18,16 @@ import (
 const (
 	// secretBytes is the length of a cluster secret.
 	secretBytes = 32
-	// cipherOverheadBytes is the most that encryption adds to a packet: a version byte, the nonce and the authentication tag.
+	// cipherOverheadBytes is what encryption adds to a packet: a version byte, the nonce and the authentication tag.
 	cipherOverheadBytes = 1 + chacha20poly1305.NonceSizeX + chacha20poly1305.Overhead
 	// maxPacketBytes is the maximum size of an encrypted gossip packet. The multiplexer that shares the UDP port with QUIC
 	// adds two bytes. That makes 1200, the size of QUIC's initial packets, which every network path must carry.
 	maxPacketBytes = 1198
 )
 
-// cipherVersion is the first byte of a packet, and names its cipher. Both ciphers use random nonces.
-type cipherVersion byte
-
-const (
-	// cipherAESGCM is AES-256-GCM. It is only received: release 0.11.0 uses it for peers that it does not know yet.
-	cipherAESGCM cipherVersion = 1
-	// cipherXChaCha is XChaCha20-Poly1305, whose 192-bit nonces impose no practical limit.
-	cipherXChaCha cipherVersion = 2
-)
+// cipherVersion is the first byte of a packet. It names XChaCha20-Poly1305, whose random 192-bit nonces impose no practical limit
+// on the packets of one key.
+const cipherVersion = 2
 
 // These are message types of hashicorp/memberlist, the gossip library (see its net.go). The first byte of a message is
 // its type.
@@ -53,33 +46,22 @@ var (
 // Packets from another cluster therefore fail to decrypt. weir does not use memberlist's built-in encryption, because it
 // must inspect the plaintext in order to reject compressed messages. The gossip that memberlist exchanges over streams
 // instead of packets needs no such encryption, because those streams run inside mutual TLS.
-type packetCipher map[cipherVersion]cipher.AEAD
+type packetCipher struct{ aead cipher.AEAD }
 
 func newPacketCipher(secret []byte) (packetCipher, error) {
 	if fips140.Enforced() {
-		return nil, exitcode.Errorf(exitcode.Config,
+		return packetCipher{}, exitcode.Errorf(exitcode.Config,
 			"GODEBUG=fips140=only forbids XChaCha20-Poly1305, which encrypts gossip: run weir with GODEBUG=fips140=on, if your policy allows that")
 	}
-	key, err := hkdf.Key(sha256.New, secret, nil, "weir gossip 1", 32)
+	key, err := hkdf.Key(sha256.New, secret, nil, "weir gossip 2", chacha20poly1305.KeySize)
 	if err != nil {
-		return packetCipher{}, fmt.Errorf("derive the gossip key: %w", err)
-	}
-	block, err := aes.NewCipher(key)
-	if err != nil {
-		return packetCipher{}, fmt.Errorf("gossip cipher: %w", err)
-	}
-	gcm, err := cipher.NewGCMWithRandomNonce(block)
-	if err != nil {
-		return packetCipher{}, fmt.Errorf("gossip cipher: %w", err)
-	}
-	if key, err = hkdf.Key(sha256.New, secret, nil, "weir gossip 2", chacha20poly1305.KeySize); err != nil {
 		return packetCipher{}, fmt.Errorf("derive the gossip key: %w", err)
 	}
 	xchacha, err := chacha20poly1305.NewX(key)
 	if err != nil {
 		return packetCipher{}, fmt.Errorf("gossip cipher: %w", err)
 	}
-	return packetCipher{cipherAESGCM: gcm, cipherXChaCha: xchacha}, nil
+	return packetCipher{xchacha}, nil
 }
 
 // keyring holds a cipher for each secret that the node accepts, oldest first. There are several while the secret is
@@ -111,26 +93,21 @@ func (g *Gossip) SetSecrets(secrets [][]byte) (err error) {
 }
 
 // encrypt returns the encrypted packet in a new slice.
-func (c packetCipher) encrypt(b []byte, version cipherVersion) []byte {
-	aead := c[version]
-	out := make([]byte, 1+aead.NonceSize(), len(b)+cipherOverheadBytes) // GCM has size 0, and adds its own nonce.
-	out[0] = byte(version)
+func (c packetCipher) encrypt(b []byte) []byte {
+	out := make([]byte, 1+chacha20poly1305.NonceSizeX, len(b)+cipherOverheadBytes)
+	out[0] = cipherVersion
 	_, _ = rand.Read(out[1:]) // never fails
-	return aead.Seal(out, out[1:], b, out[:1])
+	return c.aead.Seal(out, out[1:], b, out[:1])
 }
 
 // decrypt returns the plaintext in a new slice. It rejects compressed messages, because a short one can expand to many
 // times its size.
 func (c packetCipher) decrypt(b []byte) ([]byte, error) {
-	if len(b) == 0 {
+	if len(b) < cipherOverheadBytes || b[0] != cipherVersion {
 		return nil, errDecrypt
 	}
-	aead := c[cipherVersion(b[0])]
-	if aead == nil || len(b) < 1+aead.NonceSize()+aead.Overhead() {
-		return nil, errDecrypt
-	}
-	nonceEnd := 1 + aead.NonceSize()
-	plain, err := aead.Open(nil, b[1:nonceEnd], b[nonceEnd:], b[:1])
+	const nonceEnd = 1 + chacha20poly1305.NonceSizeX
+	plain, err := c.aead.Open(nil, b[1:nonceEnd], b[nonceEnd:], b[:1])
 	if err != nil {
 		return nil, errDecrypt
 	}

@@ -29,36 +29,35 @@ func TestDecryptRejectsInvalidPackets(t *testing.T) {
 	ours, theirs := testCipher(t, 1), testCipher(t, 2)
 	ping, bomb := []byte{0, 1, 2, 3}, []byte{msgTypeCompress, 1, 2, 3}
 	crc := []byte{msgTypeCRC, 0, 0, 0, 0}
-	tampered := ours.encrypt(ping, cipherXChaCha)
+	tampered := ours.encrypt(ping)
 	tampered[len(tampered)-1] ^= 1
-	version := ours.encrypt(ping, cipherXChaCha)
+	version := ours.encrypt(ping)
 	version[0] = 3
 	for _, tt := range []struct {
 		name   string
 		packet []byte
 		err    error
 	}{
-		{"ours", ours.encrypt(ping, cipherXChaCha), nil},
-		{"of an older release", ours.encrypt(ping, cipherAESGCM), nil},
-		{"empty message", ours.encrypt(nil, cipherXChaCha), nil},
-		{"compound", ours.encrypt(compoundMessage(ping, ping, nil), cipherXChaCha), nil},
-		{"cut compound", ours.encrypt([]byte{msgTypeCompound, 255, 0xff, 0xff}, cipherXChaCha), nil},
+		{"ours", ours.encrypt(ping), nil},
+		{"empty message", ours.encrypt(nil), nil},
+		{"compound", ours.encrypt(compoundMessage(ping, ping, nil)), nil},
+		{"cut compound", ours.encrypt([]byte{msgTypeCompound, 255, 0xff, 0xff}), nil},
 		{"no bytes", nil, errDecrypt},
-		{"one byte", []byte{byte(cipherXChaCha)}, errDecrypt},
-		{"plain", append([]byte{byte(cipherXChaCha)}, make([]byte, 100)...), errDecrypt},
-		{"another secret", theirs.encrypt(ping, cipherXChaCha), errDecrypt},
+		{"one byte", []byte{cipherVersion}, errDecrypt},
+		{"plain", append([]byte{cipherVersion}, make([]byte, 100)...), errDecrypt},
+		{"another secret", theirs.encrypt(ping), errDecrypt},
 		{"changed", tampered, errDecrypt},
 		{"another version", version, errDecrypt},
-		{"compressed", ours.encrypt(bomb, cipherXChaCha), errCompressed},
-		{"compressed in a checksum", ours.encrypt(append(crc, bomb...), cipherXChaCha), errCompressed},
-		{"compressed in a compound", ours.encrypt(compoundMessage(ping, bomb), cipherXChaCha), errCompressed},
-		{"compressed in a compound in a compound", ours.encrypt(compoundMessage(compoundMessage(bomb)), cipherXChaCha), errCompressed},
+		{"compressed", ours.encrypt(bomb), errCompressed},
+		{"compressed in a checksum", ours.encrypt(append(crc, bomb...)), errCompressed},
+		{"compressed in a compound", ours.encrypt(compoundMessage(ping, bomb)), errCompressed},
+		{"compressed in a compound in a compound", ours.encrypt(compoundMessage(compoundMessage(bomb))), errCompressed},
 	} {
 		if _, err := ours.decrypt(tt.packet); !errors.Is(err, tt.err) {
 			t.Errorf("%s: %v, want %v", tt.name, err, tt.err)
 		}
 	}
-	sealed := ours.encrypt(ping, cipherXChaCha)
+	sealed := ours.encrypt(ping)
 	if len(sealed) != len(ping)+cipherOverheadBytes {
 		t.Errorf("sealing adds %d bytes, want %d", len(sealed)-len(ping), cipherOverheadBytes)
 	}

@@ -169,7 +169,7 @@ func (t *memberlistTransport) WriteToAddress(b []byte, a memberlist.Address) (ti
 	}
 	// While the cluster's secret is being rotated, the keyring has a key for both the old and the new secret. Encrypt with
 	// the old one, which comes first, because some nodes may not have the new one yet.
-	packet := (*t.keyring.Load())[0].encrypt(b, cipherXChaCha)
+	packet := (*t.keyring.Load())[0].encrypt(b)
 	var err error
 	if byID, ok := t.net.(nodeSender); ok && a.Name != "" {
 		err = byID.SendTo(packet, nodeIDFromName(a.Name), a.Addr)

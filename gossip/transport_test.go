@@ -92,7 +92,7 @@ func TestStreamsAreBounded(t *testing.T) {
 
 func TestPacketsAreDroppedWhenQueueIsFull(t *testing.T) {
 	tr := testTransport(t)
-	p := testCipher(t, 1).encrypt([]byte{0}, cipherXChaCha)
+	p := testCipher(t, 1).encrypt([]byte{0})
 	for range maxQueuedPackets + 10 {
 		tr.handlePacket(p, nil)
 	}
@@ -113,7 +113,7 @@ func TestPacketsDuringSecretRotation(t *testing.T) {
 		}
 		var taken []byte
 		for _, secret := range []byte{1, 2, 3} {
-			if g.HandlePacket(testCipher(t, secret).encrypt([]byte{secret}, cipherXChaCha), nil); len(g.transport.packets) > 0 {
+			if g.HandlePacket(testCipher(t, secret).encrypt([]byte{secret}), nil); len(g.transport.packets) > 0 {
 				taken = append(taken, (<-g.transport.packets).Buf...)
 			}
 		}

@@ -2,12 +2,9 @@ package node
 
 import (
 	"context"
-	"errors"
 	"sync"
 	"time"
 
-	"weir/internal/failure/exitcode"
-	"weir/node/api"
 	"weir/node/internal/peers"
 	"weir/node/internal/taps"
 	"weir/topology"
@@ -29,13 +26,11 @@ func (n *Node) queryTapInputs(ctx context.Context, ids []topology.NodeID, own ta
 			ctx, cancel := n.peers.WithTimeout(ctx, id, timeout)
 			defer cancel()
 			report, err := peers.AskOne[taps.InputReport](ctx, n.peers, id, tapInputCall, own)
-			// A node of the previous release lacks the call. It shares no input, so nobody needs to wait for it.
-			rejection, isRejected := errors.AsType[*api.Error](err)
 			mu.Lock()
 			defer mu.Unlock()
 			if err == nil {
 				reports[id] = report
-			} else if !isRejected || rejection.Exit != exitcode.Failed {
+			} else {
 				silent = append(silent, id)
 			}
 		})

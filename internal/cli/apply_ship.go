@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"net/http"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -58,15 +57,8 @@ func stageRevision(cmd *cobra.Command, addr string, rev api.Revision, files *shi
 	}
 	body, _ := json.Marshal(rev) // cannot fail for these types
 	loaded, err := lastStreamedValue[api.Loaded](cmd.Context(), addr, api.Path("POST /v1/pipelines/%s/load", rev.Pipeline.Name), bytes.NewReader(body))
-	switch {
-	case httpStatusOf(err) == http.StatusNotFound:
-		printWarnings(cmd, "the node runs the previous release, which cannot check that the new version loads")
-		return nil
-	case err == nil && loaded.Pipeline == "":
+	if err == nil && loaded.Pipeline == "" {
 		return exitcode.Errorf(exitcode.Unreachable, "the node has not confirmed that the new version loads: apply again")
-	}
-	for _, role := range loaded.Unchecked {
-		printWarnings(cmd, "the nodes of role "+role+" run the previous release, which cannot check that the new version loads")
 	}
 	return err
 }

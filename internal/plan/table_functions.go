@@ -4,8 +4,6 @@ package plan
 
 import (
 	"fmt"
-	"slices"
-	"strings"
 
 	"weir/internal/connector/parquet/pqslice"
 	"weir/internal/record/tableslice"
@@ -13,7 +11,6 @@ import (
 	"weir/internal/worker/function"
 	"weir/internal/worker/workerconfig"
 	"weir/stream"
-	"weir/topology"
 )
 
 // slicesPerProcess is the capacity of such a function: one slice in the process, and one that waits for it.
@@ -34,17 +31,7 @@ func (p *Plan) sliceSettings(name string) *workerconfig.Slices {
 	}
 	backoff := stream.Backoff(r.Backoff)
 	backoff.Max = max(backoff.Min, backoff.Max)
-	return &workerconfig.Slices{Backoff: backoff, IgnoresOutages: r.Outage.IsOff, DropsEmpty: p.dropsEmptySlices(name), Open: pqslice.Open}
-}
-
-// dropsEmptySlices reports whether a role's slices may reach a node of release 0.11.0 that fails on one without rows. There, a
-// function does, and so does a sink that has fields in its name.
-func (p *Plan) dropsEmptySlices(name string) bool {
-	mayHaveOlderNodes := p.runMode.Place == LongRunning || p.runMode.Place == RemoteCluster
-	return mayHaveOlderNodes && slices.ContainsFunc(p.index.Out(name), func(e topology.Edge) bool {
-		to := p.role(e.To)
-		return IsResultEdge(e) && (to.Function != nil || strings.Contains(to.sinkTraits.File+to.sinkTraits.Objects, "{"))
-	})
+	return &workerconfig.Slices{Backoff: backoff, IgnoresOutages: r.Outage.IsOff, Open: pqslice.Open}
 }
 
 // lintTableFunction returns an error message if a function has a setting that does not work with the records that it gets.

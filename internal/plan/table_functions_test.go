@@ -34,13 +34,3 @@ func TestSettingsThatSlicesExcludeAreRejected(t *testing.T) {
 		}
 	}
 }
-
-func TestEmptySlicesAvoidOlderNodes(t *testing.T) {
-	f := mustParse(t, "pipeline: p\ngraph: in -> first -> last -> out\nroles:\n  in: {tap: {file: a.parquet}, records: table}\n"+
-		"  first: {function: 'f.py:f'}\n  last: {function: 'f.py:f'}\n  out: {sink: {file: b.parquet}}\n")
-	cluster, run := New(f, RunMode{}), New(f, RunMode{Place: SingleNode})
-	got := fmt.Sprint(cluster.dropsEmptySlices("first"), cluster.dropsEmptySlices("last"), run.dropsEmptySlices("first"))
-	if want := "true false false"; got != want {
-		t.Errorf("got %s, want %s", got, want)
-	}
-}

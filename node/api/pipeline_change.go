@@ -51,8 +51,7 @@ type Plan struct {
 
 // Loaded confirms that each shipped role which a Revision changes has loaded on a node, if any node can run it.
 type Loaded struct {
-	Pipeline  string   `json:"pipeline"`
-	Unchecked []string `json:"unchecked,omitempty" doc:"the roles whose nodes all run a release that cannot check"`
+	Pipeline string `json:"pipeline"`
 }
 
 // Remove is the request to remove a pipeline.

@@ -359,7 +359,6 @@ func (l *linkStealState) HandleFrame(_ wire.Type, body []byte) error {
 		ws.returnQueued(r, m.Count)
 	case wire.ShareInputStarted:
 		r.inlet.inputStart.mark()
-		r.sendShare(m)
 	case wire.ShareBorrow: // a helper wants some of this node's work
 		ws.handleStealRequest(r, m)
 	case wire.ShareLoan: // the input of a task that this node runs as a helper

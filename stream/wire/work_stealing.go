@@ -46,7 +46,6 @@ const (
 	// bit mask of the acceptable types of work, and Mean is the time per record of the helper that will run the task.
 	ShareBorrow ShareKind = 7
 	// ShareInputStarted reports that a tap upstream has read a record, so that the receiver's role will probably have work.
-	// The receiver echoes it, because a sender of release 0.11.0 would otherwise mark returned records as redelivered.
 	ShareInputStarted ShareKind = 12
 )
 

@@ -116,9 +116,6 @@ func (h *sliceFunctionHandler) emitSlices(ctx context.Context, r *stream.Record,
 			return h.stopRun(input, err)
 		}
 		for _, o := range outputs {
-			if o.Info.Rows == 0 && h.slices.DropsEmpty {
-				continue
-			}
 			if err := em.Emit(ctx, stream.Out{Body: o.Body, Key: r.Key, Header: tableslice.Mark(o.Body, r.Header, o.Info)}); err != nil {
 				return err
 			}

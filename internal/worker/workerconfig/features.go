@@ -46,8 +46,6 @@ type Slices struct {
 	Backoff stream.Backoff
 	// IgnoresOutages makes dead letters of failing rows, however many follow one another.
 	IgnoresOutages bool
-	// DropsEmpty withholds the results that have no rows, and only state their columns.
-	DropsEmpty bool
 	// Open parses a slice. Package plan supplies it, because this package knows no file formats.
 	Open func(body []byte, info tableslice.Info) (tableslice.Source, error)
 }

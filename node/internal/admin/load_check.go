@@ -18,7 +18,6 @@ import (
 	"sync"
 	"time"
 
-	"weir/internal/failure/exitcode"
 	"weir/node/api"
 	"weir/node/internal/peers"
 	"weir/topology"
@@ -69,19 +68,16 @@ func (a *Admin) checkRolesLoad(ctx context.Context, p topology.Pipeline) (api.Lo
 				ids = append(ids, n.ID)
 			}
 		}
-		switch hasLoaded, err := a.awaitFirstLoad(ctx, ids, loadRequest{p, r.Name, checkID}); {
-		case err != nil:
+		if err := a.awaitFirstLoad(ctx, ids, loadRequest{p, r.Name, checkID}); err != nil {
 			peers.AskAll[struct{}](context.WithoutCancel(ctx), a.cfg.Peers, a.cfg.Peers.Roster(), cancelLoadsCall, checkID, cancelLoadsTimeout)
 			return loaded, err
-		case !hasLoaded && len(ids) > 0:
-			loaded.Unchecked = append(loaded.Unchecked, r.Name)
 		}
 	}
 	return loaded, nil
 }
 
-// awaitFirstLoad returns true as soon as one of the nodes has loaded the role. If none of them can try, that is no error.
-func (a *Admin) awaitFirstLoad(ctx context.Context, ids []topology.NodeID, req loadRequest) (hasLoaded bool, _ error) {
+// awaitFirstLoad returns nil as soon as one of the nodes has loaded the role, or if there are no nodes.
+func (a *Admin) awaitFirstLoad(ctx context.Context, ids []topology.NodeID, req loadRequest) error {
 	errLoaded := errors.New("another node has loaded the role")
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -90,8 +86,7 @@ func (a *Admin) awaitFirstLoad(ctx context.Context, ids []topology.NodeID, req l
 	for i, id := range ids {
 		group.Go(func() { // ends with ctx, the node's limit for a build or a load, or the connection
 			reason, err := peers.AskOne[string](ctx, a.cfg.Peers, id, loadCall, req)
-			switch rejection, isRejected := errors.AsType[*api.Error](err); {
-			case isRejected && rejection.Exit == exitcode.Failed: // The node runs the previous release, which lacks the call.
+			switch {
 			case err != nil:
 				silences[i] = api.Unavailable.Errorf("nothing was changed, since no node has confirmed that role %s loads: %v; apply again", req.Role, err)
 			case reason != "":
@@ -102,9 +97,9 @@ func (a *Admin) awaitFirstLoad(ctx context.Context, ids []topology.NodeID, req l
 		})
 	}
 	if group.Wait(); context.Cause(ctx) == errLoaded {
-		return true, nil
+		return nil
 	}
-	return false, cmp.Or(cmp.Or(failures...), cmp.Or(silences...))
+	return cmp.Or(cmp.Or(failures...), cmp.Or(silences...))
 }
 
 // handleLoad serves loadCall.

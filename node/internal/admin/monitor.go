@@ -167,7 +167,7 @@ func (m *monitor) exchangeEndedReports(ctx context.Context, fresh map[topology.N
 	differing := slices.DeleteFunc(slices.Sorted(maps.Keys(fresh)), func(id topology.NodeID) bool {
 		return id == m.cfg.Self.ID || fresh[id].EndedDigest == digest
 	})
-	// A node that fails is asked again with the next status. So is one of an older release, which rejects the call.
+	// A node that fails is asked again with the next status.
 	responses, _ := peers.AskAll[[]report.Node](ctx, m.cfg.Peers, differing, endedReportsCall, ended, reportTimeout)
 	for _, id := range differing {
 		m.history.Merge(m.cfg.Consensus.State(), responses[id])

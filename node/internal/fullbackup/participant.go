@@ -63,7 +63,7 @@ func (p *participant) handle(ctx context.Context, req request, w io.Writer) (res
 	defer cancel()
 	switch req.Op {
 	case opSettle:
-		resp.InFlight, resp.CopiesFiles = p.settle(ctx, req), true
+		resp.InFlight = p.settle(ctx, req)
 	case opCopyFiles:
 		err = p.copyNodeFiles(ctx, req.Pipelines)
 	case opSnapshot:

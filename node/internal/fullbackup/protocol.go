@@ -67,8 +67,6 @@ type shardRequest struct {
 type response struct {
 	InFlight quiesce.InFlightResponse // by the labels of roleLabel
 	Error    string
-	// CopiesFiles is always set. A coordinator of release 0.11.0 sends no opCopyFiles without it.
-	CopiesFiles bool
 }
 
 // roundTrip sends a request and returns the response. For an export, it passes each section to visit.

@@ -42,9 +42,8 @@ func (ls *Letters) PeerHandlers() map[string]peers.Answer {
 	return map[string]peers.Answer{
 		// Store a dead letter, list those on this node, or fetch one.
 		"dead/keep": peers.Once(ls.handleStore), "dead/list": peers.Once(ls.handleList), "dead/get": peers.Once(ls.handleGet),
-		// Delete dead letters, replay them, or compare lists of IDs. Only release 0.11.0 sends "dead/drop-newer".
-		"dead/drop": peers.Once(ls.handleDrop), "dead/drop-newer": peers.Once(ls.handleDrop),
-		"dead/replay": ls.handleReplay, "dead/compare": peers.Once(ls.handleCompare),
+		// Delete dead letters, replay them, or compare lists of IDs.
+		"dead/drop": peers.Once(ls.handleDrop), "dead/replay": ls.handleReplay, "dead/compare": peers.Once(ls.handleCompare),
 		// Store several dead letters, or record another node's announcement of the roles for which it stores some.
 		"dead/keep-all": peers.Once(ls.handleStoreBatch), "dead/announce": peers.Once(ls.owners.handleAnnouncement),
 		// Move all that is stored for a fork to one node, or accept the dead letters that another node hands over.

@@ -143,7 +143,7 @@ func (ls *Letters) storeOnPeer(ctx context.Context, to topology.NodeID, letters 
 	return peers.AskOne[[]string](ctx, ls.Peers, to, "dead/keep-all", letters)
 }
 
-// handleStore serves the RPC "dead/keep", with which release 0.11.0 stores one dead letter on this node.
+// handleStore serves the RPC "dead/keep", which stores one dead letter on the node of a CLI command.
 func (ls *Letters) handleStore(ctx context.Context, letter wireLetter) (id string, err error) {
 	ids, err := ls.handleStoreBatch(ctx, []wireLetter{letter})
 	if err != nil {
