@@ -146,7 +146,11 @@ type SinkEnv struct {
 
 // UpstreamTaps describes where the taps that feed a sink start when weir has no stored positions for them.
 type UpstreamTaps struct {
-	Continues bool // Some tap may continue from a position that it committed outside weir.
+	// Continues means that some tap delivers only lines that no earlier run has acked. It either continues from a position that
+	// it has committed outside weir, or IsPushed.
+	Continues bool
+	IsPushed  bool // Clients send their lines to some tap, as requests, as jobs or with "weir put".
+	Streams   bool // Some other tap reads a stream or follows a log, whose earlier lines may be gone.
 	Restarts  bool // Some tap delivers all of its input again.
 	Fleeting  bool // Some tap's input is transient and cannot be read again, so the sink's output may be the only copy.
 }

@@ -64,6 +64,13 @@ type TapTraits struct {
 	Size func() int64
 }
 
+// IsPushed reports whether clients send their lines to the tap: to its port, with "weir put", or as jobs.
+func (t TapTraits) IsPushed() bool { return t.Listens || t.Unserved || t.Jobs != nil }
+
+// ReadsStream reports whether the tap's input has no end, even if the tap stops at its present one. Such input is usually
+// trimmed or rotated.
+func (t TapTraits) ReadsStream() bool { return t.Endless || t.Follows || len(t.Brokers) > 0 }
+
 // FileMatcher returns a function that reports whether the tap reads the local file at a path, by name or through a glob.
 func (t TapTraits) FileMatcher() func(path string) bool {
 	var words []string

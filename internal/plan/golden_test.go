@@ -157,6 +157,7 @@ func decisionsOf(p *Plan, name string) (list decisionList) {
 		sink := p.SinkConfig(name)
 		list.add("feed-continues", sink.Feed.Continues)
 		list.add("feed-restarts", sink.Feed.Restarts)
+		list.add("feed-streams", sink.Feed.Streams)
 		list.add("endless", sink.Endless)
 	case KindEndpoint:
 		list.add("requests", p.EndpointConfig(name).Capacity)

@@ -17,6 +17,7 @@ var sampleRoles = map[string]string{
 	"tail":    "tap: {file: in, follow: true, from: end}",
 	"stdin":   "tap: stdin",
 	"jobs":    "tap: jobs",
+	"put":     "tap: put",
 	"group":   "tap: {kafka: {brokers: h, topic: t, group: g, until: end}}",
 	"step":    "jq: .a",
 	"each":    "sh: cat",

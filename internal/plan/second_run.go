@@ -51,8 +51,7 @@ const (
 func (p *Plan) rerunBehavior(name string) RerunBehavior {
 	r := p.role(name)
 	switch {
-	// The input is pushed to the tap: over a network port (Listens), by "weir put" (Unserved), or as jobs.
-	case r.tapTraits.Listens, r.tapTraits.Unserved, r.tapTraits.Jobs != nil:
+	case r.tapTraits.IsPushed():
 		return RerunReadsOnlyNew
 	// The tap has a stored position, either in the run's data directory or outside weir.
 	case r.kind == KindTap && (r.tapTraits.Resumes && p.runMode.DataDir || p.commitsExternally(name)):
@@ -79,8 +78,10 @@ func (p *Plan) rerunBehavior(name string) RerunBehavior {
 		return RerunAppends
 	case p.runMode.Keep: // The user asked to keep the file of the earlier run.
 		return RerunRenamesFile
-	case p.upstreamTaps(name).Continues: // A tap continues from an offset that is stored outside weir.
+	case p.upstreamTaps(name).Continues:
 		return RerunAppends
+	case p.upstreamTaps(name).Streams:
+		return RerunRenamesFile
 	case fileseries.HasField(r.sinkTraits.File): // The file name contains a field of the line, so there is a file for each value.
 		return RerunReplacesSomeFiles
 	}
@@ -120,17 +121,18 @@ func (p *Plan) commitsExternally(tap string) bool {
 	return p.role(tap).tapTraits.Commits && !p.hasVolatileAcks(tap)
 }
 
-// upstreamTaps summarizes how the taps upstream of a sink behave in a second run without stored positions. Fleeting
-// means that some cannot deliver their lines again. Continues means that some continue from an offset outside weir, and
-// Restarts that some read from the beginning again.
+// upstreamTaps summarizes how the taps upstream of a sink behave in a second run without stored positions.
 func (p *Plan) upstreamTaps(sink string) (taps connector.UpstreamTaps) {
 	taps.Fleeting = p.HasUnrepeatableInput(sink)
 	for name := range p.Upstream(sink) {
 		switch t := p.role(name).tapTraits; {
+		case t.IsPushed():
+			taps.Continues, taps.IsPushed = true, true
 		case p.commitsExternally(name):
 			taps.Continues = true
-		case t.Resumes && t.Jobs == nil:
-			taps.Restarts = true
+		default:
+			taps.Restarts = taps.Restarts || t.Resumes
+			taps.Streams = taps.Streams || t.ReadsStream()
 		}
 	}
 	return taps

@@ -40,7 +40,12 @@ func TestUpsertedSessionWindowsRejectLateInput(t *testing.T) {
 func TestSinkFeedSummarizesUpstreamTaps(t *testing.T) {
 	for graph, want := range map[string]connector.UpstreamTaps{
 		"group -> step -> out":         {Continues: true},
-		"group -> sort -> out":         {Restarts: true},
+		"group -> sort -> out":         {Restarts: true, Streams: true},
+		"jobs -> step -> out":          {Continues: true, IsPushed: true, Fleeting: true},
+		"put -> out":                   {Continues: true, IsPushed: true, Fleeting: true},
+		"follow -> out":                {Restarts: true, Streams: true},
+		"tail -> out":                  {Restarts: true, Streams: true, Fleeting: true},
+		"stdin -> out":                 {},
 		"group, file -> out":           {Continues: true, Restarts: true},
 		"group -> upsert; file -> out": {Restarts: true},
 	} {

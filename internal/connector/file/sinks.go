@@ -43,6 +43,9 @@ var SinkKind = connector.Sink[string]{
 		if err := rejectPerProcessStream(path, "sink: stdout"); err != nil {
 			return nil, err
 		}
+		if fileseries.HasInput(path) || env.IsStaged { // The sink writes hidden files. Their publication deals with the old ones.
+			env.Feed.Streams = false
+		}
 		if fileseries.HasInput(path) {
 			return perinput.OpenSink(path, func(name string) write.PartitionedConfig { return NewPartitionedConfig(name, env) })
 		}

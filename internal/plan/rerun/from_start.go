@@ -76,7 +76,7 @@ func MultiFileSnapshotSinks(p *plan.Plan) []string {
 		// taps.Restarts is true if some tap upstream delivers all its input again in each run. Without such a tap, each run may
 		// bring different lines, as with stdin, so the files of several runs belong together.
 		accumulatesRuns := (t.Sink.Rotates || filePerRecord) && !taps.Restarts
-		// taps.Continues is true if some tap may resume from a position that it committed outside weir, such as a Kafka offset.
+		// taps.Continues is true if some tap delivers only new lines, as a webhook or a Kafka group does.
 		// The run would then not read the entire input.
 		return !writesSeveralFiles || r.Sink.Append || taps.Continues || accumulatesRuns
 	})

@@ -134,7 +134,7 @@ func (s *Session) publish() error {
 func (s *Session) replacementOf(sink string, inspections map[string]connector.Inspection, hasFailed bool) write.Replacement {
 	r := s.pending.Rebuild
 	if r.Cause == datadir.FirstRun {
-		return write.Replacement{OnlyOverwrites: true}
+		return write.Replacement{OnlyOverwrites: true, KeepsCopies: s.Plan.SinkConfig(sink).Feed.Streams, ShowsCopies: true}
 	}
 	mayLackInput := hasFailed || slices.Contains(r.KeepsCopies, s.Dir.OutputName(sink))
 	for tap := range s.Plan.Upstream(sink) {

@@ -45,6 +45,7 @@ const (
 	reasonMixedOwnership  = "it may have lines that this pipeline has not written"
 	reasonNotReplayable   = "a tap cannot read its lines again"
 	reasonInputMissing    = "some of its input may no longer exist"
+	reasonStream          = "its input is a stream, which may have lost those lines"
 	reasonNoLongerAppends = "the sink no longer appends"
 )
 
@@ -101,8 +102,7 @@ func (s *fileSink) reset(_ context.Context, keepOutput bool, report func(string)
 	}
 	ownedFrom, err := s.ownedFrom(length)
 	// willReplace is true if the next run empties any file of this name. It does not if the sink has the key "append". Nor
-	// does it if a tap continues from a position stored outside weir, such as a Kafka group's offsets, because the earlier
-	// records would not be delivered again.
+	// does it if a tap delivers only new lines, as a webhook or a Kafka group does.
 	willReplace := !s.cfg.Append && !s.cfg.upstream.Continues
 	hasMetadata := len(s.journal.metadata) > 0
 	switch {

@@ -62,7 +62,7 @@ func (s *fileSink) applyStartPolicy(ctx context.Context, freshRun bool) (int64, 
 
 // startRejectedError returns the error for the policy startReject.
 func startRejectedError(path string) error {
-	return &stream.ConfigError{Err: fmt.Errorf("%s is not empty, and one of its taps continues at its group's offsets while another "+
+	return &stream.ConfigError{Err: fmt.Errorf("%s is not empty, and one of its taps delivers only new lines while another "+
 		"starts over: move the file away and use --data-dir from now on, or write append: true", path)}
 }
 

@@ -40,8 +40,8 @@ type FileConfig struct {
 	bootID string
 
 	// The fields below are set only for a sink that is built from a pipeline file. upstream says where the taps that feed
-	// the sink start in a fresh run. A tap may continue from a position that it has committed outside weir. Emptying the file
-	// would then lose records that are not read again.
+	// the sink start in a fresh run. A tap may deliver only new lines. Emptying the file would then lose records that are not
+	// read again.
 	upstream connector.UpstreamTaps
 	pipeline string
 	// published and hidesCopies are connector.SinkEnv.PublishedName and HidesCopies.
@@ -188,8 +188,8 @@ func (s *fileSink) Begin(ctx context.Context, fresh bool) error {
 const maxPreservedOutputs = 100
 
 // preservePreviousOutput renames the file to PATH.N and creates a new one, if the file holds the output of another run.
-// That output may be the only copy of acked records. A file without a journal was not written by weir, and is not
-// preserved.
+// That output may be the only copy of acked records. A file without a journal was not written by weir, and is
+// preserved only if the taps may not deliver its lines again.
 func (s *fileSink) preservePreviousOutput() error {
 	length, err := s.f.Size()
 	if err != nil || length == 0 {
@@ -197,7 +197,8 @@ func (s *fileSink) preservePreviousOutput() error {
 	}
 	_, lastEntry, _, err := s.journal.replay()
 	writtenByWeir := lastEntry != nil || s.journal.damaged
-	if err != nil || !writtenByWeir {
+	mayBeOnlyCopy := writtenByWeir || s.cfg.upstream.Continues || s.cfg.upstream.Streams
+	if err != nil || !mayBeOnlyCopy {
 		return err
 	}
 	for i := 1; i <= maxPreservedOutputs; i++ {

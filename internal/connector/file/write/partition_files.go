@@ -58,6 +58,8 @@ type partitionedFileSink struct {
 	warnedSlowCopy   bool                // the warning about slowCopyWarnBytes has been logged
 	workerFormats    []textformat.Format // one for each goroutine of appendInParallel
 	hasFailed        bool                // AbandonOutput was called
+	// listedFiles is what checkListedAsWritten has last loaded from writtenFiles, or nil.
+	listedFiles map[string]fileOwnership
 	// spellings holds the names in use, by their filetable.FoldName. It is nil unless the disk ignores letter case.
 	spellings map[string]string
 }
@@ -193,7 +195,12 @@ func (s *partitionedFileSink) applyStartPolicyTo(name string) (keepContent bool,
 	switch writtenThisRun, writtenBySink := m.Files[xxh3.HashString(name)]; {
 	case !m.disk.Exists(path):
 		return false, nil
-	case writtenThisRun || m.Start == "":
+	case writtenThisRun:
+		return true, nil
+	case m.Start == "" && !writtenBySink && s.clientsChooseNames():
+		err := s.checkListedAsWritten(name)
+		return err == nil, err
+	case m.Start == "":
 		return true, nil
 	// The next two cases fail with the advice to set "append: true". A user who follows it resumes this run, whose policy
 	// is already stored, so check the current setting first.
@@ -202,7 +209,7 @@ func (s *partitionedFileSink) applyStartPolicyTo(name string) (keepContent bool,
 	case m.Start == startReject:
 		return false, startRejectedError(path)
 	case !writtenBySink && s.singleName == "": // The name comes from a record, which must not be able to destroy arbitrary files.
-		return false, &stream.ConfigError{Err: fmt.Errorf("%s exists, and this sink has not written it: move it away, or write append: true", path)}
+		return false, foreignFileError(path)
 	case m.Start == startRename:
 		for i := 1; ; i++ {
 			if backup := fmt.Sprintf("%s.%d", path, i); !m.disk.Exists(backup) {
@@ -212,6 +219,30 @@ func (s *partitionedFileSink) applyStartPolicyTo(name string) (keepContent bool,
 		}
 	}
 	return false, nil
+}
+
+// clientsChooseNames reports whether the sink appends only because its lines are pushed, and takes its names from those. A client
+// must not be able to add lines to arbitrary files, unless the user has allowed that with "append".
+func (s *partitionedFileSink) clientsChooseNames() bool {
+	return s.cfg.Feed.IsPushed && s.singleName == "" && !s.cfg.Append
+}
+
+// checkListedAsWritten returns an error unless writtenFiles has the name. The manifest forgets names beyond maxManifestFiles.
+func (s *partitionedFileSink) checkListedAsWritten(name string) (err error) {
+	if _, isListed := s.listedFiles[name]; isListed {
+		return nil
+	}
+	if s.listedFiles, err = s.writtenFiles.load(); err != nil {
+		return err
+	}
+	if _, isListed := s.listedFiles[name]; !isListed {
+		return foreignFileError(s.pathOf(name))
+	}
+	return nil
+}
+
+func foreignFileError(path string) error {
+	return &stream.ConfigError{Err: fmt.Errorf("%s exists, and this sink has not written it: move it away, or write append: true", path)}
 }
 
 // markWritten records in the manifest that this run writes a file whose name has no {n}.

@@ -22,7 +22,7 @@ import (
 type Replacement struct {
 	KeepsCopies bool // keep all of them that way
 	ShowsCopies bool // name the copies NAME.1
-	// OnlyOverwrites keeps no copies, and leaves the old files whose names the new output lacks.
+	// OnlyOverwrites leaves the old files whose names the new output lacks. Of the others, it keeps copies only with KeepsCopies.
 	OnlyOverwrites bool
 }
 
@@ -92,6 +92,9 @@ func (o Output) planOldFiles(p *publish.Publication, l outputLayout, own map[str
 		}
 		switch _, isReplaced := slices.BinarySearch(staged, name); {
 		case r.OnlyOverwrites && isReplaced:
+			if r.KeepsCopies && info.Size() > 0 {
+				p.KeepBackup(path, path, reasonStream, !r.ShowsCopies, isReplaced)
+			}
 		case r.OnlyOverwrites:
 			p.Leftovers = append(p.Leftovers, path)
 		case r.KeepsCopies && info.Size() > 0:

@@ -17,8 +17,8 @@ const (
 )
 
 // chooseStartPolicy picks the policy for a sink's file. The file is emptied only if every record in it will be read
-// again. That is not so if a tap continues from a position stored outside weir, such as a Kafka consumer group's
-// offsets.
+// again. That is not so if a tap delivers only new lines, as a webhook or a Kafka consumer group does, or if it reads a stream,
+// which may have lost its earlier lines.
 //
 // isFreshRun is false if the run resumes, which it does if a tap has stored a checkpoint in the Raft log while this sink
 // was accepting records. hasContent means that the file is not empty.
@@ -30,12 +30,16 @@ func chooseStartPolicy(cfg FileConfig, isFreshRun, hasContent bool) startPolicy 
 		return startAppend
 	case cfg.Keep: // The output of another run must be preserved.
 		return startRename
-	case !cfg.upstream.Continues, !hasContent: // No tap continues from a position stored outside weir, or there is nothing to lose.
+	case !hasContent:
 		return startEmpty
-	case cfg.upstream.Restarts: // One tap continues, while another delivers all of its input again.
+	case cfg.upstream.Continues && cfg.upstream.Restarts: // One tap continues, while another delivers all of its input again.
 		return startReject
+	case cfg.upstream.Continues:
+		return startKeepAcked
+	case cfg.upstream.Streams:
+		return startRename
 	}
-	return startKeepAcked
+	return startEmpty
 }
 
 // FileConfigFor returns the configuration of a pipeline's sink that writes a single file.

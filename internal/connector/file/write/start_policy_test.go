@@ -22,6 +22,9 @@ func TestChooseStartPolicy(t *testing.T) {
 		{"positions in a group", FileConfig{upstream: group}, true, true, startKeepAcked},
 		{"a group and a file", FileConfig{upstream: both}, true, true, startReject},
 		{"a group and a file, without output", FileConfig{upstream: both}, true, false, startEmpty},
+		{"a stream", FileConfig{upstream: connector.UpstreamTaps{Restarts: true, Streams: true}}, true, true, startRename},
+		{"a stream, without output", FileConfig{upstream: connector.UpstreamTaps{Streams: true}}, true, false, startEmpty},
+		{"a stream that resumes", FileConfig{upstream: connector.UpstreamTaps{Streams: true}}, false, true, startResumeRun},
 		{"append", FileConfig{upstream: both, Append: true}, true, true, startAppend},
 		{"weir start", FileConfig{upstream: group, Keep: true}, true, true, startRename},
 	} {
