@@ -246,6 +246,18 @@ func (g *Gossip) HandlePacket(b []byte, from net.Addr) { g.transport.handlePacke
 // HandleStream serves a stream that a peer has opened, and closes it before returning.
 func (g *Gossip) HandleStream(c net.Conn) { g.transport.handleStream(c) }
 
+// HasRelease reports whether a live member runs the given release.
+func (g *Gossip) HasRelease(version string) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for _, m := range g.members {
+		if m.State == StateAlive && m.Version == version {
+			return true
+		}
+	}
+	return false
+}
+
 // Members returns all members, including this node, sorted by ID. The caller may modify the slice, but not the Roles
 // and Tags in it.
 func (g *Gossip) Members() []Member {

@@ -255,7 +255,8 @@ func (n *Node) buildComponents() error {
 			Resting: n.idle.idleEndedChan, // tells the links that the node is in idle mode, so that they send no heartbeats
 			Self:    n.self, Mux: n.mux, AddrOf: n.peerAddr, State: n.consensus.State, Members: n.gossip.Members, Hooks: n.cfg.Hooks.streamHooks(), Log: n.log,
 		}),
-		StoresDeadLetters: n.cfg.DeadLetters, MaxDead: n.cfg.MaxDead,
+		HasNodeWithoutBuffers: func() bool { return n.gossip.HasRelease(lastReleaseWithoutBuffers) },
+		StoresDeadLetters:     n.cfg.DeadLetters, MaxDead: n.cfg.MaxDead,
 		Layout: n.cfg.Hooks.observeLayout, Hooks: n.cfg.Hooks.streamHooks(), Log: n.log,
 	}))
 	// Kept notifies the simulator of each stored dead letter.
@@ -555,3 +556,7 @@ func (n *Node) notifyAdmitted(ctx context.Context) error {
 
 // Version is the release of this program, as announced through gossip.
 const Version = "0.13.0"
+
+// lastReleaseWithoutBuffers is the release whose nodes take a document with buffers for text. During a rolling upgrade from it,
+// arrays travel as lists.
+const lastReleaseWithoutBuffers = "0.12.0"

@@ -68,7 +68,7 @@ func (o *Out) LineCount() uint64 {
 	if o.IsIndivisible() {
 		return 1
 	}
-	return Lines(o.Body)
+	return Lines(docbuffer.TextOf(o.Body, o.Header))
 }
 
 // Record is the input of a handler. It is read-only, and valid only until the handler returns. Clone anything that you

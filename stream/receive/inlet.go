@@ -200,7 +200,7 @@ func (in *Inlet) connectParts() {
 	in.role = handlercall.NewRole(handlercall.Config{
 		Name: cfg.Role, Handler: cfg.Handler, Outlet: cfg.Outlet, Budget: cfg.Budget, Held: in.heldBuffers, Links: inboundLinks{},
 		RecordMax: cfg.RecordMax, Attempts: cfg.Attempts, IsSink: cfg.Serial, IsBulk: in.pool.Bulk, WantsLines: cfg.Sharing.Lines,
-		HasDeadline: cfg.Deadline > 0, IsUnhealthy: in.health.isUnhealthy, PrepareReturn: in.prepareReturn,
+		TakesBuffers: cfg.TakesBuffers, HasDeadline: cfg.Deadline > 0, IsUnhealthy: in.health.isUnhealthy, PrepareReturn: in.prepareReturn,
 		StoreDeadLetter: cfg.Dead, AdmitDeadLetter: cfg.AdmitDeadLetter, PendingDeadLetters: cfg.PendingDeadLetters, Goroutines: &in.wg,
 	})
 	// The rate limit follows the halt and the breaker, because a batch that they turn away costs no tokens.

@@ -64,7 +64,7 @@ func (ai *assemblyIntake) CanDeliverNow(r *wire.Record) bool {
 	// sequence path, is never passed to a handler.
 	return b != nil && !b.runsAlone && len(queue.records) == 0 && queue.busyLanes == 0 && r.Attempt == 1 &&
 		!ai.inlet.cfg.singleAttempt() && seqpath.Path(r.SequencePath).TombstoneKind() == 0 &&
-		!r.Suspect && b.hasCapacity() && !b.isFromOtherSource(r) && !b.isolatesFileRef(r)
+		!r.Suspect && b.hasCapacity() && !b.isFromOtherSource(r) && !b.needsOwnBatch(r)
 }
 
 // DeliverNow adds r, which CanDeliverNow has accepted, to the batch that is being filled. t is the tracker through which r

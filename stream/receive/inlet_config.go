@@ -57,6 +57,10 @@ type InletConfig struct {
 	// Sharing configures work stealing. It applies while Inlet.Share has enabled work stealing, and only if there is
 	// no Deadline.
 	Sharing datapath.Sharing
+	// PackedMax, if not 0, is the maximum size in bytes of a record with buffers, which do not count toward RecordMax.
+	PackedMax int
+	// TakesBuffers says that Handler can work with the bytes and arrays of documents (docbuffer.Consumer). Otherwise it gets JSON.
+	TakesBuffers bool
 	// ConsumesFileRefs says that Handler can fetch the files above RecordMax that records refer to, as only weir's own
 	// handlers can. Otherwise such records become dead letters. Deadline and Sharing do not apply to them.
 	ConsumesFileRefs bool

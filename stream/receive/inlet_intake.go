@@ -3,6 +3,7 @@ package receive
 import (
 	"time"
 
+	"weir/internal/record/docbuffer"
 	"weir/stream/internal/seqpath"
 	"weir/stream/wire"
 )
@@ -50,6 +51,13 @@ func (b *handlerBatch) isFromOtherSource(r *wire.Record) bool {
 	return b.inlet.cfg.Serial && len(b.Records) > 0 && r.Source != b.Records[0].ID.Source // Serial is set for a sink
 }
 
+// needsOwnBatch reports whether the headers of r keep it from sharing a batch. That includes a document whose buffers must become
+// text for a handler, since nothing may be left of it.
+func (b *handlerBatch) needsOwnBatch(r *wire.Record) bool {
+	cfg := &b.inlet.cfg
+	return b.isolatesFileRef(r) || !cfg.TakesBuffers && !cfg.Serial && docbuffer.IsMarked(r.Body, r.Header)
+}
+
 // tryAddNext moves the next record of rb into the batch, and reports false if the record may not share it. A record
 // runs alone if it has failed before, or if it gets only one attempt, so that it cannot fail because of another. Records
 // that are suspected of crashing nodes share a batch only with other suspects that arrived in the same frame, rb.
@@ -59,7 +67,7 @@ func (b *handlerBatch) tryAddNext(rb *receivedBatch) bool {
 		b.tombstones = append(b.tombstones, tombstoneRecord{*r, rb.take()}) // take consumes the record, and returns its ack tracker
 		return true
 	}
-	singleOnly := r.Attempt > 1 || b.inlet.cfg.singleAttempt() || r.Header != nil && b.isolatesFileRef(r)
+	singleOnly := r.Attempt > 1 || b.inlet.cfg.singleAttempt() || r.Header != nil && b.needsOwnBatch(r)
 	// b.received is not empty if b already has records from an earlier frame than rb.
 	if len(b.Records) > 0 && (singleOnly || b.runsAlone || r.Suspect != b.hasSuspects || b.hasSuspects && len(b.received) > 0 || b.isFromOtherSource(r)) {
 		return false

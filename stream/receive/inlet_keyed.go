@@ -185,7 +185,7 @@ func (k *keyedIntake) fillFromReady(b *handlerBatch) {
 		// A suspect, a record that may have crashed a node, runs alone, until such runs have taken maxIsolationTime in total.
 		suspect := qr.rec.Suspect && k.isolation.totalTime < maxIsolationTime
 		// A record also gets a batch of its own if it is a retry, has only one attempt, or is a merge that has failed.
-		singleOnly := qr.rec.Attempt > 1 || suspect || k.cfg.singleAttempt() || qr.group != nil && qr.group.RejectErr() != nil || b.isolatesFileRef(&qr.rec)
+		singleOnly := qr.rec.Attempt > 1 || suspect || k.cfg.singleAttempt() || qr.group != nil && qr.group.RejectErr() != nil || b.needsOwnBatch(&qr.rec)
 		if len(b.Records) > 0 && (singleOnly || b.isFromOtherSource(&qr.rec)) {
 			return
 		}
@@ -263,7 +263,7 @@ func (k *keyedIntake) releaseLanes(b *handlerBatch) {
 
 // prepareRetry returns failed record i of b as a queuedRecord for its next attempt. It may acquire Inlet.mu.
 func (k *keyedIntake) prepareRetry(b *handlerBatch, i int, n wire.Nack) queuedRecord {
-	e, rec := b.Emitter(i), &b.Records[i]
+	e, rec := b.Emitter(i), b.Received(i)
 	k.cfg.Hooks.Sometimes("a record of a keyed edge is tried again here")
 	t := b.Trackers[i]
 	r, _ := inboundLink(t)

@@ -6,8 +6,6 @@ import (
 	"errors"
 	"time"
 
-	"github.com/zeebo/xxh3"
-
 	"weir/internal/base/wait"
 	"weir/internal/record/takeover"
 	"weir/stream"
@@ -121,10 +119,7 @@ func (in *Inlet) handlerLoop(ctx context.Context) {
 			b.ReleaseBuffers()
 			continue // only tombstones, corrupt records or records with an outdated claim arrived
 		}
-		for i := range b.Records {
-			r := &b.Records[i]
-			r.ID.Sum = xxh3.Hash(r.Body)
-		}
+		openErr := b.OpenRecords(ctx)
 		if err := b.rejectionReason(); err != nil { // such a batch has exactly one record
 			in.finishBatch(ctx, b, stream.Poison(err), 0) // Poison makes it a dead letter; the call took no time
 			continue
@@ -135,6 +130,14 @@ func (in *Inlet) handlerLoop(ctx context.Context) {
 		}
 		if b.call.IsSkipped {
 			in.finishBatch(ctx, b, admission.ErrSkipped, 0)
+			continue
+		}
+		if openErr != nil {
+			in.finishBatch(ctx, b, openErr, 0)
+			continue
+		}
+		if !in.cfg.Serial && b.HasNoText(0) { // Such a record has a batch of its own. A sink skips it instead.
+			in.finishBatch(ctx, b, b.FlushOutputs(ctx), 0)
 			continue
 		}
 		// A record that is suspected of crashing nodes waits until its sender knows that it was taken. If this node then

@@ -223,8 +223,9 @@ func (in *Inlet) handleFailedRecord(ctx context.Context, b *handlerBatch, i int,
 // writeDeadLetter starts to write record i as a dead letter. It reports false if the dead letter is not admitted.
 func (in *Inlet) writeDeadLetter(ctx context.Context, b *handlerBatch, i int, err error) bool {
 	rec := &b.Records[i]
-	deadRecord := recordconv.JoinParts(*rec)
+	deadRecord := recordconv.JoinParts(b.Received(i))
 	if lines := errclass.BadLines(err); lines != nil {
+		deadRecord = recordconv.JoinParts(*rec) // The lines are those that the handler got.
 		header := make(map[string]string)
 		maps.Copy(header, deadRecord.Header)
 		header[stream.HeaderLine] = lines.Numbers

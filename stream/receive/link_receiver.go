@@ -169,9 +169,9 @@ func (r *Receiver) fail(err error) { r.stop(err) }
 
 // readLoop reads frames until the link closes. After a clean shutdown, its error wraps io.EOF.
 func (r *Receiver) readLoop(ctx context.Context) error {
-	budget := r.inlet.cfg.Budget
+	budget, maxRecordBytes := r.inlet.cfg.Budget, max(r.inlet.cfg.RecordMax, r.inlet.cfg.PackedMax)
 	for {
-		t, n, err := linkio.PeekHeader(r.reader, r.inlet.cfg.RecordMax)
+		t, n, err := linkio.PeekHeader(r.reader, maxRecordBytes)
 		if err != nil {
 			return fmt.Errorf("read link: %w", err)
 		}
@@ -183,7 +183,7 @@ func (r *Receiver) readLoop(ctx context.Context) error {
 		}
 		var buf *memory.Buffer
 		if t == wire.TypePart {
-			buf, err = readCompressedBatch(r.reader, budget, r.inlet.cfg.RecordMax)
+			buf, err = readCompressedBatch(r.reader, budget, maxRecordBytes)
 		} else {
 			buf = budget.Buffers.Get(wire.HeaderBytes + n)
 			buf.Data = buf.Data[:wire.HeaderBytes+n]

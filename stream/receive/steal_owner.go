@@ -109,8 +109,9 @@ func (ws *workStealer) runStealable(ctx context.Context, b *handlerBatch) error 
 	cb := &chunkedBatch{stealer: ws, batch: b, ctx: ctx, cancel: cancel}
 	journaled := b.journaled.Chunks() // the chunks whose outputs an earlier attempt has stored in the output journal
 	in.mu.Lock()
-	cb.isSplit = b.Len() == 1 && (ws.shouldSplit(b, lines) || len(journaled) > 0 && ws.canSplitBlocks())
-	cb.stealable = first.Attempt == 1 && !(cb.isSplit && in.cfg.singleAttempt())
+	cb.isSplit = b.Len() == 1 && first.Buffers == nil && (ws.shouldSplit(b, lines) || len(journaled) > 0 && ws.canSplitBlocks())
+	// A helper would get no buffers, and sending them would take about as long as the call.
+	cb.stealable = first.Attempt == 1 && !b.HasBuffers() && !(cb.isSplit && in.cfg.singleAttempt())
 	initial := &workChunk{parent: cb, body: first.Body, units: b.timedUnits, startedAt: b.StartedAt}
 	cb.chunks = []*workChunk{initial}
 	if cb.isSplit {

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 
+	"weir/internal/record/docbuffer"
 	"weir/stream"
 	"weir/stream/datapath"
 	"weir/stream/internal/seqpath"
@@ -75,19 +76,23 @@ func (p *Peek) sample(r *wire.Record) {
 		p.skipped++
 		return
 	}
-	header := maps.Clone(r.Header)
+	body, header, buffers := docbuffer.Unpack(r.Body, r.Header)
+	if buffers != nil {
+		body = docbuffer.AppendSummary(nil, body, buffers)
+	}
+	header = maps.Clone(header)
 	if delete(header, stream.HeaderAt); len(header) == 0 { // HeaderAt, which has the record's line number in the input, is only for weir's own use
 		header = nil
 	}
 	peeked := datapath.Peeked{
 		ID:    stream.ID{Source: r.Source, Gen: r.Gen, Seq: r.Seq, Path: r.Path},
-		Out:   stream.Out{Body: bytes.Clone(r.Body[:min(len(r.Body), datapath.PeekBytesMax)]), Key: bytes.Clone(r.Key), Header: header},
+		Out:   stream.Out{Body: bytes.Clone(body[:min(len(body), datapath.PeekBytesMax)]), Key: bytes.Clone(r.Key), Header: header},
 		Bytes: len(r.Body),
 	}
 	if !p.forwardsToHook {
 		p.samples = append(p.samples, peeked)
 	} else if seqpath.Path(r.SequencePath).TombstoneKind() == 0 { // skip tombstones, which the sequence path marks
-		peeked.Body = bytes.Clone(r.Body)
+		peeked.Body = bytes.Clone(body)
 		p.outlet.cfg.Hooks.Emitted(p.edge.spec, peeked)
 	}
 }

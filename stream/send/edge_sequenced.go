@@ -6,6 +6,7 @@ import (
 
 	"github.com/zeebo/xxh3"
 
+	"weir/internal/record/docbuffer"
 	"weir/stream"
 	"weir/stream/datapath"
 	"weir/stream/internal/seqpath"
@@ -196,7 +197,7 @@ func newPathBuilder(item *Output, copies []edgeCopy, isTombstone bool, hooks *da
 		}
 	}
 	if pb.Sequencing.Fork && !isTombstone && item.Record.Header[stream.HeaderRecord] != stream.RecordFile { // a file is not counted in lines
-		pb.Size = seqpath.ForkSizeOf(item.Record.Body)
+		pb.Size = seqpath.ForkSizeOf(docbuffer.TextOf(item.Record.Body, item.Record.Header))
 	}
 	if len(copies) > 1 && !item.Position.IsRoot { // a source record is the same on every attempt
 		pb.BodyHash = xxh3.Hash(item.Record.Body)

@@ -11,6 +11,7 @@ import (
 
 	"weir/internal/base/wait"
 	"weir/internal/failure/health"
+	"weir/internal/record/docbuffer"
 	"weir/stream"
 	"weir/stream/datapath"
 	"weir/stream/internal/acktrack"
@@ -41,6 +42,8 @@ type OutletConfig struct {
 	// BlockMax is the maximum size in bytes of a tap's blocks, if they may exceed RecordMax. If it is set, only Share
 	// limits the bytes in a send window, because every worker needs a block.
 	BlockMax int
+	// NeedsText reports whether some node cannot read records with buffers. It may be nil.
+	NeedsText func() bool
 	// Awaited declares that a client waits for the ack of each record of this tap. A [stream.BufferedSink], which normally
 	// collects records before it stores and acks them, must then not delay the acks.
 	Awaited bool
@@ -145,8 +148,8 @@ type ackParent struct {
 
 // CheckOutput returns an error if no link could carry the output, because it is too large or its port has no edge.
 func (o *Outlet) CheckOutput(out *stream.Out) error {
-	if len(out.Body) > max(o.cfg.RecordMax, o.cfg.BlockMax) {
-		return fmt.Errorf("a record of %d bytes: at most %d (the record-max setting)", len(out.Body), o.cfg.RecordMax)
+	if size := len(docbuffer.TextOf(out.Body, out.Header)); size > max(o.cfg.RecordMax, o.cfg.BlockMax) {
+		return fmt.Errorf("a record of %d bytes: at most %d (the record-max setting)", size, o.cfg.RecordMax)
 	}
 	if out.Key != nil || out.Header != nil {
 		r := wire.Record{Key: out.Key, Header: out.Header}

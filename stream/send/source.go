@@ -18,6 +18,7 @@ import (
 	"weir/stream"
 	"weir/stream/datapath"
 	"weir/stream/internal/acktrack"
+	"weir/stream/internal/errclass"
 	"weir/stream/internal/idpath"
 	"weir/stream/internal/lineage"
 	"weir/stream/internal/meter"
@@ -335,11 +336,18 @@ func (s *Source) readNext(ctx, readCtx context.Context, out *stream.Out) (positi
 	return position, skipErr
 }
 
-// readMarked stores the reader's next record in out, and marks it if it is a JSON document.
+// readMarked stores the reader's next record in out, and marks it if it is a JSON document or has buffers.
 func (s *Source) readMarked(readCtx context.Context, out *stream.Out) (position stream.Position, err error) {
 	*out, position, err = s.cfg.Reader.Next(readCtx)
 	if !s.cfg.ReadsLines {
 		out.Header = recordconv.MarkedHeader(out)
+	}
+	if out.Buffers != nil && err == nil {
+		out.Buffers = out.Buffers.UsedBy(out.Body)
+		if err := s.cfg.Outlet.PrepareBuffers(out); err != nil {
+			return position, &errclass.BadData{Err: &stream.ConfigError{Err: fmt.Errorf("read %s: %v", s.cfg.Partition, err)}}
+		}
+		*out = recordconv.Pack(*out)
 	}
 	return position, err
 }

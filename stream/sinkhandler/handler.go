@@ -216,6 +216,9 @@ func (h *Handler) deduplicate(b *handlercall.Batch, indices []int) (toWrite, cop
 	h.conflicts = 0
 	for _, i := range indices {
 		id, header := (*dedup.ID)(&b.Records[i].ID), b.Records[i].Header
+		if b.HasNoText(i) {
+			continue
+		}
 		if header != nil && s.HasInputOf(id, header) {
 			h.stats.Duplicates++
 			continue

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
+	"slices"
 	"strings"
 
 	"github.com/tidwall/gjson"
@@ -96,6 +97,11 @@ func Parse(text string) (*Template, error) {
 
 // HasFields reports whether the URL depends on the record.
 func (t *Template) HasFields() bool { return len(t.fields) > 0 }
+
+// MayRead reports whether a placeholder may select a top-level field of a record, or something inside it.
+func (t *Template) MayRead(field string) bool {
+	return slices.ContainsFunc(t.fields, func(p fieldpath.Path) bool { return p.Within(field) })
+}
 
 // Origin returns the scheme and the host, which are the only parts of the URL that are safe to show.
 func (t *Template) Origin() string { return t.parsedURL.Scheme + "://" + t.parsedURL.Host }

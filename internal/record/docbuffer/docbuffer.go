@@ -16,6 +16,7 @@ package docbuffer
 
 import (
 	"bytes"
+	"crypto/sha256"
 	"encoding/hex"
 	"errors"
 	"fmt"
@@ -298,4 +299,21 @@ type Consumer interface {
 func IsTakenBy(receiver any) bool {
 	c, isConsumer := receiver.(Consumer)
 	return isConsumer && c.TakesBuffers()
+}
+
+// WithDigests returns text with a SHA-256 of each buffer's value in place of its reference, whose ID differs between runs. The
+// result is for the key of a cache, and so must never change. It is not JSON, and equals no document without buffers.
+func (s *Set) WithDigests(text []byte) []byte {
+	var result []byte
+	copied := 0
+	for offset, b := range s.references(text) {
+		hash := sha256.New()
+		hash.Write(appendDescriptor(nil, &Descriptor{Kind: b.Kind, DType: b.DType, Shape: b.Shape, Numpy: b.Numpy}))
+		hash.Write(b.Data)
+		result, copied = hash.Sum(append(append(result, text[copied:offset]...), SectionStart)), offset+referenceBytes
+	}
+	if result == nil {
+		return text
+	}
+	return append(result, text[copied:]...)
 }

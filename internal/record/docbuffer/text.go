@@ -33,10 +33,19 @@ func AppendSpelledText(dst, text []byte, s *Set) ([]byte, error) {
 	return appendTextOfRange(dst, text, 0, len(text), s, true)
 }
 
-// AppendTextOfFields is AppendText for some top-level fields of one document. The other fields keep their references.
-func AppendTextOfFields(dst, document []byte, s *Set, names []string) (_ []byte, err error) {
+// ForFilter returns a copy of text for a filter that only validates it, such as accept. A value without any JSON form is a summary.
+func ForFilter(text []byte, s *Set) []byte {
+	if converted, err := AppendSpelledText(nil, text, s); err == nil {
+		return converted
+	}
+	return AppendSummary(nil, text, s)
+}
+
+// AppendTextOfFields is AppendText for the top-level fields of one document that needsText selects by their names. The other fields
+// keep their references. If needsText is nil, it selects all.
+func AppendTextOfFields(dst, document []byte, s *Set, needsText func(name string) bool) (_ []byte, err error) {
 	i := rawjson.SkipWhitespace(document, 0)
-	if i == len(document) || document[i] != '{' {
+	if needsText == nil || i == len(document) || document[i] != '{' {
 		return AppendText(dst, document, s)
 	}
 	copied := 0
@@ -50,7 +59,7 @@ func AppendTextOfFields(dst, document []byte, s *Set, names []string) (_ []byte,
 		if end < 0 {
 			break
 		}
-		if slices.Contains(names, string(rawjson.AppendUnescaped(nil, document[i+1:nameEnd-1]))) {
+		if needsText(string(rawjson.AppendUnescaped(nil, document[i+1:nameEnd-1]))) {
 			if dst, err = appendTextOfRange(append(dst, document[copied:start]...), document, start, end, s, false); err != nil {
 				return nil, err
 			}
@@ -173,7 +182,9 @@ func (b *Buffer) itemFormat() func(dst, item []byte) []byte {
 			return b.appendFloat(dst, float64(math.Float32frombits(uint32(decodeUint(item[:size])<<(32-8*size)))))
 		}
 	case "float64":
-		return func(dst, item []byte) []byte { return b.appendFloat(dst, math.Float64frombits(decodeUint(item[:size]))) }
+		return func(dst, item []byte) []byte {
+			return b.appendFloat(dst, math.Float64frombits(decodeUint(item[:size])))
+		}
 	}
 	return nil
 }

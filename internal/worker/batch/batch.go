@@ -206,8 +206,14 @@ func (h *Handler) tryBatch(ctx context.Context, process int, lines []*batchLine)
 	}
 	records, results := make([]stream.Record, len(lines)), make(callee.Buffers, len(lines))
 	for i, l := range lines {
+		l.buffersMu.Lock()
 		l.Buffer = h.NewBuffer()
 		records[i], results[i] = l.record, &l.Buffer
+		if l.record.Buffers == nil { // Its handler need not wait for the call.
+			l.buffersMu.Unlock()
+		} else {
+			defer l.buffersMu.Unlock()
+		}
 	}
 	h.target.SendBatch(ctx, lines[0].callerCtx, process, records, results, func() {
 		for _, l := range lines {
@@ -288,6 +294,7 @@ func (h *Handler) HandleLines(ctx context.Context, records []stream.Record, b po
 		lines[i].number, lines[i].sendAlone = 1, r.Attempt > 1
 	}
 	h.queue.add(lines)
+	defer copyBuffers(lines)
 	if err := h.queue.awaitOrReturn(ctx, lines); err != nil {
 		return err
 	}
@@ -335,6 +342,7 @@ func (h *Handler) HandleOne(ctx context.Context, r stream.Record, em stream.Emit
 		journal = stream.PartsOf(ctx, &r) // the output journal for this record's documents
 	}
 	h.enqueueUnjournaled(journal, lines)
+	defer copyBuffers(lines)
 	if len(lines) == 1 {
 		if err := h.queue.awaitOrReturn(ctx, lines); err != nil {
 			return err
@@ -369,9 +377,10 @@ func (h *Handler) handleBlock(ctx context.Context, r *stream.Record, em stream.E
 	journal := stream.PartsOf(ctx, r) // the output journal for this block's lines
 	// queued holds the lines of the previous iteration. The next lines are queued before these are awaited, because
 	// these may need them to fill a batch.
-	var queued []*batchLine
+	var queued, lines []*batchLine
+	defer func() { copyBuffers(slices.Concat(queued, lines)) }()
 	for text, number := r.Body, 1; text != nil || queued != nil; {
-		var lines []*batchLine
+		lines = nil
 		for ; text != nil && len(lines) < h.queue.limits.Lines; number++ {
 			line := *r
 			line.Body, text = callee.SplitAfterLines(text, 1)

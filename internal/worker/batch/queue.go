@@ -204,10 +204,11 @@ func (q *batchQueue) oldestListLocked(process int) *[]*batchLine {
 }
 
 // batchLine is one line that is queued or in flight. It owns a copy of its record, because the handler that queued it
-// may return first.
+// may return first. The record's buffers are copied only if that happens; see copyBuffers.
 type batchLine struct {
 	callee.Buffer // the handler may read it once done is closed
 
+	buffersMu sync.Mutex // held while a target may read record.Buffers
 	record    stream.Record
 	number    int       // line number within its block, starting at 1
 	blockLine []byte    // the line as it is in its block, from which record.Body was built; only for the line's handler
@@ -228,6 +229,21 @@ func newBatchLine(ctx context.Context, r stream.Record) *batchLine {
 	r.Body, r.Key = bytes.Clone(r.Body), bytes.Clone(r.Key)
 	r.Header = maps.Clone(r.Header)
 	return &batchLine{record: r, callerCtx: ctx, done: make(chan struct{})}
+}
+
+// copyBuffers makes the unfinished lines independent of the memory of their record. A handler calls it before it returns.
+func copyBuffers(lines []*batchLine) {
+	for _, l := range lines {
+		select {
+		case <-l.done:
+		default:
+			if l.record.Buffers != nil { // Only this goroutine changes the field.
+				l.buffersMu.Lock()
+				l.record.Buffers = l.record.Buffers.UsedBy(l.record.Body).Clone()
+				l.buffersMu.Unlock()
+			}
+		}
+	}
 }
 
 func (l *batchLine) hasKey() bool { return l.record.KeySlot != 0 }

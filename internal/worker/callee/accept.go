@@ -16,6 +16,7 @@ import (
 
 	"weir/internal/base/jsonl"
 	"weir/internal/expr/urltemplate"
+	"weir/internal/record/docbuffer"
 	"weir/internal/worker/callfilter"
 	"weir/stream"
 )
@@ -71,7 +72,9 @@ func (c *Checker) CheckOutputs(ctx context.Context, r *stream.Record, outs []str
 	}
 	var bodies [][]byte
 	for _, o := range outs {
-		if o.Port == "" {
+		if o.Port == "" && o.Buffers != nil {
+			bodies = append(bodies, docbuffer.ForFilter(o.Body, o.Buffers))
+		} else if o.Port == "" {
 			bodies = append(bodies, o.Body)
 		}
 	}

@@ -22,7 +22,7 @@ type Buffer struct {
 // outputOverheadBytes estimates the memory of a buffered output apart from its body.
 const outputOverheadBytes = 128
 
-// Emit buffers an output with a copy of its body. The key and headers need no copy: they belong to the line, or were
+// Emit buffers an output with a copy of its body. The key, headers and buffers need no copy: they belong to the line, or were
 // decoded for this output.
 func (r *Buffer) Emit(_ context.Context, out stream.Out) error {
 	if r.size > proc.MaxBufferedResponseBytes {
@@ -30,7 +30,7 @@ func (r *Buffer) Emit(_ context.Context, out stream.Out) error {
 	}
 	out.Body = bytes.Clone(out.Body)
 	r.Outs = append(r.Outs, out)
-	r.size += len(out.Body) + outputOverheadBytes
+	r.size += len(out.Body) + out.Buffers.Bytes() + outputOverheadBytes
 	return nil
 }
 

@@ -60,6 +60,7 @@ type Role struct {
 	splitsOutput  bool // Config.SplitsOutput
 	callsFunction bool // Config.Function is set, and gets no files
 	hasBody       bool // Config.Body is set
+	takesBuffers  bool // Config.TakesBuffers
 }
 
 // NewProgram validates cfg and resolves its command. If the program is missing or not executable, the error is a
@@ -95,6 +96,7 @@ func NewProgram(cfg workerconfig.Config) (*Role, error) {
 	p.StderrLog = &proc.OutputLog{Log: log, Name: "stderr", Level: slog.LevelWarn}
 	p.GreetingLog = &proc.OutputLog{Log: log, Name: "stdout before the first read", Level: slog.LevelWarn}
 	p.callsFunction, p.hasBody = cfg.Function != nil && !cfg.UsesFiles(), cfg.Body != ""
+	p.takesBuffers = cfg.TakesBuffers()
 	if cfg.WarnsOfReruns {
 		p.Tracker.RerunLog = log
 	}
@@ -102,10 +104,13 @@ func NewProgram(cfg workerconfig.Config) (*Role, error) {
 	return p, nil
 }
 
+// TakesBuffers implements docbuffer.Consumer for the handlers that embed p.
+func (p *Role) TakesBuffers() bool { return p.takesBuffers }
+
 // NewEndpoint returns the Role of an endpoint, still without its Checker. The defaults of cfg must be filled in.
 func NewEndpoint(cfg workerconfig.HTTPConfig) *Role {
 	p := &Role{RoleName: cfg.Role, Program: proc.Program{Name: cfg.Role, MaxOutput: cfg.RecordMax + 1, Attempts: cfg.Attempts}}
-	p.Tracker.NonIdempotent = cfg.NonIdempotent
+	p.Tracker.NonIdempotent, p.takesBuffers = cfg.NonIdempotent, cfg.Document != nil
 	if cfg.WarnsOfReruns {
 		p.Tracker.RerunLog = cfg.Log.With("role", cfg.Role)
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"weir/internal/base/jsonl"
 	"weir/internal/expr/jq"
@@ -20,6 +21,11 @@ func CompileBody(text string) (*Body, error) {
 	}
 	b := new(Body)
 	return b, b.compile("body", text)
+}
+
+// MayRead reports whether the request for a document may depend on one of its top-level fields.
+func (b *Body) MayRead(field string) bool {
+	return !b.usage.Known || b.usage.Passes || slices.Contains(b.usage.Fields, field)
 }
 
 // Build returns the JSON request for a document. If the filter fails, or does not give exactly one value other than null,

@@ -20,6 +20,7 @@ var errFilterTimeout = errors.New("the filter did not finish within " + filterTi
 // A filter is a compiled jq filter that is safe for concurrent use.
 type filter struct {
 	machines sync.Pool // of *jq.Machine
+	usage    jq.FieldUsage
 }
 
 // compile compiles the filter of the given key of a role.
@@ -28,6 +29,7 @@ func (f *filter) compile(key, text string) error {
 	if err != nil {
 		return fmt.Errorf("%s: %w", key, err)
 	}
+	f.usage = program.Reads()
 	f.machines.New = func() any { return program.NewMachine(0) } // 0 selects the default limit on the size of outputs
 	return nil
 }

@@ -18,6 +18,7 @@ import (
 	"sync"
 
 	"weir/internal/base/jsonl"
+	"weir/internal/record/docbuffer"
 	"weir/internal/worker/callee"
 	"weir/internal/worker/function"
 	"weir/internal/worker/pool"
@@ -76,8 +77,9 @@ type documentBlock struct {
 	count     int           // of the requests
 	requests  []byte        // newline-terminated, as are responses and output
 	responses []byte
-	output    []byte     // borrowed from outputBufferPool during emitMerged
-	response  jsonObject // scratch space
+	buffers   *docbuffer.Set // of the responses
+	output    []byte         // borrowed from outputBufferPool during emitMerged
+	response  jsonObject     // scratch space
 	err       error
 }
 
@@ -87,13 +89,13 @@ var documentBlockPool = sync.Pool{New: func() any { return new(documentBlock) }}
 var outputBufferPool = sync.Pool{New: func() any { return new([]byte) }}
 
 func (b *documentBlock) Emit(_ context.Context, out stream.Out) error {
-	b.responses = append(append(b.responses, out.Body...), '\n')
+	b.responses, b.buffers = append(append(b.responses, out.Body...), '\n'), b.buffers.With(out.Buffers)
 	return nil
 }
 
 func (b *documentBlock) release() {
 	b.documents.Reset()
-	b.Emitter, b.count, b.err = nil, 0, nil
+	b.Emitter, b.count, b.buffers, b.err = nil, 0, nil, nil
 	b.requests, b.responses = b.requests[:0], b.responses[:0]
 	documentBlockPool.Put(b)
 }
@@ -189,7 +191,15 @@ func (h blockMerger) emitMerged(ctx context.Context, b *documentBlock, r *stream
 	if err := h.mergeResponses(ctx, b, r); err != nil {
 		return err
 	}
-	return h.EmitLines(ctx, b.output, r, b.Emitter)
+	if b.buffers == nil {
+		return h.EmitLines(ctx, b.output, r, b.Emitter)
+	}
+	for line := range bytes.Lines(b.output) { // The buffers of all lines might exceed the limit of a record.
+		if err := b.Emitter.Emit(ctx, stream.Out{Body: line[:len(line)-1], Key: r.Key, Header: r.Header, Buffers: b.buffers}); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // mergeResponses fills b.output with the outputs of all documents.
@@ -223,7 +233,11 @@ func (h blockMerger) mergeResponse(ctx context.Context, b *documentBlock, index 
 	if string(response) == function.DroppedResult || string(response) == function.NoResult {
 		response = nil
 	}
-	if err := h.Checker.CheckOne(ctx, response); err != nil {
+	checked := response
+	if h.Checker != nil && b.buffers != nil {
+		checked = docbuffer.ForFilter(response, b.buffers)
+	}
+	if err := h.Checker.CheckOne(ctx, checked); err != nil {
 		return err
 	}
 	b.documents.KeepsResponseDigits = d.Merge && !d.restoresNumbers()

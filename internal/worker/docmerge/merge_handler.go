@@ -13,7 +13,7 @@ import (
 // NewMergeHandler returns the handler of a merge role, which combines the Parts of each record.
 func NewMergeHandler(cfg workerconfig.MergeConfig) stream.Handler {
 	// stream.Each calls the function for each record of a batch. WithTombstoneBypass implements cfg.Tombstones.
-	return stream.Each(callee.WithTombstoneBypass(cfg.Tombstones, func(ctx context.Context, r stream.Record, e stream.Emitter) error {
+	return mergeHandler{combiner(cfg).mergesJSON(), stream.Each(callee.WithTombstoneBypass(cfg.Tombstones, func(ctx context.Context, r stream.Record, e stream.Emitter) error {
 		if hasNoResult(combiner(cfg), r.Parts) {
 			return nil
 		}
@@ -31,5 +31,13 @@ func NewMergeHandler(cfg workerconfig.MergeConfig) stream.Handler {
 			return annotator.EmitNoted(ctx, out, annotation)
 		}
 		return e.Emit(ctx, out)
-	}))
+	}))}
 }
+
+type mergeHandler struct {
+	mergesJSON bool
+	stream.Handler
+}
+
+// TakesBuffers implements docbuffer.Consumer. A merge of JSON only moves values.
+func (h mergeHandler) TakesBuffers() bool { return h.mergesJSON }

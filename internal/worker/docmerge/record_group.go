@@ -66,7 +66,7 @@ func (g *Group) TryAdd(ctx context.Context, i int) bool {
 	switch {
 	case r.IsFile():
 		return false
-	case g.shape.Matches(request):
+	case (r.Buffers == nil || g.splitter != nil && g.splitter.passesBuffers) && g.shape.Matches(request):
 		request = g.addMatchedDocument(i, request)
 	case jsonl.IsBlank(r.Body) || bytes.IndexByte(r.Body, '\n') >= 0:
 		return false

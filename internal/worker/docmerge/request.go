@@ -8,6 +8,7 @@ import (
 	"context"
 
 	"weir/internal/base/jsonl"
+	"weir/internal/record/docbuffer"
 	"weir/internal/worker/callfilter"
 	"weir/stream"
 )
@@ -33,6 +34,17 @@ func (d *Splitter) WithBody(text string) (*Splitter, error) {
 	return &extended, nil
 }
 
+// WithSentFields returns a copy of d for an endpoint that sends only some top-level fields of each document. The buffers in other
+// fields then need no text. d may be nil.
+func (d *Splitter) WithSentFields(sendsField func(name string) bool) *Splitter {
+	if d == nil {
+		return nil
+	}
+	limited := *d
+	limited.sendsField = sendsField
+	return &limited
+}
+
 // WithoutBody returns a copy of d whose requests are the entire documents, or nil if they are already. d may be nil.
 func (d *Splitter) WithoutBody() *Splitter {
 	if d == nil || d.body == nil {
@@ -46,15 +58,24 @@ func (d *Splitter) WithoutBody() *Splitter {
 // request returns the line that the program gets for a document. It may use the memory of scratch, which must be empty. An
 // error of the filter is a stream.Poison.
 func (d *Splitter) request(ctx context.Context, doc *documentMerger, scratch []byte) ([]byte, error) {
+	request, isCopy := d.copyRequest(doc, scratch)
+	switch {
+	case !isCopy:
+		return d.buildRequest(ctx, doc)
+	case doc.buffers == nil || d.passesBuffers:
+		return request, nil
+	}
+	return bufferText(request, doc.buffers, d.sendsField)
+}
+
+// copyRequest returns the request for a document, if that only copies the document or some of its fields.
+func (d *Splitter) copyRequest(doc *documentMerger, scratch []byte) (request []byte, isCopy bool) {
 	if d.body == nil {
-		return jsonl.ToSingleLine(doc.text), nil
+		return jsonl.ToSingleLine(doc.text), true
 	}
 	isSingleField := d.body.field != "" && doc.fields.IndexOf(d.body.field) >= 0
-	switch copiesBytes := isSingleField || d.body.picked != nil; {
-	case !copiesBytes && doc.mayBeNonFinite:
-		return d.body.filter.Build(ctx, nonFiniteToNull(doc.text))
-	case !copiesBytes:
-		return d.body.filter.Build(ctx, doc.text)
+	if !isSingleField && d.body.picked == nil {
+		return nil, false
 	}
 	fields := &doc.fields
 	if doc.mayBeNonFinite { // doc.fields has null instead.
@@ -62,9 +83,32 @@ func (d *Splitter) request(ctx context.Context, doc *documentMerger, scratch []b
 		fields.AddMembers(doc.text)
 	}
 	if isSingleField {
-		return jsonl.ToSingleLine(fields.AppendValue(scratch, d.body.field)), nil
+		return jsonl.ToSingleLine(fields.AppendValue(scratch, d.body.field)), true
 	}
-	return jsonl.ToSingleLine(d.body.appendPicked(scratch, fields.AppendValue)), nil
+	return jsonl.ToSingleLine(d.body.appendPicked(scratch, fields.AppendValue)), true
+}
+
+// buildRequest runs the filter of the key body, which gets the fields that it reads as JSON.
+func (d *Splitter) buildRequest(ctx context.Context, doc *documentMerger) (_ []byte, err error) {
+	text := doc.text
+	if doc.mayBeNonFinite {
+		text = nonFiniteToNull(text)
+	}
+	if doc.buffers != nil {
+		if text, err = bufferText(text, doc.buffers, d.body.filter.MayRead); err != nil {
+			return nil, err
+		}
+	}
+	return d.body.filter.Build(ctx, text)
+}
+
+// bufferText returns a document with JSON in place of the buffers in the fields that needsText selects.
+func bufferText(document []byte, buffers *docbuffer.Set, needsText func(field string) bool) ([]byte, error) {
+	text, err := docbuffer.AppendTextOfFields(nil, document, buffers, needsText)
+	if err != nil {
+		return nil, stream.Poison(err)
+	}
+	return text, nil
 }
 
 // appendPicked appends the object with the picked fields. appendValue appends the JSON text of a field of the document.

@@ -16,6 +16,7 @@ import (
 
 	"weir/internal/base/jsonl"
 	"weir/internal/failure/breaker"
+	"weir/internal/record/docbuffer"
 	"weir/internal/worker/callee"
 	"weir/internal/worker/frame"
 	"weir/internal/worker/function"
@@ -32,9 +33,12 @@ type Splitter struct {
 	role             string
 	onePerRecord     bool            // a record with several objects is bad
 	acceptsNonFinite bool            // an object may have NaN and Infinity
+	passesBuffers    bool            // a request may refer to buffers
 	takesBlocks      bool            // the lines of a record are independent documents
 	body             *requestBuilder // nil if a program gets the entire document, and for an endpoint
 	keepsDigits      func() bool     // Config.KeepsDigits
+
+	sendsField func(name string) bool // see WithSentFields; nil for a program
 }
 
 // NewSplitter returns the Splitter of an endpoint or a Go function, or nil if d is nil.
@@ -51,7 +55,7 @@ func NewProgramSplitter(cfg workerconfig.Config) (*Splitter, error) {
 	if d == nil {
 		return nil, nil
 	}
-	d.takesBlocks = cfg.GetsDocumentBlocks()
+	d.takesBlocks, d.passesBuffers = cfg.GetsDocumentBlocks(), cfg.PassesBuffers()
 	if cfg.Function != nil && len(cfg.Exec) > 0 && !function.IsJavaScript(cfg.Exec[0]) {
 		d.acceptsNonFinite, d.keepsDigits = true, cfg.KeepsDigits
 	}
@@ -74,7 +78,7 @@ func (d *Splitter) Wrap(handle callee.Func) callee.Func {
 		// The program gets the document on one line. Only a file that is a single document, and whose response replaces it,
 		// is passed on unchanged.
 		em = doc.emitterForResponses(d, r.Out, rawDoc, em)
-		if d.Merge || d.body != nil || !r.IsFile() || !isOnlyDocument {
+		if d.Merge || d.body != nil || !r.IsFile() || !isOnlyDocument || r.Buffers != nil {
 			request, err := d.request(ctx, doc, nil)
 			if err != nil {
 				return err
@@ -153,7 +157,8 @@ func (d *Splitter) CanMerge(o stream.Out) bool {
 type documentMerger struct {
 	text           []byte
 	fields         jsonObject
-	mayBeNonFinite bool // text may have NaN or Infinity where fields has null
+	mayBeNonFinite bool           // text may have NaN or Infinity where fields has null
+	buffers        *docbuffer.Set // those of its record
 
 	// The fields from here to awaitsResponse are set by emitterForResponses.
 	stream.Emitter
@@ -206,6 +211,7 @@ func appendDocuments(docs []*documentMerger, r *stream.Record, d *Splitter) ([]*
 		}
 	}
 	for _, doc := range docs[before:] {
+		doc.buffers = r.Buffers
 		for _, name := range d.Requires {
 			if doc.fields.IndexOf(name) < 0 {
 				return docs[:before], fmt.Errorf("the document has no %q, which role %s requires", name, d.role)
@@ -266,7 +272,7 @@ func (e *multiDocumentEmitter) Emit(ctx context.Context, o stream.Out) error {
 	if e.file == nil {
 		e.file = &stream.Out{Key: bytes.Clone(o.Key), Header: maps.Clone(o.Header)}
 	}
-	e.file.Body = append(append(e.file.Body, bytes.TrimSuffix(o.Body, newline)...), '\n')
+	e.file.Body, e.file.Buffers = append(append(e.file.Body, bytes.TrimSuffix(o.Body, newline)...), '\n'), e.file.Buffers.With(o.Buffers)
 	return nil
 }
 

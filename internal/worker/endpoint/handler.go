@@ -61,6 +61,7 @@ func NewHandler(cfg workerconfig.HTTPConfig) (*Handler, error) {
 	if h.body, err = callfilter.CompileBody(cfg.Body); err != nil {
 		return nil, &stream.ConfigError{Err: err}
 	}
+	h.Splitter = h.Splitter.WithSentFields(h.sendsField)
 	if h.Role.Checker, err = callee.NewChecker(cfg.Accept, h.client.Secrets(), false); err != nil { // false: a block may get one response
 		return nil, err
 	}
@@ -83,6 +84,9 @@ type Handler struct {
 
 	redirectWarning sync.Once
 }
+
+// TakesBuffers implements docbuffer.Consumer.
+func (h *Handler) TakesBuffers() bool { return h.Role.TakesBuffers() }
 
 // Run blocks until ctx is done, and then closes the connections.
 func (h *Handler) Run(ctx context.Context) error {

@@ -18,3 +18,8 @@ func (c *Client) requestContent(line []byte) (urlFields [][]byte, sendsBody bool
 	urlFields, err = c.url.FieldValues(line)
 	return urlFields, c.hasBody(), err
 }
+
+// sendsField reports whether the request for a document may depend on one of its top-level fields.
+func (h *Handler) sendsField(name string) bool {
+	return h.client.url.MayRead(name) || h.client.hasBody() && (h.body == nil || h.body.MayRead(name))
+}

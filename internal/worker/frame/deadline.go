@@ -34,6 +34,8 @@ func (s *session) onTick() {
 	}
 	s.mu.Unlock()
 	if cancellations != nil {
+		s.writeMu.Lock()
+		defer s.writeMu.Unlock()
 		_, _ = s.conn.WatchedStdin.Write(cancellations) // A runner that does not get them is killed.
 	}
 }

@@ -109,7 +109,7 @@ func (p *Protocol) cost(r *stream.Record, minCost int) int {
 	case p.cfg.Capacity > 0, p.threads() > 1: // The user has asked for that many records, whatever their size.
 		return minCost
 	}
-	return min(max(len(r.Body)+1, minCost), pool.MaxInFlightBytes)
+	return min(max(len(r.Body)+r.Buffers.Bytes()+1, minCost), pool.MaxInFlightBytes)
 }
 
 // minCost returns the cost of a small record, and so determines how many a process may have.

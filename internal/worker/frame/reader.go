@@ -13,6 +13,7 @@ import (
 	"weir/internal/base/jsonl"
 	"weir/internal/base/pipereader"
 	"weir/internal/record/brokermsg"
+	"weir/internal/record/docbuffer"
 	"weir/internal/record/document"
 	"weir/internal/record/replayorder"
 	"weir/internal/worker/pool"
@@ -33,6 +34,7 @@ type readerState struct {
 	lastID          uint64 // of the previous response
 	hasSucceeded    bool   // the previous response has completed its call, without an error
 	runner          runnerReport
+	sections        docbuffer.SectionReader
 
 	// tasks and bodies are scratch space for handleBufferedSuccesses.
 	tasks  []pool.Task
@@ -49,6 +51,8 @@ func (s *session) readResponses(ctx context.Context, stdout *pipereader.Reader) 
 	for r := &s.reader; s.readLine(lines); {
 		var err error
 		switch {
+		case s.startsSection():
+			err = s.readSection(lines)
 		case jsonl.IsBlank(r.line):
 		case s.takesSlices() && bytes.HasPrefix(r.line, runnerPrefix):
 			err = s.handleSliceMessage(ctx, r.line, lines)
@@ -67,10 +71,10 @@ func (s *session) readResponses(ctx context.Context, stdout *pipereader.Reader) 
 		default:
 			var resp *response
 			if resp, err = parseResponse(jsonl.Trim(r.line), scratch); err == nil {
+				if resp.text != nil {
+					scratch = resp.text
+				}
 				err = s.handleResponse(ctx, resp)
-			}
-			if err == nil && resp.text != nil {
-				scratch = resp.text
 			}
 		}
 		if err != nil {
@@ -116,6 +120,9 @@ func (s *session) readLine(lines *bufio.Reader) bool {
 		r.line = append(r.line, fragment...)
 		// Python's json.dumps can triple the size of UTF-8 text.
 		limit := 3*max(s.cfg.MaxOutput, int(s.maxBodyBytes.Load())) + overheadBytes
+		if s.startsSection() { // Its table may have the JSON of arrays.
+			limit = docbuffer.MaxRecordBytes - docbuffer.MaxBytes
+		}
 		switch {
 		case len(r.line) > limit:
 			s.killForBadResponse(fmt.Errorf("it is longer than %d bytes", limit))
@@ -142,6 +149,9 @@ func (s *session) handleResponse(ctx context.Context, resp *response) error {
 	c := s.window.calls[i]
 	s.isEmitting = true
 	s.mu.Unlock()
+	if err := s.attachSection(resp, c.record()); err != nil {
+		return err
+	}
 	if resp.Concurrent && s.cfg.Runner != nil {
 		s.isConcurrent.Store(true)
 		s.isAsyncFunction.Store(true)
@@ -219,7 +229,7 @@ func (s *session) endCall(ctx context.Context, c *call, resp *response, isOldest
 // emitOutput emits the output of a response, if it has one and the process is not to blame for it.
 func (s *session) emitOutput(ctx context.Context, c *call, resp *response) error {
 	if s.cfg.Screen != nil && resp.text != nil && resp.Port == "" && c.rejection == nil {
-		c.isWithheld, c.rejection = s.health.Screen(ctx, &c.Task, 0, c.hasOutput, bytes.Clone(resp.text))
+		c.isWithheld, c.rejection = s.health.Screen(ctx, &c.Task, 0, c.hasOutput, docbuffer.ForFilter(resp.text, resp.buffers))
 	}
 	if c.isWithheld {
 		return nil
@@ -231,7 +241,7 @@ func (s *session) emitOutput(ctx context.Context, c *call, resp *response) error
 	case resp.Drop && s.cfg.EmitsDrops:
 		out.Port = PortDrop
 	case resp.text != nil:
-		out.Body = resp.text
+		out.Body, out.Buffers = resp.text, resp.buffers
 	case resp.Body64 == nil:
 		return nil
 	}

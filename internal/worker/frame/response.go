@@ -11,6 +11,7 @@ import (
 
 	"weir/internal/base/jsonl"
 	"weir/internal/base/rawjson"
+	"weir/internal/record/docbuffer"
 	"weir/internal/worker/calls"
 	"weir/internal/worker/proc"
 	"weir/stream"
@@ -36,7 +37,8 @@ type response struct {
 	// Concurrent is sent by the runner of a function that has turned out to be async. See Protocol.IsSequential.
 	Concurrent bool `json:"concurrent"`
 
-	text []byte // the value of the field body, or nil if there is none
+	text    []byte         // the value of the field body, or nil if there is none
+	buffers *docbuffer.Set // those of the section before it, whose memory is never reused
 }
 
 // parseResponse parses a line that a program in `mode: frame` has printed. The result may use the memory of scratch.

@@ -1,7 +1,6 @@
 package frame
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +10,7 @@ import (
 	"time"
 
 	"weir/internal/base/pipereader"
+	"weir/internal/record/docbuffer"
 	"weir/internal/worker/calls"
 	"weir/internal/worker/pool"
 	"weir/internal/worker/proc"
@@ -25,8 +25,12 @@ type session struct {
 	health *pool.Health
 	ended  chan struct{} // closed when Serve returns
 
-	// The writer owns these three.
-	requestBuf bytes.Buffer
+	// writeMu keeps a cancellation out of a request that takes several writes.
+	writeMu sync.Mutex
+
+	// The writer owns these four.
+	requestBuf requestBuffer
+	sections   docbuffer.SectionWriter
 	newCalls   []call
 	lastID     uint64
 
@@ -162,10 +166,8 @@ func (s *session) write(t pool.Task, files *attachedFiles, skip int) bool {
 	s.Pool.CountCalls(&t, len(t.Records), func(r *stream.Record) uint64 { return calls.Needed(r, r.Body) })
 	added, minCost := s.newCalls[:0], s.minCost()
 	taskOffset := s.conn.WatchedStdin.BytesWritten() - int64(skip)
-	s.requestBuf.Reset()
-	var slice []byte // A task has at most one.
 	isRunner, maxBodyBytes := s.cfg.Runner != nil, int64(s.cfg.MaxOutput)
-	isPinned := isRunner && (!t.IsMovable() || files != nil)
+	isPinned := isRunner && (!t.IsMovable() || files != nil || slices.ContainsFunc(t.Records, hasLargeBuffers))
 	for i, single := range t.Singles() {
 		s.lastID++
 		added = append(added, call{})
@@ -176,15 +178,15 @@ func (s *session) write(t pool.Task, files *attachedFiles, skip int) bool {
 		if s.cfg.Batched { // The records of a batch are read together or not at all.
 			last = new(i == len(t.Records)-1)
 		} else {
-			c.stdinOffset += int64(s.requestBuf.Len())
+			c.stdinOffset += int64(s.requestBuf.size())
 		}
-		switch {
-		case s.takesSlices():
-			slice = s.writeSliceRequest(c)
-		case isRunner && !isPinned && hasShortForm(r):
-			writeShortRequest(&s.requestBuf, r)
+		switch request := s.writeSection(r); {
+		case s.takesSlices(): // The record stays valid, because no response can precede the last of these bytes.
+			s.requestBuf.insert(s.writeSliceRequest(c))
+		case isRunner && !isPinned && request == r && hasShortForm(r):
+			writeShortRequest(&s.requestBuf.Buffer, r)
 		default:
-			writeRequest(&s.requestBuf, c.id, r, last, files, isPinned)
+			writeRequest(&s.requestBuf.Buffer, c.id, request, last, files, isPinned)
 			maxBodyBytes = max(maxBodyBytes, int64(s.cfg.MaxResponseSize(r)))
 		}
 	}
@@ -195,19 +197,19 @@ func (s *session) write(t pool.Task, files *attachedFiles, skip int) bool {
 	if s.ticker == nil {
 		s.ticker = time.AfterFunc(proc.TickOf(s.cfg.Deadline), s.onTick)
 	}
-	requests := s.requestBuf.Bytes()[skip:]
-	if s.owesResumeLine {
-		requests, s.owesResumeLine = slices.Concat(resumeLine, requests), false
-	}
+	owesResumeLine := s.owesResumeLine
+	s.owesResumeLine = false
 	s.mu.Unlock()
 	clear(added)
 	s.newCalls = added
-	_, err := s.conn.WatchedStdin.Write(requests)
-	if err == nil && slice != nil { // The record stays valid, because no response can precede the last of these bytes.
-		_, err = s.conn.WatchedStdin.Write(slice)
+	s.writeMu.Lock()
+	defer s.writeMu.Unlock()
+	if owesResumeLine {
+		_, _ = s.conn.WatchedStdin.Write(resumeLine) // After an error, the next write fails too.
 	}
+	err := s.requestBuf.writeTo(s.conn.WatchedStdin, skip)
 	if s.requestBuf.Cap() > proc.MaxRetainedBufferBytes {
-		s.requestBuf = bytes.Buffer{}
+		s.requestBuf = requestBuffer{}
 	}
 	return err == nil
 }

@@ -14,6 +14,7 @@ import (
 	"strings"
 
 	"weir/internal/base/varint"
+	"weir/internal/record/docbuffer"
 	"weir/internal/responsecache"
 	"weir/stream"
 )
@@ -75,7 +76,8 @@ const (
 	hasPort    = 1 << iota // followed by the port
 	hasKey                 // followed by the key
 	hasHeader              // followed by the removed headers, with empty values, and then those that were set
-	knownFlags = hasPort | hasKey | hasHeader
+	hasBuffers             // the body is that of a record with buffers
+	knownFlags = hasPort | hasKey | hasHeader | hasBuffers
 )
 
 var errBadCachedResponse = &stream.ConfigError{Err: errors.New("a stored response is damaged, or of a later release: drop the role's responses with --forget")}
@@ -84,8 +86,11 @@ var errBadCachedResponse = &stream.ConfigError{Err: errors.New("a stored respons
 func encodeResponse(outs []stream.Out, r *stream.Record) []byte {
 	b := []byte{}
 	for _, o := range outs {
-		start := len(b)
-		b = varint.AppendBytes(append(slices.Grow(b, 1+binary.MaxVarintLen32+len(o.Body)), 0), o.Body)
+		start, flags := len(b), byte(0)
+		if used := o.Buffers.UsedBy(o.Body); used != nil {
+			o.Body, flags = docbuffer.AppendBody(nil, o.Body, used), hasBuffers
+		}
+		b = varint.AppendBytes(append(slices.Grow(b, 1+binary.MaxVarintLen32+len(o.Body)), flags), o.Body)
 		if o.Port != "" {
 			b[start] |= hasPort
 			b = varint.AppendBytes(b, o.Port)
@@ -123,6 +128,11 @@ func decodeResponse(stored []byte, r *stream.Record) (outs []stream.Out, err err
 	for len(in.Rest) > 0 {
 		flags := in.Uvarint()
 		o := stream.Out{Body: in.Bytes(), Key: r.Key, Header: r.Header}
+		if flags&hasBuffers != 0 {
+			if o.Body, _, o.Buffers = docbuffer.Unpack(o.Body, docbuffer.Mark(nil)); o.Buffers == nil {
+				return nil, errBadCachedResponse
+			}
+		}
 		if flags&hasPort != 0 {
 			o.Port = string(in.Bytes())
 		}

@@ -194,7 +194,7 @@ func (h *Handler) lookUpGroup(ctx context.Context, lines []*lineRequest) (misses
 			h.endLine(l, nil)
 		case status != responsecache.Miss:
 			l.Outs, others = nil, append(others, l)
-		case l.record.Header[headerPath] != "" && h.cacheKeyFields.CacheKey(&l.record) != l.key: // Release 0.5.0 used another key.
+		case l.record.Buffers != nil, l.record.Header[headerPath] != "" && len(h.earlierKeys(ctx, l)) > 0: // Earlier releases used other keys.
 			v.Cache.Release(l.key)
 			others = append(others, l)
 		default:

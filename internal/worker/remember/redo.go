@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"weir/internal/record/docbuffer"
 	"weir/internal/responsecache"
 	"weir/internal/worker/callfilter"
 	"weir/stream"
@@ -70,6 +71,9 @@ func (h *Handler) applyRedo(ctx context.Context, l *lineRequest) error {
 	if l.blockLine != nil {
 		input = l.blockLine
 	}
+	if l.record.Buffers != nil {
+		input = docbuffer.ForFilter(input, l.record.Buffers)
+	}
 	matches := slices.ContainsFunc(redo.filters, func(f *callfilter.Accept) bool { return f.Check(ctx, input) == nil })
 	if !matches && !redo.HasFile(l.record.Header[headerPath]) {
 		return ctx.Err()
@@ -80,7 +84,7 @@ func (h *Handler) applyRedo(ctx context.Context, l *lineRequest) error {
 		}
 		redo.hasReportedMatch.Store(true)
 	}
-	for _, key := range slices.Compact([]responsecache.Key{l.key, h.cacheKeyFields.CacheKey(&l.record)}) { // see recall
+	for _, key := range append([]responsecache.Key{l.key}, h.earlierKeys(ctx, l)...) {
 		if err := cache.DeleteOlder(ctx, key, redo.SinceMS); err != nil {
 			return err
 		}

@@ -1,7 +1,8 @@
 package remember
 
 // A response is cached under what the program or endpoint receives. Release 0.5.0 used the entire line and the absolute
-// path of its file instead. Where the two keys differ, a miss is followed by a lookup of that older key.
+// path of its file instead, and releases up to 0.12.0 sent a function lists and spelled bytes in place of buffers. Where the keys
+// differ, a miss is followed by a lookup of those earlier keys.
 
 import (
 	"context"
@@ -9,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"weir/internal/record/docbuffer"
 	"weir/internal/responsecache"
 	"weir/internal/worker/workerconfig"
 )
@@ -25,6 +27,7 @@ func (h *Handler) requestKey(ctx context.Context, l *lineRequest) responsecache.
 	if h.requestContent != nil {
 		r.Body = h.requestContent(ctx, r.Body)
 	}
+	r.Body = r.Buffers.WithDigests(r.Body)
 	r.Header, r.Parts = h.withRelativePath(r.Header), slices.Clone(r.Parts)
 	for i := range r.Parts {
 		r.Parts[i].Header = h.withRelativePath(r.Parts[i].Header)
@@ -50,7 +53,7 @@ func (h *Handler) withRelativePath(header map[string]string) map[string]string {
 	return header
 }
 
-// recall looks up l.key, as Memory.Recall does, after any redo. If only the key of release 0.5.0 has a response, that key
+// recall looks up l.key, as Memory.Recall does, after any redo. If only an earlier key has a response, that key
 // becomes l.key.
 func (h *Handler) recall(ctx context.Context, l *lineRequest) (stored []byte, found bool, err error) {
 	if err := h.applyRedo(ctx, l); err != nil {
@@ -60,15 +63,33 @@ func (h *Handler) recall(ctx context.Context, l *lineRequest) (stored []byte, fo
 	if stored, found, err = cache.Recall(ctx, l.key); found || err != nil {
 		return stored, found, err
 	}
-	lineKey := h.cacheKeyFields.CacheKey(&l.record)
-	if lineKey == l.key {
-		return nil, false, nil
+	for _, key := range h.earlierKeys(ctx, l) {
+		if stored, found, err = cache.Recall(ctx, key); found || err != nil {
+			cache.Release(l.key)
+			l.key = key
+			return stored, found, err
+		}
+		cache.Release(key)
 	}
-	if stored, found, err = cache.Recall(ctx, lineKey); found || err != nil {
-		cache.Release(l.key)
-		l.key = lineKey
-	} else {
-		cache.Release(lineKey)
+	return nil, false, nil
+}
+
+// earlierKeys returns the keys, other than l.key, under which earlier releases would have stored the response to a line.
+func (h *Handler) earlierKeys(ctx context.Context, l *lineRequest) []responsecache.Key {
+	keys, asText := []responsecache.Key{l.key}, lineRequest{record: l.record, keyRequest: l.keyRequest}
+	if used := l.record.Buffers.UsedBy(l.record.Body); used != nil {
+		const maxDataPerTextByte = 8                       // An element has at most 16 bytes, and its JSON at least two.
+		if used.Bytes() > maxDataPerTextByte*h.MaxOutput { // Its text would have exceeded record-max.
+			return nil
+		}
+		asText.record.Body = docbuffer.ForFilter(l.record.Body, used)
+		if l.keyRequest != nil {
+			asText.keyRequest = docbuffer.ForFilter(l.keyRequest, used)
+		}
+		keys = append(keys, h.requestKey(ctx, &asText))
 	}
-	return stored, found, err
+	if key := h.cacheKeyFields.CacheKey(&asText.record); !slices.Contains(keys, key) {
+		keys = append(keys, key)
+	}
+	return keys[1:]
 }

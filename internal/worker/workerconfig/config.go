@@ -111,6 +111,15 @@ type Config struct {
 // UsesFiles reports whether the program has the key `input: path` or `output: files`.
 func (c Config) UsesFiles() bool { return c.InputPath || c.OutputFiles }
 
+// PassesBuffers reports whether the program is a function that gets bytes and arrays as such.
+func (c Config) PassesBuffers() bool {
+	return c.Function != nil && !c.Function.TakesJSON && !c.InputPath && c.Slices == nil
+}
+
+// TakesBuffers reports whether the role's handler needs documents with their buffers: for its function, or because the program
+// gets only a request that is built from each document.
+func (c Config) TakesBuffers() bool { return c.PassesBuffers() || c.Document != nil && c.Slices == nil }
+
 // GetsDocumentBlocks reports whether a function gets all documents of a block in one frame.
 func (c Config) GetsDocumentBlocks() bool { return c.Function != nil && c.Blocks && c.Document != nil }
 

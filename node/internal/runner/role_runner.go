@@ -14,6 +14,7 @@ import (
 
 	clusterstate "weir/consensus/state"
 	"weir/internal/connector"
+	"weir/internal/record/docbuffer"
 	"weir/internal/record/replayorder"
 	"weir/internal/record/sendsplit"
 	"weir/internal/record/tableslice"
@@ -103,6 +104,11 @@ func maxSliceBytes(roles ...topology.Role) int {
 	return 0
 }
 
+// takesBuffers reports whether a role gets documents with their bytes and arrays, and not as plain JSON.
+func takesBuffers(cfg roleconfig.Role) bool {
+	return docbuffer.IsTakenBy(cfg.Sink) || docbuffer.IsTakenBy(hotswap.Running(cfg.Handler))
+}
+
 // newRoleRunner builds the inlet and outlet of a role, without starting it. The role stops when ctx is done, when its
 // pipeline fails, or when a new version of the pipeline removes it.
 func newRoleRunner(ctx context.Context, env *nodeEnv, s *clusterstate.State, p clusterstate.Pipeline, r topology.Role, cfg roleconfig.Role) *roleRunner {
@@ -133,8 +139,9 @@ func newRoleRunner(ctx context.Context, env *nodeEnv, s *clusterstate.State, p c
 		// The outlet derives the IDs of outputs from the name in RoleInIDs. That is the role's own name, except that interchangeable
 		// roles after "send: split" use a common one, so that an output has the same ID whichever of them produces it.
 		rr.outlet = send.NewOutlet(send.OutletConfig{
-			Slack:    env.Slack, // extends timeouts while this process is starved of CPU
-			Pipeline: p.Name, Role: r.Name, RoleInIDs: sendsplit.CanonicalRole(p.Pipeline, r.Name), Budget: env.Budget,
+			NeedsText: env.HasNodeWithoutBuffers,
+			Slack:     env.Slack, // extends timeouts while this process is starved of CPU
+			Pipeline:  p.Name, Role: r.Name, RoleInIDs: sendsplit.CanonicalRole(p.Pipeline, r.Name), Budget: env.Budget,
 			// Share is the outlet's memory limit. Stamp adds a header to a job's records, which says that it has passed this role.
 			Share: rr.memoryShare(), RecordMax: p.RecordMax, BlockMax: max(caps.BlockMax, maxSliceBytes(r)), Hooks: env.Hooks, Stamp: stamp,
 			// Awaited means that a client waits for each ack, as for a job, so sinks must not delay acks by buffering.
@@ -168,6 +175,7 @@ func newRoleRunner(ctx context.Context, env *nodeEnv, s *clusterstate.State, p c
 		rr.input.Attach(&in)
 	}
 	in.BatchRecords, in.BatchBytes = batchLimits(p, r, cfg)
+	in.PackedMax, in.TakesBuffers = docbuffer.MaxRecordBytes, takesBuffers(cfg)
 	rr.configureFileRefs(&in)
 	rr.applyDeadLimit(&in)
 	rr.inlet = receive.NewInlet(in)

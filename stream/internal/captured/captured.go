@@ -20,7 +20,9 @@ import (
 	"maps"
 	"slices"
 
+	"weir/internal/record/docbuffer"
 	"weir/stream"
+	"weir/stream/internal/recordconv"
 	"weir/stream/internal/seqpath"
 	"weir/stream/wire"
 )
@@ -37,6 +39,7 @@ const PortFailure = "(failure)"
 
 // Pack returns the captured form of an output of input i. It copies the body and the key, but not the headers.
 func Pack(i int, o stream.Out, annotation seqpath.Path) wire.Record {
+	o = recordconv.Pack(o)
 	return wire.Record{
 		Seq: uint64(i), Path: uint64(len(o.Port)), Attempt: 1, SequencePath: annotation,
 		Key: bytes.Clone(o.Key), Body: append([]byte(o.Port), o.Body...), Header: o.Header,
@@ -57,6 +60,7 @@ func Unpack(r *wire.Record) stream.Out {
 		o.Header = map[string]string{stream.HeaderAt: r.At}
 		maps.Copy(o.Header, r.Header)
 	}
+	o.Body, o.Header, o.Buffers = docbuffer.Unpack(o.Body, o.Header)
 	return o
 }
 

@@ -101,6 +101,7 @@ func (b *Batch) Add(rec *wire.Record, t *acktrack.Tracker, from string) {
 	e.hasPendingOutput, e.nackErr, e.closed, e.ordinal, e.stderrCount = false, nil, false, -1, 0 // -1: no output yet
 	// A lane is a finer hash bucket of the key within its slot. Different lanes may be processed concurrently.
 	e.IsKeyed, e.Slot, e.Lane, e.Group = rec.Keyed, rec.Slot, rec.Lane, nil
+	e.packedInput, e.hasNoText = nil, false
 	e.failedLines, e.Location = 0, rec.At // rec.At is the value of HeaderAt
 	if rec.Keyed {
 		b.HasKeyed = true

@@ -13,11 +13,13 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"weir/internal/base/wait"
+	"weir/internal/record/docbuffer"
 	"weir/stream"
 	"weir/stream/internal/acktrack"
 	"weir/stream/internal/assembly"
 	"weir/stream/internal/errclass"
 	"weir/stream/internal/idpath"
+	"weir/stream/internal/recordconv"
 	"weir/stream/internal/seqpath"
 	"weir/stream/send"
 	"weir/stream/wire"
@@ -108,6 +110,7 @@ func (w *DeadLetterWriter) admit(l *pendingDeadLetter, mayReject bool) bool {
 // WriteAsync copies rec, which derives from record i of b, and writes it as a dead letter in a new goroutine. It blocks
 // only while too many dead letters are pending. It reports false if the dead letter is not admitted.
 func (w *DeadLetterWriter) WriteAsync(ctx context.Context, b *Batch, i int, rec stream.Record, err error) bool {
+	rec.Out = recordconv.Pack(rec.Out)
 	rec.Body, rec.Key, rec.Header = slices.Clone(rec.Body), slices.Clone(rec.Key), maps.Clone(rec.Header)
 	l := b.newDeadLetter(i, rec, err)
 	if !w.admit(l, rec.Port == "" && errclass.BadLines(err) == nil) {
@@ -197,7 +200,7 @@ func (w *DeadLetterWriter) deliver(ctx context.Context, l *pendingDeadLetter) er
 		Attempt: 1, Lineage: wire.Lineage{Redelivered: l.redelivered},
 	}}
 	item.Position = seqpath.Position{ParentPath: l.seqPath, TombstoneKind: seqpath.TombstoneDeadLetter, Last: true}
-	if o.HasOpenEdge(stream.PortDead) && len(l.Record.Body) <= o.Config().RecordMax { // RecordMax is the largest body, in bytes
+	if o.HasOpenEdge(stream.PortDead) && len(docbuffer.TextOf(l.Record.Body, l.Record.Header)) <= o.Config().RecordMax {
 		item := item
 		item.Record.Key, item.Record.Body, item.Record.Header = l.Record.Key, l.Record.Body, l.buildHeader()
 		if err := o.Emit(ctx, []send.Output{item}); !errors.Is(err, stream.ErrNoEdge) {
@@ -229,6 +232,9 @@ func (l *pendingDeadLetter) buildHeader() map[string]string {
 			if _, reserved := h[k]; !reserved {
 				h[k] = v
 			}
+		}
+		if docbuffer.IsMarked(l.Record.Body, l.Record.Header) { // The body cannot be read without its mark.
+			h = docbuffer.Mark(h)
 		}
 		r := wire.Record{Header: h}
 		switch {

@@ -13,6 +13,7 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"weir/internal/base/wait"
+	"weir/internal/record/docbuffer"
 	"weir/stream"
 	"weir/stream/internal/acktrack"
 	"weir/stream/internal/errclass"
@@ -89,6 +90,10 @@ func (b *Batch) PoisonLine(ctx context.Context, i int, l stream.FailedLine) erro
 		rec.ID.Path, rec.ID.Sum = idpath.Child(rec.ID.Path, lineDeadLetterSalt, l.Index, false), xxh3.Hash(l.Body)
 	}
 	rec.Body, rec.Key = bytes.Clone(l.Body), bytes.Clone(rec.Key)
+	if entireRecord && e.packedInput != nil { // The handler may have got text.
+		rec.Body, rec.Header, rec.Buffers = bytes.Clone(e.packedInput), docbuffer.Mark(rec.Header), nil
+	}
+	rec.Out = recordconv.Pack(rec.Out)
 	letter := b.newDeadLetter(i, rec, l.Err)
 	if entireRecord && !b.role.DeadLetters.admit(letter, !b.role.IsSink) { // A sink may already count the record as stored.
 		e.nackErr = errclass.ErrHalted
@@ -96,7 +101,7 @@ func (b *Batch) PoisonLine(ctx context.Context, i int, l stream.FailedLine) erro
 	}
 	e.failedLines++
 	b.bundle = append(b.bundle, lineDeadLetter{letter, e})
-	if b.bundleBytes += len(l.Body); len(b.bundle) < maxBundleDeadLetters && b.bundleBytes < maxBundleBytes {
+	if b.bundleBytes += len(rec.Body); len(b.bundle) < maxBundleDeadLetters && b.bundleBytes < maxBundleBytes {
 		return nil
 	}
 	return b.writeBundleSync(ctx)

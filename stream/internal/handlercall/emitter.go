@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"weir/internal/record/docbuffer"
 	"weir/internal/responsecache"
 	"weir/stream"
 	"weir/stream/datapath"
@@ -39,6 +40,9 @@ type Emitter struct {
 
 	batch *Batch
 	index int // of the input in Batch.Records
+
+	packedInput []byte // the body with which the input has arrived, if it has buffers; constant during a call
+	hasNoText   bool   // see Batch.HasNoText; likewise
 
 	pendingOutput    stream.Out        // the output that is held back; its slices point into buf
 	buf              []byte            // reused across batches
@@ -90,6 +94,9 @@ func (e *Emitter) newItem(o *stream.Out, ordinal int, last bool) send.Output {
 // different diagnostics on each attempt, and that must not change the IDs of its other outputs.
 func (e *Emitter) newStderrItem(o *stream.Out) send.Output {
 	e.stderrCount++
+	if o.Buffers != nil {
+		o = new(recordconv.Pack(*o))
+	}
 	// Ordinary outputs have ordinals from 0 up, and outputs without an edge have negative ones down to minUnroutedOrdinal.
 	// Stderr outputs count down from there, and none of them is the last output.
 	return e.newItem(o, minUnroutedOrdinal-e.stderrCount, false)
@@ -120,17 +127,24 @@ func (e *Emitter) outputHeader(o *stream.Out) map[string]string {
 
 // setPendingOutput stores a copy of o as the held-back output.
 func (e *Emitter) setPendingOutput(o *stream.Out) {
-	e.buf = append(append(e.buf[:0], o.Body...), o.Key...)
-	n := len(o.Body)
+	header := o.Header
+	if o.Buffers == nil {
+		e.buf = append(e.buf[:0], o.Body...)
+	} else {
+		e.buf = docbuffer.AppendBody(slices.Grow(e.buf[:0], docbuffer.BodyBytes(o.Body, o.Buffers)+len(o.Key)), o.Body, o.Buffers)
+		header = docbuffer.Mark(header)
+	}
+	n := len(e.buf)
+	e.buf = append(e.buf, o.Key...)
 	e.pendingOutput = stream.Out{Body: e.buf[:n:n], Port: o.Port}
 	if e.hasPendingOutput { // the previous output still uses the map
 		e.headers = nil
 	}
-	if o.Header != nil {
+	if header != nil {
 		if clear(e.headers); e.headers == nil {
-			e.headers = make(map[string]string, len(o.Header))
+			e.headers = make(map[string]string, len(header))
 		}
-		maps.Copy(e.headers, o.Header)
+		maps.Copy(e.headers, header)
 		e.pendingOutput.Header = e.headers
 	}
 	if o.Key != nil {
@@ -148,10 +162,24 @@ func (e *Emitter) checkOutput(o *stream.Out) error {
 	if e.batch.outlet == nil {
 		return stream.ErrNoEdge
 	}
-	if o.Header != nil { // The headers must leave space for the mark that newItem adds.
-		o = &stream.Out{Body: o.Body, Key: o.Key, Header: recordconv.MarkedHeader(o), Port: o.Port}
+	if o.Header != nil { // The headers must leave space for the marks that are added later.
+		marked := stream.Out{Body: o.Body, Key: o.Key, Header: recordconv.MarkedHeader(o), Port: o.Port}
+		if o.Buffers != nil {
+			marked.Header = docbuffer.Mark(marked.Header)
+		}
+		o = &marked
 	}
 	return e.batch.outlet.CheckOutput(o)
+}
+
+// resolveAndCheck is checkOutput for an output whose buffers are not resolved yet.
+func (e *Emitter) resolveAndCheck(o *stream.Out) error {
+	if !e.closed { // The input of a closed emitter may be gone.
+		if err := e.resolveBuffers(o); err != nil {
+			return err
+		}
+	}
+	return e.checkOutput(o)
 }
 
 // storeUnrouted handles an error from checkOutput. If the error means that no edge starts at the output's port, and the
@@ -161,10 +189,11 @@ func (e *Emitter) storeUnrouted(o *stream.Out, err error) error {
 	if !errors.Is(err, stream.ErrNoEdge) || o.Port == "" || o.Port == stream.PortErr || e.batch.outlet == nil || e.batch.role.StoreDeadLetter == nil {
 		return err
 	}
-	if e.unroutedBytes += len(o.Body); len(e.unrouted) == maxUnroutedOutputs || e.unroutedBytes > e.batch.role.RecordMax {
+	if e.unroutedBytes += len(docbuffer.TextOf(o.Body, o.Header)); len(e.unrouted) == maxUnroutedOutputs || e.unroutedBytes > e.batch.role.RecordMax {
 		return fmt.Errorf("more than %d outputs or %d bytes of one record: %w", maxUnroutedOutputs, e.batch.role.RecordMax, err)
 	}
-	e.unrouted = append(e.unrouted, stream.Out{Body: slices.Clone(o.Body), Key: slices.Clone(o.Key), Header: maps.Clone(o.Header), Port: o.Port})
+	packed := recordconv.Pack(*o)
+	e.unrouted = append(e.unrouted, stream.Out{Body: slices.Clone(packed.Body), Key: slices.Clone(o.Key), Header: maps.Clone(packed.Header), Port: o.Port})
 	return nil
 }
 
@@ -174,7 +203,7 @@ func (e *Emitter) HasUnrouted() bool { return e.unrouted != nil }
 // Emit implements stream.Emitter.
 func (e *Emitter) Emit(ctx context.Context, o stream.Out) error {
 	e.batch.mu.Lock()
-	if err := e.checkOutput(&o); err != nil {
+	if err := e.resolveAndCheck(&o); err != nil {
 		err = e.storeUnrouted(&o, err)
 		e.batch.mu.Unlock()
 		return err
@@ -248,7 +277,10 @@ func (e *Emitter) EmitBatch(ctx context.Context, outs []stream.Out) error {
 		return nil
 	}
 	e.batch.mu.Lock()
-	outs, err := e.filterRoutable(outs)
+	outs, err := e.packAll(outs)
+	if err == nil {
+		outs, err = e.filterRoutable(outs)
+	}
 	if err != nil || len(outs) == 0 {
 		e.batch.mu.Unlock()
 		return err
@@ -290,7 +322,7 @@ func (e *Emitter) EmitBatch(ctx context.Context, outs []stream.Out) error {
 func (e *Emitter) Offer(o stream.Out) error {
 	e.batch.mu.Lock()
 	defer e.batch.mu.Unlock()
-	if err := e.checkOutput(&o); err != nil {
+	if err := e.resolveAndCheck(&o); err != nil {
 		return e.storeUnrouted(&o, err)
 	}
 	if e.batch.DefersOutputs {
@@ -327,7 +359,7 @@ func (e *Emitter) deferOutput(o *stream.Out) error {
 	limit := int64(assembly.MaxAmplifiedBytes(e.batch.outlet.Config().Budget))
 	records := 1
 	if e.batch.outlet.EdgeGroups().SplitsLines { // a keyed edge may turn each line into a record
-		records = int(stream.Lines(o.Body))
+		records = int(stream.Lines(docbuffer.TextOf(o.Body, o.Header)))
 	}
 	e.deferredBytes += int64(len(o.Body) + records*memory.QueuedRecordOverhead)
 	if e.deferredBytes > limit && e.deferredBytes/e.inputLines() > limit {

@@ -22,6 +22,7 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"weir/internal/base/fieldpath"
+	"weir/internal/record/docbuffer"
 	"weir/internal/record/document"
 	"weir/stream/internal/idpath"
 	"weir/stream/internal/lineage"
@@ -40,6 +41,7 @@ type Splitter struct {
 	buf       []byte
 	jsonPath  fieldpath.Path // parsed form of the most recently used JSON key
 	jsonKey   []byte         // buffer for the most recently extracted JSON key
+	buffers   *docbuffer.Set // of the record that is being split
 
 	// Statistics for the most recent record. Blank lines are not counted.
 	lineCount, missingKeyCount uint64 // all lines, and those without a key
@@ -50,6 +52,25 @@ var Pool = sync.Pool{New: func() any { return new(Splitter) }}
 
 // Split returns the parts of r, each with its slot set. The result is valid until the next call.
 func (ks *Splitter) Split(k *topology.Key, r *wire.Record) []wire.Record {
+	if k.IsForAssembly() || !docbuffer.IsMarked(r.Body, r.Header) {
+		return ks.splitText(k, r)
+	}
+	text := *r
+	text.Body, text.Header, ks.buffers = docbuffer.Unpack(r.Body, r.Header)
+	parts := ks.splitText(k, &text)
+	if len(parts) == 1 {
+		parts[0].Body, parts[0].Header = r.Body, r.Header
+	} else {
+		for i := range parts {
+			parts[i].Body, parts[i].Header = docbuffer.Pack(parts[i].Body, parts[i].Header, ks.buffers)
+		}
+	}
+	ks.buffers = nil
+	return parts
+}
+
+// splitText is Split for a record whose buffers, if it has any, are in ks.buffers.
+func (ks *Splitter) splitText(k *topology.Key, r *wire.Record) []wire.Record {
 	ks.parts, ks.lineCount, ks.missingKeyCount, ks.missingKeySample = append(ks.parts[:0], *r), 0, 0, nil
 	// Each slot is divided into finer hash buckets, called lanes, which a receiver may process concurrently. Lane 0 means
 	// that the record may have any key of its slot.
@@ -164,6 +185,9 @@ func (ks *Splitter) SlotAndLane(k *topology.Key, r *wire.Record, line []byte) (s
 // extractKey returns the key of one line of r, or an empty slice if it has none. The result is valid until the next
 // call.
 func (ks *Splitter) extractKey(k *topology.Key, r *wire.Record, line []byte) []byte {
+	if ks.buffers != nil {
+		line = ks.withKeyAsText(k, line)
+	}
 	switch k.Kind {
 	case topology.KeyField:
 		return fieldpath.NthField(fieldpath.TrimLine(line), k.Field, k.Sep)
@@ -179,6 +203,22 @@ func (ks *Splitter) extractKey(k *topology.Key, r *wire.Record, line []byte) []b
 		return encodeID(r, r.Path)
 	}
 	return fieldpath.TrimLine(line)
+}
+
+// withKeyAsText returns a line in which the key has no reference to a buffer. Equal values may have different references.
+func (ks *Splitter) withKeyAsText(k *topology.Key, line []byte) []byte {
+	switch k.Kind {
+	case topology.KeyHeader, topology.KeyRecord:
+		return line
+	case topology.KeyJSON:
+		if key := fieldpath.Parse(k.Name).Find(line); len(key) > 0 && ks.buffers.UsedBy(key) == nil {
+			return line
+		}
+	}
+	if text, err := docbuffer.AppendSpelledText(nil, line, ks.buffers); err == nil {
+		return text
+	}
+	return line
 }
 
 // AddKeyStats adds the line counts of r, the most recently split record, to the statistics of its edge.

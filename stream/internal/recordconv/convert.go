@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"maps"
 
+	"weir/internal/record/docbuffer"
 	"weir/internal/record/document"
 	"weir/internal/record/fileref"
 	"weir/stream"
@@ -37,12 +38,21 @@ func MarkedHeader(o *stream.Out) map[string]string {
 	return document.Mark(o.Body, o.Header, "")
 }
 
+// Pack returns an output in the form in which it is sent or stored, with its buffers in its body.
+func Pack(o stream.Out) stream.Out {
+	if o.Buffers != nil {
+		o.Body, o.Header = docbuffer.Pack(o.Body, o.Header, o.Buffers)
+		o.Buffers = nil
+	}
+	return o
+}
+
 // CountedBytes returns the size of the record for statistics, which count the newline after text.
 func CountedBytes(o *stream.Out) uint64 {
 	if o.IsFile() {
 		return uint64(fileref.Size(o.Header, o.Body))
 	}
-	return uint64(len(o.Body)) + 1
+	return uint64(len(o.Body)+o.Buffers.Bytes()) + 1
 }
 
 // JoinParts flattens a merged record for use as a dead letter. The result has the bodies of all parts, separated by
@@ -51,9 +61,11 @@ func JoinParts(r stream.Record) stream.Record {
 	if len(r.Parts) > 0 {
 		bodies := make([][]byte, len(r.Parts))
 		for i, p := range r.Parts {
-			bodies[i] = p.Body
+			var buffers *docbuffer.Set // of a part that no handler has got
+			bodies[i], _, buffers = docbuffer.Unpack(p.Body, p.Header)
+			r.Buffers = r.Buffers.With(buffers).With(p.Buffers)
 		}
-		r.Body, r.Header, r.Parts = bytes.Join(bodies, []byte{'\n'}), r.Parts[0].Header, nil
+		r.Body, r.Header, r.Parts = bytes.Join(bodies, []byte{'\n'}), docbuffer.Unmark(r.Parts[0].Header), nil
 	}
 	return r
 }

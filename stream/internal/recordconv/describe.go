@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"weir/internal/record/docbuffer"
 	"weir/internal/record/tableslice"
 	"weir/stream"
 )
@@ -25,7 +26,7 @@ func Describe(rec *stream.Record) string {
 	if len(rec.Parts) > 0 {
 		rec = &rec.Parts[0] // a merged record has no body of its own
 	}
-	return fmt.Sprintf("record %d of its source, %s", rec.ID.Seq, QuoteExcerpt(rec.Body))
+	return fmt.Sprintf("record %d of its source, %s", rec.ID.Seq, QuoteExcerpt(docbuffer.AppendSummary(nil, rec.Body, rec.Buffers)))
 }
 
 // QuoteExcerpt returns the start of the first line of body, in quotes.
