@@ -1,6 +1,7 @@
 package function
 
 import (
+	"bufio"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -12,6 +13,7 @@ import (
 	"testing"
 
 	"weir/internal/failure/deadreason"
+	"weir/internal/record/docbuffer"
 	"weir/internal/tier"
 )
 
@@ -391,13 +393,37 @@ func runCommand(t *testing.T, cmd *exec.Cmd, requests string) (stdout, stderr st
 // describeResponses returns the responses for each ID, in the notation of exchange.
 func describeResponses(t *testing.T, stdout string) map[int][]string {
 	responses, lastID := make(map[int][]string), 0
-	for line := range strings.Lines(stdout) {
+	var sections docbuffer.SectionReader
+	spell := func(body string) string { // Bytes appear as a Parquet tap spells them.
+		if !sections.IsPending() {
+			return body
+		}
+		text, buffers, err := sections.Decode([]byte(body), 0, nil)
+		if err == nil {
+			text, err = docbuffer.AppendSpelledText(nil, text, buffers)
+		}
+		if err != nil {
+			t.Fatalf("the body %.200q does not match its section: %v", body, err)
+		}
+		return string(text)
+	}
+	for output := bufio.NewReader(strings.NewReader(stdout)); ; {
+		line, _ := output.ReadString('\n')
+		if line == "" {
+			return responses
+		}
 		if line == "\n" || strings.HasPrefix(line, runnerPrefix) {
+			continue
+		}
+		if line[0] == docbuffer.SectionStart {
+			if err := sections.Read([]byte(strings.TrimSuffix(line, "\n")), output); err != nil {
+				t.Fatalf("the section %.200q is invalid: %v", line, err)
+			}
 			continue
 		}
 		if body, isShort := strings.CutPrefix(line, "+"); isShort {
 			lastID++
-			responses[lastID] = append(responses[lastID], "out "+strings.TrimSuffix(body, "\n"), "done")
+			responses[lastID] = append(responses[lastID], "out "+spell(strings.TrimSuffix(body, "\n")), "done")
 			continue
 		}
 		var r struct {
@@ -413,7 +439,7 @@ func describeResponses(t *testing.T, stdout string) map[int][]string {
 		add := func(text string) { responses[r.ID] = append(responses[r.ID], text) }
 		switch {
 		case r.Body != nil:
-			add("out " + *r.Body)
+			add("out " + spell(*r.Body))
 		case r.Drop:
 			add("drop")
 		case r.Poison:
@@ -431,7 +457,6 @@ func describeResponses(t *testing.T, stdout string) map[int][]string {
 			add("done")
 		}
 	}
-	return responses
 }
 
 func matches(pattern, text string) bool {

@@ -1,19 +1,28 @@
 // Calls the user's function for a record or a batch, and responds with its results.
 //
-// A record gets no output until all of its calls have succeeded, so that weir can retry it, or split it into lines.
+// A record gets no output until all of its calls have succeeded, so that weir can retry it, or split it into lines. Only
+// outputs that are too large to wait in memory are sent earlier.
 
 import { isDeepStrictEqual } from "node:util";
 
-import { decode, isTypedArray } from "./codec.js";
+import { decode, isTypedArray, setBufferCollector } from "./codec.js";
 import { formatError, hasErrorName, isBug } from "./failures.js";
-import { announceConcurrency, Call, respond } from "./frames.js";
+import { announceConcurrency, Call, flush, respond, sendOutput } from "./frames.js";
 import { RowCodec } from "./numbers.js";
+import { BufferedText, encodeWithBuffers, joinLines, MAX_DOCUMENT_BYTES, referTo, rowsOf } from "./sections.js";
 import { BadDocument, DROP } from "./worker.js";
 
 // The outputs of a block are joined into records of about this length, whose frames fit any record-max.
 const BLOCK_CHARS = 1 << 14;
-// The outputs of a generator wait in memory, so an endless one must fail.
-const MAX_GENERATED_CHARS = 64 << 20;
+// Such a record also ends once it has this much data in buffers.
+const BLOCK_BUFFER_BYTES = 1 << 20;
+// The outputs of a record wait until it is complete, or until they have this size. From then on, they flow in small steps.
+const MAX_HELD_BYTES = 64 << 20;
+const FLOWING_BYTES = 1 << 20;
+// The results for a batch wait in memory, so an endless generator must fail. No batch has so many lines.
+const MAX_BATCH_RESULTS = 1 << 20;
+// weir rejects a line that is longer than this many times record-max.
+const MAX_LINE_FACTOR = 3;
 // With the setting aligns_results, these mark the lines of a block's response.
 const NO_RESULT = "=";
 const DROPPED_RESULT = "!";
@@ -23,7 +32,8 @@ const FURTHER_RESULT = "+";
 /** @typedef {import("./worker.js").Context} Context */
 /** @typedef {(...parameters: unknown[]) => unknown} WorkerFunction */
 /** @typedef {(result: unknown) => string} Encoder */
-/** @typedef {string | typeof DROP | undefined} Output The JSON of a result, or the reason why there is none. */
+/** @typedef {import("./sections.js").Body} Body */
+/** @typedef {Body | typeof DROP | undefined} Output The JSON of a result, or the reason why there is none. */
 /**
  * The role's settings. internal/worker/function defines them.
  * @typedef {object} Settings
@@ -43,6 +53,51 @@ const FURTHER_RESULT = "+";
  * @property {boolean} gives_back
  */
 
+/** The outputs of a record that wait for its end. Once they are too large, all but the last are sent. */
+class Backlog {
+  /** @type {Body[]} */
+  bodies = [];
+  hasDropped = false;
+  #frame;
+  #isBlock;
+  #isAligned;
+  #callHasResult = false;
+  #callHasDropped = false;
+  #freeBytes = MAX_HELD_BYTES;
+
+  /**
+   * @param {Frame} frame
+   * @param {boolean} isBlock
+   * @param {boolean} isAligned
+   */
+  constructor(frame, isBlock, isAligned) {
+    this.#frame = frame;
+    this.#isBlock = isBlock;
+    this.#isAligned = isAligned;
+  }
+
+  /** @param {Output} output Of the current call. */
+  add(output) {
+    if (output === DROP) this.hasDropped = this.#callHasDropped = true;
+    if (!isBody(output)) return;
+    const body = this.#isAligned && this.#callHasResult ? markAsFurther(output) : output;
+    this.#callHasResult = true;
+    this.#freeBytes -= typeof body === "string" ? body.length + 1 : body.text.length + 1 + body.size;
+    if (this.#freeBytes < 0) {
+      const earlier = this.bodies.splice(0);
+      for (const body of this.#isBlock ? joinIntoBlocks(earlier) : earlier) sendOutput(this.#frame, body, false);
+      flush();
+      this.#freeBytes = FLOWING_BYTES;
+    }
+    this.bodies.push(body);
+  }
+
+  endCall() {
+    if (this.#isAligned && !this.#callHasResult) this.bodies.push(this.#callHasDropped ? DROPPED_RESULT : NO_RESULT);
+    this.#callHasResult = this.#callHasDropped = false;
+  }
+}
+
 /** Handles the requests of one process. */
 export class Caller {
   #function;
@@ -61,6 +116,7 @@ export class Caller {
    * @param {import("./numbers.js").Columns | null} columns
    */
   constructor(workerFunction, settings, columns) {
+    setBufferCollector(referTo);
     this.#function = workerFunction;
     this.#settings = settings;
     this.#codec = new RowCodec(columns);
@@ -100,18 +156,16 @@ export class Caller {
     const call = new Call(frame);
     let hasSuspended = false;
     try {
-      const documents = parseRecord(frame, this.#codec);
+      const documents = this.#parse(frame);
       if (documents.length > 1 && this.#settings.one_call) {
         throw new BadDocument("the record has several documents, and idempotent: false allows only one call for it");
       }
       const context = new CallContext(frame, call, this.#args);
-      /** @type {Output[]} */
-      const outputs = [];
-      const isAligned = this.#settings.aligns_results && documents.length > 1;
+      const isBlock = documents.length > 1;
+      const backlog = new Backlog(frame, isBlock, isBlock && this.#settings.aligns_results);
       /** @type {unknown[] | undefined} */
       let originals;
       for (const [index, document] of documents.entries()) {
-        const firstOutput = outputs.length;
         const encode = this.#codec.encoderFor(document);
         let result = this.#call(document, context, frame.directory);
         if (!hasSuspended && (isThenable(result) || isAsyncIterable(result))) {
@@ -121,32 +175,43 @@ export class Caller {
         }
         // Without an await, a synchronous function finishes one record before it starts the next.
         if (isThenable(result)) result = await result;
+        if (call.isCancelled) return;
+        // Each item is encoded immediately, since a generator may reuse it.
         if (isAsyncIterable(result)) {
-          const add = this.#collector(outputs, call, () => encode);
           for await (const item of result) {
             if (call.isCancelled) break;
-            add(item);
+            backlog.add(this.#toOutput(item, encode));
+            call.heartbeat();
           }
         } else if (isIterator(result)) {
-          const add = this.#collector(outputs, call, () => encode);
-          for (const item of result) add(item);
+          for (const item of result) {
+            backlog.add(this.#toOutput(item, encode));
+            call.heartbeat();
+          }
         } else if (this.#settings.merges && (result === undefined || result === null)) {
-          originals ??= parseRecord(frame, this.#codec);
-          outputs.push(this.#changesOf(document, originals[index], encode));
+          originals ??= this.#parse(frame);
+          backlog.add(this.#changesOf(document, originals[index], encode));
         } else {
-          outputs.push(this.#toOutput(result, encode));
+          backlog.add(this.#toOutput(result, encode));
         }
         if (call.isCancelled) return;
-        if (isAligned) for (const line of align(outputs.splice(firstOutput))) outputs.push(line);
+        backlog.endCall();
         call.heartbeat();
       }
-      this.#complete(frame, outputs, documents.length);
+      this.#complete(frame, backlog.bodies, backlog.hasDropped, documents.length);
     } catch (error) {
       if (!call.isCancelled) this.#fail([frame], error);
     } finally {
       call.end();
       if (hasSuspended) this.#suspended.delete(frame.id);
     }
+  }
+
+  /** @param {Frame} frame */
+  #parse(frame) {
+    const documents = parseRecord(frame, this.#codec);
+    frame.section?.restore(documents, this.#settings.merges); // A merge may need the arrays as they were before the call.
+    return documents;
   }
 
   /** @param {Frame[]} received */
@@ -157,9 +222,9 @@ export class Caller {
     const documents = [];
     for (const frame of received) {
       try {
-        const parsed = parseRecord(frame, this.#codec);
+        const parsed = this.#parse(frame);
         if (parsed.length > 1) throw new BadDocument("the record has several documents, but is one item of a batch");
-        if (parsed.length === 0) this.#complete(frame, [], 0);
+        if (parsed.length === 0) this.#complete(frame, [], false, 0);
         else frames.push(frame);
         documents.push(...parsed);
       } catch (error) {
@@ -172,9 +237,9 @@ export class Caller {
       const encoders = documents.map((document) => this.#codec.encoderFor(document));
       const outputs = await this.#callBatch(frames, [...documents], encoders); // The function may change its list.
       for (const [index, frame] of this.#settings.merges ? frames.entries() : []) {
-        outputs[index] ??= this.#changesOf(documents[index], parseRecord(frame, this.#codec)[0], encoders[index]);
+        outputs[index] ??= this.#changesOf(documents[index], this.#parse(frame)[0], encoders[index]);
       }
-      frames.forEach((frame, index) => this.#complete(frame, [outputs[index]], 1));
+      outputs.forEach((output, index) => this.#complete(frames[index], [output].filter(isBody), output === DROP, 1));
     } catch (error) {
       this.#fail(frames, error);
     } finally {
@@ -197,10 +262,14 @@ export class Caller {
     try {
       const result = await this.#call(documents, new CallContext({ attempt }, call, this.#args, batch));
       if (isAsyncIterable(result) || isIterator(result)) {
-        const add = this.#collector(outputs, call, nextEncoder);
-        for await (const item of result) add(item);
+        for await (const item of result) {
+          if (outputs.push(this.#toOutput(item, nextEncoder())) > MAX_BATCH_RESULTS) {
+            throw new BadDocument(`the generator yielded more than ${MAX_BATCH_RESULTS} results for a batch`);
+          }
+          call.heartbeat();
+        }
       } else if (Array.isArray(result) || isTypedArray(result)) {
-        for (const item of await Promise.all(result)) outputs.push(this.#toOutput(item, nextEncoder()));
+        for (const item of await Promise.all(rowsOf(result))) outputs.push(this.#toOutput(item, nextEncoder()));
       } else {
         throw new TypeError(`with batch, the function must return a list, not ${typeof result}`);
       }
@@ -225,26 +294,6 @@ export class Caller {
   }
 
   /**
-   * Returns a function that adds a generator's item to outputs. It encodes immediately, since the item may be reused.
-   * @param {Output[]} outputs
-   * @param {Call} call
-   * @param {() => Encoder} nextEncoder
-   * @returns {(item: unknown) => void}
-   */
-  #collector(outputs, call, nextEncoder) {
-    let totalChars = 0;
-    return (item) => {
-      const output = this.#toOutput(item, nextEncoder());
-      outputs.push(output);
-      totalChars += String(output).length + 1;
-      if (totalChars > MAX_GENERATED_CHARS) {
-        throw new BadDocument(`the generator yielded more than ${MAX_GENERATED_CHARS >> 20} MiB`);
-      }
-      call.heartbeat();
-    };
-  }
-
-  /**
    * @param {unknown} result
    * @param {Encoder} encode
    * @returns {Output}
@@ -255,7 +304,7 @@ export class Caller {
     if (result === DROP) return DROP;
     let text;
     try {
-      text = encode(result);
+      text = encodeWithBuffers(encode, result);
     } catch (cause) {
       // The call has been carried out, so a retry would only repeat its effects.
       throw new BadDocument("the result cannot be encoded", { cause });
@@ -285,31 +334,40 @@ export class Caller {
     return this.#toOutput(Object.fromEntries(changes), encode);
   }
 
-  /** @param {string} text */
-  #checkSize(text) {
-    if (Buffer.byteLength(text) > this.#settings.record_max) {
-      throw new BadDocument(`the result has more than ${this.#settings.record_max} bytes: raise record-max`);
+  /** @param {Body} body */
+  #checkSize(body) {
+    const limit = this.#settings.record_max;
+    if (Buffer.byteLength(String(body)) > limit) {
+      throw new BadDocument(`the result has more than ${limit} bytes: raise record-max`);
+    }
+    if (typeof body === "string") return;
+    if (body.size > MAX_DOCUMENT_BYTES) {
+      const problem = `the result has more than ${MAX_DOCUMENT_BYTES >> 20} MiB of bytes and arrays`;
+      throw new BadDocument(`${problem}: yield it in parts`);
+    }
+    if (Buffer.byteLength(body.table) > MAX_LINE_FACTOR * limit) {
+      throw new BadDocument("the result has too many arrays, or too many dates or strings in them: raise record-max");
     }
   }
 
   /**
    * @param {Frame} frame
-   * @param {Output[]} outputs
+   * @param {Body[]} bodies
+   * @param {boolean} hasDropped
    * @param {number} documentCount
    */
-  #complete(frame, outputs, documentCount) {
-    let bodies = outputs.filter((output) => typeof output === "string");
+  #complete(frame, bodies, hasDropped, documentCount) {
     if (this.#settings.tombstones && isTombstone(frame)) {
       bodies = [""];
     } else if (bodies.length === 0) {
-      respond(frame, { done: true, drop: outputs.includes(DROP) || undefined });
+      respond(frame, { done: true, drop: hasDropped || undefined });
     } else if (frame.header?.["weir-record"] === "file" && bodies.length > 1) {
-      bodies = [`${bodies.join("\n")}\n`]; // Files of one name would replace each other.
+      bodies = [joinLines(bodies, "\n")]; // Files of one name would replace each other.
       this.#checkSize(bodies[0]);
     } else if (documentCount > 1) {
       bodies = [...joinIntoBlocks(bodies)];
     }
-    bodies.forEach((body, index) => respond(frame, { body, done: index === bodies.length - 1 || undefined }));
+    bodies.forEach((body, index) => sendOutput(frame, body, index === bodies.length - 1));
   }
 
   /**
@@ -349,13 +407,16 @@ function parseRecord({ body, path }, codec) {
 }
 
 /**
- * Returns the lines that stand for the outputs of one call in the response to a block.
- * @param {Output[]} outputs
+ * @param {Output} output
+ * @returns {output is Body}
  */
-function align(outputs) {
-  const bodies = outputs.filter((output) => typeof output === "string");
-  if (bodies.length === 0) return [outputs.includes(DROP) ? DROPPED_RESULT : NO_RESULT];
-  return bodies.map((body, index) => (index === 0 ? body : FURTHER_RESULT + body));
+function isBody(output) {
+  return output !== undefined && output !== DROP;
+}
+
+/** @param {Body} body */
+function markAsFurther(body) {
+  return typeof body === "string" ? FURTHER_RESULT + body : new BufferedText(FURTHER_RESULT + body.text, body.parts);
 }
 
 /** @param {Frame} frame */
@@ -411,12 +472,19 @@ function isIterator(value) {
   return typeof Object(value).next === "function" && Symbol.iterator in Object(value);
 }
 
-/** @param {string[]} lines */
+/** @param {Body[]} lines */
 function* joinIntoBlocks(lines) {
-  const text = `${lines.join("\n")}\n`;
-  for (let start = 0; start < text.length;) {
-    const end = text.indexOf("\n", Math.min(start + BLOCK_CHARS, text.length - 1));
-    yield text.slice(start, end);
-    start = end + 1;
+  let [start, chars, size] = [0, 0, 0];
+  for (let index = 0; index < lines.length; index++) {
+    const line = lines[index];
+    const ownChars = typeof line === "string" ? line.length : line.text.length + line.table.length;
+    const ownSize = typeof line === "string" ? 0 : line.size;
+    if (index > start && (chars + ownChars > BLOCK_CHARS || size + ownSize > BLOCK_BUFFER_BYTES)) {
+      yield joinLines(lines.slice(start, index));
+      [start, chars, size] = [index, 0, 0];
+    }
+    chars += ownChars;
+    size += ownSize;
   }
+  if (start < lines.length) yield joinLines(lines.slice(start));
 }

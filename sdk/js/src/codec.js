@@ -85,6 +85,17 @@ function significantDigits(number) {
   return /[1-9](?:\d*[1-9])?/.exec(number.replace(/[eE].*|\./g, ""))?.[0];
 }
 
+/** @type {(value: object, spelled: boolean) => string | undefined} */
+let referTo = () => undefined;
+
+/**
+ * Lets a runner replace bytes and arrays with references. A client has no such function, and sends arrays as lists.
+ * @param {typeof referTo} refer
+ */
+export function setBufferCollector(refer) {
+  referTo = refer;
+}
+
 /** A value has no JSON form. */
 class Unrepresentable extends TypeError {}
 
@@ -105,7 +116,7 @@ export function encode(value) {
 export function encodeWithSpecialFloats(value) {
   return encodeWith(function (key, item) {
     if (Object.is(item, -0)) return JSON.rawJSON("-0");
-    return typeof item === "number" && !Number.isFinite(item) ? String(item) : convert.call(this, key, item);
+    return typeof item === "number" && !Number.isFinite(item) ? String(item) : convert.call(this, key, item, true);
   }, value);
 }
 
@@ -119,7 +130,10 @@ function encodeWith(replacer, value) {
   try {
     text = JSON.stringify(value, replacer);
   } catch (error) {
-    throw error instanceof Unrepresentable ? new TypeError(`${error.message}, at ${pathOfFailure(value)}`) : error;
+    const remedy = "convert it to a plain object, an array, a string or a number";
+    throw error instanceof Unrepresentable
+      ? new TypeError(`${error.message}, at ${pathOfFailure(value)}: ${remedy}`)
+      : error;
   }
   if (text === undefined) throw new TypeError(`JSON has no ${typeof value}`);
   return text;
@@ -130,15 +144,20 @@ function encodeWith(replacer, value) {
  * @this {Record<string, unknown>} The object or array that has the value.
  * @param {string} key
  * @param {unknown} value
+ * @param {boolean} [spellsFloats]
  * @returns {unknown}
  */
-function convert(key, value) {
+function convert(key, value, spellsFloats = false) {
   if (typeof value === "bigint" || (typeof value === "string" && this[key] instanceof LongNumber))
     return JSON.rawJSON(String(value));
   if (typeof value === "function" || typeof value === "symbol") {
     throw new Unrepresentable(`JSON has no ${typeof value}`);
   }
-  if (typeof value !== "object" || value === null || Array.isArray(value) || isPlainObject(value)) return value;
+  if (typeof value !== "object" || value === null) return value;
+  if (Array.isArray(value)) return referTo(value, spellsFloats) ?? value;
+  if (isPlainObject(value)) return value;
+  const reference = referTo(value, spellsFloats);
+  if (reference !== undefined) return reference;
   if (isTypedArray(value) || types.isSet(value)) return [...value];
   if (types.isMap(value)) {
     if ([...value.keys()].some((key) => Object(key) === key)) throw new Unrepresentable("JSON has no object as a key");

@@ -3,16 +3,19 @@
 // Node cannot move a descriptor, so weir starts it with the protocol on two of its own. All other code has an empty
 // stdin, and a stdout that goes to the log.
 
-import { writeFileSync } from "node:fs";
+import { writeFileSync, writevSync } from "node:fs";
 import { Socket } from "node:net";
 
 import { takeNewImports } from "./imports.js";
+import { Section, SECTION_START } from "./sections.js";
 
 const INPUT_FD = 3;
 const OUTPUT_FD = 4;
 // Responses share a write, because a system call costs more than a small function. They are written once they
 // represent this much work, and always before the next read.
 const MAX_UNWRITTEN_MS = 10;
+// They are also written once their buffers have this size.
+const MAX_UNWRITTEN_BYTES = 1 << 20;
 // Heartbeats are at least this far apart, so that a tight loop may ask for them.
 const HEARTBEAT_MS = 20;
 // A request that has waited this long for synchronous calls goes back to weir, once the current call has returned.
@@ -20,6 +23,7 @@ const GIVE_BACK_MS = 100;
 // internal/worker/frame explains these, in short_form.go and give_back.go.
 const SHORT_REQUEST = " ";
 const RESUME_LINE = "-";
+const NEWLINE = 0x0a;
 
 /**
  * A record, as weir sends it.
@@ -33,11 +37,52 @@ const RESUME_LINE = "-";
  * @property {string} [directory] With `output: files`.
  * @property {string} [key]
  * @property {Record<string, string>} [header]
+ * @property {Section} [section] The runner adds this property if the body has buffers.
  */
 
+/** @type {Uint8Array[]} What precedes unwritten, up to the end of the last section. */
+let unwrittenParts = [];
+let unwrittenBytes = 0;
 let unwritten = "";
 let writeAt = 0;
 let isConcurrent = false;
+
+/** Splits the input into lines and sections. */
+export class LineSplitter {
+  /** @type {Buffer[]} The start of a line. */
+  #partial = [];
+  /** @type {Section | undefined} Has missing data. */
+  #section;
+
+  /**
+   * Returns the lines and sections that chunk completes.
+   * @param {Buffer} chunk
+   */
+  split(chunk) {
+    /** @type {(string | Section)[]} */
+    const items = [];
+    for (let offset = 0; ;) {
+      if (this.#section) {
+        offset = this.#section.fill(chunk, offset);
+        if (!this.#section.isComplete) return items;
+        items.push(this.#section);
+        this.#section = undefined;
+      }
+      const isTable = (this.#partial[0]?.[0] ?? chunk[offset]) === SECTION_START;
+      const start = isTable ? -1 : chunk.indexOf(SECTION_START, offset);
+      const end = isTable ? chunk.indexOf(NEWLINE, offset) : start < 0 ? chunk.lastIndexOf(NEWLINE) : start - 1;
+      if (end < offset) {
+        if (offset < chunk.length) this.#partial.push(chunk.subarray(offset));
+        return items;
+      }
+      const last = chunk.subarray(offset, end);
+      const bytes = this.#partial.length > 0 ? Buffer.concat([...this.#partial.splice(0), last]) : last;
+      offset = end + 1;
+      if (isTable) this.#section = new Section(bytes.toString("utf8", 1));
+      else for (const line of bytes.toString().split("\n")) items.push(line);
+    }
+  }
+}
 
 /**
  * Calls handle with each request, which is one frame or the frames of a batch, and cancel with the ID of each call that
@@ -47,19 +92,22 @@ let isConcurrent = false;
  * @returns {Promise<void>}
  */
 export function readRequests({ handle, cancel }, givesBack) {
-  const input = new Socket({ fd: INPUT_FD, readable: true, writable: false }).setEncoding("utf8");
-  let partialLine = "";
+  const input = new Socket({ fd: INPUT_FD, readable: true, writable: false });
+  const splitter = new LineSplitter();
   /** @type {Frame[]} */
   const batch = [];
+  /** @type {Section | undefined} */
+  let section;
   let lastId = 0;
   let isDiscarding = false;
-  input.on("data", (/** @type {string} */ text) => {
-    const lines = text.split("\n");
-    lines[0] = partialLine + lines[0];
-    partialLine = lines.pop() ?? "";
+  input.on("data", (/** @type {Buffer} */ chunk) => {
     writeAt = performance.now() + MAX_UNWRITTEN_MS;
     const giveBackAt = givesBack ? performance.now() + GIVE_BACK_MS : Infinity;
-    for (const line of lines) {
+    for (const line of splitter.split(chunk)) {
+      if (typeof line !== "string") {
+        section = line;
+        continue;
+      }
       if (line === RESUME_LINE) {
         isDiscarding = false;
         continue;
@@ -71,6 +119,8 @@ export function readRequests({ handle, cancel }, givesBack) {
         continue;
       }
       lastId = frame.id;
+      if (section) frame.section = section;
+      section = undefined;
       if (!frame.pinned && !isDiscarding && !isConcurrent && performance.now() >= giveBackAt) {
         isDiscarding = true;
         report("returned", { from: frame.id });
@@ -92,6 +142,23 @@ export function respond(frame, fields) {
   if (unwritten === "") process.nextTick(flush);
   unwritten += `${JSON.stringify({ id: frame.id, ...fields })}\n`;
   if (performance.now() >= writeAt) flush();
+}
+
+/**
+ * Sends an output.
+ * @param {Frame} frame
+ * @param {import("./sections.js").Body} body
+ * @param {boolean} isLast
+ */
+export function sendOutput(frame, body, isLast) {
+  if (typeof body !== "string") {
+    if (unwritten !== "") unwrittenParts.push(Buffer.from(unwritten));
+    for (const part of body.section()) unwrittenParts.push(part);
+    unwritten = "";
+    unwrittenBytes += body.size;
+  }
+  respond(frame, { body: String(body), done: isLast || undefined });
+  if (unwrittenBytes >= MAX_UNWRITTEN_BYTES) flush();
 }
 
 /**
@@ -117,10 +184,22 @@ export function report(event, fields) {
 export function flush() {
   if (unwritten !== "") {
     const lines = takeNewImports().map((module) => `${JSON.stringify({ runner: "imported", modules: [module] })}\n`);
-    writeFileSync(OUTPUT_FD, lines.join("") + unwritten);
+    if (unwrittenParts.length === 0) writeFileSync(OUTPUT_FD, lines.join("") + unwritten);
+    else writeAll([Buffer.from(lines.join("")), ...unwrittenParts, Buffer.from(unwritten)]);
   }
+  unwrittenParts = [];
+  unwrittenBytes = 0;
   unwritten = "";
   writeAt = performance.now() + MAX_UNWRITTEN_MS;
+}
+
+/** @param {Uint8Array[]} parts */
+function writeAll(parts) {
+  let written = writevSync(OUTPUT_FD, parts);
+  for (const part of parts) {
+    if (written < part.length) writeFileSync(OUTPUT_FD, part.subarray(written)); // A signal has interrupted the write.
+    written = Math.max(written - part.length, 0);
+  }
 }
 
 /** A call that has begun. weir rejects any response for a completed record, so a call sends none once it has ended. */

@@ -65,7 +65,7 @@ function rejectUntypedFloats(value, type, path, fields) {
     const remedy = "return null instead, or set input: json on that function";
     throw new TypeError(`a later function would get ${value} as text, at ${path || "."}: ${remedy}`);
   }
-  if (!isObject(value)) return;
+  if (!isObject(value) || ArrayBuffer.isView(value)) return;
   const types = new Map(isObject(type) ? Object.entries(type) : []);
   const entries = value instanceof Map ? value : Object.entries(value instanceof Set ? [...value] : value);
   for (const [key, item] of entries) {
@@ -99,7 +99,7 @@ function restoreFloats(type, value) {
  */
 function hasSpecialFloat(value) {
   if (typeof value === "number") return !Number.isFinite(value) || Object.is(value, -0);
-  return isObject(value) && Object.values(value).some(hasSpecialFloat);
+  return isObject(value) && !ArrayBuffer.isView(value) && Object.values(value).some(hasSpecialFloat);
 }
 
 /**

@@ -5,6 +5,13 @@
  * @returns {unknown}
  */
 export declare function decode(json: string, keepsDigits?: boolean): unknown;
+/** @type {(value: object, spelled: boolean) => string | undefined} */
+declare let referTo: (value: object, spelled: boolean) => string | undefined;
+/**
+ * Lets a runner replace bytes and arrays with references. A client has no such function, and sends arrays as lists.
+ * @param {typeof referTo} refer
+ */
+export declare function setBufferCollector(refer: typeof referTo): void;
 /**
  * Returns a value as one line of JSON, or throws a TypeError that names the field which has no JSON form.
  * @param {unknown} value
@@ -22,3 +29,4 @@ export declare function encodeWithSpecialFloats(value: unknown): string;
  * @returns {value is Iterable<number | bigint>}
  */
 export declare function isTypedArray(value: unknown): value is Iterable<number | bigint>;
+export {};

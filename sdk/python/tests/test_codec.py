@@ -132,7 +132,7 @@ class ParquetValuesTest(unittest.TestCase):
             for text in [*texts, "2026-01-02 03:04:00", "2026-01-02 03:04:10.5+00", "2026-01-02 24:00:00"]:
                 values = decode(json.dumps([text]))
                 converted += not isinstance(values[0], str)
-                self.assertEqual(json.loads(_parquet_values.encode_row(values)), [text], kind)
+                self.assertEqual(json.loads(_parquet_values._text_encoder.encode(values)), [text], kind)
             self.assertGreater(converted, 0, kind)
 
     def test_maps_have_typed_keys(self):

@@ -1,6 +1,7 @@
 """Calls the user's function for a record or a batch, and responds with its results.
 
-A record gets no output until all of its calls have succeeded, so that weir can retry it, or split it into lines.
+A record gets no output until all of its calls have succeeded, so that weir can retry it, or split it into lines. Only
+outputs that are too large to wait in memory are sent earlier.
 """
 
 from __future__ import annotations
@@ -13,17 +14,26 @@ from itertools import count
 from time import monotonic
 from typing import NamedTuple
 
-from ._codec import Decoder, bytes_decoder, decode_lines, encode, frame_hint, to_list
+from ._buffers import is_same, rows_of
+from ._codec import Decoder, bytes_decoder, decode_lines, frame_hint, to_list
 from ._failures import format_error, has_class_name, is_bug
 from ._frames import Block, Channel, Frame, Heartbeat, short_frame, to_os_path
 from ._loader import Target
+from ._sections import MAX_DOCUMENT_BYTES, BufferedText, attach_collected, collected, encode_result, join_lines
 from ._settings import Settings
 from .worker import BadDocument, Context
 
 # The outputs of a block are joined into records of about this length, whose frames fit any record-max.
 _BLOCK_CHARS = 1 << 14
-# The outputs of a generator wait in memory, so an endless one must fail.
-_MAX_GENERATED_CHARS = 64 << 20
+# Such a record also ends once it has this much data in buffers.
+_BLOCK_BUFFER_BYTES = 1 << 20
+# The outputs of a record wait until it is complete, or until they have this size. Then they flow in small steps.
+_MAX_HELD_BYTES = 64 << 20
+_FLOWING_BYTES = 1 << 20
+# The results for a batch wait in memory, so an endless generator must fail. No batch has so many lines.
+_MAX_BATCH_RESULTS = 1 << 20
+# weir rejects a line that is longer than this many times record-max.
+_MAX_LINE_FACTOR = 3
 _MAX_BYTES_PER_CHAR = 4
 
 # An output is the JSON of a result, or one of these two.
@@ -55,6 +65,41 @@ def run_until_suspended(coroutine: Coroutine[object, None, None]) -> bool:
     return True
 
 
+class _Backlog:
+    """The outputs of a record that wait for its end. Once they are too large, all but the last are sent."""
+
+    def __init__(self, channel: Channel, frame: Frame, is_block: bool = False, is_aligned: bool = False) -> None:
+        self._channel, self._frame, self._is_block, self._is_aligned = channel, frame, is_block, is_aligned
+        self.outputs: list[str] = []  # Of the calls that have ended.
+        self._free_bytes = _MAX_HELD_BYTES
+
+    def add(self, outputs: list[str]) -> None:
+        """Add the remaining outputs of a call that has ended."""
+        if self._is_block and len(outputs) == 1 and type(output := outputs[0]) is BufferedText:
+            output.copy_views()  # The next call may reuse the array.
+            self.count_last(outputs)
+        self.outputs += _align(outputs) if self._is_aligned else outputs
+
+    def count_last(self, current: list[str]) -> None:
+        """Count the last of the outputs that the current call has so far, and remove those that are then sent."""
+        last = current[-1]
+        self._free_bytes -= len(last) + 1 + (last.size if type(last) is BufferedText else 0)
+        if self._free_bytes >= 0:
+            return
+        self._free_bytes = _FLOWING_BYTES
+        if not (results := _results_among(current)):
+            current[:] = sorted(current)[-2:]  # Any number of them means the same as these two.
+            return
+        # The result that stays is marked already, which suits _align: that never marks the first.
+        *earlier, last = _align(results) if self._is_aligned else results
+        bodies, current[:] = _results_among(self.outputs) + earlier, [last]
+        self.outputs.clear()
+        if "is_cancelled" not in self._frame:
+            for body in _join_into_blocks(bodies) if self._is_block and bodies else bodies:
+                self._channel.send_output(self._frame, body)
+            self._channel.flush()
+
+
 class Caller:
     """Handles the requests of one process. Its coroutines suspend only if the function is async."""
 
@@ -64,7 +109,7 @@ class Caller:
         self._settings = settings
         self._always_fitting_chars = settings["record_max"] // _MAX_BYTES_PER_CHAR
         self._merges_changes = settings["merges"]
-        self.encode_result: Callable[[object], str] = encode
+        self.encode_result: Callable[[object], str] = encode_result
 
     def begin(self, frames: list[Frame], decode: Decoder) -> Coroutine[object, None, None] | None:
         """Start a request, and return what is left to do.
@@ -72,7 +117,7 @@ class Caller:
         The most frequent case, a dict for one document, needs no coroutine, which costs more than a small function.
         """
         frame = frames[0]
-        if "last" in frame or "header" in frame or self._target.takes_context:
+        if "last" in frame or "header" in frame or "section" in frame or self._target.takes_context:
             return self.handle(frames, decode)
         try:
             document = decode(frame["body"])
@@ -89,7 +134,7 @@ class Caller:
 
     def handle_block(self, block: Block) -> Call | None:
         """Do what begin does for each request of a block that is not given back. Return a call that suspends."""
-        channel, function, encode_result = self._channel, self._target.function, self._encode
+        channel, function, encode = self._channel, self._target.function, self._encode
         take_line, decode = block.unstarted.popleft, bytes_decoder(block.decode)
         outputs: list[str] = []  # For the requests just before the current one.
         for frame_id in count(block.first_id):
@@ -104,7 +149,11 @@ class Caller:
                 try:
                     result = function(document)
                     if type(result) is dict:
-                        outputs.append(encode_result(result))
+                        if type(output := encode(result)) is not str:
+                            channel.complete_before(frame_id, outputs)
+                            channel.complete({"id": frame_id}, output)
+                            continue
+                        outputs.append(output)
                         if monotonic() >= channel.write_at:
                             channel.complete_before(frame_id + 1, outputs)
                         continue
@@ -122,7 +171,7 @@ class Caller:
     async def _finish_call(self, frame: Frame, result: object, document: object, decode: Decoder) -> None:
         try:
             with Heartbeat(self._channel, frame) as heartbeat:
-                outputs = await self._collect_outputs(result, heartbeat)
+                outputs = await self._collect_outputs(result, heartbeat, _Backlog(self._channel, frame))
             if self._merges_changes and outputs == [_NOTHING]:
                 outputs = [self._to_output(changes_of(document, decode(frame["body"])))]
             self._complete(frame, outputs, 1)
@@ -139,19 +188,29 @@ class Caller:
             is_one_array = is_aligned and not self._channel.adapt_decoder  # A decoder of rows takes only one.
 
             def parse() -> list[object]:
-                return _parse_valid_lines(frame["body"], decode) if is_one_array else _parse_record(frame, decode)
+                return self._parse(frame, decode, is_one_array)
 
             documents = parse()
             self._complete(frame, await self._call_each(frame, documents, is_aligned, parse), len(documents))
         except BaseException as error:
             self._fail(frames, error)
 
+    def _parse(self, frame: Frame, decode: Decoder, is_one_array: bool = False) -> list[object]:
+        documents = _parse_valid_lines(frame["body"], decode) if is_one_array else _parse_record(frame, decode)
+        if "section" in frame:
+            try:  # A merge may need the arrays as they were before the call.
+                frame["section"].restore(documents, frame.get("body", ""), keeps_data=self._merges_changes)
+            except (TypeError, ValueError) as error:
+                raise BadDocument(f"the document cannot be decoded: {error}") from None
+        return documents
+
     async def _call_each(
         self, frame: Frame, documents: list[object], is_aligned: bool, parse_again: Callable[[], list[object]]
     ) -> list[str]:
         if len(documents) > 1 and self._settings["one_call"]:
             raise BadDocument("the record has several documents, and idempotent: false allows only one call for it")
-        function, outputs = self._target.function, []
+        backlog = _Backlog(self._channel, frame, is_block=len(documents) > 1, is_aligned=is_aligned)
+        function, outputs = self._target.function, backlog.outputs
         originals: list[object] = []
         with Heartbeat(self._channel, frame) as heartbeat:
             further: list[object] = [to_os_path(frame["directory"])] if "directory" in frame else []
@@ -160,13 +219,16 @@ class Caller:
             for index, document in enumerate(documents):
                 result = function(document, *further) if further else function(document)
                 if type(result) is dict:
-                    outputs.append(self._encode(result))
+                    if type(output := self._encode(result)) is str:
+                        outputs.append(output)
+                    else:
+                        backlog.add([output])
                 elif result is not None or self._merges_changes:
-                    collected = [_NOTHING] if result is None else await self._collect_outputs(result, heartbeat)
-                    if self._merges_changes and collected == [_NOTHING]:
+                    own = [_NOTHING] if result is None else await self._collect_outputs(result, heartbeat, backlog)
+                    if self._merges_changes and own == [_NOTHING]:
                         originals = originals or parse_again()
-                        collected = [self._to_output(changes_of(document, originals[index]))]
-                    outputs += _align(collected) if is_aligned else collected
+                        own = [self._to_output(changes_of(document, originals[index], "section" in frame))]
+                    backlog.add(own)
                     if "is_cancelled" in frame:
                         break
                 elif is_aligned:
@@ -179,7 +241,7 @@ class Caller:
         frames, documents = [], []
         for frame in received:
             try:
-                parsed = _parse_record(frame, decode)
+                parsed = self._parse(frame, decode)
                 if len(parsed) > 1:
                     raise BadDocument("the record has several documents, but is one item of a batch")
             except BadDocument as error:
@@ -196,9 +258,12 @@ class Caller:
             outputs = await self._call_batch(frames, documents.copy())  # The function may change its list.
             for index, frame in enumerate(frames):
                 if self._merges_changes and outputs[index] == _NOTHING:
-                    outputs[index] = self._to_output(changes_of(documents[index], _parse_record(frame, decode)[0]))
+                    original = self._parse(frame, decode)[0]
+                    outputs[index] = self._to_output(changes_of(documents[index], original, "section" in frame))
         except BaseException as error:
             return self._fail(frames, error)
+        if all(map(str.strip, outputs)):
+            return self._channel.complete_batch(frames, outputs)
         for frame, output in zip(frames, outputs):
             self._complete(frame, [output], 1)
 
@@ -210,28 +275,33 @@ class Caller:
                 result = self._target.function(documents, context)
             else:
                 result = self._target.function(documents)
-            outputs = await self._collect_outputs(result, heartbeat, is_batch=True)
+            outputs = await self._collect_outputs(result, heartbeat, None)
         if len(outputs) != len(frames):
             raise ValueError(f"the function returned {len(outputs)} results for a batch of {len(frames)}")
         return outputs
 
-    async def _collect_outputs(self, result: object, heartbeat: Heartbeat, is_batch: bool = False) -> list[str]:
-        """Return the outputs of one call. Each is encoded immediately, since a generator may reuse its object."""
+    async def _collect_outputs(self, result: object, heartbeat: Heartbeat, backlog: _Backlog | None) -> list[str]:
+        """Return the outputs of one call that were not sent yet. A batch has no backlog.
+
+        Each output is encoded immediately, since a generator may reuse its object.
+        """
         if inspect.isawaitable(result):
             await require_event_loop()
             result = await result
         if not isinstance(result, (Iterator, AsyncIterator)):
-            return [self._to_output(item) for item in (batch_items(result) if is_batch else [result])]
-        if not is_batch and os.environ.get("WEIR_PIPELINE", "").startswith("weir-sdk-map"):
+            return list(map(self._to_output, [result] if backlog else self._batch_items(result)))
+        if backlog and os.environ.get("WEIR_PIPELINE", "").startswith("weir-sdk-map"):
             raise BadDocument("map needs one result for each item: return a list instead of an iterator")
-        outputs, total_chars = [], 0
+        outputs: list[str] = []
 
         def add(item: object) -> None:
-            nonlocal total_chars
-            outputs.append(self._to_output(item))
-            total_chars += len(outputs[-1]) + 1
-            if total_chars > _MAX_GENERATED_CHARS:
-                raise BadDocument(f"the generator yielded more than {_MAX_GENERATED_CHARS >> 20} MiB")
+            outputs.append(output := self._to_output(item))
+            if type(output) is BufferedText:
+                output.copy_views()
+            if backlog:
+                backlog.count_last(outputs)
+            elif len(outputs) > _MAX_BATCH_RESULTS:
+                raise BadDocument(f"the generator yielded more than {_MAX_BATCH_RESULTS} results for a batch")
             heartbeat.send()
 
         if isinstance(result, Iterator):
@@ -243,6 +313,9 @@ class Caller:
                 add(item)
         return outputs
 
+    def _batch_items(self, result: object) -> list[object]:
+        return batch_items(result)
+
     def _to_output(self, result: object) -> str:
         if result is None:
             return _NOTHING
@@ -251,17 +324,31 @@ class Caller:
     def _encode(self, result: object) -> str:
         try:
             text = self.encode_result(result)
-        except MemoryError:
-            raise
-        except Exception as error:  # The call has been carried out, so a retry would only repeat its effects.
+        except BaseException as error:
+            attach_collected("")
+            if isinstance(error, MemoryError) or not isinstance(error, Exception):
+                raise
+            # The call has been carried out, so a retry would only repeat its effects.
             raise BadDocument(f"the result cannot be encoded: {error}") from None
-        if len(text) > self._always_fitting_chars:
+        if collected:
+            text = attach_collected(text)
+            self._check_size(text)
+        elif len(text) > self._always_fitting_chars:
             self._check_size(text)
         return text
 
     def _check_size(self, text: str) -> None:
-        if len(text.encode()) > self._settings["record_max"]:
-            raise BadDocument(f"the result has more than {self._settings['record_max']} bytes: raise record-max")
+        limit = self._settings["record_max"]
+        if len(text) > self._always_fitting_chars and len(text.encode()) > limit:
+            raise BadDocument(f"the result has more than {limit} bytes: raise record-max")
+        if type(text) is BufferedText:
+            if text.size > MAX_DOCUMENT_BYTES:
+                problem = f"the result has more than {MAX_DOCUMENT_BYTES >> 20} MiB of bytes and arrays"
+                raise BadDocument(f"{problem}: yield it in parts")
+            if sum(map(len, text.entries)) + len(text.entries) > _MAX_LINE_FACTOR * limit:
+                raise BadDocument(
+                    "the result has too many arrays, or too many dates or strings in them: raise record-max"
+                )
 
     def _complete(self, frame: Frame, outputs: list[str], document_count: int) -> None:
         if "is_cancelled" in frame:
@@ -274,12 +361,12 @@ class Caller:
         elif not bodies:
             return self._channel.respond(frame, done=True, drop=_DROPPED in outputs)
         elif headers.get("weir-record") == "file" and len(bodies) > 1:  # Files of one name would replace each other.
-            bodies = ["\n".join(bodies) + "\n"]
+            bodies = [join_lines(bodies, "\n")]
             self._check_size(bodies[0])
         elif document_count > 1:
             bodies = list(_join_into_blocks(bodies))
         for body in bodies[:-1]:
-            self._channel.respond(frame, body=body)
+            self._channel.send_output(frame, body)
         self._channel.complete(frame, bodies[-1])
 
     def _fail(self, frames: list[Frame], error: BaseException) -> None:
@@ -347,12 +434,21 @@ def _align(outputs: list[str]) -> list[str]:
     bodies = _results_among(outputs)
     if not bodies:
         return [_DROPPED_RESULT if _DROPPED in outputs else _NO_RESULT]
-    return [bodies[0], *(_FURTHER_RESULT + body for body in bodies[1:])]
+    return [bodies[0], *map(_mark_as_further, bodies[1:])]
 
 
-def changes_of(argument: object, original: object) -> object:
+def _mark_as_further(body: str) -> str:
+    return body.with_text(_FURTHER_RESULT + body) if type(body) is BufferedText else _FURTHER_RESULT + body
+
+
+def _has_same_repr(value: object, original: object) -> bool:
+    return repr(value) == repr(original)  # Unlike ==, this tells True from 1, and equates NaN with itself.
+
+
+def changes_of(argument: object, original: object, has_buffers: bool = False) -> object:
     """Return what `output: merge` takes for the result of a function that has returned None, given its argument."""
-    if repr(argument) == repr(original):  # Unlike ==, this tells True from 1, and equates NaN with itself.
+    is_unchanged = is_same if has_buffers else _has_same_repr
+    if is_unchanged(argument, original):
         return None
     if not isinstance(argument, dict) or not isinstance(original, dict):
         return argument
@@ -360,7 +456,7 @@ def changes_of(argument: object, original: object) -> object:
         advice = "use output: replace, and return the document"
         raise BadDocument(f"output: merge cannot remove the field {min(removed)!r}: {advice}")
     changes = {
-        key: value for key, value in argument.items() if key not in original or repr(value) != repr(original[key])
+        key: value for key, value in argument.items() if key not in original or not is_unchanged(value, original[key])
     }
     return changes or None
 
@@ -373,7 +469,7 @@ def context_of(frame: Frame, heartbeat: Heartbeat) -> Context:
 
 def batch_items(result: object) -> list[object]:
     """Return the results in what a function with batch has returned."""
-    items = to_list(result)
+    items = rows_of(result) or to_list(result)
     if items is None:
         message, hint = f"with batch, the function must return a list, not {type(result).__name__}", frame_hint(result)
         raise BadDocument(message + hint) if hint else TypeError(message)  # A table is no sign of an outage.
@@ -381,8 +477,24 @@ def batch_items(result: object) -> list[object]:
 
 
 def _join_into_blocks(lines: list[str]) -> Iterator[str]:
+    if BufferedText in map(type, lines):
+        yield from _join_buffered_into_blocks(lines)
+        return
     text, start = "\n".join(lines) + "\n", 0
     while start < len(text):
         end = text.index("\n", min(start + _BLOCK_CHARS, len(text) - 1))
         yield text[start:end]
         start = end + 1
+
+
+def _join_buffered_into_blocks(lines: list[str]) -> Iterator[str]:
+    start, chars, size = 0, 0, 0
+    for index, line in enumerate(lines):
+        own_chars, own_size = len(line), 0
+        if type(line) is BufferedText:
+            own_chars, own_size = len(line) + sum(map(len, line.entries)), line.size
+        if index > start and (chars + own_chars > _BLOCK_CHARS or size + own_size > _BLOCK_BUFFER_BYTES):
+            yield join_lines(lines[start:index])
+            start, chars, size = index, 0, 0
+        chars, size = chars + own_chars, size + own_size
+    yield join_lines(lines[start:])

@@ -25,6 +25,7 @@ except (ImportError, AttributeError):
     _HAS_ORJSON = False
 
 Decoder = Callable[[str], Any]
+Converter = Callable[[Any], Any]
 
 # Turns each digit into 0, keeps the decimal point, and turns any other byte into a space.
 NUMBER_SHAPES = bytes(
@@ -95,18 +96,23 @@ def decode_exactly(text: str) -> object:
     return _decoder.decode(text.lstrip("\ufeff"))
 
 
-def encode(value: object) -> str:
-    """Return value as one line of JSON. Raise a TypeError that names the field which has no JSON form."""
-    if _HAS_ORJSON:
+def make_encode(for_orjson: Converter, for_json: Converter) -> Callable[[object], str]:
+    """Return a function like encode, given what takes the place of convert with each library."""
+    encode_chunks = make_encoder(for_json)
+
+    def encode(value: object) -> str:
+        if _HAS_ORJSON:
+            try:
+                return orjson.dumps(value, for_orjson, _ORJSON_OPTIONS).decode()
+            except TypeError:
+                pass
         try:
-            return orjson.dumps(value, convert, _ORJSON_OPTIONS).decode()
-        except TypeError:
-            pass
-    try:
-        text = "".join(_encode_chunks(value, 0))
-    except (TypeError, ValueError):
-        text = "".join(_encode_chunks(_normalize(value, ""), 0))
-    return text if text.isascii() else escape_surrogates(text)
+            text = "".join(encode_chunks(value, 0))
+        except (TypeError, ValueError):
+            text = "".join(encode_chunks(_normalize(value, "", for_json), 0))
+        return text if text.isascii() else escape_surrogates(text)
+
+    return encode
 
 
 def encode_with_orjson(value: object, default: Callable[[Any], object]) -> str | None:
@@ -160,6 +166,18 @@ def frame_hint(value: object) -> str:
     return ""
 
 
+def conversion_error(error: Exception, value: object, path: str) -> TypeError:
+    """Return the error for a value that convert has rejected, with its field and a remedy."""
+    remedy = ": convert it to a dict, a list, a string or a number"
+    if frame_hint(value) or is_instance(value, "torch", "Tensor"):
+        remedy = ""
+    elif is_instance(value, "PIL.Image", "Image"):
+        remedy = ": convert it with numpy.asarray(image), or return the bytes of its file"
+    elif hasattr(type(value), "__array__") and not is_instance(value, "numpy", "ndarray", "generic"):
+        remedy = ": convert it with numpy.asarray(value)"
+    return TypeError(f"{error}, at {path or '.'}{remedy}")
+
+
 def _convert_numpy(value: Any) -> object:
     """Do what tolist does, except where that would turn a time into a bare number."""
     dtype = value.dtype
@@ -187,27 +205,27 @@ def to_list(values: Any) -> list[object] | None:
 
 
 def _normalize_key(key: object, path: str) -> object:
-    normalized = _normalize(key, path)
+    normalized = _normalize(key, path, convert)
     if isinstance(normalized, (dict, list)):
         raise TypeError(f"JSON has no {type(key).__name__} as a key, at {path or '.'}")
     return normalized
 
 
-def _normalize(value: object, path: str) -> object:
+def _normalize(value: object, path: str, simplify: Converter) -> object:
     """Return a copy of value with only the types of JSON, and None for NaN and infinity. This is the slow path."""
     if isinstance(value, float) and not isinstance(value, SpelledNumber):
         return value if math.isfinite(value) else None
     if value is None or isinstance(value, (str, int)):
         return value
     if isinstance(value, dict):
-        return {_normalize_key(key, path): _normalize(item, f"{path}.{key}") for key, item in value.items()}
+        return {_normalize_key(key, path): _normalize(item, f"{path}.{key}", simplify) for key, item in value.items()}
     if isinstance(value, (list, tuple)):
-        return [_normalize(item, f"{path}[{index}]") for index, item in enumerate(value)]
+        return [_normalize(item, f"{path}[{index}]", simplify) for index, item in enumerate(value)]
     try:
-        converted = convert(value)
+        converted = simplify(value)
     except (TypeError, ValueError) as error:  # pydantic raises the latter.
-        raise TypeError(f"{error}, at {path or '.'}") from None
-    return _normalize(converted, path)
+        raise conversion_error(error, value, path) from None
+    return _normalize(converted, path, simplify)
 
 
 def make_encoder(default: Callable[[Any], object]) -> Callable[[object, int], list[str]]:
@@ -230,4 +248,5 @@ def make_encoder(default: Callable[[Any], object]) -> Callable[[object, int], li
         return lambda value, _level: [encoder.encode(value)]
 
 
-_encode_chunks = make_encoder(convert)
+encode = make_encode(convert, convert)
+"""Return value as one line of JSON. Raise a TypeError that names the field which has no JSON form."""

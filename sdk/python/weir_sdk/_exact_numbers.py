@@ -14,7 +14,9 @@ from collections.abc import Callable
 from decimal import Decimal
 from typing import Any, NoReturn, TypedDict
 
-from ._codec import NUMBER_SHAPES, Decoder, SpelledNumber, convert, decode_if_reproducible, encode
+from ._buffers import is_buffer
+from ._codec import NUMBER_SHAPES, Decoder, SpelledNumber, convert, decode_if_reproducible
+from ._sections import encode_result
 from .worker import BadDocument
 
 NON_FINITE = {"NaN": math.nan, "Infinity": math.inf, "-Infinity": -math.inf}
@@ -113,10 +115,10 @@ def _restore_floats(value_type: Any, value: Any) -> object:
     return value
 
 
-def guard_results(encode_result: Callable[[object], str], columns: Any) -> Callable[[object], str]:
+def guard_results(encode: Callable[[object], str], columns: Any) -> Callable[[object], str]:
     """Return an encoder that rejects a NaN or an infinity which a later function would get as text."""
     if not (results := columns.get("results")):
-        return encode_result
+        return encode
     spelled_types = (_NonFinite,) if columns["only_numbers"] else (float, Decimal)  # Others become null.
 
     def check(value: Any, value_type: Any, path: str) -> None:
@@ -129,11 +131,11 @@ def guard_results(encode_result: Callable[[object], str], columns: Any) -> Calla
             for key, item in value.items() if isinstance(value, dict) else enumerate(value):
                 if path or results["fields"] is None or key in results["fields"]:
                     check(item, value_type.get(key) if isinstance(value_type, dict) else item_type, f"{path}.{key}")
-        elif not isinstance(value, (str, int, bytes, bytearray, type(None))):
+        elif not isinstance(value, (str, int, type(None))) and not is_buffer(value):
             check(convert(value), value_type, path)
 
     def encode_checked(value: object) -> str:
-        text = encode_result(value)
+        text = encode(value)
         if 'NaN"' in text or 'Infinity"' in text:
             check(value, results["type"], "")
         return text
@@ -143,7 +145,7 @@ def guard_results(encode_result: Callable[[object], str], columns: Any) -> Calla
 
 def encode_row(value: object) -> str:
     """Return value as one line of JSON, in which each LongNumber is a number, unless it is a key."""
-    text = encode(value)
+    text = encode_result(value)
     if _PREFIX not in text:
         return text
     return _QUOTED_NUMBER.sub(lambda match: f'"{match[1]}":' if match[2] else match[1], text)

@@ -13,16 +13,25 @@ from array import array
 from collections import deque
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from functools import cache
 from json.encoder import encode_basestring as quote
 from time import monotonic, sleep
-from typing import BinaryIO, NamedTuple, TypedDict
+from typing import Any, BinaryIO, NamedTuple, TypedDict
 
+from ._buffers import Data
 from ._codec import Decoder, decode_exactly, decoder_for, encode
+from ._sections import SECTION_START, BufferedText, Section
 
 _STDOUT_PIPE_FD = 3
 _READ_BYTES = 1 << 16  # For much more, malloc would map new memory for each read.
-# A slice has megabytes. With the default of 64 KiB, both processes would wake up for each such amount.
-_SLICE_PIPE_BYTES = 1 << 20
+# After large buffers, a read takes only this much more. The rest of the next section then needs no copy.
+_LOOKAHEAD_BYTES = 1 << 11
+# Slices and arrays have megabytes. With the default of 64 KiB, both processes would wake up for each such amount.
+_LARGE_PIPE_BYTES = 1 << 20
+# glibc returns freed memory to the kernel, so that each batch of arrays would fault its pages in again. Once a block of
+# this size was freed, it keeps twice as much. It ignores larger blocks.
+_RETAINED_BLOCK_BYTES = 31 << 20
+_MAX_VECTORS = 1000  # For readv and writev, which take at most 1024.
 # Responses share a write, because a system call costs more than a small function. They are written once they
 # represent this much work, and always before the next read.
 _MAX_UNWRITTEN_SECONDS = 0.01
@@ -64,6 +73,7 @@ class Frame(TypedDict, total=False):
     table: SliceRequest  # With `records: table`, instead of the body.
     key: str
     header: dict[str, str]
+    section: Section  # The runner adds this key if the body has buffers.
     cancel: int
     is_cancelled: bool  # The runner adds this key once it has responded to a cancel. Nothing more may be sent then.
 
@@ -94,12 +104,31 @@ def _is_pipe(fd: int) -> bool:
         return False
 
 
-def _enlarge_pipes(*fds: int) -> None:
+@cache
+def _enlarge_pipe(fd: int) -> None:
     import fcntl
 
-    for fd in fds:
-        with suppress(AttributeError, OSError):  # Only Linux can, and only within the user's quota.
-            fcntl.fcntl(fd, fcntl.F_SETPIPE_SZ, _SLICE_PIPE_BYTES)
+    with suppress(AttributeError, OSError):  # Only Linux can, and only within the user's quota.
+        fcntl.fcntl(fd, fcntl.F_SETPIPE_SZ, _LARGE_PIPE_BYTES)
+
+
+@cache
+def _retain_freed_memory() -> None:
+    bytes(_RETAINED_BLOCK_BYTES)  # Its pages are never touched.
+
+
+def _write_all(fd: int, parts: list[Data]) -> None:
+    start = 0
+    while start < len(parts):
+        vectors = parts[start : start + _MAX_VECTORS]
+        count = os.writev(fd, vectors)
+        if count == sum(map(len, vectors)):
+            start += len(vectors)
+            continue
+        while count >= len(parts[start]):  # A signal has interrupted the write.
+            count -= len(parts[start])
+            start += 1
+        parts[start] = memoryview(parts[start])[count:]
 
 
 class Channel:
@@ -133,8 +162,11 @@ class Channel:
         self._has_watchdog = False
         self._read_lock = threading.Lock()  # Keeps the watchdog out while the fields above change.
         self._unparsed = bytearray()
+        self._section: Section | None = None  # Is being read, or awaits its frame.
+        self._scratch = memoryview(bytearray(_READ_BYTES))
         self._slice_input: BinaryIO | None = None
-        self._unwritten: list[str] = []
+        self._unwritten: list[Any] = []  # Each is text, or a list with the parts of responses that have sections.
+        self._writes_sections = False
         self.write_at = 0.0  # When the unwritten responses are due.
         self.lock = threading.RLock()  # Serializes writes, since any thread may send a heartbeat.
 
@@ -145,15 +177,20 @@ class Channel:
         """
         with self._read_lock:
             self.block, self._may_give_back = None, False
-            data = os.read(self.input_fd, _READ_BYTES)
-            self._unparsed += data
-            if b"\n" not in data:
-                return bool(data)
-            end = self._unparsed.rindex(b"\n")
-            lines = bytes(self._unparsed[:end])
-            del self._unparsed[: end + 1]
+            if self._section and self._section.missing:
+                if not self._read_section_data(self._section):
+                    return False
+            else:
+                data = os.read(self.input_fd, _READ_BYTES)
+                self._unparsed += data
+                if b"\n" not in data:
+                    return bool(data)
             previous_id, self._may_give_back = self._last_id, is_sequential and self.gives_back
-            self._queue(lines, is_sequential and self.forms_blocks)
+            has_sections = self._section is not None or SECTION_START in self._unparsed
+            if has_sections:
+                self._queue_sections()
+            if (end := self._unparsed.rfind(b"\n")) >= 0:
+                self._queue(self._take_lines(end), is_sequential and self.forms_blocks and not has_sections)
             self._may_give_back &= not self._is_discarding
             if self._may_give_back and not self._has_watchdog and self._last_id > previous_id + 1:
                 self._has_watchdog = True
@@ -161,7 +198,37 @@ class Channel:
         self.write_at = monotonic() + _MAX_UNWRITTEN_SECONDS
         return True
 
-    def _queue(self, data: bytes, allows_block: bool) -> None:
+    def _read_section_data(self, section: Section) -> bool:
+        lookahead = self._scratch[: _LOOKAHEAD_BYTES if section.size > _READ_BYTES // 2 else _READ_BYTES]
+        vectors = section.missing[: -_MAX_VECTORS - 1 : -1]
+        count = os.readv(self.input_fd, [*vectors, lookahead] if len(vectors) == len(section.missing) else vectors)
+        self._unparsed += lookahead[: section.advance(count)]
+        return count > 0
+
+    def _take_lines(self, end: int) -> bytes:
+        lines = bytes(self._unparsed[:end])
+        del self._unparsed[: end + 1]
+        return lines
+
+    def _queue_sections(self) -> None:
+        """Queue the requests up to the last frame that follows a section."""
+        _enlarge_pipe(self.input_fd)
+        _retain_freed_memory()
+        unparsed = self._unparsed
+        while True:
+            if self._section is None:
+                if (start := unparsed.find(SECTION_START)) > 0:
+                    self._queue(self._take_lines(start - 1), False)
+                if start < 0 or (end := unparsed.find(b"\n")) < 0:
+                    return
+                self._section = Section(self._take_lines(end))
+                self._section.fill_from(unparsed)
+            if (end := unparsed.find(b"\n")) < 0:  # That is so too while data is missing.
+                return
+            self._queue(self._take_lines(end), False, self._section)
+            self._section = None
+
+    def _queue(self, data: bytes, allows_block: bool, section: Section | None = None) -> None:
         decode: Decoder = decode_exactly if self._batch else decoder_for(data)
         decode_body = self.adapt_decoder(decode, None if self._batch else data) if self.adapt_decoder else decode
         lines = data.split(b"\n")
@@ -176,6 +243,8 @@ class Channel:
                 continue
             frame = short_frame(self._last_id + 1, line) if line.startswith(_SHORT_REQUEST) else decode(line.decode())
             self._last_id = frame.get("id", self._last_id)
+            if section:
+                frame["section"] = section
             if "pinned" in frame:
                 self._may_give_back = False
             elif self._is_discarding and "id" in frame:
@@ -218,7 +287,8 @@ class Channel:
         """Return a request and the slice that follows it, or None at the end of the input. This replaces read."""
         if self._slice_input is None:
             self._slice_input = os.fdopen(self.input_fd, "rb")
-            _enlarge_pipes(self.input_fd, self._output.fileno())
+            _enlarge_pipe(self.input_fd)
+            _enlarge_pipe(self._output.fileno())
         line = self._slice_input.readline()
         if not line.endswith(b"\n"):
             return None
@@ -235,9 +305,45 @@ class Channel:
 
     def complete(self, frame: Frame, body: str) -> None:
         """Ack a record, with its last output."""
-        self._unwritten.append(f'{{"id":{frame["id"]},"body":{quote(body)},"done":true}}\n')
+        self._send(f'{{"id":{frame["id"]},"body":{quote(body)},"done":true}}\n', body)
+
+    def send_output(self, frame: Frame, body: str) -> None:
+        """Send an output that is not the last of its record."""
+        self._send(f'{{"id":{frame["id"]},"body":{quote(body)}}}\n', body)
+
+    def _send(self, line: str, body: str) -> None:
+        if type(body) is not BufferedText:
+            self._unwritten.append(line)
+        else:
+            self._queue_parts([body.table_line(), *body.data, line.encode()])
+            if body.has_views():  # The next call may reuse the array.
+                self.flush()
         if monotonic() >= self.write_at:
             self.flush()
+
+    def complete_batch(self, frames: list[Frame], bodies: list[str]) -> None:
+        """Ack each record with its only output, and write all responses."""
+        parts: list[Data] = []
+        next_id, has_sections = None, False
+        for frame, body in zip(frames, bodies):
+            if type(body) is BufferedText:
+                parts += body.table_line(), *body.data
+                has_sections = True
+            if frame["id"] == next_id:
+                parts.append(f"+{body}\n".encode())
+            else:
+                parts.append(f'{{"id":{frame["id"]},"body":{quote(body)},"done":true}}\n'.encode())
+            next_id = frame["id"] + 1
+        if has_sections:
+            self._queue_parts(parts)
+        else:
+            self._unwritten.append(b"".join(parts).decode())
+        self.flush()
+
+    def _queue_parts(self, parts: list[Data]) -> None:
+        _enlarge_pipe(self._output.fileno())
+        self._writes_sections = True
+        self._unwritten.append(parts)
 
     def complete_before(self, next_id: int, bodies: list[str]) -> None:
         """Ack the records just before an ID, each with its only output, and empty the list."""
@@ -267,9 +373,14 @@ class Channel:
         """Write all responses so far."""
         with self.lock:
             count = len(self._unwritten)  # Responses are appended without the lock.
-            self._output.write("".join(self._unwritten[:count]).encode())
+            unwritten = self._unwritten[:count]
             del self._unwritten[:count]
-            self._output.flush()
+            if self._writes_sections:
+                parts = [part for item in unwritten for part in ([item.encode()] if type(item) is str else item)]
+                _write_all(self._output.fileno(), parts)
+            else:
+                self._output.write("".join(unwritten).encode())
+                self._output.flush()
             self.write_at = monotonic() + _MAX_UNWRITTEN_SECONDS
 
 

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import inspect
 import os
 from typing import Any
 
-from ._calls import Caller, require_event_loop
-from ._frames import Channel, Heartbeat
+from ._calls import Caller
+from ._codec import to_list
+from ._frames import Channel
 from ._loader import Target
 from ._map_values import (
     CHANGE_ERROR,
@@ -35,6 +35,9 @@ def make_caller(target: Target, channel: Channel, settings: Settings) -> Caller:
 
 class _CheckingCaller(Caller):
     """Rejects a result that JSON would change."""
+
+    def _batch_items(self, result: Any) -> list[object]:
+        return super()._batch_items(to_list(result) or result)  # The rows of an array become lists.
 
     def _encode(self, result: object) -> str:
         if change := find_json_change(result):
@@ -69,13 +72,9 @@ class _PicklingCaller(Caller):
         except (AttributeError, ImportError) as error:
             raise BadDocument(f"the item cannot be unpickled: {error}; a worker must be able to import it") from None
 
-    async def _collect_outputs(self, result: Any, heartbeat: Heartbeat, is_batch: bool = False) -> list[str]:
-        if inspect.isawaitable(result):
-            await require_event_loop()
-            result = await result
-        if is_batch and hasattr(result, "tolist"):  # That method would turn the rows of an array into lists.
-            result = list(result)
-        return await super()._collect_outputs(result, heartbeat, is_batch)
+    def _batch_items(self, result: Any) -> list[object]:
+        # tolist would turn the items of an array into Python's own values.
+        return list(result) if hasattr(result, "tolist") else super()._batch_items(result)
 
     def _encode(self, result: object) -> str:
         if not self._pickles_all and not find_json_change(result):

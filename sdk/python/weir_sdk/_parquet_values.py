@@ -19,10 +19,10 @@ from importlib import import_module
 from typing import Any
 from uuid import UUID
 
-from ._codec import Decoder, convert, encode_with_orjson, escape_surrogates, make_encoder
+from ._buffers import has_non_finite
+from ._codec import Converter, Decoder, conversion_error, convert, encode_with_orjson, escape_surrogates, make_encoder
 from ._exact_numbers import NON_FINITE, Columns, exact_decoder, may_have_long_number
-
-Converter = Callable[[Any], Any]
+from ._sections import make_collector
 
 _DOUBLE_DIGITS = 15  # A double always preserves this many.
 _SMALLEST_PLAIN_EXPONENT = -4  # Python prints a smaller float with an exponent.
@@ -175,13 +175,41 @@ _SCALAR_CONVERTERS: dict[str, Converter] = {
 }
 
 
-def encode_row(value: object) -> str:
-    """Return value as one line of JSON, with the spellings of a Parquet tap."""
-    text = encode_with_orjson(value, _simplify)
-    if text is not None and "null" not in text:  # orjson writes NaN as null.
-        return text
-    text = _encode_exactly(value, "")
-    return text if text.isascii() else escape_surrogates(text)
+class _RowEncoder:
+    """Writes the spellings of a Parquet tap, given what takes the place of _simplify with each library."""
+
+    def __init__(self, for_orjson: Converter, for_json: Converter) -> None:
+        self._for_orjson, self._for_json, self._encode_chunks = for_orjson, for_json, make_encoder(for_json)
+
+    def encode(self, value: object) -> str:
+        """Return value as one line of JSON."""
+        text = encode_with_orjson(value, self._for_orjson)
+        if text is not None and "null" not in text:  # orjson writes NaN as null.
+            return text
+        text = self.encode_exactly(value, "")
+        return text if text.isascii() else escape_surrogates(text)
+
+    def encode_exactly(self, value: Any, path: str) -> str:
+        """Return the JSON of value, or raise a TypeError that names the field which has none."""
+        try:
+            return "".join(self._encode_chunks(value, 0))
+        except (TypeError, ValueError):
+            pass
+        encode = self.encode_exactly
+        if isinstance(value, dict):
+            members = (f"{_encode_key(key, path)}:{encode(item, f'{path}.{key}')}" for key, item in value.items())
+            return "{" + ",".join(members) + "}"
+        if isinstance(value, (list, tuple)):
+            return "[" + ",".join(encode(item, f"{path}[{index}]") for index, item in enumerate(value)) + "]"
+        if isinstance(value, Decimal) and value.is_finite():
+            return f"{value:f}" if abs(value.adjusted()) <= _MAX_PLAIN_EXPONENT else str(value)
+        if isinstance(value, (float, Decimal)):
+            return '"NaN"' if math.isnan(value) else '"Infinity"' if value > 0 else '"-Infinity"'
+        try:
+            simpler = self._for_json(value)
+        except (TypeError, ValueError) as error:  # pydantic raises the latter.
+            raise conversion_error(error, value, path) from None
+        return encode(simpler, path)
 
 
 def _simplify(value: Any) -> object:
@@ -196,7 +224,7 @@ def _simplify(value: Any) -> object:
                 return int(text)
             if not value or value.adjusted() >= _SMALLEST_PLAIN_EXPONENT:
                 return float(text)
-        raise TypeError("no float is printed like this Decimal")  # _encode_exactly writes its digits.
+        raise TypeError("no float is printed like this Decimal")  # encode_exactly writes its digits.
     if isinstance(value, (bytes, bytearray)):
         return _spell_bytes(value)
     if isinstance(value, (datetime, time)) and value == value:  # pandas.NaT differs from itself.
@@ -209,33 +237,21 @@ def _spell_bytes(data: bytes | bytearray) -> str:
     return data.decode("latin-1").translate(_BYTE_SPELLINGS)
 
 
-_encode_chunks = make_encoder(_simplify)
-
-
-def _encode_exactly(value: Any, path: str) -> str:
-    """Return the JSON of value, or raise a TypeError that names the field which has none."""
-    try:
-        return "".join(_encode_chunks(value, 0))
-    except (TypeError, ValueError):
-        pass
-    if isinstance(value, dict):
-        members = (f"{_encode_key(key, path)}:{_encode_exactly(item, f'{path}.{key}')}" for key, item in value.items())
-        return "{" + ",".join(members) + "}"
-    if isinstance(value, (list, tuple)):
-        return "[" + ",".join(_encode_exactly(item, f"{path}[{index}]") for index, item in enumerate(value)) + "]"
-    if isinstance(value, Decimal) and value.is_finite():
-        return f"{value:f}" if abs(value.adjusted()) <= _MAX_PLAIN_EXPONENT else str(value)
-    if isinstance(value, (float, Decimal)):
-        return '"NaN"' if math.isnan(value) else '"Infinity"' if value > 0 else '"-Infinity"'
-    try:
-        simpler = _simplify(value)
-    except (TypeError, ValueError) as error:  # pydantic raises the latter.
-        raise TypeError(f"{error}, at {path or '.'}") from None
-    return _encode_exactly(simpler, path)
-
-
 def _encode_key(key: object, path: str) -> str:
-    text = _encode_exactly(key, path)
+    text = _text_encoder.encode_exactly(key, path)
     if text[0] in "[{":
         raise TypeError(f"JSON has no {type(key).__name__} as a key, at {path or '.'}")
     return text if text[0] == '"' else f'"{text}"'
+
+
+def _collect_for_orjson(value: Any) -> object:
+    """Reject a buffer whose text has null, as _RowEncoder.encode would, so that floats keep their notation."""
+    if b"null" in value if isinstance(value, (bytes, bytearray)) else has_non_finite(value):
+        raise TypeError("orjson does not encode this row")
+    return _collect_in_orjson_notation(value)
+
+
+_text_encoder = _RowEncoder(_simplify, _simplify)
+_collect_in_orjson_notation = make_collector(_simplify, "orjson", True, _text_encoder.encode)
+encode_row = _RowEncoder(_collect_for_orjson, make_collector(_simplify, "", True, _text_encoder.encode)).encode
+"""Like _sections.encode_result, but with the spellings of a Parquet tap."""
