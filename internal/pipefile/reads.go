@@ -28,7 +28,7 @@ var (
 	// sessionVariablePattern matches the variables that describe a machine or a login, in which a terminal and cron differ.
 	sessionVariablePattern = regexp.MustCompile(`^((WEIR|LC|XDG|SSH|TERM|CONDA|SLURM)_.*|PATH|HOME|USER|USERNAME|LOGNAME|SHELL|SHLVL|_|` +
 		`PWD|OLDPWD|HOSTNAME|TMPDIR|TEMP|TMP|LANG|LANGUAGE|TERM|COLORTERM|NO_COLOR|COLUMNS|LINES|DISPLAY|EDITOR|PAGER|MAIL|MAILTO|` +
-		`VIRTUAL_ENV|PYTHONPATH|LD_LIBRARY_PATH|CUDA_VISIBLE_DEVICES|(?i:(https?|all|no)_proxy))$`)
+		`VIRTUAL_ENV|PYTHONPATH|LD_LIBRARY_PATH|(CUDA|HIP|ROCR)_VISIBLE_DEVICES|(?i:(https?|all|no)_proxy))$`)
 )
 
 // RunsProgram reports whether a role calls a program or a function for its records.

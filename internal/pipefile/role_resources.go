@@ -41,13 +41,15 @@ func readAmount(d *configkey.Decoder, n configkey.Node, key string) (resources.A
 
 // checkResourceKeys verifies that weir can give each process the GPUs that the role asks for.
 func checkResourceKeys(d *configkey.Decoder, subject string, r Role, keyNodes map[string]configkey.Node) error {
-	_, setsGPUs := r.Env[resources.GPUVariable]
-	switch gpus := r.Resources.GPUs; {
-	case gpus > resources.One && gpus%resources.One != 0:
+	gpus := r.Resources.GPUs
+	if gpus > resources.One && gpus%resources.One != 0 {
 		return d.Errorf(keyNodes["gpus"], "%s has gpus: %v, but only a single GPU can be shared: write a whole number, or one below 1", subject, gpus)
-	case gpus > 0 && setsGPUs:
-		return d.Errorf(keyNodes["gpus"], "%s has gpus, which sets %s: remove that from env, and set it for weir to choose the GPUs",
-			subject, resources.GPUVariable)
+	}
+	for _, name := range resources.GPUVariables {
+		if _, isSet := r.Env[name]; isSet && gpus > 0 {
+			return d.Errorf(keyNodes["gpus"], "%s has gpus, which chooses its GPUs: remove %s from env, and set it for weir to limit that choice",
+				subject, name)
+		}
 	}
 	return nil
 }

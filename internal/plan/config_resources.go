@@ -83,7 +83,8 @@ func (p *Plan) machineGrant(name string) (grant resources.Grant, gpuRoles []stri
 func (p *Plan) machineFor(needs resources.Needs) resources.Machine {
 	m := resources.Machine{CPUs: p.runMode.CPUs, Memory: p.runMode.TotalMemory}
 	if needs.GPUs > 0 && p.runMode.ListGPUs != nil {
-		m.GPUs = p.runMode.ListGPUs()
+		list := p.runMode.ListGPUs()
+		m.GPUs, m.GPUProblem = list.Names, list.Problem
 	}
 	return m
 }

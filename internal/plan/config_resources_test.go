@@ -3,11 +3,13 @@ package plan
 import (
 	"fmt"
 	"testing"
+
+	"weir/internal/base/resources"
 )
 
 func TestProcessesFitTheMachine(t *testing.T) {
 	machine := func(gibibytes int64, gpus ...string) Machine {
-		return Machine{CPUs: 8, Threads: 8, TotalMemory: gibibytes << 30, ListGPUs: func() []string { return gpus }}
+		return Machine{CPUs: 8, Threads: 8, TotalMemory: gibibytes << 30, ListGPUs: func() resources.GPUList { return resources.GPUList{Names: gpus} }}
 	}
 	large, small := machine(64, "0", "1", "2", "3"), machine(12, "7")
 	for _, c := range []struct {

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"weir/internal/base/resources"
 	"weir/internal/pipefile"
 	"weir/internal/record/fieldprune"
 	"weir/topology"
@@ -71,7 +72,7 @@ type Machine struct {
 	// TotalMemory is how many bytes all processes may use, or 0 if that is unknown.
 	TotalMemory int64
 	// ListGPUs returns the machine's GPUs. If it is nil, there are none.
-	ListGPUs func() []string
+	ListGPUs func() resources.GPUList
 }
 
 // adaptFile modifies f so that it can run in this mode.

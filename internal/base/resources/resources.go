@@ -52,6 +52,8 @@ type Machine struct {
 	CPUs   int
 	Memory int64    // in bytes; 0 if it is unknown, and so sets no limit
 	GPUs   []string // as CUDA_VISIBLE_DEVICES names them
+	// GPUProblem is GPUList.Problem.
+	GPUProblem string
 }
 
 // Describe lists how much the machine has of each resource that n declares.
@@ -64,7 +66,11 @@ func (m Machine) Describe(n Needs) string {
 		parts = append(parts, fmt.Sprintf("%.1f GiB of memory", float64(m.Memory)/(1<<30)))
 	}
 	if n.GPUs > 0 {
-		parts = append(parts, counted(len(m.GPUs), "GPU"))
+		gpus := counted(len(m.GPUs), "GPU")
+		if m.GPUProblem != "" {
+			gpus += " (" + m.GPUProblem + ")"
+		}
+		parts = append(parts, gpus)
 	}
 	return strings.Join(parts, ", ")
 }

@@ -78,7 +78,7 @@ GPU 2: A100 (UUID: GPU-3)
 func TestParseGPUs(t *testing.T) {
 	for value, want := range map[string]string{"": "", "-1": "", "NoDevFiles": "", "2, 5": "2 5", "0,-1,1": "0", "GPU-a,": "GPU-a"} {
 		if got := strings.Join(parseGPUVariable(value), " "); got != want {
-			t.Errorf("%s=%s gives %q, want %q", GPUVariable, value, got, want)
+			t.Errorf("%s=%s gives %q, want %q", cudaVariable, value, got, want)
 		}
 	}
 	for list, want := range map[string]string{splitGPUList: "MIG-a MIG-b 2", "No devices were found\n": ""} {

@@ -24,7 +24,7 @@ func slotEnvFunc(cfg workerconfig.Config) func(slot int) []string {
 			env = append(env, strings.ReplaceAll(template, configkey.SlotMarker, strconv.Itoa(slot)))
 		}
 		if len(cfg.GPUs) > 0 {
-			env = append(env, resources.GPUVariable+"="+strings.Join(cfg.GPUs[slot%len(cfg.GPUs)], ","))
+			env = append(env, resources.VisibleGPUs().Env(cfg.GPUs[slot%len(cfg.GPUs)])...)
 		}
 		return env
 	}

@@ -82,7 +82,7 @@ type Config struct {
 	OK        []int // exit codes besides 0 that ack the record; not allowed with Line or Frame
 	RecordMax int   // bytes that a program may print for one record; 0 means stream.RecordBytesMax
 
-	// GPUs has the devices of each process, by its WEIR_SLOT. They become its CUDA_VISIBLE_DEVICES.
+	// GPUs has the devices of each process, by its WEIR_SLOT. See resources.GPUList.Env.
 	GPUs [][]string
 	// LibraryThreads, if not 0, becomes OMP_NUM_THREADS and its like, unless one of them is set.
 	LibraryThreads int
