@@ -111,10 +111,41 @@ func WatchProcess(pid int) (hasExited func() bool, stop func(), err error) {
 // ResidentBytes returns the resident set size of this process, or 0 if it is unknown.
 func ResidentBytes() int64 { return int64(procStat(os.Getpid()).RSS) * int64(os.Getpagesize()) }
 
-// TreeResidentBytes adds up the resident set sizes of a process and its descendants.
-func TreeResidentBytes(pid int) int64 {
+// TreeResidentBytes returns the memory of a process and its descendants. Shared pages count once, but only if the result would
+// otherwise exceed limit: the resident set sizes take microseconds to read, and the proportional ones milliseconds for each GiB.
+func TreeResidentBytes(pid int, limit int64) (size int64) {
+	residentBytes := make(map[int]int64)
+	addTreeResidentBytes(residentBytes, pid)
+	for _, bytes := range residentBytes {
+		size += bytes
+	}
+	if size <= limit {
+		return size
+	}
+	for member, bytes := range residentBytes {
+		// A process keeps its resident set size if it may not be inspected, as after setuid.
+		if proportional, err := proportionalBytes(member); err == nil {
+			size += proportional - bytes
+		}
+	}
+	return size
+}
+
+// proportionalBytes returns the proportional set size (PSS) of a process, in which a page that n processes share counts 1/n.
+func proportionalBytes(pid int) (int64, error) {
+	p, err := procfs.NewProc(pid)
+	if err != nil {
+		return 0, err
+	}
+	rollup, err := p.ProcSMapsRollup()
+	return int64(rollup.Pss), err
+}
+
+// addTreeResidentBytes adds the resident set sizes of a process and its descendants to a map, by PID.
+func addTreeResidentBytes(residentBytes map[int]int64, pid int) {
 	stat := procStat(pid)
-	size, threads := int64(stat.RSS)*int64(os.Getpagesize()), []int{pid}
+	residentBytes[pid] = int64(stat.RSS) * int64(os.Getpagesize())
+	threads := []int{pid}
 	if stat.NumThreads > 1 { // Each thread has its own list of children.
 		entries, _ := os.ReadDir(fmt.Sprintf("/proc/%d/task", pid)) // A process that has exited has none.
 		threads = nil
@@ -124,8 +155,7 @@ func TreeResidentBytes(pid int) int64 {
 	}
 	for _, thread := range threads {
 		for _, child := range ChildPIDs(pid, thread) {
-			size += TreeResidentBytes(child)
+			addTreeResidentBytes(residentBytes, child)
 		}
 	}
-	return size
 }

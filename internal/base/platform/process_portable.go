@@ -105,8 +105,9 @@ func WatchProcess(pid int) (hasExited func() bool, stop func(), err error) {
 // size. The Linux version returns the current size.
 func ResidentBytes() int64 { return PeakResidentBytes() }
 
-// TreeResidentBytes adds up the resident set sizes of a process and its descendants.
-func TreeResidentBytes(pid int) (size int64) {
+// TreeResidentBytes adds up the resident set sizes of a process and its descendants. Unlike the Linux version, it counts shared
+// pages repeatedly at any limit, because ps does not report them.
+func TreeResidentBytes(pid int, _ int64) (size int64) {
 	children, tree := make(map[int][]Process), []Process{}
 	for _, p := range Processes() {
 		if p.PID == pid {

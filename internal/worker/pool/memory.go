@@ -15,7 +15,7 @@ import (
 )
 
 // measurementPauseFactor is how many times longer the pause after a measurement is than the measurement itself. Outside
-// Linux, that runs ps.
+// Linux, that runs ps. On Linux, it may have the kernel walk all pages, to find the shared ones.
 const measurementPauseFactor = 50
 
 // memoryLimit is the state of Program.MaxMemory that the processes of a pool share.
@@ -37,7 +37,7 @@ func (h *Health) measureFirstTask(t *Task) {
 	if p.MaxMemory == 0 {
 		return
 	}
-	size := platform.TreeResidentBytes(h.conn.PID())
+	size := platform.TreeResidentBytes(h.conn.PID(), p.MaxMemory)
 	isOneCall := t.isBatch() || len(t.Records) == 1 && calls.Needed(&t.Records[0], t.Records[0].Body) == 1
 	if size <= p.MaxMemory {
 		p.memoryLimit.hasFitted.Store(true)
@@ -57,7 +57,7 @@ func (h *Health) hasOutgrownMemory(next *Task) bool {
 	if began.Before(h.memory.nextMeasurementAt) {
 		return false
 	}
-	size := platform.TreeResidentBytes(h.conn.PID())
+	size := platform.TreeResidentBytes(h.conn.PID(), p.MaxMemory)
 	h.memory.nextMeasurementAt = began.Add(measurementPauseFactor * time.Since(began))
 	switch {
 	case size <= p.MaxMemory:
