@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import sys
 import traceback
 
 # weir keeps 4 KiB of an error, which must leave space for a hint.
@@ -17,6 +18,17 @@ def has_class_name(error: BaseException, name: str) -> bool:
 def is_bug(error: BaseException) -> bool:
     """Report whether the code uses an undefined name. The subclass UnboundLocalError may depend on the record."""
     return any(type(member) is NameError for member in _ungroup(error))
+
+
+def is_device_broken() -> bool:
+    """Report whether PyTorch's GPU has an error that only a new process is rid of, such as a failed assert."""
+    cuda = sys.modules.get("torch.cuda")
+    try:
+        if cuda is not None and cuda.is_initialized():
+            cuda.synchronize()
+    except RuntimeError:
+        return True
+    return False
 
 
 def _is_a(error: BaseException, class_name: str) -> bool:

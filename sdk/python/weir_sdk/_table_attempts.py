@@ -22,7 +22,7 @@ from time import monotonic
 from typing import TYPE_CHECKING, Protocol
 
 from ._calls import context_of, require_event_loop, run_until_suspended
-from ._failures import format_error, has_class_name, is_bug
+from ._failures import format_error, has_class_name, is_bug, is_device_broken
 from ._frames import Channel, Frame, Heartbeat
 from ._loader import Target
 from ._settings import TableSettings
@@ -294,9 +294,10 @@ class Attempts:
         await require_event_loop()
 
     def _record_failure(self, rows: range, error: BaseException, pending: deque[range]) -> None:
-        if isinstance(error, _ENDS_PROCESS) and self._reports_calls:  # weir must find this call open.
+        ends_process = isinstance(error, _ENDS_PROCESS) or is_device_broken()
+        if ends_process and self._reports_calls:  # weir must find this call open.
             raise error
-        if isinstance(error, (*_ENDS_PROCESS, UnusableResult)):
+        if ends_process or isinstance(error, UnusableResult):
             self._abort = error
             return
         if is_bug(error) and self._stops_at_bug:
