@@ -23,28 +23,7 @@ type upgradeEdit struct {
 }
 
 // upgradeEdits lists the only exceptions that TestPreviousManual allows. Empty it after each release.
-var upgradeEdits = []upgradeEdit{
-	{"allow them with `--max-dead N`", "docs/tasks/dead-letters.md", "--data-dir state   # writes 4", "--data-dir state --max-dead 1   # writes 4"},
-	{"add `-j` or `--each`", "docs/tasks/pipe.md", "weir pipe --explain", "weir pipe -j 2 --explain"},
-	{dataPathStep, dataPathExample, `"weir/stream"`, `"weir/stream"; "weir/stream/datapath"; "weir/stream/receive"; "weir/stream/send"; "weir/stream/sinkhandler"`},
-	{dataPathStep, dataPathExample, "stream.NewBudget", "datapath.NewBudget"},
-	{dataPathStep, dataPathExample, "stream.Hello", "datapath.Hello"},
-	{dataPathStep, dataPathExample, "stream.NewInlet", "receive.NewInlet"},
-	{dataPathStep, dataPathExample, "stream.Inlet", "receive.Inlet"},
-	{dataPathStep, dataPathExample, "stream.Accept", "receive.Accept"},
-	{dataPathStep, dataPathExample, "stream.NewOutlet", "send.NewOutlet"},
-	{dataPathStep, dataPathExample, "stream.Outlet", "send.Outlet"},
-	{dataPathStep, dataPathExample, "stream.NewSource", "send.NewSource"},
-	{dataPathStep, dataPathExample, "stream.SourceConfig", "send.SourceConfig"},
-	{dataPathStep, dataPathExample, "stream.NewSinkHandler", "sinkhandler.New"},
-	{dataPathStep, dataPathExample, "stream.SinkHandlerConfig", "sinkhandler.Config"},
-}
-
-// The examples of package stream share one helper, which connects their roles without a node.
-const (
-	dataPathStep    = "the same names in the packages below `weir/stream`"
-	dataPathExample = "stream/example_pipeline_test.go"
-)
+var upgradeEdits []upgradeEdit
 
 // manualGoPrograms has the patterns of the Go programs that the manual shows or links to. Each directory is one package.
 var manualGoPrograms = []string{

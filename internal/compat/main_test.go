@@ -19,12 +19,13 @@ import (
 )
 
 // releases lists the published releases, oldest first.
-var releases = []string{"0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0", "0.9.0", "0.10.0", "0.11.0"}
+var releases = []string{"0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0", "0.9.0", "0.10.0", "0.11.0", "0.12.0"}
 
 // releaseCommits maps each release to the git commit that it was built from.
 var releaseCommits = map[string]string{
 	"0.1.0": "e7801f5", "0.2.0": "f705d50", "0.3.0": "9a24762", "0.4.0": "1ff89cc8", "0.5.0": "1298d723", "0.6.0": "0b25ed5a",
 	"0.7.0": "617e29fd", "0.8.0": "ef5af1d2", "0.9.0": "3a0dfad4", "0.10.0": "88e0b42c", "0.11.0": "e7c9397f",
+	"0.12.0": "c926058e",
 }
 
 // currentBinary is the weir binary built from this tree. TestMain puts it on the PATH.

@@ -54,8 +54,6 @@ const (
 		[ ! -e in/log ] || mv in/log in/log.1; rows $N $N >in/log`
 	newTableRows = `sql "CREATE TABLE IF NOT EXISTS orders (id int PRIMARY KEY); INSERT INTO orders SELECT generate_series(${N}01, ${N}05)"`
 	newExport    = `rows $N $N >in/export`
-	// updateIfPrevious is the flag without which the previous release kept outdated output.
-	updateIfPrevious = `$([ "$WEIR" = weir ] || echo --update)`
 	// trialsThenAll tries two versions of a filter on three lines, and then gives the second one all input.
 	trialsThenAll = `for add in 1000 $N; do echo ". + $add" >filter; run --limit 3 %s; done; run`
 )
@@ -68,13 +66,13 @@ var nightlyUses = map[string]nightlyUse{
 		advice: "deleted: keep", tapAfter: "glob: 'in/*', deleted: keep"},
 	"an export of new rows": {tap: "file: in/export", prepare: newExport,
 		advice: "deleted: keep to add", tapAfter: "file: in/export, deleted: keep"},
-	"an export of all rows": {tap: "file: in/export", prepare: newExport, work: "run " + updateIfPrevious, want: "rows $N $N",
+	"an export of all rows": {tap: "file: in/export", prepare: newExport, want: "rows $N $N",
 		advice: "deleted: drop to replace", tapAfter: "file: in/export, deleted: drop"},
 	"an export with --resume": {tap: "file: in/export", prepare: newExport, advice: "deleted: keep", workAfter: "run --resume"},
 	"a table that grows": {tap: "postgres: {url: '${URL}', table: orders}", prepare: `echo .id >filter;` + newTableRows,
 		advice: "set cursor: [KEY]", tapAfter: "postgres: {url: '${URL}', table: orders, cursor: [id]}"},
 	"trials": {tap: "file: in/rows", prepare: `rows 1 2 >in/rows`, want: `rows 1 2 | while read n; do echo $((n + N)); done`,
-		work:   fmt.Sprintf(trialsThenAll, updateIfPrevious),
+		work:   fmt.Sprintf(trialsThenAll, ""),
 		advice: "add --update", workAfter: fmt.Sprintf(trialsThenAll, "--update")},
 	"fixing and replaying": {tap: "glob: 'in/*'", prepare: `rows $N $N >in/$N.log`,
 		// The filter fails for the last row of each night, until it is fixed for that night.

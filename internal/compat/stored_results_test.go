@@ -18,7 +18,8 @@ import (
 // The fixtures in this file are data directories from earlier releases with results that must not be computed or
 // written again. Their input is the numbers from 1 up. The role work appends the word in the file "author" to each
 // number, and logs the number in the file "worked". That word was "release" for the release, and is "current" for the
-// current program, so each output shows which of the two computed it.
+// current program, so each output shows which of the two computed it. From 0.12.0 on the file is ".author", because a change to a
+// visible file that a role has read is an edit.
 
 // resultReleases are the releases that have such fixtures, and that store a plan.
 var resultReleases = releases[4:]
@@ -333,6 +334,7 @@ func TestStoredBreakerState(t *testing.T) {
 func unpackResultFixture(t *testing.T, name string) *sandbox {
 	s := unpackWithReceipts(t, name)
 	s.write("author", "current\n")
+	s.write(".author", "current\n")
 	return s
 }
 

@@ -29,7 +29,7 @@ import (
 const pipelineFile = "/proc/self/cwd/p.yaml"
 
 // inputTime is the modification time that make.sh sets on the input of weir run and weir up, which reject a file whose
-// time has changed. The times of other files are not restored, because tar has truncated them to seconds.
+// time has changed. The times of other files are restored only if the archive has not truncated them to seconds.
 var inputTime = time.Unix(1_700_000_000, 0)
 
 // startArgs is the command line of a fixture's single node.
@@ -328,8 +328,8 @@ func unpackWithReceipts(t *testing.T, name string) *sandbox {
 		text, err := io.ReadAll(r)
 		must(t, err)
 		s.write(h.Name, string(text))
-		if h.ModTime.Equal(inputTime) {
-			must(t, os.Chtimes(s.path(h.Name), inputTime, inputTime))
+		if h.ModTime.Equal(inputTime) || h.ModTime.Nanosecond() != 0 {
+			must(t, os.Chtimes(s.path(h.Name), h.ModTime, h.ModTime))
 		}
 	}
 }

@@ -61,7 +61,7 @@ func TestStoredImportListShowsAnEdit(t *testing.T) {
 	})
 }
 
-// TestStoredProvenanceShowsStaleOutput updates a directory in which a plain run has followed the edit of a later role.
+// TestStoredProvenanceShowsStaleOutput updates a directory in which a run that only adds has followed the edit of a later role.
 func TestStoredProvenanceShowsStaleOutput(t *testing.T) {
 	forEachUpdateFixture(t, "run-stale", func(t *testing.T, s *sandbox) {
 		checkEachLineOnce(t, s.read("out.txt"), updateFixtureLines, func(i int) string { return fmt.Sprintln(i, "release?") })

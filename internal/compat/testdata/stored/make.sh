@@ -1,6 +1,6 @@
 #!/bin/sh
 # make.sh RELEASE PROGRAM [RUN...] has the program of a release begin some runs, kills each half way, and packs what it left as
-# RELEASE-RUN.tar.gz beside this script. It needs Linux, GNU tar, curl, sqlite3, strace, node, python3 and python-with-pyarrow.
+# RELEASE-RUN.tar.gz beside this script. It needs Linux, GNU tar, curl, rev, sqlite3, strace, node, python3 and python-with-pyarrow.
 # Nothing that the program wrote is edited. The runs with a server also need Go, minio, kcat and Debian's pg_virtualenv.
 #
 # The log names inputs and outputs by their absolute paths. So the pipeline file is given as /proc/self/cwd/p.yaml, which is the
@@ -30,6 +30,10 @@ if [ $# = 0 ]; then
 			case $release in
 			0.9.0 | 0.10.0) ;;
 			*) set -- "$@" run-slices run-inputs run-input-publication run-publication ;;
+			esac
+			case $release in
+			0.9.0 | 0.10.0 | 0.11.0) ;;
+			*) set -- "$@" run-reads run-function-journal run-function-remember ;;
 			esac
 			;;
 		esac
@@ -91,7 +95,7 @@ start() {
 	pid=$!
 }
 
-# begin run|up FLAG... runs the pipeline with that verb. These note the time of their input, of which tar keeps only whole seconds.
+# begin run|up FLAG... runs the pipeline with that verb. These record the time of their input, which the tests restore.
 begin() {
 	touch -d @1700000000 in.txt
 	"$weir" "$@" /proc/self/cwd/p.yaml --data-dir d &
@@ -111,7 +115,8 @@ stepped() {
 }
 
 # signed N GRAPH WORK ROLE... writes the numbers up to N as input, and p.yaml. WORK is further keys of the role work, whose program
-# appends the word in the file author to each number. Tests change that word, so an output shows which run has computed it.
+# appends the word in the file .author to each number. Tests change that word, so an output shows which run has computed it.
+# The name is hidden, so that the change is no edit.
 # The program waits at number 1 while the file held exists, and takes 10 ms for each number above the one in the file slow.
 signed() {
 	seq "$1" >in.txt
@@ -119,7 +124,7 @@ signed() {
 	shift 3
 	printf '  %s\n' "$@" >>p.yaml
 	cat >work.sh <<-'END'
-		read -r author <author
+		read -r author <.author
 		if test -e slow; then read -r slow <slow; fi
 		while read -r n; do
 		  echo "$n" >>worked
@@ -128,7 +133,7 @@ signed() {
 		  echo "$n $author"
 		done
 	END
-	echo release >author
+	echo release >.author
 }
 
 # add_files FIRST LAST adds a file with its own number to the directory in, for each number in that range.
@@ -168,7 +173,10 @@ twice() {
 	halt
 	mv held closed
 	rm gated
-	"$@"
+	case $release-$1 in
+	0.?.0-* | 0.1[01].0-* | *-start) "$@" ;;
+	*) "$@" --resume ;; # The gate names the new file, which is an edit.
+	esac
 	await grep -q ":$last," worked
 	await test -e gated
 	settle
@@ -449,7 +457,7 @@ for run; do
 	run-chain) # line 1 holds back the checkpoint, so the table's progress grows; receipts and the journal are left out for their size
 		signed 4000 'in -> work -> out' 'mode: line, procs: 2, deadline: 1h' 'in: {tap: {file: in.txt}, records: line}' \
 			'out: {sink: {sqlite: {file: out.db, table: t}}}'
-		echo 2000 >slow # Small transactions lengthen the chain most.
+		echo 1250 >slow # Small transactions lengthen the chain most. If it is rewritten too late to grow again, try another number.
 		touch held
 		begin run
 		await has_chain
@@ -474,10 +482,10 @@ for run; do
 			echo "$n" >>worked
 			case $n in 4 | 6) while test -e held; do sleep 1; done ;; esac
 			if test "$n" = 2 && test -e bad; then echo 'a bad file' >&2; exit 65; fi
-			echo "$n $(cat author)"
+			echo "$n $(cat .author)"
 			cat "$WEIR_INPUT"
 		END
-		echo release >author
+		echo release >.author
 		touch bad held
 		"$weir" run /proc/self/cwd/p.yaml --data-dir d &
 		pid=$!
@@ -583,14 +591,14 @@ for run; do
 		END
 		cat >work.py <<-'END'
 			def sign(n):
-			    with open("author") as author:
+			    with open(".author") as author:
 			        return {"text": f"python {n} {author.read().strip()}"}
 		END
 		cat >work.mjs <<-'END'
 			import { readFileSync } from "node:fs";
-			export default (n) => ({ text: `js ${n} ${readFileSync("author", "utf8").trim()}` });
+			export default (n) => ({ text: `js ${n} ${readFileSync(".author", "utf8").trim()}` });
 		END
-		echo release >author
+		echo release >.author
 		begin run
 		wait "$pid"
 		pid=
@@ -602,7 +610,7 @@ for run; do
 			graph: in -> work -> text -> out
 			roles:
 			  in: {tap: {file: in.txt}, records: line}
-			  work: {function: 'work.py:sign', remember: true, procs: 2}
+			  work: {function: 'work.py:sign', remember: true, procs: 2, capacity: 2}
 			  text: {jq: .text, raw: true}
 			  out: {sink: {file: out.txt}}
 		END
@@ -613,11 +621,11 @@ for run; do
 			        print(n, file=worked)
 			    while n == 1 and os.path.exists("held"):
 			        time.sleep(1)
-			    with open("author") as author:
+			    with open(".author") as author:
 			        return {"text": importlib.import_module("word" + "ing").FORM.format(n, author.read().strip())}
 		END
 		echo 'FORM = "{} {}"' >wording.py
-		echo release >author
+		echo release >.author
 		[ "$run" = run-update ] || sed -i "s/jq: .text/jq: '.text + \"?\"'/" p.yaml
 		[ "$run" != run-restart ] || echo 'FORM = "old {} {}"' >wording.py
 		begin run --update
@@ -625,8 +633,11 @@ for run; do
 		pid=
 		sed -i "s/jq: '.*'/jq: .text/" p.yaml
 		case $run in
-		run-stale) # a plain run has followed an edit, so only the provenance shows that the output is stale
-			begin run
+		run-stale) # a run that only adds has followed an edit, so only the provenance shows that the output is stale
+			case $release in
+			0.10.0 | 0.11.0) begin run ;;
+			*) begin run --resume ;;
+			esac
 			wait "$pid"
 			pid=
 			;;
@@ -639,6 +650,72 @@ for run; do
 			settle
 			;;
 		esac
+		;;
+	run-reads) # the run has finished, and has recorded the file and the variable that a function has read, and the file that a program has
+		seq 20 >in.txt
+		cat >p.yaml <<-'END'
+			pipeline: p
+			graph: in -> work -> text -> copy -> out
+			roles:
+			  in: {tap: {file: in.txt}}
+			  work: {function: 'work.py:sign', remember: true}
+			  text: {jq: .text, raw: true}
+			  copy: {exec: [sh, copy.sh], mode: line}
+			  out: {sink: {file: out.txt}}
+		END
+		# The scripts compute the names, so only the recorded reads have them.
+		cat >work.py <<-'END'
+			import os
+			def sign(n):
+			    with open("worked", "a") as worked:
+			        print(n, file=worked)
+			    with open("for" + "m") as form, open(".author") as author:
+			        return {"text": form.read().strip().format(n, author.read().strip()) + os.environ.get("SUF" + "FIX", "")}
+		END
+		cat >copy.sh <<-'END'
+			read -r ending <"$(echo gnidne | rev)"
+			while read -r line; do echo "$line$ending"; done
+		END
+		echo '{} {}' >form
+		echo >ending
+		echo release >.author
+		begin run
+		wait "$pid"
+		pid=
+		;;
+	run-function-journal | run-function-remember) # two Python functions have returned all results, which wait at the gate
+		remember=
+		[ "$run" = run-function-journal ] || remember=', remember: true'
+		seq 40 | sed 's/.*/{"n":&}/' >in.txt
+		cat >p.yaml <<-END
+			pipeline: p
+			graph: in -> work -> model -> text -> gate -> out
+			roles:
+			  in: {tap: {file: in.txt}}
+			  work: {function: 'work.py:decode', procs: 2$remember}
+			  model: {function: 'work.py:classify', batch: {lines: 8}, output: merge$remember}
+			  text: {jq: '"\(.n) \(.by) \(.pixels | tojson) \(.sum) \(.model)"', raw: true}
+			  gate: {exec: [sh, gate.sh], capacity: 64}
+			  out: {sink: {file: out.txt}}
+		END
+		echo 'while test -e closed; do sleep 1; done; cat' >gate.sh # If the command named the file, its removal would be an edit.
+		cat >work.py <<-'END'
+			import time
+			def record_call(name):
+			    time.sleep(0.02)  # Quick calls are not journaled.
+			    with open("worked", "a") as worked, open(".author") as author:
+			        print(name, file=worked)
+			        return author.read().strip()
+			def decode(row):
+			    return {"n": row["n"], "by": record_call(row["n"]), "pixels": [[row["n"], 0], [0.5, 255]]}
+			def classify(rows):
+			    return [{"sum": float(sum(map(sum, row["pixels"]))), "model": record_call(-row["n"])} for row in rows]
+		END
+		echo release >.author
+		touch closed
+		begin run
+		await has_lines 80 worked
+		settle
 		;;
 	run-slices) # the first of four slices holds back the checkpoint, the last two are in the journal, and row 15 is a dead letter
 		python-with-pyarrow -c 'import pyarrow.parquet as pq, pyarrow as pa; pq.write_table(pa.table({"n": range(1, 41)}), "in.parquet", 20)'
@@ -660,10 +737,10 @@ for run; do
 			        time.sleep(1)
 			    if row["n"] == 15 and os.path.exists("bad"):
 			        raise BadDocument("a bad row")
-			    with open("author") as author:
+			    with open(".author") as author:
 			        return {"by": author.read().strip()}
 		END
-		echo release >author
+		echo release >.author
 		touch held bad
 		touch -d @1700000000 in.parquet
 		"$weir" run /proc/self/cwd/p.yaml --data-dir d &
@@ -687,11 +764,11 @@ for run; do
 	run-publication) # an update has started over, and has replaced only some of the four files that an earlier author had made
 		signed 4 'in -> work -> json -> out' 'mode: line' 'in: {tap: {file: in.txt}}' \
 			"json: {parse: {regex: '(?P<n>[0-9]+) (?P<by>.*)'}}" "out: {sink: {file: 'out/{json:n}.txt'}}"
-		echo earlier >author
+		echo earlier >.author
 		begin run
 		wait "$pid"
 		pid=
-		echo release >author
+		echo release >.author
 		echo '# edited' >>work.sh
 		killed_before_rename out/3.txt --update
 		test -e d/weir-publication
@@ -736,5 +813,6 @@ for run; do
 	[ -z "$pid" ] || halt
 	# A glob is read anew if a file before its position has changed, as an unpacked one has by its ctime. Such a file may go.
 	rm -f bad held late slow closed gated worked in.aa
-	tar --create --sort=name --owner=0 --group=0 --numeric-owner . | gzip -9n >"$here/$release-$run.tar.gz"
+	# The POSIX format keeps exact times, by which a publication recognizes the files that it has moved.
+	tar --create --format=posix --pax-option=delete=atime,delete=ctime --sort=name --owner=0 --group=0 --numeric-owner . | gzip -9n >"$here/$release-$run.tar.gz"
 done
