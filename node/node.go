@@ -43,6 +43,7 @@ import (
 	"weir/consensus"
 	"weir/consensus/state"
 	"weir/gossip"
+	"weir/internal/base/platform"
 	"weir/internal/base/wait"
 	"weir/internal/connector/drivers"
 	"weir/internal/dead"
@@ -137,6 +138,7 @@ func New(cfg Config) (*Node, error) {
 		}
 	}
 	n := &Node{cfg: cfg, dir: dir, conn: cfg.Conn, budget: datapath.NewBudget(cfg.Memory), leaveRequested: make(chan struct{})}
+	n.budget.ExtraLimit = platform.AvailableMemory() / 2 // The rest is for the processes that hold those batches too.
 	n.self = topology.Node{
 		ID: dir.ID, Boot: dir.Boot, Addr: cmp.Or(addr, cfg.Conn.LocalAddr().String()),
 		Roles: roleNames(cfg.Roles), Tags: cfg.Tags, Disk: cfg.DataDir != "",

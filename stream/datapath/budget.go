@@ -22,6 +22,9 @@ type Budget struct {
 	// stolenBytes is the size of the stolen tasks that this node runs, or forwards between their owner and a helper. It is
 	// not part of memory.Used.
 	stolenBytes atomic.Int64
+	// ExtraLimit bounds extraBytes, the records that exceed the budget so that batches can fill. Set it before the budget is used.
+	ExtraLimit int64
+	extraBytes atomic.Int64
 
 	Buffers memory.BufferPool
 	Slabs   acktrack.SlabPool // arrays of ack trackers
@@ -37,13 +40,19 @@ func NewBudget(bytes int64) *Budget {
 }
 
 // Held returns the number of bytes currently held in memory, excluding those spilled to disk.
-func (b *Budget) Held() int64 { return b.Memory.Held() }
+func (b *Budget) Held() int64 { return b.Memory.Held() + b.extraBytes.Load() }
 
 // Empty reports whether no bytes are held, either in memory or on disk.
-func (b *Budget) Empty() bool { return b.Memory.Used.Load() == 0 }
+func (b *Budget) Empty() bool { return b.Memory.Used.Load() == 0 && b.extraBytes.Load() == 0 }
 
 // Max returns the size of the budget in bytes.
 func (b *Budget) Max() int64 { return b.Memory.Limit }
+
+// HasExtraFor reports whether that many more bytes are within ExtraLimit.
+func (b *Budget) HasExtraFor(bytes int64) bool { return b.extraBytes.Load()+bytes <= b.ExtraLimit }
+
+// ChargeExtra adds bytes, which may be negative, to those that count against ExtraLimit.
+func (b *Budget) ChargeExtra(bytes int64) { b.extraBytes.Add(bytes) }
 
 // ReserveForStolenTask reserves memory for the input of a stolen task, which is work that one node does for another. It
 // reports false if all stolen tasks together would exceed their fraction of the budget.

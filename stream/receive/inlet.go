@@ -167,7 +167,7 @@ func (v outletView) AskInputEnd() (isAllTried bool) {
 	return v.in.askInputEnd()
 }
 
-func (v outletView) AnnounceDownstreamRTT() { v.in.announceDownstreamRTT() }
+func (v outletView) AnnounceDownstream() { v.in.announceDownstream() }
 
 func (v outletView) DelayWrite(ctx context.Context, urgent, wake chan struct{}) {
 	v.in.writeDelay.Wait(ctx, urgent, wake)
@@ -200,7 +200,8 @@ func (in *Inlet) connectParts() {
 	in.role = handlercall.NewRole(handlercall.Config{
 		Name: cfg.Role, Handler: cfg.Handler, Outlet: cfg.Outlet, Budget: cfg.Budget, Held: in.heldBuffers, Links: inboundLinks{},
 		RecordMax: cfg.RecordMax, Attempts: cfg.Attempts, IsSink: cfg.Serial, IsBulk: in.pool.Bulk, WantsLines: cfg.Sharing.Lines,
-		TakesBuffers: cfg.TakesBuffers, HasDeadline: cfg.Deadline > 0, IsUnhealthy: in.health.isUnhealthy, PrepareReturn: in.prepareReturn,
+		TakesBuffers: cfg.TakesBuffers, HasGenerator: cfg.HasGenerator, HoldsOutputs: cfg.HoldsOutputs,
+		HasDeadline: cfg.Deadline > 0, IsUnhealthy: in.health.isUnhealthy, PrepareReturn: in.prepareReturn,
 		StoreDeadLetter: cfg.Dead, AdmitDeadLetter: cfg.AdmitDeadLetter, PendingDeadLetters: cfg.PendingDeadLetters, Goroutines: &in.wg,
 	})
 	// The rate limit follows the halt and the breaker, because a batch that they turn away costs no tokens.

@@ -57,6 +57,11 @@ type InletConfig struct {
 	// Sharing configures work stealing. It applies while Inlet.Share has enabled work stealing, and only if there is
 	// no Deadline.
 	Sharing datapath.Sharing
+	// HasGenerator says that one line may give outputs of any size. Those that must wait for the end of their call wait on disk.
+	// HoldsOutputs makes all outputs wait, so that a failed call leaves none.
+	HasGenerator, HoldsOutputs bool
+	// BatchDemand is the result of BatchDemandOf for the role's handler.
+	BatchDemand uint64
 	// PackedMax, if not 0, is the maximum size in bytes of a record with buffers, which do not count toward RecordMax.
 	PackedMax int
 	// TakesBuffers says that Handler can work with the bytes and arrays of documents (docbuffer.Consumer). Otherwise it gets JSON.

@@ -20,6 +20,13 @@ func (in *Inlet) WatchCalls(j responsecache.Journal, always bool) {
 	in.callCost.AlwaysSlow = always
 }
 
+// AllowRepeatedCalls says whether the output journal may leave out a result whose buffers take as long to store as to compute.
+func (in *Inlet) AllowRepeatedCalls(isAllowed bool) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	in.journal.MaySkipBuffers = isAllowed
+}
+
 // Recalled returns the number of journal hits, which are calls that the output journal has saved. It is unrelated to
 // the recall of records in work stealing. It counts lines if the role's rate limit does, and records otherwise.
 func (in *Inlet) Recalled() uint64 {

@@ -58,9 +58,9 @@ func (in *Inlet) handleFlush(reason flushReason) {
 	}
 }
 
-// announceDownstreamRTT wakes the ack writers of all inbound links, so that they send a WINDOW frame if the downstream
-// round-trip time has changed. Otherwise the update would wait for the next ACK, which may itself require a FLUSH.
-func (in *Inlet) announceDownstreamRTT() {
+// announceDownstream wakes the ack writers of all inbound links, so that they report a change of the downstream
+// round-trip time or demand. Otherwise the update would wait for the next ACK, which may itself require a FLUSH.
+func (in *Inlet) announceDownstream() {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	for _, r := range in.links {

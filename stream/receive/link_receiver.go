@@ -124,14 +124,15 @@ func newReceiver(in *Inlet, l *Incoming, from topology.NodeID, stop context.Canc
 	}
 	r.suspects.receiver, r.cancel.receiver, r.steal.receiver, r.inputEnd.receiver, r.pause.receiver, r.health.receiver = r, r, r, r, r, r
 	r.attachments = link.NewAttachments( // The attachments write their frames in this order.
-		flushReceiver{inlet: in}, // FLUSH
-		&r.suspects,              // TAKEN-ACK and TRIAL
-		&r.cancel,                // CANCEL
-		&r.steal,                 // SHARE
-		markReceiver{inlet: in},  // LOW-WATER and HIGH-WATER
-		&r.inputEnd,              // INPUT-END
-		&r.pause,                 // PAUSE
-		&r.health,                // VITALS and STANDING
+		flushReceiver{inlet: in},   // FLUSH
+		&r.suspects,                // TAKEN-ACK and TRIAL
+		&r.cancel,                  // CANCEL
+		&demandReceiver{inlet: in}, // SHARE with the demand of batches
+		&r.steal,                   // SHARE
+		markReceiver{inlet: in},    // LOW-WATER and HIGH-WATER
+		&r.inputEnd,                // INPUT-END
+		&r.pause,                   // PAUSE
+		&r.health,                  // VITALS and STANDING
 	)
 	return r
 }

@@ -35,12 +35,12 @@ type plainEdge struct {
 func (p *plainEdge) emitRecord(ctx context.Context, r wire.Record, parent ackParent) (bool, error) {
 	size := wire.RecordBytes(&r)
 	for !p.edge.closed {
-		s, releaseSeq := p.bestSender(size), uint64(0)
+		s, releaseSeq := p.senderFor(&r, size), uint64(0)
 		if s == nil {
 			// The budget counts how often memory has been released. Read that count before the second check, so that the wait below
 			// notices any release that happens after it.
 			releaseSeq = p.edge.outlet.cfg.Budget.Memory.ReleaseCount()
-			s = p.bestSender(size) // memory may have been released in the meantime
+			s = p.senderFor(&r, size) // memory may have been released in the meantime
 		}
 		if s != nil {
 			s.sendNew(&r, parent, size)
@@ -62,6 +62,20 @@ func (p *plainEdge) canAccept(size int, _ bool) bool {
 
 func (p *plainEdge) sendAccepted(r wire.Record, parent ackParent) {
 	p.chosenSender.sendNew(&r, parent, wire.RecordBytes(&r))
+}
+
+// senderFor is bestSender, except that a large document stays on this node if it can.
+func (p *plainEdge) senderFor(r *wire.Record, size int) *Sender {
+	if len(p.edge.senders) < 2 || !prefersLocalLink(r, size) || len(p.unassigned) > 0 || p.edge.requeuedCount() > 0 {
+		return p.bestSender(size)
+	}
+	switch local := p.localLinkWithCapacity(size); {
+	case local == nil:
+		return p.bestSender(size)
+	case local.canSend(size):
+		return local
+	}
+	return nil
 }
 
 // bestSender returns the least loaded link that can take a new record of size bytes now, or nil.

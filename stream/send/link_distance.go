@@ -20,6 +20,8 @@ const (
 	inflightRecordOverhead = 512
 	// memoryLimitedReportDuration is how long Outlet.Stats keeps reporting that a distant link was limited by memory.
 	memoryLimitedReportDuration = 2 * time.Second
+	// shortBatchesReportDuration does the same for a batch that could not fill. The sender may then block for the length of a call.
+	shortBatchesReportDuration = 30 * time.Second
 )
 
 // linkDistance is what a sender knows about the route from its link to the sinks. Protected by Outlet.mu.
@@ -51,7 +53,7 @@ func (s *Sender) updateDistance(w wire.Window) {
 	// A BufferedSink advertises the artificially large RTT linkio.BufferedSinkRTT. That is how the senders upstream learn that they
 	// must ask the sink to flush when they need acks. Pass such an RTT on to the nodes upstream of this role without delay.
 	if in := o.attachedInlet(); in != nil && rtt >= linkio.BufferedSinkRTT {
-		defer in.AnnounceDownstreamRTT() // runs after o.mu is released
+		defer in.AnnounceDownstream() // runs after o.mu is released
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -95,12 +97,17 @@ type MemoryLimited struct {
 	Peer      topology.NodeID
 	RoundTrip time.Duration // from the sender to the sinks
 	AtPeer    bool          // the receiver, and not the sender, is low on memory
+	// ShortBatches means instead that the batches of a role downstream do not fit into the sender's machine.
+	ShortBatches bool
 }
 
 // memoryLimitReport describes the link if memory limits it, and returns nil otherwise. The caller must hold Outlet.mu.
 func (s *Sender) memoryLimitReport() *MemoryLimited {
+	if time.Since(s.demand.deniedAt) < shortBatchesReportDuration {
+		return &MemoryLimited{Peer: s.peer, ShortBatches: true}
+	}
 	if d := s.distance; d.peerLowOnMemory || time.Since(d.memoryLimitedAt) < memoryLimitedReportDuration {
-		return &MemoryLimited{s.peer, d.rtt % linkio.BufferedSinkRTT, d.peerLowOnMemory} // % removes a BufferedSink's artificial RTT
+		return &MemoryLimited{s.peer, d.rtt % linkio.BufferedSinkRTT, d.peerLowOnMemory, false} // % removes a BufferedSink's artificial RTT
 	}
 	return nil
 }

@@ -151,6 +151,8 @@ func (f *flushSender) AppendFrames(frames []byte) []byte {
 		f.blockedAtSeq == s.link.Next() && f.handledBelow == s.link.Next() && s.link.Unacked() > 0
 	if due {
 		f.requestedBelow, f.blockedAtSeq = 0, 0
+	}
+	if s.isFlushDueForBatches(f.handledBelow) || due {
 		return wire.AppendFlush(frames)
 	}
 	return f.appendInputEnd(frames)

@@ -58,6 +58,7 @@ type Sender struct {
 	bufferBytes, unackedBytes int64          // capacity of the link's buffers, and size of the unacked records in them
 	bytesAtCompaction         int64          // bufferBytes after unacked records were last moved out of mostly empty buffers
 	distance                  linkDistance   // the round-trip time of this link plus that of the links downstream of it
+	demand                    batchDemand
 	// scansSinceAck counts how often the outlet has run its periodic check for parked records that are stuck. It starts
 	// over at each ack, and when a drain starts.
 	scansSinceAck  int
@@ -226,6 +227,7 @@ func (o *Outlet) removeSender(s *Sender, peerMayBeDead bool) {
 	}
 	e.health.removeLink(s)
 	o.updateDownstreamRTT()
+	o.updateBatchDemand()
 	e.resume()
 }
 

@@ -52,8 +52,12 @@ func (s *Sender) readAckLoop(r *bufio.Reader) error {
 				return err
 			}
 		default:
+			demand := s.outlet.BatchDemand()
 			if err := s.attachments.HandleFrame(t, body); err != nil {
 				return err
+			}
+			if in := s.outlet.attachedInlet(); in != nil && s.outlet.BatchDemand() != demand {
+				in.AnnounceDownstream()
 			}
 		}
 	}

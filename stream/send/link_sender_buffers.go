@@ -68,6 +68,13 @@ func newBufferBytes(size int) int64 {
 
 // canPin reports whether the link may use size more bytes of memory.
 func (s *Sender) canPin(size int64) bool {
+	// Extra bytes are only for the batches. Records that are parked need others, which the budget must admit.
+	mayUseBudget := s.demand.extraBytes == 0 || s.link.Parked() > 0
+	return mayUseBudget && s.fitsWindow(size) || s.mayUseExtra(size)
+}
+
+// fitsWindow reports whether size more bytes are within the link's window and the node's budget.
+func (s *Sender) fitsWindow(size int64) bool {
 	if !s.outlet.hasMemoryFor(size) {
 		s.recordMemoryShortage()
 		return false
@@ -88,9 +95,10 @@ func (s *Sender) sendNew(r *wire.Record, parent ackParent, size int) {
 func (s *Sender) appendRecord(r *wire.Record, parent ackParent, size int) {
 	if s.pending == nil {
 		s.pending = s.outlet.cfg.Budget.Buffers.Get(max(wire.BatchPrefix+size, wire.BatchBytes))
-		s.charge(int64(cap(s.pending.Data)))
+		s.chargeNewBuffer(int64(cap(s.pending.Data)))
 		wait.Notify(s.wakeWriter)
 	}
+	s.demand.recordSent(r)
 	// An unhealthy peer gets single records as probes, and this record is the next one.
 	if s.health.probeDue {
 		s.health.startProbe()
@@ -109,9 +117,14 @@ func (s *Sender) appendRecord(r *wire.Record, parent ackParent, size int) {
 	s.edge.deliveries++
 }
 
-// charge adds bytes, which may be negative, to the memory usage of the link and of its outlet.
+// charge adds bytes, which may be negative, to the memory usage of the link and of its outlet. Extra bytes are released
+// first.
 func (s *Sender) charge(bytes int64) {
 	s.bufferBytes += bytes
+	if released := min(-bytes, s.demand.extraBytes); released > 0 {
+		s.demand.extraBytes, bytes = s.demand.extraBytes-released, bytes+released
+		s.outlet.cfg.Budget.ChargeExtra(-released)
+	}
 	s.outlet.charge(bytes)
 }
 

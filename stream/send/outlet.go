@@ -87,10 +87,11 @@ type Outlet struct {
 	meter    *meter.Utilization // measures busy, blocked and idle time; shared with the role's inlet
 	held     *memory.HeldSet    // the outlet's buffers that are spilled to disk
 
-	ports      atomic.Pointer[[]string]   // ports of the open edges, for checkOutput
-	edgeGroups atomic.Pointer[EdgeGroups] // summary of the edges that lead to a merge or an ordered role
-	maxRTT     atomic.Int64               // longest round-trip time to a sink; see updateDownstreamRTT
-	inlet      atomic.Pointer[Inlet]      // inlet of the same role; nil for a tap
+	ports       atomic.Pointer[[]string]   // ports of the open edges, for checkOutput
+	edgeGroups  atomic.Pointer[EdgeGroups] // summary of the edges that lead to a merge or an ordered role
+	maxRTT      atomic.Int64               // longest round-trip time to a sink; see updateDownstreamRTT
+	batchDemand atomic.Uint64              // see BatchDemand
+	inlet       atomic.Pointer[Inlet]      // inlet of the same role; nil for a tap
 
 	mu         sync.Mutex
 	sendMode   topology.Send

@@ -16,8 +16,8 @@ type Inlet interface {
 	// AskInputEnd reports whether the role has no untried record and will get none, according to the latest responses of its
 	// senders. It requests new ones.
 	AskInputEnd() (isAllTried bool)
-	// AnnounceDownstreamRTT tells the role's senders that Outlet.DownstreamRTT has changed.
-	AnnounceDownstreamRTT()
+	// AnnounceDownstream tells the role's senders that Outlet.DownstreamRTT or Outlet.BatchDemand has changed.
+	AnnounceDownstream()
 	// DelayWrite waits while the role's handlers are likely to produce more outputs for the next write of a link. It has the
 	// parameters of batching.WriteDelay.Wait.
 	DelayWrite(ctx context.Context, urgent, wake chan struct{})

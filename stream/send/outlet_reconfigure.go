@@ -126,7 +126,7 @@ func (o *Outlet) Close() {
 			e.keyed.dropQueued()
 		}
 		for _, s := range e.senders {
-			pinnedByLinks += s.bufferBytes
+			pinnedByLinks += s.bufferBytes - s.demand.extraBytes
 		}
 	}
 	o.charge(pinnedByLinks - o.usedBytes)

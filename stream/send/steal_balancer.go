@@ -129,6 +129,8 @@ func (b *linkBalancer) HandleFrame(_ wire.Type, body []byte) error {
 	case wire.ShareIdle:
 		b.idleRequestedAt = time.Time{}
 		b.findWork(m.Count, now) // Count is the number of records that could start
+	case wire.ShareBatchDemand:
+		b.sender.setBatchDemand(m)
 	case wire.ShareBatchSize:
 		b.batch.size = min(m.Count, link.MaxLANCredit)
 	case wire.ShareSpeed:

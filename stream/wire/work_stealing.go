@@ -34,6 +34,9 @@ const (
 	ShareReturned ShareKind = 4
 	// ShareBatchSize reports that Count records fill one call of the receiver's program. Until it is sent, that is one.
 	ShareBatchSize ShareKind = 11
+	// ShareBatchDemand reports that Count lines must be in flight to fill the batches of the receiver's role or of a later one.
+	// Width is 1 if the receiver's role has batches itself.
+	ShareBatchDemand ShareKind = 13
 )
 
 // The kinds that a sender sends.

@@ -10,6 +10,7 @@ import (
 type Slots struct {
 	Calls       int // concurrent calls; 0 if only the program knows how many records it works on
 	BatchLines  int // lines of a full call; 0 unless the role has the key batch
+	Processes   int // that make those calls; set only together with BatchLines, and 0 for an endpoint
 	UnusedLines int // lines by which the calls in progress fall short of BatchLines
 
 	IsAsync bool // Calls is unknown, but a process that has read its input is known to start further records

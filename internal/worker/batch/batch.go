@@ -44,6 +44,7 @@ type Handler struct {
 	longrun.Control
 
 	target     Target
+	readsAhead func() bool // longrun.Handler.ReadsAhead; nil for an endpoint too
 	queue      *batchQueue
 	document   *docmerge.Splitter // how to treat JSON objects in records; nil if records are arbitrary text
 	tombstones bool               // Kafka tombstones (messages without a value) are emitted unchanged
@@ -72,7 +73,7 @@ type Target interface {
 // ForProgram returns the handler of a long-running program that receives batches. docs may be nil.
 func ForProgram(target *longrun.Handler, cfg workerconfig.Config, docs *docmerge.Splitter) *Handler {
 	h := newBatchingHandler(target.Role, target, *cfg.Batch, target.Procs)
-	h.Control, h.document, h.frameMode = target.Control, docs, cfg.Frame
+	h.Control, h.document, h.frameMode, h.readsAhead = target.Control, docs, cfg.Frame, target.ReadsAhead
 	// Only a program in mode frame that receives plain records, and not documents, gets to see tombstones.
 	h.tombstones = cfg.Tombstones && (cfg.Line || docs != nil)
 	return h
@@ -102,7 +103,7 @@ func (h *Handler) Run(ctx context.Context) error {
 				}
 				unused := int64(h.queue.limits.Lines - len(lines))
 				h.unusedLines.Add(unused)
-				h.resolveBatch(ctx, process, lines)
+				h.resolveAndReadAhead(ctx, process, lines)
 				h.unusedLines.Add(-unused)
 			}
 		})
@@ -280,7 +281,9 @@ func (h *Handler) Hungry() bool { return h.Pool != nil }
 
 // CallSlots implements takeover.SlotReporter.
 func (h *Handler) CallSlots() takeover.Slots {
-	return takeover.Slots{Calls: len(h.queue.perProcess), BatchLines: h.queue.limits.Lines, UnusedLines: int(h.unusedLines.Load())}
+	return takeover.Slots{
+		Calls: len(h.queue.perProcess), BatchLines: h.queue.limits.Lines, Processes: h.Procs, UnusedLines: int(h.unusedLines.Load()),
+	}
 }
 
 // CalledService describes the target of the batches.

@@ -71,6 +71,21 @@ func (q *batchQueue) add(lines []*batchLine) {
 	}
 }
 
+// takeBatchAhead removes and returns a full batch for a process that is busy, or nil. It leaves the lines to any idle process. Lines
+// with keys wait for the call before theirs, whose failed lines must not be overtaken.
+func (q *batchQueue) takeBatchAhead(process int, accepts func([]*batchLine) bool) []*batchLine {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	size := q.limits.Lines
+	if q.waitingProcesses > 0 || len(q.perProcess[process]) > 0 || len(q.shared) < size || !accepts(q.shared[:size]) {
+		return nil
+	}
+	lines := slices.Clone(q.shared[:size])
+	clear(q.shared[:size])
+	q.shared = q.shared[size:]
+	return lines
+}
+
 // putBack returns a batch of a process to the head of the queue, where it waits until dueAt for further lines.
 func (q *batchQueue) putBack(process int, lines []*batchLine, dueAt time.Time) {
 	q.mu.Lock()
@@ -210,6 +225,7 @@ type batchLine struct {
 
 	buffersMu sync.Mutex // held while a target may read record.Buffers
 	record    stream.Record
+	bytes     int       // about how much is sent for it
 	number    int       // line number within its block, starting at 1
 	blockLine []byte    // the line as it is in its block, from which record.Body was built; only for the line's handler
 	dueAt     time.Time // when the line stops waiting for its batch to fill
@@ -228,7 +244,7 @@ type batchLine struct {
 func newBatchLine(ctx context.Context, r stream.Record) *batchLine {
 	r.Body, r.Key = bytes.Clone(r.Body), bytes.Clone(r.Key)
 	r.Header = maps.Clone(r.Header)
-	return &batchLine{record: r, callerCtx: ctx, done: make(chan struct{})}
+	return &batchLine{record: r, bytes: len(r.Body) + r.Buffers.UsedBy(r.Body).Bytes(), callerCtx: ctx, done: make(chan struct{})}
 }
 
 // copyBuffers makes the unfinished lines independent of the memory of their record. A handler calls it before it returns.

@@ -59,6 +59,7 @@ type Role struct {
 	maxBlockBytes int  // Config.BlockMax
 	splitsOutput  bool // Config.SplitsOutput
 	callsFunction bool // Config.Function is set, and gets no files
+	isFunction    bool // Config.Function is set
 	hasBody       bool // Config.Body is set
 	takesBuffers  bool // Config.TakesBuffers
 }
@@ -96,13 +97,16 @@ func NewProgram(cfg workerconfig.Config) (*Role, error) {
 	p.StderrLog = &proc.OutputLog{Log: log, Name: "stderr", Level: slog.LevelWarn}
 	p.GreetingLog = &proc.OutputLog{Log: log, Name: "stdout before the first read", Level: slog.LevelWarn}
 	p.callsFunction, p.hasBody = cfg.Function != nil && !cfg.UsesFiles(), cfg.Body != ""
-	p.takesBuffers = cfg.TakesBuffers()
+	p.takesBuffers, p.isFunction = cfg.TakesBuffers(), cfg.Function != nil
 	if cfg.WarnsOfReruns {
 		p.Tracker.RerunLog = log
 	}
 	p.Tracker.NonIdempotent, p.splitsOutput = cfg.NonIdempotent, cfg.SplitsOutput
 	return p, nil
 }
+
+// HasGenerator reports whether the program is a function, which may yield any amount of output for one line.
+func (p *Role) HasGenerator() bool { return p.isFunction }
 
 // TakesBuffers implements docbuffer.Consumer for the handlers that embed p.
 func (p *Role) TakesBuffers() bool { return p.takesBuffers }

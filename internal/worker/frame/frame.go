@@ -33,7 +33,7 @@ type Config struct {
 	Capacity int // how many records the processes may have together; 0 means WindowRecords for each
 	// MaxTaskRecords limits the records that are offered to one process together.
 	MaxTaskRecords int
-	// Batched means that each task is a batch, whose end is marked. A process has one at a time.
+	// Batched means that each task is a batch, whose end is marked. A process has one at a time, or two if it reads ahead.
 	Batched bool
 	// EmitsDrops is set if the field drop of a response may have an effect: responses are merged now, or cached for later.
 	EmitsDrops bool
@@ -47,6 +47,7 @@ type Protocol struct {
 	cfg               Config
 	startingProcesses atomic.Int32 // processes that are not ready for input yet
 	isAsyncFunction   atomic.Bool  // see IsSequential
+	readsAhead        atomic.Bool  // see ReadsAhead
 	capacityWarning   sync.Once
 }
 
@@ -62,6 +63,9 @@ func New(cfg Config) *Protocol {
 func (p *Protocol) IsSequential() bool {
 	return p.cfg.Runner != nil && !p.cfg.Batched && !p.isAsyncFunction.Load() && p.threads() == 1
 }
+
+// ReadsAhead reports whether the processes are runners that receive their next batch during a call.
+func (p *Protocol) ReadsAhead() bool { return p.readsAhead.Load() }
 
 // threads returns on how many threads each process calls its function, or 1.
 func (p *Protocol) threads() int {

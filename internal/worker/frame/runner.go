@@ -5,7 +5,8 @@ package frame
 //	{"runner":"started","interpreter":PATH,"version":TEXT}  before it loads anything
 //	{"runner":"imported","modules":[MODULE...]}             before ready, or before the response of the importing call
 //	{"runner":"read","read":NOTICE}                         likewise, for a file, a package or a variable
-//	{"runner":"ready"}                                      the function is loaded; no record is sent before
+//	{"runner":"ready"}                                      the function is loaded; no record is sent before. With
+//	                                                        "reads_ahead":true, it receives a batch while another has its call
 //	{"runner":"returned","from":ID}                         see give_back.go
 //	{"runner":"closed"}                                     after the end of the input, every close has succeeded
 //	{"runner":"failed","error":TRACEBACK}                   instead of ready or closed
@@ -62,6 +63,7 @@ type runnerReport struct {
 	Error       string          `json:"error"`
 	Modules     []Module        `json:"modules"`
 	Read        readlist.Notice `json:"read"`
+	ReadsAhead  bool            `json:"reads_ahead"`
 	From        uint64          `json:"from"`
 }
 
@@ -95,6 +97,7 @@ func (s *session) handleRunnerMessage(ctx context.Context, line []byte) error {
 	case "started":
 	case "ready":
 		s.cfg.Runner.Reads.FlushBriefly() // No result precedes the facts about a model, even in a run that is killed.
+		s.readsAhead.Store(report.ReadsAhead)
 		s.conn.MarkReady()
 		s.conn.WakeWriter()
 	case "closed", "failed":

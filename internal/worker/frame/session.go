@@ -176,7 +176,7 @@ func (s *session) write(t pool.Task, files *attachedFiles, skip int) bool {
 		c.isRetry, c.isPinned = r.Attempt > 1, isPinned
 		var last *bool
 		if s.cfg.Batched { // The records of a batch are read together or not at all.
-			last = new(i == len(t.Records)-1)
+			last, c.batchID, c.isAlone = new(i == len(t.Records)-1), added[0].id, len(t.Records) == 1
 		} else {
 			c.stdinOffset += int64(s.requestBuf.size())
 		}

@@ -15,7 +15,7 @@ func (s *session) measureSpace(pending *pool.Task) pool.Space {
 	defer s.mu.Unlock()
 	all, minCost := pool.SpaceForAll(pending), s.minCost()
 	switch {
-	case s.cfg.Batched && len(s.window.calls) == 0:
+	case s.cfg.Batched && (len(s.window.calls) == 0 || s.takesSecondBatchLocked(pending)):
 		return all
 	case s.cfg.Batched, !s.window.fits(minCost), s.isDrainingLocked():
 		return pool.Space{}
@@ -35,6 +35,17 @@ func (s *session) measureSpace(pending *pool.Task) pool.Space {
 		return pool.Space{}
 	}
 	return pool.Space{Records: count}
+}
+
+// takesSecondBatchLocked reports whether pending, which may be nil, may be written while the process has calls. A batch of one record
+// never shares a process, because a crash would then fail a record that may be innocent.
+// The key memory is checked between calls, so it excludes a second batch too.
+func (s *session) takesSecondBatchLocked(pending *pool.Task) bool {
+	oldest, newest := &s.window.calls[0], &s.window.calls[len(s.window.calls)-1]
+	if !s.ReadsAhead() || oldest.batchID != newest.batchID || oldest.isAlone || s.isDrainingLocked() {
+		return false
+	}
+	return pending == nil || len(pending.Records) > 1 && s.cfg.MaxMemory == 0
 }
 
 // hasItsShareLocked reports whether the remaining records must be left to processes that are still starting. A program

@@ -15,6 +15,8 @@ type call struct {
 	cost        int            // bytes that it counts against pool.MaxInFlightBytes
 	stdinOffset int64          // position of its first byte in the input of its process
 	files       *attachedFiles // nil unless the function works on files
+	batchID     uint64         // in a role with batches: the id of the first call of its batch
+	isAlone     bool           // likewise: its batch has no other record
 	isPinned    bool           // its runner may not give it back
 	callOutput
 	callTimes

@@ -115,6 +115,8 @@ func (c Control) BeginBatch(b *stream.Batch) {
 type Handler struct {
 	*callee.Role
 	Control
+	// ReadsAhead reports whether a process may be sent a batch while another has its call. It is nil unless the mode is frame.
+	ReadsAhead func() bool
 }
 
 func poolConfig(p *callee.Role) pool.Config {
@@ -196,7 +198,7 @@ func NewLineHandler(p *callee.Role, cfg workerconfig.Config) *LineHandler {
 		Config: poolConfig(p), Role: cfg.Role, Batched: cfg.Batch != nil, PairsResponses: pairsResponses(cfg),
 		UnbufferedCommand: shellcmd.UnbufferedHint(cfg.Exec, cfg.Sh), HadCountMismatch: &p.HadCountMismatch,
 	})
-	return &LineHandler{&Handler{p, Control{Pool: protocol.Pool}}, protocol, cfg.Tombstones}
+	return &LineHandler{&Handler{Role: p, Control: Control{Pool: protocol.Pool}}, protocol, cfg.Tombstones}
 }
 
 // pairsResponses reports whether each response is merged into its record, or stored under that record.
@@ -230,7 +232,7 @@ func NewFrameHandler(p *callee.Role, cfg workerconfig.Config) *FrameHandler {
 		}
 	}
 	protocol := frame.New(settings)
-	return &FrameHandler{&Handler{p, Control{protocol.Pool, imports}}, protocol}
+	return &FrameHandler{&Handler{p, Control{protocol.Pool, imports}, protocol.ReadsAhead}, protocol}
 }
 
 // TakesGroups reports that the handler may be given several records at a time, because a process can work on the others

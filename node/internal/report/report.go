@@ -205,6 +205,8 @@ type MemoryLimited struct {
 	Peer      topology.NodeID `json:"peer"`
 	RoundTrip time.Duration   `json:"round_trip"`        // from the sender to the sinks and back
 	AtPeer    bool            `json:"at_peer,omitempty"` // the receiver is low on memory, and not the sender
+	// ShortBatches means instead that the batches of a role downstream do not fit into the sender's machine.
+	ShortBatches bool `json:"short_batches,omitempty"`
 }
 
 // NewEdge builds the report of an edge from the stats of its outlet.

@@ -109,6 +109,12 @@ func takesBuffers(cfg roleconfig.Role) bool {
 	return docbuffer.IsTakenBy(cfg.Sink) || docbuffer.IsTakenBy(hotswap.Running(cfg.Handler))
 }
 
+// hasGenerator reports whether one line may give a role outputs of any size.
+func hasGenerator(cfg roleconfig.Role) bool {
+	h, ok := hotswap.Running(cfg.Handler).(interface{ HasGenerator() bool })
+	return ok && h.HasGenerator()
+}
+
 // newRoleRunner builds the inlet and outlet of a role, without starting it. The role stops when ctx is done, when its
 // pipeline fails, or when a new version of the pipeline removes it.
 func newRoleRunner(ctx context.Context, env *nodeEnv, s *clusterstate.State, p clusterstate.Pipeline, r topology.Role, cfg roleconfig.Role) *roleRunner {
@@ -175,7 +181,9 @@ func newRoleRunner(ctx context.Context, env *nodeEnv, s *clusterstate.State, p c
 		rr.input.Attach(&in)
 	}
 	in.BatchRecords, in.BatchBytes = batchLimits(p, r, cfg)
-	in.PackedMax, in.TakesBuffers = docbuffer.MaxRecordBytes, takesBuffers(cfg)
+	in.PackedMax, in.TakesBuffers, in.BatchDemand = docbuffer.MaxRecordBytes, takesBuffers(cfg), receive.BatchDemandOf(cfg.Handler)
+	in.HasGenerator = hasGenerator(cfg)
+	in.HoldsOutputs = in.HasGenerator && cfg.NonIdempotent // A dead letter's call must not have left rows.
 	rr.configureFileRefs(&in)
 	rr.applyDeadLimit(&in)
 	rr.inlet = receive.NewInlet(in)
@@ -218,7 +226,9 @@ func (rr *roleRunner) applyPipeline(s *clusterstate.State, p clusterstate.Pipeli
 		if !rr.outlet.Revise(open, r.Send) { // fails if an edge in use would change its key, or whether it is lossy
 			return false
 		}
-		rr.appliedVersion = p.Version
+		if rr.appliedVersion = p.Version; rr.inlet != nil {
+			rr.inlet.AllowRepeatedCalls(!leadsToCostlyCalls(p.WithDraining(), r.Name))
+		}
 	}
 	// Stop reading if the role is being removed, or if it is a tap that must wait for the next scheduled run.
 	if p.IsLeaving(r.Name) || r.Kind == topology.KindTap && p.BetweenRuns() {

@@ -295,7 +295,8 @@ func (rr *roleRunner) tryHotSwap(sh *shipment, p state.Pipeline, r topology.Role
 func sameInletConfig(a, b roleconfig.Role) bool {
 	return b.Handler != nil && a.Capacity == b.Capacity && a.HandlerLoops == b.HandlerLoops && a.Procs == b.Procs &&
 		a.Attempts == b.Attempts && a.Backoff == b.Backoff && a.Outage == b.Outage && a.Deadline == b.Deadline && a.Rate == b.Rate && a.Sharing == b.Sharing &&
-		callsSameKindOfService(a.Handler, b.Handler) && consumesFileRefs(a.Handler) == consumesFileRefs(b.Handler) && takesBuffers(a) == takesBuffers(b) &&
+		callsSameKindOfService(a.Handler, b.Handler) && consumesFileRefs(a.Handler) == consumesFileRefs(b.Handler) &&
+		takesBuffers(a) == takesBuffers(b) && hasGenerator(a) == hasGenerator(b) &&
 		hotswap.MaxBlockBytes(a.Handler) == hotswap.MaxBlockBytes(b.Handler) && reflect.DeepEqual(a.Assembly, b.Assembly) && a.NonIdempotent == b.NonIdempotent
 }
 

@@ -90,7 +90,7 @@ func (p *pipelineLoad) findBottleneck(status api.Pipeline) api.Limit {
 		rules []bottleneckRule
 	}{
 		{p.blockingRoles, []bottleneckRule{p.checkPaused, p.checkLostInputNode, p.checkNoNode, checkUnhealthyDisk, checkEjectedKeyOwner, checkHungWrite, checkLoading,
-			checkFewSlices}},
+			checkFewSlices, checkShortBatches}},
 		{candidates, []bottleneckRule{checkLinkMemory, p.checkSaturated, p.checkRateLimit}},
 		{p.rolesWhere(func(r *roleLoad) bool { return r.isUnderPressure() || r.holdsRecords() || r.Kind.IsSource() }),
 			[]bottleneckRule{checkReportedWait, checkPacketLoss}},
@@ -437,7 +437,7 @@ func checkSlowBranch(r *roleLoad) *api.Limit {
 // The ends of the link measure this directly, so it is more certain than inferences from timings and lost packets.
 func checkLinkMemory(r *roleLoad) *api.Limit {
 	for _, e := range r.in {
-		if link := e.lowMemLink; link.Peer != "" {
+		if link := e.lowMemLink; link.Peer != "" && !link.ShortBatches {
 			lowNode := e.lowMemSender
 			if link.AtPeer { // the receiver is the one that is low on memory
 				lowNode = link.Peer
@@ -445,6 +445,18 @@ func checkLinkMemory(r *roleLoad) *api.Limit {
 			return e.blame(api.CauseMemory, fmt.Sprintf("Raise --memory of node %s.", lowNode),
 				"On the link from %s to %s, a round trip to the sinks takes %s, and %s has too little memory to keep so long a path full.",
 				e.lowMemSender, link.Peer, formatDuration(link.RoundTrip), lowNode)
+		}
+	}
+	return nil
+}
+
+// checkShortBatches detects a role whose batches are smaller than its settings ask, because their records do not fit into memory.
+func checkShortBatches(r *roleLoad) *api.Limit {
+	for _, e := range r.in {
+		if e.lowMemLink.ShortBatches {
+			return e.blame(api.CauseMemory, "Lower lines under batch, or procs, or use a machine with more memory.",
+				"Batches are smaller than lines asks for, because their records would take more than half of the memory of node %s.",
+				e.lowMemSender)
 		}
 	}
 	return nil

@@ -34,7 +34,7 @@ type Batch struct {
 	Bytes         int                    // total size of the bodies
 	StartedAt     time.Time              // when the handler was called
 	HasKeyed      bool                   // some record came on a keyed edge
-	DefersOutputs bool                   // a merge or an ordered role is downstream, so no output is sent during the call
+	DefersOutputs bool                   // no output is sent during the call, as upstream of a merge or an ordered role
 	CaptureOnly   bool                   // the outputs are collected with CapturedOutputs instead of sent
 	IsProbe       bool                   // the call tests whether an open breaker can close
 
@@ -63,7 +63,7 @@ func (b *Batch) Init(role *Role) { b.BatchControl, b.role, b.outlet = b, role, r
 func (b *Batch) Reset() {
 	b.Records, b.Trackers, b.Claims, b.Buffers, b.Bytes = b.Records[:0], b.Trackers[:0], b.Claims[:0], b.Buffers[:0], 0
 	b.HasKeyed, b.parts, b.weights = false, b.parts[:0], b.weights[:0]
-	b.DefersOutputs, b.bundle, b.bundleBytes = b.outlet.FeedsAssembler(), nil, 0
+	b.DefersOutputs, b.bundle, b.bundleBytes = b.outlet.FeedsAssembler() || b.role.HoldsOutputs, nil, 0
 }
 
 // Role returns the role that the batch belongs to.
@@ -111,7 +111,7 @@ func (b *Batch) Add(rec *wire.Record, t *acktrack.Tracker, from string) {
 	// attach to an output for a merge.
 	if e.SeqPath = nil; b.DefersOutputs {
 		e.SeqPath, e.deferred, e.deferredBytes, e.annotations = rec.SequencePath, e.deferred[:0], 0, nil
-		e.inputLineCount = 0
+		e.inputLineCount, e.unspillableBytes = 0, 0
 	}
 	if e.unrouted != nil { // outputs for ports that have no edge
 		e.unrouted, e.unroutedBytes = nil, 0

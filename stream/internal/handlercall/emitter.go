@@ -55,9 +55,10 @@ type Emitter struct {
 	nackErr          error             // why the input failed; nil if it has not
 	closed           bool
 
-	deferred       []stream.Out // the outputs before pendingOutput, if a merge or an ordered role is downstream
-	deferredBytes  int64
-	inputLineCount int64 // cache for inputLines; 0 until it is computed
+	deferred         []stream.Out // the outputs before pendingOutput, if a merge or an ordered role is downstream
+	deferredBytes    int64
+	unspillableBytes int64 // the part of deferredBytes that stays in memory; counted only with Config.HasGenerator
+	inputLineCount   int64 // cache for inputLines; 0 until it is computed
 	// annotations holds, by ordinal, extra bytes that the handler has attached to an output for the downstream merge. They
 	// travel with the output's sequence path, and so have its type.
 	annotations map[int]seqpath.Path
@@ -70,6 +71,9 @@ type Emitter struct {
 // maxUnroutedOutputs limits the outputs of one record that go to ports without an edge. Every line of a block may be
 // such an output, and a tap's block rarely has more lines.
 const maxUnroutedOutputs = 1 << 16
+
+// maxUnspillableBytes limits the memory for the deferred outputs of a generator, which allows for a million large ones.
+const maxUnspillableBytes = 256 << 20
 
 // maxRetainedBufferBytes limits the buffer space that an emitter retains between batches. The first emitter of a batch
 // is normally exempt. It is not if the handler is a batching.BulkHandler, which works on all records of a batch concurrently,
@@ -361,8 +365,17 @@ func (e *Emitter) deferOutput(o *stream.Out) error {
 	if e.batch.outlet.EdgeGroups().SplitsLines { // a keyed edge may turn each line into a record
 		records = int(stream.Lines(docbuffer.TextOf(o.Body, o.Header)))
 	}
-	e.deferredBytes += int64(len(o.Body) + records*memory.QueuedRecordOverhead)
-	if e.deferredBytes > limit && e.deferredBytes/e.inputLines() > limit {
+	size, overhead := len(o.Body)+o.Buffers.Bytes(), records*memory.QueuedRecordOverhead
+	e.deferredBytes += int64(size + overhead)
+	if e.batch.role.HasGenerator {
+		if size >= minHeldOutputBytes { // It can be spilled.
+			size = 0
+		}
+		if e.unspillableBytes += int64(size + overhead); e.unspillableBytes > maxUnspillableBytes {
+			e.nackErr = stream.Poison(fmt.Errorf("too much output: %d outputs of one call are waiting for it to return: yield fewer and larger ones", e.ordinal+1))
+			return e.nackErr
+		}
+	} else if e.deferredBytes > limit && e.deferredBytes/e.inputLines() > limit {
 		e.nackErr = stream.Poison(fmt.Errorf("too much output: the outputs of one line have more than %d bytes, a quarter of the memory, before a merge or an order: %s",
 			limit, assembly.AmplificationHint))
 		return e.nackErr // the input fails even if the handler ignores this error

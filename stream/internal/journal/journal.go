@@ -29,6 +29,7 @@ type Journal struct {
 	halt *admission.Halt
 
 	Store           responsecache.Journal // nil if the role has no output journal
+	MaySkipBuffers  bool                  // a result with large buffers need not be stored if its call is quick
 	SavedCalls      uint64                // calls that the journal has made unnecessary; counts lines if the rate limit does
 	ReplayedRecords uint64                // records that were replayed entirely from the journal
 

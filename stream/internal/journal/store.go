@@ -1,8 +1,11 @@
 package journal
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -35,11 +38,28 @@ type journalingEmitter struct {
 	halt  *admission.Halt
 
 	mu        sync.Mutex
-	outputs   []wire.Record
+	outputs   []retainedOutput
 	bytes     int
 	discarded bool // the record has failed, or its outputs are too large to journal
 	oversized bool // the outputs refer to a scratch file, or exceed the limits on size and number
 	halted    bool // a halt has kept an output from being sent, so no later one may be sent
+}
+
+// retainedOutput is a copy of an output. Its buffers are not copied, since they last as long as the batch, and may not be stored.
+type retainedOutput struct {
+	stream.Out
+	annotation seqpath.Path
+}
+
+func (o retainedOutput) isDeadLetter() bool { return o.Port == stream.PortDead }
+
+// encodeOutputs returns the journal's entry for the outputs so far. The caller must hold j.mu.
+func (j *journalingEmitter) encodeOutputs() []byte {
+	records := make([]wire.Record, len(j.outputs))
+	for i, o := range j.outputs {
+		records[i] = captured.Pack(0, o.Out, o.annotation)
+	}
+	return captured.Encode(records)
 }
 
 // view is the stream.BatchControl of a batch that lacks the records that were replayed. Its emitters pass each output on, and
@@ -88,7 +108,7 @@ func (c *Call) CallAndStore(ctx context.Context, b *handlercall.Batch, h stream.
 	if oj.wasCheapCall(rest.Records, time.Since(b.StartedAt)) {
 		return nil
 	}
-	anyHalted := false
+	anyHalted, callTime := false, oj.repeatableCallTime(time.Since(b.StartedAt))
 	for _, j := range v.emitters {
 		j.mu.Lock()
 		anyHalted = anyHalted || j.halted
@@ -96,10 +116,10 @@ func (c *Call) CallAndStore(ctx context.Context, b *handlercall.Batch, h stream.
 			c.AddFailure(j.index, errOutputsNotStored)
 		}
 		// A dead letter may pass at its next delivery, unless its call must not be repeated.
-		deservesRetry := slices.ContainsFunc(j.outputs, captured.IsDeadLetter) && !j.Calls.IsUnrepeatable()
-		if !j.discarded && !deservesRetry {
+		deservesRetry := slices.ContainsFunc(j.outputs, retainedOutput.isDeadLetter) && !j.Calls.IsUnrepeatable()
+		if !j.discarded && !deservesRetry && !j.isCheaperToRepeat(callTime) {
 			// The journal stores a Piece for some adjacent lines of a record. One that names no lines covers the entire record.
-			c.store.Add(c.entries[j.index].key, responsecache.Piece{Outputs: captured.Encode(j.outputs)})
+			c.store.Add(c.entries[j.index].key, responsecache.Piece{Outputs: j.encodeOutputs()})
 			// For the role's statistics, j.calls counts the calls to a program or an endpoint that would be repeated if the record
 			// were redelivered now. With the outputs in the journal, none would be, so reset the count: Take subtracts from it.
 			j.Calls.Take(responsecache.AllCalls)
@@ -125,6 +145,31 @@ func (oj *Journal) wasCheapCall(records []stream.Record, took time.Duration) boo
 	oj.mu.Lock()
 	defer oj.mu.Unlock()
 	return oj.cost.IsCheapCall(lines, took) && !oj.halt.IsActive()
+}
+
+// storedBytesPerSecond is about how fast the journal stores large values. It writes them to its log, then to a table, and again
+// in each compaction.
+const storedBytesPerSecond = 16 << 20
+
+// repeatableCallTime returns how long the role's call for a line takes, or -1 if no result of the role may be left out. took is the
+// duration of a call that has just ended.
+func (oj *Journal) repeatableCallTime(took time.Duration) time.Duration {
+	oj.mu.Lock()
+	defer oj.mu.Unlock()
+	if !oj.MaySkipBuffers || oj.cost.AlwaysSlow {
+		return -1
+	}
+	return cmp.Or(oj.cost.TimePerLine(), took)
+}
+
+// isCheaperToRepeat reports whether storing the buffers of the record's result would take as long as its call. That applies only to a
+// single output: if a repeated call gave others, a sink that has some of the first ones would get both. The caller must hold j.mu.
+func (j *journalingEmitter) isCheaperToRepeat(callTime time.Duration) bool {
+	if callTime < 0 || len(j.outputs) != 1 || j.outputs[0].Buffers == nil {
+		return false
+	}
+	storeTime := time.Duration(j.outputs[0].Buffers.Bytes()) * time.Second / storedBytesPerSecond
+	return storeTime >= max(callTime, responsecache.SlowLineThreshold)
 }
 
 // discardOutputs keeps the record's outputs out of the journal. It returns the record's index in the underlying batch.
@@ -165,14 +210,19 @@ func (j *journalingEmitter) emitAndRetain(ctx context.Context, annotation seqpat
 	defer j.mu.Unlock()
 	j.halted = j.halted || halted
 	for i := range outs {
-		j.bytes += len(outs[i].Body)
+		o := outs[i]
+		o.Buffers = o.Buffers.UsedBy(o.Body)
+		j.bytes += len(o.Body) + o.Buffers.Bytes()
 		exceedsLimits := j.bytes > captured.MaxBytes || len(j.outputs) == captured.MaxRecords
 		j.oversized = j.oversized || exceedsLimits || refersToOutputFile(&outs[i])
 		// The journal must have all of a record's outputs or none.
 		j.discarded = j.discarded || err != nil || j.oversized
-		if !j.discarded {
-			j.outputs = append(j.outputs, captured.Clone(&outs[i], annotation))
+		if j.discarded {
+			j.outputs = nil
+			continue
 		}
+		o.Body, o.Key, o.Header = bytes.Clone(o.Body), bytes.Clone(o.Key), maps.Clone(o.Header)
+		j.outputs = append(j.outputs, retainedOutput{o, annotation})
 	}
 	return err
 }

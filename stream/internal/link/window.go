@@ -39,6 +39,7 @@ type Window[E any] struct {
 
 	base, next      uint64 // all records are in [base, next)
 	records, parked int
+	handled         int       // including the parked records
 	ring            []cell[E] // its length is a power of two, and grows with next - base
 }
 
@@ -60,6 +61,9 @@ func (w *Window[E]) Unacked() int { return w.records }
 
 // Parked returns how many of the unacked records are parked.
 func (w *Window[E]) Parked() int { return w.parked }
+
+// Unhandled returns how many of the unacked records are in that stage.
+func (w *Window[E]) Unhandled() int { return w.records - w.handled }
 
 // At returns the entry for a sequence number in [Base, Next), which is zero if the record is absent. The pointer is
 // valid until the next Add.
@@ -115,6 +119,7 @@ func (w *Window[E]) grow() {
 func (w *Window[E]) MarkHandled(seq uint64, parks bool) {
 	c := w.cellAt(seq)
 	c.stage = Handled
+	w.handled++
 	if parks {
 		c.stage = Parked
 		w.parked++
@@ -127,7 +132,10 @@ func (w *Window[E]) Remove(seq uint64) {
 	switch w.Stage(seq) {
 	case Absent:
 		return
+	case Handled:
+		w.handled--
 	case Parked:
+		w.handled--
 		w.parked--
 	}
 	*w.cellAt(seq) = cell[E]{}

@@ -36,11 +36,12 @@ type Buffer struct {
 }
 
 // bufferSizeClasses are the capacities of pooled buffers, in bytes. The first four grow by factors of four, up to the
-// size limit of a batch of several records. The larger ones are for a batch of one large record: a full block of text
+// size limit of a batch of several records. The larger ones are for a batch of one large record: an image, a full block of text
 // (512 KiB plus the rest of its last line), the blocks of up to 4 MiB that programs receive, and records of up to
 // 16 MiB. Still larger buffers are allocated at their exact size.
 var bufferSizeClasses = [...]int{
-	2 << 10, 8 << 10, 32 << 10, wire.BatchBytes, 640 << 10, 784 << 10, 1040 << 10, 1552 << 10, 2064 << 10, 3088 << 10, 4112 << 10,
+	2 << 10, 8 << 10, 32 << 10, wire.BatchBytes, 152 << 10, 200 << 10, 272 << 10, 400 << 10,
+	640 << 10, 784 << 10, 1040 << 10, 1552 << 10, 2064 << 10, 3088 << 10, 4112 << 10,
 	5136 << 10, 6160 << 10, 8208 << 10, 10256 << 10, 12304 << 10, 14352 << 10, 16400 << 10,
 }
 

@@ -57,6 +57,11 @@ func (c *CallCost) IsCheapCall(lines int, took time.Duration) bool {
 	return !isKnownSlow && took/time.Duration(lines) < responsecache.SlowLineThreshold
 }
 
+// TimePerLine returns the measured time, or 0 if there is no measurement.
+func (c *CallCost) TimePerLine() time.Duration {
+	return c.totalTime / time.Duration(max(c.totalLines, 1))
+}
+
 // SlowThreshold returns the time per line at which a role becomes slow.
 func (c *CallCost) SlowThreshold() time.Duration {
 	return max(responsecache.SlowLineThreshold, c.lookupTime)
