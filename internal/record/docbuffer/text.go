@@ -247,14 +247,36 @@ func DecodeFloat16(v []byte) float64 {
 // AppendSpelledBytes appends binary data as a JSON string, with \xNN for quotes, backslashes and bytes that are not printable
 // ASCII. That is the spelling of DuckDB and of a Parquet tap, whose positions count it, so it must never change.
 func AppendSpelledBytes(dst, v []byte) []byte {
-	const hex = "0123456789ABCDEF"
 	dst = append(dst, '"')
-	for _, b := range v {
-		if b < ' ' || b > '~' || b == '"' || b == '\'' || b == '\\' {
-			dst = append(dst, '\\', '\\', 'x', hex[b>>4], hex[b&15])
-		} else {
-			dst = append(dst, b)
+	for chunk := range slices.Chunk(v, spellingChunkBytes) {
+		// Each byte writes eight, of which the next one overwrites the surplus. A branch would be mispredicted half of the time.
+		dst = slices.Grow(dst, maxSpelledBytes*len(chunk)+8)
+		spare, n := dst[len(dst):cap(dst)], 0
+		for _, b := range chunk {
+			spelling := spellings[b]
+			binary.LittleEndian.PutUint64(spare[n:n+8:n+8], spelling)
+			n += int(spelling >> 56)
 		}
+		dst = dst[:len(dst)+n]
 	}
 	return append(dst, '"')
 }
+
+const (
+	maxSpelledBytes = len(`\\xFF`)
+	// spellingChunkBytes limits the capacity that AppendSpelledBytes reserves and may not need.
+	spellingChunkBytes = 4 << 10
+)
+
+// spellings has the text of each byte in little-endian order, with its length in the highest byte.
+var spellings = func() (table [256]uint64) {
+	const hex = "0123456789ABCDEF"
+	for b := range table {
+		text := [8]byte{byte(b), 7: 1}
+		if b < ' ' || b > '~' || b == '"' || b == '\'' || b == '\\' {
+			text = [8]byte{'\\', '\\', 'x', hex[b>>4], hex[b&15], 7: byte(maxSpelledBytes)}
+		}
+		table[b] = binary.LittleEndian.Uint64(text[:])
+	}
+	return table
+}()
