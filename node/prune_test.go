@@ -48,7 +48,7 @@ func asParquet(t *testing.T, text []byte) []byte {
 	columns := []connector.Column{{Name: "id", Type: "bigint"}, {Name: "unread", Type: "text"}, {Name: "key", Type: "text"}, {Name: "n", Type: "text"}}
 	rows := parquet.NewEncoding(columns).NewRowBuffer()
 	for line := range bytes.Lines(text) {
-		if err := rows.Add(bytes.TrimSpace(line)); err != nil {
+		if err := rows.Add(bytes.TrimSpace(line), nil); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -14,7 +14,7 @@ func parquetTap(r *connectorRig) (string, func(int, int)) {
 	return "{tap: {glob: 'in*.parquet', columns: [n, pad]}}", func(first, end int) {
 		rows := encoding.NewRowBuffer()
 		for _, line := range inputLines(first, end) {
-			r.must(rows.Add([]byte(line)))
+			r.must(rows.Add([]byte(line), nil))
 		}
 		file, err := rows.Finish()
 		r.must(err)

@@ -23,7 +23,7 @@ func runPrunedScenario(t *testing.T, seed uint64, binary string) {
 	csvLines, want := []string{"n,pad\n"}, []string(nil)
 	for n := range rows {
 		row := fmt.Sprintf(`{"n":%d,"pad":"pad%[1]d"}`, n)
-		p.must(table.Add([]byte(row)))
+		p.must(table.Add([]byte(row), nil))
 		if csvLines = append(csvLines, fmt.Sprintf("%d,pad%[1]d\n", n)); n < limit {
 			row = fmt.Sprintf(`{"n":%d}`, n)
 		}

@@ -4,17 +4,19 @@ import (
 	"encoding/json"
 	"io"
 	"log/slog"
+
+	"weir/internal/record/docbuffer"
 )
 
 // An Encoding converts JSON lines to the rows of a file format with fixed columns, such as CSV or Parquet. File and
 // object sinks use it. All files of one sink have the same columns, which are declared, inferred from the first lines,
-// or restored after a restart.
+// or restored after a restart. Only a FileEncoding gets lines that refer to buffers.
 type Encoding interface {
 	// Schema returns the columns in serialized form, for RestoreSchema, or nil while they are unknown.
 	Schema() []byte
 	// InferSchema derives the columns from the first lines of a sink. It is called only while Schema returns nil, which
 	// remains the case if none of the lines is a valid row.
-	InferSchema(lines [][]byte)
+	InferSchema(lines [][]byte, buffers *docbuffer.Set)
 	// RestoreSchema adopts the columns that an earlier process inferred. It is called only while Schema returns nil.
 	RestoreSchema(schema []byte) error
 	// NewRowBuffer returns an empty buffer. A sink may have thousands, so a buffer must start small. While Schema
@@ -37,7 +39,7 @@ type SeriesEncoding interface {
 type RowBuffer interface {
 	// Add copies a line, which must not be blank. If the line does not fit the columns, Add adds nothing and returns
 	// the reason for its dead letter. Different buffers of one Encoding may be created and filled concurrently.
-	Add(line []byte) error
+	Add(line []byte, buffers *docbuffer.Set) error
 	// Size returns the approximate size of the rows in bytes. It is called for every line, so it must be cheap.
 	Size() int
 	// Finish returns the encoded rows. It is called once, possibly concurrently with Finish on other buffers.
@@ -61,7 +63,7 @@ type FileEncoding interface {
 	Encoding
 	// ChooseSchema is InferSchema for the sink's final columns. It takes types from inputs if the sink has `types: input`,
 	// and otherwise warns of those that change. It fails if inputs disagree.
-	ChooseSchema(lines [][]byte, inputs []InputTable, log *slog.Logger) error
+	ChooseSchema(lines [][]byte, buffers *docbuffer.Set, inputs []InputTable, log *slog.Logger) error
 	// Join writes one file with the rows of all the given files. It fails if their columns differ and it cannot convert
 	// them.
 	Join(w io.Writer, files []*io.SectionReader) error

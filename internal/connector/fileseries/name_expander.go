@@ -15,6 +15,7 @@ import (
 	"weir/internal/base/fieldpath"
 	"weir/internal/base/jsonl"
 	"weir/internal/base/timeparse"
+	"weir/internal/record/docbuffer"
 )
 
 const (
@@ -172,12 +173,17 @@ func (n *NameExpander) ReadsJSON() bool { return n.readsJSON }
 
 // Name returns the name for a line. The result is valid until the next call. An error means that the line is to become
 // a dead letter, and gives the reason.
-func (n *NameExpander) Name(line []byte, now time.Time) (_ []byte, err error) {
+func (n *NameExpander) Name(line []byte, now time.Time) ([]byte, error) {
+	return n.NameWithBuffers(line, nil, now)
+}
+
+// NameWithBuffers is Name for a line that may refer to buffers. The name is the same as for their JSON.
+func (n *NameExpander) NameWithBuffers(line []byte, buffers *docbuffer.Set, now time.Time) (_ []byte, err error) {
 	if n.readsJSON && !looksLikeJSON(line) && !looksLikeJSON(jsonl.Trim(line)) {
 		return nil, errors.New("it is not a JSON object, and the sink takes its name from a field: parse it first")
 	}
 	if n.timeField != nil {
-		if now, err = n.timeOf(line); err != nil {
+		if now, err = n.timeOf(line, buffers); err != nil {
 			return nil, err
 		}
 	}
@@ -191,7 +197,10 @@ func (n *NameExpander) Name(line []byte, now time.Time) (_ []byte, err error) {
 			name = append(name, p.text...)
 			continue
 		}
-		found := p.field.Find(line)
+		found, err := findAsJSON(p.field, line, buffers)
+		if err != nil {
+			return nil, err
+		}
 		// The canonical form is the same for equal JSON values, such as 1 and 1.0, so they get the same name.
 		n.valueBuf = fieldpath.AppendCanonicalKey(n.valueBuf[:0], found)
 		if len(n.valueBuf) > 0 {
@@ -207,6 +216,26 @@ func (n *NameExpander) Name(line []byte, now time.Time) (_ []byte, err error) {
 	}
 	n.nameBuf = name
 	return name, nil
+}
+
+// findAsJSON returns the value of a field, with JSON in place of any buffers, or nil if the line lacks it.
+func findAsJSON(field *fieldpath.Path, line []byte, buffers *docbuffer.Set) ([]byte, error) {
+	switch found := field.Find(line); {
+	case buffers == nil:
+		return found, nil
+	case found == nil && !field.IsPlainName(): // The path may lead into an array.
+		spelled, err := docbuffer.AppendSpelledText(nil, line, buffers)
+		return field.Find(spelled), err
+	case buffers.UsedBy(found) == nil:
+		return found, nil
+	default:
+		spelled, err := docbuffer.AppendText(nil, found, buffers)
+		if err != nil {
+			return nil, fmt.Errorf("its field %s is %.60s, which cannot be part of a name: convert it to a string", field,
+				docbuffer.AppendSummary(nil, found, buffers))
+		}
+		return spelled, nil
+	}
 }
 
 // looksLikeJSON reports whether a line starts and ends like a JSON object or array.
@@ -233,8 +262,11 @@ func (n *NameExpander) formatHourAndWarn(t time.Time) {
 	}
 }
 
-func (n *NameExpander) timeOf(line []byte) (time.Time, error) {
-	found := n.timeField.Find(line)
+func (n *NameExpander) timeOf(line []byte, buffers *docbuffer.Set) (time.Time, error) {
+	found, err := findAsJSON(n.timeField, line, buffers)
+	if err != nil {
+		return time.Time{}, err
+	}
 	if found == nil {
 		return time.Time{}, fmt.Errorf("it has no field %s, from which the sink takes its time", n.timeField)
 	}

@@ -44,7 +44,7 @@ func TestInferredTypeKeepsAllDigits(t *testing.T) {
 		wantLines(t, encodeFile(t, e.NewRowBuffer(), rows(c.values)...), rows(c.read)...)
 	}
 	for _, late := range []string{"123456789012345678.91", "0.1234567890123456789", "1e-400"} {
-		if inferredEncoding(`{"v":0.5}`).NewRowBuffer().Add([]byte(`{"v":`+late+"}")) == nil {
+		if inferredEncoding(`{"v":0.5}`).NewRowBuffer().Add([]byte(`{"v":`+late+"}"), nil) == nil {
 			t.Errorf("a guessed double takes %s", late)
 		}
 	}

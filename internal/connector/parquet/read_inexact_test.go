@@ -22,7 +22,7 @@ import (
 func fileWithRows(t *testing.T, columns string, lines ...string) []byte {
 	rows := NewEncoding(columnsOf(columns)).NewRowBuffer()
 	for _, line := range lines {
-		if err := rows.Add([]byte(line)); err != nil {
+		if err := rows.Add([]byte(line), nil); err != nil {
 			t.Fatal(err)
 		}
 	}

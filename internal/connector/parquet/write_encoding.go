@@ -14,6 +14,7 @@ import (
 	"weir/internal/connector/parquet/coltype"
 	"weir/internal/connector/parquet/pqfile"
 	"weir/internal/connector/parquet/pqslice"
+	"weir/internal/record/docbuffer"
 )
 
 // fileEncoding implements connector.FileEncoding, through which a sink converts JSON lines to Parquet files. It holds the
@@ -72,8 +73,8 @@ func NewEncoding(columns []connector.Column) connector.FileEncoding {
 func (e *fileEncoding) Schema() []byte { return e.schemaJSON }
 
 // InferSchema derives the columns from sample lines alone. Lines that are not JSON objects are ignored.
-func (e *fileEncoding) InferSchema(lines [][]byte) {
-	e.setSchema(coltype.Infer(lines, e.usesInputTypes))
+func (e *fileEncoding) InferSchema(lines [][]byte, buffers *docbuffer.Set) {
+	e.setSchema(coltype.Infer(lines, buffers, e.usesInputTypes))
 }
 
 // RestoreSchema adopts the columns that Schema returned before a restart. With `types: input`, columns that were chosen
@@ -103,7 +104,7 @@ func (e *fileEncoding) setSchema(root *coltype.Field) {
 	e.layout = &outputField{Field: root, isDeclared: e.columnsDeclared}
 	e.addToSchema(e.layout, []string{"schema"}, pqfile.Levels{})
 	e.schema[0].RepetitionType = thrift.New(format.Required) // All fields are optional, except for the root and the keys of maps.
-	e.metadata = pqslice.ArrowMetadata(root, e.schema)
+	e.metadata = pqslice.ArrowMetadata(root, e.schema, nil)
 }
 
 // addToSchema appends a field and its descendants to e.schema and e.leafColumns, depth first. In each outputField, it

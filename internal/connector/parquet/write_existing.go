@@ -20,6 +20,7 @@ import (
 
 	"weir/internal/connector/parquet/coltype"
 	"weir/internal/connector/parquet/pqfile"
+	"weir/internal/connector/parquet/pqslice"
 	"weir/internal/connector/text"
 )
 
@@ -44,6 +45,7 @@ func (e *fileEncoding) SchemaOf(_ string, file *io.SectionReader) ([]byte, error
 	case e.writesTypesOf(root): // The sink's own schema has more than a file can tell, such as the origins of the types.
 		return e.schemaJSON, nil
 	}
+	root.AdoptShapes("", pqslice.TraitsByPath(meta.Schema, meta.KeyValues))
 	return json.Marshal(root)
 }
 
@@ -88,7 +90,7 @@ func (e *fileEncoding) convertNextRowGroup(lines *bufio.Reader) (file []byte, mo
 		if err != nil {
 			return nil, false, err
 		}
-		err = rows.Add(line)
+		err = rows.Add(line, nil)
 		if err != nil {
 			return nil, false, text.BadDataErrorf("in a row that it has, %w", err)
 		}

@@ -8,7 +8,11 @@ import (
 	"weir/internal/connector"
 	"weir/internal/connector/parquet/coltype"
 	"weir/internal/connector/parquet/pqfile"
+	"weir/internal/connector/parquet/pqslice"
 )
+
+// footerBytesPerField is room for a footer, which would otherwise copy the file when it is appended.
+const footerBytesPerField = 512
 
 // Finish encodes the rows that the buffer has collected as a complete Parquet file with one row group. The buffer's
 // column data is released. Parquet flattens nested fields, and stores only the leaves of the schema tree as columns.
@@ -24,6 +28,9 @@ func (b *rowBuffer) Finish() ([]byte, error) {
 	if b.numRows == 0 {
 		return pqfile.AppendFooter(file, meta)
 	}
+	if len(b.unevenLists) > 0 {
+		meta.KeyValueMetadata = pqslice.ArrowMetadata(b.root, b.schema, b.unevenLists)
+	}
 	group := format.RowGroup{NumRows: b.numRows}
 	size := 0
 	for i, leaf := range b.leafColumns {
@@ -32,10 +39,10 @@ func (b *rowBuffer) Finish() ([]byte, error) {
 			if page.err != nil {
 				return nil, page.err
 			}
-			size += len(page.bytes)
+			size += len(page.header) + len(page.data)
 		}
 	}
-	file = slices.Grow(file, size)
+	file = slices.Grow(file, size+footerBytesPerField*len(b.schema))
 	for i, leaf := range b.leafColumns {
 		var chunk format.ColumnMetaData
 		file, chunk = appendColumnChunk(file, leaf, b.columns[i].pages)
@@ -58,10 +65,10 @@ func appendColumnChunk(file []byte, leaf leafColumn, pages []encodedPage) ([]byt
 		DataPageOffset: int64(len(file)),
 	}
 	for _, page := range pages {
-		file = append(file, page.bytes...)
+		file = append(append(file, page.header...), page.data...)
 		chunk.NumValues += int64(page.numEntries)
 		chunk.TotalUncompressedSize += int64(page.uncompressedSize)
-		chunk.TotalCompressedSize += int64(len(page.bytes))
+		chunk.TotalCompressedSize += int64(len(page.header) + len(page.data))
 		chunk.Statistics.NullCount += page.stats.NullCount
 		if page.stats.MinValue != nil {
 			extendBounds(&chunk.Statistics, page.stats.MinValue)

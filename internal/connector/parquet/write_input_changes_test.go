@@ -36,10 +36,10 @@ func chosenTypes(t *testing.T, earlier, line string, inputs ...connector.InputTa
 			t.Fatal(err)
 		}
 	}
-	if err := e.ChooseSchema([][]byte{[]byte(line)}, inputs, slog.New(slog.DiscardHandler)); err != nil {
+	if err := e.ChooseSchema([][]byte{[]byte(line)}, nil, inputs, slog.New(slog.DiscardHandler)); err != nil {
 		return err.Error()
 	}
-	if err := e.NewRowBuffer().Add([]byte(line)); err != nil {
+	if err := e.NewRowBuffer().Add([]byte(line), nil); err != nil {
 		return err.Error()
 	}
 	return e.(*fileEncoding).root.TypeName()

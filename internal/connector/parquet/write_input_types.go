@@ -22,6 +22,7 @@ import (
 	"weir/internal/connector"
 	"weir/internal/connector/parquet/coltype"
 	"weir/internal/connector/parquet/pqslice"
+	"weir/internal/record/docbuffer"
 )
 
 // NewInputEncoding returns the encoding of a sink with `types: input`. overrides are its declared columns, whose types the
@@ -35,19 +36,19 @@ func NewInputEncoding(overrides []connector.Column) connector.FileEncoding {
 }
 
 // ChooseSchema implements connector.FileEncoding. Without lines, a sink with `types: input` gets all columns of the inputs.
-func (e *fileEncoding) ChooseSchema(lines [][]byte, inputs []connector.InputTable, log *slog.Logger) error {
+func (e *fileEncoding) ChooseSchema(lines [][]byte, buffers *docbuffer.Set, inputs []connector.InputTable, log *slog.Logger) error {
 	if e.usesInputTypes {
-		root, err := coltype.Combine(lines, inputs, e.overrides, e.earlier)
+		root, err := coltype.Combine(lines, buffers, inputs, e.overrides, e.earlier)
 		if err != nil {
 			return err
 		}
-		e.inferChangedColumns(root, lines)
+		e.inferChangedColumns(root, lines, buffers)
 		if err := e.rejectLostTypes(root, inputs); err != nil {
 			return err
 		}
 		e.setSchema(e.withOverrides(root))
 	} else {
-		e.InferSchema(lines)
+		e.InferSchema(lines, buffers)
 	}
 	if e.root != nil {
 		e.layout.warnOfFallbacks(log, 0)
@@ -56,8 +57,8 @@ func (e *fileEncoding) ChooseSchema(lines [][]byte, inputs []connector.InputTabl
 }
 
 // inferChangedColumns infers the columns of root that some value in the sample does not fit, because a role has changed their type.
-func (e *fileEncoding) inferChangedColumns(root *coltype.Field, lines [][]byte) {
-	if fitsAll(root.Fields, lines) {
+func (e *fileEncoding) inferChangedColumns(root *coltype.Field, lines [][]byte, buffers *docbuffer.Set) {
+	if fitsAll(root.Fields, lines, buffers) {
 		return
 	}
 	linesByField := make(map[string][][]byte) // Each of these lines has only that field.
@@ -68,24 +69,24 @@ func (e *fileEncoding) inferChangedColumns(root *coltype.Field, lines [][]byte) 
 	}
 	for i, f := range root.Fields {
 		own := linesByField[f.Name]
-		if fitsAll([]*coltype.Field{f}, own) {
+		if fitsAll([]*coltype.Field{f}, own, buffers) {
 			continue
 		}
-		if f.SetTraits("", nil); !fitsAll([]*coltype.Field{f}, own) { // A role may have changed only the length of a list.
-			root.Fields[i] = coltype.InferField(own, f.Name, e.earlier)
+		if f.SetTraits("", nil); !fitsAll([]*coltype.Field{f}, own, buffers) { // A role may have changed only the length of a list.
+			root.Fields[i] = coltype.InferField(own, buffers, f.Name, e.earlier)
 		}
 	}
 }
 
 // fitsAll reports whether each line is a valid row of the columns.
-func fitsAll(columns []*coltype.Field, lines [][]byte) bool {
+func fitsAll(columns []*coltype.Field, lines [][]byte, buffers *docbuffer.Set) bool {
 	if len(columns) == 0 {
 		return true
 	}
 	trial := &fileEncoding{usesInputTypes: true}
 	trial.setSchema(&coltype.Field{Kind: coltype.KindStruct, Origin: coltype.OriginInput, Fields: columns})
 	rows := trial.NewRowBuffer()
-	return !slices.ContainsFunc(lines, func(line []byte) bool { return rows.Add(line) != nil })
+	return !slices.ContainsFunc(lines, func(line []byte) bool { return rows.Add(line, buffers) != nil })
 }
 
 // withOverrides applies the key `columns` of a sink with `types: input` to root. A column that root lacks comes last.

@@ -31,7 +31,7 @@ func chooseSchema(e connector.FileEncoding, lines string, inputs ...string) (col
 		tables = append(tables, connector.InputTable{Name: string(rune('A' + i)), Columns: columnsOf(input)})
 	}
 	var logged bytes.Buffer
-	if err := e.ChooseSchema(bytes.Fields([]byte(lines)), tables, slog.New(slog.NewTextHandler(&logged, nil))); err != nil {
+	if err := e.ChooseSchema(bytes.Fields([]byte(lines)), nil, tables, slog.New(slog.NewTextHandler(&logged, nil))); err != nil {
 		return err.Error(), logged.String()
 	}
 	return e.(*fileEncoding).root.TypeName(), logged.String()
@@ -74,7 +74,7 @@ func TestInputTypeChangesNoValue(t *testing.T) {
 		e := NewInputEncoding(nil)
 		chooseSchema(e, `{"v":null}`, "v "+c[0])
 		rows := e.NewRowBuffer()
-		switch err := rows.Add([]byte(`{"v":` + strings.ReplaceAll(c[1], "_", " ") + "}")); {
+		switch err := rows.Add([]byte(`{"v":` + strings.ReplaceAll(c[1], "_", " ") + "}"), nil); {
 		case c[2] != "" && err == nil:
 			wantLines(t, encodeFile(t, rows), `{"v":`+c[2]+"}")
 		case c[2] != "" || err == nil:
@@ -92,7 +92,7 @@ func TestInputMayHaveMoreColumnsThanAreInferred(t *testing.T) {
 	}
 	row := "{" + strings.Join(members, ",") + "}"
 	provisional, final := NewInputEncoding(nil), NewInputEncoding(nil)
-	provisional.InferSchema([][]byte{[]byte(row)})
+	provisional.InferSchema([][]byte{[]byte(row)}, nil)
 	chooseSchema(final, row, strings.Join(columns, "; "))
 	for _, e := range []connector.FileEncoding{provisional, final} {
 		wantLines(t, encodeFile(t, e.NewRowBuffer(), row), row)

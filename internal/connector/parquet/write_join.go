@@ -10,6 +10,7 @@ import (
 	"github.com/parquet-go/parquet-go/format"
 
 	"weir/internal/connector/parquet/pqfile"
+	"weir/internal/connector/parquet/pqslice"
 	"weir/internal/connector/text"
 )
 
@@ -81,6 +82,11 @@ func (e *fileEncoding) AppendableSuffix(file *io.SectionReader, newFiles []*io.S
 		return nil, nil
 	}
 	var tail bytes.Buffer
+	size := bytes.MinRead + int(overheadBytes)
+	for _, f := range newFiles {
+		size += int(f.Size())
+	}
+	tail.Grow(size)
 	err = copyRowGroups(&tail, file.Size(), meta, e.withDeclaredColumns(newFiles))
 	return tail.Bytes(), err
 }
@@ -136,7 +142,10 @@ func copyRowGroups(w io.Writer, offset int64, merged *format.FileMetaData, files
 		if merged.NumRows == 0 {
 			merged.KeyValueMetadata = meta.KeyValueMetadata
 		} else if meta.NumRows > 0 && !slices.Equal(merged.KeyValueMetadata, meta.KeyValueMetadata) {
-			merged.KeyValueMetadata = nil // Neither is true of all rows, and readers reject a list that lacks its fixed length.
+			// Neither is true of all rows, and readers reject a list that lacks its fixed length.
+			if merged.KeyValueMetadata, err = pqslice.CommonArrowMetadata(meta.Schema, merged.KeyValueMetadata, meta.KeyValueMetadata); err != nil {
+				return text.BadDataErrorf("%w", err)
+			}
 		}
 		merged.Schema = meta.Schema
 		merged.ColumnOrders = meta.ColumnOrders

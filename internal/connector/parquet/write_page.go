@@ -3,7 +3,9 @@ package parquet
 import (
 	"bytes"
 	"cmp"
+	"encoding/binary"
 	"hash/crc32"
+	"math"
 	"math/bits"
 	"slices"
 
@@ -25,11 +27,20 @@ import (
 // Finish. Smaller pages compress worse.
 const minEarlyPageBytes = 32 << 10
 
+const (
+	// bufferPageBytes is the size at which a page with bytes or arrays ends. A few rows could otherwise exceed what readers accept.
+	bufferPageBytes = 1 << 20
+	// Such a page is compressed only if a probe of compressionProbeBytes shrinks by at least 1/minSavingDivisor. Images and
+	// embeddings save less, and compressing them would take most of the sink's time.
+	compressionProbeBytes = 8 << 10
+	minSavingDivisor      = 8
+)
+
 // encodedPage is a compressed data page of one column of a Parquet file that is being written. It holds only complete
 // rows.
 type encodedPage struct {
-	bytes            []byte // includes the page header
-	uncompressedSize int    // in bytes, including the page header
+	header, data     []byte
+	uncompressedSize int // in bytes, including the page header
 	numEntries       int
 	stats            format.Statistics
 	err              error // an encoding error, which Finish reports
@@ -58,6 +69,7 @@ func (b *rowBuffer) MoveFrom(chunk connector.ChunkedRowBuffer) {
 			dst.pages = append(dst.pages, src.pages...)
 			src.pages = nil
 		}
+		dst.hasBuffers = dst.hasBuffers || src.hasBuffers
 		dst.defs = append(dst.defs, src.defs...)
 		dst.reps = append(dst.reps, src.reps...)
 		dst.data = append(dst.data, src.data...)
@@ -67,6 +79,10 @@ func (b *rowBuffer) MoveFrom(chunk connector.ChunkedRowBuffer) {
 		dst.completeBytes = len(dst.data)
 		src.resetPending()
 	}
+	for _, list := range other.unevenLists {
+		b.markUneven(list)
+	}
+	b.completeUneven, other.unevenLists, other.completeUneven = len(b.unevenLists), nil, 0
 	b.numRows += other.numRows
 	b.size += other.size
 	other.numRows = 0
@@ -75,7 +91,7 @@ func (b *rowBuffer) MoveFrom(chunk connector.ChunkedRowBuffer) {
 
 // resetPending drops the entries that are not in a page yet, and keeps their memory for reuse.
 func (c *columnBuffer) resetPending() {
-	*c = columnBuffer{defs: c.defs[:0], reps: c.reps[:0], data: c.data[:0], pages: c.pages}
+	*c = columnBuffer{defs: c.defs[:0], reps: c.reps[:0], data: c.data[:0], hasBuffers: c.hasBuffers, pages: c.pages}
 }
 
 // pageWriter encodes pages, and reuses its scratch buffers from one page to the next.
@@ -91,30 +107,53 @@ func (w *pageWriter) flushPage(leaf leafColumn, c *columnBuffer) {
 	}
 	w.uncompressed = w.uncompressed[:0]
 	levelsErr := cmp.Or(w.appendLevels(c.reps, leaf.Rep), w.appendLevels(c.defs, leaf.Def))
-	if leaf.typ == format.Boolean {
-		w.uncompressed = pqfile.PackBits(w.uncompressed, c.data)
-	} else {
-		w.uncompressed = append(w.uncompressed, c.data...)
-	}
-	w.compressed = pqfile.ZstdEncoder().EncodeAll(w.uncompressed, slices.Grow(w.compressed[:0], 1<<10)) // Without a buffer, zstd allocates the size of its input.
+	data, size := w.compressPage(leaf, c)
 	stats := pageStatistics(leaf, c)
 	header, err := thrift.Marshal(new(thrift.CompactProtocol), &format.PageHeader{
 		Type:                 format.DataPage,
-		UncompressedPageSize: int32(len(w.uncompressed)),
-		CompressedPageSize:   int32(len(w.compressed)),
-		CRC:                  int32(crc32.ChecksumIEEE(w.compressed)),
+		UncompressedPageSize: int32(size),
+		CompressedPageSize:   int32(len(data)),
+		CRC:                  int32(crc32.ChecksumIEEE(data)),
 		DataPageHeader: thrift.New(format.DataPageHeader{
 			NumValues: int32(len(c.defs)), DefinitionLevelEncoding: format.RLE, RepetitionLevelEncoding: format.RLE, Statistics: stats,
 		}),
 	})
 	c.pages = append(c.pages, encodedPage{
-		bytes:            slices.Concat(header, w.compressed),
-		uncompressedSize: len(header) + len(w.uncompressed),
+		header:           header,
+		data:             data,
+		uncompressedSize: len(header) + size,
 		numEntries:       len(c.defs),
 		stats:            stats,
 		err:              cmp.Or(levelsErr, err),
 	})
 	c.resetPending()
+}
+
+// compressPage returns the data of a page with the levels in w.uncompressed and the pending values of c, and its size before compression.
+func (w *pageWriter) compressPage(leaf leafColumn, c *columnBuffer) (data []byte, size int) {
+	switch {
+	case leaf.typ == format.Boolean:
+		w.uncompressed = pqfile.PackBits(w.uncompressed, c.data)
+	case c.hasBuffers && !w.isWorthCompressing(c.data):
+		return pqfile.StoredZstdFrame(w.uncompressed, c.data), len(w.uncompressed) + len(c.data)
+	default:
+		w.uncompressed = append(w.uncompressed, c.data...)
+	}
+	return bytes.Clone(w.compress(w.uncompressed)), len(w.uncompressed)
+}
+
+func (w *pageWriter) isWorthCompressing(data []byte) bool {
+	if len(data) < 2*compressionProbeBytes {
+		return true
+	}
+	probe := data[len(data)/2:][:compressionProbeBytes]
+	return len(w.compress(probe)) <= len(probe)-len(probe)/minSavingDivisor
+}
+
+// compress returns a zstd frame that is valid until the next call.
+func (w *pageWriter) compress(data []byte) []byte {
+	w.compressed = pqfile.ZstdEncoder().EncodeAll(data, slices.Grow(w.compressed[:0], 1<<10)) // Without a buffer, zstd allocates the size of its input.
+	return w.compressed
 }
 
 // appendLevels appends definition or repetition levels in the RLE encoding. Parquet omits them if maxLevel is 0.
@@ -135,11 +174,13 @@ func pageStatistics(leaf leafColumn, c *columnBuffer) format.Statistics {
 	if present == 0 || !leaf.hasBounds {
 		return s
 	}
-	for v := range slices.Chunk(c.data, len(c.data)/present) {
-		extendBounds(&s, v)
+	width, lowest, highest := len(c.data)/present, int64(math.MaxInt64), int64(math.MinInt64)
+	for rest := c.data; len(rest) > 0; rest = rest[width:] {
+		n := coltype.DecodeInt(rest[:width])
+		lowest, highest = min(lowest, n), max(highest, n)
 	}
-	s.MinValue = bytes.Clone(s.MinValue) // The column's buffer will be reused.
-	s.MaxValue = bytes.Clone(s.MaxValue)
+	s.MinValue = binary.LittleEndian.AppendUint64(nil, uint64(lowest))[:width]
+	s.MaxValue = binary.LittleEndian.AppendUint64(nil, uint64(highest))[:width]
 	return s
 }
 

@@ -23,7 +23,7 @@ func buildChunkedFile(t *testing.T) (file []byte, lines []string) {
 	e := inferredEncoding(nestedRows...)
 	combined, chunk, serial := e.NewRowBuffer().(connector.ChunkedRowBuffer), e.NewRowBuffer().(connector.ChunkedRowBuffer), e.NewRowBuffer()
 	add := func(to connector.RowBuffer, line string) {
-		if to.Add([]byte(`{"s":"x","o":{"l":[[1,2.5]]}}`)) == nil || to.Add([]byte(line)) != nil || serial.Add([]byte(line)) != nil {
+		if to.Add([]byte(`{"s":"x","o":{"l":[[1,2.5]]}}`), nil) == nil || to.Add([]byte(line), nil) != nil || serial.Add([]byte(line), nil) != nil {
 			t.Fatalf("a misfit is taken, or %s is refused", line)
 		}
 		lines = append(lines, line)
@@ -69,7 +69,7 @@ func TestEncodingNeverChanges(t *testing.T) {
 	b := NewEncoding(columnsOf("id bigint; ok boolean; s text; l struct(a integer[], b double)[]")).NewRowBuffer().(*rowBuffer)
 	for i := range 6000 {
 		list := []string{"null", "[]", "[null]", `[{"a":[]},{"a":[1,null,3],"b":0.5}]`}[random.IntN(4)]
-		if err := b.Add(fmt.Appendf(nil, `{"id":%d,"ok":%v,"s":"%s","l":%s}`, i, i%3 == 0, strings.Repeat("x", i%9), list)); err != nil {
+		if err := b.Add(fmt.Appendf(nil, `{"id":%d,"ok":%v,"s":"%s","l":%s}`, i, i%3 == 0, strings.Repeat("x", i%9), list), nil); err != nil {
 			t.Fatal(err)
 		}
 		if k := random.IntN(100); k < len(b.columns) {

@@ -12,6 +12,7 @@ import (
 	"weir/internal/connector/parquet/coltype"
 	"weir/internal/connector/parquet/pqslice"
 	"weir/internal/failure/reasoncode"
+	"weir/internal/record/docbuffer"
 )
 
 var errNotRow = errors.New("the line is not a JSON object with fields, which a row of Parquet must be: make one with parse or jq")
@@ -35,8 +36,14 @@ type rowBuffer struct {
 	// observeValue is called for each value that has fit its column. It may be nil.
 	observeValue pqslice.ValueObserver
 
-	unparsed   []byte // the rest of the line that is being added
-	numObjects int64  // JSON objects started so far; gives each one an ID
+	// unevenLists has the fields with a Shape of one dimension, of which some row has another length. The first completeUneven
+	// of them are from complete rows.
+	unevenLists    []*coltype.Field
+	completeUneven int
+
+	buffers    *docbuffer.Set // of the line that is being added
+	unparsed   []byte         // the rest of the line that is being added
+	numObjects int64          // JSON objects started so far; gives each one an ID
 	// lastObjectByField holds, for each outputField.id, the ID of the last JSON object that had the field. Comparing it with
 	// the current object's ID reveals duplicate and missing fields.
 	lastObjectByField []int64
@@ -48,6 +55,8 @@ type columnBuffer struct {
 	data       []byte  // their values in the PLAIN encoding, but with one byte per boolean
 
 	completeEntries, completeBytes int // how much of defs and data belongs to complete rows
+
+	hasBuffers bool // some values are bytes or elements of arrays, which may be many and hard to compress
 
 	pages []encodedPage // entries that are already encoded, and precede the pending ones
 }
@@ -62,7 +71,7 @@ func (b *rowBuffer) initColumns() {
 }
 
 // Add appends a JSON line as a row. If it returns an error, the buffer is unchanged.
-func (b *rowBuffer) Add(line []byte) error {
+func (b *rowBuffer) Add(line []byte, buffers *docbuffer.Set) error {
 	if !utf8.Valid(line) {
 		return jsonl.ErrNotUTF8
 	}
@@ -70,7 +79,7 @@ func (b *rowBuffer) Add(line []byte) error {
 		return errNotRow
 	}
 	b.initColumns()
-	b.unparsed = jsonl.Trim(line)
+	b.unparsed, b.buffers = jsonl.Trim(line), buffers
 	err := errNotRow
 	if b.consume('{') {
 		err = b.parseObject(b.layout, 0)
@@ -78,17 +87,21 @@ func (b *rowBuffer) Add(line []byte) error {
 	if err == nil && len(b.unparsed) > 0 {
 		err = errNotRow
 	}
-	b.unparsed = nil
+	b.unparsed, b.buffers = nil, nil
 	if err != nil {
 		b.rollBackRow()
 		return err
 	}
 	b.numRows++
+	b.completeUneven = len(b.unevenLists)
 	for i := range b.columns {
 		c := &b.columns[i]
 		b.size += len(c.defs) - c.completeEntries + max(len(c.reps)-c.completeEntries, 0) + len(c.data) - c.completeBytes
 		c.completeEntries = len(c.defs)
 		c.completeBytes = len(c.data)
+		if c.hasBuffers && len(c.data) >= bufferPageBytes {
+			b.writer.flushPage(b.leafColumns[i], c)
+		}
 		if spare := cap(c.data) - len(c.data); spare < len(c.data)/16 { // Doubling leaves much less garbage than append does.
 			c.data = append(make([]byte, 0, 2*len(c.data)), c.data...)
 		}
@@ -98,6 +111,7 @@ func (b *rowBuffer) Add(line []byte) error {
 
 // rollBackRow removes the entries that the current line has added so far.
 func (b *rowBuffer) rollBackRow() {
+	b.unevenLists = b.unevenLists[:b.completeUneven]
 	for i := range b.columns {
 		c := &b.columns[i]
 		c.defs = c.defs[:c.completeEntries]
@@ -163,6 +177,8 @@ func (b *rowBuffer) parseValue(s *outputField, rep uint8) error {
 	switch {
 	case s.Kind == coltype.KindStruct && b.consume('{'):
 		return b.parseObject(s, rep)
+	case s.IsTensor() && b.consume('['):
+		return b.parseTensor(s, rep)
 	case s.Kind == coltype.KindList && b.consume('['):
 		return b.parseList(s, rep)
 	case s.Kind == coltype.KindMap && b.consume('{'):
@@ -175,6 +191,16 @@ func (b *rowBuffer) parseValue(s *outputField, rep uint8) error {
 	case value[0] == 'n': // null
 		b.appendLevels(s, s.Def-1, rep) // A definition level of s.def-1 says that the parent of s is present, but s is not.
 		return nil
+	}
+	if buffer := b.buffers.Lookup(value); buffer != nil {
+		return b.addBuffer(s, buffer, rep)
+	}
+	if (value[0] == '{' || value[0] == '[') && b.buffers.UsedBy(value) != nil { // The column may store it as text.
+		spelled, err := docbuffer.AppendText(nil, value, b.buffers)
+		if err != nil {
+			return b.typeMismatchError(s, value)
+		}
+		value, text = spelled, spelled
 	}
 	c, converter := &b.columns[s.firstColumn], s.Field
 	if b.readsParquet && s.Kind == coltype.KindBytea {
@@ -193,7 +219,7 @@ func (b *rowBuffer) parseValue(s *outputField, rep uint8) error {
 }
 
 func (b *rowBuffer) typeMismatchError(s *outputField, value []byte) error {
-	name := string(s.Kind)
+	name, value := string(s.Kind), docbuffer.AppendSummary(nil, value, b.buffers)
 	if len(s.children) == 0 {
 		name = s.TypeName()
 	}
@@ -224,11 +250,7 @@ func (b *rowBuffer) parseList(s *outputField, rep uint8) error {
 	if length == 0 {
 		b.appendLevels(s, s.Def, rep)
 	}
-	if s.Arrow.Length > 0 && length != s.Arrow.Length {
-		return reasoncode.Errorf(reasoncode.InferredSchema, "%s has %d items, but %s list of %d: set another type with columns on the sink",
-			s.displayPath, length, reasoncode.InputTypePhrase, s.Arrow.Length)
-	}
-	return nil
+	return b.checkLength(s, length)
 }
 
 // parseMap consumes a JSON object whose opening brace has been read, and whose members are the entries of a map.

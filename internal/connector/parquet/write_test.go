@@ -23,14 +23,14 @@ func inferredEncoding(lines ...string) connector.FileEncoding {
 	for _, line := range lines {
 		first = append(first, []byte(line))
 	}
-	e.InferSchema(first)
+	e.InferSchema(first, nil)
 	return e
 }
 
 func encodeFile(t testing.TB, rows connector.RowBuffer, lines ...string) []byte {
 	t.Helper()
 	for _, line := range lines {
-		if err := rows.Add([]byte(line)); err != nil {
+		if err := rows.Add([]byte(line), nil); err != nil {
 			t.Fatalf("%s: %v", line, err)
 		}
 	}
@@ -89,7 +89,7 @@ var conversions = [][3]string{
 func TestDeclaredTypes(t *testing.T) {
 	for _, c := range conversions {
 		rows := NewEncoding([]connector.Column{{Name: "v", Type: c[0]}}).NewRowBuffer()
-		err := rows.Add([]byte(`{"other":[1],"v":` + c[1] + "}"))
+		err := rows.Add([]byte(`{"other":[1],"v":` + c[1] + "}"), nil)
 		if (err != nil) != (c[2] == "") {
 			t.Errorf("%s as %s: %v", c[1], c[0], err)
 		} else if err == nil {
@@ -120,7 +120,7 @@ func TestInferenceLosesNothing(t *testing.T) {
 		}
 		wantLines(t, encodeFile(t, restored.NewRowBuffer(), lines...), lines...)
 	}
-	if e := inferredEncoding("text", "[1]", "{}"); e.Schema() != nil || e.NewRowBuffer().Add([]byte("{}")) == nil {
+	if e := inferredEncoding("text", "[1]", "{}"); e.Schema() != nil || e.NewRowBuffer().Add([]byte("{}"), nil) == nil {
 		t.Error("columns were learned without a row")
 	}
 }
@@ -138,11 +138,11 @@ func TestRejectedLineIsRolledBack(t *testing.T) {
 		`{"n":1,}`:                       "not a JSON object",
 		`{"n":1}{"n":2}`:                 "not a JSON object",
 	} {
-		if err := rows.Add([]byte(line)); err == nil || !strings.Contains(err.Error(), wantErr) {
+		if err := rows.Add([]byte(line), nil); err == nil || !strings.Contains(err.Error(), wantErr) {
 			t.Errorf("%s: got %v, want %s", line, err, wantErr)
 		}
 		want = append(want, nestedRows[len(want)%len(nestedRows)])
-		if err := rows.Add([]byte(want[len(want)-1])); err != nil {
+		if err := rows.Add([]byte(want[len(want)-1]), nil); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -175,7 +175,7 @@ func FuzzRows(f *testing.F) {
 	f.Fuzz(func(t *testing.T, first, line, typ string) {
 		for _, e := range []connector.FileEncoding{inferredEncoding(first), NewEncoding([]connector.Column{{Name: "o", Type: typ}})} {
 			rows := e.NewRowBuffer()
-			if rows.Add([]byte(line)) != nil {
+			if rows.Add([]byte(line), nil) != nil {
 				continue
 			}
 			got, err := readLines(encodeFile(t, rows))
@@ -209,7 +209,7 @@ func TestAdoptedRealColumnRoundsNothing(t *testing.T) {
 	for number, want := range map[string]bool{
 		"0": true, "0.1": true, "0.10000000149011612": true, "16777217": false, "0.123456789": false, "1e-60": false,
 	} {
-		if err := e.NewRowBuffer().Add([]byte(`{"v":` + number + "}")); (err == nil) != want {
+		if err := e.NewRowBuffer().Add([]byte(`{"v":` + number + "}"), nil); (err == nil) != want {
 			t.Errorf("%s: got %v, want it to fit: %v", number, err, want)
 		}
 	}

@@ -50,9 +50,9 @@ func TestTypesReachParquet(t *testing.T) {
 		}
 		lines, _ := d.openAndRead(cfg, nil, 1)
 		encoding := parquet.NewInputEncoding(nil)
-		d.must(encoding.ChooseSchema([][]byte{[]byte(lines[0])}, tables, slog.New(slog.DiscardHandler)))
+		d.must(encoding.ChooseSchema([][]byte{[]byte(lines[0])}, nil, tables, slog.New(slog.DiscardHandler)))
 		rows := encoding.NewRowBuffer()
-		d.must(rows.Add([]byte(lines[0])))
+		d.must(rows.Add([]byte(lines[0]), nil))
 		file, err := rows.Finish()
 		d.must(err)
 		got, err := io.ReadAll(parquet.NewReader(parquet.Input{File: bytes.NewReader(file), Size: int64(len(file))}))

@@ -28,10 +28,10 @@ func encodeLines(text []byte) ([]byte, error) {
 		}
 	}
 	encoding := parquet.NewEncoding(nil)
-	encoding.InferSchema(lines)
+	encoding.InferSchema(lines, nil)
 	buffer := encoding.NewRowBuffer()
 	for _, line := range lines {
-		if err := buffer.Add(line); err != nil {
+		if err := buffer.Add(line, nil); err != nil {
 			return nil, fmt.Errorf("records: table needs rows, but of %#.80q: %w", bytes.TrimSpace(line), err)
 		}
 	}

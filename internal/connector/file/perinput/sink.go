@@ -247,6 +247,9 @@ func (s *sink) outputOf(input *loggedInput) *stagedOutput {
 	return s.outputs[input.index]
 }
 
+// TakesBuffers implements docbuffer.Consumer.
+func (s *sink) TakesBuffers() bool { return s.cfg.Encoding != nil }
+
 // Refused implements connector.LineRejecter. A record that Write has not seen has none, since its dead letters were stored
 // before its rows.
 func (s *sink) Refused(r *stream.Record) stream.FailedLines {

@@ -29,6 +29,7 @@ import (
 	"weir/internal/connector/file/write"
 	"weir/internal/connector/filetable"
 	"weir/internal/connector/parquet/pqfile"
+	"weir/internal/record/docbuffer"
 	"weir/stream"
 )
 
@@ -405,7 +406,7 @@ func (o *stagedOutput) stageEmptyParquet(ctx context.Context) error {
 	cfg, encoding := o.sink.cfg, o.encoder.Encoding().(connector.FileEncoding)
 	tables, err := o.describeInput(ctx, 1)
 	if cfg.InputTypes && tables != nil && err == nil {
-		err = encoding.ChooseSchema(nil, tables, cfg.Log)
+		err = encoding.ChooseSchema(nil, nil, tables, cfg.Log)
 	} else if err == nil && (cfg.InputTypes || !o.hasDeclaredColumns) {
 		o.state.HasNoFile = true
 		return nil
@@ -423,11 +424,12 @@ func (o *stagedOutput) stageEmptyParquet(ctx context.Context) error {
 // appendSpooled appends the number of a record's headers as a uvarint, and then their names and values and the body, each with its
 // length.
 func appendSpooled(b []byte, r *stream.Record) []byte {
-	b = binary.AppendUvarint(b, uint64(len(r.Header)))
-	for name, value := range r.Header {
+	body, header := docbuffer.Pack(r.Body, r.Header, r.Buffers)
+	b = binary.AppendUvarint(b, uint64(len(header)))
+	for name, value := range header {
 		b = varint.AppendBytes(varint.AppendBytes(b, name), value)
 	}
-	return varint.AppendBytes(b, r.Body)
+	return varint.AppendBytes(b, body)
 }
 
 // readSpool returns the committed records of the spool, or marks the output as lost.
@@ -457,7 +459,7 @@ func decodeSpool(spool []byte) (records []stream.Record, isValid bool) {
 			name := string(in.Bytes())
 			r.Header[name] = string(in.Bytes())
 		}
-		r.Body = in.Bytes()
+		r.Body, r.Header, r.Buffers = docbuffer.Unpack(in.Bytes(), r.Header)
 		records = append(records, r)
 	}
 	return records, !in.Short

@@ -27,7 +27,7 @@ func newLongParquetTable(t *testing.T, count int) []byte {
 	for first := 0; first < count; first += count / 3 {
 		rows := e.NewRowBuffer()
 		for i := range count / 3 {
-			if err := rows.Add([]byte(unprunedRow(first + i))); err != nil {
+			if err := rows.Add([]byte(unprunedRow(first+i)), nil); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -25,7 +25,7 @@ func newParquetTable(t *testing.T) (file []byte, lines []string) {
 		rows := e.NewRowBuffer()
 		for range 5 {
 			line := fmt.Sprintf(`{"n":%d,"s":"%s"}`, 100+len(lines), strings.Repeat("x", 2000))
-			if err := rows.Add([]byte(line)); err != nil {
+			if err := rows.Add([]byte(line), nil); err != nil {
 				t.Fatal(err)
 			}
 			lines = append(lines, line)

@@ -15,6 +15,7 @@ import (
 	"weir/internal/base/rawjson"
 	"weir/internal/connector"
 	"weir/internal/failure/reasoncode"
+	"weir/internal/record/docbuffer"
 )
 
 // csvEncoding converts JSON objects into CSV rows (RFC 4180), each followed by a newline. It is the connector.Encoding
@@ -80,7 +81,7 @@ func (e *csvEncoding) Schema() []byte {
 }
 
 // InferSchema adds a column for each top-level field of the lines, in order of first appearance.
-func (e *csvEncoding) InferSchema(lines [][]byte) {
+func (e *csvEncoding) InferSchema(lines [][]byte, _ *docbuffer.Set) {
 	if e.keepsLines && e.columnNames == nil && !hasJSONObject(lines) {
 		e.columnNames = []string{}
 	}
@@ -204,14 +205,14 @@ type csvRowBuffer struct {
 	row []byte // scratch buffer for the row that is being encoded
 }
 
-func (r *csvRowBuffer) Add(line []byte) error {
+func (r *csvRowBuffer) Add(line []byte, _ *docbuffer.Set) error {
 	original, line := line, jsonl.Trim(line)
 	row, matched := r.encoding.appendRowFast(r.row[:0], line)
 	if !matched && r.encoding.keepsLines && !isJSONObject(line) {
 		if isBetweenObjects := len(r.encoding.columnNames) > 0 && !r.encoding.columnsDeclared; isBetweenObjects && len(line) == 0 {
 			return nil
 		}
-		return r.textRowBuffer.Add(original)
+		return r.textRowBuffer.Add(original, nil)
 	}
 	if !matched {
 		values := r.encoding.valuesPool.Get().(*[][]byte)
@@ -232,7 +233,7 @@ func (r *csvRowBuffer) Add(line []byte) error {
 		row = r.encoding.appendTextCell(row, nil)
 	}
 	r.row = row
-	return r.textRowBuffer.Add(row)
+	return r.textRowBuffer.Add(row, nil)
 }
 
 // EncodePending would encode the rows that were added but are not encoded yet. There are none, because Add encodes each row

@@ -149,7 +149,7 @@ func (s *partitionedFileSink) finalizeOutputs(ctx context.Context) error {
 		return nil
 	}
 	if s.cfg.InputTypes && s.inferringColumns && s.loadInputTables(ctx) == nil {
-		_ = s.chooseSchema(nil) // Without rows, inputs that disagree do no harm.
+		_ = s.chooseSchema(nil, nil) // Without rows, inputs that disagree do no harm.
 	}
 	empty, err := s.emptyFile(ctx) // No row has arrived.
 	if err != nil {

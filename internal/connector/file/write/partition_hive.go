@@ -14,6 +14,7 @@ import (
 	"weir/internal/base/hivepath"
 	"weir/internal/connector"
 	"weir/internal/connector/fileseries"
+	"weir/internal/record/docbuffer"
 )
 
 // hiveLayoutOf returns the key=value directories of a sink's path template. perLineSuffix is the end of that template,
@@ -28,8 +29,11 @@ func hiveLayoutOf(cfg PartitionedConfig, perLineSuffix string) hivepath.Layout {
 // routeLine returns the name of the output partition that a line belongs to, and the row to write there. The name is the
 // sink's path template, expanded for the line. With the option "hive", the row lacks the fields that the directory names
 // hold. An error means that the line is rejected.
-func (s *partitionedSink) routeLine(nameExpander *fileseries.NameExpander, line []byte, now time.Time) (name, row []byte, _ error) {
-	name, err := nameExpander.Name(line, now)
+func (s *partitionedSink) routeLine(nameExpander *fileseries.NameExpander, line []byte, buffers *docbuffer.Set, now time.Time) (name, row []byte, _ error) {
+	name, err := nameExpander.NameWithBuffers(line, buffers, now)
+	if err == nil && s.cfg.Hive && buffers != nil {
+		line, err = docbuffer.AppendTextOfFields(nil, line, buffers, func(name string) bool { return slices.Contains(s.hiveLayout.Keys, name) })
+	}
 	if err != nil || !s.cfg.Hive {
 		return name, line, err
 	}

@@ -15,6 +15,7 @@ import (
 
 	"weir/internal/base/jsonl"
 	"weir/internal/connector"
+	"weir/internal/record/docbuffer"
 	"weir/stream"
 )
 
@@ -32,6 +33,7 @@ const (
 // rowSample holds the lines that wait for the columns to be inferred, and the partition name of each.
 type rowSample struct {
 	partitionNames, lines [][]byte
+	buffers               *docbuffer.Set      // copies of those that lines refer to
 	validator             connector.RowBuffer // what newValidator has last returned; may be nil
 }
 
@@ -73,12 +75,12 @@ func (s *partitionedSink) loadInputTables(ctx context.Context) (err error) {
 }
 
 // chooseSchema gives the sink its final columns.
-func (s *partitionedSink) chooseSchema(lines [][]byte) error {
+func (s *partitionedSink) chooseSchema(lines [][]byte, buffers *docbuffer.Set) error {
 	defer s.refreshSchema()
 	if e, ok := s.encoding.(connector.FileEncoding); ok {
-		return e.ChooseSchema(lines, s.inputTables, s.cfg.Log.With("role", s.cfg.Role))
+		return e.ChooseSchema(lines, buffers, s.inputTables, s.cfg.Log.With("role", s.cfg.Role))
 	}
-	s.encoding.InferSchema(lines)
+	s.encoding.InferSchema(lines, buffers)
 	return nil
 }
 
@@ -98,10 +100,12 @@ func (s *partitionedSink) newValidator(r *stream.Record) connector.RowBuffer {
 		return s.newRowBuffer()
 	}
 	var lines [][]byte
+	buffers := r.Buffers
 	// The record may have only empty objects, {}, which yield no columns. They are valid if another row provides columns, so
 	// include a row from the sample.
 	if len(s.sample.lines) > 0 {
 		lines = append(lines, s.sample.lines[0])
+		buffers = docbuffer.Union(buffers, s.sample.buffers.UsedBy(lines[0]))
 	}
 	for _, line := range linesOf(r, true) { // true: columns are read from JSON
 		if !jsonl.IsBlank(line) {
@@ -110,9 +114,9 @@ func (s *partitionedSink) newValidator(r *stream.Record) connector.RowBuffer {
 	}
 	last := s.sample.validator
 	isReusable := last != nil && last.Size() < maxValidatorBytes
-	if !isReusable || !areFlatRowsOf(last, lines[min(1, len(s.sample.lines)):]) {
+	if !isReusable || !areFlatRowsOf(last, lines[min(1, len(s.sample.lines)):], buffers) {
 		provisional := s.newEncoding()
-		provisional.InferSchema(lines)
+		provisional.InferSchema(lines, buffers)
 		s.sample.validator = provisional.NewRowBuffer()
 	}
 	return s.sample.validator
@@ -120,19 +124,21 @@ func (s *partitionedSink) newValidator(r *stream.Record) connector.RowBuffer {
 
 // areFlatRowsOf reports whether all lines fit a validator, and so need no inference to prove that they are valid. Nested
 // objects always do, because a provisional JSON column would hide a duplicate field in them.
-func areFlatRowsOf(rows connector.RowBuffer, lines [][]byte) bool {
-	return !slices.ContainsFunc(lines, func(line []byte) bool { return bytes.Count(line, []byte("{")) != 1 || rows.Add(line) != nil })
+func areFlatRowsOf(rows connector.RowBuffer, lines [][]byte, buffers *docbuffer.Set) bool {
+	return !slices.ContainsFunc(lines, func(line []byte) bool { return bytes.Count(line, []byte("{")) != 1 || rows.Add(line, buffers) != nil })
 }
 
 // addToSample validates a line and adds it to the sample. A full sample triggers the inference. An error means that the
 // line is rejected.
-func (s *partitionedSink) addToSample(validator connector.RowBuffer, name, line []byte) error {
-	if err := validator.Add(line); err != nil {
+func (s *partitionedSink) addToSample(validator connector.RowBuffer, name, line []byte, buffers *docbuffer.Set) error {
+	if err := validator.Add(line, buffers); err != nil {
 		return err
 	}
 	s.sample.partitionNames = append(s.sample.partitionNames, bytes.Clone(name))
 	s.sample.lines = append(s.sample.lines, bytes.Clone(line))
-	s.bufferedBytes += len(name) + len(line)
+	used := buffers.UsedBy(line).Clone()
+	s.sample.buffers = s.sample.buffers.With(used)
+	s.bufferedBytes += len(name) + len(line) + used.Bytes()
 	if len(s.sample.lines) == maxSampleLines {
 		s.inferAndDrainSample()
 	}
@@ -154,7 +160,7 @@ func (s *partitionedSink) inferAndDrainSample() {
 	s.sample = rowSample{}
 	s.bufferedBytes = 0
 	if s.inferringColumns {
-		if err := s.chooseSchema(sample.lines); err != nil {
+		if err := s.chooseSchema(sample.lines, sample.buffers); err != nil {
 			s.fatalErr = &stream.ConfigError{Err: err}
 			return
 		}
@@ -164,8 +170,8 @@ func (s *partitionedSink) inferAndDrainSample() {
 		s.flushAt = s.flushDeadline(now)
 	}
 	for i, line := range sample.lines {
-		if err := s.addLine(sample.partitionNames[i], line, now); err != nil {
-			s.fatalErr = &stream.ConfigError{Err: s.explainSampleMismatch(err)}
+		if err := s.addLine(sample.partitionNames[i], line, sample.buffers, now); err != nil {
+			s.fatalErr = &stream.ConfigError{Err: s.explainSampleMismatch(err, sample.buffers != nil)}
 			if s.cfg.InputTypes {
 				s.fatalErr = badRowError{s.fatalErr}
 			}
@@ -190,7 +196,7 @@ func (s *partitionedSink) needsSampleToChooseSchema() bool {
 }
 
 // explainSampleMismatch explains why a sampled row does not fit the columns that were finally chosen.
-func (s *partitionedSink) explainSampleMismatch(err error) error {
+func (s *partitionedSink) explainSampleMismatch(err error, hasBuffers bool) error {
 	switch {
 	case s.adoptedSchemaFrom != "", s.cfg.InputTypes && !s.inferringColumns: // The types were not inferred from the sample.
 		return s.withSchemaAdvice(err)
@@ -198,6 +204,8 @@ func (s *partitionedSink) explainSampleMismatch(err error) error {
 	// the files, and that applied to all fields.
 	case s.inferringColumns:
 		return errors.New("hive leaves its first rows no field for the files: add one, or remove hive")
+	case hasBuffers: // Not even a JSON column holds both bytes and numbers.
+		return fmt.Errorf("no columns fit all of its first rows: %w", err)
 	}
 	return fmt.Errorf("its first rows have too many different fields: %w", err)
 }

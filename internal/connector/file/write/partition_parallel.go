@@ -21,13 +21,14 @@ import (
 	"weir/internal/connector"
 	"weir/internal/connector/file/textformat"
 	"weir/internal/connector/fileseries"
+	"weir/internal/record/docbuffer"
 	"weir/stream"
 )
 
 const (
 	// minParallelBytes is the smallest batch that is worth starting goroutines for.
 	minParallelBytes = 64 << 10
-	// maxRoutedLines is how many lines addRoutedLines processes at a time. Their routedLine structs take 7 MB.
+	// maxRoutedLines is how many lines addRoutedLines processes at a time. Their routedLine structs take 8 MB.
 	maxRoutedLines = 1 << 16
 	// maxWorkers limits the goroutines of one sink, because each needs several megabytes for compression.
 	maxWorkers = 4
@@ -35,18 +36,23 @@ const (
 
 // routedLine is a line on its way to its partition.
 type routedLine struct {
-	body, text             []byte     // the original line, and the form in which linesOf passes it on
-	row                    []byte     // the line as it is written; with the option `hive`, it lacks the fields that are in the file's path
-	recordIndex, lineIndex int32      // the record's index in the batch, and the line's index in the record
-	next                   int32      // 1-based index of the next line of the same partition; 0 for none
-	partition              *partition // nil if the partition did not exist yet or the line has no valid name
-	err                    error      // why the line is rejected
+	body, text             []byte         // the original line, and the form in which linesOf passes it on
+	row                    []byte         // the line as it is written; with the option `hive`, it lacks the fields that are in the file's path
+	buffers                *docbuffer.Set // of the record
+	recordIndex, lineIndex int32          // the record's index in the batch, and the line's index in the record
+	next                   int32          // 1-based index of the next line of the same partition; 0 for none
+	partition              *partition     // nil if the partition did not exist yet or the line has no valid name
+	err                    error          // why the line is rejected
 }
 
 // shouldParallelize reports whether a batch is large enough, and its lines costly enough, for addInParallel. Lines are
 // costly if they are encoded, as for Parquet, or if they must be parsed because their file name depends on their fields.
 func (s *partitionedSink) shouldParallelize(records []stream.Record) bool {
-	return (s.encoding != nil || s.readsFields()) && textformat.MaxTextSize(records) >= minParallelBytes
+	size := textformat.MaxTextSize(records)
+	for i := range records {
+		size += records[i].Buffers.Bytes()
+	}
+	return (s.encoding != nil || s.readsFields()) && size >= minParallelBytes
 }
 
 // addInParallel buffers the lines of the records in their partitions, and records which lines were rejected.
@@ -61,7 +67,8 @@ func (s *partitionedSink) addInParallel(records []stream.Record, now time.Time) 
 		index := int32(0)
 		for line, text := range linesOf(&records[i], true) { // true: only sinks that read JSON work in parallel
 			if !s.skipsLine(line) {
-				s.routedLines = append(s.routedLines, routedLine{body: line, text: text, row: text, recordIndex: int32(i), lineIndex: index})
+				s.routedLines = append(s.routedLines, routedLine{body: line, text: text, row: text, buffers: records[i].Buffers,
+					recordIndex: int32(i), lineIndex: index})
 			}
 			if len(s.routedLines) == maxRoutedLines {
 				s.addRoutedLines(records, now)
@@ -101,7 +108,7 @@ func (s *partitionedSink) addByPartition(partitions []*partition, lines []routed
 		sum := 0
 		for _, p := range subset {
 			for pos := p.firstLine; pos > 0; pos = lines[pos-1].next {
-				n, err := s.addToPartition(p, lines[pos-1].row)
+				n, err := s.addToPartition(p, lines[pos-1].row, lines[pos-1].buffers)
 				if err != nil {
 					lines[pos-1].err = err
 				}
@@ -167,7 +174,7 @@ func (s *partitionedSink) fillChunk(worker int, lines []routedLine) {
 	chunk := s.workerChunks[worker]
 	for i := range lines {
 		if l := &lines[i]; l.err == nil {
-			l.err = chunk.Add(l.row)
+			l.err = chunk.Add(l.row, l.buffers)
 		}
 	}
 	chunk.EncodePending()
@@ -182,7 +189,7 @@ func (s *partitionedSink) groupByPartition(lines []routedLine, now time.Time) (p
 				subset[i].partition = subset[0].partition
 				continue
 			}
-			name, row, err := s.routeLine(s.workerExpanders[worker], subset[i].text, now)
+			name, row, err := s.routeLine(s.workerExpanders[worker], subset[i].text, subset[i].buffers, now)
 			if err == nil {
 				subset[i].row = row
 				subset[i].partition = s.partitions[string(name)]
@@ -196,7 +203,7 @@ func (s *partitionedSink) groupByPartition(lines []routedLine, now time.Time) (p
 		// many partitions, creating one for an earlier line of this loop deletes the idle ones.
 		if p == nil || p.firstLine == 0 && now.Sub(p.lastUsedAt) > partitionIdleTimeout {
 			var name []byte
-			name, l.row, l.err = s.routeLine(s.nameExpander, l.text, now)
+			name, l.row, l.err = s.routeLine(s.nameExpander, l.text, l.buffers, now)
 			if l.err != nil {
 				continue
 			}

@@ -19,6 +19,7 @@ import (
 	"weir/internal/connector/file/diskio"
 	"weir/internal/connector/file/textformat"
 	"weir/internal/connector/fileseries"
+	"weir/internal/record/docbuffer"
 	"weir/internal/record/document"
 	"weir/stream"
 )
@@ -218,6 +219,9 @@ func (s *partitionedSink) ensureStarted(ctx context.Context) error {
 	return s.classifyError(s.start(ctx))
 }
 
+// TakesBuffers implements docbuffer.Consumer. Only Parquet has types for bytes and arrays.
+func (s *partitionedSink) TakesBuffers() bool { return s.cfg.Encoding != nil }
+
 // Load returns the committed dedup set of a source.
 func (s *partitionedSink) Load(ctx context.Context, source uint64) ([]byte, error) {
 	err := s.ensureStarted(ctx)
@@ -273,9 +277,9 @@ func (s *partitionedSink) addSequentially(records []stream.Record, now time.Time
 		}
 		s.rejectedLines[records[i].ID] = s.forEachRow(&records[i], now, func(name, line []byte) error {
 			if s.inferringColumns {
-				return s.addToSample(validator, name, line)
+				return s.addToSample(validator, name, line, records[i].Buffers)
 			}
-			return s.addLine(name, line, now)
+			return s.addLine(name, line, records[i].Buffers, now)
 		})
 	}
 }
@@ -311,7 +315,7 @@ func (s *partitionedSink) forEachRow(r *stream.Record, now time.Time, add func(n
 		if readsJSON && s.skipsLine(line) {
 			continue
 		}
-		name, row, err := s.routeLine(s.nameExpander, text, now)
+		name, row, err := s.routeLine(s.nameExpander, text, r.Buffers, now)
 		if err == nil {
 			err = add(name, row)
 		}
@@ -368,7 +372,7 @@ func (s *partitionedSink) Refused(r *stream.Record) stream.FailedLines {
 		return failed
 	}
 	validator := s.newValidator(r)
-	return s.forEachRow(r, time.Now(), func(_, line []byte) error { return validator.Add(line) })
+	return s.forEachRow(r, time.Now(), func(_, line []byte) error { return validator.Add(line, r.Buffers) })
 }
 
 func (s *partitionedSink) newRowBuffer() connector.RowBuffer {
@@ -379,12 +383,12 @@ func (s *partitionedSink) newRowBuffer() connector.RowBuffer {
 }
 
 // addLine buffers a line in the named partition. An error means that the line is rejected.
-func (s *partitionedSink) addLine(name, line []byte, now time.Time) error {
+func (s *partitionedSink) addLine(name, line []byte, buffers *docbuffer.Set, now time.Time) error {
 	p := s.getOrCreatePartition(name, now)
 	if p == nil {
 		return nil
 	}
-	addedBytes, err := s.addToPartition(p, line)
+	addedBytes, err := s.addToPartition(p, line, buffers)
 	s.bufferedBytes += addedBytes
 	if s.encoding == nil {
 		p.documents.Append(addedBytes, bytes.Contains(line, newline))
@@ -395,16 +399,16 @@ func (s *partitionedSink) addLine(name, line []byte, now time.Time) error {
 
 // addToPartition buffers a line, and returns by how many bytes the partition grew. It modifies only p, so calls for
 // different partitions may run concurrently.
-func (s *partitionedSink) addToPartition(p *partition, line []byte) (addedBytes int, _ error) {
+func (s *partitionedSink) addToPartition(p *partition, line []byte, buffers *docbuffer.Set) (addedBytes int, _ error) {
 	if n := len(p.buffers); n > 0 {
 		rows := p.buffers[n-1]
-		if before := rows.Size(); s.hasCapacity(rows, len(line)) {
-			err := rows.Add(line)
+		if before := rows.Size(); s.hasCapacity(rows, len(line)+buffers.UsedBy(line).Bytes()) {
+			err := rows.Add(line, buffers)
 			return rows.Size() - before, err
 		}
 	}
 	rows := s.newRowBufferFor(p)
-	if err := rows.Add(line); err != nil {
+	if err := rows.Add(line, buffers); err != nil {
 		return 0, err
 	}
 	p.buffers = append(p.buffers, rows)

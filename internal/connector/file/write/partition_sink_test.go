@@ -21,6 +21,7 @@ import (
 
 	"weir/internal/connector"
 	"weir/internal/connector/fileseries"
+	"weir/internal/record/docbuffer"
 	"weir/internal/tier"
 	"weir/stream"
 )
@@ -61,7 +62,7 @@ func (e fakeFileEncoding) AppendableSuffix(file *io.SectionReader, more []*io.Se
 	return tail.Bytes(), err
 }
 
-func (fakeFileEncoding) ChooseSchema([][]byte, []connector.InputTable, *slog.Logger) error {
+func (fakeFileEncoding) ChooseSchema([][]byte, *docbuffer.Set, []connector.InputTable, *slog.Logger) error {
 	return nil
 }
 
@@ -370,11 +371,11 @@ func FuzzCSVCell(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, text string) {
 		e := newCSVEncoding([]string{"a", "a.b"})
-		_ = e.NewRowBuffer().Add([]byte(text))
+		_ = e.NewRowBuffer().Add([]byte(text), nil)
 		text = strings.ReplaceAll(strings.ToValidUTF8(text, ""), "\r", "") // Package csv drops a CR before a newline.
 		line, _ := json.Marshal(map[string]string{"a": text})
 		rows := e.NewRowBuffer()
-		if err := rows.Add(line); err != nil {
+		if err := rows.Add(line, nil); err != nil {
 			t.Fatal(err)
 		}
 		data, _ := rows.Finish()

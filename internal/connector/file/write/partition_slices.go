@@ -61,7 +61,7 @@ func (s *partitionedSink) divideRecord(r *stream.Record, now time.Time) (_ []con
 		return s.divideLines(r, now)
 	}
 	nameOf := func(line []byte) (string, error) {
-		name, _, err := s.routeLine(s.nameExpander, line, now)
+		name, _, err := s.routeLine(s.nameExpander, line, nil, now)
 		return string(name), err
 	}
 	router := connector.RowRouter{NameOf: nameOf, Reject: func(index int, slice []byte, err error) {
@@ -86,7 +86,7 @@ func (s *partitionedSink) divideLines(r *stream.Record, now time.Time) (outputs 
 			rows = append(rows, slices.Clone(row))
 			return nil
 		})
-		encoding.InferSchema(rows)
+		encoding.InferSchema(rows, r.Buffers)
 	}
 	var names []string
 	buffers := make(map[string]connector.RowBuffer)
@@ -94,7 +94,7 @@ func (s *partitionedSink) divideLines(r *stream.Record, now time.Time) (outputs 
 		if buffers[string(name)] == nil {
 			names, buffers[string(name)] = append(names, string(name)), encoding.NewRowBuffer()
 		}
-		return buffers[string(name)].Add(row)
+		return buffers[string(name)].Add(row, r.Buffers)
 	})
 	for _, name := range names {
 		if buffers[name].Size() == 0 {
@@ -191,8 +191,8 @@ func (s *partitionedFileSink) emptyFile(ctx context.Context) ([]byte, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, describeTimeout)
 	defer cancel()
-	tables, _ := s.cfg.InputTables(ctx, 1)                                       // This node need not be able to see the input.
-	_ = s.encoding.(connector.FileEncoding).ChooseSchema(nil, tables, s.cfg.Log) // Without rows, inputs that disagree do no harm.
+	tables, _ := s.cfg.InputTables(ctx, 1)                                            // This node need not be able to see the input.
+	_ = s.encoding.(connector.FileEncoding).ChooseSchema(nil, nil, tables, s.cfg.Log) // Without rows, inputs that disagree do no harm.
 	return s.newRowBuffer().Finish()
 }
 

@@ -20,9 +20,9 @@ import (
 // sliceOf returns a slice with one row.
 func sliceOf(t *testing.T, row string) stream.Out {
 	encoding := parquet.NewEncoding(nil)
-	encoding.InferSchema([][]byte{[]byte(row)})
+	encoding.InferSchema([][]byte{[]byte(row)}, nil)
 	rows := encoding.NewRowBuffer()
-	if err := rows.Add([]byte(row)); err != nil {
+	if err := rows.Add([]byte(row), nil); err != nil {
 		t.Fatal(err)
 	}
 	file, err := rows.Finish()

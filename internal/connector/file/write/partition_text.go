@@ -1,11 +1,15 @@
 package write
 
-import "slices"
+import (
+	"slices"
+
+	"weir/internal/record/docbuffer"
+)
 
 // textRowBuffer is the row buffer for plain text. It stores lines unchanged.
 type textRowBuffer struct{ text []byte }
 
-func (r *textRowBuffer) Add(line []byte) error {
+func (r *textRowBuffer) Add(line []byte, _ *docbuffer.Set) error {
 	r.reserve(len(line) + 1)
 	r.text = append(append(r.text, line...), '\n')
 	return nil

@@ -14,6 +14,7 @@ import (
 
 	"weir/internal/base/fieldpath"
 	"weir/internal/connector"
+	"weir/internal/record/docbuffer"
 )
 
 // ChildPath returns the path of a nested field, as connector.InputTable spells it. The root has the path "".
@@ -101,14 +102,14 @@ func parseInputTable(input connector.InputTable) *Field {
 
 // InferField returns the type of a top-level field whose type in the input does not apply: that in earlier, which may be nil, or
 // else one that holds its values in lines.
-func InferField(lines [][]byte, name string, earlier *Field) *Field {
-	return combineField(new(Field), observeLines(lines, true).Lookup(name), earlier.Lookup(name))
+func InferField(lines [][]byte, buffers *docbuffer.Set, name string, earlier *Field) *Field {
+	return combineField(new(Field), observeLines(lines, buffers, true).Lookup(name), earlier.Lookup(name))
 }
 
 // Combine returns the columns for the fields of sample lines, with the types that they have in inputs. The inputs need not agree
 // about the fields of overrides. earlier has the columns of an existing output, or is nil.
-func Combine(lines [][]byte, inputs []connector.InputTable, overrides, earlier *Field) (*Field, error) {
-	sample, tables := observeLines(lines, true), make([]*Field, len(inputs))
+func Combine(lines [][]byte, buffers *docbuffer.Set, inputs []connector.InputTable, overrides, earlier *Field) (*Field, error) {
+	sample, tables := observeLines(lines, buffers, true), make([]*Field, len(inputs))
 	for i, input := range inputs {
 		tables[i] = parseInputTable(input)
 	}

@@ -88,7 +88,7 @@ func (s *Field) IsSpelledAsString() bool {
 	return false
 }
 
-// unescapeBlob reverses appendBlob. Anything but \xNN stands for itself.
+// unescapeBlob reverses docbuffer.AppendSpelledBytes. Anything but \xNN stands for itself.
 func unescapeBlob(text []byte) []byte {
 	data := make([]byte, 0, len(text))
 	for len(text) > 0 {
@@ -154,7 +154,7 @@ func (s *Field) appendFloatValue(dst, value, text []byte, typeDeclared bool) (_ 
 	return binary.LittleEndian.AppendUint64(dst, math.Float64bits(f)), fits
 }
 
-// toFloat16 returns the bits of the half-precision float that equals f, if there is one. See appendFloat16 for the layout.
+// toFloat16 returns the bits of the half-precision float that equals f, if there is one. See docbuffer.DecodeFloat16 for the layout.
 func toFloat16(f float64) (half uint16, isExact bool) {
 	const infinity, nan, largest, smallestExponent = 0x7c00, 0x7e00, 65504, -13
 	sign := uint16(math.Float64bits(f)>>48) & 0x8000

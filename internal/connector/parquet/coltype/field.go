@@ -100,6 +100,9 @@ type Field struct {
 	SecondDigits int `json:"second_digits,omitempty"` // 3 or 9 for a time in milliseconds or nanoseconds; 0 means microseconds
 	Width        int `json:"width,omitempty"`         // the bytes of each value of a blob; 0 if that varies
 
+	// Shape is set in a list whose values in the sample were all arrays of that shape. See IsTensor.
+	Shape []int `json:"shape,omitempty"`
+
 	// Origin is set only in a sink with `types: input`, where the root has OriginInput too.
 	Origin Origin `json:"origin,omitempty"`
 	// Arrow is what such a sink copies from the Arrow schema of its input.
@@ -213,6 +216,9 @@ func (s *Field) IsValid(depth int) bool {
 		if !f.IsValid(depth + 1) {
 			return false
 		}
+	}
+	if !s.hasValidShape() {
+		return false
 	}
 	if len(s.Fields) == 0 {
 		return s.SchemaElement().Type.Valid

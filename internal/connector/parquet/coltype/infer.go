@@ -9,6 +9,7 @@ import (
 
 	"weir/internal/base/fieldpath"
 	"weir/internal/base/jsonl"
+	"weir/internal/record/docbuffer"
 )
 
 const (
@@ -27,14 +28,16 @@ type observations struct {
 	first     []byte // the value that gave the field its kind
 	nonFinite []byte // a string that spells NaN or an infinity, and so fits both text and a double
 	maxFields int    // replaces maxInferredFields, unless it is 0
+	// buffers has the values that are bytes or arrays, for resolveBuffers.
+	buffers []*docbuffer.Buffer
 	// fallbackReason says why the field has become JSON.
 	fallbackReason string
 }
 
 // Infer returns a struct with the fields of those lines that are JSON objects, in types that hold all their values.
 // isTable lifts the limit on their number to maxInputColumns.
-func Infer(lines [][]byte, isTable bool) *Field {
-	root := observeLines(lines, isTable)
+func Infer(lines [][]byte, buffers *docbuffer.Set, isTable bool) *Field {
+	root := observeLines(lines, buffers, isTable)
 	for _, f := range root.Fields {
 		f.finishInference()
 	}
@@ -42,16 +45,17 @@ func Infer(lines [][]byte, isTable bool) *Field {
 }
 
 // observeLines returns a struct with the fields of those lines that are JSON objects. Each field needs finishInference.
-func observeLines(lines [][]byte, isTable bool) *Field {
+func observeLines(lines [][]byte, buffers *docbuffer.Set, isTable bool) *Field {
 	root := &Field{Kind: KindStruct}
 	if isTable {
 		root.observed.maxFields = maxInputColumns
 	}
 	for _, line := range lines {
 		if line = jsonl.FixUnicode(jsonl.Trim(line)); jsonl.Valid(line) && line[0] == '{' {
-			root.observe(line, 0) // 0 is the nesting depth.
+			root.observe(line, buffers, 0) // 0 is the nesting depth.
 		}
 	}
+	root.resolveBuffers(0)
 	return root
 }
 
@@ -76,8 +80,12 @@ func kindOf(value []byte) Kind {
 
 // observe widens the inferred type so that it also holds value, which must be valid JSON. Conflicting types widen to
 // JSON.
-func (s *Field) observe(value []byte, depth int) {
+func (s *Field) observe(value []byte, buffers *docbuffer.Set, depth int) {
 	if value[0] == 'n' || s.Kind == KindJSON { // null
+		return
+	}
+	if b := buffers.Lookup(value); b != nil {
+		s.observed.buffers = append(s.observed.buffers, b)
 		return
 	}
 	if isNonFinite(value) {
@@ -110,7 +118,7 @@ func (s *Field) observe(value []byte, depth int) {
 			i = len(s.Fields)
 			s.AddField(string(name), new(Field))
 		}
-		s.Fields[i].observe(child, depth+1)
+		s.Fields[i].observe(child, buffers, depth+1)
 	}
 }
 
@@ -123,6 +131,9 @@ func (s *Field) fallBackToJSON(reason string) {
 // finishInference chooses the final type of a field, and returns its number of leaf columns. If the samples revealed no
 // type, the field becomes JSON, which accepts any value.
 func (s *Field) finishInference() (columns int) {
+	for s.IsTensor() && s.Fields[0].Kind == KindList {
+		s.Fields = s.Fields[0].Fields
+	}
 	seen := s.observed
 	switch {
 	case seen.nonFinite != nil && (s.Kind == "" || s.Kind == KindText):

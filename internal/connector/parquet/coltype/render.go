@@ -19,6 +19,7 @@ import (
 
 	"weir/internal/base/jsonl"
 	"weir/internal/base/rawjson"
+	"weir/internal/record/docbuffer"
 )
 
 // maxDecimalScale is the most digits after the point that a decimal may have in a file that is read.
@@ -153,7 +154,7 @@ func bytesRenderer(e *format.SchemaElement, width int) Renderer {
 	if width == 12 && HasConvertedType(e, deprecated.Interval) {
 		return appendInterval
 	}
-	return appendBlob
+	return docbuffer.AppendSpelledBytes
 }
 
 // AppendString appends v as a JSON string, replacing invalid UTF-8 with U+FFFD.
@@ -169,21 +170,6 @@ func appendCompactJSON(dst, v []byte) []byte {
 		return AppendString(dst, v)
 	}
 	return out.Bytes()
-}
-
-// appendBlob appends binary data as a JSON string, with \xNN for quotes, backslashes and bytes that are not printable
-// ASCII.
-func appendBlob(dst, v []byte) []byte {
-	const hex = "0123456789ABCDEF"
-	dst = append(dst, '"')
-	for _, b := range v {
-		if b < ' ' || b > '~' || b == '"' || b == '\'' || b == '\\' {
-			dst = append(dst, '\\', '\\', 'x', hex[b>>4], hex[b&15])
-		} else {
-			dst = append(dst, b)
-		}
-	}
-	return append(dst, '"')
 }
 
 // appendFloat appends f as a JSON number, or as a string for NaN and the infinities, which JSON lacks. An integral
@@ -206,23 +192,7 @@ func appendFloat(dst []byte, f float64) []byte {
 	return strconv.AppendFloat(dst, f, 'f', -1, 64)
 }
 
-func appendFloat16(dst, v []byte) []byte { return appendFloat(dst, DecodeFloat16(v)) }
-
-// DecodeFloat16 decodes a half-precision float, which has a sign bit, five exponent bits and ten fraction bits.
-func DecodeFloat16(v []byte) float64 {
-	half := binary.LittleEndian.Uint16(v)
-	exponent, fraction := int(half>>10&31), float64(half&1023)
-	f := math.Ldexp(1024+fraction, exponent-25)
-	switch {
-	case exponent == 0:
-		f = math.Ldexp(fraction, -24)
-	case exponent == 31 && fraction == 0:
-		f = math.Inf(1)
-	case exponent == 31:
-		f = math.NaN()
-	}
-	return math.Copysign(f, float64(int16(half))) // int16(half) is negative if the sign bit is set.
-}
+func appendFloat16(dst, v []byte) []byte { return appendFloat(dst, docbuffer.DecodeFloat16(v)) }
 
 // DecodeTwosComplement decodes a big-endian two's complement integer.
 func DecodeTwosComplement(v []byte) *big.Int {

@@ -3,6 +3,7 @@ package pqfile
 import (
 	"encoding/binary"
 	"math/bits"
+	"slices"
 	"sync"
 
 	"github.com/klauspost/compress/zstd"
@@ -73,4 +74,30 @@ func AppendRuns[T uint8 | uint32](dst []byte, numbers []T, bitWidth int) []byte 
 		start = end
 	}
 	return dst
+}
+
+// StoredZstdFrame returns a zstd frame that has the concatenation of parts without compression. The last part must not be empty.
+// The format is that of RFC 8878.
+func StoredZstdFrame(parts ...[]byte) []byte {
+	const (
+		header           = "\x28\xb5\x2f\xfd\x80\x38" // the magic number, a content size of four bytes, and a window of 128 KiB
+		maxBlockBytes    = 128 << 10
+		blockHeaderBytes = 3
+	)
+	size := 0
+	for _, part := range parts {
+		size += len(part)
+	}
+	frame := make([]byte, 0, len(header)+4+size+blockHeaderBytes*(size/maxBlockBytes+len(parts)))
+	frame = binary.LittleEndian.AppendUint32(append(frame, header...), uint32(size))
+	for _, part := range parts {
+		for block := range slices.Chunk(part, maxBlockBytes) {
+			blockHeader := len(block) << 3
+			if size -= len(block); size == 0 {
+				blockHeader |= 1 // the last block
+			}
+			frame = append(append(frame, byte(blockHeader), byte(blockHeader>>8), byte(blockHeader>>16)), block...)
+		}
+	}
+	return frame
 }

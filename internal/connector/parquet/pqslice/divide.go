@@ -273,7 +273,7 @@ func (e *sliceEncoding) convertThroughJSON(p *tablePart, sources []*tableField, 
 	rows := e.lines.NewConverter(columns, e.warnIfRounded)
 	misfits = make(map[int]error)
 	add := func(row int, line []byte) {
-		if err := rows.Add(line); err != nil {
+		if err := rows.Add(line, nil); err != nil {
 			misfits[row] = err
 		}
 	}

@@ -17,6 +17,7 @@ import (
 	"weir/internal/connector"
 	"weir/internal/connector/parquet/coltype"
 	"weir/internal/connector/parquet/pqfile"
+	"weir/internal/record/docbuffer"
 )
 
 // SinkOptions configures the encoding of a sink that receives slices.
@@ -114,16 +115,16 @@ func (e *sliceEncoding) HasColumn(column string) bool {
 }
 
 // InferSchema has nothing to do, because slices have types.
-func (*sliceEncoding) InferSchema([][]byte) {}
+func (*sliceEncoding) InferSchema([][]byte, *docbuffer.Set) {}
 
 // ChooseSchema takes the columns of a file without any slice from inputs.
-func (e *sliceEncoding) ChooseSchema(_ [][]byte, inputs []connector.InputTable, log *slog.Logger) error {
+func (e *sliceEncoding) ChooseSchema(_ [][]byte, _ *docbuffer.Set, inputs []connector.InputTable, log *slog.Logger) error {
 	inputs = slices.Clone(inputs)
 	for i := range inputs {
 		inputs[i].LostTypes = nil // A file without rows loses no value.
 	}
 	e.empty = e.lines.NewInputEncoding(e.Columns)
-	return e.empty.ChooseSchema(nil, inputs, log)
+	return e.empty.ChooseSchema(nil, nil, inputs, log)
 }
 
 // A sliceBuffer holds the parts for one file.
@@ -136,8 +137,10 @@ type sliceBuffer struct {
 
 func (e *sliceEncoding) NewRowBuffer() connector.RowBuffer { return &sliceBuffer{encoding: e} }
 
-func (*sliceBuffer) Add([]byte) error { return errors.New("a buffer of slices takes no lines") }
-func (b *sliceBuffer) Size() int      { return b.size }
+func (*sliceBuffer) Add([]byte, *docbuffer.Set) error {
+	return errors.New("a buffer of slices takes no lines")
+}
+func (b *sliceBuffer) Size() int { return b.size }
 
 // Combine implements connector.SliceEncoding.
 func (e *sliceEncoding) Combine(dst, src connector.RowBuffer) error {

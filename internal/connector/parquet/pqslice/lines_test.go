@@ -40,14 +40,14 @@ func inferredEncoding(lines ...string) connector.FileEncoding {
 	for _, line := range lines {
 		first = append(first, []byte(line))
 	}
-	e.InferSchema(first)
+	e.InferSchema(first, nil)
 	return e
 }
 
 func encodeFile(t testing.TB, rows connector.RowBuffer, lines ...string) []byte {
 	t.Helper()
 	for _, line := range lines {
-		if err := rows.Add([]byte(line)); err != nil {
+		if err := rows.Add([]byte(line), nil); err != nil {
 			t.Fatalf("%s: %v", line, err)
 		}
 	}

@@ -125,36 +125,73 @@ func (f *tableField) collectTraits(path string, traitsByPath map[string]coltype.
 	}
 }
 
-// ArrowMetadata returns the keys of a footer that state each coltype.Field.Arrow, or nil if no field of root has any.
-// elements is the schema with which root is written.
-func ArrowMetadata(root *coltype.Field, elements []format.SchemaElement) []format.KeyValue {
-	if !root.Contains(func(f *coltype.Field) bool { return f.Arrow != coltype.ArrowTraits{} }) {
+// ArrowMetadata returns the keys of a footer that state the traits of each field of root, or nil if none has any.
+// elements is the schema with which root is written. unevenLists are fields that lack the length of their Shape.
+func ArrowMetadata(root *coltype.Field, elements []format.SchemaElement, unevenLists []*coltype.Field) []format.KeyValue {
+	traitsOf := func(f *coltype.Field) coltype.ArrowTraits {
+		if slices.Contains(unevenLists, f) {
+			return f.Arrow
+		}
+		return f.Traits()
+	}
+	if !root.Contains(func(f *coltype.Field) bool { return traitsOf(f) != coltype.ArrowTraits{} }) {
 		return nil
 	}
 	schema, err := tableSchemaOf(elements, nil)
 	if err != nil { // The schema has two fields of one name, so Arrow's readers reject the file anyway.
 		return nil
 	}
-	schema.root.adoptTraits(root)
+	schema.root.adoptTraits(root, traitsOf)
 	return []format.KeyValue{{Key: arrowSchemaKey, Value: encodeArrowSchema(schema.root, nil)}}
 }
 
-// adoptTraits changes the Arrow types of f, which describes the field that is written for s.
-func (f *tableField) adoptTraits(s *coltype.Field) {
-	if s.Arrow.TimeZone != "" && f.arrow.id == arrowTimestamp {
-		f.arrow.timeZone = s.Arrow.TimeZone
+// TraitsByPath returns the traits that the keys of a footer give to the fields of its schema.
+func TraitsByPath(elements []format.SchemaElement, keys []pqfile.KeyValue) map[string]coltype.ArrowTraits {
+	traitsByPath := make(map[string]coltype.ArrowTraits)
+	if schema, err := tableSchemaOf(elements, keys); err == nil { // Arrow's readers reject any other file.
+		schema.root.collectTraits("", traitsByPath)
 	}
-	if s.Arrow.IsCategorical {
+	return traitsByPath
+}
+
+// CommonArrowMetadata returns the keys for a file with the rows of two others, which have the results a and b of ArrowMetadata.
+func CommonArrowMetadata(elements []format.SchemaElement, a, b []format.KeyValue) ([]format.KeyValue, error) {
+	traitsIn := func(metadata []format.KeyValue) map[string]coltype.ArrowTraits {
+		var keys []pqfile.KeyValue
+		for _, pair := range metadata {
+			keys = append(keys, pqfile.KeyValue{Key: pair.Key, Value: pair.Value})
+		}
+		return TraitsByPath(elements, keys)
+	}
+	common, err := coltype.CommonTraits(traitsIn(a), traitsIn(b))
+	if err != nil {
+		return nil, err
+	}
+	root, err := pqfile.TypeOfFile(elements)
+	if err != nil {
+		return nil, err
+	}
+	root.SetTraits("", common)
+	return ArrowMetadata(root, elements, nil), nil
+}
+
+// adoptTraits changes the Arrow types of f, which describes the field that is written for s.
+func (f *tableField) adoptTraits(s *coltype.Field, traitsOf func(*coltype.Field) coltype.ArrowTraits) {
+	t := traitsOf(s)
+	if t.TimeZone != "" && f.arrow.id == arrowTimestamp {
+		f.arrow.timeZone = t.TimeZone
+	}
+	if t.IsCategorical {
 		f.arrow.dictionary = arrowDictionary{indexBits: 32, isSigned: true}
 	}
-	if s.Arrow.Length > 0 && f.form == pqfile.FormList {
-		f.arrow.id, f.arrow.parameters[0] = arrowFixedList, int32(s.Arrow.Length)
+	if t.Length > 0 && f.form == pqfile.FormList {
+		f.arrow.id, f.arrow.parameters[0] = arrowFixedList, int32(t.Length)
 	}
-	if s.Arrow.Extension != "" {
-		metadata, _ := base64.StdEncoding.DecodeString(s.Arrow.ExtensionMetadata) // traits has encoded it.
-		f.arrow.metadata = []pqfile.KeyValue{{Key: extensionMetadataKey, Value: string(metadata)}, {Key: extensionNameKey, Value: s.Arrow.Extension}}
+	if t.Extension != "" {
+		metadata, _ := base64.StdEncoding.DecodeString(t.ExtensionMetadata) // traits has encoded it.
+		f.arrow.metadata = []pqfile.KeyValue{{Key: extensionMetadataKey, Value: string(metadata)}, {Key: extensionNameKey, Value: t.Extension}}
 	}
 	for i := range min(len(f.children), len(s.Fields)) {
-		f.children[i].adoptTraits(s.Fields[i])
+		f.children[i].adoptTraits(s.Fields[i], traitsOf)
 	}
 }

@@ -67,7 +67,7 @@ func TestTypesThatCannotBeKeptAreRejected(t *testing.T) {
 		{[]string{"WAITED"}, "", "{}", `"WAITED" has a duration`},
 	} {
 		inputs := describeColumnsOf(file, c.selected...)
-		err := NewInputEncoding(parseTestColumns(c.overrides)).ChooseSchema([][]byte{[]byte(c.line)}, append(inputs, inputs...), slog.New(slog.DiscardHandler))
+		err := NewInputEncoding(parseTestColumns(c.overrides)).ChooseSchema([][]byte{[]byte(c.line)}, nil, append(inputs, inputs...), slog.New(slog.DiscardHandler))
 		if (err == nil) != (c.rejected == "") || !strings.Contains(fmt.Sprint(err), c.rejected) {
 			t.Errorf("%+v: got %v", c, err)
 		}
@@ -78,14 +78,14 @@ func TestTypesThatCannotBeKeptAreRejected(t *testing.T) {
 func writeWithInputTypes(t *testing.T, inputs []connector.InputTable, line string) ([]byte, connector.FileEncoding) {
 	t.Helper()
 	chosen, resumed := NewInputEncoding(nil), NewInputEncoding(nil)
-	if err := chosen.ChooseSchema([][]byte{[]byte(line)}, inputs, slog.New(slog.DiscardHandler)); err != nil {
+	if err := chosen.ChooseSchema([][]byte{[]byte(line)}, nil, inputs, slog.New(slog.DiscardHandler)); err != nil {
 		t.Fatal(err)
 	}
 	if err := resumed.RestoreSchema(chosen.Schema()); err != nil {
 		t.Fatal(err)
 	}
 	rows := resumed.NewRowBuffer()
-	if err := rows.Add([]byte(line)); err != nil {
+	if err := rows.Add([]byte(line), nil); err != nil {
 		t.Fatal(err)
 	}
 	part := taptest.Must(rows.Finish())
@@ -121,7 +121,7 @@ func TestNoFileClaimsALengthThatSomeListLacks(t *testing.T) {
 	inputs := describeColumnsOf(fileWithArrowTypes(t), "pair")
 	fixed, encoding := writeWithInputTypes(t, inputs, `{"pair":[1,2]}`)
 	for _, line := range []string{`{"pair":[]}`, `{"pair":[1,2,3]}`} {
-		if err := encoding.NewRowBuffer().Add([]byte(line)); !strings.Contains(fmt.Sprint(err), "list of 2") {
+		if err := encoding.NewRowBuffer().Add([]byte(line), nil); !strings.Contains(fmt.Sprint(err), "list of 2") {
 			t.Errorf("%s: got %v, want an error about the length", line, err)
 		}
 	}
@@ -136,7 +136,7 @@ func TestNoFileClaimsALengthThatSomeListLacks(t *testing.T) {
 
 func TestInputsMustAgreeOnExtensionTypes(t *testing.T) {
 	inputs := append(describeColumnsOf(fileWithArrowTypes(t), "span"), describeColumnsOf(declaredFile(t, "span struct(left bigint, right bigint)", "{}"))...)
-	err := NewInputEncoding(nil).ChooseSchema(nil, inputs, slog.New(slog.DiscardHandler))
+	err := NewInputEncoding(nil).ChooseSchema(nil, nil, inputs, slog.New(slog.DiscardHandler))
 	if want := `"span" has another extension type`; !strings.Contains(fmt.Sprint(err), want) {
 		t.Errorf("got %v, want %s", err, want)
 	}
@@ -145,7 +145,7 @@ func TestInputsMustAgreeOnExtensionTypes(t *testing.T) {
 func TestFileWithoutSlicesGetsColumnsOfAnyType(t *testing.T) {
 	file := fileWithArrowTypes(t)
 	inputs := taptest.Must(NewReader(Input{File: bytes.NewReader(file), Size: int64(len(file))}).Describe())
-	if err := newSliceSink().ChooseSchema(nil, inputs, slog.New(slog.DiscardHandler)); err != nil {
+	if err := newSliceSink().ChooseSchema(nil, nil, inputs, slog.New(slog.DiscardHandler)); err != nil {
 		t.Error(err)
 	}
 }

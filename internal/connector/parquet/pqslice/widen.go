@@ -32,6 +32,7 @@ import (
 	"weir/internal/connector/parquet/coltype"
 	"weir/internal/connector/parquet/pqfile"
 	"weir/internal/failure/exitcode"
+	"weir/internal/record/docbuffer"
 )
 
 // integerDigits is the length of the largest integer. All integers count as that long, which keeps merging associative.
@@ -374,7 +375,7 @@ func exactDouble(numerator, denominator *big.Int) (_ float64, isExact bool) {
 // decodeFloat decodes a float of two or four bytes.
 func decodeFloat(value []byte) float64 {
 	if len(value) == 2 {
-		return coltype.DecodeFloat16(value)
+		return docbuffer.DecodeFloat16(value)
 	}
 	return float64(math.Float32frombits(binary.LittleEndian.Uint32(value)))
 }

@@ -1,0 +1,156 @@
+package parquet
+
+// This file adds the bytes and arrays of a line to their columns. If a column has the buffer's own type, the data is copied.
+// Otherwise the buffer counts as its JSON, and fits if that does.
+//
+// A list whose arrays had one shape in the sample has a coltype.Field.Shape:
+//
+//   - With one dimension, only Arrow's metadata states the length. Any length fits, and the file then does not state one.
+//   - With more, the column is a tensor, which is stored as a flat list. Another shape does not fit, because it would be lost.
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"weir/internal/connector/parquet/coltype"
+	"weir/internal/failure/reasoncode"
+	"weir/internal/record/docbuffer"
+)
+
+// addBuffer appends a buffer as the value of field s.
+func (b *rowBuffer) addBuffer(s *outputField, buffer *docbuffer.Buffer, rep uint8) error {
+	isBytes := buffer.Kind == docbuffer.Bytes
+	switch {
+	case coltype.KindOfBuffer(buffer) == "" && buffer.JSON == "":
+		return fmt.Errorf("%s is an array of %s%s, for which Parquet has no type: convert it with astype", s.displayPath, buffer.DType, buffer.Numpy)
+	case s.IsTensor() && !slices.Equal(buffer.Shape, s.Shape):
+		return s.shapeMismatchError(fmt.Sprintf("is %s", docbuffer.AppendSummary(nil, buffer.AppendReference(nil), b.buffers)))
+	case isBytes && (s.Kind == coltype.KindBlob || s.Kind == coltype.KindBytea) && (s.Width == 0 || s.Width == len(buffer.Data)):
+		c := &b.columns[s.firstColumn]
+		if c.hasBuffers = true; s.Width == 0 {
+			c.data = coltype.AppendLengthPrefixed(c.data, buffer.Data)
+		} else {
+			c.data = append(c.data, buffer.Data...)
+		}
+		b.appendLevels(s, s.Def, rep)
+		return nil
+	}
+	shape := buffer.Shape
+	if s.IsTensor() {
+		shape = []int{s.ShapeLength()}
+	}
+	// An array without elements takes the other path, which limits the number of its empty lists.
+	if leaf := s.elementAt(len(shape)); leaf != nil && leaf.HoldsElements(buffer.DType) && len(buffer.Data) > 0 {
+		c := &b.columns[leaf.firstColumn]
+		c.data, c.hasBuffers = leaf.AppendElements(c.data, buffer.Data, buffer.DType), true
+		return b.appendArrayLevels(s, shape, rep)
+	}
+	var text []byte
+	if s.Kind == coltype.KindJSON || s.Kind == coltype.KindText {
+		text, _ = docbuffer.AppendText(nil, buffer.AppendReference(nil), b.buffers) // NaN is null, as in any other text.
+	} else {
+		text = coltype.JSONOfBuffer(buffer)
+	}
+	if text == nil {
+		return b.typeMismatchError(s, buffer.AppendReference(nil))
+	}
+	rest := b.unparsed
+	defer func() { b.unparsed = rest }()
+	b.unparsed = text
+	return b.parseValue(s, rep)
+}
+
+// elementAt returns the field inside that many lists, of which s is the first, or nil if there are fewer, or if
+// an inner one is a tensor.
+func (s *outputField) elementAt(depth int) *outputField {
+	for ; depth > 0; depth-- {
+		if s.Kind != coltype.KindList || s.children[0].IsTensor() {
+			return nil
+		}
+		s = s.children[0]
+	}
+	return s
+}
+
+// appendArrayLevels appends the levels of an array with at least one element.
+func (b *rowBuffer) appendArrayLevels(s *outputField, shape []int, rep uint8) error {
+	switch len(shape) {
+	case 0:
+		b.appendLevels(s, s.Def, rep)
+		return nil
+	case 1:
+		c := &b.columns[s.firstColumn]
+		c.defs = appendRepeated(c.defs, s.children[0].Def, shape[0])
+		c.reps = appendRepeated(append(c.reps, rep), s.Rep+1, shape[0]-1)
+		return b.checkLength(s, shape[0])
+	}
+	for range shape[0] {
+		if err := b.appendArrayLevels(s.children[0], shape[1:], rep); err != nil {
+			return err
+		}
+		rep = s.Rep + 1
+	}
+	return b.checkLength(s, shape[0])
+}
+
+// appendRepeated appends n copies of a level.
+func appendRepeated(levels []uint8, level uint8, n int) []uint8 {
+	start := len(levels)
+	levels = slices.Grow(levels, n)[:start+n]
+	added := levels[start:]
+	for filled := copy(added, []uint8{level}); filled < n; filled *= 2 {
+		copy(added[filled:], added[:filled])
+	}
+	return levels
+}
+
+// checkLength rejects a list that lacks the fixed length of its input, and records if it lacks that of the sample.
+func (b *rowBuffer) checkLength(s *outputField, length int) error {
+	if s.Arrow.Length > 0 && length != s.Arrow.Length {
+		return reasoncode.Errorf(reasoncode.InferredSchema, "%s has %d items, but %s list of %d: set another type with columns on the sink",
+			s.displayPath, length, reasoncode.InputTypePhrase, s.Arrow.Length)
+	}
+	if len(s.Shape) == 1 && length != s.Shape[0] {
+		b.markUneven(s.Field)
+	}
+	return nil
+}
+
+func (b *rowBuffer) markUneven(list *coltype.Field) {
+	if !slices.Contains(b.unevenLists, list) {
+		b.unevenLists = append(b.unevenLists, list)
+	}
+}
+
+// parseTensor consumes a JSON array whose opening bracket has been read. It is either nested like the tensor, or flat, as a tap
+// reads it.
+func (b *rowBuffer) parseTensor(s *outputField, rep uint8) error {
+	if b.peek() == '[' {
+		return b.parseDimensions(s, s.Shape, rep)
+	}
+	return b.parseDimensions(s, []int{s.ShapeLength()}, rep)
+}
+
+// parseDimensions consumes the rest of a JSON array that must have the given shape, as elements of the flat list s.
+func (b *rowBuffer) parseDimensions(s *outputField, shape []int, rep uint8) (err error) {
+	for i := 0; i < shape[0] && err == nil; i, rep = i+1, s.Rep+1 {
+		switch {
+		case b.peek() == ']', i > 0 && !b.consume(','), len(shape) > 1 && !b.consume('['):
+			return s.shapeMismatchError("has another shape")
+		case len(shape) > 1:
+			err = b.parseDimensions(s, shape[1:], rep)
+		default:
+			err = b.parseValue(s.children[0], rep)
+		}
+	}
+	if err == nil && !b.consume(']') {
+		return s.shapeMismatchError("has another shape")
+	}
+	return err
+}
+
+func (s *outputField) shapeMismatchError(found string) error {
+	return reasoncode.Errorf(reasoncode.InferredSchema, "%s %s, but %s gave it the shape %v: for any shape, set its type to %s with columns on the sink",
+		s.displayPath, found, reasoncode.InferredSchemaPhrase, s.Shape, s.children[0].TypeName()+strings.Repeat("[]", len(s.Shape)))
+}
