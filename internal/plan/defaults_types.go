@@ -47,6 +47,12 @@ func (p *Plan) defaultPythonValues(name string) []pipefile.Default {
 	return []pipefile.Default{{Role: name, Key: "input", Value: "python", Reason: "it gets the rows of Parquet files"}}
 }
 
+// emitsBuffers reports whether a tap reads files that are named as Parquet, and leads to a role that can use their bytes.
+func (p *Plan) emitsBuffers(tap string) bool {
+	takesBytes := func(r *roleInfo) bool { return r.Function != nil || connector.IsParquet(r.outputName()) }
+	return p.role(tap).readsOnly(".parquet") && p.anyRole(p.Downstream(tap), takesBytes)
+}
+
 // willGetSlices is takesSlices for a file that resolveTables has yet to see. Slices carry their own types.
 func (p *Plan) willGetSlices(name string) bool {
 	upstream := p.upstreamRoles(name)

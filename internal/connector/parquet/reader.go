@@ -62,6 +62,9 @@ type Reader struct {
 	valueErr error             // set once a column has decoded a value that stops the tap
 	index    *indexColumn      // nil unless the file has a range index of pandas that may be selected
 
+	binaryValues *text.BinaryValues // nil unless CollectBinaryValues has returned it
+
+	linesOffset   int64  // the output offset of lines[0], while a row is appended
 	lines         []byte // buffered output
 	returnedBytes int    // bytes of lines that Read has already returned
 	err           error  // returned after Read has returned all buffered output
@@ -178,6 +181,9 @@ func (r *Reader) readMetadata() error {
 		return err
 	}
 	r.watchInexactValues()
+	if r.binaryValues != nil {
+		r.watchBinaryValues(r.root)
+	}
 	if why := text.MissingUpsertedField(r.in.Text, "schema", r.root.DescribeColumns()); why != "" && rows > 0 {
 		return pqfile.RejectionError(why)
 	}
@@ -205,6 +211,7 @@ func (r *Reader) appendNextRow() error {
 		}
 	}
 	r.index.moveTo(r.group.FirstRow + r.group.NumRows - r.rowsLeft)
+	r.linesOffset = r.pos.Offset - int64(len(r.lines))
 	lines, err := r.root.AppendObject(r.lines)
 	if err != nil {
 		return fmt.Errorf("row %d: %w", r.pos.Row+1, err)

@@ -61,21 +61,36 @@ func (c Config) planBlockBytes(inputBytes int64) int {
 // Normally only r itself may match. The exception is a rule whose framing mode, r.Cut, is FramePlannedBlocks, and whose
 // block size has not been planned yet. FindByHash then tries every rule with which a generation of files may have
 // started, including that of earlier releases.
+//
+// A generation also keeps HasBuffers as it began, because journals and sinks recognize its records by their bodies.
 func (r FramingRule) FindByHash(hash uint32, settings ...any) (_ FramingRule, ok bool) {
+	for _, hasBuffers := range []bool{r.HasBuffers, !r.HasBuffers} {
+		variant := r
+		variant.HasBuffers = hasBuffers
+		if found, ok := variant.findSizeByHash(hash, settings); ok {
+			return found, true
+		}
+	}
+	return r, false
+}
+
+// findSizeByHash is FindByHash for one value of HasBuffers.
+func (r FramingRule) findSizeByHash(hash uint32, settings []any) (_ FramingRule, ok bool) {
 	if r.Hash(settings...) == hash {
 		return r, true
 	}
 	if r.Cut != FramePlannedBlocks {
 		return r, false
 	}
-	// Each candidate consists of a framing mode, the record size limit and a block size. With FrameGrowingBlocks, blocks
+	// Each candidate consists of a framing mode and a block size. With FrameGrowingBlocks, blocks
 	// grow with the amount read so far, and there is no planned size. FramePlannedPerFile is like FramePlannedBlocks, but
 	// also ends a block at the end of each file. The loop visits every size that planBlockBytes can return.
-	candidates := []FramingRule{{FrameGrowingBlocks, r.RecordMax, 0}, {FramePlannedPerFile, r.RecordMax, 0}}
+	candidates := []FramingRule{{Cut: FrameGrowingBlocks}, {Cut: FramePlannedPerFile}}
 	for n := MinBlockBytes; n <= MaxPlannedBlockBytes; n += 1 << (bits.Len(uint(n)) - 2) {
-		candidates = append(candidates, FramingRule{FramePlannedBlocks, r.RecordMax, n}, FramingRule{FramePlannedPerFile, r.RecordMax, n})
+		candidates = append(candidates, FramingRule{Cut: FramePlannedBlocks, Block: n}, FramingRule{Cut: FramePlannedPerFile, Block: n})
 	}
 	for _, candidate := range candidates {
+		candidate.RecordMax, candidate.HasBuffers = r.RecordMax, r.HasBuffers
 		if candidate.Hash(settings...) == hash {
 			return candidate, true
 		}

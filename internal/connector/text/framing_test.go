@@ -25,26 +25,26 @@ func TestFramingSplitsRecords(t *testing.T) {
 		want string // the bodies, quoted
 		err  string
 	}{
-		{"nothing", FramingRule{FrameLines, 8, 0}, "", "", ""},
-		{"lines", FramingRule{FrameLines, 8, 0}, "a\nbc\n", `"a""bc"`, ""},
-		{"no final newline", FramingRule{FrameLines, 8, 0}, "a\nbc", `"a""bc"`, ""},
-		{"empty lines", FramingRule{FrameLines, 8, 0}, "\n\na\n\n", `"""""a"""`, ""},
-		{"CR and NUL stay", FramingRule{FrameLines, 8, 0}, "a\r\n\x00\n", `"a\r""\x00"`, ""},
-		{"a line at the limit", FramingRule{FrameLines, 4, 0}, "1234\n1234", `"1234""1234"`, ""},
-		{"a line above it", FramingRule{FrameLines, 4, 0}, "a\n12345\n", `"a"`, "stdin: the line at byte 2 is longer than 4 bytes: raise record-max"},
-		{"a last line above it", FramingRule{FrameLines, 4, 0}, "a\n12345", `"a"`, "stdin: the line at byte 2 is longer than 4 bytes: raise record-max"},
-		{"a block", FramingRule{FrameGrowingBlocks, 8 << 10, 0}, "a\nb\n", `"a\nb"`, ""},
-		{"a block of nothing", FramingRule{FrameGrowingBlocks, 8 << 10, 0}, "\n", `""`, ""},
-		{"a block that ends empty", FramingRule{FrameGrowingBlocks, 8 << 10, 0}, "a\n\n", `"a\n"`, ""},
-		{"to the end of the line", FramingRule{FrameFixedBlocks, 99, 3}, "a\nbcd\ne\nf\n", `"a\nbcd""e\nf"`, ""},
-		{"exactly the target", FramingRule{FrameFixedBlocks, 99, 4}, "a\nb\nc\nd\n", `"a\nb""c\nd"`, ""},
-		{"a block at the limit", FramingRule{FrameFixedBlocks, 4, 3}, "ab\ncd\n", `"ab""cd"`, ""},
-		{"its last line goes to the next", FramingRule{FrameFixedBlocks, 6, 4}, "ab\ncde\nfgh\n", `"ab\ncde""fgh"`, ""},
-		{"a target above the limit", FramingRule{FrameFixedBlocks, 4, 99}, "ab\ncd\nefg\nh", `"ab""cd""efg""h"`, ""},
-		{"a block's line above it", FramingRule{FrameFixedBlocks, 4, 2}, "abcd\nefghi\n", `"abcd"`, "stdin: the line at byte 5 is longer than 4 bytes: raise record-max"},
-		{"what is there", FramingRule{FrameAvailableLines, 99, 0}, "a\nb\nc", `"a\nb""c"`, ""},
-		{"what is there, at the limit", FramingRule{FrameAvailableLines, 4, 0}, "a\nb\ncd\nefgh", `"a\nb""cd""efgh"`, ""},
-		{"what is there, above it", FramingRule{FrameAvailableLines, 4, 0}, "a\nefghi", `"a"`, "stdin: the line at byte 2 is longer than 4 bytes: raise record-max"},
+		{"nothing", FramingRule{Cut: FrameLines, RecordMax: 8}, "", "", ""},
+		{"lines", FramingRule{Cut: FrameLines, RecordMax: 8}, "a\nbc\n", `"a""bc"`, ""},
+		{"no final newline", FramingRule{Cut: FrameLines, RecordMax: 8}, "a\nbc", `"a""bc"`, ""},
+		{"empty lines", FramingRule{Cut: FrameLines, RecordMax: 8}, "\n\na\n\n", `"""""a"""`, ""},
+		{"CR and NUL stay", FramingRule{Cut: FrameLines, RecordMax: 8}, "a\r\n\x00\n", `"a\r""\x00"`, ""},
+		{"a line at the limit", FramingRule{Cut: FrameLines, RecordMax: 4}, "1234\n1234", `"1234""1234"`, ""},
+		{"a line above it", FramingRule{Cut: FrameLines, RecordMax: 4}, "a\n12345\n", `"a"`, "stdin: the line at byte 2 is longer than 4 bytes: raise record-max"},
+		{"a last line above it", FramingRule{Cut: FrameLines, RecordMax: 4}, "a\n12345", `"a"`, "stdin: the line at byte 2 is longer than 4 bytes: raise record-max"},
+		{"a block", FramingRule{Cut: FrameGrowingBlocks, RecordMax: 8 << 10}, "a\nb\n", `"a\nb"`, ""},
+		{"a block of nothing", FramingRule{Cut: FrameGrowingBlocks, RecordMax: 8 << 10}, "\n", `""`, ""},
+		{"a block that ends empty", FramingRule{Cut: FrameGrowingBlocks, RecordMax: 8 << 10}, "a\n\n", `"a\n"`, ""},
+		{"to the end of the line", FramingRule{Cut: FrameFixedBlocks, RecordMax: 99, Block: 3}, "a\nbcd\ne\nf\n", `"a\nbcd""e\nf"`, ""},
+		{"exactly the target", FramingRule{Cut: FrameFixedBlocks, RecordMax: 99, Block: 4}, "a\nb\nc\nd\n", `"a\nb""c\nd"`, ""},
+		{"a block at the limit", FramingRule{Cut: FrameFixedBlocks, RecordMax: 4, Block: 3}, "ab\ncd\n", `"ab""cd"`, ""},
+		{"its last line goes to the next", FramingRule{Cut: FrameFixedBlocks, RecordMax: 6, Block: 4}, "ab\ncde\nfgh\n", `"ab\ncde""fgh"`, ""},
+		{"a target above the limit", FramingRule{Cut: FrameFixedBlocks, RecordMax: 4, Block: 99}, "ab\ncd\nefg\nh", `"ab""cd""efg""h"`, ""},
+		{"a block's line above it", FramingRule{Cut: FrameFixedBlocks, RecordMax: 4, Block: 2}, "abcd\nefghi\n", `"abcd"`, "stdin: the line at byte 5 is longer than 4 bytes: raise record-max"},
+		{"what is there", FramingRule{Cut: FrameAvailableLines, RecordMax: 99}, "a\nb\nc", `"a\nb""c"`, ""},
+		{"what is there, at the limit", FramingRule{Cut: FrameAvailableLines, RecordMax: 4}, "a\nb\ncd\nefgh", `"a\nb""cd""efgh"`, ""},
+		{"what is there, above it", FramingRule{Cut: FrameAvailableLines, RecordMax: 4}, "a\nefghi", `"a"`, "stdin: the line at byte 2 is longer than 4 bytes: raise record-max"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			for _, in := range []io.Reader{
@@ -161,8 +161,8 @@ func TestPlannedSizeIsFoundByHash(t *testing.T) {
 		{Config{Workers: 2, BlockMax: 4 << 20, CSV: true}, 1 << 40, DefaultMaxBlockBytes},
 	} {
 		got := tc.cfg.planBlockBytes(tc.size)
-		planned := FramingRule{FramePlannedPerFile, 1 << 20, got}
-		if found, _ := (FramingRule{FramePlannedBlocks, 1 << 20, 0}).FindByHash(planned.Hash()); got != tc.want || found != planned {
+		planned := FramingRule{Cut: FramePlannedPerFile, RecordMax: 1 << 20, Block: got}
+		if found, _ := (FramingRule{Cut: FramePlannedBlocks, RecordMax: 1 << 20}).FindByHash(planned.Hash()); got != tc.want || found != planned {
 			t.Errorf("%+v, %d bytes: blocks of %d, found again as %d; want %d", tc.cfg, tc.size, got, found.Block, tc.want)
 		}
 	}
@@ -170,7 +170,7 @@ func TestPlannedSizeIsFoundByHash(t *testing.T) {
 
 // TestLongLineInALargeBlock checks that RecordMax still limits each line of a block that may be larger than RecordMax.
 func TestLongLineInALargeBlock(t *testing.T) {
-	r := FramingRule{FramePlannedBlocks, 1 << 20, 4 << 20}
+	r := FramingRule{Cut: FramePlannedBlocks, RecordMax: 1 << 20, Block: 4 << 20}
 	for _, length := range []int{1 << 20, 1<<20 + 1} {
 		text := taptest.KilobyteLines(1500) + strings.Repeat("y", length) + "\nlast\n"
 		bodies, _, err := taptest.ReadAll(&Reader{src: &stdinSource{r: strings.NewReader(text)}, rule: r, bytesBefore: 1 << 30})

@@ -162,6 +162,11 @@ func (r *Reader) Next(ctx context.Context) (stream.Out, stream.Position, error) 
 			return r.handleBadFile(ctx, err)
 		}
 		n, ok := r.nextRecordLen(pending, r.atEOF || r.atFileEnd)
+		values := r.binaryValues()
+		if !ok && values != nil { // The line may fit without its binary values, so it is needed in full.
+			n = plainLineLen(pending)
+			ok = n > 0 || !r.atEOF && !r.atFileEnd
+		}
 		switch {
 		case !ok:
 			return r.handleLongLine(ctx)
@@ -176,6 +181,11 @@ func (r *Reader) Next(ctx context.Context) (stream.Out, stream.Position, error) 
 				n = prunedBlockLen(pending[:n])
 			}
 			out := stream.Out{Body: bytes.TrimSuffix(pending[:n], newline)}
+			if values != nil {
+				if out, n = values.takeRecord(pending[:n], r.rule.RecordMax); n == 0 {
+					return r.handleLongLine(ctx)
+				}
+			}
 			if pruned && r.widener != nil {
 				var err error
 				if out.Body, n, err = r.widen(ctx, pending[:n]); err != nil {

@@ -15,6 +15,7 @@ import (
 
 	"weir/internal/base/atomicfile"
 	"weir/internal/base/glob"
+	"weir/internal/record/docbuffer"
 	"weir/stream"
 )
 
@@ -145,8 +146,12 @@ type samplingReader struct {
 // Next stores the sample before it returns io.EOF, and so before any downstream aggregate has a result.
 func (r samplingReader) Next(ctx context.Context) (stream.Out, stream.Position, error) {
 	out, pos, err := r.Reader.Next(ctx)
+	text := out.Body
+	if err == nil && out.Buffers != nil { // A reference depends on the other lines of its block.
+		text, err = docbuffer.AppendSpelledText(nil, text, out.Buffers)
+	}
 	if err == nil {
-		for line := range bytes.SplitSeq(out.Body, []byte{'\n'}) {
+		for line := range bytes.SplitSeq(text, []byte{'\n'}) {
 			if len(line) > 0 {
 				r.comparison.addLine(line)
 			}

@@ -197,11 +197,11 @@ func (t *filesTap) newTextReader(src *multiFileSource, from filepos.Position) (s
 	if err != nil {
 		return nil, err
 	}
-	src.tap = t
-	// A record must not span two files for {input}, or if the input is CSV, has multi-line events, is pruned, or is converted to UTF-8.
+	src.tap, src.hasBuffers = t, rule.HasBuffers
+	// A record must not span two files for {input}, or if the input is CSV, has multi-line events, is pruned, has buffers, or is converted to UTF-8.
 	// The same holds if the framing mode, rule.Cut, plans blocks for each file, or makes fixed-size blocks that carry the name of their file.
 	src.splitAtFileEnd = t.hasPerInputSinks() || t.Config.CSV || t.Config.Events != nil || text.DecodesLines(t.Config) || text.HasStoredColumns(t.Config) ||
-		rule.Cut == text.FramePlannedPerFile || rule.Cut == text.FrameFixedBlocks && text.NamesFiles(t.Config)
+		rule.HasBuffers || rule.Cut == text.FramePlannedPerFile || rule.Cut == text.FrameFixedBlocks && text.NamesFiles(t.Config)
 	src.atLineEnd = true
 	if err := src.startAt(from); err != nil {
 		return nil, err
@@ -235,6 +235,7 @@ type multiFileSource struct {
 	names          []string // the name of each path in positions
 	tap            *filesTap
 	splitAtFileEnd bool // no record may span two files
+	hasBuffers     bool // see text.FramingRule.HasBuffers
 	// pass is derived from the read history, and has a task for each path, which says where to start reading that file. It
 	// is nil if the tap keeps no read history.
 	pass      *pass
@@ -246,6 +247,10 @@ type multiFileSource struct {
 	readCRC       uint32          // CRC-32C of those bytes, if pass is set
 	atLineEnd     bool            // those bytes end with a complete line
 	finishedSizes []int64         // text sizes of paths[posIndex:readIndex]
+
+	// binaryValues belongs to paths[binaryIndex], which was opened last. It outlives file, whose last text may not be consumed yet.
+	binaryValues *text.BinaryValues
+	binaryIndex  int
 
 	catalogEntry filecatalog.Entry // describes what was read of file, if pass is set and the tap has a catalog
 
@@ -325,6 +330,9 @@ func (s *multiFileSource) openCurrent(pos filepos.Position, partlyRead bool) (er
 			return nil
 		}
 		return err
+	}
+	if s.hasBuffers {
+		s.binaryValues, s.binaryIndex = s.file.CollectBinaryValues(pos.Offset), s.readIndex
 	}
 	// Seek to pos, and verify its checksum. A mismatch may mean that pos dates from before the conversion of JSON documents.
 	// The file is then reopened without it.
@@ -521,6 +529,18 @@ func (s *multiFileSource) Location() (string, int64) {
 		return s.storeView.ObjectOffset(path, s.pos.Offset)
 	}
 	return path, s.pos.Offset
+}
+
+// BinaryValues implements text.BinarySource.
+func (s *multiFileSource) BinaryValues() (*text.BinaryValues, int64) {
+	if s.binaryValues == nil {
+		return nil, 0
+	}
+	s.Location() // Called for its side effect: it moves pos out of finished files.
+	if s.posIndex != s.binaryIndex {
+		return nil, 0
+	}
+	return s.binaryValues, s.pos.Offset
 }
 
 func (s *multiFileSource) Close() error {

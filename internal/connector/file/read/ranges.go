@@ -120,6 +120,7 @@ func (t *rangesTap) Open(_ context.Context, partition string, position stream.Po
 		return nil, err
 	}
 	src.pos = startPos
+	framing = src.continueRule(framing)
 	// Without a stored position, the range is read from its start, as a new generation.
 	if err := src.seekToFirstUnread(len(position) == 0); err != nil {
 		_ = src.Close()
@@ -141,9 +142,22 @@ type rangeSource struct {
 	pos        filepos.Position // the position just after the last record
 	encodedPos []byte           // reused buffer for the encoded pos
 
+	binaryValues *text.BinaryValues // nil unless the records have buffers
+
 	hasHistory bool   // the tap keeps a read history, which needs posCRC
 	posCRC     uint32 // CRC-32C of the text from lineStart to pos, if hasHistory
 }
+
+// continueRule returns the variant of rule with which the generation of s.pos has started, and prepares the file for it.
+func (s *rangeSource) continueRule(rule text.FramingRule) text.FramingRule {
+	if rule, _ = rule.FindByHash(s.pos.RuleHash); rule.HasBuffers { // DecodeToResume has checked that there is one.
+		s.binaryValues = s.file.CollectBinaryValues(s.pos.Offset)
+	}
+	return rule
+}
+
+// BinaryValues implements text.BinarySource.
+func (s *rangeSource) BinaryValues() (*text.BinaryValues, int64) { return s.binaryValues, s.pos.Offset }
 
 // seekToFirstUnread moves to where reading starts. In a new generation, that is the first line of the range. Otherwise
 // it is pos, and seekToFirstUnread verifies by a checksum that the file still has the same text before pos.

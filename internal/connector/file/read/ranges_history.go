@@ -1,6 +1,7 @@
 package read
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -103,12 +104,16 @@ func (t *rangesTap) openSource(partition string) (src *rangeSource, f filelist.F
 }
 
 // SkipHistory returns a tap that skips what the read history covers. It implements stream.RereadTap.
-func (t *rangesTap) SkipHistory(history []byte) stream.Tap { return incrementalRangesTap{t, history} }
+func (t *rangesTap) SkipHistory(history []byte) stream.Tap {
+	return incrementalRangesTap{rangesTap: t, history: history}
+}
 
 // incrementalRangesTap is a rangesTap that skips what its read history covers.
 type incrementalRangesTap struct {
 	*rangesTap
 	history []byte // encoded History
+	// ruleHash is that of the generation that Again reads from its start, or 0.
+	ruleHash uint32
 }
 
 func (t incrementalRangesTap) Open(ctx context.Context, partition string, position stream.Position) (stream.Reader, error) {
@@ -124,6 +129,8 @@ func (t incrementalRangesTap) Open(ctx context.Context, partition string, positi
 // record, as it was read earlier. To check that the file has not been replaced since, Again briefly opens a second
 // reader at that position, which does not count the file in the statistics. Again implements stream.Comparer.
 func (t incrementalRangesTap) Again(ctx context.Context, partition string, first stream.Position) (stream.Reader, error) {
+	firstPos, _ := filepos.Decode(first) // The second reader reports the error.
+	t.ruleHash = firstPos.RuleHash
 	r, err := t.Open(ctx, partition, nil) // Open before checking, to catch a replacement between the two.
 	if err != nil {
 		return nil, err
@@ -151,9 +158,13 @@ func (t incrementalRangesTap) openReader(ctx context.Context, partition string, 
 	if err != nil {
 		return nil, err
 	}
+	if len(position) == 0 {
+		from.RuleHash = cmp.Or(t.ruleHash, from.RuleHash)
+	}
 	src.pos, src.hasHistory = from, true
 	addToCounts, err := t.skipOrVerify(ctx, src, f, history, len(position) == 0)
 	if err == nil {
+		rule = src.continueRule(rule)
 		// Seek to the position or, if nothing has been read yet, to the first line of the range.
 		nothingRead := src.pos.Offset == 0
 		err = src.seekToFirstUnread(nothingRead)

@@ -37,10 +37,12 @@ type ColumnReader struct {
 	Width      int // bytes per value; 0 for variable-length values
 	MaxLevels  Levels
 	RenderJSON coltype.Renderer // appends a value as JSON
+	// KeepsDictionaryRaw makes AppendValue call RenderJSON for each use of a dictionary's value, instead of once for all.
+	KeepsDictionaryRaw bool
 
 	chunk            chunkReader
 	remainingEntries int64       // in the pages of the chunk after the current one
-	Dictionary       ValueBuffer // the chunk's table of distinct values, to which pages may refer by index; already rendered as JSON
+	Dictionary       ValueBuffer // the chunk's table of distinct values, to which pages may refer by index; rendered as JSON unless KeepsDictionaryRaw
 
 	Defs, Reps  []uint8 // the levels of each entry in the current page
 	NextEntry   int     // index into defs and reps
@@ -118,6 +120,9 @@ func (c *ColumnReader) AppendValue(dst []byte) []byte {
 	i := c.NextValue
 	c.NextValue++
 	c.NextEntry++
+	if len(c.DictIndexes) > 0 && c.KeepsDictionaryRaw {
+		return c.RenderJSON(dst, c.Dictionary.ValueAt(int(c.DictIndexes[i])))
+	}
 	if len(c.DictIndexes) > 0 {
 		return append(dst, c.Dictionary.ValueAt(int(c.DictIndexes[i]))...)
 	}
@@ -160,7 +165,11 @@ func (c *ColumnReader) readDictionary(data []byte, n int) error {
 	d.Data = d.Data[:0]
 	d.Offsets = append(d.Offsets[:0], 0)
 	for i := range n {
-		d.Data = c.RenderJSON(d.Data, c.Values.ValueAt(i))
+		if c.KeepsDictionaryRaw {
+			d.Data = append(d.Data, c.Values.ValueAt(i)...)
+		} else {
+			d.Data = c.RenderJSON(d.Data, c.Values.ValueAt(i))
+		}
 		d.Offsets = append(d.Offsets, uint32(len(d.Data)))
 		if len(d.Data) > maxPageBytes {
 			return RejectionError(fmt.Sprintf("has a Parquet dictionary above %d MiB: write it with smaller row groups", maxPageBytes>>20))

@@ -68,6 +68,15 @@ func (in *File) parquetReader() *parquet.Reader {
 // IsParquet reports whether the file's text consists of the rows of a Parquet file.
 func (in *File) IsParquet() bool { return in.parquetReader() != nil }
 
+// CollectBinaryValues returns the queue for the binary values of a Parquet file from an offset of its text on, or nil. It must
+// be called before any text is read.
+func (in *File) CollectBinaryValues(from int64) *text.BinaryValues {
+	if rows := in.parquetReader(); rows != nil {
+		return rows.CollectBinaryValues(from)
+	}
+	return nil
+}
+
 // RejectCompressedParquet returns an error if start, the first text of a compressed file, is that of Parquet, which needs
 // random access. Further reads return the same error.
 func (in *File) RejectCompressedParquet(start []byte) error {

@@ -1,0 +1,162 @@
+package read
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"weir/internal/connector"
+	"weir/internal/connector/parquet"
+	"weir/internal/connector/taptest"
+	"weir/internal/connector/text"
+	"weir/internal/record/docbuffer"
+	"weir/stream"
+)
+
+// newBinaryTable returns a Parquet file with one row for each size, in groups of three, and its lines. A row has random bytes of that
+// size, and a list of short values.
+func newBinaryTable(t testing.TB, shortValues int, sizes ...int) (file []byte, lines []string) {
+	e := parquet.NewEncoding([]connector.Column{{Name: "n", Type: "bigint"}, {Name: "b", Type: "blob"}, {Name: "l", Type: "blob[]"}})
+	random := rand.NewChaCha8([32]byte{})
+	var groups []*io.SectionReader
+	for group := range slices.Chunk(sizes, 3) {
+		rows := e.NewRowBuffer()
+		for _, size := range group {
+			data := make([]byte, size)
+			_, _ = random.Read(data) // It never fails.
+			line := fmt.Appendf(nil, `{"n":%d,"b":%s,"l":[%snull]}`, 100+len(lines), docbuffer.AppendSpelledBytes(nil, data), strings.Repeat(`"a",`, shortValues))
+			if err := rows.Add(line, nil); err != nil {
+				t.Fatal(err)
+			}
+			lines = append(lines, string(line))
+		}
+		encoded := taptest.Must(rows.Finish())
+		groups = append(groups, io.NewSectionReader(bytes.NewReader(encoded), 0, int64(len(encoded))))
+	}
+	var out bytes.Buffer
+	if err := e.Join(&out, groups); err != nil {
+		t.Fatal(err)
+	}
+	return out.Bytes(), lines
+}
+
+// binaryRecords is what a reader has returned.
+type binaryRecords struct {
+	bodies, lines []string // with references, and spelled
+	positions     []stream.Position
+	err           error
+}
+
+func readBinaryRecords(t *testing.T, r stream.Reader, err error) (got binaryRecords) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer r.Close()
+	for {
+		out, pos, err := r.Next(t.Context())
+		if err != nil {
+			if err != io.EOF {
+				got.err = err
+			}
+			return got
+		}
+		got.bodies, got.positions = append(got.bodies, string(out.Body)), append(got.positions, slices.Clone(pos))
+		got.lines = append(got.lines, strings.Split(string(taptest.Must(docbuffer.AppendText(nil, out.Body, out.Buffers))), "\n")...)
+	}
+}
+
+func readBinaryPartition(t *testing.T, tap stream.Tap, partition string, from stream.Position) binaryRecords {
+	t.Helper()
+	r, err := tap.Open(t.Context(), partition, from)
+	return readBinaryRecords(t, r, err)
+}
+
+func TestBinaryValuesBecomeBuffers(t *testing.T) {
+	const recordMax, shortValues = 1000, 4
+	file, want := newBinaryTable(t, shortValues, 0, 10, 200_000, 1, 2, 3, 4, 5, 6, 5000, 7, 90_000)
+	for _, isBlock := range []bool{false, true} {
+		for name, first := range newParquetTaps(t, file, text.WithBuffers(text.Config{JSON: true, Numbered: true, Block: isBlock, RecordMax: recordMax})) {
+			tap := first.SkipHistory(nil)
+			var got []string
+			for _, partition := range taptest.Must(tap.Partitions(t.Context())) {
+				all := readBinaryPartition(t, tap, partition, nil)
+				got = append(got, all.lines...)
+				if n := strings.Count(strings.Join(all.bodies, ""), "weir-buffer:"); all.err != nil || n != (1+shortValues)*len(all.lines) {
+					t.Fatalf("%s: %d references in %d lines, %v", name, n, len(all.lines), all.err)
+				}
+				for i, mark := range all.positions {
+					rest := readBinaryPartition(t, tap, partition, mark)
+					if len(all.bodies[i]) > recordMax || rest.err != nil || !slices.Equal(rest.bodies, all.bodies[i+1:]) {
+						t.Fatalf("%s after record %d of %d bytes: %d records, %v", name, i, len(all.bodies[i]), len(rest.bodies), rest.err)
+					}
+				}
+			}
+			if slices.Sort(got); !slices.Equal(got, want) {
+				t.Errorf("%s: the text of %d rows differs from the %d that were written", name, len(got), len(want))
+			}
+		}
+	}
+}
+
+func TestRecordMaxCountsOnlyText(t *testing.T) {
+	for _, c := range []struct {
+		shortValues, size int
+		wantErr           string
+	}{{100, 1, ""}, {100, 2000, "record-max"}} { // The references of both exceed the limit.
+		file, want := newBinaryTable(t, c.shortValues, c.size)
+		tap := newParquetTaps(t, file, text.WithBuffers(text.Config{RecordMax: 1000}))["file"].SkipHistory(nil)
+		got := readBinaryPartition(t, tap, taptest.Must(tap.Partitions(t.Context()))[0], nil)
+		if c.wantErr == "" && !slices.Equal(got.bodies, want) || !strings.Contains(taptest.ErrorMessage(got.err), c.wantErr) {
+			t.Errorf("%+v: got %.60q, %v", c, got.bodies, got.err)
+		}
+	}
+}
+
+// TestGenerationKeepsItsRecords changes the setting, as an upgrade or an edit does, in an unfinished and in a finished generation.
+func TestGenerationKeepsItsRecords(t *testing.T) {
+	file, _ := newBinaryTable(t, 1, 3000, 3000, 3000, 3000)
+	spelled := text.Config{JSON: true, Numbered: true, Block: true}
+	for _, configs := range [][2]text.Config{{spelled, text.WithBuffers(spelled)}, {text.WithBuffers(spelled), spelled}} {
+		path := taptest.WriteFile(t, t.TempDir(), "t", string(file))
+		for _, isShared := range []bool{false, true} {
+			configs[0].Shared, configs[1].Shared = isShared, isShared
+			before := taptest.Must(NewFileTap(path, configs[0])).(stream.RereadTap).SkipHistory(nil)
+			after := taptest.Must(NewFileTap(path, configs[1])).(stream.RereadTap)
+			partition := taptest.Must(before.Partitions(t.Context()))[0]
+			all := readBinaryPartition(t, before, partition, nil)
+			if fresh := readBinaryPartition(t, after.SkipHistory(nil), partition, nil); slices.Equal(fresh.bodies, all.bodies) {
+				t.Error("a new generation ignores the setting")
+			}
+			if rest := readBinaryPartition(t, after.SkipHistory(nil), partition, all.positions[0]); !slices.Equal(rest.bodies, all.bodies[1:]) {
+				t.Errorf("shared %v: resumed with %.60q, %v; want %.60q", isShared, rest.bodies, rest.err, all.bodies[1:])
+			}
+			r, err := after.SkipHistory(nil).(stream.Comparer).Again(t.Context(), partition, all.positions[0])
+			if again := readBinaryRecords(t, r, err); !slices.Equal(again.bodies, all.bodies) {
+				t.Errorf("shared %v: read %.60q again, %v; want %.60q", isShared, again.bodies, again.err, all.bodies)
+			}
+			history := readPartition(t, before, partition, nil).history
+			taptest.WriteFile(t, filepath.Dir(path), "t", string(file)) // The tap must now compare the text.
+			readPartition(t, after.SkipHistory(history), partition, nil).expectBodies(t, "")
+		}
+	}
+}
+
+func BenchmarkImagesBecomeBuffers(b *testing.B) {
+	const rows = 120
+	file, _ := newBinaryTable(b, 0, slices.Repeat([]int{50_000}, rows)...)
+	path := taptest.WriteFile(b, b.TempDir(), "t", string(file))
+	tap := taptest.Must(NewFileTap(path, text.WithBuffers(text.Config{Block: true, Workers: 2, LedgerDir: b.TempDir()}))).(stream.RereadTap).SkipHistory(nil)
+	for b.Loop() {
+		r := taptest.Must(tap.Open(b.Context(), path, nil))
+		if _, _, err := taptest.ReadAll(r); err != nil {
+			b.Fatal(err)
+		}
+	}
+	b.ReportMetric(float64(b.Elapsed().Microseconds())/float64(b.N*rows), "µs/row")
+}
