@@ -55,7 +55,7 @@ const (
 	newTableRows = `sql "CREATE TABLE IF NOT EXISTS orders (id int PRIMARY KEY); INSERT INTO orders SELECT generate_series(${N}01, ${N}05)"`
 	newExport    = `rows $N $N >in/export`
 	// trialsThenAll tries two versions of a filter on three lines, and then gives the second one all input.
-	trialsThenAll = `for add in 1000 $N; do echo ". + $add" >filter; run --limit 3 %s; done; run`
+	trialsThenAll = `for add in 1000 $N; do echo ". + $add" >filter; run --limit 3 --update; done; run`
 )
 
 var nightlyUses = map[string]nightlyUse{
@@ -72,8 +72,7 @@ var nightlyUses = map[string]nightlyUse{
 	"a table that grows": {tap: "postgres: {url: '${URL}', table: orders}", prepare: `echo .id >filter;` + newTableRows,
 		advice: "set cursor: [KEY]", tapAfter: "postgres: {url: '${URL}', table: orders, cursor: [id]}"},
 	"trials": {tap: "file: in/rows", prepare: `rows 1 2 >in/rows`, want: `rows 1 2 | while read n; do echo $((n + N)); done`,
-		work:   fmt.Sprintf(trialsThenAll, ""),
-		advice: "add --update", workAfter: fmt.Sprintf(trialsThenAll, "--update")},
+		work: trialsThenAll},
 	"fixing and replaying": {tap: "glob: 'in/*'", prepare: `rows $N $N >in/$N.log`,
 		// The filter fails for the last row of each night, until it is fixed for that night.
 		work: `accept() { echo "if . % 100 == 5 and . > ${1}05 then error else . end" >filter; }
