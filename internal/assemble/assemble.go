@@ -165,7 +165,7 @@ func (b *roleBuilder) build() (err error) {
 	case plan.KindStep:
 		return b.buildStep()
 	case plan.KindOperator: // a stateful step, which is opened later, on the state store of its shard
-		b.result.Shard = b.openOperator
+		b.result.Shard, b.result.ShardTakesBuffers = b.openOperator, true
 	case plan.KindTotal, plan.KindWhole: // KindTotal combines an aggregate's partial results. KindWhole is a program in mode: whole.
 		return b.buildWholeInputRole()
 	}

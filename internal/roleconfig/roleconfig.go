@@ -115,6 +115,8 @@ type Role struct {
 	// Shard opens a stateful role on one shard, a key-value store that may be replicated. If Shard is set, Tap and Sink are
 	// optional. They are used only if the role started without shards. Shard is set by weir.
 	Shard shardhost.Open
+	// ShardTakesBuffers means that the sink which Shard opens is a docbuffer.Consumer. It is set by weir.
+	ShardTakesBuffers bool
 }
 
 // LocalInput describes the files of a tap whose role does not state whether they are shared.

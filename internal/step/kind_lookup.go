@@ -42,6 +42,7 @@ var lookupKind = Kind{
 	},
 	// sourceUsage reports whether the `match` filter asks where a line came from, with jq's $meta or input_filename.
 	sourceUsage: func(s *Settings) jq.SourceUsage { return sourceUsageOf(s.Lookup.Match) },
+	filters:     func(s *Settings) []string { return []string{s.Lookup.Match} },
 	compile: func(cfg *Config) (func() lineProcessor, error) {
 		match, err := cfg.compileFilters(cfg.Lookup.Match)
 		if err != nil {

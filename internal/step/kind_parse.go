@@ -29,6 +29,7 @@ var parseKind = Kind{
 		return Traits{ReadsJSON: s.Parse.From != "" || s.Parse.Format == "json", MakesJSON: s.Parse.From == ""}
 	},
 	// compile returns a function that creates the lineProcessor for each goroutine that runs the step.
+	filters: func(s *Settings) []string { return []string{s.Parse.From} },
 	compile: func(cfg *Config) (func() lineProcessor, error) {
 		p, err := parse.Compile(*cfg.Parse)
 		shared := parseProcessor{p}

@@ -37,6 +37,7 @@ var routeKind = Kind{
 	// sourceUsage reports whether the filters ask where a line came from, through the jq variable $meta or the function
 	// input_filename.
 	sourceUsage: func(s *Settings) jq.SourceUsage { return sourceUsageOf(filtersOf(s.Routes)...) },
+	filters:     func(s *Settings) []string { return filtersOf(s.Routes) },
 	compile: func(cfg *Config) (func() lineProcessor, error) {
 		p, err := cfg.compileFilters(filtersOf(cfg.Routes)...)
 		return func() lineProcessor { return routeProcessor{p.NewMachine(cfg.maxLineOutputBytes()), cfg.Routes} }, err

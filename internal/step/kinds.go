@@ -74,6 +74,8 @@ type Kind struct {
 	sourceUsage func(*Settings) jq.SourceUsage
 	// fieldsRead reports which fields of a line the step reads. It is nil if the step needs the entire line.
 	fieldsRead func(*Settings) jq.FieldUsage
+	// filters returns the jq filters that compute something from a line which the step otherwise passes on. It may be nil.
+	filters func(*Settings) []string
 	// stateSettings returns only the settings that stored state depends on; the rest may change without invalidating
 	// the state. It is set whenever newOperator is.
 	stateSettings func(Settings) Settings
@@ -115,6 +117,7 @@ func newStatefulKind[S, Extracted any](k kind.Kind[S, Extracted], field func(*Se
 			return t
 		},
 		sourceUsage: func(s *Settings) jq.SourceUsage { return sourceUsageOf(k.Filters(get(s))...) },
+		filters:     func(s *Settings) []string { return k.Filters(get(s)) },
 		stateSettings: func(s Settings) Settings {
 			// k.Lasting returns a copy of the settings with only those on which the stored state depends.
 			if k.Lasting != nil {

@@ -59,6 +59,7 @@ func newTwoPassOperator[LineData any](cfg *Config, filters *jq.Program, s kind.S
 		return &firstPass[LineData]{step: s, doc: doc, readsOnlyMeta: readsOnlyMeta}
 	})
 	o.secondPass.worker = newWorker(cfg, o.secondPass)
+	o.secondPass.worker.forwardsOnly = true
 	o.secondPass.line.Output = &o.secondPass.lineOutput
 	return o
 }

@@ -88,12 +88,14 @@ type Config struct {
 	SpillDir string
 
 	traits           Traits
-	fieldCounter     fieldpath.MissingCounter // set during compilation by kinds that count missing fields
-	backgroundRunner stream.HandlerRunner     // set during compilation by kinds that also do background work
+	inspects         func() func(field string) bool // the result of inspectedFields, which is computed at its first use
+	fieldCounter     fieldpath.MissingCounter       // set during compilation by kinds that count missing fields
+	backgroundRunner stream.HandlerRunner           // set during compilation by kinds that also do background work
 }
 
 func (c *Config) setDefaults() {
-	c.traits = TraitsOf(&c.Settings)
+	settings := c.Settings
+	c.traits, c.inspects = TraitsOf(&settings), sync.OnceValue(func() func(string) bool { return inspectedFields(&settings) })
 	if c.Func == nil {
 		c.Deadline = cmp.Or(c.Deadline, DefaultDeadline)
 	}

@@ -51,6 +51,7 @@ type worker struct {
 	defaultOutput *portBuffer       // the last element of outputs
 	headerBuf     map[string]string // reused for outputs whose headers differ from the input's
 
+	forwardsOnly     bool // the processor passes lines on without looking at them
 	anyLineSucceeded bool // at least one line was processed without an error
 
 	// State of the current batch.
@@ -281,7 +282,11 @@ func (w *worker) runProcessor(ctx context.Context, line []byte) error {
 	if w.cfg.Func != nil {
 		return w.processor.processLine(ctx, w, line)
 	}
-	err := w.processor.processLine(w.watchdog.startLine(), w, line)
+	line, err := w.withInspectedText(line)
+	if err != nil {
+		return err
+	}
+	err = w.processor.processLine(w.watchdog.startLine(), w, line)
 	if err != nil && w.watchdog.hasFired() && ctx.Err() == nil {
 		err = w.watchdog.runSecondAttempt(func(ctx context.Context) error { return w.processor.processLine(ctx, w, line) })
 	}

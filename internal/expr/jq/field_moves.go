@@ -8,11 +8,21 @@ import "github.com/itchyny/gojq"
 // MovedFields returns the top-level fields whose values may affect an output of filter, other than by staying in a field of
 // the same name or by deciding a condition. isKnown is false if that may be true of any field.
 func MovedFields(filter string) (names []string, isKnown bool) {
+	return new(moveAnalyzer).analyze(filter)
+}
+
+// InspectedFields returns the top-level fields of a line whose values may affect a filter in any way but by being copied to its
+// output. isKnown is false if that may be any field.
+func InspectedFields(filter string) (names []string, isKnown bool) {
+	return (&moveAnalyzer{countsInspection: true, isLastStage: true}).analyze(filter)
+}
+
+func (m *moveAnalyzer) analyze(filter string) (names []string, isKnown bool) {
 	q, err := gojq.Parse(filter)
 	if err != nil || len(filter) > maxFilterBytes {
 		return nil, false
 	}
-	m := moveAnalyzer{readAnalyzer{FieldUsage{Known: true}}}
+	m.moved.Known = true
 	walkSyntax(q, func(node any) {
 		_, isDefinition := node.(*gojq.FuncDef) // A definition may replace select.
 		m.moved.markUnknownUnless(!isDefinition)
@@ -25,6 +35,26 @@ func MovedFields(filter string) (names []string, isKnown bool) {
 // whether its outputs may still have fields of the line.
 type moveAnalyzer struct {
 	moved readAnalyzer // visits each expression that does not keep the fields in place
+
+	countsInspection bool // moved also visits conditions and paths, but not a field that is only renamed in the last stage
+	isLastStage      bool // no later expression gets the outputs of the current one
+}
+
+// inspect visits expressions that get the line, and whose outputs decide what happens to it.
+func (m *moveAnalyzer) inspect(queries ...*gojq.Query) {
+	if m.countsInspection {
+		m.moved.visitOperands(queries...)
+	}
+}
+
+// inspectPath is inspect for a path that is assigned or deleted. An entire field is not looked at.
+func (m *moveAnalyzer) inspectPath(path *gojq.Query) {
+	if path.Op == gojq.OpComma {
+		m.inspectPath(path.Left)
+		m.inspectPath(path.Right)
+	} else if _, isField := topLevelField(path); !isField {
+		m.inspect(path)
+	}
 }
 
 func (m *moveAnalyzer) visitQuery(q *gojq.Query) (keepsFields bool) {
@@ -37,11 +67,16 @@ func (m *moveAnalyzer) visitQuery(q *gojq.Query) (keepsFields bool) {
 			m.moved.visitOperands(q.Left)
 			return m.visitQuery(q.Right)
 		}
-		return m.visitQuery(q.Left) && m.visitQuery(q.Right)
+		isLastStage := m.isLastStage
+		m.isLastStage = false
+		keepsFields = m.visitQuery(q.Left)
+		m.isLastStage = isLastStage
+		return keepsFields && m.visitQuery(q.Right)
 	case gojq.OpAdd, gojq.OpComma:
 		left, right := m.visitQuery(q.Left), m.visitQuery(q.Right)
 		return left || right
 	case gojq.OpAssign:
+		m.inspectPath(q.Left)
 		m.moved.visitOperands(q.Right)
 	case gojq.OpModify: // The right side gets only the value of the left.
 		m.moved.visitOperands(q.Left)
@@ -57,21 +92,29 @@ func (m *moveAnalyzer) visitQuery(q *gojq.Query) (keepsFields bool) {
 func (m *moveAnalyzer) visitTerm(t *gojq.Term) (keepsFields bool) {
 	switch {
 	case t.Type == gojq.TermTypeIdentity:
-	case t.Type == gojq.TermTypeFunc && (t.Func.Name == "select" || t.Func.Name == "del"):
+	case t.Type == gojq.TermTypeFunc && t.Func.Name == "select":
+		m.inspect(t.Func.Args...)
+	case t.Type == gojq.TermTypeFunc && t.Func.Name == "del":
+		for _, path := range t.Func.Args {
+			m.inspectPath(path)
+		}
 	case t.Type == gojq.TermTypeQuery:
 		return m.visitQuery(t.Query)
 	case t.Type == gojq.TermTypeObject:
 		for _, kv := range t.Object.KeyVals {
 			name, isConstant := constantKey(kv)
-			if kv.Val == nil { // {a} is short for {a: .a}.
+			m.moved.markUnknownUnless(isConstant || !m.countsInspection) // The name may be computed from any field.
+			if kv.Val == nil {                                           // {a} is short for {a: .a}.
 				m.moved.markUnknownUnless(isConstant)
-			} else if field, isField := topLevelField(kv.Val); !isConstant || !isField || field != name {
+			} else if field, isField := topLevelField(kv.Val); !isConstant || !isField || field != name && !m.isLastStage {
 				m.moved.visitOperands(kv.Val)
 			}
 		}
 	case t.Type == gojq.TermTypeIf:
+		m.inspect(t.If.Cond)
 		m.visitQuery(t.If.Then)
 		for _, branch := range t.If.Elif {
+			m.inspect(branch.Cond)
 			m.visitQuery(branch.Then)
 		}
 		if t.If.Else != nil {

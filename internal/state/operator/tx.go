@@ -5,6 +5,7 @@ import (
 	"maps"
 	"strings"
 
+	"weir/internal/record/docbuffer"
 	"weir/internal/state/store"
 	"weir/stream"
 	"weir/stream/wire"
@@ -104,6 +105,9 @@ func (tx *Tx) Emit(out stream.Out) {
 		out.Header = maps.Clone(out.Header)
 		maps.DeleteFunc(out.Header, func(name, _ string) bool { return strings.HasPrefix(name, cfg.UntilAck) })
 	}
+	if out.Buffers != nil {
+		out.Body, out.Header = docbuffer.Pack(out.Body, out.Header, out.Buffers)
+	}
 	tx.appendEntry(entryRecord, out)
 }
 
@@ -124,7 +128,7 @@ func (tx *Tx) Annotate(annotation []byte) {
 func (tx *Tx) FailLine(i int, line stream.FailedLine) {
 	r := &tx.records[i]
 	if tx.HasEdge(stream.PortDead) {
-		tx.Emit(stream.Out{Body: line.Body, Key: r.Key, Header: tx.deadLetterHeaders(r, line), Port: stream.PortDead})
+		tx.Emit(stream.Out{Body: line.Body, Key: r.Key, Header: tx.deadLetterHeaders(r, line), Port: stream.PortDead, Buffers: r.Buffers})
 		return
 	}
 	if tx.firstLineErr == nil {

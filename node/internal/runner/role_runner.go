@@ -106,7 +106,7 @@ func maxSliceBytes(roles ...topology.Role) int {
 
 // takesBuffers reports whether a role gets documents with their bytes and arrays, and not as plain JSON.
 func takesBuffers(cfg roleconfig.Role) bool {
-	return docbuffer.IsTakenBy(cfg.Sink) || docbuffer.IsTakenBy(hotswap.Running(cfg.Handler))
+	return cfg.ShardTakesBuffers || docbuffer.IsTakenBy(cfg.Sink) || docbuffer.IsTakenBy(hotswap.Running(cfg.Handler))
 }
 
 // hasGenerator reports whether one line may give a role outputs of any size.

@@ -1,0 +1,46 @@
+package step
+
+// In a step, the bytes and arrays of a document are references (package docbuffer), which are strings to a filter. A step therefore
+// gets JSON in each field whose value it may look at. It passes the other fields on, and the data path attaches their buffers.
+
+import (
+	"slices"
+
+	"weir/internal/expr/jq"
+	"weir/internal/record/docbuffer"
+)
+
+// inspectedFields returns which top-level fields of a line a step may look at. It returns nil if that may be any.
+func inspectedFields(s *Settings) func(name string) bool {
+	var names []string
+	isKnown := false
+	switch k := kindOf(s); {
+	case s.JQ != "":
+		names, isKnown = jq.InspectedFields(s.JQ)
+	case s.Aggregate != nil:
+		usage := k.fieldsRead(s)
+		names, isKnown = usage.Fields, usage.Known && !usage.Passes
+	case k.filters != nil:
+		if p, err := jq.Compile(k.filters(s)...); err == nil {
+			usage := p.Reads()
+			names, isKnown = usage.Fields, usage.Known && !usage.Passes
+		}
+	}
+	if !isKnown {
+		return nil
+	}
+	return func(name string) bool { return slices.Contains(names, name) }
+}
+
+// TakesBuffers implements docbuffer.Consumer. A Go function, and a parser of entire lines, get text.
+func (s *stepHandler) TakesBuffers() bool { return s.cfg.traits.ReadsJSON && s.cfg.Func == nil }
+
+// withInspectedText returns a line of the current record as the step's processor must get it.
+func (w *worker) withInspectedText(line []byte) ([]byte, error) {
+	if w.record.Buffers == nil || w.forwardsOnly {
+		return line, nil
+	}
+	text, err := docbuffer.AppendTextOfFields(nil, line, w.record.Buffers, w.cfg.inspects())
+	w.lineUnmodified = w.lineUnmodified && slices.Equal(text, line)
+	return text, err
+}
