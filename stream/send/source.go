@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"weir/internal/base/wait"
+	"weir/internal/record/docbuffer"
 	"weir/internal/record/linelimit"
 	"weir/stream"
 	"weir/stream/datapath"
@@ -339,6 +340,7 @@ func (s *Source) readNext(ctx, readCtx context.Context, out *stream.Out) (positi
 // readMarked stores the reader's next record in out, and marks it if it is a JSON document or has buffers.
 func (s *Source) readMarked(readCtx context.Context, out *stream.Out) (position stream.Position, err error) {
 	*out, position, err = s.cfg.Reader.Next(readCtx)
+	out.Header = docbuffer.Unmark(out.Header) // A message from outside may have any header.
 	if !s.cfg.ReadsLines {
 		out.Header = recordconv.MarkedHeader(out)
 	}

@@ -1,5 +1,5 @@
-// Package deadrow shows the dead letters of `records: table` as JSON. They are stored as Parquet, so that a replay has
-// their types.
+// Package deadrow shows as JSON the dead letters that are not stored as text, so that a replay has their types: the slices of
+// `records: table`, and documents with buffers.
 package deadrow
 
 import (
@@ -10,6 +10,7 @@ import (
 	"weir/internal/connector/parquet"
 	"weir/internal/connector/text"
 	"weir/internal/dead"
+	"weir/internal/record/docbuffer"
 	"weir/internal/record/tableslice"
 )
 
@@ -20,8 +21,12 @@ const (
 	maxRowExcerptBytes = 200
 )
 
-// ShownBody returns the body of a dead letter as users see it: the rows of a slice as JSON lines, and any other unchanged.
+// ShownBody returns the body of a dead letter as users see it: the rows of a slice as JSON lines, a document with a
+// summary of each of its buffers, and any other unchanged.
 func ShownBody(c dead.Content) []byte {
+	if text, _, buffers := docbuffer.Unpack(c.Body, c.Header); buffers != nil {
+		return docbuffer.AppendSummary(nil, text, buffers)
+	}
 	if rows, ok := rowsAsJSON(c, maxShownBytes+1); ok && len(rows) <= maxShownBytes {
 		return rows
 	}
@@ -30,6 +35,11 @@ func ShownBody(c dead.Content) []byte {
 
 // Excerpt returns the start of what ShownBody returns for a dead letter in store.
 func Excerpt(store *dead.Store, l dead.Letter) string {
+	if l.Header[docbuffer.Header] != "" {
+		_, c, _ := store.Get(l.ID) // Show reports what is wrong with the dead letter.
+		body := ShownBody(c)
+		return strings.ToValidUTF8(string(body[:min(len(body), maxRowExcerptBytes)]), "\ufffd")
+	}
 	if l.Header[tableslice.Header] != "" {
 		_, c, _ := store.Get(l.ID) // Show reports what is wrong with the dead letter.
 		if rows, ok := rowsAsJSON(c, maxRowExcerptBytes); ok {

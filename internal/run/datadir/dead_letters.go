@@ -148,7 +148,7 @@ func (dl *DeadLetters) Counted(f dead.Filter) (all []CountedLetter, _ error) {
 		l.Reason, l.Stderr = "", ""
 		counted := CountedLetter{l, 1}
 		if record := (stream.Out{Header: content.Header, Body: content.Body}); !record.IsIndivisible() {
-			counted.Lines = max(stream.Lines(record.Body), 1)
+			counted.Lines = record.LineCount()
 		}
 		all = append(all, counted)
 	}

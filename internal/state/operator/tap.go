@@ -7,6 +7,7 @@ import (
 	"encoding/binary"
 
 	"weir/internal/base/varint"
+	"weir/internal/record/docbuffer"
 	"weir/internal/state/store"
 	"weir/stream"
 )
@@ -185,6 +186,7 @@ func (r *outboxReader) Next(ctx context.Context) (stream.Out, stream.Position, e
 	if out.Port != "" && !r.cfg.HasEdge(out.Port) { // The port has lost its edge since the entry was committed.
 		return stream.Out{}, r.pos, stream.ErrGap
 	}
+	out.Body, out.Header, out.Buffers = docbuffer.Unpack(out.Body, out.Header)
 	return out, r.pos, nil
 }
 

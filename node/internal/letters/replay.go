@@ -19,6 +19,7 @@ import (
 	"weir/internal/dead"
 	"weir/internal/jobs"
 	"weir/internal/record/brokermsg"
+	"weir/internal/record/docbuffer"
 	"weir/internal/record/tableslice"
 	"weir/internal/roleconfig"
 	"weir/internal/step"
@@ -228,7 +229,7 @@ func (r *localReplay) checkReplayable(id string, p topology.Pipeline) bool {
 		r.warnf("dead letter %s belongs to a job: run weir jobs retry %s", id, c.Header[jobs.HeaderJob])
 	case isSlice && getsLines(p, l.Role):
 		r.warnf("dead letter %s has %v as a slice, but role %s now gets lines: restore records: table to replay it", id, slice, l.Role)
-	case len(c.Body) > cmp.Or(max(p.RecordMax, 0), stream.RecordBytesMax) && !isSlice:
+	case len(docbuffer.TextOf(c.Body, c.Header)) > cmp.Or(max(p.RecordMax, 0), stream.RecordBytesMax) && !isSlice:
 		r.warnf("dead letter %s has %d bytes, more than a record of the pipeline may have: raise record-max", id, len(c.Body))
 	default:
 		return true
@@ -320,7 +321,8 @@ func (lr *letterReader) Next(ctx context.Context) (stream.Out, stream.Position, 
 		lr.replay.letters.forgetResponse(ctx, lr.injection.Pipeline, l.From, c.Header[brokermsg.HeaderResponsePrefix+l.From])
 		c, _ = upstreamInput(l, c)
 	}
-	return stream.Out{Body: c.Body, Key: c.Key, Header: lr.replay.replayHeader(l, c.Header), Port: lr.injection.Port}, position, err
+	body, header, buffers := docbuffer.Unpack(c.Body, c.Header)
+	return stream.Out{Body: body, Key: c.Key, Header: lr.replay.replayHeader(l, header), Port: lr.injection.Port, Buffers: buffers}, position, err
 }
 
 // withHeader returns the headers with one added, or unchanged if that would exceed their limits.

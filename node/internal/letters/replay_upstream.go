@@ -8,6 +8,7 @@ import (
 
 	"weir/internal/dead"
 	"weir/internal/record/brokermsg"
+	"weir/internal/record/docbuffer"
 	"weir/internal/responsecache"
 	"weir/internal/roleconfig"
 	"weir/stream"
@@ -17,7 +18,9 @@ import (
 // upstreamInput returns the record from which the caching role l.From has made the record of a dead letter.
 func upstreamInput(l dead.Letter, c dead.Content) (input dead.Content, ok bool) {
 	markerHeader := brokermsg.HeaderResponsePrefix + l.From + responsecache.InputMarkerSuffix
-	c.Body, ok = responsecache.RestoreInput(c.Body, c.Header[markerHeader])
+	text, header, buffers := docbuffer.Unpack(c.Body, c.Header)
+	text, ok = responsecache.RestoreInput(text, header[markerHeader])
+	c.Body, c.Header = docbuffer.Pack(text, header, buffers)
 	c.Header = maps.Clone(c.Header)
 	for _, name := range []string{markerHeader, stream.HeaderReason, stream.HeaderRole, stream.HeaderAttempts} {
 		delete(c.Header, name)

@@ -28,6 +28,7 @@ import (
 
 	"weir/consensus/state"
 	"weir/internal/failure/reasoncode"
+	"weir/internal/record/docbuffer"
 	"weir/node/api"
 	"weir/stream/mux"
 	"weir/topology"
@@ -35,8 +36,8 @@ import (
 
 const (
 	// maxMessageBytes limits the size of a request and of each response. The largest message carries a dead letter: a
-	// record of 64 MiB in base64, with its headers and its failure reason.
-	maxMessageBytes = topology.RecordBytesCeiling/3*4 + 1<<20
+	// record with buffers in base64, with its headers and its failure reason.
+	maxMessageBytes = docbuffer.MaxRecordBytes/3*4 + 1<<20
 	// maxShortCalls is how many short calls a node serves concurrently. It allows for all other nodes requesting this node's
 	// status report at the same time.
 	maxShortCalls = 256

@@ -40,7 +40,7 @@ func failedLinesOf(letter stream.Out) uint64 {
 	if letter.IsIndivisible() {
 		return 1
 	}
-	return stream.Lines(letter.Body)
+	return letter.LineCount()
 }
 
 // countTowardsDeadLimit counts a new dead letter, unless mayReject is set and the node has already exceeded the limit.
