@@ -113,7 +113,11 @@ func TestTextFromOutsideIsNoBuffer(t *testing.T) {
 func TestStoredFormsNeverChange(t *testing.T) {
 	text, s := document(`{"v":?}`, array("uint16", []uint16{1, 2}, 1, 2))
 	body, _ := Pack(text, nil, s)
-	const wantBody, wantKey = "BODY", "KEY"
+	const (
+		wantBody = "\xffwb\x01" + "\x34" + `{"v":"weir-buffer:9505b5dc90f9012f6178c840c56029a0"}` +
+			"\x95\x05\xb5\xdc\x90\xf9\x01\x2f\x61\x78\xc8\x40\xc5\x60\x29\xa0" + "\x05array\x06uint16\x00\x00\x00" + "\x00" + "\x02\x01\x02" + "\x04\x01\x00\x02\x00"
+		wantKey = "{\"v\":\xff\xb5Ǎ*\x17}\x13`\xdc[E+\x92\xe6\x93w\x15\x0em\xd3t՞\xa4Kg\xe6*6m1\xff}"
+	)
 	if string(body) != wantBody {
 		t.Errorf("got the body %q, want %q", body, wantBody)
 	}
