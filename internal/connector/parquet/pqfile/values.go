@@ -51,7 +51,7 @@ func (c *ColumnReader) decodeValues(e format.Encoding, data []byte, n int) (err 
 	case e == format.Plain && v.Width > 0:
 		v.Data = append(v.Data, data...)
 	case e == format.Plain:
-		v.Offsets = append(v.Offsets, 0)
+		v.Data, v.Offsets = slices.Grow(v.Data, len(data)), append(v.Offsets, 0)
 		for value, rest := cutLengthPrefixed(data); value != nil; value, rest = cutLengthPrefixed(rest) {
 			v.Data = append(v.Data, value...)
 			v.Offsets = append(v.Offsets, uint32(len(v.Data)))

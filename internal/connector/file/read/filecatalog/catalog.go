@@ -47,7 +47,7 @@ func (e *Entry) AddText(chunk []byte, end filepos.TextID, hasHeader bool) {
 	skipFirstLine := e.endsMidLine || hasHeader && e.To.Size == 0
 	e.To, e.endsMidLine = end, !bytes.HasSuffix(chunk, []byte("\n"))
 	e.Lines += int64(bytes.Count(chunk, []byte("\n")))
-	if chunk = chunk[:bytes.LastIndexByte(chunk, '\n')+1]; skipFirstLine {
+	if chunk = chunk[:lastLineStart(chunk)]; skipFirstLine {
 		_, chunk, _ = bytes.Cut(chunk, []byte("\n"))
 	}
 	for line := range bytes.Lines(chunk) {
@@ -58,12 +58,21 @@ func (e *Entry) AddText(chunk []byte, end filepos.TextID, hasHeader bool) {
 	}
 	tailStart := len(chunk)
 	for i := 0; i < sampledLines && tailStart > 0; i++ {
-		tailStart = bytes.LastIndexByte(chunk[:tailStart-1], '\n') + 1
+		tailStart = lastLineStart(chunk[:tailStart-1])
 	}
 	for line := range bytes.Lines(chunk[tailStart:]) {
 		e.Tail = append(e.Tail, HashLine(line))
 	}
 	e.Tail = slices.Delete(e.Tail, 0, max(len(e.Tail)-sampledLines, 0))
+}
+
+// lastLineStart returns the offset after the last newline, or 0. bytes.LastIndexByte is not vectorized, and so is slow for long lines.
+func lastLineStart(text []byte) int {
+	const windowBytes = 1 << 10
+	for len(text) > windowBytes && bytes.IndexByte(text[len(text)-windowBytes:], '\n') < 0 {
+		text = text[:len(text)-windowBytes]
+	}
+	return bytes.LastIndexByte(text, '\n') + 1
 }
 
 // Save stores the entry in the catalog in dir, unless dir is "" or nothing was read.
