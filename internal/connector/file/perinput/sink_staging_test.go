@@ -5,6 +5,7 @@ import (
 	"maps"
 	"testing"
 
+	"weir/internal/record/docbuffer"
 	"weir/stream"
 )
 
@@ -25,4 +26,16 @@ func FuzzSpool(f *testing.F) {
 			t.Fatal("a spool without its last byte is valid, want invalid")
 		}
 	})
+}
+
+func TestSpoolKeepsBuffers(t *testing.T) {
+	b := docbuffer.New(0, docbuffer.Descriptor{Kind: docbuffer.Bytes}, []byte("\xff\n"))
+	r := stream.Record{Out: stream.Out{Body: b.AppendReference(nil), Buffers: docbuffer.NewSet(b)}}
+	got, isValid := decodeSpool(appendSpooled(nil, &r))
+	if !isValid || len(got) != 1 {
+		t.Fatalf("got %d records, valid: %v", len(got), isValid)
+	}
+	if read := got[0].Buffers.Lookup(got[0].Body); read == nil || string(read.Data) != string(b.Data) || got[0].Header != nil {
+		t.Errorf("got %+v with %+v, want %+v", got[0], read, b)
+	}
 }

@@ -160,3 +160,20 @@ func BenchmarkImagesBecomeBuffers(b *testing.B) {
 	}
 	b.ReportMetric(float64(b.Elapsed().Microseconds())/float64(b.N*rows), "µs/row")
 }
+
+func TestBinaryMapKeysStayText(t *testing.T) {
+	const line = `{"m":{"\\xFF":"\\xFE"}}`
+	e := parquet.NewEncoding(nil)
+	if err := e.RestoreSchema([]byte(`{"kind":"struct","fields":[{"name":"m","kind":"map","fields":[{"kind":"blob"},{"kind":"blob"}]}]}`)); err != nil {
+		t.Fatal(err)
+	}
+	rows := e.NewRowBuffer()
+	if err := rows.Add([]byte(line), nil); err != nil {
+		t.Fatal(err)
+	}
+	tap := newParquetTaps(t, taptest.Must(rows.Finish()), text.WithBuffers(text.Config{}))["file"].SkipHistory(nil)
+	got := readBinaryPartition(t, tap, taptest.Must(tap.Partitions(t.Context()))[0], nil)
+	if !slices.Equal(got.lines, []string{line}) || !strings.HasPrefix(got.bodies[0], `{"m":{"\\xFF":"weir-buffer:`) {
+		t.Errorf("got %q, spelled as %q, %v", got.bodies, got.lines, got.err)
+	}
+}
