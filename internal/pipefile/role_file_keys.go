@@ -11,7 +11,7 @@ import (
 
 // inputType parses the key input to Role.InputPath. What only a function can take goes into Role.Function.
 func (r *Role) inputType() configkey.Type[bool] {
-	words := []string{"stdin", "path", "python", "json", "arrow", "pandas", "polars"}
+	words := []string{"stdin", "path", "python", "json", "numpy", "arrow", "pandas", "polars"}
 	return configkey.NewType(configkey.Schema{"enum": words}, func(d *configkey.Decoder, n configkey.Node, key string) (bool, error) {
 		word, err := d.Enum(n, key, words)
 		if err != nil || word == "stdin" || word == "path" {
@@ -32,8 +32,13 @@ func (r *Role) inputType() configkey.Type[bool] {
 // takesFrames reports whether the key input names a library.
 func (r Role) takesFrames() bool { return r.Function != nil && r.Function.Input != "" }
 
-// TakesValues reports whether the role has `input: python`.
-func (r Role) TakesValues() bool { return r.Function != nil && r.Function.TakesValues }
+// TakesBatchFrames reports whether the role's function gets each batch of lines in the form of a library.
+func (r Role) TakesBatchFrames() bool { return r.takesFrames() && r.Batch != nil }
+
+// TakesValues reports whether the rows of Parquet become Python's own values: with `input: python`, or on their way into a frame.
+func (r Role) TakesValues() bool {
+	return r.Function != nil && r.Function.TakesValues || r.TakesBatchFrames()
+}
 
 // usesFileKey reports whether the role has the given key as an input other than stdin or json, or as `output: files`. Such a
 // key is shipped as text, so that a release without it rejects the role.
@@ -50,7 +55,7 @@ func checkFileKeys(d *configkey.Decoder, subject string, r Role, keyNodes map[st
 	}
 	conflict, runsOncePerRecord := "", r.runsProgram() && (r.Mode == "" || r.Mode == topology.KindEach)
 	switch {
-	case r.takesFrames() && keyNodes["function"] == nil:
+	case r.takesFrames() && (keyNodes["function"] == nil || function.IsJavaScript(r.Exec[0])):
 		return d.Errorf(keyNodes["input"], "%s has input: %s, which needs a Python function", subject, r.Function.Input)
 	case r.TakesValues() && (keyNodes["function"] == nil || function.IsJavaScript(r.Exec[0])):
 		return d.Errorf(keyNodes["input"], "%s has input: python, which needs a Python function", subject)

@@ -113,6 +113,9 @@ func (f *File) responseSettings(role string) (settings roleversion.List) {
 		if r.Function.TakesValues {
 			add("its input", "input python\n")
 		}
+		if r.TakesBatchFrames() {
+			add("its input", "input %s\n", r.Function.Input)
+		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(r.Env)) {
 		if !urltemplate.IsCredentialName(name) {

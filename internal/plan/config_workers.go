@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 
+	"weir/internal/connector"
 	"weir/internal/failure/breaker"
 	"weir/internal/pipefile"
 	"weir/internal/step"
@@ -31,6 +32,11 @@ func (p *Plan) StepConfig(name string) step.Config {
 	}
 }
 
+// needsOneRecordForFile reports whether several records for one file could replace each other in a role, or fail to be matched.
+func (r *roleInfo) needsOneRecordForFile() bool {
+	return r.Merge != nil || r.Sink != nil && r.sinkTraits.Stores == connector.StoresRecords
+}
+
 // ProgramConfig returns the configuration of a role's program. It lacks the node's name and logger.
 func (p *Plan) ProgramConfig(name string) workerconfig.Config {
 	r := p.role(name)
@@ -45,6 +51,7 @@ func (p *Plan) ProgramConfig(name string) workerconfig.Config {
 		cfg.Function = new(*r.Function)
 		cfg.Function.Threads, cfg.Function.Shipped = r.Threads, p.file.IsShipped()
 		cfg.Function.HasResultPort = slices.ContainsFunc(p.index.Out(name), p.isResultPort)
+		cfg.Function.SplitsFiles = !p.anyRole(p.Downstream(name), (*roleInfo).needsOneRecordForFile)
 		cfg.Function.StopsAtBug = p.OutagePolicy() == breaker.StopWhenStalled
 		cfg.Function.CallerExplains = p.file.Pipeline.Owner != ""
 		if p.file.HasProject() {

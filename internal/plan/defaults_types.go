@@ -61,7 +61,7 @@ func (p *Plan) willGetSlices(name string) bool {
 	}
 	emitsLines := func(role string) bool {
 		r := p.role(role)
-		return r.Records != Tables && (r.Function == nil || r.Records != "")
+		return r.Records != Tables && (r.Function == nil || r.Records != "" || r.TakesBatchFrames())
 	}
 	return p.role(name).canTakeSlices() && !slices.ContainsFunc(upstream, emitsLines) && !slices.ContainsFunc(append(upstream, name), hasOtherPort)
 }

@@ -37,9 +37,9 @@ func (p *Plan) sliceSettings(name string) *workerconfig.Slices {
 // lintTableFunction returns an error message if a function has a setting that does not work with the records that it gets.
 func (p *Plan) lintTableFunction(name string) []string {
 	r := p.role(name)
-	if r.Function != nil && r.Function.Input != "" && !r.callsFunctionOnSlices() {
-		return []string{fmt.Sprintf("has input: %s, which needs slices from all roles before it: set records: table on a tap of Parquet files, "+
-			"and put only Python functions between them", r.Function.Input)}
+	if r.Function != nil && r.Function.Input != "" && r.Batch == nil && !r.callsFunctionOnSlices() {
+		return []string{fmt.Sprintf("has input: %s, which needs many rows at a time: add batch: {lines: 1024}, or for Parquet set "+
+			"records: table on the tap, and put only Python functions between them", r.Function.Input)}
 	}
 	if !r.callsFunctionOnSlices() {
 		return nil
@@ -82,8 +82,6 @@ func (p *Plan) tableConflictOf(name string) (conflict, remedy string) {
 		return "requires", "list the columns under columns on the tap instead"
 	case r.Body != "" && !picksColumns:
 		return "a body that does more than pick columns", "write it as '{text, ms}'"
-	case hasInput && r.Batch != nil:
-		return "both batch and " + input, "set rows on the tap instead of batch"
 	case hasInput && r.Threads > 1:
 		return "both threads and " + input, "set procs instead of threads"
 	case hasInput && r.Document != nil && r.Document.Under != "":

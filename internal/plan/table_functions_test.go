@@ -12,7 +12,8 @@ func TestSettingsThatSlicesExcludeAreRejected(t *testing.T) {
 		{"table", python + ", output: merge, under: a, body: .text, threads: 4", ""},
 		{"table", python + ", batch: {lines: 8}, body: '{text, n: .ms}'", ""},
 		{"table", python + ", input: pandas, output: merge, body: '{text}'", ""},
-		{"block", python + ", input: polars", "input: polars, which needs slices"},
+		{"block", python + ", input: polars", "input: polars, which needs many rows at a time: add batch"},
+		{"block", python + ", input: numpy, batch: {lines: 8}, remember: true", ""},
 		{"table", "function: f.mjs", "JavaScript function: use Python"},
 		{"table", python + ", input: json", "input: json: set records: block"},
 		{"table", python + ", remember: true", "remember: set records: block"},
@@ -22,7 +23,7 @@ func TestSettingsThatSlicesExcludeAreRejected(t *testing.T) {
 		{"table", python + ", requires: [id]", "requires: list"},
 		{"table", python + ", body: '{n: (.ms + 1)}'", "does more than pick columns"},
 		{"table", python + ", input: arrow, body: .text", "does more than pick columns"},
-		{"table", python + ", input: arrow, batch: {lines: 8}", "set rows on the tap"},
+		{"table", python + ", input: arrow, batch: {lines: 8}, rate: 5/s", ""},
 		{"table", python + ", input: arrow, threads: 2", "set procs"},
 		{"table", python + ", input: arrow, output: merge, under: a", "column of structs"},
 	} {

@@ -68,7 +68,7 @@ func (r *roleInfo) sliceRows() int { return cmp.Or(r.Rows, r.Tap.Rows, tableslic
 // canTakeSlices reports whether a role would take slices if it got nothing else.
 func (r *roleInfo) canTakeSlices() bool {
 	isParquetSink := connector.IsParquet(r.sinkTraits.File) || connector.IsParquet(r.sinkTraits.Objects) && r.sinkTraits.Rotates
-	return isParquetSink || r.Function != nil
+	return isParquetSink || r.Function != nil && !r.TakesBatchFrames()
 }
 
 // takesSlices reports whether the edges into a role need no converter. Dead letters are always converted.

@@ -45,8 +45,8 @@ type (
 	// Function selects the function or class called Name. Interpreter replaces python3 or node, Args is a JSON object of
 	// keyword arguments, and Threads is the number of concurrent calls in a Python process.
 	//
-	// Only weir sets VariableArgs, Input, TakesValues, TakesJSON, Shipped, HasResultPort, CallerExplains, StopsAtBug,
-	// ProjectDir and Reads.
+	// Only weir sets VariableArgs, Input, TakesValues, TakesJSON, Shipped, HasResultPort, SplitsFiles, CallerExplains,
+	// StopsAtBug, ProjectDir and Reads.
 	Function = workerconfig.Function
 	// MergeConfig configures Merge. The parts are joined as the members of an Object, as the elements of an Array, or else as
 	// texts with the separator Sep. With Conflict, two different changes of one member are an error. Lines merges blocks line

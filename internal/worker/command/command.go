@@ -71,6 +71,10 @@ func resolveFunction(p *proc.Program, cfg workerconfig.Config) error {
 		OutputFiles: cfg.OutputFiles, StdoutPipe: true, ReportsImports: true, ProjectDir: cfg.Function.ProjectDir,
 		HasResultPort: cfg.Function.HasResultPort, AlignsResults: cfg.GetsDocumentBlocks(), Table: tableSettings(cfg, p.Attempts, p.Deadline),
 		Merges: cfg.Document != nil && cfg.Document.Merge, StopsAtBug: cfg.Function.StopsAtBug, GivesBack: cfg.Procs != 1,
+		SplitsFiles: cfg.Function.SplitsFiles,
+	}
+	if cfg.Batch != nil && cfg.Slices == nil {
+		settings.HasBatch, settings.BatchInput = true, cfg.Function.Input
 	}
 	if cfg.Function.Shipped && !cfg.Function.CallerExplains {
 		settings.MissingFileHint = function.ShippedFileHint

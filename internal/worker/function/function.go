@@ -8,7 +8,8 @@
 // A runner adds messages about itself to the frame protocol. Each is a line that starts with {"runner":
 //
 //   - "started", with interpreter and version, comes first, even from an interpreter that is too old.
-//   - "ready" follows once the function is loaded. weir sends no record before.
+//   - "ready" follows once the function is loaded. weir sends no record before. With reads_ahead, it may send a batch
+//     while another has its call.
 //   - "closed" follows the end of the input, once every close has succeeded. The exit may then take 10 s more.
 //   - "failed", with error, replaces "ready" or "closed".
 //   - "imported" has modules, a list of {path, sha256} for the user's own modules that were not reported yet. It precedes
@@ -85,13 +86,19 @@ type Settings struct {
 	StopsAtBug bool `json:"stops_at_bug"`
 	// GivesBack means that the role has other processes, so that a runner returns the requests that wait behind a long call.
 	GivesBack bool `json:"gives_back"`
+	// SplitsFiles means that the results for a file become lines if they are too large for one record. Otherwise they fail.
+	SplitsFiles bool `json:"splits_files"`
+	// HasBatch means that requests come in batches. BatchInput is then the library in whose form the function gets one:
+	// numpy, arrow, pandas or polars, or "" for a list.
+	HasBatch   bool   `json:"has_batch"`
+	BatchInput string `json:"batch_input"`
 	// Table, if not nil, means that each request is followed by a slice of a table. Only Python can take those.
 	Table *TableSettings `json:"table"`
 }
 
 // TableSettings say how a runner calls its function for the rows of a slice. Times are in seconds.
 type TableSettings struct {
-	Input  string `json:"input"` // arrow, pandas or polars; "" for a dict for each row
+	Input  string `json:"input"` // numpy, arrow, pandas or polars; "" for a dict for each row
 	Merges bool   `json:"merges"`
 	Under  string `json:"under"`
 	// Picked, if not empty, are the only columns that the function gets. With PicksValue, it gets the value of the only one.

@@ -263,7 +263,7 @@ func TestReturnedDataFrameIsBadAndNamesTheSetting(t *testing.T) {
 	requests := `{"id":1,"attempt":1,"body":"1"}` + "\n" + `{"id":2,"attempt":1,"body":"1","last":true}` + "\n"
 	stdout, _, _ := runRunner(t, dir, Settings{File: "f.py", Name: "f"}, requests)
 	for _, id := range []int{1, 2} {
-		const want = "*poison *DataFrame*records: table*input: pandas*"
+		const want = "*poison *DataFrame*input: pandas*batch*records: table*"
 		if got := strings.Join(describeResponses(t, stdout)[id], " | "); !matches(want, got) {
 			t.Errorf("request %d got %q, want %q", id, got, want)
 		}

@@ -17,8 +17,8 @@ type Function struct {
 	// Args is a JSON object of keyword arguments, or "". VariableArgs names the texts in it that come from variables.
 	Args         string   `json:",omitempty"`
 	VariableArgs []string `json:",omitempty"`
-	// Input is the library whose table the function takes with Config.Slices: arrow, pandas or polars. If it is empty, the
-	// function takes rows.
+	// Input is the library in whose form the function takes a slice or a batch: numpy, arrow, pandas or polars. If it is
+	// empty, the function takes rows.
 	Input string `json:",omitempty"`
 	// TakesValues and TakesJSON are `input: python` and `input: json`.
 	TakesValues bool `json:",omitempty"`
@@ -29,6 +29,8 @@ type Function struct {
 	Shipped bool `json:"-"`
 	// HasResultPort is set if a function with Config.OutputFiles sends its results to the port "result", instead of ignoring them.
 	HasResultPort bool `json:"-"`
+	// SplitsFiles is set if no later role needs the results for a file as one record, so that large ones may become lines.
+	SplitsFiles bool `json:"-"`
 	// CallerExplains is set if the command that has shipped the role says why a file is missing, so that no hint is needed.
 	CallerExplains bool `json:"-"`
 	// StopsAtBug makes a NameError or ReferenceError stop the run. It is set in a batch.

@@ -27,6 +27,9 @@ const MAX_LINE_FACTOR = 3;
 const NO_RESULT = "=";
 const DROPPED_RESULT = "!";
 const FURTHER_RESULT = "+";
+const ONE_FILE_ERROR =
+  `the results for a file have more than ${MAX_HELD_BYTES >> 20} MiB, and a later role needs them as one file: ` +
+  "write it with output: files";
 
 /** @typedef {import("./frames.js").Frame} Frame */
 /** @typedef {import("./worker.js").Context} Context */
@@ -51,6 +54,7 @@ const FURTHER_RESULT = "+";
  * @property {boolean} aligns_results
  * @property {boolean} merges
  * @property {boolean} gives_back
+ * @property {boolean} splits_files
  */
 
 /** The outputs of a record that wait for its end. Once they are too large, all but the last are sent. */
@@ -61,6 +65,7 @@ class Backlog {
   #frame;
   #isBlock;
   #isAligned;
+  #splitsFiles;
   #callHasResult = false;
   #callHasDropped = false;
   #freeBytes = MAX_HELD_BYTES;
@@ -68,12 +73,13 @@ class Backlog {
   /**
    * @param {Frame} frame
    * @param {boolean} isBlock
-   * @param {boolean} isAligned
+   * @param {Settings} settings
    */
-  constructor(frame, isBlock, isAligned) {
+  constructor(frame, isBlock, settings) {
     this.#frame = frame;
     this.#isBlock = isBlock;
-    this.#isAligned = isAligned;
+    this.#isAligned = isBlock && settings.aligns_results;
+    this.#splitsFiles = settings.splits_files;
   }
 
   /** @param {Output} output Of the current call. */
@@ -85,6 +91,10 @@ class Backlog {
     this.#freeBytes -= typeof body === "string" ? body.length + 1 : body.text.length + 1 + body.size;
     if (this.#freeBytes < 0) {
       const earlier = this.bodies.splice(0);
+      if (earlier.length > 0 && isFile(this.#frame)) {
+        if (!this.#splitsFiles) throw new BadDocument(ONE_FILE_ERROR);
+        this.#frame.isSplit = true;
+      }
       for (const body of this.#isBlock ? joinIntoBlocks(earlier) : earlier) sendOutput(this.#frame, body, false);
       flush();
       this.#freeBytes = FLOWING_BYTES;
@@ -161,8 +171,7 @@ export class Caller {
         throw new BadDocument("the record has several documents, and idempotent: false allows only one call for it");
       }
       const context = new CallContext(frame, call, this.#args);
-      const isBlock = documents.length > 1;
-      const backlog = new Backlog(frame, isBlock, isBlock && this.#settings.aligns_results);
+      const backlog = new Backlog(frame, documents.length > 1, this.#settings);
       /** @type {unknown[] | undefined} */
       let originals;
       for (const [index, document] of documents.entries()) {
@@ -239,7 +248,7 @@ export class Caller {
       for (const [index, frame] of this.#settings.merges ? frames.entries() : []) {
         outputs[index] ??= this.#changesOf(documents[index], this.#parse(frame)[0], encoders[index]);
       }
-      outputs.forEach((output, index) => this.#complete(frames[index], [output].filter(isBody), output === DROP, 1));
+      outputs.forEach((each, index) => this.#complete(frames[index], isBody(each) ? [each] : [], each === DROP, 1));
     } catch (error) {
       this.#fail(frames, error);
     } finally {
@@ -361,13 +370,29 @@ export class Caller {
       bodies = [""];
     } else if (bodies.length === 0) {
       respond(frame, { done: true, drop: hasDropped || undefined });
-    } else if (frame.header?.["weir-record"] === "file" && bodies.length > 1) {
-      bodies = [joinLines(bodies, "\n")]; // Files of one name would replace each other.
-      this.#checkSize(bodies[0]);
+    } else if (bodies.length > 1 && isFile(frame) && !frame.isSplit) {
+      bodies = this.#joinIntoFile(frame, bodies);
     } else if (documentCount > 1) {
       bodies = [...joinIntoBlocks(bodies)];
     }
     bodies.forEach((body, index) => sendOutput(frame, body, index === bodies.length - 1));
+  }
+
+  /**
+   * Files of one name would replace each other. Results that are too large for one become lines, if they may.
+   * @param {Frame} frame
+   * @param {Body[]} bodies
+   */
+  #joinIntoFile(frame, bodies) {
+    const file = joinLines(bodies, "\n");
+    try {
+      this.#checkSize(file);
+    } catch (error) {
+      if (!this.#settings.splits_files) throw error;
+      frame.isSplit = true;
+      return bodies;
+    }
+    return [file];
   }
 
   /**
@@ -417,6 +442,11 @@ function isBody(output) {
 /** @param {Body} body */
 function markAsFurther(body) {
   return typeof body === "string" ? FURTHER_RESULT + body : new BufferedText(FURTHER_RESULT + body.text, body.parts);
+}
+
+/** @param {Frame} frame */
+function isFile({ header }) {
+  return header?.["weir-record"] === "file";
 }
 
 /** @param {Frame} frame */

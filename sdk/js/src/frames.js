@@ -37,6 +37,7 @@ const NEWLINE = 0x0a;
  * @property {string} [directory] With `output: files`.
  * @property {string} [key]
  * @property {Record<string, string>} [header]
+ * @property {boolean} [isSplit] The runner adds this property if the outputs for a file are lines, and not one file.
  * @property {Section} [section] The runner adds this property if the body has buffers.
  */
 
@@ -136,7 +137,7 @@ export function readRequests({ handle, cancel }, givesBack) {
 /**
  * Sends a response with the given fields.
  * @param {Frame} frame
- * @param {Record<string, string | boolean | undefined>} fields
+ * @param {Record<string, unknown>} fields
  */
 export function respond(frame, fields) {
   if (unwritten === "") process.nextTick(flush);
@@ -157,7 +158,8 @@ export function sendOutput(frame, body, isLast) {
     unwritten = "";
     unwrittenBytes += body.size;
   }
-  respond(frame, { body: String(body), done: isLast || undefined });
+  const header = frame.isSplit && { ...frame.header, "weir-record": undefined };
+  respond(frame, { header, body: String(body), done: isLast || undefined });
   if (unwrittenBytes >= MAX_UNWRITTEN_BYTES) flush();
 }
 

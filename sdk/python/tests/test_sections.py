@@ -21,8 +21,10 @@ PREFIX = VECTORS["prefix"]
 HAS_TORCH = importlib.util.find_spec("torch") is not None
 SETTINGS = {
     **dict.fromkeys(["one_call", "tombstones", "stdout_pipe", "output_files", "has_result_port", "merges"], False),
-    **dict.fromkeys(["reports_imports", "aligns_results", "stops_at_bug", "gives_back"], False),
-    **dict.fromkeys(["project_dir", "missing_file_hint", "args"], ""),
+    **dict.fromkeys(
+        ["reports_imports", "aligns_results", "stops_at_bug", "gives_back", "splits_files", "has_batch"], False
+    ),
+    **dict.fromkeys(["project_dir", "missing_file_hint", "args", "batch_input"], ""),
     **{"file": "f.py", "name": "f", "record_max": 1 << 20, "variable_args": None, "threads": 1, "table": None},
 }
 
@@ -253,6 +255,76 @@ class RunnerTest(Case):
         self.assert_same(results, {1: [{"a": torch.full((2,), 2.0)}]})
         results = run("import torch\ndef f(d): return torch.eye(2)", batch(0, 0))
         self.assert_same(results[2], [torch.tensor([0.0, 1.0])])
+
+
+class BatchTest(Case):
+    def test_next_batch_is_assembled_during_a_call(self):
+        source = """
+import threading
+from weir_sdk._calls import Caller
+assemble, assembled = Caller.assemble, threading.Semaphore(0)
+def count(*arguments):
+    batch = assemble(*arguments)
+    assembled.release()
+    return batch
+Caller.assemble = count
+def wait(rows):
+    for _ in range(2 if rows[0] == 1 else 0):
+        assert assembled.acquire(timeout=60)
+    return rows
+"""
+        for function in "f = wait", "async def f(rows): return wait(rows)":
+            results = run(source + function, batch(1, 2) + batch(3, first_id=3), has_batch=True)
+            self.assertEqual(list(results.items()), [(1, [1]), (2, [2]), (3, [3])])
+
+    def test_numpy_stacks_what_has_one_shape(self):
+        ones, zeros = numpy.ones(2, "f4"), numpy.zeros(3, "f4")
+        for values, want in [
+            ([ones, ones], "float32 (2, 2)"),
+            ([ones, zeros], "object (2,)"),
+            ([[1, 2], [3, 4.5]], "float64 (2, 2)"),
+            ([[1], [2, 3]], "object (2,)"),
+            ([1, 2], "int64 (2,)"),
+            ([True, False], "bool (2,)"),
+            ([1, None], "object (2,)"),
+            ([2**53 + 1, 0.5], "object (2,)"),
+            (["a", b"b\0"], "object (2,)"),
+        ]:
+            source = "def f(d): return {'a': d['a'], 'type': [f\"{d['a'].dtype} {d['a'].shape}\"] * 2}"
+            results = run(source, batch(*({"a": value} for value in values)), has_batch=True, batch_input="numpy")
+            self.assert_same(results, {n: [{"a": value, "type": want}] for n, value in enumerate(values, 1)})
+
+    def test_frames_keep_the_values_that_a_function_leaves_alone(self):
+        documents = [
+            {"id": 1, "big": 2**62 + 1, "n": 1, "point": {"x": 1}, "pixels": numpy.eye(2, dtype="u1"), "raw": b"\xff"},
+            {"id": 2, "big": None, "point": {"y": [2]}, "pixels": numpy.ones((2, 2), "u1"), "raw": b""},
+        ]
+        want = [document | {"twice": 2 * document["id"]} for document in documents]
+        for library, module, expression in [
+            ("numpy", "numpy", "d | {'twice': d['id'] * 2}"),
+            ("pandas", "pandas", "d.assign(twice=d['id'] * 2)"),
+            ("polars", "polars", "d.with_columns(twice=d['id'] * 2)"),
+            ("arrow", "pyarrow", "d.append_column('twice', [[2, 4]])"),
+        ]:
+            with self.subTest(library):
+                if not importlib.util.find_spec(module):
+                    self.skipTest(f"needs {module}")
+                results = run(f"def f(d): return {expression}", batch(*documents), has_batch=True, batch_input=library)
+                self.assert_same(results[1] + results[2], want)
+
+    def test_merge_sees_changes_of_columns_in_place(self):
+        requests = batch({"a": numpy.zeros(2), "n": 1}, {"a": numpy.zeros(2), "n": 0.5})
+        results = run("def f(d): d['a'][1] += 1", requests, has_batch=True, batch_input="numpy", merges=True)
+        self.assert_same(results, {2: [{"a": numpy.ones(2)}]})
+
+    def test_other_rows_are_an_error(self):
+        settings = {"has_batch": True, "batch_input": "numpy"}
+        results = run("def f(d): return {'a': d['a'][1:]}", batch({"a": 1}, [1], {"a": 2}), **settings)
+        self.assertRegex(results[1][0], "1 rows for 2")
+        self.assertRegex(results[2][0], "must be an object")
+        if importlib.util.find_spec("pandas"):
+            results = run("def f(d): return d[::-1]", batch({"a": 1}, {"a": 2}), **settings | {"batch_input": "pandas"})
+            self.assertRegex(results[1][0], "another pandas index")
 
 
 if __name__ == "__main__":

@@ -44,26 +44,27 @@ class Descriptor(TypedDict, total=False):
     bytes: int
 
 
+def _ndarray_class() -> Any:
+    return getattr(sys.modules.get("numpy"), "ndarray", ())  # Another thread may be in the middle of the import.
+
+
 def is_buffer(value: Any) -> bool:
     """Report whether value travels as a buffer. Arrays of objects and masked arrays do not."""
-    if numpy := sys.modules.get("numpy"):
-        if type(value) is numpy.ndarray:
-            return _describe_dtype(value.dtype) is not None
-        if isinstance(value, numpy.ndarray):
-            return not is_instance(value, "numpy.ma", "MaskedArray") and is_buffer(numpy.asarray(value))
+    if isinstance(value, ndarray := _ndarray_class()):
+        is_masked = type(value) is not ndarray and is_instance(value, "numpy.ma", "MaskedArray")
+        return not is_masked and _describe_dtype(value.dtype) is not None
     return isinstance(value, (bytes, bytearray, memoryview)) or is_instance(value, "torch", "Tensor")
 
 
 def to_buffer(value: Any, notation: str, is_spelled: bool, encode: Callable[[object], str]) -> tuple[str, Data]:
     """Return the table entry and the data for a value that is_buffer accepts. encode gives JSON without buffers."""
-    numpy = sys.modules.get("numpy")
-    if numpy is None or not isinstance(value, numpy.ndarray):
+    if not isinstance(value, _ndarray_class()):
         if not isinstance(value, (bytes, bytearray, memoryview)):
             dtype, data = _tensor_data(value)
             return _format_entry("tensor", dtype, "", tuple(value.shape), notation, is_spelled, len(data)), data
         data = bytes(value) if isinstance(value, bytes) else _view_or_copy(memoryview(value))
         return f'{{"kind":"bytes",{_SPELLED if is_spelled else ""}"bytes":{len(data)}}}', data
-    array = numpy.asarray(value)
+    array = sys.modules["numpy"].asarray(value)
     dtype, exact_dtype = _describe_dtype(array.dtype) or ("", "")
     if dtype and exact_dtype:
         array = array.astype(array.dtype.newbyteorder("<"))
@@ -124,6 +125,13 @@ def _tensor_data(tensor: Any) -> tuple[str, Data]:
     if memory:
         torch.frombuffer(memory, dtype=tensor.dtype).view(tensor.shape).copy_(tensor)
     return dtype, _view_or_copy(memoryview(memory))
+
+
+def to_numpy(value: Any) -> Any:
+    """Return a tensor as a numpy array, with float32 for bfloat16. Return any other value as it is."""
+    if not is_instance(value, "torch", "Tensor"):
+        return value
+    return (value.float() if str(value.dtype) == "torch.bfloat16" else value).numpy(force=True)
 
 
 def has_non_finite(value: Any) -> bool:
@@ -212,7 +220,7 @@ def is_same(value: Any, original: Any) -> bool:
         return len(value) == len(original) and all(map(is_same, value, original))
     if type(value) is bytes:
         return bool(value == original)
-    if not is_buffer(original):
+    if not hasattr(original, "shape") or not is_buffer(original):
         return repr(value) == repr(original)
     if value.dtype != original.dtype or value.shape != original.shape or not is_buffer(value):
         return False

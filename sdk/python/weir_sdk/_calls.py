@@ -10,9 +10,10 @@ import inspect
 import os
 import types
 from collections.abc import AsyncIterator, Callable, Coroutine, Generator, Iterator
+from importlib import import_module
 from itertools import count
 from time import monotonic
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from ._buffers import is_same, rows_of
 from ._codec import Decoder, bytes_decoder, decode_lines, frame_hint, to_list
@@ -44,12 +45,27 @@ _NO_RESULT = "="
 _DROPPED_RESULT = "!"
 _FURTHER_RESULT = "+"
 
+_ONE_FILE_ERROR = (
+    f"the results for a file have more than {_MAX_HELD_BYTES >> 20} MiB, and a later role needs them as one file: "
+    "write it with output: files"
+)
+
 
 class Call(NamedTuple):
     """A request that is not complete."""
 
     frame: Frame  # For a batch, the first.
     coroutine: Coroutine[object, None, None]
+
+
+class Batch(NamedTuple):
+    """A batch that is ready for its call."""
+
+    frames: list[Frame]  # Those with a document.
+    documents: list[Any]
+    argument: object  # What the function gets, or the exception that has prevented making it.
+    skipped: list[tuple[Frame, BadDocument | None]]  # The other frames, each with its error unless it is blank.
+    decode: Decoder
 
 
 @types.coroutine
@@ -68,8 +84,11 @@ def run_until_suspended(coroutine: Coroutine[object, None, None]) -> bool:
 class _Backlog:
     """The outputs of a record that wait for its end. Once they are too large, all but the last are sent."""
 
-    def __init__(self, channel: Channel, frame: Frame, is_block: bool = False, is_aligned: bool = False) -> None:
+    def __init__(
+        self, channel: Channel, frame: Frame, splits_files: bool, is_block: bool = False, is_aligned: bool = False
+    ) -> None:
         self._channel, self._frame, self._is_block, self._is_aligned = channel, frame, is_block, is_aligned
+        self._splits_files = splits_files
         self.outputs: list[str] = []  # Of the calls that have ended.
         self._free_bytes = _MAX_HELD_BYTES
 
@@ -94,6 +113,10 @@ class _Backlog:
         *earlier, last = _align(results) if self._is_aligned else results
         bodies, current[:] = _results_among(self.outputs) + earlier, [last]
         self.outputs.clear()
+        if bodies and _is_file(self._frame):
+            if not self._splits_files:
+                raise BadDocument(_ONE_FILE_ERROR)
+            self._frame["is_split"] = True
         if "is_cancelled" not in self._frame:
             for body in _join_into_blocks(bodies) if self._is_block and bodies else bodies:
                 self._channel.send_output(self._frame, body)
@@ -109,6 +132,7 @@ class Caller:
         self._settings = settings
         self._always_fitting_chars = settings["record_max"] // _MAX_BYTES_PER_CHAR
         self._merges_changes = settings["merges"]
+        self._splits_files = settings["splits_files"]
         self.encode_result: Callable[[object], str] = encode_result
 
     def begin(self, frames: list[Frame], decode: Decoder) -> Coroutine[object, None, None] | None:
@@ -170,8 +194,9 @@ class Caller:
 
     async def _finish_call(self, frame: Frame, result: object, document: object, decode: Decoder) -> None:
         try:
+            backlog = _Backlog(self._channel, frame, self._splits_files)
             with Heartbeat(self._channel, frame) as heartbeat:
-                outputs = await self._collect_outputs(result, heartbeat, _Backlog(self._channel, frame))
+                outputs = await self._collect_outputs(result, heartbeat, backlog)
             if self._merges_changes and outputs == [_NOTHING]:
                 outputs = [self._to_output(changes_of(document, decode(frame["body"])))]
             self._complete(frame, outputs, 1)
@@ -182,7 +207,7 @@ class Caller:
         """Complete or fail each frame of a request."""
         frame = frames[0]
         if "last" in frame:
-            return await self._handle_batch(frames, decode)
+            return await self.handle_batch(self.assemble(frames, decode))
         try:
             is_aligned = self._settings["aligns_results"] and _is_block(frame)
             is_one_array = is_aligned and not self._channel.adapt_decoder  # A decoder of rows takes only one.
@@ -209,7 +234,7 @@ class Caller:
     ) -> list[str]:
         if len(documents) > 1 and self._settings["one_call"]:
             raise BadDocument("the record has several documents, and idempotent: false allows only one call for it")
-        backlog = _Backlog(self._channel, frame, is_block=len(documents) > 1, is_aligned=is_aligned)
+        backlog = _Backlog(self._channel, frame, self._splits_files, len(documents) > 1, is_aligned)
         function, outputs = self._target.function, backlog.outputs
         originals: list[object] = []
         with Heartbeat(self._channel, frame) as heartbeat:
@@ -237,29 +262,47 @@ class Caller:
                     heartbeat.send()
         return outputs
 
-    async def _handle_batch(self, received: list[Frame], decode: Decoder) -> None:
-        frames, documents = [], []
+    def assemble(self, received: list[Frame], decode: Decoder) -> Batch:
+        """Decode the frames of a batch. This sends nothing, so it may run during the call for an earlier batch."""
+        frames, documents, library = [], [], self._settings["batch_input"]
+        skipped: list[tuple[Frame, BadDocument | None]] = []
         for frame in received:
             try:
                 parsed = self._parse(frame, decode)
                 if len(parsed) > 1:
                     raise BadDocument("the record has several documents, but is one item of a batch")
+                if library and parsed and type(parsed[0]) is not dict:
+                    raise BadDocument(f"with input: {library}, each document must be an object")
             except BadDocument as error:
-                self._fail([frame], error)
+                skipped.append((frame, error))
                 continue
             if parsed:
                 frames.append(frame)
                 documents += parsed
             else:
+                skipped.append((frame, None))
+        try:  # The function may change its list.
+            argument = _batch_frames().to_frame(library, documents) if library else documents.copy()
+        except Exception as error:
+            argument = error
+        return Batch(frames, documents, argument, skipped, decode)
+
+    async def handle_batch(self, batch: Batch) -> None:
+        """Complete or fail each frame of a batch."""
+        frames = batch.frames
+        for frame, problem in batch.skipped:
+            if problem:
+                self._fail([frame], problem)
+            else:
                 self._complete(frame, [], 0)
         if not frames:
             return
         try:
-            outputs = await self._call_batch(frames, documents.copy())  # The function may change its list.
-            for index, frame in enumerate(frames):
-                if self._merges_changes and outputs[index] == _NOTHING:
-                    original = self._parse(frame, decode)[0]
-                    outputs[index] = self._to_output(changes_of(documents[index], original, "section" in frame))
+            if isinstance(batch.argument, Exception):
+                raise batch.argument
+            outputs = await self._call_batch(batch)
+            if self._merges_changes and _NOTHING in outputs:
+                self._add_changes(batch, outputs)
         except BaseException as error:
             return self._fail(frames, error)
         if all(map(str.strip, outputs)):
@@ -267,14 +310,39 @@ class Caller:
         for frame, output in zip(frames, outputs):
             self._complete(frame, [output], 1)
 
-    async def _call_batch(self, frames: list[Frame], documents: list[object]) -> list[str]:
+    def _add_changes(self, batch: Batch, outputs: list[str]) -> None:
+        """Replace each missing output with what the function has changed in its argument."""
+        library = self._settings["batch_input"]
+        documents = self._split_frame(batch, batch.argument) if library else batch.documents
+        for index, frame in enumerate(batch.frames):
+            if outputs[index] == _NOTHING:
+                original, has_buffers = self._parse(frame, batch.decode)[0], bool(library) or "section" in frame
+                outputs[index] = self._to_output(changes_of(documents[index], original, has_buffers))
+
+    def _split_frame(self, batch: Batch, frame: object) -> list[object]:
+        originals = batch.documents
+        if self._merges_changes:  # The function may have changed nested values in place.
+            originals = [self._parse(each, batch.decode)[0] for each in batch.frames]
+        documents: list[object] = _batch_frames().to_documents(self._settings["batch_input"], frame, originals)
+        return documents
+
+    async def _call_batch(self, batch: Batch) -> list[str]:
+        frames = batch.frames
         with Heartbeat(self._channel, frames[0]) as heartbeat:
             if self._target.takes_context:
                 contexts = [context_of(frame, heartbeat) for frame in frames]
                 context = Context(max(item.attempt for item in contexts), heartbeat=heartbeat.send, batch=contexts)
-                result = self._target.function(documents, context)
+                result = self._target.function(batch.argument, context)
             else:
-                result = self._target.function(documents)
+                result = self._target.function(batch.argument)
+            if self._settings["batch_input"]:
+                if inspect.isawaitable(result):
+                    await require_event_loop()
+                    result = await result
+                if result is None or type(result).__name__ == "WeirDrop":
+                    result = [result] * len(frames)
+                elif _batch_frames().is_frame(result):
+                    result = self._split_frame(batch, result)
             outputs = await self._collect_outputs(result, heartbeat, None)
         if len(outputs) != len(frames):
             raise ValueError(f"the function returned {len(outputs)} results for a batch of {len(frames)}")
@@ -360,14 +428,24 @@ class Caller:
             bodies = [""]
         elif not bodies:
             return self._channel.respond(frame, done=True, drop=_DROPPED in outputs)
-        elif headers.get("weir-record") == "file" and len(bodies) > 1:  # Files of one name would replace each other.
-            bodies = [join_lines(bodies, "\n")]
-            self._check_size(bodies[0])
+        elif len(bodies) > 1 and _is_file(frame) and "is_split" not in frame:
+            bodies = self._join_into_file(frame, bodies)
         elif document_count > 1:
             bodies = list(_join_into_blocks(bodies))
         for body in bodies[:-1]:
             self._channel.send_output(frame, body)
         self._channel.complete(frame, bodies[-1])
+
+    def _join_into_file(self, frame: Frame, bodies: list[str]) -> list[str]:
+        """Files of one name would replace each other. Results that are too large for one become lines, if they may."""
+        try:
+            self._check_size(file := join_lines(bodies, "\n"))
+        except BadDocument:
+            if not self._splits_files:
+                raise
+            frame["is_split"] = True
+            return bodies
+        return [file]
 
     def _fail(self, frames: list[Frame], error: BaseException) -> None:
         if "is_cancelled" in frames[0]:
@@ -397,6 +475,11 @@ class FileCaller(Caller):
         return super()._encode(result) if self._settings["has_result_port"] else _NOTHING
 
 
+def _batch_frames() -> Any:
+    """Each process compiles the modules that it imports, and few need this one."""
+    return import_module("._batch_frames", __package__)
+
+
 def _parse_record(frame: Frame, decode: Decoder) -> list[object]:
     """Return the documents of a record: its path, or its body if that is one JSON value, or else its lines."""
     if "path" in frame:
@@ -413,7 +496,11 @@ def _parse_record(frame: Frame, decode: Decoder) -> list[object]:
 
 
 def _is_block(frame: Frame) -> bool:
-    return "\n" in frame.get("body", "") and frame.get("header", {}).get("weir-record") != "file"
+    return "\n" in frame.get("body", "") and not _is_file(frame)
+
+
+def _is_file(frame: Frame) -> bool:
+    return frame.get("header", {}).get("weir-record") == "file"
 
 
 def _parse_valid_lines(body: str, decode: Decoder) -> list[object]:

@@ -162,7 +162,7 @@ def frame_hint(value: object) -> str:
     """Return the settings with which a function may return value, if that is a library's table, and otherwise ""."""
     for module, input_name in ("pandas", "pandas"), ("polars", "polars"), ("pyarrow", "arrow"):
         if is_instance(value, module, "DataFrame", "LazyFrame", "Table", "RecordBatch"):
-            return f" (to return one, set records: table on the tap, and input: {input_name} on the function)"
+            return f" (to return one, set input: {input_name}, with batch or with records: table on the tap)"
     return ""
 
 

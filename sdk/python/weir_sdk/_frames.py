@@ -55,6 +55,7 @@ class SliceRequest(TypedDict):
     """What a request says about its slice. internal/worker/frame defines and explains these."""
 
     bytes: int
+    first_row: int
     reports_calls: bool
     crashes: list[Crash] | None
     suspects: list[list[int]] | None
@@ -74,6 +75,7 @@ class Frame(TypedDict, total=False):
     key: str
     header: dict[str, str]
     section: Section  # The runner adds this key if the body has buffers.
+    is_split: bool  # The runner adds this key if the outputs for a file are lines, and not one file.
     cancel: int
     is_cancelled: bool  # The runner adds this key once it has responded to a cancel. Nothing more may be sent then.
 
@@ -95,6 +97,11 @@ def short_frame(frame_id: int, line: bytes) -> Frame:
 def to_os_path(text: str) -> str:
     """Return a path from weir, which is UTF-8, in the form that the current locale requires."""
     return os.fsdecode(text.encode())
+
+
+def _header_of_lines(frame: Frame) -> str:
+    """Return the member of a response that gives its output the headers of a file, without the mark of one."""
+    return f'"header":{encode({name: text for name, text in frame["header"].items() if name != "weir-record"})},'
 
 
 def _is_pipe(fd: int) -> bool:
@@ -305,11 +312,13 @@ class Channel:
 
     def complete(self, frame: Frame, body: str) -> None:
         """Ack a record, with its last output."""
-        self._send(f'{{"id":{frame["id"]},"body":{quote(body)},"done":true}}\n', body)
+        header = _header_of_lines(frame) if "is_split" in frame else ""
+        self._send(f'{{"id":{frame["id"]},{header}"body":{quote(body)},"done":true}}\n', body)
 
     def send_output(self, frame: Frame, body: str) -> None:
         """Send an output that is not the last of its record."""
-        self._send(f'{{"id":{frame["id"]},"body":{quote(body)}}}\n', body)
+        header = _header_of_lines(frame) if "is_split" in frame else ""
+        self._send(f'{{"id":{frame["id"]},{header}"body":{quote(body)}}}\n', body)
 
     def _send(self, line: str, body: str) -> None:
         if type(body) is not BufferedText:

@@ -1,6 +1,7 @@
 """The life of a worker process: load the function, serve requests, close it, and exit. weir is told of each step.
 
 A synchronous function runs without asyncio, and nothing is read while it works, so weir sees that the process is busy.
+Only with batch, the next request is read meanwhile.
 The same coroutines serve both kinds of function: the plain loop resumes each by hand, and the first one that suspends
 moves the process into an event loop. Calls then run concurrently, and weir limits their number.
 """
@@ -29,6 +30,7 @@ _EXIT_NOT_LOADABLE = 78
 _EXIT_TRY_LATER = 75
 # The first release that reads and writes Parquet's types UUID and JSON, and the last one for Python 3.9.
 _MIN_PYARROW_VERSION = 21
+_INPUT_LIBRARIES = {"numpy": ["numpy"], "pandas": ["pandas"], "arrow": ["pyarrow"], "polars": ["polars", "pyarrow"]}
 # weir sets this variable in a run with a data directory.
 _READS_VARIABLE = "WEIR_RUNNER_READS"
 # weir sets this variable if the function gets rows of Parquet or Postgres, and some of their values need a conversion.
@@ -82,12 +84,15 @@ async def _serve(channel: Channel, shutdown: Shutdown, settings: Settings) -> No
         target = Target(settings)
         if table_settings := settings["table"]:
             _import_table_libraries(table_settings["input"])
+        elif settings["batch_input"]:
+            _import_input_libraries(settings["batch_input"])
         if target.is_async_class():
             await require_event_loop()
         target.prepare()
     except BaseException as error:
         _fail_to_load(channel, error, settings)
-    channel.report("ready")
+    reads_ahead = settings["has_batch"] and not table_settings and settings["threads"] <= 1
+    channel.report("ready", **({"reads_ahead": True} if reads_ahead else {}))
 
     caller = (FileCaller if settings["output_files"] else Caller)(target, channel, settings)
     if os.environ.get("WEIR_PIPELINE", "").startswith("weir-sdk-map"):
@@ -103,6 +108,10 @@ async def _serve(channel: Channel, shutdown: Shutdown, settings: Settings) -> No
         from ._table_calls import SliceServer
 
         await SliceServer(target, channel, settings, table_settings).serve()
+    elif reads_ahead:
+        from ._read_ahead import serve_batches
+
+        await serve_batches(channel, caller)
     elif settings["threads"] > 1:
         from ._threads import serve_with_threads
 
@@ -120,17 +129,24 @@ async def _serve(channel: Channel, shutdown: Shutdown, settings: Settings) -> No
         channel.report("closed")
 
 
+def _import_library(module: str, setting: str) -> None:
+    """Raise an ImportError that names the setting which needs a missing library."""
+    try:
+        import_module(module)
+    except ImportError as error:
+        package = module.partition(".")[0]
+        raise ImportError(f"{setting} needs the package {package}: install it ({error})") from None
+
+
+def _import_input_libraries(input_name: str) -> None:
+    for module in _INPUT_LIBRARIES[input_name]:
+        _import_library(module, f"input: {input_name}")
+
+
 def _import_table_libraries(input_name: str) -> None:
-    """Raise an ImportError that names a library which a function needs for its slices."""
-    needs = [("pyarrow.parquet", "records: table")]
-    if input_name in ("pandas", "polars"):
-        needs.append((input_name, f"input: {input_name}"))
-    for module, setting in needs:
-        try:
-            import_module(module)
-        except ImportError as error:
-            package = module.partition(".")[0]
-            raise ImportError(f"{setting} needs the package {package}: install it ({error})") from None
+    _import_library("pyarrow.parquet", "records: table")
+    if input_name:
+        _import_input_libraries(input_name)
     version = sys.modules["pyarrow"].__version__
     if int(version.partition(".")[0]) < _MIN_PYARROW_VERSION:
         raise ImportError(f"records: table needs pyarrow {_MIN_PYARROW_VERSION} or later, not {version}: upgrade it")

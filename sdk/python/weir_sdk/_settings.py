@@ -51,4 +51,7 @@ class Settings(TypedDict):
     stops_at_bug: bool
     merges: bool
     gives_back: bool
+    splits_files: bool
+    has_batch: bool
+    batch_input: str
     table: TableSettings | None

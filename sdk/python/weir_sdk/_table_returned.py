@@ -17,6 +17,7 @@ from typing import Any
 import pyarrow as pa
 from pyarrow import types
 
+from ._buffers import to_numpy
 from ._codec import is_instance
 from ._table_columns import (
     Column,
@@ -162,7 +163,7 @@ def _convert(given: Given, name: str, values: Any) -> Column:
     if is_instance(values, "polars", "Series"):
         (column,) = columns_of(values.to_frame(name).to_arrow())
     else:
-        array = _to_array(name, values, original and original.field.type)
+        array = to_array(name, values, original and original.field.type)
         column = Column(pa.field(name, array.type), array)
     if original and (fitted := like(column.values, original.values)) is not None:
         return Column(original.field, fitted)
@@ -183,7 +184,7 @@ def _restore_cells(given: Given, name: str, series: Any, original: pa.ChunkedArr
         is_changed = [not _is_same_object(cell, old) for cell, old in zip(series, before)]
     else:
         return None
-    return replace_cells(original, is_changed, single_array(_to_array(name, series.iloc[is_changed], original.type)))
+    return replace_cells(original, is_changed, single_array(to_array(name, series.iloc[is_changed], original.type)))
 
 
 def _is_same_series(series: Any, given: Any) -> bool:
@@ -209,11 +210,13 @@ def _pickled(value: object) -> bytes:
     return file.getvalue()
 
 
-def _to_array(name: str, values: Any, hint: pa.DataType | None) -> pa.Array | pa.ChunkedArray:
+def to_array(name: str, values: Any, hint: pa.DataType | None) -> pa.Array | pa.ChunkedArray:
+    """Return any column as an array of Arrow. hint is that of from_python."""
     if isinstance(values, (pa.Array, pa.ChunkedArray)):
         return values
+    values = to_numpy(values)
     if is_instance(values, "numpy", "ndarray") and values.ndim > 1:  # Each row of a matrix, such as an embedding.
-        items = _to_array(name, values.reshape(len(values) * values.shape[1], *values.shape[2:]), None)
+        items = to_array(name, values.reshape(len(values) * values.shape[1], *values.shape[2:]), None)
         return pa.FixedSizeListArray.from_arrays(single_array(items), values.shape[1])
     is_pandas = is_instance(values, "pandas", "Series", "Index")
     if getattr(values, "dtype", "object") != "object":

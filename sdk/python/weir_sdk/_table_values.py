@@ -20,6 +20,7 @@ from uuid import UUID
 import pyarrow as pa
 from pyarrow import types
 
+from ._buffers import to_numpy
 from ._codec import frame_hint, is_instance
 
 _EPOCH = datetime(1970, 1, 1)
@@ -68,6 +69,20 @@ def to_python(array: pa.Array | pa.ChunkedArray) -> list[Any]:
     if types.is_float16(arrow_type):
         array = array.cast(pa.float32())
     return list(array.to_pylist())
+
+
+def to_matrix(column: pa.Array | pa.ChunkedArray) -> Any:
+    """Return numbers, or lists of them with a fixed size, as a numpy array. Return None for other types or nulls."""
+    array, shape = column.combine_chunks() if isinstance(column, pa.ChunkedArray) else column, [len(column)]
+    if isinstance(array.type, pa.FixedShapeTensorType) and len(array) and not array.null_count:
+        return array.to_numpy_ndarray()
+    while types.is_fixed_size_list(array.type) and not array.null_count:
+        shape.append(array.type.list_size)
+        array = array.flatten()
+    is_number = types.is_integer(array.type) or types.is_floating(array.type) or types.is_boolean(array.type)
+    if not is_number or array.null_count or not find_spec("numpy"):
+        return None
+    return array.to_numpy(zero_copy_only=False).reshape(shape)
 
 
 def to_dicts(names: Sequence[str], columns: Sequence[Sequence[object]]) -> list[dict[str, object]]:
@@ -166,6 +181,8 @@ def _simplify(value: Any, path: str) -> object:
     """Return a value that is one step closer to those that snapshot knows."""
     if isinstance(value, Enum):
         return value.value
+    if is_instance(value, "torch", "Tensor"):
+        return to_numpy(value)
     if is_instance(value, "numpy", "datetime64", "timedelta64") and value.dtype.name.endswith("[ns]"):
         return pa.array([value], from_pandas=True)[0].as_py()  # tolist would give a bare number.
     if is_instance(value, "numpy", "ndarray") and value.ndim > 0:
