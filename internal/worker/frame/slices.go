@@ -17,6 +17,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 
 	"weir/internal/record/tableslice"
 	"weir/internal/worker/pool"
@@ -34,6 +35,7 @@ type Crash struct {
 // SliceRequest is the field table of a request.
 type SliceRequest struct {
 	Bytes        int     `json:"bytes"`
+	FirstRow     int32   `json:"first_row"` // the results of earlier rows have been emitted, so the runner skips those
 	ReportsCalls bool    `json:"reports_calls"`
 	Crashes      []Crash `json:"crashes"` // the runner treats these calls as failed, without making them
 	// Suspects are calls that were running concurrently when a process died. The runner makes each of them alone.
@@ -48,13 +50,18 @@ type BadRow struct {
 }
 
 // A SliceCall is the exchange about one slice. The session fills in the response, which the submitter may read once the
-// record has ended. If the pool passes the record to a second process, only that one's response remains.
+// record has ended. If the pool passes the record to a second process, that one continues at Request.FirstRow.
 type SliceCall struct {
 	Request SliceRequest
 	SliceResponse
+	// Emit passes on results that are too large to wait for the end of the call. The session's reader calls it.
+	Emit func([]tableslice.Result) error
+	// EmitErr is the first error of Emit. Later results are discarded.
+	EmitErr error
 }
 
-// SliceResponse is what a runner has sent about a slice. Outputs wait here, because a retry would repeat them.
+// SliceResponse is what a runner has sent about a slice. Outputs wait here up to maxHeldResultBytes, because a retry would
+// repeat them.
 type SliceResponse struct {
 	Results    []tableslice.Result // without Merges
 	BadRows    []BadRow
@@ -62,11 +69,15 @@ type SliceResponse struct {
 	OpenCalls  map[RowRange]bool // those that have begun, and not ended
 	IsAnswered bool              // the process has sent its final response
 
-	bytes int // of all results
+	bytes int // of Results
 }
 
-// maxResponseBytes limits the memory for the results of one slice.
-const maxResponseBytes = 1 << 30
+const (
+	// maxHeldResultBytes is the size above which the results of complete rows are emitted while the call runs.
+	maxHeldResultBytes = 64 << 20
+	// maxResponseBytes limits the memory for results that cannot be, because they do not name their rows, or share one.
+	maxResponseBytes = 1 << 30
+)
 
 type sliceCallKey struct{}
 
@@ -82,7 +93,9 @@ func sliceCallOf(t *pool.Task) *SliceCall { return t.Context().Value(sliceCallKe
 // writeSliceRequest adds the line for a call to the request buffer, and returns the bytes that must follow it.
 func (s *session) writeSliceRequest(c *call) (body []byte) {
 	r, exchange := c.record(), sliceCallOf(&c.Task)
-	exchange.SliceResponse, exchange.Request.Bytes = SliceResponse{OpenCalls: make(map[RowRange]bool)}, len(r.Body)
+	skipped := slices.DeleteFunc(exchange.BadRows, func(bad BadRow) bool { return bad.Row >= exchange.Request.FirstRow })
+	exchange.SliceResponse = SliceResponse{BadRows: skipped, OpenCalls: make(map[RowRange]bool)}
+	exchange.Request.Bytes = len(r.Body)
 	header, _ := splitHeadersByUTF8(tableslice.Unmark(r.Header))
 	req := request{ID: c.id, Attempt: r.Attempt, content: content{Header: header}, Table: &exchange.Request}
 	_ = json.NewEncoder(&s.requestBuf).Encode(&req) // cannot fail for this type and a bytes.Buffer
@@ -111,7 +124,7 @@ func (s *session) handleSliceMessage(ctx context.Context, line []byte, output *b
 		s.mu.Unlock()
 		return fmt.Errorf("no record with id %d waits for a response", m.ID)
 	}
-	response := &sliceCallOf(&s.window.calls[i].Task).SliceResponse
+	response := sliceCallOf(&s.window.calls[i].Task)
 	s.window.recordResponse(i)
 	s.mu.Unlock()
 
@@ -127,11 +140,33 @@ func (s *session) handleSliceMessage(ctx context.Context, line []byte, output *b
 	case "bad":
 		response.BadRows = append(response.BadRows, m.BadRow)
 	case "result":
-		return response.readResult(&m, output)
+		if err := response.readResult(&m, output); err != nil {
+			return err
+		}
+		s.emitEarlyResults(response)
 	default:
 		return fmt.Errorf("unknown event %q", m.Event)
 	}
 	return nil
+}
+
+// emitEarlyResults emits all results but the last, if they are too large to wait, and if the last one starts with a new row.
+func (s *session) emitEarlyResults(c *SliceCall) {
+	if c.bytes <= maxHeldResultBytes || len(c.Results) < 2 {
+		return
+	}
+	earlier, last := c.Results[:len(c.Results)-1], c.Results[len(c.Results)-1]
+	previous := earlier[len(earlier)-1].Sources
+	if len(previous) == 0 || len(last.Sources) == 0 || last.Sources[0] <= previous[len(previous)-1] {
+		return
+	}
+	s.mu.Lock()
+	s.isEmitting = true
+	s.mu.Unlock()
+	if c.EmitErr == nil {
+		c.EmitErr = c.Emit(earlier)
+	}
+	c.Request.FirstRow, c.Results, c.bytes = last.Sources[0], []tableslice.Result{last}, len(last.File)
 }
 
 func (r *SliceResponse) readResult(m *sliceMessage, output io.Reader) error {
@@ -148,11 +183,13 @@ func (r *SliceResponse) readResult(m *sliceMessage, output io.Reader) error {
 		return nil
 	}
 	result := tableslice.Result{File: make([]byte, m.Bytes)}
-	_, _ = io.ReadFull(output, result.File)
-	if m.Sources > 0 {
+	_, err := io.ReadFull(output, result.File)
+	if err == nil && m.Sources > 0 {
 		result.Sources = make([]int32, m.Sources)
-		_ = binary.Read(output, binary.NativeEndian, result.Sources)
+		err = binary.Read(output, binary.NativeEndian, result.Sources)
 	}
-	r.Results = append(r.Results, result)
+	if err == nil {
+		r.Results = append(r.Results, result)
+	}
 	return nil
 }

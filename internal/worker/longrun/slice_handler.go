@@ -5,6 +5,7 @@ package longrun
 // process, and has the input's own columns copied into the outputs and the dead letters.
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -67,9 +68,12 @@ func (h *sliceFunctionHandler) handleSlice(ctx context.Context, r stream.Record,
 	r.Body, r.Header = source.Body(), tableslice.Mark(source.Body(), r.Header, input)
 	// A report of each call costs more than a small function, so only a slice that has failed before gets them.
 	call := &frame.SliceCall{Request: frame.SliceRequest{ReportsCalls: r.Attempt > 1}}
+	call.Emit = func(results []tableslice.Result) error { return h.emitResults(ctx, &r, input, source, results, em) }
 	for range maxCrashesPerSlice {
 		err := h.HandleOne(frame.WithSliceCall(ctx, call), r, em)
 		switch {
+		case call.EmitErr != nil:
+			return call.EmitErr
 		case err == nil && call.Unusable != "":
 			return h.stopRun(input, errors.New(call.Unusable))
 		case err == nil:
@@ -105,11 +109,11 @@ func (h *sliceFunctionHandler) narrowDownCrash(call *frame.SliceCall, err error)
 	return true
 }
 
-// emitSlices emits the results of a slice, and then its bad rows on port dead.
-func (h *sliceFunctionHandler) emitSlices(ctx context.Context, r *stream.Record, input tableslice.Info, source tableslice.Source,
-	response *frame.SliceResponse, em stream.Emitter,
-) (err error) {
-	for _, result := range response.Results {
+// emitResults emits the slices that the results make of the input.
+func (h *sliceFunctionHandler) emitResults(ctx context.Context, r *stream.Record, input tableslice.Info, source tableslice.Source,
+	results []tableslice.Result, em stream.Emitter,
+) error {
+	for _, result := range results {
 		result.Merges = h.merges
 		outputs, err := source.Derive(result)
 		if err != nil {
@@ -121,6 +125,17 @@ func (h *sliceFunctionHandler) emitSlices(ctx context.Context, r *stream.Record,
 			}
 		}
 	}
+	return nil
+}
+
+// emitSlices emits the remaining results of a slice, and then its bad rows on port dead.
+func (h *sliceFunctionHandler) emitSlices(ctx context.Context, r *stream.Record, input tableslice.Info, source tableslice.Source,
+	response *frame.SliceResponse, em stream.Emitter,
+) (err error) {
+	if err := h.emitResults(ctx, r, input, source, response.Results, em); err != nil {
+		return err
+	}
+	slices.SortFunc(response.BadRows, func(a, b frame.BadRow) int { return cmp.Compare(a.Row, b.Row) })
 	for badRows, count := response.BadRows, 0; len(badRows) > 0; {
 		var letters []stream.Out
 		if count < callee.MaxSeparateDeadLetters {

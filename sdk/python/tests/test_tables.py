@@ -6,6 +6,7 @@ Each test plays weir's part of the protocol. The runner imports its function fro
 import array
 import asyncio
 import dataclasses
+import importlib.util
 import io
 import itertools
 import json
@@ -84,6 +85,7 @@ class Response:
     stderr: str = ""
     final: dict = dataclasses.field(default_factory=dict)
     calls: list = dataclasses.field(default_factory=list)
+    calls_before_results: list = dataclasses.field(default_factory=list)  # how many had been reported
 
     @property
     def table(self):
@@ -100,10 +102,10 @@ def run(function, table, *, request=(), attempt=1, threads=0, stops_at_bug=False
     settings = dict.fromkeys(["project_dir", "missing_file_hint", "args"], "")
     settings |= dict.fromkeys(["stdout_pipe", "output_files", "reports_imports", "variable_args", "merges"], False)
     settings |= {"file": __file__, "name": function.__name__, "threads": threads, "record_max": 1024}
-    settings |= {"stops_at_bug": stops_at_bug, "gives_back": False}
+    settings |= {"stops_at_bug": stops_at_bug, "gives_back": False, "splits_files": False, "has_batch": False}
     settings["table"] = defaults | table_settings
     data = table if isinstance(table, bytes) else to_parquet(table)
-    fields = {"bytes": len(data), "reports_calls": False, "crashes": None, "suspects": None}
+    fields = {"bytes": len(data), "first_row": 0, "reports_calls": False, "crashes": None, "suspects": None}
     line = json.dumps({"id": 1, "attempt": attempt, "table": fields | dict(request)})
     script = "import json, sys; from weir_sdk._runner import main; main(json.loads(sys.argv[1]))"
     command = [sys.executable, "-c", script, json.dumps(settings)]
@@ -117,6 +119,7 @@ def run(function, table, *, request=(), attempt=1, threads=0, stops_at_bug=False
             if settings["table"]["merges"]:
                 made = merge(from_parquet(data).take(array.array("i", sources).tolist()), made)
             response.results.append(made)
+            response.calls_before_results.append(len(response.calls))
         elif event == "bad":
             response.bad[message["row"]] = message
         elif event == "unusable":
@@ -293,6 +296,25 @@ def make_new_frame(frame):
     return type(frame)({"twice": frame["id"].to_numpy() * 2})
 
 
+def download(row, context):
+    if row["id"] == 3 and context.attempt == 1:
+        raise OSError("once")
+    if row["id"] == 20:
+        raise BadDocument("gone")
+    return {"data": bytes([row["id"]]) * (1 << 20)}
+
+
+def scale_vectors(arrays):
+    arrays["vector"] *= 2
+    return {"vector": arrays["vector"], "type": [f"{arrays['vector'].dtype} {arrays['vector'].shape}"] * 2}
+
+
+def make_tensor(row):
+    import torch
+
+    return {"vector": torch.ones(2, dtype=torch.bfloat16, requires_grad=True) * row["id"]}
+
+
 def keep_even(frame):
     return frame[frame["id"] % 2 == 0]
 
@@ -378,7 +400,7 @@ class ValuesTest(unittest.TestCase):
             self.assertTrue(canonical(got.select([name])) == canonical(want.select([name])), (got[name], want[name]))
 
     def test_unchanged_columns_stay_exact(self):
-        for form, merges in itertools.product(FORMS, [True, False]):
+        for form, merges in itertools.product([*FORMS, "numpy"], [True, False]):
             with self.subTest(form=form, merges=merges):
                 response = run(same, hard_table(), input=form, merges=merges)
                 got = response.table
@@ -485,6 +507,20 @@ class RowsTest(unittest.TestCase):
             attempts = {row: message["attempts"] for row, message in response.bad.items()}
             self.assertEqual(attempts, {row: 3 if row % 100 == 1 else 1 for row in set(range(9000)) - set(good)})
 
+    def test_large_outputs_flow_on_in_the_same_results_however_calls_overlap(self):
+        for threads in 0, 4:
+            response = run(download, numbers(50), threads=threads, request={"first_row": 1, "reports_calls": True})
+            self.assertEqual([len(table) for table in response.results], [16, 16, 16])
+            good = [number for number in range(1, 50) if number != 20]
+            self.assertEqual([(row["id"], row["data"][0]) for row in response.table.to_pylist()], [*zip(good, good)])
+            self.assertEqual(list(response.bad), [20])
+            self.assertLess(response.calls_before_results[0], response.calls.index(("calling", 49, 50)))
+
+    @unittest.skipUnless(importlib.util.find_spec("torch"), "needs PyTorch")
+    def test_tensor_is_a_list_of_its_type(self):
+        column = run(make_tensor, numbers(2)).table["vector"]
+        self.assertEqual((column.type.value_type, column.to_pylist()), (pa.float32(), [[0, 0], [1, 1]]))
+
     def test_column_that_only_some_parts_change(self):
         got = run(change_last, numbers(9000)).table
         self.assertEqual(got.to_pydict(), {"id": [*range(0, 8999, 2), -1], "new": [None] * 4500 + [1]})
@@ -534,6 +570,11 @@ class FramesTest(unittest.TestCase):
             self.assertEqual(response.table.to_pydict(), want)
             self.assertEqual(list(response.bad), [5, 77])
 
+    def test_numpy_gets_a_writable_matrix(self):
+        table = pa.table({"vector": pa.array([[1, 2], [3, 4]], pa.list_(pa.float32(), 2))})
+        got = run(scale_vectors, table, input="numpy").table.to_pydict()
+        self.assertEqual(got, {"vector": [[2, 4], [6, 8]], "type": ["float32 (2, 2)"] * 2})
+
     def test_undefined_name_stops_only_a_batch(self):
         self.assertRegex(run(misspell, numbers(3), stops_at_bug=True).unusable, "(?s)Traceback.*NameError")
         self.assertEqual(list(run(misspell, numbers(3)).bad), [1])
@@ -543,7 +584,7 @@ class FramesTest(unittest.TestCase):
         self.assertRegex(run(fail_always, numbers(5000), input="arrow", attempt=3).unusable, "(?s)100 rows.*always")
 
     def test_change_in_place_is_merged(self):
-        for form in "", "pandas", "polars":
+        for form in "", "numpy", "pandas", "polars":
             response = run(add_in_place, numbers(3), input=form)
             self.assertEqual((response.sent_columns, response.table["twice"].to_pylist()), ({"twice"}, [0, 2, 4]), form)
         self.assertIn("cannot remove the column 'id'", run(remove_in_place, numbers(3), input="pandas").unusable)

@@ -6,6 +6,7 @@ runner therefore applies the role's attempts to each row, in rounds:
 1. A round makes the pending calls, on as many threads or tasks as the role allows.
 2. A call for several rows that fails is replaced by two calls for its halves.
 3. A single row that fails waits for the next round, or is bad after its last attempt.
+4. If the outputs so far are large, the later rows wait until the earlier ones are settled, and have been passed on.
 
 A slice goes back to weir if none of its rows has succeeded, or if its failures look like an outage. weir then applies
 the role's backoff and its circuit breaker.
@@ -17,7 +18,8 @@ import inspect
 import threading
 import time
 from collections import deque
-from collections.abc import AsyncIterator, Iterator, Sequence
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+from contextlib import suppress
 from time import monotonic
 from typing import TYPE_CHECKING, Protocol
 
@@ -51,6 +53,7 @@ class Part(Protocol):
     """Rows of a slice in the form that the function takes. A range of indexes into the slice stands for a call."""
 
     limits_bad_rows: bool
+    is_full: bool  # Its outputs should be taken before further rows are called.
 
     def calls(self) -> list[range]:
         """Return the calls of the first round."""
@@ -70,8 +73,11 @@ class Part(Protocol):
     def accept_generated(self, rows: range, results: list[object]) -> None:
         """Do what accept does, for all the captured values of a generator."""
 
-    def results(self, bad_rows: dict[int, BaseException]) -> list[Result]:
-        """Return the results in the order of their rows. Add to bad_rows those that no table can hold."""
+    def take_results(self, stop: int | None, bad_rows: dict[int, BaseException]) -> list[Result]:
+        """Return results in the order of their rows: all that remain, or else some for rows before stop.
+
+        Add to bad_rows those that no table can hold.
+        """
 
 
 class SliceFailed(Exception):
@@ -119,21 +125,31 @@ class Attempts:
         self._part: Part
         self._pending: deque[range] = deque()
         self._postponed: list[range] = []  # The calls of the next round.
+        self._deferred: deque[range] = deque()  # The last calls of the part, which wait because it is full.
+        self._stop = 0  # The row at which they start.
         self.failure_counts: dict[int, int] = {}  # By row.
         self._bad_rows: dict[int, BaseException] = {}
         self._last_error: BaseException | None = None
         self._has_progressed = False  # In this round, a call has succeeded or used an attempt.
         self._has_waiting_rows = False  # In this round, a call has raised Retry.
 
-    async def settle(self, part: Part) -> dict[int, BaseException]:
-        """Call the function for the rows of a part, and return the errors of the bad ones."""
-        self._part, self._bad_rows, self.failure_counts = part, {}, {}
-        calls, idle_rounds, failed_rounds = part.calls(), 0, 0
+    async def settle(self, part: Part, send: Callable[[list[Result], dict[int, BaseException]], None]) -> None:
+        """Call the function for the rows of a part, and send their results and the errors of the bad ones."""
+        self._part, self.failure_counts = part, {}
+        calls = part.calls()
+        while calls:
+            self._bad_rows, self._deferred, self._stop = {}, deque(), calls[-1].stop
+            await self._settle_calls(calls)
+            calls = list(self._deferred)
+            send(part.take_results(self._stop if calls else None, self._bad_rows), self._bad_rows)
+
+    async def _settle_calls(self, calls: list[range]) -> None:
+        idle_rounds, failed_rounds = 0, 0
         while True:
             await self._run_round(calls)
             calls = sorted([*self._postponed, *self._pending], key=lambda rows: rows.start)
             if not calls:
-                return self._bad_rows
+                return
             idle_rounds = 0 if self._has_progressed else idle_rounds + 1
             if not self._has_succeeded or idle_rounds == len(_RETRY_SECONDS):
                 raise SliceFailed(self._describe_last_error(), is_outage=self._has_waiting_rows)
@@ -243,8 +259,17 @@ class Attempts:
                 self._channel.report("called", id=self._frame["id"], call=[rows.start, rows.stop])
             if monotonic() >= heartbeat.due_at:
                 heartbeat.send()
+            if part.is_full and pending is self._pending:
+                self._defer_last_calls()
         if pending is not self._pending:
             self._postponed += pending
+
+    def _defer_last_calls(self) -> None:
+        """Defer the calls from the last one that has been made, so that all rows before them can be settled."""
+        with self._lock, suppress(IndexError):  # Other threads take calls from the left meanwhile.
+            while (last := self._pending[-1]).stop == self._stop and last.start not in self.failure_counts:
+                self._deferred.appendleft(self._pending.pop())
+                self._stop = last.start
 
     def _call(self, rows: range) -> object:
         if rows in self._crashes:

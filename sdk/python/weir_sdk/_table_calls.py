@@ -64,32 +64,35 @@ class SliceServer:
         settings = self._settings
         attempts = Attempts(self._target, self._channel, frame, settings, self._threads, self._stops_at_bug)
         sender = ResultSender(self._channel, frame, source, settings)
+
+        def send(results: list[Result], bad_rows: dict[int, BaseException]) -> None:
+            for row in sorted(bad_rows):  # Before any later result, since weir may resume the slice from there.
+                error, attempt = format_error(bad_rows[row], self._hint), attempts.attempt_of(row)
+                self._channel.queue_report("bad", id=frame["id"], row=row, error=error, attempts=attempt)
+            for result in results:
+                sender.add(result)
+
         with attempts.heartbeat:
             if not source.row_count:
                 return await self._handle_empty(source, attempts, sender)
-            for part in _parts_of(source, settings):
-                bad_rows = await attempts.settle(part)
-                for result in part.results(bad_rows):
-                    sender.add(result)
-                for row in sorted(bad_rows):
-                    error, attempt = format_error(bad_rows[row], self._hint), attempts.attempt_of(row)
-                    self._channel.queue_report("bad", id=frame["id"], row=row, error=error, attempts=attempt)
+            for part in _parts_of(source, settings, frame["table"]["first_row"]):
+                await attempts.settle(part, send)
             sender.flush()
 
     async def _handle_empty(self, source: Slice, attempts: Attempts, sender: ResultSender) -> None:
         """Pass on the columns of a slice without rows, which are the output's if no other slice has any rows."""
         results = []
         if self._settings["input"]:
-            (part,) = _parts_of(source, self._settings)
+            (part,) = _parts_of(source, self._settings, 0)
             with suppress(Exception):  # Many functions need a row, and none is lost if they fail.
                 await attempts.call_once(part)
-                results = part.results({})
+                results = part.take_results(None, {})
         if results or self._settings["merges"]:
             sender.add(Result(results[0].table[:0] if results else pa.table({}), None))
             sender.flush()
 
 
-def _parts_of(source: Slice, settings: TableSettings) -> Iterable[Part]:
+def _parts_of(source: Slice, settings: TableSettings, first_row: int) -> Iterable[Part]:
     """Each process compiles the modules that it imports, so it imports only that of its function's form."""
     if settings["input"]:
         from ._table_frames import FramePart
@@ -97,4 +100,4 @@ def _parts_of(source: Slice, settings: TableSettings) -> Iterable[Part]:
         return [FramePart(source, settings)]
     from ._table_rows import row_parts
 
-    return row_parts(source, settings)
+    return row_parts(source, settings, first_row)

@@ -1,10 +1,11 @@
-"""Passes a slice to a function as a table of pyarrow, pandas or polars."""
+"""Passes a slice to a function as a table of pyarrow, pandas or polars, or as a dict of numpy's arrays."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any
 
+from ._buffers import is_same
 from ._codec import is_instance
 from ._settings import TableSettings
 from ._table_columns import Column, UnusableResult
@@ -12,13 +13,14 @@ from ._table_given import RESULT_TYPES, Given, has_rounded_integers, is_row_coun
 from ._table_results import Result
 from ._table_returned import to_table
 from ._table_slices import Slice, select_rows
-from ._table_values import CONVERSION_ERRORS
+from ._table_values import CONVERSION_ERRORS, to_matrix, to_python
 
 
 class FramePart:
     """An entire slice, for a function with the key input. See Part for the methods."""
 
     limits_bad_rows = True
+    is_full = False  # One call makes all results.
 
     def __init__(self, source: Slice, settings: TableSettings) -> None:
         self._source = source
@@ -44,10 +46,13 @@ class FramePart:
             field = self._source.schema.field(name).with_name(visible_name)
             return Column(field, select_rows(self._source.column(name), rows))
 
-        if self._settings["input"] == "arrow":
+        if self._settings["input"] in ("arrow", "numpy"):
             frame = select_rows(self._source.visible(), rows)
             self._given = Given(frame, original)
-            return frame
+            if self._settings["input"] == "arrow":
+                return frame
+            self._argument = {name: _to_numpy(frame[name]) for name in frame.column_names}
+            return self._argument
         if self._settings["input"] == "polars":
             frame = self._read_polars().slice(rows.start, len(rows))
             self._given = Given(frame, original)
@@ -130,6 +135,8 @@ class FramePart:
             result = result.collect()
         if type(result).__name__ == "WeirDrop":
             return
+        if self._settings["input"] == "numpy" and isinstance(result, Mapping):
+            result = self._with_unchanged_from_slice(result)
         if self._settings["merges"] and result is None and self._argument is not None:
             self._results[rows.start] = Result(self._changes_in_place(), rows)
         elif self._settings["merges"]:
@@ -140,16 +147,40 @@ class FramePart:
         elif result is not None and (table := to_table(result, self._given, None)).num_columns:
             self._results[rows.start] = Result(table, None)
 
+    def _with_unchanged_from_slice(self, arrays: Mapping[str, Any]) -> dict[str, Any]:
+        """numpy has fewer types than Arrow, so a column that comes back unchanged is taken from the slice."""
+        columns = self._given.columns
+
+        def is_unchanged(name: str, array: Any) -> bool:
+            if name not in columns or not is_instance(array, "numpy", "ndarray"):
+                return False
+            given = _to_numpy(columns[name].values)
+            return is_same(list(array), list(given)) if given.dtype == object else is_same(array, given)
+
+        return {name: columns[name] if is_unchanged(name, array) else array for name, array in arrays.items()}
+
     def _changes_in_place(self) -> Any:
         """Return the columns that the function has changed in its argument."""
-        if removed := [name for name in self._given.frame.columns if name not in self._argument.columns]:
+        before, after = self._given.frame, self._argument
+        if isinstance(after, dict):
+            removed = [name for name in before.column_names if name not in after]
+            after = self._with_unchanged_from_slice(after)
+        else:
+            removed = [name for name in before.columns if name not in after.columns]
+        if removed:
             advice = "use output: replace, and return the frame"
             raise UnusableResult(f"output: merge cannot remove the column {removed[0]!r}: {advice}")
-        return to_table(self._argument, self._given, self._source.column_names.union(self._picked))
+        return to_table(after, self._given, self._source.column_names.union(self._picked))
 
-    def results(self, bad_rows: dict[int, BaseException]) -> list[Result]:
+    def take_results(self, stop: int | None, bad_rows: dict[int, BaseException]) -> list[Result]:
         results = [self._results[start] for start in sorted(self._results)]
         return [result for result in results if result.sources or len(result.table)] or results[:1]
+
+
+def _to_numpy(column: Any) -> Any:
+    from ._batch_frames import stack
+
+    return stack(to_python(column)) if (matrix := to_matrix(column)) is None else matrix.copy()
 
 
 def _column_or_level(frame: Any, name: str) -> object:

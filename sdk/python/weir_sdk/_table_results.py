@@ -15,6 +15,8 @@ from ._table_slices import Slice, select_rows, write_slice
 
 # The index of the input row costs this much for each row of a result.
 _SOURCE_BYTES = 4
+# Outputs may be far larger than their rows, as downloads are. A result of this size waits for no other.
+LARGE_RESULT_BYTES = 16 << 20
 
 
 class Result(NamedTuple):
@@ -43,6 +45,8 @@ class ResultSender:
             self.flush()
         self._unsent.append(result)
         self._unsent_bytes += size
+        if size >= LARGE_RESULT_BYTES:
+            self.flush()
 
     def flush(self) -> None:
         """Send all queued results."""

@@ -6,6 +6,7 @@ import gc
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from itertools import chain, compress
+from operator import length_hint
 from typing import Any
 
 import pyarrow as pa
@@ -14,7 +15,7 @@ from pyarrow import types
 from ._calls import batch_items, changes_of
 from ._settings import TableSettings
 from ._table_columns import Column, UnusableResult, no_common_type, replace_cells, table_of
-from ._table_results import Result
+from ._table_results import LARGE_RESULT_BYTES, Result
 from ._table_slices import Slice, select_rows
 from ._table_values import CONVERSION_ERRORS, SIMPLE_TYPES, NanosecondsError, from_python, snapshot, to_dicts, to_python
 from .worker import BadDocument
@@ -30,13 +31,13 @@ _ABSENT: Any = object()  # Stands for a column that a result lacks, and for a do
 Row = dict[str, Any]
 
 
-def row_parts(source: Slice, settings: TableSettings) -> Iterable[RowPart]:
-    """Divide a slice into parts, each of which has whole batches."""
+def row_parts(source: Slice, settings: TableSettings, first_row: int) -> Iterable[RowPart]:
+    """Divide a slice from a row on into parts, each of which has whole batches."""
     table, batch = source.visible(), max(settings["batch"], 1)
     rows = _PART_BYTES * len(table) // max(table.nbytes, 1)
     rows = max(min(rows, _MAX_PART_ROWS), _MIN_PART_ROWS, 4 * settings["concurrency"])
     rows = max(rows // batch, 1) * batch
-    for start in range(0, len(table), rows):
+    for start in range(first_row, len(table), rows):
         yield RowPart(source, table, range(start, min(start + rows, len(table))), settings)
 
 
@@ -58,6 +59,9 @@ class RowPart:
         self._originals: list[Any] = []
         # For each row: None if it has no output, or else a Row, or a list of them.
         self._outputs: list[Any] = [None] * len(rows)
+        self._held_bytes = 0  # Of the outputs.
+        self._untaken = rows  # The rows whose outputs are not in a result yet.
+        self.is_full = False
 
     def calls(self) -> list[range]:
         start, stop, size = self._rows.start, self._rows.stop, max(self._settings["batch"], 1)
@@ -121,19 +125,28 @@ class RowPart:
             self.accept_generated(rows, list(map(self.capture, batch_items(result))))
         elif type(result) is dict and not self._under and SIMPLE_TYPES.issuperset(map(type, result.values())):
             self._outputs[rows.start - self._start] = result.copy()  # What the next case does, without its calls.
+            self._hold(sum(map(length_hint, result.values())))
         else:
-            self._outputs[rows.start - self._start] = self._outputs_of(self.capture(result), rows.start - self._start)
+            self._store(rows, [self._outputs_of(self.capture(result), rows.start - self._start)])
+
+    def _store(self, rows: range, outputs: list[Any]) -> None:
+        self._outputs[rows.start - self._start : rows.stop - self._start] = outputs
+        self._hold(sum(map(_size_of, outputs)))
+
+    def _hold(self, size: int) -> None:
+        self._held_bytes += size
+        self.is_full = self._held_bytes >= LARGE_RESULT_BYTES
 
     def accept_generated(self, rows: range, results: list[object]) -> None:
         index = rows.start - self._start
         if self._is_batched:
             if len(results) != len(rows):
                 raise ValueError(f"the function returned {len(results)} results for a batch of {len(rows)}")
-            self._outputs[index : index + len(rows)] = map(self._outputs_of, results, range(index, index + len(rows)))
+            self._store(rows, list(map(self._outputs_of, results, range(index, index + len(rows)))))
         elif outputs := [result for result in results if type(result) is dict]:
-            self._outputs[index] = outputs
+            self._store(rows, [outputs])
         elif all(result is None for result in results):
-            self._outputs[index] = self._outputs_of(None, index)
+            self._store(rows, [self._outputs_of(None, index)])
 
     def _outputs_of(self, result: object, index: int) -> Row | None:
         if result is None and self._settings["merges"]:
@@ -141,8 +154,24 @@ class RowPart:
             result = self.capture(changes_of(self._arguments[index], self._originals[index])) or {}
         return result if type(result) is dict else None
 
-    def results(self, bad_rows: dict[int, BaseException]) -> list[Result]:
-        sources, outputs = self._flatten_outputs()
+    def take_results(self, stop: int | None, bad_rows: dict[int, BaseException]) -> list[Result]:
+        """A result ends at a row that depends only on the outputs, so a repeated slice gives the same records."""
+        results, size = [], 0
+        for row in range(self._untaken.start, self._rows.stop if stop is None else stop) if self.is_full else ():
+            if (size := size + _size_of(self._outputs[row - self._start])) >= LARGE_RESULT_BYTES:
+                results += self._take(range(self._untaken.start, row + 1), bad_rows)
+                self._hold(-size)
+                size = 0
+        return results + self._take(self._untaken, bad_rows) if stop is None else results
+
+    def _take(self, rows: range, bad_rows: dict[int, BaseException]) -> list[Result]:
+        results, indexes = self._results_of(rows, bad_rows), slice(rows.start - self._start, rows.stop - self._start)
+        self._outputs[indexes] = self._arguments[indexes] = [None] * len(rows)
+        self._untaken = range(rows.stop, self._rows.stop)
+        return results
+
+    def _results_of(self, rows: range, bad_rows: dict[int, BaseException]) -> list[Result]:
+        sources, outputs = self._flatten_outputs(rows)
         if not outputs:
             return []
         columns = []
@@ -154,7 +183,7 @@ class RowPart:
             except CONVERSION_ERRORS as error:
                 if not self._reject_unencodable(name, sources, values, bad_rows):
                     raise no_common_type(name, error) from None
-                return self.results(bad_rows)
+                return self._results_of(rows, bad_rows)
         if not columns and not self._settings["merges"]:
             raise UnusableResult("the results have no columns: return None for a row that has no output")
         return [Result(table_of(columns, None), sources)]
@@ -162,12 +191,13 @@ class RowPart:
     def _field_for(self, name: str, arrow_type: pa.DataType) -> pa.Field:
         return self._source.schema.field(name) if name in self._source.column_names else pa.field(name, arrow_type)
 
-    def _flatten_outputs(self) -> tuple[Sequence[int], list[Row]]:
-        """Return all outputs, and the index of the row from which each one comes."""
-        if set(map(type, self._outputs)) == {dict}:
-            return self._rows, self._outputs
+    def _flatten_outputs(self, rows: range) -> tuple[Sequence[int], list[Row]]:
+        """Return the outputs of some rows, and the index of the row from which each one comes."""
+        by_row = self._outputs[rows.start - self._start : rows.stop - self._start]
+        if set(map(type, by_row)) == {dict}:
+            return rows, by_row
         sources, outputs = [], []
-        for index, output in enumerate(self._outputs, self._start):
+        for index, output in enumerate(by_row, rows.start):
             for row in output if type(output) is list else [] if output is None else [output]:
                 sources.append(index)
                 outputs.append(row)
@@ -223,6 +253,17 @@ def _without_collections() -> Iterator[None]:
     finally:
         if was_enabled:
             gc.enable()
+
+
+def _size_of(value: Any) -> int:
+    """Return roughly how many bytes the texts, bytes and arrays in a snapshot have."""
+    if type(value) is dict:
+        value = value.values()
+    elif type(value) is not list:
+        return int(getattr(value, "nbytes", 0)) or length_hint(value)
+    elif value and type(value[0]) in (int, float):
+        return 8 * len(value)
+    return sum(map(length_hint if SIMPLE_TYPES.issuperset(map(type, value)) else _size_of, value))
 
 
 def _fill_absent(values: list[Any]) -> list[Any]:
