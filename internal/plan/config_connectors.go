@@ -64,8 +64,8 @@ func (p *Plan) TapConfig(name, framing string) TapConfig {
 		Tombstones:   p.PassesTombstones(name),
 	}}
 	result.Env.VolatilePositions = !p.runMode.DataDir && p.runMode.Place != LongRunning
-	if p.emitsBuffers(name) && result.Pruned.Last == "" && result.Columns.Last == "" {
-		result.Env.Text = text.WithBuffers(result.Env.Text)
+	if result.Pruned.Last == "" && result.Columns.Last == "" {
+		result.Env.Text = text.WithBuffers(result.Env.Text, p.bufferUse(name))
 	}
 	for downstream := range p.Downstream(name) {
 		uses := step.SourceUsage(p.role(downstream).Step)

@@ -47,10 +47,23 @@ func (p *Plan) defaultPythonValues(name string) []pipefile.Default {
 	return []pipefile.Default{{Role: name, Key: "input", Value: "python", Reason: "it gets the rows of Parquet files"}}
 }
 
-// emitsBuffers reports whether a tap reads files that are named as Parquet, and leads to a role that can use their bytes.
-func (p *Plan) emitsBuffers(tap string) bool {
+// bufferUse returns which binary values a tap emits as buffers: none unless its files are named as Parquet, and it leads to a
+// role that can use bytes.
+func (p *Plan) bufferUse(tap string) text.BufferUse {
 	takesBytes := func(r *roleInfo) bool { return r.Function != nil || connector.IsParquet(r.outputName()) }
-	return p.role(tap).readsOnly(".parquet") && p.anyRole(p.Downstream(tap), takesBytes)
+	lacksTypes := func(r *roleInfo) bool {
+		if r.Function != nil {
+			return !r.Function.TakesValues
+		}
+		return takesBytes(r) && !r.Sink.InputTypes && r.Sink.Columns == nil
+	}
+	switch {
+	case !p.role(tap).readsOnly(".parquet") || !p.anyRole(p.Downstream(tap), takesBytes):
+		return text.NoBuffers
+	case p.anyRole(p.Downstream(tap), lacksTypes):
+		return text.AllBuffers
+	}
+	return text.LongBuffers
 }
 
 // willGetSlices is takesSlices for a file that resolveTables has yet to see. Slices carry their own types.

@@ -10,9 +10,9 @@ import (
 
 // CollectBinaryValues returns a queue that gets each binary value from an output offset on, or nil if the Reader may prune or
 // makes slices. It must be called before Resume and Read.
-func (r *Reader) CollectBinaryValues(from int64) *text.BinaryValues {
+func (r *Reader) CollectBinaryValues(use text.BufferUse, from int64) *text.BinaryValues {
 	if r.in.Pruning.Gate == nil && r.in.SliceRows == 0 {
-		r.binaryValues = text.NewBinaryValues(from)
+		r.binaryValues = text.NewBinaryValues(use, from)
 	}
 	return r.binaryValues
 }

@@ -1,7 +1,7 @@
 package text
 
 // The text of a Parquet file spells its binary values, and positions, checksums and read histories count that text. With
-// FramingRule.HasBuffers, only the records differ:
+// FramingRule.Buffers, only the records differ:
 //
 //  1. While the Parquet reader spells a value, it also adds the raw bytes to a BinaryValues, with their place in the text.
 //  2. The Reader ends a block in the text as usual, except that a line may exceed record-max.
@@ -19,14 +19,30 @@ import (
 	"weir/stream"
 )
 
-// WithBuffers returns c configured to emit the binary values of Parquet as buffers, from its next generation on.
-func WithBuffers(c Config) Config {
-	c.emitsBuffers = true
+// BufferUse says which binary values become buffers. Its values are hashed into stored positions, and must never change.
+type BufferUse string
+
+const (
+	NoBuffers  BufferUse = ""
+	AllBuffers BufferUse = "buffers"
+	// LongBuffers leaves values of up to maxShortValueBytes spelled. It is for roles that know the types of their columns, and so
+	// get the same bytes either way.
+	LongBuffers BufferUse = "long buffers"
+)
+
+// maxShortValueBytes covers hashes and IDs, which take a function three times as long as buffers. Stored runs depend on it, so it
+// must never change.
+const maxShortValueBytes = 256
+
+// WithBuffers returns c configured to emit binary values of Parquet as buffers, from its next generation on.
+func WithBuffers(c Config, use BufferUse) Config {
+	c.buffers = use
 	return c
 }
 
 // BinaryValues holds the binary values of one file that were read, but are in no record yet.
 type BinaryValues struct {
+	use    BufferUse
 	from   int64 // the offset of the first unconsumed byte of the text
 	values []binaryValue
 }
@@ -37,11 +53,13 @@ type binaryValue struct {
 }
 
 // NewBinaryValues returns an empty queue for a reader that starts at an offset of the text.
-func NewBinaryValues(from int64) *BinaryValues { return &BinaryValues{from: from} }
+func NewBinaryValues(use BufferUse, from int64) *BinaryValues {
+	return &BinaryValues{use: use, from: from}
+}
 
-// Add copies a value that is spelled from start to end. Values must be added in the order of the text.
+// Add copies a value that is spelled from start to end, if it is to become a buffer. Values must be added in the order of the text.
 func (q *BinaryValues) Add(start, end int64, data []byte) {
-	if start >= q.from {
+	if start >= q.from && (q.use == AllBuffers || len(data) > maxShortValueBytes) {
 		q.values = append(q.values, binaryValue{start, end, bytes.Clone(data)})
 	}
 }
@@ -64,7 +82,7 @@ type BinarySource interface {
 // binaryValues returns the values from the pending bytes on, or nil if the reader's records have no buffers.
 func (r *Reader) binaryValues() *BinaryValues {
 	src, isBinary := r.src.(BinarySource)
-	if !isBinary || !r.rule.HasBuffers {
+	if !isBinary || r.rule.Buffers == NoBuffers {
 		return nil
 	}
 	q, offset := src.BinaryValues()

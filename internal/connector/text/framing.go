@@ -41,8 +41,8 @@ type FramingRule struct {
 	// Block is the size of every block with FrameFixedBlocks, in bytes. In the other modes it is the planned size, to
 	// which blocks ramp up quickly, or 0 if there is none.
 	Block int
-	// HasBuffers means that the records have the binary values of Parquet as buffers. See binary_values.go.
-	HasBuffers bool
+	// Buffers says which binary values of Parquet the records have as buffers. See binary_values.go.
+	Buffers BufferUse
 }
 
 // A FramingMode selects where records end. Its numeric value is hashed into stored positions, so the values must never
@@ -75,8 +75,8 @@ const (
 // Hash returns a checksum of the rule and of any other settings that determine the records. Taps store it in their
 // positions.
 func (r FramingRule) Hash(settings ...any) uint32 {
-	if r.HasBuffers {
-		settings = append([]any{"buffers"}, settings...)
+	if r.Buffers != NoBuffers {
+		settings = append([]any{r.Buffers}, settings...)
 	}
 	return crc32.Checksum(fmt.Append(nil, r.Cut, r.RecordMax, r.Block, settings), crc32.MakeTable(crc32.Castagnoli))
 }

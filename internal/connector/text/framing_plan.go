@@ -62,11 +62,11 @@ func (c Config) planBlockBytes(inputBytes int64) int {
 // block size has not been planned yet. FindByHash then tries every rule with which a generation of files may have
 // started, including that of earlier releases.
 //
-// A generation also keeps HasBuffers as it began, because journals and sinks recognize its records by their bodies.
+// A generation also keeps Buffers as it began, because journals and sinks recognize its records by their bodies.
 func (r FramingRule) FindByHash(hash uint32, settings ...any) (_ FramingRule, ok bool) {
-	for _, hasBuffers := range []bool{r.HasBuffers, !r.HasBuffers} {
+	for _, use := range []BufferUse{NoBuffers, AllBuffers, LongBuffers} {
 		variant := r
-		variant.HasBuffers = hasBuffers
+		variant.Buffers = use
 		if found, ok := variant.findSizeByHash(hash, settings); ok {
 			return found, true
 		}
@@ -74,7 +74,7 @@ func (r FramingRule) FindByHash(hash uint32, settings ...any) (_ FramingRule, ok
 	return r, false
 }
 
-// findSizeByHash is FindByHash for one value of HasBuffers.
+// findSizeByHash is FindByHash for one value of Buffers.
 func (r FramingRule) findSizeByHash(hash uint32, settings []any) (_ FramingRule, ok bool) {
 	if r.Hash(settings...) == hash {
 		return r, true
@@ -90,7 +90,7 @@ func (r FramingRule) findSizeByHash(hash uint32, settings []any) (_ FramingRule,
 		candidates = append(candidates, FramingRule{Cut: FramePlannedBlocks, Block: n}, FramingRule{Cut: FramePlannedPerFile, Block: n})
 	}
 	for _, candidate := range candidates {
-		candidate.RecordMax, candidate.HasBuffers = r.RecordMax, r.HasBuffers
+		candidate.RecordMax, candidate.Buffers = r.RecordMax, r.Buffers
 		if candidate.Hash(settings...) == hash {
 			return candidate, true
 		}

@@ -128,7 +128,7 @@ type Config struct {
 	functionFields FunctionFields
 	typeCheck      TypeCheck
 	rangeIndex     RangeIndexUse
-	emitsBuffers   bool           // see WithBuffers
+	buffers        BufferUse      // see WithBuffers
 	sliceRows      int            // the most rows in a slice of a Parquet file; 0 unless the records are slices
 	shortenSlice   SliceShortener // nil if --limit must stop between slices
 }
@@ -186,7 +186,7 @@ func NewFramingRule(c Config, blockMode FramingMode) FramingRule {
 	if c.sliceRows > 0 {
 		return FramingRule{Cut: FrameSlices, Block: c.sliceRows}
 	}
-	r := FramingRule{RecordMax: MaxRecordBytes(c), HasBuffers: c.emitsBuffers}
+	r := FramingRule{RecordMax: MaxRecordBytes(c), Buffers: c.buffers}
 	if c.Block {
 		r.Cut = blockMode // Cut is the framing mode.
 	}

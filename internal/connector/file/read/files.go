@@ -197,11 +197,11 @@ func (t *filesTap) newTextReader(src *multiFileSource, from filepos.Position) (s
 	if err != nil {
 		return nil, err
 	}
-	src.tap, src.hasBuffers = t, rule.HasBuffers
+	src.tap, src.buffers = t, rule.Buffers
 	// A record must not span two files for {input}, or if the input is CSV, has multi-line events, is pruned, has buffers, or is converted to UTF-8.
 	// The same holds if the framing mode, rule.Cut, plans blocks for each file, or makes fixed-size blocks that carry the name of their file.
 	src.splitAtFileEnd = t.hasPerInputSinks() || t.Config.CSV || t.Config.Events != nil || text.DecodesLines(t.Config) || text.HasStoredColumns(t.Config) ||
-		rule.HasBuffers || rule.Cut == text.FramePlannedPerFile || rule.Cut == text.FrameFixedBlocks && text.NamesFiles(t.Config)
+		rule.Buffers != text.NoBuffers || rule.Cut == text.FramePlannedPerFile || rule.Cut == text.FrameFixedBlocks && text.NamesFiles(t.Config)
 	src.atLineEnd = true
 	if err := src.startAt(from); err != nil {
 		return nil, err
@@ -234,8 +234,8 @@ type multiFileSource struct {
 	paths          []string
 	names          []string // the name of each path in positions
 	tap            *filesTap
-	splitAtFileEnd bool // no record may span two files
-	hasBuffers     bool // see text.FramingRule.HasBuffers
+	splitAtFileEnd bool           // no record may span two files
+	buffers        text.BufferUse // that of the framing rule
 	// pass is derived from the read history, and has a task for each path, which says where to start reading that file. It
 	// is nil if the tap keeps no read history.
 	pass      *pass
@@ -331,8 +331,8 @@ func (s *multiFileSource) openCurrent(pos filepos.Position, partlyRead bool) (er
 		}
 		return err
 	}
-	if s.hasBuffers {
-		s.binaryValues, s.binaryIndex = s.file.CollectBinaryValues(pos.Offset), s.readIndex
+	if s.buffers != text.NoBuffers {
+		s.binaryValues, s.binaryIndex = s.file.CollectBinaryValues(s.buffers, pos.Offset), s.readIndex
 	}
 	// Seek to pos, and verify its checksum. A mismatch may mean that pos dates from before the conversion of JSON documents.
 	// The file is then reopened without it.

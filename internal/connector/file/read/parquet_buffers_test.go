@@ -81,7 +81,7 @@ func TestBinaryValuesBecomeBuffers(t *testing.T) {
 	const recordMax, shortValues = 1000, 4
 	file, want := newBinaryTable(t, shortValues, 0, 10, 200_000, 1, 2, 3, 4, 5, 6, 5000, 7, 90_000)
 	for _, isBlock := range []bool{false, true} {
-		for name, first := range newParquetTaps(t, file, text.WithBuffers(text.Config{JSON: true, Numbered: true, Block: isBlock, RecordMax: recordMax})) {
+		for name, first := range newParquetTaps(t, file, text.WithBuffers(text.Config{JSON: true, Numbered: true, Block: isBlock, RecordMax: recordMax}, text.AllBuffers)) {
 			tap := first.SkipHistory(nil)
 			var got []string
 			for _, partition := range taptest.Must(tap.Partitions(t.Context())) {
@@ -110,7 +110,7 @@ func TestRecordMaxCountsOnlyText(t *testing.T) {
 		wantErr           string
 	}{{100, 1, ""}, {100, 2000, "record-max"}} { // The references of both exceed the limit.
 		file, want := newBinaryTable(t, c.shortValues, c.size)
-		tap := newParquetTaps(t, file, text.WithBuffers(text.Config{RecordMax: 1000}))["file"].SkipHistory(nil)
+		tap := newParquetTaps(t, file, text.WithBuffers(text.Config{RecordMax: 1000}, text.AllBuffers))["file"].SkipHistory(nil)
 		got := readBinaryPartition(t, tap, taptest.Must(tap.Partitions(t.Context()))[0], nil)
 		if c.wantErr == "" && !slices.Equal(got.bodies, want) || !strings.Contains(taptest.ErrorMessage(got.err), c.wantErr) {
 			t.Errorf("%+v: got %.60q, %v", c, got.bodies, got.err)
@@ -122,23 +122,24 @@ func TestRecordMaxCountsOnlyText(t *testing.T) {
 func TestGenerationKeepsItsRecords(t *testing.T) {
 	file, _ := newBinaryTable(t, 1, 3000, 3000, 3000, 3000)
 	spelled := text.Config{JSON: true, Numbered: true, Block: true}
-	for _, configs := range [][2]text.Config{{spelled, text.WithBuffers(spelled)}, {text.WithBuffers(spelled), spelled}} {
+	all, long := text.WithBuffers(spelled, text.AllBuffers), text.WithBuffers(spelled, text.LongBuffers)
+	for _, configs := range [][2]text.Config{{spelled, long}, {all, spelled}, {long, all}} {
 		path := taptest.WriteFile(t, t.TempDir(), "t", string(file))
 		for _, isShared := range []bool{false, true} {
 			configs[0].Shared, configs[1].Shared = isShared, isShared
 			before := taptest.Must(NewFileTap(path, configs[0])).(stream.RereadTap).SkipHistory(nil)
 			after := taptest.Must(NewFileTap(path, configs[1])).(stream.RereadTap)
 			partition := taptest.Must(before.Partitions(t.Context()))[0]
-			all := readBinaryPartition(t, before, partition, nil)
-			if fresh := readBinaryPartition(t, after.SkipHistory(nil), partition, nil); slices.Equal(fresh.bodies, all.bodies) {
+			first := readBinaryPartition(t, before, partition, nil)
+			if fresh := readBinaryPartition(t, after.SkipHistory(nil), partition, nil); slices.Equal(fresh.bodies, first.bodies) {
 				t.Error("a new generation ignores the setting")
 			}
-			if rest := readBinaryPartition(t, after.SkipHistory(nil), partition, all.positions[0]); !slices.Equal(rest.bodies, all.bodies[1:]) {
-				t.Errorf("shared %v: resumed with %.60q, %v; want %.60q", isShared, rest.bodies, rest.err, all.bodies[1:])
+			if rest := readBinaryPartition(t, after.SkipHistory(nil), partition, first.positions[0]); !slices.Equal(rest.bodies, first.bodies[1:]) {
+				t.Errorf("shared %v: resumed with %.60q, %v; want %.60q", isShared, rest.bodies, rest.err, first.bodies[1:])
 			}
-			r, err := after.SkipHistory(nil).(stream.Comparer).Again(t.Context(), partition, all.positions[0])
-			if again := readBinaryRecords(t, r, err); !slices.Equal(again.bodies, all.bodies) {
-				t.Errorf("shared %v: read %.60q again, %v; want %.60q", isShared, again.bodies, again.err, all.bodies)
+			r, err := after.SkipHistory(nil).(stream.Comparer).Again(t.Context(), partition, first.positions[0])
+			if again := readBinaryRecords(t, r, err); !slices.Equal(again.bodies, first.bodies) {
+				t.Errorf("shared %v: read %.60q again, %v; want %.60q", isShared, again.bodies, again.err, first.bodies)
 			}
 			history := readPartition(t, before, partition, nil).history
 			taptest.WriteFile(t, filepath.Dir(path), "t", string(file)) // The tap must now compare the text.
@@ -151,7 +152,7 @@ func BenchmarkImagesBecomeBuffers(b *testing.B) {
 	const rows = 120
 	file, _ := newBinaryTable(b, 0, slices.Repeat([]int{50_000}, rows)...)
 	path := taptest.WriteFile(b, b.TempDir(), "t", string(file))
-	tap := taptest.Must(NewFileTap(path, text.WithBuffers(text.Config{Block: true, Workers: 2, LedgerDir: b.TempDir()}))).(stream.RereadTap).SkipHistory(nil)
+	tap := taptest.Must(NewFileTap(path, text.WithBuffers(text.Config{Block: true, Workers: 2, LedgerDir: b.TempDir()}, text.AllBuffers))).(stream.RereadTap).SkipHistory(nil)
 	for b.Loop() {
 		r := taptest.Must(tap.Open(b.Context(), path, nil))
 		if _, _, err := taptest.ReadAll(r); err != nil {
@@ -171,7 +172,7 @@ func TestBinaryMapKeysStayText(t *testing.T) {
 	if err := rows.Add([]byte(line), nil); err != nil {
 		t.Fatal(err)
 	}
-	tap := newParquetTaps(t, taptest.Must(rows.Finish()), text.WithBuffers(text.Config{}))["file"].SkipHistory(nil)
+	tap := newParquetTaps(t, taptest.Must(rows.Finish()), text.WithBuffers(text.Config{}, text.AllBuffers))["file"].SkipHistory(nil)
 	got := readBinaryPartition(t, tap, taptest.Must(tap.Partitions(t.Context()))[0], nil)
 	if !slices.Equal(got.lines, []string{line}) || !strings.HasPrefix(got.bodies[0], `{"m":{"\\xFF":"weir-buffer:`) {
 		t.Errorf("got %q, spelled as %q, %v", got.bodies, got.lines, got.err)

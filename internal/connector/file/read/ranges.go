@@ -150,8 +150,8 @@ type rangeSource struct {
 
 // continueRule returns the variant of rule with which the generation of s.pos has started, and prepares the file for it.
 func (s *rangeSource) continueRule(rule text.FramingRule) text.FramingRule {
-	if rule, _ = rule.FindByHash(s.pos.RuleHash); rule.HasBuffers { // DecodeToResume has checked that there is one.
-		s.binaryValues = s.file.CollectBinaryValues(s.pos.Offset)
+	if rule, _ = rule.FindByHash(s.pos.RuleHash); rule.Buffers != text.NoBuffers { // DecodeToResume has checked that there is one.
+		s.binaryValues = s.file.CollectBinaryValues(rule.Buffers, s.pos.Offset)
 	}
 	return rule
 }

@@ -70,9 +70,9 @@ func (in *File) IsParquet() bool { return in.parquetReader() != nil }
 
 // CollectBinaryValues returns the queue for the binary values of a Parquet file from an offset of its text on, or nil. It must
 // be called before any text is read.
-func (in *File) CollectBinaryValues(from int64) *text.BinaryValues {
+func (in *File) CollectBinaryValues(use text.BufferUse, from int64) *text.BinaryValues {
 	if rows := in.parquetReader(); rows != nil {
-		return rows.CollectBinaryValues(from)
+		return rows.CollectBinaryValues(use, from)
 	}
 	return nil
 }
