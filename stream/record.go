@@ -31,7 +31,8 @@ type Out struct {
 	Header    map[string]string // usually nil; at most 32 entries and 4 KiB
 	Port      string            // "" for the default port
 	// Buffers has the bytes and arrays to which Body refers. Only weir's own handlers and sinks get or set any, and all others get
-	// arrays as JSON. An output may also refer to the buffers of its input without listing them.
+	// arrays as JSON. An output may also refer to the buffers of its input without listing them. An emitter that keeps an
+	// output must call Retained.
 	Buffers *docbuffer.Set
 }
 

@@ -175,7 +175,7 @@ stream/internal/acktrack, stream/internal/errclass, stream/internal/rolectx <-
 stream/internal/admission                <- stream, stream/datapath, stream/internal/batching, stream/internal/errclass, stream/internal/recordconv
 stream/internal/assembly                 <- stream, stream/datapath, stream/internal/*, stream/wire
 stream/internal/batching                 <- stream/internal/link, stream/internal/meter
-stream/internal/captured                 <- stream, stream/internal/seqpath, stream/wire
+stream/internal/captured                 <- stream, stream/internal/recordconv, stream/internal/seqpath, stream/wire
 stream/internal/dedup, stream/internal/link, stream/internal/memory <- stream/wire
 stream/internal/handlercall              <- stream, stream/datapath, stream/internal/*, stream/send, stream/wire
 stream/internal/idpath, stream/internal/seqpath <- topology

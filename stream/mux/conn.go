@@ -243,14 +243,15 @@ func (m *Mux) openLocal(ctx context.Context, k Kind) (net.Conn, error) {
 		return nil, fmt.Errorf("open stream %d to ourselves: %w", k, ErrNoHandler)
 	}
 	client, server := net.Pipe()
+	handoff := make(chan any, 1)
 	err := m.submitTask(ctx, func(ctx context.Context) {
 		stop := context.AfterFunc(ctx, func() { server.Close() })
 		defer stop()
 		defer server.Close()
-		h(ctx, m.localPeer(), localStream{server})
+		h(ctx, m.localPeer(), localStream{server, handoff})
 	})
 	if err != nil {
 		return nil, fmt.Errorf("open stream %d to ourselves: %w", k, err)
 	}
-	return localStream{client}, nil
+	return localStream{client, handoff}, nil
 }

@@ -118,7 +118,13 @@ func (s *peerStream) LocalAddr() net.Addr  { return s.conn.quicConn.LocalAddr() 
 func (s *peerStream) RemoteAddr() net.Addr { return s.conn.quicConn.RemoteAddr() }
 
 // localStream is one end of the in-memory pipe that replaces a QUIC stream when a node opens a stream to itself.
-type localStream struct{ net.Conn }
+type localStream struct {
+	net.Conn
+	handoff chan any
+}
+
+// Handoff returns a channel that both ends share, on which they can pass values that are too large to copy.
+func (l localStream) Handoff() chan any { return l.handoff }
 
 // Reset is the same as Close, because a pipe buffers no data that could be delivered later.
 func (l localStream) Reset() { _ = l.Close() }

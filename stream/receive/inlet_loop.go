@@ -333,6 +333,7 @@ func (in *Inlet) finishBatch(ctx context.Context, b *handlerBatch, err error, to
 	called := max(handled-b.journaled.Replayed, 0)
 	in.pool.RecordServiceTime(called, callTime)
 	in.pool.RecordOutputSize(handled, deferredBytes)
+	in.pool.RecordPackedOutput(handled, int64(b.PackedOutputBytes))
 	in.stealer.onBatchFinished(b, called, took)
 	if handled > 0 {
 		in.keyed.backoff.Reset()

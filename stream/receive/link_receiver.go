@@ -176,16 +176,19 @@ func (r *Receiver) readLoop(ctx context.Context) error {
 		if err != nil {
 			return fmt.Errorf("read link: %w", err)
 		}
-		isBatch := t == wire.TypeBatch || t == wire.TypePart // TypePart is a chunk of a compressed batch
+		isBatch := t == wire.TypeBatch || t == wire.TypeSharedBatch || t == wire.TypePart // TypePart is a chunk of a compressed batch
 		if isBatch {
 			if err := r.waitUntilReadable(ctx); err != nil {
 				return err
 			}
 		}
 		var buf *memory.Buffer
-		if t == wire.TypePart {
+		switch t {
+		case wire.TypePart:
 			buf, err = readCompressedBatch(r.reader, budget, maxRecordBytes)
-		} else {
+		case wire.TypeSharedBatch:
+			buf, err = r.takeSharedBatch(n)
+		default:
 			buf = budget.Buffers.Get(wire.HeaderBytes + n)
 			buf.Data = buf.Data[:wire.HeaderBytes+n]
 			_, err = io.ReadFull(r.reader, buf.Data)
@@ -206,6 +209,15 @@ func (r *Receiver) readLoop(ctx context.Context) error {
 			return err
 		}
 	}
+}
+
+// takeSharedBatch consumes a frame of type wire.TypeSharedBatch, and returns the batch that the sender has passed before it.
+func (r *Receiver) takeSharedBatch(bodyBytes int) (*memory.Buffer, error) {
+	if local, isLocal := r.conn.(linkio.LocalConn); isLocal && bodyBytes == 0 && len(local.Handoff()) > 0 {
+		_, err := r.reader.Discard(wire.HeaderBytes)
+		return (<-local.Handoff()).(*memory.Buffer), err
+	}
+	return nil, wire.ErrBad
 }
 
 // readCompressedBatch reads the PART frames of one batch into a buffer of the budget.

@@ -1,9 +1,13 @@
 package send
 
 import (
+	"context"
+
 	"weir/internal/record/docbuffer"
 	"weir/stream/internal/linkio"
+	"weir/stream/internal/memory"
 	"weir/stream/wire"
+	"weir/topology"
 )
 
 // minLocalBytes is the size from which a document with buffers costs more to send than balancing it could gain.
@@ -27,4 +31,21 @@ func (p *plainEdge) localLinkWithCapacity(size int) *Sender {
 		}
 	}
 	return nil
+}
+
+var sharedBatchFrame = []byte{byte(wire.TypeSharedBatch), 0, 0, 0, 0}
+
+// writeBatch writes a batch, and returns its size on the wire. Within a node, a batch with buffers is not copied, so that the
+// receiver's records are the very memory that the sender retains. That excludes a buffer that finishWrite may move.
+func (s *Sender) writeBatch(ctx context.Context, buf *memory.Buffer, compression topology.Compression) (written int, _ error) {
+	local, isLocal := s.conn.(linkio.LocalConn)
+	if !isLocal || !buf.HasPacked || buf.HasSequenced || isMostlyEmpty(buf) {
+		return s.writer.WriteBatch(ctx, buf.Data, compression)
+	}
+	select {
+	case local.Handoff() <- buf.Share():
+		return len(buf.Data), s.writer.Write(ctx, sharedBatchFrame)
+	case <-ctx.Done():
+		return 0, context.Cause(ctx)
+	}
 }

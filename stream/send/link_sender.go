@@ -249,7 +249,7 @@ func (s *Sender) writeLoop(ctx context.Context) error {
 		}
 		if buf != nil {
 			first, n := buf.Seqs[0], uint64(len(buf.Seqs))
-			written, err := s.writer.WriteBatch(ctx, buf.Data, compression)
+			written, err := s.writeBatch(ctx, buf, compression)
 			s.finishWrite(buf, written)
 			if err != nil {
 				return fmt.Errorf("write batch: %w", err)

@@ -2,6 +2,7 @@ package send
 
 import (
 	"weir/internal/base/wait"
+	"weir/internal/record/docbuffer"
 	"weir/stream/internal/link"
 	"weir/stream/internal/linkio"
 	"weir/stream/internal/memory"
@@ -108,6 +109,7 @@ func (s *Sender) appendRecord(r *wire.Record, parent ackParent, size int) {
 	entry.ackParent = parent
 	entry.buffer, entry.bytes, entry.keyed, entry.slot, entry.sequenced = s.pending, uint32(bytes), r.Keyed, r.Slot, r.SequencePath != nil
 	s.pending.HasSequenced = s.pending.HasSequenced || entry.sequenced
+	s.pending.HasPacked = s.pending.HasPacked || docbuffer.IsMarked(r.Body, r.Header)
 	if r.Keyed {
 		entry.lane = r.Lane // a finer hash bucket within the key's slot
 		s.edge.keyed.slots[r.Slot].countSent(s)
@@ -166,7 +168,7 @@ func (s *Sender) finishWrite(buf *memory.Buffer, written int) {
 	}
 	if spilled != nil {
 		s.charge(s.outlet.moveToDisk(buf, mapped, spilled))
-	} else if buf.Unacked > 0 && len(buf.Data)*4 <= cap(buf.Data) {
+	} else if buf.Unacked > 0 && isMostlyEmpty(buf) {
 		small := s.outlet.cfg.Budget.Buffers.Get(len(buf.Data))
 		s.charge(int64(cap(small.Data) - cap(buf.Data)))
 		large := buf.Data
@@ -177,6 +179,8 @@ func (s *Sender) finishWrite(buf *memory.Buffer, written int) {
 	s.freeIfEmpty(buf)
 	s.outlet.wakeEmitters()
 }
+
+func isMostlyEmpty(buf *memory.Buffer) bool { return len(buf.Data)*4 <= cap(buf.Data) }
 
 // freeIfEmpty frees a buffer that has no unacked records and is not in use.
 func (s *Sender) freeIfEmpty(buf *memory.Buffer) {

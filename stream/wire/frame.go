@@ -41,6 +41,8 @@ const (
 	TypeTakenAck Type = 8  // the sender's confirmation that it knows which records the receiver has dequeued
 	TypePart     Type = 9  // a chunk of a compressed batch
 	TypeWindow   Type = 10 // the receiver's limit on the bytes in flight
+	// TypeSharedBatch is empty, and stands for a BATCH that is passed in memory. It occurs only on a link within one node.
+	TypeSharedBatch Type = 11
 
 	firstSkippableType Type = 0x80
 	TypeCancel         Type = 0x81 // records whose acks the sender no longer waits for

@@ -120,6 +120,8 @@ type Buffer struct {
 	ID ID
 	Descriptor
 	Data []byte // An array is in row-major order, and little-endian if it has a DType.
+
+	isBorrowed bool // Data is valid only until the Emit call that has passed it returns
 }
 
 // New returns a buffer that retains data. Equal arguments give equal IDs.
@@ -203,9 +205,18 @@ func Union(a, b *Set) *Set {
 func (s *Set) Clone() (clone *Set) {
 	clone = clone.With(s)
 	for b := range clone.All() {
-		b.Data = bytes.Clone(b.Data)
+		b.Data, b.isBorrowed = bytes.Clone(b.Data), false
 	}
 	return clone
+}
+
+// Retained returns the set in a form that an emitter may keep until its handler returns. That is s itself, unless a SectionReader is
+// about to reuse its memory.
+func (s *Set) Retained() *Set {
+	if s != nil && slices.ContainsFunc(s.buffers, func(b Buffer) bool { return b.isBorrowed }) {
+		return s.Clone()
+	}
+	return s
 }
 
 // Bytes returns the size of all data.

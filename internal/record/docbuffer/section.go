@@ -84,7 +84,13 @@ type SectionReader struct {
 	line  []byte // the first line of the last section
 	table sectionTable
 	data  []byte // of the section that awaits its frame; nil if there is none
+	// reused is the memory for sections of a medium size, which would otherwise keep the garbage collector busy.
+	reused []byte
 }
+
+const minReusedBytes, maxReusedBytes = 16 << 10, 16 << 20
+
+func isReusedSize(size int) bool { return minReusedBytes <= size && size <= maxReusedBytes }
 
 // Read reads the data of a section from r. line is its first line, without the newline.
 func (sr *SectionReader) Read(line []byte, r io.Reader) error {
@@ -102,7 +108,12 @@ func (sr *SectionReader) Read(line []byte, r io.Reader) error {
 	for i := range sr.table.Buffers {
 		size += sr.table.Buffers[i].Bytes
 	}
-	sr.data = make([]byte, size)
+	if isReusedSize(size) {
+		sr.reused = slices.Grow(sr.reused[:0], size)
+		sr.data = sr.reused[:size]
+	} else {
+		sr.data = make([]byte, size)
+	}
 	_, err := io.ReadFull(r, sr.data)
 	return err
 }
@@ -131,12 +142,14 @@ func (sr *SectionReader) IsPending() bool { return sr.data != nil }
 
 // Decode returns the text and the buffers for the body of the frame that has followed the pending section. A value that the
 // function has passed on from input remains the same buffer, so that a merge sees no change. Others get their IDs from seed.
+// The buffers are valid until the next Read; see Set.Retained.
 func (sr *SectionReader) Decode(body []byte, seed uint64, input *Set) (text []byte, _ *Set, _ error) {
-	buffers, data := make([]Buffer, len(sr.table.Buffers)), sr.data
+	buffers, data, isBorrowed := make([]Buffer, len(sr.table.Buffers)), sr.data, isReusedSize(len(sr.data))
 	sr.data = nil
 	for i := range buffers {
 		e := &sr.table.Buffers[i]
 		buffers[i], data = New(seed, e.Descriptor, data[:e.Bytes:e.Bytes]), data[e.Bytes:]
+		buffers[i].isBorrowed = isBorrowed
 		if same := input.findValue(&buffers[i]); same != nil {
 			buffers[i].ID, buffers[i].Descriptor = same.ID, same.Descriptor
 		}

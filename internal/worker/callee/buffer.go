@@ -22,13 +22,13 @@ type Buffer struct {
 // outputOverheadBytes estimates the memory of a buffered output apart from its body.
 const outputOverheadBytes = 128
 
-// Emit buffers an output with a copy of its body. The key, headers and buffers need no copy: they belong to the line, or were
+// Emit buffers an output with a copy of its body. The key and headers need no copy: they belong to the line, or were
 // decoded for this output.
 func (r *Buffer) Emit(_ context.Context, out stream.Out) error {
 	if r.size > proc.MaxBufferedResponseBytes {
 		return calls.SingleRecordError(fmt.Sprintf("the outputs of one line of a batch have more than %d bytes", proc.MaxBufferedResponseBytes))
 	}
-	out.Body = bytes.Clone(out.Body)
+	out.Body, out.Buffers = bytes.Clone(out.Body), out.Buffers.Retained()
 	r.Outs = append(r.Outs, out)
 	r.size += len(out.Body) + out.Buffers.Bytes() + outputOverheadBytes
 	return nil

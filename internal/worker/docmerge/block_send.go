@@ -89,7 +89,7 @@ var documentBlockPool = sync.Pool{New: func() any { return new(documentBlock) }}
 var outputBufferPool = sync.Pool{New: func() any { return new([]byte) }}
 
 func (b *documentBlock) Emit(_ context.Context, out stream.Out) error {
-	b.responses, b.buffers = append(append(b.responses, out.Body...), '\n'), b.buffers.With(out.Buffers)
+	b.responses, b.buffers = append(append(b.responses, out.Body...), '\n'), b.buffers.With(out.Buffers.Retained())
 	return nil
 }
 

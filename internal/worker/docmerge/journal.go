@@ -57,6 +57,6 @@ type recordingEmitter struct {
 }
 
 func (c *recordingEmitter) Emit(ctx context.Context, o stream.Out) error {
-	c.outs = append(c.outs, stream.Out{Body: bytes.Clone(o.Body), Key: bytes.Clone(o.Key), Header: maps.Clone(o.Header), Port: o.Port, Buffers: o.Buffers})
+	c.outs = append(c.outs, stream.Out{Body: bytes.Clone(o.Body), Key: bytes.Clone(o.Key), Header: maps.Clone(o.Header), Port: o.Port, Buffers: o.Buffers.Retained()})
 	return c.Emitter.Emit(ctx, o)
 }

@@ -272,7 +272,7 @@ func (e *multiDocumentEmitter) Emit(ctx context.Context, o stream.Out) error {
 	if e.file == nil {
 		e.file = &stream.Out{Key: bytes.Clone(o.Key), Header: maps.Clone(o.Header)}
 	}
-	e.file.Body, e.file.Buffers = append(append(e.file.Body, bytes.TrimSuffix(o.Body, newline)...), '\n'), e.file.Buffers.With(o.Buffers)
+	e.file.Body, e.file.Buffers = append(append(e.file.Body, bytes.TrimSuffix(o.Body, newline)...), '\n'), e.file.Buffers.With(o.Buffers.Retained())
 	return nil
 }
 

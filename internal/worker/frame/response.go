@@ -38,7 +38,7 @@ type response struct {
 	Concurrent bool `json:"concurrent"`
 
 	text    []byte         // the value of the field body, or nil if there is none
-	buffers *docbuffer.Set // those of the section before it, whose memory is never reused
+	buffers *docbuffer.Set // those of the section before it
 }
 
 // parseResponse parses a line that a program in `mode: frame` has printed. The result may use the memory of scratch.

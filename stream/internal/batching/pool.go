@@ -52,6 +52,8 @@ const (
 	maxQuickCallTime = 20 * time.Millisecond
 	// concurrentBulkBatches fill a role's capacity. While one is replaced, the others keep the handler busy.
 	concurrentBulkBatches = 4
+	// maxBatchOutputBytes limits a batch by the buffers of its outputs, which wait in memory until all its records are handled.
+	maxBatchOutputBytes = 1 << 20
 	// maxIdleBulkLoops limits the idle handler loops, the goroutines that call the handler, which retain the large buffers of
 	// a bulk batch. Until bulk batches start, a role runs one loop for each concurrent record. Without a limit, each of these
 	// many loops would sooner or later get a bulk batch, and keep its buffers.
@@ -86,6 +88,8 @@ type HandlerPool struct {
 	ServiceTime          time.Duration // smoothed handler time per record
 	LastBatchTime        time.Duration // how long the handler took for the last batch; 0 before the first
 	OutputBytesPerRecord int64         // smoothed; measured only upstream of a merge or an ordered role
+
+	packedBytesPerRecord int64 // of the outputs with buffers; smoothed
 
 	Bulk               bool          // the handler is a BulkHandler
 	consecutiveFast    int           // consecutive records that took less than maxBulkLatency
@@ -142,7 +146,7 @@ func (p *HandlerPool) BatchLimits(maxRecords int) (records, bytes int) {
 	}
 	bulkRecords, capacity := p.bulkLimits()
 	// The handler may have ceased to be sequential since CanStartBatch, and the capacity may have shrunk with that.
-	return min(max(n, bulkRecords), records, MaxRecords, max(capacity-p.BusyRecords, 1), maxRecords), bytes
+	return min(max(min(n, p.maxRecordsByOutput()), bulkRecords), records, MaxRecords, max(capacity-p.BusyRecords, 1), maxRecords), bytes
 }
 
 // bulkLimits returns the size of a bulk batch, which is 1 while the handler gets none, and the role's current capacity.
@@ -155,12 +159,27 @@ func (p *HandlerPool) bulkLimits() (records, capacity int) {
 	if !p.Bulk || p.consecutiveFast < minFastRecords || p.isBulkPaused() {
 		return 1, p.Config.Capacity
 	}
-	records, capacity = min(int(target/max(p.completionInterval, 1)), MaxRecords), p.Config.Capacity
+	records, capacity = min(int(target/max(p.completionInterval, 1)), p.maxRecordsByOutput()), p.Config.Capacity
 	if isSequential && p.Config.Handler.(sequentialHandler).HasDefaultCapacity() {
 		capacity = max(capacity, concurrentBulkBatches*records)
 	}
 	return max(min(records, capacity/concurrentBulkBatches), 1), capacity
 }
+
+// maxRecordsByOutput returns how many records of a batch have outputs of at most maxBatchOutputBytes.
+func (p *HandlerPool) maxRecordsByOutput() int {
+	return int(max(min(maxBatchOutputBytes/max(p.packedBytesPerRecord, 1), MaxRecords), 1))
+}
+
+// RecordPackedOutput updates the estimate of the size of a record's outputs with buffers.
+func (p *HandlerPool) RecordPackedOutput(handled int, bytes int64) {
+	if handled > 0 {
+		p.packedBytesPerRecord = smoothedPeak(p.packedBytesPerRecord, bytes/int64(handled))
+	}
+}
+
+// smoothedPeak returns an estimate that follows a rise immediately, and a fall slowly.
+func smoothedPeak(estimate, sample int64) int64 { return max(sample, estimate+(sample-estimate)/4) }
 
 // CanStartBatch reports whether the capacity allows another batch. A sequential handler waits until a complete bulk batch
 // fits. Each finished batch would otherwise be replaced by one of its own size, and batches would never grow.
@@ -225,8 +244,7 @@ func (p *HandlerPool) RecordServiceTime(handled int, took time.Duration) {
 // or an ordered role, they are all held until the handler returns.
 func (p *HandlerPool) RecordOutputSize(handled int, bytes int64) {
 	if handled > 0 {
-		perRecord := bytes / int64(handled)
-		p.OutputBytesPerRecord = max(perRecord, p.OutputBytesPerRecord+(perRecord-p.OutputBytesPerRecord)/4)
+		p.OutputBytesPerRecord = smoothedPeak(p.OutputBytesPerRecord, bytes/int64(handled))
 	}
 }
 

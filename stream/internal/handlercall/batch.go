@@ -43,14 +43,17 @@ type Batch struct {
 	parts  []stream.Record // backing array for Record.Parts, the inputs of a merged record
 	// weights has one entry for each record, which divides the record's lineage weight among its outputs. The entries
 	// are protected by mu, except for the record's own lineage (lineage.WeightSplitter.Parent).
-	weights       []lineage.WeightSplitter
-	items         []send.Output // scratch space for FlushOutputs
-	progressCalls atomic.Uint64 // calls of Progress
+	weights        []lineage.WeightSplitter
+	items          []send.Output // scratch space for FlushOutputs
+	hasPackedInput bool          // some record has arrived with buffers
+	progressCalls  atomic.Uint64 // calls of Progress
 
 	mu          sync.Mutex
-	activeSends int            // calls that are sending outputs or waiting for credit
-	heldOutputs []*memory.Held // memory charges for the deferred outputs
-	emitters    []*Emitter     // at least one for each record; reused with their buffers
+	activeSends int // calls that are sending outputs or waiting for credit
+	// PackedOutputBytes is the size of the call's outputs with buffers. It may be read without mu once the emitters are closed.
+	PackedOutputBytes int
+	heldOutputs       []*memory.Held // memory charges for the deferred outputs
+	emitters          []*Emitter     // at least one for each record; reused with their buffers
 	// bundle collects the dead letters for single lines of a block that have failed, so that one write stores them all.
 	bundle      []lineDeadLetter
 	bundleBytes int // total size of their bodies
@@ -62,7 +65,8 @@ func (b *Batch) Init(role *Role) { b.BatchControl, b.role, b.outlet = b, role, r
 // Reset empties the batch for reuse.
 func (b *Batch) Reset() {
 	b.Records, b.Trackers, b.Claims, b.Buffers, b.Bytes = b.Records[:0], b.Trackers[:0], b.Claims[:0], b.Buffers[:0], 0
-	b.HasKeyed, b.parts, b.weights = false, b.parts[:0], b.weights[:0]
+	b.HasKeyed, b.parts, b.weights, b.PackedOutputBytes = false, b.parts[:0], b.weights[:0], 0
+	b.hasPackedInput = false
 	b.DefersOutputs, b.bundle, b.bundleBytes = b.outlet.FeedsAssembler() || b.role.HoldsOutputs, nil, 0
 }
 
@@ -79,6 +83,12 @@ func (b *Batch) LargestLen() int { return len(b.emitters) }
 func (b *Batch) ReleaseBuffers() {
 	for _, buf := range b.Buffers {
 		buf.Release()
+	}
+	if b.hasPackedInput { // An idle batch must not keep large memory from being collected.
+		for i, e := range b.emitters[:len(b.Records)] {
+			b.Records[i].Body, b.Records[i].Buffers, e.packedInput = nil, nil, nil
+		}
+		clear(b.Buffers)
 	}
 }
 
@@ -166,8 +176,12 @@ func (b *Batch) FlushOutputs(ctx context.Context) error {
 		// them in again, so release those pages.
 		b.role.Budget.Memory.Spill.DropAllPages()
 	}
-	hasDeadLetters := len(b.bundle) > 0
+	hasDeadLetters, packedBytes := len(b.bundle) > 0, int64(b.PackedOutputBytes)
 	b.mu.Unlock()
+	if packedBytes > 0 {
+		b.role.gate.add(packedBytes)
+		defer b.role.gate.add(-packedBytes)
+	}
 	if len(b.items) > 0 {
 		if err := b.outlet.Emit(ctx, b.items); err != nil {
 			return err
@@ -196,7 +210,10 @@ func (b *Batch) CloseEmitters(err error) (deferredBytes int64) {
 		}
 		// Free large buffers. Only the first emitter keeps its own for reuse, and even that one does not if the handler
 		// takes many records at a time (bulk).
-		if (i > 0 || b.role.IsBulk) && cap(e.buf)+cap(e.spareBuf) > maxRetainedBufferBytes {
+		if (i > 0 || b.role.IsBulk || b.PackedOutputBytes > 0) && cap(e.buf)+cap(e.spareBuf) > maxRetainedBufferBytes {
+			if b.PackedOutputBytes > 0 {
+				memory.PutScratch(e.buf)
+			}
 			e.buf, e.spareBuf, e.pendingOutput = nil, nil, stream.Out{}
 			freesOutputs = true
 		}

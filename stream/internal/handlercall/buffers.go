@@ -12,7 +12,6 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"slices"
 
 	"github.com/zeebo/xxh3"
 
@@ -39,7 +38,7 @@ func (b *Batch) OpenRecords(ctx context.Context) error {
 		if r.Body, r.Header, r.Buffers = docbuffer.Unpack(r.Body, r.Header); r.Buffers == nil {
 			continue
 		}
-		if b.emitters[i].packedInput = packed; !b.role.TakesBuffers {
+		if b.emitters[i].packedInput, b.hasPackedInput = packed, true; !b.role.TakesBuffers {
 			b.convertToText(ctx, i)
 		}
 	}
@@ -81,9 +80,7 @@ func (b *Batch) convertToText(ctx context.Context, i int) {
 func (b *Batch) HasNoText(i int) bool { return i < len(b.emitters) && b.emitters[i].hasNoText }
 
 // HasBuffers reports whether some record has arrived with buffers.
-func (b *Batch) HasBuffers() bool {
-	return slices.ContainsFunc(b.emitters[:len(b.Records)], func(e *Emitter) bool { return e.packedInput != nil })
-}
+func (b *Batch) HasBuffers() bool { return b.hasPackedInput }
 
 // Received returns record i in the form in which it has arrived.
 func (b *Batch) Received(i int) stream.Record {

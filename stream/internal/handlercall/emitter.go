@@ -135,7 +135,11 @@ func (e *Emitter) setPendingOutput(o *stream.Out) {
 	if o.Buffers == nil {
 		e.buf = append(e.buf[:0], o.Body...)
 	} else {
-		e.buf = docbuffer.AppendBody(slices.Grow(e.buf[:0], docbuffer.BodyBytes(o.Body, o.Buffers)+len(o.Key)), o.Body, o.Buffers)
+		if size := docbuffer.BodyBytes(o.Body, o.Buffers) + len(o.Key); cap(e.buf) < size {
+			e.buf = memory.GetScratch(size)
+		}
+		e.buf = docbuffer.AppendBody(e.buf[:0], o.Body, o.Buffers)
+		e.batch.PackedOutputBytes += len(e.buf)
 		header = docbuffer.Mark(header)
 	}
 	n := len(e.buf)
@@ -206,6 +210,11 @@ func (e *Emitter) HasUnrouted() bool { return e.unrouted != nil }
 
 // Emit implements stream.Emitter.
 func (e *Emitter) Emit(ctx context.Context, o stream.Out) error {
+	if o.Buffers != nil && !e.batch.DefersOutputs {
+		if err := e.batch.awaitGate(ctx); err != nil {
+			return err
+		}
+	}
 	e.batch.mu.Lock()
 	if err := e.resolveAndCheck(&o); err != nil {
 		err = e.storeUnrouted(&o, err)

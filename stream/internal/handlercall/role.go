@@ -51,6 +51,7 @@ type Links interface {
 type Role struct {
 	Config
 	DeadLetters DeadLetterWriter
+	gate        outputGate
 }
 
 // NewRole returns a role that has written no dead letter.

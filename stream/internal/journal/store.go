@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"weir/internal/record/docbuffer"
 	"weir/internal/record/fileref"
 	"weir/internal/responsecache"
 	"weir/stream"
@@ -17,6 +18,7 @@ import (
 	"weir/stream/internal/captured"
 	"weir/stream/internal/errclass"
 	"weir/stream/internal/handlercall"
+	"weir/stream/internal/memory"
 	"weir/stream/internal/rolectx"
 	"weir/stream/internal/seqpath"
 	"weir/stream/wire"
@@ -45,10 +47,20 @@ type journalingEmitter struct {
 	halted    bool // a halt has kept an output from being sent, so no later one may be sent
 }
 
-// retainedOutput is a copy of an output. Its buffers are not copied, since they last as long as the batch, and may not be stored.
+// retainedOutput is a copy of an output, which is encoded only once it is known to be stored.
 type retainedOutput struct {
-	stream.Out
-	annotation seqpath.Path
+	stream.Out  // packed
+	annotation  seqpath.Path
+	bufferBytes int // of its own buffers. Those that it has from its input are there again at a replay.
+}
+
+func retain(o stream.Out, annotation seqpath.Path) retainedOutput {
+	body, header := bytes.Clone(o.Body), maps.Clone(o.Header)
+	if o.Buffers != nil {
+		body = docbuffer.AppendBody(memory.GetScratch(docbuffer.BodyBytes(o.Body, o.Buffers)), o.Body, o.Buffers)
+		header = docbuffer.Mark(header)
+	}
+	return retainedOutput{stream.Out{Body: body, Key: bytes.Clone(o.Key), Header: header, Port: o.Port}, annotation, o.Buffers.Bytes()}
 }
 
 func (o retainedOutput) isDeadLetter() bool { return o.Port == stream.PortDead }
@@ -127,6 +139,12 @@ func (c *Call) CallAndStore(ctx context.Context, b *handlercall.Batch, h stream.
 				j.Calls.SetUnrepeatable(false)
 			}
 		}
+		for _, o := range j.outputs {
+			if o.bufferBytes > 0 {
+				memory.PutScratch(o.Body)
+			}
+		}
+		j.outputs = nil
 		j.mu.Unlock()
 	}
 	if anyHalted { // The next node looks the record up as soon as it arrives.
@@ -165,10 +183,10 @@ func (oj *Journal) repeatableCallTime(took time.Duration) time.Duration {
 // isCheaperToRepeat reports whether storing the buffers of the record's result would take as long as its call. That applies only to a
 // single output: if a repeated call gave others, a sink that has some of the first ones would get both. The caller must hold j.mu.
 func (j *journalingEmitter) isCheaperToRepeat(callTime time.Duration) bool {
-	if callTime < 0 || len(j.outputs) != 1 || j.outputs[0].Buffers == nil {
+	if callTime < 0 || len(j.outputs) != 1 {
 		return false
 	}
-	storeTime := time.Duration(j.outputs[0].Buffers.Bytes()) * time.Second / storedBytesPerSecond
+	storeTime := time.Duration(j.outputs[0].bufferBytes) * time.Second / storedBytesPerSecond
 	return storeTime >= max(callTime, responsecache.SlowLineThreshold)
 }
 
@@ -221,8 +239,7 @@ func (j *journalingEmitter) emitAndRetain(ctx context.Context, annotation seqpat
 			j.outputs = nil
 			continue
 		}
-		o.Body, o.Key, o.Header = bytes.Clone(o.Body), bytes.Clone(o.Key), maps.Clone(o.Header)
-		j.outputs = append(j.outputs, retainedOutput{o, annotation})
+		j.outputs = append(j.outputs, retain(o, annotation))
 	}
 	return err
 }

@@ -40,3 +40,9 @@ func DistanceFactor(rtt time.Duration) int {
 // BufferedSinkRTT is the round-trip time that a BufferedSink advertises. It is longer than that of any real network, so
 // upstream links can recognize it. It also gives them the largest send window.
 const BufferedSinkRTT = time.Minute
+
+// LocalConn is implemented by a connection whose two ends are in one node.
+type LocalConn interface {
+	// Handoff returns a channel with a capacity of one that both ends share.
+	Handoff() chan any
+}

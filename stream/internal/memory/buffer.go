@@ -23,7 +23,10 @@ type Buffer struct {
 	// HasSequenced is set if some record has a sequence path. Such a record is bound for a merge or an ordered role, and
 	// may wait there for other records.
 	HasSequenced bool
-	Writing      bool // in use by the writer goroutine, so the buffer must not be freed or compacted
+	HasPacked    bool // some record is a document with buffers
+	// users counts the Buffers that have the same Data. It is nil unless Share was called.
+	users   *atomic.Int32
+	Writing bool // in use by the writer goroutine, so the buffer must not be freed or compacted
 
 	// Held does the memory and disk accounting for a buffer that is spilled to disk, or that a receiver retains. For any
 	// other buffer it is nil, and its methods do nothing.
@@ -78,7 +81,7 @@ func NewBuffer(n int) *Buffer { return &Buffer{Data: make([]byte, wire.BatchPref
 
 // Put frees a buffer. The buffer is reused if it is in memory and its capacity matches a size class.
 func (p *BufferPool) Put(buf *Buffer) {
-	if buf.Held.Release(); buf.Held.OnDisk() {
+	if buf.Held.Release(); buf.Held.OnDisk() || buf.users != nil && buf.users.Add(-1) > 0 {
 		return
 	}
 	for i, size := range bufferSizeClasses {
@@ -88,6 +91,14 @@ func (p *BufferPool) Put(buf *Buffer) {
 			return
 		}
 	}
+}
+
+// Share returns a second buffer with the same memory, which is reused once both have been freed. Neither may change it any more. Share
+// may be called once.
+func (buf *Buffer) Share() *Buffer {
+	buf.users = new(atomic.Int32)
+	buf.users.Store(2)
+	return &Buffer{Data: buf.Data, users: buf.users}
 }
 
 // AppendRecord encodes r into the buffer under the link sequence number seq, and returns its encoded size.
