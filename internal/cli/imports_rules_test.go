@@ -123,6 +123,7 @@ internal/worker/callfilter               <- internal/expr/jq, stream
 internal/worker/calls, internal/worker/proc <- stream
 internal/worker/command                  <- internal/worker/*
 internal/worker/each, internal/worker/filerun <- internal/ship/largefile, internal/worker/*, stream
+internal/worker/filedoc                  <- internal/connector/filetable, internal/ship/largefile, internal/worker/workerconfig, stream
 internal/worker/function                 <- sdk
 internal/worker/line                     <- internal/worker/calls, internal/worker/pool, internal/worker/proc, stream
 internal/worker/pool                     <- internal/worker/blame, internal/worker/calls, internal/worker/proc, stream

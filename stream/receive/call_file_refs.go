@@ -71,7 +71,7 @@ func (f fileRefCalls) divertFrom(next callFunc) callFunc {
 func (f fileRefCalls) run(ctx context.Context, b *handlerBatch, first *stream.Record) error {
 	if !f.cfg.ConsumesFileRefs || b.Records[0].Parts != nil {
 		return stream.Poison(fmt.Errorf("%s has %d bytes, more than record-max: only programs in mode: each without documents, "+
-			"functions with input: path, and sinks with a file or an object for each record, take such files", fileref.Describe(first.Header), recordconv.CountedBytes(&first.Out)))
+			"functions without input: json, and sinks with a file or an object for each record, take such files", fileref.Describe(first.Header), recordconv.CountedBytes(&first.Out)))
 	}
 	if f.hasOrphan(b) {
 		return errclass.ErrHalted // like a halt, this uses no attempt, and says nothing about the role or the node

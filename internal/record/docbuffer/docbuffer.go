@@ -148,6 +148,7 @@ type Set struct {
 	buffers []Buffer
 	indexOf map[ID]int // nil while a linear search is quicker
 	bytes   int
+	isFile  bool // see NewFileSet
 }
 
 // maxLinearSearch is the most buffers that a Set holds without an index.
@@ -161,6 +162,16 @@ func NewSet(buffers ...Buffer) *Set {
 	}
 	return s
 }
+
+// NewFileSet returns the set of the document {path, bytes}, which stands for a file within the handler of a function.
+func NewFileSet(content Buffer) *Set {
+	s := NewSet(content)
+	s.isFile = true
+	return s
+}
+
+// IsFileSet reports whether NewFileSet has returned s.
+func (s *Set) IsFileSet() bool { return s != nil && s.isFile }
 
 // Add adds b, unless the set has its ID.
 func (s *Set) Add(b *Buffer) {

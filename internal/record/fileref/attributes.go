@@ -43,7 +43,7 @@ func AttributesOf(header map[string]string, body []byte) (a Attributes, ok bool)
 // does not accept it.
 const inputPermFormat = "input %o"
 
-// EncodeInputPerm returns the value of HeaderAttributes for a tap's local file.
+// EncodeInputPerm returns the value of HeaderAttributes for a tap's file. The mode of an object is 0.
 func EncodeInputPerm(mode fs.FileMode) string {
 	return fmt.Sprintf(inputPermFormat, uint32(mode.Perm()))
 }

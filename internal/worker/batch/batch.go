@@ -253,6 +253,10 @@ func (h *Handler) warnOfSingleLines() {
 // Handle processes all records of b concurrently, so that they can share a batch.
 func (h *Handler) Handle(ctx context.Context, b *stream.Batch) error {
 	h.BeginBatch(b)
+	return h.FileDocuments.Handle(ctx, b, h.handleBatch)
+}
+
+func (h *Handler) handleBatch(ctx context.Context, b *stream.Batch) error {
 	handle := callee.WithTombstoneBypass(h.tombstones, h.HandleOne)
 	var others sync.WaitGroup
 	defer others.Wait()

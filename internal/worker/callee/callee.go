@@ -23,6 +23,7 @@ import (
 	"weir/internal/responsecache"
 	"weir/internal/worker/calls"
 	"weir/internal/worker/command"
+	"weir/internal/worker/filedoc"
 	"weir/internal/worker/proc"
 	"weir/internal/worker/workerconfig"
 	"weir/stream"
@@ -48,6 +49,9 @@ type Role struct {
 	Tracker  calls.Tracker
 	RoleName string
 	Procs    int // how many processes may run concurrently; 0 for an endpoint
+
+	// FileDocuments must wrap Handle in each handler that may call a function. It is nil unless that function may get files.
+	FileDocuments *filedoc.Converter
 
 	Checker *Checker // nil without Accept, and with Remember, whose handler checks the responses itself
 	// ScreenResponse becomes pool.Config.Screen. Unlike Checker, it also applies with Remember.
@@ -98,6 +102,7 @@ func NewProgram(cfg workerconfig.Config) (*Role, error) {
 	p.GreetingLog = &proc.OutputLog{Log: log, Name: "stdout before the first read", Level: slog.LevelWarn}
 	p.callsFunction, p.hasBody = cfg.Function != nil && !cfg.UsesFiles(), cfg.Body != ""
 	p.takesBuffers, p.isFunction = cfg.TakesBuffers(), cfg.Function != nil
+	p.FileDocuments = filedoc.New(cfg)
 	if cfg.WarnsOfReruns {
 		p.Tracker.RerunLog = log
 	}
@@ -110,6 +115,9 @@ func (p *Role) HasGenerator() bool { return p.isFunction }
 
 // TakesBuffers implements docbuffer.Consumer for the handlers that embed p.
 func (p *Role) TakesBuffers() bool { return p.takesBuffers }
+
+// ConsumesFileRefs implements fileref.Consumer for the handlers that embed p.
+func (p *Role) ConsumesFileRefs() bool { return p.FileDocuments.LoadsFileRefs() }
 
 // NewEndpoint returns the Role of an endpoint, still without its Checker. The defaults of cfg must be filled in.
 func NewEndpoint(cfg workerconfig.HTTPConfig) *Role {

@@ -77,7 +77,7 @@ func (d *Splitter) Wrap(handle callee.Func) callee.Func {
 	handleDoc := func(ctx context.Context, doc *documentMerger, r stream.Record, em stream.Emitter, rawDoc []byte, isOnlyDocument bool) error {
 		// The program gets the document on one line. Only a file that is a single document, and whose response replaces it,
 		// is passed on unchanged.
-		em = doc.emitterForResponses(d, r.Out, rawDoc, em)
+		input := r.Out
 		if d.Merge || d.body != nil || !r.IsFile() || !isOnlyDocument || r.Buffers != nil {
 			request, err := d.request(ctx, doc, nil)
 			if err != nil {
@@ -85,7 +85,10 @@ func (d *Splitter) Wrap(handle callee.Func) callee.Func {
 			}
 			r.Body = request
 		}
-		if err := handle(ctx, r, em); err != nil {
+		if d.Merge && r.Buffers.IsFileSet() {
+			rawDoc = doc.keepOnlyPath()
+		}
+		if err := handle(ctx, r, doc.emitterForResponses(d, input, rawDoc, em)); err != nil {
 			return err
 		}
 		return doc.finish(ctx)
@@ -236,6 +239,15 @@ func (doc *documentMerger) release() {
 	doc.merged.Reset()
 	*doc = documentMerger{fields: doc.fields, merged: doc.merged, mergedText: doc.mergedText}
 	documentPool.Put(doc)
+}
+
+// keepOnlyPath removes the content from the document of a file, so that a merge has it only if the function returns it. It
+// returns the new text.
+func (doc *documentMerger) keepOnlyPath() []byte {
+	doc.text = append(doc.fields.AppendValue([]byte(`{"path":`), "path"), '}')
+	doc.fields.Reset()
+	doc.fields.AddMembers(doc.text)
+	return doc.text
 }
 
 // emitterForResponses returns the emitter to which the responses to the document must go. The caller must call finish once the

@@ -69,6 +69,10 @@ func newFrameDocumentHandler(h *FrameHandler, cfg workerconfig.Config, docs *doc
 // Handle sends the documents of b to the program in order.
 func (h *frameDocumentHandler) Handle(ctx context.Context, b *stream.Batch) error {
 	h.BeginBatch(b)
+	return h.FileDocuments.Handle(ctx, b, h.handleBatch)
+}
+
+func (h *frameDocumentHandler) handleBatch(ctx context.Context, b *stream.Batch) error {
 	g := docmerge.NewGroup(b, h.documents.config)
 	defer g.Release()
 	send := h.HandleRecords

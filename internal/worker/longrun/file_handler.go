@@ -26,13 +26,15 @@ func newFileFunctionHandler(p *callee.Role, cfg workerconfig.Config) *fileFuncti
 	return &fileFunctionHandler{NewFrameHandler(p, cfg).Handler, filerun.New(p, cfg), cfg.InputPath, cfg.Tombstones, make(chan struct{}, limit)}
 }
 
-// ConsumesFileRefs implements fileref.Consumer. Without a path, the function gets the content in its frame.
-func (h *fileFunctionHandler) ConsumesFileRefs() bool { return h.inputPath }
+// ConsumesFileRefs implements fileref.Consumer.
+func (h *fileFunctionHandler) ConsumesFileRefs() bool {
+	return h.inputPath || h.Role.ConsumesFileRefs()
+}
 
 // Handle makes one call for each record.
 func (h *fileFunctionHandler) Handle(ctx context.Context, b *stream.Batch) error {
 	h.BeginBatch(b)
-	return stream.Each(callee.WithTombstoneBypass(h.tombstones, h.handleFile)).Handle(ctx, b)
+	return h.FileDocuments.Handle(ctx, b, stream.Each(callee.WithTombstoneBypass(h.tombstones, h.handleFile)).Handle)
 }
 
 func (h *fileFunctionHandler) handleFile(ctx context.Context, r stream.Record, em stream.Emitter) error {

@@ -20,6 +20,10 @@ type frameBlockHandler struct {
 // Handle returns when every record has a response or was nacked.
 func (h frameBlockHandler) Handle(ctx context.Context, b *stream.Batch) error {
 	h.BeginBatch(b)
+	return h.FileDocuments.Handle(ctx, b, h.handleBatch)
+}
+
+func (h frameBlockHandler) handleBatch(ctx context.Context, b *stream.Batch) error {
 	return h.handle(ctx, b.Records, b)
 }
 

@@ -126,6 +126,10 @@ func poolConfig(p *callee.Role) pool.Config {
 // Handle returns when every record has a response, or was nacked because its process exited.
 func (h *Handler) Handle(ctx context.Context, b *stream.Batch) error {
 	h.BeginBatch(b)
+	return h.FileDocuments.Handle(ctx, b, h.handleBatch)
+}
+
+func (h *Handler) handleBatch(ctx context.Context, b *stream.Batch) error {
 	return h.HandleRecords(ctx, b.Records, b)
 }
 

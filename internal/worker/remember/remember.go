@@ -185,6 +185,10 @@ func (h *Handler) mustRunInOrder(r *stream.Record) bool { return r.KeySlot != 0 
 // Handle processes the records of b concurrently, except that records with the same key run in order.
 func (h *Handler) Handle(ctx context.Context, b *stream.Batch) error {
 	h.BeginBatch(b)
+	return h.FileDocuments.Handle(ctx, b, h.handleBatch)
+}
+
+func (h *Handler) handleBatch(ctx context.Context, b *stream.Batch) error {
 	handle := callee.WithTombstoneBypass(h.tombstones, h.HandleOne)
 	work := func(indexes []int) {
 		for _, i := range indexes {
@@ -512,7 +516,9 @@ func (l *lineRequest) permit(ctx context.Context) *takeover.Permit {
 
 // ConsumesFileRefs implements fileref.Consumer. Only mode each has no inner handler. The body of a reference has the file's
 // digest, so the cache key follows the content.
-func (h *Handler) ConsumesFileRefs() bool { return h.inner == nil && h.document == nil }
+func (h *Handler) ConsumesFileRefs() bool {
+	return h.inner == nil && h.document == nil || h.Role.ConsumesFileRefs()
+}
 
 // CalledService describes the program or the endpoint behind the response cache.
 func (h *Handler) CalledService() (breaker.Service, bool) {

@@ -61,6 +61,11 @@ func (b *Batch) openPart(part *stream.Record) error {
 // sent, so that journals, sinks and endpoints recognize it in either form.
 func (b *Batch) convertToText(ctx context.Context, i int) {
 	r := &b.Records[i]
+	if content := r.Buffers.Lookup(r.Body); content != nil && content.Kind == docbuffer.Bytes && r.IsFile() {
+		// A function has returned plain bytes for a file. Like the output of a program, they are its new content.
+		r.Body, r.Buffers, r.ID.Sum = content.Data, nil, xxh3.Hash(content.Data)
+		return
+	}
 	var text []byte
 	for index, line := range bytes.Split(r.Body, []byte{'\n'}) {
 		converted, err := docbuffer.AppendText(text, line, r.Buffers)

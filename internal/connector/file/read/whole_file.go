@@ -132,12 +132,14 @@ func (r *wholeFileReader) readRecord(ctx context.Context, path string) (stream.O
 	out := stream.Out{Header: map[string]string{
 		stream.HeaderRecord: stream.RecordFile, text.HeaderPath: path, headerName: filepath.Base(path), headerDir: r.tap.relativeDir(path),
 	}}
+	var mode fs.FileMode
 	if info != nil {
 		out.Header[headerMtime] = info.ModTime().UTC().Format(time.RFC3339Nano)
 		if r.storeView == nil { // An object has no permission bits.
-			out.Header[fileref.HeaderAttributes] = fileref.EncodeInputPerm(info.Mode())
+			mode = info.Mode()
 		}
 	}
+	out.Header[fileref.HeaderAttributes] = fileref.EncodeInputPerm(mode)
 	// Add the configured headers that say where the record came from.
 	for key, value := range text.OriginHeader(r.tap.Config.Origin, path, 0) {
 		if key != text.HeaderPath && key != text.HeaderLine {
