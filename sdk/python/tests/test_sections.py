@@ -153,6 +153,7 @@ class FormatTest(Case):
                 outcomes.add(False)
         self.assertEqual(outcomes, {False, True})
 
+    @unittest.skipUnless(_codec._HAS_ORJSON, "needs orjson")
     def test_notation_is_that_of_the_encoder_which_would_print_the_floats(self):
         floats, spelled = numpy.ones(1), _parquet_values.encode_row
         for value, encoder, want in [
