@@ -296,6 +296,7 @@ class Channel:
             self._slice_input = os.fdopen(self.input_fd, "rb")
             _enlarge_pipe(self.input_fd)
             _enlarge_pipe(self._output.fileno())
+            _retain_freed_memory()
         line = self._slice_input.readline()
         if not line.endswith(b"\n"):
             return None

@@ -11,6 +11,9 @@ import pyarrow.parquet as pq
 from ._settings import TableSettings
 from ._table_columns import UnusableResult
 
+# Larger values, such as vectors and images, rarely repeat, and trying a dictionary triples the time to write them.
+_MAX_DICTIONARY_ROW_BYTES = 1024
+
 
 class Slice:
     """The rows that a request carries. A column is decoded only if it is needed, since weir copies the others."""
@@ -93,11 +96,19 @@ def select_rows(table: pa.Table | pa.ChunkedArray, indexes: Sequence[int]) -> pa
     return table.take(pa.array(indexes, pa.int64()))
 
 
+def _dictionaries_of(table: pa.Table) -> bool | list[str]:
+    """Return the columns that may have a dictionary, or True for all."""
+    narrow = [name for name in table.column_names if table[name].nbytes <= _MAX_DICTIONARY_ROW_BYTES * len(table)]
+    return len(narrow) == table.num_columns or narrow
+
+
 def write_slice(table: pa.Table) -> pa.Buffer:
     """Return a table as a Parquet file. A sink copies its pages, so they are compressed as the output should be."""
     output = pa.BufferOutputStream()
     try:
-        pq.write_table(table, output, row_group_size=max(len(table), 1), compression="zstd")
+        pq.write_table(
+            table, output, row_group_size=max(len(table), 1), compression="zstd", use_dictionary=_dictionaries_of(table)
+        )
     except (ValueError, NotImplementedError) as error:
         raise UnusableResult(f"Parquet cannot hold the results: {error}") from None
     return output.getvalue()
