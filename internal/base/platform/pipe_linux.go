@@ -17,6 +17,14 @@ func GrowPipe(fd uintptr, bytes int) bool {
 	return err == nil
 }
 
+// SpliceIntoPipe puts references to the memory of data into a pipe instead of a copy, as far as the pipe has capacity. data must not
+// change until it has been read. The error is unix.EAGAIN if the pipe is full.
+func SpliceIntoPipe(fd uintptr, data []byte) (int, error) {
+	vector := unix.Iovec{Base: &data[0]}
+	vector.SetLen(len(data))
+	return unix.Vmsplice(int(fd), []unix.Iovec{vector}, unix.SPLICE_F_NONBLOCK)
+}
+
 // TryAcquireSemaphore takes one of the permits of a named semaphore, which all processes of this user share. It returns a
 // function that gives the permit back, or nil if none is free. weir uses it to limit how many pipes it enlarges, because
 // they all count against the user's one limit on pipe memory.

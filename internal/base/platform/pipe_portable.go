@@ -3,6 +3,7 @@
 package platform
 
 import (
+	"errors"
 	"os"
 
 	"golang.org/x/sys/unix"
@@ -10,6 +11,9 @@ import (
 
 // GrowPipe does nothing: only Linux lets a process choose the size of a pipe.
 func GrowPipe(uintptr, int) bool { return false }
+
+// SpliceIntoPipe always fails: only Linux can put memory into a pipe without a copy.
+func SpliceIntoPipe(uintptr, []byte) (int, error) { return 0, errors.ErrUnsupported }
 
 // TryAcquireSemaphore always fails here, which it reports with a nil release function. On Linux, a user's weir processes
 // share this semaphore to limit how many pipes they enlarge with GrowPipe. Other systems have no use for it.

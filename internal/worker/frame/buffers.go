@@ -10,6 +10,7 @@ import (
 	"io"
 
 	"weir/internal/record/docbuffer"
+	"weir/internal/worker/proc"
 	"weir/stream"
 )
 
@@ -30,7 +31,7 @@ type insertedData struct {
 	data   []byte
 }
 
-// insert appends data by reference. It must stay valid until writeTo returns.
+// insert appends data by reference. It must stay valid until the process has read it.
 func (b *requestBuffer) insert(data []byte) {
 	b.inserts, b.insertedBytes = append(b.inserts, insertedData{b.Len(), data}), b.insertedBytes+len(data)
 }
@@ -39,7 +40,7 @@ func (b *requestBuffer) insert(data []byte) {
 func (b *requestBuffer) size() int { return b.Len() + b.insertedBytes }
 
 // writeTo writes all but the first skip bytes, and empties the buffer.
-func (b *requestBuffer) writeTo(w io.Writer, skip int) error {
+func (b *requestBuffer) writeTo(w *proc.WatchedPipe, skip int) error {
 	defer func() {
 		clear(b.inserts)
 		b.Reset()
@@ -49,7 +50,7 @@ func (b *requestBuffer) writeTo(w io.Writer, skip int) error {
 		if _, err := w.Write(b.Bytes()[skip:insert.offset]); err != nil {
 			return err
 		}
-		if _, err := w.Write(insert.data); err != nil {
+		if err := w.WriteUnchanging(insert.data); err != nil {
 			return err
 		}
 		skip = insert.offset

@@ -10,6 +10,7 @@ import (
 
 	"weir/internal/base/pipereader"
 	"weir/internal/base/pipes"
+	"weir/internal/base/platform"
 	"weir/internal/failure/health"
 )
 
@@ -51,6 +52,29 @@ func (in *WatchedPipe) Write(p []byte) (int, error) {
 	n, err := in.File.Write(p)
 	in.written.Add(int64(n))
 	return n, err
+}
+
+// WriteUnchanging is Write for memory that does not change until the program has read it. Where the kernel allows, it is not copied.
+func (in *WatchedPipe) WriteUnchanging(p []byte) error {
+	conn, err := in.SyscallConn()
+	if err != nil {
+		return err
+	}
+	err = conn.Write(func(fd uintptr) (isDone bool) {
+		for len(p) > 0 {
+			n, err := platform.SpliceIntoPipe(fd, p)
+			if err != nil {
+				return err != unix.EAGAIN
+			}
+			p = p[n:]
+			in.written.Add(int64(n))
+		}
+		return true
+	})
+	if err == nil && len(p) > 0 {
+		_, err = in.Write(p)
+	}
+	return err
 }
 
 // TryWrite writes as much of p as the pipe accepts without blocking, and returns the number of bytes.
