@@ -3,6 +3,7 @@ package responsecache
 import (
 	"math"
 	"sync/atomic"
+	"time"
 )
 
 // Calls counts the work of a role's program or HTTP endpoint, in the unit of the role's rate limit. Normally each line
@@ -81,6 +82,7 @@ type Attempt struct {
 
 	record                    *Attempt // set by ForLine
 	unrepeatable, uncacheable atomic.Bool
+	batchTime                 atomic.Int64 // see AddBatchTime
 }
 
 // Reset starts a new attempt, which counts its repeated calls in repeats. No other goroutine may be using a.
@@ -106,6 +108,22 @@ func (a *Attempt) SetUnrepeatable(unrepeatable bool) {
 
 // IsUnrepeatable returns what SetUnrepeatable has recorded.
 func (a *Attempt) IsUnrepeatable() bool { return a != nil && a.unrepeatable.Load() }
+
+// AddBatchTime records a line's share of the duration of its batch's call. The inlet cannot measure that, since it sees only how long
+// each line has waited.
+func (a *Attempt) AddBatchTime(share time.Duration) {
+	if a != nil {
+		a.batchTime.Add(int64(share))
+	}
+}
+
+// BatchTime returns the sum of AddBatchTime, which is 0 in a role without batches.
+func (a *Attempt) BatchTime() time.Duration {
+	if a == nil {
+		return 0
+	}
+	return time.Duration(a.batchTime.Load())
+}
 
 // MarkUncacheable keeps the response to a line out of the response cache.
 func (a *Attempt) MarkUncacheable() {

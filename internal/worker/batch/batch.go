@@ -55,7 +55,8 @@ type Handler struct {
 	// blocks would advance together, and none would be acked for a long time.
 	blockSlots chan struct{}
 
-	unusedLines        atomic.Int64 // lines by which the batches in progress are not full
+	lastCallEnds       []atomic.Pointer[time.Time] // for each process
+	unusedLines        atomic.Int64                // lines by which the batches in progress are not full
 	singleLinesWarning sync.Once
 }
 
@@ -87,7 +88,10 @@ func ForEndpoint(target *endpoint.Handler, docs *docmerge.Splitter, tombstones b
 }
 
 func newBatchingHandler(p *callee.Role, target Target, size workerconfig.Batch, concurrency int) *Handler {
-	return &Handler{Role: p, target: target, queue: newBatchQueue(size, concurrency), blockSlots: make(chan struct{}, 2*concurrency)}
+	return &Handler{
+		Role: p, target: target, queue: newBatchQueue(size, concurrency), blockSlots: make(chan struct{}, 2*concurrency),
+		lastCallEnds: make([]atomic.Pointer[time.Time], concurrency),
+	}
 }
 
 // Run sends batches until ctx is done.
@@ -216,12 +220,14 @@ func (h *Handler) tryBatch(ctx context.Context, process int, lines []*batchLine)
 			defer l.buffersMu.Unlock()
 		}
 	}
+	sentAt := time.Now()
 	h.target.SendBatch(ctx, lines[0].callerCtx, process, records, results, func() {
 		for _, l := range lines {
 			h.Tracker.Add(&l.record, 1, l.sent) // count one call, as a repetition if the line was sent before
 			l.sent = true
 		}
 	})
+	h.recordCallTime(process, lines, sentAt)
 	checkBatch(ctx, h.Checker, lines)
 	countIsSuspect := len(lines) > 1 && h.HadCountMismatch.Load() // a concurrent batch may have had the wrong count
 	for _, l := range lines {
@@ -239,6 +245,21 @@ func (h *Handler) tryBatch(ctx context.Context, process int, lines []*batchLine)
 		}
 	}
 	return linesToBisect(lines)
+}
+
+// recordCallTime divides the duration of a call that has just ended among its lines. A batch that was sent ahead has had its call only
+// since the end of the previous one.
+func (h *Handler) recordCallTime(process int, lines []*batchLine, sentAt time.Time) {
+	now := time.Now()
+	if previousEnd := h.lastCallEnds[process].Swap(&now); previousEnd != nil && previousEnd.After(sentAt) {
+		sentAt = *previousEnd
+	}
+	share := max(now.Sub(sentAt)/time.Duration(len(lines)), 1)
+	for _, l := range lines {
+		if !l.isAbandoned() { // Otherwise the counter may belong to another record by now.
+			l.record.Calls.AddBatchTime(share)
+		}
+	}
 }
 
 // warnOfSingleLines tells the user, once, why the role has become slow. An endpoint has no logger.

@@ -54,11 +54,13 @@ type Call struct {
 	// would otherwise keep a cheap role classified as slow.
 	LookupTime time.Duration
 
-	owner        *Journal
-	store        responsecache.Journal // nil if the call does not use the journal
-	batch        *handlercall.Batch
-	entries      []entry   // one for each record, once Replay has run
-	earlyLookups []*Lookup // those of the frames in which the records arrived
+	owner         *Journal
+	store         responsecache.Journal // nil if the call does not use the journal
+	batch         *handlercall.Batch
+	maySkip       bool          // see skip.go
+	usualCallTime time.Duration // for a line; 0 before the first measurement
+	entries       []entry       // one for each record, once Replay has run
+	earlyLookups  []*Lookup     // those of the frames in which the records arrived
 }
 
 // Attach makes the call c of a batch use the journal, if that is in use and all records come from taps with checkpoints. An entry
@@ -66,6 +68,7 @@ type Call struct {
 func (oj *Journal) Attach(c *Call, b *handlercall.Batch) {
 	if oj.IsInUse() && !slices.Contains(b.Claims, 0) {
 		c.owner, c.store, c.batch = oj, oj.Store, b
+		c.maySkip, c.usualCallTime = oj.maySkip(), oj.cost.TimePerLine()
 	}
 }
 

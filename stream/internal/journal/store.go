@@ -35,9 +35,10 @@ var errOutputsNotStored = errors.New("the record was delivered again, and its ou
 // journalingEmitter is a stream.Emitter that retains a copy of each output of a record for the output journal.
 type journalingEmitter struct {
 	*handlercall.Emitter
-	batch *handlercall.Batch
-	index int // of the record in batch
-	halt  *admission.Halt
+	batch   *handlercall.Batch
+	index   int // of the record in batch
+	halt    *admission.Halt
+	maySkip bool // see skip.go
 
 	mu        sync.Mutex
 	outputs   []retainedOutput
@@ -102,7 +103,7 @@ func (c *Call) CallAndStore(ctx context.Context, b *handlercall.Batch, h stream.
 	for i := range b.Records {
 		if !c.entries[i].replayed {
 			rest.Records = append(rest.Records, b.Records[i])
-			v.emitters = append(v.emitters, &journalingEmitter{Emitter: b.Emitter(i), batch: b, index: i, halt: oj.halt})
+			v.emitters = append(v.emitters, &journalingEmitter{Emitter: b.Emitter(i), batch: b, index: i, halt: oj.halt, maySkip: c.maySkip})
 		}
 	}
 	oj.activeBatches.Add(1)
@@ -120,7 +121,7 @@ func (c *Call) CallAndStore(ctx context.Context, b *handlercall.Batch, h stream.
 	if oj.wasCheapCall(rest.Records, time.Since(b.StartedAt)) {
 		return nil
 	}
-	anyHalted, callTime := false, oj.repeatableCallTime(time.Since(b.StartedAt))
+	anyHalted, callTime := false, cmp.Or(c.usualCallTime, time.Since(b.StartedAt))
 	for _, j := range v.emitters {
 		j.mu.Lock()
 		anyHalted = anyHalted || j.halted
@@ -129,7 +130,7 @@ func (c *Call) CallAndStore(ctx context.Context, b *handlercall.Batch, h stream.
 		}
 		// A dead letter may pass at its next delivery, unless its call must not be repeated.
 		deservesRetry := slices.ContainsFunc(j.outputs, retainedOutput.isDeadLetter) && !j.Calls.IsUnrepeatable()
-		if !j.discarded && !deservesRetry && !j.isCheaperToRepeat(callTime) {
+		if !j.discarded && !deservesRetry && !j.skipsResult(callTime) {
 			// The journal stores a Piece for some adjacent lines of a record. One that names no lines covers the entire record.
 			c.store.Add(c.entries[j.index].key, responsecache.Piece{Outputs: j.encodeOutputs()})
 			// For the role's statistics, j.calls counts the calls to a program or an endpoint that would be repeated if the record
@@ -163,31 +164,6 @@ func (oj *Journal) wasCheapCall(records []stream.Record, took time.Duration) boo
 	oj.mu.Lock()
 	defer oj.mu.Unlock()
 	return oj.cost.IsCheapCall(lines, took) && !oj.halt.IsActive()
-}
-
-// storedBytesPerSecond is about how fast the journal stores large values. It writes them to its log, then to a table, and again
-// in each compaction.
-const storedBytesPerSecond = 16 << 20
-
-// repeatableCallTime returns how long the role's call for a line takes, or -1 if no result of the role may be left out. took is the
-// duration of a call that has just ended.
-func (oj *Journal) repeatableCallTime(took time.Duration) time.Duration {
-	oj.mu.Lock()
-	defer oj.mu.Unlock()
-	if !oj.MaySkipBuffers || oj.cost.AlwaysSlow {
-		return -1
-	}
-	return cmp.Or(oj.cost.TimePerLine(), took)
-}
-
-// isCheaperToRepeat reports whether storing the buffers of the record's result would take as long as its call. That applies only to a
-// single output: if a repeated call gave others, a sink that has some of the first ones would get both. The caller must hold j.mu.
-func (j *journalingEmitter) isCheaperToRepeat(callTime time.Duration) bool {
-	if callTime < 0 || len(j.outputs) != 1 {
-		return false
-	}
-	storeTime := time.Duration(j.outputs[0].bufferBytes) * time.Second / storedBytesPerSecond
-	return storeTime >= max(callTime, responsecache.SlowLineThreshold)
 }
 
 // discardOutputs keeps the record's outputs out of the journal. It returns the record's index in the underlying batch.
@@ -245,6 +221,10 @@ func (j *journalingEmitter) emitAndRetain(ctx context.Context, annotation seqpat
 }
 
 func (j *journalingEmitter) Emit(ctx context.Context, o stream.Out) error {
+	if j.skipsBatchedResult(&o) {
+		j.discardOutputs()
+		return j.Emitter.Emit(ctx, o)
+	}
 	return j.emitAndRetain(ctx, nil, []stream.Out{o}, func(ctx context.Context) error { return j.Emitter.Emit(ctx, o) })
 }
 

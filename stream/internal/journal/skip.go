@@ -1,0 +1,41 @@
+package journal
+
+// Decoding an image takes a few milliseconds, and so does storing its pixels. The journal therefore leaves out a result whose buffers
+// take about as long to store as to compute. A repeated call may give other bytes, and so another ID. That is harmless only if:
+//
+//   - The result is a single output. A sink drops a second result once it has the entire first one.
+//   - No call downstream is costly or has effects. The node knows that from the graph, and sets Journal.MaySkipBuffers.
+
+import (
+	"time"
+
+	"weir/internal/responsecache"
+	"weir/stream"
+)
+
+// storedBytesPerSecond is a third of the speed at which the journal stores large values, which it writes to its log, to a table,
+// and again in each compaction. A call that is up to three times slower than that still counts as taking about as long.
+const storedBytesPerSecond = 10 << 20
+
+func storeTime(bytes int) time.Duration {
+	return time.Duration(bytes) * time.Second / storedBytesPerSecond
+}
+
+// maySkip reports whether any result of the role may be left out. The caller must hold oj.mu.
+func (oj *Journal) maySkip() bool { return oj.MaySkipBuffers && !oj.cost.AlwaysSlow }
+
+// skipsBatchedResult reports whether o is the result of a single line, whose share of its batch's call was quicker than storing it.
+func (j *journalingEmitter) skipsBatchedResult(o *stream.Out) bool {
+	r, callTime := &j.batch.Records[j.index], j.Calls.BatchTime()
+	isOneLine := func() bool { return !r.IsFile() && r.LineCount() == 1 }
+	return j.maySkip && callTime > 0 && o.Buffers != nil && storeTime(o.Buffers.Bytes()) >= callTime && isOneLine()
+}
+
+// skipsResult reports whether the record's only output takes longer to store than callTime, the role's usual time for a line. The
+// caller must hold j.mu.
+func (j *journalingEmitter) skipsResult(callTime time.Duration) bool {
+	if !j.maySkip || len(j.outputs) != 1 || j.Calls.BatchTime() > 0 {
+		return false
+	}
+	return storeTime(j.outputs[0].bufferBytes) >= max(callTime, responsecache.SlowLineThreshold)
+}
