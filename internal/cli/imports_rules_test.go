@@ -95,7 +95,7 @@ internal/run/runmonitor                  <- node/api
 internal/run/session                     <- internal/assemble, internal/connector, internal/connector/file/*, internal/connector/filetable, internal/connector/kinds, internal/dead, internal/dead/forkplan, internal/pipefile, internal/plan, internal/plan/rerun, internal/run, internal/run/datadir, internal/run/runmonitor, internal/run/supervisor, internal/state/cachestore, internal/state/upsertcheck, internal/worker/callfilter, internal/worker/function, node, node/api, stream, topology
 internal/run/ssh                         <- node, topology
 internal/run/supervisor                  <- internal/connector/kinds, internal/plan, internal/run/runmonitor, internal/state/cachestore, node/api
-internal/run/testcases                   <- internal/assemble, internal/connector/*, internal/expr/jq, internal/jobs, internal/pipefile, internal/pipefile/casefile, internal/plan, internal/run, internal/ship/largefile, internal/step, internal/worker, internal/worker/callfilter, internal/worker/endpoint, node, node/api, stream, stream/datapath, topology
+internal/run/testcases                   <- internal/assemble, internal/connector/*, internal/expr/jq, internal/jobs, internal/pipefile, internal/pipefile/casefile, internal/plan, internal/run, internal/ship/largefile, internal/step, internal/worker, internal/worker/callfilter, internal/worker/endpoint, internal/worker/filedoc, internal/worker/workerconfig, node, node/api, stream, stream/datapath, topology
 internal/servertest/kafkatest, internal/servertest/miniotest, internal/servertest/redistest <- internal/servertest
 internal/servertest/kfake, internal/servertest/s3cat <-
 internal/servertest/withservers          <- internal/servertest, internal/servertest/kafkatest, internal/servertest/miniotest
@@ -123,7 +123,7 @@ internal/worker/callfilter               <- internal/expr/jq, stream
 internal/worker/calls, internal/worker/proc <- stream
 internal/worker/command                  <- internal/worker/*
 internal/worker/each, internal/worker/filerun <- internal/ship/largefile, internal/worker/*, stream
-internal/worker/filedoc                  <- internal/connector/filetable, internal/ship/largefile, internal/worker/workerconfig, stream
+internal/worker/filedoc                  <- internal/ship/largefile, internal/worker/workerconfig, stream
 internal/worker/function                 <- sdk
 internal/worker/line                     <- internal/worker/calls, internal/worker/pool, internal/worker/proc, stream
 internal/worker/pool                     <- internal/worker/blame, internal/worker/calls, internal/worker/proc, stream

@@ -23,10 +23,11 @@ import (
 	"golang.org/x/text/unicode/norm"
 
 	"weir/internal/base/varint"
+	"weir/internal/record/fileref"
 )
 
 // HeaderVersion is the header that holds the Version of the input from which a record descends.
-const HeaderVersion = "weir-file-version"
+const HeaderVersion = fileref.HeaderVersion
 
 // A Version identifies one content of an input, and orders it among the others of the same path.
 type Version struct {

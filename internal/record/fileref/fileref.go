@@ -22,6 +22,14 @@ const (
 // HeaderModTime holds the modification time of the file at HeaderPath, in RFC 3339.
 const HeaderModTime = "mtime"
 
+// HeaderVersion holds the version of the file at HeaderPath: a time, a hyphen, and the hash of the tap's record in 16 hex digits.
+const HeaderVersion = "weir-file-version"
+
+// HasInputHash reports whether the record from which a tap has made these headers had a body with the given hash.
+func HasInputHash(header map[string]string, bodyHash uint64) bool {
+	return strings.HasSuffix(header[HeaderVersion], fmt.Sprintf("-%016x", bodyHash))
+}
+
 // digestDigits is the length of a digest: 128 bits in hexadecimal.
 const digestDigits = 32
 

@@ -16,11 +16,9 @@ import (
 	"path"
 	"strings"
 
-	"github.com/zeebo/xxh3"
 	"golang.org/x/sync/semaphore"
 
 	"weir/internal/base/rawjson"
-	"weir/internal/connector/filetable"
 	"weir/internal/record/docbuffer"
 	"weir/internal/record/fileref"
 	"weir/internal/ship/largefile"
@@ -115,7 +113,7 @@ func isOriginal(r *stream.Record) bool {
 	if r.Header[fileref.HeaderAttributes] == "" {
 		return false
 	}
-	return isOutputFile(r) || filetable.VersionOf(r.Header).Digest == xxh3.Hash(r.Body)
+	return isOutputFile(r) || fileref.HasInputHash(r.Header, r.ID.Sum)
 }
 
 func isOutputFile(r *stream.Record) bool {
