@@ -5,6 +5,7 @@ import (
 	"context"
 	"slices"
 
+	"weir/internal/record/docbuffer"
 	"weir/stream"
 )
 
@@ -52,6 +53,9 @@ type rejectingSink struct {
 	stream.Sink
 	reject RejectFunc
 }
+
+// TakesBuffers implements docbuffer.Consumer.
+func (s rejectingSink) TakesBuffers() bool { return docbuffer.IsTakenBy(s.Sink) }
 
 func (s rejectingSink) Write(ctx context.Context, records []stream.Record, seen stream.Seen) error {
 	var failed stream.FailedLines

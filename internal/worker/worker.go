@@ -91,9 +91,9 @@ func HTTP(cfg workerconfig.HTTPConfig) (stream.Handler, error) {
 }
 
 // Func returns a handler in which the Go function f takes the place of a role's program. f receives documents as
-// configured by d, or arbitrary text if d is nil.
+// configured by d, with their buffers, or arbitrary text if d is nil.
 func Func(d *workerconfig.Document, role string, f func(context.Context, stream.Record, stream.Emitter) error) stream.Handler {
-	return stream.Each(docmerge.NewSplitter(d, role, false).Wrap(f))
+	return stream.Each(docmerge.NewSplitter(d, role, false).WithBuffers().Wrap(f))
 }
 
 // Merge returns a handler that combines the Parts of each record as cfg specifies. Parts that cannot be combined fail

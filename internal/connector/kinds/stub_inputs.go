@@ -1,18 +1,32 @@
 package kinds
 
-import "weir/stream"
+import (
+	"cmp"
 
-// WithFileRefsOf returns a stub that takes files above record-max exactly if the sink that it replaces does. If replaced
-// is nil, the stub replaces no sink, and takes them.
-func WithFileRefsOf(replaced *Sink, stub stream.Sink) stream.Sink {
+	"weir/internal/connector"
+	"weir/stream"
+)
+
+// WithInputsOf returns a stub that takes buffers, and files above record-max, exactly if the sink that it replaces does. If
+// replaced is nil, the stub replaces no sink, and takes both.
+func WithInputsOf(replaced *Sink, stub stream.Sink) stream.Sink {
 	traits := SinkTraits(replaced)
-	return fileRefStub{stub, replaced == nil || replaced.Discard || traits.RecordName != "" && !traits.ReadsJSON}
+	return sinkStub{stub, replaced == nil || replaced.Discard || traits.RecordName != "" && !traits.ReadsJSON, SinkTakesBuffers(replaced)}
 }
 
-type fileRefStub struct {
+// SinkTakesBuffers reports whether the sink s, once it is open, gets documents with their bytes and arrays. It is true for nil.
+func SinkTakesBuffers(s *Sink) bool {
+	traits := SinkTraits(s)
+	return s == nil || s.Discard || traits.RecordName == "" && connector.IsParquet(cmp.Or(traits.File, traits.Objects))
+}
+
+type sinkStub struct {
 	stream.Sink
-	consumesFileRefs bool
+	consumesFileRefs, takesBuffers bool
 }
 
 // ConsumesFileRefs implements fileref.Consumer.
-func (s fileRefStub) ConsumesFileRefs() bool { return s.consumesFileRefs }
+func (s sinkStub) ConsumesFileRefs() bool { return s.consumesFileRefs }
+
+// TakesBuffers implements docbuffer.Consumer.
+func (s sinkStub) TakesBuffers() bool { return s.takesBuffers }

@@ -75,6 +75,21 @@ func skipSeparator(text []byte, i int) int {
 	return rawjson.SkipWhitespace(text, min(rawjson.SkipWhitespace(text, i)+1, len(text)))
 }
 
+// AppendTextOrSummary is AppendText, except that each value without a JSON form, such as bytes, becomes its summary.
+func AppendTextOrSummary(dst, text []byte, s *Set) []byte {
+	copied := 0
+	for offset := range s.references(text) {
+		reference := text[offset : offset+referenceBytes]
+		dst, copied = append(dst, text[copied:offset]...), offset+referenceBytes
+		if converted, err := AppendText(dst, reference, s); err == nil {
+			dst = converted
+		} else {
+			dst = AppendSummary(dst, reference, s)
+		}
+	}
+	return append(dst, text[copied:]...)
+}
+
 // AppendSummary appends text with a short string in place of each reference, such as "<uint8 array 224x224x3>". It is for people.
 func AppendSummary(dst, text []byte, s *Set) []byte {
 	copied := 0

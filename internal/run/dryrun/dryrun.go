@@ -26,6 +26,7 @@ import (
 	"weir/internal/failure/exitcode"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
+	"weir/internal/record/docbuffer"
 	"weir/internal/run"
 	"weir/internal/ship/largefile"
 	"weir/node"
@@ -128,10 +129,10 @@ func buildDryRoles(p *plan.Plan, env assemble.Env) (roles []node.Role, _ error) 
 			role.Sink = linesSink{role.Sink}
 		}
 		if p.Kind(name) == plan.KindSink {
-			role.Sink = kinds.WithFileRefsOf(p.File().Roles[name].Sink, role.Sink)
+			role.Sink = kinds.WithInputsOf(p.File().Roles[name].Sink, role.Sink)
 		}
 		if role.NonIdempotent {
-			role.Handler, role.Rate = discardHandler{}, datapath.Rate{}
+			role.Handler, role.Rate = discardHandler{docbuffer.IsTakenBy(role.Handler)}, datapath.Rate{}
 		}
 		roles = append(roles, role)
 	}
@@ -150,7 +151,10 @@ func (s linesSink) Write(ctx context.Context, records []stream.Record, seen stre
 }
 
 // discardHandler replaces a role that a dry run must not call. It emits nothing, because any output would be a guess.
-type discardHandler struct{}
+type discardHandler struct{ takesBuffers bool }
+
+// TakesBuffers implements docbuffer.Consumer.
+func (h discardHandler) TakesBuffers() bool { return h.takesBuffers }
 
 func (discardHandler) Handle(context.Context, *stream.Batch) error { return nil }
 

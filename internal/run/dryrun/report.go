@@ -14,6 +14,7 @@ import (
 	"weir/internal/assemble"
 	"weir/internal/base/terminal"
 	"weir/internal/plan"
+	"weir/internal/record/docbuffer"
 	"weir/internal/record/fileref"
 	"weir/node"
 	"weir/stream"
@@ -81,6 +82,12 @@ func (r *Report) hooks(ctx context.Context) *node.Hooks {
 
 // withRowsAsLines returns the form in which the report shows a record.
 func withRowsAsLines(record stream.Out) stream.Out {
+	if record.Buffers == nil {
+		record.Body, record.Header, record.Buffers = docbuffer.Unpack(record.Body, record.Header)
+	}
+	if record.Buffers != nil {
+		record.Body, record.Buffers = docbuffer.AppendSummary(nil, record.Body, record.Buffers), nil
+	}
 	lines, err := assemble.AsLines(record)
 	if err != nil {
 		lines.Body = []byte("(" + err.Error() + ")")

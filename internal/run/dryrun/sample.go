@@ -112,7 +112,7 @@ func (s *tapSample) add(out stream.Out, cfg Config) (err error) {
 	}
 	s.records = append(s.records, out)
 	s.lines += lines
-	s.bytes += int64(len(out.Body))
+	s.bytes += int64(len(out.Body) + out.Buffers.Bytes())
 	switch {
 	case s.lines == cfg.Limit:
 		s.stopReason = "that is the --limit"
@@ -201,8 +201,9 @@ func readGeneration(ctx context.Context, tap stream.Tap, partition string, dst c
 		case err != nil:
 			return pos, err
 		default:
+			out.Body, out.Key, out.Header, out.Buffers = bytes.Clone(out.Body), bytes.Clone(out.Key), maps.Clone(out.Header), out.Buffers.Clone()
 			select {
-			case dst <- stream.Out{Body: bytes.Clone(out.Body), Key: bytes.Clone(out.Key), Header: maps.Clone(out.Header), Port: out.Port}:
+			case dst <- out:
 			case <-ctx.Done():
 			}
 		}

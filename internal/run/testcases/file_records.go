@@ -24,12 +24,6 @@ func fileContent(ctx context.Context, r *stream.Record) (string, error) {
 	return content.String(), err
 }
 
-// fileRefMock is the mock of a program that takes files above record-max. A mock never reads its input.
-type fileRefMock struct{ stream.Handler }
-
-// ConsumesFileRefs implements fileref.Consumer.
-func (fileRefMock) ConsumesFileRefs() bool { return true }
-
 // replyHeader returns the headers for a mock's reply to a record. With emitsFile, the reply is one file.
 func replyHeader(input map[string]string, emitsFile bool) map[string]string {
 	if !emitsFile && !fileref.In(input) {

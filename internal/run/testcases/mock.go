@@ -13,10 +13,13 @@ import (
 	"weir/internal/configkey"
 	"weir/internal/expr/urltemplate"
 	"weir/internal/plan"
+	"weir/internal/record/docbuffer"
 	"weir/internal/step"
 	"weir/internal/worker"
 	"weir/internal/worker/callfilter"
 	"weir/internal/worker/endpoint"
+	"weir/internal/worker/filedoc"
+	"weir/internal/worker/workerconfig"
 	"weir/node"
 	"weir/stream"
 	"weir/topology"
@@ -53,7 +56,13 @@ func BuildMockRole(p *plan.Plan, name string, spec Mock, env assemble.Env) (node
 		r.Batch = nil // The mock gets the lines directly, without batching.
 	}
 	m.emitsFile = r.OutputFiles
-	consumesFileRefs := r.InputPath || r.Mode == topology.KindEach && r.Document == nil && r.Remember == nil
+	replaced := workerconfig.Config{Function: r.Function, InputPath: r.InputPath, Document: r.Document}
+	if p.GetsSlices(name) {
+		replaced.Slices = new(workerconfig.Slices)
+	}
+	inputs := mockInputs{files: filedoc.New(replaced), takesBuffers: replaced.TakesBuffers()}
+	inputs.consumesFileRefs = r.InputPath || inputs.files.LoadsFileRefs() || r.Mode == topology.KindEach && r.Document == nil && r.Remember == nil
+	m.passesBuffers = replaced.PassesBuffers() && (r.Body == "" || callfilter.PickedFields(r.Body) != nil || callfilter.SingleField(r.Body) != "")
 	r.HTTP = nil
 	r.Exec, r.Function = nil, nil
 	env.WithoutProject = true
@@ -72,11 +81,28 @@ func BuildMockRole(p *plan.Plan, name string, spec Mock, env assemble.Env) (node
 	if p.GetsSlices(name) {
 		role.Handler = linesMock{role.Handler}
 	}
-	if consumesFileRefs {
-		role.Handler = fileRefMock{role.Handler}
+	if role.Handler != nil {
+		inputs.handler, role.Handler = role.Handler, &inputs
 	}
 	return role, err
 }
+
+// mockInputs makes a mock take exactly the records that the real role takes, and in the same form.
+type mockInputs struct {
+	handler                        stream.Handler
+	files                          *filedoc.Converter
+	consumesFileRefs, takesBuffers bool
+}
+
+func (m *mockInputs) Handle(ctx context.Context, b *stream.Batch) error {
+	return m.files.Handle(ctx, b, m.handler.Handle)
+}
+
+// ConsumesFileRefs implements fileref.Consumer.
+func (m *mockInputs) ConsumesFileRefs() bool { return m.consumesFileRefs }
+
+// TakesBuffers implements docbuffer.Consumer.
+func (m *mockInputs) TakesBuffers() bool { return m.takesBuffers }
 
 // unsetVariable matches the ${NAME} placeholder that a variable without a value leaves in a URL.
 var unsetVariable = regexp.MustCompile(`\$\{\w+\}`)
@@ -105,13 +131,24 @@ type mockHandler struct {
 	url             *urltemplate.Template // nil unless the endpoint's URL uses record fields
 	failures        *failureInjector
 
-	body         *callfilter.Body   // nil if the role has no key body
-	accept       *callfilter.Accept // nil if the role has no key accept
-	flattensJSON bool               // an indented reply becomes one line, as that of an endpoint does
+	body          *callfilter.Body   // nil if the role has no key body
+	accept        *callfilter.Accept // nil if the role has no key accept
+	passesBuffers bool               // the request may have bytes and arrays, because a function gets it, and no filter computes it
+	flattensJSON  bool               // an indented reply becomes one line, as that of an endpoint does
 }
+
+// needsText reports whether the request may depend on a top-level field.
+func (m mockHandler) needsText(field string) bool { return m.body == nil || m.body.MayRead(field) }
 
 // handle emits the reply once for each request in r. Requests for which the URL cannot be built become dead letters.
 func (m mockHandler) handle(ctx context.Context, r stream.Record, em stream.Emitter) error {
+	if r.Buffers != nil && !m.passesBuffers {
+		text, err := docbuffer.AppendTextOfFields(nil, r.Body, r.Buffers, m.needsText)
+		if err != nil {
+			return stream.Poison(err)
+		}
+		r.Body = text
+	}
 	if m.body != nil {
 		if _, err := m.body.Build(ctx, r.Body); err != nil {
 			return err

@@ -155,7 +155,7 @@ func (r *Runner) execute(ctx context.Context, g *testGraph) ([]actualOutput, err
 			role.Sink = validatingSink{role.Sink, findRejected}
 		}
 		if def.Kind == topology.KindSink {
-			role.Sink = kinds.WithFileRefsOf(g.file.Roles[def.Name].Sink, role.Sink)
+			role.Sink = kinds.WithInputsOf(g.file.Roles[def.Name].Sink, role.Sink)
 		}
 		cfg.Roles = append(cfg.Roles, role)
 	}

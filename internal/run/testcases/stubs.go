@@ -28,6 +28,7 @@ import (
 	"weir/internal/jobs"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
+	"weir/internal/record/docbuffer"
 	"weir/internal/record/fileref"
 	"weir/node"
 	"weir/stream"
@@ -173,7 +174,8 @@ func (s validatingSink) Write(ctx context.Context, records []stream.Record, seen
 	}
 	for i := range records {
 		if lines := s.rejectedLines(&records[i]); len(lines) > 0 {
-			return &stream.ConfigError{Err: fmt.Errorf("the sink rejects the line %#.80q: %w", lines[0].Body, lines[0].Err)}
+			return &stream.ConfigError{Err: fmt.Errorf("the sink rejects the line %#.80q: %w",
+				docbuffer.AppendSummary(nil, lines[0].Body, records[i].Buffers), lines[0].Err)}
 		}
 	}
 	return s.Sink.Write(ctx, records, seen)
@@ -205,6 +207,9 @@ func (c *collectingSink) Write(ctx context.Context, records []stream.Record, _ s
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, r := range records {
+		if r.Buffers != nil {
+			r.Body = docbuffer.AppendTextOrSummary(nil, r.Body, r.Buffers)
+		}
 		c.totalBytes += fileref.Size(r.Header, r.Body) + 1
 		if c.totalBytes > maxTextBytes {
 			return &stream.ConfigError{Err: fmt.Errorf("%s has more than %d MiB: give the case less input", c.name, maxTextBytes>>20)}

@@ -45,6 +45,16 @@ func (d *Splitter) WithSentFields(sendsField func(name string) bool) *Splitter {
 	return &limited
 }
 
+// WithBuffers returns a copy of d whose requests may refer to buffers. d may be nil.
+func (d *Splitter) WithBuffers() *Splitter {
+	if d == nil {
+		return nil
+	}
+	extended := *d
+	extended.passesBuffers = true
+	return &extended
+}
+
 // WithoutBody returns a copy of d whose requests are the entire documents, or nil if they are already. d may be nil.
 func (d *Splitter) WithoutBody() *Splitter {
 	if d == nil || d.body == nil {

@@ -13,6 +13,7 @@ import (
 
 	"weir/internal/base/wait"
 	"weir/internal/failure/breaker"
+	"weir/internal/record/docbuffer"
 	"weir/sim/internal/check"
 	"weir/stream"
 	"weir/stream/receive"
@@ -42,9 +43,9 @@ type deliveryKey struct {
 // hashRecord returns a hash of the body of a record and, for the input of a merge, of the part from each branch.
 func hashRecord(r *stream.Record) uint64 {
 	table := crc64.MakeTable(crc64.ECMA)
-	sum := crc64.Checksum(r.Body, table)
+	sum := crc64.Checksum(r.Buffers.WithDigests(r.Body), table)
 	for i := range r.Parts {
-		sum = crc64.Update(sum+1, table, r.Parts[i].Body)
+		sum = crc64.Update(sum+1, table, r.Parts[i].Buffers.WithDigests(r.Parts[i].Body))
 	}
 	return sum
 }
@@ -264,3 +265,6 @@ func (r *recordingEmitter) flush(ctx context.Context) (err error) {
 	}
 	return nil
 }
+
+// TakesBuffers implements docbuffer.Consumer.
+func (h *instrumentedHandler) TakesBuffers() bool { return docbuffer.IsTakenBy(h.inner) }

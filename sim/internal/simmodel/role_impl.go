@@ -10,6 +10,7 @@ import (
 	"weir/internal/connector/kinds"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
+	"weir/internal/record/docbuffer"
 	"weir/internal/run/testcases"
 	"weir/internal/worker/workerconfig"
 	"weir/node"
@@ -98,13 +99,22 @@ func (p *Pipeline) buildRole(name string, env assemble.Env) (node.Role, error) {
 		built, err = testcases.BuildMockRole(nodePlan, name, testcases.Mock{Reply: "{}"}, env)
 	}
 	if built.Handler != nil {
-		built.Handler = p.passThroughHandler(name)
+		built.Handler = stubHandler{p.passThroughHandler(name), docbuffer.IsTakenBy(built.Handler)}
 	}
 	if nodePlan.Kind(name) == plan.KindOperator { // a stateful step, which runs over a shard instead of as a handler
 		built.Shard = openPassThroughShard
 	}
 	return built, err
 }
+
+// stubHandler takes buffers exactly if the handler that it replaces does.
+type stubHandler struct {
+	stream.Handler
+	takesBuffers bool
+}
+
+// TakesBuffers implements docbuffer.Consumer.
+func (h stubHandler) TakesBuffers() bool { return h.takesBuffers }
 
 // passThroughHandler returns a stub handler that emits each record unchanged, or the first part for a merge. A hash of
 // the record selects one of the role's output ports.

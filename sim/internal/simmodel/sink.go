@@ -14,6 +14,7 @@ import (
 	"weir/internal/connector/kinds"
 	"weir/internal/failure/health"
 	"weir/internal/pipefile"
+	"weir/internal/record/docbuffer"
 	"weir/sim/internal/check"
 	"weir/stream"
 )
@@ -116,9 +117,13 @@ func (r *Run) storeRecordLocked(dest destination, record *stream.Record, store s
 	if known && dedup {
 		return
 	}
-	lines := [][]byte{record.Body}
+	text := record.Body
+	if record.Buffers != nil { // A reference differs between runs.
+		text = docbuffer.AppendTextOrSummary(nil, text, record.Buffers)
+	}
+	lines := [][]byte{text}
 	if !record.IsFile() {
-		lines = bytes.Split(record.Body, []byte("\n"))
+		lines = bytes.Split(text, []byte("\n"))
 	}
 	for _, line := range lines {
 		stored.lines = append(stored.lines, r.internLocked(line))
@@ -258,6 +263,11 @@ func (s *modelSink) storeBatch(records []stream.Record, seen stream.Seen) (time.
 	}
 	st.lastDelayEndAt = time.Now().Add(s.serviceTime) // serviceTime is the simulated duration of one write.
 	return s.serviceTime, nil
+}
+
+// TakesBuffers implements docbuffer.Consumer.
+func (s *modelSink) TakesBuffers() bool {
+	return kinds.SinkTakesBuffers(s.run.pipeline.File.Roles[s.role].Sink)
 }
 
 func (s *modelSink) Close() error { return nil }

@@ -42,6 +42,9 @@ func (discardSink) Write(context.Context, []stream.Record, stream.Seen) error { 
 // ConsumesFileRefs implements fileref.Consumer.
 func (discardSink) ConsumesFileRefs() bool { return true }
 
+// TakesBuffers implements docbuffer.Consumer.
+func (discardSink) TakesBuffers() bool { return true }
+
 func (discardSink) Close() error { return nil }
 
 var newline = []byte{'\n'}
