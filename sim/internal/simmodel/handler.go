@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"hash/crc64"
 	"maps"
 	"strings"
@@ -48,6 +49,21 @@ func hashRecord(r *stream.Record) uint64 {
 		sum = crc64.Update(sum+1, table, r.Parts[i].Buffers.WithDigests(r.Parts[i].Body))
 	}
 	return sum
+}
+
+// comparableText returns text without references, which differ between runs. A line that has any gets their summaries, followed
+// by a checksum of their values.
+func comparableText(text []byte, buffers *docbuffer.Set) []byte {
+	if buffers == nil {
+		return text
+	}
+	lines := bytes.Split(text, []byte("\n"))
+	for i, line := range lines {
+		if buffers.UsedBy(line) != nil {
+			lines[i] = fmt.Appendf(docbuffer.AppendSummary(nil, line, buffers), " (CRC %08x)", crc32.ChecksumIEEE(buffers.WithDigests(line)))
+		}
+	}
+	return bytes.Join(lines, []byte("\n"))
 }
 
 // instrumentedHandler wraps the handler of a role on a simulated node. It applies the faults that the scenario injects,
@@ -103,6 +119,10 @@ func (h *instrumentedHandler) handleAndRecord(ctx context.Context, b *stream.Bat
 	emitters := make([]stream.Emitter, b.Len())
 	for i := range recorders {
 		recorders[i] = recordingEmitter{extendedEmitter: b.To(i).(extendedEmitter), buffered: h.isProgram} // b.To(i) is the real emitter of record i
+		recorders[i].inputBuffers = b.Records[i].Buffers
+		for _, part := range b.Records[i].Parts {
+			recorders[i].inputBuffers = docbuffer.Union(recorders[i].inputBuffers, part.Buffers)
+		}
 		emitters[i] = &recorders[i]
 	}
 	// Divert makes the handler's outputs go to the recorders during the call, and reports which records it has nacked.
@@ -189,7 +209,8 @@ type recordingEmitter struct {
 	extendedEmitter
 	// buffered makes the emitter hold the outputs until flush. It is set for a program, whose handler runs on goroutines
 	// outside the simulation. Links belong to the simulation, and testing/synctest forbids other goroutines to use them.
-	buffered bool
+	buffered     bool
+	inputBuffers *docbuffer.Set // an output may refer to these without listing them
 
 	// mu protects the fields below.
 	mu             sync.Mutex
@@ -240,11 +261,11 @@ func (r *recordingEmitter) record(o bufferedOutput, emit func() error) error {
 		if o.Port != "" {
 			r.text = append(r.text, o.Port+": "...)
 		}
-		r.text = append(append(r.text, o.Body...), '\n')
+		r.text = append(append(r.text, comparableText(o.Body, docbuffer.Union(o.Buffers, r.inputBuffers))...), '\n')
 		r.outputs++
 	}
 	if r.buffered {
-		o.Out = stream.Out{Body: bytes.Clone(o.Body), Key: bytes.Clone(o.Key), Header: maps.Clone(o.Header), Port: o.Port}
+		o.Out = stream.Out{Body: bytes.Clone(o.Body), Key: bytes.Clone(o.Key), Header: maps.Clone(o.Header), Port: o.Port, Buffers: o.Buffers.Clone()}
 		o.note = bytes.Clone(o.note)
 		r.pendingOutputs = append(r.pendingOutputs, o)
 	}

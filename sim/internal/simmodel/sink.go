@@ -14,7 +14,6 @@ import (
 	"weir/internal/connector/kinds"
 	"weir/internal/failure/health"
 	"weir/internal/pipefile"
-	"weir/internal/record/docbuffer"
 	"weir/sim/internal/check"
 	"weir/stream"
 )
@@ -117,10 +116,7 @@ func (r *Run) storeRecordLocked(dest destination, record *stream.Record, store s
 	if known && dedup {
 		return
 	}
-	text := record.Body
-	if record.Buffers != nil { // A reference differs between runs.
-		text = docbuffer.AppendTextOrSummary(nil, text, record.Buffers)
-	}
+	text := comparableText(record.Body, record.Buffers)
 	lines := [][]byte{text}
 	if !record.IsFile() {
 		lines = bytes.Split(text, []byte("\n"))
