@@ -24,7 +24,7 @@ import (
 var (
 	situationSeed    = flag.Uint64("situation-seed", tier.Size(24, uint64(time.Now().Unix())), "the first seed of TestSituations")
 	situationCount   = flag.Uint64("situation-draws", 0, "how many situations of each kind TestSituations draws (default: a few, or 1000 in a soak)")
-	situationKind    = flag.String("situation-kind", "", "faults, edits, remedies, files, tables, updates or promises: TestSituations draws only that kind (default: all)")
+	situationKind    = flag.String("situation-kind", "", "faults, edits, remedies, files, tables, arrays, updates or promises: TestSituations draws only that kind (default: all)")
 	situationEarlier = flag.String("situation-earlier", "", "the absolute path of an earlier release, which begins the pipelines of edits and files that it can run")
 	situationWeir    = flag.String("situation-weir", "", "the absolute path of the weir that TestSituations tests (default: that of this tree)")
 )
@@ -63,7 +63,7 @@ func withTopicPattern(tap tapCase) tapCase {
 // TestSituations is a randomized end-to-end test that compares the output of real weir processes with a reference
 // model. Each seed generates three scenarios, or "situations": one that interrupts the runs of an unchanged pipeline with
 // faults, one that edits the pipeline between runs, and one that follows weir's remedies while old input disappears.
-// The kind "files" changes whole files between runs, "tables" sends random tables through functions, "updates"
+// The kind "files" changes whole files between runs, "tables" and "arrays" send random values through functions, "updates"
 // compares --update with a fresh run, and "promises" tries every pair of features.
 func TestSituations(t *testing.T) {
 	tier.In(t, tier.E2E, tier.Soak)
@@ -72,7 +72,7 @@ func TestSituations(t *testing.T) {
 	if *situationWeir == "" && tier.Running == tier.Soak {
 		binary = buildWeir(t)
 	}
-	if !slices.Contains([]string{"", "faults", "edits", "remedies", "files", "tables", "updates", "promises"}, *situationKind) {
+	if !slices.Contains([]string{"", "faults", "edits", "remedies", "files", "tables", "arrays", "updates", "promises"}, *situationKind) {
 		t.Fatalf("there is no kind of situation %q", *situationKind)
 	}
 	isSelected := func(kind string) bool { return *situationKind == "" || *situationKind == kind }
@@ -90,6 +90,9 @@ func TestSituations(t *testing.T) {
 	}
 	if isSelected("tables") {
 		runTableScenarios(t, binary, cmp.Or(*situationCount, tier.Size[uint64](8, 1000)))
+	}
+	if isSelected("arrays") {
+		runArrayScenarios(t, binary, cmp.Or(*situationCount, tier.Size(uint64(len(arrayFeatures)), 1000)))
 	}
 	if isSelected("updates") {
 		runUpdateScenarios(t, binary, cmp.Or(*situationCount, tier.Size[uint64](12, 1000)))

@@ -16,6 +16,7 @@
 //	0.11.0   slices, {input} and publications      plan/rerun/edits.go (versions of roles), internal/dead/replaced.go
 //	0.12.0   what roles have read                  plan/rerun/edits.go and run/datadir/responses_reads.go (mentioned files)
 //	         stamps of published files             connector/file/publish (LegacyStamp), connector/file/perinput/withheld.go
+//	0.13.0   documents with buffers                internal/worker/remember/request_key.go (keys of requests with lists)
 //
 // A change that only adds a field or a file keeps the version of its format. Any other gets a new version here, and
 // the old form is converted once, when it is opened. Two kinds of data cannot be converted then:

@@ -71,6 +71,8 @@ type expensiveRole struct {
 	fails    func(stream.Record) bool
 	calls    atomic.Int64
 
+	allowsRepeats bool
+
 	*testRig
 	in   *Inlet
 	done chan error
@@ -108,6 +110,7 @@ func (jr *expensiveRole) start(t *testing.T, reader stream.Reader) {
 	jr.in = jr.inlet(cfg)
 	jr.in.WatchCalls(jr.journal, false)
 	jr.in.SetRate(jr.rate)
+	jr.in.AllowRepeatedCalls(jr.allowsRepeats)
 	sink := jr.inlet(InletConfig{Role: "sink", Capacity: 1, Handler: stream.Each(func(ctx context.Context, r stream.Record, _ stream.Emitter) error {
 		if jr.stalled != nil {
 			<-ctx.Done()

@@ -58,3 +58,29 @@ func TestNonFiniteTextIsNotMisusedAsNumber(t *testing.T) {
 		}
 	}
 }
+
+func TestInspectedFields(t *testing.T) {
+	const unknown = "any field"
+	for filter, want := range map[string]string{
+		`.`: "",
+		`select(.a > 0) | del(.b, .c[0]) | {a, d}`: "a c",
+		`{a, b: .c}`:                                       "",
+		`{b: .c} | select(.b[0] > 0)`:                      "b c",
+		`.a = .b | .c[0] = 1 | .d |= length`:               "b c d",
+		`if .a then . elif .b then {c} else {d: [.e]} end`: "a b e",
+		`.a | length`:                                      "a",
+		`{(.a): 1}`:                                        unknown,
+		`select(tojson | length > 9)`:                      unknown,
+		`del(.[] | select(. == []))`:                       unknown,
+		`{row: .}`:                                         unknown,
+	} {
+		names, isKnown := InspectedFields(filter)
+		got := strings.Join(names, " ")
+		if !isKnown {
+			got = unknown
+		}
+		if got != want {
+			t.Errorf("%s inspects %q, want %q", filter, got, want)
+		}
+	}
+}

@@ -238,6 +238,9 @@ func (s *Set) Bytes() int {
 	return s.bytes
 }
 
+// String describes the set without its data.
+func (s *Set) String() string { return fmt.Sprintf("%d bytes in buffers", s.Bytes()) }
+
 // All returns the buffers in the order in which they were added.
 func (s *Set) All() iter.Seq[*Buffer] {
 	return func(yield func(*Buffer) bool) {

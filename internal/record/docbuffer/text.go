@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -295,3 +296,10 @@ var spellings = func() (table [256]uint64) {
 	}
 	return table
 }()
+
+var referencePattern = regexp.MustCompile(referencePrefix + `[0-9a-f]{32}"`)
+
+// HideReferences returns text with a placeholder for each reference. It is for messages that lack the buffers for AppendSummary.
+func HideReferences(text []byte) []byte {
+	return referencePattern.ReplaceAllLiteral(text, []byte(`"<bytes or array>"`))
+}

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"weir/internal/record/docbuffer"
 	"weir/internal/worker/workerconfig"
 	"weir/internal/worker/workertest"
 	"weir/stream"
@@ -59,5 +60,24 @@ func TestRequestKeyIgnoresProjectDir(t *testing.T) {
 	}
 	if key := keyOf("/old", "/a"); key != keyOf("/new", "/a") || key == keyOf("/old", "/b") {
 		t.Error("the key must depend on the path within the project, and on nothing else")
+	}
+}
+
+// A request with an array finds the response that 0.12.0 has stored for its list, and so does an equal array of another run.
+func TestResponseToListStaysValid(t *testing.T) {
+	cache := workertest.NewCache()
+	h := newCountingEndpoint(t, workerconfig.HTTPConfig{}, cache)
+	withArray := func(seed uint64, data ...byte) stream.Record {
+		array := docbuffer.New(seed, docbuffer.Descriptor{Kind: docbuffer.Array, DType: "uint8", Shape: []int{len(data)}}, data)
+		r := workertest.Record(fmt.Sprintf(`{"a":%s}`, array.AppendReference(nil)))
+		r.Buffers = docbuffer.NewSet(array)
+		return r
+	}
+	var got []string
+	for _, r := range []stream.Record{workertest.Record(`{"a":[1,2]}`), withArray(1, 1, 2), withArray(1, 3), withArray(2, 3)} {
+		got = append(got, handleAndSummarize(t, h, r))
+	}
+	if got[0] != got[1] || got[2] != got[3] || got[0] == got[2] || len(cache.KeyLocks) > 0 {
+		t.Errorf("got %q and %d key locks, want two calls and no lock", got, len(cache.KeyLocks))
 	}
 }

@@ -32,7 +32,7 @@ func Describe(rec *stream.Record) string {
 // QuoteExcerpt returns the start of the first line of body, in quotes.
 func QuoteExcerpt(body []byte) string {
 	line, _, more := bytes.Cut(body, []byte{'\n'})
-	if len(line) > maxExcerptBytes {
+	if line = docbuffer.HideReferences(line[:min(len(line), 8*maxExcerptBytes)]); len(line) > maxExcerptBytes {
 		line, more = line[:maxExcerptBytes], true
 	}
 	if more {

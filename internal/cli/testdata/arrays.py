@@ -1,0 +1,96 @@
+"""The functions of the kind "arrays" of TestSituations. Each makes the document for an ID anew, and compares it with its input."""
+
+import os
+import random
+import time
+from importlib.util import find_spec
+
+from weir_sdk import BadDocument
+
+HAS_NUMPY = find_spec("numpy") is not None
+if HAS_NUMPY:
+    import numpy as np
+
+DTYPES = "? i1 i2 i4 i8 u1 u2 u4 u8 f2 f4 f8 c8 c16 M8[ms] m8[s] U3 S5 i2,f4".split()
+SHAPES = [(), (0,), (2, 0, 3), (1,), (7,), (3, 4), (2, 3, 4), (90, 70), (224, 224, 3)]
+LAYOUTS = [lambda a: a, lambda a: a.T, lambda a: a[::-1], lambda a: a[..., ::2]]
+# Text that looks like the forms in which buffers travel must stay text.
+TEXTS = ["", "a\nb", "weir-buffer:" + "0" * 32, '"weir-buffer:0"', "\x00"]
+
+
+def new_array(rng):
+    dtype, shape = np.dtype(rng.choice(DTYPES)).newbyteorder(rng.choice("<>")), rng.choice(SHAPES)
+    if dtype.kind in "biufc":  # Random bits include each kind of NaN.
+        data = rng.randbytes(dtype.itemsize * int(np.prod(shape)))
+        array = np.frombuffer(data, "u1") < 128 if dtype.kind == "b" else np.frombuffer(data, dtype)
+    else:
+        shape = shape[:1]
+        array = np.arange(int(np.prod(shape))).astype(dtype)
+    array = array.reshape(shape)
+    return rng.choice(LAYOUTS)(array) if shape else array
+
+
+def new_value(rng, depth):
+    match rng.randrange(6 if depth < 3 else 4):
+        case 0:
+            return rng.choice(TEXTS)
+        case 1 | 2 if HAS_NUMPY:
+            return new_array(rng)
+        case 1 | 2 | 3:
+            return rng.randbytes(rng.choice([0, 1, 300, 40_000, 1_200_000 if depth == 0 else 9]))
+        case 4:
+            return [new_value(rng, depth + 1) for _ in range(rng.randrange(4))]
+    return {f"k{i}": new_value(rng, depth + 1) for i in range(rng.randrange(4))}
+
+
+def make(row):
+    rng = random.Random(f"{row['seed']} {row['id']}")
+    return {**row, "key": rng.randbytes(1), "a": new_value(rng, 0), "b": new_value(rng, 0)}
+
+
+def is_equal(got, want):
+    if type(got) is not type(want):
+        return False
+    if isinstance(want, dict):
+        return got.keys() == want.keys() and all(is_equal(got[name], want[name]) for name in want)
+    if isinstance(want, list):
+        return len(got) == len(want) and all(map(is_equal, got, want))
+    if HAS_NUMPY and isinstance(want, np.ndarray):
+        return (got.dtype, got.shape, got.tobytes(), got.flags.writeable) == (want.dtype, want.shape, want.tobytes(), True)
+    return got == want
+
+
+def one(doc):
+    for name, want in make({"seed": doc["seed"], "id": doc["id"]}).items():
+        if not is_equal(doc[name], want):
+            raise BadDocument(f"{name} is {doc[name]!r:.300}, want {want!r:.300}")
+    return doc
+
+
+def many(docs):
+    return list(map(one, docs))
+
+
+def generate(doc):
+    yield one(doc)
+
+
+def swap(doc):
+    return {"a": doc["b"], "b": doc["a"]}
+
+
+def remake(row):
+    return {"b": make({"seed": row["seed"], "id": row["id"]})["b"]}
+
+
+def reject(doc):
+    if doc["id"] % 17 == 3 and not os.path.exists("fixed"):
+        raise BadDocument("planted")
+    return one(doc)
+
+
+def check(doc):
+    if doc["id"] == 70 and not os.path.exists("held"):
+        os.mkdir("held")
+        time.sleep(3600)
+    return one(doc)["id"]
