@@ -19,6 +19,7 @@ from pathlib import Path
 from statistics import median
 from typing import Any
 
+import inference
 import measure
 import plain_rows
 import tables
@@ -166,14 +167,15 @@ def _run_over_file(
     output: str,
     check: Callable[[_Tool, Path], bool],
     input_name: str = "in.parquet",
+    max_node_mib: int = _MAX_TABLE_NODE_MIB,
 ) -> None:
-    """Time tools that read one file. check reports whether an output is right, and sees the first tool's first."""
+    """Time tools that read one file or folder. check reports whether an output is right, and sees the first tool's first."""
     with tempfile.TemporaryDirectory() as inputs:
         write_input(Path(inputs, input_name))
         for tool in tools * tools[0].runs:
             with tempfile.TemporaryDirectory() as name:
                 directory = Path(name)
-                os.link(Path(inputs, input_name), directory / input_name)
+                shutil.copytree(inputs, directory, copy_function=os.link, dirs_exist_ok=True)
                 if tool.variant:
                     _write_project(directory, tool.pipeline, tool.variant)
                 try:
@@ -185,7 +187,7 @@ def _run_over_file(
                     sys.exit(f"{tool.name}: the output differs from that of {tools[0].name}")
     for tool in tools:
         has_slices = tool.variant is not None and tool.variant.records == "table"
-        _print_row(tool, tools[0], _MAX_SLICE_NODE_MIB if has_slices else _MAX_TABLE_NODE_MIB)
+        _print_row(tool, tools[0], _MAX_SLICE_NODE_MIB if has_slices else max_node_mib)
 
 
 def _weir_tool(variant: Variant, pipeline: str, options: argparse.Namespace) -> _Tool:
@@ -258,6 +260,27 @@ def _run_vectorized(job: vectorized.Job, options: argparse.Namespace) -> None:
     _run_over_file(tools, lambda path: job.write_input(path, options.scale), "out", check)
 
 
+def _run_inference(job: inference.Job, options: argparse.Namespace) -> None:
+    rows = round(job.rows * options.scale)
+    print(f"{rows:,} {job.title}, in batches of {job.batch_rows}", flush=True)
+    if not _is_installed("the job", ["pyarrow", "numpy", "orjson", "PIL"]):
+        return
+    command = [sys.executable, str(inference.TASKS), str(CORES), job.model, job.prepare]
+    tools = [
+        _Tool("pool" if job.prepare else "loop", command, options.runs),
+        _weir_tool(Variant("weir", job.target, uses_orjson=True), job.pipeline(), options),
+    ]
+    if job.nodes > 1:
+        tools[1].command[1] = "up"
+    outputs = set()
+
+    def check(_tool: _Tool, path: Path) -> bool:
+        outputs.add(inference.read_labels(path))
+        return [len(labels) for labels in outputs] == [rows]
+
+    _run_over_file(tools, partial(job.write_input, rows=rows), "out", check, "in", job.max_node_mib())
+
+
 def _run_sum(options: argparse.Namespace) -> None:
     rows = round(tables.REQUESTS * options.scale)
     print(f"count and sum over {rows:,} rows of Parquet", flush=True)
@@ -280,6 +303,7 @@ def _main() -> None:
     other_jobs: dict[str, Callable[[argparse.Namespace], None]] = {"thumbnail": _run_thumbnails, "table": _run_table}
     other_jobs |= {"jsonl": partial(_run_plain_rows, "jsonl", 0.65), "csv": partial(_run_plain_rows, "csv", 0.75)}
     other_jobs |= {name: partial(_run_vectorized, job) for name, job in vectorized.JOBS.items()} | {"sum": _run_sum}
+    other_jobs |= {name: partial(_run_inference, job) for name, job in inference.JOBS.items()}
     functions = [workload.name or workload.function for workload in WORKLOADS] + list(other_jobs)
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.ArgumentDefaultsHelpFormatter)
     parser.add_argument("--weir", default="weir", help="the program")

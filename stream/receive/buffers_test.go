@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -56,11 +57,15 @@ func TestHandlerWithoutBuffersGetsText(t *testing.T) {
 			rig, b := newTestRig(t), datapath.NewBudget(0)
 			defer rig.stop()
 			var body string
-			var letters []stream.DeadLetter
+			var letters []stream.Letter
 			take := rig.inlet(InletConfig{
 				Role: "take", Budget: b,
 				Handler: stream.Each(func(_ context.Context, r stream.Record, _ stream.Emitter) error { body = string(r.Body); return nil }),
-				Dead:    func(_ context.Context, l []stream.DeadLetter) error { letters = append(letters, l...); return nil },
+				Dead: func(_ context.Context, l stream.Letter) error {
+					l.Record.Body = slices.Clone(l.Record.Body)
+					letters = append(letters, l)
+					return nil
+				},
 			})
 			if err := <-rig.startEmitting(b, 1, c.out, func(o *send.Outlet) { rig.link(o, "make", "take", take, "n0") }); err != nil {
 				t.Fatal(err)
@@ -70,7 +75,7 @@ func TestHandlerWithoutBuffersGetsText(t *testing.T) {
 			}
 			for _, l := range letters {
 				_, _, buffers := docbuffer.Unpack(l.Record.Body, l.Record.Header)
-				if reason := l.Err.Error(); buffers.Bytes() != 3 || !strings.Contains(reason, c.deadLetterOf) || strings.Contains(reason, "weir-buffer") {
+				if reason := l.Reason; buffers.Bytes() != 3 || !strings.Contains(reason, c.deadLetterOf) || strings.Contains(reason, "weir-buffer") {
 					t.Errorf("%s: got a dead letter with %v and the reason %q, want its bytes and their field", name, buffers, reason)
 				}
 			}

@@ -65,7 +65,7 @@ func TestInspectedFields(t *testing.T) {
 		`.`: "",
 		`select(.a > 0) | del(.b, .c[0]) | {a, d}`: "a c",
 		`{a, b: .c}`:                                       "",
-		`{b: .c} | select(.b[0] > 0)`:                      "b c",
+		`{b: .c} | select(.d[0] > 0)`:                      "c d",
 		`.a = .b | .c[0] = 1 | .d |= length`:               "b c d",
 		`if .a then . elif .b then {c} else {d: [.e]} end`: "a b e",
 		`.a | length`:                                      "a",

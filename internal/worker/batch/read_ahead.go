@@ -17,7 +17,7 @@ const minReadAheadBytes = 1 << 20
 
 // resolveAndReadAhead resolves a batch of a process, and those that it can send while the one before is in progress.
 func (h *Handler) resolveAndReadAhead(ctx context.Context, process int, lines []*batchLine) {
-	if h.readsAhead == nil || !h.readsAhead() || len(lines) < 2 {
+	if h.readsAhead == nil || !h.readsAhead() || len(lines) < 2 || h.target.AwaitsFirstResponse() {
 		h.resolveBatch(ctx, process, lines)
 		return
 	}
