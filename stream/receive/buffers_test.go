@@ -33,7 +33,10 @@ func withBuffer(kind docbuffer.Kind, size int) stream.Out {
 // startEmitting runs a tap of n records, and a role that emits out for each. connect links that role to the next one.
 func (r *testRig) startEmitting(b *datapath.Budget, n int, out stream.Out, connect func(from *send.Outlet)) chan error {
 	tap, mid := r.outlet("tap", b, "", "make"), r.outlet("make", b, "", "take")
-	emit := stream.Each(func(ctx context.Context, _ stream.Record, e stream.Emitter) error { return e.Emit(ctx, out) })
+	emit := stream.Each(func(ctx context.Context, _ stream.Record, e stream.Emitter) error {
+		time.Sleep(time.Millisecond) // Acks take some time too.
+		return e.Emit(ctx, out)
+	})
 	connect(mid)
 	r.link(tap, "tap", "make", r.inlet(InletConfig{Role: "make", Handler: emit, Outlet: mid, Budget: b, Capacity: 1}), "n0")
 	synctest.Wait()

@@ -453,6 +453,8 @@ class Caller:
         if isinstance(error, (MemoryError, SystemExit, KeyboardInterrupt, GeneratorExit)):
             raise error
         fields: dict[str, str | bool] = {"error": format_error(error, self._settings["missing_file_hint"])}
+        if isinstance(error, TypeError) and _is_file_document(frames[0]):
+            fields["error"] = f"{fields['error']}; a file arrives as {{path, bytes}}, or as its path with input: path"
         if has_class_name(error, "Retry"):
             fields["retry"] = True
         elif is_bug(error) and self._settings["stops_at_bug"]:
@@ -497,6 +499,10 @@ def _parse_record(frame: Frame, decode: Decoder) -> list[object]:
 
 def _is_block(frame: Frame) -> bool:
     return "\n" in frame.get("body", "") and not _is_file(frame)
+
+
+def _is_file_document(frame: Frame) -> bool:
+    return _is_file(frame) and "section" in frame and frame.get("body", "").startswith('{"path":')
 
 
 def _is_file(frame: Frame) -> bool:
