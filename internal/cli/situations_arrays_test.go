@@ -33,7 +33,7 @@ var arrayFeatures = []arrayFeature{
 	{graph: "f@", roles: "f@: {FN(one), threads: 3, remember: true}"},
 	{graph: "f@", roles: "f@: {FN(generate)}"},
 	{graph: "f@", roles: "f@: {FN(reject)}"},
-	{graph: "f@", roles: "f@: {FN(one), order: source}"},
+	{graph: "f@", roles: "f@: {jq: ., order: source}"},
 	{graph: "f@", roles: "f@: {FN(one), accept: '.id >= 0'}"},
 	{graph: "f@", roles: "f@: {FN(one)}", edgeKeys: "by: key, key: 'json:key'"},
 	{graph: "f@", roles: "f@: {FN(many), batch: {lines: 8, wait: 5ms}, output: merge, remember: true}"},
