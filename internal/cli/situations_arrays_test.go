@@ -43,6 +43,10 @@ var arrayFeatures = []arrayFeature{
 	{graph: "f@", roles: "f@: {dedupe: {key: .id}}"},
 	{graph: "f@", roles: "f@: {lookup: {file: in/a.jsonl, key: .id, match: .id, into: row}}"},
 	{graph: "f@ -> left@, right@ -> m@", roles: "f@: {FN(one)}\nleft@: {jq: '{seed, id, key, a}'}\nright@: {FN(remake)}\nm@: {merge: object}"},
+	{
+		graph: "f@ -> left@, right@ -> m@",
+		roles: "f@: {FN(one)}\nleft@: {FN(remake), output: merge}\nright@: {FN(one), output: merge}\nm@: {merge: object, conflict: fail}",
+	},
 }
 
 // newArrayPipeline returns a pipeline file. Its first feature follows from the seed, so that consecutive seeds cover all.

@@ -4,6 +4,7 @@ package step
 // gets JSON in each field whose value it may look at. It passes the other fields on, and the data path attaches their buffers.
 
 import (
+	"bytes"
 	"slices"
 
 	"weir/internal/expr/jq"
@@ -37,10 +38,22 @@ func (s *stepHandler) TakesBuffers() bool { return s.cfg.traits.ReadsJSON && s.c
 
 // withInspectedText returns a line of the current record as the step's processor must get it.
 func (w *worker) withInspectedText(line []byte) ([]byte, error) {
-	if w.record.Buffers == nil || w.forwardsOnly {
+	if w.lineAsText = nil; w.record.Buffers == nil || w.forwardsOnly {
 		return line, nil
 	}
 	text, err := docbuffer.AppendTextOfFields(nil, line, w.record.Buffers, w.cfg.inspects())
-	w.lineUnmodified = w.lineUnmodified && slices.Equal(text, line)
+	if err == nil && !slices.Equal(text, line) {
+		w.lineWithBuffers, w.lineAsText, w.lineUnmodified = line, text, false
+	}
 	return text, err
+}
+
+// restoreBuffers rewrites the output lines that follow the first start bytes of text. A field that the step has only read gets its
+// references back, or a merge would take its lists for a change.
+func (w *worker) restoreBuffers(text []byte, start int) []byte {
+	outputs, text := bytes.Clone(text[start:]), text[:start]
+	for output := range bytes.Lines(outputs) {
+		text = docbuffer.AppendRestored(text, output, w.lineAsText, w.lineWithBuffers)
+	}
+	return text
 }

@@ -44,6 +44,9 @@ func (o *portBuffer) reset(recordMax int) {
 // extendOutput makes text the new content of o. text must be o.text followed by addedLines more lines, all produced by
 // the current input line. If o then holds enough to fill an output record, extendOutput sets w.hasFullRecord.
 func (w *worker) extendOutput(o *portBuffer, text []byte, addedLines int) {
+	if w.lineAsText != nil && w.combiner == nil {
+		text = w.restoreBuffers(text, len(o.text))
+	}
 	o.text = text
 	w.hasFullRecord = w.hasFullRecord || len(text)-1 > w.cfg.RecordMax
 	if w.tracksLineNumbers {

@@ -13,6 +13,7 @@ import (
 	"weir/internal/base/jsonl"
 	"weir/internal/expr/jq"
 	"weir/internal/record/brokermsg"
+	"weir/internal/record/docbuffer"
 	"weir/internal/record/fieldprune"
 	"weir/stream"
 )
@@ -50,6 +51,9 @@ type worker struct {
 	outputs       []portBuffer      // one for each named port, followed by the default (unnamed) port
 	defaultOutput *portBuffer       // the last element of outputs
 	headerBuf     map[string]string // reused for outputs whose headers differ from the input's
+
+	// lineWithBuffers and lineAsText are the current line before and after withInspectedText, if that has changed it.
+	lineWithBuffers, lineAsText []byte
 
 	forwardsOnly     bool // the processor passes lines on without looking at them
 	anyLineSucceeded bool // at least one line was processed without an error
@@ -320,6 +324,9 @@ func (w *worker) deadLetterLine(ctx context.Context, line []byte, reason error) 
 	if w.messages.IsPerLine() {
 		number = 0
 		l.Header = map[string]string{brokermsg.HeaderMessages: w.messages.HeaderForLine(w.lineIndex)}
+	}
+	if w.record.Buffers != nil {
+		line = docbuffer.AppendSummary(nil, line, w.record.Buffers)
 	}
 	switch path := w.record.Header["path"]; {
 	case w.isWholeFile && path != "":

@@ -120,7 +120,7 @@ func (b *linkBalancer) HandleFrame(_ wire.Type, body []byte) error {
 	e := b.sender.edge
 	e.outlet.mu.Lock()
 	defer e.outlet.mu.Unlock()
-	if e.outlet.closed || e.keyed != nil || e.lossy != nil {
+	if e.outlet.closed || e.lossy != nil || e.keyed != nil && m.Kind != wire.ShareBatchDemand {
 		return nil
 	}
 	switch now := time.Now(); m.Kind {

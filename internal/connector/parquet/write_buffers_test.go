@@ -27,9 +27,9 @@ func newArray(dtype docbuffer.DType, values any, shape ...int) docbuffer.Buffer 
 
 // namedBuffers are what the capitals stand for in the values of the tests.
 var namedBuffers = map[string]docbuffer.Buffer{
-	"F2":      newArray("float32", []float32{0.5, float32(math.NaN())}, 2),
-	"F3":      newArray("float32", []float32{1, 2, 3}, 3),
-	"F0":      newArray("float32", []float32{}, 0),
+	"FLOATS2": newArray("float32", []float32{0.5, float32(math.NaN())}, 2),
+	"FLOATS3": newArray("float32", []float32{1, 2, 3}, 3),
+	"FLOATS0": newArray("float32", []float32{}, 0),
 	"DOUBLE":  newArray("float64", []float64{0.1, 2}, 2),
 	"BFLOAT":  newArray("bfloat16", []uint16{0x3fc0}, 1),
 	"SCALAR":  newArray("int8", int8(-3)),
@@ -103,13 +103,13 @@ func wantValues(t *testing.T, file []byte, values string) {
 
 func TestTypesOfBuffers(t *testing.T) {
 	for _, c := range []struct{ declared, sample, later, wantType, read string }{
-		{sample: "F2 null", later: "[1,2]", wantType: "real[] [2]", read: `[0.5,"NaN"] null [1.0,2.0]`},
-		{sample: "F3", later: "F2", wantType: "real[]", read: `[1.0,2.0,3.0] [0.5,"NaN"]`},
-		{sample: "F3", later: "F0", wantType: "real[]", read: `[1.0,2.0,3.0] []`},
-		{sample: "F3 []", wantType: "real[]", read: `[1.0,2.0,3.0] []`},
-		{sample: "F2 [0.1]", wantType: "double[]", read: `[0.5,"NaN"] [0.1]`},
-		{sample: "F2 DOUBLE", wantType: "double[]", read: `[0.5,"NaN"] [0.1,2.0]`},
-		{sample: `F2 "a" {"k":F3}`, wantType: "json", read: `[0.5,null] "a" {"k":[1.0,2.0,3.0]}`},
+		{sample: "FLOATS2 null", later: "[1,2]", wantType: "real[] [2]", read: `[0.5,"NaN"] null [1.0,2.0]`},
+		{sample: "FLOATS3", later: "FLOATS2", wantType: "real[]", read: `[1.0,2.0,3.0] [0.5,"NaN"]`},
+		{sample: "FLOATS3", later: "FLOATS0", wantType: "real[]", read: `[1.0,2.0,3.0] []`},
+		{sample: "FLOATS3 []", wantType: "real[]", read: `[1.0,2.0,3.0] []`},
+		{sample: "FLOATS2 [0.1]", wantType: "double[]", read: `[0.5,"NaN"] [0.1]`},
+		{sample: "FLOATS2 DOUBLE", wantType: "double[]", read: `[0.5,"NaN"] [0.1,2.0]`},
+		{sample: `FLOATS2 "a" {"k":FLOATS3}`, wantType: "json", read: `[0.5,null] "a" {"k":[1.0,2.0,3.0]}`},
 		{sample: "BFLOAT", wantType: "real[] [1]", read: "[1.5]"},
 		{sample: "SCALAR", wantType: "tinyint", read: "-3"},
 		{sample: "DATES", wantType: "text[]", read: `["2026-01-02"]`},
@@ -119,11 +119,11 @@ func TestTypesOfBuffers(t *testing.T) {
 			read: `[{"a":[1,2,255],"b":"\\xFFa"},{"a":[1,2,255],"b":null}]`},
 		{sample: `BYTES "\\x00" SPELLED`, wantType: "blob", read: `"\\xFFa" "\\x00" "\\xFFa"`},
 		// These are the columns that 0.12.0 inferred for the same values.
-		{sample: "[0.25]", later: "F2", wantType: "double[]", read: `[0.25] [0.5,"NaN"]`},
+		{sample: "[0.25]", later: "FLOATS2", wantType: "double[]", read: `[0.25] [0.5,"NaN"]`},
 		{sample: "[[1]]", later: "TALL", wantType: "bigint[][]", read: "[[1]] [[1],[2],[255]]"},
 		{sample: `"a"`, later: "SPELLED", wantType: "text", read: `"a" "\\xFFa"`},
-		{declared: "real[]", later: "DOUBLE F3", wantType: "real[]", read: "[0.10000000149011612,2.0] [1.0,2.0,3.0]"},
-		{declared: "text", later: "F3 [F2]", wantType: "text", read: `"[1.0,2.0,3.0]" "[[0.5,null]]"`},
+		{declared: "real[]", later: "DOUBLE FLOATS3", wantType: "real[]", read: "[0.10000000149011612,2.0] [1.0,2.0,3.0]"},
+		{declared: "text", later: "FLOATS3 [FLOATS2]", wantType: "text", read: `"[1.0,2.0,3.0]" "[[0.5,null]]"`},
 	} {
 		t.Run(c.declared+c.sample+" "+c.later, func(t *testing.T) {
 			e := NewEncoding([]connector.Column{{Name: "v", Type: c.declared}})
@@ -149,12 +149,12 @@ func TestRejectedBuffersLeaveNoTrace(t *testing.T) {
 		{"WIDE", "[1,2,3,4]", "another shape"},
 		{"WIDE", "[1,2]", "another shape"},
 		{"[WIDE]", "TALL", "another shape"},
-		{"F3", "COMPLEX", "complex64, for which Parquet has no type"},
-		{"F3", "BYTES", `.v is "<2 bytes>"`},
-		{"F3", "WIDE", "the type real"},
+		{"FLOATS3", "COMPLEX", "complex64, for which Parquet has no type"},
+		{"FLOATS3", "BYTES", `.v is "<2 bytes>"`},
+		{"FLOATS3", "WIDE", "the type real"},
 		{`"a"`, "BYTES", "the type text"},
 		{"null", "[BYTES]", `.v is ["<2 bytes>"]`},
-		{`{"a":F3,"b":1}`, `{"a":F2,"b":"x"}`, ".v.b is"},
+		{`{"a":FLOATS3,"b":1}`, `{"a":FLOATS2,"b":"x"}`, ".v.b is"},
 	} {
 		e := encodingOfValues(c.sample)
 		lines, buffers := linesWithBuffers(c.later + " " + c.sample)
@@ -169,7 +169,7 @@ func TestRejectedBuffersLeaveNoTrace(t *testing.T) {
 }
 
 func TestJoinKeepsCommonShapes(t *testing.T) {
-	const even, uneven = `{"a":F3,"b":WIDE,"c":F2}`, `{"a":F2,"b":WIDE,"c":F2}`
+	const even, uneven = `{"a":FLOATS3,"b":WIDE,"c":FLOATS2}`, `{"a":FLOATS2,"b":WIDE,"c":FLOATS2}`
 	e := encodingOfValues(even)
 	joined, err := joinFiles(encodeValues(t, e, even), encodeValues(t, e, uneven), encodeValues(t, e, even))
 	if want := "struct(a real[], b utinyint[], c real[]) [1 3] [2]"; err != nil || typeInFile(t, joined) != want {
@@ -189,8 +189,8 @@ func TestJoinKeepsCommonShapes(t *testing.T) {
 func TestInputTypesWithBuffers(t *testing.T) {
 	for _, c := range []struct{ input, value, wantType string }{
 		{"blob", "SPELLED", "blob"},
-		{"double[]", "F3", "double[]"},
-		{"blob", "F3", "real[] [3]"},
+		{"double[]", "FLOATS3", "double[]"},
+		{"blob", "FLOATS3", "real[] [3]"},
 		{"utinyint[]", "WIDE", "utinyint[] [1 3]"},
 	} {
 		e := NewInputEncoding(nil)

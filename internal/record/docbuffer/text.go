@@ -6,6 +6,7 @@ import (
 	"encoding/json/jsontext"
 	"errors"
 	"fmt"
+	"iter"
 	"math"
 	"regexp"
 	"slices"
@@ -45,30 +46,66 @@ func ForFilter(text []byte, s *Set) []byte {
 // AppendTextOfFields is AppendText for the top-level fields of one document that needsText selects by their names. The other fields
 // keep their references. If needsText is nil, it selects all.
 func AppendTextOfFields(dst, document []byte, s *Set, needsText func(name string) bool) (_ []byte, err error) {
-	i := rawjson.SkipWhitespace(document, 0)
-	if needsText == nil || i == len(document) || document[i] != '{' {
+	if needsText == nil || !bytes.HasPrefix(document[rawjson.SkipWhitespace(document, 0):], []byte("{")) {
 		return AppendText(dst, document, s)
 	}
 	copied := 0
-	for i = rawjson.SkipWhitespace(document, i+1); i < len(document) && document[i] == '"'; {
-		nameEnd := rawjson.StringEnd(document, i)
-		if nameEnd < 0 {
-			break
-		}
-		start := skipSeparator(document, nameEnd)
-		end := rawjson.ValueEnd(document, start)
-		if end < 0 {
-			break
-		}
-		if needsText(string(rawjson.AppendUnescaped(nil, document[i+1:nameEnd-1]))) {
-			if dst, err = appendTextOfRange(append(dst, document[copied:start]...), document, start, end, s, false); err != nil {
+	for f := range fieldsOf(document) {
+		if needsText(f.name) {
+			if dst, err = appendTextOfRange(append(dst, document[copied:f.start]...), document, f.start, f.end, s, false); err != nil {
 				return nil, err
 			}
-			copied = end
+			copied = f.end
 		}
-		i = skipSeparator(document, end)
 	}
 	return append(dst, document[copied:]...), nil
+}
+
+// AppendRestored appends output, which was computed from asText, a result of AppendTextOfFields for original. Each top-level field that
+// still has its value of asText gets that of original.
+func AppendRestored(dst, output, asText, original []byte) []byte {
+	valuesOf := func(document []byte) map[string][]byte {
+		values := make(map[string][]byte)
+		for f := range fieldsOf(document) {
+			values[f.name] = document[f.start:f.end]
+		}
+		return values
+	}
+	texts, originals, copied := valuesOf(asText), valuesOf(original), 0
+	for f := range fieldsOf(output) {
+		if value := originals[f.name]; value != nil && bytes.Equal(output[f.start:f.end], texts[f.name]) {
+			dst, copied = append(append(dst, output[copied:f.start]...), value...), f.end
+		}
+	}
+	return append(dst, output[copied:]...)
+}
+
+// field is a member of an object, with the offsets of its value.
+type field struct {
+	name       string
+	start, end int
+}
+
+// fieldsOf returns the top-level fields of a document, up to its first syntax error. Only an object has any.
+func fieldsOf(document []byte) iter.Seq[field] {
+	return func(yield func(field) bool) {
+		i := rawjson.SkipWhitespace(document, 0)
+		if i == len(document) || document[i] != '{' {
+			return
+		}
+		for i = rawjson.SkipWhitespace(document, i+1); i < len(document) && document[i] == '"'; {
+			nameEnd := rawjson.StringEnd(document, i)
+			if nameEnd < 0 {
+				return
+			}
+			start := skipSeparator(document, nameEnd)
+			end := rawjson.ValueEnd(document, start)
+			if end < 0 || !yield(field{string(rawjson.AppendUnescaped(nil, document[i+1:nameEnd-1])), start, end}) {
+				return
+			}
+			i = skipSeparator(document, end)
+		}
+	}
 }
 
 // skipSeparator returns the offset after the colon or comma that follows i, and after the white space around it.

@@ -26,7 +26,7 @@ const outputOverheadBytes = 128
 // decoded for this output.
 func (r *Buffer) Emit(_ context.Context, out stream.Out) error {
 	if r.size > proc.MaxBufferedResponseBytes {
-		return calls.SingleRecordError(fmt.Sprintf("the outputs of one line of a batch have more than %d bytes", proc.MaxBufferedResponseBytes))
+		return calls.SingleRecordError(fmt.Sprintf("the outputs of one line have more than %d bytes, the limit with batch, remember or accept", proc.MaxBufferedResponseBytes))
 	}
 	out.Body, out.Buffers = bytes.Clone(out.Body), out.Buffers.Retained()
 	r.Outs = append(r.Outs, out)

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"weir/internal/record/docbuffer"
 	"weir/stream"
 )
 
@@ -154,7 +155,8 @@ func (om *objectMerge) merge(leadingFields []jsonMember, failOnConflict bool) (j
 		changed, err := om.changedValues(values)
 		for i := 1; failOnConflict && err == nil && i < len(changed); i++ {
 			if a, b := changed[i-1], changed[i]; a.value != b.value && !reflect.DeepEqual(decodeValue(a.value), decodeValue(b.value)) {
-				err = fmt.Errorf("roles %s and %s gave two values of %s: %.80s and %.80s", a.branch.role, b.branch.role, b.rawName, a.value, b.value)
+				err = fmt.Errorf("roles %s and %s gave two values of %s: %.80s and %.80s", a.branch.role, b.branch.role, b.rawName,
+					docbuffer.HideReferences([]byte(a.value)), docbuffer.HideReferences([]byte(b.value)))
 			}
 		}
 		if err != nil {

@@ -104,9 +104,10 @@ func (c *resultCollector) Emit(ctx context.Context, out stream.Out) error {
 	}
 	header := maps.Clone(document.Unmark(out.Header))
 	delete(header, stream.HeaderRecord)
+	buffers := out.Buffers.Retained()
 	// The results of a generator arrive joined, like those for any file.
 	for line := range bytes.SplitSeq(bytes.Clone(bytes.TrimSuffix(out.Body, newline)), newline) {
-		c.results = append(c.results, stream.Out{Body: line, Key: bytes.Clone(out.Key), Header: header, Port: resultPort})
+		c.results = append(c.results, stream.Out{Body: line, Key: bytes.Clone(out.Key), Header: header, Port: resultPort, Buffers: buffers})
 	}
 	return nil
 }

@@ -229,16 +229,6 @@ func (rr *roleRunner) configureSlowCalls() {
 	}
 }
 
-// leadsToCostlyCalls reports whether a role, or one after it, is an endpoint, has a rate limit or is not idempotent. A repeated call
-// may give other bytes, and so a record with another ID, for which such a role would be called again.
-func leadsToCostlyCalls(p topology.Pipeline, role string) bool {
-	downstream := p.Index().Downstream(nil, role)
-	return slices.ContainsFunc(p.Roles, func(r topology.Role) bool {
-		isNonIdempotent := r.Settings["idempotent"] != "" && r.Settings["idempotent"] != "true"
-		return (r.Name == role || downstream[r.Name]) && (r.Kind == topology.KindHTTP || r.Settings["rate"] != "" || isNonIdempotent)
-	})
-}
-
 // canJournal reports whether some node can store an output journal for the role. It passes a zero fingerprint, because
 // computing the real one reads the role's files.
 func (rr *roleRunner) canJournal() bool {

@@ -227,7 +227,7 @@ func (rr *roleRunner) applyPipeline(s *clusterstate.State, p clusterstate.Pipeli
 			return false
 		}
 		if rr.appliedVersion = p.Version; rr.inlet != nil {
-			rr.inlet.AllowRepeatedCalls(!leadsToCostlyCalls(p.WithDraining(), r.Name))
+			rr.inlet.AllowRepeatedCalls(mayRepeatCalls(p.WithDraining(), r.Name))
 		}
 	}
 	// Stop reading if the role is being removed, or if it is a tap that must wait for the next scheduled run.

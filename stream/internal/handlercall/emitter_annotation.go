@@ -17,7 +17,7 @@ func (e *Emitter) EmitNoted(ctx context.Context, o stream.Out, note []byte) erro
 	}
 	e.batch.mu.Lock()
 	defer e.batch.mu.Unlock()
-	if err := e.checkOutput(&o); err != nil {
+	if err := e.resolveAndCheck(&o); err != nil {
 		// If no edge starts at the output's port, the output may become a dead letter instead of an error.
 		return e.storeUnrouted(&o, err)
 	}

@@ -4,7 +4,7 @@ package journal
 // take about as long to store as to compute. A repeated call may give other bytes, and so another ID. That is harmless only if:
 //
 //   - The result is a single output. A sink drops a second result once it has the entire first one.
-//   - No call downstream is costly or has effects. The node knows that from the graph, and sets Journal.MaySkipBuffers.
+//   - No role downstream is costly, has effects, or splits that output. The node knows that from the graph, and sets Journal.MaySkipBuffers.
 
 import (
 	"time"
@@ -37,5 +37,5 @@ func (j *journalingEmitter) skipsResult(callTime time.Duration) bool {
 	if !j.maySkip || len(j.outputs) != 1 || j.Calls.BatchTime() > 0 {
 		return false
 	}
-	return storeTime(j.outputs[0].bufferBytes) >= max(callTime, responsecache.SlowLineThreshold)
+	return j.outputs[0].LineCount() == 1 && storeTime(j.outputs[0].bufferBytes) >= max(callTime, responsecache.SlowLineThreshold)
 }
