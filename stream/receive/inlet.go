@@ -129,7 +129,7 @@ func NewInlet(cfg InletConfig) *Inlet {
 	in.stealer.inlet = in
 	in.pool = batching.HandlerPool{Meter: meter.NewUtilization(), Config: batching.Config{
 		Serial: cfg.Serial, Capacity: cfg.Capacity, HandlerLoops: cfg.HandlerLoops,
-		BatchRecords: cfg.BatchRecords, BatchBytes: cfg.BatchBytes, MemoryBytes: cfg.Budget.Max(),
+		BatchRecords: cfg.BatchRecords, BatchBytes: cfg.BatchBytes, MemoryBytes: cfg.Budget.Max(), SharesCalls: cfg.BatchDemand > 0,
 	}}
 	if h, ok := cfg.Handler.(batching.BulkHandler); ok {
 		in.pool.Config.Handler, in.pool.Bulk = h, h.TakesGroups() // the handler works on all records of a batch concurrently

@@ -48,6 +48,10 @@ const (
 	// their acks and the syncs of the output journal.
 	sequentialBatchTarget       = 50 * time.Millisecond
 	minFastRecordsForSequential = 64
+	// sharedCallsBatchTarget replaces bulkBatchTarget for a role with Config.SharesCalls that completes a record at least every
+	// maxSharedCallsInterval.
+	sharedCallsBatchTarget = 10 * time.Millisecond
+	maxSharedCallsInterval = 500 * time.Microsecond
 	// maxQuickCallTime is the duration from which a call of a sequentialHandler is worth an ack of its own.
 	maxQuickCallTime = 20 * time.Millisecond
 	// concurrentBulkBatches fill a role's capacity. While one is replaced, the others keep the handler busy.
@@ -67,6 +71,7 @@ type Config struct {
 	BatchRecords, BatchBytes int
 	MemoryBytes              int64       // the node's budget
 	Handler                  BulkHandler // nil for any other handler
+	SharesCalls              bool        // the role has the key batch
 }
 
 // HandlerPool does the accounting for an inlet's handler loops, the goroutines that call its handler. It counts the
@@ -155,6 +160,8 @@ func (p *HandlerPool) bulkLimits() (records, capacity int) {
 	isSequential := p.isSequential()
 	if isSequential {
 		target, minFastRecords = sequentialBatchTarget, minFastRecordsForSequential
+	} else if p.hasQuickSharedCalls() {
+		target, minFastRecords = sharedCallsBatchTarget, minFastRecordsForSequential
 	}
 	if !p.Bulk || p.consecutiveFast < minFastRecords || p.isBulkPaused() {
 		return 1, p.Config.Capacity
@@ -211,6 +218,12 @@ func (p *HandlerPool) isSequential() bool {
 	return ok && h.IsSequential()
 }
 
+// hasQuickSharedCalls reports whether the role has the key batch, and completes so many records that their overhead matters. Its
+// records wait for each other in any case, so their latency says nothing about any one of them.
+func (p *HandlerPool) hasQuickSharedCalls() bool {
+	return p.Config.SharesCalls && p.completionInterval < maxSharedCallsInterval
+}
+
 func (p *HandlerPool) isBulkPaused() bool {
 	return p.Config.Handler != nil && !p.Config.Handler.TakesGroups()
 }
@@ -229,7 +242,7 @@ func (p *HandlerPool) RecordServiceTime(handled int, took time.Duration) {
 		p.consecutiveFast = min(p.consecutiveFast+handled, minFastRecordsForBulk)
 		// The latency of a sequential handler is mostly time in its queue, so what counts is the time of one call.
 		hasQuickCalls := p.isSequential() && interval*time.Duration(p.Meter.Handlers) < maxQuickCallTime
-		if took >= maxBulkLatency && !hasQuickCalls {
+		if took >= maxBulkLatency && !hasQuickCalls && !p.hasQuickSharedCalls() {
 			p.consecutiveFast = 0
 		}
 	}
