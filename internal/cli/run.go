@@ -13,6 +13,7 @@ import (
 	"weir/internal/assemble"
 	"weir/internal/cluster/callerdir"
 	"weir/internal/cluster/logbuffer"
+	"weir/internal/connector/stdio"
 	"weir/internal/failure/exitcode"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
@@ -67,6 +68,7 @@ can resume on any cluster.`,
 	var dry dryRunFlags
 	r.addFlags(cmd)
 	dry.addFlags(cmd)
+	r.caller.addFlags(cmd.Flags())
 	remote.addRemoteFlags(cmd.Flags())
 	cmd.RunE = wrapRunE(func(cmd *cobra.Command, args []string) error {
 		if err := dry.validate(cmd); err != nil {
@@ -84,6 +86,8 @@ can resume on any cluster.`,
 			return exitcode.Errorf(exitcode.Usage, "--dry cannot be combined with --keep, since it uses no stored responses: remove one of them")
 		}
 		return r.runWithTimeout(cmd, args[0], func(ctx context.Context) error {
+			ctx, stop := r.watchCaller(ctx)
+			defer stop()
 			if remote.remoteFlagName() != "" {
 				return r.run(ctx, remote)
 			}
@@ -201,7 +205,11 @@ func (r *pipelineRunner) localNodeConfig() run.Config {
 			exitOnDiskFailure(r.con, err)
 		}
 	}
-	return run.Config{Node: cfg, Env: assemble.Env{Funcs: r.Funcs}}
+	env := assemble.Env{Funcs: r.Funcs}
+	if r.caller.stdoutSections {
+		env.Stdout = stdio.SectionOutput{Writer: os.Stdout}
+	}
+	return run.Config{Node: cfg, Env: env}
 }
 
 // checkRemoteRun rejects a remote run that would get its input from "weir submit", --submit or "weir put". Those address

@@ -55,6 +55,8 @@ type pipelineRunner struct {
 	JSON      bool
 	Submit    string // the document of a single job to run; empty means run until the taps end
 
+	caller callerFlags
+
 	onCluster       bool // the run uses --join or --on
 	onHosts         bool // the run uses --on
 	resumed         bool // DataDir contains an earlier run
