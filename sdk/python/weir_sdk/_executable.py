@@ -20,5 +20,5 @@ def find_weir() -> str:
                 return os.path.realpath(file.locate())
     on_path = shutil.which("weir")
     if on_path is None:
-        raise WeirError("weir_sdk.map needs the program weir, which is not on the PATH")
+        raise WeirError("weir_sdk needs the program weir, which is not on the PATH")
     return os.path.abspath(on_path)

@@ -2,12 +2,20 @@
 
 from __future__ import annotations
 
+import json
 import os
 import sys
 import traceback
+from contextlib import suppress
 
 # weir keeps 4 KiB of an error, which must leave space for a hint.
 _MAX_ERROR_BYTES = 3800
+# A pipeline that runs from Python sets this variable. Its name keeps it out of the role's settings.
+EXCEPTIONS_VARIABLE = "PYTHON_EXCEPTIONS_SECRET"
+# With that variable, a traceback is followed by a line with this text and the exception as JSON.
+EXCEPTION_MARK = "exception: "
+_MAX_DESCRIPTION_BYTES = 1000
+_describes_exceptions = EXCEPTIONS_VARIABLE in os.environ
 
 
 def has_class_name(error: BaseException, name: str) -> bool:
@@ -16,8 +24,16 @@ def has_class_name(error: BaseException, name: str) -> bool:
 
 
 def is_bug(error: BaseException) -> bool:
-    """Report whether the code uses an undefined name. The subclass UnboundLocalError may depend on the record."""
-    return any(type(member) is NameError for member in _ungroup(error))
+    """Report whether the code uses an undefined name, or a lazy import that fails.
+
+    The subclass UnboundLocalError may depend on the record.
+    """
+    return any(type(member) is NameError or _is_from_lazy_import(member) for member in _ungroup(error))
+
+
+def _is_from_lazy_import(error: BaseException) -> bool:
+    cause = error.__cause__  # Python marks such an error only with this text.
+    return isinstance(error, ImportError) and type(cause) is ImportError and str(cause).startswith("lazy import of ")
 
 
 def is_device_broken() -> bool:
@@ -47,8 +63,25 @@ def format_error(error: BaseException, missing_file_hint: str = "") -> str:
     missing_file_hint follows it if a module, or a file of the project, is missing.
     """
     error = _ungroup(error)[0]
+    description = _describe(error) if _describes_exceptions else ""
     text = _format_traceback(error)
-    return f"{text}; {missing_file_hint}" if missing_file_hint and _is_missing_file(error) else text
+    if description:
+        text = shorten(text, _MAX_ERROR_BYTES - len(description))
+    return (f"{text}; {missing_file_hint}" if missing_file_hint and _is_missing_file(error) else text) + description
+
+
+def _describe(error: BaseException) -> str:
+    """Return the line from which _run_errors rebuilds the error. If JSON cannot hold its args, its message does."""
+    kind = {"module": type(error).__module__, "name": type(error).__qualname__}
+    scalars = {key: value for key, value in vars(error).items() if type(value) in (str, int, float, bool, type(None))}
+    message = []
+    with suppress(Exception):  # The user's __str__ may fail.
+        message = [shorten(str(error), _MAX_DESCRIPTION_BYTES // 4)]
+    for args, attributes in (error.args, vars(error)), (error.args, scalars), (message, scalars), (message, {}):
+        with suppress(TypeError, ValueError, RecursionError):
+            if len(text := json.dumps({**kind, "args": args, "attributes": attributes})) <= _MAX_DESCRIPTION_BYTES:
+                return f"\n{EXCEPTION_MARK}{text}"
+    return ""
 
 
 def _is_missing_file(error: BaseException) -> bool:

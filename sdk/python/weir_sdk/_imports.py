@@ -15,8 +15,15 @@ from ._frames import Channel
 
 _STANDARD_LIBRARY = os.path.dirname(os.__file__) + os.sep
 _PACKAGE_DIRECTORIES = {"site-packages", "dist-packages"}
-# map passes the arguments of a script in this variable, as JSON. Its name keeps them out of the role's settings.
+# weir_sdk passes the arguments of a script in this variable, as JSON. Its name keeps them out of the role's settings.
 ARGV_VARIABLE = "MAP_ARGV_SECRET"
+# The path of the script that has started the run. It is no part of a role, so only local workers inherit it.
+SCRIPT_VARIABLE = "PYTHON_CALLER_SCRIPT"
+# In the env of a role, "filter" or "flat_map" says what the results of its function mean.
+STAGE_VARIABLE = "PYTHON_STAGE"
+
+# The user's modules that the runner is importing. weir_sdk starts no run meanwhile: their guard is missing.
+open_imports: list[str] = []
 
 
 def is_installed(path: str) -> bool:
@@ -90,8 +97,40 @@ def import_reporter(channel: Channel) -> Callable[[str, bytes], None]:
     return report
 
 
+def expose_script_as_main(reference: str) -> None:
+    """Let __main__ find the names of the user's script, to which the pickles that it has written refer.
+
+    The script is the one that has started the run, or else the role's file. Only such a lookup imports it.
+    """
+    candidates = (os.environ.pop(SCRIPT_VARIABLE, ""), os.path.abspath(reference))
+    script = next((path for path in candidates if path.endswith(".py") and os.path.isfile(path)), None)
+
+    def find(name: str) -> object:
+        if script is None or name.startswith("__"):
+            raise AttributeError(f"module '__main__' has no attribute {name!r}")
+        for module_name, module in list(sys.modules.items()):
+            path = vars(module).get("__file__") if type(module) is ModuleType else None
+            if module_name != "__main__" and isinstance(path, str) and _is_same_file(path, script):
+                return getattr(module, name)
+        return getattr(import_reference(script, ""), name)
+
+    vars(sys.modules["__main__"])["__getattr__"] = find
+
+
+def _is_same_file(a: str, b: str) -> bool:
+    return os.path.basename(a) == os.path.basename(b) and os.path.realpath(a) == os.path.realpath(b)
+
+
 def import_reference(reference: str, project_dir: str) -> ModuleType:
     """Import a file, or a module by its name. The working directory is that of the pipeline. project_dir may be ""."""
+    open_imports.append(reference)
+    try:
+        return _import_reference(reference, project_dir)
+    finally:
+        open_imports.pop()
+
+
+def _import_reference(reference: str, project_dir: str) -> ModuleType:
     is_file = reference.endswith(".py")
     folders = ([] if is_file else [os.getcwd()]) + ([os.path.realpath(project_dir)] if project_dir else [])
     candidates = [root for folder in folders for root in (folder, os.path.join(folder, "src"))]

@@ -6,7 +6,7 @@ import inspect
 from collections.abc import Callable
 
 from ._frames import to_os_path
-from ._imports import import_reference
+from ._imports import expose_script_as_main, import_reference
 from ._parameters import Parameters
 from ._settings import Settings
 
@@ -16,6 +16,7 @@ class Target:
 
     def __init__(self, settings: Settings) -> None:
         self._settings = settings
+        expose_script_as_main(to_os_path(settings["file"]))
         self._module = import_reference(to_os_path(settings["file"]), to_os_path(settings["project_dir"]))
         try:
             self._callable: Callable[..., object] = getattr(self._module, settings["name"])

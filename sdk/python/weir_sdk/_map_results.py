@@ -10,7 +10,7 @@ import sys
 import tempfile
 from collections.abc import Callable
 
-from ._map_source import DIGEST_LENGTH, Source
+from ._source import DIGEST_LENGTH, Source
 
 # The directories of the pickled functions that this process has run.
 _claimed: set[str] = set()

@@ -81,7 +81,7 @@ class _Unpickler(pickle.Unpickler):
         return super().find_class(self._script if module == "__main__" else module, name)
 
     def persistent_load(self, pid: Any) -> object:
-        """Rebuild a set that _map_pickle has sorted. Retaining pid keeps its id unique."""
+        """Rebuild a set that _stable_pickle has sorted. Retaining pid keeps its id unique."""
         return self._sets.setdefault(id(pid), (pid, pid[0](pid[1])))[1]
 
 

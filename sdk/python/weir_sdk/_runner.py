@@ -19,7 +19,13 @@ from typing import NoReturn
 from ._calls import Call, Caller, FileCaller, require_event_loop, run_until_suspended
 from ._failures import format_error, shorten
 from ._frames import Channel, to_os_path
-from ._imports import ARGV_VARIABLE, compile_own_modules_from_source, import_reporter, watch_own_extensions
+from ._imports import (
+    ARGV_VARIABLE,
+    STAGE_VARIABLE,
+    compile_own_modules_from_source,
+    import_reporter,
+    watch_own_extensions,
+)
 from ._loader import Target
 from ._settings import Settings
 from ._shutdown import Shutdown
@@ -72,6 +78,7 @@ async def _serve(channel: Channel, shutdown: Shutdown, settings: Settings) -> No
     if report_import:
         watch_own_extensions(report_import, to_os_path(settings["project_dir"]))
     sys.argv = [to_os_path(settings["file"]), *json.loads(os.environ.pop(ARGV_VARIABLE, "[]"))]
+    stage = os.environ.pop(STAGE_VARIABLE, "")
     columns = json.loads(os.environb.pop(_COLUMNS_VARIABLE, b"null"))
     if columns and columns["problem"]:
         channel.report("failed", error=columns["problem"])
@@ -89,6 +96,10 @@ async def _serve(channel: Channel, shutdown: Shutdown, settings: Settings) -> No
         if target.is_async_class():
             await require_event_loop()
         target.prepare()
+        if stage:
+            from ._stage_calls import adapt
+
+            adapt(target, settings, stage)
     except BaseException as error:
         _fail_to_load(channel, error, settings)
     reads_ahead = settings["has_batch"] and not table_settings and settings["threads"] <= 1

@@ -91,6 +91,10 @@ class Section:
             del received[:count]
             self.advance(count)
 
+    def is_used_by(self, body: str) -> bool:
+        """Report whether a body refers to any of the buffers."""
+        return self._table.prefix in body
+
     def restore(self, documents: list[object], body: str, keeps_data: bool) -> None:
         """Replace the references in the documents of a body with their values, or raise ValueError.
 

@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import io
+import operator
 import pickle
 import re
+import types
 from typing import Any
 
 # The form of the random ID that cloudpickle gives each class which it pickles by value.
 _CLASS_ID = re.compile("[0-9a-f]{32}")
+_LAZY_IMPORT: Any = getattr(types, "LazyImportType", None)  # since Python 3.15
 
 
 class _SetContainsItself(Exception):
@@ -20,10 +23,18 @@ class StablePickler:
 
     A set becomes the persistent ID (type, sorted elements), since its own order differs between processes.
     Classes that are pickled by value get a number instead of a random ID. With names_classes they get their name,
-    so that several pickles agree.
+    so that several pickles agree. With hides_location, code has no file, and its lines count from its own start, so
+    that moving it or restarting a notebook is no edit.
     """
 
-    def __init__(self, base: Any, protocol: int | None, names_classes: bool, sorts_sets: bool = True) -> None:
+    def __init__(
+        self,
+        base: Any,
+        protocol: int | None,
+        names_classes: bool,
+        sorts_sets: bool = True,
+        hides_location: bool = False,
+    ) -> None:
         self.has_sorted_sets = False
         self._protocol, self._names_classes = protocol, names_classes
         self._open_sets: set[int] = set()  # the ids of those that are being sorted
@@ -34,7 +45,12 @@ class StablePickler:
         class Pickler(base):  # type: ignore[misc]
             class_ids: dict[str, str]
 
-            def reducer_override(self, value: object) -> Any:
+            def reducer_override(self, value: Any) -> Any:
+                if type(value) is _LAZY_IMPORT:  # The pickle has what it stands for.
+                    return operator.getitem, ((value.resolve(),), 0)
+                if hides_location and type(value) is types.CodeType:
+                    code = value.replace(co_filename=f"<{value.co_name.strip('<>')}>", co_firstlineno=1)
+                    return self.dispatch_table[types.CodeType](code)
                 reduced = NotImplemented if base is pickle.Pickler else super().reducer_override(value)
                 if isinstance(value, type) and isinstance(reduced, tuple):
                     arguments = tuple(owner._replace_class_id(each, value, self.class_ids) for each in reduced[1])

@@ -1,10 +1,9 @@
-"""Decides how the workers of `map` get their function: by an import, or else from a pickle."""
+"""Decides how workers get a function of the caller: by an import, or else from a pickle."""
 
 from __future__ import annotations
 
 import fcntl
 import hashlib
-import inspect
 import os
 import pickle
 import re
@@ -13,8 +12,8 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from typing import NamedTuple, Union
 
-from ._map_pickle import StablePickler
 from ._map_values import PICKLE_PROTOCOL
+from ._stable_pickle import StablePickler
 from .errors import WeirError
 
 PathText = Union[str, "os.PathLike[str]"]
@@ -73,14 +72,9 @@ def locate(
     function: Callable[..., object],
     project_dir: str | None,
     is_remote: bool,
-    takes_batches: bool,
     pickler: FunctionPickler,
 ) -> Source:
     """Return the source of a function, which runs in project_dir or else in the current directory."""
-    if not callable(function):
-        raise TypeError(f"map needs a function or a class, not {type(function).__name__}")
-    if not takes_batches and (inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function)):
-        raise TypeError("map needs one result for each item: return a list instead of yielding")
     directory = os.path.realpath(project_dir or os.curdir)
     module = sys.modules.get(getattr(function, "__module__", ""))
     name = getattr(function, "__qualname__", type(function).__name__)
@@ -110,14 +104,14 @@ def locate(
 class FunctionPickler:
     """Pickles a function that cannot be imported, and with pickles_items also the items, whose classes it may share."""
 
-    def __init__(self, data_dir: str | None, pickles_items: bool) -> None:
-        self._data_dir, self._pickles_items = data_dir, pickles_items
+    def __init__(self, data_dir: str | None, pickles_items: bool, hides_location: bool = False) -> None:
+        self._data_dir, self._pickles_items, self._hides_location = data_dir, pickles_items, hides_location
         self._by_value: StablePickler | None = None
 
     def _cloudpickler(self, sorts_sets: bool = True) -> StablePickler:
         import cloudpickle
 
-        return StablePickler(cloudpickle.Pickler, None, self._pickles_items, sorts_sets)
+        return StablePickler(cloudpickle.Pickler, None, self._pickles_items, sorts_sets, self._hides_location)
 
     def for_items(self, is_script: bool) -> StablePickler:
         """Return the pickler of the items. Unless the workers import the script, its classes must travel by value."""

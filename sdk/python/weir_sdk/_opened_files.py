@@ -1,4 +1,4 @@
-"""Tells weir which files the caller of map opens. Those hold its items, and weir would take them for the function's."""
+"""Tells weir which files the caller opens. Those hold its items, and weir would take them for the function's."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ INPUT_LIST_VARIABLE = "MAP_INPUT_LIST"
 # weir stops recording far below this number.
 _MAX_PATHS = 100_000
 
-# For each running call of map: the pipeline's directory, with a final separator, and the paths that its list has.
+# For each run: the pipeline's directory, with a final separator, and the paths that its list has.
 _lists: dict[BinaryIO, tuple[str, set[str]]] = {}
 
 
