@@ -186,6 +186,13 @@ func newDocsEnv(t *testing.T, root string, snippets []snippet) docsEnv {
 	if err := os.CopyFS(filepath.Join(e.dir, "examples"), os.DirFS(filepath.Join(root, "examples"))); err != nil {
 		t.Fatal(err)
 	}
+	if strings.Contains(all, "import weir_sdk") {
+		sdk, err := filepath.Abs(filepath.Join(root, "sdk", "python"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		e.env = append(e.env, "PYTHONPATH="+sdk, "PYTHONDONTWRITEBYTECODE=1")
+	}
 	if strings.Contains(all, "$DATABASE_URL") {
 		tier.Need(t, "psql")
 		e.env = append(e.env, "DATABASE_URL="+servertest.Postgres(t).URL())
