@@ -16,6 +16,7 @@ import unittest
 from pathlib import Path
 
 import weir_sdk as weir
+from weir_sdk._discovery import user_addresses
 
 
 def needs(module):
@@ -302,6 +303,19 @@ class PipelineTest(unittest.TestCase):
         os.killpg(script.pid, signal.SIGINT)
         Path("go").touch()
         self.assertEqual((script.wait(), lines_of("out.txt")[:1], any(map(is_running, pids))), (42, ["1"], False))
+
+    def test_interrupt_of_only_the_caller_drains(self):
+        script, _ = self.start_slow_script()
+        (socket,) = (each for each in user_addresses() if each.endswith(f"-{Path('pids').read_text().split()[1]}.sock"))
+        script.send_signal(signal.SIGINT)
+
+        def is_draining():
+            status = json.loads(subprocess.check_output(["weir", "status", "--json", "--addr", socket]))
+            return status["pipelines"][0]["state"] != "running" or status["nodes"][0]["state"] != "alive"
+
+        wait_until(is_draining)
+        Path("go").touch()
+        self.assertEqual((script.wait(), lines_of("out.txt")[:1]), (42, ["1"]))
 
     def test_nothing_outlives_a_killed_caller(self):
         script, pids = self.start_slow_script()
