@@ -169,7 +169,7 @@ def _run_over_file(
     input_name: str = "in.parquet",
     max_node_mib: int = _MAX_TABLE_NODE_MIB,
 ) -> None:
-    """Time tools that read one file or folder. check reports whether an output is right, and sees the first tool's first."""
+    """Time tools on one file or folder. check reports whether an output is right, and sees the first tool's first."""
     with tempfile.TemporaryDirectory() as inputs:
         write_input(Path(inputs, input_name))
         for tool in tools * tools[0].runs:

@@ -11,6 +11,7 @@ import (
 	"runtime/debug"
 	"runtime/metrics"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -23,6 +24,8 @@ const (
 	targetCycleInterval = 100 * time.Millisecond
 	idleHeadroomBytes   = 8 << 20
 	busyHeadroomBytes   = 24 << 20
+	// arrayHeadroomBytes replaces both after ExpectArrays.
+	arrayHeadroomBytes = 96 << 20
 	// smallHeapBytes is the size up to which a heap may always double. Collecting sooner would save little.
 	smallHeapBytes = 32 << 20
 	// minGCPercent bounds how often a very large heap is collected.
@@ -35,7 +38,12 @@ const (
 var (
 	limitGrowthOnce sync.Once
 	startedAt       = time.Now()
+	hasArrays       atomic.Bool
 )
+
+// ExpectArrays lets the heap grow further between collections. A process that passes on bytes and arrays allocates so quickly that
+// collections would otherwise take half of its time.
+func ExpectArrays() { hasArrays.Store(true) }
 
 // DelayFirstCycle lets the heap grow to busyHeadroomBytes before the next collection, unless the percentage has been set
 // by GOGC or by debug.SetGCPercent. Go would otherwise collect three times on the way, at about 4, 8 and 16 MiB, which
@@ -95,6 +103,9 @@ func adjustAfterCycle(previous cycleSample) {
 
 // headroomFor returns the headroom of a process that has allocated the given bytes in the elapsed time.
 func headroomFor(allocatedBytes uint64, elapsed time.Duration) uint64 {
+	if hasArrays.Load() {
+		return arrayHeadroomBytes
+	}
 	perInterval := float64(allocatedBytes) * float64(targetCycleInterval) / float64(max(elapsed, 1))
 	return uint64(min(max(perInterval, idleHeadroomBytes), busyHeadroomBytes))
 }

@@ -1,4 +1,4 @@
-"""The functions of the kind "arrays" of TestSituations. Each makes the document for an ID anew, and compares it with its input."""
+"""The functions of the kind "arrays" of TestSituations. Each compares its input with a new document for its ID."""
 
 import os
 import random
@@ -11,7 +11,7 @@ HAS_NUMPY = find_spec("numpy") is not None
 if HAS_NUMPY:
     import numpy as np
 
-DTYPES = "? i1 i2 i4 i8 u1 u2 u4 u8 f2 f4 f8 c8 c16 M8[ms] m8[s] U3 S5 i2,f4".split()
+DTYPES = [*"?bhiqBHIQefdFD", "M8[ms]", "m8[s]", "U3", "S5", "i2,f4"]
 SHAPES = [(), (0,), (2, 0, 3), (1,), (7,), (3, 4), (2, 3, 4), (90, 70), (224, 224, 3)]
 LAYOUTS = [lambda a: a, lambda a: a.T, lambda a: a[::-1], lambda a: a[..., ::2]]
 # Text that looks like the forms in which buffers travel must stay text.
@@ -31,15 +31,15 @@ def new_array(rng):
 
 
 def new_value(rng, depth):
-    match rng.randrange(6 if depth < 3 else 4):
-        case 0:
-            return rng.choice(TEXTS)
-        case 1 | 2 if HAS_NUMPY:
-            return new_array(rng)
-        case 1 | 2 | 3:
-            return rng.randbytes(rng.choice([0, 1, 300, 40_000, 1_200_000 if depth == 0 else 9]))
-        case 4:
-            return [new_value(rng, depth + 1) for _ in range(rng.randrange(4))]
+    kind = rng.choice(["text", "array", "array", "bytes"] + (["list", "dict"] if depth < 3 else []))
+    if kind == "text":
+        return rng.choice(TEXTS)
+    if kind == "array" and HAS_NUMPY:
+        return new_array(rng)
+    if kind in ("array", "bytes"):
+        return rng.randbytes(rng.choice([0, 1, 300, 40_000, 1_200_000 if depth == 0 else 9]))
+    if kind == "list":
+        return [new_value(rng, depth + 1) for _ in range(rng.randrange(4))]
     return {f"k{i}": new_value(rng, depth + 1) for i in range(rng.randrange(4))}
 
 
@@ -56,7 +56,7 @@ def is_equal(got, want):
     if isinstance(want, list):
         return len(got) == len(want) and all(map(is_equal, got, want))
     if HAS_NUMPY and isinstance(want, np.ndarray):
-        return (got.dtype, got.shape, got.tobytes(), got.flags.writeable) == (want.dtype, want.shape, want.tobytes(), True)
+        return got.flags.writeable and (got.dtype, got.shape, got.tobytes()) == (want.dtype, want.shape, want.tobytes())
     return got == want
 
 

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"io"
 
+	"weir/internal/base/gctune"
 	"weir/internal/record/docbuffer"
 	"weir/internal/worker/proc"
 	"weir/stream"
@@ -92,6 +93,7 @@ func (s *session) writeSection(r *stream.Record) *stream.Record {
 
 // readSection reads the data of the section whose first line the reader has.
 func (s *session) readSection(output *bufio.Reader) error {
+	gctune.ExpectArrays()
 	err := s.reader.sections.Read(s.reader.line, output)
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) { // The process has exited, which the next read finds too.
 		return nil
