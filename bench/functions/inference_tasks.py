@@ -7,7 +7,7 @@ import io
 import sys
 import time
 from collections.abc import Callable, Iterator
-from multiprocessing import Pool
+from multiprocessing import get_context
 from pathlib import Path
 from typing import Any
 
@@ -107,7 +107,7 @@ def _prepare_files(paths: list[Path]) -> list[Row]:
 
 def _prepared_batches(prepare: Callable[[Row], Row], processes: int) -> Iterator[list[Row]]:
     paths = sorted(Path("in").iterdir())
-    with Pool(processes) as pool:
+    with get_context("fork").Pool(processes) as pool:
         if prepare is decode_file:
             chunks = [paths[start : start + _FILES_PER_TASK] for start in range(0, len(paths), _FILES_PER_TASK)]
             yield from pool.imap_unordered(_prepare_files, chunks)

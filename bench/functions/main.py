@@ -76,7 +76,7 @@ def _choose_tools(workload: Workload, options: argparse.Namespace) -> list[_Tool
 
 
 def _write_project(directory: Path, pipeline: str, variant: Variant) -> None:
-    shutil.copy(_SOURCE / "tasks.py", directory)
+    shutil.copy(inference.TASKS if inference.TASKS.name in pipeline else _SOURCE / "tasks.py", directory)
     (directory / "weir.yaml").write_text(pipeline)
     if not variant.uses_orjson:
         (directory / "orjson.py").write_text("raise ImportError('hidden by the benchmark')\n")
@@ -271,7 +271,7 @@ def _run_inference(job: inference.Job, options: argparse.Namespace) -> None:
         _weir_tool(Variant("weir", job.target, uses_orjson=True), job.pipeline(), options),
     ]
     if job.nodes > 1:
-        tools[1].command[1] = "up"
+        tools[1].command = [str(_SOURCE / "two_hosts.sh"), options.weir]
     outputs = set()
 
     def check(_tool: _Tool, path: Path) -> bool:
