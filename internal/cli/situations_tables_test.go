@@ -201,7 +201,7 @@ func (g tableGenerator) newTable(p *projectDir) []byte {
 		for _, f := range root.Fields[1:] {
 			line += fmt.Sprintf(",%q:%s", f.Name, g.value(f))
 		}
-		p.must(rows.Add([]byte(line + "}"), nil))
+		p.must(rows.Add([]byte(line+"}"), nil))
 	}
 	file, err := rows.Finish()
 	p.must(err)

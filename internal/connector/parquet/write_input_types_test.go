@@ -74,7 +74,7 @@ func TestInputTypeChangesNoValue(t *testing.T) {
 		e := NewInputEncoding(nil)
 		chooseSchema(e, `{"v":null}`, "v "+c[0])
 		rows := e.NewRowBuffer()
-		switch err := rows.Add([]byte(`{"v":` + strings.ReplaceAll(c[1], "_", " ") + "}"), nil); {
+		switch err := rows.Add([]byte(`{"v":`+strings.ReplaceAll(c[1], "_", " ")+"}"), nil); {
 		case c[2] != "" && err == nil:
 			wantLines(t, encodeFile(t, rows), `{"v":`+c[2]+"}")
 		case c[2] != "" || err == nil:

@@ -89,7 +89,7 @@ var conversions = [][3]string{
 func TestDeclaredTypes(t *testing.T) {
 	for _, c := range conversions {
 		rows := NewEncoding([]connector.Column{{Name: "v", Type: c[0]}}).NewRowBuffer()
-		err := rows.Add([]byte(`{"other":[1],"v":` + c[1] + "}"), nil)
+		err := rows.Add([]byte(`{"other":[1],"v":`+c[1]+"}"), nil)
 		if (err != nil) != (c[2] == "") {
 			t.Errorf("%s as %s: %v", c[1], c[0], err)
 		} else if err == nil {
@@ -209,7 +209,7 @@ func TestAdoptedRealColumnRoundsNothing(t *testing.T) {
 	for number, want := range map[string]bool{
 		"0": true, "0.1": true, "0.10000000149011612": true, "16777217": false, "0.123456789": false, "1e-60": false,
 	} {
-		if err := e.NewRowBuffer().Add([]byte(`{"v":` + number + "}"), nil); (err == nil) != want {
+		if err := e.NewRowBuffer().Add([]byte(`{"v":`+number+"}"), nil); (err == nil) != want {
 			t.Errorf("%s: got %v, want it to fit: %v", number, err, want)
 		}
 	}
