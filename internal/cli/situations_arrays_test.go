@@ -45,7 +45,7 @@ var arrayFeatures = []arrayFeature{
 	{graph: "f@ -> left@, right@ -> m@", roles: "f@: {FN(one)}\nleft@: {jq: '{seed, id, key, a}'}\nright@: {FN(remake)}\nm@: {merge: object}"},
 	{
 		graph: "f@ -> left@, right@ -> m@",
-		roles: "f@: {FN(one)}\nleft@: {FN(remake), output: merge}\nright@: {FN(one), output: merge}\nm@: {merge: object, conflict: fail}",
+		roles: "f@: {FN(one)}\nleft@: {FN(remake), output: merge}\nright@: {FN(remake), output: merge}\nm@: {merge: object, conflict: fail}",
 	},
 }
 
