@@ -6,6 +6,7 @@ package step
 import (
 	"bytes"
 	"slices"
+	"strconv"
 
 	"weir/internal/expr/jq"
 	"weir/internal/record/docbuffer"
@@ -56,4 +57,12 @@ func (w *worker) restoreBuffers(text []byte, start int) []byte {
 		text = docbuffer.AppendRestored(text, output, w.lineAsText, w.lineWithBuffers)
 	}
 	return text
+}
+
+// GivesAtMostOneLine reports whether a role with these topology.Role.Settings is a step that never has several outputs for a line.
+func GivesAtMostOneLine(settings map[string]string) bool {
+	if filter, err := strconv.Unquote(settings["jq"]); err == nil {
+		return jq.HasAtMostOneOutput(filter)
+	}
+	return slices.ContainsFunc([]string{"route", "lookup", "dedupe", "parse"}, func(key string) bool { return settings[key] != "" })
 }

@@ -2,9 +2,8 @@ package runner
 
 import (
 	"slices"
-	"strconv"
 
-	"weir/internal/expr/jq"
+	"weir/internal/step"
 	"weir/topology"
 )
 
@@ -25,13 +24,6 @@ func hasCostlyCalls(r topology.Role) bool {
 // maySplitLines reports whether a role may give several outputs for one line. A sink that has only some of those writes all outputs of
 // a different second result.
 func maySplitLines(r topology.Role) bool {
-	has := func(key string) bool { return r.Settings[key] != "" }
-	switch {
-	case r.Kind.IsDestination(), r.Kind == topology.KindMerge, r.Kind == topology.KindLine:
-		return false
-	case has("jq"):
-		filter, err := strconv.Unquote(r.Settings["jq"])
-		return err != nil || !jq.HasAtMostOneOutput(filter)
-	}
-	return !slices.ContainsFunc([]string{"batch", "route", "lookup", "dedupe", "parse"}, has)
+	keepsLines := r.Kind.IsDestination() || r.Kind == topology.KindMerge || r.Kind == topology.KindLine || r.Settings["batch"] != ""
+	return !keepsLines && !step.GivesAtMostOneLine(r.Settings)
 }
