@@ -181,6 +181,39 @@ class PipelineTest(unittest.TestCase):
         self.assertEqual(run_script(script % ("\n\n", 3)), "[('after_after_read', 3), ('after_read', 0)]")
         self.assertEqual(lines_of("out.txt"), ["12", "6", "9"])
 
+    def test_iterator_serves_one_run(self):
+        stream = weir.read(iter([1, 2]))
+        self.assertEqual(stream.take(1), [1])
+        self.assertRaisesRegex(ValueError, "has read from this iterator", stream.write("out.txt").run)
+
+    def test_sources(self):
+        Path("a[1].txt").write_text("1\n")
+        Path("a1.txt").write_text("2\n")
+        self.assertEqual(list(weir.read(Path("a[1].txt")).map(double, batch=None)), [2])
+        self.assertRaisesRegex(TypeError, "cannot take a table", weir.read, type("Frame", (list,), {"columns": []})())
+
+    def test_module_gets_the_arguments(self):
+        Path("library.py").write_text("import sys\ndef f(_): return sys.argv[1:]")
+        command = write_script("import library\nprint(weir.read([1]).map(library.f).take(1))")
+        self.assertEqual(subprocess.check_output([*command, "7"], text=True), "[['7']]\n")
+
+    @needs("cloudpickle")
+    def test_definitions_under_the_guard(self):
+        script = """%s
+            from os import environ
+            def f(_): return "top"
+            if __name__ == "__main__":
+                def f(_): return "guard"
+                class Has:
+                    def __call__(self, text): return [text, "OWN" in environ]
+                stream = weir.read("numbers.txt").map(f).map(Has(), remember=True, env={"OWN": "1"})
+                print(stream.write("out.txt").run(data_dir="state").lines_in)
+        """
+        abandoned = Path(f".weir-map-{'0' * 32}.py")
+        abandoned.touch()
+        self.assertEqual((run_script(script % ""), run_script(script % "\n\n")), ("3", "0"))
+        self.assertEqual((set(lines_of("out.txt")), abandoned.exists()), ({'["guard",true]'}, False))
+
     def test_text_stays_text(self):
         text = "${HOME} $${A} \"'\\ #: \x85\u2028\x7f\0A\0😀"
         os.environ["TEST_TOKEN"] = "hunter2"
@@ -214,6 +247,8 @@ class PipelineTest(unittest.TestCase):
             (weir.read([1]), "cannot hold an iterable"),
             (weir.read("a").role("call", exec=["cat"], env={"API_KEY": "hunter2"}), "API_KEY has a credential"),
             (weir.read({"postgres": {"url": "postgres://me:hunter2@db/x"}}), "url has a credential"),
+            (weir.read({"postgres": {"url": "host=db password=hunter2"}}), "url has a credential"),
+            (weir.read("a").role("call", http="https://a.example/?api_key=hunter2&b=1"), "http has a credential"),
         ):
             self.assertRaisesRegex(ValueError, problem, stream.write("b").save, "other.yaml")
         self.assertFalse(os.path.exists("other.yaml"))
@@ -282,12 +317,18 @@ class PipelineTest(unittest.TestCase):
     def start_slow_script(self, **arguments):
         """Return a script whose calls wait for the file go, and the pids of its worker and of weir."""
         command = write_script("""
+            import signal
+            def fork(*_):
+                if not os.fork():
+                    open("forked", "w").close()
+                    time.sleep(600)
             def slow(n):
                 with open("pids.tmp", "w") as file: print(os.getpid(), os.getppid(), file=file)
                 os.rename("pids.tmp", "pids")
                 while not os.path.exists("go"): time.sleep(0.01)
                 return n
             if __name__ == "__main__":
+                signal.signal(signal.SIGUSR1, fork)
                 numbers = weir.read({"file": "numbers.txt", "follow": True})
                 try: numbers.map(slow, procs=1, deadline="1h").write("out.txt").run()
                 except KeyboardInterrupt: sys.exit(42)
@@ -319,6 +360,9 @@ class PipelineTest(unittest.TestCase):
 
     def test_nothing_outlives_a_killed_caller(self):
         script, pids = self.start_slow_script()
+        script.send_signal(signal.SIGUSR1)
+        self.addCleanup(os.killpg, script.pid, signal.SIGKILL)  # This ends the forked child.
+        wait_until(Path("forked").exists)
         script.kill()
         wait_until(lambda: not any(map(is_running, pids)))
 

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import json
+import math
 import os
 import re
 import sys
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from ._codec import encode
@@ -47,7 +48,7 @@ class Outlet(NamedTuple):
 
 
 class Role:
-    """A role with everything upstream of it. It never changes, and is equal only to itself.
+    """A role with everything upstream of it. Its settings never change, and it is equal only to itself.
 
     Without a name, it is called default_name. If that is empty too, it is named after its first input.
     """
@@ -63,9 +64,16 @@ class Role:
     ) -> None:
         self.name = None if name is None else check_name(name)
         self.default_name, self.inputs = default_name, tuple(inputs)
-        self.keys: dict[str, Any] = copy_setting(keys)
+        self.keys: dict[str, Any] = copy_setting({key: value for key, value in keys.items() if value is not None})
         self.function, self.items = function, items
         self.call_site = find_call_site()
+        self._has_run = False
+
+    def claim_items(self) -> None:
+        """Record that a run reads the items. Raise an error if an earlier one has used them up."""
+        if self._has_run and isinstance(self.items, Iterator):
+            raise ValueError(f"{self.call_site}: an earlier run has read from this iterator: pass a list, or a new one")
+        self._has_run = True
 
 
 class PipelineFile(NamedTuple):
@@ -96,6 +104,8 @@ def copy_setting(value: object) -> Any:
         return {str(key): copy_setting(item) for key, item in value.items()}
     if isinstance(value, (list, tuple)):
         return list(map(copy_setting, value))
+    if isinstance(value, float) and not math.isfinite(value):
+        raise ValueError(f"a setting cannot be {value}: pass it as text")
     return os.fspath(value) if isinstance(value, os.PathLike) else json.loads(encode(value))
 
 

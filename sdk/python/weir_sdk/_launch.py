@@ -30,6 +30,8 @@ _CREDENTIAL_NAME = re.compile(
     r"|(api|access|secret|private|license|subscription)[-_]?key)$",
     re.IGNORECASE,
 )
+# A parameter of a URL or of a connection string, whose value is no variable.
+_PARAMETER = re.compile(r"([\w-]+)=[^\s&\0]+(?![^\s&])")
 _URL_PASSWORD = re.compile(r"[\w+]+://[^/@:]*:[^/@\0]+@")
 
 
@@ -53,6 +55,8 @@ class Launch:
         self.call_site = find_call_site()
         given = {key: value for key, value in copy_setting(options).items() if value is not None}
         self.flags = {key: value for key, value in given.items() if key not in FILE_KEYWORDS}
+        if VARIABLE_MARK[1:] in json.dumps(self.flags):
+            raise TypeError(f"{self.call_site}: the flags of a run cannot contain a variable: pass its value")
         if reserved := _RESERVED_FLAGS.intersection(self.flags):
             raise TypeError(f"a run from Python does not take {', '.join(sorted(reserved))}")
         self.settings = {"pipeline": "python", **{k.replace("_", "-"): given[k] for k in given if k in FILE_KEYWORDS}}
@@ -106,8 +110,8 @@ class Launch:
         for role in self.sources:
             if uses_own_python:
                 self.keys[role].setdefault("interpreter", sys.executable)
-            if getattr(role.function, "__module__", "") == "__main__" and len(argv) <= _MAX_ARGV_BYTES:
-                self._pass_variable(role, ARGV_VARIABLE, argv)  # The script may read its arguments when it is imported.
+            if len(argv) <= _MAX_ARGV_BYTES:
+                self._pass_variable(role, ARGV_VARIABLE, argv)  # A module may read the arguments when it is imported.
         return format_file(self.names, self.keys, self.settings, self.call_site)
 
     def start(self, *own_flags: str, stop_seconds: float | None) -> Generator[bytes, None, None]:
@@ -117,6 +121,8 @@ class Launch:
         iterables = [role.items for role in self.names if role.items is not None]
         if len(iterables) > 1:
             raise ValueError("a pipeline can read only one iterable: chain them, or read files")
+        for role in self.names:
+            role.claim_items()
         command = [find_weir(), "run", *own_flags, *_format_flags(self.flags)]
         file = self._format_for_running()
         if self.input_list:
@@ -169,4 +175,5 @@ def _find_credential(value: object, key: str) -> str:
     if not isinstance(value, str):
         return ""
     is_named_so = _CREDENTIAL_NAME.search(key) and value and VARIABLE_MARK not in value
-    return key if is_named_so or _URL_PASSWORD.match(value) else ""
+    has_parameter = any(map(_CREDENTIAL_NAME.search, _PARAMETER.findall(value)))
+    return key if is_named_so or has_parameter or _URL_PASSWORD.match(value) else ""

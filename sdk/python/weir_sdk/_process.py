@@ -10,7 +10,8 @@ import subprocess
 import sys
 from collections.abc import Generator, Iterator
 from contextlib import ExitStack, suppress
-from typing import BinaryIO
+from typing import IO, BinaryIO
+from weakref import WeakSet
 
 from ._graph import PipelineFile
 from ._progress import REFRESH_SECONDS, Progress
@@ -31,9 +32,23 @@ _NEEDLESS_NOTICE = re.compile(r"deleted the read positions|--from-start repeats 
 # weir's advice, in the terms of Python.
 _ADVICE = {
     "raise deadline if it is slow": "if it is slow, pass a longer one, as in deadline='10m'",
+    "write ${HOME}": "use os.path.expanduser",
     "raise record-max": "pass a larger limit, as in record_max='64MiB'",
 }
 _MAP_ADVICE = {"--keep map": "keep=True", "--forget map": "forget=True"}
+# The pipes whose end weir must notice.
+_watched_pipes: WeakSet[IO[bytes]] = WeakSet()
+
+
+def _release_watched_pipes() -> None:
+    """Keep a forked child, such as a worker of a DataLoader, from holding those pipes open."""
+    for pipe in _watched_pipes:
+        if not pipe.closed:
+            with open(os.devnull, "wb") as null:
+                os.dup2(null.fileno(), pipe.fileno(), inheritable=False)
+
+
+os.register_at_fork(after_in_child=_release_watched_pipes)
 
 
 def reword(message: str, is_map: bool) -> str:
@@ -71,6 +86,7 @@ def run_weir(
                 cwd=directory,  # The paths of a file on a pipe are relative to it.
                 env=environment,
             )
+        _watched_pipes.update(filter(None, [caller_writer, process.stdin]))
         progress = Progress(process.pid)
         cleanup.callback(progress.close)
         cleanup.callback(_stop, process, caller_writer, stop_seconds)

@@ -20,6 +20,7 @@ PathText = Union[str, "os.PathLike[str]"]
 
 # The name of a pickled function ends in this many hex digits.
 DIGEST_LENGTH = 32
+_PICKLE_FILE_NAME = re.compile(rf"\.weir-map-[0-9a-f]{{{DIGEST_LENGTH}}}\.py")
 # The module that holds a pickled function. weir treats it as the role's code, and ships it like any other.
 _PICKLE_MODULE = """import pickle, sys
 if sys.version_info[:2] != {version}:
@@ -50,6 +51,7 @@ class Source(NamedTuple):
         if not self.module_text:
             yield
             return
+        _remove_abandoned_pickles(self.directory)
         path = os.path.join(self.directory, self.reference.partition(":")[0])
         while True:
             with open(os.open(path, os.O_RDWR | os.O_CREAT, 0o600), "r+b", buffering=0) as file:
@@ -68,6 +70,26 @@ class Source(NamedTuple):
                 return
 
 
+def _remove_abandoned_pickles(directory: str) -> None:
+    """Remove the files of callers that were killed. A run in progress has a lock on its own."""
+    for name in filter(_PICKLE_FILE_NAME.fullmatch, os.listdir(directory)):
+        with suppress(OSError), open(os.path.join(directory, name), "r+b") as file:
+            fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            if os.fstat(file.fileno()).st_nlink > 0:  # Otherwise the name may be that of a newer file.
+                os.remove(file.name)
+
+
+def _is_defined_in_guard(script: str, name: str) -> bool:
+    """Report whether a script defines a name under its test of __name__, where a worker's import would miss it."""
+    import ast
+
+    with open(script, "rb") as file:
+        statements = ast.parse(file.read()).body
+    guards = [each for each in statements if isinstance(each, ast.If) and "'__name__'" in ast.dump(each.test)]
+    definitions = (ast.FunctionDef, ast.AsyncFunctionDef, ast.ClassDef)
+    return any(isinstance(node, definitions) and node.name == name for guard in guards for node in ast.walk(guard))
+
+
 def locate(
     function: Callable[..., object],
     project_dir: str | None,
@@ -80,6 +102,8 @@ def locate(
     name = getattr(function, "__qualname__", type(function).__name__)
     path = getattr(module, "__file__", None) or ""
     if module is None or getattr(module, name, None) is not function or not os.path.isfile(path):
+        return pickler.source_of(function, directory, name)
+    if module.__name__ == "__main__" and path.endswith(".py") and _is_defined_in_guard(path, name):
         return pickler.source_of(function, directory, name)
 
     path = os.path.join(os.path.realpath(os.path.dirname(path)), os.path.basename(path))

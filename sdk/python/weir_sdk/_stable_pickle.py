@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import io
 import operator
+import os
 import pickle
 import re
 import types
+from importlib import import_module
 from typing import Any
 
 # The form of the random ID that cloudpickle gives each class which it pickles by value.
@@ -16,6 +18,13 @@ _LAZY_IMPORT: Any = getattr(types, "LazyImportType", None)  # since Python 3.15
 
 class _SetContainsItself(Exception):
     """A set cannot be sorted, since one of its elements leads back to it."""
+
+
+class _OsModule:
+    """Is unpickled as the module os, which the standard pickler cannot refer to."""
+
+    def __reduce__(self) -> tuple[object, tuple[str]]:
+        return import_module, ("os",)
 
 
 class StablePickler:
@@ -48,12 +57,16 @@ class StablePickler:
             def reducer_override(self, value: Any) -> Any:
                 if type(value) is _LAZY_IMPORT:  # The pickle has what it stands for.
                     return operator.getitem, ((value.resolve(),), 0)
+                if value is os.environ:  # A copy would put every credential into the pickle.
+                    return getattr, (_OsModule(), "environ")
                 if hides_location and type(value) is types.CodeType:
                     code = value.replace(co_filename=f"<{value.co_name.strip('<>')}>", co_firstlineno=1)
                     return self.dispatch_table[types.CodeType](code)
                 reduced = NotImplemented if base is pickle.Pickler else super().reducer_override(value)
                 if isinstance(value, type) and isinstance(reduced, tuple):
                     arguments = tuple(owner._replace_class_id(each, value, self.class_ids) for each in reduced[1])
+                    if hides_location and len(reduced) > 2:  # cloudpickle's state starts with a copy of the attributes.
+                        reduced[2][0].pop("__firstlineno__", None)
                     return (reduced[0], arguments, *reduced[2:])
                 return reduced
 

@@ -72,7 +72,7 @@ class Stream:
         """End in a file, an S3 address, a directory whose name ends in a slash, or the sink that a mapping gives."""
         sink: object = target
         if not isinstance(target, Mapping):
-            path = os.fspath(target)
+            path = os.path.expanduser(target)
             sink = {"s3" if path.startswith("s3://") else "directory" if path.endswith("/") else "file": path}
         return Pipeline([Role(name, "write", {"sink": sink, **keys}, self._outlets)])
 
@@ -207,9 +207,12 @@ def read(
     if isinstance(source, Mapping):
         return _stream_of(Role(name, "read", {"tap": source, **keys}))
     if isinstance(source, (str, os.PathLike)):
-        path = os.fspath(source)
-        kind = "glob" if re.search(r"[*?\[{]", path) else "directory" if os.path.isdir(path) else "file"
+        path = os.path.expanduser(source)
+        is_pattern = re.search(r"[*?\[{]", path) and not os.path.exists(path)
+        kind = "glob" if is_pattern else "directory" if os.path.isdir(path) else "file"
         return _stream_of(Role(name, "read", {"tap": {"s3" if path.startswith("s3://") else kind: path}, **keys}))
+    if hasattr(source, "columns"):
+        raise TypeError("read cannot take a table, which iterates over its columns: pass a list of its rows, or a file")
     if isinstance(source, (Stream, bytes)) or not isinstance(source, Iterable):
         raise TypeError(f"read needs a path, a tap's mapping or an iterable of items, not {type(source).__name__}")
     return _stream_of(Role(name, "read", {"tap": "stdin", **keys}, items=source))
