@@ -328,6 +328,7 @@ class PipelineTest(unittest.TestCase):
                 while not os.path.exists("go"): time.sleep(0.01)
                 return n
             if __name__ == "__main__":
+                signal.signal(signal.SIGINT, signal.default_int_handler)  # A shell's background job ignores it.
                 signal.signal(signal.SIGUSR1, fork)
                 numbers = weir.read({"file": "numbers.txt", "follow": True})
                 try: numbers.map(slow, procs=1, deadline="1h").write("out.txt").run()
