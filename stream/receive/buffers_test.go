@@ -34,7 +34,7 @@ func withBuffer(kind docbuffer.Kind, size int) stream.Out {
 func (r *testRig) startEmitting(b *datapath.Budget, n int, out stream.Out, connect func(from *send.Outlet)) chan error {
 	tap, mid := r.outlet("tap", b, "", "make"), r.outlet("make", b, "", "take")
 	emit := stream.Each(func(ctx context.Context, _ stream.Record, e stream.Emitter) error {
-		time.Sleep(time.Millisecond) // Acks take some time too.
+		time.Sleep(time.Millisecond) // Acks are delayed, so calls that take no virtual time would fill the window.
 		return e.Emit(ctx, out)
 	})
 	connect(mid)
@@ -106,7 +106,7 @@ func TestDemandOfBatchesExceedsBudget(t *testing.T) {
 				Handler: stream.Each(func(context.Context, stream.Record, stream.Emitter) error { held.Add(1); <-released; return nil }),
 			})
 			done := rig.startEmitting(b, 3*demand, withBuffer(docbuffer.Bytes, size), func(o *send.Outlet) { rig.link(o, "make", "take", take, "n0") })
-			time.Sleep(time.Second)
+			time.Sleep(time.Second) // In virtual time, this returns once the senders are blocked.
 			if n := int(held.Load()); n < c.minHeld || n > c.maxHeld {
 				t.Errorf("%+v: the role holds %d records", c, n)
 			}
@@ -166,7 +166,7 @@ func TestJournalSkipsQuickBuffers(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			jr := &expensiveRole{journal: newMapJournal(), allowsRepeats: c.isAllowed}
 			jr.cfg.Capacity, jr.cfg.Handler = 1, stream.Each(func(ctx context.Context, _ stream.Record, e stream.Emitter) (err error) {
-				time.Sleep(c.callTime)
+				time.Sleep(c.callTime) // The journal decides by this virtual duration.
 				for range c.outputs {
 					err = errors.Join(err, e.Emit(ctx, withBuffer(docbuffer.Array, 150<<10)))
 				}

@@ -222,7 +222,7 @@ func TestRandomArraysSurvive(t *testing.T) {
 				length *= shape[i]
 			}
 			data := make([]byte, length*dtype.ItemSize())
-			_, _ = source.Read(data) // It never fails.
+			_, _ = source.Read(data) // Read never fails.
 			array := docbuffer.New(0, docbuffer.Descriptor{Kind: docbuffer.Array, DType: dtype, Shape: slices.Clone(shape)}, data)
 			buffers.Add(&array)
 			lines = append(lines, fmt.Appendf(nil, `{"v":[{"a":%s},null]}`, array.AppendReference(nil)))
@@ -257,7 +257,7 @@ var numberSpellings = strings.NewReplacer("-0.0,", "0,", "-0.0]", "0]", "-0.0}",
 
 func TestOnlyCompressibleBuffersAreCompressed(t *testing.T) {
 	noise := make([]byte, 3*bufferPageBytes/2)
-	_, _ = rand.NewChaCha8([32]byte{}).Read(noise) // It never fails.
+	_, _ = rand.NewChaCha8([32]byte{}).Read(noise) // Read never fails.
 	weak := slices.Clone(noise)                    // zstd would save a few percent.
 	for i := 0; i < len(weak); i += 2 {
 		weak[i] &= 127

@@ -143,7 +143,7 @@ func FuzzUnpack(f *testing.F) {
 			t.Errorf("got the summary %q for %q", summary, text)
 		}
 		for b := range s.All() {
-			if len(b.Data) == 0 { // Its shape may stand for any amount of text.
+			if len(b.Data) == 0 { // The shape of an empty array may stand for any amount of text.
 				return
 			}
 		}

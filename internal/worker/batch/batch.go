@@ -214,7 +214,7 @@ func (h *Handler) tryBatch(ctx context.Context, process int, lines []*batchLine)
 		l.buffersMu.Lock()
 		l.Buffer = h.NewBuffer()
 		records[i], results[i] = l.record, &l.Buffer
-		if l.record.Buffers == nil { // Its handler need not wait for the call.
+		if l.record.Buffers == nil { // The handler of a line without buffers need not wait for the call.
 			l.buffersMu.Unlock()
 		} else {
 			defer l.buffersMu.Unlock()

@@ -120,7 +120,7 @@ func (s *session) readLine(lines *bufio.Reader) bool {
 		r.line = append(r.line, fragment...)
 		// Python's json.dumps can triple the size of UTF-8 text.
 		limit := 3*max(s.cfg.MaxOutput, int(s.maxBodyBytes.Load())) + overheadBytes
-		if s.startsSection() { // Its table may have the JSON of arrays.
+		if s.startsSection() { // The table of a section may have the JSON of arrays.
 			limit = docbuffer.MaxRecordBytes - docbuffer.MaxBytes
 		}
 		switch {

@@ -79,7 +79,7 @@ func (h *Handler) earlierKeys(ctx context.Context, l *lineRequest) []responsecac
 	keys, asText := []responsecache.Key{l.key}, lineRequest{record: l.record, keyRequest: l.keyRequest}
 	if used := l.record.Buffers.UsedBy(l.record.Body); used != nil {
 		const maxDataPerTextByte = 8                       // An element has at most 16 bytes, and its JSON at least two.
-		if used.Bytes() > maxDataPerTextByte*h.MaxOutput { // Its text would have exceeded record-max.
+		if used.Bytes() > maxDataPerTextByte*h.MaxOutput { // The request as text would have exceeded record-max.
 			return nil
 		}
 		asText.record.Body = docbuffer.ForFilter(l.record.Body, used)

@@ -169,7 +169,7 @@ def make_restorer(descriptor: Descriptor) -> Callable[[bytearray], object]:
         return lambda data: torch.frombuffer(data, dtype=torch_dtype).reshape(shape)
     if not (numpy := _import_if_installed("numpy")):
         return partial(_to_lists, descriptor)
-    if dtype == "bfloat16":  # It is the upper half of a float32.
+    if dtype == "bfloat16":  # A bfloat16 is the upper half of a float32.
         return lambda data: (numpy.frombuffer(data, "<u2").astype("uint32") << 16).view("float32").reshape(shape)
     if not dtype:
         return partial(numpy.ndarray, shape, _parse_dtype(descriptor["numpy"]))

@@ -28,7 +28,7 @@ func newBinaryTable(t testing.TB, shortValues int, sizes ...int) (file []byte, l
 		rows := e.NewRowBuffer()
 		for _, size := range group {
 			data := make([]byte, size)
-			_, _ = random.Read(data) // It never fails.
+			_, _ = random.Read(data) // Read never fails.
 			line := fmt.Appendf(nil, `{"n":%d,"b":%s,"l":[%snull]}`, 100+len(lines), docbuffer.AppendSpelledBytes(nil, data), strings.Repeat(`"a",`, shortValues))
 			if err := rows.Add(line, nil); err != nil {
 				t.Fatal(err)

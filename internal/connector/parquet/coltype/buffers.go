@@ -183,7 +183,7 @@ func (s *Field) AppendElements(dst, data []byte, dtype docbuffer.DType) []byte {
 		return appendAs32Bits(dst, data, 2, func(v []byte) uint32 { return uint32(le.Uint16(v)) })
 	case dtype == "int16":
 		return appendAs32Bits(dst, data, 2, func(v []byte) uint32 { return uint32(int16(le.Uint16(v))) })
-	case dtype == "bfloat16": // It is the upper half of a float32.
+	case dtype == "bfloat16": // A bfloat16 is the upper half of a float32.
 		return appendAs32Bits(dst, data, 2, func(v []byte) uint32 { return uint32(le.Uint16(v)) << 16 })
 	}
 	return append(dst, data...)
