@@ -31,10 +31,14 @@ func factsAfterRun(t *testing.T, before, now string) Facts {
 		}
 		plans = append(plans, plan.New(f, plan.RunMode{Place: plan.SingleNode, DataDir: true}))
 	}
-	recorded := (&ResultFacts{Plan: plans[0], Versions: VersionsOf(plans[0])}).freshProvenance()
-	f := Facts{Old: FingerprintOf(plans[0]), New: FingerprintOf(plans[1]), Directory: &DirectoryFacts{Plan: plans[1]},
+	return factsBetween(plans[0], plans[1])
+}
+
+func factsBetween(before, now *plan.Plan) Facts {
+	recorded := (&ResultFacts{Plan: before, Versions: VersionsOf(before)}).freshProvenance()
+	f := Facts{Old: FingerprintOf(before), New: FingerprintOf(now), Directory: &DirectoryFacts{Plan: now},
 		Inspections: map[string]connector.Inspection{"in": {Verified: true}}, Responses: StoredResponses{},
-		Results: &ResultFacts{Plan: plans[1], Recorded: &recorded, Versions: VersionsOf(plans[1]),
+		Results: &ResultFacts{Plan: now, Recorded: &recorded, Versions: VersionsOf(now),
 			Inputs: map[string]connector.InputChanges{"in": {IsComplete: true}}, Outputs: make(map[string]OutputFacts)}}
 	f.Progress = finished.progress(f.Old)
 	return f
