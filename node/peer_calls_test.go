@@ -6,11 +6,11 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/record/docbuffer"
 	"weir/internal/tier"
 	"weir/node/api"
 	"weir/node/internal/peers"
 	"weir/node/internal/report"
-	"weir/topology"
 )
 
 // A node can call a peer, all peers and itself. A call with an unknown name, or to an unknown node, fails.
@@ -48,7 +48,7 @@ func TestOversizedPeerCallIsRejected(t *testing.T) {
 		a, _ := c.addNode(Role{Name: "a", Tap: numberedTap{1}})
 		b, _ := c.addNode(Role{Name: "b", Sink: newCountingSink()})
 		c.waitFor("both are there", func(st api.Status) bool { return len(st.Nodes) == 2 && isFinished(st) })
-		long := strings.Repeat("x", topology.RecordBytesCeiling/3*4+1<<20)
+		long := strings.Repeat("x", docbuffer.MaxRecordBytes/3*4+1<<20)
 		if _, err := peers.AskOne[report.Node](c.ctx, a.peers, b.ID(), "status", long); err == nil {
 			t.Error("a question longer than any was answered")
 		}

@@ -38,10 +38,10 @@ func resetPipeline(cmd *cobra.Command, addr string, f *pipefile.File, request re
 	if err != nil {
 		return err
 	}
-	if verdict.Action == rerun.Reject {
-		return session.RejectionError("", request, verdict)
+	if verdict.Outcome == rerun.Reject {
+		return session.RejectionError("", verdict)
 	}
-	for _, note := range verdict.Notes {
+	for _, note := range verdict.NoteTexts() {
 		report(note)
 	}
 	// Step 2: flush and remove the pipeline.
@@ -102,7 +102,7 @@ func previewReset(cmd *cobra.Command, addr string, f *pipefile.File, request rer
 	if err != nil {
 		return err
 	}
-	return printVerdict(cmd, f.Pipeline.Name, "", request, verdict)
+	return printVerdict(cmd, f.Pipeline.Name, "", verdict)
 }
 
 // decideReset returns the cluster's verdict on --from-start, or an error if a node cannot reset its tap or sink.
@@ -114,10 +114,14 @@ func decideReset(ctx context.Context, nodeAddr string, p *plan.Plan, request rer
 	case err != nil:
 		return rerun.Verdict{}, err
 	case response.Refused != "":
-		return rerun.Verdict{Action: rerun.Reject, Refusal: response.Refused}, nil
+		return rerun.Verdict{Outcome: rerun.Reject, Request: request, Rejection: rerun.Quote(response.Refused)}, nil
+	}
+	var notes []*rerun.Reason
+	for _, text := range response.Said {
+		notes = append(notes, rerun.Quote(text))
 	}
 	return rerun.Verdict{
-		Action: rerun.StartOver, Notes: response.Said, KeepOutput: response.Keep, Flush: response.Flush, MustFlush: response.MustFlush,
+		Outcome: rerun.StartOver, Request: request, Notes: notes, KeepOutput: response.Keep, Flush: response.Flush, MustFlush: response.MustFlush,
 		LettersKeptMS: response.KeptUntilMS, Replaced: response.Replaced,
 	}, nil
 }

@@ -16,7 +16,7 @@ import (
 func addUpdateFlags(flags *pflag.FlagSet, request *rerun.Request) {
 	const noEnv = "; no environment variable sets this flag"
 	flags.BoolVar(&request.Resume, "resume", false, "only add the results of unread input, even after an edit"+noEnv)
-	flags.BoolVar(&request.Update, "update", false, "start over if the output is outdated, even where a plain run would stop or resume"+noEnv)
+	flags.BoolVar(&request.Update, "update", false, "start over if the output is outdated, even where a plain run would stop"+noEnv)
 	flags.Func("redo-file", "like --update, and process the input files that match `PATTERN` again; may be repeated"+noEnv, func(pattern string) error {
 		absolute, err := absolutePattern(pattern)
 		request.Update, request.RedoFiles = true, append(request.RedoFiles, absolute)

@@ -76,6 +76,7 @@ func TestMain(m *testing.M) {
 			if os.Getenv(fakeNodesEnv) != "" && len(os.Args) > 1 && os.Args[1] == "start" {
 				os.Exit(fakeNodeMain(os.Args[2:]))
 			}
+			installStopAfterAction()
 			Main()
 		},
 		"twist": twistMain,

@@ -3,7 +3,6 @@ package cli
 import (
 	"cmp"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -12,7 +11,6 @@ import (
 	"weir/internal/base/terminal"
 	"weir/internal/failure/exitcode"
 	"weir/internal/pipefile"
-	"weir/internal/plan"
 	"weir/internal/plan/rerun"
 	"weir/internal/run/datadir"
 	"weir/internal/run/session"
@@ -92,45 +90,48 @@ func planAgainstDataDir(cmd *cobra.Command, path, dataDir string, variables map[
 	if f, err = datadir.ChooseDefaults(dataDir, f, request, func(note string) { fmt.Fprintln(cmd.ErrOrStderr(), "weir:", note) }); err != nil {
 		return err
 	}
-	if err := cmp.Or(checkKeepFlag(f, keep, nil), session.CheckUpdate(plan.New(f, plan.RunMode{DataDir: true}), request)); err != nil {
+	if err := checkKeepFlag(f, keep, nil); err != nil {
 		return err
 	}
 	request.IsPreview = true
-	verdict, err := datadir.PreviewResume(dataDir, f, assemble.ThisMachine(), &request, keep)
+	verdict, err := session.Preview(datadir.ForPreview(dataDir, f, assemble.ThisMachine()), session.Options{Request: request, Keep: keep})
 	if err != nil {
 		return err
 	}
-	return printVerdict(cmd, f.Pipeline.Name, dataDir, request, verdict)
+	return printVerdict(cmd, f.Pipeline.Name, dataDir, verdict)
 }
 
 // printVerdict prints the verdict on a pipeline in the form of a cluster's plan, and returns an error for a rejection.
 // dataDir is empty for a pipeline in the cluster.
-func printVerdict(cmd *cobra.Command, pipeline, dataDir string, request rerun.Request, verdict rerun.Verdict) (err error) {
+func printVerdict(cmd *cobra.Command, pipeline, dataDir string, verdict rerun.Verdict) (err error) {
 	location := "the cluster"
 	if dataDir != "" {
 		location = fmt.Sprintf("data directory %q", dataDir)
 	}
 	var text string
-	switch verdict.Action {
+	switch verdict.Outcome {
 	case rerun.Continue:
 		text = fmt.Sprintf("pipeline %s can continue in %s\n", pipeline, location)
 	case rerun.StartOver:
 		text = fmt.Sprintf("pipeline %s can start over in %s\n", pipeline, location)
 	case rerun.Reject:
-		err = session.RejectionError(dataDir, request, verdict)
+		err = session.RejectionError(dataDir, verdict)
 	}
-	if verdict.Summary != "" {
-		verdict.Notes = slices.Insert(verdict.Notes, 0, "update: "+verdict.Summary)
-	}
+	result := struct {
+		api.Plan
+		Steps []rerun.Action `json:"steps,omitempty"`
+	}{api.Plan{Pipeline: pipeline, Changes: []string{}, Lacks: []string{}, Notes: verdict.NoteTexts(), Refused: verdict.Rejection.String()}, verdict.Steps()}
 	for _, warning := range verdict.Warnings {
-		verdict.Notes = append(verdict.Notes, "warning: "+warning)
+		result.Notes = append(result.Notes, "warning: "+warning.String())
 	}
-	for _, note := range verdict.Notes {
+	for _, note := range result.Notes {
 		text += "  " + terminal.Sanitize(note) + "\n"
 	}
-	result := api.Plan{Pipeline: pipeline, Changes: []string{}, Lacks: []string{}, Notes: verdict.Notes, Refused: verdict.Refusal}
-	result.Unsafe = verdict.Action == rerun.Reject
-	result.NeedsFromStart = result.Unsafe && !request.FromStart
+	for i, step := range result.Steps {
+		text += fmt.Sprintf("  %d. %s\n", i+1, step)
+	}
+	result.Unsafe = verdict.Outcome == rerun.Reject
+	result.NeedsFromStart = result.Unsafe && !verdict.Request.FromStart
 	asJSON, _ := cmd.Flags().GetBool("json") // setUpRevisionCommand has added the flag.
 	return cmp.Or((&nodeClient{cmd: cmd, asJSON: asJSON}).printResponse(result, text), err)
 }

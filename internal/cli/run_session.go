@@ -184,6 +184,9 @@ func (r *pipelineRunner) cleanUpForExit() {
 	r.con.SetProgress("")
 }
 
+// afterAction is session.Config.AfterAction. Only tests set it.
+var afterAction func(rerun.Action) error
+
 // withSession validates the flags against the pipeline, opens a session, calls fn, and closes the session. The caller
 // sets the plan and the nodes in cfg, and withSession adds the rest from the flags.
 func (r *pipelineRunner) withSession(cfg session.Config, fn func(*session.Session) error) error {
@@ -202,6 +205,7 @@ func (r *pipelineRunner) withSession(cfg session.Config, fn func(*session.Sessio
 	// cfg.Verb is the subcommand to which the session reports. It is r, whose Notify, Progress and Summary methods the
 	// session calls.
 	cfg.Options, cfg.Watchdog, cfg.Verb, cfg.FindSecret = r.Options, &r.watchdog, r, r.clusterSecret
+	cfg.AfterAction = afterAction
 	s, err := session.Open(cfg)
 	if err != nil {
 		return err

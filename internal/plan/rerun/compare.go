@@ -2,7 +2,6 @@ package rerun
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -27,12 +26,10 @@ type Progress struct {
 
 // A CompareResult is the outcome of Compare.
 type CompareResult struct {
-	// Refusal is the rejection message: the edit, what would go wrong, and the remedy. If it is "", the pipeline can
-	// continue.
-	Refusal string
-	// Notes has a message for each edit that applies only to new input. A message about a surprising effect starts with
-	// "warning: ".
-	Notes []string
+	// Rejection has the edit, what would go wrong, and the remedy. If it is nil, the pipeline can continue.
+	Rejection *Reason
+	// Notes has a reason for each edit that applies only to new input.
+	Notes []*Reason
 	// BeginFiles lists the names of the sinks that would overwrite an existing file. The file would then have only the
 	// results of the new input.
 	BeginFiles []string
@@ -49,23 +46,23 @@ func Compare(oldPlan Fingerprint, progress Progress, newPlan Fingerprint) Compar
 	d := newPlanDiff(oldPlan, progress, newPlan)
 	result := CompareResult{PlanFingerprint: newPlan}
 	for _, name := range slices.Sorted(maps.Keys(oldPlan.Roles)) {
-		result.Refusal = cmp.Or(result.Refusal, d.checkStateLoss(name))
+		result.Rejection = cmp.Or(result.Rejection, d.checkStateLoss(name))
 	}
 	for _, name := range d.names {
-		result.Refusal = cmp.Or(result.Refusal, d.checkStateLocation(name), d.checkPartialUpsert(name), d.checkRereads(name),
+		result.Rejection = cmp.Or(result.Rejection, d.checkStateLocation(name), d.checkPartialUpsert(name), d.checkRereads(name),
 			d.checkFramingChange(name), d.checkOutputDamage(name), d.checkRecordIDs(name))
-		if notice := d.editNotice(name); notice != "" {
+		if notice := d.editNotice(name); notice != nil {
 			result.Notes = append(result.Notes, notice)
 		}
 		if d.replacesFile(name) {
 			result.BeginFiles = append(result.BeginFiles, name)
 		}
 	}
-	if result.Refusal != "" {
-		return CompareResult{Refusal: orStartOver(result.Refusal)}
+	if result.Rejection != nil {
+		return CompareResult{Rejection: orStartOver(result.Rejection)}
 	}
 	if name := d.changedLockFile(); name != "" {
-		result.Notes = append(result.Notes, fmt.Sprintf("the project's %s has changed, which applies only to new calls: stored results and responses stay", name))
+		result.Notes = append(result.Notes, lockFileChanged.with(name))
 	}
 	result.PlanFingerprint.Roles = d.rolesToStore()
 	// A later edit may restore a tap that this one removes, or point a sink back at a file that it no longer writes. So
@@ -76,7 +73,7 @@ func Compare(oldPlan Fingerprint, progress Progress, newPlan Fingerprint) Compar
 }
 
 // A planDiff is the change from one Fingerprint to the next. Its check methods are the rules of Compare. Each returns
-// "" or a rejection message, to which Compare appends --from-start as the last remedy.
+// nil or a rejection, to which Compare appends --from-start as the last remedy.
 type planDiff struct {
 	oldPlan, newPlan Fingerprint
 	progress         Progress
@@ -216,36 +213,32 @@ func (d *planDiff) changedLockFile() string {
 	return ""
 }
 
-// reprocessHint ends the notes about something that applies only to new input.
-const reprocessHint = "--from-start processes all input again"
-
-// editNotice returns a message about a consequence of the edit for a role that the user may not expect, or "".
-func (d *planDiff) editNotice(name string) string {
+// editNotice returns a message about a consequence of the edit for a role that the user may not expect, or nil.
+func (d *planDiff) editNotice(name string) *Reason {
 	newRole, displayName, tap := d.newPlan.Roles[name], d.newPlan.declaredName(name), d.resumingTap(name)
 	// Keeps is the kind of state that a role retains between runs. A role that was stateless ("") counts as new.
 	isNew := !d.inBothPlans(name) || d.oldPlan.Roles[name].Keeps == "" && newRole.Keeps != ""
 	edited := cmp.Or(d.changedKey(name, configkey.ChangesResults, configkey.InvalidatesState), d.changedScript(name))
 	switch {
 	case d.resumes(name) && d.changedKey(name, configkey.ChangesStartPosition) != "":
-		return fmt.Sprintf("warning: role %s has a position, so its new %s has no effect; %s",
-			name, d.changedKey(name, configkey.ChangesStartPosition), reprocessHint)
+		return startHasNoEffect.with(name, d.changedKey(name, configkey.ChangesStartPosition)).asWarning()
 	case tap == "":
-		return ""
+		return nil
 	case d.mayDuplicateLines(name):
-		return fmt.Sprintf("warning: role %s has changed while records are in flight, so lines repeat where a result was partly stored; %s", name, reprocessHint)
+		return linesMayRepeat.with(name).asWarning()
 	case isNew && newRole.Keeps != "", d.windowsChanged(name):
-		return fmt.Sprintf("warning: role %s starts with empty state, while role %s resumes from its checkpoint; %s", displayName, tap, reprocessHint)
+		return startsWithEmptyState.with(displayName, tap).asWarning()
 	case newRole.Keeps != "" && d.newlyConnectedTap(name) != "":
-		return fmt.Sprintf("warning: role %s lacks the lines that role %s has read so far; %s", displayName, d.newlyConnectedTap(name), reprocessHint)
+		return lacksEarlierLines.with(displayName, d.newlyConnectedTap(name)).asWarning()
 	case newRole.Kind == plan.KindTotal:
-		return "" // The first role of its aggregate has the same settings, and gets the notice.
+		return nil // The first role of its aggregate has the same settings, and gets the notice.
 	case newRole.Kind == plan.KindSink && (isNew || newRole.Output != d.oldPlan.Roles[name].Output):
 		if newRole.PerInput {
-			return ""
+			return nil
 		}
-		return fmt.Sprintf("role %s gets only the results of new input; %s", name, reprocessHint)
+		return getsOnlyNewResults.with(name)
 	case !isNew && edited != "":
-		return fmt.Sprintf("the new %s of role %s applies only to new input; %s", edited, name, reprocessHint)
+		return appliesToNewInput.with(edited, name)
 	}
-	return ""
+	return nil
 }

@@ -5,7 +5,7 @@ package rerun
 
 import (
 	"cmp"
-	"fmt"
+	"errors"
 	"maps"
 	"slices"
 	"strings"
@@ -19,9 +19,6 @@ import (
 // maxHistoryEntries limits both the removed taps and the abandoned files that a Fingerprint records. The oldest entries
 // are dropped first.
 const maxHistoryEntries = 32
-
-// applyRemedy ends the errors about a node whose file differs from the cluster's pipeline.
-const applyRemedy = "or weir apply that file, which may need --from-start"
 
 // CheckLocalFile returns an error if a tap or a sink cannot continue with the settings in this node's file. The
 // pipeline in the Raft log (logged) has only a fingerprint of those settings, so a node may be started with an edit
@@ -39,8 +36,8 @@ func CheckLocalFile(p *plan.Plan, logged topology.Pipeline, name string) error {
 	// Treat this node's settings as an edit of that one role. Progress.Used lists the roles that have made progress, which
 	// is assumed of all.
 	d := newPlanDiff(oldPlan, Progress{Used: slices.Collect(maps.Keys(oldPlan.Roles))}, newPlan)
-	if rejection := cmp.Or(d.checkRereads(name), d.checkOutputDamage(name)); rejection != "" {
-		return fmt.Errorf("in this node's file, %s, %s", rejection, applyRemedy)
+	if rejection := cmp.Or(d.checkRereads(name), d.checkOutputDamage(name)); rejection != nil {
+		return errors.New(inLocalFile.with(rejection).String())
 	}
 	return nil
 }
@@ -52,17 +49,16 @@ func CheckLocalFileAtStart(p *plan.Plan, logged topology.Pipeline, name string) 
 	loggedRole, _ := logged.Role(name)
 	// AnyRecords would mean that the tap may use either lines or blocks.
 	if p.Kind(name) == plan.KindTap && t.Tap.Resumes && r.Records == plan.Lines && !r.AnyRecords && loggedRole.Records == plan.Blocks {
-		return fmt.Errorf("in this node's file, role %s was started with records: block, and would now need lines: write records: block there, %s",
-			name, applyRemedy)
+		return errors.New(inLocalFile.with(needsBlocks.with(name)).String())
 	}
 	return CheckLocalFile(p, logged, name)
 }
 
 // checkRereads rejects a tap that would reread input which a role downstream has already counted or stored.
-func (d *planDiff) checkRereads(tap string) string {
+func (d *planDiff) checkRereads(tap string) *Reason {
 	edit, remedy := d.positionLosingEdit(tap)
-	if edit == "" {
-		return ""
+	if edit == nil {
+		return nil
 	}
 	// Visit the roles downstream of the tap. Stop at a dedupe that would filter out all the repeated lines.
 	for _, name := range reachable(tap, d.successors, d.isCompleteDedupe) {
@@ -74,17 +70,17 @@ func (d *planDiff) checkRereads(tap string) string {
 		// hasStored means that the role is a sink that would add the lines to an output that already has them.
 		hasStored := previousSink != "" && (r.Writes == WriteAppend || r.Writes == WriteOwnedFile && d.inBothPlans(previousSink) && previousSink == name)
 		if hasCounted || hasStored || d.mayHaveHadSideEffects(name) {
-			return fmt.Sprintf("%s, so its input would be read again, and role %s would have those lines twice: %s", edit, d.newPlan.declaredName(name), remedy)
+			return inputReadAgain.with(edit, d.newPlan.declaredName(name), remedy)
 		}
 	}
-	return ""
+	return nil
 }
 
 // checkFramingChange rejects switching an unbounded tap between lines and blocks, because a position is valid for only
 // one framing. A bounded tap may switch once it has read all its input. Only the Raft log shows whether it has, so such
 // taps are not checked here.
-func (d *planDiff) checkFramingChange(tap string) string {
-	if rejection := d.checkSlicingChange(tap); rejection != "" {
+func (d *planDiff) checkFramingChange(tap string) *Reason {
+	if rejection := d.checkSlicingChange(tap); rejection != nil {
 		return rejection
 	}
 	oldRole, newRole := d.oldPlan.Roles[tap], d.newPlan.Roles[tap]
@@ -94,36 +90,35 @@ func (d *planDiff) checkFramingChange(tap string) string {
 	// Pending lists the roles that may have unfinished input.
 	stoppedMidInput := unbounded && len(oldRole.Inputs) > 0 && d.resumes(tap) && slices.Contains(d.progress.Pending, tap)
 	if !stoppedMidInput || newRole.Kind != plan.KindTap || oldRole.Records == newRole.Records || newRole.AnyRecords {
-		return ""
+		return nil
 	}
-	return fmt.Sprintf("role %s would have records: %s instead of %s, and read its input again: write records: %[3]s there",
-		tap, newRole.Records, oldRole.Records)
+	return otherFraming.with(tap, newRole.Records, oldRole.Records)
 }
 
 // checkSlicingChange rejects an edit that changes the slices of a tap with `records: table` before it has finished. Its
 // position counts the bytes of slices, so it would read the current file again.
-func (d *planDiff) checkSlicingChange(tap string) string {
+func (d *planDiff) checkSlicingChange(tap string) *Reason {
 	oldRole, newRole := d.oldPlan.Roles[tap], d.newPlan.Roles[tap]
 	hasSlices := newRole.Kind == plan.KindTap && (oldRole.Records == plan.Tables || newRole.Records == plan.Tables)
 	if !hasSlices || !d.resumes(tap) || !slices.Contains(d.progress.Pending, tap) {
-		return ""
+		return nil
 	}
 	for _, key := range []string{"records", "rows", "tap.rows", "tap.columns", "tap.index"} {
 		if oldRole.Keys[key] != newRole.Keys[key] || key == "records" && oldRole.Records != newRole.Records {
-			return fmt.Sprintf("role %s has a different %s in the middle of its input, and would read a file again: undo that edit until the run has finished", tap, key)
+			return otherSlices.with(tap, key)
 		}
 	}
-	return ""
+	return nil
 }
 
 // positionLosingEdit describes the edit that would make a tap read input that was read before, and the remedy. edit is
-// "" if there is no such edit.
-func (d *planDiff) positionLosingEdit(tap string) (edit, remedy string) {
+// nil if there is no such edit.
+func (d *planDiff) positionLosingEdit(tap string) (edit, remedy *Reason) {
 	newRole := d.newPlan.Roles[tap]
 	// Editing some keys makes a tap start over (ResetsPosition). That is harmless if the edit also points the tap at
 	// another input (ChangesLocation).
 	if key := d.changedKey(tap, configkey.ResetsPosition); key != "" && d.resumes(tap) && d.changedKey(tap, configkey.ChangesLocation) == "" {
-		return fmt.Sprintf("role %s has a different %s", tap, key), "undo that edit, rename the role if it now reads only other input"
+		return hasOtherKey.with(tap, key), undoOrRenameTap.with()
 	}
 	var ownOldInputs []string
 	if d.inBothPlans(tap) {
@@ -140,18 +135,18 @@ func (d *planDiff) positionLosingEdit(tap string) (edit, remedy string) {
 		// input: the two taps then both read it on purpose.
 		case !d.hasProgress(other) || !newlyReads(alreadyRead) || d.inBothPlans(other) && inputsMayOverlap(newRole.Inputs, d.newPlan.Roles[other].Inputs):
 		case d.oldPlan.Pipeline != d.newPlan.Pipeline:
-			return fmt.Sprintf("pipeline %s is now named %s", d.oldPlan.Pipeline, d.newPlan.Pipeline), "give it its old name"
+			return pipelineRenamed.with(d.oldPlan.Pipeline, d.newPlan.Pipeline), restoreName.with()
 		default:
-			return fmt.Sprintf("role %s has replaced role %s", tap, other), "leave that input to a role named " + other
+			return tapReplaced.with(tap, other), leaveInputTo.with(other)
 		}
 	}
 	// Retired lists the taps that earlier edits removed. Check those too.
 	for _, retired := range d.oldPlan.Retired {
 		if newlyReads(retired.Inputs) {
-			return fmt.Sprintf("role %s lost its position when it was removed", retired.Role), "keep role " + tap + " from that input"
+			return tapLostPosition.with(retired.Role), keepFromInput.with(tap)
 		}
 	}
-	return "", ""
+	return nil, nil
 }
 
 // isCompleteDedupe reports whether a role is a dedupe that resumes with the keys of all lines that its taps have read,
@@ -243,7 +238,7 @@ func (d *planDiff) previousWriter(name string) string {
 }
 
 // checkOutputDamage rejects a sink that would replace the output of earlier input, or append to it in another format.
-func (d *planDiff) checkOutputDamage(name string) string {
+func (d *planDiff) checkOutputDamage(name string) *Reason {
 	newRole, previousSink := d.newPlan.Roles[name], d.previousWriter(name)
 	if previousSink == name && d.inBothPlans(name) {
 		key := d.changedKey(name, configkey.ChangesFormat)
@@ -253,7 +248,7 @@ func (d *planDiff) checkOutputDamage(name string) string {
 		oldKeys := d.oldPlan.Roles[name].Keys
 		wasInferred := key == "sink.columns" && (oldKeys[key] == "" || oldKeys["sink.types"] != "" && newRole.Keys["sink.types"] != "")
 		if key != "" && !wasInferred {
-			return fmt.Sprintf("role %s has a different %s, and would add to output of the old format: undo that edit, write to another location", name, key)
+			return otherOutputFormat.with(name, key)
 		}
 	}
 	for _, abandoned := range d.oldPlan.LeftFiles {
@@ -262,8 +257,7 @@ func (d *planDiff) checkOutputDamage(name string) string {
 		}
 	}
 	if tap := d.resumingTap(name); previousSink != "" && previousSink != name && tap != "" && newRole.Writes == WriteOwnedFile {
-		return fmt.Sprintf("role %s has replaced role %s, and would replace its file while role %s continues: name the sink %[2]s",
-			name, previousSink, tap)
+		return sinkReplaced.with(name, previousSink, tap)
 	}
-	return ""
+	return nil
 }

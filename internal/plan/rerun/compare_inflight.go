@@ -8,7 +8,6 @@ package rerun
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
 	"slices"
 
@@ -17,8 +16,8 @@ import (
 )
 
 // checkRecordIDs rejects an edit after which records in flight would reach dest, a sink or a role with state, under
-// different IDs. It returns the reason, or "" if the edit is safe.
-func (d *planDiff) checkRecordIDs(dest string) string {
+// different IDs. It returns the reason, or nil if the edit is safe.
+func (d *planDiff) checkRecordIDs(dest string) *Reason {
 	// previousDest is the role that wrote to the same output in the old plan, which may have had another name.
 	newRole, previousDest := d.newPlan.Roles[dest], cmp.Or(d.previousWriter(dest), dest)
 	// The edit is safe in any of these cases:
@@ -32,7 +31,7 @@ func (d *planDiff) checkRecordIDs(dest string) string {
 	// The output journal of a role with side effects also recognizes records by their IDs.
 	mayRepeatCalls := len(d.progress.InFlight) > 0 && d.mayHaveHadSideEffects(dest)
 	if isSafe && !mayRepeatCalls {
-		return ""
+		return nil
 	}
 	// Keeps is the kind of state that a role retains, or "" if it has none. A role with state emits records with new IDs,
 	// so edits upstream of it do not matter to dest.
@@ -53,15 +52,14 @@ func (d *planDiff) checkRecordIDs(dest string) string {
 		edit := d.idChangingEdit(name, dest)
 		// Splits is set if the content of a line decides how it is routed to this role. If an upstream edit changes that
 		// content, the line may take another path, and so get another ID.
-		if edit == "" && changedUpstream[name] != "" && d.newPlan.Roles[name].Splits && (name == dest || !hasState(name)) {
-			edit = "role " + changedUpstream[name] + " may now route a line differently"
+		if edit == nil && changedUpstream[name] != "" && d.newPlan.Roles[name].Splits && (name == dest || !hasState(name)) {
+			edit = mayRouteDifferently.with(changedUpstream[name])
 		}
-		if edit != "" {
-			return fmt.Sprintf("%s while records are in flight, so role %s could get their lines twice: "+
-				"run the earlier file until it ends, or until it has caught up with its input and you stop it with Ctrl-C", edit, d.newPlan.declaredName(dest))
+		if edit != nil {
+			return editInFlight.with(edit, d.newPlan.declaredName(dest))
 		}
 	}
-	return ""
+	return nil
 }
 
 // checkFraming checks for roles that should emit single lines, but must continue to emit blocks because their earlier
@@ -78,11 +76,11 @@ func (r CompareResult) checkFraming(oldPlan Fingerprint, framingOf func(role str
 		if reason == "" || framingOf(name) != plan.Blocks {
 			continue
 		}
-		text := fmt.Sprintf("role %s was started with blocks, but %s, so each block arrives branch by branch", r.PlanFingerprint.declaredName(name), reason)
+		problem := blocksAreSplit.with(r.PlanFingerprint.declaredName(name), reason)
 		if oldRole, known := oldPlan.Roles[name]; known && oldRole.LinesFor == "" {
-			return CompareResult{Refusal: orStartOver(text + ": undo the edit")}
+			return CompareResult{Rejection: orStartOver(undoEdit.with(problem))}
 		}
-		r.Notes = append(r.Notes, "warning: "+text+"; --from-start gives the right order")
+		r.Notes = append(r.Notes, startOverForOrder.with(problem).asWarning())
 	}
 	return r
 }
@@ -111,9 +109,9 @@ func (d *planDiff) hasChangedLogic(name string) bool {
 		newRole.Kind == plan.KindProgram && (hasNewCommand || d.changedScript(name) != "")
 }
 
-// idChangingEdit describes the edit of a role that changes the IDs of its records on their path to dest. It returns ""
+// idChangingEdit describes the edit of a role that changes the IDs of its records on their path to dest. It returns nil
 // if there is no such edit.
-func (d *planDiff) idChangingEdit(name, dest string) string {
+func (d *planDiff) idChangingEdit(name, dest string) *Reason {
 	// The declared name is the one in the user's file, which differs from name for a role that weir has generated.
 	oldRole, newRole, declaredName := d.oldPlan.Roles[name], d.newPlan.Roles[name], d.newPlan.declaredName(name)
 	effects := []configkey.EditEffect{configkey.ChangesRecordIDs}
@@ -125,23 +123,23 @@ func (d *planDiff) idChangingEdit(name, dest string) string {
 	}
 	switch key := d.changedKey(name, effects...); {
 	case !d.inBothPlans(name):
-		return "role " + declaredName + " is new"
+		return roleIsNew.with(declaredName)
 	case oldRole.Inserted && !d.labelsOutputs(name):
-		return "role " + declaredName + " was added to an unfinished run, and the graph or the command has changed again"
+		return insertedStepChanged.with(declaredName)
 	case key != "":
-		return "role " + declaredName + " has a different " + key
+		return hasOtherKey.with(declaredName, key)
 	case oldRole.Edges != newRole.Edges && (name == dest || newRole.Keeps == ""): // Edges is a digest of the edges on which the role's record IDs depend
-		return "role " + declaredName + " has different edges"
+		return hasOtherEdges.with(declaredName)
 	// Records is the framing. AnyRecords means that the role can use either framing, and so can keep the old one.
 	case oldRole.Records != newRole.Records && !newRole.AnyRecords && name != dest:
-		return "role " + declaredName + " has records: " + newRole.Records
+		return hasOtherRecords.with(declaredName, newRole.Records)
 	}
-	return ""
+	return nil
 }
 
 // checkChangedCalls rejects an edit that may change the unacked lines for which a role with side effects has made calls.
 // Its output journal would take them for new lines.
-func (f Facts) checkChangedCalls() string {
+func (f Facts) checkChangedCalls() *Reason {
 	d := f.diff()
 	hasState := func(name string) bool { return f.New.Roles[name].Keeps != "" } // Such a role resends its stored output.
 	for _, dest := range d.names {
@@ -151,11 +149,9 @@ func (f Facts) checkChangedCalls() string {
 		}
 		for _, name := range f.New.upstream(dest, hasState) {
 			if edit := cmp.Or(d.changedKey(name, configkey.ChangesResults), d.changedScript(name)); edit != "" {
-				return fmt.Sprintf("role %s has a different %s while records are in flight, which may repeat calls of role %s, "+
-					"which has idempotent: false: finish the run before this edit, or confirm with --allow-duplicates",
-					f.New.declaredName(name), edit, dest)
+				return editRepeatsCalls.with(f.New.declaredName(name), edit, dest)
 			}
 		}
 	}
-	return ""
+	return nil
 }

@@ -69,10 +69,10 @@ roles:
 		}
 		result, got := compare(old, c.progress(old), applyEdits(t, text, c.edit...), c.mode), "plain"
 		switch {
-		case strings.Contains(result.Refusal, "while records are in flight"):
+		case strings.Contains(result.Rejection.String(), "while records are in flight"):
 			got = "rejected"
-		case result.Refusal != "":
-			got = result.Refusal
+		case result.Rejection.String() != "":
+			got = result.Rejection.String()
 		case result.PlanFingerprint.Roles["keep"].Inserted:
 			got = "labeled"
 		}

@@ -37,11 +37,11 @@ func TestCompareRemediesResolveRejections(t *testing.T) {
 		runMode := plan.RunMode{Place: plan.LocalProcesses, DataDir: true}
 		oldPlan := fingerprintOf(t, "p.yaml", c.file, runMode)
 		text := applyEdits(t, c.file, c.edit...)
-		if v := Compare(oldPlan, c.ended.progress(oldPlan), fingerprintOf(t, "p.yaml", text, runMode)); !strings.Contains(v.Refusal, c.remedy) {
-			t.Errorf("after %q, got the refusal %q, want the remedy %q", c.edit, v.Refusal, c.remedy)
+		if v := Compare(oldPlan, c.ended.progress(oldPlan), fingerprintOf(t, "p.yaml", text, runMode)); !strings.Contains(v.Rejection.String(), c.remedy) {
+			t.Errorf("after %q, got the refusal %q, want the remedy %q", c.edit, v.Rejection.String(), c.remedy)
 		}
-		if v := Compare(oldPlan, c.endedAfterRemedy.progress(oldPlan), fingerprintOf(t, "p.yaml", applyEdits(t, text, c.remedyEdit...), runMode)); v.Refusal != "" {
-			t.Errorf("after %q and the remedy %q, got the refusal %q", c.edit, c.remedy, v.Refusal)
+		if v := Compare(oldPlan, c.endedAfterRemedy.progress(oldPlan), fingerprintOf(t, "p.yaml", applyEdits(t, text, c.remedyEdit...), runMode)); v.Rejection.String() != "" {
+			t.Errorf("after %q and the remedy %q, got the refusal %q", c.edit, c.remedy, v.Rejection.String())
 		}
 	}
 }
@@ -55,7 +55,7 @@ func TestTotalsOfServersContinueOnlyWithTheirSums(t *testing.T) {
 			total := oldPlan.Roles["count-total"]
 			total.Keeps = kept
 			oldPlan.Roles["count-total"] = total
-			if got := Compare(oldPlan, finished.progress(oldPlan), fingerprintOf(t, "p.yaml", text, runMode)).Refusal; (got != "") != wantRejection {
+			if got := Compare(oldPlan, finished.progress(oldPlan), fingerprintOf(t, "p.yaml", text, runMode)).Rejection.String(); (got != "") != wantRejection {
 				t.Errorf("%s, after keeping %q: got the rejection %q", tap, kept, got)
 			}
 		}

@@ -4,7 +4,6 @@ package rerun
 // result wrong.
 
 import (
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -33,17 +32,17 @@ func (d *planDiff) holdsState(name string) bool {
 
 // checkStateLoss rejects an edit that would drop the state of a role of the old plan, or mix it with state that was
 // built with different settings.
-func (d *planDiff) checkStateLoss(name string) string {
+func (d *planDiff) checkStateLoss(name string) *Reason {
 	if !d.holdsState(name) {
-		return ""
+		return nil
 	}
 	oldRole, newRole, declared := d.oldPlan.Roles[name], d.newPlan.Roles[name], d.oldPlan.declaredName(name)
 	if d.inBothPlans(name) && newRole.Kind == oldRole.Kind {
 		// State is a digest of the settings that define the state. It stays the same if a value is only spelled differently.
 		if key := d.changedKey(name, configkey.InvalidatesState); key != "" && newRole.State != oldRole.State {
-			return fmt.Sprintf("role %s has a different %s, and its state was built with the old one: undo that edit", declared, key)
+			return stateOfOtherSettings.with(declared, key)
 		}
-		return ""
+		return nil
 	}
 	// The role was removed or changed its kind. A new role with the same state settings suggests that it was renamed. That
 	// is harmless only if its taps read their entire input again, from which it can rebuild the state.
@@ -51,45 +50,42 @@ func (d *planDiff) checkStateLoss(name string) string {
 		r := d.newPlan.Roles[other]
 		if d.oldPlan.Pipeline == d.newPlan.Pipeline && !d.inBothPlans(other) && r.Kind == oldRole.Kind && r.State == oldRole.State &&
 			!d.getsEntireInput(other) {
-			return fmt.Sprintf("role %s was renamed to %s, so its state would be lost: give it its old name",
-				declared, d.newPlan.declaredName(other))
+			return stateOfRenamedRole.with(declared, d.newPlan.declaredName(other))
 		}
 	}
 	switch finished := !slices.Contains(d.progress.Pending, name); {
 	// A role that has emitted everything retains these two kinds of state only for its own later runs, so nothing is lost.
 	case finished && (oldRole.Keeps == RetainDedupeKeys || oldRole.Keeps == RetainAllInput):
-		return ""
+		return nil
 	case oldRole.Keeps == RetainDedupeKeys:
-		return fmt.Sprintf("role %s was removed before the end of its input, and may have lines that it has not passed on yet: put it back", declared)
+		return removedDedupe.with(declared)
 	case !d.inBothPlans(declared):
-		return fmt.Sprintf("role %s was removed, and the lines that it has not emitted yet would be lost: put it back", declared)
+		return removedState.with(declared)
 	case oldRole.Kind == plan.KindOperator: // a stateful step; here, a window over unbounded input
-		return fmt.Sprintf("role %s no longer aggregates an unbounded input, and its open windows would be lost: undo that edit", declared)
-	case d.checkPartialUpsert(declared) != "": // Running the earlier file to its end would not help.
+		return lostWindows.with(declared)
+	case d.checkPartialUpsert(declared) != nil: // Running the earlier file to its end would not help.
 		return d.checkPartialUpsert(declared)
 	}
-	return fmt.Sprintf("role %s now stores its state differently, and the lines that it has not emitted yet would be lost: "+
-		"run the earlier file to its end first", declared)
+	return otherStateFormat.with(declared)
 }
 
 // checkStateLocation rejects an edit after which a role would not find its state, because it expects it in another kind
 // of storage or on another node. Adding nodes to a sharded role is safe, because its shards do not change.
-func (d *planDiff) checkStateLocation(name string) string {
+func (d *planDiff) checkStateLocation(name string) *Reason {
 	oldRole, newRole := d.oldPlan.Roles[name], d.newPlan.Roles[name]
 	switch {
 	case !d.resumes(name) || oldRole.Kind != newRole.Kind:
 	case oldRole.Sharded && !newRole.Sharded:
-		return fmt.Sprintf("role %s has its state in shards, and would now look for it in spool files: give it its old nodes and copies",
-			d.newPlan.declaredName(name))
+		return stateInShards.with(d.newPlan.declaredName(name))
 	case !oldRole.Sharded && oldRole.Nodes != newRole.Nodes && d.holdsState(name):
-		return fmt.Sprintf("role %s has its state on one node, and some keys would go to another: set nodes: %d", d.newPlan.declaredName(name), oldRole.Nodes)
+		return stateOnOneNode.with(d.newPlan.declaredName(name), oldRole.Nodes)
 	}
-	return ""
+	return nil
 }
 
 // checkPartialUpsert rejects an edit after which a role would see only a part of the input, and would overwrite the
 // result of the entire input in an upsert table, a database table whose rows a sink replaces by key.
-func (d *planDiff) checkPartialUpsert(name string) string {
+func (d *planDiff) checkPartialUpsert(name string) *Reason {
 	oldRole, newRole, declared := d.oldPlan.Roles[name], d.newPlan.Roles[name], d.newPlan.declaredName(name)
 	// RetainAllInput and RetainUntilFinal are used only by roles whose results go to an upsert table.
 	upserts := newRole.Keeps == RetainAllInput || newRole.Keeps == RetainUntilFinal || newRole.Upserts
@@ -100,28 +96,27 @@ func (d *planDiff) checkPartialUpsert(name string) string {
 		slices.Contains([]Retention{RetainAllInput, RetainUntilFinal}, d.oldPlan.Roles[total].Keeps)
 	// tap is an upstream tap that resumes, and so does not deliver its earlier input again.
 	tap := d.resumingTap(name)
-	var edit string
+	var edit Code
 	switch {
 	case tap == "" || !upserts && !becameLiveWindow:
-		return ""
+		return nil
 	case becameLiveWindow:
-		edit = "now aggregates an unbounded input, and starts without its sums"
+		edit = nowUnbounded
 	case !d.inBothPlans(name) || oldRole.Kind != newRole.Kind:
-		edit = "is new"
+		edit = roleIsNew
 	case d.newlyConnectedTap(name) != "":
 		tap = d.newlyConnectedTap(name)
-		edit = "has a different input"
+		edit = hasOtherInput
 	// The role has received nothing yet, has retained all its input, or goes on retaining it as before.
 	case !d.hasProgress(name) || oldRole.Keeps == RetainAllInput || oldRole.Keeps == newRole.Keeps:
-		return ""
+		return nil
 	// The role may have discarded input, at the end of a period or when it emitted a result.
 	case oldRole.Keeps == RetainPeriod || slices.Contains(d.progress.Emitted, name):
-		edit = "has not kept the lines of earlier runs"
+		edit = hasDiscardedLines
 	default:
-		return ""
+		return nil
 	}
-	return fmt.Sprintf("role %s %s while role %s continues, so an upsert table would get the result of only a part of the input: undo that edit",
-		declared, edit, tap)
+	return partialUpsert.with(edit.with(declared), tap)
 }
 
 // windowsChanged reports whether the window definition of an aggregate has changed. The aggregate then cannot determine

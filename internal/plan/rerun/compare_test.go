@@ -195,15 +195,15 @@ func TestCompare(t *testing.T) {
 			oldPlan := fingerprintOf(t, "/here/p.yaml", c.file, runMode)
 			newPlan := fingerprintOf(t, "/moved/p.yaml", applyEdits(t, c.file, c.edit...), runMode)
 			v := Compare(oldPlan, c.ended.progress(oldPlan), newPlan)
-			notices := strings.Join(v.Notes, "\n")
-			if !strings.Contains(v.Refusal, c.rejection) || (v.Refusal == "") != (c.rejection == "") {
-				t.Errorf("%s, place %d: got the refusal %q, want %q", c.name, runMode.Place, v.Refusal, c.rejection)
+			notices := strings.Join(noteTexts(v.Notes), "\n")
+			if !strings.Contains(v.Rejection.String(), c.rejection) || (v.Rejection.String() == "") != (c.rejection == "") {
+				t.Errorf("%s, place %d: got the refusal %q, want %q", c.name, runMode.Place, v.Rejection.String(), c.rejection)
 			}
 			if !strings.Contains(notices, c.notice) || (notices == "") != (c.notice == "") {
 				t.Errorf("%s, place %d: got the notes %q, want %q", c.name, runMode.Place, notices, c.notice)
 			}
-			if v := Compare(oldPlan, noInputRead.progress(oldPlan), newPlan); v.Refusal != "" || len(v.Notes) > 0 {
-				t.Errorf("%s, place %d: without progress, got %q and %q", c.name, runMode.Place, v.Refusal, v.Notes)
+			if v := Compare(oldPlan, noInputRead.progress(oldPlan), newPlan); v.Rejection.String() != "" || len(v.Notes) > 0 {
+				t.Errorf("%s, place %d: without progress, got %q and %q", c.name, runMode.Place, v.Rejection.String(), v.Notes)
 			}
 		}
 	}
@@ -291,7 +291,7 @@ roles:
 		for _, runMode := range []plan.RunMode{{Place: plan.SingleNode, DataDir: true}, {Place: plan.LocalProcesses, DataDir: true}, {DataDir: true}} {
 			oldPlan := fingerprintOf(t, "p.yaml", c.file, runMode)
 			newPlan := fingerprintOf(t, "p.yaml", applyEdits(t, c.file, c.edit...), runMode)
-			if got, want := Compare(oldPlan, c.ended.progress(oldPlan), newPlan).Refusal, c.rejection+", or start over with --from-start"; got != want {
+			if got, want := Compare(oldPlan, c.ended.progress(oldPlan), newPlan).Rejection.String(), c.rejection+", or start over with --from-start"; got != want {
 				t.Errorf("%s, place %d: got the rejection %q, want %q", c.name, runMode.Place, got, want)
 			}
 		}
@@ -311,8 +311,8 @@ func TestCompareRejectsMovedState(t *testing.T) {
 		{", copies: 1", ", nodes: 2", "role count has its state on one node"},
 	} {
 		oldPlan := withKeys(c.oldKeys)
-		if v := Compare(oldPlan, finished.progress(oldPlan), withKeys(c.newKeys)); !strings.HasPrefix(v.Refusal, c.rejection) || (v.Refusal == "") != (c.rejection == "") {
-			t.Errorf("from %q to %q: got the refusal %q, want %q", c.oldKeys, c.newKeys, v.Refusal, c.rejection)
+		if v := Compare(oldPlan, finished.progress(oldPlan), withKeys(c.newKeys)); !strings.HasPrefix(v.Rejection.String(), c.rejection) || (v.Rejection.String() == "") != (c.rejection == "") {
+			t.Errorf("from %q to %q: got the refusal %q, want %q", c.oldKeys, c.newKeys, v.Rejection.String(), c.rejection)
 		}
 	}
 }
@@ -324,15 +324,15 @@ func TestCompareRemembersRemovedTaps(t *testing.T) {
 	stored := both
 	for range 2 {
 		v := Compare(stored, finished.progress(stored), fingerprintOf(t, "p.yaml", copyPipeline, runMode))
-		if v.Refusal != "" {
-			t.Fatal(v.Refusal)
+		if v.Rejection.String() != "" {
+			t.Fatal(v.Rejection.String())
 		}
 		stored = v.PlanFingerprint
 	}
 	const want = "role more lost its position when it was removed, so its input would be read again, and role out would have those lines twice: " +
 		"keep role more from that input"
-	if v := Compare(stored, finished.progress(stored), both); !strings.HasPrefix(v.Refusal, want) {
-		t.Errorf("got the refusal %q, want %q", v.Refusal, want)
+	if v := Compare(stored, finished.progress(stored), both); !strings.HasPrefix(v.Rejection.String(), want) {
+		t.Errorf("got the refusal %q, want %q", v.Rejection.String(), want)
 	}
 }
 
@@ -343,8 +343,8 @@ func TestCompareRemembersLateDedupe(t *testing.T) {
 	first := fingerprintOf(t, "p.yaml", copyPipeline, runMode)
 	stored := Compare(first, finished.progress(first), fingerprintOf(t, "p.yaml", deduping, runMode)).PlanFingerprint
 	renamed := fingerprintOf(t, "p.yaml", applyEdits(t, deduping, "in -> ", "logs -> ", "  in: ", "  logs: "), runMode)
-	if v := Compare(stored, finished.progress(stored), renamed); !strings.Contains(v.Refusal, "role out would have those lines twice") {
-		t.Errorf("got the refusal %q, want one of role out", v.Refusal)
+	if v := Compare(stored, finished.progress(stored), renamed); !strings.Contains(v.Rejection.String(), "role out would have those lines twice") {
+		t.Errorf("got the refusal %q, want one of role out", v.Rejection.String())
 	}
 }
 
@@ -353,12 +353,12 @@ func TestCompareRemembersFiles(t *testing.T) {
 	runMode := plan.RunMode{Place: plan.SingleNode, DataDir: true}
 	first := fingerprintOf(t, "p.yaml", copyPipeline, runMode)
 	stored := Compare(first, finished.progress(first), fingerprintOf(t, "p.yaml", applyEdits(t, copyPipeline, "out.jsonl", "other.jsonl"), runMode)).PlanFingerprint
-	if v := Compare(stored, finished.progress(stored), first); v.Refusal != "" || len(v.PlanFingerprint.LeftFiles) != 1 {
-		t.Errorf("back at the first file, got the refusal %q and the left files %v, want none and one", v.Refusal, v.PlanFingerprint.LeftFiles)
+	if v := Compare(stored, finished.progress(stored), first); v.Rejection.String() != "" || len(v.PlanFingerprint.LeftFiles) != 1 {
+		t.Errorf("back at the first file, got the refusal %q and the left files %v, want none and one", v.Rejection.String(), v.PlanFingerprint.LeftFiles)
 	}
 	renamed := fingerprintOf(t, "p.yaml", applyEdits(t, copyPipeline, "> out", "> end", "  out:", "  end:"), runMode)
-	if v := Compare(stored, finished.progress(stored), renamed); !strings.HasPrefix(v.Refusal, "role end has replaced role out") {
-		t.Errorf("got the refusal %q, want one of role end", v.Refusal)
+	if v := Compare(stored, finished.progress(stored), renamed); !strings.HasPrefix(v.Rejection.String(), "role end has replaced role out") {
+		t.Errorf("got the refusal %q, want one of role end", v.Rejection.String())
 	}
 }
 
@@ -407,8 +407,8 @@ func FuzzBasis(f *testing.F) {
 	f.Fuzz(func(t *testing.T, before, after string) {
 		oldPlan, _ := ParseFingerprint(before)
 		newPlan, _ := ParseFingerprint(after)
-		if v := Compare(oldPlan, killed.progress(oldPlan), newPlan); v.Refusal != "" && !strings.HasSuffix(v.Refusal, "--from-start") {
-			t.Errorf("the refusal %q has no remedy", v.Refusal)
+		if v := Compare(oldPlan, killed.progress(oldPlan), newPlan); v.Rejection.String() != "" && !strings.HasSuffix(v.Rejection.String(), "--from-start") {
+			t.Errorf("the refusal %q has no remedy", v.Rejection.String())
 		}
 	})
 }
@@ -432,7 +432,7 @@ func TestCheckFramingReportsBrokenOrder(t *testing.T) {
 		v := CompareResult{PlanFingerprint: fingerprintOf(t, "p.yaml", tc.newFile, plan.RunMode{})}.checkFraming(oldPlan, func(string) string { return tc.framing })
 		got := ""
 		switch {
-		case v.Refusal != "":
+		case v.Rejection.String() != "":
 			got = "refusal"
 		case len(v.Notes) > 0:
 			got = "warning"

@@ -6,9 +6,9 @@
 //  1. FingerprintOf reduces a plan.Plan to what its progress depends on. The caller stores that with the progress.
 //  2. Before the next run, the caller collects Facts: the stored and the new fingerprint, how far each role got, and
 //     what has happened to the input, the tables and the stored responses.
-//  3. Decide returns a Verdict: continue, start over or reject. Compare has its rules for edits of the file, and the
-//     files named decide_* have those for the other facts. In an update, Decide itself chooses whether to start over.
-//  4. The caller acts on the verdict, and stores Verdict.PlanFingerprint for the next decision.
+//  3. Decide returns a Verdict: continue, start over or reject, with its reasons. Compare has its rules for edits of the file,
+//     and the files named decide_* have those for the other facts. messages.go has the wording of all reasons.
+//  4. The caller applies the verdict's Actions in their order, and stores Verdict.PlanFingerprint for the next decision.
 //
 // No verdict lets a run silently lose a line, count one twice, or delete output that cannot be made again. It either
 // rejects the run and names a remedy, or states the consequence before anything has changed.
@@ -21,7 +21,6 @@ import (
 	"cmp"
 	"maps"
 	"slices"
-	"strings"
 
 	"weir/internal/connector"
 	"weir/internal/plan"
@@ -35,7 +34,7 @@ type Request struct {
 	IsPreview       bool // the verdict is for weir plan
 
 	Resume bool // only add what is new, whatever else has changed
-	// IsPlain is set together with Update if the update is the default, and no flag has asked for it. See WithDefault.
+	// IsPlain is set together with Update if the update is the default, and no flag has asked for it. See LocalFacts.Mode.
 	IsPlain bool
 
 	Update    bool     // resume or start over, whichever gives the output of a fresh run
@@ -50,15 +49,6 @@ type Request struct {
 	FlagsToDrop []string
 }
 
-// AdviceOnFlags returns what must follow a message that suggests --from-start, so that the suggestion works with the rest of
-// the command. The result may be "".
-func (r Request) AdviceOnFlags() string {
-	if r.FromStart || len(r.FlagsToDrop) == 0 {
-		return ""
-	}
-	return " (give --from-start instead of " + strings.Join(r.FlagsToDrop, " and ") + ")"
-}
-
 // Facts is everything that a Verdict depends on.
 type Facts struct {
 	Request
@@ -67,42 +57,47 @@ type Facts struct {
 	Progress Progress
 	// Framings has the framing of each role that must continue with another one than New has.
 	Framings map[string]string
-	// Directory is nil unless the progress is in the data directory of weir run or weir up.
-	Directory *DirectoryFacts
 	// Inspections describes the input of each tap of New, and the table of each sink. Collecting them takes time, so a
-	// caller may first decide without them; see Verdict.MentionsStartOver.
+	// caller may leave them out unless NeedsDetails returns true.
 	Inspections map[string]connector.Inspection
 	// Published describes the input of each tap as the runs before an unfinished update have read it. Their output is still the
 	// published one. Published is nil if there is no such update.
 	Published map[string]connector.Inspection
 	// Responses describes the response cache of a data directory.
 	Responses StoredResponses
-	// Results is nil unless the run has a data directory.
-	Results *ResultFacts
+
+	// The next fields are nil for a pipeline in a cluster. Directory and Results need a data directory, and Directory is nil for
+	// --from-start.
+	Local     *LocalFacts
+	Directory *DirectoryFacts
+	Results   *ResultFacts
 }
 
-// An Action is what a Verdict tells its caller to do.
-type Action int
+// An Outcome says whether a run may start, and on what progress.
+type Outcome int
 
 const (
-	Continue Action = iota
+	Continue Outcome = iota
 	StartOver
 	Reject
 )
 
 // A Verdict is the result of Decide.
 type Verdict struct {
-	Action Action
-	// Refusal is the message of Reject: the cause, what would go wrong, and the remedy.
-	Refusal string
-	// Notes lists the consequences, which the user must see before the run starts. A surprising one starts with "warning: ".
-	Notes []string
-	// Warnings has those that even a quiet run must show. Only an update has any.
-	Warnings []string
+	Outcome Outcome
+	// Request has the mode of the run, which may be the default.
+	Request Request
+	// Rejection is set for Reject. It has the cause, what would go wrong, and the remedy.
+	Rejection *Reason
+	// Summary says what an update has decided, and why.
+	Summary *Reason
+	// Notes lists the consequences, which the user must see before the run starts. Warnings has those that even a quiet run shows.
+	Notes, Warnings []*Reason
+	// Actions lists what weir run or weir up must do before its nodes start. The other fields have what those actions need.
+	Actions []Action
+
 	// PlanFingerprint is the fingerprint to store. The next edit is compared with it.
 	PlanFingerprint Fingerprint
-	// DuplicateRisk explains why a run that continues has stored lines twice if its input ends, or is "".
-	DuplicateRisk string
 	// KeepOutput lists the sinks whose files StartOver must rename, because it may be unable to write them again. If there
 	// are any, the dead letters must be kept too.
 	KeepOutput []string
@@ -115,31 +110,24 @@ type Verdict struct {
 	// Replaced lists the inspected files whose dead letters the caller must mark before it replays or keeps them.
 	Replaced []ReplacedInput
 
-	// LacksInput is set if StartOver cannot make all earlier results again, because they are from a deleted file or a stream.
-	LacksInput bool
-
-	// The next two fields are set only with Facts.Results.
-	//
 	// Provenance is what the data directory must store before the run starts.
 	Provenance Provenance
 	// Findings lists what the output of a run that continues will be wrong about.
 	Findings []Finding
-
-	// The next fields are set only with Update.
-	//
-	// Summary tells the user what was decided, and why.
-	Summary string
-	// IsIdle is set if there is nothing to do. The run may still retry the inputs of withheld outputs.
-	IsIdle bool
-	// RedoesMissing is set if Continue must process the files that lack an output.
-	RedoesMissing bool
-	// UpsertTables lists the sinks with upsert whose tables have rows, which StartOver may not replace.
-	UpsertTables []string
+	// Pending is the work that is left to the end of the input.
+	Pending PendingUpdate
+	// RedoSinceNS is the time since which files count as redone by --redo-file.
+	RedoSinceNS int64
 	// DroppedInputs and KeptInputs list the deleted files that have outputs of their own, which the run must remove or leave.
 	DroppedInputs, KeptInputs []string
+	// RetriedInputs lists the files that the run redoes because their last result was not published. SkipsRetry is set if that
+	// would do harm, so that their outputs stay outdated.
+	RetriedInputs []string
+	SkipsRetry    bool
 
-	// suggestsStartOver is set if Refusal, or a note of a preview, names --from-start as a remedy.
-	suggestsStartOver bool
+	isIdle            bool // an update has nothing to do, except perhaps to retry inputs
+	redoesMissing     bool // an update must process the files that lack an output
+	suggestsStartOver bool // Rejection, or a note of a preview, names --from-start as a remedy
 }
 
 // ReplacedInput has the files that a tap will read again, and the roles on their way to an upsert table.
@@ -148,34 +136,58 @@ type ReplacedInput struct {
 	Roles []string `json:"roles"`
 }
 
-// MentionsStartOver reports whether the verdict starts over or suggests that. Only then does it depend on missing input.
-func (v Verdict) MentionsStartOver() bool {
-	return v.Action != Continue || v.suggestsStartOver
+func reject(rejection *Reason) Verdict { return Verdict{Outcome: Reject, Rejection: rejection} }
+
+// rejectWithStartOver is reject for a rejection that names --from-start as a remedy.
+func rejectWithStartOver(rejection *Reason) Verdict {
+	return Verdict{Outcome: Reject, Rejection: rejection, suggestsStartOver: true}
 }
 
 // Decide returns the verdict on a run. Where a rejection or a preview suggests --from-start, it adds what the verdict on
 // that would be. It performs no I/O.
 func Decide(f Facts) Verdict {
+	v := f.decideOutcome()
+	v.Request = f.Request
+	if f.Local != nil && f.Local.IsResetting {
+		v.Request = f.Local.Flags
+	}
+	if f.Local != nil && v.Outcome != Reject {
+		v = f.withActions(v)
+	}
+	if v.Outcome == Reject && v.suggestsStartOver {
+		v.Rejection = concatenated.with(v.Rejection, f.AdviceOnFlags())
+	}
+	return v
+}
+
+// NeedsDetails reports whether the verdict depends on the facts that take time to collect. Those are Inspections, and the fields
+// of LocalFacts that are marked so.
+func (f Facts) NeedsDetails() bool {
+	v := f.decideOutcome()
+	rereadsFiles := slices.ContainsFunc(slices.Collect(maps.Values(f.Inspections)), func(i connector.Inspection) bool { return len(i.Reread) > 0 })
+	return v.Outcome != Continue || v.suggestsStartOver || rereadsFiles || f.Results.hasOtherSelections() || f.mustFindDeleted()
+}
+
+// Outcome returns the outcome that the facts have so far.
+func (f Facts) Outcome() Outcome { return f.decideOutcome().Outcome }
+
+func (f Facts) decideOutcome() Verdict {
 	if f.Responses == nil {
 		f.Responses = f.responsesFromEdits()
 	}
-	if rejection := f.Responses.checkReads(); rejection != "" {
-		return Verdict{Action: Reject, Refusal: rejection}
+	if rejection := cmp.Or(f.checkPublishedInput(), f.Responses.checkReads(), f.checkEarlierOutput()); rejection != nil {
+		return reject(rejection)
 	}
-	var v Verdict
 	switch {
 	case f.FromStart:
-		v = f.decideStartOver()
+		return f.decideStartOver()
+	case f.Local != nil && f.Results == nil: // There is no data directory.
+		return Verdict{}
 	case f.Update:
-		v = f.withAssumedProvenance().withoutPastDefects().decideKeepingResults()
-	default:
-		f, _ = f.acceptEdits(f.KeepResults)
-		v = f.decideResume()
+		return f.withAssumedProvenance().withoutPastDefects().decideKeepingResults()
 	}
-	if v.Action == Reject && v.suggestsStartOver {
-		v.Refusal += f.AdviceOnFlags()
-	}
-	return v
+	f, _ = f.acceptEdits(f.KeepResults)
+	return f.decideResume()
 }
 
 // compare applies Compare, unless no fingerprint is stored.
@@ -188,39 +200,34 @@ func (f Facts) compare() CompareResult {
 
 func (f Facts) decideResume() Verdict {
 	edits := f.compare().checkFraming(f.Old, func(role string) string { return cmp.Or(f.Framings[role], f.New.Roles[role].Records) })
-	v := Verdict{Refusal: edits.Refusal, Notes: edits.Notes, PlanFingerprint: edits.PlanFingerprint, Replaced: f.replacedBeforeUpsert()}
-	if f.Directory != nil {
-		_, harms := f.harmByTap()
-		f.Directory.applyRules(&v, edits.BeginFiles, harms)
-	}
-	if v.Refusal = cmp.Or(v.Refusal, f.checkRecount()); v.Refusal != "" {
-		return Verdict{Action: Reject, Refusal: withCaveats(v.Refusal, f.StartOverCaveats()), suggestsStartOver: true}
+	if rejection := cmp.Or(edits.Rejection, f.Directory.check(edits.BeginFiles), f.checkRecount()); rejection != nil {
+		return rejectWithStartOver(andAlso.join(rejection, f.StartOverCaveats()))
 	}
 	rejection, warnings := f.checkReplacedFiles()
-	if rejection != "" {
-		return Verdict{Action: Reject, Refusal: rejection, suggestsStartOver: true}
+	if rejection != nil {
+		return rejectWithStartOver(rejection)
 	}
 	rejection = cmp.Or(f.checkChangedCalls(), f.checkResentTotals(), f.checkRestartedTaps(), f.checkPerInputRereads())
-	if rejection != "" {
-		return Verdict{Action: Reject, Refusal: rejection}
+	if rejection != nil {
+		return reject(rejection)
 	}
-	v.Notes, v.suggestsStartOver = append(v.Notes, warnings...), f.IsPreview && len(edits.Notes)+len(warnings) > 0
-	if v.suggestsStartOver {
-		v.Notes = append(v.Notes, f.StartOverCaveats()...)
+	v := Verdict{PlanFingerprint: edits.PlanFingerprint, Replaced: f.replacedBeforeUpsert(), Findings: f.findings()}
+	v.Notes = slices.Concat(edits.Notes, f.Directory.notes(), warnings)
+	if v.suggestsStartOver = f.IsPreview && len(edits.Notes)+len(warnings) > 0; v.suggestsStartOver {
+		effects := f.startOverEffects(shownCopy)
+		v.Notes = append(v.Notes, sentences(fromStartFlag, slices.Concat(effects.losses, effects.rejections))...)
 	}
-	v.Notes = append(v.Notes, f.Responses.Notes()...)
-	v.Findings = f.findings()
-	v.Notes = append(v.Notes, f.notesOnReads(v.Findings)...)
+	v.Notes = slices.Concat(v.Notes, f.Responses.Notes(), f.notesOnReads(v.Findings))
 	v.Provenance = f.Results.provenanceAfter(v.Findings)
 	return v
 }
 
-// orStartOver adds the last remedy to the message of a rejection. It returns "" for "".
-func orStartOver(rejection string) string {
-	if rejection == "" {
-		return ""
+// orStartOver adds the last remedy to a rejection, which may be nil.
+func orStartOver(rejection *Reason) *Reason {
+	if rejection == nil {
+		return nil
 	}
-	return rejection + ", or start over with --from-start"
+	return orFromStart.with(rejection)
 }
 
 func (f Facts) diff() *planDiff { return newPlanDiff(f.Old, f.Progress, f.New) }

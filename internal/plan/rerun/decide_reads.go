@@ -4,7 +4,6 @@ package rerun
 // money. This file has the rules in which such a change differs from another edit.
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 
@@ -12,16 +11,16 @@ import (
 	"weir/internal/responsecache/readlist"
 )
 
-// changedReads describes how the things that made the results of a role differ now, or returns "".
-func (v RoleVersion) changedReads(role string, now RoleVersion) string {
+// changedReads describes how the things that made the results of a role differ now, or returns nil.
+func (v RoleVersion) changedReads(role string, now RoleVersion) *Reason {
 	keys := v.Reads.ChangedIn(now.Reads)
 	switch len(keys) {
 	case 0:
-		return ""
+		return nil
 	case 1:
-		return fmt.Sprintf("%s of role %s has changed", keys[0], role)
+		return fileChanged.with(keys[0], role)
 	}
-	return fmt.Sprintf("%s of role %s have changed", FormatReads(keys), role)
+	return filesChanged.with(FormatReads(keys), role)
 }
 
 // FormatReads lists things for a message.
@@ -44,17 +43,17 @@ func (f Facts) onlyReadsChanged() bool {
 }
 
 // notesOnReads names what has changed for a run without an end, which resumes, and has no final output to warn of.
-func (f Facts) notesOnReads(findings []Finding) (notes []string) {
+func (f Facts) notesOnReads(findings []Finding) (notes []*Reason) {
 	for _, finding := range findings {
 		if finding.IsChangedRead && f.Results.Plan.Endless() {
-			notes = append(notes, finding.Reason+", which applies only to new input")
+			notes = append(notes, readAppliesToNewInput.with(finding.Reason))
 		}
 	}
 	return notes
 }
 
 // checkReads rejects any run that would reuse responses which may be stale. Whether to pay for new ones is the user's decision.
-func (s StoredResponses) checkReads() string {
+func (s StoredResponses) checkReads() *Reason {
 	var roles []string
 	var changed []readlist.Key
 	for _, r := range s {
@@ -63,9 +62,8 @@ func (s StoredResponses) checkReads() string {
 		}
 	}
 	if len(roles) == 0 {
-		return ""
+		return nil
 	}
 	slices.Sort(changed)
-	return fmt.Sprintf("%s changed since role %s stored its responses: to use them anyway, add --keep %[3]s; "+
-		"to repeat the calls, add --forget %[3]s", FormatReads(changed), strings.Join(roles, " and role "), strings.Join(roles, ","))
+	return responsesMayBeStale.with(FormatReads(changed), roleList(roles), strings.Join(roles, ","))
 }

@@ -9,111 +9,129 @@ package rerun
 //   - Calls that will be repeated are announced.
 
 import (
-	"fmt"
 	"maps"
 	"slices"
-	"strings"
 
 	"weir/internal/configkey"
 	"weir/internal/connector"
 	"weir/internal/plan"
 )
 
-// startOverEffects describes what --from-start would do. Each message is a sentence that names the flag.
+// startOverEffects describes what a start over would do. Its reasons lack their subject, which sentences adds.
 type startOverEffects struct {
-	rejections     []string
-	losses         []string // missing input and repeated calls
-	keepOutput     []string // names of sinks
-	flush, windows []string // the roles to flush, and the windows among them
+	rejections     []*Reason
+	losses         []*Reason // missing input and repeated calls
+	keepOutput     []string  // names of sinks
+	flush, windows []string  // the roles to flush, and the windows among them
 }
 
 func (f Facts) decideStartOver() Verdict {
-	effects := f.startOverEffects()
+	subject, copyName := fromStartFlag, shownCopy
+	if f.Update {
+		subject, copyName = theUpdate, hiddenCopy
+	}
+	effects := f.startOverEffects(copyName)
 	if len(effects.rejections) > 0 {
-		return Verdict{Action: Reject, Refusal: JoinCaveats(f.StartOverCaveats())}
+		return reject(f.StartOverCaveats())
 	}
 	return Verdict{
-		Action: StartOver, Notes: append(effects.losses, f.Responses.Notes()...), PlanFingerprint: f.New, KeepOutput: effects.keepOutput,
-		Flush: effects.flush, MustFlush: len(effects.windows) > 0 && !f.AllowPartial, LettersKeptMS: f.Old.LettersKeptMS,
-		Replaced: f.replacedBeforeUpsert(), LacksInput: f.lostInput() != "", Provenance: f.Results.freshProvenance(),
+		Outcome: StartOver, Notes: append(sentences(subject, effects.losses), f.Responses.Notes()...), PlanFingerprint: f.New,
+		KeepOutput: effects.keepOutput, Flush: effects.flush, MustFlush: len(effects.windows) > 0 && !f.AllowPartial,
+		LettersKeptMS: f.Old.LettersKeptMS, Replaced: f.replacedBeforeUpsert(), Provenance: f.Results.freshProvenance(),
 	}
 }
 
-// StartOverCaveats returns what a user must know before following the advice to use --from-start.
-func (f Facts) StartOverCaveats() []string {
-	effects := f.startOverEffects()
-	return slices.Concat(effects.losses, effects.rejections)
+// StartOverCaveats returns what a user must know before following the advice to use --from-start, or nil.
+func (f Facts) StartOverCaveats() *Reason {
+	effects := f.startOverEffects(shownCopy)
+	return caveatsOf(slices.Concat(effects.losses, effects.rejections))
 }
 
-func (f Facts) startOverEffects() (effects startOverEffects) {
+// caveatsOf joins some startOverEffects to follow a rejection, and names the flag only once.
+func caveatsOf(effects []*Reason) *Reason {
+	if len(effects) == 0 {
+		return nil
+	}
+	return sentence.with(fromStartFlag, nextSentence.join(effects...))
+}
+
+// sentences gives each of some startOverEffects its subject.
+func sentences(subject string, effects []*Reason) (notes []*Reason) {
+	for _, effect := range effects {
+		notes = append(notes, &Reason{Code: sentence, Subjects: []any{subject, effect}, IsWarning: effect.IsWarning})
+	}
+	return notes
+}
+
+// startOverEffects takes the name under which old output files would be kept.
+func (f Facts) startOverEffects(copyName string) (effects startOverEffects) {
 	d := f.diff()
 	if missing := f.inputOf(d, d.names).missing; len(missing) > 0 {
-		loss := "--from-start cannot read the input that is missing (" + connector.FormatNames(missing) + "), so the new results lack its lines"
+		loss := cannotReadMissing.with(connector.FormatNames(missing))
 		keepsCopy := func(name string) bool {
 			return f.New.Roles[name].Keys["sink.file"] != "" && len(f.inputOfOutput(d, name).missing) > 0
 		}
 		if slices.ContainsFunc(d.names, keepsCopy) {
-			loss += ", and old output files are kept as NAME.1"
+			loss = keepsOldFiles.with(loss, copyName)
 		}
 		effects.losses = append(effects.losses, loss)
 	}
 	if effects.flush, effects.windows = f.rolesToFlush(d); len(effects.windows) > 0 {
-		effects.losses = append(effects.losses, "--from-start first emits the open windows of role "+
-			strings.Join(effects.windows, " and role ")+", because their input cannot be read again")
+		effects.losses = append(effects.losses, emitsWindows.with(roleList(effects.windows)))
 	}
 	if callers := slices.DeleteFunc(slices.Clone(d.names), func(name string) bool { return !f.repeatsCalls(d, name) }); len(callers) > 0 {
-		reason := ", because no responses are stored"
+		code := repeatsUnstoredCalls
 		if slices.ContainsFunc(callers, func(name string) bool { return f.New.Roles[name].Remembers }) {
-			reason = " for which no stored response applies"
+			code = repeatsStaleCalls
 		}
-		effects.losses = append(effects.losses, "--from-start repeats the calls of role "+strings.Join(callers, " and role ")+reason)
+		effects.losses = append(effects.losses, code.with(roleList(callers)))
 	}
 	for _, name := range d.names {
-		r := f.New.Roles[name]
-		if r.Kind != plan.KindSink {
-			continue
-		}
-		upstream, table := d.newPlan.upstream(name, neverStop), f.Inspections[name]
-		input := f.inputOfOutput(d, name)
-		getsFlushedRows := slices.ContainsFunc(effects.windows, func(role string) bool { return slices.Contains(upstream, role) })
-		if getsFlushedRows || len(input.missing)+len(input.unverified) > 0 {
-			effects.keepOutput = append(effects.keepOutput, name)
-		}
-		hasTotals := r.Writes == WriteIdempotent && slices.ContainsFunc(upstream, func(role string) bool {
-			return slices.Contains([]Retention{RetainAllInput, RetainUntilFinal, RetainRunningState}, f.New.Roles[role].Keeps)
-		})
-		switch {
-		case r.Keys["sink.directory"] != "" && r.Writes == WriteIdempotent && len(input.missing) > 0 && d.previousWriter(name) != "":
-			if !f.AllowPartial && slices.ContainsFunc(upstream, func(role string) bool { return f.New.Roles[role].Keeps == RetainUntilEmitted }) {
-				effects.rejections = append(effects.rejections, "--from-start would replace the totals in the directory of role "+name+
-					" with totals of only part of the input: restore the missing input, use another directory, or confirm with --allow-partial")
-			} else {
-				effects.losses = append(effects.losses, "warning: --from-start keeps no copy of the files that role "+name+" replaces in its directory")
-			}
-		case getsFlushedRows && hasTotals && table.Table != "" && !f.AllowPartial:
-			effects.rejections = append(effects.rejections, "--from-start would replace the totals in "+describeTable(table)+
-				" with totals of only part of the input, if more lines arrive for those windows: confirm with --allow-partial")
-		case getsFlushedRows && r.Writes == WriteAppend && table.Table != "" && input.isRepeated && !f.AllowDuplicates:
-			effects.rejections = append(effects.rejections, "--from-start would duplicate rows in "+describeTable(table)+
-				", even if it is empty, because the input that remains may also be in those windows: "+
-				"restore the missing input, or confirm with --allow-duplicates")
-		case !table.HasRows:
-		case r.Writes == WriteAppend && input.isRepeated && !f.AllowDuplicates:
-			effects.rejections = append(effects.rejections, "--from-start would duplicate rows in "+describeTable(table)+": "+
-				duplicatesRemedy("empty the table first", len(input.missing) > 0))
-		case !hasTotals || f.AllowPartial:
-		case len(input.missing) > 0:
-			effects.rejections = append(effects.rejections, "--from-start would replace the totals in "+describeTable(table)+" with totals of only part of the input: "+
-				"restore the missing input, use another table, empty the table, or confirm with --allow-partial")
-		case slices.ContainsFunc(input.unverified, f.readsFiles):
-			effects.rejections = append(effects.rejections, "--from-start would replace the totals in "+describeTable(table)+
-				", and cannot check that all their input files still exist: use another table, empty the table, or confirm with --allow-partial")
-		case len(input.unverified) > 0:
-			effects.losses = append(effects.losses, fmt.Sprintf("warning: --from-start replaces the totals in %s, and cannot check whether role %s still has all its input",
-				table.Table, input.unverified[0]))
+		if f.New.Roles[name].Kind == plan.KindSink {
+			f.addEffectsOnSink(&effects, d, name)
 		}
 	}
 	return effects
+}
+
+func (f Facts) addEffectsOnSink(effects *startOverEffects, d *planDiff, name string) {
+	r, upstream, table, input := f.New.Roles[name], d.newPlan.upstream(name, neverStop), f.Inspections[name], f.inputOfOutput(d, name)
+	getsFlushedRows := slices.ContainsFunc(effects.windows, func(role string) bool { return slices.Contains(upstream, role) })
+	if getsFlushedRows || len(input.missing)+len(input.unverified) > 0 {
+		effects.keepOutput = append(effects.keepOutput, name)
+	}
+	follows := func(kept ...Retention) bool {
+		return slices.ContainsFunc(upstream, func(role string) bool { return slices.Contains(kept, f.New.Roles[role].Keeps) })
+	}
+	hasTotals := r.Writes == WriteIdempotent && follows(RetainAllInput, RetainUntilFinal, RetainRunningState)
+	getsLinesTwice := r.Writes == WriteAppend && input.isRepeated && !f.AllowDuplicates
+	replacesFiles := r.Keys["sink.directory"] != "" && r.Writes == WriteIdempotent && len(input.missing) > 0 && d.previousWriter(name) != ""
+	var rejection *Reason
+	switch {
+	case replacesFiles && !f.AllowPartial && follows(RetainUntilEmitted):
+		rejection = partialTotalsInDirectory.with(name)
+	case replacesFiles:
+		effects.losses = append(effects.losses, keepsNoCopy.with(name).asWarning())
+	case getsFlushedRows && table.Table != "" && hasTotals && !f.AllowPartial:
+		rejection = partialWindows.with(describeTable(table))
+	case getsFlushedRows && table.Table != "" && getsLinesTwice:
+		rejection = duplicateWindows.with(describeTable(table))
+	case !table.HasRows:
+	case getsLinesTwice && len(input.missing) > 0:
+		rejection = duplicateRows.with(describeTable(table), avoidDuplicates.with(saveRowsFirst.with(emptyTable.with())))
+	case getsLinesTwice:
+		rejection = duplicateRows.with(describeTable(table), avoidDuplicates.with(emptyTableFirst.with()))
+	case !hasTotals || f.AllowPartial:
+	case len(input.missing) > 0:
+		rejection = partialTotals.with(describeTable(table))
+	case slices.ContainsFunc(input.unverified, f.readsFiles):
+		rejection = uncheckedTotals.with(describeTable(table))
+	case len(input.unverified) > 0:
+		effects.losses = append(effects.losses, replacesUncheckedTotals.with(table.Table, input.unverified[0]).asWarning())
+	}
+	if rejection != nil {
+		effects.rejections = append(effects.rejections, rejection)
+	}
 }
 
 // rolesToFlush returns the stored roles that may hold lines which no tap delivers again. The roles that wait for the end
@@ -208,12 +226,12 @@ func (f Facts) inputOf(d *planDiff, roles []string) (input earlierInput) {
 				input.unverified = append(input.unverified, name)
 			}
 		case d.hasProgress(name):
-			input.missing = append(input.missing, "the lines that role "+name+" has received")
+			input.missing = append(input.missing, receivedLines.with(name).String())
 		}
 	}
 	unread := f.unreadTaps(d)
 	for _, tap := range unread {
-		input.missing = append(input.missing, "the input of the removed role "+tap)
+		input.missing = append(input.missing, inputOfRemovedTap.with(tap).String())
 	}
 	for _, tap := range f.Old.Retired { // An earlier edit has deleted their read histories.
 		if !slices.Contains(unread, tap.Role) {
@@ -242,7 +260,7 @@ func (f Facts) unreadTaps(d *planDiff) (taps []string) {
 
 // checkReplacedFiles rejects a run that would read a replaced file into a table that may already have some of its lines,
 // or into a role whose calls for them must not be repeated.
-func (f Facts) checkReplacedFiles() (rejection string, warnings []string) {
+func (f Facts) checkReplacedFiles() (rejection *Reason, warnings []*Reason) {
 	d := f.diff()
 	taps, harms := f.harmByTap()
 	for _, tap := range taps {
@@ -250,69 +268,42 @@ func (f Facts) checkReplacedFiles() (rejection string, warnings []string) {
 		if files == "" || f.AllowDuplicates {
 			continue
 		}
-		if rejection := harms[tap].RejectRepeat("role " + tap + " would read the replaced " + files + " again"); rejection != "" {
-			return rejection, nil
+		if rejection := harms[tap].RejectRepeat(rereadsReplaced.with(tap, files).String()); rejection != "" {
+			return Quote(rejection), nil
 		}
 		for _, sink := range harms[tap].Tables {
 			switch table := f.Inspections[sink]; {
 			case table.Table == "": // The table was not inspected.
 			case f.addsReplacedFiles(tap):
 			case table.HasRows:
-				remedy := duplicatesRemedy("empty the table and use --from-start", len(f.inputOf(d, d.newPlan.upstream(sink, neverStop)).missing) > 0)
-				rejection = fmt.Sprintf("role %s would read the replaced %s again, and may duplicate rows in %s: %s", tap, files, describeTable(table), remedy)
-				return withCaveats(rejection, f.startOverEffects().losses), nil
+				remedy := emptyTableAndStartOver.with()
+				if len(f.inputOf(d, d.newPlan.upstream(sink, neverStop)).missing) > 0 {
+					remedy = saveRowsFirst.with(remedy)
+				}
+				rejection = rereadDuplicatesRows.with(tap, files, describeTable(table), avoidDuplicates.with(remedy))
+				return andAlso.join(rejection, caveatsOf(f.startOverEffects(shownCopy).losses)), nil
 			default:
-				warnings = append(warnings, "warning: "+table.Table+" is empty, and gets only new and replaced files; "+reprocessHint)
+				warnings = append(warnings, tableGetsOnlyNew.with(table.Table).asWarning())
 			}
 		}
 	}
-	return "", warnings
-}
-
-// duplicatesRemedy lists the ways to avoid duplicate rows, of which emptyTable is the first.
-func duplicatesRemedy(emptyTable string, isInputMissing bool) string {
-	if isInputMissing {
-		emptyTable = "save the rows of the missing input, then " + strings.TrimSuffix(emptyTable, " first")
-	}
-	return emptyTable + ", use --from-start with a new table that has upsert, or confirm with --allow-duplicates"
-}
-
-func describeTable(table connector.Inspection) string {
-	if table.TableError != "" {
-		return table.Table + ", which could not be checked for rows (" + table.TableError + ")"
-	}
-	return table.Table
-}
-
-// JoinCaveats joins sentences about --from-start to follow a rejection, and names the flag only once.
-func JoinCaveats(caveats []string) (text string) {
-	for i, caveat := range caveats {
-		if caveat = strings.TrimPrefix(caveat, "warning: "); i > 0 {
-			caveat = ". It" + strings.TrimPrefix(caveat, "--from-start")
-		}
-		text += caveat
-	}
-	return text
-}
-
-func withCaveats(rejection string, caveats []string) string {
-	return strings.TrimSuffix(rejection+"; "+JoinCaveats(caveats), "; ")
+	return nil, warnings
 }
 
 // checkRecount rejects a run in which the totals for a table would count the lines of a replaced file again.
-func (f Facts) checkRecount() string {
+func (f Facts) checkRecount() *Reason {
 	taps, harms := f.harmByTap()
 	for _, tap := range taps {
 		if files := configkey.SortedUnique(f.Inspections[tap].Reread); len(files) > 0 && harms[tap].Total != "" {
-			cause := "lines of " + connector.FormatNames(files) + " have changed since they were read"
-			return connector.DownstreamAccumulators{By: harms[tap].Total}.Twice(cause).Error()
+			cause := linesChanged.with(connector.FormatNames(files)).String()
+			return Quote(connector.DownstreamAccumulators{By: harms[tap].Total}.Twice(cause).Error())
 		}
 	}
-	return ""
+	return nil
 }
 
 // checkResentTotals rejects new or replayed lines that would make a total repeat the calls for its earlier result.
-func (f Facts) checkResentTotals() string {
+func (f Facts) checkResentTotals() *Reason {
 	d := f.diff()
 	for _, name := range d.names {
 		isReplayed := f.Directory.isReplaying() && slices.Contains(f.Directory.ReplayedRoles, name)
@@ -320,10 +311,10 @@ func (f Facts) checkResentTotals() string {
 			continue
 		}
 		if harm := f.harmOfRepeats(d, name); slices.Contains(f.Progress.Emitted, harm.ResentTotal) {
-			return harm.RejectResentTotals()
+			return Quote(harm.RejectResentTotals())
 		}
 	}
-	return ""
+	return nil
 }
 
 // replacedBeforeUpsert returns Verdict.Replaced.

@@ -1,7 +1,6 @@
 package rerun
 
 import (
-	"fmt"
 	"slices"
 
 	"weir/internal/connector"
@@ -38,7 +37,7 @@ type RoleResponses struct {
 }
 
 // Notes returns what the user must know about stored responses before any call is made.
-func (s StoredResponses) Notes() (notes []string) {
+func (s StoredResponses) Notes() (notes []*Reason) {
 	for _, r := range s {
 		if !r.Forget {
 			notes = append(notes, r.notes()...)
@@ -59,46 +58,30 @@ func (s StoredResponses) RepeatsCalls(role string) bool {
 	})
 }
 
-func (r RoleResponses) notes() (notes []string) {
-	add := func(format string, args ...any) { notes = append(notes, fmt.Sprintf(format, args...)) }
+func (r RoleResponses) notes() (notes []*Reason) {
+	add := func(note *Reason) { notes = append(notes, note) }
 	edits := "its settings or files"
 	if len(r.Edits) > 0 {
 		edits = connector.FormatNames(r.Edits)
 	}
 	switch {
 	case r.Uncounted:
-		add("role %s has changed, so its stored responses may no longer apply, and lines that are read again would cost new calls", r.Role)
+		add(responsesUncounted.with(r.Role))
 	case r.Stale == 0 && r.HasNewBody:
-		add("role %s: its body changed, so lines that are read again cost new calls if their request is different now", r.Role)
+		add(bodyChanged.with(r.Role))
 	case r.Stale == 0:
 	case r.Keep && slices.Contains(r.Edits, pipefile.SettingBody):
-		add("role %s: --keep carries over %s, but those for which the new body builds another request no longer apply", r.Role, plural(r.Stale, "stored response"))
+		add(keptExceptBody.with(r.Role, plural(r.Stale, "stored response")))
 	case r.Keep:
-		add("role %s: --keep carries over %s, although %s changed", r.Role, plural(r.Stale, "stored response"), edits)
+		add(responsesKept.with(r.Role, plural(r.Stale, "stored response"), edits))
 	case !r.Announced:
-		add("role %s: %s, because %s changed, so lines that are read again cost new calls; if the edit does not affect the responses, add --keep %[1]s",
-			r.Role, countStaleResponses(r.Stale), edits)
+		add(responsesStale.with(r.Role, countStaleResponses(r.Stale), edits))
 	}
 	if r.Older > 0 && !r.Announced {
-		add("role %s: %s because of earlier edits, so lines that are read again cost new calls", r.Role, countStaleResponses(r.Older))
+		add(responsesOlder.with(r.Role, countStaleResponses(r.Older)))
 	}
 	if len(r.Suspects) > 0 {
-		add("warning: role %s reuses responses that were stored before %s changed; if they depend on that, list it under files or add --forget %[1]s, "+
-			"and otherwise add --keep %[1]s", r.Role, connector.FormatNames(r.Suspects))
+		add(responsesSuspect.with(r.Role, connector.FormatNames(r.Suspects)).asWarning())
 	}
 	return notes
-}
-
-func plural(n int, noun string) string {
-	if n == 1 {
-		return "1 " + noun
-	}
-	return fmt.Sprintf("%d %ss", n, noun)
-}
-
-func countStaleResponses(n int) string {
-	if n == 1 {
-		return plural(n, "stored response") + " no longer applies"
-	}
-	return plural(n, "stored response") + " no longer apply"
 }

@@ -15,7 +15,7 @@ func TestClusterAnnouncesStaleResponses(t *testing.T) {
 	old := fingerprintOf(t, "p.yaml", text, plan.RunMode{})
 	for edit, isAnnounced := range map[string]bool{"/b'": true, "/a', body: .text": true, "/a', accept: .ok": false, "/a', rate: 5/s": false} {
 		v := Decide(Facts{Old: old, Progress: finished.progress(old), New: fingerprintOf(t, "p.yaml", applyEdits(t, text, "/a'", edit), plan.RunMode{})})
-		if strings.Contains(strings.Join(v.Notes, "\n"), "no longer apply") != isAnnounced {
+		if strings.Contains(strings.Join(noteTexts(v.Notes), "\n"), "no longer apply") != isAnnounced {
 			t.Errorf("the edit %s gives the notes %q", edit, v.Notes)
 		}
 	}

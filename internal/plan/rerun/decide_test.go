@@ -27,7 +27,7 @@ func TestDecideOnRereadInput(t *testing.T) {
 		edit          []string
 		request       Request
 		input, output connector.Inspection
-		action        Action
+		action        Outcome
 		keepsOutput   bool
 		message       string // a part of the rejection or of the notes; "" if there must be none
 	}{
@@ -66,9 +66,9 @@ func TestDecideOnRereadInput(t *testing.T) {
 		old := fingerprintOf(t, "p.yaml", c.file, runMode)
 		v := Decide(Facts{Request: c.request, Old: old, Progress: finished.progress(old), New: fingerprintOf(t, "p.yaml", applyEdits(t, c.file, c.edit...), runMode),
 			Inspections: map[string]connector.Inspection{"in": c.input, "logs": c.input, "out": c.output}})
-		message := v.Refusal + strings.Join(v.Notes, "\n")
-		if v.Action != c.action || (len(v.KeepOutput) > 0) != c.keepsOutput || !strings.Contains(message, c.message) || c.message == "" && message != "" {
-			t.Errorf("%s: got action %d, kept sinks %v and %q, want %d, %v and %q", c.name, v.Action, v.KeepOutput, message, c.action, c.keepsOutput, c.message)
+		message := v.Rejection.String() + strings.Join(noteTexts(v.Notes), "\n")
+		if v.Outcome != c.action || (len(v.KeepOutput) > 0) != c.keepsOutput || !strings.Contains(message, c.message) || c.message == "" && message != "" {
+			t.Errorf("%s: got action %d, kept sinks %v and %q, want %d, %v and %q", c.name, v.Outcome, v.KeepOutput, message, c.action, c.keepsOutput, c.message)
 		}
 	}
 }
@@ -94,9 +94,11 @@ func TestEditedScriptIsAnEditedCommand(t *testing.T) {
 			{first, edited, killed, "role model may now route a line differently"},
 		} {
 			v := Decide(Facts{Old: c.old, New: c.new, Progress: c.ended.progress(c.old)})
-			if got := v.Refusal + strings.Join(v.Notes, "\n"); !strings.HasPrefix(got, c.want) || c.want == "" && got != "" {
+			if got := v.Rejection.String() + strings.Join(noteTexts(v.Notes), "\n"); !strings.HasPrefix(got, c.want) || c.want == "" && got != "" {
 				t.Errorf("%s: got %q, want %q", command, got, c.want)
 			}
 		}
 	}
 }
+
+func noteTexts(notes []*Reason) []string { return Verdict{Notes: notes}.NoteTexts() }

@@ -9,9 +9,7 @@ package rerun
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
-	"strings"
 
 	"weir/internal/connector"
 	"weir/internal/connector/kinds"
@@ -22,26 +20,29 @@ func (f Facts) decideUpdate() Verdict {
 	p := f.Results.Plan
 	for _, tap := range p.Roles() {
 		if problem := f.Results.Inputs[tap].ListError; problem != "" {
-			return Verdict{Action: Reject, Refusal: "role " + tap + " cannot list its input: " + problem}
+			return reject(cannotListInput.with(tap, problem))
 		}
-		if rejection := cmp.Or(f.checkDeletedKey(tap), f.checkPositions(tap)); rejection != "" {
-			return Verdict{Action: Reject, Refusal: rejection}
+		if rejection := cmp.Or(f.checkDeletedKey(tap), f.checkPositions(tap)); rejection != nil {
+			return reject(rejection)
 		}
 	}
-	v := f.decideResume()
-	reason := f.reasonToStartOver()
-	if reason == "" && v.Action == Continue {
-		return f.applyDeletedKeys(f.resumeForUpdate(v))
+	resumed, cause := f.decideResume(), f.reasonToStartOver()
+	if cause == nil && resumed.Outcome == Continue {
+		return f.applyDeletedKeys(f.resumeForUpdate(resumed))
 	}
 	harm := f.harmOfStartingOver()
 	isOtherCommand := f.Directory.CommandObstacle != "" && f.hasUnfinishedResults()
-	if reason == "" && f.IsPlain && (harm != "" || isOtherCommand) { // The rejection of resuming has the milder remedy.
-		return v
+	if cause == nil && f.IsPlain && (harm != nil || isOtherCommand) { // The rejection of resuming has the milder remedy.
+		return resumed
 	}
-	if reason = cmp.Or(reason, f.reasonForRejection()); harm != "" {
-		rejection := reason + "; starting over would " + harm + f.adviseUpdating() + f.adviseResuming()
-		return Verdict{Action: Reject, Refusal: rejection, suggestsStartOver: true}
+	if cause = cmp.Or(cause, f.reasonForRejection()); harm != nil {
+		return rejectWithStartOver(andAlso.join(startOverWould.with(cause, harm), f.adviseUpdating(), f.adviseResuming()))
 	}
+	return f.startOverForUpdate(cause)
+}
+
+// startOverForUpdate returns the verdict on an update that cannot resume, for the given cause.
+func (f Facts) startOverForUpdate(cause *Reason) Verdict {
 	f.Responses = slices.Clone(f.Responses)
 	stale := 0
 	for i, r := range f.Responses {
@@ -50,33 +51,34 @@ func (f Facts) decideUpdate() Verdict {
 			stale += r.Stale
 		}
 	}
-	if v = f.decideStartOver(); v.Action == Reject {
-		v.Refusal, v.suggestsStartOver = reason+"; "+v.Refusal+f.adviseResuming(), true
-		return v
+	v := f.decideStartOver()
+	if v.Outcome == Reject {
+		return rejectWithStartOver(andAlso.join(cause, v.Rejection, f.adviseResuming()))
 	}
-	if harm := f.checkPlainStartOver(); harm != "" {
-		return Verdict{Action: Reject, Refusal: reason + "; starting over would " + harm + f.adviseResuming()}
+	if harm := f.checkPlainStartOver(); harm != nil {
+		return reject(andAlso.join(startOverWould.with(cause, harm), f.adviseResuming()))
 	}
-	if v.Summary = "starting over, because " + reason; stale > 0 {
-		v.Summary += "; " + countStaleResponses(stale)
+	switch l := f.Local; {
+	case l.EmptyTap != "":
+		return reject(tapHasNoInput.with(l.EmptyTap, l.EmptyTapError))
+	case len(l.ForeignOutputs) > 0:
+		return rejectWithStartOver(foreignOutputs.with(connector.FormatNames(l.ForeignOutputs)))
+	}
+	v.PlanFingerprint = f.Local.Fresh
+	if v.Summary = startingOver.with(cause); stale > 0 {
+		v.Summary = andAlso.with(v.Summary, countStaleResponses(stale))
 	}
 	if role := f.paidRole(); role != "" && !f.New.Roles[role].NonIdempotent {
-		v.Notes = append(v.Notes, "with remember: true, role "+role+" would repeat only the calls whose input has changed")
-	}
-	v.UpsertTables = slices.DeleteFunc(p.Roles(), func(name string) bool {
-		return p.Endless() || !p.Traits(name).Sink.Upserts || !f.Inspections[name].HasRows
-	})
-	for i, note := range v.Notes {
-		v.Notes[i] = strings.Replace(strings.Replace(note, "--from-start", "the update", 1), " as NAME.1", " as .NAME.1", 1)
+		v.Notes = append(v.Notes, rememberWouldHelp.with(role))
 	}
 	return f.applyDeletedKeys(v)
 }
 
-// reasonToStartOver returns the first reason why an update must not resume, or "".
-func (f Facts) reasonToStartOver() string {
+// reasonToStartOver returns the first reason why an update must not resume, or nil.
+func (f Facts) reasonToStartOver() *Reason {
 	r, p := f.Results, f.Results.Plan
 	if r.IsFirstRun {
-		return ""
+		return nil
 	}
 	for _, finding := range f.findings() {
 		if !finding.IsUnexpected && !(finding.IsOrderOnly && f.IsPlain) {
@@ -84,154 +86,136 @@ func (f Facts) reasonToStartOver() string {
 		}
 	}
 	if defect := cmp.Or(r.Recorded.Defect, r.Recorded.DefectIfRead, r.Recorded.Doubt); defect != "" {
-		return defect
+		return Quote(defect)
 	}
 	if r.Recorded.Disorder != "" && !f.IsPlain {
-		return r.Recorded.Disorder
+		return Quote(r.Recorded.Disorder)
 	}
-	if f.RedoWhere != "" && !slices.Contains(r.PendingFilters, f.RedoWhere) {
-		return "--redo-where repeats some calls"
+	if f.RedoWhere != "" && !slices.Contains(f.Local.Pending.Redo.Filters, f.RedoWhere) {
+		return redoWhereRepeats.with()
 	}
+	isStreamed := func(tap string) bool { return f.inputBehavior(tap) == connector.InputStreamed }
 	for _, name := range p.Roles() {
-		isStreamed := func(tap string) bool { return kinds.TapUpdate(p.File().Roles[tap].Tap) == connector.InputStreamed }
+		isPrinted := kinds.SinkUpdate(p.File().Roles[name].Sink) == connector.OutputPrinted
 		switch {
 		case len(f.RedoFiles) > 0 && slices.Contains(p.FileTaps(), name) && !RedoesFiles(p, name):
-			return "--redo-file cannot replace the results of single files of role " + name
-		case kinds.SinkUpdate(p.File().Roles[name].Sink) == connector.OutputPrinted && !slices.ContainsFunc(tapsOf(p, name), isStreamed):
-			return "role " + name + " prints only what a run reads"
+			return cannotRedoFiles.with(name)
+		case isPrinted && !f.IsPlain && !slices.ContainsFunc(tapsOf(p, name), isStreamed):
+			return printsOnlyWhatIsRead.with(name)
 		}
 	}
-	return ""
+	return nil
 }
 
 // reasonForRejection explains why the run cannot resume although there is no finding.
-func (f Facts) reasonForRejection() string {
+func (f Facts) reasonForRejection() *Reason {
 	for _, tap := range f.Results.Plan.Roles() {
 		if files := f.Results.Inputs[tap].Revised; len(files) > 0 {
-			return formatSorted(files) + " has changed"
+			return inputChanged.with(formatSorted(files))
 		}
 	}
-	return "the last run cannot be resumed"
+	return notResumable.with()
 }
 
 // resumeForUpdate completes v, the verdict that lets the run resume.
 func (f Facts) resumeForUpdate(v Verdict) Verdict {
 	r, p := f.Results, f.Results.Plan
 	v.Notes = f.Responses.Notes() // The other notes are about edits that no result depends on.
-	var reasons []string
+	var causes []*Reason          // of redoing single files
 	hasUnread := f.Directory.isReplaying()
 	for _, name := range p.Roles() {
-		behavior, changes := kinds.TapUpdate(p.File().Roles[name].Tap), r.Inputs[name]
+		behavior, changes := f.inputBehavior(name), r.Inputs[name]
 		hasUnread = hasUnread || changes.HasUnread || behavior == connector.InputContinued || behavior == connector.InputStreamed
-		if len(changes.Revised) > 0 && !f.addsReplacedFiles(name) { // decideResume has checked the side effects.
-			reasons = append(reasons, formatSorted(changes.Revised)+" changed")
+		var revised, named, missing *Reason
+		if len(changes.Revised) > 0 && !f.addsReplacedFiles(name) {
+			revised = filesRevised.with(formatSorted(changes.Revised))
 		}
-		if cause := f.causeOfFullReread(name); cause != "" { // checkPerInputRereads covers the side effects.
-			reasons = append(reasons, cause)
-		}
-		taps, before := []string{name}, len(reasons)
 		if len(f.RedoFiles) > 0 && RedoesFiles(p, name) && !r.IsFirstRun {
-			reasons = append(reasons, "--redo-file names them")
+			named = filesNamed.with()
 		}
-		if missing := r.Outputs[name].Missing; len(missing) > 0 && !f.hasMovedFiles(name) {
-			reasons, taps = append(reasons, formatSorted(missing)+" went missing"), tapsOf(p, name)
-			v.RedoesMissing = true
+		taps := []string{name}
+		if outputs := r.Outputs[name].Missing; len(outputs) > 0 && !f.hasMovedFiles(name) {
+			missing, taps, v.redoesMissing = outputsWentMissing.with(formatSorted(outputs)), tapsOf(p, name), true
 		}
-		for _, tap := range taps {
-			if role := f.harmOfRepeats(f.diff(), tap).SideEffect; role != "" && len(reasons) > before && !f.AllowDuplicates {
-				rejection := "files must be redone, because " + reasons[len(reasons)-1] + "; that would " + repeatedSideEffects(role)
-				return Verdict{Action: Reject, Refusal: rejection, suggestsStartOver: true}
+		for _, cause := range []*Reason{revised, f.causeOfFullReread(name), named, missing} {
+			causes = appendNew(causes, cause)
+		}
+		for _, tap := range taps { // decideResume has checked the side effects for the other two causes.
+			if role := f.harmOfRepeats(f.diff(), tap).SideEffect; role != "" && cmp.Or(missing, named) != nil && !f.AllowDuplicates {
+				return rejectWithStartOver(redoRepeatsEffects.with(cmp.Or(missing, named), repeatEffects.with(role)))
 			}
 		}
 	}
 	switch {
 	case r.IsFirstRun && f.IsPlain:
 	case r.IsFirstRun:
-		v.Summary = "reading all input, because there are no earlier results"
-	case len(reasons) > 0:
-		v.Summary = "redoing single files, because " + strings.Join(slices.Compact(reasons), ", and ")
+		v.Summary = readingAll.with()
+	case len(causes) > 0:
+		v.Summary = redoingFiles.with(andToo.join(causes...))
 	case f.Directory.Unfinished:
-		v.Summary = "resuming, because the results of the unfinished run are still valid"
+		v.Summary = resumingUnfinished.with()
 	case hasUnread:
-		v.Summary = "resuming, because the earlier results are still valid, and new ones can be added"
+		v.Summary = addingResults.with()
 	default:
-		v.Summary, v.IsIdle = idleSummary, true
+		v.Summary, v.isIdle = nothingToDo.with(), true
 	}
 	return v
 }
 
-const duplicatesConfirmation = ": confirm with --allow-duplicates, or use --from-start"
-
-func repeatedSideEffects(role string) string {
-	return "repeat the side effects of role " + role + duplicatesConfirmation
-}
-
-// harmOfStartingOver says what an update must not do without being told to, with the remedy. It returns "" if there is no harm
+// harmOfStartingOver says what an update must not do without being told to, with the remedy. It returns nil if there is no harm
 // besides that for which --from-start is rejected too.
-func (f Facts) harmOfStartingOver() string {
-	if lost := f.lostInput(); lost != "" {
-		return "lack " + lost + ": " + f.adviceOnKeptInput() + "to accept that, use --from-start"
+func (f Facts) harmOfStartingOver() *Reason {
+	if lost := f.lostInput(); lost != nil {
+		return lackInput.with(lost, f.adviceOnKeptInput())
 	}
 	p, d, hasWritten := f.Results.Plan, f.diff(), f.hasUsed(func(r StoredRole) bool { return r.Kind == plan.KindSink })
 	for _, name := range p.Roles() {
 		sink, output := p.File().Roles[name].Sink, f.Results.Outputs[name]
 		switch {
 		case output.HasReplacedInput:
-			return "lack the input that role " + name + " has overwritten: to accept that, use --from-start"
+			return lackInput.with(overwrittenInput.with(name), "")
 		// A command may have --allow-duplicates for a single replaced file, or for totals. That must not repeat every call.
 		case f.IsPlain && d.mayHaveHadSideEffects(name):
-			return "repeat the side effects of role " + name + ": confirm with --update --allow-duplicates, or use --from-start"
+			return repeatEffectsInPlainRun.with(name)
 		case f.AllowDuplicates:
 		case d.mayHaveHadSideEffects(name):
-			return repeatedSideEffects(name)
+			return repeatEffects.with(name)
 		case kinds.SinkUpdate(sink) == connector.OutputSent && !output.IsEmpty && hasWritten:
-			return fmt.Sprintf("duplicate what role %s has sent to %s%s", name, kinds.DescribeDestination(sink), duplicatesConfirmation)
+			return duplicateMessages.with(name, kinds.DescribeDestination(sink))
 		}
 	}
-	return ""
+	return nil
 }
 
-// lostInput names the input of stored results that a start over would not find again, or returns "".
-func (f Facts) lostInput() string {
+// lostInput names the input of stored results that a start over would not find again, or returns nil.
+func (f Facts) lostInput() *Reason {
 	if f.Results == nil || len(f.Progress.Used) == 0 && !f.FromStart {
-		return ""
+		return nil
 	}
 	p := f.Results.Plan
 	for _, name := range p.Roles() {
-		if kinds.TapUpdate(p.File().Roles[name].Tap) == connector.InputStreamed || f.New.Roles[name].Transient {
-			return "the part of the stream that role " + name + " has already read"
+		if f.inputBehavior(name) == connector.InputStreamed || f.New.Roles[name].Transient {
+			return earlierStream.with(name)
 		}
 		if !storesOutput(p, name) {
 			continue
 		}
 		for _, tap := range tapsOf(p, name) {
 			if deleted := f.Inspections[tap].Changes.Deleted; len(deleted) > 0 && !(f.Update && keepsOwnOutputs(p, tap)) {
-				return "the deleted input " + formatSorted(deleted)
+				return deletedInput.with(formatSorted(deleted))
 			}
 			if replaced := f.keptReplacedFiles(tap); len(replaced) > 0 {
-				return "the earlier content of " + formatSorted(replaced)
+				return earlierContent.with(formatSorted(replaced))
 			}
 		}
 		if p.HasUnrepeatableInput(name) {
-			return "the lines that role " + name + " has collected from earlier runs"
+			return collectedLines.with(name)
 		}
 	}
-	return ""
+	return nil
 }
 
 func storesOutput(p *plan.Plan, role string) bool {
 	behavior := kinds.SinkUpdate(p.File().Roles[role].Sink)
 	return behavior != "" && behavior != connector.OutputPrinted && behavior != connector.OutputDiscarded
-}
-
-// WarnsOfDefects reports whether a plain run of p that is no update warns of a defect of its output. isNew is the result of
-// Provenance.EndRun. A pipeline that --update cannot start over is warned only once, and one without an end has no final output.
-func WarnsOfDefects(p *plan.Plan, isNew bool) bool {
-	cannotStartOver := func(name string) bool {
-		r := p.File().Roles[name]
-		return r.NonIdempotent() || kinds.SinkUpdate(r.Sink) == connector.OutputSent || kinds.TapUpdate(r.Tap) == connector.InputStreamed ||
-			p.HasUnrepeatableInput(name)
-	}
-	hasOutput := slices.ContainsFunc(p.Roles(), func(name string) bool { return storesOutput(p, name) })
-	return hasOutput && !p.Endless() && (isNew || !slices.ContainsFunc(p.Roles(), cannotStartOver))
 }

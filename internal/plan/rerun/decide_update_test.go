@@ -37,6 +37,7 @@ func factsAfterRun(t *testing.T, before, now string) Facts {
 func factsBetween(before, now *plan.Plan) Facts {
 	recorded := (&ResultFacts{Plan: before, Versions: VersionsOf(before)}).freshProvenance()
 	f := Facts{Old: FingerprintOf(before), New: FingerprintOf(now), Directory: &DirectoryFacts{Plan: now},
+		Local:       &LocalFacts{Plan: now, IsUsed: true},
 		Inspections: map[string]connector.Inspection{"in": {Verified: true}}, Responses: StoredResponses{},
 		Results: &ResultFacts{Plan: now, Recorded: &recorded, Versions: VersionsOf(now),
 			Inputs: map[string]connector.InputChanges{"in": {IsComplete: true}}, Outputs: make(map[string]OutputFacts)}}
@@ -70,7 +71,7 @@ func TestDecideUpdate(t *testing.T) {
 		name, file string
 		edit       []string
 		change     func(*Facts)
-		action     Action
+		action     Outcome
 		message    string // a part of the summary or of the rejection
 	}{
 		{"no change", copyPipeline, nil, nil, Continue, "nothing to do"},
@@ -92,7 +93,7 @@ func TestDecideUpdate(t *testing.T) {
 		{"missing output", copyPipeline, nil, lostOutput, StartOver, "missing from o/a"},
 		{"shorter output", copyPipeline, nil, func(f *Facts) { f.Results.Recorded.OutputBytes = map[string]int64{"out": 1} }, StartOver, "modified"},
 		{"new output", copyPipeline, []string{"-> out", "-> out, more", "roles:\n", "roles:\n  more: {sink: {file: m}}\n"}, nil, StartOver, "more is new"},
-		{"failed close", copyPipeline, nil, func(f *Facts) { f.Results.Failure = "the close failed" }, StartOver, "close failed"},
+		{"failed close", copyPipeline, nil, func(f *Facts) { f.Results.CloseFailed = true }, StartOver, "close of a function failed"},
 		{"defect of a resumed run", copyPipeline, nil, func(f *Facts) { f.Results.Recorded.Defect = "it is so" }, StartOver, "it is so"},
 		{"killed run after an edit", copyPipeline, nil, func(f *Facts) { f.Results.Recorded.DefectIfRead = "it is so" }, StartOver, "it is so"},
 		{"earlier file, any order", copyPipeline, nil, misplaced, Continue, "can be added"},
@@ -106,7 +107,7 @@ func TestDecideUpdate(t *testing.T) {
 		{"side effects", mailing, edit, nil, Reject, "side effects of role pick"},
 		{"confirmed side effects", mailing, edit, func(f *Facts) { f.AllowDuplicates = true }, StartOver, "different sh"},
 		{"redo of side effects", mailing, nil, func(f *Facts) { f.RedoWhere = "true" }, Reject, "side effects of role pick"},
-		{"interrupted redo", calling, nil, func(f *Facts) { f.RedoWhere, f.Results.PendingFilters = ".a", []string{".a"} }, Continue, ""},
+		{"interrupted redo", calling, nil, func(f *Facts) { f.RedoWhere, f.Local.Pending.Redo.Filters = ".a", []string{".a"} }, Continue, ""},
 		{"stream", topic, nil, nil, Continue, "can be added"},
 		{"edit after a stream", topic, edit, nil, Reject, "part of the stream"},
 		{"program as tap", with("glob: 'in/*.jsonl'", "sh: cat in/*"), nil, nil, StartOver, "cannot tell new input from old"},
@@ -125,8 +126,8 @@ func TestDecideUpdate(t *testing.T) {
 				c.change(&f)
 			}
 			v := Decide(f)
-			if got := cmp.Or(v.Refusal, v.Summary); v.Action != c.action || !strings.Contains(got, c.message) {
-				t.Errorf("got action %d and %q, want %d and %q", v.Action, got, c.action, c.message)
+			if got := cmp.Or(v.Rejection.String(), v.Summary.String()); v.Outcome != c.action || !strings.Contains(got, c.message) {
+				t.Errorf("got action %d and %q, want %d and %q", v.Outcome, got, c.action, c.message)
 			}
 		})
 	}
@@ -138,14 +139,10 @@ func TestResumeRecordsEditOnlyIfItReads(t *testing.T) {
 		if v.Provenance.DefectIfRead == "" {
 			t.Error("a kill would hide the edit")
 		}
-		for _, wantNew := range []bool{true, false} {
-			if defect, isNew := v.Provenance.EndRun(v.Findings, readers, true); defect == "" || isNew != wantNew {
-				t.Errorf("the run reports %q, as new: %t; want a defect, as new: %t", defect, isNew, wantNew)
-			}
-		}
+		v.Provenance.EndRun(v.Findings, readers)
 		undone := factsAfterRun(t, copyPipeline, copyPipeline)
 		undone.Update, undone.Results.Recorded = true, &v.Provenance
-		if startsOver := Decide(undone).Action == StartOver; startsOver != (readers != nil) {
+		if startsOver := Decide(undone).Outcome == StartOver; startsOver != (readers != nil) {
 			t.Errorf("after %q have read input and the edit is undone, the update starts over: %t", readers, startsOver)
 		}
 	}
@@ -156,7 +153,7 @@ func TestResumeRecordsForgottenResponses(t *testing.T) {
 	f.Responses = StoredResponses{{Role: "pick", Forget: true}}
 	f.Results.Recorded = new(Decide(f).Provenance)
 	f.Update, f.Responses = true, StoredResponses{}
-	if v := Decide(f); v.Action != StartOver {
-		t.Errorf("got %q, want a start over, since the output still has the forgotten responses", v.Summary)
+	if v := Decide(f); v.Outcome != StartOver {
+		t.Errorf("got %q, want a start over, since the output still has the forgotten responses", v.Summary.String())
 	}
 }

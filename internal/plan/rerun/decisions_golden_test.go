@@ -123,15 +123,16 @@ func decisionsOn(t *testing.T, path, text string) (letters string) {
 		letters += " "
 		for _, request := range goldenRequests {
 			f := facts
-			f.Request = request.WithDefault(f.Results.Plan, false)
+			f.Local.Flags = request
+			f.Request = f.Local.Mode()
 			if f.FromStart {
 				f.Directory = nil
 			}
 			v := Decide(f)
-			if v.IsIdle {
+			if v.isIdle {
 				letters += "n"
 			} else {
-				letters += map[Action]string{Continue: "c", StartOver: "s", Reject: "X"}[v.Action]
+				letters += map[Outcome]string{Continue: "c", StartOver: "s", Reject: "X"}[v.Outcome]
 			}
 		}
 		letters += " "

@@ -7,9 +7,7 @@ package rerun
 //   - Any other run with results is rejected, and the user chooses between --update and the key for the former default.
 
 import (
-	"fmt"
 	"slices"
-	"strings"
 
 	"weir/internal/configkey"
 	"weir/internal/formatversion"
@@ -49,8 +47,8 @@ func defaultIDs(defaults []pipefile.Default) (ids []string) {
 
 // A DefaultsVerdict says how a run in a data directory treats the defaults that its results were made without.
 type DefaultsVerdict struct {
-	Withheld      []string // for pipefile.File.WithoutDefaults
-	Note, Refusal string
+	Withheld        []string // for pipefile.File.WithoutDefaults
+	Note, Rejection *Reason
 }
 
 // DecideDefaults returns the verdict on a run of f. r has the flags as the user has given them.
@@ -59,29 +57,25 @@ func DecideDefaults(f *pipefile.File, r Request, old Fingerprint, progress Progr
 	if len(changed) == 0 || r.Update || r.FromStart {
 		return DefaultsVerdict{}
 	}
-	var changes, formerKeys []string
+	var change, formerKeys *Reason
 	for _, d := range changed {
 		if pipefile.RoleEditEffects()[d.Key] == configkey.TuningOnly && !isUnfinished { // No result depends on it.
 			continue
 		}
-		changes = append(changes, fmt.Sprintf("role %s now has %s by default", d.Role, d.Setting()))
+		change = andToo.join(change, hasNewDefault.with(d.Role, d.Setting()))
 		if d.Value = pipefile.FormerValues[d.Key]; d.Value != "" {
-			formerKeys = append(formerKeys, fmt.Sprintf("%s in role %s", d.Setting(), d.Role))
+			formerKeys = andToo.join(formerKeys, formerDefault.with(d.Setting(), d.Role))
 		}
 	}
-	change := strings.Join(changes, ", and ")
 	switch {
 	case isUnfinished:
-		return DefaultsVerdict{Withheld: defaultIDs(changed), Note: "warning: " + change + ", but the unfinished run continues without that: " +
-			"to start over with it, " + r.AdviceToUpdate()}
-	case len(changes) == 0, (Facts{Old: old, Progress: progress}).hasNoResults():
+		return DefaultsVerdict{Withheld: defaultIDs(changed), Note: defaultsWithheld.with(change, r.AdviceToUpdate()).asWarning()}
+	case change == nil, (Facts{Old: old, Progress: progress}).hasNoResults():
 		return DefaultsVerdict{}
+	case formerKeys != nil:
+		formerKeys = keepFormerDefaults.with(formerKeys)
 	}
-	refusal := "an earlier release has made the results, and " + change + ": to make them again, " + r.AdviceToUpdate()
-	if len(formerKeys) > 0 {
-		refusal += "; to keep them, write " + strings.Join(formerKeys, ", and ")
-	}
-	return DefaultsVerdict{Refusal: refusal}
+	return DefaultsVerdict{Rejection: andAlso.join(otherDefaults.with(change, r.AdviceToUpdate()), formerKeys)}
 }
 
 // addsFormerValue reports whether the edit of a key from one digest in StoredRole.Keys to another only spells out its former default.

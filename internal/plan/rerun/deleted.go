@@ -12,7 +12,6 @@ package rerun
 // tap's pattern counts as gone.
 
 import (
-	"fmt"
 	"maps"
 	"slices"
 
@@ -39,8 +38,8 @@ func (f Facts) keepsSharedResults(tap string) bool {
 	return f.Update && deletedKey(f.Results.Plan, tap) == connector.KeepDeleted && !RedoesFiles(f.Results.Plan, tap)
 }
 
-// MustFindDeleted reports whether the verdict depends on which input is gone, and so on Facts.Inspections.
-func (f Facts) MustFindDeleted() bool {
+// mustFindDeleted reports whether the verdict depends on which input is gone, and so on Facts.Inspections.
+func (f Facts) mustFindDeleted() bool {
 	r := f.Results
 	return r != nil && slices.ContainsFunc(r.Plan.Roles(), func(tap string) bool {
 		key := deletedKey(r.Plan, tap)
@@ -52,7 +51,7 @@ func (f Facts) MustFindDeleted() bool {
 
 // checkDeletedKey rejects an update that depends on the key "deleted" of a tap that lacks it. It also rejects one that would take
 // a missing mount or a wrong pattern for withdrawn input.
-func (f Facts) checkDeletedKey(tap string) string {
+func (f Facts) checkDeletedKey(tap string) *Reason {
 	p, changes := f.Results.Plan, f.Inspections[tap].Changes
 	gone := slices.Clone(changes.Deleted)
 	for _, path := range changes.Copied {
@@ -63,15 +62,14 @@ func (f Facts) checkDeletedKey(tap string) string {
 	}
 	switch key, unlisted := deletedKey(p, tap), f.Results.Inputs[tap].Unlisted; {
 	case key == connector.DropDeleted && unlisted != "":
-		return fmt.Sprintf("role %s has deleted: drop, and cannot find all its input (%s): restore the input, or correct the pattern",
-			tap, unlisted)
+		return dropLacksInput.with(tap, unlisted)
 	case key != "" || p.Traits(tap).Tap.Follows || !storesResultsOf(p, tap) || f.hasNoResults():
 	case len(gone) > 0:
-		return connector.RejectGoneInput(tap, formatSorted(gone))
+		return Quote(connector.RejectGoneInput(tap, formatSorted(gone)))
 	case len(changes.Replaced) > 0 && f.IsPlain:
-		return connector.RejectReplacedInput(tap, formatSorted(changes.Replaced))
+		return Quote(connector.RejectReplacedInput(tap, formatSorted(changes.Replaced)))
 	}
-	return ""
+	return nil
 }
 
 // addsReplacedFiles reports whether the files that a tap reads again are new input, as a nightly export is. Once other files of the
@@ -115,22 +113,22 @@ func (f Facts) findDroppedInput(tap string) []Finding {
 	switch changes := inspection.Changes; {
 	case deletedKey(p, tap) != connector.DropDeleted || RedoesFiles(p, tap):
 	case len(changes.Dropped) > 0:
-		return []Finding{newFinding("%s of role %s is gone", formatSorted(changes.Dropped), tap)}
+		return []Finding{newFinding(inputDropped, formatSorted(changes.Dropped), tap)}
 	case len(changes.Copied) > 0:
-		return []Finding{newFinding("%s of role %s has replaced a file that was read", formatSorted(changes.Copied), tap)}
+		return []Finding{newFinding(inputCopied, formatSorted(changes.Copied), tap)}
 	}
 	return nil
 }
 
 // applyDeletedKeys completes the verdict on an update with the deleted files that have outputs of their own.
 func (f Facts) applyDeletedKeys(v Verdict) Verdict {
-	if v.Action == Reject {
+	if v.Outcome == Reject {
 		return v
 	}
 	p := f.Results.Plan
 	for _, tap := range p.Roles() {
 		// Beside shared outputs, only a start over removes those of {input}.
-		removesOwnOutputs := RedoesFiles(p, tap) || v.Action == StartOver && len(p.PerInputSinksOf(tap)) > 0
+		removesOwnOutputs := RedoesFiles(p, tap) || v.Outcome == StartOver && len(p.PerInputSinksOf(tap)) > 0
 		switch {
 		case deletedKey(p, tap) == connector.DropDeleted && removesOwnOutputs:
 			v.DroppedInputs = append(v.DroppedInputs, f.Results.AbsentInputs[tap]...)
@@ -139,27 +137,10 @@ func (f Facts) applyDeletedKeys(v Verdict) Verdict {
 		}
 	}
 	v.DroppedInputs, v.KeptInputs = configkey.SortedUnique(v.DroppedInputs), configkey.SortedUnique(v.KeptInputs)
-	if len(v.DroppedInputs) > 0 && v.Action == Continue {
-		v.Summary, v.IsIdle = "removing the results of "+formatSorted(v.DroppedInputs)+", which is gone, and resuming", false
+	if len(v.DroppedInputs) > 0 && v.Outcome == Continue {
+		v.Summary, v.isIdle = removingResults.with(formatSorted(v.DroppedInputs)), false
 	}
 	return v
-}
-
-// CheckPublishedInput returns why an unfinished update must not replace the published output, or "". published is
-// Facts.Published. A check that has failed stops a plain run. With --update, the publisher then keeps a copy of the output.
-func (r Request) CheckPublishedInput(p *plan.Plan, published map[string]connector.Inspection) string {
-	const subject = "the unfinished update would replace the last good output"
-	for _, tap := range p.Roles() {
-		switch inspection, isCompared := published[tap]; {
-		case !isCompared || !storesResultsOf(p, tap) || keepsOwnOutputs(p, tap) || dropsInput(p, tap):
-		case len(inspection.Changes.Deleted) > 0:
-			return subject + " by one that lacks the deleted input " + formatSorted(inspection.Changes.Deleted) +
-				": restore that input, or to accept the loss, use --from-start" + r.AdviceOnFlags()
-		case !inspection.Verified && (r.IsPlain || !r.Update):
-			return subject + ", and weir cannot check that role " + tap + " still has all its input: to accept that, " + r.AdviceToUpdate()
-		}
-	}
-	return ""
 }
 
 // storesResultsOf reports whether the lines of a tap reach some output that outlasts the run.

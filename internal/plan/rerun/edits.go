@@ -4,7 +4,6 @@ package rerun
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
 	"slices"
 
@@ -33,43 +32,44 @@ func (f Facts) withoutTriedCursors() Fingerprint {
 	return old
 }
 
-// edit describes the first difference between v and now, or returns "".
-func (v RoleVersion) edit(role string, now RoleVersion) string {
+// edit describes the first difference between v and now, or returns nil.
+func (v RoleVersion) edit(role string, now RoleVersion) *Reason {
 	return cmp.Or(v.editOfCode(role, now), v.changedReads(role, now))
 }
 
 // editOfCode is edit without what the role has read.
-func (v RoleVersion) editOfCode(role string, now RoleVersion) string {
+func (v RoleVersion) editOfCode(role string, now RoleVersion) *Reason {
 	isNoEdit := func(key string) bool {
 		return v.Settings[key] == "" && (key == cursorKey || slices.Contains(now.formerKeys, key))
 	}
 	if keys := slices.DeleteFunc(v.Settings.ChangedIn(now.Settings), isNoEdit); len(keys) > 0 {
-		return fmt.Sprintf("role %s has a different %s", role, keys[len(keys)-1]) // the most specific of nested keys
+		return hasOtherKey.with(role, keys[len(keys)-1]) // the most specific of nested keys
 	}
 	// A file that the role was taken to write counts again once `files` lists it.
 	isOutput := func(name string) bool { return slices.Contains(v.Outputs, name) && now.Program[name] == "" }
 	files := slices.DeleteFunc(v.Edits(now.Snapshot, v.Outputs, nil), isOutput)
-	changed, addedOrRemoved := v.Modules.ChangedIn(now.Modules), ""
+	changed := v.Modules.ChangedIn(now.Modules)
+	var addedOrRemoved *Reason
 	for _, name := range slices.Backward(files) {
 		switch before, after := v.fileDigest(name), now.fileDigest(name); {
 		case before == after && !slices.Contains(v.Outputs, name): // The file only counts for another reason now.
 		case before == "" || before == after:
-			addedOrRemoved = fmt.Sprintf("%s of role %s is new, or counts for the first time", name, role)
+			addedOrRemoved = fileIsNew.with(name, role)
 		case after == "":
-			addedOrRemoved = fmt.Sprintf("%s of role %s is gone, or no longer counts", name, role)
+			addedOrRemoved = fileIsGone.with(name, role)
 		default:
 			changed = slices.Insert(changed, 0, name)
 		}
 	}
 	if len(changed) > 0 {
-		return fmt.Sprintf("%s of role %s has changed", changed[0], role)
+		return fileChanged.with(changed[0], role)
 	}
 	return addedOrRemoved
 }
 
 // EditDuringRun returns the finding that some process of a run has loaded another version of a module.
 func EditDuringRun(role, module string) Finding {
-	finding := newFinding("%s of role %s changed during a run", module, role)
+	finding := newFinding(changedDuringRun, module, role)
 	finding.EditedRole = role
 	return finding
 }

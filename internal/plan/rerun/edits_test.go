@@ -88,7 +88,7 @@ func TestEditGivesTrueReason(t *testing.T) {
 		changeFiles(t, dir, c.change)
 		now := VersionsOf(planIn(t, dir, workPipeline(cmp.Or(c.now, keys))))["work"]
 		now.Reads = readlist.Source{Dir: dir}.Compare(recorded.Reads)
-		if got := recorded.edit("work", now); got != c.want {
+		if got := recorded.edit("work", now).String(); got != c.want {
 			t.Errorf("%s: got %q, want %q", c.name, got, c.want)
 		}
 	}
@@ -114,7 +114,7 @@ func TestUpgradeIsNoEdit(t *testing.T) {
 			recorded = storedAndLoaded(t, recorded)
 			now := VersionsOf(p)
 			recorded.AdoptPresentRule(p, now)
-			if got := recorded.Roles["work"].edit("work", now["work"]); got != s.want {
+			if got := recorded.Roles["work"].edit("work", now["work"]).String(); got != s.want {
 				t.Errorf("%s, step %d: got %q, want %q", name, i, got, s.want)
 			}
 		}
@@ -135,7 +135,7 @@ func TestMentionedFilesBecomeReads(t *testing.T) {
 		recorded, now := Provenance{Roles: map[string]RoleVersion{"work": old}}, VersionsOf(p)["work"]
 		recorded.AdoptPresentRule(p, VersionsOf(p))
 		now.Reads = readlist.Source{Dir: dir}.Compare(recorded.Roles["work"].Reads)
-		if got := recorded.Roles["work"].edit("work", now); got != want {
+		if got := recorded.Roles["work"].edit("work", now).String(); got != want {
 			t.Errorf("%s: got %q, want %q", edited, got, want)
 		}
 	}
@@ -155,7 +155,7 @@ func TestKeepResults(t *testing.T) {
 	keeping := applyEdits(t, edited, "{glob:", "{deleted: keep, glob:")
 	plainRun := func(f *Facts) {
 		v := Decide(*f)
-		v.Provenance.EndRun(v.Findings, []string{"in"}, true)
+		v.Provenance.EndRun(v.Findings, []string{"in"})
 		f.Old, f.Results.Recorded = v.PlanFingerprint, new(storedAndLoaded(t, v.Provenance))
 	}
 	replaceInput := func(f *Facts) {
@@ -168,7 +168,7 @@ func TestKeepResults(t *testing.T) {
 	for _, c := range []struct {
 		name, before, now, keep string
 		steps                   []func(*Facts)
-		action                  Action
+		action                  Outcome
 		message                 string // the end of the summary or of the rejection
 	}{
 		{name: "edit", keep: "pick", action: Continue, message: "nothing else that counts has changed"},
@@ -190,12 +190,12 @@ func TestKeepResults(t *testing.T) {
 		}
 		f.Update, f.KeepResults = true, strings.Fields(c.keep)
 		v := Decide(f)
-		if v.Action != c.action || !strings.HasSuffix(v.Summary+v.Refusal, c.message) {
-			t.Errorf("%s: got action %d and %q, want %d and %q", c.name, v.Action, v.Summary+v.Refusal, c.action, c.message)
+		if v.Outcome != c.action || !strings.HasSuffix(v.Summary.String()+v.Rejection.String(), c.message) {
+			t.Errorf("%s: got action %d and %q, want %d and %q", c.name, v.Outcome, v.Summary.String()+v.Rejection.String(), c.action, c.message)
 		}
 		f.Old, f.Results.Recorded, f.Results.EditedInRun, f.KeepResults = v.PlanFingerprint, new(storedAndLoaded(t, v.Provenance)), nil, nil
-		if next := Decide(f); v.Action == Continue && next.Summary != idleSummary {
-			t.Errorf("%s: the next update got %q", c.name, next.Summary+next.Refusal)
+		if next := Decide(f); v.Outcome == Continue && next.Summary.String() != string(nothingToDo) {
+			t.Errorf("%s: the next update got %q", c.name, next.Summary.String()+next.Rejection.String())
 		}
 	}
 }

@@ -4,7 +4,6 @@ package rerun
 // them, and any other run records them.
 
 import (
-	"fmt"
 	"maps"
 	"slices"
 
@@ -21,17 +20,21 @@ func (f Facts) findings() (all []Finding) {
 	case r == nil || r.IsFirstRun:
 		return nil
 	case r.Recorded == nil:
-		return []Finding{newFinding("an older release has not recorded which version made the results").asDoubt()}
+		return []Finding{newFinding(unknownVersion).asDoubt()}
 	case r.Recorded.Pipeline != r.Plan.File().Pipeline.Name:
-		return []Finding{newFinding("pipeline %s is now named %s", r.Recorded.Pipeline, r.Plan.File().Pipeline.Name)}
-	case r.Failure != "":
-		all = append(all, newFinding("%s", r.Failure))
+		return []Finding{newFinding(pipelineRenamed, r.Recorded.Pipeline, r.Plan.File().Pipeline.Name)}
+	case r.CloseFailed:
+		all = append(all, newFinding(closeFailed))
+	case r.AuditFailed:
+		all = append(all, newFinding(auditFailed))
+	case f.Local.Pending.Rebuild != nil && f.Local.Pending.Rebuild.HasAllFailed && !f.Directory.isReplaying():
+		all = append(all, newFinding(allLinesFailed))
 	}
 	all = append(all, r.EditedInRun...)
 	// A new role explains why its neighbors have another place in the graph, so it comes first.
 	for _, name := range r.Plan.Roles() {
 		if _, isRecorded := r.Recorded.Roles[name]; !isRecorded {
-			finding := newFinding("role %s is new", r.Plan.File().DeclaredName(name))
+			finding := newFinding(roleIsNew, r.Plan.File().DeclaredName(name))
 			finding.EditedRole, finding.IsRedone = name, f.isRedoneForNewOutputs(name)
 			all = append(all, finding)
 		}
@@ -43,7 +46,7 @@ func (f Facts) findings() (all []Finding) {
 	}
 	for _, responses := range f.Responses {
 		if responses.Forget {
-			all = append(all, newFinding("--forget repeats the calls of role %s", responses.Role).asDoubt())
+			all = append(all, newFinding(responsesForgotten, responses.Role).asDoubt())
 		}
 	}
 	hasNoResults := f.Directory.Unfinished && f.hasNoResults() // Then only lines that were filtered out may be affected.
@@ -67,17 +70,16 @@ func (f Facts) findEdit(role string) []Finding {
 	p, now := f.Results.Plan, f.Results.Versions[role]
 	old, isRecorded := f.Results.Recorded.Roles[role]
 	reason := old.edit(p.File().DeclaredName(role), now)
-	if !isRecorded || reason == "" {
+	if !isRecorded || reason == nil {
 		return nil
 	}
 	isStateless := slices.Contains([]plan.Kind{plan.KindProgram, plan.KindEndpoint, plan.KindStep}, p.Kind(role))
-	return []Finding{{Reason: reason, ID: shortDigest(reason, fmt.Sprint(now.Settings, now.Program, now.Modules, now.Reads)), EditedRole: role,
-		IsChangedRead: old.editOfCode(role, now) == "",
-		IsUndoable:    isStateless && old.Settings[edgesSetting] == now.Settings[edgesSetting], IsRedone: f.isRedoneForNewOutputs(role)}}
+	return []Finding{{Reason: reason, EditedRole: role, IsChangedRead: old.editOfCode(role, now) == nil,
+		IsUndoable: isStateless && old.Settings[edgesSetting] == now.Settings[edgesSetting], IsRedone: f.isRedoneForNewOutputs(role)}}
 }
 
-// SelectionChanged reports whether the pattern of some tap was edited. The verdict then depends on Facts.Inspections.
-func (r *ResultFacts) SelectionChanged() bool {
+// hasOtherSelections reports whether the pattern of some tap was edited. r may be nil.
+func (r *ResultFacts) hasOtherSelections() bool {
 	return r != nil && r.Recorded != nil && slices.ContainsFunc(r.Plan.Roles(), r.hasOtherSelection)
 }
 
@@ -88,12 +90,12 @@ func (r *ResultFacts) hasOtherSelection(tap string) bool {
 
 func (f Facts) findChangedInput(tap string) (all []Finding) {
 	r, p := f.Results, f.Results.Plan
-	switch kinds.TapUpdate(p.File().Roles[tap].Tap) {
+	switch f.inputBehavior(tap) {
 	case connector.InputRepeated:
 		if f.IsPlain && f.isQuery(tap) { // checkPositions has found that the query can continue.
 			return nil
 		}
-		finding := newFinding("role %s cannot tell new input from old", tap)
+		finding := newFinding(cannotTellNewInput, tap)
 		finding.IfRead = []string{tap}
 		return []Finding{finding}
 	case connector.InputCompared:
@@ -102,7 +104,7 @@ func (f Facts) findChangedInput(tap string) (all []Finding) {
 	}
 	changes := r.Inputs[tap]
 	if !changes.IsComplete {
-		finding := newFinding("role %s could not compare all its input with what it has read", tap).asDoubt()
+		finding := newFinding(inputNotCompared, tap).asDoubt()
 		finding.IfRead = []string{tap}
 		return []Finding{finding}
 	}
@@ -110,22 +112,22 @@ func (f Facts) findChangedInput(tap string) (all []Finding) {
 		return nil
 	}
 	if len(changes.Revised) > 0 && !f.addsReplacedFiles(tap) {
-		all = append(all, newFinding("lines of %s have changed since they were read", formatSorted(changes.Revised)))
+		all = append(all, newFinding(linesChanged, formatSorted(changes.Revised)))
 	}
 	ordered, usesNames := orderedRole(p, tap), p.File().Roles[tap].Origin || p.TapConfig(tap, p.File().Roles[tap].Records).NamesFiles ||
 		r.Versions[tap].Settings["tap.hive"] != ""
 	if inspection := f.Inspections[tap]; r.hasOtherSelection(tap) {
-		if finding := newFinding("role %s reads other files than before", tap); len(inspection.Missing)+len(inspection.Changes.Copied) > 0 {
+		if finding := newFinding(readsOtherFiles, tap); len(inspection.Missing)+len(inspection.Changes.Copied) > 0 {
 			all = append(all, finding)
 		} else if !inspection.Verified || ordered != "" || usesNames {
 			all = append(all, finding.asDoubt())
 		}
 	}
 	if len(changes.Renamed) > 0 && (ordered != "" || usesNames) {
-		all = append(all, newFinding("%s had another name when it was read", formatSorted(changes.Renamed)).asDoubt())
+		all = append(all, newFinding(inputRenamed, formatSorted(changes.Renamed)).asDoubt())
 	}
 	if ordered != "" && (len(changes.Misplaced) > 0 || f.Directory.Unfinished && r.hasFileWithinListing()) {
-		finding := newFinding("role %s depends on the order of its input, and new lines come before old ones", ordered).asDoubt()
+		finding := newFinding(linesOutOfOrder, ordered).asDoubt()
 		finding.IsOrderOnly = isSubset(changes.Misplaced, changes.Grown) && !(f.Directory.Unfinished && r.hasFileWithinListing())
 		all = append(all, finding)
 	}
@@ -141,7 +143,7 @@ func (f Facts) findNewSchema(sink string) []Finding {
 	if !slices.ContainsFunc(f.Results.Versions[sink].InputSchemas, isNew) || isRedoneByFile(f.Results.Plan, sink) {
 		return nil
 	}
-	return []Finding{newFinding("the input of role %s has other columns or types", sink).asDoubt()}
+	return []Finding{newFinding(otherSchema, sink).asDoubt()}
 }
 
 func isSubset(part, all []string) bool {
@@ -197,11 +199,11 @@ func (f Facts) findChangedOutput(sink string) []Finding {
 	switch {
 	case f.hasMovedFiles(sink) && !output.HasLostRecord:
 	case len(output.Missing) > 0 && !isRedoneByFile(p, sink):
-		return []Finding{newFinding("output of role %s is missing from %s", sink, formatSorted(output.Missing))}
+		return []Finding{newFinding(outputMissing, sink, formatSorted(output.Missing))}
 	case isMeasured && (output.Bytes < recordedBytes && !mayHaveShrunk || output.Bytes > recordedBytes && !mayHaveGrown):
-		return []Finding{newFinding("the output of role %s was modified", sink)}
+		return []Finding{newFinding(outputModified, sink)}
 	case hasOtherJournal && !appends:
-		return []Finding{newFinding("another run has written the output of role %s", sink)}
+		return []Finding{newFinding(outputOfOtherRun, sink)}
 	}
 	return nil
 }
@@ -212,7 +214,7 @@ func (f Facts) findLateInput(role string) (all []Finding) {
 	r, p := f.Results, f.Results.Plan
 	isReplayed := slices.ContainsFunc(f.Directory.ReplayedRoles, func(name string) bool { return name == role || p.Upstream(role)[name] })
 	if isReplayed && p.File().Roles[role].Order {
-		finding := newFinding("role %s depends on the order of its input, and gets dead letters late", p.File().DeclaredName(role)).asDoubt()
+		finding := newFinding(lettersOutOfOrder, p.File().DeclaredName(role)).asDoubt()
 		finding.IsOrderOnly = true
 		all = append(all, finding)
 	}
@@ -220,10 +222,10 @@ func (f Facts) findLateInput(role string) (all []Finding) {
 	if keeps := f.New.Roles[role].Keeps; !hasEmitted || keeps != RetainUntilEmitted && keeps != RetainUntilFinal {
 		return all
 	}
-	finding := newFinding("role %s has emitted its totals, and cannot add new lines to them", p.File().DeclaredName(role))
+	finding := newFinding(totalsEmitted, p.File().DeclaredName(role))
 	hasUnread, mayHaveUnread := isReplayed, false
 	for _, tap := range tapsOf(p, role) {
-		behavior := kinds.TapUpdate(p.File().Roles[tap].Tap)
+		behavior := f.inputBehavior(tap)
 		hasUnread = hasUnread || r.Inputs[tap].HasUnread
 		mayHaveUnread = mayHaveUnread || behavior != connector.InputCompared && behavior != connector.InputGenerated
 	}

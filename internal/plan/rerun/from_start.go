@@ -81,9 +81,3 @@ func MultiFileSnapshotSinks(p *plan.Plan) []string {
 		return !writesSeveralFiles || r.Sink.Append || taps.Continues || accumulatesRuns
 	})
 }
-
-// RewritesFromFiles reports whether a sink is among the MultiFileSnapshotSinks, and all its taps read files or objects.
-func RewritesFromFiles(p *plan.Plan, sink string) bool {
-	readsOther := func(tap string) bool { return kinds.TapUpdate(p.File().Roles[tap].Tap) != connector.InputCompared }
-	return !p.Endless() && slices.Contains(MultiFileSnapshotSinks(p), sink) && !slices.ContainsFunc(tapsOf(p, sink), readsOther)
-}

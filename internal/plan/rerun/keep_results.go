@@ -5,14 +5,10 @@ package rerun
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
 )
-
-// idleSummary is the Summary of an update that has nothing to do.
-const idleSummary = "nothing to do, because nothing that counts has changed"
 
 // decideKeepingResults is decideUpdate after the edits of the roles in KeepResults were accepted.
 func (f Facts) decideKeepingResults() Verdict {
@@ -21,22 +17,22 @@ func (f Facts) decideKeepingResults() Verdict {
 		flag = "--replay-dead"
 	}
 	f, accepted := f.acceptEdits(f.KeepResults)
-	if len(accepted) > 0 && f.reasonToStartOver() == "" {
-		if v := f.decideResume(); v.Action == Reject { // An update would otherwise start over.
-			v.Refusal = flag + " cannot accept that " + accepted[0] + ": " + v.Refusal
+	if len(accepted) > 0 && f.reasonToStartOver() == nil {
+		if v := f.decideResume(); v.Outcome == Reject { // An update would otherwise start over.
+			v.Rejection = cannotKeepResults.with(flag, accepted[0], v.Rejection)
 			return v
 		}
 	}
 	v := f.decideUpdate()
 	switch {
-	case v.Action == Reject:
-		v.Refusal += f.adviseKeepingResults()
-	case v.Action == StartOver && len(f.KeepResults) > 0 && !f.KeepsForReplay:
-		v.Notes = append(v.Notes, "--keep-results has no effect, since the update starts over for another reason")
-	case v.Action == Continue && len(accepted) > 0:
-		v.Notes = append(v.Notes, flag+" keeps the earlier results, although "+strings.Join(accepted, ", and "))
-		if v.IsIdle {
-			v.Summary = "nothing to do, because nothing else that counts has changed"
+	case v.Outcome == Reject:
+		v.Rejection = andAlso.join(v.Rejection, f.adviseKeepingResults())
+	case v.Outcome == StartOver && len(f.KeepResults) > 0 && !f.KeepsForReplay:
+		v.Notes = append(v.Notes, keepHasNoEffect.with())
+	case v.Outcome == Continue && len(accepted) > 0:
+		v.Notes = append(v.Notes, keepsResults.with(flag, andToo.join(accepted...)))
+		if v.isIdle {
+			v.Summary = nothingElseToDo.with()
 		}
 	}
 	return v
@@ -44,7 +40,7 @@ func (f Facts) decideKeepingResults() Verdict {
 
 // acceptEdits returns the facts as they would be if the present versions of some declared roles had made the results, and
 // describes the edits that this hides.
-func (f Facts) acceptEdits(declared []string) (_ Facts, accepted []string) {
+func (f Facts) acceptEdits(declared []string) (_ Facts, accepted []*Reason) {
 	if len(declared) == 0 || f.Results.Recorded == nil {
 		return f, nil
 	}
@@ -57,16 +53,14 @@ func (f Facts) acceptEdits(declared []string) (_ Facts, accepted []string) {
 			continue
 		}
 		old, isRecorded := recorded.Roles[role]
-		now, edit := results.Versions[role], "role "+name+" is new"
+		now, edit := results.Versions[role], roleIsNew.with(name)
 		if isRecorded {
 			edit = old.edit(name, now)
 		}
 		if i := slices.IndexFunc(results.EditedInRun, func(finding Finding) bool { return finding.EditedRole == role }); i >= 0 {
 			edit, results.EditedInRun = results.EditedInRun[i].Reason, slices.Delete(slices.Clone(results.EditedInRun), i, i+1)
 		}
-		if edit = cmp.Or(edit, recorded.Causes[role]); edit != "" && !slices.Contains(accepted, edit) {
-			accepted = append(accepted, edit)
-		}
+		accepted = appendNew(accepted, cmp.Or(edit, Quote(recorded.Causes[role])))
 		now.Outputs = slices.DeleteFunc(slices.Clone(old.Outputs), func(name string) bool { return now.Program[name] != "" })
 		if len(old.InputSchemas) > 0 { // Other input is no edit of the role.
 			now.InputSchemas = old.InputSchemas
@@ -78,10 +72,10 @@ func (f Facts) acceptEdits(declared []string) (_ Facts, accepted []string) {
 	return f, accepted
 }
 
-// adviseKeepingResults returns the end of a rejection that --keep-results would avoid, or "".
-func (f Facts) adviseKeepingResults() string {
+// adviseKeepingResults returns the remedy for a rejection that --keep-results would avoid, or nil.
+func (f Facts) adviseKeepingResults() *Reason {
 	if f.Results.Recorded == nil {
-		return ""
+		return nil
 	}
 	var edited []string
 	findings := f.findings()
@@ -92,10 +86,10 @@ func (f Facts) adviseKeepingResults() string {
 			edited = append(edited, name)
 		}
 	}
-	if accepting, _ := f.acceptEdits(edited); len(edited) == 0 || accepting.decideUpdate().Action != Continue {
-		return ""
+	if accepting, _ := f.acceptEdits(edited); len(edited) == 0 || accepting.decideUpdate().Outcome != Continue {
+		return nil
 	}
-	return fmt.Sprintf("; if the earlier results may stay as they are, add --keep-results %s", strings.Join(edited, ","))
+	return keepResultsOf.with(strings.Join(edited, ","))
 }
 
 // addCause records the first reason of a finding's role. It must precede the change of Defect, DefectIfRead or Doubt.
@@ -105,7 +99,7 @@ func (p *Provenance) addCause(finding Finding) {
 	if unexplained := cmp.Or(p.Defect, p.DefectIfRead, p.Doubt); len(causes) == 0 && unexplained != "" {
 		causes[""] = unexplained // from release 0.10.0
 	}
-	causes[finding.EditedRole] = cmp.Or(causes[finding.EditedRole], finding.Reason)
+	causes[finding.EditedRole] = cmp.Or(causes[finding.EditedRole], finding.Reason.String())
 	p.Causes = causes
 }
 

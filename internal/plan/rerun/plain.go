@@ -1,76 +1,48 @@
 package rerun
 
-// A plain run is one without --update, --resume or --from-start. Where weir can compare all input with what it has read, a plain
-// run is an update that takes no liberties: it never removes a result that it cannot make again, and spends no money twice. Where
-// --update would, a plain run is rejected, and names the choices. This file has the rules in which the two differ.
+// A plain run is one without --update, --resume or --from-start. A plain run that ends is an update that takes no liberties:
+// it never removes a result that it cannot make again, and spends no money twice. Where --update would, a plain run is rejected,
+// and names the choices. This file has the rules in which the two differ.
 
 import (
 	"slices"
 
-	"weir/internal/connector"
-	"weir/internal/connector/kinds"
 	"weir/internal/plan"
 )
 
-// WithDefault returns r with the mode that a run of p in a data directory has unless a flag chooses one. usesPipes means that
-// some path of a tap or a sink names a pipe or a device.
-func (r Request) WithDefault(p *plan.Plan, usesPipes bool) Request {
-	if r.Update || r.Resume || r.FromStart {
-		return r
-	}
-	r.IsPlain = !usesPipes && canCompareAll(p) || slices.ContainsFunc(p.Roles(), func(name string) bool { return p.Traits(name).Tap.IsSnapshot })
-	r.Update = r.IsPlain || len(r.KeepResults) > 0
-	return r
-}
-
-// canCompareAll reports whether an update of p can tell new input from old, and leaves its results where a later one finds them.
-func canCompareAll(p *plan.Plan) bool {
-	return !p.Endless() && !slices.ContainsFunc(p.Roles(), func(name string) bool {
-		r, tap := p.File().Roles[name], p.Traits(name).Tap
-		isStream := kinds.TapUpdate(r.Tap) == connector.InputStreamed || tap.Follows
-		return isStream || p.MayRepeatInput(name) || kinds.SinkUpdate(r.Sink) == connector.OutputPrinted
-	})
-}
-
-// AdviceToUpdate returns the words that tell the user to repeat the command as an update.
-func (r Request) AdviceToUpdate() string {
-	if r.Resume {
-		return "give --update instead of --resume"
-	}
-	return "add --update"
-}
-
-// checkPlainStartOver says what a start over would do that needs the user's word, with the choices. It returns "" for an update
+// checkPlainStartOver says what a start over would do that needs the user's word, with the choices. It returns nil for an update
 // that the user has asked for.
-func (f Facts) checkPlainStartOver() string {
-	if !f.IsPlain || f.hasNoResults() {
-		return ""
-	}
-	const confirm = ": to accept that, add --update"
+func (f Facts) checkPlainStartOver() *Reason {
 	p, d := f.Results.Plan, f.diff()
+	if f.IsPlain && len(f.Progress.Used) > 0 && slices.ContainsFunc(p.Roles(), f.Local.isIncomparable) {
+		return replaceEarlierResults.with()
+	}
+	if !f.IsPlain || f.hasNoResults() {
+		return nil
+	}
 	isEdited := slices.ContainsFunc(f.findings(), func(finding Finding) bool { return finding.EditedRole != "" })
 	if isEdited && f.hasUnfinishedResults() {
-		return "discard the results of the unfinished run" + confirm
+		return discardUnfinished.with()
 	}
 	if role := f.paidRole(); role != "" {
-		return "repeat all calls of role " + role + confirm + ", or give that role remember: true, so that it repeats them only this once"
+		return repeatPaidCalls.with(role)
 	}
 	for _, name := range p.Roles() {
 		switch {
 		case f.hasMovedFiles(name):
-			return "make the numbered files of role " + name + " again, which were moved away or deleted" + confirm
+			return remakeMovedFiles.with(name)
 		// The file table knows who has written an output with {input}, and a fingerprint without roles knows no output.
 		case f.hasOlderOutput(name) && !p.Traits(name).Sink.PerInput && f.Old.Roles != nil:
-			return "replace the output of role " + name + ", which the last run has not written" + confirm
+			return replaceOlderOutput.with(name)
 		}
 	}
 	if tap := f.uncheckedTap(d); tap != "" {
-		return "replace the output, and weir cannot check that role " + tap + " still has all its input" + confirm
+		return replaceUnchecked.with(tap)
 	}
 	if f.onlyReadsChanged() {
-		return "make all results again" + confirm
+		return remakeAll.with()
 	}
-	return ""
+	return nil
 }
 
 // paidRole returns an endpoint, or a role with `rate`, all of whose calls a start over would repeat, or "".
@@ -110,10 +82,13 @@ func (f Facts) hasMovedFiles(sink string) bool {
 // withoutPastDefects returns the facts without the defect that earlier runs have recorded, if a plain run must not repair that
 // because the output holds history. Those runs had --resume, or were the plain runs of an earlier release.
 func (f Facts) withoutPastDefects() Facts {
+	if !f.IsPlain || f.Results.Recorded == nil {
+		return f
+	}
 	holdsHistory := func(name string) bool {
 		return f.hasMovedFiles(name) || f.keepsSharedResults(name) && len(f.Inspections[name].Missing) > 0
 	}
-	if !f.IsPlain || f.Results.Recorded == nil || !slices.ContainsFunc(f.Results.Plan.Roles(), holdsHistory) {
+	if f.lostInput() == nil && !slices.ContainsFunc(f.Results.Plan.Roles(), holdsHistory) {
 		return f
 	}
 	results, recorded := *f.Results, *f.Results.Recorded
@@ -131,7 +106,7 @@ func (f Facts) withAssumedProvenance() Facts {
 	if !f.IsPlain || f.Results.Recorded != nil || f.Results.IsFirstRun {
 		return f
 	}
-	if edits := f.compare(); edits.Refusal != "" || len(edits.Notes) > 0 {
+	if edits := f.compare(); edits.Rejection != nil || len(edits.Notes) > 0 {
 		return f
 	}
 	results := *f.Results
@@ -140,41 +115,48 @@ func (f Facts) withAssumedProvenance() Facts {
 	return f
 }
 
-// adviseResuming returns the end of the rejection of a plain run that --resume would avoid, or "".
-func (f Facts) adviseResuming() string {
-	isPlain := f.IsPlain
-	if f.Update, f.IsPlain = false, false; !isPlain || f.decideResume().Action != Continue {
-		return ""
+// adviseResuming returns the remedy for a rejected plain run that --resume would let start, or nil.
+func (f Facts) adviseResuming() *Reason {
+	if !f.IsPlain {
+		return nil
 	}
-	return "; to add only the results of unread input, add --resume"
+	f.Update, f.IsPlain = false, false
+	isComparable := !slices.ContainsFunc(f.Results.Plan.Roles(), f.Local.isIncomparable)
+	switch resumes := f.decideResume().Outcome == Continue; {
+	case resumes && isComparable:
+		return resumeForUnread.with()
+	case resumes:
+		return resumeForNewLines.with("--resume")
+	}
+	if f.AllowDuplicates = true; !isComparable && f.decideResume().Outcome == Continue {
+		return resumeForNewLines.with("--resume --allow-duplicates")
+	}
+	return nil
 }
 
-// adviseUpdating returns the end of the rejection of a plain run that --update would avoid, or "".
-func (f Facts) adviseUpdating() string {
+// adviseUpdating returns the remedy for a rejected plain run that --update would let start, or nil.
+func (f Facts) adviseUpdating() *Reason {
 	isPlain := f.IsPlain
-	if f.IsPlain = false; !isPlain || f.decideUpdate().Action != StartOver {
-		return ""
+	if f.IsPlain = false; !isPlain || f.decideUpdate().Outcome != StartOver {
+		return nil
 	}
-	return "; to start over anyway, add --update"
+	return updateAnyway.with()
 }
 
 // checkPositions rejects an update of a tap whose position on a server does not show what has changed there.
-func (f Facts) checkPositions(tap string) string {
+func (f Facts) checkPositions(tap string) *Reason {
 	p := f.Results.Plan
 	traits := p.Traits(tap).Tap
 	if !storesResultsOf(p, tap) || f.Results.Recorded == nil || f.hasNoResults() {
-		return ""
+		return nil
 	}
 	switch isRead := slices.Contains(f.Progress.Emitted, tap); {
 	case traits.LacksCursor && isRead:
-		return "role " + tap + " has read its table to the end, and has no cursor that shows what has changed since: " +
-			"if rows are only added, in the order of the primary key, set cursor: [KEY] to that key, which keeps the position; " +
-			"to read the entire table in each run, set cursor: none"
+		return tableLacksCursor.with(tap)
 	case f.IsPlain && f.isQuery(tap) && (isRead && !f.Directory.isReplaying() || len(f.findEdit(tap)) > 0):
-		return "role " + tap + " has already run a query, whose rows may have changed: to replace the output, add --update, " +
-			"or set cursor: none for every run" + f.adviseResuming()
+		return andAlso.join(queryHasRun.with(tap), f.adviseResuming())
 	}
-	return ""
+	return nil
 }
 
 // isQuery reports whether a tap can continue only within one result of a server, and the user has not said what a later run does.

@@ -22,19 +22,20 @@ func TestDefaultMode(t *testing.T) {
 		{"{" + postgresTap + "query: SELECT 1}}", file, true},
 		{"{" + postgresTap + "table: t, cursor: none}}", "stdout", true},
 		{"{" + postgresTap + "table: t, poll: 1s}}", file, false},
-		{glob, "stdout", false},
-		{"stdin", file, false},
-		{"{sh: cat in}", file, false},
+		{glob, "stdout", true},
+		{"stdin", "stdout", false},
+		{"stdin", file, true},
+		{"{sh: cat in}", file, true},
 		{"{glob: 'in/*', watch: true}", file, false},
-		{"{file: in, follow: true, until: end}", file, false},
-		{"{kafka: {brokers: ['b:9092'], topic: t, until: end}}", file, false},
+		{"{file: in, follow: true, until: end}", file, true},
+		{"{kafka: {brokers: ['b:9092'], topic: t, until: end}}", file, true},
 	} {
 		text := applyEdits(t, copyPipeline, glob, c.tap, file, c.sink)
 		p := factsAfterRun(t, text, text).Results.Plan
-		if got := (Request{}).WithDefault(p, false); got.Update != c.updates || got.IsPlain != c.updates {
+		if got := (&LocalFacts{Plan: p}).Mode(); got.Update != c.updates || got.IsPlain != c.updates {
 			t.Errorf("from %s to %s, got %+v, want an update: %t", c.tap, c.sink, got, c.updates)
 		}
-		if got := (Request{Resume: true}).WithDefault(p, false); got.Update {
+		if got := (&LocalFacts{Plan: p, Flags: Request{Resume: true}}).Mode(); got.Update {
 			t.Errorf("from %s to %s, --resume is an update", c.tap, c.sink)
 		}
 	}
@@ -57,7 +58,7 @@ func TestPlainRunAndUpdate(t *testing.T) {
 		overwritten = input(connector.InputChanges{Revised: a, Replaced: a, Overwritten: a})
 		expired     = input(connector.InputChanges{Deleted: b})
 		unchecked   = func(f *Facts) { f.Inspections["in"] = connector.Inspection{} }
-		pastDefect  = func(f *Facts) { f.Results.Recorded.add(Finding{Reason: "it was so"}) }
+		pastDefect  = func(f *Facts) { f.Results.Recorded.add(Finding{Reason: Quote("it was so")}) }
 		unfinished  = func(f *Facts) {
 			f.Directory.Unfinished, f.Directory.SinksHaveRecords, f.Progress.Emitted = true, true, nil
 		}
@@ -69,6 +70,10 @@ func TestPlainRunAndUpdate(t *testing.T) {
 		ordered    = with("out.jsonl}", "out.jsonl}, order: source")
 		numbered   = with("{file: out.jsonl}", "{file: 'o-{n}', rotate: {size: 1MiB}}")
 		calling    = with("jq: 'select(.ok)'", "http: {url: 'http://h/'}")
+		program    = with("glob: 'in/*.jsonl'", "sh: cat in")
+		printing   = with("{file: out.jsonl}", "stdout")
+		topic      = with("glob: 'in/*.jsonl'", "kafka: {brokers: ['b:9092'], topic: t, until: end}")
+		hasOutput  = func(f *Facts) { f.Directory.NonEmptyOutputs = []string{"out"} }
 		postgres   = func(keys string) string { return with("glob: 'in/*.jsonl'", postgresTap+keys+"}") }
 	)
 	const resumes, startsOver = "resuming", "starting over, because"
@@ -106,6 +111,13 @@ func TestPlainRunAndUpdate(t *testing.T) {
 		{"new file out of order", ordered, nil, input(connector.InputChanges{Misplaced: a}), startsOver, startsOver},
 		{"moved files", numbered, nil, lostOutput, "nothing to do", startsOver},
 		{"edit after moved files", numbered, edit, lostOutput, "numbered files of role out", startsOver},
+		{"program", program, nil, nil, "add --update; if all its lines are new, add --resume", startsOver},
+		{"unfinished program", program, nil, both(unfinished, hasOutput), "if all its lines are new, add --resume --allow-duplicates", startsOver},
+		{"pipe", copyPipeline, nil, func(f *Facts) { f.Local.Pipes = []string{"in"} }, "cannot tell new input from old; starting over would", startsOver},
+		{"printed lines", printing, nil, input(connector.InputChanges{}), resumes, startsOver},
+		{"printed correction", printing, nil, corrected, startsOver, startsOver},
+		{"edit after a stream", topic, edit, nil, "add --resume; if the earlier results may stay as they are, add --keep-results pick", "--keep-results pick"},
+		{"past defect of a stream", topic, nil, pastDefect, resumes, "lack the part of the stream"},
 		{"table", postgres("table: t"), nil, nil, "cursor: [KEY]", "cursor: [KEY]"},
 		{"unfinished table", postgres("table: t"), nil, unfinished, resumes, resumes},
 		{"first cursor", postgres("table: t"), []string{"table: t", "table: t, cursor: [id]"}, nil, resumes, resumes},
@@ -122,8 +134,8 @@ func TestPlainRunAndUpdate(t *testing.T) {
 			}
 			v := Decide(f)
 			mayRun := want == resumes || want == startsOver || want == "nothing to do"
-			if got := cmp.Or(v.Refusal, v.Summary); !strings.Contains(got, want) || mayRun != (v.Action != Reject) {
-				t.Errorf("%s, plain: %t: got action %d and %q, want %q", c.name, isPlain, v.Action, got, want)
+			if got := cmp.Or(v.Rejection.String(), v.Summary.String()); !strings.Contains(got, want) || mayRun != (v.Outcome != Reject) {
+				t.Errorf("%s, plain: %t: got action %d and %q, want %q", c.name, isPlain, v.Outcome, got, want)
 			}
 		}
 	}
@@ -136,9 +148,9 @@ func TestOnlyUpdateRestoresOrder(t *testing.T) {
 	f.Results.Inputs["in"] = connector.InputChanges{IsComplete: true, Misplaced: []string{"a"}, Grown: []string{"a"}}
 	f.Results.Recorded = new(Decide(f).Provenance)
 	f.Results.Inputs["in"] = connector.InputChanges{IsComplete: true}
-	for isPlain, want := range map[bool]Action{true: Continue, false: StartOver} {
-		if f.IsPlain = isPlain; Decide(f).Action != want {
-			t.Errorf("after lines were added out of order, plain: %t: got %q, want action %d", isPlain, Decide(f).Summary, want)
+	for isPlain, want := range map[bool]Outcome{true: Continue, false: StartOver} {
+		if f.IsPlain = isPlain; Decide(f).Outcome != want {
+			t.Errorf("after lines were added out of order, plain: %t: got %q, want action %d", isPlain, Decide(f).Summary.String(), want)
 		}
 	}
 }
@@ -146,8 +158,8 @@ func TestOnlyUpdateRestoresOrder(t *testing.T) {
 func TestFailedCheckOfPublishedInput(t *testing.T) {
 	p := factsAfterRun(t, copyPipeline, copyPipeline).Results.Plan
 	for _, isVerified := range []bool{false, true} {
-		got := Request{Update: true, IsPlain: true}.CheckPublishedInput(p, map[string]connector.Inspection{"in": {Verified: isVerified}})
-		if (got == "") != isVerified {
+		got := Facts{Local: &LocalFacts{Plan: p}, Published: map[string]connector.Inspection{"in": {Verified: isVerified}}}.checkPublishedInput()
+		if (got == nil) != isVerified {
 			t.Errorf("with verified input: %t, got the rejection %q", isVerified, got)
 		}
 	}

@@ -12,7 +12,6 @@ package rerun
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
 	"os"
 	"slices"
@@ -27,16 +26,13 @@ import (
 	"weir/topology"
 )
 
-// maxReportedFindings limits Provenance.Reported. A finding that has dropped out is merely reported again.
-const maxReportedFindings = 32
-
 // edgesSetting is the name under which the edges of a role count as one of its settings.
 const edgesSetting = "place in the graph"
 
 // selectionKeys choose the files of a tap. The tap's read history shows whether an edit of them matters.
 var selectionKeys = []string{"tap.file", "tap.glob", "tap.directory", "tap.s3", "tap.exclude"}
 
-// Provenance records what has made the results in a data directory. Its JSON form may only gain fields.
+// Provenance records what has made the results in a data directory. Its JSON form is stored.
 type Provenance struct {
 	Pipeline string                 `json:"pipeline"`
 	Roles    map[string]RoleVersion `json:"roles"`
@@ -49,8 +45,6 @@ type Provenance struct {
 	Disorder string `json:"disorder,omitempty"`
 	// Causes has all that has led to those three: the first edit of each role by its name, and the first other reason by "".
 	Causes map[string]string `json:"causes,omitempty"`
-	// Reported has the IDs of the findings that a run has warned of, the newest last.
-	Reported []string `json:"reported,omitempty"`
 	// OutputBytes has the size of each file sink's output at the end of the last finished run.
 	OutputBytes map[string]int64 `json:"output_bytes,omitempty"`
 	// JournalDigests has each file sink's connector.WrittenFiles.JournalDigest at the end of the last run, unless that was killed.
@@ -142,8 +136,8 @@ type ResultFacts struct {
 	Recorded   *Provenance
 	Versions   map[string]RoleVersion // the result of VersionsOf, with the modules that are recorded or listed
 	Paths      []string               // the local input files, sorted
-	// Failure says why the last run has left results that cannot be trusted, or is "".
-	Failure string
+	// CloseFailed and AuditFailed say why an earlier run has left results that cannot be trusted.
+	CloseFailed, AuditFailed bool
 	// EditedInRun has an EditDuringRun for each function of which the last run has loaded two versions.
 	EditedInRun []Finding
 	// Inputs has the changes of each tap with InputCompared.
@@ -156,8 +150,6 @@ type ResultFacts struct {
 	Outputs map[string]OutputFacts
 	// Emitting lists the roles that have begun to emit their totals.
 	Emitting []string
-	// PendingFilters has the filters of --redo-where whose redo was interrupted.
-	PendingFilters []string
 }
 
 // OutputFacts describes what has become of the output of a sink.
@@ -176,8 +168,7 @@ type OutputFacts struct {
 
 // A Finding is a reason why resuming would not give the output of a fresh run.
 type Finding struct {
-	Reason string // completes a sentence after "because"
-	ID     string // differs for each change that deserves a warning
+	Reason *Reason
 	// EditedRole is set if the finding is that this role is edited or new, which --keep-results can accept.
 	EditedRole string
 	// IsChangedRead is set if that role is unchanged but for something that it has read.
@@ -197,10 +188,7 @@ type Finding struct {
 	IsUnexpected bool
 }
 
-func newFinding(format string, args ...any) Finding {
-	reason := fmt.Sprintf(format, args...)
-	return Finding{Reason: reason, ID: shortDigest(reason)}
-}
+func newFinding(code Code, subjects ...any) Finding { return Finding{Reason: code.with(subjects...)} }
 
 func (f Finding) asDoubt() Finding {
 	f.IsDoubt = true
@@ -242,7 +230,7 @@ func (r *ResultFacts) provenanceAfter(findings []Finding) Provenance {
 			next.add(finding)
 		case finding.IsUndoable && !finding.IsDoubt:
 			next.addCause(finding)
-			next.DefectIfRead = cmp.Or(next.DefectIfRead, finding.Reason)
+			next.DefectIfRead = cmp.Or(next.DefectIfRead, finding.Reason.String())
 		default:
 			next.add(finding)
 		}
@@ -260,61 +248,38 @@ func (p *Provenance) recordSettings(role string, now RoleVersion) {
 	p.Roles[role] = v
 }
 
-// AddDoubt records a reason why the output may differ from that of a fresh run.
-func (p *Provenance) AddDoubt(reason string) { p.add(Finding{Reason: reason, IsDoubt: true}) }
+// AddNondeterminism records that a role has given different results for the same record.
+func (p *Provenance) AddNondeterminism() { p.add(newFinding(nondeterministic).asDoubt()) }
 
 func (p *Provenance) add(finding Finding) {
 	if finding.IsOrderOnly {
-		p.Disorder = cmp.Or(p.Disorder, finding.Reason)
+		p.Disorder = cmp.Or(p.Disorder, finding.Reason.String())
 		return
 	}
 	p.addCause(finding)
 	if finding.IsDoubt {
-		p.Doubt = cmp.Or(p.Doubt, finding.Reason)
+		p.Doubt = cmp.Or(p.Doubt, finding.Reason.String())
 	} else {
-		p.Defect = cmp.Or(p.Defect, finding.Reason)
+		p.Defect = cmp.Or(p.Defect, finding.Reason.String())
 	}
 }
 
-// EndRun updates p after a run that has continued in spite of findings, and in which the roles in readers may have read
-// input. It returns why the output is now wrong, if it is known to be, and whether no earlier run has reported that.
-// reports is false if the run has stopped early, and so leaves the warning to the next one.
-func (p *Provenance) EndRun(findings []Finding, readers []string, reports bool) (defect string, isNew bool) {
+// EndRun updates p after a run that has continued in spite of findings, and in which the roles in readers may have read input.
+func (p *Provenance) EndRun(findings []Finding, readers []string) {
 	if p.DefectIfRead = ""; p.Defect == "" && p.Doubt == "" {
 		p.Causes = nil
 	}
 	for _, finding := range findings {
-		if finding.IfRead != nil && !slices.ContainsFunc(finding.IfRead, func(tap string) bool { return slices.Contains(readers, tap) }) {
-			continue
-		}
-		if len(readers) > 0 || !finding.IsUndoable {
+		applies := finding.IfRead == nil || slices.ContainsFunc(finding.IfRead, func(tap string) bool { return slices.Contains(readers, tap) })
+		if applies && (len(readers) > 0 || !finding.IsUndoable) {
 			p.add(finding)
 		}
-		if finding.IsDoubt || !reports {
-			continue
-		}
-		if !slices.Contains(p.Reported, finding.ID) {
-			p.Reported = append(p.Reported[max(len(p.Reported)+1-maxReportedFindings, 0):], finding.ID)
-			if !isNew {
-				defect, isNew = finding.Reason, true
-			}
-		}
-		defect = cmp.Or(defect, finding.Reason)
 	}
-	if !reports {
-		return "", false
-	}
-	if defect == "" && p.Defect != "" { // A run that was stopped early may have seen the change.
-		if defect, isNew = p.Defect, len(p.Reported) == 0; isNew {
-			p.Reported = []string{shortDigest(defect)}
-		}
-	}
-	return defect, isNew
 }
 
 // LearnOutputs adds the named files that differ between two versions from the same run to the Outputs of their roles. It returns
 // a warning for each that has existed before, and so may have been edited by the user.
-func (p *Provenance) LearnOutputs(atStart, atEnd map[string]RoleVersion) (warnings []string) {
+func (p *Provenance) LearnOutputs(atStart, atEnd map[string]RoleVersion) (warnings []*Reason) {
 	for _, role := range slices.Sorted(maps.Keys(p.Roles)) {
 		v, start, end := p.Roles[role], atStart[role], atEnd[role]
 		for _, name := range start.Named.ChangedIn(end.Named) {
@@ -322,8 +287,7 @@ func (p *Provenance) LearnOutputs(atStart, atEnd map[string]RoleVersion) (warnin
 				continue
 			}
 			if v.Outputs = append(slices.Clip(v.Outputs), name); start.Named[name] != "" {
-				warnings = append(warnings, fmt.Sprintf("%s changed during the run, so --update takes it for output of role %s; "+
-					"if the role only reads it, list it under files", name, role))
+				warnings = append(warnings, takenForOutput.with(name, role))
 			}
 		}
 		p.Roles[role] = v

@@ -37,20 +37,16 @@ type Dir struct {
 	// previous is the resume state that the last run saved. current is the one that this run saves when it begins, and that
 	// the next run finds if this one is killed before EndRun.
 	previous, current resumeState
-	// duplicateRisk explains why this run may store lines twice, or is "". A pipe or a program may repeat the input of an
-	// earlier run, but may also be a live stream that delivers only new lines. EndRun therefore reports the risk only if
-	// the input has ended, which shows that it was no live stream.
-	duplicateRisk string
 
 	// provenance is stored with each resume state from BeginRun on. findings is what this run continues in spite of, and versions
-	// has the roles as Decide has found them.
+	// has the roles as Facts has found them.
 	provenance *rerun.Provenance
 	findings   []rerun.Finding
 	versions   map[string]rerun.RoleVersion
 	listsReads bool // some role has facts about what it reads, or can get them; set by BeginRun
 	// restorable replaces provenance if the nodes reject the file. It is nil if even such a run could hide a finding.
 	restorable *rerun.Provenance
-	// listedByKeepingTaps has the files that the taps with `deleted: keep` find at present. Decide sets it for an update.
+	// listedByKeepingTaps has the files that the taps with `deleted: keep` find at present. Facts sets it for an update.
 	listedByKeepingTaps map[string]bool
 }
 

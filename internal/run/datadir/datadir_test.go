@@ -57,7 +57,7 @@ const (
 	killed
 )
 
-// TestEditAfterRunIsAcceptedOrRejected checks that `weir plan` (PreviewResume) and the next run (Decide) reach the
+// TestEditAfterRunIsAcceptedOrRejected checks that `weir plan` (ForPreview) and the next run reach the
 // same decision from what the earlier run stored.
 func TestEditAfterRunIsAcceptedOrRejected(t *testing.T) {
 	const (
@@ -117,9 +117,7 @@ func TestEditAfterRunIsAcceptedOrRejected(t *testing.T) {
 				rejection = strings.ReplaceAll(c.rejection, "FOLDER", folder) + ", or start over with --from-start" + repeatsCalls
 			}
 
-			if v, err := PreviewResume(path, parsePipeline(t, folder, text), testMachine, &rerun.Request{Resume: true}, nil); err != nil || v.Refusal != rejection {
-				t.Errorf("Preview: got %q, %v, want %q", v.Refusal, err, rejection)
-			}
+			checkRejection(t, ForPreview(path, parsePipeline(t, folder, text), testMachine), rejection)
 			d := lockDir(t, path, planOf(t, folder, text, c.target))
 			defer d.Unlock()
 			checkRejection(t, d, rejection)
@@ -242,9 +240,13 @@ func writeFile(t *testing.T, path, text string) {
 // checkRejection returns the verdict on the next run, and checks its rejection, which is "" for a run that continues.
 func checkRejection(t *testing.T, d *Dir, want string) rerun.Verdict {
 	t.Helper()
-	verdict, err := d.Decide(rerun.Request{}, nil, false)
-	if err != nil || verdict.Refusal != want {
-		t.Fatalf("got the rejection %q and the error %v, want %q", verdict.Refusal, err, want)
+	facts, err := d.Facts(&rerun.LocalFacts{Flags: rerun.Request{Resume: true}}, nil, false)
+	if err == nil && facts.NeedsDetails() {
+		err = d.AddDetails(&facts)
+	}
+	verdict := rerun.Decide(facts)
+	if err != nil || verdict.Rejection.String() != want {
+		t.Fatalf("got the rejection %q and the error %v, want %q", verdict.Rejection.String(), err, want)
 	}
 	return verdict
 }

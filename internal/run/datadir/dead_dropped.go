@@ -4,7 +4,6 @@ package datadir
 // output lacks, so the dropped ones are counted until the next reset.
 
 import (
-	"cmp"
 	"encoding/json"
 	"os"
 	"path/filepath"
@@ -26,6 +25,9 @@ func (dl *DeadLetters) DropForUser(filter api.Pick) (api.Dropped, error) {
 		return dropped, err
 	}
 	remaining, err := dl.IDs(dead.Filter{})
+	if err != nil {
+		return dropped, err
+	}
 	lines := droppedLines(dl.dir)
 	for _, l := range before {
 		if _, remains := remaining[l.ID]; !remains {
@@ -33,7 +35,7 @@ func (dl *DeadLetters) DropForUser(filter api.Pick) (api.Dropped, error) {
 		}
 	}
 	text, _ := json.Marshal(lines) // cannot fail for these types
-	return dropped, cmp.Or(err, atomicfile.Replace(filepath.Join(dl.dir, droppedLinesFile), text, true))
+	return dropped, atomicfile.Replace(filepath.Join(dl.dir, droppedLinesFile), text, true)
 }
 
 // DroppedLines returns the number of lines that the user has dropped since the last reset, by role.

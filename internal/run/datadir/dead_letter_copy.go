@@ -1,7 +1,6 @@
 package datadir
 
 import (
-	"cmp"
 	"errors"
 	"io"
 	"io/fs"
@@ -39,8 +38,14 @@ func copyIfExists(from, to string) error {
 	}
 	defer src.Close()
 	dir := filepath.Dir(to)
-	return cmp.Or(os.MkdirAll(dir, 0o700), atomicfile.SyncDir(filepath.Dir(dir)), atomicfile.WriteFunc(to, func(w io.Writer) error {
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return err
+	}
+	if err := atomicfile.SyncDir(filepath.Dir(dir)); err != nil {
+		return err
+	}
+	return atomicfile.WriteFunc(to, func(w io.Writer) error {
 		_, err := io.Copy(w, src)
 		return err
-	}))
+	})
 }

@@ -1,8 +1,6 @@
 package datadir
 
 import (
-	"cmp"
-
 	"weir/internal/failure/exitcode"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
@@ -21,12 +19,12 @@ func ChooseDefaults(path string, f *pipefile.File, request rerun.Request, notify
 	if err != nil || isUnused || d.ResetPending() { // Decide reports the error, unless the run starts over.
 		return f, nil
 	}
-	verdict := rerun.DecideDefaults(f, request, *cmp.Or(prev.PlanFingerprint, new(rerun.Fingerprint)), prev.roleProgress(), prev.Open)
-	if verdict.Refusal != "" {
-		return nil, exitcode.Errorf(exitcode.Config, "cannot resume from data directory %q: %s", path, verdict.Refusal)
+	verdict := rerun.DecideDefaults(f, request, prev.fingerprint(), prev.roleProgress(), prev.Open)
+	if verdict.Rejection != nil {
+		return nil, exitcode.Errorf(exitcode.Config, "cannot resume from data directory %q: %s", path, verdict.Rejection)
 	}
-	if verdict.Note != "" {
-		notify(verdict.Note)
+	if verdict.Note != nil {
+		notify(verdict.Note.NoteText())
 	}
 	return f.WithoutDefaults(verdict.Withheld)
 }

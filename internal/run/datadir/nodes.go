@@ -171,5 +171,5 @@ func isLocked(path string) bool {
 
 // StoredPipeline returns the pipeline as the nodes of the last run have stored it. They must have stopped.
 func (d *Dir) StoredPipeline() (_ state.Pipeline, found bool) {
-	return d.newestClusterState().Pipeline(cmp.Or(d.PreviousPipelineName(), d.plan.File().Pipeline.Name))
+	return d.newestClusterState().Pipeline(cmp.Or(d.previous.fingerprint().Pipeline, d.plan.File().Pipeline.Name))
 }

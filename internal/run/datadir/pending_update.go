@@ -10,29 +10,16 @@ import (
 
 	"weir/internal/base/atomicfile"
 	"weir/internal/failure/exitcode"
-	"weir/internal/responsecache"
+	"weir/internal/plan/rerun"
 )
 
 // pendingUpdateFile holds the PendingUpdate, after resetMarkerText. A reset marker with that content is renamed to it, so that
 // an update either has both its reset and its pending work, or neither.
 const pendingUpdateFile = "weir-update"
 
-// A PendingUpdate is what an update leaves to whichever run reaches the end of the input.
-type PendingUpdate struct {
-	Redo responsecache.Redo `json:"redo,omitzero"`
-	// Tables lists the sinks with upsert whose tables had rows when the update started over, and may keep some of those.
-	Tables []string `json:"tables,omitempty"`
-	// Rebuild is nil unless a run has begun to replace an output, and has yet to publish it.
-	Rebuild *Rebuild `json:"rebuild,omitempty"`
-}
-
-func (u PendingUpdate) isEmpty() bool {
-	return u.Redo.IsEmpty() && len(u.Tables) == 0 && u.Rebuild == nil
-}
-
-// encode returns the content of pendingUpdateFile, or of a reset marker.
-func (u PendingUpdate) encode() []byte {
-	if u.isEmpty() {
+// encodePending returns the content of pendingUpdateFile, or of a reset marker.
+func encodePending(u rerun.PendingUpdate) []byte {
+	if u.IsEmpty() {
 		return []byte(resetMarkerText)
 	}
 	text, _ := json.Marshal(u) // cannot fail for these types
@@ -40,7 +27,7 @@ func (u PendingUpdate) encode() []byte {
 }
 
 // PendingUpdate returns the work that an update has left, which may be none.
-func (d *Dir) PendingUpdate() (u PendingUpdate, _ error) {
+func (d *Dir) PendingUpdate() (u rerun.PendingUpdate, _ error) {
 	if d.Path == "" {
 		return u, nil
 	}
@@ -60,13 +47,13 @@ func (d *Dir) PendingUpdate() (u PendingUpdate, _ error) {
 }
 
 // SavePendingUpdate durably replaces the work that an update has left.
-func (d *Dir) SavePendingUpdate(u PendingUpdate) (err error) {
+func (d *Dir) SavePendingUpdate(u rerun.PendingUpdate) (err error) {
 	if d.Path == "" {
 		return nil
-	} else if u.isEmpty() {
+	} else if u.IsEmpty() {
 		err = removeMatching(d.Path, []string{pendingUpdateFile})
 	} else {
-		err = atomicfile.Replace(filepath.Join(d.Path, pendingUpdateFile), u.encode(), true)
+		err = atomicfile.Replace(filepath.Join(d.Path, pendingUpdateFile), encodePending(u), true)
 	}
 	if err != nil {
 		return exitcode.Errorf(exitcode.Disk, "--data-dir: %w", err)
@@ -80,7 +67,7 @@ func (d *Dir) endResetMarker() error {
 	if err != nil {
 		return err
 	}
-	if u.isEmpty() {
+	if u.IsEmpty() {
 		return removeMatching(d.Path, []string{pendingUpdateFile, resetMarkerFile})
 	}
 	return atomicfile.Rename(filepath.Join(d.Path, resetMarkerFile), filepath.Join(d.Path, pendingUpdateFile), true)

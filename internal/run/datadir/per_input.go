@@ -106,11 +106,12 @@ func (d *Dir) locationsOfAckedInputs(table *filetable.Table) (map[string]bool, e
 	return locations, nil
 }
 
-// mayLackAllInput reports whether an update may start over although a tap finds no file, because it keeps all that tap's outputs.
-func (d *Dir) mayLackAllInput(tap string) bool {
-	keeps := kinds.TapDeleted(d.plan.File().Roles[tap].Tap) == connector.KeepDeleted
-	hasPattern := d.plan.Traits(tap).Tap.File == ""
-	return keeps && hasPattern && len(d.plan.PerInputSinksOf(tap)) > 0 && rerun.RedoesFiles(d.plan, tap)
+// tapsThatMayBeEmpty returns the taps that need no file for a start over, because an update keeps all their outputs.
+func (d *Dir) tapsThatMayBeEmpty(isUpdate bool) []string {
+	return slices.DeleteFunc(d.plan.PerInputTaps(), func(tap string) bool {
+		keeps := kinds.TapDeleted(d.plan.File().Roles[tap].Tap) == connector.KeepDeleted
+		return !isUpdate || !keeps || d.plan.Traits(tap).Tap.File != "" || !rerun.RedoesFiles(d.plan, tap)
+	})
 }
 
 // outputRoot returns the directory below which a directory sink or a sink with {input} writes its files.

@@ -36,19 +36,15 @@ func (d *Dir) resultFacts(facts rerun.Facts, prev resumeState, paths []string) (
 	if r.IsFirstRun || facts.FromStart {
 		return r, nil
 	}
-	r.Recorded, r.Failure = prev.Provenance, prev.failure()
+	r.Recorded, r.CloseFailed, r.AuditFailed = prev.Provenance, prev.CloseFailed, prev.AuditFailed
 	if r.Recorded != nil {
 		r.Recorded.AdoptPresentRule(d.plan, r.Versions)
 	}
-	pending, err := d.PendingUpdate()
-	if r.PendingFilters = pending.Redo.Filters; err == nil {
-		err = cmp.Or(d.addModules(r), d.addReads(r))
-	}
-	if err != nil {
+	if err := d.addModules(r); err != nil {
 		return nil, err
 	}
-	if pending.Rebuild != nil && pending.Rebuild.HasAllFailed && len(facts.Directory.ReplayedRoles) == 0 {
-		r.Failure = cmp.Or(r.Failure, "every line of the last update has failed")
+	if err := d.addReads(r); err != nil {
+		return nil, err
 	}
 	stored, hasProgress, progressErr := d.loadProgress(cmp.Or(facts.Old.Pipeline, facts.New.Pipeline))
 	r.Emitting = d.emittingRoles(stored.Claims)
@@ -59,25 +55,18 @@ func (d *Dir) resultFacts(facts rerun.Facts, prev resumeState, paths []string) (
 	recorded := cmp.Or(r.Recorded, new(rerun.Provenance))
 	r.Outputs, d.restorable = make(map[string]rerun.OutputFacts), r.Recorded
 	for _, name := range d.plan.Roles() {
-		if r.Outputs[name], err = d.outputFacts(facts, name, len(stored.Claims) > 0, recorded); err != nil {
+		output, err := d.outputFacts(facts, name, len(stored.Claims) > 0, recorded)
+		if err != nil {
 			return nil, fmt.Errorf("examine the output of role %s: %w", name, err)
 		}
-		if len(r.Outputs[name].Missing) > 0 || r.Outputs[name].JournalDigest != recorded.JournalDigests[name] || r.Failure != "" || len(r.EditedInRun) > 0 {
+		if r.Outputs[name] = output; len(output.Missing) > 0 || output.JournalDigest != recorded.JournalDigests[name] {
 			d.restorable = nil
 		}
 	}
-	return r, nil
-}
-
-// failure returns rerun.ResultFacts.Failure.
-func (s resumeState) failure() string {
-	switch {
-	case s.CloseFailed:
-		return "the close of a function failed"
-	case s.AuditFailed:
-		return "a program in mode: line printed more lines than it read"
+	if r.CloseFailed || r.AuditFailed || len(r.EditedInRun) > 0 {
+		d.restorable = nil
 	}
-	return ""
+	return r, nil
 }
 
 // addModules adds the listed modules of each function to its recorded version, and their present digests to its present one.
@@ -117,7 +106,7 @@ func (d *Dir) addInputSchemas(facts rerun.Facts, versions map[string]rerun.RoleV
 func (d *Dir) inputChanges(facts rerun.Facts, stored assemble.StoredProgress, isComplete bool) map[string]connector.InputChanges {
 	all := make(map[string]connector.InputChanges)
 	for _, tap := range d.plan.Roles() {
-		if kinds.TapUpdate(d.plan.File().Roles[tap].Tap) != connector.InputCompared {
+		if kinds.TapUpdate(d.plan.File().Roles[tap].Tap) != connector.InputCompared || slices.Contains(facts.Local.Pipes, tap) {
 			continue
 		}
 		inspection, isInspected := facts.Inspections[tap]
@@ -164,6 +153,7 @@ func (d *Dir) outputFacts(facts rerun.Facts, role string, hasClaims bool, record
 	sink := d.plan.File().Roles[role].Sink
 	traits, wasFilled := kinds.SinkTraits(sink), slices.Contains(recorded.Filled, role)
 	switch behavior := kinds.SinkUpdate(sink); {
+	case slices.Contains(facts.Local.Pipes, role):
 	case behavior == connector.OutputRewritten:
 		written, err := d.writtenFiles(role)
 		output.Missing, output.Bytes, output.JournalDigest = written.Missing, written.Bytes, written.JournalDigest
@@ -208,23 +198,21 @@ func (d *Dir) writtenFiles(role string) (connector.WrittenFiles, error) {
 	if err != nil {
 		return connector.WrittenFiles{}, err
 	}
-	isStaged := slices.Contains(d.StagedSinks(pending.Rebuild), role)
+	isStaged := slices.Contains(pending.Rebuild.StagedSinks(d.plan), role)
 	f := d.plan.File()
 	return kinds.InspectWrittenFiles(f.Roles[role].Sink, f.Pipeline.Name, f.Dir, configkey.SortedUnique(nodes), isStaged)
 }
 
 // A ResultReport is what EndResults has to tell the user.
 type ResultReport struct {
-	Defect string // why the output is stale, doubled or incomplete; "" if that is not known
-	IsNew  bool   // no earlier run has reported Defect
-	// Warnings concern only updates. ReadWarnings concern stored responses too.
-	Warnings, ReadWarnings []string
+	Defect       string          // why the output is stale, doubled or incomplete; "" if that is not known
+	Warnings     []*rerun.Reason // concern only updates
+	ReadWarnings []string        // concern stored responses too
 }
 
 // EndResults updates the provenance after the nodes have stopped, and must precede EndRun, which stores it. isSuspect means that
-// the run has seen a role give different results for the same record. reports has the meaning that it has for
-// rerun.Provenance.EndRun.
-func (d *Dir) EndResults(outcome RunOutcome, isSuspect, reports bool) (report ResultReport) {
+// the run has seen a role give different results for the same record.
+func (d *Dir) EndResults(outcome RunOutcome, isSuspect bool) (report ResultReport) {
 	if d.provenance == nil {
 		return report
 	}
@@ -238,9 +226,10 @@ func (d *Dir) EndResults(outcome RunOutcome, isSuspect, reports bool) (report Re
 		}
 	}
 	if isSuspect {
-		d.provenance.AddDoubt("a role has given different results for the same input, so lines may be there twice")
+		d.provenance.AddNondeterminism()
 	}
-	report.Defect, report.IsNew = d.provenance.EndRun(d.findings, readers, reports)
+	d.provenance.EndRun(d.findings, readers)
+	report.Defect = d.provenance.Defect
 	if len(readers) > 0 {
 		report.Warnings = d.provenance.LearnOutputs(d.versions, rerun.VersionsOf(d.plan))
 	}

@@ -1,7 +1,7 @@
 package datadir
 
 // This file stores what a run needs from when it begins to replace an output until it has published it. The session carries out
-// the steps, which internal/run/session/rebuild.go lists.
+// the steps, which internal/plan/rerun/rebuild.go lists.
 
 import (
 	"cmp"
@@ -35,36 +35,8 @@ const (
 	LoadCheckDir = "weir-load-check"
 )
 
-// A RebuildCause says why a run replaces an output. The values are stored.
-type RebuildCause string
-
-const (
-	UpdateStartsOver RebuildCause = ""
-	FromStart        RebuildCause = "from-start"
-	// FirstRun also stands for a run without a data directory. Nothing is known about how the old output was made.
-	FirstRun RebuildCause = "first-run"
-)
-
-// A Rebuild is the replacement of an output that has not been published yet.
-type Rebuild struct {
-	Cause RebuildCause `json:"cause,omitempty"`
-	// DeadLines has the number of lines that the published output lacks, by the role in which they have failed.
-	DeadLines map[string]uint64 `json:"dead_lines,omitempty"`
-	// Folder is the directory of the pipeline file when the Rebuild was stored.
-	Folder string `json:"folder,omitempty"`
-	// Staged has the name templates of the file sinks that write to hidden directories. KeepsCopies has those among them whose published files must be kept.
-	Staged      []string `json:"staged,omitempty"`
-	KeepsCopies []string `json:"keeps_copies,omitempty"`
-	// Nodes has the nodes that have written each of the published outputs, since a reset deletes their directories.
-	Nodes map[string][]string `json:"nodes,omitempty"`
-	// Pipeline is the name under which the pipeline has written the published output.
-	Pipeline string `json:"pipeline,omitempty"`
-	// HasAllFailed is set once every line has become a dead letter. Later input alone must not replace the published output.
-	HasAllFailed bool `json:"has_all_failed,omitempty"`
-}
-
 // followMove renames the outputs in r that have moved together with the pipeline file.
-func (d *Dir) followMove(r *Rebuild) {
+func (d *Dir) followMove(r *rerun.Rebuild) {
 	folder := d.plan.File().Dir
 	if r == nil || r.Folder == folder {
 		return
@@ -72,7 +44,7 @@ func (d *Dir) followMove(r *Rebuild) {
 	for i, old := range r.Staged {
 		rel, _ := filepath.Rel(r.Folder, old) // Both paths are absolute.
 		moved := filepath.Join(folder, rel)
-		if !slices.ContainsFunc(d.plan.Roles(), func(name string) bool { return d.OutputName(name) == moved }) {
+		if !slices.ContainsFunc(d.plan.Roles(), func(name string) bool { return rerun.OutputName(d.plan, name) == moved }) {
 			continue
 		}
 		if k := slices.Index(r.KeepsCopies, old); k >= 0 {
@@ -87,17 +59,8 @@ func (d *Dir) followMove(r *Rebuild) {
 type publishedProgress struct {
 	PlanFingerprint rerun.Fingerprint `json:"basis"`
 	Claims          []state.Claim     `json:"claims"`
-}
-
-// OutputName returns how a Rebuild names the output of a file sink.
-func (d *Dir) OutputName(sink string) string { return filepath.Clean(d.plan.Traits(sink).Sink.File) }
-
-// StagedSinks returns the sinks of the plan whose output r builds in a hidden directory. r may be nil.
-func (d *Dir) StagedSinks(r *Rebuild) []string {
-	return slices.DeleteFunc(slices.Clone(d.plan.Roles()), func(name string) bool {
-		isRewritten := kinds.SinkUpdate(d.plan.File().Roles[name].Sink) == connector.OutputRewritten
-		return r == nil || !isRewritten || !slices.Contains(r.Staged, d.OutputName(name))
-	})
+	// IsIncomplete is set if some of the progress was unreadable, so that input may be missing unnoticed.
+	IsIncomplete bool `json:"incomplete,omitempty"`
 }
 
 // HasProgress reports whether some role may have processed a line since the last reset.
@@ -106,46 +69,68 @@ func (d *Dir) HasProgress() bool {
 	return err != nil || len(prev.Used) > 0
 }
 
-// hasFinishedWell reports whether the last run has read all input, and has results for it. The read histories then tell which
-// input a further start over would lack.
-func (d *Dir) hasFinishedWell() bool {
-	prev, err := d.loadResumeState()
-	return err == nil && len(prev.Used) > 0 && !prev.Open && !prev.AllFailed && !d.ResetPending()
-}
-
-// SavePublishedProgress copies what the taps have read, before a reset deletes it.
+// SavePublishedProgress durably copies what the taps have read, before a reset deletes it.
 func (d *Dir) SavePublishedProgress() error {
-	if d.Path == "" {
-		return nil
-	}
-	prev, _ := d.loadResumeState() // Without it, the verdict has already found the input unverified.
-	basis := *cmp.Or(prev.PlanFingerprint, new(rerun.Fingerprint))
-	stored, _, _ := d.loadProgress(cmp.Or(basis.Pipeline, d.plan.File().Pipeline.Name))
-	basis.Pipeline = stored.Pipeline
-	dir := filepath.Join(d.Path, publishedDir)
-	err := cmp.Or(os.RemoveAll(dir), os.Mkdir(dir, 0o700))
-	for _, histories := range glob.FindIn(d.Path, "*/"+connector.ReadHistories.Name) {
-		node := filepath.Base(filepath.Dir(histories))
-		err = cmp.Or(err, os.CopyFS(filepath.Join(dir, node, connector.ReadHistories.Name), os.DirFS(histories)))
-	}
-	text, _ := json.Marshal(publishedProgress{basis, stored.Claims}) // cannot fail for these types
-	if err = cmp.Or(err, atomicfile.Replace(filepath.Join(dir, publishedProgressFile), text, true)); err != nil {
+	if err := d.copyPublishedProgress(); err != nil {
 		return exitcode.Errorf(exitcode.Disk, "--data-dir: %w", err)
 	}
 	return nil
+}
+
+func (d *Dir) copyPublishedProgress() error {
+	dir := filepath.Join(d.Path, publishedDir)
+	if err := os.RemoveAll(dir); err != nil {
+		return err
+	}
+	if err := os.Mkdir(dir, 0o700); err != nil {
+		return err
+	}
+	basis := d.previous.fingerprint()
+	stored, _, loadErr := d.loadProgress(cmp.Or(basis.Pipeline, d.plan.File().Pipeline.Name))
+	basis.Pipeline = stored.Pipeline
+	for _, histories := range glob.FindIn(d.Path, "*/"+connector.ReadHistories.Name) {
+		node := filepath.Base(filepath.Dir(histories))
+		if err := os.CopyFS(filepath.Join(dir, node, connector.ReadHistories.Name), os.DirFS(histories)); err != nil {
+			return err
+		}
+	}
+	if err := syncTree(dir); err != nil {
+		return err
+	}
+	// A start over is the remedy for damaged progress, so that must not prevent it.
+	text, _ := json.Marshal(publishedProgress{basis, stored.Claims, loadErr != nil}) // cannot fail for these types
+	return atomicfile.Replace(filepath.Join(dir, publishedProgressFile), text, true)
+}
+
+// syncTree makes a directory and all below it durable.
+func syncTree(dir string) error {
+	return filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
+		if err != nil {
+			return err
+		}
+		file, err := os.Open(path)
+		if err != nil {
+			return err
+		}
+		defer file.Close() // Nothing is written.
+		return file.Sync()
+	})
 }
 
 // InspectPublishedInput compares the input from which the published output was made with the present, by tap. The result is nil
 // unless a start over is pending.
 func (d *Dir) InspectPublishedInput() (map[string]connector.Inspection, error) {
 	pending, err := d.PendingUpdate()
-	if err != nil || pending.Rebuild == nil || pending.Rebuild.Cause == FirstRun {
+	if err != nil || pending.Rebuild == nil || pending.Rebuild.Cause == rerun.FirstRun {
 		return nil, err
 	}
 	var progress publishedProgress
 	dir := filepath.Join(d.Path, publishedDir)
 	text, err := os.ReadFile(filepath.Join(dir, publishedProgressFile))
-	if err = cmp.Or(err, json.Unmarshal(text, &progress)); err != nil {
+	if err == nil {
+		err = json.Unmarshal(text, &progress)
+	}
+	if err != nil {
 		return nil, reasoncode.Wrap(reasoncode.NeedsFromStart, exitcode.Errorf(exitcode.Disk,
 			"--data-dir: cannot tell from which input the output was made (%w): start over with --from-start", err))
 	}
@@ -154,7 +139,9 @@ func (d *Dir) InspectPublishedInput() (map[string]connector.Inspection, error) {
 	inspections := make(map[string]connector.Inspection)
 	for _, name := range d.plan.Roles() {
 		if kinds.TapUpdate(d.plan.File().Roles[name].Tap) == connector.InputCompared {
-			inspections[name] = d.inspectRole(facts, name, stored, false)
+			inspection := d.inspectRole(facts, name, stored, false)
+			inspection.Verified = inspection.Verified && !progress.IsIncomplete
+			inspections[name] = inspection
 		}
 	}
 	return inspections, nil
@@ -190,7 +177,10 @@ func (d *Dir) FinishPublication() error {
 	if err := d.SavePendingUpdate(pending); err != nil {
 		return err
 	}
-	return cmp.Or(d.RemoveRebuildFiles(), publish.WithRemedy(p.RemoveStaging()))
+	if err := d.RemoveRebuildFiles(); err != nil {
+		return err
+	}
+	return publish.WithRemedy(p.RemoveStaging())
 }
 
 // AbandonPublication forgets the stored publication, and removes its new files. The Rebuild must then begin again.

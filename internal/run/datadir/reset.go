@@ -19,6 +19,7 @@ import (
 	"weir/internal/connector/kinds"
 	"weir/internal/dead"
 	"weir/internal/failure/exitcode"
+	"weir/internal/plan/rerun"
 	"weir/internal/state/cachestore"
 	"weir/internal/state/upsertcheck"
 	"weir/node/api"
@@ -63,22 +64,14 @@ func (d *Dir) ResetPending() bool {
 	return d.Path != "" && strings.HasPrefix(string(text), resetMarkerText)
 }
 
-// PreviousPipelineName returns the name that the pipeline had in the last run, or "" if that is unknown.
-func (d *Dir) PreviousPipelineName() string {
-	if prev, err := d.loadResumeState(); err == nil && prev.PlanFingerprint != nil {
-		return prev.PlanFingerprint.Pipeline
-	}
-	return ""
-}
-
 // BeginReset writes the reset marker. From then on, no run resumes the earlier one, even if this process is killed.
 // pending is the work that outlasts the reset. undo removes the marker again. The directory must be locked.
-func (d *Dir) BeginReset(pending PendingUpdate) (undo func(), _ error) {
+func (d *Dir) BeginReset(pending rerun.PendingUpdate) (undo func(), _ error) {
 	path := filepath.Join(d.Path, resetMarkerFile)
 	if d.Path == "" {
 		return func() {}, nil
 	} else if d.ResetPending() {
-		return func() {}, atomicfile.Replace(path, pending.encode(), true)
+		return func() {}, atomicfile.Replace(path, encodePending(pending), true)
 	}
 	for _, name := range d.NodeIDs() {
 		if isLocked(filepath.Join(d.Path, name, "lock")) {
@@ -88,7 +81,7 @@ func (d *Dir) BeginReset(pending PendingUpdate) (undo func(), _ error) {
 	if _, err := os.Lstat(path); err == nil {
 		return nil, exitcode.Errorf(exitcode.Config, "--from-start needs the name %s for a file of its own: move yours away", path)
 	}
-	if err := atomicfile.Replace(path, pending.encode(), true); err != nil { // true syncs the file to disk
+	if err := atomicfile.Replace(path, encodePending(pending), true); err != nil { // true syncs the file to disk
 		return nil, exitcode.Errorf(exitcode.Disk, "--data-dir: %w", err)
 	}
 	return func() { _ = os.Remove(path) }, nil // If the marker stays, the next run performs the reset.

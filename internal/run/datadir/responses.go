@@ -4,7 +4,6 @@ package datadir
 // internal/state/cachestore/DESIGN.md has the rules.
 
 import (
-	"cmp"
 	"crypto/rand"
 	"errors"
 	"fmt"
@@ -279,7 +278,10 @@ func (r *Responses) BeginRun() error {
 			return err
 		}
 	}
-	if err := cmp.Or(r.beginReadLists(), r.beginImportLists()); err != nil {
+	if err := r.beginReadLists(); err != nil {
+		return err
+	}
+	if err := r.beginImportLists(); err != nil {
 		return err
 	}
 	for _, c := range r.copies {

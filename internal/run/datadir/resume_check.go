@@ -1,16 +1,9 @@
 package datadir
 
 // This file loads and interprets the resumeState that the last run has left in the data directory.
-// Its field names are part of the stored format:
-//
-//   - PlanFingerprint is the fingerprint of the run's plan, or nil if an older release stored none.
-//   - Used lists the roles that may have processed a line.
-//   - Emitted lists the roles that have emitted a result over all their input.
-//   - Open is set if the run did not finish.
-//   - Ways describes the ways by which records in flight have reached the sinks and whole-input roles. For each such
-//     role that may have stored records which the taps will read again, it holds a hash of the graph upstream of it.
 
 import (
+	"cmp"
 	"errors"
 	"io/fs"
 	"maps"
@@ -26,34 +19,20 @@ import (
 	"weir/node/api"
 )
 
-// PreviewResume returns the verdict on a run of f in the data directory of `weir run` or `weir up` at path.
-// It applies the default to request, modifies nothing else, and needs no lock. keep lists the roles of --keep.
-func PreviewResume(path string, f *pipefile.File, machine plan.Machine, request *rerun.Request, keep []string) (rerun.Verdict, error) {
+// ForPreview returns the data directory at path for a run of f by the subcommand that has last used it. It takes no lock, so the
+// caller must not modify the directory.
+func ForPreview(path string, f *pipefile.File, machine plan.Machine) *Dir {
 	d := &Dir{Path: path}
 	nodes := d.NodeIDs()
-	if len(nodes) == 0 && !request.Update && len(request.KeepResults) == 0 {
-		return rerun.Verdict{}, exitcode.Errorf(exitcode.Usage, "--data-dir %s: neither weir run nor weir up has run there", path)
-	}
-	// Work out where the earlier runs ran, from the node directories that they have left.
 	mode := plan.RunMode{Place: plan.LocalProcesses, Machine: machine, DataDir: true}
 	if slices.Contains(nodes, RunNodeID) {
 		mode.Place, mode.Prune = plan.SingleNode, true
 	}
-	// "weir run --join" starts a temporary node of its own, called the caller, and only that command leaves its directory.
 	if hasCallerDir(path) {
 		mode.Place = plan.RemoteCluster
 	}
-	d.plan = plan.New(f, mode)
-	// Reject the run with the first problem, if there is any.
-	for _, problem := range rerun.ResumeProblems(d.plan) {
-		return rerun.Verdict{Action: rerun.Reject, Refusal: problem.Text}, nil
-	}
-	responses, err := InspectResponses(path, d.plan, ResponseOptions{FromStart: request.FromStart, Keep: keep})
-	if err != nil {
-		return rerun.Verdict{}, err
-	}
-	*request = d.ApplyDefault(*request, false)
-	return d.Decide(*request, responses.Facts, false)
+	d.plan, d.Again = plan.New(f, mode), len(nodes) > 0
+	return d
 }
 
 // IsResuming reports whether an earlier run of the same pipeline has used the directory. Call it after BeginRun.
@@ -82,6 +61,11 @@ func (d *Dir) loadResumeState() (prev resumeState, err error) {
 		}
 	}
 	return prev, nil
+}
+
+// fingerprint returns the stored fingerprint, or the zero value.
+func (s resumeState) fingerprint() rerun.Fingerprint {
+	return *cmp.Or(s.PlanFingerprint, new(rerun.Fingerprint))
 }
 
 // roleProgress summarizes how far each role got. After an unfinished run, any used role may hold input whose result is

@@ -20,7 +20,6 @@ import (
 	"weir/internal/connector"
 	"weir/internal/connector/kinds"
 	"weir/internal/dead"
-	"weir/internal/pipefile"
 	"weir/internal/plan"
 	"weir/internal/plan/rerun"
 )
@@ -32,129 +31,114 @@ const inspectionTimeout = time.Minute
 // updateInspectionTimeout replaces inspectionTimeout for an update, which would otherwise start over whenever its input is large.
 const updateInspectionTimeout = 24 * time.Hour
 
-// ApplyDefault returns request with the mode that a run of d's plan has unless a flag chooses one. replayDead is the flag
-// --replay-dead, which accepts the edits of the roles that have dead letters, since those are the fix.
-func (d *Dir) ApplyDefault(request rerun.Request, replayDead bool) rerun.Request {
-	isChosen := request.Update || request.FromStart
-	if d.Path == "" || isChosen || d.ResetPending() { // A run that finds a reset only completes that.
-		return request
-	}
-	request = request.WithDefault(d.plan, usesPipes(d.plan.File()))
+// Facts returns the facts about a run of d's plan, without their details. It completes local, in which the caller has set the
+// flags and what concerns the output. replayDead is the flag --replay-dead.
+func (d *Dir) Facts(local *rerun.LocalFacts, responses rerun.StoredResponses, replayDead bool) (facts rerun.Facts, err error) {
+	local.Plan, local.IsUsed, local.IsResetting = d.plan, d.Again, d.ResetPending()
 	if replayDead {
-		request.KeepsForReplay = len(request.KeepResults) == 0
-		for _, role := range d.rolesWithDeadLetters() {
-			request.KeepResults = append(request.KeepResults, d.plan.File().DeclaredName(role))
+		local.DeadRoles = d.rolesWithDeadLetters()
+	}
+	if local.Pending, err = d.PendingUpdate(); err != nil {
+		return facts, err
+	}
+	facts = rerun.Facts{Request: local.Mode(), Local: local, Responses: responses}
+	if d.Path != "" || facts.FromStart {
+		if err := d.addStoredFacts(&facts); err != nil {
+			return facts, err
 		}
 	}
-	return request
-}
-
-// usesPipes reports whether a tap or a sink of f has the path of a pipe or a device, whose lines cannot be compared.
-func usesPipes(f *pipefile.File) bool {
-	for _, r := range f.Roles {
-		path := cmp.Or(kinds.TapTraits(r.Tap).File, kinds.SinkTraits(r.Sink).File)
-		info, err := os.Stat(path)
-		isDescriptor := strings.HasPrefix(path, "/dev/std") || strings.HasPrefix(path, "/dev/fd/") // Each run may get another file there.
-		if isDescriptor || err == nil && !info.Mode().IsRegular() && !info.IsDir() && path != os.DevNull {
-			return true
+	for _, sink := range facts.TablesToCheck() {
+		if facts.Inspections == nil {
+			facts.Inspections = make(map[string]connector.Inspection)
 		}
+		facts.Inspections[sink] = d.inspectRole(facts, sink, assemble.StoredProgress{}, false)
 	}
-	return false
+	return facts, nil
 }
 
-// Decide returns the verdict on a run of d's plan. request must have its default. replayDead is the flag --replay-dead.
-func (d *Dir) Decide(request rerun.Request, responses rerun.StoredResponses, replayDead bool) (rerun.Verdict, error) {
-	if d.Path == "" && !request.FromStart {
-		return rerun.Verdict{}, nil
-	}
-	published, err := d.InspectPublishedInput()
-	if err != nil && !request.FromStart {
-		return rerun.Verdict{}, err
-	}
-	if rejection := request.CheckPublishedInput(d.plan, published); rejection != "" && !request.FromStart && !d.hasFinishedWell() {
-		return rerun.Verdict{Action: rerun.Reject, Refusal: rejection}, nil
-	}
-	var needsNoInput []string // taps
-	if request.Update || d.ResetPending() {
-		needsNoInput = slices.DeleteFunc(d.plan.PerInputTaps(), func(tap string) bool { return !d.mayLackAllInput(tap) })
-	}
-	if d.ResetPending() { // The run that began the reset has passed the checks.
-		request = rerun.Request{FromStart: true, AllowDuplicates: true, AllowPartial: true}
+// addStoredFacts adds what the earlier runs have left. A start over needs neither the resume state nor the published input, so it
+// ignores their damage.
+func (d *Dir) addStoredFacts(facts *rerun.Facts) (err error) {
+	local := facts.Local
+	if facts.Published, err = d.InspectPublishedInput(); err != nil && !local.Flags.FromStart {
+		return err
 	}
 	prev, err := d.loadResumeState()
-	if request.FromStart { // A damaged resume state does not matter then.
-		err = assemble.CheckInputsExist(d.plan, needsNoInput)
-	}
-	if err != nil {
-		return rerun.Verdict{}, err
-	}
-	facts := rerun.Facts{Request: request, Old: *cmp.Or(prev.PlanFingerprint, new(rerun.Fingerprint)), Progress: prev.roleProgress(), Responses: responses}
-	facts.Published = published
+	local.HasFinishedWell = err == nil && len(prev.Used) > 0 && !prev.Open && !prev.AllFailed && !local.IsResetting
 	p := d.plan
-	if !request.FromStart {
+	if facts.FromStart {
+		err = assemble.CheckInputsExist(d.plan, d.tapsThatMayBeEmpty(local.IsResetting))
+	} else {
 		p = d.planWithPreviousFraming(prev)
 	}
-	cur := initialResumeState(p)
-	d.current = cur
-	if facts.New = rerun.FingerprintOf(p); !request.FromStart {
-		facts.Directory = d.directoryFacts(p, prev, cur)
-		facts.Progress.Insertable = rerun.InsertableSteps(p)
-		if replayDead {
-			facts.Directory.ReplayedRoles = d.rolesWithDeadLetters()
+	if err != nil {
+		return err
+	}
+	facts.Old, facts.New, facts.Progress = prev.fingerprint(), rerun.FingerprintOf(p), prev.roleProgress()
+	d.previous, d.current = prev, initialResumeState(p)
+	if err := d.addListedModules(*facts); err != nil {
+		return err
+	}
+	if !facts.FromStart {
+		facts.Directory, facts.Progress.Insertable = d.directoryFacts(p, prev, d.current), rerun.InsertableSteps(p)
+		if local.ReplaysLetters {
+			facts.Directory.ReplayedRoles = local.DeadRoles
 		}
 	}
-	if err := d.addListedModules(facts); err != nil {
-		return rerun.Verdict{}, err
-	}
-	if !request.FromStart && facts.IsHarmedByRereads() {
-		if facts.Inspections, err = d.inspectRoles(facts, prev, true); err != nil {
-			return rerun.Verdict{}, fmt.Errorf("cannot tell which input was read before: %w", err)
+	if !facts.FromStart && facts.IsHarmedByRereads() {
+		if facts.Inspections, err = d.inspectRoles(*facts, prev, true); err != nil {
+			return fmt.Errorf("cannot tell which input was read before: %w", err)
 		}
 	}
-	if d.Path != "" {
-		if facts.Results, err = d.resultFacts(facts, prev, slices.Sorted(maps.Keys(cur.Files))); err != nil {
-			return rerun.Verdict{}, err
-		}
-		if facts.Results.AbsentInputs, err = d.absentInputs(facts); err != nil {
-			return rerun.Verdict{}, err
-		}
+	if d.Path == "" {
+		return nil
 	}
-	verdict := rerun.Decide(facts)
-	if verdict.MentionsStartOver() || hasRereadFiles(facts.Inspections) || facts.Results.SelectionChanged() || facts.MustFindDeleted() {
-		facts.Inspections, _ = d.inspectRoles(facts, prev, false) // Input without readable progress counts as unverified.
-		verdict = rerun.Decide(facts)
+	if facts.Results, err = d.resultFacts(*facts, prev, slices.Sorted(maps.Keys(d.current.Files))); err != nil {
+		return err
 	}
-	if request.Update && verdict.Action == rerun.StartOver {
-		facts.New = rerun.FingerprintOf(d.plan) // without the framing of the earlier runs
-		verdict.PlanFingerprint, err = facts.New, d.addListedModules(facts)
-		if missing, isMissing := errors.AsType[*assemble.NoInputError](assemble.CheckInputsExist(d.plan, needsNoInput)); isMissing {
-			return rerun.Verdict{Action: rerun.Reject, Refusal: fmt.Sprintf("it would start over, but role %s has no input (%v): "+
-				"update again once it has some", missing.Role, missing.Err)}, nil
-		}
-		if foreign, err := d.foreignOutputs(facts); err != nil {
-			return rerun.Verdict{}, err
-		} else if len(foreign) > 0 {
-			return rerun.Verdict{Action: rerun.Reject, Refusal: "it would start over and replace " + connector.FormatNames(foreign) +
-				", which the pipeline has not written: move that away, or replace it with --from-start" + request.AdviceOnFlags()}, nil
-		}
-		for _, name := range d.plan.Roles() {
-			err = cmp.Or(err, d.plan.File().CheckVariables(name))
-		}
-	}
-	return verdict, err
+	facts.Results.AbsentInputs, err = d.absentInputs(*facts)
+	return err
 }
 
-// StartOverCaveats returns what a user must know before using --from-start in this directory. The nodes must have stopped.
-func (d *Dir) StartOverCaveats(responses rerun.StoredResponses) []string {
+// AddDetails completes the result of Facts with those that take time to collect.
+func (d *Dir) AddDetails(facts *rerun.Facts) (err error) {
+	if facts.New.Roles == nil { // The run has no data directory, and does not start over.
+		return nil
+	}
+	local := facts.Local
+	facts.Inspections, _ = d.inspectRoles(*facts, d.previous, false) // Input without readable progress counts as unverified.
+	local.PreviousPipeline = facts.Old.Pipeline
+	if !facts.Update || facts.Outcome() != rerun.StartOver {
+		return nil
+	}
+	local.Fresh = rerun.FingerprintOf(d.plan)
+	if err := d.addListedModules(rerun.Facts{Old: facts.Old, New: local.Fresh}); err != nil {
+		return err
+	}
+	if missing, isMissing := errors.AsType[*assemble.NoInputError](assemble.CheckInputsExist(d.plan, d.tapsThatMayBeEmpty(true))); isMissing {
+		local.EmptyTap, local.EmptyTapError = missing.Role, missing.Err.Error()
+		return nil
+	}
+	for _, name := range d.plan.Roles() {
+		if err := d.plan.File().CheckVariables(name); err != nil {
+			return err
+		}
+	}
+	local.ForeignOutputs, err = d.foreignOutputs(*facts)
+	return err
+}
+
+// StartOverCaveats returns what a user must know before using --from-start in this directory, or nil. The nodes must have stopped.
+func (d *Dir) StartOverCaveats(responses rerun.StoredResponses) *rerun.Reason {
 	state, _ := d.loadResumeState() // --from-start works without it.
-	facts := rerun.Facts{Old: *cmp.Or(state.PlanFingerprint, new(rerun.Fingerprint)), New: rerun.FingerprintOf(d.plan), Progress: state.roleProgress(), Responses: responses}
+	facts := rerun.Facts{Old: state.fingerprint(), New: rerun.FingerprintOf(d.plan), Progress: state.roleProgress(), Responses: responses}
 	facts.Inspections, _ = d.inspectRoles(facts, state, false)
 	return facts.StartOverCaveats()
 }
 
 // directoryFacts compares prev, the state that the last run left, with cur, the initial state of a run of p.
 func (d *Dir) directoryFacts(p *plan.Plan, prev, cur resumeState) *rerun.DirectoryFacts {
-	facts := &rerun.DirectoryFacts{Plan: p, Unfinished: prev.Open, SinksHaveRecords: prev.Stored, StoppedAtBadLine: prev.Rejected,
+	facts := &rerun.DirectoryFacts{Plan: p, Unfinished: prev.Open, SinksHaveRecords: prev.Stored,
 		FolderMoved: len(prev.Ways) > 0 && prev.folderMoved(cur), CommandObstacle: d.CommandChangeObstacle(), HasKeptLetters: !d.LettersKeptAt().IsZero()}
 	_, facts.ColumnsObstacle = prev.nextColumns(p)
 	facts.ChangedFile, facts.AddedFile = prev.changedFile(p, cur)
@@ -166,8 +150,6 @@ func (d *Dir) directoryFacts(p *plan.Plan, prev, cur resumeState) *rerun.Directo
 			facts.LegacyIDsChanged = facts.LegacyIDsChanged || cur.Ways[role] != "" && cur.Ways[role] != hash
 		}
 	}
-	stdin, err := os.Stdin.Stat()
-	facts.StdinIsFile = err == nil && stdin.Mode().IsRegular()
 	for _, name := range p.Roles() {
 		if sink := kinds.SinkTraits(p.File().Roles[name].Sink); isNonEmptyFile(cmp.Or(sink.File, sink.Database)) {
 			facts.NonEmptyOutputs = append(facts.NonEmptyOutputs, name)
@@ -212,11 +194,6 @@ func (d *Dir) rolesWithDeadLetters() []string {
 func isNonEmptyFile(path string) bool {
 	info, err := os.Stat(path)
 	return err == nil && info.Mode().IsRegular() && info.Size() > 0
-}
-
-// hasRereadFiles reports whether some tap will read a replaced file again.
-func hasRereadFiles(inspections map[string]connector.Inspection) bool {
-	return slices.ContainsFunc(slices.Collect(maps.Values(inspections)), func(i connector.Inspection) bool { return len(i.Reread) > 0 })
 }
 
 // inspectRoles returns Facts.Inspections, and an error if some stored progress was unreadable. With rereadOnly, it only

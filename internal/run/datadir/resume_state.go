@@ -60,8 +60,6 @@ type resumeState struct {
 	Open bool `json:"open,omitempty"`
 	// StoppedCleanly is set if all records in flight stem from interrupted runs that have drained.
 	StoppedCleanly bool `json:"stopped_cleanly,omitempty"`
-	// Rejected is set if the run stopped because it rejected bad input, after sinks had stored some records.
-	Rejected bool `json:"rejected,omitempty"`
 	// Stored is set if sinks may hold records of this run, or of the unfinished runs before it.
 	Stored bool `json:"stored,omitempty"`
 	// AllFailed is set if every line became a dead letter. While those dead letters remain, a run without new input does
@@ -167,7 +165,7 @@ func isAppendSafe(f *pipefile.File, path string) bool {
 func (s resumeState) afterFailure(prev resumeState, runPlan *plan.Plan, st api.Status) resumeState {
 	p := runmonitor.PipelineOf(st, runPlan.Pipeline().Name)
 	badInput := p.ExitCode == exitcode.Data
-	next := resumeState{Sums: s.Sums, Open: true, Rejected: badInput && p.RecordsOut > 0, Ways: make(map[string]string)}
+	next := resumeState{Sums: s.Sums, Open: true, Ways: make(map[string]string)}
 	isCounting := func(name string) bool { return rerun.CountsIncrementally(runPlan, name) }
 	addedToState := p.RecordsIn > 0 && slices.ContainsFunc(runPlan.Roles(), isCounting)
 	next.Stored = prev.Stored || p.RecordsOut > 0 || addedToState
@@ -210,13 +208,13 @@ func (d *Dir) BeginRun(verdict rerun.Verdict) error {
 	verdict.PlanFingerprint.Columns, _ = prev.nextColumns(d.plan) // Decide has reported any obstacle.
 	d.plan = d.plan.WithColumns(verdict.PlanFingerprint.Columns)
 	cur := d.current
-	if verdict.Action != rerun.Continue || !cur.Open { // Otherwise Decide has just listed the same files.
+	if verdict.Outcome != rerun.Continue { // Otherwise Facts has just listed the same files.
 		cur = initialResumeState(d.plan)
 	}
 	cur.PlanFingerprint, cur.AuditFailed, cur.CloseFailed = &verdict.PlanFingerprint, prev.AuditFailed, prev.CloseFailed
 	// Keep only the roles that still exist in the new plan.
 	cur.Emitted = prev.retainedRoles(verdict.PlanFingerprint, prev.Emitted)
-	d.previous, d.current, d.duplicateRisk = prev, cur, verdict.DuplicateRisk
+	d.previous, d.current = prev, cur
 	d.provenance, d.findings = &verdict.Provenance, verdict.Findings
 	d.provenance.JournalDigests = nil // A sink may rewrite its journal as soon as it opens.
 	// The lists forget an edited module, so the provenance must have it first.
@@ -230,7 +228,7 @@ func (d *Dir) BeginRun(verdict rerun.Verdict) error {
 func (d *Dir) AllFailed() bool { return d.previous.AllFailed }
 
 // HasSuspectResults reports whether an earlier run has left results that only a start over can make good.
-func (d *Dir) HasSuspectResults() bool { return d.previous.failure() != "" }
+func (d *Dir) HasSuspectResults() bool { return d.previous.AuditFailed || d.previous.CloseFailed }
 
 // PartlySucceeded reports whether this run continues one that was stopped after lines were written.
 func (d *Dir) PartlySucceeded() bool { return d.previous.PartlySucceeded }
@@ -268,7 +266,7 @@ func (d *Dir) EndRun(outcome RunOutcome, err error) error {
 	case outcome.Unstarted && d.Again, configError && !pipelineFailed && !readInput && d.Again:
 		d.provenance = cmp.Or(d.restorable, d.provenance)
 		d.provenance.JournalDigests = nil
-		return cmp.Or(err, d.saveResumeState(d.previous))
+		return d.saveAfterRun(d.previous, err)
 	case outcome.Unstarted, (pipelineFailed || configError) && !readInput:
 		next = d.previous
 		used = usedByStatus
@@ -297,11 +295,13 @@ func (d *Dir) EndRun(outcome RunOutcome, err error) error {
 		err = exitcode.Errorf(exitcode.Failed, "the results of an earlier run may be incomplete, because the close of a function "+
 			"failed: start over with --from-start")
 	}
-	if err == nil && d.duplicateRisk != "" && readInput {
-		err = exitcode.Errorf(exitcode.Config,
-			"lines may have arrived twice, since %s: unless all input was new, start over with --from-start", d.duplicateRisk)
-	}
-	return cmp.Or(err, d.saveResumeState(next))
+	return d.saveAfterRun(next, err)
+}
+
+// saveAfterRun saves s, also after a run that has failed. The run's error comes first.
+func (d *Dir) saveAfterRun(s resumeState, runErr error) error {
+	saveErr := d.saveResumeState(s)
+	return cmp.Or(runErr, saveErr)
 }
 
 func (d *Dir) resumeStatePath() string { return filepath.Join(d.Path, assemble.ResumeStateFile) }

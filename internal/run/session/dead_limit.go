@@ -56,16 +56,6 @@ func (s *Session) countedLetters() (letters []datadir.CountedLetter, err error) 
 	return letters, err
 }
 
-// linesLackingIn sums the failed lines of the roles on the paths to a sink. A role that an edit has removed may have been on one.
-func (s *Session) linesLackingIn(sink string, linesByRole map[string]uint64) (lines uint64) {
-	for role, n := range linesByRole {
-		if _, exists := s.Plan.File().Roles[role]; !exists || role == sink || s.Plan.Upstream(sink)[role] {
-			lines += n
-		}
-	}
-	return lines
-}
-
 // allowsDead reports whether the user has accepted an output that lacks so many lines.
 func (s *Session) allowsDead(total deadTotal) bool {
 	return total.lines == 0 || s.MaxDead != nil && total.lines <= *s.MaxDead

@@ -40,8 +40,8 @@ func CheckFlush(verdict rerun.Verdict, err error, remedy string, notify func(str
 
 // flushState runs the stored pipeline once more, without its taps, until the given roles have emitted what they hold. All
 // nodes of the earlier runs run in this process. They take programs and sinks from the present file, and everything
-// else from their Raft log.
-func (s *Session) flushState(ctx context.Context, roles []string) error {
+// else from their Raft log. staged lists the sinks that the last run has staged.
+func (s *Session) flushState(ctx context.Context, roles, staged []string) error {
 	stored, found := s.Dir.StoredPipeline()
 	if !found || len(stored.Shards) == 0 {
 		return nil
@@ -62,7 +62,7 @@ func (s *Session) flushState(ctx context.Context, roles []string) error {
 	}
 	ctx, stop := context.WithCancelCause(ctx)
 	group, ctx := errgroup.WithContext(ctx)
-	nodes, err := s.startStoredNodes(ctx, group, names)
+	nodes, err := s.startStoredNodes(ctx, group, names, staged)
 	if err == nil {
 		err = awaitRoster(ctx, nodes)
 	}
@@ -77,7 +77,7 @@ func (s *Session) flushState(ctx context.Context, roles []string) error {
 }
 
 // startStoredNodes starts the nodes of the earlier runs in group, each with those of the roles that it has served.
-func (s *Session) startStoredNodes(ctx context.Context, group *errgroup.Group, roles []string) (nodes []*node.Node, _ error) {
+func (s *Session) startStoredNodes(ctx context.Context, group *errgroup.Group, roles, staged []string) (nodes []*node.Node, _ error) {
 	secret, err := s.FindSecret(s.Dir)
 	if err != nil {
 		return nil, err
@@ -94,9 +94,9 @@ func (s *Session) startStoredNodes(ctx context.Context, group *errgroup.Group, r
 		if len(nodes) > 0 {
 			cfg.Join = []string{nodes[0].Addr()}
 		}
-		env := assemble.Env{Node: cfg.ID, DataDir: cfg.DataDir, RunDir: s.DataDir, Funcs: s.Funcs, HeldSinks: s.Dir.StagedSinks(s.previousRebuild)}
+		env := assemble.Env{Node: cfg.ID, DataDir: cfg.DataDir, RunDir: s.DataDir, Funcs: s.Funcs, HeldSinks: staged}
 		for _, name := range roles {
-			if !slices.Contains(s.nodeIDsForRole(name), id) {
+			if !slices.Contains(s.outputs.nodesOfRole(name), id) {
 				continue
 			}
 			role, err := assemble.BuildAdoptingRole(s.Plan, s.Name+"/"+name, env)

@@ -106,7 +106,7 @@ func (s *Session) openLimit() (err error) {
 		tapLimit = 0
 	}
 	l.quotaFactory, err = linelimit.Open(s.Dir.LimitBlocksFile(), tapLimit, l.inFlight)
-	if l.quotaFactory == nil {
+	if l.quotaFactory == nil || err != nil {
 		return err
 	}
 	l.stoppedTaps = make(map[string]api.TapLimit)
@@ -116,7 +116,7 @@ func (s *Session) openLimit() (err error) {
 			l.tapQuotas[name] = l.quotaFactory.NewTapQuota(r.Records == plan.Blocks || r.Records == plan.Tables, kinds.TapTraits(r.Tap).Endless)
 		}
 	}
-	return cmp.Or(err, s.checkQueuedOutput())
+	return s.checkQueuedOutput()
 }
 
 // checkQueuedOutput rejects --limit if a stateful role may hold any amount of output from an earlier run for a program
@@ -190,7 +190,6 @@ func (s *Session) reportLimit() (err error) {
 		return nil
 	}
 	if s.limit.callLimitedRole != "" {
-		// s.Verb is the subcommand that started the run. Its Notify method prints a message for the user.
 		s.Verb.Notify("role " + s.limit.callLimitedRole + " has stopped at the --limit, and the next run continues there")
 	}
 	for _, name := range s.Plan.Roles() {
@@ -247,5 +246,6 @@ func (s *Session) saveResumeState(err error) error {
 	if !s.hasStoppedAtLimit() {
 		return s.Dir.EndRun(s.outcome, err)
 	}
-	return cmp.Or(err, s.Dir.EndRunAtLimit(s.outcome.Status))
+	saveErr := s.Dir.EndRunAtLimit(s.outcome.Status)
+	return cmp.Or(err, saveErr)
 }

@@ -131,12 +131,6 @@ func (s *Session) markMissingForRedo() error {
 	})
 }
 
-// dropSupersededLetters prepares a replay.
-func (s *Session) dropSupersededLetters() error {
-	_, err := s.dropLettersOfOlderVersions(true)
-	return err
-}
-
 // dropLettersOfOlderVersions drops the dead letters of files whose newer version has succeeded. Before a replay, it is enough that
 // the newer version may have some result which the replay would replace: a table with upsert could not tell the two apart.
 func (s *Session) dropLettersOfOlderVersions(beforeReplay bool) (dropped int, err error) {

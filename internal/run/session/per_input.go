@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"math"
 	"os"
 	"slices"
 
@@ -16,8 +15,10 @@ import (
 	"weir/internal/connector"
 	"weir/internal/connector/file/perinput"
 	"weir/internal/connector/filetable"
+	"weir/internal/dead"
 	"weir/internal/failure/exitcode"
 	"weir/internal/plan/rerun"
+	"weir/internal/record/fileref"
 	"weir/internal/run/datadir"
 	"weir/node/api"
 	"weir/stream"
@@ -71,14 +72,33 @@ func (s *Session) dropPerInputLetters(matches func(perinput.Origin) bool) (dropp
 	return dropped, err
 }
 
+// dropLettersOfFiles drops the dead letters that descend from the input files which satisfy matches.
+func (s *Session) dropLettersOfFiles(matches func(path string) bool) error {
+	if _, err := s.dropPerInputLetters(func(in perinput.Origin) bool { return matches(in.Path) }); err != nil {
+		return err
+	}
+	return withDeadLetters(s.DataDir, func(store *datadir.DeadLetters) error {
+		var ids []string
+		err := store.Each(dead.Filter{Name: s.Name}, func(l dead.Letter) {
+			if path := l.Header[fileref.HeaderPath]; path != "" && matches(path) {
+				ids = append(ids, l.ID)
+			}
+		})
+		if err == nil && len(ids) > 0 {
+			_, err = store.Drop(api.Pick{Name: s.Name, IDs: ids})
+		}
+		return err
+	})
+}
+
 func (s *Session) dropLettersOfRedoneFiles() (dropped int, _ error) {
 	return s.dropPerInputLetters(func(in perinput.Origin) bool { return in.IsSuperseded })
 }
 
 // restartFilesOfEditedRoles prevents that --keep-results leaves an output with the rows of two versions of a role.
-func (s *Session) restartFilesOfEditedRoles(verdict rerun.Verdict) (err error) {
+func (s *Session) restartFilesOfEditedRoles() (err error) {
 	for _, tap := range s.Plan.PerInputTaps() {
-		if len(s.KeepResults) > 0 && verdict.Action == rerun.Continue && rerun.RoleHarmedByRepeats(s.Plan, tap) == "" {
+		if rerun.RoleHarmedByRepeats(s.Plan, tap) == "" {
 			err = errors.Join(err, perinput.Restart(s.Dir.FileTable(), tap))
 		}
 	}
@@ -105,7 +125,7 @@ func (s *Session) planReplayByFile() error {
 	letters, err := s.lettersWithInputs()
 	s.replayedByFile = make(map[string]letterOfFile)
 	for _, l := range letters {
-		if _, isSelected := selected[l.id]; isSelected && s.perInputTapOf(l.role) != "" {
+		if _, isSelected := selected[l.id]; isSelected && rerun.PerInputTapOf(s.Plan, l.role) != "" {
 			s.replayedByFile[l.id] = l
 			delete(selected, l.id)
 		}
@@ -116,45 +136,15 @@ func (s *Session) planReplayByFile() error {
 	return err
 }
 
-// perInputTapOf returns the tap of a sink with {input} that a role's records reach, or "".
-func (s *Session) perInputTapOf(role string) string {
-	for _, tap := range s.Plan.PerInputTaps() {
-		reaches := func(sink string) bool { return sink == role || s.Plan.Upstream(sink)[role] }
-		if slices.ContainsFunc(s.Plan.PerInputSinksOf(tap), reaches) {
-			return tap
-		}
-	}
-	return ""
-}
-
-// beginReplayByFile marks the files of s.replayedByFile for a redo, unless the run starts over anyway.
-func (s *Session) beginReplayByFile(verdict rerun.Verdict) error {
-	if verdict.Action == rerun.StartOver {
-		s.replayedByFile = nil
-	}
-	isDue, roles := make(map[string]bool), make(map[string]bool)
+// replayedFiles returns rerun.LocalFacts.ReplayedFiles.
+func (s *Session) replayedFiles() map[string][]string {
+	files := make(map[string][]string)
 	for _, l := range s.replayedByFile {
 		if l.Path != "" && !filetable.IsGone(l.Path) {
-			isDue[l.Path], roles[l.role] = true, true
+			files[l.role] = append(files[l.role], l.Path)
 		}
 	}
-	if len(isDue) == 0 {
-		return nil
-	}
-	files := connector.FormatNames(slices.Sorted(maps.Keys(isDue)))
-	for _, role := range slices.Sorted(maps.Keys(roles)) {
-		tap := s.perInputTapOf(role)
-		switch harmed := rerun.RoleHarmedByRepeats(s.Plan, tap); {
-		case !rerun.RedoesFiles(s.Plan, tap):
-			return exitcode.Errorf(exitcode.Config, "%s", relativeToWorkDir(fmt.Sprintf("--replay-dead must redo %s, and role %s has a sink "+
-				"without {input}, which would get those lines twice: start over with --update --redo-file and that name", files, tap)))
-		case harmed != "" && !s.AllowDuplicates:
-			return exitcode.Errorf(exitcode.Config, "%s", relativeToWorkDir(fmt.Sprintf("--replay-dead must redo %s, which would repeat "+
-				"the side effects of role %s: confirm with --allow-duplicates", files, harmed)))
-		}
-	}
-	s.notifyRelative("--replay-dead redoes all of " + files + ", which repeats the calls for the other lines too, unless they are remembered")
-	return s.Dir.RedoPerInputFiles(func(path string) bool { return isDue[path] }, math.MaxInt64)
+	return files
 }
 
 // finishReplayByFile adds the results to stats. It returns an error unless the files were redone. The dead letters of

@@ -1,6 +1,6 @@
 package session
 
-// This file ends a rebuild (rebuild.go): it decides whether the staged output replaces the published one, and carries that out.
+// This file ends a rerun.Rebuild: the staged output replaces the published one, if rerun.DecideEnd says so.
 
 import (
 	"cmp"
@@ -14,77 +14,61 @@ import (
 	"weir/internal/connector/file/write"
 	"weir/internal/connector/fileseries"
 	"weir/internal/failure/exitcode"
-	"weir/internal/run/datadir"
-	"weir/node/api"
+	"weir/internal/plan/rerun"
 )
 
-// endRebuild follows a run whose nodes have stopped. isGood means that it has read all input, and that nothing casts doubt on its
-// output as a whole.
-func (s *Session) endRebuild(isGood bool) (err error) {
-	r := s.pending.Rebuild
-	switch {
-	case r == nil:
+// endRebuild follows a run whose nodes have stopped. isSuspect means that something casts doubt on its output as a whole.
+func (s *Session) endRebuild(isSuspect bool) error {
+	if s.pending.Rebuild == nil {
 		return nil
-	case s.outcome.Complete && s.outcome.AllFailed && r.Cause != datadir.FirstRun:
-		r.HasAllFailed = true
-		err = s.Dir.SavePendingUpdate(s.pending)
-	case isGood && r.HasAllFailed && !s.replay.hasWork() && !s.hasAllowedDead():
-		err = exitcode.Errorf(exitcode.Data, "the new output is not published, because every line of its start over has failed: "+
-			"start over with --from-start")
-	case isGood, s.hasStoppedAtLimit() && s.DataDir == "" && !slices.ContainsFunc(s.heldSinks, s.hasOutput):
-		if err = s.checkNoMoreDead(); err == nil {
-			err = s.publish()
-		}
 	}
-	if s.pending.Rebuild != nil && !s.hasStoredPublication {
-		err = cmp.Or(err, s.reportUnpublished())
+	total, err := s.countDead()
+	if err != nil {
+		return err
 	}
-	return err
+	filled := s.outputs.filledSinks()
+	actions, rejection := rerun.DecideEnd(rerun.EndFacts{
+		Plan: s.Plan, Rebuild: s.pending.Rebuild, FilledSinks: filled, IsComplete: s.outcome.Complete, IsAtLimit: s.hasStoppedAtLimit(),
+		HasAllFailed: s.outcome.AllFailed, IsSuspect: isSuspect, HasReplayed: s.replay.hasWork(), DeadLines: total.sinceResetByRole,
+		HasMaxDead: s.MaxDead != nil, AllowsDead: s.allowsDead(total), DeadAdvice: s.adviceToPublish(total),
+	})
+	err = s.apply(actions, map[rerun.Action]func() error{
+		rerun.Publish: s.publish,
+		rerun.RecordAllFailed: func() error {
+			s.pending.Rebuild.HasAllFailed = true
+			return s.Dir.SavePendingUpdate(s.pending)
+		},
+	})
+	if rejection != nil {
+		err = exitcode.Errorf(exitcode.Data, "%s", rejection)
+	}
+	if s.outputs.hasBegunToPublish {
+		return err
+	}
+	reportErr := s.reportUnpublished(filled)
+	return cmp.Or(err, reportErr)
 }
 
 // HasUnpublishedOutput reports whether the files of the sinks are not those of this run, which has ended.
-func (s *Session) HasUnpublishedOutput() bool {
-	return s.pending.Rebuild != nil && len(s.heldSinks) > 0
-}
+func (s *Session) HasUnpublishedOutput() bool { return len(s.pending.Rebuild.StagedSinks(s.Plan)) > 0 }
 
 // reportUnpublished tells the user where the new rows are. Without a data directory, it removes those that nobody needs.
-func (s *Session) reportUnpublished() error {
-	if slices.ContainsFunc(s.heldSinks, s.hasOutput) {
+func (s *Session) reportUnpublished(filledSinks []string) error {
+	if slices.ContainsFunc(s.outputs.staged(), func(sink string) bool { return slices.Contains(filledSinks, sink) }) {
 		s.Verb.Notify("the files of the last good run are unchanged")
 	}
-	return s.eachOutput(s.heldSinks, func(sink string, output write.Output) error {
+	return s.outputs.each(s.outputs.staged(), func(sink string, output write.Output) error {
 		staged := fileseries.Series{Name: output.StagedTemplate()}.Shown()
 		switch {
 		case s.hasStoppedAtLimit():
 			s.notifyRelative(fmt.Sprintf("the trial of role %s is in %s, since only a run that reaches the end of its input publishes", sink, staged))
 		case s.DataDir == "":
-			return s.dropStaging(sink, output)
+			return s.outputs.dropStaging(sink, output)
 		case !s.outcome.Complete && s.Plan.ReadsOnce(sink):
 			s.notifyRelative(fmt.Sprintf("role %s keeps its new rows in %s, where the next run continues", sink, staged))
 		}
 		return nil
 	})
-}
-
-// checkNoMoreDead rejects a start over in which some output lacks more lines than before, unless --max-dead allows them.
-func (s *Session) checkNoMoreDead() error {
-	if s.DataDir == "" || s.pending.Rebuild.Cause == datadir.FirstRun {
-		return nil
-	}
-	total, err := s.countDead()
-	if err != nil || s.allowsDead(total) {
-		return err
-	}
-	for _, sink := range s.Plan.Roles() {
-		lines, before := s.linesLackingIn(sink, total.sinceResetByRole), s.linesLackingIn(sink, s.pending.Rebuild.DeadLines)
-		// A directory sink has replaced its files, but would now lose those that it could not make again.
-		isReplaced := slices.Contains(s.heldSinks, sink) || s.Plan.Traits(sink).Sink.Directory != ""
-		if lines > before && isReplaced && s.hasOutput(sink) {
-			return exitcode.Errorf(exitcode.Data, "the new output of role %s does not replace the old, because its dead letters have %s, "+
-				"and those of the old had %d: %s", sink, api.Plural(int(lines), "line"), before, s.adviceToPublish(total))
-		}
-	}
-	return nil
 }
 
 func (s *Session) adviceToPublish(total deadTotal) string {
@@ -98,14 +82,17 @@ func (s *Session) publish() error {
 	var all publish.Publication
 	var outputs []write.Output
 	var parts []publish.Publication // of each of outputs
-	err := s.eachOutput(s.heldSinks, func(sink string, output write.Output) error {
+	err := s.outputs.each(s.outputs.staged(), func(sink string, output write.Output) error {
 		p, err := output.PlanPublication(s.replacementOf(sink, inspections, inspectErr != nil))
 		all.Add(p)
 		for _, note := range p.Notes {
 			all.Notes = append(all.Notes, "role "+sink+" "+note)
 		}
 		outputs, parts = append(outputs, output), append(parts, p)
-		return cmp.Or(err, s.checkLeftoverFiles(sink, p.Leftovers))
+		if rejection := s.CheckLeftoverFiles(s.Plan, sink, p.Leftovers); rejection != nil && err == nil {
+			return RejectionError("", rerun.Verdict{Rejection: rejection})
+		}
+		return err
 	})
 	if err == nil {
 		err = all.Check()
@@ -116,7 +103,7 @@ func (s *Session) publish() error {
 	for _, note := range all.Notes {
 		s.notifyRelative(note)
 	}
-	if s.hasStoredPublication = true; s.DataDir != "" {
+	if s.outputs.hasBegunToPublish = true; s.DataDir != "" {
 		err = s.Dir.Publish(all)
 	} else {
 		err = publish.WithRemedy(publishWithoutDataDir(outputs, parts))
@@ -124,8 +111,8 @@ func (s *Session) publish() error {
 	if err != nil {
 		return err
 	}
-	err = s.discardStagingOfRemovedSinks(s.pending.Rebuild)
-	s.hasPublished = s.isRebuildingUpdate()
+	err = s.outputs.discardStagingOfRemovedSinks(s.pending.Rebuild)
+	s.hasPublished = s.pending.Rebuild.Cause == rerun.UpdateStartsOver
 	s.pending.Rebuild = nil
 	return err
 }
@@ -133,15 +120,15 @@ func (s *Session) publish() error {
 // replacementOf returns what becomes of a sink's old files. inspections compares their input with the present, unless hasFailed.
 func (s *Session) replacementOf(sink string, inspections map[string]connector.Inspection, hasFailed bool) write.Replacement {
 	r := s.pending.Rebuild
-	if r.Cause == datadir.FirstRun {
+	if r.Cause == rerun.FirstRun {
 		return write.Replacement{OnlyOverwrites: true, KeepsCopies: s.Plan.SinkConfig(sink).Feed.Streams, ShowsCopies: true}
 	}
-	mayLackInput := hasFailed || slices.Contains(r.KeepsCopies, s.Dir.OutputName(sink))
+	mayLackInput := hasFailed || slices.Contains(r.KeepsCopies, rerun.OutputName(s.Plan, sink))
 	for tap := range s.Plan.Upstream(sink) {
 		inspection, isCompared := inspections[tap]
 		mayLackInput = mayLackInput || len(inspection.Missing) > 0 || isCompared && !inspection.Verified
 	}
-	return write.Replacement{KeepsCopies: mayLackInput, ShowsCopies: r.Cause == datadir.FromStart}
+	return write.Replacement{KeepsCopies: mayLackInput, ShowsCopies: r.Cause == rerun.FromStart}
 }
 
 // publishWithoutDataDir stores the steps of each output in its hidden directory, and then applies them.
@@ -167,13 +154,15 @@ func (s *Session) finishPublications() error {
 			err = cause
 		}
 		s.notifyRelative(fmt.Sprint("the last run could not publish all of its output: ", err))
-		err = cmp.Or(s.eachOutput(s.fileSinks(), s.dropStaging), s.Dir.AbandonPublication())
+		if err = s.outputs.each(s.outputs.fileSinks(), s.outputs.dropStaging); err == nil {
+			err = s.Dir.AbandonPublication()
+		}
 	}
 	if err != nil {
 		return err
 	}
 	s.beginWithheldOutputs()
-	return s.eachOutput(s.fileSinks(), func(_ string, output write.Output) error {
+	return s.outputs.each(s.outputs.fileSinks(), func(_ string, output write.Output) error {
 		if output.IsScratch = true; !output.IsStaged() {
 			return nil
 		}

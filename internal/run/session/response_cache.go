@@ -26,10 +26,9 @@ func (s *Session) updateResponseCache() error {
 		msg := "deleted the stored responses of role " + role
 		// If an earlier run has used this data directory (Again), this run skips the input that was read then. Deleting the
 		// responses alone therefore repeats no call for those lines.
-		if s.Dir.Again && !s.FromStart {
+		if s.Dir.Again {
 			msg += "; to repeat the calls for lines that were already read, add --from-start" + s.AdviceOnFlags()
 		}
-		// s.Verb is the running subcommand, and its Notify prints a message for the user.
 		s.Verb.Notify(msg)
 	}
 	return nil

@@ -77,7 +77,7 @@ func (s *Session) applyFile(p api.Pipeline) (bool, error) {
 // reportResume tells the user that the run resumes, if the replaced pipeline p had failed.
 func (s *Session) reportResume(p api.Pipeline) {
 	if p.State == "failed" {
-		s.Verb.Notify("resuming the run where it failed: " + p.Reason) // Verb is the subcommand that started the run, which prints the message
+		s.Verb.Notify("resuming the run where it failed: " + p.Reason)
 	}
 }
 

@@ -11,7 +11,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"slices"
 	"sync/atomic"
@@ -82,6 +81,8 @@ type Config struct {
 	FindSecret func(*datadir.Dir) ([]byte, error)
 	// WithTarget calls check with a target on which the plan's functions can run.
 	WithTarget func(check LoadCheck) error
+	// AfterAction, unless nil, is called after each action, and its error ends the run there.
+	AfterAction func(rerun.Action) error
 }
 
 // Session is one invocation of `weir run` or `weir up`. Call Open, then one of RunInProcess, RunInChildProcesses and
@@ -100,23 +101,13 @@ type Session struct {
 	limit       limitState         // the progress towards --limit
 	tooManyDead atomic.Bool        // a status has exceeded --max-dead
 
-	pending datadir.PendingUpdate // what an update has left to the end of the input
-	// previousRebuild is the pending.Rebuild that the last run has left.
-	previousRebuild *datadir.Rebuild
-	// heldSinks is assemble.Env.HeldSinks, and outputLocks are the locks on their published output.
-	heldSinks    []string
-	outputLocks  []io.Closer
-	hasPublished bool // this run has ended the rebuild of an update
-	// hasStoredPublication is set once this run may have changed the published output.
-	hasStoredPublication bool
-	// keepsDeletedOutputs is set if the update leaves the outputs of deleted files in place, as `deleted: keep` demands.
-	keepsDeletedOutputs bool
+	verdict rerun.Verdict
+	pending rerun.PendingUpdate // what is left to the end of the input
+	outputs *fileOutputs
+	// hasPublished is set if this run has ended the rebuild of an update.
+	hasPublished bool
 	// replayedByFile has the dead letters for which --replay-dead redoes a file, by ID.
 	replayedByFile map[string]letterOfFile
-	// failedInputs has the result of inputsToRetry.
-	failedInputs []string
-	// skipsFailedInputs is set if those inputs cannot be redone, so that their outputs stay outdated.
-	skipsFailedInputs bool
 
 	deadPortLines atomic.Uint64 // the lines that went to a port "dead"; only counted with --fail-on-dead
 
@@ -132,90 +123,26 @@ type Session struct {
 
 // Open locks the data directory and prepares it for the run. It returns an error if the options conflict, or if the
 // pipeline file cannot run in that directory.
-func Open(cfg Config) (s *Session, err error) {
-	s = &Session{Config: cfg, nodeCount: len(cfg.Nodes)}
-	s.Socket = api.SocketOf(fmt.Sprintf("%s-%d", cfg.Name, os.Getpid()))
-	if s.Dir, err = datadir.New(cfg.DataDir, cfg.Plan); err != nil {
+func Open(cfg Config) (*Session, error) {
+	dir, err := datadir.New(cfg.DataDir, cfg.Plan)
+	if err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(CheckUpdate(s.Plan, s.Request), s.checkLimit(), s.checkMaxDead(), s.checkReplay(), s.checkRedoMissing(),
-		s.checkResponseCache(), s.checkFromStart()); err != nil {
-		return nil, err
-	}
-	cfg.Watchdog.session.Store(s)
-	if err := s.Dir.Lock(); err != nil {
-		return nil, err
-	}
-	if err := s.finishPublications(); err != nil {
-		s.Dir.Unlock()
-		return nil, err
-	}
-	s.Request = s.Dir.ApplyDefault(s.Request, s.ReplayDead)
-	var verdict rerun.Verdict
-	if err = cmp.Or(s.checkNumberedFiles(), s.planReplayByFile()); err == nil {
-		verdict, err = s.decide()
-	}
-	s.prevRowKeys = s.rowKeysBeforeReset()
-	var hasNewRedo bool
-	if err == nil {
-		hasNewRedo, err = s.planPendingUpdate(verdict)
-	}
-	if err == nil && s.Update && verdict.Action == rerun.StartOver && !s.Dir.ResetPending() {
-		err = s.checkFunctionsLoad()
-	}
-	if err == nil {
-		err = s.markReplacedLetters(verdict.Replaced)
-	}
-	if err == nil && verdict.Action == rerun.StartOver {
-		err = s.startOver(verdict)
-	} else if err == nil {
-		err = s.lockPublishedOutputs()
-	}
-	if err == nil {
-		err = s.withStartOverCaveats(s.Dir.TransferPositions(cfg.Nodes))
-	}
-	if err == nil {
-		err = s.withStartOverCaveats(cmp.Or(s.Dir.CheckShardStores(cfg.Nodes), s.Dir.CheckNodes(cfg.Nodes)))
-	}
-	if err == nil {
-		err = s.holdOutputs()
-	}
-	if err == nil {
-		err = s.beginUpdate(verdict, hasNewRedo)
-	}
-	if err == nil && s.ReplayDead {
-		err = s.dropSupersededLetters()
-	}
-	if err == nil && s.ReplayDead {
-		s.replay, err = newDeadLetterReplay(cfg.DataDir, cfg.Name, cfg.Nodes, cfg.ReplayIDs)
-		if s.replay != nil {
-			s.replay.overwritesRows = s.OverwriteRows
+	s := newSession(cfg, dir)
+	for _, check := range []func() error{s.checkUpdate, s.checkLimit, s.checkMaxDead, s.checkReplay, s.checkRedoMissing, s.checkResponseCache} {
+		if err := check(); err != nil {
+			return nil, err
 		}
 	}
-	if err == nil {
-		s.secret, err = cfg.FindSecret(s.Dir)
+	cfg.Watchdog.session.Store(s)
+	if err := dir.Lock(); err != nil {
+		return nil, err
 	}
-	if err == nil {
-		err = s.Dir.BeginRun(verdict)
-	}
-	// BeginRun comes first, because it would take the caller's directory for that of an earlier run.
-	if err == nil && cfg.Plan.RunMode().Place == plan.RemoteCluster {
-		s.callerDir, err = s.Dir.CreateCallerDir(s.secret)
-	}
-	if err == nil {
-		err = s.prepareUpsertCheck() // At the end, checkStaleRows looks for rows of earlier runs that this one did not replace.
-	}
-	if err == nil {
-		err = s.updateResponseCache()
-	}
-	if err == nil {
-		err = s.openLimit()
-	}
-	if err != nil {
+	if err := s.start(); err != nil {
 		s.unlock()
 		return nil, err
 	}
-	s.Plan = s.Dir.Plan()
+	s.Plan = dir.Plan()
 	if role := s.Plan.RoleFailingOnBadRequest(); role != "" && cfg.DataDir == "" {
 		s.Verb.Notify("warning: the first request that fails in role " + role + " will end this run: add --data-dir to keep it as a dead letter")
 	}
@@ -223,6 +150,19 @@ func Open(cfg Config) (s *Session, err error) {
 	// A run on a cluster counts as not started until its pipeline is applied there.
 	s.outcome.Unstarted = s.Plan.RunMode().Place == plan.RemoteCluster
 	return s, nil
+}
+
+func newSession(cfg Config, dir *datadir.Dir) *Session {
+	return &Session{
+		Config: cfg, Dir: dir, Socket: api.SocketOf(fmt.Sprintf("%s-%d", cfg.Name, os.Getpid())), nodeCount: len(cfg.Nodes),
+		outputs: &fileOutputs{plan: cfg.Plan, dir: dir, nodes: cfg.Nodes, reporter: cfg.Verb, pipes: pipesOf(cfg.Plan)},
+	}
+}
+
+// unlock releases the output and the data directory.
+func (s *Session) unlock() {
+	s.outputs.unlock()
+	s.Dir.Unlock()
 }
 
 // Close saves the state for the next run, and unlocks the data directory. It takes the error of the run, and returns
@@ -237,7 +177,8 @@ func (s *Session) Close(err error) error {
 		err = reasoncode.Wrap(reasoncode.NeedsFromStart, err)
 	}
 	err = s.withStartOverCaveats(err)
-	return cmp.Or(err, s.responses.EndRun(s.outcome.Complete, s.Verb.Notify))
+	responsesErr := s.responses.EndRun(s.outcome.Complete, s.Verb.Notify)
+	return cmp.Or(err, responsesErr)
 }
 
 // recordStatus stores a status that includes the pipeline p, and reports progress.
@@ -289,7 +230,9 @@ func (s *Session) checkStatus(st api.Status, procs supervisor.ProcessInfo) error
 
 // finishRun prints the summary and the warnings of a run whose nodes have all stopped, and returns the run's error.
 func (s *Session) finishRun(out supervisor.Outcome) error {
-	out.Err = cmp.Or(out.Err, s.checkSinksDelivered())
+	if out.Err == nil {
+		out.Err = s.checkSinksDelivered()
+	}
 	if out.Last != nil {
 		s.outcome.Status = *out.Last
 	}
@@ -302,7 +245,7 @@ func (s *Session) finishRun(out supervisor.Outcome) error {
 	// The run fails if the taps have skipped files that they could not read.
 	unreadErr := runmonitor.Unreadable(p)
 	s.outcome.AllFailed = s.hasAllFailed(st, stats) && !s.hasAllowedDead()
-	publishErr := s.endRebuild(s.outcome.Complete && unreadErr == nil && !s.outcome.AllFailed && !s.Dir.HasSuspectResults())
+	publishErr := s.endRebuild(unreadErr != nil || s.Dir.HasSuspectResults())
 	fileTableErr := s.applyFileTable(&stats)
 	withheldErr := s.endWithheldOutputs()
 	replayErr = cmp.Or(s.finishReplayByFile(&stats), replayErr)
@@ -322,17 +265,18 @@ func (s *Session) finishRun(out supervisor.Outcome) error {
 	if s.Job == nil && s.outcome.AllFailed {
 		allFailedErr = exitcode.Errorf(exitcode.Data, "every line has failed: weir dead list --data-dir %s shows why", s.DataDir)
 	}
-	var staleRowsErr, updateErr error
+	var staleFilesErr, staleRowsErr, updateErr error
 	if s.outcome.Complete && s.pending.Rebuild == nil {
-		s.warnStaleOutputs(s.prevOutputs)
-		s.discardAbandonedStaging()
+		staleFilesErr = s.checkStaleOutputs()
+		s.outputs.discardAbandonedStaging()
 	}
 	if s.outcome.Complete {
 		staleRowsErr = s.checkStaleRows(st)
 		updateErr = s.finishUpdate()
 	}
-	return cmp.Or(out.Err, publishErr, s.checkSchemaMismatches(p), replayErr, importsErr, unreadErr, allFailedErr, staleRowsErr,
-		fileTableErr, resultsErr, updateErr, withheldErr, s.reportLimit(), s.checkNothingMissing(stats))
+	schemaErr, limitErr, deadErr := s.checkSchemaMismatches(p), s.reportLimit(), s.checkNothingMissing(stats)
+	return cmp.Or(out.Err, publishErr, schemaErr, replayErr, importsErr, unreadErr, allFailedErr, staleRowsErr,
+		fileTableErr, resultsErr, updateErr, withheldErr, limitErr, deadErr, staleFilesErr)
 }
 
 // hasAllFailed reports whether every line has become a dead letter.
@@ -369,7 +313,7 @@ func (s *Session) finalStats(out supervisor.Outcome) RunStats {
 func (s *Session) checkSinksDelivered() error {
 	for _, name := range s.Plan.Roles() {
 		check := kinds.SinkTraits(s.Plan.File().Roles[name].Sink).Delivered
-		if check == nil || slices.Contains(s.heldSinks, name) { // Publishing checks the staged files.
+		if check == nil || slices.Contains(s.outputs.staged(), name) { // Publishing checks the staged files.
 			continue
 		}
 		for _, n := range s.Nodes {

@@ -3,9 +3,9 @@ package session
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"maps"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -24,7 +24,7 @@ const maxTrackedFiles = 100_000
 //
 // Some sinks write several files, such as one for each value of a field or for each day. A run over all input overwrites
 // the files that it produces, but leaves any others from an earlier run, where readers would mistake them for current
-// output. So the session takes a snapshot before the run, and afterwards warns about every entry that is unchanged.
+// output. So the session takes a snapshot before the run, and afterwards reports every entry that is unchanged.
 type outputSnapshots map[string]outputSnapshot
 
 type outputSnapshot struct {
@@ -33,32 +33,22 @@ type outputSnapshot struct {
 	err     error                  // why the objects could not be listed
 }
 
-// checkNumberedFiles rejects a run without a data directory that would number its files after those of an earlier one.
-func (s *Session) checkNumberedFiles() (err error) {
-	for _, name := range s.fileSinks() {
-		if sink := s.Plan.Traits(name).Sink; sink.Rotates {
-			err = cmp.Or(err, s.checkLeftoverFiles(name, slices.Collect(maps.Keys(s.snapshotFiles(sink)))))
+// numberedFiles returns rerun.LocalFacts.NumberedFiles.
+func (s *Session) numberedFiles() map[string][]string {
+	files := make(map[string][]string)
+	for _, name := range s.outputs.fileSinks() {
+		if sink := s.Plan.Traits(name).Sink; sink.Rotates && s.DataDir == "" {
+			files[name] = slices.Collect(maps.Keys(s.snapshotFiles(sink)))
 		}
 	}
-	return err
-}
-
-// checkLeftoverFiles rejects leaving paths, which an earlier run has written, beside the complete output of a sink. Readers would
-// take them for a part of it.
-func (s *Session) checkLeftoverFiles(sink string, paths []string) error {
-	if len(paths) == 0 || s.DataDir != "" || s.Resume || s.FromStart || !rerun.RewritesFromFiles(s.Plan, sink) {
-		return nil
-	}
-	return exitcode.Errorf(exitcode.Config, "%s", relativeToWorkDir(fmt.Sprintf("nothing was changed, because %s of an earlier run would stay "+
-		"beside the new files of role %s: add --from-start to replace that output, or --resume to add to it",
-		connector.FormatNames(slices.Sorted(slices.Values(paths))), sink)))
+	return files
 }
 
 // snapshotOutputs lists the existing output of the sinks that write several files or objects and will receive all
 // their lines again. The result is empty for a run that resumes, is unbounded, or keeps the outputs of deleted files.
 func (s *Session) snapshotOutputs() outputSnapshots {
 	all := make(outputSnapshots)
-	if s.Resume || s.Dir.IsResuming() || s.Plan.Endless() || s.keepsDeletedOutputs {
+	if s.Resume || s.Dir.IsResuming() || s.Plan.Endless() || len(s.verdict.KeptInputs) > 0 {
 		return all
 	}
 	// The plan calls a sink's output a snapshot too, if it is meant to hold the result of exactly one pass over the entire
@@ -108,8 +98,10 @@ func globPattern(name, placeholder string) string {
 	return glob.JoinByWildcards(strings.Split(name, placeholder))
 }
 
-// warnStaleOutputs warns about the files and objects that a complete run has left unchanged.
-func (s *Session) warnStaleOutputs(before outputSnapshots) {
+// checkStaleOutputs reports the files and objects that a complete run has left unchanged. Without a data directory, those of a
+// directory sink are an error, unless that directory also holds the project.
+func (s *Session) checkStaleOutputs() (firstErr error) {
+	before := s.prevOutputs
 	for _, name := range slices.Sorted(maps.Keys(before)) {
 		sink := kinds.SinkTraits(s.Plan.File().Roles[name].Sink)
 		subject := "warning: the output of role " + name
@@ -117,17 +109,20 @@ func (s *Session) warnStaleOutputs(before outputSnapshots) {
 		objects, err := before[name].staleObjects(sink)
 		switch files := before[name].staleFiles(); {
 		case err != nil:
-			s.Verb.Notify(subject + " is not checked for stale objects: " + err.Error()) // s.Verb is the running subcommand, and Notify prints a message to its user.
+			s.Verb.Notify(subject + " is not checked for stale objects: " + err.Error())
 		case len(objects) > 0:
 			s.Verb.Notify(subject + " also has objects that this run has not written: " + connector.FormatNames(objects) + "; " + remedy)
+		case len(files) > 0 && s.DataDir == "" && sink.Directory != "" && !strings.HasPrefix(s.Plan.File().Dir+"/", filepath.Clean(sink.Directory)+"/"):
+			firstErr = cmp.Or(firstErr, exitcode.Errorf(exitcode.Config, "%s", relativeToWorkDir("the directory of role "+name+
+				" also has files that this run has not written: "+connector.FormatNames(files)+"; remove them, or add --resume to keep them")))
 		case len(files) > 0:
-			if !s.FromStart && sink.Directory == "" {
+			if s.verdict.Outcome != rerun.StartOver && sink.Directory == "" {
 				remedy = "--from-start removes those that the pipeline has written"
 			}
-			// notifyRelative prints the message with its paths relative to the current directory.
 			s.notifyRelative(subject + " also has files that this run has not written: " + connector.FormatNames(files) + "; " + remedy)
 		}
 	}
+	return firstErr
 }
 
 // staleFiles returns the sorted paths of the files that have not changed since the snapshot.

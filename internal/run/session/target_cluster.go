@@ -29,7 +29,7 @@ func (s *Session) RunOnCluster(ctx context.Context, cfg run.Config, target run.C
 	// AnswersDir is where the node stores the response cache.
 	cfg.Node.AnswersDir = cachestore.DirPath(s.DataDir)
 	cfg.Adapt = s.limit.attachQuota
-	cfg.Env.RunDir, cfg.Env.AllowDuplicates, cfg.Env.HeldSinks = s.DataDir, s.AllowDuplicates, s.heldSinks
+	cfg.Env.RunDir, cfg.Env.AllowDuplicates, cfg.Env.HeldSinks = s.DataDir, s.AllowDuplicates, s.outputs.staged()
 	s.replay.setPipelineInCluster(s.clusterPipelineName())
 	// result.Cut means that the run was cut short with records in flight. Assume so until the target reports a drain.
 	result.Cut = true

@@ -28,7 +28,7 @@ import (
 func (s *Session) RunInProcess(ctx context.Context, cfg run.Config) error {
 	cfg.Plan = s.Plan
 	cfg.Adapt = s.limit.attachQuota // gives each role its quota for --limit
-	cfg.Env.RunDir, cfg.Env.AllowDuplicates, cfg.Env.HeldSinks = s.DataDir, s.AllowDuplicates, s.heldSinks
+	cfg.Env.RunDir, cfg.Env.AllowDuplicates, cfg.Env.HeldSinks = s.DataDir, s.AllowDuplicates, s.outputs.staged()
 	nodeCfg := &cfg.Node
 	nodeCfg.MaxDead = s.MaxDead
 	nodeCfg.AnswersDir = cachestore.DirPath(s.DataDir) // the directory of the response cache and the output journals
@@ -128,7 +128,7 @@ func firstError(err error) error {
 func (s *Session) NotifyOnInterrupt(ctx context.Context) (stop func() bool) {
 	return context.AfterFunc(ctx, func() {
 		if !errors.Is(context.Cause(ctx), run.ErrTimedOut) {
-			s.Verb.Notify("interrupted: finishing what is in flight; interrupt again to stop immediately") // Verb prints the subcommand's output.
+			s.Verb.Notify("interrupted: finishing what is in flight; interrupt again to stop immediately")
 		}
 	})
 }
@@ -139,7 +139,7 @@ func (s *Session) RunInChildProcesses(ctx context.Context, target run.LocalProce
 	target.Nodes = s.nodesWithOldVoters()
 	target.Args = append(slices.Clip(target.Args), fmt.Sprint("--tap-limit=", s.Limit), fmt.Sprint("--records-in-flight=", s.limit.inFlight))
 	target.Args = append(target.Args, fmt.Sprint("--allow-duplicates=", s.AllowDuplicates))
-	for _, sink := range s.heldSinks {
+	for _, sink := range s.outputs.staged() {
 		target.Args = append(target.Args, "--held-sinks="+sink)
 	}
 	for _, id := range s.Plan.File().WithheldDefaults() {

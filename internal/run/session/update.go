@@ -1,7 +1,6 @@
 package session
 
-// This file carries out the verdict on an update, apart from the start over itself. It also warns of the output that a plain run
-// leaves where it can only resume.
+// This file checks the flags of an update, and completes its work after the run.
 
 import (
 	"cmp"
@@ -9,9 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"math"
 	"slices"
-	"time"
 
 	"weir/internal/assemble"
 	"weir/internal/configkey"
@@ -19,8 +16,6 @@ import (
 	"weir/internal/connector/filetable"
 	"weir/internal/connector/kinds"
 	"weir/internal/failure/exitcode"
-	"weir/internal/plan"
-	"weir/internal/plan/rerun"
 	"weir/internal/responsecache"
 	"weir/internal/run/datadir"
 	"weir/internal/state/cachestore"
@@ -29,8 +24,9 @@ import (
 	"weir/node/api"
 )
 
-// CheckUpdate rejects the flags of an update that cannot work with a plan.
-func CheckUpdate(p *plan.Plan, request rerun.Request) error {
+// checkUpdate rejects the flags of an update that cannot work with the plan, or with each other.
+func (s *Session) checkUpdate() error {
+	p, request := s.Plan, s.Request
 	remembers := func(role string) bool { return p.File().Roles[role].Remember != nil }
 	_, filterErr := callfilter.CompileAccept(request.RedoWhere, nil)
 	unknown := slices.IndexFunc(request.KeepResults, func(role string) bool { return !slices.Contains(p.File().DeclaredRoles(), role) })
@@ -41,6 +37,9 @@ func CheckUpdate(p *plan.Plan, request rerun.Request) error {
 		return exitcode.Errorf(exitcode.Usage, "--keep-results needs --data-dir, which records what has made the output")
 	case len(request.KeepResults) > 0 && request.FromStart:
 		return exitcode.Errorf(exitcode.Usage, "--keep-results cannot be combined with --from-start: remove one of them")
+	case request.FromStart && s.ReplayDead:
+		return exitcode.Errorf(exitcode.Usage,
+			"--from-start cannot be combined with --replay-dead, since it reads the lines of the dead letters again: remove one of them")
 	case request.Resume && (request.Update || request.FromStart || len(request.KeepResults) > 0):
 		return exitcode.Errorf(exitcode.Usage, "--resume cannot be combined with --update, --from-start, --keep-results, --redo-file or "+
 			"--redo-where: remove one of them")
@@ -60,61 +59,6 @@ func CheckUpdate(p *plan.Plan, request rerun.Request) error {
 			request.AdviceOnFlags())
 	}
 	return nil
-}
-
-// planPendingUpdate adds what this run leaves to its end to the work that earlier updates have left. It reports whether that has
-// changed.
-func (s *Session) planPendingUpdate(verdict rerun.Verdict) (hasChanged bool, err error) {
-	if s.pending, err = s.Dir.PendingUpdate(); err != nil {
-		return false, err
-	}
-	redo := &s.pending.Redo
-	filters := configkey.SortedUnique(slices.DeleteFunc(append(slices.Clone(redo.Filters), s.RedoWhere), func(text string) bool { return text == "" }))
-	files := configkey.SortedUnique(slices.Concat(redo.Files, s.RedoFiles))
-	if hasChanged = len(filters)+len(files) > len(redo.Filters)+len(redo.Files); hasChanged {
-		*redo = responsecache.Redo{Filters: filters, Files: files, SinceMS: time.Now().UnixMilli()}
-	}
-	if verdict.Action == rerun.StartOver && !s.Dir.ResetPending() {
-		s.pending.Tables = verdict.UpsertTables
-	}
-	if s.previousRebuild = s.pending.Rebuild; verdict.Action == rerun.StartOver {
-		s.pending.Rebuild = s.planRebuild(verdict, s.previousRebuild)
-	}
-	return hasChanged, nil
-}
-
-// beginUpdate prepares the file table, the response cache and the sinks for an update, or for a run that continues one.
-func (s *Session) beginUpdate(verdict rerun.Verdict, hasNewRedo bool) error {
-	if s.DataDir == "" {
-		return nil
-	}
-	if hasNewRedo && verdict.Action == rerun.Continue {
-		if err := s.Dir.SavePendingUpdate(s.pending); err != nil {
-			return err
-		}
-	}
-	if len(s.RedoFiles) > 0 && verdict.Action == rerun.Continue {
-		matches, sinceNS := responsecache.Redo{Files: s.RedoFiles}.HasFile, int64(math.MaxInt64)
-		if !hasNewRedo && len(s.KeepResults) == 0 { // The same command resumes its redo, unless it may bring another edit.
-			sinceNS = time.UnixMilli(s.pending.Redo.SinceMS).UnixNano()
-		}
-		if err := cmp.Or(s.Dir.MarkFilesForRedo(matches), s.Dir.RedoPerInputFiles(matches, sinceNS)); err != nil {
-			return err
-		}
-	}
-	if err := cmp.Or(s.restartFilesOfEditedRoles(verdict), s.beginReplayByFile(verdict), s.retryFailedInputs()); err != nil {
-		return err
-	}
-	if err := s.settleDeletedInputs(verdict); err != nil {
-		return err
-	}
-	if s.RedoMissing || s.Update && verdict.RedoesMissing {
-		if err := s.markMissingForRedo(); err != nil {
-			return err
-		}
-	}
-	return cmp.Or(cachestore.SetRedo(cachestore.DirPath(s.DataDir), s.pending.Redo),
-		upsertcheck.RequestRows(upsertcheck.Dir(s.DataDir), s.pending.Tables))
 }
 
 // finishUpdate completes the pending work after a run that has reached the end of its input.
@@ -199,27 +143,21 @@ func (s *Session) removeOutdatedOutputs(sink string, check datadir.NamedOutputs)
 	return nil
 }
 
-// endResults records what the run has done to the results, and reports output that is stale, doubled or incomplete.
+// endResults records what the run has done to the results. It returns an error if the input of an update has changed since the decision.
 func (s *Session) endResults(stats RunStats) error {
 	s.outcome.HasReplayed = s.replay.hasWork()
-	report := s.Dir.EndResults(s.outcome, stats.Nondeterministic > 0, s.outcome.Complete || s.limit.reached)
+	report := s.Dir.EndResults(s.outcome, stats.Nondeterministic > 0)
 	for _, warning := range report.ReadWarnings {
 		s.Verb.Warn(warning)
 	}
-	for _, warning := range report.Warnings {
-		if s.Update {
-			s.Verb.Warn(warning)
-		}
+	if !s.Update {
+		return nil
 	}
-	switch message := "the output is not what a fresh run would write, because " + report.Defect; {
-	case report.Defect == "":
-	case s.Update: // The input has changed since the decision.
-		return exitcode.Errorf(exitcode.Failed, "%s: run the same command again", message)
-	case s.Resume, !rerun.WarnsOfDefects(s.Plan, report.IsNew):
-	case report.IsNew:
-		s.Verb.Warn(relativeToWorkDir(message) + "; to fix that, add --update")
-	default:
-		s.notifyRelative("warning: " + message + "; to fix that, add --update")
+	for _, warning := range report.Warnings {
+		s.Verb.Warn(warning.String())
+	}
+	if report.Defect != "" && (s.outcome.Complete || s.limit.reached) {
+		return exitcode.Errorf(exitcode.Failed, "the output is already outdated, because %s: run the same command again", report.Defect)
 	}
 	return nil
 }

@@ -37,7 +37,6 @@ func (s *Session) prepareUpsertCheck() error {
 		// Dir.Again means that an earlier run has used the data directory, and statErr that it recorded no keys. That matters
 		// only if MayLose is set, which means that this run's totals may lack a row that earlier totals had.
 		if statErr != nil && s.Dir.Again && inputs.MayLose {
-			// Verb is the running subcommand, which prints the warning.
 			s.Verb.Notify("warning: role " + name + " has upsert, and the earlier runs have not recorded its rows, " +
 				"so a row that this run lacks or counts in part goes unnoticed: to be sure, empty the table and use --from-start")
 		}
@@ -48,12 +47,12 @@ func (s *Session) prepareUpsertCheck() error {
 	return nil
 }
 
-// rowKeysBeforeReset returns, for each sink that upserts totals, the row keys that earlier runs have written. It
-// returns none unless this run has --from-start, which is about to delete the record of those keys.
+// rowKeysBeforeReset returns, for each sink that upserts totals, the row keys that earlier runs have written. A reset
+// deletes the record of those keys.
 func (s *Session) rowKeysBeforeReset() map[string][]string {
 	keys := make(map[string][]string)
 	for _, name := range s.Plan.Roles() {
-		if s.FromStart && s.DataDir != "" && rerun.UpsertInputsOf(s.Plan, name).Totals != nil {
+		if s.DataDir != "" && rerun.UpsertInputsOf(s.Plan, name).Totals != nil {
 			rows, _ := assemble.UpsertedRows(s.Plan, name, s.DataDir)
 			keys[name] = rows.NonStaleKeys()
 		}
@@ -74,7 +73,6 @@ func (s *Session) checkStaleRows(st api.Status) (firstErr error) {
 		table := kinds.DescribeDestination(s.Plan.File().Roles[name].Sink)
 		switch {
 		case errors.Is(err, upsertcheck.ErrTooManyRows):
-			// notifyRelative prints a message, with relative paths in place of absolute ones.
 			s.notifyRelative("warning: " + table + " is not checked for stale rows, since " + upsertcheck.ErrTooManyRows.Error())
 		case err != nil:
 			return err

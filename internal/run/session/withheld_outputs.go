@@ -5,9 +5,7 @@ package session
 // replace rows, and this file settles those while no node runs.
 
 import (
-	"cmp"
 	"fmt"
-	"math"
 	"slices"
 
 	"weir/internal/configkey"
@@ -53,6 +51,9 @@ func (s *Session) checkOutputs() (withheld []checkedOutput, _ error) {
 		}
 	}
 	outputs, err := perinput.Outputs(s.Dir.FileTable(), func(out filetable.Output) bool { return out.IsWithheld || byInput[out.Source] != nil })
+	if err != nil {
+		return nil, err
+	}
 	var recorded []filetable.Output
 	for _, out := range outputs {
 		byRole := make(map[string]uint64)
@@ -64,7 +65,7 @@ func (s *Session) checkOutputs() (withheld []checkedOutput, _ error) {
 		var lines uint64
 		for sink, fits := range fitsTemplate { // A location can fit the templates of two sinks.
 			if fits(out.Location) {
-				lines = max(lines, s.linesLackingIn(sink, byRole))
+				lines = max(lines, rerun.LinesLackingIn(s.Plan, sink, byRole))
 			}
 		}
 		if out.Result.IsStored {
@@ -74,7 +75,7 @@ func (s *Session) checkOutputs() (withheld []checkedOutput, _ error) {
 			recorded = append(recorded, out)
 		}
 	}
-	return withheld, cmp.Or(err, perinput.PutOutputs(s.Dir.FileTable(), recorded))
+	return withheld, perinput.PutOutputs(s.Dir.FileTable(), recorded)
 }
 
 // publishWithheld publishes the withheld results that isAllowed selects. It returns the others.
@@ -129,7 +130,7 @@ func (s *Session) endWithheldOutputs() error {
 	})
 	kept = slices.DeleteFunc(kept, func(out filetable.Output) bool { return !out.AwaitsCheck })
 	switch {
-	case err != nil, len(kept) == 0 && !s.skipsFailedInputs:
+	case err != nil, len(kept) == 0 && !s.verdict.SkipsRetry:
 		return err
 	case isTrial && len(kept) > 0:
 		s.notifyRelative(fmt.Sprintf("the trial for %s is in %s, and is published by a run without --limit", kept[0].Location, perinput.WithheldStep(kept[0]).From))
@@ -138,8 +139,11 @@ func (s *Session) endWithheldOutputs() error {
 	for i := range kept {
 		kept[i].AwaitsCheck = false
 	}
+	if err := perinput.PutOutputs(s.Dir.FileTable(), kept); err != nil {
+		return err
+	}
 	total, err := s.countDead()
-	if err = cmp.Or(err, perinput.PutOutputs(s.Dir.FileTable(), kept)); err != nil {
+	if err != nil {
 		return err
 	}
 	if len(kept) > 0 {
@@ -155,40 +159,13 @@ func (s *Session) discardWithheldOutputs() error {
 	return perinput.DiscardWithheld(s.Dir.FileTable(), outputs)
 }
 
-func containsSorted(sorted []string, text string) bool {
-	_, found := slices.BinarySearch(sorted, text)
-	return found
-}
-
-// inputsToRetry returns the sorted inputs whose results were rejected or discarded, if the run is an update that resumes.
-func (s *Session) inputsToRetry(verdict rerun.Verdict) (inputs []string, _ error) {
-	if !s.Update || verdict.Action != rerun.Continue {
-		return nil, nil
-	}
+// withheldInputs returns rerun.LocalFacts.WithheldInputs.
+func (s *Session) withheldInputs() (inputs []string, _ error) {
 	outputs, err := s.withheldOutputs()
 	for _, out := range outputs {
-		isAbsent := containsSorted(verdict.KeptInputs, out.Source) || containsSorted(verdict.DroppedInputs, out.Source)
-		if !out.AwaitsCheck && !isAbsent {
+		if !out.AwaitsCheck {
 			inputs = append(inputs, out.Source)
 		}
 	}
 	return configkey.SortedUnique(inputs), err
-}
-
-// retryFailedInputs marks s.failedInputs for a redo, since the cause of their dead letters may have been outside the pipeline.
-func (s *Session) retryFailedInputs() error {
-	if len(s.failedInputs) == 0 {
-		return nil
-	}
-	subject := "the last attempt at " + connector.FormatNames(s.failedInputs) + " was not published"
-	for _, tap := range s.Plan.PerInputTaps() {
-		if role := rerun.RoleHarmedByRepeats(s.Plan, tap); role != "" {
-			s.Verb.Warn(relativeToWorkDir(fmt.Sprintf("%s, and is not repeated, because role %s would get lines twice: "+
-				"use --redo-file to replace the earlier rows", subject, role)))
-			s.skipsFailedInputs = true
-			return nil
-		}
-	}
-	s.notifyRelative("update: redoing single files, because " + subject)
-	return s.Dir.RedoPerInputFiles(func(path string) bool { return containsSorted(s.failedInputs, path) }, math.MaxInt64)
 }

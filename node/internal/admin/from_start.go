@@ -166,7 +166,7 @@ func (a *Admin) decideReset(ctx context.Context, s *state.State, in *forgetReque
 	}
 	verdict := rerun.Decide(facts)
 	return forgotten{
-		Messages: append([]string{}, verdict.Notes...), Refused: verdict.Refusal, Keep: verdict.KeepOutput,
+		Messages: append([]string{}, verdict.NoteTexts()...), Refused: verdict.Rejection.String(), Keep: verdict.KeepOutput,
 		Flush: verdict.Flush, MustFlush: verdict.MustFlush, KeptUntilMS: verdict.LettersKeptMS, Replaced: verdict.Replaced,
 	}, nil
 }

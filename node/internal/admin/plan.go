@@ -58,13 +58,13 @@ func (a *Admin) planRevision(ctx context.Context, r api.Revision, isPreview bool
 	r.Pipeline, shardNotes = capShardCounts(s, r.Pipeline) // A role that continues with its state keeps its number of shards.
 	plan := api.Plan{Pipeline: r.Pipeline.Name, Version: old.Version, Changes: diffPipelines(old, r.Pipeline), Lacks: []string{}}
 	result := a.decideEdit(ctx, s, old, r.Pipeline, isPreview) // checks whether the stored positions and state remain valid
-	if result.Refusal != "" {
-		plan.Next, plan.Refused = old.Version+1, "pipeline "+old.Name+" cannot resume: "+result.Refusal
+	if result.Rejection != nil {
+		plan.Next, plan.Refused = old.Version+1, "pipeline "+old.Name+" cannot resume: "+result.Rejection.String()
 		plan.Unsafe = true
 		plan.NeedsFromStart = true
 		return plan, nil
 	}
-	plan.Notes = append(result.Notes, shardNotes...)
+	plan.Notes = append(result.NoteTexts(), shardNotes...)
 	next, err := s.Revise(r.Pipeline) // the pipeline as it would be after the edit
 	if err = cmp.Or(err, checkStatefulSteps(old, r.Pipeline, s.Roster)); err != nil {
 		plan.Next, plan.Refused = old.Version+1, err.Error()

@@ -44,7 +44,7 @@ func editFacts(s *state.State, old state.Pipeline, p topology.Pipeline) rerun.Fa
 func (a *Admin) decideEdit(ctx context.Context, s *state.State, old state.Pipeline, p topology.Pipeline, isPreview bool) rerun.Verdict {
 	facts := editFacts(s, old, p)
 	facts.IsPreview = isPreview
-	if rerun.Decide(facts).MentionsStartOver() {
+	if facts.NeedsDetails() {
 		// The inspections only add to the advice here, so an unreachable node must not hold up the edit.
 		ctx, cancel := context.WithTimeout(ctx, convergeTimeout)
 		defer cancel()
