@@ -99,7 +99,10 @@ func openDataDir(cfg Config) (*dataDir, error) {
 	clusterName := ClusterOf(cfg.Secret) // derived from the secret
 	d := &dataDir{path: cfg.DataDir, noSync: cfg.Hooks.noSync()}
 	if d.path == "" {
-		err := cmp.Or(d.generateIdentity(cfg, clusterName), d.openSecrets(cfg))
+		err := d.generateIdentity(cfg, clusterName)
+		if err == nil {
+			err = d.openSecrets(cfg)
+		}
 		// A caller has no DataDir, but may store dead letters in its command's directory.
 		if err == nil && cfg.Caller.Path != "" {
 			d.deadLetters, err = openCallerDeadLetters(cfg.Caller)

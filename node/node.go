@@ -343,10 +343,7 @@ func (n *Node) Run(ctx context.Context) (err error) {
 	netGroup, netCtx := errgroup.WithContext(netCtx)
 	netGroup.Go(func() error { return wrapComponentError("mux", n.mux.Run(netCtx)) })
 	netGroup.Go(func() error { return n.slack.run(netCtx, n.cfg.Hooks, n.updateIdle, n.gossip.UntilTick) })
-	// Check that the node has the right secret, and that no other node uses its ID. checkIDAvailable covers a new node, by
-	// asking the --join addresses. checkForDuplicate probes the address that the roster has for this ID. The checks must
-	// finish before the node sends anything under an ID that may belong to another node.
-	if err := cmp.Or(n.verifySecret(netCtx), n.checkIDAvailable(ctx), n.checkForDuplicate(netCtx)); err != nil {
+	if err := n.checkSecretAndID(ctx, netCtx); err != nil {
 		for _, l := range listeners {
 			l.Close()
 		}
@@ -562,3 +559,16 @@ const Version = "0.13.0"
 // lastReleaseWithoutBuffers is the release whose nodes take a document with buffers for text. During a rolling upgrade from it,
 // arrays travel as lists.
 const lastReleaseWithoutBuffers = "0.12.0"
+
+// checkSecretAndID checks that the node has the right secret, and that no other node uses its ID. checkIDAvailable covers a
+// new node, by asking the --join addresses. checkForDuplicate probes the address that the roster has for this ID. The checks
+// must finish before the node sends anything under an ID that may belong to another node.
+func (n *Node) checkSecretAndID(ctx, netCtx context.Context) error {
+	if err := n.verifySecret(netCtx); err != nil {
+		return err
+	}
+	if err := n.checkIDAvailable(ctx); err != nil {
+		return err
+	}
+	return n.checkForDuplicate(netCtx)
+}

@@ -276,7 +276,10 @@ func (p *scenarioParser) parse(text string, shape Shape) error {
 	}
 	p.line = 0
 	slices.SortStableFunc(p.s.steps, func(a, b scenarioStep) int { return cmp.Compare(a.at, b.at) })
-	if err := cmp.Or(p.s.checkLossyEdges(), p.s.checkSchedule()); err != nil {
+	if err := p.s.checkLossyEdges(); err != nil {
+		return err
+	}
+	if err := p.s.checkSchedule(); err != nil {
 		return err
 	}
 	names := slices.Sorted(slices.Values(p.knownNodeNames()))

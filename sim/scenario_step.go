@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -346,37 +345,41 @@ func (p *scenarioParser) parseNetworkFault(a *stepAction, words []string) (err e
 	// Pad words, so that a missing option and its value read as "".
 	words = append(slices.Clone(words), "", "")
 	word, value := words[1], words[2]
+	option, parseValue := "", func() error { return nil }
 	switch a.verb {
 	case verbLoss:
 		a.fraction, err = parsePercent(words[0])
-		return cmp.Or(err, parseOption(word, "bursts", func() (err error) {
+		option, parseValue = "bursts", func() error {
 			n, err := parseInt(value, 1, maxBurst)
 			a.burst = float64(n)
 			return err
-		}))
+		}
 	case verbDuplicate:
 		a.fraction, err = parsePercent(words[0])
-		return cmp.Or(err, parseOption(word, "", nil))
 	case verbReorder:
 		a.fraction, err = parsePercent(words[0])
 		a.delay = defaultReorderDelay
-		return cmp.Or(err, parseOption(word, "by", func() (err error) { a.delay, err = parseDuration(value); return err }))
+		option, parseValue = "by", func() (err error) { a.delay, err = parseDuration(value); return err }
 	case verbDelay:
 		a.delay, err = parseDuration(words[0])
-		return cmp.Or(err, parseOption(word, "jitter", func() (err error) { a.jitter, err = parseDuration(value); return err }))
+		option, parseValue = "jitter", func() (err error) { a.jitter, err = parseDuration(value); return err }
 	case verbBandwidth:
 		a.bytes, err = parseBytes(words[0])
 		if err == nil && a.bytes < minBandwidth {
 			err = fmt.Errorf("bandwidth %s: at least %dKiB a second", words[0], minBandwidth>>10)
 		}
 		a.queueBytes = defaultQueueBytes
-		return cmp.Or(err, parseOption(word, "queue", func() (err error) { a.queueBytes, err = parseBytes(value); return err }))
+		option, parseValue = "queue", func() (err error) { a.queueBytes, err = parseBytes(value); return err }
+	default:
+		a.bytes, err = parseBytes(words[0])
+		if err == nil && a.bytes < minMTU {
+			err = fmt.Errorf("mtu %s: at least %d bytes", words[0], minMTU)
+		}
 	}
-	a.bytes, err = parseBytes(words[0])
-	if err == nil && a.bytes < minMTU {
-		err = fmt.Errorf("mtu %s: at least %d bytes", words[0], minMTU)
+	if err != nil {
+		return err
 	}
-	return cmp.Or(err, parseOption(word, "", nil))
+	return parseOption(word, option, parseValue)
 }
 
 // parseOption handles the optional keyword that may follow the amount of a network fault. If word is the keyword want,

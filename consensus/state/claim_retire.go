@@ -1,7 +1,6 @@
 package state
 
 import (
-	"cmp"
 	"slices"
 
 	"weir/internal/formatversion"
@@ -140,8 +139,8 @@ func (s *State) reviveClaims(p *Pipeline, wanted func(Claim) bool) (err error) {
 	var remaining []Claim
 	p.Claims = slices.Clone(p.Claims)
 	for _, c := range p.Retired.Claims {
-		if wanted(c) {
-			err = cmp.Or(err, s.checkClaimCapacity(*p, c))
+		if wanted(c) && err == nil {
+			err = s.checkClaimCapacity(*p, c)
 		}
 		if !wanted(c) || err != nil {
 			remaining = append(remaining, c)

@@ -23,7 +23,13 @@ import (
 // Role are lost in a rebuild.
 func BuildAdoptingRole(p *plan.Plan, role string, env Env) (roleconfig.Role, error) {
 	name := nameInPlan(p, role)
-	if err := cmp.Or(p.CheckScheduledRole(name), p.CheckStatePersists(name), p.CheckResponseCache(name)); err != nil {
+	if err := p.CheckScheduledRole(name); err != nil {
+		return roleconfig.Role{}, &stream.ConfigError{Err: err}
+	}
+	if err := p.CheckStatePersists(name); err != nil {
+		return roleconfig.Role{}, &stream.ConfigError{Err: err}
+	}
+	if err := p.CheckResponseCache(name); err != nil {
 		return roleconfig.Role{}, &stream.ConfigError{Err: err}
 	}
 	env.followsProjectEdits = true

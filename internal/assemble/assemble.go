@@ -4,7 +4,6 @@
 package assemble
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -98,7 +97,10 @@ func BuildRole(p *plan.Plan, role string, env Env) (roleconfig.Role, error) {
 		available := strings.Join(p.DeclaredRoles(), ", ")
 		return roleconfig.Role{}, usageError(fmt.Sprintf("pipeline %s has no role %s: it has %s", f.Pipeline.Name, name, available))
 	}
-	if err := cmp.Or(f.CheckVariables(name), checkInputIsNotOutput(f, r)); err != nil {
+	if err := f.CheckVariables(name); err != nil {
+		return roleconfig.Role{}, err
+	}
+	if err := checkInputIsNotOutput(f, r); err != nil {
 		return roleconfig.Role{}, err
 	}
 	limits := p.LoadLimits(name)

@@ -11,7 +11,6 @@ package backupfile
 import (
 	"bufio"
 	"bytes"
-	"cmp"
 	"crypto/sha256"
 	"errors"
 	"io"
@@ -61,7 +60,10 @@ func Write(w io.Writer, fill func(io.Writer) error) error {
 	if err := fill(zw); err != nil {
 		return err
 	}
-	if err := cmp.Or(EndSections(zw), zw.Close()); err != nil {
+	if err := EndSections(zw); err != nil {
+		return err
+	}
+	if err := zw.Close(); err != nil {
 		return err
 	}
 	_, err = w.Write(sum.Sum(nil))

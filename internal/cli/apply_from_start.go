@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -48,7 +47,10 @@ func resetPipeline(cmd *cobra.Command, addr string, f *pipefile.File, request re
 	if len(verdict.Flush) > 0 {
 		route := api.Path("POST /v1/pipelines/%s/flush?roles=%s", name, strings.Join(verdict.Flush, ","))
 		_, err := lastStreamedValue[api.Quiescence](ctx, nodeAddr, route, nil)
-		if err = cmp.Or(context.Cause(ctx), session.CheckFlush(verdict, err, "fix that", report)); err != nil {
+		if err := context.Cause(ctx); err != nil {
+			return err
+		}
+		if err := session.CheckFlush(verdict, err, "fix that", report); err != nil {
 			return err
 		}
 	}

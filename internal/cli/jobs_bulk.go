@@ -80,5 +80,6 @@ func (a bulkJobAction) run(cmd *cobra.Command, client *nodeClient, pipeline, sta
 	if err != nil && progress.Changed == 0 {
 		return err
 	}
-	return cmp.Or(err, client.printResponse(progress, summary()+"\n"))
+	printErr := client.printResponse(progress, summary()+"\n")
+	return cmp.Or(err, printErr)
 }

@@ -111,7 +111,8 @@ func (rf remoteFlags) withSSHCluster(ctx context.Context, stderr io.Writer, c *r
 	}
 	c.Seeds = []string{c.Hosts.Addr()}
 	err = fn(c)
-	return cmp.Or(err, c.Hosts.Close(ctx))
+	closeErr := c.Hosts.Close(ctx)
+	return cmp.Or(err, closeErr)
 }
 
 // newSSHNodeCommand returns the hidden subcommand that --on runs on each host. It runs a node that is controlled through

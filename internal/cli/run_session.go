@@ -196,7 +196,13 @@ func (r *pipelineRunner) withSession(cfg session.Config, fn func(*session.Sessio
 		}
 		cfg.Job = r.runSubmittedJob
 	}
-	if err := cmp.Or(assemble.CheckFuncs(cfg.Plan, r.Funcs), checkForgetFlag(cfg.Plan.File(), r.Forget), checkKeepFlag(cfg.Plan.File(), r.Keep, r.Forget)); err != nil {
+	if err := assemble.CheckFuncs(cfg.Plan, r.Funcs); err != nil {
+		return err
+	}
+	if err := checkForgetFlag(cfg.Plan.File(), r.Forget); err != nil {
+		return err
+	}
+	if err := checkKeepFlag(cfg.Plan.File(), r.Keep, r.Forget); err != nil {
 		return err
 	}
 	// cfg.Verb is the subcommand to which the session reports. It is r, whose Notify, Progress and Summary methods the

@@ -202,7 +202,10 @@ func awaitAndPrintResult(cmd *cobra.Command, client *jobClient, job api.Job, asJ
 	if job.Partial { // the job has a result, although a part of it failed
 		console.PrintLine("weir: " + formatPartialResult(job))
 	}
-	return cmp.Or(printJob(cmd.OutOrStdout(), job, string(job.Result), asJSON), jobError(job))
+	if err := printJob(cmd.OutOrStdout(), job, string(job.Result), asJSON); err != nil {
+		return err
+	}
+	return jobError(job)
 }
 
 // printJob prints job as a line of JSON if asJSON is set. Otherwise it prints text, unless that is empty.

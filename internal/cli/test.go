@@ -74,7 +74,8 @@ file. A failure prints a diff and exits 1.`,
 		cfg.Log = slog.New(newLogHandler(terminal.NewConsole(cmd.ErrOrStderr()), level))
 		all, err := cfg.loadCases(args, cmd.ErrOrStderr())
 		if err != nil { // Overwrite the report of an earlier run, so that it is not mistaken for this one's.
-			return cmp.Or(err, cfg.writeJUnitReport([]testcases.Result{{File: "weir test", Name: "read the tests", Failures: []string{err.Error()}}}))
+			reportErr := cfg.writeJUnitReport([]testcases.Result{{File: "weir test", Name: "read the tests", Failures: []string{err.Error()}}})
+			return cmp.Or(err, reportErr)
 		}
 		// SIGINT or SIGTERM cancels ctx, which ends the current case and skips the rest. The other arguments say that "weir up"
 		// has not started this process, and that there is nothing to clean up if a second signal forces it to exit.

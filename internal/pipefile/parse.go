@@ -187,7 +187,10 @@ func (d *fileDecoder) decodeFile(doc configkey.Node, resolve Resolver) (*File, e
 			return nil, err
 		}
 	}
-	if err := cmp.Or(d.checkSchedule(doc), d.checkFilePatterns(doc)); err != nil {
+	if err := d.checkSchedule(doc); err != nil {
+		return nil, err
+	}
+	if err := d.checkFilePatterns(doc); err != nil {
 		return nil, err
 	}
 	f.decoder, f.withheldDefaults = d, d.withheldDefaults

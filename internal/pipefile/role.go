@@ -4,7 +4,6 @@ package pipefile
 // In the check functions, subject names the role in errors, and keyNodes has the YAML node of each key that is present.
 
 import (
-	"cmp"
 	"slices"
 	"strings"
 	"time"
@@ -136,10 +135,18 @@ func readRole(d *configkey.Decoder, name string, nameNode, n configkey.Node) (Ro
 	if r.Mode == "" && r.Every > 0 && slices.ContainsFunc(shellcmd.Commands(r.Exec, r.Sh), shellcmd.Command.NeedsAllLines) {
 		r.Mode = topology.KindWhole
 	}
-	return r, cmp.Or(checkKeyCombination(d, subject, nameNode, keyNodes), checkFunctionKeys(d, subject, r, keyNodes),
-		checkMergeAndOrderKeys(d, subject, r, keyNodes), checkResourceKeys(d, subject, r, keyNodes),
-		checkDocumentKeys(d, subject, r, keyNodes), checkEnvKey(d, subject, r, keyNodes), checkFileKeys(d, subject, r, keyNodes),
-		checkKindSpecificKeys(d, subject, r, keyNodes), checkRememberKey(d, subject, r, keyNodes), checkBodyKey(d, subject, r, keyNodes))
+	if err := checkKeyCombination(d, subject, nameNode, keyNodes); err != nil {
+		return r, err
+	}
+	for _, check := range []func(*configkey.Decoder, string, Role, map[string]configkey.Node) error{
+		checkFunctionKeys, checkMergeAndOrderKeys, checkResourceKeys, checkDocumentKeys, checkEnvKey, checkFileKeys,
+		checkKindSpecificKeys, checkRememberKey, checkBodyKey,
+	} {
+		if err := check(d, subject, r, keyNodes); err != nil {
+			return r, err
+		}
+	}
+	return r, nil
 }
 
 // checkKindSpecificKeys validates the keys that are allowed only with certain taps, sinks, steps or modes.
@@ -169,7 +176,10 @@ func checkKindSpecificKeys(d *configkey.Decoder, subject string, r Role, keyNode
 	if n := keyNodes["deadline"]; n != nil && r.Sink != nil && !r.sinkTraits().Program.IsSet() {
 		return d.Errorf(n, "%s has deadline, which is valid only with exec or sh: its sink runs no program", subject)
 	}
-	return cmp.Or(checkModeKeys(d, subject, r.Mode, keyNodes), checkOutageKey(d, subject, r, keyNodes))
+	if err := checkModeKeys(d, subject, r.Mode, keyNodes); err != nil {
+		return err
+	}
+	return checkOutageKey(d, subject, r, keyNodes)
 }
 
 // checkModeKeys verifies that the keys of a program are allowed in its mode.

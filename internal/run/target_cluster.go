@@ -261,7 +261,10 @@ func (r *clusterRun) awaitHosts(ctx context.Context) error {
 			}
 			return nil
 		}
-		if err := cmp.Or(wait.Sleep(ctx, admissionPollInterval), r.Hosts.Err()); err != nil {
+		if err := wait.Sleep(ctx, admissionPollInterval); err != nil {
+			return err
+		}
+		if err := r.Hosts.Err(); err != nil {
 			return err
 		}
 	}
@@ -347,7 +350,10 @@ func (r *clusterRun) checkStatus(ctx, nodeCtx context.Context, st api.Status) er
 		}
 		return r.stopCause
 	case r.hostsErr() != nil:
-		return cmp.Or(context.Cause(ctx), r.hostsErr())
+		if ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
+		return r.hostsErr()
 	case r.stopCause != nil && checkRolesHaveNodes(r.pipeline, st) != nil: // No node is left to finish the records in flight.
 		return r.stopCause
 	}

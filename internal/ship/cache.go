@@ -2,7 +2,6 @@ package ship
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -91,7 +90,13 @@ func openCache(dir string, create bool) (cacheDir, error) {
 	if !create {
 		return c, unix.Access(dir, unix.W_OK)
 	}
-	return c, cmp.Or(os.Chmod(dir, 0o700), os.MkdirAll(c.filePath(""), 0o700), os.MkdirAll(c.workPath(""), 0o700))
+	if err := os.Chmod(dir, 0o700); err != nil {
+		return c, err
+	}
+	if err := os.MkdirAll(c.filePath(""), 0o700); err != nil {
+		return c, err
+	}
+	return c, os.MkdirAll(c.workPath(""), 0o700)
 }
 
 func (c cacheDir) filePath(name string) string { return filepath.Join(string(c), "files", name) }

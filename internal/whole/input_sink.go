@@ -1,7 +1,6 @@
 package whole
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"io/fs"
@@ -93,7 +92,10 @@ func (r *wholeRole) restoreChecksumLocked() error {
 	r.inputChecksum = checksum{}
 	err = r.inputChecksum.extendFromFile(f, want.Bytes)
 	prefixSum := r.inputChecksum
-	if err = cmp.Or(err, r.inputChecksum.extendFromFile(f, math.MaxInt64)); err != nil {
+	if err == nil {
+		err = r.inputChecksum.extendFromFile(f, math.MaxInt64)
+	}
+	if err != nil {
 		return damagedError(path, err)
 	}
 	if err := want.compare(path, prefixSum); err != nil {

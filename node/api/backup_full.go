@@ -80,7 +80,10 @@ func CopyFullBackup(ctx context.Context, addr string, settleTimeout time.Duratio
 	defer body.stallTimer.Stop()
 	switch _, err = backupfile.Verify(io.TeeReader(body, w)); {
 	case errors.Is(err, backupfile.ErrDamaged):
-		return cmp.Or(decodeProblem([]byte(resp.Trailer.Get(problemTrailer))), errCorruptBackup("the response of "+addr))
+		if err := decodeProblem([]byte(resp.Trailer.Get(problemTrailer))); err != nil {
+			return err
+		}
+		return errCorruptBackup("the response of " + addr)
 	case errors.Is(err, backupfile.ErrNewer): // The file is intact, and the node's release can restore it.
 		return nil
 	}

@@ -161,11 +161,15 @@ func saveFile(path string, write func(io.Writer) error) error {
 	buffer := bufio.NewWriter(f)
 	if filepath.Ext(path) == ".gz" {
 		zw := gzip.NewWriter(buffer)
-		err = cmp.Or(write(zw), zw.Close())
+		writeErr := write(zw)
+		closeErr := zw.Close()
+		err = cmp.Or(writeErr, closeErr)
 	} else {
 		err = write(buffer)
 	}
-	return cmp.Or(err, buffer.Flush(), f.Close())
+	flushErr := buffer.Flush()
+	closeErr := f.Close()
+	return cmp.Or(err, flushErr, closeErr)
 }
 
 // writeHistory writes the events and violations of a run as JSON Lines, ordered by time. If the run was aborted, the
@@ -176,7 +180,9 @@ func writeHistory(w io.Writer, res *sim.Result) (err error) {
 	var now float64
 	write := func(e check.Entry) {
 		now = e.Seconds
-		err = cmp.Or(err, enc.Encode(e))
+		if err == nil {
+			err = enc.Encode(e)
+		}
 	}
 	pending := slices.Clone(res.Violations)
 	slices.SortStableFunc(pending, func(a, b check.Violation) int { return cmp.Compare(a.At, b.At) })

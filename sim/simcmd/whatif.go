@@ -122,7 +122,9 @@ func reportWhatIf(cfg config, failures []sim.Failure, rows []whatIfRow, stdout, 
 		}
 		r.saveRun(failures[i].Scenario, row.violatingRun)
 		// The command fails in any case. If there is no error in printing or saving, it exits without a further message.
-		result = cmp.Or(r.reportViolation(row.violatingRun, ""), r.files.finalError(result), exitcode.Wrap(exitcode.Failed, nil))
+		printErr := r.reportViolation(row.violatingRun, "")
+		saveErr := r.files.finalError(result)
+		result = cmp.Or(printErr, saveErr, exitcode.Wrap(exitcode.Failed, nil))
 	}
 	if cfg.JSON {
 		if err := writeJSON(b, whatIfSummary{rows, build}); err != nil {

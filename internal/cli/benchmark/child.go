@@ -250,7 +250,8 @@ func (r tapsAndSink) sendRecords(ctx context.Context, req benchharness.Request) 
 		})
 	}
 	resp.Records, resp.Took, err = r.tap.Run(ctx, req.For, req.Every)
-	err = cmp.Or(err, g.Wait())
+	bulkErr := g.Wait()
+	err = cmp.Or(err, bulkErr)
 	return resp, err
 }
 

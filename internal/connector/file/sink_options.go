@@ -71,7 +71,13 @@ func CheckPartitionedOptions(d *configkey.Decoder, n configkey.Node, name string
 	case o.Columns != nil:
 		return d.Errorf(keyNodes["columns"], "sink has columns, which needs a name that ends with .parquet: those of CSV go in header")
 	}
-	return cmp.Or(o.CheckTime(d, n, name), o.CheckHeader(d, n), checkHive(d, n, name, *o))
+	if err := o.CheckTime(d, n, name); err != nil {
+		return err
+	}
+	if err := o.CheckHeader(d, n); err != nil {
+		return err
+	}
+	return checkHive(d, n, name, *o)
 }
 
 // checkHive validates the key "hive", which omits from the files those columns that appear in directory names such as

@@ -167,7 +167,10 @@ func (t *Table) updateFile(change func(*Tx)) (err error) {
 	if err := stored.Commit(); err != nil || !isNew {
 		return err
 	}
-	return cmp.Or(atomicfile.SyncDir(filepath.Dir(t.path)), atomicfile.SyncDir(filepath.Dir(filepath.Dir(t.path))))
+	if err := atomicfile.SyncDir(filepath.Dir(t.path)); err != nil {
+		return err
+	}
+	return atomicfile.SyncDir(filepath.Dir(filepath.Dir(t.path)))
 }
 
 // openLocked opens or creates a file, and takes the lock that bbolt needs.
@@ -228,14 +231,18 @@ func (tx *Tx) put(b bucket, key, value []byte) {
 		if b.Sequence() >= tx.table.maxRows {
 			tx.evictOldest(b)
 		}
-		tx.err = cmp.Or(tx.err, b.SetSequence(b.Sequence()+1))
+		tx.recordChange(b.SetSequence(b.Sequence() + 1))
 	}
-	tx.changed, tx.err = true, cmp.Or(tx.err, b.Put(key, value))
+	tx.recordChange(b.Put(key, value))
 }
+
+// recordChange records the result of a write. After an error the transaction is rolled back, so later writes do no harm.
+func (tx *Tx) recordChange(err error) { tx.changed, tx.err = true, cmp.Or(tx.err, err) }
 
 func (tx *Tx) remove(b bucket, key []byte) {
 	if b.Get(key) != nil {
-		tx.changed, tx.err = true, cmp.Or(tx.err, b.SetSequence(b.Sequence()-1), b.Delete(key))
+		tx.recordChange(b.SetSequence(b.Sequence() - 1))
+		tx.recordChange(b.Delete(key))
 	}
 }
 

@@ -4,7 +4,6 @@ package generate
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -55,7 +54,10 @@ const (
 // NewTap returns a tap of numbered lines, starting with `000000000001 xxx…`. It always produces the same lines from the
 // same position. params.Records counts lines, even if they are grouped into blocks.
 func NewTap(params Lines, cfg text.Config) (stream.Tap, error) {
-	if err := cmp.Or(params.Validate(), cfg.Validate()); err != nil {
+	if err := params.Validate(); err != nil {
+		return nil, fmt.Errorf("tap generate: %w", err)
+	}
+	if err := cfg.Validate(); err != nil {
 		return nil, fmt.Errorf("tap generate: %w", err)
 	}
 	if params.Size > text.MaxRecordBytes(cfg) {

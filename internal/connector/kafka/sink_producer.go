@@ -222,7 +222,10 @@ func (p *orderedProducer) explainStall(ctx context.Context) error {
 		topics = []string{p.topic}
 	}
 	all := p.forTopic(cmp.Or(configkey.Truncate(strings.Join(topics, ",")), p.topic))
-	if err := cmp.Or(p.observer.quotaError(), p.observer.dialError()); err != nil {
+	if err := p.observer.quotaError(); err != nil {
+		return all.classifyError(err)
+	}
+	if err := p.observer.dialError(); err != nil {
 		return all.classifyError(err)
 	}
 	for _, topic := range topics {

@@ -383,7 +383,10 @@ func (r *partitionReader) handleOutOfRange(ctx context.Context) error {
 // awaitGenerationAcked waits until all records of the generation are acked, so that none is delivered again. It then
 // returns the reset error that ends the generation.
 func (r *partitionReader) awaitGenerationAcked(ctx context.Context) error {
-	return cmp.Or(wait.For(ctx, r.generationAcked), generationResetError(r.pos.offset))
+	if err := wait.For(ctx, r.generationAcked); err != nil {
+		return err
+	}
+	return generationResetError(r.pos.offset)
 }
 
 // Done receives the outcome of a single record. It does nothing, because the reader needs only the cumulative position

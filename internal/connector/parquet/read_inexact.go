@@ -4,7 +4,6 @@ package parquet
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/json"
 	"fmt"
 	"strconv"
@@ -68,7 +67,10 @@ func (r *Reader) watchNumbers(c *pqfile.ColumnReader, column *pqfile.Node, isIne
 	c.RenderJSON = func(dst, raw []byte) []byte {
 		rendered := render(dst, raw)
 		if value := rendered[len(dst):]; !isChecked && isInexact(value) {
-			isChecked, r.valueErr = true, cmp.Or(r.valueErr, r.checkTypes([]*pqfile.Node{column}, true))
+			isChecked = true
+			if r.valueErr == nil {
+				r.valueErr = r.checkTypes([]*pqfile.Node{column}, true)
+			}
 			if r.valueErr == nil && isQuoted(value) && mayLoseType {
 				r.valueErr = fmt.Errorf("%s: %w", r.in.Name, text.NonFiniteError(column.Name, value, nonFiniteRemedy))
 			}

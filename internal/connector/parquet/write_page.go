@@ -106,7 +106,10 @@ func (w *pageWriter) flushPage(leaf leafColumn, c *columnBuffer) {
 		return
 	}
 	w.uncompressed = w.uncompressed[:0]
-	levelsErr := cmp.Or(w.appendLevels(c.reps, leaf.Rep), w.appendLevels(c.defs, leaf.Def))
+	levelsErr := w.appendLevels(c.reps, leaf.Rep)
+	if levelsErr == nil {
+		levelsErr = w.appendLevels(c.defs, leaf.Def)
+	}
 	data, size := w.compressPage(leaf, c)
 	stats := pageStatistics(leaf, c)
 	header, err := thrift.Marshal(new(thrift.CompactProtocol), &format.PageHeader{

@@ -102,5 +102,8 @@ func (b *RetryBudget) WrapError(class ErrorClass, err error) error {
 	if class != Unclassified {
 		return class.Wrap(err)
 	}
-	return cmp.Or(b.RecordFailure(err), stream.Retry(0, errors.New(err.Error())))
+	if err := b.RecordFailure(err); err != nil {
+		return err
+	}
+	return stream.Retry(0, errors.New(err.Error()))
 }

@@ -203,7 +203,8 @@ func (r *CSVReader) Next(ctx context.Context) (stream.Out, stream.Position, erro
 		}
 		if err != nil {
 			// If damaged input has cut a row short, report the damage instead of the resulting error in that row.
-			return r.handleBadFile(ctx, cmp.Or(r.corruptionErr, r.withFileName(err)))
+			rowErr := r.withFileName(err)
+			return r.handleBadFile(ctx, cmp.Or(r.corruptionErr, rowErr))
 		}
 	}
 }

@@ -100,7 +100,8 @@ func (z *streamDecompressor) runDecoder(compression string, head io.Reader, yiel
 		n, err = dec.decompressed.Read(buf)
 		z.out.Write(buf[:n])
 	}
-	z.err = cmp.Or(inputErr, dec.wrapCorruption(err))
+	decodeErr := dec.wrapCorruption(err)
+	z.err = cmp.Or(inputErr, decodeErr)
 }
 
 func (z *streamDecompressor) close() {

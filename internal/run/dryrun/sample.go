@@ -67,7 +67,9 @@ func (s *tapSample) readSample(ctx context.Context, cfg Config) error {
 		case out, more := <-records:
 			if !more {
 				s.stopReason = "that is all its input"
-				return cmp.Or(context.Cause(ctx), g.Wait())
+				cancelErr := context.Cause(ctx)
+				readErr := g.Wait()
+				return cmp.Or(cancelErr, readErr)
 			}
 			if err := s.add(out, cfg); err != nil {
 				return err
@@ -159,7 +161,10 @@ func (s *tapSample) readPartition(ctx context.Context, partition string, dst cha
 		if unread && err == nil {
 			break
 		}
-		if err = cmp.Or(err, wait.Sleep(ctx, watchPollInterval)); err != nil {
+		if err != nil {
+			return err
+		}
+		if err := wait.Sleep(ctx, watchPollInterval); err != nil {
 			return err
 		}
 	}

@@ -66,7 +66,10 @@ func newTestGraph(f *pipefile.File, c Case) (*testGraph, error) {
 	if !slices.ContainsFunc(g.expectations, func(e expectation) bool { return e.sink != "" }) {
 		return nil, errorAt(c.Expects[0].Pos, "no input of the case reaches %s, so it checks nothing: give input to a role upstream", c.Expects[0].Place)
 	}
-	if err := cmp.Or(g.checkMocks(), g.expectNoDeadLetters()); err != nil {
+	if err := g.checkMocks(); err != nil {
+		return nil, err
+	}
+	if err := g.expectNoDeadLetters(); err != nil {
 		return nil, err
 	}
 	slices.SortFunc(g.Pipeline.Roles, func(a, b topology.Role) int { return cmp.Compare(a.Name, b.Name) })

@@ -72,7 +72,9 @@ func (g *testGraph) buildStubTap(testPlan *plan.Plan, name, dir string, env asse
 	case stub.Records == "file" && len(input.Lines) > 0:
 		stub.Tap.Glob = []string{glob.Quote(path) + ".*"}
 		for i, content := range input.Lines {
-			err = cmp.Or(err, os.WriteFile(fmt.Sprintf("%s.%06d", path, i+1), []byte(content), 0o600))
+			if err := os.WriteFile(fmt.Sprintf("%s.%06d", path, i+1), []byte(content), 0o600); err != nil {
+				return node.Role{}, err
+			}
 		}
 	default:
 		lines := slices.Clone(input.Lines)
@@ -89,7 +91,10 @@ func (g *testGraph) buildStubTap(testPlan *plan.Plan, name, dir string, env asse
 		stub.Tap.File = path
 		err = os.WriteFile(path, []byte(joinLines(lines)), 0o600)
 	}
-	if err := cmp.Or(err, adaptStubToSlices(&stub, realRole, dir)); err != nil {
+	if err != nil {
+		return node.Role{}, err
+	}
+	if err := adaptStubToSlices(&stub, realRole, dir); err != nil {
 		return node.Role{}, err
 	}
 	var edges []topology.Edge

@@ -102,7 +102,9 @@ func (s *Scope) fetch(ctx context.Context, header map[string]string) (*File, err
 		return nil, err
 	}
 	f := &File{request: r, isDownload: true}
-	if err = cmp.Or(r.download(ctx, dst), dst.Close()); err == nil {
+	downloadErr := r.download(ctx, dst)
+	closeErr := dst.Close()
+	if err = cmp.Or(downloadErr, closeErr); err == nil {
 		f.File, err = os.Open(dst.Name())
 	}
 	if err != nil {

@@ -1,7 +1,6 @@
 package largefile
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -77,7 +76,10 @@ func (r *verifyingReader) Read(p []byte) (int, error) {
 	if err == io.EOF {
 		err = r.file.request.classify(ErrChanged)
 	}
-	if err = cmp.Or(err, r.file.verify(r.ctx)); err != nil {
+	if err == nil {
+		err = r.file.verify(r.ctx)
+	}
+	if err != nil {
 		return 0, err
 	}
 	r.offset += int64(n)

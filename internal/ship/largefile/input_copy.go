@@ -67,7 +67,9 @@ func (w *Workspace) copyLocalFile(ctx context.Context, f *File, path string) err
 	if err != nil {
 		return err
 	}
-	return cmp.Or(f.copyTo(ctx, dst), dst.Close())
+	copyErr := f.copyTo(ctx, dst)
+	closeErr := dst.Close()
+	return cmp.Or(copyErr, closeErr)
 }
 
 // FindWork describes what a program has left in the directory of the copy, such as `changed $WEIR_INPUT`. It returns "" if

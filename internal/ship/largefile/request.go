@@ -91,7 +91,10 @@ func (r *request) locate(ctx context.Context) (*File, error) {
 	location, err := r.queryNodes(ctx)
 	for ; err != nil; location, err = r.queryNodes(ctx) {
 		if err != errLost && errors.Is(err, ship.ErrRejected) || time.Since(startedAt) >= retryPeriod {
-			return nil, cmp.Or(context.Cause(ctx), r.classify(err))
+			if err := context.Cause(ctx); err != nil {
+				return nil, err
+			}
+			return nil, r.classify(err)
 		}
 		if err := wait.Sleep(ctx, backoff.Next()); err != nil {
 			return nil, err

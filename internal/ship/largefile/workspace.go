@@ -71,7 +71,8 @@ func (w *Workspace) WriteOutput(ctx context.Context, r io.Reader) (Output, error
 	f, err := os.Create(out.Path)
 	if err == nil {
 		out.Digest, err = hashContent(ctx, io.TeeReader(r, f))
-		err = cmp.Or(err, f.Close())
+		closeErr := f.Close()
+		err = cmp.Or(err, closeErr)
 	}
 	return out, w.scope.scratchError(err)
 }

@@ -48,15 +48,21 @@ func NewestNamespace(dir, role string) (newest Namespace, err error) {
 	var newestMillis uint64
 	err = updateOffline(dir, func(s store.Store, _ *store.Batch) error {
 		digests, err := digestsOf(s, scopedRoleName("", role))
+		if err != nil {
+			return err
+		}
 		for _, digest := range digests {
-			err = cmp.Or(err, scanResponses(s, Namespace(digest), nil, func(_, value []byte) error {
+			err := scanResponses(s, Namespace(digest), nil, func(_, value []byte) error {
 				if millis, _ := binary.Uvarint(value); millis > newestMillis {
 					newest, newestMillis = Namespace(digest), millis
 				}
 				return nil
-			}))
+			})
+			if err != nil {
+				return err
+			}
 		}
-		return err
+		return nil
 	})
 	return newest, err
 }

@@ -90,7 +90,8 @@ func (f *failedLineStore) lookup(id stream.ID) (lines stream.FailedLines, err er
 		lines = append(lines, stream.FailedLine{Index: index, Body: out.Body, Header: out.Header, Err: reason})
 		return d.err() == nil
 	})
-	return lines, cmp.Or(err, d.err())
+	decodeErr := d.err()
+	return lines, cmp.Or(err, decodeErr)
 }
 
 // deleteAcked adds to the batch the deletion of all lines whose records are below the low-water marks, and so are

@@ -2,7 +2,6 @@ package operator
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/binary"
 
@@ -206,7 +205,10 @@ func (r *outboxReader) loadPage() error {
 		r.page.Uvarint()
 		r.page.readRecord()
 	}
-	return cmp.Or(err, r.page.err())
+	if err != nil {
+		return err
+	}
+	return r.page.err()
 }
 
 // Acked implements stream.AckedReader.

@@ -49,7 +49,9 @@ func (o *Owner) Done() <-chan struct{} { return o.done }
 func (o *Owner) Get(key []byte) ([]byte, bool, error) {
 	value, found, err := o.r.cfg.Local.Get(key)
 	// Check ownership after the read, because it could be lost during the read.
-	if err := cmp.Or(o.deposedErr(), o.r.stopOnError(err)); err != nil {
+	deposedErr := o.deposedErr()
+	readErr := o.r.stopOnError(err)
+	if err := cmp.Or(deposedErr, readErr); err != nil {
 		return nil, false, err
 	}
 	return value, found, nil
@@ -58,13 +60,18 @@ func (o *Owner) Get(key []byte) ([]byte, bool, error) {
 // Scan implements store.Store.
 func (o *Owner) Scan(from, to []byte, yield func(key, value []byte) bool) error {
 	err := o.r.cfg.Local.Scan(from, to, func(key, value []byte) bool { return o.deposedErr() == nil && yield(key, value) })
-	return cmp.Or(o.deposedErr(), o.r.stopOnError(err))
+	deposedErr := o.deposedErr()
+	readErr := o.r.stopOnError(err)
+	return cmp.Or(deposedErr, readErr)
 }
 
 // Commit implements store.Store. This node and its backup write concurrently. A write that is blocked on the disk
 // continues in the background after Commit has returned, so that the calling role can stop in the meantime.
 func (o *Owner) Commit(ctx context.Context, b *store.Batch) error {
-	if err := cmp.Or(o.deposedErr(), b.Validate()); err != nil || b.Size() == 0 {
+	if err := o.deposedErr(); err != nil {
+		return err
+	}
+	if err := b.Validate(); err != nil || b.Size() == 0 {
 		return err
 	}
 	select {

@@ -269,7 +269,8 @@ func iterate(it iterator, yield func(key, value []byte) bool) error {
 	for ok := it.First(); ok; ok = it.Next() {
 		value, err := it.ValueAndErr()
 		if err != nil || !yield(it.Key()[keyspacePrefixBytes:], value) {
-			return cmp.Or(err, it.Close())
+			closeErr := it.Close()
+			return cmp.Or(err, closeErr)
 		}
 	}
 	return it.Close()

@@ -137,7 +137,9 @@ func (l *Local) CheckRoom() {
 				return err
 			}
 			_, err = f.Write(make([]byte, spaceProbeBytes))
-			return cmp.Or(err, f.Close(), db.disk.Remove(path))
+			closeErr := f.Close()
+			removeErr := db.disk.Remove(path)
+			return cmp.Or(err, closeErr, removeErr)
 		})
 	})
 }

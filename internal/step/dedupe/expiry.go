@@ -135,7 +135,10 @@ func (e *expiryTracker) load(tx Tx) error {
 	if err != nil || decodeErr != nil {
 		return cmp.Or(err, decodeErr)
 	}
-	return cmp.Or(e.loadSkewFilters(tx), loadNumbers(tx, prefixExpiry, &e.deletedUpTo, &e.markLines, &e.markTime))
+	if err := e.loadSkewFilters(tx); err != nil {
+		return err
+	}
+	return loadNumbers(tx, prefixExpiry, &e.deletedUpTo, &e.markLines, &e.markTime)
 }
 
 // loadSkewFilters loads the skew filter of each clock. Release 0.4.0 did not store them, so they may be absent.

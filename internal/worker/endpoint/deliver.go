@@ -264,7 +264,10 @@ func (d *deliveryAttempt) postParts(ctx context.Context) error {
 		}
 		return d.onResponse(response.body, response.contentType)
 	})
-	return cmp.Or(err, rejected.Err())
+	if err != nil {
+		return err
+	}
+	return rejected.Err()
 }
 
 // postEachLine sends one request per line. A line that must be retried does not keep later lines from being posted,
@@ -290,7 +293,10 @@ func (d *deliveryAttempt) postEachLine(ctx context.Context) error {
 		}
 		retryErr = cmp.Or(retryErr, err)
 	}
-	return cmp.Or(retryErr, rejected.Err())
+	if retryErr != nil {
+		return retryErr
+	}
+	return rejected.Err()
 }
 
 // A typedResponse is the body of a successful response, and its Content-Type.

@@ -168,7 +168,10 @@ func (run *Run) createFiles(ctx context.Context) (err error) {
 		return err
 	}
 	run.outputDir, err = run.workspace.NewOutputDir()
-	return cmp.Or(err, run.workspace.CheckSpace(false))
+	if err != nil {
+		return err
+	}
+	return run.workspace.CheckSpace(false)
 }
 
 // NameOf names the file of a record in the log and the status. It returns "" for a record of lines.

@@ -1,7 +1,6 @@
 package longrun
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"sync/atomic"
@@ -162,7 +161,9 @@ func (h *lineDocumentHandler) sendLineGroup(ctx context.Context, records []strea
 	h.nanosPerDocument.Store(int64(time.Since(startedAt))/int64(len(records)) + 1) // +1, because 0 means unknown
 	var firstErr error
 	for i := range records {
-		firstErr = cmp.Or(firstErr, g.Err(i))
+		if firstErr = g.Err(i); firstErr != nil {
+			break
+		}
 	}
 	if firstErr == nil {
 		h.sendAloneRemaining.Add(-int64(len(records)))

@@ -107,7 +107,10 @@ func (a *attempt) snapshotNextPart(ctx context.Context, earlier []string, deadli
 	_, err = a.callAll(func(id topology.NodeID) request {
 		return request{Op: opSnapshot, Shards: shardsOwnedBy(a.saved, id), Letters: letterSelection{a.held, a.earlier}}
 	})
-	if err = cmp.Or(err, checkJobsEnded(a.saved)); err != nil {
+	if err == nil {
+		err = checkJobsEnded(a.saved)
+	}
+	if err != nil {
 		return err
 	}
 	after, err := a.leaderState(ctx)

@@ -1,7 +1,6 @@
 package fullbackup
 
 import (
-	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -97,7 +96,10 @@ func importLetterFile(store *dead.Store, digest string, r io.Reader) error {
 		return fmt.Errorf("%.80q is not the digest of a file", digest)
 	}
 	dir := filepath.Dir(store.FilePath(digest))
-	if err := cmp.Or(os.MkdirAll(dir, 0o700), atomicfile.SyncDir(filepath.Dir(dir))); err != nil {
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return err
+	}
+	if err := atomicfile.SyncDir(filepath.Dir(dir)); err != nil {
 		return err
 	}
 	return atomicfile.WriteFunc(store.FilePath(digest), copyFrom(r))

@@ -5,7 +5,6 @@ package fullbackup
 // gets the files of the old node with its own name, or else those of all old nodes.
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -61,7 +60,10 @@ func (s *Service) fetchRestoredFiles(ctx context.Context, key roleconfig.Key) er
 			return nil
 		}
 		// Taps need the outputs too, in order not to read them.
-		err := cmp.Or(s.fetchOnce(ctx, state, roleconfig.Key{Pipeline: key.Pipeline, Role: filetable.AllSinks}), s.fetchOnce(ctx, state, key))
+		err := s.fetchOnce(ctx, state, roleconfig.Key{Pipeline: key.Pipeline, Role: filetable.AllSinks})
+		if err == nil {
+			err = s.fetchOnce(ctx, state, key)
+		}
 		if err == nil {
 			return nil
 		}
@@ -111,11 +113,14 @@ func (s *Service) download(ctx context.Context, from topology.NodeID, key roleco
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
 	var storeErr error
 	resp, err := roundTrip(conn, request{Op: opExportRestored, Role: key, Node: s.cfg.Self}, func(section backupfile.Section, r io.Reader) error {
+		if storeErr != nil {
+			return nil
+		}
 		dir, name, _ := strings.Cut(section.Name, "/")
 		if dir == connector.FileTables.Name {
-			storeErr = cmp.Or(storeErr, s.table(key).Import(key.Role, r))
+			storeErr = s.table(key).Import(key.Role, r)
 		} else if slices.Contains(s.cfg.NodeDirs, connector.NodeDir{Name: dir, InBackup: true}) {
-			storeErr = cmp.Or(storeErr, s.storeFile(filepath.Join(dir, key.Pipeline, key.Role), name, r))
+			storeErr = s.storeFile(filepath.Join(dir, key.Pipeline, key.Role), name, r)
 		}
 		return nil // If the stream has failed, its next read fails too.
 	})

@@ -73,7 +73,12 @@ func (p *participant) handle(ctx context.Context, req request, w io.Writer) (res
 	case opExportLetters:
 		err = export(w, func(add addSection) error { return exportLetters(p.cfg.DeadStore, p.letterIDs, add) })
 	case opExportShards:
-		err = export(w, func(add addSection) error { return cmp.Or(p.exportShards(add), p.files.export(add)) })
+		err = export(w, func(add addSection) error {
+			if err := p.exportShards(add); err != nil {
+				return err
+			}
+			return p.files.export(add)
+		})
 	case opExportRestored:
 		err = export(w, func(add addSection) error { return p.exportRestored(req.Role, req.Node, add) })
 	default:
@@ -144,7 +149,8 @@ func export(w io.Writer, addAll func(addSection) error) error {
 		})
 		return cmp.Or(fillErr, err)
 	})
-	return cmp.Or(err, backupfile.EndSections(w))
+	endErr := backupfile.EndSections(w)
+	return cmp.Or(err, endErr)
 }
 
 func (p *participant) exportShards(add addSection) error {

@@ -273,7 +273,10 @@ func (l *loader) run(ctx context.Context, f io.ReaderAt, beforeCommit func() err
 		return state.Replica{Node: l.cfg.Self, Store: id}, l.born
 	})
 	if err == nil {
-		err = cmp.Or(l.shards.Commit(ctx), beforeCommit(), ctx.Err())
+		err = l.shards.Commit(ctx)
+	}
+	if err == nil {
+		err = cmp.Or(beforeCommit(), ctx.Err())
 	}
 	if err != nil {
 		return err

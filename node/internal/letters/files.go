@@ -50,7 +50,10 @@ func (ls *Letters) saveFile(ctx context.Context, w wireLetter, header map[string
 		header[fileref.Header] = ref.String()
 	}
 	dir := filepath.Dir(path)
-	if err := cmp.Or(os.MkdirAll(dir, 0o700), atomicfile.SyncDir(filepath.Dir(dir))); err != nil {
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return err
+	}
+	if err := atomicfile.SyncDir(filepath.Dir(dir)); err != nil {
 		return err
 	}
 	f, err := os.CreateTemp(dir, "partial-")
@@ -60,7 +63,11 @@ func (ls *Letters) saveFile(ctx context.Context, w wireLetter, header map[string
 	defer os.Remove(f.Name()) // fails after the rename
 	scope := ls.Files.NewScope(w.Letter.Pipeline)
 	defer scope.Close()
-	switch err := cmp.Or(scope.SaveAs(ctx, header, f), atomicfile.Sync(f), f.Close()); {
+	if err = scope.SaveAs(ctx, header, f); err == nil {
+		err = atomicfile.Sync(f)
+	}
+	closeErr := f.Close()
+	switch err := cmp.Or(err, closeErr); {
 	case stream.IsPoison(err) && w.FileHolder == "":
 		ls.Log.Warn("a dead letter is stored without its file, and cannot be replayed", "pipeline", w.Letter.Pipeline, "err", err)
 		return nil

@@ -58,7 +58,10 @@ func (rn *Runner) reconcileRole(ctx context.Context, s *state.State, p state.Pip
 	}
 	// rejection is why this node should not run the role, or nil. The role may be limited to some number of nodes and have
 	// them all already. Or this node is ephemeral, and leaves a role with state to nodes that will keep their disks.
-	rejection := cmp.Or(p.MayServe(r, rn.Self.ID), checkEphemeralMayClaim(s, p, r, rn.Self))
+	rejection := p.MayServe(r, rn.Self.ID)
+	if rejection == nil {
+		rejection = checkEphemeralMayClaim(s, p, r, rn.Self)
+	}
 	built, err := rn.prepareRole(build, s, p, r, rejection)
 	if err != nil {
 		harmless := errors.Is(err, rejection) || isStillPreparing(err) || errors.Is(err, errShardsUnplaced)
@@ -111,7 +114,10 @@ func (rn *Runner) prepareRole(build Maker, s *state.State, p state.Pipeline, r t
 	}
 	built, err := rn.buildRole(build, p, r)
 	if err == nil {
-		err = cmp.Or(rn.checkCompatible(key, r, built), applyFraming(&built, r))
+		err = rn.checkCompatible(key, r, built)
+	}
+	if err == nil {
+		err = applyFraming(&built, r)
 	}
 	if err == nil {
 		rn.checkedVersions[key] = p.Version

@@ -49,7 +49,8 @@ func WithFile(disk Disk, path string, fn func(f File, size int64) error) error {
 	if err == nil {
 		err = fn(f, size)
 	}
-	return cmp.Or(err, f.Close())
+	closeErr := f.Close()
+	return cmp.Or(err, closeErr)
 }
 
 // WriteBytes returns a writeContent function that writes data.

@@ -92,7 +92,8 @@ func Redo(table *filetable.Table, tap string, matches func(path string) bool, si
 	if err == nil && unfinished != nil {
 		err = log.retire()
 	}
-	return cmp.Or(err, log.close())
+	closeErr := log.close()
+	return cmp.Or(err, closeErr)
 }
 
 // An Origin is the file from which a record descends.

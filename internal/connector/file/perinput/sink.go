@@ -144,7 +144,8 @@ func (s *sink) followLog() error {
 	if s.log == nil {
 		log, err := openLog(s.cfg.FileTable, s.cfg.InputTap)
 		if log == nil || log.SettingsDigest != s.cfg.InputSettingsDigest { // The tap is about to retire a log for other settings.
-			return cmp.Or(err, log.close())
+			closeErr := log.close()
+			return cmp.Or(err, closeErr)
 		}
 		if s.log = log; s.manifest.LogStartedAt != log.StartedAt {
 			s.manifest.LogStartedAt, s.manifest.Staged = log.StartedAt, make(map[int]stagedState)

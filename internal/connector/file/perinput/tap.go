@@ -59,7 +59,9 @@ func (t Tap) waitForSinks(ctx context.Context, log *inputLog) error {
 			} else {
 				err = wait.Sleep(ctx, pollInterval)
 			}
-			err = cmp.Or(err, log.refresh())
+			if err == nil {
+				err = log.refresh()
+			}
 		}
 	}
 	return err
@@ -213,7 +215,8 @@ func (g *Generation) Ack(path string) {
 	file := g.inFlight[path]
 	if file.pending--; file.pending == 0 {
 		delete(g.inFlight, path)
-		g.ackErr = cmp.Or(g.ackErr, g.logAck(file.index)) // The lock keeps Close from missing the error.
+		err := g.logAck(file.index)
+		g.ackErr = cmp.Or(g.ackErr, err) // The lock keeps Close from missing the error.
 	}
 }
 

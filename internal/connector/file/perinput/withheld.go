@@ -5,7 +5,6 @@ package perinput
 // records its stamp in the file table. The run publishes it once the dead letters are known, and while no node runs.
 
 import (
-	"cmp"
 	"errors"
 	"io/fs"
 	"os"
@@ -100,7 +99,10 @@ func PublishWithheld(table *filetable.Table, outputs []filetable.Output) (lost [
 	if err := all.Apply(); err != nil {
 		return nil, publish.WithRemedy(err)
 	}
-	return lost, cmp.Or(PutOutputs(table, published), DiscardWithheld(table, lost))
+	if err := PutOutputs(table, published); err != nil {
+		return lost, err
+	}
+	return lost, DiscardWithheld(table, lost)
 }
 
 // DiscardWithheld leaves withheld outputs as they are until their inputs are redone.

@@ -137,15 +137,18 @@ func syncDirs(dirs []string) (err error) {
 		}
 	}
 	for _, dirs := range byDevice {
-		err = cmp.Or(err, diskio.SyncPaths(diskio.OS{}, dirs[0], nil, dirs))
+		if err := diskio.SyncPaths(diskio.OS{}, dirs[0], nil, dirs); err != nil {
+			return err
+		}
 	}
-	return err
+	return nil
 }
 
 // RemoveStaging follows a successful Apply, once its steps are no longer stored.
 func (p Publication) RemoveStaging() (err error) {
 	for _, dir := range p.StagingDirs {
-		err = cmp.Or(err, os.RemoveAll(dir))
+		removeErr := os.RemoveAll(dir)
+		err = cmp.Or(err, removeErr)
 	}
 	return err
 }

@@ -92,8 +92,11 @@ func (s *partitionedFileSink) ArchiveOutput(ctx context.Context, report func(str
 
 // reset removes the sink's text from the file, and deletes the journal.
 func (s *fileSink) reset(_ context.Context, keepOutput bool, report func(string)) (err error) {
-	defer func() { err = cmp.Or(err, s.Close()) }()
-	if err := cmp.Or(s.Close(), s.openAndLock()); err != nil {
+	defer closeAndKeepError(s, &err)
+	if err := s.Close(); err != nil {
+		return err
+	}
+	if err := s.openAndLock(); err != nil {
 		return err
 	}
 	length, err := s.f.Size()
@@ -124,7 +127,10 @@ func (s *fileSink) reset(_ context.Context, keepOutput bool, report func(string)
 			err = renameToBackup(s.cfg.Path, 0, reasonNoLongerAppends, false, report)
 		}
 	}
-	if err = cmp.Or(err, removeDurably(s.journal.path)); err != nil {
+	if err == nil { // Otherwise the next attempt needs the journal, to know which text is the sink's.
+		err = removeDurably(s.journal.path)
+	}
+	if err != nil {
 		return s.classifyError(err)
 	}
 	return nil
@@ -166,7 +172,7 @@ func (s *fileSink) setOwnedFrom(offset int64) {
 
 // reset removes the files that the sink has written, and its journal.
 func (s *rotatingSink) reset(ctx context.Context, keepOutput bool, report func(string)) (err error) {
-	defer func() { err = cmp.Or(err, s.Close()) }()
+	defer closeAndKeepError(s, &err)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err := s.acquireLock(); err != nil {
@@ -199,7 +205,7 @@ func (s *rotatingSink) inferWrittenFiles() map[string]int64 {
 // reset removes the files that the sink has written, and its manifest, the
 // commit record that serves a partitioned sink as a journal.
 func (s *partitionedFileSink) reset(ctx context.Context, keepOutput bool, report func(string)) (err error) {
-	defer func() { err = cmp.Or(err, s.Close()) }()
+	defer closeAndKeepError(s, &err)
 	if err := s.acquireLock(); err != nil {
 		return err
 	}
@@ -210,9 +216,11 @@ func (s *partitionedFileSink) reset(ctx context.Context, keepOutput bool, report
 			return diskio.ClassifyDiskError(s.cfg.Template, err)
 		}
 	}
-	err = s.writtenFiles.createIfMissing(s.inferWrittenFiles)
+	if err := s.writtenFiles.createIfMissing(s.inferWrittenFiles); err != nil {
+		return diskio.ClassifyDiskError(s.cfg.Template, err)
+	}
 	// Remove the staged files, which are new outputs that still have temporary names. Those start with the manifest's name.
-	if err = cmp.Or(err, removeDurably(glob.FindIn(s.dir, filepath.Base(s.manifest.path)+".*")...)); err != nil {
+	if err := removeDurably(glob.FindIn(s.dir, filepath.Base(s.manifest.path)+".*")...); err != nil {
 		return diskio.ClassifyDiskError(s.cfg.Template, err)
 	}
 	// The next run replaces existing files, unless it appends, the files rotate, or an upstream tap (described by Feed)
@@ -289,7 +297,8 @@ func (l *writtenFileList) clearOutputs(series fileseries.Series, statePath strin
 		dirs[dir] = true
 	}
 	for dir := range dirs {
-		err = cmp.Or(err, atomicfile.SyncDir(dir))
+		syncErr := atomicfile.SyncDir(dir)
+		err = cmp.Or(err, syncErr)
 	}
 	if err == nil {
 		err = removeDurably(statePath)
@@ -389,4 +398,10 @@ func removeDurably(paths ...string) error {
 func matchingFiles(dir string, series fileseries.Series) []string {
 	matches := fileseries.Matcher(series.Name)
 	return slices.DeleteFunc(diskio.OS{}.ListSeries(dir, series), func(name string) bool { return !matches(name) })
+}
+
+// closeAndKeepError closes c, and sets *err to the result unless it has an error already.
+func closeAndKeepError(c io.Closer, err *error) {
+	closeErr := c.Close()
+	*err = cmp.Or(*err, closeErr)
 }

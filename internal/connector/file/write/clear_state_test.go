@@ -93,6 +93,34 @@ func TestClearStateRemovesOnlyOwnOutput(t *testing.T) {
 	}
 }
 
+// Without the journal, the second attempt would take the sink's text for another program's, and leave it in the output.
+func TestFailedClearStateKeepsTheJournal(t *testing.T) {
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	path := filepath.Join(t.TempDir(), "out")
+	var sink stream.Sink
+	sink, err := OpenFile(FileConfig{Path: path, Append: true})
+	must(err)
+	must(sink.(stream.FileSink).Begin(t.Context(), true))
+	must(sink.Write(t.Context(), []stream.Record{{Out: stream.Out{Body: []byte("own")}}}, stream.Seen{}))
+	must(sink.Close())
+	must(os.WriteFile(path, []byte("own\nforeign\n"), 0o666))
+
+	blockRename := func(string) { must(os.MkdirAll(path+".1/full", 0o777)) }
+	if err := sink.(connector.StateClearer).ClearState(t.Context(), blockRename); err == nil {
+		t.Fatal("got no error, want that of the rename")
+	}
+	must(os.RemoveAll(path + ".1"))
+	must(sink.(connector.StateClearer).ClearState(t.Context(), func(string) {}))
+	if got, _ := os.ReadFile(path); len(got) > 0 {
+		t.Errorf("the output still has %q, want nothing", got)
+	}
+}
+
 func FuzzMade(f *testing.F) {
 	f.Add([]byte("\n0 \"a\"\n7 \"../b\"\n-1 \"c"))
 	f.Fuzz(func(t *testing.T, text []byte) {

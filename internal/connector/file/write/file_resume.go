@@ -2,7 +2,6 @@ package write
 
 import (
 	"bufio"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -75,7 +74,10 @@ func startRejectedError(path string) error {
 // changed it, and nothing is truncated.
 func (s *fileSink) recoverOffset(ctx context.Context) (int64, error) {
 	found, err := s.compareWithJournal()
-	if err = cmp.Or(err, s.checkJournalDamage()); err != nil {
+	if err == nil {
+		err = s.checkJournalDamage()
+	}
+	if err != nil {
 		return 0, err
 	}
 	if found.lastEntry == nil { // There is no journal.

@@ -367,7 +367,10 @@ func (s *fileSink) Load(_ context.Context, source uint64) ([]byte, error) {
 		return nil, nil
 	}
 	seen, err := s.journal.loadDedupSet(source)
-	if err = cmp.Or(err, s.checkJournalDamage()); err != nil {
+	if err == nil {
+		err = s.checkJournalDamage()
+	}
+	if err != nil {
 		return nil, s.classifyError(err)
 	}
 	return seen, nil
@@ -396,7 +399,11 @@ func (s *fileSink) Write(ctx context.Context, records []stream.Record, seen stre
 	data := s.encodeRecords(records)
 	e := newWriteEntry(seen, s.size, int64(len(data)))
 	e.dataCRC = crc32.Checksum(data, castagnoli())
-	if err := cmp.Or(s.writeAndSync(data, &e), checkAbandoned(ctx)); err != nil {
+	err := s.writeAndSync(data, &e)
+	if err == nil {
+		err = checkAbandoned(ctx)
+	}
+	if err != nil {
 		if rollbackErr := s.rollBack(err); rollbackErr != nil {
 			// The output is now damaged. No other node can repair that, so MarkNonLocal makes the error stop the entire run instead
 			// of only ejecting this node.

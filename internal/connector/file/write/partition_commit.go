@@ -1,7 +1,6 @@
 package write
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"syscall"
@@ -45,7 +44,9 @@ func (s *partitionedSink) commitBuffered(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		s.fatalErr = cmp.Or(s.fatalErr, s.encodeBuffers())
+		if s.fatalErr == nil {
+			s.fatalErr = s.encodeBuffers()
+		}
 		if s.fatalErr != nil {
 			return s.fatalErr
 		}

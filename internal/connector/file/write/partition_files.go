@@ -179,7 +179,13 @@ func (s *partitionedFileSink) beginFreshRun() error {
 	case !s.immutableFiles && !s.format.IsCompressed(): // Plain text can be appended to, so start with an empty file.
 		s.markWritten(s.singleName)
 		// The sink owns the file from offset 0.
-		return cmp.Or(s.writtenFiles.add(s.singleName, 0), m.createFile(path, diskio.WriteBytes(nil)), m.syncPaths([]string{path}, nil))
+		if err := s.writtenFiles.add(s.singleName, 0); err != nil {
+			return err
+		}
+		if err := m.createFile(path, diskio.WriteBytes(nil)); err != nil {
+			return err
+		}
+		return m.syncPaths([]string{path}, nil)
 	case m.disk.Exists(path) && !s.keepsPreviousFiles():
 		return m.disk.Remove(path)
 	}
@@ -354,7 +360,10 @@ func (s *partitionedFileSink) validateAndRepairFile(ctx context.Context, f diski
 	if err != nil {
 		return 0, err
 	}
-	return size, cmp.Or(f.Truncate(size), f.Sync())
+	if err := f.Truncate(size); err != nil {
+		return 0, err
+	}
+	return size, f.Sync()
 }
 
 // appendInParallel calls appendToExistingFile for each partition, on several cores. It returns the contents of the new
@@ -495,7 +504,10 @@ func (s *partitionedFileSink) renameIntoPlace(files []stagedFile, sourcePath fun
 		case sourceExists && targetExists && !file.Replace:
 			return &stream.ConfigError{Err: fmt.Errorf("%s has appeared while the sink wrote a file of that name: move it away", to)}
 		case sourceExists:
-			if err := cmp.Or(noSyncDisk.MkdirAll(filepath.Dir(to)), m.disk.Rename(from, to)); err != nil {
+			if err := noSyncDisk.MkdirAll(filepath.Dir(to)); err != nil {
+				return err
+			}
+			if err := m.disk.Rename(from, to); err != nil {
 				return err
 			}
 		case !targetExists: // The file was renamed earlier, and another process has since moved it away.

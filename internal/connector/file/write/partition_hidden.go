@@ -115,7 +115,8 @@ func (s *partitionedFileSink) Close() (err error) {
 	if err != nil {
 		s.cfg.Log.Error("the output stays in hidden files until the sink runs again", "file", s.cfg.Template, "err", err)
 	}
-	return cmp.Or(err, s.partitionedSink.Close())
+	closeErr := s.partitionedSink.Close()
+	return cmp.Or(err, closeErr)
 }
 
 // finalizeOutputs publishes the hidden files. If the sink has a single output and received no rows, it writes a valid
@@ -158,7 +159,10 @@ func (s *partitionedFileSink) finalizeOutputs(ctx context.Context) error {
 	// Record that the sink wrote all of this file, from offset 0, so that --from-start knows what to remove. Then write it
 	// under a temporary name.
 	file := stagedFile{Name: s.singleName, Replace: s.keepsPreviousFiles()}
-	if err := cmp.Or(s.writtenFiles.add(s.singleName, 0), m.stage(file, diskio.WriteBytes(empty))); err != nil {
+	if err := s.writtenFiles.add(s.singleName, 0); err != nil {
+		return err
+	}
+	if err := m.stage(file, diskio.WriteBytes(empty)); err != nil {
 		return err
 	}
 	// There are no records, so the commit does not update the dedup set.

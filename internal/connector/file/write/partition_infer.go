@@ -6,7 +6,6 @@ package write
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -154,8 +153,8 @@ func (s *partitionedSink) inferAndDrainSample() {
 	// The first line of an existing file need not be a header if the sink writes lines of text.
 	if isText := s.cfg.KeepsLines && !hasJSONObject(sample.lines); isText {
 		s.matchesExistingSchema = true
-	} else if s.needsSampleToChooseSchema() {
-		s.fatalErr = cmp.Or(s.fatalErr, s.adoptExistingSchema(context.Background())) // The call only reads a local file.
+	} else if s.fatalErr == nil && s.needsSampleToChooseSchema() {
+		s.fatalErr = s.adoptExistingSchema(context.Background()) // The call only reads a local file.
 	}
 	s.sample = rowSample{}
 	s.bufferedBytes = 0

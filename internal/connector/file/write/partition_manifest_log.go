@@ -8,7 +8,6 @@ package write
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/json"
 	"fmt"
 	"hash/crc32"
@@ -122,7 +121,10 @@ func (m *manifest) logTables() (unsynced []string, _ error) {
 	m.Log.Bytes, m.Log.CRC = offset+int64(len(line)), crc32.Update(m.Log.CRC, castagnoli(), line)
 	if compacts {
 		m.Log.BaseBytes = m.Log.Bytes
-		return []string{path}, cmp.Or(m.createFile(path, diskio.WriteBytes(line)), m.disk.SyncDir(m.dir()))
+		if err := m.createFile(path, diskio.WriteBytes(line)); err != nil {
+			return []string{path}, err
+		}
+		return []string{path}, m.disk.SyncDir(m.dir())
 	}
 	return []string{path}, diskio.WithFile(m.disk, path, func(f diskio.File, _ int64) error {
 		_, err := f.WriteAt(line, offset)

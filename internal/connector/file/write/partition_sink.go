@@ -253,7 +253,10 @@ func (s *partitionedSink) Write(ctx context.Context, records []stream.Record, se
 
 // addLines buffers the lines of the records, and records which lines were rejected.
 func (s *partitionedSink) addLines(records []stream.Record, now time.Time) {
-	if s.fatalErr = cmp.Or(s.fatalErr, rejectSlices(records)); s.fatalErr != nil {
+	if s.fatalErr == nil {
+		s.fatalErr = rejectSlices(records)
+	}
+	if s.fatalErr != nil {
 		return
 	}
 	for ; s.inferringColumns && len(records) > 0; records = records[1:] {

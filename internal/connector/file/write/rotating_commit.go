@@ -1,7 +1,6 @@
 package write
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -58,7 +57,9 @@ func (s *rotatingSink) writeAcrossFiles(ctx context.Context, records []stream.Re
 		size = int64(len(data))
 		err = s.stageFile(&state, data, now)
 	}
-	err = cmp.Or(err, checkAbandoned(ctx))
+	if err == nil {
+		err = checkAbandoned(ctx)
+	}
 	if err == nil {
 		err = s.commitJournal(&e, state, size)
 	}
@@ -189,7 +190,10 @@ func (s *rotatingSink) renamePending() error {
 	for i, name := range s.state.Pending {
 		from, to := s.stagedPath(s.state.Staged-int64(len(s.state.Pending)-i)), filepath.Join(s.dir, name)
 		if s.disk.Exists(from) {
-			if err := cmp.Or(s.disk.MkdirAll(filepath.Dir(to)), s.disk.Rename(from, to)); err != nil {
+			if err := s.disk.MkdirAll(filepath.Dir(to)); err != nil {
+				return err
+			}
+			if err := s.disk.Rename(from, to); err != nil {
 				return err
 			}
 		}

@@ -219,7 +219,10 @@ func (s *rotatingSink) selectCurrentFile(ctx context.Context, now time.Time) err
 		size, err = s.current.findAppendOffset(ctx, true) // true: keep and terminate a partial last line
 	}
 	if err == nil {
-		err = cmp.Or(s.truncateCurrent(size), s.writtenFiles.add(state.Open, size))
+		err = s.truncateCurrent(size)
+	}
+	if err == nil {
+		err = s.writtenFiles.add(state.Open, size)
 	}
 	if err == nil {
 		err = s.saveState(state, size)

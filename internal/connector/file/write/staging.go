@@ -182,7 +182,13 @@ func (o Output) PrepareStaging() error {
 	if l.siblingDir != "" && os.Rename(l.hiddenDir, l.siblingDir) == nil {
 		l = o.layout()
 	}
-	err := cmp.Or(atomicfile.SyncDir(l.dir), atomicfile.SyncParent(l.hiddenDir), diskio.OS{}.MkdirAll(l.stagingDir))
+	err := atomicfile.SyncDir(l.dir)
+	if err == nil {
+		err = atomicfile.SyncParent(l.hiddenDir)
+	}
+	if err == nil {
+		err = diskio.OS{}.MkdirAll(l.stagingDir)
+	}
 	if err != nil || l.hasFixedName || !l.series.Numbered() {
 		return err
 	}
@@ -191,7 +197,10 @@ func (o Output) PrepareStaging() error {
 	for _, name := range matchingFiles(l.dir, l.series) {
 		if _, isOwn := own[name]; !isOwn && err == nil {
 			link := filepath.Join(l.stagingDir, name)
-			err = cmp.Or(diskio.OS{}.MkdirAll(filepath.Dir(link)), os.Symlink(filepath.Join(l.dir, name), link))
+			err = diskio.OS{}.MkdirAll(filepath.Dir(link))
+			if err == nil {
+				err = os.Symlink(filepath.Join(l.dir, name), link)
+			}
 		}
 	}
 	return err

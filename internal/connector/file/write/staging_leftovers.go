@@ -93,7 +93,8 @@ func (o Output) SetStagingAside() (string, error) {
 func DiscardStagingOf(template, pipelineDir string) (err error) {
 	o := Output{Template: template, PipelineDir: pipelineDir}
 	for _, isPlainText := range []bool{true, false} {
-		err = cmp.Or(err, os.RemoveAll(o.layoutFor(isPlainText).hiddenDir))
+		removeErr := os.RemoveAll(o.layoutFor(isPlainText).hiddenDir)
+		err = cmp.Or(err, removeErr)
 	}
 	return err
 }

@@ -31,7 +31,10 @@ func (o Output) PlanPublication(r Replacement) (p publish.Publication, _ error) 
 	l := o.layout()
 	own, others, err := o.publishedFiles(l)
 	staged, listErr := o.stagedFiles(l)
-	if err = cmp.Or(err, listErr, o.checkStagedFiles(l, staged, own)); err != nil {
+	if err = cmp.Or(err, listErr); err != nil {
+		return p, err
+	}
+	if err := o.checkStagedFiles(l, staged, own); err != nil {
 		return p, err
 	}
 	// Within each list, no step may undo an earlier one, because Apply may start again after any of them.
@@ -70,7 +73,10 @@ func (o Output) CheckStagingIntact() error {
 
 // checkStagedFiles returns an error if the staged files are incomplete, or if one would replace a file that is not in own.
 func (o Output) checkStagedFiles(l outputLayout, staged []string, own map[string]int64) error {
-	if err := cmp.Or(o.CheckStagingIntact(), CheckNoHiddenOutput(o.StagedTemplate())); err != nil {
+	if err := o.CheckStagingIntact(); err != nil {
+		return err
+	}
+	if err := CheckNoHiddenOutput(o.StagedTemplate()); err != nil {
 		return err
 	}
 	for _, name := range staged {
@@ -132,7 +138,10 @@ func (o Output) planFileLists(p *publish.Publication, l outputLayout, own map[st
 	}
 	save := func(dir string, files map[string]fileOwnership) error {
 		list := newWrittenFileList(diskio.OS{}, dir, l.series.Name, sinkRemovalInfo{})
-		return cmp.Or(list.save(files), diskio.WithFile(diskio.OS{}, list.path, func(f diskio.File, _ int64) error { return f.Sync() }))
+		if err := list.save(files); err != nil {
+			return err
+		}
+		return diskio.WithFile(diskio.OS{}, list.path, func(f diskio.File, _ int64) error { return f.Sync() })
 	}
 	p.Claims = append(p.Claims, func() error { return save(l.dir, meanwhile) })
 	return save(l.stagingDir, final)

@@ -104,7 +104,8 @@ func (l *writtenFileList) add(name string, ownedFrom int64) error {
 	}
 	_, err = f.Write(appendListLine(nil, name, fileOwnership{ownedFrom, l.pipeline}))
 	size, _ := f.Seek(0, io.SeekCurrent)
-	if err = cmp.Or(err, f.Close()); err != nil || size < l.compactAtBytes {
+	closeErr := f.Close()
+	if err = cmp.Or(err, closeErr); err != nil || size < l.compactAtBytes {
 		return err
 	}
 	l.compactionDue = true

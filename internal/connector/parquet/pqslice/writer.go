@@ -4,7 +4,6 @@ package pqslice
 
 import (
 	"bytes"
-	"cmp"
 	"errors"
 	"io"
 	"math"
@@ -136,7 +135,10 @@ func joinChunks(leaf tableLeaf, parts []tablePart) (storedChunk, error) {
 			return p.chunks[c.field.chunkIndex], nil
 		}
 		if err == nil {
-			err = cmp.Or(c.copyRows(b, p.rows), c.reader.CheckEnd())
+			err = c.copyRows(b, p.rows)
+		}
+		if err == nil {
+			err = c.reader.CheckEnd()
 		}
 		if err != nil {
 			return storedChunk{}, wrapReadError(p.name, err)

@@ -114,7 +114,10 @@ func (m *Manager) Wait(ctx context.Context, name string) (api.Job, error) {
 		switch {
 		case pending == nil: // the job has ended, or was opened again under a new number
 			if job = m.findAwaitedJob(s, pipeline, job.ID); job == nil {
-				return api.Job{}, cmp.Or(checkEvicted(s, pipeline+"/"+id), noSuchJobError(name))
+				if err := checkEvicted(s, pipeline+"/"+id); err != nil {
+					return api.Job{}, err
+				}
+				return api.Job{}, noSuchJobError(name)
 			}
 			continue
 		case ctx.Err() != nil:

@@ -2,7 +2,6 @@ package readhistory
 
 import (
 	"bytes"
-	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -99,7 +98,10 @@ func (s *LocalStore) Save(partition string, initial, updated []byte) error {
 			_ = os.RemoveAll(filepath.Dir(path)) // The separate files are all obsolete.
 		}
 		keep := append([]uint64{initialID}, ids[max(0, len(ids)-maxOlderHistories):]...)
-		return cmp.Or(os.MkdirAll(s.Dir, 0o700), versions.Add(id, updated, keep, true))
+		if err := os.MkdirAll(s.Dir, 0o700); err != nil {
+			return err
+		}
+		return versions.Add(id, updated, keep, true)
 	}
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return err
