@@ -26,7 +26,7 @@ internal/cli                             <- internal/assemble, internal/assemble
 internal/cli/benchmark                   <- node, node/api, stream, topology
 internal/cluster/logbuffer               <-
 internal/cluster/positionfile            <- consensus/state
-internal/compat, internal/project, internal/servertest, internal/tier <-
+internal/compat, internal/project, internal/servertest, internal/tier, internal/tier/orcheck <-
 internal/connector                       <- internal/connector/csv, internal/connector/filetable, internal/connector/text, stream, topology
 internal/connector/csv                   <- internal/expr/parse
 internal/connector/deadrow               <- internal/connector/parquet, internal/connector/text, internal/dead
