@@ -178,7 +178,7 @@ func (b *roleBuilder) build() (err error) {
 func (b *roleBuilder) programConfig() workerconfig.Config {
 	cfg := b.plan.ProgramConfig(b.name)
 	cfg.Node = string(b.Node)
-	cfg.Log = b.Log
+	cfg.Log, cfg.SpillDir = b.Log, b.DataDir
 	cfg.Env, cfg.BeforeStart = b.project.Apply(cfg.Env), b.beforeStart()
 	b.chooseVirtualenv(&cfg)
 	b.recordReads(&cfg)

@@ -17,12 +17,12 @@ import (
 // starts, so that the machine's load does not decide which roles are slow.
 var SlowLineThreshold = time.Millisecond
 
-// MaxResponseBytes limits the size of a cached response, and of all journal chunks of one record. It equals the size of
+// MaxResponseBytes limits the size of one entry of the response cache, and of all journal chunks of one record. It equals the size of
 // the largest record.
 const MaxResponseBytes = 64 << 20
 
 // ErrTooLarge is returned for a response of more than MaxResponseBytes.
-var ErrTooLarge = errors.New("a response of more than 64 MiB cannot be remembered")
+var ErrTooLarge = errors.New("an entry of the response cache cannot have more than 64 MiB")
 
 // Key is the cache key of a line: a hash of its content.
 type Key [16]byte

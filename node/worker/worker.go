@@ -21,6 +21,7 @@ import (
 //     those names in a pipeline file. InputPath, OutputFiles and NonIdempotent are `input: path`, `output: files` and
 //     `idempotent: false`.
 //   - Pipeline, Role and Node are passed to the program in its environment.
+//   - SpillDir is where outputs beyond 64 MiB wait for Accept or Batch. Empty means the temporary directory.
 //   - Log receives the program's stderr. Nil discards it.
 //
 // Only weir sets IgnoresPipeFailures, Slices, BeforeStart, KeepsDigits, Remember, WarnsOfReruns, SplitsOutput, GPUs,

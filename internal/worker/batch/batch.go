@@ -234,7 +234,7 @@ func (h *Handler) tryBatch(ctx context.Context, process int, lines []*batchLine)
 		if l.Err == nil && countIsSuspect {
 			l.Err = errCountNotTrusted
 		}
-		if l.Err == nil {
+		if l.Err == nil && !l.IsOnDisk() { // The journal has the same limit as the memory of a buffer.
 			l.journal.Add(l.number, 1, l.Outs) // journal this one line's outputs, so that a redelivery needs no call
 		}
 		l.needsBisect = len(lines) > 1 && ctx.Err() == nil && isBatchWideError(l.Err)
@@ -483,7 +483,7 @@ func checkBatch(ctx context.Context, c *callee.Checker, lines []*batchLine) {
 		if l.Err != nil {
 			continue
 		}
-		if err := c.CheckOutputs(ctx, &l.record, l.Outs); err != nil {
+		if err := c.CheckOutputs(ctx, &l.record, &l.Buffer); err != nil {
 			l.Err = calls.SingleRecordError(err.Error())
 		}
 	}

@@ -46,43 +46,78 @@ func (c *Checker) Check(ctx context.Context, r *stream.Record, request, response
 	if c == nil {
 		return nil
 	}
-	if r.IsIndivisible() || r.Parts != nil {
+	lines := countRequests(r, request)
+	if lines == 1 {
 		return c.accept.Check(ctx, response)
 	}
-	lines := 0
+	return c.accept.CheckLines(ctx, response, c.minResponses(lines))
+}
+
+// countRequests returns how many lines of request need a response, or 1 if r is not split into lines.
+func countRequests(r *stream.Record, request []byte) (lines int) {
+	if r.IsIndivisible() || r.Parts != nil {
+		return 1
+	}
 	for line := range bytes.Lines(request) {
 		if !jsonl.IsBlank(line) {
 			lines++
 		}
 	}
-	switch {
-	case lines == 1:
-		return c.accept.Check(ctx, response)
-	case c.expectsResponsePerLine:
-		return c.accept.CheckLines(ctx, response, lines)
+	return lines
+}
+
+func (c *Checker) minResponses(requests int) int {
+	if c.expectsResponsePerLine {
+		return requests
 	}
-	return c.accept.CheckLines(ctx, response, min(lines, 1))
+	return min(requests, 1)
 }
 
 // CheckOutputs validates the outputs that were produced for r. Outputs to a named port pass, because the program has
 // classified those itself.
-func (c *Checker) CheckOutputs(ctx context.Context, r *stream.Record, outs []stream.Out) error {
+func (c *Checker) CheckOutputs(ctx context.Context, r *stream.Record, result *Buffer) error {
 	if c == nil {
 		return nil
 	}
+	if result.IsOnDisk() {
+		return c.checkOutputsOnDisk(ctx, r, result)
+	}
 	var bodies [][]byte
-	for _, o := range outs {
-		if o.Port == "" && o.Buffers != nil {
-			bodies = append(bodies, docbuffer.ForFilter(o.Body, o.Buffers))
-		} else if o.Port == "" {
-			bodies = append(bodies, o.Body)
+	for _, o := range result.Outs {
+		if o.Port == "" {
+			bodies = append(bodies, filterInput(o))
 		}
 	}
 	response := bytes.Join(bodies, newline)
-	if len(bodies) < len(outs) { // No response is missing: it has gone to a port.
+	if len(bodies) < len(result.Outs) { // No response is missing: it has gone to a port.
 		return c.accept.CheckLines(ctx, response, 0)
 	}
 	return c.Check(ctx, r, r.Body, response)
+}
+
+// checkOutputsOnDisk is CheckOutputs for outputs that are too large to join. Text that is not JSON is checked line by line.
+func (c *Checker) checkOutputsOnDisk(ctx context.Context, r *stream.Record, result *Buffer) error {
+	missing := c.minResponses(countRequests(r, r.Body))
+	err := result.ForEach(func(o stream.Out) error {
+		if o.Port != "" {
+			missing = 0
+			return nil
+		}
+		responses, err := c.accept.CheckEach(ctx, filterInput(o))
+		missing -= responses
+		return err
+	})
+	if err != nil || missing <= 0 {
+		return err
+	}
+	return c.accept.Check(ctx, nil)
+}
+
+func filterInput(o stream.Out) []byte {
+	if o.Buffers != nil {
+		return docbuffer.ForFilter(o.Body, o.Buffers)
+	}
+	return o.Body
 }
 
 // CheckOne validates the response to one document.

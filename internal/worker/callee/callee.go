@@ -1,7 +1,7 @@
 // Package callee holds what is the same for every program and endpoint that a role calls, in any mode.
 //
 //   - A Role has its limits and counters, and decides whether a failure is permanent.
-//   - A Buffer holds the result of one call until it may be emitted.
+//   - A Buffer holds the result of one call until it may be emitted, on disk if it is large.
 //   - A Checker applies the key accept to a response.
 //   - A Joiner builds the outputs and dead letters of a block from the results of its lines.
 //
@@ -60,12 +60,13 @@ type Role struct {
 	// counts then no longer prove that each response belongs to its line.
 	HadCountMismatch atomic.Bool
 
-	maxBlockBytes int  // Config.BlockMax
-	splitsOutput  bool // Config.SplitsOutput
-	callsFunction bool // Config.Function is set, and gets no files
-	isFunction    bool // Config.Function is set
-	hasBody       bool // Config.Body is set
-	takesBuffers  bool // Config.TakesBuffers
+	spillDir      string // Config.SpillDir
+	maxBlockBytes int    // Config.BlockMax
+	splitsOutput  bool   // Config.SplitsOutput
+	callsFunction bool   // Config.Function is set, and gets no files
+	isFunction    bool   // Config.Function is set
+	hasBody       bool   // Config.Body is set
+	takesBuffers  bool   // Config.TakesBuffers
 }
 
 // NewProgram validates cfg and resolves its command. If the program is missing or not executable, the error is a
@@ -74,7 +75,7 @@ func NewProgram(cfg workerconfig.Config) (*Role, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, fmt.Errorf("worker: %w", err)
 	}
-	p := &Role{RoleName: cfg.Role, Procs: cmp.Or(cfg.Procs, platform.AvailableCPUs()), maxBlockBytes: cfg.BlockMax}
+	p := &Role{RoleName: cfg.Role, Procs: cmp.Or(cfg.Procs, platform.AvailableCPUs()), maxBlockBytes: cfg.BlockMax, spillDir: cfg.SpillDir}
 	p.Dir, p.GracePeriod, p.BeforeStart, p.MaxMemory = cfg.Dir, terminationGrace, cfg.BeforeStart, cfg.MaxMemory
 	p.Deadline, p.Attempts = cmp.Or(cfg.Deadline, workerconfig.DeadlineEach), cmp.Or(cfg.Attempts, stream.AttemptsDefault)
 	p.MaxOutput = cmp.Or(cfg.RecordMax, stream.RecordBytesMax) + 1

@@ -69,19 +69,24 @@ func (a *Accept) Check(ctx context.Context, response []byte) error {
 // CheckLines validates the joined responses to several lines. A text that is not JSON is checked line by line. If there
 // are fewer than minResponses values or lines, one counts as missing.
 func (a *Accept) CheckLines(ctx context.Context, text []byte, minResponses int) error {
+	if responses, err := a.CheckEach(ctx, text); err != nil || responses >= minResponses {
+		return err
+	}
+	return a.Check(ctx, nil)
+}
+
+// CheckEach validates each JSON value of text, or each line if it is not JSON, and returns how many there are.
+func (a *Accept) CheckEach(ctx context.Context, text []byte) (int, error) {
 	responses, isJSON := jsonl.Values(text)
 	if !isJSON {
 		responses = slices.DeleteFunc(bytes.Split(text, []byte{'\n'}), jsonl.IsBlank)
 	}
-	if len(responses) < minResponses {
-		responses = append(responses, nil)
-	}
 	for _, response := range responses {
 		if err := a.Check(ctx, response); err != nil {
-			return err
+			return 0, err
 		}
 	}
-	return nil
+	return len(responses), nil
 }
 
 // checkValue runs the filter on one JSON value. The error shows the value, or description if that is not empty.

@@ -54,15 +54,20 @@ func (d *Splitter) MergeLine(ctx context.Context, p *callee.Role, line stream.Re
 	if d == nil || result.Err != nil {
 		return
 	}
-	responses := callee.Buffer{Outs: result.Outs}
-	*result = callee.Buffer{StderrCollector: result.StderrCollector}
+	responses := *result
+	*result = p.NewBuffer()
+	result.StderrCollector = responses.StderrCollector
 	result.Err = d.Wrap(func(ctx context.Context, _ stream.Record, em stream.Emitter) error {
 		return responses.EmitTo(ctx, em)
 	})(ctx, line, result)
-	for _, out := range result.Outs {
+	err := result.ForEach(func(out stream.Out) error {
 		if len(out.Body) >= p.MaxOutput {
-			result.Err = mergedTooLargeError(p)
+			return mergedTooLargeError(p)
 		}
+		return nil
+	})
+	if err != nil {
+		result.Err = err
 	}
 }
 

@@ -53,6 +53,7 @@ func (h *Handler) holdForCheck(ctx context.Context, records []stream.Record, b p
 			if err := h.emitIfAccepted(ctx, &records[i], &results[i], b.To(i)); err != nil {
 				b.Nack(i, err)
 			}
+			results[i].SetOutputs(nil)
 		}
 	}
 }
@@ -64,7 +65,7 @@ func (h *Handler) emitIfAccepted(ctx context.Context, r *stream.Record, result *
 	case ctx.Err() != nil: // The record may never have reached a process.
 		return context.Cause(ctx)
 	}
-	if err := h.Checker.CheckOutputs(ctx, r, result.Outs); err != nil {
+	if err := h.Checker.CheckOutputs(ctx, r, result); err != nil {
 		return err
 	}
 	return h.EmitResult(ctx, result, r, em)

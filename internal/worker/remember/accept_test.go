@@ -6,6 +6,7 @@ import (
 
 	"weir/internal/record/brokermsg"
 	"weir/internal/responsecache"
+	"weir/internal/worker/callee"
 	"weir/internal/worker/workerconfig"
 	"weir/internal/worker/workertest"
 	"weir/stream"
@@ -61,7 +62,7 @@ func TestIndentedCachedResponseIsOneLine(t *testing.T) {
 	h := runCachingHandler(t, handler, err, cache.Open)
 	handleAndSummarize(t, h, r)
 	for key := range maps.Keys(cache.Responses) {
-		cache.Responses[key] = encodeResponse([]stream.Out{{Body: []byte("[\n  1\n]")}}, &r)
+		cache.Responses[key] = callee.EncodeOutputs([]stream.Out{{Body: []byte("[\n  1\n]")}}, &r)
 	}
 	if got := handleAndSummarize(t, h, r); got != `"[1]"` {
 		t.Errorf("got %s", got)

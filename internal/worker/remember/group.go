@@ -189,11 +189,12 @@ func (h *Handler) lookUpGroup(ctx context.Context, lines []*lineRequest) (misses
 	v.RecordReply()
 	for i, l := range lines {
 		switch status := lookups[i].Status; {
-		case status == responsecache.Hit && h.decodeInto(l, lookups[i].Response) == nil && h.responses.CheckOutputs(ctx, &l.record, l.Outs) == nil:
+		case status == responsecache.Hit && h.decodeInto(ctx, l, lookups[i].Response) == nil && h.responses.CheckOutputs(ctx, &l.record, &l.Buffer) == nil:
 			h.Tracker.AddCacheHit()
 			h.endLine(l, nil)
 		case status != responsecache.Miss:
-			l.Outs, others = nil, append(others, l)
+			l.SetOutputs(nil)
+			others = append(others, l)
 		case l.record.Buffers != nil, l.record.Header[headerPath] != "" && len(h.earlierKeys(ctx, l)) > 0: // Earlier releases used other keys.
 			v.Cache.Release(l.key)
 			others = append(others, l)
@@ -283,7 +284,7 @@ func (h *Handler) storeGroup(ctx context.Context, lines []*lineRequest) {
 		for i, l := range good {
 			if l.Err = err; err == nil {
 				l.record.Calls.Take(responsecache.AllCalls) // no longer pending: a retry finds the cached response
-				l.Err = h.decodeInto(l, responses[i])       // another node may have stored its response first
+				l.Err = h.adoptStored(ctx, l, responses[i])
 			}
 		}
 	}

@@ -1,5 +1,5 @@
 // Package remember implements the key remember: it calls a program or an endpoint only for the lines whose responses are not
-// in the response cache. It defines the cache key of a line and the encoding of its response (encoding.go), and for which
+// in the response cache. It defines the cache key of a line (encoding.go), the chunks of a large response (chunks.go), and for which
 // version of the role's files a response holds (versions.go). Package responsecache has the interface of the store.
 package remember
 
@@ -234,6 +234,7 @@ type lineRequest struct {
 	releaseSlot func()       // releases the line's call slot; nil if it took none
 
 	key            responsecache.Key      // set together with version
+	chunkList      []byte                 // the result of storeChunks, if the response of the line's call is large
 	isEntireRecord bool                   // the record has no other line or document
 	recordCalls    *responsecache.Attempt // the call counter of the record, while record.Calls counts only this line
 	groupPermit    *takeover.Permit       // set if the line is a record of a group, and may go back by itself
@@ -309,15 +310,17 @@ func (h *Handler) resolve(ctx context.Context, l *lineRequest) {
 // retry would repeat them. The line gets its own counter, and endLine moves what is still pending to the record's.
 func (h *Handler) beginLine(l *lineRequest) {
 	l.ended.Add(1)
-	l.StderrCollector = h.NewStderrCollector()
+	l.Buffer = h.NewBuffer()
 	l.recordCalls, l.record.Calls = l.record.Calls, l.record.Calls.ForLine()
 }
 
 // endLine completes a line, whose error is err.
 func (h *Handler) endLine(l *lineRequest, err error) {
 	l.Err = err
-	if !h.document.Merges() { // Only a merge has a document to drop.
-		l.Outs = slices.DeleteFunc(l.Outs, func(o stream.Out) bool { return o.Port == frame.PortDrop })
+	if err != nil {
+		l.SetOutputs(nil)
+	} else if !h.document.Merges() { // Only a merge has a document to drop.
+		l.Rewrite(func(o *stream.Out) bool { return o.Port != frame.PortDrop })
 	}
 	if l.releaseSlot != nil {
 		l.releaseSlot()
@@ -367,18 +370,32 @@ func (h *Handler) callAndStore(ctx context.Context, l *lineRequest, rejected []b
 	if rejected != nil && bytes.Equal(stored, rejected) {
 		return nil // The store has lost the lock.
 	}
-	return h.decodeInto(l, stored) // another node may have stored its response first
+	return h.adoptStored(ctx, l, stored)
+}
+
+// adoptStored continues with the response that the store has returned for l's own. Another node may have stored one first.
+func (h *Handler) adoptStored(ctx context.Context, l *lineRequest, stored []byte) error {
+	if l.chunkList != nil && bytes.Equal(stored, l.chunkList) {
+		return nil
+	}
+	if err := h.decodeInto(ctx, l, stored); err != errChunkMissing {
+		return err
+	}
+	return nil // The line's own response is the only complete one.
 }
 
 // responseToStore checks the result of a line's call, and returns its encoding. If the result must not be cached, it
 // releases the line's key and returns nil. It sets l.err if the response is unusable.
 func (h *Handler) responseToStore(ctx context.Context, l *lineRequest, mayStore func() bool) []byte {
 	if succeeded := h.checkAndReportCall(ctx, l); succeeded && !l.record.Calls.IsUncacheable() && mayStore() {
-		response := encodeResponse(l.Outs, &l.record)
-		if len(response) <= responsecache.MaxResponseBytes {
-			return response
+		if !l.IsOnDisk() {
+			if response := callee.EncodeOutputs(l.Outs, &l.record); len(response) <= responsecache.MaxResponseBytes {
+				return response
+			}
 		}
-		l.Err = stream.Poison(responsecache.ErrTooLarge)
+		if l.chunkList, l.Err = storeChunks(ctx, l); l.Err == nil {
+			return l.chunkList
+		}
 	}
 	l.version.Cache.Release(l.key)
 	return nil
@@ -400,15 +417,17 @@ func (h *Handler) lookUp(ctx context.Context, l *lineRequest) (hit bool, rejecte
 		if !found {
 			return false, rejected, nil
 		}
-		if err := h.decodeInto(l, stored); err != nil {
+		err := h.decodeInto(ctx, l, stored)
+		if err != nil && err != errChunkMissing {
 			return false, nil, err
 		}
-		if !h.mustCallForReplay(l) && h.responses.CheckOutputs(ctx, &l.record, l.Outs) == nil {
+		if err == nil && !h.mustCallForReplay(l) && h.responses.CheckOutputs(ctx, &l.record, &l.Buffer) == nil {
 			h.Tracker.AddCacheHit()
 			return true, nil, nil
 		}
 		isSecondLookup := rejected != nil
-		l.Outs, rejected = nil, append([]byte{}, stored...) // not nil, even for an empty response
+		l.SetOutputs(nil)
+		rejected = append([]byte{}, stored...) // not nil, even for an empty response
 		if isSecondLookup || !canReplace {
 			return false, rejected, nil
 		}
@@ -416,9 +435,13 @@ func (h *Handler) lookUp(ctx context.Context, l *lineRequest) (hit bool, rejecte
 	return false, nil, err
 }
 
-// decodeInto sets the outputs of a line to a cached response.
-func (h *Handler) decodeInto(l *lineRequest, stored []byte) (err error) {
-	l.Outs, err = decodeResponse(stored, &l.record)
+// decodeInto sets the outputs of a line to a cached response. After errChunkMissing, they are unchanged.
+func (h *Handler) decodeInto(ctx context.Context, l *lineRequest, stored []byte) error {
+	if isChunkList(stored) {
+		return h.loadChunks(ctx, l, stored)
+	}
+	outs, err := callee.DecodeOutputs(stored, &l.record)
+	l.SetOutputs(outs)
 	if h.flattensJSON && !l.record.IsFile() {
 		for i := range l.Outs {
 			l.Outs[i].Body = endpoint.FlattenJSON(l.Outs[i].Body, true) // true: the request was one line
@@ -482,13 +505,18 @@ func (l *lineRequest) awaitCallAllowed(ctx context.Context) error {
 	return l.version.AwaitCache(ctx)
 }
 
-// causesDeadLetter reports whether outs will make their line a dead letter. Such a response is not cached, so that a
-// replay of the dead letter makes a new call.
-func (h *Handler) causesDeadLetter(outs []stream.Out) bool {
-	return slices.ContainsFunc(outs, func(o stream.Out) bool {
-		return o.Port == stream.PortDead || h.document.Merges() && !h.document.CanMerge(o)
-	})
+// causesDeadLetter reports whether the outputs of l will make it a dead letter. Such a response is not cached, so that a
+// replay of the dead letter makes a new call. Outputs that cannot be read count too.
+func (h *Handler) causesDeadLetter(l *lineRequest) bool {
+	return l.ForEach(func(o stream.Out) error {
+		if o.Port == stream.PortDead || h.document.Merges() && !h.document.CanMerge(o) {
+			return errDeadOutput
+		}
+		return nil
+	}) != nil
 }
+
+var errDeadOutput = errors.New("the output makes a dead letter")
 
 // CallSlots implements takeover.SlotReporter.
 func (h *Handler) CallSlots() takeover.Slots {
@@ -531,9 +559,9 @@ func (h *Handler) CalledService() (breaker.Service, bool) {
 // success. It must precede the storing of the response, during which later calls may fail and open the breaker.
 func (h *Handler) checkAndReportCall(ctx context.Context, l *lineRequest) (succeeded bool) {
 	if l.Err == nil {
-		l.Err = h.responses.CheckOutputs(ctx, &l.record, l.Outs)
+		l.Err = h.responses.CheckOutputs(ctx, &l.record, &l.Buffer)
 	}
-	if succeeded = l.Err == nil && !h.causesDeadLetter(l.Outs); succeeded && !jsonl.IsBlank(l.record.Body) {
+	if succeeded = l.Err == nil && !h.causesDeadLetter(l); succeeded && !jsonl.IsBlank(l.record.Body) {
 		guard, _ := breaker.GuardOf[stream.Record](ctx)
 		guard.Succeeded(&l.record)
 	}

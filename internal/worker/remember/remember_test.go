@@ -378,7 +378,7 @@ func TestCacheKeys(t *testing.T) {
 func TestCachedResponseTakesHeadersOfNewRecord(t *testing.T) {
 	first := &stream.Record{Out: stream.Out{Key: []byte("k1"), Header: map[string]string{"weir-job": "1", "gone": "x"}}}
 	next := &stream.Record{Out: stream.Out{Key: []byte("k2"), Header: map[string]string{"weir-job": "2", "gone": "x"}}}
-	stored := encodeResponse([]stream.Out{
+	stored := callee.EncodeOutputs([]stream.Out{
 		{Body: []byte("a"), Key: first.Key, Header: first.Header},
 		{Body: []byte("b"), Key: []byte("own"), Header: map[string]string{"weir-job": "1", "new": "y"}, Port: "p"},
 	}, first)
@@ -389,7 +389,7 @@ func TestCachedResponseTakesHeadersOfNewRecord(t *testing.T) {
 		{Body: []byte("a"), Key: next.Key, Header: next.Header},
 		{Body: []byte("b"), Key: []byte("own"), Header: map[string]string{"weir-job": "2", "new": "y"}, Port: "p"},
 	}
-	if got, err := decodeResponse(stored, next); err != nil || !reflect.DeepEqual(got, want) {
+	if got, err := callee.DecodeOutputs(stored, next); err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("got %q, %v; want %q", got, err, want)
 	}
 }
@@ -398,11 +398,11 @@ func FuzzDecodeAnswer(f *testing.F) {
 	f.Add([]byte("\x00\x01a\a\x01b\x01p\x03own\x01\x04gone\x00\x01\x03new\x01y"))
 	r := &stream.Record{Out: stream.Out{Key: []byte("k"), Header: map[string]string{"gone": "x"}}}
 	f.Fuzz(func(t *testing.T, stored []byte) {
-		outs, err := decodeResponse(stored, r)
+		outs, err := callee.DecodeOutputs(stored, r)
 		if err != nil {
 			return
 		}
-		again, err := decodeResponse(encodeResponse(outs, r), r)
+		again, err := callee.DecodeOutputs(callee.EncodeOutputs(outs, r), r)
 		if err != nil || fmt.Sprintf("%q", again) != fmt.Sprintf("%q", outs) {
 			t.Errorf("got %q, %v; want %q", again, err, outs)
 		}

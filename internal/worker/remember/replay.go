@@ -28,7 +28,7 @@ const (
 // mustCallForReplay reports whether a replay needs a new response in place of the cached one in l.outs. In a record of
 // several lines or documents, most cached responses belong to those that have not failed, and remain in use.
 func (h *Handler) mustCallForReplay(l *lineRequest) bool {
-	return entersAsReplay(&l.record) && (l.isEntireRecord || h.causesDeadLetter(l.Outs)) && !h.replayed.Contains(&l.record, l.key)
+	return entersAsReplay(&l.record) && (l.isEntireRecord || h.causesDeadLetter(l)) && !h.replayed.Contains(&l.record, l.key)
 }
 
 // tagWithCacheEntry adds the header that names l's cache entry to its outputs. r gets the header too, because output:
@@ -39,9 +39,10 @@ func (h *Handler) tagWithCacheEntry(l *lineRequest, r *stream.Record) {
 	}
 	name, value := brokermsg.HeaderResponsePrefix+h.RoleName, responsecache.Entry{Fingerprint: l.version.Digest, Key: l.key}.String()
 	r.Header = withOptionalHeader(r.Header, name, value)
-	for i := range l.Outs {
-		l.Outs[i].Header = withOptionalHeader(l.Outs[i].Header, name, value)
-	}
+	l.Rewrite(func(o *stream.Out) bool {
+		o.Header = withOptionalHeader(o.Header, name, value)
+		return true
+	})
 	// If a line has several outputs, a second call would duplicate those that have not failed.
 	if h.document.Merges() && len(l.Outs) == 1 && jsonl.Valid(l.Outs[0].Body) {
 		l.Outs[0].Header = withOptionalHeader(l.Outs[0].Header, name+responsecache.InputMarkerSuffix, responsecache.InputMarker(docmerge.Normalize(r.Body)))

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"weir/internal/record/docbuffer"
+	"weir/internal/worker/callee"
 	"weir/internal/worker/workerconfig"
 	"weir/internal/worker/workertest"
 	"weir/stream"
@@ -45,7 +46,7 @@ func TestEqualRequestsShareOneCall(t *testing.T) {
 
 func TestResponseUnderLineKeyStaysValid(t *testing.T) {
 	cache, r := workertest.NewCache(), workertest.Record(`{"user":1}`)
-	cache.Responses[visibleFields{Headers: true}.CacheKey(&r)] = encodeResponse([]stream.Out{{Body: []byte("old")}}, &r)
+	cache.Responses[visibleFields{Headers: true}.CacheKey(&r)] = callee.EncodeOutputs([]stream.Out{{Body: []byte("old")}}, &r)
 	h := newCountingEndpoint(t, workerconfig.HTTPConfig{URL: "/{json:user}", Method: "GET"}, cache)
 	handleAndSummarize(t, h, r)
 	if calls := h.Calls(); calls.Made != 0 || calls.Remembered != 1 || len(cache.KeyLocks) > 0 {

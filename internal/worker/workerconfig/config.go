@@ -31,6 +31,8 @@ type Config struct {
 	// Dir is the program's working directory. A program name that contains a slash is relative to it. Empty means the
 	// node's own working directory.
 	Dir string
+	// SpillDir is where more than 64 MiB of outputs of one call wait for Accept, Remember or Batch. Empty means os.TempDir.
+	SpillDir string
 
 	// Env lists variables, as NAME=VALUE, that extend or override the node's environment. If it sets PATH, the program
 	// is looked up on that PATH.
