@@ -4,7 +4,6 @@
 package assemble
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -98,7 +97,10 @@ func BuildRole(p *plan.Plan, role string, env Env) (roleconfig.Role, error) {
 		available := strings.Join(p.DeclaredRoles(), ", ")
 		return roleconfig.Role{}, usageError(fmt.Sprintf("pipeline %s has no role %s: it has %s", f.Pipeline.Name, name, available))
 	}
-	if err := cmp.Or(f.CheckVariables(name), checkInputIsNotOutput(f, r)); err != nil {
+	if err := f.CheckVariables(name); err != nil {
+		return roleconfig.Role{}, err
+	}
+	if err := checkInputIsNotOutput(f, r); err != nil {
 		return roleconfig.Role{}, err
 	}
 	limits := p.LoadLimits(name)
@@ -176,7 +178,7 @@ func (b *roleBuilder) build() (err error) {
 func (b *roleBuilder) programConfig() workerconfig.Config {
 	cfg := b.plan.ProgramConfig(b.name)
 	cfg.Node = string(b.Node)
-	cfg.Log = b.Log
+	cfg.Log, cfg.SpillDir = b.Log, b.DataDir
 	cfg.Env, cfg.BeforeStart = b.project.Apply(cfg.Env), b.beforeStart()
 	b.chooseVirtualenv(&cfg)
 	b.recordReads(&cfg)
