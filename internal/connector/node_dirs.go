@@ -13,7 +13,7 @@ type NodeDir struct {
 }
 
 var (
-	// ReadHistories has the complete read histories of file taps, their lists of files, and their journals.
+	// ReadHistories has the complete read histories of file taps, their lists of files, their journals, and the marks of roles.
 	ReadHistories = NodeDir{Name: "ledgers", InBackup: true}
 	// FileTables has a table of files for each pipeline.
 	FileTables = NodeDir{Name: filetable.DirName, InBackup: true}

@@ -51,7 +51,7 @@ func (d *Dir) resultFacts(facts rerun.Facts, prev resumeState, paths []string) (
 		r.Failure = cmp.Or(r.Failure, "every line of the last update has failed")
 	}
 	stored, hasProgress, progressErr := d.loadProgress(cmp.Or(facts.Old.Pipeline, facts.New.Pipeline))
-	r.Emitting = d.emittingRoles(stored.Claims)
+	r.Emitting = d.emittingTotals(stored)
 	var inputs sync.WaitGroup // Both parts mostly wait for the file system.
 	inputs.Go(func() { r.Inputs = d.inputChanges(facts, stored, progressErr == nil && (hasProgress || prev.Open)) })
 	r.HasVanishedFiles = len(prev.vanishedFiles(d.plan.File().Dir)) > 0

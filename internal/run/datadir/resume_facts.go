@@ -13,7 +13,6 @@ import (
 	"strings"
 	"time"
 
-	"weir/consensus/state"
 	"weir/internal/assemble"
 	"weir/internal/cluster/callerdir"
 	"weir/internal/cluster/positionfile"
@@ -177,24 +176,6 @@ func (d *Dir) directoryFacts(p *plan.Plan, prev, cur resumeState) *rerun.Directo
 		}
 	}
 	return facts
-}
-
-// emittingRoles returns rerun.ResultFacts.Emitting. A role claims its result as soon as it starts, but emits nothing before the
-// taps upstream are done.
-func (d *Dir) emittingRoles(claims []state.Claim) (roles []string) {
-	for _, c := range claims {
-		if !d.plan.IsTotaling(c.Role) {
-			continue
-		}
-		upstream := d.plan.Upstream(c.Role)
-		isReading := func(other state.Claim) bool {
-			return upstream[other.Role] && d.plan.Kind(other.Role) == plan.KindTap && !other.Done
-		}
-		if c.Next > 0 || c.Done || !slices.ContainsFunc(claims, isReading) {
-			roles = append(roles, c.Role)
-		}
-	}
-	return roles
 }
 
 // rolesWithDeadLetters returns the roles at which a replay would enter. The replay itself reports an unreadable store.

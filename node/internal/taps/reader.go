@@ -90,6 +90,8 @@ type Reader struct {
 	claimResult  chan error // receives the result of each proposal of claims
 	claimPending bool       // such a proposal, or the backoff after it, is in progress
 	startedAt    time.Time
+	// totalsMarkMu lets one shard of the role at a time replace the file of markTotals.
+	totalsMarkMu sync.Mutex
 
 	// mu protects the fields below.
 	mu           sync.Mutex

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"weir/consensus/state"
+	"weir/internal/connector"
 	"weir/node/internal/checkpoint"
 	"weir/stream/wire"
 )
@@ -50,6 +51,10 @@ func (t *Reader) resumeAndMonitorOutput(run *partitionRun) error {
 	if tap, ok := tap.(emptySkipper); ok && t.hasEarlierRun() {
 		tap.SkipEmpty()
 	}
+	// A missing mark only makes the next run more cautious.
+	if err := t.markTotals(run.part.name, connector.TotalsCollecting); err != nil {
+		t.Log.Debug("mark not stored", "role", t.Key.Role, "err", err)
+	}
 	savedNext := run.part.lowWater.Next
 	t.group.Go(func() { // runs until run.ctx is done
 		for start, inputEnded := time.Now(), false; ; {
@@ -62,7 +67,7 @@ func (t *Reader) resumeAndMonitorOutput(run *partitionRun) error {
 			// because the poll may have missed them.
 			signalEnd := tap.Ending()
 			if inputEnded = t.pollInputEnded(run); inputEnded {
-				signalEnd()
+				t.endInputOnceMarked(run.part.name, signalEnd)
 			}
 			others := max(len(t.Consensus.State().Roster)-1, 0)
 			interval := max(localInputPollInterval+inputPollPerPeer*time.Duration(others), time.Since(start)/50)

@@ -64,10 +64,14 @@ func (t *Reader) storeUnfinishedMark(mark string) error {
 
 // storeRoleFile does nothing without a data directory.
 func (t *Reader) storeRoleFile(name, content string) error {
-	path := t.roleFilePath(name)
-	if path == "" {
+	if t.DataDir == "" {
 		return nil
 	}
+	return storeFile(t.roleFilePath(name), content)
+}
+
+// storeFile durably replaces the file at path, and creates its directory.
+func storeFile(path, content string) error {
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return err
 	}
