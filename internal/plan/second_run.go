@@ -76,11 +76,9 @@ func (p *Plan) rerunBehavior(name string) RerunBehavior {
 		return RerunAddsFiles
 	case r.sinkTraits.File == "", r.sinkTraits.Rotates, r.Sink.Append, p.runMode.DataDir:
 		return RerunAppends
-	case p.runMode.Keep: // The user asked to keep the file of the earlier run.
-		return RerunRenamesFile
-	case p.upstreamTaps(name).Continues:
+	case p.upstreamTaps(name).Continues && !(p.runMode.Keep && p.upstreamTaps(name).Restarts):
 		return RerunAppends
-	case p.upstreamTaps(name).Streams:
+	case p.runMode.Keep, p.upstreamTaps(name).Streams: // Keep preserves the file of any earlier run.
 		return RerunRenamesFile
 	case fileseries.HasField(r.sinkTraits.File): // The file name contains a field of the line, so there is a file for each value.
 		return RerunReplacesSomeFiles

@@ -28,14 +28,14 @@ func chooseStartPolicy(cfg FileConfig, isFreshRun, hasContent bool) startPolicy 
 		return startResumeRun
 	case cfg.Append:
 		return startAppend
+	case hasContent && cfg.upstream.Continues && !cfg.upstream.Restarts:
+		return startKeepAcked
 	case cfg.Keep: // The output of another run must be preserved.
 		return startRename
 	case !hasContent:
 		return startEmpty
-	case cfg.upstream.Continues && cfg.upstream.Restarts: // One tap continues, while another delivers all of its input again.
+	case cfg.upstream.Continues: // One tap continues, while another delivers all of its input again.
 		return startReject
-	case cfg.upstream.Continues:
-		return startKeepAcked
 	case cfg.upstream.Streams:
 		return startRename
 	}

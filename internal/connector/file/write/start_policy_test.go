@@ -26,7 +26,9 @@ func TestChooseStartPolicy(t *testing.T) {
 		{"a stream, without output", FileConfig{upstream: connector.UpstreamTaps{Streams: true}}, true, false, startEmpty},
 		{"a stream that resumes", FileConfig{upstream: connector.UpstreamTaps{Streams: true}}, false, true, startResumeRun},
 		{"append", FileConfig{upstream: both, Append: true}, true, true, startAppend},
-		{"weir start", FileConfig{upstream: group, Keep: true}, true, true, startRename},
+		{"weir start", FileConfig{upstream: connector.UpstreamTaps{Restarts: true}, Keep: true}, true, true, startRename},
+		{"weir start after a group or http", FileConfig{upstream: group, Keep: true}, true, true, startKeepAcked},
+		{"weir start after a group and a file", FileConfig{upstream: both, Keep: true}, true, true, startRename},
 	} {
 		if got := chooseStartPolicy(c.cfg, c.fresh, c.hasText); got != c.want {
 			t.Errorf("%s: %s, want %s", c.name, got, c.want)
