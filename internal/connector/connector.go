@@ -98,6 +98,8 @@ type TapEnv struct {
 	VolatileAcks bool     // Acks are not durable: a downstream role acks records that exist only in its temporary files.
 	OwnObjects   []string // addresses of the objects that the pipeline's own sinks write to an object store; the tap must not read them
 
+	// FeedsLiveWindow means that a window downstream has `late` or `idle`, by which the user declares its input a stream.
+	FeedsLiveWindow bool
 	// VolatilePositions means that the positions which weir stores for the tap end with the run.
 	VolatilePositions bool
 

@@ -18,6 +18,8 @@ import (
 type TapOptions struct {
 	// Follow reads files as they grow, like tail -F. Watch reads new files as they appear. CSV reads each row as a JSON object.
 	Follow, Watch, CSV bool
+	// Stream declares that a program prints an endless stream, and does not print earlier lines again after a restart.
+	Stream bool
 	// FromEnd makes a following tap start at the current end of the input, and UntilEnd makes it stop there.
 	FromEnd, UntilEnd bool
 	Dialect           *csv.Dialect // nil if the key "csv" has no further settings
@@ -53,6 +55,8 @@ func (o *TapOptions) Keys() configkey.Set {
 		"until": configkey.EnumBool("end", "end").Bind(&o.UntilEnd, configkey.TuningOnly,
 			"With follow, stops at the current end of the input. Unfinished lines and windows wait in the data directory for the next run."),
 		"watch": configkey.Flag.Bind(&o.Watch, configkey.TuningOnly, "Keeps the tap running, and reads each new file or object that appears."),
+		"stream": configkey.Flag.Bind(&o.Stream, configkey.TuningOnly,
+			"The program prints an endless stream, and continues with new lines if it is restarted after a failure."),
 		"csv": csv.SwitchType(&o.CSV).Bind(&o.Dialect, configkey.ChangesRecordIDs,
 			"Reads each row of CSV as a JSON object (default: true for files named .csv or .tsv, if the next role needs documents)."),
 		"encoding": csv.EncodingType.Bind(&o.Encoding, configkey.ChangesRecordIDs,

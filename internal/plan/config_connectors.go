@@ -70,6 +70,9 @@ func (p *Plan) TapConfig(name, framing string) TapConfig {
 	for downstream := range p.Downstream(name) {
 		uses := step.SourceUsage(p.role(downstream).Step)
 		result.NamesFiles = result.NamesFiles || uses.Filename
+		if w := p.role(downstream).stepTraits.Window; w != nil && w.Live && r.mayBeUnbounded() {
+			result.Env.FeedsLiveWindow = true
+		}
 		result.Env.Meta = result.Env.Meta || uses.Meta // A jq filter reads a message's metadata as $meta.
 	}
 	for _, other := range p.roles {

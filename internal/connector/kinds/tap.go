@@ -41,6 +41,7 @@ type Tap struct {
 	Postgres *postgresconfig.TapSettings `json:",omitempty"` // likewise
 	Exec     []string                    `json:",omitempty"` // a program and its arguments; the tap reads its output
 	Sh       string                      `json:",omitempty"` // a script for sh -c
+	Stream   bool                        `json:",omitempty"` // for Exec or Sh: the output has no end, so restart the program
 	Put      bool                        `json:",omitempty"` // runs on no node; `weir put` supplies its records
 	Jobs     *jobs.TapSettings           `json:",omitempty"` // jobs from `weir submit`, divided among the role's nodes
 	CSV      bool                        `json:",omitempty"` // for text: parse CSV rows into JSON objects
@@ -64,7 +65,7 @@ type Tap struct {
 
 func (t *Tap) options() connector.TapOptions {
 	return connector.TapOptions{
-		Follow: t.Follow, FromEnd: t.FromEnd, UntilEnd: t.UntilEnd, Watch: t.Watch,
+		Follow: t.Follow, FromEnd: t.FromEnd, UntilEnd: t.UntilEnd, Watch: t.Watch, Stream: t.Stream,
 		CSV: t.CSV, Dialect: t.Dialect, Events: t.Events, Encoding: t.Encoding, JSON: t.JSON, Columns: t.Columns, Hive: t.Hive,
 		Index: t.Index, Exclude: t.Exclude, Rows: t.Rows, Deleted: t.Deleted,
 	}
@@ -92,6 +93,7 @@ func TapType() configkey.Type[*Tap] {
 		t.FromEnd = o.FromEnd
 		t.UntilEnd = o.UntilEnd
 		t.Watch = o.Watch
+		t.Stream = o.Stream
 		t.CSV = o.CSV
 		t.Dialect = o.Dialect
 		t.Events = o.Events

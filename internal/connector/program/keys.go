@@ -30,10 +30,10 @@ func newTapKind[S any](name, doc string, value configkey.Type[S], toProgram func
 		Name:    name,
 		Doc:     doc + " The tap reads the lines that it prints.",
 		Type:    value,
-		Options: connector.TextOptions("columns"),
-		Traits: func(s S, _ connector.TapOptions) connector.TapTraits {
+		Options: connector.TextOptions("columns", "stream"),
+		Traits: func(s S, o connector.TapOptions) connector.TapTraits {
 			// Ordered means that the lines have a defined order. Trickles means that they arrive slowly, about one at a time.
-			return connector.TapTraits{Ordered: true, Trickles: true, Program: toProgram(s)}
+			return connector.TapTraits{Endless: o.Stream, Ordered: true, Trickles: true, Program: toProgram(s)}
 		},
 		Open: func(s S, env connector.TapEnv) (stream.Tap, error) {
 			cfg := workerConfig(toProgram(s), env.Env)
@@ -48,7 +48,9 @@ func newTapKind[S any](name, doc string, value configkey.Type[S], toProgram func
 			name := filepath.Base(append(cfg.Exec, "sh")[0])
 			// A restarted program prints its lines again, and a downstream role that accumulates lines, such as an aggregate, would
 			// count them twice. env.Counted.By is the name of such a role, or "" if there is none.
-			return &programTap{cfg: env.Text, name: name, run: runOnce, accumulatingRole: env.Counted.By}, env.Text.Validate()
+			tap := &programTap{cfg: env.Text, name: name, run: runOnce, accumulatingRole: env.Counted.By}
+			tap.isStream = env.Stream || env.FeedsLiveWindow
+			return tap, env.Text.Validate()
 		},
 	}
 }

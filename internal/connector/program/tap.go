@@ -41,7 +41,7 @@ func NewTap(name string, runProgram RunFunc, cfg text.Config) (stream.Tap, error
 	if err := cfg.Validate(); err != nil {
 		return nil, fmt.Errorf("tap program: %w", err)
 	}
-	return &programTap{cfg: cfg, name: name, run: runProgram}, nil
+	return &programTap{cfg: cfg, name: name, run: runProgram, isStream: true}, nil
 }
 
 // A RunFunc runs a program once, with the given stdout. Once the process has exited, the function must call
@@ -54,6 +54,8 @@ type programTap struct {
 	cfg                 text.Config
 	name                string
 	run                 RunFunc
+	// isStream means that a restarted program continues with new lines. Any other must repeat its output; see printedText.
+	isStream bool
 
 	// accumulatingRole names a downstream whole-input role that accumulates the tap's lines, or is "" if there is none. With
 	// such a role, a program that has printed anything cannot be restarted, because its lines would be counted twice.
@@ -86,6 +88,17 @@ func (e noRestartError) Error() string {
 // DrainsFirst makes the source finish the printed lines before it fails, so that the user knows which had their call.
 func (noRestartError) DrainsFirst() {}
 
+// An otherOutputError ends a tap whose program cannot continue its output.
+type otherOutputError struct{}
+
+func (otherOutputError) Error() string {
+	return "its program was restarted after a failure, and has not printed the same lines again: " +
+		"repeat the run; if the program continues with new lines, give the tap stream: true"
+}
+
+// DrainsFirst makes the source finish the lines of the first process before it fails.
+func (otherOutputError) DrainsFirst() {}
+
 func (t *programTap) Partitions(context.Context) ([]string, error) {
 	return []string{t.name}, nil
 }
@@ -116,9 +129,37 @@ type programSource struct {
 	consumedBytes int64
 
 	sawOutput bool
+	printed   printedText // unused for a stream
 }
 
+// Read returns the output of all processes. Unless the program is a stream, that is one text, without what they repeat.
 func (s *programSource) Read(ctx context.Context, p []byte) (int, error) {
+	if s.tap.isStream {
+		return s.readProcess(ctx, p)
+	}
+	for {
+		n, err := s.readProcess(ctx, p)
+		switch {
+		case errors.Is(err, text.ErrNextFile):
+			s.printed.restart()
+			continue
+		case err == io.EOF && !s.printed.isCaughtUp():
+			return 0, otherOutputError{}
+		case err != nil:
+			return 0, err
+		}
+		fresh, isSame := s.printed.add(p[:n])
+		if !isSame {
+			return 0, otherOutputError{}
+		}
+		if len(fresh) > 0 {
+			return copy(p, fresh), nil
+		}
+	}
+}
+
+// readProcess reads the output of the present process, and starts one if there is none.
+func (s *programSource) readProcess(ctx context.Context, p []byte) (int, error) {
 	if s.stdout == nil {
 		if err := s.start(ctx); err != nil {
 			return 0, err
@@ -195,7 +236,7 @@ func (s *programSource) start(ctx context.Context) error {
 
 // waitForExit waits for the result of a process whose output has been read completely. heldOpen says whether a child
 // process still holds stdout open. It returns io.EOF if the program succeeded. If the program will be restarted, it
-// returns text.ErrNextFile, so that the reader treats the output of each process like a separate file.
+// returns text.ErrNextFile, so that the output of each process of a stream is like a separate file.
 func (s *programSource) waitForExit(ctx context.Context, heldOpen bool) (err error) {
 	select {
 	case s.heldOpen <- heldOpen:

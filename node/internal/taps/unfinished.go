@@ -1,8 +1,8 @@
 package taps
 
-// A scheduled program starts over in each run. If the last run ended after only some of its lines had had their side
-// effects, the next one may repeat them. The run history cannot tell that from a program that failed before it printed
-// anything, so the tap's node records the fact:
+// A scheduled program starts over in each run. If the last run ended after only some of its lines were stored or had
+// had their side effects, the next one may repeat them. The run history cannot tell that from a program that failed before it
+// printed anything, so the tap's node records the fact:
 //
 //  1. Before the first record of a run, it stores a mark with the pipeline's version.
 //  2. It removes the mark when the program has succeeded, and all records are acked.
@@ -10,6 +10,7 @@ package taps
 //     gives it a new version.
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -27,7 +28,8 @@ const unfinishedMarkFile = "unfinished"
 
 // guardScheduledProgram takes step 3, and prepares cfg for step 1. It does nothing for any other kind of tap.
 func (t *Reader) guardScheduledProgram(cfg *send.SourceConfig, harm connector.RepeatHarm) error {
-	if !t.caps.ReadsOnce || !t.IsScheduled || harm.SideEffect == "" {
+	isHarmless := harm.SideEffect == "" && harm.Doubled == ""
+	if !t.caps.ReadsOnce || !t.IsScheduled || isHarmless {
 		return nil
 	}
 	p := t.pipeline()
@@ -37,7 +39,8 @@ func (t *Reader) guardScheduledProgram(cfg *send.SourceConfig, harm connector.Re
 		return err
 	}
 	harm.Confirmation = "confirm with weir apply"
-	return rejectionError(harm.RejectRepeat("it starts over after an unfinished run"))
+	const cause = "it starts over after an unfinished run"
+	return rejectionError(cmp.Or(harm.RejectRepeat(cause), harm.RejectDoubling(cause)))
 }
 
 // clearUnfinishedMark takes step 2.
