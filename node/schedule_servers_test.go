@@ -44,6 +44,26 @@ func TestScheduledKafka(t *testing.T) {
 	})
 }
 
+func TestScheduledKafkaKeepsOpenWindows(t *testing.T) {
+	tier.Slow(t)
+	t.Parallel()
+	brokers := []string{servertest.KafkaFake(t).Addr}
+	topic, client := kafkatest.NewTopic(t, brokers), kafkatest.Client(t, brokers)
+	in := fmt.Sprintf("{tap: {kafka: {brokers: %q, topic: %s, until: end}}}", brokers, topic)
+	c := startLoopbackCluster(t, leapDaySchedule+singleStagePipeline(in, "{aggregate: {window: {size: 1m, time: .time, idle: 1s}, into: {n: count}}}"))
+	c.start("a", "in", "work", "out")
+	runWith := func(times ...int) {
+		for _, time := range times {
+			c.must(client.ProduceSync(t.Context(), &kgo.Record{Topic: topic, Key: []byte("k"), Value: fmt.Appendf(nil, `{"time":%d}`, time)}).FirstErr())
+		}
+		c.triggerRun("")
+	}
+	runWith(10, 20)
+	c.checkOutput("")
+	runWith(30, 200)
+	c.checkOutput(`{"window_start":"1970-01-01T00:00:00Z","window_end":"1970-01-01T00:01:00Z","n":3}`)
+}
+
 func TestScheduledS3(t *testing.T) {
 	tier.Slow(t)
 	server := miniotest.Start(t, "bucket")

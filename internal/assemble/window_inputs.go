@@ -71,7 +71,7 @@ func (w *windowInputTracker) currentInputs() *window.Inputs {
 	}
 	w.cachedState = s
 	w.inputs = &window.Inputs{
-		Ends:        w.stdinIsFile, // All input is bounded.
+		Ends:        w.stdinIsFile || w.plan.ReadsTopicsOnce(), // All input is bounded.
 		Paused:      p.Paused || slices.ContainsFunc(p.PausedRoles, func(role string) bool { return upstream[role] || role == w.shard.Role }),
 		FeedsWindow: shardhost.HasStatefulStepDownstream(pipeline, w.shard.Role), // This step's output goes to another stateful step.
 	}

@@ -44,8 +44,9 @@ const (
 	// ResponseStore is the version of the keys and values of stored responses and output journals.
 	ResponseStore = "1"
 
-	// Defaults numbers the sets of defaults that a plan writes into roles. A stored plan has 0 if it lacks those of 0.12.0.
-	Defaults = 1
+	// Defaults numbers the sets of defaults that a plan writes into roles. A stored plan has 0 if it lacks those of 0.12.0,
+	// and 1 if it lacks only the key "windows" of Kafka taps.
+	Defaults = 2
 
 	// PositionsInline is the version of a positions file whose claims include their read histories.
 	PositionsInline = 1

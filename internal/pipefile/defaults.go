@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"weir/internal/configkey"
+	"weir/internal/formatversion"
 )
 
 // A Default is a key that the plan has added to a role.
@@ -32,6 +33,23 @@ func (d Default) Setting() string { return d.Key[strings.LastIndex(d.Key, ".")+1
 var FormerValues = map[string]string{
 	"tap.csv": "false", "sink.csv": "false", "mode": "each", "order": "any",
 	"sink.types": "infer", "tap.hive": "false", "tap.index": "false", "sink.hive": "false", "input": "json",
+	"tap.kafka.windows": "close",
+}
+
+// laterDefaultSets has the formatversion.Defaults that introduced the default of a key, unless that is the first.
+var laterDefaultSets = map[string]int{"tap.kafka.windows": 2}
+
+// DefaultSet returns the formatversion.Defaults that introduced the default of the key with a dotted path.
+func DefaultSet(key string) int { return max(laterDefaultSets[key], 1) }
+
+// CompleteDefaultSet returns the last formatversion.Defaults up to which f withholds no default.
+func (f *File) CompleteDefaultSet() int {
+	set := formatversion.Defaults
+	for _, id := range f.withheldDefaults {
+		_, key, _ := strings.Cut(id, ":")
+		set = min(set, DefaultSet(key)-1)
+	}
+	return set
 }
 
 // shorthandKeys names the inner key for which a scalar stands, as in `parse: logfmt`. Any other scalar, such as that of

@@ -98,7 +98,7 @@ func (r *roleInfo) makesTextColumns() bool {
 // downstreamOfTextColumns returns the roles that may get such objects. There are none in a run that continues without its
 // defaults, because that run must treat the rest of its input like the first part.
 func (p *Plan) downstreamOfTextColumns() map[string]bool {
-	if len(p.file.WithheldDefaults()) > 0 {
+	if p.file.CompleteDefaultSet() == 0 {
 		return nil
 	}
 	return p.Downstream(slices.DeleteFunc(slices.Clone(p.names), func(name string) bool { return !p.role(name).makesTextColumns() })...)

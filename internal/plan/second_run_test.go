@@ -55,6 +55,34 @@ func TestSinkFeedSummarizesUpstreamTaps(t *testing.T) {
 	}
 }
 
+func TestKafkaKeepsOpenWindows(t *testing.T) {
+	const (
+		window = "{aggregate: {window: {size: 1m, time: .time}, into: {n: count}}}"
+		file   = "{file: out.jsonl}"
+		upsert = "{sqlite: {file: o.db, table: t, columns: {at: json:window_start, n: json:n}, upsert: [at]}}"
+	)
+	for _, c := range []struct {
+		name, keys, work, sink string
+		want                   bool
+	}{
+		{"a window", "", window, file, true},
+		{"windows: close", ", windows: close", window, file, false},
+		{"a later run replaces the row", "", window, upsert, false},
+		{"windows: keep", ", windows: keep", window, upsert, true},
+		{"no window", "", "{aggregate: {into: {n: count}}}", file, false},
+	} {
+		f := mustParse(t, "pipeline: p\ngraph: in -> work -> out\nroles:\n  in: {tap: {kafka: {brokers: [b], topic: a, until: end"+c.keys+"}}}\n"+
+			"  work: "+c.work+"\n  out: {sink: "+c.sink+"}\n")
+		p := New(f, RunMode{DataDir: true})
+		if got := p.rerunBehavior("work") == RerunKeepsWindows && p.SuspendsAtEnd("work"); got != c.want {
+			t.Errorf("%s: keeps its windows: %t, want %t", c.name, got, c.want)
+		}
+		if p.ReadsTopicsOnce() || New(f, RunMode{}).ReadsTopicsOnce() != c.want {
+			t.Errorf("%s: only a run without a data directory may close the kept windows", c.name)
+		}
+	}
+}
+
 func TestCheckSchedule(t *testing.T) {
 	for graph, wantRejected := range map[string]bool{
 		"file -> sort -> out":         false,

@@ -12,6 +12,7 @@ import (
 	"maps"
 	"slices"
 
+	"weir/internal/pipefile"
 	"weir/internal/step/window"
 	"weir/topology"
 )
@@ -54,6 +55,43 @@ func (p *Plan) findLiveWindows() []string {
 		// Keep only the windowed aggregates that have not been split into partial sums and a total.
 		return p.role(name).stepTraits.Window == nil || p.Kind(name) == KindTotal || p.file.TotalOf(name) != ""
 	})
+}
+
+// defaultKeptWindows leaves the windows after a Kafka tap with `until: end` open, since a later run would give them a second row.
+// It spares windows that all go to upsert tables, where a later run replaces the row, and those that cannot be live.
+func (p *Plan) defaultKeptWindows(name string) []pipefile.Default {
+	const key = "tap.kafka.windows"
+	if len(p.role(name).tapTraits.Brokers) == 0 || p.Endless() || p.file.HasKey(name, key) {
+		return nil
+	}
+	maySplit := false
+	for downstream := range p.Downstream(name) {
+		r := p.role(downstream)
+		if r.stepTraits.Window == nil {
+			continue
+		}
+		if r.Rate > 0 || r.Nodes > 1 || r.Every > 0 {
+			return nil
+		}
+		addsRows := func(r *roleInfo) bool { return r.kind == KindSink && !r.sinkTraits.Upserts }
+		maySplit = maySplit || r.stepTraits.Window.Sessions || p.anyRole(p.ReachableVia(downstream, IsResultEdge), addsRows)
+	}
+	if !maySplit {
+		return nil
+	}
+	return []pipefile.Default{{Role: name, Key: key, Value: "keep", Reason: "the next run may read more lines of an open window"}}
+}
+
+// ReadsTopicsOnce reports whether all input is certain to end, and no later run continues the windows of its Kafka taps. No
+// window then closes before the end, so no line is late.
+func (p *Plan) ReadsTopicsOnce() bool {
+	suspendsTopic := func(r *roleInfo) bool { return r.tapTraits.Suspends && len(r.tapTraits.Brokers) > 0 }
+	mayRunOn := func(name string) bool {
+		r := p.role(name)
+		return r.mayBeUnbounded() || r.hasUnboundedInput() && !suspendsTopic(r)
+	}
+	hasTopic := slices.ContainsFunc(p.names, func(name string) bool { return suspendsTopic(p.role(name)) })
+	return hasTopic && !p.PersistsOpenWindows() && !slices.ContainsFunc(p.names, mayRunOn)
 }
 
 // keysExpire reports whether a role is a step such as dedupe whose stored record keys may expire while lines arrive.

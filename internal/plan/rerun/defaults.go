@@ -12,20 +12,16 @@ import (
 	"strings"
 
 	"weir/internal/configkey"
-	"weir/internal/formatversion"
 	"weir/internal/pipefile"
 )
 
 // ChangedDefaults returns the defaults of f that the roles in old have run without, because their release lacked them. A
 // fingerprint without roles is from a release that stored none.
 func ChangedDefaults(f *pipefile.File, old Fingerprint) []pipefile.Default {
-	if old.Defaults >= formatversion.Defaults {
-		return nil
-	}
 	return slices.DeleteFunc(slices.Clone(f.Defaults()), func(d pipefile.Default) bool {
 		role, isStored := old.Roles[d.Role]
 		isNew := old.Roles != nil && (!isStored || old.Pipeline != f.Pipeline.Name)
-		return isNew || role.Keys[d.Key] == shortDigest(d.Value)
+		return isNew || pipefile.DefaultSet(d.Key) <= old.Defaults || role.Keys[d.Key] == shortDigest(d.Value)
 	})
 }
 

@@ -13,7 +13,6 @@ import (
 	"weir/internal/connector"
 	"weir/internal/connector/kinds"
 	"weir/internal/connector/text"
-	"weir/internal/formatversion"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
 	"weir/internal/record/fieldprune"
@@ -161,9 +160,7 @@ const (
 // those values.
 func FingerprintOf(p *plan.Plan) Fingerprint {
 	fingerprint := Fingerprint{Pipeline: p.File().Pipeline.Name, Roles: make(map[string]StoredRole)}
-	if len(p.File().WithheldDefaults()) == 0 {
-		fingerprint.Defaults = formatversion.Defaults
-	}
+	fingerprint.Defaults = p.File().CompleteDefaultSet()
 	index := p.File().Pipeline.Index()
 	for name := range p.File().Roles {
 		fingerprint.Roles[name] = storedRole(p, index, name)

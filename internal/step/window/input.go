@@ -46,7 +46,7 @@ type Inputs struct {
 	Partitions []Partition
 	Unclaimed  []string // names of the taps that take no claims, such as stdin; their partitions are not in the log
 	Paused     bool     // the user has paused the input, so a partition that sends nothing must not be taken for idle
-	Ends       bool     // the input is certain to end, because stdin is a regular file, which the pipeline file does not show
+	Ends       bool     // the input is certain to end, because stdin is a regular file, or a topic is read only once
 	Suspends   bool     // the input only suspends at its end, and a later run continues from there; see Feed
 	MayRunOn   bool     // the input may never stop, although Suspends is set; see Feed
 

@@ -66,9 +66,9 @@ func (tr *originTracker) scan(in *Inputs, now time.Time, elapsed time.Duration) 
 			s.latestThisRun = max(s.latestThisRun, o.Clock.Latest)
 		}
 	}
-	// Ends is set if stdin is a regular file. The input is then bounded, and no window closes before its end.
+	// With Ends, the input is bounded, and no window closes before its end.
 	if in.Ends {
-		s.limitWatermark(negInfinity, "stdin"+boundedSuffix, "", false)
+		s.limitWatermark(negInfinity, "the input"+boundedSuffix, "", false)
 	}
 	hasFileList := make(map[uint64]bool) // the sources whose file lists are up to date
 	for i := range in.Partitions {

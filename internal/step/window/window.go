@@ -162,7 +162,7 @@ func (w *Windows) partitionKind(ctx context.Context, r *stream.Record) Kind {
 	worthWaitingFor := func(p Partition) bool { return p.Awaited && p.Kind != KindStream && p.Kind != KindFollowed }
 	for waited := time.Duration(0); ; waited += partitionPollInterval {
 		in := w.cfg.Inputs()
-		if in.Ends { // Ends is set if the tap reads stdin, and that has turned out to be a regular file.
+		if in.Ends { // The input has turned out to be bounded.
 			return KindBounded
 		}
 		if kind, known := in.kindOf(source); known {

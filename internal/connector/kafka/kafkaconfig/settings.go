@@ -52,6 +52,8 @@ type TapSettings struct {
 	Latest   bool   `json:",omitempty"` // `from: latest`: skip the records that exist at the first start
 	UntilEnd bool   `json:",omitempty"` // `until: end`: stop at the current end of the topic
 	Trim     bool   `json:",omitempty"` // `oversize: trim`: omit message keys and headers that exceed weir's limits
+	// KeepsWindows is `windows: keep`: with UntilEnd, the windows that are open at the end wait for the next run.
+	KeepsWindows bool `json:",omitempty"`
 
 	Topics []string `json:",omitempty"` // topic names and patterns; used instead of Topic
 	Since  int64    `json:",omitempty"` // `from: TIME`: the start time, in Unix milliseconds
@@ -101,6 +103,8 @@ func (s *TapSettings) configKeys() configkey.Set {
 		// EnumBool takes the word that sets the field to true, followed by all allowed words.
 		"until": configkey.EnumBool("end", "end").Bind(&s.UntilEnd, configkey.TuningOnly,
 			"Stops at the current end of the topic, instead of waiting for new records."),
+		"windows": configkey.EnumBool("keep", "keep", "close").Bind(&s.KeepsWindows, configkey.ChangesResults,
+			"With until, whether the open windows of an aggregate wait for the next run, or are emitted (default: keep, unless they go to upsert)."),
 		"oversize": configkey.EnumBool("trim", "fail", "trim").Bind(&s.Trim, configkey.ChangesResults,
 			"What to do with a record whose key or headers exceed weir's limits; trim omits them (default: fail)."),
 	})
@@ -117,6 +121,7 @@ var TapKind = connector.Tap[*TapSettings]{
 			// The tap is unbounded (Endless) without `until: end`. It resumes from checkpoints, and a reread record keeps its ID.
 			// With a "group" it also commits its offsets to Kafka, and with `from: latest` it skips the existing records.
 			Endless: !s.UntilEnd, Resumes: true, Rereadable: s.UntilEnd, StableIDs: true, Commits: s.Group != "", SkipsOld: s.Latest,
+			Suspends: s.UntilEnd && s.KeepsWindows,
 			// Remote says that all nodes see the same input. Origin says that the tap can add headers with the topic and offset
 			// of each record. WholeFiles says that it can emit each message's value as a record of the kind "file", unsplit.
 			Remote: true, Headers: true, Origin: true, WholeFiles: true,
