@@ -15,6 +15,7 @@ import (
 	"weir/internal/assemble"
 	"weir/internal/base/wait"
 	"weir/internal/connector/drivers"
+	"weir/internal/plan/rerun"
 	"weir/internal/specfile"
 	"weir/internal/tier"
 	"weir/node/api"
@@ -63,6 +64,15 @@ func (c *loopbackCluster) apply(text string) {
 	c.parse(text)
 	p := c.waitFor("the pipeline is there", func(p state.Pipeline) bool { return p.Version > 0 })
 	_, err := c.first.Apply(c.t.Context(), api.Revision{Pipeline: c.file.Pipeline, Version: p.Version})
+	c.must(err)
+}
+
+// keepResults accepts that each run adds its own totals of the role work.
+func (c *loopbackCluster) keepResults() {
+	p := c.waitFor("the pipeline is there", func(p state.Pipeline) bool { return p.Version > 0 })
+	rev := api.Revision{Pipeline: c.file.Pipeline, Version: p.Version, KeepResults: []string{"work"}}
+	rev.Pipeline.PlanFingerprint = rerun.EncodedFingerprint(c.file)
+	_, err := c.first.Apply(c.t.Context(), rev)
 	c.must(err)
 }
 
@@ -202,6 +212,7 @@ func TestScheduledRolesWithState(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			c := newLoopbackCluster(t, leapDaySchedule+singleStagePipeline("{tap: {file: in, deleted: keep}}", tt.work))
 			c.write("in", "{\"k\":1}\n{\"k\":2}\n")
+			c.keepResults()
 			c.start("a", "in", "out")
 			stop := c.start("b", "work")
 			c.triggerRun("")
@@ -215,6 +226,30 @@ func TestScheduledRolesWithState(t *testing.T) {
 			c.write("in", "{\"k\":1}\n")
 			c.triggerRun("")
 			c.checkOutput(tt.want)
+		})
+	}
+}
+
+func TestScheduledRunSplitsNoTotal(t *testing.T) {
+	tier.Slow(t)
+	for name, tt := range map[string]struct{ work, first, second string }{
+		"whole":     {"{sh: wc -l, mode: whole}", "2", "1"},
+		"aggregate": {"{aggregate: {into: {n: count}}}", `{"n":2}`, `{"n":1}`},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := newLoopbackCluster(t, leapDaySchedule+singleStagePipeline("{tap: {file: in}}", tt.work))
+			c.write("in", "1\n2\n")
+			c.start("a", "in", "out")
+			c.start("b", "work")
+			c.triggerRun("")
+			c.triggerRun("")
+			c.write("in", "1\n2\n3\n")
+			c.triggerRun("role work has emitted its totals")
+			c.triggerRun("role work has emitted its totals")
+			c.checkOutput(tt.first)
+			c.keepResults()
+			c.triggerRun("")
+			c.checkOutput(tt.first + " " + tt.second)
 		})
 	}
 }
@@ -257,6 +292,7 @@ func TestScheduledRunsContinueAfterFailures(t *testing.T) {
 		c := newLoopbackCluster(t, leapDaySchedule+singleStagePipeline("{tap: {glob: '*.in'}}", "{sh: 'sh program', mode: whole, attempts: 1}"))
 		c.write("a.in", "1\n")
 		c.write("program", "cat")
+		c.keepResults()
 		c.start("a", "in", "work", "out")
 		c.triggerRun("")
 		c.write("b.in", "2\n")
@@ -289,6 +325,7 @@ func TestScheduledRunWaitsForAllTaps(t *testing.T) {
 		"  more: {tap: {file: more, deleted: keep}}\n")
 	c.write("in", "1\n")
 	c.write("more", "2\n")
+	c.keepResults()
 	c.start("a", "in", "work", "out")
 	stop := c.start("b", "more")
 	c.triggerRun("")

@@ -38,6 +38,10 @@ Kafka group, drops waiting jobs, and has the nodes replace the files that the pi
 missing, the old files and the dead letters are kept. It exits 78 if a table would get duplicates or partial totals.
 Open windows whose input cannot be read again are emitted first. Nodes adopt edited built-in steps without a restart.
 
+A scheduled run never starts over. If a scheduled pipeline has results, an edit that changes them needs --from-start,
+or --keep-results with the edited roles. For a role that computes totals, --keep-results also lets each later run add
+totals of its own.
+
 With --ship, every node with --allow-exec serves the programs, built-in steps, endpoints and merges, and needs no
 copy of the file. Programs that the file names by a relative path, and those listed under files, are
 uploaded to those nodes. Apply again to roll out a changed script; no record is lost. apply waits until a node has
@@ -47,6 +51,7 @@ loaded the new version. If none can, it changes nothing and exits 78.`,
 	var forget []string
 	addForgetFlag(cmd.Flags(), &forget)
 	request := new(rerun.Request)
+	addKeepResultsFlag(cmd.Flags(), request, "keep the results that `ROLE` of a scheduled pipeline has made so far")
 	return setUpRevisionCommand(cmd, request, func(cmd *cobra.Command, addr string, f *pipefile.File, rev api.Revision, files *ship.Bundle) (plan api.Plan, err error) {
 		if err = callNode(cmd.Context(), addr, api.Path("POST /v1/pipelines/%s/plan", rev.Pipeline.Name), rev, &plan); err != nil || plan.Refused != "" {
 			return plan, err
@@ -96,6 +101,9 @@ func setUpRevisionCommand(cmd *cobra.Command, request *rerun.Request,
 		if err := checkForgetFlag(f, forget); err != nil {
 			return err
 		}
+		if err := checkKeptRoles(f, *request); err != nil {
+			return err
+		}
 		warnOfUntrackedFiles(cmd, f)
 		var files *ship.Bundle
 		if *shipFiles {
@@ -107,6 +115,7 @@ func setUpRevisionCommand(cmd *cobra.Command, request *rerun.Request,
 			return previewReset(cmd, client.addr, f, *request)
 		}
 		rev := session.NewRevision(f)
+		rev.KeepResults = request.KeepResults
 		if request.FromStart {
 			if err := stageRevision(cmd, client.addr, rev, files); err != nil { // before anything is removed
 				return err
@@ -139,4 +148,14 @@ func setUpRevisionCommand(cmd *cobra.Command, request *rerun.Request,
 		return sendErr
 	})
 	return cmd
+}
+
+// checkKeptRoles returns an error unless the roles of --keep-results are in the file.
+func checkKeptRoles(f *pipefile.File, request rerun.Request) error {
+	for _, role := range request.KeepResults {
+		if _, exists := f.Roles[role]; !exists || f.DeclaredName(role) != role {
+			return exitcode.Errorf(exitcode.Usage, "--keep-results %s: pipeline %s has no such role", role, f.Pipeline.Name)
+		}
+	}
+	return nil
 }

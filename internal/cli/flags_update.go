@@ -29,16 +29,19 @@ func addUpdateFlags(flags *pflag.FlagSet, request *rerun.Request) {
 		request.Update, request.RedoWhere = true, filter
 		return nil
 	})
-	flags.Func("keep-results", "update, but keep the results that `ROLE` made before its edit; may be repeated"+noEnv, func(roles string) error {
-		request.KeepResults = append(request.KeepResults, strings.Split(roles, ",")...)
-		return nil
-	})
-	for _, name := range []string{"keep-results", "resume"} {
-		flags.Lookup(name).Annotations = map[string][]string{noEnvAnnotation: {"a variable would hide every later edit"}}
-	}
+	addKeepResultsFlag(flags, request, "update, but keep the results that `ROLE` made before its edit")
+	flags.Lookup("resume").Annotations = flags.Lookup("keep-results").Annotations
 	for _, name := range []string{"update", "redo-file", "redo-where"} {
 		flags.Lookup(name).Annotations = map[string][]string{noEnvAnnotation: {"WEIR_UPDATE belongs to weir test, and a redo must not repeat"}}
 	}
+}
+
+func addKeepResultsFlag(flags *pflag.FlagSet, request *rerun.Request, usage string) {
+	flags.Func("keep-results", usage+"; may be repeated; no environment variable sets this flag", func(roles string) error {
+		request.KeepResults = append(request.KeepResults, strings.Split(roles, ",")...)
+		return nil
+	})
+	flags.Lookup("keep-results").Annotations = map[string][]string{noEnvAnnotation: {"a variable would hide every later edit"}}
 }
 
 // absolutePattern resolves a pattern of files against the current directory. The address of an object stays as it is.

@@ -65,7 +65,7 @@ whether a table prevents it. It exits 0 or 78.`,
 	})
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		// --set, --keep or --update without --data-dir also takes the second path, which rejects it.
-		if *dataDir == "" && len(variables)+len(keep)+len(request.KeepResults) == 0 && !request.Update && !request.Resume {
+		if *dataDir == "" && len(variables)+len(keep) == 0 && !request.Update && !request.Resume {
 			return runOnCluster(cmd, args)
 		}
 		return runOnDataDir(cmd, args)
@@ -75,8 +75,8 @@ whether a table prevents it. It exits 0 or 78.`,
 
 // planAgainstDataDir reports whether "weir run" or "weir up" could resume from dataDir with the pipeline file at path.
 func planAgainstDataDir(cmd *cobra.Command, path, dataDir string, variables map[string]string, request rerun.Request, keep []string) error {
-	if dataDir == "" && (request.Update || request.Resume || len(request.KeepResults) > 0) {
-		return exitcode.Errorf(exitcode.Usage, "--update, --resume, --keep-results, --redo-file and --redo-where need the --data-dir of the earlier runs")
+	if dataDir == "" && (request.Update || request.Resume) {
+		return exitcode.Errorf(exitcode.Usage, "--update, --resume, --redo-file and --redo-where need the --data-dir of the earlier runs")
 	}
 	if dataDir == "" && len(keep) > 0 {
 		return exitcode.Errorf(exitcode.Usage, "--keep needs the --data-dir that has the responses")

@@ -152,8 +152,8 @@ func (s *promiseScenario) trigger() {
 	s.expectExit(s.startCommand("trigger p --wait"), exitcode.OK, exitcode.Data, exitcode.Config)
 }
 
-// triggerTwice makes two scheduled runs, and replaces any files in between. If those would repeat side effects or double rows,
-// the second run must fail without any output, and a third gets the earlier files back.
+// triggerTwice makes two scheduled runs, and replaces any files in between. If those would repeat side effects, double rows or
+// split a total, the second run must fail without any output, and a third gets the earlier files back.
 func (s *promiseScenario) triggerTwice() {
 	s.launch("")
 	s.trigger()
@@ -162,7 +162,7 @@ func (s *promiseScenario) triggerTwice() {
 	case s.tap.feedsAgain():
 		s.exemptAll(asNewInput)
 	case !s.tap.hasFiles():
-	case s.hasSideEffects() || s.upsertsTotals() || s.storesRepeatedRows():
+	case s.hasSideEffects() || s.hasTotal() || s.storesRepeatedRows():
 		before := countItems(s.storedTexts()...)
 		s.replaceInput()
 		s.trigger()

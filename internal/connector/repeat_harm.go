@@ -14,6 +14,9 @@ type RepeatHarm struct {
 	Tables []string
 	// Doubled is a sink of any kind that would store the lines twice.
 	Doubled string
+	// SplitTotal is a role that cannot add lines to totals that it has emitted, so that new lines get totals of their own. It is
+	// the name in the plan, and SplitTotalName the one in the file. Both are "" if the user has accepted such totals.
+	SplitTotal, SplitTotalName string
 	// Total is a role whose totals in a table would count the lines twice.
 	Total string
 	// ResentTotal is a role that emits all its totals again after any input, even new input. ResentTo is a role with
@@ -50,6 +53,13 @@ func (h RepeatHarm) RejectResentTotals() string {
 	}
 	return fmt.Sprintf("more lines would send all totals for the upsert table through role %s again, which has idempotent: false: "+
 		"to repeat those calls, %s", h.ResentTo, h.Confirmation)
+}
+
+// RejectSplitTotal returns the message for a scheduled run that finds new input after h.SplitTotal has emitted.
+func (h RepeatHarm) RejectSplitTotal() string {
+	return fmt.Sprintf("role %s has emitted its totals, and the new lines would get a partial total beside them: "+
+		"for one total of all input, write it to a table with upsert, or start over with weir apply --from-start; "+
+		"for a total of each run, use weir apply --keep-results %[1]s", h.SplitTotalName)
 }
 
 // RejectDoubling returns the message for rows that some role would get twice, or "" if they may be read. cause is a clause that

@@ -26,6 +26,9 @@ type Revision struct {
 	// Version is the pipeline's version number in the cluster, as an earlier Plan reported it. The apply fails if the
 	// pipeline has changed since then.
 	Version uint64 `json:"version"`
+	// KeepResults lists the roles of a scheduled pipeline whose earlier results may stay although they are edited. If such a role
+	// computes totals, each later run adds its own.
+	KeepResults []string `json:"keep_results,omitempty"`
 }
 
 // Plan previews the effect of applying a Revision. It is unrelated to the plan that weir derives for each role from a

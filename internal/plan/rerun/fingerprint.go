@@ -79,6 +79,8 @@ type StoredRole struct {
 
 	// Keeps is the state that the role retains between runs. It is "" for a stateless role.
 	Keeps Retention `json:"keeps,omitempty"`
+	// AddsTotals is true if the user has accepted that each scheduled run adds totals of its own (schedule.go).
+	AddsTotals bool `json:"adds_totals,omitempty"`
 	// Upserts is true for a windowed aggregate over unbounded input whose rows go to an upsert table, in which a new row
 	// replaces the one with the same key.
 	Upserts bool `json:"upserts,omitempty"`

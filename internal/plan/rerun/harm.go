@@ -57,7 +57,11 @@ func (r StoredRole) hasSinkKey(name string) bool {
 // HarmOfRepeats returns what happens if a tap of a running pipeline delivers lines again.
 func (f Fingerprint) HarmOfRepeats(tap string) connector.RepeatHarm {
 	facts := Facts{Old: f, New: f, Progress: Progress{Used: slices.Collect(maps.Keys(f.Roles))}}
-	return facts.harmOfRepeats(facts.diff(), tap)
+	d := facts.diff()
+	harm := facts.harmOfRepeats(d, tap)
+	harm.SplitTotal = d.splitTotal(tap)
+	harm.SplitTotalName = f.declaredName(harm.SplitTotal)
+	return harm
 }
 
 // harmByTap returns the names of the taps, sorted, and the harm that each would do.

@@ -57,7 +57,7 @@ func (a *Admin) planRevision(ctx context.Context, r api.Revision, isPreview bool
 	var shardNotes []string
 	r.Pipeline, shardNotes = capShardCounts(s, r.Pipeline) // A role that continues with its state keeps its number of shards.
 	plan := api.Plan{Pipeline: r.Pipeline.Name, Version: old.Version, Changes: diffPipelines(old, r.Pipeline), Lacks: []string{}}
-	result := a.decideEdit(ctx, s, old, r.Pipeline, isPreview) // checks whether the stored positions and state remain valid
+	result := a.decideEdit(ctx, s, old, r, isPreview) // checks whether the stored positions and state remain valid
 	if result.Refusal != "" {
 		plan.Next, plan.Refused = old.Version+1, "pipeline "+old.Name+" cannot resume: "+result.Refusal
 		plan.Unsafe = true
@@ -125,7 +125,7 @@ func (a *Admin) Apply(ctx context.Context, r api.Revision) (api.Plan, error) {
 	s := a.cfg.Consensus.State()
 	old, _ := s.Pipeline(r.Pipeline.Name)
 	r.Pipeline, _ = capShardCounts(s, r.Pipeline)
-	r.Pipeline.PlanFingerprint = a.basisToStore(ctx, s, old, r.Pipeline)
+	r.Pipeline.PlanFingerprint = a.basisToStore(ctx, s, old, r)
 	// Nothing needs to be proposed if both the pipeline and its fingerprint are unchanged.
 	if old.Version == r.Version && plan.Version == plan.Next && (r.Pipeline.PlanFingerprint == "" || r.Pipeline.PlanFingerprint == old.PlanFingerprint) {
 		return plan, nil

@@ -7,7 +7,7 @@ import (
 	"weir/consensus/state"
 	"weir/internal/plan"
 	"weir/internal/plan/rerun"
-	"weir/topology"
+	"weir/node/api"
 )
 
 // storedFacts returns what the Raft log knows about replacing the pipeline old by one with the encoded fingerprint basis.
@@ -20,10 +20,10 @@ func storedFacts(old state.Pipeline, basis string) (facts rerun.Facts, isValid b
 	return facts, isValid
 }
 
-// editFacts returns the facts about continuing the pipeline old with the edited definition p, without the inspections.
-// They are zero if p has no fingerprint, so that nothing is rejected.
-func editFacts(s *state.State, old state.Pipeline, p topology.Pipeline) rerun.Facts {
-	facts, isValid := storedFacts(old, p.PlanFingerprint)
+// editFacts returns the facts about continuing the pipeline old with a revision, without the inspections.
+// They are zero if the revision has no fingerprint, so that nothing is rejected.
+func editFacts(s *state.State, old state.Pipeline, rev api.Revision) rerun.Facts {
+	facts, isValid := storedFacts(old, rev.Pipeline.PlanFingerprint)
 	switch {
 	case !isValid:
 		return rerun.Facts{}
@@ -32,7 +32,7 @@ func editFacts(s *state.State, old state.Pipeline, p topology.Pipeline) rerun.Fa
 	}
 	// A running role keeps the framing that it started with, even if the new plan prefers another. Revise computes the
 	// pipeline as it would be after the edit. The caller reports its error.
-	edited, _ := s.Revise(p)
+	edited, _ := s.Revise(rev.Pipeline)
 	facts.Framings = make(map[string]string)
 	for _, r := range edited.Roles {
 		facts.Framings[r.Name] = r.Records
@@ -40,29 +40,45 @@ func editFacts(s *state.State, old state.Pipeline, p topology.Pipeline) rerun.Fa
 	return facts
 }
 
-// decideEdit returns the verdict on continuing the pipeline old with the edited definition p.
-func (a *Admin) decideEdit(ctx context.Context, s *state.State, old state.Pipeline, p topology.Pipeline, isPreview bool) rerun.Verdict {
-	facts := editFacts(s, old, p)
+// decideEdit returns the verdict on continuing the pipeline old with a revision.
+func (a *Admin) decideEdit(ctx context.Context, s *state.State, old state.Pipeline, rev api.Revision, isPreview bool) rerun.Verdict {
+	facts := editFacts(s, old, rev)
 	facts.IsPreview = isPreview
-	if rerun.Decide(facts).MentionsStartOver() {
+	isScheduled := old.Schedule.Reads() || rev.Pipeline.Schedule.Reads()
+	decide := func() rerun.Verdict {
+		verdict := rerun.Decide(facts)
+		if verdict.Action == rerun.Reject || !isScheduled || !hasAckedInput(old) {
+			return verdict
+		}
+		if rejection := facts.CheckScheduledEdit(rev.KeepResults); rejection != "" {
+			return rerun.Verdict{Action: rerun.Reject, Refusal: rejection}
+		}
+		return verdict
+	}
+	if decide().MentionsStartOver() {
 		// The inspections only add to the advice here, so an unreachable node must not hold up the edit.
 		ctx, cancel := context.WithTimeout(ctx, convergeTimeout)
 		defer cancel()
 		facts.Inspections, _ = a.inspectRoles(ctx, s, facts)
 	}
-	return rerun.Decide(facts)
+	return decide()
 }
 
-// basisToStore returns the encoded fingerprint that goes into the Raft log with p, or "" if p has none.
-func (a *Admin) basisToStore(ctx context.Context, s *state.State, old state.Pipeline, p topology.Pipeline) string {
-	facts := editFacts(s, old, p)
-	basis := rerun.Decide(facts).PlanFingerprint
+// hasAckedInput reports whether some records of a pipeline have been processed to the end.
+func hasAckedInput(p state.Pipeline) bool {
+	return slices.ContainsFunc(slices.Concat(p.Claims, p.Retired.Claims), func(c state.Claim) bool { return c.Next > 0 || len(c.ReadHistory) > 0 })
+}
+
+// basisToStore returns the encoded fingerprint that goes into the Raft log with a revision, or "" if that has none.
+func (a *Admin) basisToStore(ctx context.Context, s *state.State, old state.Pipeline, rev api.Revision) string {
+	facts := editFacts(s, old, rev)
+	basis := rerun.Decide(facts).PlanFingerprint.WithKeptTotals(facts.Old, rev.KeepResults)
 	if basis.Roles == nil {
 		return ""
 	}
 	basis.LettersKeptMS = facts.Old.LettersKeptMS
 	if facts.Old.Roles == nil { // The pipeline starts a new read history.
-		basis.LettersKeptMS = a.cfg.Letters.NewestTimeMS(ctx, p.Name)
+		basis.LettersKeptMS = a.cfg.Letters.NewestTimeMS(ctx, rev.Pipeline.Name)
 	}
 	return basis.Encode()
 }

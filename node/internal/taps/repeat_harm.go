@@ -119,14 +119,26 @@ func (t *Reader) guardResentTotals(reader stream.Reader, harm connector.RepeatHa
 	return reader
 }
 
-// A rejectingReader returns err in place of any record.
+// guardSplitTotals returns a reader that fails at its first record if a scheduled run would give that a total of its own. It is
+// for a generation that has not begun. One that has may merely resend records that the total already has.
+func (t *Reader) guardSplitTotals(reader stream.Reader, harm connector.RepeatHarm) stream.Reader {
+	p := t.pipeline()
+	// A role stores its position before its first total leaves.
+	hasEmitted := slices.ContainsFunc(p.Claims, func(c state.Claim) bool { return c.Role == harm.SplitTotal && len(c.Position) > 0 })
+	if t.IsScheduled && hasEmitted {
+		return rejectingReader{reader, rejectionError(harm.RejectSplitTotal())}
+	}
+	return reader
+}
+
+// A rejectingReader returns err in place of any record, even of a skipped one.
 type rejectingReader struct {
 	stream.Reader
 	err error
 }
 
 func (r rejectingReader) Next(ctx context.Context) (stream.Out, stream.Position, error) {
-	if out, position, err := r.Reader.Next(ctx); err != nil {
+	if out, position, err := r.Reader.Next(ctx); err != nil && !errors.Is(err, stream.ErrGone) {
 		return out, position, err
 	}
 	return stream.Out{}, nil, r.err
