@@ -57,6 +57,8 @@ type Facts struct {
 	Progress Progress
 	// Framings has the framing of each role that must continue with another one than New has.
 	Framings map[string]string
+	// HasScheduledResults is set if a pipeline in a cluster has a schedule, and has processed some records to the end.
+	HasScheduledResults bool
 	// Inspections describes the input of each tap of New, and the table of each sink. Collecting them takes time, so a
 	// caller may leave them out unless NeedsDetails returns true.
 	Inspections map[string]connector.Inspection
@@ -210,6 +212,9 @@ func (f Facts) decideResume() Verdict {
 	rejection = cmp.Or(f.checkChangedCalls(), f.checkResentTotals(), f.checkRestartedTaps(), f.checkPerInputRereads())
 	if rejection != nil {
 		return reject(rejection)
+	}
+	if rejection := f.checkScheduledEdit(); rejection != nil {
+		return rejectWithStartOver(andAlso.join(rejection, f.StartOverCaveats()))
 	}
 	v := Verdict{PlanFingerprint: edits.PlanFingerprint, Replaced: f.replacedBeforeUpsert(), Findings: f.findings()}
 	v.Notes = slices.Concat(edits.Notes, f.Directory.notes(), warnings)

@@ -13,7 +13,6 @@ import (
 	"weir/internal/connector"
 	"weir/internal/connector/kinds"
 	"weir/internal/connector/text"
-	"weir/internal/formatversion"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
 	"weir/internal/record/fieldprune"
@@ -80,6 +79,8 @@ type StoredRole struct {
 
 	// Keeps is the state that the role retains between runs. It is "" for a stateless role.
 	Keeps Retention `json:"keeps,omitempty"`
+	// AddsTotals is true if the user has accepted that each scheduled run adds totals of its own (schedule.go).
+	AddsTotals bool `json:"adds_totals,omitempty"`
 	// Upserts is true for a windowed aggregate over unbounded input whose rows go to an upsert table, in which a new row
 	// replaces the one with the same key.
 	Upserts bool `json:"upserts,omitempty"`
@@ -161,9 +162,7 @@ const (
 // those values.
 func FingerprintOf(p *plan.Plan) Fingerprint {
 	fingerprint := Fingerprint{Pipeline: p.File().Pipeline.Name, Roles: make(map[string]StoredRole)}
-	if len(p.File().WithheldDefaults()) == 0 {
-		fingerprint.Defaults = formatversion.Defaults
-	}
+	fingerprint.Defaults = p.File().CompleteDefaultSet()
 	index := p.File().Pipeline.Index()
 	for name := range p.File().Roles {
 		fingerprint.Roles[name] = storedRole(p, index, name)

@@ -41,7 +41,7 @@ func (f Facts) decideKeepingResults() Verdict {
 // acceptEdits returns the facts as they would be if the present versions of some declared roles had made the results, and
 // describes the edits that this hides.
 func (f Facts) acceptEdits(declared []string) (_ Facts, accepted []*Reason) {
-	if len(declared) == 0 || f.Results.Recorded == nil {
+	if len(declared) == 0 || f.Results == nil || f.Results.Recorded == nil {
 		return f, nil
 	}
 	results, recorded, file := *f.Results, *f.Results.Recorded, f.Results.Plan.File()

@@ -207,13 +207,16 @@ const (
 	blocksAreSplit   Code = "role %s was started with blocks, but %s, so each block arrives branch by branch"
 	editRepeatsCalls Code = "role %s has a different %s while records are in flight, which may repeat calls of role %s, " +
 		"which has idempotent: false: finish the run before this edit, or confirm with --allow-duplicates"
-	mayRouteDifferently Code = "role %s may now route a line differently"
-	undoEdit            Code = "%s: undo the edit"
-	startOverForOrder   Code = "%s; --from-start gives the right order"
-	roleIsNew           Code = "role %s is new"
-	insertedStepChanged Code = "role %s was added to an unfinished run, and the graph or the command has changed again"
-	hasOtherEdges       Code = "role %s has different edges"
-	hasOtherRecords     Code = "role %s has records: %s"
+	mayRouteDifferently  Code = "role %s may now route a line differently"
+	undoEdit             Code = "%s: undo the edit"
+	startOverForOrder    Code = "%s; --from-start gives the right order"
+	roleIsNew            Code = "role %s is new"
+	insertedStepChanged  Code = "role %s was added to an unfinished run, and the graph or the command has changed again"
+	hasOtherLockFile     Code = "role %s runs with a different %s"
+	scheduleKeepsResults Code = "%s, and a scheduled run does not make the earlier results again: " +
+		"to keep them, add --keep-results %s, or start over with --from-start"
+	hasOtherEdges   Code = "role %s has different edges"
+	hasOtherRecords Code = "role %s has records: %s"
 )
 
 // Why a run cannot resume, with the remedies.

@@ -38,7 +38,8 @@ func (a *Admin) Plan(ctx context.Context, r api.Revision) (api.Plan, error) {
 
 // planRevision implements Plan. Only a preview forecasts what --from-start would do to a pipeline that can continue.
 func (a *Admin) planRevision(ctx context.Context, r api.Revision, isPreview bool) (api.Plan, error) {
-	if err := cmp.Or(r.Pipeline.Validate(), checkCron(r.Pipeline.Schedule)); err != nil {
+	pipelineErr, cronErr := r.Pipeline.Validate(), checkCron(r.Pipeline.Schedule)
+	if err := cmp.Or(pipelineErr, cronErr); err != nil {
 		return api.Plan{}, api.BadConfig.Errorf("%s", err.Error())
 	}
 	if len(r.Pipeline.PlanFingerprint) > topology.PlanFingerprintBytesMax {
@@ -57,7 +58,7 @@ func (a *Admin) planRevision(ctx context.Context, r api.Revision, isPreview bool
 	var shardNotes []string
 	r.Pipeline, shardNotes = capShardCounts(s, r.Pipeline) // A role that continues with its state keeps its number of shards.
 	plan := api.Plan{Pipeline: r.Pipeline.Name, Version: old.Version, Changes: diffPipelines(old, r.Pipeline), Lacks: []string{}}
-	result := a.decideEdit(ctx, s, old, r.Pipeline, isPreview) // checks whether the stored positions and state remain valid
+	result := a.decideEdit(ctx, s, old, r, isPreview) // checks whether the stored positions and state remain valid
 	if result.Rejection != nil {
 		plan.Next, plan.Refused = old.Version+1, "pipeline "+old.Name+" cannot resume: "+result.Rejection.String()
 		plan.Unsafe = true
@@ -66,7 +67,10 @@ func (a *Admin) planRevision(ctx context.Context, r api.Revision, isPreview bool
 	}
 	plan.Notes = append(result.NoteTexts(), shardNotes...)
 	next, err := s.Revise(r.Pipeline) // the pipeline as it would be after the edit
-	if err = cmp.Or(err, checkStatefulSteps(old, r.Pipeline, s.Roster)); err != nil {
+	if err == nil {
+		err = checkStatefulSteps(old, r.Pipeline, s.Roster)
+	}
+	if err != nil {
 		plan.Next, plan.Refused = old.Version+1, err.Error()
 		_, plan.Unsafe = errors.AsType[state.UnsafeError](err)
 		plan.NeedsFromStart = reasoncode.Of(err) == reasoncode.NeedsFromStart
@@ -125,7 +129,7 @@ func (a *Admin) Apply(ctx context.Context, r api.Revision) (api.Plan, error) {
 	s := a.cfg.Consensus.State()
 	old, _ := s.Pipeline(r.Pipeline.Name)
 	r.Pipeline, _ = capShardCounts(s, r.Pipeline)
-	r.Pipeline.PlanFingerprint = a.basisToStore(ctx, s, old, r.Pipeline)
+	r.Pipeline.PlanFingerprint = a.basisToStore(ctx, s, old, r)
 	// Nothing needs to be proposed if both the pipeline and its fingerprint are unchanged.
 	if old.Version == r.Version && plan.Version == plan.Next && (r.Pipeline.PlanFingerprint == "" || r.Pipeline.PlanFingerprint == old.PlanFingerprint) {
 		return plan, nil

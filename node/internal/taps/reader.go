@@ -1,7 +1,6 @@
 package taps
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -90,6 +89,8 @@ type Reader struct {
 	claimResult  chan error // receives the result of each proposal of claims
 	claimPending bool       // such a proposal, or the backoff after it, is in progress
 	startedAt    time.Time
+	// totalsMarkMu lets one shard of the role at a time replace the file of markTotals.
+	totalsMarkMu sync.Mutex
 
 	// mu protects the fields below.
 	mu           sync.Mutex
@@ -227,7 +228,10 @@ func (t *Reader) listPartitions(ctx context.Context) error {
 		t.Log.Warn("input that an earlier run started reading is missing", "role", t.Key.Role, "err", err)
 		names, err = append(names, t.otherLoggedPartitions(p, names)...), nil
 	}
-	if err = cmp.Or(err, t.checkPartitionCount(names)); err != nil {
+	if err == nil {
+		err = t.checkPartitionCount(names)
+	}
+	if err != nil {
 		t.FailOnError(ctx, err)
 		return err
 	}
