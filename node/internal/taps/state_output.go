@@ -52,7 +52,7 @@ func (t *Reader) resumeAndMonitorOutput(run *partitionRun) error {
 		tap.SkipEmpty()
 	}
 	// A missing mark only makes the next run more cautious.
-	if err := t.markTotals(run.part.name, connector.TotalsCollecting); err != nil {
+	if err := t.markTotals(run, connector.TotalsCollecting); err != nil {
 		t.Log.Debug("mark not stored", "role", t.Key.Role, "err", err)
 	}
 	savedNext := run.part.lowWater.Next
@@ -67,7 +67,7 @@ func (t *Reader) resumeAndMonitorOutput(run *partitionRun) error {
 			// because the poll may have missed them.
 			signalEnd := tap.Ending()
 			if inputEnded = t.pollInputEnded(run); inputEnded {
-				t.endInputOnceMarked(run.part.name, signalEnd)
+				t.endInputOnceMarked(run, signalEnd)
 			}
 			others := max(len(t.Consensus.State().Roster)-1, 0)
 			interval := max(localInputPollInterval+inputPollPerPeer*time.Duration(others), time.Since(start)/50)
