@@ -15,6 +15,7 @@ import (
 	"weir/internal/assemble"
 	"weir/internal/base/wait"
 	"weir/internal/connector/drivers"
+	"weir/internal/pipefile"
 	"weir/internal/plan/rerun"
 	"weir/internal/specfile"
 	"weir/internal/tier"
@@ -71,7 +72,7 @@ func (c *loopbackCluster) apply(text string) {
 func (c *loopbackCluster) keepResults() {
 	p := c.waitFor("the pipeline is there", func(p state.Pipeline) bool { return p.Version > 0 })
 	rev := api.Revision{Pipeline: c.file.Pipeline, Version: p.Version, KeepResults: []string{"work"}}
-	rev.Pipeline.PlanFingerprint = rerun.EncodedFingerprint(c.file)
+	rev.Pipeline.PlanFingerprint = rerun.EncodedFingerprint((*pipefile.File)(c.file))
 	_, err := c.first.Apply(c.t.Context(), rev)
 	c.must(err)
 }
