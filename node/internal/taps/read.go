@@ -191,8 +191,11 @@ func (t *Reader) runSource(run *partitionRun, cfg send.SourceConfig, checkpoints
 	// After a cluster recovery, a role with state finishes its stored output, and then continues in a new generation. In
 	// that case, limitToStoredOutput ends the read once that output has been read.
 	err := errors.Join(source.Run(run.ctx, t.limitToStoredOutput(readCtx, run)), cfg.Reader.Close())
-	if err == nil && source.Stats().Done {
-		return t.clearUnfinishedMark()
+	hasDelivered := slices.ContainsFunc(t.Outlet.Stats(), func(e send.EdgeStats) bool { return e.Deliveries > 0 })
+	if err == nil && source.Stats().Done || !hasDelivered {
+		if clearErr := t.clearUnfinishedMark(); clearErr != nil {
+			return errors.Join(err, clearErr)
+		}
 	}
 	return err
 }

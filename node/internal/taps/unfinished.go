@@ -5,7 +5,7 @@ package taps
 // printed anything, so the tap's node records the fact:
 //
 //  1. Before the first record of a run, it stores a mark with the pipeline's version.
-//  2. It removes the mark when the program has succeeded, and all records are acked.
+//  2. It removes the mark when the program has succeeded, and all records are acked, or when the run ends without a delivery.
 //  3. A run that finds the mark of its own version fails. Applying the failed pipeline is the user's confirmation, and
 //     gives it a new version.
 
