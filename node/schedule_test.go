@@ -156,9 +156,9 @@ func singleStagePipeline(in, work string) string {
 func TestScheduledRunsReadWhatIsNew(t *testing.T) {
 	tier.Slow(t)
 	for name, in := range map[string]string{
-		"file":        "{tap: {file: a.in, deleted: keep}}",
+		"file":        "{tap: {file: a.in, changed: add}}",
 		"glob":        "{tap: {glob: '*.in'}}",
-		"shared file": "{tap: {file: a.in, deleted: keep}, shared: true}",
+		"shared file": "{tap: {file: a.in, changed: add}, shared: true}",
 		"shared glob": "{tap: {glob: '*.in'}, shared: true}",
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -200,7 +200,7 @@ func TestScheduledRolesWithState(t *testing.T) {
 		"dedupe":       {"{dedupe: {key: .k}}", `{"k":1} {"k":2} {"k":3} {"k":4}`},
 	} {
 		t.Run(name, func(t *testing.T) {
-			c := newLoopbackCluster(t, leapDaySchedule+singleStagePipeline("{tap: {file: in, deleted: keep}}", tt.work))
+			c := newLoopbackCluster(t, leapDaySchedule+singleStagePipeline("{tap: {file: in, changed: add}}", tt.work))
 			c.write("in", "{\"k\":1}\n{\"k\":2}\n")
 			c.start("a", "in", "out")
 			stop := c.start("b", "work")
@@ -285,8 +285,8 @@ func TestScheduledRunsContinueAfterFailures(t *testing.T) {
 // `mode: whole`.
 func TestScheduledRunWaitsForAllTaps(t *testing.T) {
 	tier.Slow(t)
-	c := newLoopbackCluster(t, leapDaySchedule+strings.Replace(singleStagePipeline("{tap: {file: in, deleted: keep}}", "{sh: wc -l, mode: whole}"), "in ->", "in, more ->", 1)+
-		"  more: {tap: {file: more, deleted: keep}}\n")
+	c := newLoopbackCluster(t, leapDaySchedule+strings.Replace(singleStagePipeline("{tap: {file: in, changed: add}}", "{sh: wc -l, mode: whole}"), "in ->", "in, more ->", 1)+
+		"  more: {tap: {file: more, changed: add}}\n")
 	c.write("in", "1\n")
 	c.write("more", "2\n")
 	c.start("a", "in", "work", "out")

@@ -91,7 +91,7 @@ func (b *roleBuilder) harmOfRepeatsFunc() func(topology.Pipeline) connector.Repe
 			fingerprint = fromFile()
 		}
 		harm := fingerprint.HarmOfRepeats(b.name)
-		harm.IsConfirmed, harm.Deleted = b.AllowDuplicates, kinds.TapDeleted(b.plan.File().Roles[b.name].Tap)
+		harm.IsConfirmed, harm.Changed = b.AllowDuplicates, kinds.TapChanged(b.plan.File().Roles[b.name].Tap)
 		if b.plan.RunMode().Place == plan.LongRunning {
 			harm.Confirmation = "start over with weir apply --from-start"
 		}
@@ -104,8 +104,8 @@ func (b *roleBuilder) harmOfRepeatsFunc() func(topology.Pipeline) connector.Repe
 func (b *roleBuilder) textConfig(tapConfig plan.TapConfig) text.Config {
 	f, cfg := b.plan.File(), tapConfig.Env.Text
 	cfg.Log = b.Log
-	if kinds.TapDeleted(f.Roles[b.name].Tap) != "" {
-		cfg = text.WithReplacementExpected(cfg)
+	if key := kinds.TapChanged(f.Roles[b.name].Tap); key != "" {
+		cfg = text.WithReplacementExpected(cfg, key == connector.AddChanged)
 	}
 	cfg = text.WithSharedWarnings(cfg) // all readers of the tap together log each warning only once
 	if input := b.result.LocalInput; input != nil {

@@ -25,6 +25,8 @@ type StoredProgress struct {
 	Pipeline string // the name that the pipeline had in those runs
 	Claims   []state.Claim
 	NodeDirs []string // the data directories of the nodes that may have read the input
+	// DeadLines is connector.InputQuery.DeadLines.
+	DeadLines func() []connector.DeadLine
 }
 
 // Inspect examines the input of a tap or the output of a sink for rerun.Decide, and modifies nothing. rereadOnly has the
@@ -47,7 +49,7 @@ func Inspect(ctx context.Context, p *plan.Plan, name string, stored StoredProgre
 	if !ok {
 		return connector.Inspection{}
 	}
-	query := connector.InputQuery{Dir: p.File().Dir, RereadOnly: rereadOnly}
+	query := connector.InputQuery{Dir: p.File().Dir, RereadOnly: rereadOnly, ChangedKey: r.Tap.Changed, DeadLines: stored.DeadLines}
 	for _, dir := range stored.NodeDirs {
 		query.HistoryDirs = append(query.HistoryDirs, glob.FindIn(filepath.Join(dir, "ledgers", stored.Pipeline), "*")...)
 	}

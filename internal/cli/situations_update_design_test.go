@@ -12,14 +12,14 @@ import (
 
 // An updateDesign is one version of a project: tap -> gate -> filter -> lookup -> sign -> reducer -> sinks.
 type updateDesign struct {
-	tap         string // a key of updateTaps
-	signer      string // "program" or "function"
-	remember    bool
-	isOnCluster bool
-	deleted     string   // the tap's key
-	reducer     string   // a key of updateReducers
-	sinks       []string // keys of updateSinks, or of perInputSinks if isPerInput is set
-	isPerInput  bool
+	tap              string // a key of updateTaps
+	signer           string // "program" or "function"
+	remember         bool
+	isOnCluster      bool
+	deleted, changed string   // the tap's keys
+	reducer          string   // a key of updateReducers
+	sinks            []string // keys of updateSinks, or of perInputSinks if isPerInput is set
+	isPerInput       bool
 
 	minimum        int // the variable of the filter
 	script, module int // the versions of the signer's code
@@ -160,6 +160,9 @@ func (d updateDesign) files() map[string]string {
 		files[".env"] = ""
 	}
 	tap := updateTaps[d.tap]
+	if d.changed != "" {
+		tap = strings.Replace(tap, "{tap: {", "{tap: {changed: "+d.changed+", ", 1)
+	}
 	if d.deleted != "" && d.tap != "followed" && d.tap != "program" {
 		tap = strings.Replace(tap, "{tap: {", "{tap: {deleted: "+d.deleted+", ", 1)
 	}

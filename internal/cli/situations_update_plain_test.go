@@ -2,6 +2,7 @@ package cli
 
 import (
 	"maps"
+	"slices"
 	"strings"
 
 	"weir/internal/failure/exitcode"
@@ -37,22 +38,38 @@ func (s *updateScenario) plainRun() (isFresh bool) {
 
 // addsReplacedInput reports whether the user has chosen to keep the results of lines that a file no longer has.
 func (s *updateScenario) addsReplacedInput() bool {
-	return s.since.hasReplaced && s.design.deleted == "keep" && !s.design.hasOwnOutputs()
+	return s.since.hasReplaced && s.design.changed == "add"
 }
 
 // setDeletedAsAdvised gives the tap one of the values that a rejection offers, and reports whether it offers any.
 func (s *updateScenario) setDeletedAsAdvised(rejection string) bool {
 	if !strings.Contains(rejection, "give its tap deleted: keep") {
-		return false
+		return s.setChangedAsAdvised(rejection)
 	}
 	if s.design.deleted != "" {
 		s.violate("weir asks for the key deleted, which is set:\n%s", rejection)
 	}
-	if s.design.deleted = []string{"keep", "drop"}[s.rng.IntN(2)]; s.design.deleted == "drop" {
+	if s.design.deleted = "keep"; strings.Contains(rejection, "deleted: drop") && s.rng.IntN(2) == 1 {
+		s.design.deleted = "drop"
 		s.copiesBeforeDrop = len(s.copiesKept())
 		clear(s.deleted)
 	}
 	s.logf("set deleted: %s", s.design.deleted)
+	s.writeProject("project", nil)
+	return true
+}
+
+// setChangedAsAdvised is setDeletedAsAdvised for the key "changed".
+func (s *updateScenario) setChangedAsAdvised(rejection string) bool {
+	offered := slices.DeleteFunc([]string{"add", "replace"}, func(value string) bool { return !strings.Contains(rejection, "changed: "+value) })
+	if len(offered) == 0 {
+		return false
+	}
+	if s.design.changed != "" || s.design.deleted == "drop" || s.design.hasOwnOutputs() {
+		s.violate("weir asks for the key changed without need:\n%s", rejection)
+	}
+	s.design.changed = offered[s.rng.IntN(len(offered))]
+	s.logf("set changed: %s", s.design.changed)
 	s.writeProject("project", nil)
 	return true
 }

@@ -32,7 +32,7 @@ update() { weir run p.yaml --data-dir ../d --update "$@" 2>../log; }
 		{name: "cumulative export", tap: "tap: {file: 'in/${X}', deleted: drop}", script: "update; X=b; update", want: "reads other files"},
 		{name: "followed cumulative export", tap: "tap: {file: 'in/${X}', follow: true, until: end}",
 			script: "update; X=b; update", want: "reads other files"},
-		{name: "rename over an input", script: "update; mv in/b in/a; update", want: "in/a have changed"},
+		{name: "rename over an input", tap: "tap: {glob: 'in/*', changed: replace}", script: "update; mv in/b in/a; update", want: "in/a have changed"},
 		{name: "replaced in a moved folder", script: "update; mv ../project ../moved; cd ../moved; seq 2 9 >in/a; update",
 			want: "in/a have changed"},
 		{name: "renamed whole file", tap: "tap: {glob: 'in/*'}, records: file", role: "exec: [cat]",

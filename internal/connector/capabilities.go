@@ -149,8 +149,6 @@ type ReaderCapabilities struct {
 	Files FileCounter
 	// RereadFiles returns the replaced files that the reader is going to read from their start.
 	RereadFiles func() []string
-	// RepeatsLines reports whether some of those files are known to share lines with the text that they have replaced.
-	RepeatsLines func(context.Context) bool
 	// Browse switches the reader to preview mode, in which it must not wait for acks. It is called before the first Next if
 	// no record will ever be acked, as in a dry run.
 	Browse func()
@@ -177,9 +175,6 @@ func ReaderCapabilitiesOf(r stream.Reader) ReaderCapabilities {
 	caps.Files, _ = r.(FileCounter)
 	if f, ok := r.(interface{ RereadFiles() []string }); ok {
 		caps.RereadFiles = f.RereadFiles
-	}
-	if f, ok := r.(interface{ RepeatsLines(context.Context) bool }); ok {
-		caps.RepeatsLines = f.RepeatsLines
 	}
 	if b, ok := r.(interface{ Browse() }); ok {
 		caps.Browse = b.Browse

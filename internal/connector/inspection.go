@@ -46,12 +46,17 @@ type InputChanges struct {
 	// Copied lists the files that the tap takes for new, although they start with the text of one that it no longer lists.
 	// InputQuery.RereadOnly leaves it incomplete.
 	Copied []string
-	// Deleted is the part of Inspection.Missing that was neither replaced in place, nor has only left the tap's pattern.
+	// Deleted is the part of Inspection.Missing that was neither changed in place, nor has only left the tap's pattern, and that
+	// may have results.
 	Deleted []string
-	// Replaced lists the files that have taken the place of missing input, now or before an earlier run. Overwritten has those that
-	// the tap has yet to read, and that share no lines with what it has read there.
-	Replaced, Overwritten []string
-	// Dropped replaces Inspection.Missing, Deleted and Replaced for a tap with `deleted: drop`.
+	// Changed is the part of Revised that has lost text which the tap has read. Uncertain has those among them that may be new
+	// input and no correction: they have fewer lines, or none of their first lines is left, or the tap has no sample of them.
+	Changed, Uncertain []string
+	// Versioned lists the paths at which the tap has read more than one version since it last started over.
+	Versioned []string
+	// Appended lists the files whose growth does not affect the record IDs of an interrupted pass over several files. It is sorted.
+	Appended []string
+	// Dropped replaces Inspection.Missing, Deleted and Versioned for a tap with `deleted: drop`.
 	Dropped []string
 	// MayLackInput is set unless the tap is known to find all that it has read. InputQuery.RereadOnly does not affect it.
 	MayLackInput bool
@@ -59,6 +64,8 @@ type InputChanges struct {
 	// have missed some.
 	Listed   []string
 	Unlisted string
+	// NoMatch is the part of Unlisted that says which pattern has found no file.
+	NoMatch string
 	// InputNames has the value of {input} for each of Listed, if some sink of the tap needs it.
 	InputNames []string
 }
@@ -66,7 +73,7 @@ type InputChanges struct {
 // DropMissing applies `deleted: drop`: the input that is gone was withdrawn, so no result may depend on it.
 func (i *Inspection) DropMissing() {
 	i.Changes.Dropped = append(i.Changes.Dropped, i.Missing...)
-	i.Missing, i.Changes.Deleted, i.Changes.Replaced = nil, nil, nil
+	i.Missing, i.Changes.Deleted, i.Changes.Versioned = nil, nil, nil
 }
 
 // Merge combines the inspections that two nodes have made of the same role.
@@ -90,6 +97,17 @@ type InputQuery struct {
 	HistoryDirs []string
 	// RereadOnly limits the result to the replaced files, for which only changed files must be read.
 	RereadOnly bool
+	// ChangedKey is the tap's key "changed".
+	ChangedKey string
+	// DeadLines returns the lines of the pipeline's dead letters. It may be nil, and is called at most once.
+	DeadLines func() []DeadLine
+}
+
+// A DeadLine is a line that has become a dead letter, and so has no result.
+type DeadLine struct {
+	// File is "" if the dead letter does not name its file. It may be relative to the working directory of an earlier run.
+	File string
+	Text []byte
 }
 
 // An InputInspector is a PositionMigrator that can tell which input has changed since it was read.

@@ -31,12 +31,19 @@ type TapOptions struct {
 	Rows              int          // the most rows in a slice, with `records: table`; 0 if it is not set here
 	Exclude           []string     // the patterns of the paths that a glob leaves out
 	Deleted           string       // DropDeleted, KeepDeleted or ""
+	Changed           string       // ReplaceChanged, AddChanged or ""
 }
 
 // The values of the key "deleted", which says what an update does about input that a tap has read and no longer finds.
 const (
 	DropDeleted = "drop" // The input was withdrawn, so its results must go.
 	KeepDeleted = "keep" // The input has expired, so its results must stay.
+)
+
+// The values of the key "changed", which says what an update does about a file that has changed other than by appending.
+const (
+	ReplaceChanged = "replace" // The file is a new version, so the results of the earlier ones must go.
+	AddChanged     = "add"     // The file is new input, so the results of the earlier ones must stay.
 )
 
 // Keys declares the options, and binds them to the fields of o. Each declaration starts with the type of the value. For
@@ -68,7 +75,10 @@ func (o *TapOptions) Keys() configkey.Set {
 		"exclude": configkey.NewType(configkey.TextOrListSchema, readExclude).Bind(&o.Exclude, configkey.ChangesResults,
 			"The patterns of the files and directories that a glob or directory tap leaves out, as in '*.tmp'."),
 		"deleted": configkey.Enum(DropDeleted, KeepDeleted).Bind(&o.Deleted, configkey.TuningOnly,
-			"Whether to drop or keep the results of input that was read, and is gone or replaced by other lines (default: the run stops)."),
+			"Whether to drop or keep the results of input that was read, and is gone (default: the run stops)."),
+		"changed": configkey.Enum(ReplaceChanged, AddChanged).Bind(&o.Changed, configkey.TuningOnly,
+			"Whether a file that has changed other than by appending replaces its earlier results, or adds to them "+
+				"(default: a correction replaces them, and otherwise the run stops)."),
 		"rows": BindSliceRows(&o.Rows),
 	}.With(text.EventKeys(&o.Events))
 }
@@ -101,6 +111,10 @@ func TextOptions(kindOptions ...string) []string {
 // CheckText rejects combinations of options that ask for conflicting interpretations of the input, for example as both
 // text and Parquet. n is the tap's YAML mapping, which gives the errors their positions.
 func (o *TapOptions) CheckText(d *configkey.Decoder, n configkey.Node) error {
+	if o.Changed == AddChanged && o.Deleted == DropDeleted {
+		return d.Errorf(configkey.KeyNodes(n)["changed"], "tap has changed: add, which keeps the results of earlier input, "+
+			"and deleted: drop, which makes all results again from the present input: use deleted: keep or changed: replace")
+	}
 	if o.Hive && (o.Follow || o.Events != nil) {
 		return d.Errorf(configkey.KeyNodes(n)["hive"], "tap has hive, which is for complete files of rows, not for follow, format or multiline: remove one of them")
 	}

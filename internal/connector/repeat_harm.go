@@ -23,8 +23,8 @@ type RepeatHarm struct {
 	// dead letters of the earlier lines would then overwrite newer rows.
 	BeforeUpsert []string
 
-	// Deleted is the tap's key "deleted".
-	Deleted string
+	// Changed is the tap's key "changed".
+	Changed string
 	// Confirmation tells the user how to accept repeated calls. IsConfirmed means that the user has done so.
 	Confirmation string
 	IsConfirmed  bool

@@ -42,15 +42,3 @@ type WrittenFiles struct {
 	// JournalDigest changes whenever any run writes the files. It is 0 if there is no journal, or if runs only add files.
 	JournalDigest uint64
 }
-
-// RejectGoneInput returns the message for a tap without the key "deleted" that no longer finds some files.
-func RejectGoneInput(tap, files string) string {
-	return "role " + tap + " no longer finds " + files + ", which it has read: " +
-		"give its tap deleted: keep to keep those results, or deleted: drop to remove them"
-}
-
-// RejectReplacedInput returns the message for a tap without the key "deleted" some of whose files have lost their earlier lines.
-func RejectReplacedInput(tap, files string) string {
-	return "role " + tap + " finds other lines in " + files + " than it has read: " +
-		"give its tap deleted: keep to add the results of the new lines, or deleted: drop to replace the output"
-}

@@ -23,7 +23,7 @@ var TapKind = connector.Tap[string]{
 	// The path must not be a stream such as /dev/stdin, which differs in each process. The error recommends `tap: stdin`
 	// instead. Open repeats the check, and follows symbolic links.
 	Type:    pathType("tap: stdin"),
-	Options: connector.TextOptions("follow", "from", "until", "columns", "hive", "index", "rows", "deleted"),
+	Options: connector.TextOptions("follow", "from", "until", "columns", "hive", "index", "rows", "deleted", "changed"),
 	Check:   checkFollowOptions[string],
 	Traits: func(path string, o connector.TapOptions) connector.TapTraits {
 		return tapTraits(path, nil, o)
@@ -60,7 +60,7 @@ func newGlobKind(name, doc string, patterns configkey.Type[[]string]) connector.
 		Name:    name,
 		Doc:     doc,
 		Type:    patterns,
-		Options: connector.TextOptions("watch", "follow", "from", "until", "columns", "hive", "index", "rows", "exclude", "deleted"),
+		Options: connector.TextOptions("watch", "follow", "from", "until", "columns", "hive", "index", "rows", "exclude", "deleted", "changed"),
 		Check: func(d *configkey.Decoder, n configkey.Node, patterns []string, o *connector.TapOptions) error {
 			o.Exclude = resolveExclude(o.Exclude, patterns, d.Dir)
 			return checkFollowOptions(d, n, patterns, o)
@@ -111,7 +111,7 @@ func stopAtEndIfRequested(tap stream.Tap, err error, env connector.TapEnv) (stre
 	return follow.StopAtEnd(tap), nil
 }
 
-// checkFollowOptions rejects invalid combinations of the keys `follow`, `watch`, `from`, `until`, `deleted` and `csv`.
+// checkFollowOptions rejects invalid combinations of the keys `follow`, `watch`, `from`, `until`, `deleted`, `changed` and `csv`.
 func checkFollowOptions[S any](d *configkey.Decoder, n configkey.Node, _ S, o *connector.TapOptions) error {
 	switch keyNodes := configkey.KeyNodes(n); {
 	case o.Follow && o.CSV && !o.UntilEnd:
@@ -121,6 +121,8 @@ func checkFollowOptions[S any](d *configkey.Decoder, n configkey.Node, _ S, o *c
 		return d.Errorf(keyNodes["watch"], "tap has follow, for files that grow, and watch, for files that arrive complete: remove one of them")
 	case o.Follow && o.Deleted != "":
 		return d.Errorf(keyNodes["deleted"], "tap has deleted, which is for complete files, and follow, for logs that rotate: remove one of them")
+	case o.Follow && o.Changed != "":
+		return d.Errorf(keyNodes["changed"], "tap has changed, which is for complete files, and follow, for logs that rotate: remove one of them")
 	case !o.Follow && keyNodes["from"] != nil:
 		return d.Errorf(keyNodes["from"], "tap has from, which sets where following starts: add follow: true, or leave it out")
 	case !o.Follow && o.UntilEnd:

@@ -58,6 +58,8 @@ type Tap struct {
 	// Deleted is "drop" or "keep", for File, Glob or S3: what an update does with the results of deleted input. Nodes need not
 	// agree on it.
 	Deleted string `json:"-"`
+	// Changed is "replace" or "add", and likewise says what an update does with the results of a changed file.
+	Changed string `json:"-"`
 
 	Other settingsByKind `json:",omitempty"` // a kind without a field of its own; only a pipeline file can set it
 }
@@ -66,7 +68,7 @@ func (t *Tap) options() connector.TapOptions {
 	return connector.TapOptions{
 		Follow: t.Follow, FromEnd: t.FromEnd, UntilEnd: t.UntilEnd, Watch: t.Watch,
 		CSV: t.CSV, Dialect: t.Dialect, Events: t.Events, Encoding: t.Encoding, JSON: t.JSON, Columns: t.Columns, Hive: t.Hive,
-		Index: t.Index, Exclude: t.Exclude, Rows: t.Rows, Deleted: t.Deleted,
+		Index: t.Index, Exclude: t.Exclude, Rows: t.Rows, Deleted: t.Deleted, Changed: t.Changed,
 	}
 }
 
@@ -102,7 +104,7 @@ func TapType() configkey.Type[*Tap] {
 		t.Index = o.Index
 		t.Rows = o.Rows
 		t.Exclude = o.Exclude
-		t.Deleted = o.Deleted
+		t.Deleted, t.Changed = o.Deleted, o.Changed
 		if err == nil {
 			err = o.CheckText(d, n) // rejects options that ask for conflicting interpretations of the input
 		}

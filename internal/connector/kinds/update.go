@@ -58,3 +58,11 @@ func TapDeleted(t *Tap) string {
 	}
 	return t.Deleted
 }
+
+// TapChanged returns the value of a tap's key "changed", or "" for nil.
+func TapChanged(t *Tap) string {
+	if t == nil {
+		return ""
+	}
+	return t.Changed
+}

@@ -56,11 +56,15 @@ func WithFileTracking(c Config, tracking FileTracking) Config {
 // TrackingOf returns the value of WithFileTracking, or the zero value.
 func TrackingOf(c Config) FileTracking { return c.tracking }
 
-// WithReplacementExpected returns c for a tap whose user has said what becomes of the results of a replaced file.
-func WithReplacementExpected(c Config) Config {
-	c.expectsReplacement = true
+// WithReplacementExpected returns c for a tap whose user has said what becomes of the results of a replaced file. With
+// adds, the file is new input.
+func WithReplacementExpected(c Config, adds bool) Config {
+	c.expectsReplacement, c.addsChangedFiles = true, adds
 	return c
 }
+
+// AddsChangedFiles reports whether the tap has `changed: add`.
+func AddsChangedFiles(c Config) bool { return c.addsChangedFiles }
 
 // WithStandbyFlag returns c with a flag that the node sets when it finds another node with the same files.
 func WithStandbyFlag(c Config, hasStandby *atomic.Bool) Config {

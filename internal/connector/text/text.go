@@ -69,6 +69,8 @@ type Config struct {
 	LedgerDir string
 	// expectsReplacement is set if the user has said what becomes of the results of a file that is replaced.
 	expectsReplacement bool
+	// addsChangedFiles is set for `changed: add`.
+	addsChangedFiles bool
 	// Log receives the tap's log messages. If it is nil, they are discarded.
 	Log *slog.Logger
 

@@ -159,7 +159,7 @@ func Decide(f Facts) Verdict {
 	if f.Responses == nil {
 		f.Responses = f.responsesFromEdits()
 	}
-	if rejection := f.Responses.checkReads(); rejection != "" {
+	if rejection := cmp.Or(f.Responses.checkReads(), f.checkEditedPatterns()); rejection != "" {
 		return Verdict{Action: Reject, Refusal: rejection}
 	}
 	var v Verdict

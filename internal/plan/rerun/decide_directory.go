@@ -32,7 +32,6 @@ type DirectoryFacts struct {
 	// These fields are set only while records are in flight. AddedFile is set only if the folder has moved.
 	ChangedFile, AddedFile string
 	FolderMoved            bool
-	HasSameFiles           bool // the input files are known to be as they were when the unfinished run began
 
 	NonEmptyOutputs []string // the sinks whose file or database exists and is not empty
 	SpooledRoles    []string // the totaling roles that still hold lines of earlier runs

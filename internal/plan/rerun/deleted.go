@@ -1,15 +1,17 @@
 package rerun
 
-// This file has the rules for input that a tap has read and no longer finds, because its file is gone or has other lines. weir
-// cannot tell expired input from withdrawn input, so the tap's key "deleted" says which it is:
+// This file has the rules for input that a tap has read and no longer finds. weir cannot tell expired input from withdrawn input,
+// so the tap's key "deleted" says which it is:
 //
 //	         outputs that files share              outputs of a single file (RedoesFiles)
 //	drop     a finding, so an update starts over   they are removed
 //	keep     they stay, and prevent a start over   they stay, also in a start over
 //	not set  an update is rejected                 an update is rejected
 //
-// The outputs of a single file are always replaced together with that file. For a sink with {input}, a file that has only left the
-// tap's pattern counts as gone.
+// For a sink with {input}, a file that has only left the tap's pattern counts as gone.
+//
+// The key "changed" likewise says whether a file that has changed other than by appending replaces its earlier results, which is a
+// finding, or adds to them, which prevents a start over. checkChangedKey has the cases without it.
 
 import (
 	"fmt"
@@ -23,6 +25,7 @@ import (
 )
 
 func deletedKey(p *plan.Plan, tap string) string { return kinds.TapDeleted(p.File().Roles[tap].Tap) }
+func changedKey(p *plan.Plan, tap string) string { return kinds.TapChanged(p.File().Roles[tap].Tap) }
 
 // dropsInput reports whether the user wants only the results of a tap's present input.
 func dropsInput(p *plan.Plan, tap string) bool {
@@ -46,7 +49,8 @@ func (f Facts) MustFindDeleted() bool {
 		key := deletedKey(r.Plan, tap)
 		matters := key == connector.DropDeleted || key == "" && f.Update && !r.Plan.Traits(tap).Tap.Follows
 		changes, isCompared := r.Inputs[tap]
-		return matters && isCompared && (changes.MayLackInput || r.HasVanishedFiles) && !RedoesFiles(r.Plan, tap)
+		mayAdd := changedKey(r.Plan, tap) == connector.AddChanged && len(changes.Revised) > 0
+		return mayAdd || matters && isCompared && (changes.MayLackInput || r.HasVanishedFiles) && !RedoesFiles(r.Plan, tap)
 	})
 }
 
@@ -59,52 +63,101 @@ func (f Facts) checkDeletedKey(tap string) string {
 		gone = append(gone, "the original of "+path)
 	}
 	if RedoesFiles(p, tap) {
-		gone, changes.Replaced = f.Results.AbsentInputs[tap], nil
+		gone = f.Results.AbsentInputs[tap]
 	}
 	switch key, unlisted := deletedKey(p, tap), f.Results.Inputs[tap].Unlisted; {
 	case key == connector.DropDeleted && unlisted != "":
 		return fmt.Sprintf("role %s has deleted: drop, and cannot find all its input (%s): restore the input, or correct the pattern",
 			tap, unlisted)
-	case key != "" || p.Traits(tap).Tap.Follows || !storesResultsOf(p, tap) || f.hasNoResults():
-	case len(gone) > 0:
-		return connector.RejectGoneInput(tap, formatSorted(gone))
-	case len(changes.Replaced) > 0 && f.IsPlain:
-		return connector.RejectReplacedInput(tap, formatSorted(changes.Replaced))
+	case p.Traits(tap).Tap.Follows || !storesResultsOf(p, tap) || f.hasNoResults():
+		return ""
+	case key != "" || len(gone) == 0 || len(changes.Versioned) > 0 && changedKey(p, tap) == "":
+		return f.checkChangedKey(tap)
+	}
+	rejection := "role " + tap + " no longer finds " + formatSorted(gone) + ", which it has read: give its tap deleted: keep to keep those results"
+	if changedKey(p, tap) == connector.AddChanged {
+		return rejection
+	}
+	return rejection + ", or deleted: drop to remove them"
+}
+
+// checkChangedKey rejects an update that depends on the key "changed" of a tap that lacks it. The message offers no value that
+// would remove results which the user has chosen to keep.
+func (f Facts) checkChangedKey(tap string) string {
+	p, changes := f.Results.Plan, f.Inspections[tap].Changes
+	if changedKey(p, tap) != "" || dropsInput(p, tap) || RedoesFiles(p, tap) {
+		return ""
+	}
+	const add = ": give its tap changed: add to keep the results of each version"
+	files, keeps := changes.Uncertain, f.keepsSharedResults(tap)
+	if keeps || len(changes.Versioned) > 0 {
+		files = changes.Changed
+	}
+	cause := "role " + tap + " finds other lines in " + formatSorted(files) + " than it has read"
+	if len(files) == 0 {
+		cause = "role " + tap + " has read several versions of " + formatSorted(changes.Versioned)
+	}
+	switch {
+	case len(files) == 0 && (keeps || len(changes.Versioned) == 0):
+		return ""
+	case len(p.PerInputSinksOf(tap)) > 0: // Lint rejects the other value, as it does with watch.
+		return cause + ": give its tap changed: replace to keep only the results of the last version"
+	case p.File().Roles[tap].Tap.Watch:
+		return cause + add
+	case keeps && len(changes.Versioned) > 0:
+		return cause + ", and the output keeps earlier versions of " + formatSorted(changes.Versioned) + add
+	case keeps && len(changes.Deleted) > 0:
+		return cause + add + ", or restore the deleted input " + formatSorted(changes.Deleted) + " and give it changed: replace"
+	}
+	return cause + add + ", or changed: replace to keep only those of the last"
+}
+
+// checkEditedPatterns rejects a tap whose new pattern matches nothing, which would otherwise pass for input that has expired.
+func (f Facts) checkEditedPatterns() string {
+	r := f.Results
+	if r == nil || r.Recorded == nil || r.Plan.Endless() {
+		return ""
+	}
+	for _, tap := range r.Plan.Roles() {
+		isEdited := func(key string) bool { return r.Recorded.Roles[tap].Settings[key] != r.Versions[tap].Settings[key] }
+		if problem := r.Inputs[tap].NoMatch; problem != "" && (r.hasOtherSelection(tap) || slices.ContainsFunc(selectionKeys, isEdited)) {
+			return "role " + tap + " finds no input with its new pattern (" + problem + "): correct the pattern, or run again once it matches"
+		}
 	}
 	return ""
 }
 
-// addsReplacedFiles reports whether the files that a tap reads again are new input, as a nightly export is. Once other files of the
-// tap have expired, a replaced one may as well be a correction. So may one that has changed since an unfinished run began.
+// addsReplacedFiles reports whether all files that a tap reads again are new input, as a nightly export is.
 func (f Facts) addsReplacedFiles(tap string) bool {
-	if !f.keepsSharedResults(tap) {
-		return false
-	}
-	p, changes := f.Results.Plan, f.Inspections[tap].Changes
-	mayBeCorrection := len(changes.Deleted) > 0 || f.hasUnfinishedResults() && !f.Directory.HasSameFiles
-	if len(changes.Replaced) == 0 || mayBeCorrection {
-		return false
-	}
-	return len(p.PerInputSinksOf(tap)) == 0 && isSubset(changes.Revised, changes.Overwritten) || RoleHarmedByRepeats(p, tap) == ""
-}
-
-// keptReplacedFiles returns the files whose earlier lines have results that must stay. --update takes a file that still has many
-// of its lines for a correction, even if it is shorter. So it does any file that has an output with {input}.
-func (f Facts) keptReplacedFiles(tap string) []string {
-	if !f.keepsSharedResults(tap) || !f.IsPlain && len(f.Results.Plan.PerInputSinksOf(tap)) > 0 {
-		return nil
-	}
 	changes := f.Inspections[tap].Changes
-	return slices.DeleteFunc(slices.Clone(changes.Replaced), func(path string) bool {
-		return !f.IsPlain && slices.Contains(changes.Revised, path) && !slices.Contains(changes.Overwritten, path)
-	})
+	return f.Results != nil && changedKey(f.Results.Plan, tap) == connector.AddChanged && len(changes.Changed) > 0 &&
+		isSubset(changes.Revised, changes.Changed)
 }
 
-// adviceOnKeptInput returns the first remedies for a start over that would lack the input of a tap with `deleted: keep`, or "".
+// keptReplacedFiles returns the files whose earlier lines have results that an update must keep.
+func (f Facts) keptReplacedFiles(tap string) []string {
+	p, changes := f.Results.Plan, f.Inspections[tap].Changes
+	switch key := changedKey(p, tap); {
+	case !f.Update || key == connector.ReplaceChanged || dropsInput(p, tap) || RedoesFiles(p, tap):
+		return nil
+	case key == connector.AddChanged:
+		return slices.Concat(changes.Versioned, changes.Changed)
+	}
+	return slices.Concat(changes.Versioned, changes.Uncertain)
+}
+
+// keepsLostInput reports whether the output holds results of a tap that no start over can make again, and that must stay.
+func (f Facts) keepsLostInput(tap string) bool {
+	keepsExpired := f.keepsSharedResults(tap) || f.Results.Plan.Traits(tap).Tap.Follows
+	inspection := f.Inspections[tap]
+	return keepsExpired && len(inspection.Missing) > len(inspection.Changes.Versioned) || len(f.keptReplacedFiles(tap)) > 0
+}
+
+// adviceOnKeptInput returns the first remedy for a start over that would lack the input of a tap with `deleted: keep`, or "".
 func (f Facts) adviceOnKeptInput() string {
 	for _, tap := range f.Results.Plan.Roles() {
 		if f.keepsSharedResults(tap) && len(f.Inspections[tap].Changes.Deleted) > 0 {
-			return "restore it, or put {input} into the name of each sink's file, so that each input has its own output; "
+			return "restore it; "
 		}
 	}
 	return ""

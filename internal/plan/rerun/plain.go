@@ -110,9 +110,7 @@ func (f Facts) hasMovedFiles(sink string) bool {
 // withoutPastDefects returns the facts without the defect that earlier runs have recorded, if a plain run must not repair that
 // because the output holds history. Those runs had --resume, or were the plain runs of an earlier release.
 func (f Facts) withoutPastDefects() Facts {
-	holdsHistory := func(name string) bool {
-		return f.hasMovedFiles(name) || f.keepsSharedResults(name) && len(f.Inspections[name].Missing) > 0
-	}
+	holdsHistory := func(name string) bool { return f.hasMovedFiles(name) || f.keepsLostInput(name) }
 	if !f.IsPlain || f.Results.Recorded == nil || !slices.ContainsFunc(f.Results.Plan.Roles(), holdsHistory) {
 		return f
 	}

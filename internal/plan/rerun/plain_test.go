@@ -2,6 +2,7 @@ package rerun
 
 import (
 	"cmp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -46,19 +47,22 @@ func TestPlainRunAndUpdate(t *testing.T) {
 		changes.IsComplete, changes.HasUnread = true, true
 		return func(f *Facts) {
 			f.Results.Inputs["in"] = changes
-			f.Inspections["in"] = connector.Inspection{Verified: true, Missing: append(changes.Deleted, changes.Replaced...), Changes: changes}
+			f.Inspections["in"] = connector.Inspection{Verified: true, Missing: slices.Concat(changes.Deleted, changes.Versioned, changes.Uncertain), Changes: changes}
 		}
 	}
 	both := func(a, b func(*Facts)) func(*Facts) { return func(f *Facts) { a(f); b(f) } }
 	a, b := []string{"a"}, []string{"b"}
 	var (
-		corrected   = input(connector.InputChanges{Revised: a})
-		shortened   = input(connector.InputChanges{Revised: a, Replaced: a})
-		overwritten = input(connector.InputChanges{Revised: a, Replaced: a, Overwritten: a})
-		expired     = input(connector.InputChanges{Deleted: b})
-		unchecked   = func(f *Facts) { f.Inspections["in"] = connector.Inspection{} }
-		pastDefect  = func(f *Facts) { f.Results.Recorded.add(Finding{Reason: "it was so"}) }
-		unfinished  = func(f *Facts) {
+		corrected            = input(connector.InputChanges{Revised: a, Changed: a})
+		overwritten          = input(connector.InputChanges{Revised: a, Changed: a, Uncertain: a})
+		versioned            = input(connector.InputChanges{Versioned: a})
+		correctedVersion     = input(connector.InputChanges{Revised: a, Changed: a, Versioned: b})
+		correctedAfterExpiry = input(connector.InputChanges{Revised: a, Changed: a, Deleted: b})
+		noMatch              = input(connector.InputChanges{NoMatch: "no match"})
+		expired              = input(connector.InputChanges{Deleted: b})
+		unchecked            = func(f *Facts) { f.Inspections["in"] = connector.Inspection{} }
+		pastDefect           = func(f *Facts) { f.Results.Recorded.add(Finding{Reason: "it was so"}) }
+		unfinished           = func(f *Facts) {
 			f.Directory.Unfinished, f.Directory.SinksHaveRecords, f.Progress.Emitted = true, true, nil
 		}
 		lostOutput = func(f *Facts) { f.Results.Outputs["out"] = OutputFacts{Missing: []string{"o-1"}} }
@@ -66,12 +70,16 @@ func TestPlainRunAndUpdate(t *testing.T) {
 		with       = func(pairs ...string) string { return applyEdits(t, copyPipeline, pairs...) }
 		edit       = []string{".ok", ".fine"}
 		keeping    = with("{glob:", "{deleted: keep, glob:")
+		adding     = with("{glob:", "{changed: add, glob:")
+		replacing  = with("{glob:", "{changed: replace, deleted: keep, glob:")
+		dropping   = with("{glob:", "{deleted: drop, glob:")
 		ordered    = with("out.jsonl}", "out.jsonl}, order: source")
 		numbered   = with("{file: out.jsonl}", "{file: 'o-{n}', rotate: {size: 1MiB}}")
 		calling    = with("jq: 'select(.ok)'", "http: {url: 'http://h/'}")
 		postgres   = func(keys string) string { return with("glob: 'in/*.jsonl'", postgresTap+keys+"}") }
 	)
-	const resumes, startsOver = "resuming", "starting over, because"
+	const resumes, redoes, startsOver = "resuming", "redoing single files", "starting over, because"
+	const eitherValue = "other lines in a than it has read: give its tap changed: add to keep the results of each version, or changed: replace"
 	for _, c := range []struct {
 		name, file    string
 		edit          []string
@@ -81,14 +89,25 @@ func TestPlainRunAndUpdate(t *testing.T) {
 		{"edit", copyPipeline, edit, nil, startsOver, startsOver},
 		{"correction", copyPipeline, nil, corrected, startsOver, startsOver},
 		{"gone", copyPipeline, nil, expired, "no longer finds b", "no longer finds b"},
-		{"other lines", copyPipeline, nil, overwritten, "deleted: keep to add", startsOver},
-		{"other lines, kept", keeping, nil, overwritten, resumes, resumes},
-		{"other lines after an unfinished run", keeping, nil, both(overwritten, unfinished), "lack the earlier content of a", "lack the earlier"},
-		{"fewer lines, kept", keeping, nil, shortened, "lack the earlier content of a", startsOver},
-		{"edit after kept lines", keeping, edit, input(connector.InputChanges{Replaced: a}), "--keep-results pick", "--keep-results pick"},
-		{"correction after an expiry", keeping, nil, input(connector.InputChanges{Revised: a, Deleted: b}), "{input}", "{input}"},
-		{"other lines after an expiry", keeping, nil, input(connector.InputChanges{Revised: a, Replaced: a, Overwritten: a, Deleted: b}),
-			"{input}", "{input}"},
+		{"other lines", copyPipeline, nil, overwritten, eitherValue, eitherValue},
+		{"other lines, dropped", dropping, nil, overwritten, startsOver, startsOver},
+		{"other lines with own outputs", with("out.jsonl", "'out/{input}'"), nil, overwritten, redoes, redoes},
+		{"correction, kept", keeping, nil, corrected, eitherValue, eitherValue},
+		{"correction beside versions", copyPipeline, nil, correctedVersion, eitherValue, eitherValue},
+		{"versions", copyPipeline, nil, versioned, "several versions of a", "several versions of a"},
+		{"kept versions", keeping, nil, versioned, resumes, resumes},
+		{"correction beside kept versions", keeping, nil, correctedVersion, "keeps earlier versions of b", "keeps earlier versions of b"},
+		{"edit after kept versions", keeping, edit, versioned, "--keep-results pick", "--keep-results pick"},
+		{"correction after an expiry", keeping, nil, correctedAfterExpiry, "restore the deleted input b", "restore the deleted input b"},
+		{"added", adding, nil, correctedVersion, resumes, resumes},
+		{"added with an edit", adding, edit, corrected, "lack the earlier content of a", "lack the earlier content of a"},
+		{"added beside a grown last line", adding, nil, input(connector.InputChanges{Revised: []string{"a", "b"}, Changed: a}),
+			"lack the earlier content of a", "lack the earlier content of a"},
+		{"replaced", replacing, nil, correctedVersion, startsOver, startsOver},
+		{"replaced after an expiry", replacing, nil, correctedAfterExpiry, "b: restore it; to accept", "b: restore it; to accept"},
+		{"the key is no edit", copyPipeline, []string{"{glob:", "{changed: add, glob:"}, nil, "nothing to do", "nothing to do"},
+		{"all input has expired", keeping, nil, noMatch, resumes, resumes},
+		{"mistyped pattern", keeping, []string{"in/", "ni/"}, noMatch, "with its new pattern (no match)", "with its new pattern (no match)"},
 		{"past defect", keeping, nil, pastDefect, startsOver, startsOver},
 		{"past defect in history", keeping, nil, both(expired, pastDefect), resumes, "lack the deleted input"},
 		{"unchecked input", copyPipeline, edit, unchecked, "cannot check that role in", startsOver},
@@ -121,7 +140,7 @@ func TestPlainRunAndUpdate(t *testing.T) {
 				c.change(&f)
 			}
 			v := Decide(f)
-			mayRun := want == resumes || want == startsOver || want == "nothing to do"
+			mayRun := want == resumes || want == redoes || want == startsOver || want == "nothing to do"
 			if got := cmp.Or(v.Refusal, v.Summary); !strings.Contains(got, want) || mayRun != (v.Action != Reject) {
 				t.Errorf("%s, plain: %t: got action %d and %q, want %q", c.name, isPlain, v.Action, got, want)
 			}

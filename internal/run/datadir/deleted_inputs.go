@@ -3,15 +3,19 @@ package datadir
 // This file applies a tap's key "deleted" to the file table. No node may use the table meanwhile.
 
 import (
+	"bytes"
 	"maps"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"weir/internal/assemble"
 	"weir/internal/connector"
 	"weir/internal/connector/filetable"
 	"weir/internal/connector/kinds"
+	"weir/internal/dead"
 	"weir/internal/plan/rerun"
+	"weir/stream"
 )
 
 func setOf(paths []string) map[string]bool {
@@ -52,10 +56,13 @@ func (d *Dir) absentInputs(facts rerun.Facts) (map[string][]string, error) {
 	}
 	absent := make(map[string][]string)
 	err := d.FileTable().View(func(tx *filetable.Tx) {
-		hasOutput := make(map[string]bool) // by input
+		hasOutput, hasRows := make(map[string]bool), make(map[string]bool) // by input
+		// An output that does not name its file may be the result of any.
+		knowsAllSources := len(tx.AllOutputs(func(out filetable.Output) bool { return !out.IsFromFile && out.Source != "" })) == 0
 		for _, out := range tx.AllOutputs(func(out filetable.Output) bool { return out.IsFromFile && !isListed[out.Source] }) {
 			if out.Source != out.Location { // A tap does not list an output that has replaced its own input.
 				hasOutput[out.Source] = true
+				hasRows[out.Source] = hasRows[out.Source] || out.IsWithheld || !out.HasNoFile && !out.HasNoRows
 			}
 		}
 		for _, tap := range taps {
@@ -69,6 +76,11 @@ func (d *Dir) absentInputs(facts rerun.Facts) (map[string][]string, error) {
 			}
 		}
 		absent[defaultTap] = append(absent[defaultTap], slices.Sorted(maps.Keys(hasOutput))...)
+		for tap, inputs := range absent { // A file without results is no reason to ask for the key.
+			if kinds.TapDeleted(d.plan.File().Roles[tap].Tap) == "" && knowsAllSources {
+				absent[tap] = slices.DeleteFunc(inputs, func(path string) bool { return !hasRows[path] })
+			}
+		}
 	})
 	for tap, inputs := range absent { // A file that exists but is not listed is not deleted, although a fresh run lacks it too.
 		if kinds.TapDeleted(d.plan.File().Roles[tap].Tap) != connector.DropDeleted && len(d.plan.PerInputSinksOf(tap)) == 0 {
@@ -104,4 +116,22 @@ func (d *Dir) SettleDeletedInputs(dropped, kept []string) error {
 // inspectListing returns the files of a tap, without comparing them with any progress.
 func (d *Dir) inspectListing(facts rerun.Facts, tap string) connector.InputChanges {
 	return d.inspectRole(facts, tap, assemble.StoredProgress{}, true).Changes
+}
+
+// deadLines implements connector.InputQuery.DeadLines. A dead letter that cannot be read excuses no missing line, so errors are ignored.
+func (d *Dir) deadLines() (lines []connector.DeadLine) {
+	letters, err := OpenDeadLetters(d.Path)
+	if err != nil {
+		return nil
+	}
+	defer letters.Close()
+	storeOf, _ := letters.IDs(dead.Filter{})
+	for id, i := range storeOf {
+		_, content, _ := letters.stores[i].Get(id)
+		_, file, _ := strings.Cut(content.Header[stream.HeaderAt], " ") // "LINE FILE"
+		for line := range bytes.Lines(content.Body) {
+			lines = append(lines, connector.DeadLine{File: file, Text: line})
+		}
+	}
+	return lines
 }

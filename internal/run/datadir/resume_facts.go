@@ -115,6 +115,9 @@ func (d *Dir) Decide(request rerun.Request, responses rerun.StoredResponses, rep
 		if facts.Results, err = d.resultFacts(facts, prev, slices.Sorted(maps.Keys(cur.Files))); err != nil {
 			return rerun.Verdict{}, err
 		}
+		if facts.Directory != nil {
+			facts.Directory.ChangedFile, facts.Directory.AddedFile = prev.changedFile(p, cur, facts.Results.Inputs)
+		}
 		if facts.Results.AbsentInputs, err = d.absentInputs(facts); err != nil {
 			return rerun.Verdict{}, err
 		}
@@ -157,8 +160,6 @@ func (d *Dir) directoryFacts(p *plan.Plan, prev, cur resumeState) *rerun.Directo
 	facts := &rerun.DirectoryFacts{Plan: p, Unfinished: prev.Open, SinksHaveRecords: prev.Stored, StoppedAtBadLine: prev.Rejected,
 		FolderMoved: len(prev.Ways) > 0 && prev.folderMoved(cur), CommandObstacle: d.CommandChangeObstacle(), HasKeptLetters: !d.LettersKeptAt().IsZero()}
 	_, facts.ColumnsObstacle = prev.nextColumns(p)
-	facts.ChangedFile, facts.AddedFile = prev.changedFile(p, cur)
-	facts.HasSameFiles = prev.Files != nil && facts.ChangedFile == ""
 	if prev.PlanFingerprint == nil { // A hash is empty if there was nothing to protect.
 		facts.LegacyTotalsChanged = prev.Sums != "" && prev.Sums != cur.Sums
 		facts.LegacyIDsChanged = prev.Flow != "" && prev.Flow != cur.Flow
@@ -247,11 +248,11 @@ func (d *Dir) inspectRoles(facts rerun.Facts, prev resumeState, rereadOnly bool)
 // vanishedFiles returns the input files of an unfinished run that no longer exist. A run that was killed may have read
 // them without updating its read history. folder is the present directory of the pipeline file.
 func (s resumeState) vanishedFiles(folder string) (paths []string) {
-	for path := range s.Files {
+	for path, before := range s.Files {
 		if name, isInFolder := strings.CutPrefix(path, s.Folder+"/"); isInFolder && s.Folder != "" {
 			path = filepath.Join(folder, name)
 		}
-		if _, err := os.Stat(path); err != nil {
+		if _, err := os.Stat(path); err != nil && before.Bytes > 0 {
 			paths = append(paths, path)
 		}
 	}
@@ -263,7 +264,7 @@ func (s resumeState) vanishedFiles(folder string) (paths []string) {
 func (d *Dir) loadProgress(pipeline string) (stored assemble.StoredProgress, found bool, err error) {
 	state, err := d.readClusterStates(d.NodeIDs()...)
 	logged, found := state.Pipeline(pipeline)
-	stored.Pipeline, stored.Claims = pipeline, slices.Concat(logged.Retired.Claims, logged.Claims)
+	stored.Pipeline, stored.Claims, stored.DeadLines = pipeline, slices.Concat(logged.Retired.Claims, logged.Claims), d.deadLines
 	for _, node := range d.NodeIDs() {
 		dir := filepath.Join(d.Path, node)
 		// The node of --join has a file instead of a log. So has a node that has yet to take over from another subcommand.

@@ -11,6 +11,7 @@ import (
 	"weir/internal/assemble"
 	"weir/internal/base/atomicfile"
 	"weir/internal/base/glob"
+	"weir/internal/connector"
 	"weir/internal/connector/kinds"
 	"weir/internal/failure/exitcode"
 	"weir/internal/pipefile"
@@ -102,7 +103,7 @@ func (s resumeState) folderMoved(cur resumeState) bool {
 
 // changedFile returns an input file that has changed since the records in flight were read, or else one that was added
 // after the pipeline's folder moved. Both are "" if there is none.
-func (s resumeState) changedFile(p *plan.Plan, cur resumeState) (changed, added string) {
+func (s resumeState) changedFile(p *plan.Plan, cur resumeState, inputs map[string]connector.InputChanges) (changed, added string) {
 	if s.Files == nil || cur.Files == nil {
 		return "", ""
 	}
@@ -118,7 +119,7 @@ func (s resumeState) changedFile(p *plan.Plan, cur resumeState) (changed, added 
 		if path != old {
 			now.WrittenNS = before.WrittenNS // A copy of the folder has new modification times.
 		}
-		if now != before && !isIndependentFile(p, path) && !(now.Bytes > before.Bytes && isAppendSafe(p.File(), path)) {
+		if now != before && !isIndependentFile(p, path) && !(now.Bytes > before.Bytes && isAppendSafe(p.File(), path, inputs)) {
 			return path, ""
 		}
 	}
@@ -147,16 +148,16 @@ func isIndependentFile(p *plan.Plan, path string) bool {
 }
 
 // isAppendSafe reports whether the records of the input file at path keep their IDs when lines are appended to it. That
-// requires a tap of this one file, with one line per record. If records are blocks or multi-line events, the last one
-// could grow. If the tap reads a glob, the records of the later files would get other numbers.
-func isAppendSafe(f *pipefile.File, path string) bool {
-	for _, role := range f.Roles {
-		// Records is the role's framing, and Events its setting for multi-line events.
-		if kinds.TapTraits(role.Tap).File == path && role.Records == "line" && role.Tap.Events == nil {
-			return true
+// requires one line per record, because the last block or multi-line event could grow. A tap of several files must confirm it.
+func isAppendSafe(f *pipefile.File, path string, inputs map[string]connector.InputChanges) bool {
+	for name, role := range f.Roles {
+		t := kinds.TapTraits(role.Tap)
+		_, isAppended := slices.BinarySearch(inputs[name].Appended, path)
+		if t.FileMatcher()(path) && !((t.File == path || isAppended) && role.Records == "line" && role.Tap.Events == nil) {
+			return false
 		}
 	}
-	return false
+	return true
 }
 
 // afterFailure returns the state to save after a run has failed. s is the state that the run saved at its start, and

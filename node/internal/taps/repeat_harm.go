@@ -68,7 +68,7 @@ func (t *Reader) openUnlessHarmful(run *partitionRun, tap stream.Tap, cfg *send.
 		return errors.Join(rejectionError(rejection), cfg.Reader.Close())
 	}
 	if mayDouble {
-		if err := rejectionError(checkScheduledReread(run.ctx, t.Key.Role, replaced.Input, cfg.Reader, harm)); err != nil {
+		if err := rejectionError(checkScheduledReread(replaced.Input, harm)); err != nil {
 			return errors.Join(err, cfg.Reader.Close())
 		}
 	}
@@ -81,17 +81,17 @@ func (t *Reader) openUnlessHarmful(run *partitionRun, tap stream.Tap, cfg *send.
 	return nil
 }
 
-// checkScheduledReread rejects the scheduled run of a reader that would add the rows of replaced files to their earlier ones. As in
-// weir run, `deleted: keep` makes a file new input, unless it is known to repeat lines.
-func checkScheduledReread(ctx context.Context, tap, files string, reader stream.Reader, harm connector.RepeatHarm) string {
-	repeatsLines := connector.ReaderCapabilitiesOf(reader).RepeatsLines
+// checkScheduledReread rejects a scheduled run that would add the rows of changed files to their earlier ones, unless the tap has
+// `changed: add`. Such a run cannot replace them, because it never starts over.
+func checkScheduledReread(files string, harm connector.RepeatHarm) string {
+	rejection := harm.RejectDoubling("lines of " + files + " have changed since they were read")
 	switch {
-	case harm.Deleted == "":
-		return connector.RejectReplacedInput(tap, files) + "; on a cluster, only weir apply --from-start replaces it"
-	case harm.Deleted == connector.KeepDeleted && (repeatsLines == nil || !repeatsLines(ctx)):
+	case harm.Changed == connector.AddChanged:
 		return ""
+	case harm.Changed == "" && rejection != "":
+		return rejection + "; if they are new input, give the tap changed: add"
 	}
-	return harm.RejectDoubling("lines of " + files + " have changed since they were read")
+	return rejection
 }
 
 // currentRecordPrefixes returns the prefixes of the record IDs that no earlier version of a tap's files can have: those of

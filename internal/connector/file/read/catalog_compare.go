@@ -1,11 +1,15 @@
 package read
 
+// This file compares a changed file with the catalog's sample of the text that was read at its path.
+
 import (
 	"bufio"
 	"context"
 	"io"
 	"slices"
+	"strings"
 
+	"weir/internal/connector"
 	"weir/internal/connector/file/read/filecatalog"
 	"weir/internal/connector/file/read/filelist"
 	"weir/internal/connector/file/read/filepos"
@@ -21,82 +25,158 @@ func (t *filesTap) openCounted(objects *inputfile.ObjectView, f filelist.File) (
 	return inputfile.Open(t.Config, objects, f.Path)
 }
 
-// compareLines compares f with the sample of the text that was at its path before. A few common lines, such as a banner,
-// prove nothing. So the two overlap if f has half of the sampled lines of either end, or starts within the old end. f is a
-// correction if half of the first lines are in their old places, it has half of the last lines, and it is not shorter.
-func (t *filesTap) compareLines(ctx context.Context, objects *inputfile.ObjectView, f filelist.File, old filecatalog.Entry) (overlaps, isCorrection bool) {
+const (
+	// comparedFirstLines is how many of its first lines show that a file is a correction. A larger number would take more
+	// exports of a moving period for one.
+	comparedFirstLines = 5
+	// maxComparedLineBytes limits the memory for a line. A longer one is never found.
+	maxComparedLineBytes = 16 << 20
+)
+
+// A lineScan describes the present lines of a file.
+type lineScan struct {
+	size, textLines int64
+	isFound         map[uint32]bool // by the hash of each line that was looked for
+}
+
+// scanLines reads all of f, and looks for the lines with the given hashes. It reports whether it has reached the end.
+func (t *filesTap) scanLines(ctx context.Context, objects *inputfile.ObjectView, f filelist.File, hashes []uint32) (lineScan, bool) {
+	scan := lineScan{isFound: make(map[uint32]bool, len(hashes))}
+	for _, hash := range hashes {
+		scan.isFound[hash] = false
+	}
 	content, err := t.openCounted(objects, f)
 	if err != nil {
-		return false, false
+		return scan, false
 	}
 	defer content.Close()
-	var size, lines int64
-	var row, sameRows int
-	found, reader := make(map[uint32]bool), bufio.NewReaderSize(content, text.MinReadBytes)
-	for err == nil && ctx.Err() == nil {
-		var line []byte
-		line, err = reader.ReadSlice('\n')
-		size += int64(len(line))
+	var line []byte
+	for reader := bufio.NewReaderSize(content, text.MinReadBytes); ctx.Err() == nil; {
+		part, err := reader.ReadSlice('\n')
+		if scan.size += int64(len(part)); len(line) < maxComparedLineBytes {
+			line = append(line, part...)
+		}
 		if err == bufio.ErrBufferFull {
-			err = nil
 			continue
 		}
-		if lines += int64(min(len(line), 1)); len(line) == 0 || lines == 1 && t.Config.CSV {
-			continue
+		if !filecatalog.IsBlank(line) {
+			scan.textLines++
+			hash := filecatalog.HashLine(line)
+			if _, isWanted := scan.isFound[hash]; isWanted {
+				scan.isFound[hash] = true
+			}
 		}
-		hash := filecatalog.HashLine(line)
-		if row < len(old.Head) && old.Head[row] == hash {
-			sameRows++
-		} else if row == 0 && slices.Contains(old.Tail, hash) {
-			overlaps = isMostlyDistinct(old.Tail)
-		}
-		if row++; slices.Contains(old.Head, hash) || slices.Contains(old.Tail, hash) {
-			found[hash] = true
+		if line = line[:0]; err != nil {
+			return scan, err == io.EOF
 		}
 	}
-	findsHalf := func(sample []uint32) bool {
-		absent := slices.DeleteFunc(slices.Clone(sample), func(hash uint32) bool { return found[hash] })
-		return 2*len(absent) <= len(sample)
+	return scan, false
+}
+
+func (s lineScan) hasAny(hashes []uint32) bool {
+	return slices.ContainsFunc(hashes, func(hash uint32) bool { return s.isFound[hash] })
+}
+
+func (t *filesTap) hasHeader(path string) bool { return t.Config.CSV || connector.IsNamedAsCSV(path) }
+
+// firstLines returns the hashes of the first few lines below the header of a file, without blank lines and those in ignored.
+func (t *filesTap) firstLines(old filecatalog.Entry, ignored []uint32) []uint32 {
+	head := old.Head
+	if t.hasHeader(old.Path) && !t.Config.CSV && len(head) > 0 { // The catalog omits only a header that the tap parses.
+		head = head[1:]
 	}
-	hasHalf := func(sample []uint32) bool { return isMostlyDistinct(sample) && findsHalf(sample) }
-	// The last lines of pruned Parquet may well repeat, since they have only a few columns. Its first lines are whole.
-	hasSameTail := hasHalf(old.Tail) || text.HasStoredColumns(t.Config) && !t.Config.CSV && findsHalf(old.Tail)
-	hasSameHead := sameRows > 0 && sameRows == len(old.Head) || isMostlyDistinct(old.Head) && 2*sameRows >= len(old.Head)
-	isShorter := lines < old.Lines || old.From.Size > 0 && size < old.To.Size
-	return overlaps || hasSameHead || hasHalf(old.Head) || hasHalf(old.Tail), hasSameHead && hasSameTail && !isShorter
+	head = slices.DeleteFunc(slices.Clone(head), func(hash uint32) bool {
+		return hash == filecatalog.HashLine(nil) || slices.Contains(ignored, hash)
+	})
+	return head[:min(len(head), comparedFirstLines)]
 }
 
-// isMostlyDistinct reports whether a sample identifies its text. Lines that repeat within one file also occur in new input.
-func isMostlyDistinct(sample []uint32) bool {
-	return 2*len(slices.Compact(slices.Sorted(slices.Values(sample)))) > len(sample)
+// deadLinesOf returns the hashes of the dead lines that are known to be from a file, and of those that may be, because their dead
+// letters name no file.
+func (in *inputInspection) deadLinesOf(old filecatalog.Entry) (known, possible []uint32) {
+	byFile := in.deadLines()
+	for name, hasMore := old.Path, true; hasMore && name != ""; _, name, hasMore = strings.Cut(name, "/") {
+		known = append(known, byFile[name]...) // A dead letter may have a relative path.
+	}
+	for _, hash := range byFile[""] {
+		if slices.Contains(old.Head, hash) || slices.Contains(old.Tail, hash) {
+			known = append(known, hash)
+		} else {
+			possible = append(possible, hash)
+		}
+	}
+	return known, possible
 }
 
-// isNewInput reports whether f is a rotated log, and has other lines than the completely read file of e, which it has replaced.
+// countRows returns the number of lines below the header of a file that were not blank, and whether that is known.
+func (in *inputInspection) countRows(old filecatalog.Entry) (rows int64, isKnown bool) {
+	rows, isExact := old.CountTextLines()
+	if in.tap.hasHeader(old.Path) && rows > 0 {
+		rows--
+	}
+	return rows, isExact && !in.tap.Config.Files
+}
+
+// lacksResults reports whether a file is known to have had only a header, blank lines and dead lines.
+func (in *inputInspection) lacksResults(old filecatalog.Entry) bool {
+	rows, isKnown := in.countRows(old)
+	if !isKnown {
+		return false
+	}
+	dead, _ := in.deadLinesOf(old)
+	return rows <= int64(len(dead))
+}
+
+// isCorrection reports whether f has no fewer lines than the text of old, and still has one of its first few. Blank lines and dead
+// lines do not count.
+func (in *inputInspection) isCorrection(ctx context.Context, f filelist.File, old filecatalog.Entry) bool {
+	if in.lacksResults(old) {
+		return true
+	}
+	known, possible := in.deadLinesOf(old)
+	first, dead := in.tap.firstLines(old, known), slices.Concat(known, possible)
+	if len(first) == 0 {
+		return false
+	}
+	scan, isComplete := in.tap.scanLines(ctx, in.storeView, f, slices.Concat(first, dead))
+	removedDead := slices.DeleteFunc(dead, func(hash uint32) bool { return scan.isFound[hash] })
+	oldLines, _ := old.CountTextLines()
+	// Without the entry of the file's start, only its size is known.
+	hasFewerLines := scan.textLines < oldLines-int64(len(removedDead)) || old.From.Size > 0 && scan.size < old.To.Size
+	return isComplete && !hasFewerLines && scan.hasAny(first)
+}
+
+// isEditedLog reports whether f, a followed file, still has half of the last lines that were read of it. Any other file is a new
+// log. Its first lines prove nothing, since each log may start with the same banner, and a line that repeats counts only once.
+func (in *inputInspection) isEditedLog(ctx context.Context, f filelist.File, old filecatalog.Entry) bool {
+	if len(old.Tail) == 0 {
+		return false
+	}
+	scan, _ := in.tap.scanLines(ctx, in.storeView, f, old.Tail)
+	left := 0
+	for _, isFound := range scan.isFound {
+		if isFound {
+			left++
+		}
+	}
+	return 2*left >= len(old.Tail)
+}
+
+// isNewInput reports whether f is the successor of a rotated log, whose completely read text is that of e. The copy of that text
+// may also be a backup, so either the user must have said so, or none of its first lines may be left. Only the node that has read
+// the text has its sample.
 func (p *pass) isNewInput(ctx context.Context, f filelist.File, e filepos.Entry) bool {
 	if !p.rotations.wasRotated(ctx, p.tap, f, e.AsDeparted()) {
 		return false
 	}
-	overlaps, isKnown := p.overlapsEarlierText(ctx, f, e)
-	return isKnown && !overlaps
-}
-
-// RepeatsLines reports whether some of RereadFiles are known to share lines with the text that they have replaced.
-func (p *pass) RepeatsLines(ctx context.Context) bool {
-	return slices.ContainsFunc(p.tasks, func(t fileTask) bool {
-		if t.isRepeated || !t.replaced || t.isNewInput {
-			return t.isRepeated
-		}
-		overlaps, isKnown := p.overlapsEarlierText(ctx, t.File, t.earlier)
-		return isKnown && overlaps
-	})
-}
-
-// overlapsEarlierText compares f with the completely read file of e. Only the node that has read that file has its sample.
-func (p *pass) overlapsEarlierText(ctx context.Context, f filelist.File, e filepos.Entry) (overlaps, isKnown bool) {
+	if text.AddsChangedFiles(p.tap.Config) {
+		return true
+	}
 	if p.catalog.ByText == nil && p.tap.Config.LedgerDir != "" {
 		p.catalog = filecatalog.Load([]string{p.tap.Config.LedgerDir})
 	}
 	old, isKnown := p.catalog.Find(e.AsDeparted())
-	overlaps, _ = p.tap.compareLines(ctx, p.storeView, f, old)
-	return overlaps, isKnown
+	first := p.tap.firstLines(old, nil)
+	scan, isComplete := p.tap.scanLines(ctx, p.storeView, f, first)
+	return isKnown && isComplete && !scan.hasAny(first)
 }

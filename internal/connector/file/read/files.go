@@ -426,7 +426,7 @@ func (s *multiFileSource) readCurrent(ctx context.Context, p []byte) (int, error
 			return 0, fmt.Errorf("read %s: %w", s.file.Name(), err)
 		}
 	}
-	n, err := s.file.Read(p)
+	n, err := s.readWithinPass(p)
 	if s.readOffset == 0 && !s.tap.Config.Raw { // cfg.Raw turns off checks of the format.
 		if err := s.file.RejectCompressedParquet(p[:n]); err != nil {
 			return 0, err
@@ -450,6 +450,18 @@ func (s *multiFileSource) readCurrent(ctx context.Context, p []byte) (int, error
 		}
 	}
 	return n, err
+}
+
+// readWithinPass reads from the open file, and leaves out the lines that belong to the next generation.
+func (s *multiFileSource) readWithinPass(p []byte) (int, error) {
+	if s.pass == nil {
+		return s.file.Read(p)
+	}
+	left := s.pass.bytesLeft(s.readIndex, s.readOffset)
+	if left == 0 {
+		return 0, io.EOF
+	}
+	return s.file.Read(p[:min(int64(len(p)), left)])
 }
 
 // StoreConsumedAhead implements text.ConsumedAheadStore. A container's log may interleave the lines of a multi-line

@@ -5,16 +5,12 @@ package read
 //  1. Collect the text that was read from the stored progress: the entries of files, and the departed files.
 //  2. Drop the text of the files that are unchanged, which takes no reading.
 //  3. Drop the text with which some file still starts, as after an append, a copy or a rotation within the pattern.
-//  4. Compare each remaining text with the file that now has its path, by the sample in the catalog. The text is missing
-//     unless that file is a corrected version of it.
+//  4. Classify each remaining text. Its file is gone, or has changed, or has changed and was read again in an earlier run.
 //
 // Which files will be read again is not decided here: the inspection plans the tap's next pass, and asks that.
 
 import (
-	"cmp"
 	"context"
-	"fmt"
-	"maps"
 	"slices"
 	"sync"
 
@@ -40,6 +36,8 @@ type inputInspection struct {
 	unmatched map[filepos.Departed]bool
 	unchanged map[uint32]bool            // statHash of each file that was read to its end
 	catalog   func() filecatalog.Catalog // loads it on the first call
+	deadLines func() map[string][]uint32 // likewise loads the hashes of the dead lines, by DeadLine.File
+	rotations rotationFinder
 }
 
 // InspectInput implements connector.InputInspector. The tap must not be in use, and must have no cfg.LedgerDir.
@@ -51,7 +49,8 @@ func (pm positionMigrator) InspectInput(ctx context.Context, query connector.Inp
 	}
 	isComplete := in.loadProgress(ctx, query)
 	in.catalog = sync.OnceValue(func() filecatalog.Catalog { return filecatalog.Load(query.HistoryDirs) })
-	readsInPasses := pm.format == readhistory.Format && pm.ranges == nil
+	in.deadLines = sync.OnceValue(func() map[string][]uint32 { return hashDeadLines(query) })
+	readsInPasses := in.readsInPasses()
 	if !readsInPasses || !query.RereadOnly {
 		in.indexFilesByPath()
 		in.collectChangedText(ctx, query.RereadOnly)
@@ -64,72 +63,25 @@ func (pm positionMigrator) InspectInput(ctx context.Context, query connector.Inp
 		isRecognized = func(f filelist.File) bool { return next.history.Files[f.PathHash].Size > 0 }
 		result.Reread, result.HasNewInput = next.RereadFiles(), isComplete && len(next.tasks) > 0
 		result.Changes = in.changesOf(ctx, next)
+		if isComplete {
+			result.Changes.Appended = in.findAppended(ctx, query, next.candidates)
+		}
 		mayLackInput = mayLackInput || slices.ContainsFunc(next.tasks, func(t fileTask) bool { return t.replaced }) ||
 			len(next.history.Departed) > 0
 		if result.Changes.IsComplete = isComplete && ctx.Err() == nil; query.RereadOnly {
 			return result
 		}
 	}
-	// Most text is still at its own path. Looking there first usually saves opening the other files.
-	ownPaths := make(map[uint32]bool)
-	for old := range in.unmatched {
-		ownPaths[old.PathHash] = true
-	}
-	for _, atOwnPath := range []bool{true, false} {
-		for _, f := range in.files {
-			before := len(in.unmatched)
-			if ownPaths[uint32(f.PathHash)] == atOwnPath {
-				in.matchPrefixes(ctx, f)
-			}
-			if len(in.unmatched) < before && !atOwnPath && !isRecognized(f) {
-				result.Changes.Copied = append(result.Changes.Copied, f.Path)
-			}
-		}
-	}
-	var rotations rotationFinder
-	unnamed, isMissingAt := 0, make(map[string]bool)
-	for old, isExpected := range in.unmatched {
-		entry, isSameText := in.catalog().Find(old)
-		f, hasSuccessor := in.fileAtPath[old.PathHash]
-		var overlaps, isCorrection bool
-		// A log may have been rotated a thousand times, and one missing version is enough.
-		if hasSuccessor && len(entry.Tail) > 0 && (isExpected || isSameText && !isMissingAt[f.Path]) {
-			overlaps, isCorrection = pm.tap.compareLines(ctx, in.storeView, f, entry)
-		}
-		if hasSuccessor && isExpected && entry.Path != "" && !overlaps {
-			result.Changes.Overwritten = append(result.Changes.Overwritten, f.Path)
-		}
-		// A followed file is a log, so other lines are new lines. A file in ranges must show that it was rotated.
-		needsComparison := isExpected && !readsInPasses
-		if needsComparison && (overlaps || pm.ranges != nil && !(isSameText && rotations.wasRotated(ctx, pm.tap, f, old))) {
-			result.Reread = append(result.Reread, f.Path)
-		}
-		switch name := cmp.Or(entry.Path, pm.tap.Path); {
-		case isCorrection, query.RereadOnly, ctx.Err() != nil:
-		case hasSuccessor:
-			isMissingAt[f.Path] = true
-			result.Missing = append(result.Missing, "the earlier content of "+f.Path)
-			if pm.format != readhistory.Format && !overlaps || rotations.wasRotated(ctx, pm.tap, f, old) {
-				result.Changes.Deleted = append(result.Changes.Deleted, "the earlier content of "+f.Path)
-			} else {
-				result.Changes.Replaced = append(result.Changes.Replaced, f.Path)
-			}
-		case name != "":
-			result.Missing = append(result.Missing, name)
-			if in.isDeleted(name) {
-				result.Changes.Deleted = append(result.Changes.Deleted, name)
-			}
-		default:
-			unnamed++
-		}
-	}
-	if unnamed > 0 {
-		result.Missing = append(result.Missing, fmt.Sprintf("%d of the files that matched %s", unnamed, connector.FormatNames(in.patterns)))
-		result.Changes.Deleted = append(result.Changes.Deleted, result.Missing[len(result.Missing)-1])
-	}
+	result.Changes.Copied = slices.DeleteFunc(in.matchTexts(ctx), func(path string) bool {
+		return isRecognized(in.fileAtPath[uint32(filepos.HashPath(path))])
+	})
 	if !readsInPasses {
+		result.Reread = in.findRereads(ctx)
 		result.Changes.Revised, result.Changes.IsComplete = result.Reread, ctx.Err() == nil
 		result.Changes.HasUnread = slices.ContainsFunc(in.files, func(f filelist.File) bool { return !in.unchanged[f.StatHash] })
+	}
+	if !query.RereadOnly {
+		in.classifyLostText(ctx, query.ChangedKey, isRecognized, &result)
 	}
 	result.Verified = isComplete && !query.RereadOnly && ctx.Err() == nil
 	return result
@@ -266,42 +218,6 @@ func (in *inputInspection) collectChangedText(ctx context.Context, expectedOnly 
 				}
 				add(o.asDeparted(), exists && o.seq == newestSeq[f.Path])
 			}
-		}
-	}
-}
-
-// matchPrefixes removes from in.unmatched each text with which f starts.
-func (in *inputInspection) matchPrefixes(ctx context.Context, f filelist.File) {
-	if len(in.unmatched) == 0 || ctx.Err() != nil {
-		return
-	}
-	// Reading all input for each missing file would take too long. So f must be related to the text: by its path, its inode
-	// or its size, as a rotation of it, or as a local file that is new or whose folder may have been copied.
-	identity := filelist.RotationIdentityOf(f)
-	mayBeCopy := f.Object == nil && (!in.unchanged[f.StatHash] || len(in.baseDirs) > 1)
-	candidates := slices.DeleteFunc(slices.Collect(maps.Keys(in.unmatched)), func(old filepos.Departed) bool {
-		isSameFile := old.PathHash == uint32(f.PathHash) || old.InodeHash != 0 && old.InodeHash == identity.InodeHash
-		wasReadSeparately := in.catalog().ByPath[uint32(f.PathHash)].To == old.TextID() && old.PathHash != uint32(f.PathHash) &&
-			!(in.tap.Config.Files && isSameFile) // A whole file is read again after a rename.
-		return wasReadSeparately || !mayBeCopy && !isSameFile && old.Size != f.Size && old.PathHash != identity.LogPathHash
-	})
-	if len(candidates) == 0 {
-		return
-	}
-	content, err := in.tap.openCounted(in.storeView, f)
-	if err != nil {
-		return
-	}
-	defer content.Close()
-	slices.SortFunc(candidates, func(a, b filepos.Departed) int { return cmp.Compare(a.Size, b.Size) })
-	var scanned filepos.ChecksummedOffset
-	buf := make([]byte, min(text.MinReadBytes, candidates[len(candidates)-1].Size))
-	for _, old := range candidates {
-		if !scanned.ReadUpTo(ctx, content, old.Size, buf) {
-			return
-		}
-		if old.MatchesTextUpTo(scanned) {
-			delete(in.unmatched, old)
 		}
 	}
 }

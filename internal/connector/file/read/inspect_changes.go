@@ -46,7 +46,7 @@ func (in *inputInspection) changesOf(ctx context.Context, p *pass) connector.Inp
 		// folder, or renamed with `records: file`.
 		hasReturned := !isKnown && (departedInodes[t.InodeHash] || hasDeparted && !p.rotations.wasRotated(ctx, p.tap, t.File, old))
 		switch {
-		case t.replaced && !t.isNewInput, t.isContinued, hasReturned:
+		case t.replaced, t.isContinued, hasReturned:
 			changes.Revised = append(changes.Revised, t.Path)
 		case readingOrder(t.File, lastRead) < 0:
 			changes.Misplaced = append(changes.Misplaced, t.Path)
@@ -110,6 +110,9 @@ func (in *inputInspection) describeListing(changes *connector.InputChanges, mayL
 		if in.tap.hasPerInputSinks() {
 			changes.InputNames = append(changes.InputNames, in.tap.inputName(f.Path))
 		}
+	}
+	if in.listing.NoMatchErr != nil {
+		changes.NoMatch = in.listing.NoMatchErr.Error()
 	}
 	if paths := slices.Sorted(maps.Keys(in.listing.Unreadable)); len(paths) > 0 {
 		changes.Unlisted = fmt.Sprintf("%s: %v", paths[0], in.listing.Unreadable[paths[0]])

@@ -52,6 +52,8 @@ type pass struct {
 	// ageCutoff is a ctime that separates this generation's files from the next one's: every file that is left for the
 	// next generation has a later ctime. Positions store it.
 	ageCutoff int64
+	// earlierEnds has the text that an earlier reader of this generation has read of each file that has grown since, by path hash.
+	earlierEnds map[uint64]filepos.TextID
 
 	// With `records: file`, rows holds what the file table had about each file when the pass was planned, by path.
 	rows      map[string]tableRow
@@ -76,7 +78,6 @@ type fileTask struct {
 	filelist.File
 	from        filepos.ChecksummedOffset // where reading starts
 	replaced    bool                      // the file has other content than its history entry records
-	earlier     filepos.Entry             // that entry
 	isNewInput  bool                      // the file is replaced, but repeats no lines
 	isRepeated  bool                      // the file is not known to be replaced, but some of its lines were sent before
 	isRedone    bool                      // the file has had outputs with {input}, which the task replaces
@@ -271,7 +272,7 @@ func (p *pass) addTask(ctx context.Context, f filelist.File) error {
 		// Remember the old content, in case it reappears under another path.
 		p.addDeparted(e)
 		isNewInput := p.tap.isGuarded.Load() && !p.tap.hasPerInputSinks() && p.isNewInput(ctx, f, e)
-		p.tasks = append(p.tasks, fileTask{File: f, replaced: true, isNewInput: isNewInput, earlier: e})
+		p.tasks = append(p.tasks, fileTask{File: f, replaced: true, isNewInput: isNewInput})
 	}
 	return nil
 }
@@ -392,6 +393,7 @@ func (p *pass) isWatchedFileRemoved(i int, err error) bool {
 // finishTask records that the file of task i was read to its end.
 func (p *pass) finishTask(i int, size int64, crc uint32) {
 	p.tasks[i].result = new(p.tasks[i].NewEntry(size, crc))
+	p.recordEnd(i, filepos.TextID{Size: size, Checksum: crc})
 }
 
 // ReadHistory returns the encoded read history, including the files that were finished before position, or all files of the
@@ -450,6 +452,13 @@ func (p *pass) oldestUnreadCtime(done bool) (ctime int64) {
 // recordFileAsRead checksums all of f and adds it to the history, unless it has changed since it was listed.
 func (p *pass) recordFileAsRead(ctx context.Context, f filelist.File) error {
 	if !f.IsRegular || p.finishByRow(f) {
+		return nil
+	}
+	if end, hasGrown := p.earlierEnds[f.PathHash]; hasGrown {
+		if e, known := p.history.Files[f.PathHash]; known {
+			p.addDeparted(e)
+		}
+		p.history.Files[f.PathHash] = f.NewEntry(end.Size, end.Checksum)
 		return nil
 	}
 	if f.Object != nil { // A checksum would need a download, so a new version is read from its start.

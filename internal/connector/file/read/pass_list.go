@@ -92,6 +92,7 @@ func (p *pass) saveList() {
 	if dir := p.tap.Config.LedgerDir; dir != "" {
 		p.discardListOnError(errors.Join(os.MkdirAll(dir, 0o700), atomicfile.Replace(p.listPath(), b, false)))
 	}
+	p.saveExtents()
 }
 
 // markSkippedInList records that the reader passes the file of task i without reading it.

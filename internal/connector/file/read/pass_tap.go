@@ -99,6 +99,7 @@ func (t *filesTap) ReadHistory(ctx context.Context, partition string, history []
 		return nil, err
 	}
 	from = p.verifyPosition(from)
+	p.restoreAppendedFiles(ctx, from)
 	// A position that a pass has written includes a progress: a checksum of all text before it, and the number of files left
 	// to read. In a position from a reader that keeps no read history, filesLeft is negative.
 	isPartlyRead := from.Offset > 0 && from.PassProgress().FilesLeft >= 0
@@ -210,6 +211,7 @@ func (t incrementalTap) openPass(ctx context.Context, partition string, position
 	}
 	p.isResumed = true
 	resumeFrom := p.verifyPosition(t.withFileName(from))
+	p.restoreAppendedFiles(ctx, resumeFrom)
 	if err := p.planTasks(ctx, candidates, &resumeFrom, fromStart); err != nil {
 		return nil, err
 	}

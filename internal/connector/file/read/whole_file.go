@@ -119,7 +119,11 @@ func (r *wholeFileReader) readNextFile(ctx context.Context) (stream.Out, error) 
 		return stream.Out{}, stream.ErrGap
 	}
 	p.startTask(i)
-	filecatalog.Entry{Path: path, To: content}.Save(r.tap.Config.LedgerDir)
+	entry := filecatalog.Entry{Path: path, To: content}
+	if r.tap.Config.LedgerDir != "" && int64(len(out.Body)) == content.Size { // Otherwise the body only refers to the file.
+		entry.AddText(out.Body, content, false)
+	}
+	entry.Save(r.tap.Config.LedgerDir)
 	p.rowWriter.markSent(r.pos.PartitionOffset+1, path, row)
 	out.Header[filetable.HeaderVersion] = row.Version.String()
 	return out, nil

@@ -43,7 +43,7 @@ var TapKind = connector.Tap[*TapSettings]{
 	Name:    "s3",
 	Doc:     "The objects that match a pattern, as in s3://bucket/logs/*.gz.",
 	Type:    configkey.NewType(configkey.TextOrListSchema, decodePatterns),
-	Options: connector.TextOptions("watch", "columns", "hive", "index", "rows", "deleted"), // the keys that the tap accepts, besides those of every text tap
+	Options: connector.TextOptions("watch", "columns", "hive", "index", "rows", "deleted", "changed"), // the keys that the tap accepts, besides those of every text tap
 	Traits: func(s *TapSettings, o connector.TapOptions) connector.TapTraits {
 		// With `watch`, the tap keeps looking for new objects. It is then unbounded (Endless), cannot read its input again from
 		// the start, and has no total order. It always resumes from a stored position, with the same record IDs.

@@ -30,13 +30,34 @@ const (
 type Entry struct {
 	Path string `json:"path"`
 	// From and To identify the text before the offsets at which the reader started and stopped.
-	From  filepos.TextID `json:"from,omitzero"`
-	To    filepos.TextID `json:"to"`
-	Lines int64          `json:"lines"`          // newlines between From and To
-	Head  []uint32       `json:"head,omitempty"` // hashes of the first lines of the file, without a CSV header
-	Tail  []uint32       `json:"tail,omitempty"` // hashes of the last lines before To
+	From filepos.TextID `json:"from,omitzero"`
+	To   filepos.TextID `json:"to"`
+	// TextLines counts the lines between From and To that are not blank. Releases up to 0.12.0 stored Lines instead, which counts
+	// the newlines.
+	TextLines int64    `json:"text_lines,omitempty"`
+	Lines     int64    `json:"lines,omitempty"`
+	Head      []uint32 `json:"head,omitempty"` // hashes of the first lines of the file, without a CSV header
+	Tail      []uint32 `json:"tail,omitempty"` // hashes of the last lines before To
 
-	endsMidLine bool // the last chunk ended within a line
+	endsMidLine   bool // the last chunk ended within a line
+	isLineCounted bool // TextLines includes that line
+}
+
+// IsBlank reports whether a line has only white space.
+func IsBlank(line []byte) bool {
+	return len(line) == 0 || line[0] <= ' ' && len(bytes.TrimLeft(line, " \t\r\n")) == 0
+}
+
+// CountTextLines returns how many lines of the file were not blank. The count is not exact if an earlier release has read some of
+// them, if the entry of the file's start is lost, or if the file was not read as text.
+func (e Entry) CountTextLines() (n int64, isExact bool) {
+	n = e.TextLines + e.Lines
+	for _, hash := range e.Tail {
+		if e.TextLines == 0 && n > 0 && hash == HashLine(nil) {
+			n--
+		}
+	}
+	return n, e.Lines == 0 && e.From.Size == 0 && (n > 0 || len(e.Tail) > 0)
 }
 
 // HashLine returns the hash by which a sample stores a line.
@@ -46,7 +67,13 @@ func HashLine(line []byte) uint32 { return uint32(xxh3.Hash(bytes.TrimRight(line
 func (e *Entry) AddText(chunk []byte, end filepos.TextID, hasHeader bool) {
 	skipFirstLine := e.endsMidLine || hasHeader && e.To.Size == 0
 	e.To, e.endsMidLine = end, !bytes.HasSuffix(chunk, []byte("\n"))
-	e.Lines += int64(bytes.Count(chunk, []byte("\n")))
+	for line := range bytes.Lines(chunk) {
+		hasText := e.isLineCounted || !IsBlank(line)
+		if hasText && !e.isLineCounted {
+			e.TextLines++
+		}
+		e.isLineCounted = hasText && line[len(line)-1] != '\n'
+	}
 	if chunk = chunk[:lastLineStart(chunk)]; skipFirstLine {
 		_, chunk, _ = bytes.Cut(chunk, []byte("\n"))
 	}
@@ -96,11 +123,13 @@ func (e Entry) Save(dir string) {
 type Catalog struct {
 	ByText map[filepos.TextID]Entry
 	ByPath map[uint32]Entry // the newest entry for each Departed.pathHash
+	// IsContinued has the texts after which a later reader has read on.
+	IsContinued map[filepos.TextID]bool
 }
 
 // Load reads the catalogs in dirs. It joins the entries of a file that was read in several portions.
 func Load(dirs []string) Catalog {
-	c := Catalog{make(map[filepos.TextID]Entry), make(map[uint32]Entry)}
+	c := Catalog{make(map[filepos.TextID]Entry), make(map[uint32]Entry), make(map[filepos.TextID]bool)}
 	for _, dir := range dirs {
 		older, _ := os.ReadFile(filepath.Join(dir, oldCatalogName))
 		newer, _ := os.ReadFile(filepath.Join(dir, catalogName))
@@ -110,8 +139,10 @@ func Load(dirs []string) Catalog {
 				continue
 			}
 			pathHash := uint32(filepos.HashPath(e.Path))
+			c.IsContinued[e.From] = true
 			if earlier, isAdjacent := c.ByText[e.From]; isAdjacent {
-				e.From, e.Lines, e.Head = earlier.From, earlier.Lines+e.Lines, earlier.Head
+				e.From, e.Head = earlier.From, earlier.Head
+				e.Lines, e.TextLines = earlier.Lines+e.Lines, earlier.TextLines+e.TextLines
 			} else if e.From.Size > 0 {
 				e.Head = c.ByPath[pathHash].Head
 			}

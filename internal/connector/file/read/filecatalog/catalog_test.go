@@ -24,3 +24,17 @@ func FuzzCatalog(f *testing.F) {
 		}
 	})
 }
+
+func TestCountTextLines(t *testing.T) {
+	var entry Entry
+	for _, chunk := range []string{"1\n\n ", " 2", "2\r\n\r", "\n3"} {
+		entry.AddText([]byte(chunk), filepos.TextID{}, false)
+	}
+	if n, isExact := entry.CountTextLines(); n != 3 || !isExact {
+		t.Errorf("got %d lines, exact: %t, want exactly 3", n, isExact)
+	}
+	stored := Entry{Lines: 3, Tail: []uint32{HashLine([]byte("2")), HashLine(nil)}} // as release 0.12.0 has stored it
+	if n, isExact := stored.CountTextLines(); n != 2 || isExact {
+		t.Errorf("got %d stored lines, exact: %t, want about 2", n, isExact)
+	}
+}
