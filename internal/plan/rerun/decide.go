@@ -177,7 +177,7 @@ func (f Facts) decideOutcome() Verdict {
 	if f.Responses == nil {
 		f.Responses = f.responsesFromEdits()
 	}
-	if rejection := cmp.Or(f.checkPublishedInput(), f.Responses.checkReads(), f.checkEarlierOutput()); rejection != nil {
+	if rejection := cmp.Or(f.checkPublishedInput(), f.Responses.checkReads(), f.checkEditedPatterns(), f.checkEarlierOutput()); rejection != nil {
 		return reject(rejection)
 	}
 	switch {

@@ -166,14 +166,14 @@ func (f Facts) resumeForUpdate(v Verdict) Verdict {
 // besides that for which --from-start is rejected too.
 func (f Facts) harmOfStartingOver() *Reason {
 	if lost := f.lostInput(); lost != nil {
-		return lackInput.with(lost, f.adviceOnKeptInput())
+		return lackInput.with(lost, andAlso.join(f.adviceOnKeptInput(), acceptByFromStart.with()))
 	}
 	p, d, hasWritten := f.Results.Plan, f.diff(), f.hasUsed(func(r StoredRole) bool { return r.Kind == plan.KindSink })
 	for _, name := range p.Roles() {
 		sink, output := p.File().Roles[name].Sink, f.Results.Outputs[name]
 		switch {
 		case output.HasReplacedInput:
-			return lackInput.with(overwrittenInput.with(name), "")
+			return lackInput.with(overwrittenInput.with(name), acceptByFromStart.with())
 		// A command may have --allow-duplicates for a single replaced file, or for totals. That must not repeat every call.
 		case f.IsPlain && d.mayHaveHadSideEffects(name):
 			return repeatEffectsInPlainRun.with(name)

@@ -63,9 +63,9 @@ type goldenChange struct {
 var goldenChanges = []goldenChange{
 	{name: "none"},
 	{name: "more", input: connector.InputChanges{HasUnread: true}},
-	{name: "fixed", input: connector.InputChanges{HasUnread: true, Revised: []string{"a"}}},
+	{name: "fixed", input: connector.InputChanges{HasUnread: true, Revised: []string{"a"}, Changed: []string{"a"}}},
 	{name: "gone", input: connector.InputChanges{Deleted: []string{"b"}}},
-	{name: "both", input: connector.InputChanges{HasUnread: true, Revised: []string{"a"}, Deleted: []string{"b"}}},
+	{name: "both", input: connector.InputChanges{HasUnread: true, Revised: []string{"a"}, Changed: []string{"a"}, Deleted: []string{"b"}}},
 	{name: "edit", isEdit: true},
 	{name: "lost", isOutput: true},
 	{name: "kill", isKilled: true, input: connector.InputChanges{HasUnread: true}},

@@ -129,7 +129,7 @@ const (
 	replaceUnchecked   Code = "replace the output, and weir cannot check that role %s still has all its input: " +
 		"to accept that, add --update"
 	remakeAll               Code = "make all results again: to accept that, add --update"
-	lackInput               Code = "lack %s: %sto accept that, use --from-start"
+	lackInput               Code = "lack %s: %s"
 	repeatEffects           Code = "repeat the side effects of role %s: confirm with --allow-duplicates, or use --from-start"
 	repeatEffectsInPlainRun Code = "repeat the side effects of role %s: confirm with --update --allow-duplicates, or use --from-start"
 	duplicateMessages       Code = "duplicate what role %s has sent to %s: confirm with --allow-duplicates, or use --from-start"
@@ -268,8 +268,24 @@ const (
 	dropLacksInput     Code = "role %s has deleted: drop, and cannot find all its input (%s): restore the input, or correct the pattern"
 )
 
+// Why an update needs the key "deleted" or "changed".
+const (
+	inputIsGone         Code = "role %s no longer finds %s, which it has read: give its tap deleted: keep to keep those results"
+	orDropDeleted       Code = "%s, or deleted: drop to remove them"
+	patternFindsNothing Code = "role %s finds no input with its new pattern (%s): correct the pattern, or run again once it matches"
+	findsOtherLines     Code = "role %s finds other lines in %s than it has read"
+	hasReadVersions     Code = "role %s has read several versions of %s"
+	keepsVersions       Code = "%s, and the output keeps earlier versions of %s"
+	setChangedAdd       Code = "%s: give its tap changed: add to keep the results of each version"
+	setChangedReplace   Code = "%s: give its tap changed: replace to keep only the results of the last version"
+	orChangedReplace    Code = "%s, or changed: replace to keep only those of the last"
+	orRestoreAndReplace Code = "%s, or restore the deleted input %s and give it changed: replace"
+)
+
 // Remedies.
 const (
+	restoreInput           Code = "restore it"
+	acceptByFromStart      Code = "to accept that, use --from-start"
 	resumeForUnread        Code = "to add only the results of unread input, add --resume"
 	resumeForNewLines      Code = "if all its lines are new, add %s"
 	updateAnyway           Code = "to start over anyway, add --update"

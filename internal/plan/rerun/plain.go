@@ -85,9 +85,7 @@ func (f Facts) withoutPastDefects() Facts {
 	if !f.IsPlain || f.Results.Recorded == nil {
 		return f
 	}
-	holdsHistory := func(name string) bool {
-		return f.hasMovedFiles(name) || f.keepsSharedResults(name) && len(f.Inspections[name].Missing) > 0
-	}
+	holdsHistory := func(name string) bool { return f.hasMovedFiles(name) || f.keepsLostInput(name) }
 	if f.lostInput() == nil && !slices.ContainsFunc(f.Results.Plan.Roles(), holdsHistory) {
 		return f
 	}
