@@ -10,6 +10,8 @@ import (
 	"slices"
 
 	"weir/internal/configkey"
+	"weir/internal/connector"
+	"weir/internal/connector/kinds"
 	"weir/internal/pipefile"
 )
 
@@ -53,6 +55,12 @@ func DecideDefaults(f *pipefile.File, r Request, old Fingerprint, progress Progr
 	if len(changed) == 0 || r.Update || r.FromStart {
 		return DefaultsVerdict{}
 	}
+	advice := r.AdviceToUpdate()
+	for _, role := range f.Roles {
+		if kinds.TapUpdate(role.Tap) == connector.InputStreamed { // No update can start over.
+			advice = useFromStart + r.AdviceOnFlags()
+		}
+	}
 	var change, formerKeys *Reason
 	for _, d := range changed {
 		if pipefile.RoleEditEffects()[d.Key] == configkey.TuningOnly && !isUnfinished { // No result depends on it.
@@ -65,13 +73,13 @@ func DecideDefaults(f *pipefile.File, r Request, old Fingerprint, progress Progr
 	}
 	switch {
 	case isUnfinished:
-		return DefaultsVerdict{Withheld: defaultIDs(changed), Note: defaultsWithheld.with(change, r.AdviceToUpdate()).asWarning()}
+		return DefaultsVerdict{Withheld: defaultIDs(changed), Note: defaultsWithheld.with(change, advice).asWarning()}
 	case change == nil, (Facts{Old: old, Progress: progress}).hasNoResults():
 		return DefaultsVerdict{}
 	case formerKeys != nil:
 		formerKeys = keepFormerDefaults.with(formerKeys)
 	}
-	return DefaultsVerdict{Rejection: andAlso.join(otherDefaults.with(change, r.AdviceToUpdate()), formerKeys)}
+	return DefaultsVerdict{Rejection: andAlso.join(otherDefaults.with(change, advice), formerKeys)}
 }
 
 // addsFormerValue reports whether the edit of a key from one digest in StoredRole.Keys to another only spells out its former default.

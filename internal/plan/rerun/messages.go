@@ -47,6 +47,9 @@ const (
 // reprocessHint ends the notes about something that applies only to new input.
 const reprocessHint = "; --from-start processes all input again"
 
+// useFromStart replaces Request.AdviceToUpdate for a pipeline that no update can start over.
+const useFromStart = "use --from-start"
+
 // The subjects of the effects of starting over, and the names under which each keeps old files.
 const (
 	fromStartFlag, shownCopy = "--from-start", "NAME.1"
