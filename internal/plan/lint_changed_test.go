@@ -6,7 +6,7 @@ import (
 )
 
 func TestLintOfChangedKey(t *testing.T) {
-	const file, directory = "{file: out.jsonl}", "{directory: {path: out, name: '{file}'}}"
+	const file, directory = "{file: out.jsonl}", "{directory: out}"
 	for _, c := range []struct{ in, sink, want string }{
 		{"tap: {glob: 'in/*', changed: add, deleted: keep}", file, ""},
 		{"tap: {s3: 's3://bucket/in/', changed: replace}", file, ""},
