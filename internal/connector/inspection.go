@@ -39,8 +39,6 @@ type InputChanges struct {
 	Revised []string
 	// Misplaced lists the files with new lines that come before lines which were already read.
 	Misplaced []string
-	// Grown lists the files to which lines were appended.
-	Grown []string
 	// Renamed lists the files that were read under another name.
 	Renamed []string
 	// Copied lists the files that the tap takes for new, although they start with the text of one that it no longer lists.

@@ -113,7 +113,7 @@ func (f Facts) pendingAfter(v Verdict) PendingUpdate {
 	}
 	switch {
 	case v.Outcome != StartOver && pending.Rebuild == nil && !l.IsUsed:
-		pending.Rebuild = l.firstRebuild()
+		pending.Rebuild = l.firstRebuild(l.FilledSinks)
 	case v.Outcome == StartOver && (!l.IsResetting || l.Flags.FromStart):
 		pending.Rebuild = l.rebuildForStartOver(v.KeepOutput)
 	}

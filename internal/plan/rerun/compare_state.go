@@ -14,10 +14,6 @@ import (
 )
 
 // holdsState reports whether a role of the old plan has state on which later results depend.
-//
-// d.progress describes how far the earlier runs got. hasProgress reports whether they may have read, stored or written a
-// line in a role. InFlight lists the roles that may have stored unacked records, and Pending those that may hold input
-// whose result they have not emitted.
 func (d *planDiff) holdsState(name string) bool {
 	switch d.oldPlan.Roles[name].Keeps { // Keeps says what the role retains between runs.
 	case "":

@@ -32,7 +32,7 @@ func (f Facts) decideStartOver() Verdict {
 	}
 	effects := f.startOverEffects(copyName)
 	if len(effects.rejections) > 0 {
-		return reject(f.StartOverCaveats())
+		return reject(sentence.with(subject, nextSentence.join(slices.Concat(effects.losses, effects.rejections)...)))
 	}
 	return Verdict{
 		Outcome: StartOver, Notes: append(sentences(subject, effects.losses), f.Responses.Notes()...), PlanFingerprint: f.New,

@@ -120,8 +120,8 @@ func (f Facts) reasonForRejection() *Reason {
 // resumeForUpdate completes v, the verdict that lets the run resume.
 func (f Facts) resumeForUpdate(v Verdict) Verdict {
 	r, p := f.Results, f.Results.Plan
-	v.Notes = f.Responses.Notes() // The other notes are about edits that no result depends on.
-	var causes []*Reason          // of redoing single files
+	v.Notes = append(f.Directory.notes(), f.Responses.Notes()...) // The other notes are about edits that no result depends on.
+	var causes []*Reason                                          // of redoing single files
 	hasUnread := f.Directory.isReplaying()
 	for _, name := range p.Roles() {
 		behavior, changes := f.inputBehavior(name), r.Inputs[name]
@@ -201,7 +201,11 @@ func (f Facts) lostInput() *Reason {
 			continue
 		}
 		for _, tap := range tapsOf(p, name) {
-			if deleted := f.Inspections[tap].Changes.Deleted; len(deleted) > 0 && !(f.Update && keepsOwnOutputs(p, tap)) {
+			deleted := f.Inspections[tap].Changes.Deleted
+			if len(deleted) > 0 && p.Traits(tap).Tap.Follows {
+				return rotatedInput.with(formatSorted(deleted))
+			}
+			if len(deleted) > 0 && !(f.Update && keepsOwnOutputs(p, tap)) {
 				return deletedInput.with(formatSorted(deleted))
 			}
 			if replaced := f.keptReplacedFiles(tap); len(replaced) > 0 {

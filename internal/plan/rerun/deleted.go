@@ -160,8 +160,11 @@ func (f Facts) adviceOnKeptInput() *Reason {
 }
 
 func (f Facts) findDroppedInput(tap string) []Finding {
-	inspection, p := f.Inspections[tap], f.Results.Plan
-	switch changes := inspection.Changes; {
+	p := f.Results.Plan
+	printsTotals := !storesResultsOf(p, tap) && slices.ContainsFunc(downstreamUntilTotals(p, tap), p.IsTotaling)
+	switch changes := f.Inspections[tap].Changes; {
+	case printsTotals && deletedKey(p, tap) == "" && len(changes.Deleted) > 0 && !p.Traits(tap).Tap.Follows: // No stored result is lost.
+		return []Finding{newFinding(inputDropped, formatSorted(changes.Deleted), tap)}
 	case deletedKey(p, tap) != connector.DropDeleted || RedoesFiles(p, tap):
 	case len(changes.Dropped) > 0:
 		return []Finding{newFinding(inputDropped, formatSorted(changes.Dropped), tap)}

@@ -127,9 +127,7 @@ func (f Facts) findChangedInput(tap string) (all []Finding) {
 		all = append(all, newFinding(inputRenamed, formatSorted(changes.Renamed)).asDoubt())
 	}
 	if ordered != "" && (len(changes.Misplaced) > 0 || f.Directory.Unfinished && r.hasFileWithinListing()) {
-		finding := newFinding(linesOutOfOrder, ordered).asDoubt()
-		finding.IsOrderOnly = isSubset(changes.Misplaced, changes.Grown) && !(f.Directory.Unfinished && r.hasFileWithinListing())
-		all = append(all, finding)
+		all = append(all, newFinding(linesOutOfOrder, ordered).asDoubt())
 	}
 	return all
 }
@@ -197,7 +195,7 @@ func (f Facts) findChangedOutput(sink string) []Finding {
 	recordedJournal := r.Recorded.JournalDigests[sink]
 	hasOtherJournal := recordedJournal != 0 && output.JournalDigest != 0 && output.JournalDigest != recordedJournal
 	switch {
-	case f.hasMovedFiles(sink) && !output.HasLostRecord:
+	case slices.Contains(f.Local.Pipes, sink), f.hasMovedFiles(sink) && !output.HasLostRecord:
 	case len(output.Missing) > 0 && !isRedoneByFile(p, sink):
 		return []Finding{newFinding(outputMissing, sink, formatSorted(output.Missing))}
 	case isMeasured && (output.Bytes < recordedBytes && !mayHaveShrunk || output.Bytes > recordedBytes && !mayHaveGrown):

@@ -28,12 +28,9 @@ func IrreversibleOutputs(p *plan.Plan) (messages []string) {
 			continue // Decide has found the table empty, or the user has allowed duplicates.
 		case t.Sink.Topic != "":
 			output = fmt.Sprintf("the records in topic %s, %s", t.Sink.Topic, duplicateWarning)
-		// RecordName is a name template, which is set if each record becomes a file or an object. Objects is set if the sink
-		// writes to an object store, and is the address there.
 		case t.Sink.RecordName != "" && t.Sink.Objects != "":
 			output = fmt.Sprintf("the objects at %s: this run replaces those with the same key, and no others", t.Sink.Objects)
 		case t.Sink.RecordName != "":
-			// Shown is the destination as displayed to users.
 			output = fmt.Sprintf("the files in %s: this run replaces those with the same name, and no others", t.Sink.Shown)
 		case t.Sink.Objects != "":
 			output = fmt.Sprintf("the objects at %s, %s", t.Sink.Objects, duplicateWarning)
@@ -67,7 +64,6 @@ func DeadLetterNotice(dropped, kept int, keepsAll bool) string {
 func MultiFileSnapshotSinks(p *plan.Plan) []string {
 	return slices.DeleteFunc(p.Roles(), func(name string) bool {
 		r, t := p.File().Roles[name], p.Traits(name)
-		// Directory is set for a sink that writes each record to a file of its own in that directory.
 		filePerRecord := t.Sink.Directory != "" || t.Sink.Objects != "" && !t.Sink.Rotates
 		// File may be a template for several file names. In that case it differs from Shown, the name that users see.
 		writesSeveralFiles := filePerRecord || t.Sink.Objects != "" ||

@@ -38,10 +38,10 @@ type LocalFacts struct {
 	// NumberedFiles has the existing files of each sink that numbers them. It is set only without a data directory.
 	NumberedFiles map[string][]string
 
-	// FilledSinks lists the file and directory sinks that have published anything, and NodesOf the nodes that have served each or
-	// will serve it. They are set for a first run, and with the details.
+	// NodesOf has the nodes that have served each file sink, or will serve it.
+	NodesOf map[string][]string
+	// FilledSinks lists the file and directory sinks that have published anything. It is a detail, but has the file sinks in a first run.
 	FilledSinks []string
-	NodesOf     map[string][]string
 
 	// The next fields are details (Facts.NeedsDetails).
 	//
@@ -110,7 +110,7 @@ func (f Facts) inputBehavior(name string) connector.UpdateBehavior {
 
 // TablesToCheck returns the sinks without upsert that would add to rows of which the run has no record. Decide needs their Inspections.
 func (f Facts) TablesToCheck() []string {
-	if f.Local == nil || len(f.Progress.Used) > 0 || f.FromStart || f.Resume || f.AllowDuplicates {
+	if f.Local == nil || f.Local.IsUsed || f.FromStart || f.Resume || f.AllowDuplicates {
 		return nil
 	}
 	p := f.Local.Plan
@@ -123,7 +123,7 @@ func (f Facts) TablesToCheck() []string {
 	})
 }
 
-// checkEarlierOutput rejects a run without earlier progress that would add its results to those of another run.
+// checkEarlierOutput rejects a first run that would add its results to those of another run.
 func (f Facts) checkEarlierOutput() *Reason {
 	if f.Local == nil {
 		return nil

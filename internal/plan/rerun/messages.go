@@ -11,13 +11,13 @@ import (
 
 // The actions before a run, in the order in which they may occur.
 const (
-	LoadFunctions             Action = "load each function, and stop if that fails"
+	LoadFunctions             Action = "check that any programs and functions can be loaded"
 	MarkReplacedLetters       Action = "mark the dead letters of replaced files"
 	FlushState                Action = "emit the open windows"
 	LockOutputs               Action = "lock the output files"
 	SavePublishedProgress     Action = "record from which input the present output was made"
 	BeginReset                Action = "record that the pipeline starts over"
-	ResetOffsets              Action = "reset the offsets on servers"
+	ResetOffsets              Action = "reset any offsets that servers store"
 	ResetFiles                Action = "reset the output files that are written in place"
 	DiscardUnpublished        Action = "discard the output that was never published"
 	MarkOutputsObsolete       Action = "mark the outputs of single files as outdated"
@@ -141,6 +141,7 @@ const (
 // Input that cannot be read again.
 const (
 	earlierStream     Code = "the part of the stream that role %s has already read"
+	rotatedInput      Code = "%s, which the tap no longer finds"
 	deletedInput      Code = "the deleted input %s"
 	earlierContent    Code = "the earlier content of %s"
 	collectedLines    Code = "the lines that role %s has collected from earlier runs"
@@ -242,7 +243,7 @@ const (
 	rereadDuplicatesRows Code = "role %s would read the replaced %s again, and may duplicate rows in %s: %s"
 	rereadsReplaced      Code = "role %s would read the replaced %s again"
 	tableHasRows         Code = "%s already has rows, so role %s may store lines twice: " +
-		"empty the table, give the sink upsert, or add --resume to add to those rows"
+		"empty the table, use a new table with upsert, or add --resume to add to those rows"
 	leftoverFiles Code = "%s of an earlier run would stay beside the new files of role %s: " +
 		"add --from-start to replace that output, or --resume to add to it"
 	rebuildHasNoEnd Code = "an unfinished run publishes its output at the end of the input, which now has no end: " +

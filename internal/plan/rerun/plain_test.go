@@ -126,14 +126,14 @@ func TestPlainRunAndUpdate(t *testing.T) {
 		{"edit of an unfinished run", copyPipeline, edit, unfinished, "add --update", startsOver},
 		{"replay after a fix", copyPipeline, edit, replayed, resumes, resumes},
 		{"replay out of order", ordered, edit, replayed, resumes, startsOver},
-		{"appended out of order", ordered, nil, input(connector.InputChanges{Misplaced: a, Grown: a}), resumes, startsOver},
-		{"new file out of order", ordered, nil, input(connector.InputChanges{Misplaced: a}), startsOver, startsOver},
+		{"lines out of order", ordered, nil, input(connector.InputChanges{Misplaced: a}), startsOver, startsOver},
 		{"moved files", numbered, nil, lostOutput, "nothing to do", startsOver},
 		{"edit after moved files", numbered, edit, lostOutput, "numbered files of role out", startsOver},
 		{"program", program, nil, nil, "add --update; if all its lines are new, add --resume", startsOver},
 		{"unfinished program", program, nil, both(unfinished, hasOutput), "if all its lines are new, add --resume --allow-duplicates", startsOver},
 		{"pipe", copyPipeline, nil, func(f *Facts) { f.Local.Pipes = []string{"in"} }, "cannot tell new input from old; starting over would", startsOver},
 		{"printed lines", printing, nil, input(connector.InputChanges{}), resumes, startsOver},
+		{"printed total of a deleted file", applyEdits(t, printing, "jq: 'select(.ok)'", "aggregate: {into: {n: count}}"), nil, expired, startsOver, startsOver},
 		{"printed correction", printing, nil, corrected, startsOver, startsOver},
 		{"edit after a stream", topic, edit, nil, "add --resume; if the earlier results may stay as they are, add --keep-results pick", "--keep-results pick"},
 		{"past defect of a stream", topic, nil, pastDefect, resumes, "lack the part of the stream"},
@@ -164,12 +164,12 @@ func TestOnlyUpdateRestoresOrder(t *testing.T) {
 	ordered := applyEdits(t, copyPipeline, "out.jsonl}", "out.jsonl}, order: source")
 	f := factsAfterRun(t, ordered, ordered)
 	f.Update, f.IsPlain = true, true
-	f.Results.Inputs["in"] = connector.InputChanges{IsComplete: true, Misplaced: []string{"a"}, Grown: []string{"a"}}
+	f.Directory.ReplayedRoles = []string{"pick"}
 	f.Results.Recorded = new(Decide(f).Provenance)
-	f.Results.Inputs["in"] = connector.InputChanges{IsComplete: true}
+	f.Directory.ReplayedRoles = nil
 	for isPlain, want := range map[bool]Outcome{true: Continue, false: StartOver} {
 		if f.IsPlain = isPlain; Decide(f).Outcome != want {
-			t.Errorf("after lines were added out of order, plain: %t: got %q, want action %d", isPlain, Decide(f).Summary.String(), want)
+			t.Errorf("after lines were replayed out of order, plain: %t: got %q, want action %d", isPlain, Decide(f).Summary.String(), want)
 		}
 	}
 }

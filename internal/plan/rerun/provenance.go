@@ -175,7 +175,7 @@ type Finding struct {
 	IsChangedRead bool
 	// IsDoubt is set if the output may differ, but is not known to be stale, doubled or incomplete.
 	IsDoubt bool
-	// IsOrderOnly is set if appended or replayed lines merely come later than in a fresh run.
+	// IsOrderOnly is set if replayed lines merely come later than in a fresh run.
 	IsOrderOnly bool
 	// IsUndoable is set for an edit that leaves no trace if no input is read before it is undone.
 	IsUndoable bool

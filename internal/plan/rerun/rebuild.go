@@ -80,9 +80,7 @@ func (l *LocalFacts) rebuildForStartOver(keepOutput []string) *Rebuild {
 		r.Cause = FromStart
 		isReplaced := func(name string) bool { return p.Traits(name).Sink.PerInput || slices.Contains(sinks, name) }
 		if !slices.ContainsFunc(l.FilledSinks, isReplaced) {
-			if sinks = l.completeOnlyAtEnd(sinks); len(sinks) == 0 {
-				return nil
-			}
+			return l.firstRebuild(nil)
 		}
 	}
 	for _, name := range sinks {
@@ -94,27 +92,21 @@ func (l *LocalFacts) rebuildForStartOver(keepOutput []string) *Rebuild {
 	return l.staging(r, sinks)
 }
 
-// firstRebuild returns the Rebuild for a run without an earlier one, or nil if the sinks write in place.
-func (l *LocalFacts) firstRebuild() *Rebuild {
+// firstRebuild returns the Rebuild for a run without an earlier one, or nil if the sinks write in place. filledSinks is
+// FilledSinks, or nil after a reset.
+func (l *LocalFacts) firstRebuild(filledSinks []string) *Rebuild {
 	p := l.Plan
 	sinks := slices.DeleteFunc(FileSinks(p, l.Pipes), func(name string) bool {
 		return p.File().Roles[name].Sink.Append || p.Traits(name).Sink.Rotates || p.SinkConfig(name).Feed.Continues
 	})
-	if !slices.ContainsFunc(sinks, func(name string) bool { return slices.Contains(l.FilledSinks, name) }) {
-		sinks = l.completeOnlyAtEnd(sinks)
+	if !slices.ContainsFunc(sinks, func(name string) bool { return slices.Contains(filledSinks, name) }) {
+		// A Parquet file is staged even if it replaces nothing, because a reader would take that of a stopped run for the result.
+		sinks = slices.DeleteFunc(sinks, func(name string) bool { return !p.Traits(name).Sink.HoldsAcks })
 	}
 	if len(sinks) == 0 {
 		return nil
 	}
 	return l.staging(&Rebuild{Cause: FirstRun}, sinks)
-}
-
-// completeOnlyAtEnd filters sinks down to those of a Parquet file. They are staged even if they replace nothing, because a reader
-// would take the valid file of a stopped run for the result.
-func (l *LocalFacts) completeOnlyAtEnd(sinks []string) []string {
-	return slices.DeleteFunc(sinks, func(name string) bool {
-		return !l.Plan.Traits(name).Sink.HoldsAcks || l.Plan.Traits(name).Sink.Rotates
-	})
 }
 
 // staging completes r with the sinks that it stages. It returns nil for a run without an end, which could never publish.

@@ -25,9 +25,9 @@ func ResumeHashes(p *plan.Plan) (idHash, totalsHash string, upstreamHashes map[s
 	upstreamHashes = make(map[string]string)
 	for _, graphRole := range p.File().Pipeline.Roles {
 		name, r := graphRole.Name, p.File().Roles[graphRole.Name]
-		idInputs = append(idInputs, name, graphRole.Send) // Send says whether an output is copied to all edges or goes to only one.
+		idInputs = append(idInputs, name, graphRole.Send)
 		if r.Step != nil {
-			idInputs = append(idInputs, r.Step, r.Records) // Records is the framing of the step's output.
+			idInputs = append(idInputs, r.Step, r.Records)
 		}
 		if p.Kind(name) == plan.KindTotal && r.Every == 0 { // a total that emits only at the end of its input
 			totals = append(totals, name, r.Step)

@@ -69,7 +69,7 @@ func (d *Dir) storedObstacle(prev resumeState) string {
 	switch {
 	case prev.PlanFingerprint == nil:
 		return "the last run has not recorded its pipeline"
-	case prev.Flow != "" || len(prev.Ways) > 0:
+	case prev.hasRecordsInFlight():
 		return "the last run has left records in flight"
 	case logged.Failed != nil && prev.Stored: // The log of a failed pipeline may lack the last checkpoints.
 		return "the last run has failed"

@@ -121,6 +121,9 @@ func (d *Dir) inputChanges(facts rerun.Facts, stored assemble.StoredProgress, is
 
 // inspectRole inspects a tap or a sink. all has the progress of every role.
 func (d *Dir) inspectRole(facts rerun.Facts, name string, all assemble.StoredProgress, rereadOnly bool) connector.Inspection {
+	if slices.Contains(PipesOf(d.plan), name) { // Like stdin, a pipe is taken to deliver the same input again.
+		return connector.Inspection{Verified: true}
+	}
 	stored, owners := all, facts.ProgressOwners(name)
 	stored.Claims = slices.DeleteFunc(slices.Clone(all.Claims), func(c state.Claim) bool { return !slices.Contains(owners, c.Role) })
 	ctx, cancel := inspectionContext(facts)

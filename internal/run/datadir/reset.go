@@ -81,7 +81,7 @@ func (d *Dir) BeginReset(pending rerun.PendingUpdate) (undo func(), _ error) {
 	if _, err := os.Lstat(path); err == nil {
 		return nil, exitcode.Errorf(exitcode.Config, "--from-start needs the name %s for a file of its own: move yours away", path)
 	}
-	if err := atomicfile.Replace(path, encodePending(pending), true); err != nil { // true syncs the file to disk
+	if err := atomicfile.Replace(path, encodePending(pending), true); err != nil {
 		return nil, exitcode.Errorf(exitcode.Disk, "--data-dir: %w", err)
 	}
 	return func() { _ = os.Remove(path) }, nil // If the marker stays, the next run performs the reset.
@@ -106,10 +106,8 @@ func (d *Dir) FinishReset(keepDeadLetters bool) (res ResetResult, err error) {
 	if res.DroppedLetters, res.KeptLetters, err = d.resetDeadLetters(nodes, keepDeadLetters); err != nil {
 		return res, exitcode.Errorf(exitcode.Disk, "--from-start: %w", err)
 	}
-	// d.Again is true if an earlier run has used the directory.
 	if d.Again || len(nodes) > 0 {
-		// d.pipelineFile is pipeline.json, in which weir records the pipeline that the nodes run. It is emptied instead of
-		// deleted, because the directory's lock is an flock on it.
+		// The directory's lock is on pipeline.json, so that file is only emptied.
 		err = errors.Join(removeMatching(d.Path, topFilesToDelete), d.pipelineFile.Truncate(0), d.pipelineFile.Sync())
 	}
 	// The output journal shares a directory with the response cache. Delete the journal, but keep the cache.

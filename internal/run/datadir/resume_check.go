@@ -37,7 +37,6 @@ func ForPreview(path string, f *pipefile.File, machine plan.Machine) *Dir {
 
 // IsResuming reports whether an earlier run of the same pipeline has used the directory. Call it after BeginRun.
 func (d *Dir) IsResuming() bool {
-	// d.Again is set if the directory is being used again, by this or any other pipeline.
 	return d.Again && (d.previous.PlanFingerprint == nil || d.previous.PlanFingerprint.Pipeline == d.current.PlanFingerprint.Pipeline)
 }
 
@@ -71,7 +70,6 @@ func (s resumeState) fingerprint() rerun.Fingerprint {
 // roleProgress summarizes how far each role got. After an unfinished run, any used role may hold input whose result is
 // still pending.
 func (s resumeState) roleProgress() rerun.Progress {
-	// The keys of Ways are the roles that may have stored records which the taps will read again.
 	progress := rerun.Progress{Used: s.Used, Emitted: s.Emitted, InFlight: slices.Collect(maps.Keys(s.Ways)), StoppedCleanly: s.StoppedCleanly}
 	if s.Open {
 		progress.Pending = s.Used

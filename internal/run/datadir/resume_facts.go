@@ -55,6 +55,16 @@ func (d *Dir) Facts(local *rerun.LocalFacts, responses rerun.StoredResponses, re
 	return facts, nil
 }
 
+// PipesOf returns the taps and sinks whose path names a pipe or a device.
+func PipesOf(p *plan.Plan) []string {
+	return slices.DeleteFunc(p.Roles(), func(name string) bool {
+		path := cmp.Or(p.Traits(name).Tap.File, p.Traits(name).Sink.File)
+		info, err := os.Stat(path)
+		isDescriptor := strings.HasPrefix(path, "/dev/std") || strings.HasPrefix(path, "/dev/fd/") // Each run may get another file there.
+		return !isDescriptor && (err != nil || info.Mode().IsRegular() || info.IsDir() && p.Kind(name) == plan.KindTap)
+	})
+}
+
 // addStoredFacts adds what the earlier runs have left. A start over needs neither the resume state nor the published input, so it
 // ignores their damage.
 func (d *Dir) addStoredFacts(facts *rerun.Facts) (err error) {

@@ -19,18 +19,17 @@ func (s resumeState) nextColumns(p *plan.Plan) (_ *fieldprune.StoredColumns, obs
 	if s.PlanFingerprint != nil {
 		stored = s.PlanFingerprint.Columns
 	}
-	return p.ChooseColumns(stored, s.PlanFingerprint != nil || len(s.Used) > 0, s.Flow != "" || len(s.Ways) > 0)
+	return p.ChooseColumns(stored, s.PlanFingerprint != nil || len(s.Used) > 0, s.hasRecordsInFlight())
 }
 
 // planWithPreviousFraming returns d's plan, adjusted to the framing of the previous run if that run did not finish.
 // Framing is how a role splits data into records (`records: line`, `block` and so on). Record IDs depend on it, so a
 // change could defeat the deduplication of records that are read again.
 func (d *Dir) planWithPreviousFraming(prev resumeState) *plan.Plan {
-	if !prev.Open { // Open is set while a run is unfinished. After a finished run, the framing may change.
+	if !prev.Open { // After a finished run, the framing may change.
 		return d.plan
 	}
 	framing := make(map[string]string)
-	// For each role, the fingerprint's field Records names the framing.
 	if prev.PlanFingerprint != nil {
 		for name, r := range prev.PlanFingerprint.Roles {
 			framing[name] = r.Records
@@ -48,8 +47,6 @@ func (d *Dir) planWithPreviousFraming(prev resumeState) *plan.Plan {
 			framing[r.Name] = r.Records
 		}
 	}
-	// Taps and whole-input roles always get their previous framing. Steps get it only if the second argument is true, which
-	// says that the previous run left unacked records. prev.Flow and prev.Ways hold hashes of the pipeline that are stored only
-	// in that case, so their presence serves as the test.
-	return d.plan.WithOriginalFraming(framing, prev.Flow != "" || len(prev.Ways) > 0)
+	// Steps keep their framing only while records are in flight.
+	return d.plan.WithOriginalFraming(framing, prev.hasRecordsInFlight())
 }

@@ -12,15 +12,7 @@ import (
 // run saved at its start, prev is the state that the run before it left, and status is the run's final status. It performs
 // no I/O.
 //
-// The resume state tells the next run what the user must not have edited. Its field names match the stored JSON:
-//
-//   - Open means that the run is unfinished, and Stored that sinks may hold its records.
-//   - Sums is a hash of the settings of the aggregates that hold partial results.
-//   - Flow is a hash of everything that record IDs depend on. While it is set, the next run must produce the same IDs.
-//   - Ways maps each role that may have stored unacked records to a hash of the graph upstream of that role.
-//   - Files has the size and modification time of each input file.
-//
-// A drain normally acks every record, so the last three can be cleared. The exception is a slow role that has halted,
+// A drain normally acks every record, so Flow, Ways and Files can be cleared. The exception is a slow role that has halted,
 // which means that it left its queued records unprocessed. The next run reads those records again, which matters only
 // to the sinks and stateful roles that have stored results beyond the taps' checkpoint.
 func (s resumeState) afterInterrupt(prev resumeState, pipeline string, status api.Status) resumeState {
@@ -60,6 +52,5 @@ func mayBeAheadOfCheckpoint(status api.Status, role string) bool {
 	reported := slices.ContainsFunc(status.Roles, func(r api.Role) bool { return r.Role == role })
 	// A redelivery suggests that the role has lost a node, which cannot report what it has stored.
 	lostNode := slices.ContainsFunc(status.Edges, func(e api.Edge) bool { return e.To == role && e.RedeliveredTotal > 0 })
-	// A node sets Ahead in its report if the role may have stored results beyond the taps' checkpoint.
 	return !reported || lostNode || slices.ContainsFunc(status.Roles, func(r api.Role) bool { return r.Role == role && r.Ahead })
 }

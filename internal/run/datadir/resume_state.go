@@ -95,6 +95,9 @@ func initialResumeState(p *plan.Plan) resumeState {
 	return s
 }
 
+// hasRecordsInFlight reports whether sinks may have stored records that the taps will read again.
+func (s resumeState) hasRecordsInFlight() bool { return s.Flow != "" || len(s.Ways) > 0 }
+
 func (s resumeState) folderMoved(cur resumeState) bool {
 	return s.Folder != "" && s.Folder != cur.Folder
 }
@@ -263,7 +266,7 @@ func (d *Dir) EndRun(outcome RunOutcome, err error) error {
 		next = resumeState{AllFailed: outcome.AllFailed}
 		used = usedByStatus
 	// If the pipeline never started, or its configuration was rejected before it read anything, the nodes may not have applied
-	// this pipeline file. Restore the state that the previous run left. d.Again is set if the directory has had such a run.
+	// this pipeline file. Restore the state that the previous run left.
 	case outcome.Unstarted && d.Again, configError && !pipelineFailed && !readInput && d.Again:
 		d.provenance = cmp.Or(d.restorable, d.provenance)
 		d.provenance.JournalDigests = nil
@@ -311,7 +314,7 @@ func (d *Dir) saveResumeState(s resumeState) error {
 	s.Provenance = d.provenance
 	text, err := d.encodeResumeState(s)
 	if err == nil {
-		err = atomicfile.Replace(d.resumeStatePath(), text, true) // true syncs the file to disk
+		err = atomicfile.Replace(d.resumeStatePath(), text, true)
 	}
 	if err != nil {
 		return exitcode.Errorf(exitcode.Disk, "--data-dir: %w", err)

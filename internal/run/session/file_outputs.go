@@ -37,24 +37,14 @@ type fileOutputs struct {
 	hasBegunToPublish bool
 }
 
-// pipesOf returns the taps and sinks whose path names a pipe or a device.
-func pipesOf(p *plan.Plan) []string {
-	return slices.DeleteFunc(p.Roles(), func(name string) bool {
-		path := cmp.Or(p.Traits(name).Tap.File, p.Traits(name).Sink.File)
-		info, err := os.Stat(path)
-		isDescriptor := strings.HasPrefix(path, "/dev/std") || strings.HasPrefix(path, "/dev/fd/") // Each run may get another file there.
-		return !isDescriptor && (err != nil || info.Mode().IsRegular() || info.IsDir())
-	})
-}
-
 func (o *fileOutputs) fileSinks() []string { return rerun.FileSinks(o.plan, o.pipes) }
 
 // staged returns the sinks that write to hidden directories, for assemble.Env.HeldSinks.
 func (o *fileOutputs) staged() []string { return o.rebuild.StagedSinks(o.plan) }
 
-// filledSinks returns the file and directory sinks that have published anything.
-func (o *fileOutputs) filledSinks() []string {
-	return slices.DeleteFunc(o.plan.Roles(), func(sink string) bool {
+// filled filters roles down to the file and directory sinks that have published anything.
+func (o *fileOutputs) filled(roles []string) []string {
+	return slices.DeleteFunc(roles, func(sink string) bool {
 		traits := o.plan.Traits(sink).Sink
 		return traits.File+traits.Directory == "" || !slices.ContainsFunc(append(sinkOutputPaths(traits), traits.File), func(path string) bool {
 			info, err := os.Stat(path)

@@ -23,10 +23,13 @@ func (s *Session) endRebuild(isSuspect bool) error {
 		return nil
 	}
 	total, err := s.countDead()
-	if err != nil {
+	sinks := s.Plan.Roles()
+	if s.pending.Rebuild.Cause == rerun.FirstRun { // Its output replaces nothing that dead letters could be compared with.
+		sinks = s.outputs.staged()
+	} else if err != nil {
 		return err
 	}
-	filled := s.outputs.filledSinks()
+	filled := s.outputs.filled(sinks)
 	actions, rejection := rerun.DecideEnd(rerun.EndFacts{
 		Plan: s.Plan, Rebuild: s.pending.Rebuild, FilledSinks: filled, IsComplete: s.outcome.Complete, IsAtLimit: s.hasStoppedAtLimit(),
 		HasAllFailed: s.outcome.AllFailed, IsSuspect: isSuspect, HasReplayed: s.replay.hasWork(), DeadLines: total.sinceResetByRole,

@@ -7,7 +7,7 @@ import (
 // checkResponseCache rejects a run that needs the response cache but has no data directory to hold it. The cache stores
 // the responses of roles with `remember`, and --forget deletes from it.
 func (s *Session) checkResponseCache() error {
-	if err := s.Plan.CheckResponseCache(s.Plan.Roles()...); err != nil { // fails if a role has `remember` but nowhere to store responses
+	if err := s.Plan.CheckResponseCache(s.Plan.Roles()...); err != nil {
 		return exitcode.Wrap(exitcode.Config, err)
 	}
 	if len(s.Forget) > 0 && s.DataDir == "" {
@@ -24,8 +24,6 @@ func (s *Session) updateResponseCache() error {
 	}
 	for _, role := range s.Forget {
 		msg := "deleted the stored responses of role " + role
-		// If an earlier run has used this data directory (Again), this run skips the input that was read then. Deleting the
-		// responses alone therefore repeats no call for those lines.
 		if s.Dir.Again {
 			msg += "; to repeat the calls for lines that were already read, add --from-start" + s.AdviceOnFlags()
 		}

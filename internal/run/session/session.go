@@ -155,7 +155,7 @@ func Open(cfg Config) (*Session, error) {
 func newSession(cfg Config, dir *datadir.Dir) *Session {
 	return &Session{
 		Config: cfg, Dir: dir, Socket: api.SocketOf(fmt.Sprintf("%s-%d", cfg.Name, os.Getpid())), nodeCount: len(cfg.Nodes),
-		outputs: &fileOutputs{plan: cfg.Plan, dir: dir, nodes: cfg.Nodes, reporter: cfg.Verb, pipes: pipesOf(cfg.Plan)},
+		outputs: &fileOutputs{plan: cfg.Plan, dir: dir, nodes: cfg.Nodes, reporter: cfg.Verb, pipes: datadir.PipesOf(cfg.Plan)},
 	}
 }
 
@@ -236,13 +236,11 @@ func (s *Session) finishRun(out supervisor.Outcome) error {
 	if out.Last != nil {
 		s.outcome.Status = *out.Last
 	}
-	// Cut means that a second Ctrl-C killed the nodes before they had drained.
 	s.outcome.Cut, s.outcome.Complete = out.Cut, out.Err == nil && !s.limit.reached
 	s.observeDeadLetters(s.outcome.Status)
 	st, stats := s.outcome.Status, s.finalStats(out)
 	replayErr := s.replay.finish(&stats, s.Verb.Notify)
 	p := runmonitor.PipelineOf(st, s.Name)
-	// The run fails if the taps have skipped files that they could not read.
 	unreadErr := runmonitor.Unreadable(p)
 	s.outcome.AllFailed = s.hasAllFailed(st, stats) && !s.hasAllowedDead()
 	publishErr := s.endRebuild(unreadErr != nil || s.Dir.HasSuspectResults())
@@ -303,7 +301,6 @@ func (s *Session) finalStats(out supervisor.Outcome) RunStats {
 	stats.HeldBytesMax = s.maxHeldBytes
 	stats.Seconds = cmp.Or(out.Ended, time.Now()).Sub(s.Began).Round(time.Millisecond).Seconds()
 	stats.Nodes = s.nodeCount
-	// Unless the last status counted every record (Exact), the counts are only lower bounds.
 	stats.AtLeast = !out.Exact
 	return stats
 }

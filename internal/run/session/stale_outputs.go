@@ -51,8 +51,6 @@ func (s *Session) snapshotOutputs() outputSnapshots {
 	if s.Resume || s.Dir.IsResuming() || s.Plan.Endless() || len(s.verdict.KeptInputs) > 0 {
 		return all
 	}
-	// The plan calls a sink's output a snapshot too, if it is meant to hold the result of exactly one pass over the entire
-	// input. Only such output can have stale files.
 	for _, name := range rerun.MultiFileSnapshotSinks(s.Plan) {
 		sink := kinds.SinkTraits(s.Plan.File().Roles[name].Sink)
 		if sink.PerInput && s.DataDir != "" { // The file table knows which outputs are stale, and which are history.

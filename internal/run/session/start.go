@@ -85,7 +85,8 @@ func (s *Session) collectFacts() (facts rerun.Facts, err error) {
 		return facts, err
 	}
 	local := &rerun.LocalFacts{Flags: s.Request, NowMS: time.Now().UnixMilli(), RedoMissing: s.RedoMissing, ReplaysLetters: s.ReplayDead,
-		ReplayedFiles: s.replayedFiles(), Pipes: s.outputs.pipes, HasNoStdin: hasNoStdin(), NumberedFiles: s.numberedFiles()}
+		ReplayedFiles: s.replayedFiles(), Pipes: s.outputs.pipes, HasNoStdin: hasNoStdin(), NumberedFiles: s.numberedFiles(),
+		NodesOf: s.outputs.nodesOfSinks()}
 	if facts, err = s.Dir.Facts(local, s.responses.Facts, s.ReplayDead || len(s.replayedByFile) > 0); err != nil {
 		return facts, err
 	}
@@ -96,7 +97,7 @@ func (s *Session) collectFacts() (facts rerun.Facts, err error) {
 		}
 	}
 	switch outcome := facts.Outcome(); {
-	case outcome == rerun.StartOver && s.DataDir != "":
+	case outcome == rerun.StartOver && s.DataDir != "" && !s.IsPreview:
 		local.DeadLines = s.Dir.DroppedLines()
 		total, _ := s.countDead() // A start over deletes a store that is damaged.
 		for role, lines := range total.sinceResetByRole {
@@ -105,8 +106,10 @@ func (s *Session) collectFacts() (facts rerun.Facts, err error) {
 	case outcome == rerun.Continue && facts.Update:
 		local.WithheldInputs, err = s.withheldInputs()
 	}
-	if needsDetails || !local.IsUsed {
-		local.FilledSinks, local.NodesOf = s.outputs.filledSinks(), s.outputs.nodesOfSinks()
+	if needsDetails {
+		local.FilledSinks = s.outputs.filled(s.Plan.Roles())
+	} else if !local.IsUsed {
+		local.FilledSinks = s.outputs.filled(s.outputs.fileSinks())
 	}
 	return facts, err
 }

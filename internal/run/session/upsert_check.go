@@ -30,12 +30,9 @@ func (s *Session) prepareUpsertCheck() error {
 	_, statErr := os.Lstat(upsertcheck.Dir(s.DataDir))
 	for _, name := range s.Plan.Roles() {
 		inputs := rerun.UpsertInputsOf(s.Plan, name)
-		// Totals lists the roles whose totals this sink upserts. It is nil if the role is not such a sink.
 		if inputs.Totals == nil {
 			continue
 		}
-		// Dir.Again means that an earlier run has used the data directory, and statErr that it recorded no keys. That matters
-		// only if MayLose is set, which means that this run's totals may lack a row that earlier totals had.
 		if statErr != nil && s.Dir.Again && inputs.MayLose {
 			s.Verb.Notify("warning: role " + name + " has upsert, and the earlier runs have not recorded its rows, " +
 				"so a row that this run lacks or counts in part goes unnoticed: to be sure, empty the table and use --from-start")
@@ -81,7 +78,6 @@ func (s *Session) checkStaleRows(st api.Status) (firstErr error) {
 			firstErr = cmp.Or(firstErr, exitcode.Errorf(exitcode.Config, "role %s: %s has rows that the new totals lack, since upsert deletes none: %s; "+
 				"delete these rows, and start over with --from-start", name, table, connector.FormatNames(stale)))
 		}
-		// prevRowKeys holds what rowKeysBeforeReset returned at the start of the run.
 		if leftover := rows.UnwrittenKeys(s.prevRowKeys[name]); len(leftover) > 0 && err == nil {
 			s.notifyRelative("warning: " + table + " keeps rows from before --from-start that the new totals lack, since upsert deletes none: " +
 				connector.FormatNames(leftover))
@@ -97,8 +93,6 @@ func (s *Session) checkStaleRows(st api.Status) (firstErr error) {
 // false, the totals count as new only if the run has written at least one of their rows.
 func (s *Session) fullInputSources(inputs rerun.UpsertInputs, st api.Status) map[uint64]bool {
 	sources := make(map[uint64]bool)
-	// Repeaters lists the taps that must deliver their entire input again in each run. If one of them has delivered only a
-	// part, no totals cover all input.
 	if _, partial := upsertcheck.FindPartialInput(upsertcheck.Dir(s.DataDir), inputs.Repeaters); partial {
 		return sources
 	}

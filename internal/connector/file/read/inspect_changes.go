@@ -51,9 +51,6 @@ func (in *inputInspection) changesOf(ctx context.Context, p *pass) connector.Inp
 		case readingOrder(t.File, lastRead) < 0:
 			changes.Misplaced = append(changes.Misplaced, t.Path)
 		}
-		if isKnown && !t.replaced {
-			changes.Grown = append(changes.Grown, t.Path)
-		}
 	}
 	for _, f := range p.candidates {
 		old, wasAtPath := p.oldEntries[f.PathHash]

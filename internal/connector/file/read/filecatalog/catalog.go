@@ -6,6 +6,7 @@ package filecatalog
 
 import (
 	"bytes"
+	"encoding/binary"
 	"encoding/json"
 	"os"
 	"path/filepath"
@@ -60,13 +61,20 @@ func (e Entry) CountTextLines() (n int64, isExact bool) {
 	return n, e.Lines == 0 && e.From.Size == 0 && (n > 0 || len(e.Tail) > 0)
 }
 
-// HashLine returns the hash by which a sample stores a line.
-func HashLine(line []byte) uint32 { return uint32(xxh3.Hash(bytes.TrimRight(line, "\r\n"))) }
+// countTextLines adds the lines of the next chunk to TextLines. Looking at each of many short lines would slow a copy by a third,
+// so it does that only for the first and the last, unless another may be blank.
+func (e *Entry) countTextLines(chunk []byte) {
+	first, last := bytes.IndexByte(chunk, '\n'), bytes.LastIndexByte(chunk, '\n')
+	if first == last || mayHaveBlankLine(chunk[first:last+1]) {
+		e.countEachLine(chunk)
+		return
+	}
+	e.countEachLine(chunk[:first+1])
+	e.TextLines += int64(bytes.Count(chunk[first+1:], []byte("\n")))
+	e.countEachLine(chunk[last+1:])
+}
 
-// AddText extends the entry by the next chunk of the file, which ends at end. Lines that span two chunks are not sampled.
-func (e *Entry) AddText(chunk []byte, end filepos.TextID, hasHeader bool) {
-	skipFirstLine := e.endsMidLine || hasHeader && e.To.Size == 0
-	e.To, e.endsMidLine = end, !bytes.HasSuffix(chunk, []byte("\n"))
+func (e *Entry) countEachLine(chunk []byte) {
 	for line := range bytes.Lines(chunk) {
 		hasText := e.isLineCounted || !IsBlank(line)
 		if hasText && !e.isLineCounted {
@@ -74,6 +82,34 @@ func (e *Entry) AddText(chunk []byte, end filepos.TextID, hasHeader bool) {
 		}
 		e.isLineCounted = hasText && line[len(line)-1] != '\n'
 	}
+}
+
+// mayHaveBlankLine is false only if no newline in text is followed by white space. It tests eight bytes at a time.
+func mayHaveBlankLine(text []byte) bool {
+	const ones, highBits = 0x0101010101010101, 0x8080808080808080
+	for ; len(text) > 8; text = text[8:] {
+		zeroAtNewline, next := binary.LittleEndian.Uint64(text)^('\n'*ones), binary.LittleEndian.Uint64(text[1:])
+		isNewline, isBeforeSpace := (zeroAtNewline-ones)&^zeroAtNewline, (next-(' '+1)*ones)&^next
+		if isNewline&isBeforeSpace&highBits != 0 {
+			return true
+		}
+	}
+	for i := 1; i < len(text); i++ {
+		if text[i-1] == '\n' && text[i] <= ' ' {
+			return true
+		}
+	}
+	return false
+}
+
+// HashLine returns the hash by which a sample stores a line.
+func HashLine(line []byte) uint32 { return uint32(xxh3.Hash(bytes.TrimRight(line, "\r\n"))) }
+
+// AddText extends the entry by the next chunk of the file, which ends at end. Lines that span two chunks are not sampled.
+func (e *Entry) AddText(chunk []byte, end filepos.TextID, hasHeader bool) {
+	skipFirstLine := e.endsMidLine || hasHeader && e.To.Size == 0
+	e.To, e.endsMidLine = end, !bytes.HasSuffix(chunk, []byte("\n"))
+	e.countTextLines(chunk)
 	if chunk = chunk[:lastLineStart(chunk)]; skipFirstLine {
 		_, chunk, _ = bytes.Cut(chunk, []byte("\n"))
 	}
