@@ -13,9 +13,6 @@ import (
 // plainRun checks that the plain command leaves the output of a fresh run, or fails and leaves the earlier one. Only the user's
 // choices excuse a difference, and the two that the manual names. It reports whether the output is now that of a fresh run.
 func (s *updateScenario) plainRun() (isFresh bool) {
-	if s.design.tap == "followed" || s.design.tap == "program" { // The plain command only resumes.
-		return false
-	}
 	before := s.outputVersions()
 	code, output := s.run()
 	switch {

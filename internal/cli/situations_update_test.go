@@ -58,6 +58,7 @@ type updateViolation string
 func runUpdateScenarios(t *testing.T, binary string, count uint64) {
 	tier.Need(t, "perl")
 	tier.Need(t, "python3")
+	t.Run("connectors", func(t *testing.T) { runRerunScenarios(t, binary) })
 	cluster := startExecCluster(t, binary, fastPathEnv)
 	for _, seed := range situationSeeds(t, count) {
 		t.Run(fmt.Sprint(seed, ",updates"), func(t *testing.T) {
@@ -354,7 +355,10 @@ func (s *updateScenario) requireSuccess(code int, output string) {
 
 // idleUpdate makes changes that no result depends on, and checks that the update touches no output.
 func (s *updateScenario) idleUpdate() {
-	if s.design.tap == "program" {
+	if s.design.tap == "program" { // weir cannot tell that its lines are the same.
+		if s.plainRun() {
+			s.violate("a plain run has read the lines of a program again without asking")
+		}
 		return
 	}
 	s.design.unusedModule, s.design.procs = s.design.unusedModule+1, 3-s.design.procs
