@@ -211,7 +211,7 @@ func generateRerunCases(t *testing.T, pool *serverPool) (cases []rerunCase) {
 }
 
 func runRerunScenarios(t *testing.T, binary string) {
-	const shares = 4
+	const shares = 6
 	parallelUnlessMeasuring(t)
 	pool := &serverPool{owner: t, servers: make(map[string]*servertest.Server)}
 	cases := generateRerunCases(t, pool)
