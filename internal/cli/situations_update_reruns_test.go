@@ -164,6 +164,9 @@ func (s *rerunScenario) consumesInput() bool {
 
 // onlyAdds reports whether the run after a change must simply add to the earlier results, without asking.
 func (s *rerunScenario) onlyAdds(change rerunChange) bool {
+	if s.mode == withoutDataDir && s.tap.Follows && !s.tap.Endless { // until: end needs a data directory for a file.
+		return false
+	}
 	hasPosition := s.mode != withoutDataDir && s.tap.Resumes && !s.tap.IsSnapshot && s.tap.Spent == ""
 	// Only for files does weir know in advance that no new line will follow a total.
 	isAdditive := !s.hasTotal && (change == noChange || change == moreInput) || change == noChange && s.tap.hasFiles()
@@ -261,6 +264,9 @@ func (s *rerunScenario) checkOldFilesAreKept(before []string) {
 func (s *rerunScenario) followAdvice(rejection, flags string) string {
 	offers := func(advice string) bool { return strings.Contains(rejection, advice) }
 	switch {
+	case offers("needs --data-dir"):
+		s.mode = withDataDir
+		return flags
 	case offers("changed: replace"):
 		s.tapYAML = strings.Replace(s.tapYAML, "{tap: {", "{tap: {changed: replace, ", 1)
 		return flags
