@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"weir/internal/assemble"
+	"weir/internal/base/glob"
 	"weir/internal/cluster/callerdir"
 	"weir/internal/cluster/positionfile"
 	"weir/internal/connector"
@@ -192,6 +193,8 @@ func isNonEmptyFile(path string) bool {
 // looks for new and replaced files.
 func (d *Dir) inspectRoles(facts rerun.Facts, prev resumeState, rereadOnly bool) (map[string]connector.Inspection, error) {
 	all, hasProgress, err := d.loadProgress(cmp.Or(facts.Old.Pipeline, facts.New.Pipeline))
+	// A first run may be killed before its log has saved the pipeline. prev.Files then has all that it may have read.
+	hasProgress = hasProgress || err == nil && prev.Open && prev.Files != nil && len(glob.FindIn(d.Path, "*/log")) > 0
 	inspections := make(map[string]connector.Inspection)
 	for name, r := range facts.New.Roles {
 		if r.Kind != plan.KindTap && (r.Kind != plan.KindSink || rereadOnly) {

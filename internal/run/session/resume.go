@@ -83,7 +83,10 @@ func (s *Session) reportResume(p api.Pipeline) {
 
 // failureError returns the error for a failed pipeline. With a data directory, it adds that the next run can resume.
 func (s *Session) failureError(p api.Pipeline) error {
-	if s.DataDir != "" && p.ExitCode != exitcode.BrokenPipe && reasoncode.OfStoredFailure(p.Reason) != reasoncode.NeedsFromStart {
+	switch {
+	case s.DataDir == "", p.ExitCode == exitcode.BrokenPipe, reasoncode.OfStoredFailure(p.Reason) == reasoncode.NeedsFromStart:
+	case slices.ContainsFunc(s.Plan.Roles(), s.Plan.MayRepeatInput): // The next run names its own choices.
+	default:
 		p.Reason += fmt.Sprintf("; when that is fixed, the next run with --data-dir %s resumes; after an edit of a role, add --update or --resume",
 			s.DataDir)
 	}

@@ -168,8 +168,11 @@ class PipelineTest(unittest.TestCase):
 
     def test_iterable_with_a_data_directory(self):
         for items, calls in ([1, 2], 2), ([2, 3], 1):
-            summary = weir.read(items).map(double, remember=True).write("out.txt").run(data_dir="state")
-            self.assertEqual(summary.calls, {"double": calls})
+            stream = weir.read(items).map(double, remember=True).write("out.txt")
+            self.assertEqual(stream.run(data_dir="state", update=True).calls, {"double": calls})
+        self.assertEqual(lines_of("out.txt"), ["4", "6"])
+        with self.assertRaisesRegex(weir.RunFailed, "cannot tell new input from old"):
+            stream.run(data_dir="state")
 
     @needs("cloudpickle")
     def test_edit_of_one_lambda(self):
