@@ -111,11 +111,6 @@ func (d updateDesign) sinkChoices() map[string]string {
 // hasOwnOutputs reports whether each input has outputs that no other input contributes to.
 func (d updateDesign) hasOwnOutputs() bool { return d.tap == perFileTap || d.isPerInput }
 
-// dependsOnOrder reports whether the results depend on the order in which the lines are read.
-func (d updateDesign) dependsOnOrder() bool {
-	return d.reducer == "dedupe" || slices.Contains(d.sinks, "ordered") || slices.Contains(d.sinks, "upsert")
-}
-
 // The gate waits while $CONTROL_TOKEN/hold exists. The signers log their calls in $CONTROL_TOKEN/calls. The program for whole files names its
 // outputs after its input's keys, so that another version has other outputs.
 const (

@@ -11,7 +11,7 @@ import (
 // This file has the steps of an updateScenario that run the plain command, or --resume.
 
 // plainRun checks that the plain command leaves the output of a fresh run, or fails and leaves the earlier one. Only the user's
-// choices excuse a difference, and the two that the manual names. It reports whether the output is now that of a fresh run.
+// choices excuse a difference, and numbered files that were moved away. It reports whether the output is now that of a fresh run.
 func (s *updateScenario) plainRun() (isFresh bool) {
 	before := s.outputVersions()
 	code, output := s.run()
@@ -26,7 +26,7 @@ func (s *updateScenario) plainRun() (isFresh bool) {
 	// What --resume has left cannot be repaired once the output holds history.
 	case s.addsReplacedInput(), s.since.hasResumed && (len(s.deleted) > 0 && !s.design.hasOwnOutputs() || s.since.hasMovedParts):
 		s.startOver()
-	case s.since.hasMovedParts, s.since.hasAppended && s.design.dependsOnOrder():
+	case s.since.hasMovedParts:
 		return false
 	}
 	s.compareWithFreshRun("after the plain run")

@@ -49,7 +49,7 @@ type updateScenario struct {
 	// copiesBeforeDrop counts the copies of the output that were kept before the tap got `deleted: drop`.
 	copiesBeforeDrop int
 	// since has what has happened since the output was last known to be that of a fresh run.
-	since struct{ hasResumed, hasAppended, hasReplaced, hasMovedParts bool }
+	since struct{ hasResumed, hasReplaced, hasMovedParts bool }
 }
 
 // updateViolation is the panic by which a scenario reports that weir has broken a promise.
@@ -177,7 +177,6 @@ func (s *updateScenario) change() {
 	isRead := isCompared && !isLog && s.readsSeveralFiles() && s.read[name] == s.inputs[name]
 	switch roll := s.rng.IntN(18); {
 	case roll < 2:
-		s.since.hasAppended = true
 		s.setInput(name, s.inputs[name]+s.newLines(4))
 	case roll < 4 && s.readsSeveralFiles():
 		s.setInput(unusedName, s.newLines(5))

@@ -144,9 +144,8 @@ func (f Facts) checkEarlierOutput() *Reason {
 // CheckLeftoverFiles rejects leaving paths, which a run without a data directory has written, beside the complete output of a sink.
 // Readers would take them for a part of it.
 func (r Request) CheckLeftoverFiles(p *plan.Plan, sink string, paths []string) *Reason {
-	readsOther := func(tap string) bool { // Each run of a stream, stdin or a program may have other lines.
-		return kinds.TapUpdate(p.File().Roles[tap].Tap) == connector.InputStreamed || !p.Traits(tap).Tap.Resumes
-	}
+	// Each run of stdin, a program or a tap that starts at the end may have other lines.
+	readsOther := func(tap string) bool { return !p.Traits(tap).Tap.Resumes || p.Traits(tap).Tap.SkipsOld }
 	if len(paths) == 0 || p.RunMode().DataDir || r.Resume || r.FromStart || p.Endless() {
 		return nil
 	}
