@@ -42,7 +42,7 @@ func TestAdviceIsAcceptedAfterARun(t *testing.T) {
 			progress = rerun.Progress{Used: all, Pending: all}
 		}
 		for _, remedy := range parts[1:] {
-			if refusal := rerun.Compare(oldPlan, progress, fingerprintOf(withRemedyEdits(text, remedy))).Refusal; refusal != "" {
+			if refusal := rerun.Compare(oldPlan, progress, fingerprintOf(withRemedyEdits(text, remedy))).Rejection.String(); refusal != "" {
 				t.Errorf("%s: after %s: %s", c.Name, strings.TrimSpace(remedy), refusal)
 			}
 		}
