@@ -96,6 +96,9 @@ func (f Facts) findChangedInput(tap string) (all []Finding) {
 			return nil
 		}
 		finding := newFinding(cannotTellNewInput, tap)
+		if p.Traits(tap).Tap.Stdin {
+			finding = newFinding(cannotCompareStdin, tap)
+		}
 		finding.IfRead = []string{tap}
 		return []Finding{finding}
 	case connector.InputCompared:

@@ -89,6 +89,7 @@ const (
 	unknownVersion       Code = "an older release has not recorded which version made the results"
 	responsesForgotten   Code = "--forget repeats the calls of role %s"
 	cannotTellNewInput   Code = "role %s cannot tell new input from old"
+	cannotCompareStdin   Code = "role %s cannot tell new input from old on stdin"
 	inputNotCompared     Code = "role %s could not compare all its input with what it has read"
 	linesChanged         Code = "lines of %s have changed since they were read"
 	readsOtherFiles      Code = "role %s reads other files than before"
