@@ -19,7 +19,7 @@ var (
 	afterRestore = promiseExemption{"after a restore, unless the saved state has seen them", "tasks/recover.md",
 		"**records delivered during or after the backup arrive twice**"}
 	asNewInput = promiseExemption{"if stdin or a program delivers them again", "tasks/resume.md",
-		"After a finished run, a node's restart or `weir apply`, their lines count as new input"}
+		"With `--resume`, or after a node's restart or `weir apply`, their lines count as new input"}
 	asNewLog = promiseExemption{"if a followed file is replaced", "tasks/resume.md",
 		"While weir follows a file, a file that replaces it counts as a new log"}
 	withoutSideEffects = promiseExemption{"if input is read again without idempotent: false", "explanation/guarantees.md",
