@@ -71,7 +71,7 @@ echo listing; find out -type f ! -path '*/.*' | sort | xargs cksum`
 		{"replay", glob, failing, oneFile, "! run; X=new", "run --replay-dead", "", []rerun.Action{rerun.SelectDeadLetters}},
 		{"replay by file", glob, failing, ownFiles, "! run; X=new", "run --replay-dead", "", []rerun.Action{rerun.RedoReplayedFiles}},
 		{"all failed", glob, failing, oneFile, "X=good; run; X=bad", "run", "X=new; run --update", []rerun.Action{rerun.RecordAllFailed}},
-		{"retry", glob, "sh: '[ ! -e ../broken ] && cat', mode: each, attempts: 1", ownFiles,
+		{"retry", glob, "sh: '! ls ../bro?en >/dev/null 2>&1 && cat', mode: each, attempts: 1", ownFiles,
 			`run; : >../broken; echo '{"n":5}' >in/b.jsonl; ! run; rm ../broken`, "run", "", []rerun.Action{rerun.RetryInputs}},
 		{"responses", glob, `sh: 'sed s/n/${X}/', mode: each, remember: true`, oneFile, "run; X=new", "run", "", []rerun.Action{rerun.UpdateResponses}},
 		{"upsert", glob, step, "sink: {sqlite: {file: o.db, table: t, columns: {n: 'json:n'}, upsert: [n]}}",

@@ -156,9 +156,7 @@ func (t *Reader) readPartition(run *partitionRun) error {
 		cfg.Reader = rereadGuard
 	}
 	cfg.Reader = t.guardResentTotals(cfg.Reader, harm)
-	if from.Next == 0 && len(from.Position) == 0 {
-		cfg.Reader = t.guardSplitTotals(cfg.Reader, harm)
-	}
+	cfg.Reader = t.guardSplitTotals(cfg.Reader, harm, from.Next > 0 || len(from.Position) > 0)
 	// Publish how far the source has sent records. After a crash, downstream roles can then count the calls that they repeat.
 	defer t.trackHighWater(&cfg, run.readerLost)()
 	err = t.runSource(run, cfg, checkpoints)

@@ -119,13 +119,13 @@ func (t *Reader) guardResentTotals(reader stream.Reader, harm connector.RepeatHa
 	return reader
 }
 
-// guardSplitTotals returns a reader that fails at its first record if a scheduled run would give that a total of its own. It is
-// for a generation that has not begun. One that has may merely resend records that the total already has.
-func (t *Reader) guardSplitTotals(reader stream.Reader, harm connector.RepeatHarm) stream.Reader {
+// guardSplitTotals returns a reader that fails at its first record if a scheduled run would give that a total of its own. A
+// generation that has begun may merely resend records that the total already has.
+func (t *Reader) guardSplitTotals(reader stream.Reader, harm connector.RepeatHarm, hasBegun bool) stream.Reader {
 	p := t.pipeline()
 	// A role stores its position before its first total leaves.
 	hasEmitted := slices.ContainsFunc(p.Claims, func(c state.Claim) bool { return c.Role == harm.SplitTotal && len(c.Position) > 0 })
-	if t.IsScheduled && hasEmitted {
+	if t.IsScheduled && hasEmitted && !hasBegun {
 		return rejectingReader{reader, rejectionError(harm.RejectSplitTotal())}
 	}
 	return reader
