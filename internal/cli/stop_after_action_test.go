@@ -62,7 +62,8 @@ echo listing; find out -type f ! -path '*/.*' | sort | xargs cksum`
 		{"edit", glob, step, oneFile, "run; X=new", "run", "", []rerun.Action{
 			rerun.LoadFunctions, rerun.LockOutputs, rerun.SavePublishedProgress, rerun.BeginReset, rerun.ResetOffsets, rerun.ResetFiles,
 			rerun.DiscardUnpublished, rerun.MarkOutputsObsolete, rerun.FinishReset, rerun.CheckNodes, rerun.PrepareStaging, rerun.BeginRun, rerun.Publish}},
-		{"in place", glob, step, "sink: {file: out/o.jsonl, append: true}, order: source", "run; X=new", "run --from-start", "run", []rerun.Action{
+		// A plain run would start over for the edit. With --resume, only the stored marker completes the reset.
+		{"in place", glob, step, "sink: {file: out/o.jsonl, append: true}, order: source", "run; X=new", "run --from-start", "run --resume", []rerun.Action{
 			rerun.BeginReset, rerun.ResetFiles, rerun.FinishReset}},
 		{"first run", glob, step, "sink: {file: out/o.parquet}, order: source", "", "run", "", []rerun.Action{rerun.SavePending, rerun.BeginRun}},
 		{"single files", glob + ", deleted: drop", step, ownFiles, "run; rm in/a.jsonl out/b.jsonl; X=new", "run --redo-file in/c.jsonl --keep-results mid", "",

@@ -58,7 +58,7 @@ func (p *Plan) findLiveWindows() []string {
 }
 
 // defaultKeptWindows leaves the windows after a Kafka tap with `until: end` open, since a later run would give them a second row.
-// It spares windows that all go to upsert tables, where a later run replaces the row, and those that cannot be live.
+// The default does not apply if all windows go to upsert tables, where a later run replaces the row, or if one cannot be live.
 func (p *Plan) defaultKeptWindows(name string) []pipefile.Default {
 	const key = "tap.kafka.windows"
 	if len(p.role(name).tapTraits.Brokers) == 0 || p.Endless() || p.file.HasKey(name, key) {

@@ -170,7 +170,7 @@ func (f Facts) NeedsDetails() bool {
 	return v.Outcome != Continue || v.suggestsStartOver || rereadsFiles || f.Results.hasOtherSelections() || f.mustFindDeleted()
 }
 
-// Outcome returns the outcome that the facts have so far.
+// Outcome returns the Outcome that Decide would give with the facts collected so far. A caller chooses further facts by it.
 func (f Facts) Outcome() Outcome { return f.decideOutcome().Outcome }
 
 func (f Facts) decideOutcome() Verdict {

@@ -39,7 +39,7 @@ func (d *planDiff) editOfResults(name string) *Reason {
 		return nil
 	}
 	oldRole, newRole, declared := d.oldPlan.Roles[name], d.newPlan.Roles[name], d.newPlan.declaredName(name)
-	if newRole.PerInput && newRole.Output != oldRole.Output { // Its tap reads each file again that lacks an output.
+	if newRole.PerInput && newRole.Output != oldRole.Output { // The sink's tap reads each file again that lacks an output.
 		return nil
 	}
 	if !d.inBothPlans(name) {

@@ -24,7 +24,7 @@ func (s *Session) endRebuild(isSuspect bool) error {
 	}
 	total, err := s.countDead()
 	sinks := s.Plan.Roles()
-	if s.pending.Rebuild.Cause == rerun.FirstRun { // Its output replaces nothing that dead letters could be compared with.
+	if s.pending.Rebuild.Cause == rerun.FirstRun { // A first run has no earlier dead letters to compare with.
 		sinks = s.outputs.staged()
 	} else if err != nil {
 		return err

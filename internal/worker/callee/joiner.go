@@ -58,7 +58,7 @@ func (j *Joiner) AddLine(ctx context.Context, line *stream.Record, number int, r
 	if emitSeparately || result.Err != nil || len(result.Outs) == 0 && !result.IsOnDisk() {
 		return result.EmitTo(ctx, j.Emitter)
 	}
-	if len(result.Outs) != 1 || result.Outs[0].IsDocument() || result.Outs[0].Buffers != nil { // These must remain records of their own.
+	if len(result.Outs) != 1 || result.Outs[0].IsDocument() || result.Outs[0].Buffers != nil { // Such outputs must remain records of their own.
 		if err := j.flush(ctx); err != nil {
 			return err
 		}

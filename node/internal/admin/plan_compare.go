@@ -21,7 +21,7 @@ func storedFacts(old state.Pipeline, basis string) (facts rerun.Facts, isValid b
 }
 
 // editFacts returns the facts about continuing the pipeline old with a revision, without the inspections.
-// They are zero if the revision has no fingerprint, so that nothing is rejected.
+// The facts are zero if the revision has no fingerprint, so that nothing is rejected.
 func editFacts(s *state.State, old state.Pipeline, rev api.Revision) rerun.Facts {
 	facts, isValid := storedFacts(old, rev.Pipeline.PlanFingerprint)
 	switch {

@@ -85,7 +85,7 @@ func (in *inputInspection) classifyLostText(ctx context.Context, key string, isR
 			}
 		case hasSuccessor && !isExpected && (isExpectedText[old.TextID()] || in.catalog().IsContinued[old.TextID()]):
 		case lacksResults && rows == 0:
-		case lacksResults: // Its dead letters are the only copy of its lines.
+		case lacksResults: // The file's dead letters are the only copy of its lines.
 			addOnce(&result.Missing, "missing", cmp.Or(name, earlier))
 		case hasSuccessor:
 			addOnce(&result.Missing, "missing", earlier)
