@@ -2,6 +2,7 @@ package postgres
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 
 	"github.com/jackc/pgx/v5"
@@ -21,9 +22,16 @@ func (Driver) CountRows(ctx context.Context, url, table string, limit int64) (ro
 	if err := s.resolveTableName(ctx); err != nil {
 		return 0, err
 	}
-	var found bool
-	if err = s.conn.QueryRow(ctx, `SELECT to_regclass($1) IS NOT NULL`, s.quotedTable).Scan(&found); found {
-		err = s.conn.QueryRow(ctx, `SELECT count(*) FROM (SELECT 1 FROM `+s.quotedTable+` LIMIT $1) AS counted`, limit).Scan(&rows)
+	// The sink needs only INSERT. Without SELECT, the size of a plain table still shows whether it may have a row.
+	const inspectSQL = `SELECT relkind = 'r' AND NOT has_any_column_privilege(oid, 'SELECT'), least(pg_relation_size(oid), 1)
+		FROM pg_class WHERE oid = to_regclass($1)`
+	var isUnreadable bool
+	err = s.conn.QueryRow(ctx, inspectSQL, s.quotedTable).Scan(&isUnreadable, &rows)
+	if errors.Is(err, pgx.ErrNoRows) {
+		return 0, nil
+	} else if err != nil || isUnreadable && limit == 1 {
+		return rows, err
 	}
+	err = s.conn.QueryRow(ctx, `SELECT count(*) FROM (SELECT 1 FROM `+s.quotedTable+` LIMIT $1) AS counted`, limit).Scan(&rows)
 	return rows, err
 }

@@ -49,6 +49,7 @@ func TestPostgresTables(t *testing.T) {
 	t.Run("values", db.testOverlongValuesAreRejected)
 	t.Run("kinds of tables", db.testDedupInEachKindOfTable)
 	t.Run("names and upsert", db.testNameCaseAndUpsertKey)
+	t.Run("rows without SELECT", db.testRowsAreFoundWithoutSelect)
 	t.Run("timeouts", db.testStatementTimeouts)
 
 	_, port, _ := net.SplitHostPort(server.Addr)
@@ -119,6 +120,16 @@ func (db postgresFixture) testOverlongValuesAreRejected(t *testing.T) {
 			}
 			_ = s.Close()
 		}
+	}
+}
+
+func (db postgresFixture) testRowsAreFoundWithoutSelect(t *testing.T) {
+	db.openSink(t, plainTableSQL, table.Config{Table: "t"})
+	for want := range int64(2) {
+		if got, err := (postgres.Driver{}).CountRows(t.Context(), db.url, "t", 1); got != want || err != nil {
+			t.Errorf("got %d rows and the error %v, want %d", got, err, want)
+		}
+		execSQL(t, db.DB, fmt.Sprintf("INSERT INTO t VALUES ('', %d, '')", want))
 	}
 }
 

@@ -104,6 +104,8 @@ type Session struct {
 	verdict rerun.Verdict
 	pending rerun.PendingUpdate // what is left to the end of the input
 	outputs *fileOutputs
+	// isFirstRun is set unless an earlier run has used the data directory.
+	isFirstRun bool
 	// hasPublished is set if this run has ended the rebuild of an update.
 	hasPublished bool
 	// replayedByFile has the dead letters for which --replay-dead redoes a file, by ID.

@@ -96,8 +96,8 @@ func globPattern(name, placeholder string) string {
 	return glob.JoinByWildcards(strings.Split(name, placeholder))
 }
 
-// checkStaleOutputs reports the files and objects that a complete run has left unchanged. Without a data directory, those of a
-// directory sink are an error, unless that directory also holds the project.
+// checkStaleOutputs reports the files and objects that a complete run has left unchanged. In a first run, those of a directory
+// sink are an error, unless that directory also holds the project.
 func (s *Session) checkStaleOutputs() (firstErr error) {
 	before := s.prevOutputs
 	for _, name := range slices.Sorted(maps.Keys(before)) {
@@ -105,12 +105,13 @@ func (s *Session) checkStaleOutputs() (firstErr error) {
 		subject := "warning: the output of role " + name
 		remedy := "remove those that are stale"
 		objects, err := before[name].staleObjects(sink)
+		ownsDirectory := sink.Directory != "" && !strings.HasPrefix(s.Plan.File().Dir+"/", filepath.Clean(sink.Directory)+"/")
 		switch files := before[name].staleFiles(); {
 		case err != nil:
 			s.Verb.Notify(subject + " is not checked for stale objects: " + err.Error())
 		case len(objects) > 0:
 			s.Verb.Notify(subject + " also has objects that this run has not written: " + connector.FormatNames(objects) + "; " + remedy)
-		case len(files) > 0 && s.DataDir == "" && sink.Directory != "" && !strings.HasPrefix(s.Plan.File().Dir+"/", filepath.Clean(sink.Directory)+"/"):
+		case len(files) > 0 && s.isFirstRun && ownsDirectory:
 			firstErr = cmp.Or(firstErr, exitcode.Errorf(exitcode.Config, "%s", relativeToWorkDir("the directory of role "+name+
 				" also has files that this run has not written: "+connector.FormatNames(files)+"; remove them, or add --resume to keep them")))
 		case len(files) > 0:

@@ -70,6 +70,7 @@ func (s *Session) start() error {
 		s.Verb.Warn(relativeToWorkDir(warning.String()))
 	}
 	s.verdict, s.Request, s.pending, s.outputs.rebuild = v, v.Request, v.Pending, v.Pending.Rebuild
+	s.isFirstRun = !facts.Local.IsUsed
 	reset := &reset{session: s, local: facts.Local}
 	defer reset.close()
 	if err := s.apply(v.Actions, s.startActions(reset, facts.Local)); err != nil {
