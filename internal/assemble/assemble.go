@@ -180,7 +180,7 @@ func (b *roleBuilder) programConfig() workerconfig.Config {
 	cfg.Node = string(b.Node)
 	cfg.Log, cfg.SpillDir = b.Log, b.DataDir
 	cfg.Env, cfg.BeforeStart = b.project.Apply(cfg.Env), b.beforeStart()
-	b.chooseVirtualenv(&cfg)
+	chooseVirtualenv(b.plan.File(), b.name, &cfg)
 	b.recordReads(&cfg)
 	b.passColumnTypes(&cfg)
 	b.trackCodeVersion(&cfg)

@@ -15,7 +15,6 @@ import (
 	"weir/internal/project"
 	"weir/internal/project/environment"
 	"weir/internal/ship"
-	"weir/internal/worker/function"
 	"weir/internal/worker/workerconfig"
 	"weir/stream"
 )
@@ -112,12 +111,11 @@ func (b *roleBuilder) openProject() (err error) {
 }
 
 // chooseVirtualenv makes a Python function use the .venv beside the pipeline file, as uv does, unless the user has chosen otherwise.
-func (b *roleBuilder) chooseVirtualenv(cfg *workerconfig.Config) {
-	f := b.plan.File()
-	if cfg.Function == nil || function.IsJavaScript(cfg.Exec[0]) || f.IsShipped() {
+func chooseVirtualenv(f *pipefile.File, role string, cfg *workerconfig.Config) {
+	if !f.RunsPython(role) || f.IsShipped() {
 		return
 	}
-	_, setsPath := f.Roles[b.name].Env["PATH"]
+	_, setsPath := f.Roles[role].Env["PATH"]
 	isChosen := f.HasProject() || len(cfg.Function.Interpreter) > 0 || setsPath || project.HasActiveEnvironment()
 	if python, err := exec.LookPath(filepath.Join(f.Dir, ".venv", "bin", "python")); err == nil && !isChosen {
 		cfg.Function.Interpreter = []string{python}

@@ -45,7 +45,8 @@ def score(doc, field):
     with open("cache.json", "w") as new, open("calls.txt", "a") as log:
         print(cache, time.time(), file=new), print(doc, file=log)
     return {"model": MODEL, "prompt": helper.prompt("ask"), "weights": open("OUTSIDE/weights").read(),
-            "tiny": tiny.VERSION, "mode": os.getenv("MODE"), "field": field}
+            "tiny": tiny.VERSION, "mode": os.getenv("MODE"), "field": field,
+            "prompts": sorted(os.listdir("prompts")), "extra": os.path.exists("extra.txt")}
 END
 cat >tag.mjs <<'END'
 import { appendFileSync, readFileSync } from "node:fs";
@@ -87,7 +88,9 @@ var readChanges = []readChange{
 	{"echo 2 >shell.txt", "shell.txt of role"},
 	{"echo 2 >node.txt", "node.txt of role"},
 	{"echo 2 >../elsewhere/weights", "elsewhere/weights of role score"},
-	{"install_tiny 1.0.1", "package tiny_lib of role score"},
+	{"install_tiny 1.0.1", "package tiny of role score"},
+	{"echo 1 >prompts/new.txt", "directory prompts of role score"},
+	{"echo 1 >extra.txt", "extra.txt of role score"},
 	{"SORT_KEY=b", "variable SORT_KEY of role score"},
 	{"MODE=exact", "variable MODE of role score"},
 
@@ -104,7 +107,7 @@ func TestReadsCountAsCode(t *testing.T) {
 	node, _ := exec.LookPath("node") // tier.Need has found it.
 	t.Run("local", func(t *testing.T) {
 		parallelUnlessMeasuring(t)
-		checkReadChanges(t, "NODE="+node+" ON=\n", readChanges, func(script string) *exec.Cmd {
+		checkReadChanges(t, "NODE="+node+" ON=\n"+readsProject, readChanges, func(script string) *exec.Cmd {
 			cmd := exec.CommandContext(t.Context(), "sh", "-c", script)
 			cmd.Dir, cmd.Env = t.TempDir(), append(os.Environ(), "XDG_CACHE_HOME="+t.TempDir())
 			return cmd
@@ -125,12 +128,11 @@ func TestReadsCountAsCode(t *testing.T) {
 			}
 			changes = append(changes, c)
 		}
-		checkReadChanges(t, "NODE="+l.path("node")+" ON=--on=a\nmkdir work; cd work\n", changes, l.userCommand)
+		checkReadChanges(t, "NODE="+l.path("node")+" ON=--on=a\nmkdir work; cd work\n"+readsProject, changes, l.userCommand)
 	})
 }
 
-func checkReadChanges(t *testing.T, settings string, changes []readChange, command func(script string) *exec.Cmd) {
-	script := settings + readsProject
+func checkReadChanges(t *testing.T, script string, changes []readChange, command func(script string) *exec.Cmd) {
 	for _, c := range changes {
 		if script += c.command + "\n"; c.named != "" {
 			script += "update\n"

@@ -3,6 +3,7 @@ package compat
 import (
 	"errors"
 	"fmt"
+	"os"
 	"os/exec"
 	"slices"
 	"strings"
@@ -87,4 +88,34 @@ func (s *sandbox) finishWithoutCalls(flags ...string) {
 		return fmt.Sprintf("%d release [[%[1]d,0],[0.5,255]] %d.5 release\n", i, i+255)
 	})
 	s.checkCalls()
+}
+
+// Release 0.12.0 has a version of a role for each state of its package's data. The responses of the newest must still apply, and
+// those of an older one must not pass for them.
+func TestStoredPackageData(t *testing.T) {
+	tier.In(t, tier.E2E)
+	tier.Need(t, "python3")
+	t.Parallel()
+	s, release := newSandbox(t), releaseBinary(t, "0.12.0")
+	must(t, os.Mkdir(s.path("shop"), 0o700))
+	s.write("shop/__init__.py", "def ask(n):\n    print(n, file=open('.calls', 'a'))\n    return open('shop/prompt.txt').read()\n")
+	s.write("p.yaml", "pipeline: p\ngraph: in -> work -> out\nroles:\n  in: {tap: {file: in.txt}}\n"+
+		"  work: {function: 'shop:ask', remember: true, procs: 1}\n  out: {sink: {file: out.txt}}\n")
+	for _, run := range []struct{ prompt, input string }{{"old", "1\n2\n"}, {"new", "1\n"}} {
+		s.write("shop/prompt.txt", run.prompt)
+		s.write("in.txt", run.input)
+		s.run(release, append(slices.Clone(runArgs), "--from-start")...)
+	}
+	s.write(".calls", "")
+	s.write("shop/README.md", "notes")
+	s.run(currentBinary, runArgs...)
+	s.write("in.txt", "1\n2\n1\n")
+	s.run(currentBinary, runArgs...)
+	if calls, out := s.read(".calls"), s.read("out.txt"); calls != "2\n" || out != strings.Repeat("\"new\"\n", 3) {
+		t.Errorf("got the calls %q and the output %q, want one call for 2, and the new prompt three times", calls, out)
+	}
+	s.write("shop/prompt.txt", "edited")
+	if output, err := s.command(currentBinary, runArgs...).CombinedOutput(); err == nil || !strings.Contains(string(output), "shop/prompt.txt") {
+		t.Errorf("after an edit of the prompt: got %v and %q, want a rejection that names it", err, output)
+	}
 }

@@ -10,17 +10,21 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 
 	"weir/internal/base/glob"
+	"weir/internal/configkey"
 	"weir/internal/expr/urltemplate"
 	"weir/internal/pipefile/roleversion"
 	"weir/internal/project"
 	"weir/internal/responsecache/readlist"
+	"weir/internal/worker/function"
 )
 
 var (
 	// copySuffixPattern matches the end of the name of a rotated input, or of an output that a start over has kept.
-	copySuffixPattern = regexp.MustCompile(`\.\d+$`)
+	copySuffixPattern   = regexp.MustCompile(`\.\d+$`)
+	pipelineFilePattern = regexp.MustCompile(`\.ya?ml$`)
 	// sinkPlaceholderPattern matches any placeholder in the path of a sink, including a field of the line.
 	sinkPlaceholderPattern = regexp.MustCompile(`\{[^{}]+\}`)
 	// dataDirEntryPattern matches the entries of a data directory, other than the directories of its nodes.
@@ -34,21 +38,40 @@ var (
 // RunsProgram reports whether a role calls a program or a function for its records.
 func (f *File) RunsProgram(role string) bool { return f.Roles[role].runsProgram() }
 
+// RunsPython reports whether a role calls a Python function.
+func (f *File) RunsPython(role string) bool {
+	r := f.Roles[role]
+	return r.Function != nil && len(r.Exec) > 0 && !function.IsJavaScript(r.Exec[0])
+}
+
 // ReadSource returns where a role finds what it reads on this machine.
 func (f *File) ReadSource(role string) readlist.Source {
-	return readlist.Source{Dir: realPath(f.Dir), LookUp: func(key readlist.Key) (string, bool) {
+	filter, envFiles := sync.OnceValue(func() func(string, bool) bool { return f.ReadFilter(role) }), make(map[string]func(string) string)
+	source := readlist.Source{Dir: realPath(f.Dir), Ignores: func(path string, isDir bool) bool { return filter()(path, isDir) }}
+	source.LookUp = func(key readlist.Key) (value string, counts bool) {
 		kind, name := key.Split()
-		inEnv, isInEnv := f.Roles[role].Env[name]
 		switch kind {
 		case readlist.Arguments:
-			return string(inEnv), true
+			return string(f.Roles[role].Env[name]), true
 		case readlist.Parameter:
 			value, exists := f.parameters(role)[name]
 			return value, exists
+		case readlist.Variable:
+			value, _ = readlist.InheritedValue(key)
+		case readlist.DotEnv:
+			path := source.Path(filepath.Dir(name))
+			if envFiles[path] == nil {
+				envFiles[path] = f.dotEnvValues(path)
+			}
+			name = filepath.Base(name)
+			value = envFiles[path](name)
+		default:
+			return "", false
 		}
-		value, _ := readlist.InheritedValue(key)
+		_, isInEnv := f.Roles[role].Env[name]
 		return value, !isInEnv && !sessionVariablePattern.MatchString(name) && !namesCertainCredential(name)
-	}}
+	}
+	return source
 }
 
 // namesCertainCredential reports whether a variable holds a credential, or the path of one.
@@ -175,6 +198,32 @@ func (f *File) runFileMatcher() func(path string) bool {
 	return func(path string) bool {
 		return slices.ContainsFunc(inputs, func(isInput func(string) bool) bool { return isInput(path) }) ||
 			slices.ContainsFunc(patterns, func(pattern string) bool { return glob.Match(pattern, path) })
+	}
+}
+
+// OtherPipelineMatcher returns a function that recognizes the other pipeline files among the opened names, with their input and
+// output. A Python function reports what it reads, so for such a role all pipeline files of the directory are considered.
+func (f *File) OtherPipelineMatcher(role string, opened []string) func(name string) bool {
+	if f.RunsPython(role) {
+		entries, _ := os.ReadDir(f.Dir) // Without the list, more files count.
+		for _, entry := range entries {
+			opened = append(opened, entry.Name())
+		}
+	}
+	var matchers []func(path string) bool
+	for _, name := range configkey.SortedUnique(opened) {
+		path := resolvePath(f.Dir, name)
+		if !pipelineFilePattern.MatchString(name) || f.statFile(name).size > maxParsedScriptBytes {
+			continue
+		}
+		text, _ := os.ReadFile(path) // An empty text is no pipeline.
+		if other, err := Parse(path, text, nil, func(*File) error { return nil }); err == nil {
+			isRunFile := other.runFileMatcher()
+			matchers = append(matchers, func(file string) bool { return file == path || isRunFile(file) })
+		}
+	}
+	return func(name string) bool {
+		return slices.ContainsFunc(matchers, func(matches func(string) bool) bool { return matches(resolvePath(f.Dir, name)) })
 	}
 }
 

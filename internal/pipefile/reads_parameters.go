@@ -26,7 +26,7 @@ func (f *File) ParameterFacts(role string) readlist.Set {
 	for name := range f.parameters(role) {
 		keys = append(keys, readlist.KeyOf(readlist.Parameter, name))
 	}
-	return f.ReadSource(role).Variables(keys...)
+	return f.ReadSource(role).Answers(keys...)
 }
 
 // parameters returns the values of those variables, by name. They include the entries of env that have such a name.

@@ -81,7 +81,7 @@ func TestWhichVariablesCount(t *testing.T) {
 func TestPasswordOfAnInheritedURLDoesNotCount(t *testing.T) {
 	source, key := parseWithWork(t, t.TempDir(), "file: in", "exec: [a]").ReadSource("work"), readlist.KeyOf(readlist.Variable, "DB")
 	t.Setenv("DB", "pg://u:one@h/a")
-	recorded := source.Variables(key)
+	recorded := source.Answers(key)
 	for value, want := range map[string]int{"pg://u:two@h/a": 0, "pg://u:one@h/b": 1, "pg://v:one@h/a": 1} {
 		t.Setenv("DB", value)
 		if got := recorded.ChangedIn(source.Compare(recorded)); len(got) != want {

@@ -5,12 +5,16 @@ package pipefile
 import (
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 
 	"weir/internal/pipefile/roleversion"
 	"weir/internal/project"
 )
+
+// hiddenFilePattern matches the name of a hidden file, but not that of a directory.
+var hiddenFilePattern = regexp.MustCompile(`(^|/)\.[^/]+$`)
 
 // Version returns the items of a role that have one of kinds. It may have others too, but skips the work that only those need.
 func (f *File) Version(role string, kinds roleversion.Kind) (list roleversion.List) {
@@ -33,7 +37,24 @@ func (f *File) Version(role string, kinds roleversion.Kind) (list roleversion.Li
 			list = append(list, source.collect(role)...)
 		}
 	}
+	if kinds&roleversion.Implied != 0 {
+		list.AddFiles(roleversion.Implied, f.impliedFiles(role, list)...)
+	}
 	return list
+}
+
+// impliedFiles returns the names in list that are roleversion.Implied.
+func (f *File) impliedFiles(role string, list roleversion.List) []string {
+	const code = roleversion.Listed | roleversion.Script | roleversion.Executable | roleversion.Table
+	list = append(slices.Clip(list), f.listedFiles(role)...)
+	names := list.Names(roleversion.Package, code|roleversion.Shipped|roleversion.PackageSource|roleversion.Argument)
+	for _, name := range list.Names(roleversion.Shipped|roleversion.Argument, code) {
+		isSearched := f.RunsPython(role) && resolvePath(f.Dir, name) == resolvePath(f.Dir, string(f.Roles[role].Env["PYTHONPATH"]))
+		if isSearched || hiddenFilePattern.MatchString(name) && name != f.relativeProgram(role) {
+			names = append(names, name)
+		}
+	}
+	return names
 }
 
 func (f *File) lockFiles(role string) roleversion.List {

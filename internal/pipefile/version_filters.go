@@ -4,6 +4,7 @@ package pipefile
 // are stored, and must be the same in every release. The fingerprints of responses are in role_remember.go.
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"fmt"
 	"maps"
@@ -12,6 +13,7 @@ import (
 
 	"weir/internal/pipefile/roleversion"
 	"weir/internal/responsecache"
+	"weir/internal/responsecache/readlist"
 )
 
 // maxDigestedScriptBytes is the size of the largest program that ScriptDigests reads. Each run waits for the digests.
@@ -35,13 +37,13 @@ func (f *File) VersionValues(role string, kind roleversion.Kind) map[string]stri
 
 // RoleSnapshot returns what currently determines the responses of a program or an endpoint.
 func (f *File) RoleSnapshot(role string) responsecache.Snapshot {
-	list := f.Version(role, roleversion.Request|roleversion.Program|roleversion.Argument)
+	list := f.Version(role, roleversion.Request|roleversion.Program|roleversion.Argument|roleversion.Implied)
 	s := responsecache.Snapshot{Settings: list.Values(roleversion.Request), Program: make(responsecache.Digests), Surroundings: f.surroundings(list)}
 	delete(s.Settings, SettingInterpreter)
 	for name, text := range s.Settings {
 		s.Settings[name] = f.settingDigest(text, 16)
 	}
-	for _, name := range programFiles(list, roleversion.PackageSource) {
+	for _, name := range programFiles(list, roleversion.PackageSource|roleversion.Implied) {
 		s.Program[name], _ = f.hashFiles([]string{name})
 	}
 	return s
@@ -49,11 +51,11 @@ func (f *File) RoleSnapshot(role string) responsecache.Snapshot {
 
 // RoleSurroundings returns that part of a RoleSnapshot.
 func (f *File) RoleSurroundings(role string) responsecache.Surroundings {
-	return f.surroundings(f.Version(role, roleversion.Program|roleversion.Argument))
+	return f.surroundings(f.Version(role, roleversion.Program|roleversion.Argument|roleversion.Implied))
 }
 
 func (f *File) surroundings(list roleversion.List) responsecache.Surroundings {
-	return responsecache.Surroundings{Named: list.Hash(roleversion.Argument, roleversion.Program, f.sampledDigest)}
+	return responsecache.Surroundings{Named: list.Hash(roleversion.Argument, roleversion.Program|roleversion.Implied, f.sampledDigest)}
 }
 
 // programFiles leaves out interpreters, because they differ between machines.
@@ -83,12 +85,9 @@ func (f *File) ScriptDigests(role string) map[string]string {
 	return f.digestScripts(role, roleversion.Script, 0)
 }
 
-// RunScriptDigests is ScriptDigests for a run. Of a package that the role names, it has the data instead of the source.
+// RunScriptDigests is ScriptDigests for a run. It leaves out a package that the role names, whose files count once they are read.
 func (f *File) RunScriptDigests(role string) map[string]string {
-	if !f.Roles[role].namesModule() {
-		return f.ScriptDigests(role)
-	}
-	return f.digestScripts(role, roleversion.Package, roleversion.PackageSource)
+	return f.digestScripts(role, roleversion.Script, roleversion.PackageSource|roleversion.Implied)
 }
 
 // digestScripts hashes the program files that are source code or of the kind included.
@@ -96,7 +95,7 @@ func (f *File) digestScripts(role string, included, except roleversion.Kind) map
 	if !f.Roles[role].runsProgram() {
 		return nil
 	}
-	list, digests := f.Version(role, roleversion.Program), make(map[string]string)
+	list, digests := f.Version(role, roleversion.Program|except), make(map[string]string)
 	includedFiles := list.Values(included)
 	for _, name := range programFiles(list, except) {
 		_, isIncluded := includedFiles[name]
@@ -122,11 +121,14 @@ func (f *File) ResultSnapshot(role string, rule roleversion.Rule) responsecache.
 	if r.runsProgram() {
 		kinds |= roleversion.Program | roleversion.Listed | roleversion.Argument
 	}
+	if rule > roleversion.RuleOf012 {
+		kinds |= roleversion.Implied
+	}
 	list := f.Version(role, kinds)
 	s := responsecache.Snapshot{Settings: list.Values(roleversion.Setting), Program: list.Values(lockFiles), Surroundings: f.surroundings(list)}
 	maps.Copy(s.Program, list.Hash(roleversion.Table|roleversion.SinkScript, 0, f.versionDigest))
 	listed := list.Values(roleversion.Listed)
-	for _, name := range programFiles(list, roleversion.PackageSource) {
+	for _, name := range programFiles(list, roleversion.PackageSource|roleversion.Implied) {
 		if _, isListed := listed[name]; isListed || IsSourceFile(name) {
 			s.Program[name] = f.versionDigest(name)
 		} else {
@@ -134,6 +136,24 @@ func (f *File) ResultSnapshot(role string, rule roleversion.Rule) responsecache.
 		}
 	}
 	return s
+}
+
+// TakeImpliedFiles removes from a snapshot of a release up to 0.12.0 the files that no longer count by their names, and returns their
+// digests. The data of the role's package becomes facts, since that release has not recorded which of it was read.
+func (f *File) TakeImpliedFiles(role string, s responsecache.Snapshot, outputs []string) (taken responsecache.Digests, _ readlist.Set) {
+	if !f.Roles[role].runsProgram() {
+		return nil, nil
+	}
+	list, taken := f.Version(role, roleversion.Program|roleversion.Argument|roleversion.Implied), make(responsecache.Digests)
+	for _, name := range list.Names(roleversion.Implied, 0) {
+		if digest := cmp.Or(s.Program[name], s.Named[name]); digest != "" && !slices.Contains(outputs, name) {
+			taken[name] = digest
+		}
+		delete(s.Program, name)
+		delete(s.Named, name)
+	}
+	packaged := list.Names(roleversion.Package, 0)
+	return taken, readlist.OfFiles(taken, func(name string) bool { return !slices.Contains(packaged, name) })
 }
 
 // settingDigest returns the first bytes of the hash of a setting, in hex. It stays the same when the pipeline's directory moves.

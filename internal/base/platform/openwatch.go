@@ -15,6 +15,7 @@ const (
 	ClosedReadOnly            // by the last user of a descriptor or a mapping
 	ClosedWritable
 	DirectoryAdded
+	DirectoryOpened
 )
 
 // A FileEvent is an action on the entry Name of a watched directory. Name is "" if the watch is on the file itself.

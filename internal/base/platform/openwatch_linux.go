@@ -73,6 +73,8 @@ func (w *OpenWatcher) ReadEvents(handle func(FileEvent)) (err error) {
 
 func actionOf(mask uint32) (_ FileAction, isKnown bool) {
 	switch {
+	case mask&unix.IN_ISDIR != 0 && mask&unix.IN_OPEN != 0:
+		return DirectoryOpened, true
 	case mask&unix.IN_ISDIR != 0:
 		return DirectoryAdded, mask&modifyMask != 0
 	case mask&modifyMask != 0:

@@ -35,6 +35,22 @@ func (Driver) OpenLookup(s *postgresconfig.LookupSettings, column string, fields
 	return &Lookup{session{dataSource: src, setupSQL: "; SAVEPOINT lookup", txTimeout: responseTimeout}, column}, err
 }
 
+// DigestRows implements postgresconfig.Driver. The server scans the table, and sends only the digest.
+func (Driver) DigestRows(ctx context.Context, s *postgresconfig.LookupSettings) (digest string, _ error) {
+	src, err := newDataSource(Config{URL: string(s.URL), Table: s.Table}, "weir lookup")
+	if err != nil {
+		return "", err
+	}
+	session, table := &session{dataSource: src}, pgx.Identifier(strings.Split(s.Table, ".")).Sanitize()
+	defer session.close()
+	err = session.runTx(ctx, func(ctx context.Context) error {
+		row, err := session.queryRow(ctx, "SELECT count(*), sum(hashtextextended(row_to_json(r.*)::text, 0)) FROM "+table+" r")
+		digest = strings.Join(row, " ")
+		return err
+	})
+	return digest, err
+}
+
 // Select calls yield for each row whose column equals one of texts, the keys to search for. It passes the index of that
 // text, and the row as the same JSON that a Postgres tap would emit. Equality follows the type and collation of the
 // column, and a text that is not a valid value of the type matches nothing. An outage is returned as a stream.Retry.

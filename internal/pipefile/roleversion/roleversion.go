@@ -6,10 +6,10 @@
 //  1. Its keys, with the values of their variables, and its edges. Keys that are declared configkey.TuningOnly do not count,
 //     and neither do variables that are certainly credentials.
 //  2. The files that the pipeline file names for it: its program or scripts, what `files` lists, a lookup table, and the
-//     files and directories in its command, env or args.
-//  3. The modules that a function has imported, which its processes report, and the data files of its package.
+//     files and directories in its command, env or args, except hidden ones.
+//  3. The modules that a function has imported, which its processes report.
 //  4. The lock files of its project, without what only serves Python's dev group.
-//  5. What it has read: the files, packages and variables of package readlist. Those of item 1 that are only named like
+//  5. What it has read: the answers to the questions of package readlist. The variables of item 1 that are only named like
 //     credentials belong here too. Such a thing can change without the user's knowledge, so weir asks before it acts.
 //
 // Nothing else counts: weir does not guess what a program reads. Input, output and logs are never part of a version. Neither is
@@ -37,6 +37,8 @@ const (
 	RuleOf010 Rule = iota
 	// RuleOf011 is that of release 0.11.0. Like the one before, it has the files that a script mentions instead of those it reads.
 	RuleOf011
+	// RuleOf012 is that of release 0.12.0. Like those before, it has the files of the kind Implied.
+	RuleOf012
 	// PresentRule is the one that the package comment describes.
 	PresentRule
 )
@@ -65,6 +67,9 @@ const (
 	Argument         // any other file or directory in those
 	Table            // the table of a lookup step
 	SinkScript       // a Script of a sink's program; any other file that it names may be its output
+	// Implied marks an item of another kind that does not count in a run, unless the role reads it: the data of a function's package,
+	// a directory of its PYTHONPATH, and a hidden file that only the command names.
+	Implied
 )
 
 // The sets of kinds that several answers share.

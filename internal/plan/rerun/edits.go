@@ -103,7 +103,12 @@ func (p *Provenance) AdoptPresentRule(current *plan.Plan, now map[string]RoleVer
 		}
 		former := versionOf(current, current.File().Pipeline.Index(), role, v.Rule)
 		v.Rule = present.Rule
-		v.convertMentionedFiles(present)
+		if former.Rule < roleversion.RuleOf012 {
+			v.convertMentionedFiles(present)
+		}
+		_, packageData := current.File().TakeImpliedFiles(role, v.Snapshot, v.Outputs)
+		v.Reads.Add(packageData)
+		current.File().TakeImpliedFiles(role, former.Snapshot, nil)
 		convert := func(recorded, before, after responsecache.Digests) responsecache.Digests {
 			converted := make(responsecache.Digests)
 			maps.Copy(converted, recorded)

@@ -141,6 +141,27 @@ func TestMentionedFilesBecomeReads(t *testing.T) {
 	}
 }
 
+// Release 0.12.0 has counted all data of a package, and hidden files. The data still counts for its results, as if it had been read.
+func TestPackageDataBecomesReads(t *testing.T) {
+	for edited, want := range map[string]string{"unused.txt": "", ".token": "", "shop/README.md": "", "lib/notes.txt": "",
+		"shop/prompt.txt": "shop/prompt.txt of role work has changed"} {
+		dir := t.TempDir()
+		writeFiles(t, dir, map[string]string{"shop/__init__.py": "", "shop/prompt.txt": "1", ".token": "1", "lib/helper.py": ""})
+		p := planIn(t, dir, workPipeline("function: 'shop:f', args: {from: .token}, env: {PYTHONPATH: lib}"))
+		recorded := Provenance{Roles: map[string]RoleVersion{"work": versionOf(p, p.File().Pipeline.Index(), "work", roleversion.RuleOf012)}}
+		if named := recorded.Roles["work"].Named; len(named) != 3 {
+			t.Fatalf("the rule of 0.12.0 has %v, want the prompt, the token and lib", named)
+		}
+		writeFiles(t, dir, map[string]string{edited: "2"})
+		now := VersionsOf(p)["work"]
+		recorded.AdoptPresentRule(p, VersionsOf(p))
+		now.Reads = readlist.Source{Dir: dir}.Compare(recorded.Roles["work"].Reads)
+		if got := recorded.Roles["work"].edit("work", now).String(); got != want {
+			t.Errorf("%s: got %q, want %q", edited, got, want)
+		}
+	}
+}
+
 func storedAndLoaded(t *testing.T, p Provenance) (loaded Provenance) {
 	t.Helper()
 	text, err := json.Marshal(p)

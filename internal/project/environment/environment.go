@@ -109,6 +109,16 @@ func open(ctx context.Context, cfg Config) (*project.Environment, error) {
 	return env, nil
 }
 
+// OfUsersFolder returns the environment in which Open runs the Python programs of the user's folder dir. isBuilt is set instead if
+// that is one from the cache.
+func OfUsersFolder(settings project.Settings, dir string) (_ *project.Environment, isBuilt bool) {
+	if venv := filepath.Join(dir, ".venv"); isDirectory(venv) {
+		return &project.Environment{ProjectDir: dir, Dir: venv}, false
+	}
+	recipe, err := project.RecipeOf(os.DirFS(dir), settings)
+	return &project.Environment{ProjectDir: dir}, err != nil || len(recipe.Without(project.NPM)) > 0
+}
+
 // copyIfUnedited returns a Config.CopyFiles that fails if the project no longer has the given recipe. The environment would
 // otherwise be built from an edited lock file, and cached under the key of the earlier one.
 func copyIfUnedited(cfg Config, recipe project.Recipe) func(dest string) error {

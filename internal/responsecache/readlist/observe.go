@@ -1,6 +1,6 @@
 package readlist
 
-// This file finds the present state of files, packages and variables.
+// This file asks the questions of a role again, and answers those about files and variables.
 
 import (
 	"crypto/rand"
@@ -9,10 +9,12 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"math"
 	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
+	"syscall"
 
 	"weir/internal/base/platform"
 )
@@ -28,42 +30,41 @@ const (
 // urlPasswordPattern matches the user (group 1) and the password of a URL.
 var urlPasswordPattern = regexp.MustCompile(`(://[^/:@\s]*):[^/\s]*@`)
 
-// A Source is where one role finds what it reads on this machine.
+// A Source is where one role finds what it reads on this machine. It is not safe for concurrent use.
 type Source struct {
 	Dir string // the pipeline's directory, without links
-	// LookUp returns the value of a variable of any kind, or false if the role no longer gets it.
+	// LookUp answers a question about a variable of any kind, or about a table. It returns false if that does not count.
 	LookUp func(Key) (value string, counts bool)
+	// Ignores reports whether the file or directory at an absolute path cannot be part of the role's code.
+	Ignores func(path string, isDir bool) bool
+	// SearchPath returns the directories in which the role's Python finds modules at present. If it is nil or returns none, a module
+	// is looked up where it was found.
+	SearchPath func() []string
+
+	sites map[string]site // by absolute path
 }
 
 // InheritedValue is the Source.LookUp for a Variable that counts.
 func InheritedValue(key Key) (value string, counts bool) {
 	_, name := key.Split()
-	if value, isSet := os.LookupEnv(name); isSet {
-		return "=" + urlPasswordPattern.ReplaceAllString(value, "$1@"), true // An empty variable differs from a missing one.
-	}
-	return "", true
+	return VariableValue(os.LookupEnv(name)), true
 }
 
-// Compare returns the present state of the things in recorded that still exist. It renews the stamps in recorded of the files
-// that were only touched.
+// VariableValue returns what counts of a variable. An empty one differs from a missing one.
+func VariableValue(value string, isSet bool) string {
+	if !isSet {
+		return ""
+	}
+	return "=" + urlPasswordPattern.ReplaceAllString(value, "$1@")
+}
+
+// Compare returns the present answers to the questions in recorded, except about things that are gone. It renews the stamps in
+// recorded of the files that were only touched.
 func (s Source) Compare(recorded Set) Set {
-	now, sites := make(Set), make(map[string]map[string]string)
+	now := make(Set)
 	for key, old := range recorded {
-		var fact Fact
-		switch kind, name := key.Split(); kind {
-		case File:
-			fact = s.compareFile(name, old)
-		case Package:
-			site := s.Path(filepath.Dir(name))
-			if sites[site] == nil {
-				sites[site] = packageVersions(site)
-			}
-			fact.Digest = sites[site][filepath.Base(name)]
-		default:
-			salt, _, _ := strings.Cut(old.Digest, ":")
-			fact = s.observeVariable(key, salt)
-		}
-		if fact.IsCertain = old.IsCertain; fact.Digest != "" {
+		fact := s.Ask(key, old)
+		if fact.Digest != "" {
 			now[key] = fact
 		}
 		if fact.Digest == old.Digest {
@@ -71,6 +72,28 @@ func (s Source) Compare(recorded Set) Set {
 		}
 	}
 	return now
+}
+
+// Ask returns the present answer to a question, in a form that can be compared with old. The Digest is "" if there is none.
+func (s *Source) Ask(key Key, old Fact) (fact Fact) {
+	switch kind, name := key.Split(); kind {
+	case File:
+		fact = s.compareFile(name, old)
+	case Listing:
+		fact = s.ListingAt(name, math.MaxInt64)
+	case Presence:
+		fact = s.presence(name)
+	case Import:
+		fact = s.importedModule(name, old)
+	case NodePackage:
+		fact = s.nodePackage(name, old)
+	case Package:
+		fact = s.packageVersion(name)
+	default:
+		fact = s.saltedValue(key, old)
+	}
+	fact.IsCertain = old.IsCertain
+	return fact
 }
 
 // Path returns the absolute path of a name.
@@ -95,9 +118,9 @@ func (s Source) compareFile(name string, old Fact) Fact {
 }
 
 // stampOf includes the time of the last change of the inode, because `cp -p` and tar can put another model of the same size and
-// modification time in place.
+// modification time in place. It includes the inode, because a link can move to a twin that was written in the same tick of the clock.
 func stampOf(info fs.FileInfo) string {
-	return fmt.Sprintf("%x-%x-%x", info.Size(), info.ModTime().UnixNano(), platform.ChangeTime(info))
+	return fmt.Sprintf("%x-%x-%x-%x", info.Size(), info.ModTime().UnixNano(), platform.ChangeTime(info), info.Sys().(*syscall.Stat_t).Ino)
 }
 
 // TimeDigest returns the digest of a file whose content is not hashed.
@@ -126,21 +149,25 @@ func DigestOf(contentSum []byte) string {
 	return hex.EncodeToString(sum[:16])
 }
 
-// Variables returns the facts for those of the variables that count.
-func (s Source) Variables(keys ...Key) Set {
+// Answers returns the facts for those of the questions that count.
+func (s Source) Answers(keys ...Key) Set {
 	facts := make(Set)
 	for _, key := range keys {
-		if fact := s.observeVariable(key, rand.Text()[:saltLength]); fact.Digest != "" {
+		if fact := s.Ask(key, Fact{}); fact.Digest != "" {
 			facts[key] = fact
 		}
 	}
 	return facts
 }
 
-func (s Source) observeVariable(key Key, salt string) Fact {
+func (s Source) saltedValue(key Key, old Fact) Fact {
 	value, counts := s.LookUp(key)
 	if !counts {
 		return Fact{}
+	}
+	salt, _, hasSalt := strings.Cut(old.Digest, ":")
+	if !hasSalt {
+		salt = rand.Text()[:saltLength]
 	}
 	sum := sha256.Sum256([]byte(salt + value))
 	return Fact{Digest: fmt.Sprintf("%s:%x", salt, sum[:8])}

@@ -1,11 +1,12 @@
-// Package readlist defines the facts that weir records about what a role has read, and compares them with the present. They are
-// the part of a role's version that no pipeline file shows. internal/worker/readwatch/DESIGN.md follows one from the process to
-// the next run's decision.
+// Package readlist defines the facts that weir records about what a role has read. Each is a question that the role has asked, and
+// the answer that it got. The next run asks again. Facts are the part of a role's version that no pipeline file shows, and
+// internal/worker/readwatch/DESIGN.md follows one from the process to the next run's decision.
 package readlist
 
 import (
 	"maps"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -13,22 +14,37 @@ import (
 // MaxFacts limits a Set. Each run compares all facts, which takes about 20 ms at this size.
 const MaxFacts = 5000
 
-// A Kind is a kind of thing that a role can read.
+// A Kind is a kind of question.
 type Kind string
 
 // The kinds. A path is relative to the pipeline's directory if it lies in the watched folder, and otherwise absolute.
 const (
-	File      Kind = "file"      // named by its path
-	Package   Kind = "package"   // a Python distribution, named by the path of its site-packages, a slash and its name
-	Variable  Kind = "variable"  // one that a function has inherited
-	Parameter Kind = "parameter" // a variable of the pipeline file that may or may not be a credential, such as SORT_KEY
-	Arguments Kind = "arguments" // those of a script that calls map, named by the variable that carries them
+	File     Kind = "file"     // the content of a file, by the path that the role has given
+	Listing  Kind = "listing"  // the names in a directory
+	Presence Kind = "presence" // whether a path exists that the role has not found
+	// Import asks which files provide a top-level module of Python. The name starts with a directory only if the function has itself
+	// added that to its search path, or has run on another machine.
+	Import      Kind = "import"
+	NodePackage Kind = "node-package" // the files of a package, by the path of its directory in node_modules
+	Package     Kind = "package"      // the version of a Python distribution, as SITE/NAME; only in data of release 0.12.0
+	Variable    Kind = "variable"     // one that the role has inherited
+	DotEnv      Kind = "dotenv"       // a variable in a file such as .env, as PATH/NAME
+	Parameter   Kind = "parameter"    // a variable of the pipeline file that may or may not be a credential, such as SORT_KEY
+	Arguments   Kind = "arguments"    // those of a script that calls map, named by the variable that carries them
+	Table       Kind = "table"        // the rows of the table of a lookup in Postgres
+
+	// PythonChild is only the kind of a Notice: the function has started a Python program, which reports nothing.
+	PythonChild Kind = "python-child"
 )
 
-// A Key names one thing, as KIND:NAME.
+// Unanswered is the Digest of a question that another machine has asked of its copy of the project. That copy lacks what was not
+// shipped, so the machine with the data directory supplies the answer.
+const Unanswered = "unanswered"
+
+// A Key is a question, as KIND:NAME.
 type Key string
 
-// KeyOf returns the Key of a thing.
+// KeyOf returns the Key of a question.
 func KeyOf(kind Kind, name string) Key { return Key(string(kind) + ":" + name) }
 
 // Split is the inverse of KeyOf.
@@ -37,13 +53,24 @@ func (k Key) Split() (Kind, string) {
 	return Kind(kind), name
 }
 
+// nodeModulesPattern matches what precedes the name of a package in its path.
+var nodeModulesPattern = regexp.MustCompile(`^.*node_modules/`)
+
 // String returns the name for messages.
 func (k Key) String() string {
 	switch kind, name := k.Split(); kind {
-	case File:
+	case File, Presence:
 		return name
-	case Package:
+	case Listing:
+		return "directory " + name
+	case Import, Package:
 		return "package " + filepath.Base(name)
+	case NodePackage:
+		return "package " + nodeModulesPattern.ReplaceAllString(name, "")
+	case DotEnv:
+		return "variable " + filepath.Base(name) + " in " + filepath.Dir(name)
+	case Table:
+		return "table " + name
 	case Arguments:
 		return "the script's arguments"
 	default:
@@ -51,13 +78,13 @@ func (k Key) String() string {
 	}
 }
 
-// A Fact is the state in which a role has read a thing.
+// A Fact is the answer that a role has got.
 type Fact struct {
-	// Digest differs between two states. It is the version of a package, and is salted for a variable, which may be secret.
+	// Digest differs between two answers. It is salted for a variable, which may be secret.
 	Digest string `json:"digest"`
-	// Stamp has the size and the times of a file. While they stay the same, the file is not read again.
+	// Stamp has the size, the times and the inode of a file. While they stay the same, the file is not read again.
 	Stamp string `json:"stamp,omitempty"`
-	// IsCertain is set if the role's own process has reported the file. A watcher does not know who has opened it.
+	// IsCertain is set if a Python function has reported the question, as it does its writes. A watcher names no process.
 	IsCertain bool `json:"is_certain,omitempty"`
 }
 
@@ -128,6 +155,8 @@ const (
 	Writable
 	// AfterRead means that the file had been read before it was modified, as either a cache or an edited prompt has.
 	AfterRead
+	// Passed means that a function has given the path to a library or a program, which may read or write it.
+	Passed
 )
 
 // A Report has what is new about a role on one node. It may safely be repeated.
@@ -138,13 +167,18 @@ type Report struct {
 	Gap string `json:"gap,omitempty"`
 }
 
-// A Notice is what the runner of a Python function sends when it first uses something.
+// A Notice is what the runner of a function sends when it first asks a question.
 type Notice struct {
 	Kind Kind `json:"kind"`
-	// Name is an absolute path for a File. For a Package, it is that of a top-level module, without a suffix.
+	// Name is an absolute path, except for variables and arguments. For an Import, it is that of a top-level module, without a
+	// suffix. For a DotEnv, it is that of the file.
 	Name string `json:"name"`
-	// Size and ModTimeNS describe a file as it was opened for reading. A file that was opened for writing has a Write instead.
+	// Size and ModTimeNS describe a file as it was opened for reading, or Passed. One that was opened for writing has only a Write.
 	Size      int64 `json:"size"`
 	ModTimeNS int64 `json:"mod_time_ns"`
 	Write     Write `json:"write"`
+	// TimeMS is when a directory was listed, in milliseconds since 1970. A runner sends its notices only when the call ends.
+	TimeMS int64 `json:"time_ms"`
+	// IsOnSearchPath is set if an Import was found in a directory that the interpreter searches by itself.
+	IsOnSearchPath bool `json:"is_on_search_path"`
 }

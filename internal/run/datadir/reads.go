@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	"weir/internal/assemble"
 	"weir/internal/pipefile"
 	"weir/internal/pipefile/roleversion"
 	"weir/internal/plan/rerun"
@@ -25,30 +26,34 @@ const inputListVariable = "MAP_INPUT_LIST"
 type readJudge struct {
 	file   *pipefile.File
 	dir    string // that of the store
+	lists  *cachestore.ReadLists
 	source readlist.Source
 	// code and named have, by role, the set of its scripts and modules, and of the other files and directories that it names. They
 	// are nil until a run has reported something.
 	code, named map[string]map[string]bool
 	// callerInputs is the set of the files in the list of inputListVariable.
 	callerInputs map[string]bool
+	// isOfOtherPipeline has, by role, the result of File.OtherPipelineMatcher.
+	isOfOtherPipeline map[string]func(name string) bool
 }
 
-func newReadJudge(f *pipefile.File, dir string) *readJudge {
-	return &readJudge{file: f, dir: dir, source: f.ReadSource("")}
+// settleReads settles the lists of the store in dir.
+func settleReads(f *pipefile.File, dir string, lists *cachestore.ReadLists, wasKilled bool) (assumedOutputs []readlist.Key) {
+	return lists.Settle(&readJudge{file: f, dir: dir, lists: lists, source: f.ReadSource("")}, wasKilled)
 }
 
 // IsDeclared is true for a role's own code. It is also true for the files of other roles, which those roles and weir open, and for
-// those of the caller of map, unless the role has itself reported the file.
-func (j *readJudge) IsDeclared(role string, key readlist.Key, fact readlist.Fact) bool {
+// those of other pipelines and of the caller of map, unless the role has itself reported the file.
+func (j *readJudge) IsDeclared(role string, key readlist.Key, isRolesOwn bool) bool {
 	kind, name := key.Split()
 	if kind != readlist.File {
 		return false
 	}
 	j.listDeclared()
-	if j.code[role][name] || fact.IsCertain {
+	if j.code[role][name] || isRolesOwn {
 		return j.code[role][name]
 	}
-	if j.callerInputs[name] {
+	if isOther := j.isOfOtherPipeline[role]; j.callerInputs[name] || isOther != nil && isOther(name) {
 		return true
 	}
 	return !containsFile(j.named[role], name) && slices.ContainsFunc(slices.Collect(maps.Keys(j.code)), func(other string) bool {
@@ -61,14 +66,18 @@ func (j *readJudge) listDeclared() {
 		return
 	}
 	j.code, j.named = make(map[string]map[string]bool), make(map[string]map[string]bool)
+	j.isOfOtherPipeline = make(map[string]func(string) bool)
 	inputs, _ := os.ReadFile(os.Getenv(inputListVariable)) // Without the list, more files count.
 	j.callerInputs = setOf(strings.Split(string(inputs), "\x00"))
 	imports, _ := cachestore.LoadImportLists(j.dir) // Each run reports that error elsewhere. The lists are then empty.
 	for role := range j.file.Roles {
 		const code = roleversion.Program | roleversion.Table | roleversion.SinkScript
-		list := j.file.Version(role, code|roleversion.Argument)
-		j.code[role] = setOf(slices.AppendSeq(list.Names(code, 0), maps.Keys(imports.Roles[role].Modules)))
-		j.named[role] = setOf(list.Names(roleversion.Argument, 0))
+		list := j.file.Version(role, code|roleversion.Argument|roleversion.Implied)
+		j.code[role] = setOf(slices.AppendSeq(list.Names(code, roleversion.Implied), maps.Keys(imports.Roles[role].Modules)))
+		j.named[role] = setOf(list.Names(roleversion.Argument|roleversion.Implied, 0))
+		if opened := j.lists.Roles[role].Reported.FileDigests(); len(opened) > 0 {
+			j.isOfOtherPipeline[role] = j.file.OtherPipelineMatcher(role, slices.Collect(maps.Keys(opened)))
+		}
 	}
 }
 
@@ -82,9 +91,12 @@ func containsFile(set map[string]bool, name string) bool {
 	return set[name]
 }
 
-func (j *readJudge) HasChanged(key readlist.Key, fact readlist.Fact) bool {
-	facts := readlist.Set{key: fact}
-	return len(facts.ChangedIn(j.source.Compare(facts))) > 0
+func (j *readJudge) Ask(role string, key readlist.Key, old readlist.Fact) readlist.Fact {
+	source := j.source
+	if kind, _ := key.Split(); kind != readlist.File {
+		source = j.file.ReadSource(role)
+	}
+	return source.Ask(key, old)
 }
 
 func (j *readJudge) Exists(key readlist.Key) bool {
@@ -97,7 +109,7 @@ func (j *readJudge) Exists(key readlist.Key) bool {
 func loadReads(f *pipefile.File, dir string) (*cachestore.ReadLists, error) {
 	lists, err := cachestore.LoadReadLists(dir)
 	if err == nil {
-		lists.Settle(newReadJudge(f, dir))
+		settleReads(f, dir, lists, true)
 	}
 	return lists, err
 }
@@ -113,7 +125,7 @@ func (d *Dir) addReads(r *rerun.ResultFacts) error {
 		if now, exists := r.Versions[role]; exists {
 			reads := lists.Roles[role].Results
 			reads.Add(recorded.Reads) // from the version of an earlier release
-			recorded.Reads, now.Reads = reads, f.ReadSource(role).Compare(reads)
+			recorded.Reads, now.Reads = reads, assemble.ReadSource(d.plan, role).Compare(reads)
 			r.Recorded.Roles[role], r.Versions[role] = recorded, now
 		}
 	}
@@ -126,6 +138,9 @@ func (d *Dir) beginReadLists() (isNew map[string]bool, _ error) {
 	f, dir, next := d.plan.File(), cachestore.DirPath(d.Path), make(map[string]cachestore.RoleReads)
 	for _, role := range d.plan.Roles() {
 		reads := d.provenance.Roles[role].Reads
+		if key, hasTable := assemble.TableQuestion(d.plan, role); hasTable && reads[key].Digest == "" {
+			reads.Add(assemble.ReadSource(d.plan, role).Answers(key))
+		}
 		if reads.Add(f.ParameterFacts(role)); len(reads) > 0 || f.RunsProgram(role) {
 			next[role] = cachestore.RoleReads{Results: reads}
 		}
@@ -135,7 +150,7 @@ func (d *Dir) beginReadLists() (isNew map[string]bool, _ error) {
 	}
 	isNew = make(map[string]bool)
 	err := cachestore.UpdateReadLists(dir, func(lists *cachestore.ReadLists) {
-		lists.Settle(newReadJudge(f, dir))
+		settleReads(f, dir, lists, true)
 		for role, reads := range next {
 			old, isListed := lists.Roles[role]
 			reads.Namespace = old.Namespace // Unless Responses.BeginRun changes that, an idle run then writes nothing.
@@ -156,7 +171,7 @@ func (d *Dir) endReadLists() (warnings []string) {
 	}
 	dir := cachestore.DirPath(d.Path)
 	_ = cachestore.UpdateReadLists(dir, func(lists *cachestore.ReadLists) { // After an error, the next run settles them.
-		if keys := lists.Settle(newReadJudge(d.plan.File(), dir)); len(keys) > 0 {
+		if keys := settleReads(d.plan.File(), dir, lists, false); len(keys) > 0 {
 			warnings = append(warnings, fmt.Sprintf("%s changed during the run, which weir takes for the work of a program; "+
 				"if a role only reads such a file, list it under files", rerun.FormatReads(keys)))
 		}

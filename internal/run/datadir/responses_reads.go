@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 
+	"weir/internal/assemble"
 	"weir/internal/pipefile"
 	"weir/internal/plan/rerun"
 	"weir/internal/responsecache"
@@ -16,8 +17,8 @@ import (
 
 // loadReads reads the lists. The catalog and the modules must be loaded.
 //
-// Up to release 0.11.0, the catalog had the files beside a role's scripts. They become facts, because a role whose responses are all
-// stored may never read them again.
+// Up to release 0.11.0, the catalog had the files beside a role's scripts. Up to 0.12.0, it had the data of its package. They become
+// facts, because a role whose responses are all stored may never read them again.
 func (r *Responses) loadReads() (err error) {
 	if r.reads, err = loadReads(r.plan.File(), r.dir); err != nil {
 		return err
@@ -31,14 +32,33 @@ func (r *Responses) loadReads() (err error) {
 			}))
 			versions[i].Neighbors = nil
 		}
+		r.convertImpliedFiles(role, versions)
 	}
 	return nil
+}
+
+// convertImpliedFiles applies File.TakeImpliedFiles to the versions of a role. An older version that had other such files would then
+// pass for the newest, although its responses may differ. It loses its snapshot, and so matches nothing.
+func (r *Responses) convertImpliedFiles(role string, versions []cachestore.RoleVersion) {
+	var ofNewest responsecache.Digests
+	for i, v := range versions {
+		taken, packageData := r.plan.File().TakeImpliedFiles(role, v.Snapshot, v.Outputs)
+		r.reads.AddToNamespace(role, v.Namespace, packageData)
+		if v.Running != nil {
+			r.plan.File().TakeImpliedFiles(role, responsecache.Snapshot{Surroundings: *v.Running}, nil)
+		}
+		if i == 0 {
+			ofNewest = taken
+		} else if !maps.Equal(taken, ofNewest) {
+			versions[i].Snapshot = responsecache.Snapshot{}
+		}
+	}
 }
 
 // changedReads returns the things that have changed since a role has read them for the responses in a namespace.
 func (r *Responses) changedReads(role string, namespace cachestore.Namespace) []readlist.Key {
 	recorded := r.reads.Namespaces[namespace]
-	return recorded.ChangedIn(r.plan.File().ReadSource(role).Compare(recorded))
+	return recorded.ChangedIn(assemble.ReadSource(r.plan, role).Compare(recorded))
 }
 
 // changedArguments returns the name of a script's arguments if the responses in a namespace come from other ones.
@@ -83,7 +103,7 @@ func (r *Responses) settleReads(facts *rerun.RoleResponses, namespace cachestore
 		}
 	case keep:
 		recorded := r.reads.Namespaces[namespace]
-		maps.Copy(recorded, f.ReadSource(facts.Role).Compare(recorded))
+		maps.Copy(recorded, assemble.ReadSource(r.plan, facts.Role).Compare(recorded))
 		facts.AcceptsReads = len(changed) > 0
 	case len(changed) > 0:
 		counts, err := cachestore.CountResponses(r.dir, f.Roles[facts.Role].Remember.MaxAge, namespace)

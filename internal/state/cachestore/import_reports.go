@@ -66,11 +66,12 @@ func (s *Service) serveImports(ctx context.Context, r request) error {
 // isForeignFact reports whether a fact is about something that was not shipped, and that is different on this machine. The next
 // run could not compare that.
 func isForeignFact(key readlist.Key, fact readlist.Fact) bool {
-	if kind, name := key.Split(); kind != readlist.Variable && !filepath.IsAbs(name) {
+	kind, name := key.Split()
+	if kind == readlist.Listing || kind == readlist.Presence || kind != readlist.Variable && !filepath.IsAbs(name) {
 		return false
 	}
 	here := readlist.Source{LookUp: readlist.InheritedValue}
-	return here.Compare(readlist.Set{key: fact})[key].Digest != fact.Digest
+	return here.Ask(key, fact).Digest != fact.Digest
 }
 
 // storeImports adds a report to the lists in this node's directory. Like a commit, it waits while the disk is full, and any

@@ -5,8 +5,6 @@ package cachestore
 import (
 	"cmp"
 	"fmt"
-	"maps"
-	"slices"
 
 	"weir/internal/responsecache/readlist"
 )
@@ -36,10 +34,11 @@ type RoleReads struct {
 
 // A ReadJudge knows what Settle cannot see in the lists.
 type ReadJudge interface {
-	// IsDeclared reports whether a file counts for another reason, which explains that it was opened.
-	IsDeclared(role string, key readlist.Key, fact readlist.Fact) bool
-	// HasChanged reports whether a file is no longer in the state of a fact.
-	HasChanged(key readlist.Key, fact readlist.Fact) bool
+	// IsDeclared reports whether a file counts for another reason, which explains that it was opened. isRolesOwn is set if the role's
+	// own process has named it.
+	IsDeclared(role string, key readlist.Key, isRolesOwn bool) bool
+	// Ask returns the present answer to a question of a role, as readlist.Source.Ask does.
+	Ask(role string, key readlist.Key, old readlist.Fact) readlist.Fact
 	Exists(readlist.Key) bool
 }
 
@@ -71,53 +70,6 @@ func (l *ReadLists) AddToNamespace(role string, namespace Namespace, facts readl
 		l.addFacts(role, &set, facts)
 		l.Namespaces[namespace] = set
 	}
-}
-
-// Settle ends the latest run: it moves the reported facts that count to the results and the responses. It returns the files that
-// were first read and then modified, and that it takes for output although nobody knows who has written them.
-func (l *ReadLists) Settle(judge ReadJudge) (assumedOutputs []readlist.Key) {
-	for _, role := range l.Roles { // The watcher does not see a write elsewhere, or through a mapping.
-		for key, fact := range role.Reported {
-			if l.Writes[key] == readlist.Writable && judge.HasChanged(key, fact) {
-				l.Writes[key] |= readlist.Modified
-			}
-		}
-	}
-	isOwnWrite := func(key readlist.Key, _ readlist.Fact) bool {
-		return l.Writes[key]&readlist.Modified != 0 && (l.Writes[key]&readlist.Writable != 0 || l.Outputs[key])
-	}
-	counts := make(map[readlist.Key]bool)
-	for name, role := range l.Roles {
-		maps.DeleteFunc(role.Reported, func(key readlist.Key, fact readlist.Fact) bool {
-			isDeclared := judge.IsDeclared(name, key, fact)
-			counts[key] = counts[key] || isDeclared
-			return isDeclared || l.Writes[key]&readlist.Modified != 0 && !fact.IsCertain
-		})
-		l.addFacts(name, &role.Results, role.Reported)
-		l.AddToNamespace(name, role.Namespace, role.Reported)
-		maps.DeleteFunc(role.Results, isOwnWrite)
-		for key := range role.Results {
-			counts[key] = true
-		}
-		l.Roles[name] = RoleReads{Results: role.Results, Namespace: role.Namespace}
-	}
-	for _, facts := range l.Namespaces {
-		maps.DeleteFunc(facts, isOwnWrite)
-	}
-	if len(l.Writes) > 0 {
-		maps.DeleteFunc(l.Outputs, func(key readlist.Key, _ bool) bool { return !judge.Exists(key) })
-	}
-	for _, key := range slices.Sorted(maps.Keys(l.Writes)) {
-		isWritable := l.Writes[key]&readlist.Writable != 0
-		if l.Outputs[key] || counts[key] && !isWritable || len(l.Outputs) >= readlist.MaxFacts || !judge.Exists(key) {
-			continue
-		}
-		if l.Outputs[key] = true; l.Writes[key]&readlist.AfterRead != 0 && !isWritable {
-			assumedOutputs = append(assumedOutputs, key)
-		}
-	}
-	clear(l.Writes)
-	return assumedOutputs
 }
 
 // LoadReadLists reads the lists of the store in dir, which are empty if there are none. It needs no lock.

@@ -4,6 +4,7 @@ package command
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -47,24 +48,10 @@ func resolveFunction(p *proc.Program, cfg workerconfig.Config) error {
 	if err != nil {
 		return err
 	}
-	interpreter := slices.Clone(cfg.Function.Interpreter)
-	if len(interpreter) == 0 {
-		interpreter = []string{language.Interpreter}
+	interpreter, err := findInterpreter(cfg, language)
+	if err != nil {
+		return err
 	}
-	if inHome, hasTilde := strings.CutPrefix(interpreter[0], "~/"); hasTilde {
-		home, err := os.UserHomeDir()
-		if err != nil {
-			return fmt.Errorf("find the interpreter %s: %w", interpreter[0], err)
-		}
-		interpreter[0] = filepath.Join(home, inHome)
-	}
-	path, err := findExecutable(cfg, interpreter[0])
-	if err != nil && strings.Contains(interpreter[0], "/") {
-		return fmt.Errorf("%w; weir ships no interpreter, so other nodes need it at an absolute path, below ~ or on their PATH", err)
-	} else if err != nil {
-		return fmt.Errorf("%w; install it, or set interpreter", err)
-	}
-	interpreter[0] = path
 	settings := function.Settings{
 		File: cfg.Exec[0], Name: cfg.Function.Name, RecordMax: p.MaxOutput - 1, OneCall: cfg.NonIdempotent, Tombstones: cfg.Tombstones,
 		Args: cfg.Function.Args, VariableArgs: cfg.Function.VariableArgs, Threads: cfg.Function.Threads,
@@ -83,6 +70,44 @@ func resolveFunction(p *proc.Program, cfg workerconfig.Config) error {
 	p.Name += ":" + cfg.Function.Name
 	p.Path, p.Argv, p.Env = argv[0], argv, slices.Clip(append(p.Env, env...))
 	return nil
+}
+
+// findInterpreter returns the command of a function's interpreter, with the path of its executable.
+func findInterpreter(cfg workerconfig.Config, language *function.Language) ([]string, error) {
+	interpreter := slices.Clone(cfg.Function.Interpreter)
+	if len(interpreter) == 0 {
+		interpreter = []string{language.Interpreter}
+	}
+	if inHome, hasTilde := strings.CutPrefix(interpreter[0], "~/"); hasTilde {
+		home, err := os.UserHomeDir()
+		if err != nil {
+			return nil, fmt.Errorf("find the interpreter %s: %w", interpreter[0], err)
+		}
+		interpreter[0] = filepath.Join(home, inHome)
+	}
+	path, err := findExecutable(cfg, interpreter[0])
+	if err != nil && strings.Contains(interpreter[0], "/") {
+		return nil, fmt.Errorf("%w; weir ships no interpreter, so other nodes need it at an absolute path, below ~ or on their PATH", err)
+	} else if err != nil {
+		return nil, fmt.Errorf("%w; install it, or set interpreter", err)
+	}
+	interpreter[0] = path
+	return interpreter, nil
+}
+
+// Interpreter returns the command that starts a function's interpreter with other arguments than those of the runner.
+func Interpreter(ctx context.Context, cfg workerconfig.Config, arguments ...string) (*exec.Cmd, error) {
+	language, err := function.LanguageOf(cfg.Exec[0])
+	if err != nil {
+		return nil, err
+	}
+	interpreter, err := findInterpreter(cfg, language)
+	if err != nil {
+		return nil, err
+	}
+	cmd := exec.CommandContext(ctx, interpreter[0], slices.Concat(interpreter[1:], arguments)...)
+	cmd.Dir, cmd.Env = cfg.Dir, buildEnv(cfg)
+	return cmd, nil
 }
 
 // findExecutable is like lookUpExecutable, but searches the PATH in c.Env if there is one.

@@ -4,7 +4,7 @@ package frame
 //
 //	{"runner":"started","interpreter":PATH,"version":TEXT}  before it loads anything
 //	{"runner":"imported","modules":[MODULE...]}             before ready, or before the response of the importing call
-//	{"runner":"read","read":NOTICE}                         likewise, for a file, a package or a variable
+//	{"runner":"read","read":NOTICE}                         likewise, for each question of package readlist
 //	{"runner":"ready"}                                      the function is loaded; no record is sent before. With
 //	                                                        "reads_ahead":true, it receives a batch while another has its call
 //	{"runner":"returned","from":ID}                         see give_back.go

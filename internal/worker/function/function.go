@@ -15,7 +15,7 @@
 //   - "imported" has modules, a list of {path, sha256} for the user's own modules that were not reported yet. It precedes
 //     "ready", or the response of the call that has imported them. A path is relative to the working directory, and may
 //     lead out of it. Modules in site-packages, node_modules and the standard library are not the user's own.
-//   - "read" has a readlist.Notice. Only Python sends it, and only if WEIR_RUNNER_READS is set.
+//   - "read" has a readlist.Notice. It is sent only if WEIR_RUNNER_READS is set.
 //
 // Once a runner has announced concurrent calls, weir may send {"cancel":ID}. If that call is open, the runner
 // immediately fails it with the error "cancelled", and sends nothing more about it.

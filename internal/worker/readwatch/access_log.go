@@ -6,6 +6,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -31,16 +32,18 @@ type accessLog struct {
 	changed   chan struct{} // signals that collect has something to add
 
 	// Only collect uses these.
-	hashedBytes int64
-	packages    map[string]map[string]readlist.Set // the result of PackagesByModule for each site
+	hashedBytes    int64
+	questions      questionLog
+	hasReportedGap bool
 
 	mu             sync.Mutex // protects the fields below; held while directories are listed, since events must wait for that
 	tree           *watchedTree
 	files          map[string]*fileUse // by path
 	pending        map[string]*fileUse // those that have changed since the last collect
 	others         []readlist.Notice   // about anything but files, since then
-	gap            string              // the first reason why the facts are incomplete
-	hasReportedGap bool
+	listed         map[string]bool     // the directories that were opened while a program ran
+	hasPythonChild bool
+	gap            string // the first reason why the facts are incomplete
 	// numRead and numWritten count the files that were reported as such.
 	numRead, numWritten int
 }
@@ -58,7 +61,11 @@ type fileUse struct {
 
 func newAccessLog(scope Scope) *accessLog {
 	l := &accessLog{Scope: scope, startedAt: time.Now(), changed: make(chan struct{}, 1), files: make(map[string]*fileUse),
-		pending: make(map[string]*fileUse), packages: make(map[string]map[string]readlist.Set)}
+		pending: make(map[string]*fileUse), listed: make(map[string]bool), others: slices.Clone(scope.Notices)}
+	l.questions = newQuestionLog(&l.Scope)
+	if len(l.others) > 0 {
+		wait.Notify(l.changed)
+	}
 	var err error
 	if l.tree, err = watchTree(scope.Root, scope.Ignores); err != nil {
 		l.setGapLocked(err.Error())
@@ -95,6 +102,14 @@ func (l *accessLog) setGapLocked(reason string) {
 }
 
 func (l *accessLog) addEventLocked(path string, action platform.FileAction) {
+	if action == platform.DirectoryOpened {
+		if !l.IsFunction && !l.listed[path] && len(l.listed) < 2*maxWatches {
+			l.listed[path] = true
+			l.others = append(l.others, readlist.Notice{Kind: readlist.Listing, Name: path, TimeMS: time.Now().UnixMilli()})
+			wait.Notify(l.changed)
+		}
+		return
+	}
 	// Python opens the bytecode of a module in place of its source.
 	if dir, name := filepath.Split(path); strings.HasSuffix(dir, "/__pycache__/") && action == platform.Opened {
 		module, _, _ := strings.Cut(name, ".")
@@ -120,6 +135,10 @@ func (l *accessLog) addEventLocked(path string, action platform.FileAction) {
 func (l *accessLog) addNotice(n readlist.Notice) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	if n.Kind == readlist.PythonChild {
+		l.countUnreportedFilesLocked()
+		return
+	}
 	if n.Kind != readlist.File {
 		l.others = append(l.others, n)
 		wait.Notify(l.changed)
@@ -128,15 +147,42 @@ func (l *accessLog) addNotice(n readlist.Notice) {
 	modifiedAt := time.Unix(0, n.ModTimeNS)
 	l.updateLocked(n.Name, func(use *fileUse) {
 		switch {
-		case n.Write != 0:
+		case n.Write&^readlist.Passed != 0:
 			use.write |= n.Write
-		case use.notice != nil:
+		case use.notice != nil && (use.notice.Write == 0 || n.Write != 0):
 		case modifiedAt.After(l.startedAt) && modifiedAt.Before(time.Now()): // as by a child process
 			use.write |= readlist.Modified
 		default:
 			use.isRead, use.hasFact, use.notice = true, false, &n
+			use.write |= n.Write
 		}
 	})
+}
+
+// needsNoticeLocked reports whether a file counts only if the role has reported it. Editors, grep and Git open these all day, and
+// native code has no use for them.
+func (l *accessLog) needsNoticeLocked(path string) bool {
+	switch filepath.Ext(path) {
+	case ".md", ".markdown", ".ipynb", ".pyi":
+		return l.IsPython
+	case ".py":
+		return l.IsPython && !l.hasPythonChild
+	}
+	return false
+}
+
+// countUnreportedFilesLocked makes the source files count that a Python program may have imported.
+func (l *accessLog) countUnreportedFilesLocked() {
+	if l.hasPythonChild {
+		return
+	}
+	l.hasPythonChild = true
+	for path, use := range l.files {
+		if use.isRead && !use.hasFact {
+			l.pending[path] = use
+		}
+	}
+	wait.Notify(l.changed)
 }
 
 // updateLocked applies change to a file that counts, and makes it pending if the directory must know.
@@ -178,16 +224,21 @@ func (l *accessLog) collect(report *readlist.Report) {
 	l.readEventsLocked()
 	files, others := make(map[string]fileUse), l.others
 	for path, use := range l.pending {
+		if use.notice == nil && l.needsNoticeLocked(path) {
+			files[path] = fileUse{write: use.write &^ readlist.AfterRead}
+			continue
+		}
 		files[path] = *use
 		if use.isRead && !use.hasFact {
 			use.hasFact = true
 			use.readers-- // observe is about to read the file.
 		}
 	}
+	others = slices.DeleteFunc(others, func(n readlist.Notice) bool { // A cache has such a miss for each record.
+		return n.Kind == readlist.Presence && l.files[n.Name] != nil && l.files[n.Name].write&readlist.Writable != 0
+	})
 	l.pending, l.others = make(map[string]*fileUse), nil
-	if !l.hasReportedGap && l.gap != "" {
-		report.Gap, l.hasReportedGap = l.gap, true
-	}
+	gap := l.gap
 	l.mu.Unlock()
 
 	for path, use := range files {
@@ -202,12 +253,17 @@ func (l *accessLog) collect(report *readlist.Report) {
 			continue
 		}
 		if fact := l.observe(path, use.notice); fact.Digest != "" {
-			fact.IsCertain = use.notice != nil
+			fact.IsCertain = use.notice != nil && use.notice.Write == 0
 			report.Facts.Add(readlist.Set{key: fact})
+			l.questions.addOpenedFile(path)
 		}
 	}
-	for _, n := range others {
-		report.Facts.Add(l.factsOf(n))
+	report.Facts.Add(l.questions.answer(others))
+	if gap == "" && l.questions.isIncomplete {
+		gap = gapOfTooManyPaths
+	}
+	if !l.hasReportedGap && gap != "" {
+		report.Gap, l.hasReportedGap = gap, true
 	}
 }
 
@@ -229,27 +285,4 @@ func (l *accessLog) observe(path string, notice *readlist.Notice) readlist.Fact 
 		return byTime // The role has read other content.
 	}
 	return fact
-}
-
-func (l *accessLog) factsOf(n readlist.Notice) readlist.Set {
-	if n.Kind != readlist.Package {
-		return l.Variables(readlist.KeyOf(n.Kind, n.Name))
-	}
-	site := l.nameOf(filepath.Dir(n.Name))
-	if l.packages[site] == nil {
-		l.packages[site] = l.PackagesByModule(site)
-	}
-	return l.packages[site][filepath.Base(n.Name)]
-}
-
-func (l *accessLog) isInRoot(path string) bool {
-	return l.Root != "" && strings.HasPrefix(path, l.Root+"/")
-}
-
-// nameOf returns the name of a path in a readlist.Key.
-func (l *accessLog) nameOf(path string) string {
-	if name, err := filepath.Rel(l.Dir, path); err == nil && l.isInRoot(path) {
-		return name
-	}
-	return path
 }

@@ -5,6 +5,8 @@ package readwatch
 import (
 	"context"
 	"os/exec"
+	"path/filepath"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -15,7 +17,7 @@ import (
 )
 
 const (
-	// enablingVariable asks the runner of a Python function for notices.
+	// enablingVariable asks the runner of a function for notices.
 	enablingVariable = "WEIR_RUNNER_READS=1"
 	// Each report costs a durable write, so the pause after one grows by reportDelayStep, up to maxReportDelay. What a program reads
 	// when it starts is thus on disk almost immediately.
@@ -30,15 +32,30 @@ type Scope struct {
 	Root string // the folder to watch, without links; "" for none
 	// IsShipped means that Root is a copy, whose modification times mean nothing to the data directory.
 	IsShipped bool
-	// Ignores reports whether the file or directory at an absolute path cannot be part of the role's code.
-	Ignores func(path string, isDir bool) bool
+	// IsFunction and IsPython say what the role's processes report by themselves.
+	IsFunction, IsPython bool
+	// IsSource reports whether a file is named like source code.
+	IsSource func(name string) bool
+	// Notices has what a program asks according to its text, such as the variables that a shell command names.
+	Notices []readlist.Notice
+}
+
+func (s *Scope) isInRoot(path string) bool {
+	return s.Root != "" && strings.HasPrefix(path+"/", s.Root+"/")
+}
+
+// nameOf returns the name of a path in a readlist.Key.
+func (s *Scope) nameOf(path string) string {
+	if name, err := filepath.Rel(s.Dir, path); err == nil && s.isInRoot(path) {
+		return name
+	}
+	return path
 }
 
 // A Recorder serves one role on one node. It does nothing outside Attach and the returned stop, and costs nothing until the
 // role's first process starts. The methods are safe for concurrent use, and a nil Recorder records nothing.
 type Recorder struct {
-	NewScope   func() Scope
-	IsFunction bool
+	NewScope func() Scope
 
 	current atomic.Pointer[recording]
 }
@@ -89,7 +106,7 @@ func (r *Recorder) BeforeStart(cmd *exec.Cmd) {
 		rec.group.Go(log.follow)
 		rec.group.Go(func() { rec.reportChanges(log.changed) })
 	})
-	if r.IsFunction {
+	if log := rec.log.Load(); log != nil && log.IsFunction {
 		cmd.Env = append(cmd.Environ(), enablingVariable)
 	}
 }

@@ -26,7 +26,8 @@ func record(t *testing.T, setup, program string) (all readlist.Report) {
 		t.Fatalf("%v: %s", err, output)
 	}
 	r := &Recorder{NewScope: func() Scope {
-		return Scope{Source: readlist.Source{Dir: root}, Root: root, Ignores: func(path string, _ bool) bool { return filepath.Base(path) == "input" }}
+		source := readlist.Source{Dir: root, Ignores: func(path string, _ bool) bool { return filepath.Base(path) == "input" }}
+		return Scope{Source: source, Root: root, IsSource: func(name string) bool { return filepath.Ext(name) == ".py" }}
 	}}
 	all.Writes = make(map[readlist.Key]readlist.Write)
 	stop := r.Attach(func(_ context.Context, report importlist.Report) (importlist.Reply, error) {
@@ -47,7 +48,9 @@ func record(t *testing.T, setup, program string) (all readlist.Report) {
 
 func TestRecorderSeesWhatWasOnlyRead(t *testing.T) {
 	for _, c := range []struct{ name, setup, program, want string }{
-		{"below", "mkdir -p a/b; touch a/b/c unread", "cat a/b/c; ls -R", "a/b/c"},
+		{"below", "mkdir -p a/b; touch a/b/c unread", "cat a/b/c; ls -R", "a/b/c directory a/b"},
+		{"not listed", "mkdir a; touch a/b", "cat a/b", "a/b"},
+		{"listed by an interpreter", "mkdir a; touch a/b.py a/c", "ls a; cat a/b.py a/c", "a/b.py a/c"},
 		{"written", "touch log cache", "echo 1 >>log; cat cache; echo 1 >new; mv new cache; mkdir made; echo 1 >made/f; cat made/f", ""},
 		{"ignored and hidden", "mkdir input .git; touch input/a .git/b .env", "cat input/a .git/b .env", ""},
 		{"link to a file", "touch ../model; ln -s ../model current", "cat current", "current"},
@@ -65,6 +68,14 @@ func TestRecorderSeesWhatWasOnlyRead(t *testing.T) {
 		if strings.Join(got, " ") != c.want || report.Gap != "" {
 			t.Errorf("%s: got %q and the gap %q, want %q", c.name, got, report.Gap, c.want)
 		}
+	}
+}
+
+func TestRecorderOutlastsItsOwnListing(t *testing.T) {
+	tier.Slow(t)
+	report := record(t, fmt.Sprintf("seq %d | xargs mkdir; touch model", maxWatches-1), "cat model")
+	if len(report.Facts) != 1 || report.Gap != "" {
+		t.Errorf("got %d facts and the gap %q, want one and none", len(report.Facts), report.Gap)
 	}
 }
 

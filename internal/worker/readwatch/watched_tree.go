@@ -8,6 +8,8 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
+	"syscall"
 	"time"
 
 	"weir/internal/base/platform"
@@ -49,30 +51,31 @@ func watchTree(root string, ignores func(path string, isDir bool) bool) (*watche
 		return nil, err
 	}
 	t := &watchedTree{watcher: watcher, ignores: ignores, paths: make(map[int][]string)}
-	return t, t.add(root, func(string) {})
+	// A listing causes up to four events, in the watches of all roles. So each directory is listed once, before any is watched.
+	var paths []string
+	walkErr := t.walk(root, listSubtrees, func(path string) error { paths = append(paths, path); return nil })
+	for _, path := range paths {
+		if err := t.watch(path); err != nil {
+			return t, err
+		}
+	}
+	return t, walkErr
 }
 
-// add watches dir and its subdirectories, level by level, so that a limit affects only the deepest. It passes each regular file
-// to found.
-func (t *watchedTree) add(dir string, found func(path string)) error {
+// walk visits dir and the directories and links below it, level by level, so that a limit affects only the deepest. list returns
+// the names in a directory that may be such, and the number of all its entries.
+func (t *watchedTree) walk(dir string, list func(path string) ([]string, int), visit func(path string) error) error {
 	for queue := []string{dir}; len(queue) > 0; queue = queue[1:] {
 		if t.numWatches++; t.numWatches > maxWatches || t.numEntries > maxListedEntries {
 			return errTreeTooLarge
 		}
-		id, err := t.watcher.Watch(queue[0])
-		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) {
-			continue
-		} else if err != nil {
-			return fmt.Errorf("cannot watch %s: %w", queue[0], err)
+		if err := visit(queue[0]); err != nil {
+			return err
 		}
-		t.paths[id] = append(t.paths[id], queue[0])
-		for _, entry := range t.list(queue[0]) {
-			if isHidden(entry.Name()) {
-				continue
-			}
-			if path := queue[0] + "/" + entry.Name(); entry.Type().IsRegular() {
-				found(path)
-			} else if t.needsWatch(path) {
+		names, numEntries := list(queue[0])
+		t.numEntries += numEntries
+		for _, name := range names {
+			if path := queue[0] + "/" + name; t.needsWatch(path) {
 				queue = append(queue, path)
 			}
 		}
@@ -80,19 +83,68 @@ func (t *watchedTree) add(dir string, found func(path string)) error {
 	return nil
 }
 
-// list returns the entries of a directory, and none for a file.
-func (t *watchedTree) list(path string) []fs.DirEntry {
-	if info, err := os.Stat(path); err != nil || !info.IsDir() {
+func (t *watchedTree) watch(path string) error {
+	id, err := t.watcher.Watch(path)
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) {
 		return nil
+	} else if err != nil {
+		return fmt.Errorf("cannot watch %s: %w", path, err)
 	}
-	dir, err := os.Open(path)
+	t.paths[id] = append(t.paths[id], path)
+	return nil
+}
+
+// listDirectory passes each regular file of a directory to found, and returns the other names that are not hidden. A file has none.
+func listDirectory(path string, found func(path string)) (others []string, numEntries int) {
+	dir, err := os.OpenFile(path, os.O_RDONLY|syscall.O_DIRECTORY, 0)
 	if err != nil {
-		return nil
+		return nil, 0
 	}
 	defer dir.Close()
 	entries, _ := dir.ReadDir(maxListedEntries + 1) // What weir cannot list, a program cannot find either.
-	t.numEntries += len(entries)
-	return entries
+	for _, entry := range entries {
+		switch {
+		case isHidden(entry.Name()):
+		case entry.Type().IsRegular():
+			found(path + "/" + entry.Name())
+		default:
+			others = append(others, entry.Name())
+		}
+	}
+	return others, len(entries)
+}
+
+// A subtreeList is a result of listDirectory, which holds while the directory has the same time of its last change.
+type subtreeList struct {
+	changeTimeNS int64
+	names        []string
+	numEntries   int
+}
+
+// subtreeLists lets the roles of a process share their listings. mu is held during one, so that no other role repeats it.
+var subtreeLists = struct {
+	mu     sync.Mutex
+	byPath map[string]subtreeList
+}{byPath: make(map[string]subtreeList)}
+
+// listSubtrees is listDirectory, without the regular files. It does not open a directory that is unchanged since an earlier call.
+func listSubtrees(path string) (names []string, numEntries int) {
+	subtreeLists.mu.Lock()
+	defer subtreeLists.mu.Unlock()
+	info, err := os.Stat(path)
+	if err != nil {
+		return nil, 0
+	}
+	list, isKnown := subtreeLists.byPath[path]
+	if !isKnown || list.changeTimeNS != platform.ChangeTime(info) {
+		if len(subtreeLists.byPath) > 2*maxWatches {
+			clear(subtreeLists.byPath)
+		}
+		list.changeTimeNS = platform.ChangeTime(info)
+		list.names, list.numEntries = listDirectory(path, func(string) {})
+		subtreeLists.byPath[path] = list
+	}
+	return list.names, list.numEntries
 }
 
 // needsWatch reports whether path is a directory or a link that counts. The kernel reports an open through a link only to the
@@ -138,7 +190,10 @@ func (t *watchedTree) readEvents(handle func(path string, action platform.FileAc
 			case event.Action != platform.DirectoryAdded:
 				handle(path, event.Action)
 			case t.numWatches < maxWatches && t.needsWatch(path): // Beyond the limit, nothing is missed that has existed before.
-				if err := t.add(path, func(file string) { handle(file, platform.Modified) }); err != errTreeTooLarge {
+				list := func(dir string) ([]string, int) {
+					return listDirectory(dir, func(file string) { handle(file, platform.Modified) })
+				}
+				if err := t.walk(path, list, t.watch); err != errTreeTooLarge {
 					addErr = cmp.Or(addErr, err)
 				}
 			}

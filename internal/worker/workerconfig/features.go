@@ -37,7 +37,7 @@ type Function struct {
 	StopsAtBug bool `json:"-"`
 	// ProjectDir, if not "", is the absolute path of a further folder whose Python modules come before installed ones.
 	ProjectDir string `json:"-"`
-	// Reads, if not nil, gets what a Python function reports to have read. It is set by weir.
+	// Reads, if not nil, gets what a function reports to have read. It is set by weir.
 	Reads *readwatch.Recorder `json:"-"`
 }
 

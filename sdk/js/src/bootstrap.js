@@ -80,6 +80,12 @@ export async function start(sources) {
   module.registerHooks({ resolve });
   /** @type {typeof import("./runner.js")} */
   const runner = await import(dataURLOf("runner.js"));
+  if (process.env.WEIR_RUNNER_READS) {
+    delete process.env.WEIR_RUNNER_READS;
+    /** @type {typeof import("./reads.js")} */
+    const reads = await import(dataURLOf("reads.js"));
+    reads.watchReads();
+  }
   await runner.main(settings, embedded.imports ?? []);
 }
 

@@ -6,7 +6,7 @@
 import { writeFileSync, writevSync } from "node:fs";
 import { Socket } from "node:net";
 
-import { takeNewImports } from "./imports.js";
+import { takeNewMessages } from "./imports.js";
 import { Section, SECTION_START } from "./sections.js";
 
 const INPUT_FD = 3;
@@ -185,7 +185,7 @@ export function report(event, fields) {
 /** Writes all responses so far, after the modules that may have produced them. */
 export function flush() {
   if (unwritten !== "") {
-    const lines = takeNewImports().map((module) => `${JSON.stringify({ runner: "imported", modules: [module] })}\n`);
+    const lines = takeNewMessages().map((message) => `${JSON.stringify(message)}\n`);
     if (unwrittenParts.length === 0) writeFileSync(OUTPUT_FD, lines.join("") + unwritten);
     else writeAll([Buffer.from(lines.join("")), ...unwrittenParts, Buffer.from(unwritten)]);
   }

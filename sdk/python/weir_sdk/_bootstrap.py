@@ -20,11 +20,11 @@ _MODULE_VARIABLE_PREFIX = b"WEIR_RUNNER_MODULE_"
 
 class _EmbeddedImporter:
     def __init__(self, sources: dict[str, str]) -> None:
-        self._sources = sources
+        self.sources = sources
 
     def find_spec(self, name: str, _path: object = None, _target: object = None) -> ModuleSpec | None:
         package, _, module = name.partition(".")
-        if package not in (_RUNNER_PACKAGE, "weir_sdk") or _file_name(name) not in self._sources:
+        if package not in (_RUNNER_PACKAGE, "weir_sdk") or _file_name(name) not in self.sources:
             return None
         # Deriving from importlib.abc.Loader would satisfy the type checker, but that module is slow to import.
         return ModuleSpec(name, self, is_package=not module)  # type: ignore[arg-type]
@@ -34,7 +34,7 @@ class _EmbeddedImporter:
 
     def exec_module(self, module: ModuleType) -> None:
         if module.__name__ != _RUNNER_PACKAGE:  # The runner needs no client, which __init__.py would import.
-            source = self._sources[_file_name(module.__name__)]
+            source = self.sources[_file_name(module.__name__)]
             exec(compile(source, f"<{module.__name__}>", "exec"), vars(module))
 
 

@@ -174,6 +174,7 @@ class Channel:
         self._slice_input: BinaryIO | None = None
         self._unwritten: list[Any] = []  # Each is text, or a list with the parts of responses that have sections.
         self._writes_sections = False
+        self.take_child_messages: Callable[[], str] | None = None  # What child processes have read.
         self.write_at = 0.0  # When the unwritten responses are due.
         self.lock = threading.RLock()  # Serializes writes, since any thread may send a heartbeat.
 
@@ -385,6 +386,8 @@ class Channel:
             count = len(self._unwritten)  # Responses are appended without the lock.
             unwritten = self._unwritten[:count]
             del self._unwritten[:count]
+            if self.take_child_messages and (messages := self.take_child_messages()):
+                unwritten.insert(0, messages)
             if self._writes_sections:
                 parts = [part for item in unwritten for part in ([item.encode()] if type(item) is str else item)]
                 _write_all(self._output.fileno(), parts)

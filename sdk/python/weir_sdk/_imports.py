@@ -10,8 +10,10 @@ from importlib import import_module
 from importlib.machinery import ExtensionFileLoader, ModuleSpec, SourceFileLoader
 from importlib.util import module_from_spec, spec_from_file_location
 from types import CodeType, ModuleType
+from typing import TYPE_CHECKING
 
-from ._frames import Channel
+if TYPE_CHECKING:  # A child process loads this module without that one.
+    from ._frames import Channel
 
 _STANDARD_LIBRARY = os.path.dirname(os.__file__) + os.sep
 _PACKAGE_DIRECTORIES = {"site-packages", "dist-packages"}
@@ -29,6 +31,11 @@ open_imports: list[str] = []
 def is_installed(path: str) -> bool:
     """Report whether a file belongs to the standard library or to an installed package."""
     return path.startswith(_STANDARD_LIBRARY) or not _PACKAGE_DIRECTORIES.isdisjoint(path.split(os.sep))
+
+
+def is_own_code(path: str) -> bool:
+    """Report whether the file name of a code object is that of the user's own code."""
+    return not is_installed(path) and not path.startswith(("<frozen ", "<_weir_runner", "<weir_sdk"))
 
 
 def compile_own_modules_from_source(on_load: Callable[[str, bytes], None] | None) -> None:

@@ -1,4 +1,4 @@
-"""Tells weir which files, packages, variables and arguments a function uses, because those count as its code.
+"""Tells weir which files, directories, packages, variables and arguments a function uses: those count as its code.
 
 Each is reported once, ahead of the response of the call that has used it. internal/worker/readwatch decides the rest.
 """
@@ -9,90 +9,170 @@ import os
 import re
 import stat
 import sys
+import time
 from collections.abc import Callable, Iterator
-from typing import Any
+from types import FrameType
+from typing import TYPE_CHECKING, Any
 
-from ._frames import Channel
-from ._imports import ARGV_VARIABLE, is_installed
+from ._child_reads import ChildReader, ChildWriter
+from ._imports import ARGV_VARIABLE, compile_own_modules_from_source, is_installed, is_own_code
+from ._passed_paths import PassedPaths
+
+if TYPE_CHECKING:  # A child process loads this module without that one.
+    from ._frames import Channel
 
 # The bits of readlist.Write.
-_MODIFIED, _WRITABLE = 1, 2
+_MODIFIED, _WRITABLE, _PASSED = 1, 2, 8
 # weir stops recording far below this number.
 _MAX_NOTICES = 100_000
-_EVENTS = frozenset(["open", "import", "os.rename", "sqlite3.connect"])
 _SYSTEM_DIRECTORIES = (
     *("/bin", "/dev", "/etc", "/lib", "/nix", "/proc", "/run", "/sys", "/var/run"),
     *("/usr/bin", "/usr/lib", "/usr/lib64", "/usr/share", "/usr/local/lib"),
     *("/Library", "/System", "/opt/homebrew", "/private/etc"),
 )
 _INSTALLED_MODULE = re.compile(r"(.*/(?:site|dist)-packages/)(?:__pycache__/)?([^/.]+).*\.(?:pyc?|so)$")
+_DOT_ENV_FILE = re.compile(r".*/\.env(\.[^/]*)?$")
+_PYTHON_COMMAND = re.compile(r"(\bpython[\d.]*|\.py)(?![\w/.])")
+# These packages list each directory of sys.path, whatever the function needs.
+_IMPORTING_PACKAGES = ("importlib", "_frozen_importlib", "pkg_resources")
 # These modules read a variable on behalf of their caller.
 _ENVIRON_MODULES = ("os", "collections.abc", "_collections_abc")
+
+
+def start_in_runner(channel: Channel) -> None:
+    """Report what this process and its children read from now on."""
+    directory, search_path = os.getcwd(), [os.path.abspath(path) for path in sys.path]
+    children = ChildReader(directory, search_path)
+    reporter = ReadReporter(lambda notice: channel.queue_report("read", read=notice), directory, search_path)
+    reporter.on_import = children.join_multiprocessing
+    channel.take_child_messages = children.take_messages
+
+    def redirect() -> None:
+        if (descriptor := children.descriptor()) is not None:
+            reporter.deliver = ChildWriter(descriptor)
+
+    os.register_at_fork(before=children.descriptor, after_in_child=redirect)
+
+
+def start_in_child(descriptor: int, directory: str, search_path: list[str]) -> None:
+    """Report what a new interpreter reads. Its modules then count as files, so it must open their source."""
+    compile_own_modules_from_source(None)
+    ReadReporter(ChildWriter(descriptor), directory, search_path)
 
 
 class ReadReporter:
     """Watches the process from its creation on."""
 
-    def __init__(self, channel: Channel) -> None:
-        self._channel = channel
-        self._directory = os.getcwd()
+    def __init__(self, deliver: Callable[[dict[str, object]], None], directory: str, search_path: list[str]) -> None:
+        """directory is that of the pipeline, and search_path is sys.path as the interpreter has set it."""
+        self.deliver = deliver
+        self.on_import: Callable[[], None] = lambda: None
+        self._directory, self._search_path = directory, search_path
         self._seen: set[tuple[str, str, int]] = set()
         prefixes = {sys.prefix, sys.base_prefix} - {"/", "/usr", "/usr/local", self._directory}
         foreign = (*_SYSTEM_DIRECTORIES, *prefixes)
         self._foreign = tuple(path + os.sep for path in foreign if not self._directory.startswith(path + os.sep))
         self._watch_variables()
         self._watch_arguments()
-        handle = self._handle
+        passed = PassedPaths(lambda path: self._report_file(path, _PASSED), self._report_missing)
+        handlers: dict[str, Callable[..., None]] = {
+            "open": self._handle_open,
+            "import": self._handle_import,
+            "os.rename": lambda _, target, *__: self._report_file(target, _WRITABLE | _MODIFIED),
+            "os.listdir": self._handle_listing,
+            "os.scandir": self._handle_listing,
+            "sqlite3.connect": self._handle_database,
+            "subprocess.Popen": self._handle_program,
+            "os.system": self._handle_command,
+            "exec": passed.watch,
+            "function.__new__": passed.watch,  # as for a function that was pickled
+        }
 
         def hook(event: str, arguments: tuple[Any, ...]) -> None:  # Even id() calls this, so it does the least.
-            if event in _EVENTS:
-                handle(event, arguments)
+            if event in handlers:
+                try:
+                    handlers[event](*arguments)
+                except (OSError, TypeError, ValueError):  # An error would fail the user's call, as for a descriptor.
+                    return
 
         sys.addaudithook(hook)
 
-    def _is_new(self, kind: str, name: str, write: int = 0) -> bool:
-        if (kind, name, write) in self._seen or len(self._seen) >= _MAX_NOTICES:
-            return False
-        self._seen.add((kind, name, write))
-        return True
+    def _report(self, kind: str, name: str, write: int = 0, **fields: object) -> None:
+        if (kind, name, write) not in self._seen and len(self._seen) < _MAX_NOTICES:
+            self._seen.add((kind, name, write))
+            self.deliver({"kind": kind, "name": os.fsencode(name).decode(errors="replace"), "write": write, **fields})
 
-    def _send(self, kind: str, name: str, **fields: int) -> None:
-        name = os.fsencode(name).decode(errors="replace")
-        self._channel.queue_report("read", read={"kind": kind, "name": name, **fields})
+    def _handle_open(self, path: str, _mode: object, flags: int) -> None:
+        if flags & os.O_ACCMODE == os.O_RDONLY:
+            self._report_file(path)
+        elif flags & (os.O_WRONLY | os.O_CREAT | os.O_TRUNC):
+            self._report_file(path, _WRITABLE | _MODIFIED)
+        else:
+            self._report_updated(path)
 
-    def _report(self, kind: str, name: str) -> None:
-        if self._is_new(kind, name):
-            self._send(kind, name)
+    def _handle_import(self, name: str, path: str | None, *_: object) -> None:
+        if path:  # Only the import of a compiled module has one.
+            self._report_file(path)
+        elif name.startswith("multiprocessing."):
+            self.on_import()
 
-    def _handle(self, event: str, arguments: tuple[Any, ...]) -> None:
-        try:
-            if event == "open" and arguments[2] & os.O_ACCMODE == os.O_RDONLY:
-                self._report_file(arguments[0])
-            elif event == "open" and arguments[2] & (os.O_WRONLY | os.O_CREAT | os.O_TRUNC):
-                self._report_file(arguments[0], _WRITABLE | _MODIFIED)
-            elif event == "os.rename":
-                self._report_file(arguments[1], _WRITABLE | _MODIFIED)
-            elif event != "import":  # The mode r+, or a database.
-                self._report_file(arguments[0], _WRITABLE)
-                self._report_file(arguments[0])
-            elif arguments[1]:  # Only the import of a compiled module has a path.
-                self._report_file(arguments[1])
-        except (OSError, TypeError, ValueError):  # An error here would fail the user's call, as for a descriptor.
-            pass
+    def _handle_listing(self, given: str | None) -> None:
+        path = os.path.abspath(os.fsdecode(given or os.curdir))
+        if ("listing", path, 0) in self._seen or is_installed(path):
+            return
+        callers = _library_callers(sys._getframe(2))
+        if any(name.startswith(_IMPORTING_PACKAGES) for name in callers):
+            return
+        if os.path.isdir(path):
+            write = _PASSED if PassedPaths.__module__ in callers else 0
+            self._report("listing", path, write, time_ms=time.time_ns() // 1_000_000)
+        else:
+            self._report_missing(path)
+
+    def _handle_database(self, given: str) -> None:
+        name = os.fsdecode(given)
+        if name.startswith("file:"):
+            from urllib.parse import unquote, urlsplit
+
+            name = unquote(urlsplit(name).path)
+        self._report_updated(name)
+
+    def _handle_command(self, *words: str) -> None:
+        if any(_PYTHON_COMMAND.search(os.fsdecode(word)) for word in words):
+            self._report("python-child", "")
+
+    def _handle_program(self, _executable: str, arguments: list[str], directory: str | None, *_: object) -> None:
+        self._handle_command(*arguments)
+        for argument in arguments[1:]:
+            if os.path.isfile(path := os.path.join(os.fsdecode(directory or ""), os.fsdecode(argument))):
+                self._report_file(path, _PASSED)
+
+    def _report_updated(self, path: str) -> None:
+        self._report_file(path, _WRITABLE)
+        self._report_file(path)
+
+    def _report_missing(self, given: str) -> None:
+        path = os.path.abspath(given)
+        self._report("dotenv" if _DOT_ENV_FILE.match(path) else "presence", path)
 
     def _report_file(self, given: str | bytes | os.PathLike[str], write: int = 0) -> None:
         path = os.path.abspath(os.fsdecode(given))
         if ("file", path, write) in self._seen:
             return
         if module := _INSTALLED_MODULE.match(path):
-            self._report("package", module[1] + module[2])
-        elif is_installed(path) or path.startswith(self._foreign) or self._is_hidden(path):
+            self._report("import", module[1] + module[2], is_on_search_path=module[1][:-1] in self._search_path)
+        elif is_installed(path) or path.startswith(self._foreign):
             return
-        elif write:
-            if self._is_new("file", path, write):
-                self._send("file", path, write=write)
-        elif stat.S_ISREG((status := os.stat(path)).st_mode) and self._is_new("file", path):
-            self._send("file", path, size=status.st_size, mod_time_ns=status.st_mtime_ns)
+        elif _DOT_ENV_FILE.match(path):
+            self._report("dotenv", path)
+        elif self._is_hidden(path):
+            return
+        elif write & _WRITABLE:
+            self._report("file", path, write)
+        elif not os.path.exists(path):
+            self._report_missing(path)
+        elif stat.S_ISREG((status := os.stat(path)).st_mode):
+            self._report("file", path, write, size=status.st_size, mod_time_ns=status.st_mtime_ns)
 
     def _is_hidden(self, path: str) -> bool:
         parts = os.path.relpath(path, self._directory).split(os.sep)
@@ -139,5 +219,13 @@ def _is_called_by_own_code() -> bool:
     frame = sys._getframe(1)
     while frame.f_back and (frame := frame.f_back).f_globals.get("__name__", "") in _ENVIRON_MODULES:
         pass
-    path = frame.f_code.co_filename
-    return not is_installed(path) and not path.startswith(("<frozen ", "<_weir_runner", "<weir_sdk"))
+    return is_own_code(frame.f_code.co_filename)
+
+
+def _library_callers(frame: FrameType | None) -> list[str]:
+    """Return the names of the modules between a frame and the user's own code."""
+    names = []
+    while frame and not is_own_code(frame.f_code.co_filename):
+        names.append(str(frame.f_globals.get("__name__")))
+        frame = frame.f_back
+    return names

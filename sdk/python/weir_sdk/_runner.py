@@ -84,9 +84,9 @@ async def _serve(channel: Channel, shutdown: Shutdown, settings: Settings) -> No
         channel.report("failed", error=columns["problem"])
         os._exit(_EXIT_NOT_LOADABLE)
     if os.environ.pop(_READS_VARIABLE, ""):
-        from ._reads import ReadReporter
+        from ._reads import start_in_runner
 
-        ReadReporter(channel)
+        start_in_runner(channel)
     try:
         target = Target(settings)
         if table_settings := settings["table"]:

@@ -21,6 +21,8 @@ type Driver interface {
 	OpenSink(*SinkSettings, connector.SinkEnv) (stream.Sink, error)
 	// OpenLookup returns a table that is searched by column. fields are the columns that a function may get.
 	OpenLookup(s *LookupSettings, column string, fields text.FunctionFields) (connector.LookupTable, error)
+	// DigestRows returns a text that changes with the rows of a lookup's table, but not with their order.
+	DigestRows(context.Context, *LookupSettings) (string, error)
 	// CountRows counts up to limit rows of the table that a sink would write, if that exists. It creates nothing.
 	CountRows(ctx context.Context, url, table string, limit int64) (int64, error)
 }
