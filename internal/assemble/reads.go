@@ -26,8 +26,8 @@ func (b *roleBuilder) recordReads(cfg *workerconfig.Config) {
 		isFunction := cfg.Function != nil
 		b.result.Reads = &readwatch.Recorder{NewScope: func() readwatch.Scope {
 			return readwatch.Scope{
-				Source: f.ReadSource(b.name), Root: f.WatchedFolder(b.name), IsShipped: f.IsShipped(), Notices: f.NamedVariables(b.name),
-				IsFunction: isFunction, IsPython: f.RunsPython(b.name), IsSource: pipefile.IsSourceFile,
+				Source: f.ReadSource(b.name), Root: f.WatchedFolder(b.name), IsShipped: f.IsShipped(), Ignores: f.ReadFilter(b.name),
+				Notices: f.NamedVariables(b.name), IsFunction: isFunction, IsPython: f.RunsPython(b.name), IsSource: pipefile.IsSourceFile,
 			}
 		}}
 	}

@@ -46,8 +46,8 @@ func (f *File) RunsPython(role string) bool {
 
 // ReadSource returns where a role finds what it reads on this machine.
 func (f *File) ReadSource(role string) readlist.Source {
-	filter, envFiles := sync.OnceValue(func() func(string, bool) bool { return f.ReadFilter(role) }), make(map[string]func(string) string)
-	source := readlist.Source{Dir: realPath(f.Dir), Ignores: func(path string, isDir bool) bool { return filter()(path, isDir) }}
+	filter, envFiles := sync.OnceValue(func() func(string, bool) bool { return f.nonCodeFilter(role) }), make(map[string]func(string) string)
+	source := readlist.Source{Dir: realPath(f.Dir), IsNoCode: func(path string, isDir bool) bool { return filter()(path, isDir) }}
 	source.LookUp = func(key readlist.Key) (value string, counts bool) {
 		kind, name := key.Split()
 		switch kind {
@@ -91,11 +91,17 @@ func (f *File) WatchedFolder(role string) string {
 	return realPath(f.Dir)
 }
 
-// ReadFilter returns a function that recognizes the files and directories whose use says nothing about a role's code: input,
-// output, logs, environments, credentials, and what weir reads by itself. Its paths start from a ReadSource's Dir.
+// ReadFilter returns a function that recognizes the files and directories whose use need not be recorded: those of nonCodeFilter, and
+// what `files` lists, which counts anyway. Its paths start from a ReadSource's Dir.
 func (f *File) ReadFilter(role string) func(path string, isDir bool) bool {
+	return f.nonCodeFilter(role, f.listedFiles(role).Names(roleversion.Listed, 0)...)
+}
+
+// nonCodeFilter returns a function that recognizes the files and directories that say nothing about a role's code: input, output, logs,
+// environments, credentials, and what weir reads by itself. It also recognizes the further names.
+func (f *File) nonCodeFilter(role string, further ...string) func(path string, isDir bool) bool {
 	root, realDir := f.WatchedFolder(role), realPath(f.Dir)
-	excluded, isRunFile, rootIsDataDir := f.excludedPaths(role), f.runFileMatcher(), isToolDirectory(root)
+	excluded, isRunFile, rootIsDataDir := f.excludedPaths(further), f.runFileMatcher(), isToolDirectory(root)
 	return func(path string, isDir bool) bool {
 		if rootIsDataDir && filepath.Dir(path) == root && (dataDirEntryPattern.MatchString(filepath.Base(path)) || exists(path+"/node.json")) {
 			return true
@@ -111,9 +117,9 @@ func (f *File) ReadFilter(role string) func(path string, isDir bool) bool {
 	}
 }
 
-// excludedPaths returns the set of the paths that weir itself reads or writes, that hold credentials, or that are interpreters.
-func (f *File) excludedPaths(role string) map[string]bool {
-	names := f.listedFiles(role).Names(roleversion.Listed, 0)
+// excludedPaths returns the set of the paths that weir itself reads or writes, that hold credentials, or that are interpreters. It
+// includes those of names.
+func (f *File) excludedPaths(names []string) map[string]bool {
 	if f.HasProject() {
 		_, folder := f.ProjectSettings()
 		recipe, _ := f.projectRecipe() // CheckProject reports the error.

@@ -51,7 +51,7 @@ func (s *Source) presence(name string) Fact {
 // a sink creates for its output changes no answer. The search visits at most *budget entries.
 func (s *Source) counts(path string, timeNS int64, budget *int) bool {
 	info, err := os.Stat(path)
-	if *budget--; err != nil || strings.HasPrefix(info.Name(), ".") || s.Ignores(path, info.IsDir()) {
+	if *budget--; err != nil || strings.HasPrefix(info.Name(), ".") || s.IsNoCode(path, info.IsDir()) {
 		return false
 	}
 	if !info.IsDir() {

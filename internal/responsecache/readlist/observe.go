@@ -35,8 +35,8 @@ type Source struct {
 	Dir string // the pipeline's directory, without links
 	// LookUp answers a question about a variable of any kind, or about a table. It returns false if that does not count.
 	LookUp func(Key) (value string, counts bool)
-	// Ignores reports whether the file or directory at an absolute path cannot be part of the role's code.
-	Ignores func(path string, isDir bool) bool
+	// IsNoCode reports whether the file or directory at an absolute path cannot be part of the role's code.
+	IsNoCode func(path string, isDir bool) bool
 	// SearchPath returns the directories in which the role's Python finds modules at present. If it is nil or returns none, a module
 	// is looked up where it was found.
 	SearchPath func() []string

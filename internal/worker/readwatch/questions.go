@@ -107,7 +107,7 @@ func (q *questionLog) nameInKey(n readlist.Notice) (name string, counts bool) {
 	switch n.Kind {
 	case readlist.Listing, readlist.Presence:
 		isHidden := strings.Contains(strings.TrimPrefix(n.Name, q.Root), "/.")
-		counts = q.isInRoot(n.Name) && !isHidden && !q.Ignores(n.Name, n.Kind == readlist.Listing)
+		counts = q.isInRoot(n.Name) && !isHidden && !q.IsNoCode(n.Name, n.Kind == readlist.Listing)
 		if counts && q.counts[n.Kind] >= maxPathQuestions {
 			q.isIncomplete = true
 			return "", false

@@ -32,6 +32,8 @@ type Scope struct {
 	Root string // the folder to watch, without links; "" for none
 	// IsShipped means that Root is a copy, whose modification times mean nothing to the data directory.
 	IsShipped bool
+	// Ignores reports whether the use of the file or directory at an absolute path need not be recorded.
+	Ignores func(path string, isDir bool) bool
 	// IsFunction and IsPython say what the role's processes report by themselves.
 	IsFunction, IsPython bool
 	// IsSource reports whether a file is named like source code.

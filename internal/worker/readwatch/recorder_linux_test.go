@@ -26,8 +26,8 @@ func record(t *testing.T, setup, program string) (all readlist.Report) {
 		t.Fatalf("%v: %s", err, output)
 	}
 	r := &Recorder{NewScope: func() Scope {
-		source := readlist.Source{Dir: root, Ignores: func(path string, _ bool) bool { return filepath.Base(path) == "input" }}
-		return Scope{Source: source, Root: root, IsSource: func(name string) bool { return filepath.Ext(name) == ".py" }}
+		source := readlist.Source{Dir: root, IsNoCode: func(path string, _ bool) bool { return filepath.Base(path) == "input" }}
+		return Scope{Source: source, Root: root, Ignores: source.IsNoCode, IsSource: func(name string) bool { return filepath.Ext(name) == ".py" }}
 	}}
 	all.Writes = make(map[readlist.Key]readlist.Write)
 	stop := r.Attach(func(_ context.Context, report importlist.Report) (importlist.Reply, error) {
