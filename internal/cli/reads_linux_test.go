@@ -23,6 +23,9 @@ install_tiny 1.0; echo 1 >elsewhere/weights; cd project
 for name in models/churn.bin prompts/ask.txt shell.txt node.txt README.md; do echo 1 >$name; done; echo '{"id":1}' >in.jsonl
 cat >helper.py <<'END'
 def prompt(name): return open("prompts/" + name + ".txt").read()
+def optional(path):  # A host may have a Python that does not show tests for existence.
+    try: return open(path).read()
+    except FileNotFoundError: return None
 END
 cat >score.py <<'END'
 import os, subprocess, sys, time
@@ -46,7 +49,7 @@ def score(doc, field):
         print(cache, time.time(), file=new), print(doc, file=log)
     return {"model": MODEL, "prompt": helper.prompt("ask"), "weights": open("OUTSIDE/weights").read(),
             "tiny": tiny.VERSION, "mode": os.getenv("MODE"), "field": field,
-            "prompts": sorted(os.listdir("prompts")), "extra": os.path.exists("extra.txt")}
+            "prompts": sorted(os.listdir("prompts")), "extra": helper.optional("extra.txt")}
 END
 cat >tag.mjs <<'END'
 import { appendFileSync, readFileSync } from "node:fs";

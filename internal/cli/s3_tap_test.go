@@ -59,13 +59,13 @@ func TestS3ManyObjects(t *testing.T) {
 	z.Close()
 	maps.Copy(texts, map[string]string{"logs/empty": "", "logs/dir/": "", "logs/.hidden": "no\n", "logs2": "no\n", "more/z.gz": packed.String()})
 	putObjects(t, server, texts)
-	run := func(patterns string) (stdout, stderr string, code int) {
+	run := func(patterns string, flags ...string) (stdout, stderr string, code int) {
 		text := "pipeline: p\ngraph: in -> out\nroles:\n  in: {tap: {s3: " + patterns + "}}\n  out: {sink: stdout, order: source}\n"
 		if err := os.WriteFile(filepath.Join(dir, "weir.yaml"), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		var said strings.Builder
-		cmd := exec.CommandContext(t.Context(), "weir", "run", "weir.yaml", "--data-dir", "data")
+		cmd := exec.CommandContext(t.Context(), "weir", append([]string{"run", "weir.yaml", "--data-dir", "data"}, flags...)...)
 		cmd.Dir, cmd.Env, cmd.Stderr = dir, append(os.Environ(), server.Env()...), &said
 		out, _ := cmd.Output()
 		return string(out), said.String(), cmd.ProcessState.ExitCode()
@@ -75,7 +75,7 @@ func TestS3ManyObjects(t *testing.T) {
 		t.Fatalf("exit code %d, and %d lines that are not those of the objects in their order:\n%s", code, strings.Count(got, "\n"), output)
 	}
 	putObjects(t, server, map[string]string{"logs/0000": "0\ngrown\n", "logs/0001": "replaced\n", "logs/0002": "2\n", "logs/new": "new\n"})
-	if got, output, code := run(patterns); code != 0 || got != "grown\nreplaced\nnew\n" {
+	if got, output, code := run(patterns, "--resume"); code != 0 || got != "grown\nreplaced\nnew\n" {
 		t.Errorf("the second run has exit code %d and prints %.200q:\n%s", code, got, output)
 	}
 	if _, output, code := run("'s3://bucket/logs/*.csv'"); code != 78 || !strings.Contains(output, "s3://bucket/logs/*.csv matches no object") {

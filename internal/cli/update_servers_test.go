@@ -86,7 +86,7 @@ add() { echo "{\"id\":$1,\"n\":$1}" >>in.jsonl; }
 			FACTOR=10; update 78 'duplicate rows'; expect '1 2' sql 'SELECT n FROM added'
 			sql 'DELETE FROM added'; update 0 'starting over'; expect '10 20' sql 'SELECT n FROM added'
 			sql 'DROP TABLE added'; update 0 'starting over'; expect '10 20' sql 'SELECT n FROM added'`,
-		"upserts": `pipeline 'file: in.jsonl' "postgres: {url: '$URL', table: merged, columns: {id: json:id, n: json:n}, upsert: [id]}"
+		"upserts": `pipeline 'file: in.jsonl, changed: replace' "postgres: {url: '$URL', table: merged, columns: {id: json:id, n: json:n}, upsert: [id]}"
 			add 1; add 2; update 0 'no earlier results'
 			FACTOR=10; update 0 'starting over'; expect '10 20' sql 'SELECT n FROM merged'
 			rm in.jsonl; add 3; update 78 'since upsert deletes none'; update 78 'since upsert deletes none'
