@@ -216,6 +216,15 @@ func (s *faultScenario) addsTotals() bool {
 	return s.totals && s.dataDir && len(s.batches) > 1 && !s.sink.Upserts && !s.recomputesTotals()
 }
 
+// addsToRows reports whether the next run finds rows in a table without upsert, but no record of them, which takes --resume too.
+func (s *faultScenario) addsToRows() bool {
+	file, err := os.ReadFile(s.path("weir.yaml"))
+	s.must(err)
+	isTable := strings.Contains(string(file), "sink: {postgres:") || strings.Contains(string(file), "sink: {sqlite:")
+	hasRecord := s.dataDir && s.fileExists("data")
+	return isTable && !s.sink.Upserts && !hasRecord && s.runAndCheckRSS > 0 && len(s.storedLines()) > 0
+}
+
 func (s *faultScenario) expectedLines() []string {
 	if s.recomputesTotals() {
 		return modelLines(s.job, [][]modelRow{slices.Concat(s.batches...)}, false)
@@ -231,7 +240,7 @@ func (s *faultScenario) storedLines() (lines []string) {
 }
 
 // remedyPattern matches the advice that startOver follows.
-var remedyPattern = regexp.MustCompile(`(?m)^weir: .*(--from-start|--data-dir)`)
+var remedyPattern = regexp.MustCompile(`(?m)^weir: .*(--from-start|--data-dir|cannot tell new input from old.*--update)`)
 
 // expectExit waits for a run, which must exit with one of codes. It returns false if weir has correctly rejected the
 // run instead.

@@ -64,7 +64,7 @@ func (s *faultScenario) startRun(stdinLines int, flags ...string) *weirProcess {
 	if s.dataDir {
 		args = append(args, "--data-dir data")
 	}
-	if s.addsTotals() {
+	if s.addsTotals() || s.addsToRows() {
 		args = append(args, "--resume")
 	}
 	args = append(args, flags...)
