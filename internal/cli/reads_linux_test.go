@@ -25,7 +25,7 @@ cat >helper.py <<'END'
 def prompt(name): return open("prompts/" + name + ".txt").read()
 def optional(path):  # A host may have a Python that does not show tests for existence.
     try: return open(path).read()
-    except FileNotFoundError: return None
+    except OSError: return None
 END
 cat >score.py <<'END'
 import os, subprocess, sys, time

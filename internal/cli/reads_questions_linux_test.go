@@ -49,7 +49,7 @@ def read_in_child(method):
 def read_if_present(path):
     try:
         return read(path)
-    except FileNotFoundError:
+    except OSError:
         return None
 
 def score(doc):

@@ -74,7 +74,7 @@ echo listing; find out -type f ! -path '*/.*' | sort | xargs cksum`
 		{"all failed", glob, failing, oneFile, "X=good; run; X=bad", "run", "X=new; run --update", []rerun.Action{rerun.RecordAllFailed}},
 		{"retry", glob, "sh: '! ls ../bro?en >/dev/null 2>&1 && cat', mode: each, attempts: 1", ownFiles,
 			`run; : >../broken; echo '{"n":5}' >in/b.jsonl; ! run; rm ../broken`, "run", "", []rerun.Action{rerun.RetryInputs}},
-		{"responses", glob, `sh: 'sed s/n/${X}/', mode: each, remember: true`, oneFile, "run; X=new", "run", "", []rerun.Action{rerun.UpdateResponses}},
+		{"responses", glob, `sh: 'sed s/n/$X/', env: {X: '${X}'}, mode: each, remember: true`, oneFile, "run; X=new", "run", "", []rerun.Action{rerun.UpdateResponses}},
 		{"upsert", glob, step, "sink: {sqlite: {file: o.db, table: t, columns: {n: 'json:n'}, upsert: [n]}}",
 			`run; echo '{"n":5}' >in/b.jsonl`, "run --from-start", "", []rerun.Action{rerun.MarkReplacedLetters}},
 		{"open window", "file: in/a.jsonl, follow: true, until: end", "aggregate: {window: {size: 1m, time: .n}, into: {lines: count}}", oneFile,
