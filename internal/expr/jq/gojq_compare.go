@@ -51,8 +51,11 @@ func (m *Machine) compareAndWarn(l, r any, needsOrder bool) int {
 	switch {
 	case leftIsString && rightIsString:
 		if needsOrder && textOrderDiffers(s, t) { // Both strings look like numbers, and sort differently as text than as numbers.
+			m.rejectText(actionMisordered, s)
 			warnIfNumeric(m, s)
 		}
+	case leftIsString && gojq.TypeOf(r) == "boolean", rightIsString && gojq.TypeOf(l) == "boolean":
+		m.checkComparedWithBoolean(cmp.Or(s, t))
 	case leftIsString && gojq.TypeOf(r) == "number", rightIsString && gojq.TypeOf(l) == "number":
 		if needsOrder {
 			m.rejectText(actionOrdered, cmp.Or(s, t))

@@ -221,7 +221,8 @@ func indexNeedsCheck(x *gojq.Index) bool {
 }
 
 // withOperatorCheck returns q with its outermost operator replaced by a checked version, if it needs one. _compare and
-// _order are three-way comparisons, for equality and for ordering. _times, _minus and _over are the operators *, - and /.
+// _order are three-way comparisons, for equality and for ordering. _times, _minus and _over are the operators *, - and /,
+// and _fieldSum is +.
 func withOperatorCheck(q gojq.Query) *gojq.Query {
 	zero := &gojq.Query{Term: &gojq.Term{Type: gojq.TermTypeNumber, Number: "0"}}
 	switch q.Op {
@@ -231,6 +232,10 @@ func withOperatorCheck(q gojq.Query) *gojq.Query {
 		}
 	case gojq.OpLt, gojq.OpLe, gojq.OpGt, gojq.OpGe:
 		return binaryQuery(internalCall("_order", q.Left, q.Right), q.Op, zero)
+	case gojq.OpAdd: // The check is slow, so only the sum of two fields gets it.
+		if bareTerm(q.Left, gojq.TermTypeIndex) != nil && bareTerm(q.Right, gojq.TermTypeIndex) != nil {
+			return internalCall("_fieldSum", q.Left, q.Right)
+		}
 	case gojq.OpMul:
 		return internalCall("_times", q.Left, q.Right)
 	case gojq.OpSub:

@@ -10,8 +10,9 @@ import (
 	"strings"
 )
 
-// RejectTextAsNumber makes a Run fail if it orders a string against a number, multiplies a string that looks like a number, or
-// takes the least or the greatest of such strings. Call it before the first Machine.Run.
+// RejectTextAsNumber makes a Run fail if it orders a string against a number, or compares "true" or "false" with a boolean. So it does
+// if it multiplies, adds or ranks strings that look like numbers, or orders them otherwise than their numbers.
+// Call it before the first Machine.Run.
 func (p *Program) RejectTextAsNumber() { p.rejectsTextAsNumber = true }
 
 // textAsNumberRemedy ends the error for a string that is used as a number.
@@ -41,7 +42,36 @@ func (m *Machine) rejectText(action, text string) {
 const (
 	actionOrdered    = "compared with a number"
 	actionMultiplied = "multiplied"
+	actionMisordered = "ordered otherwise than its number"
 )
+
+// checkAdded is called with two strings that are concatenated. One that the filter itself contains is a prefix, as in "0" + .zip.
+func checkAdded[T string | []byte](m *Machine, l, r T) {
+	isNumericField := func(text T) bool {
+		_, isNumeric := parseNumericText(text)
+		return isNumeric && !strings.Contains(m.program.filters[m.currentFilter].text, `"`+string(text)+`"`)
+	}
+	if m.program.rejectsTextAsNumber && m.textAsNumberErr == nil && isNumericField(l) && isNumericField(r) {
+		m.textAsNumberErr = fmt.Errorf(`the text %q is added to %q: %s; to join texts, write "\(.a)\(.b)"`, l, r, textAsNumberRemedy)
+	}
+}
+
+// gojqAddTexts is the check of the operator + for the interpreter.
+func gojqAddTexts(m *Machine, v any, args []any) any {
+	l, leftIsText := v.(string)
+	if r, rightIsText := args[0].(string); leftIsText && rightIsText {
+		checkAdded(m, l, r)
+	}
+	return nil
+}
+
+// checkComparedWithBoolean is called with a string that is compared with true or false, which no string equals.
+func (m *Machine) checkComparedWithBoolean(text string) {
+	isBoolean := strings.EqualFold(text, "true") || strings.EqualFold(text, "false")
+	if m.program.rejectsTextAsNumber && m.textAsNumberErr == nil && isBoolean {
+		m.textAsNumberErr = fmt.Errorf("the text %q is compared with a boolean: CSV has only text, so compare it with %[1]q in quotes", text)
+	}
+}
 
 // checkRepeated is called with a string that is multiplied. One that the filter itself contains is padding, as in "0" * 3.
 func (m *Machine) checkRepeated(text string) {

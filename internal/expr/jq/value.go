@@ -221,6 +221,8 @@ func (m *Machine) equal(l, r Value) bool {
 	return m.compare(l, r) == 0
 }
 
+func (v Value) isBoolean() bool { return v.Kind() > Null && v.Kind() < Number }
+
 // compare orders two values as jq does. In jq every string is greater than every number, so "1" > 2 is true, which users
 // rarely intend. compare may therefore log a warning when a number is compared with a string that looks like one.
 func (m *Machine) compare(l, r Value) int {
@@ -231,6 +233,10 @@ func (m *Machine) compare(l, r Value) int {
 			m.warnIfNumericValue(l)
 		} else if kind == Number && r.Kind() == String {
 			m.warnIfNumericValue(r)
+		} else if kind == String && r.isBoolean() {
+			m.checkComparedWithBoolean(string(l.innerText()))
+		} else if r.Kind() == String && l.isBoolean() {
+			m.checkComparedWithBoolean(string(r.innerText()))
 		}
 		return cmp.Compare(kind, r.Kind())
 	case kind == Number && len(l.text)+len(r.text) > maxNumberDigits:

@@ -82,6 +82,7 @@ func (m *Machine) compareForOrder(l, r Value) int {
 			m.rejectText(actionOrdered, string(r.innerText()))
 		}
 	case left == String && textOrderDiffers(l.innerText(), r.innerText()): // innerText is a string without its quotes.
+		m.rejectText(actionMisordered, string(l.innerText()))
 		m.warnIfNumericValue(l)
 	}
 	return m.compare(l, r)
