@@ -288,6 +288,23 @@ def reverse(frame):
     return frame[::-1]
 
 
+def join_in_reverse(frame):
+    ids = frame["id"].to_pylist() if isinstance(frame, pa.Table) else frame["id"].to_list()
+    columns = {"id": ids[::-1], "price": ids[::-1]}
+    return pa.table(columns) if isinstance(frame, pa.Table) else type(frame)(columns)
+
+
+def swap_labels(frame):
+    return frame.assign(label=1 - frame["label"])
+
+
+def add_an_hour(row):
+    import datetime
+
+    later = row["at"].astimezone(datetime.timezone.utc) + datetime.timedelta(hours=1)
+    return {"at": later.astimezone(row["at"].tzinfo)}
+
+
 def sort_down(frame):
     return frame.sort_values("id", ascending=False, ignore_index=True)
 
@@ -592,6 +609,17 @@ class FramesTest(unittest.TestCase):
     def test_merge_needs_the_same_rows(self):
         self.assertIn("another pandas index", run(reverse, numbers(4), input="pandas").unusable)
         self.assertIn("2 rows for 4", run(keep_even, numbers(4), input="pandas").unusable)
+
+    def test_merge_needs_the_same_order(self):
+        for form in "arrow", "polars", "pandas":
+            self.assertIn("same order", run(join_in_reverse, numbers(4), input=form).unusable, form)
+        labelled = numbers(4).append_column("label", pa.array([0, 1, 0, 1]))
+        self.assertEqual(run(swap_labels, labelled, input="pandas").table["label"].to_pylist(), [1, 0, 1, 0])
+
+    def test_time_that_moves_within_the_repeated_hour_has_changed(self):
+        first = 1_762_061_400  # 01:30 on 2 November 2025, before the clocks of New York go back
+        table = pa.table({"at": pa.array([first * 1000], pa.timestamp("ms", "America/New_York"))})
+        self.assertEqual(run(add_an_hour, table).table["at"][0].value, (first + 3600) * 1000)
 
     def test_new_index_is_accepted_only_without_changed_columns(self):
         named = pa.Table.from_pandas(numbers(8).to_pandas()[4:].rename_axis("key"), preserve_index=True)

@@ -23,6 +23,7 @@ from ._table_columns import (
     Column,
     UnusableResult,
     columns_of,
+    fit,
     like,
     no_common_type,
     replace_cells,
@@ -52,6 +53,8 @@ def to_table(result: Any, given: Given, copied: set[str] | None) -> pa.Table:
     if copied is not None:
         _check_indexes(given, items, changes_input=not copied.isdisjoint(changed))
     columns = [_convert(given, name, values) for name, values in changed.items()]
+    if copied is not None:
+        _check_order(given, [name for name in items if name in copied], columns)
     if isinstance(result, (pa.Table, pa.RecordBatch)):
         return table_of(columns, result.schema.metadata)
     retyped = {name: values for name, values in changed.items() if not _keeps_dtype(given, name, values)}
@@ -123,6 +126,45 @@ def _check_indexes(given: Given, items: dict[str, Any], changes_input: bool) -> 
             may_count = own.dtype.kind in "iu" and not changes_input
             if not values.index.equals(own) and not (may_count and values.index.equals(count)):
                 raise UnusableResult(f"the function returned another pandas index than it got: {_SAME_ROWS}")
+
+
+def _check_order(given: Given, names: list[str], changed: list[Column]) -> None:
+    """Reject a result whose columns of the input have the same rows in another order, as after a sort or a join."""
+    moved = {}
+    for field, values in changed:
+        original = given.original(field.name) if field.name in names else None
+        if original and _is_sortable(original.field.type):
+            before = _plain(original.values)
+            after = _plain(fit(_plain(values), before.type))
+            if before.type != after.type:
+                return
+            if not before.equals(after):
+                moved[field.name] = after
+                if not before.sort().equals(after.sort()):
+                    return
+    if not moved or all(types.is_boolean(values.type) for values in moved.values()):  # A flag may have been negated.
+        return
+    originals = {name: given.original(name) for name in names}
+    rows = {name: _plain(old.values) for name, old in originals.items() if old and _is_sortable(old.field.type)}
+    keys = [(str(index), "ascending") for index in range(len(rows))]  # A name with a dot would be taken for a path.
+    old_rows, new_rows = (
+        pa.table(list(columns.values()), [key for key, _ in keys]).sort_by(keys) for columns in (rows, rows | moved)
+    )
+    if old_rows.equals(new_rows):
+        raise UnusableResult(f"the function returned the values of {min(moved)!r} in another order: {_SAME_ROWS}")
+
+
+def _is_sortable(arrow_type: pa.DataType) -> bool:
+    if types.is_dictionary(arrow_type):
+        return _is_sortable(arrow_type.value_type)
+    kinds = (types.is_integer, types.is_float32, types.is_float64, types.is_boolean, types.is_timestamp, types.is_date)
+    return any(is_kind(arrow_type) for is_kind in (*kinds, types.is_string, types.is_large_string))
+
+
+def _plain(values: pa.Array | pa.ChunkedArray) -> pa.ChunkedArray:
+    if types.is_dictionary(values.type):
+        values = values.cast(values.type.value_type)
+    return values if isinstance(values, pa.ChunkedArray) else pa.chunked_array([values])
 
 
 def _keeps_dtype(given: Given, name: str, values: Any) -> bool:

@@ -282,8 +282,11 @@ def _has_zone(arrow_type: pa.DataType) -> bool:
 
 
 def _is_same_instant(value: Any, old: Any) -> bool:
-    """== overlooks the time zone."""
-    return value is old or _is_same(value, old) and (value.tzinfo is old.tzinfo or str(value.tzinfo) == str(old.tzinfo))
+    """== overlooks the time zone, and within one zone which of two equal times of a repeated hour is meant."""
+    if value is old or not _is_same(value, old):
+        return value is old
+    is_same_zone = value.tzinfo is old.tzinfo or str(value.tzinfo) == str(old.tzinfo)
+    return is_same_zone and value.utcoffset() == old.utcoffset()
 
 
 def _is_same(value: object, old: object) -> bool:
