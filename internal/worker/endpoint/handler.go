@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -146,6 +147,12 @@ func (h *Handler) countRequest(ctx context.Context, req *Request) {
 	}
 }
 
+// isJSONDocument reports whether a body is one object or array. A line of text may happen to be a number or a quoted string.
+func isJSONDocument(body []byte) bool {
+	body = bytes.TrimSpace(body)
+	return len(body) > 0 && (body[0] == '{' || body[0] == '[') && json.Valid(body)
+}
+
 // post makes one call, and returns the response if it is good.
 func (h *Handler) post(ctx context.Context, req *Request) ([]byte, error) {
 	r, input := req.Record, req.Body()
@@ -159,6 +166,8 @@ func (h *Handler) post(ctx context.Context, req *Request) ([]byte, error) {
 		req.ContentType = "application/json"
 	case r.IsFile():
 		req.ContentType = "application/octet-stream"
+	case isJSONDocument(input):
+		req.ContentType = "application/json"
 	default:
 		req.ContentType = "text/plain"
 	}

@@ -82,6 +82,19 @@ func TestHTTP(t *testing.T) {
 	}
 }
 
+func TestContentTypeFollowsTheRecord(t *testing.T) {
+	url := workertest.StartServer(t, func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, r.Header.Get("Content-Type")) })
+	h, ctx := startHTTP(t, workerconfig.HTTPConfig{URL: url})
+	for in, want := range map[string]string{
+		`{"id":1}`: "application/json", ` [1]`: "application/json", "7": "text/plain", "[INFO] started": "text/plain", "{}\n{}": "text/plain",
+	} {
+		var em workertest.Emitter
+		if err := h.HandleOne(ctx, workertest.Record(in), &em); err != nil || !strings.Contains(workertest.Format(&em), want) {
+			t.Errorf("%q: got %q, %v; want %s", in, workertest.Format(&em), err, want)
+		}
+	}
+}
+
 // TestHTTPStatus checks what each status code means for the record.
 func TestHTTPStatus(t *testing.T) {
 	url := workertest.StartServer(t, func(w http.ResponseWriter, r *http.Request) {
