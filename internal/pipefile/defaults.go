@@ -7,6 +7,7 @@ package pipefile
 // Results that an earlier release has made lack these keys. File.WithoutDefaults returns the file that continues them.
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -20,10 +21,15 @@ type Default struct {
 	Key    string // dotted path, such as tap.csv
 	Value  string // one line of YAML
 	Reason string // completes a sentence after "since"
+	// LaterSet, if not 0, is the formatversion.Defaults that extended the default of the key to this role.
+	LaterSet int
 }
 
 // ID identifies a default among those of its file.
 func (d Default) ID() string { return d.Role + ":" + d.Key }
+
+// Set returns the formatversion.Defaults that introduced the default.
+func (d Default) Set() int { return max(d.LaterSet, DefaultSet(d.Key)) }
 
 // Setting returns the key and its value as a user would write them.
 func (d Default) Setting() string { return d.Key[strings.LastIndex(d.Key, ".")+1:] + ": " + d.Value }
@@ -47,7 +53,7 @@ func (f *File) CompleteDefaultSet() int {
 	set := formatversion.Defaults
 	for _, id := range f.withheldDefaults {
 		_, key, _ := strings.Cut(id, ":")
-		set = min(set, DefaultSet(key)-1)
+		set = min(set, cmp.Or(f.withheldSets[id], DefaultSet(key))-1)
 	}
 	return set
 }
@@ -77,7 +83,14 @@ func (f *File) HasKey(role, path string) bool {
 // SetDefault writes a key into a role, and reports whether it has. It has not if the role's other keys reject that one, if the
 // default is withheld, or if the File was built in Go. Only a Resolver may call it, before it adds roles.
 func (f *File) SetDefault(d Default) bool {
-	if f.decoder == nil || slices.Contains(f.withheldDefaults, d.ID()) {
+	if slices.Contains(f.withheldDefaults, d.ID()) {
+		if f.withheldSets == nil {
+			f.withheldSets = make(map[string]int)
+		}
+		f.withheldSets[d.ID()] = d.Set()
+		return false
+	}
+	if f.decoder == nil {
 		return false
 	}
 	value, err := (&configkey.Decoder{Source: d.Value}).ParseDocument()

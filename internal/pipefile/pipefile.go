@@ -67,6 +67,7 @@ type File struct {
 
 	defaults         []Default
 	withheldDefaults []string                               // IDs
+	withheldSets     map[string]int                         // the Default.Set of those that the plan has asked for, by ID
 	decoder          *fileDecoder                           // set only while the Resolver runs
 	parseAgain       func(withheld []string) (*File, error) // nil without defaults
 }

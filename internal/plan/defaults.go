@@ -20,7 +20,7 @@ func applyDefaults(f *pipefile.File) {
 	for _, rule := range []defaultRule{
 		(*Plan).defaultWholeMode, (*Plan).defaultWholeOrder, (*Plan).defaultCSVTap, (*Plan).defaultCSVSink, (*Plan).defaultNumbers,
 		(*Plan).defaultInputTypes, (*Plan).defaultHiveTap, (*Plan).defaultHiveSink, (*Plan).defaultOverwrite,
-		(*Plan).defaultPythonValues, (*Plan).defaultRangeIndex, (*Plan).defaultKeptWindows,
+		(*Plan).defaultPythonValues, (*Plan).defaultRangeIndex, (*Plan).defaultKeptWindows, (*Plan).defaultHeaderFirst, (*Plan).defaultFieldDirectories,
 	} {
 		hasChanged := false
 		for _, name := range slices.Sorted(maps.Keys(f.Roles)) {

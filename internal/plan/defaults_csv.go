@@ -31,9 +31,10 @@ func (r *roleInfo) readsOnly(extensions ...string) bool {
 	})
 }
 
-// defaultCSVTap parses the files of a tap that are named as CSV, if each role after it needs documents.
+// defaultCSVTap parses the files of a tap that are named as CSV, if each role after it needs documents or writes CSV. Copying
+// lines would repeat the header of each file, and mix up their columns.
 func (p *Plan) defaultCSVTap(name string) []pipefile.Default {
-	r, needsDocuments := p.role(name), false
+	r, needsDocuments, writesRows := p.role(name), false, false
 	if !r.readsOnly(".csv", ".tsv") || p.file.HasKey(name, "tap.csv") {
 		return nil
 	}
@@ -44,12 +45,17 @@ func (p *Plan) defaultCSVTap(name string) []pipefile.Default {
 			needsDocuments = true
 		case !p.acceptsRowsAndLines(e.To):
 			return nil
+		default:
+			writesRows = true
 		}
 	}
-	if !needsDocuments {
+	if !needsDocuments && (!writesRows || r.Records == Files || r.tapTraits.Endless) {
 		return nil
 	}
 	d := pipefile.Default{Role: name, Key: "tap.csv", Value: "true", Reason: "its files are named as CSV, and the next role needs documents"}
+	if !needsDocuments {
+		d.Reason, d.LaterSet = "its files are named as CSV, and so is the output", 2
+	}
 	if r.readsOnly(".tsv") {
 		d.Value = "{sep: tab}"
 	}
@@ -87,7 +93,43 @@ func (p *Plan) defaultCSVSink(name string) []pipefile.Default {
 	if !p.acceptsRowsAndLines(name) || !slices.ContainsFunc(p.index.In(name), mayCarryObjects) {
 		return nil
 	}
-	return []pipefile.Default{{Role: name, Key: "sink.csv", Value: "auto", Reason: "its files are named as CSV"}}
+	defaults := []pipefile.Default{{Role: name, Key: "sink.csv", Value: "auto", Reason: "its files are named as CSV"}}
+	isFromOtherSource := func(e topology.Edge) bool {
+		return !slices.ContainsFunc(p.file.Defaults(), func(d pipefile.Default) bool {
+			return d.Role == e.From && d.Key == "tap.csv" && d.LaterSet > 0
+		})
+	}
+	if !slices.ContainsFunc(p.index.In(name), isFromOtherSource) && !p.file.HasKey(name, "sink.formulas") {
+		defaults = append(defaults, pipefile.Default{Role: name, Key: "sink.formulas", Value: "keep", Reason: "it only copies cells of CSV"})
+	}
+	return defaults
+}
+
+// defaultHeaderFirst keeps the order of a CSV file that passes through programs into a CSV file. Otherwise a later block could
+// overtake the one with the header.
+func (p *Plan) defaultHeaderFirst(name string) []pipefile.Default {
+	r := p.role(name)
+	if !connector.IsNamedAsCSV(r.sinkTraits.File) || r.sinkTraits.PerInput || p.file.HasKey(name, "order") || r.Nodes > 1 {
+		return nil
+	}
+	to := name
+	for range p.names { // The graph has not been validated yet, and may have a cycle.
+		if len(p.index.In(to)) != 1 || p.hasKeyedInput(to) {
+			return nil
+		}
+		e := p.index.In(to)[0]
+		switch from := p.role(e.From); {
+		case !IsResultEdge(e), from.Send == topology.SendSplit:
+			return nil
+		case from.kind == KindProgram && from.Function == nil:
+			to = e.From
+		case to != name && from.readsOnly(".csv", ".tsv") && !from.Tap.CSV && from.Records != Files && !from.Shared:
+			return []pipefile.Default{{Role: name, Key: "order", Value: "source", Reason: "the header of its input must stay first", LaterSet: 2}}
+		default:
+			return nil
+		}
+	}
+	return nil
 }
 
 // makesTextColumns reports whether a role turns text into objects whose values are strings, unless `numbers` lists them.

@@ -123,3 +123,24 @@ func (p *Plan) defaultHiveSink(name string) []pipefile.Default {
 	}
 	return []pipefile.Default{{Role: name, Key: "sink.hive", Value: "true", Reason: "its names have the key=value directories of its input"}}
 }
+
+// defaultFieldDirectories keeps a field out of Parquet files if a directory such as app={json:app} has it, because readers reject
+// having both. A directory with any other value is no copy of a field, so such a name gets no default.
+func (p *Plan) defaultFieldDirectories(name string) []pipefile.Default {
+	r := p.role(name)
+	if !connector.IsParquet(r.outputName()) || p.file.HasKey(name, "sink.hive") {
+		return nil
+	}
+	hasFieldDirectory := false
+	for dir := range strings.SplitSeq(path.Dir(strings.TrimPrefix(r.outputName(), p.file.Dir)), "/") {
+		key, value, isKeyValue := strings.Cut(dir, "=")
+		if isKeyValue && (value != "{json:"+key+"}" || strings.Contains(key, ".")) {
+			return nil
+		}
+		hasFieldDirectory = hasFieldDirectory || isKeyValue
+	}
+	if !hasFieldDirectory {
+		return nil
+	}
+	return []pipefile.Default{{Role: name, Key: "sink.hive", Value: "true", Reason: "its directories have fields of the rows", LaterSet: 2}}
+}

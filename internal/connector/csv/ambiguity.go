@@ -116,6 +116,9 @@ func (f *FileFormat) checkHeaderAmbiguity(first sampledRow, data []sampledRow, l
 	if len(first.fields) == 1 && dialect.Sep == "" {
 		f.checkSingleColumnAmbiguity(first.fields[0], data, dialect)
 	}
+	if len(first.fields) == 1 && dialect.Sep == "\t" {
+		f.checkMissingTabs(first.fields[0], data, dialect)
+	}
 	// There is doubt only if the first row contains a number or a date, which is rarely a column name.
 	if dialect.Skip != nil || len(data) == 0 || !slices.ContainsFunc(first.fields, isNumberOrDate) || namesAreColumnNumbers(first.fields) {
 		return
@@ -158,6 +161,19 @@ func (f *FileFormat) checkSingleColumnAmbiguity(name string, data []sampledRow, 
 		return
 	}
 	f.Doubts = append(f.Doubts, fmt.Sprintf("it has one column: if it has more, name the separator, as in %s", dialect))
+}
+
+// checkMissingTabs rejects a file that should have tabs, but has none, and a comma or a semicolon in its header and in each row.
+func (f *FileFormat) checkMissingTabs(header string, data []sampledRow, dialect Dialect) {
+	for _, sep := range []string{",", ";"} {
+		lacksSeparator := func(r sampledRow) bool { return len(r.fields) > 1 || !strings.Contains(r.fields[0], sep) }
+		if strings.Contains(header, sep) && !slices.ContainsFunc(data, lacksSeparator) {
+			other, singleColumn := dialect, dialect
+			other.Sep, singleColumn.Names, singleColumn.Skip = sep, []string{header}, new(1)
+			f.Unclear = fmt.Sprintf("has no tabs, but %q in each row: if that is its separator, write %s; if the file has one column, write %s",
+				sep, other, singleColumn)
+		}
+	}
 }
 
 // sameValueKind reports whether two fields are both text, both numbers, or both dates or times.

@@ -19,6 +19,8 @@ func TestDetectRejectsAmbiguousHeaders(t *testing.T) {
 		{"a;b,c\n1,2\n", Dialect{}, "a;b"},
 		{"a;b,c\n1;2,3\n", Dialect{}, "write csv: {sep: ';'} or csv: {sep: ','}"},
 		{"a;b,c\n1;2,3\n", Dialect{Sep: ","}, "a;b"},
+		{"id,city\n1,Rome\n", Dialect{Sep: "\t"}, "if that is its separator, write csv: {sep: ','}"},
+		{"last, first\nPlato\n", Dialect{Sep: "\t"}, "last, first"},
 		{"item;price, net\npear;2,5\n", Dialect{}, "item"},
 	} {
 		f, err := Detect([]byte(tc.text), tc.dialect, 1<<20, true, false, false)

@@ -70,8 +70,29 @@ func (f *FileFormat) Append(dst, text []byte, line int, atEOF, atSizeLimit bool)
 			return dst, n, ErrRagged
 		}
 	}
+	if f.isAlsoSeveralRows(text[:n]) {
+		asText, asQuotes := f.dialect, f.dialect
+		asText.Quotes, asQuotes.Quotes = "none", "double"
+		return dst, 0, fmt.Errorf("has quotes around lines that are each a complete row: if quotes are plain text, write %s; "+
+			"if they enclose one value, write %s", asText, asQuotes)
+	}
 	dst, err = f.appendObject(dst, max(numFields, len(f.columns)))
 	return dst, n, err
+}
+
+// isAlsoSeveralRows reports whether a row with tabs spans lines that each have all columns. Many such files have no quoting, so that
+// a single quote character would swallow the rows up to the next one.
+func (f *FileFormat) isAlsoSeveralRows(row []byte) bool {
+	if f.sep != '\t' || f.dialect.Quotes != "" || f.legacy || len(f.columns) < 2 {
+		return false
+	}
+	numLines := 0
+	for line := range bytes.Lines(bytes.TrimRight(row, "\r\n\x00")) {
+		if numLines++; bytes.Count(line, []byte{'\t'}) != len(f.columns)-1 {
+			return false
+		}
+	}
+	return numLines > 1
 }
 
 // appendObject appends the given number of fields of f.row to body as a JSON object.

@@ -22,8 +22,8 @@ type Dialect struct {
 	Names    []string `json:"names,omitempty"`    // the column names, for files without a header row
 	Numbers  []string `json:"numbers,omitempty"`  // the columns that are numbers instead of strings
 	Decimal  string   `json:"decimal,omitempty"`  // the decimal separator, "," or ".", in the numeric columns; "" means "."
-	// Quotes is "backslash" if a backslash escapes a quote, "none" if quotes are plain text, and "" if a quote is escaped
-	// by doubling it.
+	// Quotes is "backslash" if a backslash escapes a quote, "none" if quotes are plain text, and "double" if a quote is
+	// escaped by doubling it. "" is like "double", but rejects a row with tabs that is also valid with "none".
 	Quotes string `json:"quotes,omitempty"`
 	// Ragged says what to do with a row that has too few or too many fields: "fill" converts it anyway, "skip" drops it,
 	// and "" treats it as an error.

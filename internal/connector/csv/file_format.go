@@ -82,6 +82,9 @@ func Detect(text []byte, dialect Dialect, maxRecordBytes int, atEOF, mayBlock, l
 			return nil, nil
 		}
 		f := &FileFormat{dialect: dialect, rowSyntax: rowSyntax{unitBytes: 1, quotes: dialect.Quotes, legacy: legacy}}
+		if f.quotes == "double" { // the default, which the user has confirmed
+			f.quotes = ""
+		}
 		err := f.detectFromSample(text[:min(len(text), size)], usesAllText && atEOF, dialect)
 		f.Sure = f.Sure || !usesAllText || atEOF
 		switch {

@@ -44,8 +44,8 @@ func (dialect *Dialect) keys() configkey.Set {
 		"names":   configkey.FieldNames.Bind(&dialect.Names, configkey.ChangesRecordIDs, "The names of the columns, for a file without a header row."),
 		"numbers": configkey.FieldNames.Bind(&dialect.Numbers, configkey.ChangesRecordIDs, "The columns that are numbers instead of strings, besides those that later steps use as numbers."),
 		"decimal": configkey.OneOf(",", ".").Bind(&dialect.Decimal, configkey.ChangesRecordIDs, "The decimal mark of the numeric columns (default: a point)."),
-		"quotes": configkey.OneOf("backslash", "none").Bind(&dialect.Quotes, configkey.ChangesRecordIDs,
-			"With backslash, a backslash escapes a quote. With none, quotes are plain text (default: a quote is escaped by doubling it)."),
+		"quotes": configkey.OneOf("double", "backslash", "none").Bind(&dialect.Quotes, configkey.ChangesRecordIDs,
+			"A quote is escaped by doubling it, or by a backslash. With none, quotes are plain text (default: double, unless a file with tabs also fits none)."),
 		"ragged": configkey.OneOf("fill", "skip").Bind(&dialect.Ragged, configkey.ChangesRecordIDs,
 			"What to do with a row that has too few or too many fields (default: the row is invalid)."),
 	}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"slices"
+	"strings"
 
 	"weir/internal/base/jsonl"
 )
@@ -19,8 +20,9 @@ type binaryFormat struct {
 	canDecompress  bool     // File taps decompress this format themselves.
 }
 
-// maxMagicBytes is how many leading bytes are needed to identify a format.
-const maxMagicBytes = 10
+// maxMagicBytes is how many leading bytes are needed to identify a format, except for tar, whose magic number follows a file's name
+// and attributes.
+const maxMagicBytes, tarMagicOffset = 10, 257
 
 var binaryFormats = []binaryFormat{
 	{"gzip", []string{"\x1f\x8b\x08"}, "gzip -dc", true},
@@ -34,6 +36,7 @@ var binaryFormats = []binaryFormat{
 	{"7z", []string{"\x37z\xbc\xaf\x27\x1c"}, "7z x -so", false},
 	{"compress", []string{"\x1f\x9d\x90"}, "gzip -dc", false},
 	parquetFormat,
+	{"tar", []string{strings.Repeat("?", tarMagicOffset) + "ustar\x00", strings.Repeat("?", tarMagicOffset) + "ustar  \x00"}, "tar -xOf", false},
 }
 
 // detectBinaryFormat returns the format of data that starts with head, or nil if none of binaryFormats matches.
@@ -62,7 +65,7 @@ func isPartialCompressionMagic(head []byte) bool {
 // RejectUnsupportedFormat returns a *FormatError if f is in a binary format that taps cannot decompress. It returns nil
 // for a pipe, whose first bytes cannot be inspected with ReadAt. checkIsText checks those when they are read.
 func RejectUnsupportedFormat(f InputFile) error {
-	var head [maxMagicBytes]byte
+	var head [tarMagicOffset + maxMagicBytes]byte
 	n, _ := f.ReadAt(head[:], 0) // The next read will hit and report any error.
 	if format := detectBinaryFormat(head[:n]); format != nil && !format.canDecompress {
 		return &FormatError{f.Name(), format}

@@ -21,7 +21,7 @@ func ChangedDefaults(f *pipefile.File, old Fingerprint) []pipefile.Default {
 	return slices.DeleteFunc(slices.Clone(f.Defaults()), func(d pipefile.Default) bool {
 		role, isStored := old.Roles[d.Role]
 		isNew := old.Roles != nil && (!isStored || old.Pipeline != f.Pipeline.Name)
-		return isNew || pipefile.DefaultSet(d.Key) <= old.Defaults || role.Keys[d.Key] == shortDigest(d.Value)
+		return isNew || d.Set() <= old.Defaults || role.Keys[d.Key] == shortDigest(d.Value)
 	})
 }
 

@@ -29,7 +29,7 @@ type csvEncoding struct {
 	jsonKeys        []string         // each name as a JSON key with its colon, or "" if the name is not valid UTF-8
 
 	separator byte
-	// keepsLines makes a line that is no JSON object a row as it is. If the first lines have no objects, there are no columns.
+	// keepsLines makes a line of text a row as it is, unless the columns come from objects. If the first lines have no objects, there are no columns.
 	keepsLines bool
 
 	// A cell that a spreadsheet would evaluate as a formula is normally escaped with a leading apostrophe. keepFormulas turns
@@ -121,6 +121,8 @@ func (e *csvEncoding) headerLine() string {
 
 func (e *csvEncoding) NewRowBuffer() connector.RowBuffer { return &csvRowBuffer{encoding: e} }
 
+var listOfObjectsPattern = regexp.MustCompile(`^\[\s*\{`)
+
 func isJSONObject(line []byte) bool { return len(line) > 0 && line[0] == '{' && json.Valid(line) }
 
 func hasJSONObject(lines [][]byte) bool {
@@ -209,8 +211,13 @@ func (r *csvRowBuffer) Add(line []byte, _ *docbuffer.Set) error {
 	original, line := line, jsonl.Trim(line)
 	row, matched := r.encoding.appendRowFast(r.row[:0], line)
 	if !matched && r.encoding.keepsLines && !isJSONObject(line) {
-		if isBetweenObjects := len(r.encoding.columnNames) > 0 && !r.encoding.columnsDeclared; isBetweenObjects && len(line) == 0 {
+		switch hasInferredColumns := len(r.encoding.columnNames) > 0 && !r.encoding.columnsDeclared; {
+		case hasInferredColumns && len(line) == 0:
 			return nil
+		case listOfObjectsPattern.Match(line) && json.Valid(line):
+			return errors.New("a list is no row of CSV: yield its items from a function, or give them by .[] in a step")
+		case hasInferredColumns:
+			return errors.New("the line is no JSON object, although the columns of the CSV file come from objects")
 		}
 		return r.textRowBuffer.Add(original, nil)
 	}
