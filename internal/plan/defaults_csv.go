@@ -45,7 +45,7 @@ func (p *Plan) defaultCSVTap(name string) []pipefile.Default {
 			needsDocuments = true
 		case !p.acceptsRowsAndLines(e.To):
 			return nil
-		default:
+		case !p.file.HasKey(e.To, "sink.header"): // With that key, the lines may have no header of their own.
 			writesRows = true
 		}
 	}
