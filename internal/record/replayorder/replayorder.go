@@ -25,7 +25,7 @@ func NeedsHeader(header map[string]string, name string) bool {
 
 // Position locates a line in its input. Source, Gen and Seq are those of its record's ID. The lines of one source record
 // share these, so Block identifies the record in which a line has reached the sink, and Line is its index there. Block is 0
-// for a line that has failed before the sink.
+// for a line that has failed before the sink, and Line is then its number in the input file, or 0 if that is unknown.
 type Position struct{ Source, Gen, Seq, Block, Line uint64 }
 
 func (p Position) String() string { return string(p.Append(nil)) }
@@ -71,6 +71,9 @@ func (p Position) Compare(other Position) (order int, isKnown bool) {
 		return 0, false
 	case p.Seq != other.Seq:
 		return cmp.Compare(p.Seq, other.Seq), true
+	case p.Block == 0 && other.Block == 0 && p.Line > other.Line && other.Line != 0:
+		// Replayed lines may overtake each other. The reverse stays unknown, since other lines of the block have no number.
+		return 1, true
 	}
 	return cmp.Compare(p.Line, other.Line), p.Block != 0 && p.Block == other.Block
 }

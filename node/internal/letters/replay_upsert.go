@@ -6,6 +6,7 @@ package letters
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -16,6 +17,7 @@ import (
 	"weir/internal/record/brokermsg"
 	"weir/internal/record/replayorder"
 	"weir/node/internal/peers"
+	"weir/stream"
 	"weir/topology"
 )
 
@@ -122,7 +124,9 @@ func (r *localReplay) replayHeader(l dead.Letter, header map[string]string) map[
 	delete(header, replayorder.HeaderOverwrite) // An earlier replay may have set it.
 	if header[replayorder.HeaderPosition] == "" {
 		id, _ := parseRecordName(l.Record) // The name of some lines of a block starts with the block's ID.
-		header = withHeader(header, replayorder.HeaderPosition, replayorder.Position{Source: id.Source, Gen: id.Gen, Seq: id.Seq}.String())
+		position := replayorder.Position{Source: id.Source, Gen: id.Gen, Seq: id.Seq}
+		_, _ = fmt.Sscanf(header[stream.HeaderAt], "%d", &position.Line) // Without a line number, it stays 0.
+		header = withHeader(header, replayorder.HeaderPosition, position.String())
 	}
 	if r.overwritesRows {
 		header = withHeader(header, replayorder.HeaderOverwrite, "true")
