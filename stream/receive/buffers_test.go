@@ -160,6 +160,7 @@ func TestJournalSkipsQuickBuffers(t *testing.T) {
 	}{
 		"a quick call":                {5 * time.Millisecond, 1, true, false},
 		"a slow call":                 {time.Second, 1, true, true},
+		"a call on a busy machine":    {25 * time.Millisecond, 1, true, false},
 		"several outputs":             {5 * time.Millisecond, 2, true, true},
 		"a costly role is downstream": {5 * time.Millisecond, 1, false, true},
 	} {

@@ -13,9 +13,10 @@ import (
 	"weir/stream"
 )
 
-// storedBytesPerSecond is a third of the speed at which the journal stores large values, which it writes to its log, to a table,
-// and again in each compaction. A call that is up to three times slower than that still counts as taking about as long.
-const storedBytesPerSecond = 10 << 20
+// storedBytesPerSecond is the speed at which the journal stores large values on a slow machine whose cores are all busy. It writes them
+// to its log, to a table, and again in each compaction. An error towards storing is costly, because storing takes CPU time from the
+// calls, which then seem even slower: at 10 MB/s, a machine that decodes an image in 8 ms stored all pixels, and took twice as long.
+const storedBytesPerSecond = 4 << 20
 
 func storeTime(bytes int) time.Duration {
 	return time.Duration(bytes) * time.Second / storedBytesPerSecond
