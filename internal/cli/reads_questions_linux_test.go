@@ -17,10 +17,14 @@ const questionsProject = `set -e
 mkdir -p project elsewhere/native-dir; OUTSIDE=$PWD/elsewhere; cd project
 for name in fork spawn forkserver native native-dir/part argument; do echo 1 >"$OUTSIDE/$name"; done
 make_database() { rm -f "$OUTSIDE/my db"; python3 -c "import sqlite3; sqlite3.connect('$OUTSIDE/my db').execute('create table t as select $1')"; }
+LIKE_CYTHON='class Compiled:
+    __code__ = compile("", "loader.pyx", "exec")
+    def __call__(self, path): return 0
+load = Compiled()'
 install_python() { # VENV CONTENT
 	[ -d "$1" ] || python3 -m venv --without-pip "$1"
 	site=$(echo "$1"/lib/*/site-packages); mkdir -p "$site/tiny-1.0.dist-info"
-	echo "RESULT = '$2'" >"$site/tiny.py"; echo "def load(path): return 0" >"$site/loader.py"
+	echo "RESULT = '$2'" >"$site/tiny.py"; echo "$LIKE_CYTHON" >"$site/loader.py"
 	printf 'tiny.py,sha256=%s,1\n../../../bin/tiny,sha256=%s,1\n' "$2" "$(basename "$1")" >"$site/tiny-1.0.dist-info/RECORD"
 }
 install_node() { # DIRECTORY CONTENT

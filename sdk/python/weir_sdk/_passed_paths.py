@@ -11,7 +11,7 @@ import stat
 import sys
 from collections.abc import Callable
 from itertools import islice
-from types import CodeType, MethodDescriptorType
+from types import CodeType, FunctionType, MethodDescriptorType
 
 from ._imports import is_own_code
 
@@ -59,8 +59,9 @@ class PassedPaths:
             if is_test and not os.path.exists(argument):
                 self._on_missing(os.fsdecode(argument))
             return is_test
-        code = getattr(callee, "__code__", None)
-        if isinstance(callee, MethodDescriptorType) or (code and is_own_code(code.co_filename)):
+        # A function of Cython has code too, with a relative file name that would pass for the user's own.
+        is_own_function = isinstance(callee, FunctionType) and is_own_code(callee.__code__.co_filename)
+        if is_own_function or isinstance(callee, MethodDescriptorType):
             return False
         if not os.path.exists(argument):
             return isinstance(argument, os.PathLike)
