@@ -21,6 +21,8 @@ func TestDetectRejectsAmbiguousHeaders(t *testing.T) {
 		{"a;b,c\n1;2,3\n", Dialect{Sep: ","}, "a;b"},
 		{"id,city\n1,Rome\n", Dialect{Sep: "\t"}, "if that is its separator, write csv: {sep: ','}"},
 		{"last, first\nPlato\n", Dialect{Sep: "\t"}, "last, first"},
+		{"a\tb\n1\t\"x\n2\ty\"\n", Dialect{}, "if quotes are plain text"},
+		{"a\tb\n1\t\"x\n2\ty\"\n", Dialect{Quotes: "double"}, "a"},
 		{"item;price, net\npear;2,5\n", Dialect{}, "item"},
 	} {
 		f, err := Detect([]byte(tc.text), tc.dialect, 1<<20, true, false, false)

@@ -71,10 +71,7 @@ func (f *FileFormat) Append(dst, text []byte, line int, atEOF, atSizeLimit bool)
 		}
 	}
 	if f.isAlsoSeveralRows(text[:n]) {
-		asText, asQuotes := f.dialect, f.dialect
-		asText.Quotes, asQuotes.Quotes = "none", "double"
-		return dst, 0, fmt.Errorf("has quotes around lines that are each a complete row: if quotes are plain text, write %s; "+
-			"if they enclose one value, write %s", asText, asQuotes)
+		return dst, 0, errors.New(f.twoReadingsReason())
 	}
 	dst, err = f.appendObject(dst, max(numFields, len(f.columns)))
 	return dst, n, err
@@ -93,6 +90,13 @@ func (f *FileFormat) isAlsoSeveralRows(row []byte) bool {
 		}
 	}
 	return numLines > 1
+}
+
+func (f *FileFormat) twoReadingsReason() string {
+	asText, asQuotes := f.dialect, f.dialect
+	asText.Quotes, asQuotes.Quotes = "none", "double"
+	return fmt.Sprintf("has quotes around lines that are each a complete row: if quotes are plain text, write %s; "+
+		"if they enclose one value, write %s", asText, asQuotes)
 }
 
 // appendObject appends the given number of fields of f.row to body as a JSON object.

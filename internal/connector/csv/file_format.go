@@ -219,6 +219,10 @@ func (f *FileFormat) detectFromSample(text []byte, atEOF bool, dialect Dialect) 
 		f.checkCommentAmbiguity(text, rows, headerIndex, dialect)
 		f.checkSeparatorAmbiguity(text, atEOF, rows[headerIndex:], separators, dialect)
 		err = f.detectColumns(text, rows, headerIndex, dialect)
+		// Append finds such a row too, but only after the rows before it have been delivered.
+		if slices.ContainsFunc(rows[headerIndex:], func(r sampledRow) bool { return !r.hasBadQuotes && f.isAlsoSeveralRows(text[r.start:r.end]) }) {
+			f.Unclear = f.twoReadingsReason()
+		}
 	}
 	if f.legacy { // The first releases rejected no file as ambiguous.
 		f.Unclear = ""
