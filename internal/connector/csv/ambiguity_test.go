@@ -34,3 +34,17 @@ func TestDetectRejectsAmbiguousHeaders(t *testing.T) {
 		}
 	}
 }
+
+func TestAppendRejectsTwoReadingsAfterTheSample(t *testing.T) {
+	const row = "1\t\"x\n2\ty\"\n"
+	text := "a\tb\n" + strings.Repeat("0\tplain\n", maxSampleRows) + row
+	for quotes, isRejected := range map[string]bool{"": true, "double": false} {
+		f, err := Detect([]byte(text), Dialect{Quotes: quotes}, 1<<20, true, false, false)
+		if err != nil || f.Unclear != "" {
+			t.Fatalf("quotes %q: got %+v, %v; want a sample without the row", quotes, f, err)
+		}
+		if got, _, err := f.Append(nil, []byte(row), 0, true, false); (err != nil) != isRejected {
+			t.Errorf("quotes %q: got %s, %v; want a rejection: %t", quotes, got, err, isRejected)
+		}
+	}
+}

@@ -92,6 +92,7 @@ func (f *FileFormat) isAlsoSeveralRows(row []byte) bool {
 	return numLines > 1
 }
 
+// twoReadingsReason is the message for a row that isAlsoSeveralRows. The caller supplies its subject, a file or a row.
 func (f *FileFormat) twoReadingsReason() string {
 	asText, asQuotes := f.dialect, f.dialect
 	asText.Quotes, asQuotes.Quotes = "none", "double"

@@ -220,7 +220,8 @@ func (f *FileFormat) detectFromSample(text []byte, atEOF bool, dialect Dialect) 
 		f.checkSeparatorAmbiguity(text, atEOF, rows[headerIndex:], separators, dialect)
 		err = f.detectColumns(text, rows, headerIndex, dialect)
 		// Append finds such a row too, but only after the rows before it have been delivered.
-		if slices.ContainsFunc(rows[headerIndex:], func(r sampledRow) bool { return !r.hasBadQuotes && f.isAlsoSeveralRows(text[r.start:r.end]) }) {
+		hasTwoReadings := func(r sampledRow) bool { return !r.hasBadQuotes && f.isAlsoSeveralRows(text[r.start:r.end]) }
+		if slices.ContainsFunc(rows[headerIndex:], hasTwoReadings) {
 			f.Unclear = f.twoReadingsReason()
 		}
 	}

@@ -65,6 +65,10 @@ func Parse(text string) (p Position, ok bool) {
 }
 
 // Compare returns a positive number if p comes after other in their input. isKnown is false if they have no known order.
+//
+// The result is not symmetric for two lines that have failed in one block. The later one is known to follow the earlier, which lets a
+// sink skip that. The earlier is not known to precede the later, which would let a sink overwrite it, although a line of the block
+// that has not failed may be later than both.
 func (p Position) Compare(other Position) (order int, isKnown bool) {
 	switch {
 	case p.Source != other.Source || p.Gen != other.Gen:
@@ -72,7 +76,6 @@ func (p Position) Compare(other Position) (order int, isKnown bool) {
 	case p.Seq != other.Seq:
 		return cmp.Compare(p.Seq, other.Seq), true
 	case p.Block == 0 && other.Block == 0 && p.Line > other.Line && other.Line != 0:
-		// Replayed lines may overtake each other. The reverse stays unknown, since other lines of the block have no number.
 		return 1, true
 	}
 	return cmp.Compare(p.Line, other.Line), p.Block != 0 && p.Block == other.Block

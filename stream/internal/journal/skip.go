@@ -13,9 +13,9 @@ import (
 	"weir/stream"
 )
 
-// storedBytesPerSecond is the speed at which the journal stores large values on a slow machine whose cores are all busy. It writes them
-// to its log, to a table, and again in each compaction. An error towards storing is costly, because storing takes CPU time from the
-// calls, which then seem even slower: at 10 MB/s, a machine that decodes an image in 8 ms stored all pixels, and took twice as long.
+// storedBytesPerSecond is the speed that the journal assumes for storing large values, which it writes to its log, to a table, and
+// again in each compaction. The value is several times below the real speed, because a call's duration includes its wait for a core.
+// Storing takes CPU time from the calls, so once it begins, they seem even slower.
 const storedBytesPerSecond = 4 << 20
 
 func storeTime(bytes int) time.Duration {
