@@ -88,7 +88,7 @@ func describeColumns(p *plan.Plan, role string) (function.Columns, error) {
 		return function.UnknownColumns(err), err
 	}
 	columns := argumentColumns(p, role, inputs)
-	if columns.Type != nil { // Any other runner writes NaN as null.
+	if columns.Type != nil { // Any other runner sends NaN as a buffer.
 		columns.Results = resultTypes(p, role, inputs)
 	}
 	return columns.Limited(), nil

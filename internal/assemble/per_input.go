@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"errors"
+	"slices"
 	"strings"
 
 	"github.com/zeebo/xxh3"
@@ -29,6 +30,10 @@ func perInputSinks(p *plan.Plan, tap string) *text.PerInputSinks {
 	deleted := kinds.TapDeleted(f.Roles[tap].Tap)
 	sinks := &text.PerInputSinks{Roles: roles, FreesNames: !p.RunMode().DataDir || deleted == connector.DropDeleted,
 		KeepsDeleted: p.RunMode().DataDir && deleted == connector.KeepDeleted}
+	for role := range p.Downstream(tap) {
+		sink := f.Roles[role].Sink
+		sinks.HasOtherSinks = sinks.HasOtherSinks || sink != nil && !sink.Discard && !slices.Contains(roles, role)
+	}
 	settings := []any{roles}
 	for _, role := range roles {
 		sink := *f.Roles[role].Sink

@@ -157,6 +157,16 @@ type ReaderCapabilities struct {
 	Interim func() []byte
 	// ExpediteInterim makes the next Interim return the changes that the reader would otherwise delay to save traffic.
 	ExpediteInterim func()
+	// Damage lets the reader put off damaged files.
+	Damage DamageDeferrer
+}
+
+// A DamageDeferrer is the reader of a [stream.RereadTap] that can read its other files before it fails at a damaged one.
+type DamageDeferrer interface {
+	// DeferDamagedFiles, called before the first Next, lets the reader end early instead of failing.
+	DeferDamagedFiles()
+	// HasLeftFiles reports whether a reader that has ended needs another generation.
+	HasLeftFiles() bool
 }
 
 // FileCounter may be implemented by the reader of a [stream.RereadTap].
@@ -173,6 +183,7 @@ func ReaderCapabilitiesOf(r stream.Reader) ReaderCapabilities {
 	caps.Acks, _ = r.(stream.AckedReader)
 	caps.HistoryReader, _ = r.(stream.HistoryReader)
 	caps.Files, _ = r.(FileCounter)
+	caps.Damage, _ = r.(DamageDeferrer)
 	if f, ok := r.(interface{ RereadFiles() []string }); ok {
 		caps.RereadFiles = f.RereadFiles
 	}

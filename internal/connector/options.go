@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"weir/internal/base/fileformat"
 	"weir/internal/base/glob"
 	"weir/internal/configkey"
 	"weir/internal/connector/csv"
@@ -231,7 +232,7 @@ func switchType(isAuto *bool) configkey.Type[bool] {
 
 // CheckFormulas rejects the key "formulas" unless the sink may write CSV. n is the sink's YAML mapping, and name its output's.
 func (o SinkOptions) CheckFormulas(d *configkey.Decoder, n configkey.Node, name string) error {
-	if !configkey.IsMapping(n) || o.CSV || IsNamedAsCSV(name) || configkey.KeyNodes(n)["formulas"] == nil {
+	if !configkey.IsMapping(n) || o.CSV || fileformat.Of(name).IsDelimited() || configkey.KeyNodes(n)["formulas"] == nil {
 		return nil
 	}
 	return d.Errorf(configkey.KeyNodes(n)["formulas"], "sink has formulas, which is valid only with csv: true")

@@ -35,6 +35,17 @@ type SeriesEncoding interface {
 	HasColumn(column string) bool
 }
 
+// A WideningEncoding is an Encoding whose inferred columns can grow after the sample.
+type WideningEncoding interface {
+	Encoding
+	// AllowWidening makes the encoding reject a value for which Widened has a better type, and convert files with narrower columns.
+	AllowWidening()
+	// Widened returns a new encoding whose columns also hold line, or nil if there are no such columns.
+	Widened(line []byte, buffers *docbuffer.Set) WideningEncoding
+	// FinishTogether is RowBuffer.Finish for the rows of several buffers, which may be those of narrower encodings.
+	FinishTogether([]RowBuffer) ([]byte, error)
+}
+
 // A RowBuffer collects the rows of one file in memory.
 type RowBuffer interface {
 	// Add copies a line, which must not be blank. If the line does not fit the columns, Add adds nothing and returns

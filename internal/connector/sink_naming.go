@@ -3,11 +3,11 @@ package connector
 import (
 	"encoding/csv"
 	"fmt"
-	"path"
 	"slices"
 	"strings"
 
 	"weir/internal/base/fieldpath"
+	"weir/internal/base/fileformat"
 	"weir/internal/configkey"
 	"weir/internal/connector/fileseries"
 )
@@ -20,16 +20,8 @@ import (
 const MaxColumns = 16384
 
 // IsParquet reports whether a file or object with this name is written as Parquet.
-func IsParquet(name string) bool { return strings.HasSuffix(strings.ToLower(name), ".parquet") }
-
-// FormatExtension returns the extension of a name in lower case, after that of its compression is removed.
-func FormatExtension(name string) string {
-	return path.Ext(strings.TrimSuffix(strings.TrimSuffix(strings.ToLower(name), ".gz"), ".zst"))
-}
-
-// IsNamedAsCSV reports whether a name ends in .csv or .tsv, apart from its compression.
-func IsNamedAsCSV(name string) bool {
-	return FormatExtension(name) == ".csv" || FormatExtension(name) == ".tsv"
+func IsParquet(name string) bool {
+	return fileformat.Of(name) == fileformat.Parquet && fileformat.Compression(name) == ""
 }
 
 // ReadsJSON reports whether a file or object sink with this name template must parse its lines as JSON. It must do so

@@ -23,6 +23,8 @@ type Default struct {
 	Reason string // completes a sentence after "since"
 	// LaterSet, if not 0, is the formatversion.Defaults that extended the default of the key to this role.
 	LaterSet int
+	// IsForNewResults is set if existing results keep their shape: they continue without the default until --from-start.
+	IsForNewResults bool
 }
 
 // ID identifies a default among those of its file.

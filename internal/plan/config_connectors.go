@@ -44,6 +44,10 @@ func (p *Plan) TapConfig(name, framing string) TapConfig {
 	}
 	cfg = text.WithUpsertedFields(cfg, p.UpsertedFields(name))
 	cfg = text.WithFunctionFields(cfg, p.functionFieldsOf(name))
+	cfg = text.WithFieldsRead(cfg, p.fieldsReadAfter(name))
+	if p.wouldMisreadCSV(name) {
+		cfg = text.WithCSVFilesRejected(cfg)
+	}
 	cfg = text.WithRangeIndex(cfg, p.rangeIndexUse(name))
 	for _, other := range p.names {
 		if s := p.role(other).sinkTraits; ignoresSinkFiles(r.tapTraits, s) {

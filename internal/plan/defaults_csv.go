@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"weir/internal/connector"
+	"weir/internal/base/fileformat"
 	"weir/internal/connector/csv"
 	"weir/internal/pipefile"
 	"weir/internal/step"
@@ -24,49 +24,65 @@ func (r *roleInfo) inputNames() []string {
 	return pipefile.ExpandBraces(r.inputPatterns())
 }
 
-// readsOnly reports whether a role is a tap all of whose files are named with one of the extensions.
-func (r *roleInfo) readsOnly(extensions ...string) bool {
+// readsOnly reports whether a role is a tap all of whose files are named as one of the formats.
+func (r *roleInfo) readsOnly(formats ...fileformat.Format) bool {
 	return r.readsFiles() && !slices.ContainsFunc(r.inputNames(), func(name string) bool {
-		return !slices.Contains(extensions, connector.FormatExtension(name))
+		return !slices.Contains(formats, fileformat.Of(name))
 	})
 }
 
 // defaultCSVTap parses the files of a tap that are named as CSV, if each role after it needs documents or writes CSV. Copying
 // lines would repeat the header of each file, and mix up their columns.
 func (p *Plan) defaultCSVTap(name string) []pipefile.Default {
-	r, needsDocuments, writesRows := p.role(name), false, false
-	if !r.readsOnly(".csv", ".tsv") || p.file.HasKey(name, "tap.csv") {
-		return nil
-	}
-	for _, e := range p.index.Out(name) {
-		switch to := p.role(e.To); {
-		case !IsResultEdge(e), to.Sink != nil && to.Sink.Discard:
-		case p.needsDocuments(e):
-			needsDocuments = true
-		case !p.acceptsRowsAndLines(e.To):
-			return nil
-		case !p.file.HasKey(e.To, "sink.header"): // With that key, the lines may have no header of their own.
-			writesRows = true
-		}
-	}
-	if !needsDocuments && (!writesRows || r.Records == Files || r.tapTraits.Endless) {
+	r := p.role(name)
+	needsRows, needsDocuments := p.needsCSVRows(name)
+	if !r.readsOnly(fileformat.CSV, fileformat.TSV) || !needsRows {
 		return nil
 	}
 	d := pipefile.Default{Role: name, Key: "tap.csv", Value: "true", Reason: "its files are named as CSV, and the next role needs documents"}
 	if !needsDocuments {
 		d.Reason, d.LaterSet = "its files are named as CSV, and so is the output", 2
 	}
-	if r.readsOnly(".tsv") {
+	if r.readsOnly(fileformat.TSV) {
 		d.Value = "{sep: tab}"
 	}
 	return []pipefile.Default{d}
+}
+
+// needsCSVRows reports whether a tap without the key csv should turn CSV into rows, and whether that is because some role after
+// it needs documents.
+func (p *Plan) needsCSVRows(tap string) (needsRows, needsDocuments bool) {
+	r, writesRows := p.role(tap), false
+	if !r.readsFiles() || p.file.HasKey(tap, "tap.csv") {
+		return false, false
+	}
+	for _, e := range p.index.Out(tap) {
+		switch to := p.role(e.To); {
+		case !IsResultEdge(e), to.Sink != nil && to.Sink.Discard:
+		case p.needsDocuments(e):
+			needsDocuments = true
+		case !p.acceptsRowsAndLines(e.To):
+			return false, false
+		case !p.file.HasKey(e.To, "sink.header"): // With that key, the lines may have no header of their own.
+			writesRows = true
+		}
+	}
+	return needsDocuments || writesRows && r.Records != Files && !r.tapTraits.Endless, needsDocuments
+}
+
+// wouldMisreadCSV reports whether a tap needs the rows of a CSV file that its paths do not announce, as in a directory.
+func (p *Plan) wouldMisreadCSV(tap string) bool {
+	r := p.role(tap)
+	needsRows, _ := p.needsCSVRows(tap)
+	isParsedOtherwise := r.Tap.CSV || r.Tap.Events != nil || r.Tap.JSON != ""
+	return needsRows && !isParsedOtherwise && !r.readsOnly(fileformat.CSV, fileformat.TSV)
 }
 
 // needsDocuments reports whether an edge or the role at its end makes sense only with JSON.
 func (p *Plan) needsDocuments(e topology.Edge) bool {
 	to := p.role(e.To)
 	key, _ := p.index.Key(e)
-	isNamedAsJSON := slices.Contains([]string{".jsonl", ".ndjson"}, connector.FormatExtension(to.outputName()))
+	isNamedAsJSON := fileformat.Of(to.outputName()) == fileformat.JSONLines
 	takesFields := slices.ContainsFunc(slices.Collect(maps.Values(to.sinkTraits.Columns)), isFieldSource)
 	return to.readsJSON() || to.Function != nil || to.Body != "" || key.Kind == topology.KeyJSON || isNamedAsJSON || takesFields
 }
@@ -80,14 +96,15 @@ func (r *roleInfo) outputName() string { return cmp.Or(r.sinkTraits.File, r.sink
 // acceptsRowsAndLines reports whether a role is a sink that is named as CSV, and leaves its format to the default.
 func (p *Plan) acceptsRowsAndLines(name string) bool {
 	r := p.role(name)
-	return connector.IsNamedAsCSV(r.outputName()) && r.sinkTraits.RecordName == "" && !p.file.HasKey(name, "sink.csv")
+	isDefault := slices.ContainsFunc(p.file.Defaults(), func(d pipefile.Default) bool { return d.Role == name && d.Key == "sink.csv" })
+	return fileformat.Of(r.outputName()).IsDelimited() && r.sinkTraits.RecordName == "" && (isDefault || !p.file.HasKey(name, "sink.csv"))
 }
 
 // defaultCSVSink makes a sink that is named as CSV write objects as rows, unless it is known to get only text.
 func (p *Plan) defaultCSVSink(name string) []pipefile.Default {
 	mayCarryObjects := func(e topology.Edge) bool {
 		from := p.role(e.From)
-		isUnparsed := from.readsOnly(".csv", ".tsv") && !from.Tap.CSV
+		isUnparsed := from.readsOnly(fileformat.CSV, fileformat.TSV) && !from.Tap.CSV
 		return !isUnparsed && (from.Step == nil || !from.Step.Raw)
 	}
 	if !p.acceptsRowsAndLines(name) || !slices.ContainsFunc(p.index.In(name), mayCarryObjects) {
@@ -109,7 +126,7 @@ func (p *Plan) defaultCSVSink(name string) []pipefile.Default {
 // overtake the one with the header.
 func (p *Plan) defaultHeaderFirst(name string) []pipefile.Default {
 	r := p.role(name)
-	if !connector.IsNamedAsCSV(r.sinkTraits.File) || r.sinkTraits.PerInput || p.file.HasKey(name, "order") || r.Nodes > 1 {
+	if !fileformat.Of(r.sinkTraits.File).IsDelimited() || r.sinkTraits.PerInput || p.file.HasKey(name, "order") || r.Nodes > 1 {
 		return nil
 	}
 	to := name
@@ -123,13 +140,35 @@ func (p *Plan) defaultHeaderFirst(name string) []pipefile.Default {
 			return nil
 		case from.kind == KindProgram && from.Function == nil:
 			to = e.From
-		case to != name && from.readsOnly(".csv", ".tsv") && !from.Tap.CSV && from.Records != Files && !from.Shared:
+		case to != name && from.readsOnly(fileformat.CSV, fileformat.TSV) && !from.Tap.CSV && from.Records != Files && !from.Shared:
 			return []pipefile.Default{{Role: name, Key: "order", Value: "source", Reason: "the header of its input must stay first", LaterSet: 2}}
 		default:
 			return nil
 		}
 	}
 	return nil
+}
+
+// fieldsReadAfter returns the fields of a glob's CSV rows that the next steps read, whose spelling its columns take.
+func (p *Plan) fieldsReadAfter(tap string) (fields []string) {
+	if r := p.role(tap); !r.Tap.CSV || len(r.inputPatterns()) == 0 {
+		return nil
+	}
+	passesRows := func(name string) bool {
+		return name == tap || p.role(name).Step != nil && step.FieldsRead(p.role(name).Step).Passes
+	}
+	roles := []string{tap}
+	for i := 0; i < len(roles); i++ {
+		for _, e := range p.index.Out(roles[i]) {
+			if to := p.role(e.To); passesRows(e.From) && IsResultEdge(e) && to.Step != nil && !slices.Contains(roles, e.To) {
+				roles = append(roles, e.To)
+				if reads := step.FieldsRead(to.Step); reads.Known {
+					fields = append(fields, reads.Fields...)
+				}
+			}
+		}
+	}
+	return fields
 }
 
 // makesTextColumns reports whether a role turns text into objects whose values are strings, unless `numbers` lists them.

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"weir/internal/base/fileformat"
 	"weir/internal/base/glob"
 	"weir/internal/connector"
 	"weir/internal/connector/text"
@@ -14,12 +15,9 @@ import (
 	"weir/topology"
 )
 
-// textExtensions are those of files that are not Parquet.
-var textExtensions = []string{".json", ".jsonl", ".ndjson", ".csv", ".tsv", ".txt", ".log", ".gz", ".zst"}
-
 // mayHaveTypes reports whether a tap reads a database, or files whose names do not say that they are text.
 func (r *roleInfo) mayHaveTypes() bool {
-	mayBeParquet := func(name string) bool { return !slices.Contains(textExtensions, strings.ToLower(path.Ext(name))) }
+	mayBeParquet := func(name string) bool { return !fileformat.Of(name).IsText() && fileformat.Compression(name) == "" }
 	return r.tapTraits.HasTypes && (!r.readsFiles() || slices.ContainsFunc(r.inputNames(), mayBeParquet))
 }
 
@@ -41,7 +39,7 @@ func (p *Plan) defaultPythonValues(name string) []pipefile.Default {
 	if r.Function == nil || p.file.HasKey(name, "input") || p.willGetSlices(name) { // SetDefault rejects JavaScript.
 		return nil
 	}
-	if !slices.ContainsFunc(p.FileTapsWithTypes(name), func(tap string) bool { return p.role(tap).readsOnly(".parquet") }) {
+	if !slices.ContainsFunc(p.FileTapsWithTypes(name), func(tap string) bool { return p.role(tap).readsOnly(fileformat.Parquet) }) {
 		return nil
 	}
 	return []pipefile.Default{{Role: name, Key: "input", Value: "python", Reason: "it gets the rows of Parquet files"}}
@@ -58,7 +56,7 @@ func (p *Plan) bufferUse(tap string) text.BufferUse {
 		return takesBytes(r) && !r.Sink.InputTypes && r.Sink.Columns == nil
 	}
 	switch {
-	case !p.role(tap).readsOnly(".parquet") || !p.anyRole(p.Downstream(tap), takesBytes):
+	case !p.role(tap).readsOnly(fileformat.Parquet) || !p.anyRole(p.Downstream(tap), takesBytes):
 		return text.NoBuffers
 	case p.anyRole(p.Downstream(tap), lacksTypes):
 		return text.AllBuffers
@@ -102,33 +100,51 @@ func (p *Plan) rangeIndexUse(tap string) text.RangeIndexUse {
 	return text.RejectRangeIndex
 }
 
-// defaultHiveTap reads the key=value directories that the pattern of a Parquet tap leaves open.
+// defaultHiveTap reads the key=value directories that the pattern of a tap of rows leaves open.
 func (p *Plan) defaultHiveTap(name string) []pipefile.Default {
 	r := p.role(name)
 	hasOpenDirectories := func(pattern string) bool {
 		return strings.Count(pattern, "/") > strings.Count(glob.FixedDir(pattern), "/")+1
 	}
-	if !r.readsOnly(".parquet") || p.file.HasKey(name, "tap.hive") || !slices.ContainsFunc(r.inputPatterns(), hasOpenDirectories) {
+	if r.Tap == nil || p.file.HasKey(name, "tap.hive") || !slices.ContainsFunc(r.inputPatterns(), hasOpenDirectories) {
 		return nil
 	}
-	return []pipefile.Default{{Role: name, Key: "tap.hive", Value: "auto", Reason: "its pattern may match key=value directories of Parquet files"}}
+	d := pipefile.Default{Role: name, Key: "tap.hive", Value: "auto", Reason: "its pattern may match key=value directories"}
+	switch hasTextRows := r.Tap.CSV || r.readsOnly(fileformat.JSONLines); {
+	case r.readsOnly(fileformat.Parquet):
+	case hasTextRows && r.Records != Files:
+		d.LaterSet, d.IsForNewResults = 2, true
+	default:
+		return nil
+	}
+	return []pipefile.Default{d}
 }
 
 // defaultHiveSink keeps those columns out of outputs whose names repeat the directories, because readers reject having both.
 func (p *Plan) defaultHiveSink(name string) []pipefile.Default {
 	r := p.role(name)
 	addsColumns := func(tap *roleInfo) bool { return tap.Tap != nil && tap.Tap.HiveBelowPattern }
-	if !r.sinkTraits.PerInput || !connector.IsParquet(r.outputName()) || p.file.HasKey(name, "sink.hive") || !p.anyRole(p.Upstream(name), addsColumns) {
+	if !r.sinkTraits.PerInput || !r.writesRows() || p.file.HasKey(name, "sink.hive") || !p.anyRole(p.Upstream(name), addsColumns) {
 		return nil
 	}
-	return []pipefile.Default{{Role: name, Key: "sink.hive", Value: "true", Reason: "its names have the key=value directories of its input"}}
+	d := pipefile.Default{Role: name, Key: "sink.hive", Value: "true", Reason: "its names have the key=value directories of its input"}
+	if !connector.IsParquet(r.outputName()) {
+		d.LaterSet, d.IsForNewResults = 2, true
+	}
+	return []pipefile.Default{d}
 }
 
-// defaultFieldDirectories keeps a field out of Parquet files if a directory such as app={json:app} has it, because readers reject
+// writesRows reports whether a role is a sink that puts rows into files of Parquet, CSV or JSON Lines.
+func (r *roleInfo) writesRows() bool {
+	format := fileformat.Of(r.outputName())
+	return format.HasRows() && r.sinkTraits.RecordName == "" && (!format.IsDelimited() || r.Sink.CSV)
+}
+
+// defaultFieldDirectories keeps a field out of the files if a directory such as app={json:app} has it, because readers reject
 // having both. A directory with any other value is no copy of a field, so such a name gets no default.
 func (p *Plan) defaultFieldDirectories(name string) []pipefile.Default {
 	r := p.role(name)
-	if !connector.IsParquet(r.outputName()) || p.file.HasKey(name, "sink.hive") {
+	if !r.writesRows() || p.file.HasKey(name, "sink.hive") {
 		return nil
 	}
 	hasFieldDirectory := false
@@ -142,5 +158,6 @@ func (p *Plan) defaultFieldDirectories(name string) []pipefile.Default {
 	if !hasFieldDirectory {
 		return nil
 	}
-	return []pipefile.Default{{Role: name, Key: "sink.hive", Value: "true", Reason: "its directories have fields of the rows", LaterSet: 2}}
+	return []pipefile.Default{{Role: name, Key: "sink.hive", Value: "true", Reason: "its directories have fields of the rows",
+		LaterSet: 2, IsForNewResults: !connector.IsParquet(r.outputName())}}
 }

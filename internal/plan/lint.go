@@ -12,10 +12,10 @@ import (
 	"slices"
 	"strings"
 
+	"weir/internal/base/fileformat"
 	"weir/internal/base/glob"
 	"weir/internal/base/shellcmd"
 	"weir/internal/configkey"
-	"weir/internal/connector"
 	"weir/topology"
 )
 
@@ -293,7 +293,7 @@ func (p *Plan) lintInput(name string) (messages []string) {
 	if r.Tap == nil {
 		return messages
 	}
-	isCSV := func(path string) bool { return connector.FormatExtension(path) == ".csv" }
+	isCSV := func(path string) bool { return fileformat.Of(path) == fileformat.CSV }
 	if slices.ContainsFunc(r.inputNames(), isCSV) && r.Records != Files && !p.file.HasKey(name, "tap.csv") && !r.Tap.CSV {
 		warn("reads a CSV file as plain lines, including its header and multi-line fields: write csv: true beside the path, or csv: false")
 	}

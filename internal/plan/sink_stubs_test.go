@@ -60,9 +60,9 @@ func TestSinkStubsRejectBadLines(t *testing.T) {
 	}
 }
 
-// A sink retains the columns of its first rows, so it may reject a later record that it would accept by itself.
+// A sink of numbered files retains the columns of its first rows, so it may reject a later record that it would accept by itself.
 func TestSinkStubsRetainInferredColumns(t *testing.T) {
-	rejectLines, err := kinds.RejectFuncOf(&kinds.Sink{File: "out.csv", CSV: true}, kinds.RealHeaders)
+	rejectLines, err := kinds.RejectFuncOf(&kinds.Sink{File: "out-{n}.csv", CSV: true}, kinds.RealHeaders)
 	if err != nil {
 		t.Fatal(err)
 	}

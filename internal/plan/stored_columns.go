@@ -5,6 +5,7 @@ package plan
 import (
 	"slices"
 
+	"weir/internal/base/fileformat"
 	"weir/internal/record/fieldprune"
 )
 
@@ -46,7 +47,7 @@ func (p *Plan) neededColumns() *fieldprune.StoredColumns {
 	}
 	name := taps[0]
 	r, chain := p.role(name), p.columnChain(name)
-	hasRows := r.readsLocalFiles() && !r.tapTraits.Endless && (r.Tap.CSV || r.readsOnly(".parquet"))
+	hasRows := r.readsLocalFiles() && !r.tapTraits.Endless && (r.Tap.CSV || r.readsOnly(fileformat.Parquet))
 	isNumbered := !r.Origin && !r.Shared && r.Block == 0 && !p.TapConfig(name, r.Records).NamesFiles
 	makesCalls := func(r *roleInfo) bool { return r.kind == KindProgram || r.kind == KindEndpoint }
 	if chain.Last == "" || !hasRows || !isNumbered || p.anyRole(p.index.Downstream(p.isRecordSource, name), makesCalls) {

@@ -5,6 +5,7 @@ package plan
 import (
 	"slices"
 
+	"weir/internal/base/fileformat"
 	"weir/internal/connector/text"
 	"weir/internal/step"
 	"weir/internal/step/lookup"
@@ -21,7 +22,7 @@ func (r *roleInfo) needsColumnTypes() bool {
 
 // ReadsOnlyParquet reports whether the pipeline file shows that all files of a tap are Parquet.
 func (p *Plan) ReadsOnlyParquet(tap string) bool {
-	return p.role(tap).readsOnly(".parquet") || p.role(tap).Records == Tables
+	return p.role(tap).readsOnly(fileformat.Parquet) || p.role(tap).Records == Tables
 }
 
 // GetsUndescribedDecimals reports whether a function may get decimals whose types its runner is not told: those of Postgres,

@@ -23,8 +23,8 @@ func Commands(argv []string, text string) []Command {
 		return nil
 	}
 	var cs []Command
-	// otherInputNodes holds the statements with a redirected stdin, and the while loops. The commands inside them are taken
-	// not to read the role's input.
+	// otherInputNodes holds the statements with a redirected stdin or named input files, and the while loops. The commands inside
+	// them are taken not to read the role's input.
 	var otherInputNodes []syntax.Node
 	isPerLine := make(map[syntax.Command]bool) // commands that treat each line independently, given the rest of their shell pipeline
 	syntax.Walk(file, func(node syntax.Node) bool {
@@ -34,7 +34,8 @@ func Commands(argv []string, text string) []Command {
 			for i, s := range classifyPipeline(parts) {
 				isPerLine[parts[i].Cmd] = isPerLine[parts[i].Cmd] || s.Scope == PerLine
 			}
-			if slices.ContainsFunc(node.Redirs, func(r *syntax.Redirect) bool { return strings.HasPrefix(r.Op.String(), "<") }) {
+			isRedirected := slices.ContainsFunc(node.Redirs, func(r *syntax.Redirect) bool { return strings.HasPrefix(r.Op.String(), "<") })
+			if isRedirected || readsOnlyOtherFiles(file, parts[0]) {
 				otherInputNodes = append(otherInputNodes, node)
 			}
 		case *syntax.WhileClause:

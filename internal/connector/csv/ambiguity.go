@@ -163,11 +163,12 @@ func (f *FileFormat) checkSingleColumnAmbiguity(name string, data []sampledRow, 
 	f.Doubts = append(f.Doubts, fmt.Sprintf("it has one column: if it has more, name the separator, as in %s", dialect))
 }
 
-// checkMissingTabs rejects a file that should have tabs, but has none, and a comma or a semicolon in its header and in each row.
+// checkMissingTabs rejects a file that should have tabs, but has none, and another usual separator in its header and in each row.
 func (f *FileFormat) checkMissingTabs(header string, data []sampledRow, dialect Dialect) {
-	for _, sep := range []string{",", ";"} {
+	for _, sep := range []string{",", ";", "|"} {
 		lacksSeparator := func(r sampledRow) bool { return len(r.fields) > 1 || !strings.Contains(r.fields[0], sep) }
 		if strings.Contains(header, sep) && !slices.ContainsFunc(data, lacksSeparator) {
+			f.lacksTabs = dialect.Names == nil
 			other, singleColumn := dialect, dialect
 			other.Sep, singleColumn.Names, singleColumn.Skip = sep, []string{header}, new(1)
 			f.Unclear = fmt.Sprintf("has no tabs, but %q in each row: if that is its separator, write %s; if the file has one column, write %s",

@@ -28,6 +28,9 @@ type Dialect struct {
 	// Ragged says what to do with a row that has too few or too many fields: "fill" converts it anyway, "skip" drops it,
 	// and "" treats it as an error.
 	Ragged string `json:"ragged,omitempty"`
+
+	// MayLackTabs is set for a file named .tsv. If Sep is a tab that the file turns out to lack, the separator is detected.
+	MayLackTabs bool `json:"-"`
 }
 
 // String formats the dialect as the key "csv" of a pipeline file, with its value. Error messages use it to suggest

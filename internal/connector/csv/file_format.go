@@ -44,6 +44,7 @@ type FileFormat struct {
 	// user would give as the setting "skip" to select it.
 	altHeaderSkip   *int
 	sampledDataRows int
+	lacksTabs       bool // the dialect has tabs, but each sampled row has another separator
 	// Sure is set if the detected format is reliable, in that a larger sample is unlikely to change it.
 	Sure bool
 
@@ -86,6 +87,10 @@ func Detect(text []byte, dialect Dialect, maxRecordBytes int, atEOF, mayBlock, l
 			f.quotes = ""
 		}
 		err := f.detectFromSample(text[:min(len(text), size)], usesAllText && atEOF, dialect)
+		if f.lacksTabs && dialect.MayLackTabs {
+			dialect.Sep = ""
+			return Detect(text, dialect, maxRecordBytes, atEOF, mayBlock, legacy)
+		}
 		f.Sure = f.Sure || !usesAllText || atEOF
 		switch {
 		// The result is final after an error, or once the sample has a data row or is the entire file. It is also final if the
@@ -316,17 +321,22 @@ func (f *FileFormat) respellColumns(names, others []string) ([]string, error) {
 	if err != nil {
 		return nil, &RowError{Why: err.Error()}
 	}
+	f.RenameColumns(respelled)
+	return respelled, nil
+}
+
+// RenameColumns gives each column the name that has its index. It must precede SelectColumns.
+func (f *FileFormat) RenameColumns(names []string) {
 	for i := range f.columns {
 		c := &f.columns[i]
-		if c.name == respelled[i] {
+		if c.name == names[i] {
 			continue
 		}
-		c.setName(respelled[i], f.dialect)
+		c.setName(names[i], f.dialect)
 		if f.fastPathColumns != nil {
 			f.fastPathColumns[i] = newFastPathColumn(*c)
 		}
 	}
-	return respelled, nil
 }
 
 func (c *column) setName(name string, dialect Dialect) {

@@ -5,6 +5,7 @@ import (
 	"regexp"
 	"strings"
 
+	"weir/internal/base/fileformat"
 	"weir/internal/configkey"
 	"weir/internal/connector"
 	"weir/internal/connector/file/write"
@@ -56,7 +57,7 @@ func CheckPartitionedOptions(d *configkey.Decoder, n configkey.Node, name string
 			return d.Errorf(configkey.ValueOf(configkey.ValueOf(n, "columns"), c.Name), "column %s: %v", configkey.Truncate(c.Name), err)
 		}
 	}
-	o.Tabs = o.KeepsLines && connector.FormatExtension(name) == ".tsv"
+	o.Tabs = o.KeepsLines && fileformat.Of(name) == fileformat.TSV
 	keyNodes := configkey.KeyNodes(n)
 	switch csvKey := cmp.Or(keyNodes["csv"], keyNodes["header"]); {
 	case connector.IsParquet(name) && csvKey != nil:
@@ -64,7 +65,7 @@ func CheckPartitionedOptions(d *configkey.Decoder, n configkey.Node, name string
 	// Nothing more needs checking for a Parquet name. A name that is not fully known yet, for example because it has a
 	// variable without a value, cannot be checked.
 	case connector.IsParquet(name), d.IsUnresolved(name):
-	case connector.IsParquet(strings.TrimSuffix(strings.TrimSuffix(name, ".gz"), ".zst")):
+	case fileformat.Of(name) == fileformat.Parquet:
 		return d.Errorf(n, "Parquet is compressed already: end the name with .parquet")
 	case o.InputTypes:
 		return d.Errorf(keyNodes["types"], "sink has types, which needs a name that ends with .parquet")

@@ -6,6 +6,7 @@ import (
 	"weir/internal/base/cron"
 	"weir/internal/configkey"
 	"weir/internal/connector"
+	"weir/internal/connector/file"
 	"weir/internal/connector/file/perrecord"
 	"weir/internal/connector/fileseries"
 	"weir/internal/connector/http"
@@ -142,7 +143,8 @@ func OpenSink(s *Sink, env connector.SinkEnv) (stream.Sink, error) {
 	env.SinkOptions = s.options()
 	sink, err := Sinks.open(s, "sink", env)
 	if naming, ok := sink.(perrecord.NamingSink); ok && err == nil {
-		return perrecord.ClaimNames(naming, SinkTraits(s).RecordName, env)
+		template := SinkTraits(s).RecordName
+		return perrecord.ClaimNames(naming, template, file.RecordEncoder(template, env), env)
 	}
 	return sink, err
 }

@@ -17,7 +17,7 @@ func WithInputsOf(replaced *Sink, stub stream.Sink) stream.Sink {
 // SinkTakesBuffers reports whether the sink s, once it is open, gets documents with their bytes and arrays. It is true for nil.
 func SinkTakesBuffers(s *Sink) bool {
 	traits := SinkTraits(s)
-	return s == nil || s.Discard || traits.RecordName == "" && connector.IsParquet(cmp.Or(traits.File, traits.Objects))
+	return s == nil || s.Discard || connector.IsParquet(cmp.Or(traits.File, traits.Objects, traits.RecordName))
 }
 
 type sinkStub struct {

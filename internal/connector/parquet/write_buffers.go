@@ -21,7 +21,12 @@ import (
 // addBuffer appends a buffer as the value of field s.
 func (b *rowBuffer) addBuffer(s *outputField, buffer *docbuffer.Buffer, rep uint8) error {
 	isBytes := buffer.Kind == docbuffer.Bytes
+	isFloat := s.Kind == coltype.KindDouble || s.Kind == coltype.KindReal || s.Kind == coltype.KindFloat16
+	mayBecomeFloat := b.mayWiden && s.Kind == coltype.KindBigint && !s.isDeclared && s.Origin != coltype.OriginInput
 	switch {
+	case buffer.IsNaN() && !isFloat && !mayBecomeFloat: // pandas marks any missing value that way.
+		b.appendLevels(s, s.Def-1, rep)
+		return nil
 	case coltype.KindOfBuffer(buffer) == "" && buffer.JSON == "":
 		return fmt.Errorf("%s is an array of %s%s, for which Parquet has no type: convert it with astype", s.displayPath, buffer.DType, buffer.Numpy)
 	case s.IsTensor() && !slices.Equal(buffer.Shape, s.Shape):

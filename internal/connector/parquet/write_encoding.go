@@ -35,6 +35,8 @@ type fileEncoding struct {
 	// an existing output, which take the place of inference.
 	usesInputTypes     bool
 	overrides, earlier *coltype.Field
+
+	mayWiden bool // AllowWidening was called
 }
 
 // outputField is a field of the columns, with the values that depend on its position among them.
@@ -151,15 +153,15 @@ func (e *fileEncoding) addToSchema(field *outputField, path []string, lv pqfile.
 // maxFallbackWarnings is how many columns are named in a warning of their own for having become JSON.
 const maxFallbackWarnings = 20
 
-// warnOfFallbacks names the fields within s that inference has made JSON. warnings counts those named so far, and
-// the result is the new count.
-func (s *outputField) warnOfFallbacks(log *slog.Logger, warnings int) int {
-	if reason := s.FallbackReason(); reason != "" && warnings < maxFallbackWarnings {
+// warnOfFallbacks names the fields within s that inference has made JSON, apart from those that may still widen. warnings
+// counts those named so far, and the result is the new count.
+func (s *outputField) warnOfFallbacks(log *slog.Logger, mayWiden bool, warnings int) int {
+	if reason := s.FallbackReason(); reason != "" && (!mayWiden || s.Placeholder == "") && warnings < maxFallbackWarnings {
 		log.Warn("a column is stored as JSON text: set its type with columns on the sink", "column", s.displayPath, "reason", reason)
 		return warnings + 1
 	}
 	for _, f := range s.children {
-		warnings = f.warnOfFallbacks(log, warnings)
+		warnings = f.warnOfFallbacks(log, mayWiden, warnings)
 	}
 	return warnings
 }

@@ -51,7 +51,7 @@ func (e *fileEncoding) ChooseSchema(lines [][]byte, buffers *docbuffer.Set, inpu
 		e.InferSchema(lines, buffers)
 	}
 	if e.root != nil {
-		e.layout.warnOfFallbacks(log, 0)
+		e.layout.warnOfFallbacks(log, e.mayWiden, 0)
 	}
 	return nil
 }

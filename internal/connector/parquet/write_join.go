@@ -53,9 +53,9 @@ func (e *fileEncoding) withDeclaredColumns(files []*io.SectionReader) iter.Seq2[
 	}
 }
 
-// needsConversion reports whether a file has rows whose columns differ from the declared ones.
+// needsConversion reports whether a file has rows whose columns differ from the declared or widened ones.
 func (e *fileEncoding) needsConversion(meta *format.FileMetaData) bool {
-	if !e.columnsDeclared && !e.usesInputTypes || meta.NumRows == 0 {
+	if !e.columnsDeclared && !e.usesInputTypes && !e.mayWiden || meta.NumRows == 0 {
 		return false
 	}
 	root, err := pqfile.TypeOfFile(meta.Schema)

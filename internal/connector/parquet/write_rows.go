@@ -191,6 +191,8 @@ func (b *rowBuffer) parseValue(s *outputField, rep uint8) error {
 	case value[0] == 'n': // null
 		b.appendLevels(s, s.Def-1, rep) // A definition level of s.def-1 says that the parent of s is present, but s is not.
 		return nil
+	case s.Placeholder != "" && b.mayWiden && !s.HoldsWithoutType(value):
+		return b.typeMismatchError(s, value)
 	}
 	if buffer := b.buffers.Lookup(value); buffer != nil {
 		return b.addBuffer(s, buffer, rep)

@@ -44,7 +44,7 @@ const (
 type Stream struct {
 	URL    string // redis://[USER:PASSWORD@]HOST[:PORT][/DB], rediss:// or unix://
 	Stream string
-	Field  string // field that becomes the record; "" means the only field, or all fields as a JSON object
+	Field  string // field that becomes the record; "" means all fields as a JSON object
 }
 
 // NewTap returns a tap that follows a Redis stream indefinitely. Each entry becomes a record, whose body is either one
@@ -91,6 +91,10 @@ func (t *redisTap) Waits() string {
 
 func (t *redisTap) Partitions(context.Context) ([]string, error) { return []string{t.name}, nil }
 
+// allFieldsMark stands for the field in the settingsHash of a tap whose records are all objects. A stream that was begun without
+// it keeps its shape, in which an entry with a single field is that field's value.
+const allFieldsMark = "\x00all"
+
 // Open implements stream.Tap. The reader connects in its first call of Next, and waits there for an unavailable server.
 func (t *redisTap) Open(_ context.Context, partition string, resumeAt stream.Position) (stream.Reader, error) {
 	if partition != t.name {
@@ -98,14 +102,17 @@ func (t *redisTap) Open(_ context.Context, partition string, resumeAt stream.Pos
 	}
 	// The position includes a hash of the settings that determine a record's body, namely the size limit and the chosen
 	// field. If the user has edited them since the position was stored, the hashes differ.
-	r := &entryReader{tap: t, conn: t.connTemplate,
-		pos: entryPosition{settingsHash: text.FramingRule{RecordMax: text.MaxRecordBytes(t.cfg)}.Hash("redis", t.streamCfg.Field)}, batchSize: maxBatchEntries}
+	rule := text.FramingRule{RecordMax: text.MaxRecordBytes(t.cfg)}
+	r := &entryReader{tap: t, conn: t.connTemplate, batchSize: maxBatchEntries,
+		pos: entryPosition{settingsHash: rule.Hash("redis", cmp.Or(t.streamCfg.Field, allFieldsMark))}}
 	if len(resumeAt) > 0 {
 		pos, err := parseEntryPosition(resumeAt)
 		switch {
 		case err != nil:
 			// ResetErrorf returns a stream.ErrReset, which starts a new generation.
 			return nil, text.ResetErrorf("open tap %s: %v", t.name, err)
+		case t.streamCfg.Field == "" && pos.settingsHash == rule.Hash("redis", ""):
+			r.unwrapsSingleField = true
 		case pos.settingsHash != r.pos.settingsHash:
 			return nil, text.ResetErrorf("%s: the field setting has changed", t.name)
 		}
@@ -184,6 +191,8 @@ type entryReader struct {
 	expectedFirstID string         // set by redisTap.Again: the ID that the next entry must have; "" for any
 	checkedAt       time.Time      // time of the last checkStream
 	retryDelay      time.Duration  // latest backoff; 0 while the server is responding
+
+	unwrapsSingleField bool // see allFieldsMark
 
 	buffered  []rueidis.XRangeSlice // fetched, but not returned yet
 	batchSize int64                 // COUNT of the next XREAD
@@ -343,7 +352,7 @@ func (r *entryReader) buildBody(entry rueidis.XRangeSlice) error {
 		return reject("it has no field %q", r.tap.streamCfg.Field)
 	case r.tap.streamCfg.Field != "":
 		r.body = append(r.body, value...)
-	case len(entry.FieldValues) == 1:
+	case len(entry.FieldValues) == 1 && r.unwrapsSingleField:
 		r.body = append(r.body, entry.FieldValues[0].Value...)
 	default:
 		for _, f := range entry.FieldValues {

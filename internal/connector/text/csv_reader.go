@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"weir/internal/base/colname"
 	"weir/internal/base/hivepath"
 	"weir/internal/connector/csv"
 	"weir/internal/record/fieldprune"
@@ -33,7 +34,8 @@ type CSVReader struct {
 	// polled is set if one goroutine polls this source among many others, so the source returns ErrWouldBlock instead of
 	// blocking. Such a source knows its current file only after it has read from it.
 	polled        bool
-	warningCounts map[string]int // how often each warning was logged
+	warningCounts map[string]int     // how often each warning was logged
+	spellings     *colname.Spellings // nil until the first header is read
 
 	csvFileState
 
@@ -98,9 +100,9 @@ func (r *CSVReader) Resume(path string, offset int64) error {
 		return err
 	}
 	defer in.Close() // The file is only read.
-	f, err := csv.ReadFormat(in, Dialect(r.cfg), MaxRecordBytes(r.cfg), r.legacyParsing)
+	f, err := csv.ReadFormat(in, dialectOfFile(r.cfg, path), MaxRecordBytes(r.cfg), r.legacyParsing)
 	if err == nil {
-		err = f.SelectColumns(r.cfg.Columns, HiveColumns(r.cfg, path))
+		err = r.nameColumns(f)
 	}
 	if err != nil {
 		return r.withFileName(err)
@@ -216,7 +218,7 @@ const formatDetectionTimeout = time.Second
 // detectFormat sets the format of the current file if the buffered text suffices, and otherwise reads more.
 func (r *CSVReader) detectFormat(ctx context.Context) error {
 	mayBlock := r.files == nil || r.polled || r.files.MayBlock()
-	f, err := csv.Detect(r.buf[r.head:], Dialect(r.cfg), MaxRecordBytes(r.cfg), r.atEOF || r.atFileEnd, mayBlock, r.legacyParsing)
+	f, err := csv.Detect(r.buf[r.head:], dialectOfFile(r.cfg, r.path), MaxRecordBytes(r.cfg), r.atEOF || r.atFileEnd, mayBlock, r.legacyParsing)
 	switch {
 	case err != nil:
 		return err
@@ -236,7 +238,7 @@ func (r *CSVReader) detectFormat(ctx context.Context) error {
 		if f.Unclear != "" {
 			return &csv.RowError{Why: f.Unclear}
 		}
-		if err := f.SelectColumns(r.cfg.Columns, HiveColumns(r.cfg, r.path)); err != nil {
+		if err := r.nameColumns(f); err != nil {
 			return err
 		}
 		if err := checkUpsertedFields(r.cfg, r.path, f.ColumnNames()); err != nil {

@@ -14,6 +14,8 @@ import (
 
 	"github.com/klauspost/compress/gzip"
 	"github.com/klauspost/compress/zstd"
+
+	"weir/internal/base/fileformat"
 )
 
 // maxZstdWindowBytes limits the window, the recent output that a zstd decompressor must keep in memory. The value is
@@ -35,17 +37,6 @@ type FileDecoder struct {
 	Free           func()    // releases the decompressor's resources
 }
 
-// CompressionByName returns the compression that a file's extension indicates: "gzip", "zstd", or "" for none.
-func CompressionByName(name string) string {
-	switch {
-	case strings.HasSuffix(name, ".gz"):
-		return "gzip"
-	case strings.HasSuffix(name, ".zst"):
-		return "zstd"
-	}
-	return ""
-}
-
 // sniffBytes is how much of a file is inspected to tell corrupt compressed data from text.
 const sniffBytes = 512
 
@@ -63,7 +54,7 @@ func DetectCompression(f io.ReaderAt, name string) string {
 	case format != nil && format.canDecompress:
 		return format.name
 	case err != nil && err != io.EOF, format == nil && isBinary(head):
-		return CompressionByName(name)
+		return fileformat.Compression(name)
 	}
 	return ""
 }

@@ -41,6 +41,8 @@ type PerInputSinks struct {
 	FreesNames bool
 	// KeepsDeleted is set for `deleted: keep`. Once there are outputs, it is no error that all input has expired.
 	KeepsDeleted bool
+	// HasOtherSinks is set if the rows also reach a sink without {input}.
+	HasOtherSinks bool
 }
 
 // TracksEachFile reports whether results belong to single files. A file that has grown or was renamed is then read from

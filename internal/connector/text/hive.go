@@ -152,7 +152,8 @@ func (h *hiveColumnReader) readLine() {
 	}
 	if !h.sawFirstRow && jsonl.Trim(h.line)[0] != '{' {
 		h.unread = nil
-		h.err = BadDataErrorf("%s has no rows to which hive could add columns: it must be Parquet, JSON objects, or CSV with csv: true", h.name)
+		h.err = BadDataErrorf("%s has no rows to which hive could add columns: it must be Parquet, JSON objects, or CSV with csv: true, "+
+			"so set hive: false for other files", h.name)
 		return
 	}
 	h.sawFirstRow = true

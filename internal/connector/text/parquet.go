@@ -5,6 +5,7 @@ import (
 	"io"
 	"strings"
 
+	"weir/internal/base/fileformat"
 	"weir/internal/record/fieldprune"
 )
 
@@ -38,7 +39,14 @@ func RejectCompressedParquet(name string, head []byte) error {
 	return nil
 }
 
-// CheckParquet returns an error if a file is Parquet and the settings are for text, or the other way around.
+// WithCSVFilesRejected returns c for a tap that must not pass on the lines of a file that is named as CSV.
+func WithCSVFilesRejected(c Config) Config {
+	c.rejectsCSVFiles = true
+	return c
+}
+
+// CheckParquet returns an error if a file is Parquet and the settings are for text, or the other way around. It also
+// rejects a file that the tap would not read in the format of its name.
 func CheckParquet(c Config, name string, isParquet bool) error {
 	switch {
 	// c.Events is set if the tap joins or parses log lines, with the key "multiline" or "format".
@@ -50,6 +58,11 @@ func CheckParquet(c Config, name string, isParquet bool) error {
 		return BadDataErrorf("%s is not a Parquet file, and its tap has records: table: convert the file to Parquet, or remove that key", name)
 	case !isParquet && !c.CSV && len(c.Columns) > 0:
 		return BadDataErrorf("%s is not a Parquet file, and its tap has columns: choose the fields with jq instead, or add csv: true", name)
+	case isParquet, c.Files, c.Raw:
+	case fileformat.Of(name) == fileformat.Parquet && fileformat.Compression(name) == "":
+		return BadDataErrorf("%s is named as Parquet, but is not a Parquet file: rename it, or exclude it", name)
+	case fileformat.Of(name).IsDelimited() && c.rejectsCSVFiles:
+		return BadDataErrorf("%s is named as CSV, unlike the tap's path: write csv: true on the tap to read its rows, or csv: false for its lines", name)
 	}
 	return nil
 }

@@ -104,7 +104,10 @@ func RereadCSVBlock(c Config, path string, in io.ReaderAt, mark string) (map[uin
 	if _, err := fmt.Sscanf(mark, csvMarkFormat, &offset, &size, &line); err != nil {
 		return nil, err
 	}
-	f, err := csv.ReadFormat(io.NewSectionReader(in, 0, 1<<62), Dialect(c), MaxRecordBytes(c), false)
+	f, err := csv.ReadFormat(io.NewSectionReader(in, 0, 1<<62), dialectOfFile(c, path), MaxRecordBytes(c), false)
+	if err == nil && c.Columns == nil {
+		f.RenameColumns(newSpellings(c).Unify(f.ColumnNames()))
+	}
 	if err == nil {
 		err = f.SelectColumns(c.Columns, HiveColumns(c, path))
 	}

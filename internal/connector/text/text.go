@@ -67,6 +67,9 @@ type Config struct {
 	// the Raft log. If it is empty, the history is held in memory. A tap that follows files also keeps its journal
 	// there.
 	LedgerDir string
+	// fieldsRead has the fields that the next steps read. See WithFieldsRead.
+	fieldsRead      []string
+	rejectsCSVFiles bool // see WithCSVFilesRejected
 	// expectsReplacement is set if the user has said what becomes of the results of a file that is replaced.
 	expectsReplacement bool
 	// addsChangedFiles is set for `changed: add`.

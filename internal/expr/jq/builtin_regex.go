@@ -111,7 +111,7 @@ func (m *Machine) findMatches(r *compiledRegex, v Value, global bool) (found reg
 	}
 	var err error
 	// m.guard holds the context of the running filter, and the error that stops it.
-	if found.offsets, err = matcher.Find(m.guard.Context, found.text); err != nil {
+	if found.offsets, err = matcher.Find(m.guard.Context, found.text); err != nil && err != pattern.ErrWordBoundary { // gojq's check reports that.
 		m.guard.err = err
 	}
 	return found, err == nil

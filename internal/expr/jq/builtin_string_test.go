@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/expr/pattern"
 	"weir/internal/tier"
 )
 
@@ -99,7 +100,8 @@ func TestCompiledTextAgreesWithGojq(t *testing.T) {
 						withoutGojq++
 					}
 					f.compiled = nil
-					if want, _ := result(m, line); got != want {
+					// gojq rejects \b where the compiled filter follows Unicode.
+					if want, _ := result(m, line); got != want && !strings.Contains(want, pattern.ErrWordBoundary.Error()) {
 						t.Errorf("seed %d: %s\non   %s\ngot  %s\nwant %s", seed, filter, line, got, want)
 						return
 					}

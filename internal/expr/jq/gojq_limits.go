@@ -295,6 +295,12 @@ func regexCostCheck(global bool) gojqFunc {
 		if len(args) > 1 {
 			flags, _ = args[1].(string)
 		}
+		if strings.Contains(expr, `\b`) || strings.Contains(expr, `\B`) {
+			if p := m.cachedPattern(expr, flags); p != nil {
+				err := p.CheckWordBoundaries([]byte(s))
+				abortIf(err != nil, err)
+			}
+		}
 		findAll, worstCaseBytes := global || strings.Contains(flags, "g"), int64(len(s))
 		if findAll {
 			worstCaseBytes *= worstCaseBytes / 2 // The search for each match may read all the remaining text.

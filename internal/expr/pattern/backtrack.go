@@ -158,15 +158,14 @@ func (c *choicePoint) shrinkGreedy(text []byte) (pos int, ok bool) {
 	return pos, false
 }
 
-// assertionHolds evaluates a zero-width assertion such as ^ or \b at pos. It need not decode UTF-8, because
-// newlines and word characters are all ASCII.
+// assertionHolds evaluates a zero-width assertion such as ^ or \b at pos.
 func assertionHolds(assertion syntax.EmptyOp, text []byte, pos int) bool {
 	before, after := rune(-1), rune(-1) // -1 stands for the start or end of the text.
 	if pos > 0 {
-		before = rune(text[pos-1])
+		before, _ = utf8.DecodeLastRune(text[:pos])
 	}
 	if pos < len(text) {
-		after = rune(text[pos])
+		after, _ = utf8.DecodeRune(text[pos:])
 	}
-	return syntax.EmptyOpContext(before, after)&assertion != 0
+	return syntax.EmptyOpContext(asASCIIWord(before), asASCIIWord(after))&assertion != 0
 }

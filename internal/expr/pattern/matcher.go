@@ -11,8 +11,8 @@ import (
 // which each byte of the text always adds, whatever the pattern. Most searches need one or two steps for each byte.
 const baseStepsPerByte = 8
 
-// A Matcher searches for one pattern, and gives the same results as package regexp. It is not safe for concurrent
-// use, and each search overwrites the result of the previous one.
+// A Matcher searches for one pattern, and gives the same results as package regexp, except that \b follows Unicode. It is not
+// safe for concurrent use, and each search overwrites the result of the previous one.
 //
 // A Matcher uses backtracking, which is many times faster than package regexp for common patterns, but takes
 // exponential time for a few. Each search therefore has a budget of steps that is linear in the length of the text.
@@ -43,6 +43,9 @@ func (m *Matcher) Find(ctx context.Context, text []byte) ([]int, error) {
 	case m.searchFrom(text, 0):
 		return m.captures, nil
 	case m.stepsLeft < 0:
+		if err := m.pattern.CheckWordBoundaries(text); err != nil {
+			return nil, err
+		}
 		return m.pattern.Search(ctx, text) // Search uses package regexp.
 	}
 	return nil, nil

@@ -26,6 +26,9 @@ var commonPatterns = map[string]string{
 // checkAgainstRegexp compares the results of TryFindAll and Find with those of package regexp.
 func checkAgainstRegexp(t testing.TB, m *Matcher, text []byte) {
 	t.Helper()
+	if m.pattern.CheckWordBoundaries(text) != nil { // Package regexp is no reference for \b in such a text.
+		return
+	}
 	if all, ok := m.TryFindAll(text, math.MaxInt); ok {
 		// Package regexp omits an empty match that ends where the previous match ends, so remove those.
 		got := slices.CompactFunc(slices.Collect(slices.Chunk(all, len(m.captures))), func(a, b []int) bool { return a[1] == b[1] })

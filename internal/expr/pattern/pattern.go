@@ -32,8 +32,9 @@ var ErrLarge = errors.New("the regex is too large: use fewer groups or smaller c
 // A Pattern is a compiled regular expression with an estimate of its cost. It is safe for concurrent use.
 type Pattern struct {
 	*regexp.Regexp
-	stepsPerByte int64           // the worst-case number of steps for each byte of text
-	getProgram   func() *program // compiles the pattern for the backtracking engine on first use; returns nil if it is unsuitable
+	stepsPerByte    int64 // the worst-case number of steps for each byte of text
+	hasWordBoundary bool
+	getProgram      func() *program // compiles the pattern for the backtracking engine on first use; returns nil if it is unsuitable
 }
 
 // Compile compiles a pattern in the syntax of package regexp, WithUnicodeClasses. Any error is ErrLarge or a *syntax.Error.
@@ -53,7 +54,7 @@ func Compile(text string) (*Pattern, error) {
 		return nil, ErrLarge
 	}
 	re, err := regexp.Compile(text)
-	return &Pattern{re, stepsPerByte, sync.OnceValue(func() *program { return newProgram(tree) })}, err
+	return &Pattern{re, stepsPerByte, hasWordBoundary(tree), sync.OnceValue(func() *program { return newProgram(tree) })}, err
 }
 
 // estimateSize returns the approximate number of instructions in a pattern.

@@ -61,8 +61,6 @@ var (
 
 // WithUnicodeClasses returns a pattern of package regexp in which \w, \d, \s, [:alpha:] and the like cover all of Unicode, as they do
 // in jq and Python. An invalid pattern is returned unchanged. The only error is ErrLarge.
-//
-// \b still looks only at ASCII, since package regexp has no other way to examine the text around a position.
 func WithUnicodeClasses(text string) (string, error) {
 	if !strings.ContainsAny(text, `\[`) {
 		return text, nil

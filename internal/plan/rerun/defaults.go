@@ -4,6 +4,7 @@ package rerun
 // start anything over by itself, and must not strand unfinished work. So while the stored fingerprint predates a default:
 //
 //   - A cluster, and a run that is unfinished, continue without that default.
+//   - So does any run with results, if the default IsForNewResults.
 //   - Any other run with results is rejected, and the user chooses between --update and the key for the former default.
 
 import (
@@ -52,8 +53,19 @@ type DefaultsVerdict struct {
 // DecideDefaults returns the verdict on a run of f. r has the flags as the user has given them.
 func DecideDefaults(f *pipefile.File, r Request, old Fingerprint, progress Progress, isUnfinished bool) DefaultsVerdict {
 	changed := ChangedDefaults(f, old)
-	if len(changed) == 0 || r.Update || r.FromStart {
+	if r.FromStart {
 		return DefaultsVerdict{}
+	}
+	hasNoResults := (Facts{Old: old, Progress: progress}).hasNoResults()
+	var kept DefaultsVerdict
+	changed = slices.DeleteFunc(changed, func(d pipefile.Default) bool {
+		if d.IsForNewResults && (isUnfinished || !hasNoResults) {
+			kept.Withheld = append(kept.Withheld, d.ID())
+		}
+		return d.IsForNewResults
+	})
+	if len(changed) == 0 || r.Update {
+		return kept
 	}
 	advice := r.AdviceToUpdate()
 	for _, role := range f.Roles {
@@ -73,9 +85,9 @@ func DecideDefaults(f *pipefile.File, r Request, old Fingerprint, progress Progr
 	}
 	switch {
 	case isUnfinished:
-		return DefaultsVerdict{Withheld: defaultIDs(changed), Note: defaultsWithheld.with(change, advice).asWarning()}
-	case change == nil, (Facts{Old: old, Progress: progress}).hasNoResults():
-		return DefaultsVerdict{}
+		return DefaultsVerdict{Withheld: append(defaultIDs(changed), kept.Withheld...), Note: defaultsWithheld.with(change, advice).asWarning()}
+	case change == nil, hasNoResults:
+		return kept
 	case formerKeys != nil:
 		formerKeys = keepFormerDefaults.with(formerKeys)
 	}

@@ -17,10 +17,12 @@ package docbuffer
 import (
 	"bytes"
 	"crypto/sha256"
+	"encoding/binary"
 	"encoding/hex"
 	"errors"
 	"fmt"
 	"iter"
+	"math"
 	"slices"
 
 	"github.com/zeebo/xxh3"
@@ -43,6 +45,7 @@ const (
 	Bytes  Kind = "bytes"
 	Array  Kind = "array"  // of numpy, or a typed array of JavaScript
 	Tensor Kind = "tensor" // of PyTorch
+	Number Kind = "number" // a NaN or an infinity, which JSON lacks, as one float64
 )
 
 // DType is the type of an array's elements, under numpy's name.
@@ -80,7 +83,7 @@ type Descriptor struct {
 	JSON     string   `json:"json,omitempty"`
 	Notation Notation `json:"notation,omitempty"`
 	// Spelled means that the text is that of a Parquet tap, which has strings for bytes, NaN and infinity. Without it, bytes have no
-	// text, and those numbers become null.
+	// text, and NaN becomes null.
 	Spelled bool `json:"spelled,omitempty"`
 }
 
@@ -91,7 +94,9 @@ func (d *Descriptor) validate(size int) error {
 		return errors.New("a buffer has a negative size")
 	case size > MaxBytes:
 		return ErrTooLarge
-	case d.Kind != Bytes && d.Kind != Array && d.Kind != Tensor:
+	case d.Kind == Number && (d.DType != "float64" || len(d.Shape) > 0):
+		return errors.New("a number is not a single float64")
+	case d.Kind != Bytes && d.Kind != Array && d.Kind != Tensor && d.Kind != Number:
 		return fmt.Errorf("a buffer has the unknown kind %.20q", d.Kind)
 	case len(d.Shape) > maxDimensions || slices.ContainsFunc(d.Shape, func(n int) bool { return n < 0 }):
 		return errors.New("an array has an invalid shape")
@@ -129,6 +134,16 @@ func New(seed uint64, d Descriptor, data []byte) Buffer {
 	var storage [64]byte
 	seed = xxh3.HashSeed(appendDescriptor(storage[:0], &d), seed)
 	return Buffer{ID: xxh3.Hash128Seed(data, seed).Bytes(), Descriptor: d, Data: data}
+}
+
+// NewNumber returns the buffer for a NaN or an infinity.
+func NewNumber(f float64) Buffer {
+	return New(0, Descriptor{Kind: Number, DType: "float64"}, binary.LittleEndian.AppendUint64(nil, math.Float64bits(f)))
+}
+
+// IsNaN reports whether b is a Number that is not an infinity.
+func (b *Buffer) IsNaN() bool {
+	return b.Kind == Number && math.IsNaN(math.Float64frombits(binary.LittleEndian.Uint64(b.Data)))
 }
 
 // referencePrefix starts a reference, which continues with the ID in hexadecimal and a quote. References are stored, so their

@@ -30,21 +30,21 @@ func TestTextOfArrays(t *testing.T) {
 		return b
 	}
 	for want, b := range map[string]Buffer{
-		"[[1,2,3],[4,5,255]]":     array("uint8", []uint8{1, 2, 3, 4, 5, 255}, 2, 3),
-		"[-128,127]":              array("int8", []int8{-128, 127}, 2),
-		"[-2147483648]":           array("int32", []int32{math.MinInt32}, 1),
-		"[18446744073709551615]":  array("uint64", []uint64{math.MaxUint64}, 1),
-		"[true,false]":            array("bool", []bool{true, false}, 2),
-		"[[],[]]":                 array("int16", []int16{}, 2, 0),
-		"[]":                      array("int16", []int16{}, 0, 2),
-		"0.10000000149011612":     array("float32", []float32{0.1}),
-		"[1.0,-2.0,65504.0,null]": array("float16", []uint16{0x3c00, 0xc000, 0x7bff, 0x7c00}, 4),
-		"[1.0,-3.0]":              array("bfloat16", []uint16{0x3f80, 0xc040}, 2),
-		`["2026-01-02"]`:          New(1, Descriptor{Kind: Array, Numpy: "<M8[D]", Shape: []int{1}, JSON: `["2026-01-02"]`}, make([]byte, 8)),
-		`"a\\x22\\xFF"`:           New(1, Descriptor{Kind: Bytes, Spelled: true}, []byte("a\"\xff")),
-		"[0.0,-0.0,3.0,0.0001,1.5e-05,1e-06,1e-07,1e+16,1e+21,null,null]":         with(Python, false),
-		`[0.0,-0.0,3.0,0.0001,0.000015,1e-6,1e-7,1e+16,1e+21,"NaN","-Infinity"]`:  with(Orjson, true),
-		"[0,0,3,0.0001,0.000015,0.000001,1e-7,10000000000000000,1e+21,null,null]": with(JavaScript, false),
+		"[[1,2,3],[4,5,255]]":           array("uint8", []uint8{1, 2, 3, 4, 5, 255}, 2, 3),
+		"[-128,127]":                    array("int8", []int8{-128, 127}, 2),
+		"[-2147483648]":                 array("int32", []int32{math.MinInt32}, 1),
+		"[18446744073709551615]":        array("uint64", []uint64{math.MaxUint64}, 1),
+		"[true,false]":                  array("bool", []bool{true, false}, 2),
+		"[[],[]]":                       array("int16", []int16{}, 2, 0),
+		"[]":                            array("int16", []int16{}, 0, 2),
+		"0.10000000149011612":           array("float32", []float32{0.1}),
+		`[1.0,-2.0,65504.0,"Infinity"]`: array("float16", []uint16{0x3c00, 0xc000, 0x7bff, 0x7c00}, 4),
+		"[1.0,-3.0]":                    array("bfloat16", []uint16{0x3f80, 0xc040}, 2),
+		`["2026-01-02"]`:                New(1, Descriptor{Kind: Array, Numpy: "<M8[D]", Shape: []int{1}, JSON: `["2026-01-02"]`}, make([]byte, 8)),
+		`"a\\x22\\xFF"`:                 New(1, Descriptor{Kind: Bytes, Spelled: true}, []byte("a\"\xff")),
+		`[0.0,-0.0,3.0,0.0001,1.5e-05,1e-06,1e-07,1e+16,1e+21,null,"-Infinity"]`:         with(Python, false),
+		`[0.0,-0.0,3.0,0.0001,0.000015,1e-6,1e-7,1e+16,1e+21,"NaN","-Infinity"]`:         with(Orjson, true),
+		`[0,0,3,0.0001,0.000015,0.000001,1e-7,10000000000000000,1e+21,null,"-Infinity"]`: with(JavaScript, false),
 	} {
 		text, s := document("?", b)
 		if got, err := AppendText(nil, text, s); string(got) != want || err != nil {

@@ -137,6 +137,10 @@ func AppendSummary(dst, text []byte, s *Set) []byte {
 			dst = fmt.Appendf(dst, `"<%d bytes>"`, len(b.Data))
 			continue
 		}
+		if b.Kind == Number {
+			dst = (&Descriptor{Spelled: true}).appendFloat(dst, math.Float64frombits(decodeUint(b.Data)))
+			continue
+		}
 		shape := strings.ReplaceAll(strings.Trim(fmt.Sprint(b.Shape), "[]"), " ", "x")
 		dst = fmt.Appendf(dst, `"<%s>"`, strings.TrimSpace(fmt.Sprint(b.DType, " ", b.Kind, " ", shape)))
 	}
@@ -259,7 +263,7 @@ func (d *Descriptor) appendFloat(dst []byte, f float64) []byte {
 		minPlain, maxPlain = 1e-6, 1e21
 	}
 	switch magnitude := math.Abs(f); {
-	case !d.Spelled && (math.IsNaN(f) || math.IsInf(f, 0)):
+	case !d.Spelled && math.IsNaN(f):
 		return append(dst, "null"...)
 	case math.IsNaN(f):
 		return append(dst, `"NaN"`...)

@@ -173,6 +173,7 @@ func (h blockMerger) addDocuments(ctx context.Context, b *documentBlock, r strea
 			case !h.document.Merge:
 			case doc.mayBeNonFinite: // The fields were parsed from another text.
 				b.documents.Add(&doc.fields, nil)
+				b.buffers = b.buffers.With(nonFiniteNumbers)
 			default:
 				b.documents.Add(&doc.fields, doc.text)
 			}

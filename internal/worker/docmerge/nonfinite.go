@@ -1,20 +1,32 @@
 package docmerge
 
 // Python's json writes NaN and Infinity, which are not JSON. A Python function gets such a document as it is. In the merged
-// document they become null, as they do in the function's own results.
+// document they become buffers, as they do in the function's own results.
 
 import (
 	"bytes"
+	"maps"
+	"math"
 	"regexp"
+	"slices"
 
 	"weir/internal/base/jsonl"
+	"weir/internal/record/docbuffer"
 )
 
 // nonFinitePattern also matches strings, so that it finds nothing inside them.
 var nonFinitePattern = regexp.MustCompile(`"(?:[^"\\]|\\.)*"|NaN|-?Infinity`)
 
-// nonFiniteToNull returns text with null instead of each NaN and Infinity.
-func nonFiniteToNull(text []byte) []byte {
+var (
+	// nonFiniteByToken has the NaN of Python, since Go's own has one more bit set.
+	nonFiniteByToken = map[string]docbuffer.Buffer{"NaN": docbuffer.NewNumber(math.Float64frombits(0x7ff8 << 48)),
+		"Infinity": docbuffer.NewNumber(math.Inf(1)), "-Infinity": docbuffer.NewNumber(math.Inf(-1))}
+	// nonFiniteNumbers has the buffers to which referToNonFinite refers.
+	nonFiniteNumbers = docbuffer.NewSet(slices.Collect(maps.Values(nonFiniteByToken))...)
+)
+
+// referToNonFinite returns text with a reference instead of each NaN and Infinity.
+func referToNonFinite(text []byte) []byte {
 	if !bytes.Contains(text, []byte("NaN")) && !bytes.Contains(text, []byte("Infinity")) {
 		return text
 	}
@@ -22,14 +34,15 @@ func nonFiniteToNull(text []byte) []byte {
 		if token[0] == '"' {
 			return token
 		}
-		return []byte("null")
+		number := nonFiniteByToken[string(token)]
+		return number.AppendReference(nil)
 	})
 }
 
 // splitNonFiniteObjects returns body if it is one object, or else its lines. ok is false unless those are objects or blank.
 func splitNonFiniteObjects(body []byte) (texts [][]byte, ok bool) {
 	isObject := func(text []byte) bool {
-		return bytes.HasPrefix(text, []byte("{")) && jsonl.Valid(nonFiniteToNull(text))
+		return bytes.HasPrefix(text, []byte("{")) && jsonl.Valid(referToNonFinite(text))
 	}
 	if whole := bytes.TrimSpace(body); isObject(whole) {
 		return [][]byte{whole}, true
@@ -47,6 +60,6 @@ func splitNonFiniteObjects(body []byte) (texts [][]byte, ok bool) {
 // Normalize returns a document as a merge would emit it without any change.
 func Normalize(document []byte) []byte {
 	var fields jsonObject
-	fields.AddMembers(nonFiniteToNull(jsonl.Trim(document)))
+	fields.AddMembers(referToNonFinite(jsonl.Trim(document)))
 	return fields.Encode()
 }

@@ -88,7 +88,7 @@ func (d *Splitter) copyRequest(doc *documentMerger, scratch []byte) (request []b
 		return nil, false
 	}
 	fields := &doc.fields
-	if doc.mayBeNonFinite { // doc.fields has null instead.
+	if doc.mayBeNonFinite { // doc.fields has references instead.
 		fields = new(jsonObject)
 		fields.AddMembers(doc.text)
 	}
@@ -100,12 +100,12 @@ func (d *Splitter) copyRequest(doc *documentMerger, scratch []byte) (request []b
 
 // buildRequest runs the filter of the key body, which gets the fields that it reads as JSON.
 func (d *Splitter) buildRequest(ctx context.Context, doc *documentMerger) (_ []byte, err error) {
-	text := doc.text
+	text, buffers := doc.text, doc.buffers
 	if doc.mayBeNonFinite {
-		text = nonFiniteToNull(text)
+		text, buffers = referToNonFinite(text), docbuffer.Union(buffers, nonFiniteNumbers)
 	}
-	if doc.buffers != nil {
-		if text, err = bufferText(text, doc.buffers, d.body.filter.MayRead); err != nil {
+	if buffers != nil {
+		if text, err = bufferText(text, buffers, d.body.filter.MayRead); err != nil {
 			return nil, err
 		}
 	}

@@ -160,7 +160,7 @@ func (d *Splitter) CanMerge(o stream.Out) bool {
 type documentMerger struct {
 	text           []byte
 	fields         jsonObject
-	mayBeNonFinite bool           // text may have NaN or Infinity where fields has null
+	mayBeNonFinite bool           // text may have NaN or Infinity where fields has references
 	buffers        *docbuffer.Set // those of its record
 
 	// The fields from here to awaitsResponse are set by emitterForResponses.
@@ -207,7 +207,7 @@ func appendDocuments(docs []*documentMerger, r *stream.Record, d *Splitter) ([]*
 		for _, text := range texts {
 			doc := &documentMerger{text: text, mayBeNonFinite: isNonFinite}
 			if isNonFinite {
-				text = nonFiniteToNull(text)
+				text = referToNonFinite(text)
 			}
 			doc.fields.AddMembers(text)
 			docs = append(docs, doc)
@@ -260,7 +260,7 @@ func (doc *documentMerger) emitterForResponses(d *Splitter, input stream.Out, or
 	doc.Emitter, doc.responseField, doc.role = em, d.Under, d.role
 	doc.protectsFields = d.ProtectsFields
 	if input.Body = doc.text; doc.mayBeNonFinite {
-		input.Body = nonFiniteToNull(input.Body)
+		input.Body = referToNonFinite(input.Body)
 	}
 	input.Body = jsonl.ToSingleLine(input.Body)
 	doc.input, doc.original, doc.awaitsResponse = input, original, true
@@ -370,6 +370,9 @@ func parseResponses(output *stream.Record, responseField string) ([][]byte, erro
 // of record metadata that tell the merge role which fields have changed.
 func (doc *documentMerger) emitAnnotated(ctx context.Context, o stream.Out, fields *jsonObject) error {
 	doc.awaitsResponse = false
+	if doc.mayBeNonFinite {
+		o.Buffers = docbuffer.Union(o.Buffers, nonFiniteNumbers)
+	}
 	if doc.protectsFields {
 		if err := checkNoOverwrite(&doc.fields, fields); err != nil {
 			return err

@@ -151,6 +151,9 @@ func (t *Reader) readPartition(run *partitionRun) error {
 	run.part.lag.RecordAck(run.acked)
 	readerCaps = connector.ReaderCapabilitiesOf(cfg.Reader)
 	checkpoints.reader = readerCaps
+	if readerCaps.Damage != nil && !run.isPrevious {
+		readerCaps.Damage.DeferDamagedFiles()
+	}
 	if rereadGuard != nil {
 		rereadGuard.Reader = cfg.Reader
 		cfg.Reader = rereadGuard
@@ -170,7 +173,8 @@ func (t *Reader) readPartition(run *partitionRun) error {
 	if run.isPrevious {
 		return t.concludePreviousRead(run, readerCaps.HistoryReader, err)
 	}
-	if err = t.concludeRead(run, readerCaps.HistoryReader, from.Position != nil, err); errors.Is(err, stream.ErrReset) && !t.caps.ReadsOnce {
+	mayHaveMore := from.Position != nil || readerCaps.Damage != nil && readerCaps.Damage.HasLeftFiles()
+	if err = t.concludeRead(run, readerCaps.HistoryReader, mayHaveMore, err); errors.Is(err, stream.ErrReset) && !t.caps.ReadsOnce {
 		return t.handleInputReset(run, t.nextGenerationID(), err)
 	}
 	return err

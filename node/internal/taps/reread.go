@@ -175,12 +175,12 @@ func (t *Reader) mergeSiblingHistories(run *partitionRun) error {
 
 // concludeRead is called when reading a partition has stopped with err, and saves the read history. If the partition was
 // read to its end, it also finishes the generation, which may start the next one. historyReader is the tap's reader if
-// that keeps a read history, and otherwise nil. resumed means that an earlier attempt started the generation, so new
-// files may have appeared since.
-func (t *Reader) concludeRead(run *partitionRun, historyReader stream.HistoryReader, resumed bool, err error) error {
+// that keeps a read history, and otherwise nil. mayHaveMore means that the reader has left files out, or that an earlier
+// attempt started the generation, so that new files may have appeared since.
+func (t *Reader) concludeRead(run *partitionRun, historyReader stream.HistoryReader, mayHaveMore bool, err error) error {
 	done := err == nil && run.source.Stats().Done
 	if historyReader == nil || run.ctx.Err() != nil {
-		if done && resumed && t.caps.Rereads != nil {
+		if done && mayHaveMore && t.caps.Rereads != nil {
 			run.claim.Next, run.claim.Position = run.acked.Next, run.acked.Position
 			return t.checkForNewInput(run)
 		}
@@ -192,7 +192,7 @@ func (t *Reader) concludeRead(run *partitionRun, historyReader stream.HistoryRea
 	case historyErr != nil && err == nil:
 		return historyErr
 	case done:
-		return t.finishGeneration(run, history, resumed)
+		return t.finishGeneration(run, history, mayHaveMore)
 	case run.acked.Next > 0:
 		run.history = history[:min(len(history), state.ReadHistoryBytesMax)]
 	}

@@ -85,7 +85,7 @@ function significantDigits(number) {
   return /[1-9](?:\d*[1-9])?/.exec(number.replace(/[eE].*|\./g, ""))?.[0];
 }
 
-/** @type {(value: object, spelled: boolean) => string | undefined} */
+/** @type {(value: object | number, spelled: boolean) => string | undefined} */
 let referTo = () => undefined;
 
 /**
@@ -152,6 +152,9 @@ function convert(key, value, spellsFloats = false) {
     return JSON.rawJSON(String(value));
   if (typeof value === "function" || typeof value === "symbol") {
     throw new Unrepresentable(`JSON has no ${typeof value}`);
+  }
+  if (typeof value === "number" && !Number.isFinite(value)) {
+    return referTo(value, false) ?? (Number.isNaN(value) ? null : String(value));
   }
   if (typeof value !== "object" || value === null) return value;
   if (Array.isArray(value)) return referTo(value, spellsFloats) ?? value;

@@ -73,6 +73,7 @@ function isShape(shape) {
 /** @param {Descriptor} descriptor */
 function isValid({ kind, dtype, shape = [], numpy, bytes }) {
   if (!isShape(shape) || !isShape([bytes])) return false;
+  if (kind === "number") return dtype === "float64" && shape.length === 0 && bytes === Float64Array.BYTES_PER_ELEMENT;
   if (kind !== "array" && kind !== "tensor") return kind === "bytes" && !dtype && shape.length === 0;
   if (!dtype) return Boolean(numpy);
   const itemBytes = (CLASSES.get(dtype)?.BYTES_PER_ELEMENT ?? NaN) * numbersPerItem(dtype);
@@ -158,6 +159,7 @@ export class Section {
  */
 function toValue(descriptor, memory) {
   const { dtype, shape = [], json } = descriptor;
+  if (descriptor.kind === "number") return new Float64Array(memory)[0];
   if (json) {
     const list = JSON.parse(json);
     if (Array.isArray(list)) (lists ??= new WeakMap()).set(list, { descriptor, data: new Uint8Array(memory) });
@@ -210,14 +212,18 @@ function narrowToBfloat16(part) {
 }
 
 /**
- * Returns the reference for a value that is bytes or an array, within encodeWithBuffers. Otherwise it returns undefined.
- * @param {object} value
+ * Returns the reference for a value that is bytes, an array, NaN or an infinity, within encodeWithBuffers. Otherwise it
+ * returns undefined.
+ * @param {object | number} value
  * @param {boolean} spelled The text of a new array spells NaN and infinity as a Parquet tap does.
  */
 export function referTo(value, spelled) {
   if (!collected) return undefined;
   let part;
-  if (Array.isArray(value)) {
+  if (typeof value === "number") {
+    const data = new Uint8Array(Float64Array.of(value).buffer);
+    part = { descriptor: { kind: "number", dtype: "float64", bytes: data.length }, data };
+  } else if (Array.isArray(value)) {
     part = lists?.get(value);
     if (!part || JSON.stringify(value) !== JSON.stringify(JSON.parse(String(part.descriptor.json)))) return undefined;
   } else if (ArrayBuffer.isView(value) || types.isAnyArrayBuffer(value)) {

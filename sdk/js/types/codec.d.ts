@@ -5,8 +5,8 @@
  * @returns {unknown}
  */
 export declare function decode(json: string, keepsDigits?: boolean): unknown;
-/** @type {(value: object, spelled: boolean) => string | undefined} */
-declare let referTo: (value: object, spelled: boolean) => string | undefined;
+/** @type {(value: object | number, spelled: boolean) => string | undefined} */
+declare let referTo: (value: object | number, spelled: boolean) => string | undefined;
 /**
  * Lets a runner replace bytes and arrays with references. A client has no such function, and sends arrays as lists.
  * @param {typeof referTo} refer

@@ -38,7 +38,7 @@ VALUES = [
     ([numpy.datetime64("2030-01-02"), numpy.timedelta64("NaT", "s"), numpy.longdouble(0.5)], ["2030-01-02", None, 0.5]),
     (numpy.float32(0.1), float(numpy.float32(0.1))),
     ([numpy.float64(0.1), numpy.int64(2**62), numpy.bool_(True), numpy.str_("a")], [0.1, 2**62, True, "a"]),
-    (numpy.array([[1, numpy.nan], [3, numpy.inf]], dtype="float32").T, [[1.0, 3.0], [None, None]]),
+    (numpy.array([[1, numpy.nan], [3, numpy.inf]], dtype="float32").T, [[1.0, 3.0], [None, "Infinity"]]),
     (numpy.array(["2030-01-02T03:04:05", "NaT"], dtype="datetime64[ns]"), ["2030-01-02T03:04:05", None]),
     (datetime.datetime(2030, 1, 2, tzinfo=datetime.timezone.utc), "2030-01-02T00:00:00+00:00"),
     ([decimal.Decimal("0.10"), decimal.Decimal("NaN")], ["0.10", None]),

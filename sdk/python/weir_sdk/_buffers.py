@@ -76,6 +76,11 @@ def to_buffer(value: Any, notation: str, is_spelled: bool, encode: Callable[[obj
     return entry, data
 
 
+def number_to_buffer(value: float) -> tuple[str, Data]:
+    """Return the table entry and the data for a NaN or an infinity."""
+    return '{"kind":"number","dtype":"float64","bytes":8}', struct.pack("<d", value)
+
+
 _SPELLED = '"spelled":true,'
 
 
@@ -161,6 +166,8 @@ def make_restorer(descriptor: Descriptor) -> Callable[[bytearray], object]:
     """Return a function that turns the data of a buffer into its value, which may keep and use that memory."""
     if descriptor["kind"] == "bytes":
         return bytes
+    if descriptor["kind"] == "number":
+        return lambda data: struct.unpack("<d", data)[0]
     dtype, shape = descriptor.get("dtype", ""), tuple(descriptor.get("shape", ()))
     if descriptor["kind"] == "tensor" and hasattr(torch := _import_if_installed("torch"), dtype):
         torch_dtype = getattr(torch, dtype)

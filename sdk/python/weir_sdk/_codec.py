@@ -9,7 +9,7 @@ from __future__ import annotations
 import json
 import math
 import sys
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from enum import Enum
 from typing import Any
 
@@ -33,6 +33,8 @@ NUMBER_SHAPES = bytes(
 )
 # An integer of this length may exceed 64 bits, and orjson would round it. The digits after a point do not matter.
 _LONG_INTEGER = b" " + b"0" * 19
+
+_PLAIN_SCALARS = frozenset((str, int, bool, type(None)))
 
 
 class SpelledNumber:
@@ -103,7 +105,10 @@ def make_encode(for_orjson: Converter, for_json: Converter) -> Callable[[object]
     def encode(value: object) -> str:
         if _HAS_ORJSON:
             try:
-                return orjson.dumps(value, for_orjson, _ORJSON_OPTIONS).decode()
+                text = orjson.dumps(value, for_orjson, _ORJSON_OPTIONS).decode()
+                if "null" not in text or _is_plain([value]):  # orjson writes NaN and infinity as null.
+                    return text
+                return orjson.dumps(_normalize(value, "", for_orjson), for_orjson, _ORJSON_OPTIONS).decode()
             except TypeError:
                 pass
         try:
@@ -113,6 +118,22 @@ def make_encode(for_orjson: Converter, for_json: Converter) -> Callable[[object]
         return text if text.isascii() else escape_surrogates(text)
 
     return encode
+
+
+def _is_plain(items: Iterable[Any]) -> bool:
+    """Report whether items have only the types of JSON, and no NaN or infinity."""
+    for item in items:
+        kind = type(item)
+        if kind in _PLAIN_SCALARS or kind is float and item - item == 0:
+            continue
+        if not (kind is dict and _is_plain(item.values()) or kind is list and _is_plain(item)):
+            return False
+    return True
+
+
+def is_non_finite(value: object) -> bool:
+    """Report whether value is a NaN or an infinity that has no spelling of its own."""
+    return isinstance(value, float) and not isinstance(value, SpelledNumber) and not math.isfinite(value)
 
 
 def encode_with_orjson(value: object, default: Callable[[Any], object]) -> str | None:
@@ -137,6 +158,8 @@ def convert(value: Any) -> object:
     """Return a value that is one step closer to the types of JSON."""
     if isinstance(value, SpelledNumber):
         return value.spell()
+    if is_non_finite(value):
+        return None if math.isnan(value) else "Infinity" if value > 0 else "-Infinity"
     if is_instance(value, "numpy", "ndarray", "generic"):
         return _convert_numpy(value)
     if is_instance(value, "array", "array"):
@@ -144,7 +167,7 @@ def convert(value: Any) -> object:
     if is_instance(value, "datetime", "date", "time"):
         return value.isoformat() if value == value else None  # pandas.NaT differs from itself.
     if is_instance(value, "decimal", "Decimal"):
-        return str(value) if value.is_finite() else None
+        return str(value) if value.is_finite() else math.nan if value.is_nan() else float(value)
     if is_instance(value, "uuid", "UUID"):
         return str(value)
     if is_instance(value, "pydantic", "BaseModel"):
@@ -212,9 +235,9 @@ def _normalize_key(key: object, path: str) -> object:
 
 
 def _normalize(value: object, path: str, simplify: Converter) -> object:
-    """Return a copy of value with only the types of JSON, and None for NaN and infinity. This is the slow path."""
+    """Return a copy of value with only the types of JSON. This is the slow path."""
     if isinstance(value, float) and not isinstance(value, SpelledNumber):
-        return value if math.isfinite(value) else None
+        return value if math.isfinite(value) else simplify(value)
     if value is None or isinstance(value, (str, int)):
         return value
     if isinstance(value, dict):

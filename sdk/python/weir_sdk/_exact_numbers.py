@@ -57,7 +57,7 @@ class LongNumber(SpelledNumber, Decimal):
 
 
 class _NonFinite(SpelledNumber, float):
-    """A NaN or an infinity of the input. One that the function has computed becomes null."""
+    """A NaN or an infinity of the input. One that the function has computed travels as a buffer."""
 
     def spell(self) -> str:
         return json.dumps(self)
@@ -119,7 +119,7 @@ def guard_results(encode: Callable[[object], str], columns: Any) -> Callable[[ob
     """Return an encoder that rejects a NaN or an infinity which a later function would get as text."""
     if not (results := columns.get("results")):
         return encode
-    spelled_types = (_NonFinite,) if columns["only_numbers"] else (float, Decimal)  # Others become null.
+    spelled_types = (_NonFinite,) if columns["only_numbers"] else (float, Decimal)  # Others are buffers.
 
     def check(value: Any, value_type: Any, path: str) -> None:
         if isinstance(value, (float, Decimal)):

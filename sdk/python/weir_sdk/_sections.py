@@ -14,8 +14,8 @@ from collections.abc import Callable, Sequence
 from functools import cached_property, lru_cache
 from typing import Any
 
-from ._buffers import ITEM_SIZES, Data, Descriptor, is_buffer, make_restorer, to_buffer
-from ._codec import convert, encode, make_encode
+from ._buffers import ITEM_SIZES, Data, Descriptor, is_buffer, make_restorer, number_to_buffer, to_buffer
+from ._codec import convert, encode, is_non_finite, make_encode
 
 SECTION_START = b"\xff"
 MAX_DOCUMENT_BYTES = 256 << 20
@@ -24,6 +24,7 @@ _MAX_DIMENSIONS = 64
 # Longer tables have the JSON of arrays, or very many buffers, and rarely come twice.
 _MAX_CACHED_TABLE_BYTES = 16 << 10
 
+_NEGATIVE_INFINITY = -math.inf
 _PREFIX = os.urandom(16).hex()
 
 
@@ -55,6 +56,8 @@ def _is_valid(descriptor: Descriptor) -> bool:
         return False
     if not all(type(descriptor.get(name, "")) is str for name in ("dtype", "numpy", "json")):
         return False
+    if descriptor["kind"] == "number":
+        return dtype == "float64" and size == ITEM_SIZES[dtype] and not shape
     if descriptor["kind"] not in ("array", "tensor"):
         return descriptor["kind"] == "bytes" and not dtype and not shape
     return size == ITEM_SIZES[dtype] * math.prod(shape) if dtype else bool(descriptor.get("numpy"))
@@ -183,9 +186,14 @@ def make_collector(
     """Return a replacement for the converter otherwise, which collects buffers and returns their references."""
 
     def collect(value: Any) -> object:
-        if not is_buffer(value):
+        if not is_spelled and is_non_finite(value):
+            # Equal numbers share a buffer if they are the same object.
+            value = math.nan if math.isnan(value) else math.inf if value > 0 else _NEGATIVE_INFINITY
+            entry, data = number_to_buffer(value)
+        elif is_buffer(value):
+            entry, data = to_buffer(value, notation, is_spelled, encode_array)
+        else:
             return otherwise(value)
-        entry, data = to_buffer(value, notation, is_spelled, encode_array)
         buffers = collected.setdefault(get_ident(), {})
         index = buffers[id(value)][0] if id(value) in buffers else len(buffers)
         buffers[id(value)] = index, value, entry, data

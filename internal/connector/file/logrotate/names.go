@@ -11,12 +11,12 @@ import (
 	"regexp"
 	"strings"
 
-	"weir/internal/connector/text"
+	"weir/internal/base/fileformat"
 )
 
 // TrimCompressionExt returns name without a compression suffix such as .gz.
 func TrimCompressionExt(name string) string {
-	if text.CompressionByName(name) != "" {
+	if fileformat.Compression(name) != "" {
 		return strings.TrimSuffix(name, filepath.Ext(name))
 	}
 	return name

@@ -9,9 +9,9 @@ import (
 	"slices"
 	"strings"
 
+	"weir/internal/base/fileformat"
 	"weir/internal/connector/fileseries"
 	"weir/internal/connector/filetable"
-	"weir/internal/connector/text"
 )
 
 // Name returns the value of {input} for a file: relativeDir, and the file's name without the extensions of its compression and
@@ -24,7 +24,7 @@ func Name(relativeDir, path string) string {
 		return name
 	}
 	name := filepath.Base(path)
-	if text.CompressionByName(name) != "" {
+	if fileformat.Compression(name) != "" {
 		name = stem(name)
 	}
 	return filepath.Join(relativeDir, stem(name))

@@ -46,14 +46,12 @@ import (
 // longer for its acks stalls the tap of a large file.
 const singleTextLinger = 5 * time.Millisecond
 
-// manifest is the stored state of a sink. Its JSON form may only gain fields.
+// manifest is the stored state of a sink. The fields of its JSON form must keep their meaning.
 type manifest struct {
 	LogStartedAt int64                  // identifies the log to which Staged belongs
 	Staged       map[int]stagedState    `json:",omitempty"` // by the index of the input in the log
 	Seen         map[uint64]stream.Seen `json:",omitempty"` // the dedup set of each source
-	// LastOutput is the path of the last output that had columns, and LastTypes their digest. The next output is compared with it.
-	LastOutput []byte `json:",omitempty"`
-	LastTypes  uint64 `json:",omitempty"`
+	Columns      commonColumns          `json:",omitzero"`
 }
 
 // sink implements stream.BufferedSink, stream.FileSink and connector.Publisher.

@@ -62,6 +62,9 @@ func (s *sink) publishAcked(ctx context.Context) (hasMore bool, _ error) {
 		return false, s.classifyError(err)
 	}
 	end := min(s.finishedAcks+maxPublishedAtOnce, len(s.log.acked))
+	if s.awaitsColumns() {
+		end = min(end, s.finishedAcks+1)
+	}
 	var outputs []*stagedOutput
 	for _, input := range s.log.acked[s.finishedAcks:end] {
 		if !slices.Contains(input.finishedBy, s.cfg.Role) {
@@ -134,7 +137,7 @@ func (s *sink) publish(ctx context.Context, outputs []*stagedOutput) error {
 		return err
 	}
 	for _, o := range outputs {
-		s.compareSchema(o)
+		s.recordColumns(o)
 		hasWithheldFile := o.state.IsWithheld && !o.state.HasNoFile
 		if previous[o.location].IsWithheld && !hasWithheldFile && !o.state.IsLost {
 			_ = RemoveWithheldFile(o.location) // A file that stays is hidden, and the table no longer refers to it.
@@ -169,24 +172,6 @@ func (s *sink) storeResults(tx *filetable.Tx, outputs []*stagedOutput) {
 		tx.PutInput(s.cfg.InputTap, in.Path, filetable.Input{Version: version, Status: filetable.Done, Fingerprint: in.Fingerprint,
 			Size: in.size, CRC: in.crc})
 	}
-}
-
-// compareSchema warns if an output has other columns than the one before it, which may be from an earlier run.
-func (s *sink) compareSchema(o *stagedOutput) {
-	m := &s.manifest
-	if o.typesDigest == 0 || o.state.IsLost {
-		return
-	}
-	if m.LastTypes != 0 && m.LastTypes != o.typesDigest && string(m.LastOutput) != o.location && !s.warnedOfSchemas {
-		s.warnedOfSchemas = true
-		remedy := "list them under columns on the sink"
-		if s.cfg.CSV {
-			remedy = "list them under header on the sink"
-		}
-		s.cfg.Log.Warn("outputs have different columns or types, but readers expect one schema", "role", s.cfg.Role,
-			"file", o.location, "other", string(m.LastOutput), "remedy", remedy)
-	}
-	m.LastTypes, m.LastOutput = o.typesDigest, []byte(o.location)
 }
 
 // withoutRepeatedMessages returns a logger that logs each message once for each column. The encoder of every input would

@@ -1,7 +1,7 @@
 package perinput
 
 // This file builds the output of one input in the staging directory of a sink. Text is appended to a staged file as it
-// arrives. CSV and Parquet come from a write.RowEncoder that sees only this input, so the columns are the input's own.
+// arrives. CSV and Parquet come from a write.RowEncoder that sees only this input, so it infers the input's own columns.
 //
 // A Flush would end the sample from which that sink infers the columns, which would then depend on timing. It would also give a small
 // Parquet file many row groups. The first records are therefore spooled as they are, and the encoder is flushed only once they are
@@ -219,6 +219,14 @@ func (o *stagedOutput) stageEncoded(ctx context.Context) (err error) {
 			next.Schema = o.encoder.Encoding().Schema()
 		}
 	}
+	if hasWidened := o.state.Schema != nil && !bytes.Equal(o.state.Schema, next.Schema); hasWidened && o.hasOutputFile() {
+		err := o.readFile(func(staged *io.SectionReader) error {
+			return o.writeFile(false, next, func(w io.Writer) error { return o.encoder.ConvertFile(w, o.location, staged, o.state.Schema) })
+		})
+		if err != nil {
+			return o.explain(err)
+		}
+	}
 	switch {
 	case o.encoder != nil && o.encoded == nil: // All new rows were rejected, so a CSV header may still be unknown.
 	case o.isParquet():
@@ -341,7 +349,9 @@ func (o *stagedOutput) finalize(ctx context.Context, previous filetable.Output) 
 	var err error
 	switch {
 	case o.isParquet() && o.hasOutputFile():
-		err = o.explain(o.readFile(o.sealParquet))
+		if err = o.explain(o.readFile(o.sealParquet)); err == nil {
+			err = o.explain(o.adoptCommonColumns())
+		}
 	case o.isParquet():
 		err = o.explain(o.stageEmptyParquet(ctx))
 	case o.hasOutputFile(): // Appending nothing checks the size.

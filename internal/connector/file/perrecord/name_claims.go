@@ -58,25 +58,29 @@ func (s *directorySink) HasOutput(_ context.Context, name string) bool {
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
+// An Encoder returns a record whose body has the format that a sink's name states. The error for a bad record is a stream.Poison.
+type Encoder func(context.Context, stream.Record) (stream.Record, error)
+
 // claimingSink wraps a NamingSink, and records its outputs in the file table.
 type claimingSink struct {
 	NamingSink
 	env      connector.SinkEnv
 	template string
+	encode   Encoder // nil if records are stored as they are
 	// legacyOwners holds what release 0.6.0 has recorded, by the hash of each name.
 	legacyOwners    map[uint64]legacyOwner
 	replacedWarning sync.Once
 }
 
 // ClaimNames wraps a sink so that inputs do not silently replace each other's results, even in different runs. template
-// is the sink's template for names. ClaimNames closes the sink if it fails.
-func ClaimNames(sink NamingSink, template string, env connector.SinkEnv) (stream.Sink, error) {
+// is the sink's template for names, and encode may be nil. ClaimNames closes the sink if it fails.
+func ClaimNames(sink NamingSink, template string, encode Encoder, env connector.SinkEnv) (stream.Sink, error) {
 	env.FileTable = cmp.Or(env.FileTable, filetable.New("", "", ""))
 	legacyOwners, err := loadLegacyOwners(env)
 	if err != nil {
 		return nil, errors.Join(err, sink.Close())
 	}
-	return &claimingSink{NamingSink: sink, env: env, template: template, legacyOwners: legacyOwners}, nil
+	return &claimingSink{NamingSink: sink, env: env, template: template, encode: encode, legacyOwners: legacyOwners}, nil
 }
 
 // ConsumesFileRefs reports whether the wrapped sink stores files that travel by reference.
@@ -85,13 +89,24 @@ func (s *claimingSink) ConsumesFileRefs() bool {
 	return ok && consumer.ConsumesFileRefs()
 }
 
+// TakesBuffers implements docbuffer.Consumer. Only Parquet has types for bytes and arrays.
+func (s *claimingSink) TakesBuffers() bool { return s.encode != nil && connector.IsParquet(s.template) }
+
 // Write claims the records' names, and then passes the records to the sink. Whether two names collide depends on what is on
 // the disk, so a batch with similar names is written in parts.
 func (s *claimingSink) Write(ctx context.Context, records []stream.Record, seen stream.Seen) error {
 	var claims []nameClaim
 	folded := make(map[string]string) // the names of claims, by their FoldName
 	for i := range records {
-		c, err := s.claimFor(&records[i])
+		record := &records[i]
+		if s.encode != nil {
+			encoded, err := s.encode(ctx, *record)
+			if err != nil {
+				return err
+			}
+			record = &encoded
+		}
+		c, err := s.claimFor(record)
 		if err != nil {
 			return stream.Poison(err)
 		}

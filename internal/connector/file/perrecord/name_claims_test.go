@@ -45,7 +45,7 @@ func (r *claimRig) result(input string, version filetable.Version, body string) 
 func (r *claimRig) write(records ...stream.Record) error {
 	sink, err := OpenDirectory(DirectoryConfig{Path: r.env.Dir + "/out", Name: r.template})
 	if err == nil {
-		sink, err = ClaimNames(sink.(NamingSink), r.template, r.env)
+		sink, err = ClaimNames(sink.(NamingSink), r.template, nil, r.env)
 	}
 	r.must(err)
 	defer sink.Close()

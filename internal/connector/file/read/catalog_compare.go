@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"weir/internal/connector"
+	"weir/internal/base/fileformat"
 	"weir/internal/connector/file/read/filecatalog"
 	"weir/internal/connector/file/read/filelist"
 	"weir/internal/connector/file/read/filepos"
@@ -77,7 +77,9 @@ func (s lineScan) hasAny(hashes []uint32) bool {
 	return slices.ContainsFunc(hashes, func(hash uint32) bool { return s.isFound[hash] })
 }
 
-func (t *filesTap) hasHeader(path string) bool { return t.Config.CSV || connector.IsNamedAsCSV(path) }
+func (t *filesTap) hasHeader(path string) bool {
+	return t.Config.CSV || fileformat.Of(path).IsDelimited()
+}
 
 // firstLines returns the hashes of the first few lines below the header of a file, without blank lines and those in ignored.
 func (t *filesTap) firstLines(old filecatalog.Entry, ignored []uint32) []uint32 {

@@ -69,6 +69,7 @@ type filesTap struct {
 	lastPolls    pollCache              // what each partition looked like when it was last checked for new files
 	localHistory readhistory.LocalStore // complete copies of the partitions' read histories
 	passLists    passListStore          // the files of each partition's current generation
+	damaged      damagedFiles           // the files that wait until all others are read
 	versions     versionMemory          // only with `records: file`
 	inputStats                          // counts of files, and the unreadable ones, for "weir status"
 	idleReasons  sync.Map               // for each partition, a string that says why it is producing no records, for "weir status"
@@ -276,8 +277,9 @@ func (s *multiFileSource) startAt(from filepos.Position) error {
 		return text.ResetErrorf("%s is gone, and %d bytes of it were read before", s.paths[s.readIndex], from.Offset)
 	}
 	// Exit code 65 (EX_DATAERR) marks malformed input, which does not stop a watching tap.
-	if s.Endless() && stream.ExitCode(err) == 65 {
-		return nil // Bad data: the first read hits the error again, and the file is skipped.
+	mayDefer := s.pass != nil && s.pass.mayDeferDamage() && from.Offset == 0 && len(s.paths) > 1
+	if (s.Endless() || mayDefer) && stream.ExitCode(err) == 65 {
+		return nil // Bad data: the first read hits the error again, and the file is skipped or deferred.
 	}
 	// The first position carries a checksum of the start of the file, which reveals a replaced file later.
 	if err == nil && s.file != nil && s.pos.PartitionOffset == 0 && s.pos.Offset == 0 {
@@ -569,6 +571,14 @@ func (s *multiFileSource) Exhausted() bool { return s.readIndex == len(s.paths) 
 func (s *multiFileSource) MayBlock() bool  { return s.file != nil && !s.file.IsRegular }
 func (s *multiFileSource) Reopen(path string) (io.ReadCloser, error) {
 	return inputfile.OpenAnyEncoding(s.storeView, path)
+}
+
+// FirstListedPath implements text.ListedSource. A pipe can be opened only once, so it does not count.
+func (s *multiFileSource) FirstListedPath() string {
+	if s.pass == nil || len(s.pass.files) == 0 || !s.pass.files[0].IsRegular {
+		return ""
+	}
+	return s.pass.files[0].Path
 }
 
 // NewGlobTap returns a tap that reads each file that matches one of the patterns once. It takes the patterns in order,

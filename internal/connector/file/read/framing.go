@@ -3,6 +3,7 @@ package read
 import (
 	"os"
 
+	"weir/internal/base/fileformat"
 	"weir/internal/base/glob"
 	"weir/internal/connector/file/read/filelist"
 	"weir/internal/connector/file/read/filepos"
@@ -99,7 +100,7 @@ func InputSize(path string, patterns, exclude []string) (total int64) {
 		if err == nil && info.IsDir() {
 			continue
 		}
-		if err != nil || !info.Mode().IsRegular() || text.CompressionByName(path) != "" || path == paths[0] && inputfile.IsParquet(path) {
+		if err != nil || !info.Mode().IsRegular() || fileformat.Compression(path) != "" || path == paths[0] && inputfile.IsParquet(path) {
 			return 0
 		}
 		total += info.Size()

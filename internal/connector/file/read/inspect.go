@@ -14,6 +14,7 @@ import (
 	"slices"
 	"sync"
 
+	"weir/internal/base/fileformat"
 	"weir/internal/connector"
 	"weir/internal/connector/file/read/filecatalog"
 	"weir/internal/connector/file/read/filelist"
@@ -137,7 +138,7 @@ func (in *inputInspection) listFiles(ctx context.Context) error {
 	}
 	in.listing = listing
 	in.files = slices.DeleteFunc(files, func(f filelist.File) bool {
-		return in.format == follow.FormatGlob && text.CompressionByName(f.Path) != "" // A follower skips compressed files.
+		return in.format == follow.FormatGlob && fileformat.Compression(f.Path) != "" // A follower skips compressed files.
 	})
 	if in.storeView = in.tap.newObjectView(in.files); in.storeView != nil {
 		in.storeView.Context = ctx

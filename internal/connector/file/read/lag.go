@@ -4,11 +4,11 @@ import (
 	"context"
 	"fmt"
 
+	"weir/internal/base/fileformat"
 	"weir/internal/connector/file/read/filelist"
 	"weir/internal/connector/file/read/filepos"
 	"weir/internal/connector/file/read/inputfile"
 	"weir/internal/connector/file/read/readhistory"
-	"weir/internal/connector/text"
 	"weir/stream"
 )
 
@@ -65,7 +65,7 @@ func (t incrementalTap) Lag(_ context.Context, partition string, acked stream.Po
 			remaining = t.compressionRatios.StoredBytesAfter(f, ackedPos.Offset)
 		// The file has probably just grown, and only the new bytes remain. That does not apply to an object in a store such as
 		// S3, to a tap that makes each file one record (cfg.Files), or to a compressed file.
-		case known && f.Object == nil && !t.Config.Files && text.CompressionByName(f.Path) == "" && entry.Size <= f.Size:
+		case known && f.Object == nil && !t.Config.Files && fileformat.Compression(f.Path) == "" && entry.Size <= f.Size:
 			remaining -= entry.Size
 		}
 		if remaining > 0 {

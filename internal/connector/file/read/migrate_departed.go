@@ -6,13 +6,13 @@ import (
 	"slices"
 	"strings"
 
+	"weir/internal/base/fileformat"
 	"weir/internal/connector/file/logrotate"
 	"weir/internal/connector/file/read/filelist"
 	"weir/internal/connector/file/read/filepos"
 	"weir/internal/connector/file/read/follow"
 	"weir/internal/connector/file/read/inputfile"
 	"weir/internal/connector/file/read/readhistory"
-	"weir/internal/connector/text"
 )
 
 // When an edit of a tap renames its partitions, a historyMigration carries over what the tap has read. This file handles
@@ -158,7 +158,7 @@ func (hm *historyMigration) candidatesBySize(ctx context.Context, f filelist.Fil
 	}
 	older := slices.DeleteFunc(slices.Clone(hm.departed), func(departed filepos.Departed) bool { return departed.NoticedAt <= info.ModTime().UnixNano() })
 	size := f.Size
-	if len(older) > 0 && text.CompressionByName(f.Path) != "" {
+	if len(older) > 0 && fileformat.Compression(f.Path) != "" {
 		scan, _ := inputfile.ScanPrefix(ctx, hm.tap.Config, nil, f.Path, 0, inputfile.NoLimit) // The reader reports any error.
 		size = scan.End.Offset
 	}

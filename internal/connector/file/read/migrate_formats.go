@@ -5,6 +5,7 @@ import (
 	"context"
 	"slices"
 
+	"weir/internal/base/fileformat"
 	"weir/internal/base/platform"
 	"weir/internal/connector"
 	"weir/internal/connector/file/read/filelist"
@@ -48,7 +49,7 @@ func (hm *historyMigration) encodeForFollower(ctx context.Context, progress conn
 				store.PutRetired(retired)
 			}
 		case hasOffset:
-		case hasEntry && text.CompressionByName(f.Path) != "":
+		case hasEntry && fileformat.Compression(f.Path) != "":
 			unfollowable.Files[f.PathHash] = e
 		case hasEntry:
 			var err error
@@ -201,7 +202,7 @@ func (hm *historyMigration) matchObjects(files []filelist.File) (readhistory.His
 		// statHash is a hash of the object's metadata, which an entry stores only if its range or object was read to the end.
 		// Equal hashes therefore show that the entry is complete, and that the object has not changed.
 		complete := objectEntry.StatHash == f.StatHash
-		switch isSplittable := f.Object.Size > rangeBytes && text.CanStartAtAnyLine(hm.tap.Config) && text.CompressionByName(f.Object.Path) == ""; {
+		switch isSplittable := f.Object.Size > rangeBytes && text.CanStartAtAnyLine(hm.tap.Config) && fileformat.Compression(f.Object.Path) == ""; {
 		// The object is divided as before, or has no earlier progress that conflicts, so its entry carries over as it is.
 		case !isSplittable || objectEntry.fromSharedGlob == f.Object.IsRange() && objectEntry.PathHash != 0 || objectEntry.PathHash == 0 && f.Object.IsRange():
 			if listedEntry.PathHash != 0 {

@@ -62,6 +62,10 @@ type pass struct {
 	// logged is the pass's reader if its rows go to a sink with {input}. Such a pass has rows too.
 	logged *loggingReader
 
+	// defersDamage lets the pass end at a damaged file. leftFiles has those that it leaves to later generations. See damaged.go.
+	defersDamage bool
+	leftFiles    []filelist.File
+
 	catalog   filecatalog.Catalog // loaded by the first call of isNewInput
 	rotations rotationFinder
 
@@ -439,6 +443,9 @@ func (p *pass) oldestUnreadCtime(done bool) (ctime int64) {
 		}
 		for _, f := range p.alreadyRead {
 			handled[f.PathHash] = true
+		}
+		for _, f := range p.leftFiles {
+			delete(handled, f.PathHash)
 		}
 	}
 	for _, f := range p.candidates {

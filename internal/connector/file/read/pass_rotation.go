@@ -7,6 +7,7 @@ import (
 	"os"
 	"slices"
 
+	"weir/internal/base/fileformat"
 	"weir/internal/connector/file/logrotate"
 	"weir/internal/connector/file/read/filelist"
 	"weir/internal/connector/file/read/filepos"
@@ -163,7 +164,7 @@ func (m *entryMatcher) matchCopies(ctx context.Context, candidates []filelist.Fi
 // at most two: f's path without a compression suffix, and the log of which f is named like a rotation. That log must exist
 // or have been read before. Otherwise job-1 and job-2 would count as rotations of "job", and so as copies of each other.
 func (m *entryMatcher) possibleOriginals(f filelist.File, sizes map[uint32][]int64) (logs []uint32) {
-	if uncompressed := uint32(filepos.HashPath(logrotate.TrimCompressionExt(f.Path))); text.CompressionByName(f.Path) != "" && sizes[uncompressed] != nil {
+	if uncompressed := uint32(filepos.HashPath(logrotate.TrimCompressionExt(f.Path))); fileformat.Compression(f.Path) != "" && sizes[uncompressed] != nil {
 		logs = append(logs, uncompressed)
 	}
 	if sizes[f.LogPathHash] == nil {

@@ -205,6 +205,9 @@ func (t incrementalTap) openPass(ctx context.Context, partition string, position
 		if err = errors.Join(err, p.planTasks(ctx, candidates, nil, false)); err != nil {
 			return nil, err
 		}
+		if err := p.leaveOutDamaged(); err != nil {
+			return nil, err
+		}
 		p.saveList()
 		// Start at the beginning. ruleHash identifies the settings by which the text is split into records.
 		return t.newPassReader(p, filepos.Position{RuleHash: from.RuleHash})
@@ -318,6 +321,9 @@ func (t incrementalTap) newPassReader(p *pass, from filepos.Position) (r stream.
 		src := &multiFileSource{paths: paths, names: names, pass: p, storeView: view}
 		if r, err = t.newTextReader(src, from); err == nil && p.logged != nil {
 			p.logged.Reader, p.logged.src, r = r, src, p.logged
+		}
+		if err == nil && p.mayDeferDamage() {
+			r = &damageDeferringReader{Reader: r, src: src}
 		}
 	}
 	switch {

@@ -71,6 +71,9 @@ func (t incrementalTap) startLoggedPass(ctx context.Context, partition string, s
 	if err == nil {
 		err = p.planDueFiles(ctx, abandoned)
 	}
+	if err == nil {
+		err = p.leaveOutDamaged()
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -7,10 +7,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"strings"
 
 	"github.com/klauspost/compress/gzip"
 	"github.com/klauspost/compress/zstd"
+
+	"weir/internal/base/fileformat"
 )
 
 // compressor implements the compression of a .gz or .zst output. The file is a sequence of independent frames (gzip
@@ -44,10 +45,10 @@ type compressor struct {
 
 // compressorFor returns the compressor that the extension of path calls for, or nil for plain text.
 func compressorFor(path string) *compressor {
-	switch {
-	case strings.HasSuffix(path, ".gz"):
+	switch fileformat.Compression(path) {
+	case fileformat.Gzip:
 		return newGzipCompressor()
-	case strings.HasSuffix(path, ".zst"):
+	case fileformat.Zstd:
 		// A concurrency of 1 keeps zstd from starting goroutines. The options are valid, so there can be no error.
 		encoder, _ := zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1), zstd.WithZeroFrames(true))
 		decoder, _ := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(true))

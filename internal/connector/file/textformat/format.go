@@ -8,8 +8,8 @@ import (
 	"bytes"
 	"io"
 	"slices"
-	"strings"
 
+	"weir/internal/base/fileformat"
 	"weir/internal/record/document"
 	"weir/stream"
 )
@@ -31,7 +31,7 @@ type Format struct {
 // compression, and JSON Lines. header may be empty.
 func FormatOf(name, header string) Format {
 	f := Format{compressor: compressorFor(name)}
-	f.isJSONLines = strings.HasSuffix(strings.TrimSuffix(strings.TrimSuffix(name, ".gz"), ".zst"), ".jsonl")
+	f.isJSONLines = fileformat.Of(name) == fileformat.JSONLines
 	if header != "" {
 		f.header = slices.Clip([]byte(header + "\n"))
 	}

@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"weir/internal/base/platform"
+	"weir/internal/connector"
 	"weir/internal/connector/file/diskio"
 	"weir/internal/connector/file/textformat"
 	"weir/stream"
@@ -44,6 +45,13 @@ func (s *partitionedSink) commitBuffered(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+		files, isLocal := s.target.(*partitionedFileSink)
+		if isLocal && s.hasWidened {
+			if err := files.widenStoredFiles(ctx); err != nil {
+				return err
+			}
+			s.hasWidened = false
+		}
 		if s.fatalErr == nil {
 			s.fatalErr = s.encodeBuffers()
 		}
@@ -58,7 +66,10 @@ func (s *partitionedSink) commitBuffered(ctx context.Context) error {
 		return err
 	}
 	if s.encoding != nil {
-		m.Schema = s.encoding.Schema()
+		m.Schema, m.Columns = s.encoding.Schema(), columnsClosed
+	}
+	if s.hasOpenColumns {
+		m.Columns = s.openState()
 	}
 	if err := m.commit(s.dedupUpdates); err != nil {
 		return err
@@ -71,6 +82,15 @@ func (s *partitionedSink) encodeBuffers() error {
 	var g errgroup.Group
 	g.SetLimit(platform.WorkerCount())
 	for _, p := range s.dirty {
+		if p.narrowBuffers != nil {
+			all := append(p.narrowBuffers, p.buffers...)
+			p.encoded, p.narrowBuffers, p.buffers = make([][]byte, 1), nil, nil
+			g.Go(func() (err error) {
+				p.encoded[0], err = s.encoding.(connector.WideningEncoding).FinishTogether(all)
+				return explainConversion(err)
+			})
+			continue
+		}
 		p.encoded = make([][]byte, len(p.buffers))
 		for i, rows := range p.buffers {
 			g.Go(func() (err error) {
@@ -104,7 +124,7 @@ func (s *partitionedSink) resetBuffers() {
 		if !s.immutableFiles && len(p.encoded) > 0 && cap(p.encoded[0]) <= maxSpareBufferRatio*len(p.encoded[0]) {
 			s.spareBuffers[p] = p.encoded[0]
 		}
-		p.buffers = nil
+		p.buffers, p.narrowBuffers = nil, nil
 		p.encoded, p.documents = nil, textformat.DocumentSpans{}
 		p.isDirty = false
 	}

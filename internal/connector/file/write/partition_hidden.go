@@ -103,6 +103,9 @@ func (s *partitionedFileSink) publishHidden() error {
 		return err
 	}
 	m.Hidden = nil
+	if m.Columns == columnsOpen {
+		m.Columns = columnsClosed
+	}
 	return m.save()
 }
 
@@ -111,6 +114,8 @@ func (s *partitionedFileSink) Close() (err error) {
 	// The sink holds its lock file only while it is open, so a second Close skips this step.
 	if m := &s.manifest; s.lock != nil && s.immutableFiles && !s.hasRunningNumber && m.disk.Exists(m.path) {
 		err = s.finalizeOutputs(context.Background())
+	} else if s.lock != nil && s.hasOpenColumns && !s.hasFailed {
+		err = s.closeColumns(context.Background())
 	}
 	if err != nil {
 		s.cfg.Log.Error("the output stays in hidden files until the sink runs again", "file", s.cfg.Template, "err", err)

@@ -76,6 +76,9 @@ func (s *partitionedSink) loadInputTables(ctx context.Context) (err error) {
 // chooseSchema gives the sink its final columns.
 func (s *partitionedSink) chooseSchema(lines [][]byte, buffers *docbuffer.Set) error {
 	defer s.refreshSchema()
+	if s.adoptedSchemaFrom == "" && s.buildsOwnFiles() {
+		s.openColumns()
+	}
 	if e, ok := s.encoding.(connector.FileEncoding); ok {
 		return e.ChooseSchema(lines, buffers, s.inputTables, s.cfg.Log.With("role", s.cfg.Role))
 	}
@@ -213,6 +216,9 @@ func (s *partitionedSink) explainSampleMismatch(err error, hasBuffers bool) erro
 // configuration would reject. It infers the columns just as the sink would, and retains no rows after that.
 func PartitionedRejectFunc(cfg PartitionedConfig) (connector.RejectFunc, error) {
 	s := newPartitionedSink(cfg, cfg.Template)
+	if !cfg.Endless && !cfg.Append && !cfg.Series(cfg.Template).Numbered() {
+		s.target = new(memoryTarget) // The columns may widen.
+	}
 	return func(r *stream.Record) stream.FailedLines {
 		// Buffer the lines as a real write would, which records the bad ones in s.rejected. Nothing is ever flushed.
 		s.addSequentially([]stream.Record{*r}, time.Now())

@@ -52,6 +52,9 @@ type manifestState struct {
 	Pending []stagedFile     `json:"pending,omitempty"` // the outputs of the last commit, which may still need their final names
 	Undo    map[string]int64 `json:"undo,omitempty"`    // the previous sizes of the files that the next commit appends to
 
+	// Columns says whether Schema may still widen.
+	Columns columnState `json:"columns,omitempty"`
+
 	// Start applies only if the template has no {n}. A later run then produces the same names again. Start says what this
 	// run does with a file that an earlier one has left, for example rename it or empty it. "" means append to it.
 	Start startPolicy `json:"start,omitempty"`

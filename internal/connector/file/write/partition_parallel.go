@@ -13,6 +13,7 @@ package write
 // If lines are added one by one, a run that converts JSON lines to one Parquet file takes 1.3 times the CPU time.
 
 import (
+	"slices"
 	"sync"
 	"time"
 
@@ -85,9 +86,16 @@ func (s *partitionedSink) addRoutedLines(records []stream.Record, now time.Time)
 	partitions := s.groupByPartition(lines, now)
 	if len(partitions) != 1 || !s.addInChunks(partitions[0], lines) {
 		s.addByPartition(partitions, lines)
+	} else {
+		partitions[0].firstLine = 0
 	}
 	for _, p := range partitions {
-		p.firstLine = 0     // Empty the partition's list of lines.
+		for ; p.firstLine > 0; p.firstLine = lines[p.firstLine-1].next { // A worker has stopped at a line that needs wider columns.
+			l := &lines[p.firstLine-1]
+			var addedBytes int
+			addedBytes, l.err = s.addWidening(p, l.row, l.buffers)
+			s.bufferedBytes += addedBytes
+		}
 		s.markDirty(p, now) // Include it in the next Flush.
 	}
 	for i := range lines {
@@ -101,17 +109,19 @@ func (s *partitionedSink) addRoutedLines(records []stream.Record, now time.Time)
 }
 
 // addByPartition divides the partitions among the workers. Each worker finishes one partition before it starts the
-// next, which also suits the CPU caches.
+// next, which also suits the CPU caches. It leaves a partition's lines in its list from the first one that may widen the columns.
 func (s *partitionedSink) addByPartition(partitions []*partition, lines []routedLine) {
 	var addedBytes [maxWorkers]int
 	runInParallel(partitions, func(worker int, subset []*partition) {
 		sum := 0
 		for _, p := range subset {
-			for pos := p.firstLine; pos > 0; pos = lines[pos-1].next {
-				n, err := s.addToPartition(p, lines[pos-1].row, lines[pos-1].buffers)
-				if err != nil {
-					lines[pos-1].err = err
+			for ; p.firstLine > 0; p.firstLine = lines[p.firstLine-1].next {
+				l := &lines[p.firstLine-1]
+				n, err := s.addToPartition(p, l.row, l.buffers)
+				if s.mayWidenFor(err) {
+					break
 				}
+				l.err = err
 				sum += n
 			}
 		}
@@ -124,7 +134,7 @@ func (s *partitionedSink) addByPartition(partitions []*partition, lines []routed
 
 // addInChunks divides the lines of a single partition among the workers. Each worker encodes a chunk, and the chunks are
 // then appended to the partition's last buffer. addInChunks adds nothing and returns false if that kind of buffer does
-// not support chunks, or if the buffer might outgrow the maximum size of one file.
+// not support chunks, if the buffer might outgrow the maximum size of one file, or if the columns may have to widen.
 func (s *partitionedSink) addInChunks(p *partition, lines []routedLine) bool {
 	last := s.newRowBufferFor(p)
 	if len(p.buffers) > 0 {
@@ -152,7 +162,8 @@ func (s *partitionedSink) addInChunks(p *partition, lines []routedLine) bool {
 	for _, chunk := range chunks {
 		addedBytes += chunk.Size()
 	}
-	if !s.hasCapacity(rows, addedBytes+longest) { // Encoded rows can be larger than their lines.
+	needsWidening := slices.ContainsFunc(lines, func(l routedLine) bool { return s.mayWidenFor(l.err) })
+	if needsWidening || !s.hasCapacity(rows, addedBytes+longest) { // Encoded rows can be larger than their lines.
 		clear(chunks)
 		return false
 	}

@@ -107,7 +107,7 @@ func (s *partitionedSink) checkSchema(ctx context.Context) error {
 	// column must not be in the files as well.
 	column := s.findDuplicatedColumn()
 	if column != "" && s.cfg.Hive {
-		return &stream.ConfigError{Err: fmt.Errorf("the output has the column %s, which hive leaves out: %s", column, s.adviceForNewSchema())}
+		return &stream.ConfigError{Err: fmt.Errorf("the output has the column %s, which hive leaves out: set hive: false, or %s", column, s.adviceForNewSchema())}
 	}
 	if !s.matchesExistingSchema { // adoptExistingSchema has not already matched the columns to existing outputs.
 		schema, name, err := s.existingSchema(ctx)

@@ -103,6 +103,8 @@ type partitionedSink struct {
 	fatalErr         error                 // once set, every Write and Flush returns it
 	encoding         connector.Encoding    // converts JSON lines to CSV or Parquet; nil for plain text
 	inferringColumns bool                  // the encoding has no columns yet
+	hasOpenColumns   bool                  // the columns may widen; see partition_widen.go
+	hasWidened       bool                  // they have, and stored files may still lack the new ones
 	format           textformat.Format     // the header line and the compression of text files
 	partitions       map[string]*partition // by name
 	linger           time.Duration         // how long lines for appendable files are buffered; see lingerFactor
@@ -130,11 +132,12 @@ type partitionedSink struct {
 // partition buffers the lines for which the name template gives the same name. They may still go to several files,
 // which the placeholder {n} in the template numbers consecutively.
 type partition struct {
-	name       string
-	lastUsedAt time.Time
-	buffers    []connector.RowBuffer    // more than one only for Parquet, where each buffer becomes a file
-	encoded    [][]byte                 // the results of finishing the buffers
-	documents  textformat.DocumentSpans // within encoded, if that is plain text
+	name          string
+	lastUsedAt    time.Time
+	buffers       []connector.RowBuffer    // more than one only for Parquet, where each buffer becomes a file
+	narrowBuffers []connector.RowBuffer    // the earlier rows, if the columns have widened since
+	encoded       [][]byte                 // the results of finishing the buffers
+	documents     textformat.DocumentSpans // within encoded, if that is plain text
 
 	isDirty bool // the partition is in partitionedSink.dirty
 	// During a parallel Write, the partition's lines form a linked list in partitionedSink.routedLines. firstLine and
@@ -185,7 +188,7 @@ func (s *partitionedSink) start(ctx context.Context) error {
 	s.resetBuffers()
 	s.partitions = make(map[string]*partition)
 	s.rejectedLines = make(map[stream.ID]stream.FailedLines)
-	s.fatalErr = nil
+	s.fatalErr, s.hasOpenColumns = nil, false
 	if _, err := s.cfg.HeaderNames(); s.cfg.CSV && err != nil {
 		return err
 	}
@@ -193,6 +196,9 @@ func (s *partitionedSink) start(ctx context.Context) error {
 	if s.encoding != nil && s.encoding.Schema() == nil && s.manifest.Schema != nil {
 		if err := s.encoding.RestoreSchema(s.manifest.Schema); err != nil {
 			return err
+		}
+		if s.manifest.Columns == s.openState() && s.buildsOwnFiles() {
+			s.openColumns()
 		}
 	}
 	s.refreshSchema()
@@ -391,7 +397,7 @@ func (s *partitionedSink) addLine(name, line []byte, buffers *docbuffer.Set, now
 	if p == nil {
 		return nil
 	}
-	addedBytes, err := s.addToPartition(p, line, buffers)
+	addedBytes, err := s.addWidening(p, line, buffers)
 	s.bufferedBytes += addedBytes
 	if s.encoding == nil {
 		p.documents.Append(addedBytes, bytes.Contains(line, newline))

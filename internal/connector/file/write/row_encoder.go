@@ -2,6 +2,7 @@ package write
 
 import (
 	"context"
+	"io"
 	"slices"
 
 	"weir/internal/connector"
@@ -18,7 +19,7 @@ type RowEncoder struct {
 // NewRowEncoder returns an encoder for the options in cfg. schema is nil, or the Encoding.Schema of the file to continue.
 func NewRowEncoder(ctx context.Context, cfg PartitionedConfig, schema []byte) (*RowEncoder, error) {
 	e := &RowEncoder{sink: newPartitionedSink(cfg, "")} // Without a template, all rows go to one partition.
-	e.sink.target, e.sink.manifest.Schema = &e.target, schema
+	e.sink.target, e.sink.manifest.Schema, e.sink.manifest.Columns = &e.target, schema, e.sink.openState()
 	return e, e.sink.start(ctx)
 }
 
@@ -46,6 +47,11 @@ func (e *RowEncoder) Flush(ctx context.Context) (encoded [][]byte, err error) {
 
 // Encoding returns the columns, or nil if the lines stay as they are.
 func (e *RowEncoder) Encoding() connector.Encoding { return e.sink.encoding }
+
+// ConvertFile copies the file with a name, which has the narrower columns of schema, to w with the present ones.
+func (e *RowEncoder) ConvertFile(w io.Writer, name string, file *io.SectionReader, schema []byte) error {
+	return e.sink.convertFile(w, name, file, schema)
+}
 
 // IsSampling reports whether the columns are yet to be inferred.
 func (e *RowEncoder) IsSampling() bool { return e.sink.inferringColumns }

@@ -138,12 +138,15 @@ func (s *Field) AdoptShapes(path string, traitsByPath map[string]ArrowTraits) {
 	}
 }
 
-// CommonTraits returns the traits that hold for the rows of two files. It fails if that would lose the shape of a tensor.
+// CommonTraits returns the traits that hold for the rows of two files. It fails if that would lose the shape of a tensor, or mix classes.
 func CommonTraits(a, b map[string]ArrowTraits) (map[string]ArrowTraits, error) {
 	common := make(map[string]ArrowTraits)
 	for _, traitsByPath := range []map[string]ArrowTraits{a, b} {
 		for path, own := range traitsByPath {
 			t := a[path]
+			if t.ClassLabels != b[path].ClassLabels && t.ClassLabels != "" && b[path].ClassLabels != "" {
+				return nil, fmt.Errorf("the Parquet file and the new rows differ in the class labels of %s: move the file away", path)
+			}
 			if !t.unify(b[path]) {
 				if own.Extension == TensorExtension {
 					return nil, fmt.Errorf("the Parquet file and the new rows differ in the shape of %s: move the file away", path)

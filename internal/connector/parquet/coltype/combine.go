@@ -129,7 +129,7 @@ func Combine(lines [][]byte, buffers *docbuffer.Set, inputs []connector.InputTab
 				firstInput[f.Name] = inputs[i].Name
 			case overrides.Lookup(f.Name) == nil && !known.unify(f):
 				if known.TypeName() == f.TypeName() {
-					return nil, fmt.Errorf("the column %.60q has another extension type in %s than in %s: choose its type with columns on the sink",
+					return nil, fmt.Errorf("the column %.60q has other class labels or another extension type in %s than in %s: choose its type with columns on the sink",
 						f.Name, inputs[i].Name, firstInput[f.Name])
 				}
 				return nil, fmt.Errorf("the column %.60q is %.100s in %s, but %.100s in %s: choose its type with columns on the sink",
@@ -181,7 +181,7 @@ func (s *Field) addCombinedFields(typed []*Field, sample, earlier *Field) {
 // combineField returns the type of a field from its type in the input, whose Kind may be empty, and its values in the sample.
 // earlier may be nil.
 func combineField(input, sample, earlier *Field) *Field {
-	hasValues := sample.Kind != "" || sample.observed.nonFinite != nil
+	hasValues := sample.Kind != "" || sample.observed.nonFinite != nil || sample.observed.hasNaN
 	switch isUntyped := input.Kind == "" || input.Kind == KindNull && hasValues; {
 	case isUntyped && earlier != nil && earlier.Kind != KindNull:
 		return earlier

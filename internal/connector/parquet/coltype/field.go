@@ -103,6 +103,10 @@ type Field struct {
 	// Shape is set in a list whose values in the sample were all arrays of that shape. See IsTensor.
 	Shape []int `json:"shape,omitempty"`
 
+	// Placeholder is set in a JSON field whose type is still unknown. It is KindNull if the sample had only nulls, and KindList or
+	// KindStruct if it had only empty ones.
+	Placeholder Kind `json:"placeholder,omitempty"`
+
 	// Origin is set only in a sink with `types: input`, where the root has OriginInput too.
 	Origin Origin `json:"origin,omitempty"`
 	// Arrow is what such a sink copies from the Arrow schema of its input.
@@ -270,9 +274,14 @@ type ArrowTraits struct {
 	Length            int    `json:"length,omitempty"` // of each list; 0 if that varies
 	Extension         string `json:"extension,omitempty"`
 	ExtensionMetadata string `json:"extension_metadata,omitempty"` // in base64
+	// Metadata has the field's other keys, as a JSON array of pairs in base64.
+	Metadata string `json:"metadata,omitempty"`
+	// Feature is what Hugging Face's datasets has written about a top-level column, and ClassLabels the names of its classes.
+	Feature     string `json:"feature,omitempty"`
+	ClassLabels string `json:"class_labels,omitempty"`
 }
 
-// unify keeps the traits that two inputs share. It reports false if their extension types differ.
+// unify keeps the traits that two inputs share. It reports false if their extension types or class labels differ.
 func (t *ArrowTraits) unify(other ArrowTraits) bool {
 	if t.TimeZone != other.TimeZone {
 		t.TimeZone = ""
@@ -281,7 +290,14 @@ func (t *ArrowTraits) unify(other ArrowTraits) bool {
 		t.Length = 0
 	}
 	t.IsCategorical = t.IsCategorical && other.IsCategorical
-	return t.Extension == other.Extension && t.ExtensionMetadata == other.ExtensionMetadata
+	if t.Metadata != other.Metadata {
+		t.Metadata = ""
+	}
+	hasSameLabels := t.ClassLabels == other.ClassLabels
+	if !hasSameLabels || t.ClassLabels == "" && t.Feature != other.Feature { // Releases of datasets spell the same labels differently.
+		t.Feature, t.ClassLabels = "", ""
+	}
+	return hasSameLabels && t.Extension == other.Extension && t.ExtensionMetadata == other.ExtensionMetadata
 }
 
 // SetTraits gives s and each field within it the traits of its path, or none.

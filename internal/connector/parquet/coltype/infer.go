@@ -27,7 +27,9 @@ type observations struct {
 	numbers   numberStats
 	first     []byte // the value that gave the field its kind
 	nonFinite []byte // a string that spells NaN or an infinity, and so fits both text and a double
-	maxFields int    // replaces maxInferredFields, unless it is 0
+	// hasNaN and hasInfinity are set for those numbers of a function. Beside other values than numbers, NaN stands for null.
+	hasNaN, hasInfinity bool
+	maxFields           int // replaces maxInferredFields, unless it is 0
 	// buffers has the values that are bytes or arrays, for resolveBuffers.
 	buffers []*docbuffer.Buffer
 	// fallbackReason says why the field has become JSON.
@@ -84,7 +86,12 @@ func (s *Field) observe(value []byte, buffers *docbuffer.Set, depth int) {
 	if value[0] == 'n' || s.Kind == KindJSON { // null
 		return
 	}
-	if b := buffers.Lookup(value); b != nil {
+	if b := buffers.Lookup(value); b != nil && b.IsNaN() {
+		s.observed.hasNaN = true
+		return
+	} else if b != nil && b.Kind == docbuffer.Number {
+		value, s.observed.hasInfinity = JSONOfBuffer(b), true
+	} else if b != nil {
 		s.observed.buffers = append(s.observed.buffers, b)
 		return
 	}
@@ -134,6 +141,12 @@ func (s *Field) finishInference() (columns int) {
 	for s.IsTensor() && s.Fields[0].Kind == KindList {
 		s.Fields = s.Fields[0].Fields
 	}
+	if s.observed.hasNaN && (s.Kind == "" && s.observed.nonFinite == nil || s.Kind == KindBigint && !s.observed.numbers.exceedsDouble) {
+		s.Kind = KindDouble
+	}
+	if s.observed.hasInfinity && s.Kind == "" {
+		s.Kind = KindDouble
+	}
 	seen := s.observed
 	switch {
 	case seen.nonFinite != nil && (s.Kind == "" || s.Kind == KindText):
@@ -157,7 +170,9 @@ func (s *Field) finishInference() (columns int) {
 	case columns > maxColumnsPerField:
 		s.fallBackToJSON(fmt.Sprintf("it has more than %d nested fields", maxColumnsPerField))
 	case columns == 0 && !s.SchemaElement().Type.Valid:
+		placeholder := cmp.Or(s.Kind, KindNull)
 		s.fallBackToJSON("it is null or empty in all of the first rows")
+		s.Placeholder = placeholder
 	default:
 		return max(columns, 1)
 	}

@@ -7,6 +7,7 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"slices"
+	"strings"
 
 	"github.com/parquet-go/parquet-go/format"
 
@@ -97,14 +98,22 @@ func (f *tableField) traits() (t coltype.ArrowTraits) {
 	}
 	kind := f.valueType.kind
 	t.IsCategorical = f.arrow.dictionary.indexBits > 0 && (kind == coltype.KindText || kind == coltype.KindBlob) // Readers restore no others.
+	t.Feature, t.ClassLabels = f.featuresEntry, classLabelsIn(f.featuresEntry)
+	var others [][2][]byte
 	for _, p := range f.arrow.metadata {
 		switch {
+		case strings.HasPrefix(p.Key, "PARQUET:"): // Such a key describes the input file.
+		case !strings.HasPrefix(p.Key, arrowExtensionPrefix):
+			others = append(others, [2][]byte{[]byte(p.Key), []byte(p.Value)})
 		case kind == coltype.KindUUID, kind == coltype.KindJSON: // Parquet has these types itself.
 		case p.Key == extensionNameKey:
 			t.Extension = p.Value
 		case p.Key == extensionMetadataKey:
 			t.ExtensionMetadata = base64.StdEncoding.EncodeToString([]byte(p.Value))
 		}
+	}
+	if others != nil {
+		t.Metadata = string(marshalVerbatim(others))
 	}
 	return t
 }
@@ -142,7 +151,12 @@ func ArrowMetadata(root *coltype.Field, elements []format.SchemaElement, unevenL
 		return nil
 	}
 	schema.root.adoptTraits(root, traitsOf)
-	return []format.KeyValue{{Key: arrowSchemaKey, Value: encodeArrowSchema(schema.root, nil)}}
+	var keys []format.KeyValue
+	features := schema.currentMetadata() // pyarrow shows the keys within Arrow's schema, and other readers those of the footer.
+	for _, p := range append(features, pqfile.KeyValue{Key: arrowSchemaKey, Value: encodeArrowSchema(schema.root, features)}) {
+		keys = append(keys, format.KeyValue{Key: p.Key, Value: p.Value})
+	}
+	return keys
 }
 
 // TraitsByPath returns the traits that the keys of a footer give to the fields of its schema.
@@ -191,6 +205,12 @@ func (f *tableField) adoptTraits(s *coltype.Field, traitsOf func(*coltype.Field)
 		metadata, _ := base64.StdEncoding.DecodeString(t.ExtensionMetadata) // traits has encoded it.
 		f.arrow.metadata = []pqfile.KeyValue{{Key: extensionMetadataKey, Value: string(metadata)}, {Key: extensionNameKey, Value: t.Extension}}
 	}
+	var others [][2][]byte
+	_ = json.Unmarshal([]byte(t.Metadata), &others) // traits has encoded it, unless it is empty.
+	for _, pair := range others {
+		f.arrow.metadata = append(f.arrow.metadata, pqfile.KeyValue{Key: string(pair[0]), Value: string(pair[1])})
+	}
+	f.featuresEntry = t.Feature
 	for i := range min(len(f.children), len(s.Fields)) {
 		f.children[i].adoptTraits(s.Fields[i], traitsOf)
 	}

@@ -137,7 +137,7 @@ func TestNoFileClaimsALengthThatSomeListLacks(t *testing.T) {
 func TestInputsMustAgreeOnExtensionTypes(t *testing.T) {
 	inputs := append(describeColumnsOf(fileWithArrowTypes(t), "span"), describeColumnsOf(declaredFile(t, "span struct(left bigint, right bigint)", "{}"))...)
 	err := NewInputEncoding(nil).ChooseSchema(nil, nil, inputs, slog.New(slog.DiscardHandler))
-	if want := `"span" has another extension type`; !strings.Contains(fmt.Sprint(err), want) {
+	if want := `"span" has other class labels or another extension type`; !strings.Contains(fmt.Sprint(err), want) {
 		t.Errorf("got %v, want %s", err, want)
 	}
 }

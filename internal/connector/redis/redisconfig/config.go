@@ -38,8 +38,8 @@ func commonConfigKeys(url *connector.URL, streamName *string, urlEditEffect conf
 type TapSettings struct {
 	URL    connector.URL
 	Stream string
-	// Field selects the field of each entry that becomes the record. If it is empty, the record is the entry's only field,
-	// or all of its fields as a JSON object.
+	// Field selects the field of each entry that becomes the record. If it is empty, the record is a JSON object
+	// of all its fields.
 	Field string `json:",omitempty"`
 }
 

@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"weir/internal/base/fileformat"
 	"weir/internal/base/glob"
 	"weir/internal/base/wait"
 	"weir/internal/connector/file/read/filepos"
@@ -141,7 +142,7 @@ func (t *Lister) pinVersions(l *Listing, all map[string]objectMatch) {
 // rangeSize returns the size in bytes of the ranges in which an object is read. For an object that cannot be split,
 // that is its entire size.
 func (t *Lister) rangeSize(m objectMatch) int64 {
-	if t.IsPartitioned() && text.CanStartAtAnyLine(t.Config) && text.CompressionByName(m.Path) == "" {
+	if t.IsPartitioned() && text.CanStartAtAnyLine(t.Config) && fileformat.Compression(m.Path) == "" {
 		return t.Objects.RangeBytes
 	}
 	return max(m.Size, 1)

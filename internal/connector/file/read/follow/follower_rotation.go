@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	"weir/internal/base/fileformat"
 	"weir/internal/connector/file/logrotate"
 	"weir/internal/connector/file/read/filelist"
 	"weir/internal/connector/file/read/filepos"
@@ -84,7 +85,7 @@ func (fl *follower) openNext(heldFile *inputfile.File) (next nextFile, err error
 	if !certain && fl.successor == nil {
 		fl.log.Warn("the files that were rotated earlier are gone: those with higher numbers count as older, and are not read", "file", fl.path)
 	}
-	wasPreserved := current != nil && (heldFile == nil || os.SameFile(current.Info, heldFile.Info) || text.CompressionByName(current.Path) != "")
+	wasPreserved := current != nil && (heldFile == nil || os.SameFile(current.Info, heldFile.Info) || fileformat.Compression(current.Path) != "")
 	next = nextFile{olderFiles: logrotate.SummarizeOlderFiles(older), isRotated: len(newer) > 0, isReplacement: len(newer) == 0 && !wasPreserved}
 	if next.isRotated {
 		path, wantInfo = newer[0].Path, newer[0].Info

@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"weir/internal/base/fileformat"
 	"weir/internal/connector/taptest"
 	"weir/internal/connector/text"
 	"weir/internal/tier"
@@ -144,7 +145,7 @@ func (l *rotatingLog) appendLine() {
 
 func (l *rotatingLog) copy(from, to string) {
 	content := string(taptest.Must(os.ReadFile(from)))
-	if text.CompressionByName(to) != "" {
+	if fileformat.Compression(to) != "" {
 		content = taptest.Compress(l.t, ".gz", content)
 	}
 	l.must(os.WriteFile(to, []byte(content), 0o600))

@@ -15,6 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"weir/internal/base/fileformat"
 	"weir/internal/connector/taptest"
 	"weir/internal/connector/text"
 	"weir/internal/tier"
@@ -377,7 +378,7 @@ func TestFollowIgnoresUnrelatedFileWithSameText(t *testing.T) {
 				t.Fatal(err)
 			}
 			content := "a\nbeside\n"
-			if text.CompressionByName(name) != "" {
+			if fileformat.Compression(name) != "" {
 				content = taptest.Compress(t, ".gz", content)
 			}
 			taptest.WriteFile(t, dir, name, content)

@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"weir/internal/base/fileformat"
 	"weir/internal/base/glob"
 	"weir/internal/base/platform"
 	"weir/internal/connector/file/read/filelist"
@@ -263,7 +264,7 @@ func (set *tailSet) addNewTails(result filelist.Matches) (map[string]rejectedFil
 		switch prev, isRejected := set.rejected[f.Path]; {
 		case isRejected && prev.inode == f.Inode && prev.size <= f.Size:
 			rejected[f.Path] = prev
-		case text.CompressionByName(f.Path) != "":
+		case fileformat.Compression(f.Path) != "":
 			// Report a compressed file, unless it has appeared later and is named like a rotated copy of a followed log, such as
 			// app.log.1.gz. loggedPaths is nil only during the first scan.
 			if set.loggedPaths == nil || len(set.tailsOfOriginalLogs(f.Path)) == 0 {

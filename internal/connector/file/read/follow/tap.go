@@ -15,6 +15,7 @@ import (
 	"fmt"
 	"sync/atomic"
 
+	"weir/internal/base/fileformat"
 	"weir/internal/base/glob"
 	"weir/internal/connector"
 	"weir/internal/connector/file/read/filelist"
@@ -41,7 +42,7 @@ func NewTap(s Spec) (stream.Tap, error) {
 	if err := s.Config.Validate(); err != nil {
 		return nil, fmt.Errorf("tap follow %s: %w", s.Path, err)
 	}
-	if s.Glob == nil && text.CompressionByName(s.Path) != "" {
+	if s.Glob == nil && fileformat.Compression(s.Path) != "" {
 		return nil, fmt.Errorf("tap follow %s: a compressed file cannot be followed", s.Path)
 	}
 	t := s.lineTap()

@@ -1,6 +1,9 @@
 package inputfile
 
-import "weir/internal/connector/text"
+import (
+	"weir/internal/base/fileformat"
+	"weir/internal/connector/text"
+)
 
 // A tap without "follow: true" reads its files in a pass, which takes the end of a file for the end of its last line, and
 // of its last multi-line event. If the file was still being written, that may be wrong, and only the next run can notice:
@@ -16,7 +19,7 @@ const growingFileRemedy = "for a file that grows, set follow: true, until: end"
 func WarnIfContinued(cfg text.Config, objectStore *ObjectView, path string, readSize, resumeOffset int64) bool {
 	args := []any{"file", path}
 	// Give the advice only where it works: objects, compressed files and files that are parsed as JSON cannot be followed.
-	if objectStore == nil && text.CompressionByName(path) == "" && cfg.JSONPath == "" {
+	if objectStore == nil && fileformat.Compression(path) == "" && cfg.JSONPath == "" {
 		args = append(args, "remedy", growingFileRemedy)
 	}
 	switch {

@@ -18,6 +18,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"weir/internal/base/fileformat"
 	"weir/internal/base/pipes"
 	"weir/internal/connector/file/read/filelist"
 	"weir/internal/connector/file/read/filepos"
@@ -120,7 +121,7 @@ func rejectBinaryFormat(in *File, err error) (*File, error) {
 // newDecoder returns the decompressor or converter for f, or nil if f is read as it is. With text.Config.Raw, a file is
 // decoded only if its name has a compression suffix.
 func newDecoder(f text.InputFile, cfg text.Config) *text.FileDecoder {
-	if cfg.Raw && text.CompressionByName(f.Name()) == "" {
+	if cfg.Raw && fileformat.Compression(f.Name()) == "" {
 		return nil
 	}
 	if rows := newParquetReader(f, cfg); rows != nil {
@@ -133,7 +134,7 @@ func newDecoder(f text.InputFile, cfg text.Config) *text.FileDecoder {
 // file must be read from its start, so it cannot be divided into byte ranges that are read separately. Parquet does not
 // count, since it can be divided by row groups.
 func MayNeedDecoding(path string, cfg text.Config) bool {
-	if text.CompressionByName(path) != "" {
+	if fileformat.Compression(path) != "" {
 		return true
 	}
 	if _, err := filelist.StatRegular(path); err != nil { // Opening a named pipe would block.

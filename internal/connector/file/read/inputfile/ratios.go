@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"sync"
 
+	"weir/internal/base/fileformat"
 	"weir/internal/connector/file/read/filelist"
 	"weir/internal/connector/text"
 )
@@ -45,7 +46,7 @@ func (c *CompressionRatios) StoredBytesAfter(f filelist.File, offset int64) int6
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	r, known := c.files[f.Path]
-	if !known && text.CompressionByName(f.Path) == "" {
+	if !known && fileformat.Compression(f.Path) == "" {
 		return max(0, f.Size-offset)
 	}
 	return f.Size - int64(float64(r.storedBytes)*(float64(min(offset, r.textBytes))/float64(max(r.textBytes, 1))))
