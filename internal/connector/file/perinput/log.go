@@ -7,6 +7,7 @@ package perinput
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -54,6 +55,7 @@ type loggedInput struct {
 	isAcked    bool
 	finishedBy []string // the sinks that have logged "finish"
 	isLost     bool     // one of those sinks had to discard its rows
+	dataError  string   // why, if the rows themselves were the cause
 }
 
 // inputLog is an open log. Appending is safe for concurrent use, and changes the fields only at the next refresh.
@@ -84,6 +86,7 @@ type logEntry struct {
 	CRC         uint32     `json:",omitempty"`
 	Sink        string     `json:",omitempty"`
 	IsLost      bool       `json:",omitempty"`
+	DataError   string     `json:",omitempty"`
 }
 
 // The values of logEntry.Kind.
@@ -207,6 +210,7 @@ func (l *inputLog) applyToInput(in *loggedInput, e logEntry) {
 		in.isAcked, l.acked = true, append(l.acked, in)
 	case e.Kind == kindFinish && !slices.Contains(in.finishedBy, e.Sink):
 		in.finishedBy, in.isLost = append(in.finishedBy, e.Sink), in.isLost || e.IsLost
+		in.dataError = cmp.Or(in.dataError, e.DataError)
 	}
 }
 

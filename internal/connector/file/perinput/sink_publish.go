@@ -24,6 +24,7 @@ import (
 	"weir/internal/connector/file/publish"
 	"weir/internal/connector/file/write"
 	"weir/internal/connector/filetable"
+	"weir/internal/failure/exitcode"
 	"weir/stream"
 )
 
@@ -110,6 +111,9 @@ func (s *sink) publish(ctx context.Context, outputs []*stagedOutput) error {
 		if o.state.IsLost = true; !errors.Is(err, publish.ErrLost) { // The tap reports or repairs a loss.
 			once.Do(func() { outputErr = err })
 		}
+		if stream.ExitCode(err) == exitcode.Data {
+			o.dataError = err.Error()
+		}
 		return nil
 	}, nil)
 	if err != nil {
@@ -129,7 +133,8 @@ func (s *sink) publish(ctx context.Context, outputs []*stagedOutput) error {
 		return err
 	}
 	for _, o := range outputs {
-		if err := s.log.append(logEntry{Kind: kindFinish, Index: o.input.index, Sink: s.cfg.Role, IsLost: o.state.IsLost}); err != nil {
+		finish := logEntry{Kind: kindFinish, Index: o.input.index, Sink: s.cfg.Role, IsLost: o.state.IsLost, DataError: o.dataError}
+		if err := s.log.append(finish); err != nil {
 			return err
 		}
 	}

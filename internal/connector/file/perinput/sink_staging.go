@@ -77,6 +77,9 @@ type stagedOutput struct {
 	// typesDigest is a hash of the columns of a final output. It is 0 if they are unknown.
 	typesDigest uint64
 
+	// dataError says why the rows cannot become the output. The tap reports it too, since it may notice the loss first.
+	dataError string
+
 	isLoaded bool
 	encoder  *write.RowEncoder // nil for text that is copied unchanged
 	// hasDeclaredColumns is set if the sink lists columns that the name of this output does not take away.

@@ -248,6 +248,9 @@ func (g *Generation) Finish(ctx context.Context) error {
 	}
 	// A resumed generation is followed by another, which reads those files again.
 	if i := slices.IndexFunc(log.inputs, func(in *loggedInput) bool { return in.isLost }); i >= 0 && !g.isResumed {
+		if cause := log.inputs[i].dataError; cause != "" {
+			return exitcode.Errorf(exitcode.Data, "%s", cause)
+		}
 		return exitcode.Errorf(exitcode.Disk, "the unfinished output of %s was removed during the run: run again", log.inputs[i].Path)
 	}
 	return nil
