@@ -106,7 +106,7 @@ func platformIndependentFiles(weirBinary, workDir string) (t fileTree, err error
 // collectLicenses returns one text with the licenses of everything that is compiled into weir for target, which has the
 // form GOOS/GOARCH.
 func collectLicenses(target string) ([]byte, error) {
-	modules, err := runGo(target, "list", "-deps", "-f", "{{with .Module}}{{if not .Main}}{{.Path}} {{.Dir}}{{end}}{{end}}", "./cmd/weir")
+	modules, err := runGo(target, "list", "-deps", "-f", "{{with .Module}}{{if not .Main}}{{.Path}}@{{.Version}} {{.Dir}}{{end}}{{end}}", "./cmd/weir")
 	if err != nil {
 		return nil, err
 	}
@@ -122,7 +122,8 @@ func collectLicenses(target string) ([]byte, error) {
 		return nil, err
 	}
 	text := []byte("weir is under the Apache License 2.0: see LICENSE beside this file. The program includes the following works,\n" +
-		"and Go's standard library, whose license is that of golang.org/x/sys.\n")
+		"and Go's standard library, whose license is that of golang.org/x/sys. The source code of each work, including\n" +
+		"those under the Mozilla Public License 2.0, is available with the command go mod download MODULE@VERSION.\n")
 	for _, name := range t.sortedPaths() {
 		text = fmt.Appendf(text, "\n==== %s\n\n%s", name, t[name])
 	}

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"weir/internal/base/terminal"
@@ -10,13 +11,20 @@ import (
 
 // formatCallStats returns the lines of a run's summary about the roles whose calls are expensive: slow roles, and roles
 // with a response cache. For such a role, weir counts the calls to its program or endpoint: those that were made, those
-// that were repeated after a failure, and those that were avoided because the response was stored ("remembered").
-func formatCallStats(roles []api.RoleCalls) string {
+// that were repeated after a failure, and those that were avoided because the response was stored. rememberingRoles
+// have the key remember.
+func formatCallStats(roles []api.RoleCalls, rememberingRoles []string) string {
 	var b strings.Builder
 	for _, c := range roles {
-		fmt.Fprintf(&b, "  calls  %s: %s made, %s repeated, %s remembered\n", c.Role, formatCount(c.Made), formatRepeatedCalls(c), formatCount(c.Remembered))
+		fmt.Fprintf(&b, "  calls  %s: %s made, %s repeated", c.Role, formatCount(c.Made), formatRepeatedCalls(c))
+		if slices.Contains(rememberingRoles, c.Role) {
+			fmt.Fprintf(&b, ", %s remembered", formatCount(c.Remembered))
+		} else if c.Remembered > 0 {
+			fmt.Fprintf(&b, ", %s already finished before a restart", formatCount(c.Remembered))
+		}
+		b.WriteByte('\n')
 		if c.RepeatedAtMost {
-			b.WriteString("         records were sent again: a lost node's last calls are not in the first count, and all its unfinished lines are in the second\n")
+			b.WriteString("         records were sent again after a failure, so a few more calls may have been made, and fewer repeated\n")
 		}
 	}
 	return b.String()

@@ -16,6 +16,7 @@ import (
 
 	"weir/internal/base/plainlog"
 	"weir/internal/base/terminal"
+	"weir/internal/failure/exitcode"
 	"weir/internal/run/supervisor"
 )
 
@@ -136,5 +137,11 @@ func printFailure(stderr io.Writer, code int, reason string) {
 		w.writeEntry(slog.LevelError, reason, "exit", code)
 		return
 	}
+	if code == exitcode.Config && terminal.IsInteractive(stderr) {
+		reason = choicesOnOwnLines.Replace(reason)
+	}
 	fmt.Fprintf(stderr, "%s%s\n", supervisor.FatalErrorPrefix, reason)
 }
+
+// choicesOnOwnLines lays out the choices of a rejection for a person. A log keeps each error on one line.
+var choicesOnOwnLines = strings.NewReplacer(": to ", ":\n  to ", "; to ", ";\n  to ", "; if ", ";\n  if ")

@@ -74,7 +74,7 @@ func writeRunSummary(w io.Writer, stats session.RunStats, status api.Status, lea
 		fmt.Fprintf(b, "  dedupe %s%s dropped\n", atLeast, formatPlural(stats.Deduped, "repeated line"))
 	}
 	// Calls counts the calls that slow roles made to their programs and endpoints.
-	b.WriteString(formatCallStats(stats.Calls))
+	b.WriteString(formatCallStats(stats.Calls, stats.RememberingRoles))
 	b.WriteString(formatHostCalls(stats.NodeCalls))
 	b.WriteString(formatDeadLetterSummary(stats, command))
 	if leaderKill.Node != "" {

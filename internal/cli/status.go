@@ -384,7 +384,7 @@ func writeSlotOwners(b *strings.Builder, e api.Edge) {
 	case kind == topology.KeyFork: // The user has not written this key, nor the next.
 		b.WriteString("merged on " + strings.Join(nodes, ", "))
 	case kind == topology.KeyAll:
-		b.WriteString("put in order on " + strings.Join(nodes, ", "))
+		b.WriteString("all records go to " + strings.Join(nodes, ", "))
 	default:
 		fmt.Fprintf(b, "by %s, hashed into %d slots: %s", e.Key, topology.Slots, strings.Join(shares, ", "))
 	}

@@ -2,8 +2,11 @@ package configkey
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
+
+	"weir/internal/base/spellcheck"
 )
 
 // foreignKeyHints helps users who write a key from another tool, such as "replicas" or "image", in a pipeline file. It
@@ -76,6 +79,34 @@ func levelHint(key string, n Node, known Set, enclosing []openMapping) string {
 	}
 	return ""
 }
+
+// nestedCorrections returns the settings within the values of a mapping of which key may be a misspelling, as in http.header.
+// Those within the values that n has take precedence.
+func nestedCorrections(key string, n Node, known Set) []string {
+	var present, absent []string
+	for _, parent := range slices.Sorted(maps.Keys(known)) {
+		var names []string
+		forms, _ := known[parent].Schema["anyOf"].([]Schema)
+		for _, form := range append(slices.Clip(forms), known[parent].Schema) {
+			properties, _ := form["properties"].(map[string]Schema)
+			names = slices.AppendSeq(names, maps.Keys(properties))
+		}
+		for _, name := range spellcheck.Corrections(key, SortedUnique(names)) {
+			if ValueOf(n, parent) != nil {
+				present = append(present, parent+"."+name)
+			} else {
+				absent = append(absent, parent+"."+name)
+			}
+		}
+	}
+	if present == nil && len(absent) <= maxSuggestions {
+		return absent
+	}
+	return present
+}
+
+// maxSuggestions is how many settings of other mappings an error may suggest.
+const maxSuggestions = 3
 
 // pathTo returns the keys that lead from the value n to a mapping that may have key, from the innermost on. It follows only
 // the keys that n has. The result is empty if n is that mapping, and nil if there is none.

@@ -124,11 +124,19 @@ func (d *Decoder) DecodeMapping(n Node, subject string, known Set, unimplemented
 		if hint := foreignKeyHint(key, known); hint != "" {
 			return d.Errorf(keyNode, "%s has no setting %q: %s", subject, key, hint)
 		}
+		nested := nestedCorrections(key, n, known)
 		if hint := levelHint(key, n, known, outer); hint != "" {
+			if strings.HasPrefix(hint, "to ") && len(nested) == 1 && strings.HasSuffix(nested[0], "."+key) {
+				hint = "within " + strings.TrimSuffix(nested[0], "."+key) + ", or " + hint
+			}
 			return d.Errorf(keyNode, "%s has no setting %q: it belongs %s", subject, key, hint)
 		}
 		names := slices.Sorted(maps.Keys(known))
-		if matches := spellcheck.Corrections(key, names); len(matches) > 0 {
+		matches := spellcheck.Corrections(key, names)
+		if len(matches) == 0 {
+			matches = nested
+		}
+		if len(matches) > 0 {
 			return d.Errorf(keyNode, `%s has no setting %q: did you mean "%s"?`, subject, key, strings.Join(matches, `" or "`))
 		}
 		// A mapping that accepts the key "graph" is the top level of the file. There, a key whose value has a YAML anchor was

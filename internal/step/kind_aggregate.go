@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
+	"strings"
 	"time"
 
 	"weir/internal/base/gctune"
@@ -115,11 +117,57 @@ func aggregateKeys(a *aggregate.Spec, expressions map[string]kind.Expression) co
 		})
 	}
 	return configkey.Set{
-		"by":   fields("{url: .url}").Bind(&a.By, configkey.InvalidatesState, "The fields of a group and their jq filters, as in {url: .url}."),
+		"by": withFieldNames(fields("{url: .url}")).Bind(&a.By, configkey.InvalidatesState,
+			"The fields of a group, as in [url, status], or their names and jq filters, as in {url: .request.url}."),
 		"into": fields("{hits: count}").Bind(&a.Into, configkey.InvalidatesState, "The fields that are computed for each group, as in {hits: count}."),
 		"window": windowType(expressions).Bind(&a.Window, configkey.InvalidatesState,
 			"Divides the groups by the time of their lines, as in {size: 1m, time: .time}."),
 	}
+}
+
+// withFieldNames extends the type of the key by to the name of a field, or a list of names.
+func withFieldNames(mapping configkey.Type[[]aggregate.Field]) configkey.Type[[]aggregate.Field] {
+	schema := configkey.AnyOf(mapping.Schema, configkey.TextSchema, configkey.ListOf(configkey.TextSchema))
+	return configkey.NewType(schema, func(d *configkey.Decoder, n configkey.Node, key string) (fields []aggregate.Field, _ error) {
+		names := []configkey.Node{n}
+		if configkey.IsList(n) && len(n.Content) > 0 {
+			names = n.Content
+		}
+		for _, node := range names {
+			text, _ := configkey.Scalar(node)
+			name := strings.TrimPrefix(text, ".")
+			if !plainFieldName.MatchString(name) {
+				return mapping.Read(d, n, key)
+			}
+			fields = append(fields, aggregate.Field{Name: name, Expr: "." + name})
+		}
+		return fields, nil
+	})
+}
+
+var (
+	plainFieldName = regexp.MustCompile(`^[A-Za-z_]\w*$`)
+	// undefinedName matches jq's error for a word without arguments, which is how users of SQL write a field.
+	undefinedName = regexp.MustCompile(`^function not defined: (\w+)/0$`)
+)
+
+// describeWithField returns an aggregate as a role of a pipeline file, in which the word name has become the field .name.
+func describeWithField(a aggregate.Spec, name string) string {
+	word := regexp.MustCompile(`(^|[^\w.$"])` + name + `\b`)
+	var keys []string
+	for i, fields := range [][]aggregate.Field{a.By, a.Into} {
+		var members []string
+		for _, f := range fields {
+			members = append(members, fmt.Sprintf("%s: '%s'", f.Name, strings.ReplaceAll(word.ReplaceAllString(f.Expr, "${1}."+name), "'", "''")))
+		}
+		if members != nil {
+			keys = append(keys, []string{"by", "into"}[i]+": {"+strings.Join(members, ", ")+"}")
+		}
+	}
+	if a.Window != nil {
+		keys = append(keys, "window: ...")
+	}
+	return "{aggregate: {" + strings.Join(keys, ", ") + "}}"
 }
 
 // windowType returns the decoder for the window key. It records the time expression in expressions.
@@ -166,6 +214,9 @@ func readAggregate(d *configkey.Decoder, n configkey.Node, key string) (*aggrega
 	}
 	_, err := aggregate.Compile(a)
 	if fieldErr, ok := errors.AsType[*aggregate.FieldError](err); ok {
+		if match := undefinedName.FindStringSubmatch(fieldErr.Text); match != nil && fieldErr.Name != aggregate.TimeField {
+			fieldErr.Text = fmt.Sprintf("%s is no function, and a field starts with a dot: write %s", match[1], describeWithField(a, match[1]))
+		}
 		if e, known := expressions[fieldErr.Name]; known {
 			return nil, e.ErrorAt(d, fieldErr.Offset, fieldErr.Text)
 		}

@@ -60,6 +60,7 @@ type Config struct {
 // Service describes what a handler calls.
 type Service struct {
 	IsEndpoint bool
+	IsFunction bool // the role has a function in Python or JavaScript
 	// KeepsState is set for a long-running program, which may keep a total for each key, for example.
 	KeepsState bool
 	// Caches is set if the handler may succeed without a call. It then reports its calls through Guard.Succeeded.

@@ -80,6 +80,8 @@ func (s Service) Advice(class Class) string {
 	switch {
 	case s.IsEndpoint:
 		declare = "list their status in dead"
+	case s.IsFunction:
+		declare = "raise BadDocument for them"
 	case s.KeepsState:
 		declare += " (in mode frame, respond with poison)"
 	}

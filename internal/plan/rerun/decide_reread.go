@@ -28,7 +28,7 @@ type startOverEffects struct {
 func (f Facts) decideStartOver() Verdict {
 	subject, copyName := fromStartFlag, shownCopy
 	if f.Update {
-		subject, copyName = theUpdate, hiddenCopy
+		subject, copyName = theStartOver, hiddenCopy
 	}
 	effects := f.startOverEffects(copyName)
 	if len(effects.rejections) > 0 {

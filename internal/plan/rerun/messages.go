@@ -53,7 +53,7 @@ const useFromStart = "use --from-start"
 // The subjects of the effects of starting over, and the names under which each keeps old files.
 const (
 	fromStartFlag, shownCopy = "--from-start", "NAME.1"
-	theUpdate, hiddenCopy    = "the update", ".NAME.1"
+	theStartOver, hiddenCopy = "starting over", ".NAME.1"
 )
 
 // Codes that combine other reasons.
@@ -80,8 +80,8 @@ const (
 	resumingUnfinished  Code = "resuming, because the results of the unfinished run are still valid"
 	addingResults       Code = "resuming, because the earlier results are still valid, and new ones can be added"
 	removingResults     Code = "removing the results of %s, which is gone, and resuming"
-	nothingToDo         Code = "nothing to do, because nothing that counts has changed"
-	nothingElseToDo     Code = "nothing to do, because nothing else that counts has changed"
+	nothingToDo         Code = "nothing to do, because the input, the settings and the code are unchanged"
+	nothingElseToDo     Code = "nothing to do, because nothing else has changed"
 )
 
 // Why resuming would not give the output of a fresh run. Each completes a sentence after "because".
@@ -151,12 +151,12 @@ const (
 	inputOfRemovedTap Code = "the input of the removed role %s"
 )
 
-// The effects of starting over. Each completes a sentence after "--from-start" or "the update".
+// The effects of starting over. Each completes a sentence after "--from-start" or "starting over".
 const (
 	cannotReadMissing        Code = "cannot read the input that is missing (%s), so the new results lack its lines"
 	keepsOldFiles            Code = "%s, and old output files are kept as %s"
 	emitsWindows             Code = "first emits the open windows of role %s, because their input cannot be read again"
-	repeatsUnstoredCalls     Code = "repeats the calls of role %s, because no responses are stored"
+	repeatsUnstoredCalls     Code = "repeats the calls of role %s, because it does not store their results"
 	repeatsStaleCalls        Code = "repeats the calls of role %s for which no stored response applies"
 	keepsNoCopy              Code = "keeps no copy of the files that role %s replaces in its directory"
 	replacesUncheckedTotals  Code = "replaces the totals in %s, and cannot check whether role %s still has all its input"
@@ -291,7 +291,7 @@ const (
 const (
 	restoreInput           Code = "restore it"
 	acceptByFromStart      Code = "to accept that, use --from-start"
-	resumeForUnread        Code = "to add only the results of unread input, add --resume"
+	resumeForUnread        Code = "to leave the output as it is, and only append the results of unread input, add --resume"
 	resumeForNewLines      Code = "if all its lines are new, add %s"
 	updateAnyway           Code = "to start over anyway, add --update"
 	keepResultsOf          Code = "if the earlier results may stay as they are, add --keep-results %s"

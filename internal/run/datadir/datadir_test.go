@@ -46,7 +46,7 @@ roles:
 `
 )
 
-const repeatsCalls = "; --from-start repeats the calls of role work, because no responses are stored"
+const repeatsCalls = "; --from-start repeats the calls of role work, because it does not store their results"
 
 // runEnding is how the simulated earlier run ended.
 type runEnding int
@@ -137,7 +137,7 @@ func TestRemovedTapCannotReturn(t *testing.T) {
 	checkRejection(t, d, "role in lost its position when it was removed, "+
 		"so its input would be read again, and role out would have those lines twice: keep role in from that input, or start over with --from-start; "+
 		"--from-start cannot read the input that is missing (the input of the removed role other), so the new results lack its lines, "+
-		"and old output files are kept as NAME.1. It repeats the calls of role work, because no responses are stored")
+		"and old output files are kept as NAME.1. It repeats the calls of role work, because it does not store their results")
 }
 
 func TestOnlyDirOfStartIsRejected(t *testing.T) {

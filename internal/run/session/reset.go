@@ -80,7 +80,7 @@ func (r *reset) finish() error {
 		}
 	}
 	if result.Nodes > 0 {
-		s.notifyRelative(fmt.Sprintf("deleted the read positions and state in data directory %q", s.DataDir))
+		s.notifyRelative(fmt.Sprintf("reading all input again, so the progress in data directory %q is reset", s.DataDir))
 	}
 	if result.Nodes > 0 && slices.ContainsFunc(s.Plan.Roles(), s.Plan.ReceivesJobs) {
 		s.notifyRelative("jobs that were still waiting there are dropped")

@@ -84,6 +84,8 @@ func (s *Session) reportResume(p api.Pipeline) {
 // failureError returns the error for a failed pipeline. With a data directory, it adds that the next run can resume.
 func (s *Session) failureError(p api.Pipeline) error {
 	switch {
+	case s.DataDir == "" && p.ExitCode == exitcode.Data:
+		p.Reason += "; with --data-dir DIR, weir keeps its progress, and sets aside the rows that a role rejects"
 	case s.DataDir == "", p.ExitCode == exitcode.BrokenPipe, reasoncode.OfStoredFailure(p.Reason) == reasoncode.NeedsFromStart:
 	case slices.ContainsFunc(s.Plan.Roles(), s.Plan.MayRepeatInput): // The next run names its own choices.
 	default:

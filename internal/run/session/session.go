@@ -292,6 +292,7 @@ func (s *Session) hasAllFailed(st api.Status, stats RunStats) bool {
 // finalStats returns the statistics of a run that has ended.
 func (s *Session) finalStats(out supervisor.Outcome) RunStats {
 	stats := StatsFromStatus(s.outcome.Status, s.Name, out.Kill)
+	stats.RememberingRoles = slices.DeleteFunc(s.Plan.Roles(), func(role string) bool { return s.Plan.File().Roles[role].Remember == nil })
 	switch err := s.translateDeadLimit(s.Watchdog.translateError(out.Err)); {
 	case err == nil:
 		stats.State = "finished"

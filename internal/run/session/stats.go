@@ -18,6 +18,9 @@ import (
 // The flag --kill-orchestrator kills the Raft leader during a run, to demonstrate failover. LeaderGapMS and FirstRedeliveryMS
 // measure the recovery from that kill.
 type RunStats struct {
+	// RememberingRoles has the roles with the key remember.
+	RememberingRoles []string `json:"-"`
+
 	Pipeline    string    `json:"pipeline"`
 	State       string    `json:"state"` // finished, failed, interrupted
 	Reason      string    `json:"reason,omitempty"`

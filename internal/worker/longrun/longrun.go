@@ -185,8 +185,8 @@ func (h *Handler) SendBatch(ctx, callerCtx context.Context, process int, lines [
 }
 
 // CalledService describes a long-running program.
-func (*Handler) CalledService() (breaker.Service, bool) {
-	return breaker.Service{KeepsState: true}, true
+func (h *Handler) CalledService() (breaker.Service, bool) {
+	return breaker.Service{KeepsState: true, IsFunction: h.Config.Function != nil}, true
 }
 
 // LineHandler is the handler of mode line.

@@ -47,7 +47,7 @@ func NewSliceHandler(p *callee.Role, cfg workerconfig.Config) stream.Handler {
 
 // CalledService keeps the breaker from probing with a line of a slice, which has none.
 func (*sliceFunctionHandler) CalledService() (breaker.Service, bool) {
-	return breaker.Service{KeepsState: true, ProbesBlocks: true}, true
+	return breaker.Service{KeepsState: true, IsFunction: true, ProbesBlocks: true}, true
 }
 
 // Handle passes each slice to a process.

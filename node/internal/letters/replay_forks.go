@@ -74,7 +74,8 @@ func (r *localReplay) replayForks(ctx context.Context, pipeline string, locked [
 		r.mu.Lock()
 		r.stats.MissingParts = true
 		r.mu.Unlock()
-		r.warnf("%s: %d cannot be replayed, since no node that responds has the other parts of their records: %s", pipeline, incomplete, inject.MergeAgain)
+		r.warnf("%s: %d cannot be replayed, since their merge needs the results of the other branches, "+
+			"which were dropped or are on a node that is down: %s", pipeline, incomplete, inject.MergeAgain)
 	}
 	var group sync.WaitGroup
 	for _, merge := range slices.Sorted(maps.Keys(leadIDs)) {
