@@ -60,6 +60,15 @@ type Batch struct {
 // Len returns the number of records.
 func (b *Batch) Len() int { return len(b.Records) }
 
+// Finish declares that record i has been handled, and will get no further output. Its outputs then need not wait for the rest
+// of the batch. That costs more than returning from Handle, so it is for a batch that has turned out to be slow. A later Nack
+// of the record may be ignored. Finish blocks like Emitter.Emit, and nacks the record if that fails.
+func (b *Batch) Finish(ctx context.Context, i int) {
+	if e, ok := b.To(i).(interface{ Finish(context.Context) error }); ok {
+		_ = e.Finish(ctx) // The emitter has nacked the record.
+	}
+}
+
 // BatchControl takes a handler's results for the records of a [Batch], which it identifies by their index. The node that
 // calls the handler implements it.
 type BatchControl interface {

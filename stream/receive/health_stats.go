@@ -119,9 +119,11 @@ func (h *healthTracker) recordCall(b *handlerBatch) {
 		h.stats.Streak++
 	}
 	// Wake the ack writer of each record's link, so that the failure is reported promptly.
-	for _, t := range b.Trackers {
-		r, _ := inboundLink(t)
-		wait.Notify(r.wakeWriter)
+	for i, t := range b.Trackers {
+		if !b.Emitter(i).IsFinished() {
+			r, _ := inboundLink(t)
+			wait.Notify(r.wakeWriter)
+		}
 	}
 }
 

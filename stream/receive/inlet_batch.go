@@ -32,6 +32,9 @@ type handlerBatch struct {
 
 	call      admission.Call // what the admission rules have decided
 	journaled journal.Call
+	// hasSkippedJournal is set if the role has an output journal, but was cheap when the batch was taken.
+	hasSkippedJournal bool
+	busyRecords       int // what the batch has added to HandlerPool.BusyRecords; protected by Inlet.mu
 
 	// The remaining fields are for work stealing.
 	permit          takeover.Permit // lets the handler return records that wait for a process

@@ -62,7 +62,7 @@ func (in *Inlet) startLookup(l *journal.Lookup) {
 // attachJournal decides whether a batch uses the output journal, and gives it the lookups of its frames. The caller must hold
 // in.mu.
 func (in *Inlet) attachJournal(b *handlerBatch, now time.Time) {
-	b.journaled = journal.Call{}
+	b.journaled, b.hasSkippedJournal = journal.Call{}, in.journal.Store != nil && !in.journal.IsInUse()
 	if !b.call.IsHalted {
 		in.journal.Attach(&b.journaled, &b.Batch)
 	}

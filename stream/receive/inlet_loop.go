@@ -112,6 +112,7 @@ func (in *Inlet) handlerLoop(ctx context.Context) {
 	}()
 	b := in.newBatch()
 	b.permit.IsPossible, b.permit.HasQueued = in.stealer.limitsIntake, in.stealer.hasQueued
+	b.permit.MissesJournal, b.permit.OnSlowCall, b.Releaser = b.missesJournal, in.recordSlowCall, b
 	ctx = takeover.WithPermit(ctx, &b.permit)
 	for in.takeBatch(ctx, b) {
 		in.forwardTombstones(ctx, b)
@@ -211,7 +212,8 @@ func (in *Inlet) takeBatch(ctx context.Context, b *handlerBatch) bool {
 	in.intake.fillBatch(b, now)
 	if len(b.Records) > 0 {
 		in.pool.Idle--
-		in.pool.BusyRecords += len(b.Records)
+		b.busyRecords, b.MayFinishEarly = b.Len(), b.mayFinishEarly()
+		in.pool.BusyRecords += b.busyRecords
 		in.pool.Bytes += uint64(b.Bytes)
 		in.pool.UpdateMeter(now, in.stealer.fullRecords(b)) // report the role's utilization
 		in.writeDelay.Update(&in.pool, in.mayDelayWrites())
@@ -353,7 +355,8 @@ func (in *Inlet) finishBatch(ctx context.Context, b *handlerBatch, err error, to
 // releaseBatch frees the capacity that a batch has occupied, and its lanes. A lane is a hash bucket of keys whose records
 // are handled one batch at a time. The caller must hold in.mu.
 func (in *Inlet) releaseBatch(b *handlerBatch) {
-	in.pool.BusyRecords -= len(b.Records)
+	in.pool.BusyRecords -= b.busyRecords
+	b.busyRecords = 0
 	in.stealer.finishedRecords.Add(-b.finishedRecords)
 	in.keyed.releaseLanes(b)
 	in.breaker.EndProbe(&b.call)

@@ -78,6 +78,10 @@ func (in *Inlet) settleBatch(ctx context.Context, b *handlerBatch) (handled int,
 	acks := acktrack.Releaser{Slabs: &in.cfg.Budget.Slabs}
 	var awaitingAcks handledRange
 	for i, t := range b.Trackers {
+		if b.Emitter(i).IsFinished() {
+			handled++
+			continue
+		}
 		reason := b.Err(i)
 		r, seq := inboundLink(t)
 		if reason != nil || b.Emitter(i).HasUnrouted() { // Writing a dead letter may block.

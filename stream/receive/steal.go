@@ -45,6 +45,7 @@ type workStealer struct {
 	inlet           *Inlet
 	ctx             context.Context // the context of Inlet.Run; nil until that is called
 	enabled         bool            // the role has other nodes; see Inlet.Share
+	isAlone         bool            // the role has no other nodes, and enabled only limits its intake; see Inlet.LimitIntake
 	queueing        queueingHandler // nil unless records can queue inside the handler
 	timer           *time.Timer
 	checkScheduled  bool      // the timer is running
@@ -98,10 +99,17 @@ type speedSample struct {
 
 // Share turns work stealing on or off. It should be on if the role has other nodes that could take any of its records.
 // It has no effect on a sink, a merge or an ordered role.
-func (in *Inlet) Share(on bool) {
+func (in *Inlet) Share(on bool) { in.setSharing(on, false) }
+
+// LimitIntake replaces Share for a role without other nodes, whose senders choose among jobs. The role accepts as few records
+// in advance as with work stealing, since it takes those in the order of their arrival.
+func (in *Inlet) LimitIntake() { in.setSharing(true, true) }
+
+func (in *Inlet) setSharing(on, isAlone bool) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	ws := &in.stealer
+	ws.isAlone = isAlone
 	if on == ws.enabled || in.cfg.Serial || in.assembly != nil { // a sink, or a merge or an ordered role
 		return
 	}
@@ -121,7 +129,7 @@ func (in *Inlet) Share(on bool) {
 func (ws *workStealer) isEnabled() bool {
 	ws.inlet.mu.Lock()
 	defer ws.inlet.mu.Unlock()
-	return ws.enabled
+	return ws.enabled && !ws.isAlone
 }
 
 // concurrency returns the number of batches that the role can work on at a time.

@@ -43,7 +43,7 @@ func (ws *workStealer) heldRecords() int {
 // onHandlerReturned frees the slots of a batch before its outputs are sent. Inlet.releaseBatch undoes the count.
 func (ws *workStealer) onHandlerReturned(b *handlerBatch) {
 	if b.receiver != nil {
-		b.finishedRecords = int32(b.Len())
+		b.finishedRecords = int32(b.busyRecords) // Only the handler could still have changed it.
 		ws.finishedRecords.Add(b.finishedRecords)
 	}
 }
@@ -165,7 +165,7 @@ func (in *Inlet) prepareReturn(t *acktrack.Tracker) func() {
 func (ws *workStealer) limitsIntake() bool {
 	ws.inlet.mu.Lock()
 	defer ws.inlet.mu.Unlock()
-	return ws.enabled && (ws.queueing != nil || ws.slots().Calls > 0)
+	return ws.enabled && !ws.isAlone && (ws.queueing != nil || ws.slots().Calls > 0)
 }
 
 // hasQueued implements takeover.HasQueued. It acquires Inlet.mu.

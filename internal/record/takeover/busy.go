@@ -26,6 +26,9 @@ type Permit struct {
 	IsGranted  atomic.Bool // set by the inlet for each batch that may go back
 	IsPossible func() bool // reports whether a record that goes back now can wait where other nodes reach it
 	HasQueued  func() bool // see the function of that name
+
+	MissesJournal func() bool                         // see the function of that name; may be nil
+	OnSlowCall    func(lines int, took time.Duration) // see ReportSlowCall; may be nil
 }
 
 type permitKey struct{}

@@ -57,7 +57,7 @@ func resolveFunction(p *proc.Program, cfg workerconfig.Config) error {
 		Args: cfg.Function.Args, VariableArgs: cfg.Function.VariableArgs, Threads: cfg.Function.Threads,
 		OutputFiles: cfg.OutputFiles, StdoutPipe: true, ReportsImports: true, ProjectDir: cfg.Function.ProjectDir,
 		HasResultPort: cfg.Function.HasResultPort, AlignsResults: cfg.GetsDocumentBlocks(), Table: tableSettings(cfg, p.Attempts, p.Deadline),
-		Merges: cfg.Document != nil && cfg.Document.Merge, StopsAtBug: cfg.Function.StopsAtBug, GivesBack: cfg.Procs != 1,
+		Merges: cfg.Document != nil && cfg.Document.Merge, StopsAtBug: cfg.Function.StopsAtBug, GivesBack: true,
 		SplitsFiles: cfg.Function.SplitsFiles,
 	}
 	if cfg.Batch != nil && cfg.Slices == nil {

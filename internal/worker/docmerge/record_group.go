@@ -186,7 +186,18 @@ func (g *Group) To(i int) stream.Emitter {
 // Nack fails record i of the group.
 func (g *Group) Nack(i int, err error) { g.results[i].err = err }
 
-// ReturnUnstarted implements pool.Returner. The error keeps Flush from emitting the record's document.
+// Finish implements pool.Settler.
+func (g *Group) Finish(ctx context.Context, i int) {
+	result := &g.results[i]
+	if result.err == nil && g.splitter != nil {
+		result.err = g.docs[i].finish(ctx)
+	}
+	if result.err == nil {
+		g.parent.Finish(ctx, result.index)
+	}
+}
+
+// ReturnUnstarted implements pool.Settler. The error keeps Flush from emitting the record's document.
 func (g *Group) ReturnUnstarted(i int) {
 	g.Nack(i, stream.Retry(0, takeover.ErrBusy))
 	g.parent.ReturnUnstarted(g.results[i].index)

@@ -217,6 +217,7 @@ func (s *session) endCall(ctx context.Context, c *call, resp *response, isOldest
 	switch {
 	case err == nil:
 		s.reader.hasSucceeded = true
+		c.MarkSucceeded()
 		s.health.RecordProgress()
 		s.warnOfUnusedCapacity()
 	case resp.Error != nil || c.isWithheld:

@@ -45,6 +45,7 @@ type session struct {
 	bytesPrinted int64 // at the last tick, if the function works on files
 	loadDeadline *proc.Deadline
 	ticker       *time.Timer // calls onTick; nil unless it is running
+	watch        slowCallWatch
 
 	owesResumeLine bool // the runner has given records back; see give_back.go
 }
@@ -68,6 +69,9 @@ func (s *session) Serve(ctx context.Context) ([]pool.Unanswered, error) {
 	s.window = window{}
 	if s.ticker != nil {
 		s.ticker.Stop()
+	}
+	if s.watch.timer != nil {
+		s.watch.timer.Stop()
 	}
 	s.mu.Unlock()
 	switch inputHasEnded := s.conn.IsClosing() || ctx.Err() != nil; {
@@ -123,6 +127,10 @@ func (s *session) writeRequests(ctx context.Context) {
 			return
 		}
 		t := s.queue.Take(count)
+		if s.Pool.ReturnIfUnjournaled(t) {
+			s.health.RecordInconclusive()
+			continue
+		}
 		var files *attachedFiles
 		err := t.AwaitCallAllowed()
 		if err == nil {
@@ -167,7 +175,7 @@ func (s *session) write(t pool.Task, files *attachedFiles, skip int) bool {
 	added, minCost := s.newCalls[:0], s.minCost()
 	taskOffset := s.conn.WatchedStdin.BytesWritten() - int64(skip)
 	isRunner, maxBodyBytes := s.cfg.Runner != nil, int64(s.cfg.MaxOutput)
-	isPinned := isRunner && (!t.IsMovable() || files != nil || slices.ContainsFunc(t.Records, hasLargeBuffers))
+	isPinned := isRunner && (!t.CanBeRequeued() || files != nil || slices.ContainsFunc(t.Records, hasLargeBuffers))
 	for i, single := range t.Singles() {
 		s.lastID++
 		added = append(added, call{})
@@ -196,6 +204,9 @@ func (s *session) write(t pool.Task, files *attachedFiles, skip int) bool {
 	s.queue.SetInFlight(len(s.window.calls))
 	if s.ticker == nil {
 		s.ticker = time.AfterFunc(proc.TickOf(s.cfg.Deadline), s.onTick)
+	}
+	if s.watch.timer == nil {
+		s.watchCallsLocked()
 	}
 	owesResumeLine := s.owesResumeLine
 	s.owesResumeLine = false

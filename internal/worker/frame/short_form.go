@@ -74,6 +74,8 @@ func (s *session) handleBufferedSuccesses(ctx context.Context, lines *bufio.Read
 		}
 		if hasFailed = err != nil; hasFailed {
 			t.Nack(0, err)
+		} else {
+			t.MarkSucceeded()
 		}
 		_, _ = lines.Discard(len(bodies[i]) + len("+\n")) // The bytes are buffered, and stay in place until the next read.
 	}

@@ -84,7 +84,7 @@ type Settings struct {
 	Merges bool `json:"merges"`
 	// StopsAtBug means that an undefined name stops the run: the response has the field bug, or a slice is unusable.
 	StopsAtBug bool `json:"stops_at_bug"`
-	// GivesBack means that the role has other processes, so that a runner returns the requests that wait behind a long call.
+	// GivesBack makes a runner return the requests that wait behind a long call. Without it, no response depends on timing.
 	GivesBack bool `json:"gives_back"`
 	// SplitsFiles means that the results for a file become lines if they are too large for one record. Otherwise they fail.
 	SplitsFiles bool `json:"splits_files"`

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"weir/internal/base/pipereader"
+	"weir/internal/record/takeover"
 	"weir/internal/worker/pool"
 	"weir/stream"
 )
@@ -38,20 +39,26 @@ func (s *session) isWithinLockstepTask() bool {
 	return s.runsInLockstep() && s.reader.recordsDone+1 < len(s.task.Records)
 }
 
-// sendNextOrSplit sends the record at index of the current task, of which t is a copy. It never blocks. If stdin is
-// being closed, it instead ends the task before that record, and leaves the rest to the next process.
+// sendNextOrSplit sends the record at index of the current task, of which t is a copy. It never blocks. In two cases, it
+// instead ends the task before that record. If stdin is being closed, the rest is left to the next process. If the task has
+// become slow, the rest goes back to its caller, so that the responses so far need not wait for it.
 func (s *session) sendNextOrSplit(t *pool.Task, index int) {
 	s.mu.Lock()
-	isClosing, hasBacklog := s.conn.IsClosing(), len(s.backlog) > 0
-	if isClosing {
-		s.unsent = new(t.Slice(index, len(t.Records)))
+	isClosing, hasBacklog, took := s.conn.IsClosing(), len(s.backlog) > 0, time.Since(s.taskTakenAt)
+	if isClosing || took >= takeover.SlowCall {
+		rest := t.Slice(index, len(t.Records))
 		t.Records = t.Records[:index]
-		s.task = *t
-	}
-	s.mu.Unlock()
-	if isClosing {
+		if s.task = *t; isClosing {
+			s.unsent = new(rest)
+		}
+		s.mu.Unlock()
+		if !isClosing {
+			takeover.ReportSlowCall(t.Context(), 1, took)
+			rest.NackAll(pool.ErrTaskSplit)
+		}
 		return
 	}
+	s.mu.Unlock()
 	body := t.Records[index].Body
 	s.trackSent(int(stream.Lines(body)), true)
 	if len(body) < maxDirectWriteBytes && !hasBacklog {

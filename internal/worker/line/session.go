@@ -28,7 +28,8 @@ type session struct {
 	counted    chan struct{} // closed when the output has ended, and any surplus has been handled
 
 	mu           sync.Mutex
-	task         pool.Task  // its Records are nil while the process has none
+	task         pool.Task // its Records are nil while the process has none
+	taskTakenAt  time.Time
 	taskOffset   int64      // the position of the task's first byte in the input
 	hasOutput    bool       // a line of the task has its response
 	unsent       *pool.Task // in lockstep, the rest of a task that was cut short
@@ -132,6 +133,7 @@ func (s *session) writeTask(ctx context.Context) bool {
 	s.countFirstLine(&t)
 	s.mu.Lock()
 	s.task, s.taskOffset, s.hasOutput = t, s.conn.WatchedStdin.BytesWritten(), false
+	s.taskTakenAt = time.Now()
 	s.mu.Unlock()
 	if s.runsInLockstep() {
 		return s.writeRecords(ctx, t.Records[:1]) && s.writeBacklog(ctx)

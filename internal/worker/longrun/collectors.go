@@ -48,14 +48,27 @@ func (h *Handler) holdForCheck(ctx context.Context, records []stream.Record, b p
 	for i := range results {
 		results[i] = h.NewBuffer()
 	}
-	return results, func() {
+	isReleased := make([]bool, len(records))
+	releaseOne := func(i int) (isAccepted bool) {
+		err := h.emitIfAccepted(ctx, &records[i], &results[i], b.To(i))
+		if err != nil {
+			b.Nack(i, err)
+		}
+		results[i].SetOutputs(nil)
+		isReleased[i] = true
+		return err == nil
+	}
+	release = func() {
 		for i := range results {
-			if err := h.emitIfAccepted(ctx, &records[i], &results[i], b.To(i)); err != nil {
-				b.Nack(i, err)
+			if !isReleased[i] {
+				releaseOne(i)
 			}
-			results[i].SetOutputs(nil)
 		}
 	}
+	if parent, canSettle := b.(pool.Settler); canSettle {
+		return settlingResults{results, parent, releaseOne, isReleased}, release
+	}
+	return results, release
 }
 
 func (h *Handler) emitIfAccepted(ctx context.Context, r *stream.Record, result *callee.Buffer, em stream.Emitter) error {
@@ -77,3 +90,22 @@ type heldResults []callee.Buffer
 func (rs heldResults) To(i int) stream.Emitter { return &rs[i] }
 
 func (rs heldResults) Nack(i int, err error) { rs[i].Err = err }
+
+// settlingResults adds pool.Settler to heldResults.
+type settlingResults struct {
+	heldResults
+	parent     pool.Settler
+	releaseOne func(i int) (isAccepted bool)
+	isReleased []bool
+}
+
+func (rs settlingResults) Finish(ctx context.Context, i int) {
+	if rs.releaseOne(i) {
+		rs.parent.Finish(ctx, i)
+	}
+}
+
+func (rs settlingResults) ReturnUnstarted(i int) {
+	rs.isReleased[i] = true
+	rs.parent.ReturnUnstarted(i)
+}

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"weir/internal/record/takeover"
 	"weir/internal/worker/callee"
 	"weir/internal/worker/calls"
 	"weir/internal/worker/docmerge"
@@ -118,8 +119,14 @@ func (h *lineDocumentHandler) Handle(ctx context.Context, b *stream.Batch) error
 	h.BeginBatch(b)
 	g := docmerge.NewGroup(b, h.documents.config)
 	defer g.Release()
+	startedAt, finished, groupStart := time.Now(), 0, 0
+	finishEarlierGroups := func() {
+		for ; finished < groupStart; finished++ {
+			b.Finish(ctx, finished)
+		}
+	}
 	send := func(ctx context.Context, records []stream.Record, _ pool.Results) error {
-		return h.sendLineGroup(ctx, records, g)
+		return h.sendLineGroup(ctx, records, g, finishEarlierGroups)
 	}
 	// If an edge takes the program's stderr, each stderr line must be attributed to a document. Documents are then sent
 	// alone.
@@ -128,6 +135,15 @@ func (h *lineDocumentHandler) Handle(ctx context.Context, b *stream.Batch) error
 		sendAlone := wantsStderr || h.mustSendAlone(&b.Records[i])
 		if sendAlone {
 			g.Flush(ctx, send)
+		}
+		if g.Len() == 0 && i > 0 {
+			if groupStart = i; time.Since(startedAt) >= takeover.MaxWait { // The batch was sized for quicker calls.
+				finishEarlierGroups()
+			}
+			if err := stream.Sleep(ctx, 0); err != nil { // The role has halted.
+				b.Nack(i, err)
+				continue
+			}
 		}
 		h.documents.addOrHandle(ctx, g, b, i, send)
 		if sendAlone || isGroupFull(g.Len(), time.Duration(h.nanosPerDocument.Load()), h.protocol.BlocksOnStdin()) {
@@ -155,13 +171,17 @@ func isGroupFull(documents int, perDoc time.Duration, blocksOnStdin bool) bool {
 // sendLineGroup sends a group to a program in "mode: line". If one of several documents fails, the culprit is unknown.
 // An invalid response may even be a surplus line that has shifted all the others. Every document is therefore retried
 // alone, without using up an attempt.
-func (h *lineDocumentHandler) sendLineGroup(ctx context.Context, records []stream.Record, g *docmerge.Group) error {
+func (h *lineDocumentHandler) sendLineGroup(ctx context.Context, records []stream.Record, g *docmerge.Group, finishEarlierGroups func()) error {
 	startedAt := time.Now()
 	err := h.HandleRecords(ctx, records, g)
+	if err == nil {
+		err = h.sendSplitDocuments(ctx, records, g, finishEarlierGroups)
+	}
 	h.nanosPerDocument.Store(int64(time.Since(startedAt))/int64(len(records)) + 1) // +1, because 0 means unknown
 	var firstErr error
 	for i := range records {
-		if firstErr = g.Err(i); firstErr != nil {
+		if err := g.Err(i); err != nil && !errors.Is(err, context.Canceled) { // A halt is no failure of the program.
+			firstErr = err
 			break
 		}
 	}
@@ -184,6 +204,29 @@ func (h *lineDocumentHandler) sendLineGroup(ctx context.Context, records []strea
 		if _, isFatal := errors.AsType[*stream.ConfigError](err); !isFatal {
 			g.Nack(i, retryErr)
 			h.Tracker.WarnOfRerun(ctx)
+		}
+	}
+	return nil
+}
+
+// sendSplitDocuments sends the documents of a group that a slow call has left unstarted, one at a time. Before each, it finishes
+// all earlier ones, so that outputs keep their order.
+func (h *lineDocumentHandler) sendSplitDocuments(ctx context.Context, records []stream.Record, g *docmerge.Group, finishEarlierGroups func()) error {
+	finished := 0
+	for i := range records {
+		if g.Err(i) != pool.ErrTaskSplit {
+			continue
+		}
+		for finishEarlierGroups(); finished < i; finished++ {
+			g.Finish(ctx, finished)
+		}
+		if g.Nack(i, stream.Sleep(ctx, 0)); g.Err(i) != nil { // The role has halted.
+			continue
+		}
+		alone := pool.Subset{Parent: g}
+		alone.Add(records, i)
+		if err := h.HandleRecords(ctx, alone.Records, &alone); err != nil {
+			return err
 		}
 	}
 	return nil

@@ -236,6 +236,10 @@ func NewFrameHandler(p *callee.Role, cfg workerconfig.Config) *FrameHandler {
 		}
 	}
 	protocol := frame.New(settings)
+	protocol.Pool.BeforeFinish = func(ctx context.Context) error {
+		_, err := imports.Sync(ctx)
+		return err
+	}
 	return &FrameHandler{&Handler{p, Control{protocol.Pool, imports}, protocol.ReadsAhead}, protocol}
 }
 

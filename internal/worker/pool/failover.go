@@ -63,12 +63,20 @@ func (p *Pool) failOver(ctx context.Context, s *slot, f failedTask) {
 // Requeue starts a goroutine that gives movable tasks, which a process has not started, to whichever process has space.
 // Those that none takes soon go back to their senders.
 func (p *Pool) Requeue(ctx context.Context, tasks []Task) {
+	for i := range tasks {
+		if t := &tasks[i]; t.isCounted {
+			for k := range t.Records {
+				p.Calls.Withdraw(&t.Records[k])
+			}
+			t.isCounted = false
+		}
+	}
 	p.failovers.Go(func() {
 		overdue := time.NewTicker(takeover.MaxWait)
 		defer overdue.Stop()
 		for len(tasks) > 0 {
 			select {
-			case p.sharedTasks <- tasks[0]:
+			case p.queueFor(&tasks[0].Records[0]) <- tasks[0]:
 				tasks = tasks[1:]
 			case <-overdue.C:
 				tasks = slices.DeleteFunc(tasks, p.returnIfOverdue)
@@ -78,24 +86,6 @@ func (p *Pool) Requeue(ctx context.Context, tasks []Task) {
 			}
 		}
 	})
-}
-
-// returnIfOverdue ends a task that no process has started, if it has waited for a function's busy processes while other nodes
-// could take it. It reports whether it has done so.
-func (p *Pool) returnIfOverdue(t Task) bool {
-	returner, canReturn := t.results.(Returner)
-	mayLeaveNode := canReturn && t.permit != nil && t.isMovable && p.CallSlots().Calls > 0
-	if !mayLeaveNode || time.Since(t.submittedAt) < takeover.MaxWait || !t.permit.IsPossible() {
-		return false
-	}
-	for i := range t.Records {
-		if t.isCounted {
-			p.Calls.Withdraw(&t.Records[i])
-		}
-		returner.ReturnUnstarted(t.offset + i)
-	}
-	t.Done()
-	return true
 }
 
 // forwardTasks retires a slot. It passes all its tasks to successor, until ctx is done.

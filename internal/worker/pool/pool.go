@@ -62,6 +62,9 @@ type Session interface {
 // Pool is the set of a role's long-running processes on one node.
 type Pool struct {
 	Config
+	// BeforeFinish, if not nil, must succeed before records are finished ahead of their submission.
+	BeforeFinish func(context.Context) error
+
 	protocol    Protocol
 	log         *slog.Logger
 	sharedTasks chan Task // unbuffered; any process receives from it when it has space

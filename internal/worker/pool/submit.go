@@ -16,10 +16,12 @@ import (
 // Submit sends records to the processes, and returns when each has a response or was nacked. results receives their outputs
 // and errors. Submit fails only if ctx, the handler's context, is done.
 func (p *Pool) Submit(ctx context.Context, records []stream.Record, results Results) error {
+	finisher := p.startFinisher(ctx, len(records), results)
+	defer finisher.stop()
 	first := p.queueFor(&records[0])
 	needsOtherQueue := func(r stream.Record) bool { return p.queueFor(&r) != first }
 	if !slices.ContainsFunc(records[1:], needsOtherQueue) {
-		return p.submitTo(ctx, first, records, results)
+		return p.submitTo(ctx, first, records, results, finisher)
 	}
 	subsets := make(map[chan Task]*Subset)
 	for i := range records {
@@ -31,7 +33,7 @@ func (p *Pool) Submit(ctx context.Context, records []stream.Record, results Resu
 	}
 	var group sync.WaitGroup
 	for queue, subset := range subsets {
-		group.Go(func() { _ = p.submitTo(ctx, queue, subset.Records, subset) }) // fails only when ctx is done
+		group.Go(func() { _ = p.submitTo(ctx, queue, subset.Records, subset, finisher) }) // fails only when ctx is done
 	}
 	group.Wait()
 	return context.Cause(ctx)
@@ -46,10 +48,10 @@ func (p *Pool) queueFor(r *stream.Record) chan Task {
 }
 
 // submitTo splits records into tasks, sends them to queue, and waits until all have ended.
-func (p *Pool) submitTo(ctx context.Context, queue chan Task, records []stream.Record, results Results) error {
+func (p *Pool) submitTo(ctx context.Context, queue chan Task, records []stream.Record, results Results, finisher *earlyFinisher) error {
 	p.submittedRecords.Add(int32(len(records)))
 	defer p.submittedRecords.Add(-int32(len(records)))
-	s := &submission{results: results, callerCtx: ctx, submittedAt: time.Now()}
+	s := &submission{results: results, callerCtx: ctx, submittedAt: time.Now(), finisher: finisher}
 	defer s.open.Wait() // the records are valid only until we return
 	all := Task{Records: records, submission: s, isMovable: queue == p.sharedTasks}
 	permit := takeover.Claim(ctx)

@@ -18,10 +18,6 @@ type Results interface {
 	Nack(i int, err error)
 }
 
-// Returner is implemented by Results whose records are entire records of a stream.Batch, and so can go back to their sender one
-// by one. Returning a line of a block would repeat the calls for its other lines.
-type Returner interface{ ReturnUnstarted(i int) }
-
 // A Task is a sequence of adjacent records for one process. Its owner must end it exactly once, by Done or NackAll, or pass
 // it on. The records are valid until then.
 type Task struct {
@@ -44,7 +40,8 @@ type submission struct {
 	countBatch  func() // counts the calls of a batch; nil for any other task
 	isLoadOnly  bool   // the task needs a process that is ready, but no call
 
-	permit *takeover.Permit // nil unless the records may go back to their sender
+	permit   *takeover.Permit // nil unless the records may go back to their sender
+	finisher *earlyFinisher   // nil unless the records can be finished one by one
 }
 
 // Unanswered is a task that a process has not completed.
@@ -105,8 +102,10 @@ func (t *Task) Singles() iter.Seq2[int, Task] {
 // Context returns the context with which the task was submitted.
 func (t *Task) Context() context.Context { return t.callerCtx }
 
-// IsMovable reports whether any process may get the task.
-func (t *Task) IsMovable() bool { return t.isMovable }
+// CanBeRequeued reports whether Pool.Requeue accepts the task: any process may get it, or its key selects the process.
+func (t *Task) CanBeRequeued() bool {
+	return t.isMovable || t.hasKey() && !t.isBatch() && !t.wasMoved
+}
 
 // isBatch reports whether the task comes from SubmitBatch.
 func (t *Task) isBatch() bool { return t.countBatch != nil }

@@ -7,6 +7,7 @@ import (
 
 	"weir/internal/record/takeover"
 	"weir/internal/worker/longrun"
+	"weir/internal/worker/pool"
 	"weir/stream"
 )
 
@@ -49,7 +50,7 @@ func (c *lineCoalescer) callWithWaiters(ctx context.Context, leader *lineRequest
 	err = c.target.HandleRecords(ctx, records, lines)
 	c.nanosPerLine.Store(int64(time.Since(startedAt)) / int64(len(lines)))
 	for _, l := range lines {
-		if err == nil {
+		if err == nil && l.Err != pool.ErrTaskSplit {
 			err = l.Err
 		}
 	}

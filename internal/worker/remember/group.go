@@ -9,7 +9,7 @@ package remember
 //  4. The lines that need more, such as those with a locked key or a rejected response, are resolved separately.
 //
 // The call slots and the role's capacity bound the calls that a crash repeats. Only a synchronous function with cheap calls
-// exceeds them, since it would otherwise mostly wait for the disk. If its calls become slow, a response waits only for its chunk.
+// exceeds them, since it would otherwise mostly wait for the disk. If its calls become slow, each response is stored when its call ends.
 //
 // Without groups, a run over blocks whose lines are nearly all in the cache takes 1.7 times the CPU time.
 
@@ -17,6 +17,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -105,15 +106,17 @@ func (h *Handler) canJoinGroup(r *stream.Record) bool {
 }
 
 // handleGroup is the SendFunc for g, whose records have passed canJoinGroup. It emits the outputs of each record as soon as
-// those before it are resolved.
+// that is resolved.
 func (h *Handler) handleGroup(ctx context.Context, g *docmerge.Group, requests []stream.Record) error {
 	var permit *takeover.Permit
 	if h.IsSequential() { // A large group may turn out to have slow misses, which other nodes should share.
 		permit = takeover.Peek(ctx)
 	}
 	storage, lines := make([]lineRequest, len(requests)), make([]*lineRequest, len(requests))
+	ended := make(chan int, len(lines))
 	for i := range lines {
 		l, input := &storage[i], g.Input(i)
+		l.groupIndex, l.ended = i, ended
 		lines[i], l.record, l.blockLine, l.groupPermit = l, requests[i], input.Body, permit
 		if h.keyDocument != nil {
 			l.keyRequest, _ = h.keyDocument.RequestForLine(ctx, input) // After an error, the request itself is the key.
@@ -123,16 +126,38 @@ func (h *Handler) handleGroup(ctx context.Context, g *docmerge.Group, requests [
 	var resolver sync.WaitGroup
 	defer resolver.Wait()
 	resolver.Go(func() { h.resolveGroup(ctx, lines) })
+	h.emitGroup(ctx, g, lines, ended)
+	return nil
+}
+
+// emitGroup emits the result of each line whose index arrives on ended. Once the group has lasted for takeover.MaxWait, its
+// records no longer wait for each other.
+func (h *Handler) emitGroup(ctx context.Context, g *docmerge.Group, lines []*lineRequest, ended <-chan int) {
+	timer := time.NewTimer(takeover.MaxWait)
+	defer timer.Stop()
 	var input stream.Record
-	for i, l := range lines {
-		l.ended.Wait()
-		input = g.Input(i)
-		h.tagWithCacheEntry(l, &input)
-		if err := g.EmitResult(ctx, h.Role, i, &input, &l.Buffer); err != nil {
-			g.Nack(i, err)
+	emitted, isSlow := make([]int, 0, len(lines)), false
+	for remaining := len(lines); remaining > 0; {
+		select { // Every line ends, even if ctx is done.
+		case <-timer.C:
+			isSlow = true
+		case i := <-ended:
+			remaining--
+			if errors.Is(lines[i].Err, takeover.ErrBusy) {
+				g.ReturnUnstarted(i)
+				continue
+			}
+			input = g.Input(i)
+			h.tagWithCacheEntry(lines[i], &input)
+			if err := g.EmitResult(ctx, h.Role, i, &input, &lines[i].Buffer); err != nil {
+				g.Nack(i, err)
+			}
+			emitted = append(emitted, i)
+		}
+		for ; isSlow && len(emitted) > 0; emitted = emitted[1:] {
+			g.Finish(ctx, emitted[0])
 		}
 	}
-	return nil
 }
 
 // resolveGroup obtains the results of any one line, or of several for which canJoinGroup is true. The caller has called
@@ -208,12 +233,20 @@ func (h *Handler) lookUpGroup(ctx context.Context, lines []*lineRequest) (misses
 // callCoalescedGroup calls and stores lines in mode line, where the coalescer forms the tasks and retries the lines of a
 // failed one.
 func (h *Handler) callCoalescedGroup(ctx context.Context, lines []*lineRequest) {
-	var calls sync.WaitGroup
+	called, startedAt := make(chan *lineRequest, len(lines)), time.Now()
 	for _, l := range lines {
-		calls.Go(func() { l.Err = h.callWithSlot(ctx, l) })
+		go func() {
+			l.Err = h.callWithSlot(ctx, l)
+			called <- l
+		}()
 	}
-	calls.Wait()
-	h.storeGroup(ctx, lines)
+	unstored := make([]*lineRequest, 0, len(lines))
+	for i := range lines {
+		if unstored = append(unstored, <-called); i == len(lines)-1 || time.Since(startedAt) >= takeover.SlowCall {
+			h.storeGroup(ctx, unstored)
+			unstored = unstored[:0]
+		}
+	}
 }
 
 // startChunk waits for the call slots of lines in mode frame. It then calls and stores them on a goroutine of group.
@@ -225,21 +258,47 @@ func (h *Handler) startChunk(ctx context.Context, group *sync.WaitGroup, lines t
 	records, calledAt := make([]stream.Record, len(lines)), time.Now()
 	release, err := h.acquireSlots(ctx, (len(lines)+linesPerSlot-1)/linesPerSlot)
 	for i, l := range lines {
-		records[i], l.calledAt, l.releaseSlot = l.record, calledAt, release
+		records[i], l.calledAt = l.record, calledAt
 	}
 	if err == nil {
 		err = lines[0].awaitCallAllowed(ctx)
 	}
 	group.Go(func() {
+		defer release()
+		chunk := &callChunk{lines, make([]bool, len(lines)), func(l *lineRequest) { h.storeGroup(ctx, []*lineRequest{l}) }}
 		if startedAt := time.Now(); err == nil {
-			err = h.Pool.Submit(ctx, records, lines)
+			err = h.Pool.Submit(lines[0].groupPermit.ForRecords(ctx), records, chunk)
 			h.finishCall(startedAt, linesPerSlot, release)
 		}
-		for _, l := range lines {
-			l.Err = cmp.Or(err, l.Err)
+		rest := make([]*lineRequest, 0, len(lines))
+		for i, l := range lines {
+			if !chunk.isSettled[i] {
+				l.Err, rest = cmp.Or(err, l.Err), append(rest, l)
+			}
 		}
-		h.storeGroup(ctx, lines)
+		if len(rest) > 0 {
+			h.storeGroup(ctx, rest)
+		}
 	})
+}
+
+// callChunk is the lines of one submission in mode frame. It implements pool.Settler.
+type callChunk struct {
+	taskLines
+	isSettled []bool
+	complete  func(*lineRequest) // stores the response of one line, if it has one, and ends the line
+}
+
+func (c *callChunk) Finish(_ context.Context, i int) { c.settle(i) }
+
+func (c *callChunk) ReturnUnstarted(i int) {
+	c.Nack(i, stream.Retry(0, takeover.ErrBusy))
+	c.settle(i)
+}
+
+func (c *callChunk) settle(i int) {
+	c.isSettled[i] = true
+	c.complete(c.taskLines[i])
 }
 
 // acquireSlots acquires n call slots. The caller must call release at least once, even after an error.

@@ -238,7 +238,9 @@ type lineRequest struct {
 	isEntireRecord bool                   // the record has no other line or document
 	recordCalls    *responsecache.Attempt // the call counter of the record, while record.Calls counts only this line
 	groupPermit    *takeover.Permit       // set if the line is a record of a group, and may go back by itself
-	ended          sync.WaitGroup         // waits from beginLine until endLine
+	// If the line is a record of a group, endLine sends its index there on ended, which never blocks.
+	groupIndex int
+	ended      chan<- int
 }
 
 // HandleOne processes one record and returns once its outputs are emitted. It iterates over the record's documents twice:
@@ -309,7 +311,6 @@ func (h *Handler) resolve(ctx context.Context, l *lineRequest) {
 // For the role's statistics, record.Calls counts the pending calls: those whose responses are not stored yet, so that a
 // retry would repeat them. The line gets its own counter, and endLine moves what is still pending to the record's.
 func (h *Handler) beginLine(l *lineRequest) {
-	l.ended.Add(1)
 	l.Buffer = h.NewBuffer()
 	l.recordCalls, l.record.Calls = l.record.Calls, l.record.Calls.ForLine()
 }
@@ -326,7 +327,9 @@ func (h *Handler) endLine(l *lineRequest, err error) {
 		l.releaseSlot()
 	}
 	l.recordCalls.Add(l.record.Calls.Take(responsecache.AllCalls))
-	l.ended.Done()
+	if l.ended != nil {
+		l.ended <- l.groupIndex
+	}
 }
 
 // lookUpOrCall serves a line from the cache, or makes the call and stores its response. A cache miss locks the key on
@@ -463,12 +466,14 @@ func (h *Handler) callWithSlot(ctx context.Context, l *lineRequest) error {
 	if h.coalescer.canCoalesce(&l.record) {
 		// settled is false if the shared call gave no final result, and the line must be retried alone.
 		settled, err := h.callCoalesced(ctx, l)
-		if settled {
+		hadCall := l.Err != pool.ErrTaskSplit
+		if settled && hadCall {
 			return err
 		}
-		l.Buffer = h.NewBuffer()
-		l.record.Calls.Discard() // count the calls of the failed attempt as repeated
-		h.Tracker.WarnOfRerun(ctx)
+		if l.Buffer = h.NewBuffer(); hadCall {
+			l.record.Calls.Discard() // count the calls of the failed attempt as repeated
+			h.Tracker.WarnOfRerun(ctx)
+		}
 	}
 	if err := callee.AcquireOrReturn(ctx, l.permit(ctx), h.callSlots); err != nil {
 		return err
@@ -478,7 +483,7 @@ func (h *Handler) callWithSlot(ctx context.Context, l *lineRequest) error {
 		return err
 	}
 	startedAt := time.Now()
-	err := h.call(ctx, l.record, l)
+	err := h.call(l.groupPermit.ForRecords(ctx), l.record, l)
 	h.finishCall(startedAt, 1, l.releaseSlot)
 	return err
 }

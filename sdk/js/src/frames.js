@@ -31,7 +31,7 @@ const NEWLINE = 0x0a;
  * @property {number} id
  * @property {number} attempt
  * @property {boolean} [last]
- * @property {boolean} [pinned] No other process may get the record.
+ * @property {boolean} [pinned] The record must not be given back.
  * @property {string} [body]
  * @property {string} [path] With `input: path`, instead of the body.
  * @property {string} [directory] With `output: files`.
@@ -89,7 +89,7 @@ export class LineSplitter {
  * Calls handle with each request, which is one frame or the frames of a batch, and cancel with the ID of each call that
  * weir finds overdue. Resolves at the end of the input.
  * @param {{handle: (frames: Frame[]) => void, cancel: (id: number) => void}} handlers
- * @param {boolean} givesBack The role has other processes.
+ * @param {boolean} givesBack Requests that wait behind a long call go back to weir.
  * @returns {Promise<void>}
  */
 export function readRequests({ handle, cancel }, givesBack) {

@@ -160,7 +160,7 @@ class Caller:
         """Do what begin does for each request of a block that is not given back. Return a call that suspends."""
         channel, function, encode = self._channel, self._target.function, self._encode
         take_line, decode = block.unstarted.popleft, bytes_decoder(block.decode)
-        outputs: list[str] = []  # For the requests just before the current one.
+        outputs = block.outputs
         for frame_id in count(block.first_id):
             try:
                 line = take_line()
@@ -177,6 +177,8 @@ class Caller:
                             channel.complete_before(frame_id, outputs)
                             channel.complete({"id": frame_id}, output)
                             continue
+                        if not outputs:
+                            channel.first_output_id = frame_id
                         outputs.append(output)
                         if monotonic() >= channel.write_at:
                             channel.complete_before(frame_id + 1, outputs)

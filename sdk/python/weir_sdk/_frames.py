@@ -67,7 +67,7 @@ class Frame(TypedDict, total=False):
     id: int
     attempt: int
     last: bool
-    pinned: bool  # No other process may get the record.
+    pinned: bool  # The record must not be given back.
     body: str
     path: str  # With `input: path`, instead of the body.
     directory: str  # With `output: files`.
@@ -86,6 +86,7 @@ class Block(NamedTuple):
     first_id: int
     size: int
     unstarted: deque[bytes]  # The caller takes lines from the left, and the watchdog from the right.
+    outputs: list[str]  # For the requests just before the current one. The watchdog may take them from the left.
     decode: Decoder
 
 
@@ -161,8 +162,9 @@ class Channel:
         self.adapt_decoder: Callable[[Decoder, bytes | None], Decoder] | None = None
         self._batch: list[Frame] = []  # The frames of an incomplete batch.
         self.forms_blocks = False  # The function takes nothing but a document.
-        self.gives_back = False  # The role has other processes.
+        self.gives_back = False  # Requests that wait behind a long call go back to weir.
         self.block: Block | None = None  # Takes the place of requests, if the last read had nothing else.
+        self.first_output_id = 0  # Of the request for the first of the block's outputs.
         self._last_id = 0
         self._may_give_back = False  # The last read had no pinned request, and nothing was given back since.
         self._is_discarding = False
@@ -242,7 +244,7 @@ class Channel:
         lines = data.split(b"\n")
         # The short form sorts first, so if the greatest line has it, all do.
         if allows_block and not self._is_discarding and max(lines).startswith(_SHORT_REQUEST):
-            self.block = Block(self._last_id + 1, len(lines), deque(lines), decode_body)
+            self.block = Block(self._last_id + 1, len(lines), deque(lines), [], decode_body)
             self._last_id += len(lines)
             return
         for line in lines:
@@ -289,7 +291,13 @@ class Channel:
                 unstarted.pop()
                 first_id -= 1
         self._may_give_back, self._is_discarding = False, True
-        self.report("returned", **{"from": first_id})
+        with self.lock:  # The results of earlier calls must not wait for the long one either.
+            if self.block and (bodies := self.block.outputs.copy()):
+                next_id = self.first_output_id = self.first_output_id + len(bodies)
+                del self.block.outputs[: len(bodies)]
+                self.write_at = float("inf")  # Without the report, weir would take these for a sign of quick calls.
+                self.complete_before(next_id, bodies)
+            self.report("returned", **{"from": first_id})
 
     def read_slice(self) -> tuple[Frame, bytes] | None:
         """Return a request and the slice that follows it, or None at the end of the input. This replaces read."""
@@ -358,12 +366,13 @@ class Channel:
 
     def complete_before(self, next_id: int, bodies: list[str]) -> None:
         """Ack the records just before an ID, each with its only output, and empty the list."""
-        if bodies:
-            bodies[0] = f'{{"id":{next_id - len(bodies)},"body":{quote(bodies[0])},"done":true}}'
-            self._unwritten.append("\n+".join(bodies) + "\n")  # The others have the short form.
-            bodies.clear()
-            if monotonic() >= self.write_at:
-                self.flush()
+        with self.lock:
+            if bodies:
+                bodies[0] = f'{{"id":{next_id - len(bodies)},"body":{quote(bodies[0])},"done":true}}'
+                self._unwritten.append("\n+".join(bodies) + "\n")  # The others have the short form.
+                bodies.clear()
+                if monotonic() >= self.write_at:
+                    self.flush()
 
     def respond(self, frame: Frame, **fields: str | bool) -> None:
         """Send a response with the given fields."""

@@ -38,6 +38,9 @@ type Batch struct {
 	CaptureOnly   bool                   // the outputs are collected with CapturedOutputs instead of sent
 	IsProbe       bool                   // the call tests whether an open breaker can close
 
+	Releaser       RecordReleaser // nil unless a handler loop has made the batch
+	MayFinishEarly bool           // Emitter.Finish takes effect; needs a Releaser
+
 	role   *Role
 	outlet *send.Outlet    // nil for a sink
 	parts  []stream.Record // backing array for Record.Parts, the inputs of a merged record
@@ -111,7 +114,7 @@ func (b *Batch) Add(rec *wire.Record, t *acktrack.Tracker, from string) {
 	e.hasPendingOutput, e.nackErr, e.closed, e.ordinal, e.stderrCount = false, nil, false, -1, 0 // -1: no output yet
 	// A lane is a finer hash bucket of the key within its slot. Different lanes may be processed concurrently.
 	e.IsKeyed, e.Slot, e.Lane, e.Group = rec.Keyed, rec.Slot, rec.Lane, nil
-	e.packedInput, e.hasNoText = nil, false
+	e.packedInput, e.hasNoText, e.isFinished = nil, false, false
 	e.failedLines, e.Location = 0, rec.At // rec.At is the value of HeaderAt
 	if rec.Keyed {
 		b.HasKeyed = true
@@ -160,16 +163,9 @@ func (b *Batch) FlushOutputs(ctx context.Context) error {
 		if b.outlet == nil { // A sink has no outputs.
 			break
 		}
-		start := len(b.items)
-		switch {
-		case e.nackErr != nil && errclass.BadLines(e.nackErr) == nil: // in a partial failure, the good lines still have outputs
-		case b.DefersOutputs:
-			b.items = e.appendDeferredItems(b.items)
-			e.markTombstoneIfAllFailed(b.items[start:])
-		case e.hasPendingOutput: // an emitter holds back its newest output, since it may turn out to be the last
-			b.items = append(b.items, e.newItem(&e.pendingOutput, e.ordinal, true))
+		if !e.isFinished {
+			b.items = e.appendFinalItems(b.items)
 		}
-		e.assignFinalLineage(b.items[start:])
 	}
 	if slices.ContainsFunc(b.heldOutputs, (*memory.Held).OnDisk) {
 		// Deferred outputs that exceeded the memory budget were moved to a memory-mapped file. Hashing them above has read
@@ -193,6 +189,21 @@ func (b *Batch) FlushOutputs(ctx context.Context) error {
 	return nil
 }
 
+// appendFinalItems appends the outputs that the emitter has held back until the end of its record. The caller must hold Batch.mu.
+func (e *Emitter) appendFinalItems(items []send.Output) []send.Output {
+	start := len(items)
+	switch {
+	case e.nackErr != nil && errclass.BadLines(e.nackErr) == nil: // in a partial failure, the good lines still have outputs
+	case e.batch.DefersOutputs:
+		items = e.appendDeferredItems(items)
+		e.markTombstoneIfAllFailed(items[start:])
+	case e.hasPendingOutput: // an emitter holds back its newest output, since it may turn out to be the last
+		items = append(items, e.newItem(&e.pendingOutput, e.ordinal, true))
+	}
+	e.assignFinalLineage(items[start:])
+	return items
+}
+
 // CloseEmitters closes the batch's emitters, nacks with err all records that were not nacked individually, and
 // drops large buffers. A Poison error for a batch of several records is downgraded to a failed attempt, because
 // it is unknown which record caused it. If outputs were deferred, closeEmitters returns their total size.
@@ -205,7 +216,7 @@ func (b *Batch) CloseEmitters(err error) (deferredBytes int64) {
 	freesOutputs := b.DefersOutputs
 	for i, e := range b.emitters[:len(b.Records)] {
 		e.closed = true
-		if e.nackErr == nil {
+		if e.nackErr == nil && !e.isFinished {
 			e.nackErr = err
 		}
 		// Free large buffers. Only the first emitter keeps its own for reuse, and even that one does not if the handler

@@ -33,6 +33,9 @@ func (b *Batch) ReturnUnstarted(i int) {
 	e.nackErr = ErrReturned
 	sendNack := b.role.PrepareReturn(b.Trackers[i]) // The tracker may be reused once the lock is released.
 	b.mu.Unlock()
+	if b.Releaser != nil {
+		b.Releaser.FreeCapacity()
+	}
 	sendNack()
 }
 

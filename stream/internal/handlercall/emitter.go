@@ -54,6 +54,7 @@ type Emitter struct {
 	failedLines      int               // lines of the input that became dead letters
 	nackErr          error             // why the input failed; nil if it has not
 	closed           bool
+	isFinished       bool // Finish has sent all outputs, and released the input
 
 	deferred         []stream.Out // the outputs before pendingOutput, if a merge or an ordered role is downstream
 	deferredBytes    int64

@@ -35,6 +35,7 @@ var errOutputsNotStored = errors.New("the record was delivered again, and its ou
 // journalingEmitter is a stream.Emitter that retains a copy of each output of a record for the output journal.
 type journalingEmitter struct {
 	*handlercall.Emitter
+	call    *Call
 	batch   *handlercall.Batch
 	index   int // of the record in batch
 	halt    *admission.Halt
@@ -103,7 +104,7 @@ func (c *Call) CallAndStore(ctx context.Context, b *handlercall.Batch, h stream.
 	for i := range b.Records {
 		if !c.entries[i].replayed {
 			rest.Records = append(rest.Records, b.Records[i])
-			v.emitters = append(v.emitters, &journalingEmitter{Emitter: b.Emitter(i), batch: b, index: i, halt: oj.halt, maySkip: c.maySkip})
+			v.emitters = append(v.emitters, &journalingEmitter{Emitter: b.Emitter(i), call: c, batch: b, index: i, halt: oj.halt, maySkip: c.maySkip})
 		}
 	}
 	oj.activeBatches.Add(1)
@@ -121,37 +122,53 @@ func (c *Call) CallAndStore(ctx context.Context, b *handlercall.Batch, h stream.
 	if oj.wasCheapCall(rest.Records, time.Since(b.StartedAt)) {
 		return nil
 	}
-	anyHalted, callTime := false, cmp.Or(c.usualCallTime, time.Since(b.StartedAt))
+	anyHalted := false
 	for _, j := range v.emitters {
-		j.mu.Lock()
-		anyHalted = anyHalted || j.halted
-		if j.oversized && j.Calls.IsUnrepeatable() {
-			c.AddFailure(j.index, errOutputsNotStored)
-		}
-		// A dead letter may pass at its next delivery, unless its call must not be repeated.
-		deservesRetry := slices.ContainsFunc(j.outputs, retainedOutput.isDeadLetter) && !j.Calls.IsUnrepeatable()
-		if !j.discarded && !deservesRetry && !j.skipsResult(callTime) {
-			// The journal stores a Piece for some adjacent lines of a record. One that names no lines covers the entire record.
-			c.store.Add(c.entries[j.index].key, responsecache.Piece{Outputs: j.encodeOutputs()})
-			// For the role's statistics, j.calls counts the calls to a program or an endpoint that would be repeated if the record
-			// were redelivered now. With the outputs in the journal, none would be, so reset the count: Take subtracts from it.
-			j.Calls.Take(responsecache.AllCalls)
-			if j.halted { // The record goes back to its sender, and will be replayed from the journal.
-				j.Calls.SetUnrepeatable(false)
-			}
-		}
-		for _, o := range j.outputs {
-			if o.bufferBytes > 0 {
-				memory.PutScratch(o.Body)
-			}
-		}
-		j.outputs = nil
-		j.mu.Unlock()
+		anyHalted = j.storeOutputs() || anyHalted
 	}
 	if anyHalted { // The next node looks the record up as soon as it arrives.
 		_ = c.store.Flush(ctx) // After an error, the role is stopping, and the record counts as redelivered.
 	}
 	return nil
+}
+
+// storeOutputs adds the outputs of a record that is complete to the journal, unless it has done so before. It reports whether a
+// halt has kept any from being sent.
+func (j *journalingEmitter) storeOutputs() (halted bool) {
+	c := j.call
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if j.oversized && j.Calls.IsUnrepeatable() {
+		c.AddFailure(j.index, errOutputsNotStored)
+	}
+	// A dead letter may pass at its next delivery, unless its call must not be repeated.
+	deservesRetry := slices.ContainsFunc(j.outputs, retainedOutput.isDeadLetter) && !j.Calls.IsUnrepeatable()
+	if !j.discarded && !deservesRetry && !j.skipsResult(cmp.Or(c.usualCallTime, time.Since(j.batch.StartedAt))) {
+		// The journal stores a Piece for some adjacent lines of a record. One that names no lines covers the entire record.
+		c.store.Add(c.entries[j.index].key, responsecache.Piece{Outputs: j.encodeOutputs()})
+		// For the role's statistics, j.calls counts the calls to a program or an endpoint that would be repeated if the record
+		// were redelivered now. With the outputs in the journal, none would be, so reset the count: Take subtracts from it.
+		j.Calls.Take(responsecache.AllCalls)
+		if j.halted { // The record goes back to its sender, and will be replayed from the journal.
+			j.Calls.SetUnrepeatable(false)
+		}
+	}
+	for _, o := range j.outputs {
+		if o.bufferBytes > 0 {
+			memory.PutScratch(o.Body)
+		}
+	}
+	j.outputs, j.discarded = nil, true
+	return j.halted
+}
+
+// Finish implements stream.Batch.Finish. It stores the outputs first, because sending them may block.
+func (j *journalingEmitter) Finish(ctx context.Context) error {
+	if ctx.Err() != nil { // The outputs may be unreliable.
+		return nil
+	}
+	j.storeOutputs()
+	return j.emitAndRetain(ctx, nil, nil, j.Emitter.Finish)
 }
 
 // wasCheapCall reports whether the outputs of a finished call are not worth storing. The first blocks of a cheap role

@@ -1,8 +1,10 @@
 package meter
 
 import (
+	"sync/atomic"
 	"time"
 
+	"weir/internal/record/takeover"
 	"weir/internal/responsecache"
 )
 
@@ -37,14 +39,31 @@ type CallCost struct {
 	LongestCall time.Duration // longest time for one batch
 	lookupTime  time.Duration // smoothed journal lookup time per line; see maxSlowThresholdFactor
 
+	// linesUntilCheap is how many lines must follow the last slow call before the average decides again. It may be read
+	// without the lock.
+	linesUntilCheap atomic.Int64
+
 	lastBlockedTime time.Duration // the role's total time blocked on credit or memory, at the last check
 	blockedAt       time.Time     // time of the last check that saw that total grow
 }
 
 // IsSlow reports whether the role counts as slow, which requires that WatchCalls was called. Such a role always counts
-// as slow if it has a rate limit, or has not been measured yet.
+// as slow if it has a rate limit, has not been measured yet, or has just had a slow call.
 func (c *CallCost) IsSlow() bool {
-	return c.Enabled && (c.AlwaysSlow || *c.RateLimit > 0 || c.totalTime >= time.Duration(c.totalLines)*c.SlowThreshold())
+	isSlowOnAverage := c.totalTime >= time.Duration(c.totalLines)*c.SlowThreshold()
+	return c.Enabled && (c.AlwaysSlow || *c.RateLimit > 0 || isSlowOnAverage || c.HadSlowCall())
+}
+
+// HadSlowCall reports whether a slow call has recently made a cheap role slow. It needs no lock.
+func (c *CallCost) HadSlowCall() bool { return c.linesUntilCheap.Load() > 0 }
+
+// RecordSlowCall records a single call, which may still be running. If that is slow, so is the role, for the next
+// costWindowLines lines. The average alone would take seconds to follow.
+func (c *CallCost) RecordSlowCall(lines int, took time.Duration) {
+	isSlowCall := took >= max(takeover.SlowCall, time.Duration(lines)*c.SlowThreshold())
+	if isSlowCall && (c.HadSlowCall() || !c.IsSlow()) {
+		c.linesUntilCheap.Store(costWindowLines)
+	}
 }
 
 // IsCheapCall reports whether a call with that many lines shows that the role was slow only for lack of a measurement.
@@ -75,6 +94,9 @@ func (c *CallCost) AddSample(lines int, took time.Duration) {
 	}
 	c.totalLines += lines
 	c.totalTime += took
+	if c.HadSlowCall() {
+		c.linesUntilCheap.Add(-int64(lines))
+	}
 }
 
 // RecordLookup adds a journal lookup to a moving average. That adapts slowly, because a few lookups stall whenever a
@@ -92,6 +114,7 @@ func (c *CallCost) RecordCall(records, lines int, took time.Duration, busyRecord
 		took = took * time.Duration(maxConcurrent) / time.Duration(busyRecords)
 	}
 	c.AddSample(lines, took)
+	c.RecordSlowCall(lines/records, took/time.Duration(records))
 }
 
 // MayHaveBlockedSince reports whether some emitter of the role may have waited for credit or memory after t.
