@@ -30,6 +30,7 @@ import (
 const (
 	HeaderJob          = "weir-job"                    // the job's ID
 	headerNumber       = HeaderJob + "-number"         // the job's number; a job that is retried keeps its ID, but gets a new number
+	headerPriority     = HeaderJob + "-priority"       // the job's priority, unless that is 0
 	headerNonce        = HeaderJob + "-nonce"          // only in a dead letter: tells its job from a later one that reuses the ID
 	headerTimingPrefix = brokermsg.HeaderJobStepPrefix // prefix of the headers that record per-role timings
 )
@@ -64,6 +65,26 @@ func BacklogLen(p state.Pipeline) int {
 func NumberOf(r *stream.Record) uint64 {
 	n, _ := strconv.ParseUint(r.Header[headerNumber], 10, 64)
 	return n
+}
+
+// PriorityOf returns the priority of the job whose record has the given headers.
+func PriorityOf(header map[string]string) int32 {
+	text, exists := header[headerPriority]
+	if !exists {
+		return 0
+	}
+	priority, _ := strconv.ParseInt(text, 10, 32)
+	return int32(priority)
+}
+
+// SourceOf returns the source in the IDs of a pipeline's jobs, or 0 if it accepts none.
+func SourceOf(p topology.Pipeline) uint64 {
+	for _, r := range p.Roles {
+		if r.Jobs != nil {
+			return stream.SourceID(p.Name, r.Name, jobsPartition)
+		}
+	}
+	return 0
 }
 
 // IsEarlierAttempt reports whether the headers of a dead letter belong to an earlier attempt of job. The dead letters of

@@ -2,6 +2,8 @@ package jobs
 
 import (
 	"context"
+	"math"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -125,6 +127,10 @@ func (r *releaser) computeOpenLimit(ctx context.Context, p state.Pipeline) {
 	// The sample is the sizer's input. Ended is the number of jobs acked so far, and Ahead is the lookahead.
 	sample := admit.Sample{At: time.Now(), Pipeline: p.WithDraining(), Ended: r.ackedCount.Load(), Ahead: max(commitWait, minLookahead)}
 	sample.Waiting = p.Jobs.Backlog.Ready() > 0
+	for next := range p.Jobs.Backlog.InReadyOrder(math.MaxInt32) {
+		sample.Outranks = !slices.ContainsFunc(p.Jobs.Open, func(job *state.Job) bool { return job.Priority >= next.Priority })
+		break
+	}
 	sent := r.lastEmitted.Load()
 	for _, job := range p.Jobs.Open {
 		if job.Number <= sent {

@@ -108,6 +108,9 @@ func (r *jobReader) Next(ctx context.Context) (stream.Out, stream.Position, erro
 				return stream.Out{}, r.position[:], stream.ErrGone
 			}
 			header := map[string]string{HeaderJob: job.ID, headerNumber: strconv.FormatUint(job.Number, 10)}
+			if job.Priority != 0 {
+				header[headerPriority] = strconv.Itoa(int(job.Priority))
+			}
 			if job.AllowPartial {
 				header[stream.HeaderPartial] = "true" // merges may continue without a failed branch
 			}
@@ -155,7 +158,7 @@ func (r *jobReader) reportEndsLoop(ctx context.Context) {
 
 // endUpdates returns an update for each open job that should end now. A job is done if its number is in the sorted slice
 // acked. It is also done if the partition's checkpoint covers it, which means that the previous reader died between the
-// ack and the report. Any other job ends if its timeout has passed.
+// ack and the report. Any other job ends if it has too many results, or if its timeout has passed.
 func (r *jobReader) endUpdates(acked []uint64, now time.Time) (updates []state.JobUpdate) {
 	p, _ := r.tap.log.State().Pipeline(r.tap.pipeline)
 	checkpoint := uint64(0)
@@ -169,13 +172,19 @@ func (r *jobReader) endUpdates(acked []uint64, now time.Time) (updates []state.J
 	for _, job := range r.tap.currentJobs().Open {
 		_, isAcked := slices.BinarySearch(acked, job.Number)
 		switch {
-		case isAcked || job.Number <= checkpoint:
+		case isAcked || job.Number <= checkpoint || hasTooManyResults(job): // JobDone fails a job that has a Failure.
 			updates = append(updates, state.JobUpdate{Number: job.Number, Ended: state.JobDone, AtMS: now.UnixMilli()})
 		case isOverdue(job, now):
 			updates = append(updates, state.JobUpdate{Number: job.Number, Ended: state.JobTimedOut, AtMS: now.UnixMilli()})
 		}
 	}
 	return updates
+}
+
+// hasTooManyResults reports whether a job will fail because the log has rejected a result, which is the only failure without a
+// role. A job that allows partial results will count as done, so all its other work must still be done.
+func hasTooManyResults(job *state.Job) bool {
+	return job.Failure != nil && job.Failure.Role == "" && !job.AllowPartial
 }
 
 // isOverdue reports whether a job's timeout has passed. It counts from the acceptance, or from the scheduled start (AtMS).

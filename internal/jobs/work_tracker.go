@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"weir/internal/base/wait"
+	"weir/internal/failure/breaker"
 	"weir/stream"
 )
 
@@ -75,8 +76,9 @@ type trackedHandler struct {
 	next     stream.Handler
 }
 
-// errJobEnded is the cause with which a handler's context is cancelled.
-var errJobEnded = errors.New("the job has ended")
+// errJobEnded is the cause with which a handler's context is cancelled. That is no failure of the role, whose breaker would
+// otherwise delay the other jobs.
+var errJobEnded = breaker.Mark(errors.New("the job has ended"), breaker.Neutral)
 
 func (h *trackedHandler) Handle(ctx context.Context, b *stream.Batch) error {
 	var work []Work

@@ -137,7 +137,7 @@ func (e *outboundEdge) matchesRoute(route topology.Route) bool {
 
 // unackedCount returns the number of records on the edge that have not been acked.
 func (e *outboundEdge) unackedCount() int {
-	return e.inflight + len(e.plain.unassigned) + e.requeuedCount()
+	return e.inflight + len(e.plain.unassigned) + e.plain.jobs.count + e.requeuedCount()
 }
 
 // requeuedCount returns the number of records that wait on no link because they were nacked, are in quarantine, or are

@@ -28,6 +28,7 @@ type plainEdge struct {
 	unassigned []unassignedRecord // records whose link has closed, or that have had no link yet
 	nacked     []unassignedRecord // records that should go to a node other than the one that nacked them
 	retries    []unassignedRecord // records in backoff, which move to nacked or the quarantine when they are due
+	jobs       jobQueue           // new records that wait for their job's turn
 }
 
 // emitRecord sends r, and waits if no link has capacity. It reports false if the edge closes first. parent is the input
@@ -46,6 +47,10 @@ func (p *plainEdge) emitRecord(ctx context.Context, r wire.Record, parent ackPar
 			s.sendNew(&r, parent, size)
 			return true, nil
 		}
+		if p.canQueueJob(size) {
+			p.queueJob(&r, parent)
+			return true, nil
+		}
 		if err := p.edge.waitForCapacity(ctx, size, releaseSeq); err != nil {
 			return false, err
 		}
@@ -57,16 +62,20 @@ func (p *plainEdge) emitRecord(ctx context.Context, r wire.Record, parent ackPar
 // caller must hold Outlet.mu across both calls.
 func (p *plainEdge) canAccept(size int, _ bool) bool {
 	p.chosenSender = p.bestSender(size)
-	return p.chosenSender != nil
+	return p.chosenSender != nil || p.canQueueJob(size)
 }
 
 func (p *plainEdge) sendAccepted(r wire.Record, parent ackParent) {
+	if p.chosenSender == nil {
+		p.queueJob(&r, parent)
+		return
+	}
 	p.chosenSender.sendNew(&r, parent, wire.RecordBytes(&r))
 }
 
 // senderFor is bestSender, except that a large document stays on this node if it can.
 func (p *plainEdge) senderFor(r *wire.Record, size int) *Sender {
-	if len(p.edge.senders) < 2 || !prefersLocalLink(r, size) || len(p.unassigned) > 0 || p.edge.requeuedCount() > 0 {
+	if len(p.edge.senders) < 2 || !prefersLocalLink(r, size) || len(p.unassigned)+p.jobs.count > 0 || p.edge.requeuedCount() > 0 {
 		return p.bestSender(size)
 	}
 	switch local := p.localLinkWithCapacity(size); {
@@ -83,13 +92,13 @@ func (p *plainEdge) senderFor(r *wire.Record, size int) *Sender {
 // Normally only the links of this edge are candidates. If the role has "send: split", each record goes on only one edge
 // of its port. The links of all those edges are then candidates, unless the record's ID must select the edge.
 //
-// An edge is skipped while it has unassigned records, or too many that wait to be resent.
+// An edge is skipped while it has unassigned or queued records, or too many that wait to be resent.
 func (p *plainEdge) bestSender(size int) *Sender {
 	e, o := p.edge, p.edge.outlet
 	var best *Sender
 	for _, candidate := range o.edges {
 		if candidate != e && (!o.isSplit() || e.splitByID || candidate.closed || candidate.spec.Port != e.spec.Port) ||
-			len(candidate.plain.unassigned) > 0 || candidate.requeuedCount() > 0 && candidate.plain.isOverloaded(size) {
+			len(candidate.plain.unassigned)+candidate.plain.jobs.count > 0 || candidate.requeuedCount() > 0 && candidate.plain.isOverloaded(size) {
 			continue
 		}
 		if s := candidate.plain.senderForNewRecord(size); s != nil && (best == nil || s.link.Untaken() < best.link.Untaken()) {
@@ -185,6 +194,7 @@ func (p *plainEdge) sendQueued() {
 	}
 	p.unassigned = dropFirst(p.unassigned, n)
 	p.sendNacked()
+	p.sendJobs()
 }
 
 // dropFirst removes the first n records of a queue without moving the others, because it is called for each ack and nack.

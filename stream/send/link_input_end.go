@@ -47,6 +47,9 @@ func (s *Sender) hasUntriedRecord() bool {
 	if e.keyed != nil {
 		return s.pending != nil || e.requeuedCount() > 0
 	}
+	if e.plain.jobs.count > 0 {
+		return true
+	}
 	isUntried := func(u unassignedRecord) bool { return !u.failure.isTriedRecord() }
 	for _, queue := range [...][]unassignedRecord{e.plain.unassigned, e.plain.nacked, e.plain.retries, e.quarantine.readyToSend} {
 		if slices.ContainsFunc(queue, isUntried) {

@@ -111,6 +111,8 @@ type Outlet struct {
 	failed      bool                  // the run must stop, so nacked records are not resent
 	closed      bool                  // Close has discarded the unacked records
 
+	jobPriority func(header map[string]string) int32 // see QueueByJob; may be nil
+
 	hasInput    bool // AnnounceInput was called
 	lowOnMemory bool // memory was exhausted when an emitter last blocked
 }

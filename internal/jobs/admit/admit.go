@@ -2,8 +2,8 @@
 // pipeline. The package is pure: the job tap feeds it load samples, and applies the limits that it returns. Here a worker
 // is the capacity of any role to handle one record at a time.
 //
-// A job with a higher priority cannot overtake an open job. Ideally, then, no open job waits for a worker, and no worker
-// waits for a job:
+// A job with a higher priority cannot overtake an open job at the first role. Ideally, then, no open job waits for a worker,
+// and no worker waits for a job:
 //
 //	limit = open jobs + free workers - jobs queued for a worker + lookahead
 //
@@ -15,6 +15,7 @@
 package admit
 
 import (
+	"slices"
 	"time"
 
 	"weir/stream/datapath"
@@ -25,12 +26,16 @@ import (
 // log commit.
 const minRateInterval = 100 * time.Millisecond
 
+// maxJobsInTurn is how many jobs are opened although they must share the workers. Each of them makes the others take longer.
+const maxJobsInTurn = 32
+
 // Load is the load of one role on one node. Nodes exchange it as JSON.
 type Load struct {
 	Role               string
 	datapath.Occupancy                // the numbers of busy and free workers, and their speed
 	Age                time.Duration  // median time for which the handlers have held their current records
 	Queued             map[string]int // outputs of this role that wait for a handler, by receiving role
+	HasFannedOut       bool           `json:",omitempty"` // several of those belong to one job
 }
 
 // Sample is a snapshot of a pipeline's load, as the job tap observes it.
@@ -40,6 +45,7 @@ type Sample struct {
 	Loads    []Load
 	Flying   int           // jobs in flight: emitted by the tap and not yet acked
 	Waiting  bool          // the backlog has jobs that are ready to start
+	Outranks bool          // the next of those has a higher priority than all open jobs
 	Ended    uint64        // total number of jobs that the tap has seen acked
 	Ahead    time.Duration // the period that the lookahead covers: the duration of a few log commits
 }
@@ -88,7 +94,19 @@ func (s *Sizer) Next(sample Sample) (limit int, steady bool) {
 		confirmedLimit = min(baseLimit, s.prevBaseLimit)
 	}
 	s.prevBaseLimit = baseLimit
-	return max(confirmedLimit+lookaheadJobs, 1), confirmedLimit == baseLimit && lookaheadJobs == 0
+	return max(confirmedLimit+lookaheadJobs, limitAfterFanOut(sample), 1), confirmedLimit == baseLimit && lookaheadJobs == 0
+}
+
+// limitAfterFanOut returns the least limit while the records of one job wait for the workers of a role, and 0 at other times.
+// Those workers will not be free for a long time, but they serve the open jobs in turn, and by priority first.
+func limitAfterFanOut(sample Sample) int {
+	switch {
+	case !slices.ContainsFunc(sample.Loads, func(l Load) bool { return l.HasFannedOut }):
+		return 0
+	case sample.Outranks:
+		return sample.Flying + 1
+	}
+	return min(sample.Flying+1, maxJobsInTurn)
 }
 
 // rampUpIncrement returns an amount to add to the limit if newly opened jobs are blocked, that is, occupy no worker. That

@@ -110,3 +110,17 @@ func TestLoadKeys(t *testing.T) {
 		t.Errorf("got %s and the error %v, want %s", got, err, want)
 	}
 }
+
+func TestLimitAfterFanOut(t *testing.T) {
+	for _, c := range []struct {
+		hasFannedOut, outranks bool
+		inFlight, want         int
+	}{{false, true, 1, 1}, {true, false, 1, 2}, {true, false, maxJobsInTurn, maxJobsInTurn}, {true, true, maxJobsInTurn, maxJobsInTurn + 1}} {
+		loads := []Load{fastLoad("a", 0, 1), slowLoad("w", 2, 0, 2000)}
+		loads[0].HasFannedOut = c.hasFannedOut
+		sample := Sample{Pipeline: parsePipeline(t, "in -> a -> w -> out"), Loads: loads, Flying: c.inFlight, Outranks: c.outranks}
+		if got, _ := new(Sizer).Next(sample); got != c.want {
+			t.Errorf("%+v: got the limit %d", c, got)
+		}
+	}
+}

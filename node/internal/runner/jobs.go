@@ -7,6 +7,7 @@ import (
 
 	"weir/consensus/state"
 	"weir/internal/jobs"
+	"weir/internal/record/takeover"
 	"weir/internal/roleconfig"
 	"weir/internal/step"
 	"weir/stream"
@@ -48,7 +49,32 @@ func (env *nodeEnv) wrapJobHandler(p state.Pipeline, role string, h stream.Handl
 	if h == nil || !jobs.HasJobTap(p.Pipeline) {
 		return h
 	}
-	return env.Jobs.Handler(env.Consensus, p.Name, role, h)
+	tracked := env.Jobs.Handler(env.Consensus, p.Name, role, h)
+	if queue, hasQueue := h.(queueingHandler); hasQueue && followsHandler(p.Pipeline, role) {
+		return queueingJobHandler{tracked, queue}
+	}
+	return tracked
+}
+
+// queueingHandler is a handler in which records can wait for a process.
+type queueingHandler interface {
+	takeover.SlotReporter
+	Hungry() bool
+}
+
+// queueingJobHandler shows an inlet how many records a wrapped handler can start. The others then wait at their sender, which
+// serves jobs in turn.
+type queueingJobHandler struct {
+	stream.Handler
+	queueingHandler
+}
+
+// followsHandler reports whether a role gets records that another has made, so that one job may have many of them.
+func followsHandler(p topology.Pipeline, role string) bool {
+	return slices.ContainsFunc(p.Graph.In(role), func(e topology.Edge) bool {
+		from, _ := p.Role(e.From)
+		return from.Kind != topology.KindTap
+	})
 }
 
 // maxStatefulBatchBytes limits the batches of a step with state, whose memory grows with the lines in a batch. The step

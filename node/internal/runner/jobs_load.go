@@ -58,7 +58,7 @@ func (rn *Runner) AnswerLoads(_ context.Context, pipeline string) ([]admit.Load,
 	for _, rr := range running {
 		load := admit.Load{Role: rr.key.Role}
 		if rr.outlet != nil {
-			load.Queued = rr.outlet.Queued()
+			load.Queued, load.HasFannedOut = rr.outlet.Queued(), rr.outlet.HasFannedOut()
 		}
 		if rr.inlet != nil {
 			// A handler that runs a program has the method Hungry, which reports whether the program is waiting for input. Other

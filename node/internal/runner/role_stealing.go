@@ -3,6 +3,7 @@ package runner
 import (
 	"slices"
 
+	"weir/internal/jobs"
 	"weir/internal/roleconfig"
 	"weir/topology"
 )
@@ -12,6 +13,8 @@ import (
 //
 //   - A keyed edge, because all records of a key must go to the same node.
 //   - A lossy edge. With work stealing, a node accepts fewer records in advance, and such an edge would drop the rest.
+//
+// Jobs that have fanned out also need records to wait at their senders, which then serve the jobs in turn.
 func (rn *Runner) updateWorkStealing(p topology.Pipeline, roster []topology.Node) {
 	var index *topology.Index
 	for _, r := range p.Roles {
@@ -27,6 +30,14 @@ func (rn *Runner) updateWorkStealing(p topology.Pipeline, roster []topology.Node
 			return keyed || index.LossyOf(e) != "" // LossyOf returns the edge's drop policy, if it has one.
 		})
 		hasPeers := slices.ContainsFunc(roster, func(n topology.Node) bool { return n.ID != rn.Self.ID && p.ServedBy(n, r.Name) })
-		running.inlet.Share(hasPeers && !keyedOrLossy) // turns work stealing on or off
+		takesJobs := jobs.HasJobTap(p)
+		if takesJobs && running.outlet != nil {
+			running.outlet.QueueByJob(jobs.PriorityOf)
+		}
+		if takesJobs && !hasPeers && !keyedOrLossy && followsHandler(p, r.Name) {
+			running.inlet.LimitIntake()
+		} else {
+			running.inlet.Share(hasPeers && !keyedOrLossy) // turns work stealing on or off
+		}
 	}
 }
