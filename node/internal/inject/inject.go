@@ -49,9 +49,14 @@ const (
 	replayClaim = 1
 )
 
-// MergeAgain is the advice that ends an error message about dead letters that cannot be replayed. Those come from one
-// branch of a fork, and the merge does not have the outputs of the other branches.
-const MergeAgain = "drop the letters and give their records to a tap again, or start over with --from-start"
+// MergeAgain returns the advice that ends an error message about dead letters of p that cannot be replayed. Those come from one
+// branch of a fork, and the merge does not have the outputs of the other branches. Starting over would drop all waiting jobs.
+func MergeAgain(p topology.Pipeline) string {
+	if slices.ContainsFunc(p.Roles, func(r topology.Role) bool { return r.Jobs != nil }) {
+		return "run weir jobs retry for a failed job, or drop the letters and give their records to a tap again"
+	}
+	return "drop the letters and give their records to a tap again, or start over with --from-start"
+}
 
 // forkReader is implemented by the Reader of an Injection that replays forked records, which were copied to several
 // branches for a later merge. Injection.Role is then that merge. The reader yields one placeholder for each forked
@@ -271,7 +276,7 @@ func (in *Injection) validate(p state.Pipeline, exists bool) error {
 	case !has, (r.Kind == topology.KindTap) != (in.Tap != ""), in.Tap != "" && !r.Put:
 		return api.NotFound.Errorf("pipeline %s no longer has a role %s that accepts these records", in.Pipeline, role)
 	case in.Tap == "" && !replaysForks && p.MergeOf(role) != "":
-		return api.Misplaced.Errorf("merge %s has not kept the other parts of these records: %s", p.MergeOf(role), MergeAgain)
+		return api.Misplaced.Errorf("merge %s has not kept the other parts of these records: %s", p.MergeOf(role), MergeAgain(p.Pipeline))
 	}
 	return nil
 }

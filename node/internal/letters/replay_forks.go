@@ -61,7 +61,11 @@ func (r *localReplay) replayForks(ctx context.Context, pipeline string, locked [
 		f.fragmentsToSend, merge = fp.Plan(fragments[name])
 		switch {
 		case f.fragmentsToSend == nil:
-			incomplete += len(f.letters)
+			for _, id := range f.letters {
+				if r.checkReplayable(id, p.Pipeline) { // Otherwise it has given a better reason, as for a job.
+					incomplete++
+				}
+			}
 		// Replay the fork only if all its fragments can be sent. Otherwise checkReplayable reports why not.
 		case !slices.ContainsFunc(f.fragmentsToSend, func(id string) bool { return ctx.Err() != nil || !r.checkReplayable(id, p.Pipeline) }):
 			all := slices.Concat(f.letters, f.parts)
@@ -74,7 +78,7 @@ func (r *localReplay) replayForks(ctx context.Context, pipeline string, locked [
 		r.mu.Lock()
 		r.stats.MissingParts = true
 		r.mu.Unlock()
-		r.warnf("%s: %d cannot be replayed, since no node that responds has the other parts of their records: %s", pipeline, incomplete, inject.MergeAgain)
+		r.warnf("%s: %d cannot be replayed, since no node that responds has the other parts of their records: %s", pipeline, incomplete, inject.MergeAgain(p.Pipeline))
 	}
 	var group sync.WaitGroup
 	for _, merge := range slices.Sorted(maps.Keys(leadIDs)) {
