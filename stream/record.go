@@ -88,6 +88,8 @@ type Record struct {
 	// Repeated reports that a handler may have received the record before, because an attempt failed or a node was lost
 	// with it.
 	Repeated bool
+	// Overtakes reports that earlier records of the source have yet to arrive. It is set only for weir's own upsert sinks.
+	Overtakes bool
 	// Calls is a counter for this attempt at the record. weir's own handlers add their calls to a program or an endpoint to
 	// it, so that repeated calls can be reported. It may be nil.
 	Calls *responsecache.Attempt

@@ -8,6 +8,10 @@ type Assembly struct {
 	// Order makes the role an ordered role, whose handler receives the records in the order in which their tap read
 	// them. Otherwise the role is a merge, whose handler receives all parts of a fork together, in Record.Parts.
 	Order bool
+	// IsImplied is set for a sink that has Order only so that the last line of each key wins. Later records may overtake a late
+	// one if that sink agrees, and the source records of JobSource, which is the job tap or 0, never wait for each other.
+	IsImplied bool
+	JobSource uint64
 	// Any makes a merge handle a fork even if some branch produced no output. Otherwise such a fork becomes a dead
 	// letter.
 	Any bool

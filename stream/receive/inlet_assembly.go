@@ -25,7 +25,7 @@ type assemblyIntake struct {
 	inboundLinks
 	inlet         *Inlet
 	filling       *handlerBatch // the batch that is being filled, or nil
-	tickScheduled bool          // the timer for Assembly.Timeout is running
+	tickScheduled bool          // the timer for Assembly.Timeout, or the goroutine of watchLateRecords, is running
 }
 
 func newAssemblyIntake(in *Inlet) *assemblyIntake {
@@ -88,6 +88,10 @@ func (ai *assemblyIntake) Queue(r *wire.Record, t *acktrack.Tracker, buf *memory
 // scheduled. A tick is skipped while the role is paused, halted or backlogged, because the missing parts may be among the
 // unread records.
 func (ai *assemblyIntake) RequestTick() {
+	if ai.Order {
+		ai.watchLateRecords()
+		return
+	}
 	if ai.tickScheduled || ai.Timeout == 0 {
 		return
 	}

@@ -54,6 +54,9 @@ type InletConfig struct {
 	// Assembly configures an assembling role: a merge or an ordered role, which waits for records that belong
 	// together. It is nil for other roles.
 	Assembly *datapath.Assembly
+	// AllowsOvertaking reports whether a sink with Assembly.IsImplied can take records that overtake a late one. It may block,
+	// and may be nil.
+	AllowsOvertaking func(context.Context) bool
 	// Sharing configures work stealing. It applies while Inlet.Share has enabled work stealing, and only if there is
 	// no Deadline.
 	Sharing datapath.Sharing

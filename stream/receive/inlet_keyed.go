@@ -270,7 +270,7 @@ func (k *keyedIntake) prepareRetry(b *handlerBatch, i int, n wire.Nack) queuedRe
 	qr := newQueuedRecord(r, wire.Record{
 		Source: rec.ID.Source, Gen: rec.ID.Gen, Claim: b.Claims[i], Seq: rec.ID.Seq, Path: rec.ID.Path,
 		Attempt: uint64(rec.Attempt), Keyed: true, Slot: e.Slot, Lane: e.Lane, SequencePath: e.SeqPath, Key: rec.Key, Body: rec.Body, Header: rec.Header,
-		Lineage: b.Lineage(i),
+		Lineage: b.Lineage(i), Overtakes: b.Records[i].Overtakes,
 	}, t)
 	// If the failed attempt has sent outputs, those of the retry count as repeats downstream.
 	qr.rec.Lineage.OutputsRedelivered = max(qr.rec.Lineage.OutputsRedelivered, n.OutputsSent)

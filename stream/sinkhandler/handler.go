@@ -51,6 +51,7 @@ type Handler struct {
 	writeTimer meter.WriteTimer // times each Write for the node's health stats, and can cancel one that hangs
 	buffer     *sinkBuffer      // nil unless the sink is a BufferedSink, which makes records durable some time after Write
 	step       stepSink         // nil unless Sink is a stateful step, such as dedupe, which stores its input as a sink does
+	sinkLock   chan struct{}    // keeps AllowsOvertaking from using the sink during Handle
 
 	// The following fields are used only by Handle.
 	indices     []int           // indices into the current batch
@@ -73,7 +74,10 @@ type Handler struct {
 // New returns a handler that writes to cfg.Sink.
 func New(cfg Config) *Handler {
 	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
-	h := &Handler{cfg: cfg, sources: make(map[uint64]*dedup.Set)}
+	h := &Handler{cfg: cfg, sources: make(map[uint64]*dedup.Set), sinkLock: make(chan struct{}, 1)}
+	if sink := overtakableSinkOf(cfg.Sink); sink != nil {
+		sink.WatchAcks(h.isAcked)
+	}
 	h.step, _ = cfg.Sink.(stepSink)
 	if sink, ok := cfg.Sink.(stream.BufferedSink); ok {
 		h.buffer = &sinkBuffer{sink: sink, changed: make(chan struct{}, 1)}
@@ -88,6 +92,8 @@ func (h *Handler) Handle(ctx context.Context, batch *stream.Batch) error {
 	if h.buffer != nil {
 		return h.handleBuffered(ctx, b)
 	}
+	h.sinkLock <- struct{}{} // The other holder ends with ctx.
+	defer func() { <-h.sinkLock }()
 	return h.writeBatch(ctx, b)
 }
 

@@ -35,6 +35,8 @@ type Record struct {
 	At string
 
 	Lineage Lineage
+	// Overtakes is not transmitted. An ordered role sets it on a record that it delivers before an earlier one.
+	Overtakes bool
 }
 
 // HeaderAt is the name of the header that gives the position in the input at which a record starts.

@@ -140,6 +140,19 @@ func (s *sink) runTx(ctx context.Context, useSavepoints bool, fn func(table.Tran
 				}
 				return value, err
 			},
+			KeysInteract: func() (found bool, err error) {
+				if s.stmts.insert == "" { // The first rows will create the table, with only its key.
+					return false, nil
+				}
+				query := `SELECT relkind NOT IN ('r', 'p')
+					OR EXISTS (SELECT FROM pg_index JOIN pg_attribute ON attrelid = indrelid WHERE indrelid = t.oid AND (indisunique OR indisexclusion)
+						AND (indexprs IS NOT NULL OR attnum = ANY (indkey) AND lower(attname) IN (` + s.OtherColumnsSQL() + `)))
+					OR EXISTS (SELECT FROM pg_constraint WHERE conrelid = t.oid AND confrelid = t.oid)
+					OR EXISTS (SELECT FROM pg_trigger WHERE tgrelid = t.oid AND NOT tgisinternal)
+					FROM pg_class t WHERE oid = $1::regclass`
+				err = tx.QueryRow(ctx, query, s.quotedTable).Scan(&found)
+				return found, err
+			},
 			MembersSQL: `SELECT key, convert_to(value, 'UTF8') AS value FROM json_each_text($2::text::json)`,
 			FindRows: func(rows []table.Row, comparesValues bool) ([]table.StoredRow, error) {
 				watchdog.Reset(store.ResponseTimeout)

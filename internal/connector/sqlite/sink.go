@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"strings"
 
 	"modernc.org/sqlite"
 	sqlite3 "modernc.org/sqlite/lib"
@@ -181,6 +182,15 @@ func (s *sink) runTx(ctx context.Context, useSavepoints bool, fn func(table.Tran
 				err = nil
 			}
 			return value, err
+		},
+		KeysInteract: func() (found bool, err error) {
+			query := `SELECT EXISTS (SELECT 1 FROM pragma_index_list($1) AS i, pragma_index_info(i.name) AS c
+					WHERE i."unique" AND (c.name IS NULL OR lower(c.name) IN (` + s.OtherColumnsSQL() + `)))
+				OR EXISTS (SELECT 1 FROM pragma_table_info($1) WHERE pk AND lower(name) IN (` + s.OtherColumnsSQL() + `))
+				OR EXISTS (SELECT 1 FROM pragma_foreign_key_list($1) WHERE "table" = $1 COLLATE NOCASE)
+				OR EXISTS (SELECT 1 FROM sqlite_schema WHERE type = 'trigger' AND tbl_name = $1 COLLATE NOCASE)`
+			err = tx.QueryRowContext(ctx, query, strings.Trim(s.quotedTable, `"`)).Scan(&found)
+			return found, err
 		},
 		MembersSQL: `SELECT key, CAST(value AS BLOB) AS value FROM json_each($2)`,
 		FindRows: func(rows []table.Row, comparesValues bool) ([]table.StoredRow, error) {

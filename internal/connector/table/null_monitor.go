@@ -154,3 +154,6 @@ func (m *nullMonitor) Close() error {
 	}
 	return m.Sink.Close()
 }
+
+// Unwrap returns the table's sink. The counts do not depend on the order of rows, so records may overtake each other.
+func (m *nullMonitor) Unwrap() stream.Sink { return m.Sink }

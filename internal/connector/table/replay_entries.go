@@ -3,6 +3,7 @@ package table
 // This file stores, loads and deletes the key entries that replay_guard.go describes.
 
 import (
+	"cmp"
 	"context"
 	"encoding/hex"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/zeebo/xxh3"
 
@@ -55,34 +57,62 @@ type keyEntry struct {
 	position    replayorder.Position
 	fingerprint uint64 // that of a StoredRow; 0 if it is not known
 	replay      string // identifies the replayed record that had the line, or is ""
+	retained    string // positions of other generations, separated by blanks; see overtakers.retainWriters
 }
 
 // appendText appends the entry as it is stored, which takes only letters, digits, blanks and hyphens.
 func (e keyEntry) appendText(b []byte) []byte {
 	b = append(e.position.Append(b), ' ')
 	b = append(strconv.AppendUint(b, e.fingerprint, 16), ' ')
-	return append(b, e.replay...)
+	if b = append(b, e.replay...); e.retained != "" {
+		b = append(append(b, ' '), e.retained...)
+	}
+	return b
 }
 
-// loadEntry returns a key entry. For a missing or damaged one it returns the zero value, which is of no known input.
-func (g *guardedTx) loadEntry(name string) (keyEntry, error) {
-	if entry, exists := g.entries[name]; exists || !g.dedup.enabled {
-		return entry, nil
-	}
-	text, err := g.dedup.get(g.tx, name)
-	var entry keyEntry
-	if fields := strings.Split(string(text), " "); len(fields) == 3 {
+// parseEntry is the inverse of appendText. For a damaged entry it returns the zero value, which is of no known input.
+func parseEntry(text string) (entry keyEntry) {
+	if fields := strings.SplitN(text, " ", 4); len(fields) >= 3 {
 		entry.position, _ = replayorder.Parse(fields[0])
 		entry.fingerprint, _ = strconv.ParseUint(fields[1], 16, 64)
-		entry.replay = fields[2]
+		entry.replay, entry.retained = fields[2], strings.Join(fields[3:], "")
 	}
-	return entry, err
+	return entry
 }
 
-// storeEntries writes the key entries of the transaction. They are sorted, so that two nodes cannot deadlock on them.
+// loadEntries returns the key entry of each row, or the zero value if it has none.
+func (g *guardedTx) loadEntries(rows []StoredRow) ([]keyEntry, error) {
+	stored := make(map[string]keyEntry)
+	if g.dedup.enabled {
+		var object []byte
+		for _, row := range rows {
+			object = fmt.Appendf(object, `,"%s":"%[1]s="`, row.entryName)
+		}
+		// The scalar subquery makes either database use its index for each name.
+		text, err := g.tx.Query(`SELECT string_agg(value || (SELECT seen FROM weir_seen WHERE sink = $1 AND source = members.key), ';')
+			FROM (`+g.tx.MembersSQL+`) AS members`, g.dedup.role, "{"+string(object[1:])+"}")
+		if err != nil {
+			return nil, err
+		}
+		for pair := range strings.SplitSeq(string(text), ";") {
+			name, entry, _ := strings.Cut(pair, "=")
+			stored[name] = parseEntry(entry)
+		}
+	}
+	entries := make([]keyEntry, len(rows))
+	for i, row := range rows {
+		entries[i] = cmp.Or(g.entries[row.entryName], stored[row.entryName])
+	}
+	return entries, nil
+}
+
+// storeEntries writes the overtakers and the key entries of the transaction. Those are sorted, so that two nodes cannot deadlock on them.
 func (g *guardedTx) storeEntries() error {
 	if !g.dedup.enabled {
 		return nil
+	}
+	if err := g.storeOvertakers(); err != nil {
+		return err
 	}
 	sql := `INSERT INTO weir_seen SELECT $1, key, value FROM (` + g.tx.MembersSQL + `) AS members WHERE true
 		ON CONFLICT (sink, source) DO UPDATE SET seen = excluded.seen`
@@ -106,11 +136,21 @@ func (w *Writer) hasEntries(tx Transaction) (bool, error) {
 	return name != nil, err
 }
 
-// deleteSomeEntries deletes up to maxEntriesPerDelete key entries. That is safe at any time, because a replay overwrites no
-// row without an entry. After a failure, as for lack of the privilege, the rest stays until the sink has stored more.
-func (w *Writer) deleteSomeEntries(ctx context.Context) {
-	var hasMore bool
+// deleteSomeEntries deletes up to maxEntriesPerDelete key entries. That is safe for a replay, which overwrites no row without an
+// entry. It reports false if a late record may still need them. After a failure, as for lack of the privilege, the rest stays
+// until the sink has stored more.
+func (w *Writer) deleteSomeEntries(ctx context.Context) (isAllowed bool) {
+	hasMore := true
 	err := w.db.Transact(ctx, false, func(tx Transaction) error {
+		g := guardedTx{Writer: w, tx: tx}
+		if _, err := g.updateOvertakers(nil); err != nil || len(g.overtakers) > 0 {
+			w.guard.entriesNeededAt = time.Now()
+			return err
+		}
+		if err := g.storeOvertakers(); err != nil {
+			return err
+		}
+		isAllowed = true
 		sql := fmt.Sprintf(`DELETE FROM weir_seen WHERE sink = $1 AND source IN (%s LIMIT %d)`, selectEntriesSQL, maxEntriesPerDelete)
 		_, err := tx.Query(sql, w.dedup.role)
 		if err == nil {
@@ -122,4 +162,5 @@ func (w *Writer) deleteSomeEntries(ctx context.Context) {
 	if err != nil {
 		w.log.Info("cannot delete the rows of weir_seen that only dead letters needed", "err", err)
 	}
+	return isAllowed
 }

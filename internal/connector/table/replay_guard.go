@@ -3,8 +3,9 @@ package table
 // A replayed dead letter arrives late, so an upsert could replace a newer row with it. The sink prevents that with two
 // kinds of rows in weir_seen, which it writes in the transaction of the table's rows:
 //
-//   - While dead letters exist, a key entry has the position of the line that last wrote a key, and a fingerprint of the
-//     row. The database identifies the key, since it may take two spellings for one.
+//   - While dead letters exist or a record is overtaken (overtake.go), a key entry has the position of the line that last
+//     wrote a key, and a fingerprint of the row. The database identifies the key, since it may take two
+//     spellings for one.
 //   - For each generation of a source, a watermark has the first sequence number from which all lines have key entries.
 //
 // A replayed line replaces a row only with proof that the row is older: its entry names an earlier line of the same input,
@@ -49,6 +50,7 @@ type replayGuard struct {
 	retained         []retainedWrite         // the last writes without key entries, oldest first
 	hasStoredEntries bool                    // weir_seen has key entries of this sink, as far as the sink knows
 	entriesNeededAt  time.Time               // of the last write with key entries, or else of the first write
+	isAcked          func(stream.ID) bool    // see Writer.WatchAcks; may be nil
 }
 
 // retainedWrite is a committed write without key entries, which has raised a watermark.
@@ -68,6 +70,9 @@ type guardedTx struct {
 	// hasUnfoundRow means that a written row was not found by its line's key, as when a trigger changes that. The row then
 	// has no valid entry.
 	hasUnfoundRow bool
+
+	overtakers            overtakers // see overtake.go
+	overtakersHaveChanged bool
 }
 
 // linePosition returns the position of a line of a record that is not replayed.
@@ -84,7 +89,7 @@ func (w *Writer) transactInOrder(ctx context.Context, useSavepoints bool, record
 	w.guard.deadLetters = replayorder.DeadLettersOf(ctx)
 	_, isReplay := replayorder.PositionOf(records[0].Header)
 	// A transaction with savepoints is about to reject lines.
-	storesEntries := isReplay || useSavepoints || w.guard.deadLettersMayExist()
+	storesEntries := isReplay || useSavepoints || slices.ContainsFunc(records, overtakes) || w.guard.deadLettersMayExist()
 	if storesEntries {
 		w.addRetainedWrites(ctx)
 	} else if w.guard.hasStoredEntries && time.Since(w.guard.entriesNeededAt) > entryGracePeriod {
@@ -92,14 +97,18 @@ func (w *Writer) transactInOrder(ctx context.Context, useSavepoints bool, record
 	}
 	var g guardedTx
 	var write retainedWrite
+	var isOutOfOrder bool
 	err := w.transact(ctx, useSavepoints, func(tx Transaction) (err error) {
 		g = guardedTx{Writer: w, tx: tx, useSavepoints: useSavepoints, entries: make(map[string]keyEntry)}
+		if isOutOfOrder, err = g.updateOvertakers(records); err != nil {
+			return err
+		}
 		switch {
 		case isReplay:
 			tx.Insert = g.insertReplayed
 			err = fn(tx)
 		case w.dedup.enabled:
-			write, err = g.writeTracked(records, storesEntries, fn)
+			write, err = g.writeTracked(records, storesEntries, isOutOfOrder, fn)
 		default:
 			err = fn(tx)
 		}
@@ -111,7 +120,7 @@ func (w *Writer) transactInOrder(ctx context.Context, useSavepoints bool, record
 	switch {
 	case err != nil:
 		return err
-	case w.dedup.enabled && storesEntries:
+	case w.dedup.enabled && (storesEntries || isOutOfOrder):
 		w.guard.retained, w.guard.hasStoredEntries, w.guard.entriesNeededAt = nil, true, time.Now()
 	case w.dedup.enabled:
 		w.guard.retain(write, records)
@@ -126,18 +135,20 @@ func (w *Writer) transactInOrder(ctx context.Context, useSavepoints bool, record
 }
 
 // writeTracked runs fn for records that are not replayed, and accounts for their rows: by key entries, or else by the watermark.
-func (g *guardedTx) writeTracked(records []stream.Record, storesEntries bool, fn func(Transaction) error) (write retainedWrite, err error) {
+func (g *guardedTx) writeTracked(records []stream.Record, storesEntries, isOutOfOrder bool, fn func(Transaction) error) (write retainedWrite, err error) {
 	if g.guard.entriesNeededAt.IsZero() {
 		if g.guard.hasStoredEntries, err = g.hasEntries(g.tx); err != nil {
 			return write, err
 		}
 		g.guard.entriesNeededAt = time.Now()
 	}
-	if write, err = g.updateWatermark(records, storesEntries); err != nil {
+	if write, err = g.updateWatermark(records, storesEntries || isOutOfOrder); err != nil {
 		return write, err
 	}
 	tx := g.tx
-	if storesEntries {
+	if isOutOfOrder {
+		tx.Insert = g.insertOutOfOrder
+	} else if storesEntries {
 		tx.Insert = g.insertTracked
 	}
 	if err = fn(tx); err != nil || !g.hasUnfoundRow {
@@ -147,7 +158,7 @@ func (g *guardedTx) writeTracked(records []stream.Record, storesEntries bool, fn
 }
 
 // Finish must be called before the database is closed. It adds the key entries of the last writes if a dead letter has
-// appeared since, and deletes all key entries if no dead letter is left.
+// appeared since, and deletes all key entries if no dead letter and no late record is left.
 func (w *Writer) Finish() {
 	if w.guard == nil || !w.db.IsOpen() {
 		return
@@ -158,8 +169,7 @@ func (w *Writer) Finish() {
 		w.addRetainedWrites(ctx)
 		return
 	}
-	for w.guard.hasStoredEntries {
-		w.deleteSomeEntries(ctx)
+	for w.guard.hasStoredEntries && w.deleteSomeEntries(ctx) {
 	}
 }
 
@@ -190,6 +200,9 @@ func (w *Writer) addRetainedWrites(ctx context.Context) {
 	}
 	err := w.transact(ctx, false, func(tx Transaction) error {
 		g := guardedTx{Writer: w, tx: tx, entries: make(map[string]keyEntry)}
+		if _, err := g.updateOvertakers(nil); err != nil {
+			return err
+		}
 		for _, write := range slices.Backward(w.guard.retained) {
 			isComplete, err := g.addRetainedWrite(write)
 			if err != nil {
@@ -283,6 +296,12 @@ func (g *guardedTx) addEntries(rows []Row, isLate bool) error {
 	if err != nil {
 		return err
 	}
+	var replaced []keyEntry
+	if len(g.overtakers) > 0 {
+		if replaced, err = g.loadEntries(stored); err != nil {
+			return err
+		}
+	}
 	for i, s := range stored {
 		id := store.ParseID(rows[i].ID)
 		entry := keyEntry{position: linePosition(id, int(rows[i].Line))}
@@ -291,6 +310,9 @@ func (g *guardedTx) addEntries(rows []Row, isLate bool) error {
 		}
 		if !isLate || s.equalsLine {
 			entry.fingerprint = s.fingerprint
+		}
+		if replaced != nil {
+			entry.retained = g.overtakers.retainWriters(replaced[i], entry.position)
 		}
 		g.entries[s.entryName] = entry
 		g.hasUnfoundRow = g.hasUnfoundRow || !s.exists()
@@ -351,10 +373,11 @@ func (g *guardedTx) ageOfRow(replayed Row) (rowAge, error) {
 	if err != nil {
 		return rowAgeUnknown, err
 	}
-	last, err := g.loadEntry(stored[0].entryName)
-	if err != nil || last == (keyEntry{}) {
+	entries, err := g.loadEntries(stored)
+	if err != nil || entries[0] == (keyEntry{}) {
 		return rowAgeUnknown, err
 	}
+	last := entries[0]
 	position, _ := replayorder.PositionOf(replayed.header)
 	order, isOrdered := last.position.Compare(position)
 	switch {

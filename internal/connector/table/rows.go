@@ -137,6 +137,9 @@ type Transaction struct {
 	// FindRows returns what an upsert table has for the key of each row, in the same order. Only with comparesValues does it
 	// check whether the stored rows equal the lines. A failure has the same effects as that of Insert.
 	FindRows func(rows []Row, comparesValues bool) ([]StoredRow, error)
+	// KeysInteract reports whether the order of lines with different keys may matter in an upsert table: another unique key has a
+	// column that the sink fills, a foreign key refers to the table itself, or it has a trigger or is a view.
+	KeysInteract func() (bool, error)
 }
 
 // isBlock reports whether a record yields more than one row.

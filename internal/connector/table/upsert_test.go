@@ -162,6 +162,8 @@ func TestSQLiteUpsert(t *testing.T) {
 	testReplayOrder(t, db, open)
 	testReplaySpellings(t, db, open, sqliteSpellings)
 	testEntriesAreDeleted(t, db, open)
+	testLateLines(t, db, open)
+	testWhichTablesAllowOvertaking(t, db, open)
 }
 
 func TestPostgresUpsert(t *testing.T) {
@@ -183,6 +185,8 @@ func TestPostgresUpsert(t *testing.T) {
 	testReplayOrder(t, db, openAsOwner)
 	testReplaySpellings(t, db, openAsOwner, postgresSpellings)
 	testEntriesAreDeleted(t, db, openAsOwner)
+	testLateLines(t, db, openAsOwner)
+	testWhichTablesAllowOvertaking(t, db, openAsOwner)
 	testPostgresReplay(t, db, openAsOwner)
 
 	// A user who has privileges only on the table itself can still load it, and is warned of the risk.
@@ -196,5 +200,8 @@ func TestPostgresUpsert(t *testing.T) {
 	err := s.Write(t.Context(), blockOf(`{"id":1,"name":"z"}`), stream.Seen{Source: 7, Bytes: []byte("x")})
 	if err != nil || !strings.Contains(log.String(), "weir_seen") {
 		t.Errorf("without rights on weir_seen: %v, and the log has %q", err, &log)
+	}
+	if s.(overtakableSink).AllowsOvertaking(t.Context()) {
+		t.Error("without rights on weir_seen, records may overtake")
 	}
 }

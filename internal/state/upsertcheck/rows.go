@@ -194,6 +194,9 @@ type rowLoggingSink struct {
 	keyBuf        []byte
 }
 
+// Unwrap returns the table's sink. The log of rows does not depend on their order, so records may overtake each other.
+func (s *rowLoggingSink) Unwrap() stream.Sink { return s.Sink }
+
 // open opens the "new" file, and checks whether this run lacks lines that an earlier one had. For that check, each tap
 // in repeatingTaps stores a sample of its lines in every run, and FindPartialInput compares the samples. They are
 // complete by now: open is called by the first Write, and an aggregate emits its result only after its input has ended.

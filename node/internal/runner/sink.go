@@ -14,6 +14,7 @@ import (
 	"weir/internal/base/platform"
 	"weir/internal/base/wait"
 	"weir/internal/connector"
+	"weir/internal/jobs"
 	"weir/node/internal/membership"
 	"weir/stream"
 	"weir/stream/receive"
@@ -38,6 +39,18 @@ func (in sinkInput) Attach(inlet *receive.InletConfig) {
 	inlet.Handler = in.Handler
 	inlet.OnLowWater = in.ForgetBelow // The sink may remove the IDs below each new low-water mark from its dedup set.
 	inlet.OnFlush = in.OnFlush()
+	if inlet.Assembly != nil && inlet.Assembly.IsImplied {
+		p, _ := in.role.Consensus.State().Pipeline(in.role.key.Pipeline)
+		inlet.Assembly, inlet.AllowsOvertaking = new(*inlet.Assembly), in.allowsOvertaking
+		inlet.Assembly.JobSource = jobs.SourceOf(p.Pipeline)
+	}
+}
+
+// allowsOvertaking reports whether records may overtake a late one. A node of release 0.12.0, which is the last without buffers,
+// could take the sink over, and would write the late record over them.
+func (in sinkInput) allowsOvertaking(ctx context.Context) bool {
+	hasOldNode := in.role.HasNodeWithoutBuffers
+	return (hasOldNode == nil || !hasOldNode()) && in.AllowsOvertaking(ctx)
 }
 
 // Begin opens the file of the sink, if it has one.

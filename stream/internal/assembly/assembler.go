@@ -41,7 +41,7 @@ type Output interface {
 	// Queue queues a record until a handler is free. It has the parameters of DeliverNow.
 	Queue(r *wire.Record, t *acktrack.Tracker, buf *memory.SharedBuffer, group *Group)
 	// RequestTick asks for Assembler.Tick to be called after an eighth of the Timeout. Those calls are how the assembler
-	// measures the time that parts have waited.
+	// measures the time that parts have waited. In an ordered role, it asks for calls of FindLate instead.
 	RequestTick()
 	// Origin returns the pipeline and the role from which a record has come. The role is "" for a replayed dead letter.
 	Origin(t *acktrack.Tracker) (pipeline, role string)
@@ -180,7 +180,7 @@ func (a *Assembler) deliverIfComplete(id groupID, group *Group) {
 	case !group.isComplete():
 	case !a.Order:
 		a.completeFork(group, nil)
-	case id.seq < a.cursors[id.GenerationID].nextSeq: // a redelivery
+	case a.cursors[id.GenerationID].hasDelivered(id.seq), a.cursors[id.GenerationID].letsOvertake(id.seq): // The first is a redelivery.
 		a.deliverGroup(id, group)
 	default:
 		a.deliverReady(a.cursors[id.GenerationID])

@@ -28,6 +28,7 @@ type orderCursor struct {
 	nextSeq   uint64 // the next source record to deliver
 	ring      []Part // indexed by sequence number; an entry without a tracker is empty
 	ringCount int    // occupied entries in ring
+	overtaking
 }
 
 // groupIDFor returns the ID of the group for the descendants of the source record seq.
@@ -59,6 +60,16 @@ func (a *Assembler) ringEntry(cursor *orderCursor, seq uint64) *Part {
 		}
 	}
 	return &cursor.ring[seq&uint64(len(cursor.ring)-1)]
+}
+
+// ringEntryUnlessOvertaking is ringEntry for a record that has just arrived. It returns nil if the record need not wait for its
+// turn, in which case no other waits in the ring.
+func (a *Assembler) ringEntryUnlessOvertaking(cursor *orderCursor, seq uint64) *Part {
+	if cursor.letsOvertake(seq) || cursor.hasDelivered(seq) {
+		return nil
+	}
+	a.out.RequestTick()
+	return a.ringEntry(cursor, seq)
 }
 
 // tryDeliverDirect is the fast path for a record that arrives in order. It puts the record directly into the handler's
@@ -95,13 +106,15 @@ func (a *Assembler) addToOrder(p *Part) {
 		return
 	// This source record's turn has passed, so p is a redelivery. It need not wait for others if its sequence path (elems)
 	// shows that it is the only descendant, or if the source record is already acked.
-	case group == nil && p.Record.Seq < cursor.nextSeq && (p.elems.IsOnlyDescendant() || p.Record.Seq < a.lowWater.FirstUnacked(cursor.GenerationID)):
+	case group == nil && cursor.hasDelivered(p.Record.Seq) && (p.elems.IsOnlyDescendant() || p.Record.Seq < a.lowWater.FirstUnacked(cursor.GenerationID)):
+		cursor.recordDelivery(&p.Record)
 		a.deliverPart(p) // A sink will drop the duplicate.
 		return
 	}
 	// A tombstone of this kind says that the descendants of this source record were acked before, so no more will arrive.
 	isDoneTombstone := seqpath.Path(p.Record.SequencePath).TombstoneKind() == seqpath.TombstoneDone
-	if entry := a.ringEntry(cursor, p.Record.Seq); entry != nil && group == nil {
+	// A record that may overtake does so from a group, as soon as that is complete.
+	if entry := a.ringEntryUnlessOvertaking(cursor, p.Record.Seq); entry != nil && group == nil {
 		if entry.Tracker == nil && !isDoneTombstone && p.elems.IsOnlyDescendant() {
 			*entry = *p
 			cursor.ringCount++
@@ -126,6 +139,7 @@ func (a *Assembler) cursorFor(r *wire.Record) *orderCursor {
 	if a.lastCursor == nil || a.lastCursor.GenerationID != id {
 		if a.cursors[id] == nil {
 			a.cursors[id] = &orderCursor{GenerationID: id, nextSeq: a.lowWater.FirstUnacked(id)}
+			a.cursors[id].isUnordered = a.IsImplied && id.Source == a.JobSource
 		}
 		a.lastCursor = a.cursors[id]
 	}
@@ -157,30 +171,44 @@ func (a *Assembler) evictIdleCursors() {
 
 // deliverReady delivers the descendants of consecutive source records, and stops at the first that is incomplete.
 func (a *Assembler) deliverReady(cursor *orderCursor) {
-	for ; ; cursor.nextSeq++ {
-		if cursor.ringCount > 0 {
-			if p := a.ringEntry(cursor, cursor.nextSeq); p.Tracker != nil {
-				a.deliverPart(p)
-				*p = Part{}
-				cursor.ringCount--
-				continue
-			}
-		}
-		if len(a.groups) == 0 {
-			return
-		}
-		id := cursor.groupIDFor(cursor.nextSeq)
-		group := a.groups[id]
-		if group == nil || !group.isComplete() {
-			return
-		}
-		a.deliverGroup(id, group)
+	from := cursor.nextSeq
+	for cursor.deliveredEarly.has(cursor.nextSeq) || a.deliverSourceRecord(cursor, cursor.nextSeq) {
+		cursor.nextSeq++
 	}
+	if cursor.nextSeq/64 != from/64 {
+		cursor.forgetDeliveredEarly()
+	}
+}
+
+// deliverSourceRecord delivers the descendants of the source record seq, and reports whether they were complete.
+func (a *Assembler) deliverSourceRecord(cursor *orderCursor, seq uint64) bool {
+	if cursor.ringCount > 0 && seq-cursor.nextSeq < uint64(len(cursor.ring)) {
+		if p := a.ringEntry(cursor, seq); p.Tracker != nil {
+			cursor.recordDelivery(&p.Record)
+			a.deliverPart(p)
+			*p = Part{}
+			cursor.ringCount--
+			return true
+		}
+	}
+	if len(a.groups) == 0 {
+		return false
+	}
+	id := cursor.groupIDFor(seq)
+	group := a.groups[id]
+	if group == nil || !group.isComplete() {
+		return false
+	}
+	a.deliverGroup(id, group)
+	return true
 }
 
 // deliverGroup delivers all descendants of one source record, in order.
 func (a *Assembler) deliverGroup(id groupID, group *Group) {
 	group.seal() // The group accepts no more parts.
+	for i := range group.parts {
+		a.cursors[id.GenerationID].recordDelivery(&group.parts[i].Record)
+	}
 	switch n := len(group.parts); {
 	case group.ackedEarlier:
 		group.ackWithoutDelivery()
@@ -218,6 +246,7 @@ func (a *Assembler) skipToLowWater(mark wire.LowWater) {
 	}
 	a.evictAckedGroups()
 	cursor.nextSeq = mark.Next
+	cursor.forgetDeliveredEarly()
 	a.deliverReady(cursor)
 }
 

@@ -30,6 +30,7 @@ var updateScripts = flag.Bool("update", false, "rewrite the outputs in testdata/
 //	add LINK ROOT STEP... BODY        a descendant of the source record ROOT arrives on link a or b
 //	mark ROOT                         the source is acked below this record
 //	tick N                            the timeout clock ticks up to N times, for as long as ticks are requested
+//	overtake                          one check for late records, which the sink allows
 //	end LINK                          the link closes, and a new one replaces it
 //	ack                               all delivered records are acked
 //	held                              list the records whose buffers are pinned
@@ -141,6 +142,9 @@ func (s *assemblerScript) Queue(r *wire.Record, t *acktrack.Tracker, buf *memory
 			what += " " + string(p.Record.Body)
 		}
 	}
+	if r.Overtakes {
+		what += " (overtakes)"
+	}
 	s.out = append(s.out, fmt.Sprintf("root %d: %s", r.Seq, what))
 }
 
@@ -169,6 +173,9 @@ func (s *assemblerScript) do(command string, args []string) {
 		s.add(s.links[args[0]], s.number(args[1]), args[2:len(args)-1], args[len(args)-1])
 	case "mark":
 		s.assembler.RecordLowWater(wire.LowWater{Next: s.number(args[0])}, time.Time{})
+	case "overtake":
+		s.assembler.FindLate()
+		s.assembler.Overtake()
 	case "tick":
 		for n := s.number(args[0]); n > 0 && s.tickRequested; n-- {
 			s.tickRequested = false

@@ -323,6 +323,14 @@ func (s *Set) IsBelowLowWater(id *ID) bool {
 	return id.Seq < s.generationFor(id.Gen).lowWater
 }
 
+// LowWater returns the low-water mark of a generation, or 0 if the set has none.
+func (s *Set) LowWater(gen uint64) uint64 {
+	if i := slices.IndexFunc(s.generations, func(g *dedupGeneration) bool { return g.gen == gen }); i >= 0 {
+		return s.generations[i].lowWater
+	}
+	return 0
+}
+
 // DeferLowWater stores a low-water mark for ApplyDeferredLowWaters.
 func (s *Set) DeferLowWater(gen, lowWater uint64) {
 	s.generationFor(gen).deferredLowWater = lowWater

@@ -19,7 +19,7 @@ func Append(records []stream.Record, rec *wire.Record, from string) []stream.Rec
 	records = append(records, stream.Record{})
 	r := &records[len(records)-1]
 	r.ID.Source, r.ID.Gen, r.ID.Seq, r.ID.Path = rec.Source, rec.Gen, rec.Seq, rec.Path
-	r.From, r.Attempt = from, int(rec.Attempt)
+	r.From, r.Attempt, r.Overtakes = from, int(rec.Attempt), rec.Overtakes
 	// Repeated means that a handler may have seen the record before: it failed, may have crashed a node, or lost its
 	// link.
 	r.Repeated = rec.Attempt > 1 || rec.Suspect || rec.Lineage.Redelivered
