@@ -46,7 +46,7 @@ func (p *Plan) baseLoadLimits(name string) LoadLimits {
 	case topology.AssemblyParts:
 		l.Assembly = &datapath.Assembly{Any: r.Merge.Any, Timeout: r.Merge.Timeout} // Any: a merge need not have a part from every branch.
 	case topology.AssemblyOrder:
-		l.Assembly = &datapath.Assembly{Order: true}
+		l.Assembly = &datapath.Assembly{Order: true, IsImplied: p.impliesOrder(name)}
 	}
 	// A built-in step has no side effects, so another node may repeat its work. That excludes stateful steps
 	// (KindOperator), the user's Go functions, and lookups, because each node has its own version of the table.
