@@ -7,6 +7,7 @@ import (
 
 	"weir/internal/fault"
 	"weir/internal/tier"
+	"weir/node/api"
 )
 
 // TestReplacementVoterDies kills one of three voters, and then kills its replacement at a random moment of the change.
@@ -41,4 +42,34 @@ func TestReplacementVoterDies(t *testing.T) {
 		})
 		return took
 	})
+}
+
+// TestRestartWithoutDiskKeepsTheOtherVoter restarts one of three voters that have no data directory. The leader
+// must not become the only voter.
+func TestRestartWithoutDiskKeepsTheOtherVoter(t *testing.T) {
+	tier.Slow(t)
+	for name, stop := range map[string]func(*testCluster, string){
+		"drained": func(c *testCluster, id string) { c.leave(id) },
+		"killed":  (*testCluster).kill,
+	} {
+		t.Run(name, func(t *testing.T) {
+			withCluster(t, "tap -> sink", func(c *testCluster) {
+				for _, id := range []string{"n1", "n2", "n3"} {
+					c.start(id)
+				}
+				c.waitFor("n1", "three voters", hasVoters(3))
+				stop(c, "n3")
+				restartAt := time.Now().Add(3 * time.Second) // A busy machine takes a while.
+				c.waitFor("n1", "three voters again", func(st api.Status) bool {
+					if len(st.Voters) < 2 {
+						c.t.Fatalf("the voters are %v, although n2 is alive", st.Voters)
+					}
+					if c.nodes["n3"] == nil && time.Now().After(restartAt) {
+						c.restart("n3")
+					}
+					return c.nodes["n3"] != nil && hasVoters(3)(st)
+				})
+			})
+		})
+	}
 }

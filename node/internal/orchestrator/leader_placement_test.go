@@ -183,8 +183,8 @@ func TestVotesOfStoppedNodes(t *testing.T) {
 		}
 	}
 	for nodes, want := range map[string]string{
-		// Without a disk, c cannot return as a voter, and a alone is no less fault tolerant than a and b.
-		"a b c:stopped":                       "remove c, remove b",
+		// Without a disk, c cannot return as a voter, but it may be restarting, so b stays for now.
+		"a b c:stopped":                       "remove c",
 		"a:disk b:disk c:disk:stopped d:disk": "add [d], remove c",
 	} {
 		if got := newVoterCluster(nodes, "a b c").runUntilStable(); got != want {

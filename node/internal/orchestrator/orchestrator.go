@@ -5,7 +5,8 @@
 //
 //   - keeps the roster, the log's list of nodes, in step with gossip, and chooses the voters (this file);
 //   - prefers voters that reach each other directly, and readmits only nodes that it can reach (paths.go);
-//   - decides whether a voter that has stopped keeps its vote (voters_stopped.go);
+//   - decides whether a voter that has stopped keeps its vote (voters_stopped.go), and keeps the others while it is
+//     replaced (voters_replacement.go);
 //   - hands the leadership to another voter if the leader's own failure would also stop the flow of records, which is
 //     called leader placement (leader_placement.go);
 //   - assigns shared partitions, those that any node of a tap can read, to nodes (partitions_assign.go);
@@ -148,6 +149,9 @@ type Orchestrator struct {
 
 	failedPromotions int // the attempts in a row to add voters that have failed
 	warnedOfVotersAt time.Time
+	// thirdVoterExpectedAt is when a cluster with two voters last had a node that could be the third, or else when this leader
+	// first saw only two.
+	thirdVoterExpectedAt time.Time
 
 	jobTakeoverTerm uint64 // the last Raft term in which takeOverJobs has run
 
@@ -227,7 +231,7 @@ func (o *Orchestrator) reconcile(ctx context.Context, now time.Time) {
 		o.prevMembers, o.membersChangedAt = nil, time.Time{}
 		o.probedAliveAt = make(map[topology.NodeID]time.Time)
 		o.promotionFailedAt = make(map[topology.NodeID]time.Time)
-		o.failedPromotions = 0
+		o.failedPromotions, o.thirdVoterExpectedAt = 0, time.Time{}
 		o.problemSince, o.offerWaitSince = nil, nil
 		o.evicted = make(map[topology.NodeID]evictedNode)
 		o.ephemerals = make(map[topology.NodeID]ephemeralNode)
@@ -361,7 +365,15 @@ func (o *Orchestrator) reconcileVoters(ctx context.Context, members map[topology
 // nextVoterChange returns the next change to the voters, not counting leader placement.
 func (o *Orchestrator) nextVoterChange(s *state.State, members map[topology.NodeID]memberInfo, now time.Time) consensus.Change {
 	alive, left, raftStateLost, unresponsive := o.classifyNodes(s, members, now)
-	return o.chooseVoters(s, alive, votersToRemove(s, members, left, now), raftStateLost, unresponsive, targetVoterCount(s, members, alive, left, o.cfg.Voters))
+	target := targetVoterCount(s, members, alive, left, o.cfg.Voters)
+	c := o.chooseVoters(s, alive, votersToRemove(s, members, left, now), raftStateLost, unresponsive, target)
+	if o.awaitsThirdVoter(s, members, left, raftStateLost, target, now) {
+		if len(c.Add) == 0 && o.failedPromotions < failedPromotionsBeforeWarning {
+			clear(o.promotionFailedAt) // There is no other node to try, so the next round tries the same one again.
+		}
+		return consensus.Change{Add: c.Add}
+	}
+	return c
 }
 
 // chooseVoters selects the voters, and spreads them over zones and machines. Nodes that were launched as a group belong

@@ -15,7 +15,8 @@ import (
 //
 // The number of voters shrinks only in these cases:
 //
-//  1. The stopped voter has no data directory, or is ephemeral, so it cannot return with its raft state.
+//  1. The stopped voter has no data directory, or is ephemeral, so it cannot return with its raft state. If two voters
+//     remain, voters_replacement.go delays the removal of the second.
 //  2. A voter is shutting down, and the nodes that keep running would not be a majority of the voters. The voter delays
 //     its exit until so many voters have been removed that these nodes are a majority. Had it crashed instead, the
 //     quorum would have been lost.
