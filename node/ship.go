@@ -146,7 +146,7 @@ type workDir struct {
 func newShipManager(n *Node) *shipManager {
 	// This configuration is first used for localStore. Patience is the timeout for a fetch that makes no progress, and is
 	// minimal because that store has no peers to wait for.
-	cfg := ship.Config{BytesMax: n.cfg.ShipCache, Log: n.log, Patience: time.Millisecond}
+	cfg := ship.Config{BytesMax: n.cfg.ShipCache, Log: n.log, Patience: time.Millisecond, BuiltFiles: builtFiles}
 	if n.cfg.DataDir != "" {
 		cfg.Dir, _ = filepath.Abs(filepath.Join(n.cfg.DataDir, "ship")) // the data directory is open, so its path resolves
 	}

@@ -1,100 +1,89 @@
 package node
 
-// Shipped programs run in a working copy that is deleted with their pipeline. A script that writes its results to a relative
-// path works in a local run, and would lose them here without a sign. The node therefore compares the copy with its first
-// state: before it deletes the copy, and when the subcommand that shipped it fetches its last warnings.
+// A script that writes its results to a relative path works in a local run. When it is shipped, the results end up in a
+// working copy on another node, where nobody looks for them. Package ship keeps such files. This file tells the user: a
+// node logs where it keeps them, and the subcommand that shipped the program fetches that at the end of its run.
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"io/fs"
 	"maps"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
+	"time"
 
+	"weir/internal/failure/exitcode"
 	"weir/internal/project"
+	"weir/internal/ship"
 	"weir/node/api"
 	"weir/node/internal/peers"
 	"weir/topology"
 )
 
-// maxListedFiles bounds the search of a working copy. It is more than a bundle can hold.
-const maxListedFiles = 200_000
+const (
+	// leftoversTimeout is how long a node may take to search its working copies. It allows for millions of files.
+	leftoversTimeout = 30 * time.Second
+	leftoversRemedy  = "write results to $WEIR_OUTPUT in a role with output: files, or to an absolute path, and other files to $TMPDIR"
+)
 
-// leftoverCheck warns of the files that programs have written into one working copy.
-type leftoverCheck struct {
-	pipeline string
-	warn     func() // does its work only once
+// builtFiles implements ship.Config.BuiltFiles. Those are the outputs of a project's build, and weir's records of them.
+func builtFiles(dir string) []string {
+	_, installed := project.ReadInstallation(dir)
+	reserved, _ := fs.Glob(os.DirFS(dir), project.ReservedPrefix+"*") // The pattern is valid.
+	return slices.AppendSeq(reserved, maps.Keys(installed))
 }
 
-// watchWorkDir records the state of a new working copy. It returns a function that warns of changes, and then calls remove.
-func (sh *shipManager) watchWorkDir(pipeline, dir string, remove func()) func() {
-	shipped := listFileVersions(dir)
-	check := &leftoverCheck{pipeline, sync.OnceFunc(func() {
-		written := listFileVersions(dir)
-		maps.DeleteFunc(written, func(name string, version fileVersion) bool { return shipped[name] == version })
-		if len(written) == 0 {
-			return
-		}
-		log := sh.log
-		if buffer := sh.warnings.bufferOf(pipeline); buffer != nil {
-			log = buffer.logger(log)
-		}
-		log.Warn("a program wrote files into its working directory, which this node deletes", "pipeline", pipeline,
-			"files", len(written), "first", slices.Min(slices.Collect(maps.Keys(written))),
-			"remedy", "write to $WEIR_OUTPUT in a role with output: files, or to an absolute path")
-	})}
-	sh.warnings.leftoverChecks.Store(check, nil)
+// watchWorkDir registers a new working copy. It returns a function that reports the files written there, and calls release.
+func (sh *shipManager) watchWorkDir(pipeline, dir string, release func()) func() {
+	sh.warnings.workDirs.Store(dir, pipeline)
 	return func() {
-		check.warn()
-		sh.warnings.leftoverChecks.Delete(check)
-		remove()
-	}
-}
-
-type fileVersion struct{ size, modTimeNanos int64 }
-
-// listFileVersions returns the readable files below dir by their relative paths, without Python's cache of bytecode and
-// the outputs of a project's build.
-func listFileVersions(dir string) map[string]fileVersion {
-	files, isBuilt := make(map[string]fileVersion), make(map[string]bool)
-	_ = fs.WalkDir(os.DirFS(dir), ".", func(name string, entry fs.DirEntry, err error) error { // The callback returns no error.
-		switch isOurs := isBuilt[name] || strings.HasPrefix(filepath.Base(name), project.ReservedPrefix); {
-		case len(files) == maxListedFiles:
-			return fs.SkipAll
-		case err != nil, entry.Name() == "__pycache__", entry.IsDir() && isOurs:
-			return fs.SkipDir
-		case isOurs:
-			return nil
-		case entry.IsDir():
-			_, installed := project.ReadInstallation(filepath.Join(dir, name))
-			for output := range installed {
-				isBuilt[filepath.Join(name, output)] = true
+		if written := sh.store.FindWritten(dir); written.Files > 0 {
+			sh.log.Warn("a program wrote files into its working directory, which this node has moved", "pipeline", pipeline,
+				"files", written.Files, "first", written.First, "to", written.KeptDir, "remedy", leftoversRemedy)
+			if buffer := sh.warnings.bufferOf(pipeline); buffer != nil {
+				buffer.written.Store(&written)
 			}
 		}
-		if info, err := entry.Info(); err == nil && info.Mode().IsRegular() {
-			files[name] = fileVersion{info.Size(), info.ModTime().UnixNano()}
-		}
-		return nil
-	})
-	return files
+		sh.warnings.workDirs.Delete(dir)
+		release()
+	}
 }
 
-// handleLeftovers serves the peer call of CheckWorkDirs.
-func (sh *shipManager) handleLeftovers(_ context.Context, req api.Place) (struct{}, error) {
-	for key := range sh.warnings.leftoverChecks.Range {
-		if check := key.(*leftoverCheck); check.pipeline == req.Pipeline {
-			check.warn()
+// handleLeftovers serves the peer call of CheckWorkDirs. It covers the working copies that were released, too.
+func (sh *shipManager) handleLeftovers(_ context.Context, req api.Place) (ship.Written, error) {
+	for dir, pipeline := range sh.warnings.workDirs.Range {
+		if pipeline != req.Pipeline {
+			continue
+		}
+		if written := sh.store.FindWritten(dir.(string)); written.Files > 0 {
+			return written, nil
 		}
 	}
-	return struct{}{}, nil
+	if buffer := sh.warnings.bufferOf(req.Pipeline); buffer != nil {
+		return *cmp.Or(buffer.written.Load(), new(ship.Written)), nil
+	}
+	return ship.Written{}, nil
 }
 
-// CheckWorkDirs has nodes warn of the files that a pipeline's shipped programs have left in their working directories. Call
-// it at the end of a run, before the last LogWarnings.
-func (n *Node) CheckWorkDirs(ctx context.Context, pipeline string, nodes []topology.NodeID) {
-	// A node that does not respond still warns in its own log.
-	_, _ = peers.AskAll[struct{}](ctx, n.peers, nodes, "ship/leftovers", api.Place{Pipeline: pipeline}, warningsTimeout+n.slack.extraWait())
+// CheckWorkDirs returns an error if a pipeline's shipped programs have left files in their working directories on nodes.
+// Call it at the end of a run.
+func (n *Node) CheckWorkDirs(ctx context.Context, pipeline string, nodes []topology.NodeID) error {
+	// A node that does not respond still keeps the files, and warns in its own log.
+	byNode, _ := peers.AskAll[ship.Written](ctx, n.peers, nodes, "ship/leftovers", api.Place{Pipeline: pipeline}, leftoversTimeout)
+	var first string
+	var places []string
+	for _, id := range slices.Sorted(maps.Keys(byNode)) {
+		if written := byNode[id]; written.Files > 0 {
+			first = cmp.Or(first, written.First)
+			places = append(places, fmt.Sprintf("  node %s keeps %s in %s", id, api.Plural(written.Files, "file"), written.KeptDir))
+		}
+	}
+	if len(places) == 0 {
+		return nil
+	}
+	return exitcode.Errorf(exitcode.Config, "a program wrote files such as %q into its working directory, which is not on this machine: %s\n%s",
+		first, leftoversRemedy, strings.Join(places, "\n"))
 }

@@ -7,8 +7,10 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
+	"weir/internal/ship"
 	"weir/node/internal/peers"
 	"weir/topology"
 )
@@ -31,7 +33,7 @@ const (
 
 // warningStore holds the warning buffers of one node. The zero value is ready to use, and is safe for concurrent use.
 type warningStore struct {
-	leftoverChecks sync.Map // the set of the *leftoverCheck of each working copy
+	workDirs sync.Map // the path of each working copy in use -> its pipeline
 
 	mu      sync.Mutex
 	buffers map[string]*warningBuffer // keyed by pipeline name
@@ -42,6 +44,8 @@ type warningBuffer struct {
 	// isLossless is set for `weir pipe`. A writer then waits for space, and the node's log gets only the lines that are dropped
 	// nevertheless. The Owner therefore polls ssh hosts too, whose log may be cut off at the end of the session.
 	isLossless bool
+	// written describes the last released working copy into which the pipeline's programs had written files.
+	written atomic.Pointer[ship.Written]
 
 	mu       sync.Mutex
 	firstSeq int // sequence number of lines[0]

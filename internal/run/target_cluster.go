@@ -43,6 +43,8 @@ const (
 	// removeTimeout is how long a run tries to remove its pipeline at the end. If that fails, the cluster removes the
 	// pipeline when it sees that the run's node has left.
 	removeTimeout = 10 * time.Second
+	// failedRunCheckTimeout is how long a run that has failed waits for the nodes to search their working directories.
+	failedRunCheckTimeout = 2 * time.Second
 	// maxNamePrefixBytes is how much of a pipeline's name UniquePipelineName keeps. The random suffix needs the rest.
 	maxNamePrefixBytes = 32
 )
@@ -280,16 +282,16 @@ func (r *clusterRun) hostsErr() error {
 
 // monitor polls the status until the pipeline ends. The poll interval grows with the age of the run, so that the end
 // is noticed after a small fraction of the run's duration.
-func (r *clusterRun) monitor(ctx, nodeCtx context.Context) error {
+func (r *clusterRun) monitor(ctx, nodeCtx context.Context) (err error) {
 	defer r.reportUnhealthyNodes(nodeCtx)
 	defer r.logWarnings(nodeCtx, true) // true marks the final call
-	defer r.checkWorkDirs(nodeCtx)
+	defer func() { err = r.checkWorkDirs(nodeCtx, err) }()
 	var haltWG sync.WaitGroup
 	defer haltWG.Wait()
 	haltCtx, stop := context.WithCancel(nodeCtx)
 	defer stop()
 	var halted atomic.Bool
-	err := watchPipeline(ctx, runmonitor.StatusSource{
+	err = watchPipeline(ctx, runmonitor.StatusSource{
 		Status: func(context.Context) (api.Status, error) {
 			r.halted = halted.Load()
 			return r.node.Status(nodeCtx)
@@ -363,15 +365,28 @@ func (r *clusterRun) checkStatus(ctx, nodeCtx context.Context, st api.Status) er
 	return nil
 }
 
-// checkWorkDirs has the live nodes warn of the files that the run's programs have left in their working directories.
-func (r *clusterRun) checkWorkDirs(ctx context.Context) {
+// checkWorkDirs returns the result of a run that has ended with runErr. A run that would succeed fails if its programs
+// have left files in their working directories. Any other run only prints that.
+func (r *clusterRun) checkWorkDirs(ctx context.Context, runErr error) error {
 	var ids []topology.NodeID
 	for _, n := range EligibleNodes(topology.Role{}, r.lastStatus) {
 		if n.State == "alive" {
 			ids = append(ids, topology.NodeID(n.ID))
 		}
 	}
-	r.node.CheckWorkDirs(ctx, r.pipeline.Name, ids)
+	hasSucceeded := runErr == nil || errors.Is(runErr, io.EOF)
+	if !hasSucceeded { // A node that has hung must not delay the error.
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, failedRunCheckTimeout)
+		defer cancel()
+	}
+	switch err := r.node.CheckWorkDirs(ctx, r.pipeline.Name, ids); {
+	case err != nil && hasSucceeded:
+		return err
+	case err != nil:
+		r.Say("warning: " + err.Error())
+	}
+	return runErr
 }
 
 // logWarnings fetches and logs the warnings that the nodes have newly recorded for this run, such as the stderr of its

@@ -38,6 +38,7 @@ const (
 // it to find out which files are in use. If the process that holds a lease crashes, the kernel releases the lock, and the
 // next acquireLease removes the lease and its working copy.
 type bundleLease struct {
+	store    *Store
 	cache    cacheDir
 	manifest *manifest
 	lockFile *os.File
@@ -57,7 +58,7 @@ func (s *Store) acquireLease(ctx context.Context, c cacheDir, m *manifest, needs
 		return nil, c.wrapDiskFull(err)
 	}
 	defer unlockFile(cacheLock)
-	pinned, err := c.collectLeases()
+	pinned, err := s.collectLeases(c)
 	if err != nil {
 		return nil, err
 	}
@@ -77,7 +78,7 @@ func (s *Store) acquireLease(ctx context.Context, c cacheDir, m *manifest, needs
 	if err := c.evict(pinned, capacityLeft, need-s.diskFreeBytes(string(c))); err != nil {
 		return nil, c.wrapDiskFull(err)
 	}
-	l := &bundleLease{cache: c, manifest: m, workDir: c.workPath(rand.Text())}
+	l := &bundleLease{store: s, cache: c, manifest: m, workDir: c.workPath(rand.Text())}
 	if l.lockFile, err = tryLockFile(l.workDir+leaseSuffix, os.O_CREATE|os.O_EXCL); err != nil {
 		return nil, c.wrapDiskFull(err)
 	}
@@ -107,17 +108,18 @@ func awaitFileLock(ctx context.Context, path string) (*os.File, error) {
 
 // collectLeases garbage-collects the leases and working copies of dead processes. It returns the sizes of the files that
 // the remaining leases pin, by hash.
-func (c cacheDir) collectLeases() (map[string]int64, error) {
+func (s *Store) collectLeases(c cacheDir) (map[string]int64, error) {
 	list, err := os.ReadDir(c.workPath(""))
 	pinned := make(map[string]int64)
 	for _, e := range list {
 		name, isLease := strings.CutSuffix(e.Name(), leaseSuffix)
+		name = strings.TrimSuffix(name, readySuffix)
 		switch f, err := tryLockFile(c.workPath(name+leaseSuffix), 0); { // no extra open flags, so a missing lease file is not created
 		case err == nil: // nobody holds the lease
 			unlockFile(f)
-			forceRemoveAll(c.workPath(e.Name()))
+			s.removeWorkingCopy(c.workPath(name))
 		case errors.Is(err, fs.ErrNotExist): // a working copy without a lease
-			forceRemoveAll(c.workPath(e.Name()))
+			s.removeWorkingCopy(c.workPath(name))
 		case isLease:
 			text, _ := os.ReadFile(c.workPath(e.Name())) // fails if the lease has just been released
 			if m, err := parseManifest(text); err == nil {
@@ -203,7 +205,10 @@ func (l *bundleLease) createWorkingCopy(ctx context.Context) (corruptErr error) 
 			return err
 		}
 	}
-	return corruptErr
+	if corruptErr != nil {
+		return corruptErr
+	}
+	return os.WriteFile(l.workDir+readySuffix, nil, 0o600)
 }
 
 // copyAndVerify copies one file into the working copy, and verifies the hash of the result. The kernel does the
@@ -263,8 +268,7 @@ func (l *bundleLease) touch() {
 // release removes the working copy and the lease file. The cached files remain, but may be evicted.
 func (l *bundleLease) release() {
 	l.touch()
-	forceRemoveAll(l.workDir)
-	forceRemoveAll(l.lockFile.Name())
+	l.store.removeWorkingCopy(l.workDir)
 	unlockFile(l.lockFile)
 }
 

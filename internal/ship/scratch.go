@@ -24,7 +24,7 @@ func (s *Store) NewScratch(ctx context.Context) (*Scratch, error) {
 		return nil, err
 	}
 	defer unlockFile(cacheLock)
-	if _, err := c.collectLeases(); err != nil {
+	if _, err := s.collectLeases(c); err != nil {
 		return nil, err
 	}
 	scratch := &Scratch{Dir: c.workPath(rand.Text())}
@@ -60,6 +60,6 @@ func (s *Store) RemoveAbandoned(ctx context.Context) {
 	}
 	if cacheLock, err := c.lock(ctx); err == nil {
 		defer unlockFile(cacheLock)
-		_, _ = c.collectLeases()
+		_, _ = s.collectLeases(c)
 	}
 }

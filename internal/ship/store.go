@@ -23,6 +23,8 @@ const DefaultCacheBytes = 10 << 30
 
 // Config specifies where a Store caches files, and how it reaches other nodes.
 type Config struct {
+	// BuiltFiles returns the paths, relative to a directory of a working copy, of what weir itself has put there. It may be nil.
+	BuiltFiles func(dir string) []string
 	// Dir is a directory reserved for the cache. Stores in any process of the same user may share it. If it is empty,
 	// the Store uses weir/hosts/HOST/ship in the user's cache directory, or a directory in os.TempDir if that cannot be
 	// created.
@@ -88,7 +90,7 @@ func (s *Store) findOffer(hash string) *Bundle {
 }
 
 // Fetch downloads and protects a bundle as Pin does, and also creates a directory with a verified working copy of it.
-// The copy is private to the caller, and programs may write to it. release removes it.
+// The copy is private to the caller, and programs may write to it. release removes it, apart from what FindWritten finds.
 func (s *Store) Fetch(ctx context.Context, hash string) (dir string, release func(), err error) {
 	lease, err := s.acquireBundle(ctx, hash, true) // with a working copy
 	if err != nil {

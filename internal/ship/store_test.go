@@ -167,6 +167,7 @@ func TestProgramsCannotModifyCache(t *testing.T) {
 	must(t, run.Run())
 	must(t, os.MkdirAll(filepath.Join(dir, "d", "e"), 0o700))
 	must(t, os.Chmod(filepath.Join(dir, "d"), 0))
+	defer forceRemoveAll(s.FindWritten(dir).KeptDir)
 	fetchAndCheck(t, s, b, files)
 	release()
 	fileTree{}.check(t, cacheDir(s.cfg.Dir).workPath(""))
