@@ -4,7 +4,7 @@ package admin
 //
 //  1. The node that got the revision requests a load of each changed role from all nodes that would run it.
 //  2. Each of those fetches the files, builds the environment, and loads the program in a process that gets no record.
-//  3. The first success lets the revision proceed. If every node fails, the revision is rejected.
+//  3. The first success lets the revision proceed. If every node fails, or there is none, the revision is rejected.
 //  4. After a rejection, or if the client has gone, the loads that are still running are canceled.
 //
 // The Raft log is not involved. A lost leader, a lost node or an interrupted command therefore leaves the previous version in
@@ -15,9 +15,13 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"slices"
+	"strings"
 	"sync"
 	"time"
 
+	"weir/consensus/state"
+	"weir/internal/step"
 	"weir/node/api"
 	"weir/node/internal/peers"
 	"weir/topology"
@@ -46,22 +50,45 @@ func (a *Admin) serveLoad(ctx context.Context, in *revisionRequest, send func(..
 	if err := p.Validate(); err != nil {
 		return api.BadConfig.Errorf("%s", err.Error())
 	}
+	if err := checkRolesHaveNodes(a.cfg.Consensus.State(), p); err != nil {
+		return err
+	}
 	return api.SendWhenDone(send, func() (api.Loaded, error) { return a.checkRolesLoad(ctx, p) })
 }
 
-// checkRolesLoad returns an error unless each shipped role that p changes loads on some node. A run, which has an Owner, has no
-// previous version to protect.
+// rolesToLoad returns the shipped roles that p changes. A run, which has an Owner, has no previous version to protect.
+func rolesToLoad(old state.Pipeline, p topology.Pipeline) []topology.Role {
+	return slices.DeleteFunc(slices.Clone(p.Roles), func(r topology.Role) bool {
+		prev, _ := old.Role(r.Name)
+		isRunning := prev.Spec == r.Spec && old.Bundle == p.Bundle && old.Failed == nil
+		return r.Spec == "" || isRunning || p.Owner != ""
+	})
+}
+
+// checkRolesHaveNodes returns an error if p changes a shipped role whose new version no node in the roster would run. A node
+// that has the role from its own file keeps that version, unless the role is a built-in step, whose settings are in the log.
+func checkRolesHaveNodes(s *state.State, p topology.Pipeline) error {
+	old, _ := s.Pipeline(p.Name)
+	for _, r := range rolesToLoad(old, p) {
+		kind := step.KindOfRole(r)
+		isBuiltIn := kind.Name != "" && !kind.UserCode
+		takesVersion := func(n topology.Node) bool { return isShippedTo(n, r) || isBuiltIn && n.Serves(p.Name, r.Name) }
+		if !slices.ContainsFunc(s.Roster, takesVersion) {
+			flags := strings.Join(append([]string{"--allow-exec"}, r.Needs...), " --tag ")
+			return api.BadConfig.Errorf("nothing was changed, since no node takes the shipped role %s: start one with %s, and apply again", r.Name, flags)
+		}
+	}
+	return nil
+}
+
+// checkRolesLoad returns an error if a shipped role that p changes loads on none of the nodes that would run it.
 func (a *Admin) checkRolesLoad(ctx context.Context, p topology.Pipeline) (api.Loaded, error) {
 	loaded := api.Loaded{Pipeline: p.Name}
 	s := a.cfg.Consensus.State()
 	old, _ := s.Pipeline(p.Name)
 	p.Version = old.Version + 1
 	checkID := rand.Text()
-	for _, r := range p.Roles {
-		prev, _ := old.Role(r.Name)
-		if isRunning := prev.Spec == r.Spec && old.Bundle == p.Bundle && old.Failed == nil; isRunning || p.Owner != "" {
-			continue
-		}
+	for _, r := range rolesToLoad(old, p) {
 		var ids []topology.NodeID
 		for _, n := range s.Roster {
 			if isShippedTo(n, r) {
