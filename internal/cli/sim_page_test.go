@@ -80,6 +80,7 @@ func TestPageOfSimulation(t *testing.T) {
 	page.waitUntil(`performance.getEntriesByType("resource").length === 0`)
 
 	page.do(chromedp.Navigate(urlOf("abandoned")))
+	page.waitForText(".headline", "10 records read, 0 lost; 3 not acked: in flight when a tap restarted")
 	page.waitForText(".unacked", "3 not acked: in flight when a tap restarted")
 
 	page.do(chromedp.Navigate(urlOf("allowed")))

@@ -59,15 +59,16 @@ func TestSimReportStartsWithResult(t *testing.T) {
 	read := check.Tally{Read: 7}
 	loss := simmodel.Finding{Counts: simmodel.Counts{Lost: 3}, Text: "role in reads stdin"}
 	for want, runs := range map[string][]*sim.Result{
-		"All guarantees held: 1,200 records read, 0 lost.":                   {{Tally: check.Tally{Read: 1200}}},
-		"All guarantees held: the sinks have the same 7 lines as without":    {{Tally: read, Outcome: &simmodel.Outcome{Compared: 7}}},
-		"No guarantee was violated, but this pipeline's settings allowed a ": {{Tally: read, Outcome: &simmodel.Outcome{Findings: []simmodel.Finding{loss}}}},
-		"No guarantee was violated, but role in waits.":                      {{Tally: read, Outcome: &simmodel.Outcome{Findings: []simmodel.Finding{{Text: "role in waits"}}}}},
-		"A guarantee was violated at 2.0 s: work-200 was given":              {newViolatedRun(1)},
-		"The simulation failed: stuck.":                                      {{Err: errors.New("stuck:\nstacks")}},
-		"All guarantees held in all 2 runs.":                                 {{Tally: read}, {Tally: read}},
-		"No violation was found, but the run read no record":                 {{}},
-		"No violation was found, but 1 of 2 runs read no record":             {{Tally: read}, {}},
+		"All guarantees held: 1,200 records read, 0 lost.":                    {{Tally: check.Tally{Read: 1200, Acked: 1200}}},
+		"All guarantees held: 9 records read, 0 lost; 2 not acked: in flight": {{Tally: check.Tally{Read: 9, Acked: 7, Abandoned: 2}}},
+		"All guarantees held: the sinks have the same 7 lines as without":     {{Tally: read, Outcome: &simmodel.Outcome{Compared: 7}}},
+		"No guarantee was violated, but this pipeline's settings allowed a ":  {{Tally: read, Outcome: &simmodel.Outcome{Findings: []simmodel.Finding{loss}}}},
+		"No guarantee was violated, but role in waits.":                       {{Tally: read, Outcome: &simmodel.Outcome{Findings: []simmodel.Finding{{Text: "role in waits"}}}}},
+		"A guarantee was violated at 2.0 s: work-200 was given":               {newViolatedRun(1)},
+		"The simulation failed: stuck.":                                       {{Err: errors.New("stuck:\nstacks")}},
+		"All guarantees held in all 2 runs.":                                  {{Tally: read}, {Tally: read}},
+		"No violation was found, but the run read no record":                  {{}},
+		"No violation was found, but 1 of 2 runs read no record":              {{Tally: read}, {}},
 	} {
 		t.Setenv("TMPDIR", t.TempDir())
 		out := new(strings.Builder)

@@ -24,7 +24,8 @@ func Headline(res *sim.Result) string {
 		return "No violation was found, but the run read no record, and so did not test delivery."
 	// Outcome is the comparison with the reference run. It is nil if the run had a synthetic workload, not a user's pipeline.
 	case res.Outcome == nil:
-		return fmt.Sprintf("All guarantees held: %s read, %s lost.", api.Plural(res.Read, "record"), api.Count(res.Lost))
+		counts := fmt.Sprintf("%s read, %s lost", api.Plural(res.Read, "record"), api.Count(res.Lost))
+		return "All guarantees held: " + strings.Join(append([]string{counts}, ExplainUnacked(res.Tally)...), "; ") + "."
 	// Each finding describes a difference from the reference run that the pipeline's own settings allow.
 	case len(res.Outcome.Findings) == 0:
 		return fmt.Sprintf("All guarantees held: the sinks have the same %s as without faults.", api.Plural(res.Outcome.Compared, "line"))
