@@ -208,10 +208,12 @@ func formatDeadLetterSummary(stats session.RunStats, command *pipelineRunner) (t
 	}
 	if stats.DeadLetters > 0 {
 		text += fmt.Sprintf("  kept   %s: weir dead list --data-dir %s\n", formatDeadLetterCount(stats.DeadLetters), command.DataDir)
+		records := stats.DeadLetters // Input that a tap has skipped is no record, so no replay sends it.
 		if s := command.watchdog.Session(); s != nil {
 			text += formatCauses(s.CountCauses())
+			records -= s.CountInvalidInput()
 		}
-		text += formatReplayAdvice(stats.DeadLetters, command.unreplayableCount(stats))
+		text += formatReplayAdvice(records, command.unreplayableCount(stats))
 	}
 	return text
 }

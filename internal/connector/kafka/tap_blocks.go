@@ -121,7 +121,8 @@ func (r *partitionReader) nextBlock(ctx context.Context) (stream.Out, stream.Pos
 		}
 		if limit := r.tap.cfg.RecordMax; len(value) > limit {
 			r.pos.offset = r.records[n].Offset
-			if err := r.skipBadInput(ctx, fmt.Errorf("the value has %d bytes, more than %d: raise record-max", len(value), limit)); err != nil {
+			cause := fmt.Errorf("the value has %d bytes, more than %d: raise record-max", len(value), limit)
+			if err := r.skipBadInput(ctx, cause, value); err != nil {
 				return stream.Out{}, nil, err
 			}
 			r.records = r.records[1:] // The oversized value is the first, since the size check above ends any block that has begun.

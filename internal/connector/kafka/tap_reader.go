@@ -141,7 +141,7 @@ func (r *partitionReader) nextRecord(ctx context.Context) (stream.Out, stream.Po
 	}
 	out, convertErr := r.convertRecord(r.records[0])
 	if convertErr != nil {
-		if err := r.skipBadInput(ctx, convertErr); err != nil {
+		if err := r.skipBadInput(ctx, convertErr, r.records[0].Value); err != nil {
 			return out, nil, err
 		}
 	}
@@ -157,15 +157,14 @@ func (r *partitionReader) nextRecord(ctx context.Context) (stream.Out, stream.Po
 	return out, r.encodedPos, nil
 }
 
-// skipBadInput counts and reports the unreadable input at the current offset, so that the caller can skip it. If the
-// tap is bounded ("until: end" in the pipeline file), it returns an error that stops the run instead.
-func (r *partitionReader) skipBadInput(ctx context.Context, cause error) error {
+// skipBadInput stores and reports the unreadable input at the current offset, so that the caller can skip it. value is nil
+// for a corrupt batch. If the tap is bounded ("until: end" in the pipeline file), it returns an error that stops the run instead.
+func (r *partitionReader) skipBadInput(ctx context.Context, cause error, value []byte) error {
 	cause = fmt.Errorf("%s, partition %d, offset %d: %w", r.tap.errorPrefix, r.partition, r.pos.offset, cause)
 	if r.tap.cfg.UntilEnd {
 		return text.BadDataErrorf("%v", cause)
 	}
-	badinput.Report(ctx, cause)
-	return nil
+	return badinput.Report(ctx, cause, value)
 }
 
 // decodeNextBatch decodes the next fetched batch. If the batch is corrupt, it discards the fetched data so that it is
@@ -188,7 +187,7 @@ func (r *partitionReader) decodeNextBatch(ctx context.Context) (err error) {
 	}
 	if err != nil {
 		r.decodedUpTo = nextOffset
-		return r.skipBadInput(ctx, err)
+		return r.skipBadInput(ctx, err, nil)
 	}
 	return nil
 }

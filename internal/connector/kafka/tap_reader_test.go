@@ -62,7 +62,7 @@ func TestUnboundedTapSkipsOversizedValue(t *testing.T) {
 		defer r.Close()
 		readAndAck(t, r, 1)
 		var tally badinput.Counter
-		_, _, err := r.Next(tally.NewContext(testContext(t), slog.New(slog.DiscardHandler)))
+		_, _, err := r.Next(tally.NewContext(testContext(t), slog.New(slog.DiscardHandler), nil))
 		n, reason := tally.Stats()
 		equal(t, reason, []any{err, n, strings.Contains(reason, "offset 0"), readAndAck(t, r, 1)}, []any{stream.ErrGap, 1, true, "b"})
 	}
@@ -133,7 +133,7 @@ func TestDamagedBatchIsFetchedAgain(t *testing.T) {
 		defer r.Close()
 		readAndAck(t, r, 1)
 		var tally badinput.Counter
-		out, _, _ := r.Next(tally.NewContext(testContext(t), slog.New(slog.DiscardHandler)))
+		out, _, _ := r.Next(tally.NewContext(testContext(t), slog.New(slog.DiscardHandler), nil))
 		n, _ := tally.Stats()
 		equal(t, "the first value", string(out.Body), want)
 		equal(t, "it is set aside", n == 1, want == "")

@@ -263,8 +263,7 @@ func (r *tableReader) handleOversizedRecord(ctx context.Context, body []byte) er
 	if r.Poll == 0 {
 		return err
 	}
-	badinput.Report(ctx, err)
-	return nil
+	return badinput.Report(ctx, err, body)
 }
 
 // Acked implements stream.AckedReader. All records before pos are acked.

@@ -174,7 +174,7 @@ func testOversizedRowIsSkipped(d *testDatabase) {
 	d.exec(`CREATE TABLE large (n int PRIMARY KEY, v text); INSERT INTO large VALUES (1, ''), (2, repeat('x', 2000)), (3, '')`)
 	r := d.openReader(d.newTap(Config{Table: "large", Cursor: []string{"n"}, Poll: time.Hour, Block: true, RecordMax: 1000}), nil)
 	var tally badinput.Counter
-	bodies, _ := d.readRecords(tally.NewContext(d.Context(), slog.New(slog.DiscardHandler)), r, 3)
+	bodies, _ := d.readRecords(tally.NewContext(d.Context(), slog.New(slog.DiscardHandler), nil), r, 3)
 	d.expectRows([]string{bodies[0], bodies[2]}, "1", "3")
 	if n, reason := tally.Stats(); n != 1 || bodies[1] != "" || !strings.Contains(reason, `n = ["2"]`) {
 		d.Errorf("%d rows were set aside: %s", n, reason)

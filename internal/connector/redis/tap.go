@@ -214,7 +214,9 @@ func (r *entryReader) Next(ctx context.Context) (stream.Out, stream.Position, er
 	r.pos.entryID, r.pos.entryOrdinal = entry.ID, r.pos.entryOrdinal+1
 	r.posBuf = r.pos.appendTo(r.posBuf[:0])
 	if err := r.buildBody(entry); err != nil {
-		badinput.Report(ctx, err)
+		if err := badinput.Report(ctx, err, formatEntry(entry)); err != nil {
+			return stream.Out{}, nil, err
+		}
 		return stream.Out{}, r.posBuf, stream.ErrGap
 	}
 	out := stream.Out{Body: r.body}
@@ -362,6 +364,14 @@ func (r *entryReader) buildBody(entry rueidis.XRangeSlice) error {
 		return reject("it has %d bytes, more than %d: raise record-max", len(r.body), maxBytes)
 	}
 	return nil
+}
+
+// formatEntry returns the fields and values of an entry as quoted strings on one line, like the arguments of XADD.
+func formatEntry(entry rueidis.XRangeSlice) (line []byte) {
+	for _, f := range entry.FieldValues {
+		line = fmt.Appendf(line, "%q %q ", f.Field, f.Value)
+	}
+	return bytes.TrimSuffix(line, []byte(" "))
 }
 
 // EntryError reports that an entry cannot be turned into a record, and Why gives the reason. The tap skips the entry.

@@ -169,7 +169,7 @@ func TestEntryBodies(t *testing.T) {
 		}
 		r := openReader(t, Stream{URL: server.URL(), Stream: name, Field: tc.field}, text.Config{RecordMax: maxBytes}, nil)
 		var tally badinput.Counter
-		out, pos, err := r.Next(tally.NewContext(t.Context(), slog.New(slog.DiscardHandler)))
+		out, pos, err := r.Next(tally.NewContext(t.Context(), slog.New(slog.DiscardHandler), nil))
 		got := string(out.Body)
 		if err != nil {
 			_, reason := tally.Stats()

@@ -169,7 +169,7 @@ func (r *CSVReader) Next(ctx context.Context) (stream.Out, stream.Position, erro
 		return stream.Out{}, nil, io.EOF
 	}
 	// A tap with unbounded input skips a bad row instead of failing. Discard the rest of such a row first.
-	if r.skippingLine {
+	if r.skippedLine != nil {
 		return r.skipLine(ctx, r.format.FirstLineLen)
 	}
 	for {

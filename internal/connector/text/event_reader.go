@@ -79,7 +79,7 @@ func NewEventReader(c Config, src Source, rule FramingRule, bytesBefore int64, a
 
 // Next returns the next event, or a block of events. The body and the position are valid until the next call.
 func (r *EventReader) Next(ctx context.Context) (stream.Out, stream.Position, error) {
-	if r.skippingLine {
+	if r.skippedLine != nil {
 		return r.skipLine(ctx, plainLineLen)
 	}
 	for {

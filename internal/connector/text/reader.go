@@ -73,8 +73,8 @@ type Reader struct {
 	corruptionErr error // the data error that ended the source early, or nil
 	atFileEnd     bool  // The pending bytes end a file, and another file follows.
 
-	unbounded    bool // Bad lines, rows and files are skipped instead of failing the tap.
-	skippingLine bool // The pending bytes start inside a line that is being skipped.
+	unbounded   bool     // Bad lines, rows and files are skipped instead of failing the tap.
+	skippedLine *badLine // set while the pending bytes start inside a line that is being skipped
 	// firstSkipErr is the error for the first bad input that was skipped. It is set only if the source does not read files,
 	// as with a pipe. Next returns it at the end, instead of io.EOF.
 	firstSkipErr error
@@ -148,7 +148,7 @@ func (r *Reader) Next(ctx context.Context) (stream.Out, stream.Position, error) 
 	if r.rule.Cut == FrameSlices {
 		return r.nextSlice(ctx)
 	}
-	if r.skippingLine {
+	if r.skippedLine != nil {
 		return r.skipLine(ctx, plainLineLen)
 	}
 	for {

@@ -12,7 +12,7 @@ import (
 
 // This file handles bad input for a Reader, which splits the bytes of a Source, such as files or a program's output,
 // into records. A bounded tap fails on bad input, because it can be corrected and read again. An unbounded tap must
-// keep running, so it skips the bad line, row or file.
+// keep running, so it skips the bad line, row or file, once package badinput has stored it.
 //
 // For a skipped item, the Reader returns stream.ErrGap and the position after the item. The item takes up a sequence
 // number like a record, but has no content.
@@ -37,15 +37,26 @@ const maxLineEndBytes = 6
 // largest value of the key "record-max", which limits the size of a record.
 const maxSkippedLineBytes = 256 << 20
 
-// reportSkip counts and logs a skipped item. For a source that does not read files, such as a program, it also saves
-// the first cause in r.firstSkipErr. Even an unbounded source of that kind may end, for example when the program exits.
-// The reader then returns the saved error instead of io.EOF, to show that the input was incomplete.
-func (r *Reader) reportSkip(ctx context.Context, cause error) {
-	badinput.Report(ctx, cause)
+// badLine is a line that is being skipped.
+type badLine struct {
+	cause error
+	// text is the part that was read so far. It has at most one byte more than is stored, which shows that there was more.
+	text []byte
+}
+
+func (l *badLine) add(text []byte) {
+	l.text = append(l.text, text[:min(len(text), badinput.MaxDataBytes+1-len(l.text))]...)
+}
+
+// reportSkip stores, counts and logs a skipped item. For a source that does not read files, such as a program, it also
+// saves the first cause in r.firstSkipErr. Even an unbounded source of that kind may end, for example when the program
+// exits. The reader then returns the saved error instead of io.EOF, to show that the input was incomplete.
+func (r *Reader) reportSkip(ctx context.Context, cause error, text []byte) error {
 	// The sources that read files are those that implement NumberedSource, which supplies file names and line numbers.
 	if _, readsFiles := r.src.(NumberedSource); !readsFiles {
 		r.firstSkipErr = cmp.Or(r.firstSkipErr, cause)
 	}
+	return badinput.Report(ctx, cause, bytes.TrimSuffix(text, []byte{'\n'}))
 }
 
 // discard consumes n pending bytes without making a record of them, and returns the position after them. The pending
@@ -58,25 +69,32 @@ func (r *Reader) discard(n int) stream.Position {
 	return r.advance(n, raw)
 }
 
-// skipLine discards the rest of a line of any length, using bounded memory. firstLineLen returns the size of the first
-// line of its argument, or 0 if that line does not end there.
+// skipLine discards the rest of r.skippedLine, which may have any length, and reports it at its end. firstLineLen returns the
+// size of the first line of its argument, or 0 if that line does not end there.
 func (r *Reader) skipLine(ctx context.Context, firstLineLen func([]byte) int) (stream.Out, stream.Position, error) {
 	_, readsFiles := r.src.(NumberedSource)
+	line := r.skippedLine
 	for start := r.bytesBefore; readsFiles || r.bytesBefore-start < maxSkippedLineBytes; { // bytesBefore counts the bytes consumed so far.
 		pending := r.buf[r.head:]
 		if n := firstLineLen(pending); n > 0 || r.atEOF || r.atFileEnd {
-			r.skippingLine = false
-			return stream.Out{}, r.discard(cmp.Or(n, len(pending))), stream.ErrGap
+			n = cmp.Or(n, len(pending))
+			line.add(pending[:n])
+			if err := r.reportSkip(ctx, line.cause, line.text); err != nil {
+				return stream.Out{}, nil, err
+			}
+			r.skippedLine = nil
+			return stream.Out{}, r.discard(n), stream.ErrGap
 		}
 		if n := (len(pending) - maxLineEndBytes) &^ 1; n > 0 { // An even number keeps UTF-16 aligned.
+			line.add(pending[:n])
 			r.discard(n)
 		}
 		if err := r.fill(ctx); err != nil {
 			return stream.Out{}, nil, err
 		}
 	}
-	// The line is longer than maxSkippedLineBytes. Give up, with the error that reportSkip has saved.
-	return stream.Out{}, nil, r.firstSkipErr
+	// The line is longer than maxSkippedLineBytes, so give up.
+	return stream.Out{}, nil, cmp.Or(r.firstSkipErr, line.cause)
 }
 
 func plainLineLen(text []byte) int { return bytes.IndexByte(text, '\n') + 1 }
@@ -97,8 +115,7 @@ func (r *Reader) handleBadLine(ctx context.Context, cause error) (stream.Out, st
 			return stream.Out{}, nil, err
 		}
 	}
-	r.reportSkip(ctx, cause)
-	r.skippingLine = true
+	r.skippedLine = &badLine{cause: cause}
 	return r.skipLine(ctx, plainLineLen)
 }
 
@@ -109,7 +126,9 @@ func (r *Reader) handleBadFile(ctx context.Context, cause error) (stream.Out, st
 	if !canSkip || !r.unbounded || stream.ExitCode(cause) != 65 {
 		return stream.Out{}, nil, cause
 	}
-	r.reportSkip(ctx, cause)
+	if err := r.reportSkip(ctx, cause, nil); err != nil {
+		return stream.Out{}, nil, err
+	}
 	r.buf = r.buf[:r.head]
 	r.atEOF = false
 	r.atFileEnd = false
@@ -139,13 +158,15 @@ func (r *CSVReader) handleBadRow(ctx context.Context, cause *csv.RowError) (stre
 	if n == 0 && r.corruptionErr != nil { // The row is incomplete because the compressed file is corrupt from here on.
 		return r.handleBadFile(ctx, r.corruptionErr)
 	}
-	r.reportSkip(ctx, r.withFileName(cause))
 	r.hasRows = true
 	if n > 0 {
+		if err := r.reportSkip(ctx, r.withFileName(cause), pending[:n]); err != nil {
+			return stream.Out{}, nil, err
+		}
 		r.line += r.format.CountLines(pending[:n])
 		return stream.Out{}, r.discard(n), stream.ErrGap
 	}
 	r.line++
-	r.skippingLine = true
+	r.skippedLine = &badLine{cause: r.withFileName(cause)}
 	return r.skipLine(ctx, r.format.FirstLineLen)
 }

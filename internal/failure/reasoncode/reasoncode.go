@@ -30,6 +30,7 @@ const (
 const (
 	NeedsFromStart Code = "needs_from_start" // The message names --from-start as a remedy.
 	InferredSchema Code = "inferred_schema"  // A line does not fit the columns that a sink has inferred.
+	InvalidInput   Code = "invalid_input"    // A tap has skipped input that it cannot turn into a record.
 	NoStorageNode  Code = "no_storage_node"  // The peer does not store dead letters.
 )
 

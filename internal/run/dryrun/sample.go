@@ -54,7 +54,7 @@ func (s *tapSample) readSample(ctx context.Context, cfg Config) error {
 	var g errgroup.Group
 	defer g.Wait()
 	// Through this context, the tap logs any malformed input that it skips.
-	ctx, cancel := context.WithCancel(new(badinput.Counter).NewContext(ctx, cfg.Log.With("role", s.role)))
+	ctx, cancel := context.WithCancel(new(badinput.Counter).NewContext(ctx, cfg.Log.With("role", s.role), nil))
 	defer cancel()
 	records := make(chan stream.Out)
 	g.Go(func() error { // stopped by cancel

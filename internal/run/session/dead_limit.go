@@ -9,6 +9,7 @@ import (
 
 	"weir/internal/dead"
 	"weir/internal/failure/exitcode"
+	"weir/internal/failure/reasoncode"
 	"weir/internal/plan"
 	"weir/internal/run/datadir"
 	"weir/internal/run/runmonitor"
@@ -28,6 +29,8 @@ import (
 type deadTotal struct {
 	letters int    // stored dead letters
 	lines   uint64 // their lines, and those that count of a port "dead"
+	// invalidInput counts the dead letters that taps have made of input that they skipped. No replay can fix those.
+	invalidInput int
 	// sinceResetByRole has the lines of the dead letters, apart from those that a start over has kept from an earlier output.
 	sinceResetByRole map[string]uint64
 }
@@ -39,11 +42,21 @@ func (s *Session) countDead() (total deadTotal, err error) {
 	keptAt := s.Dir.LettersKeptAt()
 	for _, l := range letters {
 		total.letters, total.lines = total.letters+1, total.lines+l.Lines
+		if l.Code == reasoncode.InvalidInput {
+			total.invalidInput++
+		}
 		if l.TimeMS >= keptAt.UnixMilli() {
 			total.sinceResetByRole[l.Role] += l.Lines
 		}
 	}
 	return total, err
+}
+
+// CountInvalidInput returns how many of the dead letters hold input that a tap has skipped. It must be called while no node
+// runs. The count only serves as advice, so an error makes it 0.
+func (s *Session) CountInvalidInput() int {
+	total, _ := s.countDead()
+	return total.invalidInput
 }
 
 func (s *Session) countedLetters() (letters []datadir.CountedLetter, err error) {
@@ -76,13 +89,17 @@ func (s *Session) checkNothingMissing(stats RunStats) error {
 	switch {
 	case err != nil:
 		return err
-	case stats.SetAside > 0:
+	case stats.SetAside > 0 && s.DataDir == "": // With a data directory, the items are dead letters.
 		return exitcode.Errorf(exitcode.Data, "the output lacks %s of invalid input that this run has skipped",
 			api.Plural(int(stats.SetAside), "item"))
 	case s.allowsDead(total):
 		return nil
 	case total.letters == 0:
 		return exitcode.Errorf(exitcode.Data, "%s went to a dead port, and --fail-on-dead is set", api.Plural(int(total.lines), "line"))
+	case total.letters == total.invalidInput:
+		return exitcode.Errorf(exitcode.Data, "the output lacks %s of invalid input, which weir dead list --data-dir %s shows: "+
+			"allow that with --max-dead %d, or add it to the input again in a valid form and run weir dead drop --all %s --data-dir %s",
+			api.Plural(total.letters, "item"), s.DataDir, total.lines, s.Name, s.DataDir)
 	}
 	return exitcode.Errorf(exitcode.Data, "the output is incomplete, since the data directory has %s: fix the cause and run "+
 		"with --replay-dead, allow that with --max-dead %d, or run weir dead drop --all %s --data-dir %s",

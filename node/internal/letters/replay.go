@@ -17,6 +17,7 @@ import (
 
 	"weir/internal/base/wait"
 	"weir/internal/dead"
+	"weir/internal/failure/reasoncode"
 	"weir/internal/jobs"
 	"weir/internal/record/brokermsg"
 	"weir/internal/record/docbuffer"
@@ -223,6 +224,8 @@ func (r *localReplay) checkReplayable(id string, p topology.Pipeline) bool {
 	case errors.Is(err, dead.ErrNone):
 	case err != nil:
 		r.warnf("dead letter %s: %v", id, err)
+	case l.Code == reasoncode.InvalidInput:
+		r.warnf("dead letter %s is input that tap %s could not read: add it to the input again in a valid form, and drop the dead letter", id, l.Role)
 	case l.Port != "":
 		r.warnf("dead letter %s was emitted by role %s on port %s, which has no edge: there is no role to replay it into", id, l.Role, l.Port)
 	case c.Header[jobs.HeaderJob] != "": // Roles drop the records of a job that has finished.

@@ -59,7 +59,8 @@ func (rr *roleRunner) countTowardsDeadLimit(letter stream.Out, mayReject bool) (
 func (rr *roleRunner) stopAtDeadLimit() bool {
 	rr.deadLimit.stopOnce.Do(func() {
 		p, _ := rr.Consensus.State().Pipeline(rr.key.Pipeline)
-		if rr.deadLimit.isStopped = slices.Contains(rr.haltableRoles(p), rr.key.Role); rr.deadLimit.isStopped {
+		rr.deadLimit.isStopped = rr.inlet != nil && slices.Contains(rr.haltableRoles(p), rr.key.Role) // A tap has no inlet.
+		if rr.deadLimit.isStopped {
 			rr.inlet.StopIntake()
 		}
 	})
@@ -72,8 +73,8 @@ func (rr *roleRunner) admitDeadLetter(l stream.Letter, mayReject bool) bool {
 	return rr.DeadLetters.Has(l) || rr.countTowardsDeadLimit(l.Record.Out, mayReject)
 }
 
-// shardDeadLetterFunc returns the function that stores the dead letters of a shard, which do not pass the inlet.
-func (rr *roleRunner) shardDeadLetterFunc(p state.Pipeline) func(context.Context, stream.Letter) error {
+// directDeadLetterFunc returns the function that stores the dead letters of a shard or a tap, which pass no inlet.
+func (rr *roleRunner) directDeadLetterFunc(p state.Pipeline) func(context.Context, stream.Letter) error {
 	store := rr.countFailedLines(rr.deadLetterFunc(p))
 	if store == nil || rr.MaxDead == nil {
 		return store

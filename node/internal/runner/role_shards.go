@@ -174,7 +174,7 @@ func (rr *roleRunner) openState(p clusterstate.Pipeline, r topology.Role) {
 	// Misrouted is called when a record arrives for another node's shard, Moved when this node loses a shard, and Dead to
 	// store a dead letter.
 	shards := rr.Stores.Role(shardhost.RoleConfig{
-		Pipeline: p, Role: r, Open: rr.cfg.Shard, Misrouted: rr.resetInboundLinks, Dead: rr.shardDeadLetterFunc(p),
+		Pipeline: p, Role: r, Open: rr.cfg.Shard, Misrouted: rr.resetInboundLinks, Dead: rr.directDeadLetterFunc(p),
 		Moved: func() {
 			rr.cancel(shardhost.ErrMoved)
 			wait.Notify(rr.reconcileDue)

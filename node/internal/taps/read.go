@@ -184,8 +184,8 @@ func (t *Reader) runSource(run *partitionRun, cfg send.SourceConfig, checkpoints
 	source.Pause(t.mustPauseSourcesLocked())
 	run.source, run.checkpoints = source, checkpoints
 	t.mu.Unlock()
-	// Through this context, the reader counts and logs the malformed input that it skips.
-	readCtx := run.part.skipped.NewContext(t.ReadCtx, t.Log.With("pipeline", t.Key.Pipeline, "role", t.Key.Role))
+	// Through this context, the reader stores, counts and logs the malformed input that it skips.
+	readCtx := run.part.skipped.NewContext(t.ReadCtx, t.Log.With("pipeline", t.Key.Pipeline, "role", t.Key.Role), t.badInputStore(cfg, source))
 	// After a cluster recovery, a role with state finishes its stored output, and then continues in a new generation. In
 	// that case, limitToStoredOutput ends the read once that output has been read.
 	err := errors.Join(source.Run(run.ctx, t.limitToStoredOutput(readCtx, run)), cfg.Reader.Close())

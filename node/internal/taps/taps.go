@@ -25,6 +25,7 @@ import (
 	"weir/internal/state/cachestore"
 	"weir/node/internal/checkpoint"
 	"weir/node/internal/quiesce"
+	"weir/stream"
 	"weir/stream/datapath"
 	"weir/stream/send"
 	"weir/topology"
@@ -81,4 +82,6 @@ type Config struct {
 	StopReading context.CancelFunc
 	// FailOnError fails the pipeline with an error, unless the context is done.
 	FailOnError func(context.Context, error)
+	// StoreDeadLetter stores the input that the tap skips. It is nil if the pipeline has no place for dead letters.
+	StoreDeadLetter func(context.Context, stream.Letter) error
 }

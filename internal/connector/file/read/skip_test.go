@@ -29,7 +29,7 @@ func readUntilIdle(t *testing.T, r stream.Reader) (result readResult) {
 	t.Helper()
 	defer r.Close()
 	var tally badinput.Counter
-	ctx, cancel := context.WithTimeout(tally.NewContext(t.Context(), slog.New(slog.DiscardHandler)), time.Minute)
+	ctx, cancel := context.WithTimeout(tally.NewContext(t.Context(), slog.New(slog.DiscardHandler), nil), time.Minute)
 	defer cancel()
 	var last stream.Position
 	for {

@@ -105,7 +105,9 @@ func (r *wholeFileReader) readNextFile(ctx context.Context) (stream.Out, error) 
 	isBadInput := isTooLarge && r.tap.Config.Watch
 	switch {
 	case isBadInput:
-		badinput.Report(ctx, err)
+		if err := badinput.Report(ctx, err, nil); err != nil {
+			return out, err
+		}
 	case p.skipOnOpenError(i, err):
 		return stream.Out{}, stream.ErrGap
 	case err != nil:

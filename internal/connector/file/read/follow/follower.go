@@ -118,7 +118,9 @@ func (fl *follower) Read(ctx context.Context, p []byte) (int, error) {
 		fl.setPartialLine(n == 0 && fl.file != nil && fl.readOffset > fl.pos.Offset)
 		// A compressed file that is corrupt cannot be read any further. Report it, and go on to the next file.
 		if _, damaged := errors.AsType[*text.DamagedError](err); damaged && fl.file != nil {
-			badinput.Report(ctx, err)
+			if err := badinput.Report(ctx, err, nil); err != nil {
+				return 0, err
+			}
 			return 0, fl.endFile()
 		}
 		if err == nil {

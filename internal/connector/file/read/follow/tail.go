@@ -189,8 +189,9 @@ func (t *fileTail) readOrSwitchFile(ctx context.Context, p []byte) (int, error) 
 	case err == nil:
 		t.clearReadError()
 	case damaged && t.file != nil:
-		badinput.Report(ctx, err)
-		err = t.endFile()
+		if err = badinput.Report(ctx, err, nil); err == nil {
+			err = t.endFile()
+		}
 	case errors.Is(err, text.ErrRewind):
 		err = t.verifyFoundFile(willRewind)
 	case t.inGlob && t.needsSearch && errors.Is(err, fs.ErrNotExist):

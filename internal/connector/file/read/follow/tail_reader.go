@@ -218,7 +218,10 @@ func (r *tailReader) runTimeSlice(ctx context.Context, t *fileTail) error {
 		return cmp.Or(context.Cause(ctx), err)
 	case !isWaiting:
 		if !t.done {
-			badinput.Report(ctx, err)
+			if err := badinput.Report(ctx, err, nil); err != nil {
+				r.ready = append(r.ready, t)
+				return err
+			}
 			r.tailSet.rejectFile(t.path)
 			r.recordUnreadable(t.path, err)
 		}
