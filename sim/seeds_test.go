@@ -63,6 +63,7 @@ func TestShrunkScenarios(t *testing.T) {
 		"recovery-without-response.txt":        {8900387, false},
 		"old-log-beside-recovered.txt":         {1, false},
 		"recovered-partition-is-done.txt":      {1, false},
+		"leaderless-read-after-end.txt":        {2, false},
 		"credit-beyond-maximum.txt":            {8900745, false},
 	} {
 		t.Run(file, func(t *testing.T) {

@@ -357,6 +357,9 @@ func (t *Reader) handleInputReset(run *partitionRun, gen uint64, cause error) er
 // startGeneration stores the next generation of a partition in the log, with its read history. On success it returns
 // errRestartRead.
 func (t *Reader) startGeneration(run *partitionRun, gen uint64, history []byte) error {
+	if err := t.removeOpenMarker(run.part); err != nil {
+		return err
+	}
 	c := run.claim
 	if bytes.Equal(history, c.ReadHistory) {
 		history = nil // The log already has it.
@@ -385,6 +388,9 @@ func (t *Reader) startGeneration(run *partitionRun, gen uint64, history []byte) 
 // which stops the tap.
 func (t *Reader) handleRunEnded(ctx context.Context, run *partitionRun) error {
 	part := run.part
+	if run.err == nil && run.done {
+		run.err = t.removeOpenMarker(part)
+	}
 	t.mu.Lock()
 	done := run.err == nil && run.done
 	part.pastStats = part.stats()

@@ -66,7 +66,8 @@ var (
 //
 // A node that restarts while there is no leader resumes under its old claim, unless another node may have the
 // partition. A tap that reads a glob of files waits for a leader instead. The node's own copy of the position may be out
-// of date, and refer to files that were deleted after they had been read.
+// of date, and refer to files that were deleted after they had been read. So does a tap whose generation may have ended
+// (leaderless.go).
 type Reader struct {
 	*Env
 	Config
@@ -375,6 +376,7 @@ func (t *Reader) applyDecisionLocked(ctx context.Context, facts partitionFacts) 
 		readerLost := mayHaveLostReader(facts.state, part.previousClaim, c)
 		part.run = t.startRun(ctx, &partitionRun{part: part, claim: c, readerLost: readerLost}, func(run *partitionRun) error {
 			t.warnIfPositionLost(run.claim)
+			t.writeOpenMarker(run)
 			return t.readPartition(run)
 		})
 		part.lastClaim = c
@@ -383,7 +385,7 @@ func (t *Reader) applyDecisionLocked(ctx context.Context, facts partitionFacts) 
 		// The position in the cluster state may be out of date. A reader that takes over from an earlier claim, whose number is
 		// in PreviousNumber, first asks the downstream nodes for their low-water marks. Set it, so that this reader does so too.
 		c.PreviousNumber = c.Number
-		part.run = t.startRun(ctx, &partitionRun{part: part, claim: c, leaderless: true}, t.readPartition)
+		part.run = t.startRun(ctx, &partitionRun{part: part, claim: c, leaderless: true}, t.readLeaderless)
 	// The partition is finished, but this node may have missed its last checkpoint. A new claim brings the newest position to
 	// all nodes. firstDoneClaim remembers the claim whose position cannot be trusted.
 	case doRefreshPosition:
