@@ -7,6 +7,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"weir/internal/base/ratemeter"
 	"weir/internal/base/terminal"
 	"weir/internal/connector/kinds"
 	"weir/internal/pipefile"
@@ -47,7 +48,7 @@ func (p runProgress) formatLine(width int) string {
 	parts := []string{
 		p.Name, in, out, elapsed + p.formatRemaining(),
 		// "buffered" is the memory that unacked records take up.
-		formatRate(p.PerSecond), "buffered " + api.Size(totalHeldBytes(p.Status)), "leader " + leader,
+		p.Rate(p.PerSecond), "buffered " + api.Size(totalHeldBytes(p.Status)), "leader " + leader,
 	}
 	for len(parts) > 1 && utf8.RuneCountInString(strings.Join(parts, "  ")) > width {
 		parts = parts[:len(parts)-1]
@@ -131,33 +132,23 @@ func totalInputLag(p api.Pipeline) (lag api.Lag) {
 	return lag
 }
 
-// rateSmoothing is the weight of the latest sample in the moving average of the displayed rate. The average spans about
-// a second.
-const rateSmoothing = 0.2
-
 // A progressMeter turns the statuses that are polled during a run into its progress display.
 type progressMeter struct {
 	runProgress
 	showBars bool         // below the line, show a bar for each role that indicates how busy it is
 	recent   []api.Status // the statuses of the last second, oldest first
 
-	// Both rates count finished lines. Acks come only for complete blocks, and a filter or an aggregate writes little, so the
-	// display has the higher one.
-	ackRate, outputRate float64
+	ackRate *ratemeter.Meter // observes ackedLines
 }
 
 // update records a new status st. p is the run's pipeline in st.
 func (m *progressMeter) update(st api.Status, p api.Pipeline, elapsed time.Duration) {
-	if p.LinesIn < m.LinesIn { // The counters were reset, because the run has started to read its input again.
-		m.recent = nil
-	} else if len(m.recent) > 0 {
-		smooth := func(rate, lines float64) float64 {
-			return rate + rateSmoothing*(max(lines, 0)/(elapsed-m.Took).Seconds()-rate)
-		}
-		m.ackRate = smooth(m.ackRate, ackedLines(p)-ackedLines(m.Pipeline))
-		m.outputRate = smooth(m.outputRate, float64(p.LinesOut)-float64(m.LinesOut))
-		m.PerSecond = max(m.ackRate, m.outputRate)
+	if m.ackRate == nil || p.LinesIn < m.LinesIn { // The counters are reset if the run starts to read its input again.
+		m.recent, m.ackRate = nil, new(ratemeter.Meter)
 	}
+	// Both rates count finished lines. Acks come only for complete blocks and files, and a filter or an aggregate writes little,
+	// so the display has the higher one.
+	m.PerSecond = max(m.ackRate.Observe(time.Time{}.Add(elapsed), uint64(ackedLines(p))), p.LinesOutPerSecond)
 	m.Status, m.Pipeline, m.Took = st, p, elapsed
 	m.Input = totalInputLag(p)
 	// A status arrives about once per run.MaxPollInterval, so this keeps those of the last second.
@@ -171,14 +162,6 @@ func ackedLines(p api.Pipeline) float64 {
 		read, acked = read+t.Read, acked+t.Acked
 	}
 	return float64(p.LinesIn) * float64(acked) / float64(max(read, 1))
-}
-
-// formatRate has a decimal for slow work, which would otherwise seem to have stopped.
-func formatRate(perSecond float64) string {
-	if perSecond >= 0.05 && perSecond < 1 {
-		return fmt.Sprintf("%.1f/s", perSecond)
-	}
-	return formatCount(uint64(perSecond)) + "/s"
 }
 
 // render shows the current progress on console.

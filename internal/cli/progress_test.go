@@ -24,14 +24,14 @@ func TestProgressLine(t *testing.T) {
 		width int
 		want  string
 	}{
-		{running, 90, "gosrc  2,853,112 lines in  223,980 out  4s  310,400/s  buffered 8.3 MiB  leader names-2"},
-		{sized, 94, "gosrc  2,853,112 lines in  223,980 out  4s  25 % read, 13s left  310,400/s  buffered 8.3 MiB"},
+		{running, 96, "gosrc  2,853,112 lines in  223,980 out  4s  310,401 lines/s  buffered 8.3 MiB  leader names-2"},
+		{sized, 100, "gosrc  2,853,112 lines in  223,980 out  4s  25 % read, 13s left  310,401 lines/s  buffered 8.3 MiB"},
 		{acked, 70, "gosrc  2,853,112 lines in  223,980 out  4s  19 % done, 1m30s left"},
 		{unbounded, 70, "gosrc  2,853,112 lines in  223,980 out  4s  5,000 entries behind"},
-		{running, 79, "gosrc  2,853,112 lines in  223,980 out  4s  310,400/s  buffered 8.3 MiB"},
+		{running, 85, "gosrc  2,853,112 lines in  223,980 out  4s  310,401 lines/s  buffered 8.3 MiB"},
 		{running, 45, "gosrc  2,853,112 lines in  223,980 out  4s"},
 		{running, 10, "gosrc"},
-		{leaderless, 90, "gosrc  2,853,112 lines in  223,980 out  4s  310,400/s  buffered 0 B  leader none"},
+		{leaderless, 96, "gosrc  2,853,112 lines in  223,980 out  4s  310,401 lines/s  buffered 0 B  leader none"},
 		{starting, 79, "p  starting 1 node  0s"},
 		{waiting, 79, "other  starting 8 nodes  1s"},
 		{idle, 79, "other  nothing read yet on 8 nodes  1s"},
@@ -63,19 +63,21 @@ func TestNumberFormatting(t *testing.T) {
 
 func TestRateCountsFinishedWork(t *testing.T) {
 	for name, c := range map[string]struct {
-		acked, out uint64 // in each step
-		want       string
+		acked uint64 // in each step
+		out   float64
+		want  string
 	}{
-		"all is read, but nothing is done": {want: "0/s"},
-		"a filter":                         {acked: 1, want: "49/s"},
-		"a block that is not complete":     {out: 3, want: "14/s"},
+		"all is read, but nothing is done": {want: "0 lines/s"},
+		"a filter":                         {acked: 1, want: "50 lines/s"},
+		"a block that is not complete":     {out: 15, want: "15 lines/s"},
+		"calls that take 3 s":              {out: 1.0 / 3, want: "0.33 lines/s"},
 	} {
 		var m progressMeter
 		for step := range uint64(50) {
-			p := api.Pipeline{LinesIn: 1000, LinesOut: step * c.out, Taps: []api.Tap{{Read: 100, Acked: step * c.acked}}}
+			p := api.Pipeline{LinesIn: 1000, LinesOutPerSecond: c.out, Taps: []api.Tap{{Read: 100, Acked: step * c.acked}}}
 			m.update(api.Status{}, p, time.Duration(step)*200*time.Millisecond)
 		}
-		if got := formatRate(m.PerSecond); got != c.want {
+		if got := m.Rate(m.PerSecond); got != c.want {
 			t.Errorf("%s: got %s, want %s", name, got, c.want)
 		}
 	}

@@ -234,6 +234,9 @@ func writePipelines(b *strings.Builder, pipelines []api.Pipeline) {
 			in, out := formatAmounts(p)
 			fmt.Fprintf(b, "%s: %s, %s\n", p.Name, in, out)
 		}
+		if p.State == "running" && p.LinesInPerSecond+p.LinesOutPerSecond > 0 {
+			fmt.Fprintf(b, "%s: %s in, %s out\n", p.Name, p.Rate(p.LinesInPerSecond), p.Rate(p.LinesOutPerSecond))
+		}
 		if p.LongestFile != nil {
 			fmt.Fprintf(b, "%s: %s\n", p.Name, terminal.Sanitize(p.LongestFile.Text))
 		}

@@ -91,7 +91,7 @@ func formatLoadTables(report api.Why, verbose bool) string {
 		}
 		return pipeline + "/" + name
 	}
-	columns := []string{"ROLE", ">NODES", ">RECORDS/S", ">BUSY", ">BLOCKED", ">IDLE", ""}      // ">" right-aligns a column.
+	columns := []string{"ROLE", ">NODES", ">LINES/S", ">BUSY", ">BLOCKED", ">IDLE", ""}        // ">" right-aligns a column.
 	if slices.ContainsFunc(report.Roles, func(r api.RoleLoad) bool { return r.Lag.Known() }) { // Lag is a tap's unacked input.
 		columns = append(columns, ">LAG")
 	}
@@ -102,7 +102,7 @@ func formatLoadTables(report api.Why, verbose bool) string {
 			continue
 		}
 		row := []string{
-			qualify(r.Pipeline, r.Role), strconv.Itoa(r.Nodes), formatCount(uint64(math.Round(r.PerSecond))),
+			qualify(r.Pipeline, r.Role), strconv.Itoa(r.Nodes), api.Decimal(r.LinesPerSecond),
 			api.Percent(r.Busy), api.Percent(r.Blocked), api.Percent(r.Idle), formatLoadBar(r.Busy, r.Blocked),
 		}
 		if r.Lag.Known() {

@@ -47,7 +47,7 @@ func TestWhyFindsBottleneck(t *testing.T) {
 		{api.CauseNone, "{generate: {size: 20, rate: 50}}", cat, discard, "", 1, `nothing limits it: it keeps up with its input \([1-9]\d`},
 		{api.CauseNone, "{generate: {size: 20, rate: 4}}", "{sh: 'exit 65'}", discard, "", 1, `But work is producing`},
 		{api.CauseSlowProgram, flood, sleepingRole("0.02", cpus), discard, "", 2,
-			`work limits it \(2 nodes, busy \d+ %, [\d,]+ records/s; upstream blocked \d+ %\)\. It waits for its program: \d\d ms a record`},
+			`work limits it \(2 nodes, busy \d+ %, [\d,.]+ lines/s; upstream blocked \d+ %\)\. It waits for its program: \d\d ms a record`},
 		{api.CauseFewHandlers, flood, sleepingRole("0.02", 1), discard, "", 1, `only 1 handler on w1.* Raise procs`},
 		{api.CauseSlowNode, flood, sleepingRole(`$ENV{WEIR_NODE} eq "w2" ? 0.2 : 0.01`, cpus), discard, "", 2, `Node w2 takes .* weir drain w2`},
 		{api.CauseSkewedKey, flood, sleepingRole("0.02", cpus), discard, "by: key, key: 'field:2'", 2, `The key field:2 is skewed`},

@@ -16,9 +16,9 @@ type Lag struct {
 	Behind int64 `json:"behind" doc:"input that is not acked yet"`
 	Total  int64 `json:"total,omitempty" doc:"the whole input, the acked part included; absent if it has no end"`
 	Files  int64 `json:"files,omitempty" doc:"files or objects that are not acked to their end"`
-	// Done estimates how much of Behind is already stored in the sinks. A block is acked only once all its lines are
-	// stored, so the lag alone understates the progress.
-	Done int64 `json:"done,omitempty" doc:"of a sum: an estimate of the part of behind whose lines are stored, though their blocks are not acked yet"`
+	// Done estimates how much of Behind has already reached the sinks. A block is acked only once all its lines are
+	// stored, and a Parquet sink stores them only with their file, so the lag alone understates the progress.
+	Done int64 `json:"done,omitempty" doc:"of a sum: an estimate of the part of behind whose lines have reached the sinks, though they are not acked yet"`
 
 	AckedPerSecond  float64 `json:"acked_per_s,omitempty" doc:"how fast input was acked in the last seconds"`
 	GrowthPerSecond float64 `json:"growth_per_s,omitempty" doc:"how fast the lag grows; negative while it shrinks, absent until it was measured twice"`

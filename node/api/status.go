@@ -14,6 +14,7 @@ package api
 
 import (
 	"context"
+	"strconv"
 
 	"weir/internal/failure/reasoncode"
 )
@@ -29,6 +30,7 @@ type Source interface {
 // displays. The field names are stable.
 type Status struct {
 	Cluster string   `json:"cluster"`
+	Node    string   `json:"node,omitempty" doc:"the node that has responded"`
 	Epoch   uint64   `json:"epoch"` // increases whenever the roster or a pipeline's graph changes
 	Leader  string   `json:"leader"`
 	Term    uint64   `json:"term"`
@@ -113,6 +115,8 @@ type Role struct {
 	BlockedSeconds float64 `json:"blocked_seconds"` // time spent waiting for credit or memory, because downstream roles are slower
 	IdleSeconds    float64 `json:"idle_seconds"`    // time spent with nothing to do
 	RecordsTotal   uint64  `json:"records_total"`   // read by a tap, written by a sink, handled by any other
+	// LinesPerSecond is measured over a period that is long enough to hold several increases.
+	LinesPerSecond float64 `json:"lines_per_s,omitempty" doc:"how fast a tap reads lines, or any other role finishes those of its input"`
 	// Halted reports that a slow role starts no new calls to its program or endpoint, because its node or its run is
 	// stopping.
 	Halted bool `json:"halted,omitempty"`
@@ -207,6 +211,9 @@ type Pipeline struct {
 	Taps         []Tap         `json:"taps"`
 	Missing      []Missing     `json:"missing,omitempty"` // fields that most lines lack
 
+	LinesInPerSecond  float64 `json:"lines_in_per_s,omitempty" doc:"how fast its taps read lines"`
+	LinesOutPerSecond float64 `json:"lines_out_per_s,omitempty" doc:"how fast lines reach its sinks, even if they wait there in an open file"`
+
 	RejectedRequests []RejectedRequests `json:"rejected_requests,omitempty" doc:"requests that HTTP taps have rejected since they started"`
 	EmptyGets        uint64             `json:"empty_gets,omitempty" doc:"GET requests that HTTP taps have taken for health checks"`
 
@@ -247,6 +254,23 @@ type Pipeline struct {
 	Unhealthy []SickNode `json:"sick_nodes,omitempty" doc:"one for each role and node, also if it has recovered"`
 
 	Schedule *Schedule `json:"schedule,omitempty" doc:"absent if it has none"`
+}
+
+// Rate formats a number of lines per second with its unit, which is files if the pipeline reads only those.
+func (p Pipeline) Rate(perSecond float64) string {
+	if p.ReadsFiles {
+		return Decimal(perSecond) + " files/s"
+	}
+	return Decimal(perSecond) + " lines/s"
+}
+
+// Decimal is like Count for a measurement. A value below 10 has two significant digits, so that a slow rate is not shown as 0.
+func Decimal(value float64) string {
+	if value >= 10 {
+		return Count(uint64(value + 0.5))
+	}
+	rounded, _ := strconv.ParseFloat(strconv.FormatFloat(value, 'g', 2, 64), 64) // cannot fail
+	return strconv.FormatFloat(rounded, 'f', -1, 64)
 }
 
 // Missing reports a field that the pipeline file refers to, but that had no value in more than half of the lines. That

@@ -18,7 +18,7 @@ const (
 
 // statusParams holds the parameters of GET /v1/status.
 type statusParams struct {
-	Watch bool `query:"watch" doc:"the client polls once a second, so the node stays for 2 s after its run has ended"`
+	Watch bool `query:"watch" doc:"the client polls once a second, so the node stays for 2 s after its run has ended, or it was drained"`
 }
 
 // statusServer serves GET /v1/status. The nodes of a run exit as soon as it ends, so a client that polls would never see it
@@ -46,14 +46,19 @@ func (s *statusServer) serve(ctx context.Context, in *statusParams) (*Answer[Sta
 	return Reply(st, err)
 }
 
-// lingerForWatchers delays the shutdown of the API if the node has watchers, and all its pipelines have ended.
+// lingerForWatchers delays the shutdown of the API if the node has watchers, and all its pipelines have ended or it
+// was drained.
 func (s *statusServer) lingerForWatchers() {
 	if time.Since(time.UnixMilli(s.watchedMS.Load())) > watcherTimeout {
 		return
 	}
-	if st, _ := s.final(); st.HasEnded() {
+	if st, _ := s.final(); st.HasEnded() || st.isFromDrainingNode() {
 		time.Sleep(finalStatusLinger)
 	}
+}
+
+func (st Status) isFromDrainingNode() bool {
+	return slices.ContainsFunc(st.Nodes, func(n Node) bool { return n.ID == st.Node && n.State == "draining" })
 }
 
 // HasEnded reports whether there are pipelines, and all of them have finished or failed.

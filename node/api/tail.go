@@ -31,10 +31,12 @@ type LogLine struct {
 // worker which registers itself has become available or has gone away.
 type Event struct {
 	Index uint64    `json:"index"`         // index of the Raft log entry
-	Time  time.Time `json:"time,omitzero"` // when the reporting node saw it; zero if that was before the node joined
+	Time  time.Time `json:"time,omitzero"` // when the reporting node saw it; for an earlier event, zero unless it is an election
 	Kind  string    `json:"kind"`          // node, leader, voters, log, secret, pipeline, claim, health, processor or job
 	Name  string    `json:"name"`          // the subject: a node, pipeline, pipeline/role or pipeline/job
 	Text  string    `json:"text"`
 	// PublicText replaces Text for a client without a token.
 	PublicText string `json:"-"`
+	// IsHistory marks an event that is derived from the list of elections, and so may be older than the entry at Index.
+	IsHistory bool `json:"-"`
 }

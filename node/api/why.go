@@ -59,7 +59,7 @@ const (
 	CauseSickNode    Cause = "sick-node"  // a node or its disk is unhealthy
 	CauseSlowVoter   Cause = "slow-voter" // jobs wait for the disks of the leader or of most voters
 	CauseMemory      Cause = "memory"     // a node's memory budget for records is too small
-	CauseRetry       Cause = "retry"      // a program or endpoint has asked for a retry
+	CauseRetry       Cause = "retry"      // a program or endpoint fails, or has asked for a retry
 	CauseLoading     Cause = "loading"    // a function is still importing its module or building its class
 	CauseRate        Cause = "rate"       // a role is at its rate limit
 	CauseQuarantine  Cause = "quarantine" // records that were on a crashed node are being retried one at a time
@@ -83,6 +83,8 @@ type RoleLoad struct {
 	Idle      float64 `json:"idle"`
 	PerSecond float64 `json:"records_per_s"`
 	Lag       Lag     `json:"lag,omitzero" doc:"of a tap that knows it"`
+
+	LinesPerSecond float64 `json:"lines_per_s" doc:"as in the status, so over a longer period than the other figures"`
 }
 
 // EdgeLoad is the load of an edge, summed over its links.

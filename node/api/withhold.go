@@ -145,7 +145,7 @@ func (l Limit) publicText() string {
 	case CauseFailed, CauseUnknown:
 		return cmp.Or(l.PublicReason, "the cause is not known: "+Withheld) + "."
 	case CauseRetry:
-		return l.Role + " limits it. It pauses and tries again: " + Withheld + "."
+		return l.Role + " limits it. It fails, and tries again: " + Withheld + "."
 	case CauseStoreAway:
 		return l.Role + " limits it. It cannot write: " + Withheld + "."
 	}

@@ -82,7 +82,7 @@ func TestPublicSentences(t *testing.T) {
 		{"", failed, `"reason":"role work has failed"`},
 		{"q", failed, `"reason":"role work has failed"`},
 		{"p", failed, `"reason":"` + plantedText + `"`},
-		{"", Limit{Cause: CauseRetry, Role: "work", Text: plantedText}, "work limits it. It pauses and tries again: " + Withheld},
+		{"", Limit{Cause: CauseRetry, Role: "work", Text: plantedText}, "work limits it. It fails, and tries again: " + Withheld},
 		{"", Limit{Cause: CauseStoreAway, Role: "out", Text: plantedText}, "out limits it. It cannot write: " + Withheld},
 		{"", Limit{Cause: CauseFailed, Text: plantedText, PublicReason: "role work has failed"}, `"text":"role work has failed."`},
 		{"", Limit{Cause: CauseCPU, Text: "work limits it. filter lag", FilterHint: " filter", Lags: " lag"}, `"text":"work limits it."`},

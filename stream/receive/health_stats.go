@@ -42,6 +42,8 @@ const (
 type healthTracker struct {
 	sink        *sinkhandler.Handler // nil unless the role is a sink
 	worstStatus atomic.Uint32        // the result of status
+	// finishedLines counts the lines of the records that the handler has handled without an error.
+	finishedLines atomic.Uint64
 
 	mu sync.Mutex
 	// stats has the counters. Passed and Failed count successful and failed calls, and Streak is the length of the current
@@ -63,9 +65,23 @@ type healthTracker struct {
 	manyKeysUntil  uint64
 }
 
+// FinishedLines returns how many lines the role has finished. The lines of a block count when all of them are finished.
+func (in *Inlet) FinishedLines() uint64 { return in.health.finishedLines.Load() }
+
+func (h *healthTracker) countFinishedLines(b *handlerBatch) {
+	var lines uint64
+	for i := range b.Records {
+		if b.Err(i) == nil {
+			lines += b.Records[i].LineCount()
+		}
+	}
+	h.finishedLines.Add(lines)
+}
+
 // recordCall counts one call of the handler. A call is a success if it handled at least one record, or identified one
 // as bad.
 func (h *healthTracker) recordCall(b *handlerBatch) {
+	h.countFinishedLines(b)
 	if b.rejectionReason() != nil || b.call.IsSkipped || b.HasUnstarted() { // the handler did not get the batch, or could not finish it
 		return
 	}

@@ -44,19 +44,25 @@ type eventLog struct {
 
 // watchState records the events for each state change after prev, until ctx is done.
 func (l *eventLog) watchState(ctx context.Context, prev *state.State) error {
-	// After a start, the node first replays old entries. The time at which those changes happened is unknown, so their
-	// events get no timestamp. The node has caught up once the roster lists its current boot number, or once it is the leader.
-	caughtUp := false
+	// After a start, the node first learns of old changes. The time at which those happened is unknown, so their events get no
+	// timestamp. The node has caught up once the roster lists its current boot number, or once it is the leader.
+	caughtUp, startedAt := false, time.Now()
 	_ = wait.Until(ctx, l.raft.Changed, func() bool { // cancellation is not an error
 		cur := l.raft.State()
 		self, _ := cur.Node(l.self.ID)
-		caughtUp = caughtUp || self.Boot == l.self.Boot || l.raft.IsLeader()
+		isAdmitted := self.Boot == l.self.Boot
 		events := eventsBetween(prev, cur)
 		for i := range events {
-			if caughtUp {
-				events[i].Time = time.Now()
+			e := &events[i]
+			isOwnAdmission := isAdmitted && e.Kind == "node" && e.Name == string(l.self.ID)
+			switch {
+			// The election history comes from other nodes, possibly late, and has the times of old elections.
+			case e.IsHistory && (!caughtUp || e.Time.Before(startedAt)):
+			case caughtUp || isOwnAdmission:
+				e.Time = time.Now()
 			}
 		}
+		caughtUp = caughtUp || isAdmitted || l.raft.IsLeader()
 		l.events.Add(events...)
 		l.lastIndex.Store(cur.Index)
 		prev = jobs.StripJobs(cur) // drop the jobs, so that prev does not pin a large backlog in memory
@@ -68,7 +74,7 @@ func (l *eventLog) watchState(ctx context.Context, prev *state.State) error {
 // quotedError marks the part of an event's text that needs a token.
 type quotedError string
 
-// eventsBetween returns the events that describe the changes from old to cur, without timestamps. It is a pure
+// eventsBetween returns the events that describe the changes from old to cur. Only elections have timestamps. It is a pure
 // function.
 func eventsBetween(old, cur *state.State) (events []api.Event) {
 	add := func(kind, name, text string, args ...any) {
@@ -88,7 +94,7 @@ func eventsBetween(old, cur *state.State) (events []api.Event) {
 	if r := cur.Rotation; r.Step != old.Rotation.Step { // a rotation of the cluster's secret has advanced
 		add("secret", "", "changes from that of cluster %s to that of cluster %s: %s", r.From, r.To, r.Phase)
 	}
-	addElectionEvents(old, cur, add)
+	events = append(events, electionEvents(old, cur)...)
 	if !slices.Equal(old.Voters, cur.Voters) {
 		add("voters", "", "are now: %s", joinIDs(cur.Voters))
 	}
@@ -145,10 +151,13 @@ func eventsBetween(old, cur *state.State) (events []api.Event) {
 	return events
 }
 
-// addElectionEvents calls add for each election that cur knows of and old does not. These are several if the node has
+// electionEvents returns an event for each election that cur knows of and old does not. These are several if the node has
 // just joined or restarted. Such a node has not seen the earlier leaders disappear from the roster, so their loss is
 // reported here too.
-func addElectionEvents(old, cur *state.State, add func(kind, name, text string, args ...any)) {
+func electionEvents(old, cur *state.State) (events []api.Event) {
+	add := func(kind string, node topology.NodeID, text string, at time.Time) {
+		events = append(events, api.Event{Index: cur.Index, Time: at, Kind: kind, Name: string(node), Text: text, PublicText: text, IsHistory: true})
+	}
 	previous := old.Leader
 	for i, e := range cur.Recent {
 		if i > 0 {
@@ -165,13 +174,14 @@ func addElectionEvents(old, cur *state.State, add func(kind, name, text string, 
 		} else if previous != "" && previous != e.Leader {
 			detail = ", in place of " + string(previous)
 		}
-		add("leader", string(e.Leader), "leads in term %d%s", e.Term, detail)
+		add("leader", e.Leader, fmt.Sprintf("leads in term %d%s", e.Term, detail), time.UnixMilli(e.CommittedMS))
 		_, wasListed := old.Node(e.Leader)
 		_, isListed := cur.Node(e.Leader)
 		if rosterShowsLoss := wasListed && !isListed; e.LeaderGone && !rosterShowsLoss {
-			add("node", string(e.Leader), "is gone")
+			add("node", e.Leader, "is gone", time.Time{})
 		}
 	}
+	return events
 }
 
 // processorsOnlyIn returns the names of the processors that are available in s but not in other. A processor is an HTTP

@@ -102,6 +102,7 @@ type Config struct {
 // Registry tracks the injections of a node.
 type Registry struct {
 	Config
+	lineRates sync.Map // roleconfig.Key -> *ratemeter.Meter, for each tap in Report
 
 	// mu protects the fields below.
 	mu         sync.Mutex

@@ -3,7 +3,9 @@ package inject
 import (
 	"maps"
 	"slices"
+	"time"
 
+	"weir/internal/base/ratemeter"
 	"weir/internal/roleconfig"
 	"weir/node/internal/healthreport"
 	"weir/node/internal/report"
@@ -58,7 +60,10 @@ func (reg *Registry) Report() (reports []report.Role) {
 		all[key] = r
 	}
 	for _, key := range slices.SortedFunc(maps.Keys(all), roleconfig.Key.Compare) {
-		reports = append(reports, all[key])
+		r := all[key]
+		meter, _ := reg.lineRates.LoadOrStore(key, new(ratemeter.Meter))
+		r.LinesPerSecond = meter.(*ratemeter.Meter).Observe(time.Now(), r.Lines)
+		reports = append(reports, r)
 	}
 	return reports
 }

@@ -47,8 +47,8 @@ type Gauge struct {
 	measuringSince time.Time // zero unless a measurement is running
 	err            error     // from the last measurement
 
-	// blocks holds the figures with which a status report converts the lag into lines, if the tap reads blocks of lines.
-	// MeasureBlocks sets it. It is zero if the input is unbounded, or if the tap reads single messages from a server.
+	// blocks holds the figures with which a status report converts the lag into lines. MeasureBlocks sets it. It is zero if
+	// the input is unbounded.
 	blocks report.Blocks
 }
 
@@ -166,7 +166,11 @@ func (g *Gauge) MeasureBlocks(source *send.Source, lagAfter func(stream.Position
 	// st.Read and st.Acked count records, and st.Lines the lines in the records that were read.
 	st := source.Stats()
 	readsBlocks := st.Lines > st.Read || last.Unit == stream.LagBytes
-	if last.Total > 0 && readsBlocks && st.Read > st.Acked { // Total is the size of the input, or 0 if it is unbounded.
+	switch {
+	case last.Total == 0: // Total is the size of the input, or 0 if it is unbounded.
+	case !readsBlocks: // Each record is one unit, such as a row, so the tap's server need not be queried.
+		blocks = report.Blocks{InFlight: int64(st.Read - min(st.Acked, st.Read)), Read: int64(st.Read), Lines: st.Lines}
+	case st.Read > st.Acked:
 		from, to, lines := source.Span() // where the source started, where it is now, and the lines between
 		all, errFrom := lagAfter(from)
 		unread, errTo := lagAfter(to)

@@ -146,7 +146,7 @@ func (r Node) plusPastCounters(ended Node) Node {
 		// redelivered with different content, and ErrLost dropped lines of stderr.
 		o = Role{Past: true, Pipeline: o.Pipeline, Role: o.Role, Tap: o.Tap, Edges: o.Edges, Fields: o.Fields, FailedLines: o.FailedLines,
 			Records: o.Records, Lines: o.Lines, Bytes: o.Bytes, Written: o.Written, Dups: o.Dups, Others: o.Others, ErrLost: o.ErrLost, Round: o.Round,
-			Calls: o.Calls, Deduped: o.Deduped, NewDeadLines: o.NewDeadLines, DeadPortLines: o.DeadPortLines,
+			Calls: o.Calls, FinishedLines: o.FinishedLines, Deduped: o.Deduped, NewDeadLines: o.NewDeadLines, DeadPortLines: o.DeadPortLines,
 			Times: datapath.Times{Busy: o.Times.Busy}, StartedMS: o.StartedMS, Created: o.Created}
 		i := slices.IndexFunc(roles, func(r Role) bool { return r.Pipeline == o.Pipeline && r.Role == o.Role && r.Round == o.Round })
 		if i < 0 {

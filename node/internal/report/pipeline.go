@@ -35,7 +35,7 @@ func (v Survey) Pipeline(s *state.State, p state.Pipeline, unreachable []string)
 		Taps: v.partitionStatus(s, p), Missing: v.missingFields(p.Pipeline), Dead: v.deadLetterCounts(s, p.Name),
 		Unhealthy: v.unhealthyNodes(s, p), FailingRoles: v.failingRoles(p.Name),
 	}
-	out.ReadsFiles = readsOnlyFiles(p.Pipeline)
+	out.ReadsFiles = ReadsOnlyFiles(p.Pipeline)
 	out.LongestFile = v.longestRunningFile(p.Name)
 	out.RejectedRequests = v.rejectedRequests(p.Name)
 	for _, r := range v.roleReports(p.Name) {
@@ -61,6 +61,9 @@ func (v Survey) Pipeline(s *state.State, p state.Pipeline, unreachable []string)
 		active := inRoster || v.Answered[id] && !v.Last[id].Draining
 		role, known := p.Role(r.Role)
 		if known {
+			if !v.Answered[id] { // An old report says nothing about the present rate.
+				r.LinesPerSecond = 0
+			}
 			addCounters(&out, role.Kind, r)
 		}
 		if r.Past { // The report has only the counters of earlier incarnations of the role.
@@ -177,8 +180,8 @@ func (v Survey) describeNotRunning(s *state.State, p topology.Pipeline) string {
 	return describeIdle(v.notRunningReasons(s, p))
 }
 
-// readsOnlyFiles reports whether p has taps, and all of them emit each file as one record.
-func readsOnlyFiles(p topology.Pipeline) bool {
+// ReadsOnlyFiles reports whether p has taps, and all of them emit each file as one record.
+func ReadsOnlyFiles(p topology.Pipeline) bool {
 	return slices.ContainsFunc(p.Roles, func(r topology.Role) bool { return r.Records == "file" }) &&
 		!slices.ContainsFunc(p.Roles, func(r topology.Role) bool { return r.Kind == topology.KindTap && r.Records != "file" })
 }
@@ -197,10 +200,12 @@ func addCounters(out *api.Pipeline, kind topology.Kind, r Role) {
 		out.RecordsIn += r.Records
 		out.LinesIn += r.Lines
 		out.BytesIn += r.Bytes
+		out.LinesInPerSecond += r.LinesPerSecond
 	case kind == topology.KindSink:
 		out.RecordsOut += r.Records
 		out.LinesOut += r.Lines
 		out.BytesOut += r.Written
+		out.LinesOutPerSecond += r.LinesPerSecond
 		out.Duplicates += r.Dups
 	}
 }
@@ -303,7 +308,11 @@ func (v Survey) editedModules(pipeline string) (byRole map[string][]string) {
 func (v Survey) describeLoading(p state.Pipeline) string {
 	var loading []string
 	for id, r := range v.roleReports(p.Name) {
-		if r.Loading > 0 && !r.Past && v.Answered[id] {
+		switch {
+		case r.Loading == 0 || r.Past || !v.Answered[id]:
+		case r.IsFailing():
+			loading = append(loading, fmt.Sprintf("role %s fails on %s, and is loading again", r.Role, id))
+		default:
 			loading = append(loading, fmt.Sprintf("role %s is loading on %s", r.Role, id))
 		}
 	}

@@ -144,6 +144,13 @@ type Role struct {
 	LongestFile     string        `json:"longest_file,omitempty"`
 	LongestFileTime time.Duration `json:"longest_file_time,omitempty"`
 
+	// FinishedLines counts the lines that a tap has read, or that any other role has finished of its input. LinesPerSecond is
+	// its recent growth.
+	FinishedLines  uint64  `json:"finished_lines,omitempty"`
+	LinesPerSecond float64 `json:"lines_per_s,omitempty"`
+	// BufferedLines counts the lines that a sink holds in an incomplete file or object. Lines does not include them.
+	BufferedLines uint64 `json:"buffered_lines,omitempty"`
+
 	Blocks Blocks `json:"blocks,omitzero"` // tap: how much it has read, for estimating how far the unacked blocks have got
 
 	Watermark *api.Watermark `json:"watermark,omitempty"` // for a role with windows; the fields Watermark.Role and Watermark.Text are left empty
@@ -185,6 +192,10 @@ func (r Role) Taken() uint64 {
 	}
 	return r.Handled
 }
+
+// IsFailing reports whether the role's calls fail: it is waiting to try again, or no line has had another outcome than a
+// dead letter.
+func (r Role) IsFailing() bool { return r.Waits != "" || r.NoSuccess && r.FailedLines > 0 }
 
 // Edge is the report of an edge from one sending node.
 type Edge struct {
@@ -278,6 +289,7 @@ func (r Role) Plus(o Role) Role {
 	r.StartedMS = earlier(r.StartedMS, o.StartedMS)
 	r.Records += o.Records
 	r.Lines += o.Lines
+	r.FinishedLines += o.FinishedLines
 	r.Bytes += o.Bytes
 	r.Written += o.Written
 	r.Dups += o.Dups

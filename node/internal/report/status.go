@@ -39,7 +39,7 @@ func (v Survey) roleReports(pipeline string) iter.Seq2[topology.NodeID, Role] {
 func (v Survey) Status(s *state.State, self topology.NodeID, members []gossip.Member, quorum bool) api.Status {
 	// VotersThere lists the available voters.
 	st := api.Status{
-		Epoch: s.Epoch, Term: s.Term, Quorum: quorum,
+		Node: string(self), Epoch: s.Epoch, Term: s.Term, Quorum: quorum,
 		Leader: string(s.Leader), Voters: []string{}, VotersThere: v.Voters(s), Elections: []api.Election{},
 		Nodes: v.nodeStatus(s, self, members), Edges: v.edgeStatus(s), Roles: v.Roles(s), Pipelines: []api.Pipeline{}, SickDisks: v.SickDisks(),
 	}
@@ -145,6 +145,9 @@ func (v Survey) Roles(s *state.State) []api.Role {
 						Handlers: r.Times.Handlers, BusySeconds: r.Times.Busy.Seconds(),
 						BlockedSeconds: r.Times.Blocked.Seconds(), IdleSeconds: r.Times.Idle.Seconds(), RecordsTotal: r.Handled,
 						Halted: r.Halted, Ahead: r.Ahead, CallWaitMS: r.CallWait.Milliseconds(),
+					}
+					if v.Answered[node.ID] {
+						out.LinesPerSecond = r.LinesPerSecond
 					}
 					// Taps and sinks have no handlers. They count their records in Records instead of Handled.
 					if r.Tap || role.Kind == topology.KindSink {

@@ -129,11 +129,13 @@ func (rr *roleRunner) report() report.Role {
 	if c, ok := running.(fieldpath.MissingCounter); ok {
 		out.Fields = c.Missing() // field paths that lines have lacked
 	}
+	out.FinishedLines = rr.finishedLines()
+	out.LinesPerSecond = rr.lineRate.Observe(time.Now(), out.FinishedLines)
+	out.FailedLines, out.NewDeadLines = rr.failedLines.Load(), rr.deadLimit.lines.Load()
 	if rr.inlet != nil {
 		st := rr.inlet.Stats()
 		// Times is how long the handlers have been busy, blocked and idle.
 		out.Times, out.Handled, out.Bytes, out.Dead = rr.inlet.Times(), st.Handled, st.Bytes, st.Dead
-		out.FailedLines, out.NewDeadLines = rr.failedLines.Load(), rr.deadLimit.lines.Load()
 		out.DeadPortLines = rr.deadLimit.portLines.Load()
 		out.Hung = st.Hung // how long a sink's current write has been running, if it is slow
 		out.Unfinished = st.Unfinished
@@ -179,6 +181,7 @@ func (rr *roleRunner) reportInput(out *report.Role) {
 		out.Waits = cmp.Or(out.Waits, st.Waits)
 		out.Written += h.BytesWritten()
 		out.Buffered += h.RecordsBuffered()
+		out.BufferedLines += h.LinesBuffered()
 		out.NoSuccess = out.Lines == 0 && out.Dups == 0
 		out.Begun = wait.Poll(rr.ready) // The sink has opened its file or other destination for this run.
 	}

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	clusterstate "weir/consensus/state"
+	"weir/internal/base/ratemeter"
 	"weir/internal/connector"
 	"weir/internal/record/docbuffer"
 	"weir/internal/record/replayorder"
@@ -45,6 +46,7 @@ type routeInputs struct {
 type roleRunner struct {
 	*nodeEnv
 	key  roleconfig.Key
+	kind topology.Kind
 	cfg  roleconfig.Role
 	caps connector.TapCapabilities // the capabilities of cfg.Tap: its optional methods and properties
 	// shipment holds the files that were fetched for a shipped role. If the handler has been replaced while the role ran,
@@ -76,6 +78,7 @@ type roleRunner struct {
 
 	failedLines atomic.Uint64 // lines in the dead letters that the role has stored
 	deadLimit   deadLimit
+	lineRate    ratemeter.Meter // observes finishedLines
 
 	createdIndex   uint64      // log index at which the pipeline was created
 	scheduledRunID uint64      // for a pipeline that runs on a schedule, changes with each run; otherwise 0
@@ -121,7 +124,8 @@ func newRoleRunner(ctx context.Context, env *nodeEnv, s *clusterstate.State, p c
 	rr := &roleRunner{nodeEnv: env, key: roleconfig.Key{Pipeline: p.Name, Role: r.Name}, cfg: cfg, createdIndex: p.Created, exited: make(chan struct{}), ready: make(chan struct{})}
 	rr.scheduledRunID = p.Round()
 	rr.codeVersion.Store(cfg.CodeVersion)
-	rr.startedAt = time.Now()
+	rr.kind, rr.startedAt = r.Kind, time.Now()
+	rr.lineRate.Observe(rr.startedAt, 0)
 	// A claim with Next > 0 has a checkpoint, so some input was acked. A pipeline whose taps read on a schedule never counts
 	// as resumed.
 	rr.resumed = !p.Schedule.Reads() && slices.ContainsFunc(p.Claims, func(c clusterstate.Claim) bool { return c.Next > 0 })

@@ -198,6 +198,7 @@ func (rn *Runner) Run(ctx context.Context) (err error) {
 	rn.group.Go(func() { rn.checkpoints.Run(ctx) }) // runs until cancel
 	rn.group.Go(func() { rn.offerLoop(ctx) })       // runs until cancel
 	rn.group.Go(func() { rn.watchDisk(ctx) })       // runs until cancel
+	rn.group.Go(func() { rn.sampleLineRates(ctx) }) // runs until cancel
 	for {
 		changed := rn.Consensus.Changed()
 		s, old := rn.Consensus.State(), rn.lastState

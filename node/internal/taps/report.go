@@ -7,6 +7,17 @@ import (
 	"weir/node/internal/report"
 )
 
+// LinesRead returns how many lines the role has read on this node.
+func (t *Reader) LinesRead() uint64 {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	lines := t.retiredStats.Lines
+	for _, p := range t.partitions {
+		lines += p.stats().Lines
+	}
+	return lines
+}
+
 // Report adds to the report what the role has read, in total and for each partition.
 func (t *Reader) Report(out *report.Role) {
 	out.Times = out.Times.Plus(t.Outlet.Times())

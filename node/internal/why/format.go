@@ -17,7 +17,7 @@ import (
 // holds those measurements. The text of the diagnosis gives the role's load during the sample, followed by the formatted
 // reason.
 func (r *roleLoad) blame(cause api.Cause, advice, reason string, args ...any) *api.Limit {
-	stats := fmt.Sprintf("%s, busy %s, %s", api.Plural(len(r.instances), "node"), api.Percent(r.busy()), formatRate(r.perSecond))
+	stats := fmt.Sprintf("%s, busy %s, %s", api.Plural(len(r.instances), "node"), api.Percent(r.busy()), r.formatRate())
 	// blocked is the largest fraction of its time that an upstream role spent under backpressure.
 	if blocked := r.upstreamBlocked(); blocked >= minBlocked {
 		stats += "; upstream blocked " + api.Percent(blocked)
@@ -28,7 +28,7 @@ func (r *roleLoad) blame(cause api.Cause, advice, reason string, args ...any) *a
 
 // blame returns a diagnosis that names the edge as its pipeline's bottleneck, with its load and the formatted reason.
 func (e *edgeLoad) blame(cause api.Cause, advice, reason string, args ...any) *api.Limit {
-	text := fmt.Sprintf("the edge %s -> %s limits it (%s; %s blocked %s, %s busy %s). %s", e.From, e.To, formatRate(e.PerSecond),
+	text := fmt.Sprintf("the edge %s -> %s limits it (%s; %s blocked %s, %s busy %s). %s", e.From, e.To, e.to.formatRate(),
 		e.from.Name, api.Percent(e.from.blocked()), e.To, api.Percent(e.to.busy()), fmt.Sprintf(reason, args...))
 	return &api.Limit{Cause: cause, Role: e.To, Text: text, Advice: advice}
 }
@@ -62,17 +62,17 @@ func withLongestFile(diagnosis api.Limit, file *api.RunningFile) api.Limit {
 func (p *pipelineLoad) describeKeepingUp(status api.Pipeline) string {
 	rate, caveats := p.inputRate()
 	if len(status.RejectedRequests) > 0 {
-		return fmt.Sprintf("nothing limits it at the moment (%s).%s", formatRate(rate), caveats)
+		return fmt.Sprintf("nothing limits it at the moment (%s).%s", p.formatRate(rate), caveats)
 	}
-	return fmt.Sprintf("nothing limits it: it keeps up with its input (%s).%s", formatRate(rate), caveats)
+	return fmt.Sprintf("nothing limits it: it keeps up with its input (%s).%s", p.formatRate(rate), caveats)
 }
 
-// inputRate returns the records per second that the taps read. caveats has a sentence for each place where records are
+// inputRate returns the lines per second that the taps read. caveats has a sentence for each place where records are
 // buffered, dead-lettered or dropped.
 func (p *pipelineLoad) inputRate() (perSecond float64, caveats string) {
 	for _, r := range p.allRoles {
 		if r.Kind == topology.KindTap {
-			perSecond += r.perSecond
+			perSecond += r.linesPerSecond
 		}
 		// A sink cannot ack records until the file or object that it is writing them to is complete.
 		if n := r.bufferedRecords(); n > 0 {
@@ -127,7 +127,13 @@ func (r *roleLoad) concurrencyKey() string {
 	return "capacity"
 }
 
-func formatRate(perSecond float64) string { return api.Count(uint64(perSecond+0.5)) + " records/s" }
+func (r *roleLoad) formatRate() string {
+	return api.Pipeline{ReadsFiles: r.readsFiles}.Rate(r.linesPerSecond)
+}
+
+func (p *pipelineLoad) formatRate(linesPerSecond float64) string {
+	return api.Pipeline{ReadsFiles: p.readsFiles}.Rate(linesPerSecond)
+}
 
 // formatDuration formats a duration with two significant digits, such as "20 ms".
 func formatDuration(d time.Duration) string {

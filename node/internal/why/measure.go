@@ -23,6 +23,7 @@ type pipelineLoad struct {
 	roster        []topology.Node   // all nodes of the cluster
 	unresponsive  []topology.Node   // the nodes in the roster that sent no sample
 	processors    []state.Processor // the HTTP workers that are registered with the cluster
+	readsFiles    bool              // the pipeline's lines are files
 }
 
 // workStats is the work that a set of handlers did during the period.
@@ -30,17 +31,19 @@ type workStats struct {
 	datapath.Times // their total busy, blocked and idle time
 	records        uint64
 	perSecond      float64
+	linesPerSecond float64 // as the nodes report it, over a period of their own
 }
 
 // roleLoad is the activity of a role, summed over its nodes.
 type roleLoad struct {
 	topology.Role
 	workStats
-	instances []roleInstance // one per node that runs the role
-	in, out   []*edgeLoad    // out omits lossy edges, which apply no backpressure
-	unhealthy []api.SickNode
-	disk      api.SickDisk // an unhealthy disk that stores the role's state or cached responses; zero if none
-	backlog   int          // for a tap, the number of jobs that are waiting for a worker
+	instances  []roleInstance // one per node that runs the role
+	in, out    []*edgeLoad    // out omits lossy edges, which apply no backpressure
+	unhealthy  []api.SickNode
+	disk       api.SickDisk // an unhealthy disk that stores the role's state or cached responses; zero if none
+	readsFiles bool         // the pipeline's lines are files
+	backlog    int          // for a tap, the number of jobs that are waiting for a worker
 }
 
 // roleInstance is the activity of a role on one node.
@@ -71,9 +74,10 @@ type edgeLoad struct {
 func measureLoad(def state.Pipeline, samples map[topology.NodeID]Sample) *pipelineLoad {
 	// full includes the removed roles and edges that are still draining.
 	p, full, byName := &pipelineLoad{Pipeline: def}, def.WithDraining(), make(map[string]*roleLoad)
+	p.readsFiles = report.ReadsOnlyFiles(def.Pipeline)
 	nodes := slices.Sorted(maps.Keys(samples))
 	for _, name := range full.Graph.Roles() {
-		r := new(roleLoad)
+		r := &roleLoad{readsFiles: p.readsFiles}
 		r.Role, _ = full.Role(name)
 		if r.Jobs != nil && def.Jobs != nil {
 			r.backlog = def.Jobs.Backlog.Ready() // the jobs that are due and only need a worker
@@ -113,7 +117,7 @@ func (r *roleLoad) addNode(pipeline string, s Sample) {
 		before = report.Role{}
 	}
 	w := workStats{Times: after.Times.Since(before.Times), records: after.Taken() - before.Taken()}
-	w.perSecond = float64(w.records) / s.Took.Seconds()
+	w.perSecond, w.linesPerSecond = float64(w.records)/s.Took.Seconds(), after.LinesPerSecond
 	r.instances = append(r.instances, roleInstance{w, s, before, after})
 	r.workStats = r.workStats.plus(w)
 }
@@ -159,7 +163,7 @@ func (p *pipelineLoad) rolesWhere(wanted func(*roleLoad) bool) []*roleLoad {
 }
 
 func (w workStats) plus(o workStats) workStats {
-	return workStats{w.Times.Plus(o.Times), w.records + o.records, w.perSecond + o.perSecond}
+	return workStats{w.Times.Plus(o.Times), w.records + o.records, w.perSecond + o.perSecond, w.linesPerSecond + o.linesPerSecond}
 }
 
 // busy and blocked return fractions of the handlers' time, from 0 to 1.

@@ -300,10 +300,15 @@ func checkReportedWait(r *roleLoad) *api.Limit {
 	return nil
 }
 
-// checkLoading detects a function that has been loading on some node throughout the sample.
+// checkLoading detects a function that has been loading on some node throughout the sample. A process whose calls all fail is
+// replaced, so a function with a slow import that fails is loading most of the time. The failure is then the cause.
 func checkLoading(r *roleLoad) *api.Limit {
 	for _, inst := range r.instances {
-		if inst.before.Loading > 0 && inst.after.Loading > inst.before.Loading {
+		switch isLoading := inst.before.Loading > 0 && inst.after.Loading > inst.before.Loading; {
+		case isLoading && inst.after.IsFailing():
+			return cmp.Or(checkReportedWait(r), r.blame(api.CauseRetry, "weir dead list shows why.",
+				"On %s every line has failed so far, and its function is loading again.", inst.nodeID()))
+		case isLoading:
 			return r.blame(api.CauseLoading, "Wait, or download its data in advance.",
 				"On %s its function has been loading for %s.", inst.nodeID(), formatDuration(inst.after.Loading))
 		}

@@ -50,7 +50,7 @@ func (p *pipelineLoad) checkJobBacklog() *api.Limit {
 	perSecond, caveats := p.inputRate() // caveats are remarks on where records are buffered or dropped
 	// CauseBehind means that input is waiting although no role is a bottleneck.
 	return &api.Limit{
-		Cause: api.CauseBehind, Role: tap.Name, Text: fmt.Sprintf("no role limits it at the moment (%s).%s", formatRate(perSecond), caveats),
+		Cause: api.CauseBehind, Role: tap.Name, Text: fmt.Sprintf("no role limits it at the moment (%s).%s", p.formatRate(perSecond), caveats),
 		Advice: "Try again: the jobs may have just arrived. Otherwise they wait for the cluster's log, or for callbacks to make room in it.",
 	}
 }

@@ -14,7 +14,7 @@ import (
 // A tap is far behind (Lag.Far) if its lag is more than it gets acked in 10 seconds.
 func (p *pipelineLoad) checkTapLag(status api.Pipeline) *api.Limit {
 	rate, caveats := p.inputRate() // caveats says where records are buffered, dead-lettered or dropped
-	text := fmt.Sprintf("no role limits it at the moment (%s).%s", formatRate(rate), caveats)
+	text := fmt.Sprintf("no role limits it at the moment (%s).%s", p.formatRate(rate), caveats)
 	if tap, ok := find(status.RoleLags, func(r api.RoleLag) bool { return r.Error != "" }); ok {
 		return &api.Limit{Cause: api.CauseUnknown, Role: tap.Role, Text: text, Advice: "weir logs " + tap.Role + " may show more."}
 	}

@@ -21,7 +21,7 @@ func TestDiagnosisIncludesLag(t *testing.T) {
 		cause        api.Cause
 		suffix       string
 	}{
-		"keeps up": {tap: api.Tap{Lag: api.Lag{Unit: "entries", Behind: 2, GrowthPerSecond: 1}}, cause: api.CauseNone, suffix: "(0 records/s)."},
+		"keeps up": {tap: api.Tap{Lag: api.Lag{Unit: "entries", Behind: 2, GrowthPerSecond: 1}}, cause: api.CauseNone, suffix: "(0 lines/s)."},
 		"far":      {tap: api.Tap{Lag: far}, cause: api.CauseBehind, suffix: "The tap in is 900 entries behind, and catches up in 1m30s."},
 		"slow":     {tap: api.Tap{Lag: far}, slow: true, cause: api.CauseSlowSink, suffix: "and catches up in 1m30s."},
 		"falls behind": {

@@ -98,6 +98,7 @@ func Explain(s *state.State, samples map[topology.NodeID]Sample, pipelineName st
 			out.Roles = append(out.Roles, api.RoleLoad{
 				Pipeline: p.Name, Role: r.Name, Nodes: len(r.instances), Handlers: r.Handlers,
 				Busy: r.busy(), Blocked: r.blocked(), Idle: max(1-r.busy()-r.blocked(), 0), PerSecond: r.perSecond, Lag: roleLag.Lag,
+				LinesPerSecond: r.linesPerSecond,
 			})
 			for _, e := range r.in {
 				out.Edges = append(out.Edges, e.EdgeLoad)
