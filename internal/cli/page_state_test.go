@@ -72,7 +72,7 @@ func TestPageShowsTheEndOfARun(t *testing.T) {
 			parallelWithNodes(t, 1)
 			dir, addr := t.TempDir(), servertest.FreeAddr()
 			pipeline := fmt.Sprintf("pipeline: p\ngraph: in -> work -> out\n"+
-				"roles: {in: {tap: stdin}, work: {sh: 'exit %d'}, out: {sink: discard}}\n", exitCode)
+				"roles: {in: {tap: stdin}, work: {sh: 'until [ -e released ]; do sleep 0.1; done; exit %d'}, out: {sink: discard}}\n", exitCode)
 			if err := os.WriteFile(filepath.Join(dir, "p.yaml"), []byte(pipeline), 0o600); err != nil {
 				t.Fatal(err)
 			}
@@ -91,8 +91,13 @@ func TestPageShowsTheEndOfARun(t *testing.T) {
 			page.waitForText("header .state", "running")
 			fmt.Fprintln(stdin, "a line")
 			stdin.Close()
+			page.waitForText(".why", "work limits it")
+			if err := os.WriteFile(filepath.Join(dir, "released"), nil, 0o600); err != nil {
+				t.Fatal(err)
+			}
 			page.waitForText(".banner", "The run has "+outcome)
 			page.waitForText("header .state", outcome)
+			page.waitForCount(".why", 0) // The advice was for a run that had not ended.
 		})
 	}
 }

@@ -158,6 +158,7 @@ func TestPageActionsWithToken(t *testing.T) {
 	page.waitForText("pre", `"bad"`)
 	page.click(".link", "large")
 	page.waitForText("pre", `{"row":1234567890123456789}`)
+	page.click(".link", "large") // An open job would hold the list still.
 	checkJobSearch(c, page)
 	page.waitForText(".totals .bad", "2") // the dead letters of both attempts
 	page.click(".role", "clock")

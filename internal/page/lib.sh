@@ -12,7 +12,13 @@ take() {
   tar xz -C "$tmp/p" --strip-components 1 -f "$tmp/$(npm pack --silent --pack-destination "$tmp" "$1")"
   sed -E 's#"preact"#"./preact.js"#; s#"preact/hooks"#"./hooks.js"#; s#"@preact/signals-core"#"./core.js"#g; s#//\# sourceMappingURL=.*##' \
     "$tmp/p/$2" >"static/lib/$3"
-  { echo "== $3 is of $1"; echo; cat "$tmp/p/LICENSE"; echo; } >>static/lib/LICENSES.txt
+  {
+    echo "== $3 is of $1"
+    echo
+    if cmp -s "$tmp/p/LICENSE" "$tmp/LICENSE"; then echo "The same licence as above."; else cat "$tmp/p/LICENSE"; fi
+    echo
+  } >>static/lib/LICENSES.txt
+  cp "$tmp/p/LICENSE" "$tmp/LICENSE"
   mv "$tmp/p" "$tmp/$3"
 }
 

@@ -4,6 +4,7 @@
 // for each route. Only a sample of records needs a stream, which gives up its connection when others are waiting for one.
 import { useEffect, useState } from "./lib/hooks.js";
 import { computed, effect, signal } from "./lib/signals.js";
+import { sum } from "./html.js";
 import { authorization, granted, refused, token } from "./token.js";
 
 const everyMS = 1000;
@@ -132,7 +133,7 @@ export const leader = computed(() => {
 });
 
 // growth returns how much a total has grown in the last seconds. total finds it in a status.
-function growth(total) {
+export function growth(total) {
   const [now, old] = [total(recent.value[0]) ?? 0, total(recent.value.at(-1))];
   return Math.max(0, now - (old ?? now));
 }
@@ -141,6 +142,11 @@ function growth(total) {
 export function rate(total) {
   const seconds = recent.value[0].seconds - recent.value.at(-1).seconds;
   return seconds && growth(total) / seconds;
+}
+
+// lineRate returns a role's lines a second, on one node or on all.
+export function lineRate(pipeline, role, node) {
+  return sum(status.value.roles.filter((r) => r.pipeline === pipeline && r.role === role && r.node === (node ?? r.node)), "lines_per_s");
 }
 
 // shares says which part of its time a role is busy, blocked and idle, on one node or on all; undefined: it is not known.
@@ -153,14 +159,15 @@ export function shares(pipeline, role, node) {
   return all ? { busy: busy / all, blocked: blocked / all, idle: idle / all } : undefined;
 }
 
-// useAnswer asks a route again and again while an element is shown. Its value is undefined until there is an answer. "" asks nothing.
+// useAnswer asks a route again and again while an element is shown. Its value is undefined until there is an answer, and
+// has the route that it came from. "" asks nothing.
 export function useAnswer(route, pauseMS = everyMS) {
   const [answer, setAnswer] = useState();
   useEffect(() => {
     if (!route) return undefined;
     return poll(async (stopped) => {
       const got = await ask(route);
-      if (!stopped.aborted) setAnswer(got); // A late answer must not replace that of the next route.
+      if (!stopped.aborted) setAnswer({ ...got, route }); // A late answer must not replace that of the next route.
     }, pauseMS);
   }, [route]);
   return answer;

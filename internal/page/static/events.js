@@ -9,6 +9,16 @@ const shownMax = 40;
 
 export const events = signal([]); // the newest first
 
+// withEvent adds an event unless it is known. A restarted node repeats old events under a new index, with no time unless they
+// are elections.
+function withEvent(known, e) {
+  const subject = `${e.log} ${e.kind} ${e.name} ${e.kind === "leader" ? e.text.match(/\d+/) : e.text}`;
+  const key = `${subject} ${e.kind === "health" ? e.time : e.index}`; // A node's health may change often at one index.
+  const mayBeRepeated = e.kind === "leader" || !e.ms;
+  if (known.some((old) => (mayBeRepeated ? old.subject === subject : old.key === key))) return known;
+  return [{ ...e, subject, key }, ...known].sort((a, b) => b.ms - a.ms).slice(0, eventsMax);
+}
+
 // hear asks for new events for ever. It starts over with each token, because the token decides what an event says.
 export function hear() {
   effect(() => {
@@ -18,13 +28,13 @@ export function hear() {
     return poll(async (stopped) => {
       const text = await read("v1/events?follow=false", "GET", { "Last-Event-ID": lastID });
       if (stopped.aborted) return;
+      // Only an entry's last event has an id: its index, plus a number for the log.
+      const batch = [];
       for (const [, id, data] of text.matchAll(/(?:id: (\d+)\n)?data: ([^\n]*)\n\n/g)) {
-        lastID = id ?? lastID;
-        const e = JSON.parse(data);
-        e.ms = Date.parse(e.time); // NaN: the event is older than the node
-        // A cluster that was started anew has the same indices, but other ids. A node's health may change often at one index.
-        e.key = `${e.kind === "health" ? e.time : lastID} ${e.index} ${e.name} ${e.text}`;
-        if (!known.some((old) => old.key === e.key)) known = [e, ...known].slice(0, eventsMax);
+        batch.push(JSON.parse(data));
+        if (!id) continue;
+        lastID = id;
+        for (const e of batch.splice(0)) known = withEvent(known, { ...e, log: id - e.index, ms: Date.parse(e.time) || 0 });
       }
       events.value = known;
     });

@@ -1,7 +1,7 @@
 // The graph of a pipeline. The node computes where its boxes and lines are.
 import { signal } from "./lib/signals.js";
-import { ask, rate, shares, status } from "./cluster.js";
-import { at, count, html, percent, plural } from "./html.js";
+import { ask, growth, lineRate, shares, status } from "./cluster.js";
+import { at, count, html, percent, perSecond, plural } from "./html.js";
 import { isFar, lagOf } from "./lag.js";
 
 export const chosen = signal(""); // the role whose details are shown, as pipeline/role
@@ -38,16 +38,26 @@ export function Graph({ pipeline }) {
   </div>`;
 }
 
+const findEdge = (st, pipeline, { from, to }) => st.edges.find((e) => e.pipeline === pipeline && e.from === from && e.to === to);
+
+// edgeRate returns the rate of the role after an edge. Several edges share it by their activity.
+function edgeRate(edge) {
+  const { pipeline, to } = edge;
+  const inbound = status.value.edges.filter((e) => e.pipeline === pipeline && e.to === to);
+  const activity = (e) => e.inflight_records + growth((st) => findEdge(st, pipeline, e)?.records_total);
+  const all = inbound.reduce((total, e) => total + activity(e), 0);
+  return lineRate(pipeline, to) * (all ? activity(edge) / all : 1 / inbound.length);
+}
+
 // Line shows the rate of an edge, and how much of its credit is used: a full bar means that the role after it is slower.
 function Line({ pipeline, line }) {
-  const find = (st) => st.edges.find((e) => e.pipeline === pipeline.name && e.from === line.from && e.to === line.to);
-  const edge = find(status.value);
+  const edge = findEdge(status.value, pipeline.name, line);
   if (!edge) return null;
   const used = edge.credit_limit ? Math.min(1, edge.credit_used / edge.credit_limit) : 0;
   const level = used < 0.5 ? "low" : used < 0.9 ? "middle" : "full";
   return html`<div class="edge" style=${at({ left: line.x, top: line.y })}>
     <span class="hidden">${line.from} to ${line.to}:</span>
-    <span class="rate">${count(rate((st) => find(st)?.records_total))}/s${verbose && edge.compression_ratio >= 1.05 &&
+    <span class="rate">${perSecond(pipeline, edgeRate(edge))}${verbose && edge.compression_ratio >= 1.05 &&
       html` <span title="compression ratio"><span class="hidden">compressed </span>${edge.compression_ratio.toFixed(1)}:1</span>`}</span>
     ${verbose && html`<span class="hidden">, credit used ${percent(used)}</span>
       <span class="bar ${level}" title="${percent(used)} of the credit is used"><i style=${{ width: percent(used).replace(" ", "") }}></i></span>`}

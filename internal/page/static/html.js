@@ -14,6 +14,9 @@ export function count(n) {
   return `${(n / size).toFixed(n / size < 10 ? 1 : 0)} ${unit}`;
 }
 
+// perSecond writes a rate with its unit, and a slow one with two digits.
+export const perSecond = (pipeline, n = 0) => `${n < 10 ? Number(n.toPrecision(2)) : count(n)} ${pipeline.reads_files ? "files" : "lines"}/s`;
+
 // exact writes a number with all its digits.
 export const exact = (n) => n.toLocaleString("en-US");
 

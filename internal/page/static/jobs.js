@@ -1,5 +1,6 @@
 // The jobs: how many are in each state, the newest or those that are searched for, and one of them with its steps.
-import { useRef, useState } from "./lib/hooks.js";
+import { useEffect, useRef, useState } from "./lib/hooks.js";
+import { signal } from "./lib/signals.js";
 import { Act } from "./act.js";
 import { listen, queryOf, useAnswer } from "./cluster.js";
 import { duration, exact, html, plural, when } from "./html.js";
@@ -10,6 +11,30 @@ const jobsMin = 10;
 const jobsMax = 100;
 const states = ["scheduled", "accepted", "running", "done", "failed", "timed out", "cancelled"];
 
+const isPointedAt = signal(false); // the pointer is over the table
+
+const keyOf = (job) => `${job.pipeline}/${job.id}`;
+
+// AboveJobs keeps its height under that pointer, so that a new banner does not move the table.
+export function AboveJobs({ children }) {
+  const box = useRef();
+  const style = isPointedAt.value ? { height: `${box.current.offsetHeight}px`, overflowY: "clip" } : {};
+  return html`<div class="above-jobs" ref=${box} style=${style}>${children}</div>`;
+}
+
+// useHeldList keeps the same jobs in their rows while the table is in use, so that a click reaches the job it was aimed at.
+function useHeldList(newest, chosen) {
+  const shown = useRef();
+  const old = shown.current;
+  const isInUse = isPointedAt.value || document.querySelector(".jobs .scroll:focus-within") || old?.jobs.some((job) => keyOf(job) === chosen);
+  shown.current = newest;
+  if (isInUse && old?.jobs.length && old.route === newest.route) {
+    const updated = new Map(newest.jobs.map((job) => [keyOf(job), job]));
+    shown.current = { ...old, counts: newest.counts, jobs: old.jobs.map((job) => updated.get(keyOf(job)) ?? job), isHeld: true };
+  }
+  return shown.current;
+}
+
 // Jobs leaves counting and searching to the node, which has all jobs.
 export function Jobs() {
   const [{ state, id, cursors }, pick] = useState({ state: "", id: "", cursors: [] }); // the cursors lead to the page that is shown
@@ -17,7 +42,8 @@ export function Jobs() {
   const setID = (id) => pick((old) => ({ ...old, id, cursors: [] }));
   const turn = (cursors) => pick({ state, id, cursors });
   const [limit, setLimit] = useState(jobsMin);
-  const list = useAnswer(`v1/jobs?${queryOf({ state, id, limit, after: cursors.at(-1) })}`);
+  const [chosen, choose] = useState("");
+  const list = useHeldList(useAnswer(`v1/jobs?${queryOf({ state, id, limit, after: cursors.at(-1) })}`), chosen);
   const shown = useRef(false); // it stays, so that the search field does not vanish while somebody types
   shown.current ||= list?.jobs.length > 0;
   if (!shown.current) return null;
@@ -34,13 +60,14 @@ export function Jobs() {
       <input type="search" aria-label="Search jobs by id" placeholder="Search by id" maxlength="256" spellcheck=${false} autocapitalize="off"
         onInput=${(event) => setID(event.target.value.trim())} />
     </header>
-    ${list.jobs.length > 0 && html`<${Table} jobs=${list.jobs} />`}
+    ${list.jobs.length > 0 && html`<${Table} jobs=${list.jobs} chosen=${chosen} choose=${choose} />`}
     <p class="pages quiet">
       ${list.jobs.length ? `${exact(list.jobs.length)} of ${plural(state ? counts[state] ?? 0 : all, "job")} ` : "No job matches. "}
       ${list.more > 0 && limit < jobsMax && html`<button onClick=${() => setLimit(jobsMax)}>Show more</button> `}
       ${limit > jobsMin && html`<button onClick=${() => setLimit(jobsMin)}>Show fewer</button>`}
       <${Pages} cursors=${cursors} next=${list.next} turn=${turn} />
       ${state && !id && [...new Set(list.jobs.map((job) => job.pipeline))].map((name) => html`<${All} pipeline=${name} state=${state} />`)}
+      ${list.isHeld && html`<span>The list is held still.</span>`}
     </p>
   </section>`;
 }
@@ -64,16 +91,17 @@ export const jobRoute = (pipeline, id, suffix = "") => `v1/jobs/${encodeURICompo
 
 const State = ({ state }) => html`<span class="state ${state.replace(" ", "-")}">${state}</span>`;
 
-function Table({ jobs }) {
-  const [chosen, choose] = useState("");
-  return html`<div class="scroll" tabindex="0" role="region" aria-label="Table of jobs"><table>
-    <thead><tr><th>Job</th><th>State</th><th>Pipeline</th><th class="figure">Priority</th><th>Accepted</th><th>Due</th>
+function Table({ jobs, chosen, choose }) {
+  const point = (isOver) => () => { isPointedAt.value = isOver; };
+  useEffect(() => point(false), []); // A table that is removed gets no pointerleave.
+  return html`<div class="scroll" tabindex="0" role="region" aria-label="Table of jobs" onPointerEnter=${point(true)} onPointerLeave=${point(false)}><table>
+    <thead><tr><th class="id">Job</th><th class="outcome">State</th><th>Pipeline</th><th class="figure">Priority</th><th>Accepted</th><th>Due</th>
       <th class="figure">Took</th><th>Role</th><td></td></tr></thead>
     <tbody>${jobs.flatMap((job) => {
-      const key = `${job.pipeline}/${job.id}`;
+      const key = keyOf(job);
       const row = html`<tr key=${key}>
-        <td><button class="link" aria-expanded=${chosen === key} onClick=${() => choose(chosen === key ? "" : key)}>${job.id}</button></td>
-        <td><${State} state=${job.state} />${job.partial && " (partial)"}</td>
+        <td class="id"><button class="link" aria-expanded=${chosen === key} onClick=${() => choose(chosen === key ? "" : key)}>${job.id}</button></td>
+        <td class="outcome"><${State} state=${job.state} />${job.partial && " (partial)"}</td>
         <td>${job.pipeline}</td>
         <td class="figure">${job.priority}</td>
         <td>${when(job.accepted_ms)}</td>

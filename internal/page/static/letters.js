@@ -20,7 +20,7 @@ export function Letters({ pipeline, role }) {
   return html`<div class="dead-letters">
     <header>
       <h4>Dead letters</h4>
-      ${!list.letters.every(jobOf) && html`<${Act} pipeline=${pipeline} does=${replay({ pipeline, role })}>Replay all<//>`}
+      ${list.letters.some(isReplayable) && html`<${Act} pipeline=${pipeline} does=${replay({ pipeline, role })}>Replay all<//>`}
       <${Act} pipeline=${pipeline} does=${drop({ pipeline, role })} sure="Delete all dead letters of ${role} permanently?">Drop all<//>
     </header>
     ${list.silent && html`<p class="bad">${unanswered(list.silent)}</p>`}
@@ -32,6 +32,9 @@ export function Letters({ pipeline, role }) {
 const unanswered = (nodes) => `No response from ${nodes.join(", ")}: dead letters stored there are left out.`;
 
 const jobOf = (letter) => letter.header?.["weir-job"];
+
+// isReplayable excludes jobs, which are retried, and input that a tap has skipped.
+const isReplayable = (letter) => !jobOf(letter) && letter.code !== "invalid_input";
 
 // mayBeOutdated reports whether only a forced replay writes a letter's record, because its table may have a newer row.
 const mayBeOutdated = (letter) => Boolean(letter.replaced) || letter.code === "row_may_be_newer";
@@ -67,9 +70,8 @@ function Letter({ letter }) {
     <header>
       <code>${id}</code>
       <span>${job && `job ${job}, `}${when(letter.time_ms)} on ${letter.node}, ${plural(letter.attempts, "attempt")}</span>
-      ${job
-        ? html`<${Act} needs="submit" pipeline=${pipeline} label="Retry job ${job}" route=${jobRoute(pipeline, job, "/retry")}>Retry job<//>`
-        : html`<${Act} pipeline=${pipeline} label="Replay ${id}" does=${replay({ pipeline, id })}>Replay<//>`}
+      ${job && html`<${Act} needs="submit" pipeline=${pipeline} label="Retry job ${job}" route=${jobRoute(pipeline, job, "/retry")}>Retry job<//>`}
+      ${isReplayable(letter) && html`<${Act} pipeline=${pipeline} label="Replay ${id}" does=${replay({ pipeline, id })}>Replay<//>`}
       ${!job && mayBeOutdated(letter) && html`<${Act} pipeline=${pipeline} label="Overwrite with ${id}" does=${replay({ pipeline, id, overwrite_rows: true })}
         sure="Replay ${id}, although it may overwrite a newer row?">Overwrite row<//>`}
       <${Act} pipeline=${pipeline} label="Drop ${id}" does=${drop({ pipeline, id })} sure="Delete dead letter ${id} permanently?">Drop<//>

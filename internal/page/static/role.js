@@ -1,9 +1,9 @@
 // The details of a role that was chosen in the graph.
 import { Act } from "./act.js";
-import { queryOf, rate, shares, status } from "./cluster.js";
+import { lineRate, queryOf, shares, status } from "./cluster.js";
 import { versionsOf } from "./code.js";
 import { chosen, nodesOf, Shares } from "./graph.js";
-import { count, html } from "./html.js";
+import { html, perSecond, plural } from "./html.js";
 import { Partitions } from "./lag.js";
 import { Letters } from "./letters.js";
 import { Log, Records } from "./panels.js";
@@ -20,7 +20,7 @@ export function Role({ pipeline, role }) {
         ${paused ? "Resume role" : "Pause role"}<//>
       <button onClick=${() => { chosen.value = ""; }}>Close</button>
     </header>
-    <${Nodes} pipeline=${name} role=${role} versions=${versionsOf(pipeline, role)} />
+    <${Nodes} pipeline=${pipeline} role=${role} versions=${versionsOf(pipeline, role)} />
     <${Partitions} pipeline=${pipeline} role=${role} />
     ${can("read", name)
       ? html`<${Letters} pipeline=${name} role=${role} />
@@ -30,17 +30,24 @@ export function Role({ pipeline, role }) {
   </section>`;
 }
 
+// FormerRoles shows the dead letters of roles that the graph no longer has.
+export function FormerRoles({ pipeline: { name, roles, dead = [] } }) {
+  return dead.filter((d) => !roles.includes(d.role)).map(({ role, letters }) => html`<section key=${role} class="detail" aria-label="Former role ${role}">
+    <header><h3>${role}</h3><span>is a former role with ${plural(letters, "dead letter")}${!can("read", name) && ", which a token opens"}</span></header>
+    ${can("read", name) && html`<${Letters} pipeline=${name} role=${role} />`}
+  </section>`);
+}
+
 function Nodes({ pipeline, role, versions }) {
-  const find = (st, node) => st.roles?.find((r) => r.pipeline === pipeline && r.role === role && r.node === node);
-  const nodes = nodesOf(pipeline, role);
+  const nodes = nodesOf(pipeline.name, role);
   if (!nodes.length) return html`<p class="bad">No node serves this role.</p>`;
   return html`<table>
-    <thead><tr><th>Node</th>${versions.length > 0 && html`<th>Code</th>`}<th class="figure">Records/s</th><th>Busy, blocked</th></tr></thead>
+    <thead><tr><th>Node</th>${versions.length > 0 && html`<th>Code</th>`}<th class="figure">Rate</th><th>Busy, blocked</th></tr></thead>
     <tbody>${nodes.map((n) => html`<tr key=${n.id}>
       <td>${n.id}</td>
       ${versions.length > 0 && html`<td><code>${versions.find((v) => v.nodes.includes(n.id))?.version}</code></td>`}
-      <td class="figure">${count(rate((st) => find(st, n.id)?.records_total))}</td>
-      <td><${Shares} shares=${shares(pipeline, role, n.id)} /></td>
+      <td class="figure">${perSecond(pipeline, lineRate(pipeline.name, role, n.id))}</td>
+      <td><${Shares} shares=${shares(pipeline.name, role, n.id)} /></td>
     </tr>`)}</tbody>
   </table>`;
 }

@@ -2,7 +2,7 @@
 import { useEffect, useRef, useState } from "./lib/hooks.js";
 import { effect, signal } from "./lib/signals.js";
 import uPlot from "./lib/uplot.js";
-import { rate, status } from "./cluster.js";
+import { status } from "./cluster.js";
 import { events } from "./events.js";
 import { bytes, clock, count, html, sum } from "./html.js";
 
@@ -10,16 +10,14 @@ const samplesMax = 600; // ten minutes
 const spanSeconds = 60; // the least that the axis shows
 const labelWidth = 48; // pixels that a mark's word needs
 
-const samples = signal([[], [], [], []]); // Unix seconds, records/s of taps and of sinks, bytes held
+const samples = signal([[], [], [], []]); // Unix seconds, lines/s of taps and of sinks, bytes held
 
 // keep begins to take samples.
 export function keep() {
   effect(() => {
     if (!status.value) return;
-    const flow = (name) => rate((st) => sum(st.pipelines, name));
     const held = sum(status.value.nodes.filter((n) => n.state !== "dead" && n.state !== "left"), "held_bytes");
-    const first = samples.peek()[0].length === 0; // a rate needs two answers
-    const now = [Date.now() / 1000, ...["records_in", "records_out"].map((name) => (first ? null : flow(name))), held];
+    const now = [Date.now() / 1000, ...["lines_in_per_s", "lines_out_per_s"].map((name) => sum(status.value.pipelines, name)), held];
     samples.value = samples.peek().map((column, i) => [...column, now[i]].slice(-samplesMax));
   });
 }
@@ -101,7 +99,7 @@ function Chart({ title, columns, write, steps }) {
 
 export function Time() {
   return html`<section class="time" aria-label="Time">
-    <${Chart} title="Records per second" write=${count} columns=${[{ name: "taps", column: 1, hue: "busy" }, { name: "sinks", column: 2, hue: "good" }]} />
+    <${Chart} title="Lines per second" write=${count} columns=${[{ name: "taps", column: 1, hue: "busy" }, { name: "sinks", column: 2, hue: "good" }]} />
     <${Chart} title="Buffered until acked" write=${bytes} steps=${{ incrs: Array.from({ length: 40 }, (_, i) => 2 ** i) }} columns=${[{ name: "all nodes", column: 3, hue: "busy" }]} />
   </section>`;
 }
