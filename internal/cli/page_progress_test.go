@@ -119,28 +119,28 @@ func TestPageOpensDeadLettersOfARenamedRole(t *testing.T) {
 	page.waitForCount(".detail", 0)
 }
 
-// startThreeVoters starts a cluster with a trickle of records, and returns the address of the page of its last node.
-func startThreeVoters(t *testing.T) (*testCluster, string) {
+// startPageCluster starts a cluster with a trickle of records, and returns the address of the page of its last node.
+func startPageCluster(t *testing.T, voters int, nodeSpecs ...string) (*testCluster, string) {
 	tc := newTestCluster(t, `
 pipeline: p
 graph: in -> out
 roles:
   in:  {tap: {generate: {rate: 2, size: 10}}, records: line}
   out: {sink: discard}
-`, "n1=in out", "n2=in out", "n3=in out")
+`, nodeSpecs...)
 	addr := servertest.FreeAddr()
-	tc.nodes[2].flags = []string{"--http", addr}
+	tc.nodes[len(tc.nodes)-1].flags = []string{"--http", addr}
 	for _, n := range tc.nodes {
 		n.start()
 	}
-	tc.awaitStatus("three voters", func(st api.Status) bool { return len(st.VotersThere) == 3 })
+	tc.awaitStatus("all nodes", func(st api.Status) bool { return len(st.VotersThere) == voters && len(st.Roles) == 2*len(tc.nodes) })
 	return tc, "http://" + addr
 }
 
 // TestPageShowsEachEventOnce kills the leader, and then restarts the page's own node, which reports the old events again.
 func TestPageShowsEachEventOnce(t *testing.T) {
 	tier.In(t, tier.E2E)
-	tc, url := startThreeVoters(t)
+	tc, url := startPageCluster(t, 3, "n1=in out", "n2=in out", "n3=in out")
 	page := openPage(t, url)
 	page.waitForText(".events", "n1 leads in term")
 	tc.kill(tc.nodes[0])
@@ -167,10 +167,10 @@ func TestPageShowsEachEventOnce(t *testing.T) {
 // TestPageShowsThatItsNodeWasDrained checks that a drained node is not shown as one that does not respond.
 func TestPageShowsThatItsNodeWasDrained(t *testing.T) {
 	tier.In(t, tier.E2E)
-	tc, url := startThreeVoters(t)
+	tc, url := startPageCluster(t, 1, "n1=in out", "n2=in out")
 	page := openPage(t, url)
 	page.waitForText("header .state", "running")
-	tc.nodes[0].runWeir("drain", "n3")
-	page.waitForText(".banner", "Node n3 was drained")
+	tc.nodes[0].runWeir("drain", "n2")
+	page.waitForText(".banner", "Node n2 was drained")
 	page.waitForCount(".banner", 1)
 }

@@ -132,6 +132,9 @@ func (m *monitor) clusterStatus(ctx context.Context) (api.Status, error) {
 	}
 	for i, n := range st.Nodes {
 		st.Nodes[i].Leader = n.ID == st.Leader
+		if n.ID == st.Node && m.cfg.Runner.Leaving() { // Once this node has left the roster, it is not polled.
+			st.Nodes[i].State = "draining"
+		}
 		if id := topology.NodeID(n.ID); survey.Answered[id] {
 			st.Nodes[i].StateHash = survey.Last[id].Hash
 			st.Nodes[i].ClockOffsetMS = clockOffsets[id].Milliseconds()
