@@ -16,13 +16,13 @@ import (
 	"weir/node/api"
 )
 
-// A run finishes, and its nodes die before the tap's node has saved that. The file grows, and that node restarts before the
+// A run finishes, and all nodes die when only the voters have saved that. The file grows, and the others restart before the
 // voters do. The new lines must arrive once.
 func TestFinishedFileGrowsWithoutALeader(t *testing.T) {
 	tier.Slow(t)
 	withCluster(t, "tap -> sink", func(tc *testCluster) {
 		tc.dataRoot = t.TempDir()
-		in, out, log := filepath.Join(tc.dataRoot, "in"), filepath.Join(tc.dataRoot, "out"), filepath.Join(tc.dataRoot, "t1", "log")
+		in, out := filepath.Join(tc.dataRoot, "in"), filepath.Join(tc.dataRoot, "out")
 		check := func(err error) {
 			tc.t.Helper()
 			if err != nil {
@@ -50,9 +50,14 @@ func TestFinishedFileGrowsWithoutALeader(t *testing.T) {
 		check(os.WriteFile(in, []byte("1\n2\n"), 0o600))
 		startEnds(tc.start)
 		tc.waitFor("n1", "a line", func(api.Status) bool { return len(written()) > 0 })
-		time.Sleep(3 * time.Second) // virtual time, in which the tap's node saves its claim
-		unfinished, err := os.ReadFile(log)
-		check(err)
+		time.Sleep(3 * time.Second)           // virtual time, in which the tap's node saves its claim
+		unfinished := make(map[string][]byte) // by path, the saved states of the nodes that do not vote
+		for _, id := range []string{"s1", "t1"} {
+			path := filepath.Join(tc.dataRoot, id, "log")
+			saved, err := os.ReadFile(path)
+			check(err)
+			unfinished[path] = saved
+		}
 		close(release)
 		tc.waitFor("n1", "finished", isFinished)
 		time.Sleep(3 * time.Second) // The voters save the end of the run.
@@ -60,7 +65,9 @@ func TestFinishedFileGrowsWithoutALeader(t *testing.T) {
 			tc.kill(id)
 		}
 
-		check(os.WriteFile(log, unfinished, 0o600))
+		for path, saved := range unfinished {
+			check(os.WriteFile(path, saved, 0o600))
+		}
 		check(os.WriteFile(in, []byte("1\n2\n3\n4\n"), 0o600))
 		startEnds(tc.restart)
 		time.Sleep(10 * time.Second) // The tap gives up waiting for a leader.
