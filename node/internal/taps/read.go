@@ -188,8 +188,8 @@ func (t *Reader) runSource(run *partitionRun, cfg send.SourceConfig, checkpoints
 	source.Pause(t.mustPauseSourcesLocked())
 	run.source, run.checkpoints = source, checkpoints
 	t.mu.Unlock()
-	// Through this context, the reader counts and logs the malformed input that it skips.
-	readCtx := run.part.skipped.NewContext(t.ReadCtx, t.Log.With("pipeline", t.Key.Pipeline, "role", t.Key.Role))
+	// Through this context, the reader stores, counts and logs the malformed input that it skips.
+	readCtx := run.part.skipped.NewContext(t.ReadCtx, t.Log.With("pipeline", t.Key.Pipeline, "role", t.Key.Role), t.badInputStore(cfg, source))
 	// After a cluster recovery, a role with state finishes its stored output, and then continues in a new generation. In
 	// that case, limitToStoredOutput ends the read once that output has been read.
 	err := errors.Join(source.Run(run.ctx, t.limitToStoredOutput(readCtx, run)), cfg.Reader.Close())
@@ -361,6 +361,9 @@ func (t *Reader) handleInputReset(run *partitionRun, gen uint64, cause error) er
 // startGeneration stores the next generation of a partition in the log, with its read history. On success it returns
 // errRestartRead.
 func (t *Reader) startGeneration(run *partitionRun, gen uint64, history []byte) error {
+	if err := t.removeOpenMarker(run.part); err != nil {
+		return err
+	}
 	c := run.claim
 	if bytes.Equal(history, c.ReadHistory) {
 		history = nil // The log already has it.
@@ -389,6 +392,9 @@ func (t *Reader) startGeneration(run *partitionRun, gen uint64, history []byte) 
 // which stops the tap.
 func (t *Reader) handleRunEnded(ctx context.Context, run *partitionRun) error {
 	part := run.part
+	if run.err == nil && run.done {
+		run.err = t.removeOpenMarker(part)
+	}
 	t.mu.Lock()
 	done := run.err == nil && run.done
 	part.pastStats = part.stats()
