@@ -19,6 +19,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws"
 	awshttp "github.com/aws/aws-sdk-go-v2/aws/transport/http"
 	sdk "github.com/aws/aws-sdk-go-v2/service/s3"
+	"github.com/aws/smithy-go/middleware"
 
 	"weir/internal/connector/file/read/filelist"
 	"weir/internal/expr/urltemplate"
@@ -66,15 +67,27 @@ func NewClient() (*Client, error) {
 		o.ContinueHeaderThresholdBytes = -1 // never send Expect: 100-continue
 		o.RequestChecksumCalculation = aws.RequestChecksumCalculationWhenRequired
 		o.ResponseChecksumValidation = aws.ResponseChecksumValidationWhenRequired
+		o.APIOptions = append(o.APIOptions, leaveAcceptEncodingUnsigned)
+		var customHost string
 		if o.BaseEndpoint != nil {
-			c.host, err = endpointHost(*o.BaseEndpoint)
-			o.UsePathStyle = !strings.HasSuffix(c.host, ".aliyuncs.com") // Alibaba Cloud accepts the bucket only as part of the host name.
+			customHost, err = endpointHost(*o.BaseEndpoint)
+			c.host = customHost
+		}
+		if err == nil {
+			o.UsePathStyle, err = usesPathStyle(customHost)
 		}
 	})
 	if err != nil {
 		return nil, &stream.ConfigError{Err: err}
 	}
 	return c, nil
+}
+
+// leaveAcceptEncodingUnsigned keeps the SDK from setting that header, which httpClient adds after the signature. Google's front
+// end rewrites the header, so a signature that covers it never matches.
+func leaveAcceptEncodingUnsigned(stack *middleware.Stack) error {
+	_, _ = stack.Finalize.Remove("DisableAcceptEncodingGzip") // A presigned request has no such step.
+	return nil
 }
 
 func endpointHost(endpoint string) (string, error) {
@@ -222,6 +235,7 @@ func newHTTPClient(cfg aws.Config) httpClient {
 // Do sends a request. For an error response, it limits the size of the body, and copies the region from the body to
 // regionHeader, because the SDK discards that field.
 func (c httpClient) Do(r *http.Request) (*http.Response, error) {
+	r.Header.Set("Accept-Encoding", "identity") // Otherwise net/http would decompress a compressed object.
 	res, err := c.Client.Do(r)
 	if err != nil || res.StatusCode < http.StatusMultipleChoices {
 		return res, err

@@ -44,6 +44,14 @@ func errorResponseOf(err error) (response errorResponse) {
 	return response
 }
 
+// denialReason returns the store's explanation of an AccessDenied in parentheses, or "" if its message only repeats the status.
+func (r errorResponse) denialReason() string {
+	if strings.EqualFold(r.message, "Access Denied") || r.message == http.StatusText(r.status) {
+		return ""
+	}
+	return fmt.Sprintf(" (%.600s)", r.message) // Amazon names the user, the action and the resource, each with its ARN.
+}
+
 // IsPermanent reports whether an error from ExplainError would recur however often the request is retried.
 func IsPermanent(err error) bool {
 	_, ok := errors.AsType[*stream.ConfigError](err)
@@ -105,9 +113,10 @@ func (c *Client) ExplainError(err error, addr Address) error {
 	case code == "RequestTimeTooSkewed":
 		return permanentf(nil, "%s rejects the time of the request: set the clock of this machine", host)
 	case (code == "AccessDenied" || code == "Forbidden") && c.credentials.isAnonymous():
-		return permanentf(fs.ErrPermission, "access to %s is denied without credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE", addr)
+		return permanentf(fs.ErrPermission, "access to %s is denied without credentials%s: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE",
+			addr, response.denialReason())
 	case code == "AccessDenied", code == "Forbidden":
-		return permanentf(fs.ErrPermission, "access to %s is denied: check the policies of the bucket and of the access key", addr)
+		return permanentf(fs.ErrPermission, "access to %s is denied%s: check the policies of the bucket and of the access key", addr, response.denialReason())
 	case code == "InvalidObjectState":
 		return permanentf(fs.ErrPermission, "%s is archived: restore it first", addr)
 	case status >= 500 && status != http.StatusNotImplemented, status == 408, status == 429, status == 499: // 499 is the nonstandard "client closed request"
