@@ -141,6 +141,7 @@ func (b *roleBuilder) textConfig(tapConfig plan.TapConfig) text.Config {
 	return text.WithFileTracking(cfg, text.FileTracking{
 		Table: cmp.Or(b.result.FileTable, b.fileTable()), Tap: b.name, SkipsFinished: cfg.Files && b.plan.FilesAreIndependent(b.name),
 		OutputPatterns: b.plan.DirectoryOutputPatterns(), IsComplete: b.runDir() != "", PerInput: perInputSinks(b.plan, b.name),
+		SignsRequests: b.plan.MayRunOnOtherMachines(), SendsRefs: b.plan.SendsObjectRefs(b.name),
 	})
 }
 
@@ -162,7 +163,7 @@ func (b *roleBuilder) openSink() (stream.Sink, error) {
 	b.result.FileTable = env.FileTable
 	env.InputTables = b.inputTablesFunc()
 	env.IsStaged, env.HidesCopies = slices.Contains(b.HeldSinks, b.name), b.HidesCopies
-	env.RunHasDataDir = b.plan.RunMode().DataDir
+	env.RunHasDataDir, env.IsOnCluster = b.plan.RunMode().DataDir, b.plan.MayRunOnOtherMachines()
 	env.Stdout = cmp.Or[io.Writer](b.Stdout, os.Stdout)
 	if err := b.connectToInputTap(&env); err != nil {
 		return nil, err

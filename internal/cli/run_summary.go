@@ -76,6 +76,9 @@ func writeRunSummary(w io.Writer, stats session.RunStats, status api.Status, lea
 	// Calls counts the calls that slow roles made to their programs and endpoints.
 	b.WriteString(formatCallStats(stats.Calls))
 	b.WriteString(formatHostCalls(stats.NodeCalls))
+	for _, sentence := range stats.StoreDetours {
+		fmt.Fprintf(b, "  store  %s\n", terminal.Sanitize(sentence))
+	}
 	b.WriteString(formatDeadLetterSummary(stats, command))
 	if leaderKill.Node != "" {
 		fmt.Fprintf(b, "  killed %s, the leader\n", leaderKill.Node)

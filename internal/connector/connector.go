@@ -134,6 +134,7 @@ type SinkEnv struct {
 	IsStaged      bool
 	PublishedName string
 	RunHasDataDir bool // The sink belongs to "weir run" or "weir up" with --data-dir.
+	IsOnCluster   bool // The roles upstream may run on other machines.
 	// HidesCopies makes a start over keep the output of lost input as .NAME.1, and not as NAME.1.
 	HidesCopies bool
 

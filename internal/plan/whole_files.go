@@ -28,6 +28,22 @@ func (p *Plan) FilesAreIndependent(tap string) bool {
 		!slices.ContainsFunc(p.file.Pipeline.Keys, func(k topology.EdgeKey) bool { return downstream[k.To] })
 }
 
+// MayRunOnOtherMachines reports whether the roles run on a cluster.
+func (p *Plan) MayRunOnOtherMachines() bool {
+	return !p.runMode.Trial && (p.runMode.Place == RemoteCluster || p.runMode.Place == LongRunning)
+}
+
+// SendsObjectRefs reports whether a tap with `records: file` leaves it to the next roles to download its objects. It does not if
+// the tap's node needs their content anyway, to route them or for a role that is no program or endpoint.
+func (p *Plan) SendsObjectRefs(tap string) bool {
+	needsContent := func(e topology.Edge) bool {
+		key, isKeyed := p.index.Key(e)
+		isWorker := p.Kind(e.To) == KindProgram || p.Kind(e.To) == KindEndpoint
+		return e.Port == "" && (!isWorker || isKeyed && key.Kind != topology.KeyHeader)
+	}
+	return p.MayRunOnOtherMachines() && len(p.role(tap).tapTraits.Objects) > 0 && !slices.ContainsFunc(p.index.Out(tap), needsContent)
+}
+
 // placeholderRE matches adjacent placeholders in the name template of a directory sink.
 var placeholderRE = regexp.MustCompile(`(\{[^}]*\})+`)
 

@@ -23,6 +23,8 @@ const (
 	// streamStallTimeout is how long one read or write may block. It is twice the time after which QUIC declares a
 	// silent peer dead.
 	streamStallTimeout = 20 * time.Second
+	// keepaliveInterval is how often a node that is still working on a request shows that.
+	keepaliveInterval = streamStallTimeout / 4
 )
 
 // The operations of the protocol with which nodes download bundles (a manifest and its files) from each other. Each
@@ -56,6 +58,8 @@ type shipRequest struct {
 
 	Key  []byte `json:"key,omitempty"`  // names a single file
 	From int64  `json:"from,omitempty"` // offset in that file
+	// TakesLong requests keepalives until the response.
+	TakesLong bool `json:"takes_long,omitempty"`
 }
 
 func (r shipRequest) isForSingleFile() bool { return r.Op == opLocateFile || r.Op == opStreamFile }

@@ -6,7 +6,9 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
+	"sync"
 
+	"weir/internal/base/wait"
 	"weir/topology"
 )
 
@@ -20,6 +22,8 @@ var ErrNotServed = errors.New("the node does not have the file")
 type Location struct {
 	Path    []byte `json:"path,omitempty"`    // bytes, because a path need not be UTF-8
 	Version string `json:"version,omitempty"` // distinguishes the file from any other at that path
+	// Reply is whatever else Config.OpenFile responds to its key. It may be a secret.
+	Reply json.RawMessage `json:"reply,omitempty"`
 }
 
 // fileResponse is the first line of the response to opLocateFile and opStreamFile.
@@ -35,7 +39,7 @@ func (s *Store) serveFile(ctx context.Context, out io.Writer, req shipRequest) e
 	if s.cfg.OpenFile == nil {
 		return encoder.Encode(fileResponse{Missing: true})
 	}
-	file, location, err := s.cfg.OpenFile(ctx, req.Key, req.From)
+	file, location, err := s.openFile(ctx, out, req)
 	if err == nil {
 		defer file.Close()
 	}
@@ -61,9 +65,38 @@ func (s *Store) serveFile(ctx context.Context, out io.Writer, req shipRequest) e
 	return err
 }
 
+// openFile calls Config.OpenFile. If the request takes long, it meanwhile sends spaces, which the response may begin with. They
+// keep the stream from stalling, and their failure shows that the peer no longer waits.
+func (s *Store) openFile(ctx context.Context, out io.Writer, req shipRequest) (io.ReadCloser, Location, error) {
+	if !req.TakesLong {
+		return s.cfg.OpenFile(ctx, req.Key, req.From)
+	}
+	var keepalive sync.WaitGroup
+	defer keepalive.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	keepalive.Go(func() {
+		for wait.Sleep(ctx, keepaliveInterval) == nil {
+			if _, err := io.WriteString(out, " "); err != nil {
+				cancel()
+			}
+		}
+	})
+	return s.cfg.OpenFile(ctx, req.Key, req.From)
+}
+
 // LocateFile queries a node for a file. The error is ErrNotServed, matches ErrRejected, or is transient.
-func (s *Store) LocateFile(ctx context.Context, id topology.NodeID, key []byte) (location Location, err error) {
-	err = s.roundTrip(ctx, id, shipRequest{Op: opLocateFile, Key: key}, func(in *bufio.Reader) (err error) {
+func (s *Store) LocateFile(ctx context.Context, id topology.NodeID, key []byte) (Location, error) {
+	return s.locate(ctx, id, shipRequest{Op: opLocateFile, Key: key})
+}
+
+// AwaitFile is LocateFile for a key that makes the node work for longer than a stream may stall.
+func (s *Store) AwaitFile(ctx context.Context, id topology.NodeID, key []byte) (Location, error) {
+	return s.locate(ctx, id, shipRequest{Op: opLocateFile, Key: key, TakesLong: true})
+}
+
+func (s *Store) locate(ctx context.Context, id topology.NodeID, req shipRequest) (location Location, err error) {
+	err = s.roundTrip(ctx, id, req, func(in *bufio.Reader) (err error) {
 		location, err = readFileResponse(in)
 		return err
 	})

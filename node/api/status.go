@@ -214,6 +214,8 @@ type Pipeline struct {
 
 	LongestFile *RunningFile `json:"longest_file,omitempty" doc:"the file that has been running longest; absent if no program works on a file"`
 
+	StoreDetours []string `json:"store_detours,omitempty" doc:"a sentence for each node whose files pass through another node, because it cannot use the object store"`
+
 	// NewDeadLines counts the lines in the dead letters that the run has added to the store.
 	// Only a run with --max-dead counts them.
 	NewDeadLines uint64 `json:"new_dead_lines,omitempty"`

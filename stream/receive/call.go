@@ -24,7 +24,7 @@ type callFunc func(context.Context, *handlerBatch) error
 func (in *Inlet) composeCalls() {
 	cfg := &in.cfg
 	in.directCall = withPanicRecovery(cfg, func(ctx context.Context, b *handlerBatch) error {
-		return b.journaled.CallAndStore(ctx, &b.Batch, cfg.Handler)
+		return b.journaled.CallAndStore(ctx, &b.Batch, in.withSmallFiles())
 	})
 	supervised := in.stealer.runStealable
 	if cfg.Deadline > 0 {

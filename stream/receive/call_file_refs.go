@@ -23,6 +23,8 @@ import (
 const (
 	// maxFileRefsPerWrite limits the references in a sink's batch. None is acked before the largest is stored.
 	maxFileRefsPerWrite = 8
+	// maxSmallFileRefsPerWrite is that limit for files below record-max, whose uploads mostly wait for round trips.
+	maxSmallFileRefsPerWrite = 256
 	// fileRefPollInterval is how often a call with references checks its links, and looks for a file to prefetch.
 	fileRefPollInterval = 50 * time.Millisecond
 )
@@ -30,18 +32,26 @@ const (
 // isolatesFileRef reports whether r is a reference that must start a batch of its own. Only a sink gets several, since it
 // writes them concurrently.
 func (b *handlerBatch) isolatesFileRef(r *wire.Record) bool {
-	return fileref.In(r.Header) && (!b.inlet.cfg.Serial || !b.inlet.cfg.ConsumesFileRefs || len(b.Records) >= maxFileRefsPerWrite)
+	cfg := &b.inlet.cfg
+	if !cfg.isVisibleFileRef(r.Header) {
+		return false
+	}
+	limit := maxFileRefsPerWrite
+	if fileref.Size(r.Header, r.Body) <= int64(cfg.RecordMax) {
+		limit = maxSmallFileRefsPerWrite
+	}
+	return !cfg.Serial || !cfg.ConsumesFileRefs || len(b.Records) >= limit
 }
 
-// firstFileRef returns the first record or merged part that is a reference, or nil.
-func firstFileRef(records []stream.Record) *stream.Record {
+// firstFileRef returns the first record or merged part that is a reference for the handler, or nil.
+func (cfg *InletConfig) firstFileRef(records []stream.Record) *stream.Record {
 	for i := range records {
 		r := &records[i]
-		if fileref.In(r.Header) {
+		if cfg.isVisibleFileRef(r.Header) {
 			return r
 		}
 		if r.Parts != nil {
-			if part := firstFileRef(r.Parts); part != nil {
+			if part := cfg.firstFileRef(r.Parts); part != nil {
 				return part
 			}
 		}
@@ -59,7 +69,7 @@ type fileRefCalls struct {
 // divertFrom wraps next, which then gets only the batches without references.
 func (f fileRefCalls) divertFrom(next callFunc) callFunc {
 	return func(ctx context.Context, b *handlerBatch) error {
-		if first := firstFileRef(b.Records); first != nil {
+		if first := f.cfg.firstFileRef(b.Records); first != nil {
 			return f.run(ctx, b, first)
 		}
 		return next(ctx, b)
@@ -121,7 +131,7 @@ func (in *Inlet) prefetchNextFile() {
 	var header map[string]string
 	in.mu.Lock()
 	if len(in.queue) > 0 && in.queue[0].remaining > 0 && !in.halt.IsActive() {
-		if rb := in.queue[0]; rb.peek() == nil && fileref.In(rb.rec.Header) {
+		if rb := in.queue[0]; rb.peek() == nil && in.cfg.isVisibleFileRef(rb.rec.Header) {
 			header = maps.Clone(rb.rec.Header)
 		}
 	}

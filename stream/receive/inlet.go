@@ -58,6 +58,7 @@ type Inlet struct {
 	// Signaled when that confirmation arrives, a link closes, or closed is set.
 	suspectsCond    sync.Cond
 	queue           receivedQueue
+	hasSmallInputs  bool // the newest frame has references that InletConfig.SmallInputs loads
 	links           map[linkKey]*Receiver
 	linkGenerations link.Fences[linkKey] // the newest generation of each link, to reject older ones
 	claimFence      claimFence           // rejects records from a tap whose claim was taken over
@@ -200,7 +201,7 @@ func (in *Inlet) connectParts() {
 	in.role = handlercall.NewRole(handlercall.Config{
 		Name: cfg.Role, Handler: cfg.Handler, Outlet: cfg.Outlet, Budget: cfg.Budget, Held: in.heldBuffers, Links: inboundLinks{},
 		RecordMax: cfg.RecordMax, Attempts: cfg.Attempts, IsSink: cfg.Serial, IsBulk: in.pool.Bulk, WantsLines: cfg.Sharing.Lines,
-		TakesBuffers: cfg.TakesBuffers, HasGenerator: cfg.HasGenerator, HoldsOutputs: cfg.HoldsOutputs,
+		TakesBuffers: cfg.TakesBuffers, HasGenerator: cfg.HasGenerator, HoldsOutputs: cfg.HoldsOutputs, SmallOutputs: cfg.SmallOutputs,
 		HasDeadline: cfg.Deadline > 0, IsUnhealthy: in.health.isUnhealthy, PrepareReturn: in.prepareReturn,
 		StoreDeadLetter: cfg.Dead, AdmitDeadLetter: cfg.AdmitDeadLetter, PendingDeadLetters: cfg.PendingDeadLetters, Goroutines: &in.wg,
 	})
@@ -329,8 +330,10 @@ func (in *Inlet) enqueue(rb *receivedBatch) bool {
 		in.holdReceived(rb) // charges the batch to the memory budget, or moves it to disk
 	}
 	rb.lookup = in.prepareLookup(rb)
+	hasSmallInputs := in.announceSmallInputs(rb.decoder)
 	in.mu.Lock()
 	defer in.mu.Unlock()
+	in.hasSmallInputs = hasSmallInputs
 	if rb.receiver.closed {
 		rb.Release()
 		return false

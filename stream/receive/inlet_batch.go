@@ -64,6 +64,10 @@ func (b *handlerBatch) reset() {
 func (b *handlerBatch) add(rec *wire.Record, t *acktrack.Tracker) {
 	r, _ := inboundLink(t)
 	b.Add(rec, t, r.key.edge.From)
+	if rec.Header != nil {
+		size, _ := b.inlet.cfg.smallInputSize(rec.Header)
+		b.Bytes += int(size) // The handler gets the content.
+	}
 }
 
 // newStandaloneBatch builds a batch outside of the goroutines that normally take records from the queue. If

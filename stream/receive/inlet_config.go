@@ -72,6 +72,11 @@ type InletConfig struct {
 	// PrefetchFile is called repeatedly with the headers of the next queued reference, while Handler works on another one.
 	// It must not block, and may be nil.
 	PrefetchFile func(header map[string]string)
+	// SmallInputs and SmallOutputs let files that would fit into a record travel by reference. Both are set, or neither.
+	SmallInputs  SmallInputs
+	SmallOutputs SmallOutputs
+	// PrefersFileRefs asks the senders to keep their output files, because the sink has them uploaded from there.
+	PrefersFileRefs bool
 	// OnLowWater is called with each new low-water mark. It must not block.
 	OnLowWater func(wire.LowWater)
 	// OnFlush is set for a [stream.BufferedSink]. It is called when an upstream role is waiting for the acks of the records

@@ -135,5 +135,8 @@ func (r *Receiver) shouldFillBatch() bool {
 	if isFast && in.cfg.HandlerLoops > 0 && in.cfg.Procs > 0 {
 		batchRecords = batching.MaxRecords
 	}
+	if in.hasSmallInputs { // Their downloads begin when they are read.
+		batchRecords = max(batchRecords, maxSmallInputsAhead)
+	}
 	return int(r.link.Queued()) < batchRecords && r.bufferedBytes < sinkReadAheadBytes
 }

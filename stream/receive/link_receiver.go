@@ -128,11 +128,12 @@ func newReceiver(in *Inlet, l *Incoming, from topology.NodeID, stop context.Canc
 		&r.suspects,                // TAKEN-ACK and TRIAL
 		&r.cancel,                  // CANCEL
 		&demandReceiver{inlet: in}, // SHARE with the demand of batches
-		&r.steal,                   // SHARE
-		markReceiver{inlet: in},    // LOW-WATER and HIGH-WATER
-		&r.inputEnd,                // INPUT-END
-		&r.pause,                   // PAUSE
-		&r.health,                  // VITALS and STANDING
+		&refPreferenceReceiver{isDue: in.cfg.PrefersFileRefs}, // SHARE with a sink's preference for references
+		&r.steal,                // SHARE
+		markReceiver{inlet: in}, // LOW-WATER and HIGH-WATER
+		&r.inputEnd,             // INPUT-END
+		&r.pause,                // PAUSE
+		&r.health,               // VITALS and STANDING
 	)
 	return r
 }

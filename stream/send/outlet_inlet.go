@@ -66,3 +66,16 @@ func (o *Outlet) OutputsOutliveAck() bool {
 		return e.spec.Port == "" && (e.lossy != nil || e.keyed != nil && e.keyed.key.IsForAssembly())
 	})
 }
+
+// PrefersFileRefs reports whether all edges of the default port lead to sinks that have output files uploaded from this node.
+func (o *Outlet) PrefersFileRefs() (prefers bool) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for _, e := range o.openEdges {
+		if e.spec.Port == "" && !e.prefersFileRefs {
+			return false
+		}
+		prefers = prefers || e.spec.Port == ""
+	}
+	return prefers
+}

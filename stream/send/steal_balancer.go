@@ -131,6 +131,8 @@ func (b *linkBalancer) HandleFrame(_ wire.Type, body []byte) error {
 		b.findWork(m.Count, now) // Count is the number of records that could start
 	case wire.ShareBatchDemand:
 		b.sender.setBatchDemand(m)
+	case wire.SharePrefersFileRefs:
+		e.prefersFileRefs = true
 	case wire.ShareBatchSize:
 		b.batch.size = min(m.Count, link.MaxLANCredit)
 	case wire.ShareSpeed:

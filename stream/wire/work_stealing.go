@@ -37,6 +37,8 @@ const (
 	// ShareBatchDemand reports that Count lines must be in flight to fill the batches of the receiver's role or of a later one.
 	// Width is 1 if the receiver's role has batches itself.
 	ShareBatchDemand ShareKind = 13
+	// SharePrefersFileRefs reports that the receiver would rather get references to output files than their content.
+	SharePrefersFileRefs ShareKind = 14
 )
 
 // The kinds that a sender sends.

@@ -48,6 +48,8 @@ type Client struct {
 	defaultRegion string   // from the AWS settings
 	bucketRegions sync.Map // bucket name -> region, for buckets that the store reported to be elsewhere
 
+	obstacle atomic.Pointer[string] // the result of signingObstacle; nil until it is known
+
 	lacksConditionalPut atomic.Bool // set once the store has rejected a conditional upload (If-None-Match) as unsupported
 }
 

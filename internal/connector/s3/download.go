@@ -1,6 +1,7 @@
 package s3
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -199,6 +200,7 @@ func (d *download) sendRequest() error {
 	if d.isDifferentVersion(versionFromETag(out.ETag)) { // The store ignores If-Match.
 		return filelist.ErrReplaced
 	}
+	d.object.Version = cmp.Or(d.object.Version, versionFromETag(out.ETag)) // Further requests must get the same one.
 	return d.parseResponseRange(awsmiddleware.GetRawResponse(out.ResultMetadata).(*smithyhttp.Response).Response)
 }
 

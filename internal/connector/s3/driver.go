@@ -35,6 +35,6 @@ func (Driver) OpenSink(s *s3config.SinkSettings, env connector.SinkEnv) (stream.
 	return NewSink(SinkConfig{
 		Address: env.ExpandNode(s.Address), Size: env.Rotate.Size, Every: env.Rotate.Every, Header: env.Header, Role: env.QualifiedRole(), Log: env.Log,
 		// With {node} in the address, no other node writes the same objects, so the sink has them exclusively.
-		timeField: env.Time, zone: env.NameZone(), exclusive: strings.Contains(s.Address, "{node}"),
+		timeField: env.Time, zone: env.NameZone(), isOnCluster: env.IsOnCluster, exclusive: strings.Contains(s.Address, "{node}"),
 	})
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"strings"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -15,6 +16,7 @@ import (
 	"weir/internal/connector/store"
 	"weir/internal/expr/urltemplate"
 	"weir/internal/record/fileref"
+	"weir/internal/ship/largefile"
 	"weir/stream"
 )
 
@@ -30,14 +32,15 @@ type SinkConfig struct {
 	Role    string        // distinguishes this sink from others that write to the same address
 	Log     *slog.Logger  // nil discards the log
 
-	timeField string          // JSON field with a record's time for {date} and the like; "" means the wall clock
-	zone      fileseries.Zone // time zone of those placeholders
-	exclusive bool            // no other node writes to this address
+	timeField   string          // JSON field with a record's time for {date} and the like; "" means the wall clock
+	zone        fileseries.Zone // time zone of those placeholders
+	isOnCluster bool            // other machines may have made the files
+	exclusive   bool            // no other node writes to this address
 }
 
 // maxConcurrentUploads limits the parallel uploads of a recordObjectSink. Each upload takes a round trip, however small
 // the object is.
-const maxConcurrentUploads = 16
+const maxConcurrentUploads = 32
 
 // NewSink returns a sink that stores objects, using the settings from the AWS_* variables and files. It sends no
 // request before the first record. Several sinks may write to the same address.
@@ -54,6 +57,7 @@ func NewSink(cfg SinkConfig) (stream.Sink, error) {
 		// the objects get no header line.
 		bucket: bucket, nameExpander: fileseries.NewNameExpander(key, cfg.timeField, fileseries.PathAlphabet).WithZone(cfg.zone),
 		keyTemplate: key, format: textformat.FormatOf(key, ""), keyCollisions: perrecord.NewCollisionDetector(cfg.Log),
+		isOnCluster: cfg.isOnCluster,
 	}, nil
 }
 
@@ -76,10 +80,29 @@ type recordObjectSink struct {
 	keyTemplate   string
 	format        textformat.Format
 	keyCollisions perrecord.CollisionDetector // warns if two different records get the same key
+	isOnCluster   bool
 }
 
 // ConsumesFileRefs implements fileref.Consumer. A key with JSON fields needs the content in memory.
 func (s *recordObjectSink) ConsumesFileRefs() bool { return !s.nameExpander.ReadsJSON() }
+
+// delegatesUploads reports whether the node that has made a file may upload it. That node would not compress it.
+func (s *recordObjectSink) delegatesUploads() bool { return s.isOnCluster && !s.format.IsCompressed() }
+
+// PrefersFileRefs implements fileref.Uploader. {id} covers a record's body, and so must not depend on how the file travels.
+func (s *recordObjectSink) PrefersFileRefs() bool {
+	return s.delegatesUploads() && s.ConsumesFileRefs() && !strings.Contains(s.keyTemplate, "{id}")
+}
+
+// putFileRef stores the file to which a record refers.
+func (s *recordObjectSink) putFileRef(ctx context.Context, key string, header map[string]string) error {
+	if s.delegatesUploads() {
+		if err := s.bucket.putFromPeer(ctx, key, header); !errors.Is(err, largefile.ErrNoDirectUpload) {
+			return err
+		}
+	}
+	return s.bucket.putFileRef(ctx, key, textformat.FormatOf(s.keyTemplate, ""), header)
+}
 
 // Write implements stream.Sink. It uploads the records concurrently.
 func (s *recordObjectSink) Write(ctx context.Context, records []stream.Record, _ stream.Seen) error {
@@ -101,7 +124,7 @@ func (s *recordObjectSink) Write(ctx context.Context, records []stream.Record, _
 			break
 		}
 		if fileref.In(r.Header) {
-			g.Go(func() error { return s.bucket.putFileRef(ctx, key, textformat.FormatOf(s.keyTemplate, ""), r.Header) })
+			g.Go(func() error { return s.putFileRef(ctx, key, r.Header) })
 			continue
 		}
 		body := s.format.CompressFile(r.Body)

@@ -11,6 +11,7 @@ import (
 	"path"
 	"time"
 
+	"github.com/aws/aws-sdk-go-v2/aws"
 	v4 "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
 	sdk "github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
@@ -37,22 +38,65 @@ const (
 // been verified.
 func (b Bucket) putFileRef(ctx context.Context, key string, format textformat.Format, header map[string]string) error {
 	ref, _ := fileref.Of(header)
-	u := &multipartUpload{ctx: ctx, bucket: b, key: key, partBytes: int(max(minPartBytes, ref.Size/maxParts+1))}
-	u.part = make([]byte, 0, min(int64(u.partBytes), ref.Size))
-	w := format.CompressingWriter(u)
-	err := largefile.ScopeOf(ctx).CopyTo(ctx, header, w)
+	return b.putStream(ctx, key, ref.Size, nil, func(u io.Writer) error {
+		w := format.CompressingWriter(u)
+		if err := largefile.ScopeOf(ctx).CopyTo(ctx, header, w); err != nil {
+			return err
+		}
+		return w.Flush()
+	})
+}
+
+// putStream replaces an object by what fill writes, which is about size bytes. meta is its user metadata.
+func (b Bucket) putStream(ctx context.Context, key string, size int64, meta map[string]string, fill func(io.Writer) error) error {
+	u := b.newMultipartUpload(ctx, key, size)
+	u.part, u.meta = make([]byte, 0, min(int64(u.partBytes), size)), meta
+	err := fill(u)
 	if err == nil {
-		err = w.Flush()
+		err = u.uploadRest()
+	}
+	return u.abortIfFailed(err)
+}
+
+// putFromPeer has the node that has made a file upload its parts. It returns largefile.ErrNoDirectUpload if that node does not.
+func (b Bucket) putFromPeer(ctx context.Context, key string, header map[string]string) error {
+	peer := largefile.ScopeOf(ctx).NewDirectUpload(header, b.Client.signingObstacle(ctx))
+	if peer == nil {
+		return largefile.ErrNoDirectUpload
+	}
+	ref, _ := fileref.Of(header)
+	u, addr := b.newMultipartUpload(ctx, key, ref.Size), Address{Bucket: b.Name, Key: key}
+	err := u.create()
+	if err == nil {
+		err = peer.Probe(ctx, *u.id, func() (largefile.SignedRequest, error) { return b.Client.signListParts(ctx, addr, *u.id) })
+	}
+	for offset := int64(0); err == nil && (offset == 0 || offset < ref.Size); offset += int64(u.partBytes) {
+		number := int32(len(u.uploaded) + 1)
+		put, signErr := b.Client.signUploadPart(ctx, addr, *u.id, number)
+		if err = b.classifyError(ctx, signErr, key); err == nil {
+			var etag string
+			etag, err = peer.UploadPart(ctx, put, offset, min(int64(u.partBytes), ref.Size-offset))
+			u.uploaded = append(u.uploaded, types.CompletedPart{ETag: &etag, PartNumber: &number})
+		}
 	}
 	if err == nil {
 		err = u.complete()
 	}
-	if err != nil && u.id != nil {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), responseTimeout)
+	return u.abortIfFailed(err)
+}
+
+func (b Bucket) newMultipartUpload(ctx context.Context, key string, size int64) *multipartUpload {
+	return &multipartUpload{ctx: ctx, bucket: b, key: key, partBytes: int(max(minPartBytes, size/maxParts+1))}
+}
+
+// abortIfFailed returns err, and unless that is nil, discards the parts.
+func (u *multipartUpload) abortIfFailed(err error) error {
+	if b := u.bucket; err != nil && u.id != nil {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(u.ctx), responseTimeout)
 		defer cancel()
 		// If this fails too, the invisible parts remain until a lifecycle rule of the bucket deletes them.
 		_ = b.Client.callInBucketRegion(ctx, b.Name, func(region signingOption) error {
-			_, err := b.Client.api.AbortMultipartUpload(ctx, &sdk.AbortMultipartUploadInput{Bucket: &b.Name, Key: &key, UploadId: u.id}, region)
+			_, err := b.Client.api.AbortMultipartUpload(ctx, &sdk.AbortMultipartUploadInput{Bucket: &b.Name, Key: &u.key, UploadId: u.id}, region)
 			return err
 		})
 	}
@@ -65,6 +109,7 @@ type multipartUpload struct {
 	bucket    Bucket
 	key       string
 	partBytes int
+	meta      map[string]string
 
 	id       *string // nil until the object has exceeded one part
 	part     []byte  // not uploaded yet
@@ -84,19 +129,24 @@ func (u *multipartUpload) Write(p []byte) (written int, err error) {
 	return written, nil
 }
 
+// create starts the upload, and sets u.id.
+func (u *multipartUpload) create() error {
+	return u.request(responseTimeout, func(w *watchdog, region signingOption) error {
+		out, err := u.bucket.Client.api.CreateMultipartUpload(w.ctx, &sdk.CreateMultipartUploadInput{
+			Bucket: &u.bucket.Name, Key: &u.key, Metadata: u.meta, ContentType: nilIfEmpty(mime.TypeByExtension(path.Ext(u.key))),
+		}, region)
+		if err == nil {
+			u.id = new(aws.ToString(out.UploadId))
+		}
+		return err
+	})
+}
+
 // uploadPart uploads and empties u.part.
 func (u *multipartUpload) uploadPart() error {
 	api, bucket := u.bucket.Client.api, &u.bucket.Name
 	if u.id == nil {
-		err := u.request(responseTimeout, func(w *watchdog, region signingOption) error {
-			in := &sdk.CreateMultipartUploadInput{Bucket: bucket, Key: &u.key, ContentType: nilIfEmpty(mime.TypeByExtension(path.Ext(u.key)))}
-			out, err := api.CreateMultipartUpload(w.ctx, in, region)
-			if err == nil {
-				u.id = out.UploadId
-			}
-			return err
-		})
-		if err != nil {
+		if err := u.create(); err != nil {
 			return err
 		}
 	}
@@ -113,14 +163,19 @@ func (u *multipartUpload) uploadPart() error {
 	})
 }
 
-// complete uploads the rest, and makes the object visible.
-func (u *multipartUpload) complete() error {
+// uploadRest uploads u.part, and makes the object visible.
+func (u *multipartUpload) uploadRest() error {
 	if u.id == nil {
-		return u.bucket.Put(u.ctx, Upload{Key: u.key, Body: [][]byte{u.part}, Replace: true})
+		return u.bucket.Put(u.ctx, Upload{Key: u.key, Body: [][]byte{u.part}, Meta: u.meta, Replace: true})
 	}
 	if err := u.uploadPart(); err != nil {
 		return err
 	}
+	return u.complete()
+}
+
+// complete joins the uploaded parts into the object.
+func (u *multipartUpload) complete() error {
 	return u.request(completionTimeout, func(w *watchdog, region signingOption) error {
 		_, err := u.bucket.Client.api.CompleteMultipartUpload(w.ctx, &sdk.CompleteMultipartUploadInput{
 			Bucket: &u.bucket.Name, Key: &u.key, UploadId: u.id, MultipartUpload: &types.CompletedMultipartUpload{Parts: u.uploaded},

@@ -29,6 +29,8 @@ type FileTracking struct {
 	IsComplete bool
 	// PerInput describes the sinks with {input} that the tap's rows reach. It is nil if there are none.
 	PerInput *PerInputSinks
+	// SignsRequests lets other nodes download objects from the store. With SendsRefs, that includes those which fit into a record.
+	SignsRequests, SendsRefs bool
 }
 
 // PerInputSinks describes the sinks that write an output for each file of a tap.

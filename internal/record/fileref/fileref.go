@@ -117,6 +117,12 @@ type Consumer interface {
 	ConsumesFileRefs() bool
 }
 
+// Uploader is implemented by the sinks that can have a file stored by the node that has made it.
+type Uploader interface {
+	// PrefersFileRefs reports whether that node should send a reference even for a file that fits into a record.
+	PrefersFileRefs() bool
+}
+
 // Retainer is implemented by the emitters that can send references to a program's outputs.
 type Retainer interface {
 	// RetainFiles must precede the first such output. It arranges for release to be called once no output of the emitter's

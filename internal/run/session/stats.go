@@ -57,6 +57,8 @@ type RunStats struct {
 
 	// NodeCalls counts the calls that each node has made to programs and endpoints. Only --on reports it.
 	NodeCalls map[string]uint64 `json:"node_calls,omitempty"`
+	// StoreDetours has a sentence for each node that could not exchange files with an object store itself.
+	StoreDetours []string `json:"store_detours,omitempty"`
 
 	// MissingOutputs lists the files and objects that the pipeline has made of its present input files, and that no longer exist.
 	MissingOutputs []string `json:"missing_outputs,omitempty"`
@@ -103,6 +105,7 @@ func StatsFromStatus(st api.Status, pipeline string, kill supervisor.LeaderKill)
 	stats.Nondeterministic = p.Nondeterministic
 	stats.Unhealthy = p.Unhealthy
 	stats.Calls, stats.NodeCalls = p.Calls, p.NodeCalls
+	stats.StoreDetours = p.StoreDetours
 	stats.RejectedRequests = p.RejectedRequests
 	for _, role := range slices.Sorted(maps.Keys(p.EditedModules)) {
 		stats.ChangedCode = append(stats.ChangedCode, datadir.ChangedCode{Role: role, Files: p.EditedModules[role]})

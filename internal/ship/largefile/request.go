@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -34,19 +33,25 @@ var errLost = ship.Reject("no running node has it: start the node that had it, o
 
 // request is one use of a reference.
 type request struct {
-	cfg  *Config
-	ref  fileref.Ref
-	key  []byte          // an encoded fileKey
-	name string          // for messages
-	node topology.NodeID // serves the file; set by locate
+	scope   *Scope
+	cfg     *Config
+	ref     fileref.Ref
+	fileKey fileKey
+	key     []byte          // the encoded fileKey
+	name    string          // for messages
+	node    topology.NodeID // serves the file; set by locate
 	// receivedDigest is the digest of a complete download. Unlike ref.Digest, it is that of the content for an object too.
 	receivedDigest string
 }
 
 func (s *Scope) newRequest(header map[string]string) *request {
 	ref, _ := fileref.Of(header)
-	key, _ := json.Marshal(fileKey{s.pipeline, header[fileref.Header], []byte(header[fileref.HeaderPath])}) // cannot fail for strings
-	return &request{cfg: &s.service.cfg, ref: ref, key: key, name: fileref.Describe(header)}
+	key := fileKey{Pipeline: s.pipeline, Ref: header[fileref.Header], Path: []byte(header[fileref.HeaderPath])}
+	return &request{scope: s, cfg: &s.service.cfg, ref: ref, fileKey: key, key: key.encode(), name: fileref.Describe(header)}
+}
+
+func (r *request) isOwnerInRoster() bool {
+	return slices.Contains(r.cfg.Roster(), topology.NodeID(r.ref.Owner))
 }
 
 // CopyTo writes the content of a reference to w. If it fails, what it has written may be wrong. The error is a stream.Poison
@@ -141,14 +146,17 @@ func (r *request) queryNodes(ctx context.Context) (ship.Location, error) {
 	return ship.Location{}, cmp.Or(unreachable, rejection, errLost)
 }
 
-// download streams the file from r.node to w, resumes if the stream breaks, and verifies the result.
+// download streams the file from the store or from r.node to w, resumes if the stream breaks, and verifies the result.
 func (r *request) download(ctx context.Context, w io.Writer) error {
 	buffered := bufio.NewWriterSize(w, bufferBytes) // The network delivers a few packets at a time.
-	dst := &downloadWriter{request: r, w: buffered, hasher: xxh3.New()}
+	dst := r.newDownloadWriter(buffered)
+	r.downloadDirectly(ctx, dst)
 	backoff := wait.Backoff{Min: minRetryDelay, Max: maxRetryDelay}
 	for progressAt := time.Now(); ; {
-		from := dst.received
-		err := cmp.Or(r.cfg.Store.StreamFile(ctx, r.node, r.key, from, dst), io.ErrUnexpectedEOF)
+		from, err := dst.received, io.ErrUnexpectedEOF
+		if dst.err == nil && from < r.ref.Size {
+			err = cmp.Or(r.cfg.Store.StreamFile(ctx, r.node, r.key, from, dst), err)
+		}
 		switch isComplete := dst.received == r.ref.Size; {
 		case dst.err != nil:
 			return dst.err
@@ -178,6 +186,10 @@ type downloadWriter struct {
 	hasher   *xxh3.Hasher
 	received int64 // bytes
 	err      error // ends the download
+}
+
+func (r *request) newDownloadWriter(w io.Writer) *downloadWriter {
+	return &downloadWriter{request: r, w: w, hasher: xxh3.New()}
 }
 
 func (d *downloadWriter) Write(p []byte) (n int, _ error) {

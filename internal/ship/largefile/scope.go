@@ -9,6 +9,7 @@ import (
 	"os"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"syscall"
 
 	"github.com/zeebo/xxh3"
@@ -31,6 +32,7 @@ type Scope struct {
 	background  sync.WaitGroup
 	// backlogShrank wakes one caller of AwaitBacklog.
 	backlogShrank chan struct{}
+	heldBytes     atomic.Int64 // of the outputs that HoldOutput serves
 
 	mu         sync.Mutex
 	closed     bool
@@ -38,6 +40,7 @@ type Scope struct {
 	backlog    map[*Workspace]bool  // those of which no role has requested a file yet
 	prefetches map[string]*prefetch // by prefetchKey
 	running    map[*runningFile]bool
+	routes     map[routeKey]*storeRoute
 }
 
 // NewScope returns the scope for a role of a pipeline. It does no I/O.
@@ -45,7 +48,7 @@ func (s *Service) NewScope(pipeline string) *Scope {
 	return &Scope{
 		service: s, pipeline: topology.FirstPass(pipeline), scratchLock: make(chan struct{}, 1), backlogShrank: make(chan struct{}, 1),
 		workspaces: make(map[*Workspace]bool), backlog: make(map[*Workspace]bool), prefetches: make(map[string]*prefetch),
-		running: make(map[*runningFile]bool),
+		running: make(map[*runningFile]bool), routes: make(map[routeKey]*storeRoute),
 	}
 }
 
@@ -77,9 +80,21 @@ func (s *Scope) Close() {
 	for w := range workspaces {
 		w.unregister()
 	}
+	s.service.mu.Lock()
+	delete(s.service.held, s)
+	s.service.mu.Unlock()
 	s.background.Wait()
 	if s.scratch != nil {
 		s.scratch.Release()
+	}
+}
+
+// goBackground runs f in a goroutine for which Close waits, unless the scope is closed.
+func (s *Scope) goBackground(f func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.closed {
+		s.background.Go(f)
 	}
 }
 

@@ -6,11 +6,13 @@
 package largefile
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
 	"io"
 	"io/fs"
+	"net/http"
 	"os"
 	"slices"
 	"sync"
@@ -21,13 +23,15 @@ import (
 	"weir/topology"
 )
 
-// Config holds what a Service needs from its node. All fields are required.
+// Config holds what a Service needs from its node. All fields but the last are required.
 type Config struct {
 	Self   topology.NodeID
 	Store  *ship.Store // whose Config.OpenFile must call Service.OpenForPeer
 	Roster func() []topology.NodeID
 	// DeadLetterPath returns where this node would keep a file for its dead letters, or "" if it keeps none.
 	DeadLetterPath func(digest string) string
+	// AllLoadSmallObjects reports whether no node runs a release without SmallInputs.
+	AllLoadSmallObjects func() bool
 }
 
 // Inputs describes the files that a tap may read. Its node serves these, and no other files of the user.
@@ -36,6 +40,10 @@ type Inputs struct {
 	Contains func(path string) bool
 	// OpenObject opens one version of an object at an offset. It is nil for a tap of local files.
 	OpenObject func(ctx context.Context, path string, ref fileref.Ref, from int64) io.ReadCloser
+	// LoadObject returns the present content of an object, as a tap would read it. It is set with OpenObject.
+	LoadObject func(ctx context.Context, path string, maxBytes int64) ([]byte, error)
+	// SignObject signs the GET request for one version of an object, or a HEAD request as a probe. It may be nil.
+	SignObject func(ctx context.Context, path string, ref fileref.Ref, isProbe bool) (Grant, error)
 }
 
 // Tap is implemented by the taps that can emit references. ok is false if the tap's records are not files.
@@ -50,7 +58,8 @@ type Service struct {
 	mu sync.Mutex
 	// inputs is indexed by pipeline. Taps come from the node's own configuration, so the entries are few, and never removed.
 	inputs  map[string][]Inputs
-	outputs map[string][]outputFile // by digest
+	outputs map[string][]outputFile          // by digest
+	held    map[*Scope]map[string]heldOutput // likewise
 }
 
 // outputFile is a program's output that awaits its ack.
@@ -61,7 +70,8 @@ type outputFile struct {
 
 // NewService returns a service without files. It does no I/O.
 func NewService(cfg Config) *Service {
-	return &Service{cfg: cfg, inputs: make(map[string][]Inputs), outputs: make(map[string][]outputFile)}
+	return &Service{cfg: cfg, inputs: make(map[string][]Inputs), outputs: make(map[string][]outputFile),
+		held: make(map[*Scope]map[string]heldOutput)}
 }
 
 // fileKey names a file in a request to a peer.
@@ -69,6 +79,18 @@ type fileKey struct {
 	Pipeline string `json:"pipeline"`
 	Ref      string `json:"ref"`
 	Path     []byte `json:"path"`
+
+	// At most one of the other fields is set. Release 0.12.0 ignores them.
+	//
+	// Sign requests a Grant for an object, and MaxBytes its present content, preceded by its size.
+	Sign     string     `json:"sign,omitempty"`
+	MaxBytes int64      `json:"max_bytes,omitempty"`
+	Part     *partOrder `json:"part,omitempty"`
+}
+
+func (k fileKey) encode() []byte {
+	encoded, _ := json.Marshal(k) // cannot fail for these types
+	return encoded
 }
 
 // ErrChanged means that a file no longer has the content for which its reference was made.
@@ -87,10 +109,22 @@ func (s *Service) OpenForPeer(ctx context.Context, encodedKey []byte, from int64
 	}
 	var f *os.File
 	switch inputs, isInput := s.findInputs(key, ref.Kind); {
+	case ref.Kind == fileref.Output && key.Part != nil:
+		location, err := s.uploadForPeer(ctx, ref, *key.Part)
+		return http.NoBody, location, err
 	case ref.Kind == fileref.Output:
+		if content, isHeld := s.heldContent(ref.Digest); isHeld && int64(len(content)) == ref.Size {
+			return io.NopCloser(bytes.NewReader(content[from:])), ship.Location{}, nil
+		}
 		f, err = s.openOutput(ref.Digest)
 	case !isInput:
 		err = ship.ErrNotServed
+	case ref.Kind == fileref.Object && key.Sign != "":
+		location, err := signForPeer(ctx, inputs, key, ref)
+		return http.NoBody, location, err
+	case ref.Kind == fileref.Object && key.MaxBytes > 0:
+		content, err := loadForPeer(ctx, inputs, key)
+		return content, ship.Location{}, err
 	case ref.Kind == fileref.Object:
 		return inputs.OpenObject(ctx, string(key.Path), ref, from), ship.Location{}, nil
 	default:

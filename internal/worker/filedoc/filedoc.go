@@ -69,19 +69,7 @@ func (c *Converter) Handle(ctx context.Context, b *stream.Batch, handle func(con
 		}
 		defer c.loaded.Release(loadedBytes)
 	}
-	control := &subsetControl{BatchControl: b.BatchControl}
-	converted := &stream.Batch{Records: make([]stream.Record, 0, len(b.Records)), BatchControl: control}
-	for i, r := range b.Records {
-		if err := c.convert(ctx, &r); err != nil {
-			b.Nack(i, err)
-			continue
-		}
-		converted.Records, control.indexes = append(converted.Records, r), append(control.indexes, i)
-	}
-	if converted.Len() == 0 {
-		return nil
-	}
-	return handle(ctx, converted)
+	return largefile.HandleConverted(ctx, b, handle, func(_ int, r *stream.Record) error { return c.convert(ctx, r) })
 }
 
 // convert brings a copy of a record into the form that the function gets.
@@ -141,19 +129,4 @@ func load(ctx context.Context, r *stream.Record, ref fileref.Ref, isWrapped bool
 	content := bytes.NewBuffer(make([]byte, 0, ref.Size+bytes.MinRead)) // ReadFrom would grow a buffer with less to spare.
 	err := largefile.ScopeOf(ctx).CopyTo(ctx, r.Header, content)
 	return content.Bytes(), err
-}
-
-// subsetControl controls a batch that has only some records of another.
-type subsetControl struct {
-	stream.BatchControl
-	indexes []int // of each record in the other batch
-}
-
-func (s *subsetControl) To(i int) stream.Emitter { return s.BatchControl.To(s.indexes[i]) }
-func (s *subsetControl) Nack(i int, err error)   { s.BatchControl.Nack(s.indexes[i], err) }
-func (s *subsetControl) ReturnUnstarted(i int)   { s.BatchControl.ReturnUnstarted(s.indexes[i]) }
-func (s *subsetControl) At(i int) string         { return s.BatchControl.At(s.indexes[i]) }
-
-func (s *subsetControl) PoisonLine(ctx context.Context, i int, l stream.FailedLine) error {
-	return s.BatchControl.PoisonLine(ctx, s.indexes[i], l)
 }

@@ -109,6 +109,7 @@ func (m *monitor) localReport() report.Node {
 		r.PID, r.CPU, r.RSS = os.Getpid(), platform.CPUTime().Seconds(), platform.ResidentBytes()
 	}
 	m.cfg.Runner.Report(&r)
+	m.cfg.Runner.ReportStoreDetours(&r)
 	return r
 }
 

@@ -37,6 +37,7 @@ func (v Survey) Pipeline(s *state.State, p state.Pipeline, unreachable []string)
 	}
 	out.ReadsFiles = readsOnlyFiles(p.Pipeline)
 	out.LongestFile = v.longestRunningFile(p.Name)
+	out.StoreDetours = v.storeDetours(p.Name)
 	out.RejectedRequests = v.rejectedRequests(p.Name)
 	for _, r := range v.roleReports(p.Name) {
 		out.EmptyGets += r.EmptyGets

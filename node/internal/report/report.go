@@ -143,6 +143,8 @@ type Role struct {
 	// LongestFile is the file on which one of its programs has been working longest, and LongestFileTime for how long.
 	LongestFile     string        `json:"longest_file,omitempty"`
 	LongestFileTime time.Duration `json:"longest_file_time,omitempty"`
+	// StoreDetours has the part of api.Pipeline.StoreDetours that the role knows.
+	StoreDetours []string `json:"store_detours,omitempty"`
 
 	Blocks Blocks `json:"blocks,omitzero"` // tap: how much it has read, for estimating how far the unacked blocks have got
 

@@ -2,6 +2,7 @@ package report
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"weir/node/api"
@@ -21,4 +22,13 @@ func (v Survey) longestRunningFile(pipeline string) (longest *api.RunningFile) {
 		}
 	}
 	return longest
+}
+
+// storeDetours returns what the roles of a pipeline report about nodes that cannot use an object store.
+func (v Survey) storeDetours(pipeline string) (sentences []string) {
+	for _, r := range v.roleReports(pipeline) {
+		sentences = append(sentences, r.StoreDetours...)
+	}
+	slices.Sort(sentences)
+	return slices.Compact(sentences)
 }

@@ -83,6 +83,9 @@ const maxRetainedBufferBytes = 4 << 10
 // newItem converts an output into the form that the outlet sends, with its ID and lineage.
 func (e *Emitter) newItem(o *stream.Out, ordinal int, last bool) send.Output {
 	id := &e.batch.Records[e.index].ID
+	if o.Header != nil && e.WouldHoldFile(o) {
+		o = e.holdFile(o)
+	}
 	return e.withLineage(send.Output{
 		Record: wire.Record{
 			Source: id.Source, Gen: id.Gen, Claim: e.batch.Claims[e.index], Seq: id.Seq,

@@ -23,13 +23,14 @@ type Config struct {
 	Links               Links
 	RecordMax, Attempts int
 	IsSink              bool
-	IsBulk              bool        // the handler works on all records of a batch concurrently, so there are many batches
-	WantsLines          bool        // the handler gets a document as plain lines
-	TakesBuffers        bool        // the handler gets a document with its buffers, and not as plain JSON
-	HasGenerator        bool        // see receive.InletConfig
-	HoldsOutputs        bool        // likewise
-	HasDeadline         bool        // calls have a Watchdog
-	IsUnhealthy         func() bool // the senders find this node suspect, or have ejected it
+	IsBulk              bool         // the handler works on all records of a batch concurrently, so there are many batches
+	WantsLines          bool         // the handler gets a document as plain lines
+	TakesBuffers        bool         // the handler gets a document with its buffers, and not as plain JSON
+	HasGenerator        bool         // see receive.InletConfig
+	HoldsOutputs        bool         // likewise
+	HasDeadline         bool         // calls have a Watchdog
+	IsUnhealthy         func() bool  // the senders find this node suspect, or have ejected it
+	SmallOutputs        OutputHolder // may be nil
 	// PrepareReturn returns a function that gives a record back to its sender. Only that function may acquire locks.
 	PrepareReturn func(*acktrack.Tracker) func()
 

@@ -85,6 +85,12 @@ func (s *claimingSink) ConsumesFileRefs() bool {
 	return ok && consumer.ConsumesFileRefs()
 }
 
+// PrefersFileRefs implements fileref.Uploader for the wrapped sink.
+func (s *claimingSink) PrefersFileRefs() bool {
+	uploader, ok := s.NamingSink.(fileref.Uploader)
+	return ok && uploader.PrefersFileRefs()
+}
+
 // Write claims the records' names, and then passes the records to the sink. Whether two names collide depends on what is on
 // the disk, so a batch with similar names is written in parts.
 func (s *claimingSink) Write(ctx context.Context, records []stream.Record, seen stream.Seen) error {

@@ -153,7 +153,8 @@ func (t objectsTap) Lag(ctx context.Context, partition string, acked stream.Posi
 type objectReader struct{ passReader }
 
 func (r objectReader) Next(ctx context.Context) (stream.Out, stream.Position, error) {
-	r.storeView.Context = ctx
+	r.storeView.Context, r.storeView.OnlyRefers = ctx, r.tap.sendsRefs(ctx)
+	defer func() { r.storeView.OnlyRefers = false }()
 	return r.Reader.Next(ctx)
 }
 

@@ -249,6 +249,11 @@ func (p *pass) addTask(ctx context.Context, f filelist.File) error {
 		p.tasks = append(p.tasks, fileTask{File: f, replaced: known && f.IsRegular && e.StatHash != f.StatHash && row.Status != filetable.Redo})
 		return nil
 	}
+	// An object that was uploaded again with the same version is not downloaded. Its entry may have no checksum of its content.
+	if p.tap.Config.Files && f.Object != nil && f.Object.Version != "" && e.StatHash == f.StatHash {
+		p.history.Files[f.PathHash], p.metadataChanged = f.NewEntry(e.Size, e.CRC), append(p.metadataChanged, f)
+		return nil
+	}
 	prefix, err := inputfile.ScanRecordedPrefix(ctx, p.tap.Config, p.storeView, f.Path, e)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):

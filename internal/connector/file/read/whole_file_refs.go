@@ -1,6 +1,7 @@
 package read
 
-// With `records: file`, a file above record-max becomes a reference, and the tap's node serves its content on request.
+// With `records: file`, a file above record-max becomes a reference, and the tap's node serves its content on request. On a
+// cluster, so does an object of any size, which the next role downloads from the store.
 
 import (
 	"context"
@@ -8,11 +9,13 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
+	"math"
 	"os"
 	"time"
 
 	"weir/internal/connector/file/read/filelist"
 	"weir/internal/connector/file/read/filepos"
+	"weir/internal/connector/text"
 	"weir/internal/record/fileref"
 	"weir/internal/ship/largefile"
 )
@@ -28,12 +31,42 @@ func (t *filesTap) FileInputs() (largefile.Inputs, bool) {
 		inputs.OpenObject = func(ctx context.Context, path string, ref fileref.Ref, from int64) io.ReadCloser {
 			return &servedObject{ctx, t.Objects.Store.Open(filelist.Object{Path: path, Size: ref.Size, Version: ref.Version}, from), ref.Size - from}
 		}
+		inputs.LoadObject = t.loadObject
+		if signer, ok := t.Objects.Store.(objectSigner); ok && text.TrackingOf(t.Config).SignsRequests {
+			inputs.SignObject = signer.SignObject
+		}
 	}
 	return inputs, t.Config.Files
 }
 
+// objectSigner is implemented by a filelist.Store from which nodes without credentials can download.
+type objectSigner interface {
+	SignObject(ctx context.Context, path string, ref fileref.Ref, isProbe bool) (largefile.Grant, error)
+}
+
+// sendsRefs reports whether the tap leaves even the objects that fit into a record to the next role.
+func (t *filesTap) sendsRefs(ctx context.Context) bool {
+	return t.Config.Files && text.TrackingOf(t.Config).SendsRefs && largefile.ScopeOf(ctx).SendsSmallObjects()
+}
+
+// loadObject implements largefile.Inputs.LoadObject. Like the tap, it takes the new version of an object that has been replaced.
+func (t *filesTap) loadObject(ctx context.Context, path string, maxBytes int64) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, objectReadTimeout)
+	defer cancel()
+	download := t.Objects.Store.Open(filelist.Object{Path: path}, 0) // The first response determines the version.
+	defer download.Close()
+	content, err := io.ReadAll(io.LimitReader(&servedObject{ctx: ctx, download: download}, maxBytes+1))
+	switch {
+	case errors.Is(err, largefile.ErrChanged):
+		return nil, filelist.ErrReplaced // The peer asks again.
+	case int64(len(content)) > maxBytes:
+		return nil, largefile.Unreadable(errors.New("it has more bytes than record-max, and than its listing says: raise record-max"))
+	}
+	return content, err
+}
+
 // referTo returns the reference for a file that is too large for a record, and the file's CRC-32C for the read history.
-// That of an object is 0, because it would take a download.
+// That of an object would take a download, so the checksum of its version stands in.
 func (r *wholeFileReader) referTo(ctx context.Context, path string, tooLarge *FileSizeError) (ref fileref.Ref, crc uint32, err error) {
 	scope := largefile.ScopeOf(ctx)
 	if scope == nil {
@@ -42,7 +75,12 @@ func (r *wholeFileReader) referTo(ctx context.Context, path string, tooLarge *Fi
 	inputs, _ := r.tap.FileInputs()
 	scope.ServeInputs(inputs) // The runner has not seen this tap if it is wrapped, or has the settings before an edit.
 	if r.storeView != nil {
-		ref = scope.ObjectRef(tooLarge.Size, r.storeView.FindExtent(path).Version)
+		object, size := r.storeView.FindExtent(path), tooLarge.Size
+		if size == math.MaxInt64 { // The view has not opened the object.
+			size = object.Size
+		}
+		ref = scope.ObjectRef(size, object.Version)
+		crc = crc32.Checksum([]byte(ref.Version), filepos.CRCTable())
 	} else {
 		ref, crc, err = referToLocalFile(ctx, scope, path)
 	}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"math"
 	"path"
 	"time"
 
@@ -41,6 +42,8 @@ type ObjectView struct {
 
 	// Context is the context of the current call to the reader. It is stored because decompressors do not pass one through.
 	Context context.Context
+	// OnlyRefers makes the view open objects without a request, for a reader that sends references to them.
+	OnlyRefers bool
 	// lineStarts maps the path of each opened range, except an object's first, to the offset of its first line.
 	lineStarts map[string]int64
 	prefetches map[string]*prefetch // by path
@@ -77,7 +80,7 @@ func (v *ObjectView) FindExtent(path string) *filelist.Extent {
 func (v *ObjectView) StartPrefetches(n int, next func(i int) filelist.File) {
 	for i := range min(n, v.prefetchLimit) {
 		t := next(i)
-		if v.prefetches[t.Path] != nil {
+		if v.prefetches[t.Path] != nil || v.refersTo(t.Object) {
 			continue
 		}
 		ctx, cancel := context.WithCancel(context.WithoutCancel(v.Context))
@@ -90,6 +93,12 @@ func (v *ObjectView) StartPrefetches(n int, next func(i int) filelist.File) {
 	}
 }
 
+// refersTo reports whether OnlyRefers applies to an object. Without a version, nothing would show that a download belongs to its
+// reference. extent may be nil.
+func (v *ObjectView) refersTo(extent *filelist.Extent) bool {
+	return v.OnlyRefers && extent != nil && extent.Version != ""
+}
+
 // open returns the object or range at path as a file, using its prefetch if there is one.
 func (v *ObjectView) open(path string) (_ text.InputFile, err error) {
 	var o *objectFile
@@ -100,7 +109,9 @@ func (v *ObjectView) open(path string) (_ text.InputFile, err error) {
 		f.cancel()
 		delete(v.prefetches, path)
 		o, err = f.file, f.err
-	} else if extent := v.FindExtent(path); extent != nil {
+	} else if extent := v.FindExtent(path); v.refersTo(extent) {
+		return referredObject{&objectFile{view: v, Extent: extent}}, nil
+	} else if extent != nil {
 		o, err = v.openExtent(v.Context, extent)
 	} else {
 		err = &fs.PathError{Op: "open", Path: path, Err: fs.ErrNotExist}
@@ -321,6 +332,15 @@ func (o *objectFile) Close() error {
 func (o *objectFile) Name() string { return o.Path }
 
 func (o *objectFile) Stat() (fs.FileInfo, error) { return extentInfo{o.Extent}, nil }
+
+// referredObject is an object that another node will download. It counts as too large for any record, and so becomes a reference.
+type referredObject struct{ *objectFile }
+
+func (o referredObject) Stat() (fs.FileInfo, error) { return referredInfo{extentInfo{o.Extent}}, nil }
+
+type referredInfo struct{ extentInfo }
+
+func (referredInfo) Size() int64 { return math.MaxInt64 }
 
 // extentInfo is the fs.FileInfo that describes an Extent as a regular file.
 type extentInfo struct{ extent *filelist.Extent }
