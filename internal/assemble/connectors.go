@@ -164,6 +164,8 @@ func (b *roleBuilder) openSink() (stream.Sink, error) {
 	env.InputTables = b.inputTablesFunc()
 	env.IsStaged, env.HidesCopies = slices.Contains(b.HeldSinks, b.name), b.HidesCopies
 	env.RunHasDataDir, env.IsOnCluster = b.plan.RunMode().DataDir, b.plan.MayRunOnOtherMachines()
+	env.IsLongRunning, env.CollectsRows = b.plan.RunMode().Place == plan.LongRunning, b.plan.CollectsRows(b.name)
+	env.GetsFiles = b.plan.MayGetFiles(b.name)
 	env.Stdout = cmp.Or[io.Writer](b.Stdout, os.Stdout)
 	if err := b.connectToInputTap(&env); err != nil {
 		return nil, err

@@ -32,7 +32,7 @@ func perInputSinks(p *plan.Plan, tap string) *text.PerInputSinks {
 	settings := []any{roles}
 	for _, role := range roles {
 		sink := *f.Roles[role].Sink
-		sinks.Templates, sinks.NeedSchemas = append(sinks.Templates, sink.File), sinks.NeedSchemas || sink.InputTypes
+		sinks.Templates, sinks.NeedSchemas = append(sinks.Templates, p.Traits(role).Sink.Template()), sinks.NeedSchemas || sink.InputTypes
 		sink.File = strings.TrimPrefix(sink.File, f.Dir)
 		settings = append(settings, sink)
 	}

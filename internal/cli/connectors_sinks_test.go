@@ -288,11 +288,16 @@ func redisSink(r *connectorRig) (string, func() []storedLine) {
 }
 
 func s3Sink(r *connectorRig) (string, func() []storedLine) {
+	return s3SinkWith(r, "{s3: 's3://bucket/out/{date}/part-{n}.gz', rotate: {size: 1MiB, every: 1s}}")
+}
+
+// s3SinkWith is s3Sink for any sink that writes compressed lines below out/.
+func s3SinkWith(r *connectorRig, sink string) (string, func() []storedLine) {
 	connect := r.startS3()
-	return r.withSuffix("{s3: 's3://bucket/out/{date}/part-{n}.gz', rotate: {size: 1MiB, every: 1s}}"), func() (all []storedLine) {
+	return r.withSuffix(sink), func() (all []storedLine) {
 		c := connect()
 		for info := range c.ListObjectsIter(r.t.Context(), r.withSuffix("bucket"), minio.ListObjectsOptions{Prefix: "out/", Recursive: true}) {
-			if r.must(info.Err); filepath.Ext(info.Key) != ".gz" {
+			if r.must(info.Err); filepath.Ext(info.Key) != ".gz" || strings.Contains(info.Key, "/.") {
 				continue
 			}
 			object, err := c.GetObject(r.t.Context(), r.withSuffix("bucket"), info.Key, minio.GetObjectOptions{})

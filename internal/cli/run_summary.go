@@ -175,7 +175,7 @@ func writeOutputPaths(w io.Writer, f *pipefile.File, nodes []plan.LocalNode) {
 		if path == "" {
 			continue
 		}
-		if len(nodes) == 1 {
+		if isNumberedObject := strings.HasPrefix(path, "s3://") && strings.Contains(path, "{n}"); len(nodes) == 1 && !isNumberedObject {
 			path = strings.ReplaceAll(path, "{node}", nodes[0].ID)
 		}
 		if filepath.IsAbs(path) && len(glob.FindIn("", glob.JoinByWildcards(strings.Split(strings.ReplaceAll(path, "{node}", "*"), "*")))) == 0 {

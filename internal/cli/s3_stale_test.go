@@ -22,7 +22,7 @@ roles:
 `
 
 // TestS3StaleObjects deletes an input file and reruns with --from-start. The run must warn about the objects that
-// remain from the earlier runs.
+// remain from the earlier runs. It keeps the numbered ones under other names.
 func TestS3StaleObjects(t *testing.T) {
 	tier.In(t, tier.E2E)
 	r := newConnectorRig(t, "unused")
@@ -49,11 +49,10 @@ func TestS3StaleObjects(t *testing.T) {
 
 	r.must(os.Remove(r.path("in-b")))
 	run(map[string]string{
-		"parts": "s3://bucket/parts/00000001.txt, s3://bucket/parts/00000002.txt",
 		"named": "s3://bucket/named/in-b",
 	}, "--from-start")
 
-	for _, key := range []string{"parts/00000001.txt", "parts/00000002.txt", "parts/00000003.txt", "named/in-b"} {
+	for _, key := range []string{"parts/00000001.txt.1", "parts/00000002.txt.1", "parts/00000003.txt", "named/in-b"} {
 		r.must(miniotest.Client(t, server).RemoveObject(t.Context(), "bucket", key, minio.RemoveObjectOptions{}))
 	}
 	run(nil, "--from-start")

@@ -74,6 +74,9 @@ func (s *promiseScenario) rerunConnectorCases(t *testing.T) (map[string]tapCase,
 		"postgres snapshot":    postgresTap("table: lines, cursor: none"),
 	})
 	sinks["postgres upsert"] = sinkVariants["postgres upsert"]
+	for name, sink := range map[string]string{"s3 collected": "{s3: 's3://bucket/out/{n}.jsonl.gz'}", "s3 per input": "{s3: 's3://bucket/out/{input}.gz'}"} {
+		sinks[name] = func(r *connectorRig) (string, func() []storedLine) { return s3SinkWith(r, sink) }
+	}
 	for name, sink := range rerunFileSinks {
 		sinks[name] = func(r *connectorRig) (string, func() []storedLine) {
 			return sink, func() []storedLine { return r.readParts(false) }

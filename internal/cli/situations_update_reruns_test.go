@@ -12,9 +12,11 @@ import (
 	"testing"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/minio/minio-go/v7"
 
 	"weir/internal/connector"
 	"weir/internal/failure/exitcode"
+	"weir/internal/servertest/miniotest"
 )
 
 // A rerunChange is what the user does between two runs.
@@ -40,10 +42,11 @@ type rerunScenario struct {
 	rerunCase
 	*projectDir
 	// fixture has the tap's clients and the nodes, and counts the items.
-	fixture    *promiseScenario
-	rig        *connectorRig
-	rng        *rand.Rand
-	emptyTable func()
+	fixture       *promiseScenario
+	rig           *connectorRig
+	rng           *rand.Rand
+	emptyTable    func()
+	removeObjects func()
 
 	tapYAML, sinkYAML string
 	version           int // of the role "work"
@@ -75,6 +78,7 @@ func newRerunScenario(t *testing.T, id uint64, c rerunCase, binary string, pool 
 	s.tapYAML, f.add = openConnector(s.rig, "in", id, taps[c.tap.name])
 	s.sinkYAML, f.read = openConnector(s.rig, "out", id, sinks[c.sink.name])
 	_, s.emptyTable = openConnector(s.rig, "out", id, s.openTable)
+	_, s.removeObjects = openConnector(s.rig, "out", id, s.openBucket)
 	s.env = slices.Concat(s.env, s.rig.env, []string{pathEnvForSeed(id), "XDG_RUNTIME_DIR=" + f.sockets, "XDG_CACHE_HOME=" + f.sockets})
 	s.logStep("export %s", pathEnvForSeed(id))
 	return s
@@ -97,6 +101,17 @@ func (s *rerunScenario) openTable(r *connectorRig) (string, func()) {
 		defer db.Close()
 		_, err = db.Exec("DELETE FROM lines")
 		s.must(err)
+	}
+}
+
+// openBucket returns a function that deletes the sink's objects.
+func (s *rerunScenario) openBucket(r *connectorRig) (string, func()) {
+	return "", func() {
+		s.logStep("# The objects are removed.")
+		client, bucket := miniotest.Client(s.t, r.getServer("minio", nil)), r.withSuffix("bucket")
+		for object := range client.ListObjectsIter(s.t.Context(), bucket, minio.ListObjectsOptions{Recursive: true}) {
+			s.must(client.RemoveObject(s.t.Context(), bucket, object.Key, minio.RemoveObjectOptions{}))
+		}
 	}
 }
 
@@ -245,6 +260,9 @@ func (s *rerunScenario) rerun(change rerunChange) {
 
 // collectsRows reports whether the sink cannot replace its earlier rows, or is told not to.
 func (s *rerunScenario) collectsRows() bool {
+	if replacesObjects := s.sink.Objects != "" && s.mode == withDataDir && !s.tap.Endless && !s.tap.Commits; replacesObjects {
+		return false
+	}
 	return s.sink.behavior == connector.OutputSent || s.sink.Stdout || s.sink.name == appendingCase && s.mode == withoutDataDir
 }
 
@@ -275,6 +293,9 @@ func (s *rerunScenario) followAdvice(rejection, flags string) string {
 		return "--from-start"
 	case offers("empty the table"):
 		s.emptyTable()
+		return flags
+	case offers("remove that output"):
+		s.removeObjects()
 		return flags
 	case offers("add --update"):
 		return flags + " --update"

@@ -135,6 +135,10 @@ type SinkEnv struct {
 	PublishedName string
 	RunHasDataDir bool // The sink belongs to "weir run" or "weir up" with --data-dir.
 	IsOnCluster   bool // The roles upstream may run on other machines.
+	IsLongRunning bool // The sink belongs to "weir start", and not to a run.
+	GetsFiles     bool // Some records may be entire files.
+	// CollectsRows lets a sink of numbered objects ack rows that it uploads only later, at the latest when it closes.
+	CollectsRows bool
 	// HidesCopies makes a start over keep the output of lost input as .NAME.1, and not as NAME.1.
 	HidesCopies bool
 

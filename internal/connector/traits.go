@@ -1,6 +1,7 @@
 package connector
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -94,7 +95,7 @@ type SinkTraits struct {
 	Columns   map[string]string
 	ByLine    bool // The sink routes or encodes each line, so its output differs from its input bytes.
 	ReadsJSON bool // The sink parses each line as JSON in order to route or encode it.
-	PerInput  bool // File has {input}: the sink writes a file for each file that its tap reads.
+	PerInput  bool // Template has {input}: the sink writes a file or an object for each file that its tap reads.
 
 	Stdout  bool    // The sink writes to the command's standard output.
 	Posts   bool    // The sink sends one request per record, even if the record is a block.
@@ -115,9 +116,6 @@ type SinkTraits struct {
 	// whenever the object is written. Stored is nil if Objects is empty.
 	Stored func(context.Context) (map[string]string, error)
 
-	// Remove deletes the objects at addresses that Stored has returned. It is nil unless each record is an object.
-	Remove func(ctx context.Context, addresses []string) error
-
 	// The remaining fields say where the sink writes. They may contain placeholders such as {node}.
 	//
 	// File is the path of a file of lines.
@@ -133,6 +131,9 @@ type SinkTraits struct {
 	Brokers []string // the brokers to which the sink writes
 	Topic   string   // the topic that the sink writes, which may contain placeholders
 }
+
+// Template returns the name of the sink's files or objects of lines, with its placeholders.
+func (t SinkTraits) Template() string { return cmp.Or(t.File, t.Objects) }
 
 // IsHiddenFromGlob reports whether a tap that reads this glob pattern must skip the files that match the sink's file name
 // template, so that the pipeline does not read its own output.

@@ -63,10 +63,10 @@ func (p *Plan) PerInputObstacle(sink string) string {
 			return fmt.Sprintf("but with the lossy edge %s no output is known to be complete: remove lossy", p.index.In(name)[i])
 		}
 	}
-	switch placeholder := fileseries.OtherPlaceholder(r.Sink.File); {
+	switch placeholder := fileseries.OtherPlaceholder(r.sinkTraits.Template()); {
 	case placeholder != "":
 		return "which cannot be combined with " + placeholder + ": remove one of them"
-	case r.Sink.Series().Rotates():
+	case r.Sink.Rotate.Size > 0 || r.Sink.Rotate.Every > 0:
 		return "which cannot be combined with rotate: remove one of them"
 	case r.Sink.Append:
 		return "so each output is replaced as a whole: remove append"
@@ -110,7 +110,7 @@ func (p *Plan) lintPerInputNeighbors(sink string) []string {
 	for _, name := range p.names {
 		if r := p.role(name); downstream[name] && r.kind == KindSink && !r.sinkTraits.PerInput && !r.Sink.Discard {
 			remedy := "move that sink to a pipeline that reads these outputs"
-			if kinds.SinkTraits(r.Sink).File != "" && !p.anyRole(p.Upstream(name), func(r *roleInfo) bool { return r.kind.HasState() }) {
+			if t := kinds.SinkTraits(r.Sink); (t.File != "" || t.Objects != "" && t.Rotates) && !p.anyRole(p.Upstream(name), func(r *roleInfo) bool { return r.kind.HasState() }) {
 				remedy = "put {input} into that name too"
 			}
 			return []string{fmt.Sprintf("has {input} in its name, but role %s has not, so redoing one file of role %s means starting over: %s",

@@ -30,7 +30,7 @@ func TestLintOfPerInputSinks(t *testing.T) {
 		{"append", direct(tap, "{sink: {file: 'out/{input}', append: true}}"), "remove append"},
 		{"a field", direct(tap, "{sink: {file: 'out/{json:k}/{input}'}}"), "cannot be combined with {json:k}"},
 		{"a node", direct(tap, "{sink: {file: 'out/{node}/{input}'}}"), "cannot be combined with {node}"},
-		{"an object", direct(tap, "{sink: {s3: 's3://bucket/{input}.jsonl'}}"), "{input} is only for file sinks"},
+		{"a numbered object", direct(tap, "{sink: {s3: 's3://bucket/{input}-{n}.jsonl'}}"), "cannot be combined with {n}"},
 		{"two nodes", direct(tap, "{sink: {file: 'out/{input}'}, nodes: 2}"), "set nodes: 1"},
 		{"over its input", direct(tap, "{sink: {file: 'in/{input}.out.jsonl'}}"), "cannot tell its input from the output"},
 		{"another sink", "graph: in -> out; in -> all\nroles: {in: " + tap + ", out: " + sink + ", all: {sink: {file: all}}}",

@@ -44,6 +44,20 @@ func (p *Plan) SendsObjectRefs(tap string) bool {
 	return p.MayRunOnOtherMachines() && len(p.role(tap).tapTraits.Objects) > 0 && !slices.ContainsFunc(p.index.Out(tap), needsContent)
 }
 
+// CollectsRows reports whether a sink may delay the upload of acked rows until the end of the run. The run must have an end, its
+// process must have the sink, and the rows must not be the only copy of their input.
+func (p *Plan) CollectsRows(sink string) bool {
+	r, isInProcess := p.role(sink), p.runMode.Place == SingleNode || p.runMode.Place == RemoteCluster
+	isNumbered := r.sinkTraits.Objects != "" && r.sinkTraits.Rotates
+	return isNumbered && isInProcess && r.Sink.Rotate.Every == 0 && !p.Endless() && !p.ReadsOnce(sink)
+}
+
+// MayGetFiles reports whether a role upstream emits entire files, or may mark its records as such.
+func (p *Plan) MayGetFiles(role string) bool {
+	setsHeaders := func(r *roleInfo) bool { return r.Mode == topology.KindFrame && r.Function == nil }
+	return p.wholeFileTapOf(role) != "" || p.anyRole(p.Upstream(role), setsHeaders)
+}
+
 // placeholderRE matches adjacent placeholders in the name template of a directory sink.
 var placeholderRE = regexp.MustCompile(`(\{[^}]*\})+`)
 

@@ -157,3 +157,6 @@ var DirectorySinkKind = connector.Sink[string]{
 
 // placeholderRE matches a placeholder in a name template, which each record fills in.
 var placeholderRE = regexp.MustCompile(`\{[^}]*\}`)
+
+// CheckObjectsDelivered is the trait Delivered of a sink of numbered objects.
+func CheckObjectsDelivered(address string) error { return write.CheckObjectsDelivered(address) }

@@ -201,3 +201,8 @@ func decodePattern(d *configkey.Decoder, n configkey.Node) (string, error) {
 	}
 	return filepath.Join(glob.Quote(d.Dir), pattern), nil
 }
+
+// TextConfigWithExclude returns the configuration of a tap that has the key exclude.
+func TextConfigWithExclude(env connector.TapEnv) text.Config {
+	return text.WithExclude(env.Text, env.Exclude)
+}

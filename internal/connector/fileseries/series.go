@@ -90,8 +90,28 @@ func (s Series) End(startAt time.Time) (end time.Time) {
 func (s Series) Split() (dir string, rel Series) {
 	first := strings.Index(maskPlaceholders(s.Name, "\x00"), "\x00") // A zero byte cannot occur in a path, so it marks the first placeholder.
 	dirLen := strings.LastIndex(s.Name[:max(first, 0)], "/") + 1
-	dir, s.Name = filepath.Clean(s.Name[:dirLen]), s.Name[dirLen:]
+	dir, s.Name = cleanLocation(s.Name[:dirLen]), s.Name[dirLen:]
 	return dir, s
+}
+
+// cleanLocation is filepath.Clean for a path, or for the address of an object.
+func cleanLocation(location string) string {
+	if rest, isObject := strings.CutPrefix(location, "s3://"); isObject {
+		return "s3://" + filepath.Clean(rest)
+	}
+	return filepath.Clean(location)
+}
+
+// Renumberer returns a function that replaces the value of {n} in a path of the series.
+func (s Series) Renumberer() func(path string, n int64) string {
+	pattern := s.nameRegexp()
+	return func(path string, n int64) string {
+		bounds := pattern.FindStringSubmatchIndex(path)
+		for i := len(bounds) - 2; i > 0; i -= 2 {
+			path = path[:bounds[i]] + WithNumber(numberPlaceholder, n) + path[bounds[i+1]:]
+		}
+		return path
+	}
 }
 
 // Last returns the highest {n} among the paths that belong to the series, or 0 if there is none.

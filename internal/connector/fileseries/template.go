@@ -3,7 +3,6 @@ package fileseries
 import (
 	"cmp"
 	"fmt"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -29,7 +28,7 @@ func HasInput(template string) bool { return strings.Contains(template, inputPla
 
 // WithInput replaces {input} with the name of an input.
 func WithInput(template, name string) string {
-	return filepath.Clean(strings.ReplaceAll(template, inputPlaceholder, name))
+	return cleanLocation(strings.ReplaceAll(template, inputPlaceholder, name))
 }
 
 // OtherPlaceholder returns the first placeholder of a template that is not {input}, or "".

@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"weir/internal/record/fileref"
 )
 
 func TestAddressingStyleIn(t *testing.T) {
@@ -70,5 +72,21 @@ func TestAccessDeniedQuotesTheReason(t *testing.T) {
 	})
 	if got := firstKey(t, s); !strings.Contains(got, reason) {
 		t.Errorf("got %q, want it to quote %q", got, reason)
+	}
+}
+
+func TestLoopbackIsNeverHandedOut(t *testing.T) {
+	for endpoint, isLoopback := range map[string]bool{
+		"http://127.0.0.2:9000": true, "http://[::1]:9000": true, "http://0.0.0.0:9000": true, "http://minio.localhost": true,
+		"http://192.0.2.1:9000": false,
+	} {
+		s := newMockStore(t, nil, "AWS_ENDPOINT_URL="+endpoint)
+		grant, err := s.SignObject(t.Context(), "s3://bucket/key", fileref.Ref{Version: "v1"}, false) // Signing sends no request.
+		if err != nil || (grant.Request == nil) != isLoopback {
+			t.Fatalf("%s: got %v and %v", endpoint, grant, err)
+		}
+		if !isLoopback && (grant.Request.Header.Get("If-Match") != `"v1"` || !strings.Contains(grant.Request.URL, "if-match")) {
+			t.Errorf("the signature is not bound to the version: %s with %v", grant.Request.URL, grant.Request.Header)
+		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"maps"
 	"mime"
 	"net"
 	"net/http"
@@ -19,6 +20,7 @@ import (
 	v4 "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
 	sdk "github.com/aws/aws-sdk-go-v2/service/s3"
 
+	"weir/internal/connector/file/publish"
 	"weir/internal/connector/file/read/filelist"
 	"weir/internal/expr/urltemplate"
 	"weir/stream"
@@ -48,7 +50,8 @@ var (
 type Bucket struct {
 	Client *Client
 	Name   string
-	Own    bool // This node owns the keys that it writes: no other node writes them.
+	Own    bool   // This node owns the keys that it writes: no other node writes them.
+	Owner  string // if set, each object gets its publish.OwnerMark
 }
 
 // Upload is an object to be stored.
@@ -75,13 +78,23 @@ func (b Bucket) Put(ctx context.Context, u Upload) error {
 		return rejectionError{fmt.Sprintf("%s would have %d bytes, and S3 accepts at most 5 GiB in one request", addr, size), ErrObjectRejected}
 	}
 	in := sdk.PutObjectInput{
-		Bucket: &b.Name, Key: &u.Key, Metadata: u.Meta, ContentType: nilIfEmpty(mime.TypeByExtension(path.Ext(u.Key))),
+		Bucket: &b.Name, Key: &u.Key, Metadata: b.withOwnerMark(u.Meta, u.Key, size), ContentType: nilIfEmpty(mime.TypeByExtension(path.Ext(u.Key))),
 		ContentLength: &size, ContentMD5: new(base64.StdEncoding.EncodeToString(sum.Sum(nil))),
 	}
 	if u.Replace {
 		return b.putOnce(ctx, in, u.Body)
 	}
 	return b.putIfAbsent(ctx, in, u.Body)
+}
+
+// withOwnerMark returns the user metadata for an object. size is negative if it is not known yet.
+func (b Bucket) withOwnerMark(meta map[string]string, key string, size int64) map[string]string {
+	if b.Owner == "" {
+		return meta
+	}
+	marked := map[string]string{ownerMetadataKey: publish.OwnerMark(b.Owner, Address{Bucket: b.Name, Key: key}.String(), size)}
+	maps.Copy(marked, meta)
+	return marked
 }
 
 // errNoConditionalPut reports that the store does not support uploads with If-None-Match.
@@ -153,11 +166,15 @@ func (b Bucket) GetMetadata(ctx context.Context, key string) (map[string]string,
 		return nil, err
 	}
 	_ = out.Body.Close() // The body is not needed.
+	return canonicalMetadata(out.Metadata), nil
+}
+
+func canonicalMetadata(received map[string]string) map[string]string {
 	meta := make(map[string]string)
-	for name, value := range out.Metadata {
+	for name, value := range received {
 		meta[http.CanonicalHeaderKey(name)] = value
 	}
-	return meta, nil
+	return meta
 }
 
 // ListKeys calls yield for each key that has the prefix and is greater than startAfter, in ascending order, until yield

@@ -34,6 +34,7 @@ type SinkConfig struct {
 
 	timeField   string          // JSON field with a record's time for {date} and the like; "" means the wall clock
 	zone        fileseries.Zone // time zone of those placeholders
+	owner       string          // see Bucket.Owner
 	isOnCluster bool            // other machines may have made the files
 	exclusive   bool            // no other node writes to this address
 }
@@ -49,7 +50,7 @@ func NewSink(cfg SinkConfig) (stream.Sink, error) {
 	if err != nil {
 		return nil, err
 	}
-	if (fileseries.Series{Name: key}).Numbered() {
+	if bucket.Owner = cfg.owner; (fileseries.Series{Name: key}).Numbered() {
 		return newSeriesSink(bucket, key, cfg), nil
 	}
 	return &recordObjectSink{

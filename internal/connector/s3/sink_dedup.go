@@ -25,7 +25,7 @@ import (
 
 const (
 	dedupMetadataKey = "Weir-Seen"
-	// maxDedupMetadataBytes is the limit before base64 encoding. Together with the random token that identifies an upload,
+	// maxDedupMetadataBytes is the limit before base64 encoding. Together with the token of an upload and its owner mark,
 	// the result fits into the 2 KB of user metadata that S3 allows.
 	maxDedupMetadataBytes = 1440
 	// maxObjectsToRecover is the number of newest objects whose metadata a sink reads when it starts. Only records after a

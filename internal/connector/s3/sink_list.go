@@ -6,8 +6,6 @@ import (
 	"regexp"
 	"strings"
 
-	sdk "github.com/aws/aws-sdk-go-v2/service/s3"
-
 	"weir/internal/connector/file/perrecord"
 	"weir/internal/connector/file/read/filelist"
 	"weir/internal/connector/fileseries"
@@ -17,6 +15,9 @@ import (
 // maxListedKeys limits how many keys ListObjects reads. S3 lists 1,000 keys per request, so that takes 200 requests
 // and a few seconds.
 const maxListedKeys = 200_000
+
+// maxPublishedKeys limits the objects below the fixed part of an address whose objects are replaced. It is the limit of a tap.
+const maxPublishedKeys = 1 << 20
 
 // ListObjects implements s3config.Driver.
 func (Driver) ListObjects(ctx context.Context, s *s3config.SinkSettings) (map[string]string, error) {
@@ -51,6 +52,9 @@ func newKeyMatcher(template string) func(key string) bool {
 		numberOf := series.Numbers() // extracts {n} from a key; 0 if the key does not match the template
 		return func(key string) bool { return numberOf(key) > 0 }
 	}
+	if fileseries.HasInput(template) {
+		return fileseries.Matcher(template)
+	}
 	// Otherwise each record becomes an object. Translate the template into a regular expression.
 	var pattern strings.Builder
 	writePlaceholder := func(name string) error {
@@ -66,24 +70,4 @@ func newKeyMatcher(template string) func(key string) bool {
 	_ = perrecord.WalkNameTemplate(template, writePlaceholder, writeLiteral) // validateKeyTemplate has checked that each brace is closed.
 	// A placeholder for a directory may be empty, and then the slash after it is omitted too.
 	return regexp.MustCompile("(?s)^" + strings.ReplaceAll(pattern.String(), ".*/", "(.*/)?") + "$").MatchString
-}
-
-// RemoveObjects implements s3config.Driver.
-func (Driver) RemoveObjects(ctx context.Context, s *s3config.SinkSettings, addresses []string) error {
-	bucket, _, err := openBucket(s.Address, false)
-	if err != nil {
-		return err
-	}
-	defer bucket.Client.Close()
-	for _, address := range addresses {
-		key := strings.TrimPrefix(address, "s3://"+bucket.Name+"/")
-		err := bucket.Client.callInBucketRegion(ctx, bucket.Name, func(signing signingOption) error {
-			_, err := bucket.Client.api.DeleteObject(ctx, &sdk.DeleteObjectInput{Bucket: &bucket.Name, Key: &key}, signing)
-			return err
-		})
-		if err != nil {
-			return fmt.Errorf("delete %s: %w", address, err)
-		}
-	}
-	return nil
 }

@@ -133,7 +133,8 @@ func (u *multipartUpload) Write(p []byte) (written int, err error) {
 func (u *multipartUpload) create() error {
 	return u.request(responseTimeout, func(w *watchdog, region signingOption) error {
 		out, err := u.bucket.Client.api.CreateMultipartUpload(w.ctx, &sdk.CreateMultipartUploadInput{
-			Bucket: &u.bucket.Name, Key: &u.key, Metadata: u.meta, ContentType: nilIfEmpty(mime.TypeByExtension(path.Ext(u.key))),
+			Bucket: &u.bucket.Name, Key: &u.key, Metadata: u.bucket.withOwnerMark(u.meta, u.key, -1),
+			ContentType: nilIfEmpty(mime.TypeByExtension(path.Ext(u.key))),
 		}, region)
 		if err == nil {
 			u.id = new(aws.ToString(out.UploadId))

@@ -19,20 +19,26 @@ import (
 )
 
 // openPartitionedSink returns the sink that writes numbered objects to S3. It is used if the objects' keys depend on the
-// contents of each line, as in Hive-style partitioning, or if the objects have an encoding such as CSV or Parquet. Package
-// write buffers and encodes the lines, and this file stores the objects.
-func openPartitionedSink(address string, env connector.SinkEnv) (stream.Sink, error) {
+// contents of each line, as in Hive-style partitioning, or if the objects have an encoding such as CSV or Parquet, or if it collects rows. Package
+// write buffers and encodes the lines, and this file stores the objects. address differs from publishedAddress while the sink is
+// staged, and plainNode is the node's name without the suffix of its run.
+func openPartitionedSink(publishedAddress, address, owner, plainNode string, env connector.SinkEnv) (stream.Sink, error) {
 	// The address may contain the placeholder {node}, which expands to this node's name. No other node then writes the same
 	// keys, and the second argument tells the bucket that its access is exclusive.
 	bucket, key, err := openBucket(env.ExpandNode(address), strings.Contains(address, "{node}"))
 	if err != nil {
 		return nil, err
 	}
+	bucket.Owner = owner
 	env.Rotate.Size = cmp.Or(env.Rotate.Size, defaultObjectBytes)
 	objects := &numberedObjectStore{bucket: bucket, keyTemplate: fileseries.Series{Name: key},
 		allNodesTemplate: fileseries.Series{Name: address}, downloader: NewStore(bucket.Client, env.Log)}
+	if env.RunHasDataDir && !env.ProcessesEachLine(address) { // A seriesSink may have begun the run.
+		addr, _ := urltemplate.ParseS3(strings.ReplaceAll(address, "{node}", plainNode)) // openBucket has checked the address.
+		objects.previous = newSeriesSink(bucket, addr.Key, SinkConfig{Role: env.QualifiedRole()})
+	}
 	// NewPartitionedConfig builds the same settings for naming, rotation and encoding that the file sink uses.
-	return write.NewPartitionedObjectSink(file.NewPartitionedConfig(key, env), address, objects), nil
+	return write.NewPartitionedObjectSink(file.NewPartitionedConfig(key, env), publishedAddress, objects), nil
 }
 
 // numberedObjectStore implements write.ObjectStore for an S3 bucket. The key of each object contains a running number, the
@@ -42,7 +48,8 @@ type numberedObjectStore struct {
 	keyTemplate      fileseries.Series // template of this node's keys
 	allNodesTemplate fileseries.Series // template of the full addresses, with {node} unexpanded so that it matches all nodes
 	downloader       *Store
-	listed           bool // LastNumber has listed the bucket
+	previous         *seriesSink // only reads the dedup sets in the objects' metadata; may be nil
+	listed           bool        // LastNumber has listed the bucket
 
 	mu            sync.Mutex
 	highestNumber int64 // highest number that is known to be in use; protected by mu
@@ -59,6 +66,14 @@ func (s *numberedObjectStore) LastNumber(ctx context.Context) (last int64, err e
 		s.listed = err == nil
 	}
 	return s.recordUsedNumber(last), err
+}
+
+// LoadDedupSet returns the dedup set that a seriesSink has stored with the objects, if any.
+func (s *numberedObjectStore) LoadDedupSet(ctx context.Context, source uint64) ([]byte, error) {
+	if s.previous == nil {
+		return nil, nil
+	}
+	return s.previous.Load(ctx, source)
 }
 
 // InspectNewest implements write.ObjectStore. It lists the objects of all nodes, and lets inspect read the one with the

@@ -180,6 +180,7 @@ func (f Facts) harmOfStartingOver() *Reason {
 		case f.AllowDuplicates:
 		case d.mayHaveHadSideEffects(name):
 			return repeatEffects.with(name)
+		case slices.Contains(ReplacedObjectSinks(p), name) && !slices.Contains(f.Local.UnmarkedSinks, name):
 		case kinds.SinkUpdate(sink) == connector.OutputSent && !output.IsEmpty && hasWritten:
 			return duplicateMessages.with(name, kinds.DescribeDestination(sink))
 		}

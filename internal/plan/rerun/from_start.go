@@ -22,6 +22,8 @@ func IrreversibleOutputs(p *plan.Plan) (messages []string) {
 		// trait Results only returns records to the submitters of jobs.
 		case p.Kind(name) != plan.KindSink, t.Sink.File != "", t.Sink.Stdout, t.Sink.Results, r.Sink.Discard:
 			continue
+		case t.Sink.PerInput, slices.Contains(ReplacedObjectSinks(p), name):
+			continue
 		case t.Sink.Upserts:
 			output = fmt.Sprintf("the rows in %s: this run replaces those with the same key, and no others", kinds.DescribeDestination(r.Sink))
 		case t.Sink.Stores == connector.StoresRows:
@@ -64,7 +66,7 @@ func DeadLetterNotice(dropped, kept int, keepsAll bool) string {
 func MultiFileSnapshotSinks(p *plan.Plan) []string {
 	return slices.DeleteFunc(p.Roles(), func(name string) bool {
 		r, t := p.File().Roles[name], p.Traits(name)
-		filePerRecord := t.Sink.Directory != "" || t.Sink.Objects != "" && !t.Sink.Rotates
+		filePerRecord := t.Sink.Directory != "" || t.Sink.Objects != "" && t.Sink.RecordName != ""
 		// File may be a template for several file names. In that case it differs from Shown, the name that users see.
 		writesSeveralFiles := filePerRecord || t.Sink.Objects != "" ||
 			t.Sink.File != "" && (t.Sink.Shown != t.Sink.File || strings.Contains(t.Sink.File, "{node}"))

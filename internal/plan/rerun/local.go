@@ -35,7 +35,7 @@ type LocalFacts struct {
 	Pending         PendingUpdate // what the last run has left
 	// WithheldInputs lists the files whose last result was rejected or discarded.
 	WithheldInputs []string
-	// NumberedFiles has the existing files of each sink that numbers them. It is set only without a data directory.
+	// NumberedFiles has the existing files or objects of each sink that numbers them. It is set only without a data directory.
 	NumberedFiles map[string][]string
 
 	// NodesOf has the nodes that have served each file sink, or will serve it.
@@ -52,6 +52,8 @@ type LocalFacts struct {
 	DeadLines map[string]uint64
 	// EmptyTap is a tap that finds no input, and EmptyTapError says why.
 	EmptyTap, EmptyTapError string
+	// UnmarkedSinks lists the ReplacedObjectSinks with objects of release 0.12.0 or before, which a start over would leave.
+	UnmarkedSinks []string
 	// ForeignOutputs lists the files that outputs with {input} would replace, and that no run has written.
 	ForeignOutputs []string
 }
@@ -146,11 +148,16 @@ func (f Facts) checkEarlierOutput() *Reason {
 func (r Request) CheckLeftoverFiles(p *plan.Plan, sink string, paths []string) *Reason {
 	// Each run of stdin, a program or a tap that starts at the end may have other lines.
 	readsOther := func(tap string) bool { return !p.Traits(tap).Tap.Resumes || p.Traits(tap).Tap.SkipsOld }
-	if len(paths) == 0 || p.RunMode().DataDir || r.Resume || r.FromStart || p.Endless() {
+	hasObjects := p.Traits(sink).Sink.Objects != "" // Without a data directory, not even --from-start recognizes those.
+	isReplacedOrAccepted := r.Resume || r.FromStart && (!hasObjects || r.AllowDuplicates)
+	if len(paths) == 0 || p.RunMode().DataDir || isReplacedOrAccepted || p.Endless() {
 		return nil
 	}
 	if !slices.Contains(MultiFileSnapshotSinks(p), sink) || slices.ContainsFunc(tapsOf(p, sink), readsOther) {
 		return nil
+	}
+	if hasObjects {
+		return leftoverObjects.with(formatSorted(paths), sink)
 	}
 	return leftoverFiles.with(formatSorted(paths), sink)
 }

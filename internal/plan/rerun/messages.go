@@ -247,6 +247,8 @@ const (
 		"empty the table, use a new table with upsert, or add --resume to add to those rows"
 	leftoverFiles Code = "%s of an earlier run would stay beside the new files of role %s: " +
 		"add --from-start to replace that output, or --resume to add to it"
+	leftoverObjects Code = "%s of an earlier run would stay beside the new objects of role %s: " +
+		"remove that output, or add --resume to add to it; a run with --data-dir replaces its own objects"
 	rebuildHasNoEnd Code = "an unfinished run publishes its output at the end of the input, which now has no end: " +
 		"first finish it with the earlier file, or start over with --from-start"
 	rebuildLacksInput Code = "the unfinished update would replace the last good output by one that lacks the deleted input %s: " +

@@ -51,8 +51,24 @@ type Rebuild struct {
 	HasAllFailed bool `json:"has_all_failed,omitempty"`
 }
 
-// OutputName returns how a Rebuild names the output of a file sink.
-func OutputName(p *plan.Plan, sink string) string { return filepath.Clean(p.Traits(sink).Sink.File) }
+// OutputName returns how a Rebuild names the output of a sink of files or numbered objects.
+func OutputName(p *plan.Plan, sink string) string {
+	return cmp.Or(p.Traits(sink).Sink.Objects, filepath.Clean(p.Traits(sink).Sink.File))
+}
+
+// NumberedObjectSinks returns the sinks whose address has {n}.
+func NumberedObjectSinks(p *plan.Plan) []string {
+	return slices.DeleteFunc(p.Roles(), func(name string) bool { return p.Traits(name).Sink.Objects == "" || !p.Traits(name).Sink.Rotates })
+}
+
+// ReplacedObjectSinks returns the NumberedObjectSinks whose objects a start over replaces. Only a data directory recognizes its
+// objects, and only a run that ends can publish.
+func ReplacedObjectSinks(p *plan.Plan) []string {
+	isRunWithDataDir := p.RunMode().DataDir && p.RunMode().Place != plan.LongRunning
+	return slices.DeleteFunc(NumberedObjectSinks(p), func(name string) bool {
+		return !isRunWithDataDir || p.Endless() || p.SinkConfig(name).Feed.Continues
+	})
+}
 
 // FileSinks returns the sinks whose files a start over rewrites. pipes is LocalFacts.Pipes.
 func FileSinks(p *plan.Plan, pipes []string) []string {
@@ -61,9 +77,9 @@ func FileSinks(p *plan.Plan, pipes []string) []string {
 	})
 }
 
-// StagedSinks returns the sinks of p whose output r builds in a hidden directory. r may be nil.
+// StagedSinks returns the sinks of p whose output r builds in a hidden directory, or under a hidden prefix. r may be nil.
 func (r *Rebuild) StagedSinks(p *plan.Plan) []string {
-	return slices.DeleteFunc(FileSinks(p, nil), func(name string) bool { return r == nil || !slices.Contains(r.Staged, OutputName(p, name)) })
+	return slices.DeleteFunc(append(FileSinks(p, nil), NumberedObjectSinks(p)...), func(name string) bool { return r == nil || !slices.Contains(r.Staged, OutputName(p, name)) })
 }
 
 // rebuildForStartOver returns the Rebuild for a run that starts over, or nil if the sinks write in place. keepOutput is that of the Verdict.
@@ -72,6 +88,8 @@ func (l *LocalFacts) rebuildForStartOver(keepOutput []string) *Rebuild {
 	sinks := slices.DeleteFunc(FileSinks(p, l.Pipes), func(name string) bool {
 		return p.File().Roles[name].Sink.Append || l.Flags.FromStart && p.SinkConfig(name).Feed.Continues
 	})
+	// Objects that would replace none are written in place, since a store cannot rename them.
+	sinks = append(sinks, slices.DeleteFunc(ReplacedObjectSinks(p), func(name string) bool { return !slices.Contains(l.FilledSinks, name) })...)
 	r := &Rebuild{Pipeline: l.PreviousPipeline, DeadLines: l.DeadLines}
 	if previous != nil {
 		r.Cause, r.Pipeline, r.KeepsCopies, r.DeadLines = previous.Cause, previous.Pipeline, slices.Clone(previous.KeepsCopies), previous.DeadLines

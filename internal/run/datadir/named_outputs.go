@@ -15,6 +15,7 @@ import (
 
 	"weir/internal/base/glob"
 	"weir/internal/connector/file/perinput"
+	"weir/internal/connector/file/publish"
 	"weir/internal/connector/filetable"
 	"weir/internal/connector/kinds"
 )
@@ -104,11 +105,21 @@ func (d *Dir) outputTests(role string) (belongs, isAbsent func(location string) 
 		isListable := strings.Contains(sink.Objects, "{dir}") || strings.Count(address, "/") == strings.Count(sink.Objects, "/")
 		return strings.HasPrefix(address, prefix) && isListable
 	}
-	objects, err := sink.Stored(context.Background())
-	if err != nil {
-		return nil, nil, fmt.Errorf("list the output of role %s: %w", role, err)
+	isAbsent, err := d.absenceTest(role)
+	return belongs, isAbsent, err
+}
+
+// absenceTest returns a function that reports whether a location of a sink has no file or object.
+func (d *Dir) absenceTest(role string) (func(location string) bool, error) {
+	stored := d.plan.Traits(role).Sink.Stored
+	if stored == nil {
+		return isAbsentFile, nil
 	}
-	return belongs, func(address string) bool { return objects[address] == "" }, nil
+	objects, err := stored(context.Background())
+	if err != nil {
+		return nil, fmt.Errorf("list the output of role %s: %w", role, err)
+	}
+	return func(address string) bool { return objects[address] == "" }, nil
 }
 
 func isAbsentFile(path string) bool {
@@ -162,18 +173,15 @@ func (d *Dir) MarkFilesForRedo(matches func(path string) bool) error {
 
 // RemoveOutputs deletes outputs of a sink, the directories that this empties, and then their rows.
 func (d *Dir) RemoveOutputs(role string, locations []string) error {
-	sink := kinds.SinkTraits(d.plan.File().Roles[role].Sink)
-	if sink.Remove != nil {
-		if err := sink.Remove(context.Background(), locations); err != nil {
-			return err
-		}
+	if err := d.removeObjects(slices.DeleteFunc(slices.Clone(locations), filepath.IsAbs)); err != nil {
+		return err
 	}
 	rootDepth := strings.Count(d.outputRoot(role), "/")
 	for _, path := range slices.DeleteFunc(slices.Clone(locations), func(location string) bool { return !filepath.IsAbs(location) }) {
 		if err := os.Remove(path); err != nil && !isAbsentFile(path) {
 			return err
 		}
-		_ = perinput.RemoveWithheldFile(path) // A file that stays is hidden.
+		_ = perinput.RemoveWithheldFile(d.FileTable(), path) // A file that stays is hidden.
 		// Remove fails unless a directory is empty.
 		for dir := filepath.Dir(path); strings.Count(dir, "/") > rootDepth && syscall.Rmdir(dir) == nil; {
 			dir = filepath.Dir(dir)
@@ -184,4 +192,29 @@ func (d *Dir) RemoveOutputs(role string, locations []string) error {
 			tx.DeleteOutput(location)
 		}
 	})
+}
+
+// removeObjects deletes outputs from their store, except those that somebody has overwritten since.
+func (d *Dir) removeObjects(addresses []string) error {
+	if len(addresses) == 0 {
+		return nil
+	}
+	table := d.FileTable()
+	markedSinceNS := table.MarkedSince().UnixNano()
+	owner, err := table.OwnerID()
+	if err != nil {
+		return err
+	}
+	var removals publish.Publication
+	err = table.View(func(tx *filetable.Tx) {
+		for _, address := range addresses {
+			out, _ := tx.Output(address)
+			removals.Steps = append(removals.Steps, publish.Step{From: address, Owner: owner, MayBeUnmarked: out.ReadAt < markedSinceNS})
+			_ = perinput.RemoveWithheldFile(table, address) // The table no longer refers to a file that stays.
+		}
+	})
+	if err != nil {
+		return err
+	}
+	return removals.Apply()
 }

@@ -18,12 +18,16 @@ import (
 // checkPerInputOutputs is CheckNamedOutputs for a sink with {input}. An output is stale if its input has since been published
 // under another name, as after an edit of the sink's name or of the tap's pattern.
 func (d *Dir) checkPerInputOutputs(sink string) (check NamedOutputs, _ error) {
-	tap, template := d.plan.InputTapOf(sink), d.plan.Traits(sink).Sink.File
+	tap, template := d.plan.InputTapOf(sink), d.plan.Traits(sink).Sink.Template()
 	root, _ := fileseries.Series{Name: template}.Split()
 	fitsTemplate, reads := fileseries.Matcher(template), kinds.TapTraits(d.plan.File().Roles[tap].Tap).FileMatcher()
 	isBelowRoot := func(out filetable.Output) bool { return out.IsPerInput && strings.HasPrefix(out.Location, root+"/") }
 	mayBeOfOtherTap := d.matchOutputsOfOtherTaps(tap)
-	err := d.FileTable().View(func(tx *filetable.Tx) {
+	isAbsent, err := d.absenceTest(sink)
+	if err != nil {
+		return check, err
+	}
+	err = d.FileTable().View(func(tx *filetable.Tx) {
 		for _, out := range tx.AllOutputs(isBelowRoot) {
 			switch row := tx.Input(tap, out.Source); {
 			case out.IsObsolete:
@@ -33,7 +37,7 @@ func (d *Dir) checkPerInputOutputs(sink string) (check NamedOutputs, _ error) {
 				if !mayBeOfOtherTap(out.Location) {
 					check.Stale = append(check.Stale, out.Location)
 				}
-			case !out.HasNoFile && isAbsentFile(out.Location) && fitsTemplate(out.Location) && isCurrent(row, out, reads):
+			case !out.HasNoFile && isAbsent(out.Location) && fitsTemplate(out.Location) && isCurrent(row, out, reads):
 				check.Missing = append(check.Missing, MissingOutput{out, tap})
 			}
 		}
@@ -47,7 +51,7 @@ func (d *Dir) matchOutputsOfOtherTaps(tap string) func(path string) bool {
 	var matchers []func(path string) bool
 	for _, name := range d.plan.Roles() {
 		if other := d.plan.InputTapOf(name); other != "" && other != tap {
-			matchers = append(matchers, fileseries.Matcher(d.plan.Traits(name).Sink.File))
+			matchers = append(matchers, fileseries.Matcher(d.plan.Traits(name).Sink.Template()))
 		}
 	}
 	return func(path string) bool {
@@ -60,8 +64,12 @@ func (d *Dir) foreignOutputs(facts rerun.Facts) (foreign []string, _ error) {
 	for _, tap := range d.plan.PerInputTaps() {
 		names := d.inspectListing(facts, tap).InputNames
 		for _, sink := range d.plan.PerInputSinksOf(tap) {
+			isAbsent, err := d.absenceTest(sink)
+			if err != nil {
+				return nil, err
+			}
 			for _, name := range names {
-				if location := fileseries.WithInput(d.plan.Traits(sink).Sink.File, name); !isAbsentFile(location) {
+				if location := fileseries.WithInput(d.plan.Traits(sink).Sink.Template(), name); !isAbsent(location) {
 					foreign = append(foreign, location)
 				}
 			}
@@ -99,7 +107,7 @@ func (d *Dir) locationsOfAckedInputs(table *filetable.Table) (map[string]bool, e
 		}
 		for _, sink := range d.plan.PerInputSinksOf(tap) {
 			for _, name := range names {
-				locations[fileseries.WithInput(d.plan.Traits(sink).Sink.File, name)] = true
+				locations[fileseries.WithInput(d.plan.Traits(sink).Sink.Template(), name)] = true
 			}
 		}
 	}

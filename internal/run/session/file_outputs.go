@@ -42,10 +42,13 @@ func (o *fileOutputs) fileSinks() []string { return rerun.FileSinks(o.plan, o.pi
 // staged returns the sinks that write to hidden directories, for assemble.Env.HeldSinks.
 func (o *fileOutputs) staged() []string { return o.rebuild.StagedSinks(o.plan) }
 
-// filled filters roles down to the file and directory sinks that have published anything.
+// filled filters roles down to the sinks that have published any file, or any object that a run can replace.
 func (o *fileOutputs) filled(roles []string) []string {
 	return slices.DeleteFunc(roles, func(sink string) bool {
 		traits := o.plan.Traits(sink).Sink
+		if traits.Objects != "" {
+			return !mayHaveObjects(traits)
+		}
 		return traits.File+traits.Directory == "" || !slices.ContainsFunc(append(sinkOutputPaths(traits), traits.File), func(path string) bool {
 			info, err := os.Stat(path)
 			return err == nil && info.Mode().IsRegular() && info.Size() > 0 && !o.plan.ReadsFile(path)
@@ -89,6 +92,9 @@ func (o *fileOutputs) nodesOf(sink string, r *rerun.Rebuild) []string {
 func (o *fileOutputs) each(sinks []string, f func(sink string, output write.Output) error) error {
 	file, r := o.plan.File(), cmp.Or(o.rebuild, new(rerun.Rebuild))
 	for _, sink := range sinks {
+		if o.plan.Traits(sink).Sink.Objects != "" { // See eachSeries.
+			continue
+		}
 		for _, output := range kinds.FileOutputs(file.Roles[sink].Sink, file.Pipeline.Name, file.Dir, o.nodesOf(sink, r)) {
 			output.PreviousPipeline, output.IsScratch = r.Pipeline, o.dir.Path == ""
 			if err := f(sink, output); err != nil {
@@ -119,6 +125,9 @@ func (o *fileOutputs) unlock() {
 // prepareStaging creates the hidden directory of each staged output, unless the run continues there. An update has started over if
 // one that is missing had any output.
 func (o *fileOutputs) prepareStaging(isUpdate bool) error {
+	if err := o.prepareObjectStaging(); err != nil {
+		return err
+	}
 	return o.each(o.staged(), func(sink string, output write.Output) error {
 		switch {
 		case output.IsScratch:
@@ -151,7 +160,8 @@ func (o *fileOutputs) dropStaging(sink string, output write.Output) error {
 	return diskError(output, output.DiscardStaging())
 }
 
-// discardStagingOfRemovedSinks removes what r has built for the outputs that the pipeline no longer has. r may be nil.
+// discardStagingOfRemovedSinks removes what r has built for the files that the pipeline no longer has, and all its hidden objects.
+// r may be nil.
 func (o *fileOutputs) discardStagingOfRemovedSinks(r *rerun.Rebuild) error {
 	for template, nodes := range cmp.Or(r, new(rerun.Rebuild)).Nodes {
 		if slices.ContainsFunc(o.fileSinks(), func(sink string) bool { return rerun.OutputName(o.plan, sink) == template }) {
@@ -163,7 +173,7 @@ func (o *fileOutputs) discardStagingOfRemovedSinks(r *rerun.Rebuild) error {
 			}
 		}
 	}
-	return nil
+	return o.discardObjectStaging(r)
 }
 
 // discardAbandonedStaging follows a run whose output is complete, and removes the hidden directories of other runs.

@@ -98,6 +98,17 @@ func (s *Session) publish() error {
 		return err
 	})
 	if err == nil {
+		err = s.outputs.eachSeries(s.outputs.staged(), func(sink string, series publish.ObjectSeries) error {
+			r := s.replacementOf(sink, inspections, inspectErr != nil)
+			p, err := series.PlanPublication(r.KeepsCopies, r.ShowsCopies)
+			all.Add(p)
+			for _, note := range p.Notes {
+				all.Notes = append(all.Notes, "role "+sink+" "+note)
+			}
+			return err
+		})
+	}
+	if err == nil {
 		err = all.Check()
 	}
 	if err != nil {

@@ -311,8 +311,9 @@ func (s *Session) finalStats(out supervisor.Outcome) RunStats {
 // can happen provides the check in its Delivered trait.
 func (s *Session) checkSinksDelivered() error {
 	for _, name := range s.Plan.Roles() {
-		check := kinds.SinkTraits(s.Plan.File().Roles[name].Sink).Delivered
-		if check == nil || slices.Contains(s.outputs.staged(), name) { // Publishing checks the staged files.
+		traits := kinds.SinkTraits(s.Plan.File().Roles[name].Sink)
+		check := traits.Delivered
+		if check == nil || traits.File != "" && slices.Contains(s.outputs.staged(), name) { // Publishing checks the staged files.
 			continue
 		}
 		for _, n := range s.Nodes {

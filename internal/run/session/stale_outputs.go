@@ -41,6 +41,12 @@ func (s *Session) numberedFiles() map[string][]string {
 			files[name] = slices.Collect(maps.Keys(s.snapshotFiles(sink)))
 		}
 	}
+	for _, name := range rerun.NumberedObjectSinks(s.Plan) {
+		// A listing takes time, so it is made only if any object would stop the run.
+		if s.CheckLeftoverFiles(s.Plan, name, []string{name}) != nil {
+			files[name] = storedObjects(s.Plan.Traits(name).Sink)
+		}
+	}
 	return files
 }
 

@@ -92,6 +92,11 @@ func (s *Session) collectFacts() (facts rerun.Facts, err error) {
 		return facts, err
 	}
 	needsDetails := facts.NeedsDetails()
+	if needsDetails && facts.Update {
+		if local.UnmarkedSinks, err = s.outputs.sinksWithUnmarkedObjects(); err != nil {
+			return facts, err
+		}
+	}
 	if needsDetails {
 		if err := s.Dir.AddDetails(&facts); err != nil {
 			return facts, err

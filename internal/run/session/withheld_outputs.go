@@ -11,6 +11,7 @@ import (
 	"weir/internal/configkey"
 	"weir/internal/connector"
 	"weir/internal/connector/file/perinput"
+	"weir/internal/connector/file/publish"
 	"weir/internal/connector/fileseries"
 	"weir/internal/connector/filetable"
 	"weir/internal/failure/exitcode"
@@ -47,7 +48,7 @@ func (s *Session) checkOutputs() (withheld []checkedOutput, _ error) {
 	fitsTemplate := make(map[string]func(location string) bool) // by sink
 	for _, tap := range s.Plan.PerInputTaps() {
 		for _, sink := range s.Plan.PerInputSinksOf(tap) {
-			fitsTemplate[sink] = fileseries.Matcher(s.Plan.Traits(sink).Sink.File)
+			fitsTemplate[sink] = fileseries.Matcher(s.Plan.Traits(sink).Sink.Template())
 		}
 	}
 	outputs, err := perinput.Outputs(s.Dir.FileTable(), func(out filetable.Output) bool { return out.IsWithheld || byInput[out.Source] != nil })
@@ -93,7 +94,7 @@ func (s *Session) publishWithheld(isAllowed func(out checkedOutput, total deadTo
 	}
 	var allowed []filetable.Output
 	for _, out := range withheld {
-		if isAllowed(out, total) || filetable.IsGone(out.Location) {
+		if isAllowed(out, total) || publish.IsGone(out.Location) {
 			out.DeadLines = out.deadLines
 			allowed = append(allowed, out.Output)
 		} else {
@@ -133,7 +134,7 @@ func (s *Session) endWithheldOutputs() error {
 	case err != nil, len(kept) == 0 && !s.verdict.SkipsRetry:
 		return err
 	case isTrial && len(kept) > 0:
-		s.notifyRelative(fmt.Sprintf("the trial for %s is in %s, and is published by a run without --limit", kept[0].Location, perinput.WithheldStep(kept[0]).From))
+		s.notifyRelative(fmt.Sprintf("the trial for %s is in %s, and is published by a run without --limit", kept[0].Location, perinput.WithheldStep(s.Dir.FileTable(), kept[0]).From))
 		return nil
 	}
 	for i := range kept {

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"weir/internal/connector/file/publish"
 	"weir/internal/connector/fileseries"
 	"weir/internal/connector/filetable"
 	"weir/internal/connector/text"
@@ -73,7 +74,7 @@ func (t Tap) LoadClaims(isListed func(path string) bool, nameOf func(path string
 		if isListed(out.Source) { // After an edit of the pattern, the file may have another name.
 			return slices.Contains(t.outputsOf(nameOf(out.Source)), out.Location)
 		}
-		return out.IsPerInput && !out.IsObsolete && !t.Sinks.FreesNames && !isMissing(out.Location)
+		return out.IsPerInput && !out.IsObsolete && !t.Sinks.FreesNames && (publish.IsObject(out.Location) || !isMissing(out.Location))
 	}
 	return c, t.Table.View(func(tx *filetable.Tx) {
 		for _, out := range tx.AllOutputs(keepsName) {
@@ -95,7 +96,9 @@ func (c Claims) Add(path string) error {
 			return fmt.Errorf("its output would replace the input %s: write the outputs to another directory", location)
 		}
 		for _, other := range c.owners[filetable.FoldName(location)] {
-			if other.Source != path && (other.Location == location || ignoresCase(location)) {
+			isTaken := other.Source != path && (other.Location == location || ignoresCase(location))
+			// An object is looked up only now, because each lookup is a request.
+			if isTaken && (!publish.IsObject(location) || c.isListed(other.Source) || !publish.IsGone(location)) {
 				return fmt.Errorf("its output %s belongs to %s: rename or exclude one of the two, "+
 					"or delete that output if the other is gone", location, other.Source)
 			}
@@ -109,7 +112,7 @@ func (c Claims) Add(path string) error {
 
 // ignoresCase reports whether the disk of a path, which need not exist, takes names that differ in letter case for one.
 func ignoresCase(path string) bool {
-	for ; path != filepath.Dir(path); path = filepath.Dir(path) {
+	for ; !publish.IsObject(path) && path != filepath.Dir(path); path = filepath.Dir(path) {
 		name := filepath.Base(path)
 		if info, err := os.Lstat(path); err == nil && strings.ToUpper(name) != name {
 			other, err := os.Lstat(filepath.Join(filepath.Dir(path), strings.ToUpper(name)))

@@ -62,6 +62,7 @@ type sink struct {
 	// configFor returns the configuration of a sink that would write only the file at path.
 	configFor  func(path string) write.PartitionedConfig
 	stagingDir string
+	owner      string // marks the outputs if they are objects
 	lock       diskio.File
 	self       *participant
 	formats    sync.Pool // of *Format, whose compressor only one goroutine may use
@@ -91,17 +92,35 @@ func hiddenPrefix(template string) string {
 }
 
 // ScratchDir returns where a run without a data directory keeps the file table of a tap whose first sink has this template.
-func ScratchDir(template string) string { return hiddenPrefix(template) + ".run" }
+func ScratchDir(template string) string {
+	if publish.IsObject(template) {
+		cacheDir, _ := os.UserCacheDir()
+		return objectPrefix(filepath.Join(cmp.Or(cacheDir, os.TempDir()), "weir", "uploads"), template) + ".run"
+	}
+	return hiddenPrefix(template) + ".run"
+}
+
+// objectPrefix returns the start of the paths of the local files in dir that belong to an object, or to a template for objects.
+func objectPrefix(dir, address string) string {
+	return filepath.Join(dir, fmt.Sprintf(".weir.%016x", xxh3.HashString(address)))
+}
 
 // OpenSink returns a sink for a template with {input}, and locks the template's files until Close. configFor returns the
 // configuration for a template or a path.
 func OpenSink(template string, configFor func(name string) write.PartitionedConfig) (stream.Sink, error) {
-	prefix := hiddenPrefix(template)
+	cfg, prefix, owner := configFor(template), hiddenPrefix(template), ""
+	if publish.IsObject(template) { // Objects are built in the data directory, and published by an upload.
+		var err error
+		if owner, err = cfg.FileTable.OwnerID(); err != nil {
+			return nil, err
+		}
+		prefix = objectPrefix(cfg.FileTable.PerInputDir(), template)
+	}
 	lock, err := diskio.LockSeries(diskio.OS{}, prefix, template)
 	if err != nil {
 		return nil, err
 	}
-	s := &sink{cfg: configFor(template), configFor: configFor, stagingDir: prefix + ".staged", lock: lock, linger: write.LingerAfter(0),
+	s := &sink{cfg: cfg, owner: owner, configFor: configFor, stagingDir: prefix + ".staged", lock: lock, linger: write.LingerAfter(0),
 		sources: make(map[uint64]bool), dirty: make(map[int]*stagedOutput), rejectedLines: make(map[stream.ID]stream.FailedLines)}
 	s.self = join(logPath(s.cfg.FileTable, s.cfg.InputTap), s.cfg.Role)
 	s.cfg.Log = withoutRepeatedMessages(s.cfg.Log)

@@ -101,7 +101,7 @@ func (s *sink) publish(ctx context.Context, outputs []*stagedOutput) error {
 		} else if err == nil {
 			err = o.publication().Check()
 		}
-		if err == nil || errors.Is(err, syscall.ENOSPC) {
+		if _, isTransient := stream.RetryAfter(err); err == nil || isTransient || errors.Is(err, syscall.ENOSPC) {
 			return err
 		}
 		if o.state.IsLost = true; !errors.Is(err, publish.ErrLost) { // The tap reports or repairs a loss.
@@ -137,7 +137,7 @@ func (s *sink) publish(ctx context.Context, outputs []*stagedOutput) error {
 		s.compareSchema(o)
 		hasWithheldFile := o.state.IsWithheld && !o.state.HasNoFile
 		if previous[o.location].IsWithheld && !hasWithheldFile && !o.state.IsLost {
-			_ = RemoveWithheldFile(o.location) // A file that stays is hidden, and the table no longer refers to it.
+			_ = RemoveWithheldFile(s.cfg.FileTable, o.location) // A file that stays is hidden, and the table no longer refers to it.
 		}
 		if o.state.IsLost || o.state.HasNoFile {
 			o.replacedPaths = append(o.replacedPaths, o.path())

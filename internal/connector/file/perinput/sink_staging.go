@@ -366,6 +366,9 @@ func (o *stagedOutput) replacesRows(previous filetable.Output) bool {
 	if previous.HasNoRows || previous.IsObsolete {
 		return false
 	}
+	if publish.IsObject(o.location) {
+		return !publish.IsGone(o.location)
+	}
 	info, err := os.Lstat(o.location)
 	return err == nil && info.Mode().IsRegular() && info.Size() > 0
 }
@@ -375,11 +378,11 @@ func (o *stagedOutput) publication() (p publish.Publication) {
 	switch {
 	case o.state.IsLost, o.state.HasNoFile && o.state.IsWithheld:
 	case o.state.HasNoFile:
-		p.Steps = []publish.Step{{From: o.location}}
+		p.Steps = []publish.Step{{From: o.location, Owner: o.sink.owner}}
 	case o.state.IsWithheld:
-		p.Steps = []publish.Step{{From: o.path(), To: withheldPath(o.location), Stamp: o.state.Stamp}}
+		p.Steps = []publish.Step{{From: o.path(), To: withheldPath(o.sink.cfg.FileTable, o.location), Stamp: o.state.Stamp}}
 	default:
-		p.Steps = []publish.Step{{From: o.path(), To: o.location, Stamp: o.state.Stamp}}
+		p.Steps = []publish.Step{{From: o.path(), To: o.location, Stamp: o.state.Stamp, Owner: o.sink.owner}}
 	}
 	return p
 }

@@ -15,32 +15,37 @@ import (
 	"weir/internal/connector/filetable"
 )
 
-func withheldPath(location string) string { return publish.HiddenSibling(location, ".withheld") }
+func withheldPath(table *filetable.Table, location string) string {
+	if publish.IsObject(location) {
+		return objectPrefix(table.PerInputDir(), location) + ".withheld"
+	}
+	return publish.HiddenSibling(location, ".withheld")
+}
 
 // WithheldStep returns the step that publishes the result which an output has withheld.
-func WithheldStep(out filetable.Output) publish.Step {
+func WithheldStep(table *filetable.Table, out filetable.Output) publish.Step {
 	if out.HasNoFile {
 		return publish.Step{From: out.Location}
 	}
-	return publish.Step{From: withheldPath(out.Location), To: out.Location, Stamp: out.Result.Stamp}
+	return publish.Step{From: withheldPath(table, out.Location), To: out.Location, Stamp: out.Result.Stamp}
 }
 
 // RemoveWithheldFile deletes the withheld file of a location, if there is one.
-func RemoveWithheldFile(location string) error {
-	if err := os.Remove(withheldPath(location)); !errors.Is(err, fs.ErrNotExist) {
+func RemoveWithheldFile(table *filetable.Table, location string) error {
+	if err := os.Remove(withheldPath(table, location)); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return nil
 }
 
 // migrateWithheld gives a file to an empty result that release 0.11.0 has withheld in the table.
-func migrateWithheld(out filetable.Output) (filetable.Output, error) {
+func migrateWithheld(table *filetable.Table, out filetable.Output) (filetable.Output, error) {
 	content := out.EmptyContent
 	out.Result, out.EmptyContent = filetable.Result{IsStored: true, HasNoRows: true}, ""
 	if out.HasNoFile {
 		return out, nil
 	}
-	path := withheldPath(out.Location)
+	path := withheldPath(table, out.Location)
 	f, err := os.Create(path)
 	if err == nil {
 		err = atomicfile.WriteAndClose(f, []byte(content), true)
@@ -62,7 +67,7 @@ func Outputs(table *filetable.Table, keep func(filetable.Output) bool) (outputs 
 	})
 	for i := 0; i < len(outputs) && err == nil; i++ {
 		if outputs[i].AwaitsCheck && !outputs[i].Result.IsStored {
-			if outputs[i], err = migrateWithheld(outputs[i]); err == nil {
+			if outputs[i], err = migrateWithheld(table, outputs[i]); err == nil {
 				err = PutOutputs(table, outputs[i:i+1])
 			}
 		}
@@ -88,7 +93,13 @@ func PublishWithheld(table *filetable.Table, outputs []filetable.Output) (lost [
 	var all publish.Publication
 	var published []filetable.Output
 	for _, out := range outputs {
-		step := WithheldStep(out)
+		step := WithheldStep(table, out)
+		if publish.IsObject(out.Location) {
+			var err error
+			if step.Owner, err = table.OwnerID(); err != nil {
+				return nil, err
+			}
+		}
 		if errors.Is(publish.Publication{Steps: []publish.Step{step}}.Check(), publish.ErrLost) {
 			lost = append(lost, out)
 			continue
@@ -109,7 +120,7 @@ func PublishWithheld(table *filetable.Table, outputs []filetable.Output) (lost [
 func DiscardWithheld(table *filetable.Table, outputs []filetable.Output) error {
 	outputs = slices.Clone(outputs)
 	for i, out := range outputs {
-		if err := RemoveWithheldFile(out.Location); err != nil {
+		if err := RemoveWithheldFile(table, out.Location); err != nil {
 			return publish.WithRemedy(err)
 		}
 		outputs[i].AwaitsCheck, outputs[i].HasNoFile, outputs[i].Result = false, false, filetable.Result{}

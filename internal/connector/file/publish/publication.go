@@ -9,6 +9,8 @@
 //
 // A move is done only if its target has the stamp. A missing source proves nothing, since anybody may have deleted it.
 // Each name has its old or its new file at all times, except that a mounted file must be overwritten in place.
+//
+// The outputs may also be objects in a store (objects.go).
 package publish
 
 import (
@@ -57,6 +59,13 @@ type Step struct {
 	KeepsName bool `json:"keeps_name,omitempty"`
 	// Root is the directory up to which a removal also removes the directories that it has emptied.
 	Root string `json:"root,omitempty"`
+
+	// ETag and Token are those of the object at From, if that is one. Owner is the OwnerID with which a new object is marked.
+	ETag  string `json:"etag,omitempty"`
+	Token string `json:"token,omitempty"`
+	Owner string `json:"owner,omitempty"`
+	// MayBeUnmarked lets a removal without an ETag take an object of release 0.12.0, which has no mark, for the owner's.
+	MayBeUnmarked bool `json:"may_be_unmarked,omitempty"`
 }
 
 // NewMove returns the step that publishes the file at from. It changes that file's time if the old one has the same stamp.
@@ -110,9 +119,22 @@ func (p Publication) Apply() error {
 	if err := p.Check(); err != nil {
 		return err
 	}
+	if err := p.forObjectSteps(true, Step.applyObjectMove); err != nil {
+		return err
+	}
+	if err := p.applyToFiles(); err != nil {
+		return err
+	}
+	return p.forObjectSteps(false, Step.applyObjectRemoval)
+}
+
+func (p Publication) applyToFiles() error {
 	// changedDirs includes the directories of steps that were done: a killed process may not have synced them.
 	changedDirs := make(map[string]bool)
 	for _, s := range p.Steps {
+		if s.hasObject() {
+			continue
+		}
 		dir := filepath.Dir(cmp.Or(s.To, s.From))
 		for changedDirs[dir] = true; !(diskio.OS{}).Exists(dir); changedDirs[dir] = true {
 			dir = filepath.Dir(dir)
@@ -147,7 +169,11 @@ func syncDirs(dirs []string) (err error) {
 // RemoveStaging follows a successful Apply, once its steps are no longer stored.
 func (p Publication) RemoveStaging() (err error) {
 	for _, dir := range p.StagingDirs {
-		removeErr := os.RemoveAll(dir)
+		remove := os.RemoveAll
+		if IsObject(dir) {
+			remove = removePrefix
+		}
+		removeErr := remove(dir)
 		err = cmp.Or(err, removeErr)
 	}
 	return err

@@ -17,6 +17,9 @@ import (
 func (p Publication) Check() error {
 	copiedBytes := make(map[uint64]int64) // by device
 	for _, s := range p.Steps {
+		if s.hasObject() {
+			continue
+		}
 		isDue, err := s.isDue()
 		if !isDue {
 			if err != nil {
@@ -33,7 +36,7 @@ func (p Publication) Check() error {
 			return &fs.PathError{Op: "publish", Path: path, Err: err}
 		}
 	}
-	return nil
+	return p.forObjectSteps(true, Step.checkObjectMove)
 }
 
 // checkName returns an error unless this process can create, replace or remove a file at path. existing is path, or its nearest

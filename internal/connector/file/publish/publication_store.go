@@ -39,7 +39,7 @@ func LoadPublication(path, baseDir string) (p Publication, _ error) {
 	err = json.Unmarshal(text, &p)
 	p = p.mapPaths(func(quoted string) string {
 		path, quoteErr := strconv.Unquote(quoted)
-		if err = cmp.Or(err, quoteErr); filepath.IsAbs(path) {
+		if err = cmp.Or(err, quoteErr); filepath.IsAbs(path) || IsObject(path) {
 			return path
 		}
 		return filepath.Join(baseDir, path)
@@ -48,7 +48,7 @@ func LoadPublication(path, baseDir string) (p Publication, _ error) {
 		return Publication{}, &os.PathError{Op: "read", Path: path, Err: ErrLost}
 	}
 	for i, s := range p.Steps {
-		if s.isMove() && s.Stamp == (filetable.Stamp{}) {
+		if s.isMove() && !s.hasObject() && s.Stamp == (filetable.Stamp{}) {
 			hasStaging := slices.ContainsFunc(p.StagingDirs, func(dir string) bool { return strings.HasPrefix(s.From, dir+"/") && diskio.IsDirectory(dir) })
 			p.Steps[i].Stamp = LegacyStamp(s.From, s.To, hasStaging)
 		}

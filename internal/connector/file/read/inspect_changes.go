@@ -82,7 +82,9 @@ func (in *inputInspection) hasFollowedText(ctx context.Context, f filelist.File,
 // isDeleted reports whether a path that the tap has read and no longer lists is gone, as opposed to unselected.
 func (in *inputInspection) isDeleted(path string) bool {
 	if in.storeView != nil { // Only the objects that match are listed.
-		return slices.ContainsFunc(in.tap.Patterns, func(pattern string) bool { return glob.Match(pattern, path) })
+		return slices.ContainsFunc(in.tap.Patterns, func(pattern string) bool {
+			return glob.Match(pattern, path) && !in.tap.LeavesOutObject(pattern, path)
+		})
 	}
 	_, err := os.Stat(path)
 	return err != nil

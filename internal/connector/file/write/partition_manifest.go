@@ -56,6 +56,11 @@ type manifestState struct {
 	// run does with a file that an earlier one has left, for example rename it or empty it. "" means append to it.
 	Start startPolicy `json:"start,omitempty"`
 
+	// HeldBytes is the length of an object sink's held rows. HasAckedRows is set from the first of those until the sink closes, since
+	// Pending may have them too.
+	HeldBytes    int64 `json:"held_bytes,omitempty"`
+	HasAckedRows bool  `json:"has_acked_rows,omitempty"`
+
 	manifestTables
 	Log tableLogRef `json:"log,omitzero"`
 }

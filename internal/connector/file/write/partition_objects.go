@@ -40,13 +40,15 @@ type ObjectStore interface {
 type partitionedObjectSink struct {
 	*partitionedSink
 	objects ObjectStore
+	address string
+	held    []byte   // the held rows if there is no data directory; see partition_objects_held.go
 	bodies  [][]byte // contents of the pending objects if there is no data directory; nil once uploaded
 }
 
 // NewPartitionedObjectSink returns a sink that writes objects whose keys come from cfg.Template, which must contain
-// {n}. address is the sink's destination URL, and serves only to give its manifest a unique file name.
+// {n}. address is the sink's destination URL, which gives its manifest a unique file name.
 func NewPartitionedObjectSink(cfg PartitionedConfig, address string, objects ObjectStore) stream.Sink {
-	s := &partitionedObjectSink{partitionedSink: newPartitionedSink(cfg, cfg.Template), objects: objects}
+	s := &partitionedObjectSink{partitionedSink: newPartitionedSink(cfg, cfg.Template), objects: objects, address: address}
 	s.target = s // The embedded sink calls this type's stage, publish and close.
 	s.immutableFiles = true
 	if cfg.DataDir != "" {
@@ -55,9 +57,42 @@ func NewPartitionedObjectSink(cfg PartitionedConfig, address string, objects Obj
 	return s
 }
 
-// stage splits the encoded lines of each partition into objects, numbers them, and adds them to the manifest's next
-// commit.
+// Load implements stream.Sink. A source that the manifest lacks may have been written by a sink that keeps its dedup sets in the store.
+func (s *partitionedObjectSink) Load(ctx context.Context, source uint64) ([]byte, error) {
+	seen, err := s.partitionedSink.Load(ctx, source)
+	if store, ok := s.objects.(dedupStore); ok && err == nil && seen == nil {
+		return store.LoadDedupSet(ctx, source)
+	}
+	return seen, err
+}
+
+type dedupStore interface {
+	LoadDedupSet(ctx context.Context, source uint64) ([]byte, error)
+}
+
+// stage adds the encoded lines of each partition to the manifest's next commit, as held rows or as objects.
 func (s *partitionedObjectSink) stage(ctx context.Context, partitions []*partition) error {
+	// Even a sink that holds all its rows should fail early if its bucket is wrong.
+	if _, err := s.objects.LastNumber(ctx); err != nil {
+		return err
+	}
+	var small []byte
+	if s.cfg.CollectsRows {
+		small = s.encodeHeld(partitions)
+	}
+	switch {
+	case small == nil:
+		return s.stageHeld(ctx, nil, partitions)
+	case s.manifest.HeldBytes+int64(len(small)) < s.holdLimit():
+		s.bodies = nil
+		return s.hold(small)
+	}
+	return s.stageHeld(ctx, small, nil)
+}
+
+// stageHeld splits the held rows with those in small, and then the partitions, into objects. It numbers them, and adds them to the
+// manifest's next commit.
+func (s *partitionedObjectSink) stageHeld(ctx context.Context, small []byte, partitions []*partition) error {
 	// m.Number is the last value of {n} that was used. m.staged collects the objects of the next commit, which moves them
 	// to m.Pending.
 	m := &s.manifest
@@ -66,8 +101,12 @@ func (s *partitionedObjectSink) stage(ctx context.Context, partitions []*partiti
 		return err
 	}
 	m.Number = max(m.Number, last)
+	held, err := s.takeHeld(small)
+	if err != nil {
+		return err
+	}
 	s.bodies = nil
-	for _, p := range partitions {
+	for _, p := range append(held, partitions...) {
 		for _, body := range s.splitIntoFiles(s.format, p.encoded, p.documents) {
 			m.Number++
 			object := stagedFile{Name: p.name, Number: m.Number, Token: rand.Text()}

@@ -26,8 +26,6 @@ type Driver interface {
 	// ListObjects finds the existing objects that match the sink's key template, such as logs/{date}/{n}.jsonl. It returns
 	// a map from the address of each to a string that changes when the object is overwritten.
 	ListObjects(context.Context, *SinkSettings) (map[string]string, error)
-	// RemoveObjects deletes the objects at addresses that ListObjects has returned.
-	RemoveObjects(ctx context.Context, s *SinkSettings, addresses []string) error
 }
 
 // Slot holds the Driver.
@@ -43,7 +41,11 @@ var TapKind = connector.Tap[*TapSettings]{
 	Name:    "s3",
 	Doc:     "The objects that match a pattern, as in s3://bucket/logs/*.gz.",
 	Type:    configkey.NewType(configkey.TextOrListSchema, decodePatterns),
-	Options: connector.TextOptions("watch", "columns", "hive", "index", "rows", "deleted", "changed"), // the keys that the tap accepts, besides those of every text tap
+	Options: connector.TextOptions("watch", "columns", "hive", "index", "rows", "exclude", "deleted", "changed"), // the keys that the tap accepts, besides those of every text tap
+	Check: func(_ *configkey.Decoder, _ configkey.Node, s *TapSettings, o *connector.TapOptions) error {
+		o.Exclude = resolveExclude(o.Exclude, s.Patterns)
+		return nil
+	},
 	Traits: func(s *TapSettings, o connector.TapOptions) connector.TapTraits {
 		// With `watch`, the tap keeps looking for new objects. It is then unbounded (Endless), cannot read its input again from
 		// the start, and has no total order. It always resumes from a stored position, with the same record IDs.
@@ -57,6 +59,22 @@ var TapKind = connector.Tap[*TapSettings]{
 		}
 	},
 	Open: connector.ViaDriver(&Slot, Driver.OpenTap),
+}
+
+// resolveExclude turns the patterns of the key `exclude` into addresses. One that is no address matches at any depth below the
+// directory in which the wildcards of one of the tap's patterns start.
+func resolveExclude(exclude, patterns []string) (resolved []string) {
+	for _, excluded := range exclude {
+		if excluded = strings.TrimRight(excluded, "/"); strings.HasPrefix(excluded, "s3://") {
+			resolved = append(resolved, excluded)
+			continue
+		}
+		for _, pattern := range patterns {
+			fixed := pattern[:strings.IndexAny(pattern+"*", "*?[{")]
+			resolved = append(resolved, fixed[:strings.LastIndex(fixed, "/")+1]+"**/"+strings.TrimLeft(excluded, "/"))
+		}
+	}
+	return configkey.SortedUnique(resolved)
 }
 
 // decodePatterns decodes a pattern or a list of patterns. A pattern that ends with the bucket name or with a slash
@@ -86,6 +104,7 @@ func decodePatterns(d *configkey.Decoder, n configkey.Node, _ string) (*TapSetti
 type SinkSettings struct {
 	// Address is s3://BUCKET/KEY, where KEY is a template. It contains either {n}, a running number, or placeholders that
 	// each record fills in, such as {name} or {id}. It may also contain placeholders for times, such as {date}.
+	// With {input} instead, the lines of each input file become an object.
 	Address string
 }
 
@@ -98,29 +117,27 @@ func (s *SinkSettings) listStoredObjects(ctx context.Context) (map[string]string
 	return connector.ViaDriver(&Slot, Driver.ListObjects)(ctx, s)
 }
 
-// removeObjects implements the trait Remove.
-func (s *SinkSettings) removeObjects(ctx context.Context, addresses []string) error {
-	driver, err := Slot.Driver()
-	if err != nil {
-		return err
-	}
-	return driver.RemoveObjects(ctx, s, addresses)
-}
-
 // SinkKind defines the s3 sink, which stores records in objects.
 var SinkKind = connector.Sink[*SinkSettings]{
 	Name:    "s3",
-	Doc:     "Objects in S3, as in 's3://bucket/out/{date}/part-{n}.gz'. With {name} or {id} instead of {n}, each record is an object.",
+	Doc:     "Objects in S3, as in 's3://bucket/out/{date}/part-{n}.gz'. With {name} or {id} instead of {n}, each record is an object, and with {input}, each input file.",
 	Type:    configkey.NewType(configkey.TextSchema, decodeAddress),
 	Options: []string{"header", "rotate", "time", "zone", "csv", "formulas", "columns", "types", "hive"},
 	Check:   validateSinkOptions,
 	Traits: func(s *SinkSettings, o connector.SinkOptions) connector.SinkTraits {
+		if fileseries.HasInput(s.Address) { // The sink of files builds the outputs, and uploads each when it is complete.
+			return connector.SinkTraits{
+				Repeats: connector.DuplicatesOnOtherNode, Stores: connector.StoresText, Locks: true, PerInput: true,
+				ByLine: true, ReadsJSON: o.ReadsJSON(s.Address), HoldsAcks: connector.IsParquet(s.Address),
+				Objects: s.Address, Shown: s.Address, Stored: s.listStoredObjects,
+			}
+		}
 		// Without {n}, the address is the template for the name of each record's object (RecordName). A redelivered record
 		// overwrites its own object, so there are never duplicates (Repeats). In both forms, the summary of a run displays the
 		// address as the destination (Shown), and Stored is the function that lists the objects which exist there.
 		if !s.IsNumbered() {
 			return connector.SinkTraits{Repeats: connector.DuplicatesNever, Objects: s.Address, RecordName: s.Address,
-				Shown: s.Address, Stored: s.listStoredObjects, Remove: s.removeObjects}
+				Shown: s.Address, Stored: s.listStoredObjects}
 		}
 		// With {n}, the sink collects lines, and acks their records only when the object is uploaded (HoldsAcks). ByLine is set
 		// for a partitioned sink, which chooses an object for each line or encodes it, instead of copying blocks unchanged.
@@ -128,6 +145,7 @@ var SinkKind = connector.Sink[*SinkSettings]{
 			Repeats: connector.DuplicatesAfterCrash, Stores: connector.StoresText, HoldsAcks: true,
 			ByLine: o.ProcessesEachLine(s.Address), ReadsJSON: o.ReadsJSON(s.Address),
 			Objects: s.Address, Rotates: true, Shown: s.Address, Stored: s.listStoredObjects,
+			Delivered: func(string) error { return file.CheckObjectsDelivered(s.Address) },
 		}
 	},
 	Open: connector.ViaDriver(&Slot, Driver.OpenSink),
@@ -155,9 +173,6 @@ func decodeAddress(d *configkey.Decoder, n configkey.Node, _ string) (*SinkSetti
 
 // validateKeyTemplate returns an error if key is not a valid template for the keys of a sink's objects.
 func validateKeyTemplate(key string) error {
-	if fileseries.HasInput(key) {
-		return errors.New("{input} is only for file sinks: write to files and upload those, or use {n} to number the objects")
-	}
 	numbered := fileseries.Series{Name: key}.Numbered()
 	// Check a sample key, in which times, numbers and JSON fields are filled in. Only per-record placeholders remain.
 	sample := strings.ReplaceAll(fileseries.SampleName(key, time.Time{}), "{node}", "n")
@@ -170,10 +185,13 @@ func validateKeyTemplate(key string) error {
 		}
 	}
 	if !strings.Contains(sample, "{") {
-		if numbered {
-			return fileseries.CheckName(key)
+		if numbered || fileseries.HasInput(key) {
+			return fileseries.CheckFileName(key)
 		}
 		return errors.New("an object cannot be appended to, so the key needs {n} to tell the objects apart, as in 's3://bucket/out/part-{n}.gz'")
+	}
+	if fileseries.HasInput(key) {
+		return errors.New("the key has {input}, which names the object of an input file, and a placeholder of a single record: remove one of them")
 	}
 	if err := perrecord.CheckFileName(sample); err != nil {
 		return fmt.Errorf("%w; the key can also have {json:PATH}, {date}, {year}, {month}, {day}, {hour}, {node} and {n}", err)
@@ -186,6 +204,9 @@ func validateKeyTemplate(key string) error {
 
 // validateSinkOptions rejects the sink options that do not work with the address or with S3.
 func validateSinkOptions(d *configkey.Decoder, n configkey.Node, s *SinkSettings, o *connector.SinkOptions) error {
+	if fileseries.HasInput(s.Address) { // Lint rejects rotate, with the other keys that depend on the graph.
+		return file.CheckPartitionedOptions(d, n, s.Address, o)
+	}
 	present := configkey.KeyNodes(n)
 	for _, key := range []string{"header", "rotate", "csv", "formulas", "columns", "types", "hive"} {
 		if present[key] != nil && !s.IsNumbered() && !d.IsUnresolved(s.Address) {

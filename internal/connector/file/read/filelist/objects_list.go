@@ -172,7 +172,9 @@ func (t *Lister) matchPatterns(ctx context.Context, l *Listing, warnOfMissing bo
 				missing = append(missing, literal)
 			}
 			for _, o := range objects {
-				if _, has := all[o.Path]; !has {
+				if t.LeavesOutObject(alternative, o.Path) {
+					l.Excluded = append(l.Excluded, filepos.HashPath(o.Path))
+				} else if _, has := all[o.Path]; !has {
 					all[o.Path] = objectMatch{o, uint64(i)<<32 | uint64(k)}
 				}
 			}
@@ -187,7 +189,18 @@ func (t *Lister) matchPatterns(ctx context.Context, l *Listing, warnOfMissing bo
 			text.Logger(t.Config).Warn("objects listed in braces do not exist", "first", missing[0], "objects", len(missing))
 		}
 	}
+	if len(all) == 0 && len(l.Excluded) > 0 && l.NoMatchErr == nil {
+		l.NoMatchErr = &stream.ConfigError{Err: fmt.Errorf("%s matches only objects that are left out, by exclude or as markers", t.Patterns[0])}
+	}
 	return all, nil
+}
+
+// LeavesOutObject reports whether the tap skips an object that a pattern matches. A pattern that takes any name, as a prefix does,
+// skips the markers that Hadoop and Spark write.
+func (t *Lister) LeavesOutObject(pattern, path string) bool {
+	takesAnyName := strings.HasSuffix(pattern, "/*") || strings.HasSuffix(pattern, "/**")
+	isMarker := strings.HasSuffix(path, "/_SUCCESS") || strings.HasSuffix(path, "_$folder$")
+	return takesAnyName && isMarker || text.IsExcluded(t.Config, path)
 }
 
 // listMatches returns the objects that match a pattern whose braces have been expanded. It stops at one more than
