@@ -48,14 +48,14 @@ func removeObjects(t *testing.T, s *servertest.Server, prefix string) {
 // A bucketRig runs the pipeline in -> work -> out, whose output is below out/ in a bucket.
 type bucketRig struct {
 	*connectorRig
+	store     *servertest.Server
 	tap, sink string
 }
 
 func newBucketRig(t *testing.T, tap, sink string) bucketRig {
 	tier.In(t, tier.E2E)
-	r := bucketRig{newConnectorRig(t, "unused"), tap, sink}
-	r.server = miniotest.Start(t, "bucket")
-	r.env = append(r.server.Env(), "XDG_CACHE_HOME="+t.TempDir())
+	r := bucketRig{newConnectorRig(t, "unused"), miniotest.Start(t, "bucket"), tap, sink}
+	r.env = append(r.store.Env(), "XDG_CACHE_HOME="+t.TempDir())
 	return r
 }
 
@@ -75,7 +75,7 @@ func (r bucketRig) run(work string, wantCode int, flags ...string) string {
 func (r bucketRig) expect(skipsHidden bool, want ...string) {
 	r.t.Helper()
 	var got []string
-	for key, content := range readObjects(r.t, r.server, "out/") {
+	for key, content := range readObjects(r.t, r.store, "out/") {
 		if !skipsHidden || !strings.Contains(key, "/.") {
 			got = append(got, strings.TrimPrefix(key, "out/")+"="+strings.TrimSpace(content))
 		}
@@ -92,12 +92,12 @@ func TestS3StartOverReplacesOwnObjects(t *testing.T) {
 	r.writeFile("in-b", "b\n")
 	r.run("cat", 0, "--data-dir", "d")
 	r.run("cat", 0, "--data-dir", "other")
-	putObjects(t, r.server, map[string]string{"out/00000002.txt": "corrected"})
+	putObjects(t, r.store, map[string]string{"out/00000002.txt": "corrected"})
 	r.expect(false, "00000001.txt=a", "00000002.txt=corrected", "00000003.txt=a\nb")
 
 	r.run("tr a-z A-Z", 0, "--data-dir", "d", "--limit", "1")
 	r.expect(true, "00000001.txt=a", "00000002.txt=corrected", "00000003.txt=a\nb")
-	removeObjects(t, r.server, "out/.weir")
+	removeObjects(t, r.store, "out/.weir")
 	r.run("tr a-z A-Z", exitcode.Config, "--data-dir", "d", "--resume")
 
 	r.run("tr a-z A-Z", 0, "--data-dir", "d", "--from-start")
@@ -120,7 +120,7 @@ func TestS3ObjectsStopARunWithoutDataDir(t *testing.T) {
 
 func TestS3ObjectForEachInput(t *testing.T) {
 	r := newBucketRig(t, "{tap: {s3: 's3://bucket/in/', exclude: '*.tmp', deleted: drop}}", "s3://bucket/out/{input}.txt")
-	putObjects(t, r.server, map[string]string{"in/a.log": "a\n", "in/sub/b.log": "b\n", "in/c.log": "c\n",
+	putObjects(t, r.store, map[string]string{"in/a.log": "a\n", "in/sub/b.log": "b\n", "in/c.log": "c\n",
 		"in/sub/d.tmp": "d\n", "in/_SUCCESS": "{}\n", "in/sub_$folder$": "x\n"})
 	r.run("cat", 0, "--data-dir", "d")
 	r.expect(false, "a.txt=a", "c.txt=c", "sub/b.txt=b")
@@ -129,10 +129,10 @@ func TestS3ObjectForEachInput(t *testing.T) {
 	r.run("tr a-z A-Z", 0, "--data-dir", "d")
 	r.expect(false, "a.txt=A", "c.txt=C", "sub/b.txt=B")
 
-	removeObjects(t, r.server, "out/sub/")
-	removeObjects(t, r.server, "in/a.log")
-	removeObjects(t, r.server, "in/c.log")
-	putObjects(t, r.server, map[string]string{"out/c.txt": "corrected"})
+	removeObjects(t, r.store, "out/sub/")
+	removeObjects(t, r.store, "in/a.log")
+	removeObjects(t, r.store, "in/c.log")
+	putObjects(t, r.store, map[string]string{"out/c.txt": "corrected"})
 	r.run("tr a-z A-Z", 0, "--data-dir", "d")
 	r.expect(false, "c.txt=corrected", "sub/b.txt=B")
 
@@ -151,7 +151,7 @@ func TestS3ObjectsHaveAUsefulSize(t *testing.T) {
 			}
 			const label = `echo "{\"name\":\"$WEIR_HEADER_NAME\"}"`
 			r.run(label, 0)
-			objects := readObjects(t, r.server, "out/")
+			objects := readObjects(t, r.store, "out/")
 			content := []byte(objects["out/00000001."+extension])
 			if decode := map[string]func(*connectorRig, []byte) []byte{"parquet": decodeParquetOutput, "csv": decodeCSVOutput}[extension]; decode != nil {
 				content = decode(r.connectorRig, content)
@@ -176,7 +176,7 @@ func TestS3HeldRowsSurviveAKill(t *testing.T) {
 	r.expect(false)
 	r.must(os.Remove(r.path("kill")))
 	r.run(work, 0, "--data-dir", "d")
-	objects := readObjects(t, r.server, "out/")
+	objects := readObjects(t, r.store, "out/")
 	if got := slices.Sorted(strings.FieldsSeq(objects["out/00000001.jsonl"])); len(objects) != 1 || !slices.Equal(got, want) {
 		t.Errorf("got %q, want one object with %s", objects, want)
 	}

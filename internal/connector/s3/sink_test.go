@@ -224,7 +224,7 @@ func TestSinkWithoutConditionalUploads(t *testing.T) {
 		b.bodies[key] = "other"
 		return 0, "", false
 	}
-	own, err := Driver{}.OpenSink(&s3config.SinkSettings{Address: "s3://bkt/{node}-{n}"}, connector.SinkEnv{Env: connector.Env{Node: "a"}})
+	own, err := Driver{}.OpenSink(&s3config.SinkSettings{Address: "s3://bkt/{node}-{n}"}, connector.SinkEnv{Env: connector.Env{Node: "a"}, IsLongRunning: true})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -42,9 +42,11 @@ func (s *Session) numberedFiles() map[string][]string {
 		}
 	}
 	for _, name := range rerun.NumberedObjectSinks(s.Plan) {
-		// A listing takes time, so it is made only if any object would stop the run.
-		if s.CheckLeftoverFiles(s.Plan, name, []string{name}) != nil {
-			files[name] = storedObjects(s.Plan.Traits(name).Sink)
+		// With {node}, runs share the address on purpose, and whether one has written yet is a matter of timing. A listing takes
+		// time, so it is made only if any object would stop the run.
+		sink := s.Plan.Traits(name).Sink
+		if !strings.Contains(sink.Objects, "{node}") && s.CheckLeftoverFiles(s.Plan, name, []string{name}) != nil {
+			files[name] = storedObjects(sink)
 		}
 	}
 	return files
