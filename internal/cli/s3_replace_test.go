@@ -53,7 +53,6 @@ type bucketRig struct {
 }
 
 func newBucketRig(t *testing.T, tap, sink string) bucketRig {
-	tier.In(t, tier.E2E)
 	r := bucketRig{newConnectorRig(t, "unused"), miniotest.Start(t, "bucket"), tap, sink}
 	r.env = append(r.store.Env(), "XDG_CACHE_HOME="+t.TempDir())
 	return r
@@ -86,6 +85,7 @@ func (r bucketRig) expect(skipsHidden bool, want ...string) {
 }
 
 func TestS3StartOverReplacesOwnObjects(t *testing.T) {
+	tier.In(t, tier.E2E)
 	r := newBucketRig(t, "{tap: {glob: 'in-*'}}", "s3://bucket/out/{n}.txt")
 	r.writeFile("in-a", "a\n")
 	r.run("cat", 0, "--data-dir", "d")
@@ -109,6 +109,7 @@ func TestS3StartOverReplacesOwnObjects(t *testing.T) {
 }
 
 func TestS3ObjectsStopARunWithoutDataDir(t *testing.T) {
+	tier.In(t, tier.E2E)
 	r := newBucketRig(t, "{tap: {file: in}}", "s3://bucket/out/{n}.txt")
 	r.writeFile("in", "a\n")
 	r.run("cat", 0)
@@ -119,6 +120,7 @@ func TestS3ObjectsStopARunWithoutDataDir(t *testing.T) {
 }
 
 func TestS3ObjectForEachInput(t *testing.T) {
+	tier.In(t, tier.E2E)
 	r := newBucketRig(t, "{tap: {s3: 's3://bucket/in/', exclude: '*.tmp', deleted: drop}}", "s3://bucket/out/{input}.txt")
 	putObjects(t, r.store, map[string]string{"in/a.log": "a\n", "in/sub/b.log": "b\n", "in/c.log": "c\n",
 		"in/sub/d.tmp": "d\n", "in/_SUCCESS": "{}\n", "in/sub_$folder$": "x\n"})
@@ -142,6 +144,7 @@ func TestS3ObjectForEachInput(t *testing.T) {
 
 // The memory for records holds only a few of the images, so the sink must ack many times.
 func TestS3ObjectsHaveAUsefulSize(t *testing.T) {
+	tier.In(t, tier.E2E)
 	const images = 60
 	for _, extension := range []string{"parquet", "csv", "jsonl"} {
 		t.Run(extension, func(t *testing.T) {
@@ -164,18 +167,18 @@ func TestS3ObjectsHaveAUsefulSize(t *testing.T) {
 }
 
 func TestS3HeldRowsSurviveAKill(t *testing.T) {
+	tier.In(t, tier.E2E)
 	r := newBucketRig(t, "{tap: {glob: 'in-*'}, records: file}", "s3://bucket/out/{n}.jsonl")
 	var want []string
 	for i := range 60 {
 		r.writeFile(fmt.Sprintf("in-%02d", i), strings.Repeat("x", 900_000))
 		want = append(want, fmt.Sprintf("%02d", i))
 	}
-	r.writeFile("kill", "")
-	const work = `if [ -e kill ] && [ -s d/run/uploads/*.held ]; then kill -9 $PPID; fi; echo ${WEIR_HEADER_NAME#in-}`
+	r.must(os.Mkdir(r.path("armed"), 0o700))
+	const work = `if ls -R | grep -q '[.]held$' && rmdir armed 2>/dev/null; then kill -9 $PPID; fi; echo ${WEIR_HEADER_NAME#in-}`
 	r.run(work, -1, "--data-dir", "d")
 	r.expect(false)
-	r.must(os.Remove(r.path("kill")))
-	r.run(work, 0, "--data-dir", "d")
+	r.run(work, 0, "--data-dir", "d", "--resume")
 	objects := readObjects(t, r.store, "out/")
 	if got := slices.Sorted(strings.FieldsSeq(objects["out/00000001.jsonl"])); len(objects) != 1 || !slices.Equal(got, want) {
 		t.Errorf("got %q, want one object with %s", objects, want)

@@ -11,7 +11,6 @@ import (
 	"weir/internal/record/fileref"
 	"weir/stream"
 	"weir/stream/internal/handlercall"
-	"weir/stream/internal/link"
 	"weir/stream/wire"
 )
 
@@ -107,16 +106,10 @@ func (in *Inlet) announceSmallInputs(frame wire.Batch) (hasAny bool) {
 	return hasAny
 }
 
-// refPreferenceReceiver tells a sender of InletConfig.PrefersFileRefs. Only the link's ack writer uses it.
-type refPreferenceReceiver struct {
-	link.SendOnly
-	isDue bool
-}
-
-func (p *refPreferenceReceiver) AppendFrames(frames []byte) []byte {
-	if !p.isDue {
+// appendRefPreference tells a new sender of PrefersFileRefs, before that has any output.
+func (cfg *InletConfig) appendRefPreference(frames []byte) []byte {
+	if !cfg.PrefersFileRefs {
 		return frames
 	}
-	p.isDue = false
 	return (&wire.Share{Kind: wire.SharePrefersFileRefs}).Append(frames)
 }

@@ -128,12 +128,11 @@ func newReceiver(in *Inlet, l *Incoming, from topology.NodeID, stop context.Canc
 		&r.suspects,                // TAKEN-ACK and TRIAL
 		&r.cancel,                  // CANCEL
 		&demandReceiver{inlet: in}, // SHARE with the demand of batches
-		&refPreferenceReceiver{isDue: in.cfg.PrefersFileRefs}, // SHARE with a sink's preference for references
-		&r.steal,                // SHARE
-		markReceiver{inlet: in}, // LOW-WATER and HIGH-WATER
-		&r.inputEnd,             // INPUT-END
-		&r.pause,                // PAUSE
-		&r.health,               // VITALS and STANDING
+		&r.steal,                   // SHARE
+		markReceiver{inlet: in},    // LOW-WATER and HIGH-WATER
+		&r.inputEnd,                // INPUT-END
+		&r.pause,                   // PAUSE
+		&r.health,                  // VITALS and STANDING
 	)
 	return r
 }
@@ -145,7 +144,7 @@ func (r *Receiver) run(ctx context.Context) error {
 		Attempts: uint64(r.inlet.cfg.Attempts), Incarnation: r.inlet.incarnation, LowWater: r.inlet.marks.Latest()}
 	r.inlet.mu.Unlock()
 	// Also send the known high-water marks, which say how far each tap has read. A restarted sender has lost them.
-	if _, err := r.conn.Write(r.inlet.repeats.highWaters.AppendAll(ok.Append(nil))); err != nil {
+	if _, err := r.conn.Write(r.inlet.cfg.appendRefPreference(r.inlet.repeats.highWaters.AppendAll(ok.Append(nil)))); err != nil {
 		return fmt.Errorf("answer hello: %w", err)
 	}
 	if err := r.conn.SetDeadline(time.Time{}); err != nil {
