@@ -3,6 +3,7 @@ package s3
 import (
 	"strings"
 
+	"weir/internal/base/fileformat"
 	"weir/internal/connector"
 	"weir/internal/connector/file"
 	"weir/internal/connector/file/perinput"
@@ -69,6 +70,5 @@ const runSuffixDigits = 10
 
 // storesOnlyLines reports whether a sink may join all its records. Otherwise one that is a file becomes an object by itself.
 func storesOnlyLines(address string, env connector.SinkEnv) bool {
-	extension := connector.FormatExtension(address)
-	return !env.GetsFiles || extension == ".jsonl" || extension == ".ndjson"
+	return !env.GetsFiles || fileformat.Of(address) == fileformat.JSONLines
 }
