@@ -1,6 +1,8 @@
 package cli
 
 import (
+	"bytes"
+	"compress/gzip"
 	"fmt"
 	"io"
 	"maps"
@@ -183,4 +185,36 @@ func TestS3HeldRowsSurviveAKill(t *testing.T) {
 	if got := slices.Sorted(strings.FieldsSeq(objects["out/00000001.jsonl"])); len(objects) != 1 || !slices.Equal(got, want) {
 		t.Errorf("got %q, want one object with %s", objects, want)
 	}
+}
+
+func TestS3DamagedObjectFailsAlone(t *testing.T) {
+	tier.In(t, tier.E2E)
+	r := newBucketRig(t, "{tap: {s3: 's3://bucket/in/'}}", "s3://bucket/out/{n}.txt")
+	const linesPerShard = 20_000
+	shards := make(map[string]string)
+	for shard := range 4 {
+		var packed bytes.Buffer
+		w := gzip.NewWriter(&packed)
+		for line := range linesPerShard {
+			fmt.Fprintf(w, "%d-%d\n", shard, line)
+		}
+		r.must(w.Close())
+		shards[fmt.Sprintf("in/%d.gz", shard)] = packed.String()
+	}
+	expectLines := func(atLeast int) {
+		t.Helper()
+		lines := slices.Sorted(strings.FieldsSeq(strings.Join(slices.Collect(maps.Values(readObjects(t, r.store, "out/"))), "")))
+		if all, distinct := len(lines), len(slices.Compact(lines)); all != distinct || all < atLeast {
+			t.Fatalf("got %d lines, of which %d differ, want at least %d without duplicates", all, distinct, atLeast)
+		}
+	}
+	putObjects(t, r.store, shards)
+	putObjects(t, r.store, map[string]string{"in/0.gz": shards["in/0.gz"][:30_000], "in/3.gz": shards["in/3.gz"][:30_000]})
+	for range 2 {
+		r.run("cat", exitcode.Data, "--data-dir", "d")
+		expectLines(2 * linesPerShard)
+	}
+	putObjects(t, r.store, shards)
+	r.run("cat", 0, "--data-dir", "d")
+	expectLines(4 * linesPerShard)
 }

@@ -87,7 +87,7 @@ type damageDeferringReader struct {
 // file again, so no other sink may have got a part of it.
 func (p *pass) mayDeferDamage() bool {
 	sinks := p.tap.perInputSinks()
-	return p.keepsList() && !p.tap.Config.Watch && (sinks == nil || !sinks.HasOtherSinks)
+	return (p.keepsList() || p.storeView != nil) && !p.tap.Config.Watch && (sinks == nil || !sinks.HasOtherSinks)
 }
 
 // Next implements stream.Reader.
