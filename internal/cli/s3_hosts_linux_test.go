@@ -222,13 +222,15 @@ func (l *storeLab) runAndMeasure(job string) (seconds, percent float64) {
 	_ = cmd.Wait() // finishJob checks the exit code.
 	seconds, percent = time.Since(startedAt).Seconds(), 100*float64(l.callerBytes()-before)/float64(imageBytes)
 	l.finishJob(job, cmd, output)
+	l.t.Logf("%s: %.1f s, %.2f %%\n%s", job, seconds, percent, output)
 	return seconds, percent
 }
 
-// installWeir copies the program to the hosts, which happens only in the first run.
-func (l *storeLab) installWeir() {
-	l.write("cat.yaml", "pipeline: p\ngraph: in -> work -> out\nroles:\n  in: {tap: stdin}\n  work: {exec: [cat]}\n  out: {sink: stdout}\n")
-	l.expectOutput("echo x | weir run cat.yaml --on a,b,c", "x\n")
+// prepareHosts runs a function on the hosts. Only the first run copies weir and uv to them.
+func (l *storeLab) prepareHosts() {
+	l.write("warm.py", "def same(doc):\n    return doc\n")
+	l.write("warm.yaml", "pipeline: p\ngraph: in -> work -> out\nroles:\n  in: {tap: stdin}\n  work: {function: 'warm.py:same'}\n  out: {sink: stdout}\n")
+	l.expectOutput("echo 1 | weir run warm.yaml --on a,b,c", "1\n")
 }
 
 // blockTransfer makes the nth signed request of a method hang until its sender is gone, and returns its host.
@@ -323,7 +325,7 @@ func TestHostsUseTheStore(t *testing.T) {
 func TestCallerTraffic(t *testing.T) {
 	tier.In(t, tier.Figures)
 	l := newStoreLab(t, slices.Repeat([]int{1_000_000}, 300)...)
-	l.installWeir()
+	l.prepareHosts()
 	unlimited := make(map[string]float64)
 	for _, job := range []string{"labels", "thumbnails"} {
 		var percent float64
@@ -358,7 +360,7 @@ func TestSmallObjectsBesideBoto3(t *testing.T) {
 	l.sh(`uv pip install --quiet --python /usr/bin/python3 --link-mode copy --target "$LAB/boto" boto3; chmod -R a+rX "$LAB/boto"
 		/usr/bin/python3 -m compileall -q "$LAB/boto"`)
 	l.write("pool.py", threadPoolScript)
-	l.installWeir()
+	l.prepareHosts()
 	l.setIntercept(func(string, http.ResponseWriter, *http.Request) bool {
 		time.Sleep(30 * time.Millisecond)
 		return false

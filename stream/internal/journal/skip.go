@@ -7,6 +7,7 @@ package journal
 //   - No role downstream is costly, has effects, or splits that output. The node knows that from the graph, and sets Journal.MaySkipBuffers.
 
 import (
+	"slices"
 	"time"
 
 	"weir/internal/responsecache"
@@ -35,8 +36,20 @@ func (j *journalingEmitter) skipsBatchedResult(o *stream.Out) bool {
 // skipsResult reports whether the record's only output takes longer to store than callTime, the role's usual time for a line. The
 // caller must hold j.mu.
 func (j *journalingEmitter) skipsResult(callTime time.Duration) bool {
+	if j.hasOnlyUploads() {
+		return true
+	}
 	if !j.maySkip || len(j.outputs) != 1 || j.Calls.BatchTime() > 0 {
 		return false
 	}
 	return j.outputs[0].LineCount() == 1 && storeTime(j.outputs[0].bufferBytes) >= max(callTime, responsecache.SlowLineThreshold)
+}
+
+// hasOnlyUploads reports whether the record's outputs are files that this node uploads to an object store. The journal is on another
+// node, which they are meant to bypass. Their sink acks immediately, and a repeated call only overwrites the same objects. The caller
+// must hold j.mu.
+func (j *journalingEmitter) hasOnlyUploads() bool {
+	isUploaded := func(o retainedOutput) bool { return j.WouldHoldFile(&o.Out) }
+	hasOtherPort := slices.ContainsFunc(j.outputs, func(o retainedOutput) bool { return o.Port != "" })
+	return !j.halted && !j.Calls.IsUnrepeatable() && !hasOtherPort && slices.ContainsFunc(j.outputs, isUploaded)
 }
