@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"sync/atomic"
 	"time"
@@ -13,6 +14,7 @@ import (
 	"weir/internal/base/wait"
 	"weir/internal/connector/file/read/filelist"
 	"weir/internal/expr/urltemplate"
+	"weir/internal/ship/largefile"
 )
 
 const (
@@ -115,4 +117,24 @@ func (s *Store) Stat(ctx context.Context, path string) (o filelist.Object, err e
 		}))
 	})
 	return o, err
+}
+
+// loadTimeout limits LoadObject, which would otherwise retry throughout an outage. The node that asks has given up by then.
+const loadTimeout = 30 * time.Second
+
+// LoadObject implements largefile.ObjectStore. Like the tap, it takes the new version of an object that has been replaced.
+func (s *Store) LoadObject(ctx context.Context, path string, maxBytes int64) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, loadTimeout)
+	defer cancel()
+	// The first response determines the version.
+	object := &objectReaderAt{ctx: ctx, nextOffset: -1, open: func(offset int64) filelist.Download { return s.Open(filelist.Object{Path: path}, offset) }}
+	defer object.close()
+	content, err := io.ReadAll(io.NewSectionReader(object, 0, maxBytes+1))
+	switch {
+	case IsPermanent(err):
+		return nil, largefile.Unreadable(err)
+	case int64(len(content)) > maxBytes:
+		return nil, largefile.Unreadable(errors.New("it has more bytes than record-max, and than its listing says: raise record-max"))
+	}
+	return content, err
 }

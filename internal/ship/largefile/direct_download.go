@@ -39,7 +39,7 @@ func (r *request) requestGrant(ctx context.Context, sign string) (grant Grant, _
 	key := r.fileKey
 	key.Sign = sign
 	location, err := r.cfg.Store.LocateFile(ctx, r.node, key.encode())
-	if err != nil || location.Reply == nil {
+	if r.grantErr = err; err != nil || location.Reply == nil {
 		return grant, err
 	}
 	return grant, json.Unmarshal(location.Reply, &grant)

@@ -15,6 +15,7 @@ import (
 
 	"weir/internal/record/fileref"
 	"weir/stream"
+	"weir/topology"
 )
 
 const testSignature = "the-signature"
@@ -137,6 +138,14 @@ func (p *nodePair) readObject(header map[string]string, isSmall bool) string {
 	}))
 	p.must(err)
 	return content.String()
+}
+
+func TestDirectDownloadBeforeTheRosterHasTheTap(t *testing.T) {
+	p, get := newStorePair(t, serveTestObject)
+	p.consumer.service.cfg.Roster = func() []topology.NodeID { return nil }
+	if got := p.readObject(p.addObject(get), true); got != testContent || p.sentBytes.Load() > 0 {
+		t.Errorf("got %.20q, and the tap's node has sent %d bytes, want the object from the store", got, p.sentBytes.Load())
+	}
 }
 
 func TestDirectUpload(t *testing.T) {

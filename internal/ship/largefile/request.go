@@ -40,6 +40,8 @@ type request struct {
 	key     []byte          // the encoded fileKey
 	name    string          // for messages
 	node    topology.NodeID // serves the file; set by locate
+	// grantErr is the error of the last request for a signature.
+	grantErr error
 	// receivedDigest is the digest of a complete download. Unlike ref.Digest, it is that of the content for an object too.
 	receivedDigest string
 }

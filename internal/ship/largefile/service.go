@@ -40,10 +40,16 @@ type Inputs struct {
 	Contains func(path string) bool
 	// OpenObject opens one version of an object at an offset. It is nil for a tap of local files.
 	OpenObject func(ctx context.Context, path string, ref fileref.Ref, from int64) io.ReadCloser
-	// LoadObject returns the present content of an object, as a tap would read it. It is set with OpenObject.
+	// LoadObject returns the present content of an object, as a tap would read it. It may be nil.
 	LoadObject func(ctx context.Context, path string, maxBytes int64) ([]byte, error)
 	// SignObject signs the GET request for one version of an object, or a HEAD request as a probe. It may be nil.
 	SignObject func(ctx context.Context, path string, ref fileref.Ref, isProbe bool) (Grant, error)
+}
+
+// ObjectStore is implemented by a tap's store that has those functions of Inputs.
+type ObjectStore interface {
+	LoadObject(ctx context.Context, path string, maxBytes int64) ([]byte, error)
+	SignObject(ctx context.Context, path string, ref fileref.Ref, isProbe bool) (Grant, error)
 }
 
 // Tap is implemented by the taps that can emit references. ok is false if the tap's records are not files.
@@ -122,7 +128,7 @@ func (s *Service) OpenForPeer(ctx context.Context, encodedKey []byte, from int64
 	case ref.Kind == fileref.Object && key.Sign != "":
 		location, err := signForPeer(ctx, inputs, key, ref)
 		return http.NoBody, location, err
-	case ref.Kind == fileref.Object && key.MaxBytes > 0:
+	case ref.Kind == fileref.Object && key.MaxBytes > 0 && inputs.LoadObject != nil:
 		content, err := loadForPeer(ctx, inputs, key)
 		return content, ship.Location{}, err
 	case ref.Kind == fileref.Object:

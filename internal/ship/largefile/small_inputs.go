@@ -170,13 +170,17 @@ func (in *SmallInputs) download(ctx context.Context, r *request) ([]byte, error)
 	}
 	defer func() { <-in.downloads }()
 	content := bytes.NewBuffer(make([]byte, 0, r.ref.Size))
-	if r.node = topology.NodeID(r.ref.Owner); r.isOwnerInRoster() {
-		if r.downloadDirectly(ctx, r.newDownloadWriter(content)) {
-			return content.Bytes(), nil
-		}
+	r.node = topology.NodeID(r.ref.Owner)
+	isOwnerKnown := r.isOwnerInRoster()
+	if isOwnerKnown && r.downloadDirectly(ctx, r.newDownloadWriter(content)) {
+		return content.Bytes(), nil
 	}
 	if _, err := r.locate(ctx); err != nil {
 		return nil, err
+	}
+	// Records can arrive before this node has the tap's node in its roster, and that node may have been busy.
+	if content.Reset(); (!isOwnerKnown || r.grantErr != nil) && r.downloadDirectly(ctx, r.newDownloadWriter(content)) {
+		return content.Bytes(), nil
 	}
 	key := r.fileKey
 	key.MaxBytes = in.recordMax

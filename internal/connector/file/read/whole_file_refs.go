@@ -31,38 +31,18 @@ func (t *filesTap) FileInputs() (largefile.Inputs, bool) {
 		inputs.OpenObject = func(ctx context.Context, path string, ref fileref.Ref, from int64) io.ReadCloser {
 			return &servedObject{ctx, t.Objects.Store.Open(filelist.Object{Path: path, Size: ref.Size, Version: ref.Version}, from), ref.Size - from}
 		}
-		inputs.LoadObject = t.loadObject
-		if signer, ok := t.Objects.Store.(objectSigner); ok && text.TrackingOf(t.Config).SignsRequests {
-			inputs.SignObject = signer.SignObject
+		if store, ok := t.Objects.Store.(largefile.ObjectStore); ok {
+			if inputs.LoadObject = store.LoadObject; text.TrackingOf(t.Config).SignsRequests {
+				inputs.SignObject = store.SignObject
+			}
 		}
 	}
 	return inputs, t.Config.Files
 }
 
-// objectSigner is implemented by a filelist.Store from which nodes without credentials can download.
-type objectSigner interface {
-	SignObject(ctx context.Context, path string, ref fileref.Ref, isProbe bool) (largefile.Grant, error)
-}
-
 // sendsRefs reports whether the tap leaves even the objects that fit into a record to the next role.
 func (t *filesTap) sendsRefs(ctx context.Context) bool {
 	return t.Config.Files && text.TrackingOf(t.Config).SendsRefs && largefile.ScopeOf(ctx).SendsSmallObjects()
-}
-
-// loadObject implements largefile.Inputs.LoadObject. Like the tap, it takes the new version of an object that has been replaced.
-func (t *filesTap) loadObject(ctx context.Context, path string, maxBytes int64) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, objectReadTimeout)
-	defer cancel()
-	download := t.Objects.Store.Open(filelist.Object{Path: path}, 0) // The first response determines the version.
-	defer download.Close()
-	content, err := io.ReadAll(io.LimitReader(&servedObject{ctx: ctx, download: download}, maxBytes+1))
-	switch {
-	case errors.Is(err, largefile.ErrChanged):
-		return nil, filelist.ErrReplaced // The peer asks again.
-	case int64(len(content)) > maxBytes:
-		return nil, largefile.Unreadable(errors.New("it has more bytes than record-max, and than its listing says: raise record-max"))
-	}
-	return content, err
 }
 
 // referTo returns the reference for a file that is too large for a record, and the file's CRC-32C for the read history.
