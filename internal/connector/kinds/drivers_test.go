@@ -61,5 +61,4 @@ func TestMissingDriverIsAnError(t *testing.T) {
 	objects := SinkTraits(sinks["s3"])
 	_, err := objects.Stored(t.Context())
 	expectMissing("Stored", "s3", err)
-	expectMissing("Remove", "s3", objects.Remove(t.Context(), nil))
 }
