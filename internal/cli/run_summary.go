@@ -76,6 +76,9 @@ func writeRunSummary(w io.Writer, stats session.RunStats, status api.Status, lea
 	// Calls counts the calls that slow roles made to their programs and endpoints.
 	b.WriteString(formatCallStats(stats.Calls, stats.RememberingRoles))
 	b.WriteString(formatHostCalls(stats.NodeCalls))
+	for _, sentence := range stats.StoreDetours {
+		fmt.Fprintf(b, "  store  %s\n", terminal.Sanitize(sentence))
+	}
 	b.WriteString(formatDeadLetterSummary(stats, command))
 	if leaderKill.Node != "" {
 		fmt.Fprintf(b, "  killed %s, the leader\n", leaderKill.Node)
@@ -172,7 +175,7 @@ func writeOutputPaths(w io.Writer, f *pipefile.File, nodes []plan.LocalNode) {
 		if path == "" {
 			continue
 		}
-		if len(nodes) == 1 {
+		if isNumberedObject := strings.HasPrefix(path, "s3://") && strings.Contains(path, "{n}"); len(nodes) == 1 && !isNumberedObject {
 			path = strings.ReplaceAll(path, "{node}", nodes[0].ID)
 		}
 		if filepath.IsAbs(path) && len(glob.FindIn("", glob.JoinByWildcards(strings.Split(strings.ReplaceAll(path, "{node}", "*"), "*")))) == 0 {

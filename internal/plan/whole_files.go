@@ -28,6 +28,36 @@ func (p *Plan) FilesAreIndependent(tap string) bool {
 		!slices.ContainsFunc(p.file.Pipeline.Keys, func(k topology.EdgeKey) bool { return downstream[k.To] })
 }
 
+// MayRunOnOtherMachines reports whether the roles run on a cluster.
+func (p *Plan) MayRunOnOtherMachines() bool {
+	return !p.runMode.Trial && (p.runMode.Place == RemoteCluster || p.runMode.Place == LongRunning)
+}
+
+// SendsObjectRefs reports whether a tap with `records: file` leaves it to the next roles to download its objects. It does not if
+// the tap's node needs their content anyway, to route them or for a role that is no program or endpoint.
+func (p *Plan) SendsObjectRefs(tap string) bool {
+	needsContent := func(e topology.Edge) bool {
+		key, isKeyed := p.index.Key(e)
+		isWorker := p.Kind(e.To) == KindProgram || p.Kind(e.To) == KindEndpoint
+		return e.Port == "" && (!isWorker || isKeyed && key.Kind != topology.KeyHeader)
+	}
+	return p.MayRunOnOtherMachines() && len(p.role(tap).tapTraits.Objects) > 0 && !slices.ContainsFunc(p.index.Out(tap), needsContent)
+}
+
+// CollectsRows reports whether a sink may delay the upload of acked rows until the end of the run. The run must have an end, its
+// process must have the sink, and the rows must not be the only copy of their input.
+func (p *Plan) CollectsRows(sink string) bool {
+	r, isInProcess := p.role(sink), p.runMode.Place == SingleNode || p.runMode.Place == RemoteCluster
+	isNumbered := r.sinkTraits.Objects != "" && r.sinkTraits.Rotates
+	return isNumbered && isInProcess && r.Sink.Rotate.Every == 0 && !p.Endless() && !p.ReadsOnce(sink)
+}
+
+// MayGetFiles reports whether a role upstream emits entire files, or may mark its records as such.
+func (p *Plan) MayGetFiles(role string) bool {
+	setsHeaders := func(r *roleInfo) bool { return r.Mode == topology.KindFrame && r.Function == nil }
+	return p.wholeFileTapOf(role) != "" || p.anyRole(p.Upstream(role), setsHeaders)
+}
+
 // placeholderRE matches adjacent placeholders in the name template of a directory sink.
 var placeholderRE = regexp.MustCompile(`(\{[^}]*\})+`)
 

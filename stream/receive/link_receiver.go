@@ -144,7 +144,7 @@ func (r *Receiver) run(ctx context.Context) error {
 		Attempts: uint64(r.inlet.cfg.Attempts), Incarnation: r.inlet.incarnation, LowWater: r.inlet.marks.Latest()}
 	r.inlet.mu.Unlock()
 	// Also send the known high-water marks, which say how far each tap has read. A restarted sender has lost them.
-	if _, err := r.conn.Write(r.inlet.repeats.highWaters.AppendAll(ok.Append(nil))); err != nil {
+	if _, err := r.conn.Write(r.inlet.cfg.appendRefPreference(r.inlet.repeats.highWaters.AppendAll(ok.Append(nil)))); err != nil {
 		return fmt.Errorf("answer hello: %w", err)
 	}
 	if err := r.conn.SetDeadline(time.Time{}); err != nil {

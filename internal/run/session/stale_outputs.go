@@ -41,6 +41,14 @@ func (s *Session) numberedFiles() map[string][]string {
 			files[name] = slices.Collect(maps.Keys(s.snapshotFiles(sink)))
 		}
 	}
+	for _, name := range rerun.NumberedObjectSinks(s.Plan) {
+		// With {node}, runs share the address on purpose, and whether one has written yet is a matter of timing. A listing takes
+		// time, so it is made only if any object would stop the run.
+		sink := s.Plan.Traits(name).Sink
+		if !strings.Contains(sink.Objects, "{node}") && s.CheckLeftoverFiles(s.Plan, name, []string{name}) != nil {
+			files[name] = storedObjects(sink)
+		}
+	}
 	return files
 }
 

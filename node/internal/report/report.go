@@ -143,6 +143,8 @@ type Role struct {
 	// LongestFile is the file on which one of its programs has been working longest, and LongestFileTime for how long.
 	LongestFile     string        `json:"longest_file,omitempty"`
 	LongestFileTime time.Duration `json:"longest_file_time,omitempty"`
+	// StoreDetours has the part of api.Pipeline.StoreDetours that the role knows.
+	StoreDetours []string `json:"store_detours,omitempty"`
 
 	// FinishedLines counts the lines that a tap has read, or that any other role has finished of its input. LinesPerSecond is
 	// its recent growth.

@@ -89,6 +89,12 @@ func (s *claimingSink) ConsumesFileRefs() bool {
 	return ok && consumer.ConsumesFileRefs()
 }
 
+// PrefersFileRefs implements fileref.Uploader for the wrapped sink.
+func (s *claimingSink) PrefersFileRefs() bool {
+	uploader, ok := s.NamingSink.(fileref.Uploader)
+	return ok && s.encode == nil && uploader.PrefersFileRefs()
+}
+
 // TakesBuffers implements docbuffer.Consumer. Only Parquet has types for bytes and arrays.
 func (s *claimingSink) TakesBuffers() bool { return s.encode != nil && connector.IsParquet(s.template) }
 
