@@ -186,7 +186,7 @@ func (h *Handler) SendBatch(ctx, callerCtx context.Context, process int, lines [
 
 // CalledService describes a long-running program.
 func (h *Handler) CalledService() (breaker.Service, bool) {
-	return breaker.Service{KeepsState: true, IsFunction: h.Config.Function != nil}, true
+	return breaker.Service{KeepsState: true, IsFunction: h.HasGenerator()}, true
 }
 
 // LineHandler is the handler of mode line.
