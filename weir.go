@@ -2,7 +2,7 @@
 //
 // [Pipeline.Run] runs a pipeline to completion in this process. [Pipeline.Join] serves its roles as a node of a
 // cluster. [Main] turns the program into the complete weir command, extended with the functions.
-// docs/tasks/library.md has an example of each.
+// docs/reference/go-library.md has an example of each.
 package weir
 
 import (

@@ -1,4 +1,4 @@
-# The pipeline of all pods. It stores and prints the errors of an access log. docs/tasks/kubernetes.md explains this example.
+# The pipeline of all pods. It stores and prints the errors of an access log. docs/reference/operations/kubernetes.md explains this example.
 apiVersion: v1
 kind: ConfigMap
 metadata:

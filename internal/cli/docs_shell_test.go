@@ -42,7 +42,7 @@ func parseSnippets(text string) (snippets []snippet) {
 }
 
 // introPages are the pages that a new user follows from top to bottom.
-var introPages = []string{"README.md", "docs/learn/tutorial.md"}
+var introPages = []string{"README.md", "docs/start/tutorial.md"}
 
 // maxReadmeBlockTime is the longest that a new user should wait for the output of one sh block of the README.
 const maxReadmeBlockTime = 30 * time.Second
@@ -117,7 +117,7 @@ func TestDocsShell(t *testing.T) {
 	}
 }
 
-const cookbookPage = "docs/learn/cookbook.md"
+const cookbookPage = "docs/guides/cookbook.md"
 
 // groupSnippets returns the snippets that share a directory: those of one page, or of one recipe of the cookbook.
 func groupSnippets(pages map[string]string) map[string][]snippet {

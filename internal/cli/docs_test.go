@@ -259,7 +259,7 @@ func TestDocsLinks(t *testing.T) {
 	}
 }
 
-// TestDocsMessages checks that each message explained in docs/tasks/troubleshoot.md occurs in the source code. The
+// TestDocsMessages checks that each message explained in docs/reference/operations/troubleshooting.md occurs in the source code. The
 // page writes the variable parts of a message as "..." or in capitals.
 func TestDocsMessages(t *testing.T) {
 	tier.Slow(t)
@@ -273,7 +273,7 @@ func TestDocsMessages(t *testing.T) {
 			code.Write(text)
 		}
 	}
-	_, tables, _ := strings.Cut(readDocPages(t)[filepath.Join("docs", "tasks", "troubleshoot.md")], "## Common messages")
+	_, tables, _ := strings.Cut(readDocPages(t)[filepath.Join("docs", "reference", "operations", "troubleshooting.md")], "## Common messages")
 	messages := regexp.MustCompile("(?m)^\\| `(.*?)`").FindAllStringSubmatch(tables, -1)
 	for _, m := range messages {
 		for _, part := range regexp.MustCompile(`\.\.\.|\b[A-Z]+\b( ->)?`).Split(m[1], -1) {
@@ -293,12 +293,12 @@ func TestDocsPicture(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	got, err := os.ReadFile(filepath.Join(repoRoot, "docs", "learn", "stores.svg"))
+	got, err := os.ReadFile(filepath.Join(repoRoot, "docs", "guides", "stores.svg"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	if want := f.Pipeline.Graph.SVG(f.Pipeline.Name); string(got) != want {
-		t.Errorf("draw it again: weir graph examples/stores/weir.yaml --format svg >docs/learn/stores.svg")
+		t.Errorf("draw it again: weir graph examples/stores/weir.yaml --format svg >docs/guides/stores.svg")
 	}
 }
 

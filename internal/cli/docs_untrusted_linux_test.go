@@ -37,7 +37,7 @@ func TestUntrustedMachineRecipes(t *testing.T) {
 	lab := newSSHLab(t, buildWeir(t))
 	names := strings.NewReplacer("gpu-box$ ", "", "gpu-box", "a", "tunnel@your-node", "b")
 	files := map[string]string{"yaml": "borrowed.yaml", "console": "tunnel.sh"}
-	for _, block := range codeBlockPattern.FindAllStringSubmatch(readDocPages(t)["docs/explanation/security.md"], -1) {
+	for _, block := range codeBlockPattern.FindAllStringSubmatch(readDocPages(t)["docs/concepts/security.md"], -1) {
 		if name := files[block[1]]; name != "" {
 			if err := os.WriteFile(lab.path(name), []byte(names.Replace(block[2])), 0o644); err != nil {
 				t.Fatal(err)

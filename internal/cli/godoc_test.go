@@ -15,7 +15,7 @@ import (
 	"weir/internal/tier"
 )
 
-// notForUsers must be in the comment of each public package that docs/tasks/library.md does not list.
+// notForUsers must be in the comment of each public package that docs/reference/go-library.md does not list.
 const notForUsers = "Programs that use weir do not need this package."
 
 // TestGodoc checks that "go doc" tells users which packages they can ignore, and that it names the fields which an
@@ -23,7 +23,7 @@ const notForUsers = "Programs that use weir do not need this package."
 func TestGodoc(t *testing.T) {
 	tier.Slow(t)
 	root := filepath.Join("..", "..")
-	library, err := os.ReadFile(filepath.Join(root, "docs", "tasks", "library.md"))
+	library, err := os.ReadFile(filepath.Join(root, "docs", "reference", "go-library.md"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -11,21 +11,21 @@ import (
 type promiseExemption struct{ when, page, sentence string }
 
 var (
-	afterKill = promiseExemption{"after kill -9, unless their calls had finished", "tasks/resume.md",
+	afterKill = promiseExemption{"after kill -9, unless their calls had finished", "reference/second-runs.md",
 		"The calls in progress, and those that finished in the last 100 ms, or 2 s on a busy machine. " +
 			"Without `idempotent: false`, quick calls finish in groups of up to 200 ms"}
-	onRequest = promiseExemption{"after --from-start, --allow-duplicates or a replay", "explanation/guarantees.md",
+	onRequest = promiseExemption{"after --from-start, --allow-duplicates or a replay", "concepts/delivery.md",
 		"or if you ask for it"}
-	afterRestore = promiseExemption{"after a restore, unless the saved state has seen them", "tasks/recover.md",
+	afterRestore = promiseExemption{"after a restore, unless the saved state has seen them", "reference/operations/backups.md",
 		"**records delivered during or after the backup arrive twice**"}
-	asNewInput = promiseExemption{"if stdin or a program delivers them again", "tasks/resume.md",
+	asNewInput = promiseExemption{"if stdin or a program delivers them again", "reference/second-runs.md",
 		"With `--resume`, or after a node's restart or `weir apply`, their lines count as new input"}
-	asNewLog = promiseExemption{"if a followed file is replaced", "tasks/resume.md",
+	asNewLog = promiseExemption{"if a followed file is replaced", "reference/second-runs.md",
 		"While weir follows a file, a file that replaces it counts as a new log"}
-	withoutSideEffects = promiseExemption{"if input is read again without idempotent: false", "explanation/guarantees.md",
+	withoutSideEffects = promiseExemption{"if input is read again without idempotent: false", "concepts/delivery.md",
 		"Input that you feed in twice gets new IDs, and is stored twice"}
 	// byClient needs no call of exempt, since itemClients counts the requests.
-	byClient = promiseExemption{"if their client sends them again", "explanation/guarantees.md",
+	byClient = promiseExemption{"if their client sends them again", "concepts/delivery.md",
 		"Examples are a repeated HTTP request or `weir put`"}
 
 	promiseExemptions = []promiseExemption{afterKill, onRequest, afterRestore, asNewInput, asNewLog, withoutSideEffects, byClient}

@@ -21,7 +21,7 @@ var (
 	// them in quotes, in an indented list or in an escape such as %A9, where they are values rather than citations.
 	listNumberCitation = regexp.MustCompile("(?:^|[^\"`%\\w\t])([AF][0-9]{1,2})\\b")
 	// bannedWords maps each word that must not appear in the source to its replacement, which comes from
-	// docs/reference/words.md or from common usage.
+	// docs/reference/glossary.md or from common usage.
 	bannedWords = map[string]string{
 		"accused": "pending", "acquit": "clear", "burial": "dead letter", "custody": "quarantine", "forgive": "relax",
 		"founder": "bootstrap", "hurry": "force", "stray": "unrouted", "unvote": "removeVoter", "unless said": "default:",

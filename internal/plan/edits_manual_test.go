@@ -54,7 +54,7 @@ func TestEditsInManual(t *testing.T) {
 		slices.Sort(listed[row.effect])
 		table += fmt.Sprintf("| %s | %s |\n", strings.Join(listed[row.effect], ", "), row.outcome)
 	}
-	const path = "../../docs/reference/edits.md"
+	const path = "../../docs/reference/what-counts-as-an-edit.md"
 	page, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)

@@ -16,7 +16,7 @@ import (
 func TestPromisedNamesExist(t *testing.T) {
 	const root = "../.."
 	onlyForUsers := []string{"", "/mapreduce", "/node/tap", "/node/sink", "/node/worker", "/node/job", "/node/whole", "/node/spec"}
-	page, err := os.ReadFile(root + "/docs/tasks/library.md")
+	page, err := os.ReadFile(root + "/docs/reference/go-library.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -16,7 +16,7 @@ func TestEachKindDeclaresWhatAnUpdateDoes(t *testing.T) {
 }
 
 func TestManualSaysWhatAnUpdateDoesWithEachKind(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/tasks/resume.md")
+	page, err := os.ReadFile("../../../docs/reference/second-runs.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -24,7 +24,7 @@ FILE_KEYWORDS = frozenset(["pipeline", "project", "record_max", "files", "edges"
 _RESERVED_FLAGS = frozenset(["json", "dry", "log_format", "help", "caller_fd", "stdout_sections"])
 # Longer arguments of a script, as after a large wildcard, do not reach its workers. Linux limits a variable to 128 KiB.
 _MAX_ARGV_BYTES = 32 << 10
-# The credentials of docs/reference/edits.md.
+# The credentials of docs/reference/what-counts-as-an-edit.md.
 _CREDENTIAL_NAME = re.compile(
     r"(token|secret|password|authorization|cookie|credentials|signature"
     r"|(api|access|secret|private|license|subscription)[-_]?key)$",

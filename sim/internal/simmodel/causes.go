@@ -12,7 +12,7 @@ import (
 )
 
 // A simulated run with faults may legitimately differ from the reference run, which has none. For example, a tap that
-// reads stdin loses lines when its node dies. This file lists the differences that docs/explanation/guarantees.md allows.
+// reads stdin loses lines when its node dies. This file lists the differences that docs/concepts/delivery.md allows.
 // Any other difference is reported as a violation. All methods of Run in this file require Run.mu to be held.
 //
 // Each method whose name ends in Cause returns nil if that cause does not apply to the role or the run.
