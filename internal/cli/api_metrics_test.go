@@ -63,7 +63,7 @@ func TestMetrics(t *testing.T) {
 	selector, lines := regexp.MustCompile(`\b((?:weir|process|go)_[a-z_]+)(\{.*?\})?`), strings.Split(text, "\n")
 	// This cluster has no lag, schedule, state or faults. The tests of node/internal/metrics check those names.
 	absent := regexp.MustCompile(`^weir_(tap_|schedule_|state_|peer_|disk_|role_refused)`)
-	for _, path := range []string{"examples/monitoring/dashboard.json", "examples/monitoring/alerts.yaml", "docs/guides/monitoring.md"} {
+	for _, path := range []string{"examples/monitoring/dashboard.json", "examples/monitoring/alerts.yaml", "docs/reference/operations/metrics.md"} {
 		file, err := os.ReadFile(filepath.Join(repoRoot, path))
 		used := selector.FindAllStringSubmatch(strings.ReplaceAll(string(file), `\"`, `"`), -1)
 		if err != nil || len(used) < 5 {

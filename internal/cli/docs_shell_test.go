@@ -8,7 +8,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -41,8 +40,11 @@ func parseSnippets(text string) (snippets []snippet) {
 	return snippets
 }
 
-// introPages are the pages that a new user follows from top to bottom.
-var introPages = []string{"README.md", "docs/start/tutorial.md"}
+// isIntroPage reports whether a new user follows the page from top to bottom. The directory is left open, since the
+// previous release's manual may have another.
+func isIntroPage(name string) bool {
+	return name == "README.md" || filepath.Base(name) == "tutorial.md"
+}
 
 // maxReadmeBlockTime is the longest that a new user should wait for the output of one sh block of the README.
 const maxReadmeBlockTime = 30 * time.Second
@@ -53,13 +55,13 @@ var killJobsCommands = map[string]string{
 	"zsh":  `kill -9 ${${jobstates##*:}%=*}`,
 }
 
-// TestIntroPagesShell runs all sh blocks of each of introPages in one bash, and compares their output with the page.
+// TestIntroPagesShell runs all sh blocks of the README and of the tutorial in one bash each, and compares their output with the page.
 // It runs those of the README in zsh too.
 func TestIntroPagesShell(t *testing.T) {
 	tier.In(t, tier.Gate, tier.Figures)
 	parallelUnlessMeasuring(t)
 	all := readDocPages(t)
-	for _, name := range introPages {
+	for _, name := range []string{"README.md", "docs/start/tutorial.md"} {
 		snippets := parseSnippets(all[name])
 		if len(snippets) == 0 {
 			t.Fatalf("%s has no sh block", name)
@@ -111,19 +113,19 @@ func TestDocsShell(t *testing.T) {
 	tier.In(t, tier.E2E)
 	parallelUnlessMeasuring(t)
 	for name, snippets := range groupSnippets(readDocPages(t)) {
-		if !slices.Contains(introPages, name) {
+		if !isIntroPage(name) {
 			t.Run(name, func(t *testing.T) { runSnippetGroup(t, repoRoot, name, snippets) })
 		}
 	}
 }
 
-const cookbookPage = "docs/guides/cookbook.md"
+const cookbookFile = "cookbook.md"
 
 // groupSnippets returns the snippets that share a directory: those of one page, or of one recipe of the cookbook.
 func groupSnippets(pages map[string]string) map[string][]snippet {
 	groups := make(map[string][]snippet)
 	for name, page := range pages {
-		if name != cookbookPage {
+		if filepath.Base(name) != cookbookFile {
 			groups[name] = parseSnippets(page)
 			continue
 		}
@@ -139,9 +141,9 @@ func groupSnippets(pages map[string]string) map[string][]snippet {
 // runSnippetGroup runs a group of groupSnippets, with the examples of the checkout at root.
 func runSnippetGroup(t *testing.T, root, name string, snippets []snippet) {
 	switch {
-	case slices.Contains(introPages, name):
+	case isIntroPage(name):
 		runInOneShell(t, root, "bash", snippets)
-	case strings.HasPrefix(name, cookbookPage):
+	case strings.Contains(name, cookbookFile+"/"):
 		runInOneShell(t, root, "bash", append(snippets, snippet{script: "weir test *.yaml\n"}))
 	default:
 		runInSeparateShells(t, root, snippets)

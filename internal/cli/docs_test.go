@@ -194,13 +194,25 @@ func TestDocsConnectors(t *testing.T) {
 	}
 }
 
-// TestDocsReferenceOpensWithExample checks that each reference page except the glossary starts with an example.
+// TestDocsReferenceOpensWithExample checks that each reference page of a pipeline's features starts with an example.
 // TestDocsShell runs those examples.
 func TestDocsReferenceOpensWithExample(t *testing.T) {
-	reference := filepath.Join("docs", "reference")
+	exempt := []string{"docs/reference/glossary.md", "docs/reference/go-library.md"}
 	for name, page := range readDocPages(t) {
-		if strings.HasPrefix(name, reference) && name != filepath.Join(reference, "words.md") && !opensWithExample(page) {
+		isFeature := slices.Contains([]string{"docs/reference", "docs/reference/connectors"}, filepath.Dir(name))
+		if isFeature && !slices.Contains(exempt, name) && !opensWithExample(page) {
 			t.Errorf("%s must open with an sh block and its output block, before any table or other section", name)
+		}
+	}
+}
+
+// TestDocsIndex checks that the index links to each page of the manual.
+func TestDocsIndex(t *testing.T) {
+	all := readDocPages(t)
+	for name := range all {
+		target, isManual := strings.CutPrefix(name, "docs/")
+		if isManual && target != "README.md" && !strings.Contains(all["docs/README.md"], "("+target+")") {
+			t.Errorf("docs/README.md does not link to %s", name)
 		}
 	}
 }

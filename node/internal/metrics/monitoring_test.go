@@ -35,7 +35,7 @@ func runPromtool(t *testing.T, args ...string) {
 func TestMonitoringExamplesUseExistingMetrics(t *testing.T) {
 	source := readFile(t, "metrics.go")
 	metric := regexp.MustCompile(`\bweir_([a-z_]+)`)
-	for _, path := range []string{monitoringDir + "alerts.yaml", monitoringDir + "dashboard.json", "../../../docs/guides/monitoring.md"} {
+	for _, path := range []string{monitoringDir + "alerts.yaml", monitoringDir + "dashboard.json", "../../../docs/reference/operations/metrics.md"} {
 		for _, m := range metric.FindAllStringSubmatch(readFile(t, path), -1) {
 			if !strings.Contains(source, `newDesc("`+strings.TrimSuffix(m[1], "_bucket")+`"`) {
 				t.Errorf("%s: there is no metric %s", path, m[0])
