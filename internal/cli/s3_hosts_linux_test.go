@@ -108,23 +108,23 @@ func newStoreLab(t *testing.T, imageSizes ...int) *storeLab {
 
 // serve runs an HTTP server in the namespace of a machine.
 func (l *storeLab) serve(machine, addr string, handle http.HandlerFunc) {
-	var listener net.Listener
-	var err error
-	var thread sync.WaitGroup
-	thread.Go(func() {
-		runtime.LockOSThread() // The thread ends with this goroutine.
-		var namespace *os.File
-		if namespace, err = os.Open("/run/netns/" + l.namespace(machine)); err == nil {
-			defer namespace.Close()
-			err = unix.Setns(int(namespace.Fd()), unix.CLONE_NEWNET)
+	must := func(err error) {
+		if err != nil {
+			l.t.Fatal(err)
 		}
-		if err == nil {
-			listener, err = net.Listen("tcp", addr)
-		}
-	})
-	if thread.Wait(); err != nil {
-		l.t.Fatal(err)
 	}
+	// The thread must return to its namespace and stay alive, because the servers that it has started would die with it.
+	runtime.LockOSThread()
+	own, err := os.Open("/proc/thread-self/ns/net")
+	must(err)
+	defer own.Close()
+	other, err := os.Open("/run/netns/" + l.namespace(machine))
+	must(err)
+	defer other.Close()
+	must(unix.Setns(int(other.Fd()), unix.CLONE_NEWNET))
+	listener, err := net.Listen("tcp", addr)
+	must(errors.Join(err, unix.Setns(int(own.Fd()), unix.CLONE_NEWNET)))
+	runtime.UnlockOSThread()
 	server := &http.Server{Handler: handle}
 	go server.Serve(listener) // exits on Close
 	l.t.Cleanup(func() { server.Close() })
