@@ -374,7 +374,7 @@ func TestSmallObjectsBesideBoto3(t *testing.T) {
 		t.Logf("%s: %v", command, time.Since(startedAt))
 		return time.Since(startedAt).Seconds()
 	}
-	pool := timed("PYTHONPATH=../boto python3 pool.py")
+	pool := timed("env -u AWS_PROFILE PYTHONPATH=../boto python3 pool.py") // boto3 rejects an empty profile.
 	tier.AtMost(t, "time for 5,000 small objects, relative to 32 threads with boto3", timed("weir run labels.yaml --data-dir here")/pool, 1.2)
 	tier.AtMost(t, "the same on three hosts", timed("weir run labels.yaml --data-dir hosts --on a,b,c")/pool, 1.2)
 }
