@@ -12,6 +12,7 @@ import (
 	"github.com/minio/minio-go/v7"
 
 	"weir/internal/base/fileformat"
+	"weir/internal/servertest"
 	"weir/internal/servertest/miniotest"
 	"weir/internal/tier"
 )
@@ -122,3 +123,37 @@ roles:
   directory: {sink: {directory: DIR/directory, name: '{stem}-NAME'}}
   object:    {sink: {s3: 's3://bucket/DIR/object/{stem}-NAME'}}
 `
+
+// TestNonFiniteNumbersInTables checks that the columns of numbers get the NaN and the infinities that a function returns.
+func TestNonFiniteNumbersInTables(t *testing.T) {
+	tier.In(t, tier.E2E)
+	tier.Need(t, "python3", "psql", "sqlite3")
+	r, url := newConnectorRig(t, "unused"), servertest.Postgres(t).URL()
+	r.writeFile("in.jsonl", "1\n2\n3\n4\n")
+	r.writeFile("tasks.py", `def score(n):
+    value = [1.5, float("nan"), float("-inf"), None][n - 1]
+    return {"n": n, "score": value, "label": value if n == 2 else "Infinity"}
+`)
+	r.writeFile("p.yaml", `pipeline: p
+graph: in -> score -> postgres, sqlite
+roles:
+  in:       {tap: {file: in.jsonl}}
+  score:    {function: 'tasks.py:score'}
+  postgres: {sink: {postgres: '${URL}', table: t, columns: {n: 'json:n', score: 'json:score', label: 'json:label'}}}
+  sqlite:   {sink: {sqlite: out.db, table: t, columns: {n: 'json:n', score: 'json:score', label: 'json:label'}}}
+`)
+	query := func(want, program string, args ...string) {
+		cmd := exec.Command(program, args...)
+		cmd.Dir = r.dir
+		if got, err := cmd.CombinedOutput(); err != nil || string(got) != want {
+			t.Errorf("%s: got %q, %v, want %q", cmd, got, err, want)
+		}
+	}
+	query("", "psql", url, "-qc", "CREATE TABLE t (id bytea, line integer, n integer, score float8, label text, PRIMARY KEY (id, line))")
+	if output, code := r.runWeir("run", "p.yaml", "--set", "URL="+url); code != 0 {
+		t.Fatalf("got exit code %d:\n%s", code, output)
+	}
+	query("1.5|Infinity\nNaN|\n-Infinity|Infinity\n|Infinity\n", "psql", url, "-Atc", "SELECT score, label FROM t ORDER BY n")
+	// SQLite has no NaN.
+	query("1.5|real|text\n|null|null\n-Inf|real|text\n|null|text\n", "sqlite3", "out.db", "SELECT score, typeof(score), typeof(label) FROM t ORDER BY n")
+}

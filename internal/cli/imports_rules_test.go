@@ -44,7 +44,8 @@ internal/connector/file/read/filepos     <- internal/connector/parquet, internal
 internal/connector/file/read/follow      <- internal/connector, internal/connector/file/logrotate, internal/connector/file/read/*, internal/connector/text, stream
 internal/connector/file/read/inputfile   <- internal/connector, internal/connector/csv, internal/connector/file/read/filelist, internal/connector/file/read/filepos, internal/connector/parquet, internal/connector/text, stream
 internal/connector/file/read/readhistory <- internal/connector/file/read/filelist, internal/connector/file/read/filepos, internal/connector/text
-internal/connector/file/write            <- internal/connector, internal/connector/file/diskio, internal/connector/file/publish, internal/connector/file/textformat, internal/connector/filetable, internal/connector/store, stream
+internal/connector/file/csvrows          <- internal/connector, internal/connector/file/textformat
+internal/connector/file/write            <- internal/connector, internal/connector/file/csvrows, internal/connector/file/diskio, internal/connector/file/publish, internal/connector/file/textformat, internal/connector/filetable, internal/connector/store, stream
 internal/connector/filetable, internal/connector/taptest <-
 internal/connector/generate              <- internal/connector, internal/connector/file/read/filepos, internal/connector/text, stream, topology
 internal/connector/http                  <- internal/connector, internal/connector/store, internal/connector/text, internal/worker/endpoint, stream

@@ -121,15 +121,18 @@ func (s *sink) statedTypes(ctx context.Context) map[string]string {
 func (s *sink) fits(ctx context.Context, values [][]byte, source sourceType) bool {
 	texts := []string{}
 	for _, value := range values {
-		text := string(fieldpath.AppendUnquoted(nil, value))
-		isNonFinite := source.kind == jq.Number && slices.Contains([]string{"NaN", "Infinity", "-Infinity"}, text)
-		if kindOfValue(value) != source.kind && !isNonFinite {
+		if kindOfValue(value) != source.kind && !(source.kind == jq.Number && spellsNonFinite(value)) {
 			return false
 		}
-		texts = append(texts, text)
+		texts = append(texts, string(fieldpath.AppendUnquoted(nil, value)))
 	}
 	_, err := s.conn.Exec(ctx, "SELECT count(value::"+source.name+") FROM unnest($1::text[]) AS value", texts)
 	return err == nil
+}
+
+// spellsNonFinite reports whether a JSON value is the string that stands for NaN or an infinity.
+func spellsNonFinite(value []byte) bool {
+	return slices.Contains([]string{`"NaN"`, `"Infinity"`, `"-Infinity"`}, string(value))
 }
 
 // kindOfValue gives both booleans the kind jq.True.
@@ -143,6 +146,9 @@ func kindOfValue(value []byte) jq.Kind {
 // typeOfJSON returns the type that holds JSON values other than null. That is text if there are none, or if their kinds differ.
 func typeOfJSON(values [][]byte) string {
 	typeOfKind := map[jq.Kind]string{jq.Number: "numeric", jq.True: "boolean", jq.Array: "jsonb", jq.Object: "jsonb", jq.String: "text"}
+	if slices.ContainsFunc(values, func(value []byte) bool { return jq.KindOf(value) == jq.Number }) {
+		values = slices.DeleteFunc(slices.Clone(values), spellsNonFinite)
+	}
 	name := "text"
 	for i, value := range values {
 		if next := typeOfKind[kindOfValue(value)]; i == 0 {

@@ -66,6 +66,7 @@ func (s *sink) buildStatements(ctx context.Context) (stmts sinkStatements, err e
 		// The sink extracts this column's value from each line, or from the record header that c.Header names. For that it needs
 		// to know three things: whether to keep the value as JSON, whether any bytes are allowed, and whether NULL is forbidden.
 		s.SetColumnType(i, typ.isJSON() && c.Header == "", typ.name == "bytea", typ.notNull)
+		s.SetHoldsNaN(i, slices.Contains([]string{"real", "double precision", "numeric"}, typ.name))
 		if !typ.supportsCopy {
 			stmts.copy = ""
 		}

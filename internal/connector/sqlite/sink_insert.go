@@ -205,7 +205,7 @@ func driverValue(v table.Value) any {
 	case jq.False, jq.True:
 		return v.Kind == jq.True
 	case jq.Number:
-		if bytes.ContainsAny(v.Text, ".eE") {
+		if bytes.ContainsAny(v.Text, ".eE") || bytes.HasSuffix(v.Text, []byte("Infinity")) {
 			if n, err := strconv.ParseFloat(string(v.Text), 64); err == nil {
 				return n
 			}

@@ -10,6 +10,7 @@ import (
 	"weir/internal/connector"
 	"weir/internal/connector/store"
 	"weir/internal/failure/reasoncode"
+	"weir/internal/record/docbuffer"
 	"weir/internal/record/replayorder"
 	"weir/stream"
 )
@@ -23,7 +24,8 @@ type Row struct {
 	// MustBeNew makes an upsert fail with ErrRowMayBeNewer instead of updating a row. Such a Row is inserted on its own.
 	MustBeNew bool
 
-	header map[string]string // headers of the record
+	header  map[string]string // headers of the record
+	buffers *docbuffer.Set    // of the record, which tell NaN from null
 }
 
 // lastNonBlankRow returns the last row of the records that is not blank, or nil if there is none. After a commit, the
@@ -67,7 +69,7 @@ func forEachRowBatch(records []stream.Record, write func([]Row) error) error {
 			if !isOneRow {
 				body, rest, more = bytes.Cut(rest, newline)
 			}
-			batch = append(batch, Row{ID: id, Line: line, Body: body, header: records[i].Header})
+			batch = append(batch, Row{ID: id, Line: line, Body: body, header: records[i].Header, buffers: records[i].Buffers})
 			if size += len(body); len(batch) < MaxBatchRows && size < fullBatchBytes {
 				continue
 			}

@@ -64,6 +64,9 @@ func (s Schema) SetColumnType(i int, isJSON, isBinary, notNull bool) {
 	s.extractor.columns[i].notNull = notNull
 }
 
+// SetHoldsNaN records whether column i has a type of numbers that includes NaN.
+func (s Schema) SetHoldsNaN(i int, holdsNaN bool) { s.extractor.columns[i].holdsNaN = holdsNaN }
+
 // IsUpsert reports whether a line updates the existing row that has its key.
 func (s Schema) IsUpsert() bool { return len(s.Upsert) > 0 }
 

@@ -51,6 +51,7 @@ type columnSource struct {
 	isJSONType   bool // the column has a JSON type, so a string keeps its quotes
 	isBinaryType bool // the column accepts any bytes, so the line is stored unchanged
 	notNull      bool // the column is NOT NULL; if it has a JSON type, null is stored as a JSON value
+	holdsNaN     bool // otherwise NaN is a missing value
 
 	path fieldpath.Path // Column.JSON in parsed form: the path of the field within the line
 	// filterIndex says which of jqMachine's filters selects the column's field. Only a top-level field has a filter,
@@ -147,6 +148,9 @@ func (e *valueExtractor) extractValues(ctx context.Context, r *Row) (_ []Value, 
 				return nil, err
 			}
 			v.Text = e.buf[start:]
+			if r.buffers != nil && !c.isJSONType {
+				v = c.restoreNonFinite(v, r)
+			}
 		}
 		// Reject a row whose key is missing or empty. In a unique key, NULL differs from every value, even from another NULL,
 		// so loading the same input again would add the row again instead of replacing it.
@@ -165,6 +169,18 @@ func (e *valueExtractor) extractValues(ctx context.Context, r *Row) (_ []Value, 
 		e.values[i] = v
 	}
 	return e.values, nil
+}
+
+// restoreNonFinite returns the column's value v as a number, if it stands for an infinity, or for a NaN that the column can hold.
+func (c *columnSource) restoreNonFinite(v Value, r *Row) Value {
+	f, isNonFinite := r.buffers.NonFiniteAt(int(r.Line), c.path.Find)
+	switch {
+	case isNonFinite && !math.IsNaN(f):
+		v.Kind = jq.Number
+	case isNonFinite && c.holdsNaN:
+		v = Value{jq.Number, []byte("NaN")}
+	}
+	return v
 }
 
 // decodeByteaHex decodes a text such as \x00ff, which is how Postgres prints a bytea. Any other text is returned as is.

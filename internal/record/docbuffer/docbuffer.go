@@ -164,6 +164,8 @@ type Set struct {
 	indexOf map[ID]int // nil while a linear search is quicker
 	bytes   int
 	isFile  bool // see NewFileSet
+
+	converted *conversion // see AfterConversion
 }
 
 // maxLinearSearch is the most buffers that a Set holds without an index.

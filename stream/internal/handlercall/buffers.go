@@ -67,17 +67,22 @@ func (b *Batch) convertToText(ctx context.Context, i int) {
 		return
 	}
 	var text []byte
+	var convertedLines [][]byte
 	for index, line := range bytes.Split(r.Body, []byte{'\n'}) {
 		converted, err := docbuffer.AppendText(text, line, r.Buffers)
 		if err == nil {
-			text = append(converted, '\n')
+			text, convertedLines = append(converted, '\n'), append(convertedLines, line)
 		} else if b.PoisonLine(ctx, i, stream.FailedLine{Index: index, Body: line, Err: err}) != nil {
 			break
 		}
 	}
 	if b.emitters[i].hasNoText = text == nil || b.IsNacked(i); text != nil {
+		buffers := r.Buffers
 		r.Body, r.Buffers = text[:len(text)-1], nil
 		r.ID.Sum = xxh3.Hash(r.Body)
+		if b.role.IsSink {
+			r.Buffers = buffers.AfterConversion(convertedLines)
+		}
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 
 	"weir/internal/base/jsonl"
 	"weir/internal/connector"
+	"weir/internal/connector/file/csvrows"
 	"weir/internal/record/docbuffer"
 	"weir/stream"
 )
@@ -44,11 +45,11 @@ func (s *partitionedSink) newEncoding() connector.Encoding {
 		return s.cfg.Encoding()
 	case s.cfg.CSV:
 		names, _ := s.cfg.HeaderNames() // the CSV columns from the sink's "header" key, which was validated when the sink started
-		e := newCSVEncoding(names)
-		e.keepFormulas = s.cfg.KeepFormulas // Unless this is set, values that a spreadsheet would run as formulas are escaped.
-		e.onFormulaEscaped, e.keepsLines = s.warnFormulaEscaped, s.cfg.KeepsLines
+		e := csvrows.New(names)
+		e.KeepFormulas = s.cfg.KeepFormulas // Unless this is set, values that a spreadsheet would run as formulas are escaped.
+		e.OnFormulaEscaped, e.KeepsLines = s.warnFormulaEscaped, s.cfg.KeepsLines
 		if s.cfg.Tabs {
-			e.separator = '\t'
+			e.Separator = '\t'
 		}
 		return e
 	}
@@ -89,8 +90,8 @@ func (s *partitionedSink) chooseSchema(lines [][]byte, buffers *docbuffer.Set) e
 // refreshSchema updates inferringColumns and the CSV header. Call it whenever the encoding may have gained its columns.
 func (s *partitionedSink) refreshSchema() {
 	s.inferringColumns = s.encoding != nil && !s.cfg.GetsSlices && s.encoding.Schema() == nil
-	if e, ok := s.encoding.(*csvEncoding); ok {
-		s.format = s.format.WithCSVHeader(e.headerLine())
+	if e, ok := s.encoding.(*csvrows.Encoding); ok {
+		s.format = s.format.WithCSVHeader(e.HeaderLine())
 	}
 }
 
@@ -154,7 +155,7 @@ func (s *partitionedSink) inferAndDrainSample() {
 		return
 	}
 	// The first line of an existing file need not be a header if the sink writes lines of text.
-	if isText := s.cfg.KeepsLines && !hasJSONObject(sample.lines); isText {
+	if isText := s.cfg.KeepsLines && !csvrows.HasJSONObject(sample.lines); isText {
 		s.matchesExistingSchema = true
 	} else if s.fatalErr == nil && s.needsSampleToChooseSchema() {
 		s.fatalErr = s.adoptExistingSchema(context.Background()) // The call only reads a local file.

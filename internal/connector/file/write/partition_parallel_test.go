@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"weir/internal/connector"
+	"weir/internal/connector/file/csvrows"
 	"weir/internal/connector/parquet"
 	"weir/stream"
 )
@@ -56,7 +57,7 @@ func TestChunkedAddMatchesSequentialAdd(t *testing.T) {
 // coreReducingEncoding lowers GOMAXPROCS when a row buffer is created. The Go runtime can do that at any time, if the
 // CPU limit of a container falls.
 type coreReducingEncoding struct {
-	*csvEncoding
+	*csvrows.Encoding
 	created atomic.Int32
 }
 
@@ -64,12 +65,12 @@ func (e *coreReducingEncoding) NewRowBuffer() connector.RowBuffer {
 	if e.created.Add(1) > 1 { // The first buffer is the partition's, and the later ones are chunks.
 		runtime.GOMAXPROCS(1)
 	}
-	return e.csvEncoding.NewRowBuffer()
+	return e.Encoding.NewRowBuffer()
 }
 
 func TestChunkedAddSurvivesLossOfCores(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(2))
-	s := &partitionedSink{encoding: &coreReducingEncoding{csvEncoding: newCSVEncoding([]string{"a"})}}
+	s := &partitionedSink{encoding: &coreReducingEncoding{Encoding: csvrows.New([]string{"a"})}}
 	p := new(partition)
 	if !s.addInChunks(p, slices.Repeat([]routedLine{{row: []byte(`{"a":1}`)}}, 2)) {
 		t.Fatal("the lines were not shared")

@@ -13,8 +13,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"encoding/csv"
-	"encoding/json"
 	"fmt"
 	"io"
 	"os"
@@ -25,14 +23,10 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"weir/internal/connector"
-	"weir/internal/connector/file/textformat"
 	"weir/internal/connector/fileseries"
 	"weir/internal/failure/reasoncode"
 	"weir/stream"
 )
-
-// maxCSVHeaderBytes is how much of a CSV file is read, at most, to find its header.
-const maxCSVHeaderBytes = 4 << 20
 
 // An InspectFunc reads an output of an earlier run. file is valid only during the call.
 type InspectFunc func(name string, file *io.SectionReader) error
@@ -207,34 +201,3 @@ func (s *partitionedObjectSink) inspectNewest(ctx context.Context, inspect Inspe
 }
 
 func (s *csvStreamSink) inspectNewest(context.Context, InspectFunc) error { return nil }
-
-// HasColumn implements connector.SeriesEncoding.
-func (e *csvEncoding) HasColumn(column string) bool { return slices.Contains(e.columnNames, column) }
-
-// SchemaOf implements connector.SeriesEncoding. It reads the header line, and strips the apostrophes that were added to
-// keep spreadsheets from evaluating column names as formulas.
-func (e *csvEncoding) SchemaOf(name string, file *io.SectionReader) (_ []byte, err error) {
-	if file.Size() == 0 {
-		return nil, nil
-	}
-	text, err := textformat.FormatOf(name, "").NewReader(file)
-	if err != nil {
-		return nil, err
-	}
-	reader := csv.NewReader(io.LimitReader(text, maxCSVHeaderBytes))
-	reader.Comma = rune(e.separator)
-	names, err := reader.Read()
-	if err == io.EOF {
-		return nil, nil
-	}
-	if err != nil {
-		return nil, err
-	}
-	for i, name := range names {
-		unescaped, found := strings.CutPrefix(name, "'")
-		if found && isFormula([]byte(unescaped)) {
-			names[i] = unescaped
-		}
-	}
-	return json.Marshal(names)
-}

@@ -16,6 +16,7 @@ import (
 	"weir/internal/base/hivepath"
 	"weir/internal/base/jsonl"
 	"weir/internal/connector"
+	"weir/internal/connector/file/csvrows"
 	"weir/internal/connector/file/diskio"
 	"weir/internal/connector/file/textformat"
 	"weir/internal/connector/fileseries"
@@ -386,7 +387,7 @@ func (s *partitionedSink) Refused(r *stream.Record) stream.FailedLines {
 
 func (s *partitionedSink) newRowBuffer() connector.RowBuffer {
 	if s.encoding == nil {
-		return new(textRowBuffer)
+		return new(csvrows.TextBuffer)
 	}
 	return s.encoding.NewRowBuffer()
 }
@@ -433,8 +434,8 @@ func (s *partitionedSink) hasCapacity(rows connector.RowBuffer, bytes int) bool 
 // newRowBufferFor returns an empty row buffer that reuses the partition's spare memory, if possible.
 func (s *partitionedSink) newRowBufferFor(p *partition) connector.RowBuffer {
 	rows := s.newRowBuffer()
-	if text, ok := rows.(interface{ reuse([]byte) }); ok {
-		text.reuse(s.spareBuffers[p])
+	if text, ok := rows.(interface{ Reuse([]byte) }); ok {
+		text.Reuse(s.spareBuffers[p])
 	}
 	return rows
 }

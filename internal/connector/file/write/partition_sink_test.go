@@ -3,8 +3,6 @@ package write
 import (
 	"bytes"
 	"context"
-	"encoding/csv"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -20,6 +18,7 @@ import (
 	"time"
 
 	"weir/internal/connector"
+	"weir/internal/connector/file/csvrows"
 	"weir/internal/connector/fileseries"
 	"weir/internal/record/docbuffer"
 	"weir/internal/tier"
@@ -50,7 +49,7 @@ func (s autoFlushSink) Write(ctx context.Context, rs []stream.Record, seen strea
 type fakeFileEncoding struct{ connector.Encoding }
 
 func (fakeFileEncoding) Schema() []byte                    { return []byte("text") }
-func (fakeFileEncoding) NewRowBuffer() connector.RowBuffer { return new(textRowBuffer) }
+func (fakeFileEncoding) NewRowBuffer() connector.RowBuffer { return new(csvrows.TextBuffer) }
 
 // AppendableSuffix returns nil for some file sizes, so that Join is exercised too.
 func (e fakeFileEncoding) AppendableSuffix(file *io.SectionReader, more []*io.SectionReader) ([]byte, error) {
@@ -363,27 +362,6 @@ func TestParallelBatchKeepsOrderAndLineIndexes(t *testing.T) {
 		want[fmt.Sprint(k, ".gz")] = strings.Repeat(string(text), 4)
 	}
 	checkOutputs(t, dir, want)
-}
-
-func FuzzCSVCell(f *testing.F) {
-	for _, text := range []string{"", "=1", "@a", "a,\"b\"\nc", "-5", `{"a":{"b":1}}`} {
-		f.Add(text)
-	}
-	f.Fuzz(func(t *testing.T, text string) {
-		e := newCSVEncoding([]string{"a", "a.b"})
-		_ = e.NewRowBuffer().Add([]byte(text), nil)
-		text = strings.ReplaceAll(strings.ToValidUTF8(text, ""), "\r", "") // Package csv drops a CR before a newline.
-		line, _ := json.Marshal(map[string]string{"a": text})
-		rows := e.NewRowBuffer()
-		if err := rows.Add(line, nil); err != nil {
-			t.Fatal(err)
-		}
-		data, _ := rows.Finish()
-		got, err := csv.NewReader(bytes.NewReader(data)).Read()
-		if err != nil || len(got) != 2 || !slices.Contains([]string{text, "'" + text}, got[0]) || strings.IndexAny(got[0], "=@\t") == 0 {
-			t.Errorf("%q is read as %q, %v", data, got, err)
-		}
-	})
 }
 
 // BenchmarkPartitions stores 16 MB of lines in 1,000 files.

@@ -24,6 +24,7 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"weir/internal/connector"
+	"weir/internal/connector/file/csvrows"
 	"weir/internal/connector/file/diskio"
 	"weir/internal/connector/file/textformat"
 	"weir/internal/failure/reasoncode"
@@ -108,22 +109,22 @@ func (s *partitionedSink) convertFile(w io.Writer, name string, file *io.Section
 	if err := json.Unmarshal(schema, &oldNames); err != nil {
 		return err
 	}
-	format, e := textformat.FormatOf(name, ""), s.encoding.(*csvEncoding)
+	format, e := textformat.FormatOf(name, ""), s.encoding.(*csvrows.Encoding)
 	text, err := format.NewReader(file)
 	if err != nil {
 		return err
 	}
-	lines, padder := bufio.NewReader(text), e.newPadder(len(oldNames))
+	lines, padder := bufio.NewReader(text), e.NewPadder(len(oldNames))
 	chunk, isInHeader := slices.Clone(s.format.Header()), true
 	for err == nil {
 		var line []byte
 		if line, err = lines.ReadBytes('\n'); err != nil && err != io.EOF {
 			return err
 		}
-		if padded := padder.appendLine(chunk, line); !isInHeader {
+		if padded := padder.AppendLine(chunk, line); !isInHeader {
 			chunk = padded
 		}
-		isInHeader = isInHeader && padder.isInQuotes
+		isInHeader = isInHeader && padder.IsInQuotes()
 		if len(chunk) < conversionChunkBytes && err == nil {
 			continue
 		}
@@ -199,51 +200,4 @@ func (s *partitionedFileSink) closeColumns(ctx context.Context) error {
 	}
 	s.manifest.Columns = columnsClosed
 	return s.manifest.save()
-}
-
-// AllowWidening implements connector.WideningEncoding.
-func (e *csvEncoding) AllowWidening() {}
-
-// Widened implements connector.WideningEncoding.
-func (e *csvEncoding) Widened(line []byte, _ *docbuffer.Set) connector.WideningEncoding {
-	wider := newCSVEncoding(nil)
-	wider.separator, wider.keepsLines, wider.keepFormulas, wider.onFormulaEscaped = e.separator, e.keepsLines, e.keepFormulas, e.onFormulaEscaped
-	for _, name := range e.columnNames {
-		wider.addColumn(name)
-	}
-	if wider.InferSchema([][]byte{line}, nil); wider.NewRowBuffer().Add(line, nil) != nil {
-		return nil
-	}
-	return wider
-}
-
-// FinishTogether implements connector.WideningEncoding.
-func (e *csvEncoding) FinishTogether(buffers []connector.RowBuffer) (text []byte, _ error) {
-	for _, buffer := range buffers {
-		rows := buffer.(*csvRowBuffer)
-		padder := e.newPadder(len(rows.encoding.columnNames))
-		for line := range bytes.Lines(rows.text) {
-			text = padder.appendLine(text, line)
-		}
-	}
-	return text, nil
-}
-
-// A csvPadder adds empty cells to the rows that a csvEncoding with fewer columns has written.
-type csvPadder struct {
-	rowEnd     []byte
-	isInQuotes bool // the last line has ended within a cell
-}
-
-func (e *csvEncoding) newPadder(oldColumns int) *csvPadder {
-	return &csvPadder{rowEnd: append(bytes.Repeat([]byte{e.separator}, len(e.columnNames)-oldColumns), '\n')}
-}
-
-// appendLine appends the next line of the text, which includes its newline.
-func (p *csvPadder) appendLine(dst, line []byte) []byte {
-	p.isInQuotes = p.isInQuotes != (bytes.Count(line, []byte{'"'})%2 == 1)
-	if row, isComplete := bytes.CutSuffix(line, newline); isComplete && !p.isInQuotes {
-		return append(append(dst, row...), p.rowEnd...)
-	}
-	return append(dst, line...)
 }

@@ -1,7 +1,11 @@
-package write
+package csvrows
 
 import (
 	"bytes"
+	"encoding/csv"
+	"encoding/json"
+	"slices"
+	"strings"
 	"testing"
 
 	"weir/internal/base/fieldpath"
@@ -12,7 +16,7 @@ var fastPathLines = []string{`{"a":-1.5e3,"b":"x,é"}`, `{"a": null, "b": "=\n"}
 // checkFastPath reports whether the fast path accepts a line. If so, it checks that the general path gives the same
 // row.
 func checkFastPath(t *testing.T, line string) bool {
-	e := newCSVEncoding([]string{"a", "b"})
+	e := New([]string{"a", "b"})
 	got, matched := e.appendRowFast(nil, []byte(line))
 	if !matched {
 		return false
@@ -53,4 +57,25 @@ func FuzzUsualRowOfCSV(f *testing.F) {
 		f.Add(line)
 	}
 	f.Fuzz(func(t *testing.T, line string) { checkFastPath(t, line) })
+}
+
+func FuzzCSVCell(f *testing.F) {
+	for _, text := range []string{"", "=1", "@a", "a,\"b\"\nc", "-5", `{"a":{"b":1}}`} {
+		f.Add(text)
+	}
+	f.Fuzz(func(t *testing.T, text string) {
+		e := New([]string{"a", "a.b"})
+		_ = e.NewRowBuffer().Add([]byte(text), nil)
+		text = strings.ReplaceAll(strings.ToValidUTF8(text, ""), "\r", "") // Package csv drops a CR before a newline.
+		line, _ := json.Marshal(map[string]string{"a": text})
+		rows := e.NewRowBuffer()
+		if err := rows.Add(line, nil); err != nil {
+			t.Fatal(err)
+		}
+		data, _ := rows.Finish()
+		got, err := csv.NewReader(bytes.NewReader(data)).Read()
+		if err != nil || len(got) != 2 || !slices.Contains([]string{text, "'" + text}, got[0]) || strings.IndexAny(got[0], "=@\t") == 0 {
+			t.Errorf("%q is read as %q, %v", data, got, err)
+		}
+	})
 }

@@ -1,4 +1,5 @@
-package write
+// Package csvrows encodes JSON objects as the rows of a CSV or TSV file, for the sinks of files, objects and pipes.
+package csvrows
 
 import (
 	"bytes"
@@ -18,34 +19,34 @@ import (
 	"weir/internal/record/docbuffer"
 )
 
-// csvEncoding converts JSON objects into CSV rows (RFC 4180), each followed by a newline. It is the connector.Encoding
+// Encoding converts JSON objects into CSV rows (RFC 4180), each followed by a newline. It is the connector.Encoding
 // of a sink that has the key "csv" in the pipeline file. The user either lists the columns under the key "header", or they
 // are inferred from the fields of the first rows.
-type csvEncoding struct {
+type Encoding struct {
 	columnNames     []string         // in order
 	indexByName     map[string]int   // index into columnNames
 	columnsDeclared bool             // true if the user listed the columns, in which case other fields are dropped
 	paths           []fieldpath.Path // the names of declared columns, parsed as field paths such as user.id
 	jsonKeys        []string         // each name as a JSON key with its colon, or "" if the name is not valid UTF-8
 
-	separator byte
-	// keepsLines makes a line of text a row as it is, unless the columns come from objects. If the first lines have no objects, there are no columns.
-	keepsLines bool
+	Separator byte
+	// KeepsLines makes a line of text a row as it is, unless the columns come from objects. If the first lines have no objects, there are no columns.
+	KeepsLines bool
 
-	// A cell that a spreadsheet would evaluate as a formula is normally escaped with a leading apostrophe. keepFormulas turns
+	// A cell that a spreadsheet would evaluate as a formula is normally escaped with a leading apostrophe. KeepFormulas turns
 	// that off.
-	keepFormulas bool
-	// onFormulaEscaped is called with each cell that gets such an apostrophe. It may be nil.
-	onFormulaEscaped func(cell []byte)
+	KeepFormulas bool
+	// OnFormulaEscaped is called with each cell that gets such an apostrophe. It may be nil.
+	OnFormulaEscaped func(cell []byte)
 
-	// valuesPool holds *[][]byte scratch buffers for extractValues. One buffer per csvRowBuffer would take too much
+	// valuesPool holds *[][]byte scratch buffers for extractValues. One buffer per rowBuffer would take too much
 	// memory in a sink that writes to many files.
 	valuesPool sync.Pool
 }
 
-// newCSVEncoding returns an encoding with the given columns. If names is nil, the columns are inferred later.
-func newCSVEncoding(names []string) *csvEncoding {
-	e := &csvEncoding{indexByName: make(map[string]int), columnsDeclared: names != nil, separator: ','}
+// New returns an encoding with the given columns. If names is nil, the columns are inferred later.
+func New(names []string) *Encoding {
+	e := &Encoding{indexByName: make(map[string]int), columnsDeclared: names != nil, Separator: ','}
 	e.valuesPool.New = func() any { return new([][]byte) }
 	for _, name := range names {
 		e.addColumn(name)
@@ -55,7 +56,7 @@ func newCSVEncoding(names []string) *csvEncoding {
 }
 
 // addColumn appends a column, unless it already exists or the maximum number of columns has been reached.
-func (e *csvEncoding) addColumn(name string) {
+func (e *Encoding) addColumn(name string) {
 	if _, exists := e.indexByName[name]; !exists && len(e.columnNames) < connector.MaxColumns {
 		e.indexByName[name] = len(e.columnNames)
 		e.columnNames = append(e.columnNames, name)
@@ -72,7 +73,7 @@ func jsonKeyOf(name string) string {
 }
 
 // Schema returns the column names as a JSON array, or nil if they are not known yet.
-func (e *csvEncoding) Schema() []byte {
+func (e *Encoding) Schema() []byte {
 	if e.columnNames == nil {
 		return nil
 	}
@@ -81,8 +82,8 @@ func (e *csvEncoding) Schema() []byte {
 }
 
 // InferSchema adds a column for each top-level field of the lines, in order of first appearance.
-func (e *csvEncoding) InferSchema(lines [][]byte, _ *docbuffer.Set) {
-	if e.keepsLines && e.columnNames == nil && !hasJSONObject(lines) {
+func (e *Encoding) InferSchema(lines [][]byte, _ *docbuffer.Set) {
+	if e.KeepsLines && e.columnNames == nil && !HasJSONObject(lines) {
 		e.columnNames = []string{}
 	}
 	var row []byte
@@ -98,10 +99,10 @@ func (e *csvEncoding) InferSchema(lines [][]byte, _ *docbuffer.Set) {
 	}
 }
 
-func (e *csvEncoding) RestoreSchema(schema []byte) error {
+func (e *Encoding) RestoreSchema(schema []byte) error {
 	var names []string
 	err := json.Unmarshal(schema, &names)
-	if e.keepsLines && err == nil && len(names) == 0 {
+	if e.KeepsLines && err == nil && len(names) == 0 {
 		e.columnNames = []string{}
 	}
 	for _, name := range names {
@@ -110,28 +111,29 @@ func (e *csvEncoding) RestoreSchema(schema []byte) error {
 	return err
 }
 
-// headerLine returns the first line of a CSV file, which names the columns, without its newline.
-func (e *csvEncoding) headerLine() string {
+// HeaderLine returns the first line of a CSV file, which names the columns, without its newline.
+func (e *Encoding) HeaderLine() string {
 	cells := make([]string, len(e.columnNames))
 	for i, name := range e.columnNames {
 		cells[i] = string(e.appendTextCell(nil, []byte(name)))
 	}
-	return strings.Join(cells, string(e.separator))
+	return strings.Join(cells, string(e.Separator))
 }
 
-func (e *csvEncoding) NewRowBuffer() connector.RowBuffer { return &csvRowBuffer{encoding: e} }
+func (e *Encoding) NewRowBuffer() connector.RowBuffer { return &rowBuffer{encoding: e} }
 
 var listOfObjectsPattern = regexp.MustCompile(`^\[\s*\{`)
 
 func isJSONObject(line []byte) bool { return len(line) > 0 && line[0] == '{' && json.Valid(line) }
 
-func hasJSONObject(lines [][]byte) bool {
+// HasJSONObject reports whether any of the lines is a JSON object.
+func HasJSONObject(lines [][]byte) bool {
 	return slices.ContainsFunc(lines, func(line []byte) bool { return isJSONObject(jsonl.Trim(line)) })
 }
 
 // extractValues sets values[i] to the JSON value that line has for column i, or to nil if it has none. If the columns
 // were inferred, it rejects a line with an additional non-null field, because that value would be lost.
-func (e *csvEncoding) extractValues(values [][]byte, line []byte) error {
+func (e *Encoding) extractValues(values [][]byte, line []byte) error {
 	if !isJSONObject(line) {
 		return errors.New("it is not a JSON object, so it cannot be a row of CSV: parse it first")
 	}
@@ -163,7 +165,7 @@ func (e *csvEncoding) extractValues(values [][]byte, line []byte) error {
 // most lines. It validates the JSON and appends the row in a single pass. For any other line, ok is false.
 //
 // Without it, a run that converts JSON lines of nine fields to CSV takes 1.7 times the CPU time.
-func (e *csvEncoding) appendRowFast(dst, line []byte) (_ []byte, ok bool) {
+func (e *Encoding) appendRowFast(dst, line []byte) (_ []byte, ok bool) {
 	separator := byte('{')
 	for i, key := range e.jsonKeys {
 		if len(line) == 0 || line[0] != separator {
@@ -182,7 +184,7 @@ func (e *csvEncoding) appendRowFast(dst, line []byte) (_ []byte, ok bool) {
 			}
 		}
 		if i > 0 {
-			dst = append(dst, e.separator)
+			dst = append(dst, e.Separator)
 		}
 		dst = e.appendJSONValue(dst, value)
 		line = line[len(value):]
@@ -199,18 +201,18 @@ func skipSpace(text []byte) []byte {
 	return text
 }
 
-// csvRowBuffer collects in memory the encoded CSV rows for one output file.
-type csvRowBuffer struct {
-	textRowBuffer
-	encoding *csvEncoding
+// rowBuffer collects in memory the encoded CSV rows for one output file.
+type rowBuffer struct {
+	TextBuffer
+	encoding *Encoding
 
 	row []byte // scratch buffer for the row that is being encoded
 }
 
-func (r *csvRowBuffer) Add(line []byte, _ *docbuffer.Set) error {
+func (r *rowBuffer) Add(line []byte, _ *docbuffer.Set) error {
 	original, line := line, jsonl.Trim(line)
 	row, matched := r.encoding.appendRowFast(r.row[:0], line)
-	if !matched && r.encoding.keepsLines && !isJSONObject(line) {
+	if !matched && r.encoding.KeepsLines && !isJSONObject(line) {
 		switch hasInferredColumns := len(r.encoding.columnNames) > 0 && !r.encoding.columnsDeclared; {
 		case hasInferredColumns && len(line) == 0:
 			return nil
@@ -219,7 +221,7 @@ func (r *csvRowBuffer) Add(line []byte, _ *docbuffer.Set) error {
 		case hasInferredColumns:
 			return errors.New("the line is no JSON object, although the columns of the CSV file come from objects")
 		}
-		return r.textRowBuffer.Add(original, nil)
+		return r.TextBuffer.Add(original, nil)
 	}
 	if !matched {
 		values := r.encoding.valuesPool.Get().(*[][]byte)
@@ -231,7 +233,7 @@ func (r *csvRowBuffer) Add(line []byte, _ *docbuffer.Set) error {
 		row = row[:0]
 		for i, value := range *values {
 			if i > 0 {
-				row = append(row, r.encoding.separator)
+				row = append(row, r.encoding.Separator)
 			}
 			row = r.encoding.appendJSONValue(row, value)
 		}
@@ -240,23 +242,23 @@ func (r *csvRowBuffer) Add(line []byte, _ *docbuffer.Set) error {
 		row = r.encoding.appendTextCell(row, nil)
 	}
 	r.row = row
-	return r.textRowBuffer.Add(row, nil)
+	return r.TextBuffer.Add(row, nil)
 }
 
 // EncodePending would encode the rows that were added but are not encoded yet. There are none, because Add encodes each row
 // immediately. With MoveFrom, it implements connector.ChunkedRowBuffer, which lets goroutines fill buffers in parallel.
-func (r *csvRowBuffer) EncodePending() {}
+func (r *rowBuffer) EncodePending() {}
 
 // MoveFrom appends the rows of chunk, a buffer that another goroutine has filled, to r, and empties chunk.
-func (r *csvRowBuffer) MoveFrom(chunk connector.ChunkedRowBuffer) {
-	other := chunk.(*csvRowBuffer)
+func (r *rowBuffer) MoveFrom(chunk connector.ChunkedRowBuffer) {
+	other := chunk.(*rowBuffer)
 	r.reserve(len(other.text))
 	r.text = append(r.text, other.text...)
 	other.text = other.text[:0]
 }
 
 // appendJSONValue appends a valid JSON value as a cell. A null or missing value gives an empty cell.
-func (e *csvEncoding) appendJSONValue(dst, value []byte) []byte {
+func (e *Encoding) appendJSONValue(dst, value []byte) []byte {
 	switch {
 	case value == nil || value[0] == 'n':
 		return dst
@@ -276,14 +278,14 @@ var needsQuotes = [256]bool{'"': true, ',': true, ';': true, '\t': true, '\r': t
 
 // appendTextCell appends text as a cell, quoting it and escaping a formula where necessary. Empty text is quoted to
 // distinguish it from null.
-func (e *csvEncoding) appendTextCell(dst, text []byte) []byte {
+func (e *Encoding) appendTextCell(dst, text []byte) []byte {
 	quoted := len(text) == 0 || slices.ContainsFunc(text, func(c byte) bool { return needsQuotes[c] })
 	if quoted {
 		dst = append(dst, '"')
 	}
-	if !e.keepFormulas && isFormula(text) {
-		if e.onFormulaEscaped != nil {
-			e.onFormulaEscaped(text)
+	if !e.KeepFormulas && isFormula(text) {
+		if e.OnFormulaEscaped != nil {
+			e.OnFormulaEscaped(text)
 		}
 		dst = append(dst, '\'')
 	}
