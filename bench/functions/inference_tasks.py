@@ -17,10 +17,10 @@ import pyarrow.parquet as pq
 
 Row = dict[str, Any]
 
-_IMAGE_SIDE = 224
-_IMAGE_BYTES = 3 * _IMAGE_SIDE**2
-_VECTOR_LENGTH = 384
-_TEXTS_PER_CALL = 512
+IMAGE_SIDE = 224
+_IMAGE_BYTES = 3 * IMAGE_SIDE**2
+VECTOR_LENGTH = 384
+TEXTS_PER_CALL = 512
 _FILES_PER_TASK = 256
 _SECONDS_PER_IMAGE = 1 / 15_000
 _SECONDS_PER_TEXT = 1 / 40_000
@@ -31,7 +31,7 @@ _RANDOM_FLOATS = _RANDOM_BYTES.astype(np.float32)
 def _decode(jpeg: bytes) -> Any:
     from PIL import Image
 
-    return np.asarray(Image.open(io.BytesIO(jpeg)).resize((_IMAGE_SIDE, _IMAGE_SIDE), Image.Resampling.BILINEAR))
+    return np.asarray(Image.open(io.BytesIO(jpeg)).resize((IMAGE_SIDE, IMAGE_SIDE), Image.Resampling.BILINEAR))
 
 
 def decode(row: Row) -> Row:
@@ -75,24 +75,32 @@ def classify(rows: list[Row]) -> list[Row]:
     return label(rows)
 
 
-def _vectors(texts: list[str]) -> Any:
+def classify_pixels(images: Any) -> Any:
+    """Do what classify does, for a tool that passes a column."""
+    batch = np.asarray(images)
+    time.sleep(len(batch) * _SECONDS_PER_IMAGE)
+    return batch[:, -1, -1, -1].astype(np.float64)
+
+
+def embed_texts(texts: list[str]) -> Any:
+    """Return a matrix with the vector of each text."""
     time.sleep(len(texts) * _SECONDS_PER_TEXT)
-    vectors = np.random.default_rng(0).standard_normal((len(texts), _VECTOR_LENGTH), np.float32)
+    vectors = np.random.default_rng(0).standard_normal((len(texts), VECTOR_LENGTH), np.float32)
     vectors[:, 0] = [len(text) for text in texts]
     return vectors
 
 
 def embed(rows: list[Row]) -> list[Row]:
     """Return a vector for each text."""
-    return [{"vector": vector} for vector in _vectors([row["text"] for row in rows])]
+    return [{"vector": vector} for vector in embed_texts([row["text"] for row in rows])]
 
 
 def _embed_in_loop() -> None:
     for path in sorted(Path("in").iterdir()):
         table = pq.read_table(path)
         texts = table["text"].to_pylist()
-        calls = [_vectors(texts[start : start + _TEXTS_PER_CALL]) for start in range(0, len(texts), _TEXTS_PER_CALL)]
-        column = pa.FixedSizeListArray.from_arrays(np.concatenate(calls).ravel(), _VECTOR_LENGTH)
+        calls = [embed_texts(texts[start : start + TEXTS_PER_CALL]) for start in range(0, len(texts), TEXTS_PER_CALL)]
+        column = pa.FixedSizeListArray.from_arrays(np.concatenate(calls).ravel(), VECTOR_LENGTH)
         pq.write_table(table.append_column("vector", column), Path("out", path.name), use_dictionary=False)
 
 

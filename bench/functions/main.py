@@ -1,4 +1,4 @@
-"""Times Python functions in weir, in multiprocessing.Pool, and in Dask and Celery if they are installed.
+"""Times Python functions in weir, in multiprocessing.Pool, and in Dask, Celery, Ray Data and Daft if installed.
 
 The tools take turns, each run has a new directory, and every output must equal the pool's. weir runs with --data-dir.
 """
@@ -272,10 +272,17 @@ def _run_inference(job: inference.Job, options: argparse.Namespace) -> None:
     ]
     if job.nodes > 1:
         tools[1].command = [str(_SOURCE / "two_hosts.sh"), options.weir]
+    for name, module in (("Ray Data", "ray"), ("Daft", "daft")):
+        if job.has_peers and options.peer_runs > 0 and _is_installed(name, [module]):
+            peer = [sys.executable, str(_SOURCE / "inference_peers.py"), module, job.source, str(CORES)]
+            tools.append(_Tool(name, peer, options.runs))
     outputs = set()
 
-    def check(_tool: _Tool, path: Path) -> bool:
-        outputs.add(inference.read_labels(path))
+    def check(tool: _Tool, path: Path) -> bool:
+        labels = inference.read_labels(path)
+        if tool.name == "Daft" and job.source == "images":  # Its own resizing gives other pixels.
+            return [row_id for row_id, _ in labels] == list(range(rows))
+        outputs.add(labels)
         return [len(labels) for labels in outputs] == [rows]
 
     _run_over_file(tools, partial(job.write_input, rows=rows), "out", check, "in", job.max_node_mib())
@@ -310,7 +317,7 @@ def _main() -> None:
     parser.add_argument("--jobs", nargs="+", choices=functions, default=functions, help="the jobs to run")
     parser.add_argument("--scale", type=float, default=1, help="a factor for the number of rows")
     parser.add_argument("--runs", type=int, default=3, help="rounds, of which the median is printed")
-    parser.add_argument("--peer-runs", type=int, default=1, help="rounds in which Dask and Celery take part")
+    parser.add_argument("--peer-runs", type=int, default=1, help="rounds of Dask and Celery; 0 skips all peers")
     options = parser.parse_args()
     if options.runs < 1:
         parser.error("--runs must be at least 1")

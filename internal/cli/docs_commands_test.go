@@ -14,37 +14,37 @@ import (
 // commandDocPages maps a command to the page that explains it and its subcommands. The command reference links to that
 // page instead of repeating the long help.
 var commandDocPages = map[string]string{
-	"apply":     "../tasks/operate.md#manage-pipelines",
+	"apply":     "../guides/run-a-cluster.md#manage-pipelines",
 	"bench":     "../figures.md#one-hop",
-	"cluster":   "../tasks/operate.md",
-	"dead":      "../tasks/dead-letters.md",
-	"drain":     "../tasks/operate.md#stop-a-node",
+	"cluster":   "../guides/run-a-cluster.md",
+	"dead":      "dead-letters.md",
+	"drain":     "../guides/run-a-cluster.md#stop-a-node",
 	"jobs":      "connectors/jobs.md",
 	"lint":      "pipeline.md#check-a-file",
-	"logs":      "../tasks/watch.md",
-	"mapreduce": "../tasks/mapreduce.md",
-	"pause":     "../tasks/operate.md#manage-pipelines",
-	"peek":      "../tasks/watch.md",
-	"pipe":      "../tasks/pipe.md",
-	"plan":      "../tasks/resume.md",
-	"remove":    "../tasks/operate.md#manage-pipelines",
-	"resume":    "../tasks/operate.md#manage-pipelines",
+	"logs":      "../guides/monitoring.md",
+	"mapreduce": "mapreduce.md",
+	"pause":     "../guides/run-a-cluster.md#manage-pipelines",
+	"peek":      "../guides/monitoring.md",
+	"pipe":      "shell-pipes.md",
+	"plan":      "second-runs.md",
+	"remove":    "../guides/run-a-cluster.md#manage-pipelines",
+	"resume":    "../guides/run-a-cluster.md#manage-pipelines",
 	"run":       "pipeline.md#ways-to-run-a-file",
 	"schema":    "pipeline.md#yaml",
-	"sim":       "../tasks/simulate.md",
-	"start":     "../tasks/operate.md#start-a-cluster",
+	"sim":       "operations/simulator.md",
+	"start":     "../guides/run-a-cluster.md#start-a-cluster",
 	"submit":    "connectors/jobs.md",
-	"test":      "../tasks/test.md",
+	"test":      "tests.md",
 	"token":     "api.md#tokens",
-	"top":       "../tasks/watch.md",
-	"trigger":   "../tasks/schedule.md",
+	"top":       "../guides/monitoring.md",
+	"trigger":   "schedules.md",
 	"up":        "pipeline.md#ways-to-run-a-file",
-	"why":       "../tasks/watch.md",
+	"why":       "../guides/monitoring.md",
 
-	"cluster backup":  "../tasks/recover.md#back-up-and-restore",
-	"cluster evict":   "../tasks/recover.md#remove-or-replace-a-dead-node",
-	"cluster recover": "../tasks/recover.md#recover-from-a-lost-quorum",
-	"cluster restore": "../tasks/recover.md#back-up-and-restore",
+	"cluster backup":  "operations/backups.md#back-up-and-restore",
+	"cluster evict":   "operations/backups.md#remove-or-replace-a-dead-node",
+	"cluster recover": "operations/backups.md#recover-from-a-lost-quorum",
+	"cluster restore": "operations/backups.md#back-up-and-restore",
 }
 
 // commandsIntro is the start of the command reference. Apostrophes stand for backticks, which a raw string cannot hold.
@@ -64,7 +64,7 @@ seq 20 | WEIR_PROCS=2 weir pipe "grep 1" "wc -l"
 11
 '''
 
-An empty flag, argument or variable is an error. All commands share one table of [exit codes](../tasks/troubleshoot.md#exit-codes).
+An empty flag, argument or variable is an error. All commands share one table of [exit codes](operations/troubleshooting.md#exit-codes).
 
 <!-- Generated from the help texts by: go test ./internal/cli -run TestCommandsPage -update -->
 `

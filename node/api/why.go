@@ -42,7 +42,7 @@ type Limit struct {
 // Cause classifies a Limit.
 type Cause string
 
-// The causes. The manual explains each of them in docs/guides/monitoring.md.
+// The causes. The manual explains each of them in docs/reference/operations/status.md.
 const (
 	CauseNone        Cause = "none"
 	CauseUnknown     Cause = "unknown"

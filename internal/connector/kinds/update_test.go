@@ -26,7 +26,7 @@ func TestManualSaysWhatAnUpdateDoesWithEachKind(t *testing.T) {
 			if !slices.ContainsFunc(strings.Split(string(page), "\n"), func(row string) bool {
 				return strings.HasPrefix(row, "| "+noun+" ") && strings.Contains(strings.Split(row, "|")[1], "`"+name+"`")
 			}) {
-				t.Errorf("the table of connectors in resume.md lacks the %s %s", noun, name)
+				t.Errorf("the table of connectors in second-runs.md lacks the %s %s", noun, name)
 			}
 		}
 	}
