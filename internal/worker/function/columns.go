@@ -23,8 +23,8 @@ type Columns struct {
 	Problem string `json:"problem"`
 }
 
-// ResultTypes says where a result may have a NaN or an infinity, which a runner spells as text. A later function takes it for a
-// number only where Type has a float, so the runner rejects one elsewhere in the fields that reach such a function.
+// ResultTypes says where a runner may spell a NaN or an infinity as text. A later function takes that text for a number only
+// where Type has a float, so elsewhere in the fields that reach such a function, the runner sends a buffer.
 type ResultTypes struct {
 	Fields []string `json:"fields"` // nil stands for the entire result
 	Type   any      `json:"type"`   // in the form of coltype.ValueTypes

@@ -46,32 +46,29 @@ export class RowCodec {
   encoderFor(document) {
     if (this.#type === null || !hasSpecialFloat(document)) return encode;
     return (/** @type {unknown} */ result) => {
-      const text = encodeWithSpecialFloats(result);
-      if (this.#results) rejectUntypedFloats(result, this.#results.type, "", this.#results.fields);
-      return text;
+      const needsBuffers = this.#results && hasUntypedFloat(result, this.#results.type, this.#results.fields);
+      return needsBuffers ? encode(result) : encodeWithSpecialFloats(result);
     };
   }
 }
 
 /**
- * Throws a TypeError if value has a NaN or an infinity that a later function would get as text.
+ * Reports whether value has a NaN or an infinity whose text a later function would take for text.
  * @param {unknown} value
  * @param {unknown} type In the form of coltype.ValueTypes.
- * @param {string} path
  * @param {string[] | null} fields Those of value that the function gets, or null for all.
+ * @returns {boolean}
  */
-function rejectUntypedFloats(value, type, path, fields) {
-  if (typeof value === "number" && !Number.isFinite(value) && type !== "float") {
-    const remedy = "return null instead, or set input: json on that function";
-    throw new TypeError(`a later function would get ${value} as text, at ${path || "."}: ${remedy}`);
-  }
-  if (!isObject(value) || ArrayBuffer.isView(value)) return;
+function hasUntypedFloat(value, type, fields) {
+  if (typeof value === "number") return !Number.isFinite(value) && type !== "float";
+  if (!isObject(value) || ArrayBuffer.isView(value)) return false;
   const types = new Map(isObject(type) ? Object.entries(type) : []);
-  const entries = value instanceof Map ? value : Object.entries(value instanceof Set ? [...value] : value);
-  for (const [key, item] of entries) {
-    if (fields !== null && !fields.includes(key)) continue;
-    rejectUntypedFloats(item, Array.isArray(type) ? type.at(-1) : types.get(key), `${path}.${key}`, null);
-  }
+  const entries = value instanceof Map ? [...value] : Object.entries(value instanceof Set ? [...value] : value);
+  return entries.some(
+    ([key, item]) =>
+      (fields === null || fields.includes(key)) &&
+      hasUntypedFloat(item, Array.isArray(type) ? type.at(-1) : types.get(key), null),
+  );
 }
 
 /**

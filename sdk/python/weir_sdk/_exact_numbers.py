@@ -11,12 +11,13 @@ import math
 import os
 import re
 from collections.abc import Callable
+from datetime import date, time
 from decimal import Decimal
 from typing import Any, NoReturn, TypedDict
 
 from ._buffers import is_buffer
 from ._codec import NUMBER_SHAPES, Decoder, SpelledNumber, convert, decode_if_reproducible
-from ._sections import encode_result
+from ._sections import BufferedNumber, encode_result
 from .worker import BadDocument
 
 NON_FINITE = {"NaN": math.nan, "Infinity": math.inf, "-Infinity": -math.inf}
@@ -29,7 +30,8 @@ _LONG_EXPONENT = b"e000"
 _DIGITS_AND_EXPONENTS = bytes(ord("e") if byte in b"eE" else NUMBER_SHAPES[byte] for byte in range(256))
 # Postgres prints some large doubles with more digits than they need, and a decimal never with an exponent.
 _LARGE_DOUBLE = re.compile(r"-?\d\.\d{,16}e\+\d\d")
-_RESULT_REMEDY = "return None instead, set records: table on the tap, or set input: json on that function"
+# Dates and times are listed because an encoder may spell them otherwise than convert does.
+_CONTAIN_NO_FLOAT = (str, int, type(None), date, time)
 
 
 class Columns(TypedDict):
@@ -115,32 +117,36 @@ def _restore_floats(value_type: Any, value: Any) -> object:
     return value
 
 
-def guard_results(encode: Callable[[object], str], columns: Any) -> Callable[[object], str]:
-    """Return an encoder that rejects a NaN or an infinity which a later function would get as text."""
+def with_untyped_numbers(encode: Callable[[object], str], columns: Any) -> Callable[[object], str]:
+    """Return an encoder that sends a NaN or an infinity as a buffer if a later function would take its text for text."""
     if not (results := columns.get("results")):
         return encode
-    spelled_types = (_NonFinite,) if columns["only_numbers"] else (float, Decimal)  # Others are buffers.
+    spelled_types = (_NonFinite,) if columns["only_numbers"] else (float, Decimal)  # Others are buffers anyway.
 
-    def check(value: Any, value_type: Any, path: str) -> None:
+    def mark(value: Any, value_type: Any, fields: list[str] | None = None) -> object:
+        """Return value with such numbers marked. fields are those that the later function gets, or None for all."""
         if isinstance(value, (float, Decimal)):
-            if value_type != "float" and isinstance(value, spelled_types) and not Decimal(value).is_finite():
-                raise TypeError(f"a later function would get {value} as text, at {path or '.'}: {_RESULT_REMEDY}")
-        elif isinstance(value, (dict, list, tuple)):
-            # The last parameter of a list or a map is the type of its items.
-            item_type = value_type[-1] if isinstance(value_type, list) else None
-            for key, item in value.items() if isinstance(value, dict) else enumerate(value):
-                if path or results["fields"] is None or key in results["fields"]:
-                    check(item, value_type.get(key) if isinstance(value_type, dict) else item_type, f"{path}.{key}")
-        elif not isinstance(value, (str, int, type(None))) and not is_buffer(value):
-            check(convert(value), value_type, path)
+            is_untyped = value_type != "float" and isinstance(value, spelled_types) and not Decimal(value).is_finite()
+            return BufferedNumber(float(value)) if is_untyped else value
+        item_type = value_type[-1] if isinstance(value_type, list) else None  # of a list or a map
+        if isinstance(value, dict):
+            types = value_type if isinstance(value_type, dict) else {}
+            return {
+                key: mark(item, types.get(key, item_type)) if fields is None or key in fields else item
+                for key, item in value.items()
+            }
+        if isinstance(value, (list, tuple)):
+            return [mark(item, item_type) for item in value]
+        if isinstance(value, _CONTAIN_NO_FLOAT) or is_buffer(value):
+            return value
+        return mark(convert(value), value_type, fields)
 
-    def encode_checked(value: object) -> str:
+    def encode_marked(value: object) -> str:
         text = encode(value)
-        if 'NaN"' in text or 'Infinity"' in text:
-            check(value, results["type"], "")
-        return text
+        has_non_finite = 'NaN"' in text or 'Infinity"' in text
+        return encode(mark(value, results["type"], results["fields"])) if has_non_finite else text
 
-    return encode_checked
+    return encode_marked
 
 
 def encode_row(value: object) -> str:

@@ -114,7 +114,8 @@ async def _serve(channel: Channel, shutdown: Shutdown, settings: Settings) -> No
     if columns:
         codec = import_module("._exact_numbers" if columns["only_numbers"] else "._parquet_values", __package__)
         channel.adapt_decoder = codec.make_decoder_adapter(columns)
-        caller.encode_result = import_module("._exact_numbers", __package__).guard_results(codec.encode_row, columns)
+        numbers = import_module("._exact_numbers", __package__)
+        caller.encode_result = numbers.with_untyped_numbers(codec.encode_row, columns)
     if table_settings:
         from ._table_calls import SliceServer
 

@@ -180,13 +180,22 @@ def join_lines(lines: Sequence[str], end: str = "") -> str:
 collected: dict[int, dict[int, tuple[int, object, str, Data]]] = {}
 
 
+class BufferedNumber:
+    """Makes a NaN or an infinity travel as a buffer, even with an encoder that would spell it."""
+
+    def __init__(self, number: float) -> None:
+        self.number = number
+
+
 def make_collector(
     otherwise: Callable[[Any], object], notation: str, is_spelled: bool, encode_array: Callable[[object], str]
 ) -> Callable[[Any], object]:
     """Return a replacement for the converter otherwise, which collects buffers and returns their references."""
 
     def collect(value: Any) -> object:
-        if not is_spelled and is_non_finite(value):
+        if isinstance(value, BufferedNumber):
+            entry, data = number_to_buffer(value.number)
+        elif not is_spelled and is_non_finite(value):
             # Equal numbers share a buffer if they are the same object.
             value = math.nan if math.isnan(value) else math.inf if value > 0 else _NEGATIVE_INFINITY
             entry, data = number_to_buffer(value)
