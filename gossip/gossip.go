@@ -258,6 +258,11 @@ func (g *Gossip) HasRelease(version string) bool {
 	return false
 }
 
+// MayHaveRelease is like HasRelease, but also counts the members that have failed, since they may come back unchanged.
+func (g *Gossip) MayHaveRelease(version string) bool {
+	return slices.ContainsFunc(g.Members(), func(m Member) bool { return m.State != StateLeft && m.Version == version })
+}
+
 // Members returns all members, including this node, sorted by ID. The caller may modify the slice, but not the Roles
 // and Tags in it.
 func (g *Gossip) Members() []Member {

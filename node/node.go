@@ -257,8 +257,9 @@ func (n *Node) buildComponents() error {
 			Resting: n.idle.idleEndedChan, // tells the links that the node is in idle mode, so that they send no heartbeats
 			Self:    n.self, Mux: n.mux, AddrOf: n.peerAddr, State: n.consensus.State, Members: n.gossip.Members, Hooks: n.cfg.Hooks.streamHooks(), Log: n.log,
 		}),
-		HasNodeWithoutBuffers: func() bool { return n.gossip.HasRelease(lastReleaseWithoutBuffers) },
-		StoresDeadLetters:     n.cfg.DeadLetters, MaxDead: n.cfg.MaxDead,
+		HasNodeWithoutBuffers:     func() bool { return n.gossip.HasRelease(lastReleaseWithoutBuffers) },
+		MayHaveNodeWithoutBuffers: func() bool { return n.gossip.MayHaveRelease(lastReleaseWithoutBuffers) },
+		StoresDeadLetters:         n.cfg.DeadLetters, MaxDead: n.cfg.MaxDead,
 		Layout: n.cfg.Hooks.observeLayout, Hooks: n.cfg.Hooks.streamHooks(), Log: n.log,
 	}))
 	// Kept notifies the simulator of each stored dead letter.

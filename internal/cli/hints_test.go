@@ -107,7 +107,7 @@ func TestPipelineFileHints(t *testing.T) {
 		"sh: cat, max_retries: 3":                   "write attempts",
 		"sh: cat, dependsOn: in":                    "the graph connects the roles",
 		"image: alpine":                             "not containers",
-		"sh: cat, name: a":                          "the valid settings are", // not rate
+		"sh: cat, name: a":                          `did you mean "sink.name"?`, // not rate
 		"sh: cat, porcs: 3":                         `did you mean "procs"?`,
 		"http: 'http://localhost', procs: 3":        "write capacity",
 		"http: 'http://localhost', deadline: 3s":    "timeout: 2m",

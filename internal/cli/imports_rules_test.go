@@ -31,7 +31,7 @@ internal/connector                       <- internal/connector/csv, internal/con
 internal/connector/csv                   <- internal/expr/parse
 internal/connector/deadrow               <- internal/connector/parquet, internal/connector/text, internal/dead
 internal/connector/drivers               <- internal/connector/*
-internal/connector/file                  <- internal/connector, internal/connector/file/*, internal/connector/parquet, internal/connector/parquet/coltype, internal/connector/parquet/pqslice, internal/connector/text, stream
+internal/connector/file                  <- internal/connector, internal/connector/file/*, internal/connector/parquet, internal/connector/parquet/coltype, internal/connector/parquet/pqfile, internal/connector/parquet/pqslice, internal/connector/text, internal/ship/largefile, stream
 internal/connector/file/diskio, internal/connector/file/textformat <- stream
 internal/connector/file/logrotate        <- internal/connector/text
 internal/connector/file/perinput         <- internal/connector, internal/connector/file/*, internal/connector/filetable, internal/connector/parquet/pqfile, internal/connector/text, stream
@@ -173,7 +173,7 @@ sim/internal/timeline                    <- node/api, sim/internal/check
 sim/simcmd                               <- internal/pipefile, internal/plan, internal/run/testcases, internal/specfile, node, node/api, sim, sim/internal/check, sim/internal/simmodel, sim/internal/simmodel/shrink, sim/internal/simpage, topology
 stream                                   <- stream/internal/errclass, stream/internal/rolectx, stream/wire, topology
 stream/datapath                          <- stream, stream/internal/acktrack, stream/internal/linkio, stream/internal/memory, stream/wire, topology
-stream/internal/acktrack, stream/internal/errclass, stream/internal/rolectx <-
+stream/internal/acktrack, stream/internal/errclass, stream/internal/jobqueue, stream/internal/rolectx <-
 stream/internal/admission                <- stream, stream/datapath, stream/internal/batching, stream/internal/errclass, stream/internal/recordconv
 stream/internal/assembly                 <- stream, stream/datapath, stream/internal/*, stream/wire
 stream/internal/batching                 <- stream/internal/link, stream/internal/meter
@@ -186,7 +186,7 @@ stream/internal/keysplit                 <- stream/internal/idpath, stream/inter
 stream/internal/lineage                  <- stream/wire, topology
 stream/internal/linkio                   <- stream/internal/link, stream/wire, topology
 stream/internal/meter                    <- stream/datapath
-stream/internal/recordconv               <- stream, stream/wire
+stream/internal/recordconv               <- stream, stream/datapath, stream/wire
 stream/internal/retry                    <- stream, stream/internal/errclass, stream/wire
 stream/internal/sourcestate              <- stream
 stream/internal/watermark                <- stream/internal/dedup, stream/wire

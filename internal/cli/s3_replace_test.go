@@ -218,3 +218,35 @@ func TestS3DamagedObjectFailsAlone(t *testing.T) {
 	r.run("cat", 0, "--data-dir", "d")
 	expectLines(4 * linesPerShard)
 }
+
+func TestS3OverwrittenObjectOfDeletedInputStays(t *testing.T) {
+	tier.In(t, tier.E2E)
+	r := newBucketRig(t, "{tap: {glob: 'in-*', deleted: drop}, records: file}", "s3://bucket/out/{name}")
+	for _, name := range []string{"a", "b", "c"} {
+		r.writeFile("in-"+name, name+"\n")
+	}
+	r.run("cat", 0, "--data-dir", "first")
+	r.must(os.CopyFS(r.path("d"), os.DirFS(r.path("first")))) // The copy has new times.
+	putObjects(t, r.store, map[string]string{"out/in-a": "mine"})
+	r.must(os.Remove(r.path("in-a")))
+	r.must(os.Remove(r.path("in-b")))
+	if output := r.run("cat", 0, "--data-dir", "d"); !strings.Contains(output, "has overwritten: s3://bucket/out/in-a") {
+		t.Errorf("the run does not name the object that stays:\n%s", output)
+	}
+	r.expect(false, "in-a=mine", "in-c=c")
+}
+
+func TestS3HeldRowsOfAnotherAddressFailTheRun(t *testing.T) {
+	tier.In(t, tier.E2E)
+	r := newBucketRig(t, "{tap: {glob: 'in-*'}}", "s3://bucket/out/{n}.txt")
+	r.writeFile("in-a", "a\n")
+	// MinIO lists keys with a name that is too long for its disk, but stores none.
+	r.sink = "s3://bucket/out/{n}" + strings.Repeat("x", 300) + ".txt"
+	r.run("cat", exitcode.Config, "--data-dir", "d")
+	r.sink = "s3://bucket/out/{n}.txt"
+	if output := r.run("cat", exitcode.Config, "--data-dir", "d", "--resume"); !strings.Contains(output, "has collected for an S3 sink") {
+		t.Errorf("the run does not name the cause:\n%s", output)
+	}
+	r.run("cat", 0, "--data-dir", "d", "--from-start")
+	r.expect(false, "00000001.txt=a")
+}

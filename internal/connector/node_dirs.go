@@ -21,6 +21,7 @@ var (
 	LegacyOutputNames = NodeDir{Name: "output-names"}
 	// PostgresJournals only preserves the IDs of unacked rows, which a restore changes anyway.
 	PostgresJournals = NodeDir{Name: "postgres"}
-	// PendingUploads has objects whose records are not acked yet, and so are sent again after a restore.
+	// PendingUploads has objects whose records are not acked yet, and so are sent again after a restore. Only a run, which has no
+	// backups, also holds acked rows there.
 	PendingUploads = NodeDir{Name: "uploads"}
 )

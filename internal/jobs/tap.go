@@ -181,8 +181,8 @@ func (r *jobReader) endUpdates(acked []uint64, now time.Time) (updates []state.J
 	return updates
 }
 
-// hasTooManyResults reports whether a job will fail because the log has rejected a result, which is the only failure without a
-// role. A job that allows partial results will count as done, so all its other work must still be done.
+// hasTooManyResults reports whether a job will fail because the log has rejected a result or lacks space for it. Only those
+// failures have no role. A job that allows partial results will count as done, so all its other work must still be done.
 func hasTooManyResults(job *state.Job) bool {
 	return job.Failure != nil && job.Failure.Role == "" && !job.AllowPartial
 }

@@ -20,12 +20,13 @@ import (
 	"weir/internal/base/filelock"
 )
 
-// cacheDir is the absolute path of a node's cache of shipped files. The cache has four subdirectories:
+// cacheDir is the absolute path of a node's cache of shipped files. The cache has five subdirectories:
 //
 //   - files/ holds verified files and manifests, each named by the hash of its content. They may be deleted when the cache
 //     is full.
 //   - work/ holds private copies of bundles, in which roles run. It also has a lease file for each bundle that is in use,
 //     which keeps that bundle's files from being deleted.
+//   - ready/ has a marker for each of those copies that is complete.
 //   - kept/ holds the files that programs have written into those copies. Only the user deletes them.
 //   - environments/ holds the installed packages of projects.
 //

@@ -113,7 +113,6 @@ func (s *Store) collectLeases(c cacheDir) (map[string]int64, error) {
 	pinned := make(map[string]int64)
 	for _, e := range list {
 		name, isLease := strings.CutSuffix(e.Name(), leaseSuffix)
-		name = strings.TrimSuffix(name, readySuffix)
 		switch f, err := tryLockFile(c.workPath(name+leaseSuffix), 0); { // no extra open flags, so a missing lease file is not created
 		case err == nil: // nobody holds the lease
 			unlockFile(f)
@@ -208,7 +207,7 @@ func (l *bundleLease) createWorkingCopy(ctx context.Context) (corruptErr error) 
 	if corruptErr != nil {
 		return corruptErr
 	}
-	return os.WriteFile(l.workDir+readySuffix, nil, 0o600)
+	return markReady(l.workDir)
 }
 
 // copyAndVerify copies one file into the working copy, and verifies the hash of the result. The kernel does the

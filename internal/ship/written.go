@@ -11,8 +11,19 @@ import (
 	"strings"
 )
 
-// readySuffix ends the name of an empty file beside a working copy. Its mtime is when the copy was complete.
-const readySuffix = ".ready"
+// readyPath returns the path of an empty file whose mtime is when a working copy was complete. It is outside the directory of
+// the copies, in which release 0.12.0 removes whatever has no lease.
+func readyPath(workDir string) string {
+	return filepath.Join(workDir, "..", "..", "ready", filepath.Base(workDir))
+}
+
+// markReady creates the file at readyPath.
+func markReady(workDir string) error {
+	if err := os.MkdirAll(filepath.Dir(readyPath(workDir)), 0o700); err != nil {
+		return err
+	}
+	return os.WriteFile(readyPath(workDir), nil, 0o600)
+}
 
 // Written describes the files that programs have created or changed in a working copy.
 type Written struct {
@@ -28,7 +39,7 @@ func (s *Store) FindWritten(workDir string) Written { return s.findWritten(workD
 // findWritten is FindWritten, and also passes the relative path of each unchanged shipped file to onUnchanged. Python's
 // cache of bytecode and the files of Config.BuiltFiles count as neither.
 func (s *Store) findWritten(workDir string, onUnchanged func(name string)) (written Written) {
-	ready, err := os.Stat(workDir + readySuffix)
+	ready, err := os.Stat(readyPath(workDir))
 	if err != nil { // No program has run in the directory, or it is a scratch directory.
 		return written
 	}
@@ -76,7 +87,7 @@ func (s *Store) removeWorkingCopy(workDir string) {
 			_ = os.Remove(filepath.Join(written.KeptDir, name)) // A file that remains only wastes space.
 		}
 	}
-	for _, suffix := range []string{readySuffix, "", leaseSuffix} {
-		forceRemoveAll(workDir + suffix)
+	for _, path := range []string{readyPath(workDir), workDir, workDir + leaseSuffix} {
+		forceRemoveAll(path)
 	}
 }

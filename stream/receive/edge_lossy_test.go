@@ -37,7 +37,7 @@ func (m *memorySink) distinct() int {
 	return len(m.bodies)
 }
 
-func edgeTo(t *testing.T, o *send.Outlet, role string) send.EdgeStats {
+func edgeTo(t *testing.T, o *send.Outlet, role string) datapath.EdgeStats {
 	t.Helper()
 	for _, st := range o.Stats() {
 		if st.Edge.To == role {
@@ -45,7 +45,7 @@ func edgeTo(t *testing.T, o *send.Outlet, role string) send.EdgeStats {
 		}
 	}
 	t.Fatalf("no edge to %s", role)
-	return send.EdgeStats{}
+	return datapath.EdgeStats{}
 }
 
 // While a lossy branch is paused, the other branch gets all records. Each record of the lossy branch either arrives or

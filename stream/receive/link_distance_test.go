@@ -292,7 +292,7 @@ func TestDistantLinkStaysWithinBudget(t *testing.T) {
 			}
 			f.start(newSampleData(1<<20, 16<<10, false))
 			time.Sleep(1500 * time.Millisecond)
-			if c := f.tap.Stats()[0].MemoryLimited; c == nil || *c != (send.MemoryLimited{Peer: "n1", RoundTrip: 50 * time.Millisecond, AtPeer: atPeer}) {
+			if c := f.tap.Stats()[0].MemoryLimited; c == nil || *c != (datapath.MemoryLimited{Peer: "n1", RoundTrip: 50 * time.Millisecond, AtPeer: atPeer}) {
 				t.Errorf("with little memory at the peer: %v, the link is cramped: %+v", atPeer, c)
 			}
 			f.sink.Pause(true)

@@ -39,7 +39,7 @@ type stealScenario struct {
 	took    time.Duration
 	started atomic.Int64 // lines whose processing has started
 	outputs map[stream.ID]string
-	stats   send.EdgeStats
+	stats   datapath.EdgeStats
 }
 
 // scenarioNode is the handler of one node.

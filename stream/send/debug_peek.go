@@ -3,12 +3,11 @@ package send
 import (
 	"bytes"
 	"errors"
-	"maps"
 	"slices"
 
-	"weir/internal/record/docbuffer"
 	"weir/stream"
 	"weir/stream/datapath"
+	"weir/stream/internal/recordconv"
 	"weir/stream/internal/seqpath"
 	"weir/stream/wire"
 	"weir/topology"
@@ -76,19 +75,7 @@ func (p *Peek) sample(r *wire.Record) {
 		p.skipped++
 		return
 	}
-	body, header, buffers := docbuffer.Unpack(r.Body, r.Header)
-	if buffers != nil {
-		body = docbuffer.AppendSummary(nil, body, buffers)
-	}
-	header = maps.Clone(header)
-	if delete(header, stream.HeaderAt); len(header) == 0 { // HeaderAt, which has the record's line number in the input, is only for weir's own use
-		header = nil
-	}
-	peeked := datapath.Peeked{
-		ID:    stream.ID{Source: r.Source, Gen: r.Gen, Seq: r.Seq, Path: r.Path},
-		Out:   stream.Out{Body: bytes.Clone(body[:min(len(body), datapath.PeekBytesMax)]), Key: bytes.Clone(r.Key), Header: header},
-		Bytes: len(r.Body),
-	}
+	peeked, body := recordconv.ToPeeked(r)
 	if !p.forwardsToHook {
 		p.samples = append(p.samples, peeked)
 	} else if seqpath.Path(r.SequencePath).TombstoneKind() == 0 { // skip tombstones, which the sequence path marks

@@ -56,9 +56,6 @@ type outboundEdge struct {
 	lowWater     watermark.Low       // low-water marks, which each new link receives
 	peeks        []*Peek             // a Peek samples the edge's records, for a user who watches them
 
-	// prefersFileRefs is set once a receiver has sent wire.SharePrefersFileRefs.
-	prefersFileRefs bool
-
 	kind edgeKind // keyed or lossy if one of them is set, and &plain otherwise
 	// plain is the strategy for an edge that is neither keyed nor lossy, but the other kinds use it too. A lossy edge lets it
 	// select the links. A keyed edge uses it only to retain a record whose failure has stopped the pipeline.
@@ -140,7 +137,7 @@ func (e *outboundEdge) matchesRoute(route topology.Route) bool {
 
 // unackedCount returns the number of records on the edge that have not been acked.
 func (e *outboundEdge) unackedCount() int {
-	return e.inflight + len(e.plain.unassigned) + e.plain.jobs.count + e.requeuedCount()
+	return e.inflight + len(e.plain.unassigned) + e.plain.jobs.Len() + e.requeuedCount()
 }
 
 // requeuedCount returns the number of records that wait on no link because they were nacked, are in quarantine, or are

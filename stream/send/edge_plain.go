@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"weir/stream/internal/jobqueue"
 	"weir/stream/internal/link"
 	"weir/stream/wire"
 	"weir/topology"
@@ -25,10 +26,10 @@ type plainEdge struct {
 	run          stickyRun
 	chosenSender *Sender // the link that canAccept found for sendAccepted
 
-	unassigned []unassignedRecord // records whose link has closed, or that have had no link yet
-	nacked     []unassignedRecord // records that should go to a node other than the one that nacked them
-	retries    []unassignedRecord // records in backoff, which move to nacked or the quarantine when they are due
-	jobs       jobQueue           // new records that wait for their job's turn
+	unassigned []unassignedRecord               // records whose link has closed, or that have had no link yet
+	nacked     []unassignedRecord               // records that should go to a node other than the one that nacked them
+	retries    []unassignedRecord               // records in backoff, which move to nacked or the quarantine when they are due
+	jobs       jobqueue.Queue[unassignedRecord] // new records that wait for their job's turn
 }
 
 // emitRecord sends r, and waits if no link has capacity. It reports false if the edge closes first. parent is the input
@@ -75,7 +76,7 @@ func (p *plainEdge) sendAccepted(r wire.Record, parent ackParent) {
 
 // senderFor is bestSender, except that a large document stays on this node if it can.
 func (p *plainEdge) senderFor(r *wire.Record, size int) *Sender {
-	if len(p.edge.senders) < 2 || !prefersLocalLink(r, size) || len(p.unassigned)+p.jobs.count > 0 || p.edge.requeuedCount() > 0 {
+	if len(p.edge.senders) < 2 || !prefersLocalLink(r, size) || len(p.unassigned)+p.jobs.Len() > 0 || p.edge.requeuedCount() > 0 {
 		return p.bestSender(size)
 	}
 	switch local := p.localLinkWithCapacity(size); {
@@ -98,7 +99,7 @@ func (p *plainEdge) bestSender(size int) *Sender {
 	var best *Sender
 	for _, candidate := range o.edges {
 		if candidate != e && (!o.isSplit() || e.splitByID || candidate.closed || candidate.spec.Port != e.spec.Port) ||
-			len(candidate.plain.unassigned)+candidate.plain.jobs.count > 0 || candidate.requeuedCount() > 0 && candidate.plain.isOverloaded(size) {
+			len(candidate.plain.unassigned)+candidate.plain.jobs.Len() > 0 || candidate.requeuedCount() > 0 && candidate.plain.isOverloaded(size) {
 			continue
 		}
 		if s := candidate.plain.senderForNewRecord(size); s != nil && (best == nil || s.link.Untaken() < best.link.Untaken()) {

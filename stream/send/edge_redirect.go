@@ -60,7 +60,7 @@ func (o *Outlet) Redirect(edge topology.Edge) {
 // the records in quarantine on suspicion of crashing nodes. It returns them ordered by source sequence number. Their
 // buffers still count toward the outlet's memory. The caller must hold Outlet.mu.
 func (e *outboundEdge) removeUnacked() []unassignedRecord {
-	all := slices.Concat(e.quarantine.pendingSuspects, e.quarantine.readyToSend, e.plain.retries, e.plain.nacked, e.plain.unassigned, e.plain.jobs.removeAll())
+	all := slices.Concat(e.quarantine.pendingSuspects, e.quarantine.readyToSend, e.plain.retries, e.plain.nacked, e.plain.unassigned, e.plain.jobs.RemoveAll())
 	e.quarantine.pendingSuspects = nil
 	e.quarantine.readyToSend = nil
 	e.plain.retries = nil

@@ -4,10 +4,10 @@ import (
 	"time"
 
 	"weir/internal/base/wait"
+	"weir/stream/datapath"
 	"weir/stream/internal/link"
 	"weir/stream/internal/linkio"
 	"weir/stream/wire"
-	"weir/topology"
 )
 
 // The default limits on a link's unacked records, and on the bytes that its sender retains, suit a LAN. Over a long
@@ -92,22 +92,13 @@ func (o *Outlet) DownstreamRTT() time.Duration {
 	return time.Duration(o.maxRTT.Load())
 }
 
-// MemoryLimited describes a long-distance link that could carry more if one of its nodes had a larger memory budget.
-type MemoryLimited struct {
-	Peer      topology.NodeID
-	RoundTrip time.Duration // from the sender to the sinks
-	AtPeer    bool          // the receiver, and not the sender, is low on memory
-	// ShortBatches means instead that the batches of a role downstream do not fit into the sender's machine.
-	ShortBatches bool
-}
-
 // memoryLimitReport describes the link if memory limits it, and returns nil otherwise. The caller must hold Outlet.mu.
-func (s *Sender) memoryLimitReport() *MemoryLimited {
+func (s *Sender) memoryLimitReport() *datapath.MemoryLimited {
 	if time.Since(s.demand.deniedAt) < shortBatchesReportDuration {
-		return &MemoryLimited{Peer: s.peer, ShortBatches: true}
+		return &datapath.MemoryLimited{Peer: s.peer, ShortBatches: true}
 	}
 	if d := s.distance; d.peerLowOnMemory || time.Since(d.memoryLimitedAt) < memoryLimitedReportDuration {
-		return &MemoryLimited{s.peer, d.rtt % linkio.BufferedSinkRTT, d.peerLowOnMemory, false} // % removes a BufferedSink's artificial RTT
+		return &datapath.MemoryLimited{Peer: s.peer, RoundTrip: d.rtt % linkio.BufferedSinkRTT, AtPeer: d.peerLowOnMemory} // % removes a BufferedSink's artificial RTT
 	}
 	return nil
 }

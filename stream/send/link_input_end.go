@@ -47,7 +47,7 @@ func (s *Sender) hasUntriedRecord() bool {
 	if e.keyed != nil {
 		return s.pending != nil || e.requeuedCount() > 0
 	}
-	if e.plain.jobs.count > 0 {
+	if e.plain.jobs.Len() > 0 {
 		return true
 	}
 	isUntried := func(u unassignedRecord) bool { return !u.failure.isTriedRecord() }

@@ -59,6 +59,7 @@ type Sender struct {
 	bytesAtCompaction         int64          // bufferBytes after unacked records were last moved out of mostly empty buffers
 	distance                  linkDistance   // the round-trip time of this link plus that of the links downstream of it
 	demand                    batchDemand
+	prefersFileRefs           bool // the receiver has sent wire.SharePrefersFileRefs
 	// scansSinceAck counts how often the outlet has run its periodic check for parked records that are stuck. It starts
 	// over at each ack, and when a drain starts.
 	scansSinceAck  int

@@ -72,10 +72,13 @@ func (o *Outlet) PrefersFileRefs() (prefers bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for _, e := range o.openEdges {
-		if e.spec.Port == "" && !e.prefersFileRefs {
+		if e.spec.Port != "" {
+			continue
+		}
+		if len(e.senders) == 0 || slices.ContainsFunc(e.senders, func(s *Sender) bool { return !s.prefersFileRefs }) {
 			return false
 		}
-		prefers = prefers || e.spec.Port == ""
+		prefers = true
 	}
 	return prefers
 }

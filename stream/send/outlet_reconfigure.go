@@ -113,7 +113,7 @@ func (o *Outlet) Close() {
 	pinnedByLinks := int64(0)
 	for _, e := range o.edges {
 		// Count the records that wait for a link, including those that wait to be resent.
-		if queued := len(e.plain.unassigned) + len(e.plain.jobs.removeAll()) + e.requeuedCount(); e.lossy != nil {
+		if queued := len(e.plain.unassigned) + len(e.plain.jobs.RemoveAll()) + e.requeuedCount(); e.lossy != nil {
 			e.lossy.untrackAndCountDropped(queued)
 		} else {
 			// Stats still reports the number of unacked records after Close. The queues are emptied below, so count their

@@ -22,6 +22,13 @@ func (s *Source) Head() (next stream.ID, acked uint64, blocked bool) {
 	return next, s.window.Low, outletBlocked && !s.reachedEOF && s.window.Low < s.window.Next
 }
 
+// NextSeq returns the sequence number that the source gives to the next record or gap of its reader.
+func (s *Source) NextSeq() uint64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.window.Next
+}
+
 // Progress returns where the low-water mark would be if all acks had arrived in order, so that one slow record does not
 // hold it back. It is meant only for measuring lag. A tap that resumed from there would lose records.
 func (s *Source) Progress() wire.LowWater {

@@ -132,7 +132,7 @@ func (b *linkBalancer) HandleFrame(_ wire.Type, body []byte) error {
 	case wire.ShareBatchDemand:
 		b.sender.setBatchDemand(m)
 	case wire.SharePrefersFileRefs:
-		e.prefersFileRefs = true
+		b.sender.prefersFileRefs = true
 	case wire.ShareBatchSize:
 		b.batch.size = min(m.Count, link.MaxLANCredit)
 	case wire.ShareSpeed:

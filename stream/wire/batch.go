@@ -24,7 +24,9 @@ type Record struct {
 	Slot    uint8
 	// Lane subdivides Slot, so that a receiver can process different keys of one slot concurrently. It is a further hash of
 	// the key, from 1 to Lanes. It is 0 if the record has no single lane, and so may contain any of the slot's keys.
-	Lane         uint8
+	Lane uint8
+	// Overtakes is not transmitted. An ordered role sets it on a record that it delivers before an earlier one.
+	Overtakes    bool
 	SequencePath []byte // sequence path, from which downstream merges and ordered roles tell what is missing; may be nil
 	Key, Body    []byte
 	Header       map[string]string // nil, or up to 32 entries with 4 KiB in total
@@ -35,8 +37,6 @@ type Record struct {
 	At string
 
 	Lineage Lineage
-	// Overtakes is not transmitted. An ordered role sets it on a record that it delivers before an earlier one.
-	Overtakes bool
 }
 
 // HeaderAt is the name of the header that gives the position in the input at which a record starts.

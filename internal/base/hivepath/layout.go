@@ -72,8 +72,8 @@ func (l Layout) OmitColumns(name, line []byte) ([]byte, error) {
 		member := line[start:end]
 		switch omitted := slices.Contains(l.Keys, string(key)); {
 		case omitted && !l.pathHasValue(name, string(key), value):
-			return nil, fmt.Errorf("%s is %.60s, which hive would lose, since the line goes to %.200s: rename the field or the directory",
-				fieldpath.JQSelector(string(key)), value, name)
+			return nil, fmt.Errorf("%s is %.60s, which hive would lose, since its directory has another value: "+
+				"rename the field, or set hive: false on the sink", fieldpath.JQSelector(string(key)), value)
 		case omitted:
 		case len(row) == 1:
 			row = append(row, bytes.TrimLeft(member, ", \t\r")...)

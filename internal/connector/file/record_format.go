@@ -5,8 +5,11 @@ package file
 import (
 	"bytes"
 	"context"
+	"fmt"
+	"io"
+	"maps"
+	"regexp"
 	"slices"
-	"strings"
 
 	"weir/internal/base/fileformat"
 	"weir/internal/base/jsonl"
@@ -16,11 +19,19 @@ import (
 	"weir/internal/connector/file/write"
 	"weir/internal/connector/parquet/pqfile"
 	"weir/internal/record/fileref"
+	"weir/internal/ship/largefile"
 	"weir/stream"
 )
 
+const (
+	// headBytes is how much of a file shows whether it has JSON.
+	headBytes = 1 << 10
+	// maxConvertedBytes limits a file whose rows are converted, which happens in memory.
+	maxConvertedBytes = 256 << 20
+)
+
 // RecordEncoder returns the encoder of a sink that names each record by a template, or nil if the template states no format
-// that needs one. Content that already has the format stays as it is, and so does a large file that travels by reference.
+// that needs one. Content that already has the format stays as it is. The sink itself compresses a file that travels by reference.
 func RecordEncoder(template string, env connector.SinkEnv) perrecord.Encoder {
 	format := fileformat.Of(template)
 	if format != fileformat.Parquet && !format.IsDelimited() && fileformat.Compression(template) == "" {
@@ -33,7 +44,9 @@ func RecordEncoder(template string, env connector.SinkEnv) perrecord.Encoder {
 	compressor := textformat.FormatOf(template, "")
 	return func(ctx context.Context, r stream.Record) (_ stream.Record, err error) {
 		if fileref.In(r.Header) {
-			return r, nil
+			if r, err = loadIfRows(ctx, format, r); err != nil || fileref.In(r.Header) {
+				return r, err
+			}
 		}
 		if needsRows(format, r.Body) {
 			if r.Body, err = encodeRows(ctx, cfg, r); err != nil {
@@ -50,8 +63,46 @@ func needsRows(format fileformat.Format, content []byte) bool {
 	if format == fileformat.Parquet {
 		return !bytes.HasPrefix(content, []byte(pqfile.Magic))
 	}
-	start := string(jsonl.Trim(content[:min(len(content), 64)]))
-	return format.IsDelimited() && (strings.HasPrefix(start, "{") || strings.HasPrefix(start, "[{"))
+	return format.IsDelimited() && jsonObjectsPattern.Match(jsonl.Trim(content[:min(len(content), headBytes)]))
+}
+
+var jsonObjectsPattern = regexp.MustCompile(`^(\[\s*)?\{`)
+
+// loadIfRows replaces a reference by its content if that must be converted to have a format.
+func loadIfRows(ctx context.Context, format fileformat.Format, r stream.Record) (stream.Record, error) {
+	if format != fileformat.Parquet && !format.IsDelimited() {
+		return r, nil
+	}
+	scope, head := largefile.ScopeOf(ctx), new(headWriter)
+	if err := scope.CopyTo(ctx, r.Header, head); err != nil && len(head.bytes) < headBytes {
+		return r, err
+	}
+	if !needsRows(format, head.bytes) {
+		return r, nil
+	}
+	size := fileref.Size(r.Header, r.Body)
+	if size > maxConvertedBytes {
+		return r, stream.Poison(fmt.Errorf("%s is not in the format of the sink's name, and has more than %d MiB: "+
+			"to convert it, remove records: file, and write to a file sink with {input}", fileref.Describe(r.Header), maxConvertedBytes>>20))
+	}
+	content := bytes.NewBuffer(make([]byte, 0, size))
+	if err := scope.CopyTo(ctx, r.Header, content); err != nil {
+		return r, err
+	}
+	r.Body, r.Header = content.Bytes(), maps.Clone(r.Header)
+	delete(r.Header, fileref.Header)
+	return r, nil
+}
+
+// headWriter keeps the first headBytes of a file, and then ends the copy with an error.
+type headWriter struct{ bytes []byte }
+
+func (w *headWriter) Write(p []byte) (int, error) {
+	n := min(len(p), headBytes-len(w.bytes))
+	if w.bytes = append(w.bytes, p[:n]...); n < len(p) {
+		return n, io.ErrShortWrite
+	}
+	return n, nil
 }
 
 // encodeRows returns a complete file with the rows of a record. It fails if any of them does not fit.

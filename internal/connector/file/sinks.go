@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"weir/internal/base/fileformat"
 	"weir/internal/configkey"
 	"weir/internal/connector"
 	"weir/internal/connector/file/diskio"
@@ -142,6 +143,9 @@ var DirectorySinkKind = connector.Sink[string]{
 		o.Name = cmp.Or(o.Name, connector.DefaultNameTemplate)
 		if err := perrecord.CheckFileName(o.Name); err != nil && !d.IsUnresolved(o.Name) {
 			return d.Errorf(configkey.ValueOf(n, "name"), "name is %q: %v", configkey.Truncate(o.Name), err)
+		}
+		if fileformat.Of(o.Name) == fileformat.Parquet && !connector.IsParquet(o.Name) {
+			return d.Errorf(n, "Parquet is compressed already: end the name with .parquet")
 		}
 		return nil
 	},

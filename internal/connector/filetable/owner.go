@@ -7,6 +7,8 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strconv"
+	"strings"
 	"time"
 
 	"weir/internal/base/atomicfile"
@@ -38,7 +40,7 @@ func (t *Table) createOwnerID() ([]byte, error) {
 	var createErr error
 	err := t.Update(func(*Tx) {
 		if _, err := os.Stat(t.ownerPath()); err != nil {
-			createErr = atomicfile.Replace(t.ownerPath(), []byte(rand.Text()), true)
+			createErr = atomicfile.Replace(t.ownerPath(), fmt.Appendf(nil, "%d-%s", time.Now().UnixNano(), rand.Text()), true)
 		}
 	})
 	if err = errors.Join(err, createErr); err != nil {
@@ -47,10 +49,9 @@ func (t *Table) createOwnerID() ([]byte, error) {
 	return os.ReadFile(t.ownerPath())
 }
 
-// MarkedSince returns when the OwnerID was created, or else the present time. The objects of earlier outputs have no mark.
-func (t *Table) MarkedSince() time.Time {
-	if info, err := os.Stat(t.ownerPath()); err == nil {
-		return info.ModTime()
-	}
-	return time.Now()
+// MarkedSince returns when an OwnerID was created, in Unix nanoseconds. The objects of earlier outputs have no mark.
+func MarkedSince(ownerID string) int64 {
+	text, _, _ := strings.Cut(ownerID, "-")
+	nanoseconds, _ := strconv.ParseInt(text, 10, 64) // 0 for a table in memory
+	return nanoseconds
 }

@@ -66,6 +66,7 @@ func (b Bucket) putFromPeer(ctx context.Context, key string, header map[string]s
 	}
 	ref, _ := fileref.Of(header)
 	u, addr := b.newMultipartUpload(ctx, key, ref.Size), Address{Bucket: b.Name, Key: key}
+	u.exactBytes = ref.Size
 	err := u.create()
 	if err == nil {
 		err = peer.Probe(ctx, *u.id, func() (largefile.SignedRequest, error) { return b.Client.signListParts(ctx, addr, *u.id) })
@@ -86,7 +87,7 @@ func (b Bucket) putFromPeer(ctx context.Context, key string, header map[string]s
 }
 
 func (b Bucket) newMultipartUpload(ctx context.Context, key string, size int64) *multipartUpload {
-	return &multipartUpload{ctx: ctx, bucket: b, key: key, partBytes: int(max(minPartBytes, size/maxParts+1))}
+	return &multipartUpload{ctx: ctx, bucket: b, key: key, exactBytes: -1, partBytes: int(max(minPartBytes, size/maxParts+1))}
 }
 
 // abortIfFailed returns err, and unless that is nil, discards the parts.
@@ -105,11 +106,12 @@ func (u *multipartUpload) abortIfFailed(err error) error {
 
 // multipartUpload is an io.Writer that stores an object in parts of equal size. Its errors are those of Bucket.Put.
 type multipartUpload struct {
-	ctx       context.Context
-	bucket    Bucket
-	key       string
-	partBytes int
-	meta      map[string]string
+	ctx        context.Context
+	bucket     Bucket
+	key        string
+	partBytes  int
+	exactBytes int64 // the size of the object, or -1 if that is not known in advance
+	meta       map[string]string
 
 	id       *string // nil until the object has exceeded one part
 	part     []byte  // not uploaded yet
@@ -133,7 +135,7 @@ func (u *multipartUpload) Write(p []byte) (written int, err error) {
 func (u *multipartUpload) create() error {
 	return u.request(responseTimeout, func(w *watchdog, region signingOption) error {
 		out, err := u.bucket.Client.api.CreateMultipartUpload(w.ctx, &sdk.CreateMultipartUploadInput{
-			Bucket: &u.bucket.Name, Key: &u.key, Metadata: u.bucket.withOwnerMark(u.meta, u.key, -1),
+			Bucket: &u.bucket.Name, Key: &u.key, Metadata: u.bucket.withOwnerMark(u.meta, u.key, u.exactBytes),
 			ContentType: nilIfEmpty(mime.TypeByExtension(path.Ext(u.key))),
 		}, region)
 		if err == nil {

@@ -192,7 +192,7 @@ func TestKeepResults(t *testing.T) {
 		action                  Outcome
 		message                 string // the end of the summary or of the rejection
 	}{
-		{name: "edit", keep: "pick", action: Continue, message: "nothing else that counts has changed"},
+		{name: "edit", keep: "pick", action: Continue, message: "nothing else has changed"},
 		{name: "edit of another role", keep: "out", action: StartOver, message: "role pick has a different jq"},
 		{name: "after a plain run", keep: "pick", steps: []func(*Facts){plainRun}, action: Continue, message: "has changed"},
 		{name: "after a plain run with another defect", keep: "pick", steps: []func(*Facts){replaceInput, plainRun, forgetInput},

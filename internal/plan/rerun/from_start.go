@@ -12,8 +12,8 @@ import (
 
 // IrreversibleOutputs describes the output that --from-start cannot undo. That flag discards a pipeline's progress and
 // the text files that its sinks wrote, but not rows in a table or messages in a topic. There is one message for each
-// such sink.
-func IrreversibleOutputs(p *plan.Plan) (messages []string) {
+// such sink. unmarkedSinks is LocalFacts.UnmarkedSinks.
+func IrreversibleOutputs(p *plan.Plan, unmarkedSinks ...string) (messages []string) {
 	const duplicateWarning = "so it gets the same lines again"
 	for _, name := range p.Roles() {
 		var output string
@@ -22,7 +22,7 @@ func IrreversibleOutputs(p *plan.Plan) (messages []string) {
 		// trait Results only returns records to the submitters of jobs.
 		case p.Kind(name) != plan.KindSink, t.Sink.File != "", t.Sink.Stdout, t.Sink.Results, r.Sink.Discard:
 			continue
-		case t.Sink.PerInput, slices.Contains(ReplacedObjectSinks(p), name):
+		case t.Sink.PerInput, slices.Contains(ReplacedObjectSinks(p), name) && !slices.Contains(unmarkedSinks, name):
 			continue
 		case t.Sink.Upserts:
 			output = fmt.Sprintf("the rows in %s: this run replaces those with the same key, and no others", kinds.DescribeDestination(r.Sink))

@@ -194,13 +194,24 @@ func (d *Dir) RemoveOutputs(role string, locations []string) error {
 	})
 }
 
+// RemainingObjects returns the locations that still have an object after RemoveOutputs, because somebody has overwritten it.
+func (d *Dir) RemainingObjects(role string, locations []string) ([]string, error) {
+	if d.plan.Traits(role).Sink.Objects == "" {
+		return nil, nil
+	}
+	isAbsent, err := d.absenceTest(role)
+	if err != nil {
+		return nil, err
+	}
+	return slices.DeleteFunc(slices.Clone(locations), isAbsent), nil
+}
+
 // removeObjects deletes outputs from their store, except those that somebody has overwritten since.
 func (d *Dir) removeObjects(addresses []string) error {
 	if len(addresses) == 0 {
 		return nil
 	}
 	table := d.FileTable()
-	markedSinceNS := table.MarkedSince().UnixNano()
 	owner, err := table.OwnerID()
 	if err != nil {
 		return err
@@ -209,7 +220,7 @@ func (d *Dir) removeObjects(addresses []string) error {
 	err = table.View(func(tx *filetable.Tx) {
 		for _, address := range addresses {
 			out, _ := tx.Output(address)
-			removals.Steps = append(removals.Steps, publish.Step{From: address, Owner: owner, MayBeUnmarked: out.ReadAt < markedSinceNS})
+			removals.Steps = append(removals.Steps, publish.Step{From: address, Owner: owner, MayBeUnmarked: out.ReadAt < filetable.MarkedSince(owner)})
 			_ = perinput.RemoveWithheldFile(table, address) // The table no longer refers to a file that stays.
 		}
 	})

@@ -8,10 +8,13 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"os"
+	"path/filepath"
 	"slices"
 
 	"weir/internal/connector"
 	"weir/internal/connector/file/publish"
+	"weir/internal/connector/file/write"
 	"weir/internal/failure/exitcode"
 	"weir/internal/failure/reasoncode"
 	"weir/internal/plan/rerun"
@@ -51,6 +54,15 @@ func (o *fileOutputs) eachSeries(sinks []string, f func(sink string, series publ
 		}
 	}
 	return nil
+}
+
+// createOwnerID precedes all nodes, so that no file is read before the time in that ID.
+func (o *fileOutputs) createOwnerID() error {
+	if !slices.ContainsFunc(o.plan.Roles(), func(name string) bool { return o.plan.Traits(name).Sink.Objects != "" }) {
+		return nil
+	}
+	_, err := o.dir.FileTable().OwnerID()
+	return err
 }
 
 // prepareObjectStaging is prepareStaging for objects. Unlike hidden files, a hidden prefix is not examined before an update.
@@ -95,4 +107,19 @@ func (o *fileOutputs) sinksWithUnmarkedObjects() (sinks []string, _ error) {
 		}
 	}
 	return sinks, nil
+}
+
+// checkNoHeldRows returns an error if an earlier run has acked rows for a sink of objects, and an edit has kept them from it.
+func (s *Session) checkNoHeldRows() error {
+	nodeDirs, _ := os.ReadDir(s.Dir.Path) // Without a data directory, there are none.
+	for _, entry := range nodeDirs {
+		switch hasRows, err := write.HasHeldRows(filepath.Join(s.Dir.Path, entry.Name())); {
+		case err != nil:
+			return err
+		case hasRows:
+			return reasoncode.Wrap(reasoncode.NeedsFromStart, exitcode.Errorf(exitcode.Config, "the output lacks rows that an unfinished run "+
+				"has collected for an S3 sink with other settings: finish that run with the earlier file, or start over with --from-start"))
+		}
+	}
+	return nil
 }

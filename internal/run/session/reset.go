@@ -92,7 +92,7 @@ func (r *reset) finish() error {
 		s.notifyRelative("these files in data directory " + s.DataDir + " were kept, since weir did not create them: " + connector.FormatNames(result.Others))
 	}
 	if !s.Update || s.AllowDuplicates { // Otherwise an update removes or reports what remains.
-		for _, msg := range rerun.IrreversibleOutputs(s.Plan) {
+		for _, msg := range rerun.IrreversibleOutputs(s.Plan, r.local.UnmarkedSinks...) {
 			s.notifyRelative(msg)
 		}
 	}

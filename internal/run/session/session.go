@@ -323,5 +323,5 @@ func (s *Session) checkSinksDelivered() error {
 			}
 		}
 	}
-	return nil
+	return s.checkNoHeldRows()
 }

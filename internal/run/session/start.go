@@ -76,6 +76,9 @@ func (s *Session) start() error {
 	if err := s.apply(v.Actions, s.startActions(reset, facts.Local)); err != nil {
 		return s.withStartOverCaveats(err)
 	}
+	if err := s.outputs.createOwnerID(); err != nil {
+		return err
+	}
 	return s.openLimit()
 }
 
@@ -92,7 +95,7 @@ func (s *Session) collectFacts() (facts rerun.Facts, err error) {
 		return facts, err
 	}
 	needsDetails := facts.NeedsDetails()
-	if needsDetails && facts.Update {
+	if needsDetails && (facts.Update || s.FromStart) {
 		if local.UnmarkedSinks, err = s.outputs.sinksWithUnmarkedObjects(); err != nil {
 			return facts, err
 		}

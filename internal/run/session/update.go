@@ -140,7 +140,11 @@ func (s *Session) removeOutdatedOutputs(sink string, check datadir.NamedOutputs)
 	if err := s.Dir.RemoveOutputs(sink, locations); err != nil {
 		return exitcode.Errorf(exitcode.Failed, "role %s cannot remove an outdated output: %w", sink, err)
 	}
-	return nil
+	remaining, err := s.Dir.RemainingObjects(sink, locations)
+	if len(remaining) > 0 {
+		s.notifyRelative("it keeps those that somebody else has overwritten: " + connector.FormatNames(remaining))
+	}
+	return err
 }
 
 // endResults records what the run has done to the results. It returns an error if the input of an update has changed since the decision.

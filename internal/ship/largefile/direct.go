@@ -8,12 +8,13 @@ package largefile
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
 	"maps"
+	"net"
 	"net/http"
-	"net/url"
 	"slices"
 	"sync"
 	"time"
@@ -109,13 +110,24 @@ func (r SignedRequest) send(ctx context.Context, stallTimeout time.Duration, hea
 		if err = statusError(res.StatusCode); res.StatusCode < http.StatusMultipleChoices {
 			err = read(res, progressReader{res.Body, timer, stallTimeout})
 		}
-	} else if urlErr, ok := errors.AsType[*url.Error](err); ok { // Its text has the address.
-		err = urlErr.Err
+	} else {
+		err = withoutAddress(err)
 	}
 	if err != nil && ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
 	return err
+}
+
+// withoutAddress returns the cause of a request's error. That of the client has the address, and may quote a malformed response.
+func withoutAddress(err error) error {
+	if cause, ok := errors.AsType[*net.OpError](err); ok {
+		return cause
+	}
+	if cause, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
+		return cause
+	}
+	return errors.New("it gives no valid response")
 }
 
 // probe sends a request that grants no data. isGenuine recognizes a response that only the intended store could give. Only a

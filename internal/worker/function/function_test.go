@@ -49,7 +49,7 @@ var conversations = []struct {
 		{body: `"print"`, want: `out "print" | done`},
 		{body: `"\ud83d"`, want: `out "\ud83d" | done`},
 		{body: `"iterator"`, want: `out 1 | out 2 | done`},
-		{body: `"values"`, want: `out [null,null,[0.5],"2030-01-02*",1180591620717411303424] | done`},
+		{body: `"values"`, want: `out [null,"-Infinity",[0.5],"2030-01-02*",1180591620717411303424] | done`},
 		{body: ``, fields: `"header":{"weir-value":"null"}`, want: `out  | done`},
 		{body: `1` + strings.Repeat(" ", 200_000), want: `out 1 | done`},
 	}},
@@ -271,7 +271,7 @@ func TestReturnedDataFrameIsBadAndNamesTheSetting(t *testing.T) {
 }
 
 func TestNaNReachesOnlyPython(t *testing.T) {
-	for suffix, want := range map[string]string{"py": "out [null,null] | done", "mjs": "poison *not a JSON document*"} {
+	for suffix, want := range map[string]string{"py": "out [null,"-Infinity"] | done", "mjs": "poison *not a JSON document*"} {
 		settings := Settings{File: "testdata/tasks." + suffix, Name: "act", RecordMax: 1024}
 		stdout, _, _ := runRunner(t, "", settings, `{"id":1,"attempt":1,"body":"[NaN, -Infinity]"}`+"\n")
 		if got := strings.Join(describeResponses(t, stdout)[1], " | "); !matches("*"+want, got) {

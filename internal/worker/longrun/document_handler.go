@@ -214,8 +214,10 @@ func (h *lineDocumentHandler) sendLineGroup(ctx context.Context, records []strea
 func (h *lineDocumentHandler) sendSplitDocuments(ctx context.Context, records []stream.Record, g *docmerge.Group, finishEarlierGroups func()) error {
 	finished := 0
 	for i := range records {
-		if g.Err(i) != pool.ErrTaskSplit {
+		if err := g.Err(i); err == nil || errors.Is(err, context.Canceled) {
 			continue
+		} else if err != pool.ErrTaskSplit {
+			return nil // Responses may have shifted, so the caller retries the entire group.
 		}
 		for finishEarlierGroups(); finished < i; finished++ {
 			g.Finish(ctx, finished)

@@ -103,14 +103,14 @@ func (t *Task) MarkSucceeded() {
 // ReturnIfUnjournaled ends a task that is about to be written, if it was taken for quick calls, and so has no output journal,
 // although calls have become slow. It reports whether it has done so.
 func (p *Pool) ReturnIfUnjournaled(t Task) bool {
-	switch isKeyedGroup := t.finisher != nil && t.hasKey(); {
-	case t.permit == nil && !isKeyedGroup, !takeover.MissesJournal(t.callerCtx):
+	if !takeover.MissesJournal(t.callerCtx) {
 		return false
-	case isKeyedGroup: // The inlet itself retries such records, when their batch has ended.
+	}
+	if t.finisher != nil && t.hasKey() { // The inlet itself retries such records, when their batch has ended.
 		t.NackAll(stream.Retry(0, takeover.ErrBusy))
 		return true
 	}
-	return p.returnUnstarted(t)
+	return t.permit != nil && p.returnUnstarted(t)
 }
 
 // returnIfOverdue ends a task that no process has started, if it has waited for a function's busy processes while other nodes

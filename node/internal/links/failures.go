@@ -11,6 +11,7 @@ import (
 
 	"weir/gossip"
 	"weir/internal/base/platform"
+	"weir/stream/datapath"
 	"weir/stream/mux"
 	"weir/stream/send"
 	"weir/topology"
@@ -96,7 +97,7 @@ func (op *Opener) clearFailure(l topology.Link) {
 // Troubles returns messages for weir status about the links of a role that do not work although gossip considers their
 // peers alive. edges has the stats of the role's edges. Links of lossy edges, and those to ejected nodes, are listed
 // separately, because the role does not wait for them. Troubles also forgets the failures of links that work again.
-func (op *Opener) Troubles(pipeline, role string, edges []send.EdgeStats) (lossless, lossy []string) {
+func (op *Opener) Troubles(pipeline, role string, edges []datapath.EdgeStats) (lossless, lossy []string) {
 	now := time.Now()
 	p, _ := op.cfg.State().Pipeline(pipeline)
 	alive := make(map[topology.NodeID]bool)
@@ -108,10 +109,10 @@ func (op *Opener) Troubles(pipeline, role string, edges []send.EdgeStats) (lossl
 	failures := op.failures[sendingRole{pipeline, role}]
 	for l, f := range failures {
 		// Carrying lists the peers to which the edge has a working link.
-		works := func(st send.EdgeStats) bool { return st.Edge == l.Edge && slices.Contains(st.Carrying, l.To) }
+		works := func(st datapath.EdgeStats) bool { return st.Edge == l.Edge && slices.Contains(st.Carrying, l.To) }
 		list := &lossless
 		_, isEjected := p.Ejection(l.Edge.To, l.To)
-		if isEjected || slices.ContainsFunc(edges, func(st send.EdgeStats) bool { return st.Edge == l.Edge && st.Lossy }) {
+		if isEjected || slices.ContainsFunc(edges, func(st datapath.EdgeStats) bool { return st.Edge == l.Edge && st.Lossy }) {
 			list = &lossy
 		}
 		switch {

@@ -7,6 +7,7 @@ import (
 
 	"weir/consensus/state"
 	"weir/internal/failure/health"
+	"weir/stream/datapath"
 	"weir/stream/send"
 	"weir/topology"
 )
@@ -42,7 +43,7 @@ func TestUnhealthyNodeFindingsAreMerged(t *testing.T) {
 		}
 		v := Survey{Last: map[topology.NodeID]Node{"d": {Idle: map[string]string{"p/w": "cannot open"}}}}
 		for id, f := range c.found {
-			edge := NewEdge("p", send.EdgeStats{Edge: topology.Edge{From: "in", To: "w"}, Unhealthy: []health.Finding{f}})
+			edge := NewEdge("p", datapath.EdgeStats{Edge: topology.Edge{From: "in", To: "w"}, Unhealthy: []health.Finding{f}})
 			v.Last[id] = Node{Roles: []Role{{Pipeline: "p", Role: "in", Edges: []Edge{edge}}}}
 		}
 		s := &state.State{Roster: []topology.Node{{ID: "a"}, {ID: "b"}, {ID: "d"}}}

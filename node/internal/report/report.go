@@ -20,7 +20,6 @@ import (
 	"weir/node/internal/healthreport"
 	"weir/stream/datapath"
 	"weir/stream/mux"
-	"weir/stream/send"
 	"weir/topology"
 )
 
@@ -223,7 +222,7 @@ type MemoryLimited struct {
 }
 
 // NewEdge builds the report of an edge from the stats of its outlet.
-func NewEdge(pipeline string, st send.EdgeStats) Edge {
+func NewEdge(pipeline string, st datapath.EdgeStats) Edge {
 	e := Edge{Acked: st.Acked, Nacked: st.Nacked, Latency: make(map[int]uint64), Edge: api.Edge{
 		Pipeline: pipeline, From: st.Edge.Source(), To: st.Edge.To, Links: st.Links,
 		InflightRecords: int64(st.Inflight), CreditUsed: int64(st.CreditUsed), CreditLimit: int64(st.CreditLimit),

@@ -10,6 +10,7 @@ import (
 	"weir/consensus/state"
 	"weir/gossip"
 	"weir/node/api"
+	"weir/stream/datapath"
 	"weir/stream/send"
 	"weir/topology"
 )
@@ -184,7 +185,7 @@ func (v Survey) edgeStatus(s *state.State) []api.Edge {
 					}
 				}
 			}
-			var latency [send.LatencyBuckets]uint64
+			var latency [datapath.LatencyBuckets]uint64
 			for i, n := range sum.Latency {
 				if i >= 0 && i < len(latency) { // a newer release may report more buckets
 					latency[i] = n

@@ -73,6 +73,14 @@ func (rr *roleRunner) admitDeadLetter(l stream.Letter, mayReject bool) bool {
 	return rr.DeadLetters.Has(l) || rr.countTowardsDeadLimit(l.Record.Out, mayReject)
 }
 
+// skippedInputFunc returns the function that stores the input that a tap skips, or nil. That belongs to no job, so it needs a store.
+func (rr *roleRunner) skippedInputFunc(p state.Pipeline) func(context.Context, stream.Letter) error {
+	if p.Owner == "" && !rr.StoresDeadLetters {
+		return nil
+	}
+	return rr.directDeadLetterFunc(p)
+}
+
 // directDeadLetterFunc returns the function that stores the dead letters of a shard or a tap, which pass no inlet.
 func (rr *roleRunner) directDeadLetterFunc(p state.Pipeline) func(context.Context, stream.Letter) error {
 	store := rr.countFailedLines(rr.deadLetterFunc(p))

@@ -14,7 +14,6 @@ import (
 	"weir/node/internal/quiesce"
 	"weir/node/internal/report"
 	"weir/stream/datapath"
-	"weir/stream/send"
 	"weir/stream/sinkhandler"
 	"weir/topology"
 )
@@ -135,7 +134,7 @@ func (rn *Runner) Halt(ctx context.Context, req quiesce.HaltRequest) (resp quies
 // isOnlyReceiverOf reports whether one of these local roles has no link to another node of rr's role, and would send any
 // returned record back to rr. A node that has left the roster gets no new links.
 func (rr *roleRunner) isOnlyReceiverOf(senders []*roleRunner) bool {
-	isOnlyLink := func(e send.EdgeStats) bool { return e.Edge.To == rr.key.Role && e.Links == 1 }
+	isOnlyLink := func(e datapath.EdgeStats) bool { return e.Edge.To == rr.key.Role && e.Links == 1 }
 	return slices.ContainsFunc(senders, func(sender *roleRunner) bool {
 		return sender.outlet != nil && slices.ContainsFunc(sender.outlet.Stats(), isOnlyLink)
 	})

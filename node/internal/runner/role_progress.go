@@ -3,6 +3,7 @@ package runner
 import (
 	"slices"
 
+	"weir/stream/datapath"
 	"weir/stream/send"
 )
 
@@ -14,7 +15,7 @@ func (rr *roleRunner) isBusy() bool {
 		return false
 	}
 	edges := rr.outlet.Stats()
-	if slices.ContainsFunc(edges, func(e send.EdgeStats) bool { return e.Inflight > 0 && !e.Lossy }) {
+	if slices.ContainsFunc(edges, func(e datapath.EdgeStats) bool { return e.Inflight > 0 && !e.Lossy }) {
 		return true
 	}
 	// The source that reads a partition may have read one record that it cannot send, because the edge has no link. A node
@@ -29,14 +30,14 @@ func (rr *roleRunner) isBusy() bool {
 }
 
 // isDisconnected reports whether records are waiting at a lossless edge that has no links.
-func isDisconnected(e send.EdgeStats) bool {
+func isDisconnected(e datapath.EdgeStats) bool {
 	return e.Links == 0 && !e.Lossy && (e.Inflight > 0 || e.Waiting > 0)
 }
 
 // hasLossyInFlight reports whether a lossy edge of the role has records in flight.
 func (rr *roleRunner) hasLossyInFlight() bool {
 	return rr.outlet != nil && rr.ctx.Err() == nil &&
-		slices.ContainsFunc(rr.outlet.Stats(), func(e send.EdgeStats) bool { return e.Inflight > 0 && e.Lossy })
+		slices.ContainsFunc(rr.outlet.Stats(), func(e datapath.EdgeStats) bool { return e.Inflight > 0 && e.Lossy })
 }
 
 // finishedRecords returns the number of records that the role has handled, plus the number of its outputs that are

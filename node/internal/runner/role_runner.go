@@ -161,7 +161,7 @@ func newRoleRunner(ctx context.Context, env *nodeEnv, s *clusterstate.State, p c
 	rr.tap = taps.NewReader(env.TapEnv, taps.Config{
 		Key: rr.key, Role: rr.cfg, Outlet: rr.outlet, RoleState: rr.state, StoresInput: rr.input != nil, Ready: rr.ready,
 		IsScheduled: rr.scheduledRunID != 0, ReadsLines: r.Kind == topology.KindTap && r.Records == "block", RecoveryIndex: s.Began,
-		ReadCtx: rr.readCtx, StopReading: rr.stopReading, FailOnError: rr.failOnError, StoreDeadLetter: rr.directDeadLetterFunc(p),
+		ReadCtx: rr.readCtx, StopReading: rr.stopReading, FailOnError: rr.failOnError, StoreDeadLetter: rr.skippedInputFunc(p),
 	})
 	if r.Kind == topology.KindTap {
 		rr.applyPipeline(s, p, r)

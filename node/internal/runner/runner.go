@@ -67,6 +67,8 @@ type Config struct {
 	Slack func() time.Duration
 	// HasNodeWithoutBuffers reports whether some node of the cluster cannot read documents with buffers. It may be nil.
 	HasNodeWithoutBuffers func() bool
+	// MayHaveNodeWithoutBuffers also counts such a node if it has failed. It may be nil.
+	MayHaveNodeWithoutBuffers func() bool
 	// Layout is called with each newly computed layout, which is the set of links that this node takes part in.
 	Layout func(epoch uint64, layout topology.Layout)
 	// StoresDeadLetters enables dead letters. Without it, a record that a role cannot handle fails its pipeline.

@@ -49,7 +49,7 @@ func (in sinkInput) Attach(inlet *receive.InletConfig) {
 // allowsOvertaking reports whether records may overtake a late one. A node of release 0.12.0, which is the last without buffers,
 // could take the sink over, and would write the late record over them.
 func (in sinkInput) allowsOvertaking(ctx context.Context) bool {
-	hasOldNode := in.role.HasNodeWithoutBuffers
+	hasOldNode := in.role.MayHaveNodeWithoutBuffers
 	return (hasOldNode == nil || !hasOldNode()) && in.AllowsOvertaking(ctx)
 }
 

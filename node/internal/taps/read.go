@@ -193,7 +193,7 @@ func (t *Reader) runSource(run *partitionRun, cfg send.SourceConfig, checkpoints
 	// After a cluster recovery, a role with state finishes its stored output, and then continues in a new generation. In
 	// that case, limitToStoredOutput ends the read once that output has been read.
 	err := errors.Join(source.Run(run.ctx, t.limitToStoredOutput(readCtx, run)), cfg.Reader.Close())
-	hasDelivered := slices.ContainsFunc(t.Outlet.Stats(), func(e send.EdgeStats) bool { return e.Deliveries > 0 })
+	hasDelivered := slices.ContainsFunc(t.Outlet.Stats(), func(e datapath.EdgeStats) bool { return e.Deliveries > 0 })
 	if err == nil && source.Stats().Done || !hasDelivered {
 		if clearErr := t.clearUnfinishedMark(); clearErr != nil {
 			return errors.Join(err, clearErr)
@@ -305,7 +305,7 @@ func (t *Reader) hasEnoughLinks() bool {
 	if r, _ := p.Role(t.Key.Role); r.Jobs != nil {
 		enough = 1
 	}
-	return !slices.ContainsFunc(t.Outlet.Stats(), func(e send.EdgeStats) bool {
+	return !slices.ContainsFunc(t.Outlet.Stats(), func(e datapath.EdgeStats) bool {
 		// Leave out the nodes to which a link would be a spare that stays unused: the standby nodes of a role that is tied to
 		// another node, and nodes that have withdrawn from the role.
 		receivers := slices.DeleteFunc(slices.Clone(s.Roster), func(n topology.Node) bool {

@@ -33,7 +33,7 @@ func TestHungWriteDiagnosis(t *testing.T) {
 		"taken out":      {0, []health.Finding{{Node: "d", Out: true}}, api.CauseNone, "it keeps up"},
 		"owns keys":      {0, []health.Finding{{Node: "d", Out: true, Move: true}}, api.CauseSickNode, "keys wait for node d"},
 	} {
-		edge := report.NewEdge("p", send.EdgeStats{Edge: graph.Edges[0], Unhealthy: c.found})
+		edge := report.NewEdge("p", datapath.EdgeStats{Edge: graph.Edges[0], Unhealthy: c.found})
 		samples := make(map[topology.NodeID]Sample)
 		for id, r := range map[topology.NodeID]report.Role{
 			"a": {Pipeline: "p", Role: "in", Tap: true, Edges: []report.Edge{edge}},

@@ -83,18 +83,18 @@ func TestMemoryLimitedLinkIsBlamedFirst(t *testing.T) {
 	const trip = 50 * time.Millisecond
 	blocked, busy, idle := datapath.Times{Handlers: 1, Blocked: Window}, datapath.Times{Handlers: 1, Busy: Window}, datapath.Times{Handlers: 1, Idle: Window}
 	for name, c := range map[string]struct {
-		lowMem    *send.MemoryLimited
+		lowMem    *datapath.MemoryLimited
 		tap, sink datapath.Times
 		cause     api.Cause
 		advice    string
 	}{
-		"sender":        {&send.MemoryLimited{Peer: "b", RoundTrip: trip}, blocked, idle, api.CauseMemory, "--memory of node a."},
-		"receiver":      {&send.MemoryLimited{Peer: "b", RoundTrip: trip, AtPeer: true}, blocked, busy, api.CauseMemory, "--memory of node b."},
-		"nothing waits": {&send.MemoryLimited{Peer: "b", RoundTrip: trip}, idle, idle, api.CauseNone, ""},
+		"sender":        {&datapath.MemoryLimited{Peer: "b", RoundTrip: trip}, blocked, idle, api.CauseMemory, "--memory of node a."},
+		"receiver":      {&datapath.MemoryLimited{Peer: "b", RoundTrip: trip, AtPeer: true}, blocked, busy, api.CauseMemory, "--memory of node b."},
+		"nothing waits": {&datapath.MemoryLimited{Peer: "b", RoundTrip: trip}, idle, idle, api.CauseNone, ""},
 		"slow sink":     {nil, blocked, busy, api.CauseSlowSink, ""},
 		"lost packets":  {nil, blocked, idle, api.CauseNetworkLoss, ""},
 	} {
-		edge := report.NewEdge("p", send.EdgeStats{Edge: graph.Edges[0], Acked: 50, MemoryLimited: c.lowMem})
+		edge := report.NewEdge("p", datapath.EdgeStats{Edge: graph.Edges[0], Acked: 50, MemoryLimited: c.lowMem})
 		a := report.Node{ID: "a", Roles: []report.Role{{Pipeline: "p", Role: "in", Tap: true, Times: c.tap, Edges: []report.Edge{edge}}}}
 		if c.tap == blocked {
 			a.Paths = map[topology.NodeID]report.Path{"b": {Sent: 100, Lost: 10}}

@@ -46,6 +46,7 @@ type journalingEmitter struct {
 	bytes     int
 	discarded bool // the record has failed, or its outputs are too large to journal
 	oversized bool // the outputs refer to a scratch file, or exceed the limits on size and number
+	isStored  bool // the outputs are in the journal
 	halted    bool // a halt has kept an output from being sent, so no later one may be sent
 }
 
@@ -149,9 +150,10 @@ func (j *journalingEmitter) storeOutputs() (halted bool) {
 		// For the role's statistics, j.calls counts the calls to a program or an endpoint that would be repeated if the record
 		// were redelivered now. With the outputs in the journal, none would be, so reset the count: Take subtracts from it.
 		j.Calls.Take(responsecache.AllCalls)
-		if j.halted { // The record goes back to its sender, and will be replayed from the journal.
-			j.Calls.SetUnrepeatable(false)
-		}
+		j.isStored = true
+	}
+	if j.isStored && j.halted { // The record goes back to its sender, and will be replayed from the journal.
+		j.Calls.SetUnrepeatable(false)
 	}
 	for _, o := range j.outputs {
 		if o.bufferBytes > 0 {

@@ -3,16 +3,14 @@ package meter
 import (
 	"math/bits"
 	"time"
-)
 
-// LatencyBuckets is the number of buckets in a latency histogram. There are four buckets for each power of two of
-// microseconds, up to 2^40 µs (12 days).
-const LatencyBuckets = 4 * 40
+	"weir/stream/datapath"
+)
 
 // LatencyHistogram counts durations in logarithmic buckets. The upper bound of a bucket is at most 25% above its lower
 // bound. The zero value is an empty histogram.
 type LatencyHistogram struct {
-	Counts [LatencyBuckets]uint64
+	Counts [datapath.LatencyBuckets]uint64
 }
 
 func (h *LatencyHistogram) Observe(d time.Duration) {
@@ -27,7 +25,7 @@ func LatencyBucket(d time.Duration) int {
 	}
 	exponent := bits.Len64(us) - 1
 	// The highest set bit selects a group of four buckets, and the two bits below it select one of the four.
-	return min(4*(exponent-1)+int(us>>(exponent-2)&3), LatencyBuckets-1)
+	return min(4*(exponent-1)+int(us>>(exponent-2)&3), datapath.LatencyBuckets-1)
 }
 
 // BucketMax returns the largest duration, in microseconds, that falls into bucket i.
@@ -42,7 +40,7 @@ func BucketMax(i int) uint64 {
 
 // Quantile returns the q-quantile of a latency histogram in microseconds, rounded up to the upper bound of its bucket.
 // It returns 0 for an empty histogram.
-func Quantile(counts *[LatencyBuckets]uint64, q float64) uint64 {
+func Quantile(counts *[datapath.LatencyBuckets]uint64, q float64) uint64 {
 	var total, cumulative uint64
 	for _, n := range counts {
 		total += n

@@ -7,6 +7,7 @@ import (
 	"pgregory.net/rapid"
 
 	"weir/internal/tier"
+	"weir/stream/datapath"
 )
 
 func init() { tier.SeedRapid() }
@@ -29,7 +30,7 @@ func TestHistogramQuantileError(t *testing.T) {
 	if p50, p99, p100 := Quantile(&h.Counts, 0.5), Quantile(&h.Counts, 0.99), Quantile(&h.Counts, 1); p50 != p99 || p100 < 1e6 {
 		t.Errorf("99 of 1 ms and one of 1 s: p50 %d, p99 %d, p100 %d us", p50, p99, p100)
 	}
-	if Quantile(new([LatencyBuckets]uint64), 0.99) != 0 {
+	if Quantile(new([datapath.LatencyBuckets]uint64), 0.99) != 0 {
 		t.Error("an empty histogram has a quantile")
 	}
 }

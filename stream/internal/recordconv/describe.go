@@ -4,12 +4,15 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
+	"maps"
 	"strconv"
 	"strings"
 
 	"weir/internal/record/docbuffer"
 	"weir/internal/record/tableslice"
 	"weir/stream"
+	"weir/stream/datapath"
+	"weir/stream/wire"
 )
 
 // maxExcerptBytes is how much of a record an error message quotes.
@@ -49,4 +52,21 @@ func DescribeLine(l stream.FailedLine, location string) string {
 		return fmt.Sprintf("line %d of %s", first+uint64(l.Index), cmp.Or(file, "the input"))
 	}
 	return "the line " + QuoteExcerpt(l.Body)
+}
+
+// ToPeeked returns a copy of the start of a record, as a user sees it, and the complete body in that form, which may be r's own.
+func ToPeeked(r *wire.Record) (_ datapath.Peeked, body []byte) {
+	body, header, buffers := docbuffer.Unpack(r.Body, r.Header)
+	if buffers != nil {
+		body = docbuffer.AppendSummary(nil, body, buffers)
+	}
+	header = maps.Clone(header)
+	if delete(header, stream.HeaderAt); len(header) == 0 { // HeaderAt, which has the record's line number in the input, is only for weir's own use
+		header = nil
+	}
+	return datapath.Peeked{
+		ID:    stream.ID{Source: r.Source, Gen: r.Gen, Seq: r.Seq, Path: r.Path},
+		Out:   stream.Out{Body: bytes.Clone(body[:min(len(body), datapath.PeekBytesMax)]), Key: bytes.Clone(r.Key), Header: header},
+		Bytes: len(r.Body),
+	}, body
 }

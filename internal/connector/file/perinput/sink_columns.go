@@ -57,7 +57,8 @@ func (o *stagedOutput) adoptCommonColumns() error {
 		}
 	}
 	if cause != nil {
-		return fmt.Errorf("its columns differ from those of %s, but readers expect one schema, so declare them with columns on the sink: %w",
+		return fmt.Errorf("its columns differ from those of %s, but readers expect one schema, "+
+			"so declare them with columns on the sink, or add --from-start if all inputs have changed: %w",
 			common.FirstOutput, cause)
 	}
 	return o.readFile(func(converted *io.SectionReader) error {

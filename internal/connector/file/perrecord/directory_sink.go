@@ -17,6 +17,7 @@ import (
 	"weir/internal/base/atomicfile"
 	"weir/internal/connector"
 	"weir/internal/connector/file/diskio"
+	"weir/internal/connector/file/textformat"
 	"weir/internal/connector/store"
 	"weir/internal/record/fileref"
 	"weir/internal/ship/largefile"
@@ -127,7 +128,7 @@ func (s *directorySink) writeFile(ctx context.Context, path string, r *stream.Re
 	// already removing it. That error can be ignored, because the rename below then fails too, and the write is retried.
 	_ = diskio.FileOf(f).Lock()
 	if scope := largefile.ScopeOf(ctx); scope != nil && fileref.In(r.Header) {
-		err = scope.SaveAs(ctx, r.Header, f)
+		err = s.saveFileRef(ctx, scope, r.Header, f)
 	} else {
 		_, err = f.Write(r.Body)
 	}
@@ -147,6 +148,19 @@ func (s *directorySink) writeFile(ctx context.Context, path string, r *stream.Re
 		return classifyNameError(path, err)
 	}
 	return nil
+}
+
+// saveFileRef stores the file to which a record refers, compressed if the sink's name says so.
+func (s *directorySink) saveFileRef(ctx context.Context, scope *largefile.Scope, header map[string]string, f *os.File) error {
+	format := textformat.FormatOf(s.cfg.Name, "")
+	if !format.IsCompressed() {
+		return scope.SaveAs(ctx, header, f)
+	}
+	w := format.CompressingWriter(f)
+	if err := scope.CopyTo(ctx, header, w); err != nil {
+		return err
+	}
+	return w.Flush()
 }
 
 // classifyNameError classifies a failure to rename a file to path or to create its directory. An impossible name is the

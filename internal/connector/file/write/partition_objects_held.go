@@ -13,6 +13,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
 	"slices"
 	"sync"
 	"time"
@@ -40,6 +43,19 @@ func CheckObjectsDelivered(address string) error {
 		return fmt.Errorf("its last rows are not in %s: %w", address, err.(error))
 	}
 	return nil
+}
+
+// HasHeldRows reports whether any sink has left acked rows in a node's data directory that are not in its store.
+func HasHeldRows(dataDir string) (bool, error) {
+	dir := filepath.Join(dataDir, connector.PendingUploads.Name)
+	names, _ := fs.Glob(os.DirFS(dir), "*.seen") // The pattern is valid.
+	for _, name := range names {
+		m := manifest{disk: diskio.OS{}, path: filepath.Join(dir, name)}
+		if err := m.read(); err != nil || m.HasAckedRows {
+			return m.HasAckedRows, err
+		}
+	}
+	return false, nil
 }
 
 func (s *partitionedObjectSink) heldPath() string { return s.manifest.path + ".held" }

@@ -1,24 +1,22 @@
-package send
+package jobqueue
 
 import (
 	"strings"
 	"testing"
-
-	"weir/stream/wire"
 )
 
 func TestJobsTakeTurnsByPriority(t *testing.T) {
-	var q jobQueue
+	var q Queue[string]
 	push := func(priority int32, records string) {
 		for name := range strings.FieldsSeq(records) {
-			q.push(jobKey{seq: uint64(name[0]), priority: priority}, unassignedRecord{rec: wire.Record{Body: []byte(name)}})
+			q.Push(Key{Seq: uint64(name[0]), Priority: priority}, name)
 		}
 	}
 	var sent []string
 	send := func(credit int) {
-		q.sendInTurn(func(u *unassignedRecord) bool {
+		q.SendInTurn(func(name *string) bool {
 			if credit--; credit >= 0 {
-				sent = append(sent, string(u.rec.Body))
+				sent = append(sent, *name)
 			}
 			return credit >= 0
 		})
