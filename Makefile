@@ -63,7 +63,7 @@ bench:
 	PATH="$(CURDIR)/bench/bin:$$PATH:/usr/sbin" $(if $(BENCH_POSTGRES),,$(if $(shell command -v pg_virtualenv),pg_virtualenv -t -o fsync=on env BENCH_POSTGRES=postgres://localhost/postgres)) withservers bench $(BENCH)
 	$(if $(BENCH),,$(MAKE) bench-queues)
 
-# Python functions in weir, a process pool, Dask and Celery. BENCH has flags, such as --jobs wait or --peer-runs 0.
+# Python functions in weir, a process pool, Dask, Celery, Ray Data and Daft. BENCH has flags, such as --jobs wait or --peer-runs 0.
 bench-functions:
 	go build -o bench/bin/ ./cmd/weir
 	python3 -m venv bench/bin/venv

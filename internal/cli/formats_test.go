@@ -34,7 +34,7 @@ var duckDBFormats = map[fileformat.Format]struct{ write, read string }{
 // taps read, and reads what the sinks write.
 func TestEachFormatInEachConnector(t *testing.T) {
 	tier.In(t, tier.E2E)
-	tier.Need(t, "duckdb")
+	tier.Need(t, "duckdb", "python3")
 	r := newConnectorRig(t, "unused")
 	server := miniotest.Start(t, "bucket")
 	r.env = server.Env()
@@ -58,6 +58,8 @@ func TestEachFormatInEachConnector(t *testing.T) {
 		}
 	}
 	r.writeFile("rows.jsonl", formatRows)
+	r.writeFile("items.py", "def items(rows):\n    yield from rows\n")
+	r.writeFile("rows.json", "["+strings.Replace(formatRows, "\n", ",", 1)+"]")
 	for _, extension := range fileformat.Extensions() {
 		for _, compression := range []string{"", ".gz", ".zst"} {
 			name, dir := "x"+extension+compression, "case"+extension+compression+".d"
@@ -115,8 +117,8 @@ graph: |
 roles:
   rows:      {tap: {file: rows.jsonl}}
   each:      {tap: {glob: 'rows.json?'}}
-  files:     {tap: {glob: 'row?.jsonl'}, records: file}
-  split:     {jq: .}
+  files:     {tap: {glob: 'row?.json'}, records: file}
+  split:     {function: 'items.py:items'}
   file:      {sink: {file: 'DIR/file-NAME'}}
   input:     {sink: {file: 'DIR/{input}-NAME'}}
   series:    {sink: {s3: 's3://bucket/DIR/series/{n}-NAME'}}
@@ -139,8 +141,8 @@ graph: in -> score -> postgres, sqlite
 roles:
   in:       {tap: {file: in.jsonl}}
   score:    {function: 'tasks.py:score'}
-  postgres: {sink: {postgres: '${URL}', table: t, columns: {n: 'json:n', score: 'json:score', label: 'json:label'}}}
-  sqlite:   {sink: {sqlite: out.db, table: t, columns: {n: 'json:n', score: 'json:score', label: 'json:label'}}}
+  postgres: {sink: {postgres: {url: '${URL}', table: t, columns: {n: 'json:n', score: 'json:score', label: 'json:label'}}}}
+  sqlite:   {sink: {sqlite: {file: out.db, table: t, columns: {n: 'json:n', score: 'json:score', label: 'json:label'}}}}
 `)
 	query := func(want, program string, args ...string) {
 		cmd := exec.Command(program, args...)

@@ -35,7 +35,7 @@ internal/connector/file                  <- internal/connector, internal/connect
 internal/connector/file/diskio, internal/connector/file/textformat <- stream
 internal/connector/file/logrotate        <- internal/connector/text
 internal/connector/file/perinput         <- internal/connector, internal/connector/file/*, internal/connector/filetable, internal/connector/parquet/pqfile, internal/connector/text, stream
-internal/connector/file/perrecord        <- internal/connector, internal/connector/file/diskio, internal/connector/filetable, internal/connector/store, internal/ship/largefile, stream
+internal/connector/file/perrecord        <- internal/connector, internal/connector/file/diskio, internal/connector/file/textformat, internal/connector/filetable, internal/connector/store, internal/ship/largefile, stream
 internal/connector/file/publish          <- internal/connector/file/diskio, internal/connector/filetable
 internal/connector/file/read             <- internal/connector, internal/connector/file/logrotate, internal/connector/file/perinput, internal/connector/file/read/*, internal/connector/filetable, internal/connector/parquet, internal/connector/text, internal/ship/largefile, stream
 internal/connector/file/read/filecatalog <- internal/connector/file/read/filepos

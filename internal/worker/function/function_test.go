@@ -271,7 +271,7 @@ func TestReturnedDataFrameIsBadAndNamesTheSetting(t *testing.T) {
 }
 
 func TestNaNReachesOnlyPython(t *testing.T) {
-	for suffix, want := range map[string]string{"py": "out [null,"-Infinity"] | done", "mjs": "poison *not a JSON document*"} {
+	for suffix, want := range map[string]string{"py": `out [null,"-Infinity"] | done`, "mjs": "poison *not a JSON document*"} {
 		settings := Settings{File: "testdata/tasks." + suffix, Name: "act", RecordMax: 1024}
 		stdout, _, _ := runRunner(t, "", settings, `{"id":1,"attempt":1,"body":"[NaN, -Infinity]"}`+"\n")
 		if got := strings.Join(describeResponses(t, stdout)[1], " | "); !matches("*"+want, got) {

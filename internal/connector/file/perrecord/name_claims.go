@@ -70,6 +70,8 @@ type claimingSink struct {
 	// legacyOwners holds what release 0.6.0 has recorded, by the hash of each name.
 	legacyOwners    map[uint64]legacyOwner
 	replacedWarning sync.Once
+	// recordByName has the ID, without its Sum, of the newest result of a file under each of up to maxTrackedNames names.
+	recordByName map[string]stream.ID
 }
 
 // ClaimNames wraps a sink so that inputs do not silently replace each other's results, even in different runs. template
@@ -80,7 +82,8 @@ func ClaimNames(sink NamingSink, template string, encode Encoder, env connector.
 	if err != nil {
 		return nil, errors.Join(err, sink.Close())
 	}
-	return &claimingSink{NamingSink: sink, env: env, template: template, encode: encode, legacyOwners: legacyOwners}, nil
+	return &claimingSink{NamingSink: sink, env: env, template: template, encode: encode, legacyOwners: legacyOwners,
+		recordByName: make(map[string]stream.ID)}, nil
 }
 
 // ConsumesFileRefs reports whether the wrapped sink stores files that travel by reference.
@@ -113,6 +116,9 @@ func (s *claimingSink) Write(ctx context.Context, records []stream.Record, seen 
 			record = &encoded
 		}
 		c, err := s.claimFor(record)
+		if err == nil {
+			err = s.checkSiblings(c)
+		}
 		if err != nil {
 			return stream.Poison(err)
 		}
@@ -153,6 +159,25 @@ func (s *claimingSink) claimFor(r *stream.Record) (nameClaim, error) {
 		c.ReadAt = time.Now().UnixNano() // Without a version, the time only serves the eviction of old rows.
 	}
 	return c, err
+}
+
+// checkSiblings returns an error if another result of the same file has the claim's name, which the file table cannot tell from
+// a redelivery. A name with {key} may be meant to keep only the latest record.
+func (s *claimingSink) checkSiblings(c nameClaim) error {
+	if !c.IsFromFile || strings.Contains(s.template, "{key}") {
+		return nil
+	}
+	id := c.record.ID
+	id.Sum = 0
+	other, found := s.recordByName[c.name]
+	if found && other.Source == id.Source && other.Gen == id.Gen && other.Seq == id.Seq && other.Path != id.Path {
+		return fmt.Errorf("%s has several results with the name %s: add {id} to the name, or write them to a file sink with {input}", c.Source, c.name)
+	}
+	if len(s.recordByName) == maxTrackedNames {
+		clear(s.recordByName)
+	}
+	s.recordByName[c.name] = id
+	return nil
 }
 
 // errSuperseded means that a record descends from an older version of its input than the existing output does.
