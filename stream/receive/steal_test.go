@@ -20,7 +20,6 @@ import (
 	"weir/internal/tier"
 	"weir/stream"
 	"weir/stream/datapath"
-	"weir/stream/send"
 	"weir/topology"
 )
 

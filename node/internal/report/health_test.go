@@ -8,7 +8,6 @@ import (
 	"weir/consensus/state"
 	"weir/internal/failure/health"
 	"weir/stream/datapath"
-	"weir/stream/send"
 	"weir/topology"
 )
 

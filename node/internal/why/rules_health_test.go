@@ -10,7 +10,6 @@ import (
 	"weir/node/api"
 	"weir/node/internal/report"
 	"weir/stream/datapath"
-	"weir/stream/send"
 	"weir/topology"
 )
 

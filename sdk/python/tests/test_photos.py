@@ -1,4 +1,4 @@
-"""Runs the first example of docs/guides/python-pipelines.md in each setting. .ci/sdk-pipelines provides what it needs."""
+"""Runs the photo example of the Python guide in each setting. .ci/sdk-pipelines provides what it needs."""
 
 import io
 import itertools
