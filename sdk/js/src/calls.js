@@ -426,7 +426,7 @@ function parseRecord({ body, path }, codec) {
     try {
       return lines.map((line) => codec.decode(line));
     } catch (cause) {
-      throw new BadDocument("not a JSON document", { cause });
+      throw new BadDocument("not a JSON document (plain text needs a parse step first)", { cause });
     }
   }
 }

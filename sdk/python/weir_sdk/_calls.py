@@ -496,7 +496,7 @@ def _parse_record(frame: Frame, decode: Decoder) -> list[object]:
         except ValueError:
             return decode_lines(frame["body"], decode)
     except (ValueError, RecursionError) as error:
-        raise BadDocument(f"not a JSON document: {error}") from None
+        raise BadDocument(f"not a JSON document (plain text needs a parse step first): {error}") from None
 
 
 def _is_block(frame: Frame) -> bool:

@@ -118,7 +118,7 @@ def _restore_floats(value_type: Any, value: Any) -> object:
 
 
 def with_untyped_numbers(encode: Callable[[object], str], columns: Any) -> Callable[[object], str]:
-    """Return an encoder that sends a NaN or an infinity as a buffer if a later function would take its text for text."""
+    """Return an encoder that sends a NaN or an infinity as a buffer if a later function would get it as text."""
     if not (results := columns.get("results")):
         return encode
     spelled_types = (_NonFinite,) if columns["only_numbers"] else (float, Decimal)  # Others are buffers anyway.
