@@ -259,7 +259,7 @@ func TestDocsLinks(t *testing.T) {
 			if _, err := os.Stat(filepath.Join(repoRoot, path)); err != nil {
 				t.Errorf("%s: %v", name, err)
 			}
-			heading := strings.ReplaceAll(strings.TrimPrefix(m[2], "#"), "-", ":?[ -]") // An anchor omits the colon of "mode: each".
+			heading := strings.ReplaceAll(strings.TrimPrefix(m[2], "#"), "-", "[:,]?[ -]") // An anchor omits colons and commas.
 			if heading == "" {
 				continue
 			}

@@ -94,7 +94,7 @@ func TestDirectDownload(t *testing.T) {
 		"no If-Match":    {onFirstGet: ignoreIfMatch, isRelayed: true},
 		"another server": {onAll: ignoreIfMatch, isRelayed: true, detour: "another server"},
 		"forbidden":      {onAll: respondWith(http.StatusForbidden), isRelayed: true, detour: "status 403"},
-		"no response":    {onAll: func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }, isRelayed: true, detour: "EOF"},
+		"no response":    {onAll: func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }, isRelayed: true, detour: "no valid response"},
 	} {
 		for _, isSmall := range []bool{false, true} {
 			store, requests := c.onAll, new(atomic.Int32)
