@@ -27,6 +27,7 @@ const (
 	moreInput      rerunChange = "input is added"
 	editedRole     rerunChange = "a role is edited"
 	correctedInput rerunChange = "a line is corrected"
+	damagedInput   rerunChange = "input is added, and a damaged file is removed after a run"
 )
 
 const (
@@ -131,6 +132,9 @@ func (s *rerunScenario) play() {
 	if hasInputFiles := s.tap.hasFiles() || s.tap.feedsAgain(); hasInputFiles && !s.tap.Follows && !s.tap.Endless && !s.consumesInput() {
 		changes = append(changes, correctedInput)
 	}
+	if strings.Contains(s.tapYAML, "glob: 'src/*'") && s.tap.name != wholeFilesCase && !s.tap.Endless && s.mode == withDataDir {
+		changes = append(changes, damagedInput)
+	}
 	s.rng.Shuffle(len(changes), func(i, j int) { changes[i], changes[j] = changes[j], changes[i] })
 	for _, change := range append([]rerunChange{moreInput}, changes...) {
 		s.apply(change)
@@ -147,13 +151,19 @@ func (s *rerunScenario) apply(change rerunChange) {
 	if s.consumesInput() && s.tap.feedsAgain() {
 		s.shell(": >in.txt")
 	}
-	if change == moreInput || s.tap.Endless { // Only the results of new input show that a run without an end has caught up.
+	if change == moreInput || change == damagedInput || s.tap.Endless { // Only the results of new input show that a run without an end has caught up.
 		f.addBatch()
 		s.tapYAML = generatedRecords.ReplaceAllString(s.tapYAML, fmt.Sprint("records: ", f.items))
 	}
 	switch change {
 	case editedRole:
 		s.version++
+	case damagedInput:
+		s.shell("seq 100 | gzip | head -c 12 >src/0.gz")
+		if run := s.run(""); run.code != exitcode.Data && run.code != exitcode.Config {
+			s.t.Fatalf("the run with a damaged file has exited with %d:\n%s", run.code, run.output())
+		}
+		s.shell("rm src/0.gz")
 	case correctedInput:
 		s.correctedItem = f.items
 		first := f.items + 1 - batchItems // Each batch has its own files, unless all lines are in one.
