@@ -236,7 +236,7 @@ func s3Tap(role string) tapCase {
 
 func redisTap(r *connectorRig) (string, func(int, int)) {
 	keys, connect := r.startRedis()
-	return "{tap: {redis: {" + keys + "}}}", func(first, end int) {
+	return "{tap: {redis: {" + keys + ", field: body}}}", func(first, end int) {
 		c := connect()
 		var adds rueidis.Commands
 		for _, line := range r.input(first, end) {

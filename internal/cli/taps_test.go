@@ -118,7 +118,7 @@ const redisTapPipeline = `
 pipeline: entries
 graph: in -> out
 roles:
-  in:  {tap: {redis: {url: %s, stream: numbers}}, nodes: 2}
+  in:  {tap: {redis: {url: %s, stream: numbers, field: body}}, nodes: 2}
   out: {sink: {file: out.txt}}
 `
 

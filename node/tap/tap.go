@@ -59,7 +59,7 @@ type (
 	// PEM files for TLS.
 	HTTPListen = http.Listen
 	// RedisStream configures Redis, which reads Stream from the server at URL. Field selects the field that becomes the
-	// record's body. By default that is an entry's only field, or else all its fields as JSON.
+	// record's body. By default, the body has all fields as a JSON object.
 	RedisStream = redis.Stream
 	// RunProgram runs a program once, with its output going to stdout. Its type is
 	//

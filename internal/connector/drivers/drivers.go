@@ -24,5 +24,6 @@ func Register() {
 	postgresconfig.Slot.Register(postgres.Driver{})
 	redisconfig.Slot.Register(redis.Driver{})
 	s3config.Slot.Register(s3.Driver{})
+	s3.RegisterForPublishing()
 	sqliteconfig.Slot.Register(sqlite.Driver{})
 }

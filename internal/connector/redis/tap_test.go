@@ -70,7 +70,7 @@ func TestAgainComparesFirstEntry(t *testing.T) {
 		key := fmt.Sprint("again", i)
 		runCommand(t, c, "XADD "+key+" 1-1 body one")
 		runCommand(t, c, "XADD "+key+" 2-1 body two")
-		tp, err := NewTap(Stream{URL: server.URL(), Stream: key}, text.Config{})
+		tp, err := NewTap(Stream{URL: server.URL(), Stream: key, Field: "body"}, text.Config{})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -107,7 +107,7 @@ func TestTapSurvivesOutages(t *testing.T) {
 	tier.In(t, tier.Gate)
 	server := servertest.Redis(t)
 	c := redistest.Client(t, server.URL())
-	r := openReader(t, Stream{URL: server.URL(), Stream: "s"}, text.Config{}, nil)
+	r := openReader(t, Stream{URL: server.URL(), Stream: "s", Field: "body"}, text.Config{}, nil)
 	var positions []stream.Position
 	step := func(from, to int) {
 		t.Helper()
@@ -136,7 +136,7 @@ func TestTapSurvivesOutages(t *testing.T) {
 	server.Thaw()
 	step(200, 300)
 	for _, i := range []int{0, 99, 150, 298} {
-		again := openReader(t, Stream{URL: server.URL(), Stream: "s"}, text.Config{}, positions[i])
+		again := openReader(t, Stream{URL: server.URL(), Stream: "s", Field: "body"}, text.Config{}, positions[i])
 		for j := i + 1; j < 300; j++ {
 			body, pos, err := taptest.NextWithin(t, again, 10*time.Second)
 			if want := fmt.Sprintf("line-%d", j); err != nil || body != want || !bytes.Equal(pos, positions[j]) {
@@ -151,7 +151,7 @@ func TestEntryBodies(t *testing.T) {
 	server := servertest.Redis(t)
 	c := redistest.Client(t, server.URL())
 	for i, tc := range []struct{ field, entry, want string }{
-		{"", "a x", "x"},
+		{"", "a x", `{"a":"x"}`},
 		{"", "b 2 a <1>", `{"a":"<1>","b":"2"}`},
 		{"b", "b 2 a 1", "2"},
 		{"", "a 1 a 2", `error: STREAM, entry 1-1: it has field "a" twice`},
@@ -159,7 +159,7 @@ func TestEntryBodies(t *testing.T) {
 		{"", "a \xff b 2", `error: STREAM, entry 1-1: field "a" is not UTF-8, which JSON needs: set field to read one field as the record`},
 		{"a", "a \xff b 2", "\xff"},
 		{"c", "b 2 a 1", `error: STREAM, entry 1-1: it has no field "c"`},
-		{"", "a 123456789", "error: STREAM, entry 1-1: it has 9 bytes, more than 8: raise record-max"},
+		{"a", "a 123456789", "error: STREAM, entry 1-1: it has 9 bytes, more than 8: raise record-max"},
 	} {
 		name := fmt.Sprint("s", i)
 		runCommand(t, c, "XADD "+name+" 1-1 "+tc.entry)
@@ -205,7 +205,7 @@ func TestTapDetectsTrimmedAndDeletedStream(t *testing.T) {
 					runCommand(t, c, fmt.Sprintf("XADD %s %d-1 id %d-1", key, j, j))
 				}
 				var log bytes.Buffer
-				in, cfg := Stream{URL: server.URL(), Stream: key}, text.Config{Log: slog.New(slog.NewTextHandler(&log, nil))}
+				in, cfg := Stream{URL: server.URL(), Stream: key, Field: "id"}, text.Config{Log: slog.New(slog.NewTextHandler(&log, nil))}
 				r := openReader(t, in, cfg, nil)
 				r.(*entryReader).batchSize = 1 // disables read-ahead
 				var pos stream.Position

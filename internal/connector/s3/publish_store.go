@@ -33,7 +33,8 @@ const (
 	publishRetryPeriod = 30 * time.Second
 )
 
-func init() { publish.RegisterObjectStore(new(publishStore)) }
+// RegisterForPublishing lets package publish work with objects.
+func RegisterForPublishing() { publish.RegisterObjectStore(new(publishStore)) }
 
 // publishStore implements publish.ObjectStore.
 type publishStore struct {

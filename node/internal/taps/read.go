@@ -142,13 +142,7 @@ func (t *Reader) readPartition(run *partitionRun) error {
 	if err != nil {
 		return err
 	}
-	if cfg.Next == 0 {
-		cfg.Position = nil // The position was the end of the first record, and only served to verify the input.
-	} else {
-		t.Hooks.Sometimes("a partition is read on")
-		t.Log.Info("resuming a partition from its checkpoint", "role", t.Key.Role, "partition", run.part.name, "next", cfg.Next)
-	}
-	run.part.lag.RecordAck(run.acked)
+	t.beginAtCheckpoint(run, &cfg)
 	readerCaps = connector.ReaderCapabilitiesOf(cfg.Reader)
 	checkpoints.reader = readerCaps
 	if readerCaps.Damage != nil && !run.isPrevious {
@@ -178,6 +172,17 @@ func (t *Reader) readPartition(run *partitionRun) error {
 		return t.handleInputReset(run, t.nextGenerationID(), err)
 	}
 	return err
+}
+
+// beginAtCheckpoint records where the reader of cfg, which has just been opened, begins.
+func (t *Reader) beginAtCheckpoint(run *partitionRun, cfg *send.SourceConfig) {
+	if cfg.Next == 0 {
+		cfg.Position = nil // The position was the end of the first record, and only served to verify the input.
+	} else {
+		t.Hooks.Sometimes("a partition is read on")
+		t.Log.Info("resuming a partition from its checkpoint", "role", t.Key.Role, "partition", run.part.name, "next", cfg.Next)
+	}
+	run.part.lag.RecordAck(run.acked)
 }
 
 // runSource sends the records of an open partition until the read ends, and then closes its reader.

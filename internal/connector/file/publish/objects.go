@@ -47,7 +47,7 @@ type ObjectStore interface {
 
 var registeredStore atomic.Pointer[ObjectStore]
 
-// RegisterObjectStore is called by the package with the client library, which only a program's entry point links.
+// RegisterObjectStore is called with the drivers, which only a program's entry point links.
 func RegisterObjectStore(store ObjectStore) { registeredStore.Store(&store) }
 
 // objects panics without a store. No sink could have written an object then.
