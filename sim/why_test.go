@@ -88,7 +88,7 @@ func TestWhyFindsBottleneck(t *testing.T) {
 		wantText      string
 	}{
 		{name: "slow tap", cause: api.CauseSlowTap, graph: line, roles: []node.Role{newUnboundedTap(10*ms, 10), slowRole("a", ms, 0)},
-			wantText: `^tap limits it \(1 node, busy 100 %, 100 records/s\)\. It cannot read faster: 10 ms a record`},
+			wantText: `^tap limits it \(1 node, busy 100 %, 100 lines/s\)\. It cannot read faster: 10 ms a record`},
 		{name: "slow, with handlers to spare", cause: api.CauseSlowTap, graph: line,
 			roles: []node.Role{newUnboundedTap(time.Second, 10), slowRole("a", 3*time.Second, 0)}},
 		{name: "dead node", cause: api.CauseNoNode, graph: line, roles: []node.Role{newUnboundedTap(10*ms, 10), slowRole("a", ms, 0)},

@@ -131,7 +131,11 @@ func TestReadsCountAsCode(t *testing.T) {
 			}
 			changes = append(changes, c)
 		}
-		checkReadChanges(t, "NODE="+l.path("node")+" ON=--on=a\nmkdir work; cd work\n"+readsProject, changes, l.userCommand)
+		project := readsProject
+		for _, name := range []string{"cache.json", "calls.txt", "seen.txt"} { // A host rejects files in the working directory.
+			project = strings.ReplaceAll(project, `"`+name+`"`, `"`+l.path("a", name)+`"`)
+		}
+		checkReadChanges(t, "NODE="+l.path("node")+" ON=--on=a\nmkdir work; cd work\n"+project, changes, l.userCommand)
 	})
 }
 

@@ -103,7 +103,7 @@ func TestSupervisorReportsOutcome(t *testing.T) {
 	}{
 		{"finished", fakeNodeConfig{EndAt: 3}, exitcode.OK, ``, `^$`},
 		{"a pipeline that fails", fakeNodeConfig{EndAt: 2, Fail: &api.Pipeline{Reason: "grep: exit 2: bad", ExitCode: 65}},
-			65, `^grep: exit 2: bad$`, `^$`},
+			65, `^grep: exit 2: bad; with --data-dir DIR, weir keeps its progress`, `^$`},
 		{"a failure without a code", fakeNodeConfig{EndAt: 2, Fail: &api.Pipeline{Reason: "why"}}, exitcode.Failed, `^why$`, `^$`},
 		{"the reader has gone", fakeNodeConfig{EndAt: 2, Fail: &api.Pipeline{Reason: "broken pipe", ExitCode: exitcode.BrokenPipe}},
 			exitcode.BrokenPipe, `^exit$`, `^$`},
