@@ -29,7 +29,7 @@ func DescribeDestination(s *Sink) string {
 // tableID combines the names of the table and of the key columns, so two sinks have the same tableID only if both match.
 func UpsertKeyFunc(s *Sink) (tableID string, appendKey func(dst, line []byte, header map[string]string) []byte) {
 	settings := cmp.Or(s.tableSettings(), new(table.Settings))
-	columns, keyColumns := settings.Columns, settings.Upsert
+	columns, keyColumns := settings.KnownColumns(), settings.Upsert
 	paths := make([]fieldpath.Path, len(keyColumns))
 	for i, name := range keyColumns {
 		paths[i] = fieldpath.Parse(strings.TrimPrefix(columns[name], "json:"))

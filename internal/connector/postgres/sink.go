@@ -225,12 +225,15 @@ func (s *sink) insertInChunks(ctx context.Context, tx pgx.Tx, rows []table.Row, 
 
 // copyOrInsert writes rows with COPY if possible, and otherwise with one INSERT.
 func (s *sink) copyOrInsert(ctx context.Context, tx pgx.Tx, rows []table.Row) error {
+	if s.TakesColumnsFromTable() {
+		return s.upsertFields(ctx, tx, rows)
+	}
 	if s.stmts.copy != "" && len(rows) >= MinCopyRows {
 		if copied, err := s.copyRows(ctx, tx, rows); copied || err != nil {
 			return err
 		}
 	}
-	args, err := s.columnArrays(ctx, rows)
+	args, err := s.columnArrays(ctx, rows, table.AllColumns)
 	if err != nil {
 		return err
 	}
@@ -245,11 +248,11 @@ func (s *sink) copyOrInsert(ctx context.Context, tx pgx.Tx, rows []table.Row) er
 	return err
 }
 
-// columnArrays returns the arguments of the INSERT: one array for each column, with the values of all rows.
-func (s *sink) columnArrays(ctx context.Context, rows []table.Row) ([]any, error) {
+// columnArrays returns the arguments of the INSERT: one array for each column of set, with the values of all rows.
+func (s *sink) columnArrays(ctx context.Context, rows []table.Row, set table.FieldSet) ([]any, error) {
 	ids := make([][]byte, len(rows))
 	lines := make([]int32, len(rows))
-	columns := make([][][]byte, len(s.Columns))
+	columns := make([][][]byte, len(table.Select(set, s.Columns)))
 	for i := range columns {
 		columns[i] = make([][]byte, len(rows))
 	}
@@ -261,7 +264,7 @@ func (s *sink) columnArrays(ctx context.Context, rows []table.Row) ([]any, error
 			return nil, err
 		}
 		ids[i], lines[i] = r.ID, r.Line
-		for k, v := range values {
+		for k, v := range table.Select(set, values) {
 			if v.Kind != jq.Null {
 				valueBuf = append(valueBuf, v.Text...)
 				columns[k][i] = valueBuf[len(valueBuf)-len(v.Text):]
@@ -281,6 +284,9 @@ func (s *sink) columnArrays(ctx context.Context, rows []table.Row) ([]any, error
 // ensureConnected connects if there is no usable connection, creates missing tables, and builds the statements.
 func (s *sink) ensureConnected(ctx context.Context) error {
 	if s.conn != nil && !s.conn.IsClosed() && s.stmts.insert != "" {
+		if s.TakesColumnsFromTable() {
+			return s.refreshTableColumns(ctx)
+		}
 		return nil
 	}
 	s.disconnect()

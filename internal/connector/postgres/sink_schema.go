@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -27,6 +28,10 @@ type sinkStatements struct {
 	// Only an upsert has these. They take the same parameters as insert.
 	insertNew            string // leaves an existing row alone
 	find, findAndCompare string // see findSQL
+
+	// An upsert that takes its columns from the table builds its statements from these.
+	typesByName map[string]columnType
+	selectExprs []string
 }
 
 // buildStatements reads the table's columns from the catalog and builds the statements for them. It creates the
@@ -35,6 +40,11 @@ func (s *sink) buildStatements(ctx context.Context) (stmts sinkStatements, err e
 	types, err := s.ensureTable(ctx)
 	if err != nil {
 		return stmts, err
+	}
+	if s.TakesColumnsFromTable() {
+		if err := s.SetTableColumns(slices.Sorted(maps.Keys(types))); err != nil {
+			return stmts, err
+		}
 	}
 	schema := resolveColumnCase(s.Schema, types)
 	// nullArrays stands in for arrayParams in the EXPLAIN, which is run without parameters.
@@ -82,6 +92,7 @@ func (s *sink) buildStatements(ctx context.Context) (stmts sinkStatements, err e
 	stmts.failsOnDuplicate = clause == ""
 	if s.IsUpsert() {
 		lines := typedLinesSQL(schema, selectExprs, arrayParams)
+		stmts.typesByName, stmts.selectExprs = types, selectExprs
 		stmts.insertNew = s.insertSQL(schema, selectExprs, arrayParams) + schema.SkipOnConflictSQL()
 		stmts.find, stmts.findAndCompare = s.findSQL(schema, types, lines, false), s.findSQL(schema, types, lines, true)
 	}
@@ -112,11 +123,16 @@ func resolveColumnCase(s table.Schema, types map[string]columnType) table.Schema
 // result of the expressions selectExprs for each row.
 func (s *sink) insertSQL(schema table.Schema, selectExprs, arrays []string) string {
 	from := typedLinesSQL(schema, selectExprs, arrays)
-	if s.IsUpsert() { // a statement may update each row only once, so keep only the last line for each key
-		from = fmt.Sprintf(`DISTINCT ON (%[1]s) %[2]s FROM (SELECT "row number", %[3]s) AS typed ORDER BY %[1]s, "row number" DESC`,
-			schema.KeySQL(), schema.ColumnListSQL(), from)
+	if s.IsUpsert() {
+		from = lastLinesSQL(schema, selectExprs, arrays)
 	}
 	return `INSERT INTO ` + s.quotedTable + ` (` + schema.ColumnListSQL() + `) SELECT ` + from
+}
+
+// lastLinesSQL is like typedLinesSQL, but keeps only the last line of each key, since a statement may update a row only once.
+func lastLinesSQL(schema table.Schema, selectExprs, arrays []string) string {
+	return fmt.Sprintf(`DISTINCT ON (%[1]s) %[2]s FROM (SELECT "row number", %[3]s) AS typed ORDER BY %[1]s, "row number" DESC`,
+		schema.KeySQL(), schema.ColumnListSQL(), typedLinesSQL(schema, selectExprs, arrays))
 }
 
 // typedLinesSQL returns the text after SELECT of a query that unnests the arrays. Its rows have a "row number", from 1.
@@ -195,6 +211,9 @@ func (s *sink) ensureTable(ctx context.Context) (map[string]columnType, error) {
 	}
 	types, err := s.loadColumnTypes(ctx)
 	if pe, ok := errors.AsType[*pgconn.PgError](err); ok && pe.Code == "42P01" { // undefined_table
+		if s.TakesColumnsFromTable() {
+			return nil, s.SetTableColumns(nil)
+		}
 		fieldTypes, chooseErr := s.chooseFieldTypes(ctx)
 		if chooseErr != nil {
 			return nil, chooseErr

@@ -123,6 +123,9 @@ func (s *sink) ensureOpen(ctx context.Context) error {
 	if _, err := os.Stat(filepath.Dir(s.path)); errors.Is(err, fs.ErrNotExist) { // SQLite would only report that it cannot open the file
 		return store.Permanent.Wrap(fmt.Errorf("%s: the directory %s does not exist: make it first", s.displayName, filepath.Dir(s.path)))
 	}
+	if _, err := os.Stat(s.path); errors.Is(err, fs.ErrNotExist) && s.TakesColumnsFromTable() {
+		return s.setTableColumns(nil)
+	}
 	pragmas := []string{fmt.Sprintf("busy_timeout(%d)", busyTimeoutMillis), fmt.Sprintf("cache_size(-%d)", pageCacheKiB), "synchronous(EXTRA)"}
 	pragmas = append(pragmas, "fullfsync(1)") // On macOS, a plain fsync leaves the commit in the disk's cache.
 	q := url.Values{"_pragma": pragmas, "_txlock": {"immediate"}}
@@ -131,8 +134,12 @@ func (s *sink) ensureOpen(ctx context.Context) error {
 		return err
 	}
 	db.SetMaxOpenConns(1)
-	// Record IDs are BLOBs. Columns for JSON fields get no type, so numbers stay numbers and strings stay text.
-	_, err = db.ExecContext(ctx, s.CreateTableSQL(s.quotedTable, "BLOB", nil))
+	if s.TakesColumnsFromTable() {
+		err = s.loadTableColumns(ctx, db.QueryRowContext)
+	} else {
+		// Record IDs are BLOBs. Columns for JSON fields get no type, so numbers stay numbers and strings stay text.
+		_, err = db.ExecContext(ctx, s.CreateTableSQL(s.quotedTable, "BLOB", nil))
+	}
 	// Prepare a one-row INSERT. An unsuitable table then fails here, and its error is not mistaken for that of a bad line.
 	if err == nil {
 		var insert *sql.Stmt
@@ -174,6 +181,13 @@ func (s *sink) runTx(ctx context.Context, useSavepoints bool, fn func(table.Tran
 		return err
 	}
 	ins := &txInserter{sink: s, tx: tx, useSavepoints: useSavepoints, prepared: make(map[insertShape]*sql.Stmt)}
+	if s.TakesColumnsFromTable() {
+		if err := s.loadTableColumns(ctx, tx.QueryRowContext); err != nil {
+			_ = tx.Rollback() // Nothing was written.
+			return err
+		}
+		ins.preparedByFields = make(map[table.FieldSet]fieldStatements)
+	}
 	finder := &txFinder{sink: s, tx: tx, prepared: make(map[findShape]*sql.Stmt)}
 	err = fn(table.Transaction{
 		Insert: func(rows []table.Row) error { return ins.insert(ctx, rows) },

@@ -16,6 +16,11 @@ const keyCollationSQL = `SELECT coalesce((SELECT x.coll FROM pragma_index_list(?
 	WHERE l."unique" AND NOT l.partial AND (SELECT count(*) FROM pragma_index_info(l.name)) = ?2
 	AND x.key AND x.name = ?3 COLLATE NOCASE), 'BINARY')`
 
+func (s *sink) keyCollation(ctx context.Context, tx *sql.Tx, column string) (collation string, err error) {
+	err = tx.QueryRowContext(ctx, keyCollationSQL, strings.Trim(s.quotedTable, `"`), len(s.Upsert), column).Scan(&collation)
+	return collation, err
+}
+
 // findShape holds everything that the text of a txFinder's query depends on.
 type findShape struct {
 	rows           int
@@ -78,8 +83,8 @@ func (f *txFinder) prepare(ctx context.Context, shape findShape, bound []int) (e
 			sameValues = append(sameValues, stored+" IS "+line+" COLLATE BINARY")
 			continue
 		}
-		var collation string
-		if err := f.tx.QueryRowContext(ctx, keyCollationSQL, strings.Trim(f.quotedTable, `"`), len(f.Upsert), c.Name).Scan(&collation); err != nil {
+		collation, err := f.keyCollation(ctx, f.tx, c.Name)
+		if err != nil {
 			return err
 		}
 		key = append(key, "quote(coalesce("+stored+", "+line+"))")

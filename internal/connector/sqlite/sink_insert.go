@@ -77,6 +77,8 @@ type txInserter struct {
 	useSavepoints bool                      // run each insert under a savepoint, so that the earlier rows survive if SQLite rejects a row
 	prepared      map[insertShape]*sql.Stmt // closed automatically when tx ends
 	inserted      []table.Row               // rows inserted so far; tracked only with useSavepoints
+
+	preparedByFields map[table.FieldSet]fieldStatements // used instead of prepared if the columns are taken from the table
 }
 
 // insert inserts rows. If SQLite rejects one of them and useSavepoints is set, only the rows of this call are rolled
@@ -122,6 +124,9 @@ type boundInsert struct {
 // insertPipelined inserts rows with statements whose row counts are powers of two, so that there are few shapes to
 // prepare. A second goroutine extracts the values from the lines while SQLite executes the earlier statements.
 func (ins *txInserter) insertPipelined(ctx context.Context, rows []table.Row) error {
+	if ins.TakesColumnsFromTable() {
+		return ins.upsertFields(ctx, rows)
+	}
 	statements := make(chan boundInsert, maxQueuedStatements)
 	var stop atomic.Bool
 	go func() { // exits after the last row or when stop is set; the loop below drains the channel
@@ -182,19 +187,26 @@ func (ins *txInserter) execute(ctx context.Context, stmt boundInsert) (err error
 		}
 		ins.prepared[stmt.insertShape] = prepared
 	}
-	result, err := prepared.ExecContext(ctx, stmt.args...)
-	if err == nil && stmt.mustBeNew {
-		if inserted, _ := result.RowsAffected(); inserted == 0 { // The driver never fails here.
-			return table.ErrRowMayBeNewer
-		}
+	inserted, err := ins.exec(ctx, prepared, stmt.args)
+	if err == nil && stmt.mustBeNew && inserted == 0 {
+		return table.ErrRowMayBeNewer
+	}
+	return err
+}
+
+// exec runs a statement, and returns how many rows it has written.
+func (ins *txInserter) exec(ctx context.Context, stmt *sql.Stmt, args []any) (int64, error) {
+	result, err := stmt.ExecContext(ctx, args...)
+	if err == nil {
+		return result.RowsAffected()
 	}
 	if se, ok := errors.AsType[*sqlite.Error](err); ok && se.Code() == sqlite3.SQLITE_ERROR && !strings.Contains(se.Error(), "no such ") {
 		// SQLITE_ERROR is a generic code. The statement was prepared, so its syntax is valid, and the message does not report
 		// a missing table or column. What remains is a failed SQL function, for example on malformed JSON or an overflow.
 		// Either a row or the database may be at fault, so the error is left unclassified.
-		return store.UnclassifiedError{Err: fmt.Errorf("%s: %w", ins.displayName, err)}
+		return 0, store.UnclassifiedError{Err: fmt.Errorf("%s: %w", ins.displayName, err)}
 	}
-	return err
+	return 0, err
 }
 
 // driverValue converts a column value to the Go value to bind. Bytes that are not valid text become a BLOB.

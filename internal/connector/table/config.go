@@ -26,7 +26,8 @@ var columnSourceKinds = []string{"body", "header", "json"}
 type Settings struct {
 	Table string
 	// Columns maps each column to where its value comes from: "body" for the entire line, "header:NAME" for a header of the
-	// record, or "json:FIELD" for a field of the line. If it is empty, the line goes into a column named "body".
+	// record, or "json:FIELD" for a field of the line. If it is empty, the line goes into a column named "body", or
+	// with Upsert, each of its fields into the column of that name.
 	Columns map[string]string `json:",omitempty"`
 	// Upsert lists the Columns that form the table's unique key. A line then updates the row that has its key.
 	Upsert []string `json:",omitempty"`
@@ -35,7 +36,19 @@ type Settings struct {
 // Traits returns the traits that all database sinks have. A redelivered line is never stored twice, because the table has
 // a unique index: on the Upsert columns, or else on the record's ID and the line's index.
 func (s *Settings) Traits() connector.SinkTraits {
-	return connector.SinkTraits{Repeats: connector.DuplicatesNever, Stores: connector.StoresRows, Upserts: len(s.Upsert) > 0, Columns: s.Columns}
+	return connector.SinkTraits{Repeats: connector.DuplicatesNever, Stores: connector.StoresRows, Upserts: len(s.Upsert) > 0, Columns: s.KnownColumns()}
+}
+
+// KnownColumns is like Columns, but has the key of an upsert that takes its other columns from the table.
+func (s *Settings) KnownColumns() map[string]string {
+	if len(s.Columns) > 0 || len(s.Upsert) == 0 {
+		return s.Columns
+	}
+	columns := make(map[string]string)
+	for _, name := range s.Upsert {
+		columns[name] = "json:" + name
+	}
+	return columns
 }
 
 // Keys declares the keys "table", "columns" and "upsert". The table name may have up to maxNameParts dot-separated parts.
@@ -67,8 +80,8 @@ func (s *Settings) Keys(maxNameParts int) configkey.Set {
 func decodeColumns(d *configkey.Decoder, n configkey.Node, _ string) (map[string]string, error) {
 	columns := make(map[string]string)
 	err := d.ForEachPair(n, "columns", func(name string, keyNode, valueNode configkey.Node) error {
-		if !configkey.IsVariableName(name) || len(name) > MaxNameBytes {
-			return d.Errorf(keyNode, "a column is %q: letters a-z and A-Z, digits and _ are allowed, %d at most", configkey.Truncate(name), MaxNameBytes)
+		if err := checkColumnName(d, keyNode, name); err != nil {
+			return err
 		}
 		source, err := d.Text(valueNode, "column "+name)
 		if err != nil {
@@ -96,15 +109,12 @@ func (s *Settings) DecodeUpsert(d *configkey.Decoder, sinkNode configkey.Node) (
 	if n == nil {
 		return nil
 	}
-	if len(s.Columns) == 0 {
-		return d.Errorf(n, "upsert requires columns, as in {columns: {id: json:id, name: json:name}, upsert: [id]}")
-	}
 	if _, isScalar := configkey.Scalar(n); isScalar {
 		n = configkey.AsList(n)
 	}
 	listed := make(map[string]bool)
 	s.Upsert, err = configkey.DecodeList(d, n, "upsert", "[id]", func(v configkey.Node) (string, error) {
-		name, err := d.Enum(v, "a column of upsert", slices.Sorted(maps.Keys(s.Columns)))
+		name, err := s.decodeKeyColumn(d, v)
 		if listed[name] {
 			err = d.Errorf(v, "upsert names the column %s twice", name)
 		}
@@ -112,6 +122,24 @@ func (s *Settings) DecodeUpsert(d *configkey.Decoder, sinkNode configkey.Node) (
 		return name, err
 	})
 	return err
+}
+
+func (s *Settings) decodeKeyColumn(d *configkey.Decoder, n configkey.Node) (string, error) {
+	if len(s.Columns) > 0 {
+		return d.Enum(n, "a column of upsert", slices.Sorted(maps.Keys(s.Columns)))
+	}
+	name, err := d.Text(n, "a column of upsert")
+	if err != nil {
+		return "", err
+	}
+	return name, checkColumnName(d, n, name)
+}
+
+func checkColumnName(d *configkey.Decoder, n configkey.Node, name string) error {
+	if !configkey.IsVariableName(name) || len(name) > MaxNameBytes {
+		return d.Errorf(n, "a column is %q: letters a-z and A-Z, digits and _ are allowed, %d at most", configkey.Truncate(name), MaxNameBytes)
+	}
+	return nil
 }
 
 // Config converts the settings to the Config of a sink in env. The columns are sorted by name.

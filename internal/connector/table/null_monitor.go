@@ -26,7 +26,7 @@ const (
 // leaves its column NULL. The wrapper logs the columns that are NULL in all of the first rows, and lets the node's status
 // list those that are NULL in most rows. log may be nil.
 func WarnOfNullColumns(s stream.Sink, columns []Column, log *slog.Logger) stream.Sink {
-	m := &nullMonitor{Sink: s, extractor: newValueExtractor(columns, nil), log: cmp.Or(log, slog.New(slog.DiscardHandler))}
+	m := &nullMonitor{Sink: s, extractor: newValueExtractor(columns, nil, nil), log: cmp.Or(log, slog.New(slog.DiscardHandler))}
 	for i, c := range columns {
 		// IsLine reports that the column names neither a header nor a JSON field. It then holds the entire line, and is never NULL.
 		if !c.IsLine() {

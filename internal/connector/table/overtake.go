@@ -60,7 +60,7 @@ func (w *Writer) WatchAcks(isAcked func(stream.ID) bool) {
 // AllowsOvertaking reports whether the sink can take records that overtake. That needs weir_seen, and a table in which the
 // order of lines matters only within a key.
 func (w *Writer) AllowsOvertaking(ctx context.Context) (isAllowed bool) {
-	if w.guard == nil {
+	if w.guard == nil || w.TakesColumnsFromTable() {
 		return false
 	}
 	err := w.db.Transact(ctx, false, func(tx Transaction) error {

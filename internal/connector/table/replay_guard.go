@@ -346,7 +346,7 @@ func (g *guardedTx) insertReplayed(rows []Row) error {
 		if err != nil {
 			return err
 		}
-		if age == rowIsNewer {
+		if age == rowIsNewer && !g.TakesColumnsFromTable() {
 			g.skipped++
 			continue
 		}

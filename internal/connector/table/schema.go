@@ -13,8 +13,9 @@ import (
 // Config specifies the table that a Postgres or SQLite sink fills, and how lines map to its columns. Each line becomes a
 // row. By default the table has two more columns, the record's ID and the line's number, which form its unique key.
 type Config struct {
-	Table   string
-	Columns []Column // if empty, there is a single column named body
+	Table string
+	// If Columns is empty, an upsert takes them from the table (field_upsert.go). Other sinks then have one column, named body.
+	Columns []Column
 
 	// Upsert, if set, names the Columns that form the unique key instead, and the two default columns are left out. A line
 	// with the key of an existing row updates that row, so the sink must receive its records in order. A line that has no
@@ -44,10 +45,16 @@ type Schema struct {
 
 func newSchema(cfg Config) Schema {
 	columns := cfg.Columns
-	if len(columns) == 0 {
+	var matcher *fieldMatcher
+	if len(columns) == 0 && len(cfg.Upsert) > 0 {
+		matcher = &fieldMatcher{keyFields: cfg.Upsert, values: make([][]byte, len(cfg.Upsert))}
+		for _, name := range cfg.Upsert {
+			columns = append(columns, Column{Name: name, JSON: name})
+		}
+	} else if len(columns) == 0 {
 		columns = []Column{{Name: "body"}}
 	}
-	return Schema{columns, cfg.Upsert, newValueExtractor(columns, cfg.Upsert)}
+	return Schema{columns, cfg.Upsert, newValueExtractor(columns, cfg.Upsert, matcher)}
 }
 
 // RowValues returns the column values of a row. They are valid until the next call. If the line does not fit the
@@ -167,5 +174,5 @@ func (s Schema) IDColumns() (id, line string) {
 	return "id", "line"
 }
 
-// Quoted returns the column's name as an SQL identifier. The name itself must contain no quotes.
-func (c Column) Quoted() string { return `"` + c.Name + `"` }
+// Quoted returns the column's name as an SQL identifier.
+func (c Column) Quoted() string { return `"` + strings.ReplaceAll(c.Name, `"`, `""`) + `"` }

@@ -157,6 +157,7 @@ func TestSQLiteUpsert(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "x.db")
 	db, open := openSQL(t, "sqlite", path), func(cfg table.Config) stream.Sink { return sqlite.NewSink(path, cfg) }
 	testUpsert(t, db, open)
+	testUpsertWithoutColumns(t, db, open)
 	testRejectedBlockRedelivery(t, db, open)
 	testLargeDedupSet(t, db, open)
 	testReplayOrder(t, db, open)
@@ -180,6 +181,7 @@ func TestPostgresUpsert(t *testing.T) {
 	}
 	openAsOwner := func(cfg table.Config) stream.Sink { return open(url, cfg) }
 	testUpsert(t, db, openAsOwner)
+	testUpsertWithoutColumns(t, db, openAsOwner)
 	testRejectedBlockRedelivery(t, db, openAsOwner)
 	testLargeDedupSet(t, db, openAsOwner)
 	testReplayOrder(t, db, openAsOwner)

@@ -27,6 +27,8 @@ const maxRetainedBufferBytes = 4 << 20
 type Value struct {
 	Kind jq.Kind
 	Text []byte // a string without its quotes, or any other value as JSON
+	// IsAbsent means that the line has no field for a column that was taken from the table. Kind is then jq.Null.
+	IsAbsent bool
 }
 
 // valueExtractor computes the column values of a row for the Postgres and SQLite sinks. Each row comes from one line
@@ -38,7 +40,8 @@ type valueExtractor struct {
 	// jqMachine is an interpreter for jq filters. It parses each line, and selects its top-level fields. It is nil if no
 	// column holds a JSON field.
 	jqMachine       *jq.Machine
-	firstJSONColumn string // name of the first column that holds a JSON field, for error messages
+	firstJSONColumn string        // name of the first column that holds a JSON field, for error messages
+	matcher         *fieldMatcher // nil unless the columns are taken from the table
 
 	values []Value // reused for the result of extractValues
 	buf    []byte  // backing storage for the Text of values
@@ -59,12 +62,15 @@ type columnSource struct {
 	filterIndex int
 }
 
-func newValueExtractor(columns []Column, upsert []string) *valueExtractor {
-	e := &valueExtractor{values: make([]Value, len(columns))}
+func newValueExtractor(columns []Column, upsert []string, matcher *fieldMatcher) *valueExtractor {
+	e := &valueExtractor{values: make([]Value, len(columns)), matcher: matcher}
+	if matcher != nil {
+		e.firstJSONColumn = upsert[0]
+	}
 	var filters []string
 	for _, c := range columns {
 		column := columnSource{Column: c, isUpsertKey: slices.Contains(upsert, c.Name), path: fieldpath.Parse(c.JSON), filterIndex: len(filters)}
-		if c.JSON != "" && c.Header == "" {
+		if c.JSON != "" && c.Header == "" && matcher == nil {
 			if column.path.IsPlainName() {
 				name, _ := json.Marshal(c.JSON) // marshaling a string cannot fail
 				filters = append(filters, ".["+string(name)+"]")
@@ -142,14 +148,16 @@ func (e *valueExtractor) extractValues(ctx context.Context, r *Row) (_ []Value, 
 				v.Kind = jq.Null
 			}
 			v.Text = e.buf[start:]
+		case e.matcher != nil && e.matcher.values[i] == nil:
+			v = Value{Kind: jq.Null, IsAbsent: true}
 		default:
-			v.Kind, err = e.appendField(ctx, c, line)
+			v.Kind, err = e.appendField(ctx, i, line)
 			if err != nil {
 				return nil, err
 			}
 			v.Text = e.buf[start:]
 			if r.buffers != nil && !c.isJSONType {
-				v = c.restoreNonFinite(v, r)
+				v = e.restoreNonFinite(i, v, r)
 			}
 		}
 		// Reject a row whose key is missing or empty. In a unique key, NULL differs from every value, even from another NULL,
@@ -162,8 +170,8 @@ func (e *valueExtractor) extractValues(ctx context.Context, r *Row) (_ []Value, 
 		}
 		if v.Kind == jq.Null && c.isJSONType && c.notNull {
 			// The field may be present as the literal null. A NOT NULL column of a JSON type stores that as a JSON value.
-			if null := c.path.FindRaw(line); len(null) > 0 {
-				v = Value{jq.String, null}
+			if null := e.findRaw(i, line); len(null) > 0 {
+				v = Value{Kind: jq.String, Text: null}
 			}
 		}
 		e.values[i] = v
@@ -171,14 +179,22 @@ func (e *valueExtractor) extractValues(ctx context.Context, r *Row) (_ []Value, 
 	return e.values, nil
 }
 
-// restoreNonFinite returns the column's value v as a number, if it stands for an infinity, or for a NaN that the column can hold.
-func (c *columnSource) restoreNonFinite(v Value, r *Row) Value {
-	f, isNonFinite := r.buffers.NonFiniteAt(int(r.Line), c.path.Find)
+// findRaw returns the JSON of the field that a line has for column i, also if that is null.
+func (e *valueExtractor) findRaw(i int, line []byte) []byte {
+	if e.matcher != nil {
+		return e.matcher.find(line, i)
+	}
+	return e.columns[i].path.FindRaw(line)
+}
+
+// restoreNonFinite returns the value v of column i as a number, if it stands for an infinity, or for a NaN that the column can hold.
+func (e *valueExtractor) restoreNonFinite(i int, v Value, r *Row) Value {
+	f, isNonFinite := r.buffers.NonFiniteAt(int(r.Line), func(line []byte) []byte { return e.findRaw(i, line) })
 	switch {
 	case isNonFinite && !math.IsNaN(f):
 		v.Kind = jq.Number
-	case isNonFinite && c.holdsNaN:
-		v = Value{jq.Number, []byte("NaN")}
+	case isNonFinite && e.columns[i].holdsNaN:
+		v = Value{Kind: jq.Number, Text: []byte("NaN")}
 	}
 	return v
 }
@@ -216,14 +232,22 @@ func (e *valueExtractor) scanLine(line []byte) error {
 	if err := e.jqMachine.Load(line); err != nil {
 		return fmt.Errorf(notObjectFormat+" (%w)", e.firstJSONColumn, err)
 	}
+	if e.matcher != nil {
+		return e.matcher.load(line, e.columns)
+	}
 	return nil
 }
 
-// appendField appends the text of the column's JSON field to buf, and returns its kind. For a field that is missing or
+// appendField appends the text of the JSON field of column i to buf, and returns its kind. For a field that is missing or
 // null, it appends nothing.
-func (e *valueExtractor) appendField(ctx context.Context, c *columnSource, line []byte) (jq.Kind, error) {
+func (e *valueExtractor) appendField(ctx context.Context, i int, line []byte) (jq.Kind, error) {
 	var raw []byte
-	if c.path.IsPlainName() {
+	c := &e.columns[i]
+	if e.matcher != nil {
+		if raw = e.matcher.values[i]; jq.KindOf(raw) == jq.Null {
+			return jq.Null, nil
+		}
+	} else if c.path.IsPlainName() {
 		found, err := e.jqMachine.Run(ctx, c.filterIndex) // selecting a member always yields exactly one output
 		if err != nil || found[0].Kind() == jq.Null {
 			return jq.Null, err

@@ -15,7 +15,7 @@ import (
 func TestColumnPathsMatchKeyPaths(t *testing.T) {
 	const line = "\ufeff" + `{"a.b":null,"a":{"b":1},"@t":0,"@t":"\u0041","x y":[5,{"z":true}],"c.d":2}` + "\r"
 	for path, want := range map[string]string{"a.b": "", ".a.b": "1", "@t": "A", "x y.0": "5", `.["x y"][1].z`: "true", `c\.d`: "2"} {
-		values, err := newValueExtractor([]Column{{Name: "c", JSON: path}, {Name: "raw"}}, nil).extractValues(t.Context(), &Row{Body: []byte(line)})
+		values, err := newValueExtractor([]Column{{Name: "c", JSON: path}, {Name: "raw"}}, nil, nil).extractValues(t.Context(), &Row{Body: []byte(line)})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -61,7 +61,7 @@ func TestExtractJSONFields(t *testing.T) {
 		{"a", ``, rejected},
 		{"a", `{"a":1,"b":` + strings.Repeat("[", 100_000) + strings.Repeat("]", 100_000) + "}", rejected},
 	} {
-		values, err := newValueExtractor([]Column{{Name: "c", JSON: tc.path}}, nil).extractValues(t.Context(), &Row{Body: []byte(tc.line)})
+		values, err := newValueExtractor([]Column{{Name: "c", JSON: tc.path}}, nil, nil).extractValues(t.Context(), &Row{Body: []byte(tc.line)})
 		got := null
 		switch {
 		case stream.IsPoison(err):
