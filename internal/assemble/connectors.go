@@ -20,6 +20,7 @@ import (
 	"weir/internal/pipefile"
 	"weir/internal/plan"
 	"weir/internal/plan/rerun"
+	"weir/internal/project"
 	"weir/internal/record/fieldprune"
 	"weir/stream"
 	"weir/topology"
@@ -173,6 +174,11 @@ func (b *roleBuilder) openSink() (stream.Sink, error) {
 	sink, err := kinds.OpenSink(b.plan.File().Roles[b.name].Sink, env)
 	if err != nil {
 		return nil, err
+	}
+	if traits := b.plan.Traits(b.name).Sink; traits.File != "" {
+		if err := project.ExcludeSinkRecords(traits.File); err != nil {
+			env.Log.Debug("cannot make Git ignore the hidden files of the sink", "err", err)
+		}
 	}
 	// If the sink upserts results that are computed from the entire input, the wrapper records the keys of its rows. Rows
 	// that an earlier run wrote, and that this run did not, can then be found after the run.

@@ -110,13 +110,16 @@ func (l *LocalFacts) rebuildForStartOver(keepOutput []string) *Rebuild {
 	return l.staging(r, sinks)
 }
 
+// AddsToOutput reports whether a run without an earlier one adds to the files of a sink, and does not replace them.
+func AddsToOutput(p *plan.Plan, sink string) bool {
+	return p.File().Roles[sink].Sink.Append || p.Traits(sink).Sink.Rotates || p.SinkConfig(sink).Feed.Continues
+}
+
 // firstRebuild returns the Rebuild for a run without an earlier one, or nil if the sinks write in place. filledSinks is
 // FilledSinks, or nil after a reset.
 func (l *LocalFacts) firstRebuild(filledSinks []string) *Rebuild {
 	p := l.Plan
-	sinks := slices.DeleteFunc(FileSinks(p, l.Pipes), func(name string) bool {
-		return p.File().Roles[name].Sink.Append || p.Traits(name).Sink.Rotates || p.SinkConfig(name).Feed.Continues
-	})
+	sinks := slices.DeleteFunc(FileSinks(p, l.Pipes), func(name string) bool { return AddsToOutput(p, name) })
 	if !slices.ContainsFunc(sinks, func(name string) bool { return slices.Contains(filledSinks, name) }) {
 		// A Parquet file is staged even if it replaces nothing, because a reader would take that of a stopped run for the result.
 		sinks = slices.DeleteFunc(sinks, func(name string) bool { return !p.Traits(name).Sink.HoldsAcks })

@@ -35,6 +35,8 @@ type fileOutputs struct {
 	locks   []io.Closer
 	// hasBegunToPublish is set once this run may have changed the published output.
 	hasBegunToPublish bool
+	// withTemporaryRecords has the outputs whose hidden records no later run needs. See sink_records.go.
+	withTemporaryRecords []write.Output
 }
 
 func (o *fileOutputs) fileSinks() []string { return rerun.FileSinks(o.plan, o.pipes) }
@@ -120,6 +122,7 @@ func (o *fileOutputs) unlock() {
 	for _, lock := range o.locks {
 		_ = lock.Close() // Nothing was written.
 	}
+	o.locks = nil
 }
 
 // prepareStaging creates the hidden directory of each staged output, unless the run continues there. An update has started over if

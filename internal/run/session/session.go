@@ -269,6 +269,7 @@ func (s *Session) finishRun(out supervisor.Outcome) error {
 	if s.outcome.Complete && s.pending.Rebuild == nil {
 		staleFilesErr = s.checkStaleOutputs()
 		s.outputs.discardAbandonedStaging()
+		s.outputs.removeTemporaryRecords()
 	}
 	if s.outcome.Complete {
 		staleRowsErr = s.checkStaleRows(st)

@@ -47,6 +47,7 @@ func (s *Session) start() error {
 	if err := s.finishPublications(); err != nil {
 		return err
 	}
+	s.outputs.findTemporaryRecords()
 	if err := s.planReplayByFile(); err != nil {
 		return err
 	}

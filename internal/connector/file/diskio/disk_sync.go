@@ -61,17 +61,21 @@ func WriteBytes(data []byte) func(io.Writer) error {
 	}
 }
 
-// LockSeries locks all files of a template by means of the lock file hiddenPrefix + ".lock".
+// LockSeries locks all files of a template by means of the lock file hiddenPrefix + ".lock". Closing the result removes that file.
 func LockSeries(disk DirDisk, hiddenPrefix, template string) (File, error) {
-	dir := filepath.Dir(hiddenPrefix)
+	dir, path := filepath.Dir(hiddenPrefix), hiddenPrefix+".lock"
 	if err := disk.MkdirAll(dir); err != nil {
 		return nil, NewDiskError(dir, err)
 	}
-	f, err := disk.Open(hiddenPrefix + ".lock")
+	f, err := disk.Open(path)
 	if err != nil {
 		return nil, NewDiskError(template, err)
 	}
-	if err := f.Lock(); err != nil {
+	// A file that has lost its name was held by another run until after Open. Locking it would keep out no third one.
+	if err = f.Lock(); err == nil && !f.Named() {
+		err = &LockedError{}
+	}
+	if err != nil {
 		_ = f.Close() // Nothing was written.
 		if locked, ok := errors.AsType[*LockedError](err); ok {
 			locked.Path = template
@@ -79,5 +83,19 @@ func LockSeries(disk DirDisk, hiddenPrefix, template string) (File, error) {
 		return nil, err
 	}
 	_, _ = f.WriteAt([]byte("weir locks this file while it writes.\n"), 0) // The text explains the file to people, who might delete an empty one.
-	return f, nil
+	return lockFile{f, disk, path}, nil
+}
+
+// lockFile is a locked file that exists only for its lock.
+type lockFile struct {
+	File
+	disk Disk
+	path string
+}
+
+func (f lockFile) Close() error {
+	if f.Named() {
+		_ = f.disk.Remove(f.path) // The next run reuses a file that stays.
+	}
+	return f.File.Close()
 }

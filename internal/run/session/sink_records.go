@@ -1,0 +1,37 @@
+package session
+
+// A file sink keeps hidden records beside its output. A run without a data directory needs them only until it has finished, if
+// the next run would replace the file anyway. Records that were there before the run stay, since a data directory may have
+// made them, and notices by them that another run has written its output.
+
+import (
+	"slices"
+
+	"weir/internal/connector/file/write"
+	"weir/internal/plan/rerun"
+)
+
+// findTemporaryRecords fills o.withTemporaryRecords. It must be called before a sink opens.
+func (o *fileOutputs) findTemporaryRecords() {
+	if o.dir.Path != "" || o.plan.Endless() {
+		return
+	}
+	sinks := slices.DeleteFunc(o.fileSinks(), func(sink string) bool { return rerun.AddsToOutput(o.plan, sink) })
+	_ = o.each(sinks, func(_ string, output write.Output) error { // The callback never fails.
+		if output.HasFixedName() && !output.HasRecords() {
+			o.withTemporaryRecords = append(o.withTemporaryRecords, output)
+		}
+		return nil
+	})
+}
+
+// removeTemporaryRecords follows a run whose output is complete and published.
+func (o *fileOutputs) removeTemporaryRecords() {
+	if len(o.withTemporaryRecords) == 0 {
+		return
+	}
+	o.unlock()
+	for _, output := range o.withTemporaryRecords {
+		_ = output.RemoveRecords() // Records that stay do no harm, and another run may be using them already.
+	}
+}
