@@ -57,7 +57,7 @@ func (t *blockTap) Next(ctx context.Context) (stream.Out, stream.Position, error
 }
 
 // TestWhyNamesTheBottleneckOfEachWorker gives a role the limits and the slots of each kind of worker with two processes. Either
-// that role or the sink is slow. A test in internal/cli has the real workers.
+// that role or the sink is slow. A test in internal/systemtest has the real workers.
 func TestWhyNamesTheBottleneckOfEachWorker(t *testing.T) {
 	tier.In(t, tier.E2E)
 	const procs = 2

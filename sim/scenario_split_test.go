@@ -7,7 +7,7 @@ import (
 
 	"weir/internal/tier"
 	"weir/sim/internal/check"
-	"weir/sim/internal/simmodel/shrink"
+	"weir/sim/internal/simmodel"
 	"weir/sim/internal/timeline"
 )
 
@@ -89,7 +89,7 @@ func TestPlantedBugsShrink(t *testing.T) {
 				r := Run(Config{Scenario: plantedScenario(t, setup+strings.Join(candidate, "")), Seed: 1, injectBug: bug.plant})
 				return slices.ContainsFunc(r.Violations, func(v check.Violation) bool { return v.Rule == bug.rule })
 			}
-			got := shrink.Faults(faults, 100, fails)
+			got := simmodel.ShrinkFaults(faults, 100, fails)
 			t.Logf("%d faults shrank in %d runs to %q", len(faults), got.Runs, got.Faults)
 			if len(faults) < 15 || len(got.Faults) == 0 || len(got.Faults) > 3 {
 				t.Error("want at least 15 faults before, and 1 to 3 after")

@@ -66,7 +66,7 @@ func slowRole(name string, perRecord time.Duration, slowSeq uint64) node.Role {
 }
 
 // "weir why" names what limits a pipeline's throughput. This test covers the causes that need a bad network or a
-// handler in Go. A test in internal/cli covers the others.
+// handler in Go. A test in internal/systemtest covers the others.
 func TestWhyFindsBottleneck(t *testing.T) {
 	tier.In(t, tier.E2E)
 	const line, fork, ms = "tap -> a -> sink", "tap -> a, b -> join -> sink", time.Millisecond

@@ -72,7 +72,7 @@ func MainWith(funcs node.Funcs) {
 // execute runs the command line args, prints any error to stderr, and returns the exit code. Unlike Main, it takes its
 // arguments and streams as parameters, so that tests can call it.
 func execute(funcs node.Funcs, args []string, stdout, stderr io.Writer) int {
-	return executeCommand(newRootCommand(funcs), args, stdout, stderr)
+	return executeCommand(NewRootCommand(funcs), args, stdout, stderr)
 }
 
 // executeCommand is execute for the given root command.
@@ -112,8 +112,8 @@ func executeCommand(root *cobra.Command, args []string, stdout, stderr io.Writer
 	return failure.Code
 }
 
-// newRootCommand returns the weir command with all its subcommands.
-func newRootCommand(funcs node.Funcs) *cobra.Command {
+// NewRootCommand returns the weir command with all its subcommands.
+func NewRootCommand(funcs node.Funcs) *cobra.Command {
 	drivers.Register()
 	var showVersion bool
 	root := &cobra.Command{

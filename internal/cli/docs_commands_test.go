@@ -71,7 +71,7 @@ An empty flag, argument or variable is an error. All commands share one table of
 
 // TestCommandsPage checks that docs/reference/commands.md matches the help texts. -update regenerates the page.
 func TestCommandsPage(t *testing.T) {
-	commands := visibleSubcommands(newTestRootCommand())
+	commands := visibleSubcommands(NewRootCommand(nil))
 	shared := sharedFlags(commands)
 	page := new(strings.Builder)
 	page.WriteString(strings.ReplaceAll(commandsIntro, "'", "`"))

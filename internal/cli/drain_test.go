@@ -17,7 +17,7 @@ func TestDrainReportsFailedHandover(t *testing.T) {
 		node.HandleFunc("GET /v1/status", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, `{"nodes":[]}`) })
 		server := httptest.NewServer(node)
 		defer server.Close()
-		root := newTestRootCommand()
+		root := NewRootCommand(nil)
 		root.SetArgs([]string{"drain", "a", "--addr", server.URL})
 		root.SetErr(io.Discard)
 		err := root.ExecuteContext(t.Context())

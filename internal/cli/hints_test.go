@@ -126,7 +126,7 @@ func TestPipelineFileHints(t *testing.T) {
 // TestHintTables checks that every guess of every rule leads to that rule's hint, and that hints name only commands and
 // flags that exist.
 func TestHintTables(t *testing.T) {
-	weir := newTestRootCommand()
+	weir := NewRootCommand(nil)
 	commands := append(visibleSubcommands(weir), weir)
 	isSubcommand := func(cmd *cobra.Command, name string) bool {
 		return slices.ContainsFunc(cmd.Commands(), func(sub *cobra.Command) bool { return sub.Name() == name })

@@ -2,14 +2,9 @@ package cli
 
 import (
 	"bytes"
-	"encoding/json"
 	"fmt"
 	"io"
 	"log/slog"
-	"os"
-	"os/exec"
-	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -17,22 +12,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"weir/internal/base/terminal"
-	"weir/internal/tier"
+	"weir/internal/cli/clitest"
 )
-
-// parseJSONLog returns the entries of a JSON log, without their timestamps.
-func parseJSONLog(t *testing.T, log string) (objects []map[string]any) {
-	t.Helper()
-	for line := range strings.Lines(log) {
-		var o map[string]any
-		if err := json.Unmarshal([]byte(line), &o); err != nil || o["time"] == nil || o["level"] == nil || o["msg"] == nil {
-			t.Fatalf("%q is no object with time, level and msg, in:\n%s", line, log)
-		}
-		delete(o, "time")
-		objects = append(objects, o)
-	}
-	return objects
-}
 
 func TestJSONLog(t *testing.T) {
 	var out bytes.Buffer
@@ -52,7 +33,7 @@ func TestJSONLog(t *testing.T) {
 		{"level": "INFO", "msg": `{"time": no JSON`},
 		{"level": "ERROR", "msg": "disk full", "exit": 74.0},
 	}
-	if diff := cmp.Diff(want, parseJSONLog(t, out.String())); diff != "" {
+	if diff := cmp.Diff(want, clitest.ParseJSONLog(t, out.String())); diff != "" {
 		t.Error(diff)
 	}
 }
@@ -76,7 +57,7 @@ func TestJSONLogOfErrors(t *testing.T) {
 		t.Setenv("WEIR_LOG_FORMAT", tt.env)
 		var stderr bytes.Buffer
 		code := execute(nil, strings.Fields(tt.args), io.Discard, &stderr)
-		if got := parseJSONLog(t, stderr.String()); code != tt.code || len(got) == 0 || got[len(got)-1]["exit"] != float64(code) {
+		if got := clitest.ParseJSONLog(t, stderr.String()); code != tt.code || len(got) == 0 || got[len(got)-1]["exit"] != float64(code) {
 			t.Errorf("%s: exit code %d, want %d in the last object:\n%s", tt.args, code, tt.code, &stderr)
 		}
 	}
@@ -84,36 +65,6 @@ func TestJSONLogOfErrors(t *testing.T) {
 		var stderr bytes.Buffer
 		if execute(nil, strings.Fields(args), io.Discard, &stderr); !strings.HasPrefix(stderr.String(), "weir: ") {
 			t.Errorf("%s: want text, got %s", args, &stderr)
-		}
-	}
-}
-
-// TestJSONLogOfRuns checks that a program's stderr is logged as a JSON object with its role, by every subcommand that
-// runs programs to completion.
-func TestJSONLogOfRuns(t *testing.T) {
-	tier.In(t, tier.E2E)
-	parallelWithNodes(t, nodesOfUp)
-	const program = "echo said >&2; cat"
-	dir := t.TempDir()
-	for name, text := range map[string]string{
-		"in": "a\n",
-		"p.yaml": "pipeline: p\ngraph: in -> work -> out\nroles:\n  in: {tap: {file: in}}\n" +
-			"  work: {sh: '" + program + "'}\n  out: {sink: discard}\n",
-	} {
-		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
-	}
-	for _, args := range [][]string{
-		{"run", "p.yaml"}, {"up", "p.yaml", "--voters", "1"}, {"pipe", "--each", "1", program}, {"mapreduce", "--map", program, "--reduce", "cat", "in"},
-	} {
-		var stderr bytes.Buffer
-		cmd := exec.Command("weir", append(args, "--log-format", "json", "--log-level", "debug")...)
-		cmd.Dir, cmd.Stdin, cmd.Stderr = dir, strings.NewReader("a\n"), &stderr
-		err := cmd.Run()
-		fromProgram := func(o map[string]any) bool { return o["role"] != nil && strings.Contains(fmt.Sprint(o), "said") }
-		if err != nil || !slices.ContainsFunc(parseJSONLog(t, stderr.String()), fromProgram) {
-			t.Errorf("%s: %v; want an object with a role and the program's line:\n%s", args[0], err, &stderr)
 		}
 	}
 }

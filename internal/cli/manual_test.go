@@ -18,7 +18,7 @@ func TestManPagesCoverAllCommands(t *testing.T) {
 	if code := execute(nil, []string{"manual", dir}, io.Discard, t.Output()); code != 0 {
 		t.Fatalf("exit code %d", code)
 	}
-	for todo := []*cobra.Command{newTestRootCommand()}; len(todo) > 0; todo = todo[1:] {
+	for todo := []*cobra.Command{NewRootCommand(nil)}; len(todo) > 0; todo = todo[1:] {
 		cmd := todo[0]
 		todo = append(todo, cmd.Commands()...)
 		page, err := os.ReadFile(filepath.Join(dir, manPageName(cmd)+".1"))

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"weir/internal/base/terminal"
+	"weir/internal/cli/clitest"
 	"weir/internal/failure/exitcode"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
@@ -50,10 +51,10 @@ func newFakeUpRun(t *testing.T, killAfter time.Duration, script fakeNodeConfig) 
 		t.Fatal(err)
 	}
 	t.Setenv(fakeNodesEnv, string(env))
-	setRuntimeDir(t)
-	tag := tagProcesses(t)
+	clitest.SetRuntimeDir(t)
+	tag := clitest.TagProcesses(t)
 	t.Cleanup(func() {
-		if left := taggedProcesses(tag); len(left) > 0 {
+		if left := clitest.TaggedProcesses(tag); len(left) > 0 {
 			t.Errorf("left running: %s", left)
 		}
 	})
@@ -183,7 +184,7 @@ func TestSupervisorHandlesInterrupts(t *testing.T) {
 			f, stderr := newFakeUpRun(t, 0, fakeNodeConfig{Nodes: map[string]string{"in-1": tt.tap}})
 			signals := make(chan os.Signal)
 			go func() { // run returns only after it has received the signals.
-				waitForFile(t, filepath.Join(fakeNodeDir(t), "out-1")) // the last node to start
+				clitest.WaitForFile(t, filepath.Join(fakeNodeDir(t), "out-1")) // the last node to start
 				for range tt.signals {
 					signals <- syscall.SIGINT
 				}
@@ -210,19 +211,11 @@ func fakeNodeDir(t *testing.T) string {
 	return cfg.Dir
 }
 
-// waitForFile waits until path exists.
-func waitForFile(t *testing.T, path string) {
-	t.Helper()
-	if !eventually(func() bool { _, err := os.Stat(path); return err == nil }) {
-		t.Errorf("%s is not there", path) // Errorf, since this may run in another goroutine.
-	}
-}
-
 // TestFakeNodesDieWithParent kills a real "weir up" process, and checks that the kernel then terminates its nodes.
 func TestFakeNodesDieWithParent(t *testing.T) {
 	tier.In(t, tier.E2E)
 	newFakeUpRun(t, 0, fakeNodeConfig{})
-	tag := os.Getenv(processTagEnv)
+	tag := os.Getenv(clitest.ProcessTagEnv)
 	path := filepath.Join(t.TempDir(), "p.yaml")
 	if err := os.WriteFile(path, []byte(fakePipeline), 0o600); err != nil {
 		t.Fatal(err)
@@ -232,16 +225,16 @@ func TestFakeNodesDieWithParent(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, node := range []string{"in-1", "work-1", "work-2", "out-1", "voter-1"} { // Once its file exists, a node handles the parent-death signal.
-		waitForFile(t, filepath.Join(fakeNodeDir(t), node))
+		clitest.WaitForFile(t, filepath.Join(fakeNodeDir(t), node))
 	}
-	if n := len(taggedProcesses(tag)); n != 6 {
-		t.Errorf("%d processes, want the parent and 5 nodes: %q", n, taggedProcesses(tag))
+	if n := len(clitest.TaggedProcesses(tag)); n != 6 {
+		t.Errorf("%d processes, want the parent and 5 nodes: %q", n, clitest.TaggedProcesses(tag))
 	}
 	if err := cmd.Process.Kill(); err != nil {
 		t.Fatal(err)
 	}
 	_ = cmd.Wait() // fails, since the process was killed
-	if err := awaitTaggedExit(tag, testWaitTimeout); err != nil {
+	if err := clitest.AwaitTaggedExit(tag, clitest.WaitTimeout); err != nil {
 		t.Error(err)
 	}
 }

@@ -74,7 +74,7 @@ func (o *TapOptions) Keys() configkey.Set {
 		"columns": configkey.FieldNames.Bind(&o.Columns, configkey.ChangesRecordIDs, "The columns to read from CSV or Parquet, in this order (default: all)."),
 		"hive": switchType(&o.HiveBelowPattern).Bind(&o.Hive, configkey.ResetsPosition,
 			"Adds a field to each row for each key=value directory in the path of its file. With auto, only those below the fixed part of the "+
-				"pattern count (default: auto for files named .parquet)."),
+				"pattern count (default: auto for Parquet, CSV and JSON Lines)."),
 		"index": configkey.Bool.Bind(&o.Index, configkey.ChangesRecordIDs,
 			"Reads a named RangeIndex of pandas, which Parquet has only as metadata, as a column (default: true for files named .parquet)."),
 		"exclude": configkey.NewType(configkey.TextOrListSchema, readExclude).Bind(&o.Exclude, configkey.ChangesResults,

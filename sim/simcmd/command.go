@@ -25,7 +25,7 @@ import (
 	"weir/internal/specfile"
 	"weir/node"
 	"weir/sim"
-	"weir/sim/internal/simmodel/shrink"
+	"weir/sim/internal/simmodel"
 )
 
 const (
@@ -214,7 +214,7 @@ func runSimulation(ctx context.Context, cfg config, stdout, stderr io.Writer) er
 	}
 	switch {
 	case cfg.Shrink:
-		announceCalls(stderr, &s, shrink.Attempts+maxShrinkRuns)
+		announceCalls(stderr, &s, simmodel.ShrinkAttempts+maxShrinkRuns)
 		return report.shrinkScenario(ctx, s, shape, func(s sim.Scenario) *sim.Result { return report.runSeed(s, seed) })
 	case cfg.Check:
 		announceCalls(stderr, &s, 2)

@@ -13,7 +13,7 @@ import (
 	"weir/internal/failure/exitcode"
 	"weir/node/api"
 	"weir/sim"
-	"weir/sim/internal/simmodel/shrink"
+	"weir/sim/internal/simmodel"
 )
 
 const (
@@ -42,7 +42,7 @@ func (r *reporter) shrinkScenario(ctx context.Context, s sim.Scenario, shape sim
 	context.AfterFunc(ctx, stop)
 	mustStop := func() bool { return ctx.Err() != nil || exact.IsBusy() }
 	runs := 0
-	shrunk := shrink.Faults(faults, maxShrinkRuns, func(candidate []string, attempt int) bool {
+	shrunk := simmodel.ShrinkFaults(faults, maxShrinkRuns, func(candidate []string, attempt int) bool {
 		shorter, err := sim.ParseScenario(s.Name, setup+strings.Join(candidate, ""), shape)
 		if err != nil || mustStop() { // A remaining step may name a node that a removed step has added.
 			return false
@@ -81,7 +81,7 @@ func (r *reporter) shrinkScenario(ctx context.Context, s sim.Scenario, shape sim
 
 // reproduce returns the first run of s that fails, in a few interleavings. It returns nil if there is none.
 func (r *reporter) reproduce(s sim.Scenario, run func(sim.Scenario) *sim.Result) (*sim.Result, error) {
-	for range shrink.Attempts {
+	for range simmodel.ShrinkAttempts {
 		res := run(s)
 		if errors.Is(res.Err, sim.ErrUndisturbed) {
 			return nil, res.Err
@@ -91,7 +91,7 @@ func (r *reporter) reproduce(s sim.Scenario, run func(sim.Scenario) *sim.Result)
 		}
 		r.schedulerSeed++
 	}
-	fmt.Fprintf(r.console, "nothing to shrink: all guarantees held in %d runs\n", shrink.Attempts)
+	fmt.Fprintf(r.console, "nothing to shrink: all guarantees held in %d runs\n", simmodel.ShrinkAttempts)
 	return nil, nil
 }
 

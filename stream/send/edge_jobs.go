@@ -7,7 +7,6 @@ package send
 import (
 	"slices"
 
-	"weir/stream/internal/jobqueue"
 	"weir/stream/internal/link"
 	"weir/stream/wire"
 )
@@ -40,7 +39,7 @@ func (p *plainEdge) canQueueJob(size int) bool {
 func (p *plainEdge) queueJob(r *wire.Record, parent ackParent) {
 	o := p.edge.outlet
 	p.edge.trackNewRecord(r, parent.tracker)
-	p.jobs.Push(jobqueue.Key{Source: r.Source, Gen: r.Gen, Seq: r.Seq, Priority: o.jobPriority(r.Header)}, o.newUnassigned(r, parent))
+	p.jobs.Push(jobKey{Source: r.Source, Gen: r.Gen, Seq: r.Seq, Priority: o.jobPriority(r.Header)}, o.newUnassigned(r, parent))
 	p.sendJobs()
 }
 

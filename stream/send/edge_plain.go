@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"weir/stream/internal/jobqueue"
 	"weir/stream/internal/link"
 	"weir/stream/wire"
 	"weir/topology"
@@ -26,10 +25,10 @@ type plainEdge struct {
 	run          stickyRun
 	chosenSender *Sender // the link that canAccept found for sendAccepted
 
-	unassigned []unassignedRecord               // records whose link has closed, or that have had no link yet
-	nacked     []unassignedRecord               // records that should go to a node other than the one that nacked them
-	retries    []unassignedRecord               // records in backoff, which move to nacked or the quarantine when they are due
-	jobs       jobqueue.Queue[unassignedRecord] // new records that wait for their job's turn
+	unassigned []unassignedRecord         // records whose link has closed, or that have had no link yet
+	nacked     []unassignedRecord         // records that should go to a node other than the one that nacked them
+	retries    []unassignedRecord         // records in backoff, which move to nacked or the quarantine when they are due
+	jobs       jobQueue[unassignedRecord] // new records that wait for their job's turn
 }
 
 // emitRecord sends r, and waits if no link has capacity. It reports false if the edge closes first. parent is the input

@@ -1,4 +1,4 @@
-// Tests the client against the node that internal/cli/testdata/script/sdk_client.txtar starts.
+// Tests the client against the node that internal/systemtest/testdata/script/sdk_client.txtar starts.
 
 import assert from "node:assert/strict";
 import { once } from "node:events";

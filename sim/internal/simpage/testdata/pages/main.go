@@ -1,4 +1,4 @@
-// Command pages writes the pages of four runs into a directory, for TestPageOfSimulation in internal/cli, which may not
+// Command pages writes the pages of four runs into a directory, for TestPageOfSimulation in internal/systemtest, which may not
 // import the simulator's packages. Its second argument is the text of all that a user can name. It prints what the page of
 // the one real run must show.
 package main

@@ -1,0 +1,91 @@
+package systemtest
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"weir/internal/cli/clitest"
+	"weir/internal/servertest"
+	"weir/internal/tier"
+)
+
+// The pipeline is examples/users/parallel.yaml, with an upsert into Postgres. The hung lookup outlasts the test's wait.
+func TestHungLookupHoldsUpNoOtherRow(t *testing.T) {
+	tier.In(t, tier.E2E)
+	parallelUnlessMeasuring(t)
+	const users, hungUser = 1000, `{"id":0}`
+	released := make(chan struct{})
+	release := sync.OnceFunc(func() { close(released) })
+	services := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		body, _ := io.ReadAll(r.Body)
+		field := map[string]string{"/facebook": "fb", "/twitter": "tw"}[r.URL.Path]
+		if body = bytes.TrimSpace(body); field == "tw" && string(body) == hungUser {
+			<-released
+		}
+		fmt.Fprintf(w, `%s,%q:"found"}`, bytes.TrimSuffix(body, []byte("}")), field)
+	}))
+	defer services.Close()
+	defer release()
+
+	example, err := os.ReadFile(filepath.Join(repoRoot, "examples", "users", "parallel.yaml"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	url, dir := servertest.Postgres(t).URL(), t.TempDir()
+	pipeline := strings.NewReplacer(
+		"'http://127.0.0.1:8750/facebook'", "'"+services.URL+"/facebook'",
+		"'http://127.0.0.1:8750/twitter'", "{url: '"+services.URL+"/twitter', timeout: 1h}",
+		"sqlite: {file: parallel.db,", "postgres: {url: '"+url+"', upsert: [id],",
+	).Replace(string(example))
+	var input strings.Builder
+	for id := range users {
+		fmt.Fprintf(&input, "{\"id\":%d}\n", id)
+	}
+	for name, text := range map[string]string{"weir.yaml": pipeline, "users.jsonl": input.String()} {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	db, err := pgx.Connect(t.Context(), url)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer db.Close(t.Context())
+	countRows := func(query string) (rows int) {
+		_ = db.QueryRow(t.Context(), query).Scan(&rows) // The table may not exist yet.
+		return rows
+	}
+	const completeRows = `SELECT count(*) FROM users WHERE fb = 'found' AND tw = 'found'`
+
+	tier.ReserveNodes(t, 1)
+	run := exec.CommandContext(t.Context(), "weir", "run", "weir.yaml")
+	run.Dir, run.Stderr, run.Env = dir, t.Output(), append(os.Environ(), "XDG_RUNTIME_DIR="+clitest.ShortTempDir(t))
+	if err := run.Start(); err != nil {
+		t.Fatal(err)
+	}
+	for start := time.Now(); countRows(completeRows) != users-1; time.Sleep(20 * time.Millisecond) {
+		if time.Since(start) > clitest.WaitTimeout {
+			t.Errorf("got %d rows while one lookup hangs, want %d", countRows(completeRows), users-1)
+			break
+		}
+	}
+	release()
+	if err := run.Wait(); err != nil || countRows(completeRows) != users {
+		t.Errorf("got %d rows and %v at the end, want %d", countRows(completeRows), err, users)
+	}
+	if entries := countRows(`SELECT count(*) FROM weir_seen WHERE source LIKE 'key %'`); entries > 0 {
+		t.Errorf("got %d key entries after the run, want none", entries)
+	}
+}
