@@ -28,7 +28,7 @@ _MAX_KEPT_MESSAGES = 20
 # weir's name for a place in a pipeline file that it has read from a pipe.
 _FILE_POSITION = re.compile(r"\(pipe\):(\d+)(?::\d+)?")
 # weir's notices about --from-start, which map passes by itself.
-_NEEDLESS_NOTICE = re.compile(r"deleted the read positions|--from-start repeats the calls|the last run was stopped")
+_NEEDLESS_NOTICE = re.compile(r"reading all input again|--from-start repeats the calls|the last run was stopped")
 # weir's advice, in the terms of Python.
 _ADVICE = {
     "raise deadline if it is slow": "if it is slow, pass a longer one, as in deadline='10m'",
