@@ -259,7 +259,7 @@ func (p *pass) addTask(ctx context.Context, f filelist.File) error {
 		return nil
 	}
 	prefix, err := inputfile.ScanRecordedPrefix(ctx, p.tap.Config, p.storeView, f.Path, e)
-	if stream.ExitCode(err) == 65 && prefix.Matches(e) && p.mayDeferDamage() {
+	if stream.ExitCode(err) == 65 && prefix.Matches(e) && (!p.tap.hasPerInputSinks() || p.mayDeferDamage()) {
 		prefix.Damaged, err = true, nil // The damage directly follows the recorded text, so the reader will meet it too.
 	}
 	switch {
