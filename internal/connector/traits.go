@@ -91,6 +91,8 @@ type SinkTraits struct {
 	Stores    StorageUnit   // what the sink turns a record into
 	HoldsAcks bool          // The sink buffers records, and acks them long after it receives them.
 	Upserts   bool          // A later line replaces an earlier one, so the sink needs its input in order.
+	// UpsertsFields means that the sink changes only the columns for which a line has a field, in a table that the user has made.
+	UpsertsFields bool
 	// Columns maps each column of a table to its source, such as "json:qty".
 	Columns   map[string]string
 	ByLine    bool // The sink routes or encodes each line, so its output differs from its input bytes.

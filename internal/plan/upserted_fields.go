@@ -33,7 +33,7 @@ func (p *Plan) UpsertedFields(role string) (fields []text.UpsertedField) {
 			for _, column := range slices.Sorted(maps.Keys(to.sinkTraits.Columns)) {
 				path, isField := strings.CutPrefix(to.sinkTraits.Columns[column], "json:")
 				if isField && to.sinkTraits.Upserts && !slices.ContainsFunc(added[e.To], fieldpath.Parse(path).Within) {
-					fields = append(fields, text.UpsertedField{Path: path, Sink: e.To, Column: column})
+					fields = append(fields, text.UpsertedField{Path: path, Sink: e.To, Column: column, IsOnlyKey: to.sinkTraits.UpsertsFields})
 				}
 			}
 		}

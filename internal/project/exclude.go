@@ -15,7 +15,7 @@ var sinkRecordPatterns = []string{".*.seen", ".weir.[0-9a-f][0-9a-f][0-9a-f][0-9
 // ExcludeSinkRecords keeps the hidden files of file sinks out of `git status`, if the absolute path output is in a repository.
 // It adds their patterns to the repository's info/exclude, which is never committed, unlike a .gitignore.
 func ExcludeSinkRecords(output string) error {
-	top := output
+	top := resolveLinks(output)
 	for !isRepository(top) {
 		if top == filepath.Dir(top) {
 			return nil
@@ -42,4 +42,14 @@ func ExcludeSinkRecords(output string) error {
 	}
 	_, err = f.WriteString("\n# The hidden files that weir keeps beside its outputs\n" + strings.Join(missing, "\n") + "\n")
 	return errors.Join(err, f.Close())
+}
+
+// resolveLinks returns where the longest part of an absolute path that exists really is.
+func resolveLinks(path string) string {
+	for ; path != filepath.Dir(path); path = filepath.Dir(path) {
+		if resolved, err := filepath.EvalSymlinks(path); err == nil {
+			return resolved
+		}
+	}
+	return path
 }

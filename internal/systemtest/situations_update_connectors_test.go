@@ -1,6 +1,7 @@
 package systemtest
 
 import (
+	"database/sql"
 	"fmt"
 	"maps"
 	"os"
@@ -73,7 +74,7 @@ func (s *promiseScenario) rerunConnectorCases(t *testing.T) (map[string]tapCase,
 		"postgres table":       tapVariants["postgres table"],
 		"postgres snapshot":    postgresTap("table: lines, cursor: none"),
 	})
-	sinks["postgres upsert"] = sinkVariants["postgres upsert"]
+	sinks["postgres upsert"], sinks["upsert of fields"] = sinkVariants["postgres upsert"], fieldUpsertSink
 	for name, sink := range map[string]string{"s3 collected": "{s3: 's3://bucket/out/{n}.jsonl.gz'}", "s3 per input": "{s3: 's3://bucket/out/{input}.gz'}"} {
 		sinks[name] = func(r *connectorRig) (string, func() []storedLine) { return s3SinkWith(r, sink) }
 	}
@@ -83,6 +84,17 @@ func (s *promiseScenario) rerunConnectorCases(t *testing.T) (map[string]tapCase,
 		}
 	}
 	return taps, sinks
+}
+
+// fieldUpsertSink has no columns. Its table computes the line that each row stands for.
+func fieldUpsertSink(r *connectorRig) (string, func() []storedLine) {
+	db, err := sql.Open("sqlite", r.path("out.db"))
+	r.must(err)
+	defer db.Close()
+	_, err = db.Exec(`CREATE TABLE IF NOT EXISTS lines (n PRIMARY KEY, pad, body AS (json_object('n', n, 'pad', pad)))`)
+	r.must(err)
+	_, read := sqliteSink(r)
+	return "{sqlite: {file: out.db, table: lines, upsert: [n]}}", read
 }
 
 // keptCopyName matches the name under which weir keeps an old file.

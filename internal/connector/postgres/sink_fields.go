@@ -1,7 +1,7 @@
 package postgres
 
-// This file writes the rows of an upsert that takes its columns from the table. One statement writes lines that have the same
-// fields. It updates the rows that exist before it inserts the others, because INSERT … ON CONFLICT would check NOT NULL
+// This file writes the rows of an upsert that takes its columns from the table. Lines that have the same fields are written
+// together. The sink updates the rows that exist before it inserts the others, because INSERT … ON CONFLICT would check NOT NULL
 // on the columns that a line leaves out even where the row has values for them.
 
 import (
@@ -27,13 +27,13 @@ func (s *sink) refreshTableColumns(ctx context.Context) error {
 	return err
 }
 
-// lineGroup identifies the lines of a batch that one statement writes. Groups are written by ascending round.
+// lineGroup identifies the lines of a batch that are written together. Groups are written by ascending round.
 type lineGroup struct {
 	round  int // how often the fields of a key's lines have changed so far
 	fields table.FieldSet
 }
 
-// upsertFields writes rows with one statement for each lineGroup, so that the lines of a key keep their order.
+// upsertFields writes rows by lineGroup, so that the lines of a key keep their order.
 func (s *sink) upsertFields(ctx context.Context, tx pgx.Tx, rows []table.Row) error {
 	sets := make([]table.FieldSet, len(rows))
 	for i := range rows {
@@ -110,15 +110,24 @@ func (s *sink) upsertGroup(ctx context.Context, tx pgx.Tx, set table.FieldSet, r
 		}
 	}
 	sameKey, onConflict := sameKeySQL(schema, s.stmts.typesByName), schema.OnConflictSQL()
-	sql := `WITH "weir lines" AS (SELECT ` + lastLinesSQL(schema, selectExprs, arrays) + `)`
+	with := `WITH "weir lines" AS (SELECT ` + lastLinesSQL(schema, selectExprs, arrays) + `)`
+	newLines := fmt.Sprintf(`FROM "weir lines" line WHERE NOT EXISTS (SELECT FROM %s t WHERE %s)`, s.quotedTable, sameKey)
 	if rows[0].MustBeNew {
 		onConflict = schema.SkipOnConflictSQL()
-	} else if len(assignments) > 0 {
-		sql += fmt.Sprintf(`, "weir update" AS (UPDATE %s t SET %s FROM "weir lines" line WHERE %s)`, s.quotedTable, strings.Join(assignments, ", "), sameKey)
+	} else {
+		update := ""
+		if len(assignments) > 0 {
+			update = fmt.Sprintf(`, "weir update" AS (UPDATE %s t SET %s FROM "weir lines" line WHERE %s)`,
+				s.quotedTable, strings.Join(assignments, ", "), sameKey)
+		}
+		// Even an INSERT without rows would fail if the key is GENERATED ALWAYS.
+		var hasNewLines bool
+		if err := tx.QueryRow(ctx, with+update+` SELECT EXISTS (SELECT `+newLines+`)`, args...).Scan(&hasNewLines); err != nil || !hasNewLines {
+			return err
+		}
 	}
-	sql += fmt.Sprintf(` INSERT INTO %[1]s (%[2]s) SELECT %[2]s FROM "weir lines" line WHERE NOT EXISTS (SELECT FROM %[1]s t WHERE %[3]s)%[4]s`,
-		s.quotedTable, schema.ColumnListSQL(), sameKey, onConflict)
-	result, err := tx.Exec(ctx, sql, args...)
+	columns := schema.ColumnListSQL()
+	result, err := tx.Exec(ctx, fmt.Sprintf(`%s INSERT INTO %s (%s) SELECT %[3]s %s%s`, with, s.quotedTable, columns, newLines, onConflict), args...)
 	if err == nil && rows[0].MustBeNew && result.RowsAffected() == 0 {
 		return table.ErrRowMayBeNewer
 	}

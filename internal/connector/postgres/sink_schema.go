@@ -70,6 +70,9 @@ func (s *sink) buildStatements(ctx context.Context) (stmts sinkStatements, err e
 		if err != nil {
 			return sinkStatements{}, &stream.ConfigError{Err: err}
 		}
+		if typ.roundingName != "" && slices.Contains(schema.Upsert, c.Name) { // Keys must be compared as the table stores them.
+			value = "(" + value + ")::" + typ.roundingName
+		}
 		selectExprs = append(selectExprs, value+" AS "+c.Quoted())
 		stmts.columnTypes = append(stmts.columnTypes, typ)
 		addArrayParam("bytea")
@@ -86,6 +89,11 @@ func (s *sink) buildStatements(ctx context.Context) (stmts sinkStatements, err e
 	clause, err := s.conflictClause(ctx, schema, explain)
 	if err != nil {
 		return sinkStatements{}, err
+	}
+	if s.TakesColumnsFromTable() { // Its UPDATE would not fail for lack of a unique key.
+		if _, err := s.conn.Exec(ctx, "EXPLAIN INSERT INTO "+s.quotedTable+" DEFAULT VALUES"+schema.SkipOnConflictSQL()); err != nil {
+			return sinkStatements{}, err
+		}
 	}
 	stmts.insert = s.insertSQL(schema, selectExprs, arrayParams) + clause
 	stmts.explain = explain + clause
@@ -196,6 +204,7 @@ type columnType struct {
 	// text that is too long, whereas the INSERT rejects it. For a type from CREATE DOMAIN, name is the underlying type.
 	name          string
 	modifier      int32  // the type's parameters, such as its length, as encoded in atttypmod
+	roundingName  string // the full type of a number or a time with a precision, such as numeric(5,1); otherwise ""
 	emptyIsNull   bool   // for numbers, dates, times and booleans, which have no empty value
 	notNull       bool   // the column or its domain is NOT NULL
 	supportsCopy  bool   // COPY stores the same value as an INSERT with a cast
@@ -268,7 +277,8 @@ func (s *sink) loadColumnTypes(ctx context.Context) (map[string]columnType, erro
 			SELECT attname::text, atttypid, atttypmod, attnotnull FROM pg_attribute WHERE attrelid = $1::regclass AND attnum > 0 AND NOT attisdropped
 			UNION ALL SELECT name, typbasetype, greatest(modifier, typtypmod), required OR typnotnull
 				FROM columns JOIN pg_type t ON t.oid = type WHERE typtype = 'd')
-		SELECT name, format_type(type, -1), modifier, required, typcategory IN ('B', 'D', 'N', 'T'),
+		SELECT name, format_type(type, -1), modifier,
+			CASE WHEN modifier >= 0 AND typcategory IN ('D', 'N') THEN format_type(type, modifier) ELSE '' END, required, typcategory IN ('B', 'D', 'N', 'T'),
 			CASE WHEN typcategory = 'A' THEN 'array' WHEN typtype = 'c' THEN 'composite' WHEN typname = 'hstore' THEN 'hstore' ELSE '' END,
 			relkind IN ('r', 'p') AND NOT relhasrules AND NOT relrowsecurity AND current_setting('bytea_output') = 'hex'
 			AND NOT (typelem = 'interval'::regtype AND modifier >= 0)
@@ -281,7 +291,7 @@ func (s *sink) loadColumnTypes(ctx context.Context) (map[string]columnType, erro
 	types := make(map[string]columnType)
 	var name string
 	var typ columnType
-	_, err = pgx.ForEachRow(rows, []any{&name, &typ.name, &typ.modifier, &typ.notNull, &typ.emptyIsNull, &typ.containerKind, &typ.supportsCopy},
+	_, err = pgx.ForEachRow(rows, []any{&name, &typ.name, &typ.modifier, &typ.roundingName, &typ.notNull, &typ.emptyIsNull, &typ.containerKind, &typ.supportsCopy},
 		func() error { types[name] = typ; return nil })
 	return types, err
 }

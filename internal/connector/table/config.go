@@ -36,7 +36,10 @@ type Settings struct {
 // Traits returns the traits that all database sinks have. A redelivered line is never stored twice, because the table has
 // a unique index: on the Upsert columns, or else on the record's ID and the line's index.
 func (s *Settings) Traits() connector.SinkTraits {
-	return connector.SinkTraits{Repeats: connector.DuplicatesNever, Stores: connector.StoresRows, Upserts: len(s.Upsert) > 0, Columns: s.KnownColumns()}
+	return connector.SinkTraits{
+		Repeats: connector.DuplicatesNever, Stores: connector.StoresRows, Columns: s.KnownColumns(),
+		Upserts: len(s.Upsert) > 0, UpsertsFields: len(s.Upsert) > 0 && len(s.Columns) == 0,
+	}
 }
 
 // KnownColumns is like Columns, but has the key of an upsert that takes its other columns from the table.

@@ -106,3 +106,25 @@ func testReplayOfFields(t *testing.T, db *sql.DB, open func(table.Config) stream
 		}
 	}
 }
+
+func testPostgresKeysWithoutColumns(t *testing.T, db *sql.DB, open func(table.Config) stream.Sink) {
+	for i, tc := range []struct{ key, stored, lines, want string }{
+		{"numeric(5,1) PRIMARY KEY", "1", `{"id":1.04,"b":7}|{"id":1.01,"a":7,"b":8}`, "7 8"},
+		{"numeric(5,1) PRIMARY KEY", "1", `{"id":1.04,"a":7,"b":8}|{"id":1.01,"b":9}`, "7 9"},
+		{"int GENERATED ALWAYS AS IDENTITY PRIMARY KEY", "DEFAULT", `{"id":1,"b":7}`, "0 7"},
+		{"int", "1", `{"id":1,"b":7}`, "0 0, exit 78"},
+	} {
+		name := fmt.Sprint("keys", i)
+		execSQL(t, db, fmt.Sprintf(`CREATE TABLE %s (id %s, a int NOT NULL, b int); INSERT INTO %[1]s VALUES (%[3]s, 0, 0)`, name, tc.key, tc.stored))
+		sink := open(fieldUpsertConfig(name))
+		err := sink.Write(t.Context(), blockOf(strings.Split(tc.lines, "|")...), stream.Seen{})
+		sink.Close()
+		got := queryString(t, db, `SELECT string_agg(a || ' ' || b, ', ') FROM `+name)
+		if err != nil {
+			got += fmt.Sprint(", exit ", stream.ExitCode(err))
+		}
+		if got != tc.want {
+			t.Errorf("id %s, %s: %s (%v), want %s", tc.key, tc.lines, got, err, tc.want)
+		}
+	}
+}

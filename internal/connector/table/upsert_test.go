@@ -182,6 +182,7 @@ func TestPostgresUpsert(t *testing.T) {
 	openAsOwner := func(cfg table.Config) stream.Sink { return open(url, cfg) }
 	testUpsert(t, db, openAsOwner)
 	testUpsertWithoutColumns(t, db, openAsOwner)
+	testPostgresKeysWithoutColumns(t, db, openAsOwner)
 	testRejectedBlockRedelivery(t, db, openAsOwner)
 	testLargeDedupSet(t, db, openAsOwner)
 	testReplayOrder(t, db, openAsOwner)

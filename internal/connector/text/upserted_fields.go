@@ -14,7 +14,10 @@ import (
 )
 
 // An UpsertedField is a field of a tap's rows with which a sink overwrites a column, and that no role in between can add.
-type UpsertedField struct{ Path, Sink, Column string }
+type UpsertedField struct {
+	Path, Sink, Column string
+	IsOnlyKey          bool // the sink needs the field as its key, and overwrites no column whose field is missing
+}
 
 // WithUpsertedFields returns a copy of c that rejects an input whose header or schema lacks one of the fields.
 func WithUpsertedFields(c Config, fields []UpsertedField) Config {
@@ -45,9 +48,12 @@ func MissingUpsertedField(c Config, layout string, columns []SchemaColumn) strin
 		path := fieldpath.Parse(field.Path)
 		mayContain := func(column SchemaColumn) bool { return column.Sample == nil && path.Within(column.Name) }
 		if path.FindRaw(sample) == nil && !slices.ContainsFunc(columns, mayContain) {
-			return fmt.Sprintf("has no column %q, so role %s would set its column %s to NULL: "+
-				"fix the %s, which has %.200s, or add a step that supplies the field",
-				field.Path, field.Sink, field.Column, layout, strings.Join(names, ", "))
+			harm := fmt.Sprintf("so role %s would set its column %s to NULL", field.Sink, field.Column)
+			if field.IsOnlyKey {
+				harm = fmt.Sprintf("by which role %s finds its rows", field.Sink)
+			}
+			return fmt.Sprintf("has no column %q, %s: fix the %s, which has %.200s, or add a step that supplies the field",
+				field.Path, harm, layout, strings.Join(names, ", "))
 		}
 	}
 	return ""

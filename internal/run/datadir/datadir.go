@@ -69,7 +69,7 @@ func (d *Dir) Lock() error {
 	if d.Path == "" {
 		return nil
 	}
-	if err := os.MkdirAll(d.Path, 0o700); err != nil {
+	if err := d.create(); err != nil {
 		return exitcode.Errorf(exitcode.Disk, "--data-dir: %w", err)
 	}
 	f, err := os.OpenFile(filepath.Join(d.Path, "pipeline.json"), os.O_RDWR|os.O_CREATE|os.O_APPEND, 0o600)
@@ -127,4 +127,14 @@ func (d *Dir) CannotResumeError(reason string, hasRemedy bool) error {
 	}
 	return reasoncode.Wrap(reasoncode.NeedsFromStart,
 		exitcode.Errorf(exitcode.Config, "cannot resume from data directory %q: %s", d.Path, reason))
+}
+
+// create makes the directory if it is missing, and keeps its secret and its records out of Git. A directory that exists may have
+// the user's own files too.
+func (d *Dir) create() error {
+	_, statErr := os.Stat(d.Path)
+	if err := os.MkdirAll(d.Path, 0o700); err != nil || statErr == nil {
+		return err
+	}
+	return os.WriteFile(filepath.Join(d.Path, ".gitignore"), []byte("*\n"), 0o600)
 }

@@ -122,7 +122,6 @@ func (o *fileOutputs) unlock() {
 	for _, lock := range o.locks {
 		_ = lock.Close() // Nothing was written.
 	}
-	o.locks = nil
 }
 
 // prepareStaging creates the hidden directory of each staged output, unless the run continues there. An update has started over if

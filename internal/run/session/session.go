@@ -164,6 +164,7 @@ func newSession(cfg Config, dir *datadir.Dir) *Session {
 // unlock releases the output and the data directory.
 func (s *Session) unlock() {
 	s.outputs.unlock()
+	s.outputs.removeTemporaryRecords()
 	s.Dir.Unlock()
 }
 
@@ -269,7 +270,6 @@ func (s *Session) finishRun(out supervisor.Outcome) error {
 	if s.outcome.Complete && s.pending.Rebuild == nil {
 		staleFilesErr = s.checkStaleOutputs()
 		s.outputs.discardAbandonedStaging()
-		s.outputs.removeTemporaryRecords()
 	}
 	if s.outcome.Complete {
 		staleRowsErr = s.checkStaleRows(st)

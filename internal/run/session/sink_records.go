@@ -1,6 +1,6 @@
 package session
 
-// A file sink keeps hidden records beside its output. A run without a data directory needs them only until it has finished, if
+// A file sink keeps hidden records beside its output. A run without a data directory needs them only until it has ended, if
 // the next run would replace the file anyway. Records that were there before the run stay, since a data directory may have
 // made them, and notices by them that another run has written its output.
 
@@ -25,12 +25,8 @@ func (o *fileOutputs) findTemporaryRecords() {
 	})
 }
 
-// removeTemporaryRecords follows a run whose output is complete and published.
+// removeTemporaryRecords follows a run whose sinks have closed, and whose output is unlocked.
 func (o *fileOutputs) removeTemporaryRecords() {
-	if len(o.withTemporaryRecords) == 0 {
-		return
-	}
-	o.unlock()
 	for _, output := range o.withTemporaryRecords {
 		_ = output.RemoveRecords() // Records that stay do no harm, and another run may be using them already.
 	}

@@ -106,6 +106,10 @@ func (s *Session) checkLeftoverRows() error {
 			continue
 		}
 		table := kinds.DescribeDestination(s.Plan.File().Roles[name].Sink)
+		if s.Plan.Traits(name).Sink.UpsertsFields { // Such a table has rows that no run has written, so a count shows nothing.
+			s.Verb.Notify(table + " keeps the values that the new results have no row or no field for")
+			continue
+		}
 		rows, _ := assemble.UpsertedRows(s.Plan, name, s.DataDir)
 		switch _, err := rows.FinishRun(nil); {
 		case errors.Is(err, upsertcheck.ErrTooManyRows):

@@ -16,8 +16,13 @@ func (o Output) HasFixedName() bool { return o.layout().hasFixedName }
 // HasRecords reports whether any record of the output exists.
 func (o Output) HasRecords() bool { return len(o.recordPaths()) > 0 }
 
-// RemoveRecords removes the records of the output, unless a sink is writing it.
+// RemoveRecords removes the records of the output, unless a sink is writing it, or they have rows that it lacks.
 func (o Output) RemoveRecords() error {
+	if !o.HasRecords() {
+		return nil
+	} else if err := CheckNoHiddenOutput(o.Template); err != nil {
+		return err
+	}
 	lock, err := o.Lock()
 	if err != nil {
 		return err
