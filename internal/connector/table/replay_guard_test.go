@@ -181,13 +181,18 @@ func testEntriesAreDeleted(t *testing.T, db *sql.DB, open func(table.Config) str
 
 // testPostgresReplay covers what only Postgres has: keys that the table changes or cannot parse, and concurrent writers.
 func testPostgresReplay(t *testing.T, db *sql.DB, open func(table.Config) stream.Sink) {
-	for _, usual := range []string{"1", "1.04"} {
-		s := newReplayScenario(t, db, open, `CREATE TABLE TABLE_NAME (id numeric(5, 1) UNIQUE, name text)`)
-		s.key, s.exist = usual, true
-		s.write(1, 4, "row")
-		s.writeAs("1.01", 6, "row")
-		if got := s.outcome(s.replay(at(5), "", "replayed")); got != unknown {
-			t.Errorf("rounded key, replayed as %s: got %q, want %q", usual, got, unknown)
+	const roundsInTrigger = `CREATE TABLE TABLE_NAME (id numeric UNIQUE, name text);
+		CREATE FUNCTION TABLE_NAME_round() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN new.id = round(new.id, 1); RETURN new; END';
+		CREATE TRIGGER rounds BEFORE INSERT ON TABLE_NAME FOR EACH ROW EXECUTE FUNCTION TABLE_NAME_round()`
+	for schema, want := range map[string]string{`CREATE TABLE TABLE_NAME (id numeric(5, 1) UNIQUE, name text)`: "row, skipped", roundsInTrigger: unknown} {
+		for _, usual := range []string{"1", "1.04"} {
+			s := newReplayScenario(t, db, open, schema)
+			s.key, s.exist = usual, true
+			s.write(1, 4, "row")
+			s.writeAs("1.01", 6, "row")
+			if got := s.outcome(s.replay(at(5), "", "replayed")); got != want {
+				t.Errorf("%s\nrounded key, replayed as %s: got %q, want %q", schema, usual, got, want)
+			}
 		}
 	}
 
