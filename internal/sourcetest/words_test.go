@@ -40,7 +40,7 @@ var (
 func TestNoBannedWordsOrCitations(t *testing.T) {
 	tier.Slow(t)
 	for _, s := range readModuleSources(t) {
-		if s.path == filepath.Join("internal", "cli", "words_test.go") {
+		if s.path == filepath.Join("internal", "sourcetest", "words_test.go") {
 			continue
 		}
 		for i, line := range readRepoLines(t, s.path) {
