@@ -39,7 +39,7 @@ func loadQueries() (all []query) {
 		destination := "'out/rows.jsonl' (format json)"
 		// Query 10 writes CSV files that are partitioned by time. All others write one file of JSON lines.
 		if q.name == "q10" {
-			destination = "'out' (format csv, partition_by (day, minute), write_partition_columns, overwrite_or_ignore)"
+			destination = "'out' (format csv, partition_by (day, minute), overwrite_or_ignore)"
 		}
 		// views.sql has the statements that present the file of events to DuckDB as SQL views.
 		q.sql = fmt.Sprintf("%scopy (%s) to %s;", read("views.sql"), read(q.name+".sql"), destination)
