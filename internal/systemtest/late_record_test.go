@@ -23,9 +23,17 @@ import (
 
 // The pipeline is examples/users/parallel.yaml, with an upsert into Postgres. The hung lookup outlasts the test's wait.
 func TestHungLookupHoldsUpNoOtherRow(t *testing.T) {
-	tier.In(t, tier.E2E)
-	parallelUnlessMeasuring(t)
-	const users, hungUser = 1000, `{"id":0}`
+	tier.In(t, tier.E2E, tier.Figures)
+	parallelWithNodes(t, 1)
+	withHungLookup := timeOtherRows(t, `{"id":0}`)
+	if tier.Running == tier.Figures {
+		tier.AtMost(t, "time until 999 rows are stored while one lookup hangs, relative to none hanging", withHungLookup/timeOtherRows(t, ""), 2)
+	}
+}
+
+// timeOtherRows returns the seconds until all rows but one are stored. One lookup of hungUser responds only after that.
+func timeOtherRows(t *testing.T, hungUser string) (seconds float64) {
+	const users = 1000
 	released := make(chan struct{})
 	release := sync.OnceFunc(func() { close(released) })
 	services := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -69,18 +77,19 @@ func TestHungLookupHoldsUpNoOtherRow(t *testing.T) {
 	}
 	const completeRows = `SELECT count(*) FROM users WHERE fb = 'found' AND tw = 'found'`
 
-	tier.ReserveNodes(t, 1)
 	run := exec.CommandContext(t.Context(), "weir", "run", "weir.yaml")
 	run.Dir, run.Stderr, run.Env = dir, t.Output(), append(os.Environ(), "XDG_RUNTIME_DIR="+clitest.ShortTempDir(t))
 	if err := run.Start(); err != nil {
 		t.Fatal(err)
 	}
-	for start := time.Now(); countRows(completeRows) != users-1; time.Sleep(20 * time.Millisecond) {
+	start := time.Now()
+	for ; countRows(completeRows) < users-1; time.Sleep(20 * time.Millisecond) {
 		if time.Since(start) > clitest.WaitTimeout {
 			t.Errorf("got %d rows while one lookup hangs, want %d", countRows(completeRows), users-1)
 			break
 		}
 	}
+	seconds = time.Since(start).Seconds()
 	release()
 	if err := run.Wait(); err != nil || countRows(completeRows) != users {
 		t.Errorf("got %d rows and %v at the end, want %d", countRows(completeRows), err, users)
@@ -88,4 +97,5 @@ func TestHungLookupHoldsUpNoOtherRow(t *testing.T) {
 	if entries := countRows(`SELECT count(*) FROM weir_seen WHERE source LIKE 'key %'`); entries > 0 {
 		t.Errorf("got %d key entries after the run, want none", entries)
 	}
+	return seconds
 }

@@ -350,7 +350,7 @@ s3 = boto3.client("s3", config=botocore.config.Config(max_pool_connections=32))
 pages = s3.get_paginator("list_objects_v2").paginate(Bucket="bucket", Prefix="in/")
 with concurrent.futures.ThreadPoolExecutor(32) as pool:
     size = lambda key: len(s3.get_object(Bucket="bucket", Key=key)["Body"].read())
-    assert sum(pool.map(size, [o["Key"] for page in pages for o in page["Contents"]])) == 5000 * 2000
+    assert sum(pool.map(size, [o["Key"] for page in pages for o in page.get("Contents", [])])) == 5000 * 2000
 `
 
 // TestSmallObjectsBesideBoto3 reads 5,000 objects of 2 KB from a store that takes 30 ms for each request.
