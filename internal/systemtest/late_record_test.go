@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -25,10 +26,17 @@ import (
 func TestHungLookupHoldsUpNoOtherRow(t *testing.T) {
 	tier.In(t, tier.E2E, tier.Figures)
 	parallelWithNodes(t, 1)
-	withHungLookup := timeOtherRows(t, `{"id":0}`)
-	if tier.Running == tier.Figures {
-		tier.AtMost(t, "time until 999 rows are stored while one lookup hangs, relative to none hanging", withHungLookup/timeOtherRows(t, ""), 2)
+	const hungUser, rounds = `{"id":0}`, 5
+	if tier.Running != tier.Figures {
+		timeOtherRows(t, hungUser)
+		return
 	}
+	var ratios []float64
+	for range rounds {
+		ratios = append(ratios, timeOtherRows(t, hungUser)/timeOtherRows(t, ""))
+	}
+	slices.Sort(ratios)
+	tier.AtMost(t, "time until 999 rows are stored while one lookup hangs, relative to none hanging, median", ratios[rounds/2], 2)
 }
 
 // timeOtherRows returns the seconds until all rows but one are stored. One lookup of hungUser responds only after that.
