@@ -6,6 +6,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"path/filepath"
 	"slices"
@@ -66,6 +67,9 @@ type upsertScope struct{ key, source, gen uint64 }
 func (c *upsertChecker) install(_ *member, cfg *node.Config) {
 	columns := []table.Column{{Name: "key", JSON: "key"}, {Name: "line", JSON: "line"}}
 	for i := range cfg.Roles {
+		// After a crash near the end of the input, only the records that always hang are left. The breaker would take their
+		// failures for an outage, and wait for a success that cannot come.
+		cfg.Roles[i].Outage.After = math.MaxInt32
 		if file, ok := cfg.Roles[i].Sink.(fileSink); ok {
 			rows := sqlite.NewSink(c.path, table.Config{Table: "lines", Columns: columns, Upsert: []string{"key"}, Role: "sink", Endless: true})
 			cfg.Roles[i].Sink = &checkedUpsertSink{file, rows.(overtakableSink), c}
