@@ -37,7 +37,7 @@ func TestMembersJoinAnnounceLeaveAndDie(t *testing.T) {
 		}
 
 		nodes[1].Announce(7, true, nil)
-		awaitMembers(t, resyncPeriod, nodes, "n2 voter of log 7", func(ms map[topology.NodeID]Member) bool {
+		awaitMembers(t, 3*time.Second, nodes, "n2 voter of log 7", func(ms map[topology.NodeID]Member) bool {
 			return ms["n2"].Voter && ms["n2"].LogID == 7
 		})
 

@@ -33,6 +33,7 @@ func TestMemberWithManyRoles(t *testing.T) {
 		}
 		awaitMembers(t, 4*time.Second, nodes, "all alive", all)
 		nodes[1].Announce(7, true, nil)
+		// The broadcast may miss a node, which then learns of the change by a sync.
 		awaitMembers(t, resyncPeriod, nodes, "n2 votes", func(ms map[topology.NodeID]Member) bool { return all(ms) && ms["n2"].Voter })
 		stopAll(l, nodes)
 	})

@@ -196,7 +196,7 @@ func (r *meteredRun) start(t *testing.T, rate string, args ...string) (*exec.Cmd
 
 func (r *meteredRun) awaitResponses(t *testing.T, n int) {
 	t.Helper()
-	for deadline := time.Now().Add(clitest.WaitTimeout); r.responseCount() < n; time.Sleep(10 * time.Millisecond) {
+	for deadline := time.Now().Add(clitest.WaitTimeout); r.responseCount() < n; time.Sleep(10 * time.Millisecond) { // poll interval
 		if time.Now().After(deadline) {
 			t.Fatalf("got %d answers, want %d", r.responseCount(), n)
 		}
@@ -435,7 +435,7 @@ func TestHaltWithJobs(t *testing.T) {
 	// At this rate, role b makes only its first call. After three responses, another job is therefore waiting for it.
 	cmd, output := r.start(t, "1/h", args...)
 	socket := fmt.Sprintf("unix:%s/weir/p-%d.sock", dir, cmd.Process.Pid)
-	for deadline := time.Now().Add(clitest.WaitTimeout); ; time.Sleep(10 * time.Millisecond) {
+	for deadline := time.Now().Add(clitest.WaitTimeout); ; time.Sleep(10 * time.Millisecond) { // poll interval
 		out, err := exec.Command("weir", "submit", "p", "-f", filepath.Join(r.dir, "in.jsonl"), "--addr", socket).CombinedOutput()
 		if err == nil {
 			break

@@ -91,7 +91,7 @@ func timeOtherRows(t *testing.T, hungUser string) (seconds float64) {
 		t.Fatal(err)
 	}
 	start := time.Now()
-	for ; countRows(completeRows) < users-1; time.Sleep(20 * time.Millisecond) {
+	for ; countRows(completeRows) < users-1; time.Sleep(20 * time.Millisecond) { // poll interval
 		if time.Since(start) > clitest.WaitTimeout {
 			t.Errorf("got %d rows while one lookup hangs, want %d", countRows(completeRows), users-1)
 			break

@@ -90,7 +90,7 @@ func (s *sink) buildStatements(ctx context.Context) (stmts sinkStatements, err e
 	if err != nil {
 		return sinkStatements{}, err
 	}
-	if s.TakesColumnsFromTable() { // Its UPDATE would not fail for lack of a unique key.
+	if s.TakesColumnsFromTable() { // Check that the key is unique, since the UPDATE of upsertGroup would succeed without that.
 		if _, err := s.conn.Exec(ctx, "EXPLAIN INSERT INTO "+s.quotedTable+" DEFAULT VALUES"+schema.SkipOnConflictSQL()); err != nil {
 			return sinkStatements{}, err
 		}
