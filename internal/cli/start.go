@@ -294,27 +294,6 @@ func runNode(ctx context.Context, cfg startConfig, stderr io.Writer, running *at
 	return n.Run(ctx)
 }
 
-// printStartupBanner prints the node's identity and the command with which other nodes join it. generated is the secret
-// if this node has created it, and nil otherwise. Such a secret is printed nowhere else.
-func printStartupBanner(w io.Writer, n *node.Node, cfg startConfig, generated []byte) {
-	var b strings.Builder
-	fmt.Fprintf(&b, "node %s at %s, cluster %s\n", n.ID(), n.Addr(), n.Cluster())
-	switch {
-	case len(cfg.Node.Join) > 0:
-		fmt.Fprintf(&b, "joining through %s\n", strings.Join(cfg.Node.Join, ", "))
-	case generated == nil:
-		fmt.Fprintf(&b, "to add a node, run this on another machine with the same secret (the role is optional):\n  weir start --join %s "+
-			"--role ROLE -- PROGRAM ARG...\n", n.Addr())
-	default:
-		fmt.Fprintf(&b, "to add a node, run this on another machine (the role is optional):\n  %s=%x weir start --join %s --role ROLE -- PROGRAM ARG...\n",
-			secretEnv, generated, n.Addr())
-	}
-	if generated != nil && cfg.Node.DataDir != "" {
-		fmt.Fprintf(&b, "and keep %s: this node needs it when it starts again\n", secretEnv)
-	}
-	_, _ = io.WriteString(w, b.String()) // If stderr fails, there is nowhere to report that.
-}
-
 // buildNode assembles the node's roles, creates the node, which binds its socket, and stores it in running. generated
 // is the cluster's secret if buildNode had to create one.
 func buildNode(

@@ -147,3 +147,19 @@ func TestLoadSecret(t *testing.T) {
 		t.Errorf("new secrets %x and %x", a, b)
 	}
 }
+
+// TestJoinHint checks that the hint sends nobody to a loopback address from another machine.
+func TestJoinHint(t *testing.T) {
+	for _, tt := range []struct {
+		addr   string
+		secret []byte
+		want   string
+	}{
+		{"10.0.0.1:7411", nil, "on another machine with the same secret (the role is optional):\n  weir start --join 10.0.0.1:7411 --role"},
+		{"127.0.0.1:7411", []byte{1}, "on this machine (the role is optional):\n  WEIR_SECRET=01 weir start --join 127.0.0.1:7411 --listen 127.0.0.1:0 --role"},
+	} {
+		if got := joinHint(tt.addr, tt.secret); !strings.Contains(got, tt.want) {
+			t.Errorf("joinHint(%q) = %q, want it to contain %q", tt.addr, got, tt.want)
+		}
+	}
+}
