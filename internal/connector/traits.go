@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"strings"
 
 	"weir/internal/base/glob"
 	"weir/internal/connector/fileseries"
@@ -136,6 +137,9 @@ type SinkTraits struct {
 
 // Template returns the name of the sink's files or objects of lines, with its placeholders.
 func (t SinkTraits) Template() string { return cmp.Or(t.File, t.Objects) }
+
+// NamesByID reports whether the name of each file or object has the ID of its record, so that a repeated line may get another name.
+func (t SinkTraits) NamesByID() bool { return strings.Contains(t.RecordName, "{id}") }
 
 // IsHiddenFromGlob reports whether a tap that reads this glob pattern must skip the files that match the sink's file name
 // template, so that the pipeline does not read its own output.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/minio/minio-go/v7"
 
+	"weir/internal/failure/exitcode"
 	"weir/internal/servertest/miniotest"
 	"weir/internal/tier"
 )
@@ -56,4 +57,29 @@ func TestS3StaleObjects(t *testing.T) {
 		r.must(miniotest.Client(t, server).RemoveObject(t.Context(), "bucket", key, minio.RemoveObjectOptions{}))
 	}
 	run(nil, "--from-start")
+}
+
+// TestS3ObjectsNamedByID checks that a run without a data directory adds nothing beside the objects of an earlier one.
+func TestS3ObjectsNamedByID(t *testing.T) {
+	tier.In(t, tier.E2E)
+	r := newConnectorRig(t, "unused")
+	server := miniotest.Start(t, "bucket")
+	r.env = server.Env()
+	r.writeFile("weir.yaml", `
+pipeline: p
+graph: in -> out
+roles:
+  in:  {tap: {glob: 'in-*'}, records: file}
+  out: {sink: {s3: 's3://bucket/out/{id}'}}
+`)
+	for _, run := range []struct {
+		newFile string
+		code    int
+	}{{"in-b", exitcode.OK}, {"in-a", exitcode.Config}} {
+		r.writeFile(run.newFile, "a line\n")
+		output, code := r.runWeir("run", "weir.yaml")
+		if objects := readObjects(t, server, "out/"); code != run.code || len(objects) != 1 {
+			t.Fatalf("the run has exit code %d and leaves %q, want %d and one object:\n%s", code, objects, run.code, output)
+		}
+	}
 }

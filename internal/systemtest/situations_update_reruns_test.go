@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"os"
 	"regexp"
 	"slices"
 	"strings"
@@ -307,6 +308,7 @@ func (s *rerunScenario) followAdvice(rejection, flags string) string {
 		return flags
 	case offers("remove that output"):
 		s.removeObjects()
+		s.rig.must(os.RemoveAll(s.rig.path("files"))) // The folder of directorySink.
 		return flags
 	case offers("add --update"):
 		return flags + " --update"

@@ -1,8 +1,6 @@
 package kinds
 
 import (
-	"strings"
-
 	"weir/internal/connector"
 	"weir/internal/connector/file"
 	"weir/internal/connector/file/write"
@@ -28,12 +26,12 @@ func TapUpdate(t *Tap) connector.UpdateBehavior {
 
 // SinkUpdate returns what an update does with a sink, or "" for nil.
 func SinkUpdate(s *Sink) connector.UpdateBehavior {
-	switch row, name := Sinks.find(s), SinkTraits(s).RecordName; {
+	switch row, traits := Sinks.find(s), SinkTraits(s); {
 	case row == nil:
 		return ""
-	case SinkTraits(s).PerInput:
+	case traits.PerInput:
 		return connector.OutputNamed
-	case row.update == connector.OutputNamed && (name == "" || strings.Contains(name, "{id}")): // A repeat gets another name.
+	case row.update == connector.OutputNamed && (traits.RecordName == "" || traits.NamesByID()): // A repeat gets another name.
 		return connector.OutputSent
 	default:
 		return row.update

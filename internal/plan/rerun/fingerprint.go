@@ -246,7 +246,7 @@ func storedRole(p *plan.Plan, index *topology.Index, name string) StoredRole {
 		stored.Output = shortDigest(location...)
 		stored.Writes, stored.PerInput = writeMode(r, t.Sink), t.Sink.PerInput
 		// Content also decides where a line is stored if several nodes serve the sink, or if files are named by record ID.
-		stored.Splits = stored.Splits || r.Nodes > 1 || strings.Contains(t.Sink.RecordName, "{id}")
+		stored.Splits = stored.Splits || r.Nodes > 1 || t.Sink.NamesByID()
 	}
 	return stored
 }
@@ -377,7 +377,7 @@ func writeMode(r pipefile.Role, s connector.SinkTraits) WriteMode {
 	switch {
 	// Stdout, the results of jobs (Results) and "discard" leave no earlier output behind. RecordName is the name template
 	// of a sink that writes a file per record; without {id} in it, a repeated record overwrites the same file.
-	case s.Upserts, s.Stdout, s.Results, r.Sink.Discard, s.RecordName != "" && !strings.Contains(s.RecordName, "{id}"):
+	case s.Upserts, s.Stdout, s.Results, r.Sink.Discard, s.RecordName != "" && !s.NamesByID():
 		return WriteIdempotent
 	case s.File != "" && !s.Rotates && !r.Sink.Append && !s.PerInput:
 		return WriteOwnedFile

@@ -37,6 +37,8 @@ type LocalFacts struct {
 	WithheldInputs []string
 	// NumberedFiles has the existing files or objects of each sink that numbers them. It is set only without a data directory.
 	NumberedFiles map[string][]string
+	// FilesNamedByID has the existing files or objects of each sink in Facts.IDSinksToCheck.
+	FilesNamedByID map[string][]string
 
 	// NodesOf has the nodes that have served each file sink, or will serve it.
 	NodesOf map[string][]string
@@ -125,6 +127,16 @@ func (f Facts) TablesToCheck() []string {
 	})
 }
 
+// IDSinksToCheck returns the sinks with {id} in their names that would add to output of which the run has no record. A line need
+// not get the same ID twice, so the run cannot count on replacing that output. Decide needs their LocalFacts.FilesNamedByID.
+func (f Facts) IDSinksToCheck() []string {
+	if f.Local == nil || f.Local.IsUsed || f.Resume || f.FromStart && f.AllowDuplicates || f.Local.Plan.Endless() {
+		return nil
+	}
+	p := f.Local.Plan
+	return slices.DeleteFunc(MultiFileSnapshotSinks(p), func(name string) bool { return !p.Traits(name).Sink.NamesByID() })
+}
+
 // checkEarlierOutput rejects a first run that would add its results to those of another run.
 func (f Facts) checkEarlierOutput() *Reason {
 	if f.Local == nil {
@@ -138,6 +150,11 @@ func (f Facts) checkEarlierOutput() *Reason {
 	for _, name := range slices.Sorted(maps.Keys(f.Local.NumberedFiles)) {
 		if rejection := f.CheckLeftoverFiles(f.Local.Plan, name, f.Local.NumberedFiles[name]); rejection != nil {
 			return rejection
+		}
+	}
+	for _, name := range f.IDSinksToCheck() {
+		if paths := f.Local.FilesNamedByID[name]; len(paths) > 0 {
+			return leftoverNamedByID.with(formatSorted(paths), name)
 		}
 	}
 	return nil

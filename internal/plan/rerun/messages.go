@@ -249,6 +249,8 @@ const (
 		"add --from-start to replace that output, or --resume to add to it"
 	leftoverObjects Code = "%s of an earlier run would stay beside the new objects of role %s: " +
 		"remove that output, or add --resume to add to it; a run with --data-dir replaces its own objects"
+	leftoverNamedByID Code = "%s would stay beside the new output of role %s, whose names have {id}: " +
+		"remove that output, or add --resume to add to it"
 	rebuildHasNoEnd Code = "an unfinished run publishes its output at the end of the input, which now has no end: " +
 		"first finish it with the earlier file, or start over with --from-start"
 	rebuildLacksInput Code = "the unfinished update would replace the last good output by one that lacks the deleted input %s: " +

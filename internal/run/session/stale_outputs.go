@@ -52,6 +52,25 @@ func (s *Session) numberedFiles() map[string][]string {
 	return files
 }
 
+// filesNamedByID returns rerun.LocalFacts.FilesNamedByID for some sinks.
+func (s *Session) filesNamedByID(sinks []string) map[string][]string {
+	files := make(map[string][]string)
+	for _, name := range sinks {
+		switch sink := s.Plan.Traits(name).Sink; {
+		case s.ownsDirectory(sink):
+			files[name] = slices.Collect(maps.Keys(s.snapshotFiles(sink)))
+		case sink.Stored != nil && !strings.Contains(sink.Objects, "{node}"):
+			files[name] = storedObjects(sink)
+		}
+	}
+	return files
+}
+
+// ownsDirectory reports whether a sink writes a file for each record to a directory that does not also hold the project.
+func (s *Session) ownsDirectory(sink connector.SinkTraits) bool {
+	return sink.Directory != "" && !strings.HasPrefix(s.Plan.File().Dir+"/", filepath.Clean(sink.Directory)+"/")
+}
+
 // snapshotOutputs lists the existing output of the sinks that write several files or objects and will receive all
 // their lines again. The result is empty for a run that resumes, is unbounded, or keeps the outputs of deleted files.
 func (s *Session) snapshotOutputs() outputSnapshots {
@@ -105,7 +124,7 @@ func globPattern(name, placeholder string) string {
 }
 
 // checkStaleOutputs reports the files and objects that a complete run has left unchanged. In a first run, those of a directory
-// sink are an error, unless that directory also holds the project.
+// that a sink owns are an error. With {id}, the run has only started if the user has accepted them.
 func (s *Session) checkStaleOutputs() (firstErr error) {
 	before := s.prevOutputs
 	for _, name := range slices.Sorted(maps.Keys(before)) {
@@ -113,13 +132,12 @@ func (s *Session) checkStaleOutputs() (firstErr error) {
 		subject := "warning: the output of role " + name
 		remedy := "remove those that are stale"
 		objects, err := before[name].staleObjects(sink)
-		ownsDirectory := sink.Directory != "" && !strings.HasPrefix(s.Plan.File().Dir+"/", filepath.Clean(sink.Directory)+"/")
 		switch files := before[name].staleFiles(); {
 		case err != nil:
 			s.Verb.Notify(subject + " is not checked for stale objects: " + err.Error())
 		case len(objects) > 0:
 			s.Verb.Notify(subject + " also has objects that this run has not written: " + connector.FormatNames(objects) + "; " + remedy)
-		case len(files) > 0 && s.isFirstRun && ownsDirectory:
+		case len(files) > 0 && s.isFirstRun && s.ownsDirectory(sink) && !sink.NamesByID():
 			firstErr = cmp.Or(firstErr, exitcode.Errorf(exitcode.Config, "%s", relativeToWorkDir("the directory of role "+name+
 				" also has files that this run has not written: "+connector.FormatNames(files)+"; remove them, or add --resume to keep them")))
 		case len(files) > 0:

@@ -95,6 +95,7 @@ func (s *Session) collectFacts() (facts rerun.Facts, err error) {
 	if facts, err = s.Dir.Facts(local, s.responses.Facts, s.ReplayDead || len(s.replayedByFile) > 0); err != nil {
 		return facts, err
 	}
+	local.FilesNamedByID = s.filesNamedByID(facts.IDSinksToCheck())
 	needsDetails := facts.NeedsDetails()
 	if needsDetails && (facts.Update || s.FromStart) {
 		if local.UnmarkedSinks, err = s.outputs.sinksWithUnmarkedObjects(); err != nil {
