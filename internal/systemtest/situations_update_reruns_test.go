@@ -306,9 +306,12 @@ func (s *rerunScenario) followAdvice(rejection, flags string) string {
 	case offers("empty the table"):
 		s.emptyTable()
 		return flags
+	case offers("remove that output") && s.sink.Directory != "":
+		s.logStep("rm -r files")
+		s.must(os.RemoveAll(s.rig.path("files")))
+		return flags
 	case offers("remove that output"):
 		s.removeObjects()
-		s.rig.must(os.RemoveAll(s.rig.path("files"))) // The folder of directorySink.
 		return flags
 	case offers("add --update"):
 		return flags + " --update"
