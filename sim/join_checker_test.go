@@ -5,6 +5,7 @@ import (
 	"slices"
 	"testing"
 
+	"weir/internal/tier"
 	"weir/node"
 	"weir/sim/internal/check"
 	"weir/stream"
@@ -21,6 +22,7 @@ func plantStuckNewcomer(m *member, c *node.Config) {
 }
 
 func TestAddedNodeMustNotStopTheFlow(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	const text = "role work nodes 1\nrole sink nodes 1\nbare 0\nkeys 8\nrate 5\nlength 18s\nat 3s add 1 work\n"
 	for _, c := range []struct {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"weir/internal/fault"
+	"weir/internal/tier"
 	"weir/node"
 	"weir/node/api"
 	"weir/topology"
@@ -92,6 +93,7 @@ func TestFlatNetworkRelaysNothing(t *testing.T) {
 
 // Without relays, a worker that lacks a path gives back its records and keys, and returns when the path does.
 func TestNodeWithoutPathHasNoDuties(t *testing.T) {
+	tier.Slow(t)
 	for _, c := range []struct {
 		cutFrom string
 		keyed   bool

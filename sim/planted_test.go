@@ -332,6 +332,7 @@ at 18s replay
 // A replay must also deliver the dead letters whose worker died before their storage was confirmed. No tap has received
 // an ack for those records, so only property I35 (replays are complete) can detect that they are missing.
 func TestChecksFindLostUnconfirmedDeadLetters(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	for name, loses := range map[string]bool{"planted": true, "nothing planted": false} {
 		t.Run(name, func(t *testing.T) {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"weir/internal/fault"
+	"weir/internal/tier"
 	"weir/node"
 	"weir/sim/internal/check"
 )
@@ -36,6 +37,7 @@ func (s *blockedConnSocket) WriteTo(packet []byte, to net.Addr) (int, error) {
 }
 
 func TestStalledLinkMovesToANewConnection(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	plant := func(m *member, cfg *node.Config) {
 		if m.name == "source-1" {

@@ -35,6 +35,7 @@ type layout struct {
 
 // TestLayouts shows that a function gives the same result under a plain import and under weir, locally and shipped.
 func TestLayouts(t *testing.T) {
+	tier.Slow(t)
 	archives, _ := filepath.Glob("testdata/layouts/??_*.txtar") // py_ and js_
 	for _, path := range archives {
 		t.Run(strings.TrimSuffix(filepath.Base(path), ".txtar"), func(t *testing.T) {

@@ -7,6 +7,8 @@ import (
 	"math"
 	"strings"
 	"testing"
+
+	"weir/internal/tier"
 )
 
 func array(dtype DType, values any, shape ...int) Buffer {
@@ -54,6 +56,7 @@ func TestTextOfArrays(t *testing.T) {
 }
 
 func TestValueWithoutTextNamesItsField(t *testing.T) {
+	tier.Slow(t)
 	raw := New(1, Descriptor{Kind: Bytes}, []byte("x"))
 	for _, c := range []struct {
 		template string

@@ -5,9 +5,12 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"weir/internal/tier"
 )
 
 func TestArguments(t *testing.T) {
+	tier.Slow(t)
 	const (
 		path      = `"path":"/in/ä.png"`
 		directory = `"body":"1","directory":"/out"`

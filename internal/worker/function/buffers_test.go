@@ -4,9 +4,12 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"weir/internal/tier"
 )
 
 func TestLargeOutputsFlowOnWhileTheCallRuns(t *testing.T) {
+	tier.Slow(t)
 	dir := writeFiles(t, map[string]string{
 		"f.py": "def f(n):\n for i in range(abs(n)): yield [i, b'a' * (1 << 20)]\n if n < 0: raise OSError('late')",
 		"f.mjs": "export function* f(n) { for (let i = 0; i < Math.abs(n); i++) yield [i, Buffer.alloc(1 << 20, 'a')]\n" +

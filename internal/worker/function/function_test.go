@@ -129,6 +129,7 @@ var generatorExchanges = []exchange{
 }
 
 func TestConversations(t *testing.T) {
+	tier.Slow(t)
 	for _, suffix := range []string{"py", "mjs"} {
 		for _, c := range conversations {
 			t.Run(suffix+" "+c.name, func(t *testing.T) {
@@ -163,6 +164,7 @@ func TestConversations(t *testing.T) {
 }
 
 func TestLoading(t *testing.T) {
+	tier.Slow(t)
 	for _, c := range []struct {
 		reference string
 		files     map[string]string

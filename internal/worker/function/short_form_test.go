@@ -7,10 +7,13 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"weir/internal/tier"
 )
 
 // Requests in the short form get the responses that they get in the usual one, wherever they are in a block.
 func TestShortForm(t *testing.T) {
+	tier.Slow(t)
 	for _, suffix := range []string{"py", "mjs"} {
 		for _, c := range conversations {
 			if !slices.Contains([]string{"act", "generate", "generate_async", "overlap"}, c.function) || c.exitCode != 0 {
@@ -46,6 +49,7 @@ func TestShortForm(t *testing.T) {
 }
 
 func TestGiveBack(t *testing.T) {
+	tier.Slow(t)
 	const python = `import _thread, os, time
 _thread.start_new_thread = None  # gevent replaces it too.
 def f(d):

@@ -15,6 +15,7 @@ import (
 	"weir/internal/connector/taptest"
 	"weir/internal/connector/text"
 	"weir/internal/record/docbuffer"
+	"weir/internal/tier"
 	"weir/stream"
 )
 
@@ -78,6 +79,7 @@ func readBinaryPartition(t *testing.T, tap stream.Tap, partition string, from st
 }
 
 func TestBinaryValuesBecomeBuffers(t *testing.T) {
+	tier.Slow(t)
 	const recordMax, shortValues = 1000, 4
 	file, want := newBinaryTable(t, shortValues, 0, 10, 200_000, 1, 2, 3, 4, 5, 6, 5000, 7, 90_000)
 	for _, isBlock := range []bool{false, true} {
