@@ -372,7 +372,7 @@ func TestRetryStorm(t *testing.T) {
 			t.Errorf("%d calls in vain in %v, want at most %d", refused.Load(), long, most)
 		}
 		r.stop()
-		if n := strings.Count(log.String(), `msg="role tries again" role=map err="the service is away"`); n != 1 {
+		if n := strings.Count(log.String(), `msg="retrying a call" role=map err="the service is away"`); n != 1 {
 			t.Errorf("it is said %d times:\n%.500s", n, &log)
 		}
 	})

@@ -348,7 +348,7 @@ func (in *Inlet) finishBatch(ctx context.Context, b *handlerBatch, err error, to
 		in.handleFlush(flush)
 	}
 	if shouldLog && !errors.Is(retryErr, context.Canceled) { // cancellation only means that the role is stopping
-		in.cfg.Log.Warn("role tries again", "role", in.cfg.Role, "err", retryErr)
+		in.cfg.Log.Warn("retrying a call", "role", in.cfg.Role, "err", retryErr)
 	}
 }
 

@@ -362,10 +362,7 @@ const (
 
 // RejectionText returns the message for a verdict that rejects a run. dataDir is "" if the run has none.
 func (v Verdict) RejectionText(dataDir string) string {
-	switch {
-	case v.Request.Update:
-		return fmt.Sprint("cannot update, so nothing was changed: ", v.Rejection)
-	case v.Request.FromStart || dataDir == "":
+	if v.Request.Update || v.Request.FromStart || dataDir == "" {
 		return fmt.Sprint("nothing was changed: ", v.Rejection)
 	}
 	return fmt.Sprintf("cannot resume from data directory %q: %s", dataDir, v.Rejection)

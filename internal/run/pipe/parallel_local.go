@@ -184,7 +184,7 @@ func (l *localExecutor) processBlock(ctx context.Context, r stream.Record) {
 		// failure, such as exit code 75, uses up no attempt, but pauses new blocks too.
 		pause := stream.Backoff{}.OrDefault().Pause(r.Attempt)
 		if _, retry := stream.RetryAfter(err); retry {
-			l.warnTempfailOnce.Do(func() { l.cfg.Log.Warn("role tries again", "role", commandRoleName, "err", err) })
+			l.warnTempfailOnce.Do(func() { l.cfg.Log.Warn("retrying a call", "role", commandRoleName, "err", err) })
 			pause = tempfailBackoff.Next()
 			l.pausedUntil.Store(new(time.Now().Add(pause)))
 		} else {

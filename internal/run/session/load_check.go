@@ -40,7 +40,7 @@ func (s *Session) checkFunctionsLoad() error {
 	for _, name := range s.Plan.Roles() {
 		if s.Plan.Kind(name) == plan.KindProgram && s.Plan.RunMode().Place != plan.RemoteCluster {
 			if _, err := assemble.BuildRole(s.Plan, name, assemble.Env{}); err != nil {
-				return fmt.Errorf("cannot update, so nothing was changed: %w", err)
+				return fmt.Errorf("nothing was changed: %w", err)
 			}
 		}
 	}
@@ -122,9 +122,9 @@ func loadCheckResult(functions []string, lists *cachestore.ImportLists, nodes ma
 		switch role := lists.Roles[name]; {
 		case !role.NeedsLoad:
 		case len(role.LoadErrors) >= max(nodes[name], 1):
-			return exitcode.Errorf(exitcode.Config, "cannot update, so nothing was changed: role %s: %s", name, role.LoadErrors[0])
+			return exitcode.Errorf(exitcode.Config, "nothing was changed: role %s: %s", name, role.LoadErrors[0])
 		case waited > loadCheckTimeout:
-			return exitcode.Errorf(exitcode.Config, "cannot update, so nothing was changed: no node has loaded role %s within %v",
+			return exitcode.Errorf(exitcode.Config, "nothing was changed: no node has loaded role %s within %v",
 				name, loadCheckTimeout)
 		default:
 			result = nil

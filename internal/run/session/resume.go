@@ -89,8 +89,7 @@ func (s *Session) failureError(p api.Pipeline) error {
 	case s.DataDir == "", p.ExitCode == exitcode.BrokenPipe, reasoncode.OfStoredFailure(p.Reason) == reasoncode.NeedsFromStart:
 	case slices.ContainsFunc(s.Plan.Roles(), s.Plan.MayRepeatInput): // The next run names its own choices.
 	default:
-		p.Reason += fmt.Sprintf("; when that is fixed, the next run with --data-dir %s resumes; after an edit of a role, add --update or --resume",
-			s.DataDir)
+		p.Reason += fmt.Sprintf("; when that is fixed, the next run with --data-dir %s can resume", s.DataDir)
 	}
 	return &runmonitor.FailedError{Pipeline: p}
 }
