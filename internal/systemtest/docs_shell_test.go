@@ -196,6 +196,9 @@ func newDocsEnv(t *testing.T, root string, snippets []snippet) docsEnv {
 		}
 		e.env = append(e.env, "PYTHONPATH="+sdk, "PYTHONDONTWRITEBYTECODE=1")
 	}
+	if strings.Contains(all, "\nsqlite3 ") {
+		tier.Need(t, "sqlite3")
+	}
 	if strings.Contains(all, "$DATABASE_URL") {
 		tier.Need(t, "psql")
 		e.env = append(e.env, "DATABASE_URL="+servertest.Postgres(t).URL())
