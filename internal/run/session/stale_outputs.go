@@ -123,8 +123,8 @@ func globPattern(name, placeholder string) string {
 	return glob.JoinByWildcards(strings.Split(name, placeholder))
 }
 
-// checkStaleOutputs reports the files and objects that a complete run has left unchanged. In a first run, those of a directory
-// that a sink owns are an error. With {id}, the run has only started if the user has accepted them.
+// checkStaleOutputs reports the files and objects that a complete run has left unchanged. In a first run, such files are an
+// error if the sink owns their directory. Files that are named by ID are checked before the run instead: see Facts.IDSinksToCheck.
 func (s *Session) checkStaleOutputs() (firstErr error) {
 	before := s.prevOutputs
 	for _, name := range slices.Sorted(maps.Keys(before)) {
