@@ -286,7 +286,7 @@ func (n *Node) buildComponents() error {
 		// Places returns the zone and machine of each node. Together is the number of nodes that are launched at the same time,
 		// which the leader adds to the roster all at once.
 		Reports: n.Reports, Places: n.voterLocations, Slack: n.slack.extraWait, PeerSlack: n.peerSlack.lookup, PathSlack: n.mux.PathSlack, Log: n.log,
-		Together: n.cfg.Together, MembersChanged: n.gossip.Changed, IndirectPeers: n.pathNotices.Indirect,
+		Together: n.cfg.Together, MembersChanged: n.gossip.Changed, IndirectPeers: n.pathNotices.Indirect, MoreMayJoin: n.cfg.MoreMayJoin,
 		Audit: func(ctx context.Context, pipeline string) (bool, string) {
 			result := n.Audit(ctx, pipeline)
 			return result.Pending, result.Failure

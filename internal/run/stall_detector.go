@@ -10,6 +10,7 @@ import (
 	"weir/internal/failure/exitcode"
 	"weir/internal/failure/reasoncode"
 	"weir/internal/run/runmonitor"
+	"weir/internal/run/ssh"
 	"weir/node/api"
 	"weir/topology"
 )
@@ -57,8 +58,8 @@ func checkRolesHaveNodes(p topology.Pipeline, st api.Status) error {
 // role, or the input of a whole-input role is lost. Nothing happens until the same stall has lasted for
 // stallGracePeriod.
 type stallDetector struct {
-	notify       func(msg string)
-	usesSSHHosts bool // the run has started its own nodes over SSH (flag --on)
+	notify func(msg string)
+	hosts  *ssh.Fleet // the nodes that the run has started over SSH (flag --on); nil if it has none
 
 	reason         string // why the run is stalled; "" if it is not
 	stalledAt      time.Time
@@ -72,8 +73,11 @@ func (d *stallDetector) check(p topology.Pipeline, st api.Status, now time.Time)
 	unstartable, lost := unstartableRoleReason(p, st), lostInputReason(p, st)
 	reason := cmp.Or(lost, unstartable, waitReason(p, st))
 	// If a role has lost all its SSH hosts, the code that manages those hosts reports it.
-	if d.usesSSHHosts && checkRolesHaveNodes(p, st) != nil {
+	if d.hosts != nil && checkRolesHaveNodes(p, st) != nil {
 		return nil
+	}
+	if unstartable != "" && d.hosts != nil && d.hosts.HasPending() {
+		reason, unstartable = cmp.Or(lost, "another host is still starting, and so far "+unstartable), ""
 	}
 	if reason != d.reason {
 		d.reason, d.stalledAt = reason, now

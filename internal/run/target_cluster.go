@@ -129,7 +129,7 @@ func (c Cluster) run(ctx context.Context, cfg Config) (err error) {
 	for _, warning := range r.Shipment.Warnings() {
 		c.Say("warning: " + warning)
 	}
-	r.stalls = stallDetector{notify: c.Say, usesSSHHosts: c.Hosts != nil}
+	r.stalls = stallDetector{notify: c.Say, hosts: c.Hosts}
 	nodeCfg := &cfg.Node
 	nodeCfg.ID, nodeCfg.Tags = topology.NodeID(r.pipeline.Name), []string{topology.TagCaller}
 	if nodeCfg.Caller.Path != "" {

@@ -65,7 +65,9 @@ func TestOnWithProject(t *testing.T) {
 	if want := "No matching distribution found for vendored==1"; !strings.Contains(stderr.String(), want) {
 		t.Errorf("stderr lacks pip's %q:\n%s", want, stderr)
 	}
-	l.expectOutput("echo 1 | weir run app/weir.yaml --on a,b", `["hello",20,"a"]`+"\n")
+	// Host a logs in only after the run has reported that b cannot start the role.
+	l.sh(`cd "$LAB"; mkdir a/.ssh; echo "until grep -qs 'still starting' $LAB/caller/log; do sleep 0.1; done # poll interval" >a/.ssh/rc`)
+	l.expectOutput("echo 1 | weir run app/weir.yaml --on a,b 2>log || cat log", `["hello",20,"a"]`+"\n")
 
 	l.sh(`rm -r "$LAB/a/wheels"; echo '# an edit' >>"$LAB/caller/app/greet.py"`) // A second build would fail.
 	l.expectOutput("echo 1 | weir run app/weir.yaml --on a", `["hello",20,"a"]`+"\n")

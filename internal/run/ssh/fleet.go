@@ -164,6 +164,13 @@ func (f *Fleet) Nodes() (ids []topology.NodeID, morePending bool) {
 	return slices.Clone(f.workingNodes), f.numPending > 0 && time.Now().Before(f.pendingDeadline)
 }
 
+// HasPending reports whether any host has neither joined nor failed. The timeouts of the login and the copy bound that state.
+func (f *Fleet) HasPending() bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.numPending > 0
+}
+
 // Err returns nil while any host is working or pending. After that, it returns an error that lists the failures which
 // were not passed to Warn.
 func (f *Fleet) Err() error {
@@ -216,7 +223,9 @@ func (f *Fleet) ensureHub(ctx context.Context, host netip.AddrPort) error {
 	f.hubOnce.Do(func() {
 		defer close(f.hubStarted)
 		f.hubAddr = netip.AddrPortFrom(sourceAddrFor(host), localPort(f.conn))
-		f.hub, f.hubErr = node.New(node.Config{ID: hubID, Conn: f.conn, Advertise: f.hubAddr.String(), Secret: f.cfg.Secret, Voters: 1})
+		f.hub, f.hubErr = node.New(node.Config{
+			ID: hubID, Conn: f.conn, Advertise: f.hubAddr.String(), Secret: f.cfg.Secret, Voters: 1, MoreMayJoin: f.HasPending,
+		})
 		if f.hubErr != nil {
 			return
 		}

@@ -112,6 +112,8 @@ type Config struct {
 	// which returns a channel that is closed on the next membership change.
 	Together       int
 	MembersChanged func() <-chan struct{}
+	// MoreMayJoin reports whether further nodes are known to be starting. It may be nil.
+	MoreMayJoin func() bool
 	// IndirectPeers returns, by node, the peers to which it has no direct network path. It may be nil.
 	IndirectPeers func(now time.Time) map[topology.NodeID][]topology.NodeID
 }

@@ -87,8 +87,11 @@ func (o *Orchestrator) removeOwnerlessPipeline(ctx context.Context, p state.Pipe
 }
 
 // unstartableReason looks for a shipped role that has permanently failed to start on every node that could run it. It
-// returns a message that describes the failure, or "" if there is no such role.
+// returns a message that describes the failure, or "" if there is no such role or further nodes are starting.
 func (o *Orchestrator) unstartableReason(ctx context.Context, s *state.State, p state.Pipeline) string {
+	if o.cfg.MoreMayJoin != nil && o.cfg.MoreMayJoin() {
+		return ""
+	}
 	for _, r := range p.Roles {
 		if r.Spec == "" || p.Failed != nil { // Only a shipped role has a Spec.
 			continue
