@@ -73,7 +73,7 @@ func (s *updateScenario) updateWithBrokenSigner() string {
 	flags := []string{"--update", "--max-dead=0"}
 	cmd := s.newCommand(s.t.Context(), "project", s.projectArgs(flags...)...)
 	output, _ := cmd.CombinedOutput() // The exit code has the error.
-	code, startsOver := cmd.ProcessState.ExitCode(), strings.Contains(string(output), "weir: starting over")
+	code, startsOver := cmd.ProcessState.ExitCode(), strings.Contains(string(output), "update: starting over")
 	s.logf("weir %s %v: exit %d", s.command[0], flags, code)
 	stateAfter, _ := os.ReadFile(s.path("state/unfinished.json"))
 	if s.design.fault == loadFault && startsOver && (code != exitcode.Config || string(stateAfter) != string(stateBefore)) {
@@ -116,7 +116,7 @@ func (s *updateScenario) isPublishing() bool {
 // show all its old output or all its new.
 func (s *updateScenario) checkAllOldOrAllNew(update func() string) {
 	wasPublishing, old := s.isPublishing(), linesBySink(s.readOutputs("project"))
-	if output := update(); !strings.Contains(output, "weir: starting over") || wasPublishing || s.isPublishing() {
+	if output := update(); !strings.Contains(output, "update: starting over") || wasPublishing || s.isPublishing() {
 		return
 	}
 	got := linesBySink(s.readOutputs("project"))

@@ -21,7 +21,7 @@ func TestUpdateOn(t *testing.T) {
 	const update = "weir run weir.yaml --data-dir state --update --on a && cat out.txt"
 	l.expectOutput(`mkdir shop; cd shop; touch __init__.py; echo RATE = 2 | tee rates.py >unused.py
 printf 'from shop import rates\ndef scale(n): return n * rates.RATE\n' >work.py; cd ..; echo 10 >in.txt; `+update, "20\n")
-	l.expectOutput("echo RATE = 30 >shop/unused.py; "+update, "20\n", "weir: nothing to do")
+	l.expectOutput("echo RATE = 30 >shop/unused.py; "+update, "20\n", "update: nothing to do")
 	l.expectOutput("echo RATE = 30 >shop/rates.py; "+update, "300\n", "starting over, because shop/rates.py of role work has changed")
 }
 

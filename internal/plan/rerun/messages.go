@@ -371,7 +371,7 @@ func (v Verdict) RejectionText(dataDir string) string {
 // NoteTexts returns the messages for the summary and the notes.
 func (v Verdict) NoteTexts() (texts []string) {
 	if v.Summary != nil {
-		texts = append(texts, v.Summary.String())
+		texts = append(texts, fmt.Sprint("update: ", v.Summary))
 	}
 	for _, note := range v.Notes {
 		texts = append(texts, note.NoteText())
