@@ -2,10 +2,12 @@ package systemtest
 
 import (
 	"crypto/rand"
+	"math"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -13,6 +15,9 @@ import (
 	"weir/internal/servertest"
 	"weir/internal/tier"
 )
+
+// modelExamples run a real model on all cores. Beside other tests they exceed their time limit, so they reserve all nodes.
+var modelExamples = []string{"classify", "embed"}
 
 // TestExamples runs each example's run.sh, which checks its own result.
 func TestExamples(t *testing.T) {
@@ -31,7 +36,11 @@ func TestExamples(t *testing.T) {
 				t.Fatal(err)
 			}
 			needTools(t, string(text))
-			parallelWithNodes(t, nodesInScript(string(text)))
+			nodes := nodesInScript(string(text))
+			if slices.Contains(modelExamples, filepath.Base(filepath.Dir(script))) {
+				nodes = math.MaxInt
+			}
+			parallelWithNodes(t, nodes)
 			tag := rand.Text()
 			awaitTaggedOnCleanup(t, tag)
 			_, port, _ := strings.Cut(servertest.FreeAddr(), ":")
