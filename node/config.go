@@ -142,8 +142,8 @@ type Config struct {
 	// Together is the size of the group of nodes that start together, including this one, or 0 if unknown. The leader waits
 	// a limited time for the whole group to appear, so that it can add all of them to the roster in one step.
 	Together int
-	// MoreMayJoin, if set, reports whether the command that has started this node is still starting others. While it does, this
-	// node as the leader fails no pipeline for lack of a node that can start a role.
+	// MoreMayJoin, if set, reports whether the command that has started this node is still starting others. While it returns
+	// true, a role that no node can start does not fail its pipeline. It has an effect only while this node is the leader.
 	MoreMayJoin func() bool
 	// Drained is a barrier for the shutdown of an entire cluster. The node calls it while shutting down, once it no longer
 	// needs any other node. The returned channel must be closed only when every node in the cluster has reached that point.

@@ -164,7 +164,7 @@ func (f *Fleet) Nodes() (ids []topology.NodeID, morePending bool) {
 	return slices.Clone(f.workingNodes), f.numPending > 0 && time.Now().Before(f.pendingDeadline)
 }
 
-// HasPending reports whether any host has neither joined nor failed. The timeouts of the login and the copy bound that state.
+// HasPending reports whether any host has neither joined nor failed. Each step of starting a host has a timeout, so this ends.
 func (f *Fleet) HasPending() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
