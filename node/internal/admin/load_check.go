@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"weir/consensus/state"
+	"weir/gossip"
 	"weir/internal/step"
 	"weir/node/api"
 	"weir/node/internal/peers"
@@ -35,6 +36,8 @@ const (
 	cancelLoadsCall = "ship/cancel-loads"
 	// cancelLoadsTimeout limits how long a node that does not respond can delay a rejection.
 	cancelLoadsTimeout = 2 * time.Second
+	// admissionTimeout limits how long a joining node that the leader does not admit can delay the check.
+	admissionTimeout = 5 * time.Second
 )
 
 type loadRequest struct {
@@ -50,10 +53,47 @@ func (a *Admin) serveLoad(ctx context.Context, in *revisionRequest, send func(..
 	if err := p.Validate(); err != nil {
 		return api.BadConfig.Errorf("%s", err.Error())
 	}
-	if err := checkRolesHaveNodes(a.cfg.Consensus.State(), p); err != nil {
-		return err
+	return api.SendWhenDone(send, func() (api.Loaded, error) {
+		a.awaitJoiningNodes(ctx, p)
+		if err := checkRolesHaveNodes(a.cfg.Consensus.State(), p); err != nil {
+			return api.Loaded{}, err
+		}
+		return a.checkRolesLoad(ctx, p)
+	})
+}
+
+// awaitJoiningNodes waits until the roster has the live nodes that would run p's changed roles. The leader admits a node a
+// moment after gossip has found it, so a command that directly follows the node's start would otherwise overlook it.
+func (a *Admin) awaitJoiningNodes(ctx context.Context, p topology.Pipeline) {
+	ctx, cancel := context.WithTimeout(ctx, admissionTimeout+a.cfg.Slack()+a.cfg.Consensus.CommitSlack())
+	defer cancel()
+	for {
+		stateChanged, membersChanged := a.cfg.Consensus.Changed(), a.cfg.Gossip.Changed()
+		if !hasJoiningNode(a.cfg.Consensus.State(), a.cfg.Gossip.Members(), p) {
+			return
+		}
+		select {
+		case <-stateChanged:
+		case <-membersChanged:
+		case <-ctx.Done():
+			return
+		}
 	}
-	return api.SendWhenDone(send, func() (api.Loaded, error) { return a.checkRolesLoad(ctx, p) })
+}
+
+// hasJoiningNode reports whether a member that would run one of p's changed roles has yet to be admitted to the roster.
+func hasJoiningNode(s *state.State, members []gossip.Member, p topology.Pipeline) bool {
+	old, _ := s.Pipeline(p.Name)
+	roles := rolesToLoad(old, p)
+	return slices.ContainsFunc(members, func(m gossip.Member) bool {
+		entry, inRoster := s.Node(m.ID)
+		isAdmitted := inRoster && entry.Boot >= m.Boot
+		isInOtherCluster := m.LogID != 0 && m.LogID != s.LogID
+		if isAdmitted || isInOtherCluster || m.State != gossip.StateAlive || s.HasLeft(m.ID, m.Boot) {
+			return false
+		}
+		return slices.ContainsFunc(roles, func(r topology.Role) bool { return isShippedTo(topology.Node{ID: m.ID, Tags: m.Tags}, r) })
+	})
 }
 
 // rolesToLoad returns the shipped roles that p changes. A run, which has an Owner, has no previous version to protect.
