@@ -23,7 +23,8 @@ const (
 // docPatterns selects the repository's files that are installed in docDir. Only examples that need no Go toolchain are
 // included. Their files are listed by name or by extension, so that output left by running an example is not installed.
 var docPatterns = []string{
-	"README.md", "CHANGELOG.md", "CONTRIBUTING.md", "LICENSE", "examples/README.md", "examples/gosrc/top.yaml",
+	"README.md", "CHANGELOG.md", "CONTRIBUTING.md", "LICENSE", "examples/README.md",
+	"examples/gosrc/README.md", "examples/gosrc/top.yaml",
 	"docs/*.md", "docs/*/*.md", "docs/*/*/*.md", "docs/*.json", "docs/*/*.png", "docs/*/*.svg", "contributing/*.md",
 	"examples/csv/weir.yaml", "examples/csv/orders.csv", "examples/csv/schema.sql",
 	"examples/frame/weir.yaml", "examples/frame/*.mjs", "examples/frame/*.py", "examples/frame/*.sh",

@@ -2,6 +2,7 @@ package systemtest
 
 import (
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"maps"
 	"os"
@@ -77,11 +78,15 @@ func TestIntroPagesShell(t *testing.T) {
 	}
 }
 
-func TestReadmeShowsItsPipelineFile(t *testing.T) {
-	file, err := os.ReadFile(filepath.Join(repoRoot, "examples/gosrc/top.yaml"))
+func TestGosrcReadmeShowsItsPipelineFile(t *testing.T) {
+	file, fileErr := os.ReadFile(filepath.Join(repoRoot, "examples/gosrc/top.yaml"))
+	page, pageErr := os.ReadFile(filepath.Join(repoRoot, "examples/gosrc/README.md"))
+	if err := errors.Join(fileErr, pageErr); err != nil {
+		t.Fatal(err)
+	}
 	_, settings, found := strings.Cut(string(file), "\npipeline:")
-	if !found || !strings.Contains(readDocPages(t)["README.md"], "pipeline:"+settings+"```") {
-		t.Errorf("the README does not show the settings of top.yaml (%v):%s", err, settings)
+	if !found || !strings.Contains(string(page), "pipeline:"+settings+"```") {
+		t.Errorf("the example's README does not show the settings of top.yaml:%s", settings)
 	}
 }
 
