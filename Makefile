@@ -27,9 +27,9 @@ dist:
 test:
 	go test ./...
 
-# Vets and tests the packages that differ from the last commit.
+# Tests the packages that differ from the last commit, or from SINCE, and those that import them.
 quick:
-	.ci/quick
+	.ci/quick $(SINCE)
 
 # The whole default tier. CI runs a part of it: .ci/race, which also gives the reason for -cpu 1.
 race:

@@ -19,7 +19,6 @@ import (
 // onSlowMachines runs f under each condition that the manual promises, with n3 slow and with all nodes slow. The slowness
 // begins when f calls slowDown. failover is the median time that a failover may take.
 func onSlowMachines(t *testing.T, f func(t *testing.T, net *testNetwork, slowDown func(), failover time.Duration)) {
-	tier.Slow(t)
 	const ms = time.Millisecond
 	for s, failover := range map[slowness]time.Duration{
 		{sync: 150 * ms}: 6 * time.Second, {sync: 500 * ms}: 20 * time.Second,
@@ -43,6 +42,7 @@ func onSlowMachines(t *testing.T, f func(t *testing.T, net *testNetwork, slowDow
 
 // The slowness begins while the cluster is idle, so the election's own writes are the first measurements.
 func TestSlowVotersElectALeader(t *testing.T) {
+	tier.Slow(t)
 	onSlowMachines(t, func(t *testing.T, net *testNetwork, slowDown func(), failover time.Duration) {
 		ms := net.startCluster(3, 3)
 		time.Sleep(3 * time.Second) // virtual time: the last writes end
@@ -59,6 +59,7 @@ func TestSlowVotersElectALeader(t *testing.T) {
 }
 
 func TestSlowNodesJoinProposeAndTakeOver(t *testing.T) {
+	tier.Slow(t)
 	onSlowMachines(t, func(t *testing.T, net *testNetwork, slowDown func(), failover time.Duration) {
 		slowDown()
 		ms := []*testMember{net.start(1), net.start(2), net.start(3), net.start(4)}
@@ -92,6 +93,7 @@ func TestSlowNodesJoinProposeAndTakeOver(t *testing.T) {
 }
 
 func TestSlowNodesFormACluster(t *testing.T) {
+	tier.Slow(t)
 	onSlowMachines(t, func(t *testing.T, net *testNetwork, slowDown func(), failover time.Duration) {
 		slowDown()
 		const nodes = 5

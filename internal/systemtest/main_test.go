@@ -64,7 +64,7 @@ func awaitTaggedOnCleanup(t *testing.T, tag string) {
 func buildWeir(t *testing.T) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "weir")
-	if out, err := exec.Command("go", "build", "-o", path, "weir/cmd/weir").CombinedOutput(); err != nil {
+	if out, err := exec.Command("go", "build", "-ldflags=-w", "-o", path, "weir/cmd/weir").CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	return path

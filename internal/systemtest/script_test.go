@@ -24,11 +24,12 @@ import (
 )
 
 // The testscript files in testdata/script use the command line as a user does, with real nodes in real processes. A
-// script that is in neither of these lists runs in the e2e tier.
+// script that is in none of these lists runs in the e2e tier.
 var (
-	// smokeScripts run in the default tier. They are cheap, and also pass with the build tag portable. All but sdk_client
-	// need only a POSIX shell and its utilities. With -short, only the first four run.
-	smokeScripts = []string{"start", "orchestrator", "sim", "sdk_client", "run", "dead", "up", "datadir", "jobs_state", "pipe", "batches"}
+	// smokeScripts and slowSmokeScripts run in the default tier. They are cheap, and also pass with the build tag portable.
+	// All but sdk_client need only a POSIX shell and its utilities.
+	smokeScripts     = []string{"start", "orchestrator", "sim", "sdk_client"}
+	slowSmokeScripts = []string{"run", "dead", "up", "datadir", "jobs_state", "pipe", "batches"}
 	// gateScripts run in the gate tier. They cover important paths that no other test of that tier reaches, according to
 	// "make coverage".
 	gateScripts = []string{
@@ -46,11 +47,15 @@ func scriptFiles(names []string) (files []string) {
 }
 
 // TestSmoke runs one script for each main use case.
-func TestSmoke(t *testing.T) {
-	names := smokeScripts
-	if testing.Short() {
-		names = names[:4]
-	}
+func TestSmoke(t *testing.T) { runSmokeScripts(t, smokeScripts) }
+
+func TestSlowSmoke(t *testing.T) {
+	tier.Slow(t)
+	parallelUnlessMeasuring(t)
+	runSmokeScripts(t, slowSmokeScripts)
+}
+
+func runSmokeScripts(t *testing.T, names []string) {
 	// The only time limit is that of "go test". A script that hangs times out shortly before it, and reports where.
 	runScripts(t, testscript.Params{Files: scriptFiles(names)}, func() time.Duration {
 		if end, ok := t.Deadline(); ok {
@@ -75,7 +80,7 @@ func TestScripts(t *testing.T) {
 	if err != nil || len(files) == 0 {
 		t.Fatalf("found no scripts: %v", err)
 	}
-	listed := scriptFiles(slices.Concat(smokeScripts, gateScripts))
+	listed := scriptFiles(slices.Concat(smokeScripts, slowSmokeScripts, gateScripts))
 	files = slices.DeleteFunc(files, func(file string) bool { return slices.Contains(listed, file) })
 	runScripts(t, testscript.Params{Files: files}, func() time.Duration { return clitest.WaitTimeout })
 }

@@ -2,8 +2,8 @@
 //
 //	go test ./...  the default tier: pure tests, virtual time, fixed seeds and a few smoke tests of the CLI; needs
 //	               only Go and a shell
-//	make gate      the default tier with its slow tests, plus the README's examples, the stored data of every
-//	               earlier release, and one crash test for each connector
+//	make gate      the default tier with its slow tests, plus the README's examples, the stored data of the oldest
+//	               and the last release, and one crash test for each connector
 //	make e2e       real clusters under all faults, the remaining CLI tests and examples of the manual, and a browser
 //	make soak      random seeds, chaos tests, injected bugs, rolling upgrades
 //	make figures   benchmarks: every time or memory figure that the manual states, printed beside its target
@@ -39,10 +39,7 @@ const (
 // Call In directly in the test function, on a single line: the script .ci/tier finds a tier's tests by that line.
 func In(t testing.TB, tiers ...Tier) {
 	t.Helper()
-	test, _, _ := strings.Cut(t.Name(), "/")
-	if pc, _, _, _ := runtime.Caller(1); !strings.Contains(runtime.FuncForPC(pc).Name()+".", "."+test+".") {
-		t.Fatalf("call tier.In in %s itself, or no tier will find it", test)
-	}
+	requireCallInTest(t, "In")
 	included := slices.Contains(tiers, Running) || Running == Gate && slices.Contains(tiers, Default)
 	if !included {
 		t.Skipf("runs in another tier: make %s", tiers[0])
@@ -50,11 +47,21 @@ func In(t testing.TB, tiers ...Tier) {
 }
 
 // Slow skips a test of the default tier under -short, which the README's test command uses. Call it in any test that
-// takes about half a second or more. The gate tier runs these tests.
+// takes about half a second or more. The gate tier runs these tests, and finds them as it does those that call In.
 func Slow(t testing.TB) {
 	t.Helper()
+	requireCallInTest(t, "Slow")
 	if testing.Short() {
 		t.Skip("too slow for -short")
+	}
+}
+
+// requireCallInTest fails the test unless the test function itself has called the given function of this package.
+func requireCallInTest(t testing.TB, function string) {
+	t.Helper()
+	test, _, _ := strings.Cut(t.Name(), "/")
+	if pc, _, _, _ := runtime.Caller(2); !strings.Contains(runtime.FuncForPC(pc).Name()+".", "."+test+".") {
+		t.Fatalf("call tier.%s in %s itself, or no tier will find it", function, test)
 	}
 }
 
