@@ -42,8 +42,6 @@ type OutletConfig struct {
 	// BlockMax is the maximum size in bytes of a tap's blocks, if they may exceed RecordMax. If it is set, only Share
 	// limits the bytes in a send window, because every worker needs a block.
 	BlockMax int
-	// NeedsText reports whether some node cannot read records with buffers. It may be nil.
-	NeedsText func() bool
 	// Awaited declares that a client waits for the ack of each record of this tap. A [stream.BufferedSink], which normally
 	// collects records before it stores and acks them, must then not delay the acks.
 	Awaited bool
