@@ -93,7 +93,9 @@ func TestS3StartOverReplacesOwnObjects(t *testing.T) {
 	r.run("cat", 0, "--data-dir", "d")
 	r.writeFile("in-b", "b\n")
 	r.run("cat", 0, "--data-dir", "d")
-	r.run("cat", 0, "--data-dir", "other")
+	r.run("cat", exitcode.Config, "--data-dir", "other")
+	r.run("cat", exitcode.Config, "--data-dir", "other", "--from-start")
+	r.run("cat", 0, "--data-dir", "other", "--resume")
 	putObjects(t, r.store, map[string]string{"out/00000002.txt": "corrected"})
 	r.expect(false, "00000001.txt=a", "00000002.txt=corrected", "00000003.txt=a\nb")
 

@@ -216,13 +216,15 @@ func (s *faultScenario) addsTotals() bool {
 	return s.totals && s.dataDir && len(s.batches) > 1 && !s.sink.Upserts && !s.recomputesTotals()
 }
 
-// addsToRows reports whether the next run finds rows in a table without upsert, but no record of them, which takes --resume too.
+// addsToRows reports whether the next run finds rows in a table without upsert or in numbered files, but no record of them, which
+// takes --resume too.
 func (s *faultScenario) addsToRows() bool {
 	file, err := os.ReadFile(s.path("weir.yaml"))
 	s.must(err)
 	isTable := strings.Contains(string(file), "sink: {postgres:") || strings.Contains(string(file), "sink: {sqlite:")
 	hasRecord := s.dataDir && s.fileExists("data")
-	return isTable && !s.sink.Upserts && !hasRecord && s.runAndCheckRSS > 0 && len(s.storedLines()) > 0
+	keepsRows := isTable && !s.sink.Upserts || s.dataDir && s.sink.Rotates
+	return keepsRows && !hasRecord && s.runAndCheckRSS > 0 && len(s.storedLines()) > 0
 }
 
 func (s *faultScenario) expectedLines() []string {

@@ -35,7 +35,7 @@ type LocalFacts struct {
 	Pending         PendingUpdate // what the last run has left
 	// WithheldInputs lists the files whose last result was rejected or discarded.
 	WithheldInputs []string
-	// NumberedFiles has the existing files or objects of each sink that numbers them. It is set only without a data directory.
+	// NumberedFiles has the existing files or objects of each sink that numbers them. It is set only if IsUsed is not.
 	NumberedFiles map[string][]string
 	// FilesNamedByID has the existing files or objects of each sink in Facts.IDSinksToCheck.
 	FilesNamedByID map[string][]string
@@ -148,6 +148,9 @@ func (f Facts) checkEarlierOutput() *Reason {
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(f.Local.NumberedFiles)) {
+		if slices.Contains(f.Local.Pending.Rebuild.StagedSinks(f.Local.Plan), name) { // A start over will replace them.
+			continue
+		}
 		if rejection := f.CheckLeftoverFiles(f.Local.Plan, name, f.Local.NumberedFiles[name]); rejection != nil {
 			return rejection
 		}
@@ -160,14 +163,14 @@ func (f Facts) checkEarlierOutput() *Reason {
 	return nil
 }
 
-// CheckLeftoverFiles rejects leaving paths, which a run without a data directory has written, beside the complete output of a sink.
+// CheckLeftoverFiles rejects leaving paths, of which the run has no record, beside the complete output of a sink.
 // Readers would take them for a part of it.
 func (r Request) CheckLeftoverFiles(p *plan.Plan, sink string, paths []string) *Reason {
 	// Each run of stdin, a program or a tap that starts at the end may have other lines.
 	readsOther := func(tap string) bool { return !p.Traits(tap).Tap.Resumes || p.Traits(tap).Tap.SkipsOld }
-	hasObjects := p.Traits(sink).Sink.Objects != "" // Without a data directory, not even --from-start recognizes those.
+	hasObjects := p.Traits(sink).Sink.Objects != "" // Not even --from-start replaces the objects of another run.
 	isReplacedOrAccepted := r.Resume || r.FromStart && (!hasObjects || r.AllowDuplicates)
-	if len(paths) == 0 || p.RunMode().DataDir || isReplacedOrAccepted || p.Endless() {
+	if len(paths) == 0 || isReplacedOrAccepted || p.Endless() {
 		return nil
 	}
 	if !slices.Contains(MultiFileSnapshotSinks(p), sink) || slices.ContainsFunc(tapsOf(p, sink), readsOther) {

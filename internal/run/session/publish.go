@@ -92,7 +92,7 @@ func (s *Session) publish() error {
 			all.Notes = append(all.Notes, "role "+sink+" "+note)
 		}
 		outputs, parts = append(outputs, output), append(parts, p)
-		if rejection := s.CheckLeftoverFiles(s.Plan, sink, p.Leftovers); rejection != nil && err == nil {
+		if rejection := s.CheckLeftoverFiles(s.Plan, sink, p.Leftovers); rejection != nil && err == nil && s.DataDir == "" {
 			return RejectionError("", rerun.Verdict{Rejection: rejection})
 		}
 		return err

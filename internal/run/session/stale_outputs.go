@@ -35,9 +35,12 @@ type outputSnapshot struct {
 
 // numberedFiles returns rerun.LocalFacts.NumberedFiles.
 func (s *Session) numberedFiles() map[string][]string {
+	if s.Dir.Again {
+		return nil
+	}
 	files := make(map[string][]string)
 	for _, name := range s.outputs.fileSinks() {
-		if sink := s.Plan.Traits(name).Sink; sink.Rotates && s.DataDir == "" {
+		if sink := s.Plan.Traits(name).Sink; sink.Rotates {
 			files[name] = slices.Collect(maps.Keys(s.snapshotFiles(sink)))
 		}
 	}
