@@ -40,8 +40,11 @@ acknowledged. The first Ctrl-C stops the taps and finishes the records in flight
 A record that a role cannot process stops the run. With --data-dir the record becomes a dead letter instead, and the
 run continues. The next run with that directory leaves the output of a fresh run, even after a failure or kill -9. It
 adds what is new, or starts over, as after an edit, a corrected input or a deleted output. If that needs a decision, it
-changes nothing, names the choices and exits 78. With --resume, stdin, a tap program, a stream or a stdout sink, it only
-adds what is new.
+changes nothing, names the choices and exits 78. With --resume, or an input without an end, it only adds what is new.
+
+Lines from stdin or a tap program cannot be compared with those of the last run. So the next run needs --update if they
+are the entire input, or --resume if they are new, unless the pipeline only prints. A stdout sink prints only the new
+results of a run that resumes, and all results of one that starts over.
 
 With --from-start, run reads all input again in any case: it deletes positions, state and the offsets of a Kafka
 group, and replaces the files that the pipeline has written.
