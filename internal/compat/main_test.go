@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -15,17 +16,30 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"weir/internal/cli"
+	"weir/internal/tier"
 	"weir/node/api"
 )
 
 // releases lists the published releases, oldest first.
-var releases = []string{"0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0", "0.9.0", "0.10.0", "0.11.0", "0.12.0"}
+var releases = []string{
+	"0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0", "0.9.0", "0.10.0", "0.11.0", "0.12.0",
+	"0.13.0",
+}
 
 // releaseCommits maps each release to the git commit that it was built from.
 var releaseCommits = map[string]string{
 	"0.1.0": "e7801f5", "0.2.0": "f705d50", "0.3.0": "9a24762", "0.4.0": "1ff89cc8", "0.5.0": "1298d723", "0.6.0": "0b25ed5a",
 	"0.7.0": "617e29fd", "0.8.0": "ef5af1d2", "0.9.0": "3a0dfad4", "0.10.0": "88e0b42c", "0.11.0": "e7c9397f",
-	"0.12.0": "c926058e",
+	"0.12.0": "c926058e", "0.13.0": "5b32e431f",
+}
+
+// inThisTier returns the candidates whose stored data the running tier opens. The gate takes the oldest release and the
+// last one, e2e takes the others, and soak all. A test that calls it must run in both the gate and e2e.
+func inThisTier(candidates []string) []string {
+	return slices.DeleteFunc(slices.Clone(candidates), func(release string) bool {
+		isForGate := release == releases[0] || release == releases[len(releases)-1]
+		return tier.Running != tier.Soak && isForGate == (tier.Running == tier.E2E)
+	})
 }
 
 // currentBinary is the weir binary built from this tree. TestMain puts it on the PATH.

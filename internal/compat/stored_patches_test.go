@@ -20,9 +20,9 @@ var patchReleases = releases[8:]
 
 // TestStoredPatchesOfCluster adds a file to those that a node has read. Only that file may be read.
 func TestStoredPatchesOfCluster(t *testing.T) {
-	tier.In(t, tier.E2E)
+	tier.In(t, tier.Gate, tier.E2E)
 	t.Parallel()
-	for _, release := range patchReleases {
+	for _, release := range inThisTier(patchReleases) {
 		for name, c := range map[string]struct {
 			files     int
 			localCopy string // the node's own copy of the history, or of the offsets
@@ -58,10 +58,10 @@ func TestStoredPatchesOfCluster(t *testing.T) {
 
 // TestStoredPatchesOfRun finishes a third run, whose only new input is file 1. Its sink has an output file for each number.
 func TestStoredPatchesOfRun(t *testing.T) {
-	tier.In(t, tier.E2E)
+	tier.In(t, tier.Gate, tier.E2E)
 	t.Parallel()
 	const files = 1510
-	for _, release := range patchReleases {
+	for _, release := range inThisTier(patchReleases) {
 		t.Run(release, func(t *testing.T) {
 			s := unpackResultFixture(t, release+"-run-patches")
 			s.checkHasPatchEntry("d/run/log")

@@ -18,10 +18,10 @@ import (
 
 // TestStoredBacklog finishes the jobs in a stored backlog file. Every tenth job has a delay of several years.
 func TestStoredBacklog(t *testing.T) {
-	tier.In(t, tier.E2E)
+	tier.In(t, tier.Gate, tier.E2E)
 	t.Parallel()
 	const jobs, delay = 32, 80_000 * time.Hour
-	for _, release := range stateReleases {
+	for _, release := range inThisTier(stateReleases) {
 		t.Run(release, func(t *testing.T) {
 			t.Parallel()
 			s := unpackFixture(t, release+"-backlog")
@@ -59,10 +59,10 @@ func TestStoredBacklog(t *testing.T) {
 
 // TestStoredSchedule finishes the second run of a stored schedule, and triggers another run.
 func TestStoredSchedule(t *testing.T) {
-	tier.In(t, tier.E2E)
+	tier.In(t, tier.Gate, tier.E2E)
 	t.Parallel()
 	r := storedRun{lines: 60}
-	for _, release := range stateReleases {
+	for _, release := range inThisTier(stateReleases) {
 		t.Run(release, func(t *testing.T) {
 			t.Parallel()
 			s := unpackFixture(t, release+"-schedule")

@@ -20,6 +20,7 @@ var publicationReleases = releases[10:]
 
 // TestStoredPublication finishes runs with four output files, of which the release had published only some.
 func TestStoredPublication(t *testing.T) {
+	tier.In(t, tier.Default, tier.E2E)
 	tier.Slow(t)
 	t.Parallel()
 	const files = 4
@@ -31,7 +32,7 @@ func TestStoredPublication(t *testing.T) {
 		"run-input-publication": {unpublished: 4},
 		"run-inputs":            {unpublished: 1, calls: []int{1}},
 	} {
-		for _, release := range publicationReleases {
+		for _, release := range inThisTier(publicationReleases) {
 			t.Run(release+"-"+fixture, func(t *testing.T) {
 				t.Parallel()
 				s := unpackResultFixture(t, release+"-"+fixture)

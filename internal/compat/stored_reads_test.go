@@ -23,12 +23,13 @@ func forEachReadsFixture(t *testing.T, name string, test func(*testing.T, *sandb
 	tier.Slow(t)
 	tier.Need(t, "python3", "rev")
 	t.Parallel()
-	for _, release := range readsReleases {
+	for _, release := range inThisTier(readsReleases) {
 		t.Run(release, func(t *testing.T) { test(t, unpackResultFixture(t, release+"-"+name)) })
 	}
 }
 
 func TestStoredReadsAreNoEdit(t *testing.T) {
+	tier.In(t, tier.Default, tier.E2E)
 	const lines = 20
 	forEachReadsFixture(t, "run-reads", func(t *testing.T, s *sandbox) {
 		s.write("in.txt", s.read("in.txt")+fmt.Sprintln(lines+1))
@@ -40,6 +41,7 @@ func TestStoredReadsAreNoEdit(t *testing.T) {
 
 // TestStoredReadsShowAChange changes what only the recorded reads name. The run must stop, and name the change.
 func TestStoredReadsShowAChange(t *testing.T) {
+	tier.In(t, tier.Default, tier.E2E)
 	for name, change := range map[string]func(*sandbox){
 		"form":   func(s *sandbox) { s.write("form", "{}: {}\n") },
 		"ending": func(s *sandbox) { s.write("ending", "!\n") },
@@ -64,12 +66,14 @@ func TestStoredReadsShowAChange(t *testing.T) {
 
 // TestStoredFunctionJournal finishes a run in which two functions had returned all results, but none had reached the sink.
 func TestStoredFunctionJournal(t *testing.T) {
+	tier.In(t, tier.Default, tier.E2E)
 	forEachReadsFixture(t, "run-function-journal", func(_ *testing.T, s *sandbox) { s.finishWithoutCalls() })
 }
 
 // TestStoredFunctionsRemember finishes such a run of functions with `remember`, and then starts over, which only their stored
 // responses survive.
 func TestStoredFunctionsRemember(t *testing.T) {
+	tier.In(t, tier.Default, tier.E2E)
 	forEachReadsFixture(t, "run-function-remember", func(_ *testing.T, s *sandbox) {
 		s.finishWithoutCalls()
 		s.finishWithoutCalls("--from-start")

@@ -28,6 +28,7 @@ var resultReleases = releases[4:]
 // call. The appended records have new IDs, so neither an output journal nor an ack receipt can substitute for the
 // cached responses.
 func TestStoredResponseCache(t *testing.T) {
+	tier.In(t, tier.Default, tier.E2E)
 	tier.Slow(t)
 	t.Parallel()
 	const lines = 20
@@ -40,7 +41,7 @@ func TestStoredResponseCache(t *testing.T) {
 			s.stop(p)
 		},
 	}
-	for _, release := range resultReleases {
+	for _, release := range inThisTier(resultReleases) {
 		for subcommand, read := range readNewInput {
 			t.Run(release+"-"+subcommand, func(t *testing.T) {
 				t.Parallel()
@@ -60,11 +61,12 @@ func TestStoredResponseCache(t *testing.T) {
 // and of a JavaScript function, so only the new line may reach them, even if their runners and an interpreter
 // have changed.
 func TestStoredFunctionResponses(t *testing.T) {
+	tier.In(t, tier.Default, tier.E2E)
 	tier.Slow(t)
 	tier.Need(t, "python3", "node")
 	t.Parallel()
 	const lines = 20
-	for _, release := range releases[8:] {
+	for _, release := range inThisTier(releases[8:]) {
 		t.Run(release, func(t *testing.T) {
 			s := unpackResultFixture(t, release+"-run-function")
 			s.write("p.yaml", strings.Replace(s.read("p.yaml"), "work.py:sign',", "work.py:sign', interpreter: [python3, -B],", 1))
@@ -84,10 +86,10 @@ func TestStoredFunctionResponses(t *testing.T) {
 // TestStoredEndpointResponses starts over with one more document. The release has stored the responses to requests
 // that it built with `body`, so only the new document may get a response from the current server.
 func TestStoredEndpointResponses(t *testing.T) {
-	tier.In(t, tier.E2E)
+	tier.In(t, tier.Gate, tier.E2E)
 	t.Parallel()
 	const lines, endpointAddr = 20, "127.0.7.1:17480" // The address is fixed, because the keys of the responses cover it.
-	for _, release := range releases[6:] {
+	for _, release := range inThisTier(releases[6:]) {
 		t.Run(release, func(t *testing.T) {
 			s := unpackResultFixture(t, release+"-run-endpoint")
 			listener, err := net.Listen("tcp", endpointAddr)
@@ -114,10 +116,10 @@ func respondAsCurrent(w http.ResponseWriter, r *http.Request) {
 // TestStoredFullBackup restores a full backup, and appends the release's input a second time, plus one new line. The output
 // of role work shows the restored position and responses. That of a dedupe shows its keys, and the dead letter.
 func TestStoredFullBackup(t *testing.T) {
-	tier.In(t, tier.E2E)
+	tier.In(t, tier.Gate, tier.E2E)
 	t.Parallel()
 	const lines = 20
-	for _, release := range releases[6:] {
+	for _, release := range inThisTier(releases[6:]) {
 		t.Run(release, func(t *testing.T) {
 			t.Parallel()
 			s := unpackResultFixture(t, release+"-full-backup")
@@ -137,10 +139,10 @@ func TestStoredFullBackup(t *testing.T) {
 
 // TestStoredReadHistory restores the full backup of a followed glob. Only the line of a new file may be read.
 func TestStoredReadHistory(t *testing.T) {
-	tier.In(t, tier.E2E)
+	tier.In(t, tier.Gate, tier.E2E)
 	t.Parallel()
 	const lines = 20
-	for _, release := range releases[7:] {
+	for _, release := range inThisTier(releases[7:]) {
 		t.Run(release, func(t *testing.T) {
 			s := unpackResultFixture(t, release+"-glob-backup")
 			s.run(currentBinary, "cluster", "restore", "backup", "--data-dir", "d")
@@ -157,10 +159,10 @@ func TestStoredReadHistory(t *testing.T) {
 // TestStoredDocument replays a dead letter that is a marked document, to a role that would call its program for each line
 // of other text.
 func TestStoredDocument(t *testing.T) {
-	tier.In(t, tier.E2E)
+	tier.In(t, tier.Gate, tier.E2E)
 	tier.Need(t, "jq")
 	t.Parallel()
-	for _, release := range releases[7:] {
+	for _, release := range inThisTier(releases[7:]) {
 		t.Run(release, func(t *testing.T) {
 			s := unpackResultFixture(t, release+"-run-document")
 			s.wait(s.start(currentBinary, append(slices.Clone(runArgs), "--replay-dead")...))
@@ -174,10 +176,10 @@ func TestStoredDocument(t *testing.T) {
 // TestStoredSideEffects resumes a run with `idempotent: false`, in which all calls but the first had finished, and no
 // output had reached the sink. Even an edit of the program must not repeat those calls.
 func TestStoredSideEffects(t *testing.T) {
-	tier.In(t, tier.E2E)
+	tier.In(t, tier.Gate, tier.E2E)
 	t.Parallel()
 	const lines = 20
-	for _, release := range releases[6:] {
+	for _, release := range inThisTier(releases[6:]) {
 		t.Run(release, func(t *testing.T) {
 			t.Parallel()
 			s := unpackResultFixture(t, release+"-run-side-effects")
@@ -194,7 +196,7 @@ func TestStoredSideEffects(t *testing.T) {
 
 // TestStoredJournal finishes runs in which a slow role had journaled all its outputs, but none had reached the sink.
 func TestStoredJournal(t *testing.T) {
-	tier.In(t, tier.E2E)
+	tier.In(t, tier.Gate, tier.E2E)
 	t.Parallel()
 	const lines = 40
 	finishRun := map[string]func(*sandbox){
@@ -205,7 +207,7 @@ func TestStoredJournal(t *testing.T) {
 			s.stop(p)
 		},
 	}
-	for _, release := range resultReleases {
+	for _, release := range inThisTier(resultReleases) {
 		for subcommand, finish := range finishRun {
 			t.Run(release+"-"+subcommand, func(t *testing.T) {
 				t.Parallel()
@@ -224,10 +226,10 @@ func TestStoredJournal(t *testing.T) {
 // TestStoredReceipts finishes a run whose checkpoint is before line 1, while all other lines have ack receipts. The
 // tap must send only line 1.
 func TestStoredReceipts(t *testing.T) {
-	tier.In(t, tier.E2E)
+	tier.In(t, tier.Gate, tier.E2E)
 	t.Parallel()
 	const lines = 20
-	for _, release := range resultReleases {
+	for _, release := range inThisTier(resultReleases) {
 		t.Run(release, func(t *testing.T) {
 			t.Parallel()
 			s := unpackResultFixture(t, release+"-run-receipts")
@@ -244,11 +246,11 @@ func TestStoredReceipts(t *testing.T) {
 // neither ack receipts nor an output journal, so every line gets a second result. The table's unique key would accept
 // that result, so only the chain can make the sink drop it.
 func TestStoredProgressChain(t *testing.T) {
-	tier.In(t, tier.E2E)
+	tier.In(t, tier.Gate, tier.E2E)
 	tier.Need(t, "sqlite3")
 	t.Parallel()
 	const lines, minChainRows = 4000, 3
-	for _, release := range resultReleases {
+	for _, release := range inThisTier(resultReleases) {
 		t.Run(release, func(t *testing.T) {
 			t.Parallel()
 			s := unpackResultFixture(t, release+"-run-chain")
@@ -275,9 +277,9 @@ func TestStoredProgressChain(t *testing.T) {
 // TestStoredFileBatch finishes a batch of six files above record-max, which travel by reference. The release had
 // finished the odd ones, and made a dead letter of the second. The output of the third is then deleted.
 func TestStoredFileBatch(t *testing.T) {
-	tier.In(t, tier.E2E)
+	tier.In(t, tier.Gate, tier.E2E)
 	t.Parallel()
-	for _, release := range releases[5:] {
+	for _, release := range inThisTier(releases[5:]) {
 		t.Run(release, func(t *testing.T) {
 			t.Parallel()
 			wantCalls := []string{"2", "3", "4", "6"}

@@ -13,7 +13,7 @@ import (
 // TestStoredPositions finishes runs of earlier releases whose taps read from servers, and so checks the stored
 // positions.
 func TestStoredPositions(t *testing.T) {
-	tier.In(t, tier.Gate)
+	tier.In(t, tier.Gate, tier.E2E)
 	t.Parallel()
 	finishAll(t, []storedRun{
 		{name: "s3", releases: releases[2:], lines: 60, prepare: serveS3},
@@ -21,6 +21,25 @@ func TestStoredPositions(t *testing.T) {
 		{name: "table", releases: releases[2:], lines: 60, prepare: servePostgres, rows: true, stalled: true},
 		{name: "query", releases: releases[2:], lines: 60, prepare: servePostgres, rows: true},
 	})
+}
+
+// TestStoredObjectOwner starts over in a data directory whose numbered object has the release's mark. The new object must
+// replace that one.
+func TestStoredObjectOwner(t *testing.T) {
+	tier.In(t, tier.Gate, tier.E2E)
+	t.Parallel()
+	const lines = 20
+	for _, release := range inThisTier(releases[12:]) {
+		t.Run(release, func(t *testing.T) {
+			s := unpackResultFixture(t, release+"-s3-owner")
+			serveS3(s)
+			s.write("read.yaml", "pipeline: read\ngraph: in -> out\nroles: {in: {tap: {s3: 's3://bench/out/part-*'}}, out: {sink: stdout}}\n")
+			checkEachLineOnce(t, s.run(currentBinary, "run", "read.yaml"), lines, byRelease)
+			s.write("work.sh", s.read("work.sh")+"# edited\n")
+			s.wait(s.start(currentBinary, runArgs...))
+			checkEachLineOnce(t, s.run(currentBinary, "run", "read.yaml"), lines, byCurrent)
+		})
+	}
 }
 
 func serveS3(s *sandbox) {

@@ -81,9 +81,10 @@ func partitions() map[string][]string {
 
 // TestStoredStateOfRun finishes runs of weir run. A third run must then find nothing to do.
 func TestStoredStateOfRun(t *testing.T) {
+	tier.In(t, tier.Default, tier.E2E)
 	tier.Slow(t)
 	t.Parallel()
-	for _, release := range stateReleases {
+	for _, release := range inThisTier(stateReleases) {
 		for _, r := range append(slices.Clone(stateRuns), stateRun{name: "parts", want: partitions()}) {
 			t.Run(release+"-"+r.name, func(t *testing.T) {
 				t.Parallel()
@@ -105,9 +106,9 @@ func TestStoredStateOfRun(t *testing.T) {
 // TestStoredStateOfUp finishes runs of weir up whose state is in shards on the nodes step-1 and step-2. Each shard
 // has a backup, so either node may have lost its store.
 func TestStoredStateOfUp(t *testing.T) {
-	tier.In(t, tier.Gate, tier.Soak)
+	tier.In(t, tier.Gate, tier.E2E, tier.Soak)
 	t.Parallel()
-	for _, release := range stateReleases {
+	for _, release := range inThisTier(stateReleases) {
 		for _, r := range stateRuns {
 			for _, lost := range tier.Size([]string{"step-1"}, []string{"none", "step-1", "step-2"}) {
 				t.Run(release+"-"+r.name+"-lost-"+lost, func(t *testing.T) {
@@ -127,7 +128,7 @@ func TestStoredStateOfUp(t *testing.T) {
 // TestStoredWindow continues an open window. The 60 documents are one second apart, and one more closes their last
 // window.
 func TestStoredWindow(t *testing.T) {
-	tier.In(t, tier.E2E)
+	tier.In(t, tier.Gate, tier.E2E)
 	t.Parallel()
 	var rows []string
 	for start := 0; start <= 60; start += 11 {
@@ -136,7 +137,7 @@ func TestStoredWindow(t *testing.T) {
 		rows = append(rows, fmt.Sprintf(`{"window_start":"1970-01-01T00:00:%02dZ","window_end":"1970-01-01T00:%02d:%02dZ","n":%d,"sum":%d}`,
 			start, (start+11)/60, (start+11)%60, n, n*(first+last)/2))
 	}
-	for _, release := range stateReleases {
+	for _, release := range inThisTier(stateReleases) {
 		t.Run(release, func(t *testing.T) {
 			t.Parallel()
 			s := unpackFixture(t, release+"-window")

@@ -93,6 +93,7 @@ func (r storedRun) line(i int) string {
 }
 
 func TestStoredRuns(t *testing.T) {
+	tier.In(t, tier.Default, tier.E2E)
 	tier.Slow(t)
 	t.Parallel()
 	finishAll(t, storedRuns)
@@ -100,7 +101,7 @@ func TestStoredRuns(t *testing.T) {
 
 func finishAll(t *testing.T, runs []storedRun) {
 	for _, r := range runs {
-		for _, release := range r.releases {
+		for _, release := range inThisTier(r.releases) {
 			t.Run(release+"-"+r.name, func(t *testing.T) {
 				t.Parallel()
 				r.finish(unpackFixture(t, release+"-"+r.name))
@@ -154,10 +155,10 @@ func (r storedRun) finish(s *sandbox) {
 // TestStoredUp finishes a run of weir up, whose records are blocks. The tap's node is not a voter, so it may start
 // from an older position while the voters elect a leader. Only the sink's journal then prevents duplicate lines.
 func TestStoredUp(t *testing.T) {
-	tier.In(t, tier.Gate)
+	tier.In(t, tier.Gate, tier.E2E)
 	t.Parallel()
 	r := storedRun{lines: 1000}
-	for _, release := range releases {
+	for _, release := range inThisTier(releases) {
 		t.Run(release, func(t *testing.T) {
 			t.Parallel()
 			s := unpackFixture(t, release+"-up")
@@ -224,9 +225,10 @@ func (r storedRun) checkDeadLetters(s *sandbox, flags ...string) string {
 // TestStoredJobs reads stored jobs and tokens. Those whose names end in 1 are in a Raft snapshot, and the others are
 // in log entries after it.
 func TestStoredJobs(t *testing.T) {
+	tier.In(t, tier.Default, tier.E2E)
 	tier.Slow(t)
 	t.Parallel()
-	for _, release := range releases[1:] {
+	for _, release := range inThisTier(releases[1:]) {
 		t.Run(release, func(t *testing.T) {
 			t.Parallel()
 			s := unpackFixture(t, release+"-jobs")

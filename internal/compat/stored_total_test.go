@@ -22,10 +22,10 @@ const (
 
 // TestStoredTotalOfRun finishes the second run of weir run, and adds a third.
 func TestStoredTotalOfRun(t *testing.T) {
-	tier.In(t, tier.E2E)
+	tier.In(t, tier.Gate, tier.E2E)
 	tier.Need(t, "sqlite3")
 	t.Parallel()
-	for _, release := range stateReleases {
+	for _, release := range inThisTier(stateReleases) {
 		t.Run(release, func(t *testing.T) {
 			t.Parallel()
 			s := unpackFixture(t, release+"-run-total")
@@ -47,10 +47,10 @@ func TestStoredTotalOfRun(t *testing.T) {
 
 // TestStoredTotalOfCluster finishes the second run of a schedule, and triggers a third.
 func TestStoredTotalOfCluster(t *testing.T) {
-	tier.In(t, tier.E2E)
+	tier.In(t, tier.Gate, tier.E2E)
 	tier.Need(t, "sqlite3")
 	t.Parallel()
-	for _, release := range stateReleases {
+	for _, release := range inThisTier(stateReleases) {
 		t.Run(release, func(t *testing.T) {
 			t.Parallel()
 			s := unpackFixture(t, release+"-start-total")
@@ -72,9 +72,10 @@ func TestStoredTotalOfCluster(t *testing.T) {
 // TestStoredPlan gives the current program an edited file first. Had it seen the original, it would have stored a
 // plan of its own. So only the release's stored plan can identify the edit.
 func TestStoredPlan(t *testing.T) {
+	tier.In(t, tier.Default, tier.E2E)
 	tier.Slow(t)
 	t.Parallel()
-	for _, release := range resultReleases {
+	for _, release := range inThisTier(resultReleases) {
 		t.Run(release+"-run", func(t *testing.T) {
 			t.Parallel()
 			s := unpackFixture(t, release+"-run-total")

@@ -35,6 +35,10 @@ if [ $# = 0 ]; then
 			0.9.0 | 0.10.0 | 0.11.0) ;;
 			*) set -- "$@" run-reads run-function-journal run-function-remember ;;
 			esac
+			case $release in
+			0.9.0 | 0.1[012].0) ;;
+			*) set -- "$@" run-buffers-journal run-buffers-remember s3-owner ;;
+			esac
 			;;
 		esac
 		;;
@@ -214,7 +218,7 @@ settle() {
 for run; do
 	# A run that needs a server calls this script again, under a command that provides one.
 	case ${SERVED:-}$run in
-	s3 | kafka)
+	s3 | s3-owner | kafka)
 		SERVED=1 TMPDIR=$top go run -C "$here" weir/internal/servertest/withservers sh "$here/make.sh" "$release" "$weir" "$run"
 		continue
 		;;
@@ -317,6 +321,14 @@ for run; do
 		pipeline 'in -> work -> out' "in: {tap: {s3: 's3://$BENCH_BUCKET/in.*'}, records: line}" 'out: {sink: {file: out.txt}}'
 		start
 		halfway 48 out.txt
+		mkdir server
+		cp -r "$TMPDIR"/weir-server-*/data/"$BENCH_BUCKET" server
+		;;
+	s3-owner) # the run has finished, and its numbered object has the mark of the data directory; the server's files are kept
+		signed 20 'in -> work -> out' 'mode: line' 'in: {tap: {file: in.txt}}' "out: {sink: {s3: 's3://$BENCH_BUCKET/out/part-{n}.txt'}}"
+		begin run
+		wait "$pid"
+		pid=
 		mkdir server
 		cp -r "$TMPDIR"/weir-server-*/data/"$BENCH_BUCKET" server
 		;;
@@ -716,6 +728,59 @@ for run; do
 		begin run
 		await has_lines 80 worked
 		settle
+		;;
+	run-buffers-journal | run-buffers-remember) # two functions have returned bytes and arrays, which a third one describes
+		remember=
+		[ "$run" = run-buffers-journal ] || remember=', remember: true'
+		seq 20 >in.txt
+		cat >p.yaml <<-END
+			pipeline: p
+			graph: in -> work -> model -> describe -> text -> out
+			roles:
+			  in: {tap: {file: in.txt}, records: line}
+			  work: {function: 'work.mjs:decode', capacity: 64$remember}
+			  model: {function: 'work.mjs:scale', capacity: 64$remember}
+			  describe: {function: 'work.mjs:describe', capacity: 64}
+			  text: {jq: .text, raw: true}
+			  out: {sink: {file: out.txt}}
+		END
+		cat >work.mjs <<-'END'
+			import { appendFileSync, existsSync, readFileSync } from "node:fs";
+			import { setTimeout } from "node:timers/promises";
+			class BadDocument extends Error {}
+			async function recordCall(name) {
+			  await setTimeout(20); // Quick calls are not journaled.
+			  appendFileSync("worked", `${name}\n`);
+			  return readFileSync(".author", "utf8").trim();
+			}
+			export async function decode(n) {
+			  const pixels = Object.assign(Float32Array.of(n, 0, 0.5, 255), { shape: [2, 2] });
+			  return { n, by: await recordCall(n), raw: Buffer.of(0xff, 0, n), pixels };
+			}
+			export async function scale(row) {
+			  return { ...row, model: await recordCall(-row.n), scaled: Int16Array.from(row.pixels, (value) => 2 * value) };
+			}
+			export async function describe({ n, by, model, raw, pixels, scaled }) {
+			  while (existsSync(".closed")) await setTimeout(100);
+			  if (n === 7 && existsSync(".bad")) throw new BadDocument("a bad row");
+			  const show = (array) => `${array.constructor.name}(${array.shape ?? ""})[${array.join()}]`;
+			  return { text: `${n} ${by} ${model} ${show(raw)} ${show(pixels)} ${show(scaled)}` };
+			}
+		END
+		echo release >.author
+		if [ "$run" = run-buffers-journal ]; then # all those results are in the journal, and none has been described
+			touch .closed
+			begin run
+			await has_lines 40 worked
+			settle
+			halt
+		else # the run has finished, the results are remembered, and that of line 7 is a dead letter
+			touch .bad
+			begin run
+			wait "$pid" || [ $? = 65 ]
+			pid=
+		fi
+		rm -f .closed .bad
 		;;
 	run-slices) # the first of four slices holds back the checkpoint, the last two are in the journal, and row 15 is a dead letter
 		python-with-pyarrow -c 'import pyarrow.parquet as pq, pyarrow as pa; pq.write_table(pa.table({"n": range(1, 41)}), "in.parquet", 20)'
