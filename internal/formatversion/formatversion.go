@@ -11,12 +11,13 @@
 //	0.6.0    file references                       internal/worker/remember/request_key.go (keys of responses)
 //	0.7.0    tables of files, full backups         connector/file/perrecord/name_claims_legacy.go
 //	0.8.0    marked documents                      stream/internal/journal/journal.go, node/internal/inject/inject.go (no marks)
-//	0.9.0    patched histories                     base/delta, whose small files keep the earlier form
+//	0.9.0    patched histories                     connector/file/read/readhistory (separate files), connector/file/write (manifests of version 1)
 //	0.10.0   provenance                            plan/rerun/findings.go (results without one)
 //	0.11.0   slices, {input} and publications      plan/rerun/edits.go (versions of roles), internal/dead/replaced.go
 //	0.12.0   what roles have read                  plan/rerun/edits.go and run/datadir/responses_reads.go (mentioned files)
 //	         stamps of published files             connector/file/publish (LegacyStamp), connector/file/perinput/withheld.go
 //	0.13.0   documents with buffers                internal/worker/remember/request_key.go (keys of requests with lists)
+//	         owners of S3 objects                  connector/file/publish (objects without a mark)
 //
 // A change that only adds a field or a file keeps the version of its format. Any other gets a new version here, and
 // the old form is converted once, when it is opened. Two kinds of data cannot be converted then:

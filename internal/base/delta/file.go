@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// MinValueBytes is the size from which a value is worth storing as patches. Smaller ones stay in the formats that
-	// releases up to 0.8.0 read. The read history of about 1,100 files has this size.
+	// MinValueBytes is the size from which a value is worth storing as patches. A smaller one is rewritten with the record that
+	// contains it, which saves a file and a sync. The read history of about 1,100 files has this size.
 	MinValueBytes = 32 << 10
 	// maxValueBytes limits the size of a version in a File.
 	maxValueBytes = 1 << 30

@@ -28,14 +28,13 @@ import (
 // After a crash, load rolls back step 2 if it was not committed, and the sink repeats step 4.
 //
 // The first line of the file holds the format version and the CRC-32C of the rest, which is a manifestState in JSON.
-// The version is 2 if the tables are in a log of their own, and otherwise 1.
+// The version is 2, and the tables are in a log of their own. Releases up to 0.13.0 also stored version 1, which contains them.
 type manifest struct {
 	manifestState
 	disk diskio.DirDisk
 	path string // "" if the manifest exists only in memory
 
-	logged    manifestTables // the tables as the log has them
-	alwaysLog bool           // use a log even for small tables; for tests
+	logged manifestTables // the tables as the log has them
 
 	// staged and unsyncedPaths accumulate the outputs and the written files of the next commit.
 	staged        []stagedFile
@@ -233,15 +232,13 @@ func (m *manifest) mergeDedupUpdates(updates []stream.Seen) {
 }
 
 // save atomically and durably replaces the manifest file. After an error, load must precede the next save.
-func (m *manifest) save() (err error) {
-	stored := m.manifestState
-	var unsynced []string
-	if m.hasLog() || m.alwaysLog || m.entries() > maxInlineTableEntries {
-		if unsynced, err = m.logTables(); err != nil {
-			return err
-		}
-		stored.manifestTables, stored.Log = manifestTables{}, m.Log
+func (m *manifest) save() error {
+	unsynced, err := m.logTables()
+	if err != nil {
+		return err
 	}
+	stored := m.manifestState
+	stored.manifestTables = manifestTables{}
 	body, _ := json.Marshal(stored) // Marshaling strings and numbers cannot fail.
 	tempPath := m.path + ".new"
 	if err := m.createFile(tempPath, diskio.WriteBytes(slices.Concat(m.header(body), newline, body))); err != nil {

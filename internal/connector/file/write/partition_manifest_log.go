@@ -1,6 +1,6 @@
 package write
 
-// The tables of a manifest grow with every file and every source that the sink has known, so a large manifest does not
+// The tables of a manifest grow with every file and every source that the sink has known, so the manifest does not
 // contain them. Their changes are appended to a log beside it, as lines of JSON, and the manifest has that log's length and
 // checksum. Replacing the manifest thus remains the only commit: it ignores the rest of the log, and reveals any damage.
 //
@@ -16,10 +16,6 @@ import (
 	"weir/internal/connector/file/diskio"
 )
 
-// maxInlineTableEntries is how many entries the tables may have before they move to a log, which releases up to 0.8.0
-// cannot read. That many names take 7 KB.
-const maxInlineTableEntries = 256
-
 // tableLogRef is a manifest's reference to its log. The zero value means that there is none.
 type tableLogRef struct {
 	File      int    `json:"file"`       // 0 or 1
@@ -34,8 +30,6 @@ type tableChanges struct {
 	Files  map[uint64]*bool           `json:"files,omitempty"`
 	Hidden map[string]*bool           `json:"hidden,omitempty"`
 }
-
-func (t *manifestTables) entries() int { return len(t.Seen) + len(t.Files) + len(t.Hidden) }
 
 func (t *manifestTables) changesSince(old manifestTables) tableChanges {
 	sameFlag := func(a, b bool) bool { return a == b }
@@ -121,7 +115,8 @@ func (m *manifest) logTables() (unsynced []string, _ error) {
 	m.Log.Bytes, m.Log.CRC = offset+int64(len(line)), crc32.Update(m.Log.CRC, castagnoli(), line)
 	if compacts {
 		m.Log.BaseBytes = m.Log.Bytes
-		if err := m.createFile(path, diskio.WriteBytes(line)); err != nil {
+		isNew := !m.disk.Exists(path)
+		if err := m.createFile(path, diskio.WriteBytes(line)); err != nil || !isNew {
 			return []string{path}, err
 		}
 		return []string{path}, m.disk.SyncDir(m.dir())

@@ -12,12 +12,12 @@ import (
 	"weir/stream"
 )
 
-// newLargeManifest returns a saved manifest with the given number of files, on a simulated disk.
-func newLargeManifest(t testing.TB, files uint64) (*manifest, *crashDisk) {
+// newLargeManifest returns a saved manifest with 256 files, on a simulated disk.
+func newLargeManifest(t testing.TB) (*manifest, *crashDisk) {
 	d := &crashDisk{files: map[string]*crashInode{}}
 	m := &manifest{disk: d, path: "dir/m"}
 	m.Files = make(map[uint64]bool)
-	for i := range files {
+	for i := range uint64(256) {
 		m.Files[i] = true
 	}
 	if err := m.commit(nil); err != nil {
@@ -26,10 +26,10 @@ func newLargeManifest(t testing.TB, files uint64) (*manifest, *crashDisk) {
 	return m, d
 }
 
-// The power fails at each operation of the commit that moves the tables to a log, of appends, and of compactions.
+// The power fails at each operation of appends and of compactions.
 func TestManifestLogHasLastCommitAfterCrash(t *testing.T) {
 	for killAt := 1; killAt < 100; killAt++ {
-		m, d := newLargeManifest(t, maxInlineTableEntries)
+		m, d := newLargeManifest(t)
 		d.killAt, d.rnd = d.ops+killAt, rand.New(rand.NewPCG(1, uint64(killAt)))
 		filesByCommit := map[int64]map[uint64]bool{1: maps.Clone(m.Files)}
 		for err := error(nil); err == nil; {
@@ -50,7 +50,7 @@ func TestManifestLogHasLastCommitAfterCrash(t *testing.T) {
 }
 
 func TestManifestLogIsCompacted(t *testing.T) {
-	m, d := newLargeManifest(t, maxInlineTableEntries+1)
+	m, d := newLargeManifest(t)
 	tableBytes := int(m.Log.Bytes)
 	for range 500 {
 		if err := m.commit([]stream.Seen{{Source: 1, Bytes: []byte("set"), Whole: true}}); err != nil {
@@ -68,7 +68,7 @@ func FuzzManifestLogDamage(f *testing.F) {
 	f.Add(uint16(0), byte(0))
 	f.Add(uint16(11), byte(1))
 	f.Fuzz(func(t *testing.T, at uint16, flip byte) {
-		m, d := newLargeManifest(t, maxInlineTableEntries+1)
+		m, d := newLargeManifest(t)
 		log := d.files[m.logPath(m.Log.File)]
 		i := int(at) % len(log.data)
 		if log.data[i] ^= flip; flip == 0 {

@@ -101,7 +101,6 @@ func runPartitionedCrashCase(t *testing.T, seed uint64, killAt int, powerCut boo
 		{Template: "dir/{json:k}/{n}"}, {Template: "dir/{json:k}/all"}, {Template: "bucket/{json:k}/{n}"},
 		{Template: "dir/{json:k}/{n}", Encoding: fileEncoding}, {Template: "dir/{json:k}/all", Encoding: fileEncoding},
 	}[seed%5]
-	usesLog := seed/5%2 == 1
 	cfg.DataDir = "dir/.data"
 	cfg.Endless = killAt%2 == 1 // With bounded input, an immutable file without {n} is hidden until Close.
 	if strings.Contains(cfg.Template, "{n}") {
@@ -116,14 +115,9 @@ func runPartitionedCrashCase(t *testing.T, seed uint64, killAt int, powerCut boo
 	u.open = func(d *crashDisk, _ string) (stream.Sink, error) {
 		cfg.disk = d
 		if strings.HasPrefix(cfg.Template, "bucket") {
-			s := NewPartitionedObjectSink(cfg, "", crashObjectStore{d, outputs})
-			s.(*partitionedObjectSink).manifest.alwaysLog = usesLog
-			return autoFlushSink{s}, nil
+			return autoFlushSink{NewPartitionedObjectSink(cfg, "", crashObjectStore{d, outputs})}, nil
 		}
 		s, err := OpenPartitioned(cfg)
-		if err == nil {
-			s.(*partitionedFileSink).manifest.alwaysLog = usesLog
-		}
 		return autoFlushSink{s}, err
 	}
 	d, ops := u.runWithRestarts(t, seed, killAt, powerCut)

@@ -2,7 +2,6 @@ package readhistory
 
 import (
 	"bytes"
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -33,8 +32,8 @@ const (
 	maxOlderHistories = 2
 )
 
-// LocalStore keeps complete copies of the histories of a tap's partitions. On disk, a small one is a file that is
-// named by its ID. Once a partition has had a large one, its histories are the versions of a delta.File.
+// LocalStore keeps complete copies of the histories of a tap's partitions. On disk, they are the versions of a delta.File.
+// Releases up to 0.13.0 stored each small one in a separate file, named by its ID.
 type LocalStore struct {
 	Dir string // "" keeps them in memory only
 
@@ -43,7 +42,7 @@ type LocalStore struct {
 	recent sync.Map
 }
 
-func (s *LocalStore) path(partition string, id uint64) string {
+func (s *LocalStore) legacyPath(partition string, id uint64) string {
 	return filepath.Join(s.Dir, fmt.Sprintf("%016x", filepos.HashPath(partition)), fmt.Sprintf("%016x", id))
 }
 
@@ -67,7 +66,7 @@ func (s *LocalStore) Restore(partition string, stored []byte) []byte {
 	if s.Dir != "" {
 		b, err := delta.ReadVersion(s.versionsPath(partition), id)
 		if err != nil {
-			b, _ = os.ReadFile(s.path(partition, id)) // An unreadable copy counts as missing.
+			b, _ = os.ReadFile(s.legacyPath(partition, id)) // An unreadable copy counts as missing.
 		}
 		if _, intact := historyID(b); intact && bytes.HasPrefix(b, stored) {
 			return b
@@ -88,47 +87,18 @@ func (s *LocalStore) Save(partition string, initial, updated []byte) error {
 	}
 	id, _ := historyID(updated)
 	initialID, _ := historyID(initial)
-	path := s.path(partition, id)
 	versions, err := delta.ReadFile(s.versionsPath(partition))
 	if err != nil {
 		return err
 	}
-	if ids := versions.IDs(); len(ids) > 0 || len(updated) >= delta.MinValueBytes {
-		if len(ids) > maxOlderHistories && slices.Contains(ids, initialID) {
-			_ = os.RemoveAll(filepath.Dir(path)) // The separate files are all obsolete.
-		}
-		keep := append([]uint64{initialID}, ids[max(0, len(ids)-maxOlderHistories):]...)
-		if err := os.MkdirAll(s.Dir, 0o700); err != nil {
-			return err
-		}
-		return versions.Add(id, updated, keep, true)
+	ids := versions.IDs()
+	if len(ids) > maxOlderHistories && slices.Contains(ids, initialID) {
+		_ = os.RemoveAll(filepath.Dir(s.legacyPath(partition, id))) // The separate files are all obsolete.
 	}
-	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
+	if err := os.MkdirAll(s.Dir, 0o700); err != nil {
 		return err
 	}
-	pruneHistories(filepath.Dir(path), s.path(partition, initialID))
-	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE, 0o600) // No O_TRUNC: an existing file has the same bytes, so a crash cannot damage it.
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(updated)
-	return errors.Join(err, f.Sync(), f.Close())
-}
-
-// pruneHistories removes all files in dir except keep and the newest maxOlderHistories others. Errors are ignored,
-// since a leftover file only wastes space.
-func pruneHistories(dir, keep string) {
-	var others []os.FileInfo
-	entries, _ := os.ReadDir(dir)
-	for _, e := range entries {
-		if info, err := e.Info(); err == nil && e.Name() != filepath.Base(keep) {
-			others = append(others, info)
-		}
-	}
-	slices.SortFunc(others, func(a, b os.FileInfo) int { return b.ModTime().Compare(a.ModTime()) })
-	for _, info := range others[min(maxOlderHistories, len(others)):] {
-		_ = os.Remove(filepath.Join(dir, info.Name()))
-	}
+	return versions.Add(id, updated, append([]uint64{initialID}, ids[max(0, len(ids)-maxOlderHistories):]...), true)
 }
 
 // TruncatedError reports that it is impossible to tell which of the old files of a partition were read.

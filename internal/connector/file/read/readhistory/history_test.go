@@ -2,7 +2,9 @@ package readhistory
 
 import (
 	"bytes"
+	"errors"
 	"math/rand/v2"
+	"os"
 	"path/filepath"
 	"testing"
 
@@ -31,7 +33,7 @@ func TestHistoryTruncatedAtAnyLength(t *testing.T) {
 	}
 }
 
-// A history grows from a separate file into a delta.File, through compactions. A new process finds the history that a pass
+// A history in the separate file of an earlier release grows in a delta.File, through compactions. A new process finds the history that a pass
 // started with, even if several later ones have not reached the Raft log.
 func TestLargeHistoriesAreStoredAsChanges(t *testing.T) {
 	dir, rnd := t.TempDir(), rand.New(rand.NewPCG(1, 1))
@@ -43,7 +45,13 @@ func TestLargeHistoriesAreStoredAsChanges(t *testing.T) {
 			history.Files[fp.PathHash] = filepos.Entry{Fingerprint: fp, Size: 5}
 		}
 		updated := history.Encode()
-		if err := (&LocalStore{Dir: dir}).Save("p", committed, updated); err != nil {
+		store := &LocalStore{Dir: dir}
+		if id, _ := historyID(updated); pass == 0 {
+			path := store.legacyPath("p", id)
+			if err := errors.Join(os.Mkdir(filepath.Dir(path), 0o700), os.WriteFile(path, updated, 0o600)); err != nil {
+				t.Fatal(err)
+			}
+		} else if err := store.Save("p", committed, updated); err != nil {
 			t.Fatal(err)
 		}
 		if pass%12 == 0 {
