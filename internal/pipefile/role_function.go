@@ -84,18 +84,6 @@ func checkFunctionKeys(d *configkey.Decoder, subject string, r Role, keyNodes ma
 	return nil
 }
 
-// FunctionWithoutCredentials returns the function of a role, or nil. Its arguments have a placeholder for each variable
-// that is a credential.
-func (f *File) FunctionWithoutCredentials(role string) *workerconfig.Function {
-	original := f.Roles[role].Function
-	if original == nil || original.Args == "" {
-		return original
-	}
-	redacted := *original
-	redacted.Args = f.withoutCredentials(role).Function.Args
-	return &redacted
-}
-
 // functionFileAsProgram returns the file of the key function as the key exec would name it.
 func functionFileAsProgram(d *configkey.Decoder, n configkey.Node) string {
 	file, _, _ := readFunctionReference(d, n, "function") // cannot fail, because the same text was parsed before

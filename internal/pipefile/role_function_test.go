@@ -9,7 +9,6 @@ import (
 
 	"weir/internal/pipefile"
 	"weir/internal/plan"
-	"weir/internal/plan/rerun"
 )
 
 const functionWithArgs = "function: 'm.py:f', args: "
@@ -71,11 +70,7 @@ func TestChangedArgumentIsAnEditUnlessItIsACredential(t *testing.T) {
 	// evidence returns what each mechanism that detects edits sees of a role.
 	evidence := func(c cachedRoleCase) map[string]any {
 		f := c.mustParse(t)
-		r := f.Roles["m"]
-		r.Exec = []string{"/m.py"} // Each case has its own directory.
-		f.Roles["m"] = r
-		_, _, upstream := rerun.ResumeHashes(plan.New(f, plan.RunMode{}))
-		return map[string]any{"fingerprint": f.RoleFingerprint("m").Digest, "resume hash": upstream, "key": f.KeyValues("m")[0].Value}
+		return map[string]any{"fingerprint": f.RoleFingerprint("m").Digest, "key": f.KeyValues("m")[0].Value}
 	}
 	for _, c := range []struct {
 		a, b   cachedRoleCase

@@ -14,13 +14,20 @@ import (
 	"weir/internal/plan"
 )
 
-// ResumeHashes returns the hashes that a data directory stores to detect edits between an interrupted run and its
-// resumption. Release 0.4.0 stored them too, so their computation must not change.
+// RolesThatStore returns the sinks, and the roles with state or side effects.
+func RolesThatStore(p *plan.Plan) []string {
+	return slices.DeleteFunc(p.Roles(), func(name string) bool {
+		return p.Kind(name) != plan.KindSink && !p.Kind(name).HasState() && !p.File().Roles[name].NonIdempotent()
+	})
+}
+
+// LegacyHashes returns the hashes that releases before 0.5.0 stored in place of a Fingerprint, so their computation must
+// not change.
 //
 //   - idHash covers everything that record IDs are derived from.
 //   - totalsHash covers the aggregates that emit at the end of their input. It is "" if there are none.
-//   - upstreamHashes has, for each sink and each role with state or side effects, a hash of everything that produces its records.
-func ResumeHashes(p *plan.Plan) (idHash, totalsHash string, upstreamHashes map[string]string) {
+//   - upstreamHashes has, for each of RolesThatStore, a hash of everything that produces its records.
+func LegacyHashes(p *plan.Plan) (idHash, totalsHash string, upstreamHashes map[string]string) {
 	idInputs, totals := []any{p.File().Pipeline.Graph.String()}, []any{}
 	upstreamHashes = make(map[string]string)
 	for _, graphRole := range p.File().Pipeline.Roles {
@@ -32,9 +39,9 @@ func ResumeHashes(p *plan.Plan) (idHash, totalsHash string, upstreamHashes map[s
 		if p.Kind(name) == plan.KindTotal && r.Every == 0 { // a total that emits only at the end of its input
 			totals = append(totals, name, r.Step)
 		}
-		if p.Kind(name) == plan.KindSink || p.Kind(name).HasState() || r.NonIdempotent() {
-			upstreamHashes[name] = upstreamHash(p, name)
-		}
+	}
+	for _, name := range RolesThatStore(p) {
+		upstreamHashes[name] = upstreamHash(p, name)
 	}
 	if len(totals) > 0 {
 		totalsHash = hashJSON(totals)
@@ -49,9 +56,6 @@ func upstreamHash(p *plan.Plan, dest string) string {
 	for _, name := range slices.Sorted(maps.Keys(upstream)) {
 		r := p.File().Roles[name]
 		values = append(values, name, r.Send, r.Step, r.Exec, r.Sh)
-		if r.Function != nil {
-			values = append(values, p.File().FunctionWithoutCredentials(name))
-		}
 		for _, e := range p.File().Pipeline.Graph.Out(name) {
 			if e.To == dest || upstream[e.To] {
 				values = append(values, e.String())

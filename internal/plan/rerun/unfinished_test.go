@@ -34,7 +34,7 @@ func forkedPlan(t *testing.T, target plan.ExecutionTarget) *plan.Plan {
 }
 
 // Release 0.4.0 stored these hashes. If they changed, an unfinished run could not continue after an upgrade.
-func TestResumeHashesAreStable(t *testing.T) {
+func TestLegacyHashesAreStable(t *testing.T) {
 	const (
 		wantIDHash     = "19ad0b298488652f7c3ffa1df069cef7217cfcce6f414f4ee1398db948f8bd01"
 		wantTotalsHash = "95551f4500fb84ad21258ac1f637e2d41694680f5ce92f6af439667b043509a0"
@@ -46,7 +46,7 @@ func TestResumeHashesAreStable(t *testing.T) {
 		"sum-total": "1bd66fa297212c85da59afbb8dd4fe1ba044ee4e8865c7618d489440c8d01990",
 	}
 	for _, target := range []plan.ExecutionTarget{plan.SingleNode, plan.LocalProcesses} {
-		if idHash, totalsHash, upstreamHashes := ResumeHashes(forkedPlan(t, target)); idHash != wantIDHash || totalsHash != wantTotalsHash || !maps.Equal(upstreamHashes, wantUpstreamHashes) {
+		if idHash, totalsHash, upstreamHashes := LegacyHashes(forkedPlan(t, target)); idHash != wantIDHash || totalsHash != wantTotalsHash || !maps.Equal(upstreamHashes, wantUpstreamHashes) {
 			t.Errorf("place %d: flow %s, sums %s, ways %v", target, idHash, totalsHash, upstreamHashes)
 		}
 	}

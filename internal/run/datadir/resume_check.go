@@ -70,7 +70,7 @@ func (s resumeState) fingerprint() rerun.Fingerprint {
 // roleProgress summarizes how far each role got. After an unfinished run, any used role may hold input whose result is
 // still pending.
 func (s resumeState) roleProgress() rerun.Progress {
-	progress := rerun.Progress{Used: s.Used, Emitted: s.Emitted, InFlight: slices.Collect(maps.Keys(s.Ways)), StoppedCleanly: s.StoppedCleanly}
+	progress := rerun.Progress{Used: s.Used, Emitted: s.Emitted, InFlight: slices.Collect(maps.Keys(s.RolesAhead)), StoppedCleanly: s.StoppedCleanly}
 	if s.Open {
 		progress.Pending = s.Used
 	}

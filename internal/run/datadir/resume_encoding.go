@@ -19,7 +19,7 @@ const (
 // storedResumeState is a resumeState as unfinished.json has it.
 type storedResumeState struct {
 	resumeState
-	// FilesOrID replaces Files. It is that object, or the ID of its version, which releases up to 0.8.0 reject.
+	// FilesOrID replaces Files. It is that object, or the ID of its version.
 	FilesOrID json.RawMessage `json:"files,omitempty"`
 }
 

@@ -152,13 +152,14 @@ func (d *Dir) StartOverCaveats(responses rerun.StoredResponses) *rerun.Reason {
 // directoryFacts compares prev, the state that the last run left, with cur, the initial state of a run of p.
 func (d *Dir) directoryFacts(p *plan.Plan, prev, cur resumeState) *rerun.DirectoryFacts {
 	facts := &rerun.DirectoryFacts{Plan: p, Unfinished: prev.Open, SinksHaveRecords: prev.Stored,
-		FolderMoved: len(prev.Ways) > 0 && prev.folderMoved(cur), CommandObstacle: d.CommandChangeObstacle(), HasKeptLetters: !d.LettersKeptAt().IsZero()}
+		FolderMoved: len(prev.RolesAhead) > 0 && prev.folderMoved(cur), CommandObstacle: d.CommandChangeObstacle(), HasKeptLetters: !d.LettersKeptAt().IsZero()}
 	_, facts.ColumnsObstacle = prev.nextColumns(p)
 	if prev.PlanFingerprint == nil { // A hash is empty if there was nothing to protect.
-		facts.LegacyTotalsChanged = prev.Sums != "" && prev.Sums != cur.Sums
-		facts.LegacyIDsChanged = prev.Flow != "" && prev.Flow != cur.Flow
-		for role, hash := range prev.Ways {
-			facts.LegacyIDsChanged = facts.LegacyIDsChanged || cur.Ways[role] != "" && cur.Ways[role] != hash
+		idHash, totalsHash, upstreamHashes := rerun.LegacyHashes(p)
+		facts.LegacyTotalsChanged = prev.LegacyTotalsHash != "" && prev.LegacyTotalsHash != totalsHash
+		facts.LegacyIDsChanged = prev.InFlight != "" && prev.InFlight != idHash
+		for role, hash := range prev.RolesAhead {
+			facts.LegacyIDsChanged = facts.LegacyIDsChanged || upstreamHashes[role] != "" && upstreamHashes[role] != hash
 		}
 	}
 	for _, name := range p.Roles() {

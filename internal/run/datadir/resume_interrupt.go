@@ -12,12 +12,11 @@ import (
 // run saved at its start, prev is the state that the run before it left, and status is the run's final status. It performs
 // no I/O.
 //
-// A drain normally acks every record, so Flow, Ways and Files can be cleared. The exception is a slow role that has halted,
+// A drain normally acks every record, so InFlight, RolesAhead and Files can be cleared. The exception is a slow role that has halted,
 // which means that it left its queued records unprocessed. The next run reads those records again, which matters only
 // to the sinks and stateful roles that have stored results beyond the taps' checkpoint.
 func (s resumeState) afterInterrupt(prev resumeState, pipeline string, status api.Status) resumeState {
-	// Aggregates keep their partial results, so their hash carries over.
-	next := resumeState{Sums: s.Sums, Open: true, Stored: true}
+	next := resumeState{Open: true, Stored: true}
 	p := runmonitor.PipelineOf(status, pipeline)
 	halted := slices.ContainsFunc(status.Roles, func(r api.Role) bool { return r.Halted })
 	unacked := slices.ContainsFunc(p.Taps, func(t api.Tap) bool { return t.Read > t.Acked })
@@ -27,20 +26,20 @@ func (s resumeState) afterInterrupt(prev resumeState, pipeline string, status ap
 		return next
 	}
 	// Records that the previous run left unacked may still be unacked, so they must keep their IDs.
-	next.Flow = prev.Flow
+	next.InFlight = prev.InFlight
 	// The output journal of a slow role only helps if the unacked records are read again with the same IDs. The next run
 	// must therefore not split the input differently, as another --limit would.
 	if unacked {
-		next.Flow = s.Flow
+		next.InFlight = s.InFlight
 	}
-	next.Ways = make(map[string]string)
-	maps.Copy(next.Ways, prev.Ways) // This run may have stopped before it read the previous run's unacked records again.
-	for role, hash := range s.Ways {
+	next.RolesAhead = make(map[string]string)
+	maps.Copy(next.RolesAhead, prev.RolesAhead) // This run may have stopped before it read the previous run's unacked records again.
+	for role := range s.RolesAhead {
 		if p.RecordsIn > 0 && mayBeAheadOfCheckpoint(status, role) {
-			next.Ways[role] = hash
+			next.RolesAhead[role] = ""
 		}
 	}
-	if len(next.Ways) > 0 {
+	if len(next.RolesAhead) > 0 {
 		next.Files = s.Files // The unacked records will be read again from the input files, so those must not change.
 	}
 	return next

@@ -34,7 +34,7 @@ func (d *Dir) EndRunAtLimit(st api.Status) error {
 	next := d.current
 	if !d.HasRecordsInFlight() {
 		// The run is unfinished, but nothing is in flight, so its input and its record IDs may change.
-		next = resumeState{PlanFingerprint: next.PlanFingerprint, Emitted: next.Emitted, Folder: next.Folder, Sums: next.Sums, Open: true, Stored: true}
+		next = resumeState{PlanFingerprint: next.PlanFingerprint, Emitted: next.Emitted, Folder: next.Folder, Open: true, Stored: true}
 	}
 	next.Used = usedRoles(d.plan, d.previous.retainedRoles(*next.PlanFingerprint, d.previous.Used), st)
 	return d.saveResumeState(next)

@@ -45,16 +45,12 @@ type resumeState struct {
 	// Folder is the directory that holds the pipeline file, as opposed to the data directory.
 	Folder string `json:"folder,omitempty"`
 
-	// Flow, Sums and Ways are three hashes of the plan. Releases before 0.5.0 compare them, instead of PlanFingerprint, to detect an
-	// unsafe edit.
+	// InFlight is "" if no record is in flight. RolesAhead has a key for each role that may have stored unacked records.
 	//
-	// Flow is a hash of everything that record IDs depend on, or "" if no record is in flight.
-	Flow string `json:"flow,omitempty"`
-	// Sums is a hash of the settings of the aggregates that emit at the end of their input, or "" if none holds partial
-	// results.
-	Sums string `json:"sums,omitempty"`
-	// Ways maps each sink or whole-input role that may have stored unacked records to a hash of the graph upstream of it.
-	Ways map[string]string `json:"ways,omitempty"`
+	// Without a PlanFingerprint, the texts in both and LegacyTotalsHash are the rerun.LegacyHashes of the run.
+	InFlight         string            `json:"flow,omitempty"`
+	RolesAhead       map[string]string `json:"ways,omitempty"`
+	LegacyTotalsHash string            `json:"sums,omitempty"`
 	// Files maps the path of each input file to its fingerprint from before the records in flight were read.
 	Files map[string]fileFingerprint `json:"files,omitempty"`
 	// Open is set if the run is unfinished: it has started, but has not reached the end of its input.
@@ -83,8 +79,10 @@ type fileFingerprint struct {
 
 // initialResumeState returns the state that a run of p leaves if it is killed, except for PlanFingerprint.
 func initialResumeState(p *plan.Plan) resumeState {
-	s := resumeState{Used: p.Roles(), Folder: p.File().Dir, Open: true, Stored: true}
-	s.Flow, s.Sums, s.Ways = rerun.ResumeHashes(p)
+	s := resumeState{Used: p.Roles(), Folder: p.File().Dir, Open: true, Stored: true, InFlight: "yes", RolesAhead: make(map[string]string)}
+	for _, name := range rerun.RolesThatStore(p) {
+		s.RolesAhead[name] = ""
+	}
 	if !p.ExpectsGrowingInput() { // Followed or watched files are expected to change.
 		files := inputFiles(p.File())
 		s.Files = make(map[string]fileFingerprint, len(files))
@@ -96,7 +94,7 @@ func initialResumeState(p *plan.Plan) resumeState {
 }
 
 // hasRecordsInFlight reports whether sinks may have stored records that the taps will read again.
-func (s resumeState) hasRecordsInFlight() bool { return s.Flow != "" || len(s.Ways) > 0 }
+func (s resumeState) hasRecordsInFlight() bool { return s.InFlight != "" || len(s.RolesAhead) > 0 }
 
 func (s resumeState) folderMoved(cur resumeState) bool {
 	return s.Folder != "" && s.Folder != cur.Folder
@@ -165,11 +163,11 @@ func isAppendSafe(f *pipefile.File, path string, inputs map[string]connector.Inp
 // prev is the state that the run before it left. It performs no I/O.
 //
 // The user may have to edit the pipeline file or the input to fix the failure. The result therefore forbids as little as
-// possible: its Ways lists only the roles that may have stored unacked records, so edits elsewhere are allowed.
+// possible: its RolesAhead lists only the roles that may have stored unacked records, so edits elsewhere are allowed.
 func (s resumeState) afterFailure(prev resumeState, runPlan *plan.Plan, st api.Status) resumeState {
 	p := runmonitor.PipelineOf(st, runPlan.Pipeline().Name)
 	badInput := p.ExitCode == exitcode.Data
-	next := resumeState{Sums: s.Sums, Open: true, Ways: make(map[string]string)}
+	next := resumeState{Open: true, RolesAhead: make(map[string]string)}
 	isCounting := func(name string) bool { return rerun.CountsIncrementally(runPlan, name) }
 	addedToState := p.RecordsIn > 0 && slices.ContainsFunc(runPlan.Roles(), isCounting)
 	next.Stored = prev.Stored || p.RecordsOut > 0 || addedToState
@@ -177,15 +175,15 @@ func (s resumeState) afterFailure(prev resumeState, runPlan *plan.Plan, st api.S
 	// Carry over the roles at which earlier runs have left records in flight. That is unnecessary if this run stopped at bad
 	// input with nothing in flight: it got at least as far as any run before it, so those records are acked by now.
 	if inFlight || !badInput {
-		maps.Copy(next.Ways, prev.Ways)
+		maps.Copy(next.RolesAhead, prev.RolesAhead)
 	}
 	for _, e := range st.Edges {
 		stored := e.DeliveriesTotal > 0 && (p.RecordsOut > 0 || runPlan.Kind(e.To) != plan.KindSink)
-		if hash, storesRecords := s.Ways[e.To]; storesRecords && inFlight && stored {
-			next.Ways[e.To] = hash
+		if _, storesRecords := s.RolesAhead[e.To]; storesRecords && inFlight && stored {
+			next.RolesAhead[e.To] = ""
 		}
 	}
-	if len(next.Ways) > 0 && !badInput {
+	if len(next.RolesAhead) > 0 && !badInput {
 		next.Files = s.Files
 	}
 	return next
@@ -279,7 +277,7 @@ func (d *Dir) EndRun(outcome RunOutcome, err error) error {
 		used = usedByStatus
 	case errors.Is(err, exitcode.ErrInterrupted) && !outcome.Cut:
 		next = next.afterInterrupt(d.previous, d.plan.Pipeline().Name, outcome.Status)
-		next.StoppedCleanly = len(d.previous.Ways) == 0 || d.previous.StoppedCleanly
+		next.StoppedCleanly = len(d.previous.RolesAhead) == 0 || d.previous.StoppedCleanly
 	}
 	next.PlanFingerprint = d.current.PlanFingerprint
 	next.Folder = cmp.Or(next.Folder, d.current.Folder)
