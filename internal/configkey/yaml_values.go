@@ -186,8 +186,7 @@ func (d *Decoder) Text(n Node, subject string) (string, error) {
 // Enum reads a scalar that must be one of words. The words true and false are matched regardless of case.
 func (d *Decoder) Enum(n Node, key string, words []string) (string, error) {
 	if lower := strings.ToLower(n.Value); (lower == "true" || lower == "false") && slices.Contains(words, lower) {
-		// Change the node itself, because its text ends up in the Raft log, and older releases that read it from there accept
-		// only lower case.
+		// Change the node itself, because its text ends up in the Raft log, where another spelling would count as an edit.
 		n.Value = lower
 	}
 	s, ok := Scalar(n)

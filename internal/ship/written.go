@@ -11,8 +11,7 @@ import (
 	"strings"
 )
 
-// readyPath returns the path of an empty file whose mtime is when a working copy was complete. It is outside the directory of
-// the copies, in which release 0.12.0 removes whatever has no lease.
+// readyPath returns the path of an empty file whose mtime is when a working copy was complete.
 func readyPath(workDir string) string {
 	return filepath.Join(workDir, "..", "..", "ready", filepath.Base(workDir))
 }

@@ -173,9 +173,7 @@ func (s *Store) SaveSnapshot(snap *Snapshot) error {
 }
 
 func (snap *Snapshot) put(tx *bbolt.Tx, v storedState) error {
-	meta := snap.Meta
-	meta.Size = int64(len(v.head)) + snap.State.BacklogBytes() // Releases before 0.4.0 rely on this field.
-	data, err := json.Marshal(&meta)
+	data, err := json.Marshal(&snap.Meta)
 	return errors.Join(err, putValue(tx, bucketNode, keySnapshotMeta, data), v.put(tx, keySnapshot))
 }
 

@@ -57,8 +57,8 @@ type Sink struct {
 	InputTypes   bool               `json:",omitempty"` // for Parquet: take the column types from the taps upstream
 	KeepsLines   bool               `json:",omitempty"` // for CSV: write a line that is no JSON object as it is
 	Tabs         bool               `json:",omitempty"` // for CSV: separate cells by tabs
-	// ByLine is set for a sink that chooses a file for each line, or encodes each line. Its only purpose is to change the
-	// program hash, so that releases before 0.4.0 do not run such a sink. They would take its name template literally.
+	// ByLine is set for a sink that chooses a file for each line, or encodes each line. It is part of the program hash, which
+	// must equal the one that nodes of the previous release report.
 	ByLine bool `json:",omitempty"`
 }
 

@@ -24,8 +24,7 @@ import (
 	"weir/node/api"
 )
 
-// loadCheckTimeout bounds the wait for nodes that are running a function, and report nothing. Those of release 0.10.0 do not report
-// a failure.
+// loadCheckTimeout bounds the wait for nodes that are running a function, and report nothing.
 const loadCheckTimeout = function.LoadTimeout + time.Minute
 
 // errFunctionsLoaded ends the run of a load check that has succeeded.

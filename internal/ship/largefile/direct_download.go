@@ -34,7 +34,7 @@ type Grant struct {
 	Obstacle string `json:"obstacle,omitempty"`
 }
 
-// requestGrant asks r.node to sign a request. An older release, or a tap that is not on a cluster, gives the zero value.
+// requestGrant asks r.node to sign a request. A tap that is not on a cluster gives the zero value.
 func (r *request) requestGrant(ctx context.Context, sign string) (grant Grant, _ error) {
 	key := r.fileKey
 	key.Sign = sign

@@ -109,8 +109,6 @@ func (u *DirectUpload) order(ctx context.Context, order partOrder) (result partR
 	location, err := r.cfg.Store.AwaitFile(ctx, r.node, fileKey{Ref: r.fileKey.Ref, Part: &order}.encode())
 	if err != nil {
 		return result, err
-	} else if location.Reply == nil {
-		return partResult{Failure: "it runs an earlier release"}, nil
 	}
 	err = json.Unmarshal(location.Reply, &result)
 	return result, err

@@ -84,7 +84,7 @@ type fileKey struct {
 	Ref      string `json:"ref"`
 	Path     []byte `json:"path"`
 
-	// At most one of the other fields is set. Release 0.12.0 ignores them.
+	// At most one of the other fields is set.
 	//
 	// Sign requests a Grant for an object, and MaxBytes its present content, preceded by its size.
 	Sign     string     `json:"sign,omitempty"`
