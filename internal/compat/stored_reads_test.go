@@ -20,7 +20,6 @@ import (
 var readsReleases = releases[11:]
 
 func forEachReadsFixture(t *testing.T, name string, test func(*testing.T, *sandbox)) {
-	tier.Slow(t)
 	tier.Need(t, "python3", "rev")
 	t.Parallel()
 	for _, release := range inThisTier(readsReleases) {
@@ -30,6 +29,7 @@ func forEachReadsFixture(t *testing.T, name string, test func(*testing.T, *sandb
 
 func TestStoredReadsAreNoEdit(t *testing.T) {
 	tier.In(t, tier.Default, tier.E2E)
+	tier.Slow(t)
 	const lines = 20
 	forEachReadsFixture(t, "run-reads", func(t *testing.T, s *sandbox) {
 		s.write("in.txt", s.read("in.txt")+fmt.Sprintln(lines+1))
@@ -42,6 +42,7 @@ func TestStoredReadsAreNoEdit(t *testing.T) {
 // TestStoredReadsShowAChange changes what only the recorded reads name. The run must stop, and name the change.
 func TestStoredReadsShowAChange(t *testing.T) {
 	tier.In(t, tier.Default, tier.E2E)
+	tier.Slow(t)
 	for name, change := range map[string]func(*sandbox){
 		"form":   func(s *sandbox) { s.write("form", "{}: {}\n") },
 		"ending": func(s *sandbox) { s.write("ending", "!\n") },
@@ -67,6 +68,7 @@ func TestStoredReadsShowAChange(t *testing.T) {
 // TestStoredFunctionJournal finishes a run in which two functions had returned all results, but none had reached the sink.
 func TestStoredFunctionJournal(t *testing.T) {
 	tier.In(t, tier.Default, tier.E2E)
+	tier.Slow(t)
 	forEachReadsFixture(t, "run-function-journal", func(_ *testing.T, s *sandbox) { s.finishWithoutCalls() })
 }
 
@@ -74,6 +76,7 @@ func TestStoredFunctionJournal(t *testing.T) {
 // responses survive.
 func TestStoredFunctionsRemember(t *testing.T) {
 	tier.In(t, tier.Default, tier.E2E)
+	tier.Slow(t)
 	forEachReadsFixture(t, "run-function-remember", func(_ *testing.T, s *sandbox) {
 		s.finishWithoutCalls()
 		s.finishWithoutCalls("--from-start")

@@ -25,7 +25,6 @@ func (s *sandbox) update() {
 
 // forEachUpdateFixture runs a parallel subtest on that fixture of each release.
 func forEachUpdateFixture(t *testing.T, name string, test func(*testing.T, *sandbox)) {
-	tier.Slow(t)
 	tier.Need(t, "python3")
 	t.Parallel()
 	for _, release := range inThisTier(updateReleases) {
@@ -39,6 +38,7 @@ func forEachUpdateFixture(t *testing.T, name string, test func(*testing.T, *sand
 // TestStoredProvenanceIsNoEdit adds a line. A start over would replace the output file, and lose the mark in it.
 func TestStoredProvenanceIsNoEdit(t *testing.T) {
 	tier.In(t, tier.Default, tier.E2E)
+	tier.Slow(t)
 	forEachUpdateFixture(t, "run-update", func(t *testing.T, s *sandbox) {
 		const mark = "9 RELEASE\n" // An edit that keeps the size of the output is not noticed.
 		s.write("out.txt", regexp.MustCompile(`(?m)^9 release\n`).ReplaceAllString(s.read("out.txt"), mark))
@@ -56,6 +56,7 @@ func TestStoredProvenanceIsNoEdit(t *testing.T) {
 
 func TestStoredImportListShowsAnEdit(t *testing.T) {
 	tier.In(t, tier.Default, tier.E2E)
+	tier.Slow(t)
 	forEachUpdateFixture(t, "run-update", func(t *testing.T, s *sandbox) {
 		s.write("wording.py", s.read("wording.py")+"# edited\n")
 		s.update()
@@ -66,6 +67,7 @@ func TestStoredImportListShowsAnEdit(t *testing.T) {
 // TestStoredProvenanceShowsStaleOutput updates a directory in which a run that only adds has followed the edit of a later role.
 func TestStoredProvenanceShowsStaleOutput(t *testing.T) {
 	tier.In(t, tier.Default, tier.E2E)
+	tier.Slow(t)
 	forEachUpdateFixture(t, "run-stale", func(t *testing.T, s *sandbox) {
 		checkEachLineOnce(t, s.read("out.txt"), updateFixtureLines, func(i int) string { return fmt.Sprintln(i, "release?") })
 		s.update()
@@ -77,6 +79,7 @@ func TestStoredProvenanceShowsStaleOutput(t *testing.T) {
 // TestStoredStartOver finishes an update that was killed while it started over, with only the call for line 1 open.
 func TestStoredStartOver(t *testing.T) {
 	tier.In(t, tier.Default, tier.E2E)
+	tier.Slow(t)
 	forEachUpdateFixture(t, "run-restart", func(t *testing.T, s *sandbox) {
 		s.update()
 		checkEachLineOnce(t, s.read("out.txt"), updateFixtureLines, byReleaseExcept(1))
