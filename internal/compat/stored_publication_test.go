@@ -20,7 +20,7 @@ var publicationReleases = releases[10:]
 
 // TestStoredPublication finishes runs with four output files, of which the release had published only some.
 func TestStoredPublication(t *testing.T) {
-	tier.In(t, tier.Default, tier.E2E)
+	tier.In(t, tier.Default, tier.Gate, tier.E2E)
 	tier.Slow(t)
 	t.Parallel()
 	const files = 4

@@ -28,7 +28,7 @@ func forEachReadsFixture(t *testing.T, name string, test func(*testing.T, *sandb
 }
 
 func TestStoredReadsAreNoEdit(t *testing.T) {
-	tier.In(t, tier.Default, tier.E2E)
+	tier.In(t, tier.Default, tier.Gate, tier.E2E)
 	tier.Slow(t)
 	const lines = 20
 	forEachReadsFixture(t, "run-reads", func(t *testing.T, s *sandbox) {
@@ -41,7 +41,7 @@ func TestStoredReadsAreNoEdit(t *testing.T) {
 
 // TestStoredReadsShowAChange changes what only the recorded reads name. The run must stop, and name the change.
 func TestStoredReadsShowAChange(t *testing.T) {
-	tier.In(t, tier.Default, tier.E2E)
+	tier.In(t, tier.Default, tier.Gate, tier.E2E)
 	tier.Slow(t)
 	for name, change := range map[string]func(*sandbox){
 		"form":   func(s *sandbox) { s.write("form", "{}: {}\n") },
@@ -67,7 +67,7 @@ func TestStoredReadsShowAChange(t *testing.T) {
 
 // TestStoredFunctionJournal finishes a run in which two functions had returned all results, but none had reached the sink.
 func TestStoredFunctionJournal(t *testing.T) {
-	tier.In(t, tier.Default, tier.E2E)
+	tier.In(t, tier.Default, tier.Gate, tier.E2E)
 	tier.Slow(t)
 	forEachReadsFixture(t, "run-function-journal", func(_ *testing.T, s *sandbox) { s.finishWithoutCalls() })
 }
@@ -75,7 +75,7 @@ func TestStoredFunctionJournal(t *testing.T) {
 // TestStoredFunctionsRemember finishes such a run of functions with `remember`, and then starts over, which only their stored
 // responses survive.
 func TestStoredFunctionsRemember(t *testing.T) {
-	tier.In(t, tier.Default, tier.E2E)
+	tier.In(t, tier.Default, tier.Gate, tier.E2E)
 	tier.Slow(t)
 	forEachReadsFixture(t, "run-function-remember", func(_ *testing.T, s *sandbox) {
 		s.finishWithoutCalls()

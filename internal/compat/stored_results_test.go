@@ -28,7 +28,7 @@ var resultReleases = releases[4:]
 // call. The appended records have new IDs, so neither an output journal nor an ack receipt can substitute for the
 // cached responses.
 func TestStoredResponseCache(t *testing.T) {
-	tier.In(t, tier.Default, tier.E2E)
+	tier.In(t, tier.Default, tier.Gate, tier.E2E)
 	tier.Slow(t)
 	t.Parallel()
 	const lines = 20
@@ -61,7 +61,7 @@ func TestStoredResponseCache(t *testing.T) {
 // and of a JavaScript function, so only the new line may reach them, even if their runners and an interpreter
 // have changed.
 func TestStoredFunctionResponses(t *testing.T) {
-	tier.In(t, tier.Default, tier.E2E)
+	tier.In(t, tier.Default, tier.Gate, tier.E2E)
 	tier.Slow(t)
 	tier.Need(t, "python3", "node")
 	t.Parallel()

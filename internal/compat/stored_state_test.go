@@ -81,7 +81,7 @@ func partitions() map[string][]string {
 
 // TestStoredStateOfRun finishes runs of weir run. A third run must then find nothing to do.
 func TestStoredStateOfRun(t *testing.T) {
-	tier.In(t, tier.Default, tier.E2E)
+	tier.In(t, tier.Default, tier.Gate, tier.E2E)
 	tier.Slow(t)
 	t.Parallel()
 	for _, release := range inThisTier(stateReleases) {

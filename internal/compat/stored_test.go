@@ -93,7 +93,7 @@ func (r storedRun) line(i int) string {
 }
 
 func TestStoredRuns(t *testing.T) {
-	tier.In(t, tier.Default, tier.E2E)
+	tier.In(t, tier.Default, tier.Gate, tier.E2E)
 	tier.Slow(t)
 	t.Parallel()
 	finishAll(t, storedRuns)
@@ -225,7 +225,7 @@ func (r storedRun) checkDeadLetters(s *sandbox, flags ...string) string {
 // TestStoredJobs reads stored jobs and tokens. Those whose names end in 1 are in a Raft snapshot, and the others are
 // in log entries after it.
 func TestStoredJobs(t *testing.T) {
-	tier.In(t, tier.Default, tier.E2E)
+	tier.In(t, tier.Default, tier.Gate, tier.E2E)
 	tier.Slow(t)
 	t.Parallel()
 	for _, release := range inThisTier(releases[1:]) {

@@ -72,7 +72,7 @@ func TestStoredTotalOfCluster(t *testing.T) {
 // TestStoredPlan gives the current program an edited file first. Had it seen the original, it would have stored a
 // plan of its own. So only the release's stored plan can identify the edit.
 func TestStoredPlan(t *testing.T) {
-	tier.In(t, tier.Default, tier.E2E)
+	tier.In(t, tier.Default, tier.Gate, tier.E2E)
 	tier.Slow(t)
 	t.Parallel()
 	for _, release := range inThisTier(resultReleases) {

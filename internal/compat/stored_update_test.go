@@ -37,7 +37,7 @@ func forEachUpdateFixture(t *testing.T, name string, test func(*testing.T, *sand
 
 // TestStoredProvenanceIsNoEdit adds a line. A start over would replace the output file, and lose the mark in it.
 func TestStoredProvenanceIsNoEdit(t *testing.T) {
-	tier.In(t, tier.Default, tier.E2E)
+	tier.In(t, tier.Default, tier.Gate, tier.E2E)
 	tier.Slow(t)
 	forEachUpdateFixture(t, "run-update", func(t *testing.T, s *sandbox) {
 		const mark = "9 RELEASE\n" // An edit that keeps the size of the output is not noticed.
@@ -55,7 +55,7 @@ func TestStoredProvenanceIsNoEdit(t *testing.T) {
 }
 
 func TestStoredImportListShowsAnEdit(t *testing.T) {
-	tier.In(t, tier.Default, tier.E2E)
+	tier.In(t, tier.Default, tier.Gate, tier.E2E)
 	tier.Slow(t)
 	forEachUpdateFixture(t, "run-update", func(t *testing.T, s *sandbox) {
 		s.write("wording.py", s.read("wording.py")+"# edited\n")
@@ -66,7 +66,7 @@ func TestStoredImportListShowsAnEdit(t *testing.T) {
 
 // TestStoredProvenanceShowsStaleOutput updates a directory in which a run that only adds has followed the edit of a later role.
 func TestStoredProvenanceShowsStaleOutput(t *testing.T) {
-	tier.In(t, tier.Default, tier.E2E)
+	tier.In(t, tier.Default, tier.Gate, tier.E2E)
 	tier.Slow(t)
 	forEachUpdateFixture(t, "run-stale", func(t *testing.T, s *sandbox) {
 		checkEachLineOnce(t, s.read("out.txt"), updateFixtureLines, func(i int) string { return fmt.Sprintln(i, "release?") })
@@ -78,7 +78,7 @@ func TestStoredProvenanceShowsStaleOutput(t *testing.T) {
 
 // TestStoredStartOver finishes an update that was killed while it started over, with only the call for line 1 open.
 func TestStoredStartOver(t *testing.T) {
-	tier.In(t, tier.Default, tier.E2E)
+	tier.In(t, tier.Default, tier.Gate, tier.E2E)
 	tier.Slow(t)
 	forEachUpdateFixture(t, "run-restart", func(t *testing.T, s *sandbox) {
 		s.update()

@@ -21,6 +21,7 @@ const notForUsers = "Programs that use weir do not need this package."
 // TestGodoc checks that "go doc" tells users which packages they can ignore, and that it names the fields which an
 // alias of an internal type would otherwise hide.
 func TestGodoc(t *testing.T) {
+	tier.In(t, tier.Default, tier.Gate)
 	tier.Slow(t)
 	root := filepath.Join("..", "..")
 	library, err := os.ReadFile(filepath.Join(root, "docs", "reference", "go-library.md"))

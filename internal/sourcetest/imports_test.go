@@ -89,6 +89,7 @@ func TestImportRules(t *testing.T) {
 }
 
 func TestFileAndFunctionSizes(t *testing.T) {
+	tier.In(t, tier.Default, tier.Gate)
 	tier.Slow(t)
 	for _, f := range readModuleSources(t) {
 		if f.lines > maxFileLines {
@@ -257,6 +258,7 @@ func allowedImporters(table map[string][]string, imp string) ([]string, bool) {
 // TestOnlyPlanTraversesFileGraphs checks that only internal/plan derives meaning from the graph of a pipeline file.
 // Other packages may traverse only pipelines that come from the Raft log.
 func TestOnlyPlanTraversesFileGraphs(t *testing.T) {
+	tier.In(t, tier.Default, tier.Gate)
 	tier.Slow(t)
 	walk := regexp.MustCompile(`\.Pipeline(\(\))?\.(Index\(|Upstream\(|Graph\.(In|Out)\()|range .*\.Pipeline(\(\))?\.Graph\.Edges`)
 	knowsFiles := func(imp string) bool {

@@ -13,6 +13,7 @@ import (
 // TestDocsMessages checks that each message explained in docs/reference/operations/troubleshooting.md occurs in the source code. The
 // page writes the variable parts of a message as "..." or in capitals.
 func TestDocsMessages(t *testing.T) {
+	tier.In(t, tier.Default, tier.Gate)
 	tier.Slow(t)
 	var code strings.Builder
 	for _, s := range readModuleSources(t) {

@@ -38,6 +38,7 @@ var (
 
 // TestNoBannedWordsOrCitations rejects citations that a reader cannot follow, and words that have a better alternative.
 func TestNoBannedWordsOrCitations(t *testing.T) {
+	tier.In(t, tier.Default, tier.Gate)
 	tier.Slow(t)
 	for _, s := range readModuleSources(t) {
 		if s.path == filepath.Join("internal", "sourcetest", "words_test.go") {
@@ -81,6 +82,7 @@ func TestNoBannedWordsOrCitations(t *testing.T) {
 
 // TestNoBannedPhrasesInMessages checks the string literals of all files other than tests.
 func TestNoBannedPhrasesInMessages(t *testing.T) {
+	tier.In(t, tier.Default, tier.Gate)
 	tier.Slow(t)
 	for _, s := range readModuleSources(t) {
 		if strings.HasSuffix(s.path, "_test.go") {

@@ -67,7 +67,7 @@ var inputSizes = map[string]int{"small": 10, "large": 400_000}
 // TestFilesBehaveAlikeAtEverySize runs each behavior on a small and a large file, on the caller's node and on one that must
 // download the files. No process runs as root.
 func TestFilesBehaveAlikeAtEverySize(t *testing.T) {
-	tier.In(t, tier.Gate)
+	tier.In(t, tier.E2E)
 	for _, location := range []string{"local", "remote"} {
 		t.Run(location, func(t *testing.T) {
 			lab := newFileLab(t)

@@ -33,9 +33,8 @@ var (
 	// gateScripts run in the gate tier. They cover important paths that no other test of that tier reaches, according to
 	// "make coverage".
 	gateScripts = []string{
-		"bench", "edit-from-start-once", "edit-remedies-flight", "edit-start", "edit-totals", "files_large", "http", "join", "judge", "lake", "merge_replay",
-		"fail_on_dead", "files_table", "idempotent", "line_audit", "remember", "run_dry", "slow_lines", "test", "verbs",
-		"csv_columns", "quiet", "function",
+		"bench", "edit-from-start-once", "edit-remedies-flight", "edit-start", "edit-totals", "files_large", "http", "join", "judge", "lake",
+		"files_table", "idempotent", "remember", "run_dry", "slow_lines", "test", "csv_columns", "quiet", "function",
 	}
 )
 
@@ -50,6 +49,7 @@ func scriptFiles(names []string) (files []string) {
 func TestSmoke(t *testing.T) { runSmokeScripts(t, smokeScripts) }
 
 func TestSlowSmoke(t *testing.T) {
+	tier.In(t, tier.Default, tier.Gate)
 	tier.Slow(t)
 	parallelUnlessMeasuring(t)
 	runSmokeScripts(t, slowSmokeScripts)

@@ -36,6 +36,7 @@ var (
 // something that exists. A path is relative to the file's directory or to the repository root. Other text in
 // backticks, such as a command, is not checked.
 func TestNotesNameWhatExists(t *testing.T) {
+	tier.In(t, tier.Default, tier.Gate)
 	tier.Slow(t)
 	known := namesInCode(t)
 	for note, text := range readFiles(t, notePath) {

@@ -2,8 +2,8 @@
 //
 //	go test ./...  the default tier: pure tests, virtual time, fixed seeds and a few smoke tests of the CLI; needs
 //	               only Go and a shell
-//	make gate      the default tier with its slow tests, plus the README's examples, the stored data of the oldest
-//	               and the last release, and one crash test for each connector
+//	make gate      the README's examples, the checks of the source, the stored data of the oldest and the last release,
+//	               and one crash test for each connector
 //	make e2e       real clusters under all faults, the remaining CLI tests and examples of the manual, and a browser
 //	make soak      random seeds, chaos tests, injected bugs, rolling upgrades
 //	make figures   benchmarks: every time or memory figure that the manual states, printed beside its target
@@ -35,19 +35,19 @@ const (
 	Figures Tier = "figures"
 )
 
-// In skips the test unless one of the given tiers is running. The gate tier includes the default tier.
+// In skips the test unless one of the given tiers is running.
 // Call In directly in the test function, on a single line: the script .ci/tier finds a tier's tests by that line.
 func In(t testing.TB, tiers ...Tier) {
 	t.Helper()
 	requireCallInTest(t, "In")
-	included := slices.Contains(tiers, Running) || Running == Gate && slices.Contains(tiers, Default)
-	if !included {
+	if !slices.Contains(tiers, Running) {
 		t.Skipf("runs in another tier: make %s", tiers[0])
 	}
 }
 
 // Slow skips a test of the default tier under -short, which the README's test command uses. Call it in any test that
-// takes about half a second or more. The gate tier runs these tests, and finds them as it does those that call In.
+// takes about half a second or more. "make quick" runs these tests for a changed package, and "make ci-full" for all.
+// The script .ci/tier finds them by the call, as with In.
 func Slow(t testing.TB) {
 	t.Helper()
 	requireCallInTest(t, "Slow")
