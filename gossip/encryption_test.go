@@ -92,7 +92,7 @@ func TestMetaVersion1(t *testing.T) {
 func FuzzDecodeMeta(f *testing.F) {
 	for _, m := range []memberMeta{{}, {leaving: true, Member: Member{
 		Boot: 3, LogID: 9, Voter: true, Disk: true,
-		FeatureVersion: 31, Version: "1.0", Zone: "z", Host: "h", Roles: []string{"a", "p/b"}, Tags: []string{"gpu"},
+		NewestCapability: 31, Version: "1.0", Zone: "z", Host: "h", Roles: []string{"a", "p/b"}, Tags: []string{"gpu"},
 	}}} {
 		b, err := m.encode()
 		if err != nil {

@@ -96,12 +96,12 @@ type Member struct {
 	Version string // release of its program
 	Host    string // host name of its machine; "" if unknown
 	Zone    string // contains no spaces; may be ""
-	// FeatureVersion is the newest feature version that the node supports. It is gossiped in five bits, so it is at most 31.
-	FeatureVersion int
-	Voter          bool // it claims to be a voter; only the log is authoritative
-	Disk           bool // it has a data directory
-	State          State
-	Since          time.Time // when it entered State, by this node's clock
+	// NewestCapability implies all earlier capabilities.
+	NewestCapability Capability
+	Voter            bool // it claims to be a voter; only the log is authoritative
+	Disk             bool // it has a data directory
+	State            State
+	Since            time.Time // when it entered State, by this node's clock
 
 	// rolesPending means that Roles and Tags are not known yet. They were too large for the small metadata that memberlist
 	// gossips for each node, and must be fetched from the member itself.
@@ -245,23 +245,6 @@ func (g *Gossip) HandlePacket(b []byte, from net.Addr) { g.transport.handlePacke
 
 // HandleStream serves a stream that a peer has opened, and closes it before returning.
 func (g *Gossip) HandleStream(c net.Conn) { g.transport.handleStream(c) }
-
-// HasRelease reports whether a live member runs the given release.
-func (g *Gossip) HasRelease(version string) bool {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	for _, m := range g.members {
-		if m.State == StateAlive && m.Version == version {
-			return true
-		}
-	}
-	return false
-}
-
-// MayHaveRelease is like HasRelease, but also counts the members that have failed, since they may come back unchanged.
-func (g *Gossip) MayHaveRelease(version string) bool {
-	return slices.ContainsFunc(g.Members(), func(m Member) bool { return m.State != StateLeft && m.Version == version })
-}
 
 // Members returns all members, including this node, sorted by ID. The caller may modify the slice, but not the Roles
 // and Tags in it.

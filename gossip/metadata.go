@@ -29,8 +29,8 @@ const (
 	flagVoter   = 1 << 0
 	flagLeaving = 1 << 1 // the member is leaving the cluster on purpose
 	flagDisk    = 1 << 2 // the member has a data directory
-	// featureVersionShift is the position of Member.FeatureVersion in the upper five bits of the flags.
-	featureVersionShift = 3
+	// capabilityShift is the position of Member.NewestCapability in the upper five bits of the flags.
+	capabilityShift = 3
 )
 
 var errCorruptMeta = errors.New("its metadata is truncated or damaged")
@@ -44,7 +44,7 @@ type memberMeta struct {
 
 // encode encodes the metadata. If it exceeds maxMetaBytes, encode drops the roles and tags.
 func (m memberMeta) encode() ([]byte, error) {
-	b := []byte{metaFormat, byte(m.FeatureVersion << featureVersionShift)}
+	b := []byte{metaFormat, byte(m.NewestCapability << capabilityShift)}
 	if m.rolesPending { // Other nodes will have to fetch the roles and tags, because they did not fit.
 		b[0] = metaFormatOverflow
 	}
@@ -92,7 +92,7 @@ func decodeMeta(b []byte) (memberMeta, error) {
 	}
 	m := memberMeta{leaving: b[1]&flagLeaving != 0}
 	m.Member = Member{Voter: b[1]&flagVoter != 0, Disk: b[1]&flagDisk != 0, LogID: binary.BigEndian.Uint64(b[2:])}
-	m.FeatureVersion = int(b[1] >> featureVersionShift)
+	m.NewestCapability = Capability(b[1] >> capabilityShift)
 	m.rolesPending = b[0] == metaFormatOverflow
 	r := varint.Reader{Rest: b[10:]}
 	m.Boot = r.Uvarint()

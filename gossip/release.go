@@ -17,7 +17,7 @@ import (
 // To both sides, that is a network partition, which ends when the old node restarts with a newer release.
 
 // oldestMajor and oldestMinor are the oldest release that this one works with: its predecessor.
-const oldestMajor, oldestMinor = 0, 12
+const oldestMajor, oldestMinor = 0, 13
 
 // isTooOld reports whether a member's version names a release before the oldest supported one.
 func isTooOld(version string) bool {

@@ -10,7 +10,7 @@ import (
 )
 
 func TestOnlyReleasesBeforeThePreviousAreTooOld(t *testing.T) {
-	for version, want := range map[string]bool{"0.1.0": true, "0.9.0": true, "0.11.0": true, "0.12.0": false, "0.13.0": false, "1.0.0": false} {
+	for version, want := range map[string]bool{"0.1.0": true, "0.9.0": true, "0.12.0": true, "0.13.0": false, "0.14.0": false, "1.0.0": false} {
 		if got := isTooOld(version); got != want {
 			t.Errorf("%s: too old is %t, want %t", version, got, want)
 		}
@@ -24,11 +24,11 @@ func TestOldReleaseIsCutOffUntilItIsUpgraded(t *testing.T) {
 		t.Fatal(err)
 	}
 	g.transport.isRejected = g.hasOldRelease // as Run does
-	const advice = "node n2 runs a release before 0.12.0: upgrade all nodes to 0.12.0 first, or stop all nodes before you upgrade"
+	const advice = "node n2 runs a release before 0.13.0: upgrade all nodes to 0.13.0 first, or stop all nodes before you upgrade"
 	for _, c := range []struct {
 		n2       Member
 		rejected bool
-	}{{Member{Boot: 1, Version: "0.11.0"}, true}, {Member{Boot: 2, Version: "0.12.0"}, false}} {
+	}{{Member{Boot: 1, Version: "0.12.0"}, true}, {Member{Boot: 2, Version: "0.13.0"}, false}} {
 		name := memberlistName("n2", c.n2.Boot)
 		meta, _ := memberMeta{Member: c.n2}.encode()
 		for _, err := range []error{(&memberlistDelegate{g}).NotifyAlive(&memberlist.Node{Name: name, Meta: meta}), g.CheckRelease("n2", c.n2.Boot)} {

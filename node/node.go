@@ -226,7 +226,7 @@ func (n *Node) buildComponents() error {
 	n.gossip, err = gossip.New(gossip.Config{
 		Self: gossip.Member{
 			ID: n.self.ID, Addr: n.self.Addr, Boot: n.self.Boot, Roles: n.self.Roles, Tags: n.self.Tags, Disk: n.self.Disk,
-			Host: n.hostName(), Zone: n.cfg.Zone, Version: Version, FeatureVersion: state.NewestFeatureVersion(),
+			Host: n.hostName(), Zone: n.cfg.Zone, Version: Version, NewestCapability: gossip.NewestCapability,
 		},
 		Net: gossipTransport{n.mux}, Secret: n.cfg.Secret, Seeds: n.cfg.Join, Log: n.log, ClusterEnds: n.isClusterStopping,
 	})
@@ -257,9 +257,7 @@ func (n *Node) buildComponents() error {
 			Resting: n.idle.idleEndedChan, // tells the links that the node is in idle mode, so that they send no heartbeats
 			Self:    n.self, Mux: n.mux, AddrOf: n.peerAddr, State: n.consensus.State, Members: n.gossip.Members, Hooks: n.cfg.Hooks.streamHooks(), Log: n.log,
 		}),
-		HasNodeWithoutBuffers:     func() bool { return n.gossip.HasRelease(lastReleaseWithoutBuffers) },
-		MayHaveNodeWithoutBuffers: func() bool { return n.gossip.MayHaveRelease(lastReleaseWithoutBuffers) },
-		StoresDeadLetters:         n.cfg.DeadLetters, MaxDead: n.cfg.MaxDead,
+		StoresDeadLetters: n.cfg.DeadLetters, MaxDead: n.cfg.MaxDead,
 		Layout: n.cfg.Hooks.observeLayout, Hooks: n.cfg.Hooks.streamHooks(), Log: n.log,
 	}))
 	// Kept notifies the simulator of each stored dead letter.
@@ -555,11 +553,7 @@ func (n *Node) notifyAdmitted(ctx context.Context) error {
 }
 
 // Version is the release of this program, as announced through gossip.
-const Version = "0.13.0"
-
-// lastReleaseWithoutBuffers is the release whose nodes take a document with buffers for text. During a rolling upgrade from it,
-// arrays travel as lists.
-const lastReleaseWithoutBuffers = "0.12.0"
+const Version = "0.14.0"
 
 // checkSecretAndID checks that the node has the right secret, and that no other node uses its ID. checkIDAvailable covers a
 // new node, by asking the --join addresses. checkForDuplicate probes the address that the roster has for this ID. The checks

@@ -161,7 +161,6 @@ func newShipManager(n *Node) *shipManager {
 	sh.offerUV = newUVOffer(sh.store)
 	sh.files = largefile.NewService(largefile.Config{
 		Self: n.self.ID, Store: sh.store, Roster: n.peers.Roster, DeadLetterPath: n.deadLetterFilePath,
-		AllLoadSmallObjects: func() bool { return !n.gossip.HasRelease(lastReleaseWithoutBuffers) }, // that release cannot do either
 	})
 	return sh
 }

@@ -14,8 +14,8 @@ import (
 // of command, a new meaning of a command or a new field of the State therefore takes effect only from a certain
 // feature version on. Package formatversion lists the versions, and TestRecordedLogs pins the behavior of each.
 //
-// The previous release supports all present versions. A new one must not be proposed before every node has announced
-// it in gossip.
+// The previous release supports all present versions. A new one needs a gossip.Capability, and must not be proposed
+// before every node has announced that.
 
 // BaselineFeatureVersion is the feature version of a new cluster. Higher versions are adopted only on demand.
 const BaselineFeatureVersion = formatversion.Baseline

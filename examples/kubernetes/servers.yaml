@@ -59,7 +59,7 @@ spec:
             matchLabels: {app.kubernetes.io/name: weir, app.kubernetes.io/component: server}
       containers:
         - name: weir
-          image: registry.example/weir:0.13.0
+          image: registry.example/weir:0.14.0
           args:
             - start
             - --id=$(POD_NAME)

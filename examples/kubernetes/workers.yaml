@@ -24,7 +24,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: weir
-          image: registry.example/weir:0.13.0
+          image: registry.example/weir:0.14.0
           args:
             - start
             - --id=$(POD_NAME)

@@ -23,9 +23,7 @@ type upgradeEdit struct {
 }
 
 // upgradeEdits lists the only exceptions that TestPreviousManual allows. Empty it after each release.
-var upgradeEdits = []upgradeEdit{
-	{"`weir plan` prints numbered steps", "docs/reference/edits.md", "--set FACTOR=3\n", "--set FACTOR=3 | grep -v '^  [0-9]*\\. '\n"},
-}
+var upgradeEdits = []upgradeEdit{}
 
 // manualGoPrograms has the patterns of the Go programs that the manual shows or links to. Each directory is one package.
 var manualGoPrograms = []string{

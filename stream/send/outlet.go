@@ -42,8 +42,6 @@ type OutletConfig struct {
 	// BlockMax is the maximum size in bytes of a tap's blocks, if they may exceed RecordMax. If it is set, only Share
 	// limits the bytes in a send window, because every worker needs a block.
 	BlockMax int
-	// NeedsText reports whether some node cannot read records with buffers. It may be nil.
-	NeedsText func() bool
 	// Awaited declares that a client waits for the ack of each record of this tap. A [stream.BufferedSink], which normally
 	// collects records before it stores and acks them, must then not delay the acks.
 	Awaited bool
@@ -151,8 +149,8 @@ type ackParent struct {
 
 // CheckOutput returns an error if no link could carry the output, because it is too large or its port has no edge.
 func (o *Outlet) CheckOutput(out *stream.Out) error {
-	if size := len(docbuffer.TextOf(out.Body, out.Header)); size > max(o.cfg.RecordMax, o.cfg.BlockMax) {
-		return fmt.Errorf("a record of %d bytes: at most %d (the record-max setting)", size, o.cfg.RecordMax)
+	if limit := max(o.cfg.RecordMax, o.cfg.BlockMax); docbuffer.IsLongerThan(out.Body, out.Header, limit) && out.Buffers.UntypedBytes(out.Body) > limit {
+		return fmt.Errorf("a record of %d bytes: at most %d (the record-max setting)", docbuffer.UntypedBytesOf(out.Body, out.Header), o.cfg.RecordMax)
 	}
 	if out.Key != nil || out.Header != nil {
 		r := wire.Record{Key: out.Key, Header: out.Header}

@@ -58,10 +58,10 @@ func (w *SectionWriter) Encode(text []byte, s *Set) (line, body []byte) {
 		w.line = append(append(append(w.line[:0], SectionStart), table...), '\n')
 	}
 	body, copied := make([]byte, 0, len(text)), 0
-	for offset, b := range s.references(text) {
-		body = append(append(append(body, text[copied:offset]...), '"'), ownPrefix...)
-		body = append(strconv.AppendInt(body, int64(s.index(b)), 10), '"')
-		copied = offset + referenceBytes
+	for r := range s.references(text) {
+		body = append(append(append(body, text[copied:r.start]...), '"'), ownPrefix...)
+		body = append(strconv.AppendInt(body, int64(s.index(r.buffer)), 10), '"')
+		copied = r.end
 	}
 	return w.line, append(body, text[copied:]...)
 }
@@ -81,6 +81,8 @@ func (d *Descriptor) equal(other *Descriptor) bool {
 
 // SectionReader decodes the sections of one process. The zero value is ready for use.
 type SectionReader struct {
+	Spelling Spelling // of the source whose text new buffers get; 0 stands for AsPython
+
 	line  []byte // the first line of the last section
 	table sectionTable
 	data  []byte // of the section that awaits its frame; nil if there is none
@@ -148,6 +150,10 @@ func (sr *SectionReader) Decode(body []byte, seed uint64, input *Set) (text []by
 	sr.data = nil
 	for i := range buffers {
 		e := &sr.table.Buffers[i]
+		if sr.Spelling == AsPostgres && e.Kind == Bytes && !e.Spelled {
+			e.Spelled, e.Notation = true, Postgres
+		}
+		e.Spelled = e.Spelled || sr.Spelling == AsParquet
 		buffers[i], data = New(seed, e.Descriptor, data[:e.Bytes:e.Bytes]), data[e.Bytes:]
 		buffers[i].isBorrowed = isBorrowed
 		if same := input.findValue(&buffers[i]); same != nil {

@@ -3,6 +3,7 @@ package docbuffer
 import (
 	"bytes"
 	"encoding/binary"
+	"encoding/hex"
 	"encoding/json/jsontext"
 	"errors"
 	"fmt"
@@ -49,8 +50,11 @@ func AppendTextOfFields(dst, document []byte, s *Set, needsText func(name string
 	if needsText == nil || !bytes.HasPrefix(document[rawjson.SkipWhitespace(document, 0):], []byte("{")) {
 		return AppendText(dst, document, s)
 	}
-	copied := 0
+	start, copied := len(dst), 0
 	for f := range fieldsOf(document) {
+		if strings.HasPrefix(f.name, typedPrefix[1:]) { // The field may have any name.
+			return AppendText(dst[:start], document, s)
+		}
 		if needsText(f.name) {
 			if dst, err = appendTextOfRange(append(dst, document[copied:f.start]...), document, f.start, f.end, s, false); err != nil {
 				return nil, err
@@ -116,9 +120,9 @@ func skipSeparator(text []byte, i int) int {
 // AppendTextOrSummary is AppendText, except that each value without a JSON form, such as bytes, becomes its summary.
 func AppendTextOrSummary(dst, text []byte, s *Set) []byte {
 	copied := 0
-	for offset := range s.references(text) {
-		reference := text[offset : offset+referenceBytes]
-		dst, copied = append(dst, text[copied:offset]...), offset+referenceBytes
+	for r := range s.references(text) {
+		reference := text[r.start:r.end]
+		dst, copied = append(dst, text[copied:r.start]...), r.end
 		if converted, err := AppendText(dst, reference, s); err == nil {
 			dst = converted
 		} else {
@@ -131,8 +135,12 @@ func AppendTextOrSummary(dst, text []byte, s *Set) []byte {
 // AppendSummary appends text with a short string in place of each reference, such as "<uint8 array 224x224x3>". It is for people.
 func AppendSummary(dst, text []byte, s *Set) []byte {
 	copied := 0
-	for offset, b := range s.references(text) {
-		dst, copied = append(dst, text[copied:offset]...), offset+referenceBytes
+	for r := range s.references(text) {
+		b := r.buffer
+		if dst, copied = append(dst, text[copied:r.start]...), r.end; b.Kind == Typed {
+			dst = r.value(text).AppendJSON(dst)
+			continue
+		}
 		if b.Kind == Bytes {
 			dst = fmt.Appendf(dst, `"<%d bytes>"`, len(b.Data))
 			continue
@@ -149,19 +157,20 @@ func AppendSummary(dst, text []byte, s *Set) []byte {
 
 func appendTextOfRange(dst, text []byte, start, end int, s *Set, spellsBytes bool) (_ []byte, err error) {
 	copied, limit := start, len(dst)+end-start+maxTextBytes
-	for offset, b := range s.references(text[start:end]) {
-		offset += start
-		dst, copied = append(dst, text[copied:offset]...), offset+referenceBytes
-		if dst, err = b.appendJSON(dst, limit, spellsBytes); err != nil {
-			return nil, fmt.Errorf("%s %w", describeField(text, offset), err)
+	for r := range s.references(text[start:end]) {
+		dst, copied = append(dst, text[copied:start+r.start]...), start+r.end
+		if r.buffer.Kind == Typed {
+			dst = r.value(text[start:]).AppendJSON(dst)
+		} else if dst, err = r.buffer.appendJSON(dst, limit, spellsBytes); err != nil {
+			return nil, fmt.Errorf("%s %w", describeField(s.Untyped(text[:copied])), err)
 		}
 	}
 	return append(dst, text[copied:end]...), nil
 }
 
-// describeField names the value that starts at an offset of text.
-func describeField(text []byte, offset int) string {
-	line := text[bytes.LastIndexByte(text[:offset], '\n')+1 : offset+referenceBytes]
+// describeField names the value with which text ends.
+func describeField(text []byte) string {
+	line := text[bytes.LastIndexByte(text, '\n')+1:]
 	decoder := jsontext.NewDecoder(bytes.NewReader(line), jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true))
 	for decoder.InputOffset() < int64(len(line)) {
 		if _, err := decoder.ReadToken(); err != nil {
@@ -179,6 +188,8 @@ func (b *Buffer) appendJSON(dst []byte, limit int, spellsBytes bool) ([]byte, er
 	switch {
 	case len(dst) > limit:
 		return nil, errTextTooLong
+	case b.Kind == Bytes && b.Notation == Postgres:
+		return append(hex.AppendEncode(append(dst, `"\\x`...), b.Data), '"'), nil
 	case b.Kind == Bytes && (b.Spelled || spellsBytes):
 		return AppendSpelledBytes(dst, b.Data), nil
 	case b.Kind == Bytes:
@@ -327,11 +338,11 @@ const (
 
 // spellings has the text of each byte in little-endian order, with its length in the highest byte.
 var spellings = func() (table [256]uint64) {
-	const hex = "0123456789ABCDEF"
+	const digits = "0123456789ABCDEF"
 	for b := range table {
 		text := [8]byte{byte(b), 7: 1}
 		if b < ' ' || b > '~' || b == '"' || b == '\'' || b == '\\' {
-			text = [8]byte{'\\', '\\', 'x', hex[b>>4], hex[b&15], 7: byte(maxSpelledBytes)}
+			text = [8]byte{'\\', '\\', 'x', digits[b>>4], digits[b&15], 7: byte(maxSpelledBytes)}
 		}
 		table[b] = binary.LittleEndian.Uint64(text[:])
 	}
@@ -342,5 +353,5 @@ var referencePattern = regexp.MustCompile(referencePrefix + `[0-9a-f]{32}"`)
 
 // HideReferences returns text with a placeholder for each reference. It is for messages that lack the buffers for AppendSummary.
 func HideReferences(text []byte) []byte {
-	return referencePattern.ReplaceAllLiteral(text, []byte(`"<bytes or array>"`))
+	return referencePattern.ReplaceAllLiteral(StripTypes(text), []byte(`"<bytes or array>"`))
 }

@@ -23,15 +23,13 @@ import (
 	"weir/topology"
 )
 
-// Config holds what a Service needs from its node. All fields but the last are required.
+// Config holds what a Service needs from its node. All fields are required.
 type Config struct {
 	Self   topology.NodeID
 	Store  *ship.Store // whose Config.OpenFile must call Service.OpenForPeer
 	Roster func() []topology.NodeID
 	// DeadLetterPath returns where this node would keep a file for its dead letters, or "" if it keeps none.
 	DeadLetterPath func(digest string) string
-	// AllLoadSmallObjects reports whether no node runs a release without SmallInputs.
-	AllLoadSmallObjects func() bool
 }
 
 // Inputs describes the files that a tap may read. Its node serves these, and no other files of the user.

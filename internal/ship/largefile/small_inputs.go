@@ -64,11 +64,6 @@ func (s *Scope) NewSmallInputs(ctx context.Context, recordMax int) *SmallInputs 
 		downloads: make(chan struct{}, maxConcurrentDownloads), inCalls: semaphore.NewWeighted(maxBytesInCalls)}
 }
 
-// SendsSmallObjects reports whether all nodes can load an object that fits into a record. s may be nil.
-func (s *Scope) SendsSmallObjects() bool {
-	return s != nil && s.service.cfg.AllLoadSmallObjects != nil && s.service.cfg.AllLoadSmallObjects()
-}
-
 // SizeOf returns the size of the object to which a record refers. isSmall is false unless HandleLoaded would load it.
 func (in *SmallInputs) SizeOf(header map[string]string) (size int64, isSmall bool) {
 	ref, _ := fileref.Of(header)

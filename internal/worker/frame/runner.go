@@ -22,6 +22,7 @@ import (
 	"time"
 
 	"weir/internal/failure/exitcode"
+	"weir/internal/record/docbuffer"
 	"weir/internal/responsecache/readlist"
 	"weir/internal/worker/pool"
 	"weir/internal/worker/proc"
@@ -39,6 +40,8 @@ type Runner struct {
 	AllowsThreads bool
 	UsesFiles     bool // each record is submitted alone, with a context from WithFiles
 	TakesSlices   bool // likewise, with a context from WithSliceCall
+	// Spelling returns how the typed values and buffers of results are written as text. It is quick once a process has started.
+	Spelling func() docbuffer.Spelling
 	// OnImports, if not nil, gets the modules that a process has loaded, before any later response of that process is handled.
 	OnImports func([]Module)
 	Reads     *readwatch.Recorder // gets what else a process has read; may be nil

@@ -92,6 +92,12 @@ type Settings struct {
 	// numpy, arrow, pandas or polars, or "" for a list.
 	HasBatch   bool   `json:"has_batch"`
 	BatchInput string `json:"batch_input"`
+	// TypedPrefix starts the string that stands for a typed value, in both directions. See docbuffer.NewPipeMarker.
+	TypedPrefix string `json:"typed_prefix"`
+	// HasUnder means that a result becomes a field, and not a row.
+	HasUnder bool `json:"has_under"`
+	// MarksWholeFloats makes a JavaScript runner send a number such as 1.0 as a typed value if the function passes it on.
+	MarksWholeFloats bool `json:"marks_whole_floats"`
 	// Table, if not nil, means that each request is followed by a slice of a table. Only Python can take those.
 	Table *TableSettings `json:"table"`
 }

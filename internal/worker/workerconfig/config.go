@@ -3,6 +3,7 @@
 package workerconfig
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -10,6 +11,7 @@ import (
 	"os/exec"
 	"time"
 
+	"weir/internal/record/docbuffer"
 	"weir/internal/worker/callfilter"
 	"weir/internal/worker/function"
 )
@@ -39,8 +41,8 @@ type Config struct {
 	Env []string
 	// BeforeStart, if not nil, may adapt the command of each process. If it fails, the record waits and uses no attempt.
 	BeforeStart func(*exec.Cmd) error
-	// KeepsDigits, if not nil, reports whether a function rounds no number, so that a merge has no digits to restore.
-	KeepsDigits func() bool
+	// Columns, if not nil, returns what a function must know about the source of its rows.
+	Columns func() function.Columns
 
 	Line  bool // mode line: a long-running program prints one line for each line that it reads
 	Frame bool // mode frame: a long-running program reads and prints JSON Lines
@@ -112,6 +114,14 @@ type Config struct {
 
 // UsesFiles reports whether the program has the key `input: path` or `output: files`.
 func (c Config) UsesFiles() bool { return c.InputPath || c.OutputFiles }
+
+// ResultSpelling returns how the typed values that a function makes are written as text. JavaScript makes none.
+func (c *Config) ResultSpelling() docbuffer.Spelling {
+	if c.Columns == nil || function.IsJavaScript(c.Exec[0]) {
+		return docbuffer.AsPython
+	}
+	return cmp.Or(c.Columns().Spelling, docbuffer.AsPython)
+}
 
 // PassesBuffers reports whether the program is a function that gets bytes and arrays as such.
 func (c Config) PassesBuffers() bool {

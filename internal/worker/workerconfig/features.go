@@ -31,6 +31,8 @@ type Function struct {
 	HasResultPort bool `json:"-"`
 	// SplitsFiles is set if no later role needs the results for a file as one record, so that large ones may become lines.
 	SplitsFiles bool `json:"-"`
+	// FeedsTypes is set if a later role gets typed values.
+	FeedsTypes bool `json:"-"`
 	// CallerExplains is set if the command that has shipped the role says why a file is missing, so that no hint is needed.
 	CallerExplains bool `json:"-"`
 	// StopsAtBug makes a NameError or ReferenceError stop the run. It is set in a batch.

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"weir/consensus/state"
+	"weir/gossip"
 	"weir/internal/formatversion"
 	"weir/topology"
 )
@@ -32,8 +33,11 @@ func TestOnlyLargeHistoriesRaiseFeatureVersion(t *testing.T) {
 	for historyBytes, want := range map[int]int{30 << 10: state.BaselineFeatureVersion, 32 << 10: formatversion.HistoryPatches} {
 		p := state.Pipeline{Claims: []state.Claim{{ReadHistory: make([]byte, historyBytes)}}}
 		s := &state.State{FeatureVersion: state.BaselineFeatureVersion, Pipelines: []state.Pipeline{p}}
-		if got := targetFeatureVersion(s); got != want {
+		if got := targetFeatureVersion(s, func(gossip.Capability) bool { return true }); got != want {
 			t.Errorf("a history of %d bytes: got version %d, want %d", historyBytes, got, want)
+		}
+		if got := targetFeatureVersion(s, func(gossip.Capability) bool { return false }); got != s.FeatureVersion {
+			t.Errorf("a history of %d bytes, and a node without the capability: got version %d, want no change", historyBytes, got)
 		}
 	}
 }

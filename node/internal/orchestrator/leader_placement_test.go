@@ -43,7 +43,7 @@ func newVoterCluster(nodes, voters string) *voterCluster {
 		id, roles, _ := strings.Cut(traits[0], "=")
 		has := func(trait string) bool { return slices.Contains(traits[1:], trait) }
 		m := liveMember(id, strings.Split(roles, ",")...)
-		m.Disk, m.FeatureVersion, m.Since = has("disk"), state.NewestFeatureVersion(), time.Now()
+		m.Disk, m.Since = has("disk"), time.Now()
 		for _, trait := range traits[1:] {
 			switch {
 			case trait == "ephemeral", trait == "caller":

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"weir/consensus"
-	"weir/consensus/state"
 	"weir/gossip"
 	"weir/topology"
 )
@@ -125,7 +124,7 @@ func (c *pipeNetwork) start(t *testing.T, b *fakeCluster, i int, roles ...string
 }
 
 func (n *testNode) asMember(s gossip.State) gossip.Member {
-	return gossip.Member{ID: n.node.ID, Boot: 1, Addr: n.node.Addr, Roles: n.node.Roles, FeatureVersion: state.BaselineFeatureVersion, State: s}
+	return gossip.Member{ID: n.node.ID, Boot: 1, Addr: n.node.Addr, Roles: n.node.Roles, State: s}
 }
 
 // kill stops a node like kill -9, without the others being notified.

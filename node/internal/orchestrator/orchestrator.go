@@ -63,9 +63,10 @@ const (
 	defaultVoters        = 3
 )
 
-// Membership reports which nodes are alive. It is implemented by gossip.Gossip.
+// Membership reports which nodes are alive, and what they can do. It is implemented by gossip.Gossip.
 type Membership interface {
 	Members() []gossip.Member
+	AllHave(gossip.Capability) bool
 }
 
 // ClusterLog is the part of the Raft log that the orchestrator uses. It is implemented by consensus.Consensus.

@@ -36,6 +36,8 @@ func (b *fakeCluster) recordAction(format string, args ...any) {
 	b.actions = append(b.actions, fmt.Sprintf(format, args...))
 }
 
+func (b *fakeCluster) AllHave(gossip.Capability) bool { return true }
+
 func (b *fakeCluster) Members() []gossip.Member {
 	b.mu.Lock()
 	defer b.mu.Unlock()

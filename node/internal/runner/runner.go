@@ -65,10 +65,6 @@ type Config struct {
 	Files *largefile.Service
 	// Slack returns how much to add to timeouts, because the machine is overloaded and schedules this process late.
 	Slack func() time.Duration
-	// HasNodeWithoutBuffers reports whether some node of the cluster cannot read documents with buffers. It may be nil.
-	HasNodeWithoutBuffers func() bool
-	// MayHaveNodeWithoutBuffers also counts such a node if it has failed. It may be nil.
-	MayHaveNodeWithoutBuffers func() bool
 	// Layout is called with each newly computed layout, which is the set of links that this node takes part in.
 	Layout func(epoch uint64, layout topology.Layout)
 	// StoresDeadLetters enables dead letters. Without it, a record that a role cannot handle fails its pipeline.

@@ -41,16 +41,9 @@ func (in sinkInput) Attach(inlet *receive.InletConfig) {
 	inlet.OnFlush = in.OnFlush()
 	if inlet.Assembly != nil && inlet.Assembly.IsImplied {
 		p, _ := in.role.Consensus.State().Pipeline(in.role.key.Pipeline)
-		inlet.Assembly, inlet.AllowsOvertaking = new(*inlet.Assembly), in.allowsOvertaking
+		inlet.Assembly, inlet.AllowsOvertaking = new(*inlet.Assembly), in.AllowsOvertaking
 		inlet.Assembly.JobSource = jobs.SourceOf(p.Pipeline)
 	}
-}
-
-// allowsOvertaking reports whether records may overtake a late one. A node of release 0.12.0, which is the last without buffers,
-// could take the sink over, and would write the late record over them.
-func (in sinkInput) allowsOvertaking(ctx context.Context) bool {
-	hasOldNode := in.role.MayHaveNodeWithoutBuffers
-	return (hasOldNode == nil || !hasOldNode()) && in.AllowsOvertaking(ctx)
 }
 
 // Begin opens the file of the sink, if it has one.

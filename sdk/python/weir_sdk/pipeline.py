@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 
 from ._graph import VARIABLE_MARK, Outlet, Role, check_name
 from ._imports import STAGE_VARIABLE
-from ._launch import FILE_KEYWORDS, Launch
+from ._launch import FILE_KEYWORDS, TYPED_PREFIX, Launch
 from ._source import PathText
 from .errors import RunFailed
 
@@ -120,7 +120,7 @@ class Stream:
 
         def iterate() -> Generator[Any, None, None]:
             with closing(chunks):
-                yield from decode_results(chunks)
+                yield from decode_results(chunks, TYPED_PREFIX)
 
         return iterate()
 
@@ -202,7 +202,7 @@ def read(
 ) -> Stream:
     """Start with a file, a directory, a pattern, an S3 address, the tap that a mapping gives, or an iterable.
 
-    The items of an iterable become lines of JSON on stdin. The keywords are the keys beside `tap`, such as records.
+    The items of an iterable are like the results of a function. The keywords are the keys beside `tap`, such as records.
     """
     if isinstance(source, Mapping):
         return _stream_of(Role(name, "read", {"tap": source, **keys}))

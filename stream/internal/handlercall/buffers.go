@@ -40,6 +40,8 @@ func (b *Batch) OpenRecords(ctx context.Context) error {
 		}
 		if b.emitters[i].packedInput, b.hasPackedInput = packed, true; !b.role.TakesBuffers {
 			b.convertToText(ctx, i)
+		} else if r.Buffers.HasTypedValues() {
+			r.ID.Sum = docbuffer.Sum(packed, r.Body, r.Buffers)
 		}
 	}
 	return nil

@@ -42,7 +42,7 @@ func (t *filesTap) FileInputs() (largefile.Inputs, bool) {
 
 // sendsRefs reports whether the tap leaves even the objects that fit into a record to the next role.
 func (t *filesTap) sendsRefs(ctx context.Context) bool {
-	return t.Config.Files && text.TrackingOf(t.Config).SendsRefs && largefile.ScopeOf(ctx).SendsSmallObjects()
+	return t.Config.Files && text.TrackingOf(t.Config).SendsRefs && largefile.ScopeOf(ctx) != nil
 }
 
 // referTo returns the reference for a file that is too large for a record, and the file's CRC-32C for the read history.
