@@ -8,6 +8,8 @@
 //   - On a link or on disk, it is one marked record with the text and the buffers that this refers to (record.go).
 //   - In the pipe of a function, it is a section, followed by the usual frame (section.go).
 //
+// A small value whose type JSON lacks, such as a date, is held in its reference instead (typed.go).
+//
 // Code that needs the values as JSON calls AppendText (text.go).
 //
 // A string is a reference only if the document's own Set has its ID. An ID is a seeded hash of the buffer, and whoever makes a
@@ -46,6 +48,7 @@ const (
 	Array  Kind = "array"  // of numpy, or a typed array of JavaScript
 	Tensor Kind = "tensor" // of PyTorch
 	Number Kind = "number" // a NaN or an infinity, which JSON lacks, as one float64
+	Typed  Kind = "typed"  // the Marker of a record's typed values, which has no data
 )
 
 // DType is the type of an array's elements, under numpy's name.
@@ -96,6 +99,8 @@ func (d *Descriptor) validate(size int) error {
 		return ErrTooLarge
 	case d.Kind == Number && (d.DType != "float64" || len(d.Shape) > 0):
 		return errors.New("a number is not a single float64")
+	case d.Kind == Typed && size == 0:
+		return nil
 	case d.Kind != Bytes && d.Kind != Array && d.Kind != Tensor && d.Kind != Number:
 		return fmt.Errorf("a buffer has the unknown kind %.20q", d.Kind)
 	case len(d.Shape) > maxDimensions || slices.ContainsFunc(d.Shape, func(n int) bool { return n < 0 }):
@@ -281,7 +286,8 @@ func (s *Set) find(id ID) *Buffer {
 	return nil
 }
 
-// Lookup returns the buffer for which a JSON value stands, or nil if the value is not a reference to one of s.
+// Lookup returns the buffer for which a JSON value stands, or nil if the value is not a reference to one of s. For a
+// typed value, see TypedValue.
 func (s *Set) Lookup(value []byte) *Buffer {
 	if s == nil || len(value) != referenceBytes || !bytes.HasPrefix(value, []byte(referencePrefix)) || value[referenceBytes-1] != '"' {
 		return nil
@@ -290,20 +296,41 @@ func (s *Set) Lookup(value []byte) *Buffer {
 	if _, err := hex.Decode(id[:], value[len(referencePrefix):referenceBytes-1]); err != nil {
 		return nil
 	}
-	return s.find(id)
+	if b := s.find(id); b != nil && b.Kind != Typed {
+		return b
+	}
+	return nil
 }
 
-// references returns the offset and the buffer of each reference in text.
-func (s *Set) references(text []byte) iter.Seq2[int, *Buffer] {
-	return func(yield func(int, *Buffer) bool) {
-		for offset := 0; s != nil; offset += len(referencePrefix) {
-			n := bytes.Index(text[offset:], []byte(referencePrefix))
-			if offset += n; n < 0 || offset+referenceBytes > len(text) {
+// reference is the place of a reference in some text.
+type reference struct {
+	start, end int
+	buffer     *Buffer // for a typed value, its marker
+}
+
+// value returns the typed value to which r refers in text.
+func (r reference) value(text []byte) Value { return parseValue(text[r.start:r.end]) }
+
+// references returns the references in text, including those of typed values.
+func (s *Set) references(text []byte) iter.Seq[reference] {
+	const commonPrefix = `weir-` // without the quote, at which a search would stop far more often
+	return func(yield func(reference) bool) {
+		for offset := 1; s != nil && offset < len(text); {
+			n := bytes.Index(text[offset:], []byte(commonPrefix))
+			if n < 0 {
 				return
 			}
-			if b := s.Lookup(text[offset : offset+referenceBytes]); b != nil && !yield(offset, b) {
+			start := offset + n - 1
+			b, size := s.typedReferenceAt(text[start:])
+			if b == nil {
+				b, size = s.Lookup(text[start:min(start+referenceBytes, len(text))]), referenceBytes
+			}
+			if b == nil {
+				size = len(commonPrefix)
+			} else if !yield(reference{start, start + size, b}) {
 				return
 			}
+			offset = start + size + 1
 		}
 	}
 }
@@ -312,22 +339,22 @@ func (s *Set) references(text []byte) iter.Seq2[int, *Buffer] {
 func (s *Set) UsedBy(text []byte) *Set {
 	var used *Set
 	leading := 0 // how many references so far are to the first buffers of s, in order. That is usual, and needs no new set.
-	for _, b := range s.references(text) {
-		switch {
+	for r := range s.references(text) {
+		switch b := r.buffer; {
 		case used != nil:
 			used.Add(b)
 		case leading < len(s.buffers) && b == &s.buffers[leading]:
-			leading++
+			if leading++; leading == len(s.buffers) {
+				return s
+			}
+		case leading > 0 && b == &s.buffers[leading-1]:
 		default:
 			used = NewSet(s.buffers[:leading]...)
 			used.Add(b)
 		}
 	}
-	switch {
-	case used != nil || leading == 0:
+	if used != nil || leading == 0 {
 		return used
-	case leading == len(s.buffers):
-		return s
 	}
 	return NewSet(s.buffers[:leading]...)
 }
@@ -344,15 +371,17 @@ func IsTakenBy(receiver any) bool {
 }
 
 // WithDigests returns text with a SHA-256 of each buffer's value in place of its reference, whose ID differs between runs. The
-// result is for the key of a cache, and so must never change. It is not JSON, and equals no document without buffers.
+// result is for the key of a cache, and so must never change. It is not JSON, and equals no document without buffers. A typed
+// value counts as its JSON.
 func (s *Set) WithDigests(text []byte) []byte {
 	var result []byte
 	copied := 0
-	for offset, b := range s.references(text) {
-		hash := sha256.New()
+	text = s.Untyped(text)
+	for r := range s.references(text) {
+		b, hash := r.buffer, sha256.New()
 		hash.Write(appendDescriptor(nil, &Descriptor{Kind: b.Kind, DType: b.DType, Shape: b.Shape, Numpy: b.Numpy}))
 		hash.Write(b.Data)
-		result, copied = hash.Sum(append(append(result, text[copied:offset]...), SectionStart)), offset+referenceBytes
+		result, copied = hash.Sum(append(append(result, text[copied:r.start]...), SectionStart)), r.end
 	}
 	if result == nil {
 		return text

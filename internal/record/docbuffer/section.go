@@ -58,10 +58,10 @@ func (w *SectionWriter) Encode(text []byte, s *Set) (line, body []byte) {
 		w.line = append(append(append(w.line[:0], SectionStart), table...), '\n')
 	}
 	body, copied := make([]byte, 0, len(text)), 0
-	for offset, b := range s.references(text) {
-		body = append(append(append(body, text[copied:offset]...), '"'), ownPrefix...)
-		body = append(strconv.AppendInt(body, int64(s.index(b)), 10), '"')
-		copied = offset + referenceBytes
+	for r := range s.references(text) {
+		body = append(append(append(body, text[copied:r.start]...), '"'), ownPrefix...)
+		body = append(strconv.AppendInt(body, int64(s.index(r.buffer)), 10), '"')
+		copied = r.end
 	}
 	return w.line, append(body, text[copied:]...)
 }

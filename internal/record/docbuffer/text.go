@@ -116,9 +116,9 @@ func skipSeparator(text []byte, i int) int {
 // AppendTextOrSummary is AppendText, except that each value without a JSON form, such as bytes, becomes its summary.
 func AppendTextOrSummary(dst, text []byte, s *Set) []byte {
 	copied := 0
-	for offset := range s.references(text) {
-		reference := text[offset : offset+referenceBytes]
-		dst, copied = append(dst, text[copied:offset]...), offset+referenceBytes
+	for r := range s.references(text) {
+		reference := text[r.start:r.end]
+		dst, copied = append(dst, text[copied:r.start]...), r.end
 		if converted, err := AppendText(dst, reference, s); err == nil {
 			dst = converted
 		} else {
@@ -131,8 +131,12 @@ func AppendTextOrSummary(dst, text []byte, s *Set) []byte {
 // AppendSummary appends text with a short string in place of each reference, such as "<uint8 array 224x224x3>". It is for people.
 func AppendSummary(dst, text []byte, s *Set) []byte {
 	copied := 0
-	for offset, b := range s.references(text) {
-		dst, copied = append(dst, text[copied:offset]...), offset+referenceBytes
+	for r := range s.references(text) {
+		b := r.buffer
+		if dst, copied = append(dst, text[copied:r.start]...), r.end; b.Kind == Typed {
+			dst = r.value(text).AppendJSON(dst)
+			continue
+		}
 		if b.Kind == Bytes {
 			dst = fmt.Appendf(dst, `"<%d bytes>"`, len(b.Data))
 			continue
@@ -149,19 +153,20 @@ func AppendSummary(dst, text []byte, s *Set) []byte {
 
 func appendTextOfRange(dst, text []byte, start, end int, s *Set, spellsBytes bool) (_ []byte, err error) {
 	copied, limit := start, len(dst)+end-start+maxTextBytes
-	for offset, b := range s.references(text[start:end]) {
-		offset += start
-		dst, copied = append(dst, text[copied:offset]...), offset+referenceBytes
-		if dst, err = b.appendJSON(dst, limit, spellsBytes); err != nil {
-			return nil, fmt.Errorf("%s %w", describeField(text, offset), err)
+	for r := range s.references(text[start:end]) {
+		dst, copied = append(dst, text[copied:start+r.start]...), start+r.end
+		if r.buffer.Kind == Typed {
+			dst = r.value(text[start:]).AppendJSON(dst)
+		} else if dst, err = r.buffer.appendJSON(dst, limit, spellsBytes); err != nil {
+			return nil, fmt.Errorf("%s %w", describeField(s.Untyped(text[:copied])), err)
 		}
 	}
 	return append(dst, text[copied:end]...), nil
 }
 
-// describeField names the value that starts at an offset of text.
-func describeField(text []byte, offset int) string {
-	line := text[bytes.LastIndexByte(text[:offset], '\n')+1 : offset+referenceBytes]
+// describeField names the value with which text ends.
+func describeField(text []byte) string {
+	line := text[bytes.LastIndexByte(text, '\n')+1:]
 	decoder := jsontext.NewDecoder(bytes.NewReader(line), jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true))
 	for decoder.InputOffset() < int64(len(line)) {
 		if _, err := decoder.ReadToken(); err != nil {
@@ -338,9 +343,18 @@ var spellings = func() (table [256]uint64) {
 	return table
 }()
 
-var referencePattern = regexp.MustCompile(referencePrefix + `[0-9a-f]{32}"`)
+var (
+	referencePattern = regexp.MustCompile(referencePrefix + `[0-9a-f]{32}"`)
+	typedPattern     = regexp.MustCompile(typedPrefix + `[0-9a-f]{16}..[^"|=]*(?:=([^"\\]*)"|[|=])`)
+)
 
 // HideReferences returns text with a placeholder for each reference. It is for messages that lack the buffers for AppendSummary.
 func HideReferences(text []byte) []byte {
+	text = typedPattern.ReplaceAllFunc(text, func(start []byte) []byte {
+		if start[len(start)-1] == '"' {
+			return parseValue(start).Text
+		}
+		return []byte(`"`)
+	})
 	return referencePattern.ReplaceAllLiteral(text, []byte(`"<bytes or array>"`))
 }
