@@ -13,6 +13,7 @@ import (
 	"weir/internal/assemble"
 	"weir/internal/cluster/callerdir"
 	"weir/internal/cluster/logbuffer"
+	"weir/internal/connector/stdio"
 	"weir/internal/failure/exitcode"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
@@ -205,7 +206,9 @@ func (r *pipelineRunner) localNodeConfig() run.Config {
 		}
 	}
 	env := assemble.Env{Funcs: r.Funcs}
-	r.caller.connect(&env)
+	if r.caller.stdoutSections {
+		env.Stdout = stdio.SectionOutput{Writer: os.Stdout}
+	}
 	return run.Config{Node: cfg, Env: env}
 }
 

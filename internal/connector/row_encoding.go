@@ -40,8 +40,8 @@ type WideningEncoding interface {
 	Encoding
 	// AllowWidening makes the encoding reject a value for which Widened has a better type, and convert files with narrower columns.
 	AllowWidening()
-	// Widened returns a new encoding whose columns also hold line, or nil if there are no such columns.
-	Widened(line []byte, buffers *docbuffer.Set) WideningEncoding
+	// Widened returns a new encoding whose columns also hold line, or the reason why there are no such columns.
+	Widened(line []byte, buffers *docbuffer.Set) (WideningEncoding, error)
 	// FinishTogether is RowBuffer.Finish for the rows of several buffers, which may be those of narrower encodings.
 	FinishTogether([]RowBuffer) ([]byte, error)
 }

@@ -8,7 +8,6 @@ import (
 	"slices"
 
 	"weir/internal/record/brokermsg"
-	"weir/internal/record/docbuffer"
 	"weir/internal/record/document"
 	"weir/stream"
 )
@@ -180,9 +179,7 @@ func (w *worker) firstRecordEnd(text []byte) int {
 	case w.cfg.OneToOne && w.combiner == nil:
 		end = bytes.IndexByte(text, '\n')
 	case len(text) > w.cfg.RecordMax:
-		if end = bytes.LastIndexByte(text[:w.cfg.RecordMax+1], '\n'); end < 0 { // Types do not count toward the limit.
-			end = bytes.IndexByte(text, '\n')
-		}
+		end = bytes.LastIndexByte(text[:w.cfg.RecordMax+1], '\n')
 	}
 	if end < 0 {
 		return len(text)
@@ -239,8 +236,8 @@ func headersFit(header map[string]string, extraHeaders, totalBytes int) bool {
 // extendDefaultOutput adds one line to the default output. text must be that output's buffer with the new line appended, without
 // a trailing newline.
 func (w *worker) extendDefaultOutput(text []byte) error {
-	if line := text[len(w.defaultOutput.text):]; docbuffer.Exceeds(line, w.cfg.RecordMax) {
-		return outputTooLongError(len(line), w.cfg.RecordMax)
+	if size := len(text) - len(w.defaultOutput.text); size > w.cfg.RecordMax {
+		return outputTooLongError(size, w.cfg.RecordMax)
 	}
 	w.extendOutput(w.defaultOutput, append(text, '\n'), 1)
 	return nil

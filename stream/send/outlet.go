@@ -149,8 +149,8 @@ type ackParent struct {
 
 // CheckOutput returns an error if no link could carry the output, because it is too large or its port has no edge.
 func (o *Outlet) CheckOutput(out *stream.Out) error {
-	if limit := max(o.cfg.RecordMax, o.cfg.BlockMax); docbuffer.IsLongerThan(out.Body, out.Header, limit) && out.Buffers.UntypedBytes(out.Body) > limit {
-		return fmt.Errorf("a record of %d bytes: at most %d (the record-max setting)", docbuffer.UntypedBytesOf(out.Body, out.Header), o.cfg.RecordMax)
+	if size := len(docbuffer.TextOf(out.Body, out.Header)); size > max(o.cfg.RecordMax, o.cfg.BlockMax) {
+		return fmt.Errorf("a record of %d bytes: at most %d (the record-max setting)", size, o.cfg.RecordMax)
 	}
 	if out.Key != nil || out.Header != nil {
 		r := wire.Record{Key: out.Key, Header: out.Header}

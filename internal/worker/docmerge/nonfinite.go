@@ -6,6 +6,7 @@ package docmerge
 import (
 	"bytes"
 	"maps"
+	"math"
 	"regexp"
 	"slices"
 
@@ -17,8 +18,9 @@ import (
 var nonFinitePattern = regexp.MustCompile(`"(?:[^"\\]|\\.)*"|NaN|-?Infinity`)
 
 var (
-	nonFiniteByToken = map[string]docbuffer.Buffer{"NaN": docbuffer.NonFiniteNumber("NaN"),
-		"Infinity": docbuffer.NonFiniteNumber("Infinity"), "-Infinity": docbuffer.NonFiniteNumber("-Infinity")}
+	// nonFiniteByToken has the NaN of Python, since Go's own has one more bit set.
+	nonFiniteByToken = map[string]docbuffer.Buffer{"NaN": docbuffer.NewNumber(math.Float64frombits(0x7ff8 << 48)),
+		"Infinity": docbuffer.NewNumber(math.Inf(1)), "-Infinity": docbuffer.NewNumber(math.Inf(-1))}
 	// nonFiniteNumbers has the buffers to which referToNonFinite refers.
 	nonFiniteNumbers = docbuffer.NewSet(slices.Collect(maps.Values(nonFiniteByToken))...)
 )

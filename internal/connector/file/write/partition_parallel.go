@@ -141,7 +141,7 @@ func (s *partitionedSink) addInChunks(p *partition, lines []routedLine) bool {
 		last = p.buffers[len(p.buffers)-1]
 	}
 	rows, ok := last.(connector.ChunkedRowBuffer)
-	if !ok {
+	if !ok || p.late != nil {
 		return false
 	}
 	total, longest := 0, 0

@@ -69,6 +69,7 @@ func (s *Field) adoptBufferType(buffers []*docbuffer.Buffer, depth int) bool {
 		s.observed.nonFinite = nil
 	case s.observed.nonFinite != nil, s.Kind != "" && !hasOnlyEmptyLists:
 		return false
+	case s.observed.hasNull && len(shape) > 1: // Arrow's tensors cannot be null for all readers.
 	case s.Kind == "" && len(buffers[0].Data) > 0 && !slices.ContainsFunc(buffers, hasOtherShape):
 		s.Shape = slices.Clone(shape)
 	}
@@ -120,16 +121,21 @@ func (s *Field) Traits() ArrowTraits {
 	return t
 }
 
-// AdoptShapes gives s and each field within it the Shape that the traits of its path describe.
-func (s *Field) AdoptShapes(path string, traitsByPath map[string]ArrowTraits) {
+// Shape returns the shape of each value that the traits describe, or nil.
+func (t ArrowTraits) Shape() []int {
 	var tensor tensorMetadata
-	t := traitsByPath[path]
 	metadata, _ := base64.StdEncoding.DecodeString(t.ExtensionMetadata) // Invalid metadata is no JSON either.
 	if t.Extension == TensorExtension && json.Unmarshal(metadata, &tensor) == nil && tensor.Permutation == nil {
-		s.Shape = tensor.Shape
+		return tensor.Shape
 	} else if t.Length > 0 {
-		s.Shape = []int{t.Length}
+		return []int{t.Length}
 	}
+	return nil
+}
+
+// AdoptShapes gives s and each field within it the Shape that the traits of its path describe.
+func (s *Field) AdoptShapes(path string, traitsByPath map[string]ArrowTraits) {
+	s.Shape = traitsByPath[path].Shape()
 	if !s.hasValidShape() {
 		s.Shape = nil
 	}
@@ -169,6 +175,7 @@ func (s *Field) AppendElements(dst, data []byte, dtype docbuffer.DType) []byte {
 	le := binary.LittleEndian
 	switch {
 	case dtype == "bool":
+		dst = slices.Grow(dst, len(data))
 		for _, b := range data {
 			dst = append(dst, min(b, 1))
 		}

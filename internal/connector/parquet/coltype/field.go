@@ -15,7 +15,6 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -329,11 +328,11 @@ func (s *Field) FindMissingField(old *Field) string {
 		return ""
 	}
 	for _, f := range old.Fields {
-		i := slices.IndexFunc(s.Fields, func(own *Field) bool { return own.Name == f.Name })
-		if i < 0 {
+		own := s.Lookup(f.Name)
+		if own == nil {
 			return f.Name
 		}
-		name := s.Fields[i].FindMissingField(f)
+		name := own.FindMissingField(f)
 		if name != "" {
 			return name
 		}

@@ -13,13 +13,13 @@ import (
 )
 
 const (
-	// maxInferredFields is the most fields that are inferred for one JSON object. Further ones are ignored.
+	// maxInferredFields is the most fields that are inferred for one JSON object. A row with a further one is rejected.
 	maxInferredFields = 2000
 	// maxInputColumns replaces maxInferredFields for the rows of a sink with `types: input`, which must have all of a table.
 	maxInputColumns = 50_000
-	// maxColumnsPerField is the most leaf columns that are inferred for one field. An object with more is most likely a
+	// MaxColumnsPerField is the most leaf columns that are inferred for one field. An object with more is most likely a
 	// map, and is stored as JSON.
-	maxColumnsPerField = 200
+	MaxColumnsPerField = 200
 )
 
 // observations is what inference has seen of a field. The values are slices of the sample.
@@ -29,6 +29,7 @@ type observations struct {
 	nonFinite []byte // a string that spells NaN or an infinity, and so fits both text and a double
 	// hasNaN and hasInfinity are set for those numbers of a function. Beside other values than numbers, NaN stands for null.
 	hasNaN, hasInfinity bool
+	hasNull             bool
 	maxFields           int // replaces maxInferredFields, unless it is 0
 	// buffers has the values that are bytes or arrays, for resolveBuffers.
 	buffers []*docbuffer.Buffer
@@ -83,7 +84,8 @@ func kindOf(value []byte) Kind {
 // observe widens the inferred type so that it also holds value, which must be valid JSON. Conflicting types widen to
 // JSON.
 func (s *Field) observe(value []byte, buffers *docbuffer.Set, depth int) {
-	if value[0] == 'n' || s.Kind == KindJSON { // null
+	if value[0] == 'n' || s.Kind == KindJSON {
+		s.observed.hasNull = s.observed.hasNull || value[0] == 'n'
 		return
 	}
 	if b := buffers.Lookup(value); b != nil && b.IsNaN() {
@@ -156,10 +158,9 @@ func (s *Field) finishInference() (columns int) {
 	case seen.nonFinite != nil:
 		s.fallBackToJSON(describeConflict(seen.first, seen.nonFinite))
 	case s.Kind == KindDouble && seen.numbers.exceedsDouble:
-		name := s.Name
-		*s = seen.numbers.losslessType()
-		s.Name = name
-		if s.Kind == KindJSON {
+		if decimal := seen.numbers.decimalType(); decimal != nil && decimal.Precision == int128Precision {
+			s.Kind, s.Precision, s.Scale = KindDecimal, decimal.Precision, decimal.Scale
+		} else {
 			s.fallBackToJSON(fmt.Sprintf("its numbers need more than %d digits", int128Precision))
 		}
 	}
@@ -167,8 +168,8 @@ func (s *Field) finishInference() (columns int) {
 		columns += f.finishInference()
 	}
 	switch {
-	case columns > maxColumnsPerField:
-		s.fallBackToJSON(fmt.Sprintf("it has more than %d nested fields", maxColumnsPerField))
+	case columns > MaxColumnsPerField:
+		s.fallBackToJSON(fmt.Sprintf("it has more than %d nested fields", MaxColumnsPerField))
 	case columns == 0 && !s.SchemaElement().Type.Valid:
 		placeholder := cmp.Or(s.Kind, KindNull)
 		s.fallBackToJSON("it is null or empty in all of the first rows")

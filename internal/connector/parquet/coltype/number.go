@@ -71,11 +71,16 @@ func (n *numberStats) observe(number []byte) {
 	n.fractionDigits = max(n.fractionDigits, len(fraction)-int(exponent))
 }
 
-// losslessType returns the column type for numbers that fit neither a 64-bit integer nor a double. That is a decimal if
-// one has enough digits, and otherwise a JSON column, which stores the numbers as text.
-func (n numberStats) losslessType() Field {
-	if n.integerDigits+n.fractionDigits > int128Precision {
-		return Field{Kind: KindJSON}
+func (n *numberStats) include(other numberStats) {
+	n.integerDigits, n.fractionDigits = max(n.integerDigits, other.integerDigits), max(n.fractionDigits, other.fractionDigits)
+}
+
+// decimalType returns a decimal that holds the numbers with room to spare, or nil if none has enough digits.
+func (n numberStats) decimalType() *Field {
+	for _, precision := range []int{int128Precision, MaxDecimalPrecision} {
+		if n.integerDigits+n.fractionDigits <= precision {
+			return &Field{Kind: KindDecimal, Precision: precision, Scale: n.fractionDigits}
+		}
 	}
-	return Field{Kind: KindDecimal, Precision: int128Precision, Scale: n.fractionDigits}
+	return nil
 }

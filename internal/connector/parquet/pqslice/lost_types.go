@@ -33,6 +33,8 @@ func WouldLoseMeaning(lostType string) bool {
 const (
 	extensionNameKey     = arrowExtensionPrefix + "name"
 	extensionMetadataKey = arrowExtensionPrefix + "metadata"
+	// tensorKey has the metadata of a tensor in a list without a fixed size, which Arrow's extension does not allow.
+	tensorKey = "weir.tensor"
 )
 
 // tableSchemaOf returns the schema of a footer with those elements and keys.
@@ -103,6 +105,8 @@ func (f *tableField) traits() (t coltype.ArrowTraits) {
 	for _, p := range f.arrow.metadata {
 		switch {
 		case strings.HasPrefix(p.Key, "PARQUET:"): // Such a key describes the input file.
+		case p.Key == tensorKey:
+			t.Extension, t.ExtensionMetadata = coltype.TensorExtension, base64.StdEncoding.EncodeToString([]byte(p.Value))
 		case !strings.HasPrefix(p.Key, arrowExtensionPrefix):
 			others = append(others, [2][]byte{[]byte(p.Key), []byte(p.Value)})
 		case kind == coltype.KindUUID, kind == coltype.KindJSON: // Parquet has these types itself.
@@ -135,13 +139,14 @@ func (f *tableField) collectTraits(path string, traitsByPath map[string]coltype.
 }
 
 // ArrowMetadata returns the keys of a footer that state the traits of each field of root, or nil if none has any.
-// elements is the schema with which root is written. unevenLists are fields that lack the length of their Shape.
+// elements is the schema with which root is written. unevenLists are fields whose rows lack the length in their traits.
 func ArrowMetadata(root *coltype.Field, elements []format.SchemaElement, unevenLists []*coltype.Field) []format.KeyValue {
 	traitsOf := func(f *coltype.Field) coltype.ArrowTraits {
+		t := f.Traits()
 		if slices.Contains(unevenLists, f) {
-			return f.Arrow
+			t.Length = 0
 		}
-		return f.Traits()
+		return t
 	}
 	if !root.Contains(func(f *coltype.Field) bool { return traitsOf(f) != coltype.ArrowTraits{} }) {
 		return nil
@@ -170,14 +175,7 @@ func TraitsByPath(elements []format.SchemaElement, keys []pqfile.KeyValue) map[s
 
 // CommonArrowMetadata returns the keys for a file with the rows of two others, which have the results a and b of ArrowMetadata.
 func CommonArrowMetadata(elements []format.SchemaElement, a, b []format.KeyValue) ([]format.KeyValue, error) {
-	traitsIn := func(metadata []format.KeyValue) map[string]coltype.ArrowTraits {
-		var keys []pqfile.KeyValue
-		for _, pair := range metadata {
-			keys = append(keys, pqfile.KeyValue{Key: pair.Key, Value: pair.Value})
-		}
-		return TraitsByPath(elements, keys)
-	}
-	common, err := coltype.CommonTraits(traitsIn(a), traitsIn(b))
+	common, err := coltype.CommonTraits(TraitsByPath(elements, pqfile.KeyValuesOf(a)), TraitsByPath(elements, pqfile.KeyValuesOf(b)))
 	if err != nil {
 		return nil, err
 	}
@@ -201,8 +199,10 @@ func (f *tableField) adoptTraits(s *coltype.Field, traitsOf func(*coltype.Field)
 	if t.Length > 0 && f.form == pqfile.FormList {
 		f.arrow.id, f.arrow.parameters[0] = arrowFixedList, int32(t.Length)
 	}
-	if t.Extension != "" {
-		metadata, _ := base64.StdEncoding.DecodeString(t.ExtensionMetadata) // traits has encoded it.
+	metadata, _ := base64.StdEncoding.DecodeString(t.ExtensionMetadata) // traits has encoded it.
+	if t.Extension == coltype.TensorExtension && t.Length == 0 {
+		f.arrow.metadata = []pqfile.KeyValue{{Key: tensorKey, Value: string(metadata)}}
+	} else if t.Extension != "" {
 		f.arrow.metadata = []pqfile.KeyValue{{Key: extensionMetadataKey, Value: string(metadata)}, {Key: extensionNameKey, Value: t.Extension}}
 	}
 	var others [][2][]byte
