@@ -88,26 +88,7 @@ func describeColumns(p *plan.Plan, role string) (function.Columns, error) {
 		return function.UnknownColumns(err), err
 	}
 	columns := argumentColumns(p, role, inputs)
-	if columns.Type != nil { // Any other runner sends NaN as a buffer.
-		columns.Results = resultTypes(p, role, inputs)
-	}
 	return columns.Limited(), nil
-}
-
-// resultTypes returns the floats that later functions know of in the results of a role, or nil if none gets those.
-func resultTypes(p *plan.Plan, role string, inputs []connector.InputTable) *function.ResultTypes {
-	reaching, untyped := p.ResultFields(role)
-	if !reaching.All && len(reaching.Names) == 0 {
-		return nil
-	}
-	if reaching.All {
-		reaching.Names = nil
-	}
-	// A later function that needs a column on which the inputs disagree does not start.
-	types, _, _ := coltype.ValueTypes(inputs, func(column string, hasFloats bool) bool {
-		return hasFloats && reaching.Has(column) && !untyped.Has(column)
-	})
-	return &function.ResultTypes{Fields: reaching.Names, Type: types}
 }
 
 // describeInputs returns one table for each distinct schema among the first files of the taps before a function.

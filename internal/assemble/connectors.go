@@ -16,6 +16,7 @@ import (
 	"weir/internal/connector"
 	"weir/internal/connector/filetable"
 	"weir/internal/connector/kinds"
+	"weir/internal/connector/stdio"
 	"weir/internal/connector/text"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
@@ -70,7 +71,7 @@ func (b *roleBuilder) buildTap() error {
 		// cfg.Env is the environment of a tap. The Env within it is the part that taps have in common with sinks.
 		cfg.Env.Env = b.connectorEnv()
 		cfg.Env.Stdin = cmp.Or[io.Reader](b.Stdin, os.Stdin)
-		cfg.Env.Text = text.WithTypeCheck(b.textConfig(cfg), b.typeCheck())
+		cfg.Env.Text = text.WithTypedValues(b.textConfig(cfg), text.MarksTypes(cfg.Env.Text) || b.leadsToScript())
 		cfg.Env.Harm = func() connector.RepeatHarm { return b.result.HarmOfRepeats(topology.Pipeline{}) }
 		opened, err := kinds.OpenTap(r.Tap, cfg.Env)
 		if err != nil {
@@ -154,6 +155,12 @@ func (b *roleBuilder) fileTable() *filetable.Table {
 		return b.scratchTable()
 	}
 	return filetable.New(dir, f.Pipeline.Name, f.Dir)
+}
+
+// leadsToScript reports whether the role's records may reach a Python script, which takes typed values.
+func (b *roleBuilder) leadsToScript() bool {
+	_, isScript := b.Stdout.(stdio.SectionOutput)
+	return isScript && b.plan.LeadsToStdout(b.name)
 }
 
 // openSink opens the role's sink with the configuration from the plan.

@@ -98,9 +98,9 @@ func (b *roleBuilder) inputTablesFunc() func(context.Context, int) ([]connector.
 			}
 			all = append(all, tables...)
 		}
-		sums := b.plan.SumsUpstreamOf(b.name)
+		sums, areValuesTyped := b.plan.SumsUpstreamOf(b.name), b.plan.GetsOnlyTypedValues(b.name)
 		for i := range all {
-			all[i].Sums = sums
+			all[i].Sums, all[i].AreValuesTyped = sums, areValuesTyped
 		}
 		return all, nil
 	}

@@ -15,6 +15,7 @@ import (
 	"weir/internal/connector/parquet"
 	"weir/internal/connector/text"
 	"weir/internal/failure/exitcode"
+	"weir/internal/record/rowtype"
 	"weir/internal/record/tableslice"
 	"weir/stream"
 	"weir/stream/datapath"
@@ -42,7 +43,7 @@ func (b *roleBuilder) addConverters() error {
 func (b *roleBuilder) buildConverter() {
 	cfg := b.plan.StepConfig(b.name)
 	c := sliceConverter{recordMax: cmp.Or(cfg.RecordMax, stream.RecordBytesMax), numbersRows: !cfg.Unnumbered && b.plan.ConvertsTapSlices(b.name)}
-	c.text = text.WithTypeCheck(text.WithSharedWarnings(b.plan.ConverterTextConfig(b.name)), b.typeCheck())
+	c.text = text.WithTypedValues(text.WithSharedWarnings(c.text), b.plan.File().Roles[b.name].MarksTypes || b.leadsToScript())
 	c.text.Log = b.Log
 	if !cfg.OneToOne {
 		c.blockBytes = min(convertedBlockBytes, c.recordMax)
@@ -68,17 +69,23 @@ func (c sliceConverter) convert(ctx context.Context, r stream.Record, e stream.E
 	if delete(header, tableslice.Header); len(header) == 0 && !c.numbersRows {
 		header = nil
 	}
+	rows := newSliceReader(r.Body, info, c.text)
+	var rowType *rowtype.Row
+	if text.MarksTypes(c.text) {
+		rowType = rows.RowType()
+	}
 	var block []byte
 	firstRow, nextRow := info.FirstRow, info.FirstRow
 	emitBlock := func() error {
 		if c.numbersRows {
 			header[stream.HeaderAt] = fmt.Sprint(firstRow+1, " ", info.File)
 		}
-		err := e.Emit(ctx, stream.Out{Body: block[:len(block)-1], Header: header})
+		body, buffers := rowType.Mark(block[:len(block)-1], nil)
+		err := e.Emit(ctx, stream.Out{Body: body, Header: header, Buffers: buffers})
 		block, firstRow = block[:0], nextRow
 		return err
 	}
-	lines := bufio.NewScanner(newSliceReader(r.Body, info, c.text))
+	lines := bufio.NewScanner(rows)
 	lines.Buffer(make([]byte, min(bufio.MaxScanTokenSize, c.recordMax)), c.recordMax+1)
 	for ; lines.Scan(); nextRow++ {
 		if len(block) > 0 && len(block)+len(lines.Bytes()) > c.blockBytes {

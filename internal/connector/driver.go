@@ -6,6 +6,8 @@ import (
 	"sync/atomic"
 
 	"weir/stream"
+
+	"weir/internal/record/rowtype"
 )
 
 // A DriverSlot holds the driver of a connector, the part that needs a large client library. D is the driver's interface.
@@ -47,4 +49,10 @@ type LookupTable interface {
 	Select(ctx context.Context, keys []string, yield func(keyIndex int, row []byte) error) error
 	// Close closes the connection. A later Select reconnects.
 	Close()
+}
+
+// A TypedLookupTable is a LookupTable whose rows may have typed values.
+type TypedLookupTable interface {
+	// RowType returns the type of the rows of the last Select, or nil.
+	RowType() *rowtype.Row
 }

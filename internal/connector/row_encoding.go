@@ -57,6 +57,21 @@ type RowBuffer interface {
 	Finish() ([]byte, error)
 }
 
+// An ArrayRowBuffer is a RowBuffer that stores arrays, which may be large.
+type ArrayRowBuffer interface {
+	// SkipArrays makes Add only check the arrays of a line. The buffer must then not be finished.
+	SkipArrays()
+}
+
+// NewValidator returns a buffer that only serves to find out whether lines fit the columns of e.
+func NewValidator(e Encoding) RowBuffer {
+	rows := e.NewRowBuffer()
+	if arrays, ok := rows.(ArrayRowBuffer); ok {
+		arrays.SkipArrays()
+	}
+	return rows
+}
+
 // A ChunkedRowBuffer is a RowBuffer whose rows can be prepared in parallel. Each goroutine fills a separate buffer of
 // the same Encoding, called a chunk, and MoveFrom then combines the chunks.
 type ChunkedRowBuffer interface {
@@ -131,4 +146,6 @@ type InputTable struct {
 	LostTypes        map[string]string // by column, a type that the sink cannot write
 	ArrowTraits      json.RawMessage   `json:",omitempty"` // by path, what the sink copies from Arrow's schema
 	Sums             []string          // the names that an aggregate has given to its sums, on the way to the sink
+	// AreValuesTyped means that each value reaches the sink with the type that it has last had, so a string is no date.
+	AreValuesTyped bool `json:",omitempty"`
 }

@@ -29,7 +29,6 @@ import (
 	"weir/internal/configkey"
 	"weir/internal/connector/http"
 	"weir/internal/connector/kinds"
-	"weir/internal/connector/text"
 	"weir/internal/failure/breaker"
 	"weir/internal/pipefile/roleversion"
 	"weir/internal/step"
@@ -144,8 +143,8 @@ type Role struct {
 
 	// GetsTextColumns is set by plan.Resolve for a step downstream of CSV or parse, whose values have no types.
 	GetsTextColumns bool `json:",omitempty"`
-	// FunctionFields is set by plan.Resolve for a lookup and for a converter of slices, which both read typed columns.
-	FunctionFields text.FunctionFields `json:",omitzero"`
+	// MarksTypes is set by plan.Resolve for a lookup and for a converter of slices, if a role downstream can use typed values.
+	MarksTypes bool `json:",omitempty"`
 
 	// Feeds describes, for a stateful step, how event time advances in each upstream role. plan.Resolve sets it.
 	Feeds map[string]window.Feed `json:",omitempty"`

@@ -245,7 +245,7 @@ func (r Role) withSettingsOf(settings Role) Role {
 	settings.Body, settings.Function, settings.Threads = r.Body, r.Function, r.Threads
 	settings.Resources, settings.Expires = r.Resources, r.Expires
 	settings.Feeds, settings.Rows, settings.GetsTextColumns = r.Feeds, r.Rows, r.GetsTextColumns
-	settings.FunctionFields = r.FunctionFields
+	settings.MarksTypes = r.MarksTypes
 	settings.Nodes, settings.Capacity, settings.Procs, settings.Needs, settings.Send = r.Nodes, r.Capacity, r.Procs, r.Needs, r.Send
 	settings.Records, settings.AnyRecords, settings.Block, settings.Origin, settings.Shared, settings.Takeover = r.Records,
 		r.AnyRecords, r.Block, r.Origin, r.Shared, r.Takeover

@@ -43,7 +43,7 @@ func (p *Plan) TapConfig(name, framing string) TapConfig {
 		cfg = text.WithSlices(cfg, r.sliceRows())
 	}
 	cfg = text.WithUpsertedFields(cfg, p.UpsertedFields(name))
-	cfg = text.WithFunctionFields(cfg, p.functionFieldsOf(name))
+	cfg = text.WithTypedValues(cfg, r.tapTraits.HasTypes && p.WantsTypesAfter(name))
 	cfg = text.WithFieldsRead(cfg, p.fieldsReadAfter(name))
 	if p.wouldMisreadCSV(name) {
 		cfg = text.WithCSVFilesRejected(cfg)

@@ -21,7 +21,7 @@ import (
 func (p *Plan) StepConfig(name string) step.Config {
 	r := p.role(name)
 	return step.Config{
-		Role: name, Dir: p.file.Dir, Settings: p.withUpsertedLookupFields(name, r.withLookupFunctionFields()),
+		Role: name, Dir: p.file.Dir, Settings: p.withUpsertedLookupFields(name, r.withTypedLookup()),
 		Deadline: r.Deadline, RecordMax: p.file.Pipeline.RecordMax, Attempts: r.Attempts, Backoff: stream.Backoff(r.Backoff),
 		// OneToOne makes each output line a separate record. Unnumbered omits the header with the input line numbers.
 		OneToOne: r.Records == Lines, Unnumbered: !p.EmitsLineNumbers(name), Tombstones: p.tombstonePorts(name),

@@ -48,8 +48,10 @@ func Resolve(f *pipefile.File) error {
 			r.Feeds = p.upstreamFeeds(name) // for each upstream role that feeds the step, how its event time advances
 		}
 		r.GetsTextColumns = r.Step != nil && textFeeds[name]
-		if r.Step != nil && r.Step.Lookup != nil || p.ConvertsSlices(name) {
-			r.FunctionFields = p.functionFieldsOf(name)
+		if r.Step != nil && r.Step.Lookup != nil { // The node of a lookup may not know whether the standard output is a script.
+			r.MarksTypes = !r.Step.Lookup.CSV && r.Step.Lookup.SQLite == nil && (p.WantsTypesAfter(name) || p.LeadsToStdout(name))
+		} else if p.ConvertsSlices(name) {
+			r.MarksTypes = p.WantsTypesAfter(name)
 		}
 		if r.tapTraits.Schedule.Cron != "" {
 			f.Pipeline.Schedule = r.tapTraits.Schedule

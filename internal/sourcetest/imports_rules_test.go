@@ -70,7 +70,7 @@ internal/connector/sqlite/sqliteconfig   <- internal/connector, internal/connect
 internal/connector/stdio                 <- internal/connector, internal/connector/file/write, internal/connector/text, internal/record/docbuffer, stream
 internal/connector/store                 <- stream
 internal/connector/store/storetest       <-
-internal/connector/table                 <- internal/connector, internal/connector/store, internal/expr/jq, stream
+internal/connector/table                 <- internal/connector, internal/connector/parquet/coltype, internal/connector/store, internal/expr/jq, stream
 internal/connector/text                  <- internal/connector/csv, internal/connector/filetable, internal/expr/pattern, stream
 internal/dead                            <- stream/wire
 internal/dead/forkplan                   <- internal/dead, stream, stream/receive, topology
@@ -114,7 +114,7 @@ internal/step/aggregate                  <- internal/expr/jq
 internal/step/dedupe                     <- internal/expr/jq, internal/state/operator, internal/step/aggregate, internal/step/eventclock, internal/step/kind
 internal/step/eventclock                 <-
 internal/step/kind                       <- internal/expr/jq, internal/state/operator
-internal/step/lookup                     <- internal/connector, internal/connector/csv, internal/connector/file/read, internal/connector/postgres/postgresconfig, internal/connector/sqlite/sqliteconfig, internal/connector/text, internal/expr/jq, internal/step/kind, stream
+internal/step/lookup                     <- internal/connector, internal/connector/csv, internal/connector/file/read, internal/connector/file/read/inputfile, internal/connector/postgres/postgresconfig, internal/connector/sqlite/sqliteconfig, internal/connector/text, internal/expr/jq, internal/step/kind, stream
 internal/step/window                     <- internal/expr/jq, internal/state, internal/state/operator, internal/state/store, internal/step/aggregate, internal/step/eventclock, stream
 internal/whole                           <- internal/connector/file/*, internal/connector/text, internal/state/store, stream
 internal/worker                          <- internal/worker/*, stream
@@ -204,7 +204,7 @@ internal/connector/badinput, internal/cli/benchharness, internal/failure/breaker
 internal/configkey, internal/connector/fileseries, internal/failure/exitcode, internal/record/fieldprune, internal/record/fileref, internal/failure/health
 internal/backupfile, internal/failure/reasoncode, internal/record/linelimit, internal/record/outputsplit, internal/responsecache, internal/cluster/secretfile
 internal/failure/deadreason, internal/expr/urltemplate, internal/record/document, internal/record/takeover, internal/responsecache/importlist
-internal/record/tableslice, internal/formatversion, internal/responsecache/readlist, internal/record/replayorder, internal/record/docbuffer
+internal/record/tableslice, internal/formatversion, internal/responsecache/readlist, internal/record/replayorder, internal/record/docbuffer, internal/record/rowtype
 `
 
 // moduleRules lists, for each third-party module, the packages that may import it. A large dependency is confined to
@@ -243,7 +243,7 @@ github.com/jackc/pgx               <- internal/connector/postgres, bench/queues
 github.com/redis/rueidis           <- internal/connector/redis, internal/servertest/redistest
 modernc.org/sqlite                 <- internal/connector/sqlite
 github.com/google/btree            <- consensus/state
-github.com/zeebo/xxh3              <- internal/record/document, internal/record/docbuffer, internal/record/tableslice, stream/internal/*, internal/worker/docmerge, internal/ship/largefile, consensus/state, stream, internal/assemble, node, node/internal/runner, internal/connector/*, internal/run/ssh, internal/state/upsertcheck, internal/step/dedupe, node/internal/inject, stream/receive, stream/send
+github.com/zeebo/xxh3              <- internal/record/document, internal/record/docbuffer, internal/record/rowtype, internal/step, internal/record/tableslice, stream/internal/*, internal/worker/docmerge, internal/ship/largefile, consensus/state, stream, internal/assemble, node, node/internal/runner, internal/connector/*, internal/run/ssh, internal/state/upsertcheck, internal/step/dedupe, node/internal/inject, stream/receive, stream/send
 github.com/tidwall/gjson           <- internal/expr/urltemplate, internal/base/jsonl
 github.com/danielgtaylor/huma      <- node/api
 github.com/prometheus              <- node/internal/metrics, node/internal/host, internal/base/platform

@@ -95,6 +95,3 @@ func (p jqProcessor) processLine(ctx context.Context, w *worker, line []byte) er
 	w.extendOutput(out, text, lines)
 	return nil
 }
-
-// MovedFields is jq.MovedFields, for the plan.
-func MovedFields(filter string) (names []string, isKnown bool) { return jq.MovedFields(filter) }

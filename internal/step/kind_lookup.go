@@ -11,12 +11,15 @@ import (
 	"strings"
 	"time"
 
+	"github.com/zeebo/xxh3"
+
 	"weir/internal/base/jsonl"
 	"weir/internal/configkey"
 	"weir/internal/connector/csv"
 	"weir/internal/connector/postgres/postgresconfig"
 	"weir/internal/connector/sqlite/sqliteconfig"
 	"weir/internal/expr/jq"
+	"weir/internal/record/docbuffer"
 	"weir/internal/step/kind"
 	"weir/internal/step/lookup"
 )
@@ -149,13 +152,27 @@ func (p *lookupProcessor) processLine(ctx context.Context, w *worker, line []byt
 		return nil
 	}
 	p.rowObjectBuf = append(p.rowObjectBuf[:0], p.rowObjectPrefix...)
-	p.rowObjectBuf = append(append(p.rowObjectBuf, cmp.Or(row, "null")...), '}')
+	if row != "" && p.rows.Type != nil {
+		p.rowObjectBuf = p.rows.Type.AppendMarked(p.rowObjectBuf, []byte(row), w.markerOfOutputs())
+	} else {
+		p.rowObjectBuf = append(p.rowObjectBuf, cmp.Or(row, "null")...)
+	}
+	p.rowObjectBuf = append(p.rowObjectBuf, '}')
 	// rowObjectBuf holds {"FIELD":ROW}. Merge that object into the line, and append the result to the output.
 	text, err := p.matchFilter.AppendMerged(w.defaultOutput.text, p.rowObjectBuf)
 	if err != nil {
 		return err
 	}
 	return w.extendDefaultOutput(text)
+}
+
+// markerOfOutputs returns the marker for the typed values that a step adds to the lines of the current record.
+func (w *worker) markerOfOutputs() docbuffer.Marker {
+	if w.addedMarker == nil && !w.record.Buffers.HasTypedValues() {
+		marker := docbuffer.NewMarker(xxh3.HashSeed(w.record.Body, w.record.ID.Gen))
+		w.addedMarker = docbuffer.NewSet(marker.Buffer())
+	}
+	return cmp.Or(w.addedMarker, w.record.Buffers).Marker(0)
 }
 
 // findRow returns the row that matches the loaded line, or "" if there is none. While collectingKeys is set, it only

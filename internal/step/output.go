@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"weir/internal/record/brokermsg"
+	"weir/internal/record/docbuffer"
 	"weir/internal/record/document"
 	"weir/stream"
 )
@@ -141,7 +142,7 @@ func (w *worker) emitBuffer(ctx context.Context, o *portBuffer, flushAll bool) e
 		// Only an aggregate step has a combiner, which sums up many lines in a partial result. Such an output belongs to no
 		// single input line, so it inherits no key or headers.
 		if w.combiner == nil {
-			out.Key, out.Header, out.Buffers = w.record.Key, w.outputHeaders(numbers[:lines]), w.record.Buffers
+			out.Key, out.Header, out.Buffers = w.record.Key, w.outputHeaders(numbers[:lines]), docbuffer.Union(w.record.Buffers, w.addedMarker)
 		}
 		// If a record is a single broker message with several lines, its header brokermsg.HeaderValue tells a sink to write them
 		// as one message again. That is wrong once the lines have changed.

@@ -52,7 +52,7 @@ func (w *worker) restoreRow(l *stream.FailedLine, number uint64) (err error) {
 		rows.mu.Lock()
 		w.holdsWholeRows = true
 	}
-	if l.Original, err = rows.Read(fieldprune.PrunedRow{Text: l.Body, Path: w.numbering.file, Line: number, Mark: w.pruneMark}); err != nil {
+	if l.Original, err = rows.Read(fieldprune.PrunedRow{Text: w.record.Buffers.Untyped(l.Body), Path: w.numbering.file, Line: number, Mark: w.pruneMark}); err != nil {
 		return &stream.ConfigError{Err: err} // Any other error would make a dead letter of the pruned block.
 	}
 	if l.Header == nil {

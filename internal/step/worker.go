@@ -66,6 +66,7 @@ type worker struct {
 	// State of the current record.
 	recordIndex       int // within the batch
 	record            *stream.Record
+	addedMarker       *docbuffer.Set      // for the typed values of a lookup, if record has no marker; may be nil
 	isWholeFile       bool                // the record is a file, which is processed as a single line even if it contains newlines
 	numbering         lineNumbering       // the number that each of the record's lines had in the tap's input
 	messages          brokermsg.LineIndex // the message of a broker, such as Kafka, that each line came from
@@ -145,7 +146,7 @@ func (w *worker) collectBatchKeys(ctx context.Context) error {
 func (w *worker) processRecord(ctx context.Context, dest destination, rs []stream.Record, i int) (err error) {
 	w.dest = dest
 	w.recordIndex = i
-	w.record = &rs[i]
+	w.record, w.addedMarker = &rs[i], nil
 	w.failedLines = w.failedLines[:0]
 	w.lastOutput = w.defaultOutput
 	// A tombstone is a broker message without a value, so it has no lines to process. It is forwarded to the ports that

@@ -14,6 +14,7 @@ import (
 	"weir/internal/connector/parquet/pqslice"
 	"weir/internal/connector/text"
 	"weir/internal/record/fieldprune"
+	"weir/internal/record/rowtype"
 )
 
 // Input describes the file that a Reader reads, and which parts of it.
@@ -63,6 +64,8 @@ type Reader struct {
 	index    *indexColumn      // nil unless the file has a range index of pandas that may be selected
 
 	binaryValues *text.BinaryValues // nil unless CollectBinaryValues has returned it
+	rowType      *rowtype.Row
+	hasRowType   bool // RowType has set rowType
 
 	linesOffset   int64  // the output offset of lines[0], while a row is appended
 	lines         []byte // buffered output
@@ -180,7 +183,11 @@ func (r *Reader) readMetadata() error {
 	if err != nil {
 		return err
 	}
-	r.watchInexactValues()
+	if r.in.Text.Encoding == "" { // `encoding: utf-8` asks for the replacement of invalid bytes.
+		for _, column := range r.root.Children {
+			r.rejectInvalidText(column, column.Name)
+		}
+	}
 	if r.binaryValues != nil {
 		r.watchBinaryValues(r.root)
 	}
@@ -234,11 +241,6 @@ func (r *Reader) startNextGroup() error {
 	}
 	if len(r.pendingGroups) == 0 {
 		return io.EOF
-	}
-	if r.group == nil {
-		if err := r.checkTypes(r.root.Children, false); err != nil {
-			return err
-		}
 	}
 	r.group = &r.pendingGroups[0]
 	r.pendingGroups = r.pendingGroups[1:]

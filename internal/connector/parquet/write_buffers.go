@@ -19,11 +19,19 @@ import (
 	"weir/internal/record/docbuffer"
 )
 
+// SkipArrays implements connector.ArrayRowBuffer.
+func (b *rowBuffer) SkipArrays() { b.skipsArrays = true }
+
 // addBuffer appends a buffer as the value of field s.
 func (b *rowBuffer) addBuffer(s *outputField, buffer *docbuffer.Buffer, rep uint8) error {
 	isBytes := buffer.Kind == docbuffer.Bytes
-	mayBecomeFloat := b.mayWiden && s.Kind == coltype.KindBigint && !s.isDeclared && s.Origin != coltype.OriginInput
-	switch {
+	mayBecomeFloat := s.isInferredInteger && s.Arrow.DurationTick == 0 && b.mayChange(s)
+	switch times, marker := coltype.ExpandTimes(buffer); {
+	case times != nil:
+		return b.parseOther(s, times, marker, rep)
+	case coltype.LosesDataAsJSON(buffer) && !s.isDeclared:
+		return fmt.Errorf("%s is an array of %.100s, which Parquet would not hold exactly: return one array for each field, or convert it with astype",
+			s.displayPath, buffer.Numpy)
 	case buffer.IsNaN() && !s.IsFloat() && !mayBecomeFloat: // pandas marks any missing value that way.
 		return b.appendNull(s, rep)
 	case coltype.KindOfBuffer(buffer) == "" && buffer.JSON == "":
@@ -46,6 +54,9 @@ func (b *rowBuffer) addBuffer(s *outputField, buffer *docbuffer.Buffer, rep uint
 	}
 	// An array without elements takes the other path, which limits the number of its empty lists.
 	if leaf := s.elementAt(len(shape)); leaf != nil && leaf.HoldsElements(buffer.DType) && len(buffer.Data) > 0 {
+		if b.skipsArrays && s.Arrow.Length == 0 {
+			return nil
+		}
 		b.columns[leaf.firstColumn].hasBuffers = true
 		return b.appendArray(s, shape, buffer.Data, buffer.DType, rep)
 	}
@@ -58,10 +69,7 @@ func (b *rowBuffer) addBuffer(s *outputField, buffer *docbuffer.Buffer, rep uint
 	if text == nil {
 		return b.typeMismatchError(s, buffer.AppendReference(nil))
 	}
-	rest := b.unparsed
-	defer func() { b.unparsed = rest }()
-	b.unparsed = text
-	return b.parseValue(s, rep)
+	return b.parseOther(s, text, nil, rep)
 }
 
 // elementAt returns the field inside that many lists, of which s is the first, or nil if there are fewer, or if

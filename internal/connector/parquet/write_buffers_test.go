@@ -36,7 +36,9 @@ var namedBuffers = map[string]docbuffer.Buffer{
 	"WIDE":    newArray("uint8", []uint8{1, 2, 255}, 1, 3),
 	"TALL":    newArray("uint8", []uint8{1, 2, 255}, 3, 1),
 	"COMPLEX": newArray("complex64", []complex64{1}, 1),
-	"DATES":   docbuffer.New(0, docbuffer.Descriptor{Kind: docbuffer.Array, Numpy: "<M8[D]", Shape: []int{1}, JSON: `["2026-01-02"]`}, make([]byte, 8)),
+	"DATES":   docbuffer.New(0, docbuffer.Descriptor{Kind: docbuffer.Array, Numpy: "<M8[D]", Shape: []int{1}, JSON: `["1970-01-01"]`}, make([]byte, 8)),
+	"NANOS":   docbuffer.New(0, docbuffer.Descriptor{Kind: docbuffer.Array, Numpy: "<M8[ns]", Shape: []int{2}}, newArray("int64", []int64{1e9 + 1, math.MinInt64}, 2).Data),
+	"RECORDS": docbuffer.New(0, docbuffer.Descriptor{Kind: docbuffer.Array, Numpy: "[('a', '|u1')]", Shape: []int{1}, JSON: `[[1]]`}, []byte{1}),
 	"BYTES":   docbuffer.New(0, docbuffer.Descriptor{Kind: docbuffer.Bytes}, []byte("\xffa")),
 	"SPELLED": docbuffer.New(0, docbuffer.Descriptor{Kind: docbuffer.Bytes, Spelled: true}, []byte("\xffa")),
 }
@@ -103,7 +105,7 @@ func wantValues(t *testing.T, file []byte, values string) {
 
 func TestTypesOfBuffers(t *testing.T) {
 	for _, c := range []struct{ declared, sample, later, wantType, read string }{
-		{sample: "FLOATS2 null", later: "[1,2]", wantType: "real[] [2]", read: `[0.5,"NaN"] null [1.0,2.0]`},
+		{sample: "FLOATS2", later: "[1,2]", wantType: "real[] [2]", read: `[0.5,"NaN"] [1.0,2.0]`},
 		{sample: "FLOATS3", later: "FLOATS2", wantType: "real[]", read: `[1.0,2.0,3.0] [0.5,"NaN"]`},
 		{sample: "FLOATS3", later: "FLOATS0", wantType: "real[]", read: `[1.0,2.0,3.0] []`},
 		{sample: "FLOATS3 []", wantType: "real[]", read: `[1.0,2.0,3.0] []`},
@@ -112,7 +114,7 @@ func TestTypesOfBuffers(t *testing.T) {
 		{sample: `FLOATS2 "a" {"k":FLOATS3}`, wantType: "json", read: `[0.5,null] "a" {"k":[1.0,2.0,3.0]}`},
 		{sample: "BFLOAT", wantType: "real[] [1]", read: "[1.5]"},
 		{sample: "SCALAR", wantType: "tinyint", read: "-3"},
-		{sample: "DATES", wantType: "text[]", read: `["2026-01-02"]`},
+		{sample: "DATES", wantType: "date[]", read: `["1970-01-01"]`},
 		{sample: "WIDE", later: "[[4,5,6]] [7,8,9] null", wantType: "utinyint[] [1 3]", read: "[1,2,255] [4,5,6] [7,8,9] null"},
 		{sample: "WIDE TALL", wantType: "utinyint[][]", read: "[[1,2,255]] [[1],[2],[255]]"},
 		{sample: `[{"a":WIDE,"b":BYTES},{"a":WIDE}]`, wantType: "struct(a utinyint[], b blob)[] [1 3]",
@@ -150,6 +152,7 @@ func TestRejectedBuffersLeaveNoTrace(t *testing.T) {
 		{"WIDE", "[1,2]", "another shape"},
 		{"[WIDE]", "TALL", "another shape"},
 		{"FLOATS3", "COMPLEX", "complex64, for which Parquet has no type"},
+		{"[[1]]", "RECORDS", "return one array for each field"},
 		{"FLOATS3", "BYTES", `.v is "<2 bytes>"`},
 		{"FLOATS3", "WIDE", "the type real"},
 		{`"a"`, "BYTES", "the type text"},

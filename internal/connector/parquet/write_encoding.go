@@ -48,6 +48,7 @@ type outputField struct {
 	jsonKey                string // the name as a JSON key, with its colon
 	displayPath            string // the field's path, for messages
 	isDeclared             bool   // the user has declared the type, of this field or of one around it
+	isInferredInteger      bool   // the values have made the field an integer
 	id                     int    // index into fileEncoding.schema
 	pqfile.Levels                 // Parquet's definition and repetition levels, which encode nesting, for a non-null value
 	firstColumn, endColumn int    // the half-open range of the field's leaf columns
@@ -119,7 +120,7 @@ func (e *fileEncoding) addToSchema(field *outputField, path []string, lv pqfile.
 	element := field.SchemaElement()
 	element.Name = path[len(path)-1]
 	field.jsonKey = string(coltype.AppendString(nil, []byte(field.Name))) + ":"
-	field.id = len(e.schema)
+	field.id, field.isInferredInteger = len(e.schema), field.IsInteger() && field.Origin != coltype.OriginInput
 	field.Levels = lv
 	field.firstColumn = len(e.leafColumns)
 	e.schema = append(e.schema, element)

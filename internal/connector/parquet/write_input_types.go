@@ -1,11 +1,11 @@
 package parquet
 
-// Rows travel as JSON, which cannot tell a date from a text. With `types: input`, a sink therefore gets the columns of the
-// taps' files and tables, and combines them with its sample of rows. Each field takes its type from the first of these
-// that has one:
+// A value does not tell the size of its column, such as 16 bits, and a program returns a date as text. With `types: input`, a sink
+// therefore gets the columns of the taps' files and tables, and combines them with its sample of rows. Each field takes its type
+// from the first of these that has one:
 //
 //  1. the key `columns`,
-//  2. the inputs, which must agree, unless a value in the sample does not fit their type,
+//  2. the inputs, which must agree, unless the values in the sample have another type, or one does not fit,
 //  3. an existing output of the sink,
 //  4. the sample.
 //
@@ -37,23 +37,33 @@ func NewInputEncoding(overrides []connector.Column) connector.FileEncoding {
 
 // ChooseSchema implements connector.FileEncoding. Without lines, a sink with `types: input` gets all columns of the inputs.
 func (e *fileEncoding) ChooseSchema(lines [][]byte, buffers *docbuffer.Set, inputs []connector.InputTable, log *slog.Logger) error {
-	if e.usesInputTypes {
-		root, err := coltype.Combine(lines, buffers, inputs, e.overrides, e.earlier)
-		if err != nil {
-			return err
-		}
-		e.inferChangedColumns(root, lines, buffers)
-		if err := e.rejectLostTypes(root, inputs); err != nil {
-			return err
-		}
-		e.setSchema(e.withOverrides(root))
-	} else {
-		e.InferSchema(lines, buffers)
+	root, err := e.columnsFor(lines, buffers, inputs)
+	if err != nil {
+		return err
 	}
+	if !e.mayWiden {
+		root.AddSpareScale()
+	}
+	e.setSchema(root)
 	if e.root != nil {
 		e.layout.warnOfFallbacks(log, e.mayWiden, 0)
 	}
 	return nil
+}
+
+func (e *fileEncoding) columnsFor(lines [][]byte, buffers *docbuffer.Set, inputs []connector.InputTable) (*coltype.Field, error) {
+	if !e.usesInputTypes {
+		return coltype.Infer(lines, buffers, false), nil
+	}
+	root, err := coltype.Combine(lines, buffers, inputs, e.overrides, e.earlier)
+	if err != nil {
+		return nil, err
+	}
+	e.inferChangedColumns(root, lines, buffers)
+	if err := e.rejectLostTypes(root, inputs); err != nil {
+		return nil, err
+	}
+	return e.withOverrides(root), nil
 }
 
 // inferChangedColumns infers the columns of root that some value in the sample does not fit, because a role has changed their type.
@@ -64,6 +74,7 @@ func (e *fileEncoding) inferChangedColumns(root *coltype.Field, lines [][]byte, 
 	linesByField := make(map[string][][]byte) // Each of these lines has only that field.
 	for _, line := range lines {
 		for name, value := range fieldpath.Members(jsonl.FixUnicode(jsonl.Trim(line))) {
+			name = coltype.UntypedName(name, buffers)
 			linesByField[string(name)] = append(linesByField[string(name)], fmt.Appendf(nil, "{%s:%s}", coltype.AppendString(nil, name), value))
 		}
 	}
@@ -72,7 +83,8 @@ func (e *fileEncoding) inferChangedColumns(root *coltype.Field, lines [][]byte, 
 		if fitsAll([]*coltype.Field{f}, own, buffers) {
 			continue
 		}
-		if f.SetTraits("", nil); !fitsAll([]*coltype.Field{f}, own, buffers) { // A role may have changed only the length of a list.
+		wasDuration := f.Contains(func(f *coltype.Field) bool { return f.Arrow.DurationTick != 0 }) // Without its unit, it is a number.
+		if f.SetTraits("", nil); wasDuration || !fitsAll([]*coltype.Field{f}, own, buffers) {       // A role may have changed only the length of a list.
 			root.Fields[i] = coltype.InferField(own, buffers, f.Name, e.earlier)
 		}
 	}
@@ -85,7 +97,7 @@ func fitsAll(columns []*coltype.Field, lines [][]byte, buffers *docbuffer.Set) b
 	}
 	trial := &fileEncoding{usesInputTypes: true}
 	trial.setSchema(&coltype.Field{Kind: coltype.KindStruct, Origin: coltype.OriginInput, Fields: columns})
-	rows := trial.NewRowBuffer()
+	rows := connector.NewValidator(trial)
 	return !slices.ContainsFunc(lines, func(line []byte) bool { return rows.Add(line, buffers) != nil })
 }
 

@@ -1,6 +1,7 @@
 package parquet
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -33,6 +34,7 @@ type rowBuffer struct {
 	writer  pageWriter
 	// readsParquet is set if the lines are the rows of an existing output, which spell all bytes as a blob.
 	readsParquet bool
+	skipsArrays  bool // see SkipArrays
 	// observeValue is called for each value that has fit its column. It may be nil.
 	observeValue pqslice.ValueObserver
 
@@ -221,6 +223,9 @@ func (b *rowBuffer) parseValue(s *outputField, rep uint8) error {
 	case s.Placeholder != "" && b.mayWiden && !s.HoldsWithoutType(value):
 		return b.typeMismatchError(s, value)
 	}
+	if v, isTyped := b.buffers.TypedValue(value); isTyped {
+		return b.addTyped(s, v, value, rep)
+	}
 	if buffer := b.buffers.Lookup(value); buffer != nil {
 		return b.addBuffer(s, buffer, rep)
 	}
@@ -236,18 +241,23 @@ func (b *rowBuffer) parseValue(s *outputField, rep uint8) error {
 		converter = &coltype.Field{Kind: coltype.KindBlob}
 	}
 	data, fits := converter.AppendConverted(c.data, value, text, s.isDeclared)
-	if !fits {
+	if !fits || s.isInferredInteger && b.mayChange(s) && bytes.IndexByte(value, '.') >= 0 { // 1.0 in the sample makes a double too.
 		return b.typeMismatchError(s, value)
 	}
 	if b.observeValue != nil {
 		b.observeValue(s.Field, s.displayPath, text)
 	}
-	c.data = data
+	b.endValue(s, data, rep)
+	return nil
+}
+
+// endValue completes an entry of a primitive field. data is that of its column, with the value.
+func (b *rowBuffer) endValue(s *outputField, data []byte, rep uint8) {
+	b.columns[s.firstColumn].data = data
 	b.appendLevels(s, s.Def, rep)
 	if len(data) >= maxPendingBytes {
 		b.endPageInRow(s.firstColumn)
 	}
-	return nil
 }
 
 // A misfitError rejects a value for which a wider type of its field may exist.
@@ -323,13 +333,14 @@ func (b *rowBuffer) parseMap(s *outputField, rep uint8) error {
 
 // addMapKey appends the name of a member as a key. The name of a key that is not a string is its JSON text.
 func (b *rowBuffer) addMapKey(key *outputField, quoted, text []byte, rep uint8) error {
-	rest := b.unparsed
-	defer func() { b.unparsed = rest }()
-	b.unparsed = quoted
 	if !key.IsSpelledAsString() && json.Valid(text) && string(jsonl.Trim(text)) != "null" {
-		b.unparsed = text
+		quoted = text
 	}
-	return b.parseValue(key, rep)
+	// The key of a map cannot be null, as a NaN would be in a column that does not hold floats.
+	if v, isTyped := b.buffers.TypedValue(quoted); isTyped && v.Type == docbuffer.Float && !key.IsFloat() {
+		quoted = v.AppendJSON(nil)
+	}
+	return b.parseOther(key, quoted, b.buffers, rep)
 }
 
 // parseObject consumes a JSON object whose opening brace has been read. Missing fields become null.
@@ -387,6 +398,7 @@ func (b *rowBuffer) parseMemberName(s *outputField, expected int) (int, error) {
 	if quoted == nil || !b.consume(':') {
 		return 0, errNotRow
 	}
+	name = coltype.UntypedName(name, b.buffers)
 	if i, known := s.indexByName[string(name)]; known {
 		return i, nil
 	}

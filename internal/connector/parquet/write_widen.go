@@ -20,7 +20,7 @@ func (e *fileEncoding) AllowWidening() { e.mayWiden = true }
 func (e *fileEncoding) Widened(line []byte, buffers *docbuffer.Set) (connector.WideningEncoding, error) {
 	widening, wider := coltype.NewWidening(line, buffers), e
 	for { // Each round widens a field, of which the line has only so many.
-		err := wider.NewRowBuffer().Add(line, buffers)
+		err := connector.NewValidator(wider).Add(line, buffers)
 		if err == nil {
 			return wider, nil
 		}

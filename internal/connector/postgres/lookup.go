@@ -18,6 +18,7 @@ import (
 	"weir/internal/connector/postgres/postgresconfig"
 	"weir/internal/connector/store"
 	"weir/internal/connector/text"
+	"weir/internal/record/rowtype"
 	"weir/stream"
 )
 
@@ -26,13 +27,17 @@ import (
 type Lookup struct {
 	session session // the connection to the server, which is opened on demand
 	column  string
+	rowType *rowtype.Row
 }
 
+// RowType implements connector.TypedLookupTable.
+func (l *Lookup) RowType() *rowtype.Row { return l.rowType }
+
 // OpenLookup implements postgresconfig.Driver. It does not connect until the first Select.
-func (Driver) OpenLookup(s *postgresconfig.LookupSettings, column string, fields text.FunctionFields) (connector.LookupTable, error) {
-	src, err := newDataSource(Config{URL: string(s.URL), Table: s.Table, text: text.WithFunctionFields(text.Config{}, fields)}, "weir lookup")
+func (Driver) OpenLookup(s *postgresconfig.LookupSettings, column string, marksTypes bool) (connector.LookupTable, error) {
+	src, err := newDataSource(Config{URL: string(s.URL), Table: s.Table, text: text.WithTypedValues(text.Config{}, marksTypes)}, "weir lookup")
 	// Each transaction sets a savepoint, to which filterValidKeys rolls back after a failed statement.
-	return &Lookup{session{dataSource: src, setupSQL: "; SAVEPOINT lookup", txTimeout: responseTimeout}, column}, err
+	return &Lookup{session: session{dataSource: src, setupSQL: "; SAVEPOINT lookup", txTimeout: responseTimeout}, column: column}, err
 }
 
 // DigestRows implements postgresconfig.Driver. The server scans the table, and sends only the digest.
@@ -78,6 +83,9 @@ func (l *Lookup) query(ctx context.Context, texts []string, yield func(textIndex
 	if err != nil {
 		return err
 	}
+	if l.rowType, err = l.session.rowType(ctx, encoder); err != nil {
+		return err
+	}
 	keyColumn, err := colname.Index(encoder.names(), l.column)
 	if err != nil {
 		return configErrorf("it %v", err)
@@ -100,11 +108,7 @@ func (l *Lookup) query(ctx context.Context, texts []string, yield func(textIndex
 			values := result.Values()
 			// The extra last column is k.n, the index of the matching key, counted from 1.
 			n := parseInt(string(values[len(encoder)]))
-			row, err := encoder.appendRow(nil, values)
-			if err == nil {
-				err = yield(keys[n-1].index, row)
-			}
-			if err != nil {
+			if err := yield(keys[n-1].index, encoder.appendRow(nil, values)); err != nil {
 				return err // The session closes its connection, which discards the remaining rows.
 			}
 		}

@@ -42,7 +42,7 @@ type Config struct {
 	Harm func() connector.RepeatHarm
 	// TotalRole names a downstream role that adds each run's rows to those of earlier runs, or is "". See checkRowCount.
 	TotalRole string
-	// text has the fields that an upsert stores, and that the rows must therefore have.
+	// text has the fields that an upsert stores, and that the rows must therefore have. It also says whether values get their types.
 	text text.Config
 
 	Block      bool   // each record is a block of several rows, instead of a single row

@@ -37,7 +37,7 @@ func TestAgainstServer(t *testing.T) {
 		{"values", testRowsMatchToJSON}, {"refusals", testTapErrors}, {"query", testQueryResumes}, {"cursors", testResumeWithEachCursorType}, {"equal values", testEqualCursorValues},
 		{"late commits", testLateCommits}, {"second runs", testRerunsReadOnlyNewRows}, {"lag", testLag}, {"crashes", testReplayAfterCrash},
 		{"corrections", testReplayPicksUpCorrections}, {"large rows", testOversizedRowIsSkipped}, {"operators", testOperatorsOutsideSearchPath}, {"risks", testOrderingWarnings},
-		{"letter case", testLetterCaseOfColumns}, {"NaN before a function", testNaNBeforeAFunctionIsRejected},
+		{"letter case", testLetterCaseOfColumns}, {"typed values", testValuesKeepTheirTypes},
 		{"variables", testQueryVariables}, {"copies", testTapToSinkRoundTrip}, {"nulls", testSinkStoresJSONNull}, {"swaps", testReplacedTableIsReported}, {"acked blocks", testAckedBlocksAreNotRefreshed},
 		{"changed ties", testChangedTiesCauseReset}, {"locked partition", testLockedPartition}, {"totals", testTotalsGetEachRowOnce},
 		{"upserted fields", testMissingUpsertedFieldIsRejected}, {"new table", testSinkChoosesColumnTypes},

@@ -8,7 +8,6 @@ package postgres
 import (
 	"bytes"
 	"context"
-	"regexp"
 	"slices"
 
 	"github.com/jackc/pgx/v5/pgtype"
@@ -53,8 +52,6 @@ type resultColumn struct {
 	typeMod    int32 // pg_attribute.atttypmod, such as the digits of a numeric
 	format     jsonFormat
 	jsonPrefix []byte // the JSON that precedes the value: a brace or comma, the quoted name and a colon
-	// reachesFunction is set if a function may get the column, and would take its NaN for text.
-	reachesFunction bool
 }
 
 // selectExpr returns the expression that selects the column. The caller must give the table or subquery in the FROM
@@ -94,7 +91,6 @@ func (s *session) newRowEncoder(ctx context.Context, sql string) (e rowEncoder, 
 	}
 	for i, field := range fields {
 		e[i].field, e[i].jsonPrefix = field, append(rawjson.Normal.AppendQuoted([]byte{','}, []byte(field)), ':')
-		e[i].reachesFunction = text.MayLoseType(s.text, field)
 	}
 	if why := text.MissingUpsertedField(s.text, "schema", e.describeColumns()); why != "" {
 		return nil, text.BadDataErrorf("it %s", why)
@@ -122,26 +118,8 @@ func (e rowEncoder) selectList() (list []string) {
 	return list
 }
 
-// firstUserOID is the lowest OID of a type that is not built in, such as a composite or an array of a domain.
-const firstUserOID = 16384
-
-// numberContainerOIDs are the built-in types whose items may be NaN or infinity.
-var numberContainerOIDs = []uint32{
-	pgtype.Float4ArrayOID, pgtype.Float8ArrayOID, pgtype.NumericArrayOID, pgtype.RecordOID, pgtype.RecordArrayOID,
-}
-
-// nonFiniteItem matches NaN or infinity within an array or an object, as to_json writes it.
-var nonFiniteItem = regexp.MustCompile(`[\[,:]("(?:NaN|-?Infinity)")[,\]}]`)
-
-// hasNonFiniteItem reports whether a value may contain NaN or infinity. A composite's text "NaN" looks the same.
-func (c *resultColumn) hasNonFiniteItem(value []byte) bool {
-	return (c.typeOID >= firstUserOID || slices.Contains(numberContainerOIDs, c.typeOID)) && nonFiniteItem.Match(value)
-}
-
-const nonFiniteRemedy = "replace the value in a view or a query"
-
 // appendRow appends a row to b as a JSON object. The values are in the text format of Postgres, and nil is NULL.
-func (e rowEncoder) appendRow(b []byte, values [][]byte) ([]byte, error) {
+func (e rowEncoder) appendRow(b []byte, values [][]byte) []byte {
 	for i := range e {
 		b = append(b, e[i].jsonPrefix...)
 		switch v, format := values[i], e[i].format; {
@@ -150,10 +128,6 @@ func (e rowEncoder) appendRow(b []byte, values [][]byte) ([]byte, error) {
 		// A finite number ends in a digit. NaN and Infinity end in a letter, and become strings because JSON lacks them.
 		case format == formatNumber && v[len(v)-1] <= '9':
 			b = append(b, v...)
-		case format == formatNumber && e[i].reachesFunction:
-			return nil, text.NonFiniteError(e[i].name, v, nonFiniteRemedy)
-		case e[i].reachesFunction && e[i].hasNonFiniteItem(v):
-			return nil, text.NonFiniteError(e[i].name, nonFiniteItem.FindSubmatch(v)[1], nonFiniteRemedy)
 		case format == formatBool && v[0] == 't':
 			b = append(b, "true"...)
 		case format == formatBool:
@@ -166,7 +140,7 @@ func (e rowEncoder) appendRow(b []byte, values [][]byte) ([]byte, error) {
 			b = rawjson.Normal.AppendQuoted(b, v) // The server has already checked that v is valid UTF-8.
 		}
 	}
-	return append(b, '}'), nil
+	return append(b, '}')
 }
 
 // appendTimestamp converts 2026-03-01 12:00:00+00 to "2026-03-01T12:00:00+00:00" and appends it. A timestamp

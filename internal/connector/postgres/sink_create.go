@@ -1,8 +1,8 @@
 package postgres
 
-// This file creates a missing table. A column that holds a JSON field gets the type that the source states for that field, provided
-// that the first rows fit it, since a role may have changed the field. Otherwise the JSON of those rows decides. Such a table is
-// therefore created only when rows arrive.
+// This file creates a missing table. A column that holds a JSON field gets the type of its typed values in the first rows. Failing
+// that, it gets the type that the source states for that field, provided that the rows fit it, since a role may have changed the
+// field. Otherwise the JSON of those rows decides. Such a table is therefore created only when rows arrive.
 
 import (
 	"bytes"
@@ -17,6 +17,7 @@ import (
 	"weir/internal/connector/parquet/coltype"
 	"weir/internal/connector/table"
 	"weir/internal/expr/jq"
+	"weir/internal/record/docbuffer"
 	"weir/stream"
 )
 
@@ -61,37 +62,92 @@ func (s *sink) chooseFieldTypes(ctx context.Context) (map[string]string, error) 
 	if s.writing == nil {
 		return nil, errAwaitsRows
 	}
-	types, stated, lines := make(map[string]string), s.statedTypes(ctx), sampleObjects(s.writing)
+	types, stated, rows := make(map[string]string), s.statedTypes(ctx), sampleObjects(s.writing)
 	for _, c := range fields {
 		var values [][]byte
 		path := fieldpath.Parse(c.JSON)
-		for _, line := range lines {
-			if value := path.Find(line); len(value) > 0 && jq.KindOf(value) != jq.Null {
+		for _, row := range rows {
+			if value := path.Find(row.text); len(value) > 0 && jq.KindOf(value) != jq.Null {
 				values = append(values, value)
 			}
 		}
-		if types[c.Name] = typeOfJSON(values); stated[c.JSON] == "json" {
+		ofValues := typeOfTypedValues(rows, path)
+		source, isStated := sourceTypes[stated[c.JSON]]
+		switch isNarrowerFloat := ofValues == "double precision" && source.name == "real"; {
+		case ofValues != "" && !isNarrowerFloat:
+			types[c.Name] = ofValues
+		case stated[c.JSON] == "json":
 			types[c.Name] = "jsonb"
-		} else if source, isKnown := sourceTypes[stated[c.JSON]]; isKnown && s.fits(ctx, values, source) {
+		case isStated && s.fits(ctx, values, source):
 			types[c.Name] = source.name
+		default:
+			types[c.Name] = typeOfJSON(values)
 		}
 	}
 	return types, nil
 }
 
-func sampleObjects(records []stream.Record) (lines [][]byte) {
+// A sampleRow is a JSON object. If it has had typed values, typed is the line with their references.
+type sampleRow struct {
+	text, typed []byte
+	buffers     *docbuffer.Set
+}
+
+func sampleObjects(records []stream.Record) (rows []sampleRow) {
 	for i := range records {
 		parts := [][]byte{records[i].Body}
 		if !records[i].IsIndivisible() {
 			parts = bytes.Split(records[i].Body, []byte("\n"))
 		}
-		for _, line := range parts {
-			if line = jsonl.Trim(line); len(lines) < maxSampleRows && jsonl.Valid(line) && line[0] == '{' {
-				lines = append(lines, line)
+		for k, line := range parts {
+			if line = jsonl.Trim(line); len(rows) < maxSampleRows && jsonl.Valid(line) && line[0] == '{' {
+				typed, buffers := records[i].Buffers.BeforeConversion(k)
+				rows = append(rows, sampleRow{line, typed, buffers})
 			}
 		}
 	}
-	return lines
+	return rows
+}
+
+// typeOfTypedValues returns the type that all values of a field have, of which only numbers may be plain. It is "" if there is none.
+func typeOfTypedValues(rows []sampleRow, path fieldpath.Path) (common string) {
+	hasPlainNumber := false
+	for _, row := range rows {
+		v, isTyped := row.buffers.TypedValue(path.Find(row.typed))
+		switch plain := path.Find(row.text); {
+		case len(plain) == 0 || jq.KindOf(plain) == jq.Null, isTyped && strings.HasSuffix(string(v.Text), "infinity"):
+		case !isTyped && (jq.KindOf(plain) == jq.Number || spellsNonFinite(plain)):
+			hasPlainNumber = true
+		case typeOfValue(v) == "" || common != "" && common != typeOfValue(v):
+			return ""
+		default:
+			common = typeOfValue(v)
+		}
+	}
+	if hasPlainNumber && common != "numeric" && common != "double precision" {
+		return ""
+	}
+	return common
+}
+
+// typeOfValue returns the type that holds a typed value exactly, or "".
+func typeOfValue(v docbuffer.Value) string {
+	switch t := coltype.TypeOfValue(v); {
+	case v.Type == docbuffer.Time && t == nil: // Parquet has no offsets but that of UTC.
+		return "timetz"
+	case t == nil:
+		return ""
+	case t.Kind == coltype.KindDecimal:
+		return "numeric"
+	case t.Kind == coltype.KindTimeTZ && t.SecondDigits == 0:
+		return "timetz"
+	case t.Kind == coltype.KindBlob && v.Spelling == docbuffer.AsPostgres:
+		return "bytea"
+	case t.Arrow.DurationTick == time.Microsecond:
+		return "interval"
+	default:
+		return sourceTypes[t.TypeName()].name
+	}
 }
 
 // statedTypes returns the type of each field on which the taps upstream agree, without the digits of a decimal.

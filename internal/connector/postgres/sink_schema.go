@@ -80,6 +80,7 @@ func (s *sink) buildStatements(ctx context.Context) (stmts sinkStatements, err e
 		// to know three things: whether to keep the value as JSON, whether any bytes are allowed, and whether NULL is forbidden.
 		s.SetColumnType(i, typ.isJSON() && c.Header == "", typ.name == "bytea", typ.notNull)
 		s.SetHoldsNaN(i, slices.Contains([]string{"real", "double precision", "numeric"}, typ.name))
+		s.SetIsInterval(i, typ.name == "interval")
 		if !typ.supportsCopy {
 			stmts.copy = ""
 		}

@@ -14,6 +14,7 @@ import (
 
 	"weir/internal/connector/text"
 	"weir/internal/record/linelimit"
+	"weir/internal/record/rowtype"
 	"weir/stream"
 )
 
@@ -97,6 +98,7 @@ type queryReader struct {
 	tap     *queryTap
 	pos     queryPosition // zero if there was no earlier reader and the query has not run yet
 	fetched bool          // the query does not need to run any more
+	rowType *rowtype.Row  // of the result
 	posBuf  []byte        // reused for the position that Next returns
 }
 
@@ -124,7 +126,8 @@ func (r *queryReader) Next(ctx context.Context) (stream.Out, stream.Position, er
 		if r.rowsFramed > r.pos.Taken { // otherwise an earlier reader emitted this record, and it was acked
 			r.pos.Taken = r.rowsFramed
 			r.posBuf = r.pos.appendTo(r.posBuf[:0])
-			return stream.Out{Body: body}, r.posBuf, nil
+			body, buffers := r.rowType.Mark(body, nil)
+			return stream.Out{Body: body, Buffers: buffers}, r.posBuf, nil
 		}
 	}
 	return stream.Out{}, nil, io.EOF
@@ -179,6 +182,9 @@ func (r *queryReader) fetchResult(ctx context.Context, s *session) (resultFinger
 	if err != nil {
 		return resultFingerprint{}, err
 	}
+	if r.rowType, err = s.rowType(ctx, encoder); err != nil {
+		return resultFingerprint{}, err
+	}
 	// If a column has a type that weir cannot convert to JSON itself, wrap the query so that the server applies to_json.
 	if slices.ContainsFunc(encoder, func(c resultColumn) bool { return c.format == formatViaToJSON }) {
 		sql = "SELECT " + strings.Join(encoder.selectList(), ", ") + " FROM (" + sql + "\n) r"
@@ -191,9 +197,7 @@ func (r *queryReader) fetchResult(ctx context.Context, s *session) (resultFinger
 	var line []byte
 	result := s.conn.ExecParams(ctx, sql, nil, nil, nil, nil)
 	for result.NextRow() {
-		if line, err = encoder.appendRow(line[:0], result.Values()); err != nil {
-			return resultFingerprint{}, err
-		}
+		line = encoder.appendRow(line[:0], result.Values())
 		sum = crc32.Update(sum, crcTable, line)
 		if err := r.add(nil, line); err != nil { // nil: only the rows of a table are buffered with a key
 			return resultFingerprint{}, err

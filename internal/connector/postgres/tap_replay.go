@@ -14,6 +14,7 @@ import (
 	"fmt"
 	"math"
 
+	"weir/internal/connector/text"
 	"weir/stream"
 )
 
@@ -36,8 +37,17 @@ func (r *tableReader) replayNextPage(ctx context.Context) error {
 	r.pos = pos
 	r.isLastPage = lastInRound
 	r.recordFramer.lastKey = append(r.recordFramer.lastKey[:0], pos.lastKey...)
-	if r.isEmpty() || firstRecord >= r.journal.staleBelow {
-		return nil
+	if !r.isEmpty() && text.MarksTypes(r.text) { // The journal has only the rows' JSON.
+		err = r.runTxWithRetry(ctx, func(ctx context.Context) error {
+			name, err := r.resolveTable(ctx)
+			if err == nil {
+				_, err = r.describeRows(ctx, name)
+			}
+			return err
+		})
+	}
+	if err != nil || r.isEmpty() || firstRecord >= r.journal.staleBelow {
+		return err
 	}
 	return r.runTxWithRetry(ctx, r.refreshPage)
 }

@@ -213,11 +213,20 @@ func (info *tableInfo) pageSQL(encoder rowEncoder, limit int64) (selectList, suf
 	return strings.Join(columns, ", "), suffix, keyIndexes
 }
 
+// describeRows returns the encoder for the table's rows, and sets r.bufferedType.
+func (r *tableReader) describeRows(ctx context.Context, quotedName string) (rowEncoder, error) {
+	encoder, err := r.newRowEncoder(ctx, "SELECT * FROM "+quotedName)
+	if err == nil {
+		r.bufferedType, err = r.rowType(ctx, encoder)
+	}
+	return encoder, err
+}
+
 // fetchRows runs the statement of a page, and calls add for each row. Among rows with equal keys, only the last is passed
 // with its key, and the others with an empty one. The reader's position thus advances to a key only after all rows with
 // that key, and resuming after the key skips none of them.
 func (r *tableReader) fetchRows(ctx context.Context, filter *rowFilter, limit int64, add func(key, line []byte) error) error {
-	encoder, err := r.newRowEncoder(ctx, "SELECT * FROM "+r.info.quotedName)
+	encoder, err := r.describeRows(ctx, r.info.quotedName)
 	if err != nil {
 		return err
 	}
@@ -237,10 +246,7 @@ func (r *tableReader) fetchRows(ctx context.Context, filter *rowFilter, limit in
 				return err
 			}
 		}
-		var err error
-		if line, err = encoder.appendRow(line[:0], values); err != nil {
-			return err
-		}
+		line = encoder.appendRow(line[:0], values)
 		key = key[:0]
 		for n, i := range keyIndexes {
 			if values[i] == nil {

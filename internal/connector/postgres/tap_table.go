@@ -11,6 +11,7 @@ import (
 	"weir/internal/connector"
 	"weir/internal/connector/badinput"
 	"weir/internal/record/linelimit"
+	"weir/internal/record/rowtype"
 	"weir/stream"
 )
 
@@ -163,12 +164,13 @@ type tableReader struct {
 	// pos is the position after the last record that was built from the buffered rows. A replay begins at the start of a page,
 	// so pos may be earlier than nextToEmit. The records in between are built and discarded.
 	pos            tablePosition
-	pageRowLimit   int64     // LIMIT of the next page
-	isLastPage     bool      // the row buffer holds the last rows of the round
-	roundStartedAt time.Time // zero if this reader has not started a round
-	warningsLogged bool      // the warnings about the table were logged
-	hasHistory     bool      // an earlier generation has read rows
-	posBuf         []byte    // reused for the position that Next returns
+	bufferedType   *rowtype.Row // of the buffered rows
+	pageRowLimit   int64        // LIMIT of the next page
+	isLastPage     bool         // the row buffer holds the last rows of the round
+	roundStartedAt time.Time    // zero if this reader has not started a round
+	warningsLogged bool         // the warnings about the table were logged
+	hasHistory     bool         // an earlier generation has read rows
+	posBuf         []byte       // reused for the position that Next returns
 }
 
 // Next implements stream.Reader.
@@ -189,7 +191,8 @@ func (r *tableReader) Next(ctx context.Context) (stream.Out, stream.Position, er
 		// ErrGap reports that this record number has no record.
 		return stream.Out{}, r.posBuf, stream.ErrGap
 	}
-	return stream.Out{Body: body}, r.posBuf, nil
+	body, buffers := r.bufferedType.Mark(body, nil)
+	return stream.Out{Body: body, Buffers: buffers}, r.posBuf, nil
 }
 
 // readRecord returns the body of record number nextToEmit, skipping any earlier records. The body is empty if the

@@ -10,7 +10,6 @@ import (
 	"weir/internal/connector"
 	"weir/internal/connector/badinput"
 	"weir/internal/connector/postgres/postgresconfig"
-	"weir/internal/connector/text"
 	"weir/stream"
 )
 
@@ -201,7 +200,7 @@ func testLetterCaseOfColumns(d *testDatabase) {
 	}
 	settings := &postgresconfig.LookupSettings{URL: connector.URL("postgres://reader:hidden@" + d.server.Addr + "/postgres"), Table: "spelled"}
 	for column, want := range map[string]string{"ID": `{"Id":7,`, "ab": `it has the columns "Ab" and "AB", which both match "ab"`} {
-		lookup, err := Driver{}.OpenLookup(settings, column, text.FunctionFields{})
+		lookup, err := Driver{}.OpenLookup(settings, column, false)
 		d.must(err)
 		var got string
 		if err := lookup.Select(d.Context(), []string{"7"}, func(_ int, row []byte) error { got = string(row); return nil }); err != nil {
@@ -209,37 +208,6 @@ func testLetterCaseOfColumns(d *testDatabase) {
 		}
 		if lookup.Close(); !strings.Contains(got, want) {
 			d.Errorf("a lookup by %s got %s, want %s", column, got, want)
-		}
-	}
-}
-
-func testNaNBeforeAFunctionIsRejected(d *testDatabase) {
-	d.exec(`CREATE TYPE reading AS (value float8);
-		CREATE TABLE inexact (n bigint PRIMARY KEY, nan float8, long numeric, word text, list real[], pair reading);
-		INSERT INTO inexact VALUES (1, 'NaN', 1.234567890123456789, 'NaN', '{1,-Infinity}', '(NaN)')`)
-	for _, cfg := range []Config{{Table: "inexact"}, {Query: "TABLE inexact"}} {
-		cfg.text = text.WithFunctionFields(text.Config{}, text.FunctionFields{Names: []string{"long", "word"}})
-		d.openAndRead(cfg, nil, 1)
-
-		cfg.text = text.WithFunctionFields(text.Config{}, text.FunctionFields{All: true})
-		r, err := d.newTap(cfg).Open(d.Context(), "", nil)
-		if err == nil {
-			_, _, err = d.readLines(r, 1)
-			r.Close()
-		}
-		if want := `"nan" has the value NaN`; !strings.Contains(fmt.Sprint(err), want) || stream.ExitCode(err) != 78 {
-			d.Errorf("got %v, want exit code 78 and %q", err, want)
-		}
-	}
-	settings := &postgresconfig.LookupSettings{URL: connector.URL("postgres://reader:hidden@" + d.server.Addr + "/postgres"), Table: "inexact"}
-	for column, want := range map[string]string{
-		"nan": "has the value NaN,", "list": "has the value -Infinity,", "pair": "has the value NaN,", "word": "<nil>",
-	} {
-		lookup, err := Driver{}.OpenLookup(settings, "n", text.FunctionFields{Names: []string{column}})
-		d.must(err)
-		err = lookup.Select(d.Context(), []string{"1"}, func(int, []byte) error { return nil })
-		if lookup.Close(); !strings.Contains(fmt.Sprint(err), want) || err != nil && stream.ExitCode(err) != 78 {
-			d.Errorf("a lookup whose column %s reaches a function got %v, want %s", column, err, want)
 		}
 	}
 }

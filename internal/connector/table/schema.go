@@ -74,6 +74,9 @@ func (s Schema) SetColumnType(i int, isJSON, isBinary, notNull bool) {
 // SetHoldsNaN records whether column i has a type of numbers that includes NaN.
 func (s Schema) SetHoldsNaN(i int, holdsNaN bool) { s.extractor.columns[i].holdsNaN = holdsNaN }
 
+// SetIsInterval records whether column i holds durations.
+func (s Schema) SetIsInterval(i int, isInterval bool) { s.extractor.columns[i].isInterval = isInterval }
+
 // IsUpsert reports whether a line updates the existing row that has its key.
 func (s Schema) IsUpsert() bool { return len(s.Upsert) > 0 }
 

@@ -12,7 +12,9 @@ import (
 	"unicode/utf8"
 
 	"weir/internal/base/fieldpath"
+	"weir/internal/connector/parquet/coltype"
 	"weir/internal/expr/jq"
+	"weir/internal/record/docbuffer"
 	"weir/stream"
 )
 
@@ -55,6 +57,7 @@ type columnSource struct {
 	isBinaryType bool // the column accepts any bytes, so the line is stored unchanged
 	notNull      bool // the column is NOT NULL; if it has a JSON type, null is stored as a JSON value
 	holdsNaN     bool // otherwise NaN is a missing value
+	isInterval   bool
 
 	path fieldpath.Path // Column.JSON in parsed form: the path of the field within the line
 	// filterIndex says which of jqMachine's filters selects the column's field. Only a top-level field has a filter,
@@ -157,7 +160,7 @@ func (e *valueExtractor) extractValues(ctx context.Context, r *Row) (_ []Value, 
 			}
 			v.Text = e.buf[start:]
 			if r.buffers != nil && !c.isJSONType {
-				v = e.restoreNonFinite(i, v, r)
+				v = e.restoreType(i, v, r)
 			}
 		}
 		// Reject a row whose key is missing or empty. In a unique key, NULL differs from every value, even from another NULL,
@@ -187,14 +190,29 @@ func (e *valueExtractor) findRaw(i int, line []byte) []byte {
 	return e.columns[i].path.FindRaw(line)
 }
 
-// restoreNonFinite returns the value v of column i as a number, if it stands for an infinity, or for a NaN that the column can hold.
-func (e *valueExtractor) restoreNonFinite(i int, v Value, r *Row) Value {
-	f, isNonFinite := r.buffers.NonFiniteAt(int(r.Line), func(line []byte) []byte { return e.findRaw(i, line) })
+// restoreType returns the value v of column i in the form that the database takes, where the JSON of its type is another: for an
+// infinity, for a NaN that the column can hold, and for a duration.
+func (e *valueExtractor) restoreType(i int, v Value, r *Row) Value {
+	c := &e.columns[i]
+	mayDiffer := v.Kind == jq.Null && c.holdsNaN || bytes.HasSuffix(v.Text, []byte("Infinity")) || c.isInterval
+	line, buffers := r.buffers.BeforeConversion(int(r.Line))
+	if !mayDiffer || buffers == nil {
+		return v
+	}
+	raw := e.findRaw(i, line)
+	typed, _ := buffers.TypedValue(raw)
+	isNumber := typed.Type == docbuffer.Decimal || buffers.Lookup(raw) != nil && buffers.Lookup(raw).Kind == docbuffer.Number
 	switch {
-	case isNonFinite && !math.IsNaN(f):
+	case isNumber && v.Kind == jq.Null && c.holdsNaN:
+		return Value{Kind: jq.Number, Text: []byte("NaN")}
+	case isNumber && v.Kind != jq.Null:
 		v.Kind = jq.Number
-	case isNonFinite && e.columns[i].holdsNaN:
-		v = Value{Kind: jq.Number, Text: []byte("NaN")}
+	case typed.Type == docbuffer.Duration && c.isInterval && typed.Spelling != docbuffer.AsPostgres:
+		if micros, isExact := coltype.Microseconds(typed); isExact {
+			const microsPerDay = 24 * 3600 * 1_000_000
+			return Value{Kind: jq.String, Text: fmt.Appendf(nil, "%+d days %+d microseconds", micros/microsPerDay, micros%microsPerDay)}
+		}
+		return Value{Kind: jq.String, Text: []byte("a duration with nanoseconds")} // The server rejects this, and would round the value.
 	}
 	return v
 }

@@ -12,6 +12,7 @@ import (
 	"weir/internal/base/wait"
 	"weir/internal/record/fieldprune"
 	"weir/internal/record/linelimit"
+	"weir/internal/record/rowtype"
 	"weir/stream"
 )
 
@@ -57,6 +58,8 @@ type Reader struct {
 	numberer     *lineNumberer     // nil if records get no line numbers
 	shortenSlice SliceShortener    // may be nil
 	sliceNames   *lineNumberer     // shortens the names of files for the marks of slices; nil for text
+	typedSource  TypedSource       // src, if its values get their types; otherwise nil
+	spans        []rowtype.Span    // scratch buffer of markTypes
 	pruneMarker  *pruneMarker      // marks the blocks that later roles may prune; may be nil
 	columnGate   *fieldprune.Gate  // knows which Parquet rows were pruned of unused columns; nil if none are
 	widener      *widener          // may be nil
@@ -88,6 +91,9 @@ func NewReader(c Config, src Source, r FramingRule, bytesBefore int64) *Reader {
 	reader.pruneMarker = newPruneMarker(c, r)
 	reader.columnGate, reader.widener = c.readColumns.Gate, newWidener(c, src)
 	reader.hive = c.hive
+	if c.marksTypes {
+		reader.typedSource, _ = src.(TypedSource)
+	}
 	if DecodesLines(c) {
 		reader.decoder = &charsetDecoder{cfg: WithSharedWarnings(c), readRaw: src.Read, src: src}
 		reader.readDecoded = reader.decoder.read
@@ -202,6 +208,7 @@ func (r *Reader) Next(ctx context.Context) (stream.Out, stream.Position, error) 
 					return stream.Out{}, nil, err
 				}
 			}
+			r.markTypes(&out, n)
 			pos := r.advance(n, raw)
 			if r.skipBlank && jsonl.IsBlank(out.Body) {
 				// ErrGone tells the caller to use up the record's sequence number without sending anything.

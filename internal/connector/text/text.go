@@ -130,8 +130,7 @@ type Config struct {
 	hasStandby     *atomic.Bool       // set while the tap runs, if another node has the same files although Shared is not set
 	tracking       FileTracking
 	upsertedFields []UpsertedField
-	functionFields FunctionFields
-	typeCheck      TypeCheck
+	marksTypes     bool // see WithTypedValues
 	rangeIndex     RangeIndexUse
 	buffers        BufferUse      // see WithBuffers
 	sliceRows      int            // the most rows in a slice of a Parquet file; 0 unless the records are slices

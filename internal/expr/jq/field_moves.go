@@ -1,20 +1,14 @@
 package jq
 
-// A function gets the type of a column by its name. This file finds the fields of a line whose values a filter may output under
-// another name, or compute with. Like the analysis in field_reads.go, it gives up on any construct that it does not recognize.
+// A step passes on the buffers and the types of the fields that it only copies. This file finds the fields whose values a filter
+// may look at instead. Like the analysis in field_reads.go, it gives up on any construct that it does not recognize.
 
 import "github.com/itchyny/gojq"
-
-// MovedFields returns the top-level fields whose values may affect an output of filter, other than by staying in a field of
-// the same name or by deciding a condition. isKnown is false if that may be true of any field.
-func MovedFields(filter string) (names []string, isKnown bool) {
-	return new(moveAnalyzer).analyze(filter)
-}
 
 // InspectedFields returns the top-level fields of a line whose values may affect a filter in any way but by being copied to its
 // output. isKnown is false if that may be any field.
 func InspectedFields(filter string) (names []string, isKnown bool) {
-	return (&moveAnalyzer{countsInspection: true, isLastStage: true}).analyze(filter)
+	return (&moveAnalyzer{isLastStage: true}).analyze(filter)
 }
 
 func (m *moveAnalyzer) analyze(filter string) (names []string, isKnown bool) {
@@ -36,15 +30,12 @@ func (m *moveAnalyzer) analyze(filter string) (names []string, isKnown bool) {
 type moveAnalyzer struct {
 	moved readAnalyzer // visits each expression that does not keep the fields in place
 
-	countsInspection bool // moved also visits conditions and paths, but not a field that is only renamed in the last stage
-	isLastStage      bool // no later expression gets the outputs of the current one
+	isLastStage bool // no later expression gets the outputs of the current one
 }
 
 // inspect visits expressions that get the line, and whose outputs decide what happens to it.
 func (m *moveAnalyzer) inspect(queries ...*gojq.Query) {
-	if m.countsInspection {
-		m.moved.visitOperands(queries...)
-	}
+	m.moved.visitOperands(queries...)
 }
 
 // inspectPath is inspect for a path that is assigned or deleted. An entire field is not looked at.
@@ -103,8 +94,8 @@ func (m *moveAnalyzer) visitTerm(t *gojq.Term) (keepsFields bool) {
 	case t.Type == gojq.TermTypeObject:
 		for _, kv := range t.Object.KeyVals {
 			name, isConstant := constantKey(kv)
-			m.moved.markUnknownUnless(isConstant || !m.countsInspection) // The name may be computed from any field.
-			if kv.Val == nil {                                           // {a} is short for {a: .a}.
+			m.moved.markUnknownUnless(isConstant) // The name may be computed from any field.
+			if kv.Val == nil {                    // {a} is short for {a: .a}.
 				m.moved.markUnknownUnless(isConstant)
 			} else if field, isField := topLevelField(kv.Val); !isConstant || !isField || field != name && !m.isLastStage {
 				m.moved.visitOperands(kv.Val)

@@ -6,39 +6,6 @@ import (
 	"testing"
 )
 
-func TestMovedFields(t *testing.T) {
-	const unknown = "any field"
-	for filter, want := range map[string]string{
-		`.`:                                    "",
-		`select(.a > 0) | del(.b) | {a, c}`:    "",
-		`{a: .a, b: .c, d: (.e * 2), f: [.f]}`: "c e f",
-		`{(.a): .a}`:                           "a",
-		`.a = .b | .c |= floor | .d += .e`:     "b c d e",
-		`. + {a: (.b | floor)} + .c`:           "b c",
-		`.a as $x | .b = $x`:                   "a",
-		`if .a then .b = .c elif .d then {e: .f} else ., .g end`: "c f g",
-		`.a | to_entries`:             "a",
-		`{a}.a`:                       "a",
-		`{a} | .a`:                    "a",
-		`{row: .}`:                    unknown,
-		`{a} | {row: .}`:              unknown,
-		`. as $row | .a = $row.b`:     unknown,
-		`.[] |= tostring`:             unknown,
-		`with_entries(.key += "")`:    unknown,
-		`.a = .[.b]`:                  unknown,
-		`def del(f): {b: f}; del(.a)`: unknown,
-	} {
-		names, isKnown := MovedFields(filter)
-		got := strings.Join(names, " ")
-		if !isKnown {
-			got = unknown
-		}
-		if got != want {
-			t.Errorf("%s moves %q, want %q", filter, got, want)
-		}
-	}
-}
-
 func TestNonFiniteTextIsNotMisusedAsNumber(t *testing.T) {
 	for filter, fails := range map[string]bool{
 		`.nan * 2`: true, `2 * .low`: true, `.low > 0`: true, `0 < .low`: true, `[.low, 1] | max`: true, `[1, .low] | sort`: true,

@@ -9,6 +9,7 @@ import (
 	"unicode/utf8"
 
 	"weir/internal/connector"
+	"weir/internal/record/rowtype"
 )
 
 // maxCacheBytes is the size at which the row cache is cleared.
@@ -26,6 +27,7 @@ type cachedTable struct {
 	mu        sync.Mutex
 	db        connector.LookupTable
 	rows      map[string]string // by the requested key
+	rowType   *rowtype.Row
 	sizeBytes int
 	clearedAt time.Time
 }
@@ -48,7 +50,7 @@ func (c *cachedTable) Find(ctx context.Context, keys []string) (Rows, error) {
 		}
 	}
 	if len(uncached) == 0 {
-		return Rows{byKey: found}, nil
+		return Rows{Type: c.rowType, byKey: found}, nil
 	}
 	selected := make(map[string]string)
 	selectedBytes := 0
@@ -68,10 +70,13 @@ func (c *cachedTable) Find(ctx context.Context, keys []string) (Rows, error) {
 	if err != nil {
 		return Rows{}, err
 	}
+	if db, isTyped := c.db.(connector.TypedLookupTable); isTyped {
+		c.rowType = db.RowType().Respelled(c.keyFields)
+	}
 	maps.Copy(found, selected)
 	maps.Copy(c.rows, selected)
 	c.sizeBytes += selectedBytes
-	return Rows{byKey: found}, nil
+	return Rows{Type: c.rowType, byKey: found}, nil
 }
 
 // Run waits until ctx is cancelled, and then closes the database connection.

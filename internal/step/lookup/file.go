@@ -19,6 +19,7 @@ import (
 	"weir/internal/base/platform"
 	"weir/internal/base/wait"
 	"weir/internal/connector/file/read"
+	"weir/internal/connector/file/read/inputfile"
 	"weir/internal/connector/text"
 	"weir/internal/expr/jq"
 	"weir/stream"
@@ -182,7 +183,6 @@ func (f *fileTable) load(ctx context.Context, previous os.FileInfo) error {
 func (f *fileTable) readRows(ctx context.Context) (Rows, error) {
 	// Read blocks of JSON lines, to which the tap also converts CSV.
 	cfg := text.Config{Block: true, CSV: f.spec.CSV, Dialect: f.spec.Dialect, JSON: !f.spec.CSV, RecordMax: f.maxRecordBytes, Log: f.log}
-	cfg = text.WithFunctionFields(cfg, text.FunctionFields{All: f.spec.reachesFunction})
 	cfg = text.WithRangeIndex(cfg, text.ReadRangeIndex)
 	if f.spec.upserted != nil {
 		// The header may spell a field of the key differently. If it lacks that field, no row has the key.
@@ -228,7 +228,12 @@ func (f *fileTable) readRows(ctx context.Context) (Rows, error) {
 	if count > 0 && len(builder.rows.byKey) == 0 {
 		return Rows{}, newTableError("no row of %s has the key %s: the first is %.120s", f.path, f.spec.Key, firstRow)
 	}
-	return builder.rows, nil
+	if !f.spec.marksTypes {
+		return builder.rows, nil
+	}
+	rowType, err := inputfile.RowTypeOf(cfg, f.path)
+	builder.rows.Type = rowType.Respelled(builder.keyFields)
+	return builder.rows, err
 }
 
 // formatHint suggests a fix if the first row of a file is not a JSON object.

@@ -12,6 +12,7 @@ import (
 
 	"weir/internal/base/fieldpath"
 	"weir/internal/expr/jq"
+	"weir/internal/record/rowtype"
 	"weir/internal/step/kind"
 )
 
@@ -87,6 +88,9 @@ func trimPadding(cell string) (string, bool) {
 
 // Rows is the content of a lookup file. It maps keys to the JSON text of their rows.
 type Rows struct {
+	// Type gives the rows, which are plain JSON, their typed values. It may be nil.
+	Type *rowtype.Row
+
 	byKey map[string]string
 	// padded is a secondary index for keys in which a CSV cell matches paddedNumber. It maps the key with the padding
 	// trimmed to the original keys.

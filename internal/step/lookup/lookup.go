@@ -38,13 +38,13 @@ type Spec struct {
 	Refresh time.Duration `json:",omitempty"`
 
 	upserted *[]text.UpsertedField // a pointer, so that Specs stay comparable
-	// reachesFunction is set if a function may get the rows. It would take their NaN and infinity for text.
-	reachesFunction bool
+	// marksTypes is set if a role downstream can use the typed values of Parquet or Postgres.
+	marksTypes bool
 }
 
-// WithFunctionFields returns a copy of s for a step whose outputs reach a function in those fields.
-func WithFunctionFields(s Spec, fields text.FunctionFields) *Spec {
-	s.reachesFunction = fields.Has(s.Into)
+// WithTypedValues returns a copy of s whose Rows have their types, if those are used.
+func WithTypedValues(s Spec, areUsed bool) *Spec {
+	s.marksTypes = areUsed
 	return &s
 }
 
@@ -111,7 +111,7 @@ func openDatabase(s *Spec, dir string) (connector.LookupTable, error) {
 		if err != nil {
 			return nil, err
 		}
-		return driver.OpenLookup(s.Postgres, s.Column(), text.FunctionFields{All: s.reachesFunction})
+		return driver.OpenLookup(s.Postgres, s.Column(), s.marksTypes)
 	}
 	driver, err := sqliteconfig.Slot.Driver()
 	if err != nil {

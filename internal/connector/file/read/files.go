@@ -38,6 +38,7 @@ import (
 	"weir/internal/connector/parquet"
 	"weir/internal/connector/text"
 	"weir/internal/record/fieldprune"
+	"weir/internal/record/rowtype"
 	"weir/stream"
 )
 
@@ -249,6 +250,8 @@ type multiFileSource struct {
 	atLineEnd     bool            // those bytes end with a complete line
 	finishedSizes []int64         // text sizes of paths[posIndex:readIndex]
 
+	// rowTypes has the types of those among paths[posIndex:readIndex+1] that have typed values, by index.
+	rowTypes map[int]*rowtype.Row
 	// binaryValues belongs to paths[binaryIndex], which was opened last. It outlives file, whose last text may not be consumed yet.
 	binaryValues *text.BinaryValues
 	binaryIndex  int
@@ -387,6 +390,7 @@ func (s *multiFileSource) Read(ctx context.Context, p []byte) (int, error) {
 	for s.readIndex < len(s.paths) {
 		n, err := s.readCurrent(ctx, p)
 		if n > 0 {
+			s.recordRowType()
 			return n, nil // The next read repeats any error or EOF.
 		}
 		if err != nil && err != io.EOF {
@@ -519,6 +523,7 @@ func (s *multiFileSource) Consume(p []byte) stream.Position {
 // movePosToNextFile moves pos out of a finished file, to the start of the next one.
 func (s *multiFileSource) movePosToNextFile() {
 	s.finishedSizes = s.finishedSizes[1:]
+	delete(s.rowTypes, s.posIndex)
 	s.posIndex++
 	s.pos.Head = filepos.HeadChecksum{}
 	s.movePosToFileStart()

@@ -180,3 +180,28 @@ func TestBinaryMapKeysStayText(t *testing.T) {
 		t.Errorf("got %q, spelled as %q, %v", got.bodies, got.lines, got.err)
 	}
 }
+
+// A block may span files, whose columns of one name need not have one type.
+func TestTypedValuesChangeNoRecord(t *testing.T) {
+	dir := t.TempDir()
+	for name, columnType := range map[string]string{"a": "date", "b": "text", "c": "date"} {
+		rows := parquet.NewEncoding([]connector.Column{{Name: "day", Type: columnType}}).NewRowBuffer()
+		if err := rows.Add([]byte(`{"day":"2026-01-02"}`), nil); err != nil {
+			t.Fatal(err)
+		}
+		taptest.WriteFile(t, dir, name, string(taptest.Must(rows.Finish())))
+	}
+	read := func(marksTypes bool) binaryRecords {
+		tap := taptest.Must(NewGlobTap([]string{dir + "/*"}, text.WithTypedValues(text.Config{Block: true}, marksTypes)))
+		return readBinaryPartition(t, tap, taptest.Must(tap.Partitions(t.Context()))[0], nil)
+	}
+	plain, typed := read(false), read(true)
+	var isTyped []bool
+	for line := range strings.Lines(strings.Join(typed.bodies, "\n")) {
+		isTyped = append(isTyped, strings.Contains(line, "weir-typed:"))
+	}
+	hasSameRecords := slices.Equal(typed.lines, plain.lines) && slices.EqualFunc(typed.positions, plain.positions, slices.Equal)
+	if !hasSameRecords || len(typed.bodies) != 1 || !slices.Equal(isTyped, []bool{true, false, true}) {
+		t.Errorf("got %q, want one block like %q with types in the first and the last row", typed.bodies, plain.bodies)
+	}
+}

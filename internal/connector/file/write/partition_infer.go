@@ -120,7 +120,7 @@ func (s *partitionedSink) newValidator(r *stream.Record) connector.RowBuffer {
 	if !isReusable || !areFlatRowsOf(last, lines[min(1, len(s.sample.lines)):], buffers) {
 		provisional := s.newEncoding()
 		provisional.InferSchema(lines, buffers)
-		s.sample.validator = provisional.NewRowBuffer()
+		s.sample.validator = connector.NewValidator(provisional)
 	}
 	return s.sample.validator
 }

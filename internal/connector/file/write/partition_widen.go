@@ -124,7 +124,7 @@ type lateLines struct {
 // add copies a line that fits the encoding, and returns its size.
 func (l *lateLines) add(e connector.Encoding, line []byte, buffers *docbuffer.Set) (addedBytes int, _ error) {
 	if l.validator == nil || l.validator.Size() >= maxValidatorBytes {
-		l.validator = e.NewRowBuffer()
+		l.validator = connector.NewValidator(e)
 	}
 	if err := l.validator.Add(line, buffers); err != nil {
 		return 0, err

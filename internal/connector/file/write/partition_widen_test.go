@@ -109,6 +109,20 @@ func TestColumnsThatMustNotWiden(t *testing.T) {
 	}
 }
 
+func TestLateColumnsAreLimited(t *testing.T) {
+	tier.Slow(t)
+	var late strings.Builder
+	for i := range maxWidenings + 3 {
+		fmt.Fprintf(&late, "{\"id%d\":1}\n", i)
+	}
+	// Parquet also counts the first column.
+	for name, want := range map[string]int{"all.csv": 3, "all.parquet": 4} {
+		if rejected := writeBlocks(t, inferringConfig(t.TempDir()+"/"+name), true, `{"n":1}`, late.String()); rejected != want {
+			t.Errorf("%s has rejected %d lines, want %d", name, rejected, want)
+		}
+	}
+}
+
 // listingDisk is a crashDisk that finds the files in its only directory.
 type listingDisk struct{ *crashDisk }
 

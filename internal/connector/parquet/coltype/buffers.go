@@ -39,7 +39,7 @@ func JSONOfBuffer(b *docbuffer.Buffer) []byte {
 	return text
 }
 
-// resolveBuffers gives s and the fields within it the types of the buffers that they have observed. If those differ from each
+// resolveBuffers gives s and the fields within it the types of the buffers and typed values that they have observed. If those differ from each
 // other, or from the field's JSON values, they count as JSON too.
 func (s *Field) resolveBuffers(depth int) {
 	if buffers := s.observed.buffers; buffers != nil && !s.adoptBufferType(buffers, depth) {
@@ -51,6 +51,7 @@ func (s *Field) resolveBuffers(depth int) {
 			}
 		}
 	}
+	s.adoptTypeOfValues()
 	for _, f := range s.Fields {
 		f.resolveBuffers(depth + 1)
 	}
@@ -133,9 +134,10 @@ func (t ArrowTraits) Shape() []int {
 	return nil
 }
 
-// AdoptShapes gives s and each field within it the Shape that the traits of its path describe.
+// AdoptShapes gives s and each field within it the Shape, the time zone and the unit that the traits of its path describe.
 func (s *Field) AdoptShapes(path string, traitsByPath map[string]ArrowTraits) {
-	s.Shape = traitsByPath[path].Shape()
+	t := traitsByPath[path]
+	s.Shape, s.Arrow.TimeZone, s.Arrow.DurationTick = t.Shape(), t.TimeZone, t.DurationTick
 	if !s.hasValidShape() {
 		s.Shape = nil
 	}
@@ -152,6 +154,9 @@ func CommonTraits(a, b map[string]ArrowTraits) (map[string]ArrowTraits, error) {
 			t := a[path]
 			if t.ClassLabels != b[path].ClassLabels && t.ClassLabels != "" && b[path].ClassLabels != "" {
 				return nil, fmt.Errorf("the Parquet file and the new rows differ in the class labels of %s: move the file away", path)
+			}
+			if t.DurationTick != b[path].DurationTick {
+				return nil, fmt.Errorf("the Parquet file and the new rows differ in the unit of %s: move the file away", path)
 			}
 			if !t.unify(b[path]) {
 				if own.Extension == TensorExtension {

@@ -5,6 +5,8 @@ package coltype
 //
 //   - A timestamp that has only a converted type is an instant in UTC, although the Reader prints it without an offset.
 //   - An aggregate's sum that is named like an input column gets the widest type of that kind.
+//
+// The values outrank the input where they state another type: typed values always do, and with InputTable.AreValuesTyped all do.
 
 import (
 	"cmp"
@@ -103,7 +105,7 @@ func parseInputTable(input connector.InputTable) *Field {
 // InferField returns the type of a top-level field whose type in the input does not apply: that in earlier, which may be nil, or
 // else one that holds its values in lines.
 func InferField(lines [][]byte, buffers *docbuffer.Set, name string, earlier *Field) *Field {
-	return combineField(new(Field), observeLines(lines, buffers, true).Lookup(name), earlier.Lookup(name))
+	return combineField(new(Field), observeLines(lines, buffers, true).Lookup(name), earlier.Lookup(name), OriginInput)
 }
 
 // Combine returns the columns for the fields of sample lines, with the types that they have in inputs. The inputs need not agree
@@ -139,7 +141,11 @@ func Combine(lines [][]byte, buffers *docbuffer.Set, inputs []connector.InputTab
 	}
 	union.resolveLegacyTimestamps(earlier)
 	root := &Field{Kind: KindStruct, Origin: OriginInput}
-	root.addCombinedFields(union.Fields, sample, earlier)
+	origin := OriginInput
+	if len(inputs) > 0 && inputs[0].AreValuesTyped { // The input then only refines what the values state.
+		origin = originSample
+	}
+	root.addCombinedFields(union.Fields, sample, earlier, origin)
 	return root, nil
 }
 
@@ -166,44 +172,69 @@ func (s *Field) unify(other *Field) bool {
 	return s.Kind == other.Kind && slices.EqualFunc(s.Fields, other.Fields, func(a, b *Field) bool { return a.Name == b.Name && a.unify(b) })
 }
 
-// addCombinedFields adds the typed fields to s, followed by the other fields of sample. earlier may be nil.
-func (s *Field) addCombinedFields(typed []*Field, sample, earlier *Field) {
+// addCombinedFields adds the typed fields to s, followed by the other fields of sample. earlier may be nil. A type that comes from
+// the input gets the given origin.
+func (s *Field) addCombinedFields(typed []*Field, sample, earlier *Field, origin Origin) {
 	for _, f := range typed {
-		s.AddField(f.Name, combineField(f, cmp.Or(sample.Lookup(f.Name), new(Field)), earlier.Lookup(f.Name)))
+		s.AddField(f.Name, combineField(f, cmp.Or(sample.Lookup(f.Name), new(Field)), earlier.Lookup(f.Name), origin))
 	}
 	for _, f := range slices.Concat(cmp.Or(earlier, sample).Fields, sample.Fields) { // An existing output decides the order.
 		if seen := sample.Lookup(f.Name); seen != nil && s.Lookup(f.Name) == nil {
-			s.AddField(f.Name, combineField(new(Field), seen, earlier.Lookup(f.Name)))
+			s.AddField(f.Name, combineField(new(Field), seen, earlier.Lookup(f.Name), origin))
 		}
 	}
 }
 
 // combineField returns the type of a field from its type in the input, whose Kind may be empty, and its values in the sample.
 // earlier may be nil.
-func combineField(input, sample, earlier *Field) *Field {
+func combineField(input, sample, earlier *Field, origin Origin) *Field {
 	hasValues := sample.Kind != "" || sample.observed.nonFinite != nil || sample.observed.hasNaN
-	switch isUntyped := input.Kind == "" || input.Kind == KindNull && hasValues; {
+	statesType := sample.observed.isTyped || origin == originSample && sample.Kind != "" && sample.observed.typed.common == nil
+	isOutranked := statesType && (!input.hasClassOf(sample) || sample.Shape != nil)
+	switch isUntyped := input.Kind == "" || input.Kind == KindNull && hasValues || isOutranked; {
 	case isUntyped && earlier != nil && earlier.Kind != KindNull:
 		return earlier
 	case isUntyped:
 		sample.finishInference()
 		return sample
 	case input.Kind == sample.Kind && len(sample.Fields) > 0: // Roles may have added or removed nested fields too.
-		combined := &Field{Kind: input.Kind, Origin: OriginInput}
+		combined := &Field{Kind: input.Kind, Origin: origin}
 		remaining := slices.DeleteFunc(slices.Clone(input.Fields), func(f *Field) bool { return sample.Lookup(f.Name) == nil })
-		combined.addCombinedFields(remaining, sample, earlier)
+		combined.addCombinedFields(remaining, sample, earlier, origin)
 		if len(remaining) == len(input.Fields) && len(combined.Fields) == len(input.Fields) {
 			combined.Arrow = input.Arrow
 		}
 		return combined
 	}
-	input.markAsInput()
+	if input.Kind == KindTimestampTZ && sample.Kind == KindTimestampTZ {
+		input.Arrow.TimeZone = sample.Arrow.TimeZone
+	}
+	input.setOrigin(origin)
 	return input
 }
 
-func (s *Field) markAsInput() {
-	s.Origin = OriginInput
+// kindClasses maps a kind to that of a sample of its values, where the two differ.
+var kindClasses = map[Kind]Kind{
+	KindTinyint: KindBigint, KindSmallint: KindBigint, KindInteger: KindBigint,
+	KindUTinyint: KindBigint, KindUSmallint: KindBigint, KindUInteger: KindBigint, KindUBigint: KindBigint,
+	KindReal: KindDouble, KindFloat16: KindDouble, KindEnum: KindText, KindBytea: KindBlob, KindInt96: KindTimestamp, KindMap: KindStruct,
+}
+
+// hasClassOf reports whether the values of a sample have the type that a function gets for those of s, apart from their size.
+func (s *Field) hasClassOf(sample *Field) bool {
+	classOf := func(f *Field) Kind { return cmp.Or(kindClasses[f.Kind], f.Kind) }
+	switch {
+	case s.Kind == KindJSON, s.Kind == KindInterval, s.isLegacyTimestamp && sample.Kind == KindTimestamp:
+		return true
+	case s.Kind == KindUBigint && sample.Kind == KindDouble: // Integers above the range of a bigint count as doubles.
+		return sample.observed.numbers.fractionDigits == 0 && !sample.observed.isTyped
+	}
+	return classOf(s) == classOf(sample) && (s.Arrow.DurationTick == 0) == (sample.Arrow.DurationTick == 0)
+}
+
+func (s *Field) setOrigin(origin Origin) {
+	s.Origin = origin
 	for _, f := range s.Fields {
-		f.markAsInput()
+		f.setOrigin(origin)
 	}
 }

@@ -117,8 +117,8 @@ func appendSizedInteger(dst, text []byte, t format.IntType) ([]byte, bool) {
 	return binary.LittleEndian.AppendUint32(dst, uint32(n)), ok && n >= lowest && n < lowest+1<<t.BitWidth
 }
 
-// quietNaN is the NaN that numpy, Arrow and DuckDB produce. Go's own has one more bit set.
-var quietNaN = math.Float64frombits(0x7ff8 << 48)
+// QuietNaN is the NaN that numpy, Arrow and DuckDB produce. Go's own has one more bit set.
+var QuietNaN = math.Float64frombits(0x7ff8 << 48)
 
 // isNonFinite reports whether a JSON value is the string by which a tap spells NaN or an infinity.
 func isNonFinite(value []byte) bool {
@@ -133,7 +133,7 @@ func (s *Field) appendFloatValue(dst, value, text []byte, typeDeclared bool) (_ 
 	}
 	f, err := strconv.ParseFloat(string(text), bitSize)
 	if math.IsNaN(f) {
-		f = quietNaN
+		f = QuietNaN
 	}
 	switch {
 	case err != nil:

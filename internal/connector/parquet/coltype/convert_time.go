@@ -55,22 +55,38 @@ func (s *timeScanner) timeOfDay(maxHourDigits int) time.Duration {
 	return d
 }
 
-// skipUTC consumes an offset of zero, if there is one.
-func (s *timeScanner) skipUTC() { _ = s.skip("+00:00") || s.skip("+00") || s.skip("Z") }
+// offset consumes an offset from UTC, if there is one.
+func (s *timeScanner) offset() (offset time.Duration) {
+	isWest := s.skip("-")
+	if !isWest && !s.skip("+") {
+		s.skip("Z")
+		return 0
+	}
+	hours, _ := s.number("", 2, 2)
+	offset = time.Duration(hours) * time.Hour
+	for unit := time.Minute; unit >= time.Second && s.skip(":"); unit /= 60 {
+		n, _ := s.number("", 2, 2)
+		offset, s.hasFailed = offset+time.Duration(n)*unit, s.hasFailed || n > 59
+	}
+	if s.hasFailed = s.hasFailed || hours > 23; isWest {
+		return -offset
+	}
+	return offset
+}
 
 func (s *timeScanner) isComplete() bool { return !s.hasFailed && len(s.rest) == 0 }
 
-// parseTapTime parses a date in the spelling of a tap. If allowsTime is set, a time of day in UTC may follow.
+// parseTapTime parses a date in the spelling of a tap. If allowsTime is set, a time of day and an offset may follow.
 func parseTapTime(text []byte, allowsTime bool) (_ time.Time, ok bool) {
 	s := timeScanner{rest: text}
 	year, _ := s.number("", 4, maxYearDigits)
 	month, _ := s.number("-", 2, 2)
 	day, _ := s.number("-", 2, 2)
 	isBC := s.skip(" (BC)") || s.skip(" BC")
-	var clock time.Duration
+	var clock, offset time.Duration
 	if allowsTime && (s.skip(" ") || s.skip("T")) {
 		clock = s.timeOfDay(2)
-		s.skipUTC()
+		offset = s.offset()
 		isBC = isBC || s.skip(" BC")
 	}
 	if isBC {
@@ -78,7 +94,7 @@ func parseTapTime(text []byte, allowsTime bool) (_ time.Time, ok bool) {
 	}
 	date := time.Date(year, time.Month(month), day, 0, 0, 0, 0, time.UTC)
 	isRealDay := month >= 1 && month <= 12 && day >= 1 && (day <= 28 || date.Day() == day)
-	return date.Add(clock), s.isComplete() && isRealDay && clock < 24*time.Hour
+	return date.Add(clock - offset), s.isComplete() && isRealDay && clock < 24*time.Hour
 }
 
 // parseTimestamp is parseTapTime, but also accepts the other usual formats.
@@ -140,8 +156,8 @@ func appendInt96Value(dst, text []byte) (_ []byte, fits bool) {
 func (s *Field) appendTimeValue(dst, text []byte, mayTruncate bool) (_ []byte, fits bool) {
 	scanner := timeScanner{rest: text}
 	clock := scanner.timeOfDay(2)
-	scanner.skipUTC()
-	fits = scanner.isComplete() && clock <= 24*time.Hour && (clock%s.Tick() == 0 || mayTruncate)
+	isUTC := scanner.offset() == 0
+	fits = isUTC && scanner.isComplete() && clock <= 24*time.Hour && (clock%s.Tick() == 0 || mayTruncate)
 	if s.Tick() == time.Millisecond {
 		return binary.LittleEndian.AppendUint32(dst, uint32(clock/s.Tick())), fits
 	}

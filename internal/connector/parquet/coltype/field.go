@@ -17,6 +17,7 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+	"time"
 
 	"weir/internal/connector"
 )
@@ -234,6 +235,8 @@ func (s *Field) TypeName() string {
 	switch {
 	case s.Kind == KindDecimal:
 		return fmt.Sprintf("decimal(%d,%d)", s.Precision, s.Scale)
+	case s.Arrow.DurationTick != 0:
+		return fmt.Sprintf("duration(%s)", s.Arrow.DurationTick)
 	case s.SecondDigits > 0 || s.Width > 0:
 		return fmt.Sprintf("%s(%d)", s.Kind, s.SecondDigits+s.Width)
 	case s.Kind == KindList:
@@ -268,11 +271,12 @@ func (s *Field) Lookup(name string) *Field {
 // ArrowTraits is what Arrow's schema adds to the Parquet type of a field. The size of offsets, as in large_string, changes no
 // value and is left out.
 type ArrowTraits struct {
-	TimeZone          string `json:"time_zone,omitempty"`
-	IsCategorical     bool   `json:"categorical,omitempty"`
-	Length            int    `json:"length,omitempty"` // of each list; 0 if that varies
-	Extension         string `json:"extension,omitempty"`
-	ExtensionMetadata string `json:"extension_metadata,omitempty"` // in base64
+	TimeZone          string        `json:"time_zone,omitempty"`
+	DurationTick      time.Duration `json:"duration_tick,omitempty"` // the unit of a bigint that is a duration
+	IsCategorical     bool          `json:"categorical,omitempty"`
+	Length            int           `json:"length,omitempty"` // of each list; 0 if that varies
+	Extension         string        `json:"extension,omitempty"`
+	ExtensionMetadata string        `json:"extension_metadata,omitempty"` // in base64
 	// Metadata has the field's other keys, as a JSON array of pairs in base64.
 	Metadata string `json:"metadata,omitempty"`
 	// Feature is what Hugging Face's datasets has written about a top-level column, and ClassLabels the names of its classes.
@@ -280,7 +284,7 @@ type ArrowTraits struct {
 	ClassLabels string `json:"class_labels,omitempty"`
 }
 
-// unify keeps the traits that two inputs share. It reports false if their extension types or class labels differ.
+// unify keeps the traits that two inputs share. It reports false if their units, extension types or class labels differ.
 func (t *ArrowTraits) unify(other ArrowTraits) bool {
 	if t.TimeZone != other.TimeZone {
 		t.TimeZone = ""
@@ -296,7 +300,7 @@ func (t *ArrowTraits) unify(other ArrowTraits) bool {
 	if !hasSameLabels || t.ClassLabels == "" && t.Feature != other.Feature { // Releases of datasets spell the same labels differently.
 		t.Feature, t.ClassLabels = "", ""
 	}
-	return hasSameLabels && t.Extension == other.Extension && t.ExtensionMetadata == other.ExtensionMetadata
+	return hasSameLabels && t.DurationTick == other.DurationTick && t.Extension == other.Extension && t.ExtensionMetadata == other.ExtensionMetadata
 }
 
 // SetTraits gives s and each field within it the traits of its path, or none.

@@ -3,6 +3,7 @@ package coltype
 // This file infers the types of columns from sample rows. It does no I/O.
 
 import (
+	"bytes"
 	"cmp"
 	"fmt"
 	"strconv"
@@ -33,6 +34,8 @@ type observations struct {
 	maxFields           int // replaces maxInferredFields, unless it is 0
 	// buffers has the values that are bytes or arrays, for resolveBuffers.
 	buffers []*docbuffer.Buffer
+	typed   typedValues
+	isTyped bool // the field has the type of those
 	// fallbackReason says why the field has become JSON.
 	fallbackReason string
 }
@@ -88,20 +91,34 @@ func (s *Field) observe(value []byte, buffers *docbuffer.Set, depth int) {
 		s.observed.hasNull = s.observed.hasNull || value[0] == 'n'
 		return
 	}
+	if v, isTyped := buffers.TypedValue(value); isTyped {
+		s.observeTyped(v, depth)
+		return
+	}
 	if b := buffers.Lookup(value); b != nil && b.IsNaN() {
 		s.observed.hasNaN = true
 		return
 	} else if b != nil && b.Kind == docbuffer.Number {
 		value, s.observed.hasInfinity = JSONOfBuffer(b), true
 	} else if b != nil {
-		s.observed.buffers = append(s.observed.buffers, b)
+		if times, marker := ExpandTimes(b); times != nil {
+			s.observe(times, marker, depth)
+		} else {
+			s.observed.buffers = append(s.observed.buffers, b)
+		}
 		return
 	}
+	s.observed.typed.hasPlainValue = true
 	if isNonFinite(value) {
 		s.observed.nonFinite = value
 		return
 	}
 	k := kindOf(value)
+	if k == KindStruct && depth > 0 && (s.Kind == KindMap || len(s.Fields) == 0 && hasTypedName(value, buffers)) {
+		if k = KindMap; s.Kind == KindStruct { // The earlier objects were empty.
+			s.Kind = KindMap
+		}
+	}
 	if k == KindBigint || k == KindDouble {
 		s.observed.numbers.observe(value)
 	}
@@ -119,6 +136,11 @@ func (s *Field) observe(value []byte, buffers *docbuffer.Set, depth int) {
 	}
 	// For an array, Members yields all elements with an empty name, so they widen the list's single element type.
 	for name, child := range fieldpath.Members(value) {
+		if k == KindMap {
+			s.observeEntry(AppendString(nil, name), child, buffers, depth+1)
+			continue
+		}
+		name = UntypedName(name, buffers)
 		i, known := s.indexByName[string(name)]
 		if !known && len(s.Fields) == cmp.Or(s.observed.maxFields, maxInferredFields) {
 			continue
@@ -129,6 +151,36 @@ func (s *Field) observe(value []byte, buffers *docbuffer.Set, depth int) {
 		}
 		s.Fields[i].observe(child, buffers, depth+1)
 	}
+}
+
+func (s *Field) observeEntry(key, value []byte, buffers *docbuffer.Set, depth int) {
+	if len(s.Fields) == 0 {
+		s.AddField("key", new(Field))
+		s.AddField("value", new(Field))
+	}
+	s.Fields[0].observe(key, buffers, depth)
+	s.Fields[1].observe(value, buffers, depth)
+}
+
+// hasTypedName reports whether an object stands for a dict or a map with a key that is not text.
+func hasTypedName(object []byte, buffers *docbuffer.Set) bool {
+	if !buffers.HasTypedValues() {
+		return false
+	}
+	for name := range fieldpath.Members(object) {
+		if len(UntypedName(name, buffers)) != len(name) {
+			return true
+		}
+	}
+	return false
+}
+
+// UntypedName returns the unescaped name of a member as text, also if it is a typed value.
+func UntypedName(name []byte, buffers *docbuffer.Set) []byte {
+	if buffers == nil || !bytes.HasPrefix(name, []byte("weir-")) {
+		return name
+	}
+	return fieldpath.AppendUnquoted(nil, buffers.Untyped(AppendString(nil, name)))
 }
 
 func describeConflict(a, b []byte) string { return fmt.Sprintf("it has both %.60s and %.60s", a, b) }
@@ -158,7 +210,7 @@ func (s *Field) finishInference() (columns int) {
 	case seen.nonFinite != nil:
 		s.fallBackToJSON(describeConflict(seen.first, seen.nonFinite))
 	case s.Kind == KindDouble && seen.numbers.exceedsDouble:
-		if decimal := seen.numbers.decimalType(); decimal != nil && decimal.Precision == int128Precision {
+		if decimal := seen.numbers.decimalType(int128Precision); decimal != nil {
 			s.Kind, s.Precision, s.Scale = KindDecimal, decimal.Precision, decimal.Scale
 		} else {
 			s.fallBackToJSON(fmt.Sprintf("its numbers need more than %d digits", int128Precision))
@@ -166,6 +218,9 @@ func (s *Field) finishInference() (columns int) {
 	}
 	for _, f := range s.Fields {
 		columns += f.finishInference()
+	}
+	if s.Kind == KindMap && s.Fields[0].Kind == KindJSON { // The keys have several types.
+		*s.Fields[0] = Field{Name: "key", Kind: KindText}
 	}
 	switch {
 	case columns > MaxColumnsPerField:

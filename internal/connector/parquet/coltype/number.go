@@ -75,12 +75,10 @@ func (n *numberStats) include(other numberStats) {
 	n.integerDigits, n.fractionDigits = max(n.integerDigits, other.integerDigits), max(n.fractionDigits, other.fractionDigits)
 }
 
-// decimalType returns a decimal that holds the numbers with room to spare, or nil if none has enough digits.
-func (n numberStats) decimalType() *Field {
-	for _, precision := range []int{int128Precision, MaxDecimalPrecision} {
-		if n.integerDigits+n.fractionDigits <= precision {
-			return &Field{Kind: KindDecimal, Precision: precision, Scale: n.fractionDigits}
-		}
+// decimalType returns a decimal of that precision with the scale of the numbers, or nil if they need more digits.
+func (n numberStats) decimalType(precision int) *Field {
+	if n.integerDigits+n.fractionDigits > precision {
+		return nil
 	}
-	return nil
+	return &Field{Kind: KindDecimal, Precision: precision, Scale: n.fractionDigits}
 }

@@ -92,15 +92,20 @@ func (s *Field) withFieldsOf(other *Field, maxFields int) *Field {
 // commonScalar returns a type for the values of a column and for those of a late line, or nil if there is none.
 func commonScalar(column, late *Field) *Field {
 	switch {
-	case !column.isNumber() || !late.isNumber():
+	case column.Kind == late.Kind && column.Tick() > late.Tick():
+		return &Field{Kind: column.Kind, SecondDigits: late.SecondDigits, Arrow: column.Arrow}
+	case !column.isNumber() || !late.isNumber() || column.Arrow.DurationTick != 0 || late.Arrow.DurationTick != 0:
 		return nil
-	case column.Kind == KindDecimal, column.isInteger() && late.Kind == KindDecimal:
+	case column.Kind == KindDecimal, column.IsInteger() && late.Kind == KindDecimal:
 		digits := column.digits()
 		digits.include(late.digits())
-		return digits.decimalType()
+		if column.Precision > int128Precision {
+			return digits.decimalType(MaxDecimalPrecision)
+		}
+		return digits.decimalType(int128Precision) // polars reads no more.
 	case late.Kind == KindDecimal:
 		return nil
-	case !column.isInteger() || !late.isInteger():
+	case !column.IsInteger() || !late.IsInteger():
 		return &Field{Kind: KindDouble}
 	case column.Kind == KindUBigint || late.Kind == KindUBigint:
 		return &Field{Kind: KindDecimal, Precision: int128Precision}
@@ -108,7 +113,8 @@ func commonScalar(column, late *Field) *Field {
 	return &Field{Kind: KindBigint}
 }
 
-func (s *Field) isInteger() bool {
+// IsInteger reports whether s is an integer of any size.
+func (s *Field) IsInteger() bool {
 	isKind := func(t integerType) bool { return t.kind == s.Kind }
 	return s.Kind == KindInteger || s.Kind == KindBigint || slices.ContainsFunc(integerTypes, isKind)
 }
@@ -118,7 +124,7 @@ func (s *Field) IsFloat() bool {
 	return s.Kind == KindDouble || s.Kind == KindReal || s.Kind == KindFloat16
 }
 
-func (s *Field) isNumber() bool { return s.isInteger() || s.IsFloat() || s.Kind == KindDecimal }
+func (s *Field) isNumber() bool { return s.IsInteger() || s.IsFloat() || s.Kind == KindDecimal }
 
 // digits returns the digits that a decimal needs at least for the values of s. The widest decimal of each size leaves room for
 // more digits before the point than its values are known to have, so those are not counted. A value that needs them fails

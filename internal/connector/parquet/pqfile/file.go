@@ -21,7 +21,6 @@ import (
 	"github.com/parquet-go/parquet-go/encoding/thrift"
 
 	"weir/internal/connector/text"
-	"weir/stream"
 )
 
 const (
@@ -40,10 +39,10 @@ type RejectionError string
 func (r RejectionError) Error() string { return string(r) }
 
 // DescribeError turns an error from reading the named file into a message for the user. Errors of the disk or the
-// object store both arrive as a *fs.PathError, and are returned unchanged, as is that of a text.TypeCheck. Anything else
+// object store both arrive as a *fs.PathError, and are returned unchanged. Anything else
 // that is not a RejectionError is reported as a damaged file.
 func DescribeError(name string, err error) error {
-	if _, isConfigErr := errors.AsType[*stream.ConfigError](err); isConfigErr || IsIOError(err) {
+	if IsIOError(err) {
 		return err
 	}
 	if rejection, ok := errors.AsType[RejectionError](err); ok {

@@ -254,7 +254,7 @@ func collectArrowTypes(types map[*tableField]arrowType, fields []*tableField, ar
 		return
 	}
 	for i, field := range arrowFields {
-		t := arrowType{arrowStorage: arrowStorage{id: arrowTypeID(field.scalar(2, 1, 0))}, metadata: readArrowMetadata(field.tables(6))}
+		t := arrowType{arrowStorage: arrowStorage{id: arrowTypeID(field.scalar(2, 1, 0))}, metadata: withTensorExtension(readArrowMetadata(field.tables(6)))}
 		layout, isKnown := arrowTypes[t.id]
 		if !isKnown || layout.form != fields[i].form {
 			continue
@@ -313,7 +313,7 @@ func encodeArrowFields(fields []*tableField, nextDictionaryID *int64) []flatFiel
 		if f.form == pqfile.FormMap {
 			children = []flatFields{{"entries", flatBool(false), int64(arrowStruct), flatFields{}, nil, children}}
 		}
-		tables[i] = flatFields{f.name, flatBool(f.isOptional), int64(t.id), parameters, dictionary, children, encodeArrowMetadata(t.metadata)}
+		tables[i] = flatFields{f.name, flatBool(f.isOptional), int64(t.id), parameters, dictionary, children, encodeArrowMetadata(t.storedMetadata())}
 	}
 	return tables
 }

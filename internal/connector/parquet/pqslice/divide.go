@@ -25,6 +25,7 @@ func (e *sliceEncoding) Divide(slice []byte, name string, rows connector.RowRout
 	}
 	hashCategories(parts)
 	markFieldsWithoutValues(parts)
+	dropSizesOfNullLists(parts)
 	index, _ := schema.pandas.rangeIndex()
 	schema.pandas = schema.pandas.withoutRangeIndex()
 	if len(parts) == 1 {

@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/parquet-go/parquet-go/format"
 
@@ -18,7 +19,7 @@ import (
 
 // The descriptions in connector.InputTable.LostTypes. They appear in stored schemas, and must not change.
 const (
-	lostDuration    = "duration"
+	lostDuration    = "duration" // only in the tables that earlier releases have stored
 	lostPeriod      = "pandas.period"
 	lostOrder       = "categorical with an order"
 	lostLogicalType = "geometry or another logical type that weir does not write"
@@ -33,8 +34,6 @@ func WouldLoseMeaning(lostType string) bool {
 const (
 	extensionNameKey     = arrowExtensionPrefix + "name"
 	extensionMetadataKey = arrowExtensionPrefix + "metadata"
-	// tensorKey has the metadata of a tensor in a list without a fixed size, which Arrow's extension does not allow.
-	tensorKey = "weir.tensor"
 )
 
 // tableSchemaOf returns the schema of a footer with those elements and keys.
@@ -46,27 +45,45 @@ func tableSchemaOf(elements []format.SchemaElement, keys []pqfile.KeyValue) (*ta
 	return parseTableSchema(footer)
 }
 
-// DescribeArrowTypes sets LostTypes and ArrowTraits in table, for the children of selection, which are columns of footer.
-func DescribeArrowTypes(table *connector.InputTable, footer *pqfile.Footer, selection *pqfile.Node) {
+// selectedColumns returns the children of selection that are columns of footer, by their names in selection.
+func selectedColumns(footer *pqfile.Footer, selection *pqfile.Node) map[string]*tableField {
 	schema, err := tableSchemaOf(footer.Schema, footer.KeyValues)
 	if err != nil { // `records: table` could not read the file either.
-		return
+		return nil
 	}
-	byFirstChunk := schema.columnsByFirstChunk()
-	table.LostTypes = make(map[string]string)
-	traitsByPath := make(map[string]coltype.ArrowTraits)
+	byFirstChunk, columns := schema.columnsByFirstChunk(), make(map[string]*tableField)
 	for _, n := range selection.Children {
-		if len(n.Columns) == 0 { // The column is from the file's path, or is its index.
-			continue
-		}
-		if column := byFirstChunk[n.Columns[0].Index]; column != nil {
-			if typeName := column.lostType(); typeName != "" {
-				table.LostTypes[n.Name] = typeName
-			}
-			column.collectTraits(coltype.ChildPath("", n.Name), traitsByPath)
+		// A node without columns is from the file's path, or is its index.
+		if len(n.Columns) > 0 && byFirstChunk[n.Columns[0].Index] != nil {
+			columns[n.Name] = byFirstChunk[n.Columns[0].Index]
 		}
 	}
-	if len(traitsByPath) > 0 {
+	return columns
+}
+
+// TraitsOfColumns is TraitsByPath for the children of selection.
+func TraitsOfColumns(footer *pqfile.Footer, selection *pqfile.Node) map[string]coltype.ArrowTraits {
+	return traitsOfColumns(selectedColumns(footer, selection))
+}
+
+func traitsOfColumns(columns map[string]*tableField) map[string]coltype.ArrowTraits {
+	traitsByPath := make(map[string]coltype.ArrowTraits)
+	for name, column := range columns {
+		column.collectTraits(coltype.ChildPath("", name), traitsByPath)
+	}
+	return traitsByPath
+}
+
+// DescribeArrowTypes sets LostTypes and ArrowTraits in table, for the children of selection, which are columns of footer.
+func DescribeArrowTypes(table *connector.InputTable, footer *pqfile.Footer, selection *pqfile.Node) {
+	columns := selectedColumns(footer, selection)
+	table.LostTypes = make(map[string]string)
+	for name, column := range columns {
+		if typeName := column.lostType(); typeName != "" {
+			table.LostTypes[name] = typeName
+		}
+	}
+	if traitsByPath := traitsOfColumns(columns); len(traitsByPath) > 0 {
 		table.ArrowTraits, _ = json.Marshal(traitsByPath) // These types cannot cause an error.
 	}
 }
@@ -76,8 +93,6 @@ func (f *tableField) lostType() string {
 	switch {
 	case f.traits().Extension == lostPeriod:
 		return lostPeriod
-	case f.arrow.id == arrowDuration:
-		return lostDuration
 	case f.arrow.dictionary.isOrdered:
 		return lostOrder
 	case f.valueType.annotation != "", f.geoEntry != "":
@@ -91,6 +106,9 @@ func (f *tableField) lostType() string {
 	return ""
 }
 
+// arrowTicks has the length of each of Arrow's units of time.
+var arrowTicks = []time.Duration{time.Second, time.Millisecond, time.Microsecond, time.Nanosecond}
+
 func (f *tableField) traits() (t coltype.ArrowTraits) {
 	if !slices.Contains([]string{"UTC", "Etc/UTC", "+00:00"}, f.arrow.timeZone) {
 		t.TimeZone = f.arrow.timeZone
@@ -99,14 +117,15 @@ func (f *tableField) traits() (t coltype.ArrowTraits) {
 		t.Length = int(f.arrow.parameters[0])
 	}
 	kind := f.valueType.kind
+	if unit := int(f.arrow.parameters[0]); f.arrow.id == arrowDuration && kind == coltype.KindBigint && unit >= 0 && unit < len(arrowTicks) {
+		t.DurationTick = arrowTicks[unit]
+	}
 	t.IsCategorical = f.arrow.dictionary.indexBits > 0 && (kind == coltype.KindText || kind == coltype.KindBlob) // Readers restore no others.
 	t.Feature, t.ClassLabels = f.featuresEntry, classLabelsIn(f.featuresEntry)
 	var others [][2][]byte
 	for _, p := range f.arrow.metadata {
 		switch {
 		case strings.HasPrefix(p.Key, "PARQUET:"): // Such a key describes the input file.
-		case p.Key == tensorKey:
-			t.Extension, t.ExtensionMetadata = coltype.TensorExtension, base64.StdEncoding.EncodeToString([]byte(p.Value))
 		case !strings.HasPrefix(p.Key, arrowExtensionPrefix):
 			others = append(others, [2][]byte{[]byte(p.Key), []byte(p.Value)})
 		case kind == coltype.KindUUID, kind == coltype.KindJSON: // Parquet has these types itself.
@@ -193,16 +212,17 @@ func (f *tableField) adoptTraits(s *coltype.Field, traitsOf func(*coltype.Field)
 	if t.TimeZone != "" && f.arrow.id == arrowTimestamp {
 		f.arrow.timeZone = t.TimeZone
 	}
+	if unit := slices.Index(arrowTicks, t.DurationTick); unit >= 0 && s.Kind == coltype.KindBigint {
+		f.arrow.arrowStorage = arrowStorage{id: arrowDuration, parameters: [3]int32{int32(unit)}}
+	}
 	if t.IsCategorical {
 		f.arrow.dictionary = arrowDictionary{indexBits: 32, isSigned: true}
 	}
 	if t.Length > 0 && f.form == pqfile.FormList {
 		f.arrow.id, f.arrow.parameters[0] = arrowFixedList, int32(t.Length)
 	}
-	metadata, _ := base64.StdEncoding.DecodeString(t.ExtensionMetadata) // traits has encoded it.
-	if t.Extension == coltype.TensorExtension && t.Length == 0 {
-		f.arrow.metadata = []pqfile.KeyValue{{Key: tensorKey, Value: string(metadata)}}
-	} else if t.Extension != "" {
+	if t.Extension != "" {
+		metadata, _ := base64.StdEncoding.DecodeString(t.ExtensionMetadata) // traits has encoded it.
 		f.arrow.metadata = []pqfile.KeyValue{{Key: extensionMetadataKey, Value: string(metadata)}, {Key: extensionNameKey, Value: t.Extension}}
 	}
 	var others [][2][]byte

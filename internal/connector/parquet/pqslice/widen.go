@@ -183,7 +183,7 @@ func mergeFields(a, b *tableField) *tableField {
 	merged := *a
 	if b == nil {
 		merged.isOptional = true
-		return &merged
+		return merged.withoutFixedSizes()
 	}
 	merged.name, merged.position = min(a.name, b.name), max(a.position, b.position) // Writers differ in the name of a list's element.
 	merged.isOptional = a.isOptional || b.isOptional || b.isNull()
@@ -191,7 +191,7 @@ func mergeFields(a, b *tableField) *tableField {
 		if a.isNull() && a.pandasEntry != b.pandasEntry {
 			merged.pandasEntry = ""
 		}
-		return &merged
+		return merged.withoutFixedSizes()
 	}
 	meanTheSame := a.valueType.annotation == b.valueType.annotation && a.meaning() == b.meaning()
 	if a.form != b.form || !meanTheSame || !merged.mergeContents(a, b) {

@@ -11,7 +11,6 @@ import (
 	"weir/internal/configkey"
 	"weir/internal/connector"
 	"weir/internal/connector/table"
-	"weir/internal/connector/text"
 	"weir/stream"
 )
 
@@ -20,7 +19,7 @@ type Driver interface {
 	OpenTap(*TapSettings, connector.TapEnv) (stream.Tap, error)
 	OpenSink(*SinkSettings, connector.SinkEnv) (stream.Sink, error)
 	// OpenLookup returns a table that is searched by column. fields are the columns that a function may get.
-	OpenLookup(s *LookupSettings, column string, fields text.FunctionFields) (connector.LookupTable, error)
+	OpenLookup(s *LookupSettings, column string, marksTypes bool) (connector.LookupTable, error)
 	// DigestRows returns a text that changes with the rows of a lookup's table, but not with their order.
 	DigestRows(context.Context, *LookupSettings) (string, error)
 	// CountRows counts up to limit rows of the table that a sink would write, if that exists. It creates nothing.

@@ -9,6 +9,7 @@ import (
 	"weir/internal/connector/file/read/filepos"
 	"weir/internal/connector/parquet"
 	"weir/internal/connector/text"
+	"weir/internal/record/rowtype"
 )
 
 // This file adapts Parquet input. The taps of this package deal only in text, so a Parquet file is presented as one JSON
@@ -75,6 +76,24 @@ func (in *File) CollectBinaryValues(use text.BufferUse, from int64) *text.Binary
 		return rows.CollectBinaryValues(use, from)
 	}
 	return nil
+}
+
+// RowType returns the type of the rows of a Parquet file, or nil. It must not be called before CollectBinaryValues.
+func (in *File) RowType() *rowtype.Row {
+	if rows := in.parquetReader(); rows != nil {
+		return rows.RowType()
+	}
+	return nil
+}
+
+// RowTypeOf is File.RowType for a local file that is not open.
+func RowTypeOf(cfg text.Config, path string) (*rowtype.Row, error) {
+	in, err := openUnchecked(nil, path, cfg)
+	if err != nil {
+		return nil, err
+	}
+	defer in.Close()
+	return in.RowType(), nil
 }
 
 // RejectCompressedParquet returns an error if start, the first text of a compressed file, is that of Parquet, which needs
