@@ -98,9 +98,9 @@ func (b *roleBuilder) inputTablesFunc() func(context.Context, int) ([]connector.
 			}
 			all = append(all, tables...)
 		}
-		sums, areValuesTyped := b.plan.SumsUpstreamOf(b.name), b.plan.GetsOnlyTypedValues(b.name)
+		sums, isCopied, areValuesTyped := b.plan.SumsUpstreamOf(b.name), b.plan.GetsRowsOfFiles(b.name), b.plan.GetsOnlyTypedValues(b.name)
 		for i := range all {
-			all[i].Sums, all[i].AreValuesTyped = sums, areValuesTyped
+			all[i].Sums, all[i].IsCopied, all[i].AreValuesTyped = sums, isCopied, areValuesTyped
 		}
 		return all, nil
 	}

@@ -146,6 +146,7 @@ type InputTable struct {
 	LostTypes        map[string]string // by column, a type that the sink cannot write
 	ArrowTraits      json.RawMessage   `json:",omitempty"` // by path, what the sink copies from Arrow's schema
 	Sums             []string          // the names that an aggregate has given to its sums, on the way to the sink
+	IsCopied         bool              `json:",omitempty"` // No role changes the rows on their way to the sink.
 	// AreValuesTyped means that each value reaches the sink with the type that it has last had, so a string is no date.
 	AreValuesTyped bool `json:",omitempty"`
 }

@@ -68,10 +68,12 @@ func (p *Plan) storesTypedValues(sink string) bool {
 	if !r.Sink.InputTypes {
 		return r.Sink.Columns == nil
 	}
-	// If the rows are those of files, the sink reads all their types from those.
-	return p.anyRole(p.Upstream(sink), func(from *roleInfo) bool {
-		return from.Sink == nil && !from.readsFiles() && !from.passesLinesUnchanged()
-	})
+	return !p.GetsRowsOfFiles(sink) // Otherwise the sink reads all types from those files.
+}
+
+// GetsRowsOfFiles reports whether the rows of a sink come from files, and no role changes them.
+func (p *Plan) GetsRowsOfFiles(sink string) bool {
+	return !p.anyRole(p.Upstream(sink), func(r *roleInfo) bool { return r.Sink == nil && !r.readsFiles() && !r.passesLinesUnchanged() })
 }
 
 // GetsOnlyTypedValues reports whether Python functions have made the rows of a sink, and no role has made or computed JSON.

@@ -118,6 +118,12 @@ func (e *fileEncoding) withOverrides(root *coltype.Field) *coltype.Field {
 
 // rejectLostTypes returns an error if a column of root has a lost type in an input, unless the user has declared that column.
 func (e *fileEncoding) rejectLostTypes(root *coltype.Field, inputs []connector.InputTable) error {
+	for _, f := range root.Fields {
+		if f.HasUntypedDuration() && !inputs[0].IsCopied && e.overrides.Lookup(f.Name) == nil {
+			return fmt.Errorf("the column %.60q has a duration, which a role has made a number of an unknown unit: "+
+				"choose its type with columns on the sink", f.Name)
+		}
+	}
 	for _, input := range inputs {
 		for _, column := range slices.Sorted(maps.Keys(input.LostTypes)) {
 			typeName := input.LostTypes[column]

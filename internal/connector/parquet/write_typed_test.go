@@ -79,7 +79,8 @@ func TestTypedValuesChooseTheirColumns(t *testing.T) {
 		values, wantType, read string
 		isOnlyEarly            bool
 	}{
-		{values: "<Np|9.50> <Nq3=1.5> <Np|1E+3> 7", wantType: "decimal(38,3)", read: "9.500,1.500,1000.000,7.000"},
+		{values: "<Nq2=1.5> <Np|1E+3> <Np|0.125> 7", wantType: "decimal(38,3)", read: "1.500,1000.000,0.125,7.000"},
+		{values: "<Nq2=1.5>", wantType: "decimal(38,2)", read: "1.50"},
 		{values: "7 <Np|2>", wantType: "decimal(38,0)", read: "7,2"},
 		{values: "null <Dp|2026-01-02> <Dg|infinity>", wantType: "date", read: `null,"2026-01-02","infinity"`},
 		{values: "<TpEurope/Berlin|2026-01-02T03:04:05+01:00> <TpEurope/Berlin,pandas|2026-07-02T03:04:05.123456789+02:00>",

@@ -210,7 +210,13 @@ func combineField(input, sample, earlier *Field, origin Origin) *Field {
 		input.Arrow.TimeZone = sample.Arrow.TimeZone
 	}
 	input.setOrigin(origin)
+	input.observed.typed = sample.observed.typed
 	return input
+}
+
+// HasUntypedDuration reports whether a duration from an input, within s, has plain numbers in the sample.
+func (s *Field) HasUntypedDuration() bool {
+	return s.Contains(func(f *Field) bool { return f.Arrow.DurationTick != 0 && f.observed.typed.hasPlainValue })
 }
 
 // kindClasses maps a kind to that of a sample of its values, where the two differ.

@@ -3,6 +3,7 @@ package coltype
 // This file widens undeclared types for a row that comes after the sample. It does no I/O.
 
 import (
+	"cmp"
 	"slices"
 
 	"weir/internal/record/docbuffer"
@@ -66,7 +67,7 @@ func (s *Field) withField(i int, f *Field) *Field {
 func (s *Field) widened(other *Field, maxFields int) *Field {
 	switch {
 	case other.Placeholder != "":
-	case s.Kind == KindNull, s.Placeholder == KindNull, s.Placeholder != "" && s.Placeholder == other.Kind:
+	case s.Kind == KindNull, s.Placeholder == KindNull, s.Placeholder != "" && s.Placeholder == cmp.Or(kindClasses[other.Kind], other.Kind):
 		return other
 	case s.Kind == KindStruct && other.Kind == KindStruct:
 		return s.withFieldsOf(other, maxFields)

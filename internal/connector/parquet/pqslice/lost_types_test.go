@@ -58,13 +58,13 @@ func TestTypesThatCannotBeKeptAreRejected(t *testing.T) {
 		overrides, line, rejected string
 	}{
 		{nil, "", `{"waited":1}`, `"waited" has a duration`},
-		{[]string{"nested"}, "", "{}", `"nested" has a duration`},
+		{[]string{"nested"}, "", `{"nested":[{"d":1}]}`, `"nested" has a duration`},
 		{[]string{"period"}, "", "{}", `"period" has a pandas.period`},
 		{[]string{"rank"}, "", "{}", `"rank" has a categorical with an order`},
 		{[]string{"shape"}, "", "{}", `"shape" has a geometry`},
 		{nil, "waited bigint; nested json; period bigint; rank text; shape blob", "{}", ""},
 		{nil, "", `{"plain":"a role has picked this column"}`, ""},
-		{[]string{"WAITED"}, "", "{}", `"WAITED" has a duration`},
+		{[]string{"WAITED"}, "", `{"WAITED":1}`, `"WAITED" has a duration`},
 	} {
 		inputs := describeColumnsOf(file, c.selected...)
 		err := NewInputEncoding(parseTestColumns(c.overrides)).ChooseSchema([][]byte{[]byte(c.line)}, nil, append(inputs, inputs...), slog.New(slog.DiscardHandler))
