@@ -12,6 +12,8 @@ const (
 	// HistoryPatches means that the node can apply the feature version of that name. It is the newest capability of
 	// release 0.13.0.
 	HistoryPatches Capability = iota + 6
+	// TypedValues means that the node can read records with typed values, and marks those of its taps.
+	TypedValues
 
 	endOfCapabilities
 )

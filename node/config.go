@@ -38,7 +38,7 @@ const (
 //
 // Only weir sets OnOutage, Outage, Pauses, Rate, Assembly, Sharing, Program, Digests, CodeVersion, Inspect, Remembers, Reads,
 // NonIdempotent, Version, OutputHeader, Counted, HarmOfRepeats, Pruning, LocalInput, FileTable, Quota, CallQuota, Dir, Adopt,
-// StartupSettings, BuildForFraming, Shard and ShardTakesBuffers.
+// StartupSettings, BuildForFraming, Shard, ShardTakesBuffers and NeedsTypedValues.
 type Role = roleconfig.Role
 
 // Config configures a [Node]. The zero value describes a single-node cluster on port 7411 that has no roles and stores

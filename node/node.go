@@ -257,6 +257,7 @@ func (n *Node) buildComponents() error {
 			Resting: n.idle.idleEndedChan, // tells the links that the node is in idle mode, so that they send no heartbeats
 			Self:    n.self, Mux: n.mux, AddrOf: n.peerAddr, State: n.consensus.State, Members: n.gossip.Members, Hooks: n.cfg.Hooks.streamHooks(), Log: n.log,
 		}),
+		LacksTypedValues:  func() bool { return !n.gossip.AllHave(gossip.TypedValues) },
 		StoresDeadLetters: n.cfg.DeadLetters, MaxDead: n.cfg.MaxDead,
 		Layout: n.cfg.Hooks.observeLayout, Hooks: n.cfg.Hooks.streamHooks(), Log: n.log,
 	}))

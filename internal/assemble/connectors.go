@@ -70,7 +70,7 @@ func (b *roleBuilder) buildTap() error {
 		// cfg.Env is the environment of a tap. The Env within it is the part that taps have in common with sinks.
 		cfg.Env.Env = b.connectorEnv()
 		cfg.Env.Stdin = cmp.Or[io.Reader](b.Stdin, os.Stdin)
-		cfg.Env.Text = text.WithTypeCheck(b.textConfig(cfg), b.typeCheck())
+		cfg.Env.Text = b.textConfig(cfg)
 		cfg.Env.Harm = func() connector.RepeatHarm { return b.result.HarmOfRepeats(topology.Pipeline{}) }
 		opened, err := kinds.OpenTap(r.Tap, cfg.Env)
 		if err != nil {

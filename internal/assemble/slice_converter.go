@@ -42,7 +42,7 @@ func (b *roleBuilder) addConverters() error {
 func (b *roleBuilder) buildConverter() {
 	cfg := b.plan.StepConfig(b.name)
 	c := sliceConverter{recordMax: cmp.Or(cfg.RecordMax, stream.RecordBytesMax), numbersRows: !cfg.Unnumbered && b.plan.ConvertsTapSlices(b.name)}
-	c.text = text.WithTypeCheck(text.WithSharedWarnings(b.plan.ConverterTextConfig(b.name)), b.typeCheck())
+	c.text = text.WithSharedWarnings(b.plan.ConverterTextConfig(b.name))
 	c.text.Log = b.Log
 	if !cfg.OneToOne {
 		c.blockBytes = min(convertedBlockBytes, c.recordMax)

@@ -13,7 +13,6 @@ import (
 	"weir/internal/assemble"
 	"weir/internal/cluster/callerdir"
 	"weir/internal/cluster/logbuffer"
-	"weir/internal/connector/stdio"
 	"weir/internal/failure/exitcode"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
@@ -206,9 +205,7 @@ func (r *pipelineRunner) localNodeConfig() run.Config {
 		}
 	}
 	env := assemble.Env{Funcs: r.Funcs}
-	if r.caller.stdoutSections {
-		env.Stdout = stdio.SectionOutput{Writer: os.Stdout}
-	}
+	r.caller.connect(&env)
 	return run.Config{Node: cfg, Env: env}
 }
 

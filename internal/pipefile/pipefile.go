@@ -34,7 +34,6 @@ import (
 	"weir/internal/pipefile/roleversion"
 	"weir/internal/step"
 	"weir/internal/step/window"
-	"weir/internal/worker/function"
 	"weir/internal/worker/workerconfig"
 	"weir/topology"
 )
@@ -54,7 +53,7 @@ type File struct {
 	shippedFrom     *shippedSpec          // the spec from which FromShippedRole built the File; otherwise nil
 	shipsCallerView bool                  // set by ShipCallerView
 	// shippedColumns has, by role, what ShipColumns has got.
-	shippedColumns map[string]*function.Columns
+	shippedColumns map[string]*shippedColumns
 
 	implicitlyShared []string // taps whose Role.Shared was set by default, because any node can read their input
 

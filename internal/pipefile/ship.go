@@ -14,6 +14,7 @@ import (
 	"weir/internal/configkey"
 	"weir/internal/connector/kinds"
 	"weir/internal/project"
+	"weir/internal/record/docbuffer"
 	"weir/internal/step"
 	"weir/internal/worker/function"
 	"weir/topology"
@@ -36,11 +37,18 @@ type shippedSpec struct {
 	Writers   []string `json:",omitempty"` // the sinks directly downstream that store the role's output byte for byte, in one file or on stdout
 
 	Caller callerView `json:",omitzero"`
-	// Columns has the types of a function's input, since only the machine with the pipeline file knows the taps.
-	Columns *function.Columns `json:",omitempty"`
+	// Columns is for a function, since only the machine with the pipeline file knows the taps.
+	Columns *shippedColumns `json:",omitempty"`
 
 	Project *project.Settings `json:",omitempty"`
 	WorkDir string            `json:",omitempty"` // the directory of the pipeline file within the bundle; "" for its root
+}
+
+// shippedColumns also has the fields with which releases up to 0.13.0 said that a function gets typed columns of Parquet.
+type shippedColumns struct {
+	function.Columns
+	Type        any  `json:"type,omitempty"`
+	OnlyNumbers bool `json:"only_numbers,omitempty"`
 }
 
 // A callerView tells the nodes of a run on a cluster how the calling command sees a role with remember, so that they use the
@@ -54,17 +62,21 @@ type callerView struct {
 // ShipCallerView makes EncodeSpec include this machine's view of each role with remember.
 func (f *File) ShipCallerView() { f.shipsCallerView = true }
 
-// ShipColumns makes EncodeSpec include the types of the columns that a function gets.
+// ShipColumns makes EncodeSpec include the function.Columns of a role.
 func (f *File) ShipColumns(role string, columns function.Columns) {
 	if f.shippedColumns == nil {
-		f.shippedColumns = make(map[string]*function.Columns)
+		f.shippedColumns = make(map[string]*shippedColumns)
 	}
-	f.shippedColumns[role] = &columns
+	f.shippedColumns[role] = &shippedColumns{Columns: columns}
 }
 
 // ShippedColumns returns what ShipColumns has got for the role of a shipped File.
 func (f *File) ShippedColumns() function.Columns {
-	return *cmp.Or(f.shippedFrom.Columns, new(function.Columns))
+	c := *cmp.Or(f.shippedFrom.Columns, new(shippedColumns))
+	if c.Type != nil && !c.OnlyNumbers {
+		c.Spelling = docbuffer.AsParquet
+	}
+	return c.Columns
 }
 
 // ProjectDir returns the directory of the pipeline file on the machine that reads the input, or "" if that is unknown.

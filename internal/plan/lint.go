@@ -91,7 +91,7 @@ func (p *Plan) Lint() (problems []Problem) {
 		for _, text := range slices.Concat(p.lintWholeInput(name), p.lintFiles(name), p.lintMergeAndOrder(name), p.lintDocuments(name), p.lintSpeculate(name),
 			p.lintMeta(name), p.lintWindow(name), p.lintBatch(name), p.lintRejoin(name), p.lintIdempotent(name), p.lintFunctionPorts(name),
 			p.lintInputTypes(name), p.lintTableFunction(name), p.lintPerInput(name), p.lintChangedKey(name), r.lintOverwritingSink(),
-			p.lintSinkFormat(name)) {
+			p.lintSinkFormat(name), p.lintTypesThroughProgram(name)) {
 			add(SeverityError, "%s%s", text, p.wholeModeHint(name))
 		}
 		for _, text := range slices.Concat(p.lintCrossLineCommands(name), r.lintProgram(), p.lintInput(name),

@@ -10,7 +10,6 @@ import (
 	"weir/internal/step"
 	"weir/internal/step/lookup"
 	"weir/internal/worker/callfilter"
-	"weir/internal/worker/function"
 )
 
 // NeedsColumnTypes reports whether the runner of a role converts the JSON of Parquet's rows by the types of their columns.
@@ -34,14 +33,16 @@ func (p *Plan) GetsUndescribedDecimals(function string) bool {
 	})
 }
 
-// PickedColumns returns the columns that the key body of a role copies into an object, or the single one that it selects. Both
-// are empty for any other body.
-func (p *Plan) PickedColumns(name string) (picked []function.PickedColumn, single string) {
+// PickedColumns returns the columns that the key body of a role copies, or nil if it does anything else.
+func (p *Plan) PickedColumns(name string) (columns []string) {
 	body := p.role(name).Body
-	for _, f := range callfilter.PickedFields(body) {
-		picked = append(picked, function.PickedColumn{Name: f.Name, Column: f.Field})
+	if single := callfilter.SingleField(body); single != "" {
+		return []string{single}
 	}
-	return picked, callfilter.SingleField(body)
+	for _, f := range callfilter.PickedFields(body) {
+		columns = append(columns, f.Field)
+	}
+	return columns
 }
 
 // FileTapsWithTypes returns the taps upstream of a role that may read rows of Parquet, sorted by name.

@@ -27,6 +27,13 @@ var ErrTooLarge = errors.New("an entry of the response cache cannot have more th
 // Key is the cache key of a line: a hash of its content.
 type Key [16]byte
 
+// UntypedKey is the key of no line. Its lookup returns AllowsTypes, unless the role has responses from before typed values. It misses
+// if the store itself is of such a release.
+var UntypedKey = Key([]byte("weir: untyped\x00\x00\x00"))
+
+// AllowsTypes is a response for UntypedKey.
+const AllowsTypes = "types"
+
 // Memory is the response cache of one role. Its methods are safe for concurrent use. They block during an outage of the
 // store, and fail only when ctx is done.
 type Memory interface {

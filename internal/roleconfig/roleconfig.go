@@ -117,6 +117,8 @@ type Role struct {
 	Shard shardhost.Open
 	// ShardTakesBuffers means that the sink which Shard opens is a docbuffer.Consumer. It is set by weir.
 	ShardTakesBuffers bool
+	// NeedsTypedValues, if not nil, reports whether the role is a function that relies on a tap to mark typed values. It is set by weir.
+	NeedsTypedValues func() bool
 }
 
 // LocalInput describes the files of a tap whose role does not state whether they are shared.

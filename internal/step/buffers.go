@@ -50,11 +50,20 @@ func (w *worker) withInspectedText(line []byte) ([]byte, error) {
 }
 
 // restoreBuffers rewrites the output lines that follow the first start bytes of text. A field that the step has only read gets its
-// references back, or a merge would take its lists for a change.
+// references back, or a merge would take its lists for a change. A typed value does so at any depth, and under the name to which
+// a filter has copied it.
 func (w *worker) restoreBuffers(text []byte, start int) []byte {
 	outputs, text := bytes.Clone(text[start:]), text[:start]
 	for output := range bytes.Lines(outputs) {
-		text = docbuffer.AppendRestored(text, output, w.lineAsText, w.lineWithBuffers)
+		if line, _ := bytes.CutSuffix(output, newline); bytes.Equal(line, w.lineAsText) {
+			text = append(append(text, w.lineWithBuffers...), output[len(line):]...)
+			continue
+		}
+		output = docbuffer.AppendRestored(nil, output, w.lineAsText, w.lineWithBuffers)
+		if !w.cfg.Raw { // Raw output is no JSON.
+			output = w.record.Buffers.RestoreTypes(output, w.lineWithBuffers, w.cfg.copies())
+		}
+		text = append(text, output...)
 	}
 	return text
 }

@@ -6,6 +6,7 @@ import (
 
 	"weir/internal/configkey"
 	"weir/internal/expr/jq"
+	"weir/internal/record/docbuffer"
 	"weir/internal/step/kind"
 )
 
@@ -81,7 +82,7 @@ func (p jqProcessor) processLine(ctx context.Context, w *worker, line []byte) er
 		} else {
 			text = v.AppendJSON(text)
 		}
-		if size := len(text) - start; size > w.cfg.RecordMax {
+		if size := len(text) - start; docbuffer.Exceeds(text[start:], w.cfg.RecordMax) {
 			return outputTooLongError(size, w.cfg.RecordMax)
 		}
 		text = append(text, '\n')

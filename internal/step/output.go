@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"weir/internal/record/brokermsg"
+	"weir/internal/record/docbuffer"
 	"weir/internal/record/document"
 	"weir/stream"
 )
@@ -179,7 +180,9 @@ func (w *worker) firstRecordEnd(text []byte) int {
 	case w.cfg.OneToOne && w.combiner == nil:
 		end = bytes.IndexByte(text, '\n')
 	case len(text) > w.cfg.RecordMax:
-		end = bytes.LastIndexByte(text[:w.cfg.RecordMax+1], '\n')
+		if end = bytes.LastIndexByte(text[:w.cfg.RecordMax+1], '\n'); end < 0 { // Types do not count toward the limit.
+			end = bytes.IndexByte(text, '\n')
+		}
 	}
 	if end < 0 {
 		return len(text)
@@ -236,8 +239,8 @@ func headersFit(header map[string]string, extraHeaders, totalBytes int) bool {
 // extendDefaultOutput adds one line to the default output. text must be that output's buffer with the new line appended, without
 // a trailing newline.
 func (w *worker) extendDefaultOutput(text []byte) error {
-	if size := len(text) - len(w.defaultOutput.text); size > w.cfg.RecordMax {
-		return outputTooLongError(size, w.cfg.RecordMax)
+	if line := text[len(w.defaultOutput.text):]; docbuffer.Exceeds(line, w.cfg.RecordMax) {
+		return outputTooLongError(len(line), w.cfg.RecordMax)
 	}
 	w.extendOutput(w.defaultOutput, append(text, '\n'), 1)
 	return nil

@@ -23,6 +23,7 @@ import (
 	"time"
 
 	"weir/internal/base/fieldpath"
+	"weir/internal/expr/jq"
 	"weir/internal/step/window"
 	"weir/stream"
 )
@@ -89,6 +90,7 @@ type Config struct {
 
 	traits           Traits
 	inspects         func() func(field string) bool // the result of inspectedFields, which is computed at its first use
+	copies           func() map[string][]string     // likewise, the result of jq.CopiedNames
 	fieldCounter     fieldpath.MissingCounter       // set during compilation by kinds that count missing fields
 	backgroundRunner stream.HandlerRunner           // set during compilation by kinds that also do background work
 }
@@ -96,6 +98,7 @@ type Config struct {
 func (c *Config) setDefaults() {
 	settings := c.Settings
 	c.traits, c.inspects = TraitsOf(&settings), sync.OnceValue(func() func(string) bool { return inspectedFields(&settings) })
+	c.copies = sync.OnceValue(func() map[string][]string { return jq.CopiedNames(settings.JQ) })
 	if c.Func == nil {
 		c.Deadline = cmp.Or(c.Deadline, DefaultDeadline)
 	}

@@ -13,7 +13,7 @@ import (
 	"weir/internal/tier"
 )
 
-// The kind "arrays" of TestSituations sends random documents with bytes and arrays through some features, and kills one run. Each
+// The kind "arrays" of TestSituations sends random documents with bytes, arrays and typed values through some features, and kills one run. Each
 // function of testdata/arrays.py checks its input. Arrays need -situation-pyarrow, whose Python has numpy.
 
 const (

@@ -24,7 +24,7 @@ import (
 //   - SpillDir is where outputs beyond 64 MiB wait for Accept or Batch. Empty means the temporary directory.
 //   - Log receives the program's stderr. Nil discards it.
 //
-// Only weir sets IgnoresPipeFailures, Slices, BeforeStart, KeepsDigits, Remember, WarnsOfReruns, SplitsOutput, GPUs,
+// Only weir sets IgnoresPipeFailures, Slices, BeforeStart, Columns, Remember, WarnsOfReruns, SplitsOutput, GPUs,
 // LibraryThreads, MaxMemory, BlockMax, Tombstones and LogAllStderr. For what they do, use node.Assemble with a pipeline file.
 type Config = workerconfig.Config
 

@@ -55,7 +55,7 @@ func (b *handlerBatch) isFromOtherSource(r *wire.Record) bool {
 // text for a handler, since nothing may be left of it.
 func (b *handlerBatch) needsOwnBatch(r *wire.Record) bool {
 	cfg := &b.inlet.cfg
-	return b.isolatesFileRef(r) || !cfg.TakesBuffers && !cfg.Serial && docbuffer.IsMarked(r.Body, r.Header)
+	return b.isolatesFileRef(r) || !cfg.TakesBuffers && !cfg.Serial && docbuffer.MayLackText(r.Body, r.Header)
 }
 
 // tryAddNext moves the next record of rb into the batch, and reports false if the record may not share it. A record

@@ -15,7 +15,7 @@ const minLocalBytes = 32 << 10
 
 // prefersLocalLink reports whether r should stay on this node, as long as the next role has capacity for it here.
 func prefersLocalLink(r *wire.Record, size int) bool {
-	return size >= minLocalBytes && docbuffer.IsMarked(r.Body, r.Header)
+	return size >= minLocalBytes && docbuffer.MayLackText(r.Body, r.Header)
 }
 
 // localLinkWithCapacity returns the link to this node if that has the credit and the memory for a record of size bytes, and otherwise

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"log/slog"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -42,6 +43,10 @@ type OutletConfig struct {
 	// BlockMax is the maximum size in bytes of a tap's blocks, if they may exceed RecordMax. If it is set, only Share
 	// limits the bytes in a send window, because every worker needs a block.
 	BlockMax int
+	// LacksTypedValues reports whether some node can neither read nor mark typed values. Outputs with such values then wait. So does
+	// all input if NeedsTypedValues reports true, since it may come from such a node. Both may be nil.
+	LacksTypedValues, NeedsTypedValues func() bool
+	Log                                *slog.Logger // is told that outputs wait; may be nil
 	// Awaited declares that a client waits for the ack of each record of this tap. A [stream.BufferedSink], which normally
 	// collects records before it stores and acks them, must then not delay the acks.
 	Awaited bool
@@ -90,6 +95,8 @@ type Outlet struct {
 	maxRTT      atomic.Int64               // longest round-trip time to a sink; see updateDownstreamRTT
 	batchDemand atomic.Uint64              // see BatchDemand
 	inlet       atomic.Pointer[Inlet]      // inlet of the same role; nil for a tap
+
+	hasWarnedOfUpgrade atomic.Bool // see AwaitTypedValues
 
 	mu         sync.Mutex
 	sendMode   topology.Send
@@ -149,8 +156,8 @@ type ackParent struct {
 
 // CheckOutput returns an error if no link could carry the output, because it is too large or its port has no edge.
 func (o *Outlet) CheckOutput(out *stream.Out) error {
-	if size := len(docbuffer.TextOf(out.Body, out.Header)); size > max(o.cfg.RecordMax, o.cfg.BlockMax) {
-		return fmt.Errorf("a record of %d bytes: at most %d (the record-max setting)", size, o.cfg.RecordMax)
+	if limit := max(o.cfg.RecordMax, o.cfg.BlockMax); docbuffer.IsLongerThan(out.Body, out.Header, limit) && out.Buffers.UntypedBytes(out.Body) > limit {
+		return fmt.Errorf("a record of %d bytes: at most %d (the record-max setting)", docbuffer.UntypedBytesOf(out.Body, out.Header), o.cfg.RecordMax)
 	}
 	if out.Key != nil || out.Header != nil {
 		r := wire.Record{Key: out.Key, Header: out.Header}

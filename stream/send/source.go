@@ -346,6 +346,9 @@ func (s *Source) readMarked(readCtx context.Context, out *stream.Out) (position 
 	}
 	if out.Buffers != nil && err == nil {
 		out.Buffers = out.Buffers.UsedBy(out.Body)
+		if err := s.cfg.Outlet.AwaitTypedValues(readCtx, out.Buffers); err != nil {
+			return position, err
+		}
 		if err := s.cfg.Outlet.PrepareBuffers(out); err != nil {
 			return position, &errclass.BadData{Err: &stream.ConfigError{Err: fmt.Errorf("read %s: %v", s.cfg.Partition, err)}}
 		}

@@ -61,8 +61,8 @@ var StdoutKind = connector.Sink[bool]{
 		if env.CSV {
 			return write.CSVWriter(env, write.Writer(env.Stdout, "stdout")), nil
 		}
-		if _, ok := env.Stdout.(SectionOutput); ok {
-			return &sectionSink{Sink: write.Writer(env.Stdout, "stdout")}, nil
+		if script, ok := env.Stdout.(SectionOutput); ok {
+			return &sectionSink{Sink: write.Writer(env.Stdout, "stdout"), marker: script.Marker}, nil
 		}
 		return write.Writer(env.Stdout, "stdout"), nil
 	},

@@ -50,6 +50,10 @@ func (t *stdinTap) Open(_ context.Context, partition string, pos stream.Position
 	if t.src != nil && t.src.readBytes > 0 {
 		return nil, errors.New("the tap has started again, but standard input cannot be read again: run the pipeline once more")
 	}
+	if script, isScript := t.r.(ScriptInput); isScript {
+		t.src = newStdinSource(script.File, t.cfg)
+		return newScriptReader(t.cfg, t.src, script.Marker), nil
+	}
 	t.src = newStdinSource(t.r, t.cfg)
 	return NewLiveReader(t.cfg, t.src), nil // splits input that cannot be read again into records
 }

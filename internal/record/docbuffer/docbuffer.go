@@ -72,6 +72,7 @@ const (
 	Python     Notation = ""
 	Orjson     Notation = "orjson"
 	JavaScript Notation = "javascript"
+	Postgres   Notation = "postgres" // only for Spelled bytes, whose text is then that of a bytea
 )
 
 // Descriptor says how to read the data of a buffer.

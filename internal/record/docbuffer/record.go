@@ -11,6 +11,8 @@ import (
 	"bytes"
 	"encoding/binary"
 	"maps"
+
+	"github.com/zeebo/xxh3"
 )
 
 // Header is the name of the mark. Only weir sets it, and no handler sees it.
@@ -109,6 +111,42 @@ func TextOf(body []byte, header map[string]string) []byte {
 	}
 	r := bodyReader{rest: body[len(magic):]}
 	return r.readString()
+}
+
+// UntypedBytesOf returns the size of a record's text, with JSON for its typed values.
+func UntypedBytesOf(body []byte, header map[string]string) int {
+	text, _, s := Unpack(body, header)
+	return s.UntypedBytes(text)
+}
+
+// IsLongerThan reports whether a record exceeds a limit such as record-max, which buffers and types do not count toward.
+func IsLongerThan(body []byte, header map[string]string, limit int) bool {
+	return len(TextOf(body, header)) > limit && UntypedBytesOf(body, header) > limit
+}
+
+// MayLackText reports whether a record has buffers, other than a single marker.
+func MayLackText(body []byte, header map[string]string) bool {
+	if !IsMarked(body, header) {
+		return false
+	}
+	r := bodyReader{rest: body[len(magic):]}
+	r.readString()
+	r.read(len(ID{}))
+	return string(r.rest) != markerTail
+}
+
+// markerTail follows the ID of a marker in a body.
+var markerTail = string(appendString(appendDescriptor(nil, &Descriptor{Kind: Typed}), ""))
+
+// Sum returns the hash of a record's body for its ID. text and s are the results of Unpack. Types do not change an ID.
+func Sum(body, text []byte, s *Set) uint64 {
+	if !s.HasTypedValues() {
+		return xxh3.Hash(body)
+	}
+	if text = s.Untyped(text); !s.HasOnlyTypedValues() {
+		text, _ = Pack(text, nil, s)
+	}
+	return xxh3.Hash(text)
 }
 
 func appendString[T ~string | ~[]byte](dst []byte, s T) []byte {

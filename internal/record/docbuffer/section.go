@@ -81,6 +81,8 @@ func (d *Descriptor) equal(other *Descriptor) bool {
 
 // SectionReader decodes the sections of one process. The zero value is ready for use.
 type SectionReader struct {
+	Spelling Spelling // of the source whose text new buffers get; 0 stands for AsPython
+
 	line  []byte // the first line of the last section
 	table sectionTable
 	data  []byte // of the section that awaits its frame; nil if there is none
@@ -148,6 +150,10 @@ func (sr *SectionReader) Decode(body []byte, seed uint64, input *Set) (text []by
 	sr.data = nil
 	for i := range buffers {
 		e := &sr.table.Buffers[i]
+		if sr.Spelling == AsPostgres && e.Kind == Bytes && !e.Spelled {
+			e.Spelled, e.Notation = true, Postgres
+		}
+		e.Spelled = e.Spelled || sr.Spelling == AsParquet
 		buffers[i], data = New(seed, e.Descriptor, data[:e.Bytes:e.Bytes]), data[e.Bytes:]
 		buffers[i].isBorrowed = isBorrowed
 		if same := input.findValue(&buffers[i]); same != nil {

@@ -3,6 +3,7 @@ package docbuffer
 import (
 	"bytes"
 	"encoding/binary"
+	"encoding/hex"
 	"encoding/json/jsontext"
 	"errors"
 	"fmt"
@@ -49,8 +50,11 @@ func AppendTextOfFields(dst, document []byte, s *Set, needsText func(name string
 	if needsText == nil || !bytes.HasPrefix(document[rawjson.SkipWhitespace(document, 0):], []byte("{")) {
 		return AppendText(dst, document, s)
 	}
-	copied := 0
+	start, copied := len(dst), 0
 	for f := range fieldsOf(document) {
+		if strings.HasPrefix(f.name, typedPrefix[1:]) { // The field may have any name.
+			return AppendText(dst[:start], document, s)
+		}
 		if needsText(f.name) {
 			if dst, err = appendTextOfRange(append(dst, document[copied:f.start]...), document, f.start, f.end, s, false); err != nil {
 				return nil, err
@@ -184,6 +188,8 @@ func (b *Buffer) appendJSON(dst []byte, limit int, spellsBytes bool) ([]byte, er
 	switch {
 	case len(dst) > limit:
 		return nil, errTextTooLong
+	case b.Kind == Bytes && b.Notation == Postgres:
+		return append(hex.AppendEncode(append(dst, `"\\x`...), b.Data), '"'), nil
 	case b.Kind == Bytes && (b.Spelled || spellsBytes):
 		return AppendSpelledBytes(dst, b.Data), nil
 	case b.Kind == Bytes:
@@ -332,29 +338,20 @@ const (
 
 // spellings has the text of each byte in little-endian order, with its length in the highest byte.
 var spellings = func() (table [256]uint64) {
-	const hex = "0123456789ABCDEF"
+	const digits = "0123456789ABCDEF"
 	for b := range table {
 		text := [8]byte{byte(b), 7: 1}
 		if b < ' ' || b > '~' || b == '"' || b == '\'' || b == '\\' {
-			text = [8]byte{'\\', '\\', 'x', hex[b>>4], hex[b&15], 7: byte(maxSpelledBytes)}
+			text = [8]byte{'\\', '\\', 'x', digits[b>>4], digits[b&15], 7: byte(maxSpelledBytes)}
 		}
 		table[b] = binary.LittleEndian.Uint64(text[:])
 	}
 	return table
 }()
 
-var (
-	referencePattern = regexp.MustCompile(referencePrefix + `[0-9a-f]{32}"`)
-	typedPattern     = regexp.MustCompile(typedPrefix + `[0-9a-f]{16}..[^"|=]*(?:=([^"\\]*)"|[|=])`)
-)
+var referencePattern = regexp.MustCompile(referencePrefix + `[0-9a-f]{32}"`)
 
 // HideReferences returns text with a placeholder for each reference. It is for messages that lack the buffers for AppendSummary.
 func HideReferences(text []byte) []byte {
-	text = typedPattern.ReplaceAllFunc(text, func(start []byte) []byte {
-		if start[len(start)-1] == '"' {
-			return parseValue(start).Text
-		}
-		return []byte(`"`)
-	})
-	return referencePattern.ReplaceAllLiteral(text, []byte(`"<bytes or array>"`))
+	return referencePattern.ReplaceAllLiteral(StripTypes(text), []byte(`"<bytes or array>"`))
 }

@@ -31,7 +31,9 @@ const (
 	Timestamp Type = 'T'
 	Date      Type = 'D'
 	Time      Type = 't' // of day, with the detail of a Timestamp
-	Duration  Type = 'P' // with the text of ISO 8601 in days and seconds, such as -P1DT0.5S
+	// Duration has the text of ISO 8601, such as -P1DT0.5S, in which a year has 365 days. If a tap has spelled it otherwise, that
+	// form is its detail.
+	Duration Type = 'P'
 	// Decimal is a number, or a string with one. If its text has lost zeros at the end, its detail is the number of digits after the point.
 	Decimal Type = 'N'
 	UUID    Type = 'U'
@@ -40,7 +42,7 @@ const (
 	EnumMember Type = 'E'
 	// Literal is a name whose text is the JSON of a number, a boolean or null.
 	Literal Type = 'L'
-	// SpelledBytes has the text of AppendSpelledBytes. It is for values that are too short to be worth a buffer.
+	// SpelledBytes has the text of AppendSpelledBytes, or of a bytea of Postgres. It is for values that are too short to be worth a buffer.
 	SpelledBytes Type = 'B'
 )
 
@@ -52,6 +54,7 @@ const (
 	AsPython   Spelling = 'p' // "2026-01-02T03:04:05.500000+00:00", and a decimal is a string
 	AsParquet  Spelling = 'q' // "2026-01-02 03:04:05.5+00", and a decimal is a number
 	AsPostgres Spelling = 'g' // "2026-01-02T03:04:05.5+00:00", and a decimal is a number
+	AsPydantic Spelling = 'z' // "2026-01-02T03:04:05.500000Z", and a decimal is a string
 )
 
 const (
@@ -110,6 +113,15 @@ func (m *Marker) AppendValue(dst []byte, t Type, spelling Spelling, detail strin
 		return append(append(dst, beforeString), json[1:]...)
 	}
 	return append(rawjson.Sanitized.AppendEscaped(append(dst, beforeOtherJSON), json), '"')
+}
+
+func (m *Marker) appendValue(dst []byte, v Value) []byte {
+	separator := byte(beforeOtherJSON)
+	if v.IsString {
+		separator = beforeString
+	}
+	dst = append(append(append(dst, m[:]...), byte(v.Type), byte(v.Spelling)), v.Detail...)
+	return append(append(append(dst, separator), v.Text...), '"')
 }
 
 // Value is a typed value. Its slices are parts of its reference.

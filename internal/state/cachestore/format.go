@@ -33,6 +33,7 @@ const (
 	prefixResponses keyPrefix = 'a' // cached responses
 	prefixJournal   keyPrefix = 'j' // chunks of output journals
 	prefixRoles     keyPrefix = 'r' // the digests that each role has had
+	prefixMarked    keyPrefix = 't' // markUntypedNamespaces has run
 	prefixVersion   keyPrefix = 'v' // formatversion.ResponseStore
 )
 

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"weir/internal/responsecache"
 	"weir/internal/state/store"
 )
 
@@ -16,8 +17,8 @@ func CountResponses(dir string, maxAge time.Duration, namespaces ...Namespace) (
 	counts, now := make([]int, len(namespaces)), time.Now()
 	return counts, updateOffline(dir, func(s store.Store, _ *store.Batch) error {
 		for i, namespace := range namespaces {
-			err := scanResponses(s, namespace, namespaces[:i], func(_, value []byte) error {
-				if _, fresh := decodeResponse(value, now, maxAge); fresh {
+			err := scanResponses(s, namespace, namespaces[:i], func(key, value []byte) error {
+				if _, fresh := decodeResponse(value, now, maxAge); fresh && responsecache.Key(key) != responsecache.UntypedKey {
 					counts[i]++
 				}
 				return nil
@@ -52,8 +53,8 @@ func NewestNamespace(dir, role string) (newest Namespace, err error) {
 			return err
 		}
 		for _, digest := range digests {
-			err := scanResponses(s, Namespace(digest), nil, func(_, value []byte) error {
-				if millis, _ := binary.Uvarint(value); millis > newestMillis {
+			err := scanResponses(s, Namespace(digest), nil, func(key, value []byte) error {
+				if millis, _ := binary.Uvarint(value); millis > newestMillis && responsecache.Key(key) != responsecache.UntypedKey {
 					newest, newestMillis = Namespace(digest), millis
 				}
 				return nil

@@ -82,7 +82,9 @@ type keyLock struct {
 func newStoreServer(ctx context.Context, st store.Store) *storeServer {
 	s := &storeServer{store: st, writeQueued: make(chan struct{}, 1), keyLocks: make(map[cacheKey]*keyLock), writtenRoleEntries: make(map[roleEntry]time.Duration)}
 	s.ctx, s.cancel = context.WithCancelCause(ctx)
-	s.stopOnError(checkFormat(st))
+	if s.stopOnError(checkFormat(st)) {
+		s.stopOnError(s.markUntypedNamespaces())
+	}
 	gctune.LimitHeapGrowth() // the store's block cache will be most of the heap
 	return s
 }
@@ -130,6 +132,10 @@ func (s *storeServer) ensureKeyLockLocked(key cacheKey) *keyLock {
 // handleLookup serves an opLookup. It locks the key before it reads, so that no response can be stored between a miss
 // and the lock.
 func (s *storeServer) handleLookup(r request) {
+	if r.asksIfUntyped() {
+		s.replyIfUntyped(r)
+		return
+	}
 	lock := s.tryLockKey(r)
 	if lock == nil {
 		return

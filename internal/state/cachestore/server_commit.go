@@ -145,6 +145,7 @@ func (s *storeServer) commit(b *store.Batch) error {
 		return nil
 	}
 	b.Set(prefixVersion.key(nil), []byte(formatversion.ResponseStore))
+	b.Set(prefixMarked.key(nil), nil)
 	s.mu.Lock()
 	s.commitStartedAt = time.Now()
 	s.mu.Unlock()

@@ -1,9 +1,15 @@
 """The functions of the kind "arrays" of TestSituations. Each compares its input with a new document for its ID."""
 
+import datetime
+import enum
+import math
 import os
 import random
 import time
+from decimal import Decimal
 from importlib.util import find_spec
+from uuid import UUID
+from zoneinfo import ZoneInfo, available_timezones
 
 from weir_sdk import BadDocument
 
@@ -15,7 +21,30 @@ DTYPES = [*"?bhiqBHIQefdFD", "M8[ms]", "m8[s]", "U3", "S5", "i2,f4"]
 SHAPES = [(), (0,), (2, 0, 3), (1,), (7,), (3, 4), (2, 3, 4), (90, 70), (224, 224, 3)]
 LAYOUTS = [lambda a: a, lambda a: a.T, lambda a: a[::-1], lambda a: a[..., ::2]]
 # Text that looks like the forms in which buffers travel must stay text.
-TEXTS = ["", "a\nb", "weir-buffer:" + "0" * 32, '"weir-buffer:0"', "\x00"]
+TEXTS = ["", "a\nb", "weir-buffer:" + "0" * 32, '"weir-buffer:0"', "\x00", "weir-typed:" + "0" * 16 + "Dp|2026-01-02"]
+ZONES = [None, datetime.timezone.utc, datetime.timezone(-datetime.timedelta(hours=3, minutes=30))]
+ZONES += [ZoneInfo(name) for name in sorted(available_timezones() & {"Europe/Paris", "Etc/GMT+5"})]
+Color = enum.Enum("Color", {"RED": 'a "red" | one', "PAIR": (1, "=")})
+Level = enum.IntEnum("Level", "LOW HIGH")
+Mode = enum.Flag("Mode", "READ WRITE")
+
+
+def new_typed_value(rng):
+    """Return a value that can be a key too."""
+    # Paris has this hour twice.
+    moment = datetime.datetime(2026, 10, 25, 2, 30, 0, rng.choice([0, 500_000, 1]), rng.choice(ZONES), fold=rng.randrange(2))
+    return rng.choice(
+        [
+            moment,
+            moment.date(),
+            moment.timetz(),
+            datetime.timedelta(rng.randint(-1, 1), rng.choice([0, 90]), rng.choice([0, 1])),
+            Decimal(rng.choice(["9.50", "-0", "1E+3", "0.000010", "1." + "7" * 40, "-Infinity"])),
+            UUID(int=rng.getrandbits(128)),
+            rng.choice([Color.RED, Color.PAIR, Level.HIGH, Mode.READ | Mode.WRITE]),
+            rng.choice([2.0, -0.0, 0.5, math.inf, 7, 2**70, True, None]),
+        ]
+    )
 
 
 def new_array(rng):
@@ -31,7 +60,11 @@ def new_array(rng):
 
 
 def new_value(rng, depth):
-    kind = rng.choice(["text", "array", "array", "bytes"] + (["list", "dict"] if depth < 3 else []))
+    kind = rng.choice(["text", "array", "typed", "typed", "bytes"] + (["list", "dict", "map"] if depth < 3 else []))
+    if kind == "typed":
+        return math.nan if rng.random() < 0.1 else new_typed_value(rng)
+    if kind == "map":
+        return {new_typed_value(rng): new_value(rng, depth + 1) for _ in range(rng.randrange(4))}
     if kind == "text":
         return rng.choice(TEXTS)
     if kind == "array" and HAS_NUMPY:
@@ -52,12 +85,12 @@ def is_equal(got, want):
     if type(got) is not type(want):
         return False
     if isinstance(want, dict):
-        return got.keys() == want.keys() and all(is_equal(got[name], want[name]) for name in want)
-    if isinstance(want, list):
+        return is_equal(list(got.items()), list(want.items()))
+    if isinstance(want, (list, tuple)):
         return len(got) == len(want) and all(map(is_equal, got, want))
     if HAS_NUMPY and isinstance(want, np.ndarray):
         return got.flags.writeable and (got.dtype, got.shape, got.tobytes()) == (want.dtype, want.shape, want.tobytes())
-    return got == want
+    return repr(got) == repr(want)  # Unlike ==, this shows zones, digits and NaN.
 
 
 def one(doc):

@@ -14,6 +14,7 @@ import (
 	"weir/internal/base/jsonl"
 	"weir/internal/failure/breaker"
 	"weir/internal/failure/deadreason"
+	"weir/internal/record/docbuffer"
 	"weir/internal/worker/proc"
 	"weir/stream"
 )
@@ -36,9 +37,10 @@ type Joiner struct {
 	Emitter stream.Emitter
 	Stderr  *proc.StderrLines // receives the stderr lines of AddLine; the caller emits them
 
-	pendingOutput []byte       // output of successful lines that is not yet emitted, newline-terminated
-	deadLetters   []stream.Out // their bodies are slices of the record's body
-	firstErr      error        // the error of the first dead letter
+	pendingOutput []byte         // output of successful lines that is not yet emitted, newline-terminated
+	markers       *docbuffer.Set // of the typed values in pendingOutput
+	deadLetters   []stream.Out   // their bodies are slices of the record's body
+	firstErr      error          // the error of the first dead letter
 }
 
 // NewJoiner returns a Joiner that emits the outputs of the block r to em.
@@ -58,13 +60,18 @@ func (j *Joiner) AddLine(ctx context.Context, line *stream.Record, number int, r
 	if emitSeparately || result.Err != nil || len(result.Outs) == 0 && !result.IsOnDisk() {
 		return result.EmitTo(ctx, j.Emitter)
 	}
-	if len(result.Outs) != 1 || result.Outs[0].IsDocument() || result.Outs[0].Buffers != nil { // Such outputs must remain records of their own.
+	if len(result.Outs) != 1 || needsOwnRecord(&result.Outs[0]) {
 		if err := j.flush(ctx); err != nil {
 			return err
 		}
 		return result.EmitTo(ctx, j.Emitter)
 	}
+	j.markers = j.markers.With(result.Outs[0].Buffers)
 	return j.Append(ctx, append(result.Outs[0].Body, '\n'))
+}
+
+func needsOwnRecord(o *stream.Out) bool {
+	return o.IsDocument() || o.Buffers != nil && !o.Buffers.HasOnlyTypedValues()
 }
 
 // PassLines reports to the role's breaker that the program has handled some lines of the block.
@@ -123,7 +130,7 @@ func (j *Joiner) AppendLarge(ctx context.Context, printed []byte) error {
 func (j *Joiner) flush(ctx context.Context) error {
 	text := j.pendingOutput
 	j.pendingOutput = j.pendingOutput[:0] // the buffer can be reused, because Emit copies
-	return j.role.EmitLines(ctx, text, j.record, j.Emitter)
+	return j.role.EmitLines(ctx, text, j.markers, j.record, j.Emitter)
 }
 
 // addDeadLetter stores a line on which the program fails. finish later emits it on port dead.
@@ -209,10 +216,13 @@ func (p *Role) splitOffRecord(text []byte) (head, rest []byte) {
 		return body, nil
 	}
 	i := bytes.LastIndexByte(text[:p.MaxOutput], '\n')
-	if i < 0 {
+	if i >= 0 {
+		return text[:i], text[i+1:]
+	}
+	if head, rest, _ = bytes.Cut(text, newline); docbuffer.Exceeds(head, p.MaxOutput-1) {
 		return nil, text
 	}
-	return text[:i], text[i+1:]
+	return head, rest
 }
 
 // AllLinesFit reports whether every line of text fits into a record.
@@ -226,17 +236,17 @@ func (p *Role) AllLinesFit(text []byte) bool {
 	return true
 }
 
-// EmitLines emits the text that was printed for r, in as few records as possible.
-func (p *Role) EmitLines(ctx context.Context, text []byte, r *stream.Record, em stream.Emitter) error {
+// EmitLines emits the text that was printed for r, in as few records as possible. buffers may be nil.
+func (p *Role) EmitLines(ctx context.Context, text []byte, buffers *docbuffer.Set, r *stream.Record, em stream.Emitter) error {
 	if p.splitsOutput && proc.IsDocumentOutput(text, r.Header) {
-		return em.Emit(ctx, stream.Out{Body: bytes.TrimSuffix(text, newline), Key: r.Key, Header: r.Header})
+		return em.Emit(ctx, stream.Out{Body: bytes.TrimSuffix(text, newline), Key: r.Key, Header: r.Header, Buffers: buffers})
 	}
 	for len(text) > 0 {
 		var head []byte
 		if head, text = p.splitOffRecord(text); head == nil {
 			return p.OutputLimitError()
 		}
-		if err := em.Emit(ctx, stream.Out{Body: head, Key: r.Key, Header: r.Header}); err != nil {
+		if err := em.Emit(ctx, stream.Out{Body: head, Key: r.Key, Header: r.Header, Buffers: buffers}); err != nil {
 			return err
 		}
 	}

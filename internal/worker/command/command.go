@@ -58,7 +58,7 @@ func resolveFunction(p *proc.Program, cfg workerconfig.Config) error {
 		OutputFiles: cfg.OutputFiles, StdoutPipe: true, ReportsImports: true, ProjectDir: cfg.Function.ProjectDir,
 		HasResultPort: cfg.Function.HasResultPort, AlignsResults: cfg.GetsDocumentBlocks(), Table: tableSettings(cfg, p.Attempts, p.Deadline),
 		Merges: cfg.Document != nil && cfg.Document.Merge, StopsAtBug: cfg.Function.StopsAtBug, GivesBack: true,
-		SplitsFiles: cfg.Function.SplitsFiles,
+		SplitsFiles: cfg.Function.SplitsFiles, HasUnder: cfg.Document != nil && cfg.Document.Under != "",
 	}
 	if cfg.Batch != nil && cfg.Slices == nil {
 		settings.HasBatch, settings.BatchInput = true, cfg.Function.Input

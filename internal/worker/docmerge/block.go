@@ -2,6 +2,7 @@ package docmerge
 
 import (
 	"weir/internal/base/jsonl"
+	"weir/internal/record/docbuffer"
 	"weir/internal/worker/proc"
 )
 
@@ -11,6 +12,8 @@ import (
 type documentTexts struct {
 	// KeepsResponseDigits is set if the program rounds no number, so that any difference is a change.
 	KeepsResponseDigits bool
+	// TypesToRestore has the buffers of the documents, if the program gets JSON for their typed values.
+	TypesToRestore *docbuffer.Set
 
 	texts     [][]byte // the documents as Encode returns them
 	compacted []byte   // the memory of the texts from which AddMatched has removed spaces
@@ -63,6 +66,7 @@ func (b *documentTexts) AppendMerged(dst []byte, i int, response *jsonObject) []
 	for _, m := range response.members {
 		b.merged.put(m)
 	}
+	b.merged.RestoreTypes(&b.document, b.TypesToRestore)
 	if !b.KeepsResponseDigits {
 		b.merged.RestoreNumbers(&b.document)
 	}

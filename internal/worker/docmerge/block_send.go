@@ -61,7 +61,7 @@ func (d *Splitter) MergeLine(ctx context.Context, p *callee.Role, line stream.Re
 		return responses.EmitTo(ctx, em)
 	})(ctx, line, result)
 	err := result.ForEach(func(out stream.Out) error {
-		if len(out.Body) >= p.MaxOutput {
+		if docbuffer.Exceeds(out.Body, p.MaxOutput-1) {
 			return mergedTooLargeError(p)
 		}
 		return nil
@@ -100,6 +100,7 @@ func (b *documentBlock) Emit(_ context.Context, out stream.Out) error {
 
 func (b *documentBlock) release() {
 	b.documents.Reset()
+	b.documents.TypesToRestore = nil
 	b.Emitter, b.count, b.buffers, b.err = nil, 0, nil, nil
 	b.requests, b.responses = b.requests[:0], b.responses[:0]
 	documentBlockPool.Put(b)
@@ -153,6 +154,9 @@ func (d *Splitter) SendBlocks(ctx context.Context, p *callee.Role, records []str
 func (h blockMerger) addDocuments(ctx context.Context, b *documentBlock, r stream.Record) error {
 	var storage [1]*documentMerger
 	blockBytes := len(r.Body)
+	if !h.document.passesBuffers {
+		b.documents.TypesToRestore = r.Buffers
+	}
 	for line := range bytes.SplitSeq(r.Body, newline) {
 		r.Body = line
 		docs, err := appendDocuments(storage[:0], &r, h.document)
@@ -197,8 +201,8 @@ func (h blockMerger) emitMerged(ctx context.Context, b *documentBlock, r *stream
 	if err := h.mergeResponses(ctx, b, r); err != nil {
 		return err
 	}
-	if b.buffers == nil {
-		return h.EmitLines(ctx, b.output, r, b.Emitter)
+	if b.buffers == nil || b.buffers.HasOnlyTypedValues() {
+		return h.EmitLines(ctx, b.output, b.buffers, r, b.Emitter)
 	}
 	for line := range bytes.Lines(b.output) { // The buffers of all lines might exceed the limit of a record.
 		if err := b.Emitter.Emit(ctx, stream.Out{Body: line[:len(line)-1], Key: r.Key, Header: r.Header, Buffers: b.buffers}); err != nil {
@@ -262,7 +266,7 @@ func (h blockMerger) mergeResponse(ctx context.Context, b *documentBlock, index 
 	default:
 		return stream.Poison(fmt.Errorf("role %s gave no JSON object: %.80q", h.RoleName, response))
 	}
-	if len(b.output)-start >= h.MaxOutput {
+	if docbuffer.Exceeds(b.output[start:], h.MaxOutput-1) {
 		return mergedTooLargeError(h.Role)
 	}
 	b.output = append(b.output, '\n')

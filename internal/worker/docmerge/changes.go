@@ -20,6 +20,7 @@ import (
 	"strings"
 
 	"weir/internal/base/fieldpath"
+	"weir/internal/record/docbuffer"
 
 	"github.com/zeebo/xxh3"
 )
@@ -245,8 +246,11 @@ func (m *jsonMember) nameHash() uint32 { return uint32(xxh3.HashString(m.key)) }
 func (m *jsonMember) valueHash() uint32 { return uint32(xxh3.HashString(canonicalJSON(m.value))) }
 
 // canonicalJSON returns the same text for all encodings of one JSON value. A program that merely passes a field through
-// may still change white space, escapes, the order of members, or 1.50 to 1.5.
+// may still change white space, escapes, the order of members, or 1.50 to 1.5. It also drops types.
 func canonicalJSON(value string) string {
+	if strings.Contains(value, "weir-") {
+		value = string(docbuffer.StripTypes([]byte(value)))
+	}
 	switch first := value[0]; {
 	case first == '"' && !strings.Contains(value, `\`), first == 't', first == 'f', first == 'n':
 		return value

@@ -6,7 +6,6 @@ package docmerge
 import (
 	"bytes"
 	"maps"
-	"math"
 	"regexp"
 	"slices"
 
@@ -18,9 +17,8 @@ import (
 var nonFinitePattern = regexp.MustCompile(`"(?:[^"\\]|\\.)*"|NaN|-?Infinity`)
 
 var (
-	// nonFiniteByToken has the NaN of Python, since Go's own has one more bit set.
-	nonFiniteByToken = map[string]docbuffer.Buffer{"NaN": docbuffer.NewNumber(math.Float64frombits(0x7ff8 << 48)),
-		"Infinity": docbuffer.NewNumber(math.Inf(1)), "-Infinity": docbuffer.NewNumber(math.Inf(-1))}
+	nonFiniteByToken = map[string]docbuffer.Buffer{"NaN": docbuffer.NonFiniteNumber("NaN"),
+		"Infinity": docbuffer.NonFiniteNumber("Infinity"), "-Infinity": docbuffer.NonFiniteNumber("-Infinity")}
 	// nonFiniteNumbers has the buffers to which referToNonFinite refers.
 	nonFiniteNumbers = docbuffer.NewSet(slices.Collect(maps.Values(nonFiniteByToken))...)
 )

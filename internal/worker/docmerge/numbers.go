@@ -9,6 +9,7 @@ import (
 
 	"weir/internal/base/fieldpath"
 	"weir/internal/base/rawjson"
+	"weir/internal/record/docbuffer"
 )
 
 // RestoreNumbers gives each number that has come back equal as a double its digits from original, at any depth. o must start
@@ -17,6 +18,22 @@ func (o *jsonObject) RestoreNumbers(original *jsonObject) {
 	for i := range original.members {
 		if before, after := original.members[i].value, &o.members[i].value; before != *after && mayHaveNumbers(before) {
 			*after = string(appendRestored(nil, []byte(before), []byte(*after), maxCanonicalDepth))
+		}
+	}
+}
+
+// RestoreTypes gives each field that has come back as the JSON of its typed values these values again. o must start with the fields
+// of original.
+func (o *jsonObject) RestoreTypes(original *jsonObject, buffers *docbuffer.Set) {
+	for i := 0; buffers.HasTypedValues() && i < len(original.members); i++ {
+		before, after := original.members[i].value, &o.members[i].value
+		if before == *after {
+			continue
+		}
+		if asText := string(buffers.Untyped([]byte(before))); asText != before && canonicalJSON(asText) == canonicalJSON(*after) {
+			*after = before
+		} else if asText != before {
+			*after = string(buffers.RestoreTypes(appendRestored(nil, []byte(asText), []byte(*after), maxCanonicalDepth), []byte(before), nil))
 		}
 	}
 }

@@ -1,19 +1,19 @@
 package docmerge
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"reflect"
 	"slices"
-	"strings"
 
 	"weir/internal/record/docbuffer"
 	"weir/stream"
 )
 
-// decodeValue decodes valid JSON. Numbers keep their text, so that none is rounded.
+// decodeValue decodes valid JSON, without its types. Numbers keep their text, so that none is rounded.
 func decodeValue(text string) (value any) {
-	d := json.NewDecoder(strings.NewReader(text))
+	d := json.NewDecoder(bytes.NewReader(docbuffer.StripTypes([]byte(text))))
 	d.UseNumber()
 	_ = d.Decode(&value) // the text is valid
 	return value

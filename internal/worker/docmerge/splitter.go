@@ -31,12 +31,12 @@ var newline = []byte{'\n'}
 type Splitter struct {
 	workerconfig.Document
 	role             string
-	onePerRecord     bool            // a record with several objects is bad
-	acceptsNonFinite bool            // an object may have NaN and Infinity
-	passesBuffers    bool            // a request may refer to buffers
-	takesBlocks      bool            // the lines of a record are independent documents
-	body             *requestBuilder // nil if a program gets the entire document, and for an endpoint
-	keepsDigits      func() bool     // Config.KeepsDigits
+	onePerRecord     bool                    // a record with several objects is bad
+	acceptsNonFinite bool                    // an object may have NaN and Infinity
+	passesBuffers    bool                    // a request may refer to buffers
+	takesBlocks      bool                    // the lines of a record are independent documents
+	body             *requestBuilder         // nil if a program gets the entire document, and for an endpoint
+	columns          func() function.Columns // Config.Columns of a Python function
 
 	sendsField func(name string) bool // see WithSentFields; nil for a program
 }
@@ -57,13 +57,13 @@ func NewProgramSplitter(cfg workerconfig.Config) (*Splitter, error) {
 	}
 	d.takesBlocks, d.passesBuffers = cfg.GetsDocumentBlocks(), cfg.PassesBuffers()
 	if cfg.Function != nil && len(cfg.Exec) > 0 && !function.IsJavaScript(cfg.Exec[0]) {
-		d.acceptsNonFinite, d.keepsDigits = true, cfg.KeepsDigits
+		d.acceptsNonFinite, d.columns = true, cfg.Columns
 	}
 	return d.WithBody(cfg.Body)
 }
 
 // restoresNumbers reports whether a merge must undo the rounding of numbers to doubles.
-func (d *Splitter) restoresNumbers() bool { return d.keepsDigits == nil || !d.keepsDigits() }
+func (d *Splitter) restoresNumbers() bool { return d.columns == nil || !d.columns().RoundsNoNumber() }
 
 // Wrap wraps handle so that it is called once for each JSON object in a record, and so that its responses are
 // merged into that object if d asks for it. A record may contain several objects, or none. An invalid document or
@@ -167,6 +167,7 @@ type documentMerger struct {
 	stream.Emitter
 	protectsFields      bool
 	restoresNumbers     bool
+	restoresTypes       bool       // the program gets JSON for typed values
 	responseField, role string     // responseField is Document.Under
 	original            []byte     // the document as it arrived
 	input               stream.Out // the output if there is no response: the document on one line
@@ -253,7 +254,7 @@ func (doc *documentMerger) keepOnlyPath() []byte {
 // emitterForResponses returns the emitter to which the responses to the document must go. The caller must call finish once the
 // program has responded.
 func (doc *documentMerger) emitterForResponses(d *Splitter, input stream.Out, original []byte, em stream.Emitter) stream.Emitter {
-	doc.restoresNumbers = d.Merge && d.restoresNumbers()
+	doc.restoresNumbers, doc.restoresTypes = d.Merge && d.restoresNumbers(), !d.passesBuffers
 	if !d.Merge {
 		return em
 	}
@@ -310,7 +311,11 @@ func (e *multiDocumentEmitter) flush(ctx context.Context) error {
 	return e.Emitter.EmitBatch(ctx, e.stderr)
 }
 
-func (doc *documentMerger) restoreNumbers() {
+// restoreValues undoes what JSON has done to the values that a response only repeats.
+func (doc *documentMerger) restoreValues() {
+	if doc.restoresTypes {
+		doc.merged.RestoreTypes(&doc.fields, doc.buffers)
+	}
 	if doc.restoresNumbers {
 		doc.merged.RestoreNumbers(&doc.fields)
 	}
@@ -325,7 +330,7 @@ func (doc *documentMerger) Emit(ctx context.Context, o stream.Out) error {
 	}
 	// Fast path: the output is exactly one JSON object, whose fields are added to a copy of the document.
 	if doc.merged.CopyFrom(&doc.fields); doc.responseField == "" && doc.merged.TryAddMembers(o.Body) {
-		doc.restoreNumbers()
+		doc.restoreValues()
 		doc.mergedText = doc.merged.AppendEncoded(doc.mergedText[:0])
 		o.Body = doc.mergedText
 		return doc.emitAnnotated(ctx, o, &doc.merged)
@@ -341,7 +346,7 @@ func (doc *documentMerger) Emit(ctx context.Context, o stream.Out) error {
 		} else {
 			doc.merged.SetField(doc.responseField, text)
 		}
-		doc.restoreNumbers()
+		doc.restoreValues()
 		doc.mergedText = doc.merged.AppendEncoded(doc.mergedText[:0])
 		o.Body = doc.mergedText
 		if len(texts) > 1 && o.Header[stream.HeaderRecord] == stream.RecordFile { // the results for a file remain one file

@@ -147,7 +147,7 @@ func (p *Runner) handle(ctx context.Context, r stream.Record, em stream.Emitter)
 		case r.IsFile(): // even an empty file is emitted
 			err = em.Emit(ctx, stream.Out{Body: out.buf, Key: r.Key, Header: r.Header})
 		default:
-			err = p.EmitLines(ctx, out.buf, &r, em)
+			err = p.EmitLines(ctx, out.buf, nil, &r, em)
 		}
 	}
 	if err != nil {

@@ -72,6 +72,9 @@ func (c *Converter) Handle(ctx context.Context, b *stream.Batch, handle func(con
 	return largefile.HandleConverted(ctx, b, handle, func(_ int, r *stream.Record) error { return c.convert(ctx, r) })
 }
 
+// Convert brings a copy of a record into the form that a function without the key input gets.
+func Convert(ctx context.Context, r *stream.Record) error { return new(Converter).convert(ctx, r) }
+
 // convert brings a copy of a record into the form that the function gets.
 func (c *Converter) convert(ctx context.Context, r *stream.Record) (err error) {
 	if !r.IsFile() {

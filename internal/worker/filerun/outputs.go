@@ -44,7 +44,7 @@ func (run *Run) EmitOutputs(ctx context.Context, stdout []byte, em stream.Emitte
 	}
 	switch {
 	case !r.IsFile():
-		return run.files.EmitLines(ctx, stdout, r, em)
+		return run.files.EmitLines(ctx, stdout, nil, r, em)
 	case run.spilled.Path == "":
 		return em.Emit(ctx, stream.Out{Body: stdout, Key: r.Key, Header: r.Header})
 	}

@@ -11,6 +11,7 @@ import (
 
 	"weir/internal/base/gctune"
 	"weir/internal/record/docbuffer"
+	"weir/internal/worker/function"
 	"weir/internal/worker/proc"
 	"weir/stream"
 )
@@ -67,19 +68,23 @@ func (b *requestBuffer) writeTo(w *proc.WatchedPipe, skip int) error {
 // which could free that memory during the write.
 func hasLargeBuffers(r stream.Record) bool { return r.Buffers.Bytes() > maxCopiedBufferBytes }
 
-// writeSection adds the section that a request for r needs, if any, and returns the record for that request. The data stays valid,
-// because no response can precede the request.
+// writeSection adds the section that a request for r needs, if any, and returns the record for that request, which has Buffers
+// only with a section. The data stays valid, because no response can precede the request.
 func (s *session) writeSection(r *stream.Record) *stream.Record {
 	if r.Buffers == nil {
 		return r
 	}
-	used := r.Buffers.UsedBy(r.Body)
-	if used == nil {
-		return r
+	request := &s.request
+	if *request = *r; r.Buffers.HasTypedValues() {
+		s.typedRequest = function.PipeMarker.AppendForPipe(s.typedRequest[:0], r.Body, r.Buffers)
+		request.Body = s.typedRequest
 	}
-	request := *r
+	used := r.Buffers.UsedBy(request.Body)
+	if request.Buffers = used; used == nil {
+		return request
+	}
 	var line []byte
-	line, request.Body = s.sections.Encode(r.Body, used)
+	line, request.Body = s.sections.Encode(request.Body, used)
 	s.requestBuf.Write(line)
 	for b := range used.All() {
 		if len(b.Data) > maxCopiedBufferBytes {
@@ -88,7 +93,7 @@ func (s *session) writeSection(r *stream.Record) *stream.Record {
 			s.requestBuf.Write(b.Data)
 		}
 	}
-	return &request
+	return request
 }
 
 // readSection reads the data of the section whose first line the reader has.
@@ -101,6 +106,17 @@ func (s *session) readSection(output *bufio.Reader) error {
 	return err
 }
 
+// withTypedValues gives the typed values in a runner's response to r the form that they have in a record.
+func (s *session) withTypedValues(text []byte, buffers *docbuffer.Set, r *stream.Record) ([]byte, *docbuffer.Set) {
+	if s.cfg.Runner == nil || !function.PipeMarker.IsIn(text) {
+		return text, buffers
+	}
+	typed, columns := &s.reader.typed, s.cfg.Runner.Columns()
+	typed.Marker, typed.Spelling, typed.DropsTypes = function.PipeMarker, columns.Spelling, columns.DropsTypes
+	text, added := typed.Read(text, r.Body, r.Buffers, r.ID.Gen)
+	return text, docbuffer.Union(buffers, added)
+}
+
 // attachSection gives a response the buffers of the section that has preceded it, if there was one. Their IDs are seeded with the
 // record's generation, a random number that stays the same on every attempt and in every branch.
 func (s *session) attachSection(resp *response, r *stream.Record) (err error) {
@@ -110,6 +126,7 @@ func (s *session) attachSection(resp *response, r *stream.Record) (err error) {
 	if resp.text == nil {
 		return errors.New("it follows a section, and has no body")
 	}
+	s.reader.sections.Spelling = s.cfg.Runner.Columns().Spelling
 	resp.text, resp.buffers, err = s.reader.sections.Decode(resp.text, r.ID.Gen, r.Buffers)
 	return err
 }

@@ -16,6 +16,7 @@ import (
 	"weir/internal/record/docbuffer"
 	"weir/internal/record/document"
 	"weir/internal/record/replayorder"
+	"weir/internal/worker/function"
 	"weir/internal/worker/pool"
 	"weir/internal/worker/proc"
 	"weir/stream"
@@ -35,6 +36,7 @@ type readerState struct {
 	hasSucceeded    bool   // the previous response has completed its call, without an error
 	runner          runnerReport
 	sections        docbuffer.SectionReader
+	typed           docbuffer.PipeReader
 
 	// tasks and bodies are scratch space for handleBufferedSuccesses.
 	tasks  []pool.Task
@@ -120,8 +122,9 @@ func (s *session) readLine(lines *bufio.Reader) bool {
 		r.line = append(r.line, fragment...)
 		// Python's json.dumps can triple the size of UTF-8 text.
 		limit := 3*max(s.cfg.MaxOutput, int(s.maxBodyBytes.Load())) + overheadBytes
-		if s.startsSection() { // The table of a section may have the JSON of arrays.
-			limit = docbuffer.MaxRecordBytes - docbuffer.MaxBytes
+		// The table of a section may have the JSON of arrays, and types do not count toward record-max.
+		if len(r.line) > limit && (s.startsSection() || s.cfg.Runner != nil && function.PipeMarker.IsIn(r.line[:limit])) {
+			limit = max(limit, docbuffer.MaxRecordBytes-docbuffer.MaxBytes)
 		}
 		switch {
 		case len(r.line) > limit:
@@ -152,6 +155,7 @@ func (s *session) handleResponse(ctx context.Context, resp *response) error {
 	if err := s.attachSection(resp, c.record()); err != nil {
 		return err
 	}
+	resp.text, resp.buffers = s.withTypedValues(resp.text, resp.buffers, c.record())
 	if resp.Concurrent && s.cfg.Runner != nil {
 		s.isConcurrent.Store(true)
 		s.isAsyncFunction.Store(true)

@@ -23,6 +23,7 @@ import (
 
 	"weir/internal/failure/exitcode"
 	"weir/internal/responsecache/readlist"
+	"weir/internal/worker/function"
 	"weir/internal/worker/pool"
 	"weir/internal/worker/proc"
 	"weir/internal/worker/readwatch"
@@ -39,6 +40,8 @@ type Runner struct {
 	AllowsThreads bool
 	UsesFiles     bool // each record is submitted alone, with a context from WithFiles
 	TakesSlices   bool // likewise, with a context from WithSliceCall
+	// Columns says what becomes of the typed values in results. It is quick once a process has started.
+	Columns func() function.Columns
 	// OnImports, if not nil, gets the modules that a process has loaded, before any later response of that process is handled.
 	OnImports func([]Module)
 	Reads     *readwatch.Recorder // gets what else a process has read; may be nil

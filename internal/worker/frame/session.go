@@ -28,11 +28,13 @@ type session struct {
 	// writeMu keeps a cancellation out of a request that takes several writes.
 	writeMu sync.Mutex
 
-	// The writer owns these four.
-	requestBuf requestBuffer
-	sections   docbuffer.SectionWriter
-	newCalls   []call
-	lastID     uint64
+	// The writer owns these.
+	requestBuf   requestBuffer
+	request      stream.Record // the result of writeSection
+	typedRequest []byte        // the memory for its body
+	sections     docbuffer.SectionWriter
+	newCalls     []call
+	lastID       uint64
 
 	reader       readerState
 	isConcurrent atomic.Bool  // the process is a runner that has reported that its calls are async
@@ -191,8 +193,8 @@ func (s *session) write(t pool.Task, files *attachedFiles, skip int) bool {
 		switch request := s.writeSection(r); {
 		case s.takesSlices(): // The record stays valid, because no response can precede the last of these bytes.
 			s.requestBuf.insert(s.writeSliceRequest(c))
-		case isRunner && !isPinned && request == r && hasShortForm(r):
-			writeShortRequest(&s.requestBuf.Buffer, r)
+		case isRunner && !isPinned && request.Buffers == nil && hasShortForm(request):
+			writeShortRequest(&s.requestBuf.Buffer, request)
 		default:
 			writeRequest(&s.requestBuf.Buffer, c.id, request, last, files, isPinned)
 			maxBodyBytes = max(maxBodyBytes, int64(s.cfg.MaxResponseSize(r)))
@@ -212,7 +214,7 @@ func (s *session) write(t pool.Task, files *attachedFiles, skip int) bool {
 	s.owesResumeLine = false
 	s.mu.Unlock()
 	clear(added)
-	s.newCalls = added
+	s.newCalls, s.request = added, stream.Record{}
 	s.writeMu.Lock()
 	defer s.writeMu.Unlock()
 	if owesResumeLine {
@@ -220,7 +222,7 @@ func (s *session) write(t pool.Task, files *attachedFiles, skip int) bool {
 	}
 	err := s.requestBuf.writeTo(s.conn.WatchedStdin, skip)
 	if s.requestBuf.Cap() > proc.MaxRetainedBufferBytes {
-		s.requestBuf = requestBuffer{}
+		s.requestBuf, s.typedRequest = requestBuffer{}, nil
 	}
 	return err == nil
 }

@@ -15,6 +15,7 @@ import (
 	"errors"
 	"unicode/utf8"
 
+	"weir/internal/worker/function"
 	"weir/internal/worker/pool"
 	"weir/internal/worker/proc"
 	"weir/stream"
@@ -64,10 +65,13 @@ func (s *session) handleBufferedSuccesses(ctx context.Context, lines *bufio.Read
 		tasks, bodies, rest, r.lastID = append(tasks, c.Task), append(bodies, line[1:]), next, c.id
 	}
 	s.mu.Unlock()
-	var hasFailed bool
+	hasFailed, hasTypedValues := false, function.PipeMarker.IsIn(buffered)
 	for i := range tasks {
 		t, record := &tasks[i], &tasks[i].Records[0]
 		out := stream.Out{Body: bodies[i], Key: record.Key, Header: record.Header}
+		if hasTypedValues {
+			out.Body, out.Buffers = s.withTypedValues(out.Body, nil, record)
+		}
 		err := proc.EmitSplit(ctx, out, s.cfg.MaxOutput-1, t.Emitter(0))
 		if err != nil || hasFailed { // A success after another changes nothing.
 			s.health.RecordResult(record, err)

@@ -92,6 +92,10 @@ type Settings struct {
 	// numpy, arrow, pandas or polars, or "" for a list.
 	HasBatch   bool   `json:"has_batch"`
 	BatchInput string `json:"batch_input"`
+	// TypedPrefix starts the string that stands for a typed value, in both directions. Command sets it from PipeMarker.
+	TypedPrefix string `json:"typed_prefix"`
+	// HasUnder means that a result becomes a field, and not a row.
+	HasUnder bool `json:"has_under"`
 	// Table, if not nil, means that each request is followed by a slice of a table. Only Python can take those.
 	Table *TableSettings `json:"table"`
 }
@@ -235,6 +239,7 @@ func (l *Language) Command(interpreter []string, settings Settings) (argv, env [
 		}{sources})
 		env = append(env, "WEIR_RUNNER="+string(sourcesJSON))
 	}
+	settings.TypedPrefix = PipeMarker.String()
 	settingsJSON, _ := json.Marshal(struct {
 		Settings Settings `json:"settings"`
 	}{settings})

@@ -396,13 +396,16 @@ func runCommand(t *testing.T, cmd *exec.Cmd, requests string) (stdout, stderr st
 func describeResponses(t *testing.T, stdout string) map[int][]string {
 	responses, lastID := make(map[int][]string), 0
 	var sections docbuffer.SectionReader
+	typed := docbuffer.PipeReader{Marker: PipeMarker, Spelling: docbuffer.AsPython, DropsTypes: true}
 	spell := func(body string) string { // Bytes appear as a Parquet tap spells them.
-		if !sections.IsPending() {
-			return body
+		text, numbers := typed.Read([]byte(body), nil, nil, 0)
+		var buffers *docbuffer.Set
+		var err error
+		if sections.IsPending() {
+			text, buffers, err = sections.Decode(text, 0, nil)
 		}
-		text, buffers, err := sections.Decode([]byte(body), 0, nil)
 		if err == nil {
-			text, err = docbuffer.AppendSpelledText(nil, text, buffers)
+			text, err = docbuffer.AppendSpelledText(nil, text, docbuffer.Union(buffers, numbers))
 		}
 		if err != nil {
 			t.Fatalf("the body %.200q does not match its section: %v", body, err)

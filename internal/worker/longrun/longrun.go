@@ -233,6 +233,7 @@ func NewFrameHandler(p *callee.Role, cfg workerconfig.Config) *FrameHandler {
 			Threads: cfg.Function.Threads, AllowsThreads: !function.IsJavaScript(cfg.Exec[0]),
 			PrintLog:  &proc.OutputLog{Log: p.StderrLog.Log, Name: "stdout", Level: plainlog.LevelPrint},
 			OnImports: importHook(cfg, imports), Reads: cfg.Function.Reads,
+			Columns: sync.OnceValue(cfg.ResultColumns),
 		}
 	}
 	protocol := frame.New(settings)

@@ -37,6 +37,9 @@ func EmitSplit(ctx context.Context, out stream.Out, limit int, em stream.Emitter
 	}
 	for len(out.Body) > limit {
 		end := bytes.LastIndexByte(out.Body[:limit+1], '\n')
+		if end < 0 && out.Buffers.HasTypedValues() { // The first line may be that long only because of its types.
+			end = bytes.IndexByte(out.Body, '\n')
+		}
 		if end < 0 {
 			break
 		}

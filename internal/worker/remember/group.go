@@ -220,7 +220,8 @@ func (h *Handler) lookUpGroup(ctx context.Context, lines []*lineRequest) (misses
 		case status != responsecache.Miss:
 			l.SetOutputs(nil)
 			others = append(others, l)
-		case l.record.Buffers != nil, l.record.Header[headerPath] != "" && len(h.earlierKeys(ctx, l)) > 0: // Earlier releases used other keys.
+		case l.record.Buffers != nil && !l.record.Buffers.HasOnlyTypedValues(),
+			l.record.Header[headerPath] != "" && len(h.earlierKeys(ctx, l)) > 0: // Earlier releases used other keys.
 			v.Cache.Release(l.key)
 			others = append(others, l)
 		default:

@@ -389,6 +389,7 @@ func (h *Handler) adoptStored(ctx context.Context, l *lineRequest, stored []byte
 // responseToStore checks the result of a line's call, and returns its encoding. If the result must not be cached, it
 // releases the line's key and returns nil. It sets l.err if the response is unusable.
 func (h *Handler) responseToStore(ctx context.Context, l *lineRequest, mayStore func() bool) []byte {
+	l.dropTypesIfUntyped(ctx)
 	if succeeded := h.checkAndReportCall(ctx, l); succeeded && !l.record.Calls.IsUncacheable() && mayStore() {
 		if !l.IsOnDisk() {
 			if response := callee.EncodeOutputs(l.Outs, &l.record); len(response) <= responsecache.MaxResponseBytes {

@@ -27,6 +27,9 @@ func (h *Handler) requestKey(ctx context.Context, l *lineRequest) responsecache.
 	if h.requestContent != nil {
 		r.Body = h.requestContent(ctx, r.Body)
 	}
+	if l.hasTypesInKey(ctx) {
+		r.Body = withoutMarkers(&r)
+	}
 	r.Body = r.Buffers.WithDigests(r.Body)
 	r.Header, r.Parts = h.withRelativePath(r.Header), slices.Clone(r.Parts)
 	for i := range r.Parts {
@@ -76,7 +79,10 @@ func (h *Handler) recall(ctx context.Context, l *lineRequest) (stored []byte, fo
 
 // earlierKeys returns the keys, other than l.key, under which earlier releases would have stored the response to a line.
 func (h *Handler) earlierKeys(ctx context.Context, l *lineRequest) []responsecache.Key {
-	keys, asText := []responsecache.Key{l.key}, lineRequest{record: l.record, keyRequest: l.keyRequest}
+	if l.hasTypesInKey(ctx) {
+		return nil
+	}
+	keys, asText := []responsecache.Key{l.key}, lineRequest{record: l.record, keyRequest: l.keyRequest, version: l.version}
 	if used := l.record.Buffers.UsedBy(l.record.Body); used != nil {
 		const maxDataPerTextByte = 8                       // An element has at most 16 bytes, and its JSON at least two.
 		if used.Bytes() > maxDataPerTextByte*h.MaxOutput { // The request as text would have exceeded record-max.

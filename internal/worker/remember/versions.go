@@ -35,6 +35,8 @@ type roleVersion struct {
 	responsecache.Decider
 	Cache       responsecache.Memory      // the cached responses that these files produced
 	lastReplyAt atomic.Pointer[time.Time] // when the cache last replied
+	untyped     atomic.Pointer[bool]      // the result of isUntyped, once it is known
+	log         *slog.Logger
 }
 
 // RecordReply records that the cache has just replied.
@@ -193,7 +195,7 @@ func (t *versionTracker) newVersionLocked(isEdit bool) {
 	} else {
 		fingerprint = t.Fingerprint()
 	}
-	t.newestVersion = &roleVersion{Decider: fingerprint, Cache: t.openCache(fingerprint, t.MaxAge)}
+	t.newestVersion = &roleVersion{Decider: fingerprint, Cache: t.openCache(fingerprint, t.MaxAge), log: t.Log}
 	if t.Pool != nil && (isEdit || !listsModules) { // The list vouches for a process that was started only to make it.
 		t.Pool.MarkOutdated()
 	}

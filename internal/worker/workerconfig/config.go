@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"time"
 
+	"weir/internal/record/docbuffer"
 	"weir/internal/worker/callfilter"
 	"weir/internal/worker/function"
 )
@@ -39,8 +40,8 @@ type Config struct {
 	Env []string
 	// BeforeStart, if not nil, may adapt the command of each process. If it fails, the record waits and uses no attempt.
 	BeforeStart func(*exec.Cmd) error
-	// KeepsDigits, if not nil, reports whether a function rounds no number, so that a merge has no digits to restore.
-	KeepsDigits func() bool
+	// Columns, if not nil, returns what a function must know about the source of its rows.
+	Columns func() function.Columns
 
 	Line  bool // mode line: a long-running program prints one line for each line that it reads
 	Frame bool // mode frame: a long-running program reads and prints JSON Lines
@@ -112,6 +113,17 @@ type Config struct {
 
 // UsesFiles reports whether the program has the key `input: path` or `output: files`.
 func (c Config) UsesFiles() bool { return c.InputPath || c.OutputFiles }
+
+// ResultColumns returns the Columns that apply to a function's results, always with a Spelling. JavaScript makes no typed values.
+func (c *Config) ResultColumns() (columns function.Columns) {
+	if c.Columns != nil {
+		columns = c.Columns()
+	}
+	if columns.Spelling == 0 || function.IsJavaScript(c.Exec[0]) {
+		columns.Spelling = docbuffer.AsPython
+	}
+	return columns
+}
 
 // PassesBuffers reports whether the program is a function that gets bytes and arrays as such.
 func (c Config) PassesBuffers() bool {

@@ -232,7 +232,7 @@ func (r *localReplay) checkReplayable(id string, p topology.Pipeline) bool {
 		r.warnf("dead letter %s belongs to a job: run weir jobs retry %s", id, c.Header[jobs.HeaderJob])
 	case isSlice && getsLines(p, l.Role):
 		r.warnf("dead letter %s has %v as a slice, but role %s now gets lines: restore records: table to replay it", id, slice, l.Role)
-	case len(docbuffer.TextOf(c.Body, c.Header)) > cmp.Or(max(p.RecordMax, 0), stream.RecordBytesMax) && !isSlice:
+	case docbuffer.IsLongerThan(c.Body, c.Header, cmp.Or(max(p.RecordMax, 0), stream.RecordBytesMax)) && !isSlice:
 		r.warnf("dead letter %s has %d bytes, more than a record of the pipeline may have: raise record-max", id, len(c.Body))
 	default:
 		return true

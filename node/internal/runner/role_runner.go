@@ -149,7 +149,8 @@ func newRoleRunner(ctx context.Context, env *nodeEnv, s *clusterstate.State, p c
 		// The outlet derives the IDs of outputs from the name in RoleInIDs. That is the role's own name, except that interchangeable
 		// roles after "send: split" use a common one, so that an output has the same ID whichever of them produces it.
 		rr.outlet = send.NewOutlet(send.OutletConfig{
-			Slack:    env.Slack, // extends timeouts while this process is starved of CPU
+			Slack:            env.Slack, // extends timeouts while this process is starved of CPU
+			LacksTypedValues: env.LacksTypedValues, NeedsTypedValues: cfg.NeedsTypedValues, Log: env.Log,
 			Pipeline: p.Name, Role: r.Name, RoleInIDs: sendsplit.CanonicalRole(p.Pipeline, r.Name), Budget: env.Budget,
 			// Share is the outlet's memory limit. Stamp adds a header to a job's records, which says that it has passed this role.
 			Share: rr.memoryShare(), RecordMax: p.RecordMax, BlockMax: max(caps.BlockMax, maxSliceBytes(r)), Hooks: env.Hooks, Stamp: stamp,

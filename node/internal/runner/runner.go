@@ -67,6 +67,8 @@ type Config struct {
 	Slack func() time.Duration
 	// Layout is called with each newly computed layout, which is the set of links that this node takes part in.
 	Layout func(epoch uint64, layout topology.Layout)
+	// LacksTypedValues reports whether some node of the cluster lacks gossip.TypedValues. It may be nil.
+	LacksTypedValues func() bool
 	// StoresDeadLetters enables dead letters. Without it, a record that a role cannot handle fails its pipeline.
 	StoresDeadLetters bool
 	MaxDead           *uint64 // the limit of --max-dead, or nil; see dead_limit.go

@@ -5,11 +5,12 @@
 
 import { isDeepStrictEqual } from "node:util";
 
-import { decode, isTypedArray, setBufferCollector } from "./codec.js";
+import { decode, encode as encodePlain, isTypedArray, setBufferCollector } from "./codec.js";
 import { formatError, hasErrorName, isBug } from "./failures.js";
 import { announceConcurrency, Call, flush, respond, sendOutput } from "./frames.js";
-import { RowCodec } from "./numbers.js";
+import { checkOrder } from "./order.js";
 import { BufferedText, encodeWithBuffers, joinLines, MAX_DOCUMENT_BYTES, referTo, rowsOf } from "./sections.js";
+import { RowCodec } from "./typed.js";
 import { BadDocument, DROP } from "./worker.js";
 
 // The outputs of a block are joined into records of about this length, whose frames fit any record-max.
@@ -55,6 +56,7 @@ const ONE_FILE_ERROR =
  * @property {boolean} merges
  * @property {boolean} gives_back
  * @property {boolean} splits_files
+ * @property {string} typed_prefix
  */
 
 /** The outputs of a record that wait for its end. Once they are too large, all but the last are sent. */
@@ -123,13 +125,13 @@ export class Caller {
   /**
    * @param {WorkerFunction} workerFunction
    * @param {Settings} settings
-   * @param {import("./numbers.js").Columns | null} columns
+   * @param {import("./typed.js").Columns | null} columns
    */
   constructor(workerFunction, settings, columns) {
     setBufferCollector(referTo);
     this.#function = workerFunction;
     this.#settings = settings;
-    this.#codec = new RowCodec(columns);
+    this.#codec = new RowCodec(settings.typed_prefix, columns);
     this.#args = /** @type {Context["args"]} */ (decode(settings.args || "{}"));
     // length does not count a parameter with a default, as in (doc, { args } = {}).
     this.#takesContext = workerFunction.length > (settings.output_files ? 2 : 1) || settings.args !== "";
@@ -166,7 +168,7 @@ export class Caller {
     const call = new Call(frame);
     let hasSuspended = false;
     try {
-      const documents = this.#parse(frame);
+      const { documents, encoders } = this.#parse(frame);
       if (documents.length > 1 && this.#settings.one_call) {
         throw new BadDocument("the record has several documents, and idempotent: false allows only one call for it");
       }
@@ -175,7 +177,7 @@ export class Caller {
       /** @type {unknown[] | undefined} */
       let originals;
       for (const [index, document] of documents.entries()) {
-        const encode = this.#codec.encoderFor(document);
+        const encode = encoders?.[index] ?? encodePlain;
         let result = this.#call(document, context, frame.directory);
         if (!hasSuspended && (isThenable(result) || isAsyncIterable(result))) {
           hasSuspended = true;
@@ -198,7 +200,7 @@ export class Caller {
             call.heartbeat();
           }
         } else if (this.#settings.merges && (result === undefined || result === null)) {
-          originals ??= this.#parse(frame);
+          originals ??= this.#parse(frame).documents;
           backlog.add(this.#changesOf(document, originals[index], encode));
         } else {
           backlog.add(this.#toOutput(result, encode));
@@ -219,8 +221,9 @@ export class Caller {
   /** @param {Frame} frame */
   #parse(frame) {
     const documents = parseRecord(frame, this.#codec);
+    const encoders = this.#codec.restore(documents, frame.body ?? "");
     frame.section?.restore(documents, this.#settings.merges); // A merge may need the arrays as they were before the call.
-    return documents;
+    return { documents, encoders };
   }
 
   /** @param {Frame[]} received */
@@ -229,13 +232,16 @@ export class Caller {
     const frames = [];
     /** @type {unknown[]} */
     const documents = [];
+    /** @type {Encoder[]} */
+    const encoders = [];
     for (const frame of received) {
       try {
-        const parsed = this.#parse(frame);
+        const { documents: parsed, encoders: own } = this.#parse(frame);
         if (parsed.length > 1) throw new BadDocument("the record has several documents, but is one item of a batch");
         if (parsed.length === 0) this.#complete(frame, [], false, 0);
         else frames.push(frame);
         documents.push(...parsed);
+        encoders.push(...(own ?? parsed.map(() => encodePlain)));
       } catch (error) {
         this.#fail([frame], error);
       }
@@ -243,10 +249,9 @@ export class Caller {
     if (frames.length === 0) return;
     this.#openBatches.add(frames);
     try {
-      const encoders = documents.map((document) => this.#codec.encoderFor(document));
-      const outputs = await this.#callBatch(frames, [...documents], encoders); // The function may change its list.
+      const outputs = await this.#callBatch(frames, documents, encoders);
       for (const [index, frame] of this.#settings.merges ? frames.entries() : []) {
-        outputs[index] ??= this.#changesOf(documents[index], this.#parse(frame)[0], encoders[index]);
+        outputs[index] ??= this.#changesOf(documents[index], this.#parse(frame).documents[0], encoders[index]);
       }
       outputs.forEach((each, index) => this.#complete(frames[index], isBody(each) ? [each] : [], each === DROP, 1));
     } catch (error) {
@@ -269,7 +274,8 @@ export class Caller {
     const outputs = [];
     const nextEncoder = () => encoders[outputs.length] ?? encoders[0]; // A surplus result fails the batch.
     try {
-      const result = await this.#call(documents, new CallContext({ attempt }, call, this.#args, batch));
+      // The function may change its list.
+      const result = await this.#call([...documents], new CallContext({ attempt }, call, this.#args, batch));
       if (isAsyncIterable(result) || isIterator(result)) {
         for await (const item of result) {
           if (outputs.push(this.#toOutput(item, nextEncoder())) > MAX_BATCH_RESULTS) {
@@ -278,7 +284,9 @@ export class Caller {
           call.heartbeat();
         }
       } else if (Array.isArray(result) || isTypedArray(result)) {
-        for (const item of await Promise.all(rowsOf(result))) outputs.push(this.#toOutput(item, nextEncoder()));
+        const items = await Promise.all(rowsOf(result));
+        if (this.#settings.merges) checkOrder(documents, items);
+        for (const item of items) outputs.push(this.#toOutput(item, nextEncoder()));
       } else {
         throw new TypeError(`with batch, the function must return a list, not ${typeof result}`);
       }
@@ -346,7 +354,8 @@ export class Caller {
   /** @param {Body} body */
   #checkSize(body) {
     const limit = this.#settings.record_max;
-    if (Buffer.byteLength(String(body)) > limit) {
+    const withoutTypes = () => String(body).replace(new RegExp(this.#settings.typed_prefix + "[^|=]*.", "g"), "");
+    if (Buffer.byteLength(String(body)) > limit && Buffer.byteLength(withoutTypes()) > limit) {
       throw new BadDocument(`the result has more than ${limit} bytes: raise record-max`);
     }
     if (typeof body === "string") return;

@@ -56,10 +56,7 @@ export function decode(json, keepsDigits = false) {
   /** @type {unknown} */
   const value = JSON.parse(text);
   if (!(keepsDigits ? LONG_NUMBER : LONG_INTEGER).test(text)) return value;
-  let inString = false;
-  const quoted = text.replace(ESCAPE_QUOTE_OR_NUMBER, (token) => {
-    if (token === '"') inString = !inString;
-    if (inString || token === '"') return token;
+  const quoted = replaceNumbers(text, (token) => {
     const isRounded = INTEGER.test(token) ? !Number.isSafeInteger(Number(token)) : keepsDigits && losesDigits(token);
     return isRounded ? `"${NUMBER_PREFIX}${token}"` : token;
   });
@@ -68,6 +65,19 @@ export function decode(json, keepsDigits = false) {
     if (typeof item !== "string" || !item.startsWith(NUMBER_PREFIX)) return item;
     const token = item.slice(NUMBER_PREFIX.length);
     return INTEGER.test(token) ? BigInt(token) : new LongNumber(token);
+  });
+}
+
+/**
+ * Returns valid JSON with the result of replace for each of its numbers.
+ * @param {string} json
+ * @param {(token: string) => string} replace
+ */
+export function replaceNumbers(json, replace) {
+  let inString = false;
+  return json.replace(ESCAPE_QUOTE_OR_NUMBER, (token) => {
+    if (token === '"') inString = !inString;
+    return inString || token === '"' ? token : replace(token);
   });
 }
 
@@ -109,14 +119,16 @@ export function encode(value) {
 }
 
 /**
- * Like encode, but spells NaN and infinity as a Parquet tap does, and keeps the sign of zero.
+ * Like encode, but with a substitute for each value for which refer returns one.
  * @param {unknown} value
+ * @param {boolean} spellsFloats Keeps the sign of zero, and gives arrays the text of a Parquet tap.
+ * @param {(holder: Record<string, unknown>, key: string) => unknown} refer
  * @returns {string}
  */
-export function encodeWithSpecialFloats(value) {
+export function encodeWithReferences(value, spellsFloats, refer) {
   return encodeWith(function (key, item) {
-    if (Object.is(item, -0)) return JSON.rawJSON("-0");
-    return typeof item === "number" && !Number.isFinite(item) ? String(item) : convert.call(this, key, item, true);
+    const isNegativeZero = spellsFloats && Object.is(item, -0);
+    return refer(this, key) ?? (isNegativeZero ? JSON.rawJSON("-0") : convert.call(this, key, item, spellsFloats));
   }, value);
 }
 

@@ -22,13 +22,9 @@ const EXIT_TRY_LATER = 75;
 export async function main(settings, imports) {
   watchImports(imports);
   process.on("exit", flush);
-  /** @type {import("./numbers.js").Columns | null} */
+  /** @type {import("./typed.js").Columns | null} */
   const columns = JSON.parse(process.env.WEIR_RUNNER_COLUMNS ?? "null");
   delete process.env.WEIR_RUNNER_COLUMNS;
-  if (columns?.problem) {
-    report("failed", { error: shorten(columns.problem) });
-    return exit(EXIT_NOT_LOADABLE);
-  }
   let target;
   try {
     target = await catchEverything(() => loadTarget(settings), reportExitWhileLoading);

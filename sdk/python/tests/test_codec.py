@@ -9,12 +9,13 @@ import json
 import random
 import unittest
 import uuid
+import zoneinfo
 from unittest import mock
 
 import numpy
 import pydantic
 
-from weir_sdk import _codec, _exact_numbers, _parquet_values
+from weir_sdk import _codec, _exact_numbers, _sections
 
 
 @dataclasses.dataclass
@@ -93,10 +94,13 @@ class CodecTest(unittest.TestCase):
             self.assertEqual(outcome(fast, text), outcome(_codec.decode_exactly, text), text)
 
 
+encode_row = _exact_numbers.with_long_numbers(_codec.encode)
+
+
 class ExactNumbersTest(unittest.TestCase):
     def test_no_number_changes(self):
         generator = random.Random(1)
-        adapt = _exact_numbers.make_decoder_adapter({"type": {"x": "float"}, "keeps_digits": True})
+        adapt = _exact_numbers.make_decoder_adapter({"is_parquet": False})
 
         def digits():
             return str(generator.getrandbits(generator.choice([3, 25, 50, 100])))
@@ -104,11 +108,10 @@ class ExactNumbersTest(unittest.TestCase):
         for has_orjson in (False, True):
             for _ in range(5000):
                 number = f"{digits()}.{digits()}" + generator.choice(["", "", "000", "e5", "E-320", "e400"])
-                text = f'{{"x":{generator.choice([number, json.dumps("NaN")])},"y":[{number}]}}'
+                text = f'{{"x":{number},"y":[{number}]}}'
                 with mock.patch.object(_codec, "_HAS_ORJSON", has_orjson):
                     value = adapt(_codec.decoder_for(text.encode()), text.encode())(text)
-                    got = json.loads(_exact_numbers.encode_row(value), parse_float=decimal.Decimal)
-                self.assertNotIsInstance(value["x"], str)
+                    got = json.loads(encode_row(value), parse_float=decimal.Decimal)
                 self.assertEqual(got, json.loads(text, parse_float=decimal.Decimal))
 
     def test_large_double_of_postgres_is_a_float(self):
@@ -116,34 +119,72 @@ class ExactNumbersTest(unittest.TestCase):
 
     def test_long_number_as_a_key_is_text(self):
         number = _exact_numbers.LongNumber("1.234567890123456789")
-        self.assertEqual(_exact_numbers.encode_row({number: number}), f'{{"{number}":{number}}}')
+        self.assertEqual(encode_row({number: number}), f'{{"{number}":{number}}}')
 
 
-class ParquetValuesTest(unittest.TestCase):
-    def test_no_text_changes(self):
-        """Whether or not a text is taken for a value, it comes back as the same value of the same column."""
-        generator = random.Random(1)
-        tokens = ["2026-01-02", "0000-13-40", " ", "03:04:00", "24:00:00", ".5", ".000001", ".123456789", "+00", "NaN"]
-        tokens += ["\\", "\\x", "\\x5C", "\\x41", "\\xFF", "\\n", "a", "é", "'", str(uuid.UUID(int=1))]
-        for kind in "float", "bytes", "uuid", "date", "time", "timestamp":
-            columns = {"type": ["list", kind], "keeps_digits": False}
-            decode, converted = _parquet_values.make_decoder_adapter(columns)(_codec.decode_exactly, None), 0
-            texts = ["".join(generator.choices(tokens, k=generator.randint(1, 4))) for _ in range(5000)]
-            for text in [*texts, "2026-01-02 03:04:00", "2026-01-02 03:04:10.5+00", "2026-01-02 24:00:00"]:
-                values = decode(json.dumps([text]))
-                converted += not isinstance(values[0], str)
-                self.assertEqual(json.loads(_parquet_values._text_encoder.encode(values)), [text], kind)
-            self.assertGreater(converted, 0, kind)
+PREFIX = "weir-typed:abcdefghijklmnop"
+encode_typed = _sections.make_result_encoder(PREFIX)
+decode_typed = _sections.with_types(PREFIX, _codec.decode_exactly)
+Color = enum.Enum("Color", {"RED": "red", "a|b": (1, "=")})
+Name = enum.Enum("Name", {"ANN": "ann"}, type=str)
+Mode = enum.IntFlag("Mode", "READ WRITE")
+TWICE_IN_PARIS = datetime.datetime(2026, 10, 25, 2, 30, tzinfo=zoneinfo.ZoneInfo("Europe/Paris"), fold=1)
 
-    def test_maps_have_typed_keys(self):
-        types = {"a": ["map", "integer", "date"], "b": ["map", "date", None], "c": ["map", ["decimal", 1], "float"]}
-        decode = _parquet_values.make_decoder_adapter({"type": types, "keeps_digits": True})(
-            _codec.decode_exactly, None
-        )
-        text = '{"a":{"1":"2026-01-02"},"b":{"2026-01-02":"x"},"c":{"1.5":"-Infinity"}}'
-        day = datetime.date(2026, 1, 2)
-        self.assertEqual(decode(text), {"a": {1: day}, "b": {day: "x"}, "c": {decimal.Decimal("1.5"): -numpy.inf}})
-        self.assertEqual(_parquet_values.encode_row(decode(text)), text)
+
+class Payment(pydantic.BaseModel):
+    at: list[datetime.datetime]
+    waits: dict[int, datetime.timedelta]
+    color: Color
+    day: datetime.date
+
+    @pydantic.field_serializer("day")
+    def _format_day(self, day):
+        return day.strftime("%d/%m")
+
+
+class TypedValuesTest(unittest.TestCase):
+    def assert_arrives(self, value, want):
+        for has_orjson in (False, True):
+            with self.subTest(value, orjson=has_orjson), mock.patch.object(_codec, "_HAS_ORJSON", has_orjson):
+                self.assertEqual(repr(decode_typed(encode_typed(value))), repr(want))
+
+    def test_values_arrive_as_they_were(self):
+        for value in [
+            *[TWICE_IN_PARIS, TWICE_IN_PARIS.replace(month=3, day=29, fold=0), TWICE_IN_PARIS.timetz()],
+            *[datetime.datetime.min, datetime.datetime.max.replace(tzinfo=datetime.timezone.utc), datetime.date.max],
+            *[datetime.timedelta(), datetime.timedelta.min, datetime.timedelta(-1, 1, 10)],
+            *map(decimal.Decimal, ["9.50", "1E+3", "NaN", "-Infinity"]),
+            *[uuid.UUID(int=1), *Color, Name.ANN, Mode.READ, Mode.READ | Mode.WRITE],
+            *[float("nan"), -float("inf"), 2.0, 2**70, True, None],
+        ]:
+            for document in value, {"a": value, "b": None}, [{"a": [1, value]}], {value: "a", "b": {value: value}}:
+                self.assert_arrives(document, document)
+
+    def test_other_objects_become_dicts_with_typed_values(self):
+        self.assert_arrives([Point(Name.ANN, {1: 2})], [{"x": Name.ANN, "_hidden": {1: 2}}])
+        self.assert_arrives(collections.OrderedDict({b"\xff'": uuid.UUID(int=1)}), {b"\xff'": uuid.UUID(int=1)})
+        self.assert_arrives({numpy.int64(1): numpy.datetime64("2026-01-02")}, {1: datetime.date(2026, 1, 2)})
+        moments = [TWICE_IN_PARIS, datetime.datetime(2026, 1, 2, tzinfo=datetime.timezone.utc)]
+        fields = {"at": moments, "waits": {1: datetime.timedelta(400, 3700)}, "color": Color.RED}
+        self.assert_arrives(Payment(**fields, day="2026-01-02"), fields | {"day": "02/01"})
+
+    def test_spellings_of_taps(self):
+        for spelled, want in {
+            "Tq|2026-01-02 03:04:00.5+00": datetime.datetime(2026, 1, 2, 3, 4, 0, 500000, datetime.timezone.utc),
+            "TqEurope/Paris|2026-10-25 01:30:00+00": TWICE_IN_PARIS,
+            "Nq3=9.5": decimal.Decimal("9.500"),
+            "Fg=1": 1.0,
+            "PqPT90S=90000": datetime.timedelta(seconds=90),
+            r"Bq|a\\x5C\\xFF": b"a\\\xff",
+            r"Bg|\\x00ff": b"\0\xff",
+            **{f"Tq|{text}": text for text in ["10000-01-01 00:00:00", "2026-01-02 24:00:00", "infinity"]},
+            "?x=[1]": [1],
+        }.items():
+            self.assertEqual(repr(decode_typed(f'"{PREFIX}{spelled}"')), repr(want))
+
+    def test_member_needs_its_class(self):
+        with self.assertRaisesRegex(_codec.UnknownType, r"'a', shop\.Size\.S is a member .* has not imported"):
+            decode_typed(f'{{"a":"{PREFIX}Epshop:Size:S|s"}}')
 
 
 if __name__ == "__main__":

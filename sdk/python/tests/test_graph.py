@@ -59,7 +59,7 @@ class GraphTest(unittest.TestCase):
         data = b"1\n\xff" + table.encode() + b"\n\n\xff\n" + f'["{prefix}0"]\n"{prefix}0"\ntext\n'.encode()
         for size in range(1, len(data) + 1):
             chunks = [data[start : start + size] for start in range(0, len(data), size)]
-            self.assertEqual(list(decode_results(chunks)), [1, [b"\n\xff\n"], b"\n\xff\n", "text"], size)
+            self.assertEqual(list(decode_results(chunks, "weir-typed:")), [1, [b"\n\xff\n"], b"\n\xff\n", "text"], size)
 
     def test_exceptions(self):
         for error in KeyError("a"), FileNotFoundError(2, "gone"), ValueError({1}), json.JSONDecodeError("a", "b", 0):

@@ -14,12 +14,15 @@ from unittest import mock
 
 import numpy
 
-from weir_sdk import _buffers, _codec, _parquet_values, _sections
+from weir_sdk import _buffers, _codec, _sections
 
 VECTORS = json.loads((Path(__file__).parents[2] / "testdata/sections.json").read_text())
 PREFIX = VECTORS["prefix"]
 HAS_TORCH = importlib.util.find_spec("torch") is not None
+TYPED_PREFIX = "weir-typed:abcdefghijklmnop"
+ENCODE_RESULT = _sections.make_result_encoder(TYPED_PREFIX)
 SETTINGS = {
+    **{"typed_prefix": TYPED_PREFIX, "has_under": False},
     **dict.fromkeys(["one_call", "tombstones", "stdout_pipe", "output_files", "has_result_port", "merges"], False),
     **dict.fromkeys(
         ["reports_imports", "aligns_results", "stops_at_bug", "gives_back", "splits_files", "has_batch"], False
@@ -29,8 +32,8 @@ SETTINGS = {
 }
 
 
-def encode(value, encoder=_sections.encode_result):
-    return _sections.attach_collected(encoder(value))
+def encode(value):
+    return _sections.attach_collected(ENCODE_RESULT(value))
 
 
 def read_section(line, stream):
@@ -129,7 +132,7 @@ class FormatTest(Case):
                 if "text" in vector and vector["descriptor"]["kind"] != "bytes":
                     with (
                         self.subTest(vector["name"]),
-                        mock.patch.object(_buffers, "_import_if_installed", packages.get),
+                        mock.patch.object(_buffers, "import_if_installed", packages.get),
                     ):
                         value = receive(vector)
                         self.assertEqual(isinstance(value, numpy.ndarray), bool(packages))
@@ -155,21 +158,13 @@ class FormatTest(Case):
 
     @unittest.skipUnless(_codec._HAS_ORJSON, "needs orjson")
     def test_notation_is_that_of_the_encoder_which_would_print_the_floats(self):
-        floats, spelled = numpy.ones(1), _parquet_values.encode_row
-        for value, encoder, want in [
-            ([floats], _sections.encode_result, ("orjson", None)),
-            ([floats, 2**70], _sections.encode_result, (None, None)),
-            ([floats], spelled, ("orjson", True)),
-            ([floats, None], spelled, (None, True)),
-            ([floats, floats * numpy.inf], spelled, (None, True)),
-        ]:
-            entry = json.loads(encode(value, encoder).entries[0])
-            self.assertEqual((entry.get("notation"), entry.get("spelled")), want, value)
+        floats = numpy.ones(1)
+        for value, want in ([floats], "orjson"), ([floats, 2**70], None):
+            self.assertEqual(json.loads(encode(value).entries[0]).get("notation"), want, value)
 
-    def test_other_arrays_and_keys_stay_json(self):
+    def test_other_arrays_stay_json(self):
         values = [numpy.ma.array([1, 2], mask=[0, 1]), numpy.array([{}, "a"]), numpy.float32(0.5)]
         self.assertEqual(encode(values), '[[1,null],[{},"a"],0.5]')
-        self.assertEqual(encode({b"\xff": 1}, _parquet_values.encode_row), r'{"\\xFF":1}')
 
 
 class RunnerTest(Case):
@@ -249,7 +244,7 @@ class RunnerTest(Case):
         tensors = [torch.arange(60_000).reshape(200, 300).T.bfloat16(), torch.tensor(True), torch.zeros(2, 0)]
         tensors += [torch.ones(2, requires_grad=True), torch.tensor([1 + 2j]).conj()]
         self.assert_same(run("def f(d): return d", request(1, tensors)), {1: [tensors]})
-        with mock.patch.object(_buffers, "_import_if_installed", {}.get):
+        with mock.patch.object(_buffers, "import_if_installed", {}.get):
             without_numpy = encode(tensors).data
         self.assertEqual(list(map(bytes, without_numpy)), list(map(bytes, encode(tensors).data)))
         results = run("def f(d): d['a'].add_(1)", request(1, {"a": tensors[3], "b": tensors[0]}), merges=True)

@@ -10,12 +10,12 @@ from collections.abc import Mapping, Sequence
 from itertools import chain
 from typing import Any
 
+from ._batch_order import SAME_ROWS
 from ._buffers import is_same, rows_of, to_numpy
 from ._codec import is_instance, to_list
 from .worker import BadDocument
 
 _MAX_EXACT_INTEGER = 1 << 53  # In a float.
-_SAME_ROWS = "with batch, it must return the same rows in the same order"
 _ABSENT = object()
 
 Document = dict[str, Any]
@@ -118,7 +118,7 @@ def to_documents(library: str, frame: Any, originals: Sequence[Document]) -> lis
     for name, column in zip(frame.column_names, frame.columns) if is_arrow else frame.items():
         cells = _cells_of(name, column)
         if len(cells) != len(originals):
-            raise BadDocument(f"the function returned {len(cells)} rows for {len(originals)}: {_SAME_ROWS}")
+            raise BadDocument(f"the function returned {len(cells)} rows for {len(originals)}: {SAME_ROWS}")
         if name in given_names:
             given = _cells_of(name, _to_column(library, name, [original.get(name) for original in originals]))
             cells = [
@@ -134,7 +134,7 @@ def to_documents(library: str, frame: Any, originals: Sequence[Document]) -> lis
 def _cells_of(name: object, column: Any) -> list[Any]:
     if is_instance(column, "pandas", "Series"):
         if list(column.index) != list(range(len(column))):
-            raise BadDocument(f"the function returned another pandas index than it got: {_SAME_ROWS}")
+            raise BadDocument(f"the function returned another pandas index than it got: {SAME_ROWS}")
         return [None if is_null else cell for cell, is_null in zip(column.tolist(), column.isna().tolist())]
     if is_instance(column, "polars", "Series"):
         column = column.to_arrow()

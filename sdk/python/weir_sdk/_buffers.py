@@ -56,39 +56,29 @@ def is_buffer(value: Any) -> bool:
     return isinstance(value, (bytes, bytearray, memoryview)) or is_instance(value, "torch", "Tensor")
 
 
-def to_buffer(value: Any, notation: str, is_spelled: bool, encode: Callable[[object], str]) -> tuple[str, Data]:
+def to_buffer(value: Any, notation: str, encode: Callable[[object], str]) -> tuple[str, Data]:
     """Return the table entry and the data for a value that is_buffer accepts. encode gives JSON without buffers."""
     if not isinstance(value, _ndarray_class()):
         if not isinstance(value, (bytes, bytearray, memoryview)):
             dtype, data = _tensor_data(value)
-            return _format_entry("tensor", dtype, "", tuple(value.shape), notation, is_spelled, len(data)), data
+            return _format_entry("tensor", dtype, "", tuple(value.shape), notation, len(data)), data
         data = bytes(value) if isinstance(value, bytes) else _view_or_copy(memoryview(value))
-        return f'{{"kind":"bytes",{_SPELLED if is_spelled else ""}"bytes":{len(data)}}}', data
+        return f'{{"kind":"bytes","bytes":{len(data)}}}', data
     array = sys.modules["numpy"].asarray(value)
     dtype, exact_dtype = _describe_dtype(array.dtype) or ("", "")
     if dtype and exact_dtype:
         array = array.astype(array.dtype.newbyteorder("<"))
     data = _array_data(array)
-    entry = _format_entry("array", dtype, exact_dtype, array.shape, notation, is_spelled, len(data))
+    entry = _format_entry("array", dtype, exact_dtype, array.shape, notation, len(data))
     if not dtype:
         with suppress(TypeError):  # Such an array fails only where text is needed.
             entry = f'{{"json":{json.dumps(encode(array))},{entry[1:]}'
     return entry, data
 
 
-def number_to_buffer(value: float) -> tuple[str, Data]:
-    """Return the table entry and the data for a NaN or an infinity."""
-    return '{"kind":"number","dtype":"float64","bytes":8}', struct.pack("<d", value)
-
-
-_SPELLED = '"spelled":true,'
-
-
 @lru_cache(maxsize=1024)
-def _format_entry(
-    kind: str, dtype: str, exact_dtype: str, shape: tuple[int, ...], notation: str, is_spelled: bool, size: int
-) -> str:
-    fields = {"dtype": dtype, "shape": shape, "numpy": exact_dtype, "notation": notation, "spelled": is_spelled}
+def _format_entry(kind: str, dtype: str, exact_dtype: str, shape: tuple[int, ...], notation: str, size: int) -> str:
+    fields = {"dtype": dtype, "shape": shape, "numpy": exact_dtype, "notation": notation}
     entry = {"kind": kind, **{name: value for name, value in fields.items() if value}, "bytes": size}
     return json.dumps(entry, separators=(",", ":"))
 
@@ -124,7 +114,7 @@ def _tensor_data(tensor: Any) -> tuple[str, Data]:
     if tensor.layout != torch.strided or tensor.is_nested:
         raise TypeError("a sparse or nested tensor cannot travel (convert it with to_dense() or unbind())")
     tensor = tensor.detach().cpu().resolve_conj().resolve_neg()
-    if _import_if_installed("numpy"):
+    if import_if_installed("numpy"):
         return dtype, _array_data((tensor.view(torch.int16) if dtype == "bfloat16" else tensor).numpy())
     memory = bytearray(tensor.numel() * ITEM_SIZES[dtype])
     if memory:
@@ -139,12 +129,6 @@ def to_numpy(value: Any) -> Any:
     return (value.float() if str(value.dtype) == "torch.bfloat16" else value).numpy(force=True)
 
 
-def has_non_finite(value: Any) -> bool:
-    """Report whether value is a numpy array with a NaN or an infinity."""
-    is_floats = is_instance(value, "numpy", "ndarray") and value.dtype.kind == "f"
-    return is_floats and not sys.modules["numpy"].isfinite(value).all()
-
-
 def rows_of(value: Any) -> list[object] | None:
     """Return the rows of an array or a tensor that has several dimensions, and otherwise None."""
     if getattr(value, "ndim", 0) < 2 or isinstance(value, memoryview) or not is_buffer(value):
@@ -155,7 +139,8 @@ def rows_of(value: Any) -> list[object] | None:
 
 
 @cache
-def _import_if_installed(name: str) -> Any:
+def import_if_installed(name: str) -> Any:
+    """Return a module, or None if it is missing."""
     try:
         return import_module(name)
     except ImportError:
@@ -169,12 +154,12 @@ def make_restorer(descriptor: Descriptor) -> Callable[[bytearray], object]:
     if descriptor["kind"] == "number":
         return lambda data: struct.unpack("<d", data)[0]
     dtype, shape = descriptor.get("dtype", ""), tuple(descriptor.get("shape", ()))
-    if descriptor["kind"] == "tensor" and hasattr(torch := _import_if_installed("torch"), dtype):
+    if descriptor["kind"] == "tensor" and hasattr(torch := import_if_installed("torch"), dtype):
         torch_dtype = getattr(torch, dtype)
         if 0 in shape:  # frombuffer rejects empty data.
             return lambda _: torch.empty(shape, dtype=torch_dtype)
         return lambda data: torch.frombuffer(data, dtype=torch_dtype).reshape(shape)
-    if not (numpy := _import_if_installed("numpy")):
+    if not (numpy := import_if_installed("numpy")):
         return partial(_to_lists, descriptor)
     if dtype == "bfloat16":  # A bfloat16 is the upper half of a float32.
         return lambda data: (numpy.frombuffer(data, "<u2").astype("uint32") << 16).view("float32").reshape(shape)

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import inspect
 import os
+import re
 import types
 from collections.abc import AsyncIterator, Callable, Coroutine, Generator, Iterator
 from importlib import import_module
@@ -16,11 +17,11 @@ from time import monotonic
 from typing import Any, NamedTuple
 
 from ._buffers import is_same, rows_of
-from ._codec import Decoder, bytes_decoder, decode_lines, frame_hint, to_list
+from ._codec import Decoder, UnknownType, as_row, bytes_decoder, decode_lines, frame_hint, to_list
 from ._failures import format_error, has_class_name, is_bug
 from ._frames import Block, Channel, Frame, Heartbeat, short_frame, to_os_path
 from ._loader import Target
-from ._sections import MAX_DOCUMENT_BYTES, BufferedText, attach_collected, collected, encode_result, join_lines
+from ._sections import MAX_DOCUMENT_BYTES, BufferedText, attach_collected, collected, join_lines, make_result_encoder
 from ._settings import Settings
 from .worker import BadDocument, Context
 
@@ -133,7 +134,7 @@ class Caller:
         self._always_fitting_chars = settings["record_max"] // _MAX_BYTES_PER_CHAR
         self._merges_changes = settings["merges"]
         self._splits_files = settings["splits_files"]
-        self.encode_result: Callable[[object], str] = encode_result
+        self.encode_result: Callable[[object], str] = make_result_encoder(settings["typed_prefix"])
 
     def begin(self, frames: list[Frame], decode: Decoder) -> Coroutine[object, None, None] | None:
         """Start a request, and return what is left to do.
@@ -212,10 +213,9 @@ class Caller:
             return await self.handle_batch(self.assemble(frames, decode))
         try:
             is_aligned = self._settings["aligns_results"] and _is_block(frame)
-            is_one_array = is_aligned and not self._channel.adapt_decoder  # A decoder of rows takes only one.
 
             def parse() -> list[object]:
-                return self._parse(frame, decode, is_one_array)
+                return self._parse(frame, decode, is_aligned)
 
             documents = parse()
             self._complete(frame, await self._call_each(frame, documents, is_aligned, parse), len(documents))
@@ -337,14 +337,18 @@ class Caller:
                 result = self._target.function(batch.argument, context)
             else:
                 result = self._target.function(batch.argument)
+            if inspect.isawaitable(result):
+                await require_event_loop()
+                result = await result
             if self._settings["batch_input"]:
-                if inspect.isawaitable(result):
-                    await require_event_loop()
-                    result = await result
                 if result is None or type(result).__name__ == "WeirDrop":
                     result = [result] * len(frames)
                 elif _batch_frames().is_frame(result):
                     result = self._split_frame(batch, result)
+            if self._merges_changes and type(result) in (list, tuple) and len(frames) > 1:
+                from ._batch_order import check_order
+
+                check_order(batch.documents, list(map(as_row, result)) if result and type(result[0]) is not dict else result)
             outputs = await self._collect_outputs(result, heartbeat, None)
         if len(outputs) != len(frames):
             raise ValueError(f"the function returned {len(outputs)} results for a batch of {len(frames)}")
@@ -389,7 +393,10 @@ class Caller:
     def _to_output(self, result: object) -> str:
         if result is None:
             return _NOTHING
-        return _DROPPED if type(result).__name__ == "WeirDrop" else self._encode(result)
+        return _DROPPED if type(result).__name__ == "WeirDrop" else self._encode(self._as_row(result))
+
+    def _as_row(self, result: object) -> object:
+        return result if type(result) is dict or self._settings["has_under"] else as_row(result)
 
     def _encode(self, result: object) -> str:
         try:
@@ -409,7 +416,7 @@ class Caller:
 
     def _check_size(self, text: str) -> None:
         limit = self._settings["record_max"]
-        if len(text) > self._always_fitting_chars and len(text.encode()) > limit:
+        if len(text) > self._always_fitting_chars and len(text.encode()) > limit + self._type_chars(text):
             raise BadDocument(f"the result has more than {limit} bytes: raise record-max")
         if type(text) is BufferedText:
             if text.size > MAX_DOCUMENT_BYTES:
@@ -419,6 +426,10 @@ class Caller:
                 raise BadDocument(
                     "the result has too many arrays, or too many dates or strings in them: raise record-max"
                 )
+
+    def _type_chars(self, text: str) -> int:
+        """Return how much of a text only states types, which do not count toward record-max."""
+        return sum(map(len, re.findall(self._settings["typed_prefix"] + "[^|=]*.", text)))
 
     def _complete(self, frame: Frame, outputs: list[str], document_count: int) -> None:
         if "is_cancelled" in frame:
@@ -493,8 +504,12 @@ def _parse_record(frame: Frame, decode: Decoder) -> list[object]:
     try:
         try:
             return [decode(frame["body"])]
+        except UnknownType:
+            raise
         except ValueError:
             return decode_lines(frame["body"], decode)
+    except UnknownType as error:
+        raise BadDocument(error) from None
     except (ValueError, RecursionError) as error:
         raise BadDocument(f"not a JSON document (plain text needs a parse step first): {error}") from None
 

@@ -35,6 +35,13 @@ NUMBER_SHAPES = bytes(
 _LONG_INTEGER = b" " + b"0" * 19
 
 _PLAIN_SCALARS = frozenset((str, int, bool, type(None)))
+# The types that need no look inside: those of JSON, and those seen so far for which an encoder calls its converter.
+_visible_types = {*_PLAIN_SCALARS, float}
+_MAX_VISIBLE_TYPES = 256  # A function may define a class in each call.
+
+
+class UnknownType(ValueError):
+    """This process lacks what it needs to restore a typed value."""
 
 
 class SpelledNumber:
@@ -98,19 +105,29 @@ def decode_exactly(text: str) -> object:
     return _decoder.decode(text.lstrip("\ufeff"))
 
 
-def make_encode(for_orjson: Converter, for_json: Converter) -> Callable[[object], str]:
-    """Return a function like encode, given what takes the place of convert with each library."""
+def make_encode(for_orjson: Converter, for_json: Converter, mark: Converter | None = None) -> Callable[[object], str]:
+    """Return a function like encode, given what takes the place of convert with each library.
+
+    The libraries encode some types by themselves. mark replaces those in a value that has any.
+    """
     encode_chunks = make_encoder(for_json)
 
     def encode(value: object) -> str:
         if _HAS_ORJSON:
             try:
+                if mark:
+                    for item in value.values() if type(value) is dict else [value]:  # This loop saves a call.
+                        if type(item) not in _visible_types and _hides_types(item, False):
+                            value = mark(value)
+                            break
                 text = orjson.dumps(value, for_orjson, _ORJSON_OPTIONS).decode()
                 if "null" not in text or _is_plain([value]):  # orjson writes NaN and infinity as null.
                     return text
                 return orjson.dumps(_normalize(value, "", for_orjson), for_orjson, _ORJSON_OPTIONS).decode()
             except TypeError:
                 pass
+        if mark and _hides_types(value, True):
+            value = mark(value)
         try:
             text = "".join(encode_chunks(value, 0))
         except (TypeError, ValueError):
@@ -118,6 +135,33 @@ def make_encode(for_orjson: Converter, for_json: Converter) -> Callable[[object]
         return text if text.isascii() else escape_surrogates(text)
 
     return encode
+
+
+def _hides_types(value: Any, checks_keys: bool) -> bool:
+    """Report whether an encoder would drop a type without asking: that of an enum, of a UUID, or of a key."""
+    if type(value) is dict or isinstance(value, dict) and not isinstance(value, Enum):
+        for key in value if checks_keys else ():
+            if type(key) is not str:
+                return True
+        items = value.values()
+    elif type(value) is list or isinstance(value, (list, tuple)) and not isinstance(value, Enum):
+        items = value
+    elif isinstance(value, Enum) or is_instance(value, "uuid", "UUID"):
+        return True
+    else:
+        if len(_visible_types) < _MAX_VISIBLE_TYPES:
+            _visible_types.add(type(value))
+        return False
+    for item in items:
+        if type(item) not in _visible_types and _hides_types(item, checks_keys):
+            return True
+    return False
+
+
+def as_row(value: Any) -> object:
+    """Return a named tuple as a dict, and anything else as it is."""
+    is_named = isinstance(value, tuple) and hasattr(value, "_fields") and not isinstance(value, Enum)
+    return dict(zip(value._fields, value)) if is_named else value
 
 
 def _is_plain(items: Iterable[Any]) -> bool:
@@ -136,14 +180,6 @@ def is_non_finite(value: object) -> bool:
     return isinstance(value, float) and not isinstance(value, SpelledNumber) and not math.isfinite(value)
 
 
-def encode_with_orjson(value: object, default: Callable[[Any], object]) -> str | None:
-    """Return the JSON of value, or None if orjson is missing or rejects it. default is like convert."""
-    try:
-        return orjson.dumps(value, default, _ORJSON_OPTIONS).decode() if _HAS_ORJSON else None
-    except TypeError:
-        return None
-
-
 def escape_surrogates(text: str) -> str:
     """An unpaired surrogate is not valid UTF-8, but its escape is valid JSON."""
     return text.encode(errors="backslashreplace").decode()
@@ -160,6 +196,8 @@ def convert(value: Any) -> object:
         return value.spell()
     if is_non_finite(value):
         return None if math.isnan(value) else "Infinity" if value > 0 else "-Infinity"
+    if value is getattr(sys.modules.get("pandas"), "NA", None):
+        return None
     if is_instance(value, "numpy", "ndarray", "generic"):
         return _convert_numpy(value)
     if is_instance(value, "array", "array"):

@@ -1,26 +1,20 @@
-"""Gives a function without `input: python` the numbers of Parquet and Postgres that JSON cannot carry.
+"""Keeps the digits of JSON numbers that a float would round, for a function whose rows come from Parquet or Postgres.
 
-A tap spells NaN and infinity as text, and a decimal with all its digits. Such a number becomes a subclass of float or
-Decimal, which a result spells as the tap does. All other values are decoded and encoded as usual.
+Those are the numbers that arrive without a type: in a JSON column, computed by a step, or with `input: json`.
 """
 
 from __future__ import annotations
 
 import json
-import math
 import os
 import re
 from collections.abc import Callable
-from datetime import date, time
 from decimal import Decimal
-from typing import Any, NoReturn, TypedDict
+from typing import NoReturn, TypedDict
 
-from ._buffers import is_buffer
-from ._codec import NUMBER_SHAPES, Decoder, SpelledNumber, convert, decode_if_reproducible
-from ._sections import BufferedNumber, encode_result
+from ._codec import NUMBER_SHAPES, Decoder, SpelledNumber, decode_if_reproducible
 from .worker import BadDocument
 
-NON_FINITE = {"NaN": math.nan, "Infinity": math.inf, "-Infinity": -math.inf}
 # No encoder writes a Decimal as a number. A LongNumber therefore passes through as a string with this random prefix.
 _PREFIX = os.urandom(16).hex()
 _QUOTED_NUMBER = re.compile(f'"{_PREFIX}([^"]+)"(:?)')
@@ -30,17 +24,14 @@ _LONG_EXPONENT = b"e000"
 _DIGITS_AND_EXPONENTS = bytes(ord("e") if byte in b"eE" else NUMBER_SHAPES[byte] for byte in range(256))
 # Postgres prints some large doubles with more digits than they need, and a decimal never with an exponent.
 _LARGE_DOUBLE = re.compile(r"-?\d\.\d{,16}e\+\d\d")
-# Dates and times are listed because an encoder may spell them otherwise than convert does.
-_CONTAIN_NO_FLOAT = (str, int, type(None), date, time)
 
 
 class Columns(TypedDict):
     """internal/worker/function defines and explains these."""
 
-    type: object
-    only_numbers: bool
     keeps_digits: bool
-    problem: str
+    drops_types: bool
+    is_parquet: bool
 
 
 class LongNumber(SpelledNumber, Decimal):
@@ -56,13 +47,6 @@ class LongNumber(SpelledNumber, Decimal):
     __add__ = __radd__ = __sub__ = __rsub__ = __mul__ = __rmul__ = __truediv__ = __rtruediv__ = _reject_arithmetic
     __floordiv__ = __rfloordiv__ = __mod__ = __rmod__ = __divmod__ = __rdivmod__ = _reject_arithmetic
     __pow__ = __rpow__ = __neg__ = __pos__ = __abs__ = __round__ = _reject_arithmetic
-
-
-class _NonFinite(SpelledNumber, float):
-    """A NaN or an infinity of the input. One that the function has computed travels as a buffer."""
-
-    def spell(self) -> str:
-        return json.dumps(self)
 
 
 def exact_decoder(make_decimal: Callable[[str], Decimal]) -> Decoder:
@@ -93,65 +77,17 @@ def may_have_long_number(data: bytes | None) -> bool:
 
 def make_decoder_adapter(columns: Columns) -> Callable[[Decoder, bytes | None], Decoder]:
     """Return a function that turns a decoder of JSON into one for the rows in some data."""
-    decode_all_digits = exact_decoder(LongNumber)
-
-    def adapt(decode: Decoder, data: bytes | None) -> Decoder:
-        parse = decode_all_digits if columns["keeps_digits"] and may_have_long_number(data) else decode
-        if columns["type"] and (data is None or b"NaN" in data or b"Infinity" in data):
-            return lambda text: _restore_floats(columns["type"], parse(text))
-        return parse
-
-    return adapt
+    decode_all_digits = exact_decoder(Decimal if columns["is_parquet"] else LongNumber)
+    return lambda decode, data: decode_all_digits if may_have_long_number(data) else decode
 
 
-def _restore_floats(value_type: Any, value: Any) -> object:
-    """Turn the texts of NaN and infinity into numbers wherever the type has a float."""
-    if value_type == "float":
-        return _NonFinite(value) if type(value) is str and value in NON_FINITE else value
-    if isinstance(value_type, dict) and type(value) is dict:
-        return {name: _restore_floats(value_type.get(name), item) for name, item in value.items()}
-    if isinstance(value_type, list) and type(value) is dict:  # The last parameter is the type of the items.
-        return {key: _restore_floats(value_type[-1], item) for key, item in value.items()}
-    if isinstance(value_type, list) and type(value) is list:
-        return [_restore_floats(value_type[-1], item) for item in value]
-    return value
+def with_long_numbers(encode: Callable[[object], str]) -> Callable[[object], str]:
+    """Return an encoder that writes each LongNumber as a number, unless it is a key."""
 
-
-def with_untyped_numbers(encode: Callable[[object], str], columns: Any) -> Callable[[object], str]:
-    """Return an encoder that sends a NaN or an infinity as a buffer if a later function would get it as text."""
-    if not (results := columns.get("results")):
-        return encode
-    spelled_types = (_NonFinite,) if columns["only_numbers"] else (float, Decimal)  # Others are buffers anyway.
-
-    def mark(value: Any, value_type: Any, fields: list[str] | None = None) -> object:
-        """Return value with such numbers marked. fields are those that the later function gets, or None for all."""
-        if isinstance(value, (float, Decimal)):
-            is_untyped = value_type != "float" and isinstance(value, spelled_types) and not Decimal(value).is_finite()
-            return BufferedNumber(float(value)) if is_untyped else value
-        item_type = value_type[-1] if isinstance(value_type, list) else None  # of a list or a map
-        if isinstance(value, dict):
-            types = value_type if isinstance(value_type, dict) else {}
-            return {
-                key: mark(item, types.get(key, item_type)) if fields is None or key in fields else item
-                for key, item in value.items()
-            }
-        if isinstance(value, (list, tuple)):
-            return [mark(item, item_type) for item in value]
-        if isinstance(value, _CONTAIN_NO_FLOAT) or is_buffer(value):
-            return value
-        return mark(convert(value), value_type, fields)
-
-    def encode_marked(value: object) -> str:
+    def encode_row(value: object) -> str:
         text = encode(value)
-        has_non_finite = 'NaN"' in text or 'Infinity"' in text
-        return encode(mark(value, results["type"], results["fields"])) if has_non_finite else text
+        if _PREFIX not in text:
+            return text
+        return _QUOTED_NUMBER.sub(lambda match: f'"{match[1]}":' if match[2] else match[1], text)
 
-    return encode_marked
-
-
-def encode_row(value: object) -> str:
-    """Return value as one line of JSON, in which each LongNumber is a number, unless it is a key."""
-    text = encode_result(value)
-    if _PREFIX not in text:
-        return text
-    return _QUOTED_NUMBER.sub(lambda match: f'"{match[1]}":' if match[2] else match[1], text)
+    return encode_row

@@ -20,7 +20,7 @@ from typing import Any, BinaryIO, NamedTuple, TypedDict
 
 from ._buffers import Data
 from ._codec import Decoder, decode_exactly, decoder_for, encode
-from ._sections import SECTION_START, BufferedText, Section
+from ._sections import SECTION_START, BufferedText, Section, with_types
 
 _STDOUT_PIPE_FD = 3
 _READ_BYTES = 1 << 16  # For much more, malloc would map new memory for each read.
@@ -142,7 +142,8 @@ def _write_all(fd: int, parts: list[Data]) -> None:
 class Channel:
     """The connection to weir. Creating it gives all other code an empty stdin, and a stdout that goes to the log."""
 
-    def __init__(self, has_stdout_pipe: bool) -> None:
+    def __init__(self, has_stdout_pipe: bool, typed_prefix: str) -> None:
+        self._typed_prefix = typed_prefix
         has_stdout_pipe = has_stdout_pipe and _is_pipe(_STDOUT_PIPE_FD)  # A launcher may have closed it.
         self.input_fd = os.dup(0)
         self._output = os.fdopen(os.dup(1), "wb")
@@ -241,6 +242,8 @@ class Channel:
     def _queue(self, data: bytes, allows_block: bool, section: Section | None = None) -> None:
         decode: Decoder = decode_exactly if self._batch else decoder_for(data)
         decode_body = self.adapt_decoder(decode, None if self._batch else data) if self.adapt_decoder else decode
+        if self._batch or self._typed_prefix.encode() in data:
+            decode_body = with_types(self._typed_prefix, decode_body)
         lines = data.split(b"\n")
         # The short form sorts first, so if the greatest line has it, all do.
         if allows_block and not self._is_discarding and max(lines).startswith(_SHORT_REQUEST):

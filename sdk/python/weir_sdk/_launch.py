@@ -10,7 +10,6 @@ from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Se
 from contextlib import ExitStack
 from typing import Any
 
-from ._codec import encode
 from ._executable import find_weir
 from ._failures import EXCEPTIONS_VARIABLE
 from ._graph import VARIABLE_MARK, PipelineFile, Role, copy_setting, find_call_site, format_file, name_roles
@@ -21,7 +20,9 @@ from ._source import FunctionPickler, Source, locate
 # These keywords are top-level keys of the file. All others are flags.
 FILE_KEYWORDS = frozenset(["pipeline", "project", "record_max", "files", "edges", "schedule", "zone", "tests"])
 # The caller reads what weir prints, and so depends on these flags.
-_RESERVED_FLAGS = frozenset(["json", "dry", "log_format", "help", "caller_fd", "stdout_sections"])
+_RESERVED_FLAGS = frozenset("json dry log_format help caller_fd stdin_sections stdout_sections typed_prefix".split())
+# Starts the string for a typed value, on stdin and on stdout. See docbuffer.NewPipeMarker.
+TYPED_PREFIX = "weir-typed:" + os.urandom(8).hex()
 # Longer arguments of a script, as after a large wildcard, do not reach its workers. Linux limits a variable to 128 KiB.
 _MAX_ARGV_BYTES = 32 << 10
 # The credentials of docs/reference/what-counts-as-an-edit.md.
@@ -123,7 +124,9 @@ class Launch:
             raise ValueError("a pipeline can read only one iterable: chain them, or read files")
         for role in self.names:
             role.claim_items()
-        command = [find_weir(), "run", *own_flags, *_format_flags(self.flags)]
+        if iterables and not isinstance(iterables[0], Lines):
+            own_flags += ("--stdin-sections",)
+        command = [find_weir(), "run", *own_flags, f"--typed-prefix={TYPED_PREFIX}", *_format_flags(self.flags)]
         file = self._format_for_running()
         if self.input_list:
             self.environment[INPUT_LIST_VARIABLE] = self.input_list
@@ -150,8 +153,28 @@ class Lines(Iterable[str]):
         return self._lines()
 
 
-def _encode_items(items: Iterable[Any]) -> Iterator[str]:
-    return iter(items) if isinstance(items, Lines) else map(encode, items)
+def _encode_items(items: Iterable[Any]) -> Iterator[bytes]:
+    """Return the line for each item, with its newline and after any section."""
+    if isinstance(items, Lines):
+        return (f"{line}\n".encode() for line in items)
+    from ._codec import as_row
+    from ._sections import MAX_DOCUMENT_BYTES, BufferedText, attach_collected, make_result_encoder
+
+    encode = make_result_encoder(TYPED_PREFIX)
+
+    def to_line(item: object) -> bytes:
+        text = ""
+        try:
+            text = encode(as_row(item))
+        finally:
+            text = attach_collected(text)
+        if type(text) is not BufferedText:
+            return f"{text}\n".encode()
+        if text.size > MAX_DOCUMENT_BYTES:
+            raise ValueError(f"an item has more than {MAX_DOCUMENT_BYTES >> 20} MiB of bytes and arrays: divide it")
+        return b"".join([text.table_line(), *text.data, text.encode(), b"\n"])
+
+    return map(to_line, items)
 
 
 def _format_flags(flags: Mapping[str, Any]) -> Iterator[str]:

@@ -9,7 +9,7 @@ from contextlib import closing
 from typing import Any
 
 from ._codec import encode
-from ._launch import Launch, Lines, reject_unguarded_script
+from ._launch import TYPED_PREFIX, Launch, Lines, reject_unguarded_script
 from ._map_results import claim_directory
 from ._map_values import (
     CHANGE_ERROR,
@@ -153,7 +153,7 @@ class _Exchange:
 
         try:
             with closing(chunks):
-                for document in decode_results(chunks):
+                for document in decode_results(chunks, TYPED_PREFIX):
                     yield from self._dropped_before(document["index"])
                     yield self._to_result(document)
         except RunFailed as error:  # Its summary and dead letters would be those of a pipeline that the user never saw.

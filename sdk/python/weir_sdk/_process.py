@@ -63,7 +63,7 @@ def run_weir(
     file: PipelineFile,
     directory: str,
     environment: dict[str, str],
-    lines: Iterator[str] | None,
+    lines: Iterator[bytes] | None,
     stop_seconds: float | None,
 ) -> Generator[bytes, None, None]:
     """Yield the stdout of weir in chunks, and raise RunFailed if it fails. lines become its stdin.
@@ -122,7 +122,7 @@ def _stop(process: subprocess.Popen[bytes], caller_pipe: BinaryIO, stop_seconds:
 
 
 def _exchange(
-    process: subprocess.Popen[bytes], lines: Iterator[str] | None, messages: _Messages, progress: Progress
+    process: subprocess.Popen[bytes], lines: Iterator[bytes] | None, messages: _Messages, progress: Progress
 ) -> Iterator[bytes]:
     """Write and read in the caller's thread. weir's backpressure bounds how far the lines run ahead."""
     stdin, stdout, stderr = process.stdin, process.stdout, process.stderr
@@ -139,7 +139,7 @@ def _exchange(
             for key, _ in selector.select(REFRESH_SECONDS):
                 if stdin and lines and key.fileobj is stdin:
                     if not unwritten and (line := next(lines, None)) is not None:
-                        unwritten = memoryview((line + "\n").encode())
+                        unwritten = memoryview(line)
                     if unwritten:
                         with suppress(BrokenPipeError):  # weir's exit will explain it.
                             unwritten = unwritten[stdin.write(unwritten) or 0 :]

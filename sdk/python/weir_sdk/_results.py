@@ -1,16 +1,18 @@
-"""Decodes what a run writes to stdout: the lines of a sink, with their bytes and arrays."""
+"""Decodes what a run writes to stdout: the lines of a sink, with their bytes, arrays and typed values."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from typing import Any
 
-from ._codec import decode_exactly
-from ._sections import SECTION_START, Section
+from ._codec import UnknownType, decode_exactly
+from ._sections import SECTION_START, Section, with_types
+from .errors import WeirError
 
 
-def decode_results(chunks: Iterable[bytes]) -> Iterator[Any]:
+def decode_results(chunks: Iterable[bytes], typed_prefix: str) -> Iterator[Any]:
     """Yield the value of each line that is JSON, and the text of any other."""
+    decode = with_types(typed_prefix, decode_exactly)
     received, section, searched = bytearray(), None, 0
     for chunk in chunks:
         received += chunk
@@ -27,7 +29,9 @@ def decode_results(chunks: Iterable[bytes]) -> Iterator[Any]:
                 continue
             text = line.decode(errors="surrogateescape")
             try:
-                documents = [decode_exactly(text)]
+                documents = [decode(text)]
+            except UnknownType as error:
+                raise WeirError(f"a result cannot be decoded: {error}") from None
             except ValueError:
                 documents = [text]
             if section and section.is_used_by(text):

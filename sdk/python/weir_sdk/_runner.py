@@ -39,13 +39,13 @@ _MIN_PYARROW_VERSION = 21
 _INPUT_LIBRARIES = {"numpy": ["numpy"], "pandas": ["pandas"], "arrow": ["pyarrow"], "polars": ["polars", "pyarrow"]}
 # weir sets this variable in a run with a data directory.
 _READS_VARIABLE = "WEIR_RUNNER_READS"
-# weir sets this variable if the function gets rows of Parquet or Postgres, and some of their values need a conversion.
+# weir sets this variable unless the fields of _exact_numbers.Columns are all false.
 _COLUMNS_VARIABLE = b"WEIR_RUNNER_COLUMNS"
 
 
 def main(settings: Settings) -> NoReturn:
     """Serve the role's function until weir closes the input."""
-    channel, shutdown = Channel(settings["stdout_pipe"]), Shutdown()
+    channel, shutdown = Channel(settings["stdout_pipe"], settings["typed_prefix"]), Shutdown()
     try:
         serving = _serve(channel, shutdown, settings)
         if not run_until_suspended(serving):
@@ -80,9 +80,6 @@ async def _serve(channel: Channel, shutdown: Shutdown, settings: Settings) -> No
     sys.argv = [to_os_path(settings["file"]), *json.loads(os.environ.pop(ARGV_VARIABLE, "[]"))]
     stage = os.environ.pop(STAGE_VARIABLE, "")
     columns = json.loads(os.environb.pop(_COLUMNS_VARIABLE, b"null"))
-    if columns and columns["problem"]:
-        channel.report("failed", error=columns["problem"])
-        os._exit(_EXIT_NOT_LOADABLE)
     if os.environ.pop(_READS_VARIABLE, ""):
         from ._reads import start_in_runner
 
@@ -111,11 +108,11 @@ async def _serve(channel: Channel, shutdown: Shutdown, settings: Settings) -> No
 
         caller = make_caller(target, channel, settings)
     channel.forms_blocks, channel.gives_back = not target.takes_context, settings["gives_back"]
-    if columns:
-        codec = import_module("._exact_numbers" if columns["only_numbers"] else "._parquet_values", __package__)
-        channel.adapt_decoder = codec.make_decoder_adapter(columns)
-        numbers = import_module("._exact_numbers", __package__)
-        caller.encode_result = numbers.with_untyped_numbers(codec.encode_row, columns)
+    if columns and columns["keeps_digits"]:
+        from ._exact_numbers import make_decoder_adapter, with_long_numbers
+
+        channel.adapt_decoder = make_decoder_adapter(columns)
+        caller.encode_result = with_long_numbers(caller.encode_result)
     if table_settings:
         from ._table_calls import SliceServer
 

@@ -11,11 +11,12 @@ import os
 import re
 from _thread import get_ident
 from collections.abc import Callable, Sequence
-from functools import cached_property, lru_cache
+from functools import cache, cached_property, lru_cache
+from importlib import import_module
 from typing import Any
 
-from ._buffers import ITEM_SIZES, Data, Descriptor, is_buffer, make_restorer, number_to_buffer, to_buffer
-from ._codec import convert, encode, is_non_finite, make_encode
+from ._buffers import ITEM_SIZES, Data, Descriptor, is_buffer, make_restorer, to_buffer
+from ._codec import Converter, Decoder, encode, make_encode
 
 SECTION_START = b"\xff"
 MAX_DOCUMENT_BYTES = 256 << 20
@@ -24,7 +25,6 @@ _MAX_DIMENSIONS = 64
 # Longer tables have the JSON of arrays, or very many buffers, and rarely come twice.
 _MAX_CACHED_TABLE_BYTES = 16 << 10
 
-_NEGATIVE_INFINITY = -math.inf
 _PREFIX = os.urandom(16).hex()
 
 
@@ -111,8 +111,7 @@ class Section:
                 kind = type(item)
                 if kind is dict or kind is list:
                     containers.append(item)
-                # In a column of bytes, _parquet_values has converted the reference like any other text.
-                elif kind is str and item.startswith(prefix) or kind is bytes and item.startswith(prefix.encode()):
+                elif kind is str and item.startswith(prefix):
                     index = int(item[len(prefix) :])
                     if not 0 <= index < len(restorers):
                         raise ValueError(f"the section has no buffer {index}")
@@ -180,29 +179,18 @@ def join_lines(lines: Sequence[str], end: str = "") -> str:
 collected: dict[int, dict[int, tuple[int, object, str, Data]]] = {}
 
 
-class BufferedNumber:
-    """Makes a NaN or an infinity travel as a buffer, even with an encoder that would spell it."""
-
-    def __init__(self, number: float) -> None:
-        self.number = number
-
-
-def make_collector(
-    otherwise: Callable[[Any], object], notation: str, is_spelled: bool, encode_array: Callable[[object], str]
-) -> Callable[[Any], object]:
+def _make_collector(otherwise: Converter, notation: str) -> Converter:
     """Return a replacement for the converter otherwise, which collects buffers and returns their references."""
+    other_types: set[type] = set()
 
     def collect(value: Any) -> object:
-        if isinstance(value, BufferedNumber):
-            entry, data = number_to_buffer(value.number)
-        elif not is_spelled and is_non_finite(value):
-            # Equal numbers share a buffer if they are the same object.
-            value = math.nan if math.isnan(value) else math.inf if value > 0 else _NEGATIVE_INFINITY
-            entry, data = number_to_buffer(value)
-        elif is_buffer(value):
-            entry, data = to_buffer(value, notation, is_spelled, encode_array)
-        else:
+        if type(value) in other_types:
             return otherwise(value)
+        if not is_buffer(value):
+            if type(value).__module__ in ("datetime", "decimal"):  # Whether an array is a buffer depends on its dtype.
+                other_types.add(type(value))
+            return otherwise(value)
+        entry, data = to_buffer(value, notation, encode)
         buffers = collected.setdefault(get_ident(), {})
         index = buffers[id(value)][0] if id(value) in buffers else len(buffers)
         buffers[id(value)] = index, value, entry, data
@@ -219,7 +207,29 @@ def attach_collected(text: str) -> str:
     return _with_buffers(text, entries, data)
 
 
-encode_result = make_encode(
-    make_collector(convert, "orjson", False, encode), make_collector(convert, "", False, encode)
-)
-"""Like encode, but with references. attach_collected must follow, even after an error."""
+@cache
+def _typed() -> Any:
+    """Each process compiles the modules that it imports, and many never need this one."""
+    return import_module("._typed", __package__)
+
+
+def make_result_encoder(typed_prefix: str) -> Callable[[object], str]:
+    """Return a function like encode, but with references. attach_collected must follow it, even after an error."""
+
+    def convert(value: object) -> object:
+        return _typed().convert_and_mark(typed_prefix, value)
+
+    def mark(value: object) -> object:
+        return _typed().mark(typed_prefix, value)
+
+    return make_encode(_make_collector(convert, "orjson"), _make_collector(convert, ""), mark)
+
+
+@lru_cache(maxsize=8)
+def with_types(typed_prefix: str, decode: Decoder) -> Decoder:
+    """Return a decoder that also restores typed values."""
+
+    def decode_with_types(text: str) -> object:
+        return _typed().restore(typed_prefix, decode(text), count) if (count := text.count(typed_prefix)) else decode(text)
+
+    return decode_with_types

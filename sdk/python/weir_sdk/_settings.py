@@ -55,3 +55,5 @@ class Settings(TypedDict):
     has_batch: bool
     batch_input: str
     table: TableSettings | None
+    typed_prefix: str
+    has_under: bool

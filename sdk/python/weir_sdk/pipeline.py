@@ -13,12 +13,13 @@ from typing import Any, NamedTuple
 
 from ._graph import VARIABLE_MARK, Outlet, Role, check_name
 from ._imports import STAGE_VARIABLE
-from ._launch import FILE_KEYWORDS, Launch
+from ._launch import FILE_KEYWORDS, TYPED_PREFIX, Launch
 from ._source import PathText
 from .errors import RunFailed
 
 # The time that calls in progress get after the caller has left a loop over results.
 STOP_SECONDS = 2
+_NAME_OF_ROWS = re.compile(r"\.(csv|tsv|json)(\.(gz|zst|bz2|xz|lz4))?$", re.IGNORECASE)
 _SUMMARY_START = b'{"pipeline":'
 
 
@@ -107,7 +108,8 @@ class Stream:
 
         if options.get("data_dir") is not None:
             raise TypeError("take and results store nothing, and so do not take data_dir: use write and run")
-        launch = Launch([Role(None, "results", {"sink": "stdout", "order": "source"}, self._outlets)], options)
+        outlets = [_as_documents(outlet) for outlet in self._outlets]
+        launch = Launch([Role(None, "results", {"sink": "stdout", "order": "source"}, outlets)], options)
         for role, name in launch.names.items():
             tap = role.keys.get("tap")
             if isinstance(tap, dict) and isinstance(tap.get("kafka"), dict) and "group" in tap["kafka"]:
@@ -120,7 +122,7 @@ class Stream:
 
         def iterate() -> Generator[Any, None, None]:
             with closing(chunks):
-                yield from decode_results(chunks)
+                yield from decode_results(chunks, TYPED_PREFIX)
 
         return iterate()
 
@@ -202,7 +204,7 @@ def read(
 ) -> Stream:
     """Start with a file, a directory, a pattern, an S3 address, the tap that a mapping gives, or an iterable.
 
-    The items of an iterable become lines of JSON on stdin. The keywords are the keys beside `tap`, such as records.
+    The items of an iterable are like the results of a function. The keywords are the keys beside `tap`, such as records.
     """
     if isinstance(source, Mapping):
         return _stream_of(Role(name, "read", {"tap": source, **keys}))
@@ -240,6 +242,16 @@ def variable(name: str) -> str:
     if not re.fullmatch(r"[A-Za-z_][A-Za-z0-9_]*", name):
         raise ValueError(f"{name!r} cannot name a variable: use letters, digits and _")
     return VARIABLE_MARK + name + VARIABLE_MARK
+
+
+def _as_documents(outlet: Outlet) -> Outlet:
+    """A tap parses files that are named as CSV or JSON only for a role that needs documents, which stdout is not."""
+    tap = outlet.role.keys.get("tap")
+    paths = [tap.get(key) for key in ("file", "glob", "s3")] if isinstance(tap, dict) and "csv" not in tap else []
+    has_rows = any(isinstance(path, str) and _NAME_OF_ROWS.search(path) for path in paths)
+    if not has_rows or outlet.port or outlet.role.keys.get("records") == "file":
+        return outlet
+    return Outlet(Role(None, "rows", {"jq": "."}, [outlet]))
 
 
 def _stream_of(role: Role) -> Stream:

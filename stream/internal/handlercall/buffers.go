@@ -23,6 +23,9 @@ import (
 // OpenRecords brings the records into the form in which the handler gets them, and sets their ID.Sum. A line that the handler
 // cannot get becomes a dead letter. An error applies to the entire batch.
 func (b *Batch) OpenRecords(ctx context.Context) error {
+	if err := b.outlet.CheckInputTypes(); err != nil {
+		return err
+	}
 	for i := range b.Records {
 		r := &b.Records[i]
 		r.ID.Sum = xxh3.Hash(r.Body)
@@ -40,6 +43,8 @@ func (b *Batch) OpenRecords(ctx context.Context) error {
 		}
 		if b.emitters[i].packedInput, b.hasPackedInput = packed, true; !b.role.TakesBuffers {
 			b.convertToText(ctx, i)
+		} else if r.Buffers.HasTypedValues() {
+			r.ID.Sum = docbuffer.Sum(packed, r.Body, r.Buffers)
 		}
 	}
 	return nil

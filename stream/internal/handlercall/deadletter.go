@@ -200,7 +200,7 @@ func (w *DeadLetterWriter) deliver(ctx context.Context, l *pendingDeadLetter) er
 		Attempt: 1, Lineage: wire.Lineage{Redelivered: l.redelivered},
 	}}
 	item.Position = seqpath.Position{ParentPath: l.seqPath, TombstoneKind: seqpath.TombstoneDeadLetter, Last: true}
-	if o.HasOpenEdge(stream.PortDead) && len(docbuffer.TextOf(l.Record.Body, l.Record.Header)) <= o.Config().RecordMax {
+	if o.HasOpenEdge(stream.PortDead) && !docbuffer.IsLongerThan(l.Record.Body, l.Record.Header, o.Config().RecordMax) {
 		item := item
 		item.Record.Key, item.Record.Body, item.Record.Header = l.Record.Key, l.Record.Body, l.buildHeader()
 		if err := o.Emit(ctx, []send.Output{item}); !errors.Is(err, stream.ErrNoEdge) {

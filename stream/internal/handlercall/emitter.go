@@ -214,7 +214,10 @@ func (e *Emitter) HasUnrouted() bool { return e.unrouted != nil }
 
 // Emit implements stream.Emitter.
 func (e *Emitter) Emit(ctx context.Context, o stream.Out) error {
-	if o.Buffers != nil && !e.batch.DefersOutputs {
+	if err := e.batch.outlet.AwaitTypedValues(ctx, o.Buffers); err != nil {
+		return err
+	}
+	if o.Buffers != nil && !o.Buffers.HasOnlyTypedValues() && !e.batch.DefersOutputs {
 		if err := e.batch.awaitGate(ctx); err != nil {
 			return err
 		}
