@@ -169,7 +169,7 @@ func (b *roleBuilder) openSink() (stream.Sink, error) {
 	env.Env = b.connectorEnv()
 	env.FileTable, env.FileTaps = b.fileTable(), b.plan.FileTaps()
 	b.result.FileTable = env.FileTable
-	env.InputTables = b.inputTablesFunc()
+	env.InputTables, env.Rows = b.inputTablesFunc(), b.plan.RowOriginOf(b.name)
 	env.IsStaged, env.HidesCopies = slices.Contains(b.HeldSinks, b.name), b.HidesCopies
 	env.RunHasDataDir, env.IsOnCluster = b.plan.RunMode().DataDir, b.plan.MayRunOnOtherMachines()
 	env.IsLongRunning, env.CollectsRows = b.plan.RunMode().Place == plan.LongRunning, b.plan.CollectsRows(b.name)

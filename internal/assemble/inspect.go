@@ -98,9 +98,9 @@ func (b *roleBuilder) inputTablesFunc() func(context.Context, int) ([]connector.
 			}
 			all = append(all, tables...)
 		}
-		sums, isCopied, areValuesTyped := b.plan.SumsUpstreamOf(b.name), b.plan.GetsRowsOfFiles(b.name), b.plan.GetsOnlyTypedValues(b.name)
+		sums := b.plan.SumsUpstreamOf(b.name)
 		for i := range all {
-			all[i].Sums, all[i].IsCopied, all[i].AreValuesTyped = sums, isCopied, areValuesTyped
+			all[i].Sums = sums
 		}
 		return all, nil
 	}

@@ -121,6 +121,7 @@ type SinkEnv struct {
 	Feed   UpstreamTaps // describes the upstream taps, which feed this sink
 	// InputTables describes the input of the upstream taps, up to maxFiles files of each. It is nil if no tap has types.
 	InputTables func(ctx context.Context, maxFiles int) ([]InputTable, error)
+	Rows        RowOrigin
 
 	// FileTable records the outputs of a sink that names them. If it is nil, the sink keeps a table in memory.
 	FileTable *filetable.Table

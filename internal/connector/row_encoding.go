@@ -46,6 +46,11 @@ type WideningEncoding interface {
 	FinishTogether([]RowBuffer) ([]byte, error)
 }
 
+// A SharingEncoding is an Encoding whose columns can allow for the rows of other files, which cannot widen them.
+type SharingEncoding interface {
+	ShareColumns()
+}
+
 // A RowBuffer collects the rows of one file in memory.
 type RowBuffer interface {
 	// Add copies a line, which must not be blank. If the line does not fit the columns, Add adds nothing and returns
@@ -146,7 +151,18 @@ type InputTable struct {
 	LostTypes        map[string]string // by column, a type that the sink cannot write
 	ArrowTraits      json.RawMessage   `json:",omitempty"` // by path, what the sink copies from Arrow's schema
 	Sums             []string          // the names that an aggregate has given to its sums, on the way to the sink
-	IsCopied         bool              `json:",omitempty"` // No role changes the rows on their way to the sink.
-	// AreValuesTyped means that each value reaches the sink with the type that it has last had, so a string is no date.
-	AreValuesTyped bool `json:",omitempty"`
+
+	Rows RowOrigin `json:"-"` // The sink sets it.
 }
+
+// A RowOrigin says how far a sink can rely on the JSON of its rows for their types.
+type RowOrigin int
+
+const (
+	// RowsFromJSON may have passed a role that gives JSON, where a date is a string, and a whole float may be an integer.
+	RowsFromJSON RowOrigin = iota
+	// RowsFromFiles are those of the input's files, which no role has changed.
+	RowsFromFiles
+	// RowsFromPython have passed Python functions, and each value has the type that it has last had there.
+	RowsFromPython
+)

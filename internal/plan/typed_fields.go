@@ -70,24 +70,28 @@ func (p *Plan) storesTypedValues(sink string) bool {
 	if !r.Sink.InputTypes {
 		return r.Sink.Columns == nil
 	}
-	return !p.GetsRowsOfFiles(sink) // Otherwise the sink reads all types from those files.
+	return p.RowOriginOf(sink) != connector.RowsFromFiles // The sink reads all types from such files.
 }
 
-// GetsRowsOfFiles reports whether the rows of a sink come from files, and no role changes them.
-func (p *Plan) GetsRowsOfFiles(sink string) bool {
-	return !p.anyRole(p.Upstream(sink), func(r *roleInfo) bool { return r.Sink == nil && !r.readsFiles() && !r.passesLinesUnchanged() })
-}
-
-// GetsOnlyTypedValues reports whether Python functions have made the rows of a sink, and no role has made or computed JSON.
-func (p *Plan) GetsOnlyTypedValues(sink string) bool {
+// RowOriginOf returns what the roles upstream of a sink do to the types of its rows.
+func (p *Plan) RowOriginOf(sink string) connector.RowOrigin {
 	isPython := func(r *roleInfo) bool {
 		return r.needsColumnTypes() && len(r.Exec) > 0 && !function.IsJavaScript(r.Exec[0])
 	}
+	changesRows := func(r *roleInfo) bool { return r.Sink == nil && !r.readsFiles() && !r.passesLinesUnchanged() }
+	upstream := p.Upstream(sink)
+	hasTapOfText := p.anyRole(upstream, func(r *roleInfo) bool { return r.Tap != nil && !r.mayHaveTypes() })
 	givesJSON := func(r *roleInfo) bool {
-		isLookup := r.Step != nil && r.Step.Lookup != nil
-		return r.Sink == nil && !r.tapTraits.HasTypes && !isPython(r) && !isLookup && !r.passesLinesUnchanged()
+		isLookup, keepsInput := r.Step != nil && r.Step.Lookup != nil, r.Document != nil && r.Document.Merge
+		return changesRows(r) && r.Tap == nil && !isPython(r) && !isLookup || keepsInput && hasTapOfText
 	}
-	return p.anyRole(p.Upstream(sink), isPython) && !p.anyRole(p.Upstream(sink), givesJSON)
+	switch {
+	case !p.anyRole(upstream, changesRows):
+		return connector.RowsFromFiles
+	case p.anyRole(upstream, isPython) && !p.anyRole(upstream, givesJSON):
+		return connector.RowsFromPython
+	}
+	return connector.RowsFromJSON
 }
 
 // LeadsToStdout reports whether the records of a role may reach the standard output, where a script may take typed values.

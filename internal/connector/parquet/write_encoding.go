@@ -36,7 +36,8 @@ type fileEncoding struct {
 	usesInputTypes     bool
 	overrides, earlier *coltype.Field
 
-	mayWiden bool // AllowWidening was called
+	mayWiden      bool // AllowWidening was called
+	sharesColumns bool // ShareColumns was called
 }
 
 // outputField is a field of the columns, with the values that depend on its position among them.

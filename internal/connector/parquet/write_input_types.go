@@ -41,7 +41,7 @@ func (e *fileEncoding) ChooseSchema(lines [][]byte, buffers *docbuffer.Set, inpu
 	if err != nil {
 		return err
 	}
-	if !e.mayWiden {
+	if !e.mayWiden || e.sharesColumns {
 		root.AddSpareScale()
 	}
 	e.setSchema(root)
@@ -119,7 +119,7 @@ func (e *fileEncoding) withOverrides(root *coltype.Field) *coltype.Field {
 // rejectLostTypes returns an error if a column of root has a lost type in an input, unless the user has declared that column.
 func (e *fileEncoding) rejectLostTypes(root *coltype.Field, inputs []connector.InputTable) error {
 	for _, f := range root.Fields {
-		if f.HasUntypedDuration() && !inputs[0].IsCopied && e.overrides.Lookup(f.Name) == nil {
+		if f.HasUntypedDuration() && inputs[0].Rows != connector.RowsFromFiles && e.overrides.Lookup(f.Name) == nil {
 			return fmt.Errorf("the column %.60q has a duration, which a role has made a number of an unknown unit: "+
 				"choose its type with columns on the sink", f.Name)
 		}

@@ -141,13 +141,13 @@ func TestValuesOutrankTheInput(t *testing.T) {
 		{"double[]", "FLOATS3", "double[]", "real[] of 3"},
 		{"json", `"a"`, "json", "json"},
 	} {
-		for areValuesTyped, want := range map[bool]string{false: c.ofJSON, true: c.ofFunction} {
-			input := connector.InputTable{Columns: []connector.Column{{Name: "v", Type: c.input}}, AreValuesTyped: areValuesTyped}
+		for origin, want := range map[connector.RowOrigin]string{connector.RowsFromJSON: c.ofJSON, connector.RowsFromPython: c.ofFunction} {
+			input := connector.InputTable{Columns: []connector.Column{{Name: "v", Type: c.input}}, Rows: origin}
 			file, err := writeWidening(NewInputEncoding(nil), c.values, 1, input)
 			if err != nil {
 				t.Errorf("%s for %s: %v", c.values, c.input, err)
 			} else if got := arrowTypeInFile(file); got != want {
-				t.Errorf("%s for %s, from a function: %v: got %s, want %s", c.values, c.input, areValuesTyped, got, want)
+				t.Errorf("%s for %s, with the origin %d: got %s, want %s", c.values, c.input, origin, got, want)
 			}
 		}
 	}
@@ -211,5 +211,16 @@ func TestLargeArraysSpanPages(t *testing.T) {
 	want := taptest.Must(docbuffer.AppendText(nil, fmt.Appendf(nil, "%s\n%s\n%s\n", row(large, "1"), row(large, "2"), row(late, "3")), buffers))
 	if got != string(want) {
 		t.Errorf("got %d bytes that start with %.100s, want %d with %.100s", len(got), got, len(want), want)
+	}
+}
+
+func TestDecimalsThatCannotWidenHaveSpareDigits(t *testing.T) {
+	e := NewEncoding(nil)
+	lines, buffers := typedLines("<Np|9.5> <Np|0.125>")
+	if err := e.ChooseSchema(lines[:1], buffers, nil, slog.New(slog.DiscardHandler)); err != nil {
+		t.Fatal(err)
+	}
+	if err := e.NewRowBuffer().Add(lines[1], buffers); err != nil {
+		t.Error(err)
 	}
 }

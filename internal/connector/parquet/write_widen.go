@@ -16,6 +16,9 @@ import (
 // AllowWidening implements connector.WideningEncoding.
 func (e *fileEncoding) AllowWidening() { e.mayWiden = true }
 
+// ShareColumns implements connector.SharingEncoding.
+func (e *fileEncoding) ShareColumns() { e.sharesColumns = true }
+
 // Widened implements connector.WideningEncoding.
 func (e *fileEncoding) Widened(line []byte, buffers *docbuffer.Set) (connector.WideningEncoding, error) {
 	widening, wider := coltype.NewWidening(line, buffers), e

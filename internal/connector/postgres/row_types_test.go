@@ -45,8 +45,9 @@ func testValuesKeepTheirTypes(d *testDatabase) {
 
 	// A function spells a duration in a way that the server does not take.
 	line := strings.Replace(string(out.Body), "Pg-P0DT79200S|-1 days +02:00:00", "Pp|-P1DT0.5S", 1)
-	cfg := table.Config{Table: "typed_copy"}
-	for name := range strings.FieldsSeq("whole price word at took") {
+	line = strings.Replace(line, `{"n":1,`, `{"n":1.0,`, 1)
+	cfg := table.Config{Table: "typed_copy", Rows: connector.RowsFromPython}
+	for name := range strings.FieldsSeq("n whole price word at took") {
 		cfg.Columns = append(cfg.Columns, table.Column{Name: name, JSON: name})
 	}
 	sink, err := NewSink(d.server.URL(), cfg)
@@ -56,8 +57,8 @@ func testValuesKeepTheirTypes(d *testDatabase) {
 	d.must(err)
 	converted := stream.Out{Body: out.Buffers.Untyped([]byte(line)), Buffers: out.Buffers.AfterConversion([][]byte{[]byte(line)})}
 	d.must(sink.Write(d.Context(), []stream.Record{{Out: converted}}, stream.Seen{}))
-	got := d.queryStrings(`SELECT concat_ws(', ', pg_typeof(whole), pg_typeof(price), pg_typeof(word), pg_typeof(at), price, took) FROM typed_copy`)
-	if want := "double precision, numeric, text, timestamp with time zone, 9.50, -1 days -00:00:00.5"; got[0] != want {
+	got := d.queryStrings(`SELECT concat_ws(', ', pg_typeof(n), pg_typeof(whole), pg_typeof(price), pg_typeof(word), pg_typeof(at), price, took) FROM typed_copy`)
+	if want := "double precision, double precision, numeric, text, timestamp with time zone, 9.50, -1 days -00:00:00.5"; got[0] != want {
 		d.Errorf("the sink has stored %s, want %s", got[0], want)
 	}
 }

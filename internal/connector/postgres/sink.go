@@ -55,6 +55,7 @@ func NewSink(url string, tableCfg table.Config) (stream.Sink, error) {
 	s := &sink{
 		connConfig: cfg, log: cmp.Or(tableCfg.Log, slog.New(slog.DiscardHandler)),
 		configuredTable: tableCfg.Table, maxStatementRows: table.MaxBatchRows, inputTables: tableCfg.InputTables,
+		rowOrigin:   tableCfg.Rows,
 		displayName: fmt.Sprintf("postgres at %s, table %s", net.JoinHostPort(cfg.Host, strconv.Itoa(int(cfg.Port))), tableCfg.Table),
 	}
 	s.Writer = table.NewWriter(s, tableCfg)
@@ -76,7 +77,8 @@ type sink struct {
 	log *slog.Logger
 
 	inputTables func(context.Context, int) ([]connector.InputTable, error) // see connector.SinkEnv; may be nil
-	writing     []stream.Record                                            // those of the Write in progress, or nil
+	rowOrigin   connector.RowOrigin
+	writing     []stream.Record // those of the Write in progress, or nil
 
 	maxStatementRows int // halved after a timeout, and grows back with each commit
 

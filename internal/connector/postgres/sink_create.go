@@ -14,6 +14,7 @@ import (
 
 	"weir/internal/base/fieldpath"
 	"weir/internal/base/jsonl"
+	"weir/internal/connector"
 	"weir/internal/connector/parquet/coltype"
 	"weir/internal/connector/table"
 	"weir/internal/expr/jq"
@@ -72,6 +73,9 @@ func (s *sink) chooseFieldTypes(ctx context.Context) (map[string]string, error) 
 			}
 		}
 		ofValues := typeOfTypedValues(rows, path)
+		if ofValues == "" && s.rowOrigin == connector.RowsFromPython && stated[c.JSON] != "json" && areFloats(values) {
+			ofValues = "double precision"
+		}
 		source, isStated := sourceTypes[stated[c.JSON]]
 		switch isNarrowerFloat := ofValues == "double precision" && source.name == "real"; {
 		case ofValues != "" && !isNarrowerFloat:
@@ -128,6 +132,15 @@ func typeOfTypedValues(rows []sampleRow, path fieldpath.Path) (common string) {
 		return ""
 	}
 	return common
+}
+
+// areFloats reports whether there are values, and all are spelled as the floats of Python are.
+func areFloats(values [][]byte) bool {
+	isFloat := func(value []byte) bool {
+		return spellsNonFinite(value) || jq.KindOf(value) == jq.Number && bytes.ContainsAny(value, ".e") && coltype.FitsDouble(value)
+	}
+	hasNumber := slices.ContainsFunc(values, func(value []byte) bool { return jq.KindOf(value) == jq.Number })
+	return hasNumber && !slices.ContainsFunc(values, func(value []byte) bool { return !isFloat(value) })
 }
 
 // typeOfValue returns the type that holds a typed value exactly, or "".

@@ -147,7 +147,8 @@ func checkColumnName(d *configkey.Decoder, n configkey.Node, name string) error 
 
 // Config converts the settings to the Config of a sink in env. The columns are sorted by name.
 func (s *Settings) Config(env connector.SinkEnv) Config {
-	cfg := Config{Table: s.Table, Upsert: s.Upsert, Role: env.QualifiedRole(), Endless: env.Endless, Log: env.Log, InputTables: env.InputTables}
+	cfg := Config{Table: s.Table, Upsert: s.Upsert, Role: env.QualifiedRole(), Endless: env.Endless, Log: env.Log,
+		InputTables: env.InputTables, Rows: env.Rows}
 	for _, name := range slices.Sorted(maps.Keys(s.Columns)) {
 		c := Column{Name: name}
 		switch source, rest, _ := strings.Cut(s.Columns[name], ":"); source {

@@ -33,6 +33,7 @@ type Config struct {
 
 	// InputTables is that of connector.SinkEnv, from which the Postgres sink takes the types of a new table.
 	InputTables func(ctx context.Context, maxFiles int) ([]connector.InputTable, error)
+	Rows        connector.RowOrigin
 }
 
 // Schema describes the columns and the unique key of a sink's table, and generates the SQL that Postgres and SQLite

@@ -70,6 +70,9 @@ func (s *partitionedSink) loadInputTables(ctx context.Context) (err error) {
 		return &stream.ConfigError{Err: fmt.Errorf("types: input needs to see the input from the sink's node (%v): "+
 			"run the sink on a node that can, or set types: infer", err)}
 	}
+	for i := range s.inputTables {
+		s.inputTables[i].Rows = s.cfg.Rows
+	}
 	s.hasInputTables = true
 	return nil
 }
@@ -79,6 +82,9 @@ func (s *partitionedSink) chooseSchema(lines [][]byte, buffers *docbuffer.Set) e
 	defer s.refreshSchema()
 	if s.adoptedSchemaFrom == "" && s.buildsOwnFiles() {
 		s.openColumns()
+	}
+	if e, ok := s.encoding.(connector.SharingEncoding); ok && s.cfg.InputTap != "" { // The first output of {input} sets the columns of all.
+		e.ShareColumns()
 	}
 	if e, ok := s.encoding.(connector.FileEncoding); ok {
 		return e.ChooseSchema(lines, buffers, s.inputTables, s.cfg.Log.With("role", s.cfg.Role))

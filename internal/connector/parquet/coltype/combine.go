@@ -6,7 +6,7 @@ package coltype
 //   - A timestamp that has only a converted type is an instant in UTC, although the Reader prints it without an offset.
 //   - An aggregate's sum that is named like an input column gets the widest type of that kind.
 //
-// The values outrank the input where they state another type: typed values always do, and with InputTable.AreValuesTyped all do.
+// The values outrank the input where they state another type: typed values always do, and with connector.RowsFromPython all do.
 
 import (
 	"cmp"
@@ -142,7 +142,7 @@ func Combine(lines [][]byte, buffers *docbuffer.Set, inputs []connector.InputTab
 	union.resolveLegacyTimestamps(earlier)
 	root := &Field{Kind: KindStruct, Origin: OriginInput}
 	origin := OriginInput
-	if len(inputs) > 0 && inputs[0].AreValuesTyped { // The input then only refines what the values state.
+	if len(inputs) > 0 && inputs[0].Rows == connector.RowsFromPython { // The input then only refines what the values state.
 		origin = originSample
 	}
 	root.addCombinedFields(union.Fields, sample, earlier, origin)

@@ -15,10 +15,10 @@ func (s *Field) Rounds(text []byte) bool {
 	isExact := true
 	switch s.Kind {
 	case KindDouble:
-		isExact = fitsDouble(text)
+		isExact = FitsDouble(text)
 	case KindReal:
 		f, _ := strconv.ParseFloat(string(text), 64)
-		isExact = math.IsNaN(f) || fitsDouble(text) && float64(float32(f)) == f
+		isExact = math.IsNaN(f) || FitsDouble(text) && float64(float32(f)) == f
 	case KindTimestamp, KindTimestampTZ:
 		_, isExact = s.appendTimestampValue(buf[:0], text, false)
 	case KindTime, KindTimeTZ:
@@ -27,8 +27,8 @@ func (s *Field) Rounds(text []byte) bool {
 	return !isExact
 }
 
-// fitsDouble reports whether a double holds an integer exactly, or any other number with all its digits.
-func fitsDouble(number []byte) bool {
+// FitsDouble reports whether a double holds an integer exactly, or any other number with all its digits.
+func FitsDouble(number []byte) bool {
 	f, _ := strconv.ParseFloat(string(number), 64)
 	if digits := bytes.TrimLeft(number, "+-0"); len(digits) > DoublePrecision && !bytes.ContainsAny(digits, ".eE") {
 		return bytes.HasSuffix(strconv.AppendFloat(nil, f, 'f', 0, 64), digits)
