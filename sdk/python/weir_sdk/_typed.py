@@ -13,7 +13,7 @@ import sys
 from collections.abc import Callable, Iterator
 from datetime import date, datetime, time, timedelta, timezone
 from decimal import Decimal
-from enum import Enum
+from enum import Enum, Flag
 from functools import lru_cache, partial
 from typing import Any
 from urllib.parse import quote, unquote
@@ -219,7 +219,9 @@ def _member_parser(detail: str, is_string: bool) -> Parser:
         problem = f"{module}.{class_name}.{name} is a member of an enum that this process has not imported"
         raise UnknownType(f"{problem}: import its class, or set input: json to get its value")
     kind = found[-1]  # A notebook may have defined it several times.
-    return (lambda _: kind[name]) if name else kind if is_string else lambda text: kind(json.loads(text))
+    if name:
+        return lambda _: kind[name]
+    return kind if is_string and not issubclass(kind, Flag) else lambda text: kind(json.loads(text))  # A key is a string.
 
 
 @lru_cache(maxsize=1024)
