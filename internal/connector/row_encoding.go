@@ -40,8 +40,8 @@ type WideningEncoding interface {
 	Encoding
 	// AllowWidening makes the encoding reject a value for which Widened has a better type, and convert files with narrower columns.
 	AllowWidening()
-	// Widened returns a new encoding whose columns also hold line, or nil if there are no such columns.
-	Widened(line []byte, buffers *docbuffer.Set) WideningEncoding
+	// Widened returns a new encoding whose columns also hold line, or the reason why there are no such columns.
+	Widened(line []byte, buffers *docbuffer.Set) (WideningEncoding, error)
 	// FinishTogether is RowBuffer.Finish for the rows of several buffers, which may be those of narrower encodings.
 	FinishTogether([]RowBuffer) ([]byte, error)
 }
@@ -55,6 +55,21 @@ type RowBuffer interface {
 	Size() int
 	// Finish returns the encoded rows. It is called once, possibly concurrently with Finish on other buffers.
 	Finish() ([]byte, error)
+}
+
+// An ArrayRowBuffer is a RowBuffer that stores arrays, which may be large.
+type ArrayRowBuffer interface {
+	// SkipArrays makes Add only check the arrays of a line. The buffer must then not be finished.
+	SkipArrays()
+}
+
+// NewValidator returns a buffer that only serves to find out whether lines fit the columns of e.
+func NewValidator(e Encoding) RowBuffer {
+	rows := e.NewRowBuffer()
+	if arrays, ok := rows.(ArrayRowBuffer); ok {
+		arrays.SkipArrays()
+	}
+	return rows
 }
 
 // A ChunkedRowBuffer is a RowBuffer whose rows can be prepared in parallel. Each goroutine fills a separate buffer of
@@ -131,4 +146,7 @@ type InputTable struct {
 	LostTypes        map[string]string // by column, a type that the sink cannot write
 	ArrowTraits      json.RawMessage   `json:",omitempty"` // by path, what the sink copies from Arrow's schema
 	Sums             []string          // the names that an aggregate has given to its sums, on the way to the sink
+	IsCopied         bool              `json:",omitempty"` // No role changes the rows on their way to the sink.
+	// AreValuesTyped means that each value reaches the sink with the type that it has last had, so a string is no date.
+	AreValuesTyped bool `json:",omitempty"`
 }

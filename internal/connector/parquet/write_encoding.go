@@ -48,9 +48,12 @@ type outputField struct {
 	jsonKey                string // the name as a JSON key, with its colon
 	displayPath            string // the field's path, for messages
 	isDeclared             bool   // the user has declared the type, of this field or of one around it
+	isInferredInteger      bool   // the values have made the field an integer
 	id                     int    // index into fileEncoding.schema
 	pqfile.Levels                 // Parquet's definition and repetition levels, which encode nesting, for a non-null value
 	firstColumn, endColumn int    // the half-open range of the field's leaf columns
+	// fixedLists has the lists of a fixed size that are null whenever this field is.
+	fixedLists []*outputField
 }
 
 // leafColumn describes a column of primitive values in the files that are written.
@@ -59,6 +62,7 @@ type leafColumn struct {
 	// repetition level (how many lists enclose it).
 	pqfile.Levels
 	typ       format.Type
+	width     int // of a FixedLenByteArray
 	path      []string
 	hasBounds bool // the values sort as signed integers, so the statistics include their minimum and maximum
 }
@@ -116,12 +120,15 @@ func (e *fileEncoding) addToSchema(field *outputField, path []string, lv pqfile.
 	element := field.SchemaElement()
 	element.Name = path[len(path)-1]
 	field.jsonKey = string(coltype.AppendString(nil, []byte(field.Name))) + ":"
-	field.id = len(e.schema)
+	field.id, field.isInferredInteger = len(e.schema), field.IsInteger() && field.Origin != coltype.OriginInput
 	field.Levels = lv
 	field.firstColumn = len(e.leafColumns)
 	e.schema = append(e.schema, element)
 	for _, f := range field.Fields {
 		field.children = append(field.children, &outputField{Field: f, isDeclared: field.isDeclared || f.Origin == coltype.OriginColumns})
+	}
+	if len(field.Fields) > 0 {
+		field.Lookup("") // The first call builds an index, which concurrent conversions then only read.
 	}
 	switch field.Kind {
 	case coltype.KindStruct:
@@ -130,8 +137,13 @@ func (e *fileEncoding) addToSchema(field *outputField, path []string, lv pqfile.
 			field.indexByName[f.Name] = i
 			f.displayPath = field.displayPath + fieldpath.JQSelector(f.Name)
 			e.addToSchema(f, append(path, f.Name), pqfile.Levels{Def: lv.Def + 1, Rep: lv.Rep})
+			field.fixedLists = append(field.fixedLists, f.fixedLists...)
 		}
 	case coltype.KindList:
+		// Any other extension type may require the fixed size.
+		if t := field.Traits(); t.Length > 0 && (t.Extension == "" || t.Extension == coltype.TensorExtension) {
+			field.fixedLists = []*outputField{field}
+		}
 		e.schema = append(e.schema, format.SchemaElement{Name: "list", RepetitionType: thrift.New(format.Repeated), NumChildren: thrift.New[int32](1)})
 		field.children[0].displayPath = field.displayPath + "[]"
 		e.addToSchema(field.children[0], append(path, "list", "element"), pqfile.Levels{Def: lv.Def + 2, Rep: lv.Rep + 1})
@@ -145,7 +157,7 @@ func (e *fileEncoding) addToSchema(field *outputField, path []string, lv pqfile.
 	default:
 		typ := element.Type.V
 		hasBounds := typ == format.Int32 && field.Kind != coltype.KindUInteger || typ == format.Int64 && field.Kind != coltype.KindUBigint
-		e.leafColumns = append(e.leafColumns, leafColumn{lv, typ, slices.Clone(path[1:]), hasBounds})
+		e.leafColumns = append(e.leafColumns, leafColumn{lv, typ, int(element.TypeLength.V), slices.Clone(path[1:]), hasBounds})
 	}
 	field.endColumn = len(e.leafColumns)
 }

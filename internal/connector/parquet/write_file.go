@@ -14,6 +14,9 @@ import (
 // footerBytesPerField is room for a footer, which would otherwise copy the file when it is appended.
 const footerBytesPerField = 512
 
+// pageEncodings are those of the values and of the levels.
+var pageEncodings = []format.Encoding{format.Plain, format.RLE}
+
 // Finish encodes the rows that the buffer has collected as a complete Parquet file with one row group. The buffer's
 // column data is released. Parquet flattens nested fields, and stores only the leaves of the schema tree as columns.
 func (b *rowBuffer) Finish() ([]byte, error) {
@@ -59,7 +62,7 @@ func (b *rowBuffer) Finish() ([]byte, error) {
 func appendColumnChunk(file []byte, leaf leafColumn, pages []encodedPage) ([]byte, format.ColumnMetaData) {
 	chunk := format.ColumnMetaData{
 		Type:           leaf.typ,
-		Encoding:       []format.Encoding{format.Plain, format.RLE},
+		Encoding:       pageEncodings,
 		PathInSchema:   leaf.path,
 		Codec:          format.Zstd,
 		DataPageOffset: int64(len(file)),

@@ -30,14 +30,15 @@ const minEarlyPageBytes = 32 << 10
 const (
 	// bufferPageBytes is the size at which a page with bytes or arrays ends. A few rows could otherwise exceed what readers accept.
 	bufferPageBytes = 1 << 20
+	// maxPendingBytes is the size at which any page ends, even within a row.
+	maxPendingBytes = 16 << 20
 	// Such a page is compressed only if a probe of compressionProbeBytes shrinks by at least 1/minSavingDivisor. Images and
 	// embeddings save less, and compressing them would take most of the sink's time.
 	compressionProbeBytes = 8 << 10
 	minSavingDivisor      = 8
 )
 
-// encodedPage is a compressed data page of one column of a Parquet file that is being written. It holds only complete
-// rows.
+// encodedPage is a compressed data page of one column of a Parquet file that is being written. A large row spans several.
 type encodedPage struct {
 	header, data     []byte
 	uncompressedSize int // in bytes, including the page header
@@ -91,7 +92,20 @@ func (b *rowBuffer) MoveFrom(chunk connector.ChunkedRowBuffer) {
 
 // resetPending drops the entries that are not in a page yet, and keeps their memory for reuse.
 func (c *columnBuffer) resetPending() {
-	*c = columnBuffer{defs: c.defs[:0], reps: c.reps[:0], data: c.data[:0], hasBuffers: c.hasBuffers, pages: c.pages}
+	*c = columnBuffer{defs: c.defs[:0], reps: c.reps[:0], data: c.data[:0], hasBuffers: c.hasBuffers, pages: c.pages, beforeRow: c.beforeRow}
+}
+
+// endPageInRow turns the pending entries of a column into a page, although the row that is being added may still be rolled back.
+func (b *rowBuffer) endPageInRow(column int) {
+	c := &b.columns[column]
+	b.pagedBytes += c.incompleteBytes()
+	if c.beforeRow == nil {
+		before := *c
+		before.dropIncomplete()
+		before.defs, before.reps, before.data = slices.Clone(before.defs), slices.Clone(before.reps), slices.Clone(before.data)
+		c.beforeRow = &before
+	}
+	b.writer.flushPage(b.leafColumns[column], c)
 }
 
 // pageWriter encodes pages, and reuses its scratch buffers from one page to the next.

@@ -1,6 +1,7 @@
 package parquet
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -33,14 +34,16 @@ type rowBuffer struct {
 	writer  pageWriter
 	// readsParquet is set if the lines are the rows of an existing output, which spell all bytes as a blob.
 	readsParquet bool
+	skipsArrays  bool // see SkipArrays
 	// observeValue is called for each value that has fit its column. It may be nil.
 	observeValue pqslice.ValueObserver
 
-	// unevenLists has the fields with a Shape of one dimension, of which some row has another length. The first completeUneven
+	// unevenLists has the lists of a fixed size that are null in some row, or have another length. The first completeUneven
 	// of them are from complete rows.
 	unevenLists    []*coltype.Field
 	completeUneven int
 
+	pagedBytes int            // how much of the line that is being added is already in pages
 	buffers    *docbuffer.Set // of the line that is being added
 	unparsed   []byte         // the rest of the line that is being added
 	numObjects int64          // JSON objects started so far; gives each one an ID
@@ -59,6 +62,20 @@ type columnBuffer struct {
 	hasBuffers bool // some values are bytes or elements of arrays, which may be many and hard to compress
 
 	pages []encodedPage // entries that are already encoded, and precede the pending ones
+	// beforeRow is the column without the row that is being added, if that row has ended a page.
+	beforeRow *columnBuffer
+}
+
+// incompleteBytes returns the size of the pending entries of the row that is being added.
+func (c *columnBuffer) incompleteBytes() int {
+	return len(c.defs) - c.completeEntries + max(len(c.reps)-c.completeEntries, 0) + len(c.data) - c.completeBytes
+}
+
+// dropIncomplete removes those entries.
+func (c *columnBuffer) dropIncomplete() {
+	c.defs = c.defs[:c.completeEntries]
+	c.reps = c.reps[:min(c.completeEntries, len(c.reps))]
+	c.data = c.data[:c.completeBytes]
 }
 
 func (b *rowBuffer) Size() int { return b.size }
@@ -94,12 +111,12 @@ func (b *rowBuffer) Add(line []byte, buffers *docbuffer.Set) error {
 	}
 	b.numRows++
 	b.completeUneven = len(b.unevenLists)
+	b.size, b.pagedBytes = b.size+b.pagedBytes, 0
 	for i := range b.columns {
 		c := &b.columns[i]
-		b.size += len(c.defs) - c.completeEntries + max(len(c.reps)-c.completeEntries, 0) + len(c.data) - c.completeBytes
-		c.completeEntries = len(c.defs)
-		c.completeBytes = len(c.data)
-		if c.hasBuffers && len(c.data) >= bufferPageBytes {
+		b.size += c.incompleteBytes()
+		c.completeEntries, c.completeBytes, c.beforeRow = len(c.defs), len(c.data), nil
+		if c.hasBuffers && len(c.data) >= bufferPageBytes || len(c.defs) >= maxPendingBytes {
 			b.writer.flushPage(b.leafColumns[i], c)
 		}
 		if spare := cap(c.data) - len(c.data); spare < len(c.data)/16 { // Doubling leaves much less garbage than append does.
@@ -111,12 +128,13 @@ func (b *rowBuffer) Add(line []byte, buffers *docbuffer.Set) error {
 
 // rollBackRow removes the entries that the current line has added so far.
 func (b *rowBuffer) rollBackRow() {
-	b.unevenLists = b.unevenLists[:b.completeUneven]
+	b.unevenLists, b.pagedBytes = b.unevenLists[:b.completeUneven], 0
 	for i := range b.columns {
 		c := &b.columns[i]
-		c.defs = c.defs[:c.completeEntries]
-		c.reps = c.reps[:min(c.completeEntries, len(c.reps))]
-		c.data = c.data[:c.completeBytes]
+		if c.beforeRow != nil {
+			*c = *c.beforeRow
+		}
+		c.dropIncomplete()
 	}
 }
 
@@ -171,6 +189,18 @@ func (b *rowBuffer) appendLevels(s *outputField, def, rep uint8) {
 	}
 }
 
+// appendNull appends a null as the value of field s. pyarrow before release 26 cannot read a null in a list of a fixed size.
+func (b *rowBuffer) appendNull(s *outputField, rep uint8) error {
+	b.appendLevels(s, s.Def-1, rep) // That definition level says that the parent of s is present, but s is not.
+	for _, list := range s.fixedLists {
+		if list.IsTensor() && b.mayWiden && !b.readsParquet {
+			return list.shapeMismatchError("is null")
+		}
+		b.markUneven(list.Field)
+	}
+	return nil
+}
+
 // parseValue consumes the value of field s, and appends it to the field's columns. rep is the repetition level of its
 // first entry.
 func (b *rowBuffer) parseValue(s *outputField, rep uint8) error {
@@ -189,10 +219,12 @@ func (b *rowBuffer) parseValue(s *outputField, rep uint8) error {
 	case value == nil:
 		return errNotRow
 	case value[0] == 'n': // null
-		b.appendLevels(s, s.Def-1, rep) // A definition level of s.def-1 says that the parent of s is present, but s is not.
-		return nil
+		return b.appendNull(s, rep)
 	case s.Placeholder != "" && b.mayWiden && !s.HoldsWithoutType(value):
 		return b.typeMismatchError(s, value)
+	}
+	if v, isTyped := b.buffers.TypedValue(value); isTyped {
+		return b.addTyped(s, v, value, rep)
 	}
 	if buffer := b.buffers.Lookup(value); buffer != nil {
 		return b.addBuffer(s, buffer, rep)
@@ -209,15 +241,36 @@ func (b *rowBuffer) parseValue(s *outputField, rep uint8) error {
 		converter = &coltype.Field{Kind: coltype.KindBlob}
 	}
 	data, fits := converter.AppendConverted(c.data, value, text, s.isDeclared)
-	if !fits {
+	if !fits || s.isInferredInteger && b.mayChange(s) && bytes.IndexByte(value, '.') >= 0 { // 1.0 in the sample makes a double too.
 		return b.typeMismatchError(s, value)
 	}
 	if b.observeValue != nil {
 		b.observeValue(s.Field, s.displayPath, text)
 	}
-	c.data = data
-	b.appendLevels(s, s.Def, rep)
+	b.endValue(s, data, rep)
 	return nil
+}
+
+// endValue completes an entry of a primitive field. data is that of its column, with the value.
+func (b *rowBuffer) endValue(s *outputField, data []byte, rep uint8) {
+	b.columns[s.firstColumn].data = data
+	b.appendLevels(s, s.Def, rep)
+	if len(data) >= maxPendingBytes {
+		b.endPageInRow(s.firstColumn)
+	}
+}
+
+// A misfitError rejects a value for which a wider type of its field may exist.
+type misfitError struct {
+	error
+	field *coltype.Field
+}
+
+func (e misfitError) Unwrap() error { return e.error }
+
+// misfitErrorf returns a misfitError. The message must have one of the phrases that package reasoncode demands.
+func (s *outputField) misfitErrorf(format string, args ...any) error {
+	return misfitError{reasoncode.Errorf(reasoncode.InferredSchema, format, args...), s.Field}
 }
 
 func (b *rowBuffer) typeMismatchError(s *outputField, value []byte) error {
@@ -229,11 +282,10 @@ func (b *rowBuffer) typeMismatchError(s *outputField, value []byte) error {
 	case s.isDeclared:
 		return fmt.Errorf("%s is %.60s, which does not fit the type %s: convert it with jq, or change columns", s.displayPath, value, name)
 	case s.Origin == coltype.OriginInput:
-		return reasoncode.Errorf(reasoncode.InferredSchema, "%s is %.60s, but %s %s: set another type with columns on the sink",
+		return s.misfitErrorf("%s is %.60s, but %s %s: set another type with columns on the sink",
 			s.displayPath, value, reasoncode.InputTypePhrase, name)
 	}
-	return reasoncode.Errorf(reasoncode.InferredSchema,
-		"%s is %.60s, but %s gave it the type %s: set the types with columns on the sink",
+	return s.misfitErrorf("%s is %.60s, but %s gave it the type %s: set the types with columns on the sink",
 		s.displayPath, value, reasoncode.InferredSchemaPhrase, name)
 }
 
@@ -281,13 +333,14 @@ func (b *rowBuffer) parseMap(s *outputField, rep uint8) error {
 
 // addMapKey appends the name of a member as a key. The name of a key that is not a string is its JSON text.
 func (b *rowBuffer) addMapKey(key *outputField, quoted, text []byte, rep uint8) error {
-	rest := b.unparsed
-	defer func() { b.unparsed = rest }()
-	b.unparsed = quoted
 	if !key.IsSpelledAsString() && json.Valid(text) && string(jsonl.Trim(text)) != "null" {
-		b.unparsed = text
+		quoted = text
 	}
-	return b.parseValue(key, rep)
+	// The key of a map cannot be null, as a NaN would be in a column that does not hold floats.
+	if v, isTyped := b.buffers.TypedValue(quoted); isTyped && v.Type == docbuffer.Float && !key.IsFloat() {
+		quoted = v.AppendJSON(nil)
+	}
+	return b.parseOther(key, quoted, b.buffers, rep)
 }
 
 // parseObject consumes a JSON object whose opening brace has been read. Missing fields become null.
@@ -316,8 +369,11 @@ func (b *rowBuffer) parseObject(s *outputField, rep uint8) error {
 		next = i + 1
 	}
 	for _, f := range s.children {
-		if b.lastObjectByField[f.id] != objectID {
-			b.appendLevels(f, s.Def, rep)
+		if b.lastObjectByField[f.id] == objectID {
+			continue
+		}
+		if err := b.appendNull(f, rep); err != nil {
+			return err
 		}
 	}
 	return nil
@@ -342,6 +398,7 @@ func (b *rowBuffer) parseMemberName(s *outputField, expected int) (int, error) {
 	if quoted == nil || !b.consume(':') {
 		return 0, errNotRow
 	}
+	name = coltype.UntypedName(name, b.buffers)
 	if i, known := s.indexByName[string(name)]; known {
 		return i, nil
 	}
@@ -351,10 +408,18 @@ func (b *rowBuffer) parseMemberName(s *outputField, expected int) (int, error) {
 	case s.isDeclared || value[0] == 'n':
 		return -1, nil
 	}
+	limit := coltype.MaxColumnsPerField
+	if s == b.layout {
+		limit = s.MaxColumns()
+	}
+	if len(s.children) >= limit {
+		return 0, fmt.Errorf("%s%.100s is one field too many, since at most %d columns are inferred there: if the names are data, "+
+			"move them into a list with jq, or else set columns on the sink", s.displayPath, fieldpath.JQSelector(string(name)), limit)
+	}
 	remedy := "list them all"
 	if b.usesInputTypes {
 		remedy = "add it"
 	}
-	return 0, reasoncode.Errorf(reasoncode.InferredSchema, "%s%.100s is not among the columns of %s: %s under columns on the sink",
+	return 0, s.misfitErrorf("%s%.100s is not among the columns of %s: %s under columns on the sink",
 		s.displayPath, fieldpath.JQSelector(string(name)), reasoncode.InferredSchemaPhrase, remedy)
 }

@@ -189,6 +189,12 @@ func (o *fileOutputs) discardAbandonedStaging() {
 	}
 }
 
+// closeColumns fixes the inferred columns of the outputs that a run has written in place, now that it has read all its input.
+func (o *fileOutputs) closeColumns() error {
+	inPlace := slices.DeleteFunc(o.fileSinks(), func(sink string) bool { return slices.Contains(o.staged(), sink) })
+	return o.each(inPlace, func(_ string, output write.Output) error { return diskError(output, output.CloseColumns()) })
+}
+
 // diskError gives an error of the disk its exit code. err may be nil.
 func diskError(output write.Output, err error) error {
 	if _, isDiskErr := errors.AsType[syscall.Errno](err); isDiskErr {

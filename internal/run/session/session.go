@@ -247,6 +247,9 @@ func (s *Session) finishRun(out supervisor.Outcome) error {
 	unreadErr := runmonitor.Unreadable(p)
 	s.outcome.AllFailed = s.hasAllFailed(st, stats) && !s.hasAllowedDead()
 	publishErr := s.endRebuild(unreadErr != nil || s.Dir.HasSuspectResults())
+	if publishErr == nil && s.outcome.Complete {
+		publishErr = s.outputs.closeColumns()
+	}
 	fileTableErr := s.applyFileTable(&stats)
 	withheldErr := s.endWithheldOutputs()
 	replayErr = cmp.Or(s.finishReplayByFile(&stats), replayErr)

@@ -2,6 +2,8 @@ package csvrows
 
 import (
 	"bytes"
+	"maps"
+	"slices"
 
 	"weir/internal/connector"
 	"weir/internal/record/docbuffer"
@@ -11,16 +13,12 @@ import (
 func (e *Encoding) AllowWidening() {}
 
 // Widened implements connector.WideningEncoding.
-func (e *Encoding) Widened(line []byte, _ *docbuffer.Set) connector.WideningEncoding {
+func (e *Encoding) Widened(line []byte, _ *docbuffer.Set) (connector.WideningEncoding, error) {
 	wider := New(nil)
 	wider.Separator, wider.KeepsLines, wider.KeepFormulas, wider.OnFormulaEscaped = e.Separator, e.KeepsLines, e.KeepFormulas, e.OnFormulaEscaped
-	for _, name := range e.columnNames {
-		wider.addColumn(name)
-	}
-	if wider.InferSchema([][]byte{line}, nil); wider.NewRowBuffer().Add(line, nil) != nil {
-		return nil
-	}
-	return wider
+	wider.columnNames, wider.jsonKeys, wider.indexByName = slices.Clip(e.columnNames), slices.Clip(e.jsonKeys), maps.Clone(e.indexByName)
+	wider.InferSchema([][]byte{line}, nil)
+	return wider, wider.NewRowBuffer().Add(line, nil)
 }
 
 // FinishTogether implements connector.WideningEncoding.

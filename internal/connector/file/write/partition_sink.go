@@ -106,6 +106,7 @@ type partitionedSink struct {
 	inferringColumns bool                  // the encoding has no columns yet
 	hasOpenColumns   bool                  // the columns may widen; see partition_widen.go
 	hasWidened       bool                  // they have, and stored files may still lack the new ones
+	widenings        int                   // how often they have
 	format           textformat.Format     // the header line and the compression of text files
 	partitions       map[string]*partition // by name
 	linger           time.Duration         // how long lines for appendable files are buffered; see lingerFactor
@@ -133,12 +134,12 @@ type partitionedSink struct {
 // partition buffers the lines for which the name template gives the same name. They may still go to several files,
 // which the placeholder {n} in the template numbers consecutively.
 type partition struct {
-	name          string
-	lastUsedAt    time.Time
-	buffers       []connector.RowBuffer    // more than one only for Parquet, where each buffer becomes a file
-	narrowBuffers []connector.RowBuffer    // the earlier rows, if the columns have widened since
-	encoded       [][]byte                 // the results of finishing the buffers
-	documents     textformat.DocumentSpans // within encoded, if that is plain text
+	name       string
+	lastUsedAt time.Time
+	buffers    []connector.RowBuffer    // more than one only for Parquet, where each buffer becomes a file
+	late       *lateLines               // the rows after buffers; nil unless the columns have widened since the last Flush
+	encoded    [][]byte                 // the results of finishing the buffers
+	documents  textformat.DocumentSpans // within encoded, if that is plain text
 
 	isDirty bool // the partition is in partitionedSink.dirty
 	// During a parallel Write, the partition's lines form a linked list in partitionedSink.routedLines. firstLine and
@@ -410,6 +411,9 @@ func (s *partitionedSink) addLine(name, line []byte, buffers *docbuffer.Set, now
 // addToPartition buffers a line, and returns by how many bytes the partition grew. It modifies only p, so calls for
 // different partitions may run concurrently.
 func (s *partitionedSink) addToPartition(p *partition, line []byte, buffers *docbuffer.Set) (addedBytes int, _ error) {
+	if p.late != nil {
+		return p.late.add(s.encoding, line, buffers)
+	}
 	if n := len(p.buffers); n > 0 {
 		rows := p.buffers[n-1]
 		if before := rows.Size(); s.hasCapacity(rows, len(line)+buffers.UsedBy(line).Bytes()) {
@@ -442,7 +446,7 @@ func (s *partitionedSink) newRowBufferFor(p *partition) connector.RowBuffer {
 
 // markDirty includes a partition in the next Flush, if it has any rows.
 func (s *partitionedSink) markDirty(p *partition, now time.Time) {
-	if p.buffers != nil && !p.isDirty {
+	if (p.buffers != nil || p.late != nil) && !p.isDirty {
 		p.isDirty = true
 		p.lastUsedAt = now
 		s.dirty = append(s.dirty, p)
@@ -464,7 +468,7 @@ func (s *partitionedSink) newPartition(name string, now time.Time) *partition {
 	}
 	if len(s.partitions) == maxPartitions {
 		maps.DeleteFunc(s.partitions, func(_ string, p *partition) bool {
-			return p.buffers == nil && now.Sub(p.lastUsedAt) > partitionIdleTimeout
+			return p.buffers == nil && p.late == nil && now.Sub(p.lastUsedAt) > partitionIdleTimeout
 		})
 	}
 	if len(s.partitions) == maxPartitions {

@@ -3,11 +3,12 @@ package write
 // Inferred columns stay open while a finite run builds its files, so a late field or fraction is written like an early one:
 //
 //  1. A line that does not fit gives the sink a wider encoding. The rows that are already buffered keep the narrower one.
+//     Further lines wait as text, since the columns may widen many times more.
 //  2. The next Flush first commits a converted copy of each file of the run, together with the new columns.
 //  3. It then converts the buffered rows, and stores them as usual.
 //
-// Between two commits, all files therefore have the columns of the manifest. Publishing the files ends this, since a reader
-// may then rely on the columns.
+// Between two commits, all files therefore have the columns of the manifest. A run that reaches the end of its input ends this,
+// since a reader may then rely on the columns.
 
 import (
 	"bufio"
@@ -32,16 +33,21 @@ import (
 	"weir/stream"
 )
 
-// conversionChunkBytes is how much text of a converted CSV file is written at a time, as one compressed frame.
-const conversionChunkBytes = 1 << 20
+const (
+	// conversionChunkBytes is how much text of a converted CSV file is written at a time, as one compressed frame.
+	conversionChunkBytes = 1 << 20
+	// maxWidenings limits the late rows that add or change columns. Each costs as much as all columns do, so names that are
+	// really data, such as IDs, would take quadratic time.
+	maxWidenings = 2000
+)
 
 // A columnState says whether the columns in a manifest may widen. The values are stored.
 type columnState string
 
 const (
 	columnsClosed columnState = ""
-	columnsOpen   columnState = "open" // until the sink closes
-	// columnsOpenWhileStaged lasts until the run publishes the hidden directory with the manifest, even if the sink closes before.
+	columnsOpen   columnState = "open" // until Output.CloseColumns
+	// columnsOpenWhileStaged lasts until the run publishes the hidden directory with the manifest.
 	columnsOpenWhileStaged columnState = "staged"
 )
 
@@ -84,20 +90,59 @@ func (s *partitionedSink) addWidening(p *partition, line []byte, buffers *docbuf
 	if !s.mayWidenFor(err) {
 		return addedBytes, err
 	}
-	wider := s.encoding.(connector.WideningEncoding).Widened(line, buffers)
-	if wider == nil {
-		return addedBytes, err
+	if s.widenings == maxWidenings {
+		return 0, fmt.Errorf("late rows have already added or changed %d columns, which is the limit: if the names of their fields are data, "+
+			"move them into a list with jq, or else declare the columns on the sink", maxWidenings)
+	}
+	wider, err := s.encoding.(connector.WideningEncoding).Widened(line, buffers)
+	if err != nil {
+		return 0, err
 	}
 	s.encoding, s.hasWidened = wider, true
+	s.widenings++
 	s.refreshSchema()
 	clear(s.workerChunks[:])
 	clear(s.spareBuffers) // The narrow buffers are using that memory.
 	for _, other := range s.partitions {
-		if len(other.buffers) > 0 {
-			other.narrowBuffers, other.buffers = append(other.narrowBuffers, other.buffers...), []connector.RowBuffer{}
+		if other.late == nil && (other == p || len(other.buffers) > 0) {
+			other.late = new(lateLines)
+		}
+		if other.late != nil {
+			other.late.validator = nil
 		}
 	}
 	return s.addToPartition(p, line, buffers)
+}
+
+// lateLines holds the lines that a partition has got since the columns have widened, until the next Flush.
+type lateLines struct {
+	lines     [][]byte
+	buffers   *docbuffer.Set      // copies of those that lines refer to
+	validator connector.RowBuffer // of the present encoding; may be nil
+}
+
+// add copies a line that fits the encoding, and returns its size.
+func (l *lateLines) add(e connector.Encoding, line []byte, buffers *docbuffer.Set) (addedBytes int, _ error) {
+	if l.validator == nil || l.validator.Size() >= maxValidatorBytes {
+		l.validator = connector.NewValidator(e)
+	}
+	if err := l.validator.Add(line, buffers); err != nil {
+		return 0, err
+	}
+	used := buffers.UsedBy(line).Clone()
+	l.lines, l.buffers = append(l.lines, bytes.Clone(line)), l.buffers.With(used)
+	return len(line) + used.Bytes(), nil
+}
+
+// finishAfter returns the rows of buffers with narrower columns and then the lines, encoded with the columns of e.
+func (l *lateLines) finishAfter(narrow []connector.RowBuffer, e connector.WideningEncoding) ([]byte, error) {
+	rows := e.NewRowBuffer()
+	for _, line := range l.lines {
+		if err := rows.Add(line, l.buffers); err != nil {
+			return nil, err
+		}
+	}
+	return e.FinishTogether(append(narrow, rows))
 }
 
 // convertFile copies a file that has the columns of schema to w, with the sink's present columns. name says how the file is compressed.
@@ -193,11 +238,21 @@ func (s *partitionedFileSink) namesOfThisRun() []string {
 	return slices.DeleteFunc(slices.Compact(names), func(name string) bool { return !m.Files[xxh3.HashString(name)] })
 }
 
-// closeColumns records that the columns may no longer widen, because the files are published.
-func (s *partitionedFileSink) closeColumns(ctx context.Context) error {
-	if err := s.recoverOutputs(ctx); err != nil || s.manifest.Columns != columnsOpen {
+// CloseColumns records that the columns of the output may no longer widen. Only a run knows that it was not interrupted, so it
+// calls this once its sinks have closed.
+func (o Output) CloseColumns() error {
+	if !o.isPartitioned() || publishedManifest(o.layout()).Columns != columnsOpen {
+		return nil
+	}
+	lock, err := o.Lock()
+	if err != nil {
 		return err
 	}
-	s.manifest.Columns = columnsClosed
-	return s.manifest.save()
+	defer lock.Close() // Nothing is written to it.
+	m := publishedManifest(o.layout())
+	if m.Columns != columnsOpen {
+		return nil
+	}
+	m.Columns = columnsClosed
+	return m.save()
 }

@@ -39,7 +39,7 @@ func JSONOfBuffer(b *docbuffer.Buffer) []byte {
 	return text
 }
 
-// resolveBuffers gives s and the fields within it the types of the buffers that they have observed. If those differ from each
+// resolveBuffers gives s and the fields within it the types of the buffers and typed values that they have observed. If those differ from each
 // other, or from the field's JSON values, they count as JSON too.
 func (s *Field) resolveBuffers(depth int) {
 	if buffers := s.observed.buffers; buffers != nil && !s.adoptBufferType(buffers, depth) {
@@ -51,6 +51,7 @@ func (s *Field) resolveBuffers(depth int) {
 			}
 		}
 	}
+	s.adoptTypeOfValues()
 	for _, f := range s.Fields {
 		f.resolveBuffers(depth + 1)
 	}
@@ -69,6 +70,7 @@ func (s *Field) adoptBufferType(buffers []*docbuffer.Buffer, depth int) bool {
 		s.observed.nonFinite = nil
 	case s.observed.nonFinite != nil, s.Kind != "" && !hasOnlyEmptyLists:
 		return false
+	case s.observed.hasNull && len(shape) > 1: // Arrow's tensors cannot be null for all readers.
 	case s.Kind == "" && len(buffers[0].Data) > 0 && !slices.ContainsFunc(buffers, hasOtherShape):
 		s.Shape = slices.Clone(shape)
 	}
@@ -120,16 +122,22 @@ func (s *Field) Traits() ArrowTraits {
 	return t
 }
 
-// AdoptShapes gives s and each field within it the Shape that the traits of its path describe.
-func (s *Field) AdoptShapes(path string, traitsByPath map[string]ArrowTraits) {
+// Shape returns the shape of each value that the traits describe, or nil.
+func (t ArrowTraits) Shape() []int {
 	var tensor tensorMetadata
-	t := traitsByPath[path]
 	metadata, _ := base64.StdEncoding.DecodeString(t.ExtensionMetadata) // Invalid metadata is no JSON either.
 	if t.Extension == TensorExtension && json.Unmarshal(metadata, &tensor) == nil && tensor.Permutation == nil {
-		s.Shape = tensor.Shape
+		return tensor.Shape
 	} else if t.Length > 0 {
-		s.Shape = []int{t.Length}
+		return []int{t.Length}
 	}
+	return nil
+}
+
+// AdoptShapes gives s and each field within it the Shape, the time zone and the unit that the traits of its path describe.
+func (s *Field) AdoptShapes(path string, traitsByPath map[string]ArrowTraits) {
+	t := traitsByPath[path]
+	s.Shape, s.Arrow.TimeZone, s.Arrow.DurationTick = t.Shape(), t.TimeZone, t.DurationTick
 	if !s.hasValidShape() {
 		s.Shape = nil
 	}
@@ -146,6 +154,9 @@ func CommonTraits(a, b map[string]ArrowTraits) (map[string]ArrowTraits, error) {
 			t := a[path]
 			if t.ClassLabels != b[path].ClassLabels && t.ClassLabels != "" && b[path].ClassLabels != "" {
 				return nil, fmt.Errorf("the Parquet file and the new rows differ in the class labels of %s: move the file away", path)
+			}
+			if t.DurationTick != b[path].DurationTick {
+				return nil, fmt.Errorf("the Parquet file and the new rows differ in the unit of %s: move the file away", path)
 			}
 			if !t.unify(b[path]) {
 				if own.Extension == TensorExtension {
@@ -169,6 +180,7 @@ func (s *Field) AppendElements(dst, data []byte, dtype docbuffer.DType) []byte {
 	le := binary.LittleEndian
 	switch {
 	case dtype == "bool":
+		dst = slices.Grow(dst, len(data))
 		for _, b := range data {
 			dst = append(dst, min(b, 1))
 		}
