@@ -40,6 +40,7 @@ var arrayFeatures = []arrayFeature{
 	{graph: "f@", roles: "f@: {FN(remake), body: '{seed, id}', output: merge}"},
 	{graph: "f@ -> g@", roles: "f@: {FN(swap), output: merge}\ng@: {FN(swap), output: merge, body: '{a, b}'}"},
 	{graph: "f@ -> g@", roles: "f@: {jq: 'select(.id >= 0) | {seed, id, key, b, c: .a}'}\ng@: {jq: '{seed, id, key, a: .c, b}'}"},
+	{graph: "f@", roles: "f@: {exec: [cat], mode: line, body: '{id}', output: merge}"},
 	{graph: "f@", roles: "f@: {dedupe: {key: .id}}"},
 	{graph: "f@", roles: "f@: {lookup: {file: in/a.jsonl, key: .id, match: .id, into: row}}"},
 	{graph: "f@ -> left@, right@ -> m@", roles: "f@: {FN(one)}\nleft@: {jq: '{seed, id, key, a}'}\nright@: {FN(remake)}\nm@: {merge: object}"},

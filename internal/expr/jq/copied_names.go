@@ -2,7 +2,7 @@ package jq
 
 import "github.com/itchyny/gojq"
 
-// CopiedNames returns, by the name of a member that filter sets, the names of the members whose values it may copy there, as in
+// CopiedNames returns, by the name of each member that filter sets, the names of the members whose values it may copy there, as in
 // {when: .order.time} or .when = .time. The name "" stands for an entire output, as in select(.paid) | .time.
 func CopiedNames(filter string) map[string][]string {
 	q, err := gojq.Parse(filter)
@@ -17,10 +17,16 @@ func CopiedNames(filter string) map[string][]string {
 				sources[name] = append(sources[name], copiedNamesOf(node.Val)...)
 			}
 		case *gojq.Query:
-			if node.Op == gojq.OpAssign || node.Op == gojq.OpUpdateAlt {
-				for _, name := range copiedNamesOf(node.Left) {
-					sources[name] = append(sources[name], copiedNamesOf(node.Right)...)
-				}
+			var copied []string
+			switch node.Op {
+			case gojq.OpAssign, gojq.OpUpdateAlt:
+				copied = copiedNamesOf(node.Right)
+			case gojq.OpModify, gojq.OpUpdateAdd:
+			default:
+				return
+			}
+			for _, name := range copiedNamesOf(node.Left) {
+				sources[name] = append(sources[name], copied...)
 			}
 		}
 	})

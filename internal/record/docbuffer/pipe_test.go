@@ -48,13 +48,14 @@ func TestFieldThatIsPassedOnKeepsItsReference(t *testing.T) {
 
 func TestRestoreTypes(t *testing.T) {
 	m := NewMarker(1)
-	original := marked(m, `{"o":{"day":"@Dp|2026-01-02","n":{"@Lp|1":"@Nq2=9.5"}},"s":"2026-01-02","both":["@Np|1","1"]}`)
+	original := marked(m, `{"o":{"day":"@Dp|2026-01-02","n":{"@Lp|1":"@Nq2=9.5"}},"s":"2026-01-02","both":["@Np|1","1"],"id":"@Up|1-2"}`)
 	for output, want := range map[string]string{
 		`{"day":"2026-01-02","s":"2026-01-02","n":{"1":9.5}}`: `{"day":"@Dp|2026-01-02","s":"2026-01-02","n":{"@Lp|1":"@Nq2=9.5"}}`,
 		`{"when":["2026-01-02"],"day":"2026-01-03"}`:          `{"when":["@Dp|2026-01-02"],"day":"2026-01-03"}`,
 		`{"both":["1"],"other":"2026-01-02"}`:                 `{"both":["1"],"other":"2026-01-02"}`,
+		`{"ID":"1-2","computed":"1-2"}`:                       `{"ID":"@Up|1-2","computed":"1-2"}`,
 	} {
-		got := NewSet(m.Buffer()).RestoreTypes([]byte(output), original, map[string][]string{"when": {"day"}})
+		got := NewSet(m.Buffer()).RestoreTypes([]byte(output), original, map[string][]string{"when": {"day"}, "computed": nil})
 		if string(got) != string(marked(m, want)) {
 			t.Errorf("got %s, want %s", got, want)
 		}

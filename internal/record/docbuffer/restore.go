@@ -86,12 +86,15 @@ func StripTypes(text []byte) []byte {
 func Exceeds(text []byte, limit int) bool { return len(text) > limit && len(StripTypes(text)) > limit }
 
 // RestoreTypes returns output, which was computed from the JSON of original. Where it has a value of original under the same name, at
-// any depth, it gets that value's reference. sources has, by a name in output, further names from which its value may be copied.
-// The result may be output.
+// any depth, it gets that value's reference. The result may be output.
+//
+// sources has each name that a filter sets, with the names from which it may copy the value. Any other new name was itself computed,
+// as by with_entries, so a string may come from any field. sources is nil without a filter.
 func (s *Set) RestoreTypes(output, original []byte, sources map[string][]string) []byte {
 	if !s.HasTypedValues() {
 		return output
 	}
+	const anyName = `"` // no name can be this
 	type place struct {
 		name, json string
 		isName     bool
@@ -99,24 +102,29 @@ func (s *Set) RestoreTypes(output, original []byte, sources map[string][]string)
 	references := make(map[place][]byte)
 	for l := range leavesOf(original) {
 		if v, isTyped := s.TypedValue(original[l.start:l.end]); isTyped {
-			references[place{string(l.name), string(v.AppendJSON(nil)), l.isName}] = original[l.start:l.end]
+			json := string(v.AppendJSON(nil))
+			if references[place{string(l.name), json, l.isName}] = original[l.start:l.end]; v.IsString && sources != nil {
+				references[place{anyName, json, l.isName}] = original[l.start:l.end]
+			}
 		}
 	}
 	if len(references) == 0 {
 		return output
 	}
-	for l := range leavesOf(original) { // JSON that the same field also has without a type could be either.
+	for l := range leavesOf(original) { // JSON that is also there without a type could be either.
 		delete(references, place{string(l.name), string(original[l.start:l.end]), l.isName})
+		delete(references, place{anyName, string(original[l.start:l.end]), l.isName})
 	}
 	var result []byte
 	copied := 0
 	for l := range leavesOf(output) {
-		at := place{string(l.name), string(output[l.start:l.end]), l.isName}
-		reference := references[at]
-		for _, at.name = range sources[at.name] {
-			if reference == nil {
-				reference = references[at]
-			}
+		names, isSet := sources[string(l.name)]
+		if !isSet {
+			names = []string{anyName}
+		}
+		reference := references[place{string(l.name), string(output[l.start:l.end]), l.isName}]
+		for i := 0; reference == nil && i < len(names); i++ {
+			reference = references[place{names[i], string(output[l.start:l.end]), l.isName}]
 		}
 		if reference != nil {
 			result, copied = append(append(result, output[copied:l.start]...), reference...), l.end

@@ -154,7 +154,7 @@ func (d *Splitter) SendBlocks(ctx context.Context, p *callee.Role, records []str
 func (h blockMerger) addDocuments(ctx context.Context, b *documentBlock, r stream.Record) error {
 	var storage [1]*documentMerger
 	blockBytes := len(r.Body)
-	if !h.document.passesBuffers {
+	if h.document.restoresTypes() {
 		b.documents.TypesToRestore = r.Buffers
 	}
 	for line := range bytes.SplitSeq(r.Body, newline) {

@@ -30,10 +30,15 @@ func (o *jsonObject) RestoreTypes(original *jsonObject, buffers *docbuffer.Set) 
 		if before == *after {
 			continue
 		}
-		if asText := string(buffers.Untyped([]byte(before))); asText != before && canonicalJSON(asText) == canonicalJSON(*after) {
+		asText := buffers.Untyped([]byte(before))
+		if string(asText) == before {
+			continue
+		}
+		withDigits := func(value []byte) []byte { return appendRestored(nil, asText, value, maxCanonicalDepth) }
+		if canonicalJSON(string(asText)) == canonicalJSON(string(withDigits(docbuffer.StripTypes([]byte(*after))))) {
 			*after = before
-		} else if asText != before {
-			*after = string(buffers.RestoreTypes(appendRestored(nil, []byte(asText), []byte(*after), maxCanonicalDepth), []byte(before), nil))
+		} else {
+			*after = string(buffers.RestoreTypes(withDigits([]byte(*after)), []byte(before), nil))
 		}
 	}
 }

@@ -65,6 +65,9 @@ func NewProgramSplitter(cfg workerconfig.Config) (*Splitter, error) {
 // restoresNumbers reports whether a merge must undo the rounding of numbers to doubles.
 func (d *Splitter) restoresNumbers() bool { return d.columns == nil || !d.columns().RoundsNoNumber() }
 
+// restoresTypes reports whether the program gets JSON for typed values, as all but a Python function do.
+func (d *Splitter) restoresTypes() bool { return !d.passesBuffers || !d.acceptsNonFinite }
+
 // Wrap wraps handle so that it is called once for each JSON object in a record, and so that its responses are
 // merged into that object if d asks for it. A record may contain several objects, or none. An invalid document or
 // response fails the record with a stream.Poison. If d is nil, records are arbitrary text and handle is returned
@@ -167,7 +170,7 @@ type documentMerger struct {
 	stream.Emitter
 	protectsFields      bool
 	restoresNumbers     bool
-	restoresTypes       bool       // the program gets JSON for typed values
+	restoresTypes       bool
 	responseField, role string     // responseField is Document.Under
 	original            []byte     // the document as it arrived
 	input               stream.Out // the output if there is no response: the document on one line
@@ -254,7 +257,7 @@ func (doc *documentMerger) keepOnlyPath() []byte {
 // emitterForResponses returns the emitter to which the responses to the document must go. The caller must call finish once the
 // program has responded.
 func (doc *documentMerger) emitterForResponses(d *Splitter, input stream.Out, original []byte, em stream.Emitter) stream.Emitter {
-	doc.restoresNumbers, doc.restoresTypes = d.Merge && d.restoresNumbers(), !d.passesBuffers
+	doc.restoresNumbers, doc.restoresTypes = d.Merge && d.restoresNumbers(), d.restoresTypes()
 	if !d.Merge {
 		return em
 	}

@@ -8,7 +8,7 @@ const MAY_HAVE_WHOLE_FLOAT = /\d\.0(?!\d)/;
 const WHOLE_FLOAT = /^-?\d{1,15}\.0$/;
 const NEGATIVE_ZERO = /-0\.0(?!\d)/;
 // The type, the spelling and the detail, whether the JSON is a string, and the text.
-const PARTS = /^(.)[^|=]*([|=])(.*)$/s;
+const PARTS = /^([^|=]+)([|=])(.*)$/s;
 
 /**
  * What weir knows about the function's input. internal/worker/function defines and explains it.
@@ -132,9 +132,15 @@ class Arrivals {
    * @param {string} reference
    */
   #restoreValue(name, reference) {
-    const [, type, separator, text] = this.#partsOf(reference);
+    const [, head, separator, text] = this.#partsOf(reference);
+    const type = head[0];
     const value = type === "F" ? Number(text) : separator === "|" ? text : decode(text, true);
     this.#spellsFloats ||= type === "F" && (!Number.isFinite(value) || (this.#isParquet && Object.is(value, -0)));
+    if (type === "N" && typeof value === "number" && !/e/i.test(text + value)) {
+      // The text is that of any other number of JavaScript, and the detail counts the digits that it may have lost.
+      const scale = Math.max(Number(head.slice(2)), text.split(".")[1]?.length ?? 0);
+      reference = `${this.#prefix}${head.slice(0, 2)}${scale || ""}=${value}`;
+    }
     this.#values.getOrInsert(name, new Map()).set(keyOf(value), reference);
     if (type !== "E" && typeof value !== "number" && value !== null) this.#movable.set(value, reference);
     return value;

@@ -164,6 +164,8 @@ class TypedValuesTest(unittest.TestCase):
         self.assert_arrives([Point(Name.ANN, {1: 2})], [{"x": Name.ANN, "_hidden": {1: 2}}])
         self.assert_arrives(collections.OrderedDict({b"\xff'": uuid.UUID(int=1)}), {b"\xff'": uuid.UUID(int=1)})
         self.assert_arrives({numpy.int64(1): numpy.datetime64("2026-01-02")}, {1: datetime.date(2026, 1, 2)})
+        nanoseconds = "2026-01-02T03:04:05.000000001"
+        self.assertEqual(encode_typed(numpy.datetime64(nanoseconds)), f'"{PREFIX}Tp|{nanoseconds}"')
         moments = [TWICE_IN_PARIS, datetime.datetime(2026, 1, 2, tzinfo=datetime.timezone.utc)]
         fields = {"at": moments, "waits": {1: datetime.timedelta(400, 3700)}, "color": Color.RED}
         self.assert_arrives(Payment(**fields, day="2026-01-02"), fields | {"day": "02/01"})

@@ -84,6 +84,8 @@ def _spell(value: Any) -> str | None:
     for kind, speller in _SPELLERS.items():
         if isinstance(value, kind) and (kind is Enum or value == value):  # pandas.NaT differs from itself.
             return speller(value)
+    if is_instance(value, "numpy", "datetime64") and value.dtype == "datetime64[ns]" and value.item() is not None:
+        return f"Tp|{value}" if value.item() % 1000 else None  # convert would drop the nanoseconds.
     if is_non_finite(value):
         return "Fp|" + ("NaN" if math.isnan(value) else "Infinity" if value > 0 else "-Infinity")
     return None
@@ -193,8 +195,9 @@ def _to_duration(detail: str, text: str) -> object:
 
 
 def _to_decimal(scale: int, text: str) -> object:
-    if scale and "." in text:
-        text = text.ljust(text.index(".") + 1 + scale, "0")
+    if scale and text[-1:].isdigit():
+        whole, _, fraction = text.partition(".")
+        text = f"{whole}.{fraction.ljust(scale, '0')}"
     return Decimal("NaN" if text == "null" else text)
 
 
