@@ -13,7 +13,7 @@ import sys
 from collections.abc import Callable, Iterator
 from datetime import date, datetime, time, timedelta, timezone
 from decimal import Decimal
-from enum import Enum
+from enum import Enum, Flag
 from functools import lru_cache, partial
 from typing import Any
 from urllib.parse import quote, unquote
@@ -84,6 +84,8 @@ def _spell(value: Any) -> str | None:
     for kind, speller in _SPELLERS.items():
         if isinstance(value, kind) and (kind is Enum or value == value):  # pandas.NaT differs from itself.
             return speller(value)
+    if is_instance(value, "numpy", "datetime64") and value.dtype == "datetime64[ns]" and value.item() is not None:
+        return f"Tp|{value}" if value.item() % 1000 else None  # convert would drop the nanoseconds.
     if is_non_finite(value):
         return "Fp|" + ("NaN" if math.isnan(value) else "Infinity" if value > 0 else "-Infinity")
     return None
@@ -193,8 +195,9 @@ def _to_duration(detail: str, text: str) -> object:
 
 
 def _to_decimal(scale: int, text: str) -> object:
-    if scale and "." in text:
-        text = text.ljust(text.index(".") + 1 + scale, "0")
+    if scale and text[-1:].isdigit():
+        whole, _, fraction = text.partition(".")
+        text = f"{whole}.{fraction.ljust(scale, '0')}"
     return Decimal("NaN" if text == "null" else text)
 
 
@@ -219,7 +222,9 @@ def _member_parser(detail: str, is_string: bool) -> Parser:
         problem = f"{module}.{class_name}.{name} is a member of an enum that this process has not imported"
         raise UnknownType(f"{problem}: import its class, or set input: json to get its value")
     kind = found[-1]  # A notebook may have defined it several times.
-    return (lambda _: kind[name]) if name else kind if is_string else lambda text: kind(json.loads(text))
+    if name:
+        return lambda _: kind[name]
+    return kind if is_string and not issubclass(kind, Flag) else lambda text: kind(json.loads(text))  # A key is a string.
 
 
 @lru_cache(maxsize=1024)
