@@ -16,6 +16,7 @@ import (
 	"weir/internal/connector"
 	"weir/internal/connector/filetable"
 	"weir/internal/connector/kinds"
+	"weir/internal/connector/stdio"
 	"weir/internal/connector/text"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
@@ -70,7 +71,7 @@ func (b *roleBuilder) buildTap() error {
 		// cfg.Env is the environment of a tap. The Env within it is the part that taps have in common with sinks.
 		cfg.Env.Env = b.connectorEnv()
 		cfg.Env.Stdin = cmp.Or[io.Reader](b.Stdin, os.Stdin)
-		cfg.Env.Text = text.WithTypeCheck(b.textConfig(cfg), b.typeCheck())
+		cfg.Env.Text = text.WithTypedValues(b.textConfig(cfg), text.MarksTypes(cfg.Env.Text) || b.leadsToScript())
 		cfg.Env.Harm = func() connector.RepeatHarm { return b.result.HarmOfRepeats(topology.Pipeline{}) }
 		opened, err := kinds.OpenTap(r.Tap, cfg.Env)
 		if err != nil {
@@ -156,13 +157,19 @@ func (b *roleBuilder) fileTable() *filetable.Table {
 	return filetable.New(dir, f.Pipeline.Name, f.Dir)
 }
 
+// leadsToScript reports whether the role's records may reach a Python script, which takes typed values.
+func (b *roleBuilder) leadsToScript() bool {
+	_, isScript := b.Stdout.(stdio.SectionOutput)
+	return isScript && b.plan.LeadsToStdout(b.name)
+}
+
 // openSink opens the role's sink with the configuration from the plan.
 func (b *roleBuilder) openSink() (stream.Sink, error) {
 	env := b.plan.SinkConfig(b.name)
 	env.Env = b.connectorEnv()
 	env.FileTable, env.FileTaps = b.fileTable(), b.plan.FileTaps()
 	b.result.FileTable = env.FileTable
-	env.InputTables = b.inputTablesFunc()
+	env.InputTables, env.Rows = b.inputTablesFunc(), b.plan.RowOriginOf(b.name)
 	env.IsStaged, env.HidesCopies = slices.Contains(b.HeldSinks, b.name), b.HidesCopies
 	env.RunHasDataDir, env.IsOnCluster = b.plan.RunMode().DataDir, b.plan.MayRunOnOtherMachines()
 	env.IsLongRunning, env.CollectsRows = b.plan.RunMode().Place == plan.LongRunning, b.plan.CollectsRows(b.name)

@@ -40,10 +40,15 @@ type WideningEncoding interface {
 	Encoding
 	// AllowWidening makes the encoding reject a value for which Widened has a better type, and convert files with narrower columns.
 	AllowWidening()
-	// Widened returns a new encoding whose columns also hold line, or nil if there are no such columns.
-	Widened(line []byte, buffers *docbuffer.Set) WideningEncoding
+	// Widened returns a new encoding whose columns also hold line, or the reason why there are no such columns.
+	Widened(line []byte, buffers *docbuffer.Set) (WideningEncoding, error)
 	// FinishTogether is RowBuffer.Finish for the rows of several buffers, which may be those of narrower encodings.
 	FinishTogether([]RowBuffer) ([]byte, error)
+}
+
+// A SharingEncoding is an Encoding whose columns can allow for the rows of other files, which cannot widen them.
+type SharingEncoding interface {
+	ShareColumns()
 }
 
 // A RowBuffer collects the rows of one file in memory.
@@ -55,6 +60,21 @@ type RowBuffer interface {
 	Size() int
 	// Finish returns the encoded rows. It is called once, possibly concurrently with Finish on other buffers.
 	Finish() ([]byte, error)
+}
+
+// An ArrayRowBuffer is a RowBuffer that stores arrays, which may be large.
+type ArrayRowBuffer interface {
+	// SkipArrays makes Add only check the arrays of a line. The buffer must then not be finished.
+	SkipArrays()
+}
+
+// NewValidator returns a buffer that only serves to find out whether lines fit the columns of e.
+func NewValidator(e Encoding) RowBuffer {
+	rows := e.NewRowBuffer()
+	if arrays, ok := rows.(ArrayRowBuffer); ok {
+		arrays.SkipArrays()
+	}
+	return rows
 }
 
 // A ChunkedRowBuffer is a RowBuffer whose rows can be prepared in parallel. Each goroutine fills a separate buffer of
@@ -131,4 +151,18 @@ type InputTable struct {
 	LostTypes        map[string]string // by column, a type that the sink cannot write
 	ArrowTraits      json.RawMessage   `json:",omitempty"` // by path, what the sink copies from Arrow's schema
 	Sums             []string          // the names that an aggregate has given to its sums, on the way to the sink
+
+	Rows RowOrigin `json:"-"` // The sink sets it.
 }
+
+// A RowOrigin says how far a sink can rely on the JSON of its rows for their types.
+type RowOrigin int
+
+const (
+	// RowsFromJSON may have passed a role that gives JSON, where a date is a string, and a whole float may be an integer.
+	RowsFromJSON RowOrigin = iota
+	// RowsFromFiles are those of the input's files, which no role has changed.
+	RowsFromFiles
+	// RowsFromPython have passed Python functions, and each value has the type that it has last had there.
+	RowsFromPython
+)

@@ -29,12 +29,10 @@ import (
 	"weir/internal/configkey"
 	"weir/internal/connector/http"
 	"weir/internal/connector/kinds"
-	"weir/internal/connector/text"
 	"weir/internal/failure/breaker"
 	"weir/internal/pipefile/roleversion"
 	"weir/internal/step"
 	"weir/internal/step/window"
-	"weir/internal/worker/function"
 	"weir/internal/worker/workerconfig"
 	"weir/topology"
 )
@@ -54,7 +52,7 @@ type File struct {
 	shippedFrom     *shippedSpec          // the spec from which FromShippedRole built the File; otherwise nil
 	shipsCallerView bool                  // set by ShipCallerView
 	// shippedColumns has, by role, what ShipColumns has got.
-	shippedColumns map[string]*function.Columns
+	shippedColumns map[string]*shippedColumns
 
 	implicitlyShared []string // taps whose Role.Shared was set by default, because any node can read their input
 
@@ -144,8 +142,8 @@ type Role struct {
 
 	// GetsTextColumns is set by plan.Resolve for a step downstream of CSV or parse, whose values have no types.
 	GetsTextColumns bool `json:",omitempty"`
-	// FunctionFields is set by plan.Resolve for a lookup and for a converter of slices, which both read typed columns.
-	FunctionFields text.FunctionFields `json:",omitzero"`
+	// MarksTypes is set by plan.Resolve for a lookup and for a converter of slices, if a role downstream can use typed values.
+	MarksTypes bool `json:",omitempty"`
 
 	// Feeds describes, for a stateful step, how event time advances in each upstream role. plan.Resolve sets it.
 	Feeds map[string]window.Feed `json:",omitempty"`

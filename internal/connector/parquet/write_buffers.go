@@ -7,6 +7,7 @@ package parquet
 //
 //   - With one dimension, only Arrow's metadata states the length. Any length fits, and the file then does not state one.
 //   - With more, the column is a tensor, which is stored as a flat list. Another shape does not fit, because it would be lost.
+//     Widening makes the column nested lists.
 
 import (
 	"fmt"
@@ -18,15 +19,21 @@ import (
 	"weir/internal/record/docbuffer"
 )
 
+// SkipArrays implements connector.ArrayRowBuffer.
+func (b *rowBuffer) SkipArrays() { b.skipsArrays = true }
+
 // addBuffer appends a buffer as the value of field s.
 func (b *rowBuffer) addBuffer(s *outputField, buffer *docbuffer.Buffer, rep uint8) error {
 	isBytes := buffer.Kind == docbuffer.Bytes
-	isFloat := s.Kind == coltype.KindDouble || s.Kind == coltype.KindReal || s.Kind == coltype.KindFloat16
-	mayBecomeFloat := b.mayWiden && s.Kind == coltype.KindBigint && !s.isDeclared && s.Origin != coltype.OriginInput
-	switch {
-	case buffer.IsNaN() && !isFloat && !mayBecomeFloat: // pandas marks any missing value that way.
-		b.appendLevels(s, s.Def-1, rep)
-		return nil
+	mayBecomeFloat := s.isInferredInteger && s.Arrow.DurationTick == 0 && b.mayChange(s)
+	switch times, marker := coltype.ExpandTimes(buffer); {
+	case times != nil:
+		return b.parseOther(s, times, marker, rep)
+	case coltype.LosesDataAsJSON(buffer) && !s.isDeclared:
+		return fmt.Errorf("%s is an array of %.100s, which Parquet would not hold exactly: return one array for each field, or convert it with astype",
+			s.displayPath, buffer.Numpy)
+	case buffer.IsNaN() && !s.IsFloat() && !mayBecomeFloat: // pandas marks any missing value that way.
+		return b.appendNull(s, rep)
 	case coltype.KindOfBuffer(buffer) == "" && buffer.JSON == "":
 		return fmt.Errorf("%s is an array of %s%s, for which Parquet has no type: convert it with astype", s.displayPath, buffer.DType, buffer.Numpy)
 	case s.IsTensor() && !slices.Equal(buffer.Shape, s.Shape):
@@ -47,9 +54,11 @@ func (b *rowBuffer) addBuffer(s *outputField, buffer *docbuffer.Buffer, rep uint
 	}
 	// An array without elements takes the other path, which limits the number of its empty lists.
 	if leaf := s.elementAt(len(shape)); leaf != nil && leaf.HoldsElements(buffer.DType) && len(buffer.Data) > 0 {
-		c := &b.columns[leaf.firstColumn]
-		c.data, c.hasBuffers = leaf.AppendElements(c.data, buffer.Data, buffer.DType), true
-		return b.appendArrayLevels(s, shape, rep)
+		if b.skipsArrays && s.Arrow.Length == 0 {
+			return nil
+		}
+		b.columns[leaf.firstColumn].hasBuffers = true
+		return b.appendArray(s, shape, buffer.Data, buffer.DType, rep)
 	}
 	var text []byte
 	if s.Kind == coltype.KindJSON || s.Kind == coltype.KindText {
@@ -60,10 +69,7 @@ func (b *rowBuffer) addBuffer(s *outputField, buffer *docbuffer.Buffer, rep uint
 	if text == nil {
 		return b.typeMismatchError(s, buffer.AppendReference(nil))
 	}
-	rest := b.unparsed
-	defer func() { b.unparsed = rest }()
-	b.unparsed = text
-	return b.parseValue(s, rep)
+	return b.parseOther(s, text, nil, rep)
 }
 
 // elementAt returns the field inside that many lists, of which s is the first, or nil if there are fewer, or if
@@ -78,20 +84,32 @@ func (s *outputField) elementAt(depth int) *outputField {
 	return s
 }
 
-// appendArrayLevels appends the levels of an array with at least one element.
-func (b *rowBuffer) appendArrayLevels(s *outputField, shape []int, rep uint8) error {
+// arrayChunkElements is how many elements of an array are appended between two checks of the page's size.
+const arrayChunkElements = 64 << 10
+
+// appendArray appends an array with at least one element. An element takes up to six times its size until it is in a page, so a
+// large array ends pages as it goes.
+func (b *rowBuffer) appendArray(s *outputField, shape []int, data []byte, dtype docbuffer.DType, rep uint8) error {
+	c := &b.columns[s.firstColumn]
 	switch len(shape) {
 	case 0:
+		c.data = s.AppendElements(c.data, data, dtype)
 		b.appendLevels(s, s.Def, rep)
 		return nil
 	case 1:
-		c := &b.columns[s.firstColumn]
-		c.defs = appendRepeated(c.defs, s.children[0].Def, shape[0])
-		c.reps = appendRepeated(append(c.reps, rep), s.Rep+1, shape[0]-1)
+		element, itemSize := s.children[0], len(data)/shape[0]
+		for chunk := range slices.Chunk(data, arrayChunkElements*itemSize) {
+			if len(c.data) >= 2*bufferPageBytes { // A row below bufferPageBytes stays in one page.
+				b.endPageInRow(s.firstColumn)
+			}
+			c.data = element.AppendElements(c.data, chunk, dtype)
+			c.defs = appendRepeated(c.defs, element.Def, len(chunk)/itemSize)
+			c.reps, rep = appendRepeated(append(c.reps, rep), s.Rep+1, len(chunk)/itemSize-1), s.Rep+1
+		}
 		return b.checkLength(s, shape[0])
 	}
-	for range shape[0] {
-		if err := b.appendArrayLevels(s.children[0], shape[1:], rep); err != nil {
+	for part := range slices.Chunk(data, len(data)/shape[0]) {
+		if err := b.appendArray(s.children[0], shape[1:], part, dtype, rep); err != nil {
 			return err
 		}
 		rep = s.Rep + 1
@@ -110,13 +128,14 @@ func appendRepeated(levels []uint8, level uint8, n int) []uint8 {
 	return levels
 }
 
-// checkLength rejects a list that lacks the fixed length of its input, and records if it lacks that of the sample.
+// checkLength records that a list lacks its fixed size. If that size is from the input and cannot be dropped, it rejects the list.
 func (b *rowBuffer) checkLength(s *outputField, length int) error {
-	if s.Arrow.Length > 0 && length != s.Arrow.Length {
-		return reasoncode.Errorf(reasoncode.InferredSchema, "%s has %d items, but %s list of %d: set another type with columns on the sink",
+	differsFromInput := s.Arrow.Length > 0 && length != s.Arrow.Length
+	if differsFromInput && (!b.mayWiden || s.Arrow.Extension != "") {
+		return s.misfitErrorf("%s has %d items, but %s list of %d: set another type with columns on the sink",
 			s.displayPath, length, reasoncode.InputTypePhrase, s.Arrow.Length)
 	}
-	if len(s.Shape) == 1 && length != s.Shape[0] {
+	if differsFromInput || len(s.Shape) == 1 && length != s.Shape[0] {
 		b.markUneven(s.Field)
 	}
 	return nil
@@ -156,6 +175,6 @@ func (b *rowBuffer) parseDimensions(s *outputField, shape []int, rep uint8) (err
 }
 
 func (s *outputField) shapeMismatchError(found string) error {
-	return reasoncode.Errorf(reasoncode.InferredSchema, "%s %s, but %s gave it the shape %v: for any shape, set its type to %s with columns on the sink",
+	return s.misfitErrorf("%s %s, but %s gave it the shape %v: for any shape, set its type to %s with columns on the sink",
 		s.displayPath, found, reasoncode.InferredSchemaPhrase, s.Shape, s.children[0].TypeName()+strings.Repeat("[]", len(s.Shape)))
 }

@@ -44,7 +44,7 @@ func (e *fileEncoding) withDeclaredColumns(files []*io.SectionReader) iter.Seq2[
 				}
 				continue
 			}
-			for converted, err := range e.convertFile(f, meta.Schema) {
+			for converted, err := range e.convertFile(f, meta) {
 				if !yield(converted, err) {
 					return
 				}

@@ -4,6 +4,7 @@ package parquet
 
 import (
 	"bytes"
+	"errors"
 	"io"
 
 	"weir/internal/connector"
@@ -15,14 +16,28 @@ import (
 // AllowWidening implements connector.WideningEncoding.
 func (e *fileEncoding) AllowWidening() { e.mayWiden = true }
 
+// ShareColumns implements connector.SharingEncoding.
+func (e *fileEncoding) ShareColumns() { e.sharesColumns = true }
+
 // Widened implements connector.WideningEncoding.
-func (e *fileEncoding) Widened(line []byte, buffers *docbuffer.Set) connector.WideningEncoding {
-	wider := &fileEncoding{usesInputTypes: e.usesInputTypes, overrides: e.overrides, mayWiden: true}
-	wider.setSchema(coltype.Widen(e.root, line, buffers))
-	if !wider.root.IsValid(0) || wider.NewRowBuffer().Add(line, buffers) != nil {
-		return nil
+func (e *fileEncoding) Widened(line []byte, buffers *docbuffer.Set) (connector.WideningEncoding, error) {
+	widening, wider := coltype.NewWidening(line, buffers), e
+	for { // Each round widens a field, of which the line has only so many.
+		err := connector.NewValidator(wider).Add(line, buffers)
+		if err == nil {
+			return wider, nil
+		}
+		misfit, isMisfit := errors.AsType[misfitError](err)
+		if !isMisfit {
+			return nil, err
+		}
+		root := widening.Apply(wider.root, misfit.field)
+		if root == wider.root || !root.IsValid(0) {
+			return nil, err
+		}
+		wider = &fileEncoding{usesInputTypes: e.usesInputTypes, overrides: e.overrides, mayWiden: true}
+		wider.setSchema(root)
 	}
-	return wider
 }
 
 // FinishTogether implements connector.WideningEncoding.

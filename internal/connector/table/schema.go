@@ -33,6 +33,7 @@ type Config struct {
 
 	// InputTables is that of connector.SinkEnv, from which the Postgres sink takes the types of a new table.
 	InputTables func(ctx context.Context, maxFiles int) ([]connector.InputTable, error)
+	Rows        connector.RowOrigin
 }
 
 // Schema describes the columns and the unique key of a sink's table, and generates the SQL that Postgres and SQLite
@@ -73,6 +74,9 @@ func (s Schema) SetColumnType(i int, isJSON, isBinary, notNull bool) {
 
 // SetHoldsNaN records whether column i has a type of numbers that includes NaN.
 func (s Schema) SetHoldsNaN(i int, holdsNaN bool) { s.extractor.columns[i].holdsNaN = holdsNaN }
+
+// SetIsInterval records whether column i holds durations.
+func (s Schema) SetIsInterval(i int, isInterval bool) { s.extractor.columns[i].isInterval = isInterval }
 
 // IsUpsert reports whether a line updates the existing row that has its key.
 func (s Schema) IsUpsert() bool { return len(s.Upsert) > 0 }

@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"regexp"
 	"slices"
 	"strings"
@@ -148,8 +149,7 @@ func (e *Encoding) extractValues(values [][]byte, line []byte) error {
 		if i, ok := e.indexByName[string(name)]; ok {
 			values[i] = value
 		} else if !e.columnsDeclared && value[0] != 'n' { // Only null starts with n.
-			return reasoncode.Errorf(reasoncode.InferredSchema,
-				"its field %.40q is not a column, since %s lacked it: name all columns in header", name, reasoncode.InferredSchemaPhrase)
+			return e.unknownFieldError(name)
 		}
 	}
 	// A declared column that matched no top-level field may be a path to a nested one, such as user.id.
@@ -159,6 +159,14 @@ func (e *Encoding) extractValues(values [][]byte, line []byte) error {
 		}
 	}
 	return nil
+}
+
+func (e *Encoding) unknownFieldError(name []byte) error {
+	if len(e.columnNames) == connector.MaxColumns {
+		return fmt.Errorf("its field %.40q is one too many, since a file has at most %d columns: name those to keep in header", name, connector.MaxColumns)
+	}
+	return reasoncode.Errorf(reasoncode.InferredSchema,
+		"its field %.40q is not a column, since %s lacked it: name all columns in header", name, reasoncode.InferredSchemaPhrase)
 }
 
 // appendRowFast is the fast path for a line whose fields are exactly the columns, in the same order, which is true of

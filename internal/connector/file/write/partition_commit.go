@@ -82,11 +82,10 @@ func (s *partitionedSink) encodeBuffers() error {
 	var g errgroup.Group
 	g.SetLimit(platform.WorkerCount())
 	for _, p := range s.dirty {
-		if p.narrowBuffers != nil {
-			all := append(p.narrowBuffers, p.buffers...)
-			p.encoded, p.narrowBuffers, p.buffers = make([][]byte, 1), nil, nil
+		if narrow, late := p.buffers, p.late; late != nil {
+			p.encoded, p.buffers, p.late = make([][]byte, 1), nil, nil
 			g.Go(func() (err error) {
-				p.encoded[0], err = s.encoding.(connector.WideningEncoding).FinishTogether(all)
+				p.encoded[0], err = late.finishAfter(narrow, s.encoding.(connector.WideningEncoding))
 				return explainConversion(err)
 			})
 			continue
@@ -124,7 +123,7 @@ func (s *partitionedSink) resetBuffers() {
 		if !s.immutableFiles && len(p.encoded) > 0 && cap(p.encoded[0]) <= maxSpareBufferRatio*len(p.encoded[0]) {
 			s.spareBuffers[p] = p.encoded[0]
 		}
-		p.buffers, p.narrowBuffers = nil, nil
+		p.buffers, p.late = nil, nil
 		p.encoded, p.documents = nil, textformat.DocumentSpans{}
 		p.isDirty = false
 	}

@@ -90,8 +90,14 @@ func TestColumnsThatMustNotWiden(t *testing.T) {
 	for _, name := range []string{"all.parquet", "all.csv"} {
 		published, endless := inferringConfig(t.TempDir()+"/"+name), inferringConfig(t.TempDir()+"/"+name)
 		writeBlocks(t, published, true, `{"n":1}`)
+		if rejected := writeBlocks(t, published, false, `{"resumed":1}`); rejected != 0 {
+			t.Errorf("%s: an interrupted file has rejected %d lines, want 0", name, rejected)
+		}
+		if err := (Output{Template: published.Template, Options: published.SinkOptions}).CloseColumns(); err != nil {
+			t.Fatal(err)
+		}
 		if rejected := writeBlocks(t, published, false, `{"late":1}`); rejected != 1 {
-			t.Errorf("%s: a published file has rejected %d lines, want 1", name, rejected)
+			t.Errorf("%s: a complete file has rejected %d lines, want 1", name, rejected)
 		}
 		endless.Endless = true
 		if rejected := writeBlocks(t, endless, true, `{"n":1}`, `{"late":1}`); rejected != 1 {
@@ -100,6 +106,20 @@ func TestColumnsThatMustNotWiden(t *testing.T) {
 	}
 	if rejected := writeBlocks(t, inferringConfig(t.TempDir()+"/all.parquet"), true, `{"n":1}`, `{"n":"one"}`); rejected != 1 {
 		t.Errorf("a column of numbers has rejected %d texts, want 1", rejected)
+	}
+}
+
+func TestLateColumnsAreLimited(t *testing.T) {
+	tier.Slow(t)
+	var late strings.Builder
+	for i := range maxWidenings + 3 {
+		fmt.Fprintf(&late, "{\"id%d\":1}\n", i)
+	}
+	// Parquet also counts the first column.
+	for name, want := range map[string]int{"all.csv": 3, "all.parquet": 4} {
+		if rejected := writeBlocks(t, inferringConfig(t.TempDir()+"/"+name), true, `{"n":1}`, late.String()); rejected != want {
+			t.Errorf("%s has rejected %d lines, want %d", name, rejected, want)
+		}
 	}
 }
 

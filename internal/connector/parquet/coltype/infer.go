@@ -3,6 +3,7 @@ package coltype
 // This file infers the types of columns from sample rows. It does no I/O.
 
 import (
+	"bytes"
 	"cmp"
 	"fmt"
 	"strconv"
@@ -13,13 +14,13 @@ import (
 )
 
 const (
-	// maxInferredFields is the most fields that are inferred for one JSON object. Further ones are ignored.
+	// maxInferredFields is the most fields that are inferred for one JSON object. A row with a further one is rejected.
 	maxInferredFields = 2000
 	// maxInputColumns replaces maxInferredFields for the rows of a sink with `types: input`, which must have all of a table.
 	maxInputColumns = 50_000
-	// maxColumnsPerField is the most leaf columns that are inferred for one field. An object with more is most likely a
+	// MaxColumnsPerField is the most leaf columns that are inferred for one field. An object with more is most likely a
 	// map, and is stored as JSON.
-	maxColumnsPerField = 200
+	MaxColumnsPerField = 200
 )
 
 // observations is what inference has seen of a field. The values are slices of the sample.
@@ -29,9 +30,12 @@ type observations struct {
 	nonFinite []byte // a string that spells NaN or an infinity, and so fits both text and a double
 	// hasNaN and hasInfinity are set for those numbers of a function. Beside other values than numbers, NaN stands for null.
 	hasNaN, hasInfinity bool
+	hasNull             bool
 	maxFields           int // replaces maxInferredFields, unless it is 0
 	// buffers has the values that are bytes or arrays, for resolveBuffers.
 	buffers []*docbuffer.Buffer
+	typed   typedValues
+	isTyped bool // the field has the type of those
 	// fallbackReason says why the field has become JSON.
 	fallbackReason string
 }
@@ -83,7 +87,12 @@ func kindOf(value []byte) Kind {
 // observe widens the inferred type so that it also holds value, which must be valid JSON. Conflicting types widen to
 // JSON.
 func (s *Field) observe(value []byte, buffers *docbuffer.Set, depth int) {
-	if value[0] == 'n' || s.Kind == KindJSON { // null
+	if value[0] == 'n' || s.Kind == KindJSON {
+		s.observed.hasNull = s.observed.hasNull || value[0] == 'n'
+		return
+	}
+	if v, isTyped := buffers.TypedValue(value); isTyped {
+		s.observeTyped(v, depth)
 		return
 	}
 	if b := buffers.Lookup(value); b != nil && b.IsNaN() {
@@ -92,14 +101,24 @@ func (s *Field) observe(value []byte, buffers *docbuffer.Set, depth int) {
 	} else if b != nil && b.Kind == docbuffer.Number {
 		value, s.observed.hasInfinity = JSONOfBuffer(b), true
 	} else if b != nil {
-		s.observed.buffers = append(s.observed.buffers, b)
+		if times, marker := ExpandTimes(b); times != nil {
+			s.observe(times, marker, depth)
+		} else {
+			s.observed.buffers = append(s.observed.buffers, b)
+		}
 		return
 	}
+	s.observed.typed.hasPlainValue = true
 	if isNonFinite(value) {
 		s.observed.nonFinite = value
 		return
 	}
 	k := kindOf(value)
+	if k == KindStruct && depth > 0 && (s.Kind == KindMap || len(s.Fields) == 0 && hasTypedName(value, buffers)) {
+		if k = KindMap; s.Kind == KindStruct { // The earlier objects were empty.
+			s.Kind = KindMap
+		}
+	}
 	if k == KindBigint || k == KindDouble {
 		s.observed.numbers.observe(value)
 	}
@@ -117,6 +136,11 @@ func (s *Field) observe(value []byte, buffers *docbuffer.Set, depth int) {
 	}
 	// For an array, Members yields all elements with an empty name, so they widen the list's single element type.
 	for name, child := range fieldpath.Members(value) {
+		if k == KindMap {
+			s.observeEntry(AppendString(nil, name), child, buffers, depth+1)
+			continue
+		}
+		name = UntypedName(name, buffers)
 		i, known := s.indexByName[string(name)]
 		if !known && len(s.Fields) == cmp.Or(s.observed.maxFields, maxInferredFields) {
 			continue
@@ -127,6 +151,36 @@ func (s *Field) observe(value []byte, buffers *docbuffer.Set, depth int) {
 		}
 		s.Fields[i].observe(child, buffers, depth+1)
 	}
+}
+
+func (s *Field) observeEntry(key, value []byte, buffers *docbuffer.Set, depth int) {
+	if len(s.Fields) == 0 {
+		s.AddField("key", new(Field))
+		s.AddField("value", new(Field))
+	}
+	s.Fields[0].observe(key, buffers, depth)
+	s.Fields[1].observe(value, buffers, depth)
+}
+
+// hasTypedName reports whether an object stands for a dict or a map with a key that is not text.
+func hasTypedName(object []byte, buffers *docbuffer.Set) bool {
+	if !buffers.HasTypedValues() {
+		return false
+	}
+	for name := range fieldpath.Members(object) {
+		if len(UntypedName(name, buffers)) != len(name) {
+			return true
+		}
+	}
+	return false
+}
+
+// UntypedName returns the unescaped name of a member as text, also if it is a typed value.
+func UntypedName(name []byte, buffers *docbuffer.Set) []byte {
+	if buffers == nil || !bytes.HasPrefix(name, []byte("weir-")) {
+		return name
+	}
+	return fieldpath.AppendUnquoted(nil, buffers.Untyped(AppendString(nil, name)))
 }
 
 func describeConflict(a, b []byte) string { return fmt.Sprintf("it has both %.60s and %.60s", a, b) }
@@ -156,19 +210,21 @@ func (s *Field) finishInference() (columns int) {
 	case seen.nonFinite != nil:
 		s.fallBackToJSON(describeConflict(seen.first, seen.nonFinite))
 	case s.Kind == KindDouble && seen.numbers.exceedsDouble:
-		name := s.Name
-		*s = seen.numbers.losslessType()
-		s.Name = name
-		if s.Kind == KindJSON {
+		if decimal := seen.numbers.decimalType(int128Precision); decimal != nil {
+			s.Kind, s.Precision, s.Scale = KindDecimal, decimal.Precision, decimal.Scale
+		} else {
 			s.fallBackToJSON(fmt.Sprintf("its numbers need more than %d digits", int128Precision))
 		}
 	}
 	for _, f := range s.Fields {
 		columns += f.finishInference()
 	}
+	if s.Kind == KindMap && s.Fields[0].Kind == KindJSON { // The keys have several types.
+		*s.Fields[0] = Field{Name: "key", Kind: KindText}
+	}
 	switch {
-	case columns > maxColumnsPerField:
-		s.fallBackToJSON(fmt.Sprintf("it has more than %d nested fields", maxColumnsPerField))
+	case columns > MaxColumnsPerField:
+		s.fallBackToJSON(fmt.Sprintf("it has more than %d nested fields", MaxColumnsPerField))
 	case columns == 0 && !s.SchemaElement().Type.Valid:
 		placeholder := cmp.Or(s.Kind, KindNull)
 		s.fallBackToJSON("it is null or empty in all of the first rows")

@@ -71,11 +71,14 @@ func (n *numberStats) observe(number []byte) {
 	n.fractionDigits = max(n.fractionDigits, len(fraction)-int(exponent))
 }
 
-// losslessType returns the column type for numbers that fit neither a 64-bit integer nor a double. That is a decimal if
-// one has enough digits, and otherwise a JSON column, which stores the numbers as text.
-func (n numberStats) losslessType() Field {
-	if n.integerDigits+n.fractionDigits > int128Precision {
-		return Field{Kind: KindJSON}
+func (n *numberStats) include(other numberStats) {
+	n.integerDigits, n.fractionDigits = max(n.integerDigits, other.integerDigits), max(n.fractionDigits, other.fractionDigits)
+}
+
+// decimalType returns a decimal of that precision with the scale of the numbers, or nil if they need more digits.
+func (n numberStats) decimalType(precision int) *Field {
+	if n.integerDigits+n.fractionDigits > precision {
+		return nil
 	}
-	return Field{Kind: KindDecimal, Precision: int128Precision, Scale: n.fractionDigits}
+	return &Field{Kind: KindDecimal, Precision: precision, Scale: n.fractionDigits}
 }

@@ -22,6 +22,8 @@ const (
 	// maxPageBytes limits the size of a page, whether compressed or not. A page is the unit in which Parquet compresses the
 	// values of a column, and most writers end one at 1 MiB. The same limit applies to a row that is converted to JSON.
 	maxPageBytes = 256 << 20
+	// pageSlackBytes lets a page have a value of maxPageBytes, with its levels and the smaller values before it.
+	pageSlackBytes = 32 << 20
 	// A page header is usually a few dozen bytes, but its statistics may contain long values. readPageHeader therefore
 	// starts with minPageHeaderBytes of input, and retries with more up to maxPageHeaderBytes.
 	minPageHeaderBytes = 1 << 10
@@ -88,7 +90,7 @@ func (c *chunkReader) nextPage() (*format.PageHeader, []byte, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	if max(h.CompressedPageSize, h.UncompressedPageSize) > maxPageBytes {
+	if max(h.CompressedPageSize, h.UncompressedPageSize) > maxPageBytes+pageSlackBytes {
 		// The caller puts the file's name before the text of a RejectionError.
 		return nil, nil, RejectionError(fmt.Sprintf("has a Parquet page above %d MiB: write it with smaller row groups", maxPageBytes>>20))
 	}

@@ -42,3 +42,11 @@ type KeyValue struct {
 	Key   string `thrift:"1,required"`
 	Value string `thrift:"2,writezero"`
 }
+
+// KeyValuesOf converts the metadata of a format.FileMetaData.
+func KeyValuesOf(metadata []format.KeyValue) (keys []KeyValue) {
+	for _, pair := range metadata {
+		keys = append(keys, KeyValue{Key: pair.Key, Value: pair.Value})
+	}
+	return keys
+}
