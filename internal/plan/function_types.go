@@ -5,16 +5,12 @@ package plan
 import (
 	"fmt"
 
-	"weir/internal/connector"
 	"weir/topology"
 )
 
 // NeedsResultTypes reports whether anything may use the types of a function's results. Stored responses may serve any later graph.
 func (p *Plan) NeedsResultTypes(function string) bool {
-	return p.role(function).Remember != nil || p.anyRole(p.Downstream(function), func(r *roleInfo) bool {
-		storesTypes := connector.IsParquet(r.outputName()) || r.Sink != nil && r.sinkTraits.Stores == connector.StoresRows
-		return r.needsColumnTypes() || storesTypes || r.sinkTraits.Stdout // The reader of stdout may be a script.
-	})
+	return p.role(function).Remember != nil || p.WantsTypesAfter(function) || p.LeadsToStdout(function)
 }
 
 // lintTypesThroughProgram returns an error message if a function expects typed values, but gets the rows of a table as a program

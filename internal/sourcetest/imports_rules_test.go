@@ -67,7 +67,7 @@ internal/connector/s3/s3config           <- internal/connector, internal/connect
 internal/connector/sample                <- internal/connector, stream
 internal/connector/sqlite                <- internal/connector, internal/connector/sqlite/sqliteconfig, internal/connector/store, internal/connector/table, internal/expr/jq, stream
 internal/connector/sqlite/sqliteconfig   <- internal/connector, internal/connector/table, stream
-internal/connector/stdio                 <- internal/connector, internal/connector/file/write, internal/connector/text, internal/record/docbuffer, stream
+internal/connector/stdio                 <- internal/connector, internal/connector/file/write, internal/connector/text, internal/record/docbuffer, internal/worker/filedoc, stream
 internal/connector/store                 <- stream
 internal/connector/store/storetest       <-
 internal/connector/table                 <- internal/connector, internal/connector/parquet/coltype, internal/connector/store, internal/expr/jq, stream

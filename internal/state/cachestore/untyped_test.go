@@ -10,11 +10,11 @@ import (
 
 func TestOnlyNamespacesOfEarlierReleasesAreMarked(t *testing.T) {
 	dir, old, last, later := t.TempDir(), Namespace{1}, Namespace{0: 0xff, 15: 0xff}, Namespace{2}
-	kv, err := store.Open(store.Config{Dir: dir})
+	db, kv, err := openStore(store.Config{Dir: dir})
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer kv.Close()
+	defer db.Close()
 	storeResponses := func(namespaces ...Namespace) {
 		var b store.Batch
 		for _, n := range namespaces {

@@ -32,7 +32,9 @@ Mode = enum.Flag("Mode", "READ WRITE")
 def new_typed_value(rng):
     """Return a value that can be a key too."""
     # Paris has this hour twice.
-    moment = datetime.datetime(2026, 10, 25, 2, 30, 0, rng.choice([0, 500_000, 1]), rng.choice(ZONES), fold=rng.randrange(2))
+    moment = datetime.datetime(
+        2026, 10, 25, 2, 30, 0, rng.choice([0, 500_000, 1]), rng.choice(ZONES), fold=rng.randrange(2)
+    )
     return rng.choice(
         [
             moment,

@@ -21,7 +21,9 @@ export function checkOrder(documents, results) {
   // A flag may have been negated.
   if (moved.every((name) => column(results, name).every((value) => typeof value === "boolean"))) return;
   const sorted = (/** @type {unknown[]} */ rows) =>
-    rows.map((row) => JSON.stringify(names.map((name) => [typeof Object(row)[name], String(Object(row)[name])]))).sort();
+    rows
+      .map((row) => JSON.stringify(names.map((name) => [typeof Object(row)[name], String(Object(row)[name])])))
+      .sort();
   if (String(sorted(documents)) !== String(sorted(results))) return;
   const rule = "with batch, it must return the same rows in the same order";
   throw new BadDocument(`the function returned the values of '${moved[0]}' in another order: ${rule}`);

@@ -49,7 +49,11 @@ test("a function gets the JSON of typed values", () => {
 test("only a value that is passed on keeps its type", () => {
   for (const [row, workerFunction, want] of [
     [ROW, (row) => ({ ...row }), ROW],
-    [ROW, ({ day, long }) => ({ when: day, long, year: day.slice(0, 4) }), '{"when":"@Dp|2026-01-02","long":"@Nq=0.100000000000000001","year":"2026"}'],
+    [
+      ROW,
+      ({ day, long }) => ({ when: day, long, year: day.slice(0, 4) }),
+      '{"when":"@Dp|2026-01-02","long":"@Nq=0.100000000000000001","year":"2026"}',
+    ],
     ['{"a":"@Nq2=2.5","b":2.5}', ({ a, b }) => ({ a: a * 2, b, c: a }), '{"a":5,"b":2.5,"c":2.5}'],
     ['["@Nq=2.500","@Nq2=10.0","@Ng=7"]', (row) => row, '["@Nq3=2.5","@Nq2=10","@Ng=7"]'],
     ['{"a":"@Np|1","b":"1"}', ({ a, b }) => ({ a, b, c: b }), '{"a":"@Np|1","b":"1","c":"1"}'],

@@ -5,6 +5,12 @@
  * @returns {unknown}
  */
 export declare function decode(json: string, keepsDigits?: boolean): unknown;
+/**
+ * Returns valid JSON with the result of replace for each of its numbers.
+ * @param {string} json
+ * @param {(token: string) => string} replace
+ */
+export declare function replaceNumbers(json: string, replace: (token: string) => string): string;
 /** @type {(value: object | number, spelled: boolean) => string | undefined} */
 declare let referTo: (value: object | number, spelled: boolean) => string | undefined;
 /**
@@ -19,11 +25,13 @@ export declare function setBufferCollector(refer: typeof referTo): void;
  */
 export declare function encode(value: unknown): string;
 /**
- * Like encode, but spells NaN and infinity as a Parquet tap does, and keeps the sign of zero.
+ * Like encode, but with a substitute for each value for which refer returns one.
  * @param {unknown} value
+ * @param {boolean} spellsFloats Keeps the sign of zero, and gives arrays the text of a Parquet tap.
+ * @param {(holder: Record<string, unknown>, key: string) => unknown} refer
  * @returns {string}
  */
-export declare function encodeWithSpecialFloats(value: unknown): string;
+export declare function encodeWithReferences(value: unknown, spellsFloats: boolean, refer: (holder: Record<string, unknown>, key: string) => unknown): string;
 /**
  * @param {unknown} value
  * @returns {value is Iterable<number | bigint>}

@@ -7,6 +7,7 @@ function got it therefore gets the value of its document again, and stays absent
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from enum import Enum
 from itertools import chain
 from typing import Any
 
@@ -52,6 +53,7 @@ def _to_column(library: str, name: str, values: list[Any]) -> Any:
         return pandas.Series(_objects(values), dtype=object)
     from ._table_returned import to_array
 
+    values = [value.value if isinstance(value, Enum) else value for value in values]  # Arrow has no such type.
     has_arrays = all(hasattr(value, "shape") for value in values)
     array = to_array(name, stack(values) if has_arrays else values, None)
     if library == "arrow":

@@ -348,7 +348,9 @@ class Caller:
             if self._merges_changes and type(result) in (list, tuple) and len(frames) > 1:
                 from ._batch_order import check_order
 
-                check_order(batch.documents, list(map(as_row, result)) if result and type(result[0]) is not dict else result)
+                check_order(
+                    batch.documents, list(map(as_row, result)) if result and type(result[0]) is not dict else result
+                )
             outputs = await self._collect_outputs(result, heartbeat, None)
         if len(outputs) != len(frames):
             raise ValueError(f"the function returned {len(outputs)} results for a batch of {len(frames)}")

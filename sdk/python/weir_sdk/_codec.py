@@ -140,10 +140,12 @@ def make_encode(for_orjson: Converter, for_json: Converter, mark: Converter | No
 def _hides_types(value: Any, checks_keys: bool) -> bool:
     """Report whether an encoder would drop a type without asking: that of an enum, of a UUID, or of a key."""
     if type(value) is dict or isinstance(value, dict) and not isinstance(value, Enum):
-        for key in value if checks_keys else ():
-            if type(key) is not str:
-                return True
-        items = value.values()
+        if checks_keys:
+            for key, item in value.items():
+                if type(key) is not str or type(item) not in _visible_types and _hides_types(item, True):
+                    return True
+            return False
+        items: Iterable[object] = value.values()
     elif type(value) is list or isinstance(value, (list, tuple)) and not isinstance(value, Enum):
         items = value
     elif isinstance(value, Enum) or is_instance(value, "uuid", "UUID"):
@@ -152,10 +154,9 @@ def _hides_types(value: Any, checks_keys: bool) -> bool:
         if len(_visible_types) < _MAX_VISIBLE_TYPES:
             _visible_types.add(type(value))
         return False
-    for item in items:
-        if type(item) not in _visible_types and _hides_types(item, checks_keys):
-            return True
-    return False
+    if _visible_types.issuperset(map(type, items)):
+        return False
+    return any(type(item) not in _visible_types and _hides_types(item, checks_keys) for item in items)
 
 
 def as_row(value: Any) -> object:

@@ -20,7 +20,9 @@ from ._source import FunctionPickler, Source, locate
 # These keywords are top-level keys of the file. All others are flags.
 FILE_KEYWORDS = frozenset(["pipeline", "project", "record_max", "files", "edges", "schedule", "zone", "tests"])
 # The caller reads what weir prints, and so depends on these flags.
-_RESERVED_FLAGS = frozenset("json dry log_format help caller_fd stdin_sections stdout_sections typed_prefix".split())
+_RESERVED_FLAGS = frozenset(
+    ["json", "dry", "log_format", "help", "caller_fd", "stdin_sections", "stdout_sections", "typed_prefix"]
+)
 # Starts the string for a typed value, on stdin and on stdout. See docbuffer.NewPipeMarker.
 TYPED_PREFIX = "weir-typed:" + os.urandom(8).hex()
 # Longer arguments of a script, as after a large wildcard, do not reach its workers. Linux limits a variable to 128 KiB.

@@ -230,6 +230,8 @@ def with_types(typed_prefix: str, decode: Decoder) -> Decoder:
     """Return a decoder that also restores typed values."""
 
     def decode_with_types(text: str) -> object:
-        return _typed().restore(typed_prefix, decode(text), count) if (count := text.count(typed_prefix)) else decode(text)
+        return (
+            _typed().restore(typed_prefix, decode(text), count) if (count := text.count(typed_prefix)) else decode(text)
+        )
 
     return decode_with_types

@@ -20,7 +20,7 @@ from urllib.parse import quote, unquote
 from uuid import UUID
 
 from ._buffers import import_if_installed
-from ._codec import SpelledNumber, UnknownType, convert, encode, is_instance, is_non_finite
+from ._codec import SpelledNumber, UnknownType, convert, encode, is_instance
 
 Parser = Callable[[str], object]
 
@@ -63,8 +63,18 @@ def _spell_member(member: Enum) -> str:
     return f"Ep{detail}|{json.loads(text)}" if text.startswith('"') else f"Ep{detail}={text}"
 
 
+def _spell_float(value: float) -> str | None:
+    return None if math.isfinite(value) else "Fp|" + json.dumps(float(value))
+
+
+def _spell_nanoseconds(value: Any) -> str | None:
+    """convert turns a numpy.datetime64 into a datetime, which is exact unless it has nanoseconds."""
+    has_nanoseconds = value.dtype == "datetime64[ns]" and (value.item() or 0) % 1000
+    return f"Tp|{value}" if has_nanoseconds else None
+
+
 # A subclass takes the first entry that fits it.
-_SPELLERS: dict[type, Callable[[Any], str]] = {
+_SPELLERS: dict[type, Callable[[Any], str | None]] = {
     Enum: _spell_member,
     datetime: _spell_datetime,
     date: lambda value: "Dp|" + value.isoformat(),
@@ -72,23 +82,23 @@ _SPELLERS: dict[type, Callable[[Any], str]] = {
     timedelta: _spell_duration,
     Decimal: lambda value: "Np=null" if value.is_nan() else f"Np|{value!s}",
     UUID: lambda value: f"Up|{value}",
+    float: _spell_float,
 }
+
+
+@lru_cache(maxsize=256)
+def _speller_for(kind: type) -> Callable[[Any], str | None] | None:
+    if issubclass(kind, SpelledNumber) or kind.__name__ == "NaTType":  # pandas.NaT is a datetime.
+        return None
+    if (kind.__module__, kind.__name__) == ("numpy", "datetime64"):
+        return _spell_nanoseconds
+    return next((speller for base, speller in _SPELLERS.items() if issubclass(kind, base)), None)
 
 
 def _spell(value: Any) -> str | None:
     """Return what follows the prefix in the string for a value, or None if that is no typed value."""
-    if speller := _SPELLERS.get(type(value)):
-        return speller(value)
-    if isinstance(value, SpelledNumber):
-        return None
-    for kind, speller in _SPELLERS.items():
-        if isinstance(value, kind) and (kind is Enum or value == value):  # pandas.NaT differs from itself.
-            return speller(value)
-    if is_instance(value, "numpy", "datetime64") and value.dtype == "datetime64[ns]" and value.item() is not None:
-        return f"Tp|{value}" if value.item() % 1000 else None  # convert would drop the nanoseconds.
-    if is_non_finite(value):
-        return "Fp|" + ("NaN" if math.isnan(value) else "Infinity" if value > 0 else "-Infinity")
-    return None
+    kind: type = type(value)
+    return speller(value) if (speller := _speller_for(kind)) else None
 
 
 def _mark_key(prefix: str, key: Any) -> object:
@@ -117,7 +127,7 @@ def convert_and_mark(prefix: str, value: Any) -> object:
     """Do what _codec.convert does, but keep the types."""
     if spelled := _spell(value):
         return prefix + spelled
-    if is_instance(value, "pydantic", "BaseModel") and hasattr(value, "model_dump"):
+    if hasattr(value, "model_dump") and is_instance(value, "pydantic", "BaseModel"):
         return _mark_dumped(prefix, value, convert(value))
     return mark(prefix, convert(value))
 
@@ -176,7 +186,7 @@ def _find_zone(name: str) -> Any:
 
 def _to_plain_datetime(text: str) -> object:
     """Do what _to_clock does without a detail, but quickly."""
-    has_long_fraction = text[19:20] == "." and text[20:27].isdigit() and len(text) > 26
+    has_long_fraction = len(text) > 26 and text[20:27].isdigit()
     if _PARSES_ANY_ISO_FORMAT and not has_long_fraction and text[11:13] != "24":
         return datetime.fromisoformat(text)
     return _to_clock(datetime, "", text)
@@ -224,7 +234,9 @@ def _member_parser(detail: str, is_string: bool) -> Parser:
     kind = found[-1]  # A notebook may have defined it several times.
     if name:
         return lambda _: kind[name]
-    return kind if is_string and not issubclass(kind, Flag) else lambda text: kind(json.loads(text))  # A key is a string.
+    return (
+        kind if is_string and not issubclass(kind, Flag) else lambda text: kind(json.loads(text))
+    )  # A key is a string.
 
 
 @lru_cache(maxsize=1024)
@@ -247,6 +259,10 @@ def _parser_for(head: str, is_string: bool) -> Parser:
     return parsers.get(kind, str if is_string else json.loads)
 
 
+# The most frequent values need no search.
+_PARSERS_WITHOUT_DETAIL = {kind + spelling: _parser_for(kind + spelling, True) for kind in "TDNU" for spelling in "pqg"}
+
+
 def _split(spelled: str) -> tuple[str, bool, str]:
     """Return the head of a typed value, whether its JSON is a string, and its text."""
     head, bar, text = spelled.partition("|")
@@ -258,9 +274,12 @@ def _split(spelled: str) -> tuple[str, bool, str]:
 
 def _parse(spelled: str) -> object:
     """Reverse _spell. A value that Python cannot hold, such as the year 10000, becomes its text."""
-    head, is_string, text = _split(spelled)
+    head, _, text = spelled.partition("|")
+    if not (parser := _PARSERS_WITHOUT_DETAIL.get(head)):
+        head, is_string, text = _split(spelled)
+        parser = _parser_for(head, is_string)
     try:
-        return _parser_for(head, is_string)(text)
+        return parser(text)
     except UnknownType:
         raise
     except (ValueError, ArithmeticError):

@@ -204,7 +204,7 @@ def read(
 ) -> Stream:
     """Start with a file, a directory, a pattern, an S3 address, the tap that a mapping gives, or an iterable.
 
-    The items of an iterable are like the results of a function. The keywords are the keys beside `tap`, such as records.
+    The items of an iterable keep their types. The keywords are the keys beside `tap`, such as records.
     """
     if isinstance(source, Mapping):
         return _stream_of(Role(name, "read", {"tap": source, **keys}))
