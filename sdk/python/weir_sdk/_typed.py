@@ -158,7 +158,7 @@ def _to_clock(kind: type[datetime | time], detail: str, text: str) -> object:
     (seconds, fraction, offset), (zone_name, *flags) = match.groups(""), detail.split(",")
     offset = "+00:00" if offset == "Z" else offset + ":00" * (len(offset) == len("+00"))
     nanoseconds = int(fraction.ljust(9, "0")[_MICROSECOND_DIGITS:])
-    pandas = import_if_installed("pandas") if kind is datetime and (nanoseconds or "pandas" in flags) else None
+    pandas: Any = import_if_installed("pandas") if kind is datetime and (nanoseconds or "pandas" in flags) else None
     if nanoseconds and not pandas:
         return text
     value: Any = kind.fromisoformat(f"{seconds}.{fraction:0<6.6}{offset}").replace(fold=int("fold" in flags))
@@ -215,7 +215,7 @@ def _to_bytes(text: str) -> object:
     return text.encode().decode("unicode_escape").encode("latin-1")  # Each backslash starts an escape \xNN.
 
 
-def _subclasses(kind: type) -> Iterator[Any]:
+def _subclasses(kind: Any) -> Iterator[Any]:
     for subclass in kind.__subclasses__():
         yield subclass
         yield from _subclasses(subclass)
