@@ -176,13 +176,17 @@ func (r *roleInfo) makesTextColumns() bool {
 	return r.Tap != nil && r.Tap.CSV || r.Step != nil && r.Step.Parse != nil && r.Step.Parse.Format != "json"
 }
 
-// downstreamOfTextColumns returns the roles that may get such objects. There are none in a run that continues without its
-// defaults, because that run must treat the rest of its input like the first part.
+// downstreamOfTextColumns returns the roles that may get such objects, also from a lookup. There are none in a run that continues
+// without its defaults, because that run must treat the rest of its input like the first part.
 func (p *Plan) downstreamOfTextColumns() map[string]bool {
 	if p.file.CompleteDefaultSet() == 0 {
 		return nil
 	}
-	return p.Downstream(slices.DeleteFunc(slices.Clone(p.names), func(name string) bool { return !p.role(name).makesTextColumns() })...)
+	return p.Downstream(slices.DeleteFunc(slices.Clone(p.names), func(name string) bool {
+		r := p.role(name)
+		looksUpCSV := r.Step != nil && r.Step.Lookup != nil && r.Step.Lookup.CSV
+		return !r.makesTextColumns() && !looksUpCSV
+	})...)
 }
 
 // defaultNumbers adds to `numbers` the columns that later steps use as numbers.

@@ -90,15 +90,17 @@ func (r routeProcessor) processLine(ctx context.Context, w *worker, line []byte)
 		return err
 	}
 	for i := range r.routes {
+		var isMatch bool
 		values, err := r.machine.Run(ctx, i)
+		if err == nil {
+			isMatch, err = r.machine.AnyTrue(values)
+		}
 		if err != nil {
 			return fmt.Errorf("route %s: %w", r.routes[i].Port, err)
 		}
-		for _, v := range values { // as in jq's select, any truthy output is a match
-			if v.Truthy() {
-				w.passThrough(&w.outputs[i], line)
-				return nil
-			}
+		if isMatch {
+			w.passThrough(&w.outputs[i], line)
+			return nil
 		}
 	}
 	w.passThrough(w.defaultOutput, line)

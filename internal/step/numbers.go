@@ -27,10 +27,10 @@ func NumberUse(s *Settings) (use jq.NumberUse) {
 	return use
 }
 
-// guardNumbers makes the filters of a step fail or warn if they use text as a number.
+// guardNumbers makes the filters of a step fail or warn if they use text as a number or a boolean.
 func (c *Config) guardNumbers(p *jq.Program) {
 	p.SetWarningLogger(c.Log.With("role", c.Role))
 	if c.GetsTextColumns {
-		p.RejectTextAsNumber()
+		p.CheckTextCells()
 	}
 }

@@ -57,7 +57,7 @@ type Config struct {
 	// together in a block. Set it if a downstream role treats each record as one document. That is so for HTTP roles and sinks,
 	// for roles with the settings "output: merge" or "requires", and for a merge whose parts are single lines.
 	OneToOne bool
-	// GetsTextColumns makes a filter fail if it uses text as a number. Set it downstream of CSV or parse.
+	// GetsTextColumns makes a filter fail if it uses text as a number or a boolean. Set it downstream of CSV or parse.
 	GetsTextColumns bool
 	// Interleaves preserves input order across ports: outputs are emitted in the order of their input lines instead of port
 	// by port. An output record then ends wherever the port changes.

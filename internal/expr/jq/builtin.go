@@ -24,7 +24,7 @@ var (
 	// noArgBuiltins are called with their input.
 	noArgBuiltins = map[string]unaryFunc{
 		"empty":          func(*Machine, Value) Value { return Value{} }, // The zero Value is called absent, and means "no output".
-		"not":            func(_ *Machine, v Value) Value { return boolValue(!v.Truthy()) },
+		"not":            func(m *Machine, v Value) Value { return boolValue(!m.isTrue(v)) },
 		"type":           func(m *Machine, v Value) Value { return m.newString([]byte(v.Kind().String())) },
 		"input_filename": inputFilename,
 		metaFuncName:     metaBuiltin, // the value of $meta, which describes the origin of the line
@@ -405,6 +405,9 @@ func onArrayItems(f func(m *Machine, items []Value) Value) unaryFunc {
 	}
 }
 
+// addChecked is + for operands that may be cells.
+var addChecked = withOperandCheck(gojq.OpAdd, addValues)
+
 // addItems implements add. It merges objects in one pass, rather than one pair at a time.
 func addItems(m *Machine, items []Value) Value {
 	if len(items) > 1 && !slices.ContainsFunc(items, func(v Value) bool { return v.Kind() != Object }) {
@@ -413,7 +416,7 @@ func addItems(m *Machine, items []Value) Value {
 	}
 	total := nullValue
 	for i := 0; i < len(items) && m.canContinue(); i++ { // canContinue is false after a fallback, a cancellation or too much memory use.
-		total = addValues(m, total, items[i])
+		total = addChecked(m, total, items[i])
 	}
 	return total
 }

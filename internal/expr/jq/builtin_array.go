@@ -118,7 +118,7 @@ func (m *Machine) compareArrays(l, r Value, compare func(m *Machine, l, r Value)
 }
 
 // compareObjects orders two objects: first by their sorted names, and then by their values.
-func (m *Machine) compareObjects(l, r Value) int {
+func (m *Machine) compareObjects(l, r Value, compare func(m *Machine, l, r Value) int) int {
 	m.chargeScanBudget(l)
 	m.chargeScanBudget(r)
 	// Split both objects onto the stack m.members. pushMembers returns the index of the first member that it adds.
@@ -130,7 +130,7 @@ func (m *Machine) compareObjects(l, r Value) int {
 	slices.SortFunc(right, byName)
 	order := slices.CompareFunc(left, right, byName)
 	for i := 0; order == 0 && i < len(left); i++ {
-		order = m.compareWithoutWarning(left[i].value, right[i].value)
+		order = compare(m, left[i].value, right[i].value)
 	}
 	m.members = m.members[:base]
 	return order
@@ -151,7 +151,11 @@ func uniqueByKey(m *Machine, items []sortItem) Value {
 
 // mapGroups sorts items, applies f to each group with equal keys, and returns an array of the results.
 func (m *Machine) mapGroups(items []sortItem, f byKeyFunc) Value {
-	slices.SortStableFunc(items, func(l, r sortItem) int { return m.compareWithoutWarning(l.key, r.key) })
+	compare := (*Machine).compareWithoutWarning
+	if m.program.checksCells {
+		compare = (*Machine).compareSortKeys
+	}
+	slices.SortStableFunc(items, func(l, r sortItem) int { return compare(m, l.key, r.key) })
 	numGroups := 0
 	for rest := items; len(rest) > 0; numGroups++ {
 		n := 1

@@ -200,7 +200,7 @@ func pathsExpr(condition *expr) *expr {
 				n++
 			}
 			childPath := addValues(m, path, newArray(m, []Value{name}))
-			if condition.evalOne(m, child).Truthy() {
+			if m.isTrue(condition.evalOne(m, child)) {
 				m.push(childPath)
 			}
 			descend(m, child, childPath)

@@ -301,8 +301,6 @@ func addValues(m *Machine, l, r Value) Value {
 		return r
 	case kind == Object:
 		return m.popObject(m.pushMembers(l, r))
-	case kind == String:
-		checkAdded(m, l.innerText(), r.innerText())
 	}
 	start := len(m.scratch)
 	m.scratch = append(m.scratch, l.text[0])

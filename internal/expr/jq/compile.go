@@ -65,7 +65,7 @@ func (c *compiler) compileForGojq(q *gojq.Query) *expr {
 	if q = c.scope.wrapWithDependencies(q); q == nil {
 		return nil
 	}
-	s, err := newGojqScript(q, c.hints)
+	s, err := c.program.newGojqScript(q, c.hints)
 	if err != nil {
 		return nil
 	}
@@ -107,10 +107,18 @@ func (c *compiler) compileToClosure(q *gojq.Query, inputPath *pathNode) *expr {
 	case gojq.OpOr:
 		return ifExpr(c.compileQuery(q.Left, inputPath), constantExpr(trueValue), truthinessExpr(c.compileQuery(q.Right, inputPath)))
 	}
-	if f := operatorFunc(q.Op); f != nil {
+	if f := checkedOperatorFunc(q.Op, q); f != nil {
 		return c.binaryExpr(c.compileQuery(q.Left, inputPath), c.compileQuery(q.Right, inputPath), f)
 	}
 	return c.compileAssignment(q, inputPath)
+}
+
+// checkedOperatorFunc is operatorFunc with the check that q, which applies op, needs for cells.
+func checkedOperatorFunc(op gojq.Operator, q *gojq.Query) binaryFunc {
+	if mayComputeWithCells(op, q) {
+		return withOperandCheck(op, operatorFunc(op))
+	}
+	return operatorFunc(op)
 }
 
 // operatorFunc returns the implementation of a comparison or arithmetic operator, or nil for any other operator.

@@ -52,10 +52,10 @@ func (c *compiler) compileAssignment(q *gojq.Query, inputPath *pathNode) *expr {
 		f := firstExpr(c.compileQuery(q.Right, nil)).evalOne
 		return c.compileEdit(q.Left, func(m *Machine, old Value) (Value, bool) { return f(m, old), true })
 	}
-	combine := operatorFunc(compoundOperators[q.Op])
+	combine := checkedOperatorFunc(compoundOperators[q.Op], q)
 	if combine == nil {
-		combine = func(_ *Machine, old, v Value) Value {
-			if q.Op == gojq.OpUpdateAlt && old.Truthy() {
+		combine = func(m *Machine, old, v Value) Value {
+			if q.Op == gojq.OpUpdateAlt && m.isTrue(old) {
 				return old
 			}
 			return v

@@ -141,7 +141,7 @@ func bindRegister(generator *expr, register int, body *expr) *expr {
 func ifExpr(condition, then, otherwise *expr) *expr {
 	if condition.evalOne == nil || then.evalOne == nil || otherwise.evalOne == nil {
 		return forEachOutput(condition, func(m *Machine, in, v Value) {
-			if v.Truthy() {
+			if m.isTrue(v) {
 				then.pushOutputs(m, in)
 			} else {
 				otherwise.pushOutputs(m, in)
@@ -152,7 +152,7 @@ func ifExpr(condition, then, otherwise *expr) *expr {
 		switch v := condition.evalOne(m, in); {
 		case v.isAbsent():
 			return v
-		case v.Truthy():
+		case m.isTrue(v):
 			return then.evalOne(m, in)
 		}
 		return otherwise.evalOne(m, in)
@@ -168,7 +168,7 @@ func selectExpr(condition *expr, inputPath *pathNode) *expr {
 		return e
 	}
 	return &expr{outputPath: inputPath, evalOne: func(m *Machine, in Value) Value {
-		if test(m, in).Truthy() {
+		if m.isTrue(test(m, in)) {
 			return in
 		}
 		return Value{}
@@ -177,14 +177,14 @@ func selectExpr(condition *expr, inputPath *pathNode) *expr {
 
 // truthinessExpr converts each output of e to a boolean.
 func truthinessExpr(e *expr) *expr {
-	return pipeExpr(e, &expr{evalOne: func(_ *Machine, v Value) Value { return boolValue(v.Truthy()) }})
+	return pipeExpr(e, &expr{evalOne: func(m *Machine, v Value) Value { return boolValue(m.isTrue(v)) }})
 }
 
 // alternativeExpr implements left // right: the truthy outputs of left or, if there are none, the outputs of right.
 func alternativeExpr(left, right *expr) *expr {
 	if left.evalOne != nil && right.evalOne != nil {
 		return &expr{evalOne: func(m *Machine, in Value) Value {
-			if v := left.evalOne(m, in); v.Truthy() {
+			if v := left.evalOne(m, in); m.isTrue(v) {
 				return v
 			}
 			return right.evalOne(m, in)

@@ -20,23 +20,28 @@ import (
 
 // compareDecoded is an interruptible gojq.Compare. depth is the current nesting depth.
 func (m *Machine) compareDecoded(l, r any, depth int) int {
+	return m.compareNested(l, r, depth, gojq.Compare)
+}
+
+// compareNested compares arrays and objects as jq does, and leaves all other pairs of values to compareScalars.
+func (m *Machine) compareNested(l, r any, depth int, compareScalars func(l, r any) int) int {
 	m.guard.countStepOrAbort(depth)
 	switch l := l.(type) {
 	case []any:
 		if r, ok := r.([]any); ok {
-			return slices.CompareFunc(l, r, func(l, r any) int { return m.compareDecoded(l, r, depth+1) })
+			return slices.CompareFunc(l, r, func(l, r any) int { return m.compareNested(l, r, depth+1, compareScalars) })
 		}
 	case map[string]any:
 		if r, ok := r.(map[string]any); ok {
 			names := slices.Sorted(maps.Keys(l))
 			order := slices.Compare(names, slices.Sorted(maps.Keys(r)))
 			for i := 0; order == 0 && i < len(names); i++ {
-				order = m.compareDecoded(l[names[i]], r[names[i]], depth+1)
+				order = m.compareNested(l[names[i]], r[names[i]], depth+1, compareScalars)
 			}
 			return order
 		}
 	}
-	return gojq.Compare(l, r)
+	return compareScalars(l, r)
 }
 
 // compareAndWarn is like compareDecoded, but may also log a warning about a string that looks like a number. The user
@@ -48,17 +53,18 @@ func (m *Machine) compareAndWarn(l, r any, needsOrder bool) int {
 	if needsOrder && (gojq.TypeOf(l) == "number") != (gojq.TypeOf(r) == "number") {
 		m.orderedMixedTypes = true // A number was ordered against another type; Machine.OrderedMixedTypes reports this.
 	}
-	switch {
+	switch kind := gojq.TypeOf(l); {
 	case leftIsString && rightIsString:
-		if needsOrder && textOrderDiffers(s, t) { // Both strings look like numbers, and sort differently as text than as numbers.
-			m.rejectText(actionMisordered, s)
-			warnIfNumeric(m, s)
-		}
-	case leftIsString && gojq.TypeOf(r) == "boolean", rightIsString && gojq.TypeOf(l) == "boolean":
-		m.checkComparedWithBoolean(cmp.Or(s, t))
-	case leftIsString && gojq.TypeOf(r) == "number", rightIsString && gojq.TypeOf(l) == "number":
 		if needsOrder {
-			m.rejectText(actionOrdered, cmp.Or(s, t))
+			checkOrdered(m, s, t)
+		}
+	case needsOrder && m.program.checksCells && kind == gojq.TypeOf(r) && (kind == "array" || kind == "object"):
+		return m.compareNested(l, r, 0, func(l, r any) int { return m.compareAndWarn(l, r, true) })
+	case leftIsString && gojq.TypeOf(r) == "boolean", rightIsString && kind == "boolean":
+		m.checkComparedWithBoolean(cmp.Or(s, t))
+	case leftIsString && gojq.TypeOf(r) == "number", rightIsString && kind == "number":
+		if needsOrder {
+			m.rejectAsNumber(actionOrdered, cmp.Or(s, t))
 		}
 		warnIfNumeric(m, cmp.Or(s, t))
 	}
@@ -181,7 +187,12 @@ func gojqUnique(m *Machine, items []decodedSortItem) any {
 
 // mapDecodedGroups sorts items, and returns the result of f for each group with equal keys.
 func (m *Machine) mapDecodedGroups(items []decodedSortItem, f func([]decodedSortItem) any) (results []any) {
-	slices.SortStableFunc(items, func(l, r decodedSortItem) int { return m.compareDecoded(l.key, r.key, 0) })
+	slices.SortStableFunc(items, func(l, r decodedSortItem) int {
+		if m.program.checksCells {
+			return m.compareAndWarn(l.key, r.key, true)
+		}
+		return m.compareDecoded(l.key, r.key, 0)
+	})
 	for len(items) > 0 {
 		n := 1
 		for n < len(items) && m.compareDecoded(items[0].key, items[n].key, 0) == 0 {

@@ -111,8 +111,8 @@ var internalFuncs = map[string]gojqFunc{
 	"_over":   checkedOperator(gojq.OpDiv, checkSplitCost),                                           // /
 	"_search": checkAndPassThrough(regexCostCheck(false)),                                            // precedes a regex search
 	"_sized":  checkAndPassThrough(func(m *Machine, v any, _ []any) any { return m.deepSize(v, 0) }), // limits the size of its input
-	// _fieldSum is + between two fields.
-	"_fieldSum": checkedOperator(gojq.OpAdd, gojqAddTexts),
+	// These apply the rules for cells, and pass on their input.
+	"_condition": gojqCheckCondition, "_operands": gojqCheckOperands, "_summands": gojqCheckSummands,
 	// _classes converts the pattern that a regex builtin gets.
 	"_classes": func(m *Machine, v any, _ []any) any { return m.withUnicodeClasses(v) },
 	// _written checks a path that is about to be assigned.

@@ -15,7 +15,7 @@ import (
 	"github.com/itchyny/gojq"
 )
 
-// checkedOperator returns the replacement for op, which is + - * or /. gojq calls the replacement with the left and the
+// checkedOperator returns the replacement for op, which is - * or /. gojq calls the replacement with the left and the
 // right operand in args, and m holds the state and the limits of the running filter.
 //
 // The replacement computes results for ordinary numbers itself. It passes other operands to limitCost, the left one as
@@ -46,8 +46,6 @@ func fastArithmetic(op gojq.Operator, l, r any) any {
 	y, rightIsInt := floatOperand(r)
 	isInt, result := leftIsInt && rightIsInt, x-y
 	switch op {
-	case gojq.OpAdd:
-		result = x + y
 	case gojq.OpMul:
 		result = x * y
 	case gojq.OpDiv:

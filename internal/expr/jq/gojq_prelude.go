@@ -60,13 +60,16 @@ const prelude = `
 	.`
 
 // preludeDefinitions returns the parsed prelude.
-var preludeDefinitions = sync.OnceValue(func() []*gojq.FuncDef {
-	q, err := gojq.Parse(prelude)
+var preludeDefinitions = sync.OnceValue(func() []*gojq.FuncDef { return mustParse(prelude).FuncDefs })
+
+// mustParse parses jq code of this package.
+func mustParse(text string) *gojq.Query {
+	q, err := gojq.Parse(text)
 	if err != nil {
 		panic(err)
 	}
-	return q.FuncDefs
-})
+	return q
+}
 
 // compileWithPrelude compiles q for gojq, with the prelude, and with checks that limit the time and memory of costly
 // builtins. The code must be run with two variables: the *gojqCodec that decoded the input, and the *Machine, which

@@ -93,11 +93,7 @@ var checkedDefinitions = sync.OnceValues(func() (defs []*gojq.Query, options []g
 		}
 	}
 	for _, text := range append(texts, builtinRedefinitions...) {
-		q, err := gojq.Parse(text + ".")
-		if err != nil {
-			panic(err)
-		}
-		defs = append(defs, q)
+		defs = append(defs, mustParse(text+"."))
 	}
 	return defs, options
 })
@@ -105,10 +101,10 @@ var checkedDefinitions = sync.OnceValues(func() (defs []*gojq.Query, options []g
 // rewriteWithLimits returns a copy of q that enforces the limits, and the options for compiling it. Only the
 // definitions that q needs, directly or indirectly, are added.
 func rewriteWithLimits(q *gojq.Query) (*gojq.Query, []gojq.CompilerOption) {
-	q = parenQuery(copyWithLimits(reflect.ValueOf(q)).Interface().(*gojq.Query))
+	q = parenQuery(copySyntax(reflect.ValueOf(q), addLimitCheck).Interface().(*gojq.Query))
 	used := map[string]bool{}
 	// markUsed records the function that a syntax node refers to. It skips regex searches with constant
-	// arguments, which copyWithLimits has already given a check.
+	// arguments, which addLimitCheck has already given a check.
 	markUsed := func(node any) {
 		if f := referenceAsCall(node); f != nil && constantRegexCheck(f) == nil {
 			used[nameAndArity(f)] = true
@@ -125,24 +121,30 @@ func rewriteWithLimits(q *gojq.Query) (*gojq.Query, []gojq.CompilerOption) {
 	return q, slices.Clip(options)
 }
 
-// copyWithLimits deep-copies a syntax tree, and adds checks to its operators, constant regex searches and computed
-// indexes. It also turns formats into calls. It rewrites children before their parents.
-func copyWithLimits(v reflect.Value) reflect.Value {
+// copySyntax deep-copies a syntax tree, and calls rewrite with each new node, children before their parents.
+func copySyntax(v reflect.Value, rewrite func(node any)) reflect.Value {
 	if v.Kind() != reflect.Slice && v.Kind() != reflect.Pointer || v.IsNil() {
 		return v
 	}
 	if v.Kind() == reflect.Slice {
 		items := reflect.MakeSlice(v.Type(), v.Len(), v.Len())
 		for i := range v.Len() {
-			items.Index(i).Set(copyWithLimits(v.Index(i)))
+			items.Index(i).Set(copySyntax(v.Index(i), rewrite))
 		}
 		return items
 	}
 	node := reflect.New(v.Type().Elem())
 	for i := range v.Elem().NumField() {
-		node.Elem().Field(i).Set(copyWithLimits(v.Elem().Field(i)))
+		node.Elem().Field(i).Set(copySyntax(v.Elem().Field(i), rewrite))
 	}
-	switch node := node.Interface().(type) {
+	rewrite(node.Interface())
+	return node
+}
+
+// addLimitCheck adds a check to a node that is an operator, a constant regex search or a computed index. It also turns a format
+// into a call.
+func addLimitCheck(node any) {
+	switch node := node.(type) {
 	case *gojq.Query:
 		defs := node.FuncDefs
 		node.FuncDefs = nil
@@ -168,7 +170,6 @@ func copyWithLimits(v reflect.Value) reflect.Value {
 			node.Start = binaryQuery(node.Start, gojq.OpPipe, internalCall("_subscript")) // limits the size of an array used as an index
 		}
 	}
-	return node
 }
 
 // formatFuncName returns the builtin that implements a format such as @csv. The format "" is plain interpolation. gojq's own
@@ -221,8 +222,7 @@ func indexNeedsCheck(x *gojq.Index) bool {
 }
 
 // withOperatorCheck returns q with its outermost operator replaced by a checked version, if it needs one. _compare and
-// _order are three-way comparisons, for equality and for ordering. _times, _minus and _over are the operators *, - and /,
-// and _fieldSum is +.
+// _order are three-way comparisons, for equality and for ordering. _times, _minus and _over are the operators *, - and /.
 func withOperatorCheck(q gojq.Query) *gojq.Query {
 	zero := &gojq.Query{Term: &gojq.Term{Type: gojq.TermTypeNumber, Number: "0"}}
 	switch q.Op {
@@ -232,10 +232,6 @@ func withOperatorCheck(q gojq.Query) *gojq.Query {
 		}
 	case gojq.OpLt, gojq.OpLe, gojq.OpGt, gojq.OpGe:
 		return binaryQuery(internalCall("_order", q.Left, q.Right), q.Op, zero)
-	case gojq.OpAdd: // The check is slow, so only the sum of two fields gets it.
-		if bareTerm(q.Left, gojq.TermTypeIndex) != nil && bareTerm(q.Right, gojq.TermTypeIndex) != nil {
-			return internalCall("_fieldSum", q.Left, q.Right)
-		}
 	case gojq.OpMul:
 		return internalCall("_times", q.Left, q.Right)
 	case gojq.OpSub:
@@ -273,7 +269,7 @@ func withAssignmentCheck(q *gojq.Query) *gojq.Query {
 	isSimple := true
 	walkSyntax(q.Left, func(node any) {
 		if f, ok := node.(*gojq.Func); ok && f.Name[0] != '$' {
-			isSimple = isSimple && slices.Contains([]string{iterateFuncName, tryIterateFuncName, "select", "_compare", "_order"}, f.Name)
+			isSimple = isSimple && slices.Contains([]string{iterateFuncName, tryIterateFuncName, "select", "_compare", "_order", "_condition"}, f.Name)
 		}
 	})
 	if isSimple {

@@ -31,13 +31,17 @@ type gojqScript struct {
 	hints           *orderHints // clues from the filter's text with which the order of object members is restored, since gojq loses it
 	inputFields     []string    // the only members that it reads from an input object; nil if unknown
 	hasDynamicRegex bool        // it computes a regular expression at run time
+	checksCells     bool        // see Program.CheckTextCells
 
 	code             atomic.Pointer[gojq.Code]
 	workSinceCompile atomic.Int64 // counted only if hasDynamicRegex is set
 }
 
-func newGojqScript(q *gojq.Query, h *orderHints) (*gojqScript, error) {
+func (p *Program) newGojqScript(q *gojq.Query, h *orderHints) (*gojqScript, error) {
 	code, err := compileWithPrelude(q) // the prelude holds weir's own definitions of jq functions
+	if err != nil {
+		return nil, err
+	}
 	s := &gojqScript{query: q, hints: h, inputFields: fieldsRead(q)}
 	s.code.Store(code)
 	walkSyntax(q, func(node any) {
@@ -46,7 +50,18 @@ func newGojqScript(q *gojq.Query, h *orderHints) (*gojqScript, error) {
 			s.hasDynamicRegex = s.hasDynamicRegex || !isConstant
 		}
 	})
-	return s, err
+	p.scripts = append(p.scripts, s)
+	return s, nil
+}
+
+// recompile replaces the code of the script.
+func (s *gojqScript) recompile() {
+	q := s.query
+	if s.checksCells {
+		q = withCellChecks(q)
+	}
+	code, _ := compileWithPrelude(q) // The query has compiled before, and the checks use only names that are defined.
+	s.code.Store(code)
 }
 
 // fieldsRead returns the members of an input object on which q depends, or nil if it may depend on all of them.
@@ -66,8 +81,7 @@ func fieldsRead(q *gojq.Query) []string {
 func (s *gojqScript) recordWork(work int) {
 	if s.workSinceCompile.Add(int64(work)) > maxWorkPerCompile {
 		s.workSinceCompile.Store(0)
-		code, _ := compileWithPrelude(s.query) // The same query has compiled before.
-		s.code.Store(code)
+		s.recompile()
 	}
 }
 

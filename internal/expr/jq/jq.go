@@ -52,7 +52,8 @@ type Program struct {
 	watchedFields []*watchedField // fields whose absence from the lines is counted, to warn about misspelled names
 	warnings      warningLog
 
-	rejectsTextAsNumber bool // see RejectTextAsNumber
+	checksCells bool          // see CheckTextCells
+	scripts     []*gojqScript // of all filters and subexpressions
 }
 
 // A compiledFilter is one filter of a Program, in both of its executable forms.
@@ -76,7 +77,7 @@ func Compile(filters ...string) (*Program, error) {
 		// jq preserves the order of an object's members, but gojq's objects are unordered maps. The hints record the order in
 		// which names appear in the filter's text, so that the objects from gojq can be written in the order that jq would use.
 		c := compiler{program: p, hints: newOrderHints(text, q)}
-		fallback, err := newGojqScript(q, c.hints)
+		fallback, err := p.newGojqScript(q, c.hints)
 		if err != nil {
 			return nil, &SyntaxError{Filter: i, Text: err.Error()}
 		}

@@ -38,7 +38,7 @@ type Machine struct {
 	currentFilter     int             // the index of the filter of the latest Run
 	numericTextCount  uint            // how often a string that looks like a number was compared
 	orderedMixedTypes bool            // the latest Run compared a number with a value of another type, as in 1 < "a"
-	textAsNumberErr   error           // why the latest Run fails, if the program rejects text that is used as a number
+	textErr           error           // why the latest Run fails, if it has broken a rule of text_cells.go
 	unseenFields      []*watchedField // fields that a filter reads but that no line has had so far, so they may be misspelled
 	// pathWasMissing records the constant paths, such as .a.b, that compiled code has looked up and not found. The Program
 	// numbers these paths, and the slice is indexed by that number.
@@ -95,7 +95,7 @@ func (m *Machine) Load(line []byte) (err error) {
 func (m *Machine) Run(ctx context.Context, filter int) ([]Value, error) {
 	f := &m.program.filters[filter]
 	m.currentFilter = filter
-	m.orderedMixedTypes, m.textAsNumberErr = false, nil
+	m.orderedMixedTypes, m.textErr = false, nil
 	m.guard.reset(ctx, len(m.document.text))
 	m.stack, m.members, m.needsFallback = m.stack[:0], m.members[:0], f.compiled == nil
 	if !m.needsFallback {
@@ -118,8 +118,8 @@ func (m *Machine) Run(ctx context.Context, filter int) ([]Value, error) {
 			return nil, err
 		}
 	}
-	if m.textAsNumberErr != nil {
-		return nil, m.textAsNumberErr
+	if m.textErr != nil {
+		return nil, m.textErr
 	}
 	// The size includes the newlines between outputs.
 	size := -1

@@ -2,7 +2,7 @@ package jq
 
 // CSV and parsed text have no types. This file finds the fields of a line that a filter visibly uses as numbers, so that the plan
 // can have them read as such. It only follows the line itself, through select and assignments. A use that it misses fails when
-// the filter runs: see Program.RejectTextAsNumber.
+// the filter runs: see Program.CheckTextCells.
 
 import (
 	"slices"

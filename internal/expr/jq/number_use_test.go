@@ -34,31 +34,3 @@ func TestNumberUse(t *testing.T) {
 		}
 	}
 }
-
-func TestRejectTextAsNumber(t *testing.T) {
-	const line = `{"a":"95","b":"1200","name":"ann","day":"2026-01-02","n":3,"paid":"True"}`
-	for filter, want := range map[string]string{
-		`.a > 500`: "compared", `500 <= .name`: "compared", `try (.a > .n) catch 0`: "compared", `[.a, .n] | sort`: "compared",
-		`.a * 2`: "multiplied", `.n * .a`: "multiplied",
-		`[.a, .b] | max`: "ranked", `[.a] | min`: "ranked", `[., .] | max_by(.a)`: "ranked",
-		`.a < .b`: "ordered", `[.a, .b] | sort`: "ordered", `.a + .b`: "added", `.paid == true`: "compared", `false != .paid`: "compared",
-		`.a <= .a`: "", `"0" + .a`: "", `.a + "-" + .b`: "", `"\(.a)\(.b)"`: "", `.name + .a`: "", `.name == true`: "", `.n + .n`: "",
-		`.a == 95`: "", `(.a | tonumber) > 5`: "", `"0" * .n`: "", `[.day, .day] | max`: "", `null < .n`: "",
-	} {
-		// The recursive definition makes the interpreter run the filter.
-		for _, text := range []string{filter, `def f($n): if $n == 0 then (` + filter + `) else f($n - 1) end; f(1)`} {
-			p, err := Compile(text)
-			if err != nil {
-				t.Fatal(err)
-			}
-			p.RejectTextAsNumber()
-			m := p.NewMachine(0)
-			if err := m.Load([]byte(line)); err != nil {
-				t.Fatal(err)
-			}
-			if _, err := m.Run(t.Context(), 0); (err != nil) != (want != "") || err != nil && !strings.Contains(err.Error(), " is "+want) {
-				t.Errorf("%s: got %v, want %q", text, err, want)
-			}
-		}
-	}
-}

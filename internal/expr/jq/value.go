@@ -255,5 +255,5 @@ func (m *Machine) compare(l, r Value) int {
 	case kind == Array:
 		return m.compareArrays(l, r, (*Machine).compareWithoutWarning)
 	}
-	return m.compareObjects(l, r)
+	return m.compareObjects(l, r, (*Machine).compareWithoutWarning)
 }

@@ -77,13 +77,16 @@ func (m *Machine) compareForOrder(l, r Value) int {
 	case left != right:
 		m.orderedMixedTypes = m.orderedMixedTypes || left == Number || right == Number
 		if left == String && right == Number {
-			m.rejectText(actionOrdered, string(l.innerText()))
+			m.rejectAsNumber(actionOrdered, string(l.innerText()))
 		} else if left == Number && right == String {
-			m.rejectText(actionOrdered, string(r.innerText()))
+			m.rejectAsNumber(actionOrdered, string(r.innerText()))
 		}
-	case left == String && textOrderDiffers(l.innerText(), r.innerText()): // innerText is a string without its quotes.
-		m.rejectText(actionMisordered, string(l.innerText()))
-		m.warnIfNumericValue(l)
+	case left == String:
+		checkOrdered(m, l.innerText(), r.innerText()) // innerText is a string without its quotes.
+	case left == Array && m.program.checksCells:
+		return m.compareArrays(l, r, (*Machine).compareSortKeys)
+	case left == Object && m.program.checksCells:
+		return m.compareObjects(l, r, (*Machine).compareSortKeys)
 	}
 	return m.compare(l, r)
 }
@@ -96,7 +99,7 @@ func (m *Machine) OrderedMixedTypes() bool { return m.orderedMixedTypes }
 func (m *Machine) warnIfNumericValue(v Value) { warnIfNumeric(m, v.innerText()) }
 
 func warnIfNumeric[T string | []byte](m *Machine, text T) {
-	if _, ok := parseNumericText(text); !ok || m.program.warnings.log == nil || m.textAsNumberErr != nil {
+	if _, ok := parseNumericText(text); !ok || m.program.warnings.log == nil || m.textErr != nil {
 		return
 	}
 	m.numericTextCount++
