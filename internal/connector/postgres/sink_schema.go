@@ -205,7 +205,7 @@ type columnType struct {
 	name          string
 	modifier      int32  // the type's parameters, such as its length, as encoded in atttypmod
 	roundingName  string // the full type of a number or a time with a precision, such as numeric(5,1); otherwise ""
-	emptyIsNull   bool   // for numbers, dates, times and booleans, which have no empty value
+	emptyIsNull   bool   // the type has no empty value, unlike text, bytes and JSON
 	notNull       bool   // the column or its domain is NOT NULL
 	supportsCopy  bool   // COPY stores the same value as an INSERT with a cast
 	containerKind string // "array", "composite" or "hstore", which to_json does not print as strings; otherwise ""
@@ -278,7 +278,9 @@ func (s *sink) loadColumnTypes(ctx context.Context) (map[string]columnType, erro
 			UNION ALL SELECT name, typbasetype, greatest(modifier, typtypmod), required OR typnotnull
 				FROM columns JOIN pg_type t ON t.oid = type WHERE typtype = 'd')
 		SELECT name, format_type(type, -1), modifier,
-			CASE WHEN modifier >= 0 AND typcategory IN ('D', 'N') THEN format_type(type, modifier) ELSE '' END, required, typcategory IN ('B', 'D', 'N', 'T'),
+			CASE WHEN modifier >= 0 AND typcategory IN ('D', 'N') THEN format_type(type, modifier) ELSE '' END, required,
+			typcategory IN ('A', 'B', 'C', 'D', 'G', 'I', 'N', 'R', 'T') OR typname IN ('uuid', 'macaddr', 'macaddr8')
+			OR typcategory = 'E' AND NOT EXISTS (SELECT FROM pg_enum WHERE enumtypid = type AND enumlabel = ''),
 			CASE WHEN typcategory = 'A' THEN 'array' WHEN typtype = 'c' THEN 'composite' WHEN typname = 'hstore' THEN 'hstore' ELSE '' END,
 			relkind IN ('r', 'p') AND NOT relhasrules AND NOT relrowsecurity AND current_setting('bytea_output') = 'hex'
 			AND NOT (typelem = 'interval'::regtype AND modifier >= 0)

@@ -72,6 +72,7 @@ type sink struct {
 	db       *sql.DB     // limited to one connection; nil if not open
 	fileInfo os.FileInfo // of path, at the time when db was opened
 	walPath  string      // path of the write-ahead log, or "" if there is none
+	classes  []typeClass // of each of Columns, in the current transaction
 }
 
 // IsOpen implements table.Database.
@@ -137,8 +138,7 @@ func (s *sink) ensureOpen(ctx context.Context) error {
 	if s.TakesColumnsFromTable() {
 		err = s.loadTableColumns(ctx, db.QueryRowContext)
 	} else {
-		// Record IDs are BLOBs. Columns for JSON fields get no type, so numbers stay numbers and strings stay text.
-		_, err = db.ExecContext(ctx, s.CreateTableSQL(s.quotedTable, "BLOB", nil))
+		_, err = db.ExecContext(ctx, s.createTableSQL(nil))
 	}
 	// Prepare a one-row INSERT. An unsuitable table then fails here, and its error is not mistaken for that of a bad line.
 	if err == nil {
@@ -182,11 +182,15 @@ func (s *sink) runTx(ctx context.Context, useSavepoints bool, fn func(table.Tran
 	}
 	ins := &txInserter{sink: s, tx: tx, useSavepoints: useSavepoints, prepared: make(map[insertShape]*sql.Stmt)}
 	if s.TakesColumnsFromTable() {
-		if err := s.loadTableColumns(ctx, tx.QueryRowContext); err != nil {
-			_ = tx.Rollback() // Nothing was written.
-			return err
-		}
+		err = s.loadTableColumns(ctx, tx.QueryRowContext)
 		ins.preparedByFields = make(map[table.FieldSet]fieldStatements)
+	}
+	if err == nil {
+		err = s.loadTypeClasses(ctx, tx.QueryRowContext)
+	}
+	if err != nil {
+		_ = tx.Rollback() // Nothing was written.
+		return err
 	}
 	finder := &txFinder{sink: s, tx: tx, prepared: make(map[findShape]*sql.Stmt)}
 	err = fn(table.Transaction{

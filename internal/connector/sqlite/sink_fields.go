@@ -18,15 +18,26 @@ import (
 	"weir/stream"
 )
 
+// queryRowFunc is the method QueryRowContext of a database or a transaction.
+type queryRowFunc func(context.Context, string, ...any) *sql.Row
+
+// queryColumns returns the names of the table's columns, and the types that they declare.
+func (s *sink) queryColumns(ctx context.Context, queryRow queryRowFunc) (names, types []string, _ error) {
+	const query = `SELECT json_array(json_group_array(name), json_group_array(type)) FROM pragma_table_info(?)`
+	var text []byte
+	if err := queryRow(ctx, query, strings.Trim(s.quotedTable, `"`)).Scan(&text); err != nil {
+		return nil, nil, err
+	}
+	var lists [2][]string
+	err := json.Unmarshal(text, &lists)
+	return lists[0], lists[1], err
+}
+
 // loadTableColumns reads the table's columns. Each transaction does that, since a user may add the column that a line lacked,
 // and replay that line while the database is open.
-func (s *sink) loadTableColumns(ctx context.Context, queryRow func(context.Context, string, ...any) *sql.Row) error {
-	var list []byte
-	var names []string
-	if err := queryRow(ctx, `SELECT json_group_array(name) FROM pragma_table_info(?)`, strings.Trim(s.quotedTable, `"`)).Scan(&list); err != nil {
-		return err
-	}
-	if err := json.Unmarshal(list, &names); err != nil {
+func (s *sink) loadTableColumns(ctx context.Context, queryRow queryRowFunc) error {
+	names, _, err := s.queryColumns(ctx, queryRow)
+	if err != nil {
 		return err
 	}
 	return s.setTableColumns(names)
@@ -57,10 +68,13 @@ func (ins *txInserter) upsertFields(ctx context.Context, rows []table.Row) error
 		if err != nil {
 			return err
 		}
-		var args []any
-		for _, v := range table.Select(set, values) {
-			args = append(args, driverValue(v))
+		args := make([]any, len(values))
+		for column, v := range values {
+			if args[column], err = ins.bindValue(column, v); err != nil {
+				return err
+			}
 		}
+		args = table.Select(set, args)
 		var written int64
 		if stmts.update != nil && !rows[i].MustBeNew {
 			written, err = ins.exec(ctx, stmts.update, args)

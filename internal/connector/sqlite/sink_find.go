@@ -52,7 +52,11 @@ func (f *txFinder) find(ctx context.Context, rows []table.Row, comparesValues bo
 				return nil, err
 			}
 			for _, column := range bound {
-				args = append(args, driverValue(values[column]))
+				value, err := f.bindValue(column, values[column])
+				if err != nil {
+					return nil, err
+				}
+				args = append(args, value)
 			}
 		}
 		if f.prepared[shape] == nil {

@@ -10,14 +10,12 @@ import (
 	"strconv"
 	"strings"
 	"sync/atomic"
-	"unicode/utf8"
 
 	"modernc.org/sqlite"
 	sqlite3 "modernc.org/sqlite/lib"
 
 	"weir/internal/connector/store"
 	"weir/internal/connector/table"
-	"weir/internal/expr/jq"
 	"weir/stream"
 )
 
@@ -76,6 +74,7 @@ type txInserter struct {
 	tx            *sql.Tx
 	useSavepoints bool                      // run each insert under a savepoint, so that the earlier rows survive if SQLite rejects a row
 	prepared      map[insertShape]*sql.Stmt // closed automatically when tx ends
+	hasTypes      bool                      // declareTypes has run
 	inserted      []table.Row               // rows inserted so far; tracked only with useSavepoints
 
 	preparedByFields map[table.FieldSet]fieldStatements // used instead of prepared if the columns are taken from the table
@@ -84,6 +83,12 @@ type txInserter struct {
 // insert inserts rows. If SQLite rejects one of them and useSavepoints is set, only the rows of this call are rolled
 // back, and the transaction remains usable.
 func (ins *txInserter) insert(ctx context.Context, rows []table.Row) error {
+	if !ins.hasTypes {
+		if err := ins.declareTypes(ctx, rows); err != nil {
+			return err
+		}
+		ins.hasTypes = true
+	}
 	if !ins.useSavepoints {
 		return ins.insertPipelined(ctx, rows)
 	}
@@ -169,8 +174,12 @@ func (ins *txInserter) bindRows(ctx context.Context, rows []table.Row) boundInse
 		if !ins.IsUpsert() && (i == 0 || !shape.consecutiveLines) {
 			args = append(args, rows[i].ID, int64(rows[i].Line))
 		}
-		for _, v := range values {
-			args = append(args, driverValue(v))
+		for column, v := range values {
+			value, err := ins.bindValue(column, v)
+			if err != nil {
+				return boundInsert{err: err}
+			}
+			args = append(args, value)
 		}
 	}
 	return boundInsert{insertShape: shape, args: args}
@@ -207,27 +216,4 @@ func (ins *txInserter) exec(ctx context.Context, stmt *sql.Stmt, args []any) (in
 		return 0, store.UnclassifiedError{Err: fmt.Errorf("%s: %w", ins.displayName, err)}
 	}
 	return 0, err
-}
-
-// driverValue converts a column value to the Go value to bind. Bytes that are not valid text become a BLOB.
-func driverValue(v table.Value) any {
-	switch v.Kind {
-	case jq.Null:
-		return nil
-	case jq.False, jq.True:
-		return v.Kind == jq.True
-	case jq.Number:
-		if bytes.ContainsAny(v.Text, ".eE") || bytes.HasSuffix(v.Text, []byte("Infinity")) {
-			if n, err := strconv.ParseFloat(string(v.Text), 64); err == nil {
-				return n
-			}
-		} else if n, err := strconv.ParseInt(string(v.Text), 10, 64); err == nil {
-			return n
-		}
-		// The number fits neither an int64 nor a float64. SQLite would round it, so it is stored as text.
-	}
-	if utf8.Valid(v.Text) && bytes.IndexByte(v.Text, 0) < 0 {
-		return string(v.Text)
-	}
-	return bytes.Clone(v.Text)
 }
