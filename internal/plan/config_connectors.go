@@ -48,6 +48,7 @@ func (p *Plan) TapConfig(name, framing string) TapConfig {
 	if p.wouldMisreadCSV(name) {
 		cfg = text.WithCSVFilesRejected(cfg)
 	}
+	cfg = text.WithJSONFileRows(cfg, p.needsJSONFileRows(name))
 	cfg = text.WithRangeIndex(cfg, p.rangeIndexUse(name))
 	for _, other := range p.names {
 		if s := p.role(other).sinkTraits; ignoresSinkFiles(r.tapTraits, s) {

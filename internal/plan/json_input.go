@@ -6,6 +6,7 @@ package plan
 import (
 	"slices"
 
+	"weir/internal/step"
 	"weir/topology"
 )
 
@@ -14,6 +15,31 @@ func (p *Plan) FeedsJSONReader(role string) bool {
 	return slices.ContainsFunc(p.index.Out(role), func(e topology.Edge) bool {
 		return e.Port != topology.PortDead && p.role(e.To).readsJSON()
 	})
+}
+
+// needsJSONFileRows reports whether each role after a tap of complete files needs rows. A jq filter may be written for an entire
+// array, as .[] is, so it needs rows only if it reads nothing but fields.
+func (p *Plan) needsJSONFileRows(tap string) (needsRows bool) {
+	for _, e := range p.index.Out(tap) {
+		to := p.role(e.To)
+		filter := to.Body
+		if to.Step != nil {
+			filter = to.Step.JQ
+		}
+		switch {
+		case !IsResultEdge(e), to.Sink != nil && to.Sink.Discard:
+		case filter != "" && !readsOnlyFields(filter), !p.needsDocuments(e) && !to.writesRows():
+			return false
+		default:
+			needsRows = true
+		}
+	}
+	return needsRows && p.role(tap).readsFiles() && !p.role(tap).Tap.Follow
+}
+
+func readsOnlyFields(filter string) bool {
+	reads := step.FieldsRead(&step.Settings{JQ: filter})
+	return reads.Known && len(reads.Fields) > 0
 }
 
 // SkipsBlankLines reports whether a role should drop its blank lines. Such lines disturb a merge of JSON, because some

@@ -33,6 +33,7 @@ const (
 type Splitter struct {
 	path         Path
 	maxLineBytes int
+	isOneArray   bool // a second document is an error
 
 	state   scanState
 	closers []byte // stack with the closing bracket of each open array or object
@@ -146,6 +147,9 @@ func (s *Splitter) scanStructuralByte(c byte) (valueEnded bool, err error) {
 func (s *Splitter) beginValue(c byte) error {
 	depth := len(s.closers)
 	switch {
+	case depth == 0 && s.documents > 0 && s.isOneArray:
+		return fmt.Errorf("continues after its array, in line %d: set json: '.[]' on the tap to read the elements of several arrays, "+
+			"or json: '.' to read each array as one document", s.line)
 	case depth > maxDepth:
 		return fmt.Errorf("has JSON that is nested more than %d deep, in line %d", maxDepth, s.line)
 	case c == '{':

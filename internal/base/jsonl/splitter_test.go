@@ -82,6 +82,9 @@ func FuzzSplitter(f *testing.F) {
 		if json.Compact(&want, []byte(text)) == nil && len(text) < maxTokenBytes && got != want.String()+"\n<nil>" {
 			t.Fatalf("%q, want %q", got, &want)
 		}
+		if isArray := strings.HasPrefix(want.String(), "["); isArray && len(text) < HeadBytes && LayoutOfFile([]byte(text)) != Elements {
+			t.Fatal("an array does not give its elements")
+		}
 		early, sure := NeedsSplit([]byte(text[:len(text)/2]))
 		if late, _ := NeedsSplit([]byte(text)); sure && early != late {
 			t.Fatal("a sure answer has changed")

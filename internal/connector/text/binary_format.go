@@ -16,13 +16,15 @@ import (
 type binaryFormat struct {
 	name           string
 	magic          []string // the possible prefixes of a file; '?' matches any byte
-	extractCommand string   // a command that prints the text in such a file
+	extractCommand string   // a command that prints the text in such a file; for Arrow, the Python function that opens it
 	canDecompress  bool     // File taps decompress this format themselves.
 }
 
 // maxMagicBytes is how many leading bytes are needed to identify a format, except for tar, whose magic number follows a file's name
 // and attributes.
 const maxMagicBytes, tarMagicOffset = 10, 257
+
+const arrowName = "Arrow"
 
 var binaryFormats = []binaryFormat{
 	{"gzip", []string{"\x1f\x8b\x08"}, "gzip -dc", true},
@@ -36,6 +38,9 @@ var binaryFormats = []binaryFormat{
 	{"7z", []string{"\x37z\xbc\xaf\x27\x1c"}, "7z x -so", false},
 	{"compress", []string{"\x1f\x9d\x90"}, "gzip -dc", false},
 	parquetFormat,
+	{arrowName, []string{"ARROW1\x00\x00"}, "pyarrow.ipc.open_file", false},
+	// A stream starts with a marker, the size of its schema, and the small offset of that schema's root.
+	{arrowName, []string{"\xff\xff\xff\xff???\x00?\x00"}, "pyarrow.ipc.open_stream", false},
 	{"tar", []string{strings.Repeat("?", tarMagicOffset) + "ustar\x00", strings.Repeat("?", tarMagicOffset) + "ustar  \x00"}, "tar -xOf", false},
 }
 
@@ -92,6 +97,8 @@ func rejectBinary(name string, head []byte, allowsBinary bool) error {
 	if format := detectBinaryFormat(head); format != nil && !allowsBinary {
 		if format.name == parquetFormat.name {
 			return unseekableParquetError(name)
+		} else if format.name == arrowName {
+			return &FormatError{name, format}
 		}
 		return BadDataErrorf("%s has %s data, not lines: decompress it first, as with %s", name, format.name, format.extractCommand)
 	}
@@ -108,6 +115,10 @@ func (e *FormatError) Error() string {
 	if e.name == parquetFormat.name {
 		return unseekableParquetError(e.file).Error()
 	}
+	if e.name == arrowName {
+		return fmt.Sprintf(`%s has Arrow data, which weir does not read: convert it to Parquet, as with `+
+			`pyarrow.parquet.write_table(%s(PATH).read_all(), "out.parquet"), or set records: file`, e.file, e.extractCommand)
+	}
 	text := fmt.Sprintf("%s has %s data, and weir decompresses only gzip and zstd: read it with tap: {sh: '%s PATH'}, or set records: file",
 		e.file, e.name, e.extractCommand)
 	if e.name == "zip" {
@@ -123,11 +134,17 @@ func (e *FormatError) ExitCode() int { return 65 }
 // of the file would become a dead letter. pending is the buffered text. If the tap converts its input to JSON Lines, as
 // it can for a JSON array, pending is the result of that conversion.
 func (r *Reader) checkIsJSONLines(pending []byte) error {
-	if !r.expectsJSON || len(pending) == 0 {
+	if !r.expectsJSON && r.decoder == nil || len(pending) == 0 {
 		return nil
 	}
 	name, offset := r.src.Location()
 	if offset != 0 {
+		return nil
+	}
+	// A file whose lines are transcoded one by one is not converted, unless the tap has a path.
+	if r.decoder != nil && ReadsJSONFileRows(r.decoder.cfg, name) && jsonl.LayoutOfFile(pending) != jsonl.Lines {
+		return BadDataErrorf("%s is not JSON Lines, and its tap has encoding: add json: '.[]' for the elements of an array, or json: '.'", name)
+	} else if !r.expectsJSON {
 		return nil
 	}
 	// An unbounded tap that has already read something (bytesBefore) gets here when a rotated log starts a new file. Unless

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"io"
 
+	"weir/internal/base/fileformat"
 	"weir/internal/base/jsonl"
 )
 
@@ -24,6 +25,19 @@ func (f readerAdapter) Read(p []byte) (int, error) { return f(p) }
 // joins log lines into multi-line events (Events).
 func (c Config) convertsJSON() bool {
 	return (c.JSON || c.JSONPath != "" || c.hive != nil && c.hive.addsColumns) && !c.CSV && !c.Files && c.Events == nil
+}
+
+// WithJSONFileRows returns c for a tap whose next roles do or do not need rows. If they do, a file that is named as JSON and is one
+// array gives its elements.
+func WithJSONFileRows(c Config, needsRows bool) Config {
+	c.needsJSONFileRows = needsRows
+	return c
+}
+
+// ReadsJSONFileRows reports whether WithJSONFileRows applies to the file with the given name.
+func ReadsJSONFileRows(c Config, name string) bool {
+	isParsedOtherwise := c.CSV || c.Files || c.Events != nil || c.JSONPath != ""
+	return c.needsJSONFileRows && !isParsedOtherwise && fileformat.Of(name) == fileformat.JSON
 }
 
 // CanStartAtAnyLine reports whether the settings allow a reader to start after any newline byte, so that a file can be
@@ -48,7 +62,8 @@ func WithJSONConversion(f InputFile, base *FileDecoder, c Config) *FileDecoder {
 func withDocumentSplitting(f InputFile, base *FileDecoder, c Config) *FileDecoder {
 	// If the file is not UTF-8, the reader that splits it into lines may transcode them one by one (DecodesLines). That
 	// reader must know each line's offset in the original file, so the lines cannot be rewritten here.
-	if !c.convertsJSON() || DecodesLines(c) || base == nil && c.JSONPath == "" && !needsDocumentSplit(f) {
+	isJSONFile := ReadsJSONFileRows(c, f.Name())
+	if !c.convertsJSON() && !isJSONFile || DecodesLines(c) || base == nil && c.JSONPath == "" && !needsDocumentSplit(f, isJSONFile) {
 		return base
 	}
 	dec := base
@@ -57,14 +72,19 @@ func withDocumentSplitting(f InputFile, base *FileDecoder, c Config) *FileDecode
 		dec.decompressed = dec.input // The file is not compressed, so the first stage passes its bytes through.
 	}
 	decompress := func(_ context.Context, p []byte) (int, error) { return dec.readDecompressed(p) }
-	converter := &jsonLinesConverter{cfg: c, name: f.Name(), readInput: withCharsetDecoding(c, f.Name(), decompress)}
+	converter := &jsonLinesConverter{cfg: c, name: f.Name(), isJSONFile: isJSONFile, readInput: withCharsetDecoding(c, f.Name(), decompress)}
 	dec.converter = readerAdapter(func(p []byte) (int, error) { return converter.read(context.Background(), p) })
 	return dec
 }
 
 // needsDocumentSplit reports whether a file holds JSON documents that are not one per line. If the file is already JSON
-// Lines, it reads little more than the first line.
-func needsDocumentSplit(f io.ReaderAt) bool {
+// Lines, it reads little more than the first line, unless isJSONFile is set.
+func needsDocumentSplit(f io.ReaderAt, isJSONFile bool) bool {
+	if isJSONFile {
+		head := make([]byte, jsonl.HeadBytes)
+		n, _ := f.ReadAt(head, 0) // The next read will hit and report any error.
+		return jsonl.LayoutOfFile(head[:n]) != jsonl.Lines
+	}
 	for size := sniffBytes; ; size *= 4 {
 		head := make([]byte, size)
 		n, _ := f.ReadAt(head, 0) // The next read will hit and report any error.
@@ -78,9 +98,10 @@ func needsDocumentSplit(f io.ReaderAt) bool {
 // document. With a JSONPath it emits the values at that path. Without one, it inspects the start of the stream and
 // passes through any text that needs no conversion.
 type jsonLinesConverter struct {
-	cfg       Config
-	name      string
-	readInput readFunc
+	cfg        Config
+	name       string
+	readInput  readFunc
+	isJSONFile bool // the result of ReadsJSONFileRows for the only file
 
 	formatKnown bool
 	splitter    *jsonl.Splitter // nil if the text is passed through
@@ -146,7 +167,15 @@ func (c *jsonLinesConverter) convertChunk(ctx context.Context, scratch []byte) e
 // detectFormat decides whether the stream must be split into documents, provided that c.head is long enough to tell.
 func (c *jsonLinesConverter) detectFormat() {
 	needsSplit, certain := true, true
-	if c.cfg.JSONPath == "" {
+	if c.isJSONFile {
+		if len(c.head) < jsonl.HeadBytes && c.err == nil {
+			return
+		}
+		layout := jsonl.LayoutOfFile(c.head)
+		if needsSplit = layout == jsonl.Documents; layout == jsonl.Elements {
+			c.splitter = jsonl.NewElementSplitter(MaxRecordBytes(c.cfg))
+		}
+	} else if c.cfg.JSONPath == "" {
 		needsSplit, certain = jsonl.NeedsSplit(c.head)
 	} else if err := rejectBinary(c.name, c.head, false); err != nil { // Fails for UTF-16 text and for known binary formats.
 		needsSplit = false

@@ -68,8 +68,9 @@ type Config struct {
 	// there.
 	LedgerDir string
 	// fieldsRead has the fields that the next steps read. See WithFieldsRead.
-	fieldsRead      []string
-	rejectsCSVFiles bool // see WithCSVFilesRejected
+	fieldsRead        []string
+	rejectsCSVFiles   bool // see WithCSVFilesRejected
+	needsJSONFileRows bool // see WithJSONFileRows
 	// expectsReplacement is set if the user has said what becomes of the results of a file that is replaced.
 	expectsReplacement bool
 	// addsChangedFiles is set for `changed: add`.

@@ -183,6 +183,7 @@ func (f *fileTable) readRows(ctx context.Context) (Rows, error) {
 	// Read blocks of JSON lines, to which the tap also converts CSV.
 	cfg := text.Config{Block: true, CSV: f.spec.CSV, Dialect: f.spec.Dialect, JSON: !f.spec.CSV, RecordMax: f.maxRecordBytes, Log: f.log}
 	cfg = text.WithFunctionFields(cfg, text.FunctionFields{All: f.spec.reachesFunction})
+	cfg = text.WithJSONFileRows(cfg, true)
 	cfg = text.WithRangeIndex(cfg, text.ReadRangeIndex)
 	if f.spec.upserted != nil {
 		// The header may spell a field of the key differently. If it lacks that field, no row has the key.

@@ -320,10 +320,8 @@ func (s *multiFileSource) openCurrent(pos filepos.Position, partlyRead bool) (er
 		s.pass.prefetchAfter(s.readIndex)
 	}
 	cfg := s.tap.Config
-	// Open may convert JSON documents to one per line, which changes the offsets. Releases before 0.4.0 did not, so a
-	// file that one of them has started to read (jsonUnsplit) is continued without the conversion.
-	if s.pass != nil && s.pass.tasks[s.readIndex].jsonUnsplit {
-		cfg = inputfile.WithoutJSONSplitting(cfg)
+	if s.pass != nil {
+		cfg = s.pass.tasks[s.readIndex].jsonConversion.Apply(cfg)
 	}
 	s.file, err = inputfile.Open(cfg, s.storeView, s.paths[s.readIndex])
 	if err != nil {

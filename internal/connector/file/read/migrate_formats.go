@@ -87,7 +87,7 @@ func (hm *historyMigration) entryToOffset(ctx context.Context, f filelist.File, 
 	prefix, err := inputfile.ScanRecordedPrefix(ctx, hm.tap.Config, nil, f.Path, e)
 	// A tap may reformat JSON into one document per line. Offsets in the resulting text are not offsets in the file, so
 	// they can be converted only if the file was read to its end.
-	switch reformatsJSON := prefix.SplitsJSON || hm.tap.Config.JSONPath != ""; {
+	switch reformatsJSON := prefix.SplitsJSON() || hm.tap.Config.JSONPath != ""; {
 	case err != nil || !prefix.Matches(e):
 		return follow.FileOffset{}, err
 	case !reformatsJSON:

@@ -332,7 +332,7 @@ func (hm *historyMigration) offsetToEntry(ctx context.Context, f filelist.File, 
 	if !f.IsRegular {
 		return filepos.Entry{}, false
 	}
-	prefix, err := inputfile.ScanPrefix(ctx, inputfile.WithoutJSONSplitting(hm.tap.Config), nil, f.Path, 0, stored.Offset)
+	prefix, err := inputfile.ScanPrefix(ctx, inputfile.SplitNothing.Apply(hm.tap.Config), nil, f.Path, 0, stored.Offset)
 	// EventOverlap counts the bytes beyond the offset that were already emitted as part of a multi-line event.
 	e := f.PartialEntry(stored.Offset, prefix.End.FullCRC)
 	e.EventOverlap, e.RotationIdentity = stored.EventOverlap, filelist.RotationIdentityOf(f)

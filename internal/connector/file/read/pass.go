@@ -88,10 +88,9 @@ type fileTask struct {
 	isContinued bool                      // the new text extends the last line or event that was read
 	skipped     bool                      // the file could not be opened
 	started     bool                      // the file has been opened and counted
-	// jsonUnsplit turns off the conversion of JSON input to one document per line. It is set if a release before 0.4.0, which
-	// lacked that conversion, began to read this file, because the position then refers to the unconverted text.
-	jsonUnsplit bool
-	result      *filepos.Entry // nil until the file has been read to its end
+	// jsonConversion is that of the release which has started to read the file, since offsets count the converted text.
+	jsonConversion inputfile.JSONConversion
+	result         *filepos.Entry // nil until the file has been read to its end
 }
 
 // newPass lists a partition, and returns a pass without tasks and the files that the encoded history does not cover. It

@@ -216,10 +216,9 @@ func checksumPrefixes(ctx context.Context, cfg text.Config, path string, logPath
 		return nil
 	}
 	defer in.Close()
-	// The tap may convert JSON input to one document per line. Releases before 0.4.0 did not, so their entries describe the
-	// unconverted text. Checksum that text too.
-	if in.SplitsJSONImplicitly(cfg) {
-		prefixes = checksumPrefixes(ctx, inputfile.WithoutJSONSplitting(cfg), path, logPathHash, sizes)
+	// The entries of earlier releases may describe a text with less conversion of JSON. Checksum that text too.
+	if former := in.FormerConversions(cfg); len(former) > 0 {
+		prefixes = checksumPrefixes(ctx, former[0].Apply(cfg), path, logPathHash, sizes)
 	}
 	var scanned filepos.ChecksummedOffset
 	buf := make([]byte, min(text.MinReadBytes, sizes[len(sizes)-1]))

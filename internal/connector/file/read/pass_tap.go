@@ -293,7 +293,7 @@ func (t incrementalTap) firstRecordEnd(ctx context.Context, p *pass, first filep
 
 // verifyHead checks that the file still starts with the text before the position first, and returns a stream.ErrReset
 // if not. The earlier reader may have read a JSON file as plain text instead of converting it to lines. verifyHead
-// records that in jsonUnsplit, so that the file is read the same way again. objects is nil for a local file.
+// records that in jsonConversion, so that the file is read the same way again. objects is nil for a local file.
 func (t *fileTask) verifyHead(cfg text.Config, objects *inputfile.ObjectView, first filepos.Position) error {
 	in, err := inputfile.Open(cfg, objects, t.Path)
 	if err == nil {
@@ -303,7 +303,7 @@ func (t *fileTask) verifyHead(cfg text.Config, objects *inputfile.ObjectView, fi
 		return err
 	}
 	defer in.Close()
-	t.jsonUnsplit = in.JSONUnsplit
+	t.jsonConversion = in.JSONConversion
 	return nil
 }
 

@@ -21,6 +21,8 @@ func TestFormats(t *testing.T) {
 		{"a.bz2", "BZh91AY&SY\x01", "has bzip2 data"},
 		{"a.zip", "PK\x03\x04\x14", "has zip data"},
 		{"a", "\x04\x22\x4d\x18\x64", "has lz4 data"},
+		{"a.feather", "ARROW1\x00\x00\xff\xff", "has Arrow data, which weir does not read: convert it to Parquet, as with"},
+		{"a.arrow", "\xff\xff\xff\xffx\x00\x00\x00\x10\x00\x00\x00", "pyarrow.ipc.open_stream(PATH)"},
 		{"text.xz", "BZh9 is text\n", ""},
 	} {
 		path := taptest.WriteFile(t, dir, tc.name, tc.content)

@@ -44,9 +44,8 @@ type File struct {
 	decoder *text.FileDecoder
 	// IsRegular is false for a pipe, terminal or device, where a read may block on another process.
 	IsRegular bool
-	// JSONUnsplit is set if a JSON file is read as plain text, instead of being converted to one document per line. Releases
-	// before 0.4.0 did not convert, so a file that one of them has started must be continued that way.
-	JSONUnsplit bool
+	// JSONConversion is that of the release which has started to read the file.
+	JSONConversion JSONConversion
 	// Size is the length of the text in bytes when the file was opened, or 0 if that is unknown.
 	Size int64
 	// peeked is text that was read in order to inspect it. Read returns it first.

@@ -1,11 +1,10 @@
 package inputfile
 
-// This file handles positions that releases before 0.4.0 have stored.
+// This file handles positions that earlier releases have stored for JSON files.
 //
-// If a file has several JSON documents on one line, weir splits them: it converts the text to one document per line, and
-// a position is an offset in that converted text. The old releases did not convert, so their offsets count the file's own
-// bytes. Only a position's checksum reveals which of the two it counts, so the functions here try both. A file that was
-// started without the conversion is also finished without it.
+// weir converts JSON in other layouts to one document per line, and a position is an offset in that converted text. Earlier
+// releases converted less, so their offsets count another text. Only a position's checksum reveals which, so the functions here
+// try each. A file is finished in the way in which it was started.
 
 import (
 	"context"
@@ -14,25 +13,46 @@ import (
 	"weir/internal/connector/text"
 )
 
-// WithoutJSONSplitting returns settings under which the JSON documents of a file are left as they are.
-func WithoutJSONSplitting(cfg text.Config) text.Config {
-	cfg.JSON = false
+// A JSONConversion says what a tap without the key `json` makes of a JSON file.
+type JSONConversion int
+
+// The conversions, newest first.
+const (
+	SplitArrays    JSONConversion = iota // see text.WithJSONFileRows
+	SplitDocuments                       // up to 0.13.0
+	SplitNothing                         // before 0.4.0
+)
+
+// Apply returns settings under which a tap converts no more than c does.
+func (c JSONConversion) Apply(cfg text.Config) text.Config {
+	if c != SplitArrays {
+		cfg = text.WithJSONFileRows(cfg, false)
+	}
+	cfg.JSON = cfg.JSON && c != SplitNothing
 	return cfg
 }
 
-// splitsJSONImplicitly reports whether decoder, which may be nil, converts JSON documents to lines although the tap does
-// not have the key `json` in the pipeline file.
-func splitsJSONImplicitly(cfg text.Config, decoder *text.FileDecoder) bool {
-	return cfg.JSON && cfg.Events == nil && cfg.JSONPath == "" && decoder != nil && decoder.Converter() != nil
+// formerConversions returns the earlier conversions that may give another text for a file than its decoder, which may be nil.
+func formerConversions(cfg text.Config, name string, decoder *text.FileDecoder) (former []JSONConversion) {
+	if cfg.Events != nil || cfg.JSONPath != "" || decoder == nil || decoder.Converter() == nil {
+		return nil
+	}
+	if text.ReadsJSONFileRows(cfg, name) {
+		former = append(former, SplitDocuments)
+	}
+	if cfg.JSON {
+		former = append(former, SplitNothing)
+	}
+	return former
 }
 
-// SplitsJSONImplicitly reports whether the file's JSON documents are converted to lines although cfg lacks the key `json`.
-func (in *File) SplitsJSONImplicitly(cfg text.Config) bool {
-	return splitsJSONImplicitly(cfg, in.decoder)
+// FormerConversions returns the conversions by which an earlier release may have read the file.
+func (in *File) FormerConversions(cfg text.Config) []JSONConversion {
+	return formerConversions(cfg, in.Name(), in.decoder)
 }
 
 // SeekWithLegacyJSONFallback advances an open file to the stored position pos, and verifies the position's checksum.
-// If that does not match the converted text, it reopens the file without the conversion and tries again. It returns the
+// If that does not match the converted text, it reopens the file with each former conversion and tries again. It returns the
 // file to read. After an error, no file is left open. objects gives access to an object store, and is nil for a local
 // file.
 func SeekWithLegacyJSONFallback(cfg text.Config, objects *ObjectView, path string, file *File, pos filepos.Position) (*File, error) {
@@ -41,31 +61,35 @@ func SeekWithLegacyJSONFallback(cfg text.Config, objects *ObjectView, path strin
 		return file, nil
 	}
 	file.Close()
-	if !splitsJSONImplicitly(cfg, file.decoder) {
-		return nil, err
+	for _, conversion := range file.FormerConversions(cfg) {
+		former, openErr := Open(conversion.Apply(cfg), objects, path)
+		if openErr != nil {
+			return nil, openErr
+		}
+		if former.SeekAndVerify(pos, 0) == nil {
+			former.JSONConversion = conversion
+			return former, nil
+		}
+		former.Close()
 	}
-	unconverted, openErr := Open(WithoutJSONSplitting(cfg), objects, path)
-	if openErr != nil {
-		return nil, openErr
-	}
-	if unconverted.SeekAndVerify(pos, 0) != nil {
-		unconverted.Close()
-		return nil, err
-	}
-	unconverted.JSONUnsplit = true // the rest of the file is read without the conversion too
-	return unconverted, nil
+	return nil, err
 }
 
 // ScanRecordedPrefix rereads the start of a file, as far as the tap has read it before, so that the caller can tell
 // whether it has changed. e is the file's entry in the read history, which gives the size and the checksums of that
-// prefix. If only the unconverted text matches e, the result describes the unconverted text.
+// prefix. If only the text of a former conversion matches e, the result describes that text.
 func ScanRecordedPrefix(ctx context.Context, cfg text.Config, objects *ObjectView, path string, e filepos.Entry) (prefixScan, error) {
 	prefix, err := ScanPrefix(ctx, cfg, objects, path, 0, e.Size)
-	if !prefix.SplitsJSON || prefix.Matches(e) {
+	if !prefix.SplitsJSON() || prefix.Matches(e) {
 		return prefix, err
 	}
-	if unconverted, unconvertedErr := ScanPrefix(ctx, WithoutJSONSplitting(cfg), objects, path, 0, e.Size); unconverted.Matches(e) {
-		return unconverted, unconvertedErr
+	for _, conversion := range prefix.formerConversions {
+		if former, formerErr := ScanPrefix(ctx, conversion.Apply(cfg), objects, path, 0, e.Size); former.Matches(e) {
+			return former, formerErr
+		}
 	}
 	return prefix, err
 }
+
+// SplitsJSON reports whether the file holds JSON that was converted to lines although the tap lacks the key `json`.
+func (p prefixScan) SplitsJSON() bool { return len(p.formerConversions) > 0 }

@@ -133,7 +133,7 @@ func (v *ObjectView) openExtent(ctx context.Context, extent *filelist.Extent) (*
 		return v.openWithHead(ctx, extent, objectHeadBytes)
 	}
 	size := int64(minObjectHeadBytes)
-	if v.cfg.JSON {
+	if v.cfg.JSON || text.ReadsJSONFileRows(v.cfg, extent.Path) {
 		size = jsonl.HeadBytes
 	}
 	// Download the start of the object, to detect its format. Request it as the range [0, 1), because wrapError reports a

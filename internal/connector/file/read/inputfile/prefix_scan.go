@@ -31,9 +31,8 @@ type prefixScan struct {
 	// Damaged is set if the file cannot be decompressed any further, and the tap watches for new files (cfg.Watch). For
 	// other taps, such damage is an error.
 	Damaged bool
-	// SplitsJSON is set if the file holds JSON that was converted to one document per line by default, that is, without the
-	// key `json` in the tap's settings.
-	SplitsJSON bool
+	// formerConversions is what File.FormerConversions returns for the file.
+	formerConversions []JSONConversion
 }
 
 // NoLimit makes ScanPrefix read to the end of the file.
@@ -56,7 +55,7 @@ func ScanPrefix(ctx context.Context, cfg text.Config, objects *ObjectView, path 
 	if decoder := newDecoder(f, cfg); decoder != nil && !cfg.Files {
 		defer func() { decoder.Free() }()
 		content = decoder
-		p.SplitsJSON = splitsJSONImplicitly(cfg, decoder)
+		p.formerConversions = formerConversions(cfg, f.Name(), decoder)
 	}
 	rowFormat, needsRowParsing := csv.PlainTextFormat(), false
 	// In CSV, and in an encoding such as UTF-16, a newline byte does not necessarily end a row.
