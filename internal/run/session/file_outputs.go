@@ -37,6 +37,7 @@ type fileOutputs struct {
 	hasBegunToPublish bool
 	// withTemporaryRecords has the outputs whose hidden records no later run needs. See sink_records.go.
 	withTemporaryRecords []write.Output
+	newFiles             []write.Output // those among them that did not exist before this run
 }
 
 func (o *fileOutputs) fileSinks() []string { return rerun.FileSinks(o.plan, o.pipes) }

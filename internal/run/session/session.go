@@ -171,6 +171,9 @@ func (s *Session) unlock() {
 // Close saves the state for the next run, and unlocks the data directory. It takes the error of the run, and returns
 // the error that the subcommand should report.
 func (s *Session) Close(err error) error {
+	if err != nil {
+		defer s.outputs.removeEmptyNewFiles()
+	}
 	defer s.unlock()
 	s.Dir.RecordShardStores()
 	s.removeScratchTables()
