@@ -18,7 +18,7 @@ func (p *Plan) FeedsJSONReader(role string) bool {
 }
 
 // needsJSONFileRows reports whether each role after a tap of complete files needs rows. A jq filter may be written for an entire
-// array, as .[] is, so it needs rows only if it reads nothing but fields.
+// array, as .[] is, so it needs rows only if it is "." or reads nothing but fields.
 func (p *Plan) needsJSONFileRows(tap string) (needsRows bool) {
 	for _, e := range p.index.Out(tap) {
 		to := p.role(e.To)
@@ -28,7 +28,7 @@ func (p *Plan) needsJSONFileRows(tap string) (needsRows bool) {
 		}
 		switch {
 		case !IsResultEdge(e), to.Sink != nil && to.Sink.Discard:
-		case filter != "" && !readsOnlyFields(filter), !p.needsDocuments(e) && !to.writesRows():
+		case filter != "" && filter != "." && !readsOnlyFields(filter), !p.needsDocuments(e) && !to.writesRows():
 			return false
 		default:
 			needsRows = true

@@ -3,6 +3,7 @@ package jsonl
 import (
 	"errors"
 	"io"
+	"unicode/utf8"
 )
 
 // A Layout says how a text becomes JSON Lines.
@@ -17,18 +18,20 @@ const (
 
 // LayoutOfFile returns the layout of a file that is named as JSON. head has its first HeadBytes, or all of a shorter file.
 //
-// Only a file whose first document is complete may be Lines, so that a Splitter finds the truncation of any other.
+// A file is Lines only if it starts with a complete document, or with an object that is one bad line. A Splitter thus finds the
+// damage in any other.
 func LayoutOfFile(head []byte) Layout {
 	head = head[:min(len(head), HeadBytes)]
 	text := trimLeadingBlanks(head)
-	if len(text) == 0 || text[0] != '{' && text[0] != '[' {
+	if len(text) == 0 || text[0] >= utf8.RuneSelf { // The reader has better errors for UTF-16 and for binary data.
 		return Lines
 	}
 	end, err := valueEnd(text)
-	if text[0] == '[' && (err != nil || IsBlank(text[end:])) {
+	needsSplit, _ := NeedsSplit(head)
+	switch {
+	case text[0] == '[' && (err != nil || IsBlank(text[end:])):
 		return Elements
-	}
-	if needsSplit, _ := NeedsSplit(head); needsSplit || errors.Is(err, io.ErrUnexpectedEOF) {
+	case needsSplit, errors.Is(err, io.ErrUnexpectedEOF), err != nil && text[0] != '{':
 		return Documents
 	}
 	return Lines

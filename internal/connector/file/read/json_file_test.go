@@ -29,6 +29,7 @@ func TestJSONFileRows(t *testing.T) {
 		{`[1,23`, `1`, "it is truncated"},
 		{`{"id":1,"item":"te`, "", "it is truncated"},
 		{`{"a":` + long, "", "it is truncated"},
+		{"// exported\n[1]\n", "", "is not valid JSON"},
 		{`[1,,2]`, "1", "is not valid JSON"},
 		{"[" + long + "]\n[2]\n", long, "continues after its array"},
 	} {
