@@ -35,6 +35,8 @@ type TapOptions struct {
 	Exclude           []string     // the patterns of the paths that a glob leaves out
 	Deleted           string       // DropDeleted, KeepDeleted or ""
 	Changed           string       // ReplaceChanged, AddChanged or ""
+
+	Types csv.ColumnTypes // the declared types of CSV columns; nil if frames get text
 }
 
 // The values of the key "deleted", which says what an update does about input that a tap has read and no longer finds.
@@ -72,6 +74,8 @@ func (o *TapOptions) Keys() configkey.Set {
 		"json": text.JSONPathType.Bind(&o.JSON, configkey.ChangesRecordIDs,
 			"A jq path. The tap reads JSON in any layout, and makes a line of each value at that path, as in '.Records[]'."),
 		"columns": configkey.FieldNames.Bind(&o.Columns, configkey.ChangesRecordIDs, "The columns to read from CSV or Parquet, in this order (default: all)."),
+		"types": csv.TypesKey.Bind(&o.Types, configkey.ChangesResults,
+			"The types of CSV columns for a function with frames: auto, text, or a mapping of some columns to boolean, integer, float or text (default: auto)."),
 		"hive": switchType(&o.HiveBelowPattern).Bind(&o.Hive, configkey.ResetsPosition,
 			"Adds a field to each row for each key=value directory in the path of its file. With auto, only those below the fixed part of the "+
 				"pattern count (default: auto for Parquet, CSV and JSON Lines)."),
@@ -110,7 +114,7 @@ func readExclude(d *configkey.Decoder, n configkey.Node, key string) ([]string, 
 
 // TextOptions returns the given option names, followed by those that every text tap accepts.
 func TextOptions(kindOptions ...string) []string {
-	return append(kindOptions, "csv", "json", "format", "multiline", "encoding")
+	return append(kindOptions, "csv", "json", "format", "multiline", "encoding", "types")
 }
 
 // CheckText rejects combinations of options that ask for conflicting interpretations of the input, for example as both
@@ -131,7 +135,7 @@ func (o *TapOptions) CheckText(d *configkey.Decoder, n configkey.Node) error {
 	}
 	keyNodes := configkey.KeyNodes(n)
 	formatKeys := slices.DeleteFunc(TextOptions(), func(key string) bool {
-		return keyNodes[key] == nil || key == "encoding" || key == "csv" && !o.CSV
+		return keyNodes[key] == nil || key == "encoding" || key == "types" || key == "csv" && !o.CSV
 	})
 	switch {
 	case o.expectsParquet() && len(formatKeys) > 0:

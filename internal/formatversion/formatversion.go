@@ -45,8 +45,8 @@ const (
 	ResponseStore = "1"
 
 	// Defaults numbers the sets of defaults that a plan writes into roles. A stored plan has 0 if it lacks those of 0.12.0,
-	// and 1 if it lacks only the key "windows" of Kafka taps.
-	Defaults = 2
+	// 1 if it lacks the key "windows" of Kafka taps, and 2 if it lacks only the key "types" of CSV taps.
+	Defaults = 3
 
 	// PositionsInline is the version of a positions file whose claims include their read histories.
 	PositionsInline = 1

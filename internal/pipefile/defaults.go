@@ -41,11 +41,11 @@ func (d Default) Setting() string { return d.Key[strings.LastIndex(d.Key, ".")+1
 var FormerValues = map[string]string{
 	"tap.csv": "false", "sink.csv": "false", "mode": "each", "order": "any",
 	"sink.types": "infer", "tap.hive": "false", "tap.index": "false", "sink.hive": "false", "input": "json",
-	"tap.kafka.windows": "close",
+	"tap.kafka.windows": "close", "tap.types": "text",
 }
 
 // laterDefaultSets has the formatversion.Defaults that introduced the default of a key, unless that is the first.
-var laterDefaultSets = map[string]int{"tap.kafka.windows": 2}
+var laterDefaultSets = map[string]int{"tap.kafka.windows": 2, "tap.types": 3}
 
 // DefaultSet returns the formatversion.Defaults that introduced the default of the key with a dotted path.
 func DefaultSet(key string) int { return max(laterDefaultSets[key], 1) }

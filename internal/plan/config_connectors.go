@@ -45,6 +45,9 @@ func (p *Plan) TapConfig(name, framing string) TapConfig {
 	cfg = text.WithUpsertedFields(cfg, p.UpsertedFields(name))
 	cfg = text.WithFunctionFields(cfg, p.functionFieldsOf(name))
 	cfg = text.WithFieldsRead(cfg, p.fieldsReadAfter(name))
+	if p.marksCells(name) {
+		cfg = text.WithCellTypes(cfg, r.Tap.Types, p.cellSpelling(name))
+	}
 	if p.wouldMisreadCSV(name) {
 		cfg = text.WithCSVFilesRejected(cfg)
 	}

@@ -21,7 +21,7 @@ func applyDefaults(f *pipefile.File) {
 		(*Plan).defaultWholeMode, (*Plan).defaultWholeOrder, (*Plan).defaultCSVTap, (*Plan).defaultCSVSink, (*Plan).defaultNumbers,
 		(*Plan).defaultInputTypes, (*Plan).defaultHiveTap, (*Plan).defaultHiveSink, (*Plan).defaultOverwrite,
 		(*Plan).defaultPythonValues, (*Plan).defaultRangeIndex, (*Plan).defaultKeptWindows, (*Plan).defaultHeaderFirst, (*Plan).defaultFieldDirectories,
-		(*Plan).defaultKeyOrder,
+		(*Plan).defaultKeyOrder, (*Plan).defaultCellTypes,
 	} {
 		hasChanged := false
 		for _, name := range slices.Sorted(maps.Keys(f.Roles)) {

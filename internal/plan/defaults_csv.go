@@ -12,6 +12,7 @@ import (
 	"weir/internal/base/fileformat"
 	"weir/internal/connector/csv"
 	"weir/internal/pipefile"
+	"weir/internal/record/docbuffer"
 	"weir/internal/step"
 	"weir/topology"
 )
@@ -216,6 +217,41 @@ func (p *Plan) defaultNumbers(name string) (defaults []pipefile.Default) {
 	}
 	list, _ := json.Marshal(numbers) // Strings always encode, and the result is valid YAML.
 	return []pipefile.Default{{Role: name, Key: key, Value: string(list), Reason: "later steps compare or compute with them"}}
+}
+
+// defaultCellTypes gives the columns of a CSV tap types if a function takes its rows as frames.
+func (p *Plan) defaultCellTypes(name string) []pipefile.Default {
+	if !p.feedsCSVToFrames(name) || p.file.HasKey(name, "tap.types") {
+		return nil
+	}
+	return []pipefile.Default{{Role: name, Key: "tap.types", Value: "auto", Reason: "a function takes its rows as frames", IsForNewResults: true}}
+}
+
+func (p *Plan) feedsCSVToFrames(name string) bool {
+	r := p.role(name)
+	return r.Tap != nil && r.Tap.CSV && p.anyRole(p.Downstream(name), func(r *roleInfo) bool { return r.TakesBatchFrames() })
+}
+
+// marksCells reports whether a role is a tap that marks the cells of CSV with their types.
+func (p *Plan) marksCells(name string) bool {
+	return p.feedsCSVToFrames(name) && p.role(name).Tap.Types != nil
+}
+
+// cellSpelling returns what becomes of the cells of a tap that a function with frames returns unchanged. They must stay text where
+// a number would count as a change: in a merge of branches, and with body or under, where a frame that is changed in place would
+// add them as further fields.
+func (p *Plan) cellSpelling(tap string) docbuffer.Spelling {
+	needsText := func(r *roleInfo) bool {
+		d := r.Document
+		return r.Merge != nil || r.TakesBatchFrames() && d != nil && d.Merge && (d.Under != "" || r.Body != "")
+	}
+	switch downstream := p.Downstream(tap); {
+	case p.anyRole(downstream, needsText):
+		return docbuffer.AsText
+	case p.anyRole(downstream, func(r *roleInfo) bool { return r.Sink != nil && r.Sink.CSV }):
+		return docbuffer.AsCSV
+	}
+	return docbuffer.AsValue
 }
 
 // numericColumns returns the fields of a role's rows that the steps after it use as numbers, and never compare with text.

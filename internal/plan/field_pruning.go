@@ -35,7 +35,7 @@ func (p *Plan) textPruningChain(name string) (c PruningChain) {
 		return p.storedChain(name, true)
 	}
 	from := p.role(name)
-	if !p.mayPrune(from) {
+	if !p.mayPrune(from) || p.marksCells(name) { // A dead letter's whole row would lack the marks.
 		return PruningChain{}
 	}
 	if from.Tap.CSV {

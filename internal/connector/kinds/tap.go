@@ -51,6 +51,7 @@ type Tap struct {
 	JSON     string                      `json:",omitempty"` // for text: parse JSON, and emit the values at this path
 	Columns  []string                    `json:",omitempty"` // for Parquet or CSV: read only these columns
 	Hive     bool                        `json:",omitempty"` // for File, Glob or S3: add key=value directories as columns
+	Types    csv.ColumnTypes             `json:",omitzero"`  // for CSV: the declared types of columns; nil if frames get text
 	// HiveBelowPattern limits Hive to the directories below the fixed part of a pattern.
 	HiveBelowPattern bool     `json:",omitempty"`
 	Index            bool     `json:",omitempty"` // for Parquet: read a named range index of pandas as a column
@@ -68,7 +69,7 @@ type Tap struct {
 func (t *Tap) options() connector.TapOptions {
 	return connector.TapOptions{
 		Follow: t.Follow, FromEnd: t.FromEnd, UntilEnd: t.UntilEnd, Watch: t.Watch, Stream: t.Stream,
-		CSV: t.CSV, Dialect: t.Dialect, Events: t.Events, Encoding: t.Encoding, JSON: t.JSON, Columns: t.Columns, Hive: t.Hive,
+		CSV: t.CSV, Dialect: t.Dialect, Events: t.Events, Encoding: t.Encoding, JSON: t.JSON, Columns: t.Columns, Types: t.Types, Hive: t.Hive,
 		Index: t.Index, Exclude: t.Exclude, Rows: t.Rows, Deleted: t.Deleted, Changed: t.Changed,
 	}
 }
@@ -101,7 +102,7 @@ func TapType() configkey.Type[*Tap] {
 		t.Events = o.Events
 		t.Encoding = o.Encoding
 		t.JSON = o.JSON
-		t.Columns = o.Columns
+		t.Columns, t.Types = o.Columns, o.Types
 		t.Hive, t.HiveBelowPattern = o.Hive, o.HiveBelowPattern
 		t.Index = o.Index
 		t.Rows = o.Rows

@@ -36,6 +36,8 @@ type CSVReader struct {
 	polled        bool
 	warningCounts map[string]int     // how often each warning was logged
 	spellings     *colname.Spellings // nil until the first header is read
+	columnTypes   csv.ColumnTypes    // nil unless cells are marked with their types
+	markedBody    []byte             // the last record with such marks
 
 	csvFileState
 
@@ -189,6 +191,11 @@ func (r *CSVReader) Next(ctx context.Context) (stream.Out, stream.Position, erro
 		case r.head+r.preambleBytes+r.csvBytes > len(r.buf) && fileEnded: // Damaged input has ended the file short of the text that was expected.
 			err = io.EOF
 		default:
+			if typing := r.cfg.cellTyping; typing != nil && r.columnTypes == nil {
+				if r.columnTypes, err = typing.choose(r.cfg.LedgerDir, r.detectTypes); err != nil {
+					return stream.Out{}, nil, err
+				}
+			}
 			var complete bool
 			complete, err = r.collectRows(r.buf[min(r.head+r.preambleBytes, len(r.buf)):], fileEnded, r.maxLines(ctx))
 			if rowErr, ok := err.(*csv.RowError); ok && r.unbounded {
@@ -300,6 +307,9 @@ func (r *CSVReader) finishRecord() (stream.Out, stream.Position) {
 	}
 	if len(r.rowLines) > 0 {
 		r.numberRows(&out)
+	}
+	if r.columnTypes != nil {
+		r.markCells(&out)
 	}
 	var mark string
 	if _, offset := r.src.Location(); r.pruned {

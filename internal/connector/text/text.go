@@ -69,8 +69,9 @@ type Config struct {
 	LedgerDir string
 	// fieldsRead has the fields that the next steps read. See WithFieldsRead.
 	fieldsRead        []string
-	rejectsCSVFiles   bool // see WithCSVFilesRejected
-	needsJSONFileRows bool // see WithJSONFileRows
+	rejectsCSVFiles   bool        // see WithCSVFilesRejected
+	cellTyping        *cellTyping // see WithCellTypes
+	needsJSONFileRows bool        // see WithJSONFileRows
 	// expectsReplacement is set if the user has said what becomes of the results of a file that is replaced.
 	expectsReplacement bool
 	// addsChangedFiles is set for `changed: add`.

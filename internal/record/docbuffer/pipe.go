@@ -139,7 +139,7 @@ func (s *Set) spellingsOtherThan(usual Spelling, text []byte) map[string]Spellin
 	for r := range s.references(text) {
 		if r.buffer.Kind == Typed {
 			v := r.value(text)
-			needsNames = needsNames || v.Spelling != usual || v.Type == Float && v.IsString && usual == AsPostgres
+			needsNames = needsNames || v.Spelling != usual && v.Type != Cell || v.Type == Float && v.IsString && usual == AsPostgres
 		}
 	}
 	if !needsNames {
@@ -147,7 +147,7 @@ func (s *Set) spellingsOtherThan(usual Spelling, text []byte) map[string]Spellin
 	}
 	spellings := make(map[string]Spelling)
 	for l := range leavesOf(text) {
-		if v, isTyped := s.TypedValue(text[l.start:l.end]); isTyped {
+		if v, isTyped := s.TypedValue(text[l.start:l.end]); isTyped && v.Type != Cell {
 			spellings[string(l.name)] = v.Spelling
 		}
 	}

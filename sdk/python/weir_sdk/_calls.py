@@ -319,7 +319,18 @@ class Caller:
         for index, frame in enumerate(batch.frames):
             if outputs[index] == _NOTHING:
                 original, has_buffers = self._parse(frame, batch.decode)[0], bool(library) or "section" in frame
-                outputs[index] = self._to_output(changes_of(documents[index], original, has_buffers))
+                changes = changes_of(documents[index], original, has_buffers)
+                if library:
+                    prefix = self._settings["typed_prefix"]
+                    changes = _csv_cells().add_to_changes(prefix, frame["body"], original, documents[index], changes)
+                outputs[index] = self._to_output(changes)
+
+    def _respell_cells(self, batch: Batch, results: object) -> object:
+        if type(results) is not list or len(results) != len(batch.frames):
+            return results
+        respell, prefix = _csv_cells().respell, self._settings["typed_prefix"]
+        rows = zip(batch.frames, batch.documents, results)
+        return [respell(prefix, frame["body"], document, result) for frame, document, result in rows]
 
     def _split_frame(self, batch: Batch, frame: object) -> list[object]:
         originals = batch.documents
@@ -349,6 +360,8 @@ class Caller:
                 from ._batch_order import check_order
 
                 check_order(batch.documents, list(map(as_row, result)) if result and type(result[0]) is not dict else result)
+            if self._settings["batch_input"]:
+                result = self._respell_cells(batch, result)
             outputs = await self._collect_outputs(result, heartbeat, None)
         if len(outputs) != len(frames):
             raise ValueError(f"the function returned {len(outputs)} results for a batch of {len(frames)}")
@@ -493,6 +506,10 @@ class FileCaller(Caller):
 def _batch_frames() -> Any:
     """Each process compiles the modules that it imports, and few need this one."""
     return import_module("._batch_frames", __package__)
+
+
+def _csv_cells() -> Any:
+    return import_module("._csv_cells", __package__)
 
 
 def _parse_record(frame: Frame, decode: Decoder) -> list[object]:

@@ -90,6 +90,7 @@ async def _serve(channel: Channel, shutdown: Shutdown, settings: Settings) -> No
             _import_table_libraries(table_settings["input"])
         elif settings["batch_input"]:
             _import_input_libraries(settings["batch_input"])
+            import_module("._csv_cells", __package__).read_as_values(settings["batch_input"])
         if target.is_async_class():
             await require_event_loop()
         target.prepare()

@@ -222,13 +222,20 @@ def _member_parser(detail: str, is_string: bool) -> Parser:
     return (lambda _: kind[name]) if name else kind if is_string else lambda text: kind(json.loads(text))
 
 
+parsers_by_detail: dict[str, Callable[[str], Parser]] = {}
+"""Replaces the parser of a type with one that is made from a value's detail. Fill it before the first value."""
+
+
 @lru_cache(maxsize=1024)
 def _parser_for(head: str, is_string: bool) -> Parser:
     """Return the function that makes a value of its text. head has its type, spelling and detail."""
     kind, detail = head[:1], head[2:]
     if kind == "E":
         return _member_parser(detail, is_string)
+    if kind in parsers_by_detail:
+        return parsers_by_detail[kind](detail)
     parsers: dict[str, Parser] = {
+        "C": str if is_string else float,
         "T": partial(_to_clock, datetime, detail) if detail else _to_plain_datetime,
         "t": partial(_to_clock, time, detail),
         "D": date.fromisoformat,
