@@ -45,9 +45,13 @@ func (p *Plan) TapConfig(name, framing string) TapConfig {
 	cfg = text.WithUpsertedFields(cfg, p.UpsertedFields(name))
 	cfg = text.WithTypedValues(cfg, r.tapTraits.HasTypes && p.WantsTypesAfter(name))
 	cfg = text.WithFieldsRead(cfg, p.fieldsReadAfter(name))
+	if p.marksCells(name) {
+		cfg = text.WithCellTypes(cfg, r.Tap.Types, p.cellSpelling(name))
+	}
 	if p.wouldMisreadCSV(name) {
 		cfg = text.WithCSVFilesRejected(cfg)
 	}
+	cfg = text.WithJSONFileRows(cfg, p.needsJSONFileRows(name))
 	cfg = text.WithRangeIndex(cfg, p.rangeIndexUse(name))
 	for _, other := range p.names {
 		if s := p.role(other).sinkTraits; ignoresSinkFiles(r.tapTraits, s) {
