@@ -204,7 +204,8 @@ func (h *Handler) lookUpGroup(ctx context.Context, lines []*lineRequest) (misses
 	}
 	keys := make([]responsecache.Key, len(lines))
 	for i, l := range lines {
-		l.version, l.key = v, h.requestKey(ctx, l)
+		l.version = v
+		l.key = h.requestKey(ctx, l)
 		keys[i] = l.key
 	}
 	lookups, err := cache.RecallGroup(ctx, keys)

@@ -341,7 +341,8 @@ func (h *Handler) lookUpOrCall(ctx context.Context, l *lineRequest) error {
 	if err != nil {
 		return err
 	}
-	l.version, l.key = v, h.requestKey(ctx, l)
+	l.version = v
+	l.key = h.requestKey(ctx, l)
 	hit, rejected, err := h.lookUp(ctx, l)
 	if hit || err != nil {
 		return err

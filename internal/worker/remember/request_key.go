@@ -18,7 +18,7 @@ import (
 // headerPath names the file that a record came from. It duplicates text.HeaderPath.
 const headerPath = "path"
 
-// requestKey returns the cache key of a line.
+// requestKey returns the cache key of a line, which must have its version.
 func (h *Handler) requestKey(ctx context.Context, l *lineRequest) responsecache.Key {
 	r := l.record
 	if l.keyRequest != nil {
