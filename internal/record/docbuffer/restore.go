@@ -13,8 +13,7 @@ import (
 type leaf struct {
 	start, end int
 	isName     bool
-	// name is that of the innermost member which contains the leaf, without its quotes. The reference of a typed value does not count
-	// as a name. It is empty outside of any member.
+	// name is that of the innermost member which contains the leaf, without its quotes and its type. It is empty outside of any member.
 	name []byte
 }
 
@@ -39,8 +38,9 @@ func leavesOf(text []byte) iter.Seq[leaf] {
 				if l.name = name; !yield(l) {
 					return
 				}
-				if l.isName && !bytes.HasPrefix(text[i:], []byte(typedPrefix)) {
-					name = text[i+1 : l.end-1]
+				if l.isName {
+					quoted := StripTypes(text[i:l.end])
+					name = bytes.TrimSuffix(bytes.TrimPrefix(quoted, []byte(`"`)), []byte(`"`))
 				}
 				i = l.end - 1
 			}
