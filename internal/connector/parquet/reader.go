@@ -190,6 +190,7 @@ func (r *Reader) readMetadata() error {
 	}
 	if r.binaryValues != nil {
 		r.watchBinaryValues(r.root)
+		allowLongArrays(r.root)
 	}
 	if why := text.MissingUpsertedField(r.in.Text, "schema", r.root.DescribeColumns()); why != "" && rows > 0 {
 		return pqfile.RejectionError(why)
@@ -225,6 +226,9 @@ func (r *Reader) appendNextRow() error {
 	}
 	if r.valueErr != nil {
 		return r.valueErr
+	}
+	if r.binaryValues != nil {
+		r.collectLongArrays(r.root, lines[len(r.lines):], lines, text.MaxRecordBytes(r.in.Text))
 	}
 	r.rowsLeft--
 	r.pos.Row++

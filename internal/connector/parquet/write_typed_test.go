@@ -133,6 +133,7 @@ func TestValuesOutrankTheInput(t *testing.T) {
 		{"real", "<Fq|NaN> 0.5", "real", "real"},
 		{"ubigint", "18446744073709551615", "ubigint", "ubigint"},
 		{"date", `"2026-01-02"`, "date", "text"},
+		{"time(9)", `"00:00:00.000000001"`, "time(9)", "time(9)"},
 		{"timestamp(3)", "<Dp|2026-01-02>", "date", "date"},
 		{"timestamp(3)", "<Tp|2026-01-02T03:04:05>", "timestamp(3)", "timestamp(3)"},
 		{"decimal(9,2)", "<Np|3.30>", "decimal(9,2)", "decimal(9,2)"},

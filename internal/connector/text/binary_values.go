@@ -11,6 +11,7 @@ package text
 
 import (
 	"bytes"
+	"cmp"
 	"slices"
 
 	"github.com/zeebo/xxh3"
@@ -50,6 +51,7 @@ type BinaryValues struct {
 type binaryValue struct {
 	start, end int64 // the offsets of its JSON string in the text
 	data       []byte
+	array      *docbuffer.Descriptor // nil for bytes
 }
 
 // NewBinaryValues returns an empty queue for a reader that starts at an offset of the text.
@@ -60,7 +62,15 @@ func NewBinaryValues(use BufferUse, from int64) *BinaryValues {
 // Add copies a value that is spelled from start to end, if it is to become a buffer. Values must be added in the order of the text.
 func (q *BinaryValues) Add(start, end int64, data []byte) {
 	if start >= q.from && (q.use == AllBuffers || len(data) > maxShortValueBytes) {
-		q.values = append(q.values, binaryValue{start, end, bytes.Clone(data)})
+		q.values = append(q.values, binaryValue{start: start, end: end, data: bytes.Clone(data)})
+	}
+}
+
+// AddArray adds an array that is spelled as a list from start to end, and retains data. It may precede values that were added before.
+func (q *BinaryValues) AddArray(start, end int64, d docbuffer.Descriptor, data []byte) {
+	if start >= q.from {
+		i, _ := slices.BinarySearchFunc(q.values, start, func(v binaryValue, start int64) int { return cmp.Compare(v.start, start) })
+		q.values = slices.Insert(q.values, i, binaryValue{start, end, data, &d})
 	}
 }
 
@@ -132,7 +142,7 @@ func (q *BinaryValues) replaceValues(lines []byte, values []binaryValue) stream.
 	seed, copied = xxh3.HashSeed(lines[copied:], seed), 0
 	out := stream.Out{Body: make([]byte, 0, size), Buffers: docbuffer.NewSet()}
 	for _, v := range values {
-		buffer := docbuffer.New(seed, docbuffer.Descriptor{Kind: docbuffer.Bytes, Spelled: true}, v.data)
+		buffer := docbuffer.New(seed, *cmp.Or(v.array, &docbuffer.Descriptor{Kind: docbuffer.Bytes, Spelled: true}), v.data)
 		out.Buffers.Add(&buffer)
 		out.Body, copied = buffer.AppendReference(append(out.Body, lines[copied:v.start-q.from]...)), v.end-q.from
 	}

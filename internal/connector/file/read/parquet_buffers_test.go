@@ -205,3 +205,25 @@ func TestTypedValuesChangeNoRecord(t *testing.T) {
 		t.Errorf("got %q, want one block like %q with types in the first and the last row", typed.bodies, plain.bodies)
 	}
 }
+
+func TestListAboveRecordMaxBecomesAnArray(t *testing.T) {
+	long := "[" + strings.Repeat("[-1,2],", 200) + "[3,4]]"
+	for list, wantArrays := range map[string]int{long: 1, "[[1,2]]": 0, long[:len(long)-1] + ",[5]]": -1, long[:len(long)-1] + ",[5,null]]": -1} {
+		rows := parquet.NewEncoding([]connector.Column{{Name: "s", Type: "struct(a tinyint[][])"}, {Name: "b", Type: "blob"}}).NewRowBuffer()
+		line := `{"s":{"a":` + list + `},"b":"x"}`
+		for range 2 {
+			if err := rows.Add([]byte(line), nil); err != nil {
+				t.Fatal(err)
+			}
+		}
+		tap := newParquetTaps(t, taptest.Must(rows.Finish()), text.WithBuffers(text.Config{RecordMax: 1000}, text.AllBuffers))["file"].SkipHistory(nil)
+		got := readBinaryPartition(t, tap, taptest.Must(tap.Partitions(t.Context()))[0], nil)
+		if wantArrays < 0 {
+			if !strings.Contains(taptest.ErrorMessage(got.err), "record-max") {
+				t.Errorf("%.20s is no array, but got %v", list[len(list)-20:], got.err)
+			}
+		} else if !slices.Equal(got.lines, []string{line, line}) || strings.Count(got.bodies[1], "weir-buffer:") != 1+wantArrays {
+			t.Errorf("%.20s: got %.200q, %v, want %d arrays", list, got.bodies, got.err, wantArrays)
+		}
+	}
+}

@@ -23,6 +23,16 @@ var kindByDType = map[docbuffer.DType]Kind{
 	"float16": KindFloat16, "bfloat16": KindReal, "float32": KindReal, "float64": KindDouble,
 }
 
+// DType returns the type that an array has for values of s, or "" if there is none.
+func (s *Field) DType() docbuffer.DType {
+	for dtype, kind := range kindByDType {
+		if kind == s.Kind && dtype != "bfloat16" {
+			return dtype
+		}
+	}
+	return ""
+}
+
 // KindOfBuffer returns the kind of bytes or of an array's elements, or "" if Parquet has none.
 func KindOfBuffer(b *docbuffer.Buffer) Kind {
 	if b.Kind == docbuffer.Bytes {

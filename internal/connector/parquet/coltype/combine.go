@@ -190,7 +190,7 @@ func (s *Field) addCombinedFields(typed []*Field, sample, earlier *Field, origin
 func combineField(input, sample, earlier *Field, origin Origin) *Field {
 	hasValues := sample.Kind != "" || sample.observed.nonFinite != nil || sample.observed.hasNaN
 	statesType := sample.observed.isTyped || origin == originSample && sample.Kind != "" && sample.observed.typed.common == nil
-	isOutranked := statesType && (!input.hasClassOf(sample) || sample.Shape != nil)
+	isOutranked := statesType && (!input.hasClassOf(sample) || sample.Shape != nil && input.Arrow.Extension == "")
 	switch isUntyped := input.Kind == "" || input.Kind == KindNull && hasValues || isOutranked; {
 	case isUntyped && earlier != nil && earlier.Kind != KindNull:
 		return earlier
@@ -231,6 +231,8 @@ func (s *Field) hasClassOf(sample *Field) bool {
 	classOf := func(f *Field) Kind { return cmp.Or(kindClasses[f.Kind], f.Kind) }
 	switch {
 	case s.Kind == KindJSON, s.Kind == KindInterval, s.isLegacyTimestamp && sample.Kind == KindTimestamp:
+		return true
+	case sample.Kind == KindText && (s.SecondDigits == 9 || s.Kind == KindInt96): // Python gets nanoseconds as text.
 		return true
 	case s.Kind == KindUBigint && sample.Kind == KindDouble: // Integers above the range of a bigint count as doubles.
 		return sample.observed.numbers.fractionDigits == 0 && !sample.observed.isTyped

@@ -18,6 +18,9 @@ import (
 // maxSchemaDepth limits the nesting of a schema, so that definition and repetition levels fit into a byte.
 const maxSchemaDepth = 200
 
+// maxArrayRowBytes limits the JSON of a row whose lists become arrays, which take a fraction of that.
+const maxArrayRowBytes = 1536 << 20
+
 var (
 	errInvalidSchema      = errors.New("its schema is not valid")
 	ErrInconsistentLevels = errors.New("the columns disagree about its nesting")
@@ -47,6 +50,7 @@ type Node struct {
 	Children   []*Node
 	Columns    []*ColumnReader // all leaf columns below the node
 	hasVariant bool            // the field is or contains a value of type VARIANT
+	MayBeArray bool            // the field is a list whose row may have up to maxArrayRowBytes
 	IsScalar   bool            // the field's JSON is never an object or an array
 
 	Element  *format.SchemaElement
@@ -275,7 +279,11 @@ func (n *Node) AppendObject(dst []byte) (_ []byte, err error) {
 // appendElements appends the elements of a non-empty list or map, followed by the closing bracket.
 func (n *Node) appendElements(dst []byte, appendElement func(*Node, []byte) ([]byte, error), closing byte) (_ []byte, err error) {
 	first := n.Columns[0]
-	for len(dst) <= maxPageBytes { // the limit on the size of a page applies to a row too
+	limit := maxPageBytes // The limit on the size of a page applies to a row too.
+	if n.MayBeArray {
+		limit = maxArrayRowBytes
+	}
+	for len(dst) <= limit {
 		dst, err = appendElement(n.Children[0], dst)
 		if err == nil && !first.AtEnd() {
 			err = first.EnsureEntry()
@@ -285,7 +293,7 @@ func (n *Node) appendElements(dst []byte, appendElement func(*Node, []byte) ([]b
 		}
 		dst = append(dst, ',')
 	}
-	return nil, RejectionError(fmt.Sprintf("has a row above %d MiB, with the list %q: name the others in columns", maxPageBytes>>20, n.Name))
+	return nil, RejectionError(fmt.Sprintf("has a row above %d MiB, with the list %q: name the others in columns", limit>>20, n.Name))
 }
 
 // appendMapEntry appends one key and value of a map. A key that is not a string is converted into one.
