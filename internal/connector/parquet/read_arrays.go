@@ -10,6 +10,7 @@ import (
 	"weir/internal/base/fieldpath"
 	"weir/internal/connector/parquet/coltype"
 	"weir/internal/connector/parquet/pqfile"
+	"weir/internal/connector/parquet/pqslice"
 	"weir/internal/record/docbuffer"
 )
 
@@ -24,19 +25,26 @@ func allowLongArrays(n *pqfile.Node) {
 	}
 }
 
-// collectLongArrays adds the lists within a value that exceed maxBytes to r.binaryValues. The value is a part of lines.
-func (r *Reader) collectLongArrays(n *pqfile.Node, value, lines []byte, maxBytes int) {
+// collectLongArrays adds the lists within a value that exceed maxBytes to r.binaryValues. The value is a part of lines,
+// and path is that of its field.
+func (r *Reader) collectLongArrays(n *pqfile.Node, path string, value, lines []byte, maxBytes int) {
 	if len(value) <= maxBytes || n.Form != pqfile.FormObject && n.Form != pqfile.FormList {
 		return
 	}
-	if d, data := parseArray(pqfile.TypeOf(n), value); data != nil {
+	f := pqfile.TypeOf(n)
+	f.SetTraits(path, pqslice.TraitsOfColumns(&r.footer, r.fullRoot))
+	if d, data := parseArray(f, value); data != nil {
 		start := r.linesOffset + int64(cap(lines)-cap(value))
 		r.binaryValues.AddArray(start, start+int64(len(value)), d, data)
 		return
 	}
 	i := 0
 	for _, member := range fieldpath.Members(value) { // A row has every field, in the order of the schema.
-		r.collectLongArrays(n.Children[i], member, lines, maxBytes)
+		name := ""
+		if n.Form == pqfile.FormObject {
+			name = n.Children[i].Name
+		}
+		r.collectLongArrays(n.Children[i], coltype.ChildPath(path, name), member, lines, maxBytes)
 		i = min(i+1, len(n.Children)-1)
 	}
 }
@@ -47,7 +55,7 @@ func parseArray(f *coltype.Field, list []byte) (d docbuffer.Descriptor, data []b
 	for ; f.Kind == coltype.KindList; f = f.Fields[0] {
 		d.Shape = append(d.Shape, 0)
 	}
-	if d.DType = f.DType(); d.DType == "" || len(d.Shape) == 0 {
+	if d.DType = f.DType(); d.DType == "" || len(d.Shape) == 0 || f.Arrow.DurationTick != 0 {
 		return d, nil
 	}
 	var parse func(list []byte, axis int) bool

@@ -228,7 +228,7 @@ func (r *Reader) appendNextRow() error {
 		return r.valueErr
 	}
 	if r.binaryValues != nil {
-		r.collectLongArrays(r.root, lines[len(r.lines):], lines, text.MaxRecordBytes(r.in.Text))
+		r.collectLongArrays(r.root, "", lines[len(r.lines):], lines, text.MaxRecordBytes(r.in.Text))
 	}
 	r.rowsLeft--
 	r.pos.Row++
