@@ -48,7 +48,7 @@ type (
 	//
 	// If the table rejects all rows, the sink keeps trying for 5 minutes, or for 30 s if the table has never accepted one. Set
 	// Endless if the input is unbounded, and the sink keeps trying indefinitely. Log is the logger. InputTables, which may be nil,
-	// describes the input, whose types a new Postgres table gets.
+	// describes the input, whose types a new Postgres table gets. Only weir sets Rows.
 	TableConfig = table.Config
 	// Column says where the table column called Name gets its value. If Header is set, the value is the record header of
 	// that name. If JSON is set to a path such as a.b, it is that field of the line. Otherwise it is the entire line.

@@ -68,7 +68,7 @@ def _unchanged_cells(prefix: str, body: str, document: Any, result: dict[str, ob
 def _spell(prefix: str, cell: str, value: object) -> object:
     """Return what stands for an unchanged cell. That is not text if it can be helped, since a changed one is not."""
     head, text = cell[: len(prefix) + len("Cpi")], cell[len(prefix) + len("Cpi|") :]
-    spelling, detail = head[-2:]
+    spelling, detail = head[-2], head[-1]
     if detail == "t" or spelling == _AS_TEXT:
         return cell
     if not text:
