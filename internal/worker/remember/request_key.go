@@ -92,7 +92,9 @@ func (h *Handler) earlierKeys(ctx context.Context, l *lineRequest) []responsecac
 		if l.keyRequest != nil {
 			asText.keyRequest = docbuffer.ForFilter(l.keyRequest, used)
 		}
-		keys = append(keys, h.requestKey(ctx, &asText))
+		if key := h.requestKey(ctx, &asText); key != l.key { // With only typed values, l.key is already that of the text.
+			keys = append(keys, key)
+		}
 	}
 	if key := h.cacheKeyFields.CacheKey(&asText.record); !slices.Contains(keys, key) {
 		keys = append(keys, key)
