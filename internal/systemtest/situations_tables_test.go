@@ -245,7 +245,7 @@ roles:
 
 func runTableScenarios(t *testing.T, binary string, count uint64) {
 	tier.Need(t, "python3", "node")
-	for _, seed := range tier.Range(*situationSeed, count) {
+	for _, seed := range situationSeeds(t, count) {
 		t.Run(fmt.Sprint(seed, ",tables"), func(t *testing.T) {
 			parallelWithNodes(t, nodesPerSituation)
 			runTableScenario(t, seed, binary, tableGenerator.newPipeline)
