@@ -75,8 +75,9 @@ func (p *Plan) storesTypedValues(sink string) bool {
 
 // RowOriginOf returns what the roles upstream of a sink do to the types of its rows.
 func (p *Plan) RowOriginOf(sink string) connector.RowOrigin {
+	// A role with remember may return stored responses that have no types, so its strings and numbers do not state one.
 	isPython := func(r *roleInfo) bool {
-		return r.needsColumnTypes() && len(r.Exec) > 0 && !function.IsJavaScript(r.Exec[0])
+		return r.needsColumnTypes() && r.Remember == nil && len(r.Exec) > 0 && !function.IsJavaScript(r.Exec[0])
 	}
 	changesRows := func(r *roleInfo) bool { return r.Sink == nil && !r.readsFiles() && !r.passesLinesUnchanged() }
 	upstream := p.Upstream(sink)
