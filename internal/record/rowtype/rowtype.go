@@ -80,7 +80,7 @@ func NewRow(spelling docbuffer.Spelling, columns map[string]*Type) *Row {
 	if r.ofFinite = r.all; r.all == nil {
 		return nil
 	}
-	if spelling == docbuffer.AsParquet { // Its whole floats have a point.
+	if spelling == docbuffer.AsParquet { // A Parquet tap writes a whole float with a point.
 		r.ofFinite = r.all.withoutFloats()
 	}
 	return r

@@ -106,7 +106,7 @@ func (s *Field) observeTyped(v docbuffer.Value, depth int) {
 		s.observed.numbers.include(numberStats{fractionDigits: int(scale)})
 	}
 	switch common := typed.common; {
-	case v.Type == docbuffer.Timestamp && infinitySign(v.Text) != 0: // It does not tell whether its column has a zone.
+	case v.Type == docbuffer.Timestamp && infinitySign(v.Text) != 0: // Infinity does not tell whether its column has a zone.
 	case common == nil:
 		typed.common = t
 	case common.Kind != t.Kind:
